@@ -3,7 +3,7 @@ package config_test
 import "testing"
 
 // Managers and proxies are shared, so one tenant's objects must not get them OOM-killed.
-func TestWhatTenantsShareHasNoMemoryLimit(t *testing.T) {
+func TestSharedComponentsHaveNoMemoryLimit(t *testing.T) {
 	for _, file := range []string{"manager/manager.yaml", "proxy/proxy.yaml"} {
 		for _, w := range workloads(t, file) {
 			for _, c := range w.Spec.Template.Spec.Containers {

@@ -15,12 +15,12 @@ import (
 
 // Prometheus sends its token to every Pod that it scrapes, so it must not discover Pods outside
 // Fairlead's namespaces.
-func TestPrometheusReadsOurNamespacesAlone(t *testing.T) {
-	var ours []string
+func TestPrometheusScrapesOnlyFairleadNamespaces(t *testing.T) {
+	var namespaces []string
 	for _, file := range []string{"manager/manager.yaml", "agent/agent.yaml", "proxy/proxy.yaml"} {
 		for _, w := range workloads(t, file) {
-			if !slices.Contains(ours, w.Namespace) {
-				ours = append(ours, w.Namespace)
+			if !slices.Contains(namespaces, w.Namespace) {
+				namespaces = append(namespaces, w.Namespace)
 			}
 		}
 	}
@@ -40,8 +40,8 @@ func TestPrometheusReadsOurNamespacesAlone(t *testing.T) {
 	for _, job := range file.Jobs {
 		for _, k := range job.Kube {
 			found++
-			if !reflect.DeepEqual(k.Namespaces.Names, ours) {
-				t.Errorf("job %s discovers role %s in namespaces %q, want %q", job.Name, k.Role, k.Namespaces.Names, ours)
+			if !reflect.DeepEqual(k.Namespaces.Names, namespaces) {
+				t.Errorf("job %s discovers role %s in namespaces %q, want %q", job.Name, k.Role, k.Namespaces.Names, namespaces)
 			}
 		}
 	}
@@ -51,7 +51,7 @@ func TestPrometheusReadsOurNamespacesAlone(t *testing.T) {
 }
 
 // Alerts must fire when a series is absent, and must match reasons that the API defines.
-func TestAlertsKnowWhatThereIs(t *testing.T) {
+func TestAlertExpressions(t *testing.T) {
 	expressions, reasons := map[string]string{}, []string{
 		clusterv1.ReasonPending, clusterv1.ReasonNoProxies, clusterv1.ReasonWaitingForProxies, clusterv1.ReasonPartiallyServed, clusterv1.ReasonNotServed,
 		clusterv1.ReasonHubChanged, clusterv1.ReasonWaitingForService, clusterv1.ReasonServiceRejected,

@@ -11,7 +11,7 @@ import (
 )
 
 // StartLimitIntervalSec takes effect only in the [Unit] section.
-func TestUnitsNeverGiveUp(t *testing.T) {
+func TestUnitsHaveNoStartLimit(t *testing.T) {
 	units, err := filepath.Glob("systemd/*.service")
 	if err != nil || len(units) != 2 {
 		t.Fatalf("%q %v", units, err)
@@ -25,7 +25,7 @@ func TestUnitsNeverGiveUp(t *testing.T) {
 	}
 }
 
-func TestUnitsStartWhatThereIs(t *testing.T) {
+func TestUnitsAreValid(t *testing.T) {
 	units, err := filepath.Glob("systemd/*.service")
 	if err != nil || len(units) == 0 {
 		t.Fatalf("%q %v", units, err)
@@ -67,13 +67,13 @@ func verify(t *testing.T, unit, program, text string) {
 	if err := os.WriteFile(at, []byte(strings.ReplaceAll(text, program, "/bin/true")), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	said, err := exec.CommandContext(t.Context(), analyze, "verify", "--man=no", at).CombinedOutput()
-	for line := range strings.Lines(string(said)) {
+	output, err := exec.CommandContext(t.Context(), analyze, "verify", "--man=no", at).CombinedOutput()
+	for line := range strings.Lines(string(output)) {
 		if strings.Contains(line, name) {
 			t.Errorf("systemd-analyze warning for %s: %s", unit, line)
 		}
 	}
 	if err != nil {
-		t.Errorf("systemd-analyze verify %s: %v\n%s", unit, err, said)
+		t.Errorf("systemd-analyze verify %s: %v\n%s", unit, err, output)
 	}
 }

@@ -11,51 +11,51 @@ import (
 )
 
 // panicError reports that a Provider method panicked.
-type panicked struct {
+type panicError struct {
 	method string
 	value  any
 	stack  []byte
 }
 
-func (p *panicked) Error() string {
+func (p *panicError) Error() string {
 	return fmt.Sprintf("provider method %s panicked: %v", p.method, p.value)
 }
 
 // timeoutError reports that a Provider method is still running after its context expired.
-type silent struct {
+type timeoutError struct {
 	method  string
 	timeout time.Duration
 }
 
-func (s *silent) Error() string {
+func (s *timeoutError) Error() string {
 	return fmt.Sprintf("provider method %s did not return within %s", s.method, s.timeout)
 }
 
 // gracePeriod is how long to wait for a call to return after its context expires.
-const grace = time.Second
+const gracePeriod = time.Second
 
 // callGuard isolates the controller from a faulty Provider. It enforces timeouts, recovers panics
 // and prevents overlapping calls for the same object.
-type calls struct {
+type callGuard struct {
 	timeout time.Duration
 	mu      sync.Mutex
 	// overdue maps an object to the method that is still running past its timeout.
-	out map[types.UID]string
+	overdue map[types.UID]string
 	// requeue is called when an overdue call finally returns.
-	back func(Object)
+	requeue func(Object)
 }
 
 // call runs a Provider method for o. It fails immediately if an earlier call for o is still
 // running.
-func call[T any](ctx context.Context, c *calls, o Object, method string, f func(context.Context) (T, error)) (T, error) {
+func call[T any](ctx context.Context, c *callGuard, o Object, method string, f func(context.Context) (T, error)) (T, error) {
 	var none T
 	c.mu.Lock()
-	late, isLate := c.out[o.GetUID()]
+	late, isLate := c.overdue[o.GetUID()]
 	c.mu.Unlock()
 	if isLate {
-		return none, &silent{late, c.timeout}
+		return none, &timeoutError{late, c.timeout}
 	}
-	bounded, cancel := context.WithTimeout(ctx, c.timeout)
+	timeoutCtx, cancel := context.WithTimeout(ctx, c.timeout)
 	type result struct {
 		value T
 		err   error
@@ -63,22 +63,22 @@ func call[T any](ctx context.Context, c *calls, o Object, method string, f func(
 	done := make(chan result, 1)
 	go func() {
 		defer cancel()
-		r := result{err: &panicked{method: method, value: "runtime.Goexit was called"}}
+		r := result{err: &panicError{method: method, value: "runtime.Goexit was called"}}
 		defer func() {
 			if v := recover(); v != nil {
-				r = result{err: &panicked{method, v, debug.Stack()}}
+				r = result{err: &panicError{method, v, debug.Stack()}}
 			}
 			done <- r
-			c.returned(o)
+			c.finish(o)
 		}()
-		r.value, r.err = f(bounded)
+		r.value, r.err = f(timeoutCtx)
 	}()
 	select {
 	case r := <-done:
 		return r.value, r.err
-	case <-bounded.Done():
+	case <-timeoutCtx.Done():
 	}
-	timer := time.NewTimer(grace)
+	timer := time.NewTimer(gracePeriod)
 	defer timer.Stop()
 	select {
 	case r := <-done:
@@ -86,26 +86,26 @@ func call[T any](ctx context.Context, c *calls, o Object, method string, f func(
 	case <-timer.C:
 	}
 	c.mu.Lock()
-	c.out[o.GetUID()] = method
+	c.overdue[o.GetUID()] = method
 	c.mu.Unlock()
 	select {
 	case r := <-done: // The call may have finished before it was marked overdue, so clear the mark here.
 		c.mu.Lock()
-		delete(c.out, o.GetUID())
+		delete(c.overdue, o.GetUID())
 		c.mu.Unlock()
 		return r.value, r.err
 	default:
 	}
-	return none, &silent{method, c.timeout}
+	return none, &timeoutError{method, c.timeout}
 }
 
 // finish records that the call for o has returned, and requeues o if the call was overdue.
-func (c *calls) returned(o Object) {
+func (c *callGuard) finish(o Object) {
 	c.mu.Lock()
-	_, wasLate := c.out[o.GetUID()]
-	delete(c.out, o.GetUID())
+	_, wasLate := c.overdue[o.GetUID()]
+	delete(c.overdue, o.GetUID())
 	c.mu.Unlock()
-	if wasLate && c.back != nil {
-		c.back(o)
+	if wasLate && c.requeue != nil {
+		c.requeue(o)
 	}
 }

@@ -14,23 +14,23 @@ import (
 )
 
 // uidObject is an Object that has only a UID.
-type named struct{ *unstructured.Unstructured }
+type uidObject struct{ *unstructured.Unstructured }
 
-func (named) Contract() (*contract.Spec, *contract.Status) { return nil, nil }
+func (uidObject) Contract() (*contract.Spec, *contract.Status) { return nil, nil }
 
 func object(uid string) Object {
 	u := &unstructured.Unstructured{}
 	u.SetUID(types.UID(uid))
-	return named{u}
+	return uidObject{u}
 }
 
-func newCalls() (*calls, *[]Object) {
-	var back []Object
-	return &calls{timeout: time.Minute, out: map[types.UID]string{}, back: func(o Object) { back = append(back, o) }}, &back
+func newCallGuard() (*callGuard, *[]Object) {
+	var requeue []Object
+	return &callGuard{timeout: time.Minute, overdue: map[types.UID]string{}, requeue: func(o Object) { requeue = append(requeue, o) }}, &requeue
 }
 
-func TestCallsContainAPanic(t *testing.T) {
-	c, _ := newCalls()
+func TestCallRecoversPanic(t *testing.T) {
+	c, _ := newCallGuard()
 	for name, f := range map[string]func(context.Context) (int, error){
 		"panic":     func(context.Context) (int, error) { panic("a bug") },
 		"nil panic": func(context.Context) (int, error) { panic(nil) },
@@ -38,7 +38,7 @@ func TestCallsContainAPanic(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := call(t.Context(), c, object("a"), "Ensure", f)
-			var p *panicked
+			var p *panicError
 			if !errors.As(err, &p) || p.method != "Ensure" {
 				t.Errorf("got error %v, want a panicError for Ensure", err)
 			}
@@ -49,14 +49,14 @@ func TestCallsContainAPanic(t *testing.T) {
 	}
 }
 
-func TestCallsGiveUpOnWhatDoesNotReturn(t *testing.T) {
+func TestCallTimesOutWhenProviderHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, back := newCalls()
+		c, requeue := newCallGuard()
 		free := make(chan struct{})
 		stuck := func(context.Context) (int, error) { <-free; return 1, nil }
-		var s *silent
+		var s *timeoutError
 		start := time.Now()
-		if _, err := call(t.Context(), c, object("a"), "Ensure", stuck); !errors.As(err, &s) || time.Since(start) != c.timeout+grace {
+		if _, err := call(t.Context(), c, object("a"), "Ensure", stuck); !errors.As(err, &s) || time.Since(start) != c.timeout+gracePeriod {
 			t.Fatalf("call returned after %s with %v, want a timeoutError after the grace period", time.Since(start), err)
 		}
 		start = time.Now()
@@ -68,8 +68,8 @@ func TestCallsGiveUpOnWhatDoesNotReturn(t *testing.T) {
 		}
 		close(free)
 		synctest.Wait()
-		if len(*back) != 1 || (*back)[0].GetUID() != "a" {
-			t.Errorf("got %d requeued objects, want only object a", len(*back))
+		if len(*requeue) != 1 || (*requeue)[0].GetUID() != "a" {
+			t.Errorf("got %d requeued objects, want only object a", len(*requeue))
 		}
 		if n, err := call(t.Context(), c, object("a"), "Describe", stuck); n != 1 || err != nil {
 			t.Errorf("call after the overdue call returned = %d, %v, want 1, nil", n, err)
@@ -77,15 +77,15 @@ func TestCallsGiveUpOnWhatDoesNotReturn(t *testing.T) {
 	})
 }
 
-func TestCallsEndByTheirContext(t *testing.T) {
+func TestCallReturnsContextError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, back := newCalls()
+		c, requeue := newCallGuard()
 		_, err := call(t.Context(), c, object("a"), "Ensure", func(ctx context.Context) (int, error) {
 			<-ctx.Done()
 			return 0, ctx.Err()
 		})
-		if !errors.Is(err, context.DeadlineExceeded) || len(*back) != 0 || len(c.out) != 0 {
-			t.Errorf("got error %v and %d overdue calls, want DeadlineExceeded and none", err, len(c.out))
+		if !errors.Is(err, context.DeadlineExceeded) || len(*requeue) != 0 || len(c.overdue) != 0 {
+			t.Errorf("got error %v and %d overdue calls, want DeadlineExceeded and none", err, len(c.overdue))
 		}
 	})
 }

@@ -59,7 +59,7 @@ func (r *reconciler) credentials(ctx context.Context, o Object, cluster *unstruc
 	if out.Ref == nil {
 		var problem *diag.Problem
 		var err error
-		if out, field, problem, err = r.ofFamily(ctx, o, cluster); problem != nil || err != nil || out.Ref == nil {
+		if out, field, problem, err = r.inheritedCredentials(ctx, o, cluster); problem != nil || err != nil || out.Ref == nil {
 			return Credentials{}, problem, err
 		}
 	}
@@ -85,7 +85,7 @@ func (r *reconciler) credentials(ctx context.Context, o Object, cluster *unstruc
 // inheritedCredentials returns the credential reference of the Cluster's InfraCluster, if any, and
 // a description of its source for messages. If the InfraCluster no longer exists, it returns the
 // last reference used.
-func (r *reconciler) ofFamily(ctx context.Context, o Object, cluster *unstructured.Unstructured) (Credentials, string, *diag.Problem, error) {
+func (r *reconciler) inheritedCredentials(ctx context.Context, o Object, cluster *unstructured.Unstructured) (Credentials, string, *diag.Problem, error) {
 	missing := func(format string, args ...any) (Credentials, string, *diag.Problem, error) {
 		return Credentials{}, "", diag.Problemf(contract.ReasonCredentialsNotFound, format, args...), nil
 	}
@@ -97,7 +97,7 @@ func (r *reconciler) ofFamily(ctx context.Context, o Object, cluster *unstructur
 	var infra *unstructured.Unstructured
 	if cluster != nil {
 		var err error
-		infra, err = capicontract.Read(ctx, r.live, r.kinds, ref.Kind, cluster.GetNamespace(), ref.Name)
+		infra, err = capicontract.Read(ctx, r.live, r.mapper, ref.Kind, cluster.GetNamespace(), ref.Name)
 		if apierrors.IsForbidden(err) {
 			return missing("Cannot read the credential reference from %s of Cluster %s: %v. Grant the provider this permission, or set spec.credentialRef.", ref, cluster.GetName(), err)
 		}
@@ -106,7 +106,7 @@ func (r *reconciler) ofFamily(ctx context.Context, o Object, cluster *unstructur
 		}
 	}
 	if infra == nil {
-		last, err := remembered(o)
+		last, err := loadCredentialRef(o)
 		switch {
 		case err != nil:
 			return missing("Annotation %s is invalid: %v. Remove it and set spec.credentialRef.", contract.CredentialsAnnotation, err)
@@ -117,7 +117,7 @@ func (r *reconciler) ofFamily(ctx context.Context, o Object, cluster *unstructur
 	}
 	name := cmp.Or(r.InfraClusters[n].CredentialField, "credentialRef")
 	field := fmt.Sprintf("spec.%s of %s", name, ref)
-	out, err := namedBy(infra, name)
+	out, err := parseCredentialRef(infra, name)
 	if err != nil {
 		return missing("%s is invalid: %v. Correct it, or set spec.credentialRef.", field, err)
 	}
@@ -128,52 +128,52 @@ func (r *reconciler) ofFamily(ctx context.Context, o Object, cluster *unstructur
 // field is unset. Infrastructure providers use different formats, so only the name is required. The
 // kind defaults to Secret. The namespace, and the group of other kinds, default to those of the
 // InfraCluster.
-func namedBy(infra *unstructured.Unstructured, field string) (Credentials, error) {
+func parseCredentialRef(infra *unstructured.Unstructured, field string) (Credentials, error) {
 	x, found, err := unstructured.NestedFieldNoCopy(infra.Object, "spec", field)
 	if err != nil || !found || x == nil {
 		return Credentials{}, err
 	}
-	says, isObject := x.(map[string]any)
+	raw, isObject := x.(map[string]any)
 	if !isObject {
 		return Credentials{}, errors.New("must be an object with kind and name")
 	}
-	of := map[string]string{}
+	fields := map[string]string{}
 	for _, key := range []string{"apiGroup", "apiVersion", "kind", "namespace", "name"} {
-		text, isText := says[key].(string)
-		if says[key] != nil && !isText {
+		text, isText := raw[key].(string)
+		if raw[key] != nil && !isText {
 			return Credentials{}, fmt.Errorf("%s must be a string", key)
 		}
-		of[key] = text
+		fields[key] = text
 	}
 	switch {
-	case of["name"] == "" && of["kind"] == "":
+	case fields["name"] == "" && fields["kind"] == "":
 		return Credentials{}, nil
-	case of["name"] == "":
+	case fields["name"] == "":
 		return Credentials{}, errors.New("name is required")
 	}
-	ref := &contract.CredentialReference{APIGroup: of["apiGroup"], Kind: cmp.Or(of["kind"], "Secret"), Name: of["name"]}
-	if v := of["apiVersion"]; v != "" {
+	ref := &contract.CredentialReference{APIGroup: fields["apiGroup"], Kind: cmp.Or(fields["kind"], "Secret"), Name: fields["name"]}
+	if v := fields["apiVersion"]; v != "" {
 		ref.APIGroup = schema.FromAPIVersionAndKind(v, ref.Kind).Group
 	} else if ref.APIGroup == "" && ref.Kind != "Secret" {
 		ref.APIGroup = infra.GroupVersionKind().Group
 	}
-	return Credentials{Ref: ref, Namespace: cmp.Or(of["namespace"], infra.GetNamespace())}, nil
+	return Credentials{Ref: ref, Namespace: cmp.Or(fields["namespace"], infra.GetNamespace())}, nil
 }
 
 // savedCredentialRef is the JSON value of contract.CredentialsAnnotation.
-type used struct {
+type savedCredentialRef struct {
 	contract.CredentialReference `json:",inline"`
 	Namespace                    string `json:"namespace"`
 }
 
 // saveCredentialRef records an inherited credential reference in an annotation on o. It removes the
 // annotation if the credentials are not inherited.
-func remember(o Object, c Credentials) {
+func saveCredentialRef(o Object, c Credentials) {
 	spec, _ := o.Contract()
 	all := maps.Clone(o.GetAnnotations())
 	if spec.CredentialRef != nil || c.Ref == nil {
 		delete(all, contract.CredentialsAnnotation)
-	} else if text, err := json.Marshal(used{*c.Ref, c.Namespace}); err == nil { // Marshaling strings cannot fail.
+	} else if text, err := json.Marshal(savedCredentialRef{*c.Ref, c.Namespace}); err == nil { // Marshaling strings cannot fail.
 		if all == nil {
 			all = map[string]string{}
 		}
@@ -183,12 +183,12 @@ func remember(o Object, c Credentials) {
 }
 
 // loadCredentialRef returns the reference stored by saveCredentialRef, without Secret data.
-func remembered(o Object) (Credentials, error) {
+func loadCredentialRef(o Object) (Credentials, error) {
 	text, found := o.GetAnnotations()[contract.CredentialsAnnotation]
 	if !found {
 		return Credentials{}, nil
 	}
-	var u used
+	var u savedCredentialRef
 	if err := json.Unmarshal([]byte(text), &u); err != nil {
 		return Credentials{}, err
 	}

@@ -27,15 +27,15 @@ import (
 const infraGroup = "infrastructure.cluster.x-k8s.io"
 
 // specObject is an Object that has a contract spec but no status.
-type kept struct {
+type specObject struct {
 	*unstructured.Unstructured
 	spec contract.Spec
 }
 
-func (k *kept) Contract() (*contract.Spec, *contract.Status) { return &k.spec, nil }
+func (k *specObject) Contract() (*contract.Spec, *contract.Status) { return &k.spec, nil }
 
-func newKept(annotations map[string]string) *kept {
-	k := &kept{Unstructured: &unstructured.Unstructured{}}
+func newSpecObject(annotations map[string]string) *specObject {
+	k := &specObject{Unstructured: &unstructured.Unstructured{}}
 	k.SetNamespace("ns")
 	k.SetName("lb")
 	k.SetAnnotations(annotations)
@@ -43,7 +43,7 @@ func newKept(annotations map[string]string) *kept {
 }
 
 // newUnstructured returns an object in namespace ns whose name is its lowercase kind.
-func of(group, version, kind string, spec any) *unstructured.Unstructured {
+func newUnstructured(group, version, kind string, spec any) *unstructured.Unstructured {
 	u := &unstructured.Unstructured{Object: map[string]any{"spec": spec}}
 	u.SetGroupVersionKind(schema.GroupVersionKind{Group: group, Version: version, Kind: kind})
 	u.SetNamespace("ns")
@@ -53,7 +53,7 @@ func of(group, version, kind string, spec any) *unstructured.Unstructured {
 
 // clusterOf returns a Cluster that refers to the given infrastructure and control plane kinds.
 func clusterOf(infra, plane string) *unstructured.Unstructured {
-	return of(clusterKind.Group, "v1beta2", "Cluster", map[string]any{
+	return newUnstructured(clusterKind.Group, "v1beta2", "Cluster", map[string]any{
 		"infrastructureRef": map[string]any{"apiGroup": infraGroup, "kind": infra, "name": strings.ToLower(infra)},
 		"controlPlaneRef":   map[string]any{"apiVersion": infraGroup + "/v1", "kind": plane, "name": strings.ToLower(plane)},
 	})
@@ -61,7 +61,7 @@ func clusterOf(infra, plane string) *unstructured.Unstructured {
 
 // newTestReconciler returns a reconciler that inherits credentials from AWSCluster, AzureCluster
 // and FooCluster. Reads of the forbidden kind fail.
-func reading(t *testing.T, forbidden string, there ...client.Object) *reconciler {
+func newTestReconciler(t *testing.T, forbidden string, present ...client.Object) *reconciler {
 	t.Helper()
 	scheme := runtime.NewScheme()
 	if err := corev1.AddToScheme(scheme); err != nil {
@@ -71,8 +71,8 @@ func reading(t *testing.T, forbidden string, there ...client.Object) *reconciler
 	for _, k := range []string{"AWSCluster", "AzureCluster", "FooCluster", "DockerCluster"} {
 		kinds.Add(schema.GroupVersionKind{Group: infraGroup, Version: "v1", Kind: k}, meta.RESTScopeNamespace)
 	}
-	there = append(there, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "key"}, Data: map[string][]byte{"token": []byte("hidden")}})
-	live := interceptor.NewClient(fake.NewClientBuilder().WithScheme(scheme).WithObjects(there...).Build(), interceptor.Funcs{
+	present = append(present, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "key"}, Data: map[string][]byte{"token": []byte("hidden")}})
+	live := interceptor.NewClient(fake.NewClientBuilder().WithScheme(scheme).WithObjects(present...).Build(), interceptor.Funcs{
 		Get: func(ctx context.Context, c client.WithWatch, key client.ObjectKey, o client.Object, opts ...client.GetOption) error {
 			kind := o.GetObjectKind().GroupVersionKind().Kind
 			if _, isSecret := o.(*corev1.Secret); isSecret {
@@ -87,7 +87,7 @@ func reading(t *testing.T, forbidden string, there ...client.Object) *reconciler
 	family := func(kind, field string) InfraCluster {
 		return InfraCluster{GroupKind: schema.GroupKind{Group: infraGroup, Kind: kind}, CredentialField: field}
 	}
-	return &reconciler{live: live, kinds: kinds, Options: Options{InfraClusters: []InfraCluster{
+	return &reconciler{live: live, mapper: kinds, Options: Options{InfraClusters: []InfraCluster{
 		family("AWSCluster", "identityRef"), family("AzureCluster", "identityRef"), family("FooCluster", ""),
 	}}}
 }
@@ -117,13 +117,13 @@ func TestCredentials(t *testing.T) {
 		forbidden string
 		// want is group/kind/namespace/name, or "" for default credentials. wantMessage is a substring
 		// of the expected Problem.
-		want, says string
-		secret     bool
+		want, wantMessage string
+		secret            bool
 	}{
 		"no reference":                      {},
 		"credentialRef":                     {own: ref("", "Secret", "key"), want: "/Secret/ns/key", secret: true},
 		"credentialRef takes precedence":    {own: ref("foo", "Account", "a"), infra: "FooCluster", forbidden: "FooCluster", want: "foo/Account/ns/a"},
-		"credentialRef not found":           {own: ref("", "", "none"), says: "spec.credentialRef"},
+		"credentialRef not found":           {own: ref("", "", "none"), wantMessage: "spec.credentialRef"},
 		"unlisted kind is ignored":          {infra: "DockerCluster", forbidden: "DockerCluster", spec: named("credentialRef", named("name", "key"))},
 		"InfraCluster without reference":    {infra: "AWSCluster", spec: named()},
 		"empty reference":                   {infra: "AWSCluster", spec: named("identityRef", named("kind", "", "name", nil))},
@@ -132,46 +132,46 @@ func TestCredentials(t *testing.T) {
 		"inherited from custom field":       {infra: "AWSCluster", spec: named("identityRef", named("kind", "AWSClusterRoleIdentity", "name", "a")), want: infraGroup + "/AWSClusterRoleIdentity/ns/a"},
 		"identity in another namespace":     {infra: "AzureCluster", spec: named("identityRef", named("apiVersion", "g/v1", "kind", "AzureClusterIdentity", "namespace", "x", "name", "a")), want: "g/AzureClusterIdentity/x/a"},
 		"Secret with apiVersion":            {infra: "AzureCluster", spec: named("identityRef", named("apiVersion", "v1", "kind", "Secret", "name", "key")), want: "/Secret/ns/key", secret: true},
-		"Secret in another namespace":       {infra: "AzureCluster", spec: named("identityRef", named("kind", "Secret", "namespace", "x", "name", "key")), says: "in namespace x"},
+		"Secret in another namespace":       {infra: "AzureCluster", spec: named("identityRef", named("kind", "Secret", "namespace", "x", "name", "key")), wantMessage: "in namespace x"},
 		"unknown fields":                    {infra: "FooCluster", spec: named("credentialRef", named("name", "key", "cloudName", "c", "cacert", int64(7))), want: "/Secret/ns/key", secret: true},
-		"inherited Secret not found":        {infra: "FooCluster", spec: named("credentialRef", named("name", "none")), says: "spec.credentialRef of FooCluster foocluster"},
-		"no name":                           {infra: "AWSCluster", spec: named("identityRef", named("kind", "AWSClusterRoleIdentity")), says: "name is required"},
-		"reference is not an object":        {infra: "AWSCluster", spec: named("identityRef", "a"), says: "must be an object"},
-		"name is not a string":              {infra: "AWSCluster", spec: named("identityRef", named("name", int64(7))), says: "name must be a string"},
-		"malformed spec":                    {infra: "AWSCluster", spec: "a", says: "spec.identityRef of AWSCluster awscluster"},
-		"InfraCluster forbidden":            {infra: "AWSCluster", forbidden: "AWSCluster", says: "user foo lacks permission"},
-		"forbidden during deletion":         {infra: "AWSCluster", forbidden: "AWSCluster", annotations: last, deleted: true, says: "user foo lacks permission"},
-		"Secret forbidden":                  {infra: "FooCluster", spec: named("credentialRef", named("name", "key")), forbidden: "Secret", says: "user foo lacks permission"},
-		"InfraCluster not created yet":      {infra: "AWSCluster", says: "does not exist"},
+		"inherited Secret not found":        {infra: "FooCluster", spec: named("credentialRef", named("name", "none")), wantMessage: "spec.credentialRef of FooCluster foocluster"},
+		"no name":                           {infra: "AWSCluster", spec: named("identityRef", named("kind", "AWSClusterRoleIdentity")), wantMessage: "name is required"},
+		"reference is not an object":        {infra: "AWSCluster", spec: named("identityRef", "a"), wantMessage: "must be an object"},
+		"name is not a string":              {infra: "AWSCluster", spec: named("identityRef", named("name", int64(7))), wantMessage: "name must be a string"},
+		"malformed spec":                    {infra: "AWSCluster", spec: "a", wantMessage: "spec.identityRef of AWSCluster awscluster"},
+		"InfraCluster forbidden":            {infra: "AWSCluster", forbidden: "AWSCluster", wantMessage: "user foo lacks permission"},
+		"forbidden during deletion":         {infra: "AWSCluster", forbidden: "AWSCluster", annotations: last, deleted: true, wantMessage: "user foo lacks permission"},
+		"Secret forbidden":                  {infra: "FooCluster", spec: named("credentialRef", named("name", "key")), forbidden: "Secret", wantMessage: "user foo lacks permission"},
+		"InfraCluster not created yet":      {infra: "AWSCluster", wantMessage: "does not exist"},
 		"InfraCluster deleted":              {infra: "AWSCluster", annotations: last, want: "/Secret/ns/key", secret: true},
 		"Cluster deleted":                   {annotations: last, want: "/Secret/ns/key", secret: true},
 		"deletion without saved reference":  {infra: "AWSCluster", deleted: true},
-		"malformed annotation":              {infra: "AWSCluster", annotations: map[string]string{contract.CredentialsAnnotation: "mine"}, says: contract.CredentialsAnnotation},
-		"empty annotation":                  {annotations: map[string]string{contract.CredentialsAnnotation: "{}"}, says: contract.CredentialsAnnotation},
+		"malformed annotation":              {infra: "AWSCluster", annotations: map[string]string{contract.CredentialsAnnotation: "mine"}, wantMessage: contract.CredentialsAnnotation},
+		"empty annotation":                  {annotations: map[string]string{contract.CredentialsAnnotation: "{}"}, wantMessage: contract.CredentialsAnnotation},
 		"InfraCluster overrides annotation": {infra: "FooCluster", annotations: map[string]string{contract.CredentialsAnnotation: "mine"}, spec: named("credentialRef", named("name", "key")), want: "/Secret/ns/key", secret: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			o := newKept(tc.annotations)
+			o := newSpecObject(tc.annotations)
 			o.spec.CredentialRef = tc.own
 			if tc.deleted {
 				now := metav1.Now()
 				o.SetDeletionTimestamp(&now)
 			}
-			var there []client.Object
+			var present []client.Object
 			var cluster *unstructured.Unstructured
 			if tc.infra != "" {
 				cluster = clusterOf(tc.infra, "Plane")
 			}
 			if tc.spec != nil {
-				there = append(there, of(infraGroup, "v1", tc.infra, tc.spec))
+				present = append(present, newUnstructured(infraGroup, "v1", tc.infra, tc.spec))
 			}
-			got, problem, err := reading(t, tc.forbidden, there...).credentials(t.Context(), o, cluster)
+			got, problem, err := newTestReconciler(t, tc.forbidden, present...).credentials(t.Context(), o, cluster)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if tc.says != "" {
-				if problem == nil || problem.Reason != contract.ReasonCredentialsNotFound || !strings.Contains(problem.Message, tc.says) {
-					t.Errorf("got problem %+v and credentials %+v, want a problem containing %q", problem, got, tc.says)
+			if tc.wantMessage != "" {
+				if problem == nil || problem.Reason != contract.ReasonCredentialsNotFound || !strings.Contains(problem.Message, tc.wantMessage) {
+					t.Errorf("got problem %+v and credentials %+v, want a problem containing %q", problem, got, tc.wantMessage)
 				}
 				return
 			}
@@ -189,16 +189,16 @@ func TestCredentials(t *testing.T) {
 	}
 }
 
-func TestCredentialsAreRemembered(t *testing.T) {
-	o := newKept(nil)
+func TestOnlyInheritedCredentialRefIsSaved(t *testing.T) {
+	o := newSpecObject(nil)
 	used := Credentials{Ref: &contract.CredentialReference{APIGroup: "g", Kind: "Account", Name: "a"}, Namespace: "x", Secret: Secret{"token": []byte("hidden")}}
-	remember(o, used)
-	got, err := remembered(o)
+	saveCredentialRef(o, used)
+	got, err := loadCredentialRef(o)
 	if err != nil || got.Ref == nil || *got.Ref != *used.Ref || got.Namespace != "x" || strings.Contains(o.GetAnnotations()[contract.CredentialsAnnotation], "hidden") {
 		t.Errorf("annotations %v load as %+v, %v, want the saved reference without Secret data", o.GetAnnotations(), got, err)
 	}
 	o.spec.CredentialRef = used.Ref
-	remember(o, used)
+	saveCredentialRef(o, used)
 	if len(o.GetAnnotations()) > 0 {
 		t.Errorf("got annotations %v, want none when spec.credentialRef is set", o.GetAnnotations())
 	}
@@ -225,7 +225,7 @@ func TestCredentialFieldsOfInfraClusters(t *testing.T) {
 				t.Errorf("version %s has no spec.%s.name", v.Name, field)
 			}
 			example := map[string]any{"name": "a", "kind": "VSphereClusterIdentity"}
-			got, err := namedBy(of(infraGroup, "v1", kind, map[string]any{field: example}), field)
+			got, err := parseCredentialRef(newUnstructured(infraGroup, "v1", kind, map[string]any{field: example}), field)
 			if err != nil || got.Ref == nil || got.Ref.Name != "a" || got.Ref.APIGroup != infraGroup {
 				t.Errorf("got %+v, %v, want a reference to a in the infrastructure group", got, err)
 			}
@@ -235,8 +235,8 @@ func TestCredentialFieldsOfInfraClusters(t *testing.T) {
 
 // If reading the control plane object is forbidden, the role must be reported as unknown instead of
 // defaulting to a workload.
-func TestControlPlaneThatMayNotBeRead(t *testing.T) {
-	plane := of(infraGroup, "v1", "DockerCluster", nil) // Any kind can act as the control plane.
+func TestIsControlPlane(t *testing.T) {
+	plane := newUnstructured(infraGroup, "v1", "DockerCluster", nil) // Any kind can act as the control plane.
 	plane.SetAnnotations(map[string]string{"loadbalancer.cluster.x-k8s.io/name": "lb"})
 	for name, tc := range map[string]struct {
 		forbidden    string
@@ -258,7 +258,7 @@ func TestControlPlaneThatMayNotBeRead(t *testing.T) {
 				cluster.SetAnnotations(map[string]string{"loadbalancer.cluster.x-k8s.io/name": tc.annotation})
 			}
 			l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "lb"}, Spec: clusterv1.LoadBalancerSpec{Role: tc.role}}
-			yes, problem, err := reading(t, tc.forbidden, plane.DeepCopy()).controlPlane(t.Context(), l, cluster)
+			yes, problem, err := newTestReconciler(t, tc.forbidden, plane.DeepCopy()).isControlPlane(t.Context(), l, cluster)
 			if err != nil || yes != tc.yes || (problem != nil) != tc.unknown {
 				t.Errorf("got %t, %+v, %v, want %t (problem: %t)", yes, problem, err, tc.yes, tc.unknown)
 			}

@@ -16,64 +16,64 @@ import (
 
 // prepare builds the desired state and writes the finalizer and the endpoint to the provider
 // object. If it returns a Problem, the caller must not call the provider.
-func (p *pass) wanted(ctx context.Context, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured) (Wanted, *diag.Problem, error) {
+func (p *scope) prepare(ctx context.Context, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured) (Desired, *diag.Problem, error) {
 	spec, _ := p.o.Contract()
 	if problem, err := p.checkID(ctx, spec); problem != nil || err != nil {
-		return Wanted{}, problem, err
+		return Desired{}, problem, err
 	}
-	controlPlane, unknown, err := p.controlPlane(ctx, l, cluster)
+	controlPlane, unknown, err := p.isControlPlane(ctx, l, cluster)
 	if err != nil || unknown != nil && spec.ID == "" {
-		return Wanted{}, unknown, err
+		return Desired{}, unknown, err
 	}
-	p.refused = unknown
-	way := gate(said{
-		cluster: capicontract.ValidEndpoint(cluster), loadBalancer: value(l.Spec.Endpoint), own: value(spec.Endpoint),
+	p.rejected = unknown
+	decision := resolveEndpoint(endpointSources{
+		cluster: capicontract.ValidEndpoint(cluster), loadBalancer: endpointOrZero(l.Spec.Endpoint), object: endpointOrZero(spec.Endpoint),
 		controlPlane: controlPlane, exists: spec.ID != "",
 	})
-	if way.wait != nil {
-		return Wanted{}, way.wait, nil
+	if decision.wait != nil {
+		return Desired{}, decision.wait, nil
 	}
-	p.differs = way.differs
+	p.endpointMismatch = decision.endpointMismatch
 	check, err := p.healthCheck(ctx, l, controlPlane)
 	if err != nil {
-		return Wanted{}, nil, err
+		return Desired{}, nil, err
 	}
-	w := Wanted{
-		Name: p.o.GetNamespace() + "/" + p.o.GetName(), Endpoint: way.endpoint, Ports: portsOf(l, controlPlane, way.endpoint),
+	w := Desired{
+		Name: p.o.GetNamespace() + "/" + p.o.GetName(), Endpoint: decision.endpoint, Ports: effectivePorts(l, controlPlane, decision.endpoint),
 		HealthCheck: check, SourceRanges: l.Spec.SourceRanges, ProxyProtocol: l.Spec.ProxyProtocol,
 		ClientAffinity: l.Spec.SessionAffinity == clusterv1.SessionAffinityClientIP,
 	}
 	if !isSet(w.Endpoint) {
 		w.Endpoint = clusterv1.Endpoint{}
 	}
-	if problem := p.Supports.refuse(w, l); problem != nil && spec.ID == "" {
-		return Wanted{}, problem, nil
+	if problem := p.Supports.validate(w, l); problem != nil && spec.ID == "" {
+		return Desired{}, problem, nil
 	} else if problem != nil && unknown == nil {
-		p.refused = problem
+		p.rejected = problem
 	}
 	var problem *diag.Problem
 	if w.Credentials, problem, err = p.credentials(ctx, p.o, cluster); problem != nil || err != nil {
-		return Wanted{}, problem, err
+		return Desired{}, problem, err
 	}
-	made := p.o.GetAnnotations()[contract.MadeAnnotation]
+	createdID := p.o.GetAnnotations()[contract.CreatedIDAnnotation]
 	if err := p.patch(ctx, func(o Object) {
 		spec, _ := o.Contract()
 		controllerutil.AddFinalizer(o, contract.Finalizer)
-		if way.push != nil {
-			spec.Endpoint = way.push
+		if decision.push != nil {
+			spec.Endpoint = decision.push
 		}
 		if spec.ID == "" {
-			spec.ID = made // Restore the ID if the object was reapplied without it.
+			spec.ID = createdID // Restore the ID if the object was reapplied without it.
 		}
-		remember(o, w.Credentials)
+		saveCredentialRef(o, w.Credentials)
 	}); err != nil {
-		return Wanted{}, nil, err
+		return Desired{}, nil, err
 	}
 	w.Ref, err = p.ref(w.Credentials)
 	return w, nil, err
 }
 
-func (p *pass) ref(c Credentials) (Ref, error) {
+func (p *scope) ref(c Credentials) (Ref, error) {
 	o, err := copyOf(p.o)
 	spec, _ := p.o.Contract()
 	return Ref{ID: spec.ID, Owner: string(p.o.GetUID()), Object: o, Credentials: c}, err
@@ -81,20 +81,20 @@ func (p *pass) ref(c Credentials) (Ref, error) {
 
 // checkID returns a Problem if spec.id changed after creation or another object manages the same
 // ID.
-func (p *pass) checkID(ctx context.Context, spec *contract.Spec) (*diag.Problem, error) {
-	made := p.o.GetAnnotations()[contract.MadeAnnotation]
-	if made != "" && spec.ID != "" && made != spec.ID {
-		return diag.Problemf(contract.ReasonIDChanged, "spec.id was changed to %s, but this object created load balancer %s. Revert spec.id, and use a new object to adopt another load balancer.", spec.ID, made), nil
+func (p *scope) checkID(ctx context.Context, spec *contract.Spec) (*diag.Problem, error) {
+	createdID := p.o.GetAnnotations()[contract.CreatedIDAnnotation]
+	if createdID != "" && spec.ID != "" && createdID != spec.ID {
+		return diag.Problemf(contract.ReasonIDChanged, "spec.id was changed to %s, but this object created load balancer %s. Revert spec.id, and use a new object to adopt another load balancer.", spec.ID, createdID), nil
 	}
 	if spec.ID == "" {
 		return nil, nil
 	}
-	same, err := p.objects(ctx, client.MatchingFields{indexID: spec.ID})
+	same, err := p.listObjects(ctx, client.MatchingFields{indexID: spec.ID})
 	if err != nil {
 		return nil, err
 	}
 	for _, x := range same {
-		if x.GetUID() != p.o.GetUID() && older(x, p.o) {
+		if x.GetUID() != p.o.GetUID() && takesPrecedence(x, p.o) {
 			return diag.Problemf(contract.ReasonIDInUse, "spec.id: load balancer %s is already managed by %s/%s. Remove spec.id from one of the two objects.", spec.ID, x.GetNamespace(), x.GetName()), nil
 		}
 	}
@@ -103,7 +103,7 @@ func (p *pass) checkID(ctx context.Context, spec *contract.Spec) (*diag.Problem,
 
 // takesPrecedence reports whether a wins over b when both claim the same ID. An object with the
 // finalizer wins, then the older object, then the lower UID.
-func older(a, b Object) bool {
+func takesPrecedence(a, b Object) bool {
 	if has := controllerutil.ContainsFinalizer(a, contract.Finalizer); has != controllerutil.ContainsFinalizer(b, contract.Finalizer) {
 		return has
 	}
@@ -116,7 +116,7 @@ func older(a, b Object) bool {
 
 // patch applies change to the object's metadata and spec with an optimistic lock. It skips no-op
 // writes.
-func (p *pass) patch(ctx context.Context, change func(Object)) error {
+func (p *scope) patch(ctx context.Context, change func(Object)) error {
 	next, err := copyOf(p.o)
 	if err != nil {
 		return err

@@ -12,8 +12,8 @@ import (
 
 // endpointSources holds the endpoints set on the Cluster, the LoadBalancer and the provider object.
 // Any of them may be empty.
-type said struct {
-	cluster, loadBalancer, own clusterv1.Endpoint
+type endpointSources struct {
+	cluster, loadBalancer, object clusterv1.Endpoint
 	// controlPlane is true for a control plane load balancer. Otherwise the Cluster's endpoint is
 	// ignored.
 	controlPlane bool
@@ -22,7 +22,7 @@ type said struct {
 }
 
 // endpointDecision is the result of resolveEndpoint.
-type passage struct {
+type endpointDecision struct {
 	// wait, if set, explains why the load balancer cannot be created yet.
 	wait *diag.Problem
 	// push, if set, must be written to the provider object's spec.endpoint before calling the
@@ -32,13 +32,13 @@ type passage struct {
 	endpoint clusterv1.Endpoint
 	// endpointMismatch is set if the existing load balancer keeps an endpoint other than the
 	// requested one.
-	differs *diag.Problem
+	endpointMismatch *diag.Problem
 }
 
 // resolveEndpoint decides which endpoint to use. It delays creation until the Cluster's endpoint
 // has propagated to the LoadBalancer, whose endpoint overrides that of the provider object. Once
 // the load balancer exists, its endpoint is fixed, because certificates and kubeconfigs contain it.
-func gate(s said) passage {
+func resolveEndpoint(s endpointSources) endpointDecision {
 	cluster := clusterv1.Endpoint{}
 	if s.controlPlane {
 		cluster = s.cluster
@@ -47,18 +47,18 @@ func gate(s said) passage {
 	case !isSet(cluster) || sameEndpoint(cluster, s.loadBalancer):
 	case s.exists: // Other controllers handle a mismatch between the Cluster and the LoadBalancer.
 	case !isSet(s.loadBalancer):
-		return passage{wait: diag.Problemf(contract.ReasonEndpointNotPropagated, "Waiting for the Cluster's endpoint %s to be copied to the LoadBalancer's spec.endpoint.", text(cluster))}
+		return endpointDecision{wait: diag.Problemf(contract.ReasonEndpointNotPropagated, "Waiting for the Cluster's endpoint %s to be copied to the LoadBalancer's spec.endpoint.", formatEndpoint(cluster))}
 	default:
-		return passage{wait: diag.Problemf(contract.ReasonEndpointConflict, "The Cluster's endpoint %s differs from the LoadBalancer's spec.endpoint %s. Set both to the same value.", text(cluster), text(s.loadBalancer))}
+		return endpointDecision{wait: diag.Problemf(contract.ReasonEndpointConflict, "The Cluster's endpoint %s differs from the LoadBalancer's spec.endpoint %s. Set both to the same value.", formatEndpoint(cluster), formatEndpoint(s.loadBalancer))}
 	}
 	switch {
-	case !isSet(s.loadBalancer) || sameEndpoint(s.loadBalancer, s.own):
-		return passage{endpoint: s.own}
-	case s.exists && isSet(s.own):
-		return passage{endpoint: s.own, differs: diag.Problemf(contract.ReasonEndpointMismatch, "The LoadBalancer's spec.endpoint is %s, but the external load balancer already uses %s. Revert spec.endpoint, or delete this object to replace the load balancer.", text(s.loadBalancer), text(s.own))}
+	case !isSet(s.loadBalancer) || sameEndpoint(s.loadBalancer, s.object):
+		return endpointDecision{endpoint: s.object}
+	case s.exists && isSet(s.object):
+		return endpointDecision{endpoint: s.object, endpointMismatch: diag.Problemf(contract.ReasonEndpointMismatch, "The LoadBalancer's spec.endpoint is %s, but the external load balancer already uses %s. Revert spec.endpoint, or delete this object to replace the load balancer.", formatEndpoint(s.loadBalancer), formatEndpoint(s.object))}
 	}
 	push := s.loadBalancer
-	return passage{push: &push, endpoint: push}
+	return endpointDecision{push: &push, endpoint: push}
 }
 
 // isSet reports whether e has both a host and a port. Manifests may leave either one null.
@@ -68,11 +68,11 @@ func sameEndpoint(a, b clusterv1.Endpoint) bool {
 	return strings.EqualFold(a.Host, b.Host) && a.Port == b.Port
 }
 
-func text(e clusterv1.Endpoint) string {
+func formatEndpoint(e clusterv1.Endpoint) string {
 	return net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port)))
 }
 
-func value(e *clusterv1.Endpoint) clusterv1.Endpoint {
+func endpointOrZero(e *clusterv1.Endpoint) clusterv1.Endpoint {
 	if e == nil {
 		return clusterv1.Endpoint{}
 	}

@@ -21,9 +21,9 @@ const defaultPort = capicontract.DefaultAPIServerPort
 
 var clusterKind = schema.GroupKind{Group: clusterv1.GroupVersion.Group, Kind: "Cluster"}
 
-// referencedName returns the name in l's spec.infrastructureRef if it refers to this provider's
+// referencedName returns the name in l's spec.validateInfrastructureRef if it refers to this provider's
 // kind.
-func (r *reconciler) refersTo(l *clusterv1.LoadBalancer) (string, bool) {
+func (r *reconciler) referencedName(l *clusterv1.LoadBalancer) (string, bool) {
 	ref := l.Spec.InfrastructureRef
 	if ref == nil || ref.APIGroup != r.kind.Group || ref.Kind != r.kind.Kind {
 		return "", false
@@ -41,7 +41,7 @@ func (r *reconciler) loadBalancers(ctx context.Context, o Object) ([]*clusterv1.
 	var out []*clusterv1.LoadBalancer
 	for i := range all.Items {
 		l := &all.Items[i]
-		if name, ok := r.refersTo(l); ok && name == o.GetName() || ownedBy(o, l.Name) {
+		if name, ok := r.referencedName(l); ok && name == o.GetName() || ownedBy(o, l.Name) {
 			out = append(out, l)
 		}
 	}
@@ -58,18 +58,18 @@ func (r *reconciler) cluster(ctx context.Context, o Object, l *clusterv1.LoadBal
 	if name == "" {
 		return nil, nil
 	}
-	return capicontract.Read(ctx, r.live, r.kinds, clusterKind, o.GetNamespace(), name)
+	return capicontract.Read(ctx, r.live, r.mapper, clusterKind, o.GetNamespace(), name)
 }
 
 // isControlPlane reports whether l is the control plane load balancer of its Cluster. It returns a
 // Problem if the controller lacks the permission to find out.
-func (r *reconciler) controlPlane(ctx context.Context, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured) (bool, *diag.Problem, error) {
+func (r *reconciler) isControlPlane(ctx context.Context, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured) (bool, *diag.Problem, error) {
 	if l.Spec.Role != "" || cluster == nil {
 		return lifecycle.RoleOf(l, "") == clusterv1.RoleControlPlane, nil, nil
 	}
 	var annotations map[string]string
 	if ref, found := capicontract.ReferenceOf(cluster, "controlPlaneRef"); found && cluster.GetAnnotations()[lifecycle.NameAnnotation] == "" {
-		plane, err := capicontract.Read(ctx, r.live, r.kinds, ref.Kind, cluster.GetNamespace(), ref.Name)
+		plane, err := capicontract.Read(ctx, r.live, r.mapper, ref.Kind, cluster.GetNamespace(), ref.Name)
 		switch {
 		case apierrors.IsForbidden(err):
 			return false, diag.Problemf(contract.ReasonRoleUnknown, "Cannot determine whether LoadBalancer %s serves the control plane of Cluster %s: reading %s: %v. Grant the provider this permission, or set spec.role on the LoadBalancer.", l.Name, cluster.GetName(), ref, err), nil
@@ -79,13 +79,13 @@ func (r *reconciler) controlPlane(ctx context.Context, l *clusterv1.LoadBalancer
 			annotations = plane.GetAnnotations()
 		}
 	}
-	return lifecycle.RoleOf(l, lifecycle.NamedBy(cluster.GetName(), cluster.GetAnnotations(), annotations)) == clusterv1.RoleControlPlane, nil, nil
+	return lifecycle.RoleOf(l, lifecycle.ControlPlaneLoadBalancerName(cluster.GetName(), cluster.GetAnnotations(), annotations)) == clusterv1.RoleControlPlane, nil, nil
 }
 
 // pauseMessage returns why reconciliation is paused, or "" if it is not. Moving a Cluster to
 // another hub counts as a pause: the move clears annotations and deletes the objects here, but the
 // new hub still needs the load balancer.
-func heldBy(o Object, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured) string {
+func pauseMessage(o Object, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured) string {
 	if l == nil {
 		return capicontract.PauseMessage(cluster, o)
 	}
@@ -94,7 +94,7 @@ func heldBy(o Object, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructu
 
 // effectivePorts returns the ports of l with defaults applied. A control plane load balancer
 // without ports gets one that forwards to the default API server port.
-func portsOf(l *clusterv1.LoadBalancer, controlPlane bool, e clusterv1.Endpoint) []clusterv1.Port {
+func effectivePorts(l *clusterv1.LoadBalancer, controlPlane bool, e clusterv1.Endpoint) []clusterv1.Port {
 	ports := slices.Clone(l.Spec.Ports)
 	if len(ports) == 0 && controlPlane {
 		ports = []clusterv1.Port{{Name: "https", Port: defaultPort, TargetPort: defaultPort}}

@@ -12,27 +12,27 @@ import (
 )
 
 // desiredTarget is a target from a selected TargetGroup.
-type target struct {
-	Member
+type desiredTarget struct {
+	Target
 	// disabled is true if the target drains because of the disabled annotation rather than for
 	// removal.
 	disabled bool
 	// overQuota is true if the target exceeds the Tenant's quota. It is not added, but stays if
 	// already registered.
-	beyond bool
+	overQuota bool
 	// missing explains why the target has no usable address.
 	missing *diag.Problem
-	// drainTimeout limits how long open connections may continue during a drain. Zero means no limit.
-	drainFor time.Duration
+	// setDrainTimeout limits how long open connections may continue during a drain. Zero means no limit.
+	drainTimeout time.Duration
 }
 
 // planInput is the input to plan.
-type scene struct {
-	targets []target
+type planInput struct {
+	targets []desiredTarget
 	// complete is false if targets may be missing entries. In that case, unlisted targets stay
 	// registered.
-	complete bool
-	outside  []MemberState
+	complete   bool
+	registered []TargetState
 	// before is the previous value of status.targets.
 	before []clusterv1.TargetStatus
 	// stopped maps an address to the time when this process first saw it draining or deregistered.
@@ -40,35 +40,35 @@ type scene struct {
 	stopped map[string]time.Time
 	now     time.Time
 	settle  time.Duration
-	// drainTimeout applies to registered targets that are not in any TargetGroup.
-	drainFor time.Duration
+	// setDrainTimeout applies to registered targets that are not in any TargetGroup.
+	drainTimeout time.Duration
 }
 
 // targetPlan holds the targets to register with the provider and the statuses to report.
-type planned struct {
-	want    []Member
+type targetPlan struct {
+	want    []Target
 	targets []clusterv1.TargetStatus
 	// unexpected lists addresses that were added directly at the provider.
-	strangers []string
+	unexpected []string
 	// inProgress is true if some target has not reached its desired state.
-	again bool
+	inProgress bool
 }
 
 // plan computes the targets to register and derives their statuses from the state that the provider
 // reported. A target that is being removed stays registered as draining until Options.Settle has
 // elapsed and its connections have closed or timed out.
-func plan(s scene) planned {
-	outside := map[string]MemberState{}
-	for _, m := range s.outside {
-		outside[m.Address] = m
+func plan(s planInput) targetPlan {
+	registered := map[string]TargetState{}
+	for _, m := range s.registered {
+		registered[m.Address] = m
 	}
 	serving := map[string]bool{}
 	for _, t := range s.targets {
-		if t.Address != "" && !t.Draining && (!t.beyond || takes(outside, t.Address)) {
+		if t.Address != "" && !t.Draining && (!t.overQuota || isServing(registered, t.Address)) {
 			serving[t.Address] = true
 		}
 	}
-	var p planned
+	var p targetPlan
 	known := map[string]bool{}
 	complete := s.complete
 	for _, t := range s.targets {
@@ -86,42 +86,42 @@ func plan(s scene) planned {
 			if t.Draining {
 				status.State = contract.StateRemoving
 			}
-		case t.beyond && !t.Draining && !takes(outside, t.Address):
+		case t.overQuota && !t.Draining && !isServing(registered, t.Address):
 			known[t.Address] = true
 			status.State, status.Reason = contract.StateWaiting, contract.ReasonQuotaExceeded
-			status.Message = "The Tenant's target quota is exceeded. Remove other targets, or ask the hub operator to raise spec.quota.targets."
-			if m, there := outside[t.Address]; there { // Let the drain finish.
-				left := p.leave(s, t.Member, m, there, t.drainFor, contract.StateRemoving, contract.StateRemoved)
+			status.Message = "The Tenant's target quota is exceeded. Remove other targets, or ask the hub administrator to raise spec.quota.targets."
+			if m, present := registered[t.Address]; present { // Let the drain finish.
+				left := p.drain(s, t.Target, m, present, t.drainTimeout, contract.StateRemoving, contract.StateRemoved)
 				status.State = left.State
 			}
 		case !t.Draining:
 			known[t.Address] = true
 			delete(s.stopped, t.Address)
-			p.want = append(p.want, t.Member)
-			status.State = stateOf(outside[t.Address].Health)
-			p.again = p.again || status.State != contract.StateActive
+			p.want = append(p.want, t.Target)
+			status.State = stateOf(registered[t.Address].Health)
+			p.inProgress = p.inProgress || status.State != contract.StateActive
 		default:
 			if known[t.Address] {
 				continue // Report only the first draining target for each address.
 			}
 			known[t.Address] = true
-			going, gone := contract.StateRemoving, contract.StateRemoved
+			pendingState, finalState := contract.StateRemoving, contract.StateRemoved
 			if t.disabled {
-				going, gone = contract.StateDisabling, contract.StateDisabled
+				pendingState, finalState = contract.StateDisabling, contract.StateDisabled
 			}
-			m, there := outside[t.Address]
-			status = p.leave(s, t.Member, m, there, t.drainFor, going, gone)
+			m, present := registered[t.Address]
+			status = p.drain(s, t.Target, m, present, t.drainTimeout, pendingState, finalState)
 		}
 		p.targets = append(p.targets, status)
 	}
-	p.others(s, outside, known, complete)
-	slices.SortFunc(p.want, func(a, b Member) int { return cmp.Compare(a.Address, b.Address) })
+	p.removeUnlisted(s, registered, known, complete)
+	slices.SortFunc(p.want, func(a, b Target) int { return cmp.Compare(a.Address, b.Address) })
 	return p
 }
 
 // removeUnlisted drains addresses that are registered or in the previous status, but not in any
 // TargetGroup.
-func (p *planned) others(s scene, outside map[string]MemberState, known map[string]bool, complete bool) {
+func (p *targetPlan) removeUnlisted(s planInput, registered map[string]TargetState, known map[string]bool, complete bool) {
 	names := map[string]string{}
 	for _, t := range s.before {
 		if t.Address != "" && !known[t.Address] {
@@ -129,22 +129,22 @@ func (p *planned) others(s scene, outside map[string]MemberState, known map[stri
 		}
 	}
 	left := maps.Clone(names)
-	for a := range outside {
+	for a := range registered {
 		if !known[a] && names[a] == "" {
 			left[a] = a
 		}
 	}
 	for _, a := range slices.Sorted(maps.Keys(left)) {
-		m, there := outside[a]
+		m, present := registered[a]
 		if !complete {
-			if there { // Keep the target registered in its current state.
-				p.want = append(p.want, Member{Name: left[a], Address: a, Weight: 1, Draining: m.Health == MemberDraining})
+			if present { // Keep the target registered in its current state.
+				p.want = append(p.want, Target{Name: left[a], Address: a, Weight: 1, Draining: m.Health == TargetDraining})
 			}
 			continue
 		}
-		status := p.leave(s, Member{Name: left[a], Address: a, Weight: 1}, m, there, s.drainFor, contract.StateRemoving, contract.StateRemoved)
+		status := p.drain(s, Target{Name: left[a], Address: a, Weight: 1}, m, present, s.drainTimeout, contract.StateRemoving, contract.StateRemoved)
 		if names[a] == "" {
-			p.strangers = append(p.strangers, a)
+			p.unexpected = append(p.unexpected, a)
 		}
 		if left[a] == a {
 			status.Reason = contract.ReasonUnexpectedTarget
@@ -159,18 +159,18 @@ func (p *planned) others(s scene, outside map[string]MemberState, known map[stri
 }
 
 // drain advances the removal of a target and returns its status.
-func (p *planned) leave(s scene, m Member, now MemberState, there bool, drainFor time.Duration, going, gone string) clusterv1.TargetStatus {
-	status := clusterv1.TargetStatus{Name: m.Name, Address: m.Address, State: going}
+func (p *targetPlan) drain(s planInput, m Target, observed TargetState, present bool, drainTimeout time.Duration, pendingState, finalState string) clusterv1.TargetStatus {
+	status := clusterv1.TargetStatus{Name: m.Name, Address: m.Address, State: pendingState}
 	m.Draining = true
-	if there && now.Health != MemberDraining {
+	if present && observed.Health != TargetDraining {
 		delete(s.stopped, m.Address)
-		p.want, p.again = append(p.want, m), true
+		p.want, p.inProgress = append(p.want, m), true
 		return status
 	}
-	if !there && slices.ContainsFunc(s.before, func(b clusterv1.TargetStatus) bool {
-		return b.Name == m.Name && b.Address == m.Address && b.State == gone
+	if !present && slices.ContainsFunc(s.before, func(b clusterv1.TargetStatus) bool {
+		return b.Name == m.Name && b.Address == m.Address && b.State == finalState
 	}) {
-		status.State = gone // Trust the previous status, which survives controller restarts.
+		status.State = finalState // Trust the previous status, which survives controller restarts.
 		return status
 	}
 	since, seen := s.stopped[m.Address]
@@ -180,43 +180,43 @@ func (p *planned) leave(s scene, m Member, now MemberState, there bool, drainFor
 	}
 	passed := s.now.Sub(since)
 	settled := passed >= s.settle
-	if !there && settled {
-		status.State = gone
+	if !present && settled {
+		status.State = finalState
 		return status
 	}
-	p.again = true
+	p.inProgress = true
 	status.Reason, status.Message = contract.ReasonWaitingForDrain, "Waiting for the drain to take full effect and for open connections to close."
-	ended := now.Connections != nil && *now.Connections == 0 || drainFor > 0 && passed >= drainFor || now.Connections == nil && drainFor == 0
-	if there && !(settled && ended) {
+	ended := observed.Connections != nil && *observed.Connections == 0 || drainTimeout > 0 && passed >= drainTimeout || observed.Connections == nil && drainTimeout == 0
+	if present && !(settled && ended) {
 		p.want = append(p.want, m)
 	}
 	return status
 }
 
 // isServing reports whether address is registered and not draining.
-func takes(outside map[string]MemberState, address string) bool {
-	m, there := outside[address]
-	return there && m.Health != MemberDraining
+func isServing(registered map[string]TargetState, address string) bool {
+	m, present := registered[address]
+	return present && m.Health != TargetDraining
 }
 
-func stateOf(h MemberPhase) string {
+func stateOf(h TargetHealth) string {
 	switch h {
-	case MemberActive:
+	case TargetActive:
 		return contract.StateActive
-	case MemberUnhealthy:
+	case TargetUnhealthy:
 		return contract.StateUnhealthy
 	}
 	return contract.StateAdding
 }
 
 // targetsDiffer reports whether the registered addresses or their drain states differ from want.
-func differ(want []Member, outside []MemberState) bool {
+func targetsDiffer(want []Target, registered []TargetState) bool {
 	draining := map[string]bool{}
-	for _, m := range outside {
-		draining[m.Address] = m.Health == MemberDraining
+	for _, m := range registered {
+		draining[m.Address] = m.Health == TargetDraining
 	}
-	return len(want) != len(draining) || slices.ContainsFunc(want, func(m Member) bool {
-		d, there := draining[m.Address]
-		return !there || d != m.Draining
+	return len(want) != len(draining) || slices.ContainsFunc(want, func(m Target) bool {
+		d, present := draining[m.Address]
+		return !present || d != m.Draining
 	})
 }

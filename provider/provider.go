@@ -34,10 +34,10 @@ type Provider interface {
 	//
 	// Ensure creates a load balancer only if ID is empty and none exists for Owner. The create
 	// request itself must tag it with Owner, so that a crash cannot leak it.
-	Ensure(ctx context.Context, wanted Wanted) (State, error)
+	Ensure(ctx context.Context, desired Desired) (State, error)
 	// SetTargets replaces the targets of a load balancer. It need not wait for the change to take
 	// effect.
-	SetTargets(ctx context.Context, ref Ref, members []Member) error
+	SetTargets(ctx context.Context, ref Ref, targets []Target) error
 	// Delete starts or continues the deletion. It is called until it returns ErrNotFound.
 	Delete(ctx context.Context, ref Ref) error
 }
@@ -57,7 +57,7 @@ type Ref struct {
 
 // Desired is the desired state of a load balancer. Optional features are set only if they are
 // enabled in Options.Supports.
-type Wanted struct {
+type Desired struct {
 	Ref
 	// Name is the namespace/name of the provider object, for display.
 	Name string `json:"name"`
@@ -76,7 +76,7 @@ type Wanted struct {
 }
 
 // Target is a host that receives traffic on each port's targetPort.
-type Member struct {
+type Target struct {
 	// Name is for display only.
 	Name string `json:"name"`
 	// Address is an IP address, or a DNS name if Supports.Names is true. It is unique within a load
@@ -96,46 +96,46 @@ type State struct {
 	Endpoint clusterv1.Endpoint `json:"endpoint,omitzero"`
 	// Pending explains why the load balancer cannot accept traffic yet. It is empty once it can.
 	Pending string        `json:"pending,omitempty"`
-	Members []MemberState `json:"targets,omitempty"`
+	Targets []TargetState `json:"targets,omitempty"`
 	// Drift has one sentence for each setting, other than targets, that changed since the last
 	// Ensure.
 	Drift []string `json:"drift,omitempty"`
 }
 
 // TargetState is the observed state of a registered target, which Fairlead may not have added.
-type MemberState struct {
-	Address string      `json:"address"`
-	Health  MemberPhase `json:"health"`
+type TargetState struct {
+	Address string       `json:"address"`
+	Health  TargetHealth `json:"health"`
 	// Connections is the number of open connections, or nil if the provider cannot count them.
 	Connections *int64 `json:"connections,omitempty"`
 }
 
 // TargetHealth indicates whether a target receives new connections.
-type MemberPhase string
+type TargetHealth string
 
 // Values of TargetHealth.
 const (
-	MemberAdding    MemberPhase = "Adding"    // Registration is in progress.
-	MemberActive    MemberPhase = "Active"    // The target receives new connections.
-	MemberUnhealthy MemberPhase = "Unhealthy" // The target fails its health check and gets no new connections.
-	MemberDraining  MemberPhase = "Draining"  // New connections stop within Options.Settle.
+	TargetAdding    TargetHealth = "Adding"    // Registration is in progress.
+	TargetActive    TargetHealth = "Active"    // The target receives new connections.
+	TargetUnhealthy TargetHealth = "Unhealthy" // The target fails its health check and gets no new connections.
+	TargetDraining  TargetHealth = "Draining"  // New connections stop within Options.Settle.
 )
 
 // ErrNotFound indicates that a load balancer is known not to exist.
 var ErrNotFound = errors.New("load balancer not found")
 
-type refusal struct{ error }
+type terminalError struct{ error }
 
-func (r refusal) Unwrap() error { return r.error }
+func (r terminalError) Unwrap() error { return r.error }
 
 // Terminal formats an error that retrying will not fix, such as an invalid field, an exceeded quota
 // or a missing permission. The controller retries only when an object changes and at each
 // Options.Resync. The message should state the cause and the fix.
-func Terminal(format string, args ...any) error { return refusal{fmt.Errorf(format, args...)} }
+func Terminal(format string, args ...any) error { return terminalError{fmt.Errorf(format, args...)} }
 
 // IsTerminal reports whether err is or wraps an error from Terminal.
 func IsTerminal(err error) bool {
-	var r refusal
+	var r terminalError
 	return errors.As(err, &r)
 }
 
@@ -153,5 +153,5 @@ const (
 	DefaultPoll    = time.Second
 	DefaultResync  = time.Minute
 	// maxBackoff is the longest delay between retries.
-	slowest = 2 * time.Minute
+	maxBackoff = 2 * time.Minute
 )

@@ -32,10 +32,10 @@ type reconciler struct {
 	client client.Client
 	// live bypasses the cache, so that stale data cannot trigger changes at the provider.
 	live   client.Reader
-	kinds  meta.RESTMapper
+	mapper meta.RESTMapper
 	events events.EventRecorder
 	log    logr.Logger
-	calls  *calls
+	calls  *callGuard
 
 	mu      sync.Mutex
 	records map[types.UID]*record
@@ -47,13 +47,13 @@ type reconciler struct {
 type record struct {
 	// ensured and targets are the serialized arguments of the last successful Ensure and SetTargets
 	// calls.
-	ensured, members string
+	ensured, targets string
 	stopped          map[string]time.Time
 	// failed describes the last update, if it failed.
-	failed attempt
+	failed failedUpdate
 	// failures counts consecutive failed reconciles, and idlePolls counts consecutive polls without a
 	// status change.
-	failures, quiet int
+	failures, idlePolls int
 	// host, lookedUp and resolves cache the last DNS lookup.
 	host     string
 	lookedUp time.Time
@@ -62,24 +62,24 @@ type record struct {
 
 // failedUpdate tracks the backoff of a failed Ensure call, so that frequent target changes do not
 // cause early retries. key identifies the desired state that failed.
-type attempt struct {
+type failedUpdate struct {
 	key     string
 	problem *diag.Problem
-	urgency urgency
+	mode    requeueMode
 	times   int
-	again   time.Time
+	retryAt time.Time
 }
 
 // recordFailure schedules the next Ensure attempt and returns how to requeue the object.
-func (a *attempt) after(u urgency, key string, o Options) urgency {
+func (a *failedUpdate) recordFailure(u requeueMode, key string, o Options) requeueMode {
 	if a.key != key {
-		*a = attempt{key: key}
+		*a = failedUpdate{key: key}
 	}
 	wait := o.Resync
-	if u == failing {
-		u, wait = underWay, backoff.Exponential(o.Poll, slowest, a.times)
+	if u == requeueBackoff {
+		u, wait = requeuePoll, backoff.Exponential(o.Poll, maxBackoff, a.times)
 	}
-	a.urgency, a.again = u, time.Now().Add(wait)
+	a.mode, a.retryAt = u, time.Now().Add(wait)
 	a.times++
 	return u
 }
@@ -119,7 +119,7 @@ func copyOf(o Object) (Object, error) {
 }
 
 // scope holds the state of a single reconcile.
-type pass struct {
+type scope struct {
 	*reconciler
 	o   Object
 	rec *record
@@ -139,7 +139,7 @@ func (r *reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	} else if err != nil {
 		return reconcile.Result{}, fmt.Errorf("reading the provider object: %w", err)
 	}
-	p := &pass{reconciler: r, o: o, rec: r.record(req.NamespacedName, o.GetUID())}
+	p := &scope{reconciler: r, o: o, rec: r.record(req.NamespacedName, o.GetUID())}
 	after, err := p.run(ctx)
 	wrote := false
 	if err == nil {
@@ -151,43 +151,43 @@ func (r *reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err != nil {
 		return reconcile.Result{}, err
 	}
-	return reconcile.Result{RequeueAfter: p.next(after, wrote)}, nil
+	return reconcile.Result{RequeueAfter: p.requeueAfter(after, wrote)}, nil
 }
 
 // requeueMode selects when to reconcile again. Higher values take precedence.
-type urgency int
+type requeueMode int
 
 const (
-	done     urgency = iota // Do not requeue.
-	atRest                  // Requeue after Options.Resync.
-	underWay                // Requeue soon, and slow down while nothing changes.
-	failing                 // Requeue with exponential backoff.
+	requeueNever   requeueMode = iota // Do not requeue.
+	requeueResync                     // Requeue after Options.Resync.
+	requeuePoll                       // Requeue soon, and slow down while nothing changes.
+	requeueBackoff                    // Requeue with exponential backoff.
 )
 
-func (p *pass) next(u urgency, changed bool) time.Duration {
+func (p *scope) requeueAfter(u requeueMode, changed bool) time.Duration {
 	switch u {
-	case done:
+	case requeueNever:
 		return 0
-	case failing:
+	case requeueBackoff:
 		p.rec.failures++
-		return backoff.Exponential(p.Poll, slowest, p.rec.failures-1)
-	case underWay:
+		return backoff.Exponential(p.Poll, maxBackoff, p.rec.failures-1)
+	case requeuePoll:
 		p.rec.failures = 0
-		if p.rec.quiet++; changed {
-			p.rec.quiet = 1
+		if p.rec.idlePolls++; changed {
+			p.rec.idlePolls = 1
 		}
-		return backoff.Exponential(p.Poll, p.Resync, (p.rec.quiet-1)/4)
+		return backoff.Exponential(p.Poll, p.Resync, (p.rec.idlePolls-1)/4)
 	}
-	p.rec.failures, p.rec.quiet = 0, 0
+	p.rec.failures, p.rec.idlePolls = 0, 0
 	return p.Resync
 }
 
 // run performs the reconcile. It returns Kubernetes API errors, and records provider errors in the
 // report.
-func (p *pass) run(ctx context.Context) (urgency, error) {
+func (p *scope) run(ctx context.Context) (requeueMode, error) {
 	all, err := p.loadBalancers(ctx, p.o)
 	if err != nil {
-		return done, err
+		return requeueNever, err
 	}
 	var l *clusterv1.LoadBalancer
 	if len(all) == 1 {
@@ -195,10 +195,10 @@ func (p *pass) run(ctx context.Context) (urgency, error) {
 	}
 	cluster, err := p.cluster(ctx, p.o, l)
 	if err != nil {
-		return done, err
+		return requeueNever, err
 	}
-	if p.paused = heldBy(p.o, l, cluster); p.paused != "" {
-		return atRest, nil
+	if p.paused = pauseMessage(p.o, l, cluster); p.paused != "" {
+		return requeueResync, nil
 	}
 	if p.o.GetDeletionTimestamp() != nil {
 		return p.delete(ctx, cluster)
@@ -210,78 +210,78 @@ func (p *pass) run(ctx context.Context) (urgency, error) {
 		return p.fail(contract.ReasonMultipleLoadBalancers, fmt.Sprintf("LoadBalancers %s and %s both refer to this object. Use a separate object for each.", all[0].Name, all[1].Name)), nil
 	}
 	p.describeTargets(l)
-	wanted, problem, err := p.wanted(ctx, l, cluster)
+	desired, problem, err := p.prepare(ctx, l, cluster)
 	if err != nil {
-		return done, err
+		return requeueNever, err
 	}
 	if problem != nil {
 		p.problem = problem
-		return atRest, nil
+		return requeueResync, nil
 	}
-	state, u, err := p.ensure(ctx, wanted)
+	state, u, err := p.ensure(ctx, desired)
 	if state == nil || err != nil {
 		return u, err
 	}
-	then, err := p.members(ctx, l, wanted.Ref, *state)
-	return max(u, then), err
+	targetsMode, err := p.syncTargets(ctx, l, desired.Ref, *state)
+	return max(u, targetsMode), err
 }
 
 // ensure creates or updates the load balancer and records its ID. If an update fails, it still
 // returns the current state so that targets can be synced. A nil state ends the reconcile.
-func (p *pass) ensure(ctx context.Context, w Wanted) (*State, urgency, error) {
+func (p *scope) ensure(ctx context.Context, w Desired) (*State, requeueMode, error) {
 	state, err := call(ctx, p.calls, p.o, "Describe", func(ctx context.Context) (State, error) { return p.Provider.Describe(ctx, w.Ref) })
 	found := err == nil
-	made := p.o.GetAnnotations()[contract.MadeAnnotation]
+	createdID := p.o.GetAnnotations()[contract.CreatedIDAnnotation]
 	switch {
 	case err != nil && !errors.Is(err, ErrNotFound):
-		return nil, p.failed(ctx, err), nil
-	case !found && w.ID != "" && made == "":
+		return nil, p.handleProviderError(ctx, err), nil
+	case !found && w.ID != "" && createdID == "":
 		p.absent = true
 		return nil, p.fail(contract.ReasonNotFound, fmt.Sprintf("spec.id: load balancer %s does not exist at the provider. Correct the ID, or remove it to create a new load balancer.", w.ID)), nil
-	case !found && p.refused != nil:
-		p.absent, p.problem = true, p.refused
-		return nil, atRest, nil
+	case !found && p.rejected != nil:
+		p.absent, p.problem = true, p.rejected
+		return nil, requeueResync, nil
 	}
 	p.absent = !found
-	again := !found && w.ID != ""
+	recreated := !found && w.ID != ""
 	if !found {
 		w.ID = ""
 	}
 	text, err := json.Marshal(w)
 	if err != nil {
-		return nil, done, fmt.Errorf("encoding the desired state: %w", err)
+		return nil, requeueNever, fmt.Errorf("encoding the desired state: %w", err)
 	}
 	key := fmt.Sprintf("%s of generation %d", text, p.o.GetGeneration())
-	u := done
+	u := requeueNever
 	switch failed := &p.rec.failed; {
-	case found && (p.refused != nil || len(state.Drift) == 0 && p.rec.ensured == key):
-	case found && failed.key == key && time.Now().Before(failed.again):
-		p.problem, u = failed.problem, failed.urgency
+	case found && (p.rejected != nil || len(state.Drift) == 0 && p.rec.ensured == key):
+	case found && failed.key == key && time.Now().Before(failed.retryAt):
+		p.problem, u = failed.problem, failed.mode
 	default:
 		changed, err := call(ctx, p.calls, p.o, "Ensure", func(ctx context.Context) (State, error) { return p.Provider.Ensure(ctx, w) })
 		switch {
 		case err == nil:
-			state, p.rec.ensured, *failed = changed, key, attempt{}
+			state, p.rec.ensured, *failed = changed, key, failedUpdate{}
 		case found:
-			u = failed.after(p.failed(ctx, err), key, p.Options)
+			u = failed.recordFailure(p.handleProviderError(ctx, err), key, p.Options)
 			failed.problem = p.problem
 		default:
-			return nil, p.failed(ctx, err), nil
+			return nil, p.handleProviderError(ctx, err), nil
 		}
 	}
 	if state.ID == "" {
-		return nil, p.failed(ctx, Terminal("provider bug: the returned load balancer has no ID")), nil
+		return nil, p.handleProviderError(ctx, Terminal("provider bug: the returned load balancer has no ID")), nil
 	}
 	p.state, p.exists, p.absent = &state, true, false
 	if !found {
 		reason := contract.ReasonCreated
-		if again {
+		if recreated {
 			reason = contract.ReasonRecreated
 		}
 		p.event(corev1.EventTypeNormal, reason, "Ensure", "Created external load balancer %s.", state.ID)
 	}
 	spec, _ := p.o.Contract()
-	ours := spec.ID == "" || made != ""
+	ours := spec.ID == "" || createdID != ""
 	return &state, u, p.patch(ctx, func(o Object) {
 		spec, _ := o.Contract()
 		spec.ID = state.ID
@@ -289,90 +289,90 @@ func (p *pass) ensure(ctx context.Context, w Wanted) (*State, urgency, error) {
 			if o.GetAnnotations() == nil {
 				o.SetAnnotations(map[string]string{})
 			}
-			o.GetAnnotations()[contract.MadeAnnotation] = state.ID
+			o.GetAnnotations()[contract.CreatedIDAnnotation] = state.ID
 		}
-		if e := state.Endpoint; !isSet(value(spec.Endpoint)) && isSet(e) {
+		if e := state.Endpoint; !isSet(endpointOrZero(spec.Endpoint)) && isSet(e) {
 			spec.Endpoint = &e
 		}
 	})
 }
 
 // syncTargets updates the registered targets to match the selected TargetGroups.
-func (p *pass) members(ctx context.Context, l *clusterv1.LoadBalancer, ref Ref, state State) (urgency, error) {
+func (p *scope) syncTargets(ctx context.Context, l *clusterv1.LoadBalancer, ref Ref, state State) (requeueMode, error) {
 	spec, status := p.o.Contract()
-	p.lookUp(ctx, value(spec.Endpoint))
-	selected, err := p.targets(ctx, l)
+	p.checkDNS(ctx, endpointOrZero(spec.Endpoint))
+	selected, err := p.selectTargets(ctx, l)
 	if err != nil {
-		return done, err
+		return requeueNever, err
 	}
 	ref.ID = state.ID
-	pl := plan(scene{
-		targets: selected.targets, complete: len(selected.groups) > 0, outside: state.Members, before: status.Targets, stopped: p.rec.stopped,
-		now: time.Now(), settle: p.Settle, drainFor: selected.drainFor,
+	pl := plan(planInput{
+		targets: selected.targets, complete: len(selected.groups) > 0, registered: state.Targets, before: status.Targets, stopped: p.rec.stopped,
+		now: time.Now(), settle: p.Settle, drainTimeout: selected.drainTimeout,
 	})
 	p.groups, p.planned = selected.groups, &pl
-	for _, a := range pl.strangers {
+	for _, a := range pl.unexpected {
 		p.event(corev1.EventTypeWarning, contract.ReasonUnexpectedTarget, "RemoveTarget", "Removing target %s, which was added directly at the provider. Add targets through a TargetGroup instead.", a)
 	}
 	text, err := json.Marshal(pl.want)
 	if err != nil {
-		return done, fmt.Errorf("encoding targets: %w", err)
+		return requeueNever, fmt.Errorf("encoding targets: %w", err)
 	}
-	if key := string(text); differ(pl.want, state.Members) || p.rec.members != key {
+	if key := string(text); targetsDiffer(pl.want, state.Targets) || p.rec.targets != key {
 		if _, err := call(ctx, p.calls, p.o, "SetTargets", func(ctx context.Context) (struct{}, error) {
 			return struct{}{}, p.Provider.SetTargets(ctx, ref, pl.want)
 		}); err != nil {
-			return p.failed(ctx, err), nil
+			return p.handleProviderError(ctx, err), nil
 		}
-		p.rec.members = key
-		return underWay, nil
+		p.rec.targets = key
+		return requeuePoll, nil
 	}
-	if pl.again || state.Pending != "" || len(state.Drift) > 0 {
-		return underWay, nil
+	if pl.inProgress || state.Pending != "" || len(state.Drift) > 0 {
+		return requeuePoll, nil
 	}
-	return atRest, nil
+	return requeueResync, nil
 }
 
 // delete deletes the external load balancer, unless it was adopted, and then removes the finalizer.
-func (p *pass) delete(ctx context.Context, cluster *unstructured.Unstructured) (urgency, error) {
+func (p *scope) delete(ctx context.Context, cluster *unstructured.Unstructured) (requeueMode, error) {
 	if !controllerutil.ContainsFinalizer(p.o, contract.Finalizer) {
-		return done, nil
+		return requeueNever, nil
 	}
 	spec, _ := p.o.Contract()
-	made := p.o.GetAnnotations()[contract.MadeAnnotation]
-	if spec.ID != "" && made == "" {
+	createdID := p.o.GetAnnotations()[contract.CreatedIDAnnotation]
+	if spec.ID != "" && createdID == "" {
 		p.event(corev1.EventTypeNormal, contract.ReasonRetained, "Delete", "External load balancer %s was not deleted because it was adopted through spec.id.", spec.ID)
-		return done, p.letGo(ctx)
+		return requeueNever, p.removeFinalizer(ctx)
 	}
 	credentials, missing, err := p.credentials(ctx, p.o, cluster)
 	if err != nil {
-		return done, err
+		return requeueNever, err
 	}
 	if missing != nil {
 		p.problem = missing
-		return underWay, nil
+		return requeuePoll, nil
 	}
 	ref, err := p.ref(credentials)
 	if err != nil {
-		return done, err
+		return requeueNever, err
 	}
-	ref.ID = made
+	ref.ID = createdID
 	_, err = call(ctx, p.calls, p.o, "Delete", func(ctx context.Context) (struct{}, error) {
 		return struct{}{}, p.Provider.Delete(ctx, ref)
 	})
 	switch {
 	case errors.Is(err, ErrNotFound):
 		p.event(corev1.EventTypeNormal, contract.ReasonDeleted, "Delete", "Deleted the external load balancer.")
-		return done, p.letGo(ctx)
+		return requeueNever, p.removeFinalizer(ctx)
 	case err != nil:
-		return p.failed(ctx, err), nil
+		return p.handleProviderError(ctx, err), nil
 	}
 	p.problem = &diag.Problem{Reason: contract.ReasonDeleting, Message: "The external load balancer is being deleted."}
-	return underWay, nil
+	return requeuePoll, nil
 }
 
-func (p *pass) letGo(ctx context.Context) error {
+func (p *scope) removeFinalizer(ctx context.Context) error {
 	err := p.patch(ctx, func(o Object) { controllerutil.RemoveFinalizer(o, contract.Finalizer) })
-	p.gone = err == nil
+	p.finalized = err == nil
 	return client.IgnoreNotFound(err)
 }

@@ -95,15 +95,15 @@ func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 	if !isList {
 		return fmt.Errorf("provider.Options: Kind: %T does not implement client.ObjectList", list)
 	}
-	back := make(chan event.GenericEvent)
+	requeue := make(chan event.GenericEvent)
 	r := &reconciler{
-		Options: o, kind: gvk, list: objects, client: mgr.GetClient(), live: mgr.GetAPIReader(), kinds: mgr.GetRESTMapper(),
+		Options: o, kind: gvk, list: objects, client: mgr.GetClient(), live: mgr.GetAPIReader(), mapper: mgr.GetRESTMapper(),
 		uids:   map[types.NamespacedName]types.UID{},
 		events: mgr.GetEventRecorder(strings.ToLower(gvk.Kind)), log: mgr.GetLogger().WithValues("kind", gvk.Kind), records: map[types.UID]*record{},
 	}
-	r.calls = &calls{timeout: o.Timeout, out: map[types.UID]string{}, back: func(obj Object) {
+	r.calls = &callGuard{timeout: o.Timeout, overdue: map[types.UID]string{}, requeue: func(obj Object) {
 		select {
-		case back <- event.GenericEvent{Object: obj}:
+		case requeue <- event.GenericEvent{Object: obj}:
 		case <-ctx.Done():
 		}
 	}}
@@ -115,38 +115,38 @@ func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 	}); err != nil {
 		return fmt.Errorf("indexing %s: %w", gvk.Kind, err)
 	}
-	return r.watch(mgr, back)
+	return r.watch(mgr, requeue)
 }
 
 // specOrMetadataChanged filters out status-only updates.
-var changed = predicate.Or(predicate.GenerationChangedPredicate{}, predicate.AnnotationChangedPredicate{}, predicate.LabelChangedPredicate{},
+var specOrMetadataChanged = predicate.Or(predicate.GenerationChangedPredicate{}, predicate.AnnotationChangedPredicate{}, predicate.LabelChangedPredicate{},
 	predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 		return (e.ObjectOld.GetDeletionTimestamp() == nil) != (e.ObjectNew.GetDeletionTimestamp() == nil)
 	}})
 
 // quotaChanged accepts updates to the quota fields in a TargetGroup's status.
-var admitted = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
+var quotaChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 	before, ok := e.ObjectOld.(*v1alpha1.TargetGroup)
 	after, ok2 := e.ObjectNew.(*v1alpha1.TargetGroup)
-	return ok && ok2 && (before.Status.BeyondQuota != after.Status.BeyondQuota || !slices.Equal(before.Status.WithinQuota, after.Status.WithinQuota))
+	return ok && ok2 && (before.Status.OverQuota != after.Status.OverQuota || !slices.Equal(before.Status.WithinQuota, after.Status.WithinQuota))
 }}
 
-func (r *reconciler) watch(mgr manager.Manager, back chan event.GenericEvent) error {
+func (r *reconciler) watch(mgr manager.Manager, requeue chan event.GenericEvent) error {
 	b := builder.ControllerManagedBy(mgr).Named(strings.ToLower(r.kind.Kind)).
-		For(r.Kind, builder.WithPredicates(changed)).
-		Watches(&clusterv1.LoadBalancer{}, handler.EnqueueRequestsFromMapFunc(r.ofLoadBalancer), builder.WithPredicates(changed)).
-		Watches(&v1alpha1.TargetGroup{}, handler.EnqueueRequestsFromMapFunc(r.ofTargetGroup), builder.WithPredicates(predicate.Or(changed, admitted))).
-		Watches(&v1alpha1.Tenant{}, handler.EnqueueRequestsFromMapFunc(r.ofTenant), builder.WithPredicates(predicate.GenerationChangedPredicate{})).
-		WatchesRawSource(source.Channel(back, &handler.EnqueueRequestForObject{})).
+		For(r.Kind, builder.WithPredicates(specOrMetadataChanged)).
+		Watches(&clusterv1.LoadBalancer{}, handler.EnqueueRequestsFromMapFunc(r.mapLoadBalancer), builder.WithPredicates(specOrMetadataChanged)).
+		Watches(&v1alpha1.TargetGroup{}, handler.EnqueueRequestsFromMapFunc(r.mapTargetGroup), builder.WithPredicates(predicate.Or(specOrMetadataChanged, quotaChanged))).
+		Watches(&v1alpha1.Tenant{}, handler.EnqueueRequestsFromMapFunc(r.mapTenant), builder.WithPredicates(predicate.GenerationChangedPredicate{})).
+		WatchesRawSource(source.Channel(requeue, &handler.EnqueueRequestForObject{})).
 		WithOptions(controller.Options{
 			MaxConcurrentReconciles: r.Concurrent,
-			RateLimiter:             workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](r.Poll, slowest),
+			RateLimiter:             workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](r.Poll, maxBackoff),
 		})
 	// Watch Clusters only if Cluster API is installed.
-	if m, err := r.kinds.RESTMapping(clusterKind); err == nil {
+	if m, err := r.mapper.RESTMapping(clusterKind); err == nil {
 		c := &unstructured.Unstructured{}
 		c.SetGroupVersionKind(m.GroupVersionKind)
-		b = b.Watches(c, handler.EnqueueRequestsFromMapFunc(r.ofCluster), builder.WithPredicates(changed))
+		b = b.Watches(c, handler.EnqueueRequestsFromMapFunc(r.mapCluster), builder.WithPredicates(specOrMetadataChanged))
 	} else if !meta.IsNoMatchError(err) {
 		return fmt.Errorf("discovering kind %s: %w", clusterKind, err)
 	}
@@ -157,20 +157,20 @@ func (r *reconciler) watch(mgr manager.Manager, back chan event.GenericEvent) er
 }
 
 // mapLoadBalancer maps a LoadBalancer to the provider objects that it references or owns.
-func (r *reconciler) ofLoadBalancer(ctx context.Context, o client.Object) []reconcile.Request {
+func (r *reconciler) mapLoadBalancer(ctx context.Context, o client.Object) []reconcile.Request {
 	l, ok := o.(*clusterv1.LoadBalancer)
 	if !ok {
 		return nil
 	}
 	var out []reconcile.Request
-	if name, ok := r.refersTo(l); ok {
+	if name, ok := r.referencedName(l); ok {
 		out = append(out, request(l.Namespace, name))
 	}
-	return append(out, r.where(ctx, l.Namespace, func(obj client.Object) bool { return ownedBy(obj, l.Name) })...)
+	return append(out, r.requestsMatching(ctx, l.Namespace, func(obj client.Object) bool { return ownedBy(obj, l.Name) })...)
 }
 
 // mapTargetGroup maps a TargetGroup to the provider objects of the LoadBalancers that select it.
-func (r *reconciler) ofTargetGroup(ctx context.Context, o client.Object) []reconcile.Request {
+func (r *reconciler) mapTargetGroup(ctx context.Context, o client.Object) []reconcile.Request {
 	all := &clusterv1.LoadBalancerList{}
 	if err := r.client.List(ctx, all, client.InNamespace(o.GetNamespace()), client.UnsafeDisableDeepCopy); err != nil {
 		r.log.Error(err, "failed to list LoadBalancers for a TargetGroup", "namespace", o.GetNamespace())
@@ -179,7 +179,7 @@ func (r *reconciler) ofTargetGroup(ctx context.Context, o client.Object) []recon
 	var out []reconcile.Request
 	for i := range all.Items {
 		if translate.Selects(&all.Items[i], o) {
-			out = append(out, r.ofLoadBalancer(ctx, &all.Items[i])...)
+			out = append(out, r.mapLoadBalancer(ctx, &all.Items[i])...)
 		}
 	}
 	return out
@@ -187,23 +187,23 @@ func (r *reconciler) ofTargetGroup(ctx context.Context, o client.Object) []recon
 
 // mapTenant maps a Tenant to all provider objects in its namespace, because its quota and
 // targetCIDRs apply to all of them.
-func (r *reconciler) ofTenant(ctx context.Context, o client.Object) []reconcile.Request {
+func (r *reconciler) mapTenant(ctx context.Context, o client.Object) []reconcile.Request {
 	t, ok := o.(*v1alpha1.Tenant)
 	if !ok {
 		return nil
 	}
-	return r.where(ctx, t.NamespaceName(), func(client.Object) bool { return true })
+	return r.requestsMatching(ctx, t.NamespaceName(), func(client.Object) bool { return true })
 }
 
 // mapCluster maps a Cluster to all provider objects in its namespace. This is cheap because there
 // are few of them and Clusters rarely change.
-func (r *reconciler) ofCluster(ctx context.Context, o client.Object) []reconcile.Request {
-	return r.where(ctx, o.GetNamespace(), func(client.Object) bool { return true })
+func (r *reconciler) mapCluster(ctx context.Context, o client.Object) []reconcile.Request {
+	return r.requestsMatching(ctx, o.GetNamespace(), func(client.Object) bool { return true })
 }
 
 // requestsMatching returns requests for the provider objects in namespace that satisfy f.
-func (r *reconciler) where(ctx context.Context, namespace string, f func(client.Object) bool) []reconcile.Request {
-	objects, err := r.objects(ctx, client.InNamespace(namespace))
+func (r *reconciler) requestsMatching(ctx context.Context, namespace string, f func(client.Object) bool) []reconcile.Request {
+	objects, err := r.listObjects(ctx, client.InNamespace(namespace))
 	if err != nil {
 		r.log.Error(err, "failed to list provider objects", "namespace", namespace)
 		return nil
@@ -218,7 +218,7 @@ func (r *reconciler) where(ctx context.Context, namespace string, f func(client.
 }
 
 // listObjects lists provider objects from the cache.
-func (r *reconciler) objects(ctx context.Context, opts ...client.ListOption) ([]Object, error) {
+func (r *reconciler) listObjects(ctx context.Context, opts ...client.ListOption) ([]Object, error) {
 	list, ok := r.list.DeepCopyObject().(client.ObjectList)
 	if !ok {
 		return nil, fmt.Errorf("%T does not implement client.ObjectList", r.list)

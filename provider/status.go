@@ -24,7 +24,7 @@ import (
 )
 
 // dnsLookupInterval is the minimum time between DNS lookups of the endpoint's host.
-const lookUpAgain = 30 * time.Second
+const dnsLookupInterval = 30 * time.Second
 
 // maxObserved is the maximum length of status.observed.targetGroups.
 const maxObserved = 1000
@@ -39,53 +39,53 @@ type report struct {
 	exists, absent bool
 	state          *State
 	// endpointMismatch and rejected explain why the spec was not applied. Targets are still synced.
-	differs, refused *diag.Problem
-	planned          *planned
+	endpointMismatch, rejected *diag.Problem
+	planned                    *targetPlan
 	// groups lists the TargetGroups that the plan was computed from.
 	groups                     []contract.ObservedTargetGroup
 	resolves                   *bool
 	targetKind, targetSelector string
 	// finalized is true once the finalizer is removed, after which the object may no longer exist.
-	gone bool
+	finalized bool
 }
 
 // fail records a problem that persists until the configuration changes.
-func (r *report) fail(reason, message string) urgency {
+func (r *report) fail(reason, message string) requeueMode {
 	r.problem = &diag.Problem{Reason: reason, Message: message}
-	return atRest
+	return requeueResync
 }
 
 // handleProviderError records a failed Provider call and returns how to requeue the object.
-func (p *pass) failed(ctx context.Context, err error) urgency {
-	var s *silent
-	var x *panicked
+func (p *scope) handleProviderError(ctx context.Context, err error) requeueMode {
+	var s *timeoutError
+	var x *panicError
 	log := p.log.WithValues("namespace", p.o.GetNamespace(), "name", p.o.GetName())
-	u := failing
+	u := requeueBackoff
 	reason, advice := contract.ReasonProviderError, "retrying"
 	switch {
 	case ctx.Err() != nil: // The controller is shutting down.
-		return done
+		return requeueNever
 	case errors.As(err, &s):
-		reason, advice, u = contract.ReasonProviderTimeout, "waiting for the call to return", atRest
+		reason, advice, u = contract.ReasonProviderTimeout, "waiting for the call to return", requeueResync
 	case errors.Is(err, context.DeadlineExceeded):
 		reason = contract.ReasonProviderTimeout
 	case errors.As(err, &x):
 		reason = contract.ReasonProviderPanicked
 		log.Error(err, "provider panicked", "stack", string(x.stack))
 	case IsTerminal(err):
-		reason, advice, u = contract.ReasonProviderRejected, "retrying after the next change or resync", atRest
+		reason, advice, u = contract.ReasonProviderRejected, "retrying after the next change or resync", requeueResync
 	}
 	p.problem = diag.Problemf(reason, "%s; %s.", err, advice)
 	log.Info("provider call failed", "reason", reason, "error", err.Error())
 	return u
 }
 
-func (p *pass) event(kind, reason, action, format string, args ...any) {
+func (p *scope) event(kind, reason, action, format string, args ...any) {
 	p.events.Eventf(p.o, nil, kind, reason, action, format, args...)
 }
 
 // describeTargets computes status.targetKind and status.targetSelector.
-func (p *pass) describeTargets(l *clusterv1.LoadBalancer) {
+func (p *scope) describeTargets(l *clusterv1.LoadBalancer) {
 	kind := schema.GroupKind{Group: v1alpha1.GroupVersion.Group, Kind: "TargetGroup"}
 	switch k := l.Spec.TargetKind; {
 	case k != nil && k.Kind != "":
@@ -105,7 +105,7 @@ func (p *pass) describeTargets(l *clusterv1.LoadBalancer) {
 }
 
 // checkDNS records whether the endpoint's host resolves.
-func (p *pass) lookUp(ctx context.Context, e clusterv1.Endpoint) {
+func (p *scope) checkDNS(ctx context.Context, e clusterv1.Endpoint) {
 	if _, err := netip.ParseAddr(e.Host); err == nil {
 		yes := true
 		p.resolves = &yes
@@ -114,10 +114,10 @@ func (p *pass) lookUp(ctx context.Context, e clusterv1.Endpoint) {
 	if e.Host == "" {
 		return
 	}
-	if p.rec.host != e.Host || time.Since(p.rec.lookedUp) >= lookUpAgain {
-		bounded, cancel := context.WithTimeout(ctx, 5*time.Second)
+	if p.rec.host != e.Host || time.Since(p.rec.lookedUp) >= dnsLookupInterval {
+		timeoutCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
-		found, err := p.Resolver.LookupHost(bounded, e.Host)
+		found, err := p.Resolver.LookupHost(timeoutCtx, e.Host)
 		p.rec.host, p.rec.lookedUp, p.rec.resolves = e.Host, time.Now(), err == nil && len(found) > 0
 	}
 	resolves := p.rec.resolves
@@ -126,8 +126,8 @@ func (p *pass) lookUp(ctx context.Context, e clusterv1.Endpoint) {
 
 // writeStatus patches the status if it changed, and reports whether it did. It uses an optimistic
 // lock because the new status builds on the previous one, which may come from a stale cache.
-func (p *pass) writeStatus(ctx context.Context) (bool, error) {
-	if p.gone {
+func (p *scope) writeStatus(ctx context.Context) (bool, error) {
+	if p.finalized {
 		return false, nil
 	}
 	next, err := copyOf(p.o)
@@ -135,7 +135,7 @@ func (p *pass) writeStatus(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	spec, status := next.Contract()
-	p.fill(status, value(spec.Endpoint), next.GetGeneration())
+	p.fill(status, endpointOrZero(spec.Endpoint), next.GetGeneration())
 	_, old := p.o.Contract()
 	if equality.Semantic.DeepEqual(old, status) {
 		return false, nil
@@ -176,7 +176,7 @@ func (r *report) fill(s *contract.Status, endpoint clusterv1.Endpoint, generatio
 	}
 	set(contract.ConditionPaused, metav1.ConditionFalse, contract.ReasonAsExpected, "")
 	problem := r.problem
-	was := func(kind string) bool { return meta.FindStatusCondition(s.Conditions, kind) != nil }
+	hasCondition := func(kind string) bool { return meta.FindStatusCondition(s.Conditions, kind) != nil }
 	switch {
 	case r.exists:
 		set(contract.ConditionExists, metav1.ConditionTrue, contract.ReasonAsExpected, "")
@@ -185,11 +185,11 @@ func (r *report) fill(s *contract.Status, endpoint clusterv1.Endpoint, generatio
 	case problem != nil && !meta.IsStatusConditionTrue(s.Conditions, contract.ConditionExists):
 		set(contract.ConditionExists, metav1.ConditionUnknown, problem.Reason, problem.Message)
 	}
-	matches := r.mismatch()
+	mismatch := r.mismatch()
 	switch {
 	case r.problem != nil && !r.exists: // The load balancer was not observed, so keep the previous condition.
-	case matches != nil:
-		set(contract.ConditionMatchesConfig, metav1.ConditionFalse, matches.Reason, matches.Message)
+	case mismatch != nil:
+		set(contract.ConditionMatchesConfig, metav1.ConditionFalse, mismatch.Reason, mismatch.Message)
 	case r.state != nil:
 		set(contract.ConditionMatchesConfig, metav1.ConditionTrue, contract.ReasonAsExpected, "")
 	}
@@ -205,10 +205,10 @@ func (r *report) fill(s *contract.Status, endpoint clusterv1.Endpoint, generatio
 		set(contract.ConditionReady, metav1.ConditionFalse, contract.ReasonPending, r.state.Pending)
 	case r.state != nil:
 		set(contract.ConditionReady, metav1.ConditionFalse, contract.ReasonPending, "The external load balancer has no endpoint yet.")
-	case problem != nil && (r.absent || !was(contract.ConditionReady) || !meta.IsStatusConditionTrue(s.Conditions, contract.ConditionExists)):
+	case problem != nil && (r.absent || !hasCondition(contract.ConditionReady) || !meta.IsStatusConditionTrue(s.Conditions, contract.ConditionExists)):
 		set(contract.ConditionReady, metav1.ConditionFalse, problem.Reason, problem.Message)
 	}
-	if bad := r.trouble(matches); bad != nil {
+	if bad := r.degraded(mismatch); bad != nil {
 		set(contract.ConditionDegraded, metav1.ConditionTrue, bad.Reason, bad.Message)
 	} else {
 		set(contract.ConditionDegraded, metav1.ConditionFalse, contract.ReasonAsExpected, "")
@@ -220,10 +220,10 @@ func (r *report) mismatch() *diag.Problem {
 	switch {
 	case r.problem != nil:
 		return r.problem
-	case r.refused != nil:
-		return r.refused
-	case r.differs != nil:
-		return r.differs
+	case r.rejected != nil:
+		return r.rejected
+	case r.endpointMismatch != nil:
+		return r.endpointMismatch
 	case r.state != nil && len(r.state.Drift) > 0:
 		return &diag.Problem{Reason: contract.ReasonDrift, Message: r.state.Drift[0]}
 	}
@@ -231,10 +231,10 @@ func (r *report) mismatch() *diag.Problem {
 }
 
 // degraded returns the cause of the Degraded condition, or nil if there is none.
-func (r *report) trouble(matches *diag.Problem) *diag.Problem {
+func (r *report) degraded(mismatch *diag.Problem) *diag.Problem {
 	switch {
-	case matches != nil:
-		return matches
+	case mismatch != nil:
+		return mismatch
 	case r.planned == nil:
 	case len(r.groups) == 0:
 		return &diag.Problem{Reason: contract.ReasonNoTargetGroups, Message: "The LoadBalancer selects no TargetGroup, so its targets are left unchanged. Correct spec.selector or create a TargetGroup. To remove all targets, use an empty TargetGroup."}
@@ -263,8 +263,8 @@ func withSince(next, before []clusterv1.TargetStatus) []clusterv1.TargetStatus {
 }
 
 // validate returns a Problem if w has no ports or uses an unsupported feature.
-func (s Supports) refuse(w Wanted, l *clusterv1.LoadBalancer) *diag.Problem {
-	no := func(field string) *diag.Problem {
+func (s Supports) validate(w Desired, l *clusterv1.LoadBalancer) *diag.Problem {
+	unsupported := func(field string) *diag.Problem {
 		return diag.Problemf(contract.ReasonNotSupported, "LoadBalancer %s: %s is not supported by this provider. Remove the field, or use another provider.", l.Name, field)
 	}
 	if len(w.Ports) == 0 {
@@ -274,22 +274,22 @@ func (s Supports) refuse(w Wanted, l *clusterv1.LoadBalancer) *diag.Problem {
 		field := fmt.Sprintf("spec.ports[%d]", i)
 		switch {
 		case p.Protocol == clusterv1.ProtocolUDP && !s.UDP, p.Protocol == clusterv1.ProtocolSCTP && !s.SCTP:
-			return no(field + ".protocol")
+			return unsupported(field + ".protocol")
 		case p.Mode != "" && p.Mode != clusterv1.ModeTCP && p.Mode != clusterv1.ModeUDP:
-			return no(field + ".mode")
+			return unsupported(field + ".mode")
 		case p.TLS != nil:
-			return no(field + ".tls")
+			return unsupported(field + ".tls")
 		}
 	}
 	switch {
 	case w.HealthCheck != nil && !s.HealthCheck:
-		return no("spec.healthCheck")
+		return unsupported("spec.healthCheck")
 	case len(w.SourceRanges) > 0 && !s.SourceRanges:
-		return no("spec.sourceRanges")
+		return unsupported("spec.sourceRanges")
 	case w.ClientAffinity && !s.ClientAffinity:
-		return no("spec.sessionAffinity")
+		return unsupported("spec.sessionAffinity")
 	case w.ProxyProtocol != "" && !s.ProxyProtocol:
-		return no("spec.proxyProtocol")
+		return unsupported("spec.proxyProtocol")
 	}
 	return nil
 }

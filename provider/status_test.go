@@ -16,7 +16,7 @@ import (
 
 // A provider error must not mark a ready load balancer as not ready just because the cached object
 // predates its creation.
-func TestStatusIsNotWrittenFromAnOldObject(t *testing.T) {
+func TestWriteStatusRejectsStaleObject(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := api.AddToScheme(scheme); err != nil {
 		t.Fatal(err)
@@ -33,7 +33,7 @@ func TestStatusIsNotWrittenFromAnOldObject(t *testing.T) {
 	if err := c.Status().Update(t.Context(), now); err != nil {
 		t.Fatal(err)
 	}
-	p := &pass{reconciler: &reconciler{client: c}, o: old}
+	p := &scope{reconciler: &reconciler{client: c}, o: old}
 	p.problem = &diag.Problem{Reason: contract.ReasonProviderError, Message: "503"}
 	if _, err := p.writeStatus(t.Context()); !apierrors.IsConflict(err) {
 		t.Errorf("writeStatus() = %v, want a conflict", err)

@@ -21,15 +21,15 @@ import (
 
 // selection holds the targets that a LoadBalancer selects.
 type selection struct {
-	targets []target
+	targets []desiredTarget
 	// groups identifies the selected TargetGroups and their generations.
 	groups []contract.ObservedTargetGroup
-	// drainTimeout is the default for targets that do not set their own.
-	drainFor time.Duration
+	// setDrainTimeout is the default for targets that do not set their own.
+	drainTimeout time.Duration
 }
 
 // selectTargets returns the targets of l. Targets that exceed the Tenant's quota come last.
-func (r *reconciler) targets(ctx context.Context, l *clusterv1.LoadBalancer) (selection, error) {
+func (r *reconciler) selectTargets(ctx context.Context, l *clusterv1.LoadBalancer) (selection, error) {
 	if _, err := translate.Selector(l); err != nil {
 		return selection{}, nil // The manager reports the invalid selector on the LoadBalancer.
 	}
@@ -42,45 +42,45 @@ func (r *reconciler) targets(ctx context.Context, l *clusterv1.LoadBalancer) (se
 		return selection{}, fmt.Errorf("listing Tenants: %w", err)
 	}
 	tenant := policy.TenantOf(l.Namespace, policy.Items(tenants.Items))
-	drainFor, err := r.drainFor(ctx, l)
+	drainTimeout, err := r.drainTimeout(ctx, l)
 	if err != nil {
 		return selection{}, err
 	}
-	out := selection{drainFor: drainFor}
+	out := selection{drainTimeout: drainTimeout}
 	groups := slices.Collect(policy.Items(all.Items)) // The quota covers the whole namespace.
-	admits, admission := translate.Reach(tenant), translate.Admit(groups, tenant)
+	admits, admission := translate.TargetFilter(tenant), translate.Admit(groups, tenant)
 	slices.SortFunc(groups, func(a, b *v1alpha1.TargetGroup) int { return cmp.Compare(a.Name, b.Name) })
-	var beyond []target
+	var overQuota []desiredTarget
 	for _, g := range translate.SelectedGroups(l, groups) {
 		out.groups = append(out.groups, contract.ObservedTargetGroup{Name: g.Name, UID: string(g.UID), Generation: g.Generation})
 		_, disabled := g.Annotations[clusterv1.DisabledAnnotation]
 		for j := range g.Spec.Targets {
-			t := r.target(l, g, j, disabled && g.DeletionTimestamp == nil, admits)
-			t.drainFor = out.drainFor
-			if d := g.Spec.Targets[j].DrainFor; d != nil {
-				t.drainFor = d.Duration
+			t := r.buildTarget(l, g, j, disabled && g.DeletionTimestamp == nil, admits)
+			t.drainTimeout = out.drainTimeout
+			if d := g.Spec.Targets[j].DrainTimeout; d != nil {
+				t.drainTimeout = d.Duration
 			}
-			if t.beyond = admission.LeavesOut(g, j); t.beyond {
-				beyond = append(beyond, t)
+			if t.overQuota = admission.Excludes(g, j); t.overQuota {
+				overQuota = append(overQuota, t)
 			} else {
 				out.targets = append(out.targets, t)
 			}
 		}
 	}
-	out.targets = append(out.targets, beyond...)
+	out.targets = append(out.targets, overQuota...)
 	return out, nil
 }
 
-func (r *reconciler) target(l *clusterv1.LoadBalancer, g *v1alpha1.TargetGroup, i int, disabled bool, admits func(netip.Addr) bool) target {
+func (r *reconciler) buildTarget(l *clusterv1.LoadBalancer, g *v1alpha1.TargetGroup, i int, disabled bool, admits func(netip.Addr) bool) desiredTarget {
 	x := &g.Spec.Targets[i]
-	t := target{Member: Member{Name: x.Name, Zone: x.Zone, Weight: x.EffectiveWeight(), Draining: g.Drains(i)}, disabled: disabled}
+	t := desiredTarget{Target: Target{Name: x.Name, Zone: x.Zone, Weight: x.EffectiveWeight(), Draining: g.IsDraining(i)}, disabled: disabled}
 	t.Address = addressOf(x, l.Spec.IPFamilies)
 	ip, err := netip.ParseAddr(t.Address)
 	switch {
 	case t.Address == "":
 		t.missing = &diag.Problem{Reason: contract.ReasonNoAddress, Message: "The target has no address in the LoadBalancer's IP family yet."}
 	case err == nil && !admits(ip):
-		t.missing = diag.Problemf(contract.ReasonTargetNotAllowed, "Address %s is outside the Tenant's spec.targetCIDRs. Ask the hub operator to add its range.", ip)
+		t.missing = diag.Problemf(contract.ReasonTargetNotAllowed, "Address %s is outside the Tenant's spec.targetCIDRs. Ask the hub administrator to add its range.", ip)
 	case err != nil && !r.Supports.Names:
 		t.missing = diag.Problemf(contract.ReasonNotSupported, "The target has only the DNS name %s, but this provider requires an IP address. Add one to the target.", t.Address)
 	}
@@ -94,7 +94,7 @@ func (r *reconciler) target(l *clusterv1.LoadBalancer, g *v1alpha1.TargetGroup, 
 // empty.
 func addressOf(t *v1alpha1.Target, families []clusterv1.IPFamily) string {
 	if len(families) == 0 {
-		return t.ServedAddress()
+		return t.PrimaryAddress()
 	}
 	switch v4, v6 := t.IPs(); {
 	case families[0] == clusterv1.IPv4 && v4.IsValid():
@@ -105,19 +105,19 @@ func addressOf(t *v1alpha1.Target, families []clusterv1.IPFamily) string {
 	return ""
 }
 
-// drainTimeout returns the drain timeout from l or its class. Zero means no limit. A missing or
+// setDrainTimeout returns the drain timeout from l or its class. Zero means no limit. A missing or
 // forbidden class is ignored so that it does not block target updates.
-func (r *reconciler) drainFor(ctx context.Context, l *clusterv1.LoadBalancer) (time.Duration, error) {
+func (r *reconciler) drainTimeout(ctx context.Context, l *clusterv1.LoadBalancer) (time.Duration, error) {
 	if l.Spec.DrainTimeout != nil {
 		return translate.DrainTimeout(l, nil), nil
 	}
-	d, _, err := r.defaults(ctx, l)
+	d, _, err := r.classDefaults(ctx, l)
 	return translate.DrainTimeout(l, &v1alpha1.LoadBalancerClass{Spec: v1alpha1.LoadBalancerClassSpec{Defaults: &d}}), err
 }
 
 // classDefaults returns the defaults of l's class, or zero values if there is no class. The boolean
 // is false if the class cannot be read.
-func (r *reconciler) defaults(ctx context.Context, l *clusterv1.LoadBalancer) (v1alpha1.ClassDefaults, bool, error) {
+func (r *reconciler) classDefaults(ctx context.Context, l *clusterv1.LoadBalancer) (v1alpha1.ClassDefaults, bool, error) {
 	c := &v1alpha1.LoadBalancerClass{}
 	if l.Spec.ClassName == "" {
 		return v1alpha1.ClassDefaults{}, true, nil
@@ -140,7 +140,7 @@ func (r *reconciler) healthCheck(ctx context.Context, l *clusterv1.LoadBalancer,
 	if l.Spec.HealthCheck != nil || !r.Supports.HealthCheck {
 		return l.Spec.HealthCheck, nil
 	}
-	class, known, err := r.defaults(ctx, l)
+	class, known, err := r.classDefaults(ctx, l)
 	if err != nil || !known {
 		return nil, err
 	}
@@ -148,5 +148,5 @@ func (r *reconciler) healthCheck(ctx context.Context, l *clusterv1.LoadBalancer,
 		l = l.DeepCopy()
 		l.Spec.Role = clusterv1.RoleControlPlane
 	}
-	return translate.HealthCheckElsewhere(l, class.HealthCheck), nil
+	return translate.ProviderHealthCheck(l, class.HealthCheck), nil
 }

@@ -33,7 +33,7 @@ without the agent observing its deletion, its address is retained for 24 hours.
 
 Use --leader-elect to run multiple replicas. Existing load balancers keep working without an agent.`,
 		Args: cobra.NoArgs,
-		RunE: process(log, func(ctx context.Context, logger *slog.Logger) error {
+		RunE: runWithLogger(log, func(ctx context.Context, logger *slog.Logger) error {
 			o.Logger = logger
 			return app.RunAgent(ctx, o)
 		}),
@@ -49,13 +49,13 @@ Use --leader-elect to run multiple replicas. Existing load balancers keep workin
 	f.BoolVar(&o.Filter.Unclassed, "default-controller", true, "also handle Services that have no spec.loadBalancerClass")
 	f.BoolVar(&o.Filter.ExposeLoadBalancers, "expose-loadbalancers", false, "expose all Services of other load balancer controllers, except those annotated with fairlead.dev/expose-loadbalancer: \"false\"")
 	f.BoolVar(&o.Management, "management", false, "also sync LoadBalancers that target Machines, and drain Machines before deletion; for a Cluster API management cluster that is not the hub")
-	metricsFlags(c, &o.Metrics)
+	addMetricsFlags(c, &o.Metrics)
 	f.StringVar(&o.HealthAddress, "health-address", "", "listen address that serves only /healthz and /readyz (default: disabled)")
 	f.BoolVar(&o.LeaderElection.Enabled, "leader-elect", o.LeaderElection.Enabled, "enable leader election, using a Lease in the tenant cluster's fairlead-system namespace")
-	leaderElectionFlags(c, &o.LeaderElection)
+	addLeaderElectionFlags(c, &o.LeaderElection)
 	if err := c.MarkFlagRequired("hub-kubeconfig"); err != nil {
 		panic(err)
 	}
-	c.AddCommand(newAgentLeaveCommand(log))
+	c.AddCommand(newAgentCleanupCommand(log))
 	return c
 }

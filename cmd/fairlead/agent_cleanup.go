@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func newAgentLeaveCommand(log *app.LogOptions) *cobra.Command {
-	o, leave, management := app.AgentOptions{}, cli.LeaveOptions{Agent: true}, false
+func newAgentCleanupCommand(log *app.LogOptions) *cobra.Command {
+	o, cleanup, management := app.AgentOptions{}, cli.CleanupOptions{Agent: true}, false
 	c := &cobra.Command{
 		Use:   "cleanup",
 		Short: "Remove the agent's finalizers and status from all Services",
@@ -27,14 +27,14 @@ Machines, then the finalizers from their LoadBalancers. This fails while an agen
 leader in this cluster, unless you use --force. Paused Machines and Machines of paused Clusters are
 skipped unless you use --include-paused. If any Machine is skipped, no finalizers are removed.`,
 		Args: cobra.NoArgs,
-		RunE: process(log, func(ctx context.Context, logger *slog.Logger) error {
+		RunE: runWithLogger(log, func(ctx context.Context, logger *slog.Logger) error {
 			o.Logger = logger
 			if management {
-				if err := leaveMachines(ctx, o, leave); err != nil {
+				if err := cleanupMachines(ctx, o, cleanup); err != nil {
 					return err
 				}
 			}
-			return app.AgentLeave(ctx, o)
+			return app.CleanupAgent(ctx, o)
 		}),
 	}
 	f := c.Flags()
@@ -43,13 +43,13 @@ skipped unless you use --include-paused. If any Machine is skipped, no finalizer
 	f.StringVar(&o.Filter.ClassPrefix, "class-prefix", app.DefaultClassPrefix, "spec.loadBalancerClass prefix (before the slash) of the Services that the agent handles")
 	f.BoolVar(&o.Filter.Unclassed, "default-controller", false, "also clean up terminating Services that have no spec.loadBalancerClass and no ownership marker; use only if no other controller handles such Services")
 	f.BoolVar(&management, "management", false, "also clean up Machines and their LoadBalancers; use if the agent ran with --management")
-	f.BoolVar(&leave.Force, "force", false, "with --management, skip the check for a running agent or manager")
-	f.BoolVar(&leave.Paused, "include-paused", false, "with --management, also clean up Machines if they or their Cluster are paused or being moved")
+	f.BoolVar(&cleanup.Force, "force", false, "with --management, skip the check for a running agent or manager")
+	f.BoolVar(&cleanup.IncludePaused, "include-paused", false, "with --management, also clean up Machines if they or their Cluster are paused or being moved")
 	return c
 }
 
 // cleanupMachines removes the agent's metadata from Machines and their LoadBalancers.
-func leaveMachines(ctx context.Context, o app.AgentOptions, leave cli.LeaveOptions) error {
+func cleanupMachines(ctx context.Context, o app.AgentOptions, cleanup cli.CleanupOptions) error {
 	cfg, err := kubeclient.LoadConfig(o.Kubeconfig, o.Context, "cli")
 	if err != nil {
 		return err
@@ -62,13 +62,13 @@ func leaveMachines(ctx context.Context, o app.AgentOptions, leave cli.LeaveOptio
 	if err != nil {
 		return err
 	}
-	l, err := hub.Leave(ctx, leave, func(m cli.LeaveLine) {
-		o.Logger.Info("processed Machine", "machine", m.Namespace+"/"+m.Name, "state", m.State, "removedKeys", m.Takes, "message", m.Message)
+	l, err := hub.Cleanup(ctx, cleanup, func(m cli.CleanupLine) {
+		o.Logger.Info("processed Machine", "machine", m.Namespace+"/"+m.Name, "state", m.State, "removedKeys", m.RemovedKeys, "message", m.Message)
 	})
 	if err != nil {
 		return err
 	}
-	if l.State != cli.LeaveDone {
+	if l.State != cli.CleanupDone {
 		return fmt.Errorf("failed to clean up all Machines: %s. %s", l.Message, l.Fix)
 	}
 	o.Logger.Info(l.Message)

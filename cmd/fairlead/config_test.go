@@ -11,10 +11,10 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-func TestConfigStartsWhatThereIs(t *testing.T) {
+func TestManifestsUseValidFlags(t *testing.T) {
 	commands := map[string][]string{}
 	for file, container := range map[string]string{"manager/manager.yaml": "manager", "agent/agent.yaml": "agent", "proxy/proxy.yaml": "proxy"} {
-		commands[file] = argumentsOf(t, file, container)
+		commands[file] = containerArgs(t, file, container)
 	}
 	units, err := filepath.Glob("../../config/systemd/*.service")
 	if err != nil || len(units) != 2 {
@@ -51,7 +51,7 @@ func TestConfigStartsWhatThereIs(t *testing.T) {
 
 // containerArgs returns a container's arguments, and checks that every environment variable they
 // reference is defined.
-func argumentsOf(t *testing.T, file, container string) []string {
+func containerArgs(t *testing.T, file, container string) []string {
 	t.Helper()
 	for _, document := range strings.Split(read(t, filepath.Join("../../config", file)), "\n---\n") {
 		workload := struct {

@@ -24,7 +24,7 @@ current-context: c
 `), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for args, says := range map[string]string{
+	for args, wantText := range map[string]string{
 		"status --bogus":                                "unknown flag",
 		"status extra":                                  "extra",
 		"explain service":                               "accepts 1 arg",
@@ -67,7 +67,7 @@ current-context: c
 		root.SetArgs(words)
 		err := root.ExecuteContext(t.Context())
 		var code command.ExitError
-		if !errors.As(err, &code) || code.Code != 2 || !strings.Contains(err.Error(), says) {
+		if !errors.As(err, &code) || code.Code != 2 || !strings.Contains(err.Error(), wantText) {
 			t.Errorf("%s: %v", args, err)
 		}
 	}

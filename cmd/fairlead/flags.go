@@ -10,7 +10,7 @@ import (
 )
 
 // runWithLogger returns a cobra RunE function that calls run with a logger that writes to stderr.
-func process(log *app.LogOptions, run func(context.Context, *slog.Logger) error) func(*cobra.Command, []string) error {
+func runWithLogger(log *app.LogOptions, run func(context.Context, *slog.Logger) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, _ []string) error {
 		logger, err := app.NewLogger(os.Stderr, *log)
 		if err != nil {
@@ -21,14 +21,14 @@ func process(log *app.LogOptions, run func(context.Context, *slog.Logger) error)
 }
 
 // addLeaderElectionFlags adds the leader election timing flags. The caller adds --leader-elect.
-func leaderElectionFlags(c *cobra.Command, e *app.LeaderElection) {
+func addLeaderElectionFlags(c *cobra.Command, e *app.LeaderElection) {
 	f := c.Flags()
 	f.DurationVar(&e.LeaseDuration, "leader-elect-lease-duration", e.LeaseDuration, "how long standby replicas wait before taking over a Lease that is not renewed")
 	f.DurationVar(&e.RenewDeadline, "leader-elect-renew-deadline", e.RenewDeadline, "how long the leader tries to renew its Lease before it steps down")
 	f.DurationVar(&e.RetryPeriod, "leader-elect-retry-period", e.RetryPeriod, "interval between attempts to acquire or renew the Lease")
 }
 
-func metricsFlags(c *cobra.Command, o *app.MetricsOptions) {
+func addMetricsFlags(c *cobra.Command, o *app.MetricsOptions) {
 	f := c.Flags()
 	f.StringVar(&o.Address, "metrics-address", "", "listen address for /metrics, /healthz and /readyz (default: disabled)")
 	f.BoolVar(&o.Secure, "metrics-secure", false, "serve --metrics-address over TLS, and require an authorized bearer token for /metrics")

@@ -24,7 +24,7 @@ Replicas elect a leader with the Lease fairlead-manager in the namespace fairlea
 exist. A standby replica takes over within seconds. Existing load balancers keep working without a
 manager, but new ones stay pending.`,
 		Args: cobra.NoArgs,
-		RunE: process(log, func(ctx context.Context, logger *slog.Logger) error {
+		RunE: runWithLogger(log, func(ctx context.Context, logger *slog.Logger) error {
 			o.Logger = logger
 			return app.RunManager(ctx, o)
 		}),
@@ -33,10 +33,10 @@ manager, but new ones stay pending.`,
 	f := c.Flags()
 	f.StringVar(&o.Kubeconfig, "kubeconfig", "", "path to the hub's kubeconfig (default: $KUBECONFIG, ~/.kube/config or in-cluster config)")
 	f.StringVar(&o.Context, "context", "", "name of the kubeconfig context to use")
-	metricsFlags(c, &o.Metrics)
+	addMetricsFlags(c, &o.Metrics)
 	f.StringVar(&o.HealthAddress, "health-address", "", "listen address that serves only /healthz and /readyz (default: disabled)")
 	f.BoolVar(&o.LeaderElection.Enabled, "leader-elect", o.LeaderElection.Enabled, "enable leader election")
-	leaderElectionFlags(c, &o.LeaderElection)
-	f.StringSliceVar(&o.Controllers, "controllers", manager.All(), "controllers to run: "+strings.Join(manager.All(), ", "))
+	addLeaderElectionFlags(c, &o.LeaderElection)
+	f.StringSliceVar(&o.Controllers, "controllers", manager.ControllerNames(), "controllers to run: "+strings.Join(manager.ControllerNames(), ", "))
 	return c
 }

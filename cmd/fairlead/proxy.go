@@ -28,7 +28,7 @@ over the sockets and UDP flows. The old process exits when its last connection c
 --handover-timeout. The nftables data plane keeps forwarding without a process, so with nftables,
 stop the old process and then start the new one.`,
 		Args: cobra.NoArgs,
-		RunE: process(log, func(ctx context.Context, logger *slog.Logger) error {
+		RunE: runWithLogger(log, func(ctx context.Context, logger *slog.Logger) error {
 			o.Logger = logger
 			return app.RunProxy(ctx, o)
 		}),
@@ -45,9 +45,9 @@ stop the old process and then start the new one.`,
 	f.StringSliceVar(&o.BindAs, "bind-as", nil, "FROM=TO pairs of CIDRs for hosts behind NAT: serve each address in FROM on the matching address in TO (builtin only)")
 	f.IntVar(&o.ConnectAttempts, "connect-attempts", 0, "maximum number of targets to try per connection; 0 means 3 (builtin only)")
 	f.StringVar(&o.StateDir, "state-dir", "", "directory for this proxy's checkpoint and hot restart socket; required for hot restarts and for starting while the hub is unreachable")
-	metricsFlags(c, &o.Metrics)
+	addMetricsFlags(c, &o.Metrics)
 	f.DurationVar(&o.HandoverTimeout, "handover-timeout", 0, "how long the old process drains connections after a hot restart; 0 means no limit")
 	f.DurationVar(&o.ShutdownTimeout, "shutdown-timeout", 10*time.Second, "how long to drain connections after SIGTERM, except in a hot restart")
-	c.AddCommand(newLeaveCommand(log), newPurgeCommand(log))
+	c.AddCommand(newDecommissionCommand(log), newProxyCleanupCommand(log))
 	return c
 }

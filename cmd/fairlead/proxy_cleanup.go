@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func newPurgeCommand(log *app.LogOptions) *cobra.Command {
+func newProxyCleanupCommand(log *app.LogOptions) *cobra.Command {
 	var dataplane string
 	c := &cobra.Command{
 		Use:   "cleanup",
@@ -19,7 +19,7 @@ forwarding after its proxy stops, and any data plane can leave addresses behind 
 
 This command breaks open connections. First stop all proxies on this host that use the data plane.`,
 		Args: cobra.NoArgs,
-		RunE: process(log, func(_ context.Context, logger *slog.Logger) error { return app.Purge(dataplane, logger) }),
+		RunE: runWithLogger(log, func(_ context.Context, logger *slog.Logger) error { return app.CleanupDataplane(dataplane, logger) }),
 	}
 	c.Flags().StringVar(&dataplane, "dataplane", "nftables", "data plane to clean up: "+strings.Join(app.Dataplanes(), ", "))
 	return c

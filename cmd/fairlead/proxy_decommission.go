@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func newLeaveCommand(log *app.LogOptions) *cobra.Command {
-	o := app.LeaveOptions{}
+func newDecommissionCommand(log *app.LogOptions) *cobra.Command {
+	o := app.DecommissionOptions{}
 	c := &cobra.Command{
 		Use:   "decommission",
 		Short: "Drain the proxy on this host and permanently take it out of service",
@@ -33,9 +33,9 @@ or delete the Proxy in the hub.`,
   fairlead proxy decommission --kubeconfig hub.kubeconfig --name edge-1 --state-dir /var/lib/fairlead --dataplane nftables --timeout 30s`,
 		Args:              cobra.NoArgs,
 		ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: process(log, func(ctx context.Context, logger *slog.Logger) error {
+		RunE: runWithLogger(log, func(ctx context.Context, logger *slog.Logger) error {
 			o.Logger = logger
-			return app.LeaveProxy(ctx, o)
+			return app.DecommissionProxy(ctx, o)
 		}),
 	}
 	host, _ := os.Hostname() // If this fails, the user must set --name.

@@ -56,8 +56,8 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          ClusterEndpoint is an endpoint of a Cluster API Cluster, as the proposal for flexible managed endpoints has it. It surfaces
-          on Cluster.spec.controlPlaneEndpoint, and takes precedence over what an InfraCluster says.
+          ClusterEndpoint is an API server endpoint of a Cluster API Cluster. Fairlead copies it to the
+          Cluster's spec.controlPlaneEndpoint. It takes precedence over the InfraCluster's endpoint.
         properties:
           apiVersion:
             description: |-
@@ -77,11 +77,12 @@ spec:
           metadata:
             type: object
           spec:
-            description: 'ClusterEndpointSpec says: this host and port, or those of
-              this Service, reach that cluster.'
+            description: ClusterEndpointSpec defines a cluster's endpoint, either
+              as a host and port or as a Service.
             properties:
               cluster:
-                description: Cluster API Cluster of the same namespace. Immutable.
+                description: cluster is the name of a Cluster API Cluster in the same
+                  namespace. It is immutable.
                 maxLength: 63
                 minLength: 1
                 type: string
@@ -90,7 +91,7 @@ spec:
                     create one for the other Cluster'
                   rule: self == oldSelf
               host:
-                description: A DNS name or an IP address.
+                description: host is a DNS name or an IP address.
                 maxLength: 253
                 minLength: 1
                 type: string
@@ -99,19 +100,24 @@ spec:
                     IP address
                   rule: isIP(self) || !format.dns1123Subdomain().validate(self.lowerAscii()).hasValue()
               port:
+                description: port is the port of the endpoint. It must be set together
+                  with host.
                 format: int32
                 maximum: 65535
                 minimum: 1
                 type: integer
               primary:
-                description: Of several for one Cluster, the one that the Cluster
-                  shows. A lone one is it anyway.
+                description: |-
+                  primary selects the ClusterEndpoint to copy to the Cluster if there are several. A Cluster's
+                  only ClusterEndpoint is always primary.
                 type: boolean
               serviceRef:
-                description: Service that has host and port, in place of these, as
-                  that of a control plane which runs as Pods.
+                description: |-
+                  serviceRef takes the host and port from a Service, for example for a control plane that runs as
+                  Pods. It is mutually exclusive with host and port.
                 properties:
                   name:
+                    description: name is the name of the Service.
                     maxLength: 63
                     minLength: 1
                     type: string
@@ -119,8 +125,9 @@ spec:
                     anyOf:
                     - type: integer
                     - type: string
-                    description: Name or number of one of its TCP ports. Where it
-                      has one alone, that.
+                    description: |-
+                      port is the name or number of a TCP port of the Service. It can be omitted if there is only
+                      one.
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: port must be the name of one of the Service's ports,
@@ -131,8 +138,8 @@ spec:
                 - name
                 type: object
               type:
-                description: ClusterEndpointType is the function that an endpoint
-                  serves. The two that there are mean the same.
+                description: ClusterEndpointType is the purpose of an endpoint. The
+                  two values are equivalent.
                 enum:
                 - apiserver
                 - ExternalControlPlaneEndpoint
@@ -142,19 +149,18 @@ spec:
             - type
             type: object
             x-kubernetes-validations:
-            - message: 'host and port go together: set both, or leave both out for
-                serviceRef'
+            - message: 'host and port must be set together: set both, or use serviceRef
+                instead'
               rule: has(self.host) == has(self.port)
-            - message: 'host and port, or serviceRef, must say where the cluster is
-                reached: set one of the two'
+            - message: either host and port or serviceRef is required
               rule: has(self.host) || has(self.port) || has(self.serviceRef)
-            - message: 'host and port, and serviceRef, exclude each other: keep one
-                of the two'
+            - message: host/port and serviceRef are mutually exclusive
               rule: '!has(self.serviceRef) || !has(self.host) && !has(self.port)'
           status:
-            description: ClusterEndpointStatus is what became of it.
+            description: ClusterEndpointStatus is the observed state of a ClusterEndpoint.
             properties:
               conditions:
+                description: conditions describe the current state of the object.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -220,11 +226,13 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               host:
-                description: 'Where the Service of spec.serviceRef is reached now.
-                  Empty: nowhere yet, or there is no serviceRef.'
+                description: |-
+                  host is the current address of the Service in spec.serviceRef. It is empty if serviceRef is
+                  unset or the Service has no address yet.
                 maxLength: 253
                 type: string
               port:
+                description: port is the current port of the Service in spec.serviceRef.
                 format: int32
                 maximum: 2147483647
                 minimum: 0

@@ -34,8 +34,8 @@ spec:
     - jsonPath: .spec.className
       name: Class
       type: string
-    - jsonPath: .status.members
-      name: Members
+    - jsonPath: .status.targetSummary
+      name: Targets
       type: string
     - jsonPath: .status.conditions[?(@.type=="Ready")].reason
       name: Reason
@@ -46,8 +46,8 @@ spec:
     name: v1beta1
     schema:
       openAPIV3Schema:
-        description: 'LoadBalancer says: these ports go to those targets, with that
-          technology.'
+        description: LoadBalancer forwards traffic on a set of ports to the selected
+          targets.
         properties:
           apiVersion:
             description: |-
@@ -67,11 +67,12 @@ spec:
           metadata:
             type: object
           spec:
-            description: 'LoadBalancerSpec says: these ports go to those targets,
-              with that technology.'
+            description: LoadBalancerSpec defines the ports, targets and implementation
+              of a LoadBalancer.
             properties:
               addressPools:
-                description: 'AddressPools, by name. Default: the class''s.'
+                description: addressPools lists the AddressPools to allocate from.
+                  Defaults to the class's pools.
                 items:
                   maxLength: 253
                   type: string
@@ -79,7 +80,8 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               addressTypes:
-                description: Which Machine or Node addresses are used, in order.
+                description: addressTypes lists the Machine or Node address types
+                  to use, in order of preference.
                 items:
                   maxLength: 63
                   type: string
@@ -87,8 +89,9 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               addresses:
-                description: Addresses wanted. The manager fills in what it granted,
-                  for LoadBalancers that no agent made.
+                description: |-
+                  addresses requests specific IP addresses. Unless an agent created the LoadBalancer, the manager
+                  fills in the addresses that it allocated.
                 items:
                   maxLength: 45
                   type: string
@@ -99,17 +102,20 @@ spec:
                 - message: addresses must be IP addresses, such as 192.0.2.7
                   rule: self.all(a, isIP(a))
               alternateEndpoints:
-                description: Further names for the same control plane.
+                description: alternateEndpoints lists additional endpoints of the
+                  same control plane.
                 items:
                   description: Endpoint is a host and a port that clients use. Both
                     are set, or neither is.
                   properties:
                     host:
-                      description: A DNS name or an IP address.
+                      description: host is a DNS name or an IP address.
                       maxLength: 253
                       nullable: true
                       type: string
                     port:
+                      description: port is the port of the endpoint. It must be set
+                        together with host.
                       format: int32
                       maximum: 65535
                       minimum: 0
@@ -117,7 +123,7 @@ spec:
                       type: integer
                   type: object
                   x-kubernetes-validations:
-                  - message: 'host and port go together: set both, or leave both out'
+                  - message: 'host and port must be set together: set both or neither'
                     rule: (has(self.host) && dyn(self.host) != null && self.host.size()
                       > 0) == (has(self.port) && dyn(self.port) != null && self.port
                       != 0)
@@ -130,17 +136,21 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               className:
-                description: 'LoadBalancerClass, by name. Default: the class marked
-                  as default, written here by the manager.'
+                description: |-
+                  className is the name of a LoadBalancerClass. If it is unset, the manager fills in the default
+                  class. It is immutable once set.
                 maxLength: 253
                 type: string
               clusterName:
-                description: 'Default: the selector''s label cluster.x-k8s.io/cluster-name.'
+                description: |-
+                  clusterName is the Cluster API Cluster that the LoadBalancer belongs to. Defaults to the
+                  selector's cluster.x-k8s.io/cluster-name label.
                 maxLength: 63
                 type: string
               drainTimeout:
-                description: 'How long open connections of a removed target may run
-                  on; 0s: without bound. Default: the class''s.'
+                description: |-
+                  setDrainTimeout is how long connections to a removed target stay open. 0s means no limit. Defaults
+                  to the class's setDrainTimeout.
                 maxLength: 32
                 type: string
                 x-kubernetes-validations:
@@ -148,16 +158,18 @@ spec:
                     as 5m
                   rule: duration(self) >= duration('0s') && duration(self) <= duration('720h')
               endpoint:
-                description: 'Control planes: the name or address and the port that
-                  clients use.'
+                description: endpoint is the host and port that clients use to reach
+                  a control plane.
                 nullable: true
                 properties:
                   host:
-                    description: A DNS name or an IP address.
+                    description: host is a DNS name or an IP address.
                     maxLength: 253
                     nullable: true
                     type: string
                   port:
+                    description: port is the port of the endpoint. It must be set
+                      together with host.
                     format: int32
                     maximum: 65535
                     minimum: 0
@@ -165,7 +177,7 @@ spec:
                     type: integer
                 type: object
                 x-kubernetes-validations:
-                - message: 'host and port go together: set both, or leave both out'
+                - message: 'host and port must be set together: set both or neither'
                   rule: (has(self.host) && dyn(self.host) != null && self.host.size()
                     > 0) == (has(self.port) && dyn(self.port) != null && self.port
                     != 0)
@@ -175,17 +187,18 @@ spec:
                   rule: '!has(self.host) || dyn(self.host) == null || self.host.size()
                     == 0 || isIP(self.host) || !format.dns1123Subdomain().validate(self.host.lowerAscii()).hasValue()'
               failOpen:
-                description: 'Use all targets when every one fails its check. Default:
-                  true.'
+                description: failOpen sends traffic to all targets when all of them
+                  are unhealthy. Defaults to true.
                 type: boolean
               healthCheck:
                 description: |-
-                  Default: the TargetGroup's check, else the class's, else TCP, of a control plane's Machines with /readyz over HTTPS; for UDP
-                  and SCTP none.
+                  healthCheck configures how targets are probed. Defaults to the TargetGroup's check, then the
+                  class's. Without either, control plane Machines are probed at /readyz over HTTPS, other TCP
+                  ports with a TCP connection, and UDP and SCTP ports not at all.
                 properties:
-                  alive:
-                    description: HTTP status codes, beside 200 to 399, that count
-                      as success.
+                  additionalStatusCodes:
+                    description: additionalStatusCodes lists HTTP status codes that
+                      count as success in addition to 200-399.
                     items:
                       format: int32
                       maximum: 599
@@ -194,15 +207,17 @@ spec:
                     maxItems: 32
                     type: array
                     x-kubernetes-list-type: set
-                  healthy:
-                    description: 'Successes in a row until an unhealthy target is
-                      healthy. Default: 2.'
+                  healthyThreshold:
+                    description: |-
+                      healthyThreshold is the number of consecutive successes after which an unhealthy target becomes
+                      healthy. Defaults to 2.
                     format: int32
                     maximum: 100
                     minimum: 1
                     type: integer
                   interval:
-                    description: 'Time between two checks. Default: 2s.'
+                    description: interval is the time between probes. Defaults to
+                      2s.
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
@@ -211,20 +226,21 @@ spec:
                       rule: duration(self) >= duration('100ms') && duration(self)
                         <= duration('1h')
                   path:
-                    description: 'Path asked with type HTTP or HTTPS. Default: /.'
+                    description: path is the request path of HTTP and HTTPS checks.
+                      Defaults to "/".
                     maxLength: 1024
                     pattern: ^/[^\s]*$
                     type: string
                   port:
-                    description: 'Port asked. Default: the port that traffic goes
-                      to.'
+                    description: port is the port to probe. Defaults to the target
+                      port.
                     format: int32
                     maximum: 65535
                     minimum: 1
                     type: integer
                   timeout:
-                    description: 'Time until a check without an answer has failed.
-                      Default: 1s.'
+                    description: timeout is how long a probe waits for a response.
+                      Defaults to 1s.
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
@@ -233,17 +249,17 @@ spec:
                       rule: duration(self) >= duration('10ms') && duration(self) <=
                         duration('1m')
                   type:
-                    description: HealthCheckType is how a target is asked whether
-                      it can take connections.
+                    description: HealthCheckType is the protocol used to probe a target.
                     enum:
                     - TCP
                     - HTTP
                     - HTTPS
                     - None
                     type: string
-                  unhealthy:
-                    description: 'Failures in a row until a healthy target is unhealthy.
-                      Default: 2.'
+                  unhealthyThreshold:
+                    description: |-
+                      unhealthyThreshold is the number of consecutive failures after which a healthy target becomes
+                      unhealthy. Defaults to 2.
                     format: int32
                     maximum: 100
                     minimum: 1
@@ -253,17 +269,16 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .path
-                  message: 'path goes with type HTTP or HTTPS: set the type, or leave
-                    path out'
+                  message: path requires type HTTP or HTTPS
                   rule: '!has(self.path) || self.type in [''HTTP'', ''HTTPS'']'
-                - fieldPath: .alive
-                  message: 'alive goes with type HTTP or HTTPS: set the type, or leave
-                    alive out'
-                  rule: '!has(self.alive) || self.type in [''HTTP'', ''HTTPS'']'
+                - fieldPath: .additionalStatusCodes
+                  message: additionalStatusCodes requires type HTTP or HTTPS
+                  rule: '!has(self.additionalStatusCodes) || self.type in [''HTTP'',
+                    ''HTTPS'']'
               idleTimeout:
                 description: |-
-                  How long a connection without traffic stays open; 0s: without bound. Default: 0s. UDP has nothing else that
-                  ends a flow: there 0s is the data plane's own bound.
+                  idleTimeout is how long a connection without traffic stays open. The default, 0s, means no
+                  limit, except that UDP flows then use the data plane's timeout.
                 maxLength: 32
                 type: string
                 x-kubernetes-validations:
@@ -271,17 +286,21 @@ spec:
                     as 1h
                   rule: duration(self) >= duration('0s') && duration(self) <= duration('720h')
               infrastructureRef:
-                description: Provider object that implements this LoadBalancer, instead
-                  of a class.
+                description: |-
+                  validateInfrastructureRef refers to the provider object that implements this LoadBalancer. It is
+                  mutually exclusive with className.
                 properties:
                   apiGroup:
+                    description: apiGroup is the API group of the referenced kind.
                     maxLength: 253
                     type: string
                   kind:
+                    description: kind is the referenced kind.
                     maxLength: 63
                     minLength: 1
                     type: string
                   name:
+                    description: name is the name of the referenced object.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -290,8 +309,10 @@ spec:
                 - name
                 type: object
               ipFamilies:
+                description: ipFamilies lists the IP families to allocate addresses
+                  for, as for a Service.
                 items:
-                  description: IPFamily of an address.
+                  description: IPFamily is the IP version of an address.
                   enum:
                   - IPv4
                   - IPv6
@@ -300,21 +321,23 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
                 x-kubernetes-validations:
-                - message: 'ipFamilies names a family twice: name each once'
+                - message: ipFamilies must not contain duplicates
                   rule: self.size() < 2 || self[0] != self[1]
               ipFamilyPolicy:
-                description: 'Default: SingleStack.'
+                description: ipFamilyPolicy selects single-stack or dual-stack addresses.
+                  Defaults to SingleStack.
                 enum:
                 - SingleStack
                 - PreferDualStack
                 - RequireDualStack
                 type: string
               machineHooks:
-                description: MachineHooks says how Machines wait for their removal
-                  from the load balancer.
+                description: MachineHooks configures how a Machine's deletion waits
+                  for its removal from the load balancer.
                 properties:
                   maxWait:
-                    description: 'Default: 10m.'
+                    description: maxWait is how long the hook blocks deletion before
+                      onMaxWait applies. Defaults to 10m.
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
@@ -323,13 +346,16 @@ spec:
                       rule: duration(self) >= duration('0s') && duration(self) <=
                         duration('720h')
                   onMaxWait:
-                    description: 'Default: Release.'
+                    description: |-
+                      onMaxWait selects whether the hook is removed (Release) or kept (Block) after maxWait. Defaults
+                      to Release.
                     enum:
                     - Release
                     - Block
                     type: string
                   type:
-                    description: 'Default: PreDrain.'
+                    description: type is the Cluster API deletion hook to set on Machines.
+                      Defaults to PreDrain.
                     enum:
                     - PreDrain
                     - PreTerminate
@@ -337,13 +363,16 @@ spec:
                     type: string
                 type: object
               ports:
-                description: 'Default for role ControlPlane: one TCP port, {endpoint.port
-                  or 6443 → 6443}.'
+                description: |-
+                  ports lists the ports to serve. For the ControlPlane role, it defaults to one TCP port that
+                  forwards endpoint.port (or 6443) to 6443.
                 items:
                   description: Port is one port of a LoadBalancer.
                   properties:
                     mode:
-                      description: 'Default: the protocol''s own, TCP or UDP.'
+                      description: |-
+                        mode is the protocol level at which the port is proxied. Defaults to TCP or UDP, matching
+                        protocol.
                       enum:
                       - TCP
                       - UDP
@@ -352,40 +381,43 @@ spec:
                       - TLS
                       type: string
                     name:
-                      description: Name, unique among the LoadBalancer's ports.
+                      description: name must be unique among the LoadBalancer's ports.
                       maxLength: 63
                       type: string
                     port:
-                      description: Port that clients connect to.
+                      description: port is the port that clients connect to.
                       format: int32
                       maximum: 65535
                       minimum: 1
                       type: integer
                     protocol:
                       default: TCP
-                      description: Protocol of a port.
+                      description: Protocol is the transport protocol of a port.
                       enum:
                       - TCP
                       - UDP
                       - SCTP
                       type: string
                     targetPort:
-                      description: 'Port on the targets. Default: port.'
+                      description: targetPort is the port on the targets. Defaults
+                        to port.
                       format: int32
                       maximum: 65535
                       minimum: 1
                       type: integer
                     tls:
-                      description: Certificates for modes HTTPS and TLS.
+                      description: tls configures certificates for the HTTPS and TLS
+                        modes.
                       properties:
                         certificateRefs:
-                          description: Secrets of type kubernetes.io/tls in the LoadBalancer's
-                            namespace.
+                          description: certificateRefs lists Secrets of type kubernetes.io/tls
+                            in the LoadBalancer's namespace.
                           items:
-                            description: SecretReference names a Secret of the same
-                              namespace.
+                            description: SecretReference refers to a Secret in the
+                              same namespace.
                             properties:
                               name:
+                                description: name is the name of the Secret.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
@@ -406,13 +438,12 @@ spec:
                   type: object
                   x-kubernetes-validations:
                   - fieldPath: .mode
-                    message: mode UDP goes with protocol UDP, and every other mode
-                      with protocol TCP
+                    message: mode UDP requires protocol UDP, and all other modes require
+                      protocol TCP
                     rule: '!has(self.mode) || self.protocol == (self.mode == ''UDP''
                       ? ''UDP'' : ''TCP'')'
                   - fieldPath: .tls
-                    message: 'tls goes with mode HTTPS or TLS: set the mode, or leave
-                      tls out'
+                    message: tls requires mode HTTPS or TLS
                     rule: '!has(self.tls) || (has(self.mode) && self.mode in [''HTTPS'',
                       ''TLS''])'
                 maxItems: 100
@@ -422,27 +453,29 @@ spec:
                 - protocol
                 x-kubernetes-list-type: map
                 x-kubernetes-validations:
-                - message: 'each port''s name must be unique: rename one, or leave
-                    it out'
+                - message: port names must be unique
                   rule: self.all(p, !has(p.name) || p.name == '' || self.exists_one(q,
                     has(q.name) && q.name == p.name))
               proxyProtocol:
-                description: 'Version of the PROXY protocol header sent to targets.
-                  Default: none.'
+                description: |-
+                  proxyProtocol is the version of the PROXY protocol header to send to targets. By default, none
+                  is sent.
                 enum:
                 - ""
                 - V1
                 - V2
                 type: string
               role:
-                description: 'Default: ControlPlane if a Cluster names this LoadBalancer
-                  as its control plane''s, else Workload.'
+                description: |-
+                  role is the purpose of the LoadBalancer. Defaults to ControlPlane if a Cluster refers to it as
+                  its control plane load balancer, and to Workload otherwise.
                 enum:
                 - ControlPlane
                 - Workload
                 type: string
               selector:
-                description: Targets, by label. An empty selector counts as not defined.
+                description: selector selects targets by label. An empty selector
+                  is treated as unset.
                 nullable: true
                 properties:
                   matchExpressions:
@@ -509,13 +542,16 @@ spec:
                 type: object
                 x-kubernetes-map-type: atomic
               sessionAffinity:
-                description: 'Default: None.'
+                description: |-
+                  sessionAffinity set to ClientIP sends a client's connections to the same target. Defaults to
+                  None.
                 enum:
                 - None
                 - ClientIP
                 type: string
               sessionAffinityTimeout:
-                description: 'Default: 3h.'
+                description: sessionAffinityTimeout is how long ClientIP affinity
+                  lasts. Defaults to 3h.
                 maxLength: 32
                 type: string
                 x-kubernetes-validations:
@@ -523,7 +559,8 @@ spec:
                     24h, such as 3h
                   rule: duration(self) >= duration('1s') && duration(self) <= duration('24h')
               sourceRanges:
-                description: 'Clients allowed, as CIDRs. Empty: all.'
+                description: setSourceRanges restricts clients to these CIDRs. If
+                  it is empty, all clients are allowed.
                 items:
                   maxLength: 49
                   type: string
@@ -534,14 +571,16 @@ spec:
                 - message: sourceRanges must be CIDRs, such as 192.0.2.0/24
                   rule: self.all(r, isCIDR(r))
               targetKind:
-                description: 'Kind of the targets: TargetGroup, Machine, or Node for
-                  those of this cluster. Default: Machine with a clusterName, else
-                  TargetGroup.'
+                description: |-
+                  targetKind is the kind that selector matches: TargetGroup, Machine or Node (of this cluster).
+                  Defaults to Machine if there is a clusterName, and to TargetGroup otherwise.
                 properties:
                   apiGroup:
+                    description: apiGroup is the API group of the referenced kind.
                     maxLength: 253
                     type: string
                   kind:
+                    description: kind is the referenced kind.
                     maxLength: 63
                     minLength: 1
                     type: string
@@ -549,24 +588,26 @@ spec:
                 - kind
                 type: object
               trafficDistribution:
-                description: 'Default: all zones alike.'
+                description: |-
+                  trafficDistribution set to PreferSameZone prefers targets in the proxy's zone. By default,
+                  zones are ignored.
                 enum:
                 - PreferSameZone
                 type: string
             type: object
             x-kubernetes-validations:
-            - message: 'className and infrastructureRef exclude each other: keep one'
+            - message: className and infrastructureRef are mutually exclusive
               rule: '!(has(self.className) && self.className.size() > 0 && has(self.infrastructureRef))'
             - message: 'className is immutable once set: delete the LoadBalancer and
                 create it with the other class'
               rule: '!has(oldSelf.className) || oldSelf.className.size() == 0 || (has(self.className)
                 && self.className == oldSelf.className)'
           status:
-            description: LoadBalancerStatus is what became of a LoadBalancer.
+            description: LoadBalancerStatus is the observed state of a LoadBalancer.
             properties:
               activeTargets:
-                description: Names of the active targets; only for Machine and Node
-                  targets.
+                description: activeTargets lists the names of the active Machine or
+                  Node targets.
                 items:
                   maxLength: 253
                   type: string
@@ -574,27 +615,31 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               addresses:
+                description: addresses lists the addresses at which the LoadBalancer
+                  is served.
                 items:
-                  description: LoadBalancerAddress is an address under which a LoadBalancer
+                  description: LoadBalancerAddress is an address at which a LoadBalancer
                     is served.
                   properties:
                     family:
-                      description: IPFamily of an address.
+                      description: IPFamily is the IP version of an address.
                       enum:
                       - IPv4
                       - IPv6
                       type: string
                     pool:
-                      description: AddressPool that the address comes from.
+                      description: pool is the AddressPool that the address was allocated
+                        from.
                       maxLength: 253
                       type: string
                     type:
-                      description: AddressType tells an IP address from a host name.
+                      description: AddressType distinguishes IP addresses from hostnames.
                       enum:
                       - IP
                       - Hostname
                       type: string
                     value:
+                      description: value is the IP address or hostname.
                       maxLength: 253
                       type: string
                   required:
@@ -605,6 +650,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               conditions:
+                description: conditions describe the current state of the object.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -669,31 +715,29 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
-              members:
-                description: Active and all targets, as 3/3; only for Machine and
-                  Node targets.
-                maxLength: 32
-                type: string
               ports:
+                description: ports reports the state of each port.
                 items:
-                  description: PortStatus is what became of one port.
+                  description: PortStatus is the observed state of a port.
                   properties:
                     error:
-                      description: 'Reason why the port is not served, as a condition
-                        reason; empty: it is served, or on its way.'
+                      description: |-
+                        error is the CamelCase reason why the port is not served. It is empty if the port is served or
+                        pending.
                       maxLength: 316
                       type: string
                     message:
-                      description: Cause, then fix.
+                      description: message describes the error and how to fix it.
                       maxLength: 1024
                       type: string
                     port:
+                      description: port is the port number from spec.ports.
                       format: int32
                       maximum: 2147483647
                       minimum: 0
                       type: integer
                     protocol:
-                      description: Protocol of a port.
+                      description: Protocol is the transport protocol of a port.
                       enum:
                       - TCP
                       - UDP
@@ -710,33 +754,47 @@ spec:
                 - protocol
                 x-kubernetes-list-type: map
               targetKind:
-                description: Kind and group of the targets, such as Machine.cluster.x-k8s.io.
+                description: targetKind is the kind and group of the targets, such
+                  as Machine.cluster.x-k8s.io.
                 maxLength: 317
                 type: string
               targetSelector:
-                description: The selector in use, as a label selector string.
+                description: targetSelector is the effective label selector in string
+                  form.
                 maxLength: 4096
                 type: string
+              targetSummary:
+                description: |-
+                  targetSummary is the number of active and total targets, such as 2/3. It is set only for
+                  Machine and Node targets.
+                maxLength: 32
+                type: string
               targets:
-                description: Machine and Node targets with their states; the names
-                  of selected TargetGroups.
+                description: |-
+                  targets lists the selected Machines or Nodes with their states, or the names of the selected
+                  TargetGroups.
                 items:
                   description: TargetStatus is the state of one target, or names one
                     selected TargetGroup.
                   properties:
                     address:
+                      description: address is the address of the target.
                       maxLength: 253
                       type: string
                     message:
+                      description: message gives details in human-readable form.
                       maxLength: 1024
                       type: string
                     name:
+                      description: name is the name of the Machine, Node or TargetGroup.
                       maxLength: 253
                       type: string
                     reason:
+                      description: reason is a CamelCase reason for the state.
                       maxLength: 63
                       type: string
                     since:
+                      description: since is when the target entered its current state.
                       maxLength: 35
                       pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](\.[0-9]{1,9})?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                       type: string
@@ -744,6 +802,7 @@ spec:
                       - message: must be a time, such as 2026-01-02T03:04:05Z
                         rule: timestamp(self).getFullYear() >= 0
                     state:
+                      description: state is the lifecycle state of the target.
                       maxLength: 63
                       type: string
                   required:
@@ -757,8 +816,8 @@ spec:
         - spec
         type: object
         x-kubernetes-validations:
-        - message: 'metadata.name must have 63 characters at most, for it is also
-            a label value: choose a shorter one'
+        - message: metadata.name must be at most 63 characters because it is used
+            as a label value
           rule: self.metadata.name.size() <= 63
     served: true
     storage: true
@@ -774,8 +833,8 @@ spec:
     - jsonPath: .spec.className
       name: Class
       type: string
-    - jsonPath: .status.members
-      name: Members
+    - jsonPath: .status.targetSummary
+      name: Targets
       type: string
     - jsonPath: .status.conditions[?(@.type=="Ready")].reason
       name: Reason
@@ -786,8 +845,8 @@ spec:
     name: v1alpha4
     schema:
       openAPIV3Schema:
-        description: 'LoadBalancer says: these ports go to those targets, with that
-          technology.'
+        description: LoadBalancer forwards traffic on a set of ports to the selected
+          targets.
         properties:
           apiVersion:
             description: |-
@@ -807,11 +866,12 @@ spec:
           metadata:
             type: object
           spec:
-            description: 'LoadBalancerSpec says: these ports go to those targets,
-              with that technology.'
+            description: LoadBalancerSpec defines the ports, targets and implementation
+              of a LoadBalancer.
             properties:
               addressPools:
-                description: 'AddressPools, by name. Default: the class''s.'
+                description: addressPools lists the AddressPools to allocate from.
+                  Defaults to the class's pools.
                 items:
                   maxLength: 253
                   type: string
@@ -819,7 +879,8 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               addressTypes:
-                description: Which Machine or Node addresses are used, in order.
+                description: addressTypes lists the Machine or Node address types
+                  to use, in order of preference.
                 items:
                   maxLength: 63
                   type: string
@@ -827,8 +888,9 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               addresses:
-                description: Addresses wanted. The manager fills in what it granted,
-                  for LoadBalancers that no agent made.
+                description: |-
+                  addresses requests specific IP addresses. Unless an agent created the LoadBalancer, the manager
+                  fills in the addresses that it allocated.
                 items:
                   maxLength: 45
                   type: string
@@ -839,17 +901,20 @@ spec:
                 - message: addresses must be IP addresses, such as 192.0.2.7
                   rule: self.all(a, isIP(a))
               alternateEndpoints:
-                description: Further names for the same control plane.
+                description: alternateEndpoints lists additional endpoints of the
+                  same control plane.
                 items:
                   description: Endpoint is a host and a port that clients use. Both
                     are set, or neither is.
                   properties:
                     host:
-                      description: A DNS name or an IP address.
+                      description: host is a DNS name or an IP address.
                       maxLength: 253
                       nullable: true
                       type: string
                     port:
+                      description: port is the port of the endpoint. It must be set
+                        together with host.
                       format: int32
                       maximum: 65535
                       minimum: 0
@@ -857,7 +922,7 @@ spec:
                       type: integer
                   type: object
                   x-kubernetes-validations:
-                  - message: 'host and port go together: set both, or leave both out'
+                  - message: 'host and port must be set together: set both or neither'
                     rule: (has(self.host) && dyn(self.host) != null && self.host.size()
                       > 0) == (has(self.port) && dyn(self.port) != null && self.port
                       != 0)
@@ -870,17 +935,21 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               className:
-                description: 'LoadBalancerClass, by name. Default: the class marked
-                  as default, written here by the manager.'
+                description: |-
+                  className is the name of a LoadBalancerClass. If it is unset, the manager fills in the default
+                  class. It is immutable once set.
                 maxLength: 253
                 type: string
               clusterName:
-                description: 'Default: the selector''s label cluster.x-k8s.io/cluster-name.'
+                description: |-
+                  clusterName is the Cluster API Cluster that the LoadBalancer belongs to. Defaults to the
+                  selector's cluster.x-k8s.io/cluster-name label.
                 maxLength: 63
                 type: string
               drainTimeout:
-                description: 'How long open connections of a removed target may run
-                  on; 0s: without bound. Default: the class''s.'
+                description: |-
+                  setDrainTimeout is how long connections to a removed target stay open. 0s means no limit. Defaults
+                  to the class's setDrainTimeout.
                 maxLength: 32
                 type: string
                 x-kubernetes-validations:
@@ -888,16 +957,18 @@ spec:
                     as 5m
                   rule: duration(self) >= duration('0s') && duration(self) <= duration('720h')
               endpoint:
-                description: 'Control planes: the name or address and the port that
-                  clients use.'
+                description: endpoint is the host and port that clients use to reach
+                  a control plane.
                 nullable: true
                 properties:
                   host:
-                    description: A DNS name or an IP address.
+                    description: host is a DNS name or an IP address.
                     maxLength: 253
                     nullable: true
                     type: string
                   port:
+                    description: port is the port of the endpoint. It must be set
+                      together with host.
                     format: int32
                     maximum: 65535
                     minimum: 0
@@ -905,7 +976,7 @@ spec:
                     type: integer
                 type: object
                 x-kubernetes-validations:
-                - message: 'host and port go together: set both, or leave both out'
+                - message: 'host and port must be set together: set both or neither'
                   rule: (has(self.host) && dyn(self.host) != null && self.host.size()
                     > 0) == (has(self.port) && dyn(self.port) != null && self.port
                     != 0)
@@ -915,17 +986,18 @@ spec:
                   rule: '!has(self.host) || dyn(self.host) == null || self.host.size()
                     == 0 || isIP(self.host) || !format.dns1123Subdomain().validate(self.host.lowerAscii()).hasValue()'
               failOpen:
-                description: 'Use all targets when every one fails its check. Default:
-                  true.'
+                description: failOpen sends traffic to all targets when all of them
+                  are unhealthy. Defaults to true.
                 type: boolean
               healthCheck:
                 description: |-
-                  Default: the TargetGroup's check, else the class's, else TCP, of a control plane's Machines with /readyz over HTTPS; for UDP
-                  and SCTP none.
+                  healthCheck configures how targets are probed. Defaults to the TargetGroup's check, then the
+                  class's. Without either, control plane Machines are probed at /readyz over HTTPS, other TCP
+                  ports with a TCP connection, and UDP and SCTP ports not at all.
                 properties:
-                  alive:
-                    description: HTTP status codes, beside 200 to 399, that count
-                      as success.
+                  additionalStatusCodes:
+                    description: additionalStatusCodes lists HTTP status codes that
+                      count as success in addition to 200-399.
                     items:
                       format: int32
                       maximum: 599
@@ -934,15 +1006,17 @@ spec:
                     maxItems: 32
                     type: array
                     x-kubernetes-list-type: set
-                  healthy:
-                    description: 'Successes in a row until an unhealthy target is
-                      healthy. Default: 2.'
+                  healthyThreshold:
+                    description: |-
+                      healthyThreshold is the number of consecutive successes after which an unhealthy target becomes
+                      healthy. Defaults to 2.
                     format: int32
                     maximum: 100
                     minimum: 1
                     type: integer
                   interval:
-                    description: 'Time between two checks. Default: 2s.'
+                    description: interval is the time between probes. Defaults to
+                      2s.
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
@@ -951,20 +1025,21 @@ spec:
                       rule: duration(self) >= duration('100ms') && duration(self)
                         <= duration('1h')
                   path:
-                    description: 'Path asked with type HTTP or HTTPS. Default: /.'
+                    description: path is the request path of HTTP and HTTPS checks.
+                      Defaults to "/".
                     maxLength: 1024
                     pattern: ^/[^\s]*$
                     type: string
                   port:
-                    description: 'Port asked. Default: the port that traffic goes
-                      to.'
+                    description: port is the port to probe. Defaults to the target
+                      port.
                     format: int32
                     maximum: 65535
                     minimum: 1
                     type: integer
                   timeout:
-                    description: 'Time until a check without an answer has failed.
-                      Default: 1s.'
+                    description: timeout is how long a probe waits for a response.
+                      Defaults to 1s.
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
@@ -973,17 +1048,17 @@ spec:
                       rule: duration(self) >= duration('10ms') && duration(self) <=
                         duration('1m')
                   type:
-                    description: HealthCheckType is how a target is asked whether
-                      it can take connections.
+                    description: HealthCheckType is the protocol used to probe a target.
                     enum:
                     - TCP
                     - HTTP
                     - HTTPS
                     - None
                     type: string
-                  unhealthy:
-                    description: 'Failures in a row until a healthy target is unhealthy.
-                      Default: 2.'
+                  unhealthyThreshold:
+                    description: |-
+                      unhealthyThreshold is the number of consecutive failures after which a healthy target becomes
+                      unhealthy. Defaults to 2.
                     format: int32
                     maximum: 100
                     minimum: 1
@@ -993,17 +1068,16 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .path
-                  message: 'path goes with type HTTP or HTTPS: set the type, or leave
-                    path out'
+                  message: path requires type HTTP or HTTPS
                   rule: '!has(self.path) || self.type in [''HTTP'', ''HTTPS'']'
-                - fieldPath: .alive
-                  message: 'alive goes with type HTTP or HTTPS: set the type, or leave
-                    alive out'
-                  rule: '!has(self.alive) || self.type in [''HTTP'', ''HTTPS'']'
+                - fieldPath: .additionalStatusCodes
+                  message: additionalStatusCodes requires type HTTP or HTTPS
+                  rule: '!has(self.additionalStatusCodes) || self.type in [''HTTP'',
+                    ''HTTPS'']'
               idleTimeout:
                 description: |-
-                  How long a connection without traffic stays open; 0s: without bound. Default: 0s. UDP has nothing else that
-                  ends a flow: there 0s is the data plane's own bound.
+                  idleTimeout is how long a connection without traffic stays open. The default, 0s, means no
+                  limit, except that UDP flows then use the data plane's timeout.
                 maxLength: 32
                 type: string
                 x-kubernetes-validations:
@@ -1011,17 +1085,21 @@ spec:
                     as 1h
                   rule: duration(self) >= duration('0s') && duration(self) <= duration('720h')
               infrastructureRef:
-                description: Provider object that implements this LoadBalancer, instead
-                  of a class.
+                description: |-
+                  validateInfrastructureRef refers to the provider object that implements this LoadBalancer. It is
+                  mutually exclusive with className.
                 properties:
                   apiGroup:
+                    description: apiGroup is the API group of the referenced kind.
                     maxLength: 253
                     type: string
                   kind:
+                    description: kind is the referenced kind.
                     maxLength: 63
                     minLength: 1
                     type: string
                   name:
+                    description: name is the name of the referenced object.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -1030,8 +1108,10 @@ spec:
                 - name
                 type: object
               ipFamilies:
+                description: ipFamilies lists the IP families to allocate addresses
+                  for, as for a Service.
                 items:
-                  description: IPFamily of an address.
+                  description: IPFamily is the IP version of an address.
                   enum:
                   - IPv4
                   - IPv6
@@ -1040,21 +1120,23 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
                 x-kubernetes-validations:
-                - message: 'ipFamilies names a family twice: name each once'
+                - message: ipFamilies must not contain duplicates
                   rule: self.size() < 2 || self[0] != self[1]
               ipFamilyPolicy:
-                description: 'Default: SingleStack.'
+                description: ipFamilyPolicy selects single-stack or dual-stack addresses.
+                  Defaults to SingleStack.
                 enum:
                 - SingleStack
                 - PreferDualStack
                 - RequireDualStack
                 type: string
               machineHooks:
-                description: MachineHooks says how Machines wait for their removal
-                  from the load balancer.
+                description: MachineHooks configures how a Machine's deletion waits
+                  for its removal from the load balancer.
                 properties:
                   maxWait:
-                    description: 'Default: 10m.'
+                    description: maxWait is how long the hook blocks deletion before
+                      onMaxWait applies. Defaults to 10m.
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
@@ -1063,13 +1145,16 @@ spec:
                       rule: duration(self) >= duration('0s') && duration(self) <=
                         duration('720h')
                   onMaxWait:
-                    description: 'Default: Release.'
+                    description: |-
+                      onMaxWait selects whether the hook is removed (Release) or kept (Block) after maxWait. Defaults
+                      to Release.
                     enum:
                     - Release
                     - Block
                     type: string
                   type:
-                    description: 'Default: PreDrain.'
+                    description: type is the Cluster API deletion hook to set on Machines.
+                      Defaults to PreDrain.
                     enum:
                     - PreDrain
                     - PreTerminate
@@ -1077,13 +1162,16 @@ spec:
                     type: string
                 type: object
               ports:
-                description: 'Default for role ControlPlane: one TCP port, {endpoint.port
-                  or 6443 → 6443}.'
+                description: |-
+                  ports lists the ports to serve. For the ControlPlane role, it defaults to one TCP port that
+                  forwards endpoint.port (or 6443) to 6443.
                 items:
                   description: Port is one port of a LoadBalancer.
                   properties:
                     mode:
-                      description: 'Default: the protocol''s own, TCP or UDP.'
+                      description: |-
+                        mode is the protocol level at which the port is proxied. Defaults to TCP or UDP, matching
+                        protocol.
                       enum:
                       - TCP
                       - UDP
@@ -1092,40 +1180,43 @@ spec:
                       - TLS
                       type: string
                     name:
-                      description: Name, unique among the LoadBalancer's ports.
+                      description: name must be unique among the LoadBalancer's ports.
                       maxLength: 63
                       type: string
                     port:
-                      description: Port that clients connect to.
+                      description: port is the port that clients connect to.
                       format: int32
                       maximum: 65535
                       minimum: 1
                       type: integer
                     protocol:
                       default: TCP
-                      description: Protocol of a port.
+                      description: Protocol is the transport protocol of a port.
                       enum:
                       - TCP
                       - UDP
                       - SCTP
                       type: string
                     targetPort:
-                      description: 'Port on the targets. Default: port.'
+                      description: targetPort is the port on the targets. Defaults
+                        to port.
                       format: int32
                       maximum: 65535
                       minimum: 1
                       type: integer
                     tls:
-                      description: Certificates for modes HTTPS and TLS.
+                      description: tls configures certificates for the HTTPS and TLS
+                        modes.
                       properties:
                         certificateRefs:
-                          description: Secrets of type kubernetes.io/tls in the LoadBalancer's
-                            namespace.
+                          description: certificateRefs lists Secrets of type kubernetes.io/tls
+                            in the LoadBalancer's namespace.
                           items:
-                            description: SecretReference names a Secret of the same
-                              namespace.
+                            description: SecretReference refers to a Secret in the
+                              same namespace.
                             properties:
                               name:
+                                description: name is the name of the Secret.
                                 maxLength: 253
                                 minLength: 1
                                 type: string
@@ -1146,13 +1237,12 @@ spec:
                   type: object
                   x-kubernetes-validations:
                   - fieldPath: .mode
-                    message: mode UDP goes with protocol UDP, and every other mode
-                      with protocol TCP
+                    message: mode UDP requires protocol UDP, and all other modes require
+                      protocol TCP
                     rule: '!has(self.mode) || self.protocol == (self.mode == ''UDP''
                       ? ''UDP'' : ''TCP'')'
                   - fieldPath: .tls
-                    message: 'tls goes with mode HTTPS or TLS: set the mode, or leave
-                      tls out'
+                    message: tls requires mode HTTPS or TLS
                     rule: '!has(self.tls) || (has(self.mode) && self.mode in [''HTTPS'',
                       ''TLS''])'
                 maxItems: 100
@@ -1162,27 +1252,29 @@ spec:
                 - protocol
                 x-kubernetes-list-type: map
                 x-kubernetes-validations:
-                - message: 'each port''s name must be unique: rename one, or leave
-                    it out'
+                - message: port names must be unique
                   rule: self.all(p, !has(p.name) || p.name == '' || self.exists_one(q,
                     has(q.name) && q.name == p.name))
               proxyProtocol:
-                description: 'Version of the PROXY protocol header sent to targets.
-                  Default: none.'
+                description: |-
+                  proxyProtocol is the version of the PROXY protocol header to send to targets. By default, none
+                  is sent.
                 enum:
                 - ""
                 - V1
                 - V2
                 type: string
               role:
-                description: 'Default: ControlPlane if a Cluster names this LoadBalancer
-                  as its control plane''s, else Workload.'
+                description: |-
+                  role is the purpose of the LoadBalancer. Defaults to ControlPlane if a Cluster refers to it as
+                  its control plane load balancer, and to Workload otherwise.
                 enum:
                 - ControlPlane
                 - Workload
                 type: string
               selector:
-                description: Targets, by label. An empty selector counts as not defined.
+                description: selector selects targets by label. An empty selector
+                  is treated as unset.
                 nullable: true
                 properties:
                   matchExpressions:
@@ -1249,13 +1341,16 @@ spec:
                 type: object
                 x-kubernetes-map-type: atomic
               sessionAffinity:
-                description: 'Default: None.'
+                description: |-
+                  sessionAffinity set to ClientIP sends a client's connections to the same target. Defaults to
+                  None.
                 enum:
                 - None
                 - ClientIP
                 type: string
               sessionAffinityTimeout:
-                description: 'Default: 3h.'
+                description: sessionAffinityTimeout is how long ClientIP affinity
+                  lasts. Defaults to 3h.
                 maxLength: 32
                 type: string
                 x-kubernetes-validations:
@@ -1263,7 +1358,8 @@ spec:
                     24h, such as 3h
                   rule: duration(self) >= duration('1s') && duration(self) <= duration('24h')
               sourceRanges:
-                description: 'Clients allowed, as CIDRs. Empty: all.'
+                description: setSourceRanges restricts clients to these CIDRs. If
+                  it is empty, all clients are allowed.
                 items:
                   maxLength: 49
                   type: string
@@ -1274,14 +1370,16 @@ spec:
                 - message: sourceRanges must be CIDRs, such as 192.0.2.0/24
                   rule: self.all(r, isCIDR(r))
               targetKind:
-                description: 'Kind of the targets: TargetGroup, Machine, or Node for
-                  those of this cluster. Default: Machine with a clusterName, else
-                  TargetGroup.'
+                description: |-
+                  targetKind is the kind that selector matches: TargetGroup, Machine or Node (of this cluster).
+                  Defaults to Machine if there is a clusterName, and to TargetGroup otherwise.
                 properties:
                   apiGroup:
+                    description: apiGroup is the API group of the referenced kind.
                     maxLength: 253
                     type: string
                   kind:
+                    description: kind is the referenced kind.
                     maxLength: 63
                     minLength: 1
                     type: string
@@ -1289,24 +1387,26 @@ spec:
                 - kind
                 type: object
               trafficDistribution:
-                description: 'Default: all zones alike.'
+                description: |-
+                  trafficDistribution set to PreferSameZone prefers targets in the proxy's zone. By default,
+                  zones are ignored.
                 enum:
                 - PreferSameZone
                 type: string
             type: object
             x-kubernetes-validations:
-            - message: 'className and infrastructureRef exclude each other: keep one'
+            - message: className and infrastructureRef are mutually exclusive
               rule: '!(has(self.className) && self.className.size() > 0 && has(self.infrastructureRef))'
             - message: 'className is immutable once set: delete the LoadBalancer and
                 create it with the other class'
               rule: '!has(oldSelf.className) || oldSelf.className.size() == 0 || (has(self.className)
                 && self.className == oldSelf.className)'
           status:
-            description: LoadBalancerStatus is what became of a LoadBalancer.
+            description: LoadBalancerStatus is the observed state of a LoadBalancer.
             properties:
               activeTargets:
-                description: Names of the active targets; only for Machine and Node
-                  targets.
+                description: activeTargets lists the names of the active Machine or
+                  Node targets.
                 items:
                   maxLength: 253
                   type: string
@@ -1314,27 +1414,31 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               addresses:
+                description: addresses lists the addresses at which the LoadBalancer
+                  is served.
                 items:
-                  description: LoadBalancerAddress is an address under which a LoadBalancer
+                  description: LoadBalancerAddress is an address at which a LoadBalancer
                     is served.
                   properties:
                     family:
-                      description: IPFamily of an address.
+                      description: IPFamily is the IP version of an address.
                       enum:
                       - IPv4
                       - IPv6
                       type: string
                     pool:
-                      description: AddressPool that the address comes from.
+                      description: pool is the AddressPool that the address was allocated
+                        from.
                       maxLength: 253
                       type: string
                     type:
-                      description: AddressType tells an IP address from a host name.
+                      description: AddressType distinguishes IP addresses from hostnames.
                       enum:
                       - IP
                       - Hostname
                       type: string
                     value:
+                      description: value is the IP address or hostname.
                       maxLength: 253
                       type: string
                   required:
@@ -1345,6 +1449,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               conditions:
+                description: conditions describe the current state of the object.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -1409,31 +1514,29 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
-              members:
-                description: Active and all targets, as 3/3; only for Machine and
-                  Node targets.
-                maxLength: 32
-                type: string
               ports:
+                description: ports reports the state of each port.
                 items:
-                  description: PortStatus is what became of one port.
+                  description: PortStatus is the observed state of a port.
                   properties:
                     error:
-                      description: 'Reason why the port is not served, as a condition
-                        reason; empty: it is served, or on its way.'
+                      description: |-
+                        error is the CamelCase reason why the port is not served. It is empty if the port is served or
+                        pending.
                       maxLength: 316
                       type: string
                     message:
-                      description: Cause, then fix.
+                      description: message describes the error and how to fix it.
                       maxLength: 1024
                       type: string
                     port:
+                      description: port is the port number from spec.ports.
                       format: int32
                       maximum: 2147483647
                       minimum: 0
                       type: integer
                     protocol:
-                      description: Protocol of a port.
+                      description: Protocol is the transport protocol of a port.
                       enum:
                       - TCP
                       - UDP
@@ -1450,33 +1553,47 @@ spec:
                 - protocol
                 x-kubernetes-list-type: map
               targetKind:
-                description: Kind and group of the targets, such as Machine.cluster.x-k8s.io.
+                description: targetKind is the kind and group of the targets, such
+                  as Machine.cluster.x-k8s.io.
                 maxLength: 317
                 type: string
               targetSelector:
-                description: The selector in use, as a label selector string.
+                description: targetSelector is the effective label selector in string
+                  form.
                 maxLength: 4096
                 type: string
+              targetSummary:
+                description: |-
+                  targetSummary is the number of active and total targets, such as 2/3. It is set only for
+                  Machine and Node targets.
+                maxLength: 32
+                type: string
               targets:
-                description: Machine and Node targets with their states; the names
-                  of selected TargetGroups.
+                description: |-
+                  targets lists the selected Machines or Nodes with their states, or the names of the selected
+                  TargetGroups.
                 items:
                   description: TargetStatus is the state of one target, or names one
                     selected TargetGroup.
                   properties:
                     address:
+                      description: address is the address of the target.
                       maxLength: 253
                       type: string
                     message:
+                      description: message gives details in human-readable form.
                       maxLength: 1024
                       type: string
                     name:
+                      description: name is the name of the Machine, Node or TargetGroup.
                       maxLength: 253
                       type: string
                     reason:
+                      description: reason is a CamelCase reason for the state.
                       maxLength: 63
                       type: string
                     since:
+                      description: since is when the target entered its current state.
                       maxLength: 35
                       pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](\.[0-9]{1,9})?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                       type: string
@@ -1484,6 +1601,7 @@ spec:
                       - message: must be a time, such as 2026-01-02T03:04:05Z
                         rule: timestamp(self).getFullYear() >= 0
                     state:
+                      description: state is the lifecycle state of the target.
                       maxLength: 63
                       type: string
                   required:
@@ -1497,8 +1615,8 @@ spec:
         - spec
         type: object
         x-kubernetes-validations:
-        - message: 'metadata.name must have 63 characters at most, for it is also
-            a label value: choose a shorter one'
+        - message: metadata.name must be at most 63 characters because it is used
+            as a label value
           rule: self.metadata.name.size() <= 63
     served: true
     storage: false

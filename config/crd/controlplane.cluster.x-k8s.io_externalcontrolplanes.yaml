@@ -42,8 +42,8 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          ExternalControlPlane is a control plane that somebody else runs, as a Cluster API Cluster refers to it in
-          spec.controlPlaneRef. It is reached with the kubeconfig in the Secret of the Cluster's name and -kubeconfig.
+          ExternalControlPlane represents an externally managed control plane in a Cluster's
+          spec.controlPlaneRef. Fairlead connects to it with the Secret named CLUSTER-kubeconfig.
         properties:
           apiVersion:
             description: |-
@@ -63,22 +63,24 @@ spec:
           metadata:
             type: object
           spec:
-            description: ExternalControlPlaneSpec says what is known of a control
-              plane before it is reached.
+            description: ExternalControlPlaneSpec identifies an externally managed
+              control plane.
             properties:
               clusterUID:
-                description: 'UID of the namespace kube-system in the cluster that
-                  is meant. Default: in the one that was reached first.'
+                description: |-
+                  clusterUID is the expected UID of the cluster's kube-system namespace. Defaults to the UID seen
+                  on the first connection.
                 maxLength: 128
                 minLength: 1
                 type: string
               controlPlaneEndpoint:
                 description: |-
-                  The endpoint that the Cluster gets if it has none, once the control plane was reached. Default: none, for a Cluster that has
-                  one, or gets it by a ClusterEndpoint. It is reached at the server of the kubeconfig, whatever this is.
+                  controlPlaneEndpoint is copied to a Cluster without an endpoint once the control plane is
+                  reachable. Omit it if the Cluster has an endpoint or a ClusterEndpoint. Fairlead itself always
+                  connects to the server in the kubeconfig.
                 properties:
                   host:
-                    description: A DNS name or an IP address.
+                    description: host is a DNS name or an IP address.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -87,6 +89,7 @@ spec:
                         an IP address
                       rule: isIP(self) || !format.dns1123Subdomain().validate(self.lowerAscii()).hasValue()
                   port:
+                    description: port is the port of the API server.
                     format: int32
                     maximum: 65535
                     minimum: 1
@@ -97,15 +100,17 @@ spec:
                 type: object
             type: object
           status:
-            description: ExternalControlPlaneStatus is what Cluster API's contract
-              for control planes asks for, and what was found.
+            description: |-
+              ExternalControlPlaneStatus is the observed state of the control plane. It implements the Cluster
+              API control plane contract.
             properties:
               clusterUID:
-                description: UID of the namespace kube-system in the cluster that
-                  was reached, and is taken for the one that is meant.
+                description: clusterUID is the UID of the kube-system namespace of
+                  the cluster that this object is bound to.
                 maxLength: 128
                 type: string
               conditions:
+                description: conditions describe the current state of the object.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -171,23 +176,24 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               externalManagedControlPlane:
-                description: 'Always true: no Machine of the Cluster is a control
-                  plane''s.'
+                description: externalManagedControlPlane is always true, because the
+                  Cluster has no control plane Machines.
                 type: boolean
               initialization:
-                description: Initialization is how far the control plane was ever.
+                description: Initialization reports the initial provisioning of the
+                  control plane.
                 properties:
                   controlPlaneInitialized:
                     description: |-
-                      The control plane was reached. It stays true while that is not so later, as Cluster API wants it: the condition Available
-                      says what is so now.
+                      controlPlaneInitialized is true once the control plane has been reached. As Cluster API
+                      requires, it is never reset. The Available condition reports the current state.
                     type: boolean
                 required:
                 - controlPlaneInitialized
                 type: object
               version:
-                description: Kubernetes version that the API server said last, such
-                  as v1.37.0.
+                description: version is the Kubernetes version that the API server
+                  last reported, such as v1.37.0.
                 maxLength: 256
                 type: string
             type: object

@@ -32,7 +32,7 @@ spec:
       name: Holder
       type: string
     - jsonPath: .spec.holders[1].name
-      name: Also
+      name: Shared-With
       type: string
     - jsonPath: .spec.holders
       name: Holders
@@ -45,9 +45,8 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          Address is the ledger: this address belongs to those LoadBalancers. It is
-          named after what is held, so that the API server makes grants unique. Only
-          the manager writes it.
+          Address records the allocation of an address or port to LoadBalancers. It is named after the
+          address or port, so the API server rejects duplicate allocations. Only the manager writes it.
         properties:
           apiVersion:
             description: |-
@@ -67,11 +66,12 @@ spec:
           metadata:
             type: object
           spec:
-            description: AddressSpec is one line of the ledger.
+            description: AddressSpec describes an address allocation.
             properties:
               address:
-                description: '0.0.0.0 and :: stand for all addresses of that family
-                  of the proxies'' hosts.'
+                description: |-
+                  address is the allocated IP address. 0.0.0.0 and :: stand for all proxy host addresses in that
+                  IP family.
                 maxLength: 45
                 type: string
                 x-kubernetes-validations:
@@ -80,19 +80,25 @@ spec:
                 - message: address is immutable
                   rule: self == oldSelf
               holders:
+                description: holders lists the LoadBalancers that the address is allocated
+                  to.
                 items:
-                  description: Holder is a LoadBalancer that holds an address.
+                  description: Holder is a LoadBalancer that an address is allocated
+                    to.
                   properties:
                     name:
+                      description: name is the name of the LoadBalancer.
                       maxLength: 63
                       minLength: 1
                       type: string
                     namespace:
+                      description: namespace is the namespace of the LoadBalancer.
                       maxLength: 63
                       minLength: 1
                       type: string
                     ports:
-                      description: Protocol/port, such as TCP/80.
+                      description: ports lists the ports that the holder uses, such
+                        as TCP/80.
                       items:
                         maxLength: 10
                         pattern: ^(TCP|UDP|SCTP)/[0-9]{1,5}$
@@ -111,23 +117,24 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               phase:
-                description: AddressPhase is where an address stands between its grant
-                  and its next one.
+                description: AddressPhase is the lifecycle phase of an Address.
                 enum:
-                - Granted
+                - Allocated
                 - Releasing
                 - Moved
                 type: string
               pool:
+                description: pool is the AddressPool that the address was allocated
+                  from.
                 maxLength: 253
                 type: string
               proxyPool:
-                description: Proxies of this pool may serve the address.
+                description: proxyPool is the pool of proxies that can serve the address.
                 maxLength: 63
                 type: string
               releasingSince:
-                description: When phase became Releasing, by the manager's clock;
-                  for people to read.
+                description: releasingSince is when the phase became Releasing, by
+                  the manager's clock. It is informational.
                 maxLength: 35
                 pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](\.[0-9]{1,9})?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                 type: string

@@ -25,8 +25,8 @@ spec:
     - jsonPath: .status.free
       name: Free
       type: integer
-    - jsonPath: .status.granted
-      name: Granted
+    - jsonPath: .status.allocated
+      name: Allocated
       type: integer
     - jsonPath: .status.releasing
       name: Releasing
@@ -44,7 +44,8 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: AddressPool is where addresses come from.
+        description: AddressPool is a set of addresses that the manager allocates
+          to LoadBalancers.
         properties:
           apiVersion:
             description: |-
@@ -64,104 +65,17 @@ spec:
           metadata:
             type: object
           spec:
-            description: AddressPoolSpec says where addresses come from and who may
-              use them.
+            description: AddressPoolSpec defines a pool's addresses and allocation
+              policy.
             properties:
-              granularity:
-                description: 'What one grant holds. Default: Address; Port with proxyHosts.
-                  Immutable.'
-                enum:
-                - Address
-                - Port
-                type: string
-              onSilentProxy:
-                description: 'Default: Hold.'
-                enum:
-                - Hold
-                - Release
-                type: string
-              perTenant:
-                description: 'Addresses that one Tenant may hold; ports, where these
-                  are granted. Default: no bound.'
-                format: int32
-                maximum: 2147483647
-                minimum: 0
-                type: integer
-              proxyHosts:
-                description: ProxyHostsSource takes the own addresses of the proxies'
-                  hosts, all of them together, shared by port.
-                properties:
-                  pool:
-                    description: Proxies whose spec.pool is this one, and that name
-                      their host's addresses in spec.addresses. Immutable.
-                    maxLength: 63
-                    minLength: 1
-                    type: string
-                    x-kubernetes-validations:
-                    - message: 'pool must have lower-case letters, digits, hyphens
-                        and dots, for Addresses are named after it: rename the pool
-                        of proxies'
-                      rule: self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
-                    - message: 'pool is immutable: create another AddressPool'
-                      rule: self == oldSelf
-                  ports:
-                    description: Ports that may be granted, as first-last. A port
-                      that is granted and then left out is kept.
-                    maxLength: 11
-                    type: string
-                    x-kubernetes-validations:
-                    - message: ports must be a range within 1 to 65535, such as 20000-29999
-                      rule: self.matches('^[0-9]{1,5}-[0-9]{1,5}$') && 1 <= int(self.split('-')[0])
-                        && int(self.split('-')[0]) <= int(self.split('-')[1]) && int(self.split('-')[1])
-                        <= 65535
-                required:
-                - pool
-                - ports
-                type: object
-              quarantine:
-                description: 'Rest of an address between its proven release and its
-                  next grant. Default: 0s.'
-                maxLength: 32
-                type: string
-                x-kubernetes-validations:
-                - message: quarantine must be a duration between 0s and 720h, such
-                    as 1m
-                  rule: duration(self) >= duration('0s') && duration(self) <= duration('720h')
-              ranges:
-                description: CIDRs, or ranges as first-last. A CIDR's network and
-                  broadcast addresses are not left out.
-                items:
-                  maxLength: 91
-                  type: string
-                maxItems: 64
-                minItems: 1
-                type: array
-                x-kubernetes-list-type: atomic
-                x-kubernetes-validations:
-                - message: each of ranges must be a CIDR, such as 192.0.2.0/26, or
-                    two addresses of one family, such as 192.0.2.128-192.0.2.140
-                  rule: self.all(r, isCIDR(r) || (r.split('-').size() == 2 && isIP(r.split('-')[0])
-                    && isIP(r.split('-')[1]) && ip(r.split('-')[0]).family() == ip(r.split('-')[1]).family()))
-              requestable:
-                description: 'May a tenant name an address? Default: false.'
-                type: boolean
-              restoring:
-                description: Stops new dynamic grants while a hub is rebuilt.
-                type: boolean
-              share:
-                description: 'Who may hold one address together. Default: Namespace;
-                  Any where ports are granted.'
-                enum:
-                - None
-                - Namespace
-                - Any
-                type: string
-              use:
-                description: PoolUse says who may use a pool.
+              allowedConsumers:
+                description: AllowedConsumers selects the Tenants and namespaces that
+                  can use an address pool.
                 properties:
                   namespaceSelector:
-                    description: Namespaces, by label; the only way for namespaces
-                      of no Tenant.
+                    description: |-
+                      namespaceSelector selects namespaces by label. It is the only way to allow a namespace that
+                      belongs to no Tenant.
                     properties:
                       matchExpressions:
                         description: matchExpressions is a list of label selector
@@ -228,8 +142,8 @@ spec:
                     type: object
                     x-kubernetes-map-type: atomic
                   tenants:
-                    description: 'Tenants, by label. Neither this nor namespaceSelector
-                      set: all Tenants.'
+                    description: tenants selects Tenants by label. If both selectors
+                      are unset, all Tenants are allowed.
                     properties:
                       matchExpressions:
                         description: matchExpressions is a list of label selector
@@ -296,31 +210,140 @@ spec:
                     type: object
                     x-kubernetes-map-type: atomic
                 type: object
+              granularity:
+                description: |-
+                  granularity is the unit of allocation. Defaults to Address, or to Port with proxyHosts. It is
+                  immutable.
+                enum:
+                - Address
+                - Port
+                type: string
+              maxPerTenant:
+                description: |-
+                  maxPerTenant limits the addresses (or ports, with Port granularity) allocated to each Tenant.
+                  By default, there is no limit.
+                format: int32
+                maximum: 2147483647
+                minimum: 0
+                type: integer
+              proxyHosts:
+                description: |-
+                  ProxyHostsSource allocates ports on the proxy hosts' existing addresses. Each port is allocated
+                  on all hosts at once.
+                properties:
+                  pool:
+                    description: |-
+                      pool selects the Proxies that have this spec.pool and list host addresses in spec.addresses. It
+                      is immutable.
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: pool must consist of lowercase letters, digits, hyphens
+                        and dots because it is used in Address names
+                      rule: self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                    - message: 'pool is immutable: create another AddressPool'
+                      rule: self == oldSelf
+                  ports:
+                    description: |-
+                      ports is the range to allocate from, such as 20000-29999. Shrinking it does not affect
+                      allocated ports.
+                    maxLength: 11
+                    type: string
+                    x-kubernetes-validations:
+                    - message: ports must be a range within 1 to 65535, such as 20000-29999
+                      rule: self.matches('^[0-9]{1,5}-[0-9]{1,5}$') && 1 <= int(self.split('-')[0])
+                        && int(self.split('-')[0]) <= int(self.split('-')[1]) && int(self.split('-')[1])
+                        <= 65535
+                required:
+                - pool
+                - ports
+                type: object
+              quarantine:
+                description: |-
+                  quarantine is how long an address stays unavailable after all proxies confirm its release.
+                  Defaults to 0s.
+                maxLength: 32
+                type: string
+                x-kubernetes-validations:
+                - message: quarantine must be a duration between 0s and 720h, such
+                    as 1m
+                  rule: duration(self) >= duration('0s') && duration(self) <= duration('720h')
+              ranges:
+                description: |-
+                  ranges lists CIDRs or ranges such as 192.0.2.10-192.0.2.20. A CIDR includes its network and
+                  broadcast addresses.
+                items:
+                  maxLength: 91
+                  type: string
+                maxItems: 64
+                minItems: 1
+                type: array
+                x-kubernetes-list-type: atomic
+                x-kubernetes-validations:
+                - message: each range must be a CIDR, such as 192.0.2.0/26, or two
+                    addresses of one family, such as 192.0.2.128-192.0.2.140
+                  rule: self.all(r, isCIDR(r) || (r.split('-').size() == 2 && isIP(r.split('-')[0])
+                    && isIP(r.split('-')[1]) && ip(r.split('-')[0]).family() == ip(r.split('-')[1]).family()))
+              requestable:
+                description: requestable allows tenants to request specific addresses.
+                  Defaults to false.
+                type: boolean
+              restoring:
+                description: restoring pauses dynamic allocation while the hub is
+                  being rebuilt.
+                type: boolean
+              sharingPolicy:
+                description: |-
+                  sharingPolicy controls which LoadBalancers can share an address on different ports. Defaults to
+                  Namespace, or to Any with Port granularity.
+                enum:
+                - None
+                - Namespace
+                - Any
+                type: string
+              unreachableProxyPolicy:
+                description: |-
+                  unreachableProxyPolicy selects whether releasing an address waits for unreachable proxies to
+                  confirm (Retain) or ignores them (Release). Defaults to Retain.
+                enum:
+                - Retain
+                - Release
+                type: string
             type: object
             x-kubernetes-validations:
             - message: set exactly one of ranges and proxyHosts
               rule: has(self.ranges) != has(self.proxyHosts)
-            - message: 'ranges and proxyHosts can''t be exchanged: create another
+            - message: 'cannot switch between ranges and proxyHosts: create another
                 pool'
               rule: has(self.ranges) == has(oldSelf.ranges)
-            - message: 'proxyHosts are granted by port: leave granularity out, or
-                set Port'
+            - message: granularity must be Port or unset when proxyHosts is set
               rule: '!has(self.proxyHosts) || !has(self.granularity) || self.granularity
                 == ''Port'''
-            - message: 'ports are granted to all whom use admits: leave share out,
-                or set Any'
-              rule: '!has(self.share) || self.share == ''Any'' || !has(self.proxyHosts)
-                && (!has(self.granularity) || self.granularity == ''Address'')'
+            - message: with Port granularity or proxyHosts, sharingPolicy must be
+                Any or unset
+              rule: '!has(self.sharingPolicy) || self.sharingPolicy == ''Any'' ||
+                !has(self.proxyHosts) && (!has(self.granularity) || self.granularity
+                == ''Address'')'
             - message: 'granularity is immutable: create another pool'
               rule: 'has(self.proxyHosts) || (has(self.granularity) ? self.granularity
                 : ''Address'') == (has(oldSelf.granularity) ? oldSelf.granularity
                 : ''Address'')'
           status:
             description: |-
-              AddressPoolStatus counts a pool's addresses; where ports are granted, those: free are the numbers that nobody holds with
-              any protocol, on each address of ranges, on all hosts at once.
+              AddressPoolStatus counts a pool's addresses, or its ports with Port granularity. A port is free
+              if it is not allocated for any protocol. Ports are counted per address for ranges, and once for
+              all proxyHosts.
             properties:
+              allocated:
+                description: allocated is the number of addresses or ports that are
+                  in use.
+                format: int64
+                maximum: 9007199254740991
+                minimum: 0
+                type: integer
               conditions:
+                description: conditions describe the current state of the object.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -386,23 +409,22 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               free:
+                description: free is the number of addresses or ports that are available.
                 format: int64
                 maximum: 9007199254740991
                 minimum: 0
                 type: integer
-              granted:
-                format: int64
-                maximum: 9007199254740991
-                minimum: 0
-                type: integer
-              held:
-                description: Granted ones whose LoadBalancer the hub doesn't have;
-                  each is kept until its annotation fairlead.dev/held-until.
+              orphaned:
+                description: |-
+                  orphaned is the number of allocated Addresses whose LoadBalancer is missing. Each is retained
+                  until the time in its fairlead.dev/retain-until annotation.
                 format: int32
                 maximum: 2147483647
                 minimum: 0
                 type: integer
               releasing:
+                description: releasing is the number of addresses or ports that are
+                  being released.
                 format: int64
                 maximum: 9007199254740991
                 minimum: 0

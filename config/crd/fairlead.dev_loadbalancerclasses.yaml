@@ -37,7 +37,8 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: LoadBalancerClass is a technology and its defaults.
+        description: LoadBalancerClass defines a load balancer implementation and
+          its defaults.
         properties:
           apiVersion:
             description: |-
@@ -57,12 +58,13 @@ spec:
           metadata:
             type: object
           spec:
-            description: LoadBalancerClassSpec names a technology; exactly one of
-              its kinds is set.
+            description: |-
+              LoadBalancerClassSpec selects an implementation. Exactly one of proxy, service,
+              infrastructureTemplate and hooksOnly must be set.
             properties:
               addressPools:
-                description: AddressPools that LoadBalancers of this class get addresses
-                  from, in order of preference.
+                description: addressPools lists the AddressPools to allocate from,
+                  in order of preference.
                 items:
                   maxLength: 253
                   type: string
@@ -70,11 +72,13 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               defaults:
-                description: ClassDefaults are inputs for LoadBalancers that leave
-                  a field out. They are never copied into a spec.
+                description: |-
+                  ClassDefaults holds values for fields that a LoadBalancer omits. They are never copied into its
+                  spec.
                 properties:
                   drainTimeout:
-                    description: 'Default: 5m.'
+                    description: setDrainTimeout is how long connections to a removed
+                      target stay open. Defaults to 5m.
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
@@ -84,12 +88,13 @@ spec:
                         duration('720h')
                   healthCheck:
                     description: |-
-                      HealthCheck says how targets are checked. A field left out comes from the
-                      TargetGroup's check, the class's, or the default named with the field, in this order of precedence as a whole check.
+                      HealthCheck configures how targets are probed. A LoadBalancer's check takes precedence over the
+                      TargetGroup's, and that over the class's. Checks are not merged: omitted fields use their
+                      defaults.
                     properties:
-                      alive:
-                        description: HTTP status codes, beside 200 to 399, that count
-                          as success.
+                      additionalStatusCodes:
+                        description: additionalStatusCodes lists HTTP status codes
+                          that count as success in addition to 200-399.
                         items:
                           format: int32
                           maximum: 599
@@ -98,15 +103,17 @@ spec:
                         maxItems: 32
                         type: array
                         x-kubernetes-list-type: set
-                      healthy:
-                        description: 'Successes in a row until an unhealthy target
-                          is healthy. Default: 2.'
+                      healthyThreshold:
+                        description: |-
+                          healthyThreshold is the number of consecutive successes after which an unhealthy target becomes
+                          healthy. Defaults to 2.
                         format: int32
                         maximum: 100
                         minimum: 1
                         type: integer
                       interval:
-                        description: 'Time between two checks. Default: 2s.'
+                        description: interval is the time between probes. Defaults
+                          to 2s.
                         maxLength: 32
                         type: string
                         x-kubernetes-validations:
@@ -115,21 +122,21 @@ spec:
                           rule: duration(self) >= duration('100ms') && duration(self)
                             <= duration('1h')
                       path:
-                        description: 'Path asked with type HTTP or HTTPS. Default:
-                          /.'
+                        description: path is the request path of HTTP and HTTPS checks.
+                          Defaults to "/".
                         maxLength: 1024
                         pattern: ^/[^\s]*$
                         type: string
                       port:
-                        description: 'Port asked. Default: the port that traffic goes
-                          to.'
+                        description: port is the port to probe. Defaults to the target
+                          port.
                         format: int32
                         maximum: 65535
                         minimum: 1
                         type: integer
                       timeout:
-                        description: 'Time until a check without an answer has failed.
-                          Default: 1s.'
+                        description: timeout is how long a probe waits for a response.
+                          Defaults to 1s.
                         maxLength: 32
                         type: string
                         x-kubernetes-validations:
@@ -138,17 +145,18 @@ spec:
                           rule: duration(self) >= duration('10ms') && duration(self)
                             <= duration('1m')
                       type:
-                        description: HealthCheckType is how a target is asked whether
-                          it can take connections.
+                        description: HealthCheckType is the protocol used to probe
+                          a target.
                         enum:
                         - TCP
                         - HTTP
                         - HTTPS
                         - None
                         type: string
-                      unhealthy:
-                        description: 'Failures in a row until a healthy target is
-                          unhealthy. Default: 2.'
+                      unhealthyThreshold:
+                        description: |-
+                          unhealthyThreshold is the number of consecutive failures after which a healthy target becomes
+                          unhealthy. Defaults to 2.
                         format: int32
                         maximum: 100
                         minimum: 1
@@ -158,31 +166,33 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - fieldPath: .path
-                      message: 'path goes with type HTTP or HTTPS: set the type, or
-                        leave path out'
+                      message: path requires type HTTP or HTTPS
                       rule: '!has(self.path) || self.type in [''HTTP'', ''HTTPS'']'
-                    - fieldPath: .alive
-                      message: 'alive goes with type HTTP or HTTPS: set the type,
-                        or leave alive out'
-                      rule: '!has(self.alive) || self.type in [''HTTP'', ''HTTPS'']'
+                    - fieldPath: .additionalStatusCodes
+                      message: additionalStatusCodes requires type HTTP or HTTPS
+                      rule: '!has(self.additionalStatusCodes) || self.type in [''HTTP'',
+                        ''HTTPS'']'
                 type: object
               hooksOnly:
-                description: ClassHooksOnly drains members of a load balancer that
-                  somebody else manages.
+                description: ClassHooksOnly coordinates draining of targets with an
+                  externally managed load balancer.
                 properties:
                   infrastructureRef:
-                    description: InfrastructureRef names the load balancer that its
-                      manager answers for; it never changes, as an answer for one
-                      is none for another.
+                    description: |-
+                      validateInfrastructureRef identifies the external load balancer. It is immutable, because the target
+                      states that its controller reported would not apply to another load balancer.
                     properties:
                       apiGroup:
+                        description: apiGroup is the API group of the referenced kind.
                         maxLength: 253
                         type: string
                       kind:
+                        description: kind is the referenced kind.
                         maxLength: 63
                         minLength: 1
                         type: string
                       name:
+                        description: name is the name of the referenced object.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -191,25 +201,28 @@ spec:
                     - name
                     type: object
                     x-kubernetes-validations:
-                    - message: 'infrastructureRef is immutable: create another LoadBalancerClass,
-                        and LoadBalancers of that'
+                    - message: 'infrastructureRef is immutable: create another LoadBalancerClass
+                        and recreate the LoadBalancers with it'
                       rule: self == oldSelf
                 required:
                 - infrastructureRef
                 type: object
               infrastructureTemplate:
                 description: |-
-                  ObjectReference names an object of the same namespace. It has no version:
-                  Fairlead asks the API server which one is served.
+                  infrastructureTemplate implements each LoadBalancer with a provider object created from this
+                  template in the fairlead-system namespace.
                 properties:
                   apiGroup:
+                    description: apiGroup is the API group of the referenced kind.
                     maxLength: 253
                     type: string
                   kind:
+                    description: kind is the referenced kind.
                     maxLength: 63
                     minLength: 1
                     type: string
                   name:
+                    description: name is the name of the referenced object.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -218,55 +231,63 @@ spec:
                 - name
                 type: object
               proxy:
-                description: ClassProxy serves LoadBalancers with our proxies.
+                description: ClassProxy implements LoadBalancers with Fairlead proxies.
                 properties:
                   assignAddresses:
                     description: |-
-                      Put each address on the proxy's host while it is served there, and take it away afterwards. Default: false,
-                      addresses are there already.
+                      assignAddresses makes a proxy add each address to its host for as long as it serves the
+                      address. Defaults to false, for addresses that are already configured.
                     type: boolean
-                  clientAddress:
-                    description: |-
-                      What targets see as a client's address. Keep needs a data plane that can, and targets that route back through
-                      the proxy's host. Default: Hide.
-                    enum:
-                    - Keep
-                    - Hide
-                    type: string
                   placement:
-                    description: 'Default: Every.'
+                    description: |-
+                      placement selects whether all proxies in the pool serve an address (ActiveActive) or only one
+                      (ActiveStandby). Defaults to ActiveActive.
                     enum:
-                    - Every
-                    - One
+                    - ActiveActive
+                    - ActiveStandby
                     type: string
                   pool:
-                    description: Proxies whose spec.pool is this one.
+                    description: pool selects the Proxies that have this spec.pool.
                     maxLength: 63
                     minLength: 1
+                    type: string
+                  sourceIP:
+                    description: |-
+                      sourceIP selects whether targets see the client's address (Preserve) or the proxy's
+                      (Masquerade). Preserve requires data plane support, and targets must route replies through the
+                      proxy host. Defaults to Masquerade.
+                    enum:
+                    - Preserve
+                    - Masquerade
                     type: string
                 required:
                 - pool
                 type: object
               service:
-                description: ClassService serves LoadBalancers with a Service of the
-                  hub.
+                description: ClassService implements each LoadBalancer with a Service
+                  in the hub.
                 properties:
                   annotations:
                     additionalProperties:
                       maxLength: 4096
                       type: string
+                    description: annotations are added to the generated objects.
                     maxProperties: 64
                     type: object
                   labels:
                     additionalProperties:
                       maxLength: 4096
                       type: string
+                    description: labels are added to the generated objects.
                     maxProperties: 64
                     type: object
                   loadBalancerClass:
+                    description: loadBalancerClass is the spec.loadBalancerClass of
+                      the generated Services.
                     maxLength: 253
                     type: string
                   type:
+                    description: type is the type of the generated Services.
                     enum:
                     - LoadBalancer
                     - ClusterIP
@@ -280,14 +301,14 @@ spec:
                 hooksOnly
               rule: '[has(self.proxy), has(self.service), has(self.infrastructureTemplate),
                 has(self.hooksOnly)].filter(x, x).size() == 1'
-            - message: 'hooksOnly can''t be taken away, for what was answered would
-                stand for another load balancer: create another LoadBalancerClass,
-                and LoadBalancers of that'
+            - message: 'hooksOnly cannot be removed: create another LoadBalancerClass
+                and recreate the LoadBalancers with it'
               rule: '!has(oldSelf.hooksOnly) || has(self.hooksOnly)'
           status:
-            description: LoadBalancerClassStatus says whether the class can be used.
+            description: LoadBalancerClassStatus reports whether the class is usable.
             properties:
               conditions:
+                description: conditions describe the current state of the object.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.

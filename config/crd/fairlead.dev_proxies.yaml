@@ -41,8 +41,9 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Proxy is one proxy process, written by itself; a Lease of the
-          same name stands beside it.
+        description: |-
+          Proxy represents a proxy process. The proxy updates this object and renews a Lease of the same
+          name.
         properties:
           apiVersion:
             description: |-
@@ -62,10 +63,10 @@ spec:
           metadata:
             type: object
           spec:
-            description: ProxySpec says where a proxy stands.
+            description: ProxySpec defines a proxy's pool and location.
             properties:
               addresses:
-                description: The proxy host's own addresses.
+                description: addresses lists the IP addresses of the proxy host.
                 items:
                   maxLength: 45
                   type: string
@@ -73,13 +74,17 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               fenced:
-                description: Set by a person, or by the manager when the Machine is
-                  gone.
+                description: |-
+                  fenced declares that the proxy is down or must stop serving. It is set by an operator, or by
+                  the manager when the proxy's Machine no longer exists.
                 properties:
                   by:
+                    description: by identifies the user or component that fenced the
+                      proxy.
                     maxLength: 253
                     type: string
                   reason:
+                    description: reason explains why the proxy was fenced.
                     maxLength: 1024
                     type: string
                 required:
@@ -87,13 +92,16 @@ spec:
                 - reason
                 type: object
               machineRef:
-                description: Machine that the proxy runs on; the manager fences the
-                  proxy when it is gone.
+                description: |-
+                  machineRef is the Machine that the proxy runs on. The manager fences the proxy when the Machine
+                  no longer exists.
                 properties:
                   name:
+                    description: name is the name of the Machine.
                     maxLength: 253
                     type: string
                   namespace:
+                    description: namespace is the namespace of the Machine.
                     maxLength: 63
                     type: string
                 required:
@@ -101,8 +109,9 @@ spec:
                 - namespace
                 type: object
               pool:
-                description: 'Proxies of one pool serve the same addresses. Immutable:
-                  whoever creates the Proxy binds its identity to the pool.'
+                description: |-
+                  pool is the proxy pool. Proxies in a pool serve the same addresses. It is immutable, so
+                  creating the Proxy binds its credentials to the pool.
                 maxLength: 63
                 minLength: 1
                 type: string
@@ -111,14 +120,16 @@ spec:
                     the other pool'
                   rule: self == oldSelf
               zone:
+                description: zone is the topology zone, used for PreferSameZone traffic
+                  distribution.
                 maxLength: 63
                 type: string
             required:
             - pool
             type: object
           status:
-            description: ProxyStatus is how far a proxy has come; docs/architecture.md
-              says who may believe what.
+            description: ProxyStatus reports a proxy's state and the changes that
+              it has applied.
             properties:
               appliedResourceVersions:
                 additionalProperties:
@@ -129,11 +140,8 @@ spec:
                   Every change up to that version is applied, except those listed in the proxy's ProxyReports.
                 maxProperties: 32
                 type: object
-              boot:
-                description: A fresh random value for each start of the process.
-                maxLength: 64
-                type: string
               conditions:
+                description: conditions describe the current state of the object.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -199,61 +207,74 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               dataplane:
+                description: dataplane is the proxy's data plane, such as builtin
+                  or nftables.
                 maxLength: 63
                 type: string
               epoch:
-                description: The hub's epoch that this proxy adopted last; docs/decisions/0016
-                  says what an epoch is.
+                description: |-
+                  epoch is the latest hub epoch that the proxy adopted. The epoch increases when the hub is
+                  restored or replaced.
                 format: int64
                 maximum: 9007199254740991
                 minimum: 0
                 type: integer
               frontends:
-                description: Frontends served.
+                description: frontends is the number of frontends (address, protocol
+                  and port) that the proxy serves.
                 format: int32
                 maximum: 2147483647
                 minimum: 0
                 type: integer
-              held:
-                description: 'Namespaces whose ProxyReport could not be written: it
-                  proves nothing there.'
+              hubUID:
+                description: hubUID is the UID of the hub's kube-system namespace.
+                maxLength: 64
+                type: string
+              instanceID:
+                description: instanceID is a random value that changes each time the
+                  proxy starts.
+                maxLength: 64
+                type: string
+              phase:
+                description: ProxyPhase is the lifecycle phase of a proxy.
+                enum:
+                - Starting
+                - Serving
+                - Decommissioned
+                type: string
+              reportResourceVersion:
+                description: |-
+                  reportResourceVersion is the highest resource version of the ProxyReports that this instance
+                  wrote.
+                maxLength: 64
+                type: string
+              resyncedEpoch:
+                description: |-
+                  resyncedEpoch is the epoch in which the proxy last resynchronized after a hub restore or
+                  replacement, or 0 if it never has. It distinguishes proxies that predate the restore from new
+                  ones.
+                format: int64
+                maximum: 9007199254740991
+                minimum: 0
+                type: integer
+              sequence:
+                description: sequence increases with every status update.
+                format: int64
+                maximum: 9007199254740991
+                minimum: 0
+                type: integer
+              unconfirmedNamespaces:
+                description: |-
+                  unconfirmedNamespaces lists the namespaces whose ProxyReport could not be written.
+                  appliedResourceVersions does not cover them.
                 items:
                   maxLength: 63
                   type: string
                 maxItems: 1000
                 type: array
                 x-kubernetes-list-type: set
-              hubUID:
-                description: UID of the hub's kube-system namespace.
-                maxLength: 64
-                type: string
-              phase:
-                description: ProxyPhase is what a proxy does.
-                enum:
-                - Starting
-                - Serving
-                - Left
-                type: string
-              reports:
-                description: The highest resource version that this boot's ProxyReport
-                  writes returned.
-                maxLength: 64
-                type: string
-              seq:
-                description: A counter raised by each status write.
-                format: int64
-                maximum: 9007199254740991
-                minimum: 0
-                type: integer
-              thawedEpoch:
-                description: |-
-                  The epoch in which this proxy followed the hub again that had changed under it; 0: that never happened.
-                  Proxies that were there when the hub changed are told by it from those that are new.
-                format: int64
-                maximum: 9007199254740991
-                minimum: 0
-                type: integer
               version:
+                description: version is the Fairlead version of the proxy.
                 maxLength: 63
                 type: string
             type: object
@@ -261,15 +282,14 @@ spec:
         - spec
         type: object
         x-kubernetes-validations:
-        - message: 'metadata.name must have 63 characters at most: choose a shorter
-            one'
+        - message: metadata.name must be at most 63 characters
           rule: self.metadata.name.size() <= 63
-        - message: 'the proxy has not said yet that it is fenced (Ready=False, Fenced),
-            and may come back with what it served: start it first, or delete this
-            Proxy'
+        - message: 'cannot remove spec.fenced: the proxy has not acknowledged the
+            fence (Ready=False, Fenced) and could resume serving a stale configuration;
+            start the proxy first, or delete this Proxy'
           rule: '!has(oldSelf.spec.fenced) || has(self.spec.fenced) || !has(self.status)
-            || !has(self.status.boot) || has(self.status.phase) && self.status.phase
-            == ''Left'' || has(self.status.conditions) && self.status.conditions.exists(c,
+            || !has(self.status.instanceID) || has(self.status.phase) && self.status.phase
+            == ''Decommissioned'' || has(self.status.conditions) && self.status.conditions.exists(c,
             c.type == ''Ready'' && c.reason == ''Fenced'')'
     served: true
     storage: true

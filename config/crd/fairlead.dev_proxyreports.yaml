@@ -19,11 +19,11 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - jsonPath: .refused[*].problem.reason
-      name: Refused
+    - jsonPath: .rejected[*].problem.reason
+      name: Rejected
       type: string
-    - jsonPath: .members[*].state
-      name: Members
+    - jsonPath: .targets[*].state
+      name: Targets
       type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
@@ -32,25 +32,62 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          ProxyReport holds what a proxy can't or doesn't plainly do for one
-          namespace. Without exceptions it does not exist. It is named after its Proxy.
+          ProxyReport lists a proxy's exceptions for one namespace, such as rejected ports and unhealthy or
+          draining targets. It is named after the Proxy and exists only while there is something to report.
         properties:
+          addressClaims:
+            description: |-
+              addressClaims lists addresses that the proxy serves without a matching allocation after a hub
+              restore or replacement.
+            items:
+              description: |-
+                AddressClaim is an address that a proxy still serves for a LoadBalancer although the restored or
+                replaced hub has no matching allocation.
+              properties:
+                address:
+                  description: address is the name of the Address object, which may
+                    not exist.
+                  maxLength: 253
+                  type: string
+                loadBalancer:
+                  description: loadBalancer is the name of the LoadBalancer.
+                  maxLength: 63
+                  type: string
+                ports:
+                  description: ports lists the served ports, such as TCP/80.
+                  items:
+                    maxLength: 10
+                    pattern: ^(TCP|UDP|SCTP)/[0-9]{1,5}$
+                    type: string
+                  maxItems: 100
+                  type: array
+                  x-kubernetes-list-type: atomic
+              required:
+              - address
+              - loadBalancer
+              type: object
+            maxItems: 500
+            type: array
+            x-kubernetes-list-type: atomic
           addresses:
+            description: addresses lists the addresses that are being released.
             items:
               description: ReportedAddress is an address of this namespace that is
                 being released.
               properties:
                 name:
-                  description: Name of the Address.
+                  description: name is the name of the Address.
                   maxLength: 253
                   type: string
                 openConnections:
+                  description: openConnections is the number of connections that are
+                    still open on this proxy.
                   format: int64
                   maximum: 9007199254740991
                   minimum: 0
                   type: integer
                 state:
-                  description: Draining or Gone.
+                  description: state is Draining or Gone.
                   enum:
                   - Unchecked
                   - Unhealthy
@@ -58,8 +95,9 @@ spec:
                   - Gone
                   type: string
                 uid:
-                  description: UID of the Address, so that a later grant of the same
-                    address inherits nothing.
+                  description: |-
+                    uid is the UID of the Address, so that this entry does not apply to a later allocation of the
+                    same address.
                   maxLength: 64
                   type: string
               required:
@@ -77,9 +115,63 @@ spec:
               may reject unrecognized values.
               More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
             type: string
-          boot:
-            description: Boot of the process that says so; an entry of an older boot
-              is void.
+          degraded:
+            description: |-
+              degraded lists LoadBalancers that are programmed but degraded: the data plane ignores the field
+              that the problem names, or traffic does not reach the targets. Entries beyond the limit are omitted.
+            items:
+              description: |-
+                FrontendProblem identifies a LoadBalancer port that a proxy rejected or cannot serve as
+                specified.
+              properties:
+                loadBalancer:
+                  description: loadBalancer is the name of the LoadBalancer.
+                  maxLength: 63
+                  type: string
+                port:
+                  description: port is the affected port, or 0 for the whole LoadBalancer.
+                  format: int32
+                  maximum: 2147483647
+                  minimum: 0
+                  type: integer
+                problem:
+                  description: Problem describes why a configuration is not served
+                    and how to fix it.
+                  properties:
+                    field:
+                      description: field is the field that causes the problem.
+                      maxLength: 253
+                      type: string
+                    message:
+                      description: message gives details in human-readable form.
+                      maxLength: 1024
+                      type: string
+                    reason:
+                      description: reason is a CamelCase reason, as in the LoadBalancer's
+                        conditions.
+                      maxLength: 63
+                      type: string
+                  required:
+                  - reason
+                  type: object
+                protocol:
+                  description: Protocol is the transport protocol of a port.
+                  enum:
+                  - TCP
+                  - UDP
+                  - SCTP
+                  type: string
+              required:
+              - loadBalancer
+              - problem
+              type: object
+            maxItems: 500
+            type: array
+            x-kubernetes-list-type: atomic
+          instanceID:
+            description: |-
+              instanceID identifies the proxy process that wrote the report. Reports from earlier instances
+              are ignored.
             maxLength: 64
             type: string
           kind:
@@ -90,201 +182,31 @@ spec:
               In CamelCase.
               More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#types-kinds
             type: string
-          members:
-            items:
-              description: ReportedMember is a member that is not plainly healthy.
-              properties:
-                address:
-                  maxLength: 253
-                  type: string
-                check:
-                  description: The check that speaks, such as HTTP:10256/healthz.
-                  maxLength: 1100
-                  type: string
-                groupUID:
-                  maxLength: 64
-                  type: string
-                message:
-                  maxLength: 1024
-                  type: string
-                openConnections:
-                  format: int64
-                  maximum: 9007199254740991
-                  minimum: 0
-                  type: integer
-                state:
-                  description: ReportedState is the state of a member that is not
-                    plainly healthy.
-                  enum:
-                  - Unchecked
-                  - Unhealthy
-                  - Draining
-                  - Gone
-                  type: string
-                target:
-                  maxLength: 253
-                  type: string
-                targetGroup:
-                  maxLength: 253
-                  type: string
-                targetUID:
-                  maxLength: 64
-                  type: string
-              required:
-              - address
-              - groupUID
-              - state
-              - target
-              - targetGroup
-              - targetUID
-              type: object
-            maxItems: 500
-            type: array
-            x-kubernetes-list-type: atomic
           metadata:
             type: object
-          refused:
-            items:
-              description: RefusedFrontend is a port of a LoadBalancer that a proxy
-                doesn't serve, or not as the LoadBalancer says.
-              properties:
-                loadBalancer:
-                  maxLength: 63
-                  type: string
-                port:
-                  description: '0: the whole LoadBalancer.'
-                  format: int32
-                  maximum: 2147483647
-                  minimum: 0
-                  type: integer
-                problem:
-                  description: 'Problem is why something is not served: cause, then
-                    fix.'
-                  properties:
-                    field:
-                      maxLength: 253
-                      type: string
-                    message:
-                      maxLength: 1024
-                      type: string
-                    reason:
-                      maxLength: 63
-                      type: string
-                  required:
-                  - reason
-                  type: object
-                protocol:
-                  description: Protocol of a port.
-                  enum:
-                  - TCP
-                  - UDP
-                  - SCTP
-                  type: string
-              required:
-              - loadBalancer
-              - problem
-              type: object
-            maxItems: 500
-            type: array
-            x-kubernetes-list-type: atomic
-          servedWithout:
+          orphanedAddressClaims:
             description: |-
-              servedWithout lists LoadBalancers that are programmed but degraded: the data plane ignores the field
-              that the problem names, or traffic does not reach the targets. Entries beyond the limit are omitted.
+              orphanedAddressClaims lists the address claims for namespaces that are missing from the hub. It
+              is set only in the fairlead-system namespace.
             items:
-              description: RefusedFrontend is a port of a LoadBalancer that a proxy
-                doesn't serve, or not as the LoadBalancer says.
-              properties:
-                loadBalancer:
-                  maxLength: 63
-                  type: string
-                port:
-                  description: '0: the whole LoadBalancer.'
-                  format: int32
-                  maximum: 2147483647
-                  minimum: 0
-                  type: integer
-                problem:
-                  description: 'Problem is why something is not served: cause, then
-                    fix.'
-                  properties:
-                    field:
-                      maxLength: 253
-                      type: string
-                    message:
-                      maxLength: 1024
-                      type: string
-                    reason:
-                      maxLength: 63
-                      type: string
-                  required:
-                  - reason
-                  type: object
-                protocol:
-                  description: Protocol of a port.
-                  enum:
-                  - TCP
-                  - UDP
-                  - SCTP
-                  type: string
-              required:
-              - loadBalancer
-              - problem
-              type: object
-            maxItems: 500
-            type: array
-            x-kubernetes-list-type: atomic
-          serves:
-            description: What is served here against the hub's ledger, while the hub
-              is not the one that it was.
-            items:
-              description: |-
-                ServedAddress is an address that a proxy whose hub changed goes on serving for
-                a LoadBalancer of this namespace, though the hub's ledger doesn't grant it to that.
+              description: OrphanedAddressClaim is an AddressClaim for a namespace
+                that is missing from the hub.
               properties:
                 address:
-                  description: Name of the Address, whether there is one or not.
+                  description: address is the name of the Address object, which may
+                    not exist.
                   maxLength: 253
                   type: string
                 loadBalancer:
-                  maxLength: 63
-                  type: string
-                ports:
-                  description: Protocol/port, such as TCP/80.
-                  items:
-                    maxLength: 10
-                    pattern: ^(TCP|UDP|SCTP)/[0-9]{1,5}$
-                    type: string
-                  maxItems: 100
-                  type: array
-                  x-kubernetes-list-type: atomic
-              required:
-              - address
-              - loadBalancer
-              type: object
-            maxItems: 500
-            type: array
-            x-kubernetes-list-type: atomic
-          servesMissing:
-            description: |-
-              What is served so for namespaces that the hub hasn't, and that take no report therefore: in the namespace
-              fairlead-system alone.
-            items:
-              description: MissingServedAddress is one that is served for a LoadBalancer
-                of a namespace that the hub hasn't.
-              properties:
-                address:
-                  description: Name of the Address, whether there is one or not.
-                  maxLength: 253
-                  type: string
-                loadBalancer:
+                  description: loadBalancer is the name of the LoadBalancer.
                   maxLength: 63
                   type: string
                 namespace:
+                  description: namespace is the missing namespace.
                   maxLength: 63
                   type: string
                 ports:
-                  description: Protocol/port, such as TCP/80.
+                  description: ports lists the served ports, such as TCP/80.
                   items:
                     maxLength: 10
                     pattern: ^(TCP|UDP|SCTP)/[0-9]{1,5}$
@@ -300,11 +222,129 @@ spec:
             maxItems: 500
             type: array
             x-kubernetes-list-type: atomic
+          rejected:
+            description: rejected lists the LoadBalancers and ports that the proxy
+              does not serve.
+            items:
+              description: |-
+                FrontendProblem identifies a LoadBalancer port that a proxy rejected or cannot serve as
+                specified.
+              properties:
+                loadBalancer:
+                  description: loadBalancer is the name of the LoadBalancer.
+                  maxLength: 63
+                  type: string
+                port:
+                  description: port is the affected port, or 0 for the whole LoadBalancer.
+                  format: int32
+                  maximum: 2147483647
+                  minimum: 0
+                  type: integer
+                problem:
+                  description: Problem describes why a configuration is not served
+                    and how to fix it.
+                  properties:
+                    field:
+                      description: field is the field that causes the problem.
+                      maxLength: 253
+                      type: string
+                    message:
+                      description: message gives details in human-readable form.
+                      maxLength: 1024
+                      type: string
+                    reason:
+                      description: reason is a CamelCase reason, as in the LoadBalancer's
+                        conditions.
+                      maxLength: 63
+                      type: string
+                  required:
+                  - reason
+                  type: object
+                protocol:
+                  description: Protocol is the transport protocol of a port.
+                  enum:
+                  - TCP
+                  - UDP
+                  - SCTP
+                  type: string
+              required:
+              - loadBalancer
+              - problem
+              type: object
+            maxItems: 500
+            type: array
+            x-kubernetes-list-type: atomic
+          targets:
+            description: targets lists the targets that are unchecked, unhealthy,
+              draining or drained.
+            items:
+              description: ReportedTarget is a target that is unchecked, unhealthy,
+                draining or drained.
+              properties:
+                address:
+                  description: address is the address of the target.
+                  maxLength: 253
+                  type: string
+                check:
+                  description: check identifies the health check that produced the
+                    state, such as HTTP:10256/healthz.
+                  maxLength: 1100
+                  type: string
+                groupUID:
+                  description: groupUID is the UID of the TargetGroup.
+                  maxLength: 64
+                  type: string
+                message:
+                  description: message gives details in human-readable form.
+                  maxLength: 1024
+                  type: string
+                openConnections:
+                  description: openConnections is the number of connections that are
+                    still open on this proxy.
+                  format: int64
+                  maximum: 9007199254740991
+                  minimum: 0
+                  type: integer
+                state:
+                  description: |-
+                    ReportedState is the state of a target or address in a ProxyReport. Healthy, serving targets are
+                    not reported.
+                  enum:
+                  - Unchecked
+                  - Unhealthy
+                  - Draining
+                  - Gone
+                  type: string
+                target:
+                  description: target is the name of the target.
+                  maxLength: 253
+                  type: string
+                targetGroup:
+                  description: targetGroup is the name of the TargetGroup.
+                  maxLength: 253
+                  type: string
+                targetUID:
+                  description: targetUID is the UID of the target.
+                  maxLength: 64
+                  type: string
+              required:
+              - address
+              - groupUID
+              - state
+              - target
+              - targetGroup
+              - targetUID
+              type: object
+            maxItems: 500
+            type: array
+            x-kubernetes-list-type: atomic
           truncated:
-            description: 'There were more entries than fit: this report proves nothing.'
+            description: |-
+              truncated is true if entries were omitted because of size limits. The manager does not accept a
+              truncated report as an acknowledgment.
             type: boolean
         required:
-        - boot
+        - instanceID
         type: object
     served: true
     storage: true

@@ -19,8 +19,8 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - jsonPath: .status.members
-      name: Members
+    - jsonPath: .status.targetSummary
+      name: Targets
       type: string
     - jsonPath: .status.conditions[?(@.type=="Healthy")].status
       name: Healthy
@@ -34,8 +34,8 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: TargetGroup holds addresses that traffic can go to, each serving
-          or draining.
+        description: TargetGroup is a set of hosts that LoadBalancers can send traffic
+          to.
         properties:
           apiVersion:
             description: |-
@@ -58,12 +58,12 @@ spec:
             description: TargetGroupSpec is a set of targets.
             properties:
               healthCheck:
-                description: Default check for LoadBalancers that have none of their
-                  own.
+                description: healthCheck is the default for LoadBalancers that do
+                  not define a health check.
                 properties:
-                  alive:
-                    description: HTTP status codes, beside 200 to 399, that count
-                      as success.
+                  additionalStatusCodes:
+                    description: additionalStatusCodes lists HTTP status codes that
+                      count as success in addition to 200-399.
                     items:
                       format: int32
                       maximum: 599
@@ -72,15 +72,17 @@ spec:
                     maxItems: 32
                     type: array
                     x-kubernetes-list-type: set
-                  healthy:
-                    description: 'Successes in a row until an unhealthy target is
-                      healthy. Default: 2.'
+                  healthyThreshold:
+                    description: |-
+                      healthyThreshold is the number of consecutive successes after which an unhealthy target becomes
+                      healthy. Defaults to 2.
                     format: int32
                     maximum: 100
                     minimum: 1
                     type: integer
                   interval:
-                    description: 'Time between two checks. Default: 2s.'
+                    description: interval is the time between probes. Defaults to
+                      2s.
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
@@ -89,20 +91,21 @@ spec:
                       rule: duration(self) >= duration('100ms') && duration(self)
                         <= duration('1h')
                   path:
-                    description: 'Path asked with type HTTP or HTTPS. Default: /.'
+                    description: path is the request path of HTTP and HTTPS checks.
+                      Defaults to "/".
                     maxLength: 1024
                     pattern: ^/[^\s]*$
                     type: string
                   port:
-                    description: 'Port asked. Default: the port that traffic goes
-                      to.'
+                    description: port is the port to probe. Defaults to the target
+                      port.
                     format: int32
                     maximum: 65535
                     minimum: 1
                     type: integer
                   timeout:
-                    description: 'Time until a check without an answer has failed.
-                      Default: 1s.'
+                    description: timeout is how long a probe waits for a response.
+                      Defaults to 1s.
                     maxLength: 32
                     type: string
                     x-kubernetes-validations:
@@ -111,17 +114,17 @@ spec:
                       rule: duration(self) >= duration('10ms') && duration(self) <=
                         duration('1m')
                   type:
-                    description: HealthCheckType is how a target is asked whether
-                      it can take connections.
+                    description: HealthCheckType is the protocol used to probe a target.
                     enum:
                     - TCP
                     - HTTP
                     - HTTPS
                     - None
                     type: string
-                  unhealthy:
-                    description: 'Failures in a row until a healthy target is unhealthy.
-                      Default: 2.'
+                  unhealthyThreshold:
+                    description: |-
+                      unhealthyThreshold is the number of consecutive failures after which a healthy target becomes
+                      unhealthy. Defaults to 2.
                     format: int32
                     maximum: 100
                     minimum: 1
@@ -131,67 +134,73 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .path
-                  message: 'path goes with type HTTP or HTTPS: set the type, or leave
-                    path out'
+                  message: path requires type HTTP or HTTPS
                   rule: '!has(self.path) || self.type in [''HTTP'', ''HTTPS'']'
-                - fieldPath: .alive
-                  message: 'alive goes with type HTTP or HTTPS: set the type, or leave
-                    alive out'
-                  rule: '!has(self.alive) || self.type in [''HTTP'', ''HTTPS'']'
+                - fieldPath: .additionalStatusCodes
+                  message: additionalStatusCodes requires type HTTP or HTTPS
+                  rule: '!has(self.additionalStatusCodes) || self.type in [''HTTP'',
+                    ''HTTPS'']'
               targets:
+                description: targets lists the hosts in the group.
                 items:
-                  description: 'Target is a host that traffic can go to. It has no
-                    port: each LoadBalancer brings its own.'
+                  description: Target is a host that can receive traffic. Each LoadBalancer
+                    specifies the ports.
                   properties:
                     addresses:
                       description: |-
-                        IP addresses; the first of each family is used. Or a DNS name, for a load balancer of a cloud: where there is no
-                        IP address the first name is looked up, and all its addresses are used.
+                        addresses lists IP addresses or DNS names. Proxies use the first IP address of each family. If
+                        there is none, they resolve the first name and use all of its addresses.
                       items:
                         maxLength: 253
                         type: string
                       maxItems: 8
                       type: array
                       x-kubernetes-list-type: atomic
-                    drainFor:
-                      description: 'Draining: how long open connections may run on,
-                        counted by each proxy; 0s: without bound. Default: the LoadBalancer''s,
-                        else the class''s drainTimeout.'
+                    drainTimeout:
+                      description: |-
+                        setDrainTimeout is how long each proxy keeps connections open once the target is draining. 0s
+                        means no limit. Defaults to the LoadBalancer's setDrainTimeout, then the class's.
                       maxLength: 32
                       type: string
                       x-kubernetes-validations:
-                      - message: drainFor must be a duration between 0s and 720h,
+                      - message: drainTimeout must be a duration between 0s and 720h,
                           such as 5m
                         rule: duration(self) >= duration('0s') && duration(self) <=
                           duration('720h')
                     name:
+                      description: name identifies the target within the TargetGroup.
                       maxLength: 253
                       minLength: 1
                       type: string
                     ready:
-                      description: 'What the target''s cluster says of its readiness,
-                        for outputs that check nothing themselves. Default: true.'
+                      description: |-
+                        ready is the readiness reported by the target's cluster. It is used by backends that run no
+                        health checks. Defaults to true.
                       type: boolean
                     state:
-                      description: 'Default: Serving.'
+                      description: state is the desired state of the target. Defaults
+                        to Serving.
                       enum:
                       - Serving
                       - Draining
                       type: string
                     uid:
-                      description: UID of what the target stands for; a reborn name
-                        has a new one.
+                      description: |-
+                        uid is the UID of the object that the target represents. It distinguishes a recreated object
+                        with the same name.
                       maxLength: 64
                       minLength: 1
                       type: string
                     weight:
-                      description: 'Share of new connections, against other targets.
-                        Default: 1.'
+                      description: weight is the target's relative share of new connections.
+                        Defaults to 1.
                       format: int32
                       maximum: 256
                       minimum: 0
                       type: integer
                     zone:
+                      description: zone is the topology zone, used for PreferSameZone
+                        traffic distribution.
                       maxLength: 63
                       type: string
                   required:
@@ -205,17 +214,12 @@ spec:
                 x-kubernetes-list-type: map
             type: object
           status:
-            description: TargetGroupStatus holds the members' states once for all
-              LoadBalancers.
+            description: |-
+              TargetGroupStatus reports the state of the targets across all LoadBalancers that select the
+              group.
             properties:
-              beyondQuota:
-                description: How many of the targets are left out, for the Tenant
-                  may not have so many.
-                format: int32
-                maximum: 2147483647
-                minimum: 0
-                type: integer
               conditions:
+                description: conditions describe the current state of the object.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -280,29 +284,48 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
-              members:
-                description: Active and all targets, as 2/3.
+              overQuota:
+                description: overQuota is the number of targets excluded because they
+                  exceed the Tenant's quota.
+                format: int32
+                maximum: 2147483647
+                minimum: 0
+                type: integer
+              targetCount:
+                description: targetCount is the number of targets in the spec when
+                  the manager last updated this status.
+                format: int32
+                maximum: 2147483647
+                minimum: 0
+                type: integer
+              targetSummary:
+                description: targetSummary is the number of active and total targets,
+                  such as 2/3.
                 maxLength: 32
                 type: string
               targets:
-                description: Targets that are not plainly active.
+                description: targets lists the targets that are not fully active.
                 items:
-                  description: MemberStatus is the state of one target that is not
-                    plainly active.
+                  description: TargetStatus is the state of a target that is not fully
+                    active.
                   properties:
                     message:
+                      description: message gives details in human-readable form.
                       maxLength: 1024
                       type: string
                     name:
+                      description: name is the name of the target.
                       maxLength: 253
                       type: string
                     openConnections:
-                      description: Sum over the proxies, while draining.
+                      description: openConnections is the number of connections to
+                        a draining target across all proxies.
                       format: int64
                       maximum: 9007199254740991
                       minimum: 0
                       type: integer
                     since:
+                      description: since is when the target entered its current state.
                       maxLength: 35
                       pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](\.[0-9]{1,9})?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                       type: string
@@ -310,10 +333,12 @@ spec:
                       - message: must be a time, such as 2026-01-02T03:04:05Z
                         rule: timestamp(self).getFullYear() >= 0
                     state:
-                      description: waiting, adding, unhealthy, draining or drained.
+                      description: state is one of waiting, adding, unhealthy, draining
+                        or drained.
                       maxLength: 63
                       type: string
                     uid:
+                      description: uid is the UID of the target.
                       maxLength: 64
                       type: string
                   required:
@@ -328,8 +353,8 @@ spec:
                 x-kubernetes-list-type: map
               withinQuota:
                 description: |-
-                  Targets that the Tenant's quota.targets leaves in, as UID/addresses. When there come to be more than it allows, these are served on.
-                  Only in a Tenant's namespace.
+                  withinQuota lists the targets admitted under the Tenant's quota.targets, as UID/addresses. They
+                  keep receiving traffic when new targets exceed the quota. It is set only in Tenant namespaces.
                 items:
                   maxLength: 400
                   type: string

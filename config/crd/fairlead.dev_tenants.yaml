@@ -39,8 +39,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Tenant is a cluster whose Services, Ingresses and Gateways this
-          hub serves.
+        description: Tenant represents a cluster whose Services this hub serves.
         properties:
           apiVersion:
             description: |-
@@ -60,10 +59,12 @@ spec:
           metadata:
             type: object
           spec:
-            description: TenantSpec says what a tenant cluster may do.
+            description: TenantSpec defines the permissions, defaults and quotas of
+              a tenant cluster.
             properties:
               classes:
-                description: 'LoadBalancerClasses that it may use. Empty: all.'
+                description: classes lists the LoadBalancerClasses that the Tenant
+                  can use. If it is empty, all are allowed.
                 items:
                   maxLength: 253
                   type: string
@@ -71,28 +72,35 @@ spec:
                 type: array
                 x-kubernetes-list-type: set
               defaultClass:
-                description: 'Class of LoadBalancers that name none. Default: the
-                  hub''s default class.'
+                description: |-
+                  defaultClass applies to LoadBalancers that specify no class. Defaults to the hub's default
+                  class.
                 maxLength: 253
                 type: string
               domain:
-                description: 'Domain of its host names. Default: its name below the
-                  hub''s domain.'
+                description: |-
+                  domain is the DNS domain of the Tenant's hostnames. Defaults to a subdomain of the hub's
+                  domain, named after the Tenant.
                 maxLength: 253
                 type: string
               exposure:
-                description: Exposure names the classes behind the words of the annotation
-                  kubelb.expose.
+                description: Exposure maps the values of the kubelb.expose annotation
+                  to LoadBalancerClass names.
                 properties:
                   extern:
+                    description: extern is the class for Services that request external
+                      exposure.
                     maxLength: 253
                     type: string
                   intern:
+                    description: intern is the class for Services that request internal
+                      exposure.
                     maxLength: 253
                     type: string
                 type: object
               hostnames:
-                description: Host names that it may use beyond its own domain.
+                description: hostnames lists the hostnames that the Tenant can use
+                  outside its domain.
                 items:
                   maxLength: 253
                   type: string
@@ -100,44 +108,50 @@ spec:
                 type: array
                 x-kubernetes-list-type: set
               namespace:
-                description: 'Namespace of the hub that belongs to this Tenant. Default:
-                  its name. Immutable.'
+                description: namespace is the Tenant's namespace in the hub. Defaults
+                  to the Tenant's name. It is immutable.
                 maxLength: 63
                 type: string
                 x-kubernetes-validations:
-                - message: 'namespace must be a namespace''s name: lower-case letters,
-                    digits and hyphens, such as prod-eu'
+                - message: 'namespace must be a DNS label: lowercase letters, digits
+                    and hyphens, such as prod-eu'
                   rule: '!format.dns1123Label().validate(self).hasValue()'
               quota:
-                description: 'TenantQuota bounds what a Tenant may have; nil: no bound.'
+                description: TenantQuota limits a Tenant's resources. An unset field
+                  means no limit.
                 properties:
                   addresses:
+                    description: addresses is the maximum number of addresses.
                     format: int32
                     maximum: 2147483647
                     minimum: 0
                     type: integer
                   loadBalancers:
+                    description: loadBalancers is the maximum number of LoadBalancers.
                     format: int32
                     maximum: 2147483647
                     minimum: 0
                     type: integer
                   ports:
+                    description: ports is the maximum number of ports.
                     format: int32
                     maximum: 2147483647
                     minimum: 0
                     type: integer
                   targets:
+                    description: targets is the maximum number of targets.
                     format: int32
                     maximum: 2147483647
                     minimum: 0
                     type: integer
                 type: object
               suspend:
-                description: A suspended Tenant keeps its objects and addresses; nothing
-                  of it is served.
+                description: suspend stops serving the Tenant's traffic but keeps
+                  its objects and addresses.
                 type: boolean
               targetCIDRs:
-                description: Where its targets may lie. A target elsewhere gets no
+                description: |-
+                  targetCIDRs restricts the Tenant's target addresses. Targets outside these ranges get no
                   traffic.
                 items:
                   maxLength: 49
@@ -151,31 +165,34 @@ spec:
               targetType:
                 description: |-
                   targetType applies to Services without the fairlead.dev/target-type annotation. Pod requires
-                  Pod IPs that are routable from the proxies and within targetCIDRs. Default: NodePort.
+                  Pod IPs that are routable from the proxies and within targetCIDRs. Defaults to NodePort.
                 enum:
                 - NodePort
                 - Pod
                 type: string
             type: object
           status:
-            description: TenantStatus is what the manager knows of a tenant cluster.
+            description: TenantStatus is the observed state of a tenant cluster.
             properties:
               agentEpoch:
-                description: The epoch in which this Tenant's agent has written all
-                  its objects again.
+                description: agentEpoch is the latest hubEpoch in which the agent
+                  resynchronized all of its objects.
                 format: int64
                 maximum: 9007199254740991
                 minimum: 0
                 type: integer
               agentVersion:
+                description: agentVersion is the Fairlead version of the agent.
                 maxLength: 63
                 type: string
               clusterUID:
-                description: UID of the cluster's kube-system namespace, bound at
-                  the agent's first contact.
+                description: |-
+                  clusterUID is the UID of the cluster's kube-system namespace, recorded when the agent first
+                  connects.
                 maxLength: 64
                 type: string
               conditions:
+                description: conditions describe the current state of the object.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -241,31 +258,35 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               hubEpoch:
-                description: The hub's present epoch; it rises when proxies find that
-                  the hub is not the one that it was.
+                description: hubEpoch is a counter that increases when proxies detect
+                  that the hub was restored or replaced.
                 format: int64
                 maximum: 9007199254740991
                 minimum: 0
                 type: integer
               usage:
-                description: TenantUsage counts what a Tenant has.
+                description: TenantUsage counts the resources that a Tenant uses.
                 properties:
                   addresses:
+                    description: addresses is the number of addresses in use.
                     format: int32
                     maximum: 2147483647
                     minimum: 0
                     type: integer
                   loadBalancers:
+                    description: loadBalancers is the number of LoadBalancers in use.
                     format: int32
                     maximum: 2147483647
                     minimum: 0
                     type: integer
                   ports:
+                    description: ports is the number of ports in use.
                     format: int32
                     maximum: 2147483647
                     minimum: 0
                     type: integer
                   targets:
+                    description: targets is the number of targets in use.
                     format: int32
                     maximum: 2147483647
                     minimum: 0
@@ -274,11 +295,10 @@ spec:
             type: object
         type: object
         x-kubernetes-validations:
-        - message: 'metadata.name must have 63 characters at most, for it is also
-            a label value: choose a shorter one'
+        - message: metadata.name must be at most 63 characters because it is used
+            as a label value
           rule: self.metadata.name.size() <= 63
-        - message: 'metadata.name must have no dots, for it becomes a namespace: choose
-            another, or set spec.namespace'
+        - message: metadata.name must not contain dots unless spec.namespace is set
           rule: (has(self.spec) && has(self.spec.__namespace__)) || !self.metadata.name.contains('.')
         - message: 'spec.namespace is immutable: create another Tenant'
           rule: '(has(self.spec) && has(self.spec.__namespace__) ? self.spec.__namespace__

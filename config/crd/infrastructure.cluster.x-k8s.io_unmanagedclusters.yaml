@@ -39,8 +39,8 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          UnmanagedCluster is infrastructure that nobody manages, as a Cluster API Cluster refers to it in spec.infrastructureRef. It is
-          provisioned as soon as the Cluster has an endpoint.
+          UnmanagedCluster is a placeholder for the spec.validateInfrastructureRef of a Cluster that needs no
+          infrastructure. It is provisioned as soon as the Cluster has an endpoint.
         properties:
           apiVersion:
             description: |-
@@ -60,14 +60,16 @@ spec:
           metadata:
             type: object
           spec:
-            description: 'UnmanagedClusterSpec has nothing to say: nobody manages
-              the infrastructure, and the endpoint is the Cluster''s.'
+            description: |-
+              UnmanagedClusterSpec is empty, because there is nothing to provision and the Cluster holds the
+              endpoint.
             type: object
           status:
-            description: UnmanagedClusterStatus is what Cluster API's contract for
-              InfraClusters asks for.
+            description: UnmanagedClusterStatus implements the Cluster API InfraCluster
+              contract.
             properties:
               conditions:
+                description: conditions describe the current state of the object.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -133,11 +135,13 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               initialization:
-                description: Initialization is how far the infrastructure was ever.
+                description: Initialization reports the initial provisioning of the
+                  infrastructure.
                 properties:
                   provisioned:
-                    description: The Cluster has, or had, an endpoint. It stays true,
-                      as Cluster API wants it.
+                    description: |-
+                      provisioned is true once the Cluster has an endpoint. As Cluster API requires, it is never
+                      reset.
                     type: boolean
                 required:
                 - provisioned

@@ -30,8 +30,8 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          UnmanagedClusterTemplate is what a ClusterClass refers to in spec.infrastructure.templateRef, where nobody manages the
-          infrastructure: a ClusterClass can't leave that out.
+          UnmanagedClusterTemplate is a placeholder for the required spec.infrastructure.templateRef of a
+          ClusterClass whose clusters need no infrastructure.
         properties:
           apiVersion:
             description: |-
@@ -51,31 +51,35 @@ spec:
           metadata:
             type: object
           spec:
-            description: UnmanagedClusterTemplateSpec is what is made from a template.
+            description: UnmanagedClusterTemplateSpec holds the template for UnmanagedClusters.
             properties:
               template:
-                description: UnmanagedClusterTemplateResource is an UnmanagedCluster
-                  that is to be.
+                description: UnmanagedClusterTemplateResource describes the UnmanagedCluster
+                  to create.
                 properties:
                   metadata:
-                    description: ObjectMeta is the metadata that a template may give.
+                    description: ObjectMeta is the metadata of objects created from
+                      a template.
                     properties:
                       annotations:
                         additionalProperties:
                           maxLength: 4096
                           type: string
+                        description: annotations are added to the generated objects.
                         maxProperties: 64
                         type: object
                       labels:
                         additionalProperties:
                           maxLength: 4096
                           type: string
+                        description: labels are added to the generated objects.
                         maxProperties: 64
                         type: object
                     type: object
                   spec:
-                    description: 'UnmanagedClusterSpec has nothing to say: nobody
-                      manages the infrastructure, and the endpoint is the Cluster''s.'
+                    description: |-
+                      UnmanagedClusterSpec is empty, because there is nothing to provision and the Cluster holds the
+                      endpoint.
                     type: object
                 type: object
             required:

@@ -79,7 +79,7 @@ func install(ctx context.Context, client dynamic.Interface, c *unstructured.Unst
 func waitServed(ctx context.Context, client dynamic.Interface, c *unstructured.Unstructured) error {
 	var last error
 	err := wait.PollUntilContextCancel(ctx, 20*time.Millisecond, true, func(ctx context.Context) (bool, error) {
-		last = served(ctx, client, c)
+		last = checkServed(ctx, client, c)
 		return last == nil, nil
 	})
 	if err != nil {
@@ -88,12 +88,12 @@ func waitServed(ctx context.Context, client dynamic.Interface, c *unstructured.U
 	return nil
 }
 
-func served(ctx context.Context, client dynamic.Interface, c *unstructured.Unstructured) error {
+func checkServed(ctx context.Context, client dynamic.Interface, c *unstructured.Unstructured) error {
 	got, err := client.Resource(definitions).Get(ctx, c.GetName(), metav1.GetOptions{})
 	if err != nil {
 		return fmt.Errorf("getting CRD: %w", err)
 	}
-	if err := established(got); err != nil {
+	if err := checkEstablished(got); err != nil {
 		return err
 	}
 	group, _, _ := unstructured.NestedString(c.Object, "spec", "group")
@@ -110,7 +110,7 @@ func served(ctx context.Context, client dynamic.Interface, c *unstructured.Unstr
 }
 
 // checkEstablished returns an error unless the CRD is Established.
-func established(c *unstructured.Unstructured) error {
+func checkEstablished(c *unstructured.Unstructured) error {
 	conditions, _, _ := unstructured.NestedSlice(c.Object, "status", "conditions")
 	for _, c := range conditions {
 		m, ok := c.(map[string]any)

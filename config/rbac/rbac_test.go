@@ -13,7 +13,7 @@ import (
 )
 
 // A cluster can be both hub and tenant, so objects that both install must be identical.
-func TestOneClusterMayBeHubAndTenant(t *testing.T) {
+func TestHubAndTenantManifestsAgree(t *testing.T) {
 	hub, err := rbac.Hub()
 	if err != nil {
 		t.Fatal(err)
@@ -24,13 +24,13 @@ func TestOneClusterMayBeHubAndTenant(t *testing.T) {
 	}
 	type name struct{ kind, namespace, name string }
 	named := func(o *unstructured.Unstructured) name { return name{o.GetKind(), o.GetNamespace(), o.GetName()} }
-	is := map[name]*unstructured.Unstructured{}
+	hubObjects := map[name]*unstructured.Unstructured{}
 	for _, o := range hub {
-		is[named(o)] = o
+		hubObjects[named(o)] = o
 	}
 	both := 0
 	for _, o := range tenant {
-		if h := is[named(o)]; h != nil {
+		if h := hubObjects[named(o)]; h != nil {
 			both++
 			if !reflect.DeepEqual(h.Object, o.Object) {
 				t.Errorf("%v differs between the hub and tenant manifests", named(o))
@@ -43,8 +43,8 @@ func TestOneClusterMayBeHubAndTenant(t *testing.T) {
 }
 
 // Access to Secrets, the hub's Nodes and wildcard resources must be opt-in.
-func TestNobodyReadsSecretsUnlessAsked(t *testing.T) {
-	of := func(name string, read func() ([]*unstructured.Unstructured, error)) (all []string) {
+func TestSensitivePermissionsAreOptIn(t *testing.T) {
+	collect := func(name string, read func() ([]*unstructured.Unstructured, error)) (all []string) {
 		objects, err := read()
 		if err != nil {
 			t.Fatal(err)
@@ -65,31 +65,31 @@ func TestNobodyReadsSecretsUnlessAsked(t *testing.T) {
 		return all
 	}
 	for name, read := range map[string]func() ([]*unstructured.Unstructured, error){"hub": rbac.Hub, "cluster-api": rbac.ClusterAPI} {
-		if slices.Contains(of(name, read), "nodes") {
+		if slices.Contains(collect(name, read), "nodes") {
 			t.Errorf("a role in %s allows access to Nodes", name)
 		}
 	}
-	if all := of("nodes", rbac.Nodes); !slices.Contains(all, "nodes") || slices.Contains(all, "secrets") {
+	if all := collect("nodes", rbac.Nodes); !slices.Contains(all, "nodes") || slices.Contains(all, "secrets") {
 		t.Errorf("nodes: got resources %v, want nodes and no secrets", all)
 	}
 	for name, read := range map[string]func() ([]*unstructured.Unstructured, error){"hub": rbac.Hub, "tenant": rbac.Tenant} {
-		all := of(name, read)
+		all := collect(name, read)
 		if !slices.Contains(all, "leases") {
 			t.Fatalf("%s: got resources %v, want leases included", name, all)
 		}
-		for _, what := range []string{"secrets", "*"} {
-			if slices.Contains(all, what) {
-				t.Errorf("a role in %s allows access to resource %q", name, what)
+		for _, resource := range []string{"secrets", "*"} {
+			if slices.Contains(all, resource) {
+				t.Errorf("a role in %s allows access to resource %q", name, resource)
 			}
 		}
 	}
-	if all := of("cluster-api", rbac.ClusterAPI); !slices.Contains(all, "secrets") {
+	if all := collect("cluster-api", rbac.ClusterAPI); !slices.Contains(all, "secrets") {
 		t.Errorf("cluster-api: got resources %v, want secrets included", all)
 	}
 }
 
-func TestTheAgentMayDoWhatTheManagerMayWithClusters(t *testing.T) {
-	of := func(read func() ([]*unstructured.Unstructured, error), roles ...string) map[string]bool {
+func TestAgentAndManagerHaveSameClusterPermissions(t *testing.T) {
+	collect := func(read func() ([]*unstructured.Unstructured, error), roles ...string) map[string]bool {
 		objects, err := read()
 		if err != nil {
 			t.Fatal(err)
@@ -115,9 +115,9 @@ func TestTheAgentMayDoWhatTheManagerMayWithClusters(t *testing.T) {
 		}
 		return out
 	}
-	want := of(rbac.Hub, "fairlead-manager-cluster-api", "fairlead-manager-control-planes")
-	maps.Copy(want, of(rbac.ClusterAPI, "fairlead-cluster-api"))
-	if got := of(rbac.Management, "fairlead-management-endpoints"); len(got) == 0 || !maps.Equal(got, want) {
+	want := collect(rbac.Hub, "fairlead-manager-cluster-api", "fairlead-manager-control-planes")
+	maps.Copy(want, collect(rbac.ClusterAPI, "fairlead-cluster-api"))
+	if got := collect(rbac.Management, "fairlead-management-endpoints"); len(got) == 0 || !maps.Equal(got, want) {
 		t.Errorf("got agent permissions %v, want the manager's: %v", slices.Sorted(maps.Keys(got)), slices.Sorted(maps.Keys(want)))
 	}
 }

@@ -58,26 +58,26 @@ func run(ctx context.Context, o options) error {
 	cloud := balancer.New(balancer.Options{Addresses: prefix, ApplyDelay: o.delay})
 	defer cloud.Close()
 	if o.control != "" {
-		end, err := control(o.control, cloud)
+		stop, err := serveControl(o.control, cloud)
 		if err != nil {
 			return fmt.Errorf("--control: %w", err)
 		}
-		defer end()
+		defer stop()
 	}
 	if o.serve != "" {
 		return serve(ctx, o.serve, cloud)
 	}
-	what := foo.Options(cloud)
+	opts := foo.Options(cloud)
 	if o.webhook != "" {
-		if what.Provider, err = webhook.New(webhook.Options{URL: o.webhook}); err != nil {
+		if opts.Provider, err = webhook.New(webhook.Options{URL: o.webhook}); err != nil {
 			return fmt.Errorf("--webhook: %w", err)
 		}
 	}
-	return manage(ctx, o.metrics, what)
+	return runController(ctx, o.metrics, opts)
 }
 
 // serveControl serves the fault injection API until the returned function is called.
-func control(address string, cloud *balancer.Cloud) (end func(), err error) {
+func serveControl(address string, cloud *balancer.Cloud) (stop func(), err error) {
 	at, err := netip.ParseAddrPort(address)
 	if err != nil || !at.Addr().IsLoopback() {
 		return nil, fmt.Errorf("%q must be a loopback address with a port, such as 127.0.0.1:9091, because the API is unauthenticated", address)
@@ -111,7 +111,7 @@ func serve(ctx context.Context, address string, cloud *balancer.Cloud) error {
 }
 
 // runController runs the controller until ctx is canceled.
-func manage(ctx context.Context, metrics string, o provider.Options) error {
+func runController(ctx context.Context, metrics string, o provider.Options) error {
 	cfg, err := config.GetConfig()
 	if err != nil {
 		return fmt.Errorf("--kubeconfig: %w", err)

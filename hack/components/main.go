@@ -50,7 +50,7 @@ func run(version, out string) error {
 	if err != nil {
 		return err
 	}
-	addon, proxies, err := objects()
+	addon, proxies, err := loadObjects()
 	if err != nil {
 		return err
 	}
@@ -60,8 +60,8 @@ func run(version, out string) error {
 	}
 	for name, write := range map[string]func() ([]byte, error){
 		"metadata.yaml":         func() ([]byte, error) { return metadata, nil },
-		"addon-components.yaml": func() ([]byte, error) { return documents(addon) },
-		"proxies.yaml":          func() ([]byte, error) { return documents(proxies) },
+		"addon-components.yaml": func() ([]byte, error) { return marshalYAML(addon) },
+		"proxies.yaml":          func() ([]byte, error) { return marshalYAML(proxies) },
 	} {
 		b, err := write()
 		if err != nil {
@@ -104,16 +104,16 @@ func metadataFor(version string) ([]byte, error) {
 
 // loadObjects returns the objects of config/default and config/rbac/cluster-api in apply order,
 // split between addon-components.yaml and proxies.yaml.
-func objects() (addon, proxies []*unstructured.Unstructured, err error) {
-	kinds, errKinds := crd.All()
+func loadObjects() (addon, proxies []*unstructured.Unstructured, err error) {
+	crds, errCRDs := crd.All()
 	hub, errHub := rbac.Hub()
 	clusterAPI, errClusterAPI := rbac.ClusterAPI()
-	manager, errManager := managers()
-	if err := errors.Join(errKinds, errHub, errClusterAPI, errManager); err != nil {
+	manager, errManager := managerObjects()
+	if err := errors.Join(errCRDs, errHub, errClusterAPI, errManager); err != nil {
 		return nil, nil, err
 	}
-	for _, o := range slices.Concat(kinds, hub, clusterAPI, manager) {
-		if forProxies(o) {
+	for _, o := range slices.Concat(crds, hub, clusterAPI, manager) {
+		if isProxyObject(o) {
 			proxies = append(proxies, o)
 		} else {
 			addon = append(addon, o)
@@ -126,7 +126,7 @@ func objects() (addon, proxies []*unstructured.Unstructured, err error) {
 // clusterctl supports only one Namespace per provider. It also deletes and recreates objects during
 // an upgrade, which would briefly remove the policy that keeps proxies from impersonating each
 // other.
-func forProxies(o *unstructured.Unstructured) bool {
+func isProxyObject(o *unstructured.Unstructured) bool {
 	switch o.GetKind() {
 	case "Namespace":
 		return o.GetName() == "fairlead-proxies"
@@ -137,7 +137,7 @@ func forProxies(o *unstructured.Unstructured) bool {
 }
 
 // managerObjects returns the objects of config/manager with the image replaced by imageVariable.
-func managers() ([]*unstructured.Unstructured, error) {
+func managerObjects() ([]*unstructured.Unstructured, error) {
 	b, err := os.ReadFile(managerFile)
 	if err != nil {
 		return nil, fmt.Errorf("this command must run in the repository root: %w", err)
@@ -174,7 +174,7 @@ func managers() ([]*unstructured.Unstructured, error) {
 
 // marshalYAML encodes objects as multi-document YAML. It fails if clusterctl's variable
 // substitution would change anything other than the image.
-func documents(objects []*unstructured.Unstructured) ([]byte, error) {
+func marshalYAML(objects []*unstructured.Unstructured) ([]byte, error) {
 	var out bytes.Buffer
 	out.WriteString(header)
 	for _, o := range objects {

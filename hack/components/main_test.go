@@ -13,19 +13,19 @@ import (
 
 // The generated files must contain every object of config/default and config/rbac/cluster-api.
 // test/install checks that those directories are themselves complete.
-func TestNothingIsForgotten(t *testing.T) {
+func TestComponentsIncludeAllManifests(t *testing.T) {
 	t.Chdir("../..")
-	addon, proxies, err := objects()
+	addon, proxies, err := loadObjects()
 	if err != nil {
 		t.Fatal(err)
 	}
-	is := map[string]bool{}
+	generated := map[string]bool{}
 	for _, o := range slices.Concat(addon, proxies) {
 		name := o.GetKind() + " " + o.GetNamespace() + "/" + o.GetName()
-		if is[name] {
+		if generated[name] {
 			t.Errorf("duplicate object %s", name)
 		}
-		is[name] = true
+		generated[name] = true
 	}
 	found := 0
 	for _, folder := range []string{"config/crd", "config/rbac/hub", "config/rbac/cluster-api", "config/manager"} {
@@ -47,20 +47,20 @@ func TestNothingIsForgotten(t *testing.T) {
 					t.Fatalf("%s: %v", file, err)
 				}
 				found++
-				if name := o.GetKind() + " " + o.GetNamespace() + "/" + o.GetName(); !is[name] {
+				if name := o.GetKind() + " " + o.GetNamespace() + "/" + o.GetName(); !generated[name] {
 					t.Errorf("%s from %s is missing from the generated files", name, file)
 				}
 			}
 		}
 	}
-	if found != len(is) {
-		t.Errorf("config/ has %d objects, but the generated files have %d", found, len(is))
+	if found != len(generated) {
+		t.Errorf("config/ has %d objects, but the generated files have %d", found, len(generated))
 	}
 }
 
-func TestWhatClusterctlCarries(t *testing.T) {
+func TestAddonIsCompatibleWithClusterctl(t *testing.T) {
 	t.Chdir("../..")
-	addon, proxies, err := objects()
+	addon, proxies, err := loadObjects()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -95,7 +95,7 @@ func TestWhatClusterctlCarries(t *testing.T) {
 	}
 }
 
-func TestVersionsHaveASeries(t *testing.T) {
+func TestVersionRequiresReleaseSeries(t *testing.T) {
 	t.Chdir("../..")
 	for version, want := range map[string]string{
 		"v0.1.0":        "",
@@ -112,7 +112,7 @@ func TestVersionsHaveASeries(t *testing.T) {
 	}
 }
 
-func TestWhatIsWritten(t *testing.T) {
+func TestImageIsOnlyVariable(t *testing.T) {
 	out := t.TempDir()
 	t.Chdir("../..")
 	if err := run("v0.1.0", out); err != nil {
@@ -127,7 +127,7 @@ func TestWhatIsWritten(t *testing.T) {
 	}
 	for _, bad := range []string{"${HOME}", "^a$$"} {
 		o := &unstructured.Unstructured{Object: map[string]any{"kind": "ConfigMap", "data": bad}}
-		if _, err := documents([]*unstructured.Unstructured{o}); err == nil || !strings.Contains(err.Error(), "clusterctl would replace") {
+		if _, err := marshalYAML([]*unstructured.Unstructured{o}); err == nil || !strings.Contains(err.Error(), "clusterctl would replace") {
 			t.Errorf("data %q: got error %v, want a variable substitution error", bad, err)
 		}
 	}

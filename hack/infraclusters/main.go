@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	out            = "internal/capi/endpoint/testdata/infraclusters"
+	outputDir      = "internal/capi/endpoint/testdata/infraclusters"
 	infrastructure = "infrastructure.cluster.x-k8s.io"
 )
 
@@ -45,7 +45,7 @@ func sources() []source {
 }
 
 func main() {
-	if err := run(context.Background(), out); err != nil {
+	if err := run(context.Background(), outputDir); err != nil {
 		fmt.Fprintln(os.Stderr, "infraclusters:", err)
 		os.Exit(1)
 	}
@@ -100,7 +100,7 @@ func (s source) fields() []string {
 		"spec.identityRef.apiVersion", "spec.identityRef.kind", "spec.identityRef.name", "spec.identityRef.namespace",
 		"spec.credentialsRef.name", "spec.credentialsRef.namespace",
 	}
-	for _, n := range endpoint.PushFor(s.Group, s.Kind).Needs {
+	for _, n := range endpoint.InfraRuleFor(s.Group, s.Kind).Settings {
 		all = append(all, n.Field)
 	}
 	return all
@@ -108,51 +108,51 @@ func (s source) fields() []string {
 
 // prune reduces a CRD to its names, its versions and the given fields.
 func prune(crd map[string]any, fields []string) map[string]any {
-	spec := object(crd, "spec")
+	spec := nestedMap(crd, "spec")
 	var versions []any
 	all, _ := spec["versions"].([]any)
 	for _, v := range all {
 		v, _ := v.(map[string]any)
 		schema := map[string]any{"type": "object"}
 		for _, f := range fields {
-			keep(schema, object(v, "schema", "openAPIV3Schema"), strings.Split(f, "."))
+			copyField(schema, nestedMap(v, "schema", "openAPIV3Schema"), strings.Split(f, "."))
 		}
 		versions = append(versions, map[string]any{
 			"name": v["name"], "served": v["served"], "storage": v["storage"], "schema": map[string]any{"openAPIV3Schema": schema},
 		})
 	}
 	return map[string]any{
-		"apiVersion": crd["apiVersion"], "kind": crd["kind"], "metadata": map[string]any{"name": object(crd, "metadata")["name"]},
+		"apiVersion": crd["apiVersion"], "kind": crd["kind"], "metadata": map[string]any{"name": nestedMap(crd, "metadata")["name"]},
 		"spec": map[string]any{"group": spec["group"], "names": spec["names"], "scope": spec["scope"], "versions": versions},
 	}
 }
 
 // copyField copies the schema of the field at path and of its parents. It ignores missing fields.
-func keep(to, from map[string]any, path []string) {
-	below := object(from, "properties", path[0])
-	if below == nil {
+func copyField(to, from map[string]any, path []string) {
+	child := nestedMap(from, "properties", path[0])
+	if child == nil {
 		return
 	}
 	if to["properties"] == nil {
 		to["properties"] = map[string]any{}
 	}
-	kept := object(to, "properties", path[0])
+	kept := nestedMap(to, "properties", path[0])
 	if kept == nil {
 		kept = map[string]any{}
 		for _, k := range []string{"type", "format", "default", "enum", "minimum", "maximum", "minLength", "maxLength"} {
-			if x, ok := below[k]; ok {
+			if x, ok := child[k]; ok {
 				kept[k] = x
 			}
 		}
-		object(to, "properties")[path[0]] = kept
+		nestedMap(to, "properties")[path[0]] = kept
 	}
 	if len(path) > 1 {
-		keep(kept, below, path[1:])
+		copyField(kept, child, path[1:])
 	}
 }
 
 // nestedMap returns the map at the given path, or nil if the value is missing or is not a map.
-func object(o map[string]any, names ...string) map[string]any {
+func nestedMap(o map[string]any, names ...string) map[string]any {
 	for _, n := range names {
 		o, _ = o[n].(map[string]any)
 	}

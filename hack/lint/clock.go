@@ -23,10 +23,10 @@ import (
 var exempt = []string{"internal/cli", "internal/demo", "internal/dataplane/dataplanetest"}
 
 // timestampFields are API fields that are set from another machine's clock.
-var written = []string{"RenewTime", "AcquireTime", "CreationTimestamp", "DeletionTimestamp", "LastTransitionTime"}
+var timestampFields = []string{"RenewTime", "AcquireTime", "CreationTimestamp", "DeletionTimestamp", "LastTransitionTime"}
 
 func checkClock(out io.Writer, root string) error {
-	broken := 0
+	violations := 0
 	err := filepath.WalkDir(filepath.Join(root, "internal"), func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -47,43 +47,43 @@ func checkClock(out io.Writer, root string) error {
 			return err
 		}
 		lines := strings.Split(string(text), "\n")
-		found, err := clockBreaches(path, text)
+		found, err := findClockViolations(path, text)
 		for _, b := range found {
 			if !strings.Contains(lines[b.line-1], "//wallclock:") {
-				fmt.Fprintf(out, "%s:%d: %s\n", name, b.line, b.why)
-				broken++
+				fmt.Fprintf(out, "%s:%d: %s\n", name, b.line, b.message)
+				violations++
 			}
 		}
 		return err
 	})
-	if err == nil && broken > 0 {
-		err = fmt.Errorf("found %d unsafe uses of the wall clock; see hack/lint/clock.go", broken)
+	if err == nil && violations > 0 {
+		err = fmt.Errorf("found %d unsafe uses of the wall clock; see hack/lint/clock.go", violations)
 	}
 	return err
 }
 
 // clockViolation is an unsafe use of the wall clock.
-type clockBreach struct {
+type clockViolation struct {
 	line int
 	// subject names the time.Time method or the timestamp fields involved.
-	what, why string
+	subject, message string
 }
 
 // findClockViolations checks one Go file. text is its source, or nil to read it from path.
-func clockBreaches(path string, text any) ([]clockBreach, error) {
+func findClockViolations(path string, text any) ([]clockViolation, error) {
 	set := token.NewFileSet()
 	file, err := parser.ParseFile(set, path, text, parser.SkipObjectResolution)
 	if err != nil {
 		return nil, err
 	}
-	var out []clockBreach
+	var out []clockViolation
 	ast.Inspect(file, func(n ast.Node) bool {
 		call, ok := n.(*ast.CallExpr)
 		if !ok {
 			return true
 		}
-		if what, why := jumps(call); what != "" {
-			out = append(out, clockBreach{set.Position(call.Pos()).Line, what, why})
+		if subject, message := checkCall(call); subject != "" {
+			out = append(out, clockViolation{set.Position(call.Pos()).Line, subject, message})
 		}
 		return true
 	})
@@ -92,7 +92,7 @@ func clockBreaches(path string, text any) ([]clockBreach, error) {
 
 // checkCall returns the offending method or fields and an explanation if a call depends on the wall
 // clock. Otherwise it returns empty strings.
-func jumps(call *ast.CallExpr) (what, why string) {
+func checkCall(call *ast.CallExpr) (subject, message string) {
 	f, ok := call.Fun.(*ast.SelectorExpr)
 	if !ok {
 		return "", ""
@@ -103,15 +103,15 @@ func jumps(call *ast.CallExpr) (what, why string) {
 			return name, "time.Now()." + name + " jumps when the system clock is set; store the time.Time instead"
 		}
 	case "Since", "Until", "Sub", "Before", "After", "Compare":
-		of := fieldsIn(f.X)
-		with := map[string]bool{}
+		receiverFields := fieldsIn(f.X)
+		argFields := map[string]bool{}
 		for _, a := range call.Args {
-			maps.Copy(with, fieldsIn(a))
+			maps.Copy(argFields, fieldsIn(a))
 		}
-		if !maps.Equal(of, with) {
-			maps.Copy(of, with)
-			what = strings.Join(slices.Sorted(maps.Keys(of)), ", ")
-			return what, what + " is compared with a time from a different clock; record the local time at which the field changes instead"
+		if !maps.Equal(receiverFields, argFields) {
+			maps.Copy(receiverFields, argFields)
+			subject = strings.Join(slices.Sorted(maps.Keys(receiverFields)), ", ")
+			return subject, subject + " is compared with a time from a different clock; record the local time at which the field changes instead"
 		}
 	}
 	return "", ""
@@ -130,7 +130,7 @@ func isTime(e ast.Expr, name string) bool {
 func fieldsIn(e ast.Expr) map[string]bool {
 	out := map[string]bool{}
 	ast.Inspect(e, func(n ast.Node) bool {
-		if s, ok := n.(*ast.SelectorExpr); ok && slices.Contains(written, s.Sel.Name) {
+		if s, ok := n.(*ast.SelectorExpr); ok && slices.Contains(timestampFields, s.Sel.Name) {
 			out[s.Sel.Name] = true
 		}
 		return true

@@ -2,7 +2,7 @@ package main
 
 import "testing"
 
-func TestClockThatMayJump(t *testing.T) {
+func TestFindClockViolations(t *testing.T) {
 	for code, want := range map[string]int{
 		"_ = time.Now().UnixNano()":                                     1,
 		"_ = time.Now().Add(x).UnixNano()":                              0, // This rare form is not detected.
@@ -17,7 +17,7 @@ func TestClockThatMayJump(t *testing.T) {
 		"_ = l.Spec.RenewTime.UTC().Format(time.RFC3339Nano) != before": 0,
 		"_ = time.Since(seen) > x":                                      0,
 	} {
-		found, err := clockBreaches("x.go", "package x\nfunc f() {\n"+code+"\n}\n")
+		found, err := findClockViolations("x.go", "package x\nfunc f() {\n"+code+"\n}\n")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -27,7 +27,7 @@ func TestClockThatMayJump(t *testing.T) {
 	}
 }
 
-func TestTheTreeKeepsToItsClocks(t *testing.T) {
+func TestRepositoryHasNoClockViolations(t *testing.T) {
 	if err := checkClock(t.Output(), "../.."); err != nil {
 		t.Error(err)
 	}

@@ -15,17 +15,17 @@ import (
 // versions must match the main module, so that builds share the compile cache. A nil list means all
 // dependencies. MetalLB and Cluster API need older Kubernetes libraries, so they share only
 // baseDependencies.
-var beside = map[string][]string{
+var sharedDependencies = map[string][]string{
 	"api/go.mod":             nil,
 	"hack/kube/go.mod":       nil,
-	"hack/metallb/go.mod":    commonly,
-	"hack/capi/go.mod":       commonly,
-	"hack/clusterctl/go.mod": commonly,
-	"test/capi/go.mod":       append([]string{"k8s.io", "sigs.k8s.io/controller-runtime"}, commonly...),
+	"hack/metallb/go.mod":    baseDependencies,
+	"hack/capi/go.mod":       baseDependencies,
+	"hack/clusterctl/go.mod": baseDependencies,
+	"test/capi/go.mod":       append([]string{"k8s.io", "sigs.k8s.io/controller-runtime"}, baseDependencies...),
 }
 
 // baseDependencies are the shared modules that do not depend on Kubernetes.
-var commonly = []string{"golang.org/x/crypto", "golang.org/x/net", "golang.org/x/sync", "golang.org/x/sys", "golang.org/x/text", "google.golang.org/protobuf", "github.com/prometheus"}
+var baseDependencies = []string{"golang.org/x/crypto", "golang.org/x/net", "golang.org/x/sync", "golang.org/x/sys", "golang.org/x/text", "google.golang.org/protobuf", "github.com/prometheus"}
 
 func checkVersions(out io.Writer) error {
 	ours, err := requiredBy("go.mod")
@@ -33,17 +33,17 @@ func checkVersions(out io.Writer) error {
 		return err
 	}
 	found := 0
-	for _, file := range slices.Sorted(maps.Keys(beside)) {
+	for _, file := range slices.Sorted(maps.Keys(sharedDependencies)) {
 		theirs, err := requiredBy(file)
 		if err != nil {
 			return err
 		}
-		if held := beside[file]; held != nil {
+		if prefixes := sharedDependencies[file]; prefixes != nil {
 			maps.DeleteFunc(theirs, func(path, _ string) bool {
-				return !slices.ContainsFunc(held, func(h string) bool { return strings.HasPrefix(path+"/", h+"/") })
+				return !slices.ContainsFunc(prefixes, func(h string) bool { return strings.HasPrefix(path+"/", h+"/") })
 			})
 		}
-		for _, msg := range disagreements(ours, theirs, file) {
+		for _, msg := range mismatches(ours, theirs, file) {
 			fmt.Fprintln(out, msg)
 			found++
 		}
@@ -79,7 +79,7 @@ func requiredBy(file string) (versions, error) {
 
 // mismatches returns a message for each module that ours and theirs require at different versions.
 // file is the go.mod that theirs was read from.
-func disagreements(ours, theirs versions, file string) []string {
+func mismatches(ours, theirs versions, file string) []string {
 	var out []string
 	for _, path := range slices.Sorted(maps.Keys(ours)) {
 		if v, both := theirs[path]; both && v != ours[path] {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestModulesThatBothRequireAgree(t *testing.T) {
+func TestVersionMismatches(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string) string {
 		path := filepath.Join(dir, name)
@@ -38,7 +38,7 @@ require (
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := disagreements(ours, kubes, "hack/kube/go.mod")
+	got := mismatches(ours, kubes, "hack/kube/go.mod")
 	if len(got) != 2 ||
 		!strings.HasPrefix(got[0], "golang.org/x/net is v0.50.0 in go.mod and v0.51.0 in hack/kube/go.mod: ") ||
 		!strings.HasPrefix(got[1], "k8s.io/api is v0.37.2 in go.mod and v0.37.1 in hack/kube/go.mod: ") {
@@ -46,7 +46,7 @@ require (
 	}
 }
 
-func TestAFileThatIsNoModuleIsAnError(t *testing.T) {
+func TestRequiredByFailsForMissingFile(t *testing.T) {
 	if got, err := requiredBy(filepath.Join(t.TempDir(), "go.mod")); err == nil {
 		t.Errorf("got %v for a missing file, want an error", got)
 	}

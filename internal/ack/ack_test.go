@@ -14,8 +14,8 @@ import (
 // serving returns a live, up-to-date proxy with the given changes applied.
 func serving(name string, change ...func(*Proxy)) *Proxy {
 	p := &Proxy{
-		Name: name, Pool: "edge", Boot: "b", Live: true, Renewed: true, Reported: true, Settled: true,
-		Through: Vector{LoadBalancers: 10, TargetGroups: 10, Addresses: 10, Classes: 10, Tenants: 10}, Reports: map[string]*v1alpha1.ProxyReport{},
+		Name: name, Pool: "edge", InstanceID: "b", Live: true, Renewed: true, Reported: true, ReportsCurrent: true,
+		Applied: Vector{LoadBalancers: 10, TargetGroups: 10, Addresses: 10, Classes: 10, Tenants: 10}, Reports: map[string]*v1alpha1.ProxyReport{},
 	}
 	for _, f := range change {
 		f(p)
@@ -23,25 +23,25 @@ func serving(name string, change ...func(*Proxy)) *Proxy {
 	return p
 }
 
-func silent(p *Proxy)   { p.Live = false }
-func out(p *Proxy)      { p.Out = true }
-func starting(p *Proxy) { p.Reported = false }
+func unreachable(p *Proxy)  { p.Live = false }
+func outOfService(p *Proxy) { p.OutOfService = true }
+func starting(p *Proxy)     { p.Reported = false }
 func behind(p *Proxy) {
-	p.Through[LoadBalancers], p.Through[Addresses], p.Through[TargetGroups] = 9, 9, 9
+	p.Applied[LoadBalancers], p.Applied[Addresses], p.Applied[TargetGroups] = 9, 9, 9
 }
-func late(p *Proxy)     { p.Settled = false }
-func heldBack(p *Proxy) { p.Held = []string{"prod"} }
+func staleReports(p *Proxy) { p.ReportsCurrent = false }
+func unconfirmed(p *Proxy)  { p.UnconfirmedNamespaces = []string{"prod"} }
 
-func unseen(p *Proxy) { p.Renewed = false }
-func frozen(p *Proxy) { p.HubChanged, p.Through = v1alpha1.ReasonHubRestored, Vector{} }
-func thawed(p *Proxy) { p.HubChanged = v1alpha1.ReasonHubRestored }
+func unverified(p *Proxy) { p.Renewed = false }
+func frozen(p *Proxy)     { p.HubChanged, p.Applied = v1alpha1.ReasonHubRestored, Vector{} }
+func resynced(p *Proxy)   { p.HubChanged = v1alpha1.ReasonHubRestored }
 
 func report(r v1alpha1.ProxyReport) func(*Proxy) {
 	return func(p *Proxy) { p.Reports["prod"] = &r }
 }
 
 func TestProgrammed(t *testing.T) {
-	refused := report(v1alpha1.ProxyReport{Refused: []v1alpha1.RefusedFrontend{
+	rejected := report(v1alpha1.ProxyReport{Rejected: []v1alpha1.FrontendProblem{
 		{LoadBalancer: "web", Port: 80, Problem: v1alpha1.Problem{Reason: "PortNotPermitted"}},
 		{LoadBalancer: "other", Port: 81, Problem: v1alpha1.Problem{Reason: "PortInUse"}},
 	}})
@@ -55,23 +55,23 @@ func TestProgrammed(t *testing.T) {
 		"one":                              {proxies: []*Proxy{serving("a")}, done: true},
 		"all live":                         {proxies: []*Proxy{serving("a"), serving("b")}, done: true},
 		"one behind":                       {proxies: []*Proxy{serving("a"), serving("b", behind)}, waiting: []string{"b"}},
-		"unreachable proxy does not block": {proxies: []*Proxy{serving("a"), serving("b", behind, silent)}, done: true},
-		"all unreachable":                  {proxies: []*Proxy{serving("a", silent)}},
-		"fenced proxy does not block":      {proxies: []*Proxy{serving("a"), serving("b", behind, out)}, done: true},
+		"unreachable proxy does not block": {proxies: []*Proxy{serving("a"), serving("b", behind, unreachable)}, done: true},
+		"all unreachable":                  {proxies: []*Proxy{serving("a", unreachable)}},
+		"fenced proxy does not block":      {proxies: []*Proxy{serving("a"), serving("b", behind, outOfService)}, done: true},
 		"starting proxy does not block":    {proxies: []*Proxy{serving("a"), serving("b", starting)}, done: true},
 		"only a starting proxy":            {proxies: []*Proxy{serving("a", starting)}},
-		"stale reports":                    {proxies: []*Proxy{serving("a", late)}, waiting: []string{"a"}},
-		"its report could not be written":  {proxies: []*Proxy{serving("a", heldBack)}, waiting: []string{"a"}},
-		"no renewal observed":              {proxies: []*Proxy{serving("a"), serving("b", unseen)}, waiting: []string{"b"}},
+		"stale reports":                    {proxies: []*Proxy{serving("a", staleReports)}, waiting: []string{"a"}},
+		"its report could not be written":  {proxies: []*Proxy{serving("a", unconfirmed)}, waiting: []string{"a"}},
+		"no renewal observed":              {proxies: []*Proxy{serving("a"), serving("b", unverified)}, waiting: []string{"b"}},
 		"frozen proxy":                     {proxies: []*Proxy{serving("a"), serving("b", frozen)}, waiting: []string{"b"}},
 		"frozen starting proxy":            {proxies: []*Proxy{serving("a"), serving("b", frozen, starting)}, waiting: []string{"b"}},
-		"resynchronized proxy":             {proxies: []*Proxy{serving("a", thawed)}, done: true},
-		"frozen unreachable proxy":         {proxies: []*Proxy{serving("a"), serving("b", frozen, silent)}, done: true},
+		"resynchronized proxy":             {proxies: []*Proxy{serving("a", resynced)}, done: true},
+		"frozen unreachable proxy":         {proxies: []*Proxy{serving("a"), serving("b", frozen, unreachable)}, done: true},
 		"its report is truncated":          {proxies: []*Proxy{serving("a", report(v1alpha1.ProxyReport{Truncated: true}))}, waiting: []string{"a"}},
-		"refused":                          {proxies: []*Proxy{serving("a", refused), serving("b", refused)}, done: true, problems: 1},
+		"refused":                          {proxies: []*Proxy{serving("a", rejected), serving("b", rejected)}, done: true, problems: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := JudgeProgrammed("prod", "web", Vector{LoadBalancers: 10, TargetGroups: 10, Addresses: 10, Classes: 10, Tenants: 10}, c.proxies)
+			got := EvaluateProgrammed("prod", "web", Vector{LoadBalancers: 10, TargetGroups: 10, Addresses: 10, Classes: 10, Tenants: 10}, c.proxies)
 			var waiting []string
 			for _, w := range got.Waiting {
 				waiting = append(waiting, w.Proxy)
@@ -84,46 +84,46 @@ func TestProgrammed(t *testing.T) {
 }
 
 // A proxy's rejections are known only when it has acknowledged the LoadBalancer.
-func TestRefuses(t *testing.T) {
-	refused := report(v1alpha1.ProxyReport{Refused: []v1alpha1.RefusedFrontend{{LoadBalancer: "web", Port: 80}, {LoadBalancer: "other", Port: 81}}})
+func TestRejections(t *testing.T) {
+	rejected := report(v1alpha1.ProxyReport{Rejected: []v1alpha1.FrontendProblem{{LoadBalancer: "web", Port: 80}, {LoadBalancer: "other", Port: 81}}})
 	truncated := report(v1alpha1.ProxyReport{Truncated: true})
-	passing := func(p *Proxy) { p.Reported, p.Passing = false, true }
-	for _, change := range []func(*Proxy){silent, out, starting, behind, late, heldBack, unseen, frozen, truncated, passing} {
-		if got, known := serving("a", refused, change).Refuses("prod", "web", Vector{LoadBalancers: 10, TargetGroups: 10, Addresses: 10, Classes: 10, Tenants: 10}); known {
+	restarting := func(p *Proxy) { p.Reported, p.Restarting = false, true }
+	for _, change := range []func(*Proxy){unreachable, outOfService, starting, behind, staleReports, unconfirmed, unverified, frozen, truncated, restarting} {
+		if got, known := serving("a", rejected, change).Rejections("prod", "web", Vector{LoadBalancers: 10, TargetGroups: 10, Addresses: 10, Classes: 10, Tenants: 10}); known {
 			t.Errorf("%+v", got)
 		}
 	}
 	want := []Problem{{Protocol: "TCP", Port: 80}}
-	if got, known := serving("a", refused, thawed).Refuses("prod", "web", Vector{LoadBalancers: 10, TargetGroups: 10, Addresses: 10, Classes: 10, Tenants: 10}); !known || !slices.Equal(got, want) {
+	if got, known := serving("a", rejected, resynced).Rejections("prod", "web", Vector{LoadBalancers: 10, TargetGroups: 10, Addresses: 10, Classes: 10, Tenants: 10}); !known || !slices.Equal(got, want) {
 		t.Errorf("%v %+v", known, got)
 	}
 }
 
 // Port problems must stay visible after a manager restart or a hub change.
-func TestWhatIsKeptKeepsItsProblems(t *testing.T) {
-	refused := report(v1alpha1.ProxyReport{Refused: []v1alpha1.RefusedFrontend{{LoadBalancer: "web", Port: 80, Problem: v1alpha1.Problem{Reason: "PortInUse"}}}})
-	for _, change := range []func(*Proxy){unseen, frozen, thawed} {
-		if p := JudgeProgrammed("prod", "web", Vector{}, []*Proxy{serving("a", refused, change)}); len(p.Problems) != 1 {
+func TestProblemsSurviveRestartAndHubChange(t *testing.T) {
+	rejected := report(v1alpha1.ProxyReport{Rejected: []v1alpha1.FrontendProblem{{LoadBalancer: "web", Port: 80, Problem: v1alpha1.Problem{Reason: "PortInUse"}}}})
+	for _, change := range []func(*Proxy){unverified, frozen, resynced} {
+		if p := EvaluateProgrammed("prod", "web", Vector{}, []*Proxy{serving("a", rejected, change)}); len(p.Problems) != 1 {
 			t.Errorf("%+v", p)
 		}
 	}
 }
 
-func TestTrouble(t *testing.T) {
+func TestFindBlockers(t *testing.T) {
 	names := func(proxies []*Proxy) (out []string) {
 		for _, p := range proxies {
 			out = append(out, p.Name)
 		}
 		return out
 	}
-	got := JudgeTrouble([]*Proxy{
-		serving("a"), serving("b", frozen), serving("c", frozen, silent), serving("d", frozen, out), serving("e", thawed),
-		serving("f", unseen), serving("g", unseen, silent), serving("h", unseen, out), serving("i", unseen, starting),
+	got := FindBlockers([]*Proxy{
+		serving("a"), serving("b", frozen), serving("c", frozen, unreachable), serving("d", frozen, outOfService), serving("e", resynced),
+		serving("f", unverified), serving("g", unverified, unreachable), serving("h", unverified, outOfService), serving("i", unverified, starting),
 	})
-	if !slices.Equal(names(got.Frozen), []string{"b", "c"}) || !slices.Equal(names(got.Unseen), []string{"f", "i"}) || got.None() {
-		t.Errorf("got frozen %v, unverified %v", names(got.Frozen), names(got.Unseen))
+	if !slices.Equal(names(got.Frozen), []string{"b", "c"}) || !slices.Equal(names(got.Unverified), []string{"f", "i"}) || got.None() {
+		t.Errorf("got frozen %v, unverified %v", names(got.Frozen), names(got.Unverified))
 	}
-	if none := JudgeTrouble([]*Proxy{serving("a"), serving("b", silent)}); !none.None() {
+	if none := FindBlockers([]*Proxy{serving("a"), serving("b", unreachable)}); !none.None() {
 		t.Errorf("%+v", none)
 	}
 	for name, c := range map[string]struct {
@@ -132,21 +132,21 @@ func TestTrouble(t *testing.T) {
 	}{
 		"none":                    {nil, true},
 		"registered":              {[]*Proxy{{Name: "a"}}, true},
-		"one has reported":        {[]*Proxy{{Name: "a"}, {Name: "b", Boot: "b"}}, false},
-		"fenced before reporting": {[]*Proxy{{Name: "a", Out: true}}, false},
-		"decommissioned":          {[]*Proxy{serving("a", out)}, false},
+		"one has reported":        {[]*Proxy{{Name: "a"}, {Name: "b", InstanceID: "b"}}, false},
+		"fenced before reporting": {[]*Proxy{{Name: "a", OutOfService: true}}, false},
+		"decommissioned":          {[]*Proxy{serving("a", outOfService)}, false},
 	} {
-		if got := JudgeTrouble(c.proxies); got.Mute != c.mute || !got.None() {
+		if got := FindBlockers(c.proxies); got.NoneReported != c.mute || !got.None() {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}
-	if text := FrozenText(got.Frozen); !strings.Contains(text, "configuration: b.") || !strings.Contains(text, "unreachable: c.") || !strings.Contains(text, "spec.fenced") {
+	if text := FrozenMessage(got.Frozen); !strings.Contains(text, "configuration: b.") || !strings.Contains(text, "unreachable: c.") || !strings.Contains(text, "spec.fenced") {
 		t.Error(text)
 	}
 }
 
-func TestHeldNamespaceHoldsUpNobodyElse(t *testing.T) {
-	p := JudgeProgrammed("test", "web", Vector{}, []*Proxy{serving("a", heldBack)})
+func TestUnconfirmedNamespaceDoesNotBlockOthers(t *testing.T) {
+	p := EvaluateProgrammed("test", "web", Vector{}, []*Proxy{serving("a", unconfirmed)})
 	if !p.Done() {
 		t.Errorf("%+v", p)
 	}
@@ -154,10 +154,10 @@ func TestHeldNamespaceHoldsUpNobodyElse(t *testing.T) {
 
 func TestReleased(t *testing.T) {
 	address := Release{Name: "192.0.2.1", UID: "u", Version: 10, Namespaces: []string{"prod"}}
-	says := func(uid string, state v1alpha1.ReportedState, open int64) func(*Proxy) {
+	reports := func(uid string, state v1alpha1.ReportedState, open int64) func(*Proxy) {
 		return report(v1alpha1.ProxyReport{Truncated: true, Addresses: []v1alpha1.ReportedAddress{{Name: "192.0.2.1", UID: uid, State: state, OpenConnections: open}}})
 	}
-	gone := says("u", v1alpha1.ReportedGone, 0)
+	gone := reports("u", v1alpha1.ReportedGone, 0)
 	for name, c := range map[string]struct {
 		proxies []*Proxy
 		change  func(*Release)
@@ -166,17 +166,17 @@ func TestReleased(t *testing.T) {
 		"no proxy":                          {},
 		"gone":                              {proxies: []*Proxy{serving("a", gone)}},
 		"no report":                         {proxies: []*Proxy{serving("a")}, waiting: []string{"a"}},
-		"different Address UID":             {proxies: []*Proxy{serving("a", says("v", v1alpha1.ReportedGone, 0))}, waiting: []string{"a"}},
-		"open connections":                  {proxies: []*Proxy{serving("a", says("u", v1alpha1.ReportedDraining, 3))}, waiting: []string{"a"}},
+		"different Address UID":             {proxies: []*Proxy{serving("a", reports("v", v1alpha1.ReportedGone, 0))}, waiting: []string{"a"}},
+		"open connections":                  {proxies: []*Proxy{serving("a", reports("u", v1alpha1.ReportedDraining, 3))}, waiting: []string{"a"}},
 		"gone in an earlier release":        {proxies: []*Proxy{serving("a", gone, behind)}, waiting: []string{"a"}},
-		"unreachable proxy blocks":          {proxies: []*Proxy{serving("a", gone), serving("b", silent)}, waiting: []string{"b"}},
-		"unreachable after confirming":      {proxies: []*Proxy{serving("a", gone, silent)}},
-		"unreachable proxy is ignored":      {proxies: []*Proxy{serving("a", gone), serving("b", silent)}, change: func(r *Release) { r.IgnoreSilent = true }},
-		"fenced proxy does not block":       {proxies: []*Proxy{serving("a", gone), serving("b", silent, out)}},
+		"unreachable proxy blocks":          {proxies: []*Proxy{serving("a", gone), serving("b", unreachable)}, waiting: []string{"b"}},
+		"unreachable after confirming":      {proxies: []*Proxy{serving("a", gone, unreachable)}},
+		"unreachable proxy is ignored":      {proxies: []*Proxy{serving("a", gone), serving("b", unreachable)}, change: func(r *Release) { r.IgnoreUnreachable = true }},
+		"fenced proxy does not block":       {proxies: []*Proxy{serving("a", gone), serving("b", unreachable, outOfService)}},
 		"frozen proxy blocks":               {proxies: []*Proxy{serving("a", gone, frozen)}, waiting: []string{"a"}},
 		"starting proxy blocks":             {proxies: []*Proxy{serving("a", gone), serving("b", starting)}, waiting: []string{"b"}},
-		"stale reports":                     {proxies: []*Proxy{serving("a", gone, late)}, waiting: []string{"a"}},
-		"report could not be written":       {proxies: []*Proxy{serving("a", gone, heldBack)}, waiting: []string{"a"}},
+		"stale reports":                     {proxies: []*Proxy{serving("a", gone, staleReports)}, waiting: []string{"a"}},
+		"report could not be written":       {proxies: []*Proxy{serving("a", gone, unconfirmed)}, waiting: []string{"a"}},
 		"no renewal seen yet":               {proxies: []*Proxy{serving("a", gone, func(p *Proxy) { p.Renewed = false })}, waiting: []string{"a"}},
 		"the namespace is gone":             {proxies: []*Proxy{serving("a")}, change: func(r *Release) { r.Namespaces = nil }},
 		"namespace deleted, proxy behind":   {proxies: []*Proxy{serving("a", behind)}, change: func(r *Release) { r.Namespaces = nil }, waiting: []string{"a"}},
@@ -188,7 +188,7 @@ func TestReleased(t *testing.T) {
 				c.change(&r)
 			}
 			var waiting []string
-			for _, w := range JudgeReleased(r, c.proxies) {
+			for _, w := range PendingRelease(r, c.proxies) {
 				waiting = append(waiting, w.Proxy)
 			}
 			if !slices.Equal(waiting, c.waiting) {
@@ -200,41 +200,41 @@ func TestReleased(t *testing.T) {
 
 func TestRemoved(t *testing.T) {
 	m := Removal{Namespace: "prod", GroupUID: "g", TargetUID: "t", Address: "10.0.0.1", Version: 10}
-	says := func(target string, state v1alpha1.ReportedState) func(*Proxy) {
-		return report(v1alpha1.ProxyReport{Members: []v1alpha1.ReportedMember{{GroupUID: "g", TargetUID: target, Address: "10.0.0.1", State: state}}})
+	reports := func(target string, state v1alpha1.ReportedState) func(*Proxy) {
+		return report(v1alpha1.ProxyReport{Targets: []v1alpha1.ReportedTarget{{GroupUID: "g", TargetUID: target, Address: "10.0.0.1", State: state}}})
 	}
 	for name, c := range map[string]struct {
 		proxies []*Proxy
 		removed bool
 	}{
 		"no proxy":                            {removed: true},
-		"gone":                                {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedGone))}, removed: true},
-		"draining":                            {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedDraining))}},
-		"different target UID":                {proxies: []*Proxy{serving("a", says("u", v1alpha1.ReportedGone))}},
-		"unhealthy":                           {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedUnhealthy))}},
-		"unreachable proxy blocks":            {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedGone)), serving("b", silent)}},
-		"decommissioned proxy does not block": {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedGone)), serving("b", silent, out)}, removed: true},
-		"behind":                              {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedGone), behind)}},
-		"no renewal seen yet":                 {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedGone), unseen)}},
-		"unreachable after confirming":        {proxies: []*Proxy{serving("a", says("t", v1alpha1.ReportedGone), unseen, silent)}, removed: true},
+		"gone":                                {proxies: []*Proxy{serving("a", reports("t", v1alpha1.ReportedGone))}, removed: true},
+		"draining":                            {proxies: []*Proxy{serving("a", reports("t", v1alpha1.ReportedDraining))}},
+		"different target UID":                {proxies: []*Proxy{serving("a", reports("u", v1alpha1.ReportedGone))}},
+		"unhealthy":                           {proxies: []*Proxy{serving("a", reports("t", v1alpha1.ReportedUnhealthy))}},
+		"unreachable proxy blocks":            {proxies: []*Proxy{serving("a", reports("t", v1alpha1.ReportedGone)), serving("b", unreachable)}},
+		"decommissioned proxy does not block": {proxies: []*Proxy{serving("a", reports("t", v1alpha1.ReportedGone)), serving("b", unreachable, outOfService)}, removed: true},
+		"behind":                              {proxies: []*Proxy{serving("a", reports("t", v1alpha1.ReportedGone), behind)}},
+		"no renewal seen yet":                 {proxies: []*Proxy{serving("a", reports("t", v1alpha1.ReportedGone), unverified)}},
+		"unreachable after confirming":        {proxies: []*Proxy{serving("a", reports("t", v1alpha1.ReportedGone), unverified, unreachable)}, removed: true},
 	} {
-		if got := len(JudgeRemoved(m, c.proxies)) == 0; got != c.removed {
+		if got := len(PendingRemoval(m, c.proxies)) == 0; got != c.removed {
 			t.Errorf("%s: removed is %v", name, got)
 		}
 	}
 }
 
 // A proxy that never ran blocks indefinitely, so the message must include the fix.
-func TestAProxyThatNeverRanIsToldApart(t *testing.T) {
+func TestPendingReasonForProxyThatNeverRan(t *testing.T) {
 	starting := serving("b", starting)
 	for want, p := range map[string]*Proxy{"has not reported yet": starting, "has never connected to this hub (start it, or fence or delete its Proxy object)": {Name: "b", Pool: "edge"}} {
-		released, removed := JudgeReleased(Release{Name: "x", UID: "u"}, []*Proxy{p}), JudgeRemoved(Removal{Namespace: "prod"}, []*Proxy{p})
-		if len(released) != 1 || released[0].Why != want || len(removed) != 1 || removed[0].Why != want {
+		released, removed := PendingRelease(Release{Name: "x", UID: "u"}, []*Proxy{p}), PendingRemoval(Removal{Namespace: "prod"}, []*Proxy{p})
+		if len(released) != 1 || released[0].Reason != want || len(removed) != 1 || removed[0].Reason != want {
 			t.Errorf("want %q: %+v, %+v", want, released, removed)
 		}
 	}
-	fenced := &Proxy{Name: "b", Pool: "edge", Out: true}
-	if len(JudgeReleased(Release{Name: "x", UID: "u"}, []*Proxy{fenced})) > 0 || len(JudgeRemoved(Removal{Namespace: "prod"}, []*Proxy{fenced})) > 0 {
+	fenced := &Proxy{Name: "b", Pool: "edge", OutOfService: true}
+	if len(PendingRelease(Release{Name: "x", UID: "u"}, []*Proxy{fenced})) > 0 || len(PendingRemoval(Removal{Namespace: "prod"}, []*Proxy{fenced})) > 0 {
 		t.Error("a fenced proxy blocks the release or removal")
 	}
 }
@@ -242,38 +242,38 @@ func TestAProxyThatNeverRanIsToldApart(t *testing.T) {
 func TestLiveness(t *testing.T) {
 	at := func(s int) time.Time { return time.Unix(0, 0).Add(time.Duration(s) * time.Second) }
 	l := NewLiveness()
-	l.List("a", "1", at(0))
+	l.ObserveInitial("a", "1", at(0))
 	if !l.Live("a", at(29)) || l.Live("a", at(30)) || l.Renewed("a") || l.Live("b", at(0)) {
 		t.Error("want a Lease from the initial list to be live for 30s and not renewed")
 	}
-	if l.See("a", "1", at(20)) {
+	if l.Observe("a", "1", at(20)) {
 		t.Error("an unchanged Lease counted as a renewal")
 	}
-	if !l.See("a", "2", at(25)) || !l.Live("a", at(54)) || !l.Renewed("a") {
+	if !l.Observe("a", "2", at(25)) || !l.Live("a", at(54)) || !l.Renewed("a") {
 		t.Error("want the timeout to restart when a renewal is observed")
 	}
-	l.See("b", "1", at(40))
-	if next, ok := l.NextSilence(at(41)); !ok || next != at(55) || !l.Renewed("b") {
+	l.Observe("b", "1", at(40))
+	if next, ok := l.NextExpiry(at(41)); !ok || next != at(55) || !l.Renewed("b") {
 		t.Errorf("got next expiry %v, want 55s", next)
 	}
 	l.Forget("a")
 	if l.Live("a", at(41)) {
 		t.Error("a deleted lease is live")
 	}
-	if _, ok := l.NextSilence(at(90)); ok {
+	if _, ok := l.NextExpiry(at(90)); ok {
 		t.Error("got a next expiry, want none after all Leases expired")
 	}
 }
 
 // Adding a proxy that has not reported, or requiring a later version, must never turn a pending
 // change into an acknowledged one.
-func TestMoreIsNeededNeverLess(t *testing.T) {
+func TestAcknowledgementIsMonotonic(t *testing.T) {
 	proxy := rapid.Custom(func(t *rapid.T) *Proxy {
 		p := serving(rapid.StringMatching(`[a-z]{1,3}`).Draw(t, "name"))
 		p.Live, p.Renewed, p.Reported = rapid.Bool().Draw(t, "live"), rapid.Bool().Draw(t, "renewed"), rapid.Bool().Draw(t, "reported")
-		p.Settled, p.Out = rapid.Bool().Draw(t, "settled"), rapid.Bool().Draw(t, "out")
-		p.Through[Addresses] = Version(rapid.Uint64Range(0, 4).Draw(t, "addresses"))
-		p.Through[LoadBalancers] = Version(rapid.Uint64Range(0, 4).Draw(t, "loadbalancers"))
+		p.ReportsCurrent, p.OutOfService = rapid.Bool().Draw(t, "settled"), rapid.Bool().Draw(t, "out")
+		p.Applied[Addresses] = Version(rapid.Uint64Range(0, 4).Draw(t, "addresses"))
+		p.Applied[LoadBalancers] = Version(rapid.Uint64Range(0, 4).Draw(t, "loadbalancers"))
 		if rapid.Bool().Draw(t, "gone") {
 			report(v1alpha1.ProxyReport{Addresses: []v1alpha1.ReportedAddress{{Name: "x", UID: "u", State: v1alpha1.ReportedGone}}})(p)
 		}
@@ -285,31 +285,31 @@ func TestMoreIsNeededNeverLess(t *testing.T) {
 		more := maps.Clone(need)
 		more[Addresses]++
 		release := Release{Name: "x", UID: "u", Version: need[Addresses], Namespaces: []string{"prod"}}
-		judged := JudgeProgrammed("prod", "web", need, proxies)
-		if higher := JudgeProgrammed("prod", "web", more, proxies); higher.Done() && !judged.Done() {
+		result := EvaluateProgrammed("prod", "web", need, proxies)
+		if higher := EvaluateProgrammed("prod", "web", more, proxies); higher.Done() && !result.Done() {
 			t.Fatal("a later version is acknowledged, but an earlier one is not")
 		}
-		mute := &Proxy{Name: "mute", Live: true, Renewed: true}
-		if len(JudgeReleased(release, append(slices.Clone(proxies), mute))) == 0 {
+		unreported := &Proxy{Name: "mute", Live: true, Renewed: true}
+		if len(PendingRelease(release, append(slices.Clone(proxies), unreported))) == 0 {
 			t.Fatal("released although a proxy has not reported")
 		}
-		if len(JudgeReleased(release, proxies)) == 0 {
+		if len(PendingRelease(release, proxies)) == 0 {
 			for _, p := range proxies {
-				if !p.Out && (p.Reports["prod"] == nil || p.Through[Addresses] < release.Version) {
+				if !p.OutOfService && (p.Reports["prod"] == nil || p.Applied[Addresses] < release.Version) {
 					t.Fatalf("released although %s has not confirmed it", p.Name)
 				}
 			}
 		}
-		if judged.Done() {
+		if result.Done() {
 			for _, p := range proxies {
-				if p.Live && !p.Out && p.Reported && (!p.Renewed || !p.Through.Reaches(need)) {
+				if p.Live && !p.OutOfService && p.Reported && (!p.Renewed || !p.Applied.Reaches(need)) {
 					t.Fatalf("programmed, though %s is behind", p.Name)
 				}
 			}
 		}
 		permuted := slices.Clone(proxies)
 		slices.Reverse(permuted)
-		if back := JudgeProgrammed("prod", "web", need, permuted); back.Done() != judged.Done() {
+		if back := EvaluateProgrammed("prod", "web", need, permuted); back.Done() != result.Done() {
 			t.Fatal("the order of proxies matters")
 		}
 	})
@@ -326,7 +326,7 @@ func TestVersions(t *testing.T) {
 	if got := (Vector{LoadBalancers: 1, TargetGroups: 5}).Max(Vector{LoadBalancers: 2, TargetGroups: 4, Tenants: 1}); !maps.Equal(got, Vector{LoadBalancers: 2, TargetGroups: 5, Tenants: 1}) {
 		t.Errorf("%+v", got)
 	}
-	if got := Names([]Waiting{{Proxy: "a", Why: "x"}, {Proxy: "b", Why: "x"}, {Proxy: "c", Why: "x"}, {Proxy: "d", Why: "x"}}); got != "a x; b x; c x; 1 more" {
+	if got := FormatWaiting([]Waiting{{Proxy: "a", Reason: "x"}, {Proxy: "b", Reason: "x"}, {Proxy: "c", Reason: "x"}, {Proxy: "d", Reason: "x"}}); got != "a x; b x; c x; 1 more" {
 		t.Error(got)
 	}
 }

@@ -9,60 +9,60 @@ import (
 
 // Blockers lists the proxies that may be serving addresses for which the hub has no Address object.
 // While there are any, allocating or releasing an address is unsafe.
-type Trouble struct {
+type Blockers struct {
 	// Unverified lists the live proxies that have not renewed their Lease since this manager started.
 	// They may be about to report a hub change.
-	Unseen []*Proxy
+	Unverified []*Proxy
 	// Frozen lists the proxies, live or not, that still serve their configuration from before a hub
 	// change.
 	Frozen []*Proxy
 	// NoneReported is true if no proxy has reported a status. This matters only during a hub restore.
-	Mute bool
+	NoneReported bool
 }
 
 // FindBlockers returns the proxies that block address allocation, in the given order.
-func JudgeTrouble(proxies []*Proxy) Trouble {
-	out := Trouble{Mute: true}
+func FindBlockers(proxies []*Proxy) Blockers {
+	out := Blockers{NoneReported: true}
 	for _, p := range proxies {
-		out.Mute = out.Mute && p.Boot == "" && !p.Out
+		out.NoneReported = out.NoneReported && p.InstanceID == "" && !p.OutOfService
 		switch {
-		case p.Out:
+		case p.OutOfService:
 		case p.Frozen():
 			out.Frozen = append(out.Frozen, p)
-		case p.Unheard():
-			out.Unseen = append(out.Unseen, p)
+		case p.Unverified():
+			out.Unverified = append(out.Unverified, p)
 		}
 	}
 	return out
 }
 
 // None reports whether no proxy blocks address allocation.
-func (t *Trouble) None() bool { return len(t.Unseen)+len(t.Frozen) == 0 }
+func (t *Blockers) None() bool { return len(t.Unverified)+len(t.Frozen) == 0 }
 
 // Unverified reports whether the proxy counts as live but has not renewed its Lease since this
 // manager started, so that its status may be stale.
-func (p *Proxy) Unheard() bool { return p.Live && !p.Renewed }
+func (p *Proxy) Unverified() bool { return p.Live && !p.Renewed }
 
 // Frozen reports whether the proxy still serves its configuration from before the hub was restored
 // or replaced, and ignores the current Address objects.
-func (p *Proxy) Frozen() bool { return p.HubChanged != "" && p.Through[Addresses] == 0 }
+func (p *Proxy) Frozen() bool { return p.HubChanged != "" && p.Applied[Addresses] == 0 }
 
 // FrozenMessage returns a condition message that names the frozen proxies and the fix.
-func FrozenText(frozen []*Proxy) string {
-	var live, silent []string
+func FrozenMessage(frozen []*Proxy) string {
+	var live, expired []string
 	for _, p := range frozen {
 		if p.Live {
 			live = append(live, p.Name)
 		} else {
-			silent = append(silent, p.Name)
+			expired = append(expired, p.Name)
 		}
 	}
 	var out []string
 	if len(live) > 0 {
 		out = append(out, fmt.Sprintf("The hub was restored or replaced, and these proxies are serving their last known configuration: %s. Address allocation and release are paused until their addresses are recorded in the hub.", diag.List(live, 3)))
 	}
-	if len(silent) > 0 {
-		out = append(out, fmt.Sprintf("The hub was restored or replaced, and these proxies are unreachable: %s. Reconnect each one or, if it has stopped serving, set spec.fenced on its Proxy object or delete the object.", diag.List(silent, 3)))
+	if len(expired) > 0 {
+		out = append(out, fmt.Sprintf("The hub was restored or replaced, and these proxies are unreachable: %s. Reconnect each one or, if it has stopped serving, set spec.fenced on its Proxy object or delete the object.", diag.List(expired, 3)))
 	}
 	return strings.Join(out, " ")
 }
@@ -70,7 +70,7 @@ func FrozenText(frozen []*Proxy) string {
 // Messages for LoadBalancers that are waiting for an address. They omit proxy names so that a
 // change to one proxy does not cause a status update on every LoadBalancer.
 const (
-	FrozenWait = "The hub was restored or replaced. Address allocation and release are paused until the addresses in use are recovered from the proxies. If this persists, ask the hub's operator to check the AddressPool's Degraded condition."
-	MuteWait   = "The hub is being restored. Address allocation is paused until a proxy reports the addresses in use. Ask the hub's operator to start a proxy or set the AddressPool's spec.restoring to false."
-	UnseenWait = "Waiting for a heartbeat from each proxy. This takes at most 30 seconds."
+	MessageFrozen       = "The hub was restored or replaced. Address allocation and release are paused until the addresses in use are recovered from the proxies. If this persists, ask the hub administrator to check the AddressPool's Degraded condition."
+	MessageNoneReported = "The hub is being restored. Address allocation is paused until a proxy reports the addresses in use. Ask the hub administrator to start a proxy or set the AddressPool's spec.restoring to false."
+	MessageUnverified   = "Waiting for a heartbeat from each proxy. This takes at most 30 seconds."
 )

@@ -3,14 +3,14 @@ package ack
 // CurrentEpoch returns the hub's epoch, a counter that increases when the hub is restored or
 // replaced. It is the highest epoch recorded on any Tenant, raised if necessary to exceed the epoch
 // of every proxy that reports a hub change.
-func PresentEpoch(told []int64, proxies []*Proxy) int64 {
-	present := int64(0)
-	for _, e := range told {
-		present = max(present, e)
+func CurrentEpoch(tenantEpochs []int64, proxies []*Proxy) int64 {
+	current := int64(0)
+	for _, e := range tenantEpochs {
+		current = max(current, e)
 	}
-	raised := present
+	raised := current
 	for _, p := range proxies {
-		if !p.Out && p.HubChanged != "" && p.Epoch >= present {
+		if !p.OutOfService && p.HubChanged != "" && p.Epoch >= current {
 			raised = max(raised, p.Epoch+1)
 		}
 	}

@@ -23,12 +23,12 @@ func TestEpochs(t *testing.T) {
 		"second hub change":                     {told: []int64{1, 1}, proxies: []*Proxy{serving("a", changed(1))}, want: 2},
 		"restored from an older epoch":          {told: []int64{0, 0}, proxies: []*Proxy{serving("a", changed(4))}, want: 5},
 		"lagging proxy is ignored":              {told: []int64{3}, proxies: []*Proxy{serving("a", adopted(3)), serving("b", changed(1))}, want: 3},
-		"unreachable proxy counts":              {told: []int64{0}, proxies: []*Proxy{serving("a", changed(0), silent)}, want: 1},
-		"fenced proxy is ignored":               {told: []int64{0}, proxies: []*Proxy{serving("a", changed(0), out)}},
+		"unreachable proxy counts":              {told: []int64{0}, proxies: []*Proxy{serving("a", changed(0), unreachable)}, want: 1},
+		"fenced proxy is ignored":               {told: []int64{0}, proxies: []*Proxy{serving("a", changed(0), outOfService)}},
 		"no Tenant yet":                         {proxies: []*Proxy{serving("a", changed(2))}, want: 3},
 		"proxy without a hub change is ignored": {told: []int64{0}, proxies: []*Proxy{serving("a", adopted(7))}},
 	} {
-		if got := PresentEpoch(c.told, c.proxies); got != c.want {
+		if got := CurrentEpoch(c.told, c.proxies); got != c.want {
 			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}
 	}
@@ -41,7 +41,7 @@ func TestEpochs(t *testing.T) {
 
 // Once the Tenants record the new epoch, the same proxies must not raise it again. It must exceed
 // the epoch of every proxy that detected the hub change.
-func TestAnEpochIsRaisedOnce(t *testing.T) {
+func TestEpochIsRaisedOnce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var proxies []*Proxy
 		for range rapid.IntRange(0, 4).Draw(t, "proxies") {
@@ -52,13 +52,13 @@ func TestAnEpochIsRaisedOnce(t *testing.T) {
 			}
 			proxies = append(proxies, p)
 		}
-		present := PresentEpoch(rapid.SliceOf(rapid.Int64Range(0, 5)).Draw(t, "told"), proxies)
-		if again := PresentEpoch([]int64{present}, proxies); again != present {
-			t.Fatalf("raised from %d to %d", present, again)
+		current := CurrentEpoch(rapid.SliceOf(rapid.Int64Range(0, 5)).Draw(t, "told"), proxies)
+		if again := CurrentEpoch([]int64{current}, proxies); again != current {
+			t.Fatalf("raised from %d to %d", current, again)
 		}
 		for _, p := range proxies {
-			if p.HubChanged != "" && p.Epoch >= present {
-				t.Fatalf("proxy detected a change in epoch %d, want less than the current epoch %d", p.Epoch, present)
+			if p.HubChanged != "" && p.Epoch >= current {
+				t.Fatalf("proxy detected a change in epoch %d, want less than the current epoch %d", p.Epoch, current)
 			}
 		}
 	})

@@ -3,42 +3,44 @@ package ack
 import "time"
 
 // LeaseTimeout is how long a proxy's Lease stays live after the last observed renewal.
-const Silence = 30 * time.Second
+const LeaseTimeout = 30 * time.Second
 
 // Liveness tracks Lease renewals by the observer's clock, so clock skew does not matter. It is not
 // safe for concurrent use.
 type Liveness struct {
 	// Timeout is how long a renewal keeps a Lease live. The default is LeaseTimeout.
 	Timeout time.Duration
-	leases  map[string]*sighting
+	leases  map[string]*leaseState
 }
 
-type sighting struct {
+type leaseState struct {
 	renewal string
 	seen    time.Time
-	again   bool
+	renewed bool
 }
 
 // NewLiveness returns an empty Liveness with the default timeout.
-func NewLiveness() *Liveness { return &Liveness{Timeout: Silence, leases: map[string]*sighting{}} }
+func NewLiveness() *Liveness {
+	return &Liveness{Timeout: LeaseTimeout, leases: map[string]*leaseState{}}
+}
 
 // ObserveInitial records a Lease from the initial list. The Lease is live for a full Timeout, but
 // Renewed returns false until it changes.
-func (l *Liveness) List(name, renewal string, now time.Time) {
+func (l *Liveness) ObserveInitial(name, renewal string, now time.Time) {
 	if l.leases[name] == nil {
-		l.leases[name] = &sighting{renewal: renewal, seen: now}
+		l.leases[name] = &leaseState{renewal: renewal, seen: now}
 	}
 }
 
 // Observe records a Lease and reports whether it is new or was renewed. renewal is its renewTime,
 // which is treated as an opaque string.
-func (l *Liveness) See(name, renewal string, now time.Time) bool {
+func (l *Liveness) Observe(name, renewal string, now time.Time) bool {
 	s := l.leases[name]
 	switch {
 	case s == nil:
-		l.leases[name] = &sighting{renewal: renewal, seen: now, again: true}
+		l.leases[name] = &leaseState{renewal: renewal, seen: now, renewed: true}
 	case s.renewal != renewal:
-		s.renewal, s.seen, s.again = renewal, now, true
+		s.renewal, s.seen, s.renewed = renewal, now, true
 	default:
 		return false
 	}
@@ -64,7 +66,7 @@ func (l *Liveness) Live(name string, now time.Time) bool {
 // Renewed reports whether a renewal was observed after the initial list.
 func (l *Liveness) Renewed(name string) bool {
 	s := l.leases[name]
-	return s != nil && s.again
+	return s != nil && s.renewed
 }
 
 // LastSeen returns the time of the last observed renewal, or the zero time for an unknown Lease.
@@ -76,7 +78,7 @@ func (l *Liveness) LastSeen(name string) time.Time {
 }
 
 // NextExpiry returns the earliest time at which a live Lease expires. ok is false if none is live.
-func (l *Liveness) NextSilence(now time.Time) (next time.Time, ok bool) {
+func (l *Liveness) NextExpiry(now time.Time) (next time.Time, ok bool) {
 	for name, s := range l.leases {
 		if end := s.seen.Add(l.Timeout); l.Live(name, now) && (!ok || end.Before(next)) {
 			next, ok = end, true

@@ -7,7 +7,7 @@ import (
 
 // OrphanRetention is how long an Address is retained after its LoadBalancer disappears. Normal
 // deletion releases the address, so this usually means that the hub was restored from a backup.
-const MissingHold = 24 * time.Hour
+const OrphanRetention = 24 * time.Hour
 
 // Missing records the LoadBalancers that hold an Address but do not exist in the hub.
 type Missing struct {
@@ -20,14 +20,14 @@ type Missing struct {
 // EvaluateMissing updates the record with the holders that are missing now and reports whether the
 // retention period has expired. A newly missing holder restarts the period. Otherwise the recorded
 // deadline, which an operator may have edited, is kept.
-func JudgeMissing(noted Missing, holders []string, now time.Time) (next Missing, over bool) {
+func EvaluateMissing(recorded Missing, holders []string, now time.Time) (next Missing, expired bool) {
 	if len(holders) == 0 {
 		return Missing{}, false
 	}
-	next = Missing{slices.Sorted(slices.Values(holders)), noted.Until}
-	anew := func(h string) bool { return !slices.Contains(noted.Holders, h) }
-	if noted.Until.IsZero() || slices.ContainsFunc(holders, anew) {
-		next.Until = now.Add(MissingHold)
+	next = Missing{slices.Sorted(slices.Values(holders)), recorded.Until}
+	isNew := func(h string) bool { return !slices.Contains(recorded.Holders, h) }
+	if recorded.Until.IsZero() || slices.ContainsFunc(holders, isNew) {
+		next.Until = now.Add(OrphanRetention)
 	}
 	return next, !now.Before(next.Until)
 }

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-func TestMissingHoldersAreWaitedFor(t *testing.T) {
+func TestEvaluateMissing(t *testing.T) {
 	now := time.Unix(1_000_000, 0)
-	day, soon, past := now.Add(MissingHold), now.Add(time.Minute), now.Add(-time.Second)
+	day, soon, past := now.Add(OrphanRetention), now.Add(time.Minute), now.Add(-time.Second)
 	for name, c := range map[string]struct {
 		noted   Missing
 		missing []string
@@ -24,9 +24,9 @@ func TestMissingHoldersAreWaitedFor(t *testing.T) {
 		"one of two is back":         {noted: Missing{[]string{"a/x", "b/y"}, soon}, missing: []string{"b/y"}, want: Missing{[]string{"b/y"}, soon}},
 		"unparsable deadline":        {noted: Missing{[]string{"a/x"}, time.Time{}}, missing: []string{"a/x"}, want: Missing{[]string{"a/x"}, day}},
 	} {
-		got, over := JudgeMissing(c.noted, c.missing, now)
-		if !slices.Equal(got.Holders, c.want.Holders) || !got.Until.Equal(c.want.Until) || over != c.over {
-			t.Errorf("%s: got %+v, expired %v", name, got, over)
+		got, expired := EvaluateMissing(c.noted, c.missing, now)
+		if !slices.Equal(got.Holders, c.want.Holders) || !got.Until.Equal(c.want.Until) || expired != c.over {
+			t.Errorf("%s: got %+v, expired %v", name, got, expired)
 		}
 	}
 }

@@ -23,11 +23,11 @@ type Lease struct {
 // ParseLease parses the annotations of a proxy's Lease. After an error the result is still
 // usable, but acknowledges nothing.
 func ParseLease(annotations map[string]string) (Lease, error) {
-	l := Lease{instanceID: annotations[v1alpha1.AnnotationBoot]}
-	if s := annotations[v1alpha1.AnnotationSeq]; s != "" {
+	l := Lease{instanceID: annotations[v1alpha1.AnnotationInstanceID]}
+	if s := annotations[v1alpha1.AnnotationSequence]; s != "" {
 		var err error
 		if l.sequence, err = strconv.ParseInt(s, 10, 64); err != nil {
-			return l, fmt.Errorf("parsing annotation %s: %w", v1alpha1.AnnotationSeq, err)
+			return l, fmt.Errorf("parsing annotation %s: %w", v1alpha1.AnnotationSequence, err)
 		}
 	}
 	if s := annotations[v1alpha1.AnnotationAppliedResourceVersions]; s != "" {
@@ -56,13 +56,13 @@ type Observation struct {
 // NewProxy combines a Proxy object with its Lease and its ProxyReports.
 func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 	v := &Proxy{
-		Name: p.Name, Pool: p.Spec.Pool, Boot: p.Status.Boot,
-		Live: o.Live, Renewed: o.Renewed, Settled: o.ReportsCurrent,
-		Out:      p.Spec.Fenced != nil || p.Status.Phase == v1alpha1.ProxyLeft,
-		Reported: p.Status.Boot != "" && p.Status.Phase == v1alpha1.ProxyServing,
-		Held:     p.Status.Held,
-		Epoch:    p.Status.Epoch, Thawed: p.Status.ThawedEpoch, OnMachine: p.Spec.MachineRef != nil,
-		Through: ParseVector(p.Status.AppliedResourceVersions),
+		Name: p.Name, Pool: p.Spec.Pool, InstanceID: p.Status.InstanceID,
+		Live: o.Live, Renewed: o.Renewed, ReportsCurrent: o.ReportsCurrent,
+		OutOfService:          p.Spec.Fenced != nil || p.Status.Phase == v1alpha1.ProxyDecommissioned,
+		Reported:              p.Status.InstanceID != "" && p.Status.Phase == v1alpha1.ProxyServing,
+		UnconfirmedNamespaces: p.Status.UnconfirmedNamespaces,
+		Epoch:                 p.Status.Epoch, ResyncedEpoch: p.Status.ResyncedEpoch, OnMachine: p.Spec.MachineRef != nil,
+		Applied: ParseVector(p.Status.AppliedResourceVersions),
 		Reports: map[string]*v1alpha1.ProxyReport{},
 	}
 	for _, text := range p.Spec.Addresses {
@@ -75,26 +75,26 @@ func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 	}
 	switch l := o.Lease; l.instanceID {
 	case "":
-	case p.Status.Boot:
+	case p.Status.InstanceID:
 		// If the Lease refers to a newer status, that status may report a hub change.
-		v.Renewed = v.Renewed && l.sequence <= p.Status.Seq
+		v.Renewed = v.Renewed && l.sequence <= p.Status.Sequence
 		// The Lease only extends the status that it refers to. A newer status may come with
 		// unseen reports, and the versions of an older one may belong to a different hub.
-		if p.Status.Seq == l.sequence || l.sequence == 0 && v.HubChanged == "" {
-			v.Through = v.Through.Max(l.applied)
+		if p.Status.Sequence == l.sequence || l.sequence == 0 && v.HubChanged == "" {
+			v.Applied = v.Applied.Max(l.applied)
 		}
 	default:
 		// Different processes wrote the Lease and the status. Either one may be stale.
-		v.Passing, v.Reported, v.Renewed = v.Reported, false, false
+		v.Restarting, v.Reported, v.Renewed = v.Reported, false, false
 	}
 	for namespace, r := range o.Reports {
 		switch {
-		case r.Boot == p.Status.Boot:
+		case r.InstanceID == p.Status.InstanceID:
 			v.Reports[namespace] = r
 		case v.Reported:
 			// A serving process replaces the reports of earlier processes. Either that write
 			// failed, or the report is from a newer process whose status has not arrived.
-			v.Held = append(slices.Clip(v.Held), namespace)
+			v.UnconfirmedNamespaces = append(slices.Clip(v.UnconfirmedNamespaces), namespace)
 		}
 	}
 	return v

@@ -14,34 +14,34 @@ type Proxy struct {
 	// Addresses are the IP addresses of the proxy's host.
 	Addresses []netip.Addr
 	// InstanceID identifies the process that wrote the status.
-	Boot string
+	InstanceID string
 	// Live is true if a Lease renewal was observed within LeaseTimeout.
 	Live bool
 	// Renewed is true if the Lease was renewed after the observer started, and the Proxy status that
 	// the Lease refers to has been observed too.
 	Renewed bool
 	// OutOfService is true if the proxy is fenced or decommissioned.
-	Out bool
+	OutOfService bool
 	// OnMachine is true if the Proxy has spec.machineRef.
 	OnMachine bool
 	// Reported is true if the process that renews the Lease has applied its first full configuration.
 	Reported bool
 	// Restarting is true if Reported is false only because different processes wrote the Lease and
 	// the status. One of the two is stale and will be updated shortly.
-	Passing bool
+	Restarting bool
 	// Applied holds the resource versions that the proxy has applied, apart from the failures listed
 	// in Reports.
-	Through Vector
+	Applied Vector
 	// ReportsCurrent is true if Reports includes the latest ProxyReports that the proxy wrote.
-	Settled bool
+	ReportsCurrent bool
 	// HubChanged is the condition reason if the proxy detected a restored or replaced hub, and empty
 	// otherwise. Applied then refers to the new hub, and is empty while the proxy is frozen.
 	HubChanged string
 	// Epoch is the hub epoch that the proxy last adopted. ResyncedEpoch is the epoch in which it last
 	// resynchronized after a hub change, or 0 if it never has.
-	Epoch, Thawed int64
+	Epoch, ResyncedEpoch int64
 	// UnconfirmedNamespaces lists the namespaces whose ProxyReport the proxy failed to write.
-	Held []string
+	UnconfirmedNamespaces []string
 	// Reports holds the ProxyReports of the current process by namespace. A namespace with nothing to
 	// report has no entry.
 	Reports map[string]*v1alpha1.ProxyReport
@@ -68,18 +68,18 @@ type Programmed struct {
 	// Done.
 	Starting []string
 	// Unreachable lists the proxies whose Lease has expired. They do not block Done.
-	Silent []string
+	Unreachable []string
 	// Problems lists the rejections that proxies report, without duplicates.
 	Problems []Problem
 	// Degraded lists the ignored fields and traffic failures that proxies report, without duplicates.
-	Without []Problem
+	Degraded []Problem
 }
 
 // Waiting names a proxy whose acknowledgement is outstanding, and the reason.
 type Waiting struct {
-	Proxy, Why string
+	Proxy, Reason string
 	// Unreachable is true if the proxy's Lease has expired.
-	Silent bool
+	Unreachable bool
 }
 
 // Done reports whether at least one proxy serves the LoadBalancer and no acknowledgement is
@@ -89,32 +89,32 @@ func (p *Programmed) Done() bool { return len(p.Waiting) == 0 && len(p.Serving) 
 // Equal reports whether p and o have the same contents.
 func (p *Programmed) Equal(o *Programmed) bool {
 	return slices.Equal(p.Serving, o.Serving) && slices.Equal(p.Waiting, o.Waiting) && slices.Equal(p.Starting, o.Starting) &&
-		slices.Equal(p.Silent, o.Silent) && slices.Equal(p.Problems, o.Problems) && slices.Equal(p.Without, o.Without)
+		slices.Equal(p.Unreachable, o.Unreachable) && slices.Equal(p.Problems, o.Problems) && slices.Equal(p.Degraded, o.Degraded)
 }
 
 // EvaluateProgrammed determines which proxies have applied a LoadBalancer at the resource versions
 // in need. proxies must belong to one pool and be sorted by name.
-func JudgeProgrammed(namespace, name string, need Vector, proxies []*Proxy) Programmed {
+func EvaluateProgrammed(namespace, name string, need Vector, proxies []*Proxy) Programmed {
 	var out Programmed
 	for _, p := range proxies {
 		switch {
-		case p.Out:
+		case p.OutOfService:
 		case !p.Live:
-			out.Silent = append(out.Silent, p.Name)
+			out.Unreachable = append(out.Unreachable, p.Name)
 		case p.Frozen():
-			out.Waiting = append(out.Waiting, Waiting{Proxy: p.Name, Why: p.lacks(namespace, need)})
-			out.problems(p, namespace, name, need)
-		case p.Passing:
-			out.Waiting = append(out.Waiting, Waiting{Proxy: p.Name, Why: "has restarted and has not reported its status yet"})
+			out.Waiting = append(out.Waiting, Waiting{Proxy: p.Name, Reason: p.pendingReason(namespace, need)})
+			out.addProblems(p, namespace, name, need)
+		case p.Restarting:
+			out.Waiting = append(out.Waiting, Waiting{Proxy: p.Name, Reason: "has restarted and has not reported its status yet"})
 		case !p.Reported:
 			out.Starting = append(out.Starting, p.Name)
 		default:
-			if why := p.lacks(namespace, need); why != "" {
-				out.Waiting = append(out.Waiting, Waiting{Proxy: p.Name, Why: why})
+			if reason := p.pendingReason(namespace, need); reason != "" {
+				out.Waiting = append(out.Waiting, Waiting{Proxy: p.Name, Reason: reason})
 			} else {
 				out.Serving = append(out.Serving, p.Name)
 			}
-			out.problems(p, namespace, name, need)
+			out.addProblems(p, namespace, name, need)
 		}
 	}
 	return out
@@ -122,51 +122,51 @@ func JudgeProgrammed(namespace, name string, need Vector, proxies []*Proxy) Prog
 
 // Rejections returns the parts of a LoadBalancer that the proxy rejects. known is false unless the
 // proxy is live and has acknowledged the resource versions in need.
-func (p *Proxy) Refuses(namespace, name string, need Vector) (refused []Problem, known bool) {
-	if p.Out || !p.Live || p.Passing || !p.Reported || p.lacks(namespace, need) != "" {
+func (p *Proxy) Rejections(namespace, name string, need Vector) (rejected []Problem, known bool) {
+	if p.OutOfService || !p.Live || p.Restarting || !p.Reported || p.pendingReason(namespace, need) != "" {
 		return nil, false
 	}
 	if r := p.Reports[namespace]; r != nil {
-		refused = appendProblems(nil, r.Refused, name)
+		rejected = appendProblems(nil, r.Rejected, name)
 	}
-	return refused, true
+	return rejected, true
 }
 
 // addProblems adds the problems that a proxy reports for a LoadBalancer, if its report covers the
 // resource versions in need.
-func (p *Programmed) problems(of *Proxy, namespace, name string, need Vector) {
-	r := of.Reports[namespace]
-	if r != nil && of.reaches(namespace, need) == "" {
-		p.Problems = appendProblems(p.Problems, r.Refused, name)
+func (p *Programmed) addProblems(proxy *Proxy, namespace, name string, need Vector) {
+	r := proxy.Reports[namespace]
+	if r != nil && proxy.incompleteReason(namespace, need) == "" {
+		p.Problems = appendProblems(p.Problems, r.Rejected, name)
 	}
 	// A traffic failure must stay visible while the report is truncated or a newer one is in flight.
-	if r != nil && of.Through.Reaches(need) {
-		p.Without = appendProblems(p.Without, r.ServedWithout, name)
+	if r != nil && proxy.Applied.Reaches(need) {
+		p.Degraded = appendProblems(p.Degraded, r.Degraded, name)
 	}
 }
 
 // pendingReason explains why the proxy has not acknowledged the versions in need for a namespace.
 // It returns "" if it has.
-func (p *Proxy) lacks(namespace string, need Vector) string {
+func (p *Proxy) pendingReason(namespace string, need Vector) string {
 	switch {
 	case p.Frozen():
 		return "is serving its last known configuration because the hub was restored or replaced"
 	case !p.Renewed:
 		return "has not renewed its Lease since the manager started"
 	}
-	return p.reaches(namespace, need)
+	return p.incompleteReason(namespace, need)
 }
 
 // incompleteReason explains why the proxy's report for a namespace does not fully cover the
 // versions in need. It returns "" if it does.
-func (p *Proxy) reaches(namespace string, need Vector) string {
-	if why := p.unproven(namespace); why != "" {
-		return why
+func (p *Proxy) incompleteReason(namespace string, need Vector) string {
+	if reason := p.staleReason(namespace); reason != "" {
+		return reason
 	}
 	switch r := p.Reports[namespace]; {
 	case r != nil && r.Truncated:
 		return "has too many problems in this namespace to report them all"
-	case !p.Through.Reaches(need):
+	case !p.Applied.Reaches(need):
 		return "has not applied the change yet"
 	}
 	return ""
@@ -174,18 +174,18 @@ func (p *Proxy) reaches(namespace string, need Vector) string {
 
 // staleReason explains why the proxy's report for a namespace may be out of date. It returns "" if
 // the report is current.
-func (p *Proxy) unproven(namespace string) string {
+func (p *Proxy) staleReason(namespace string) string {
 	switch {
-	case slices.Contains(p.Held, namespace):
+	case slices.Contains(p.UnconfirmedNamespaces, namespace):
 		return "failed to write its report for this namespace"
-	case !p.Settled:
+	case !p.ReportsCurrent:
 		return "has written reports that the manager has not received yet"
 	}
 	return ""
 }
 
 // appendProblems appends the reported problems of the named LoadBalancer, skipping duplicates.
-func appendProblems(have []Problem, reported []v1alpha1.RefusedFrontend, name string) []Problem {
+func appendProblems(have []Problem, reported []v1alpha1.FrontendProblem, name string) []Problem {
 	for _, f := range reported {
 		if f.LoadBalancer != name {
 			continue
@@ -202,10 +202,10 @@ func appendProblems(have []Problem, reported []v1alpha1.RefusedFrontend, name st
 }
 
 // FormatWaiting formats up to three proxies with their reasons, and counts the rest.
-func Names(waiting []Waiting) string {
+func FormatWaiting(waiting []Waiting) string {
 	var names []string
 	for _, w := range waiting {
-		names = append(names, w.Proxy+" "+w.Why)
+		names = append(names, w.Proxy+" "+w.Reason)
 	}
 	return diag.Clauses(names, 3)
 }

@@ -15,39 +15,39 @@ type Release struct {
 	// is empty, the proxy's applied resource version is sufficient.
 	Namespaces []string
 	// IgnoreUnreachable skips proxies whose Lease has expired (unreachableProxyPolicy: Release).
-	IgnoreSilent bool
+	IgnoreUnreachable bool
 }
 
 // PendingRelease returns the proxies that have not confirmed the release of an address, in the
 // given order. By default even an unreachable proxy must confirm, unless it is fenced or
 // decommissioned.
-func JudgeReleased(a Release, proxies []*Proxy) []Waiting {
+func PendingRelease(a Release, proxies []*Proxy) []Waiting {
 	var out []Waiting
 	for _, p := range proxies {
-		if p.Out || a.IgnoreSilent && !p.Live {
+		if p.OutOfService || a.IgnoreUnreachable && !p.Live {
 			continue
 		}
-		if why := p.holds(a); why != "" {
-			out = append(out, Waiting{p.Name, why, !p.Live})
+		if reason := p.pendingReleaseReason(a); reason != "" {
+			out = append(out, Waiting{p.Name, reason, !p.Live})
 		}
 	}
 	return out
 }
 
-func (p *Proxy) holds(a Release) string {
+func (p *Proxy) pendingReleaseReason(a Release) string {
 	switch {
 	case !p.Reported:
-		return p.mute()
+		return p.unreportedReason()
 	case p.Frozen():
 		return "is serving its last known configuration because the hub was restored or replaced"
-	case p.Unheard():
+	case p.Unverified():
 		return "has not renewed its Lease since the manager started"
-	case p.Through[Addresses] < a.Version:
+	case p.Applied[Addresses] < a.Version:
 		return "has not applied the release yet"
 	}
 	for _, namespace := range a.Namespaces {
-		if why := p.unproven(namespace); why != "" {
-			return why
+		if reason := p.staleReason(namespace); reason != "" {
+			return reason
 		}
 		// An explicit entry is valid even if the report is truncated.
 		state := v1alpha1.ReportedState("")
@@ -77,35 +77,35 @@ type Removal struct {
 }
 
 // PendingRemoval returns the proxies that have not confirmed the removal of a target.
-func JudgeRemoved(m Removal, proxies []*Proxy) []Waiting {
+func PendingRemoval(m Removal, proxies []*Proxy) []Waiting {
 	var out []Waiting
 	for _, p := range proxies {
-		if p.Out {
+		if p.OutOfService {
 			continue
 		}
-		if why := p.keeps(m); why != "" {
-			out = append(out, Waiting{p.Name, why, !p.Live})
+		if reason := p.pendingRemovalReason(m); reason != "" {
+			out = append(out, Waiting{p.Name, reason, !p.Live})
 		}
 	}
 	return out
 }
 
-func (p *Proxy) keeps(m Removal) string {
+func (p *Proxy) pendingRemovalReason(m Removal) string {
 	if !p.Reported {
-		return p.mute()
+		return p.unreportedReason()
 	}
-	if p.Unheard() {
+	if p.Unverified() {
 		return "has not renewed its Lease since the manager started"
 	}
-	if p.Through[TargetGroups] < m.Version {
+	if p.Applied[TargetGroups] < m.Version {
 		return "has not applied the change yet"
 	}
-	if why := p.unproven(m.Namespace); why != "" {
-		return why
+	if reason := p.staleReason(m.Namespace); reason != "" {
+		return reason
 	}
 	gone := false
 	if r := p.Reports[m.Namespace]; r != nil {
-		for _, e := range r.Members {
+		for _, e := range r.Targets {
 			if e.GroupUID != m.GroupUID || e.TargetUID != m.TargetUID || e.Address != m.Address {
 				continue
 			}
@@ -125,8 +125,8 @@ func (p *Proxy) keeps(m Removal) string {
 
 // unreportedReason explains the wait for a proxy that has not reported. A proxy that never
 // contacted the hub may still be serving from its checkpoint, so only an operator can rule it out.
-func (p *Proxy) mute() string {
-	if p.Boot == "" {
+func (p *Proxy) unreportedReason() string {
+	if p.InstanceID == "" {
 		return "has never connected to this hub (start it, or fence or delete its Proxy object)"
 	}
 	return "has not reported yet"

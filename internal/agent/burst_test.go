@@ -16,13 +16,13 @@ import (
 
 // Creating 200 Services at once takes four writes each. A later Node change takes one write in
 // total.
-func TestABurst(t *testing.T) {
+func TestBurstWriteCount(t *testing.T) {
 	const services, creators = 200, 16
-	w := newWorld(t)
+	w := newTestEnv(t)
 	w.addNode("n1", "10.0.0.1")
 	w.addNode("n2", "10.0.0.2") // A second Node is needed because the last serving Node never drains.
-	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
-	count := w.count()
+	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
+	count := w.countWrites()
 	began := time.Now()
 	numbers := make(chan int)
 	var all sync.WaitGroup
@@ -49,7 +49,7 @@ func TestABurst(t *testing.T) {
 		waiting := services
 		for i := range list.Items {
 			s := &list.Items[i]
-			if len(s.Status.LoadBalancer.Ingress) > 0 && meta.IsStatusConditionTrue(s.Status.Conditions, service.ConditionProgrammed) && service.Holds(s, service.InStatus) {
+			if len(s.Status.LoadBalancer.Ingress) > 0 && meta.IsStatusConditionTrue(s.Status.Conditions, service.ConditionProgrammed) && service.IsClaimed(s, service.InStatus) {
 				waiting--
 			}
 		}
@@ -83,9 +83,9 @@ func TestABurst(t *testing.T) {
 		t.Errorf("too many writes: got %d for %d Services", sum, services)
 	}
 	w.patchNode("n1", "", `{"spec":{"taints":[{"key":"ToBeDeletedByClusterAutoscaler","effect":"NoSchedule"}]}}`)
-	w.group("nodes-0", "n1/10.0.0.1/Draining", "n2/10.0.0.2/Serving")
+	w.waitForGroup("nodes-0", "n1/10.0.0.1/Draining", "n2/10.0.0.2/Serving")
 	w.create("last")
-	w.published("last")
+	w.waitForPublished("last")
 	for _, x := range count.writes() {
 		if x.Name != "nodes-0" && x.Name != "last" && x.Name != w.lbKey("last").Name && x.Resource != "events" {
 			t.Errorf("unexpected write after a Node change: %s %s %s", x.Verb, x.Resource, x.Name)

@@ -27,7 +27,7 @@ import (
 
 // newRESTMapper returns a static mapper for the kinds that the agent uses, so that the agent can
 // start while an API server is down and needs no access to discovery.
-func mapper(*rest.Config, *http.Client) (meta.RESTMapper, error) {
+func newRESTMapper(*rest.Config, *http.Client) (meta.RESTMapper, error) {
 	m := meta.NewDefaultRESTMapper(nil)
 	for resource, kind := range map[string]schema.GroupVersionKind{
 		"services":      v1.SchemeGroupVersion.WithKind("Service"),
@@ -41,7 +41,7 @@ func mapper(*rest.Config, *http.Client) (meta.RESTMapper, error) {
 		"externalcontrolplanes": controlplanev1.GroupVersion.WithKind("ExternalControlPlane"),
 		"unmanagedclusters":     infrav1.GroupVersion.WithKind("UnmanagedCluster"),
 	} {
-		add(m, kind, resource, meta.RESTScopeNamespace)
+		addMapping(m, kind, resource, meta.RESTScopeNamespace)
 	}
 	for resource, kind := range map[string]schema.GroupVersionKind{
 		"nodes":               v1.SchemeGroupVersion.WithKind("Node"),
@@ -49,26 +49,26 @@ func mapper(*rest.Config, *http.Client) (meta.RESTMapper, error) {
 		"tenants":             v1alpha1.GroupVersion.WithKind("Tenant"),
 		"loadbalancerclasses": v1alpha1.GroupVersion.WithKind("LoadBalancerClass"),
 	} {
-		add(m, kind, resource, meta.RESTScopeRoot)
+		addMapping(m, kind, resource, meta.RESTScopeRoot)
 	}
 	return m, nil
 }
 
 // newManagementRESTMapper extends the static mapper with lazy discovery of the management cluster's
 // kinds.
-func managementMapper(cfg *rest.Config, with *http.Client) (meta.RESTMapper, error) {
-	ours, err := mapper(cfg, with)
+func newManagementRESTMapper(cfg *rest.Config, httpClient *http.Client) (meta.RESTMapper, error) {
+	static, err := newRESTMapper(cfg, httpClient)
 	if err != nil {
 		return nil, err
 	}
-	served, err := apiutil.NewDynamicRESTMapper(cfg, with)
+	served, err := apiutil.NewDynamicRESTMapper(cfg, httpClient)
 	if err != nil {
 		return nil, fmt.Errorf("creating REST mapper for the management cluster: %w", err)
 	}
-	return meta.FirstHitRESTMapper{MultiRESTMapper: meta.MultiRESTMapper{ours, served}}, nil
+	return meta.FirstHitRESTMapper{MultiRESTMapper: meta.MultiRESTMapper{static, served}}, nil
 }
 
-func add(m *meta.DefaultRESTMapper, kind schema.GroupVersionKind, resource string, scope meta.RESTScope) {
+func addMapping(m *meta.DefaultRESTMapper, kind schema.GroupVersionKind, resource string, scope meta.RESTScope) {
 	r := kind.GroupVersion().WithResource(resource)
 	m.AddSpecific(kind, r, r, scope)
 	// Namespaced caches also look up the list kind.
@@ -78,12 +78,12 @@ func add(m *meta.DefaultRESTMapper, kind schema.GroupVersionKind, resource strin
 
 // disableDeepCopy avoids copying thousands of Services on each cache read. Callers must not modify
 // cached objects.
-var shared = true
+var disableDeepCopy = true
 
 func tenantCache() cache.Options {
 	return cache.Options{
 		DefaultTransform:             cache.TransformStripManagedFields(),
-		DefaultUnsafeDisableDeepCopy: &shared,
+		DefaultUnsafeDisableDeepCopy: &disableDeepCopy,
 		ByObject: map[client.Object]cache.ByObject{
 			&v1.Node{}: {Transform: node.Trim},
 			// In a management cluster, the Machine controllers modify the objects that they read.
@@ -101,7 +101,7 @@ func hubCache(namespace string) cache.Options {
 	return cache.Options{
 		DefaultNamespaces:            map[string]cache.Config{namespace: {}},
 		DefaultTransform:             cache.TransformStripManagedFields(),
-		DefaultUnsafeDisableDeepCopy: &shared,
+		DefaultUnsafeDisableDeepCopy: &disableDeepCopy,
 	}
 }
 
@@ -109,7 +109,7 @@ func hubCache(namespace string) cache.Options {
 func defaultsCache(tenant string) cache.Options {
 	return cache.Options{
 		DefaultTransform:             cache.TransformStripManagedFields(),
-		DefaultUnsafeDisableDeepCopy: &shared,
+		DefaultUnsafeDisableDeepCopy: &disableDeepCopy,
 		ByObject: map[client.Object]cache.ByObject{
 			&v1alpha1.Tenant{}: {Field: fields.OneTermEqualSelector("metadata.name", tenant)},
 		},
@@ -124,7 +124,7 @@ type informers interface {
 
 // waitForCaches blocks until every watched kind has synced in both clusters. It starts informers,
 // so only the leader should call it.
-func known(ctx context.Context, tenant, hub informers, sources []syncer.Source) error {
+func waitForCaches(ctx context.Context, tenant, hub informers, sources []syncer.Source) error {
 	caches := map[syncer.Cluster]informers{syncer.Tenant: tenant, syncer.Hub: hub}
 	for _, s := range sources {
 		for _, c := range s.Controllers() {
@@ -143,10 +143,10 @@ func known(ctx context.Context, tenant, hub informers, sources []syncer.Source) 
 
 // restoreSampleSize is the number of cached objects that are compared with the hub to detect a
 // restore from backup.
-const looked = 8
+const restoreSampleSize = 8
 
 // newestObjects returns a function that lists the most recently changed objects in the hub cache.
-func newest(hub client.Reader, namespace string) func(context.Context) ([]client.Object, error) {
+func newestObjects(hub client.Reader, namespace string) func(context.Context) ([]client.Object, error) {
 	return func(ctx context.Context) ([]client.Object, error) {
 		groups, balancers := &v1alpha1.TargetGroupList{}, &clusterv1.LoadBalancerList{}
 		for _, list := range []client.ObjectList{groups, balancers} {
@@ -170,6 +170,6 @@ func newest(hub client.Reader, namespace string) func(context.Context) ([]client
 			}
 			return 0
 		})
-		return all[:min(looked, len(all))], nil
+		return all[:min(restoreSampleSize, len(all))], nil
 	}
 }

@@ -10,9 +10,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-func (w *world) classOf(name, want string) {
+func (w *testEnv) expectClass(name, want string) {
 	w.Helper()
-	w.published(name)
+	w.waitForPublished(name)
 	l, err := w.loadBalancer(w.Context(), name)
 	w.must(err)
 	if l.Spec.ClassName != want {
@@ -20,32 +20,32 @@ func (w *world) classOf(name, want string) {
 	}
 }
 
-func TestTheHubsDefaultClassIsWrittenByTheAgent(t *testing.T) {
-	w := newWorld(t)
+func TestAgentSetsDefaultClass(t *testing.T) {
+	w := newTestEnv(t)
 	w.create("before")
-	w.classOf("before", "") // no default class exists yet
+	w.expectClass("before", "") // no default class exists yet
 	w.stop()
 	marked := map[string]string{v1alpha1.AnnotationDefaultClass: "true"}
 	edge := &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "edge", Annotations: marked}, Spec: v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: "edge"}}}
-	w.forTheTest(edge)
+	w.createInHub(edge)
 	w.start()
-	w.loadBalancerThat("before", "has the default class", func(l *clusterv1.LoadBalancer) error {
+	w.waitForLoadBalancer("before", "has the default class", func(l *clusterv1.LoadBalancer) error {
 		if l.Spec.ClassName != "edge" {
 			return errors.New(l.Spec.ClassName)
 		}
 		return nil
 	})
 	w.create("hubs-default")
-	w.classOf("hubs-default", "edge")
+	w.expectClass("hubs-default", "edge")
 	// The Tenant's default class applies only to new Services.
-	w.tenantSays(func(t *v1alpha1.Tenant) { t.Spec.DefaultClass = "gold" })
+	w.updateTenant(func(t *v1alpha1.Tenant) { t.Spec.DefaultClass = "gold" })
 	w.eventually("a Service with the Tenant's default", func(ctx context.Context) error {
 		s := w.service("")
 		s.GenerateName = "tenants-default-"
 		if err := w.tenant.api.Create(ctx, s); err != nil {
 			return err
 		}
-		w.published(s.Name)
+		w.waitForPublished(s.Name)
 		l, err := w.loadBalancer(ctx, s.Name)
 		if err == nil && l.Spec.ClassName != "gold" {
 			err = errors.New("got class " + l.Spec.ClassName)
@@ -53,6 +53,6 @@ func TestTheHubsDefaultClassIsWrittenByTheAgent(t *testing.T) {
 		return err
 	})
 	w.patch("hubs-default", port81)
-	w.loadBalancerThat("hubs-default", "has port 81", hasPort81)
-	w.classOf("hubs-default", "edge")
+	w.waitForLoadBalancer("hubs-default", "has port 81", hasPort81)
+	w.expectClass("hubs-default", "edge")
 }

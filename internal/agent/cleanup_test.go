@@ -14,22 +14,22 @@ import (
 )
 
 // Cleanup unblocks the deletion of Services after the agent has lost access to the hub.
-func TestLeaveLetsServicesGoWithoutAHub(t *testing.T) {
-	w := newWorld(t)
+func TestCleanupWithoutHub(t *testing.T) {
+	w := newTestEnv(t)
 	for _, name := range []string{"stays", "goes"} {
 		w.create(name)
 	}
 	for _, name := range []string{"stays", "goes"} {
-		w.says(name, clusterv1.ReasonProgrammed)
+		w.waitForReason(name, clusterv1.ReasonProgrammed)
 	}
 	w.create("foreign", class("example.com/theirs"), func(s *v1.Service) { s.Finalizers = []string{service.Finalizer} })
 	w.must(w.hub.api.Delete(t.Context(), &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: v1alpha1.AgentServiceAccount}}))
 	w.delete("goes")
 	w.stop()
-	if s, err := w.get(t.Context(), "goes"); err != nil || !service.Finalized(s) {
+	if s, err := w.get(t.Context(), "goes"); err != nil || !service.HasSharedFinalizer(s) {
 		t.Fatalf("Service lost its finalizer before cleanup: %v", err)
 	}
-	left, err := service.Leave(t.Context(), w.tenant.api, w.filter, w.log)
+	left, err := service.Cleanup(t.Context(), w.tenant.api, w.filter, w.log)
 	if err != nil || left != 2 {
 		t.Errorf("cleaned %d Services (error %v), want 2", left, err)
 	}
@@ -39,10 +39,10 @@ func TestLeaveLetsServicesGoWithoutAHub(t *testing.T) {
 	})
 	s, err := w.get(t.Context(), "stays")
 	w.must(err)
-	if len(s.Finalizers) > 0 || len(s.Status.LoadBalancer.Ingress) > 0 || len(s.Status.Conditions) > 0 || service.Marked(s) {
+	if len(s.Finalizers) > 0 || len(s.Status.LoadBalancer.Ingress) > 0 || len(s.Status.Conditions) > 0 || service.HasOwnerAnnotation(s) {
 		t.Errorf("cleanup is incomplete: %+v, %+v", s.ObjectMeta, s.Status)
 	}
-	if s, err = w.get(t.Context(), "foreign"); errors.Join(err) != nil || !service.Finalized(s) {
+	if s, err = w.get(t.Context(), "foreign"); errors.Join(err) != nil || !service.HasSharedFinalizer(s) {
 		t.Errorf("another controller's Service was touched: %v, %q", err, s.Finalizers)
 	}
 	w.patch("foreign", `{"metadata":{"finalizers":null}}`)
@@ -50,17 +50,17 @@ func TestLeaveLetsServicesGoWithoutAHub(t *testing.T) {
 
 // Cleanup keeps the cloud controller's finalizer and status with any filter, even if it runs
 // repeatedly.
-func TestLeaveTakesNothingOfTheClouds(t *testing.T) {
-	w := inACloud(t)
+func TestCleanupKeepsCloudFields(t *testing.T) {
+	w := newCloudEnv(t)
 	clouds := func(s *v1.Service) { s.Finalizers = []string{service.Finalizer} }
 	w.create("asks", fronted, clouds)
 	w.create("quiet", clouds)
 	for _, name := range []string{"asks", "quiet"} {
-		w.cloudSays(name, `[{"ip":"10.9.0.1"}]`)
+		w.setCloudIngress(name, `[{"ip":"10.9.0.1"}]`)
 	}
-	w.announced("asks")
+	w.waitForAddressAnnotation("asks")
 	w.create("goes", clouds)
-	w.cloudSays("goes", `[{"ip":"10.9.0.2"}]`)
+	w.setCloudIngress("goes", `[{"ip":"10.9.0.2"}]`)
 	w.delete("goes")
 	w.stop()
 	own := w.filter
@@ -71,19 +71,19 @@ func TestLeaveTakesNothingOfTheClouds(t *testing.T) {
 		{own, 1}, {own, 0},
 		{service.Filter{ClassPrefix: own.ClassPrefix, ExposeLoadBalancers: true}, 0},
 	} {
-		if left, err := service.Leave(t.Context(), w.tenant.api, run.f, w.log); err != nil || left != run.left {
+		if left, err := service.Cleanup(t.Context(), w.tenant.api, run.f, w.log); err != nil || left != run.left {
 			t.Errorf("%+v: %d Services, %v", run.f, left, err)
 		}
 		for _, name := range []string{"asks", "quiet", "goes"} {
-			w.isTheClouds(name)
+			w.waitForCloudOnly(name)
 		}
 	}
 	w.patch("goes", `{"metadata":{"finalizers":null}}`)
-	if left, err := service.Leave(t.Context(), w.tenant.api, service.Filter{ClassPrefix: own.ClassPrefix, Unclassed: true}, w.log); err != nil || left != 0 {
+	if left, err := service.Cleanup(t.Context(), w.tenant.api, service.Filter{ClassPrefix: own.ClassPrefix, Unclassed: true}, w.log); err != nil || left != 0 {
 		t.Errorf("cleaned %d non-terminating Services (error %v), want 0", left, err)
 	}
 	for _, name := range []string{"asks", "quiet"} {
-		w.isTheClouds(name)
+		w.waitForCloudOnly(name)
 		w.patch(name, `{"metadata":{"finalizers":null}}`)
 	}
 }

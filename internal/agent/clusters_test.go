@@ -29,7 +29,7 @@ import (
 )
 
 // waitTimeout is a generous limit that covers a Lease renewal. It is not a latency requirement.
-const soon = 2 * time.Minute
+const waitTimeout = 2 * time.Minute
 
 // plane is a control plane with an admin client.
 type plane struct {
@@ -41,7 +41,7 @@ type plane struct {
 // start.
 type clusters struct{ hub, tenant plane }
 
-var both clusters // set once by TestMain, before any test
+var sharedClusters clusters // set once by TestMain, before any test
 
 func TestMain(m *testing.M) {
 	code, err := run(m)
@@ -55,7 +55,7 @@ func TestMain(m *testing.M) {
 func run(m *testing.M) (code int, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Minute)
 	defer cancel()
-	for name, p := range map[string]*plane{"hub": &both.hub, "tenant": &both.tenant} {
+	for name, p := range map[string]*plane{"hub": &sharedClusters.hub, "tenant": &sharedClusters.tenant} {
 		if p.ControlPlane, err = testkit.Start(ctx, testkit.Options{Name: name, Audit: true}); err != nil {
 			return 0, err
 		}
@@ -68,7 +68,7 @@ func run(m *testing.M) (code int, err error) {
 			return 0, err
 		}
 	}
-	if err := errors.Join(crd.Install(ctx, both.hub.RESTConfig()), rbac.InstallHub(ctx, both.hub.RESTConfig()), rbac.InstallTenant(ctx, both.tenant.RESTConfig())); err != nil {
+	if err := errors.Join(crd.Install(ctx, sharedClusters.hub.RESTConfig()), rbac.InstallHub(ctx, sharedClusters.hub.RESTConfig()), rbac.InstallTenant(ctx, sharedClusters.tenant.RESTConfig())); err != nil {
 		return 0, err
 	}
 	return m.Run(), nil
@@ -76,15 +76,15 @@ func run(m *testing.M) (code int, err error) {
 
 // testEnv is the fixture for one test: a namespace in each cluster, an agent that runs with its
 // real RBAC permissions, and a fake manager.
-type world struct {
+type testEnv struct {
 	testing.TB
 	clusters
 	hubNamespace, namespace string
-	manager                 *manager
+	manager                 *fakeManager
 	agentHub, agentTenant   *rest.Config
 	filter                  service.Filter
 	log                     *slog.Logger
-	healthAt                string // takes effect when the agent next starts
+	healthAddress           string // takes effect when the agent next starts
 	stop                    func()
 }
 
@@ -107,13 +107,13 @@ func (o *output) end() {
 	o.into = io.Discard
 }
 
-func newWorld(t testing.TB) *world {
+func newTestEnv(t testing.TB) *testEnv {
 	t.Helper()
 	name := strings.ToLower(strings.ReplaceAll(t.Name(), "/", "-"))
 	if len(name) > 50 {
 		name = name[:50]
 	}
-	w := &world{TB: t, clusters: both, hubNamespace: "hub-" + name, namespace: name, filter: service.Filter{ClassPrefix: app.DefaultClassPrefix, Unclassed: true}}
+	w := &testEnv{TB: t, clusters: sharedClusters, hubNamespace: "hub-" + name, namespace: name, filter: service.Filter{ClassPrefix: app.DefaultClassPrefix, Unclassed: true}}
 	account := metav1.ObjectMeta{Namespace: w.hubNamespace, Name: v1alpha1.AgentServiceAccount}
 	for _, o := range []client.Object{
 		&v1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: w.hubNamespace}},
@@ -125,10 +125,10 @@ func newWorld(t testing.TB) *world {
 		w.must(w.hub.api.Create(t.Context(), o))
 	}
 	w.must(w.tenant.api.Create(t.Context(), &v1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: w.namespace}}))
-	w.tenantInHub()
+	w.createTenant()
 	w.agentHub = w.identity(w.hub, account.Namespace, account.Name)
 	w.agentTenant = w.identity(w.tenant, v1alpha1.SystemNamespace, v1alpha1.AgentServiceAccount)
-	w.manager = playManager(t, w.hub.api, w.hubNamespace)
+	w.manager = startFakeManager(t, w.hub.api, w.hubNamespace)
 	out := &output{into: w.Output()}
 	t.Cleanup(out.end)
 	w.log = slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelInfo}))
@@ -139,26 +139,26 @@ func newWorld(t testing.TB) *world {
 
 // createTenant creates a Tenant that is bound to the tenant cluster, and the cluster-scoped RBAC
 // rules that the manager would create for its agent.
-func (w *world) tenantInHub() {
+func (w *testEnv) createTenant() {
 	w.Helper()
 	system := &v1.Namespace{}
 	w.must(w.tenant.api.Get(w.Context(), client.ObjectKey{Name: metav1.NamespaceSystem}, system))
 	meta := metav1.ObjectMeta{Name: w.hubNamespace}
 	read := []string{"get", "list", "watch"}
-	w.forTheTest(&rbacv1.ClusterRole{ObjectMeta: meta, Rules: []rbacv1.PolicyRule{
+	w.createInHub(&rbacv1.ClusterRole{ObjectMeta: meta, Rules: []rbacv1.PolicyRule{
 		{APIGroups: []string{v1alpha1.GroupVersion.Group}, Resources: []string{"tenants"}, ResourceNames: []string{w.hubNamespace}, Verbs: read},
 		{APIGroups: []string{v1alpha1.GroupVersion.Group}, Resources: []string{"loadbalancerclasses"}, Verbs: read},
 		{APIGroups: []string{""}, Resources: []string{"namespaces"}, ResourceNames: []string{metav1.NamespaceSystem}, Verbs: []string{"get"}},
 	}})
-	w.forTheTest(&rbacv1.ClusterRoleBinding{ObjectMeta: meta,
+	w.createInHub(&rbacv1.ClusterRoleBinding{ObjectMeta: meta,
 		Subjects: []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Namespace: w.hubNamespace, Name: v1alpha1.AgentServiceAccount}},
 		RoleRef:  rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: w.hubNamespace}})
-	w.forTheTest(&v1alpha1.Tenant{ObjectMeta: meta})
-	w.tenantSays(func(t *v1alpha1.Tenant) { t.Status.ClusterUID = string(system.UID) })
+	w.createInHub(&v1alpha1.Tenant{ObjectMeta: meta})
+	w.updateTenant(func(t *v1alpha1.Tenant) { t.Status.ClusterUID = string(system.UID) })
 }
 
 // updateTenant applies change to the Tenant, including its status.
-func (w *world) tenantSays(change func(*v1alpha1.Tenant)) {
+func (w *testEnv) updateTenant(change func(*v1alpha1.Tenant)) {
 	w.Helper()
 	t := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: w.hubNamespace}}
 	w.must(w.hub.api.Get(w.Context(), client.ObjectKeyFromObject(t), t))
@@ -169,7 +169,7 @@ func (w *world) tenantSays(change func(*v1alpha1.Tenant)) {
 	w.must(w.hub.api.Status().Patch(w.Context(), status, client.MergeFrom(old)))
 }
 
-func (w *world) forTheTest(o client.Object) {
+func (w *testEnv) createInHub(o client.Object) {
 	w.Helper()
 	w.must(w.hub.api.Create(w.Context(), o))
 	w.Cleanup(func() {
@@ -179,7 +179,7 @@ func (w *world) forTheTest(o client.Object) {
 	})
 }
 
-func (w *world) identity(p plane, namespace, name string) *rest.Config {
+func (w *testEnv) identity(p plane, namespace, name string) *rest.Config {
 	w.Helper()
 	path, err := p.ServiceAccountKubeconfig(w.Context(), namespace, name)
 	w.must(err)
@@ -187,13 +187,13 @@ func (w *world) identity(p plane, namespace, name string) *rest.Config {
 }
 
 // start starts the agent and sets w.stop, which shuts it down gracefully.
-func (w *world) start() {
+func (w *testEnv) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() {
 		ended <- app.RunAgentWith(ctx, w.agentTenant, w.agentHub, app.AgentOptions{
 			HubNamespace: w.hubNamespace, Tenant: w.hubNamespace, Filter: w.filter, LeaderElection: app.DefaultLeaderElection(),
-			Logger: w.log, HealthAddress: w.healthAt,
+			Logger: w.log, HealthAddress: w.healthAddress,
 		})
 	}()
 	w.stop = func() {
@@ -207,8 +207,8 @@ func (w *world) start() {
 
 // clean deletes the test's Services before it stops the agent, so that the next test starts without
 // any.
-func (w *world) clean() {
-	ctx, cancel := context.WithTimeout(context.Background(), soon)
+func (w *testEnv) clean() {
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	if err := w.tenant.api.DeleteAllOf(ctx, &v1.Service{}, client.InNamespace(w.namespace)); err != nil {
 		w.Error(err)
@@ -226,12 +226,12 @@ func (w *world) clean() {
 	w.manager.stop()
 }
 
-func (w *world) must(err error) {
+func (w *testEnv) must(err error) {
 	w.Helper()
 	kubetest.Must(w, err)
 }
 
-func (w *world) eventually(what string, f func(context.Context) error) {
+func (w *testEnv) eventually(what string, f func(context.Context) error) {
 	w.Helper()
-	poll.Eventually(w, soon, what, f)
+	poll.Eventually(w, waitTimeout, what, f)
 }

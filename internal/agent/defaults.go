@@ -77,7 +77,7 @@ func (d *defaults) update(old, next any) {
 	d.observe(next)
 	before, ok := old.(*v1alpha1.Tenant)
 	after, ok2 := next.(*v1alpha1.Tenant)
-	if ok && ok2 && (before.Cluster() != after.Cluster() || before.Status.HubEpoch != after.Status.HubEpoch) {
+	if ok && ok2 && (before.BoundClusterUID() != after.BoundClusterUID() || before.Status.HubEpoch != after.Status.HubEpoch) {
 		d.changed()
 	}
 }

@@ -18,12 +18,12 @@ import (
 )
 
 const (
-	eventQueue   = 10_000
-	eventWriters = 8
-	eventTries   = 5
-	eventWait    = time.Second
-	reporter     = "fairlead.dev/agent"
-	eventAction  = "LoadBalancing"
+	eventQueueSize     = 10_000
+	eventWriters       = 8
+	maxEventAttempts   = 5
+	eventRetryInterval = time.Second
+	reporter           = "fairlead.dev/agent"
+	eventAction        = "LoadBalancing"
 )
 
 // recorder writes events in the background. It drops and counts events if its queue is full or the
@@ -40,11 +40,11 @@ type recorder struct {
 }
 
 func newRecorder(tenant client.Client, instance, clusterUID string, log *slog.Logger, m *syncer.Metrics) *recorder {
-	return &recorder{tenant: tenant, instance: instance, clusterUID: clusterUID, log: log, metrics: m, queue: make(chan *eventsv1.Event, eventQueue)}
+	return &recorder{tenant: tenant, instance: instance, clusterUID: clusterUID, log: log, metrics: m, queue: make(chan *eventsv1.Event, eventQueueSize)}
 }
 
 // emit queues an event without blocking.
-func (r *recorder) tell(h syncer.Event) {
+func (r *recorder) emit(h syncer.Event) {
 	e := newEvent(r.instance, r.clusterUID, h)
 	select {
 	case r.queue <- e:
@@ -69,7 +69,7 @@ func newEvent(instance, clusterUID string, h syncer.Event) *eventsv1.Event {
 		Action:              eventAction,
 		Reason:              h.Reason,
 		Type:                v1.EventTypeNormal,
-		Note:                service.Cut(h.Note),
+		Note:                service.Truncate(h.Note),
 		Regarding:           h.About,
 	}
 	if e.Namespace == "" {
@@ -102,7 +102,7 @@ func (r *recorder) Start(ctx context.Context) error {
 
 func (r *recorder) write(ctx context.Context, e *eventsv1.Event) {
 	var err error
-	for range eventTries {
+	for range maxEventAttempts {
 		err = r.tenant.Create(ctx, e)
 		switch {
 		case err == nil, apierrors.IsAlreadyExists(err):
@@ -111,7 +111,7 @@ func (r *recorder) write(ctx context.Context, e *eventsv1.Event) {
 			r.drop(e, err)
 			return
 		}
-		t := time.NewTimer(eventWait)
+		t := time.NewTimer(eventRetryInterval)
 		select {
 		case <-t.C:
 		case <-ctx.Done():

@@ -11,24 +11,24 @@ import (
 
 // The explain command shows the agent's events for a Service, even without permission to read
 // events in the hub.
-func TestEventsAreExplained(t *testing.T) {
-	w := newWorld(t)
+func TestExplainShowsServiceEvents(t *testing.T) {
+	w := newTestEnv(t)
 	w.create("other")
 	s := w.create("web")
-	w.says("other", clusterv1.ReasonProgrammed)
-	w.says("web", clusterv1.ReasonProgrammed)
+	w.waitForReason("other", clusterv1.ReasonProgrammed)
+	w.waitForReason("web", clusterv1.ReasonProgrammed)
 	scheme, err := kubeclient.Scheme()
 	w.must(err)
 	tenant, err := cli.NewTenant(w.tenant.RESTConfig(), scheme)
 	w.must(err)
 	hub, err := cli.NewHub(w.agentHub, scheme)
 	w.must(err)
-	o, err := hub.Namespace(t.Context(), w.hubNamespace)
+	o, err := hub.ReadNamespace(t.Context(), w.hubNamespace)
 	w.must(err)
 	w.must(tenant.ReadService(t.Context(), service.Key(s), o))
 	w.must(hub.ReadEvents(t.Context(), cli.LoadBalancerOf(w.hubNamespace, service.Key(s)), o))
 	e := cli.ExplainService(o, w.hubNamespace, service.Key(s))
-	if len(e.Events) != 1 || e.Events[0].Reason != clusterv1.ReasonProgrammed || e.Events[0].Name != service.Key(s).String() || e.Events[0].Last.IsZero() {
+	if len(e.Events) != 1 || e.Events[0].Reason != clusterv1.ReasonProgrammed || e.Events[0].Name != service.Key(s).String() || e.Events[0].LastSeen.IsZero() {
 		t.Errorf("%+v", e.Events)
 	}
 }

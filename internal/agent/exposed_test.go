@@ -22,45 +22,45 @@ func exposed(s *v1.Service) {
 
 // waitForAddressAnnotation waits for the published-addresses annotation and returns its first
 // address.
-func (w *world) announced(name string) string {
+func (w *testEnv) waitForAddressAnnotation(name string) string {
 	w.Helper()
-	s := w.serviceThat(name, "has the published-addresses annotation", func(s *v1.Service) error {
-		if s.Annotations[v1alpha1.AnnotationPublished] == "" || !meta.IsStatusConditionTrue(s.Status.Conditions, service.ConditionProgrammed) || !service.Holds(s, service.InAnnotation) {
+	s := w.waitForService(name, "has the published-addresses annotation", func(s *v1.Service) error {
+		if s.Annotations[v1alpha1.AnnotationPublishedAddresses] == "" || !meta.IsStatusConditionTrue(s.Status.Conditions, service.ConditionProgrammed) || !service.IsClaimed(s, service.InAnnotation) {
 			return fmt.Errorf("annotations %v", s.Annotations)
 		}
 		return nil
 	})
-	address, _, _ := strings.Cut(s.Annotations[v1alpha1.AnnotationPublished], ",")
+	address, _, _ := strings.Cut(s.Annotations[v1alpha1.AnnotationPublishedAddresses], ",")
 	return address
 }
 
-func TestANodePortThatAsksIsServed(t *testing.T) {
-	w := newWorld(t)
+func TestExposeNodePortService(t *testing.T) {
+	w := newTestEnv(t)
 	w.create("first")
-	w.says("first", clusterv1.ReasonProgrammed) // wait for the agent to finish starting
-	count := w.count()
+	w.waitForReason("first", clusterv1.ReasonProgrammed) // wait for the agent to finish starting
+	count := w.countWrites()
 	w.create("quiet", func(s *v1.Service) { s.Spec.Type = v1.ServiceTypeNodePort })
 	w.create("web", exposed)
-	address := w.announced("web")
-	if note := w.says("web", clusterv1.ReasonProgrammed); !strings.Contains(note, address) {
+	address := w.waitForAddressAnnotation("web")
+	if note := w.waitForReason("web", clusterv1.ReasonProgrammed); !strings.Contains(note, address) {
 		t.Errorf("unexpected event note %q", note)
 	}
 	s, err := w.get(t.Context(), "web")
 	w.must(err)
 	l, err := w.loadBalancer(t.Context(), "web")
 	w.must(err)
-	if len(s.Status.LoadBalancer.Ingress) > 0 || service.Finalized(s) || l.Status.Addresses[0].Value != address || l.Spec.Ports[0].TargetPort != s.Spec.Ports[0].NodePort {
+	if len(s.Status.LoadBalancer.Ingress) > 0 || service.HasSharedFinalizer(s) || l.Status.Addresses[0].Value != address || l.Spec.Ports[0].TargetPort != s.Spec.Ports[0].NodePort {
 		t.Errorf("status %+v, finalizers %q, LoadBalancer %+v", s.Status, s.Finalizers, l.Spec)
 	}
 	if got := count.writes(); len(got) != 4 {
-		t.Errorf("unexpected number of writes (%d):%s", len(got), show(got))
+		t.Errorf("unexpected number of writes (%d):%s", len(got), formatWrites(got))
 	}
 	// Removing the annotation releases the load balancer.
 	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/expose-nodeport":null}}}`)
-	w.released("web")
+	w.waitForReleased("web")
 	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/expose-nodeport":"fairlead.dev/edge"}}}`)
-	w.announced("web")
-	w.loadBalancerThat("web", "has class edge", func(l *clusterv1.LoadBalancer) error {
+	w.waitForAddressAnnotation("web")
+	w.waitForLoadBalancer("web", "has class edge", func(l *clusterv1.LoadBalancer) error {
 		if l.Spec.ClassName != "edge" {
 			return errors.New(l.Spec.ClassName)
 		}
@@ -68,25 +68,25 @@ func TestANodePortThatAsksIsServed(t *testing.T) {
 	})
 	// Changing the class recreates the LoadBalancer.
 	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/expose-nodeport":"fairlead.dev/gold"}}}`)
-	w.loadBalancerThat("web", "has class gold", func(l *clusterv1.LoadBalancer) error {
+	w.waitForLoadBalancer("web", "has class gold", func(l *clusterv1.LoadBalancer) error {
 		if l.Spec.ClassName != "gold" {
 			return errors.New(l.Spec.ClassName)
 		}
 		return nil
 	})
-	w.announced("web")
+	w.waitForAddressAnnotation("web")
 	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/expose-nodeport":"yes"}}}`)
-	if note := w.says("web", clusterv1.ReasonInvalid); !strings.Contains(note, "expose-nodeport") {
+	if note := w.waitForReason("web", clusterv1.ReasonInvalid); !strings.Contains(note, "expose-nodeport") {
 		t.Errorf("unexpected event note %q", note)
 	}
-	w.manager.set(func(m *manager) { m.keep = true })
+	w.manager.set(func(m *fakeManager) { m.keepFinalizers = true })
 	w.delete("web")
-	w.lbDeleting("web")
+	w.waitForLBTerminating("web")
 	if s, err := w.get(t.Context(), "web"); err != nil || !slices.Contains(s.Finalizers, service.OwnFinalizer) {
 		t.Errorf("Service was released before its LoadBalancer was deleted: error %v, finalizers %q", err, s.Finalizers)
 	}
-	w.manager.set(func(m *manager) { m.keep = false })
-	w.gone("web")
+	w.manager.set(func(m *fakeManager) { m.keepFinalizers = false })
+	w.waitForDeleted("web")
 	if s, err := w.get(t.Context(), "quiet"); err != nil || len(s.Finalizers)+len(s.Annotations)+len(s.Status.Conditions) > 0 {
 		t.Errorf("Service without the annotation was modified: %v, %+v", err, s)
 	}
@@ -94,25 +94,25 @@ func TestANodePortThatAsksIsServed(t *testing.T) {
 
 // A Service keeps its LoadBalancer and address when it changes between LoadBalancer and exposed
 // NodePort.
-func TestAnAddressSurvivesAnotherType(t *testing.T) {
-	w := newWorld(t)
+func TestTypeChangeKeepsAddress(t *testing.T) {
+	w := newTestEnv(t)
 	w.create("web", func(s *v1.Service) { s.Annotations[v1alpha1.AnnotationExposeNodePort] = "true" })
-	address := w.published("web").Status.LoadBalancer.Ingress[0].IP
+	address := w.waitForPublished("web").Status.LoadBalancer.Ingress[0].IP
 	l, err := w.loadBalancer(t.Context(), "web")
 	w.must(err)
 	w.patch("web", `{"spec":{"type":"NodePort"}}`)
-	if got := w.announced("web"); got != address {
+	if got := w.waitForAddressAnnotation("web"); got != address {
 		t.Errorf("got address %s, want %s", got, address)
 	}
-	w.serviceThat("web", "has one finalizer", func(s *v1.Service) error {
+	w.waitForService("web", "has one finalizer", func(s *v1.Service) error {
 		if len(s.Finalizers) != 1 || len(s.Status.LoadBalancer.Ingress) > 0 {
 			return errors.New("cleanup is incomplete")
 		}
 		return nil
 	})
 	w.patch("web", `{"spec":{"type":"LoadBalancer"}}`)
-	s := w.serviceThat("web", "is published only in its status", func(s *v1.Service) error {
-		if len(s.Status.LoadBalancer.Ingress) == 0 || s.Annotations[v1alpha1.AnnotationPublished] != "" || !service.Holds(s, service.InStatus) {
+	s := w.waitForService("web", "is published only in its status", func(s *v1.Service) error {
+		if len(s.Status.LoadBalancer.Ingress) == 0 || s.Annotations[v1alpha1.AnnotationPublishedAddresses] != "" || !service.IsClaimed(s, service.InStatus) {
 			return fmt.Errorf("annotations %v", s.Annotations)
 		}
 		return nil
@@ -124,14 +124,14 @@ func TestAnAddressSurvivesAnotherType(t *testing.T) {
 	}
 	// Force-deleting the Service also deletes its LoadBalancer.
 	w.patch("web", `{"spec":{"type":"NodePort"}}`)
-	w.announced("web")
+	w.waitForAddressAnnotation("web")
 	w.delete("web")
-	w.patchGone("web", `{"metadata":{"finalizers":null}}`)
-	w.gone("web")
+	w.patchUntilDeleted("web", `{"metadata":{"finalizers":null}}`)
+	w.waitForDeleted("web")
 }
 
 // patchUntilDeleted patches a Service while it has finalizers, and waits for its deletion.
-func (w *world) patchGone(name, merge string) {
+func (w *testEnv) patchUntilDeleted(name, merge string) {
 	w.Helper()
 	w.eventually("a patch of "+name, func(ctx context.Context) error {
 		s, err := w.get(ctx, name)

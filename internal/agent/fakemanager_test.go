@@ -17,30 +17,30 @@ import (
 
 // fakeManager stands in for the hub's manager. It allocates an address to each LoadBalancer, marks
 // it Programmed, and removes its finalizer on deletion.
-type manager struct {
+type fakeManager struct {
 	testing.TB
 	api       client.WithWatch
 	namespace string
 	stop      func()
 
-	mu      sync.Mutex
-	refuse  map[string]refusal // by the Service's name
-	keep    bool
-	granted map[types.UID]string
-	next    int
-	changed chan struct{}
+	mu             sync.Mutex
+	reject         map[string]rejection // by the Service's name
+	keepFinalizers bool
+	allocated      map[types.UID]string
+	next           int
+	changed        chan struct{}
 }
 
-type refusal struct{ condition, reason, message string }
+type rejection struct{ condition, reason, message string }
 
-func playManager(t testing.TB, api client.WithWatch, namespace string) *manager {
+func startFakeManager(t testing.TB, api client.WithWatch, namespace string) *fakeManager {
 	ctx, cancel := context.WithCancel(context.Background())
-	m := &manager{TB: t, api: api, namespace: namespace, refuse: map[string]refusal{}, granted: map[types.UID]string{}, changed: make(chan struct{}, 1)}
+	m := &fakeManager{TB: t, api: api, namespace: namespace, reject: map[string]rejection{}, allocated: map[types.UID]string{}, changed: make(chan struct{}, 1)}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		for ctx.Err() == nil {
-			m.round(ctx)
+			m.listAndWatch(ctx)
 		}
 	}()
 	m.stop = func() {
@@ -51,7 +51,7 @@ func playManager(t testing.TB, api client.WithWatch, namespace string) *manager 
 }
 
 // set changes the fake's behavior and reconciles all LoadBalancers again.
-func (m *manager) set(change func(*manager)) {
+func (m *fakeManager) set(change func(*fakeManager)) {
 	m.mu.Lock()
 	change(m)
 	m.mu.Unlock()
@@ -62,7 +62,7 @@ func (m *manager) set(change func(*manager)) {
 }
 
 // listAndWatch reconciles LoadBalancers until the watch ends or set is called.
-func (m *manager) round(ctx context.Context) {
+func (m *fakeManager) listAndWatch(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	list := &clusterv1.LoadBalancerList{}
@@ -71,7 +71,7 @@ func (m *manager) round(ctx context.Context) {
 		return
 	}
 	for i := range list.Items {
-		m.answer(ctx, &list.Items[i])
+		m.reconcile(ctx, &list.Items[i])
 	}
 	w, err := m.api.Watch(ctx, &clusterv1.LoadBalancerList{}, client.InNamespace(m.namespace), &client.ListOptions{Raw: &metav1.ListOptions{ResourceVersion: list.ResourceVersion}})
 	if err != nil {
@@ -86,7 +86,7 @@ func (m *manager) round(ctx context.Context) {
 			if !ok || !isLB {
 				return
 			}
-			m.answer(ctx, l)
+			m.reconcile(ctx, l)
 		case <-m.changed:
 			return
 		case <-ctx.Done():
@@ -95,7 +95,7 @@ func (m *manager) round(ctx context.Context) {
 	}
 }
 
-func (m *manager) pause(ctx context.Context) {
+func (m *fakeManager) pause(ctx context.Context) {
 	t := time.NewTimer(20 * time.Millisecond) // retry interval while the API server is down
 	defer t.Stop()
 	select {
@@ -104,11 +104,11 @@ func (m *manager) pause(ctx context.Context) {
 	}
 }
 
-func (m *manager) answer(ctx context.Context, l *clusterv1.LoadBalancer) {
+func (m *fakeManager) reconcile(ctx context.Context, l *clusterv1.LoadBalancer) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if l.DeletionTimestamp != nil {
-		if !m.keep && len(l.Finalizers) > 0 {
+		if !m.keepFinalizers && len(l.Finalizers) > 0 {
 			next := l.DeepCopy()
 			next.Finalizers = nil
 			_ = m.api.Patch(ctx, next, client.MergeFrom(l)) // retried after the next list
@@ -116,31 +116,31 @@ func (m *manager) answer(ctx context.Context, l *clusterv1.LoadBalancer) {
 		return
 	}
 	next := l.DeepCopy()
-	next.Status = m.judge(l)
+	next.Status = m.desiredStatus(l)
 	if !equality.Semantic.DeepEqual(next.Status, l.Status) {
 		_ = m.api.Status().Patch(ctx, next, client.MergeFrom(l))
 	}
 }
 
-func (m *manager) judge(l *clusterv1.LoadBalancer) clusterv1.LoadBalancerStatus {
+func (m *fakeManager) desiredStatus(l *clusterv1.LoadBalancer) clusterv1.LoadBalancerStatus {
 	s := *l.Status.DeepCopy()
 	set := func(kind string, status metav1.ConditionStatus, reason, message string) {
 		meta.SetStatusCondition(&s.Conditions, metav1.Condition{Type: kind, Status: status, Reason: reason, Message: message, ObservedGeneration: l.Generation})
 	}
-	for name, r := range m.refuse {
+	for name, r := range m.reject {
 		if l.Annotations["fairlead.dev/origin"] == "Service/"+originNamespace(m.namespace)+"/"+name {
 			set(r.condition, metav1.ConditionFalse, r.reason, r.message)
 			return s
 		}
 	}
-	address, ok := m.granted[l.UID]
+	address, ok := m.allocated[l.UID]
 	if !ok {
 		m.next++
 		address = fmt.Sprintf("198.51.%d.%d", 100+m.next/250, 1+m.next%250)
 		if len(l.Spec.Addresses) > 0 {
 			address = l.Spec.Addresses[0]
 		}
-		m.granted[l.UID] = address
+		m.allocated[l.UID] = address
 	}
 	s.Addresses = []clusterv1.LoadBalancerAddress{{Type: clusterv1.AddressTypeIP, Value: address, Family: clusterv1.IPv4, Pool: "public"}}
 	s.Targets = []clusterv1.TargetStatus{{Name: "nodes-0"}}

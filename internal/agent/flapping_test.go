@@ -16,9 +16,9 @@ import (
 
 // Services whose type changes ten times per second converge on the final type with a bounded number
 // of writes.
-func TestServicesThatFlapBetweenTypesEndInTheLast(t *testing.T) {
+func TestRapidTypeChangesConverge(t *testing.T) {
 	const changes, interval, mostForOne = 30, 100 * time.Millisecond, 6
-	w := newWorld(t)
+	w := newTestEnv(t)
 	types := []v1.ServiceType{v1.ServiceTypeLoadBalancer, v1.ServiceTypeClusterIP, v1.ServiceTypeNodePort}
 	asks := func(s *v1.Service) { s.Annotations[v1alpha1.AnnotationExposeNodePort] = "true" }
 	names := []string{"loadbalancer", "clusterip", "nodeport"} // named after their final type
@@ -26,8 +26,8 @@ func TestServicesThatFlapBetweenTypesEndInTheLast(t *testing.T) {
 		w.create(name, asks)
 	}
 	w.create("stays", asks)
-	address := w.published("stays").Status.LoadBalancer.Ingress[0].IP
-	count := w.count()
+	address := w.waitForPublished("stays").Status.LoadBalancer.Ingress[0].IP
+	count := w.countWrites()
 	pace := time.NewTicker(interval)
 	defer pace.Stop()
 	for i := range changes {
@@ -38,31 +38,31 @@ func TestServicesThatFlapBetweenTypesEndInTheLast(t *testing.T) {
 		// This Service alternates between two exposed types, so it keeps its address.
 		w.patch("stays", fmt.Sprintf(`{"spec":{"type":%q}}`, types[2*(i%2)]))
 	}
-	w.serviceThat("loadbalancer", "is published only in its status", func(s *v1.Service) error {
-		if s.Spec.Type != v1.ServiceTypeLoadBalancer || len(s.Status.LoadBalancer.Ingress) != 1 || s.Annotations[v1alpha1.AnnotationPublished] != "" || !slices.Equal(s.Finalizers, []string{service.Finalizer}) {
+	w.waitForService("loadbalancer", "is published only in its status", func(s *v1.Service) error {
+		if s.Spec.Type != v1.ServiceTypeLoadBalancer || len(s.Status.LoadBalancer.Ingress) != 1 || s.Annotations[v1alpha1.AnnotationPublishedAddresses] != "" || !slices.Equal(s.Finalizers, []string{service.Finalizer}) {
 			return fmt.Errorf("type %s, annotations %v", s.Spec.Type, s.Annotations)
 		}
-		return w.sendsTo(s, s.Status.LoadBalancer.Ingress[0].IP)
+		return w.checkLoadBalancer(s, s.Status.LoadBalancer.Ingress[0].IP)
 	})
-	w.released("clusterip")
+	w.waitForReleased("clusterip")
 	for _, name := range []string{"nodeport", "stays"} {
-		s := w.serviceThat(name, "is published only in its annotation", func(s *v1.Service) error {
-			if len(s.Status.LoadBalancer.Ingress) > 0 || s.Annotations[v1alpha1.AnnotationPublished] == "" || !slices.Equal(s.Finalizers, []string{service.OwnFinalizer}) {
+		s := w.waitForService(name, "is published only in its annotation", func(s *v1.Service) error {
+			if len(s.Status.LoadBalancer.Ingress) > 0 || s.Annotations[v1alpha1.AnnotationPublishedAddresses] == "" || !slices.Equal(s.Finalizers, []string{service.OwnFinalizer}) {
 				return fmt.Errorf("type %s, annotations %v", s.Spec.Type, s.Annotations)
 			}
-			return w.sendsTo(s, s.Annotations[v1alpha1.AnnotationPublished])
+			return w.checkLoadBalancer(s, s.Annotations[v1alpha1.AnnotationPublishedAddresses])
 		})
-		if got := s.Annotations[v1alpha1.AnnotationPublished]; name == "stays" && got != address {
+		if got := s.Annotations[v1alpha1.AnnotationPublishedAddresses]; name == "stays" && got != address {
 			t.Errorf("got address %s, want %s", got, address)
 		}
 	}
 	if got := count.writes(); len(got) > 4*changes*mostForOne {
-		t.Errorf("%d changes cost %d writes:%s", 4*changes, len(got), show(got))
+		t.Errorf("%d changes cost %d writes:%s", 4*changes, len(got), formatWrites(got))
 	} else {
 		t.Logf("%d changes cost %d writes", 4*changes, len(got))
 	}
 	w.create("later")
-	w.says("later", clusterv1.ReasonProgrammed) // the agent has now processed the earlier changes
+	w.waitForReason("later", clusterv1.ReasonProgrammed) // the agent has now processed the earlier changes
 	for _, x := range count.writes() {
 		if slices.Contains(append(names, "stays"), x.Name) && x.Resource == "services" {
 			t.Errorf("unexpected write after convergence: %s %s %s", x.Verb, x.Resource, x.Name)
@@ -72,7 +72,7 @@ func TestServicesThatFlapBetweenTypesEndInTheLast(t *testing.T) {
 
 // checkLoadBalancer returns an error unless the Service's LoadBalancer has the given address and
 // the current node port.
-func (w *world) sendsTo(s *v1.Service, address string) error {
+func (w *testEnv) checkLoadBalancer(s *v1.Service, address string) error {
 	l, err := w.loadBalancer(w.Context(), s.Name)
 	switch {
 	case err != nil:

@@ -18,7 +18,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-func (w *world) service(name string, change ...func(*v1.Service)) *v1.Service {
+func (w *testEnv) service(name string, change ...func(*v1.Service)) *v1.Service {
 	s := &v1.Service{
 		ObjectMeta: metav1.ObjectMeta{Namespace: w.namespace, Name: name, Annotations: map[string]string{}},
 		Spec: v1.ServiceSpec{
@@ -32,41 +32,41 @@ func (w *world) service(name string, change ...func(*v1.Service)) *v1.Service {
 	return s
 }
 
-func (w *world) create(name string, change ...func(*v1.Service)) *v1.Service {
+func (w *testEnv) create(name string, change ...func(*v1.Service)) *v1.Service {
 	w.Helper()
 	s := w.service(name, change...)
 	w.must(w.tenant.api.Create(w.Context(), s))
 	return s
 }
 
-func (w *world) patch(name, merge string) {
+func (w *testEnv) patch(name, merge string) {
 	w.Helper()
 	w.must(w.tenant.api.Patch(w.Context(), w.service(name), client.RawPatch(types.MergePatchType, []byte(merge))))
 }
 
-func (w *world) delete(name string) {
+func (w *testEnv) delete(name string) {
 	w.Helper()
 	w.must(w.tenant.api.Delete(w.Context(), w.service(name)))
 }
 
-func (w *world) get(ctx context.Context, name string) (*v1.Service, error) {
+func (w *testEnv) get(ctx context.Context, name string) (*v1.Service, error) {
 	s := w.service(name)
 	return s, w.tenant.api.Get(ctx, client.ObjectKeyFromObject(s), s)
 }
 
-func (w *world) lbKey(name string) types.NamespacedName {
+func (w *testEnv) lbKey(name string) types.NamespacedName {
 	return types.NamespacedName{Namespace: w.hubNamespace, Name: service.Name(types.NamespacedName{Namespace: w.namespace, Name: name})}
 }
 
-func (w *world) loadBalancer(ctx context.Context, name string) (*clusterv1.LoadBalancer, error) {
+func (w *testEnv) loadBalancer(ctx context.Context, name string) (*clusterv1.LoadBalancer, error) {
 	l := &clusterv1.LoadBalancer{}
 	return l, w.hub.api.Get(ctx, w.lbKey(name), l)
 }
 
 // waitForPublished waits for an address in a Service's status.
-func (w *world) published(name string) *v1.Service {
+func (w *testEnv) waitForPublished(name string) *v1.Service {
 	w.Helper()
-	return w.serviceThat(name, "is published", func(s *v1.Service) error {
+	return w.waitForService(name, "is published", func(s *v1.Service) error {
 		if len(s.Status.LoadBalancer.Ingress) == 0 {
 			return errors.New("no address")
 		}
@@ -74,7 +74,7 @@ func (w *world) published(name string) *v1.Service {
 	})
 }
 
-func (w *world) serviceThat(name, what string, f func(*v1.Service) error) *v1.Service {
+func (w *testEnv) waitForService(name, what string, f func(*v1.Service) error) *v1.Service {
 	w.Helper()
 	var s *v1.Service
 	w.eventually("Service "+name+" that "+what, func(ctx context.Context) (err error) {
@@ -89,7 +89,7 @@ func (w *world) serviceThat(name, what string, f func(*v1.Service) error) *v1.Se
 	return s
 }
 
-func (w *world) loadBalancerThat(name, what string, f func(*clusterv1.LoadBalancer) error) *clusterv1.LoadBalancer {
+func (w *testEnv) waitForLoadBalancer(name, what string, f func(*clusterv1.LoadBalancer) error) *clusterv1.LoadBalancer {
 	w.Helper()
 	var l *clusterv1.LoadBalancer
 	w.eventually("LoadBalancer of "+name+" that "+what, func(ctx context.Context) (err error) {
@@ -102,16 +102,16 @@ func (w *world) loadBalancerThat(name, what string, f func(*clusterv1.LoadBalanc
 }
 
 // waitForDeleted waits until neither the Service nor its LoadBalancer exists.
-func (w *world) gone(name string) {
+func (w *testEnv) waitForDeleted(name string) {
 	w.Helper()
 	w.eventually("Service "+name+" to be deleted", func(ctx context.Context) error {
 		_, err := w.get(ctx, name)
 		return absent(err)
 	})
-	w.lbGone(name)
+	w.waitForLBDeleted(name)
 }
 
-func (w *world) lbGone(name string) {
+func (w *testEnv) waitForLBDeleted(name string) {
 	w.Helper()
 	w.eventually("LoadBalancer of "+name+" to be deleted", func(ctx context.Context) error {
 		_, err := w.loadBalancer(ctx, name)
@@ -119,9 +119,9 @@ func (w *world) lbGone(name string) {
 	})
 }
 
-func (w *world) lbDeleting(name string) {
+func (w *testEnv) waitForLBTerminating(name string) {
 	w.Helper()
-	w.loadBalancerThat(name, "is being deleted", func(l *clusterv1.LoadBalancer) error {
+	w.waitForLoadBalancer(name, "is being deleted", func(l *clusterv1.LoadBalancer) error {
 		if l.DeletionTimestamp == nil {
 			return errors.New("no deletionTimestamp")
 		}
@@ -138,22 +138,22 @@ func absent(err error) error {
 
 // waitForReleased waits until the agent has removed its fields from a Service and deleted the
 // LoadBalancer.
-func (w *world) released(name string) {
+func (w *testEnv) waitForReleased(name string) {
 	w.Helper()
-	w.serviceThat(name, "is released", func(s *v1.Service) error {
-		if left(s) {
+	w.waitForService(name, "is released", func(s *v1.Service) error {
+		if hasAgentFields(s) {
 			return errors.New("cleanup is incomplete")
 		}
 		return nil
 	})
-	w.lbGone(name)
+	w.waitForLBDeleted(name)
 }
 
 // waitForReason waits for a condition and an event with the given reason, and returns the event's
 // note.
-func (w *world) says(name, reason string) string {
+func (w *testEnv) waitForReason(name, reason string) string {
 	w.Helper()
-	s := w.serviceThat(name, "has reason "+reason, func(s *v1.Service) error {
+	s := w.waitForService(name, "has reason "+reason, func(s *v1.Service) error {
 		c := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed)
 		if c == nil || c.Reason != reason {
 			return errors.New("unexpected condition")
@@ -173,7 +173,7 @@ func (w *world) says(name, reason string) string {
 	return note
 }
 
-func (w *world) events(ctx context.Context, s *v1.Service) []eventsv1.Event {
+func (w *testEnv) events(ctx context.Context, s *v1.Service) []eventsv1.Event {
 	list := &eventsv1.EventList{}
 	if err := w.tenant.api.List(ctx, list, client.InNamespace(w.namespace)); err != nil {
 		return nil
@@ -188,20 +188,20 @@ func (w *world) events(ctx context.Context, s *v1.Service) []eventsv1.Event {
 }
 
 // writeCounter tracks the agent's writes to both clusters.
-type tally struct {
-	w           *world
+type writeCounter struct {
+	w           *testEnv
 	hub, tenant int64
 }
 
-func (w *world) count() *tally {
+func (w *testEnv) countWrites() *writeCounter {
 	w.Helper()
-	t := &tally{w: w}
+	t := &writeCounter{w: w}
 	t.writes()
 	return t
 }
 
 // writes returns the writes since the last call, except those to Leases.
-func (t *tally) writes() []testkit.Write {
+func (t *writeCounter) writes() []testkit.Write {
 	t.w.Helper()
 	var out []testkit.Write
 	for _, side := range []struct {
@@ -224,7 +224,7 @@ func (t *tally) writes() []testkit.Write {
 	return out
 }
 
-func show(writes []testkit.Write) string {
+func formatWrites(writes []testkit.Write) string {
 	text := ""
 	for _, x := range writes {
 		text += fmt.Sprintf("\n%s %s %s %d", x.Verb, x.Resource, x.Name, x.StatusCode)

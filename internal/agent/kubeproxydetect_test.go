@@ -20,15 +20,15 @@ import (
 
 // waitForHealthCheck waits until the Node TargetGroup has the given health check and number of
 // targets.
-func (w *world) checked(kind clusterv1.HealthCheckType, port int32, targets int) *v1alpha1.TargetGroup {
+func (w *testEnv) waitForHealthCheck(kind clusterv1.HealthCheckType, port int32, targets int) *v1alpha1.TargetGroup {
 	w.Helper()
-	return w.checkedIn(soon, kind, port, targets)
+	return w.waitForHealthCheckWithin(waitTimeout, kind, port, targets)
 }
 
 // waitForHealthCheckWithin is like waitForHealthCheck with a custom timeout.
-func (w *world) checkedIn(most time.Duration, kind clusterv1.HealthCheckType, port int32, targets int) (g *v1alpha1.TargetGroup) {
+func (w *testEnv) waitForHealthCheckWithin(limit time.Duration, kind clusterv1.HealthCheckType, port int32, targets int) (g *v1alpha1.TargetGroup) {
 	w.Helper()
-	poll.Eventually(w, most, fmt.Sprintf("%d nodes to be checked by %s:%d", targets, kind, port), func(ctx context.Context) error {
+	poll.Eventually(w, limit, fmt.Sprintf("%d nodes to be checked by %s:%d", targets, kind, port), func(ctx context.Context) error {
 		g = &v1alpha1.TargetGroup{}
 		if err := w.hub.api.Get(ctx, client.ObjectKey{Namespace: w.hubNamespace, Name: "nodes-0"}, g); err != nil {
 			return err
@@ -37,7 +37,7 @@ func (w *world) checkedIn(most time.Duration, kind clusterv1.HealthCheckType, po
 		if c == nil || c.Type != kind || c.Port != port || len(g.Spec.Targets) != targets {
 			return fmt.Errorf("got %d targets and health check %+v", len(g.Spec.Targets), c)
 		}
-		if by := g.CheckedByPort(); (by != "") != (kind == clusterv1.HealthCheckTCP) {
+		if by := g.TCPFallbackReason(); (by != "") != (kind == clusterv1.HealthCheckTCP) {
 			return fmt.Errorf("unexpected fallback annotation %q", by)
 		}
 		return nil
@@ -47,24 +47,24 @@ func (w *world) checkedIn(most time.Duration, kind clusterv1.HealthCheckType, po
 
 // Nodes that refuse connections to kube-proxy's health port get TCP checks until kube-proxy
 // appears.
-func TestNodesWithoutKubeProxyAreCheckedAtTheirPorts(t *testing.T) {
-	w := newWorld(t)
+func TestTCPCheckFallbackWithoutKubeProxy(t *testing.T) {
+	w := newTestEnv(t)
 	w.must(w.tenant.api.DeleteAllOf(t.Context(), &eventsv1.Event{}, client.InNamespace(metav1.NamespaceDefault)))
 	w.addNode("n1", "127.97.32.1")
 	w.addNode("n2", "127.97.32.2")
-	w.checked(clusterv1.HealthCheckHTTP, 10256, 2)
-	sick := func(names ...string) string {
+	w.waitForHealthCheck(clusterv1.HealthCheckHTTP, 10256, 2)
+	unhealthy := func(names ...string) string {
 		var all []string
 		for _, n := range names {
 			all = append(all, fmt.Sprintf(`{"name":%q,"uid":%q,"state":"unhealthy","since":"2026-01-01T00:00:00Z"}`, n, n))
 		}
 		return "[" + strings.Join(all, ",") + "]"
 	}
-	count := w.count()
-	w.health("1/2", sick("n1"))
-	w.health("0/2", sick("n1", "n2"))
-	w.checked(clusterv1.HealthCheckTCP, 0, 2)
-	if note := w.told(v1alpha1.ReasonTCPHealthCheckFallback); !strings.Contains(note, "10256") {
+	count := w.countWrites()
+	w.setNodeHealth("1/2", unhealthy("n1"))
+	w.setNodeHealth("0/2", unhealthy("n1", "n2"))
+	w.waitForHealthCheck(clusterv1.HealthCheckTCP, 0, 2)
+	if note := w.waitForClusterEvent(v1alpha1.ReasonTCPHealthCheckFallback); !strings.Contains(note, "10256") {
 		t.Errorf("unexpected event note %q", note)
 	}
 	groups := 0
@@ -78,21 +78,21 @@ func TestNodesWithoutKubeProxyAreCheckedAtTheirPorts(t *testing.T) {
 	}
 
 	// The fallback survives new Nodes, an agent restart and manual edits of the TargetGroup.
-	w.health("3/3", "[]")
+	w.setNodeHealth("3/3", "[]")
 	w.addNode("n3", "127.97.32.3")
-	w.checked(clusterv1.HealthCheckTCP, 0, 3)
+	w.waitForHealthCheck(clusterv1.HealthCheckTCP, 0, 3)
 	w.stop()
 	w.start()
 	w.addNode("n4", "127.97.32.4")
-	g := w.checked(clusterv1.HealthCheckTCP, 0, 4)
+	g := w.waitForHealthCheck(clusterv1.HealthCheckTCP, 0, 4)
 	was := g.DeepCopy()
 	g.Annotations = nil
 	w.must(w.hub.api.Patch(t.Context(), g, client.MergeFrom(was)))
-	w.checked(clusterv1.HealthCheckTCP, 0, 4)
+	w.waitForHealthCheck(clusterv1.HealthCheckTCP, 0, 4)
 	was = g.DeepCopy()
 	g.Spec.HealthCheck = nil
 	w.must(w.hub.api.Patch(t.Context(), g, client.MergeFrom(was)))
-	w.checked(clusterv1.HealthCheckTCP, 0, 4)
+	w.waitForHealthCheck(clusterv1.HealthCheckTCP, 0, 4)
 
 	for i := range 3 {
 		l, err := net.Listen("tcp", fmt.Sprintf("127.97.32.%d:10256", i+1))
@@ -106,7 +106,7 @@ func TestNodesWithoutKubeProxyAreCheckedAtTheirPorts(t *testing.T) {
 			}
 		})
 	}
-	w.checkedIn(2*soon, clusterv1.HealthCheckHTTP, 10256, 4) // switching back takes up to 50s
+	w.waitForHealthCheckWithin(2*waitTimeout, clusterv1.HealthCheckHTTP, 10256, 4) // switching back takes up to 50s
 	w.eventually("the recovery event", func(ctx context.Context) error {
 		list := &eventsv1.EventList{}
 		if err := w.tenant.api.List(ctx, list, client.InNamespace(metav1.NamespaceDefault)); err != nil {

@@ -28,35 +28,35 @@ const (
 // leaseRenewer renews the agent's Lease in the hub. Before each renewal it checks that neither
 // cluster was replaced and that the hub was not restored. If the check fails, it ends the Session,
 // and the agent restarts with fresh caches.
-type lease struct {
-	contact *Contact
-	bond    *Bond
+type leaseRenewer struct {
+	registrar *Registrar
+	session   *Session
 	// trigger requests an immediate renewal.
-	now     chan struct{}
+	trigger chan struct{}
 	log     *slog.Logger
 	metrics *syncer.Metrics
 
 	// newest returns the most recently changed objects in the hub cache.
 	newest func(context.Context) ([]client.Object, error)
 
-	wrote metav1.MicroTime
+	lastRenewal metav1.MicroTime
 }
 
 // Start renews the Lease until ctx is done or the Session becomes invalid.
-func (l *lease) Start(ctx context.Context) error {
+func (l *leaseRenewer) Start(ctx context.Context) error {
 	for {
 		wait := leasePeriod
-		switch broken, err := l.renew(ctx); {
-		case broken != nil && ctx.Err() == nil:
-			return broken
+		switch sessionErr, err := l.renew(ctx); {
+		case sessionErr != nil && ctx.Err() == nil:
+			return sessionErr
 		case err != nil:
-			l.log.Warn("failed to renew the agent's Lease in the hub", "namespace", l.contact.namespace, "err", err)
+			l.log.Warn("failed to renew the agent's Lease in the hub", "namespace", l.registrar.namespace, "err", err)
 			wait = leaseRetry
 		}
 		t := time.NewTimer(wait)
 		select {
 		case <-t.C:
-		case <-l.now:
+		case <-l.trigger:
 			t.Stop()
 		case <-ctx.Done():
 			t.Stop()
@@ -66,48 +66,48 @@ func (l *lease) Start(ctx context.Context) error {
 }
 
 // renewNow requests an immediate renewal without blocking.
-func (l *lease) soon() {
+func (l *leaseRenewer) renewNow() {
 	select {
-	case l.now <- struct{}{}:
+	case l.trigger <- struct{}{}:
 	default:
 	}
 }
 
 // renew validates the Session and renews the Lease. sessionErr ends the Session, whereas err can be
 // retried.
-func (l *lease) renew(ctx context.Context) (broken, err error) {
-	s, err := l.contact.look(ctx)
+func (l *leaseRenewer) renew(ctx context.Context) (sessionErr, err error) {
+	s, err := l.registrar.readIdentity(ctx)
 	if err != nil && s.clusterUID != "" {
 		return nil, err
 	}
 	if err == nil { // An unreachable tenant cluster does not block the renewal.
-		if broken := l.bond.broken(s); broken != nil {
-			return broken, nil
+		if sessionErr := l.session.validate(s); sessionErr != nil {
+			return sessionErr, nil
 		}
 	}
-	if broken, err := l.outlived(ctx); broken != nil || err != nil {
-		return broken, err
+	if sessionErr, err := l.checkObjectRollback(ctx); sessionErr != nil || err != nil {
+		return sessionErr, err
 	}
-	is, err := l.contact.lease(ctx)
+	current, err := l.registrar.getLease(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if broken := l.older(is); broken != nil {
-		return broken, nil
+	if sessionErr := l.checkLeaseRollback(current); sessionErr != nil {
+		return sessionErr, nil
 	}
-	l.wrote, err = renewLease(ctx, l.contact.hub, l.contact.namespace, l.contact.instance, l.bond.clusterUID, l.bond.noted.Load())
+	l.lastRenewal, err = renewLease(ctx, l.registrar.hub, l.registrar.namespace, l.registrar.instance, l.session.clusterUID, l.session.syncedEpoch.Load())
 	l.metrics.RecordWrite(syncer.Hub, "lease", err)
 	if err != nil {
 		return nil, err
 	}
-	l.metrics.LeaseRenewed.Set(float64(l.wrote.Unix()))
+	l.metrics.LeaseRenewed.Set(float64(l.lastRenewal.Unix()))
 	return nil, nil
 }
 
 // checkLeaseRollback returns errHubRestored if the Lease in the hub lacks the last renewal.
-func (l *lease) older(is *coordinationv1.Lease) error {
-	if !l.wrote.IsZero() && (is == nil || is.Spec.RenewTime == nil || is.Spec.RenewTime.Before(&l.wrote)) {
-		return errOlderHub
+func (l *leaseRenewer) checkLeaseRollback(current *coordinationv1.Lease) error {
+	if !l.lastRenewal.IsZero() && (current == nil || current.Spec.RenewTime == nil || current.Spec.RenewTime.Before(&l.lastRenewal)) {
+		return errHubRestored
 	}
 	return nil
 }
@@ -115,7 +115,7 @@ func (l *lease) older(is *coordinationv1.Lease) error {
 // checkObjectRollback returns errHubRestored if a recently cached object is missing or older in the
 // hub. It compares individual objects because a restored hub's latest resource version may already
 // exceed the cached one. A concurrent deletion causes a harmless restart.
-func (l *lease) outlived(ctx context.Context) (broken, err error) {
+func (l *leaseRenewer) checkObjectRollback(ctx context.Context) (sessionErr, err error) {
 	known, err := l.newest(ctx)
 	if err != nil {
 		return nil, err
@@ -123,24 +123,24 @@ func (l *lease) outlived(ctx context.Context) (broken, err error) {
 	ctx, cancel := context.WithTimeout(ctx, leaseRetry)
 	defer cancel()
 	for _, k := range known {
-		is, ok := k.DeepCopyObject().(client.Object)
+		current, ok := k.DeepCopyObject().(client.Object)
 		if !ok {
 			continue
 		}
-		switch err := l.contact.hub.Get(ctx, client.ObjectKeyFromObject(k), is); {
+		switch err := l.registrar.hub.Get(ctx, client.ObjectKeyFromObject(k), current); {
 		case apierrors.IsNotFound(err):
-			return errOlderHub, nil
+			return errHubRestored, nil
 		case err != nil:
 			return nil, fmt.Errorf("reading %s in the hub: %w", k.GetName(), err)
-		case syncer.Older(is.GetResourceVersion(), k.GetResourceVersion()):
-			return errOlderHub, nil
+		case syncer.Older(current.GetResourceVersion(), k.GetResourceVersion()):
+			return errHubRestored, nil
 		}
 	}
 	return nil, nil
 }
 
 // getLease returns the agent's Lease in the hub, or nil if it does not exist.
-func (c *Contact) lease(ctx context.Context) (*coordinationv1.Lease, error) {
+func (c *Registrar) getLease(ctx context.Context) (*coordinationv1.Lease, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaseRetry)
 	defer cancel()
 	l := &coordinationv1.Lease{}
@@ -154,7 +154,7 @@ func (c *Contact) lease(ctx context.Context) (*coordinationv1.Lease, error) {
 }
 
 // leaseEpoch returns the epoch recorded on a Lease, or 0 if there is none.
-func notedEpoch(l *coordinationv1.Lease) int64 {
+func leaseEpoch(l *coordinationv1.Lease) int64 {
 	n, err := strconv.ParseInt(l.Annotations[v1alpha1.AnnotationEpoch], 10, 64)
 	if err != nil {
 		return 0 // forces a full resync
@@ -166,12 +166,12 @@ func notedEpoch(l *coordinationv1.Lease) int64 {
 func renewLease(ctx context.Context, hub client.Client, namespace, instance, clusterUID string, epoch int64) (metav1.MicroTime, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaseRetry)
 	defer cancel()
-	says := map[string]string{v1alpha1.AnnotationClusterUID: clusterUID, v1alpha1.AnnotationVersion: version.String()}
+	annotations := map[string]string{v1alpha1.AnnotationClusterUID: clusterUID, v1alpha1.AnnotationVersion: version.String()}
 	if epoch > 0 {
-		says[v1alpha1.AnnotationEpoch] = strconv.FormatInt(epoch, 10)
+		annotations[v1alpha1.AnnotationEpoch] = strconv.FormatInt(epoch, 10)
 	}
 	now := metav1.NewMicroTime(time.Now().Truncate(time.Microsecond))
-	a := apply.Lease(v1alpha1.AgentLease, namespace).WithAnnotations(says).WithSpec(apply.LeaseSpec().
+	a := apply.Lease(v1alpha1.AgentLease, namespace).WithAnnotations(annotations).WithSpec(apply.LeaseSpec().
 		WithHolderIdentity(instance).
 		WithLeaseDurationSeconds(int32(3 * leasePeriod / time.Second)).
 		WithRenewTime(now))
@@ -183,11 +183,11 @@ func renewLease(ctx context.Context, hub client.Client, namespace, instance, clu
 
 // recordRejectedCluster annotates the Lease to show that a second cluster tried to use the Tenant.
 // It does not change the Lease holder.
-func refusedOnLease(ctx context.Context, hub client.Client, namespace, clusterUID string) error {
+func recordRejectedCluster(ctx context.Context, hub client.Client, namespace, clusterUID string) error {
 	ctx, cancel := context.WithTimeout(ctx, leaseRetry)
 	defer cancel()
 	a := apply.Lease(v1alpha1.AgentLease, namespace).WithAnnotations(map[string]string{
-		v1alpha1.AnnotationRefused: clusterUID + " " + time.Now().UTC().Format(time.RFC3339),
+		v1alpha1.AnnotationRejectedCluster: clusterUID + " " + time.Now().UTC().Format(time.RFC3339),
 	})
 	if err := hub.Apply(ctx, a, client.FieldOwner(syncer.FieldManager+"-refused"), client.ForceOwnership); err != nil {
 		return fmt.Errorf("applying Lease %s: %w", v1alpha1.AgentLease, err)
@@ -197,28 +197,28 @@ func refusedOnLease(ctx context.Context, hub client.Client, namespace, clusterUI
 
 // onReconnect returns a config that calls notify when the API server responds after an outage,
 // during which it may have been restored or replaced.
-func onReturn(cfg *rest.Config, back func()) *rest.Config {
+func onReconnect(cfg *rest.Config, notify func()) *rest.Config {
 	cfg = rest.CopyConfig(cfg)
-	cfg.Wrap(func(rt http.RoundTripper) http.RoundTripper { return &returning{next: rt, back: back} })
+	cfg.Wrap(func(rt http.RoundTripper) http.RoundTripper { return &reconnectTransport{next: rt, notify: notify} })
 	return cfg
 }
 
-type returning struct {
-	next http.RoundTripper
-	back func()
-	away atomic.Bool
+type reconnectTransport struct {
+	next        http.RoundTripper
+	notify      func()
+	unreachable atomic.Bool
 }
 
 // WrappedRoundTripper gives client-go access to the underlying transport.
-func (r *returning) WrappedRoundTripper() http.RoundTripper { return r.next }
+func (r *reconnectTransport) WrappedRoundTripper() http.RoundTripper { return r.next }
 
-func (r *returning) RoundTrip(q *http.Request) (*http.Response, error) {
+func (r *reconnectTransport) RoundTrip(q *http.Request) (*http.Response, error) {
 	res, err := r.next.RoundTrip(q)
 	switch {
 	case err != nil && q.Context().Err() == nil:
-		r.away.Store(true)
-	case err == nil && res.StatusCode == http.StatusOK && r.away.CompareAndSwap(true, false):
-		r.back()
+		r.unreachable.Store(true)
+	case err == nil && res.StatusCode == http.StatusOK && r.unreachable.CompareAndSwap(true, false):
+		r.notify()
 	}
 	return res, err
 }

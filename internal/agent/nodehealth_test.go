@@ -17,14 +17,14 @@ import (
 )
 
 // setNodeHealth sets the status of the Node TargetGroup, as the manager would.
-func (w *world) health(members, targets string) {
+func (w *testEnv) setNodeHealth(members, targets string) {
 	w.Helper()
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: "nodes-0"}}
 	w.must(w.hub.api.Status().Patch(w.Context(), g, client.RawPatch(types.MergePatchType, []byte(`{"status":{"targetSummary":"`+members+`","targets":`+targets+`}}`))))
 }
 
 // waitForClusterEvent waits for a cluster-wide event with the given reason and returns its note.
-func (w *world) told(reason string) (note string) {
+func (w *testEnv) waitForClusterEvent(reason string) (note string) {
 	w.Helper()
 	w.eventually("an event "+reason, func(ctx context.Context) error {
 		list := &eventsv1.EventList{}
@@ -44,9 +44,9 @@ func (w *world) told(reason string) (note string) {
 
 // When all Nodes are unhealthy, the agent emits one warning and one recovery event, regardless of
 // the number of Services.
-func TestSickNodesAreToldOnceForAllServices(t *testing.T) {
+func TestUnhealthyNodesEmitOneEvent(t *testing.T) {
 	const services = 50
-	w := newWorld(t)
+	w := newTestEnv(t)
 	w.must(w.tenant.api.DeleteAllOf(t.Context(), &eventsv1.Event{}, client.InNamespace(metav1.NamespaceDefault)))
 	mute, err := net.Listen("tcp", "127.97.33.1:10256") // an open port prevents the fallback to TCP checks
 	w.must(err)
@@ -56,21 +56,21 @@ func TestSickNodesAreToldOnceForAllServices(t *testing.T) {
 		}
 	})
 	w.addNode("n1", "127.97.33.1")
-	w.group("nodes-0", "n1/127.97.33.1/Serving")
+	w.waitForGroup("nodes-0", "n1/127.97.33.1/Serving")
 	for i := range services {
 		w.create(fmt.Sprintf("web-%d", i))
 	}
 	for i := range services {
-		w.says(fmt.Sprintf("web-%d", i), clusterv1.ReasonProgrammed)
+		w.waitForReason(fmt.Sprintf("web-%d", i), clusterv1.ReasonProgrammed)
 	}
-	count := w.count()
-	w.health("0/1", `[{"name":"n1","uid":"x","state":"unhealthy","message":"connection refused","since":"2026-01-01T00:00:00Z"}]`)
-	if note := w.told(v1alpha1.ReasonTargetsUnhealthy); !strings.Contains(note, "no Node passes its health check (n1: connection refused)") {
+	count := w.countWrites()
+	w.setNodeHealth("0/1", `[{"name":"n1","uid":"x","state":"unhealthy","message":"connection refused","since":"2026-01-01T00:00:00Z"}]`)
+	if note := w.waitForClusterEvent(v1alpha1.ReasonTargetsUnhealthy); !strings.Contains(note, "no Node passes its health check (n1: connection refused)") {
 		t.Errorf("unexpected event note %q", note)
 	}
-	w.health("1/1", `[]`)
-	w.told(clusterv1.ReasonAsExpected)
+	w.setNodeHealth("1/1", `[]`)
+	w.waitForClusterEvent(clusterv1.ReasonAsExpected)
 	if got := count.writes(); len(got) != 2 {
-		t.Errorf("%d writes for %d Services:%s", len(got), services, show(got))
+		t.Errorf("%d writes for %d Services:%s", len(got), services, formatWrites(got))
 	}
 }

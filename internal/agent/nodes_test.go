@@ -13,7 +13,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-func (w *world) addNode(name, address string) *v1.Node {
+func (w *testEnv) addNode(name, address string) *v1.Node {
 	w.Helper()
 	n := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{v1.LabelTopologyZone: "a"}}}
 	w.must(w.tenant.api.Create(w.Context(), n))
@@ -26,7 +26,7 @@ func (w *world) addNode(name, address string) *v1.Node {
 	return n
 }
 
-func (w *world) patchNode(name, subresource, merge string) {
+func (w *testEnv) patchNode(name, subresource, merge string) {
 	w.Helper()
 	n := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}
 	p := client.RawPatch(types.MergePatchType, []byte(merge))
@@ -39,7 +39,7 @@ func (w *world) patchNode(name, subresource, merge string) {
 
 // waitForGroup waits until a TargetGroup has exactly the given targets, written as
 // name/address/state.
-func (w *world) group(name string, want ...string) {
+func (w *testEnv) waitForGroup(name string, want ...string) {
 	w.Helper()
 	w.eventually(fmt.Sprintf("TargetGroup %s with %q", name, want), func(ctx context.Context) error {
 		g := &v1alpha1.TargetGroup{}
@@ -61,54 +61,54 @@ func (w *world) group(name string, want ...string) {
 }
 
 func TestNodesAreTargets(t *testing.T) {
-	w := newWorld(t)
-	w.group("nodes-0") // the group exists even without Nodes
+	w := newTestEnv(t)
+	w.waitForGroup("nodes-0") // the group exists even without Nodes
 	w.addNode("n1", "10.0.0.1")
 	w.addNode("n2", "10.0.0.2")
-	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
+	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
 	w.patchNode("n2", "", `{"spec":{"taints":[{"key":"ToBeDeletedByClusterAutoscaler","effect":"NoSchedule"}]}}`)
-	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining")
+	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining")
 	w.patchNode("n1", "", `{"metadata":{"labels":{"node.kubernetes.io/exclude-from-external-load-balancers":""}}}`)
-	w.group("nodes-0", "n2/10.0.0.2/Serving") // the last Node serves despite the autoscaler's taint
+	w.waitForGroup("nodes-0", "n2/10.0.0.2/Serving") // the last Node serves despite the autoscaler's taint
 	w.patchNode("n1", "", `{"metadata":{"labels":{"node.kubernetes.io/exclude-from-external-load-balancers":null},"annotations":{"loadbalancer.cluster.x-k8s.io/disabled":""}}}`)
-	w.group("nodes-0", "n1/10.0.0.1/Draining", "n2/10.0.0.2/Serving")
+	w.waitForGroup("nodes-0", "n1/10.0.0.1/Draining", "n2/10.0.0.2/Serving")
 	w.must(w.tenant.api.Delete(t.Context(), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}))
-	w.group("nodes-0", "n2/10.0.0.2/Serving")
+	w.waitForGroup("nodes-0", "n2/10.0.0.2/Serving")
 	// The agent reverts manual changes to the TargetGroup.
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: "nodes-0"}}
 	w.must(w.hub.api.Patch(t.Context(), g, client.RawPatch(types.MergePatchType, []byte(`{"metadata":{"labels":null},"spec":{"targets":[]}}`))))
-	w.group("nodes-0", "n2/10.0.0.2/Serving")
+	w.waitForGroup("nodes-0", "n2/10.0.0.2/Serving")
 	w.must(w.hub.api.Delete(t.Context(), g))
-	w.group("nodes-0", "n2/10.0.0.2/Serving")
+	w.waitForGroup("nodes-0", "n2/10.0.0.2/Serving")
 }
 
-func TestWhyANodeDrainsIsFollowed(t *testing.T) {
-	w := newWorld(t)
+func TestDrainFollowsTaintAndAnnotation(t *testing.T) {
+	w := newTestEnv(t)
 	w.addNode("n1", "10.0.0.1")
 	w.addNode("n2", "10.0.0.2")
 	w.patchNode("n2", "", `{"spec":{"taints":[{"key":"ToBeDeletedByClusterAutoscaler","effect":"NoSchedule"}]}}`)
-	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining")
+	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining")
 	w.patchNode("n2", "", `{"spec":{"taints":[{"key":"ToBeDeletedByClusterAutoscaler","effect":"NoSchedule","value":"1700000000"}]}}`)
-	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving") // the taint is more than an hour old
+	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving") // the taint is more than an hour old
 	w.patchNode("n2", "", `{"metadata":{"annotations":{"loadbalancer.cluster.x-k8s.io/disabled":""}}}`)
-	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining")
+	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining")
 	w.patchNode("n2", "", `{"metadata":{"annotations":{"loadbalancer.cluster.x-k8s.io/disabled":null}}}`)
-	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
+	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
 	w.patchNode("n2", "", fmt.Sprintf(`{"spec":{"taints":[{"key":"ToBeDeletedByClusterAutoscaler","effect":"NoSchedule","value":"%d"}]}}`, time.Now().Unix()))
-	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining") // a new timestamp restarts the drain
+	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining") // a new timestamp restarts the drain
 }
 
-func TestHeartbeatsCostNothing(t *testing.T) {
-	w := newWorld(t)
+func TestNodeHeartbeatsCauseNoWrites(t *testing.T) {
+	w := newTestEnv(t)
 	w.addNode("n1", "10.0.0.1")
-	w.group("nodes-0", "n1/10.0.0.1/Serving")
-	count := w.count()
+	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving")
+	count := w.countWrites()
 	for i := range 20 {
 		w.patchNode("n1", "status", fmt.Sprintf(`{"status":{"conditions":[{"type":"MemoryPressure","status":"False","lastHeartbeatTime":"2026-01-01T00:00:%02dZ"}],"images":[{"names":["x:%d"]}]}}`, i, i))
 	}
 	w.addNode("n2", "10.0.0.2")
-	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
+	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
 	if got := count.writes(); len(got) != 1 {
-		t.Errorf("unexpected number of writes (%d):%s", len(got), show(got))
+		t.Errorf("unexpected number of writes (%d):%s", len(got), formatWrites(got))
 	}
 }

@@ -21,31 +21,31 @@ import (
 
 // newServiceReconciler returns a Service reconciler whose hub writes return the result of apply.
 // patches collects the Service's status patches. Writes fail once their context is done.
-func newServing(t *testing.T, log *slog.Logger, apply func(context.Context) error) (r *retrying, told *strings.Builder) {
+func newServiceReconciler(t *testing.T, log *slog.Logger, apply func(context.Context) error) (r *retryingReconciler, patches *strings.Builder) {
 	t.Helper()
-	tenant, hub := fakes(t, 0)
+	tenant, hub := newFakeClients(t, 0)
 	hub = interceptor.NewClient(hub, interceptor.Funcs{
 		Apply: func(ctx context.Context, _ client.WithWatch, _ runtime.ApplyConfiguration, _ ...client.ApplyOption) error {
 			return errors.Join(ctx.Err(), apply(ctx))
 		},
 	})
-	told = &strings.Builder{}
+	patches = &strings.Builder{}
 	tenant = interceptor.NewClient(tenant, interceptor.Funcs{
 		SubResourcePatch: func(ctx context.Context, _ client.Client, _ string, o client.Object, patch client.Patch, _ ...client.SubResourcePatchOption) error {
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
 			text, err := patch.Data(o)
-			told.Write(text)
+			patches.Write(text)
 			return err
 		},
 	})
-	s := service.NewSource(envOf(tenant, hub), service.Filter{Unclassed: true}).Controllers()[0].Reconciler
-	return newRetrying(s, "service", log), told
+	s := service.NewSource(newSyncerEnv(tenant, hub), service.Filter{Unclassed: true}).Controllers()[0].Reconciler
+	return newRetryingReconciler(s, "service", log), patches
 }
 
 // reconcileUntil reconciles the Service, honoring requeue delays, until done returns true.
-func serveUntil(t *testing.T, r *retrying, done func() bool) {
+func reconcileUntil(t *testing.T, r *retryingReconciler, done func() bool) {
 	t.Helper()
 	for !done() {
 		result, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: key})
@@ -58,11 +58,11 @@ func serveUntil(t *testing.T, r *retrying, done func() bool) {
 
 // After a long outage, the agent retries promptly, even though the restarted hub briefly returns
 // Forbidden.
-func TestAHubThatIsAwayForLongIsTriedOnSoon(t *testing.T) {
+func TestPromptRetryAfterLongOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		back, wrote := time.Now().Add(50*time.Second), time.Time{}
 		knowsRoles := back.Add(time.Second)
-		r, told := newServing(t, slog.New(slog.DiscardHandler), func(context.Context) error {
+		r, patches := newServiceReconciler(t, slog.New(slog.DiscardHandler), func(context.Context) error {
 			switch now := time.Now(); {
 			case now.Before(back):
 				return errors.New("connection refused")
@@ -72,11 +72,11 @@ func TestAHubThatIsAwayForLongIsTriedOnSoon(t *testing.T) {
 			wrote = time.Now()
 			return nil
 		})
-		serveUntil(t, r, func() bool { return !wrote.IsZero() })
-		if !strings.Contains(told.String(), syncer.ReasonHubUnreachable) {
+		reconcileUntil(t, r, func() bool { return !wrote.IsZero() })
+		if !strings.Contains(patches.String(), syncer.ReasonHubUnreachable) {
 			t.Errorf("Service status does not report %s", syncer.ReasonHubUnreachable)
 		}
-		if late := wrote.Sub(knowsRoles); late > retryMostOfFew {
+		if late := wrote.Sub(knowsRoles); late > maxFastRetryDelay {
 			t.Errorf("write was delayed by %s after the hub recovered", late)
 		}
 	})
@@ -84,41 +84,41 @@ func TestAHubThatIsAwayForLongIsTriedOnSoon(t *testing.T) {
 
 // A hub that hangs must leave enough of the reconcile timeout to report HubUnreachable on the
 // Service.
-func TestAHubThatNeverAnswersIsAway(t *testing.T) {
+func TestHangingHubIsReportedUnreachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, told := newServing(t, slog.New(slog.DiscardHandler), func(ctx context.Context) error {
+		r, patches := newServiceReconciler(t, slog.New(slog.DiscardHandler), func(ctx context.Context) error {
 			<-ctx.Done()
 			return ctx.Err()
 		})
 		end := time.Now().Add(syncer.ReportDelay + 3*syncer.ReconcileTimeout)
-		serveUntil(t, r, func() bool { return time.Now().After(end) })
-		if !strings.Contains(told.String(), syncer.ReasonHubUnreachable) {
-			t.Errorf("Service status does not report %s; got patches %q", syncer.ReasonHubUnreachable, told)
+		reconcileUntil(t, r, func() bool { return time.Now().After(end) })
+		if !strings.Contains(patches.String(), syncer.ReasonHubUnreachable) {
+			t.Errorf("Service status does not report %s; got patches %q", syncer.ReasonHubUnreachable, patches)
 		}
 	})
 }
 
 // A persistent error response from the hub is shown on the Service, retried slowly, and logged
 // once.
-func TestWhatAHubAnswersIsSaid(t *testing.T) {
+func TestHubErrorIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, tries := &strings.Builder{}, 0
-		r, told := newServing(t, slog.New(slog.NewTextHandler(log, nil)), func(context.Context) error {
+		r, patches := newServiceReconciler(t, slog.New(slog.NewTextHandler(log, nil)), func(context.Context) error {
 			tries++
 			return apierrors.NewInternalError(errors.New("failed calling webhook"))
 		})
 		end := time.Now().Add(10 * time.Minute)
-		serveUntil(t, r, func() bool { return time.Now().After(end) })
+		reconcileUntil(t, r, func() bool { return time.Now().After(end) })
 		for _, word := range []string{syncer.ReasonRejectedByHub, "failed calling webhook"} {
-			if !strings.Contains(told.String(), word) {
-				t.Errorf("Service status does not contain %q; got patches %q", word, told)
+			if !strings.Contains(patches.String(), word) {
+				t.Errorf("Service status does not contain %q; got patches %q", word, patches)
 			}
 		}
-		if strings.Contains(told.String(), syncer.ReasonHubUnreachable) {
+		if strings.Contains(patches.String(), syncer.ReasonHubUnreachable) {
 			t.Errorf("Service status unexpectedly reports %s", syncer.ReasonHubUnreachable)
 		}
-		if most := int(10*time.Minute/syncer.ErrorRetry + 2*syncer.ReportDelay/retryMostOfFew); tries > most {
-			t.Errorf("got %d attempts in ten minutes, want at most %d", tries, most)
+		if limit := int(10*time.Minute/syncer.ErrorRetry + 2*syncer.ReportDelay/maxFastRetryDelay); tries > limit {
+			t.Errorf("got %d attempts in ten minutes, want at most %d", tries, limit)
 		}
 		if lines := strings.Count(log.String(), "\n"); lines != 1 {
 			t.Errorf("got %d log lines, want 1:\n%.1000s", lines, log)
@@ -127,9 +127,9 @@ func TestWhatAHubAnswersIsSaid(t *testing.T) {
 }
 
 // A failure is logged when a key starts failing and when the reason changes.
-func TestAFailureIsLoggedOnce(t *testing.T) {
+func TestFailureIsLoggedOnce(t *testing.T) {
 	log, fails := &strings.Builder{}, error(nil)
-	r := newRetrying(reconcile.Func(func(context.Context, reconcile.Request) (reconcile.Result, error) {
+	r := newRetryingReconciler(reconcile.Func(func(context.Context, reconcile.Request) (reconcile.Result, error) {
 		return reconcile.Result{}, fails
 	}), "test", slog.New(slog.NewTextHandler(log, nil)))
 	refused, other := errors.New("connection refused"), apierrors.NewBadRequest("no")

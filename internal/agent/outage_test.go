@@ -28,13 +28,13 @@ func hasPort81(l *clusterv1.LoadBalancer) error {
 	return nil
 }
 
-func TestChangesMadeWhileTheHubIsAwayArrive(t *testing.T) {
-	w := newWorld(t)
+func TestSyncAfterHubOutage(t *testing.T) {
+	w := newTestEnv(t)
 	for _, name := range []string{"stays", "changes", "goes", "turns"} {
 		w.create(name)
 	}
 	for _, name := range []string{"stays", "changes", "goes", "turns"} {
-		w.says(name, clusterv1.ReasonProgrammed)
+		w.waitForReason(name, clusterv1.ReasonProgrammed)
 	}
 	stays, err := w.loadBalancer(t.Context(), "stays")
 	w.must(err)
@@ -44,61 +44,61 @@ func TestChangesMadeWhileTheHubIsAwayArrive(t *testing.T) {
 	w.delete("goes")
 	w.patch("turns", `{"spec":{"type":"ClusterIP"}}`)
 	// Writes to the tenant cluster continue during the outage.
-	w.serviceThat("comes", "has its finalizer", func(s *v1.Service) error {
-		if !service.Holds(s, service.InStatus) {
+	w.waitForService("comes", "has its finalizer", func(s *v1.Service) error {
+		if !service.IsClaimed(s, service.InStatus) {
 			return errors.New("not yet")
 		}
 		return nil
 	})
 	w.must(w.hub.StartAPIServer(t.Context()))
 	back := time.Now()
-	w.published("comes")
-	w.loadBalancerThat("changes", "has port 81", hasPort81)
-	w.gone("goes")
-	w.released("turns")
+	w.waitForPublished("comes")
+	w.waitForLoadBalancer("changes", "has port 81", hasPort81)
+	w.waitForDeleted("goes")
+	w.waitForReleased("turns")
 	t.Logf("converged %s after the hub recovered", time.Since(back).Round(time.Millisecond))
 	if l, err := w.loadBalancer(t.Context(), "stays"); err != nil || l.UID != stays.UID || l.Generation != stays.Generation {
 		t.Errorf("LoadBalancer of an unchanged Service was modified: %v, generation %d", err, l.Generation)
 	}
 }
 
-func TestChangesMadeWhileTheTenantIsAwayArrive(t *testing.T) {
-	w := newWorld(t)
-	w.manager.set(func(m *manager) {
-		m.refuse["web"] = refusal{clusterv1.ConditionAddressAllocated, clusterv1.ReasonPoolExhausted, "wait"}
+func TestSyncAfterTenantOutage(t *testing.T) {
+	w := newTestEnv(t)
+	w.manager.set(func(m *fakeManager) {
+		m.reject["web"] = rejection{clusterv1.ConditionAddressAllocated, clusterv1.ReasonPoolExhausted, "wait"}
 	})
 	w.create("web")
-	w.says("web", clusterv1.ReasonPoolExhausted)
+	w.waitForReason("web", clusterv1.ReasonPoolExhausted)
 	w.must(w.tenant.StopAPIServer(t.Context()))
-	w.manager.set(func(m *manager) { clear(m.refuse) })
-	w.loadBalancerThat("web", "has an address", func(l *clusterv1.LoadBalancer) error {
+	w.manager.set(func(m *fakeManager) { clear(m.reject) })
+	w.waitForLoadBalancer("web", "has an address", func(l *clusterv1.LoadBalancer) error {
 		if len(l.Status.Addresses) == 0 {
 			return errors.New("not yet")
 		}
 		return nil
 	})
 	w.must(w.tenant.StartAPIServer(t.Context()))
-	w.published("web")
-	w.says("web", clusterv1.ReasonProgrammed)
+	w.waitForPublished("web")
+	w.waitForReason("web", clusterv1.ReasonProgrammed)
 }
 
-func TestARestartFindsEverythingAndRepeatsNothing(t *testing.T) {
-	w := newWorld(t)
+func TestRestartSyncsOnlyChanges(t *testing.T) {
+	w := newTestEnv(t)
 	for _, name := range []string{"stays", "changes", "goes"} {
 		w.create(name)
 	}
 	for _, name := range []string{"stays", "changes", "goes"} {
-		w.says(name, clusterv1.ReasonProgrammed)
+		w.waitForReason(name, clusterv1.ReasonProgrammed)
 	}
 	w.stop()
 	w.create("comes")
 	w.patch("changes", port81)
 	w.delete("goes")
-	count := w.count()
+	count := w.countWrites()
 	w.start()
-	w.says("comes", clusterv1.ReasonProgrammed)
-	w.loadBalancerThat("changes", "has port 81", hasPort81)
-	w.gone("goes")
+	w.waitForReason("comes", clusterv1.ReasonProgrammed)
+	w.waitForLoadBalancer("changes", "has port 81", hasPort81)
+	w.waitForDeleted("goes")
 	for _, x := range count.writes() {
 		if x.Name == "stays" || x.Name == w.lbKey("stays").Name || x.Resource == "targetgroups" {
 			t.Errorf("%s %s %s", x.Verb, x.Resource, x.Name)
@@ -106,27 +106,27 @@ func TestARestartFindsEverythingAndRepeatsNothing(t *testing.T) {
 	}
 }
 
-func TestTheHubMayComeAfterTheAgent(t *testing.T) {
-	w := newWorld(t)
+func TestAgentStartsBeforeHub(t *testing.T) {
+	w := newTestEnv(t)
 	w.stop()
 	w.must(w.hub.StopAPIServer(t.Context()))
 	free, err := net.Listen("tcp", "127.0.0.1:0")
 	w.must(err)
-	w.healthAt = free.Addr().String()
+	w.healthAddress = free.Addr().String()
 	w.must(free.Close())
 	w.start()
 	w.create("web")
-	w.ready(http.StatusServiceUnavailable)
+	w.waitForReadyz(http.StatusServiceUnavailable)
 	w.must(w.hub.StartAPIServer(t.Context()))
-	w.published("web")
-	w.ready(http.StatusOK)
+	w.waitForPublished("web")
+	w.waitForReadyz(http.StatusOK)
 }
 
 // waitForReadyz waits until the agent's /readyz returns the given status code.
-func (w *world) ready(want int) {
+func (w *testEnv) waitForReadyz(want int) {
 	w.Helper()
 	w.eventually(fmt.Sprintf("/readyz to answer %d", want), func(ctx context.Context) error {
-		r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+w.healthAt+"/readyz", nil)
+		r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+w.healthAddress+"/readyz", nil)
 		if err != nil {
 			return err
 		}
@@ -145,14 +145,14 @@ func (w *world) ready(want int) {
 	})
 }
 
-func TestALostLoadBalancerIsMadeAnewWithItsAddress(t *testing.T) {
-	w := newWorld(t)
+func TestRecreatedLoadBalancerKeepsAddress(t *testing.T) {
+	w := newTestEnv(t)
 	w.create("web")
-	before := w.published("web").Status.LoadBalancer.Ingress[0].IP
+	before := w.waitForPublished("web").Status.LoadBalancer.Ingress[0].IP
 	l, err := w.loadBalancer(t.Context(), "web")
 	w.must(err)
 	w.must(w.hub.api.Delete(t.Context(), l))
-	next := w.loadBalancerThat("web", "is recreated", func(x *clusterv1.LoadBalancer) error {
+	next := w.waitForLoadBalancer("web", "is recreated", func(x *clusterv1.LoadBalancer) error {
 		if x.UID == l.UID || len(x.Status.Addresses) == 0 {
 			return errors.New("not yet")
 		}
@@ -161,13 +161,13 @@ func TestALostLoadBalancerIsMadeAnewWithItsAddress(t *testing.T) {
 	if len(next.Spec.Addresses) != 1 || next.Spec.Addresses[0] != before {
 		t.Errorf("got requested addresses %q, want %s", next.Spec.Addresses, before)
 	}
-	if s := w.published("web"); s.Status.LoadBalancer.Ingress[0].IP != before {
+	if s := w.waitForPublished("web"); s.Status.LoadBalancer.Ingress[0].IP != before {
 		t.Errorf("address changed from %s to %+v", before, s.Status.LoadBalancer)
 	}
 }
 
-func TestTheLeaseNamesTheCluster(t *testing.T) {
-	w := newWorld(t)
+func TestLeaseRecordsClusterUID(t *testing.T) {
+	w := newTestEnv(t)
 	system := &v1.Namespace{}
 	w.must(w.tenant.api.Get(t.Context(), client.ObjectKey{Name: metav1.NamespaceSystem}, system))
 	w.eventually("the agent's Lease", func(ctx context.Context) error {

@@ -17,7 +17,7 @@ import (
 )
 
 func TestPodTargetLifecycle(t *testing.T) {
-	w := newWorld(t)
+	w := newTestEnv(t)
 	waitForGroups := func(sizes ...int) []v1alpha1.TargetGroup {
 		t.Helper()
 		var list v1alpha1.TargetGroupList
@@ -39,19 +39,19 @@ func TestPodTargetLifecycle(t *testing.T) {
 		}
 	}
 	nodePort := w.create("web").Spec.Ports[0].NodePort
-	w.says("web", clusterv1.ReasonProgrammed)
+	w.waitForReason("web", clusterv1.ReasonProgrammed)
 	first, err := w.loadBalancer(t.Context(), "web")
 	w.must(err)
 	waitForPort := func(port int32) {
 		t.Helper()
-		w.loadBalancerThat("web", fmt.Sprint("keeps its UID and targets port ", port), func(l *clusterv1.LoadBalancer) error {
+		w.waitForLoadBalancer("web", fmt.Sprint("keeps its UID and targets port ", port), func(l *clusterv1.LoadBalancer) error {
 			if l.UID != first.UID || l.Spec.Ports[0].TargetPort != port {
 				return fmt.Errorf("got UID %s and ports %+v", l.UID, l.Spec.Ports)
 			}
 			return nil
 		})
 	}
-	tally := w.count()
+	tally := w.countWrites()
 	expectHubWrites := func(want ...string) {
 		t.Helper()
 		var got []testkit.Write
@@ -60,7 +60,7 @@ func TestPodTargetLifecycle(t *testing.T) {
 				return x.Name == "nodes-0" || x.Resource != "targetgroups" && x.Resource != "loadbalancers"
 			})
 			if !slices.EqualFunc(got, want, func(x testkit.Write, resource string) bool { return x.Resource == resource }) {
-				return fmt.Errorf("got:%s", show(got))
+				return fmt.Errorf("got:%s", formatWrites(got))
 			}
 			return nil
 		})
@@ -77,7 +77,7 @@ func TestPodTargetLifecycle(t *testing.T) {
 
 	// Switching writes the targets first. The restart guarantees that the agent has seen the slice.
 	w.stop()
-	w.tenantSays(func(tenant *v1alpha1.Tenant) { tenant.Spec.TargetType = v1alpha1.TargetTypePod })
+	w.updateTenant(func(tenant *v1alpha1.Tenant) { tenant.Spec.TargetType = v1alpha1.TargetTypePod })
 	w.start()
 	setAccepted(waitForGroups(100, 1), metav1.ConditionTrue, "Accepted")
 	waitForPort(8080)
@@ -89,16 +89,16 @@ func TestPodTargetLifecycle(t *testing.T) {
 	waitForGroups(99, 1)
 	expectHubWrites("targetgroups")
 
-	w.tenantSays(func(tenant *v1alpha1.Tenant) { tenant.Spec.TargetType = v1alpha1.TargetTypeNodePort })
+	w.updateTenant(func(tenant *v1alpha1.Tenant) { tenant.Spec.TargetType = v1alpha1.TargetTypeNodePort })
 	waitForPort(nodePort)
 	waitForGroups()
 
 	// Rejected Pods are reported. The Service stays on node ports and can still be restricted.
 	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/target-type":"Pod"}}}`)
 	setAccepted(waitForGroups(100), metav1.ConditionFalse, clusterv1.ReasonTargetNotAllowed)
-	w.says("web", clusterv1.ReasonTargetNotAllowed)
+	w.waitForReason("web", clusterv1.ReasonTargetNotAllowed)
 	w.patch("web", `{"spec":{"loadBalancerSourceRanges":["192.0.2.0/24"]}}`)
-	w.loadBalancerThat("web", "is restricted", func(l *clusterv1.LoadBalancer) error {
+	w.waitForLoadBalancer("web", "is restricted", func(l *clusterv1.LoadBalancer) error {
 		if len(l.Spec.SourceRanges) != 1 {
 			return fmt.Errorf("got source ranges %v", l.Spec.SourceRanges)
 		}
@@ -110,6 +110,6 @@ func TestPodTargetLifecycle(t *testing.T) {
 	w.stop()
 	w.delete("web")
 	w.start()
-	w.gone("web")
+	w.waitForDeleted("web")
 	waitForGroups()
 }

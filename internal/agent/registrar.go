@@ -21,29 +21,29 @@ import (
 const (
 	// These constants bound the backoff while the agent waits for its Tenant to be bound to this
 	// cluster.
-	contactFirst = 50 * time.Millisecond
-	contactMost  = 5 * time.Second
+	initialRegisterBackoff = 50 * time.Millisecond
+	maxRegisterBackoff     = 5 * time.Second
 	// responseTTL is how long a successful response is reused while other requests are retried.
-	keptFor = 10 * time.Second
+	responseTTL = 10 * time.Second
 )
 
 // Registrar verifies that the Tenant is bound to the agent's cluster before the agent syncs any
 // object. It reads directly from the API servers and is safe for concurrent use.
-type Contact struct {
+type Registrar struct {
 	tenant, hub                     client.Client
 	namespace, tenantName, instance string
 	log                             *slog.Logger
-	why                             atomic.Pointer[string]
+	waitReason                      atomic.Pointer[string]
 }
 
 // NewRegistrar returns a Registrar. It does not contact the API servers.
-func NewContact(o Options) (*Contact, error) {
+func NewRegistrar(o Options) (*Registrar, error) {
 	live := client.Options{Scheme: o.Scheme}
 	var err error
-	if live.Mapper, err = mapper(nil, nil); err != nil {
+	if live.Mapper, err = newRESTMapper(nil, nil); err != nil {
 		return nil, err
 	}
-	c := &Contact{namespace: o.HubNamespace, tenantName: o.TenantName, instance: o.Instance, log: o.Logger}
+	c := &Registrar{namespace: o.HubNamespace, tenantName: o.TenantName, instance: o.Instance, log: o.Logger}
 	if c.tenant, err = client.New(apiretry.WithRetryAfter(o.Tenant), live); err != nil {
 		return nil, fmt.Errorf("creating tenant cluster client: %w", err)
 	}
@@ -54,8 +54,8 @@ func NewContact(o Options) (*Contact, error) {
 }
 
 // WaitReason returns the reason why registration is blocked, or "" if it is not.
-func (c *Contact) Why() string {
-	if why := c.why.Load(); why != nil {
+func (c *Registrar) WaitReason() string {
+	if why := c.waitReason.Load(); why != nil {
 		return *why
 	}
 	return ""
@@ -66,16 +66,16 @@ func (c *Contact) Why() string {
 // administrator to rebind it. It fails only when ctx is done.
 //
 // Failed requests are retried with exponential backoff, which resets whenever a request succeeds.
-func (c *Contact) Await(ctx context.Context) (*Bond, error) {
-	wait, asked, look := contactFirst, map[string]time.Time{}, &look{}
+func (c *Registrar) Register(ctx context.Context) (*Session, error) {
+	wait, requested, lookup := initialRegisterBackoff, map[string]time.Time{}, &identityLookup{}
 	for {
-		b, further := c.meet(ctx, look, asked)
+		b, progressed := c.tryRegister(ctx, lookup, requested)
 		if b != nil {
-			c.why.Store(nil)
+			c.waitReason.Store(nil)
 			return b, nil
 		}
-		if further {
-			wait = contactFirst
+		if progressed {
+			wait = initialRegisterBackoff
 		}
 		t := time.NewTimer(wait)
 		select {
@@ -84,66 +84,66 @@ func (c *Contact) Await(ctx context.Context) (*Bond, error) {
 			t.Stop()
 			return nil, fmt.Errorf("waiting for Tenant %s: %w", c.tenantName, ctx.Err())
 		}
-		wait = min(2*wait, contactMost)
+		wait = min(2*wait, maxRegisterBackoff)
 	}
 }
 
 // tryRegister makes one registration attempt, and returns a nil Session if it must be retried.
 // progressed reports whether a request succeeded, in which case the caller should retry soon.
-func (c *Contact) meet(ctx context.Context, l *look, asked map[string]time.Time) (b *Bond, further bool) {
-	before := l.answers
-	s, err := c.goOn(ctx, l)
+func (c *Registrar) tryRegister(ctx context.Context, l *identityLookup, requested map[string]time.Time) (b *Session, progressed bool) {
+	before := l.responses
+	s, err := c.resumeLookup(ctx, l)
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
-		c.waits(ctx, fmt.Sprintf("waiting to read Tenant %s and the cluster UIDs: %v", c.tenantName, err))
-	case s.bound == s.clusterUID:
-		if b, err = c.bond(ctx, s); err == nil {
+		c.setWaitReason(ctx, fmt.Sprintf("waiting to read Tenant %s and the cluster UIDs: %v", c.tenantName, err))
+	case s.boundUID == s.clusterUID:
+		if b, err = c.newSession(ctx, s); err == nil {
 			return b, false
 		}
-		c.waits(ctx, fmt.Sprintf("waiting for the hub: %v", err))
+		c.setWaitReason(ctx, fmt.Sprintf("waiting for the hub: %v", err))
 	default:
 		l.tenant.forget()
-		return nil, c.ask(ctx, s, asked)
+		return nil, c.requestBinding(ctx, s, requested)
 	}
-	return nil, l.answers > before
+	return nil, l.responses > before
 }
 
 // requestBinding writes this cluster's UID to the agent's Lease, at most once per leasePeriod, and
 // reports whether it did. requested holds the time of the last request, keyed by the UID that the
 // Tenant was bound to.
-func (c *Contact) ask(ctx context.Context, s seen, asked map[string]time.Time) (did bool) {
-	if s.bound == "" {
-		c.waits(ctx, fmt.Sprintf("waiting for the manager in the hub to bind Tenant %s to this cluster (UID %s)", c.tenantName, s.clusterUID))
+func (c *Registrar) requestBinding(ctx context.Context, s identity, requested map[string]time.Time) (sent bool) {
+	if s.boundUID == "" {
+		c.setWaitReason(ctx, fmt.Sprintf("waiting for the manager in the hub to bind Tenant %s to this cluster (UID %s)", c.tenantName, s.clusterUID))
 	} else {
-		c.refused(ctx, s)
+		c.reportMismatch(ctx, s)
 	}
-	if time.Since(asked[s.bound]) < leasePeriod {
+	if time.Since(requested[s.boundUID]) < leasePeriod {
 		return false
 	}
 	var err error
-	if s.bound == "" {
+	if s.boundUID == "" {
 		_, err = renewLease(ctx, c.hub, c.namespace, c.instance, s.clusterUID, 0)
 	} else {
-		err = refusedOnLease(ctx, c.hub, c.namespace, s.clusterUID)
+		err = recordRejectedCluster(ctx, c.hub, c.namespace, s.clusterUID)
 	}
 	if err != nil {
 		c.log.Warn("failed to request binding of the Tenant to this cluster", "tenant", c.tenantName, "err", err)
 		return false
 	}
-	asked[s.bound] = time.Now()
+	requested[s.boundUID] = time.Now()
 	return true
 }
 
 // reportMismatch emits an event in the tenant cluster when the Tenant is bound to another cluster.
-func (c *Contact) refused(ctx context.Context, s seen) {
+func (c *Registrar) reportMismatch(ctx context.Context, s identity) {
 	why := fmt.Sprintf("The agent is not syncing because Tenant %s is bound to cluster %s, but this cluster's UID is %s. Use a separate Tenant for this cluster. If it replaces the other cluster, "+
-		"ask the platform team to run this in the hub: kubectl annotate tenant %s --overwrite %s=%s", c.tenantName, s.bound, s.clusterUID, c.tenantName, v1alpha1.AnnotationClusterUID, s.clusterUID)
-	if !c.waits(ctx, why) {
+		"ask the hub administrator to run this in the hub: kubectl annotate tenant %s --overwrite %s=%s", c.tenantName, s.boundUID, s.clusterUID, c.tenantName, v1alpha1.AnnotationClusterUID, s.clusterUID)
+	if !c.setWaitReason(ctx, why) {
 		return
 	}
 	// The deterministic name prevents duplicate events across replicas and restarts.
-	sum := sha256.Sum256([]byte(s.bound + "/" + s.clusterUID + "/" + c.tenantName))
+	sum := sha256.Sum256([]byte(s.boundUID + "/" + s.clusterUID + "/" + c.tenantName))
 	e := newEvent(c.instance, s.clusterUID, syncer.Event{Name: fmt.Sprintf("fairlead-agent.refused.%x", sum[:8]), Warning: true, Reason: v1alpha1.ReasonClusterUIDMismatch, Note: why})
 	if err := c.tenant.Create(ctx, e); err != nil && !apierrors.IsAlreadyExists(err) {
 		c.log.Warn("failed to create event", "reason", e.Reason, "err", err)
@@ -152,8 +152,8 @@ func (c *Contact) refused(ctx context.Context, s seen) {
 
 // setWaitReason records why registration is blocked. If the reason changed, it logs it and returns
 // true.
-func (c *Contact) waits(ctx context.Context, why string) (isNew bool) {
-	if old := c.why.Swap(&why); old != nil && *old == why || ctx.Err() != nil {
+func (c *Registrar) setWaitReason(ctx context.Context, why string) (isNew bool) {
+	if old := c.waitReason.Swap(&why); old != nil && *old == why || ctx.Err() != nil {
 		return false
 	}
 	c.log.Warn("agent is not syncing yet", "reason", why)
@@ -161,61 +161,63 @@ func (c *Contact) waits(ctx context.Context, why string) (isNew bool) {
 }
 
 // identity identifies the tenant cluster and the hub at one point in time.
-type seen struct {
+type identity struct {
 	clusterUID string // UID of the tenant cluster
 	hubUID     string // empty if the agent is forbidden to read it
-	bound      string // UID of the cluster that the Tenant is bound to, or empty
+	boundUID   string // UID of the cluster that the Tenant is bound to, or empty
 	epoch      int64  // increases when the hub is restored or replaced
 }
 
 // identityLookup collects the responses that make up an identity across retries.
-type look struct {
-	clusterUID, hubUID answer[string]
-	tenant             answer[*v1alpha1.Tenant]
-	answers            int // total number of successful responses
+type identityLookup struct {
+	clusterUID, hubUID cachedResponse[string]
+	tenant             cachedResponse[*v1alpha1.Tenant]
+	responses          int // total number of successful responses
 }
 
 // cachedResponse is an API response and the time when it was received.
-type answer[T any] struct {
-	says T
-	at   time.Time
+type cachedResponse[T any] struct {
+	value T
+	at    time.Time
 }
 
-func (a *answer[T]) forget() { *a = answer[T]{} }
+func (a *cachedResponse[T]) forget() { *a = cachedResponse[T]{} }
 
 // get calls read unless the cached value is younger than responseTTL.
-func (a *answer[T]) get(l *look, read func() (T, error)) error {
-	if !a.at.IsZero() && time.Since(a.at) < keptFor {
+func (a *cachedResponse[T]) get(l *identityLookup, read func() (T, error)) error {
+	if !a.at.IsZero() && time.Since(a.at) < responseTTL {
 		return nil
 	}
-	says, err := read()
+	value, err := read()
 	if err != nil {
 		return err
 	}
-	a.says, a.at = says, time.Now()
-	l.answers++
+	a.value, a.at = value, time.Now()
+	l.responses++
 	return nil
 }
 
 // readIdentity reads the current identity from both API servers.
-func (c *Contact) look(ctx context.Context) (seen, error) { return c.goOn(ctx, &look{}) }
+func (c *Registrar) readIdentity(ctx context.Context) (identity, error) {
+	return c.resumeLookup(ctx, &identityLookup{})
+}
 
 // resumeLookup reads the values that l lacks. On error, it also returns the values read so far.
-func (c *Contact) goOn(ctx context.Context, l *look) (seen, error) {
+func (c *Registrar) resumeLookup(ctx context.Context, l *identityLookup) (identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaseRetry)
 	defer cancel()
-	s := seen{}
+	s := identity{}
 	if err := l.clusterUID.get(l, func() (string, error) { return clusterUID(ctx, c.tenant) }); err != nil {
 		return s, err
 	}
-	s.clusterUID = l.clusterUID.says
+	s.clusterUID = l.clusterUID.value
 	if err := l.tenant.get(l, func() (*v1alpha1.Tenant, error) {
 		t := &v1alpha1.Tenant{}
 		return t, c.hub.Get(ctx, client.ObjectKey{Name: c.tenantName}, t)
 	}); err != nil {
 		return s, fmt.Errorf("reading Tenant %s in the hub: %w", c.tenantName, err)
 	}
-	s.bound, s.epoch = l.tenant.says.Cluster(), l.tenant.says.Status.HubEpoch
+	s.boundUID, s.epoch = l.tenant.value.BoundClusterUID(), l.tenant.value.Status.HubEpoch
 	if err := l.hubUID.get(l, func() (string, error) {
 		uid, err := clusterUID(ctx, c.hub)
 		if apierrors.IsForbidden(err) {
@@ -225,7 +227,7 @@ func (c *Contact) goOn(ctx context.Context, l *look) (seen, error) {
 	}); err != nil {
 		return s, fmt.Errorf("in the hub: %w", err)
 	}
-	s.hubUID = l.hubUID.says
+	s.hubUID = l.hubUID.value
 	return s, nil
 }
 
@@ -238,44 +240,44 @@ func clusterUID(ctx context.Context, of client.Reader) (string, error) {
 }
 
 // newSession returns a Session for s, and restores the last synced epoch from the agent's Lease.
-func (c *Contact) bond(ctx context.Context, s seen) (*Bond, error) {
-	l, err := c.lease(ctx)
+func (c *Registrar) newSession(ctx context.Context, s identity) (*Session, error) {
+	l, err := c.getLease(ctx)
 	if err != nil {
 		return nil, err
 	}
-	b := &Bond{seen: s}
+	b := &Session{identity: s}
 	if l != nil && l.Annotations[v1alpha1.AnnotationClusterUID] == s.clusterUID {
-		b.noted.Store(notedEpoch(l))
+		b.syncedEpoch.Store(leaseEpoch(l))
 	}
 	return b, nil
 }
 
 // Session holds the cluster UIDs and the hub epoch for one run of the agent. If any of them
 // changes, the caches may be invalid and the agent must start a new Session.
-type Bond struct {
-	seen
+type Session struct {
+	identity
 	// syncedEpoch is the last hub epoch for which the agent has written all objects.
-	noted atomic.Int64
+	syncedEpoch atomic.Int64
 }
 
 // These errors end a Session.
 var (
-	errOtherTenant  = errors.New("the Tenant is bound to another cluster")
-	errOtherCluster = errors.New("the tenant cluster was replaced: its UID changed")
-	errOtherHub     = errors.New("the hub was replaced: its UID changed")
-	errNewEpoch     = errors.New("the hub started a new epoch after it was restored or replaced")
-	errOlderHub     = errors.New("the hub appears to have been restored from a backup")
+	errTenantRebound   = errors.New("the Tenant is bound to another cluster")
+	errClusterReplaced = errors.New("the tenant cluster was replaced: its UID changed")
+	errHubReplaced     = errors.New("the hub was replaced: its UID changed")
+	errNewEpoch        = errors.New("the hub started a new epoch after it was restored or replaced")
+	errHubRestored     = errors.New("the hub appears to have been restored from a backup")
 )
 
 // validate returns an error if the current identity no longer matches the Session.
-func (b *Bond) broken(now seen) error {
+func (b *Session) validate(now identity) error {
 	switch {
 	case now.clusterUID != b.clusterUID:
-		return errOtherCluster
-	case now.bound != "" && now.bound != b.clusterUID:
-		return errOtherTenant
+		return errClusterReplaced
+	case now.boundUID != "" && now.boundUID != b.clusterUID:
+		return errTenantRebound
 	case now.hubUID != "" && b.hubUID != "" && now.hubUID != b.hubUID:
-		return errOtherHub
+		return errHubReplaced
 	case now.epoch > b.epoch:
 		return errNewEpoch
 	}

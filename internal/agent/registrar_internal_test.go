@@ -23,7 +23,7 @@ import (
 
 // newFlakyRegistrar returns a Registrar for a bound Tenant. Hub reads fail unless answers returns
 // true, and are counted in requested.
-func contactInWeather(t *testing.T, answers func(client.Object) bool, asked *int) *Contact {
+func newFlakyRegistrar(t *testing.T, answers func(client.Object) bool, requested *int) *Registrar {
 	t.Helper()
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{v1.AddToScheme, v1alpha1.AddToScheme, coordinationv1.AddToScheme} {
@@ -37,62 +37,62 @@ func contactInWeather(t *testing.T, answers func(client.Object) bool, asked *int
 	bound := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "shop"}, Status: v1alpha1.TenantStatus{ClusterUID: "ours", HubEpoch: 3}}
 	hub := fake.NewClientBuilder().WithScheme(scheme).WithObjects(system("hub"), bound).WithInterceptorFuncs(interceptor.Funcs{
 		Get: func(ctx context.Context, c client.WithWatch, key client.ObjectKey, o client.Object, opts ...client.GetOption) error {
-			*asked++
+			*requested++
 			if !answers(o) {
 				return apierrors.NewServiceUnavailable("injected failure")
 			}
 			return c.Get(ctx, key, o, opts...)
 		},
 	}).Build()
-	return &Contact{
+	return &Registrar{
 		tenant: fake.NewClientBuilder().WithScheme(scheme).WithObjects(system("ours")).Build(), hub: hub,
 		namespace: "shop", tenantName: "shop", log: slog.New(slog.DiscardHandler),
 	}
 }
 
 // Registration stays fast with a flaky hub because only the failed requests are retried.
-func TestAnAgentStartsThoughMostAnswersFail(t *testing.T) {
+func TestRegisterToleratesFlakyHub(t *testing.T) {
 	for seed := range uint64(50) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				luck, asked := rand.New(rand.NewPCG(seed, 1)), 0
-				c := contactInWeather(t, func(client.Object) bool { return luck.IntN(3) == 0 }, &asked)
+				luck, requested := rand.New(rand.NewPCG(seed, 1)), 0
+				c := newFlakyRegistrar(t, func(client.Object) bool { return luck.IntN(3) == 0 }, &requested)
 				began := time.Now()
-				b, err := c.Await(t.Context())
-				if err != nil || b.clusterUID != "ours" || b.hubUID != "hub" || b.epoch != 3 || c.Why() != "" {
+				b, err := c.Register(t.Context())
+				if err != nil || b.clusterUID != "ours" || b.hubUID != "hub" || b.epoch != 3 || c.WaitReason() != "" {
 					t.Fatalf("%+v, %v", b, err)
 				}
 				if took := time.Since(began); took > 15*time.Second {
-					t.Errorf("registration took %s and %d requests, want at most 15s", took, asked)
+					t.Errorf("registration took %s and %d requests, want at most 15s", took, requested)
 				}
 			})
 		})
 	}
 }
 
-func TestAnAgentAsksARefusingHubRarely(t *testing.T) {
+func TestRegisterBacksOff(t *testing.T) {
 	for name, answers := range map[string]func(client.Object) bool{
 		"all reads fail": func(client.Object) bool { return false },
 		"reading the hub UID fails": func(o client.Object) bool {
-			_, is := o.(*v1alpha1.Tenant)
-			return is
+			_, current := o.(*v1alpha1.Tenant)
+			return current
 		},
 		"reading the Lease fails": func(o client.Object) bool {
-			_, is := o.(*coordinationv1.Lease)
-			return !is
+			_, current := o.(*coordinationv1.Lease)
+			return !current
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				asked := 0
-				c := contactInWeather(t, answers, &asked)
+				requested := 0
+				c := newFlakyRegistrar(t, answers, &requested)
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
-				if b, err := c.Await(ctx); err == nil {
+				if b, err := c.Register(ctx); err == nil {
 					t.Fatalf("%+v", b)
 				}
-				if asked < 10 || asked > 80 {
-					t.Errorf("got %d requests in a minute, want 10 to 80", asked)
+				if requested < 10 || requested > 80 {
+					t.Errorf("got %d requests in a minute, want 10 to 80", requested)
 				}
 			})
 		})

@@ -18,70 +18,70 @@ import (
 )
 
 // waitForLease waits for a Lease in the hub whose annotations pass the check, and returns them.
-func (w *world) lease(name string, right func(map[string]string) error) (says map[string]string) {
+func (w *testEnv) waitForLease(name string, right func(map[string]string) error) (annotations map[string]string) {
 	w.Helper()
 	w.eventually("Lease "+name, func(ctx context.Context) error {
 		l := &coordinationv1.Lease{}
 		if err := w.hub.api.Get(ctx, client.ObjectKey{Namespace: w.hubNamespace, Name: name}, l); err != nil {
 			return err
 		}
-		says = l.Annotations
-		return right(says)
+		annotations = l.Annotations
+		return right(annotations)
 	})
-	return says
+	return annotations
 }
 
 func anyLease(map[string]string) error { return nil }
 
-func saysRefused(says map[string]string) error {
-	if says[v1alpha1.AnnotationRefused] == "" {
+func hasRejectedCluster(annotations map[string]string) error {
+	if annotations[v1alpha1.AnnotationRejectedCluster] == "" {
 		return errors.New("the rejected-cluster annotation is missing")
 	}
 	return nil
 }
 
-func TestNothingIsWrittenBeforeTheTenantIsThisClusters(t *testing.T) {
-	w := newWorld(t)
+func TestAgentWaitsForTenantBinding(t *testing.T) {
+	w := newTestEnv(t)
 	w.stop()
 	ours := ""
-	w.tenantSays(func(t *v1alpha1.Tenant) { ours, t.Status.ClusterUID = t.Status.ClusterUID, "" })
+	w.updateTenant(func(t *v1alpha1.Tenant) { ours, t.Status.ClusterUID = t.Status.ClusterUID, "" })
 	w.must(client.IgnoreNotFound(w.hub.api.Delete(t.Context(), &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: v1alpha1.AgentLease}})))
 	w.create("web")
-	count := w.count()
+	count := w.countWrites()
 	w.start()
 	// The agent requests the binding through its Lease.
-	if says := w.lease(v1alpha1.AgentLease, anyLease); says[v1alpha1.AnnotationClusterUID] != ours {
-		t.Fatalf("got Lease annotations %v, want cluster UID %s", says, ours)
+	if annotations := w.waitForLease(v1alpha1.AgentLease, anyLease); annotations[v1alpha1.AnnotationClusterUID] != ours {
+		t.Fatalf("got Lease annotations %v, want cluster UID %s", annotations, ours)
 	}
 	// The manager binds the Tenant to another cluster.
-	w.tenantSays(func(t *v1alpha1.Tenant) { t.Status.ClusterUID = "another" })
-	w.lease(v1alpha1.AgentLease, saysRefused)
-	if note := w.told(v1alpha1.ReasonClusterUIDMismatch); !strings.Contains(note, "another") || !strings.Contains(note, ours) || !strings.Contains(note, "kubectl annotate tenant") {
+	w.updateTenant(func(t *v1alpha1.Tenant) { t.Status.ClusterUID = "another" })
+	w.waitForLease(v1alpha1.AgentLease, hasRejectedCluster)
+	if note := w.waitForClusterEvent(v1alpha1.ReasonClusterUIDMismatch); !strings.Contains(note, "another") || !strings.Contains(note, ours) || !strings.Contains(note, "kubectl annotate tenant") {
 		t.Errorf("unexpected event note %q", note)
 	}
 	for _, x := range count.writes() {
 		if x.Resource != "events" {
-			t.Errorf("unexpected write by a rejected cluster: %s", show([]testkit.Write{x}))
+			t.Errorf("unexpected write by a rejected cluster: %s", formatWrites([]testkit.Write{x}))
 		}
 	}
-	w.tenantSays(func(t *v1alpha1.Tenant) { t.Annotations = map[string]string{v1alpha1.AnnotationClusterUID: ours} })
-	w.published("web")
+	w.updateTenant(func(t *v1alpha1.Tenant) { t.Annotations = map[string]string{v1alpha1.AnnotationClusterUID: ours} })
+	w.waitForPublished("web")
 }
 
-func TestAnAgentWhoseTenantIsBoundAnewWritesNoMore(t *testing.T) {
-	w := newWorld(t)
+func TestAgentPausesWhenTenantIsRebound(t *testing.T) {
+	w := newTestEnv(t)
 	w.create("web")
-	w.says("web", clusterv1.ReasonProgrammed)
-	w.tenantSays(func(t *v1alpha1.Tenant) { t.Annotations = map[string]string{v1alpha1.AnnotationClusterUID: "another"} })
-	w.lease(v1alpha1.AgentLease, saysRefused)
-	count := w.count()
+	w.waitForReason("web", clusterv1.ReasonProgrammed)
+	w.updateTenant(func(t *v1alpha1.Tenant) { t.Annotations = map[string]string{v1alpha1.AnnotationClusterUID: "another"} })
+	w.waitForLease(v1alpha1.AgentLease, hasRejectedCluster)
+	count := w.countWrites()
 	w.patch("web", port81)
 	w.create("later")
 	w.addNode("n1", "10.0.0.1")
-	w.tenantSays(func(t *v1alpha1.Tenant) { t.Annotations = nil }) // the binding in the status applies again
-	w.published("later")
-	w.loadBalancerThat("web", "has port 81", hasPort81)
-	w.group("nodes-0", "n1/10.0.0.1/Serving")
+	w.updateTenant(func(t *v1alpha1.Tenant) { t.Annotations = nil }) // the binding in the status applies again
+	w.waitForPublished("later")
+	w.waitForLoadBalancer("web", "has port 81", hasPort81)
+	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving")
 	if writes := count.writes(); len(writes) == 0 {
 		t.Error("got no writes after the binding was restored")
 	}
@@ -89,25 +89,25 @@ func TestAnAgentWhoseTenantIsBoundAnewWritesNoMore(t *testing.T) {
 
 // After a hub restore, the agent recreates lost objects with their current spec and previous
 // address.
-func TestARestoredHubGetsEverythingBack(t *testing.T) {
-	w := newWorld(t)
+func TestResyncAfterHubRestore(t *testing.T) {
+	w := newTestEnv(t)
 	w.addNode("n1", "10.0.0.1")
 	w.create("before")
-	w.says("before", clusterv1.ReasonProgrammed)
-	w.lease(v1alpha1.AgentLease, anyLease)
-	saved, err := w.hub.SaveCopy()
+	w.waitForReason("before", clusterv1.ReasonProgrammed)
+	w.waitForLease(v1alpha1.AgentLease, anyLease)
+	saved, err := w.hub.SaveSnapshot()
 	w.must(err)
 	w.create("since")
-	address := w.published("since").Status.LoadBalancer.Ingress[0].IP
+	address := w.waitForPublished("since").Status.LoadBalancer.Ingress[0].IP
 	w.patch("before", port81)
-	w.loadBalancerThat("before", "has port 81", hasPort81)
+	w.waitForLoadBalancer("before", "has port 81", hasPort81)
 	w.addNode("n2", "10.0.0.2")
-	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
+	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
 	lost, err := w.loadBalancer(t.Context(), "since")
 	w.must(err)
 	w.must(w.hub.Restore(t.Context(), saved, 0))
-	w.manager.set(func(*manager) {}) // forces a relist
-	l := w.loadBalancerThat("since", "is recreated", func(l *clusterv1.LoadBalancer) error {
+	w.manager.set(func(*fakeManager) {}) // forces a relist
+	l := w.waitForLoadBalancer("since", "is recreated", func(l *clusterv1.LoadBalancer) error {
 		if l.UID == lost.UID {
 			return errors.New("the UID is unchanged")
 		}
@@ -116,22 +116,22 @@ func TestARestoredHubGetsEverythingBack(t *testing.T) {
 	if len(l.Spec.Addresses) != 1 || l.Spec.Addresses[0] != address {
 		t.Errorf("got requested addresses %q, want %s", l.Spec.Addresses, address)
 	}
-	w.loadBalancerThat("before", "has port 81", hasPort81)
-	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
-	w.tenantSays(func(t *v1alpha1.Tenant) { t.Status.HubEpoch = 3 })
-	w.lease(v1alpha1.AgentLease, func(says map[string]string) error {
-		if says[v1alpha1.AnnotationEpoch] != "3" {
-			return fmt.Errorf("got annotations %v", says)
+	w.waitForLoadBalancer("before", "has port 81", hasPort81)
+	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
+	w.updateTenant(func(t *v1alpha1.Tenant) { t.Status.HubEpoch = 3 })
+	w.waitForLease(v1alpha1.AgentLease, func(annotations map[string]string) error {
+		if annotations[v1alpha1.AnnotationEpoch] != "3" {
+			return fmt.Errorf("got annotations %v", annotations)
 		}
 		return nil
 	})
-	s := w.serviceThat("since", "has its address", func(s *v1.Service) error {
+	s := w.waitForService("since", "has its address", func(s *v1.Service) error {
 		if len(s.Status.LoadBalancer.Ingress) != 1 || s.Status.LoadBalancer.Ingress[0].IP != address {
 			return errors.New("the address changed")
 		}
 		return nil
 	})
-	if !service.Holds(s, service.InStatus) {
+	if !service.IsClaimed(s, service.InStatus) {
 		t.Error("the Service lost its finalizer")
 	}
 }

@@ -23,55 +23,55 @@ import (
 )
 
 // errWriteBlocked simulates an agent that crashed before a write.
-var errCut = errors.New("write budget for this Service is exhausted")
+var errWriteBlocked = errors.New("write budget for this Service is exhausted")
 
 // writeBudget limits the agent's writes per Service, across both clusters. The agent's state is per
 // Service, so one run can simulate a crash at a different write for each Service.
-type writesLeft struct {
-	mu   sync.Mutex
-	left map[string][]string // object names by Service name
-	n    map[string]int
-	cut  map[string]bool // whether a write for the Service was blocked
+type writeBudget struct {
+	mu      sync.Mutex
+	objects map[string][]string // object names by Service name
+	n       map[string]int
+	blocked map[string]bool // whether a write for the Service was blocked
 }
 
-func (c *writesLeft) wrap(cfg *rest.Config) *rest.Config {
+func (c *writeBudget) wrap(cfg *rest.Config) *rest.Config {
 	cfg = rest.CopyConfig(cfg)
-	cfg.Wrap(func(rt http.RoundTripper) http.RoundTripper { return cutting{c, rt} })
+	cfg.Wrap(func(rt http.RoundTripper) http.RoundTripper { return budgetTransport{c, rt} })
 	return cfg
 }
 
 // allow permits n more writes for a Service. Services without a budget are unlimited.
-func (c *writesLeft) allow(w *world, name string, n int) {
+func (c *writeBudget) allow(w *testEnv, name string, n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.left[name] = []string{name, w.lbKey(name).Name}
+	c.objects[name] = []string{name, w.lbKey(name).Name}
 	c.n[name] = n
 }
 
 // reset removes all limits.
-func (c *writesLeft) lift() {
+func (c *writeBudget) reset() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	clear(c.left)
-	clear(c.cut)
+	clear(c.objects)
+	clear(c.blocked)
 }
 
-func (c *writesLeft) isCut(name string) bool {
+func (c *writeBudget) isBlocked(name string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.cut[name]
+	return c.blocked[name]
 }
 
 // take charges a write to its Service's budget and reports whether it is allowed.
-func (c *writesLeft) take(path string, body []byte) bool {
+func (c *writeBudget) take(path string, body []byte) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for name, objects := range c.left {
+	for name, objects := range c.objects {
 		if !slices.ContainsFunc(objects, func(o string) bool { return strings.Contains(path, "/"+o) || bytes.Contains(body, []byte(o)) }) {
 			continue
 		}
 		if c.n[name] == 0 {
-			c.cut[name] = true
+			c.blocked[name] = true
 			return false
 		}
 		c.n[name]--
@@ -79,12 +79,12 @@ func (c *writesLeft) take(path string, body []byte) bool {
 	return true
 }
 
-type cutting struct {
-	*writesLeft
+type budgetTransport struct {
+	*writeBudget
 	next http.RoundTripper
 }
 
-func (c cutting) RoundTrip(r *http.Request) (*http.Response, error) {
+func (c budgetTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Method == http.MethodGet || strings.Contains(r.URL.Path, "/leases") {
 		return c.next.RoundTrip(r)
 	}
@@ -100,47 +100,47 @@ func (c cutting) RoundTrip(r *http.Request) (*http.Response, error) {
 		r.Body = io.NopCloser(bytes.NewReader(body))
 	}
 	if !c.take(r.URL.Path, body) {
-		return nil, errCut
+		return nil, errWriteBlocked
 	}
 	return c.next.RoundTrip(r)
 }
 
 // event is a change in a Service's lifecycle, with a check of the expected final state.
 type event struct {
-	do  func(w *world, name string)
-	end func(ctx context.Context, w *world, name string) error
+	do  func(w *testEnv, name string)
+	end func(ctx context.Context, w *testEnv, name string) error
 }
 
 // newAddressPrefix is the prefix of the addresses that the "address" event allocates.
-const elsewhere = "198.51.200."
+const newAddressPrefix = "198.51.200."
 
 var events = map[string]event{
-	"comes": {func(w *world, name string) { w.create(name) }, isServed},
-	"ports": {func(w *world, name string) { w.patch(name, port81) }, isServed},
-	"class": {func(w *world, name string) {
+	"comes": {func(w *testEnv, name string) { w.create(name) }, checkServed},
+	"ports": {func(w *testEnv, name string) { w.patch(name, port81) }, checkServed},
+	"class": {func(w *testEnv, name string) {
 		w.patch(name, `{"metadata":{"annotations":{"fairlead.dev/class":"gold"}}}`)
-	}, isServed},
-	"type":   {func(w *world, name string) { w.patch(name, `{"spec":{"type":"ClusterIP"}}`) }, isReleased},
-	"delete": {func(w *world, name string) { w.delete(name) }, isGone},
-	"address": {func(w *world, name string) {
+	}, checkServed},
+	"type":   {func(w *testEnv, name string) { w.patch(name, `{"spec":{"type":"ClusterIP"}}`) }, checkReleased},
+	"delete": {func(w *testEnv, name string) { w.delete(name) }, checkDeleted},
+	"address": {func(w *testEnv, name string) {
 		l, err := w.loadBalancer(w.Context(), name)
 		w.must(err)
-		w.manager.set(func(m *manager) { m.next++; m.granted[l.UID] = fmt.Sprint(elsewhere, m.next%250) })
-	}, isServedElsewhere},
+		w.manager.set(func(m *fakeManager) { m.next++; m.allocated[l.UID] = fmt.Sprint(newAddressPrefix, m.next%250) })
+	}, checkServedAtNewAddress},
 }
 
 // For each lifecycle event, this test simulates a crash before each write and checks that a
 // restarted agent reaches the expected state.
-func TestTheAgentRestartedBetweenAnyTwoWrites(t *testing.T) {
-	const most = 6 // crash points per event; one extra Service is never interrupted
-	w := newWorld(t)
-	c := &writesLeft{left: map[string][]string{}, n: map[string]int{}, cut: map[string]bool{}}
+func TestRestartBetweenAnyTwoWrites(t *testing.T) {
+	const limit = 6 // crash points per event; one extra Service is never interrupted
+	w := newTestEnv(t)
+	c := &writeBudget{objects: map[string][]string{}, n: map[string]int{}, blocked: map[string]bool{}}
 	w.stop()
 	w.agentHub, w.agentTenant = c.wrap(w.agentHub), c.wrap(w.agentTenant)
 	w.start()
 	all := map[string]string{} // name to event
-	happens := func(which string) {
-		for n := range most + 1 {
+	prepare := func(which string) {
+		for n := range limit + 1 {
 			name := fmt.Sprintf("%s-%d-service", which, n)
 			all[name] = which
 			if which != "comes" {
@@ -149,11 +149,11 @@ func TestTheAgentRestartedBetweenAnyTwoWrites(t *testing.T) {
 		}
 	}
 	// interrupt triggers the events with limited write budgets, then restarts the agent.
-	meet := func(which ...string) {
+	interrupt := func(which ...string) {
 		for _, which := range which {
-			for n := range most + 1 {
+			for n := range limit + 1 {
 				name := fmt.Sprintf("%s-%d-service", which, n)
-				if n < most {
+				if n < limit {
 					c.allow(w, name, n)
 				}
 				events[which].do(w, name)
@@ -161,24 +161,24 @@ func TestTheAgentRestartedBetweenAnyTwoWrites(t *testing.T) {
 		}
 		uncut := map[string]int{}
 		for _, which := range which {
-			for n := range most + 1 {
+			for n := range limit + 1 {
 				name := fmt.Sprintf("%s-%d-service", which, n)
 				w.eventually(name+" to converge or exhaust its write budget", func(ctx context.Context) error {
-					if c.isCut(name) {
+					if c.isBlocked(name) {
 						return nil
 					}
 					return events[which].end(ctx, w, name)
 				})
-				if !c.isCut(name) {
+				if !c.isBlocked(name) {
 					uncut[which]++
 				}
 			}
-			if t.Logf("%s: %d of %d Services converged without interruption", which, uncut[which], most+1); uncut[which] > most {
+			if t.Logf("%s: %d of %d Services converged without interruption", which, uncut[which], limit+1); uncut[which] > limit {
 				t.Errorf("%s: no Service was interrupted", which)
 			}
 		}
 		w.stop()
-		c.lift()
+		c.reset()
 		w.start()
 		for name, which := range all {
 			if _, begun := uncut[which]; !begun {
@@ -187,19 +187,19 @@ func TestTheAgentRestartedBetweenAnyTwoWrites(t *testing.T) {
 			w.eventually(name+" to converge", func(ctx context.Context) error { return events[which].end(ctx, w, name) })
 		}
 	}
-	happens("comes")
-	meet("comes")
+	prepare("comes")
+	interrupt("comes")
 	for _, which := range slices.Sorted(maps.Keys(events)) {
 		if which != "comes" {
-			happens(which)
+			prepare(which)
 		}
 	}
 	for name, which := range all {
 		if which != "comes" {
-			w.eventually(name+" to be served", func(ctx context.Context) error { return isServed(ctx, w, name) })
+			w.eventually(name+" to be served", func(ctx context.Context) error { return checkServed(ctx, w, name) })
 		}
 	}
-	meet("ports", "class", "type", "delete", "address")
+	interrupt("ports", "class", "type", "delete", "address")
 
 	// The hub must have no leaked objects.
 	list := &clusterv1.LoadBalancerList{}
@@ -221,12 +221,12 @@ func TestTheAgentRestartedBetweenAnyTwoWrites(t *testing.T) {
 		}
 	}
 	for name := range all {
-		w.gone(name)
+		w.waitForDeleted(name)
 	}
 }
 
 // checkServed returns an error unless the Service and its LoadBalancer are in sync and programmed.
-func isServed(ctx context.Context, w *world, name string) error {
+func checkServed(ctx context.Context, w *testEnv, name string) error {
 	s, err := w.get(ctx, name)
 	if err != nil {
 		return err
@@ -237,13 +237,13 @@ func isServed(ctx context.Context, w *world, name string) error {
 	}
 	in := s.Status.LoadBalancer.Ingress
 	switch condition := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed); {
-	case l.DeletionTimestamp != nil || !service.MadeFrom(l, s) || l.Annotations[v1alpha1.AnnotationClass] != s.Annotations[v1alpha1.AnnotationClass]:
+	case l.DeletionTimestamp != nil || !service.CreatedFrom(l, s) || l.Annotations[v1alpha1.AnnotationClass] != s.Annotations[v1alpha1.AnnotationClass]:
 		return errors.New("the LoadBalancer is stale")
 	case l.Spec.Ports[0].Port != s.Spec.Ports[0].Port || l.Spec.Ports[0].TargetPort != s.Spec.Ports[0].NodePort:
 		return fmt.Errorf("the LoadBalancer has the ports %+v", l.Spec.Ports)
 	case len(in) != 1 || len(l.Status.Addresses) != 1 || in[0].IP != l.Status.Addresses[0].Value || in[0].Ports[0].Port != s.Spec.Ports[0].Port:
 		return fmt.Errorf("the Service shows %+v, the LoadBalancer has %+v", in, l.Status.Addresses)
-	case !service.Holds(s, service.InStatus) || len(s.Finalizers) != 1:
+	case !service.IsClaimed(s, service.InStatus) || len(s.Finalizers) != 1:
 		return fmt.Errorf("the Service has the finalizers %q", s.Finalizers)
 	case condition == nil || condition.Reason != clusterv1.ReasonProgrammed:
 		return fmt.Errorf("got condition %+v", condition)
@@ -252,30 +252,30 @@ func isServed(ctx context.Context, w *world, name string) error {
 }
 
 // checkServedAtNewAddress is like checkServed, but also requires an address with newAddressPrefix.
-func isServedElsewhere(ctx context.Context, w *world, name string) error {
+func checkServedAtNewAddress(ctx context.Context, w *testEnv, name string) error {
 	s, err := w.get(ctx, name)
 	if err != nil {
 		return err
 	}
-	if in := s.Status.LoadBalancer.Ingress; len(in) != 1 || !strings.HasPrefix(in[0].IP, elsewhere) {
+	if in := s.Status.LoadBalancer.Ingress; len(in) != 1 || !strings.HasPrefix(in[0].IP, newAddressPrefix) {
 		return fmt.Errorf("the Service shows %+v", in)
 	}
-	return isServed(ctx, w, name)
+	return checkServed(ctx, w, name)
 }
 
-func isReleased(ctx context.Context, w *world, name string) error {
+func checkReleased(ctx context.Context, w *testEnv, name string) error {
 	s, err := w.get(ctx, name)
 	if err != nil {
 		return err
 	}
-	if left(s) {
+	if hasAgentFields(s) {
 		return fmt.Errorf("cleanup is incomplete: %+v, %+v", s.ObjectMeta, s.Status)
 	}
 	_, err = w.loadBalancer(ctx, name)
 	return absent(err)
 }
 
-func isGone(ctx context.Context, w *world, name string) error {
+func checkDeleted(ctx context.Context, w *testEnv, name string) error {
 	if _, err := w.get(ctx, name); absent(err) != nil {
 		return errors.New("the Service still exists")
 	}
@@ -284,6 +284,6 @@ func isGone(ctx context.Context, w *world, name string) error {
 }
 
 // hasAgentFields reports whether s still has any field that the agent writes.
-func left(s *v1.Service) bool {
-	return len(s.Finalizers) > 0 || len(s.Status.LoadBalancer.Ingress) > 0 || len(s.Status.Conditions) > 0 || service.Marked(s) || s.Annotations[v1alpha1.AnnotationPublished] != ""
+func hasAgentFields(s *v1.Service) bool {
+	return len(s.Finalizers) > 0 || len(s.Status.LoadBalancer.Ingress) > 0 || len(s.Status.Conditions) > 0 || service.HasOwnerAnnotation(s) || s.Annotations[v1alpha1.AnnotationPublishedAddresses] != ""
 }

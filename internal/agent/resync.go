@@ -14,34 +14,34 @@ import (
 const (
 	// resyncInterval is the delay between resync passes. It doubles after each failure, up to
 	// maxResyncInterval.
-	epochPause     = time.Second
-	epochPauseMost = time.Minute
+	resyncInterval    = time.Second
+	maxResyncInterval = time.Minute
 )
 
 // resyncer rewrites the tenant's objects after the hub is restored or replaced, bypassing the hub
 // cache. It then records the hub's epoch, which tells the hub that this tenant's objects are
 // complete.
-type epochs struct {
-	sources []syncer.Source
-	contact *Contact
-	bond    *Bond
-	noted   func()
-	log     *slog.Logger
+type resyncer struct {
+	sources   []syncer.Source
+	registrar *Registrar
+	session   *Session
+	onSynced  func()
+	log       *slog.Logger
 }
 
 // Start repeats the resync until a pass finds nothing to write.
-func (e *epochs) Start(ctx context.Context) error {
-	began, pause := time.Now(), epochPause
-	for e.bond.noted.Load() < e.bond.epoch {
+func (e *resyncer) Start(ctx context.Context) error {
+	began, pause := time.Now(), resyncInterval
+	for e.session.syncedEpoch.Load() < e.session.epoch {
 		done, err := e.resync(ctx)
 		if err == nil && done {
-			e.bond.noted.Store(e.bond.epoch)
-			e.log.Info("resynced all objects to the hub", "epoch", e.bond.epoch, "after", time.Since(began).Round(time.Millisecond))
-			e.noted()
+			e.session.syncedEpoch.Store(e.session.epoch)
+			e.log.Info("resynced all objects to the hub", "epoch", e.session.epoch, "after", time.Since(began).Round(time.Millisecond))
+			e.onSynced()
 			return nil
 		}
 		if err != nil && ctx.Err() == nil {
-			e.log.Warn("failed to resync objects to the hub; retrying", "epoch", e.bond.epoch, "err", err)
+			e.log.Warn("failed to resync objects to the hub; retrying", "epoch", e.session.epoch, "err", err)
 		}
 		t := time.NewTimer(pause)
 		select {
@@ -50,17 +50,17 @@ func (e *epochs) Start(ctx context.Context) error {
 			t.Stop()
 			return nil
 		}
-		if pause = min(2*pause, epochPauseMost); err == nil {
-			pause = epochPause
+		if pause = min(2*pause, maxResyncInterval); err == nil {
+			pause = resyncInterval
 		}
 	}
 	return nil
 }
 
 // resync resyncs every source once, and reports whether the hub was already complete.
-func (e *epochs) resync(ctx context.Context) (bool, error) {
+func (e *resyncer) resync(ctx context.Context) (bool, error) {
 	groups := &v1alpha1.TargetGroupList{}
-	if err := e.contact.hub.List(ctx, groups, client.InNamespace(e.contact.namespace)); err != nil {
+	if err := e.registrar.hub.List(ctx, groups, client.InNamespace(e.registrar.namespace)); err != nil {
 		return false, fmt.Errorf("listing TargetGroups: %w", err)
 	}
 	snapshot, complete := syncer.NewSnapshot(groups.Items), true

@@ -25,7 +25,7 @@ import (
 
 // newFakeClients returns a tenant cluster with one Service and an empty hub. The hub fails the
 // given number of writes, and then silently drops one.
-func fakes(t *testing.T, fails int) (tenant, hub client.WithWatch) {
+func newFakeClients(t *testing.T, fails int) (tenant, hub client.WithWatch) {
 	t.Helper()
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{v1.AddToScheme, clusterv1.AddToScheme, v1alpha1.AddToScheme} {
@@ -67,33 +67,33 @@ func fakes(t *testing.T, fails int) (tenant, hub client.WithWatch) {
 	return tenant, hub
 }
 
-func epochsOf(t *testing.T, tenant, hub client.Client) *epochs {
+func newTestResyncer(t *testing.T, tenant, hub client.Client) *resyncer {
 	t.Helper()
-	env := envOf(tenant, hub)
+	env := newSyncerEnv(tenant, hub)
 	sources, err := newSources(nil, Options{Filter: service.Filter{Unclassed: true}}, env)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &epochs{
-		sources: sources,
-		contact: &Contact{tenant: tenant, hub: hub, namespace: "t", log: env.Log},
-		bond:    &Bond{seen: seen{epoch: 2}}, noted: func() {}, log: env.Log,
+	return &resyncer{
+		sources:   sources,
+		registrar: &Registrar{tenant: tenant, hub: hub, namespace: "t", log: env.Log},
+		session:   &Session{identity: identity{epoch: 2}}, onSynced: func() {}, log: env.Log,
 	}
 }
 
-func envOf(tenant, hub client.Client) *syncer.Env {
+func newSyncerEnv(tenant, hub client.Client) *syncer.Env {
 	return &syncer.Env{
 		Tenant: tenant, TenantLive: tenant, Hub: hub, HubLive: hub, Namespace: "t", Defaults: &defaults{},
 		Emit: func(syncer.Event) {}, Log: slog.New(slog.DiscardHandler), Metrics: syncer.NewMetrics("t"),
 	}
 }
 
-func TestAnEpochIsNotedOnceTheHubHasEverything(t *testing.T) {
+func TestEpochRecordedAfterResync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tenant, hub := fakes(t, 3)
+		tenant, hub := newFakeClients(t, 3)
 		noted := 0
-		e := epochsOf(t, tenant, hub)
-		e.noted = func() {
+		e := newTestResyncer(t, tenant, hub)
+		e.onSynced = func() {
 			noted++
 			for _, o := range []client.Object{
 				&clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: service.Name(key)}},
@@ -104,8 +104,8 @@ func TestAnEpochIsNotedOnceTheHubHasEverything(t *testing.T) {
 				}
 			}
 		}
-		if err := e.Start(t.Context()); err != nil || noted != 1 || e.bond.noted.Load() != 2 {
-			t.Errorf("got %d callbacks, epoch %d, error %v; want 1, 2, nil", noted, e.bond.noted.Load(), err)
+		if err := e.Start(t.Context()); err != nil || noted != 1 || e.session.syncedEpoch.Load() != 2 {
+			t.Errorf("got %d callbacks, epoch %d, error %v; want 1, 2, nil", noted, e.session.syncedEpoch.Load(), err)
 		}
 		if err := e.Start(t.Context()); err != nil || noted != 1 {
 			t.Errorf("second Start was not a no-op: %v", err)
@@ -114,7 +114,7 @@ func TestAnEpochIsNotedOnceTheHubHasEverything(t *testing.T) {
 }
 
 // Invalid and over-quota objects do not block a resync. Other errors are retried with backoff.
-func TestWhatTheHubRefusesForGoodHoldsNoEpochUp(t *testing.T) {
+func TestResyncIgnoresPermanentErrors(t *testing.T) {
 	some := schema.GroupResource{Resource: "some"}
 	full := apierrors.NewForbidden(some, "x", errors.New("exceeded quota: fairlead, requested: count/some=1, used: count/some=12, limited: count/some=12"))
 	for _, c := range []struct {
@@ -131,9 +131,9 @@ func TestWhatTheHubRefusesForGoodHoldsNoEpochUp(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				tenant, hub := fakes(t, -1)
+				tenant, hub := newFakeClients(t, -1)
 				tries := 0
-				e := epochsOf(t, tenant, interceptor.NewClient(hub, interceptor.Funcs{
+				e := newTestResyncer(t, tenant, interceptor.NewClient(hub, interceptor.Funcs{
 					Apply: func(ctx context.Context, to client.WithWatch, o runtime.ApplyConfiguration, _ ...client.ApplyOption) error {
 						b, err := json.Marshal(o)
 						if err != nil {
@@ -149,8 +149,8 @@ func TestWhatTheHubRefusesForGoodHoldsNoEpochUp(t *testing.T) {
 				}))
 				ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 				defer cancel()
-				if err := e.Start(ctx); err != nil || e.bond.noted.Load() != c.noted {
-					t.Errorf("got synced epoch %d, error %v", e.bond.noted.Load(), err)
+				if err := e.Start(ctx); err != nil || e.session.syncedEpoch.Load() != c.noted {
+					t.Errorf("got synced epoch %d, error %v", e.session.syncedEpoch.Load(), err)
 				}
 				if tries < 1 || tries > 70 || c.noted == 0 && tries < 60 {
 					t.Errorf("unexpected number of attempts in an hour: %d", tries)
@@ -160,23 +160,23 @@ func TestWhatTheHubRefusesForGoodHoldsNoEpochUp(t *testing.T) {
 	}
 }
 
-func TestWhatBreaksABond(t *testing.T) {
-	b := &Bond{seen: seen{clusterUID: "c", hubUID: "h", bound: "c", epoch: 2}}
+func TestSessionValidate(t *testing.T) {
+	b := &Session{identity: identity{clusterUID: "c", hubUID: "h", boundUID: "c", epoch: 2}}
 	for _, c := range []struct {
 		name string
-		now  seen
+		now  identity
 		want error
 	}{
-		{"nothing", b.seen, nil},
-		{"the Tenant's binding was lost", seen{clusterUID: "c", hubUID: "h", epoch: 2}, nil},
-		{"hub UID unknown", seen{clusterUID: "c", bound: "c", epoch: 2}, nil},
-		{"older epoch", seen{clusterUID: "c", hubUID: "h", bound: "c"}, nil},
-		{"tenant cluster replaced", seen{clusterUID: "x", hubUID: "h", bound: "c", epoch: 2}, errOtherCluster},
-		{"Tenant rebound", seen{clusterUID: "c", hubUID: "h", bound: "x", epoch: 2}, errOtherTenant},
-		{"hub replaced", seen{clusterUID: "c", hubUID: "x", bound: "c", epoch: 2}, errOtherHub},
-		{"a new epoch", seen{clusterUID: "c", hubUID: "h", bound: "c", epoch: 3}, errNewEpoch},
+		{"nothing", b.identity, nil},
+		{"the Tenant's binding was lost", identity{clusterUID: "c", hubUID: "h", epoch: 2}, nil},
+		{"hub UID unknown", identity{clusterUID: "c", boundUID: "c", epoch: 2}, nil},
+		{"older epoch", identity{clusterUID: "c", hubUID: "h", boundUID: "c"}, nil},
+		{"tenant cluster replaced", identity{clusterUID: "x", hubUID: "h", boundUID: "c", epoch: 2}, errClusterReplaced},
+		{"Tenant rebound", identity{clusterUID: "c", hubUID: "h", boundUID: "x", epoch: 2}, errTenantRebound},
+		{"hub replaced", identity{clusterUID: "c", hubUID: "x", boundUID: "c", epoch: 2}, errHubReplaced},
+		{"a new epoch", identity{clusterUID: "c", hubUID: "h", boundUID: "c", epoch: 3}, errNewEpoch},
 	} {
-		if got := b.broken(c.now); !errors.Is(got, c.want) {
+		if got := b.validate(c.now); !errors.Is(got, c.want) {
 			t.Errorf("%s: got %v, want %v", c.name, got, c.want)
 		}
 	}

@@ -19,17 +19,17 @@ import (
 )
 
 // forceDelete removes a Service's finalizers and deletes it.
-func (w *world) force(name string) {
+func (w *testEnv) forceDelete(name string) {
 	w.Helper()
 	w.patch(name, `{"metadata":{"finalizers":null}}`)
 	w.delete(name)
 }
 
 // waitForRetained waits until a LoadBalancer has a retention deadline about 24 hours away.
-func (w *world) held(name string) *clusterv1.LoadBalancer {
+func (w *testEnv) waitForRetained(name string) *clusterv1.LoadBalancer {
 	w.Helper()
-	return w.loadBalancerThat(name, "is retained", func(l *clusterv1.LoadBalancer) error {
-		until, err := time.Parse(time.RFC3339, l.Annotations[v1alpha1.AnnotationHeldUntil])
+	return w.waitForLoadBalancer(name, "is retained", func(l *clusterv1.LoadBalancer) error {
+		until, err := time.Parse(time.RFC3339, l.Annotations[v1alpha1.AnnotationRetainUntil])
 		if err != nil {
 			return err
 		}
@@ -41,36 +41,36 @@ func (w *world) held(name string) *clusterv1.LoadBalancer {
 }
 
 // setRetainUntil overrides an object's retention deadline, as an administrator would.
-func (w *world) heldUntil(o client.Object, at time.Time) {
+func (w *testEnv) setRetainUntil(o client.Object, at time.Time) {
 	w.Helper()
 	p := `{"metadata":{"annotations":{"fairlead.dev/retain-until":"` + at.UTC().Format(time.RFC3339) + `"}}}`
 	w.must(w.hub.api.Patch(w.Context(), o, client.RawPatch(types.MergePatchType, []byte(p))))
 }
 
-func TestWhatNobodyWasSeenToDeleteIsHeldForADay(t *testing.T) {
-	w := newWorld(t)
+func TestMissingServiceIsRetained(t *testing.T) {
+	w := newTestEnv(t)
 	for _, name := range []string{"seen", "back", "lost"} {
 		w.create(name)
 	}
 	for _, name := range []string{"seen", "back", "lost"} {
-		w.says(name, clusterv1.ReasonProgrammed)
+		w.waitForReason(name, clusterv1.ReasonProgrammed)
 	}
 	// A forced deletion that the agent observes deletes the LoadBalancer immediately.
-	w.force("seen")
-	w.gone("seen")
+	w.forceDelete("seen")
+	w.waitForDeleted("seen")
 	w.stop()
-	w.force("back")
-	w.force("lost")
+	w.forceDelete("back")
+	w.forceDelete("lost")
 	w.start()
-	back := w.held("back")
-	lost := w.held("lost")
-	if note := w.told(service.ReasonServicesMissing); !strings.Contains(note, "without an observed deletion") {
+	back := w.waitForRetained("back")
+	lost := w.waitForRetained("lost")
+	if note := w.waitForClusterEvent(service.ReasonServicesMissing); !strings.Contains(note, "without an observed deletion") {
 		t.Errorf("unexpected event note %q", note)
 	}
 	w.create("back")
-	w.published("back")
-	l := w.loadBalancerThat("back", "is no longer retained", func(l *clusterv1.LoadBalancer) error {
-		if l.Annotations[v1alpha1.AnnotationHeldUntil] != "" {
+	w.waitForPublished("back")
+	l := w.waitForLoadBalancer("back", "is no longer retained", func(l *clusterv1.LoadBalancer) error {
+		if l.Annotations[v1alpha1.AnnotationRetainUntil] != "" {
 			return errors.New("still retained")
 		}
 		return nil
@@ -78,72 +78,72 @@ func TestWhatNobodyWasSeenToDeleteIsHeldForADay(t *testing.T) {
 	if l.UID != back.UID {
 		t.Error("the LoadBalancer was recreated")
 	}
-	w.heldUntil(lost, time.Now())
-	w.lbGone("lost")
+	w.setRetainUntil(lost, time.Now())
+	w.waitForLBDeleted("lost")
 }
 
 // A Service that is lost in a restore of the tenant cluster gets its address back when it is
 // recreated.
-func TestWhatARestoredClusterLacksIsHeld(t *testing.T) {
-	w := newWorld(t)
+func TestTenantRestoreKeepsAddress(t *testing.T) {
+	w := newTestEnv(t)
 	w.addNode("n1", "10.0.0.1")
 	w.create("before")
-	w.says("before", clusterv1.ReasonProgrammed)
-	saved, err := w.tenant.SaveCopy()
+	w.waitForReason("before", clusterv1.ReasonProgrammed)
+	saved, err := w.tenant.SaveSnapshot()
 	w.must(err)
 	w.create("since")
-	address := w.published("since").Status.LoadBalancer.Ingress[0].IP
+	address := w.waitForPublished("since").Status.LoadBalancer.Ingress[0].IP
 	w.must(w.tenant.Restore(t.Context(), saved, 1000))
-	w.held("since")
+	w.waitForRetained("since")
 	w.create("since")
-	if s := w.published("since"); s.Status.LoadBalancer.Ingress[0].IP != address {
+	if s := w.waitForPublished("since"); s.Status.LoadBalancer.Ingress[0].IP != address {
 		t.Errorf("address changed from %s to %+v", address, s.Status.LoadBalancer)
 	}
 }
 
-func TestNodesThatNobodyWasSeenToDeleteStayTargets(t *testing.T) {
-	w := newWorld(t)
+func TestMissingNodesAreRetained(t *testing.T) {
+	w := newTestEnv(t)
 	for i := range 3 {
 		w.addNode(fmt.Sprintf("n%d", i+1), fmt.Sprintf("10.0.0.%d", i+1))
 	}
-	w.group("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving", "n3/10.0.0.3/Serving")
+	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving", "n3/10.0.0.3/Serving")
 	w.stop()
 	for i := range 3 {
 		w.must(w.tenant.api.Delete(t.Context(), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("n%d", i+1)}}))
 	}
 	w.start()
-	w.told(syncer.ReasonNodesMissing)
+	w.waitForClusterEvent(syncer.ReasonNodesMissing)
 	w.addNode("n1", "10.0.0.11") // a new Node with the same name
-	w.group("nodes-0", "n1/10.0.0.11/Serving", "n2/10.0.0.2/Serving", "n3/10.0.0.3/Serving")
+	w.waitForGroup("nodes-0", "n1/10.0.0.11/Serving", "n2/10.0.0.2/Serving", "n3/10.0.0.3/Serving")
 	// An observed deletion removes the target immediately.
 	w.must(w.tenant.api.Delete(t.Context(), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}))
-	w.group("nodes-0", "n2/10.0.0.2/Serving", "n3/10.0.0.3/Serving")
+	w.waitForGroup("nodes-0", "n2/10.0.0.2/Serving", "n3/10.0.0.3/Serving")
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: "nodes-0"}}
-	w.heldUntil(g, time.Now())
-	w.group("nodes-0")
+	w.setRetainUntil(g, time.Now())
+	w.waitForGroup("nodes-0")
 	// The expired deadline must be removed, so that the next retention lasts the full period.
-	lasts := func(what string, least, most time.Duration) {
+	lasts := func(what string, least, limit time.Duration) {
 		t.Helper()
 		w.eventually(what, func(ctx context.Context) error {
 			if err := w.hub.api.Get(ctx, client.ObjectKeyFromObject(g), g); err != nil {
 				return err
 			}
 			left := time.Duration(0)
-			if until, err := time.Parse(time.RFC3339, g.Annotations[v1alpha1.AnnotationHeldUntil]); err == nil {
+			if until, err := time.Parse(time.RFC3339, g.Annotations[v1alpha1.AnnotationRetainUntil]); err == nil {
 				left = time.Until(until)
 			}
-			if left < least || left > most {
-				return fmt.Errorf("got deadline %q", g.Annotations[v1alpha1.AnnotationHeldUntil])
+			if left < least || left > limit {
+				return fmt.Errorf("got deadline %q", g.Annotations[v1alpha1.AnnotationRetainUntil])
 			}
 			return nil
 		})
 	}
 	lasts("the retention deadline to be removed", 0, 0)
 	w.addNode("n4", "10.0.0.4")
-	w.group("nodes-0", "n4/10.0.0.4/Serving")
+	w.waitForGroup("nodes-0", "n4/10.0.0.4/Serving")
 	w.stop()
 	w.must(w.tenant.api.Delete(t.Context(), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n4"}}))
 	w.start()
 	lasts("a 24h retention deadline", 23*time.Hour, 25*time.Hour)
-	w.group("nodes-0", "n4/10.0.0.4/Serving")
+	w.waitForGroup("nodes-0", "n4/10.0.0.4/Serving")
 }

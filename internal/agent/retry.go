@@ -16,62 +16,62 @@ import (
 // maxRetryDelay with the number of failing keys, aiming at retryRate retries per second in total. A
 // few keys therefore recover quickly after an outage.
 const (
-	retryFirst     = 20 * time.Millisecond
-	retryMost      = 5 * time.Second
-	retryMostOfFew = 500 * time.Millisecond
-	retryRate      = 200
+	initialRetryDelay = 20 * time.Millisecond
+	maxRetryDelay     = 5 * time.Second
+	maxFastRetryDelay = 500 * time.Millisecond
+	retryRate         = 200
 )
 
 // retryingReconciler retries failed reconciles with per-key backoff. Because an outage fails every
 // key, it logs a warning only when a key starts failing or the reason changes.
-type retrying struct {
-	next  reconcile.Reconciler
-	pace  workqueue.TypedRateLimiter[reconcile.Request]
-	log   *slog.Logger
-	about string
+type retryingReconciler struct {
+	next    reconcile.Reconciler
+	backoff workqueue.TypedRateLimiter[reconcile.Request]
+	log     *slog.Logger
+	name    string
 
 	mu      sync.Mutex
 	failing map[reconcile.Request]metav1.StatusReason // reason of the last failure
 }
 
-func newRetrying(next reconcile.Reconciler, about string, log *slog.Logger) *retrying {
-	return &retrying{next: next, about: about, log: log, failing: map[reconcile.Request]metav1.StatusReason{}, pace: workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](retryFirst, retryMost)}
+func newRetryingReconciler(next reconcile.Reconciler, name string, log *slog.Logger) *retryingReconciler {
+	return &retryingReconciler{next: next, name: name, log: log, failing: map[reconcile.Request]metav1.StatusReason{}, backoff: workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](initialRetryDelay, maxRetryDelay)}
 }
 
 // Reconcile converts errors to delayed requeues, so it never returns an error.
-func (r *retrying) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
+func (r *retryingReconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	result, err := r.next.Reconcile(ctx, req)
 	switch {
 	case err == nil:
-		r.mend(req)
+		r.reset(req)
 		return result, nil
 	case ctx.Err() != nil: // shutting down
 		return reconcile.Result{}, nil
 	}
-	wait, isNew := r.wait(req, err)
+	wait, isNew := r.recordFailure(req, err)
 	level := slog.LevelDebug
 	if isNew {
 		level = slog.LevelWarn
 	}
-	r.log.Log(ctx, level, "reconcile failed; retrying", "controller", r.about, "key", req.NamespacedName, "retryAfter", wait, "err", err)
+	r.log.Log(ctx, level, "reconcile failed; retrying", "controller", r.name, "key", req.NamespacedName, "retryAfter", wait, "err", err)
 	return reconcile.Result{RequeueAfter: wait}, nil
 }
 
-func (r *retrying) mend(req reconcile.Request) {
+func (r *retryingReconciler) reset(req reconcile.Request) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.failing, req)
-	r.pace.Forget(req)
+	r.backoff.Forget(req)
 }
 
 // recordFailure returns the retry delay. isNew is false if the previous attempt failed for the same
 // reason.
-func (r *retrying) wait(req reconcile.Request, err error) (wait time.Duration, isNew bool) {
+func (r *retryingReconciler) recordFailure(req reconcile.Request, err error) (wait time.Duration, isNew bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	why := apierrors.ReasonForError(err)
 	before, fails := r.failing[req]
 	r.failing[req] = why
 	fair := time.Duration(len(r.failing)) * time.Second / retryRate
-	return min(r.pace.When(req), max(fair, retryMostOfFew)), !fails || before != why
+	return min(r.backoff.When(req), max(fair, maxFastRetryDelay)), !fails || before != why
 }

@@ -14,21 +14,21 @@ import (
 
 var key = types.NamespacedName{Namespace: "default", Name: "web"}
 
-func TestRetryingPacesEachKeyAndIsQuietAtTheEnd(t *testing.T) {
+func TestRetryBackoffPerKey(t *testing.T) {
 	fails := errors.New("unreachable")
-	r := newRetrying(reconcile.Func(func(context.Context, reconcile.Request) (reconcile.Result, error) {
+	r := newRetryingReconciler(reconcile.Func(func(context.Context, reconcile.Request) (reconcile.Result, error) {
 		return reconcile.Result{}, fails
 	}), "test", slog.New(slog.DiscardHandler))
 	req := reconcile.Request{NamespacedName: key}
 	last := time.Duration(0)
 	for i := range 20 {
 		result, err := r.Reconcile(t.Context(), req)
-		if err != nil || result.RequeueAfter < last || result.RequeueAfter > retryMost {
+		if err != nil || result.RequeueAfter < last || result.RequeueAfter > maxRetryDelay {
 			t.Fatalf("try %d: %+v, %v", i, result, err)
 		}
 		last = result.RequeueAfter
 	}
-	if last != retryMostOfFew {
+	if last != maxFastRetryDelay {
 		t.Errorf("final delay with one failing key = %s, want maxFastRetryDelay", last)
 	}
 	for i := range 5 * retryRate {
@@ -37,10 +37,10 @@ func TestRetryingPacesEachKeyAndIsQuietAtTheEnd(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if result, _ := r.Reconcile(t.Context(), req); result.RequeueAfter != retryMost {
+	if result, _ := r.Reconcile(t.Context(), req); result.RequeueAfter != maxRetryDelay {
 		t.Errorf("final delay with many failing keys = %s, want maxRetryDelay", result.RequeueAfter)
 	}
-	if result, _ := r.Reconcile(t.Context(), reconcile.Request{}); result.RequeueAfter != retryFirst {
+	if result, _ := r.Reconcile(t.Context(), reconcile.Request{}); result.RequeueAfter != initialRetryDelay {
 		t.Errorf("delay for a new key = %s, want initialRetryDelay", result.RequeueAfter)
 	}
 	stopping, cancel := context.WithCancel(t.Context())

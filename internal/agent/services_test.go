@@ -24,14 +24,14 @@ func annotate(key, value string) func(*v1.Service) {
 }
 
 // Publishing a Service takes at most four writes: finalizer, LoadBalancer, status and event.
-func TestAServiceIsPublishedInFourWrites(t *testing.T) {
-	w := newWorld(t)
+func TestServiceIsPublishedInFourWrites(t *testing.T) {
+	w := newTestEnv(t)
 	w.create("first")
-	w.says("first", clusterv1.ReasonProgrammed) // wait for the agent to finish starting
-	count := w.count()
+	w.waitForReason("first", clusterv1.ReasonProgrammed) // wait for the agent to finish starting
+	count := w.countWrites()
 	w.create("web", class("fairlead.dev/edge"))
-	s := w.published("web")
-	if note := w.says("web", clusterv1.ReasonProgrammed); !strings.Contains(note, s.Status.LoadBalancer.Ingress[0].IP) {
+	s := w.waitForPublished("web")
+	if note := w.waitForReason("web", clusterv1.ReasonProgrammed); !strings.Contains(note, s.Status.LoadBalancer.Ingress[0].IP) {
 		t.Errorf("unexpected event note %q", note)
 	}
 	if !slices.Contains(s.Finalizers, service.Finalizer) || s.Annotations[v1alpha1.AnnotationLoadBalancer] != w.lbKey("web").Name {
@@ -48,19 +48,19 @@ func TestAServiceIsPublishedInFourWrites(t *testing.T) {
 		t.Errorf("LoadBalancer %+v", l)
 	}
 	if got := count.writes(); len(got) < 3 || len(got) > 4 {
-		t.Errorf("unexpected number of writes (%d):%s", len(got), show(got))
+		t.Errorf("unexpected number of writes (%d):%s", len(got), formatWrites(got))
 	}
 }
 
-func TestOtherServicesAreLeftAlone(t *testing.T) {
-	w := newWorld(t)
-	count := w.count()
+func TestUnmanagedServicesAreIgnored(t *testing.T) {
+	w := newTestEnv(t)
+	count := w.countWrites()
 	foreign := w.create("foreign", class("example.com/theirs"), func(s *v1.Service) { s.Finalizers = []string{service.Finalizer} })
 	foreign.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "192.0.2.1", IPMode: ptr.To(v1.LoadBalancerIPModeVIP)}}
 	w.must(w.tenant.api.Status().Update(t.Context(), foreign))
 	w.create("internal", func(s *v1.Service) { s.Spec.Type = v1.ServiceTypeClusterIP })
 	w.create("ours")
-	w.says("ours", clusterv1.ReasonProgrammed)
+	w.waitForReason("ours", clusterv1.ReasonProgrammed)
 	for _, x := range count.writes() {
 		if strings.HasPrefix(x.Name, "foreign") || strings.HasPrefix(x.Name, "internal") {
 			t.Errorf("%s %s %s", x.Verb, x.Resource, x.Name)
@@ -74,49 +74,49 @@ func TestOtherServicesAreLeftAlone(t *testing.T) {
 	w.patch("foreign", `{"metadata":{"finalizers":null}}`)
 }
 
-func TestUnclassedServicesAreIgnoredWhereWeAreNotTheDefault(t *testing.T) {
-	w := newWorld(t)
+func TestNonDefaultAgentRequiresClass(t *testing.T) {
+	w := newTestEnv(t)
 	w.stop()
 	w.filter.Unclassed = false
 	w.create("unclassed")
 	w.create("classed", class("fairlead.dev/edge"))
 	w.start()
-	w.published("classed")
+	w.waitForPublished("classed")
 	if _, err := w.loadBalancer(t.Context(), "unclassed"); absent(err) != nil {
 		t.Errorf("Service without a class got a LoadBalancer: %v", err)
 	}
 }
 
-func TestADeletedServiceGoesAfterItsLoadBalancer(t *testing.T) {
-	w := newWorld(t)
+func TestServiceDeletionWaitsForLoadBalancer(t *testing.T) {
+	w := newTestEnv(t)
 	w.create("web")
-	w.published("web")
-	w.manager.set(func(m *manager) { m.keep = true })
+	w.waitForPublished("web")
+	w.manager.set(func(m *fakeManager) { m.keepFinalizers = true })
 	w.delete("web")
-	w.lbDeleting("web")
+	w.waitForLBTerminating("web")
 	if s, err := w.get(t.Context(), "web"); err != nil || !slices.Contains(s.Finalizers, service.Finalizer) {
 		t.Errorf("Service was released before its LoadBalancer was deleted: error %v, finalizers %q", err, s.Finalizers)
 	}
-	w.manager.set(func(m *manager) { m.keep = false })
-	w.gone("web")
+	w.manager.set(func(m *fakeManager) { m.keepFinalizers = false })
+	w.waitForDeleted("web")
 	// A Service with the same name can be created again.
 	w.create("web")
-	w.published("web")
+	w.waitForPublished("web")
 }
 
-func TestATypeChangeReleases(t *testing.T) {
-	w := newWorld(t)
+func TestTypeChangeReleasesLoadBalancer(t *testing.T) {
+	w := newTestEnv(t)
 	w.create("web")
-	w.published("web")
+	w.waitForPublished("web")
 	w.patch("web", `{"spec":{"type":"ClusterIP"}}`)
-	w.released("web")
+	w.waitForReleased("web")
 	w.patch("web", `{"spec":{"type":"LoadBalancer"}}`)
-	w.published("web")
+	w.waitForPublished("web")
 }
 
 // After rapid changes of its type and class, a Service converges on its final spec.
-func TestAServiceThatFlapsEndsAsItIs(t *testing.T) {
-	w := newWorld(t)
+func TestFlappingServiceConverges(t *testing.T) {
+	w := newTestEnv(t)
 	w.create("web")
 	for range 10 {
 		w.patch("web", `{"spec":{"type":"ClusterIP"}}`)
@@ -138,7 +138,7 @@ func TestAServiceThatFlapsEndsAsItIs(t *testing.T) {
 			return errors.New("the LoadBalancer is stale")
 		case l.Spec.Ports[0].TargetPort != s.Spec.Ports[0].NodePort:
 			return errors.New("the LoadBalancer has another nodePort")
-		case len(in) != 1 || len(l.Status.Addresses) != 1 || in[0].IP != l.Status.Addresses[0].Value || !service.Holds(s, service.InStatus):
+		case len(in) != 1 || len(l.Status.Addresses) != 1 || in[0].IP != l.Status.Addresses[0].Value || !service.IsClaimed(s, service.InStatus):
 			return fmt.Errorf("the Service shows %+v, the LoadBalancer has %+v", in, l.Status.Addresses)
 		}
 		return nil
@@ -147,25 +147,25 @@ func TestAServiceThatFlapsEndsAsItIs(t *testing.T) {
 		w.patch("web", `{"spec":{"type":"LoadBalancer"}}`)
 		w.patch("web", `{"spec":{"type":"ClusterIP"}}`)
 	}
-	w.released("web")
+	w.waitForReleased("web")
 	w.eventually("its LoadBalancer to be gone", func(ctx context.Context) error {
 		_, err := w.loadBalancer(ctx, "web")
 		return absent(err)
 	})
 }
 
-func TestAClassChangeReleasesAndServesAnew(t *testing.T) {
-	w := newWorld(t)
+func TestClassChangeRecreatesLoadBalancer(t *testing.T) {
+	w := newTestEnv(t)
 	w.create("web", annotate(v1alpha1.AnnotationClass, "edge"))
-	old := w.published("web").Status.LoadBalancer.Ingress[0].IP
+	old := w.waitForPublished("web").Status.LoadBalancer.Ingress[0].IP
 	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/class":"gold"}}}`)
-	w.loadBalancerThat("web", "has class gold", func(l *clusterv1.LoadBalancer) error {
+	w.waitForLoadBalancer("web", "has class gold", func(l *clusterv1.LoadBalancer) error {
 		if l.Spec.ClassName != "gold" {
 			return errors.New(l.Spec.ClassName)
 		}
 		return nil
 	})
-	w.serviceThat("web", "has another address", func(s *v1.Service) error {
+	w.waitForService("web", "has another address", func(s *v1.Service) error {
 		if len(s.Status.LoadBalancer.Ingress) == 0 || s.Status.LoadBalancer.Ingress[0].IP == old {
 			return errors.New("not yet")
 		}
@@ -174,41 +174,41 @@ func TestAClassChangeReleasesAndServesAnew(t *testing.T) {
 	// spec.loadBalancerClass can only be changed together with the type.
 	w.patch("web", `{"spec":{"type":"ClusterIP"}}`)
 	w.patch("web", `{"spec":{"type":"LoadBalancer","loadBalancerClass":"example.com/theirs"}}`)
-	w.released("web")
+	w.waitForReleased("web")
 }
 
-func TestARefusalIsSaidOnce(t *testing.T) {
-	w := newWorld(t)
-	w.manager.set(func(m *manager) {
-		m.refuse["web"] = refusal{clusterv1.ConditionAddressAllocated, clusterv1.ReasonPoolExhausted, "pool public has no free address: delete a LoadBalancer"}
+func TestRejectionEmitsOneEvent(t *testing.T) {
+	w := newTestEnv(t)
+	w.manager.set(func(m *fakeManager) {
+		m.reject["web"] = rejection{clusterv1.ConditionAddressAllocated, clusterv1.ReasonPoolExhausted, "pool public has no free address: delete a LoadBalancer"}
 	})
 	s := w.create("web")
-	if note := w.says("web", clusterv1.ReasonPoolExhausted); !strings.Contains(note, "delete a LoadBalancer") {
+	if note := w.waitForReason("web", clusterv1.ReasonPoolExhausted); !strings.Contains(note, "delete a LoadBalancer") {
 		t.Errorf("unexpected event note %q", note)
 	}
 	// Neither a restart nor an unrelated change repeats the event.
 	w.stop()
 	w.start()
 	w.patch("web", `{"spec":{"ports":[{"name":"http","port":81,"targetPort":8080}]}}`)
-	w.loadBalancerThat("web", "has port 81", func(l *clusterv1.LoadBalancer) error {
+	w.waitForLoadBalancer("web", "has port 81", func(l *clusterv1.LoadBalancer) error {
 		if l.Spec.Ports[0].Port != 81 {
 			return errors.New("not yet")
 		}
 		return nil
 	})
-	w.manager.set(func(m *manager) { clear(m.refuse) })
-	w.published("web")
-	w.says("web", clusterv1.ReasonProgrammed)
+	w.manager.set(func(m *fakeManager) { clear(m.reject) })
+	w.waitForPublished("web")
+	w.waitForReason("web", clusterv1.ReasonProgrammed)
 	if got := w.events(t.Context(), s); len(got) != 2 {
 		t.Errorf("%d events: %+v", len(got), got)
 	}
 }
 
-func TestWhatTheHubsSchemaRefusesIsSaid(t *testing.T) {
-	w := newWorld(t)
-	count := w.count()
+func TestValidationErrorIsReported(t *testing.T) {
+	w := newTestEnv(t)
+	count := w.countWrites()
 	w.create("web", annotate(v1alpha1.AnnotationAddresses, "192.0.2.1,192.0.2.2,192.0.2.3,192.0.2.4,192.0.2.5,192.0.2.6,192.0.2.7,192.0.2.8,192.0.2.9"))
-	if note := w.says("web", clusterv1.ReasonInvalid); !strings.Contains(note, "spec.addresses") {
+	if note := w.waitForReason("web", clusterv1.ReasonInvalid); !strings.Contains(note, "spec.addresses") {
 		t.Errorf("unexpected event note %q", note)
 	}
 	tries := 0
@@ -221,18 +221,18 @@ func TestWhatTheHubsSchemaRefusesIsSaid(t *testing.T) {
 		t.Errorf("got %d attempts to write an invalid object, want at most 4", tries)
 	}
 	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/addresses":"192.0.2.1"}}}`)
-	if s := w.published("web"); s.Status.LoadBalancer.Ingress[0].IP != "192.0.2.1" {
+	if s := w.waitForPublished("web"); s.Status.LoadBalancer.Ingress[0].IP != "192.0.2.1" {
 		t.Errorf("%+v", s.Status)
 	}
 }
 
-func TestANameThatIsTakenInTheHubIsLeftAlone(t *testing.T) {
-	w := newWorld(t)
+func TestNameConflictKeepsHubObject(t *testing.T) {
+	w := newTestEnv(t)
 	theirs := &clusterv1.LoadBalancer{}
 	theirs.Namespace, theirs.Name = w.lbKey("web").Namespace, w.lbKey("web").Name
 	w.must(w.hub.api.Create(t.Context(), theirs))
 	w.create("web")
-	w.says("web", service.ReasonNameConflict)
+	w.waitForReason("web", service.ReasonNameConflict)
 	w.delete("web")
 	w.eventually("the Service to be deleted", func(ctx context.Context) error {
 		_, err := w.get(ctx, "web")

@@ -25,7 +25,7 @@ import (
 )
 
 // shutdownTimeout is how long in-flight writes have to finish at shutdown.
-const shutdown = 2 * time.Second
+const shutdownTimeout = 2 * time.Second
 
 // Options configures an agent.
 type Options struct {
@@ -43,17 +43,17 @@ type Options struct {
 	Logger   *slog.Logger
 	// SetupMachines adds the controllers for Cluster API Machines. Set it only in a management
 	// cluster with a remote hub. If it is nil, LoadBalancers are not mirrored to the hub.
-	Members machine.Members
+	SetupMachines machine.SetupFunc
 	// Metrics is the registry for the agent's metrics.
 	Metrics prometheus.Registerer
 }
 
 // ManagerOptions returns m with the agent's cache, REST mapper, logger and timeouts.
 func ManagerOptions(o Options, m manager.Options) manager.Options {
-	timeout := shutdown
-	m.Scheme, m.MapperProvider, m.Cache = o.Scheme, mapper, tenantCache()
-	if o.Members != nil {
-		m.MapperProvider = managementMapper
+	timeout := shutdownTimeout
+	m.Scheme, m.MapperProvider, m.Cache = o.Scheme, newRESTMapper, tenantCache()
+	if o.SetupMachines != nil {
+		m.MapperProvider = newManagementRESTMapper
 	}
 	m.Logger = logr.FromSlogHandler(o.Logger.Handler())
 	m.Metrics, m.HealthProbeBindAddress = metricsserver.Options{BindAddress: "0"}, "0"
@@ -65,7 +65,7 @@ func ManagerOptions(o Options, m manager.Options) manager.Options {
 
 // NewManager returns a controller-runtime manager for the tenant cluster.
 func NewManager(o Options, m manager.Options) (manager.Manager, error) {
-	mgr, err := manager.New(apiretry.Config(o.Tenant), ManagerOptions(o, m))
+	mgr, err := manager.New(apiretry.WithReconnect(o.Tenant), ManagerOptions(o, m))
 	if err != nil {
 		return nil, fmt.Errorf("creating controller manager for the tenant cluster: %w", err)
 	}
@@ -74,12 +74,12 @@ func NewManager(o Options, m manager.Options) (manager.Manager, error) {
 
 // Setup adds the agent's controllers to mgr, which stops with an error when the Session becomes
 // invalid. The leader can call waitForSync to block until the caches of both clusters have synced.
-func Setup(mgr manager.Manager, o Options, c *Contact, b *Bond) (complete func(context.Context) error, err error) {
+func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSync func(context.Context) error, err error) {
 	m := syncer.NewMetrics(o.TenantName)
-	l := &lease{contact: c, bond: b, now: make(chan struct{}, 1), log: o.Logger, metrics: m}
-	hubConfig := apiretry.Config(onReturn(apiretry.WithRetryAfter(o.Hub), l.soon))
+	l := &leaseRenewer{registrar: c, session: b, trigger: make(chan struct{}, 1), log: o.Logger, metrics: m}
+	hubConfig := apiretry.WithReconnect(onReconnect(apiretry.WithRetryAfter(o.Hub), l.renewNow))
 	hub, err := cluster.New(hubConfig, func(c *cluster.Options) {
-		c.Scheme, c.MapperProvider, c.Cache, c.Logger = o.Scheme, mapper, hubCache(o.HubNamespace), mgr.GetLogger()
+		c.Scheme, c.MapperProvider, c.Cache, c.Logger = o.Scheme, newRESTMapper, hubCache(o.HubNamespace), mgr.GetLogger()
 	})
 	if err != nil {
 		return nil, fmt.Errorf("creating hub clients: %w", err)
@@ -87,23 +87,23 @@ func Setup(mgr manager.Manager, o Options, c *Contact, b *Bond) (complete func(c
 	if err := o.Metrics.Register(m.Registry); err != nil {
 		return nil, fmt.Errorf("registering metrics: %w", err)
 	}
-	rights, err := mapper(hubConfig, nil)
+	restMapper, err := newRESTMapper(hubConfig, nil)
 	if err != nil {
 		return nil, err
 	}
 	defaultsOptions := defaultsCache(o.TenantName)
-	defaultsOptions.Scheme, defaultsOptions.Mapper = o.Scheme, rights
+	defaultsOptions.Scheme, defaultsOptions.Mapper = o.Scheme, restMapper
 	defaultsHub, err := cache.New(hubConfig, defaultsOptions)
 	if err != nil {
 		return nil, fmt.Errorf("creating Tenant and LoadBalancerClass cache: %w", err)
 	}
-	l.newest = newest(hub.GetCache(), o.HubNamespace)
-	d := &defaults{hub: defaultsHub, tenant: o.TenantName, changed: l.soon, targetTypeChanged: make(chan event.GenericEvent, 1)}
+	l.newest = newestObjects(hub.GetCache(), o.HubNamespace)
+	d := &defaults{hub: defaultsHub, tenant: o.TenantName, changed: l.renewNow, targetTypeChanged: make(chan event.GenericEvent, 1)}
 	events := newRecorder(mgr.GetClient(), o.Instance, b.clusterUID, o.Logger, m)
 	sources, err := newSources(mgr, o, &syncer.Env{
 		Tenant: mgr.GetClient(), TenantLive: mgr.GetAPIReader(), Hub: hub.GetClient(), HubLive: hub.GetAPIReader(),
 		Namespace: o.HubNamespace, ClusterUID: b.clusterUID, HubUID: b.hubUID,
-		Defaults: d, Emit: events.tell, Log: o.Logger, Metrics: m,
+		Defaults: d, Emit: events.emit, Log: o.Logger, Metrics: m,
 	})
 	if err != nil {
 		return nil, err
@@ -115,21 +115,21 @@ func Setup(mgr manager.Manager, o Options, c *Contact, b *Bond) (complete func(c
 			}
 		}
 	}
-	e := &epochs{sources: sources, contact: c, bond: b, noted: l.soon, log: o.Logger}
+	e := &resyncer{sources: sources, registrar: c, session: b, onSynced: l.renewNow, log: o.Logger}
 	for _, r := range []manager.Runnable{hub, d, events, l, e} {
 		if err := mgr.Add(r); err != nil {
 			return nil, fmt.Errorf("adding runnable to the controller manager: %w", err)
 		}
 	}
-	return func(ctx context.Context) error { return known(ctx, mgr.GetCache(), hub.GetCache(), sources) }, nil
+	return func(ctx context.Context) error { return waitForCaches(ctx, mgr.GetCache(), hub.GetCache(), sources) }, nil
 }
 
 // newSources is the registry of sources. They resync in this order after a hub restore: shared
 // targets first, then control planes.
 func newSources(mgr manager.Manager, o Options, env *syncer.Env) ([]syncer.Source, error) {
 	sources := []syncer.Source{node.NewSource(env)}
-	if o.Members != nil {
-		s, err := machine.NewSource(env, mgr, o.Members)
+	if o.SetupMachines != nil {
+		s, err := machine.NewSource(env, mgr, o.SetupMachines)
 		if err != nil {
 			return nil, err
 		}
@@ -141,7 +141,7 @@ func newSources(mgr manager.Manager, o Options, env *syncer.Env) ([]syncer.Sourc
 func addController(mgr manager.Manager, hub cluster.Cluster, spec syncer.Controller, log *slog.Logger) error {
 	skip := true // several agents may run in one process
 	c, err := controller.New(spec.Name, mgr, controller.Options{
-		Reconciler: newRetrying(spec.Reconciler, spec.Name, log), MaxConcurrentReconciles: spec.Workers, SkipNameValidation: &skip,
+		Reconciler: newRetryingReconciler(spec.Reconciler, spec.Name, log), MaxConcurrentReconciles: spec.Workers, SkipNameValidation: &skip,
 	})
 	if err != nil {
 		return err

@@ -114,16 +114,16 @@ func RunAgentWith(ctx context.Context, tenant, hub *rest.Config, o AgentOptions)
 	if err != nil {
 		return err
 	}
-	contact, err := agent.NewContact(options)
+	registrar, err := agent.NewRegistrar(options)
 	if err != nil {
 		return fmt.Errorf("running the agent: %w", err)
 	}
-	all := lives{Logger: o.Logger, Metrics: o.Metrics, API: tenant, HealthAddress: o.HealthAddress, Waits: contact.Why, New: func(ctx context.Context) (*life, error) {
-		bond, err := contact.Await(ctx)
+	all := supervisor{Logger: o.Logger, Metrics: o.Metrics, API: tenant, HealthAddress: o.HealthAddress, WaitReason: registrar.WaitReason, New: func(ctx context.Context) (*instance, error) {
+		session, err := registrar.Register(ctx)
 		if err != nil {
 			return nil, err
 		}
-		return newAgent(o, options, lock, contact, bond)
+		return newAgent(o, options, lock, registrar, session)
 	}}
 	if err := all.run(ctx); err != nil && (ctx.Err() == nil || !errors.Is(err, ctx.Err())) {
 		return fmt.Errorf("running the agent: %w", err)
@@ -133,9 +133,9 @@ func RunAgentWith(ctx context.Context, tenant, hub *rest.Config, o AgentOptions)
 
 // capiSetup returns a function that adds the Cluster API controllers to an agent in a management
 // cluster with a remote hub.
-func members(cluster *rest.Config, scheme *runtime.Scheme, metrics prometheus.Registerer, o AgentOptions) machine.Members {
+func capiSetup(cluster *rest.Config, scheme *runtime.Scheme, metrics prometheus.Registerer, o AgentOptions) machine.SetupFunc {
 	return func(mgr manager.Manager, hub machine.Hub) (func(types.NamespacedName), error) {
-		watcher, err := client.NewWithWatch(apiretry.Config(cluster), client.Options{Scheme: scheme, Mapper: mgr.GetRESTMapper()})
+		watcher, err := client.NewWithWatch(apiretry.WithReconnect(cluster), client.Options{Scheme: scheme, Mapper: mgr.GetRESTMapper()})
 		if err != nil {
 			return nil, fmt.Errorf("creating the management cluster client: %w", err)
 		}
@@ -144,29 +144,29 @@ func members(cluster *rest.Config, scheme *runtime.Scheme, metrics prometheus.Re
 	}
 }
 
-func newAgent(o AgentOptions, options agent.Options, lock resourcelock.Interface, contact *agent.Contact, bond *agent.Bond) (*life, error) {
+func newAgent(o AgentOptions, options agent.Options, lock resourcelock.Interface, registrar *agent.Registrar, session *agent.Session) (*instance, error) {
 	registry := prometheus.NewRegistry()
 	options.Metrics = registry
 	if o.Management {
-		options.Members = members(options.Tenant, options.Scheme, registry, o)
+		options.SetupMachines = capiSetup(options.Tenant, options.Scheme, registry, o)
 	}
 	election := manager.Options{}
-	o.LeaderElection.into(&election, lock)
+	o.LeaderElection.applyTo(&election, lock)
 	mgr, err := agent.NewManager(options, election)
 	if err != nil {
 		return nil, err
 	}
-	complete, err := agent.Setup(mgr, options, contact, bond)
+	waitForSync, err := agent.Setup(mgr, options, registrar, session)
 	if err != nil {
 		return nil, err
 	}
 	o.Logger.Info("starting agent", "hubNamespace", o.HubNamespace, "tenant", o.Tenant, "classPrefix", o.Filter.ClassPrefix, "unclassed", o.Filter.Unclassed)
-	return newLife(mgr, registry, complete)
+	return newInstance(mgr, registry, waitForSync)
 }
 
 // CleanupAgent removes everything that the agent wrote to a cluster's Services. Use it after the
 // Tenant is permanently deleted. It reads only Kubeconfig, Context, Filter and Logger from o.
-func AgentLeave(ctx context.Context, o AgentOptions) error {
+func CleanupAgent(ctx context.Context, o AgentOptions) error {
 	cfg, err := kubeclient.LoadConfig(o.Kubeconfig, o.Context, "agent")
 	if err != nil {
 		return err
@@ -179,8 +179,8 @@ func AgentLeave(ctx context.Context, o AgentOptions) error {
 	if err != nil {
 		return fmt.Errorf("creating the cluster client: %w", err)
 	}
-	left, err := service.Leave(ctx, tenant, o.Filter, o.Logger)
-	o.Logger.Info("cleaned up Services", "services", left)
+	cleaned, err := service.Cleanup(ctx, tenant, o.Filter, o.Logger)
+	o.Logger.Info("cleaned up Services", "services", cleaned)
 	if err != nil {
 		return fmt.Errorf("failed to clean up some Services; run the command again: %w", err)
 	}

@@ -9,7 +9,7 @@ import (
 
 // An agent is not ready while it waits for the hub, so a PodDisruptionBudget would block node
 // drains during a hub outage.
-func TestAHubsOutageBlocksNoDrainOfATenantsNodes(t *testing.T) {
+func TestAgentHasNoPodDisruptionBudget(t *testing.T) {
 	files, err := filepath.Glob("../../config/agent/*.yaml")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("%q, %v", files, err)

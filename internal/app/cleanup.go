@@ -16,7 +16,7 @@ type purger interface {
 }
 
 // CleanupDataplane removes any state that the named data plane left on this host.
-func Purge(name string, log *slog.Logger) error {
+func CleanupDataplane(name string, log *slog.Logger) error {
 	dp, err := newDataplane(name, DataplaneOptions{Logger: log})
 	if err != nil {
 		return err

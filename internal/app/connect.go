@@ -20,38 +20,38 @@ import (
 const (
 	// probeInterval is the minimum time between probes of an unreachable hub. probeTimeout limits
 	// each probe.
-	reachEvery  = time.Second
-	reachWithin = 5 * time.Second
+	probeInterval = time.Second
+	probeTimeout  = 5 * time.Second
 	// startupGracePeriod is how long API errors are retried. An API server that has just started
 	// rejects valid requests until it has loaded RBAC roles and CRDs.
-	settlesWithin = 30 * time.Second
+	startupGracePeriod = 30 * time.Second
 )
 
 // connector delays startup until the hub is reachable, so that the process does not crash during an
 // outage.
-type reach struct {
+type connector struct {
 	host string
 	// probe returns nil if the hub responds, even with a client error.
-	ask func(context.Context) error
-	log *slog.Logger
-	why atomic.Pointer[string]
+	probe  func(context.Context) error
+	log    *slog.Logger
+	reason atomic.Pointer[string]
 }
 
-func newReach(cfg *rest.Config, log *slog.Logger) (*reach, error) {
+func newConnector(cfg *rest.Config, log *slog.Logger) (*connector, error) {
 	c, err := discovery.NewDiscoveryClientForConfig(apiretry.WithRetryAfter(cfg))
 	if err != nil {
 		return nil, fmt.Errorf("creating the hub client: %w", err)
 	}
-	return &reach{host: cfg.Host, log: log, ask: func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, reachWithin)
+	return &connector{host: cfg.Host, log: log, probe: func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 		defer cancel()
-		return away(c.RESTClient().Get().AbsPath("/version").Do(ctx).Error())
+		return transientError(c.RESTClient().Get().AbsPath("/version").Do(ctx).Error())
 	}}, nil
 }
 
 // transientError returns err if it is a connection or server error, and nil otherwise. Certificate
 // errors and 4xx responses do not mean that the hub is down.
-func away(err error) error {
+func transientError(err error) error {
 	var wrong *tls.CertificateVerificationError
 	var answer apierrors.APIStatus
 	if errors.As(err, &wrong) || errors.As(err, &answer) && answer.Status().Code < http.StatusInternalServerError {
@@ -62,14 +62,14 @@ func away(err error) error {
 
 // isAPIError reports whether err is an error response from an API server or indicates an unknown
 // kind.
-func refused(err error) bool {
+func isAPIError(err error) bool {
 	var answer apierrors.APIStatus
 	return errors.As(err, &answer) || meta.IsNoMatchError(err)
 }
 
 // WaitReason returns the reason why the hub is unreachable, or "".
-func (r *reach) Why() string {
-	if why := r.why.Load(); why != nil {
+func (r *connector) WaitReason() string {
+	if why := r.reason.Load(); why != nil {
 		return *why
 	}
 	return ""
@@ -77,22 +77,22 @@ func (r *reach) Why() string {
 
 // connect calls create once the hub is reachable. It retries a failure if the hub has become
 // unreachable again, or returns an API error within startupGracePeriod.
-func (r *reach) until(ctx context.Context, make func() (*life, error)) (*life, error) {
-	began := time.Now()
+func (r *connector) connect(ctx context.Context, create func() (*instance, error)) (*instance, error) {
+	start := time.Now()
 	for {
 		waited, err := r.await(ctx)
 		if err != nil {
 			return nil, err
 		}
 		if waited {
-			began = time.Now()
+			start = time.Now()
 		}
-		l, err := make()
+		l, err := create()
 		switch {
 		case err == nil:
 			return l, nil
-		case r.ask(ctx) != nil:
-		case refused(err) && time.Since(began) < settlesWithin:
+		case r.probe(ctx) != nil:
+		case isAPIError(err) && time.Since(start) < startupGracePeriod:
 			r.log.Warn("the hub rejected a request during startup; retrying", "hub", r.host, "err", err)
 			if err := r.pause(ctx, time.Now()); err != nil {
 				return nil, err
@@ -104,31 +104,31 @@ func (r *reach) until(ctx context.Context, make func() (*life, error)) (*life, e
 }
 
 // await blocks until the hub is reachable or ctx is canceled. waited is true if any probe failed.
-func (r *reach) await(ctx context.Context) (waited bool, err error) {
+func (r *connector) await(ctx context.Context) (waited bool, err error) {
 	for ; ; waited = true {
-		began := time.Now()
-		err := r.ask(ctx)
+		start := time.Now()
+		err := r.probe(ctx)
 		if err == nil {
-			r.why.Store(nil)
+			r.reason.Store(nil)
 			return waited, nil
 		}
-		if r.Why() == "" {
+		if r.WaitReason() == "" {
 			r.log.Warn("waiting for the hub", "hub", r.host, "err", err)
 		}
 		why := fmt.Sprintf("waiting for the hub %s: %v", r.host, err)
-		r.why.Store(&why)
-		if err := r.pause(ctx, began); err != nil {
+		r.reason.Store(&why)
+		if err := r.pause(ctx, start); err != nil {
 			return waited, err
 		}
 	}
 }
 
 // pause sleeps until probeInterval has passed since the start of the previous probe.
-func (r *reach) pause(ctx context.Context, began time.Time) error {
+func (r *connector) pause(ctx context.Context, start time.Time) error {
 	select {
 	case <-ctx.Done():
 		return fmt.Errorf("waiting for the hub %s: %w", r.host, ctx.Err())
-	case <-time.After(time.Until(began.Add(reachEvery))):
+	case <-time.After(time.Until(start.Add(probeInterval))):
 		return nil
 	}
 }

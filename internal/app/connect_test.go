@@ -20,7 +20,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/apiutil"
 )
 
-func TestAHubThatIsAwayIsWaitedFor(t *testing.T) {
+func TestConnectWaitsForHub(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -29,27 +29,27 @@ func TestAHubThatIsAwayIsWaitedFor(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	r, err := newReach(&rest.Config{Host: "http://" + address}, slog.New(slog.DiscardHandler))
+	r, err := newConnector(&rest.Config{Host: "http://" + address}, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
-	made, done := 0, make(chan error, 1)
+	calls, done := 0, make(chan error, 1)
 	go func() {
-		_, err := r.until(t.Context(), func() (*life, error) {
-			made++
-			return &life{}, nil
+		_, err := r.connect(t.Context(), func() (*instance, error) {
+			calls++
+			return &instance{}, nil
 		})
 		done <- err
 	}()
-	for r.Why() == "" {
+	for r.WaitReason() == "" {
 		select {
 		case err := <-done:
 			t.Fatalf("returned before the hub was reachable: %v", err)
 		case <-time.After(time.Millisecond):
 		}
 	}
-	if made != 0 || !strings.Contains(r.Why(), address) {
-		t.Errorf("got %d create calls while the hub was down, want 0; wait reason %q", made, r.Why())
+	if calls != 0 || !strings.Contains(r.WaitReason(), address) {
+		t.Errorf("got %d create calls while the hub was down, want 0; wait reason %q", calls, r.WaitReason())
 	}
 	if l, err = net.Listen("tcp", address); err != nil {
 		t.Fatal(err)
@@ -57,93 +57,93 @@ func TestAHubThatIsAwayIsWaitedFor(t *testing.T) {
 	s := &httptest.Server{Listener: l, Config: &http.Server{Handler: http.NotFoundHandler()}}
 	s.Start()
 	defer s.Close()
-	if err := <-done; err != nil || made != 1 || r.Why() != "" {
-		t.Errorf("got %d create calls, error %v and wait reason %q; want one successful call", made, err, r.Why())
+	if err := <-done; err != nil || calls != 1 || r.WaitReason() != "" {
+		t.Errorf("got %d create calls, error %v and wait reason %q; want one successful call", calls, err, r.WaitReason())
 	}
 }
 
 // A failure is retried if the hub has become unreachable, and returned otherwise.
-func TestWhatFailsForLackOfAHubIsTriedAgain(t *testing.T) {
-	broken, there, made := errors.New("broken"), true, 0
-	r := &reach{log: slog.New(slog.DiscardHandler), ask: func(context.Context) error {
+func TestConnectRetriesAfterOutage(t *testing.T) {
+	broken, there, calls := errors.New("broken"), true, 0
+	r := &connector{log: slog.New(slog.DiscardHandler), probe: func(context.Context) error {
 		if !there {
 			there = true
 			return errors.New("unreachable")
 		}
 		return nil
 	}}
-	_, err := r.until(t.Context(), func() (*life, error) {
-		made++
-		there = made > 1
+	_, err := r.connect(t.Context(), func() (*instance, error) {
+		calls++
+		there = calls > 1
 		return nil, broken
 	})
-	if !errors.Is(err, broken) || made != 2 {
-		t.Errorf("got %d create calls and error %v, want 2 calls and the create error", made, err)
+	if !errors.Is(err, broken) || calls != 2 {
+		t.Errorf("got %d create calls and error %v, want 2 calls and the create error", calls, err)
 	}
 }
 
 // A starting API server briefly rejects requests until it has loaded RBAC roles and CRDs. Errors
 // that outlast the grace period are returned.
-func TestAHubMayRefuseWhileItStarts(t *testing.T) {
+func TestConnectRetriesDuringHubStartup(t *testing.T) {
 	ours := v1alpha1.GroupVersion
 	for _, refusal := range []error{
 		apierrors.NewForbidden(schema.GroupResource{}, "", errors.New("no roles yet")),
 		&apiutil.ErrResourceDiscoveryFailed{ours: apierrors.NewNotFound(schema.GroupResource{Group: ours.Group}, "")},
 	} {
 		refusal = fmt.Errorf("creating the manager: %w", refusal)
-		for settles, want := range map[time.Duration]error{settlesWithin / 2: nil, 2 * settlesWithin: refusal} {
+		for settles, want := range map[time.Duration]error{startupGracePeriod / 2: nil, 2 * startupGracePeriod: refusal} {
 			synctest.Test(t, func(t *testing.T) {
-				r := &reach{log: slog.New(slog.DiscardHandler), ask: func(context.Context) error { return nil }}
-				began := time.Now()
-				_, err := r.until(t.Context(), func() (*life, error) {
-					if time.Since(began) < settles {
+				r := &connector{log: slog.New(slog.DiscardHandler), probe: func(context.Context) error { return nil }}
+				start := time.Now()
+				_, err := r.connect(t.Context(), func() (*instance, error) {
+					if time.Since(start) < settles {
 						return nil, refusal
 					}
-					return &life{}, nil
+					return &instance{}, nil
 				})
-				if !errors.Is(err, want) || time.Since(began) > settlesWithin+reachEvery {
-					t.Errorf("error %v lasting %s: got %v after %s", refusal, settles, err, time.Since(began))
+				if !errors.Is(err, want) || time.Since(start) > startupGracePeriod+probeInterval {
+					t.Errorf("error %v lasting %s: got %v after %s", refusal, settles, err, time.Since(start))
 				}
 			})
 		}
 	}
 }
 
-func TestAHubThatAnswersWithAnErrorIsThere(t *testing.T) {
+func TestProbeTreatsClientErrorsAsReachable(t *testing.T) {
 	for code, wait := range map[int]bool{http.StatusUnauthorized: false, http.StatusForbidden: false, http.StatusNotFound: false, http.StatusServiceUnavailable: true} {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) }))
-		r, err := newReach(&rest.Config{Host: s.URL}, slog.New(slog.DiscardHandler))
+		r, err := newConnector(&rest.Config{Host: s.URL}, slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := r.ask(t.Context()); (err != nil) != wait {
+		if err := r.probe(t.Context()); (err != nil) != wait {
 			t.Errorf("%d: %v", code, err)
 		}
 		s.Close()
 	}
 	s := httptest.NewTLSServer(http.NotFoundHandler())
 	defer s.Close()
-	r, err := newReach(&rest.Config{Host: s.URL}, slog.New(slog.DiscardHandler))
+	r, err := newConnector(&rest.Config{Host: s.URL}, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := r.ask(t.Context()); err != nil {
+	if err := r.probe(t.Context()); err != nil {
 		t.Errorf("untrusted certificate: got transient error %v, want nil", err)
 	}
 }
 
 // respondFunc is an http.RoundTripper that never fails.
-type answering func(*http.Request) *http.Response
+type respondFunc func(*http.Request) *http.Response
 
-func (f answering) RoundTrip(r *http.Request) (*http.Response, error) { return f(r), nil }
+func (f respondFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r), nil }
 
-func TestAHubThatSaysWhenToComeAgainIsNotAskedBefore(t *testing.T) {
+func TestProbeHonorsRetryAfter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var asked []time.Time
-		r, err := newReach(&rest.Config{Host: "http://hub", Transport: answering(func(q *http.Request) *http.Response {
-			asked = append(asked, time.Now())
+		var requests []time.Time
+		r, err := newConnector(&rest.Config{Host: "http://hub", Transport: respondFunc(func(q *http.Request) *http.Response {
+			requests = append(requests, time.Now())
 			res := &http.Response{StatusCode: http.StatusOK, Header: http.Header{}, Body: http.NoBody, Request: q}
-			if len(asked) == 1 {
+			if len(requests) == 1 {
 				res.StatusCode = http.StatusTooManyRequests
 				res.Header.Set("Retry-After", "8") // longer than probeTimeout
 			}
@@ -155,19 +155,19 @@ func TestAHubThatSaysWhenToComeAgainIsNotAskedBefore(t *testing.T) {
 		if waited, err := r.await(t.Context()); !waited || err != nil {
 			t.Errorf("waited %v, %v", waited, err)
 		}
-		if len(asked) != 2 || asked[1].Sub(asked[0]) < 8*time.Second {
-			t.Errorf("got requests at %v, want two at least 8s apart", asked)
+		if len(requests) != 2 || requests[1].Sub(requests[0]) < 8*time.Second {
+			t.Errorf("got requests at %v, want two at least 8s apart", requests)
 		}
 	})
 }
 
 // The time that a probe takes to fail counts toward the probe interval.
-func TestALookThatTookLongIsFollowedByTheNextAtOnce(t *testing.T) {
-	for took, want := range map[time.Duration]time.Duration{0: reachEvery, reachEvery / 2: reachEvery, reachWithin: reachWithin} {
+func TestProbeIntervalIncludesProbeDuration(t *testing.T) {
+	for took, want := range map[time.Duration]time.Duration{0: probeInterval, probeInterval / 2: probeInterval, probeTimeout: probeTimeout} {
 		synctest.Test(t, func(t *testing.T) {
-			var began []time.Time
-			r := &reach{log: slog.New(slog.DiscardHandler), ask: func(context.Context) error {
-				if began = append(began, time.Now()); len(began) == 3 {
+			var start []time.Time
+			r := &connector{log: slog.New(slog.DiscardHandler), probe: func(context.Context) error {
+				if start = append(start, time.Now()); len(start) == 3 {
 					return nil
 				}
 				time.Sleep(took) // synctest's fake clock
@@ -176,7 +176,7 @@ func TestALookThatTookLongIsFollowedByTheNextAtOnce(t *testing.T) {
 			if waited, err := r.await(t.Context()); !waited || err != nil {
 				t.Errorf("waited %v, %v", waited, err)
 			}
-			if first, second := began[1].Sub(began[0]), began[2].Sub(began[1]); first != want || second != want {
+			if first, second := start[1].Sub(start[0]), start[2].Sub(start[1]); first != want || second != want {
 				t.Errorf("probes that took %s started %s and %s apart, want %s", took, first, second, want)
 			}
 		})

@@ -16,7 +16,7 @@ import (
 )
 
 // DecommissionOptions configures `fairlead proxy decommission`.
-type LeaveOptions struct {
+type DecommissionOptions struct {
 	Kubeconfig, Context string
 	Name, StateDir      string
 	// Dataplane names the data plane to clean up if the proxy is not running. It defaults to the one
@@ -28,7 +28,7 @@ type LeaveOptions struct {
 }
 
 // DecommissionProxy takes a proxy out of service and waits for that to complete.
-func LeaveProxy(ctx context.Context, o LeaveOptions) error {
+func DecommissionProxy(ctx context.Context, o DecommissionOptions) error {
 	klog.SetSlogLogger(o.Logger)
 	if err := checkProxyName(o.Name); err != nil {
 		return err
@@ -48,7 +48,7 @@ func LeaveProxy(ctx context.Context, o LeaveOptions) error {
 	if err != nil {
 		return err
 	}
-	err = proxy.Leave(ctx, proxy.LeaveOptions{
+	err = proxy.Decommission(ctx, proxy.DecommissionOptions{
 		Name: o.Name, StateDir: o.StateDir, Timeout: o.Timeout, Force: o.Force, Hub: hub, Logger: o.Logger,
 		Dataplane: o.Dataplane,
 		NewDataplane: func(name string) (dataplane.Dataplane, error) {

@@ -28,17 +28,17 @@ func leaderLock(cfg *rest.Config, name string) (resourcelock.Interface, error) {
 	}
 	return &resourcelock.LeaseLock{
 		LeaseMeta:  metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: name},
-		Client:     versioned{c},
+		Client:     versionedClient{c},
 		LockConfig: resourcelock.ResourceLockConfig{Identity: host + "_" + string(uuid.NewUUID())},
 	}, nil
 }
 
 // versionedClient adds the Fairlead version as an annotation to every Lease that it writes.
-type versioned struct {
+type versionedClient struct {
 	coordinationclient.LeasesGetter
 }
 
-func (v versioned) Leases(namespace string) coordinationclient.LeaseInterface {
+func (v versionedClient) Leases(namespace string) coordinationclient.LeaseInterface {
 	return versionedLeases{v.LeasesGetter.Leases(namespace)}
 }
 

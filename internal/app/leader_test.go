@@ -13,44 +13,44 @@ import (
 )
 
 // fakeLeases is a Lease client that stores the last Lease written.
-type oneLease struct {
+type fakeLeases struct {
 	coordinationclient.LeaseInterface
-	is *coordinationv1.Lease
+	lease *coordinationv1.Lease
 }
 
-func (l *oneLease) Leases(string) coordinationclient.LeaseInterface { return l }
+func (l *fakeLeases) Leases(string) coordinationclient.LeaseInterface { return l }
 
-func (l *oneLease) Get(context.Context, string, metav1.GetOptions) (*coordinationv1.Lease, error) {
-	return l.is.DeepCopy(), nil
+func (l *fakeLeases) Get(context.Context, string, metav1.GetOptions) (*coordinationv1.Lease, error) {
+	return l.lease.DeepCopy(), nil
 }
 
-func (l *oneLease) Create(_ context.Context, x *coordinationv1.Lease, _ metav1.CreateOptions) (*coordinationv1.Lease, error) {
-	l.is = x
+func (l *fakeLeases) Create(_ context.Context, x *coordinationv1.Lease, _ metav1.CreateOptions) (*coordinationv1.Lease, error) {
+	l.lease = x
 	return x.DeepCopy(), nil
 }
 
-func (l *oneLease) Update(_ context.Context, x *coordinationv1.Lease, _ metav1.UpdateOptions) (*coordinationv1.Lease, error) {
+func (l *fakeLeases) Update(_ context.Context, x *coordinationv1.Lease, _ metav1.UpdateOptions) (*coordinationv1.Lease, error) {
 	return l.Create(context.Background(), x, metav1.CreateOptions{})
 }
 
 // The Lease records the version of its last writer and keeps other annotations.
-func TestTheLeadersLeaseSaysItsVersion(t *testing.T) {
-	stored := &oneLease{}
-	lock := &resourcelock.LeaseLock{Client: versioned{stored}}
+func TestLeaderLeaseRecordsVersion(t *testing.T) {
+	stored := &fakeLeases{}
+	lock := &resourcelock.LeaseLock{Client: versionedClient{stored}}
 	if err := lock.Create(t.Context(), resourcelock.LeaderElectionRecord{HolderIdentity: "a"}); err != nil {
 		t.Fatal(err)
 	}
-	if got := stored.is.Annotations[v1alpha1.AnnotationVersion]; got != version.String() {
+	if got := stored.lease.Annotations[v1alpha1.AnnotationVersion]; got != version.String() {
 		t.Errorf("created with version %q", got)
 	}
-	stored.is.Annotations = map[string]string{v1alpha1.AnnotationVersion: "v0.1.0", "example.com/note": "x"}
+	stored.lease.Annotations = map[string]string{v1alpha1.AnnotationVersion: "v0.1.0", "example.com/note": "x"}
 	if _, _, err := lock.Get(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if err := lock.Update(t.Context(), resourcelock.LeaderElectionRecord{HolderIdentity: "b"}); err != nil {
 		t.Fatal(err)
 	}
-	if got := stored.is.Annotations; got[v1alpha1.AnnotationVersion] != version.String() || got["example.com/note"] != "x" || *stored.is.Spec.HolderIdentity != "b" {
-		t.Errorf("renewed as %+v", stored.is)
+	if got := stored.lease.Annotations; got[v1alpha1.AnnotationVersion] != version.String() || got["example.com/note"] != "x" || *stored.lease.Spec.HolderIdentity != "b" {
+		t.Errorf("renewed as %+v", stored.lease)
 	}
 }

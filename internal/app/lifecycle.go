@@ -30,39 +30,39 @@ func DefaultLeaderElection() LeaderElection {
 	return LeaderElection{Enabled: true, LeaseDuration: 15 * time.Second, RenewDeadline: 10 * time.Second, RetryPeriod: 2 * time.Second}
 }
 
-func (e *LeaderElection) into(o *manager.Options, lock resourcelock.Interface) {
+func (e *LeaderElection) applyTo(o *manager.Options, lock resourcelock.Interface) {
 	o.LeaderElection, o.LeaderElectionResourceLockInterface, o.LeaderElectionReleaseOnCancel = e.Enabled, lock, true
 	o.LeaseDuration, o.RenewDeadline, o.RetryPeriod = &e.LeaseDuration, &e.RenewDeadline, &e.RetryPeriod
 }
 
 // instance is one run of a controller-runtime manager, from its start until it loses leadership.
-type life struct {
+type instance struct {
 	manager.Manager
 	metrics prometheus.Gatherer
-	guard   *leader.Guard // nil if writes are not fenced
+	fence   *leader.WriteFence // nil if writes are not fenced
 	// started is true once the caches have synced. leaderSynced is true once the additional state
 	// that only the leader needs is loaded.
-	started, complete atomic.Bool
+	started, leaderSynced atomic.Bool
 }
 
 // newInstance wraps mgr with readiness tracking and the metrics in registry. waitForSync, if not
 // nil, must block until the leader has loaded its state.
-func newLife(mgr manager.Manager, registry *prometheus.Registry, complete func(context.Context) error) (*life, error) {
-	l := &life{Manager: mgr, metrics: prometheus.Gatherers{metrics.Registry, registry}}
-	l.complete.Store(complete == nil)
-	parts := []manager.Runnable{onStandby(func(ctx context.Context) error {
+func newInstance(mgr manager.Manager, registry *prometheus.Registry, waitForSync func(context.Context) error) (*instance, error) {
+	l := &instance{Manager: mgr, metrics: prometheus.Gatherers{metrics.Registry, registry}}
+	l.leaderSynced.Store(waitForSync == nil)
+	parts := []manager.Runnable{unelectedRunnable(func(ctx context.Context) error {
 		l.started.Store(mgr.GetCache().WaitForCacheSync(ctx))
 		return nil
 	})}
-	if complete != nil {
+	if waitForSync != nil {
 		parts = append(parts, manager.RunnableFunc(func(ctx context.Context) error { // runs only on the leader
-			if err := complete(ctx); err != nil {
+			if err := waitForSync(ctx); err != nil {
 				if ctx.Err() != nil {
 					return nil // Shutting down during the sync is not an error.
 				}
 				return err
 			}
-			l.complete.Store(true)
+			l.leaderSynced.Store(true)
 			return nil
 		}))
 	}
@@ -75,24 +75,24 @@ func newLife(mgr manager.Manager, registry *prometheus.Registry, complete func(c
 }
 
 // ready reports whether the caches have synced and, on the leader, its state is loaded.
-func (l *life) ready() bool { return l.started.Load() && (l.complete.Load() || !hasLed(l)) }
+func (l *instance) ready() bool { return l.started.Load() && (l.leaderSynced.Load() || !wasElected(l)) }
 
 // unelectedRunnable is a manager.Runnable that runs on every replica, not only on the leader.
-type onStandby func(context.Context) error
+type unelectedRunnable func(context.Context) error
 
 // Start implements manager.Runnable.
-func (f onStandby) Start(ctx context.Context) error { return f(ctx) }
+func (f unelectedRunnable) Start(ctx context.Context) error { return f(ctx) }
 
 // NeedLeaderElection implements manager.LeaderElectionRunnable.
-func (onStandby) NeedLeaderElection() bool { return false }
+func (unelectedRunnable) NeedLeaderElection() bool { return false }
 
 // restartDelay prevents a busy loop when restarts keep failing.
-const pauseBetweenLives = time.Second
+const restartDelay = time.Second
 
 // supervisor replaces the controller-runtime manager when it loses leadership, typically during an
 // API server outage. The new manager starts with empty state but the same identity, so it does not
 // have to wait for the Lease to expire. Errors before the first election are fatal.
-type lives struct {
+type supervisor struct {
 	Logger *slog.Logger
 	// Metrics configures the metrics endpoint, and API is the server that authorizes its clients.
 	// HealthAddress optionally serves the health endpoints on their own.
@@ -100,14 +100,14 @@ type lives struct {
 	API           *rest.Config
 	HealthAddress string
 	// New creates the next instance. It is never called while an instance is running.
-	New func(context.Context) (*life, error)
+	New func(context.Context) (*instance, error)
 	// WaitReason, if not nil, returns the reason why New is blocked, or "".
-	Waits func() string
+	WaitReason func() string
 
-	now atomic.Pointer[life]
+	current atomic.Pointer[instance]
 }
 
-func (s *lives) run(ctx context.Context) error {
+func (s *supervisor) run(ctx context.Context) error {
 	stop, err := s.serve()
 	if err != nil {
 		return err
@@ -115,12 +115,12 @@ func (s *lives) run(ctx context.Context) error {
 	defer stop()
 	led := false
 	for {
-		s.now.Store(nil)
+		s.current.Store(nil)
 		l, err := s.New(ctx)
 		if err == nil {
-			s.now.Store(l)
+			s.current.Store(l)
 			err = l.Start(ctx)
-			led = led || hasLed(l) || hubChanged(err)
+			led = led || wasElected(l) || hubChanged(err)
 		}
 		switch {
 		case ctx.Err() != nil && led:
@@ -129,13 +129,13 @@ func (s *lives) run(ctx context.Context) error {
 			return err
 		}
 		s.Logger.Warn("lost leadership; restarting controllers", "err", err)
-		if !backoff.Sleep(ctx, pauseBetweenLives) {
+		if !backoff.Sleep(ctx, restartDelay) {
 			return nil
 		}
 	}
 }
 
-func hasLed(l *life) bool {
+func wasElected(l *instance) bool {
 	select {
 	case <-l.Elected():
 		return true
@@ -145,23 +145,23 @@ func hasLed(l *life) bool {
 }
 
 // health returns a handler for the health endpoints of the current instance.
-func (s *lives) health() http.Handler {
-	return healthSaying(func() string {
-		switch l := s.now.Load(); {
+func (s *supervisor) health() http.Handler {
+	return healthMuxWithReason(func() string {
+		switch l := s.current.Load(); {
 		case l != nil && l.ready():
 			return ""
-		case l == nil && s.Waits != nil && s.Waits() != "":
-			return s.Waits()
+		case l == nil && s.WaitReason != nil && s.WaitReason() != "":
+			return s.WaitReason()
 		}
 		return "caches have not synced yet"
 	})
 }
 
 // serve serves the metrics and health endpoints until stop is called.
-func (s *lives) serve() (stop func(), err error) {
+func (s *supervisor) serve() (stop func(), err error) {
 	health := s.health()
 	stopAll, err := serveMetrics(s.Metrics, s.API, health, prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
-		if l := s.now.Load(); l != nil {
+		if l := s.current.Load(); l != nil {
 			return l.metrics.Gather()
 		}
 		return nil, nil
@@ -179,11 +179,11 @@ func (s *lives) serve() (stop func(), err error) {
 
 // Start runs the manager until ctx is canceled, leadership is lost, or the hub is restored or
 // replaced.
-func (l *life) Start(ctx context.Context) error {
+func (l *instance) Start(ctx context.Context) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	if l.guard != nil {
-		l.guard.OnChange(end)
+	if l.fence != nil {
+		l.fence.OnChange(end)
 	}
 	err := l.Manager.Start(ctx)
 	if cause := context.Cause(ctx); hubChanged(cause) {

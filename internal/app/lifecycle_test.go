@@ -14,19 +14,19 @@ import (
 )
 
 // fakeManager collects runnables so that the test can start them.
-type electable struct {
+type fakeManager struct {
 	manager.Manager
 	cache.Cache
 	elected chan struct{}
 	added   []manager.Runnable
 }
 
-func (m *electable) GetCache() cache.Cache                 { return m }
-func (m *electable) WaitForCacheSync(context.Context) bool { return true }
-func (m *electable) Elected() <-chan struct{}              { return m.elected }
-func (m *electable) Add(r manager.Runnable) error          { m.added = append(m.added, r); return nil }
-func (m *electable) Start(context.Context) error           { return errors.New("unexpected call to Start") }
-func (m *electable) start(ctx context.Context, leads bool) error {
+func (m *fakeManager) GetCache() cache.Cache                 { return m }
+func (m *fakeManager) WaitForCacheSync(context.Context) bool { return true }
+func (m *fakeManager) Elected() <-chan struct{}              { return m.elected }
+func (m *fakeManager) Add(r manager.Runnable) error          { m.added = append(m.added, r); return nil }
+func (m *fakeManager) Start(context.Context) error           { return errors.New("unexpected call to Start") }
+func (m *fakeManager) start(ctx context.Context, leads bool) error {
 	for _, r := range m.added {
 		needs, ok := r.(manager.LeaderElectionRunnable)
 		if standby := ok && !needs.NeedLeaderElection(); standby == leads {
@@ -40,10 +40,10 @@ func (m *electable) start(ctx context.Context, leads bool) error {
 }
 
 // A standby replica is ready once its caches sync. The leader must also load its state.
-func TestALeaderIsReadyWhenItIsComplete(t *testing.T) {
+func TestLeaderIsReadyAfterSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		mgr, read := &electable{elected: make(chan struct{})}, make(chan struct{})
-		l, err := newLife(mgr, prometheus.NewRegistry(), func(ctx context.Context) error {
+		mgr, read := &fakeManager{elected: make(chan struct{})}, make(chan struct{})
+		l, err := newInstance(mgr, prometheus.NewRegistry(), func(ctx context.Context) error {
 			select {
 			case <-read:
 				return nil
@@ -54,9 +54,9 @@ func TestALeaderIsReadyWhenItIsComplete(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		all := &lives{}
-		all.now.Store(l)
-		says := func(when string, want int) {
+		all := &supervisor{}
+		all.current.Store(l)
+		expect := func(when string, want int) {
 			t.Helper()
 			answer := httptest.NewRecorder()
 			all.health().ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/readyz", nil))
@@ -64,29 +64,29 @@ func TestALeaderIsReadyWhenItIsComplete(t *testing.T) {
 				t.Errorf("%s: %d %s, want %d", when, answer.Code, answer.Body, want)
 			}
 		}
-		says("before it started", http.StatusServiceUnavailable)
+		expect("before it started", http.StatusServiceUnavailable)
 		if err := mgr.start(t.Context(), false); err != nil {
 			t.Fatal(err)
 		}
-		says("standing by", http.StatusOK)
+		expect("standing by", http.StatusOK)
 		close(mgr.elected)
 		done := make(chan error)
 		go func() { done <- mgr.start(t.Context(), true) }()
 		synctest.Wait()
-		says("leading but not synced", http.StatusServiceUnavailable)
+		expect("leading but not synced", http.StatusServiceUnavailable)
 		close(read)
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
-		says("leading", http.StatusOK)
+		expect("leading", http.StatusOK)
 	})
 }
 
 // A failed sync stops the manager, but is not an error during shutdown.
-func TestALifeThatIsNeverComplete(t *testing.T) {
+func TestLeaderSyncFailure(t *testing.T) {
 	never := errors.New("no such kind")
-	mgr := &electable{elected: make(chan struct{})}
-	if _, err := newLife(mgr, prometheus.NewRegistry(), func(context.Context) error { return never }); err != nil {
+	mgr := &fakeManager{elected: make(chan struct{})}
+	if _, err := newInstance(mgr, prometheus.NewRegistry(), func(context.Context) error { return never }); err != nil {
 		t.Fatal(err)
 	}
 	if err := mgr.start(t.Context(), true); !errors.Is(err, never) {

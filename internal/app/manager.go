@@ -67,7 +67,7 @@ func RunManagerWith(ctx context.Context, cfg *rest.Config, o ManagerOptions) err
 	klog.SetSlogLogger(o.Logger)
 	ctrl.SetLogger(logr.FromSlogHandler(o.Logger.Handler()))
 	if len(o.Controllers) == 0 {
-		o.Controllers = hubmanager.All()
+		o.Controllers = hubmanager.ControllerNames()
 	}
 	lock, err := leaderLock(cfg, ManagerLease)
 	if err != nil {
@@ -77,13 +77,13 @@ func RunManagerWith(ctx context.Context, cfg *rest.Config, o ManagerOptions) err
 	if err != nil {
 		return err
 	}
-	hub, err := newReach(cfg, o.Logger)
+	hub, err := newConnector(cfg, o.Logger)
 	if err != nil {
 		return err
 	}
-	all := lives{Logger: o.Logger, Metrics: o.Metrics, API: cfg, HealthAddress: o.HealthAddress, Waits: hub.Why, New: func(ctx context.Context) (*life, error) {
-		return hub.until(ctx, func() (*life, error) {
-			return newManager(ctx, cfg, o, leader.Options{Lock: lock, Read: read, RenewDeadline: o.LeaderElection.RenewDeadline, Now: time.Now})
+	all := supervisor{Logger: o.Logger, Metrics: o.Metrics, API: cfg, HealthAddress: o.HealthAddress, WaitReason: hub.WaitReason, New: func(ctx context.Context) (*instance, error) {
+		return hub.connect(ctx, func() (*instance, error) {
+			return newManager(ctx, cfg, o, leader.Options{Lock: lock, ReadLock: read, RenewDeadline: o.LeaderElection.RenewDeadline, Now: time.Now})
 		})
 	}}
 	if err := all.run(ctx); err != nil && (ctx.Err() == nil || !errors.Is(err, ctx.Err())) {
@@ -92,45 +92,45 @@ func RunManagerWith(ctx context.Context, cfg *rest.Config, o ManagerOptions) err
 	return nil
 }
 
-func newManager(ctx context.Context, cfg *rest.Config, o ManagerOptions, leading leader.Options) (*life, error) {
+func newManager(ctx context.Context, cfg *rest.Config, o ManagerOptions, leading leader.Options) (*instance, error) {
 	scheme, err := kubeclient.Scheme()
 	if err != nil {
 		return nil, err
 	}
 	options := manager.Options{
-		Scheme: scheme, Logger: logr.FromSlogHandler(o.Logger.Handler()), Cache: managerCache(), MapperProvider: newKinds,
+		Scheme: scheme, Logger: logr.FromSlogHandler(o.Logger.Handler()), Cache: managerCache(), MapperProvider: newRESTMapper,
 		Metrics: metricsserver.Options{BindAddress: "0"}, HealthProbeBindAddress: "0",
 	}
 	if !o.LeaderElection.Enabled {
-		leading.Lock, leading.Read = nil, nil
+		leading.Lock, leading.ReadLock = nil, nil
 	}
 	var mgr manager.Manager
 	leading.HubUID = func(ctx context.Context) (string, error) { return hubUID(ctx, mgr.GetAPIReader()) }
-	guard := leader.New(leading)
-	o.LeaderElection.into(&options, guard)
-	patient := apiretry.Config(cfg)
-	patient.Wrap(func(next http.RoundTripper) http.RoundTripper { return leader.Transport(guard, next) })
-	mgr, err = ctrl.NewManager(patient, options)
+	fence := leader.New(leading)
+	o.LeaderElection.applyTo(&options, fence)
+	retryConfig := apiretry.WithReconnect(cfg)
+	retryConfig.Wrap(func(next http.RoundTripper) http.RoundTripper { return leader.Transport(fence, next) })
+	mgr, err = ctrl.NewManager(retryConfig, options)
 	if err != nil {
 		return nil, fmt.Errorf("creating the manager: %w", err)
 	}
-	if err := guard.Meet(ctx); err != nil {
+	if err := fence.RecordBaseline(ctx); err != nil {
 		return nil, err
 	}
-	watcher, err := client.NewWithWatch(patient, client.Options{Scheme: scheme})
+	watcher, err := client.NewWithWatch(retryConfig, client.Options{Scheme: scheme})
 	if err != nil {
 		return nil, fmt.Errorf("creating the hub client: %w", err)
 	}
 	registry := prometheus.NewRegistry()
-	if err := hubmanager.Setup(ctx, mgr, hubmanager.Options{Logger: o.Logger, Controllers: o.Controllers, Watcher: watcher, Metrics: registry, Guard: guard, Intervals: o.Intervals}); err != nil {
+	if err := hubmanager.Setup(ctx, mgr, hubmanager.Options{Logger: o.Logger, Controllers: o.Controllers, Watcher: watcher, Metrics: registry, WriteFence: fence, Intervals: o.Intervals}); err != nil {
 		return nil, err
 	}
 	o.Logger.Info("starting manager", "controllers", o.Controllers, "leaderElection", o.LeaderElection.Enabled)
-	l, err := newLife(mgr, registry, nil)
+	l, err := newInstance(mgr, registry, nil)
 	if err != nil {
 		return nil, err
 	}
-	l.guard = guard
+	l.fence = fence
 	return l, nil
 }
 
@@ -151,16 +151,16 @@ func hubUID(ctx context.Context, hub client.Reader) (string, error) {
 // managerCache returns cache options that keep only the objects and fields that the controllers
 // read.
 func managerCache() cache.Options {
-	made, err := labels.NewRequirement(v1alpha1.LabelTenant, selection.Exists, nil)
+	hasTenant, err := labels.NewRequirement(v1alpha1.LabelTenant, selection.Exists, nil)
 	if err != nil {
 		panic(fmt.Sprintf("invalid label constant %s: %v", v1alpha1.LabelTenant, err))
 	}
-	ours := cache.ByObject{Label: labels.NewSelector().Add(*made)}
-	madeFor, err := labels.NewRequirement(v1alpha1.LabelFor, selection.Exists, nil)
+	tenantOwned := cache.ByObject{Label: labels.NewSelector().Add(*hasTenant)}
+	hasLoadBalancer, err := labels.NewRequirement(v1alpha1.LabelLoadBalancerName, selection.Exists, nil)
 	if err != nil {
-		panic(fmt.Sprintf("invalid label constant %s: %v", v1alpha1.LabelFor, err))
+		panic(fmt.Sprintf("invalid label constant %s: %v", v1alpha1.LabelLoadBalancerName, err))
 	}
-	served := cache.ByObject{Label: labels.NewSelector().Add(*madeFor)}
+	served := cache.ByObject{Label: labels.NewSelector().Add(*hasLoadBalancer)}
 	return cache.Options{
 		DefaultTransform: cache.TransformStripManagedFields(),
 		ByObject: map[client.Object]cache.ByObject{
@@ -168,22 +168,22 @@ func managerCache() cache.Options {
 				v1alpha1.SystemNamespace: {},
 				cache.AllNamespaces:      {FieldSelector: fields.OneTermEqualSelector("metadata.name", v1alpha1.AgentLease)},
 			}},
-			&v1alpha1.TargetGroup{}:      {Transform: withoutAnnotations},
-			&corev1.Node{}:               {Transform: trimmedNode},
+			&v1alpha1.TargetGroup{}:      {Transform: trimTargetGroup},
+			&corev1.Node{}:               {Transform: trimNode},
 			&corev1.Service{}:            served,
 			&discoveryv1.EndpointSlice{}: served,
-			&corev1.ServiceAccount{}:     ours,
-			&corev1.ResourceQuota{}:      ours,
-			&rbacv1.RoleBinding{}:        ours,
-			&rbacv1.ClusterRole{}:        ours,
-			&rbacv1.ClusterRoleBinding{}: ours,
+			&corev1.ServiceAccount{}:     tenantOwned,
+			&corev1.ResourceQuota{}:      tenantOwned,
+			&rbacv1.RoleBinding{}:        tenantOwned,
+			&rbacv1.ClusterRole{}:        tenantOwned,
+			&rbacv1.ClusterRoleBinding{}: tenantOwned,
 		},
 	}
 }
 
 // trimNode drops unused fields, such as images, from cached Nodes to save memory. This is safe
 // because the manager only patches individual Node annotations.
-func trimmedNode(in any) (any, error) {
+func trimNode(in any) (any, error) {
 	if n, ok := in.(*corev1.Node); ok {
 		return machines.Trim(n), nil
 	}
@@ -193,7 +193,7 @@ func trimmedNode(in any) (any, error) {
 // trimTargetGroup drops all annotations except the disabled marker from cached TargetGroups,
 // because tenants control their size. This is safe because the manager writes only the status and
 // individual fields.
-func withoutAnnotations(in any) (any, error) {
+func trimTargetGroup(in any) (any, error) {
 	out, err := cache.TransformStripManagedFields()(in)
 	if g, ok := out.(*v1alpha1.TargetGroup); ok && len(g.Annotations) > 0 {
 		_, disabled := g.Annotations[clusterv1.DisabledAnnotation]

@@ -18,7 +18,7 @@ import (
 
 // Tenants can create thousands of TargetGroups with large annotations. The cache must keep only the
 // key of the disabled annotation.
-func TestManagersKeepNoAnnotationsOfTargetGroups(t *testing.T) {
+func TestManagerCacheDropsTargetGroupAnnotations(t *testing.T) {
 	much := strings.Repeat("x", 100_000)
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{
 		Name: "nodes", Labels: map[string]string{"app": "web"}, ManagedFields: []metav1.ManagedFieldsEntry{{Manager: "kubectl"}},

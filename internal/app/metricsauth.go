@@ -40,7 +40,7 @@ type MetricsOptions struct {
 }
 
 // validate returns configuration errors that a retry cannot fix.
-func (o MetricsOptions) check() error {
+func (o MetricsOptions) validate() error {
 	if o.CertDir != "" && !o.Secure {
 		return errors.New("--metrics-cert-dir requires --metrics-secure")
 	}
@@ -115,7 +115,7 @@ func requireAuthorization(next http.Handler, api *rest.Config, log *slog.Logger)
 
 // tlsConfig returns the server's TLS configuration and a function that stops watching the
 // certificate files.
-func (o MetricsOptions) certificates(log *slog.Logger) (c *tls.Config, forget func(), err error) {
+func (o MetricsOptions) tlsConfig(log *slog.Logger) (c *tls.Config, stopWatch func(), err error) {
 	c = &tls.Config{MinVersion: tls.VersionTLS12}
 	if o.CertDir == "" {
 		pem, key, err := cert.GenerateSelfSignedCertKey("localhost", []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}, nil)
@@ -134,11 +134,11 @@ func (o MetricsOptions) certificates(log *slog.Logger) (c *tls.Config, forget fu
 		return nil, nil, fmt.Errorf("--metrics-cert-dir: %w", err)
 	}
 	c.GetCertificate = files.GetCertificate
-	ctx, forget := context.WithCancel(context.Background())
+	ctx, stopWatch := context.WithCancel(context.Background())
 	go func() {
 		if err := files.Start(ctx); err != nil {
 			log.Error("failed to watch the metrics certificate; changes will not be reloaded", "dir", o.CertDir, "err", err)
 		}
 	}()
-	return c, forget, nil
+	return c, stopWatch, nil
 }

@@ -30,7 +30,7 @@ import (
 
 // startReviewServer starts a fake API server that authenticates the tokens "prometheus" and
 // "stranger", and allows only the first to get /metrics.
-func api(t *testing.T) *rest.Config {
+func startReviewServer(t *testing.T) *rest.Config {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
@@ -57,7 +57,7 @@ func api(t *testing.T) *rest.Config {
 }
 
 // startMetricsServer serves one metric and returns the server's address.
-func serving(t *testing.T, o MetricsOptions) string {
+func startMetricsServer(t *testing.T, o MetricsOptions) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -69,7 +69,7 @@ func serving(t *testing.T, o MetricsOptions) string {
 	}
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(prometheus.NewGauge(prometheus.GaugeOpts{Name: "fairlead_test"}))
-	stop, err := serveMetrics(o, api(t), healthMux(func() bool { return true }, ""), registry, slog.New(slog.DiscardHandler))
+	stop, err := serveMetrics(o, startReviewServer(t), healthMux(func() bool { return true }, ""), registry, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,13 +78,13 @@ func serving(t *testing.T, o MetricsOptions) string {
 }
 
 // insecureClient returns a client that accepts self-signed certificates.
-func insecure() *http.Client {
+func insecureClient() *http.Client {
 	return &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 }
 
 // The health endpoints are open, but /metrics requires authorization.
 func TestMetricsAreSecure(t *testing.T) {
-	address := serving(t, MetricsOptions{Secure: true})
+	address := startMetricsServer(t, MetricsOptions{Secure: true})
 	for _, test := range []struct {
 		path, token string
 		want        int
@@ -104,7 +104,7 @@ func TestMetricsAreSecure(t *testing.T) {
 		if test.token != "" {
 			req.Header.Set("Authorization", "Bearer "+test.token)
 		}
-		res, err := insecure().Do(req)
+		res, err := insecureClient().Do(req)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -126,16 +126,16 @@ func TestMetricsAreSecure(t *testing.T) {
 	}
 }
 
-func TestMetricsHaveTheCertificateOfTheDirectory(t *testing.T) {
+func TestMetricsCertificateIsReloaded(t *testing.T) {
 	dir := t.TempDir()
 	first := writePair(t, dir)
-	address := serving(t, MetricsOptions{Secure: true, CertDir: dir})
-	if got := shown(t, address); !bytes.Equal(got, first) {
+	address := startMetricsServer(t, MetricsOptions{Secure: true, CertDir: dir})
+	if got := servedCertificate(t, address); !bytes.Equal(got, first) {
 		t.Error("the served certificate differs from the one in the directory")
 	}
 	second := writePair(t, dir)
 	poll.Eventually(t, 30*time.Second, "the next certificate", func(context.Context) error {
-		if !bytes.Equal(shown(t, address), second) {
+		if !bytes.Equal(servedCertificate(t, address), second) {
 			return errors.New("the old certificate is still served")
 		}
 		return nil
@@ -144,15 +144,15 @@ func TestMetricsHaveTheCertificateOfTheDirectory(t *testing.T) {
 
 // CertDir requires Secure and must contain a certificate.
 func TestWrongMetricsOptions(t *testing.T) {
-	for says, o := range map[string]MetricsOptions{
+	for expect, o := range map[string]MetricsOptions{
 		"--metrics-secure":   {Address: "127.0.0.1:0", CertDir: t.TempDir()},
 		"--metrics-cert-dir": {Address: "127.0.0.1:0", Secure: true, CertDir: t.TempDir()},
 	} {
-		stop, err := serveMetrics(o, api(t), http.NotFoundHandler(), prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
+		stop, err := serveMetrics(o, startReviewServer(t), http.NotFoundHandler(), prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
 		if err == nil {
 			stop()
 		}
-		if err == nil || !strings.Contains(err.Error(), says) {
+		if err == nil || !strings.Contains(err.Error(), expect) {
 			t.Errorf("%+v: %v", o, err)
 		}
 	}
@@ -182,7 +182,7 @@ func writePair(t *testing.T, dir string) []byte {
 	return pair.Certificate[0]
 }
 
-func shown(t *testing.T, address string) []byte {
+func servedCertificate(t *testing.T, address string) []byte {
 	t.Helper()
 	c, err := tls.Dial("tcp", address, &tls.Config{InsecureSkipVerify: true})
 	if err != nil {
@@ -193,8 +193,8 @@ func shown(t *testing.T, address string) []byte {
 }
 
 // A flood of invalid tokens must cause only a few TokenReviews and log lines.
-func TestTokensThatNobodyKnowsCostLittle(t *testing.T) {
-	hub := api(t)
+func TestInvalidTokensAreRateLimited(t *testing.T) {
+	hub := startReviewServer(t)
 	var reviews atomic.Int32
 	var agent atomic.Value
 	hub.Wrap(func(next http.RoundTripper) http.RoundTripper {
@@ -211,7 +211,7 @@ func TestTokensThatNobodyKnowsCostLittle(t *testing.T) {
 		t.Fatal(err)
 	}
 	const strangers = 200
-	began := time.Now()
+	start := time.Now()
 	var all sync.WaitGroup
 	for i := range strangers {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -221,12 +221,12 @@ func TestTokensThatNobodyKnowsCostLittle(t *testing.T) {
 		all.Go(func() { h.ServeHTTP(httptest.NewRecorder(), r) })
 	}
 	all.Wait()
-	took := time.Since(began)
-	if n, most := reviews.Load(), reviewBurst+reviewsPerSecond*took.Seconds()+1; float64(n) > most || n == 0 {
-		t.Errorf("%d tokens cost %d reviews in %v, want at most %v", strangers, n, took, most)
+	took := time.Since(start)
+	if n, limit := reviews.Load(), reviewBurst+reviewsPerSecond*took.Seconds()+1; float64(n) > limit || n == 0 {
+		t.Errorf("%d tokens cost %d reviews in %v, want at most %v", strangers, n, took, limit)
 	}
-	if n, most := lines.n.Load(), 1+int32(took/logSampleInterval); n > most || n == 0 {
-		t.Errorf("%d tokens cost %d lines in %v, want at most %d", strangers, n, took, most)
+	if n, limit := lines.n.Load(), 1+int32(took/logSampleInterval); n > limit || n == 0 {
+		t.Errorf("%d tokens cost %d lines in %v, want at most %d", strangers, n, took, limit)
 	}
 	if got := agent.Load(); got != "fairlead-proxy/1.0/metrics-review" {
 		t.Errorf("unexpected user agent %v", got)

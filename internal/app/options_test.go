@@ -9,19 +9,19 @@ import (
 	"testing"
 )
 
-func TestAProxysNameIsThatOfAnObjectAndOfAFile(t *testing.T) {
+func TestProxyNameValidation(t *testing.T) {
 	for name, fine := range map[string]bool{
 		"edge-1": true, "host.example.net": true,
 		"": false, "../edge": false, "Edge_1": false, strings.Repeat("x", 64): false,
 	} {
-		if err := (&ProxyOptions{Name: name, Pool: "edge"}).check(); (err == nil) != fine {
+		if err := (&ProxyOptions{Name: name, Pool: "edge"}).validate(); (err == nil) != fine {
 			t.Errorf("%q: %v", name, err)
 		}
 	}
 }
 
 // An invalid --address logs a warning and does not prevent the proxy from starting.
-func TestAnAddressThatIsNoHostsIsLeftOut(t *testing.T) {
+func TestParseHostAddresses(t *testing.T) {
 	at := netip.MustParseAddr
 	var many []string
 	var first []netip.Addr
@@ -47,11 +47,11 @@ func TestAnAddressThatIsNoHostsIsLeftOut(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			log := &bytes.Buffer{}
-			if got := ownAddresses(c.given, slog.New(slog.NewTextHandler(log, nil))); !slices.Equal(got, c.want) {
+			if got := parseHostAddresses(c.given, slog.New(slog.NewTextHandler(log, nil))); !slices.Equal(got, c.want) {
 				t.Errorf("%v, want %v", got, c.want)
 			}
-			if said := log.String(); c.says == "" && said != "" || !strings.Contains(said, c.says) || c.says != "" && !strings.Contains(said, "level=WARN") {
-				t.Errorf("unexpected log output %q", said)
+			if output := log.String(); c.says == "" && output != "" || !strings.Contains(output, c.says) || c.says != "" && !strings.Contains(output, "level=WARN") {
+				t.Errorf("unexpected log output %q", output)
 			}
 		})
 	}

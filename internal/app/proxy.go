@@ -46,10 +46,10 @@ type ProxyOptions struct {
 func RunProxy(ctx context.Context, o ProxyOptions) error {
 	log := o.Logger
 	klog.SetSlogLogger(log)
-	if err := o.check(); err != nil {
+	if err := o.validate(); err != nil {
 		return err
 	}
-	own := ownAddresses(o.Addresses, log)
+	hostAddrs := parseHostAddresses(o.Addresses, log)
 	raiseFileLimit(log)
 	scheme, err := kubeclient.Scheme()
 	if err != nil {
@@ -70,7 +70,7 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	checker := health.New(health.Options{Logger: log, Registerer: registry})
 	defer checker.Close()
-	names := resolve.New(resolve.Options{Logger: log, Registerer: registry, File: o.namesFile()})
+	names := resolve.New(resolve.Options{Logger: log, Registerer: registry, File: o.dnsCacheFile()})
 	defer names.Close()
 	dp, err := newDataplane(o.Dataplane, DataplaneOptions{
 		Logger: log, Registerer: registry, BindAs: o.BindAs, ConnectAttempts: o.ConnectAttempts, Suspect: checker.Suspect,
@@ -82,14 +82,14 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 	stop := func() {}
 	defer func() { stop() }()
 	p = proxy.New(proxy.Options{
-		Name: o.Name, Pool: o.Pool, Zone: o.Zone, Addresses: own, Version: version.String(),
+		Name: o.Name, Pool: o.Pool, Zone: o.Zone, Addresses: hostAddrs, Version: version.String(),
 		Hub: hub, Source: hub,
 		NewBuilder: func() proxy.Builder {
-			return translate.New(translate.Options{ProxyPool: o.Pool, Addresses: own, Zone: o.Zone, Check: dp.Check})
+			return translate.New(translate.Options{ProxyPool: o.Pool, Addresses: hostAddrs, Zone: o.Zone, Check: dp.Check})
 		},
 		Dataplane: dp,
 		Checker:   checker,
-		Probe:     health.Once,
+		Probe:     health.CheckOnce,
 		Names:     names,
 		Explain: func(probe lb.Probe) string {
 			d, ok := checker.Detail(probe)
@@ -106,12 +106,12 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 		StateDir: o.StateDir, ShutdownTimeout: o.ShutdownTimeout, HandoverTimeout: o.HandoverTimeout,
 		// During a hot restart, only one process can bind the metrics address. Retry in the background
 		// so that traffic is not delayed.
-		Alone: func() {
-			stop = persist(func() (func(), error) {
+		OnActive: func() {
+			stop = serveWithRetry(func() (func(), error) {
 				return serveMetrics(o.Metrics, cfg, healthMux(p.Ready, "no configuration has been applied yet"), registry, log)
 			}, log)
 		},
-		HandedOver: func() {
+		OnReplaced: func() {
 			stop()
 			names.Close() // The old process only drains connections, so it no longer needs DNS.
 		},
@@ -121,7 +121,7 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 }
 
 // dnsCacheFile returns the path of the DNS cache, which lets the proxy start during a DNS outage.
-func (o *ProxyOptions) namesFile() string {
+func (o *ProxyOptions) dnsCacheFile() string {
 	if o.StateDir == "" {
 		return ""
 	}
@@ -130,22 +130,22 @@ func (o *ProxyOptions) namesFile() string {
 
 // validate checks the options that no other component validates. The name must be valid as both an
 // object name and a file name.
-func (o *ProxyOptions) check() error {
+func (o *ProxyOptions) validate() error {
 	if err := checkProxyName(o.Name); err != nil {
 		return err
 	}
 	if o.Pool == "" {
 		return errors.New("--pool: must be set")
 	}
-	return o.Metrics.check()
+	return o.Metrics.validate()
 }
 
 // maxHostAddresses is the maximum length of a Proxy's spec.addresses.
-const maxOwnAddresses = 16
+const maxHostAddresses = 16
 
 // parseHostAddresses parses the --address flags. It skips empty values and warns about invalid ones
 // instead of failing, because the proxy can still serve all other addresses.
-func ownAddresses(given []string, log *slog.Logger) []netip.Addr {
+func parseHostAddresses(given []string, log *slog.Logger) []netip.Addr {
 	var out []netip.Addr
 	for _, s := range given {
 		a, err := netip.ParseAddr(s)
@@ -154,7 +154,7 @@ func ownAddresses(given []string, log *slog.Logger) []netip.Addr {
 		case s == "" || slices.Contains(out, a):
 		case err != nil || a.Zone() != "" || a.IsUnspecified() || a.IsMulticast():
 			log.Warn("ignoring invalid --address; use an IP address at which clients can reach this host, such as 192.0.2.20", "address", s)
-		case len(out) == maxOwnAddresses:
+		case len(out) == maxHostAddresses:
 			log.Warn("ignoring --address because a proxy can have at most 16 addresses", "address", s)
 		default:
 			out = append(out, a)

@@ -16,7 +16,7 @@ import (
 )
 
 // createTargetGroup creates a TargetGroup for the LoadBalancer with the same name.
-func (h *hub) targets(t *testing.T, name string, addresses ...string) {
+func (h *hub) createTargetGroup(t *testing.T, name string, addresses ...string) {
 	t.Helper()
 	h.Create(t, &v1alpha1.TargetGroup{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, Labels: map[string]string{"for": name}},
@@ -26,22 +26,22 @@ func (h *hub) targets(t *testing.T, name string, addresses ...string) {
 
 // createCustomLoadBalancer creates a LoadBalancer that selects the TargetGroup with the same name,
 // after applying mutate to its spec.
-func (h *hub) balance(t *testing.T, name string, mend func(*clusterv1.LoadBalancerSpec)) {
+func (h *hub) createCustomLoadBalancer(t *testing.T, name string, mutate func(*clusterv1.LoadBalancerSpec)) {
 	t.Helper()
 	l := &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name},
 		Spec:       clusterv1.LoadBalancerSpec{ClassName: "edge", Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"for": name}}},
 	}
-	mend(&l.Spec)
+	mutate(&l.Spec)
 	h.Create(t, l)
 }
 
 // allocate creates an Address. holders maps LoadBalancer names to space-separated ports.
-func (h *hub) grant(t *testing.T, at netip.Addr, holders map[string]string) {
+func (h *hub) allocate(t *testing.T, at netip.Addr, holders map[string]string) {
 	t.Helper()
 	a := &v1alpha1.Address{
 		ObjectMeta: metav1.ObjectMeta{Name: strings.ReplaceAll(at.StringExpanded(), ":", "-")},
-		Spec:       v1alpha1.AddressSpec{Address: at.String(), Pool: "public", ProxyPool: "edge", Phase: v1alpha1.AddressGranted},
+		Spec:       v1alpha1.AddressSpec{Address: at.String(), Pool: "public", ProxyPool: "edge", Phase: v1alpha1.AddressAllocated},
 	}
 	for name, ports := range holders {
 		a.Spec.Holders = append(a.Spec.Holders, v1alpha1.Holder{Namespace: namespace, Name: name, Ports: strings.Fields(ports)})
@@ -56,23 +56,23 @@ func TestProxyResolvesTargetNames(t *testing.T) {
 	in := func(protocol clusterv1.Protocol, port, target int32) clusterv1.Port {
 		return clusterv1.Port{Protocol: protocol, Port: port, TargetPort: target}
 	}
-	h.targets(t, "named", "localhost")
-	h.balance(t, "named", func(s *clusterv1.LoadBalancerSpec) {
+	h.createTargetGroup(t, "named", "localhost")
+	h.createCustomLoadBalancer(t, "named", func(s *clusterv1.LoadBalancerSpec) {
 		s.Ports = []clusterv1.Port{in("TCP", 8080, int32(h.echo.Port()))}
 	})
-	h.grant(t, v4, map[string]string{"named": "TCP/8080"})
-	poll.Eventually(t, soon, "a response from the DNS target", func(context.Context) error { return answers(netip.AddrPortFrom(v4, 8080)) })
+	h.allocate(t, v4, map[string]string{"named": "TCP/8080"})
+	poll.Eventually(t, waitTimeout, "a response from the DNS target", func(context.Context) error { return checkEcho(netip.AddrPortFrom(v4, 8080)) })
 
 	// The proxy reports a name that does not resolve.
-	h.targets(t, "lost", "lost.invalid")
-	h.balance(t, "lost", func(s *clusterv1.LoadBalancerSpec) { s.Ports = []clusterv1.Port{in("TCP", 9090, 80)} })
-	h.grant(t, h.Address(102), map[string]string{"lost": "TCP/9090"})
-	poll.Eventually(t, soon, "the unresolved name to be reported", func(ctx context.Context) error {
+	h.createTargetGroup(t, "lost", "lost.invalid")
+	h.createCustomLoadBalancer(t, "lost", func(s *clusterv1.LoadBalancerSpec) { s.Ports = []clusterv1.Port{in("TCP", 9090, 80)} })
+	h.allocate(t, h.Address(102), map[string]string{"lost": "TCP/9090"})
+	poll.Eventually(t, waitTimeout, "the unresolved name to be reported", func(ctx context.Context) error {
 		r, err := h.report(ctx, "edge-1")
-		if err == nil && !slices.ContainsFunc(r.Members, func(m v1alpha1.ReportedMember) bool {
+		if err == nil && !slices.ContainsFunc(r.Targets, func(m v1alpha1.ReportedTarget) bool {
 			return m.Target == "lost" && m.Address == "lost.invalid" && m.State == v1alpha1.ReportedUnhealthy && m.Message != ""
 		}) {
-			err = fmt.Errorf("targets: %+v", r.Members)
+			err = fmt.Errorf("targets: %+v", r.Targets)
 		}
 		return err
 	})
@@ -80,7 +80,7 @@ func TestProxyResolvesTargetNames(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(r.Refused) > 0 || len(r.Members) != 1 {
-		t.Errorf("also reported: %+v %+v", r.Refused, r.Members)
+	if len(r.Rejected) > 0 || len(r.Targets) != 1 {
+		t.Errorf("also reported: %+v %+v", r.Rejected, r.Targets)
 	}
 }

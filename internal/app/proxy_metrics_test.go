@@ -16,15 +16,15 @@ import (
 
 // The proxy must start even though the metrics address is in use and the certificate is missing,
 // and serve the endpoint once both are fixed.
-func TestAProxyServesWithoutItsMetrics(t *testing.T) {
+func TestProxyStartsWithoutMetricsEndpoint(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer taken.Close()
 	kubeconfig := filepath.Join(t.TempDir(), "kubeconfig")
-	away := `{"clusters": [{"name": "hub", "cluster": {"server": "http://127.0.0.1:1"}}], "contexts": [{"name": "hub", "context": {"cluster": "hub"}}], "current-context": "hub"}`
-	if err := os.WriteFile(kubeconfig, []byte(away), 0o600); err != nil {
+	unreachable := `{"clusters": [{"name": "hub", "cluster": {"server": "http://127.0.0.1:1"}}], "contexts": [{"name": "hub", "context": {"cluster": "hub"}}], "current-context": "hub"}`
+	if err := os.WriteFile(kubeconfig, []byte(unreachable), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	certificates := t.TempDir()
@@ -63,7 +63,7 @@ func TestAProxyServesWithoutItsMetrics(t *testing.T) {
 		t.Fatal(err)
 	}
 	waits("/healthz to succeed", func() error {
-		res, err := insecure().Get("https://" + o.Metrics.Address + "/healthz")
+		res, err := insecureClient().Get("https://" + o.Metrics.Address + "/healthz")
 		if err != nil {
 			return err
 		}
@@ -84,9 +84,9 @@ func TestAProxyServesWithoutItsMetrics(t *testing.T) {
 	}
 }
 
-func TestAProxyDoesNotStartWithWrongMetricsOptions(t *testing.T) {
+func TestProxyRejectsInvalidMetricsOptions(t *testing.T) {
 	o := ProxyOptions{Name: "edge-1", Pool: "edge", Metrics: MetricsOptions{Address: "127.0.0.1:0", CertDir: t.TempDir()}}
-	if err := o.check(); err == nil {
+	if err := o.validate(); err == nil {
 		t.Error("got no error for CertDir without Secure, want one")
 	}
 }

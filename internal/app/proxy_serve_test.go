@@ -25,7 +25,7 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 	h := startHub(t)
 	stop := h.startProxy(t, "edge-1", app.ProxyOptions{StateDir: t.TempDir()})
 	defer stop()
-	poll.Eventually(t, soon, "the proxy to register and serve", func(ctx context.Context) error {
+	poll.Eventually(t, waitTimeout, "the proxy to register and serve", func(ctx context.Context) error {
 		px, err := h.proxy(ctx, "edge-1")
 		if err == nil && px.Status.Phase != v1alpha1.ProxyServing {
 			err = fmt.Errorf("phase %q", px.Status.Phase)
@@ -35,15 +35,15 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 
 	// The proxy serves a new LoadBalancer and acknowledges it.
 	one := netip.AddrPortFrom(h.Address(101), 8080)
-	began := time.Now()
-	h.loadBalancer(t, "web", one)
-	poll.Eventually(t, soon, "an answer through the listener", func(context.Context) error { return answers(one) })
-	t.Logf("answered %s after the creates began", time.Since(began).Round(time.Millisecond))
+	start := time.Now()
+	h.createLoadBalancer(t, "web", one)
+	poll.Eventually(t, waitTimeout, "an answer through the listener", func(context.Context) error { return checkEcho(one) })
+	t.Logf("answered %s after the creates began", time.Since(start).Round(time.Millisecond))
 	address := &v1alpha1.Address{}
 	if err := h.API.Get(t.Context(), client.ObjectKey{Name: one.Addr().String()}, address); err != nil {
 		t.Fatal(err)
 	}
-	poll.Eventually(t, soon, "the proxy to acknowledge the Address", func(ctx context.Context) error {
+	poll.Eventually(t, waitTimeout, "the proxy to acknowledge the Address", func(ctx context.Context) error {
 		px, err := h.proxy(ctx, "edge-1")
 		if err != nil {
 			return err
@@ -51,35 +51,35 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 		if px.Status.Frontends != 1 {
 			return fmt.Errorf("%d frontends", px.Status.Frontends)
 		}
-		return reaches(px.Status.AppliedResourceVersions[ack.Addresses], address.ResourceVersion)
+		return checkApplied(px.Status.AppliedResourceVersions[ack.Addresses], address.ResourceVersion)
 	})
 	lease := &coordinationv1.Lease{}
 	if err := h.API.Get(t.Context(), client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: "edge-1"}, lease); err != nil {
 		t.Fatal(err)
 	}
-	if px, err := h.proxy(t.Context(), "edge-1"); err != nil || lease.Annotations[v1alpha1.AnnotationBoot] != px.Status.Boot {
-		t.Errorf("got instance ID %q in the Lease and %q in the status, error %v", lease.Annotations[v1alpha1.AnnotationBoot], px.Status.Boot, err)
+	if px, err := h.proxy(t.Context(), "edge-1"); err != nil || lease.Annotations[v1alpha1.AnnotationInstanceID] != px.Status.InstanceID {
+		t.Errorf("got instance ID %q in the Lease and %q in the status, error %v", lease.Annotations[v1alpha1.AnnotationInstanceID], px.Status.InstanceID, err)
 	}
 
 	// The proxy reports a port that is in use, and binds it once it is free.
 	two := netip.AddrPortFrom(h.Address(102), 8081)
-	thief, err := net.Listen("tcp", two.String())
+	conflicting, err := net.Listen("tcp", two.String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	h.loadBalancer(t, "stolen", two)
-	poll.Eventually(t, soon, "the rejected port to be reported", func(ctx context.Context) error {
+	h.createLoadBalancer(t, "stolen", two)
+	poll.Eventually(t, waitTimeout, "the rejected port to be reported", func(ctx context.Context) error {
 		r, err := h.report(ctx, "edge-1")
-		if err == nil && !slices.ContainsFunc(r.Refused, func(f v1alpha1.RefusedFrontend) bool {
+		if err == nil && !slices.ContainsFunc(r.Rejected, func(f v1alpha1.FrontendProblem) bool {
 			return f.LoadBalancer == "stolen" && f.Port == 8081 && f.Problem.Reason == clusterv1.ReasonPortInUse
 		}) {
-			err = fmt.Errorf("rejected: %+v", r.Refused)
+			err = fmt.Errorf("rejected: %+v", r.Rejected)
 		}
 		return err
 	})
-	thief.Close()
-	poll.Eventually(t, soon, "the port to be served once it is free", func(context.Context) error { return answers(two) })
-	poll.Eventually(t, soon, "the report to be gone", func(ctx context.Context) error {
+	conflicting.Close()
+	poll.Eventually(t, waitTimeout, "the port to be served once it is free", func(context.Context) error { return checkEcho(two) })
+	poll.Eventually(t, waitTimeout, "the report to be gone", func(ctx context.Context) error {
 		if _, err := h.report(ctx, "edge-1"); !apierrors.IsNotFound(err) {
 			return fmt.Errorf("still there (%w)", err)
 		}
@@ -92,7 +92,7 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer held.Close()
-	if err := say(held); err != nil {
+	if err := sendEcho(held); err != nil {
 		t.Fatal(err)
 	}
 	tg := &v1alpha1.TargetGroup{}
@@ -103,28 +103,28 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 	if err := h.API.Update(t.Context(), tg); err != nil {
 		t.Fatal(err)
 	}
-	member := func(want v1alpha1.ReportedState, open int64) func(context.Context) error {
+	targetReported := func(want v1alpha1.ReportedState, open int64) func(context.Context) error {
 		return func(ctx context.Context) error {
 			r, err := h.report(ctx, "edge-1")
 			if err != nil {
 				return err
 			}
-			if len(r.Members) != 1 || r.Members[0].State != want || r.Members[0].OpenConnections != open || r.Members[0].GroupUID != string(tg.UID) || r.Members[0].TargetUID != "uid-1" {
-				return fmt.Errorf("targets: %+v", r.Members)
+			if len(r.Targets) != 1 || r.Targets[0].State != want || r.Targets[0].OpenConnections != open || r.Targets[0].GroupUID != string(tg.UID) || r.Targets[0].TargetUID != "uid-1" {
+				return fmt.Errorf("targets: %+v", r.Targets)
 			}
 			px, err := h.proxy(ctx, "edge-1")
 			if err != nil {
 				return err
 			}
-			return errors.Join(reaches(px.Status.AppliedResourceVersions[ack.TargetGroups], tg.ResourceVersion), reaches(px.Status.Reports, r.ResourceVersion))
+			return errors.Join(checkApplied(px.Status.AppliedResourceVersions[ack.TargetGroups], tg.ResourceVersion), checkApplied(px.Status.ReportResourceVersion, r.ResourceVersion))
 		}
 	}
-	poll.Eventually(t, soon, "the target to be reported as draining", member(v1alpha1.ReportedDraining, 1))
-	if err := say(held); err != nil {
+	poll.Eventually(t, waitTimeout, "the target to be reported as draining", targetReported(v1alpha1.ReportedDraining, 1))
+	if err := sendEcho(held); err != nil {
 		t.Errorf("existing connection failed during the drain: %v", err)
 	}
 	held.Close()
-	poll.Eventually(t, soon, "the target to be reported as gone", member(v1alpha1.ReportedGone, 0))
+	poll.Eventually(t, waitTimeout, "the target to be reported as gone", targetReported(v1alpha1.ReportedGone, 0))
 
 	// The proxy restores its ProxyReport and Proxy objects if they are edited or deleted.
 	r, err := h.report(t.Context(), "edge-1")
@@ -134,15 +134,15 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 	if err := h.API.Delete(t.Context(), r); err != nil {
 		t.Fatal(err)
 	}
-	poll.Eventually(t, soon, "the deleted report to be back", member(v1alpha1.ReportedGone, 0))
-	poll.Eventually(t, soon, "emptying the report", func(ctx context.Context) error {
+	poll.Eventually(t, waitTimeout, "the deleted report to be back", targetReported(v1alpha1.ReportedGone, 0))
+	poll.Eventually(t, waitTimeout, "emptying the report", func(ctx context.Context) error {
 		if r, err = h.report(ctx, "edge-1"); err != nil {
 			return err
 		}
-		r.Members = nil
+		r.Targets = nil
 		return h.API.Update(ctx, r)
 	})
-	poll.Eventually(t, soon, "the emptied report to be restored", member(v1alpha1.ReportedGone, 0))
+	poll.Eventually(t, waitTimeout, "the emptied report to be restored", targetReported(v1alpha1.ReportedGone, 0))
 	px, err := h.proxy(t.Context(), "edge-1")
 	if err != nil {
 		t.Fatal(err)
@@ -150,12 +150,12 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 	if err := h.API.Delete(t.Context(), px); err != nil {
 		t.Fatal(err)
 	}
-	poll.Eventually(t, soon, "the deleted Proxy to be back", member(v1alpha1.ReportedGone, 0))
+	poll.Eventually(t, waitTimeout, "the deleted Proxy to be back", targetReported(v1alpha1.ReportedGone, 0))
 	tg.Spec.Targets[0].State = v1alpha1.TargetServing
 	if err := h.API.Update(t.Context(), tg); err != nil {
 		t.Fatal(err)
 	}
-	poll.Eventually(t, soon, "an answer after the drain", func(context.Context) error { return answers(one) })
+	poll.Eventually(t, waitTimeout, "an answer after the drain", func(context.Context) error { return checkEcho(one) })
 
 	// Releasing an address closes the listener immediately. The address is reported as Gone after its
 	// last connection closes.
@@ -164,7 +164,7 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer held.Close()
-	if err := say(held); err != nil {
+	if err := sendEcho(held); err != nil {
 		t.Fatal(err)
 	}
 	if err := h.API.Delete(t.Context(), &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "web"}}); err != nil {
@@ -174,7 +174,7 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 	if err := h.API.Update(t.Context(), address); err != nil {
 		t.Fatal(err)
 	}
-	poll.Eventually(t, soon, "the listener to be closed", func(context.Context) error { return refuses(one) })
+	poll.Eventually(t, waitTimeout, "the listener to be closed", func(context.Context) error { return checkRefused(one) })
 	released := func(want v1alpha1.ReportedState) func(context.Context) error {
 		return func(ctx context.Context) error {
 			r, err := h.report(ctx, "edge-1")
@@ -184,13 +184,13 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 			return err
 		}
 	}
-	poll.Eventually(t, soon, "the address to be reported as draining", released(v1alpha1.ReportedDraining))
+	poll.Eventually(t, waitTimeout, "the address to be reported as draining", released(v1alpha1.ReportedDraining))
 	held.Close()
-	poll.Eventually(t, soon, "the address to be reported as gone", released(v1alpha1.ReportedGone))
+	poll.Eventually(t, waitTimeout, "the address to be reported as gone", released(v1alpha1.ReportedGone))
 
 	// A fenced proxy stops serving, and resumes when the fence is removed.
 	fence := func(f *v1alpha1.Fence) {
-		poll.Eventually(t, soon, "the fence to be written", func(ctx context.Context) error {
+		poll.Eventually(t, waitTimeout, "the fence to be written", func(ctx context.Context) error {
 			px, err := h.proxy(ctx, "edge-1")
 			if err != nil {
 				return err
@@ -200,7 +200,7 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 		})
 	}
 	fence(&v1alpha1.Fence{By: "test", Reason: "to see it stop"})
-	poll.Eventually(t, soon, "the fenced proxy to stop", func(context.Context) error { return refuses(two) })
+	poll.Eventually(t, waitTimeout, "the fenced proxy to stop", func(context.Context) error { return checkRefused(two) })
 	fence(nil)
-	poll.Eventually(t, soon, "the proxy to serve again", func(context.Context) error { return answers(two) })
+	poll.Eventually(t, waitTimeout, "the proxy to serve again", func(context.Context) error { return checkEcho(two) })
 }

@@ -33,7 +33,7 @@ type hub struct {
 const namespace = "shop"
 
 // waitTimeout is generous to allow for busy machines. It is not a performance requirement.
-const soon = time.Minute
+const waitTimeout = time.Minute
 
 func startHub(t *testing.T) *hub {
 	t.Helper()
@@ -44,7 +44,7 @@ func startHub(t *testing.T) *hub {
 }
 
 // createLoadBalancer creates a LoadBalancer and its Address, as the agent and the manager would.
-func (h *hub) loadBalancer(t *testing.T, name string, at netip.AddrPort) {
+func (h *hub) createLoadBalancer(t *testing.T, name string, at netip.AddrPort) {
 	t.Helper()
 	port := int32(at.Port())
 	h.Create(t, &clusterv1.LoadBalancer{
@@ -58,7 +58,7 @@ func (h *hub) loadBalancer(t *testing.T, name string, at netip.AddrPort) {
 	h.Create(t, &v1alpha1.Address{
 		ObjectMeta: metav1.ObjectMeta{Name: at.Addr().String()},
 		Spec: v1alpha1.AddressSpec{
-			Address: at.Addr().String(), Pool: "public", ProxyPool: "edge", Phase: v1alpha1.AddressGranted,
+			Address: at.Addr().String(), Pool: "public", ProxyPool: "edge", Phase: v1alpha1.AddressAllocated,
 			Holders: []v1alpha1.Holder{{Namespace: namespace, Name: name, Ports: []string{"TCP/" + strconv.Itoa(int(port))}}},
 		},
 	})
@@ -103,7 +103,7 @@ func startEcho(t *testing.T, name string) netip.AddrPort {
 	return l.Addr().(*net.TCPAddr).AddrPort()
 }
 
-func say(c net.Conn) error {
+func sendEcho(c net.Conn) error {
 	c.SetDeadline(time.Now().Add(2 * time.Second))
 	if _, err := fmt.Fprintln(c, "hello"); err != nil {
 		return err
@@ -116,16 +116,16 @@ func say(c net.Conn) error {
 }
 
 // checkEcho sends one request on a new connection.
-func answers(at netip.AddrPort) error {
+func checkEcho(at netip.AddrPort) error {
 	c, err := net.DialTimeout("tcp", at.String(), 2*time.Second)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	return say(c)
+	return sendEcho(c)
 }
 
-func refuses(at netip.AddrPort) error {
+func checkRefused(at netip.AddrPort) error {
 	c, err := net.DialTimeout("tcp", at.String(), 2*time.Second)
 	if err == nil {
 		c.Close()
@@ -145,11 +145,11 @@ func (h *hub) report(ctx context.Context, name string) (*v1alpha1.ProxyReport, e
 }
 
 // checkApplied returns an error if the applied resource version is older than version.
-func reaches(through, version string) error {
-	a, _ := strconv.ParseUint(through, 10, 64)
+func checkApplied(applied, version string) error {
+	a, _ := strconv.ParseUint(applied, 10, 64)
 	b, err := strconv.ParseUint(version, 10, 64)
 	if err == nil && a < b {
-		err = fmt.Errorf("got applied version %q, want at least %s", through, version)
+		err = fmt.Errorf("got applied version %q, want at least %s", applied, version)
 	}
 	return err
 }

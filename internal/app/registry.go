@@ -40,11 +40,11 @@ func dataplanes() map[string]func(DataplaneOptions) (dataplane.Dataplane, error)
 func Dataplanes() []string { return slices.Sorted(maps.Keys(dataplanes())) }
 
 func newDataplane(name string, o DataplaneOptions) (dataplane.Dataplane, error) {
-	make, ok := dataplanes()[name]
+	create, ok := dataplanes()[name]
 	if !ok {
 		return nil, fmt.Errorf("data plane %q: must be one of %s", name, strings.Join(Dataplanes(), ", "))
 	}
-	dp, err := make(o)
+	dp, err := create(o)
 	if err != nil {
 		return nil, fmt.Errorf("data plane %q: %w", name, err)
 	}

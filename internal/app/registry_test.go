@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestNftablesRefusesWhatIsForSocketsOnly(t *testing.T) {
+func TestNftablesRejectsSocketOptions(t *testing.T) {
 	for flag, o := range map[string]DataplaneOptions{
 		"--bind-as":          {BindAs: []string{"192.0.2.0/24=127.0.0.0/24"}},
 		"--connect-attempts": {ConnectAttempts: 3},

@@ -17,13 +17,13 @@ import (
 // refreshingMapper repeats API discovery before it reports that a kind does not exist. The embedded
 // mapper caches the versions of each group, so it misses CRDs that are installed later with a new
 // version. This is common for Cluster API providers, which share an API group with Fairlead.
-type kinds struct {
+type refreshingMapper struct {
 	meta.RESTMapper
 	versions func(group string) ([]string, error)
 }
 
 // newRESTMapper is a controller-runtime MapperProvider. The mapper is safe for concurrent use.
-func newKinds(cfg *rest.Config, h *http.Client) (meta.RESTMapper, error) {
+func newRESTMapper(cfg *rest.Config, h *http.Client) (meta.RESTMapper, error) {
 	m, err := apiutil.NewDynamicRESTMapper(cfg, h)
 	if err != nil {
 		return nil, err
@@ -32,7 +32,7 @@ func newKinds(cfg *rest.Config, h *http.Client) (meta.RESTMapper, error) {
 	if err != nil {
 		return nil, err
 	}
-	return kinds{m, func(group string) ([]string, error) {
+	return refreshingMapper{m, func(group string) ([]string, error) {
 		if group == "" { // The core group has only one version.
 			return nil, nil
 		}
@@ -62,7 +62,7 @@ func versionsOf(g *metav1.APIGroup) []string {
 
 // RESTMapping implements meta.RESTMapper. If no version is given, it tries all served versions in
 // order of preference.
-func (k kinds) RESTMapping(kind schema.GroupKind, versions ...string) (*meta.RESTMapping, error) {
+func (k refreshingMapper) RESTMapping(kind schema.GroupKind, versions ...string) (*meta.RESTMapping, error) {
 	found, missing := k.RESTMapper.RESTMapping(kind, versions...)
 	if len(versions) > 0 || !meta.IsNoMatchError(missing) {
 		return found, missing

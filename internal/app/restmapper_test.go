@@ -11,25 +11,25 @@ import (
 )
 
 // staleMapper finds a kind only if the caller specifies its version.
-type lazy struct {
+type staleMapper struct {
 	meta.RESTMapper
 	served schema.GroupVersionKind
 }
 
-func (l lazy) RESTMapping(kind schema.GroupKind, versions ...string) (*meta.RESTMapping, error) {
+func (l staleMapper) RESTMapping(kind schema.GroupKind, versions ...string) (*meta.RESTMapping, error) {
 	if kind == l.served.GroupKind() && slices.Contains(versions, l.served.Version) {
 		return &meta.RESTMapping{GroupVersionKind: l.served}, nil
 	}
 	return nil, &meta.NoKindMatchError{GroupKind: kind, SearchedVersions: versions}
 }
 
-func TestKindsOfAFurtherVersionAreFound(t *testing.T) {
+func TestRESTMapperDiscoversNewVersions(t *testing.T) {
 	served := schema.GroupVersionKind{Group: "infrastructure.cluster.x-k8s.io", Version: "v1beta2", Kind: "AWSCluster"}
-	away := errors.New("hub unreachable")
-	asked := 0
-	k := kinds{lazy{served: served}, func(group string) ([]string, error) {
-		if asked++; asked > 2 {
-			return nil, away
+	unreachable := errors.New("hub unreachable")
+	requests := 0
+	k := refreshingMapper{staleMapper{served: served}, func(group string) ([]string, error) {
+		if requests++; requests > 2 {
+			return nil, unreachable
 		}
 		return versionsOf(&metav1.APIGroup{
 			Versions:         []metav1.GroupVersionForDiscovery{{Version: "v1beta1"}, {Version: "v1beta2"}},
@@ -42,10 +42,10 @@ func TestKindsOfAFurtherVersionAreFound(t *testing.T) {
 	if _, err := k.RESTMapping(schema.GroupKind{Group: served.Group, Kind: "FooCluster"}); !meta.IsNoMatchError(err) {
 		t.Errorf("unknown kind: got %v, want a no-match error", err)
 	}
-	if _, err := k.RESTMapping(served.GroupKind(), "v1beta1"); !meta.IsNoMatchError(err) || asked != 2 {
-		t.Errorf("unserved version: got %v after %d discovery requests, want a no-match error after 2", err, asked)
+	if _, err := k.RESTMapping(served.GroupKind(), "v1beta1"); !meta.IsNoMatchError(err) || requests != 2 {
+		t.Errorf("unserved version: got %v after %d discovery requests, want a no-match error after 2", err, requests)
 	}
-	if _, err := k.RESTMapping(served.GroupKind()); !errors.Is(err, away) {
+	if _, err := k.RESTMapping(served.GroupKind()); !errors.Is(err, unreachable) {
 		t.Errorf("unreachable hub: got %v, want the discovery error", err)
 	}
 }

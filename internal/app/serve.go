@@ -18,22 +18,22 @@ import (
 
 // healthMux serves /healthz, which always succeeds, and /readyz, which fails with the given message
 // while ready returns false.
-func healthMux(ready func() bool, missing string) *http.ServeMux {
-	return healthSaying(func() string {
+func healthMux(ready func() bool, message string) *http.ServeMux {
+	return healthMuxWithReason(func() string {
 		if ready() {
 			return ""
 		}
-		return missing
+		return message
 	})
 }
 
 // healthMuxWithReason is like healthMux, but /readyz fails whenever reason returns a non-empty
 // message.
-func healthSaying(missing func() string) *http.ServeMux {
+func healthMuxWithReason(reason func() string) *http.ServeMux {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
-		if m := missing(); m != "" {
+		if m := reason(); m != "" {
 			http.Error(w, m, http.StatusServiceUnavailable)
 			return
 		}
@@ -44,7 +44,7 @@ func healthSaying(missing func() string) *http.ServeMux {
 
 // serveMetrics serves the metrics and health endpoints until stop is called.
 func serveMetrics(o MetricsOptions, api *rest.Config, health http.Handler, metrics prometheus.Gatherer, log *slog.Logger) (stop func(), err error) {
-	if err := o.check(); err != nil {
+	if err := o.validate(); err != nil {
 		return nil, err
 	}
 	if o.Address == "" {
@@ -52,12 +52,12 @@ func serveMetrics(o MetricsOptions, api *rest.Config, health http.Handler, metri
 	}
 	var all http.Handler = promhttp.HandlerFor(metrics, promhttp.HandlerOpts{})
 	var certificates *tls.Config
-	forget := func() {}
+	stopWatch := func() {}
 	if o.Secure {
 		if all, err = requireAuthorization(all, api, log); err != nil {
 			return nil, err
 		}
-		if certificates, forget, err = o.certificates(log); err != nil {
+		if certificates, stopWatch, err = o.tlsConfig(log); err != nil {
 			return nil, err
 		}
 	}
@@ -66,21 +66,21 @@ func serveMetrics(o MetricsOptions, api *rest.Config, health http.Handler, metri
 	mux.Handle("GET /metrics", all)
 	end, err := serveHTTP(o.Address, certificates, mux, log)
 	if err != nil {
-		forget()
+		stopWatch()
 		return nil, err
 	}
-	return func() { end(); forget() }, nil
+	return func() { end(); stopWatch() }, nil
 }
 
 // Backoff limits for serveWithRetry.
 const (
-	persistFirst = 500 * time.Millisecond
-	persistMost  = time.Minute
+	minServeBackoff = 500 * time.Millisecond
+	maxServeBackoff = time.Minute
 )
 
 // serveWithRetry calls serve and, if that fails, retries in the background, so that a diagnostic
 // endpoint cannot block startup. stop returns after the server has stopped.
-func persist(serve func() (stop func(), err error), log *slog.Logger) (stop func()) {
+func serveWithRetry(serve func() (stop func(), err error), log *slog.Logger) (stop func()) {
 	end, err := serve()
 	if err == nil {
 		return end
@@ -89,7 +89,7 @@ func persist(serve func() (stop func(), err error), log *slog.Logger) (stop func
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		for pause := persistFirst; ; pause = min(2*pause, persistMost) {
+		for pause := minServeBackoff; ; pause = min(2*pause, maxServeBackoff) {
 			log.Error("failed to start the diagnostics HTTP server; retrying", "retryAfter", pause, "err", err)
 			if !backoff.Sleep(ctx, pause) {
 				return

@@ -17,7 +17,7 @@ func TestMetricsAndHealthAtOneAddress(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	s := &lives{Logger: slog.New(slog.DiscardHandler), Metrics: MetricsOptions{Address: address}, HealthAddress: address}
+	s := &supervisor{Logger: slog.New(slog.DiscardHandler), Metrics: MetricsOptions{Address: address}, HealthAddress: address}
 	stop, err := s.serve()
 	if err != nil {
 		t.Fatal(err)

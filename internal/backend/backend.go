@@ -90,7 +90,7 @@ type Request struct {
 	LoadBalancer *clusterv1.LoadBalancer
 	// Class is nil if it does not exist or the LoadBalancer needs none.
 	Class *v1alpha1.LoadBalancerClass
-	// Tenant is nil in a namespace of the hub's operator.
+	// Tenant is nil in a namespace of the hub administrator.
 	Tenant          *v1alpha1.Tenant
 	NamespaceLabels map[string]string
 	// Problems is the result of translate.Validate.
@@ -119,7 +119,7 @@ func (r *Request) Ref() ipam.Ref {
 
 // Rejected reports whether validation rejected every port.
 func (r *Request) Rejected() bool {
-	_, rejected := refusedAll(r.Problems, translate.Ports(r.LoadBalancer))
+	_, rejected := rejectionOfAllPorts(r.Problems, translate.Ports(r.LoadBalancer))
 	return rejected
 }
 

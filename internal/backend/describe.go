@@ -17,13 +17,13 @@ import (
 
 // rejectionOfAllPorts returns the problem that prevents every port from being served, or false if
 // at least one port is valid.
-func refusedAll(problems []lb.Problem, ports []clusterv1.Port) (lb.Problem, bool) {
-	if p, ok := translate.RefusalOfAll(problems); ok {
+func rejectionOfAllPorts(problems []lb.Problem, ports []clusterv1.Port) (lb.Problem, bool) {
+	if p, ok := translate.Rejection(problems); ok {
 		return p, true
 	}
 	var last lb.Problem
 	for _, port := range ports {
-		p, ok := translate.Refusal(problems, port)
+		p, ok := translate.PortRejection(problems, port)
 		if !ok {
 			return lb.Problem{}, false
 		}
@@ -40,21 +40,21 @@ const (
 )
 
 // Describe returns the new status of a LoadBalancer. It keeps the fields that other controllers own.
-func Describe(f *Request, b Status) clusterv1.LoadBalancerStatus {
-	s := *f.LoadBalancer.Status.DeepCopy()
-	ports := translate.Ports(f.LoadBalancer)
-	refusal, refused := refusedAll(f.Problems, ports)
-	s.Addresses, s.TargetKind, s.TargetSelector = b.Addresses, f.TargetKind, diag.Truncate(f.Selector, maxSelector)
-	if f.Resolved == "" {
-		s.Targets, s.ActiveTargets, s.Members = nil, nil, ""
-		for i := range f.Groups[:min(len(f.Groups), maxTargets)] {
-			s.Targets = append(s.Targets, clusterv1.TargetStatus{Name: f.Groups[i].Name})
+func Describe(req *Request, b Status) clusterv1.LoadBalancerStatus {
+	s := *req.LoadBalancer.Status.DeepCopy()
+	ports := translate.Ports(req.LoadBalancer)
+	rejection, rejected := rejectionOfAllPorts(req.Problems, ports)
+	s.Addresses, s.TargetKind, s.TargetSelector = b.Addresses, req.TargetKind, diag.Truncate(req.Selector, maxSelector)
+	if req.Resolved == "" {
+		s.Targets, s.ActiveTargets, s.TargetSummary = nil, nil, ""
+		for i := range req.Groups[:min(len(req.Groups), maxTargets)] {
+			s.Targets = append(s.Targets, clusterv1.TargetStatus{Name: req.Groups[i].Name})
 		}
 	}
 	s.Ports = b.Ports
 
 	set := func(kind string, status metav1.ConditionStatus, reason, message string) {
-		conditions.Set(&s.Conditions, f.LoadBalancer.Generation, kind, status, reason, diag.Sentence(message))
+		conditions.Set(&s.Conditions, req.LoadBalancer.Generation, kind, status, reason, diag.Sentence(message))
 	}
 	const yes, no = metav1.ConditionTrue, metav1.ConditionFalse
 
@@ -65,23 +65,23 @@ func Describe(f *Request, b Status) clusterv1.LoadBalancerStatus {
 			cause = &diag.Problem{Reason: reason, Message: message}
 		}
 	}
-	if refused {
-		set(clusterv1.ConditionAccepted, no, refusal.Reason, located(refusal))
-		fail(refusal.Reason, located(refusal))
+	if rejected {
+		set(clusterv1.ConditionAccepted, no, rejection.Reason, messageWithField(rejection))
+		fail(rejection.Reason, messageWithField(rejection))
 	} else {
 		set(clusterv1.ConditionAccepted, yes, clusterv1.ReasonAccepted, "")
 	}
 	switch ok, reason, message := b.Allocated.OK, b.Allocated.Reason, b.Allocated.Message; {
 	case ok:
 		set(clusterv1.ConditionAddressAllocated, yes, reason, message)
-	case refused:
+	case rejected:
 		set(clusterv1.ConditionAddressAllocated, no, clusterv1.ReasonPending, "no address is allocated until the configuration is accepted")
 	default:
 		set(clusterv1.ConditionAddressAllocated, no, reason, message)
 		fail(reason, message)
 	}
 	switch {
-	case refused:
+	case rejected:
 		set(clusterv1.ConditionProgrammed, no, clusterv1.ReasonPending, "no traffic is served until the configuration is accepted")
 	case b.Programmed.OK:
 		set(clusterv1.ConditionProgrammed, yes, b.Programmed.Reason, b.Programmed.Message)
@@ -89,7 +89,7 @@ func Describe(f *Request, b Status) clusterv1.LoadBalancerStatus {
 		set(clusterv1.ConditionProgrammed, no, b.Programmed.Reason, b.Programmed.Message)
 		fail(b.Programmed.Reason, b.Programmed.Message)
 	}
-	if c := translate.Unpublished(f.LoadBalancer); c != nil {
+	if c := translate.EndpointPublishFailure(req.LoadBalancer); c != nil {
 		fail(c.Reason, c.Message)
 	}
 	if cause == nil {
@@ -97,17 +97,17 @@ func Describe(f *Request, b Status) clusterv1.LoadBalancerStatus {
 	} else {
 		set(clusterv1.ConditionReady, no, cause.Reason, cause.Message)
 	}
-	if reason, message := degraded(f, b); b.Programmed.OK && !refused && reason != "" {
+	if reason, message := degraded(req, b); b.Programmed.OK && !rejected && reason != "" {
 		set(clusterv1.ConditionDegraded, yes, reason, message)
 	} else {
 		set(clusterv1.ConditionDegraded, no, clusterv1.ReasonAsExpected, "")
 	}
-	mirror(&s, b.Conditions, f.LoadBalancer.Generation)
+	copyProviderConditions(&s, b.Conditions, req.LoadBalancer.Generation)
 	return s
 }
 
 // messageWithField returns the message of p, prefixed with its field path if it has one.
-func located(p lb.Problem) string {
+func messageWithField(p lb.Problem) string {
 	if p.Field == "" {
 		return p.Message
 	}
@@ -116,10 +116,10 @@ func located(p lb.Problem) string {
 
 // degraded returns the reason and message of the Degraded condition of a programmed LoadBalancer.
 // The reason is empty if there is no problem.
-func degraded(f *Request, b Status) (reason, message string) {
+func degraded(req *Request, b Status) (reason, message string) {
 	ports, failed := b.Ports, FailedPorts(b.Ports)
-	amiss := membersAmiss(f.Resolved, &f.LoadBalancer.Status)
-	switch failure := trafficFailure(f, b); {
+	syncProblem := targetSyncProblem(req.Resolved, &req.LoadBalancer.Status)
+	switch failure := trafficFailure(req, b); {
 	case len(failed) > 0 && len(failed) == len(ports):
 		return clusterv1.ReasonNotServed, "every port is unavailable on at least one proxy: " + PortErrors(failed)
 	case len(failed) > 0:
@@ -128,17 +128,17 @@ func degraded(f *Request, b Status) (reason, message string) {
 		return failure.Reason, failure.Message
 	case b.AddressProblem != nil:
 		return b.AddressProblem.Reason, b.AddressProblem.Message
-	case f.Resolved != "" && amiss.Reason != "":
-		return amiss.Reason, amiss.Message
+	case req.Resolved != "" && syncProblem.Reason != "":
+		return syncProblem.Reason, syncProblem.Message
 	case b.Degraded != nil:
 		return b.Degraded.Reason, b.Degraded.Message
 	}
 	var fields []string
 	first := ""
-	for _, p := range f.Problems {
-		if p.Effect == lb.ServedWithout {
+	for _, p := range req.Problems {
+		if p.Effect == lb.Degraded {
 			first = cmp.Or(first, p.Reason)
-			fields = append(fields, located(p))
+			fields = append(fields, messageWithField(p))
 		}
 	}
 	for _, p := range b.Ignored {
@@ -149,25 +149,25 @@ func degraded(f *Request, b Status) (reason, message string) {
 }
 
 // trafficFailure returns why connections to a programmed LoadBalancer fail, or nil.
-func trafficFailure(f *Request, b Status) *diag.Problem {
-	switch forService := translate.ForService(f.LoadBalancer); {
-	case f.Resolved != "":
-		if membersAmiss(f.Resolved, &f.LoadBalancer.Status).Reason != "" {
+func trafficFailure(req *Request, b Status) *diag.Problem {
+	switch forService := translate.ForService(req.LoadBalancer); {
+	case req.Resolved != "":
+		if targetSyncProblem(req.Resolved, &req.LoadBalancer.Status).Reason != "" {
 			return nil // The status of the Machines or Nodes is more specific.
 		}
-	case f.Unusable != nil && forService && f.Unusable.Reason == clusterv1.ReasonTargetNotAllowed:
+	case req.Unusable != nil && forService && req.Unusable.Reason == clusterv1.ReasonTargetNotAllowed:
 		return &diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: "the addresses of the Service's Nodes or Pods are outside the ranges allowed for this cluster, so connections are refused. " +
-			"Ask the hub's operator to add their range to the Tenant's spec.targetCIDRs"}
-	case f.Unusable != nil && forService:
-		return &diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: f.Unusable.Message}
-	case f.Unusable != nil:
-		return f.Unusable
-	case len(f.Groups) == 0, f.Empty && (forService || !b.ReportsNoTargets):
-		return &diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: translate.NoTargets(f.LoadBalancer)}
+			"Ask the hub administrator to add their range to the Tenant's spec.targetCIDRs"}
+	case req.Unusable != nil && forService:
+		return &diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: req.Unusable.Message}
+	case req.Unusable != nil:
+		return req.Unusable
+	case len(req.Groups) == 0, req.Empty && (forService || !b.ReportsNoTargets):
+		return &diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: translate.NoTargets(req.LoadBalancer)}
 	}
 	for _, p := range b.Ignored {
 		if clusterv1.IsTrafficFailure(p.Reason) {
-			return &diag.Problem{Reason: p.Reason, Message: p.Message + ". " + translate.TrafficFix(f.LoadBalancer, p.Reason)}
+			return &diag.Problem{Reason: p.Reason, Message: p.Message + ". " + translate.TrafficFix(req.LoadBalancer, p.Reason)}
 		}
 	}
 	return nil
@@ -175,7 +175,7 @@ func trafficFailure(f *Request, b Status) *diag.Problem {
 
 // targetSyncProblem returns the problem with the selected Machines or Nodes that the targetsync
 // controller reported in s, or the zero Problem if there is none.
-func membersAmiss(kind lifecycle.Kind, s *clusterv1.LoadBalancerStatus) diag.Problem {
+func targetSyncProblem(kind lifecycle.Kind, s *clusterv1.LoadBalancerStatus) diag.Problem {
 	c := meta.FindStatusCondition(s.Conditions, clusterv1.ConditionTargetsSynced)
 	switch {
 	case c == nil:
@@ -205,7 +205,7 @@ func PortErrors(failed []clusterv1.PortStatus) string {
 
 // copyProviderConditions copies the provider object's conditions to s, and removes those that the
 // object does not report.
-func mirror(s *clusterv1.LoadBalancerStatus, conditions []metav1.Condition, generation int64) {
+func copyProviderConditions(s *clusterv1.LoadBalancerStatus, conditions []metav1.Condition, generation int64) {
 	for _, kind := range []string{clusterv1.ConditionExists, clusterv1.ConditionMatchesConfig, clusterv1.ConditionDNSResolvable} {
 		if c := meta.FindStatusCondition(conditions, kind); c != nil {
 			next := *c

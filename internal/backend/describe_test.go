@@ -11,7 +11,7 @@ import (
 )
 
 // The status must pass schema validation even with a huge selector and many TargetGroups.
-func TestAStatusFitsWhateverIsSelected(t *testing.T) {
+func TestDescribeTruncatesSelectorAndTargets(t *testing.T) {
 	req := &Request{LoadBalancer: &clusterv1.LoadBalancer{}, Selection: Selection{Selector: strings.Repeat("example.com/a=b,", 20000)}}
 	for i := range 1500 {
 		req.Groups = append(req.Groups, v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("group-%04d", i)}})
@@ -25,7 +25,7 @@ func TestAStatusFitsWhateverIsSelected(t *testing.T) {
 	}
 }
 
-func TestAPortIsNamedOnce(t *testing.T) {
+func TestPortErrorsNamesPortOnce(t *testing.T) {
 	for message, want := range map[string]string{
 		"Port TCP/9100 of 192.0.2.7 is held by LoadBalancer api.": "PortInUse (Port TCP/9100 of 192.0.2.7 is held by LoadBalancer api)",
 		"Address already in use.":                                 "TCP/9100 PortInUse (Address already in use)",

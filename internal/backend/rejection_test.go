@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-func TestARefusalNamesTheFieldAndTheFix(t *testing.T) {
+func TestRejectionNamesFieldAndFix(t *testing.T) {
 	type (
 		spec  = clusterv1.LoadBalancerSpec
 		class = v1alpha1.LoadBalancerClass
@@ -38,13 +38,13 @@ func TestARefusalNamesTheFieldAndTheFix(t *testing.T) {
 		want   string
 	}{
 		"suspended": {tenant: tenant(v1alpha1.TenantSpec{Suspend: true}),
-			want: `metadata.namespace: Tenant "prod" is suspended: the hub's operator sets its spec.suspend to false.`},
+			want: `metadata.namespace: Tenant "prod" is suspended: the hub administrator sets its spec.suspend to false.`},
 		"class not allowed": {tenant: tenant(v1alpha1.TenantSpec{Classes: []string{"core"}}),
-			want: `spec.className: class "edge" is not among those that the Tenant may use: use one of ["core"], or ask the hub's operator.`},
+			want: `spec.className: class "edge" is not among those that the Tenant may use: use one of ["core"], or ask the hub administrator.`},
 		"no class": {spec: func(s *spec) { s.ClassName = "" }, class: none,
-			want: "spec.className: no class is named and none is marked as default: name one, or have the hub's operator mark one."},
+			want: "spec.className: no class is named and none is marked as default: name one, or have the hub administrator mark one."},
 		"no such class": {class: none,
-			want: `spec.className: class "edge" doesn't exist: name one that does, or have the hub's operator create it.`},
+			want: `spec.className: class "edge" doesn't exist: name one that does, or have the hub administrator create it.`},
 		"a provider kind": {spec: func(s *spec) {
 			s.ClassName, s.InfrastructureRef = "", &clusterv1.ObjectReference{APIGroup: "x", Kind: "X", Name: "x"}
 		}, class: none,
@@ -72,14 +72,14 @@ func TestARefusalNamesTheFieldAndTheFix(t *testing.T) {
 	} {
 		l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "web"}}
 		l.Spec = spec{ClassName: "edge", Ports: []clusterv1.Port{{Port: 80}, {Port: 443}}, Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"app": "web"}}}
-		of := proxies()
+		lbClass := proxies()
 		if c.class != nil {
-			of = c.class(of)
+			lbClass = c.class(lbClass)
 		}
 		if c.spec != nil {
 			c.spec(&l.Spec)
 		}
-		req := &Request{LoadBalancer: l, Problems: translate.Validate(l, of, c.tenant)}
+		req := &Request{LoadBalancer: l, Problems: translate.Validate(l, lbClass, c.tenant)}
 		s := Describe(req, Status{Ports: req.PortStatuses(nil)})
 		accepted, ready := meta.FindStatusCondition(s.Conditions, clusterv1.ConditionAccepted), meta.FindStatusCondition(s.Conditions, clusterv1.ConditionReady)
 		if accepted.Status != metav1.ConditionFalse || accepted.Message != c.want || ready.Message != c.want || ready.Reason != accepted.Reason {

@@ -70,8 +70,8 @@ func (r *Request) PortStatuses(check func(clusterv1.PortStatus) clusterv1.PortSt
 	var out []clusterv1.PortStatus
 	for _, p := range translate.Ports(r.LoadBalancer) {
 		s := clusterv1.PortStatus{Port: p.Port, Protocol: cmp.Or(p.Protocol, clusterv1.ProtocolTCP)}
-		if refusal, ok := translate.Refusal(r.Problems, p); ok {
-			s.Error, s.Message = refusal.Reason, located(refusal)
+		if rejection, ok := translate.PortRejection(r.Problems, p); ok {
+			s.Error, s.Message = rejection.Reason, messageWithField(rejection)
 		} else if check != nil {
 			s = check(s)
 		}
@@ -90,7 +90,7 @@ func FailedPorts(ports []clusterv1.PortStatus) []clusterv1.PortStatus {
 type ResourceState struct {
 	Addresses []clusterv1.LoadBalancerAddress
 	// AddressSource names the source of the addresses. Messages append it to the address list.
-	From string
+	AddressSource string
 	// Reason and Message are set while the object is not ready.
 	Reason, Message string
 	// Ports lists the ports that the object cannot serve.
@@ -117,7 +117,7 @@ func (s *ResourceState) Status(req *Request) Status {
 		}
 		return p
 	})
-	out.Allocated = Met(clusterv1.ReasonAddressAllocated, JoinAddresses(s.Addresses)+s.From)
+	out.Allocated = Met(clusterv1.ReasonAddressAllocated, JoinAddresses(s.Addresses)+s.AddressSource)
 	switch {
 	case len(s.Addresses) == 0:
 		out.Allocated, out.Programmed = Unmet(s.Reason, s.Message), AwaitingAddress()

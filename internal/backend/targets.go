@@ -29,7 +29,7 @@ type TargetRequest struct {
 // not report a target as gone based on missing, stale or ambiguous information.
 type TargetObserver interface {
 	// Observe returns the status of the targets in g by index.
-	Observe(ctx context.Context, g *v1alpha1.TargetGroup, entered func(*v1alpha1.Target) *TargetEntry) (func(at int) lifecycle.Sight, error)
+	Observe(ctx context.Context, g *v1alpha1.TargetGroup, entryOf func(*v1alpha1.Target) *TargetEntry) (func(at int) lifecycle.TargetObservation, error)
 	State() ObserverState
 }
 
@@ -73,45 +73,45 @@ func (r Registry) Targets(req TargetRequest) (_ TargetObserver, known bool) {
 // used them before.
 type withProxies struct {
 	current, proxies TargetObserver
-	waits            bool
+	waiting          bool
 }
 
 func (b *withProxies) State() ObserverState {
 	s := b.current.State()
-	if b.waits {
+	if b.waiting {
 		s.RequeueAfter = min(cmp.Or(s.RequeueAfter, TargetPollInterval), TargetPollInterval)
 	}
 	return s
 }
 
-func (b *withProxies) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entered func(*v1alpha1.Target) *TargetEntry) (func(at int) lifecycle.Sight, error) {
-	now, err := b.current.Observe(ctx, g, entered)
+func (b *withProxies) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entryOf func(*v1alpha1.Target) *TargetEntry) (func(at int) lifecycle.TargetObservation, error) {
+	observeCurrent, err := b.current.Observe(ctx, g, entryOf)
 	if err != nil {
 		return nil, err
 	}
-	before, err := b.proxies.Observe(ctx, g, entered)
+	observeProxies, err := b.proxies.Observe(ctx, g, entryOf)
 	if err != nil {
 		return nil, err
 	}
-	send := map[int]lifecycle.Sight{}
+	pending := map[int]lifecycle.TargetObservation{}
 	for at := range g.Spec.Targets {
-		if !g.Drains(at) {
+		if !g.IsDraining(at) {
 			continue
 		}
-		if s := before(at); !s.Gone {
-			send[at], b.waits = s, true
+		if s := observeProxies(at); !s.Drained {
+			pending[at], b.waiting = s, true
 		}
 	}
-	return func(at int) lifecycle.Sight {
-		s := now(at)
-		proxies, waits := send[at]
+	return func(at int) lifecycle.TargetObservation {
+		s := observeCurrent(at)
+		proxies, waits := pending[at]
 		switch {
 		case !waits:
 			return s
-		case s.Gone:
+		case s.Drained:
 			return proxies
 		}
-		s.Waits += "; also waiting for proxies: " + ack.Names(proxies.Against)
+		s.WaitReason += "; also waiting for proxies: " + ack.FormatWaiting(proxies.PendingProxies)
 		return s
 	}, nil
 }

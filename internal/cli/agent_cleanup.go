@@ -16,10 +16,10 @@ import (
 
 // removeAgentFinalizers removes the agent's finalizers from all LoadBalancers that target Machines.
 // Without a hub, the finalizers would block deletion forever.
-func (h *Hub) unhold(ctx context.Context, out *Leave) error {
+func (h *Hub) removeAgentFinalizers(ctx context.Context, out *Cleanup) error {
 	all, o := &clusterv1.LoadBalancerList{}, &Objects{}
 	found, err := list(ctx, h, o, "loadbalancers", all, func(l *clusterv1.LoadBalancerList) []clusterv1.LoadBalancer { return l.Items })
-	if err == nil && o.hidden("loadbalancers") {
+	if err == nil && o.isForbidden("loadbalancers") {
 		err = errors.New("no permission to list LoadBalancers in all namespaces; use an administrator's kubeconfig for the management cluster")
 	}
 	if err != nil {
@@ -28,10 +28,10 @@ func (h *Hub) unhold(ctx context.Context, out *Leave) error {
 	freed := 0
 	var failed []error
 	for _, l := range found {
-		if !translate.OfMachines(l) || !heldHere(l) {
+		if !translate.TargetsMachines(l) || !hasAgentMetadata(l) {
 			continue
 		}
-		if err := h.unholdOne(ctx, l); err != nil {
+		if err := h.removeFinalizersFrom(ctx, l); err != nil {
 			failed = append(failed, err)
 			continue
 		}
@@ -44,20 +44,20 @@ func (h *Hub) unhold(ctx context.Context, out *Leave) error {
 	return nil
 }
 
-func heldHere(l *clusterv1.LoadBalancer) bool {
-	_, noted := l.Annotations[clusterv1.HubAnnotation]
-	return noted || slices.ContainsFunc(l.Finalizers, ofAgent)
+func hasAgentMetadata(l *clusterv1.LoadBalancer) bool {
+	_, noted := l.Annotations[clusterv1.HubUIDAnnotation]
+	return noted || slices.ContainsFunc(l.Finalizers, isAgentFinalizer)
 }
 
-func ofAgent(finalizer string) bool {
-	return finalizer == clusterv1.MirrorFinalizer || finalizer == clusterv1.MembersFinalizer
+func isAgentFinalizer(finalizer string) bool {
+	return finalizer == clusterv1.MirrorFinalizer || finalizer == clusterv1.TargetCleanupFinalizer
 }
 
-func (h *Hub) unholdOne(ctx context.Context, l *clusterv1.LoadBalancer) error {
+func (h *Hub) removeFinalizersFrom(ctx context.Context, l *clusterv1.LoadBalancer) error {
 	err := retry.RetryOnConflict(retry.DefaultBackoff, func() error {
 		next := l.DeepCopy()
-		next.Finalizers = slices.DeleteFunc(next.Finalizers, ofAgent)
-		delete(next.Annotations, clusterv1.HubAnnotation)
+		next.Finalizers = slices.DeleteFunc(next.Finalizers, isAgentFinalizer)
+		delete(next.Annotations, clusterv1.HubUIDAnnotation)
 		err := h.client.Patch(ctx, next, client.MergeFromWithOptions(l, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager))
 		if apierrors.IsConflict(err) {
 			return errors.Join(h.client.Get(ctx, client.ObjectKeyFromObject(l), l), err)

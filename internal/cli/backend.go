@@ -23,7 +23,7 @@ func (o *Objects) describeBackend(l *clusterv1.LoadBalancer) translate.BackendDe
 
 // findDelegatedOwner returns the LoadBalancer that got address a from its backend instead of an
 // AddressPool, or nil if there is none.
-func givenTo(o *Objects, a netip.Addr) *clusterv1.LoadBalancer {
+func findDelegatedOwner(o *Objects, a netip.Addr) *clusterv1.LoadBalancer {
 	for _, l := range o.LoadBalancers {
 		if o.backendOf(l).Delegated && slices.ContainsFunc(l.Status.Addresses, func(x clusterv1.LoadBalancerAddress) bool { return sameAddress(x.Value, a) }) {
 			return l
@@ -34,25 +34,25 @@ func givenTo(o *Objects, a netip.Addr) *clusterv1.LoadBalancer {
 
 // readinessStage counts the ready targets of a LoadBalancer that is backed by a Service in the hub.
 // That backend runs no health checks and relies on the readiness that agents report.
-func readyRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
-	r := Rung{Name: "targets", State: OK}
+func readinessStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
+	r := Stage{Name: "targets", State: OK}
 	good, all := 0, 0
 	for _, g := range translate.SelectedGroups(l, o.TargetGroups) {
 		all += len(g.Spec.Targets)
 		for i := range g.Spec.Targets {
 			t := &g.Spec.Targets[i]
-			if mayTakeNew(o, g, i) && ready(t) {
+			if isEligible(o, g, i) && isReady(t) {
 				good++
 				continue
 			}
-			if len(r.Evidence) < shownEvidence {
+			if len(r.Evidence) < maxEvidence {
 				text := "receives no new connections"
-				if g.Drains(i) {
+				if g.IsDraining(i) {
 					text = "draining"
-				} else if !ready(t) {
+				} else if !isReady(t) {
 					text = "not ready"
 				}
-				r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: strings.TrimSpace(t.Name + " " + t.ServedAddress() + " " + text)})
+				r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: strings.TrimSpace(t.Name + " " + t.PrimaryAddress() + " " + text)})
 			}
 		}
 	}
@@ -67,4 +67,4 @@ func readyRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 }
 
 // isReady reports whether t is ready. Unknown readiness counts as ready.
-func ready(t *v1alpha1.Target) bool { return t.Ready == nil || *t.Ready }
+func isReady(t *v1alpha1.Target) bool { return t.Ready == nil || *t.Ready }

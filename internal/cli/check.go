@@ -17,7 +17,7 @@ import (
 // Check areas, in output order. Each area depends on the previous ones.
 const (
 	areaHub      = "hub"
-	areaKinds    = "crds"
+	areaCRDs     = "crds"
 	areaRoles    = "roles"
 	areaVersions = "versions"
 	areaManager  = "manager"
@@ -34,29 +34,29 @@ const oldestTestedMinor = 34
 
 // maxClockSkew is how far a proxy's clock may be ahead of the hub's before check warns. A fast
 // clock makes an expired Lease look current.
-const aheadTolerance = 5 * time.Second
+const maxClockSkew = 5 * time.Second
 
 // Diagnose verifies installation, connectivity and RBAC permissions from the collected facts.
 func Diagnose(f *Facts) Report {
 	r := Report{Now: f.Now, Checks: []Check{}}
-	r.server(areaHub, "hub", f.Server)
-	r.installed(f.Installed)
-	r.rights(f.Rights)
-	r.versions(f)
-	r.manager(f)
-	r.proxies(f)
-	r.agents(f)
-	r.nodes(f)
+	r.checkServer(areaHub, "hub", f.Server)
+	r.checkInstalled(f.Installed)
+	r.checkPermissions(f.Permissions)
+	r.checkVersions(f)
+	r.checkManager(f)
+	r.checkProxies(f)
+	r.checkAgents(f)
+	r.checkNodes(f)
 	if f.Cluster != nil {
-		r.cluster(f)
+		r.checkTenantCluster(f)
 	}
-	r.OK = !slices.ContainsFunc(r.Checks, func(c Check) bool { return c.State.bad() })
+	r.OK = !slices.ContainsFunc(r.Checks, func(c Check) bool { return c.State.isFailing() })
 	return r
 }
 
 func (r *Report) add(c Check) { r.Checks = append(r.Checks, c) }
 
-func (r *Report) server(area, object string, s Server) {
+func (r *Report) checkServer(area, object string, s Server) {
 	c := Check{Area: area, Object: object, State: OK, Message: "Kubernetes " + s.Version}
 	switch err := ack.CheckVersions(s.ResourceVersions...); {
 	case err != nil:
@@ -74,9 +74,9 @@ func (r *Report) server(area, object string, s Server) {
 }
 
 // installCommand returns the command that installs the manifests of an area.
-func installedFix(area string) string {
+func installCommand(area string) string {
 	switch area {
-	case areaKinds:
+	case areaCRDs:
 		return "kubectl apply --server-side --force-conflicts -f config/crd"
 	case areaManagement:
 		return "In the management cluster: kubectl apply --server-side -k config/crd && kubectl apply --server-side -k config/rbac/management"
@@ -88,7 +88,7 @@ func installedFix(area string) string {
 
 // checkInstalled adds a check for each manifest that has a problem, and one summary per area for
 // the rest.
-func (r *Report) installed(all []Installed) {
+func (r *Report) checkInstalled(all []Installed) {
 	var areas []string
 	for _, i := range all {
 		if !slices.Contains(areas, i.Area) {
@@ -99,7 +99,7 @@ func (r *Report) installed(all []Installed) {
 		good := 0
 		var unserved []string
 		for _, i := range all {
-			c := Check{Area: area, Object: i.Kind + " " + i.Name, Fix: installedFix(area)}
+			c := Check{Area: area, Object: i.Kind + " " + i.Name, Fix: installCommand(area)}
 			switch {
 			case i.Area != area:
 				continue
@@ -107,7 +107,7 @@ func (r *Report) installed(all []Installed) {
 				c.State, c.Message = Broken, "not found"
 			case i.State == InstalledDifferent:
 				c.State, c.Message = Warning, "differs from this version's manifest; it is from another version or was edited"
-			case i.State == InstalledHidden:
+			case i.State == InstalledForbidden:
 				c.State, c.Message, c.Fix = Skipped, "no permission to read this object", "Use a cluster administrator's kubeconfig."
 			case i.State == InstalledUnserved:
 				unserved = append(unserved, c.Object)
@@ -119,8 +119,8 @@ func (r *Report) installed(all []Installed) {
 			r.add(c)
 		}
 		if len(unserved) > 0 {
-			r.add(Check{Area: area, Object: diag.List(unserved, shownNames), State: Warning, Message: "the API server does not serve these kinds; without API Priority and Fairness, a busy tenant can slow down others",
-				Fix: "Start the API server with --enable-priority-and-fairness, then run: " + installedFix(area)})
+			r.add(Check{Area: area, Object: diag.List(unserved, maxListedNames), State: Warning, Message: "the API server does not serve these kinds; without API Priority and Fairness, a busy tenant can slow down others",
+				Fix: "Start the API server with --enable-priority-and-fairness, then run: " + installCommand(area)})
 		}
 		if good > 0 {
 			r.add(Check{Area: area, Object: count(good, "object"), State: OK, Message: "installed"})
@@ -128,21 +128,21 @@ func (r *Report) installed(all []Installed) {
 	}
 }
 
-func (r *Report) rights(all []Rights) {
+func (r *Report) checkPermissions(all []Permissions) {
 	for _, x := range all {
-		c := Check{Area: x.Area, Object: x.Identity, State: OK, Message: fmt.Sprintf("has all %d required permissions", x.Needs)}
+		c := Check{Area: x.Area, Object: x.Identity, State: OK, Message: fmt.Sprintf("has all %d required permissions", x.Required)}
 		switch {
-		case x.Hidden:
+		case x.Forbidden:
 			c.State, c.Message, c.Fix = Skipped, "no permission to create SubjectAccessReviews", "Use a cluster administrator's kubeconfig."
-		case len(x.Lacks) > 0:
-			c.State, c.Message, c.Fix = Broken, fmt.Sprintf("lacks permission to %s", diag.List(x.Lacks, shownNames)), x.Fix
+		case len(x.Missing) > 0:
+			c.State, c.Message, c.Fix = Broken, fmt.Sprintf("lacks permission to %s", diag.List(x.Missing, maxListedNames)), x.Fix
 		}
 		r.add(c)
 	}
 }
 
 // checkVersions warns if any component runs a different version than the CLI.
-func (r *Report) versions(f *Facts) {
+func (r *Report) checkVersions(f *Facts) {
 	by := map[string][]string{}
 	if lease := f.lease(v1alpha1.SystemNamespace, managerLease); lease != nil {
 		if v := lease.Annotations[v1alpha1.AnnotationVersion]; v != "" {
@@ -150,7 +150,7 @@ func (r *Report) versions(f *Facts) {
 		}
 	}
 	for _, p := range f.Proxies {
-		if v := p.Status.Version; v != "" && p.Status.Phase != v1alpha1.ProxyLeft {
+		if v := p.Status.Version; v != "" && p.Status.Phase != v1alpha1.ProxyDecommissioned {
 			by[v] = append(by[v], "proxy "+p.Name)
 		}
 	}
@@ -163,7 +163,7 @@ func (r *Report) versions(f *Facts) {
 	var texts []string
 	for _, v := range slices.Sorted(maps.Keys(by)) {
 		slices.Sort(by[v])
-		texts = append(texts, fmt.Sprintf("%s: %s", v, diag.List(by[v], shownNames)))
+		texts = append(texts, fmt.Sprintf("%s: %s", v, diag.List(by[v], maxListedNames)))
 	}
 	switch {
 	case len(by) == 0:
@@ -175,9 +175,9 @@ func (r *Report) versions(f *Facts) {
 	r.add(c)
 }
 
-func (r *Report) manager(f *Facts) {
+func (r *Report) checkManager(f *Facts) {
 	c := Check{Area: areaManager, Object: "manager", State: OK}
-	if f.hidden("leases") {
+	if f.isForbidden("leases") {
 		c.State, c.Message = Skipped, "no permission to list Leases"
 		r.add(c)
 		return
@@ -188,8 +188,8 @@ func (r *Report) manager(f *Facts) {
 		return
 	}
 	lease := f.lease(v1alpha1.SystemNamespace, managerLease)
-	ago, _ := f.renewed(lease)
-	c.Message = fmt.Sprintf("Lease renewed %s ago", short(ago))
+	ago, _ := f.leaseAge(lease)
+	c.Message = fmt.Sprintf("Lease renewed %s ago", formatDuration(ago))
 	if h := lease.Spec.HolderIdentity; h != nil {
 		c.Message = fmt.Sprintf("%s is the leader; %s", *h, c.Message)
 	}
@@ -198,14 +198,14 @@ func (r *Report) manager(f *Facts) {
 
 // checkProxies checks that each proxy is in sync with the hub, and that each class has a live
 // proxy.
-func (r *Report) proxies(f *Facts) {
-	if f.hidden("proxies") || f.hidden("leases") {
+func (r *Report) checkProxies(f *Facts) {
+	if f.isForbidden("proxies") || f.isForbidden("leases") {
 		r.add(Check{Area: areaProxies, Object: "proxies", State: Skipped, Message: "no permission to read proxy status", Fix: "Use a hub administrator's kubeconfig."})
 		return
 	}
 	live := map[string]int{}
-	for _, v := range views(f.Objects, "") {
-		c := r.proxy(f, v)
+	for _, v := range proxyViews(f.Objects, "") {
+		c := r.checkProxy(f, v)
 		if c.State == OK || c.State == Warning {
 			live[v.Pool]++
 		}
@@ -219,29 +219,29 @@ func (r *Report) proxies(f *Facts) {
 	}
 }
 
-func (r *Report) proxy(f *Facts, v *ack.Proxy) Check {
+func (r *Report) checkProxy(f *Facts, v *ack.Proxy) Check {
 	i := slices.IndexFunc(f.Proxies, func(p *v1alpha1.Proxy) bool { return p.Name == v.Name })
 	p := f.Proxies[i]
-	rung := processRung(f.Objects, p, v)
-	c := Check{Area: areaProxies, Object: "Proxy " + v.Name, State: rung.State, Message: rung.Message, Since: rung.Since, Fix: rung.Fix}
-	if v.Out {
+	stage := processStage(f.Objects, p, v)
+	c := Check{Area: areaProxies, Object: "Proxy " + v.Name, State: stage.State, Message: stage.Message, Since: stage.Since, Fix: stage.Fix}
+	if v.OutOfService {
 		// The proxy was fenced or decommissioned on purpose.
 		c.State, c.Fix = Skipped, ""
 	}
-	if c.State.bad() && c.Fix == "" {
-		c.Fix = Fix(rung.Reason)
+	if c.State.isFailing() && c.Fix == "" {
+		c.Fix = Fix(stage.Reason)
 	}
 	lease := f.lease(v1alpha1.SystemNamespace, v.Name)
-	switch hub := hubRung(f.Objects, p); {
+	switch hub := hubStage(f.Objects, p); {
 	case c.State != OK:
 	case hub.State != OK:
 		c.State, c.Message, c.Since, c.Fix = hub.State, hub.Message, hub.Since, "fairlead explain proxy "+v.Name
-	case len(p.Status.Held) > 0:
-		c.State, c.Message = Warning, fmt.Sprintf("cannot write ProxyReports in these namespaces: %s", diag.List(p.Status.Held, shownNames))
+	case len(p.Status.UnconfirmedNamespaces) > 0:
+		c.State, c.Message = Warning, fmt.Sprintf("cannot write ProxyReports in these namespaces: %s", diag.List(p.Status.UnconfirmedNamespaces, maxListedNames))
 		c.Fix = "Check the proxy's logs. To restore the ClusterRole fairlead-proxy, run: kubectl apply -k config/rbac/hub"
-	case lease != nil && lease.Spec.RenewTime != nil && lease.Spec.RenewTime.Sub(f.Now) > aheadTolerance:
+	case lease != nil && lease.Spec.RenewTime != nil && lease.Spec.RenewTime.Sub(f.Now) > maxClockSkew:
 		c.State = Warning
-		c.Message = fmt.Sprintf("the host's clock is %s ahead of the hub's", short(lease.Spec.RenewTime.Sub(f.Now)))
+		c.Message = fmt.Sprintf("the host's clock is %s ahead of the hub's", formatDuration(lease.Spec.RenewTime.Sub(f.Now)))
 		c.Fix = "Synchronize the clocks with NTP. Until then, the Lease ages shown by the CLI are wrong."
 	}
 	r.add(c)
@@ -249,8 +249,8 @@ func (r *Report) proxy(f *Facts, v *ack.Proxy) Check {
 }
 
 // checkAgents checks that each Tenant's agent is connected to the hub.
-func (r *Report) agents(f *Facts) {
-	if f.hidden("tenants") {
+func (r *Report) checkAgents(f *Facts) {
+	if f.isForbidden("tenants") {
 		r.add(Check{Area: areaAgents, Object: "tenants", State: Skipped, Message: "no permission to list Tenants", Fix: "Use a hub administrator's kubeconfig."})
 		return
 	}
@@ -258,9 +258,9 @@ func (r *Report) agents(f *Facts) {
 	slices.SortFunc(tenants, func(a, b *v1alpha1.Tenant) int { return cmp.Compare(a.Name, b.Name) })
 	for _, t := range tenants {
 		c := Check{Area: areaAgents, Object: "Tenant " + t.Name, State: OK, Message: "agent connected"}
-		x := condition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation)
+		x := currentCondition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation)
 		renewal, seen := f.AgentLeases[t.NamespaceName()]
-		ready := condition(t.Status.Conditions, v1alpha1.ConditionReady, t.Generation)
+		ready := currentCondition(t.Status.Conditions, v1alpha1.ConditionReady, t.Generation)
 		switch {
 		case ready != nil && ready.Status != metav1.ConditionTrue:
 			c.State, c.Message, c.Since, c.Fix = Broken, ready.Reason+": "+ready.Message, &ready.LastTransitionTime, Fix(ready.Reason)
@@ -268,14 +268,14 @@ func (r *Report) agents(f *Facts) {
 			c.State, c.Message, c.Since, c.Fix = Broken, x.Reason+": "+x.Message, &x.LastTransitionTime, Fix(x.Reason)
 		case f.AgentLeases != nil && !seen:
 			c.State, c.Message, c.Fix = Broken, "the agent has never connected to the hub", "Start fairlead agent --hub-kubeconfig with a token of ServiceAccount "+t.NamespaceName()+"/"+v1alpha1.AgentServiceAccount+", and check its logs for connection errors."
-		case seen && f.Now.Sub(renewal.At) > agentSilence:
-			c.State, c.Message = Broken, fmt.Sprintf("the agent last renewed its Lease %s ago", short(f.Now.Sub(renewal.At)))
-			c.Since, c.Fix = &metav1.Time{Time: renewal.At}, "Check the agent's logs and its connection to the hub. Existing load balancers keep working."
-		case renewal.Refused != "":
-			c.State, c.Message = Warning, "an agent in another cluster is using this Tenant's credentials: "+renewal.Refused
+		case seen && f.Now.Sub(renewal.RenewTime) > agentLeaseTimeout:
+			c.State, c.Message = Broken, fmt.Sprintf("the agent last renewed its Lease %s ago", formatDuration(f.Now.Sub(renewal.RenewTime)))
+			c.Since, c.Fix = &metav1.Time{Time: renewal.RenewTime}, "Check the agent's logs and its connection to the hub. Existing load balancers keep working."
+		case renewal.RejectedCluster != "":
+			c.State, c.Message = Warning, "an agent in another cluster is using this Tenant's credentials: "+renewal.RejectedCluster
 			c.Fix = Fix(v1alpha1.ReasonClusterUIDMismatch)
 		case seen:
-			c.Message += fmt.Sprintf(" (Lease renewed %s ago)", short(max(f.Now.Sub(renewal.At), 0)))
+			c.Message += fmt.Sprintf(" (Lease renewed %s ago)", formatDuration(max(f.Now.Sub(renewal.RenewTime), 0)))
 		}
 		r.add(c)
 	}
@@ -283,11 +283,11 @@ func (r *Report) agents(f *Facts) {
 
 // agentLeaseTimeout is the Lease age at which an agent counts as disconnected. Agents renew every
 // minute.
-const agentSilence = 3 * time.Minute
+const agentLeaseTimeout = 3 * time.Minute
 
-func (r *Report) cluster(f *Facts) {
+func (r *Report) checkTenantCluster(f *Facts) {
 	x := f.Cluster
-	r.server(areaTenant, "cluster", x.Server)
+	r.checkServer(areaTenant, "cluster", x.Server)
 	i := slices.IndexFunc(f.Tenants, func(t *v1alpha1.Tenant) bool { return t.Name == x.Tenant })
 	switch {
 	case i < 0 || x.UID == "":
@@ -300,15 +300,15 @@ func (r *Report) cluster(f *Facts) {
 	default:
 		r.add(Check{Area: areaTenant, Object: "Tenant " + x.Tenant, State: OK, Message: "bound to this cluster"})
 	}
-	r.installed(x.Installed)
-	r.rights(x.Rights)
+	r.checkInstalled(x.Installed)
+	r.checkPermissions(x.Permissions)
 	if x.Management != nil {
-		r.management(x)
+		r.checkManagement(x)
 	}
 }
 
 // checkManagement checks the prerequisites of an agent that runs with --management.
-func (r *Report) management(x *ClusterFacts) {
+func (r *Report) checkManagement(x *ClusterFacts) {
 	m := x.Management
 	cluster := Check{Area: areaManagement, Object: "cluster", State: OK, Message: "separate from the hub"}
 	switch {
@@ -321,13 +321,13 @@ func (r *Report) management(x *ClusterFacts) {
 	if m.Manager != "" {
 		r.add(Check{Area: areaManagement, Object: "manager", State: Broken, Message: m.Manager + " and would conflict with the agent over Machines and Clusters",
 			Fix: "Uninstall the manager from this cluster, or use this cluster as the hub and run the agent without --management."})
-	} else if m.Hidden {
+	} else if m.Forbidden {
 		r.add(Check{Area: areaManagement, Object: "manager", State: Skipped, Message: "cannot check for a conflicting manager: no permission to get its Lease",
 			Fix: "Use a kubeconfig that can get Leases in namespace " + v1alpha1.SystemNamespace + "."})
 	}
-	if len(m.Unserved) > 0 {
-		r.add(Check{Area: areaManagement, Object: diag.List(m.Unserved, shownNames), State: Warning, Message: "these Cluster API CRDs are not installed", Fix: "Install Cluster API. The agent detects it without a restart."})
+	if len(m.MissingKinds) > 0 {
+		r.add(Check{Area: areaManagement, Object: diag.List(m.MissingKinds, maxListedNames), State: Warning, Message: "these Cluster API CRDs are not installed", Fix: "Install Cluster API. The agent detects it without a restart."})
 	}
-	r.installed(m.Installed)
-	r.rights(m.Rights)
+	r.checkInstalled(m.Installed)
+	r.checkPermissions(m.Permissions)
 }

@@ -32,21 +32,21 @@ import (
 // agentRole is the ClusterRole to which the manager binds each Tenant's agent in the Tenant's namespace.
 const agentRole = "fairlead-agent"
 
-const atOnce = 16
+const maxConcurrentRequests = 16
 
 // inspector queries an API server for its version, installed manifests and RBAC permissions.
-type asker struct {
+type inspector struct {
 	config *rest.Config
 	client client.Client
 }
 
 // Check collects the facts about the hub for Diagnose.
 func (h *Hub) Check(ctx context.Context, version string) (*Facts, error) {
-	a := &asker{h.config, h.client}
+	a := &inspector{h.config, h.client}
 	f := &Facts{Version: version}
 	var err error
 	// Check connectivity and CRDs first, because they would cause confusing errors below.
-	if f.Server, err = a.server(); err != nil {
+	if f.Server, err = a.serverVersion(); err != nil {
 		return nil, err
 	}
 	kinds, err := crd.All()
@@ -57,20 +57,20 @@ func (h *Hub) Check(ctx context.Context, version string) (*Facts, error) {
 	if err != nil {
 		return nil, err
 	}
-	if f.Installed, err = a.installed(ctx, areaKinds, kinds, crd.FieldManager); err != nil {
+	if f.Installed, err = a.compareManifests(ctx, areaCRDs, kinds, crd.FieldManager); err != nil {
 		return nil, err
 	}
 	if slices.ContainsFunc(f.Installed, func(i Installed) bool { return i.State == InstalledMissing }) {
 		// The remaining checks need the CRDs.
-		f.Objects = &Objects{Now: h.clock.now(), Hidden: []string{"leases", "proxies", "proxyreports", "tenants"}}
+		f.Objects = &Objects{Now: h.clock.now(), Forbidden: []string{"leases", "proxies", "proxyreports", "tenants"}}
 		return f, nil
 	}
-	more, err := a.installed(ctx, areaRoles, roles, rbac.FieldManager)
+	more, err := a.compareManifests(ctx, areaRoles, roles, rbac.FieldManager)
 	if err != nil {
 		return nil, err
 	}
 	f.Installed = append(f.Installed, more...)
-	if f.Objects, err = h.Everything(ctx); err != nil {
+	if f.Objects, err = h.ReadAll(ctx); err != nil {
 		return nil, err
 	}
 	if f.Server.ResourceVersions, err = h.sampleResourceVersions(ctx); err != nil {
@@ -79,11 +79,11 @@ func (h *Hub) Check(ctx context.Context, version string) (*Facts, error) {
 	if f.AgentLeases, err = h.agentLeases(ctx); err != nil {
 		return nil, err
 	}
-	needs := needsOf(areaRoles, roles)
+	requirements := requirementsFromBindings(areaRoles, roles)
 	for _, t := range f.Tenants {
-		needs = append(needs, agentNeeds(roles, t))
+		requirements = append(requirements, agentRequirement(roles, t))
 	}
-	f.Rights, err = a.rights(ctx, needs)
+	f.Permissions, err = a.reviewAccess(ctx, requirements)
 	return f, err
 }
 
@@ -105,17 +105,17 @@ func (h *Hub) sampleResourceVersions(ctx context.Context) ([]string, error) {
 }
 
 // agentLeases returns the agents' Leases by namespace, or nil if listing them is forbidden.
-func (h *Hub) agentLeases(ctx context.Context) (map[string]Renewal, error) {
+func (h *Hub) agentLeases(ctx context.Context) (map[string]AgentLease, error) {
 	o := &Objects{}
 	leases, err := list(ctx, h, o, "leases", &coordinationv1.LeaseList{}, func(l *coordinationv1.LeaseList) []coordinationv1.Lease { return l.Items },
 		client.MatchingFields{"metadata.name": v1alpha1.AgentLease})
-	if err != nil || o.hidden("leases") {
+	if err != nil || o.isForbidden("leases") {
 		return nil, err
 	}
-	out := map[string]Renewal{}
+	out := map[string]AgentLease{}
 	for _, l := range leases {
 		if l.Spec.RenewTime != nil {
-			out[l.Namespace] = Renewal{At: l.Spec.RenewTime.Time, Version: l.Annotations[v1alpha1.AnnotationVersion], Refused: l.Annotations[v1alpha1.AnnotationRefused]}
+			out[l.Namespace] = AgentLease{RenewTime: l.Spec.RenewTime.Time, Version: l.Annotations[v1alpha1.AnnotationVersion], RejectedCluster: l.Annotations[v1alpha1.AnnotationRejectedCluster]}
 		}
 	}
 	return out, nil
@@ -123,10 +123,10 @@ func (h *Hub) agentLeases(ctx context.Context) (map[string]Renewal, error) {
 
 // Check collects the facts about the named Tenant's cluster for Diagnose.
 func (t *Tenant) Check(ctx context.Context, tenant string) (*ClusterFacts, error) {
-	a := &asker{t.config, t.client}
+	a := &inspector{t.config, t.client}
 	f := &ClusterFacts{Tenant: tenant}
 	var err error
-	if f.Server, err = a.server(); err != nil {
+	if f.Server, err = a.serverVersion(); err != nil {
 		return nil, err
 	}
 	kube := &corev1.Namespace{}
@@ -140,16 +140,16 @@ func (t *Tenant) Check(ctx context.Context, tenant string) (*ClusterFacts, error
 	if err != nil {
 		return nil, err
 	}
-	if f.Installed, err = a.installed(ctx, areaTenant, roles, rbac.FieldManager); err != nil {
+	if f.Installed, err = a.compareManifests(ctx, areaTenant, roles, rbac.FieldManager); err != nil {
 		return nil, err
 	}
-	f.Rights, err = a.rights(ctx, needsOf(areaTenant, roles))
+	f.Permissions, err = a.reviewAccess(ctx, requirementsFromBindings(areaTenant, roles))
 	return f, err
 }
 
 // CheckManagement collects the additional facts about a cluster whose agent runs with --management.
 func (t *Tenant) CheckManagement(ctx context.Context, hub *Hub) (*ManagementFacts, error) {
-	a, f := &asker{t.config, t.client}, &ManagementFacts{}
+	a, f := &inspector{t.config, t.client}, &ManagementFacts{}
 	kube := &corev1.Namespace{}
 	switch err := hub.client.Get(ctx, types.NamespacedName{Name: metav1.NamespaceSystem}, kube); {
 	case err == nil:
@@ -158,20 +158,20 @@ func (t *Tenant) CheckManagement(ctx context.Context, hub *Hub) (*ManagementFact
 		return nil, fmt.Errorf("reading namespace %s of the hub: %w", metav1.NamespaceSystem, err)
 	}
 	for _, kind := range []string{"Cluster", "Machine"} {
-		is, err := contract.Served(t.client.RESTMapper(), kind)
+		is, err := contract.ServedKind(t.client.RESTMapper(), kind)
 		if err != nil {
 			return nil, err
 		}
 		if is.Empty() {
-			f.Unserved = append(f.Unserved, kind)
+			f.MissingKinds = append(f.MissingKinds, kind)
 		}
 	}
 	here := &Hub{client: t.client, config: t.config, clock: &clock{}}
-	who, err := here.leads(ctx, managerLease)
-	if err != nil && !errors.Is(err, errHiddenLease) {
+	leader, err := here.describeLeader(ctx, managerLease)
+	if err != nil && !errors.Is(err, errLeaseForbidden) {
 		return nil, err
 	}
-	f.Manager, f.Hidden = who, err != nil
+	f.Manager, f.Forbidden = leader, err != nil
 	kinds, err := crd.All()
 	if err != nil {
 		return nil, err
@@ -180,19 +180,19 @@ func (t *Tenant) CheckManagement(ctx context.Context, hub *Hub) (*ManagementFact
 	if err != nil {
 		return nil, err
 	}
-	if f.Installed, err = a.installed(ctx, areaManagement, kinds, crd.FieldManager); err != nil {
+	if f.Installed, err = a.compareManifests(ctx, areaManagement, kinds, crd.FieldManager); err != nil {
 		return nil, err
 	}
-	more, err := a.installed(ctx, areaManagement, roles, rbac.FieldManager)
+	more, err := a.compareManifests(ctx, areaManagement, roles, rbac.FieldManager)
 	if err != nil {
 		return nil, err
 	}
 	f.Installed = append(f.Installed, more...)
-	f.Rights, err = a.rights(ctx, needsOf(areaManagement, roles))
+	f.Permissions, err = a.reviewAccess(ctx, requirementsFromBindings(areaManagement, roles))
 	return f, err
 }
 
-func (a *asker) server() (Server, error) {
+func (a *inspector) serverVersion() (Server, error) {
 	d, err := discovery.NewDiscoveryClientForConfig(a.config)
 	if err != nil {
 		return Server{}, fmt.Errorf("creating client for %s: %w", a.config.Host, err)
@@ -214,9 +214,9 @@ func (a *asker) server() (Server, error) {
 
 // runParallel calls do for 0 to n-1 with bounded concurrency, and returns the error with the lowest
 // index.
-func each(n int, do func(i int) error) error {
+func runParallel(n int, do func(i int) error) error {
 	errs := make([]error, n)
-	free := make(chan struct{}, atOnce)
+	free := make(chan struct{}, maxConcurrentRequests)
 	var all sync.WaitGroup
 	for i := range n {
 		free <- struct{}{}
@@ -235,13 +235,13 @@ func each(n int, do func(i int) error) error {
 }
 
 // compareManifests compares objects with the cluster, using a dry-run server-side apply.
-func (a *asker) installed(ctx context.Context, area string, objects []*unstructured.Unstructured, manager string) ([]Installed, error) {
+func (a *inspector) compareManifests(ctx context.Context, area string, objects []*unstructured.Unstructured, manager string) ([]Installed, error) {
 	c, err := dynamic.NewForConfig(a.config)
 	if err != nil {
 		return nil, fmt.Errorf("creating client for %s: %w", a.config.Host, err)
 	}
 	out := make([]Installed, len(objects))
-	err = each(len(objects), func(i int) error {
+	err = runParallel(len(objects), func(i int) error {
 		o := objects[i]
 		out[i] = Installed{Area: area, Kind: o.GetKind(), Name: strings.TrimPrefix(o.GetNamespace()+"/"+o.GetName(), "/")}
 		// All of these kinds have regular plurals.
@@ -251,7 +251,7 @@ func (a *asker) installed(ctx context.Context, area string, objects []*unstructu
 			r = c.Resource(gvr).Namespace(ns)
 		}
 		var err error
-		out[i].State, err = compare(ctx, r, o, manager)
+		out[i].State, err = compareManifest(ctx, r, o, manager)
 		if err != nil {
 			return fmt.Errorf("checking %s %s on %s: %w", out[i].Kind, out[i].Name, a.config.Host, err)
 		}
@@ -260,7 +260,7 @@ func (a *asker) installed(ctx context.Context, area string, objects []*unstructu
 	return out, err
 }
 
-func compare(ctx context.Context, r dynamic.ResourceInterface, o *unstructured.Unstructured, manager string) (InstalledState, error) {
+func compareManifest(ctx context.Context, r dynamic.ResourceInterface, o *unstructured.Unstructured, manager string) (InstalledState, error) {
 	there, err := r.Get(ctx, o.GetName(), metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err) && apierrors.HasStatusCause(err, metav1.CauseTypeUnexpectedServerResponse):
@@ -268,25 +268,25 @@ func compare(ctx context.Context, r dynamic.ResourceInterface, o *unstructured.U
 	case apierrors.IsNotFound(err):
 		return InstalledMissing, nil
 	case apierrors.IsForbidden(err):
-		return InstalledHidden, nil
+		return InstalledForbidden, nil
 	case err != nil:
 		return "", err
 	}
 	applied, err := r.Apply(ctx, o.GetName(), o, metav1.ApplyOptions{FieldManager: manager, Force: true, DryRun: []string{metav1.DryRunAll}})
 	switch {
 	case apierrors.IsForbidden(err):
-		return InstalledThere, nil
+		return InstalledPresent, nil
 	case err != nil:
 		return "", err
 	}
-	if !equality.Semantic.DeepEqual(content(there), content(applied)) {
+	if !equality.Semantic.DeepEqual(comparableFields(there), comparableFields(applied)) {
 		return InstalledDifferent, nil
 	}
 	return InstalledSame, nil
 }
 
 // comparableFields returns u without its metadata and status.
-func content(u *unstructured.Unstructured) map[string]any {
+func comparableFields(u *unstructured.Unstructured) map[string]any {
 	c := maps.Clone(u.Object)
 	delete(c, "metadata")
 	delete(c, "status")

@@ -7,10 +7,10 @@ type Facts struct {
 	*Objects
 	Server Server
 	// Installed holds the state of each embedded manifest in the hub.
-	Installed []Installed
-	Rights    []Rights
+	Installed   []Installed
+	Permissions []Permissions
 	// AgentLeases is keyed by hub namespace. It is nil if listing Leases is forbidden.
-	AgentLeases map[string]Renewal
+	AgentLeases map[string]AgentLease
 	// Version is the version of the CLI.
 	Version string
 	// Cluster describes a tenant cluster. It is nil if none was checked.
@@ -20,27 +20,27 @@ type Facts struct {
 // ClusterFacts describes a tenant cluster.
 type ClusterFacts struct {
 	// Tenant is the name of the Tenant that the cluster is expected to be bound to.
-	Tenant    string
-	UID       string
-	Server    Server
-	Installed []Installed
-	Rights    []Rights
+	Tenant      string
+	UID         string
+	Server      Server
+	Installed   []Installed
+	Permissions []Permissions
 	// Management is nil unless check ran with --management.
 	Management *ManagementFacts
 }
 
 // ManagementFacts describes the additional prerequisites of an agent that runs with --management.
 type ManagementFacts struct {
-	Installed []Installed
-	Rights    []Rights
+	Installed   []Installed
+	Permissions []Permissions
 	// HubUID is the UID of the hub's kube-system namespace, or empty if reading it is forbidden.
 	HubUID string
 	// MissingKinds lists the Cluster API kinds that are not installed.
-	Unserved []string
+	MissingKinds []string
 	// Manager describes the leading manager in this cluster, if any. Forbidden is true if the user
 	// cannot read the manager's Lease.
-	Manager string
-	Hidden  bool
+	Manager   string
+	Forbidden bool
 }
 
 // Server is an API server's version.
@@ -52,10 +52,10 @@ type Server struct {
 }
 
 // AgentLease holds the renewal time and annotations of an agent's Lease.
-type Renewal struct {
-	At      time.Time
-	Version string
-	Refused string
+type AgentLease struct {
+	RenewTime       time.Time
+	Version         string
+	RejectedCluster string
 }
 
 // Installed is the installation state of one embedded manifest.
@@ -73,7 +73,7 @@ const (
 	InstalledSame InstalledState = "Same"
 	// InstalledPresent means that the object exists, but the dry-run apply to compare it is
 	// forbidden.
-	InstalledThere InstalledState = "Present"
+	InstalledPresent InstalledState = "Present"
 	// InstalledDifferent means that the object differs from the manifest.
 	InstalledDifferent InstalledState = "Different"
 	// InstalledMissing means that the object does not exist.
@@ -81,18 +81,18 @@ const (
 	// InstalledUnserved means that the API server does not serve the object's kind.
 	InstalledUnserved InstalledState = "Unserved"
 	// InstalledForbidden means that the user cannot read the object.
-	InstalledHidden InstalledState = "Forbidden"
+	InstalledForbidden InstalledState = "Forbidden"
 )
 
 // Permissions is the result of checking one identity's RBAC permissions.
-type Rights struct {
+type Permissions struct {
 	Area     string
 	Identity string
-	Needs    int
+	Required int
 	// Missing lists the denied permissions, such as "get namespaces".
-	Lacks []string
+	Missing []string
 	// Fix explains how to grant the permissions.
 	Fix string
 	// Forbidden is true if the user cannot create SubjectAccessReviews.
-	Hidden bool
+	Forbidden bool
 }

@@ -13,17 +13,17 @@ import (
 )
 
 // requirement lists the RBAC permissions that one identity needs.
-type need struct {
-	rights Rights
-	user   string
-	groups []string
-	asks   []authorizationv1.ResourceAttributes
+type requirement struct {
+	permissions Permissions
+	user        string
+	groups      []string
+	attributes  []authorizationv1.ResourceAttributes
 }
 
 // requirementsFromBindings derives each identity's required permissions from the role bindings in
 // objects.
-func needsOf(area string, objects []*unstructured.Unstructured) []need {
-	byIdentity := map[string]*need{}
+func requirementsFromBindings(area string, objects []*unstructured.Unstructured) []requirement {
+	byIdentity := map[string]*requirement{}
 	var order []string
 	for _, b := range objects {
 		if b.GetKind() != "ClusterRoleBinding" && b.GetKind() != "RoleBinding" {
@@ -35,26 +35,26 @@ func needsOf(area string, objects []*unstructured.Unstructured) []need {
 		for _, s := range subjects {
 			m, _ := s.(map[string]any)
 			text := func(k string) string { t, _ := m[k].(string); return t }
-			n := need{rights: Rights{Area: area, Fix: installedFix(area)}}
+			n := requirement{permissions: Permissions{Area: area, Fix: installCommand(area)}}
 			switch text("kind") {
 			case "ServiceAccount":
-				n.rights.Identity = "ServiceAccount " + text("namespace") + "/" + text("name")
+				n.permissions.Identity = "ServiceAccount " + text("namespace") + "/" + text("name")
 				n.user, n.groups = serviceAccount(text("namespace"), text("name"))
 			case "Group":
-				n.rights.Identity, n.user, n.groups = "group "+text("name"), "fairlead:check", []string{text("name")}
+				n.permissions.Identity, n.user, n.groups = "group "+text("name"), "fairlead:check", []string{text("name")}
 			default:
 				continue
 			}
-			x := byIdentity[n.rights.Identity]
+			x := byIdentity[n.permissions.Identity]
 			if x == nil {
 				x = &n
-				byIdentity[n.rights.Identity] = x
-				order = append(order, n.rights.Identity)
+				byIdentity[n.permissions.Identity] = x
+				order = append(order, n.permissions.Identity)
 			}
-			x.asks = append(x.asks, asksOf(objects, kind, name, b.GetNamespace())...)
+			x.attributes = append(x.attributes, expandRole(objects, kind, name, b.GetNamespace())...)
 		}
 	}
-	out := make([]need, len(order))
+	out := make([]requirement, len(order))
 	for i, identity := range order {
 		out[i] = *byIdentity[identity]
 	}
@@ -62,12 +62,12 @@ func needsOf(area string, objects []*unstructured.Unstructured) []need {
 }
 
 // agentRequirement returns the permissions that a Tenant's agent needs in the hub.
-func agentNeeds(objects []*unstructured.Unstructured, t *v1alpha1.Tenant) need {
+func agentRequirement(objects []*unstructured.Unstructured, t *v1alpha1.Tenant) requirement {
 	namespace := t.NamespaceName()
-	n := need{rights: Rights{Area: areaRoles, Identity: "ServiceAccount " + namespace + "/" + v1alpha1.AgentServiceAccount,
+	n := requirement{permissions: Permissions{Area: areaRoles, Identity: "ServiceAccount " + namespace + "/" + v1alpha1.AgentServiceAccount,
 		Fix: "The manager creates the agent's RoleBinding. Run kubectl describe tenant " + t.Name + " to see why that failed."}}
 	n.user, n.groups = serviceAccount(namespace, v1alpha1.AgentServiceAccount)
-	n.asks = asksOf(objects, "ClusterRole", agentRole, namespace)
+	n.attributes = expandRole(objects, "ClusterRole", agentRole, namespace)
 	return n
 }
 
@@ -78,7 +78,7 @@ func serviceAccount(namespace, name string) (string, []string) {
 
 // expandRole expands the rules of the named role into single permissions. namespace is the
 // binding's namespace, or empty for a ClusterRoleBinding.
-func asksOf(objects []*unstructured.Unstructured, kind, name, namespace string) []authorizationv1.ResourceAttributes {
+func expandRole(objects []*unstructured.Unstructured, kind, name, namespace string) []authorizationv1.ResourceAttributes {
 	var out []authorizationv1.ResourceAttributes
 	for _, o := range objects {
 		if o.GetKind() != kind || o.GetName() != name || kind == "Role" && o.GetNamespace() != namespace {
@@ -87,14 +87,14 @@ func asksOf(objects []*unstructured.Unstructured, kind, name, namespace string) 
 		rules, _, _ := unstructured.NestedSlice(o.Object, "rules")
 		for _, r := range rules {
 			m, _ := r.(map[string]any)
-			names := texts(m["resourceNames"])
+			names := toStrings(m["resourceNames"])
 			if len(names) == 0 {
 				names = []string{""}
 			}
-			for _, group := range texts(m["apiGroups"]) {
-				for _, resource := range texts(m["resources"]) {
+			for _, group := range toStrings(m["apiGroups"]) {
+				for _, resource := range toStrings(m["resources"]) {
 					resource, sub, _ := strings.Cut(resource, "/")
-					for _, verb := range texts(m["verbs"]) {
+					for _, verb := range toStrings(m["verbs"]) {
 						for _, n := range names {
 							out = append(out, authorizationv1.ResourceAttributes{Namespace: namespace, Verb: verb, Group: group, Resource: resource, Subresource: sub, Name: n})
 						}
@@ -106,7 +106,7 @@ func asksOf(objects []*unstructured.Unstructured, kind, name, namespace string) 
 	return out
 }
 
-func texts(v any) []string {
+func toStrings(v any) []string {
 	all, _ := v.([]any)
 	var out []string
 	for _, x := range all {
@@ -118,49 +118,49 @@ func texts(v any) []string {
 }
 
 // reviewAccess checks each required permission with a SubjectAccessReview.
-func (a *asker) rights(ctx context.Context, needs []need) ([]Rights, error) {
-	type question struct{ need, ask int }
-	var questions []question
-	for i, n := range needs {
-		for j := range n.asks {
-			questions = append(questions, question{i, j})
+func (a *inspector) reviewAccess(ctx context.Context, requirements []requirement) ([]Permissions, error) {
+	type review struct{ need, attribute int }
+	var reviews []review
+	for i, n := range requirements {
+		for j := range n.attributes {
+			reviews = append(reviews, review{i, j})
 		}
 	}
-	refused := make([]string, len(questions))
-	hidden := make([]bool, len(questions))
-	err := each(len(questions), func(i int) error {
-		n := &needs[questions[i].need]
-		ask := n.asks[questions[i].ask]
-		r := &authorizationv1.SubjectAccessReview{Spec: authorizationv1.SubjectAccessReviewSpec{User: n.user, Groups: n.groups, ResourceAttributes: &ask}}
+	denied := make([]string, len(reviews))
+	forbidden := make([]bool, len(reviews))
+	err := runParallel(len(reviews), func(i int) error {
+		n := &requirements[reviews[i].need]
+		attribute := n.attributes[reviews[i].attribute]
+		r := &authorizationv1.SubjectAccessReview{Spec: authorizationv1.SubjectAccessReviewSpec{User: n.user, Groups: n.groups, ResourceAttributes: &attribute}}
 		switch err := a.client.Create(ctx, r); {
 		case apierrors.IsForbidden(err):
-			hidden[i] = true
+			forbidden[i] = true
 		case err != nil:
-			return fmt.Errorf("creating a SubjectAccessReview on %s for %s: %w", a.config.Host, n.rights.Identity, err)
+			return fmt.Errorf("creating a SubjectAccessReview on %s for %s: %w", a.config.Host, n.permissions.Identity, err)
 		case !r.Status.Allowed:
-			refused[i] = askText(&ask)
+			denied[i] = formatPermission(&attribute)
 		}
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	out := make([]Rights, len(needs))
-	for i, n := range needs {
-		out[i] = n.rights
-		out[i].Needs = len(n.asks)
+	out := make([]Permissions, len(requirements))
+	for i, n := range requirements {
+		out[i] = n.permissions
+		out[i].Required = len(n.attributes)
 	}
-	for i, q := range questions {
+	for i, q := range reviews {
 		x := &out[q.need]
-		x.Hidden = x.Hidden || hidden[i]
-		if refused[i] != "" && !slices.Contains(x.Lacks, refused[i]) {
-			x.Lacks = append(x.Lacks, refused[i])
+		x.Forbidden = x.Forbidden || forbidden[i]
+		if denied[i] != "" && !slices.Contains(x.Missing, denied[i]) {
+			x.Missing = append(x.Missing, denied[i])
 		}
 	}
 	return out, nil
 }
 
-func askText(a *authorizationv1.ResourceAttributes) string {
+func formatPermission(a *authorizationv1.ResourceAttributes) string {
 	text := a.Verb + " " + a.Resource
 	if a.Subresource != "" {
 		text += "/" + a.Subresource

@@ -18,14 +18,14 @@ func (r *Report) WriteText(w io.Writer) error {
 			area, shown = c.Area, c.Area
 		}
 		switch {
-		case c.State.bad():
+		case c.State.isFailing():
 			bad++
 		case c.State == Warning:
 			warnings++
 		case c.State == Skipped && c.Fix != "":
 			skipped++
 		}
-		p.line("%-*s  %s %s: %s%s", width, shown, c.State.Sign(), c.Object, c.Message, (&Explanation{Now: r.Now}).since(c.State, c.Since))
+		p.line("%-*s  %s %s: %s%s", width, shown, c.State.Symbol(), c.Object, c.Message, (&Explanation{Now: r.Now}).since(c.State, c.Since))
 		if c.Fix != "" && c.State != OK {
 			p.line("%s→ %s", strings.Repeat(" ", width+4), c.Fix)
 		}

@@ -25,25 +25,25 @@ const (
 
 // Names returns sorted shell completion candidates for one of the NamesOf constants. Services have
 // the form namespace/name. The result is empty if listing is forbidden.
-func (h *Hub) Names(ctx context.Context, what, namespace string) ([]string, error) {
+func (h *Hub) Names(ctx context.Context, resource, namespace string) ([]string, error) {
 	o := &Objects{}
 	var out []string
 	var err error
-	switch what {
+	switch resource {
 	case NamesOfTenants:
-		o.Tenants, err = list(ctx, h, o, what, &v1alpha1.TenantList{}, func(l *v1alpha1.TenantList) []v1alpha1.Tenant { return l.Items })
+		o.Tenants, err = list(ctx, h, o, resource, &v1alpha1.TenantList{}, func(l *v1alpha1.TenantList) []v1alpha1.Tenant { return l.Items })
 		out = namesOf(o.Tenants)
 	case NamesOfAddresses:
-		o.Addresses, err = list(ctx, h, o, what, &v1alpha1.AddressList{}, func(l *v1alpha1.AddressList) []v1alpha1.Address { return l.Items })
+		o.Addresses, err = list(ctx, h, o, resource, &v1alpha1.AddressList{}, func(l *v1alpha1.AddressList) []v1alpha1.Address { return l.Items })
 		for _, a := range o.Addresses {
 			out = append(out, a.Spec.Address)
 		}
 	case NamesOfProxies:
-		o.Proxies, err = list(ctx, h, o, what, &v1alpha1.ProxyList{}, func(l *v1alpha1.ProxyList) []v1alpha1.Proxy { return l.Items })
+		o.Proxies, err = list(ctx, h, o, resource, &v1alpha1.ProxyList{}, func(l *v1alpha1.ProxyList) []v1alpha1.Proxy { return l.Items })
 		out = namesOf(o.Proxies)
 	case NamesOfLoadBalancers, NamesOfServices:
-		o.LoadBalancers, err = list(ctx, h, o, what, &clusterv1.LoadBalancerList{}, func(l *clusterv1.LoadBalancerList) []clusterv1.LoadBalancer { return l.Items }, client.InNamespace(namespace))
-		if out = namesOf(o.LoadBalancers); what == NamesOfServices {
+		o.LoadBalancers, err = list(ctx, h, o, resource, &clusterv1.LoadBalancerList{}, func(l *clusterv1.LoadBalancerList) []clusterv1.LoadBalancer { return l.Items }, client.InNamespace(namespace))
+		if out = namesOf(o.LoadBalancers); resource == NamesOfServices {
 			out = nil
 			for _, l := range o.LoadBalancers {
 				if key, ok := service.Origin(l); ok {
@@ -52,12 +52,12 @@ func (h *Hub) Names(ctx context.Context, what, namespace string) ([]string, erro
 			}
 		}
 	default:
-		o.TargetGroups, err = list(ctx, h, o, what, &v1alpha1.TargetGroupList{}, func(l *v1alpha1.TargetGroupList) []v1alpha1.TargetGroup { return l.Items }, client.InNamespace(namespace))
+		o.TargetGroups, err = list(ctx, h, o, resource, &v1alpha1.TargetGroupList{}, func(l *v1alpha1.TargetGroupList) []v1alpha1.TargetGroup { return l.Items }, client.InNamespace(namespace))
 		for _, g := range o.TargetGroups {
 			switch {
-			case what == NamesOfTargetGroups:
+			case resource == NamesOfTargetGroups:
 				out = append(out, g.Name)
-			case what == NamesOfTargets+g.Name, what == NamesOfNodes && mirrorsNodes(g):
+			case resource == NamesOfTargets+g.Name, resource == NamesOfNodes && mirrorsNodes(g):
 				for i := range g.Spec.Targets {
 					out = append(out, g.Spec.Targets[i].Name)
 				}

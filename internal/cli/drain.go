@@ -40,66 +40,66 @@ func (t Targets) String() string {
 }
 
 // ErrCannotDrain indicates that a target does not exist or must be drained with another command.
-var ErrTarget = errors.New("cannot drain")
+var ErrCannotDrain = errors.New("cannot drain")
 
 // targetRef refers to group.Spec.Targets[index].
-type place struct {
+type targetRef struct {
 	group *v1alpha1.TargetGroup
 	index int
 }
 
 // trackedTarget identifies a draining target by UID, so that a replacement with the same name is
 // not mistaken for it.
-type mark struct {
-	id   memberID
+type trackedTarget struct {
+	id   targetID
 	name string
 }
 
 // find looks up the target in o and reports whether it still exists.
-func (m mark) find(o *Objects) (place, bool) {
+func (m trackedTarget) find(o *Objects) (targetRef, bool) {
 	for _, g := range o.TargetGroups {
 		for i := range g.Spec.Targets {
 			if idOf(g, i) == m.id {
-				return place{g, i}, true
+				return targetRef{g, i}, true
 			}
 		}
 	}
-	return place{}, false
+	return targetRef{}, false
 }
 
 // find returns the selected targets, or an error that wraps ErrCannotDrain.
-func (t Targets) find(o *Objects) ([]place, error) {
+func (t Targets) find(o *Objects) ([]targetRef, error) {
 	if t.Node != "" {
 		g, i := findTarget(o, t.Namespace, t.Node)
 		if g == nil || !mirrorsNodes(g) {
-			return nil, fmt.Errorf("%w Node %s: not found in the agent's TargetGroups in hub namespace %s; run fairlead explain node %s", ErrTarget, t.Node, t.Namespace, t.Node)
+			return nil, fmt.Errorf("%w Node %s: not found in the agent's TargetGroups in hub namespace %s; run fairlead explain node %s", ErrCannotDrain, t.Node, t.Namespace, t.Node)
 		}
-		return []place{{g, i}}, nil
+		return []targetRef{{g, i}}, nil
 	}
 	at := slices.IndexFunc(o.TargetGroups, func(g *v1alpha1.TargetGroup) bool { return g.Namespace == t.Namespace && g.Name == t.Group })
 	if at < 0 {
-		return nil, fmt.Errorf("%w %s: namespace %s has no TargetGroup %s; list them with kubectl get targetgroups -n %s", ErrTarget, t, t.Namespace, t.Group, t.Namespace)
+		return nil, fmt.Errorf("%w %s: namespace %s has no TargetGroup %s; list them with kubectl get targetgroups -n %s", ErrCannotDrain, t, t.Namespace, t.Group, t.Namespace)
 	}
 	g := o.TargetGroups[at]
 	if t.Target == "" {
-		out := make([]place, len(g.Spec.Targets))
+		out := make([]targetRef, len(g.Spec.Targets))
 		for i := range g.Spec.Targets {
-			out[i] = place{g, i}
+			out[i] = targetRef{g, i}
 		}
 		return out, nil
 	}
 	if mirrorsNodes(g) {
-		return nil, fmt.Errorf("%w %s: the agent manages this TargetGroup and would revert the change; use fairlead drain node %s", ErrTarget, t, t.Target)
+		return nil, fmt.Errorf("%w %s: the agent manages this TargetGroup and would revert the change; use fairlead drain node %s", ErrCannotDrain, t, t.Target)
 	}
 	i := slices.IndexFunc(g.Spec.Targets, func(x v1alpha1.Target) bool { return x.Name == t.Target })
 	if i < 0 {
 		fix := ""
 		if of := generatedFrom(g); of != "" {
-			fix = generatedFix(of, t.Namespace, t.Target)
+			fix = annotateHint(of, t.Namespace, t.Target)
 		}
-		return nil, fmt.Errorf("%w %s: not found in spec.targets (available: %s)%s", ErrTarget, t, diag.List(targetNames(g), shownNames), fix)
+		return nil, fmt.Errorf("%w %s: not found in spec.targets (available: %s)%s", ErrCannotDrain, t, diag.List(targetNames(g), maxListedNames), fix)
 	}
-	return []place{{g, i}}, nil
+	return []targetRef{{g, i}}, nil
 }
 
 func targetNames(g *v1alpha1.TargetGroup) []string {
@@ -114,15 +114,15 @@ func targetNames(g *v1alpha1.TargetGroup) []string {
 }
 
 // recordTargets sets d.Groups and d.Targets from the current state of the targets.
-func (d *Drain) look(places []place) {
+func (d *Drain) recordTargets(refs []targetRef) {
 	d.Groups, d.Targets = []string{}, []DrainTarget{}
-	for _, p := range places {
+	for _, p := range refs {
 		if name := p.group.Namespace + "/" + p.group.Name; !slices.Contains(d.Groups, name) {
 			d.Groups = append(d.Groups, name)
 		}
 		t := &p.group.Spec.Targets[p.index]
-		x := DrainTarget{Name: t.Name, Address: t.ServedAddress(), State: stateActive}
-		if m := memberStatus(p.group, p.index); m != nil {
+		x := DrainTarget{Name: t.Name, Address: t.PrimaryAddress(), State: stateActive}
+		if m := targetStatus(p.group, p.index); m != nil {
 			x.State, x.OpenConnections, x.Message, x.Since = m.State, m.OpenConnections, m.Message, m.Since
 		}
 		d.Targets = append(d.Targets, x)
@@ -131,32 +131,32 @@ func (d *Drain) look(places []place) {
 
 // UpdateProgress updates the state of a planned drain from o. A target that was deleted or moved to
 // another group does not count as drained, because it may still have open connections.
-func (d *Drain) Judge(o *Objects) {
-	var places []place
-	var told, lost []string
-	for _, m := range d.marks {
+func (d *Drain) UpdateProgress(o *Objects) {
+	var refs []targetRef
+	var messages, lost []string
+	for _, m := range d.tracked {
 		if p, ok := m.find(o); ok {
-			places = append(places, p)
+			refs = append(refs, p)
 		} else {
 			lost = append(lost, m.name)
 		}
 	}
-	d.look(places)
+	d.recordTargets(refs)
 	d.State, d.Message, d.Fix = DrainDrained, "", ""
-	for _, p := range places {
-		if text, fix := unfinished(o, p); text != "" {
+	for _, p := range refs {
+		if text, fix := drainBlocker(o, p); text != "" {
 			d.State, d.Fix = DrainDraining, fix
-			told = append(told, text)
+			messages = append(messages, text)
 		}
 	}
 	if len(lost) > 0 {
-		told = append(told, diag.List(lost, shownNames)+": removed from the hub, so open connections are no longer reported")
+		messages = append(messages, diag.List(lost, maxListedNames)+": removed from the hub, so open connections are no longer reported")
 	}
 	switch {
 	case d.State == DrainDraining:
-		d.Message = diag.List(told, shownNames)
+		d.Message = diag.List(messages, maxListedNames)
 	case len(lost) > 0:
-		d.State, d.Message = DrainUnknown, diag.List(told, shownNames)
+		d.State, d.Message = DrainUnknown, diag.List(messages, maxListedNames)
 		d.Fix = "Before you shut down the host, check it for open connections or wait for the drain timeout."
 	default:
 		d.Message = "no proxy has open connections"
@@ -165,16 +165,16 @@ func (d *Drain) Judge(o *Objects) {
 
 // drainBlocker returns the reason why a target is not drained yet and a suggested fix. Both are
 // empty if the target is drained.
-func unfinished(o *Objects, p place) (text, fix string) {
+func drainBlocker(o *Objects, p targetRef) (text, fix string) {
 	g := p.group
 	name := g.Spec.Targets[p.index].Name
-	m := memberStatus(g, p.index)
+	m := targetStatus(g, p.index)
 	switch {
-	case !g.Drains(p.index) && generatedFrom(g) != "":
-		return name + ": waiting for the manager to start the drain", seeTo(g)
-	case !g.Drains(p.index):
+	case !g.IsDraining(p.index) && generatedFrom(g) != "":
+		return name + ": waiting for the manager to start the drain", explainHint(g)
+	case !g.IsDraining(p.index):
 		return name + ": waiting for the agent to sync the drain to the hub", "Check the tenant's agent: fairlead explain node " + name
-	case !judged(g) || m == nil || m.State != stateDraining && m.State != stateDrained:
+	case !hasCurrentStatus(g) || m == nil || m.State != stateDraining && m.State != stateDrained:
 		return name + ": waiting for the manager to report drain progress", "Check the manager: fairlead status"
 	case m.State == stateDraining:
 		text = fmt.Sprintf("%s: %s", name, count(int(m.OpenConnections), "open connection"))
@@ -183,19 +183,19 @@ func unfinished(o *Objects, p place) (text, fix string) {
 		}
 		return text, "Wait for the drain timeout, or close the client connections. If a proxy is permanently down, fence it; see fairlead explain proxy NAME"
 	}
-	if text := o.leftover(p); text != "" {
-		return text, seeTo(g)
+	if text := o.machineDrainBlocker(p); text != "" {
+		return text, explainHint(g)
 	}
 	return "", ""
 }
 
 // hasCurrentStatus reports whether the status of g is for its current generation. An older status
 // may describe a previous drain.
-func judged(g *v1alpha1.TargetGroup) bool {
-	return condition(g.Status.Conditions, v1alpha1.ConditionHealthy, g.Generation) != nil
+func hasCurrentStatus(g *v1alpha1.TargetGroup) bool {
+	return currentCondition(g.Status.Conditions, v1alpha1.ConditionHealthy, g.Generation) != nil
 }
 
-func openFor(s string) string {
+func formatDrainTimeout(s string) string {
 	d, err := time.ParseDuration(s)
 	switch {
 	case s == "":
@@ -203,7 +203,7 @@ func openFor(s string) string {
 	case err == nil && d == 0:
 		return "unlimited"
 	case err == nil:
-		return short(d)
+		return formatDuration(d)
 	}
 	return s
 }

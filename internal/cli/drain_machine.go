@@ -28,39 +28,39 @@ func generatedFrom(g *v1alpha1.TargetGroup) rules.Kind {
 
 // ReadMachines adds to o the Machines or Nodes from which the targets are generated, if any. For
 // Nodes it reloads o from all namespaces, because LoadBalancers in any namespace can use a Node.
-func (h *Hub) Machines(ctx context.Context, o *Objects, t Targets) error {
-	places, err := t.find(o)
-	if err != nil || len(places) == 0 || generatedFrom(places[0].group) == "" { // All targets are in the same group.
+func (h *Hub) ReadMachines(ctx context.Context, o *Objects, t Targets) error {
+	refs, err := t.find(o)
+	if err != nil || len(refs) == 0 || generatedFrom(refs[0].group) == "" { // All targets are in the same group.
 		return err
 	}
-	of := generatedFrom(places[0].group)
+	of := generatedFrom(refs[0].group)
 	if of == rules.Nodes {
-		all, err := h.Everything(ctx)
+		all, err := h.ReadAll(ctx)
 		if err != nil {
 			return err
 		}
-		if *o = *all; o.hidden("targetgroups") {
-			return fmt.Errorf("draining a Node requires permission to list TargetGroups in all namespaces: %w", errHidden)
+		if *o = *all; o.isForbidden("targetgroups") {
+			return fmt.Errorf("draining a Node requires permission to list TargetGroups in all namespaces: %w", errForbidden)
 		}
-		if places, err = t.find(o); err != nil {
+		if refs, err = t.find(o); err != nil {
 			return err
 		}
 	}
-	if o.Machines, err = h.lookAtMachines(ctx, of, t.Namespace); err != nil {
-		return fmt.Errorf("%w %s: reading the %ss from which the TargetGroup is generated: %w", ErrTarget, t, of, err)
+	if o.Machines, err = h.listMachines(ctx, of, t.Namespace); err != nil {
+		return fmt.Errorf("%w %s: reading the %ss from which the TargetGroup is generated: %w", ErrCannotDrain, t, of, err)
 	}
-	o.still = map[types.UID]string{}
+	o.pauseReasons = map[types.UID]string{}
 	ofCluster := map[types.NamespacedName]string{}
-	for _, p := range places {
+	for _, p := range refs {
 		m := o.machine(p)
 		if m == nil {
 			x := &p.group.Spec.Targets[p.index]
-			return fmt.Errorf("%w %s: the TargetGroup is generated from %ss, but there is no %s %s with UID %s; try again shortly", ErrTarget, t, of, of, nameIn(of, t.Namespace, x.Name), x.UID)
+			return fmt.Errorf("%w %s: the TargetGroup is generated from %ss, but there is no %s %s with UID %s; try again shortly", ErrCannotDrain, t, of, of, qualifiedName(of, t.Namespace, x.Name), x.UID)
 		}
 		if of == rules.Nodes {
 			continue
 		}
-		if o.still[m.GetUID()], err = h.still(ctx, m, ofCluster); err != nil {
+		if o.pauseReasons[m.GetUID()], err = h.pauseReason(ctx, m, ofCluster); err != nil {
 			return err
 		}
 	}
@@ -68,7 +68,7 @@ func (h *Hub) Machines(ctx context.Context, o *Objects, t Targets) error {
 }
 
 // qualifiedName returns namespace/name for a Machine and name for a Node.
-func nameIn(of rules.Kind, namespace, name string) string {
+func qualifiedName(of rules.Kind, namespace, name string) string {
 	if of == rules.Nodes {
 		return name
 	}
@@ -76,11 +76,11 @@ func nameIn(of rules.Kind, namespace, name string) string {
 }
 
 // resolveKind returns the served GroupVersionKind of Machines or Nodes.
-func (h *Hub) kindOf(of rules.Kind) (schema.GroupVersionKind, error) {
+func (h *Hub) resolveKind(of rules.Kind) (schema.GroupVersionKind, error) {
 	if of == rules.Nodes {
 		return corev1.SchemeGroupVersion.WithKind("Node"), nil
 	}
-	kind, err := contract.Served(h.client.RESTMapper(), "Machine")
+	kind, err := contract.ServedKind(h.client.RESTMapper(), "Machine")
 	switch {
 	case err != nil:
 		return kind, fmt.Errorf("discovering the Machine API: %w", err)
@@ -91,8 +91,8 @@ func (h *Hub) kindOf(of rules.Kind) (schema.GroupVersionKind, error) {
 }
 
 // listMachines lists the Machines in a namespace, or all Nodes.
-func (h *Hub) lookAtMachines(ctx context.Context, of rules.Kind, namespace string) ([]*unstructured.Unstructured, error) {
-	kind, err := h.kindOf(of)
+func (h *Hub) listMachines(ctx context.Context, of rules.Kind, namespace string) ([]*unstructured.Unstructured, error) {
+	kind, err := h.resolveKind(of)
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +105,7 @@ func (h *Hub) lookAtMachines(ctx context.Context, of rules.Kind, namespace strin
 	o := &Objects{}
 	out, err := list(ctx, h, o, resource, page, func(l *unstructured.UnstructuredList) []unstructured.Unstructured { return l.Items }, where)
 	switch {
-	case err != nil || !o.hidden(resource):
+	case err != nil || !o.isForbidden(resource):
 	case of == rules.Nodes:
 		err = errors.New("no permission to list Nodes; use a cluster administrator's kubeconfig")
 	default:
@@ -115,7 +115,7 @@ func (h *Hub) lookAtMachines(ctx context.Context, of rules.Kind, namespace strin
 }
 
 // machine returns the Machine or Node from which a target is generated, or nil.
-func (o *Objects) machine(p place) *unstructured.Unstructured {
+func (o *Objects) machine(p targetRef) *unstructured.Unstructured {
 	t := &p.group.Spec.Targets[p.index]
 	i := slices.IndexFunc(o.Machines, func(m *unstructured.Unstructured) bool {
 		return (m.GetNamespace() == "" || m.GetNamespace() == p.group.Namespace) && m.GetName() == t.Name && string(m.GetUID()) == t.UID
@@ -128,16 +128,16 @@ func (o *Objects) machine(p place) *unstructured.Unstructured {
 
 // withRelatedTargets adds the targets in other groups that are generated from the same Machines or
 // Nodes. Draining a Machine or Node affects all of its LoadBalancers.
-func (o *Objects) everywhere(places []place) []place {
-	out := slices.Clone(places)
-	for _, p := range places {
+func (o *Objects) withRelatedTargets(refs []targetRef) []targetRef {
+	out := slices.Clone(refs)
+	for _, p := range refs {
 		of := generatedFrom(p.group)
 		if of == "" {
 			continue
 		}
 		for _, g := range o.TargetGroups {
 			for i := range g.Spec.Targets {
-				other := place{g, i}
+				other := targetRef{g, i}
 				if generatedFrom(g) == of && (of == rules.Nodes || g.Namespace == p.group.Namespace) && g.Spec.Targets[i].UID == p.group.Spec.Targets[p.index].UID && !slices.Contains(out, other) {
 					out = append(out, other)
 				}
@@ -148,11 +148,11 @@ func (o *Objects) everywhere(places []place) []place {
 }
 
 // describePaused returns a message for each target whose Machine is paused or being moved.
-func (o *Objects) standing(places []place) []string {
+func (o *Objects) describePaused(refs []targetRef) []string {
 	var out []string
-	for _, p := range places {
-		if m := o.machine(p); m != nil && o.still[m.GetUID()] != "" {
-			if text := fmt.Sprintf("Machine %s: %s", m.GetName(), o.still[m.GetUID()]); !slices.Contains(out, text) {
+	for _, p := range refs {
+		if m := o.machine(p); m != nil && o.pauseReasons[m.GetUID()] != "" {
+			if text := fmt.Sprintf("Machine %s: %s", m.GetName(), o.pauseReasons[m.GetUID()]); !slices.Contains(out, text) {
 				out = append(out, text)
 			}
 		}
@@ -162,13 +162,13 @@ func (o *Objects) standing(places []place) []string {
 
 // machineDrainBlocker returns a progress message until the manager marks the target's Machine or
 // Node as disabled or removed, and "" afterward.
-func (o *Objects) leftover(p place) string {
+func (o *Objects) machineDrainBlocker(p targetRef) string {
 	m := o.machine(p)
 	of := generatedFrom(p.group)
 	if of == "" || m == nil {
 		return ""
 	}
-	switch l := p.group.Labels[v1alpha1.LabelFor]; of.StateIn(m.GetAnnotations(), of.Key(p.group.Namespace, l)) {
+	switch l := p.group.Labels[v1alpha1.LabelLoadBalancerName]; of.StateIn(m.GetAnnotations(), of.Key(p.group.Namespace, l)) {
 	case rules.Disabled, rules.Removed:
 		return ""
 	default:
@@ -178,27 +178,27 @@ func (o *Objects) leftover(p place) string {
 
 // disableMachines sets the disabled annotation on the targets' Machines or Nodes, or removes it if
 // undo is true. blocker explains why any of them still receive no connections after an undo.
-func (h *Hub) disableMachines(ctx context.Context, places []place, undo bool) (still string, err error) {
-	var told []string
-	for _, p := range places {
-		kind, err := h.kindOf(generatedFrom(p.group))
+func (h *Hub) disableMachines(ctx context.Context, refs []targetRef, undo bool) (blocker string, err error) {
+	var messages []string
+	for _, p := range refs {
+		kind, err := h.resolveKind(generatedFrom(p.group))
 		if err != nil {
 			return "", err
 		}
-		why, err := h.disableMachine(ctx, kind, p, undo)
+		reason, err := h.disableMachine(ctx, kind, p, undo)
 		if err != nil {
 			return "", err
 		}
-		if why != "" {
-			told = append(told, why)
+		if reason != "" {
+			messages = append(messages, reason)
 		}
 	}
-	return strings.Join(told, "; "), nil
+	return strings.Join(messages, "; "), nil
 }
 
 // disableMachine annotates one Machine or Node. It first waits for the manager to clear the status
 // of a previous drain, which would otherwise be mistaken for the result of this one.
-func (h *Hub) disableMachine(ctx context.Context, kind schema.GroupVersionKind, p place, undo bool) (still string, err error) {
+func (h *Hub) disableMachine(ctx context.Context, kind schema.GroupVersionKind, p targetRef, undo bool) (blocker string, err error) {
 	t, of := &p.group.Spec.Targets[p.index], generatedFrom(p.group)
 	key := types.NamespacedName{Namespace: p.group.Namespace, Name: t.Name}
 	if of == rules.Nodes {
@@ -207,7 +207,7 @@ func (h *Hub) disableMachine(ctx context.Context, kind schema.GroupVersionKind, 
 	m := &unstructured.Unstructured{}
 	m.SetGroupVersionKind(kind)
 	var last error
-	err = wait.PollUntilContextCancel(ctx, lookAgain, true, func(ctx context.Context) (bool, error) {
+	err = wait.PollUntilContextCancel(ctx, pollInterval, true, func(ctx context.Context) (bool, error) {
 		if err := h.client.Get(ctx, key, m); err != nil {
 			return false, err
 		}
@@ -217,17 +217,17 @@ func (h *Hub) disableMachine(ctx context.Context, kind schema.GroupVersionKind, 
 		if _, disabled := m.GetAnnotations()[clusterv1.DisabledAnnotation]; disabled != undo {
 			return true, nil
 		}
-		if !undo && m.GetDeletionTimestamp() == nil && earlier(m, p.group) {
+		if !undo && m.GetDeletionTimestamp() == nil && isReportedDisabled(m, p.group) {
 			last = errors.New("the manager has not yet observed that an earlier drain was undone; check it with fairlead status")
 			return false, nil
 		}
-		last = annotate(ctx, h.client, m, undo, m.GetResourceVersion())
+		last = patchDisabled(ctx, h.client, m, undo, m.GetResourceVersion())
 		if apierrors.IsConflict(last) {
 			return false, nil
 		}
 		return true, last
 	})
-	name := nameIn(of, key.Namespace, key.Name)
+	name := qualifiedName(of, key.Namespace, key.Name)
 	switch {
 	case apierrors.IsForbidden(err) && of == rules.Nodes:
 		return "", fmt.Errorf("annotating Node %s: %w; use a cluster administrator's kubeconfig", name, err)
@@ -245,17 +245,17 @@ func (h *Hub) disableMachine(ctx context.Context, kind schema.GroupVersionKind, 
 	case of == rules.Nodes:
 		return "", nil
 	}
-	if still, err = h.still(ctx, m, map[types.NamespacedName]string{}); still != "" {
-		still = fmt.Sprintf("Machine %s stays drained for now: %s", t.Name, still)
+	if blocker, err = h.pauseReason(ctx, m, map[types.NamespacedName]string{}); blocker != "" {
+		blocker = fmt.Sprintf("Machine %s stays drained for now: %s", t.Name, blocker)
 	}
-	return still, err
+	return blocker, err
 }
 
 // isReportedDisabled reports whether the status annotation of m is disabling or disabled for the
 // LoadBalancer of g.
-func earlier(m *unstructured.Unstructured, g *v1alpha1.TargetGroup) bool {
+func isReportedDisabled(m *unstructured.Unstructured, g *v1alpha1.TargetGroup) bool {
 	of := generatedFrom(g)
-	switch of.StateIn(m.GetAnnotations(), of.Key(g.Namespace, g.Labels[v1alpha1.LabelFor])) {
+	switch of.StateIn(m.GetAnnotations(), of.Key(g.Namespace, g.Labels[v1alpha1.LabelLoadBalancerName])) {
 	case rules.Disabling, rules.Disabled:
 		return true
 	}
@@ -263,12 +263,12 @@ func earlier(m *unstructured.Unstructured, g *v1alpha1.TargetGroup) bool {
 }
 
 // explainHint suggests the explain command for the LoadBalancer of a generated group.
-func seeTo(g *v1alpha1.TargetGroup) string {
-	return fmt.Sprintf("For details, run: fairlead explain loadbalancer %s -n %s", g.Labels[v1alpha1.LabelFor], g.Namespace)
+func explainHint(g *v1alpha1.TargetGroup) string {
+	return fmt.Sprintf("For details, run: fairlead explain loadbalancer %s -n %s", g.Labels[v1alpha1.LabelLoadBalancerName], g.Namespace)
 }
 
 // annotateHint explains how to disable a Machine or Node that is not a target yet.
-func generatedFix(of rules.Kind, namespace, name string) string {
+func annotateHint(of rules.Kind, namespace, name string) string {
 	if of == rules.Nodes {
 		return fmt.Sprintf(". To disable a Node that is not a target yet, run: kubectl annotate node %s %s=%s", name, clusterv1.DisabledAnnotation, disabledValue)
 	}

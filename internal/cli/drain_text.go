@@ -14,7 +14,7 @@ func (d *Drain) WriteText(w io.Writer) error {
 		targets = append(targets, []string{t.Name, t.Address, t.State, fmt.Sprint(t.OpenConnections)})
 	}
 	for _, l := range d.LoadBalancers {
-		lbs = append(lbs, []string{l.Namespace, l.Name, l.Origin, fmt.Sprint(l.Before), fmt.Sprint(l.After), fmt.Sprintf("%d%%", l.MovesPercent), openFor(l.OpenFor)})
+		lbs = append(lbs, []string{l.Namespace, l.Name, l.Origin, fmt.Sprint(l.Before), fmt.Sprint(l.After), fmt.Sprintf("%d%%", l.ShiftedPercent), formatDrainTimeout(l.DrainTimeout)})
 	}
 	p.table("TARGET ADDRESS STATE OPEN", targets)
 	p.table("NAMESPACE LOADBALANCER SERVICE TARGETS AFTER SHIFTED DRAIN-TIMEOUT", lbs)
@@ -23,7 +23,7 @@ func (d *Drain) WriteText(w io.Writer) error {
 	case DrainPlanned:
 		p.line("TARGETS and AFTER count the active targets before and after the drain. SHIFTED is the share of new connections that move to other targets.")
 		p.line("Dry run: nothing was changed.")
-	case DrainRefused:
+	case DrainRejected:
 		p.line("✗ Rejected: %s.", d.Message)
 		p.line("  → %s", d.Fix)
 	case DrainDraining:

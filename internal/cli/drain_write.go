@@ -19,21 +19,21 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-const drainManager = "fairlead-drain"
+const drainFieldManager = "fairlead-drain"
 
 // disabledValue is informational. Only the presence of the disabled annotation matters.
 const disabledValue = "drained"
 
-var errHidden = errors.New("use the hub kubeconfig of an administrator or of the tenant")
+var errForbidden = errors.New("use the hub kubeconfig of an administrator or of the tenant")
 
 // DrainNode starts draining a Node in the tenant cluster, or stops if undo is true. If the Node
 // keeps draining after an undo, blocker says why.
-func (t *Tenant) DrainNode(ctx context.Context, name string, undo bool) (still string, err error) {
+func (t *Tenant) DrainNode(ctx context.Context, name string, undo bool) (blocker string, err error) {
 	n := &corev1.Node{}
 	if err := t.client.Get(ctx, types.NamespacedName{Name: name}, n); err != nil {
 		return "", fmt.Errorf("reading Node %s of the tenant cluster: %w", name, err)
 	}
-	if err := annotate(ctx, t.client, n, undo, ""); err != nil {
+	if err := patchDisabled(ctx, t.client, n, undo, ""); err != nil {
 		return "", fmt.Errorf("annotating Node %s of the tenant cluster: %w", name, err)
 	}
 	if target, _ := node.Target(n); undo && target.State == v1alpha1.TargetDraining {
@@ -44,7 +44,7 @@ func (t *Tenant) DrainNode(ctx context.Context, name string, undo bool) (still s
 
 // patchDisabled sets the disabled annotation on o, or removes it if undo is true. A non-empty
 // version is used as a resourceVersion precondition.
-func annotate(ctx context.Context, c client.Client, o client.Object, undo bool, version string) error {
+func patchDisabled(ctx context.Context, c client.Client, o client.Object, undo bool, version string) error {
 	var value any = disabledValue
 	if undo {
 		value = nil
@@ -57,46 +57,46 @@ func annotate(ctx context.Context, c client.Client, o client.Object, undo bool, 
 	if err != nil {
 		return err
 	}
-	return c.Patch(ctx, o, client.RawPatch(types.MergePatchType, body), client.FieldOwner(drainManager))
+	return c.Patch(ctx, o, client.RawPatch(types.MergePatchType, body), client.FieldOwner(drainFieldManager))
 }
 
 // DrainTargets starts draining targets, or stops if undo is true. It annotates Machines and Nodes,
 // and updates other targets in the TargetGroup's spec. The new generation distinguishes this
 // drain's status from a previous one's. If a target stays drained after an undo, blocker says why.
-func (h *Hub) DrainTargets(ctx context.Context, t Targets, undo bool) (still string, err error) {
+func (h *Hub) DrainTargets(ctx context.Context, t Targets, undo bool) (blocker string, err error) {
 	key := types.NamespacedName{Namespace: t.Namespace, Name: t.Group}
 	mirror := false
-	var ofTheirs []place
+	var generated []targetRef
 	err = retry.RetryOnConflict(retry.DefaultBackoff, func() error {
 		g := &v1alpha1.TargetGroup{}
 		if err := h.client.Get(ctx, key, g); err != nil {
 			return err
 		}
-		places, err := t.find(&Objects{TargetGroups: []*v1alpha1.TargetGroup{g}})
+		refs, err := t.find(&Objects{TargetGroups: []*v1alpha1.TargetGroup{g}})
 		if err == nil && generatedFrom(g) != "" {
-			ofTheirs = places
+			generated = refs
 			return nil
 		}
-		if mirror = mirrorsNodes(g); err != nil || mirror || !t.tell(places, undo) {
+		if mirror = mirrorsNodes(g); err != nil || mirror || !t.setState(refs, undo) {
 			return err
 		}
-		return h.client.Update(ctx, g, client.FieldOwner(drainManager))
+		return h.client.Update(ctx, g, client.FieldOwner(drainFieldManager))
 	})
 	switch {
 	case err != nil:
 		return "", fmt.Errorf("updating spec.targets of TargetGroup %s: %w", key, err)
 	case mirror:
-		return "", h.disable(ctx, key, undo)
-	case ofTheirs != nil:
-		return h.disableMachines(ctx, ofTheirs, undo)
+		return "", h.disableGroup(ctx, key, undo)
+	case generated != nil:
+		return h.disableMachines(ctx, generated, undo)
 	}
 	return "", nil
 }
 
 // setState sets the targets to Draining, or to Serving if undo is true, and reports whether
 // anything changed. An undo for a whole group also removes the group's disabled annotation.
-func (t Targets) tell(places []place, undo bool) (changed bool) {
-	for _, p := range places {
+func (t Targets) setState(refs []targetRef, undo bool) (changed bool) {
+	for _, p := range refs {
 		if _, disabled := p.group.Annotations[clusterv1.DisabledAnnotation]; undo && disabled && t.Target == "" {
 			delete(p.group.Annotations, clusterv1.DisabledAnnotation)
 			changed = true
@@ -113,22 +113,22 @@ func (t Targets) tell(places []place, undo bool) (changed bool) {
 	return changed
 }
 
-const lookAgain = 200 * time.Millisecond
+const pollInterval = 200 * time.Millisecond
 
 // disableGroup annotates a TargetGroup whose spec the agent owns. Annotations do not change the
 // generation, so it first waits for the manager to clear the status of any previous drain.
-func (h *Hub) disable(ctx context.Context, key types.NamespacedName, undo bool) error {
+func (h *Hub) disableGroup(ctx context.Context, key types.NamespacedName, undo bool) error {
 	var last error
-	err := wait.PollUntilContextCancel(ctx, lookAgain, true, func(ctx context.Context) (bool, error) {
+	err := wait.PollUntilContextCancel(ctx, pollInterval, true, func(ctx context.Context) (bool, error) {
 		g := &v1alpha1.TargetGroup{}
 		if err := h.client.Get(ctx, key, g); err != nil {
 			return false, err
 		}
-		if !undo && toldOfEarlier(g) {
+		if !undo && hasStaleDrainStatus(g) {
 			last = errors.New("the manager has not yet observed that an earlier drain was undone; check it with fairlead status")
 			return false, nil
 		}
-		last = annotate(ctx, h.client, g, undo, g.ResourceVersion)
+		last = patchDisabled(ctx, h.client, g, undo, g.ResourceVersion)
 		if apierrors.IsConflict(last) {
 			return false, nil
 		}
@@ -144,9 +144,9 @@ func (h *Hub) disable(ctx context.Context, key types.NamespacedName, undo bool) 
 }
 
 // hasStaleDrainStatus reports whether the status of g still shows a drain that has been undone.
-func toldOfEarlier(g *v1alpha1.TargetGroup) bool {
+func hasStaleDrainStatus(g *v1alpha1.TargetGroup) bool {
 	for i := range g.Spec.Targets {
-		if m := memberStatus(g, i); !g.Drains(i) && m != nil && (m.State == stateDraining || m.State == stateDrained) {
+		if m := targetStatus(g, i); !g.IsDraining(i) && m != nil && (m.State == stateDraining || m.State == stateDrained) {
 			return true
 		}
 	}
@@ -154,12 +154,12 @@ func toldOfEarlier(g *v1alpha1.TargetGroup) bool {
 }
 
 // ReadTargetGroups reads the TargetGroups in a namespace for Drain.UpdateProgress.
-func (h *Hub) Look(ctx context.Context, namespace string) (*Objects, error) {
+func (h *Hub) ReadTargetGroups(ctx context.Context, namespace string) (*Objects, error) {
 	o := &Objects{}
 	var err error
 	o.TargetGroups, err = list(ctx, h, o, "targetgroups", &v1alpha1.TargetGroupList{}, func(l *v1alpha1.TargetGroupList) []v1alpha1.TargetGroup { return l.Items }, client.InNamespace(namespace))
-	if err == nil && o.hidden("targetgroups") {
-		err = fmt.Errorf("no permission to list TargetGroups in namespace %s: %w", namespace, errHidden)
+	if err == nil && o.isForbidden("targetgroups") {
+		err = fmt.Errorf("no permission to list TargetGroups in namespace %s: %w", namespace, errForbidden)
 	}
 	o.Now = h.clock.now()
 	return o, err
@@ -167,24 +167,24 @@ func (h *Hub) Look(ctx context.Context, namespace string) (*Objects, error) {
 
 // Wait polls until the state is DrainDrained or DrainUnknown, or ctx is done. It calls onProgress
 // whenever d.Message changes.
-func (d *Drain) Follow(ctx context.Context, hub *Hub, t Targets, every time.Duration, told func(*Drain)) error {
-	tick := time.NewTicker(every)
+func (d *Drain) Wait(ctx context.Context, hub *Hub, t Targets, interval time.Duration, onProgress func(*Drain)) error {
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	last, namespace := "", t.Namespace
-	if d.madeFrom == rules.Nodes {
+	if d.sourceKind == rules.Nodes {
 		namespace = "" // LoadBalancers in any namespace can use a Node.
 	}
 	for {
-		o, err := hub.Look(ctx, namespace)
-		if err == nil && d.madeFrom != "" {
-			o.Machines, err = hub.lookAtMachines(ctx, d.madeFrom, t.Namespace)
+		o, err := hub.ReadTargetGroups(ctx, namespace)
+		if err == nil && d.sourceKind != "" {
+			o.Machines, err = hub.listMachines(ctx, d.sourceKind, t.Namespace)
 		}
 		switch {
 		case ctx.Err() != nil:
 			return nil // The caller reports the last observed state.
 		case err == nil:
-			d.Judge(o)
-		case errors.Is(err, errHidden):
+			d.UpdateProgress(o)
+		case errors.Is(err, errForbidden):
 			return err
 		default:
 			// The drain continues without the CLI, so keep polling.
@@ -195,7 +195,7 @@ func (d *Drain) Follow(ctx context.Context, hub *Hub, t Targets, every time.Dura
 		}
 		if d.Message != last {
 			last = d.Message
-			told(d)
+			onProgress(d)
 		}
 		select {
 		case <-ctx.Done():

@@ -15,7 +15,7 @@ import (
 
 // hubWithGroup returns a fake hub that contains g. If onGet is set, it is called after each Get of
 // the group.
-func hubOf(t *testing.T, g *v1alpha1.TargetGroup, looked func(client.WithWatch, *v1alpha1.TargetGroup)) *Hub {
+func hubWithGroup(t *testing.T, g *v1alpha1.TargetGroup, onGet func(client.WithWatch, *v1alpha1.TargetGroup)) *Hub {
 	t.Helper()
 	scheme := runtime.NewScheme()
 	if err := v1alpha1.AddToScheme(scheme); err != nil {
@@ -24,15 +24,15 @@ func hubOf(t *testing.T, g *v1alpha1.TargetGroup, looked func(client.WithWatch, 
 	return &Hub{client: fake.NewClientBuilder().WithScheme(scheme).WithObjects(g).WithInterceptorFuncs(interceptor.Funcs{
 		Get: func(ctx context.Context, c client.WithWatch, key client.ObjectKey, o client.Object, opts ...client.GetOption) error {
 			err := c.Get(ctx, key, o, opts...)
-			if g, ok := o.(*v1alpha1.TargetGroup); ok && err == nil && looked != nil {
-				looked(c, g.DeepCopy())
+			if g, ok := o.(*v1alpha1.TargetGroup); ok && err == nil && onGet != nil {
+				onGet(c, g.DeepCopy())
 			}
 			return err
 		},
 	}).Build()}
 }
 
-func groupIn(t *testing.T, h *Hub) *v1alpha1.TargetGroup {
+func getGroup(t *testing.T, h *Hub) *v1alpha1.TargetGroup {
 	t.Helper()
 	g := &v1alpha1.TargetGroup{}
 	if err := h.client.Get(t.Context(), client.ObjectKey{Namespace: "prod", Name: "databases"}, g); err != nil {
@@ -50,18 +50,18 @@ func databases() *v1alpha1.TargetGroup {
 
 // Draining a user-managed group updates its spec, so that the generation changes. An undo also
 // removes a manually added disabled annotation.
-func TestDrainOfAGroupIsWrittenToItsSpec(t *testing.T) {
+func TestDrainUpdatesGroupSpec(t *testing.T) {
 	all := Targets{Namespace: "prod", Group: "databases"}
-	h := hubOf(t, databases(), nil)
+	h := hubWithGroup(t, databases(), nil)
 	if _, err := h.DrainTargets(t.Context(), all, false); err != nil {
 		t.Fatal(err)
 	}
-	for _, x := range groupIn(t, h).Spec.Targets {
+	for _, x := range getGroup(t, h).Spec.Targets {
 		if x.State != v1alpha1.TargetDraining {
 			t.Errorf("state of %s = %q, want Draining", x.Name, x.State)
 		}
 	}
-	g := groupIn(t, h)
+	g := getGroup(t, h)
 	g.Annotations = map[string]string{clusterv1.DisabledAnnotation: "true"}
 	if err := h.client.Update(t.Context(), g); err != nil {
 		t.Fatal(err)
@@ -69,9 +69,9 @@ func TestDrainOfAGroupIsWrittenToItsSpec(t *testing.T) {
 	if _, err := h.DrainTargets(t.Context(), all, true); err != nil {
 		t.Fatal(err)
 	}
-	g = groupIn(t, h)
+	g = getGroup(t, h)
 	for i := range g.Spec.Targets {
-		if g.Drains(i) {
+		if g.IsDraining(i) {
 			t.Errorf("%s is still draining after undo: state %q, annotations %v", g.Spec.Targets[i].Name, g.Spec.Targets[i].State, g.Annotations)
 		}
 	}
@@ -79,19 +79,19 @@ func TestDrainOfAGroupIsWrittenToItsSpec(t *testing.T) {
 
 // The agent owns the spec of its groups, so the drain uses an annotation. It must first wait for
 // the status of a previous drain to clear.
-func TestDrainOfAnAgentsGroupWaitsForTheEndOfAnEarlierOne(t *testing.T) {
+func TestDrainOfAgentGroupWaitsForStaleStatus(t *testing.T) {
 	g := databases()
 	g.Labels = map[string]string{v1alpha1.LabelTargets: v1alpha1.TargetsNodes}
-	g.Status.Targets = []v1alpha1.MemberStatus{{Name: "db-1", UID: "1", State: stateDrained}}
-	looks := 0
-	h := hubOf(t, g, func(c client.WithWatch, g *v1alpha1.TargetGroup) {
+	g.Status.Targets = []v1alpha1.TargetStatus{{Name: "db-1", UID: "1", State: stateDrained}}
+	reads := 0
+	h := hubWithGroup(t, g, func(c client.WithWatch, g *v1alpha1.TargetGroup) {
 		if g.Status.Targets == nil {
 			return
 		}
-		if g.Drains(0) {
+		if g.IsDraining(0) {
 			t.Error("the group was annotated while its status still showed a previous drain")
 		}
-		if looks++; looks < 3 {
+		if reads++; reads < 3 {
 			return
 		}
 		g.Status.Targets = nil
@@ -102,10 +102,10 @@ func TestDrainOfAnAgentsGroupWaitsForTheEndOfAnEarlierOne(t *testing.T) {
 	if _, err := h.DrainTargets(t.Context(), Targets{Namespace: "prod", Group: "databases"}, false); err != nil {
 		t.Fatal(err)
 	}
-	if g := groupIn(t, h); !g.Drains(0) || g.Spec.Targets[0].State != "" || looks < 3 {
-		t.Errorf("after %d reads: annotations %v, state %q; want at least 3 reads, the disabled annotation and no state", looks, g.Annotations, g.Spec.Targets[0].State)
+	if g := getGroup(t, h); !g.IsDraining(0) || g.Spec.Targets[0].State != "" || reads < 3 {
+		t.Errorf("after %d reads: annotations %v, state %q; want at least 3 reads, the disabled annotation and no state", reads, g.Annotations, g.Spec.Targets[0].State)
 	}
-	if _, err := h.DrainTargets(t.Context(), Targets{Namespace: "prod", Group: "databases"}, true); err != nil || groupIn(t, h).Drains(0) {
+	if _, err := h.DrainTargets(t.Context(), Targets{Namespace: "prod", Group: "databases"}, true); err != nil || getGroup(t, h).IsDraining(0) {
 		t.Errorf("undo did not stop the drain: %v", err)
 	}
 }

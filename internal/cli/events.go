@@ -22,11 +22,11 @@ const (
 	// maxEvents is the maximum number of events in an explanation.
 	maxEvents = 5
 	// eventListLimit is the maximum number of events read per object.
-	mostEvents = 500
+	eventListLimit = 500
 )
 
-func about(kind string, key types.NamespacedName) []client.ListOption {
-	return []client.ListOption{client.InNamespace(key.Namespace), client.Limit(mostEvents), client.MatchingFieldsSelector{Selector: fields.AndSelectors(
+func eventListOptions(kind string, key types.NamespacedName) []client.ListOption {
+	return []client.ListOption{client.InNamespace(key.Namespace), client.Limit(eventListLimit), client.MatchingFieldsSelector{Selector: fields.AndSelectors(
 		fields.OneTermEqualSelector("regarding.kind", kind), fields.OneTermEqualSelector("regarding.name", key.Name))}}
 }
 
@@ -44,9 +44,9 @@ func LoadBalancerOf(namespace string, key types.NamespacedName) types.Namespaced
 
 func readEvents(ctx context.Context, c client.Client, kind string, key types.NamespacedName, o *Objects) error {
 	list := &eventsv1.EventList{}
-	switch err := c.List(ctx, list, about(kind, key)...); {
+	switch err := c.List(ctx, list, eventListOptions(kind, key)...); {
 	case apierrors.IsForbidden(err):
-		o.EventsHidden = append(o.EventsHidden, kind)
+		o.EventsForbidden = append(o.EventsForbidden, kind)
 		return nil
 	case err != nil:
 		return fmt.Errorf("listing the events of %s %s: %w", kind, key, err)
@@ -66,9 +66,9 @@ func eventsOf(o *Objects, kind string, object metav1.Object) []EventLine {
 			continue
 		}
 		line := EventLine{Kind: kind, Name: r.Namespace + "/" + r.Name, State: OK, Reason: e.Reason, Message: e.Note, Count: max(e.DeprecatedCount, 1)}
-		line.Last = metav1.NewTime(cmp.Or(e.EventTime.Time, e.DeprecatedLastTimestamp.Time, e.CreationTimestamp.Time))
+		line.LastSeen = metav1.NewTime(cmp.Or(e.EventTime.Time, e.DeprecatedLastTimestamp.Time, e.CreationTimestamp.Time))
 		if e.Series != nil {
-			line.Count, line.Last = e.Series.Count, metav1.NewTime(e.Series.LastObservedTime.Time)
+			line.Count, line.LastSeen = e.Series.Count, metav1.NewTime(e.Series.LastObservedTime.Time)
 		}
 		if e.Type == corev1.EventTypeWarning {
 			line.State = Warning
@@ -79,14 +79,14 @@ func eventsOf(o *Objects, kind string, object metav1.Object) []EventLine {
 }
 
 // addEvents merges events into e and keeps the latest maxEvents, oldest first.
-func (e *Explanation) happened(events []EventLine) {
+func (e *Explanation) addEvents(events []EventLine) {
 	events = append(e.Events, events...)
-	slices.SortStableFunc(events, func(a, b EventLine) int { return a.Last.Compare(b.Last.Time) })
+	slices.SortStableFunc(events, func(a, b EventLine) int { return a.LastSeen.Compare(b.LastSeen.Time) })
 	e.Events = events[max(0, len(events)-maxEvents):]
 }
 
 func (e *Explanation) writeEvents(p *printer) {
-	for _, of := range e.EventsHidden {
+	for _, of := range e.EventsForbidden {
 		namespace, _, _ := strings.Cut(of[strings.LastIndex(of, " ")+1:], "/")
 		p.line("Cannot show events for %s: no permission to list events.events.k8s.io in namespace %s.", of, namespace)
 	}
@@ -99,6 +99,6 @@ func (e *Explanation) writeEvents(p *printer) {
 		if ev.Count > 1 {
 			times = fmt.Sprintf(", %d times", ev.Count)
 		}
-		p.line("%s %s ago%s  %s %s  %s: %s", ev.State.Sign(), short(max(e.Now.Sub(ev.Last.Time), time.Duration(0))), times, ev.Kind, ev.Name, ev.Reason, ev.Message)
+		p.line("%s %s ago%s  %s %s  %s: %s", ev.State.Symbol(), formatDuration(max(e.Now.Sub(ev.LastSeen.Time), time.Duration(0))), times, ev.Kind, ev.Name, ev.Reason, ev.Message)
 	}
 }

@@ -19,7 +19,7 @@ import (
 
 // The output notes that events are forbidden, except for a Service's LoadBalancer, which has no
 // events in the hub.
-func TestEventsThatMayNotBeReadAreSaid(t *testing.T) {
+func TestExplainReportsForbiddenEvents(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := eventsv1.AddToScheme(scheme); err != nil {
 		t.Fatal(err)
@@ -41,7 +41,7 @@ func TestEventsThatMayNotBeReadAreSaid(t *testing.T) {
 		{types.NamespacedName{Namespace: "prod-eu", Name: "web"}, "Cannot show events for LoadBalancer prod-eu/web: no permission to list events.events.k8s.io in namespace prod-eu.\n"},
 		{made, ""},
 	} {
-		o.EventsHidden = nil
+		o.EventsForbidden = nil
 		if err := readEvents(t.Context(), c, kindLoadBalancer, c2.of, o); err != nil {
 			t.Fatal(err)
 		}

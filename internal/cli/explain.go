@@ -25,24 +25,24 @@ func ExplainService(o *Objects, namespace string, key types.NamespacedName) Expl
 	if t := o.tenantOf(namespace); t != nil {
 		e.Subject += " of Tenant " + t.Name
 	}
-	s := serviceRung(o, key)
+	s := serviceStage(o, key)
 	if is := findService(o, key); is != nil {
-		e.happened(eventsOf(o, kindService, is))
-		if slices.Contains(o.EventsHidden, kindService) {
-			e.EventsHidden = append(e.EventsHidden, kindService+" "+key.String())
+		e.addEvents(eventsOf(o, kindService, is))
+		if slices.Contains(o.EventsForbidden, kindService) {
+			e.EventsForbidden = append(e.EventsForbidden, kindService+" "+key.String())
 		}
 	}
-	e.Rungs = append(e.Rungs, s, tenantRung(o, namespace))
-	l := madeFrom(o, namespace, key)
+	e.Stages = append(e.Stages, s, tenantStage(o, namespace))
+	l := findLoadBalancerFor(o, namespace, key)
 	if l == nil {
-		e.Rungs = append(e.Rungs, noLoadBalancerRung(o, namespace, key))
-		e.Rungs = append(e.Rungs, unreached("class", "address", "programmed", "targets")...)
+		e.Stages = append(e.Stages, noLoadBalancerStage(o, namespace, key))
+		e.Stages = append(e.Stages, skippedStages("class", "address", "programmed", "targets")...)
 	} else {
-		e.Rungs = append(e.Rungs, loadBalancerRungs(o, l)...)
-		e.happened(eventsOf(o, kindLoadBalancer, l))
+		e.Stages = append(e.Stages, loadBalancerStages(o, l)...)
+		e.addEvents(eventsOf(o, kindLoadBalancer, l))
 	}
 	if o.Services != nil {
-		e.Rungs = append(e.Rungs, publishedRung(o, namespace, key, l))
+		e.Stages = append(e.Stages, publishedStage(o, namespace, key, l))
 	}
 	e.conclude()
 	return e
@@ -50,34 +50,34 @@ func ExplainService(o *Objects, namespace string, key types.NamespacedName) Expl
 
 // ExplainLoadBalancer diagnoses a LoadBalancer. For a LoadBalancer in a management cluster, hub
 // optionally holds the objects of the remote hub that serves it.
-func ExplainLoadBalancer(o *Objects, key types.NamespacedName, hub *Elsewhere) Explanation {
+func ExplainLoadBalancer(o *Objects, key types.NamespacedName, hub *RemoteHub) Explanation {
 	e := Explanation{Kind: kindLoadBalancer, Subject: "LoadBalancer " + key.String(), Now: o.Now}
 	i := slices.IndexFunc(o.LoadBalancers, func(l *clusterv1.LoadBalancer) bool { return l.Namespace == key.Namespace && l.Name == key.Name })
 	mirrored := i >= 0 && isMirrored(o.LoadBalancers[i])
 	if !mirrored {
-		e.Rungs = append(e.Rungs, tenantRung(o, key.Namespace))
+		e.Stages = append(e.Stages, tenantStage(o, key.Namespace))
 	}
 	if i < 0 {
-		e.Rungs = append(e.Rungs, Rung{Name: "accepted", State: Broken, Message: "there is no LoadBalancer " + key.String(), Fix: "List LoadBalancers with: kubectl get lb -A"})
+		e.Stages = append(e.Stages, Stage{Name: "accepted", State: Broken, Message: "there is no LoadBalancer " + key.String(), Fix: "List LoadBalancers with: kubectl get lb -A"})
 	} else {
 		l := o.LoadBalancers[i]
 		if origin, ok := service.Origin(l); ok { // The agent records events on the Service instead.
 			e.Subject += ", created for Service " + origin.String()
-		} else if slices.Contains(o.EventsHidden, kindLoadBalancer) {
-			e.EventsHidden = append(e.EventsHidden, kindLoadBalancer+" "+key.String())
+		} else if slices.Contains(o.EventsForbidden, kindLoadBalancer) {
+			e.EventsForbidden = append(e.EventsForbidden, kindLoadBalancer+" "+key.String())
 		}
 		if mirrored {
-			e.Rungs = append(e.Rungs, mirroredRungs(l, hub)...)
+			e.Stages = append(e.Stages, mirroredStages(l, hub)...)
 		} else {
-			e.Rungs = append(e.Rungs, loadBalancerRungs(o, l)...)
+			e.Stages = append(e.Stages, loadBalancerStages(o, l)...)
 		}
-		e.happened(eventsOf(o, kindLoadBalancer, l))
+		e.addEvents(eventsOf(o, kindLoadBalancer, l))
 	}
 	e.conclude()
 	return e
 }
 
-func madeFrom(o *Objects, namespace string, key types.NamespacedName) *clusterv1.LoadBalancer {
+func findLoadBalancerFor(o *Objects, namespace string, key types.NamespacedName) *clusterv1.LoadBalancer {
 	for _, l := range o.LoadBalancers {
 		if origin, ok := service.Origin(l); ok && l.Namespace == namespace && origin == key {
 			return l
@@ -86,10 +86,10 @@ func madeFrom(o *Objects, namespace string, key types.NamespacedName) *clusterv1
 	return nil
 }
 
-func unreached(names ...string) []Rung {
-	var out []Rung
+func skippedStages(names ...string) []Stage {
+	var out []Stage
 	for _, n := range names {
-		out = append(out, Rung{Name: n, State: Skipped})
+		out = append(out, Stage{Name: n, State: Skipped})
 	}
 	return out
 }
@@ -103,8 +103,8 @@ func findService(o *Objects, key types.NamespacedName) *corev1.Service {
 	return nil
 }
 
-func serviceRung(o *Objects, key types.NamespacedName) Rung {
-	r := Rung{Name: "service", State: Broken}
+func serviceStage(o *Objects, key types.NamespacedName) Stage {
+	r := Stage{Name: "service", State: Broken}
 	s := findService(o, key)
 	switch {
 	case o.Services == nil:
@@ -137,11 +137,11 @@ func serviceRung(o *Objects, key types.NamespacedName) Rung {
 }
 
 // tenantStage checks that the Tenant is ready and its agent is connected.
-func tenantRung(o *Objects, namespace string) Rung {
-	r := Rung{Name: "tenant", State: OK}
+func tenantStage(o *Objects, namespace string) Stage {
+	r := Stage{Name: "tenant", State: OK}
 	t := o.tenantOf(namespace)
 	switch {
-	case t == nil && o.hidden("tenants"):
+	case t == nil && o.isForbidden("tenants"):
 		r.State, r.Message = Skipped, "no permission to list Tenants"
 		return r
 	case t == nil:
@@ -152,11 +152,11 @@ func tenantRung(o *Objects, namespace string) Rung {
 		return r
 	}
 	r.Message = t.Name
-	if c := condition(t.Status.Conditions, v1alpha1.ConditionReady, t.Generation); c != nil && c.Status != metav1.ConditionTrue {
+	if c := currentCondition(t.Status.Conditions, v1alpha1.ConditionReady, t.Generation); c != nil && c.Status != metav1.ConditionTrue {
 		r.fromCondition(c, Broken)
 		return r
 	}
-	c := condition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation)
+	c := currentCondition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation)
 	switch {
 	case c == nil:
 		r.State, r.Message = Warning, t.Name+": the manager has not reported the agent's status yet"
@@ -165,20 +165,20 @@ func tenantRung(o *Objects, namespace string) Rung {
 		r.fromCondition(c, Warning)
 	default:
 		r.Message += ", agent connected"
-		if ago, ok := o.renewed(o.lease(namespace, v1alpha1.AgentLease)); ok {
-			r.Message += fmt.Sprintf(" (Lease renewed %s ago)", short(ago))
+		if ago, ok := o.leaseAge(o.lease(namespace, v1alpha1.AgentLease)); ok {
+			r.Message += fmt.Sprintf(" (Lease renewed %s ago)", formatDuration(ago))
 		}
 	}
 	return r
 }
 
 // noLoadBalancerStage explains why the hub has no LoadBalancer for a Service.
-func noLoadBalancerRung(o *Objects, namespace string, key types.NamespacedName) Rung {
-	r := Rung{Name: "accepted", State: Broken, Message: fmt.Sprintf("hub namespace %s has no LoadBalancer for Service %s", namespace, key)}
+func noLoadBalancerStage(o *Objects, namespace string, key types.NamespacedName) Stage {
+	r := Stage{Name: "accepted", State: Broken, Message: fmt.Sprintf("hub namespace %s has no LoadBalancer for Service %s", namespace, key)}
 	s, t := findService(o, key), o.tenantOf(namespace)
 	r.Fix = "Check that the Service exists with type LoadBalancer and that the agent is running. Look for errors in the Service's events and the agent's logs."
 	if t != nil {
-		if c := condition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation); c != nil && c.Status != metav1.ConditionTrue {
+		if c := currentCondition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation); c != nil && c.Status != metav1.ConditionTrue {
 			r.Reason, r.Fix = c.Reason, Fix(c.Reason)
 		}
 	}
@@ -192,33 +192,33 @@ func noLoadBalancerRung(o *Objects, namespace string, key types.NamespacedName) 
 }
 
 // loadBalancerStages returns the stages that depend only on hub objects.
-func loadBalancerRungs(o *Objects, l *clusterv1.LoadBalancer) []Rung {
-	accepted := acceptedRung(o, l)
-	rungs := []Rung{accepted}
-	if held, is := heldRung(o, l); is {
-		rungs = append(rungs, held)
+func loadBalancerStages(o *Objects, l *clusterv1.LoadBalancer) []Stage {
+	accepted := acceptedStage(o, l)
+	stages := []Stage{accepted}
+	if held, is := retainedStage(o, l); is {
+		stages = append(stages, held)
 	}
-	rungs = append(rungs, classRung(o, l))
-	if accepted.State.bad() {
-		return append(rungs, unreached("address", "programmed", "targets")...)
+	stages = append(stages, classStage(o, l))
+	if accepted.State.isFailing() {
+		return append(stages, skippedStages("address", "programmed", "targets")...)
 	}
-	address := addressRung(o, l)
-	if rungs = append(rungs, address); address.State.bad() {
-		return append(rungs, unreached("programmed", "targets")...)
+	address := addressStage(o, l)
+	if stages = append(stages, address); address.State.isFailing() {
+		return append(stages, skippedStages("programmed", "targets")...)
 	}
-	rungs = append(append(rungs, programmedRung(o, l)), machinesRungs(l)...)
-	return append(rungs, withTrafficFailure(membersRung(o, l), l)...)
+	stages = append(append(stages, programmedStage(o, l)), machinesStages(l)...)
+	return append(stages, withTrafficFailure(targetsStage(o, l), l)...)
 }
 
 // acceptedStage reports the Accepted condition. If the condition is missing or stale, it validates
 // the spec itself.
-func acceptedRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
-	r := Rung{Name: "accepted", State: OK}
+func acceptedStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
+	r := Stage{Name: "accepted", State: OK}
 	if l.DeletionTimestamp != nil {
 		r.State, r.Reason, r.Message, r.Since = Broken, clusterv1.ReasonDeleting, "the LoadBalancer is being deleted and is no longer served", l.DeletionTimestamp
 		return r
 	}
-	if c := condition(l.Status.Conditions, clusterv1.ConditionAccepted, l.Generation); c != nil {
+	if c := currentCondition(l.Status.Conditions, clusterv1.ConditionAccepted, l.Generation); c != nil {
 		r.fromCondition(c, Broken)
 		if r.State == OK {
 			r.Message = fmt.Sprintf("LoadBalancer %s/%s, %s", l.Namespace, l.Name, count(len(translate.Ports(l)), "port"))
@@ -226,8 +226,8 @@ func acceptedRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 		return r
 	}
 	_, class := o.classOf(l)
-	if !o.hidden("loadbalancerclasses") && !o.hidden("tenants") {
-		if p, refused := translate.RefusalOfAll(translate.Validate(l, class, o.tenantOf(l.Namespace))); refused {
+	if !o.isForbidden("loadbalancerclasses") && !o.isForbidden("tenants") {
+		if p, rejected := translate.Rejection(translate.Validate(l, class, o.tenantOf(l.Namespace))); rejected {
 			r.State, r.Reason, r.Message = Broken, p.Reason, p.Field+": "+p.Message
 			return r
 		}
@@ -241,22 +241,22 @@ func acceptedRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 
 // managerEvidence returns a finding and true if the manager's Lease is missing or expired.
 func managerEvidence(o *Objects) (Evidence, bool) {
-	if o.hidden("leases") {
+	if o.isForbidden("leases") {
 		return Evidence{}, false
 	}
-	ago, ok := o.renewed(o.lease(v1alpha1.SystemNamespace, managerLease))
+	ago, ok := o.leaseAge(o.lease(v1alpha1.SystemNamespace, managerLease))
 	switch {
 	case !ok:
 		return Evidence{State: Broken, Text: "no manager holds the Lease " + v1alpha1.SystemNamespace + "/" + managerLease}, true
-	case ago > silence:
-		return Evidence{State: Broken, Text: fmt.Sprintf("the manager last renewed its Lease %s ago", short(ago))}, true
+	case ago > leaseTimeout:
+		return Evidence{State: Broken, Text: fmt.Sprintf("the manager last renewed its Lease %s ago", formatDuration(ago))}, true
 	}
 	return Evidence{}, false
 }
 
-func addressRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
-	r := Rung{Name: "address", State: OK}
-	c := condition(l.Status.Conditions, clusterv1.ConditionAddressAllocated, l.Generation)
+func addressStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
+	r := Stage{Name: "address", State: OK}
+	c := currentCondition(l.Status.Conditions, clusterv1.ConditionAddressAllocated, l.Generation)
 	if c == nil {
 		r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, "no address is allocated yet"
 		return r
@@ -281,9 +281,9 @@ func addressRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 		}
 	}
 	r.Message = strings.Join(values, ", ")
-	granted := grantsOf(o, l)
-	lost := slices.DeleteFunc(l.Status.DeepCopy().Addresses, func(a clusterv1.LoadBalancerAddress) bool { return granted[a.Value] })
-	if len(lost) > 0 && !o.hidden("addresses") && !o.backendOf(l).Delegated {
+	allocated := allocatedAddresses(o, l)
+	lost := slices.DeleteFunc(l.Status.DeepCopy().Addresses, func(a clusterv1.LoadBalancerAddress) bool { return allocated[a.Value] })
+	if len(lost) > 0 && !o.isForbidden("addresses") && !o.backendOf(l).Delegated {
 		r.State, r.Message, r.Since = Broken, r.Message+": status shows "+lost[0].Value+", but no Address object allocates it to this LoadBalancer", nil
 		r.Fix = "The manager repairs this automatically. If it persists, check the manager's logs."
 	}
@@ -291,19 +291,19 @@ func addressRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 }
 
 // allocatedAddresses returns the set of addresses that are allocated to l.
-func grantsOf(o *Objects, l *clusterv1.LoadBalancer) map[string]bool {
-	granted := map[string]bool{}
+func allocatedAddresses(o *Objects, l *clusterv1.LoadBalancer) map[string]bool {
+	allocated := map[string]bool{}
 	for _, a := range o.Addresses {
-		if a.Spec.Phase == v1alpha1.AddressGranted && slices.ContainsFunc(a.Spec.Holders, func(h v1alpha1.Holder) bool { return h.Namespace == l.Namespace && h.Name == l.Name }) {
-			granted[a.Spec.Address] = true
+		if a.Spec.Phase == v1alpha1.AddressAllocated && slices.ContainsFunc(a.Spec.Holders, func(h v1alpha1.Holder) bool { return h.Namespace == l.Namespace && h.Name == l.Name }) {
+			allocated[a.Spec.Address] = true
 			for _, shown := range l.Status.Addresses { // An allocation from a proxyHosts pool covers every proxy host's address.
-				if at, err := netip.ParseAddr(shown.Value); err == nil && shown.Pool == a.Spec.Pool && o.onHost(a, at) {
-					granted[shown.Value] = true
+				if at, err := netip.ParseAddr(shown.Value); err == nil && shown.Pool == a.Spec.Pool && o.coversHostAddress(a, at) {
+					allocated[shown.Value] = true
 				}
 			}
 		}
 	}
-	return granted
+	return allocated
 }
 
 // poolEvidence reports the usage and pending releases of each AddressPool that l can use.
@@ -316,16 +316,16 @@ func poolEvidence(o *Objects, l *clusterv1.LoadBalancer) []Evidence {
 	for _, name := range pools {
 		i := slices.IndexFunc(o.Pools, func(p *v1alpha1.AddressPool) bool { return p.Name == name })
 		if i < 0 {
-			if !o.hidden("addresspools") {
+			if !o.isForbidden("addresspools") {
 				out = append(out, Evidence{State: Broken, Text: fmt.Sprintf("AddressPool %s not found", name)})
 			}
 			continue
 		}
 		s := o.Pools[i].Status
-		out = append(out, Evidence{State: stateIf(s.Free == 0, Broken), Text: fmt.Sprintf("pool %s: %d free, %d allocated, %d being released", name, s.Free, s.Granted, s.Releasing)})
+		out = append(out, Evidence{State: stateIf(s.Free == 0, Broken), Text: fmt.Sprintf("pool %s: %d free, %d allocated, %d being released", name, s.Free, s.Allocated, s.Releasing)})
 		for _, a := range o.Addresses {
 			if a.Spec.Pool == name && a.Spec.Phase == v1alpha1.AddressReleasing {
-				out = append(out, Evidence{State: Waiting, Text: fmt.Sprintf("%s is being released%s", heldBy(a), against(o, a)), Since: a.Spec.ReleasingSince})
+				out = append(out, Evidence{State: Waiting, Text: fmt.Sprintf("%s is being released%s", describeAllocation(a), describeReleaseBlockers(o, a)), Since: a.Spec.ReleasingSince})
 			}
 		}
 	}
@@ -333,7 +333,7 @@ func poolEvidence(o *Objects, l *clusterv1.LoadBalancer) []Evidence {
 }
 
 // describeAllocation returns the IP address of a, including the port if a allocates a single port.
-func heldBy(a *v1alpha1.Address) string {
+func describeAllocation(a *v1alpha1.Address) string {
 	if w, err := ipam.ParseName(a.Name); err == nil && w.Port != (ipam.Port{}) {
 		return w.String()
 	}
@@ -348,18 +348,18 @@ func stateIf(bad bool, s State) State {
 }
 
 // publishedStage checks that the Service shows the LoadBalancer's addresses.
-func publishedRung(o *Objects, namespace string, key types.NamespacedName, l *clusterv1.LoadBalancer) Rung {
-	r := Rung{Name: "published", State: Skipped}
+func publishedStage(o *Objects, namespace string, key types.NamespacedName, l *clusterv1.LoadBalancer) Stage {
+	r := Stage{Name: "published", State: Skipped}
 	s := findService(o, key)
 	if s == nil || l == nil || len(l.Status.Addresses) == 0 {
 		return r
 	}
 	at, where := service.InStatus, "status"
 	if s.Spec.Type == corev1.ServiceTypeNodePort || slices.Contains(s.Finalizers, service.OwnFinalizer) {
-		at, where = service.InAnnotation, "annotation "+v1alpha1.AnnotationPublished
+		at, where = service.InAnnotation, "annotation "+v1alpha1.AnnotationPublishedAddresses
 	}
 	var shown []string
-	for _, i := range service.Shown(s, at) {
+	for _, i := range service.PublishedIngress(s, at) {
 		shown = append(shown, cmp.Or(i.IP, i.Hostname))
 		for _, p := range i.Ports {
 			if p.Error != nil {
@@ -383,7 +383,7 @@ func publishedRung(o *Objects, namespace string, key types.NamespacedName, l *cl
 	default:
 		r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, fmt.Sprintf("the Service's %s does not show %s yet", where, strings.Join(missing, ", "))
 		if t := o.tenantOf(namespace); t != nil {
-			if c := condition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation); c != nil && c.Status != metav1.ConditionTrue {
+			if c := currentCondition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation); c != nil && c.Status != metav1.ConditionTrue {
 				r.State, r.Reason, r.Since = Broken, c.Reason, &c.LastTransitionTime
 			}
 		}

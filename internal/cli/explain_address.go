@@ -31,26 +31,26 @@ func ParseAddress(s string) (netip.Addr, error) {
 // requests for it. If the user cannot list Addresses, it reports only on the LoadBalancers in o.
 func ExplainAddress(o *Objects, a netip.Addr) Explanation {
 	e := Explanation{Kind: kindAddress, Subject: "Address " + a.String(), Now: o.Now}
-	if o.hidden("addresses") {
-		e.Rungs = append(e.Rungs, ownAddressRung(o, a))
+	if o.isForbidden("addresses") {
+		e.Stages = append(e.Stages, ownerStage(o, a))
 		e.conclude()
 		return e
 	}
-	entry := o.entryAt(a)
-	if l := givenTo(o, a); entry == nil && l != nil {
+	entry := o.allocationFor(a)
+	if l := findDelegatedOwner(o, a); entry == nil && l != nil {
 		by := o.describeBackend(l).Owner
-		e.Rungs = append(e.Rungs, Rung{Name: "assigned", State: OK, Message: "to LoadBalancer " + l.Namespace + "/" + l.Name + " by " + by + ", not from an AddressPool"}, programmedRung(o, l))
+		e.Stages = append(e.Stages, Stage{Name: "assigned", State: OK, Message: "to LoadBalancer " + l.Namespace + "/" + l.Name + " by " + by + ", not from an AddressPool"}, programmedStage(o, l))
 		e.conclude()
 		return e
 	}
-	e.Rungs = append(e.Rungs, poolRung(o, a), ledgerRung(o, a, entry))
-	if entry == nil || entry.Spec.Phase != v1alpha1.AddressGranted {
-		e.Rungs = append(e.Rungs, unreached("holders", "proxies")...)
+	e.Stages = append(e.Stages, poolStage(o, a), allocationStage(o, a, entry))
+	if entry == nil || entry.Spec.Phase != v1alpha1.AddressAllocated {
+		e.Stages = append(e.Stages, skippedStages("holders", "proxies")...)
 	} else {
-		e.Rungs = append(e.Rungs, holdersRung(o, entry), servingRung(o, a, entry))
+		e.Stages = append(e.Stages, holdersStage(o, entry), servingStage(o, a, entry))
 	}
-	if wanted, any := wantedRung(o, a); any {
-		e.Rungs = append(e.Rungs, wanted)
+	if desired, any := requestsStage(o, a); any {
+		e.Stages = append(e.Stages, desired)
 	}
 	e.conclude()
 	return e
@@ -58,10 +58,10 @@ func ExplainAddress(o *Objects, a netip.Addr) Explanation {
 
 // allocationFor returns the Address object for a, or nil. If a is allocated per port, it merges the
 // objects that share a phase, preferring Allocated.
-func (o *Objects) entryAt(a netip.Addr) *v1alpha1.Address {
+func (o *Objects) allocationFor(a netip.Addr) *v1alpha1.Address {
 	var found []*v1alpha1.Address
 	for _, x := range o.Addresses {
-		if sameAddress(x.Spec.Address, a) || o.onHost(x, a) {
+		if sameAddress(x.Spec.Address, a) || o.coversHostAddress(x, a) {
 			found = append(found, x)
 		}
 	}
@@ -69,7 +69,7 @@ func (o *Objects) entryAt(a netip.Addr) *v1alpha1.Address {
 		return nil
 	}
 	first := found[0]
-	if i := slices.IndexFunc(found, func(x *v1alpha1.Address) bool { return x.Spec.Phase == v1alpha1.AddressGranted }); i >= 0 {
+	if i := slices.IndexFunc(found, func(x *v1alpha1.Address) bool { return x.Spec.Phase == v1alpha1.AddressAllocated }); i >= 0 {
 		first = found[i]
 	}
 	if len(found) == 1 {
@@ -95,21 +95,21 @@ func (o *Objects) entryAt(a netip.Addr) *v1alpha1.Address {
 
 // coversHostAddress reports whether x is a proxyHosts allocation and a is the address of one of
 // those hosts.
-func (o *Objects) onHost(x *v1alpha1.Address, a netip.Addr) bool {
+func (o *Objects) coversHostAddress(x *v1alpha1.Address, a netip.Addr) bool {
 	at, err := netip.ParseAddr(x.Spec.Address)
-	return err == nil && at.IsUnspecified() && at.Is4() == a.Is4() && o.hostOf(x.Spec.ProxyPool, a)
+	return err == nil && at.IsUnspecified() && at.Is4() == a.Is4() && o.isHostAddress(x.Spec.ProxyPool, a)
 }
 
 // hostAddresses returns the addresses of the hosts in a proxy pool.
-func (o *Objects) hostsOf(pool string) (out []netip.Addr) {
-	for _, v := range views(o, pool) {
+func (o *Objects) hostAddresses(pool string) (out []netip.Addr) {
+	for _, v := range proxyViews(o, pool) {
 		out = append(out, v.Addresses...)
 	}
 	return out
 }
 
 // isHostAddress reports whether a belongs to a host in the proxy pool.
-func (o *Objects) hostOf(pool string, a netip.Addr) bool {
+func (o *Objects) isHostAddress(pool string, a netip.Addr) bool {
 	return slices.ContainsFunc(o.Proxies, func(p *v1alpha1.Proxy) bool {
 		return p.Spec.Pool == pool && slices.ContainsFunc(p.Spec.Addresses, func(s string) bool { return sameAddress(s, a) })
 	})
@@ -121,8 +121,8 @@ func sameAddress(s string, a netip.Addr) bool {
 }
 
 // ownerStage finds the LoadBalancer that has or requests a, for users who cannot list Addresses.
-func ownAddressRung(o *Objects, a netip.Addr) Rung {
-	r := Rung{Name: "owner", State: Broken, Message: "no LoadBalancer that you can read has or requests this address"}
+func ownerStage(o *Objects, a netip.Addr) Stage {
+	r := Stage{Name: "owner", State: Broken, Message: "no LoadBalancer that you can read has or requests this address"}
 	r.Fix = "List your LoadBalancers with: kubectl get lb"
 	for _, l := range o.LoadBalancers {
 		name := "LoadBalancer " + l.Namespace + "/" + l.Name
@@ -130,8 +130,8 @@ func ownAddressRung(o *Objects, a netip.Addr) Rung {
 			name += ", created for Service " + origin.String() + ","
 		}
 		if slices.ContainsFunc(l.Status.Addresses, func(x clusterv1.LoadBalancerAddress) bool { return sameAddress(x.Value, a) }) {
-			r = Rung{Name: "owner", State: OK, Message: name + " has this address"}
-			if c := condition(l.Status.Conditions, clusterv1.ConditionProgrammed, l.Generation); c == nil || c.Status != "True" {
+			r = Stage{Name: "owner", State: OK, Message: name + " has this address"}
+			if c := currentCondition(l.Status.Conditions, clusterv1.ConditionProgrammed, l.Generation); c == nil || c.Status != "True" {
 				r.State, r.Reason = Waiting, clusterv1.ReasonPending
 				if c != nil {
 					r.Reason, r.Message = c.Reason, r.Message+": "+c.Message
@@ -139,9 +139,9 @@ func ownAddressRung(o *Objects, a netip.Addr) Rung {
 			}
 			return r
 		}
-		if wants(l, a) {
+		if requestsAddress(l, a) {
 			r.Message, r.Fix = name+" requests this address", ""
-			if c := condition(l.Status.Conditions, clusterv1.ConditionAddressAllocated, l.Generation); c != nil {
+			if c := currentCondition(l.Status.Conditions, clusterv1.ConditionAddressAllocated, l.Generation); c != nil {
 				r.Reason, r.Message, r.Since = c.Reason, r.Message+": "+c.Message, &c.LastTransitionTime
 			} else {
 				r.State, r.Reason = Waiting, clusterv1.ReasonPending
@@ -151,20 +151,20 @@ func ownAddressRung(o *Objects, a netip.Addr) Rung {
 	return r
 }
 
-func wants(l *clusterv1.LoadBalancer, a netip.Addr) bool {
+func requestsAddress(l *clusterv1.LoadBalancer, a netip.Addr) bool {
 	return slices.ContainsFunc(l.Spec.Addresses, func(s string) bool { return sameAddress(s, a) })
 }
 
 // poolStage reports the AddressPool that contains a.
-func poolRung(o *Objects, a netip.Addr) Rung {
-	r := Rung{Name: "pool", State: Broken, Reason: clusterv1.ReasonAddressNotInPool}
-	if o.hidden("addresspools") {
-		return Rung{Name: "pool", State: Skipped, Message: "no permission to list AddressPools"}
+func poolStage(o *Objects, a netip.Addr) Stage {
+	r := Stage{Name: "pool", State: Broken, Reason: clusterv1.ReasonAddressNotInPool}
+	if o.isForbidden("addresspools") {
+		return Stage{Name: "pool", State: Skipped, Message: "no permission to list AddressPools"}
 	}
 	var pools []*v1alpha1.AddressPool
 	for _, p := range o.Pools {
 		if slices.ContainsFunc(p.Spec.Ranges, func(s string) bool { x, err := ipam.ParseRange(s); return err == nil && x.Contains(a) }) ||
-			p.Spec.ProxyHosts != nil && o.hostOf(p.Spec.ProxyHosts.Pool, a) {
+			p.Spec.ProxyHosts != nil && o.isHostAddress(p.Spec.ProxyHosts.Pool, a) {
 			pools = append(pools, p)
 		}
 	}
@@ -173,8 +173,8 @@ func poolRung(o *Objects, a netip.Addr) Rung {
 		return r
 	}
 	p := slices.MinFunc(pools, policy.CompareAge[*v1alpha1.AddressPool])
-	r.State, r.Reason, r.Message = OK, "", fmt.Sprintf("%s: %d free, %d allocated, %d being released", p.Name, p.Status.Free, p.Status.Granted, p.Status.Releasing)
-	if c := condition(p.Status.Conditions, v1alpha1.ConditionReady, p.Generation); c != nil && c.Status != "True" {
+	r.State, r.Reason, r.Message = OK, "", fmt.Sprintf("%s: %d free, %d allocated, %d being released", p.Name, p.Status.Free, p.Status.Allocated, p.Status.Releasing)
+	if c := currentCondition(p.Status.Conditions, v1alpha1.ConditionReady, p.Generation); c != nil && c.Status != "True" {
 		// This is only a warning, because allocated addresses keep working.
 		r.State, r.Reason, r.Since = Warning, c.Reason, &c.LastTransitionTime
 		r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: c.Message})
@@ -189,11 +189,11 @@ func poolRung(o *Objects, a netip.Addr) Rung {
 }
 
 // allocationStage reports the allocation state of a. entry is nil if a has no Address object.
-func ledgerRung(o *Objects, a netip.Addr, entry *v1alpha1.Address) Rung {
-	r := Rung{Name: "allocation", State: Broken}
-	if entry == nil || entry.Spec.Phase != v1alpha1.AddressGranted {
-		for _, v := range views(o, "") {
-			r.Evidence = append(r.Evidence, claims(v, a)...)
+func allocationStage(o *Objects, a netip.Addr, entry *v1alpha1.Address) Stage {
+	r := Stage{Name: "allocation", State: Broken}
+	if entry == nil || entry.Spec.Phase != v1alpha1.AddressAllocated {
+		for _, v := range proxyViews(o, "") {
+			r.Evidence = append(r.Evidence, claimEvidence(v, a)...)
 		}
 	}
 	switch {
@@ -205,8 +205,8 @@ func ledgerRung(o *Objects, a netip.Addr, entry *v1alpha1.Address) Rung {
 		}
 	case entry.Spec.Phase == v1alpha1.AddressReleasing:
 		r.State, r.Reason, r.Since = Waiting, clusterv1.ReasonPending, entry.Spec.ReleasingSince
-		r.Message = "being released by " + holderNames(entry) + against(o, entry)
-		if against(o, entry) != "" {
+		r.Message = "being released by " + holderNames(entry) + describeReleaseBlockers(o, entry)
+		if describeReleaseBlockers(o, entry) != "" {
 			r.Fix = "Restore the listed proxies. If one is permanently down, fence or delete its Proxy to complete the release."
 		}
 	case entry.Spec.Phase == v1alpha1.AddressMoved:
@@ -214,9 +214,9 @@ func ledgerRung(o *Objects, a netip.Addr, entry *v1alpha1.Address) Rung {
 		r.Fix = "When the other hub no longer serves the address, run: kubectl delete address " + entry.Name
 	default:
 		r.State, r.Message = OK, "allocated to "+holderNames(entry)
-		if until, ok := heldUntil(entry); ok {
+		if until, ok := retainedUntil(entry); ok {
 			r.State, r.Reason = Warning, v1alpha1.ReasonHolderMissing
-			r.Message += fmt.Sprintf(", which no longer exists; the address is retained until %s. Recreate the LoadBalancer, or release the address sooner by editing the annotation %s on Address %s", until, v1alpha1.AnnotationHeldUntil, entry.Name)
+			r.Message += fmt.Sprintf(", which no longer exists; the address is retained until %s. Recreate the LoadBalancer, or release the address sooner by editing the annotation %s on Address %s", until, v1alpha1.AnnotationRetainUntil, entry.Name)
 		}
 	}
 	return r
@@ -230,12 +230,12 @@ func holderNames(entry *v1alpha1.Address) string {
 	if len(names) == 0 {
 		return "<none>"
 	}
-	return diag.List(names, shownNames)
+	return diag.List(names, maxListedNames)
 }
 
 // holdersStage reports whether each LoadBalancer that holds the address is programmed.
-func holdersRung(o *Objects, entry *v1alpha1.Address) Rung {
-	r := Rung{Name: "holders", State: OK, Message: count(len(entry.Spec.Holders), "LoadBalancer")}
+func holdersStage(o *Objects, entry *v1alpha1.Address) Stage {
+	r := Stage{Name: "holders", State: OK, Message: count(len(entry.Spec.Holders), "LoadBalancer")}
 	for _, h := range entry.Spec.Holders {
 		i := slices.IndexFunc(o.LoadBalancers, func(l *clusterv1.LoadBalancer) bool { return l.Namespace == h.Namespace && l.Name == h.Name })
 		if i < 0 {
@@ -243,7 +243,7 @@ func holdersRung(o *Objects, entry *v1alpha1.Address) Rung {
 			r.State = worse(r.State, Warning)
 			continue
 		}
-		x := programmedRung(o, o.LoadBalancers[i])
+		x := programmedStage(o, o.LoadBalancers[i])
 		name := h.Namespace + "/" + h.Name
 		if origin, ok := service.Origin(o.LoadBalancers[i]); ok {
 			name += " (Service " + origin.String() + ")"
@@ -253,7 +253,7 @@ func holdersRung(o *Objects, entry *v1alpha1.Address) Rung {
 			text = x.Reason + ": " + text
 		}
 		r.Evidence = append(r.Evidence, Evidence{State: x.State, Text: name + ": programmed " + text, Since: x.Since})
-		if r.State = worse(r.State, x.State); x.State.bad() && r.Reason == "" {
+		if r.State = worse(r.State, x.State); x.State.isFailing() && r.Reason == "" {
 			r.Reason = x.Reason
 		}
 	}
@@ -261,19 +261,19 @@ func holdersRung(o *Objects, entry *v1alpha1.Address) Rung {
 }
 
 // servingStage reports the state of each proxy that should serve the address.
-func servingRung(o *Objects, a netip.Addr, entry *v1alpha1.Address) Rung {
-	r := Rung{Name: "proxies", State: OK}
-	if o.hidden("proxies") || o.hidden("leases") {
-		return Rung{Name: "proxies", State: Skipped, Message: "no permission to read proxy status"}
+func servingStage(o *Objects, a netip.Addr, entry *v1alpha1.Address) Stage {
+	r := Stage{Name: "proxies", State: OK}
+	if o.isForbidden("proxies") || o.isForbidden("leases") {
+		return Stage{Name: "proxies", State: Skipped, Message: "no permission to read proxy status"}
 	}
 	serving := 0
-	for _, v := range views(o, entry.Spec.ProxyPool) {
+	for _, v := range proxyViews(o, entry.Spec.ProxyPool) {
 		state, text, since := proxyState(o, v)
 		if state == OK || state == Warning {
 			serving++
 		}
 		r.Evidence = append(r.Evidence, Evidence{State: state, Text: v.Name + ": " + text, Since: since})
-		r.Evidence = append(r.Evidence, otherwise(v, a, entry)...)
+		r.Evidence = append(r.Evidence, conflictEvidence(v, a, entry)...)
 	}
 	switch {
 	case serving == 0:
@@ -288,10 +288,10 @@ func servingRung(o *Objects, a netip.Addr, entry *v1alpha1.Address) Rung {
 
 // conflictEvidence lists the ports of an address that a proxy rejected, and the proxy's conflicting
 // claims to the address.
-func otherwise(v *ack.Proxy, a netip.Addr, entry *v1alpha1.Address) []Evidence {
-	out := claims(v, a)
+func conflictEvidence(v *ack.Proxy, a netip.Addr, entry *v1alpha1.Address) []Evidence {
+	out := claimEvidence(v, a)
 	for namespace, report := range v.Reports {
-		for _, f := range report.Refused {
+		for _, f := range report.Rejected {
 			if slices.ContainsFunc(entry.Spec.Holders, func(h v1alpha1.Holder) bool { return h.Namespace == namespace && h.Name == f.LoadBalancer }) {
 				out = append(out, Evidence{State: Broken, Text: fmt.Sprintf("%s rejected %s of %s/%s: %s: %s", v.Name, portName(&f), namespace, f.LoadBalancer, f.Problem.Reason, f.Problem.Message)})
 			}
@@ -303,36 +303,36 @@ func otherwise(v *ack.Proxy, a netip.Addr, entry *v1alpha1.Address) []Evidence {
 
 // claimEvidence lists the LoadBalancers for which a proxy serves a without a matching allocation.
 // Proxies report claims for deleted namespaces in fairlead-system.
-func claims(v *ack.Proxy, a netip.Addr) []Evidence {
+func claimEvidence(v *ack.Proxy, a netip.Addr) []Evidence {
 	var out []Evidence
-	add := func(namespace string, s v1alpha1.ServedAddress) {
+	add := func(namespace string, s v1alpha1.AddressClaim) {
 		if is, err := ipam.ParseName(s.Address); err == nil && (is.Address == a || is.Hosts == v.Pool && is.Address.Is4() == a.Is4() && slices.Contains(v.Addresses, a)) {
 			out = append(out, Evidence{State: Broken, Text: fmt.Sprintf("%s serves the address for %s/%s without a matching allocation; fence the proxy if this is unintended", v.Name, namespace, s.LoadBalancer)})
 		}
 	}
 	for _, namespace := range sortedNamespaces(v.Reports) {
-		for _, s := range v.Reports[namespace].Serves {
+		for _, s := range v.Reports[namespace].AddressClaims {
 			add(namespace, s)
 		}
 		if namespace != v1alpha1.SystemNamespace {
 			continue
 		}
-		for _, s := range v.Reports[namespace].ServesMissing {
-			add(s.Namespace, s.ServedAddress)
+		for _, s := range v.Reports[namespace].OrphanedAddressClaims {
+			add(s.Namespace, s.AddressClaim)
 		}
 	}
 	return out
 }
 
 // requestsStage lists the LoadBalancers that are waiting for a. It returns false if there are none.
-func wantedRung(o *Objects, a netip.Addr) (Rung, bool) {
-	r := Rung{Name: "requests", State: Warning}
+func requestsStage(o *Objects, a netip.Addr) (Stage, bool) {
+	r := Stage{Name: "requests", State: Warning}
 	for _, l := range o.LoadBalancers {
-		if !wants(l, a) || grantsOf(o, l)[a.String()] || l.DeletionTimestamp != nil {
+		if !requestsAddress(l, a) || allocatedAddresses(o, l)[a.String()] || l.DeletionTimestamp != nil {
 			continue
 		}
 		text, since := fmt.Sprintf("%s/%s requests this address", l.Namespace, l.Name), &l.CreationTimestamp
-		if c := condition(l.Status.Conditions, clusterv1.ConditionAddressAllocated, l.Generation); c != nil && c.Status != "True" {
+		if c := currentCondition(l.Status.Conditions, clusterv1.ConditionAddressAllocated, l.Generation); c != nil && c.Status != "True" {
 			r.Reason = cmp.Or(r.Reason, c.Reason)
 			text, since = text+": "+c.Reason+": "+c.Message, &c.LastTransitionTime
 		}

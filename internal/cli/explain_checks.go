@@ -13,22 +13,22 @@ import (
 )
 
 // targetReport is one proxy's report entry for a target.
-type said struct {
+type targetReport struct {
 	proxy *ack.Proxy
-	entry *v1alpha1.ReportedMember
+	entry *v1alpha1.ReportedTarget
 }
 
 // targetReports returns the live proxies' entries for target i of g, sorted by proxy name.
-func saidOf(o *Objects, g *v1alpha1.TargetGroup, i int) []said {
-	var out []said
-	for _, v := range views(o, "") {
+func targetReports(o *Objects, g *v1alpha1.TargetGroup, i int) []targetReport {
+	var out []targetReport
+	for _, v := range proxyViews(o, "") {
 		report := v.Reports[g.Namespace]
-		if !v.Live || v.Out || report == nil {
+		if !v.Live || v.OutOfService || report == nil {
 			continue
 		}
-		for j := range report.Members {
-			if e := &report.Members[j]; e.GroupUID == string(g.UID) && e.TargetUID == g.Spec.Targets[i].UID {
-				out = append(out, said{v, e})
+		for j := range report.Targets {
+			if e := &report.Targets[j]; e.GroupUID == string(g.UID) && e.TargetUID == g.Spec.Targets[i].UID {
+				out = append(out, targetReport{v, e})
 			}
 		}
 	}
@@ -37,7 +37,7 @@ func saidOf(o *Objects, g *v1alpha1.TargetGroup, i int) []said {
 
 // targetStatus returns the status entry for target i of g. It returns nil for active targets, which
 // have no entry.
-func memberStatus(g *v1alpha1.TargetGroup, i int) *v1alpha1.MemberStatus {
+func targetStatus(g *v1alpha1.TargetGroup, i int) *v1alpha1.TargetStatus {
 	for j := range g.Status.Targets {
 		if g.Status.Targets[j].UID == g.Spec.Targets[i].UID {
 			return &g.Status.Targets[j]
@@ -47,18 +47,18 @@ func memberStatus(g *v1alpha1.TargetGroup, i int) *v1alpha1.MemberStatus {
 }
 
 // checksStage reports the health check results for target i of g.
-func checksRung(o *Objects, g *v1alpha1.TargetGroup, i int) Rung {
-	r := Rung{Name: "checks", State: OK}
-	m := memberStatus(g, i)
+func checksStage(o *Objects, g *v1alpha1.TargetGroup, i int) Stage {
+	r := Stage{Name: "checks", State: OK}
+	m := targetStatus(g, i)
 	var since *metav1.Time
 	if m != nil {
 		since = m.Since
 	}
-	if o.MayNot("proxies", "leases", "proxyreports", "loadbalancerclasses") {
+	if o.AnyForbidden("proxies", "leases", "proxyreports", "loadbalancerclasses") {
 		r.Message = "no failed health checks in the TargetGroup's status"
 		switch {
 		case m == nil || m.State != stateUnhealthy:
-		case mayPass(g, m):
+		case mayBeHealthy(g, m):
 			r.State, r.Reason, r.Since = Warning, v1alpha1.ReasonTargetsUnhealthy, since
 			r.Message = "health checks fail on at least one Service's port; no permission to read the results for other ports"
 			if m.Message != "" {
@@ -69,18 +69,18 @@ func checksRung(o *Objects, g *v1alpha1.TargetGroup, i int) Rung {
 		}
 		return r
 	}
-	pools := poolsOf(o, g)
+	pools := proxyPoolsFor(o, g)
 	if len(pools) == 0 {
 		r.State, r.Message = Skipped, "not checked, because no proxy serves a LoadBalancer that selects this target"
 		return r
 	}
-	unwell := map[string]bool{}
+	unhealthy := map[string]bool{}
 	var others []string
-	for _, s := range saidOf(o, g, i) {
+	for _, s := range targetReports(o, g, i) {
 		switch {
 		case !slices.Contains(pools, s.proxy.Pool):
-		case sick(o, g.Namespace, s.entry):
-			unwell[s.proxy.Name] = true
+		case failsGroupCheck(o, g.Namespace, s.entry):
+			unhealthy[s.proxy.Name] = true
 			text := strings.TrimSpace(fmt.Sprintf("%s: %s %s %s", s.proxy.Name, s.entry.Check, s.entry.Address, s.entry.Message))
 			r.Evidence = append(r.Evidence, Evidence{State: Broken, Text: text, Since: since})
 		case s.entry.State == v1alpha1.ReportedUnhealthy && !slices.Contains(others, s.entry.Check):
@@ -89,26 +89,26 @@ func checksRung(o *Objects, g *v1alpha1.TargetGroup, i int) Rung {
 	}
 	if len(others) > 0 {
 		slices.Sort(others)
-		r.Evidence = append(r.Evidence, Evidence{State: OK, Text: "some per-Service health checks fail, which is expected if the Service has no Pod on this Node: " + diag.List(others, shownNames)})
+		r.Evidence = append(r.Evidence, Evidence{State: OK, Text: "some per-Service health checks fail, which is expected if the Service has no Pod on this Node: " + diag.List(others, maxListedNames)})
 	}
 	live := 0
-	for _, v := range views(o, "") {
-		if v.Live && !v.Out && v.Reported && slices.Contains(pools, v.Pool) {
+	for _, v := range proxyViews(o, "") {
+		if v.Live && !v.OutOfService && v.Reported && slices.Contains(pools, v.Pool) {
 			live++
 		}
 	}
-	at := failsOnlyAt(o, g, i)
+	at := partialFailures(o, g, i)
 	switch {
 	case live == 0:
 		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoProxies, "there is no live proxy to run health checks"
-	case len(unwell) == 0:
+	case len(unhealthy) == 0:
 		r.Message = fmt.Sprintf("healthy on %s", count(live, "live proxy"))
 	case len(at) > 0:
 		r.State, r.Reason = Warning, v1alpha1.ReasonTargetsUnhealthy
-		r.Message = fmt.Sprintf("health checks fail only on the port of %s", diag.List(at, shownNames))
-	case len(unwell) < live:
+		r.Message = fmt.Sprintf("health checks fail only on the port of %s", diag.List(at, maxListedNames))
+	case len(unhealthy) < live:
 		r.State, r.Reason = Warning, v1alpha1.ReasonTargetsUnhealthy
-		r.Message = fmt.Sprintf("unhealthy on %d of %d proxies; check the network between those proxies and the Node", len(unwell), live)
+		r.Message = fmt.Sprintf("unhealthy on %d of %d proxies; check the network between those proxies and the Node", len(unhealthy), live)
 	default:
 		r.State, r.Reason = Broken, v1alpha1.ReasonTargetsUnhealthy
 		r.Message = fmt.Sprintf("unhealthy on all live proxies (%d)", live)
@@ -119,22 +119,22 @@ func checksRung(o *Objects, g *v1alpha1.TargetGroup, i int) Rung {
 
 // partialFailures returns the LoadBalancers on whose ports target i fails the fallback TCP health
 // check. It returns nil if g does not use the fallback or the target fails on all ports.
-func failsOnlyAt(o *Objects, g *v1alpha1.TargetGroup, i int) []string {
-	if g.CheckedByPort() == "" {
+func partialFailures(o *Objects, g *v1alpha1.TargetGroup, i int) []string {
+	if g.TCPFallbackReason() == "" {
 		return nil
 	}
 	var fails []string
 	passes := false
-	for _, l := range usersOf(o, g) {
+	for _, l := range selectingLoadBalancers(o, g) {
 		s := snapshotOf(o, l)
 		if s == nil || l.Spec.HealthCheck != nil {
 			continue
 		}
-		for _, m := range judgeMembers(o, l, s) {
+		for _, m := range evaluateTargets(o, l, s) {
 			switch {
 			case m.id != idOf(g, i):
 			case m.state == Broken:
-				fails = append(fails, userName(l))
+				fails = append(fails, displayName(l))
 			default:
 				passes = true
 			}

@@ -8,13 +8,13 @@ import (
 )
 
 // classStage reports the LoadBalancerClass and backend of l.
-func classRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
-	r := Rung{Name: "class", State: OK}
+func classStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
+	r := Stage{Name: "class", State: OK}
 	name, class := o.classOf(l)
 	switch summary := o.describeBackend(l).Class; {
 	case translate.BackendOf(l, nil).Type != translate.BackendUnknown: // This backend needs no class.
 		r.State, r.Message = Skipped, "none: "+summary
-	case class == nil && o.hidden("loadbalancerclasses"):
+	case class == nil && o.isForbidden("loadbalancerclasses"):
 		r.State, r.Message = Skipped, name+" (no permission to list LoadBalancerClasses)"
 	case name == "":
 		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoClass, "no class is specified and there is no default LoadBalancerClass"

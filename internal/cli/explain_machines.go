@@ -13,12 +13,12 @@ import (
 
 // machinesStages returns a stage for the Machines or Nodes that l targets, or nil for other target
 // kinds.
-func machinesRungs(l *clusterv1.LoadBalancer) []Rung {
+func machinesStages(l *clusterv1.LoadBalancer) []Stage {
 	c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionTargetsSynced)
 	if c == nil {
 		return nil
 	}
-	r := Rung{Name: "machines"}
+	r := Stage{Name: "machines"}
 	if translate.KindOf(l) == rules.Nodes {
 		r.Name = "nodes"
 	}
@@ -45,7 +45,7 @@ func machinesRungs(l *clusterv1.LoadBalancer) []Rung {
 		}
 	}
 	slices.SortStableFunc(r.Evidence, func(a, b Evidence) int { return rank(a.State) - rank(b.State) })
-	return []Rung{r}
+	return []Stage{r}
 }
 
 // stateOfMachine maps a target's lifecycle state to a display state.

@@ -11,7 +11,7 @@ import (
 )
 
 // RemoteHub holds the objects read from the hub of a separate management cluster.
-type Elsewhere struct {
+type RemoteHub struct {
 	*Objects
 	// Namespace is the management cluster's namespace in the hub.
 	Namespace string
@@ -24,24 +24,24 @@ func isMirrored(l *clusterv1.LoadBalancer) bool {
 
 // mirroredStages diagnoses a mirrored LoadBalancer. If hub is nil, it uses only the conditions that
 // the agent copied from the hub.
-func mirroredRungs(l *clusterv1.LoadBalancer, hub *Elsewhere) []Rung {
-	out := []Rung{told(l, "mirrored", clusterv1.ConditionMirrored, "", "not synced to the hub yet; check that the agent runs with --management")}
+func mirroredStages(l *clusterv1.LoadBalancer, hub *RemoteHub) []Stage {
+	out := []Stage{conditionStage(l, "mirrored", clusterv1.ConditionMirrored, "", "not synced to the hub yet; check that the agent runs with --management")}
 	if out[0].State == OK && hub == nil {
 		out[0].Message += " Use --hub-kubeconfig to also inspect the hub."
 	}
 	if hub != nil {
-		out = append(out, hubRungs(hub, management.Key(l))...)
+		out = append(out, hubStages(hub, management.Key(l))...)
 	} else {
 		for _, r := range []struct{ name, kind string }{
 			{"accepted", clusterv1.ConditionAccepted}, {"address", clusterv1.ConditionAddressAllocated}, {"programmed", clusterv1.ConditionProgrammed},
 		} {
-			out = append(out, told(l, r.name, r.kind, "reported by the hub", "the hub has not reported status for this generation yet"))
+			out = append(out, conditionStage(l, r.name, r.kind, "reported by the hub", "the hub has not reported status for this generation yet"))
 		}
 	}
-	out = append(out, machinesRungs(l)...)
+	out = append(out, machinesStages(l)...)
 	if meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished) != nil {
-		r := told(l, "endpoint", clusterv1.ConditionEndpointPublished, "published to the Cluster", "the agent has not reconciled the Cluster's endpoint yet")
-		if r.State.bad() {
+		r := conditionStage(l, "endpoint", clusterv1.ConditionEndpointPublished, "published to the Cluster", "the agent has not reconciled the Cluster's endpoint yet")
+		if r.State.isFailing() {
 			r.State = Warning // The load balancer itself still works.
 		}
 		out = append(out, r)
@@ -51,26 +51,26 @@ func mirroredRungs(l *clusterv1.LoadBalancer, hub *Elsewhere) []Rung {
 
 // conditionStage builds a stage from a condition of l. It uses okMessage if the condition is true
 // and has no message, and pendingMessage if it is missing or stale.
-func told(l *clusterv1.LoadBalancer, name, kind, well, none string) Rung {
-	r := Rung{Name: name, State: Waiting, Reason: clusterv1.ReasonPending, Message: none}
-	if c := condition(l.Status.Conditions, kind, l.Generation); c != nil {
+func conditionStage(l *clusterv1.LoadBalancer, name, kind, okMessage, pendingMessage string) Stage {
+	r := Stage{Name: name, State: Waiting, Reason: clusterv1.ReasonPending, Message: pendingMessage}
+	if c := currentCondition(l.Status.Conditions, kind, l.Generation); c != nil {
 		r.fromCondition(c, Broken)
 		if r.State == OK && r.Message == "" {
-			r.Reason, r.Message = "", well
+			r.Reason, r.Message = "", okMessage
 		}
 	}
 	return r
 }
 
 // hubStages diagnoses the hub's copy of a mirrored LoadBalancer.
-func hubRungs(hub *Elsewhere, of types.NamespacedName) []Rung {
-	out := []Rung{tenantRung(hub.Objects, hub.Namespace)}
+func hubStages(hub *RemoteHub, of types.NamespacedName) []Stage {
+	out := []Stage{tenantStage(hub.Objects, hub.Namespace)}
 	for _, l := range hub.LoadBalancers {
 		if origin, ok := management.Origin(l); ok && origin == of && l.Namespace == hub.Namespace {
-			return append(out, loadBalancerRungs(hub.Objects, l)...)
+			return append(out, loadBalancerStages(hub.Objects, l)...)
 		}
 	}
-	return append(out, Rung{
+	return append(out, Stage{
 		Name: "accepted", State: Broken, Message: fmt.Sprintf("the hub has no LoadBalancer in namespace %s that mirrors this one", hub.Namespace),
 		Fix: "Check that --hub-kubeconfig and --hub-namespace match the agent's flags, then check the Mirrored condition.",
 	})

@@ -12,7 +12,7 @@ import (
 )
 
 // setCondition sets a condition for the current generation of l.
-func says(l *clusterv1.LoadBalancer, kind, reason, message string, yes bool) {
+func setCondition(l *clusterv1.LoadBalancer, kind, reason, message string, yes bool) {
 	c := metav1.Condition{Type: kind, Status: metav1.ConditionFalse, Reason: reason, Message: message, ObservedGeneration: l.Generation}
 	if yes {
 		c.Status = metav1.ConditionTrue
@@ -22,50 +22,50 @@ func says(l *clusterv1.LoadBalancer, kind, reason, message string, yes bool) {
 
 // A mirrored LoadBalancer is explained from its conditions, or from the hub's objects if they are
 // available.
-func TestALoadBalancerOfAManagementClusterIsExplained(t *testing.T) {
+func TestExplainMirroredLoadBalancer(t *testing.T) {
 	fresh := func() *clusterv1.LoadBalancer {
-		l := held("api", nil)
+		l := mirroredLoadBalancer("api", nil)
 		l.Generation = 4
-		says(l, clusterv1.ConditionMirrored, clusterv1.ReasonAsExpected, "Mirrored to LoadBalancer mgmt/x in the hub.", true)
+		setCondition(l, clusterv1.ConditionMirrored, clusterv1.ReasonAsExpected, "Mirrored to LoadBalancer mgmt/x in the hub.", true)
 		for _, kind := range []string{clusterv1.ConditionAccepted, clusterv1.ConditionAddressAllocated, clusterv1.ConditionProgrammed} {
-			says(l, kind, kind, "", true)
+			setCondition(l, kind, kind, "", true)
 		}
-		says(l, clusterv1.ConditionEndpointPublished, clusterv1.ReasonPublished, "", true)
+		setCondition(l, clusterv1.ConditionEndpointPublished, clusterv1.ReasonPublished, "", true)
 		return l
 	}
 	key := management.Key(fresh())
 	inHub := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{
 		Namespace: "mgmt", Name: management.Name(key), Generation: 7, Annotations: map[string]string{v1alpha1.AnnotationOrigin: management.OriginOf(key)},
 	}}
-	says(inHub, clusterv1.ConditionAccepted, clusterv1.ReasonClassNotFound, "There is no class edge.", false)
+	setCondition(inHub, clusterv1.ConditionAccepted, clusterv1.ReasonClassNotFound, "There is no class edge.", false)
 	for name, c := range map[string]struct {
-		change func(*clusterv1.LoadBalancer)
-		hub    *Elsewhere
-		served bool
-		rungs  string
-		says   string
+		change   func(*clusterv1.LoadBalancer)
+		hub      *RemoteHub
+		served   bool
+		stages   string
+		wantText string
 	}{
 		"no problems": {nil, nil, true, "mirrored=ok accepted=ok address=ok programmed=ok endpoint=ok", "--hub-kubeconfig"},
 		"hub unreachable": {func(l *clusterv1.LoadBalancer) {
-			says(l, clusterv1.ConditionMirrored, "HubUnreachable", "The hub is unreachable.", false)
+			setCondition(l, clusterv1.ConditionMirrored, "HubUnreachable", "The hub is unreachable.", false)
 		}, nil, false, "mirrored=broken accepted=ok address=ok programmed=ok endpoint=ok", "The hub is unreachable."},
 		"stale conditions": {func(l *clusterv1.LoadBalancer) { l.Generation++ }, nil, false, "mirrored=waiting accepted=waiting address=waiting programmed=waiting endpoint=warning", "not synced to the hub yet"},
 		"two endpoints": {func(l *clusterv1.LoadBalancer) {
-			says(l, clusterv1.ConditionEndpointPublished, clusterv1.ReasonEndpointConflict, "Two.", false)
+			setCondition(l, clusterv1.ConditionEndpointPublished, clusterv1.ReasonEndpointConflict, "Two.", false)
 		}, nil, true, "mirrored=ok accepted=ok address=ok programmed=ok endpoint=warning", "Two."},
-		"rejected in the hub":  {nil, &Elsewhere{Namespace: "mgmt", Objects: &Objects{LoadBalancers: []*clusterv1.LoadBalancer{inHub}}}, false, "mirrored=ok tenant=ok accepted=broken", "There is no class edge."},
-		"missing from the hub": {nil, &Elsewhere{Namespace: "other", Objects: &Objects{LoadBalancers: []*clusterv1.LoadBalancer{inHub}}}, false, "mirrored=ok tenant=ok accepted=broken", "the hub has no LoadBalancer in namespace other"},
+		"rejected in the hub":  {nil, &RemoteHub{Namespace: "mgmt", Objects: &Objects{LoadBalancers: []*clusterv1.LoadBalancer{inHub}}}, false, "mirrored=ok tenant=ok accepted=broken", "There is no class edge."},
+		"missing from the hub": {nil, &RemoteHub{Namespace: "other", Objects: &Objects{LoadBalancers: []*clusterv1.LoadBalancer{inHub}}}, false, "mirrored=ok tenant=ok accepted=broken", "the hub has no LoadBalancer in namespace other"},
 	} {
 		l := fresh()
 		if c.change != nil {
 			c.change(l)
 		}
 		e := ExplainLoadBalancer(&Objects{LoadBalancers: []*clusterv1.LoadBalancer{l}}, key, c.hub)
-		var rungs, words []string
-		for _, r := range e.Rungs {
-			rungs, words = append(rungs, r.Name+"="+string(r.State)), append(words, r.Message)
+		var stages, words []string
+		for _, r := range e.Stages {
+			stages, words = append(stages, r.Name+"="+string(r.State)), append(words, r.Message)
 		}
-		if got := strings.Join(rungs, " "); e.Served != c.served || !strings.HasPrefix(got, c.rungs) || !strings.Contains(strings.Join(words, " "), c.says) {
+		if got := strings.Join(stages, " "); e.Served != c.served || !strings.HasPrefix(got, c.stages) || !strings.Contains(strings.Join(words, " "), c.wantText) {
 			t.Errorf("%s: served %v, %s: %q", name, e.Served, got, words)
 		}
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 // maxListedNames is the number of names after which a list in a message is truncated.
-const shownNames = 5
+const maxListedNames = 5
 
 // ExplainNode reports whether a tenant cluster's Node receives connections. namespace is the
 // Tenant's namespace in the hub.
@@ -27,16 +27,16 @@ func ExplainNode(o *Objects, namespace, name string) Explanation {
 		e.Subject += " of Tenant " + t.Name
 	}
 	n := findNode(o, name)
-	e.Rungs = append(e.Rungs, nodeRung(o, name, n), tenantRung(o, namespace))
+	e.Stages = append(e.Stages, nodeStage(o, name, n), tenantStage(o, namespace))
 	g, i := findTarget(o, namespace, name)
-	e.Rungs = append(e.Rungs, targetRung(o, namespace, name, n, g, i))
+	e.Stages = append(e.Stages, targetStage(o, namespace, name, n, g, i))
 	if g == nil {
-		e.Rungs = append(e.Rungs, unreached("checks", "used by")...)
+		e.Stages = append(e.Stages, skippedStages("checks", "used by")...)
 	} else {
-		if g.Drains(i) {
-			e.Rungs = append(e.Rungs, drainRung(o, n, g, i))
+		if g.IsDraining(i) {
+			e.Stages = append(e.Stages, drainStage(o, n, g, i))
 		}
-		e.Rungs = append(e.Rungs, checksRung(o, g, i), usersRung(o, g))
+		e.Stages = append(e.Stages, checksStage(o, g, i), usedByStage(o, g))
 	}
 	e.conclude()
 	return e
@@ -76,8 +76,8 @@ func mirrorsNodes(g *v1alpha1.TargetGroup) bool {
 }
 
 // nodeStage checks whether the Node qualifies as a target, using the agent's rules.
-func nodeRung(o *Objects, name string, n *corev1.Node) Rung {
-	r := Rung{Name: "node", State: Broken}
+func nodeStage(o *Objects, name string, n *corev1.Node) Stage {
+	r := Stage{Name: "node", State: Broken}
 	switch {
 	case o.Nodes == nil:
 		r.State, r.Message = Skipped, "skipped; requires --tenant-kubeconfig"
@@ -86,9 +86,9 @@ func nodeRung(o *Objects, name string, n *corev1.Node) Rung {
 		r.Message, r.Fix = "the tenant cluster has no Node "+name, "List Nodes with: kubectl get nodes"
 		return r
 	}
-	t, why := node.Target(n)
-	if why != "" {
-		r.Message = "the Node is not a target: " + why
+	t, reason := node.Target(n)
+	if reason != "" {
+		r.Message = "the Node is not a target: " + reason
 		r.Fix = "If the Node is excluded by label, run kubectl label node " + name + " " + corev1.LabelNodeExcludeBalancers + "-. If it has no address, check the kubelet or cloud provider."
 		if n.DeletionTimestamp != nil {
 			r.Reason, r.Since, r.Fix = clusterv1.ReasonDeleting, n.DeletionTimestamp, "No action is needed if the deletion is intended."
@@ -117,8 +117,8 @@ func nodeRung(o *Objects, name string, n *corev1.Node) Rung {
 }
 
 // targetStage checks that the Node's target in the hub is valid and up to date.
-func targetRung(o *Objects, namespace, name string, n *corev1.Node, g *v1alpha1.TargetGroup, i int) Rung {
-	r := Rung{Name: "target", State: Broken}
+func targetStage(o *Objects, namespace, name string, n *corev1.Node, g *v1alpha1.TargetGroup, i int) Stage {
+	r := Stage{Name: "target", State: Broken}
 	if g == nil {
 		r.Reason, r.Message = clusterv1.ReasonNoTargets, fmt.Sprintf("no TargetGroup in namespace %s has a target named %s", namespace, name)
 		r.Fix = "Run kubectl get nodes in the tenant cluster. If the Node exists and has an address, check the agent's logs."
@@ -126,23 +126,23 @@ func targetRung(o *Objects, namespace, name string, n *corev1.Node, g *v1alpha1.
 	}
 	t := &g.Spec.Targets[i]
 	r.State, r.Message = OK, fmt.Sprintf("in TargetGroup %s/%s, %s", g.Namespace, g.Name, strings.Join(t.Addresses, ", "))
-	if p, refused := problemOfTarget(g, i, o.tenantOf(namespace), o.admission(namespace)); refused && !o.hidden("tenants") {
+	if p, rejected := targetProblem(g, i, o.tenantOf(namespace), o.admission(namespace)); rejected && !o.isForbidden("tenants") {
 		r.State, r.Reason, r.Message = Broken, p.Reason, p.Field+": "+p.Message
 		return r
 	}
 	if n != nil && mirrorsNodes(g) {
-		wanted, why := node.Target(n)
+		desired, reason := node.Target(n)
 		switch {
-		case why != "":
-		case wanted.UID != t.UID:
+		case reason != "":
+		case desired.UID != t.UID:
 			r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, r.Message+": the Node was recreated; waiting for the agent to sync it"
-		case !slices.Equal(wanted.Addresses, t.Addresses):
+		case !slices.Equal(desired.Addresses, t.Addresses):
 			r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, r.Message+": waiting for the agent to sync the Node's addresses"
-		case wanted.State != t.State && !(wanted.State == v1alpha1.TargetServing && t.State == ""):
-			r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, r.Message+": waiting for the agent to set the state to "+string(wanted.State)
+		case desired.State != t.State && !(desired.State == v1alpha1.TargetServing && t.State == ""):
+			r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, r.Message+": waiting for the agent to set the state to "+string(desired.State)
 		}
 	}
-	if until, ok := heldUntil(g); ok && r.State == OK {
+	if until, ok := retainedUntil(g); ok && r.State == OK {
 		r.State, r.Reason = Warning, syncer.ReasonNodesMissing
 		r.Message += fmt.Sprintf("; most of the cluster's Nodes are missing and are retained as targets until %s", until)
 	}
@@ -150,8 +150,8 @@ func targetRung(o *Objects, namespace, name string, n *corev1.Node, g *v1alpha1.
 }
 
 // drainStage reports why a target is draining and which proxies still have connections to it.
-func drainRung(o *Objects, n *corev1.Node, g *v1alpha1.TargetGroup, i int) Rung {
-	r := Rung{Name: "drain", State: Waiting, Message: "a drain was requested"}
+func drainStage(o *Objects, n *corev1.Node, g *v1alpha1.TargetGroup, i int) Stage {
+	r := Stage{Name: "drain", State: Waiting, Message: "a drain was requested"}
 	_, group := g.Annotations[clusterv1.DisabledAnnotation]
 	switch {
 	case group:
@@ -171,11 +171,11 @@ func drainRung(o *Objects, n *corev1.Node, g *v1alpha1.TargetGroup, i int) Rung 
 			}
 		}
 	}
-	if m := memberStatus(g, i); m != nil {
+	if m := targetStatus(g, i); m != nil {
 		r.Message += "; the target is " + m.State
 		r.Since = m.Since
 	}
-	for _, s := range saidOf(o, g, i) {
+	for _, s := range targetReports(o, g, i) {
 		switch s.entry.State {
 		case v1alpha1.ReportedDraining:
 			r.Evidence = append(r.Evidence, Evidence{State: Waiting, Text: fmt.Sprintf("%s has %s", s.proxy.Name, count(int(s.entry.OpenConnections), "open connection"))})
@@ -187,23 +187,23 @@ func drainRung(o *Objects, n *corev1.Node, g *v1alpha1.TargetGroup, i int) Rung 
 }
 
 // usedByStage lists the LoadBalancers that select g.
-func usersRung(o *Objects, g *v1alpha1.TargetGroup) Rung {
-	r := Rung{Name: "used by", State: OK}
-	users := usersOf(o, g)
+func usedByStage(o *Objects, g *v1alpha1.TargetGroup) Stage {
+	r := Stage{Name: "used by", State: OK}
+	users := selectingLoadBalancers(o, g)
 	if len(users) == 0 {
 		r.Message = "no LoadBalancer selects this target"
 		return r
 	}
 	var names []string
 	for _, l := range users {
-		names = append(names, userName(l))
+		names = append(names, displayName(l))
 	}
-	r.Message = fmt.Sprintf("%s: %s", count(len(users), "LoadBalancer"), diag.List(names, shownNames))
+	r.Message = fmt.Sprintf("%s: %s", count(len(users), "LoadBalancer"), diag.List(names, maxListedNames))
 	return r
 }
 
 // displayName returns the kind and name of the Service that l was created for, or of l itself.
-func userName(l *clusterv1.LoadBalancer) string {
+func displayName(l *clusterv1.LoadBalancer) string {
 	if origin, ok := service.Origin(l); ok {
 		return "Service " + origin.String()
 	}
@@ -211,7 +211,7 @@ func userName(l *clusterv1.LoadBalancer) string {
 }
 
 // selectingLoadBalancers returns the LoadBalancers that select g, sorted by name.
-func usersOf(o *Objects, g *v1alpha1.TargetGroup) []*clusterv1.LoadBalancer {
+func selectingLoadBalancers(o *Objects, g *v1alpha1.TargetGroup) []*clusterv1.LoadBalancer {
 	var out []*clusterv1.LoadBalancer
 	for _, l := range o.LoadBalancers {
 		if l.DeletionTimestamp == nil && translate.Selects(l, g) {
@@ -223,10 +223,10 @@ func usersOf(o *Objects, g *v1alpha1.TargetGroup) []*clusterv1.LoadBalancer {
 }
 
 // targetProblem returns the problem that makes target i of g unusable, and whether there is one.
-func problemOfTarget(g *v1alpha1.TargetGroup, i int, tenant *v1alpha1.Tenant, a translate.Admission) (lb.Problem, bool) {
+func targetProblem(g *v1alpha1.TargetGroup, i int, tenant *v1alpha1.Tenant, a translate.Admission) (lb.Problem, bool) {
 	alone := g.DeepCopy()
 	alone.Spec.Targets = alone.Spec.Targets[i : i+1]
-	if translate.Sendable(alone, tenant, a) > 0 {
+	if translate.CountUsableTargets(alone, tenant, a) > 0 {
 		return lb.Problem{}, false
 	}
 	at := fmt.Sprintf("spec.targets[%d]", i)

@@ -19,28 +19,28 @@ func ExplainProxy(o *Objects, name string) Explanation {
 	e := Explanation{Kind: kindProxy, Subject: "Proxy " + name, Now: o.Now}
 	i := slices.IndexFunc(o.Proxies, func(p *v1alpha1.Proxy) bool { return p.Name == name })
 	if i < 0 {
-		e.Rungs = append(e.Rungs, Rung{Name: "registered", State: Broken, Message: "the hub has no Proxy " + name,
+		e.Stages = append(e.Stages, Stage{Name: "registered", State: Broken, Message: "the hub has no Proxy " + name,
 			Fix: "List proxies with kubectl get proxies. If the proxy never registered, check its logs."})
-		e.Rungs = append(e.Rungs, unreached("process", "hub", "applied", "ports", "targets", "releases")...)
+		e.Stages = append(e.Stages, skippedStages("process", "hub", "applied", "ports", "targets", "releases")...)
 		e.conclude()
 		return e
 	}
 	p := o.Proxies[i]
-	v := view(o, p)
-	process := processRung(o, p, v)
-	e.Rungs = append(e.Rungs, registeredRung(o, p), process, hubRung(o, p))
-	if process.State.bad() {
-		e.Rungs = append(e.Rungs, unreached("applied", "ports", "targets")...)
+	v := proxyView(o, p)
+	process := processStage(o, p, v)
+	e.Stages = append(e.Stages, registeredStage(o, p), process, hubStage(o, p))
+	if process.State.isFailing() {
+		e.Stages = append(e.Stages, skippedStages("applied", "ports", "targets")...)
 	} else {
-		e.Rungs = append(e.Rungs, appliedRung(o, p, v), portsRung(v), membersSeenRung(o, v))
+		e.Stages = append(e.Stages, appliedStage(o, p, v), portsStage(v), proxyTargetsStage(o, v))
 	}
-	e.Rungs = append(e.Rungs, releasesRung(o, v))
+	e.Stages = append(e.Stages, releasesStage(o, v))
 	e.conclude()
 	return e
 }
 
-func registeredRung(o *Objects, p *v1alpha1.Proxy) Rung {
-	r := Rung{Name: "registered", State: OK, Message: "pool " + p.Spec.Pool}
+func registeredStage(o *Objects, p *v1alpha1.Proxy) Stage {
+	r := Stage{Name: "registered", State: OK, Message: "pool " + p.Spec.Pool}
 	if p.Spec.Zone != "" {
 		r.Message += ", zone " + p.Spec.Zone
 	}
@@ -53,20 +53,20 @@ func registeredRung(o *Objects, p *v1alpha1.Proxy) Rung {
 	used := slices.ContainsFunc(o.Classes, func(c *v1alpha1.LoadBalancerClass) bool {
 		return c.Spec.Proxy != nil && c.Spec.Proxy.Pool == p.Spec.Pool
 	})
-	if !used && !o.hidden("loadbalancerclasses") {
+	if !used && !o.isForbidden("loadbalancerclasses") {
 		r.State, r.Message = Warning, r.Message+": the proxy is idle because no LoadBalancerClass uses this pool"
 	}
 	return r
 }
 
 // processStage reports whether the proxy process is running and ready.
-func processRung(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Rung {
+func processStage(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Stage {
 	state, text, since := proxyState(o, v)
-	r := Rung{Name: "process", State: state, Message: text, Since: since}
+	r := Stage{Name: "process", State: state, Message: text, Since: since}
 	switch {
 	case p.Spec.Fenced != nil:
 		r.State, r.Reason = Broken, "Fenced"
-	case p.Status.Phase == v1alpha1.ProxyLeft:
+	case p.Status.Phase == v1alpha1.ProxyDecommissioned:
 		r.State, r.Reason = Broken, "Decommissioned"
 	case !v.Live:
 		r.Fix = "Check that the proxy is running and can reach the hub. If its host is permanently down, set spec.fenced on the Proxy to unblock drains and address releases."
@@ -74,20 +74,20 @@ func processRung(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Rung {
 		r.Reason = clusterv1.ReasonPending
 		r.Fix = "Wait, or check the proxy's logs for progress."
 	case state == Broken:
-		if c := condition(p.Status.Conditions, v1alpha1.ConditionReady, 0); c != nil {
+		if c := currentCondition(p.Status.Conditions, v1alpha1.ConditionReady, 0); c != nil {
 			r.Reason, r.Message = c.Reason, c.Message
 		}
 		r.Fix = cmp.Or(Fix(r.Reason), "Check the proxy's logs.")
-	case frozen(p) != nil:
+	case frozenCondition(p) != nil:
 		r.State, r.Message, r.Since = OK, "live", nil
 	}
 	return r
 }
 
 // hubStage checks that the proxy is neither frozen nor synced with a different hub.
-func hubRung(o *Objects, p *v1alpha1.Proxy) Rung {
-	r := Rung{Name: "hub", State: OK, Message: "synced with this hub"}
-	if c := frozen(p); c != nil {
+func hubStage(o *Objects, p *v1alpha1.Proxy) Stage {
+	r := Stage{Name: "hub", State: OK, Message: "synced with this hub"}
+	if c := frozenCondition(p); c != nil {
 		r.State, r.Reason, r.Message, r.Since = Waiting, c.Reason, fmt.Sprintf("frozen in epoch %d and serving its last known configuration: %s", p.Status.Epoch, c.Message), &c.LastTransitionTime
 		return r
 	}
@@ -98,49 +98,49 @@ func hubRung(o *Objects, p *v1alpha1.Proxy) Rung {
 }
 
 // appliedStage compares the proxy's applied resource versions with the hub's objects.
-func appliedRung(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Rung {
-	r := Rung{Name: "applied", State: OK, Message: fmt.Sprintf("%s; resource versions: LoadBalancers %d, TargetGroups %d, Addresses %d",
-		count(int(p.Status.Frontends), "frontend"), v.Through[ack.LoadBalancers], v.Through[ack.TargetGroups], v.Through[ack.Addresses])}
+func appliedStage(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Stage {
+	r := Stage{Name: "applied", State: OK, Message: fmt.Sprintf("%s; resource versions: LoadBalancers %d, TargetGroups %d, Addresses %d",
+		count(int(p.Status.Frontends), "frontend"), v.Applied[ack.LoadBalancers], v.Applied[ack.TargetGroups], v.Applied[ack.Addresses])}
 	newer := 0
-	behind := func(o metav1.Object, through ack.Version) {
-		if version, err := ack.ParseVersion(o.GetResourceVersion()); err == nil && version > through {
+	behind := func(o metav1.Object, applied ack.Version) {
+		if version, err := ack.ParseVersion(o.GetResourceVersion()); err == nil && version > applied {
 			newer++
 		}
 	}
 	for _, l := range o.LoadBalancers {
-		behind(l, v.Through[ack.LoadBalancers])
+		behind(l, v.Applied[ack.LoadBalancers])
 	}
 	for _, g := range o.TargetGroups {
-		behind(g, v.Through[ack.TargetGroups])
+		behind(g, v.Applied[ack.TargetGroups])
 	}
 	for _, a := range o.Addresses {
-		behind(a, v.Through[ack.Addresses])
+		behind(a, v.Applied[ack.Addresses])
 	}
 	if newer > 0 {
 		r.State = Warning
 		r.Message += fmt.Sprintf("; changes to %s are not acknowledged yet (an idle proxy reports every 10s)", count(newer, "object"))
 	}
-	if len(p.Status.Held) > 0 {
+	if len(p.Status.UnconfirmedNamespaces) > 0 {
 		r.State = Warning
-		r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("cannot write ProxyReports in %s (%s), so changes there are unconfirmed", count(len(p.Status.Held), "namespace"), diag.List(p.Status.Held, shownNames))})
+		r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("cannot write ProxyReports in %s (%s), so changes there are unconfirmed", count(len(p.Status.UnconfirmedNamespaces), "namespace"), diag.List(p.Status.UnconfirmedNamespaces, maxListedNames))})
 	}
 	return r
 }
 
 // portsStage lists the ports that the proxy reports as rejected or degraded.
-func portsRung(v *ack.Proxy) Rung {
-	r := Rung{Name: "ports", State: OK}
-	refused, without, failing := 0, 0, 0
+func portsStage(v *ack.Proxy) Stage {
+	r := Stage{Name: "ports", State: OK}
+	rejected, without, failing := 0, 0, 0
 	for _, namespace := range sortedNamespaces(v.Reports) {
 		report := v.Reports[namespace]
-		for i := range report.Refused {
-			f := &report.Refused[i]
-			refused++
+		for i := range report.Rejected {
+			f := &report.Rejected[i]
+			rejected++
 			r.Reason = cmp.Or(r.Reason, f.Problem.Reason)
 			r.Evidence = append(r.Evidence, Evidence{State: Broken, Text: fmt.Sprintf("rejected %s of %s/%s: %s: %s", portName(f), namespace, f.LoadBalancer, f.Problem.Reason, f.Problem.Message)})
 		}
-		for i := range report.ServedWithout {
-			f := &report.ServedWithout[i]
+		for i := range report.Degraded {
+			f := &report.Degraded[i]
 			if clusterv1.IsTrafficFailure(f.Problem.Reason) {
 				failing++
 				r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("%s/%s: %s: %s", namespace, f.LoadBalancer, f.Problem.Reason, f.Problem.Message)})
@@ -158,34 +158,34 @@ func portsRung(v *ack.Proxy) Rung {
 	}
 	r.Message = "all ports are served"
 	switch {
-	case refused > 0:
-		r.State, r.Message = Broken, fmt.Sprintf("%d rejected, %d degraded", refused, without)
+	case rejected > 0:
+		r.State, r.Message = Broken, fmt.Sprintf("%d rejected, %d degraded", rejected, without)
 	case failing > 0:
 		r.State, r.Message = worse(r.State, Warning), "connections fail for "+count(failing, "LoadBalancer")
 	case len(r.Evidence) > 0:
 		r.State, r.Message = Warning, fmt.Sprintf("0 rejected, %d degraded", without)
 	}
-	r.Evidence = fewEvidence(r.Evidence)
+	r.Evidence = truncateEvidence(r.Evidence)
 	return r
 }
 
 // proxyTargetsStage lists the targets that a proxy reports as unhealthy, and flags those that no
 // other proxy reports.
-func membersSeenRung(o *Objects, v *ack.Proxy) Rung {
-	r := Rung{Name: "targets", State: OK, Message: "no unhealthy targets"}
-	others := slices.DeleteFunc(views(o, v.Pool), func(x *ack.Proxy) bool { return x.Name == v.Name || !x.Live || x.Out || !x.Reported })
-	all, alone := map[memberID]bool{}, map[memberID]bool{}
+func proxyTargetsStage(o *Objects, v *ack.Proxy) Stage {
+	r := Stage{Name: "targets", State: OK, Message: "no unhealthy targets"}
+	others := slices.DeleteFunc(proxyViews(o, v.Pool), func(x *ack.Proxy) bool { return x.Name == v.Name || !x.Live || x.OutOfService || !x.Reported })
+	all, alone := map[targetID]bool{}, map[targetID]bool{}
 	for _, namespace := range sortedNamespaces(v.Reports) {
 		report := v.Reports[namespace]
-		for i := range report.Members {
-			m := &report.Members[i]
-			id := memberID{namespace, m.GroupUID, m.TargetUID}
-			if !sick(o, namespace, m) || all[id] {
+		for i := range report.Targets {
+			m := &report.Targets[i]
+			id := targetID{namespace, m.GroupUID, m.TargetUID}
+			if !failsGroupCheck(o, namespace, m) || all[id] {
 				continue
 			}
 			all[id] = true
 			text := strings.TrimSpace(fmt.Sprintf("%s/%s %s: %s %s", namespace, m.Target, m.Address, m.Check, m.Message))
-			if len(others) > 0 && !slices.ContainsFunc(others, func(x *ack.Proxy) bool { return findsSick(o, x, id) }) {
+			if len(others) > 0 && !slices.ContainsFunc(others, func(x *ack.Proxy) bool { return reportsUnhealthy(o, x, id) }) {
 				alone[id] = true
 				text += "; only this proxy reports a failure, so check its network path to the target"
 			}
@@ -195,40 +195,40 @@ func membersSeenRung(o *Objects, v *ack.Proxy) Rung {
 	if len(all) > 0 {
 		r.State, r.Reason, r.Message = Warning, v1alpha1.ReasonTargetsUnhealthy, fmt.Sprintf("%d unhealthy, %d of them only on this proxy", len(all), len(alone))
 	}
-	r.Evidence = fewEvidence(r.Evidence)
+	r.Evidence = truncateEvidence(r.Evidence)
 	return r
 }
 
 // targetID identifies a target by namespace, TargetGroup UID and target UID.
-type memberID struct{ namespace, group, target string }
+type targetID struct{ namespace, group, target string }
 
-func idOf(g *v1alpha1.TargetGroup, i int) memberID {
-	return memberID{g.Namespace, string(g.UID), g.Spec.Targets[i].UID}
+func idOf(g *v1alpha1.TargetGroup, i int) targetID {
+	return targetID{g.Namespace, string(g.UID), g.Spec.Targets[i].UID}
 }
 
 // reportsUnhealthy reports whether the target fails its TargetGroup's health check on proxy v.
-func findsSick(o *Objects, v *ack.Proxy, id memberID) bool {
+func reportsUnhealthy(o *Objects, v *ack.Proxy, id targetID) bool {
 	report := v.Reports[id.namespace]
-	return report != nil && slices.ContainsFunc(report.Members, func(m v1alpha1.ReportedMember) bool {
-		return m.GroupUID == id.group && m.TargetUID == id.target && sick(o, id.namespace, &m)
+	return report != nil && slices.ContainsFunc(report.Targets, func(m v1alpha1.ReportedTarget) bool {
+		return m.GroupUID == id.group && m.TargetUID == id.target && failsGroupCheck(o, id.namespace, &m)
 	})
 }
 
 // failsGroupCheck reports whether m is a failure of the TargetGroup's health check. It ignores
 // per-LoadBalancer checks, which also fail on healthy Nodes that have no Pod of the Service.
-func sick(o *Objects, namespace string, m *v1alpha1.ReportedMember) bool {
+func failsGroupCheck(o *Objects, namespace string, m *v1alpha1.ReportedTarget) bool {
 	if m.State != v1alpha1.ReportedUnhealthy {
 		return false
 	}
 	i := slices.IndexFunc(o.TargetGroups, func(g *v1alpha1.TargetGroup) bool { return g.Namespace == namespace && string(g.UID) == m.GroupUID })
-	return i < 0 || translate.OfTargetGroup(o.TargetGroups[i].Spec.HealthCheck, m.Check)
+	return i < 0 || translate.AppliesToTargetGroup(o.TargetGroups[i].Spec.HealthCheck, m.Check)
 }
 
 // releasesStage lists the addresses whose release the proxy has not confirmed.
-func releasesRung(o *Objects, v *ack.Proxy) Rung {
-	r := Rung{Name: "releases", State: OK, Message: "no pending address releases"}
-	if o.hidden("addresses") {
-		return Rung{Name: "releases", State: Skipped, Message: "no permission to list Addresses"}
+func releasesStage(o *Objects, v *ack.Proxy) Stage {
+	r := Stage{Name: "releases", State: OK, Message: "no pending address releases"}
+	if o.isForbidden("addresses") {
+		return Stage{Name: "releases", State: Skipped, Message: "no permission to list Addresses"}
 	}
 	for _, a := range o.Addresses {
 		if a.Spec.Phase == v1alpha1.AddressReleasing && a.Spec.ProxyPool == v.Pool && len(releaseBlockers(o, a, v)) > 0 {
@@ -241,7 +241,7 @@ func releasesRung(o *Objects, v *ack.Proxy) Rung {
 			r.Message = "1 address cannot be reallocated until this proxy confirms its release"
 		}
 	}
-	r.Evidence = fewEvidence(r.Evidence)
+	r.Evidence = truncateEvidence(r.Evidence)
 	return r
 }
 
@@ -255,18 +255,18 @@ func sortedNamespaces(reports map[string]*v1alpha1.ProxyReport) []string {
 }
 
 // maxEvidence is the maximum number of findings listed per stage.
-const shownEvidence = 20
+const maxEvidence = 20
 
 // truncateEvidence keeps the most severe findings and replaces the rest with a count.
-func fewEvidence(all []Evidence) []Evidence {
+func truncateEvidence(all []Evidence) []Evidence {
 	slices.SortStableFunc(all, func(a, b Evidence) int { return cmp.Compare(rank(a.State), rank(b.State)) })
-	if len(all) <= shownEvidence {
+	if len(all) <= maxEvidence {
 		return all
 	}
-	return append(all[:shownEvidence:shownEvidence], Evidence{State: Warning, Text: fmt.Sprintf("and %d more; see kubectl get proxyreports -A", len(all)-shownEvidence)})
+	return append(all[:maxEvidence:maxEvidence], Evidence{State: Warning, Text: fmt.Sprintf("and %d more; see kubectl get proxyreports -A", len(all)-maxEvidence)})
 }
 
-func portName(f *v1alpha1.RefusedFrontend) string {
+func portName(f *v1alpha1.FrontendProblem) string {
 	if f.Port == 0 {
 		return "all ports"
 	}

@@ -14,20 +14,20 @@ import (
 
 // retainedStage warns if l or its targets are retained because their Service or Nodes disappeared
 // without an observed deletion. It returns false if nothing is retained.
-func heldRung(o *Objects, l *clusterv1.LoadBalancer) (Rung, bool) {
-	r := Rung{Name: "retained", State: Warning}
-	if until, ok := heldUntil(l); ok {
+func retainedStage(o *Objects, l *clusterv1.LoadBalancer) (Stage, bool) {
+	r := Stage{Name: "retained", State: Warning}
+	if until, ok := retainedUntil(l); ok {
 		r.Reason = service.ReasonServicesMissing
 		r.Message = fmt.Sprintf("the Service disappeared unexpectedly; its load balancer is retained until %s. Recreate the Service, or set an earlier time in the annotation %s on LoadBalancer %s/%s",
-			until, v1alpha1.AnnotationHeldUntil, l.Namespace, l.Name)
+			until, v1alpha1.AnnotationRetainUntil, l.Namespace, l.Name)
 	}
 	for _, g := range translate.SelectedGroups(l, o.TargetGroups) {
-		until, ok := heldUntil(g)
+		until, ok := retainedUntil(g)
 		if !ok {
 			continue
 		}
 		text := fmt.Sprintf("most Nodes disappeared unexpectedly; they are retained as targets until %s. Restore the Nodes, or set an earlier time in the annotation %s on TargetGroup %s/%s",
-			until, v1alpha1.AnnotationHeldUntil, g.Namespace, g.Name)
+			until, v1alpha1.AnnotationRetainUntil, g.Namespace, g.Name)
 		if r.Reason == "" {
 			r.Reason, r.Message = syncer.ReasonNodesMissing, text
 		} else {
@@ -39,7 +39,7 @@ func heldRung(o *Objects, l *clusterv1.LoadBalancer) (Rung, bool) {
 
 // retainedUntil returns the retain-until annotation of o in UTC, or false if it is missing or
 // invalid.
-func heldUntil(o metav1.Object) (string, bool) {
-	until, err := time.Parse(time.RFC3339, o.GetAnnotations()[v1alpha1.AnnotationHeldUntil])
+func retainedUntil(o metav1.Object) (string, bool) {
+	until, err := time.Parse(time.RFC3339, o.GetAnnotations()[v1alpha1.AnnotationRetainUntil])
 	return until.UTC().Format(time.RFC3339), err == nil
 }

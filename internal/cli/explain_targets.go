@@ -15,21 +15,21 @@ import (
 )
 
 // maxListedTargets is the maximum number of healthy targets that are listed by name.
-const shownMembers = 5
+const maxListedTargets = 5
 
 // canEvaluateTargets reports whether the user can read all resources that snapshotOf and
 // evaluateTargets need.
-func (o *Objects) mayJudge() bool {
-	return !o.MayNot("loadbalancerclasses", "addresses", "tenants", "proxies", "leases", "proxyreports")
+func (o *Objects) canEvaluateTargets() bool {
+	return !o.AnyForbidden("loadbalancerclasses", "addresses", "tenants", "proxies", "leases", "proxyreports")
 }
 
 // targetsStage reports which targets of l receive connections, using the same translation as the
 // proxies.
-func membersRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
-	r := Rung{Name: "targets", State: Skipped}
+func targetsStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
+	r := Stage{Name: "targets", State: Skipped}
 	switch o.backendOf(l).Health {
 	case translate.HealthFromReadiness:
-		return readyRung(o, l)
+		return readinessStage(o, l)
 	case translate.HealthFromAnnotations:
 		r.Message = "target health is reported by the external controller that manages this load balancer"
 		return r
@@ -37,8 +37,8 @@ func membersRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 		r.Message = "for target health, see status.targets of " + o.describeBackend(l).Owner
 		return r
 	}
-	if !o.mayJudge() {
-		return groupsRung(o, l)
+	if !o.canEvaluateTargets() {
+		return groupStatusStage(o, l)
 	}
 	s := snapshotOf(o, l)
 	if s == nil || len(s.Frontends) == 0 {
@@ -54,7 +54,7 @@ func membersRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	problems := slices.DeleteFunc(slices.Clone(s.Problems), func(p lb.Problem) bool {
 		return p.Object.Kind == lb.KindTargetGroup && unrelated[p.Object.Name]
 	})
-	if len(groupMembers(s))+len(s.Absent) == 0 {
+	if len(snapshotTargets(s))+len(s.Unresolved) == 0 {
 		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoTargets, "the selector matches no TargetGroup with targets"
 		for _, p := range problems {
 			if p.Object.Kind == lb.KindTargetGroup || p.Reason == clusterv1.ReasonNoTargets {
@@ -64,16 +64,16 @@ func membersRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 		}
 		return r
 	}
-	judged := judgeMembers(o, l, s)
+	evaluated := evaluateTargets(o, l, s)
 	usable := 0
-	for _, m := range judged {
+	for _, m := range evaluated {
 		if m.state == OK {
 			usable++
 		}
 	}
-	r.State, r.Message = OK, fmt.Sprintf("%d of %d receive connections, checked by %s", usable, len(judged), strings.Join(checks(s), ", "))
+	r.State, r.Message = OK, fmt.Sprintf("%d of %d receive connections, checked by %s", usable, len(evaluated), strings.Join(healthCheckNames(s), ", "))
 	switch {
-	case usable == 0 && anyDraining(judged):
+	case usable == 0 && anyDraining(evaluated):
 		r.State, r.Reason = Broken, v1alpha1.ReasonTargetsUnhealthy
 		r.Message = "all targets are unhealthy or draining"
 	case usable == 0 && failsOpen(s):
@@ -82,15 +82,15 @@ func membersRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	case usable == 0:
 		r.State, r.Reason = Broken, v1alpha1.ReasonTargetsUnhealthy
 		r.Message = "all targets fail their health check"
-	case usable < len(judged):
+	case usable < len(evaluated):
 		r.State = Warning
-		if slices.ContainsFunc(judged, func(m judgedMember) bool { return m.state == Broken }) {
+		if slices.ContainsFunc(evaluated, func(m evaluatedTarget) bool { return m.state == Broken }) {
 			r.Reason = v1alpha1.ReasonTargetsUnhealthy
 		}
 	}
-	r.Evidence = append(memberEvidence(judged), byPortEvidence(o, l)...)
+	r.Evidence = append(targetEvidence(evaluated), tcpFallbackEvidence(o, l)...)
 	for _, p := range problems {
-		if p.Object.Kind == lb.KindTargetGroup && p.Effect == lb.Refused {
+		if p.Object.Kind == lb.KindTargetGroup && p.Effect == lb.Rejected {
 			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: problemText(p)})
 		}
 	}
@@ -99,32 +99,32 @@ func membersRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 
 // groupStatusStage reports target health from TargetGroup status. It is the fallback for users with
 // limited permissions.
-func groupsRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
-	r := Rung{Name: "targets", State: OK}
+func groupStatusStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
+	r := Stage{Name: "targets", State: OK}
 	if _, err := translate.Selector(l); err != nil {
-		return Rung{Name: "targets", State: Skipped, Message: err.Error()}
+		return Stage{Name: "targets", State: Skipped, Message: err.Error()}
 	}
-	plain, all, unknown := 0, 0, 0
+	active, all, unknown := 0, 0, 0
 	for _, g := range translate.SelectedGroups(l, o.TargetGroups) {
 		all += len(g.Spec.Targets)
-		plain += len(g.Spec.Targets) - len(g.Status.Targets)
+		active += len(g.Spec.Targets) - len(g.Status.Targets)
 		for _, t := range g.Status.Targets {
-			if mayPass(g, &t) {
+			if mayBeHealthy(g, &t) {
 				unknown++
 			}
 			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: strings.TrimSpace(fmt.Sprintf("%s %s: %s", t.Name, t.State, t.Message)), Since: t.Since})
 		}
 	}
-	r.Message = fmt.Sprintf("%d of %d are active according to TargetGroup status", plain, all)
-	r.Evidence = append(r.Evidence, byPortEvidence(o, l)...)
+	r.Message = fmt.Sprintf("%d of %d are active according to TargetGroup status", active, all)
+	r.Evidence = append(r.Evidence, tcpFallbackEvidence(o, l)...)
 	switch {
 	case all == 0:
 		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoTargets, "the selector matches no TargetGroup with targets"
-	case plain == 0 && unknown == 0:
+	case active == 0 && unknown == 0:
 		r.State, r.Reason = Broken, v1alpha1.ReasonTargetsUnhealthy
-	case plain == 0:
+	case active == 0:
 		r.State, r.Message = Warning, fmt.Sprintf("%d of %d fail the health check of this or another Service; no permission to read per-Service results", unknown, all)
-	case plain < all:
+	case active < all:
 		r.State = Warning
 	}
 	return r
@@ -132,18 +132,18 @@ func groupsRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 
 // mayBeHealthy reports whether a target with status unhealthy could still be healthy for some
 // LoadBalancers. The TCP fallback checks each LoadBalancer's port, and one failure sets the status.
-func mayPass(g *v1alpha1.TargetGroup, m *v1alpha1.MemberStatus) bool {
-	return g.CheckedByPort() != "" && m.State == stateUnhealthy
+func mayBeHealthy(g *v1alpha1.TargetGroup, m *v1alpha1.TargetStatus) bool {
+	return g.TCPFallbackReason() != "" && m.State == stateUnhealthy
 }
 
 // tcpFallbackEvidence explains why the Nodes of l are checked over TCP instead of through
 // kube-proxy's health endpoint. It returns nil if they are not.
-func byPortEvidence(o *Objects, l *clusterv1.LoadBalancer) []Evidence {
+func tcpFallbackEvidence(o *Objects, l *clusterv1.LoadBalancer) []Evidence {
 	if l.Spec.HealthCheck != nil {
 		return nil
 	}
 	for _, g := range translate.SelectedGroups(l, o.TargetGroups) {
-		if by := g.CheckedByPort(); by != "" {
+		if by := g.TCPFallbackReason(); by != "" {
 			return []Evidence{{State: OK, Text: v1alpha1.ReasonTCPHealthCheckFallback + ": " + by}}
 		}
 	}
@@ -172,25 +172,25 @@ func snapshotOf(o *Objects, l *clusterv1.LoadBalancer) *lb.Snapshot {
 			objects.TargetGroups = append(objects.TargetGroups, g)
 		}
 	}
-	program := translate.Whole(objects, translate.Options{ProxyPool: class.Spec.Proxy.Pool, Addresses: o.hostsOf(class.Spec.Proxy.Pool)})
-	return program.Tenants[lb.TenantID(l.Namespace)]
+	config := translate.Build(objects, translate.Options{ProxyPool: class.Spec.Proxy.Pool, Addresses: o.hostAddresses(class.Spec.Proxy.Pool)})
+	return config.Tenants[lb.TenantID(l.Namespace)]
 }
 
-func groupMembers(s *lb.Snapshot) []lb.Member {
-	var out []lb.Member
+func snapshotTargets(s *lb.Snapshot) []lb.Target {
+	var out []lb.Target
 	seen := map[lb.GroupID]bool{}
 	for _, f := range s.Frontends {
 		if p := s.Pools[f.Pool]; p != nil && !seen[p.Group] {
 			seen[p.Group] = true
 			if g := s.Groups[p.Group]; g != nil {
-				out = append(out, g.Members...)
+				out = append(out, g.Targets...)
 			}
 		}
 	}
 	return out
 }
 
-func checks(s *lb.Snapshot) []string {
+func healthCheckNames(s *lb.Snapshot) []string {
 	var out []string
 	for _, f := range s.Frontends {
 		if p := s.Pools[f.Pool]; p != nil && !slices.Contains(out, p.Check.String()) {
@@ -209,8 +209,8 @@ func failsOpen(s *lb.Snapshot) bool {
 	return true
 }
 
-type judgedMember struct {
-	id      memberID
+type evaluatedTarget struct {
+	id      targetID
 	name    string
 	address string
 	state   State
@@ -218,81 +218,81 @@ type judgedMember struct {
 	since   *metav1.Time
 }
 
-func anyDraining(ms []judgedMember) bool {
-	return slices.ContainsFunc(ms, func(m judgedMember) bool { return strings.HasPrefix(m.text, "draining") })
+func anyDraining(ms []evaluatedTarget) bool {
+	return slices.ContainsFunc(ms, func(m evaluatedTarget) bool { return strings.HasPrefix(m.text, "draining") })
 }
 
 // evaluateTargets returns the state of each target in s, based on the live proxies' results for the
 // health checks of l.
-func judgeMembers(o *Objects, l *clusterv1.LoadBalancer, s *lb.Snapshot) []judgedMember {
+func evaluateTargets(o *Objects, l *clusterv1.LoadBalancer, s *lb.Snapshot) []evaluatedTarget {
 	_, class := o.classOf(l)
-	proxies := views(o, class.Spec.Proxy.Pool)
-	mine := checks(s)
-	var out []judgedMember
-	for _, m := range groupMembers(s) {
-		j := judgedMember{id: memberID{l.Namespace, m.GroupUID, m.UID}, name: m.Name, address: m.Address.String(), state: OK, text: "active", since: memberSince(o, l.Namespace, &m)}
+	proxies := proxyViews(o, class.Spec.Proxy.Pool)
+	checkNames := healthCheckNames(s)
+	var out []evaluatedTarget
+	for _, m := range snapshotTargets(s) {
+		j := evaluatedTarget{id: targetID{l.Namespace, m.GroupUID, m.UID}, name: m.Name, address: m.Address.String(), state: OK, text: "active", since: inactiveSince(o, l.Namespace, &m)}
 		if m.Draining {
 			j.state, j.text = Waiting, "draining"
 		}
-		var said []string
+		var details []string
 		for _, v := range proxies {
 			report := v.Reports[l.Namespace]
-			if !v.Live || v.Out || report == nil {
+			if !v.Live || v.OutOfService || report == nil {
 				continue
 			}
-			for _, e := range report.Members {
+			for _, e := range report.Targets {
 				if e.GroupUID != m.GroupUID || e.TargetUID != m.UID || e.Address != m.Address.String() {
 					continue
 				}
 				switch {
 				case m.Draining && e.State == v1alpha1.ReportedDraining:
-					said = append(said, fmt.Sprintf("%s has %s", v.Name, count(int(e.OpenConnections), "open connection")))
+					details = append(details, fmt.Sprintf("%s has %s", v.Name, count(int(e.OpenConnections), "open connection")))
 				case m.Draining && e.State == v1alpha1.ReportedGone:
-					said = append(said, v.Name+" has finished draining")
-				case !m.Draining && e.State == v1alpha1.ReportedUnhealthy && slices.Contains(mine, e.Check):
+					details = append(details, v.Name+" has finished draining")
+				case !m.Draining && e.State == v1alpha1.ReportedUnhealthy && slices.Contains(checkNames, e.Check):
 					j.state, j.text = Broken, "unhealthy"
-					said = append(said, strings.TrimSpace(fmt.Sprintf("%s %s %s", v.Name, e.Check, e.Message)))
+					details = append(details, strings.TrimSpace(fmt.Sprintf("%s %s %s", v.Name, e.Check, e.Message)))
 				}
 			}
 		}
-		if len(said) > 0 {
-			j.text += ": " + strings.Join(said, "; ")
+		if len(details) > 0 {
+			j.text += ": " + strings.Join(details, "; ")
 		}
 		if j.state == OK {
 			j.since = nil
 		}
 		out = append(out, j)
 	}
-	for _, a := range s.Absent {
-		out = append(out, judgeNamed(proxies, l.Namespace, a, mine))
+	for _, a := range s.Unresolved {
+		out = append(out, evaluateDNSTarget(proxies, l.Namespace, a, checkNames))
 	}
 	return out
 }
 
 // evaluateDNSTarget returns the state of a target with a DNS name, which each proxy resolves
 // independently.
-func judgeNamed(proxies []*ack.Proxy, namespace string, a lb.Absent, checks []string) judgedMember {
-	j := judgedMember{id: memberID{namespace, a.GroupUID, a.UID}, name: a.Target, address: a.Name, state: OK, text: "active (resolved by each proxy)"}
-	var said []string
+func evaluateDNSTarget(proxies []*ack.Proxy, namespace string, a lb.UnresolvedTarget, checks []string) evaluatedTarget {
+	j := evaluatedTarget{id: targetID{namespace, a.GroupUID, a.UID}, name: a.Target, address: a.Name, state: OK, text: "active (resolved by each proxy)"}
+	var details []string
 	for _, v := range proxies {
 		report := v.Reports[namespace]
-		if !v.Live || v.Out || report == nil {
+		if !v.Live || v.OutOfService || report == nil {
 			continue
 		}
-		for _, e := range report.Members {
+		for _, e := range report.Targets {
 			if e.GroupUID == a.GroupUID && e.TargetUID == a.UID && e.State == v1alpha1.ReportedUnhealthy && (e.Address == a.Name || slices.Contains(checks, e.Check)) {
-				said = append(said, strings.TrimSpace(fmt.Sprintf("%s %s %s %s", v.Name, e.Check, e.Address, e.Message)))
+				details = append(details, strings.TrimSpace(fmt.Sprintf("%s %s %s %s", v.Name, e.Check, e.Address, e.Message)))
 			}
 		}
 	}
-	if len(said) > 0 {
-		j.state, j.text = Broken, "unhealthy: "+strings.Join(said, "; ")
+	if len(details) > 0 {
+		j.state, j.text = Broken, "unhealthy: "+strings.Join(details, "; ")
 	}
 	return j
 }
 
 // inactiveSince returns the transition time in a target's status, or nil if the target is active.
-func memberSince(o *Objects, namespace string, m *lb.Member) *metav1.Time {
+func inactiveSince(o *Objects, namespace string, m *lb.Target) *metav1.Time {
 	for _, g := range o.TargetGroups {
 		if g.Namespace != namespace || string(g.UID) != m.GroupUID {
 			continue
@@ -307,23 +307,23 @@ func memberSince(o *Objects, namespace string, m *lb.Member) *metav1.Time {
 }
 
 // targetEvidence lists all targets with problems, followed by up to maxListedTargets healthy ones.
-func memberEvidence(ms []judgedMember) []Evidence {
+func targetEvidence(ms []evaluatedTarget) []Evidence {
 	ms = slices.Clone(ms)
-	slices.SortStableFunc(ms, func(a, b judgedMember) int {
+	slices.SortStableFunc(ms, func(a, b evaluatedTarget) int {
 		return cmp.Or(cmp.Compare(rank(a.state), rank(b.state)), cmp.Compare(a.name, b.name))
 	})
 	var out []Evidence
-	plain := 0
+	active := 0
 	for _, m := range ms {
 		if m.state == OK {
-			if plain++; plain > shownMembers {
+			if active++; active > maxListedTargets {
 				continue
 			}
 		}
 		out = append(out, Evidence{State: m.state, Text: fmt.Sprintf("%s %s %s", m.name, m.address, m.text), Since: m.since})
 	}
-	if plain > shownMembers {
-		out = append(out, Evidence{State: OK, Text: fmt.Sprintf("%d more are active", plain-shownMembers)})
+	if active > maxListedTargets {
+		out = append(out, Evidence{State: OK, Text: fmt.Sprintf("%d more are active", active-maxListedTargets)})
 	}
 	return out
 }

@@ -32,7 +32,7 @@ type Hub struct {
 func NewHub(cfg *rest.Config, scheme *runtime.Scheme) (*Hub, error) {
 	h := &Hub{clock: &clock{}}
 	cfg = rest.CopyConfig(cfg)
-	cfg.Wrap(func(rt http.RoundTripper) http.RoundTripper { return &dated{rt, h.clock} })
+	cfg.Wrap(func(rt http.RoundTripper) http.RoundTripper { return &clockTransport{rt, h.clock} })
 	h.config = cfg
 	var err error
 	if h.client, err = client.New(cfg, client.Options{Scheme: scheme}); err != nil {
@@ -47,12 +47,12 @@ type clock struct{ ahead atomic.Int64 }
 
 func (c *clock) now() time.Time { return time.Now().Add(time.Duration(c.ahead.Load())) }
 
-type dated struct {
+type clockTransport struct {
 	next  http.RoundTripper
 	clock *clock
 }
 
-func (d *dated) RoundTrip(r *http.Request) (*http.Response, error) {
+func (d *clockTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := d.next.RoundTrip(r)
 	if err == nil {
 		if at, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
@@ -74,8 +74,8 @@ func list[T any, L client.ObjectList](ctx context.Context, h *Hub, o *Objects, r
 		err := h.client.List(ctx, page, append(opts, client.Continue(token))...)
 		switch {
 		case apierrors.IsForbidden(err):
-			if !slices.Contains(o.Hidden, resource) {
-				o.Hidden = append(o.Hidden, resource)
+			if !slices.Contains(o.Forbidden, resource) {
+				o.Forbidden = append(o.Forbidden, resource)
 			}
 			return nil, nil
 		case err != nil:
@@ -97,7 +97,7 @@ func newOf[L client.ObjectList](l L) L { return l.DeepCopyObject().(L) }
 
 // readCommon reads the objects that every command needs. It reads ProxyReports after Proxies, so
 // that each report is at least as recent as the Proxy status that refers to it.
-func (h *Hub) fleet(ctx context.Context, o *Objects, reports ...client.ListOption) error {
+func (h *Hub) readCommon(ctx context.Context, o *Objects, reports ...client.ListOption) error {
 	var err error
 	if o.Proxies, err = list(ctx, h, o, "proxies", &v1alpha1.ProxyList{}, func(l *v1alpha1.ProxyList) []v1alpha1.Proxy { return l.Items }); err != nil {
 		return err
@@ -123,12 +123,12 @@ func (h *Hub) fleet(ctx context.Context, o *Objects, reports ...client.ListOptio
 }
 
 // ReadAll reads the Fairlead objects in all namespaces.
-func (h *Hub) Everything(ctx context.Context) (*Objects, error) {
+func (h *Hub) ReadAll(ctx context.Context) (*Objects, error) {
 	o := &Objects{}
-	if err := h.fleet(ctx, o); err != nil {
+	if err := h.readCommon(ctx, o); err != nil {
 		return nil, err
 	}
-	if err := h.namespaced(ctx, o); err != nil {
+	if err := h.readNamespaced(ctx, o); err != nil {
 		return nil, err
 	}
 	kube := &corev1.Namespace{}
@@ -144,12 +144,12 @@ func (h *Hub) Everything(ctx context.Context) (*Objects, error) {
 
 // readNamespaced reads LoadBalancers and TargetGroups. It fails if listing LoadBalancers is
 // forbidden.
-func (h *Hub) namespaced(ctx context.Context, o *Objects, opts ...client.ListOption) error {
+func (h *Hub) readNamespaced(ctx context.Context, o *Objects, opts ...client.ListOption) error {
 	var err error
 	if o.LoadBalancers, err = list(ctx, h, o, "loadbalancers", &clusterv1.LoadBalancerList{}, func(l *clusterv1.LoadBalancerList) []clusterv1.LoadBalancer { return l.Items }, opts...); err != nil {
 		return err
 	}
-	if o.hidden("loadbalancers") {
+	if o.isForbidden("loadbalancers") {
 		return errors.New("no permission to list LoadBalancers; use a hub administrator's kubeconfig, or a tenant's with --hub-namespace")
 	}
 	o.TargetGroups, err = list(ctx, h, o, "targetgroups", &v1alpha1.TargetGroupList{}, func(l *v1alpha1.TargetGroupList) []v1alpha1.TargetGroup { return l.Items }, opts...)
@@ -158,20 +158,20 @@ func (h *Hub) namespaced(ctx context.Context, o *Objects, opts ...client.ListOpt
 
 // ReadNamespace reads the Fairlead objects in one namespace, plus the cluster-wide objects needed
 // to explain them.
-func (h *Hub) Namespace(ctx context.Context, namespace string) (*Objects, error) {
+func (h *Hub) ReadNamespace(ctx context.Context, namespace string) (*Objects, error) {
 	o := &Objects{}
 	// Try ProxyReports in all namespaces first, because any of them can block an address release.
-	if err := h.fleet(ctx, o); err != nil {
+	if err := h.readCommon(ctx, o); err != nil {
 		return nil, err
 	}
-	if o.hidden("proxyreports") {
+	if o.isForbidden("proxyreports") {
 		var err error
-		o.Hidden = slices.DeleteFunc(o.Hidden, func(r string) bool { return r == "proxyreports" })
+		o.Forbidden = slices.DeleteFunc(o.Forbidden, func(r string) bool { return r == "proxyreports" })
 		if o.Reports, err = list(ctx, h, o, "proxyreports", &v1alpha1.ProxyReportList{}, func(l *v1alpha1.ProxyReportList) []v1alpha1.ProxyReport { return l.Items }, client.InNamespace(namespace)); err != nil {
 			return nil, err
 		}
 	}
-	if err := h.namespaced(ctx, o, client.InNamespace(namespace)); err != nil {
+	if err := h.readNamespaced(ctx, o, client.InNamespace(namespace)); err != nil {
 		return nil, err
 	}
 	lease := &coordinationv1.Lease{}

@@ -32,34 +32,34 @@ import (
 )
 
 // waitTimeout is a generous limit for polling, not a latency requirement.
-const soon = time.Minute
+const waitTimeout = time.Minute
 
 // testEnv is a running fleet with the CLI installed as a kubectl plugin.
-type site struct {
+type testEnv struct {
 	*fleet.Fleet
 	plugin, completion string
 	// tenant is the tenant under test. It must never see the Service of other.
-	mine, other *fleet.Tenant
+	tenant, other *fleet.Tenant
 }
 
 // privateService is the name of the other tenant's Service.
-const secret = "payroll"
+const privateService = "payroll"
 
 // TestCommandsEndToEnd runs the CLI against a hub, a manager, two tenants and two proxies.
-func TestOnAFleet(t *testing.T) {
-	s := startSite(t)
+func TestCommandsEndToEnd(t *testing.T) {
+	s := startTestEnv(t)
 	for _, test := range []struct {
 		name string
-		run  func(*testing.T, *site)
+		run  func(*testing.T, *testEnv)
 	}{
-		{"check passes", testCheckWell},
-		{"explain reports healthy objects", testExplainWell},
-		{"tenants cannot see each other", testTenantsView},
+		{"check passes", testCheckHealthy},
+		{"explain reports healthy objects", testExplainHealthy},
+		{"tenants cannot see each other", testTenantIsolation},
 		{"shell completion", testCompletion},
-		{"check finds a missing permission", testCheckRights},
+		{"check finds a missing permission", testCheckPermissions},
 		{"drain node", testDrainNode},
 		{"drain target", testDrainTarget},
-		{"draining all targets is rejected", testDrainRefused},
+		{"draining all targets is rejected", testDrainRejected},
 		{"drain reports a stopped agent", testDrainWithoutAgent},
 		{"traffic failures are reported and cleared", testTrafficFailures},
 	} {
@@ -67,35 +67,35 @@ func TestOnAFleet(t *testing.T) {
 	}
 }
 
-func startSite(t *testing.T) *site {
+func startTestEnv(t *testing.T) *testEnv {
 	t.Helper()
 	dir := t.TempDir()
-	s := &site{plugin: filepath.Join(dir, "kubectl-fairlead"), completion: filepath.Join(dir, "kubectl_complete-fairlead")}
+	s := &testEnv{plugin: filepath.Join(dir, "kubectl-fairlead"), completion: filepath.Join(dir, "kubectl_complete-fairlead")}
 	self := kubetest.Build(t, "cmd/fairlead")
 	for _, link := range []string{s.plugin, s.completion} {
 		kubetest.Must(t, os.Symlink(self, link))
 	}
-	s.Fleet = kubetest.StartFleet(t, fleet.Options{Self: self, Tenants: 2})
-	s.mine, s.other = s.Tenants[0], s.Tenants[1]
+	s.Fleet = kubetest.StartFleet(t, fleet.Options{Binary: self, Tenants: 2})
+	s.tenant, s.other = s.Tenants[0], s.Tenants[1]
 	web, err := s.Network.Example("web.yaml")
 	kubetest.Must(t, err)
-	kubetest.Must(t, s.mine.Apply(t.Context(), web...))
+	kubetest.Must(t, s.tenant.Apply(t.Context(), web...))
 	service := &corev1.Service{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: secret},
+		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: privateService},
 		Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeLoadBalancer, Selector: map[string]string{"app": "web"},
 			Ports: []corev1.ServicePort{{Name: "http", Port: 9443, TargetPort: intstr.FromInt32(8080)}}},
 	}
 	kubetest.Must(t, s.other.API.Create(t.Context(), service))
-	s.address(t, s.mine, "web")
-	s.address(t, s.other, secret)
+	s.address(t, s.tenant, "web")
+	s.address(t, s.other, privateService)
 	return s
 }
 
 // address waits for a Service to get an address and returns it.
-func (s *site) address(t *testing.T, tenant *fleet.Tenant, name string) netip.Addr {
+func (s *testEnv) address(t *testing.T, tenant *fleet.Tenant, name string) netip.Addr {
 	t.Helper()
 	var a netip.Addr
-	poll.Eventually(t, soon, "the address of Service "+name, func(ctx context.Context) (err error) {
+	poll.Eventually(t, waitTimeout, "the address of Service "+name, func(ctx context.Context) (err error) {
 		a, err = tenant.ServiceAddress(ctx, name)
 		return err
 	})
@@ -103,12 +103,12 @@ func (s *site) address(t *testing.T, tenant *fleet.Tenant, name string) netip.Ad
 }
 
 // run runs the CLI and returns its combined output and exit code.
-func (s *site) run(t *testing.T, args ...string) (string, int) {
+func (s *testEnv) run(t *testing.T, args ...string) (string, int) {
 	t.Helper()
-	return finish(t, exec.CommandContext(t.Context(), s.plugin, args...))
+	return runCommand(t, exec.CommandContext(t.Context(), s.plugin, args...))
 }
 
-func finish(t *testing.T, c *exec.Cmd) (string, int) {
+func runCommand(t *testing.T, c *exec.Cmd) (string, int) {
 	t.Helper()
 	var out bytes.Buffer
 	c.Stdout, c.Stderr = &out, &out
@@ -121,19 +121,21 @@ func finish(t *testing.T, c *exec.Cmd) (string, int) {
 }
 
 // hubArgs appends the flag for the hub administrator's kubeconfig.
-func (s *site) hub(args ...string) []string { return append(args, "--kubeconfig", s.Hub.Kubeconfig()) }
+func (s *testEnv) hubArgs(args ...string) []string {
+	return append(args, "--kubeconfig", s.Hub.Kubeconfig())
+}
 
 // tenantArgs is like hubArgs, but also appends the flags for the tenant under test.
-func (s *site) cluster(args ...string) []string {
-	return append(s.hub(args...), "--tenant", s.mine.Name(), "--tenant-kubeconfig", s.mine.Kubeconfig())
+func (s *testEnv) tenantArgs(args ...string) []string {
+	return append(s.hubArgs(args...), "--tenant", s.tenant.Name(), "--tenant-kubeconfig", s.tenant.Kubeconfig())
 }
 
 // eventually runs the CLI until it exits with code and prints all of the given strings.
-func (s *site) eventually(t *testing.T, args []string, code int, says ...string) {
+func (s *testEnv) eventually(t *testing.T, args []string, code int, wantText ...string) {
 	t.Helper()
-	poll.Eventually(t, soon, strings.Join(args, " "), func(context.Context) error {
+	poll.Eventually(t, waitTimeout, strings.Join(args, " "), func(context.Context) error {
 		out, got := s.run(t, args...)
-		missing := slices.DeleteFunc(slices.Clone(says), func(x string) bool { return strings.Contains(out, x) })
+		missing := slices.DeleteFunc(slices.Clone(wantText), func(x string) bool { return strings.Contains(out, x) })
 		if got != code || len(missing) > 0 {
 			return fmt.Errorf("exit code %d, want %d; missing %q in output:\n%s", got, code, missing, out)
 		}
@@ -142,7 +144,7 @@ func (s *site) eventually(t *testing.T, args []string, code int, says ...string)
 }
 
 // decodeOutput decodes the CLI's JSON output and rejects unknown fields.
-func answer[T any](t *testing.T, out string) T {
+func decodeOutput[T any](t *testing.T, out string) T {
 	t.Helper()
 	var v T
 	d := json.NewDecoder(strings.NewReader(out))
@@ -153,10 +155,10 @@ func answer[T any](t *testing.T, out string) T {
 	return v
 }
 
-func testCheckWell(t *testing.T, s *site) {
-	s.eventually(t, s.cluster("check"), 0, "Checks passed with 1 warning", "resource versions are ordered integers", "Proxy edge-1: live", "Tenant "+s.other.Name()+": agent connected", "bound to this cluster", "no failed health checks (2 live proxies, 3 targets)")
-	out, _ := s.run(t, s.cluster("check", "-o", "json")...)
-	r := answer[cli.Report](t, out)
+func testCheckHealthy(t *testing.T, s *testEnv) {
+	s.eventually(t, s.tenantArgs("check"), 0, "Checks passed with 1 warning", "resource versions are ordered integers", "Proxy edge-1: live", "Tenant "+s.other.Name()+": agent connected", "bound to this cluster", "no failed health checks (2 live proxies, 3 targets)")
+	out, _ := s.run(t, s.tenantArgs("check", "-o", "json")...)
+	r := decodeOutput[cli.Report](t, out)
 	lease := &coordinationv1.Lease{}
 	if err := s.Hub.API.Get(t.Context(), types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: "fairlead-manager"}, lease); err != nil || lease.Annotations[v1alpha1.AnnotationVersion] == "" {
 		t.Errorf("the manager's Lease has no version annotation: %v, %v", lease.Annotations, err)
@@ -181,115 +183,115 @@ func testCheckWell(t *testing.T, s *site) {
 		t.Errorf("%d\n%s", code, out)
 	}
 	// Passing the other tenant's kubeconfig causes a cluster UID mismatch.
-	args := append(s.hub("check"), "--tenant", s.mine.Name(), "--tenant-kubeconfig", s.other.Kubeconfig())
+	args := append(s.hubArgs("check"), "--tenant", s.tenant.Name(), "--tenant-kubeconfig", s.other.Kubeconfig())
 	s.eventually(t, args, 1, "bound to cluster", "Check --tenant-kubeconfig", "\n1 of ", " checks failed.")
 	// --management fails for the tenant cluster, which lacks the CRDs and roles, and for the hub,
 	// which already runs a manager.
-	s.eventually(t, s.cluster("check", "--management"), 1, "separate from the hub", "Cluster, Machine: these Cluster API CRDs are not installed", "ClusterRole fairlead-management-endpoints: not found", "clusterendpoints.cluster.x-k8s.io: not found", "config/rbac/management")
-	args = append(s.hub("check"), "--management", "--tenant", s.mine.Name(), "--tenant-kubeconfig", s.Hub.Kubeconfig())
+	s.eventually(t, s.tenantArgs("check", "--management"), 1, "separate from the hub", "Cluster, Machine: these Cluster API CRDs are not installed", "ClusterRole fairlead-management-endpoints: not found", "clusterendpoints.cluster.x-k8s.io: not found", "config/rbac/management")
+	args = append(s.hubArgs("check"), "--management", "--tenant", s.tenant.Name(), "--tenant-kubeconfig", s.Hub.Kubeconfig())
 	s.eventually(t, args, 1, "this cluster is the hub", "is the leader (Lease renewed", "Run the agent without --management.")
 }
 
-func testExplainWell(t *testing.T, s *site) {
-	node, address := s.mine.Nodes()[0].Name, s.address(t, s.mine, "web").String()
-	for _, ask := range []struct {
-		args []string
-		kind string
-		says []string
+func testExplainHealthy(t *testing.T, s *testEnv) {
+	node, address := s.tenant.Nodes()[0].Name, s.address(t, s.tenant, "web").String()
+	for _, query := range []struct {
+		args     []string
+		kind     string
+		wantText []string
 	}{
-		{s.cluster("explain", "service", "web"), "Service", []string{"Served."}},
-		{s.cluster("explain", "node", node), "Node", []string{"addresses " + s.mine.Nodes()[0].Address.String(), "Service default/web", "Receiving new connections."}},
-		{s.hub("explain", "address", address), "Address", []string{"allocated to " + s.mine.Name() + "/web-", "edge-2: live", "Served."}},
-		{s.hub("explain", "proxy", "edge-1"), "Proxy", []string{"data plane builtin", "synced with this hub", "Serving the current configuration."}},
+		{s.tenantArgs("explain", "service", "web"), "Service", []string{"Served."}},
+		{s.tenantArgs("explain", "node", node), "Node", []string{"addresses " + s.tenant.Nodes()[0].Address.String(), "Service default/web", "Receiving new connections."}},
+		{s.hubArgs("explain", "address", address), "Address", []string{"allocated to " + s.tenant.Name() + "/web-", "edge-2: live", "Served."}},
+		{s.hubArgs("explain", "proxy", "edge-1"), "Proxy", []string{"data plane builtin", "synced with this hub", "Serving the current configuration."}},
 	} {
-		s.eventually(t, ask.args, 0, ask.says...)
+		s.eventually(t, query.args, 0, query.wantText...)
 		for _, form := range []string{"json", "yaml"} {
-			out, code := s.run(t, append(ask.args, "-o", form)...)
+			out, code := s.run(t, append(query.args, "-o", form)...)
 			b, err := yaml.YAMLToJSON([]byte(out))
 			kubetest.Must(t, err)
-			if e := answer[cli.Explanation](t, string(b)); e.Kind != ask.kind || !e.Served || len(e.Rungs) == 0 || code != 0 {
-				t.Errorf("%v: %d %+v", ask.args, code, e)
+			if e := decodeOutput[cli.Explanation](t, string(b)); e.Kind != query.kind || !e.Served || len(e.Stages) == 0 || code != 0 {
+				t.Errorf("%v: %d %+v", query.args, code, e)
 			}
 		}
 	}
-	for _, ask := range [][]string{
-		s.cluster("explain", "node", "node-x"), s.hub("explain", "address", "203.0.113.9"), s.hub("explain", "proxy", "edge-9"),
+	for _, query := range [][]string{
+		s.tenantArgs("explain", "node", "node-x"), s.hubArgs("explain", "address", "203.0.113.9"), s.hubArgs("explain", "proxy", "edge-9"),
 	} {
-		if out, code := s.run(t, ask...); code != 1 || !strings.Contains(out, "→ ") {
-			t.Errorf("%v: %d\n%s", ask, code, out)
+		if out, code := s.run(t, query...); code != 1 || !strings.Contains(out, "→ ") {
+			t.Errorf("%v: %d\n%s", query, code, out)
 		}
 	}
 }
 
 // testTenantIsolation checks that commands run with a tenant's credentials reveal nothing about
 // other tenants.
-func testTenantsView(t *testing.T, s *site) {
-	own, err := s.Hub.ServiceAccountKubeconfig(t.Context(), s.mine.Name(), v1alpha1.AgentServiceAccount)
+func testTenantIsolation(t *testing.T, s *testEnv) {
+	own, err := s.Hub.ServiceAccountKubeconfig(t.Context(), s.tenant.Name(), v1alpha1.AgentServiceAccount)
 	kubetest.Must(t, err)
-	theirs := s.address(t, s.other, secret).String()
+	theirs := s.address(t, s.other, privateService).String()
 	service := &corev1.Service{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "wanting", Annotations: map[string]string{v1alpha1.AnnotationAddresses: theirs}},
 		Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeLoadBalancer, Selector: map[string]string{"app": "web"},
 			Ports: []corev1.ServicePort{{Name: "http", Port: 9443}}},
 	}
-	kubetest.Must(t, s.mine.API.Create(t.Context(), service))
+	kubetest.Must(t, s.tenant.API.Create(t.Context(), service))
 	mine := func(args ...string) []string {
-		return append(args, "--kubeconfig", own, "--hub-namespace", s.mine.Name())
+		return append(args, "--kubeconfig", own, "--hub-namespace", s.tenant.Name())
 	}
 	s.eventually(t, mine("explain", "service", "wanting"), 1, "AddressInUse", "held by another tenant")
 	s.eventually(t, mine("explain", "address", theirs), 1, "AddressInUse", "held by another tenant")
-	for _, ask := range []struct {
+	for _, query := range []struct {
 		args []string
 		code int
 	}{
 		{mine("explain", "service", "web"), 0},
 		{mine("explain", "service", "wanting"), 1},
-		{mine("explain", "service", secret), 1},
-		{mine("explain", "node", s.mine.Nodes()[0].Name), 0},
-		{mine("explain", "address", s.address(t, s.mine, "web").String()), 0},
+		{mine("explain", "service", privateService), 1},
+		{mine("explain", "node", s.tenant.Nodes()[0].Name), 0},
+		{mine("explain", "address", s.address(t, s.tenant, "web").String()), 0},
 		{mine("explain", "address", theirs), 1},
-		{mine("drain", "node", s.mine.Nodes()[0].Name, "--dry-run"), 0},
+		{mine("drain", "node", s.tenant.Nodes()[0].Name, "--dry-run"), 0},
 		{[]string{"explain", "proxy", "edge-1", "--kubeconfig", own}, 2},
 		{[]string{"explain", "address", theirs, "--kubeconfig", own}, 2},
-		{[]string{"explain", "service", secret, "--hub-namespace", s.other.Name(), "--kubeconfig", own}, 2},
+		{[]string{"explain", "service", privateService, "--hub-namespace", s.other.Name(), "--kubeconfig", own}, 2},
 		{[]string{"status", "--kubeconfig", own}, 2},
 		{[]string{"check", "--kubeconfig", own}, 2},
 	} {
 		for _, form := range []string{"", "json"} {
-			args := ask.args
+			args := query.args
 			if form != "" {
 				args = append(args, "-o", form)
 			}
 			out, code := s.run(t, args...)
-			if code != ask.code {
+			if code != query.code {
 				t.Errorf("%v: exit code %d\n%s", args, code, out)
 			}
 			// The output may repeat names from the arguments.
-			told := out
+			redacted := out
 			for _, a := range args {
-				if a == secret || a == s.other.Name() {
-					told = strings.ReplaceAll(strings.ReplaceAll(told, secret, ""), s.other.Name(), "")
+				if a == privateService || a == s.other.Name() {
+					redacted = strings.ReplaceAll(strings.ReplaceAll(redacted, privateService, ""), s.other.Name(), "")
 				}
 			}
-			if strings.Contains(told, secret) || strings.Contains(told, s.other.Name()) {
+			if strings.Contains(redacted, privateService) || strings.Contains(redacted, s.other.Name()) {
 				t.Errorf("%v reveals another tenant:\n%s", args, out)
 			}
 		}
 	}
-	kubetest.Must(t, s.mine.API.Delete(t.Context(), service))
+	kubetest.Must(t, s.tenant.API.Delete(t.Context(), service))
 }
 
-func testCompletion(t *testing.T, s *site) {
-	node, address := s.mine.Nodes()[0].Name, s.address(t, s.mine, "web").String()
+func testCompletion(t *testing.T, s *testEnv) {
+	node, address := s.tenant.Nodes()[0].Name, s.address(t, s.tenant, "web").String()
 	for want, args := range map[string][]string{
-		node:          {"explain", "node", "--tenant", s.mine.Name(), "--kubeconfig", s.Hub.Kubeconfig(), ""},
-		address:       {"explain", "address", "--kubeconfig", s.Hub.Kubeconfig(), ""},
-		"edge-1":      {"explain", "proxy", "--kubeconfig", s.Hub.Kubeconfig(), ""},
-		"web":         {"explain", "service", "--tenant", s.mine.Name(), "--kubeconfig", s.Hub.Kubeconfig(), ""},
-		"nodes-0":     {"drain", "target", "-n", s.mine.Name(), "--kubeconfig", s.Hub.Kubeconfig(), ""},
-		s.mine.Name(): {"check", "--kubeconfig", s.Hub.Kubeconfig(), "--tenant", ""},
+		node:            {"explain", "node", "--tenant", s.tenant.Name(), "--kubeconfig", s.Hub.Kubeconfig(), ""},
+		address:         {"explain", "address", "--kubeconfig", s.Hub.Kubeconfig(), ""},
+		"edge-1":        {"explain", "proxy", "--kubeconfig", s.Hub.Kubeconfig(), ""},
+		"web":           {"explain", "service", "--tenant", s.tenant.Name(), "--kubeconfig", s.Hub.Kubeconfig(), ""},
+		"nodes-0":       {"drain", "target", "-n", s.tenant.Name(), "--kubeconfig", s.Hub.Kubeconfig(), ""},
+		s.tenant.Name(): {"check", "--kubeconfig", s.Hub.Kubeconfig(), "--tenant", ""},
 	} {
-		out, code := finish(t, exec.CommandContext(t.Context(), s.completion, args...))
+		out, code := runCommand(t, exec.CommandContext(t.Context(), s.completion, args...))
 		if lines := strings.Split(out, "\n"); code != 0 || !slices.Contains(lines, want) || !slices.Contains(lines, ":4") {
 			t.Errorf("%v: exit code %d, want completion %q in:\n%s", args, code, want, out)
 		}
@@ -298,29 +300,29 @@ func testCompletion(t *testing.T, s *site) {
 
 // testCheckPermissions removes a rule from the proxy's ClusterRole and expects check to report it
 // with a fix.
-func testCheckRights(t *testing.T, s *site) {
+func testCheckPermissions(t *testing.T, s *testEnv) {
 	role := &rbacv1.ClusterRole{}
 	kubetest.Must(t, s.Hub.API.Get(t.Context(), types.NamespacedName{Name: "fairlead-proxy"}, role))
 	role.Rules = slices.DeleteFunc(role.Rules, func(r rbacv1.PolicyRule) bool { return slices.Contains(r.Resources, "namespaces") })
 	kubetest.Must(t, s.Hub.API.Update(t.Context(), role))
-	s.eventually(t, s.hub("check"), 1, "lacks permission to get namespaces kube-system", "→ kubectl apply -k config/rbac/hub", "ClusterRole fairlead-proxy: differs from this version's manifest")
+	s.eventually(t, s.hubArgs("check"), 1, "lacks permission to get namespaces kube-system", "→ kubectl apply -k config/rbac/hub", "ClusterRole fairlead-proxy: differs from this version's manifest")
 	after := &rbacv1.ClusterRole{}
 	kubetest.Must(t, s.Hub.API.Get(t.Context(), types.NamespacedName{Name: "fairlead-proxy"}, after))
 	if after.ResourceVersion != role.ResourceVersion {
 		t.Error("check modified the ClusterRole")
 	}
 	kubetest.Must(t, rbac.InstallHub(t.Context(), s.Hub.RESTConfig()))
-	s.eventually(t, s.hub("check"), 0, "Checks passed with 1 warning")
+	s.eventually(t, s.hubArgs("check"), 0, "Checks passed with 1 warning")
 }
 
 // testTrafficFailures uses the other tenant, whose Service has had no Pods since the start.
-func testTrafficFailures(t *testing.T, s *site) {
-	explain := s.hub("explain", "service", secret, "--tenant", s.other.Name(), "--tenant-kubeconfig", s.other.Kubeconfig())
+func testTrafficFailures(t *testing.T, s *testEnv) {
+	explain := s.hubArgs("explain", "service", privateService, "--tenant", s.other.Name(), "--tenant-kubeconfig", s.other.Kubeconfig())
 	expect := func(status metav1.ConditionStatus, reason, fix string) {
 		t.Helper()
-		poll.Eventually(t, soon, "reason "+reason, func(ctx context.Context) error {
+		poll.Eventually(t, waitTimeout, "reason "+reason, func(ctx context.Context) error {
 			got := &corev1.Service{}
-			if err := s.other.API.Get(ctx, types.NamespacedName{Namespace: "default", Name: secret}, got); err != nil {
+			if err := s.other.API.Get(ctx, types.NamespacedName{Namespace: "default", Name: privateService}, got); err != nil {
 				return err
 			}
 			if c := got.Status.Conditions[0]; c.Status != status || c.Reason != reason || len(got.Status.LoadBalancer.Ingress) == 0 {
@@ -329,7 +331,7 @@ func testTrafficFailures(t *testing.T, s *site) {
 			return nil
 		})
 		if status == metav1.ConditionFalse {
-			s.eventually(t, s.hub("status"), 1, reason, fix)
+			s.eventually(t, s.hubArgs("status"), 1, reason, fix)
 			s.eventually(t, explain, 1, reason, "→ "+fix)
 		}
 	}

@@ -29,20 +29,20 @@ var update = flag.Bool("update", false, "update the golden files in testdata")
 func now() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) }
 
 // scenario is a txtar test case: a comment followed by sections that start with "-- name --".
-type story struct {
+type scenario struct {
 	path     string
 	comment  string
 	names    []string
 	sections map[string]string
 }
 
-func readStory(t *testing.T, path string) *story {
+func readScenario(t *testing.T, path string) *scenario {
 	t.Helper()
 	b, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &story{path: path, sections: map[string]string{}}
+	s := &scenario{path: path, sections: map[string]string{}}
 	name := ""
 	for l := range strings.Lines(string(b)) {
 		if n, ok := strings.CutPrefix(strings.TrimSpace(l), "-- "); ok && strings.HasSuffix(n, " --") {
@@ -58,7 +58,7 @@ func readStory(t *testing.T, path string) *story {
 }
 
 // check compares got with the "want" section, or rewrites that section with -update.
-func (s *story) check(t *testing.T, got string) {
+func (s *scenario) check(t *testing.T, got string) {
 	t.Helper()
 	if s.sections["want"] == got {
 		return
@@ -98,7 +98,7 @@ func documents(t *testing.T, text string) []*unstructured.Unstructured {
 
 // objects loads base.yaml and applies the "change" section, then the sections in later, as merge
 // patches. Objects match by kind, namespace and name. "delete: true" removes an object.
-func (s *story) objects(t *testing.T, later ...string) *Objects {
+func (s *scenario) objects(t *testing.T, later ...string) *Objects {
 	t.Helper()
 	base, err := os.ReadFile("testdata/base.yaml")
 	if err != nil {
@@ -129,7 +129,7 @@ func (s *story) objects(t *testing.T, later ...string) *Objects {
 			all = append(all, change)
 		}
 	}
-	o := &Objects{Now: now(), Hidden: strings.Fields(s.sections["forbidden"])}
+	o := &Objects{Now: now(), Forbidden: strings.Fields(s.sections["forbidden"])}
 	for _, u := range all {
 		switch u.GetKind() {
 		case "LoadBalancer":
@@ -192,30 +192,30 @@ func add[T any](t *testing.T, u *unstructured.Unstructured, list *[]*T, obj *T) 
 	*list = append(*list, obj)
 }
 
-func stories(t *testing.T, dir string, run func(*testing.T, *story)) {
+func runScenarios(t *testing.T, dir string, run func(*testing.T, *scenario)) {
 	t.Helper()
 	paths, err := filepath.Glob(filepath.Join("testdata", dir, "*.txtar"))
 	if err != nil || len(paths) == 0 {
 		t.Fatalf("no scenarios in %s: %v", dir, err)
 	}
 	for _, p := range paths {
-		t.Run(strings.TrimSuffix(filepath.Base(p), ".txtar"), func(t *testing.T) { run(t, readStory(t, p)) })
+		t.Run(strings.TrimSuffix(filepath.Base(p), ".txtar"), func(t *testing.T) { run(t, readScenario(t, p)) })
 	}
 }
 
 // The "args" section is "service NAMESPACE NAME", "loadbalancer NAMESPACE NAME", "node NAME",
 // "address ADDRESS" or "proxy NAME". Services and Nodes belong to the Tenant prod-eu.
 func TestExplain(t *testing.T) {
-	stories(t, "explain", func(t *testing.T, s *story) {
+	runScenarios(t, "explain", func(t *testing.T, s *scenario) {
 		o := s.objects(t)
-		ask := strings.Fields(s.sections["args"])
-		last := ask[len(ask)-1]
+		query := strings.Fields(s.sections["args"])
+		last := query[len(query)-1]
 		var e Explanation
-		switch ask[0] {
+		switch query[0] {
 		case "service":
-			e = ExplainService(o, "prod-eu", types.NamespacedName{Namespace: ask[1], Name: last})
+			e = ExplainService(o, "prod-eu", types.NamespacedName{Namespace: query[1], Name: last})
 		case "loadbalancer":
-			e = ExplainLoadBalancer(o, types.NamespacedName{Namespace: ask[1], Name: last}, nil)
+			e = ExplainLoadBalancer(o, types.NamespacedName{Namespace: query[1], Name: last}, nil)
 		case "node":
 			e = ExplainNode(o, "prod-eu", last)
 		case "address":
@@ -227,7 +227,7 @@ func TestExplain(t *testing.T) {
 		case "proxy":
 			e = ExplainProxy(o, last)
 		default:
-			t.Fatalf("unknown kind %s", ask[0])
+			t.Fatalf("unknown kind %s", query[0])
 		}
 		var b bytes.Buffer
 		if err := e.WriteText(&b); err != nil {
@@ -242,12 +242,12 @@ func TestExplain(t *testing.T) {
 // "progress" section, the test applies it after planning and prints the drain's progress instead of
 // the plan.
 func TestDrain(t *testing.T) {
-	stories(t, "drain", func(t *testing.T, s *story) {
+	runScenarios(t, "drain", func(t *testing.T, s *scenario) {
 		o := s.objects(t)
-		ask := strings.Fields(s.sections["args"])
-		targets := Targets{Namespace: "prod-eu", Node: ask[1]}
-		if ask[0] == "target" {
-			targets = Targets{Namespace: "prod-eu", Group: ask[1], Target: strings.Join(ask[2:], " ")}
+		query := strings.Fields(s.sections["args"])
+		targets := Targets{Namespace: "prod-eu", Node: query[1]}
+		if query[0] == "target" {
+			targets = Targets{Namespace: "prod-eu", Group: query[1], Target: strings.Join(query[2:], " ")}
 		}
 		var b bytes.Buffer
 		d, err := PlanDrain(o, targets)
@@ -255,9 +255,9 @@ func TestDrain(t *testing.T) {
 			fmt.Fprintln(&b, err)
 		} else {
 			if _, ok := s.sections["progress"]; ok {
-				d.Judge(s.objects(t, "progress"))
+				d.UpdateProgress(s.objects(t, "progress"))
 			} else {
-				d.Refuse()
+				d.RejectIfUnsafe()
 			}
 			if err := d.WriteText(&b); err != nil {
 				t.Fatal(err)
@@ -269,7 +269,7 @@ func TestDrain(t *testing.T) {
 
 // The "facts" section sets the fields of Facts that do not come from objects.
 func TestCheck(t *testing.T) {
-	stories(t, "check", func(t *testing.T, s *story) {
+	runScenarios(t, "check", func(t *testing.T, s *scenario) {
 		f := &Facts{Objects: s.objects(t), Version: "v1", Server: Server{Version: "v1.37.0", Major: 1, Minor: 37}}
 		if err := yaml.UnmarshalStrict([]byte(s.sections["facts"]), f); err != nil {
 			t.Fatal(err)
@@ -281,7 +281,7 @@ func TestCheck(t *testing.T) {
 		}
 		s.check(t, b.String())
 		for _, c := range r.Checks {
-			if c.State.bad() && c.Fix == "" {
+			if c.State.isFailing() && c.Fix == "" {
 				t.Errorf("%s %s is %s but has no suggested fix", c.Area, c.Object, c.State)
 			}
 		}
@@ -292,12 +292,12 @@ func TestCheck(t *testing.T) {
 func checkExplanation(t *testing.T, e Explanation) {
 	t.Helper()
 	fixes := 0
-	for _, r := range e.Rungs {
+	for _, r := range e.Stages {
 		if r.Fix != "" {
 			fixes++
 		}
 	}
-	switch first := e.First(); {
+	switch first := e.FirstFailure(); {
 	case (first == nil) != e.Served:
 		t.Errorf("Served = %t, but the first failing stage is %v", e.Served, first)
 	case first == nil && fixes > 0, first != nil && fixes > 1:
@@ -311,14 +311,14 @@ func checkExplanation(t *testing.T, e Explanation) {
 			t.Error(err)
 		}
 		var back Explanation
-		if err := yaml.Unmarshal(b.Bytes(), &back); err != nil || len(back.Rungs) != len(e.Rungs) || back.Served != e.Served {
+		if err := yaml.Unmarshal(b.Bytes(), &back); err != nil || len(back.Stages) != len(e.Stages) || back.Served != e.Served {
 			t.Errorf("as %s: %v", form, err)
 		}
 	}
 }
 
 func TestStatus(t *testing.T) {
-	stories(t, "status", func(t *testing.T, s *story) {
+	runScenarios(t, "status", func(t *testing.T, s *scenario) {
 		v := Summarize(s.objects(t))
 		var b bytes.Buffer
 		if err := v.WriteText(&b, now(), Wide); err != nil {

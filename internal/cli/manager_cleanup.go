@@ -26,7 +26,7 @@ import (
 )
 
 // CleanupOptions configures Hub.Cleanup.
-type LeaveOptions struct {
+type CleanupOptions struct {
 	// DryRun reports the changes without applying them.
 	DryRun bool
 	// Force skips the check for a running manager or agent.
@@ -35,94 +35,94 @@ type LeaveOptions struct {
 	// the LoadBalancers' finalizers once all Machines are clean.
 	Agent bool
 	// IncludePaused also cleans up Machines if they or their Cluster are paused or being moved.
-	Paused bool
+	IncludePaused bool
 }
 
 // cleanupItem is a Machine or Node that has Fairlead metadata.
-type leaves struct {
+type cleanupItem struct {
 	*unstructured.Unstructured
 	kind lifecycle.Kind
-	line *LeaveLine
+	line *CleanupLine
 }
 
 // Cleanup removes Fairlead's annotations and labels from all Machines and Nodes, and calls
 // onProgress after each. A failure to patch one object is recorded in the result and does not stop
 // the cleanup.
-func (h *Hub) Leave(ctx context.Context, o LeaveOptions, told func(LeaveLine)) (Leave, error) {
-	out := Leave{Machines: []LeaveLine{}}
+func (h *Hub) Cleanup(ctx context.Context, o CleanupOptions, onProgress func(CleanupLine)) (Cleanup, error) {
+	out := Cleanup{Machines: []CleanupLine{}}
 	if !o.Force {
-		who, err := h.leads(ctx, managerLease)
-		if err == nil && who == "" && o.Agent {
-			who, err = h.leads(ctx, v1alpha1.AgentLease)
+		leader, err := h.describeLeader(ctx, managerLease)
+		if err == nil && leader == "" && o.Agent {
+			leader, err = h.describeLeader(ctx, v1alpha1.AgentLease)
 		}
 		if err != nil {
 			return out, err
 		}
-		if who != "" {
-			out.State, out.Message = LeaveRefused, who
-			out.Fix = fmt.Sprintf("Stop all %ss first, or they revert the cleanup. Use --force to skip this check.", o.by())
+		if leader != "" {
+			out.State, out.Message = CleanupRejected, leader
+			out.Fix = fmt.Sprintf("Stop all %ss first, or they revert the cleanup. Use --force to skip this check.", o.component())
 			if !o.DryRun {
 				return out, nil
 			}
 		}
 	}
-	kind, err := contract.Served(h.client.RESTMapper(), "Machine")
+	kind, err := contract.ServedKind(h.client.RESTMapper(), "Machine")
 	if err != nil {
 		return out, fmt.Errorf("discovering the Machine API: %w", err)
 	}
-	found, unseen, err := h.allMarked(ctx, kind, o.Agent)
+	found, warning, err := h.listAllCleanupItems(ctx, kind, o.Agent)
 	if err != nil {
 		return out, err
 	}
-	if kind.Empty() && len(found) == 0 && unseen == "" {
-		out.State, out.Message, out.Fix = LeaveDone, "nothing to clean up: the Machine CRD is not installed and no Node has Fairlead metadata", ""
+	if kind.Empty() && len(found) == 0 && warning == "" {
+		out.State, out.Message, out.Fix = CleanupDone, "nothing to clean up: the Machine CRD is not installed and no Node has Fairlead metadata", ""
 		return out, nil
 	}
-	stills := map[types.NamespacedName]string{}
+	pauseReasons := map[types.NamespacedName]string{}
 	var left []string
 	for i := range found {
 		m := &found[i]
-		still := ""
+		blocker := ""
 		if m.kind == lifecycle.Machines {
-			if still, err = h.still(ctx, m.Unstructured, stills); err != nil {
+			if blocker, err = h.pauseReason(ctx, m.Unstructured, pauseReasons); err != nil {
 				return out, err
 			}
 		}
 		switch {
-		case still != "" && !o.Paused:
-			m.line.State, m.line.Message = LeaveLeft, still
-			left = append(left, m.line.String()+": "+still)
+		case blocker != "" && !o.IncludePaused:
+			m.line.State, m.line.Message = CleanupIncomplete, blocker
+			left = append(left, m.line.String()+": "+blocker)
 		case o.DryRun:
-			m.line.State = LeavePlanned
+			m.line.State = CleanupPlanned
 		default:
-			if err := h.takeOff(ctx, m); err != nil {
-				m.line.State, m.line.Message = LeaveLeft, err.Error()
+			if err := h.removeMetadata(ctx, m); err != nil {
+				m.line.State, m.line.Message = CleanupIncomplete, err.Error()
 				left = append(left, m.line.String()+": "+err.Error())
 			} else {
-				m.line.State = LeaveDone
+				m.line.State = CleanupDone
 			}
 		}
 		out.Machines = append(out.Machines, *m.line)
-		told(*m.line)
+		onProgress(*m.line)
 	}
 	switch {
-	case out.State == LeaveRefused: // A dry run lists the objects but still reports the rejection.
+	case out.State == CleanupRejected: // A dry run lists the objects but still reports the rejection.
 	case o.DryRun:
-		out.State = LeavePlanned
+		out.State = CleanupPlanned
 	case len(left) > 0:
-		out.State, out.Message = LeaveLeft, diag.List(left, shownNames)
+		out.State, out.Message = CleanupIncomplete, diag.List(left, maxListedNames)
 		out.Fix = "Fix any errors and run the command again. For paused Machines, unpause them or use --include-paused."
 	default:
-		if err := h.lookAfter(ctx, kind, o, &out); err != nil || out.State != LeaveDone || !o.Agent {
+		if err := h.verifyCleanup(ctx, kind, o, &out); err != nil || out.State != CleanupDone || !o.Agent {
 			return out, err
 		}
-		return out, h.unhold(ctx, &out)
+		return out, h.removeAgentFinalizers(ctx, &out)
 	}
 	return out, nil
 }
 
 // component returns the name of the component that wrote the metadata.
-func (o *LeaveOptions) by() string {
+func (o *CleanupOptions) component() string {
 	if o.Agent {
 		return "agent"
 	}
@@ -131,24 +131,24 @@ func (o *LeaveOptions) by() string {
 
 // verifyCleanup lists the objects again to detect a running manager or agent that restored its
 // metadata.
-func (h *Hub) lookAfter(ctx context.Context, kind schema.GroupVersionKind, o LeaveOptions, out *Leave) error {
-	again, unseen, err := h.allMarked(ctx, kind, o.Agent)
+func (h *Hub) verifyCleanup(ctx context.Context, kind schema.GroupVersionKind, o CleanupOptions, out *Cleanup) error {
+	again, warning, err := h.listAllCleanupItems(ctx, kind, o.Agent)
 	if err != nil {
 		return err
 	}
-	by := o.by()
-	out.State, out.Message = LeaveDone, fmt.Sprintf("cleaned up %s", out.all())
-	if unseen != "" {
-		out.Message += "; " + unseen
+	by := o.component()
+	out.State, out.Message = CleanupDone, fmt.Sprintf("cleaned up %s", out.summary())
+	if warning != "" {
+		out.Message += "; " + warning
 	}
 	if len(again) > 0 {
-		out.State, out.Message = LeaveLeft, fmt.Sprintf("the metadata on %s was restored, so %s %s is still running", again[0].line, article(by), by)
+		out.State, out.Message = CleanupIncomplete, fmt.Sprintf("the metadata on %s was restored, so %s %s is still running", again[0].line, article(by), by)
 		out.Fix = fmt.Sprintf("Stop all %ss and run the command again.", by)
 	}
 	return nil
 }
 
-var errHiddenLease = errors.New("permission denied")
+var errLeaseForbidden = errors.New("permission denied")
 
 func article(by string) string {
 	if by == "agent" {
@@ -159,46 +159,46 @@ func article(by string) string {
 
 // describeLeader describes the holder of the named Lease. It returns "" if the Lease is missing,
 // released or expired.
-func (h *Hub) leads(ctx context.Context, name string) (string, error) {
+func (h *Hub) describeLeader(ctx context.Context, name string) (string, error) {
 	lease, by := &coordinationv1.Lease{}, strings.TrimPrefix(name, "fairlead-")
 	switch err := h.client.Get(ctx, types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: name}, lease); {
 	case apierrors.IsNotFound(err):
 		return "", nil
 	case apierrors.IsForbidden(err):
-		return "", fmt.Errorf("%w: checking whether %s %s is running requires access to Lease %s/%s; use an administrator's kubeconfig or --force", errHiddenLease, article(by), by, v1alpha1.SystemNamespace, name)
+		return "", fmt.Errorf("%w: checking whether %s %s is running requires access to Lease %s/%s; use an administrator's kubeconfig or --force", errLeaseForbidden, article(by), by, v1alpha1.SystemNamespace, name)
 	case err != nil:
 		return "", fmt.Errorf("reading Lease %s/%s: %w", v1alpha1.SystemNamespace, name, err)
 	}
 	o := &Objects{Now: h.clock.now()}
-	ago, renewed := o.renewed(lease)
-	if !renewed || ago > silence || lease.Spec.HolderIdentity == nil || *lease.Spec.HolderIdentity == "" {
+	ago, renewed := o.leaseAge(lease)
+	if !renewed || ago > leaseTimeout || lease.Spec.HolderIdentity == nil || *lease.Spec.HolderIdentity == "" {
 		return "", nil
 	}
-	return fmt.Sprintf("%s %s is the leader (Lease renewed %s ago)", by, *lease.Spec.HolderIdentity, short(ago)), nil
+	return fmt.Sprintf("%s %s is the leader (Lease renewed %s ago)", by, *lease.Spec.HolderIdentity, formatDuration(ago)), nil
 }
 
 // listAllCleanupItems returns the Machines and, unless agent is true, the Nodes that have Fairlead
 // metadata. warning is set if listing Nodes is forbidden.
-func (h *Hub) allMarked(ctx context.Context, machine schema.GroupVersionKind, agent bool) (out []leaves, unseen string, err error) {
+func (h *Hub) listAllCleanupItems(ctx context.Context, machine schema.GroupVersionKind, agent bool) (out []cleanupItem, warning string, err error) {
 	if !machine.Empty() {
-		var hidden bool
-		if out, hidden, err = h.marked(ctx, lifecycle.Machines, machine); err == nil && hidden {
+		var forbidden bool
+		if out, forbidden, err = h.listCleanupItems(ctx, lifecycle.Machines, machine); err == nil && forbidden {
 			err = errors.New("no permission to list Machines in all namespaces; use a cluster administrator's kubeconfig")
 		}
 	}
 	if err != nil || agent {
 		return out, "", err
 	}
-	nodes, hidden, err := h.marked(ctx, lifecycle.Nodes, corev1.SchemeGroupVersion.WithKind("Node"))
-	if hidden {
-		unseen = "skipped Nodes: no permission to list them"
+	nodes, forbidden, err := h.listCleanupItems(ctx, lifecycle.Nodes, corev1.SchemeGroupVersion.WithKind("Node"))
+	if forbidden {
+		warning = "skipped Nodes: no permission to list them"
 	}
-	return append(out, nodes...), unseen, err
+	return append(out, nodes...), warning, err
 }
 
 // listCleanupItems returns the objects of one kind that have Fairlead metadata, sorted by namespace
 // and name.
-func (h *Hub) marked(ctx context.Context, of lifecycle.Kind, kind schema.GroupVersionKind) (out []leaves, hidden bool, err error) {
+func (h *Hub) listCleanupItems(ctx context.Context, of lifecycle.Kind, kind schema.GroupVersionKind) (out []cleanupItem, forbidden bool, err error) {
 	page := &unstructured.UnstructuredList{}
 	page.SetGroupVersionKind(kind.GroupVersion().WithKind(kind.Kind + "List"))
 	o := &Objects{}
@@ -208,17 +208,17 @@ func (h *Hub) marked(ctx context.Context, of lifecycle.Kind, kind schema.GroupVe
 		return nil, false, err
 	}
 	for _, m := range all {
-		if takes := written(of, m); len(takes) > 0 {
-			out = append(out, leaves{m, of, &LeaveLine{Namespace: m.GetNamespace(), Name: m.GetName(), Deleting: m.GetDeletionTimestamp() != nil, Takes: takes}})
+		if keys := managedKeys(of, m); len(keys) > 0 {
+			out = append(out, cleanupItem{m, of, &CleanupLine{Namespace: m.GetNamespace(), Name: m.GetName(), Deleting: m.GetDeletionTimestamp() != nil, RemovedKeys: keys}})
 		}
 	}
-	slices.SortFunc(out, func(a, b leaves) int { return a.line.compare(b.line) })
-	return out, o.hidden(resource), nil
+	slices.SortFunc(out, func(a, b cleanupItem) int { return a.line.compare(b.line) })
+	return out, o.isForbidden(resource), nil
 }
 
 // managedKeys returns the sorted keys of the annotations and labels that Fairlead set on a Machine
 // or Node.
-func written(of lifecycle.Kind, m *unstructured.Unstructured) []string {
+func managedKeys(of lifecycle.Kind, m *unstructured.Unstructured) []string {
 	had, keeps := m.GetAnnotations(), of.Strip(m.GetAnnotations())
 	var out []string
 	for key := range had {
@@ -226,19 +226,19 @@ func written(of lifecycle.Kind, m *unstructured.Unstructured) []string {
 			out = append(out, key)
 		}
 	}
-	if of == lifecycle.Machines && labelled(m) {
-		out = append(out, labelOf+lifecycle.NameLabel)
+	if of == lifecycle.Machines && ownsNameLabel(m) {
+		out = append(out, labelKeyPrefix+lifecycle.NameLabel)
 	}
 	slices.Sort(out)
 	return out
 }
 
 // labelKeyPrefix distinguishes label keys from annotation keys in the output.
-const labelOf = "label "
+const labelKeyPrefix = "label "
 
 // ownsNameLabel reports whether Fairlead is the only field manager of the Machine's LoadBalancer
 // name label.
-func labelled(m *unstructured.Unstructured) bool {
+func ownsNameLabel(m *unstructured.Unstructured) bool {
 	if _, has := m.GetLabels()[lifecycle.NameLabel]; !has {
 		return false
 	}
@@ -264,36 +264,36 @@ func labelled(m *unstructured.Unstructured) bool {
 
 // pauseReason returns a reason if a Machine or its Cluster is paused or being moved, and ""
 // otherwise. It stores the result for each Cluster in cache.
-func (h *Hub) still(ctx context.Context, u *unstructured.Unstructured, of map[types.NamespacedName]string) (string, error) {
+func (h *Hub) pauseReason(ctx context.Context, u *unstructured.Unstructured, cache map[types.NamespacedName]string) (string, error) {
 	m := machines.Read(u)
-	if why := m.Still(); why != "" {
-		return why, nil
+	if reason := m.PauseReason(); reason != "" {
+		return reason, nil
 	}
 	key := types.NamespacedName{Namespace: u.GetNamespace(), Name: m.Cluster()}
-	why, known := of[key]
+	reason, known := cache[key]
 	if known || key.Name == "" {
-		return why, nil
+		return reason, nil
 	}
-	c, err := contract.Get(ctx, h.client, h.client.RESTMapper(), key)
+	c, err := contract.GetCluster(ctx, h.client, h.client.RESTMapper(), key)
 	switch {
 	case err != nil:
 		return "", err
 	case c == nil:
 	case contract.IsPaused(c):
-		why = "the Machine's Cluster is paused"
+		reason = "the Machine's Cluster is paused"
 	case contract.IsMoving(c):
-		why = "the Machine's Cluster is being moved to another management cluster"
+		reason = "the Machine's Cluster is being moved to another management cluster"
 	}
-	of[key] = why
-	return why, nil
+	cache[key] = reason
+	return reason, nil
 }
 
 // removeMetadata removes Fairlead's annotations and labels from a Machine or Node. It ignores
 // NotFound errors.
-func (h *Hub) takeOff(ctx context.Context, m *leaves) error {
+func (h *Hub) removeMetadata(ctx context.Context, m *cleanupItem) error {
 	err := retry.RetryOnConflict(retry.DefaultBackoff, func() error {
 		next := m.DeepCopy()
-		if m.kind == lifecycle.Machines && labelled(m.Unstructured) {
+		if m.kind == lifecycle.Machines && ownsNameLabel(m.Unstructured) {
 			labels := maps.Clone(next.GetLabels())
 			delete(labels, lifecycle.NameLabel)
 			next.SetLabels(labels)

@@ -24,7 +24,7 @@ import (
 
 var clusterAPI = schema.GroupVersion{Group: "cluster.x-k8s.io", Version: "v1beta2"}
 
-func ofClusterAPI(kind, name string, annotations map[string]string) *unstructured.Unstructured {
+func clusterAPIObject(kind, name string, annotations map[string]string) *unstructured.Unstructured {
 	u := &unstructured.Unstructured{}
 	u.SetGroupVersionKind(clusterAPI.WithKind(kind))
 	u.SetNamespace("clusters")
@@ -35,11 +35,11 @@ func ofClusterAPI(kind, name string, annotations map[string]string) *unstructure
 }
 
 // withHook adds the deletion hook and state annotations for the LoadBalancer "api".
-func hookedBy(annotations map[string]string) map[string]string {
+func withHook(annotations map[string]string) map[string]string {
 	return lifecycle.Annotate(annotations, "api", lifecycle.Decision{State: lifecycle.Active, Hook: true}, "", false)
 }
 
-func leaveHub(t *testing.T, objects ...client.Object) *Hub {
+func cleanupHub(t *testing.T, objects ...client.Object) *Hub {
 	t.Helper()
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{coordinationv1.AddToScheme, clusterv1.AddToScheme, corev1.AddToScheme} {
@@ -59,7 +59,7 @@ func leaveHub(t *testing.T, objects ...client.Object) *Hub {
 	return &Hub{client: fake.NewClientBuilder().WithScheme(scheme).WithRESTMapper(mapper).WithObjects(objects...).Build(), clock: &clock{}}
 }
 
-func leadership(holder string, ago time.Duration) *coordinationv1.Lease {
+func leaderLease(holder string, ago time.Duration) *coordinationv1.Lease {
 	at := metav1.NewMicroTime(time.Now().Add(-ago))
 	return &coordinationv1.Lease{
 		ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: managerLease},
@@ -67,62 +67,62 @@ func leadership(holder string, ago time.Duration) *coordinationv1.Lease {
 	}
 }
 
-func TestLeave(t *testing.T) {
+func TestManagerCleanup(t *testing.T) {
 	theirs := map[string]string{"example.com/x": "y"}
-	prod := ofClusterAPI("Cluster", "prod", nil)
-	paused := ofClusterAPI("Cluster", "prod", map[string]string{clusterv1.PausedAnnotation: ""})
-	m1, clean := ofClusterAPI("Machine", "m1", hookedBy(theirs)), ofClusterAPI("Machine", "clean", theirs)
-	m2 := ofClusterAPI("Machine", "m2", hookedBy(map[string]string{clusterv1.PausedAnnotation: ""}))
+	prod := clusterAPIObject("Cluster", "prod", nil)
+	paused := clusterAPIObject("Cluster", "prod", map[string]string{clusterv1.PausedAnnotation: ""})
+	m1, clean := clusterAPIObject("Machine", "m1", withHook(theirs)), clusterAPIObject("Machine", "clean", theirs)
+	m2 := clusterAPIObject("Machine", "m2", withHook(map[string]string{clusterv1.PausedAnnotation: ""}))
 	for name, c := range map[string]struct {
-		objects []client.Object
-		options LeaveOptions
-		state   LeaveState
-		want    string // the state of each Machine that had Fairlead metadata
-		says    string
+		objects  []client.Object
+		options  CleanupOptions
+		state    CleanupState
+		want     string // the state of each Machine that had Fairlead metadata
+		wantText string
 	}{
-		"no objects":                       {nil, LeaveOptions{}, LeaveDone, "", "0 Machines"},
-		"already clean":                    {[]client.Object{prod, clean}, LeaveOptions{}, LeaveDone, "", "0 Machines"},
-		"cleans up everything":             {[]client.Object{prod, clean, m1}, LeaveOptions{}, LeaveDone, "m1=Done", "1 Machine"},
-		"Cluster not found":                {[]client.Object{m1}, LeaveOptions{}, LeaveDone, "m1=Done", "1 Machine"},
-		"a dry run":                        {[]client.Object{prod, m1, m2}, LeaveOptions{DryRun: true}, LeavePlanned, "m1=Planned m2=Incomplete", ""},
-		"a Machine is paused":              {[]client.Object{prod, m1, m2}, LeaveOptions{}, LeaveLeft, "m1=Done m2=Incomplete", "clusters/m2: the Machine is paused"},
-		"Cluster paused":                   {[]client.Object{paused, m1}, LeaveOptions{}, LeaveLeft, "m1=Incomplete", "the Machine's Cluster is paused"},
-		"include paused":                   {[]client.Object{paused, m1, m2}, LeaveOptions{Paused: true}, LeaveDone, "m1=Done m2=Done", "2 Machines"},
-		"manager is running":               {[]client.Object{prod, m1, leadership("a", time.Second)}, LeaveOptions{}, LeaveRefused, "", "manager a leads"},
-		"dry run while manager is running": {[]client.Object{prod, m1, leadership("a", time.Second)}, LeaveOptions{DryRun: true}, LeaveRefused, "m1=Planned", "manager a leads"},
-		"force ignores the leader":         {[]client.Object{prod, m1, leadership("a", time.Second)}, LeaveOptions{Force: true}, LeaveDone, "m1=Done", "1 Machine"},
-		"Lease released":                   {[]client.Object{prod, m1, leadership("", time.Second)}, LeaveOptions{}, LeaveDone, "m1=Done", "1 Machine"},
-		"Lease expired":                    {[]client.Object{prod, m1, leadership("a", time.Hour)}, LeaveOptions{}, LeaveDone, "m1=Done", "1 Machine"},
+		"no objects":                       {nil, CleanupOptions{}, CleanupDone, "", "0 Machines"},
+		"already clean":                    {[]client.Object{prod, clean}, CleanupOptions{}, CleanupDone, "", "0 Machines"},
+		"cleans up everything":             {[]client.Object{prod, clean, m1}, CleanupOptions{}, CleanupDone, "m1=Done", "1 Machine"},
+		"Cluster not found":                {[]client.Object{m1}, CleanupOptions{}, CleanupDone, "m1=Done", "1 Machine"},
+		"a dry run":                        {[]client.Object{prod, m1, m2}, CleanupOptions{DryRun: true}, CleanupPlanned, "m1=Planned m2=Incomplete", ""},
+		"a Machine is paused":              {[]client.Object{prod, m1, m2}, CleanupOptions{}, CleanupIncomplete, "m1=Done m2=Incomplete", "clusters/m2: the Machine is paused"},
+		"Cluster paused":                   {[]client.Object{paused, m1}, CleanupOptions{}, CleanupIncomplete, "m1=Incomplete", "the Machine's Cluster is paused"},
+		"include paused":                   {[]client.Object{paused, m1, m2}, CleanupOptions{IncludePaused: true}, CleanupDone, "m1=Done m2=Done", "2 Machines"},
+		"manager is running":               {[]client.Object{prod, m1, leaderLease("a", time.Second)}, CleanupOptions{}, CleanupRejected, "", "manager a leads"},
+		"dry run while manager is running": {[]client.Object{prod, m1, leaderLease("a", time.Second)}, CleanupOptions{DryRun: true}, CleanupRejected, "m1=Planned", "manager a leads"},
+		"force ignores the leader":         {[]client.Object{prod, m1, leaderLease("a", time.Second)}, CleanupOptions{Force: true}, CleanupDone, "m1=Done", "1 Machine"},
+		"Lease released":                   {[]client.Object{prod, m1, leaderLease("", time.Second)}, CleanupOptions{}, CleanupDone, "m1=Done", "1 Machine"},
+		"Lease expired":                    {[]client.Object{prod, m1, leaderLease("a", time.Hour)}, CleanupOptions{}, CleanupDone, "m1=Done", "1 Machine"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var objects []client.Object
 			for _, o := range c.objects {
 				objects = append(objects, o.DeepCopyObject().(client.Object))
 			}
-			h := leaveHub(t, objects...)
-			told := 0
-			l, err := h.Leave(t.Context(), c.options, func(LeaveLine) { told++ })
+			h := cleanupHub(t, objects...)
+			progressCalls := 0
+			l, err := h.Cleanup(t.Context(), c.options, func(CleanupLine) { progressCalls++ })
 			if err != nil {
 				t.Fatal(err)
 			}
 			var got []string
 			for _, m := range l.Machines {
 				got = append(got, m.Name+"="+string(m.State))
-				have := ofClusterAPI("Machine", m.Name, nil)
+				have := clusterAPIObject("Machine", m.Name, nil)
 				if err := h.client.Get(t.Context(), client.ObjectKeyFromObject(have), have); err != nil {
 					t.Fatal(err)
 				}
-				if carries := len(written(lifecycle.Machines, have)) > 0; carries == (m.State == LeaveDone) {
+				if carries := len(managedKeys(lifecycle.Machines, have)) > 0; carries == (m.State == CleanupDone) {
 					t.Errorf("state of %s is %s, but its annotations are %v", m.Name, m.State, have.GetAnnotations())
 				}
 				if m.Name == "m1" && have.GetAnnotations()["example.com/x"] != "y" {
 					t.Errorf("%s lost an unrelated annotation: %v", m.Name, have.GetAnnotations())
 				}
 			}
-			if l.State != c.state || strings.Join(got, " ") != c.want || !strings.Contains(l.Message, c.says) || told != len(got) {
-				t.Errorf("got %s %v %q with %d progress calls, want %s [%s] %q", l.State, got, l.Message, told, c.state, c.want, c.says)
+			if l.State != c.state || strings.Join(got, " ") != c.want || !strings.Contains(l.Message, c.wantText) || progressCalls != len(got) {
+				t.Errorf("got %s %v %q with %d progress calls, want %s [%s] %q", l.State, got, l.Message, progressCalls, c.state, c.want, c.wantText)
 			}
-			if (l.State == LeaveRefused || l.State == LeaveLeft) != (l.Fix != "") {
+			if (l.State == CleanupRejected || l.State == CleanupIncomplete) != (l.Fix != "") {
 				t.Errorf("Fix = %q, want it set only for a failed cleanup", l.Fix)
 			}
 			var text strings.Builder
@@ -134,7 +134,7 @@ func TestLeave(t *testing.T) {
 }
 
 // The name label is removed only if Fairlead is its only field manager.
-func TestLabelOfAManager(t *testing.T) {
+func TestManagedKeysRespectsLabelOwnership(t *testing.T) {
 	for name, c := range map[string]struct {
 		by    []string
 		label bool
@@ -143,7 +143,7 @@ func TestLabelOfAManager(t *testing.T) {
 		"set by the manager": {[]string{kube.FieldManager}, true, true}, "set by a user": {[]string{"kubectl"}, true, false},
 		"both": {[]string{"capi-kubeadmcontrolplane", kube.FieldManager}, true, false}, "no field manager": {nil, true, false}, "none": {nil, false, false},
 	} {
-		m := ofClusterAPI("Machine", "m", nil)
+		m := clusterAPIObject("Machine", "m", nil)
 		if c.label {
 			m.SetLabels(map[string]string{lifecycle.NameLabel: "api"})
 		}
@@ -152,12 +152,12 @@ func TestLabelOfAManager(t *testing.T) {
 			fields = append(fields, metav1.ManagedFieldsEntry{Manager: who, FieldsV1: metav1.NewFieldsV1(`{"f:metadata":{"f:labels":{"f:` + lifecycle.NameLabel + `":{}}}}`)})
 		}
 		m.SetManagedFields(fields)
-		if got := written(lifecycle.Machines, m); (len(got) == 1 && got[0] == labelOf+lifecycle.NameLabel) != c.want || !c.want && len(got) > 0 {
+		if got := managedKeys(lifecycle.Machines, m); (len(got) == 1 && got[0] == labelKeyPrefix+lifecycle.NameLabel) != c.want || !c.want && len(got) > 0 {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
-	m := ofClusterAPI("Machine", "m", hookedBy(nil))
-	if got, want := written(lifecycle.Machines, m), slices.Sorted(maps.Keys(hookedBy(nil))); !slices.Equal(got, want) {
+	m := clusterAPIObject("Machine", "m", withHook(nil))
+	if got, want := managedKeys(lifecycle.Machines, m), slices.Sorted(maps.Keys(withHook(nil))); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-func (l *LeaveLine) String() string {
+func (l *CleanupLine) String() string {
 	if l.Namespace == "" {
 		return "Node " + l.Name
 	}
@@ -15,7 +15,7 @@ func (l *LeaveLine) String() string {
 }
 
 // summary returns a count such as "2 Machines and 1 Node".
-func (l *Leave) all() string {
+func (l *Cleanup) summary() string {
 	nodes := 0
 	for i := range l.Machines {
 		if l.Machines[i].Namespace == "" {
@@ -29,12 +29,12 @@ func (l *Leave) all() string {
 	return out
 }
 
-func (l *LeaveLine) compare(o *LeaveLine) int {
+func (l *CleanupLine) compare(o *CleanupLine) int {
 	return cmp.Or(cmp.Compare(l.Namespace, o.Namespace), cmp.Compare(l.Name, o.Name))
 }
 
 // WriteText prints the plan or result of a cleanup.
-func (l *Leave) WriteText(w io.Writer) error {
+func (l *Cleanup) WriteText(w io.Writer) error {
 	p := &printer{w: w}
 	var rows [][]string
 	for _, m := range l.Machines {
@@ -42,22 +42,22 @@ func (l *Leave) WriteText(w io.Writer) error {
 		if m.Deleting {
 			deleting = "pending"
 		}
-		rows = append(rows, []string{m.Namespace, m.Name, string(m.State), deleting, strings.Join(m.Takes, ", ")})
+		rows = append(rows, []string{m.Namespace, m.Name, string(m.State), deleting, strings.Join(m.RemovedKeys, ", ")})
 	}
 	p.table("NAMESPACE NAME STATE DELETION KEYS", rows)
 	if len(rows) > 0 {
 		p.line("")
 	}
 	switch l.State {
-	case LeavePlanned:
-		p.line("Dry run: would clean up %s.", l.all())
-	case LeaveRefused:
+	case CleanupPlanned:
+		p.line("Dry run: would clean up %s.", l.summary())
+	case CleanupRejected:
 		p.line("✗ Rejected: %s.", l.Message)
 		p.line("  → %s", l.Fix)
-	case LeaveLeft:
+	case CleanupIncomplete:
 		p.line("✗ Cleanup incomplete: %s.", l.Message)
 		p.line("  → %s", l.Fix)
-	case LeaveDone:
+	case CleanupDone:
 		p.line("✓ Done: %s.", l.Message)
 	}
 	return p.err

@@ -44,11 +44,11 @@ func TestDrainOfNodes(t *testing.T) {
 	h := drainHub(t, nil, kube, group, groupOfNodes("green", "n1"), nodeNamed("n1", "blue/api=active,green/api=active"), nodeNamed("n2", "blue/api=active"))
 	one := Targets{Namespace: "blue", Group: group.Name, Target: "n1"}
 	d, err := plan(t, h, one)
-	if err != nil || d.Refuse() || strings.Join(d.Groups, " ") != "blue/api-targets-0 green/api-targets-0" || len(d.Targets) != 2 {
+	if err != nil || d.RejectIfUnsafe() || strings.Join(d.Groups, " ") != "blue/api-targets-0 green/api-targets-0" || len(d.Targets) != 2 {
 		t.Fatalf("%+v, %v", d, err)
 	}
-	if still, err := h.DrainTargets(t.Context(), one, false); still != "" || err != nil {
-		t.Fatal(still, err)
+	if blocker, err := h.DrainTargets(t.Context(), one, false); blocker != "" || err != nil {
+		t.Fatal(blocker, err)
 	}
 	if _, is := nodeOf(t, h, "n1").Annotations[clusterv1.DisabledAnnotation]; !is {
 		t.Error("n1 lacks the disabled annotation")
@@ -58,7 +58,7 @@ func TestDrainOfNodes(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Nanosecond)
 	defer cancel()
-	if err := d.Follow(ctx, h, one, time.Hour, func(*Drain) {}); err != nil {
+	if err := d.Wait(ctx, h, one, time.Hour, func(*Drain) {}); err != nil {
 		t.Error(err)
 	}
 	// Simulate the manager reporting progress in the Node's status annotation.
@@ -73,26 +73,26 @@ func TestDrainOfNodes(t *testing.T) {
 			g := groupOfNodes(namespace, "n1")
 			g.Spec.Targets[0].State = v1alpha1.TargetDraining
 			g.Status = v1alpha1.TargetGroupStatus{
-				Targets:    []v1alpha1.MemberStatus{{Name: "n1", UID: "uid-n1", State: stateDrained}},
+				Targets:    []v1alpha1.TargetStatus{{Name: "n1", UID: "uid-n1", State: stateDrained}},
 				Conditions: []metav1.Condition{{Type: v1alpha1.ConditionHealthy, Status: metav1.ConditionTrue, ObservedGeneration: 1}},
 			}
 			o.TargetGroups = append(o.TargetGroups, g)
 		}
-		if o.Machines, err = h.lookAtMachines(t.Context(), lifecycle.Nodes, "blue"); err != nil {
+		if o.Machines, err = h.listMachines(t.Context(), lifecycle.Nodes, "blue"); err != nil {
 			t.Fatal(err)
 		}
 		return o
 	}
-	d.Judge(out("blue/api=disabled,green/api=disabling"))
+	d.UpdateProgress(out("blue/api=disabled,green/api=disabling"))
 	if d.State != DrainDraining || !strings.Contains(d.Message, "waiting for the manager to confirm removal") {
 		t.Errorf("%s: %s", d.State, d.Message)
 	}
-	d.Judge(out("blue/api=disabled,green/api=disabled"))
+	d.UpdateProgress(out("blue/api=disabled,green/api=disabled"))
 	if d.State != DrainDrained {
 		t.Errorf("%s: %s", d.State, d.Message)
 	}
-	if still, err := h.DrainTargets(t.Context(), one, true); still != "" || err != nil {
-		t.Fatal(still, err)
+	if blocker, err := h.DrainTargets(t.Context(), one, true); blocker != "" || err != nil {
+		t.Fatal(blocker, err)
 	}
 	if _, is := nodeOf(t, h, "n1").Annotations[clusterv1.DisabledAnnotation]; is {
 		t.Error("n1 still has the disabled annotation after undo")
@@ -103,10 +103,10 @@ func TestDrainOfNodes(t *testing.T) {
 }
 
 // The cleanup removes only Fairlead's annotations from Nodes, and works without the Machine CRD.
-func TestLeaveTakesItOffNodes(t *testing.T) {
+func TestCleanupRemovesNodeAnnotations(t *testing.T) {
 	h := drainHub(t, nil, nodeNamed("n1", "blue/api=active,green/api=active"), nodeNamed("n2", "unrelated value"))
-	l, err := h.Leave(t.Context(), LeaveOptions{}, func(LeaveLine) {})
-	if err != nil || l.State != LeaveDone || len(l.Machines) != 1 || l.Machines[0].String() != "Node n1" || l.Message != "cleaned up 0 Machines and 1 Node" {
+	l, err := h.Cleanup(t.Context(), CleanupOptions{}, func(CleanupLine) {})
+	if err != nil || l.State != CleanupDone || len(l.Machines) != 1 || l.Machines[0].String() != "Node n1" || l.Message != "cleaned up 0 Machines and 1 Node" {
 		t.Fatalf("%+v, %v", l, err)
 	}
 	for name, want := range map[string]map[string]string{"n1": {"example.com/x": "y"}, "n2": nodeNamed("n2", "unrelated value").Annotations} {
@@ -114,12 +114,12 @@ func TestLeaveTakesItOffNodes(t *testing.T) {
 			t.Errorf("%s has %v", name, got)
 		}
 	}
-	if l, err := h.Leave(t.Context(), LeaveOptions{}, func(LeaveLine) {}); err != nil || l.State != LeaveDone || !strings.Contains(l.Message, "nothing to clean up") {
+	if l, err := h.Cleanup(t.Context(), CleanupOptions{}, func(CleanupLine) {}); err != nil || l.State != CleanupDone || !strings.Contains(l.Message, "nothing to clean up") {
 		t.Errorf("%+v, %v", l, err)
 	}
 	// Agents never annotate Nodes, so an agent cleanup skips them.
-	h = drainHub(t, served, client.Object(nodeNamed("n1", "blue/api=active")))
-	if l, err := h.Leave(t.Context(), LeaveOptions{Agent: true}, func(LeaveLine) {}); err != nil || len(l.Machines) != 0 {
+	h = drainHub(t, clusterAPIKinds, client.Object(nodeNamed("n1", "blue/api=active")))
+	if l, err := h.Cleanup(t.Context(), CleanupOptions{Agent: true}, func(CleanupLine) {}); err != nil || len(l.Machines) != 0 {
 		t.Errorf("%+v, %v", l, err)
 	}
 }

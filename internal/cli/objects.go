@@ -36,22 +36,24 @@ type Objects struct {
 	Nodes []*corev1.Node
 	// Machines holds the Machines or hub Nodes that ReadMachines loaded. pauseReasons records why any
 	// of those to be drained are paused.
-	Machines []*unstructured.Unstructured
-	still    map[types.UID]string
+	Machines     []*unstructured.Unstructured
+	pauseReasons map[types.UID]string
 	// Events holds the events of the Service and LoadBalancer being explained.
 	Events []*eventsv1.Event
 	// EventsForbidden lists the kinds (Service, LoadBalancer) whose events the user cannot list.
-	EventsHidden []string
+	EventsForbidden []string
 	// HubUID is the UID of the hub's kube-system namespace, or empty if it was not read.
 	HubUID string
 	// Forbidden lists the resources that the user cannot list, such as "proxies".
-	Hidden []string
+	Forbidden []string
 }
 
-func (o *Objects) hidden(resource string) bool { return slices.Contains(o.Hidden, resource) }
+func (o *Objects) isForbidden(resource string) bool { return slices.Contains(o.Forbidden, resource) }
 
 // AnyForbidden reports whether the user lacks permission to list any of the resources.
-func (o *Objects) MayNot(resources ...string) bool { return slices.ContainsFunc(resources, o.hidden) }
+func (o *Objects) AnyForbidden(resources ...string) bool {
+	return slices.ContainsFunc(resources, o.isForbidden)
+}
 
 // tenantOf returns the Tenant that owns a hub namespace, or nil.
 func (o *Objects) tenantOf(namespace string) *v1alpha1.Tenant {
@@ -89,7 +91,7 @@ func (o *Objects) lease(namespace, name string) *coordinationv1.Lease {
 }
 
 // leaseAge returns the time since l was renewed, or false if l is nil or was never renewed.
-func (o *Objects) renewed(l *coordinationv1.Lease) (time.Duration, bool) {
+func (o *Objects) leaseAge(l *coordinationv1.Lease) (time.Duration, bool) {
 	if l == nil || l.Spec.RenewTime == nil {
 		return 0, false
 	}
@@ -98,7 +100,7 @@ func (o *Objects) renewed(l *coordinationv1.Lease) (time.Duration, bool) {
 
 // currentCondition returns the condition of the given type, or nil if it is missing or from another
 // generation.
-func condition(conditions []metav1.Condition, kind string, generation int64) *metav1.Condition {
+func currentCondition(conditions []metav1.Condition, kind string, generation int64) *metav1.Condition {
 	if c := meta.FindStatusCondition(conditions, kind); c != nil && (c.ObservedGeneration == generation || c.ObservedGeneration == 0) {
 		return c
 	}

@@ -27,7 +27,7 @@ const (
 )
 
 // Stage is one step of an Explanation, such as address allocation.
-type Rung struct {
+type Stage struct {
 	Name   string `json:"name"`
 	State  State  `json:"state"`
 	Reason string `json:"reason,omitempty"`
@@ -54,14 +54,14 @@ type Explanation struct {
 	Kind    string `json:"kind"`
 	Subject string `json:"subject"`
 	// Served is true if no stage is broken or waiting.
-	Served bool   `json:"served"`
-	Rungs  []Rung `json:"stages"`
+	Served bool    `json:"served"`
+	Stages []Stage `json:"stages"`
 	// Connections are the test connections of `explain service`.
 	Connections []Connection `json:"connections,omitempty"`
 	// Events holds the latest events of the Service and LoadBalancer, oldest first.
 	Events []EventLine `json:"events,omitempty"`
 	// EventsForbidden lists the objects whose events the user cannot read, as "Kind namespace/name".
-	EventsHidden []string `json:"eventsForbidden,omitempty"`
+	EventsForbidden []string `json:"eventsForbidden,omitempty"`
 	// Now is the hub's time when the objects were read.
 	Now time.Time `json:"now"`
 }
@@ -88,8 +88,8 @@ type EventLine struct {
 	Reason  string `json:"reason"`
 	Message string `json:"message"`
 	// Count is the number of occurrences.
-	Count int32       `json:"count"`
-	Last  metav1.Time `json:"lastSeen"`
+	Count    int32       `json:"count"`
+	LastSeen metav1.Time `json:"lastSeen"`
 }
 
 // Overview is the output of the status command.
@@ -105,7 +105,7 @@ type Overview struct {
 	Pools   []PoolLine         `json:"pools"`
 	Proxies []ProxyLine        `json:"proxies"`
 	// Forbidden lists the resources that the user cannot list.
-	Hidden []string `json:"forbidden,omitempty"`
+	Forbidden []string `json:"forbidden,omitempty"`
 }
 
 // Problem describes an object that needs attention.
@@ -135,7 +135,7 @@ type TenantLine struct {
 	Agent         string `json:"agent"`
 	LoadBalancers int    `json:"loadBalancers"`
 	Addresses     int    `json:"addresses"`
-	Members       string `json:"targets"`
+	Targets       string `json:"targets"`
 }
 
 // LoadBalancerLine summarizes a LoadBalancer for -o wide.
@@ -149,19 +149,19 @@ type LoadBalancerLine struct {
 type PoolLine struct {
 	Name      string `json:"name"`
 	Free      int64  `json:"free"`
-	Granted   int64  `json:"allocated"`
+	Allocated int64  `json:"allocated"`
 	Releasing int64  `json:"releasing"`
 }
 
 // ProxyLine summarizes a Proxy.
 type ProxyLine struct {
-	Name      string `json:"name"`
-	Pool      string `json:"pool"`
-	State     State  `json:"state"`
-	Text      string `json:"text"`
-	Dataplane string `json:"dataplane"`
-	Frontends int32  `json:"frontends"`
-	Through   string `json:"appliedResourceVersion"`
+	Name                   string `json:"name"`
+	Pool                   string `json:"pool"`
+	State                  State  `json:"state"`
+	Text                   string `json:"text"`
+	Dataplane              string `json:"dataplane"`
+	Frontends              int32  `json:"frontends"`
+	AppliedResourceVersion string `json:"appliedResourceVersion"`
 }
 
 // Report is the output of the check command.
@@ -187,39 +187,39 @@ type Check struct {
 }
 
 // Cleanup is the output of the manager cleanup command.
-type Leave struct {
-	State LeaveState `json:"state"`
+type Cleanup struct {
+	State CleanupState `json:"state"`
 	// Machines lists the Machines and Nodes that had Fairlead metadata. Nodes have no namespace.
-	Machines []LeaveLine `json:"machines"`
+	Machines []CleanupLine `json:"machines"`
 	// Message summarizes the result.
 	Message string `json:"message,omitempty"`
 	Fix     string `json:"fix,omitempty"`
 }
 
 // CleanupState is the outcome of a cleanup, overall or for one object.
-type LeaveState string
+type CleanupState string
 
 const (
 	// CleanupPlanned is the result of a dry run.
-	LeavePlanned LeaveState = "Planned"
+	CleanupPlanned CleanupState = "Planned"
 	// CleanupRejected means that nothing was changed because a manager or agent is running.
-	LeaveRefused LeaveState = "Rejected"
+	CleanupRejected CleanupState = "Rejected"
 	// CleanupIncomplete means that some metadata remains.
-	LeaveLeft LeaveState = "Incomplete"
+	CleanupIncomplete CleanupState = "Incomplete"
 	// CleanupDone means that all metadata was removed.
-	LeaveDone LeaveState = "Done"
+	CleanupDone CleanupState = "Done"
 )
 
 // CleanupLine is the cleanup result for one Machine or Node.
-type LeaveLine struct {
+type CleanupLine struct {
 	Namespace string `json:"namespace"`
 	Name      string `json:"name"`
 	// Deleting is true if the object has a deletion timestamp.
-	Deleting bool       `json:"deleting"`
-	State    LeaveState `json:"state"`
+	Deleting bool         `json:"deleting"`
+	State    CleanupState `json:"state"`
 	// RemovedKeys lists the annotation and label keys to remove. Label keys have the prefix "label ".
-	Takes   []string `json:"removedKeys"`
-	Message string   `json:"message,omitempty"`
+	RemovedKeys []string `json:"removedKeys"`
+	Message     string   `json:"message,omitempty"`
 }
 
 // Drain is the output of the drain commands.
@@ -236,11 +236,11 @@ type Drain struct {
 	Message string `json:"message,omitempty"`
 	Fix     string `json:"fix,omitempty"`
 	// tracked identifies the targets that were selected when the drain was planned.
-	marks []mark
+	tracked []trackedTarget
 	// sourceKind is the kind from which the targets are generated, if any. pausedMachines describes
 	// the Machines that cannot be drained now.
-	madeFrom rules.Kind
-	standing []string
+	sourceKind     rules.Kind
+	pausedMachines []string
 }
 
 // DrainState is the progress of a drain.
@@ -250,7 +250,7 @@ const (
 	// DrainPlanned is the result of a dry run.
 	DrainPlanned DrainState = "Planned"
 	// DrainRejected means that a safety check failed and nothing was changed.
-	DrainRefused DrainState = "Rejected"
+	DrainRejected DrainState = "Rejected"
 	// DrainDraining means that at least one proxy has not finished draining.
 	DrainDraining DrainState = "Draining"
 	// DrainDrained means that no proxy has open connections to the targets.
@@ -283,10 +283,10 @@ type DrainLine struct {
 	Before int `json:"before"`
 	After  int `json:"after"`
 	// ShiftedPercent is the share of new connections that move to other targets.
-	MovesPercent int `json:"shiftedPercent"`
+	ShiftedPercent int `json:"shiftedPercent"`
 	// DrainTimeout is how long connections may stay open. It is "0s" if unlimited and empty if
 	// unknown.
-	OpenFor string `json:"drainTimeout,omitempty"`
+	DrainTimeout string `json:"drainTimeout,omitempty"`
 	// unknownReason is set if target health is unknown, which makes After unreliable.
-	doubt string
+	unknownReason string
 }

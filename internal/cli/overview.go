@@ -15,19 +15,19 @@ import (
 
 // Summarize turns the hub's objects into an overview.
 func Summarize(o *Objects) Overview {
-	v := Overview{Hidden: slices.Clone(o.Hidden)}
+	v := Overview{Forbidden: slices.Clone(o.Forbidden)}
 	if ev, dead := managerEvidence(o); dead {
 		v.add(Problem{State: Broken, Object: "manager", Message: ev.Text + "; check that the manager is running"})
 	}
-	v.proxies(o)
-	v.pools(o)
-	v.classes(o)
-	v.loadBalancers(o)
-	v.tenants(o)
-	v.targetGroups(o)
-	v.addresses(o)
+	v.addProxies(o)
+	v.addPools(o)
+	v.addClasses(o)
+	v.addLoadBalancers(o)
+	v.addTenants(o)
+	v.addTargetGroups(o)
+	v.addAddresses(o)
 	slices.SortStableFunc(v.Problems, func(a, b Problem) int { return cmp.Compare(rank(a.State), rank(b.State)) })
-	v.Healthy = len(v.Problems) == 0 || !v.Problems[0].State.bad()
+	v.Healthy = len(v.Problems) == 0 || !v.Problems[0].State.isFailing()
 	return v
 }
 
@@ -40,12 +40,12 @@ func (v *Overview) addCondition(object string, c *metav1.Condition, want metav1.
 	}
 }
 
-func (v *Overview) proxies(o *Objects) {
-	if o.hidden("proxies") || o.hidden("leases") {
+func (v *Overview) addProxies(o *Objects) {
+	if o.isForbidden("proxies") || o.isForbidden("leases") {
 		return
 	}
 	live := 0
-	for _, x := range views(o, "") {
+	for _, x := range proxyViews(o, "") {
 		i := slices.IndexFunc(o.Proxies, func(p *v1alpha1.Proxy) bool { return p.Name == x.Name })
 		p := o.Proxies[i]
 		state, text, since := proxyState(o, x)
@@ -57,7 +57,7 @@ func (v *Overview) proxies(o *Objects) {
 		}
 		v.Proxies = append(v.Proxies, ProxyLine{
 			Name: x.Name, Pool: x.Pool, State: state, Text: text, Dataplane: p.Status.Dataplane, Frontends: p.Status.Frontends,
-			Through: p.Status.AppliedResourceVersions[ack.LoadBalancers],
+			AppliedResourceVersion: p.Status.AppliedResourceVersions[ack.LoadBalancers],
 		})
 	}
 	if live == 0 {
@@ -65,26 +65,26 @@ func (v *Overview) proxies(o *Objects) {
 	}
 }
 
-func (v *Overview) pools(o *Objects) {
+func (v *Overview) addPools(o *Objects) {
 	for _, p := range o.Pools {
-		v.Pools = append(v.Pools, PoolLine{p.Name, p.Status.Free, p.Status.Granted, p.Status.Releasing})
-		c := condition(p.Status.Conditions, v1alpha1.ConditionReady, p.Generation)
+		v.Pools = append(v.Pools, PoolLine{p.Name, p.Status.Free, p.Status.Allocated, p.Status.Releasing})
+		c := currentCondition(p.Status.Conditions, v1alpha1.ConditionReady, p.Generation)
 		v.addCondition("AddressPool "+p.Name, c, metav1.ConditionTrue, Broken)
 		if c != nil && c.Status == metav1.ConditionTrue && p.Status.Free == 0 {
 			v.add(Problem{State: Warning, Object: "AddressPool " + p.Name, Reason: clusterv1.ReasonPoolExhausted,
-				Message: fmt.Sprintf("no free addresses (%d allocated, %d being released)", p.Status.Granted, p.Status.Releasing)})
+				Message: fmt.Sprintf("no free addresses (%d allocated, %d being released)", p.Status.Allocated, p.Status.Releasing)})
 		}
 	}
 	slices.SortFunc(v.Pools, func(a, b PoolLine) int { return cmp.Compare(a.Name, b.Name) })
 }
 
-func (v *Overview) classes(o *Objects) {
+func (v *Overview) addClasses(o *Objects) {
 	for _, c := range o.Classes {
-		v.addCondition("LoadBalancerClass "+c.Name, condition(c.Status.Conditions, v1alpha1.ConditionAccepted, c.Generation), metav1.ConditionTrue, Broken)
+		v.addCondition("LoadBalancerClass "+c.Name, currentCondition(c.Status.Conditions, v1alpha1.ConditionAccepted, c.Generation), metav1.ConditionTrue, Broken)
 	}
 }
 
-func (v *Overview) loadBalancers(o *Objects) {
+func (v *Overview) addLoadBalancers(o *Objects) {
 	for _, l := range o.LoadBalancers {
 		v.Totals.Total++
 		object := fmt.Sprintf("LoadBalancer %s/%s", l.Namespace, l.Name)
@@ -93,8 +93,8 @@ func (v *Overview) loadBalancers(o *Objects) {
 			line.Address = a.Value
 			break
 		}
-		ready := condition(l.Status.Conditions, clusterv1.ConditionReady, l.Generation)
-		switch degraded := condition(l.Status.Conditions, clusterv1.ConditionDegraded, l.Generation); {
+		ready := currentCondition(l.Status.Conditions, clusterv1.ConditionReady, l.Generation)
+		switch degraded := currentCondition(l.Status.Conditions, clusterv1.ConditionDegraded, l.Generation); {
 		case l.DeletionTimestamp != nil:
 			v.Totals.Deleting++
 			line.State, line.Reason = Waiting, clusterv1.ReasonDeleting
@@ -130,7 +130,7 @@ func (v *Overview) loadBalancers(o *Objects) {
 	})
 }
 
-func (v *Overview) tenants(o *Objects) {
+func (v *Overview) addTenants(o *Objects) {
 	lbs, targets, active, addresses := map[string]int{}, map[string]int{}, map[string]int{}, map[string]int{}
 	for _, l := range o.LoadBalancers {
 		lbs[l.Namespace]++
@@ -142,7 +142,7 @@ func (v *Overview) tenants(o *Objects) {
 	for _, a := range o.Addresses {
 		namespaces := map[string]bool{}
 		for _, h := range a.Spec.Holders {
-			if a.Spec.Phase == v1alpha1.AddressGranted && !namespaces[h.Namespace] {
+			if a.Spec.Phase == v1alpha1.AddressAllocated && !namespaces[h.Namespace] {
 				namespaces[h.Namespace] = true
 				addresses[h.Namespace]++
 			}
@@ -155,14 +155,14 @@ func (v *Overview) tenants(o *Objects) {
 			Name: t.Name, Namespace: n,
 			Ready:         statusOf(t.Status.Conditions, v1alpha1.ConditionReady),
 			Agent:         statusOf(t.Status.Conditions, v1alpha1.ConditionAgentConnected),
-			LoadBalancers: lbs[n], Addresses: addresses[n], Members: fmt.Sprintf("%d/%d", active[n], targets[n]),
+			LoadBalancers: lbs[n], Addresses: addresses[n], Targets: fmt.Sprintf("%d/%d", active[n], targets[n]),
 		})
 		if t.Spec.Suspend {
 			v.add(Problem{State: Warning, Object: object, Reason: clusterv1.ReasonSuspended, Message: "the Tenant is suspended, so its load balancers are not served"})
 			continue
 		}
-		v.addCondition(object, condition(t.Status.Conditions, v1alpha1.ConditionReady, t.Generation), metav1.ConditionTrue, Broken)
-		v.addCondition(object, condition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation), metav1.ConditionTrue, Warning)
+		v.addCondition(object, currentCondition(t.Status.Conditions, v1alpha1.ConditionReady, t.Generation), metav1.ConditionTrue, Broken)
+		v.addCondition(object, currentCondition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation), metav1.ConditionTrue, Warning)
 	}
 	slices.SortFunc(v.Tenants, func(a, b TenantLine) int { return cmp.Compare(a.Name, b.Name) })
 }
@@ -174,11 +174,11 @@ func statusOf(conditions []metav1.Condition, kind string) string {
 	return string(metav1.ConditionUnknown)
 }
 
-func (v *Overview) targetGroups(o *Objects) {
+func (v *Overview) addTargetGroups(o *Objects) {
 	admitted := map[string]translate.Admission{} // by namespace
 	for _, g := range o.TargetGroups {
-		admission, judged := admitted[g.Namespace]
-		if !judged {
+		admission, evaluated := admitted[g.Namespace]
+		if !evaluated {
 			admission = o.admission(g.Namespace)
 			admitted[g.Namespace] = admission
 		}
@@ -187,21 +187,21 @@ func (v *Overview) targetGroups(o *Objects) {
 			v.add(Problem{State: Warning, Object: object, Reason: p.Reason, Message: p.Field + ": " + p.Message})
 			break
 		}
-		unhealthy := condition(g.Status.Conditions, v1alpha1.ConditionHealthy, g.Generation)
+		unhealthy := currentCondition(g.Status.Conditions, v1alpha1.ConditionHealthy, g.Generation)
 		v.addCondition(object, unhealthy, metav1.ConditionTrue, Warning)
 	}
 }
 
 // slowReleaseThreshold is how long an address release may take before status reports it.
-const slowRelease = silence
+const slowReleaseThreshold = leaseTimeout
 
-func (v *Overview) addresses(o *Objects) {
+func (v *Overview) addAddresses(o *Objects) {
 	for _, a := range o.Addresses {
-		if a.Spec.Phase != v1alpha1.AddressReleasing || a.Spec.ReleasingSince == nil || o.Now.Sub(a.Spec.ReleasingSince.Time) < slowRelease {
+		if a.Spec.Phase != v1alpha1.AddressReleasing || a.Spec.ReleasingSince == nil || o.Now.Sub(a.Spec.ReleasingSince.Time) < slowReleaseThreshold {
 			continue
 		}
-		if who := against(o, a); who != "" {
-			v.add(Problem{State: Warning, Object: "Address " + a.Name, Reason: clusterv1.ReasonReleaseBlocked, Message: "the release is delayed" + who, Since: a.Spec.ReleasingSince})
+		if blockers := describeReleaseBlockers(o, a); blockers != "" {
+			v.add(Problem{State: Warning, Object: "Address " + a.Name, Reason: clusterv1.ReasonReleaseBlocked, Message: "the release is delayed" + blockers, Since: a.Spec.ReleasingSince})
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // maxListedProblems is the maximum number of problems in the text output.
-const shownProblems = 30
+const maxListedProblems = 30
 
 // Width selects the level of detail in an Overview's text output.
 type Width int
@@ -28,7 +28,7 @@ func (v *Overview) WriteText(w io.Writer, now time.Time, width Width) error {
 		p.line("No problems.")
 	}
 	for i, x := range v.Problems {
-		if i == shownProblems {
+		if i == maxListedProblems {
 			p.line("  and %d more; use -o json to list all", len(v.Problems)-i)
 			break
 		}
@@ -36,33 +36,33 @@ func (v *Overview) WriteText(w io.Writer, now time.Time, width Width) error {
 		if x.Reason != "" {
 			text = x.Reason + ": " + x.Message
 		}
-		p.line("%s %s: %s%s", x.State.Sign(), x.Object, text, (&Explanation{Now: now}).since(x.State, x.Since))
+		p.line("%s %s: %s%s", x.State.Symbol(), x.Object, text, (&Explanation{Now: now}).since(x.State, x.Since))
 	}
 	p.line("")
 	t := v.Totals
 	p.line("LoadBalancers: %d, %d ready (%d degraded), %d waiting, %d not ready, %d being deleted", t.Total, t.Ready, t.Degraded, t.Waiting, t.NotReady, t.Deleting)
 	var tenants, pools, proxies, lbs [][]string
 	for _, x := range v.Tenants {
-		tenants = append(tenants, []string{x.Name, x.Namespace, x.Ready, x.Agent, fmt.Sprint(x.LoadBalancers), fmt.Sprint(x.Addresses), x.Members})
+		tenants = append(tenants, []string{x.Name, x.Namespace, x.Ready, x.Agent, fmt.Sprint(x.LoadBalancers), fmt.Sprint(x.Addresses), x.Targets})
 	}
 	for _, x := range v.Pools {
-		pools = append(pools, []string{x.Name, fmt.Sprint(x.Free), fmt.Sprint(x.Granted), fmt.Sprint(x.Releasing)})
+		pools = append(pools, []string{x.Name, fmt.Sprint(x.Free), fmt.Sprint(x.Allocated), fmt.Sprint(x.Releasing)})
 	}
 	for _, x := range v.Proxies {
-		proxies = append(proxies, []string{x.Name, x.Pool, x.State.Sign() + " " + x.Text, x.Dataplane, fmt.Sprint(x.Frontends), x.Through})
+		proxies = append(proxies, []string{x.Name, x.Pool, x.State.Symbol() + " " + x.Text, x.Dataplane, fmt.Sprint(x.Frontends), x.AppliedResourceVersion})
 	}
 	p.table("TENANT NAMESPACE READY AGENT LOADBALANCERS ADDRESSES TARGETS", tenants)
 	p.table("POOL FREE ALLOCATED RELEASING", pools)
 	p.table("PROXY POOL STATE DATAPLANE FRONTENDS APPLIED", proxies)
 	if width == Wide {
 		for _, x := range v.Lines {
-			lbs = append(lbs, []string{x.Namespace, x.Name, x.State.Sign(), x.Address, x.Class, x.Origin, x.Reason})
+			lbs = append(lbs, []string{x.Namespace, x.Name, x.State.Symbol(), x.Address, x.Class, x.Origin, x.Reason})
 		}
 		p.table("NAMESPACE LOADBALANCER STATE ADDRESS CLASS ORIGIN REASON", lbs)
 	}
-	if len(v.Hidden) > 0 {
+	if len(v.Forbidden) > 0 {
 		p.line("")
-		p.line("No permission to list: %s", strings.Join(v.Hidden, ", "))
+		p.line("No permission to list: %s", strings.Join(v.Forbidden, ", "))
 	}
 	return p.err
 }
@@ -78,7 +78,7 @@ func (p *printer) table(head string, rows [][]string) {
 	fmt.Fprintln(w, strings.ReplaceAll(head, " ", "\t"))
 	for _, r := range rows {
 		for i := range r {
-			if r[i] = plain(r[i]); r[i] == "" {
+			if r[i] = escapeUnprintable(r[i]); r[i] == "" {
 				r[i] = "-"
 			}
 		}

@@ -14,27 +14,27 @@ import (
 
 const (
 	managerLease = v1alpha1.ManagerLease
-	silence      = ack.Silence
+	leaseTimeout = ack.LeaseTimeout
 )
 
 // proxyViews returns the acknowledgement state of the proxies in a pool, sorted by name. An empty
 // pool selects all proxies.
-func views(o *Objects, pool string) []*ack.Proxy {
+func proxyViews(o *Objects, pool string) []*ack.Proxy {
 	var out []*ack.Proxy
 	for _, p := range o.Proxies {
 		if pool == "" || p.Spec.Pool == pool {
-			out = append(out, view(o, p))
+			out = append(out, proxyView(o, p))
 		}
 	}
 	slices.SortFunc(out, func(a, b *ack.Proxy) int { return cmp.Compare(a.Name, b.Name) })
 	return out
 }
 
-func view(o *Objects, p *v1alpha1.Proxy) *ack.Proxy {
+func proxyView(o *Objects, p *v1alpha1.Proxy) *ack.Proxy {
 	lease := o.lease(v1alpha1.SystemNamespace, p.Name)
-	ago, ok := o.renewed(lease)
+	ago, ok := o.leaseAge(lease)
 	// The CLI reads ProxyReports after Proxies, so the reports are current.
-	observed := ack.Observation{Live: ok && ago < silence, Renewed: true, ReportsCurrent: true, Reports: map[string]*v1alpha1.ProxyReport{}}
+	observed := ack.Observation{Live: ok && ago < leaseTimeout, Renewed: true, ReportsCurrent: true, Reports: map[string]*v1alpha1.ProxyReport{}}
 	if lease != nil {
 		observed.Lease, _ = ack.ParseLease(lease.Annotations) // An invalid Lease acknowledges nothing.
 	}
@@ -50,48 +50,48 @@ func view(o *Objects, p *v1alpha1.Proxy) *ack.Proxy {
 func proxyState(o *Objects, v *ack.Proxy) (State, string, *metav1.Time) {
 	i := slices.IndexFunc(o.Proxies, func(p *v1alpha1.Proxy) bool { return p.Name == v.Name })
 	p, lease := o.Proxies[i], o.lease(v1alpha1.SystemNamespace, v.Name)
-	ago, renewed := o.renewed(lease)
+	ago, renewed := o.leaseAge(lease)
 	switch {
 	case p.Spec.Fenced != nil:
 		return Skipped, fmt.Sprintf("fenced by %s: %s", p.Spec.Fenced.By, p.Spec.Fenced.Reason), nil
-	case p.Status.Phase == v1alpha1.ProxyLeft:
+	case p.Status.Phase == v1alpha1.ProxyDecommissioned:
 		return Skipped, "decommissioned", nil
 	case !renewed:
 		return Broken, "unreachable: Lease never renewed", nil
 	case !v.Live:
-		return Broken, fmt.Sprintf("unreachable: Lease last renewed %s ago", short(ago)), &metav1.Time{Time: lease.Spec.RenewTime.Time}
-	case frozen(p) != nil:
-		c := frozen(p)
+		return Broken, fmt.Sprintf("unreachable: Lease last renewed %s ago", formatDuration(ago)), &metav1.Time{Time: lease.Spec.RenewTime.Time}
+	case frozenCondition(p) != nil:
+		c := frozenCondition(p)
 		return Warning, fmt.Sprintf("frozen in epoch %d: %s: %s", p.Status.Epoch, c.Reason, c.Message), &c.LastTransitionTime
-	case !v.Reported && leaving(p):
+	case !v.Reported && isDecommissioning(p):
 		return Waiting, "decommissioning: draining open connections", nil
 	case !v.Reported:
 		return Waiting, "starting: no configuration applied yet", nil
 	}
-	if c := condition(p.Status.Conditions, v1alpha1.ConditionReady, 0); c != nil && c.Status != metav1.ConditionTrue {
+	if c := currentCondition(p.Status.Conditions, v1alpha1.ConditionReady, 0); c != nil && c.Status != metav1.ConditionTrue {
 		return Broken, c.Reason + ": " + c.Message, &c.LastTransitionTime
 	}
-	return OK, fmt.Sprintf("live (Lease renewed %s ago)", short(ago)), nil
+	return OK, fmt.Sprintf("live (Lease renewed %s ago)", formatDuration(ago)), nil
 }
 
 // frozenCondition returns the HubChanged condition if it is true, and nil otherwise. After a hub
 // restore or replacement, a frozen proxy serves its last known configuration.
-func frozen(p *v1alpha1.Proxy) *metav1.Condition {
-	if c := condition(p.Status.Conditions, v1alpha1.ConditionHubChanged, 0); c != nil && c.Status == metav1.ConditionTrue {
+func frozenCondition(p *v1alpha1.Proxy) *metav1.Condition {
+	if c := currentCondition(p.Status.Conditions, v1alpha1.ConditionHubChanged, 0); c != nil && c.Status == metav1.ConditionTrue {
 		return c
 	}
 	return nil
 }
 
-func leaving(p *v1alpha1.Proxy) bool {
-	c := condition(p.Status.Conditions, v1alpha1.ConditionReady, 0)
+func isDecommissioning(p *v1alpha1.Proxy) bool {
+	c := currentCondition(p.Status.Conditions, v1alpha1.ConditionReady, 0)
 	return c != nil && c.Reason == "Decommissioning"
 }
 
 // programmedStage reports the Programmed condition of l and its current state on each proxy.
-func programmedRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
-	r := Rung{Name: "programmed", State: Waiting, Reason: clusterv1.ReasonPending, Message: fmt.Sprintf("the manager has not reconciled generation %d yet", l.Generation)}
-	c := condition(l.Status.Conditions, clusterv1.ConditionProgrammed, l.Generation)
+func programmedStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
+	r := Stage{Name: "programmed", State: Waiting, Reason: clusterv1.ReasonPending, Message: fmt.Sprintf("the manager has not reconciled generation %d yet", l.Generation)}
+	c := currentCondition(l.Status.Conditions, clusterv1.ConditionProgrammed, l.Generation)
 	if c != nil {
 		r.fromCondition(c, Broken)
 		if c.Status != metav1.ConditionTrue && (c.Reason == clusterv1.ReasonPending || c.Reason == clusterv1.ReasonWaitingForProxies) {
@@ -102,7 +102,7 @@ func programmedRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	}
 	if r.State == OK {
 		r.Message = o.describeBackend(l).Programmed
-		if d := condition(l.Status.Conditions, clusterv1.ConditionDegraded, l.Generation); d != nil && d.Status == metav1.ConditionTrue &&
+		if d := currentCondition(l.Status.Conditions, clusterv1.ConditionDegraded, l.Generation); d != nil && d.Status == metav1.ConditionTrue &&
 			(d.Reason == clusterv1.ReasonPartiallyServed || d.Reason == clusterv1.ReasonNotServed) {
 			r.State, r.Reason, r.Message, r.Since = Broken, d.Reason, d.Message, &d.LastTransitionTime
 		}
@@ -114,21 +114,21 @@ func programmedRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	if o.backendOf(l).Delegated {
 		return r
 	}
-	if o.hidden("proxies") || o.hidden("loadbalancerclasses") || o.hidden("leases") {
+	if o.isForbidden("proxies") || o.isForbidden("loadbalancerclasses") || o.isForbidden("leases") {
 		r.Evidence = append(r.Evidence, Evidence{State: Skipped, Text: "no permission to read proxy status"})
 		return r
 	}
 	if class == nil || class.Spec.Proxy == nil {
 		return r
 	}
-	serving, silent := 0, 0
-	for _, v := range views(o, class.Spec.Proxy.Pool) {
+	serving, unreachable := 0, 0
+	for _, v := range proxyViews(o, class.Spec.Proxy.Pool) {
 		e := proxyEvidence(o, l, v, r.State == OK || c != nil && c.Status == metav1.ConditionTrue)
 		switch {
 		case e.State == OK, e.State == Warning:
 			serving++
-		case !v.Live && !v.Out:
-			silent++
+		case !v.Live && !v.OutOfService:
+			unreachable++
 		}
 		r.Evidence = append(r.Evidence, e)
 	}
@@ -136,9 +136,9 @@ func programmedRung(o *Objects, l *clusterv1.LoadBalancer) Rung {
 	case r.State == OK && serving == 0:
 		// Programmed stays true when proxies fail later, so override it with their current state.
 		r.State, r.Reason, r.Message, r.Since = Broken, clusterv1.ReasonNoProxies, "the LoadBalancer was programmed, but no live proxy serves it now", nil
-	case r.State == OK && silent > 0:
+	case r.State == OK && unreachable > 0:
 		r.State, r.Reason, r.Since = Warning, "", nil
-		r.Message = fmt.Sprintf("%s, %d unreachable", onProxies(serving), silent)
+		r.Message = fmt.Sprintf("%s, %d unreachable", onProxies(serving), unreachable)
 	case r.State == OK:
 		r.Message = onProxies(serving)
 	}
@@ -164,44 +164,44 @@ func onProxies(n int) string {
 
 // proxyEvidence reports the state of l on one proxy. programmed is true if the manager has
 // confirmed that all live proxies applied l.
-func proxyEvidence(o *Objects, l *clusterv1.LoadBalancer, v *ack.Proxy, believed bool) Evidence {
+func proxyEvidence(o *Objects, l *clusterv1.LoadBalancer, v *ack.Proxy, programmed bool) Evidence {
 	state, text, since := proxyState(o, v)
 	if state != OK {
 		return Evidence{State: state, Text: v.Name + ": " + text, Since: since}
 	}
 	if report := v.Reports[l.Namespace]; report != nil {
-		for _, f := range report.Refused {
+		for _, f := range report.Rejected {
 			if f.LoadBalancer == l.Name {
 				return Evidence{State: Broken, Text: fmt.Sprintf("%s: rejected %s: %s: %s", v.Name, portName(&f), f.Problem.Reason, f.Problem.Message)}
 			}
 		}
 	}
-	if believed {
+	if programmed {
 		return Evidence{State: OK, Text: v.Name + ": serving, " + text}
 	}
 	version, err := ack.ParseVersion(l.ResourceVersion)
-	if err == nil && v.Through[ack.LoadBalancers] >= version {
-		return Evidence{State: OK, Text: fmt.Sprintf("%s: applied resource version %d, the LoadBalancer is at %d", v.Name, v.Through[ack.LoadBalancers], version)}
+	if err == nil && v.Applied[ack.LoadBalancers] >= version {
+		return Evidence{State: OK, Text: fmt.Sprintf("%s: applied resource version %d, the LoadBalancer is at %d", v.Name, v.Applied[ack.LoadBalancers], version)}
 	}
-	return Evidence{State: Waiting, Text: fmt.Sprintf("%s: applied resource version %d, the LoadBalancer is at %s", v.Name, v.Through[ack.LoadBalancers], l.ResourceVersion)}
+	return Evidence{State: Waiting, Text: fmt.Sprintf("%s: applied resource version %d, the LoadBalancer is at %s", v.Name, v.Applied[ack.LoadBalancers], l.ResourceVersion)}
 }
 
 // describeReleaseBlockers returns a message suffix that names the proxies blocking the release of
 // a, or "" if none are known.
-func against(o *Objects, a *v1alpha1.Address) string {
-	if o.hidden("proxies") || o.hidden("leases") {
+func describeReleaseBlockers(o *Objects, a *v1alpha1.Address) string {
+	if o.isForbidden("proxies") || o.isForbidden("leases") {
 		return ""
 	}
-	waiting := releaseBlockers(o, a, views(o, a.Spec.ProxyPool)...)
+	waiting := releaseBlockers(o, a, proxyViews(o, a.Spec.ProxyPool)...)
 	for i := range waiting {
-		if waiting[i].Silent {
-			waiting[i].Why = "is unreachable"
+		if waiting[i].Unreachable {
+			waiting[i].Reason = "is unreachable"
 		}
 	}
 	if len(waiting) == 0 {
 		return ""
 	}
-	return ", waiting for proxies: " + ack.Names(waiting)
+	return ", waiting for proxies: " + ack.FormatWaiting(waiting)
 }
 
 // releaseBlockers returns the proxies that have not confirmed the release of an address. The CLI
@@ -209,11 +209,11 @@ func against(o *Objects, a *v1alpha1.Address) string {
 func releaseBlockers(o *Objects, a *v1alpha1.Address, proxies ...*ack.Proxy) []ack.Waiting {
 	release := ack.Release{Name: a.Name, UID: string(a.UID)}
 	release.Version, _ = ack.ParseVersion(a.ResourceVersion) // Without a version, the reports decide.
-	release.IgnoreSilent = slices.ContainsFunc(o.Pools, func(p *v1alpha1.AddressPool) bool {
-		return p.Name == a.Spec.Pool && p.Spec.OnSilentProxy == kube.SilentRelease
+	release.IgnoreUnreachable = slices.ContainsFunc(o.Pools, func(p *v1alpha1.AddressPool) bool {
+		return p.Name == a.Spec.Pool && p.Spec.UnreachableProxyPolicy == kube.UnreachableProxyRelease
 	})
 	for _, h := range a.Spec.Holders {
 		release.Namespaces = append(release.Namespaces, h.Namespace)
 	}
-	return ack.JudgeReleased(release, proxies)
+	return ack.PendingRelease(release, proxies)
 }

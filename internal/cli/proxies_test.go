@@ -11,36 +11,36 @@ import (
 )
 
 // A decommissioning proxy and a starting proxy have the same phase but different descriptions.
-func TestAProxyThatLeaves(t *testing.T) {
-	for reason, says := range map[string]string{"Decommissioning": "decommissioning", "Starting": "starting"} {
+func TestProxyStateDecommissioning(t *testing.T) {
+	for reason, wantText := range map[string]string{"Decommissioning": "decommissioning", "Starting": "starting"} {
 		now := time.Now()
 		renewed := metav1.NewMicroTime(now)
 		p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "edge-1"}, Status: v1alpha1.ProxyStatus{
-			Boot: "b", Phase: v1alpha1.ProxyStarting,
+			InstanceID: "b", Phase: v1alpha1.ProxyStarting,
 			Conditions: []metav1.Condition{{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse, Reason: reason}},
 		}}
 		o := &Objects{Now: now, Proxies: []*v1alpha1.Proxy{p}, Leases: []*coordinationv1.Lease{{
 			ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: "edge-1"}, Spec: coordinationv1.LeaseSpec{RenewTime: &renewed},
 		}}}
-		if state, text, _ := proxyState(o, view(o, p)); state != Waiting || !strings.HasPrefix(text, says) {
+		if state, text, _ := proxyState(o, proxyView(o, p)); state != Waiting || !strings.HasPrefix(text, wantText) {
 			t.Errorf("%s: %v, %s", reason, state, text)
 		}
 	}
 }
 
 // A frozen proxy keeps serving, so it is reported as a warning with the reason.
-func TestAProxyWhoseHubChanged(t *testing.T) {
-	for value, says := range map[metav1.ConditionStatus]string{metav1.ConditionTrue: "frozen in epoch 3: HubRestored: restored from backup", metav1.ConditionFalse: "live"} {
+func TestProxyStateFrozen(t *testing.T) {
+	for value, wantText := range map[metav1.ConditionStatus]string{metav1.ConditionTrue: "frozen in epoch 3: HubRestored: restored from backup", metav1.ConditionFalse: "live"} {
 		now := time.Now()
 		renewed := metav1.NewMicroTime(now)
 		p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "edge-1"}, Status: v1alpha1.ProxyStatus{
-			Boot: "b", Phase: v1alpha1.ProxyServing, Epoch: 3,
+			InstanceID: "b", Phase: v1alpha1.ProxyServing, Epoch: 3,
 			Conditions: []metav1.Condition{{Type: v1alpha1.ConditionHubChanged, Status: value, Reason: v1alpha1.ReasonHubRestored, Message: "restored from backup"}},
 		}}
 		o := &Objects{Now: now, Proxies: []*v1alpha1.Proxy{p}, Leases: []*coordinationv1.Lease{{
 			ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: "edge-1"}, Spec: coordinationv1.LeaseSpec{RenewTime: &renewed},
 		}}}
-		if state, text, _ := proxyState(o, view(o, p)); (state == Warning) != (value == metav1.ConditionTrue) || !strings.HasPrefix(text, says) {
+		if state, text, _ := proxyState(o, proxyView(o, p)); (state == Warning) != (value == metav1.ConditionTrue) || !strings.HasPrefix(text, wantText) {
 			t.Errorf("%s: %v, %s", value, state, text)
 		}
 	}
@@ -48,13 +48,13 @@ func TestAProxyWhoseHubChanged(t *testing.T) {
 
 func TestReleaseCountsLeaseOnlyWithMatchingSequence(t *testing.T) {
 	for sequence, wantBlocked := range map[string]bool{"1": true, "2": false, "3": true, "invalid": true} {
-		p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "edge-1"}, Status: v1alpha1.ProxyStatus{Boot: "b", Phase: v1alpha1.ProxyServing, Seq: 2}}
+		p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "edge-1"}, Status: v1alpha1.ProxyStatus{InstanceID: "b", Phase: v1alpha1.ProxyServing, Sequence: 2}}
 		o := &Objects{Leases: []*coordinationv1.Lease{{ObjectMeta: metav1.ObjectMeta{
 			Namespace: v1alpha1.SystemNamespace, Name: p.Name,
-			Annotations: map[string]string{v1alpha1.AnnotationBoot: "b", v1alpha1.AnnotationSeq: sequence, v1alpha1.AnnotationAppliedResourceVersions: `{"addresses":"7"}`},
+			Annotations: map[string]string{v1alpha1.AnnotationInstanceID: "b", v1alpha1.AnnotationSequence: sequence, v1alpha1.AnnotationAppliedResourceVersions: `{"addresses":"7"}`},
 		}}}}
 		a := &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{ResourceVersion: "7"}}
-		if got := releaseBlockers(o, a, view(o, p)); (len(got) > 0) != wantBlocked {
+		if got := releaseBlockers(o, a, proxyView(o, p)); (len(got) > 0) != wantBlocked {
 			t.Errorf("sequence %s: blockers = %v, want blocked = %t", sequence, got, wantBlocked)
 		}
 	}

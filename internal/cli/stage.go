@@ -3,11 +3,11 @@ package cli
 import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 // Symbol returns the character that represents s in text output.
-func (s State) Sign() string {
+func (s State) Symbol() string {
 	return map[State]string{OK: "✓", Warning: "!", Waiting: "…", Broken: "✗", Skipped: "–"}[s]
 }
 
-func (s State) bad() bool { return s == Broken || s == Waiting }
+func (s State) isFailing() bool { return s == Broken || s == Waiting }
 
 // rank orders states by severity. Lower is more severe.
 func rank(s State) int {
@@ -24,9 +24,9 @@ func worse(a, b State) State {
 // conclude sets e.Served and keeps a suggested fix only on the first failing stage.
 func (e *Explanation) conclude() {
 	e.Served = true
-	for i := range e.Rungs {
-		r := &e.Rungs[i]
-		if !r.State.bad() {
+	for i := range e.Stages {
+		r := &e.Stages[i]
+		if !r.State.isFailing() {
 			continue
 		}
 		if e.Served {
@@ -41,17 +41,17 @@ func (e *Explanation) conclude() {
 }
 
 // FirstFailure returns the first broken or waiting stage, or nil.
-func (e *Explanation) First() *Rung {
-	for i := range e.Rungs {
-		if e.Rungs[i].State.bad() {
-			return &e.Rungs[i]
+func (e *Explanation) FirstFailure() *Stage {
+	for i := range e.Stages {
+		if e.Stages[i].State.isFailing() {
+			return &e.Stages[i]
 		}
 	}
 	return nil
 }
 
 // fromCondition copies c into r. The state is OK if c is true, and failureState otherwise.
-func (r *Rung) fromCondition(c *metav1.Condition, bad State) {
+func (r *Stage) fromCondition(c *metav1.Condition, failureState State) {
 	r.Reason, r.Message = c.Reason, c.Message
 	if !c.LastTransitionTime.IsZero() {
 		r.Since = &c.LastTransitionTime
@@ -59,6 +59,6 @@ func (r *Rung) fromCondition(c *metav1.Condition, bad State) {
 	if c.Status == metav1.ConditionTrue {
 		r.State = OK
 	} else {
-		r.State = bad
+		r.State = failureState
 	}
 }

@@ -50,13 +50,13 @@ func (t *Tenant) ReadNode(ctx context.Context, name string, o *Objects) error {
 	return err
 }
 
-func (t *Tenant) read(ctx context.Context, key types.NamespacedName, into client.Object, what string) (bool, error) {
+func (t *Tenant) read(ctx context.Context, key types.NamespacedName, into client.Object, resource string) (bool, error) {
 	switch err := t.client.Get(ctx, key, into); {
 	case err == nil:
 		return true, nil
 	case apierrors.IsNotFound(err):
 		return false, nil
 	default:
-		return false, fmt.Errorf("reading %s of the tenant cluster: %w", what, err)
+		return false, fmt.Errorf("reading %s of the tenant cluster: %w", resource, err)
 	}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // formatDuration formats d like kubectl's AGE column.
-func short(d time.Duration) string { return duration.HumanDuration(d) }
+func formatDuration(d time.Duration) string { return duration.HumanDuration(d) }
 
 func count(n int, noun string) string {
 	if n == 1 {
@@ -36,16 +36,16 @@ const (
 )
 
 // conclusion holds the last line of an explanation for each outcome.
-type verdict struct{ well, waiting, broken string }
+type conclusion struct{ ok, waiting, broken string }
 
-func verdictOf(kind string) verdict {
+func conclusionFor(kind string) conclusion {
 	switch kind {
 	case kindNode:
-		return verdict{"Receiving new connections", "Not receiving new connections", "Not receiving connections as expected"}
+		return conclusion{"Receiving new connections", "Not receiving new connections", "Not receiving connections as expected"}
 	case kindProxy:
-		return verdict{"Serving the current configuration", "Not serving the current configuration yet", "Not serving the current configuration"}
+		return conclusion{"Serving the current configuration", "Not serving the current configuration yet", "Not serving the current configuration"}
 	}
-	return verdict{"Served", "Not served yet", "Not served correctly"}
+	return conclusion{"Served", "Not served yet", "Not served correctly"}
 }
 
 // WriteText prints the explanation with one line per stage.
@@ -53,10 +53,10 @@ func (e *Explanation) WriteText(w io.Writer) error {
 	p := &printer{w: w}
 	p.line("%s", e.Subject)
 	width := 0
-	for _, r := range e.Rungs {
+	for _, r := range e.Stages {
 		width = max(width, utf8.RuneCountInString(r.Name))
 	}
-	for _, r := range e.Rungs {
+	for _, r := range e.Stages {
 		text := r.Message
 		if r.State != OK && r.Reason != "" {
 			text = r.Reason
@@ -64,19 +64,19 @@ func (e *Explanation) WriteText(w io.Writer) error {
 				text += ": " + r.Message
 			}
 		}
-		p.line("%s %-*s  %s%s", r.State.Sign(), width, r.Name, text, e.since(r.State, r.Since))
+		p.line("%s %-*s  %s%s", r.State.Symbol(), width, r.Name, text, e.since(r.State, r.Since))
 		for _, ev := range r.Evidence {
-			p.line("  %-*s  %s %s%s", width, "", ev.State.Sign(), ev.Text, e.since(ev.State, ev.Since))
+			p.line("  %-*s  %s %s%s", width, "", ev.State.Symbol(), ev.Text, e.since(ev.State, ev.Since))
 		}
 		if r.Fix != "" {
 			p.line("  %-*s  → %s", width, "", r.Fix)
 		}
 	}
 	e.writeEvents(p)
-	words := verdictOf(e.Kind)
-	switch first := e.First(); {
+	words := conclusionFor(e.Kind)
+	switch first := e.FirstFailure(); {
 	case first == nil:
-		p.line("%s.", words.well)
+		p.line("%s.", words.ok)
 	case first.Name == connectStage:
 		p.line("Programmed, but not reachable from this host.")
 	case first.State == Waiting:
@@ -91,7 +91,7 @@ func (e *Explanation) since(s State, t *metav1.Time) string {
 	if s == OK || t == nil || t.IsZero() {
 		return ""
 	}
-	return fmt.Sprintf(" (for %s)", short(max(e.Now.Sub(t.Time), 0)))
+	return fmt.Sprintf(" (for %s)", formatDuration(max(e.Now.Sub(t.Time), 0)))
 }
 
 // printer writes lines until a write fails, and records that error.
@@ -102,13 +102,13 @@ type printer struct {
 
 func (p *printer) line(format string, args ...any) {
 	if p.err == nil {
-		_, p.err = fmt.Fprintln(p.w, trimRight(plain(fmt.Sprintf(format, args...))))
+		_, p.err = fmt.Fprintln(p.w, trimRight(escapeUnprintable(fmt.Sprintf(format, args...))))
 	}
 }
 
 // escapeUnprintable escapes control and invisible characters, so that tenant-supplied text cannot
 // inject terminal escape sequences.
-func plain(s string) string {
+func escapeUnprintable(s string) string {
 	var b strings.Builder
 	for _, r := range s {
 		if unicode.IsPrint(r) {

@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-func TestNothingThatATenantWritesReachesATerminalAsACommand(t *testing.T) {
+func TestOutputEscapesControlCharacters(t *testing.T) {
 	const odd = "node-1\x1b[2J\x1b]0;title\a\u202eexe\r\n\u0085\u200b\x00 узел ☃"
 	reports := map[string]func(*strings.Builder) error{
 		"explain": func(b *strings.Builder) error {
-			return (&Explanation{Subject: odd, Rungs: []Rung{{Name: odd, State: Broken, Reason: "R", Message: odd, Fix: odd, Evidence: []Evidence{{State: Broken, Text: odd}}}}}).WriteText(b)
+			return (&Explanation{Subject: odd, Stages: []Stage{{Name: odd, State: Broken, Reason: "R", Message: odd, Fix: odd, Evidence: []Evidence{{State: Broken, Text: odd}}}}}).WriteText(b)
 		},
 		"check": func(b *strings.Builder) error {
 			return (&Report{Checks: []Check{{Area: "agents", Object: odd, State: Warning, Message: odd, Fix: odd}}}).WriteText(b)

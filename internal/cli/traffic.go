@@ -31,28 +31,28 @@ const (
 var errClosedEarly = errors.New("accepted, then closed without data")
 
 // withTrafficFailure adds the traffic failure in l's Degraded condition, if any, to the stage about its targets.
-func withTrafficFailure(targets Rung, l *clusterv1.LoadBalancer) []Rung {
+func withTrafficFailure(targets Stage, l *clusterv1.LoadBalancer) []Stage {
 	if targets.Reason == clusterv1.ReasonNoTargets && translate.ForService(l) {
 		targets.Message, targets.Fix, _ = strings.Cut(translate.NoTargets(l), ". ")
 		targets.Evidence = nil // The evidence names hub objects that the Service's owner cannot edit.
 	}
-	c := condition(l.Status.Conditions, clusterv1.ConditionDegraded, l.Generation)
+	c := currentCondition(l.Status.Conditions, clusterv1.ConditionDegraded, l.Generation)
 	if c == nil || c.Status != metav1.ConditionTrue || !clusterv1.IsTrafficFailure(c.Reason) {
-		return []Rung{targets}
+		return []Stage{targets}
 	}
-	r := Rung{Name: "traffic", State: Broken, Reason: c.Reason, Since: &c.LastTransitionTime}
+	r := Stage{Name: "traffic", State: Broken, Reason: c.Reason, Since: &c.LastTransitionTime}
 	r.Message, r.Fix, _ = strings.Cut(c.Message, ". ") // The first sentence is the cause.
 	if targets.State == Broken {
 		r.Name, r.Evidence = targets.Name, targets.Evidence
-		return []Rung{r}
+		return []Stage{r}
 	}
-	return []Rung{targets, r}
+	return []Stage{targets, r}
 }
 
 // Connect connects from this host to each address and TCP port of a Service, and adds the results
 // to its explanation. namespace is the Tenant's namespace in the hub.
 func (e *Explanation) Connect(ctx context.Context, o *Objects, namespace string, key types.NamespacedName) {
-	l := madeFrom(o, namespace, key)
+	l := findLoadBalancerFor(o, namespace, key)
 	if l == nil || len(l.Status.Addresses) == 0 {
 		return
 	}
@@ -74,7 +74,7 @@ func (e *Explanation) Connect(ctx context.Context, o *Objects, namespace string,
 	}
 	wg.Wait()
 
-	r := Rung{Name: connectStage, State: OK, Message: fmt.Sprintf("connected over TCP from this host (%s)", host)}
+	r := Stage{Name: connectStage, State: OK, Message: fmt.Sprintf("connected over TCP from this host (%s)", host)}
 	for i, err := range errs {
 		c := &e.Connections[i]
 		text := c.Address
@@ -94,7 +94,7 @@ func (e *Explanation) Connect(ctx context.Context, o *Objects, namespace string,
 		r.State, r.Reason, r.Message = Broken, "ConnectionFailed", fmt.Sprintf("cannot connect from this host (%s)", host)
 		r.Fix = connectFix(l, e.Connections[i].Address, errs[i])
 	}
-	e.Rungs = append(e.Rungs, r)
+	e.Stages = append(e.Stages, r)
 	e.conclude()
 }
 

@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-func TestConnectDecidesTheVerdict(t *testing.T) {
+func TestConnectSetsServed(t *testing.T) {
 	const unreachable = "Programmed, but not reachable from this host.\n"
 	for name, c := range map[string]struct {
 		server func(net.Listener)
@@ -30,8 +30,8 @@ func TestConnectDecidesTheVerdict(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer listener.Close()
-			o, key := readStory(t, "testdata/explain/served.txtar").objects(t), types.NamespacedName{Namespace: "default", Name: "web"}
-			e, l := ExplainService(o, "prod-eu", key), madeFrom(o, "prod-eu", key)
+			o, key := readScenario(t, "testdata/explain/served.txtar").objects(t), types.NamespacedName{Namespace: "default", Name: "web"}
+			e, l := ExplainService(o, "prod-eu", key), findLoadBalancerFor(o, "prod-eu", key)
 			l.Status.Addresses[0].Value, l.Spec.Ports[0].Port = "127.0.0.1", int32(listener.Addr().(*net.TCPAddr).Port)
 			c.server(listener)
 			e.Connect(t.Context(), o, "prod-eu", key)

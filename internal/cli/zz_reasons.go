@@ -2,177 +2,179 @@
 
 package cli
 
-// reasonText is what a reason means and what to do about it, as its constant's comment says.
+// reasonText returns the meaning of a reason and how to fix it.
 func reasonText(reason string) string {
 	switch reason {
+	case "AddressClaimConflict":
+		return "After a hub restore or replacement, proxies serve the same address for different LoadBalancers; fence the outdated proxy."
 	case "AddressInUse":
-		return "The wanted address is somebody else's; want another, or none."
+		return "The requested address is already allocated; request another address, or remove the request."
 	case "AddressNotInPool":
-		return "The wanted address is in no pool that the LoadBalancer may use."
+		return "The requested address is outside the address pools that the LoadBalancer can use; request another address, or remove the request."
 	case "AddressNotLocal":
-		return "The address is not on the proxy's host; bind it there, or start the proxy with --bind-as, or with --address for pools of proxyHosts."
+		return "The address is not assigned to the proxy host; assign it, or start the proxy with --bind-as (--address for proxyHosts pools)."
 	case "AddressNotRequestable":
-		return "The pool doesn't let tenants name addresses; leave the wish out."
+		return "The address pool does not allow requests for specific addresses; remove the requested address."
 	case "AgentConnected":
-		return "The agent is at work."
-	case "WaitingForAgent":
-		return "No agent has come yet; start one with the Tenant's kubeconfig."
+		return "The agent is renewing its Lease."
 	case "AgentLeaseExpired":
-		return "The agent has not renewed its Lease; see to the agent. What it made is served on."
+		return "The agent has stopped renewing its Lease; check the agent's logs. Existing load balancers keep working."
 	case "ApplyFailed":
-		return "The data plane takes no new Program, and what it had runs on; the message and the proxy's log say why."
+		return "The data plane cannot apply the new configuration and keeps the previous one; check the message and the proxy's logs."
 	case "BackendMissing":
-		return "The Service's own load balancer shows no address any more and nobody was seen to take it; see to the controller that gives it one. The last one is sent to for a day."
-	case "TCPHealthCheckFallback":
-		return "No node has a kube-proxy whose health could be asked, so the nodePort of each TCP port is checked by a connection; nothing to do, unless kube-proxy should run there."
-	case "ClassNotAllowed":
-		return "The Tenant may not use the class; use one that it may, or ask the hub's operator."
-	case "ClassNotFound":
-		return "The class doesn't exist; name one that does, or have the hub's operator create it."
-	case "Deleting":
-		return "It is being deleted and no longer served; create it anew if that was a mistake."
-	case "DuplicateName":
-		return "Another process reports under the same name; give each its own."
-	case "EndpointMismatch":
-		return "What is there outside has another endpoint than spec.endpoint; say that one there, or have it made anew."
-	case "EndpointAddressNotAssigned":
-		return "The Cluster and the LoadBalancer have one endpoint, an address that the LoadBalancer isn't served on; want it in spec.addresses, or see that something forwards from there."
-	case "FamilyNotInPool":
-		return "No address pool that the LoadBalancer may use has addresses of a family that it asks for, or no host of the pool is served on one; leave the family out, or have the hub's operator add a range of it, or a host."
-	case "Fenced":
-		return "Spec.fenced is set, so it serves nothing; take that out once the proxy may serve again."
+		return "The address in the Service's status.loadBalancer disappeared; check the cluster's load balancer controller. Fairlead forwards to the last known address for 24 hours."
 	case "CheckpointWriteFailed":
-		return "The last-good file can't be written, so nothing new is reported, and nothing is given up; free space on its disk, or mend what the message names."
+		return "The proxy cannot write its checkpoint, so it acknowledges no changes or releases; free disk space or fix the error in the message."
+	case "ClassNotAllowed":
+		return "The tenant is not allowed to use the class; use another class, or ask the hub administrator for access."
+	case "ClassNotFound":
+		return "The class does not exist; use another class, or ask the hub administrator to create it."
+	case "ClusterUIDMismatch":
+		return "An agent in another cluster uses this Tenant's credentials; create a separate Tenant for that cluster."
+	case "Decommissioned":
+		return "The proxy is decommissioned; start it again or delete this Proxy."
+	case "Decommissioning":
+		return "The proxy is being decommissioned and accepts no new connections; wait for the open ones to close."
+	case "Deleting":
+		return "The LoadBalancer is being deleted and is no longer served; recreate it if that was a mistake."
+	case "DuplicateName":
+		return "Two processes use the same proxy name; give each a unique --name."
+	case "EndpointAddressNotAssigned":
+		return "The published endpoint is not one of the LoadBalancer's addresses; request it in spec.addresses, or forward its traffic to the LoadBalancer."
+	case "EndpointMismatch":
+		return "The provider's load balancer has an endpoint other than spec.endpoint; update spec.endpoint, or recreate the load balancer."
+	case "ExternallyManaged":
+		return "An external controller manages the load balancer; check that controller for its address and status."
+	case "FamilyNotInPool":
+		return "No usable address pool has a range or proxy host in the requested IP family; remove the family, or ask the hub administrator to add a range or host."
+	case "Fenced":
+		return "The proxy serves no traffic because spec.fenced is set; remove the field when it may serve again."
 	case "Forbidden":
-		return "The manager, or in a management cluster the agent, may not do what the message names; apply the file that it names."
-	case "MachineClusterMismatch":
-		return "The selector selects Machines of another Cluster, which get no traffic; mend the selector, or spec.clusterName."
+		return "The manager, or a management cluster's agent, lacks an RBAC permission; apply the manifest in the message."
 	case "ForwardingBlocked":
 		return "The firewall of a proxy host drops forwarded connections; accept them in its forward chain."
 	case "HolderMissing":
-		return "An Address is granted to a LoadBalancer that the hub doesn't have; it is kept for a day. Create the LoadBalancer again, or set the Address's annotation fairlead.dev/retain-until to an earlier time."
+		return "An Address is allocated to a missing LoadBalancer and is retained for a day; recreate the LoadBalancer, or set the Address's fairlead.dev/retain-until annotation to an earlier time."
 	case "HubChanged":
-		return "Proxies serve on what they had before the hub was restored or replaced, and nothing new is granted until all of that is in the ledger again; wait, or see to the proxies that the message names."
-	case "RejectedByHub":
-		return "The hub doesn't let the agent write; the message says why."
+		return "The hub was restored or replaced, so proxies serve their last known configuration and allocation is paused until their addresses are recorded again; wait, or check the proxies in the message."
 	case "HubReplaced":
-		return "Another hub answers at the hub's address; the proxy serves on what it had. Point it back, or install in this hub what the message names."
+		return "The hub's URL now points to a different cluster, so the proxy serves its last known configuration; point it back, or create the objects in the message in the new hub."
 	case "HubRestored":
-		return "The hub is an older copy of itself; the proxy serves on what it had. Nothing to do, unless the message names something that is missing."
+		return "The hub was restored from a backup, so the proxy serves its last known configuration; no action is needed unless the message lists missing objects."
 	case "HubUnreachable":
-		return "The agent can't write to the hub; ask the hub's operator. It goes on by itself."
+		return "The agent cannot reach the hub and keeps retrying; contact the platform team if this persists."
 	case "InUse":
-		return "It is in use, so its deletion waits; the message names what holds it, and how to go on."
+		return "Deletion is blocked because the object is in use; see the message for the objects that use it."
 	case "Invalid":
-		return "Mend the field that the message names."
-	case "Decommissioning":
-		return "It was asked to leave, serves nothing new, and waits for what is open; wait."
-	case "Decommissioned":
-		return "It has left; start it again, or delete this Proxy."
+		return "A field has an invalid value; fix the field in the message."
 	case "LoadBalancersMissing":
-		return "LoadBalancers of a management cluster are gone and nobody was seen to delete them; create again what should stay. The rest is given up after a day."
-	case "ExternallyManaged":
-		return "Somebody else manages the load balancer; its address, and whether it serves, are his to say."
-	case "TargetsUnhealthy":
-		return "Some serving targets fail their check; see to those that status.targets names, or mend the check."
+		return "LoadBalancers disappeared from a management cluster without an observed deletion; recreate the ones you need. The hub stops serving the rest after 24 hours."
+	case "MachineClusterMismatch":
+		return "The selector matches Machines of another Cluster, which get no traffic; fix the selector or spec.clusterName."
 	case "NameConflict":
-		return "Another object has the name that would be the LoadBalancer's in the hub; rename one of the two."
-	case "NamespaceNotAdmitted":
-		return "The namespace belongs to no Tenant and no pool names it."
+		return "Another object in the hub has the name that the LoadBalancer needs; rename one of them."
 	case "NamespaceConflict":
-		return "The Tenant's namespace exists and is not its own; choose another, or label it fairlead.dev/tenant."
+		return "The namespace already exists and does not belong to this Tenant; use another namespace, or set its fairlead.dev/tenant label to the Tenant's name."
+	case "NamespaceNotAdmitted":
+		return "The namespace belongs to no Tenant and no address pool selects it; create a Tenant, or update a pool's spec.allowedConsumers."
 	case "NoActiveTargets":
-		return "No target takes new connections; see to those of the TargetGroups that are selected."
+		return "No target accepts new connections; check the targets of the selected TargetGroups."
 	case "NoBackend":
-		return "The Service's own load balancer has no address, to which the hub would send; see to the controller that gives it one."
+		return "The Service has no address in status.loadBalancer for Fairlead to forward to; check the cluster's load balancer controller."
 	case "NoClass":
-		return "No class is named and none is marked as default; name one, or mark one."
+		return "No class is specified and there is no default class; specify one, or mark one as the default."
 	case "NoHealthyTargets":
 		return "Every target fails a proxy's health check; check the targets, and firewalls between them and the proxy."
 	case "NoNodePort":
-		return "A port has no nodePort; set one, or let one be allocated."
+		return "A Service port has no nodePort; set one, or enable spec.allocateLoadBalancerNodePorts."
 	case "NoPorts":
 		return "The LoadBalancer has no ports; add one."
 	case "NoProxies":
-		return "No live proxy serves the class's proxy pool; start one."
+		return "The class's proxy pool has no running proxy; start one."
 	case "NoReturnPath":
-		return "A proxy preserves client addresses and receives no replies; route replies through it, or set sourceIP to Masquerade."
+		return "A proxy preserves client addresses and receives no replies; route replies through it, or set the class's sourceIP to Masquerade."
 	case "NoTargets":
 		return "There is no target, so connections are refused; add a Node or a ready Pod, or label a TargetGroup to match the selector."
 	case "NodesMissing":
-		return "Most Nodes are gone and nobody was seen to delete them; see to the cluster. They stay targets for a day."
+		return "Most Nodes disappeared without an observed deletion; check whether the cluster was restored from a backup. They remain targets for 24 hours."
 	case "NotInstalled":
-		return "The hub serves no Machines, or the manager may not read them; install Cluster API, and apply config/rbac/cluster-api. Of an endpoint: the management cluster serves no Clusters or no ClusterEndpoints; install Cluster API, and apply config/crd."
+		return "The Machine, Cluster or ClusterEndpoint API is missing or not readable; install Cluster API, and apply config/rbac/cluster-api (for Machines) or config/crd (for endpoints)."
 	case "NotServed":
-		return "No port is served, or none on hosts of an address family that is needed; status.ports or the message says why, and what to do."
+		return "No port is served, either at all or in a required IP family; see status.ports or the message for the cause and fix."
 	case "NotSupported":
-		return "Nothing here honours that field or port; remove it, or choose a class that does."
-	case "ClusterUIDMismatch":
-		return "Another cluster's agent uses this Tenant's identity; give it a Tenant of its own."
+		return "The class does not support a field or port; remove it, or use a class that supports it."
 	case "PartiallyServed":
-		return "Some ports are not served; status.ports says which, why, and what to do."
+		return "Some ports are not served; see status.ports for the cause and fix."
 	case "Pending":
-		return "Wait; the message says for what."
+		return "An operation is in progress; see the message for details."
 	case "PoolExhausted":
-		return "The pool has no free address; delete a LoadBalancer, or have the hub's operator extend the pool. It is granted as soon as one is free."
+		return "The address pool has no free address; delete a LoadBalancer, or ask the hub operator to extend the pool. Allocation resumes automatically."
 	case "PoolNotAllowed":
-		return "The pool doesn't admit the namespace; the hub's operator mends spec.allowedConsumers."
+		return "The namespace is not allowed to use the address pool; ask the hub operator to update the pool's spec.allowedConsumers."
 	case "PoolNotFound":
-		return "An address pool doesn't exist; the hub's operator creates it or mends the class."
+		return "The address pool does not exist; ask the hub administrator to create it or fix the class."
 	case "PortInUse":
-		return "Another LoadBalancer, or a program on the proxy's host, has that address, protocol and port."
+		return "Another LoadBalancer or a process on the proxy host uses the same address, protocol and port; use another port or address."
 	case "PortNotPermitted":
-		return "The address pool doesn't give the port, or the proxy may not bind it; use one that the message names, or one above 1023, or give the proxy CAP_NET_BIND_SERVICE."
+		return "The port is outside the address pool's range, or the proxy lacks permission to bind it; use a port in the allowed range or above 1023, or give the proxy CAP_NET_BIND_SERVICE."
 	case "ProviderDegraded":
-		return "It is served, and the provider says that something is wrong; see to what the message says."
+		return "The load balancer is serving, but the provider reports a problem; see the message for the cause."
 	case "ProviderForbidden":
-		return "The manager may not read or write the provider kind; have its provider bring a ClusterRole with the label fairlead.dev/aggregate-to-manager."
+		return "The manager lacks RBAC permissions for the provider's resources; add a ClusterRole with the label fairlead.dev/aggregate-to-manager."
 	case "ProviderNotInstalled":
-		return "The hub doesn't serve the provider kind or its template's; install the provider, or mend the kind."
+		return "The CRD of the provider object or its template is not installed in the hub; install the provider, or fix the kind."
 	case "ProviderNotReady":
-		return "The provider says that it can't serve it; see to what the message says."
-	case "ProviderObjectInvalid":
-		return "The API server refuses the provider object that the class's template makes; mend the template."
-	case "ProviderObjectNotFound":
-		return "There is no object as spec.infrastructureRef names it in the LoadBalancer's namespace; create it there, or mend the reference."
+		return "The provider reports that the load balancer is not ready; see the message for the cause."
 	case "ProviderObjectConflict":
-		return "The provider object is another's, or somebody made it; refer to one that is free, or rename one of the two."
-	case "AddressClaimConflict":
-		return "Proxies serve one address for different LoadBalancers since the hub changed; fence the one that is wrong."
+		return "The provider object has another owner or was created manually; refer to an unused object, or rename one of the two."
+	case "ProviderObjectInvalid":
+		return "The API server rejected the provider object generated from the class's template; fix the template."
+	case "ProviderObjectNotFound":
+		return "The object in spec.validateInfrastructureRef does not exist in the LoadBalancer's namespace; create it, or fix the reference."
 	case "QuotaExceeded":
-		return "The Tenant holds as many as it may; delete one, or ask the hub's operator."
+		return "The tenant has reached its quota; reduce usage, or ask the hub administrator to raise the quota."
 	case "RangesOverlap":
-		return "The pool's ranges overlap those of an older pool; mend one of the two. Nothing new is granted from the overlap."
-	case "ReleaseBlocked":
-		return "Its address can't be released yet; the message names the proxy and the fix."
-	case "Restoring":
-		return "The pool grants nothing dynamically and frees nothing; set spec.restoring to false once all proxies and agents are in."
-	case "ServiceRejected":
-		return "The hub's API server refuses the Service that its class asks for; mend what the message names, or use another class."
-	case "ServicesMissing":
-		return "Services are gone and nobody was seen to delete them; create again what should stay. The rest is given up after a day."
+		return "The pool overlaps an older pool, so it allocates no new addresses from the overlap; change the ranges of either pool."
 	case "ReconciliationPaused":
-		return "Targets are left as they are, for their Cluster is paused or moves, proxies serve on what they had, or none of their Machines or Nodes is there; wait, or see to what the message names. Of what is mirrored: a manager leads in the management cluster; take it away."
+		return "Targets are not updated because the Cluster is paused or being moved, proxies are recovering from a hub restore, or all Machines or Nodes are missing; wait, or see the message. On the Mirrored condition, a conflicting manager runs in the management cluster; remove it."
+	case "RejectedByHub":
+		return "The hub's API server rejected a write from the agent; give the message to the platform team."
+	case "ReleaseBlocked":
+		return "A proxy has not confirmed that it stopped serving the address; see the message for the proxy and the fix."
+	case "Restoring":
+		return "Dynamic allocation and release are paused for the pool; set spec.restoring to false once all proxies and agents have reconnected."
+	case "ServiceRejected":
+		return "The hub's API server rejected the backing Service; fix the error in the message, or use another class."
+	case "ServicesMissing":
+		return "Services disappeared without an observed deletion; recreate the ones you need. The remaining load balancers are deleted after 24 hours."
+	case "Serving":
+		return "The proxy is serving traffic; no action is needed."
 	case "Starting":
-		return "Wait; nothing was applied yet."
+		return "The proxy has not applied the hub's configuration yet; wait."
 	case "Suspended":
-		return "The Tenant is suspended; the hub's operator lifts that."
+		return "The Tenant is suspended; ask the hub administrator to resume it."
+	case "TCPHealthCheckFallback":
+		return "No Node has a kube-proxy health endpoint, so proxies probe each TCP node port instead; no action is needed unless kube-proxy should be running."
 	case "TargetNotAllowed":
-		return "A target lies outside of Tenant.spec.targetCIDRs; it is left out until the hub's operator adds its range."
+		return "A target is outside the Tenant's spec.targetCIDRs and gets no traffic; ask the hub administrator to add its range."
 	case "TargetPortMismatch":
 		return "The Service's Pods do not all expose the same target ports; use the same port numbers in every Pod, or use NodePort targets."
+	case "TargetsUnhealthy":
+		return "Some targets fail their health check; check the targets in status.targets, or fix the health check."
 	case "TargetsUnreachable":
 		return "A target passes its health check but refuses or drops connections; check the Pods, and firewalls on the port in the message."
 	case "TemplateNotFound":
-		return "The class's template isn't there; the hub's operator creates it in namespace fairlead-system."
+		return "The class's template does not exist; ask the hub administrator to create it in the fairlead-system namespace."
+	case "WaitingForAgent":
+		return "No agent has connected yet; start one with the Tenant's kubeconfig."
 	case "WaitingForProvider":
-		return "The provider has not said yet that it is served, or not of the provider object as it is; wait, or see to the provider's program where the message says since when."
+		return "The provider has not reported status for the current spec yet; wait, or check the provider's controller."
 	case "WaitingForProxies":
-		return "Proxies have not yet said that they serve it; wait, or see to those that the message names."
+		return "Some proxies have not acknowledged the configuration yet; wait, or check the proxies in the message."
 	case "WaitingForService":
-		return "The hub's own implementation of Services has not served it yet; wait, or see the events of the Service in the hub."
+		return "The backing Service in the hub is not ready yet; wait, or check that Service's events."
 	case "WriteFailed":
-		return "A Machine, a Node or a TargetGroup of it can't be written, and is tried again while all others are followed; see what the message names."
+		return "Updating a Machine, Node or TargetGroup failed and is being retried, without affecting other targets; see the error in the message."
 	}
 	return ""
 }

@@ -19,14 +19,14 @@ type Dataplane interface {
 
 	// Recover compares lastGood with the state of the host without changing that state. It is called
 	// once, before the first Apply.
-	Recover(ctx context.Context, lastGood *lb.Program) (Drift, error)
+	Recover(ctx context.Context, lastGood *lb.Config) (Drift, error)
 
 	// Apply returns once new connections are routed according to next. changes must be
 	// lb.Diff(previous, next), where previous is the Config of the last successful Apply.
 	//
 	// Objects that cannot be applied are listed in Outcome.Rejected. They do not affect other objects
 	// and are retried by the next Apply. On error, the previous Config remains fully in effect.
-	Apply(ctx context.Context, next *lb.Program, changes lb.Changes) (Outcome, error)
+	Apply(ctx context.Context, next *lb.Config, changes lb.Changes) (Outcome, error)
 
 	// Changed returns a channel that is signaled when the result of Observe changes. Signals are
 	// coalesced.
@@ -46,7 +46,7 @@ type Dataplane interface {
 type Drift struct {
 	// Missing counts frontends that are configured but not running. Unexpected counts frontends that
 	// are running but not configured.
-	Missing, Foreign int
+	Missing, Unexpected int
 }
 
 // Result is how an Apply took effect.
@@ -63,18 +63,18 @@ const (
 
 // Outcome describes the effect of an Apply call.
 type Outcome struct {
-	How Result
+	Result Result
 	// Reason briefly describes the change that led to Result.
-	Because string
+	Reason string
 	// Rejected lists the LoadBalancer ports that could not be applied.
-	Refused []lb.Problem
+	Rejected []lb.Problem
 }
 
 // Observation lists the targets and frontends that are still draining.
 type Observation struct {
 	// Draining counts the open connections of draining and removed targets. A target that is marked
 	// Draining in the applied Config and is not listed here has finished draining.
-	Draining map[lb.TenantID]map[lb.MemberKey]int64
+	Draining map[lb.TenantID]map[lb.TargetKey]int64
 	// Closing counts the open connections of frontends that were removed from the Config. A removed
 	// frontend that is not listed here is fully closed.
 	Closing map[lb.FrontendID]int64

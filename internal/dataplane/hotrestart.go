@@ -14,14 +14,14 @@ import "fairlead.dev/fairlead/internal/lb"
 //
 // Except for OpenConnections, SetPredecessorConnections and Observe, the methods must not be called
 // concurrently with Apply.
-type Heritable interface {
+type HotRestarter interface {
 	Dataplane
 
 	// Listeners returns the listening sockets. They keep serving clients until Yield or Close.
-	Listeners() []Part
+	Listeners() []SocketFile
 	// Suspend stops reading UDP datagrams, which only one process can do at a time, and returns the
 	// active flows. The kernel queues incoming datagrams in the meantime. Resume undoes Suspend.
-	Suspend() []Part
+	Suspend() []SocketFile
 	Resume()
 	// Yield leaves new traffic to the new process by closing the listeners and the flows returned by
 	// Suspend. Established connections continue. Later Apply calls still affect those connections but
@@ -29,46 +29,46 @@ type Heritable interface {
 	Yield()
 	// OpenConnections counts the open connections of this process and its predecessors, by target and
 	// by frontend.
-	Open() Open
+	OpenConnections() OpenConnections
 
 	// Inherit takes the listening sockets of the old process. It must be called before the first
 	// Apply, which reuses them instead of opening new ones.
-	Inherit([]Part)
+	Inherit([]SocketFile)
 	// Adopt takes over the flows returned by Suspend and starts reading datagrams. It must be called
 	// after the first Apply. It closes any sockets that the Config does not use.
-	Adopt([]Part)
+	Adopt([]SocketFile)
 	// SetPredecessorConnections records the connections that are still open in the old process, so
 	// that Observe includes them. The zero value means that none are left.
-	Remain(Open)
+	SetPredecessorConnections(OpenConnections)
 }
 
 // SocketFile is a file descriptor that is passed to the new process during a hot restart. The
 // format of Metadata is private to the data plane.
-type Part struct {
-	What string
+type SocketFile struct {
+	Metadata string
 	// FD stays owned by the data plane when Listeners or Suspend returns it. Inherit and Adopt take
 	// ownership of it.
 	FD int
 }
 
 // OpenConnections counts open TCP connections and UDP flows.
-type Open struct {
-	Members   []OpenMember   `json:"targets,omitempty"`
-	Frontends []OpenFrontend `json:"frontends,omitempty"`
+type OpenConnections struct {
+	Targets   []TargetConnections   `json:"targets,omitempty"`
+	Frontends []FrontendConnections `json:"frontends,omitempty"`
 }
 
 // TargetConnections is the number of open connections to a target.
-type OpenMember struct {
+type TargetConnections struct {
 	Tenant lb.TenantID  `json:"tenant"`
-	Key    lb.MemberKey `json:"key"`
+	Key    lb.TargetKey `json:"key"`
 	Count  int64        `json:"count"`
 }
 
 // FrontendConnections is the number of open connections that a frontend accepted.
-type OpenFrontend struct {
+type FrontendConnections struct {
 	ID    lb.FrontendID `json:"id"`
 	Count int64         `json:"count"`
 }
 
 // Empty reports whether there are no open connections.
-func (o *Open) Empty() bool { return len(o.Members)+len(o.Frontends) == 0 }
+func (o *OpenConnections) Empty() bool { return len(o.Targets)+len(o.Frontends) == 0 }

@@ -38,9 +38,9 @@ type Options struct {
 func withFleet(ctx context.Context, o Options, out *screen, onCrash func(string), run func(*fleet.Fleet) error) error {
 	start := time.Now()
 	f, err := fleet.Start(ctx, fleet.Options{
-		Self: o.Binary, KubeBinary: o.KubeBinary, Dir: o.Dir, Tenants: 2, Fairness: true,
+		Binary: o.Binary, KubeBinary: o.KubeBinary, Dir: o.Dir, Tenants: 2, Fairness: true,
 		Dataplane: o.Dataplane, Namespaces: o.Dataplane != "" && o.Dataplane != "builtin",
-		Say: out.printf, Died: onCrash,
+		Logf: out.printf, OnCrash: onCrash,
 	})
 	if err == nil {
 		out.printf("Ready after %s. Logs are in %s.\n", time.Since(start).Round(time.Second), f.Dir)

@@ -90,7 +90,7 @@ func (k *keyHandler) handle(ctx context.Context, key byte) error {
 			proxy.Reconnect()
 			return k.toggle(&k.proxyDisconnected, nil, "Reconnected edge-2.")
 		}
-		proxy.CutOff()
+		proxy.Partition()
 		return k.toggle(&k.proxyDisconnected, nil, "Disconnected edge-2. It keeps forwarding traffic, so no address is reused until it reconnects.")
 	case 'r':
 		if k.hubStopped || k.proxyDisconnected {
@@ -134,7 +134,7 @@ func (k *keyHandler) replaceHub(ctx context.Context) error {
 	k.replacingHub.Store(true)
 	defer k.replacingHub.Store(false)
 	k.out.printf("Replacing the hub with an empty cluster and reinstalling Fairlead ...")
-	if err := k.Hub.Empty(ctx); err != nil {
+	if err := k.Hub.Wipe(ctx); err != nil {
 		return err
 	}
 	if err := k.Reinstall(ctx); err != nil {
@@ -142,7 +142,7 @@ func (k *keyHandler) replaceHub(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	if err := k.AwaitFollowed(ctx, epoch, v1alpha1.ReasonHubReplaced, func(context.Context) error { return nil }); err != nil {
+	if err := k.WaitForResync(ctx, epoch, v1alpha1.ReasonHubReplaced, func(context.Context) error { return nil }); err != nil {
 		return err
 	}
 	err = waitFor(ctx, "the new hub to recover all addresses", func(ctx context.Context) error {

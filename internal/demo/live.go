@@ -131,7 +131,7 @@ func (v *view) refresh(ctx context.Context) ([]string, error) {
 	}
 	targets := map[string]string{}
 	for _, g := range v.groups.Items {
-		targets[g.Namespace] = g.Status.Members
+		targets[g.Namespace] = g.Status.TargetSummary
 	}
 	counts := map[string][]traffic.Count{}
 	for _, c := range v.generator.Counts() {
@@ -193,15 +193,15 @@ func (v *view) traffic(key servicePort, counts []traffic.Count) string {
 		return fmt.Sprintf("ready (the demo sends traffic to only %d ports)", maxStreams)
 	}
 	if l == nil {
-		s := traffic.Service{Name: key.String(), Rate: requestRate, Ways: v.Routes(key.address, key.port)}
+		s := traffic.Service{Name: key.String(), Rate: requestRate, Routes: v.Routes(key.address, key.port)}
 		v.streams[key] = &stream{remove: v.generator.Add(context.Background(), s), before: map[string]traffic.Count{}}
 		return "pending"
 	}
 	sent, failed := int64(0), []string{}
 	for _, c := range counts {
-		sent += c.Sent - l.before[c.Way].Sent
-		failed = append(failed, fmt.Sprintf("%s %d", c.Way, c.Failed))
-		l.before[c.Way] = c
+		sent += c.Sent - l.before[c.Route].Sent
+		failed = append(failed, fmt.Sprintf("%s %d", c.Route, c.Failed))
+		l.before[c.Route] = c
 	}
 	return fmt.Sprintf("%-10d %s", sent, strings.Join(failed, "  "))
 }

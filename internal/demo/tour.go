@@ -131,7 +131,7 @@ func (t *tour) shareAddress(ctx context.Context) (string, error) {
 	if err := t.ApplyExample(ctx, t.Hub, "shared-pool.yaml"); err != nil {
 		return "", err
 	}
-	octets := t.Network.Served().Addr().As4()
+	octets := t.Network.PoolRange().Addr().As4()
 	octets[3] = 210 // The only address in shared-pool.yaml.
 	address := netip.AddrFrom4(octets)
 	for i, tenant := range t.Tenants {
@@ -203,12 +203,12 @@ func (t *tour) deleteService(ctx context.Context) (string, error) {
 	address := t.web[t.us]
 	err := waitFor(ctx, "the release of "+address.String(), func(ctx context.Context) error {
 		for _, proxy := range t.Proxies {
-			route := proxy.Way(address, fleet.WebPort)
-			if _, err := route.Ask(ctx, "/"); traffic.KindOf(err) != traffic.FailureRefused {
+			route := proxy.Route(address, fleet.WebPort)
+			if _, err := route.Request(ctx, "/"); traffic.KindOf(err) != traffic.FailureRefused {
 				return fmt.Errorf("%s does not refuse connections", proxy.Name)
 			}
 		}
-		if _, err := t.Ledger(ctx, address); err != nil {
+		if _, err := t.GetAddress(ctx, address); err != nil {
 			return client.IgnoreNotFound(err)
 		}
 		return errors.New("the address is still allocated")

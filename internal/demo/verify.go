@@ -28,7 +28,7 @@ func (t *tour) verifyService(ctx context.Context, tenant *fleet.Tenant, name str
 	}
 	for _, proxy := range t.Proxies {
 		for _, port := range service.Spec.Ports {
-			if _, err := tenant.Request(ctx, proxy.Way(address, uint16(port.Port)), port.Protocol, service.Spec.Selector["app"]); err != nil {
+			if _, err := tenant.Request(ctx, proxy.Route(address, uint16(port.Port)), port.Protocol, service.Spec.Selector["app"]); err != nil {
 				return address, err
 			}
 		}
@@ -51,8 +51,8 @@ func (t *tour) reachPods(ctx context.Context, tenant *fleet.Tenant, replicas int
 		responded := map[string]bool{}
 		var requestErr error
 		err := waitFor(ctx, fmt.Sprintf("%d Pods to respond through %s", replicas, proxy.Name), func(ctx context.Context) error {
-			var response traffic.Answer
-			if response, requestErr = tenant.Request(ctx, proxy.Way(t.web[tenant], fleet.WebPort), v1.ProtocolTCP, "web"); requestErr != nil {
+			var response traffic.Response
+			if response, requestErr = tenant.Request(ctx, proxy.Route(t.web[tenant], fleet.WebPort), v1.ProtocolTCP, "web"); requestErr != nil {
 				return nil
 			}
 			responded[response.Pod] = true
@@ -76,15 +76,15 @@ func (t *tour) underTraffic(ctx context.Context, connections int, action func(co
 	defer generator.Stop()
 	for _, tenant := range t.Tenants {
 		generator.Add(ctx, traffic.Service{
-			Name: tenant.Name(), Ways: t.Routes(t.web[tenant], fleet.WebPort),
+			Name: tenant.Name(), Routes: t.Routes(t.web[tenant], fleet.WebPort),
 			Rate: 100, Held: connections, Allow: tenant.Pods.Allow("web"),
 		})
 	}
-	reports, err := generator.Around(ctx, action)
+	reports, err := generator.Measure(ctx, action)
 	sent := 0
 	for _, report := range reports {
 		sent += report.Sent
-		if failure := report.Wrong(); failure != "" {
+		if failure := report.CheckFailures(); failure != "" {
 			err = errors.Join(err, errors.New(failure))
 		}
 	}

@@ -13,9 +13,9 @@ import (
 
 // Checks that are due at nearly the same time must start together, on time, and on reused
 // goroutines.
-func TestChecksBeginTogether(t *testing.T) {
+func TestChecksAreBatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const many, minutes = 150, 1
+		const numProbes, minutes = 150, 1
 		var mu sync.Mutex
 		begins, before := map[time.Time]int{}, map[netip.Addr]time.Time{}
 		var longest time.Duration
@@ -32,10 +32,10 @@ func TestChecksBeginTogether(t *testing.T) {
 		})
 		defer c.Close()
 		var probes []lb.Probe
-		for i := range many {
+		for i := range numProbes {
 			probes = append(probes, lb.Probe{Check: check, Address: netip.AddrFrom4([4]byte{10, 0, 0, byte(i)})})
 		}
-		c.SetProbes(shop(probes...))
+		c.SetProbes(singleTenant(probes...))
 		time.Sleep(minutes * time.Minute)
 		goroutines := runtime.NumGoroutine()
 		mu.Lock()
@@ -44,17 +44,17 @@ func TestChecksBeginTogether(t *testing.T) {
 		for _, n := range begins {
 			checks += n
 		}
-		if least := many * int(minutes*time.Minute/check.Interval) * 9 / 10; checks < least {
+		if least := numProbes * int(minutes*time.Minute/check.Interval) * 9 / 10; checks < least {
 			t.Errorf("got %d checks, want at least %d", checks, least)
 		}
-		if most := int(minutes * time.Minute / together); len(begins) > most {
+		if most := int(minutes * time.Minute / batchWindow); len(begins) > most {
 			t.Errorf("%d checks started in %d batches, want at most %d", checks, len(begins), most)
 		}
 		if most := check.Interval * 11 / 10; longest > most {
 			t.Errorf("got %s between two checks, want at most %s", longest, most)
 		}
-		if goroutines > many+20 {
-			t.Errorf("got %d goroutines, want about one for each of %d probes", goroutines, many)
+		if goroutines > numProbes+20 {
+			t.Errorf("got %d goroutines, want about one for each of %d probes", goroutines, numProbes)
 		}
 	})
 }

@@ -22,13 +22,13 @@ const DefaultConcurrency = 1024
 const (
 	// After Suspect, a target that refuses connections becomes Unhealthy within suspectWindow. Its
 	// rechecks are at most maxRecheckInterval apart.
-	suspectWithin = 200 * time.Millisecond
-	quickGap      = 50 * time.Millisecond
+	suspectWindow      = 200 * time.Millisecond
+	maxRecheckInterval = 50 * time.Millisecond
 	// initialCooldown is the minimum delay before Suspect rechecks a target that just passed a
 	// recheck. It doubles with each false alarm.
-	firstHold = 100 * time.Millisecond
+	initialCooldown = 100 * time.Millisecond
 	// batchWindow is how early a check may start in order to share a timer wakeup with other checks.
-	together = 50 * time.Millisecond
+	batchWindow = 50 * time.Millisecond
 )
 
 // Options configures a Checker.
@@ -42,7 +42,7 @@ type Options struct {
 
 // Detail is the current state of a probe, for use in reports.
 type Detail struct {
-	Verdict lb.Verdict
+	Status lb.HealthStatus
 	// Since is when Status last changed.
 	Since time.Time
 	// Checked is when the last check finished, or zero if none has.
@@ -56,20 +56,20 @@ type Checker struct {
 	log     *slog.Logger
 	metrics *metrics
 	// probe runs one check. Tests replace it.
-	ask     func(lb.Probe) error
+	probe   func(lb.Probe) error
 	changed chan struct{}
 	// work passes a check to an idle worker.
 	work chan *state
 
-	mu       sync.Mutex
-	closed   bool
-	probes   map[lb.Probe]*state
-	byTarget map[netip.Addr]map[*state]struct{}
-	due      pile[*state]
-	places   places
-	rounds   uint64 // incremented by each SetProbes call
-	timer    *time.Timer
-	verdicts snapshot
+	mu         sync.Mutex
+	closed     bool
+	probes     map[lb.Probe]*state
+	byTarget   map[netip.Addr]map[*state]struct{}
+	due        indexedHeap[*state]
+	limiter    limiter
+	generation uint64 // incremented by each SetProbes call
+	timer      *time.Timer
+	statuses   snapshot
 }
 
 // state is the schedule and latest result of one probe.
@@ -78,33 +78,33 @@ type state struct {
 	Detail
 	// next is when the next check is due. index is the position in Checker.due or in the limiter's
 	// queue, or -1 while the check runs.
-	next time.Time
-	at   int
+	next  time.Time
+	index int
 	// generation identifies the last SetProbes call that included this probe, and owner is the tenant
 	// that the call charged it to. address is its entry in the limiter.
-	wanted         uint64
-	by             lb.TenantID
-	of             *address
-	waits, running bool
+	generation      uint64
+	owner           lb.TenantID
+	address         *address
+	queued, running bool
 	// passed and failed count consecutive results.
 	passed, failed int
 	started        time.Time
 	// suspect enables fast retries after a failure. recheck requests another check after the running
 	// one.
-	suspect, again bool
-	hold           time.Duration
-	removed        bool
+	suspect, recheck bool
+	cooldown         time.Duration
+	removed          bool
 }
 
-func (s *state) place() *int          { return &s.at }
+func (s *state) heapIndex() *int      { return &s.index }
 func (s *state) before(o *state) bool { return s.next.Before(o.next) }
 
 // New returns a Checker with no probes.
 func New(o Options) *Checker {
-	return newChecker(o, ask)
+	return newChecker(o, runProbe)
 }
 
-func newChecker(o Options, ask func(lb.Probe) error) *Checker {
+func newChecker(o Options, probe func(lb.Probe) error) *Checker {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -115,15 +115,15 @@ func newChecker(o Options, ask func(lb.Probe) error) *Checker {
 	c := &Checker{
 		log:      o.Logger,
 		metrics:  m,
-		ask:      ask,
+		probe:    probe,
 		changed:  make(chan struct{}, 1),
 		work:     make(chan *state),
 		probes:   map[lb.Probe]*state{},
 		byTarget: map[netip.Addr]map[*state]struct{}{},
-		places:   places{limit: o.Concurrency, metrics: m, tenants: map[lb.TenantID]*tenant{}},
-		verdicts: newSnapshot(),
+		limiter:  limiter{limit: o.Concurrency, metrics: m, tenants: map[lb.TenantID]*tenant{}},
+		statuses: newSnapshot(),
 	}
-	c.timer = time.AfterFunc(time.Hour, c.wake)
+	c.timer = time.AfterFunc(time.Hour, c.onTimer)
 	c.timer.Stop()
 	return c
 }
@@ -138,7 +138,7 @@ func (c *Checker) SetProbes(probes map[lb.TenantID]map[lb.Probe]struct{}) {
 	if c.closed {
 		return
 	}
-	c.rounds++
+	c.generation++
 	for _, id := range slices.SortedFunc(maps.Keys(probes), func(a, b lb.TenantID) int {
 		return cmp.Or(cmp.Compare(len(probes[b]), len(probes[a])), cmp.Compare(a, b))
 	}) {
@@ -150,15 +150,15 @@ func (c *Checker) SetProbes(probes map[lb.TenantID]map[lb.Probe]struct{}) {
 			if s == nil {
 				s = c.add(p, id, now)
 			}
-			s.wanted, s.by = c.rounds, id
+			s.generation, s.owner = c.generation, id
 		}
 	}
 	for _, s := range c.probes {
 		switch {
-		case s.wanted != c.rounds:
+		case s.generation != c.generation:
 			c.remove(s)
-		case s.by != s.of.tenant.id:
-			c.places.move(s, c.places.of(s.by, s.Address))
+		case s.owner != s.address.tenant.id:
+			c.limiter.move(s, c.limiter.addressFor(s.owner, s.Address))
 		}
 	}
 	c.metrics.probes.Set(float64(len(c.probes)))
@@ -166,7 +166,7 @@ func (c *Checker) SetProbes(probes map[lb.TenantID]map[lb.Probe]struct{}) {
 }
 
 func (c *Checker) add(p lb.Probe, id lb.TenantID, now time.Time) *state {
-	s := &state{Probe: p, next: now, at: -1, suspect: true}
+	s := &state{Probe: p, next: now, index: -1, suspect: true}
 	s.Since = now
 	c.probes[p] = s
 	t := c.byTarget[p.Address]
@@ -175,7 +175,7 @@ func (c *Checker) add(p lb.Probe, id lb.TenantID, now time.Time) *state {
 		c.byTarget[p.Address] = t
 	}
 	t[s] = struct{}{}
-	c.places.join(s, c.places.of(id, p.Address))
+	c.limiter.register(s, c.limiter.addressFor(id, p.Address))
 	heap.Push(&c.due, s)
 	return s
 }
@@ -187,12 +187,12 @@ func (c *Checker) remove(s *state) {
 	if delete(t, s); len(t) == 0 {
 		delete(c.byTarget, s.Address)
 	}
-	if !s.waits && !s.running {
-		heap.Remove(&c.due, s.at)
+	if !s.queued && !s.running {
+		heap.Remove(&c.due, s.index)
 	}
-	c.places.leave(s)
-	if s.Verdict != lb.Unchecked {
-		c.verdicts.set(s.Probe, lb.Unchecked)
+	c.limiter.unregister(s)
+	if s.Status != lb.Unchecked {
+		c.statuses.set(s.Probe, lb.Unchecked)
 	}
 }
 
@@ -206,23 +206,23 @@ func (c *Checker) Suspect(address netip.Addr) {
 		return
 	}
 	for s := range c.byTarget[address] {
-		if s.Verdict == lb.Unhealthy {
+		if s.Status == lb.Unhealthy {
 			continue
 		}
 		s.suspect = true
 		if s.running {
-			s.again = true // The running check may have started before the failure.
+			s.recheck = true // The running check may have started before the failure.
 		}
-		if s.running || s.waits {
+		if s.running || s.queued {
 			continue
 		}
 		at := now
-		if held := s.started.Add(s.hold); held.After(at) {
-			at = held
+		if earliest := s.started.Add(s.cooldown); earliest.After(at) {
+			at = earliest
 		}
 		if at.Before(s.next) {
 			s.next = at
-			heap.Fix(&c.due, s.at)
+			heap.Fix(&c.due, s.index)
 		}
 	}
 	c.dispatch(now, 0)
@@ -230,10 +230,10 @@ func (c *Checker) Suspect(address netip.Addr) {
 
 // Statuses returns an immutable snapshot of all health statuses. Successive snapshots share the
 // maps that did not change.
-func (c *Checker) Verdicts() lb.Health {
+func (c *Checker) Statuses() lb.Health {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.verdicts.get()
+	return c.statuses.get()
 }
 
 // Changed returns a channel that is signaled when a check changes a health status. Signals are
@@ -263,27 +263,27 @@ func (c *Checker) Close() {
 	c.timer.Stop()
 }
 
-func (c *Checker) wake() {
+func (c *Checker) onTimer() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
-	c.dispatch(now, together)
+	c.dispatch(now, batchWindow)
 }
 
 // dispatch starts the checks that are due within window, as far as the concurrency limit allows,
 // and sets the timer for the next one. The caller must hold c.mu.
-func (c *Checker) dispatch(now time.Time, soon time.Duration) {
+func (c *Checker) dispatch(now time.Time, window time.Duration) {
 	if c.closed {
 		return
 	}
-	for s := c.places.next(); s != nil && c.places.may(s.of); s = c.places.next() {
+	for s := c.limiter.next(); s != nil && c.limiter.canStart(s.address); s = c.limiter.next() {
 		c.start(s, now)
 	}
-	for len(c.due) > 0 && c.due[0].next.Sub(now) <= c.due[0].early(soon) {
-		if s := heap.Pop(&c.due).(*state); c.places.may(s.of) {
+	for len(c.due) > 0 && c.due[0].next.Sub(now) <= c.due[0].allowedLead(window) {
+		if s := heap.Pop(&c.due).(*state); c.limiter.canStart(s.address) {
 			c.start(s, now)
 		} else {
-			c.places.wait(s)
+			c.limiter.enqueue(s)
 		}
 	}
 	if len(c.due) > 0 {
@@ -292,8 +292,8 @@ func (c *Checker) dispatch(now time.Time, soon time.Duration) {
 }
 
 func (c *Checker) start(s *state, now time.Time) {
-	c.places.begin(s, now)
-	s.started, s.again = now, false
+	c.limiter.acquire(s, now)
+	s.started, s.recheck = now, false
 	select {
 	case c.work <- s:
 	default:
@@ -310,41 +310,41 @@ func (c *Checker) worker(s *state) {
 }
 
 func (c *Checker) check(s *state) {
-	err := c.ask(s.Probe)
+	err := c.probe(s.Probe)
 	now := time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.places.end(s)
+	c.limiter.release(s)
 	if !s.removed && !c.closed {
-		c.settle(s, err, now)
+		c.recordResult(s, err, now)
 		heap.Push(&c.due, s)
 	}
 	c.dispatch(now, 0)
 }
 
 // recordResult updates the status of s and the time of its next check.
-func (c *Checker) settle(s *state, err error, now time.Time) {
+func (c *Checker) recordResult(s *state, err error, now time.Time) {
 	c.metrics.count(s.Check.Kind, err)
 	s.Checked, s.Err = now, err
-	verdict := s.Verdict
+	status := s.Status
 	if err == nil {
 		s.passed, s.failed = s.passed+1, 0
-		if s.Verdict == lb.Unchecked || s.passed >= s.Check.Rise {
-			verdict = lb.Healthy
+		if s.Status == lb.Unchecked || s.passed >= s.Check.Rise {
+			status = lb.Healthy
 		}
 	} else {
 		s.passed, s.failed = 0, s.failed+1
 		if s.failed >= s.Check.Fall {
-			verdict = lb.Unhealthy
+			status = lb.Unhealthy
 		}
 	}
-	s.next = now.Add(s.pause(err, verdict, now.Sub(s.started)))
-	if verdict == s.Verdict {
+	s.next = now.Add(s.nextDelay(err, status, now.Sub(s.started)))
+	if status == s.Status {
 		return
 	}
-	c.log.Debug("health status changed", "address", s.Address, "check", s.Check.String(), "status", verdict, "previous", s.Verdict, "err", err)
-	s.Verdict, s.Since = verdict, now
-	c.verdicts.set(s.Probe, verdict)
+	c.log.Debug("health status changed", "address", s.Address, "check", s.Check.String(), "status", status, "previous", s.Status, "err", err)
+	s.Status, s.Since = status, now
+	c.statuses.set(s.Probe, status)
 	select {
 	case c.changed <- struct{}{}:
 	default:
@@ -352,34 +352,34 @@ func (c *Checker) settle(s *state, err error, now time.Time) {
 }
 
 // nextDelay returns the delay until the next check, given the result and duration of the last one.
-func (s *state) pause(err error, verdict lb.Verdict, took time.Duration) time.Duration {
+func (s *state) nextDelay(err error, status lb.HealthStatus, took time.Duration) time.Duration {
 	switch {
-	case err != nil && s.suspect && verdict != lb.Unhealthy:
-		s.hold = 0
-		return min(quickGap, suspectWithin/time.Duration(max(1, s.Check.Fall)))
+	case err != nil && s.suspect && status != lb.Unhealthy:
+		s.cooldown = 0
+		return min(maxRecheckInterval, suspectWindow/time.Duration(max(1, s.Check.Fall)))
 	case err == nil && s.suspect:
-		s.hold = min(max(2*s.hold, firstHold), s.Check.Interval)
+		s.cooldown = min(max(2*s.cooldown, initialCooldown), s.Check.Interval)
 	default:
-		s.hold = 0
+		s.cooldown = 0
 	}
-	s.suspect = s.again
-	if s.again {
-		return s.hold
+	s.suspect = s.recheck
+	if s.recheck {
+		return s.cooldown
 	}
 	// Jitter spreads out probes that were added at the same time.
-	every := backoff.Jitter(s.Check.Interval, 0.9, 1.1)
-	if err != nil && verdict != lb.Unhealthy {
-		return max(every-took, min(every, quickGap)) // Subtract the check's duration so that a timeout does not delay the retry.
+	interval := backoff.Jitter(s.Check.Interval, 0.9, 1.1)
+	if err != nil && status != lb.Unhealthy {
+		return max(interval-took, min(interval, maxRecheckInterval)) // Subtract the check's duration so that a timeout does not delay the retry.
 	}
-	return every
+	return interval
 }
 
 // allowedLead returns how early the check may start: at most limit and 5% of its interval. Rechecks
 // of a suspected target never start early, so that one brief glitch cannot cause consecutive
 // failures.
-func (s *state) early(most time.Duration) time.Duration {
+func (s *state) allowedLead(limit time.Duration) time.Duration {
 	if s.suspect {
 		return 0
 	}
-	return min(most, s.Check.Interval/20)
+	return min(limit, s.Check.Interval/20)
 }

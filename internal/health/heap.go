@@ -7,40 +7,40 @@ import "container/heap"
 type entry[T any] interface {
 	comparable
 	before(other T) bool
-	place() *int
+	heapIndex() *int
 }
 
 // indexedHeap implements heap.Interface and keeps each entry's index up to date.
-type pile[T entry[T]] []T
+type indexedHeap[T entry[T]] []T
 
-func (p pile[T]) Len() int           { return len(p) }
-func (p pile[T]) Less(i, j int) bool { return p[i].before(p[j]) }
-func (p pile[T]) Swap(i, j int) {
+func (p indexedHeap[T]) Len() int           { return len(p) }
+func (p indexedHeap[T]) Less(i, j int) bool { return p[i].before(p[j]) }
+func (p indexedHeap[T]) Swap(i, j int) {
 	p[i], p[j] = p[j], p[i]
-	*p[i].place(), *p[j].place() = i, j
+	*p[i].heapIndex(), *p[j].heapIndex() = i, j
 }
-func (p *pile[T]) Push(x any) {
+func (p *indexedHeap[T]) Push(x any) {
 	e := x.(T)
-	*e.place() = len(*p)
+	*e.heapIndex() = len(*p)
 	*p = append(*p, e)
 }
-func (p *pile[T]) Pop() any {
+func (p *indexedHeap[T]) Pop() any {
 	last := len(*p) - 1
 	e := (*p)[last]
 	clear((*p)[last:])
 	*p = (*p)[:last]
-	*e.place() = -1
+	*e.heapIndex() = -1
 	return e
 }
 
 // updateHeap inserts or repositions e if belongs is true, and removes it otherwise.
-func sort[T entry[T]](p *pile[T], e T, belongs bool) {
-	switch at := *e.place(); {
-	case belongs && at < 0:
+func updateHeap[T entry[T]](p *indexedHeap[T], e T, belongs bool) {
+	switch index := *e.heapIndex(); {
+	case belongs && index < 0:
 		heap.Push(p, e)
 	case belongs:
-		heap.Fix(p, at)
-	case at >= 0:
-		heap.Remove(p, at)
+		heap.Fix(p, index)
+	case index >= 0:
+		heap.Remove(p, index)
 	}
 }

@@ -19,16 +19,16 @@ import (
 //
 // A free slot goes to the tenant and address with the fewest running checks. Ties go to the least
 // recently served.
-type places struct {
+type limiter struct {
 	limit   int
 	metrics *metrics
 
 	running int
 	tenants map[lb.TenantID]*tenant
 	// waiting holds the tenants that have queued checks.
-	waiting pile[*tenant]
+	waiting indexedHeap[*tenant]
 	// sequence counts the checks started so far.
-	turns uint64
+	sequence uint64
 }
 
 // tenant is the limiter's state for one tenant. It exists while the tenant has addresses.
@@ -37,13 +37,13 @@ type tenant struct {
 	addresses map[netip.Addr]*address
 	running   int
 	// waiting holds the addresses that have queued checks.
-	waiting pile[*address]
-	at      int
+	waiting indexedHeap[*address]
+	index   int
 	// lastStart is the sequence number of the tenant's most recently started check.
-	turn uint64
+	lastStart uint64
 
-	waits prometheus.Gauge
-	late  prometheus.Counter
+	queued  prometheus.Gauge
+	delayed prometheus.Counter
 }
 
 // address is the limiter's state for one target address of a tenant. It exists while it has probes
@@ -53,31 +53,31 @@ type address struct {
 	tenant          *tenant
 	probes, running int
 	// waiting holds the queued probes, ordered by due time.
-	waiting pile[*state]
-	at      int
-	turn    uint64
+	waiting   indexedHeap[*state]
+	index     int
+	lastStart uint64
 }
 
-func (t *tenant) place() *int { return &t.at }
+func (t *tenant) heapIndex() *int { return &t.index }
 
 // before orders tenants by load. If the first tenant cannot start a check, no other tenant can.
 func (t *tenant) before(o *tenant) bool {
-	return cmp.Or(cmp.Compare(t.fewest(), o.fewest()), cmp.Compare(t.turn, o.turn)) < 0
+	return cmp.Or(cmp.Compare(t.minLoad(), o.minLoad()), cmp.Compare(t.lastStart, o.lastStart)) < 0
 }
 
 // minLoad returns the running checks of the tenant plus those of its least busy queued address.
-func (t *tenant) fewest() int { return t.running + t.waiting[0].running }
+func (t *tenant) minLoad() int { return t.running + t.waiting[0].running }
 
-func (a *address) place() *int { return &a.at }
+func (a *address) heapIndex() *int { return &a.index }
 func (a *address) before(o *address) bool {
-	return cmp.Or(cmp.Compare(a.running, o.running), cmp.Compare(a.turn, o.turn)) < 0
+	return cmp.Or(cmp.Compare(a.running, o.running), cmp.Compare(a.lastStart, o.lastStart)) < 0
 }
 
 // canStart reports whether the limit allows another check of a.
-func (p *places) may(a *address) bool { return a.running+a.tenant.running+p.running < p.limit }
+func (p *limiter) canStart(a *address) bool { return a.running+a.tenant.running+p.running < p.limit }
 
 // next returns the first queued check, or nil if there is none.
-func (p *places) next() *state {
+func (p *limiter) next() *state {
 	if len(p.waiting) == 0 {
 		return nil
 	}
@@ -85,100 +85,100 @@ func (p *places) next() *state {
 }
 
 // addressFor returns the state for a tenant's address, creating it if needed.
-func (p *places) of(id lb.TenantID, addr netip.Addr) *address {
+func (p *limiter) addressFor(id lb.TenantID, addr netip.Addr) *address {
 	t := p.tenants[id]
 	if t == nil {
-		t = &tenant{id: id, addresses: map[netip.Addr]*address{}, at: -1, waits: p.metrics.waiting.WithLabelValues(string(id)), late: p.metrics.late.WithLabelValues(string(id))}
+		t = &tenant{id: id, addresses: map[netip.Addr]*address{}, index: -1, queued: p.metrics.waiting.WithLabelValues(string(id)), delayed: p.metrics.delayed.WithLabelValues(string(id))}
 		p.tenants[id] = t
 	}
 	a := t.addresses[addr]
 	if a == nil {
-		a = &address{addr: addr, tenant: t, at: -1}
+		a = &address{addr: addr, tenant: t, index: -1}
 		t.addresses[addr] = a
 	}
 	return a
 }
 
 // register charges the probe s to the address a.
-func (p *places) join(s *state, a *address) {
-	s.of = a
+func (p *limiter) register(s *state, a *address) {
+	s.address = a
 	a.probes++
 }
 
 // unregister removes a probe. If its check is running, the check keeps its slot until it finishes.
-func (p *places) leave(s *state) {
-	p.stopWaiting(s)
-	s.of.probes--
-	p.drop(s.of)
+func (p *limiter) unregister(s *state) {
+	p.dequeue(s)
+	s.address.probes--
+	p.prune(s.address)
 }
 
 // move charges a probe, and its running or queued check, to another tenant's address entry.
-func (p *places) move(s *state, to *address) {
-	from, waits := s.of, s.waits
-	p.stopWaiting(s)
+func (p *limiter) move(s *state, to *address) {
+	from, queued := s.address, s.queued
+	p.dequeue(s)
 	if s.running {
-		p.add(from, -1)
-		p.add(to, 1)
+		p.addRunning(from, -1)
+		p.addRunning(to, 1)
 	}
 	from.probes--
-	p.join(s, to)
-	p.drop(from)
-	if waits {
-		p.wait(s)
+	p.register(s, to)
+	p.prune(from)
+	if queued {
+		p.enqueue(s)
 	}
 }
 
 // enqueue queues a due check until a slot is free.
-func (p *places) wait(s *state) {
-	s.waits = true
-	heap.Push(&s.of.waiting, s)
-	s.of.tenant.waits.Inc()
-	p.sort(s.of)
+func (p *limiter) enqueue(s *state) {
+	s.queued = true
+	heap.Push(&s.address.waiting, s)
+	s.address.tenant.queued.Inc()
+	p.reorder(s.address)
 }
 
-func (p *places) stopWaiting(s *state) {
-	if !s.waits {
+func (p *limiter) dequeue(s *state) {
+	if !s.queued {
 		return
 	}
-	s.waits = false
-	heap.Remove(&s.of.waiting, s.at)
-	s.of.tenant.waits.Dec()
-	p.sort(s.of)
+	s.queued = false
+	heap.Remove(&s.address.waiting, s.index)
+	s.address.tenant.queued.Dec()
+	p.reorder(s.address)
 }
 
 // acquire takes a slot for s, which it holds until release is called.
-func (p *places) begin(s *state, now time.Time) {
-	if s.waits && now.Sub(s.next) > s.Check.Interval {
-		s.of.tenant.late.Inc()
+func (p *limiter) acquire(s *state, now time.Time) {
+	if s.queued && now.Sub(s.next) > s.Check.Interval {
+		s.address.tenant.delayed.Inc()
 	}
-	p.stopWaiting(s)
-	p.turns++
-	s.running, s.of.turn, s.of.tenant.turn = true, p.turns, p.turns
-	p.add(s.of, 1)
+	p.dequeue(s)
+	p.sequence++
+	s.running, s.address.lastStart, s.address.tenant.lastStart = true, p.sequence, p.sequence
+	p.addRunning(s.address, 1)
 }
 
-func (p *places) end(s *state) {
+func (p *limiter) release(s *state) {
 	s.running = false
-	p.add(s.of, -1)
-	p.drop(s.of)
+	p.addRunning(s.address, -1)
+	p.prune(s.address)
 }
 
-func (p *places) add(a *address, n int) {
+func (p *limiter) addRunning(a *address, n int) {
 	p.running += n
 	a.tenant.running += n
 	a.running += n
-	p.sort(a)
+	p.reorder(a)
 }
 
 // reorder updates the queue positions of a and its tenant.
-func (p *places) sort(a *address) {
-	sort(&a.tenant.waiting, a, len(a.waiting) > 0)
-	sort(&p.waiting, a.tenant, len(a.tenant.waiting) > 0)
+func (p *limiter) reorder(a *address) {
+	updateHeap(&a.tenant.waiting, a, len(a.waiting) > 0)
+	updateHeap(&p.waiting, a.tenant, len(a.tenant.waiting) > 0)
 }
 
 // prune deletes a if it has no probes or running checks, and deletes its tenant if no address is
 // left.
-func (p *places) drop(a *address) {
+func (p *limiter) prune(a *address) {
 	if a.probes > 0 || a.running > 0 {
 		return
 	}
@@ -189,5 +189,5 @@ func (p *places) drop(a *address) {
 	}
 	delete(p.tenants, t.id)
 	p.metrics.waiting.DeleteLabelValues(string(t.id))
-	p.metrics.late.DeleteLabelValues(string(t.id))
+	p.metrics.delayed.DeleteLabelValues(string(t.id))
 }

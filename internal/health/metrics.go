@@ -9,7 +9,7 @@ type metrics struct {
 	checks  *prometheus.CounterVec
 	probes  prometheus.Gauge
 	waiting *prometheus.GaugeVec
-	late    *prometheus.CounterVec
+	delayed *prometheus.CounterVec
 }
 
 func newMetrics(r prometheus.Registerer) *metrics {
@@ -26,13 +26,13 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Name: "fairlead_proxy_health_checks_queued",
 			Help: "Health checks that are due but queued because of the concurrency limit.",
 		}, []string{"tenant"}),
-		late: prometheus.NewCounterVec(prometheus.CounterOpts{
+		delayed: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "fairlead_proxy_health_checks_delayed_total",
 			Help: "Health checks that the concurrency limit delayed by more than their interval.",
 		}, []string{"tenant"}),
 	}
 	if r != nil {
-		r.MustRegister(m.checks, m.probes, m.waiting, m.late)
+		r.MustRegister(m.checks, m.probes, m.waiting, m.delayed)
 	}
 	return m
 }

@@ -20,37 +20,37 @@ import (
 )
 
 // CheckOnce runs a probe once without a Checker. It returns nil if the check passes.
-func Once(p lb.Probe) error { return ask(p) }
+func CheckOnce(p lb.Probe) error { return runProbe(p) }
 
 // runProbe runs one health check and returns nil if it passes.
-func ask(p lb.Probe) error {
+func runProbe(p lb.Probe) error {
 	deadline := time.Now().Add(p.Check.Timeout)
 	address := netip.AddrPortFrom(p.Address, p.Check.Port)
-	d := dialer(p.Check)
+	d := newDialer(p.Check)
 	conn, err := d.DialTCP(context.Background(), "tcp", netip.AddrPort{}, address)
 	if err != nil {
-		return fmt.Errorf("connecting: %w", plain(err))
+		return fmt.Errorf("connecting: %w", simplifyError(err))
 	}
 	// Close with a reset to avoid TIME_WAIT on both sides.
 	defer conn.Close()
 	if err := conn.SetLinger(0); err != nil {
-		return fmt.Errorf("connecting: %w", plain(err))
+		return fmt.Errorf("connecting: %w", simplifyError(err))
 	}
-	return verdict(conn, address.String(), p.Check, deadline)
+	return probeConn(conn, address.String(), p.Check, deadline)
 }
 
-func dialer(c lb.Check) net.Dialer {
+func newDialer(c lb.Check) net.Dialer {
 	d := net.Dialer{Timeout: c.Timeout, KeepAlive: -1}
 	if c.Lenient {
-		d.Timeout = min(d.Timeout, lenientConnect)
+		d.Timeout = min(d.Timeout, lenientConnectTimeout)
 	}
 	return d
 }
 
 // probeConn runs a health check on an established connection.
-func verdict(conn net.Conn, address string, c lb.Check, deadline time.Time) error {
+func probeConn(conn net.Conn, address string, c lb.Check, deadline time.Time) error {
 	if err := conn.SetDeadline(deadline); err != nil {
-		return fmt.Errorf("connecting: %w", plain(err))
+		return fmt.Errorf("connecting: %w", simplifyError(err))
 	}
 	if v := c.ProxyProtocol; v != 0 {
 		header, ok := proxyproto.LocalHeader(v)
@@ -58,14 +58,14 @@ func verdict(conn net.Conn, address string, c lb.Check, deadline time.Time) erro
 			return fmt.Errorf("unsupported PROXY protocol version %d", v)
 		}
 		if _, err := io.WriteString(conn, header); err != nil {
-			return fmt.Errorf("sending the PROXY header: %w", plain(err))
+			return fmt.Errorf("sending the PROXY header: %w", simplifyError(err))
 		}
 	}
 	if c.Kind == lb.CheckTCP {
 		return nil
 	}
-	err := askOver(conn, address, c)
-	if said := badStatus(0); c.Lenient && !errors.Is(err, errTimedOut) && (!errors.As(err, &said) || said < 500) {
+	err := probeProtocol(conn, address, c)
+	if status := statusError(0); c.Lenient && !errors.Is(err, errTimedOut) && (!errors.As(err, &status) || status < 500) {
 		return nil
 	}
 	return err
@@ -73,34 +73,34 @@ func verdict(conn net.Conn, address string, c lb.Check, deadline time.Time) erro
 
 // lenientConnectTimeout caps the connect timeout of a Lenient check, so that it detects a dead
 // target as quickly as a TCP check even if its response timeout is long.
-const lenientConnect = time.Second
+const lenientConnectTimeout = time.Second
 
 var errTimedOut = errors.New("timed out")
 
 // statusError is an HTTP status code that fails the check.
-type badStatus uint64
+type statusError uint64
 
-func (s badStatus) Error() string { return fmt.Sprintf("status %d", uint64(s)) }
+func (s statusError) Error() string { return fmt.Sprintf("status %d", uint64(s)) }
 
 // probeProtocol runs the HTTP or HTTPS part of a check.
-func askOver(conn net.Conn, address string, c lb.Check) error {
+func probeProtocol(conn net.Conn, address string, c lb.Check) error {
 	switch c.Kind {
 	case lb.CheckHTTP:
-		return askHTTP(conn, address, c)
+		return probeHTTP(conn, address, c)
 	case lb.CheckHTTPS:
 		// The proxy knows neither the target's server name nor its CA. Like the kubelet's probes, it
 		// skips certificate verification.
 		secure := tls.Client(conn, &tls.Config{InsecureSkipVerify: true})
 		if err := secure.Handshake(); err != nil {
-			return fmt.Errorf("TLS handshake: %w", plain(err))
+			return fmt.Errorf("TLS handshake: %w", simplifyError(err))
 		}
-		return askHTTP(secure, address, c)
+		return probeHTTP(secure, address, c)
 	}
 	return fmt.Errorf("unsupported health check type %q", c.Kind)
 }
 
 // probeHTTP sends a GET request and checks the status line. It ignores the rest of the response.
-func askHTTP(conn io.ReadWriter, host string, c lb.Check) error {
+func probeHTTP(conn io.ReadWriter, host string, c lb.Check) error {
 	path := c.Path
 	if path == "" {
 		path = "/"
@@ -110,11 +110,11 @@ func askHTTP(conn io.ReadWriter, host string, c lb.Check) error {
 	}
 	request := "GET " + path + " HTTP/1.1\r\nHost: " + host + "\r\nUser-Agent: fairlead-health\r\nAccept: */*\r\nConnection: close\r\n\r\n"
 	if _, err := io.WriteString(conn, request); err != nil {
-		return fmt.Errorf("sending the request: %w", plain(err))
+		return fmt.Errorf("sending the request: %w", simplifyError(err))
 	}
 	line, err := bufio.NewReaderSize(io.LimitReader(conn, 4096), 256).ReadSlice('\n')
 	if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
-		return fmt.Errorf("reading the response: %w", plain(err))
+		return fmt.Errorf("reading the response: %w", simplifyError(err))
 	}
 	version, rest, _ := strings.Cut(string(line), " ")
 	code, _, _ := strings.Cut(strings.TrimSpace(rest), " ")
@@ -122,14 +122,14 @@ func askHTTP(conn io.ReadWriter, host string, c lb.Check) error {
 	if _, _, known := http.ParseHTTPVersion(version); err != nil || len(code) != 3 || !known {
 		return errors.New("malformed HTTP response")
 	}
-	if status >= 200 && status <= 399 || alive(c.Alive, code) {
+	if status >= 200 && status <= 399 || containsCode(c.AdditionalStatusCodes, code) {
 		return nil
 	}
-	return badStatus(status)
+	return statusError(status)
 }
 
 // containsCode reports whether the comma-separated list contains code.
-func alive(list, code string) bool {
+func containsCode(list, code string) bool {
 	for one := range strings.SplitSeq(list, ",") {
 		if one == code {
 			return true
@@ -140,7 +140,7 @@ func alive(list, code string) bool {
 
 // simplifyError strips the address and system call from err, because reports already identify the
 // target and the check.
-func plain(err error) error {
+func simplifyError(err error) error {
 	var timeout net.Error
 	if errors.As(err, &timeout) && timeout.Timeout() {
 		return errTimedOut

@@ -19,7 +19,7 @@ import (
 )
 
 // respond is an HTTP handler that returns the status code or behavior named in the path.
-func answer(w http.ResponseWriter, r *http.Request) {
+func respond(w http.ResponseWriter, r *http.Request) {
 	switch strings.TrimPrefix(r.URL.Path, "/") {
 	case "":
 		w.WriteHeader(http.StatusOK)
@@ -39,13 +39,13 @@ func answer(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func TestAsk(t *testing.T) {
-	plainServer, tlsServer := httptest.NewServer(http.HandlerFunc(answer)), httptest.NewUnstartedServer(http.HandlerFunc(answer))
+func TestRunProbe(t *testing.T) {
+	plainServer, tlsServer := httptest.NewServer(http.HandlerFunc(respond)), httptest.NewUnstartedServer(http.HandlerFunc(respond))
 	tlsServer.Config.ErrorLog = log.New(io.Discard, "", 0)
 	tlsServer.StartTLS()
 	defer plainServer.Close()
 	defer tlsServer.Close()
-	silent := echo(t)
+	echoAddr := echo(t)
 	gone, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -53,49 +53,49 @@ func TestAsk(t *testing.T) {
 	gone.Close()
 
 	for _, test := range []struct {
-		name  string
-		kind  lb.CheckKind
-		of    net.Addr
-		path  string
-		alive string
-		err   string
+		name            string
+		kind            lb.CheckKind
+		addr            net.Addr
+		path            string
+		additionalCodes string
+		err             string
 	}{
-		{name: "open port", kind: lb.CheckTCP, of: plainServer.Listener.Addr()},
-		{name: "closed port", kind: lb.CheckTCP, of: gone.Addr(), err: "connecting: connection refused"},
-		{name: "200", kind: lb.CheckHTTP, of: plainServer.Listener.Addr()},
-		{name: "a redirect is not followed", kind: lb.CheckHTTP, of: plainServer.Listener.Addr(), path: "/302"},
-		{name: "large response", kind: lb.CheckHTTP, of: plainServer.Listener.Addr(), path: "/big"},
-		{name: "503", kind: lb.CheckHTTP, of: plainServer.Listener.Addr(), path: "/503", err: "status 503"},
-		{name: "403", kind: lb.CheckHTTP, of: plainServer.Listener.Addr(), path: "/403", err: "status 403"},
-		{name: "403 accepted", kind: lb.CheckHTTP, of: plainServer.Listener.Addr(), path: "/403", alive: "401,403"},
-		{name: "status codes must match exactly", kind: lb.CheckHTTP, of: plainServer.Listener.Addr(), path: "/403", alive: "40,4030", err: "status 403"},
-		{name: "no response", kind: lb.CheckHTTP, of: plainServer.Listener.Addr(), path: "/hang", err: "reading the response: timed out"},
-		{name: "non-HTTP response", kind: lb.CheckHTTP, of: silent, err: "malformed HTTP response"},
-		{name: "request smuggling", kind: lb.CheckHTTP, of: plainServer.Listener.Addr(), path: "/ HTTP/1.1\r\n\r\nDELETE /", err: `invalid health check path "/ HTTP/1.1\r\n\r\nDELETE /"`},
-		{name: "https with untrusted certificate", kind: lb.CheckHTTPS, of: tlsServer.Listener.Addr()},
-		{name: "https 503", kind: lb.CheckHTTPS, of: tlsServer.Listener.Addr(), path: "/503", err: "status 503"},
-		{name: "https 403 accepted", kind: lb.CheckHTTPS, of: tlsServer.Listener.Addr(), path: "/403", alive: "403"},
-		{name: "https to plain http", kind: lb.CheckHTTPS, of: plainServer.Listener.Addr(), err: "TLS handshake: tls: first record does not look like a TLS handshake"},
-		{name: "http to https", kind: lb.CheckHTTP, of: tlsServer.Listener.Addr(), err: "status 400"},
-		{name: "unknown", kind: "GRPC", of: plainServer.Listener.Addr(), err: `unsupported health check type "GRPC"`},
+		{name: "open port", kind: lb.CheckTCP, addr: plainServer.Listener.Addr()},
+		{name: "closed port", kind: lb.CheckTCP, addr: gone.Addr(), err: "connecting: connection refused"},
+		{name: "200", kind: lb.CheckHTTP, addr: plainServer.Listener.Addr()},
+		{name: "a redirect is not followed", kind: lb.CheckHTTP, addr: plainServer.Listener.Addr(), path: "/302"},
+		{name: "large response", kind: lb.CheckHTTP, addr: plainServer.Listener.Addr(), path: "/big"},
+		{name: "503", kind: lb.CheckHTTP, addr: plainServer.Listener.Addr(), path: "/503", err: "status 503"},
+		{name: "403", kind: lb.CheckHTTP, addr: plainServer.Listener.Addr(), path: "/403", err: "status 403"},
+		{name: "403 accepted", kind: lb.CheckHTTP, addr: plainServer.Listener.Addr(), path: "/403", additionalCodes: "401,403"},
+		{name: "status codes must match exactly", kind: lb.CheckHTTP, addr: plainServer.Listener.Addr(), path: "/403", additionalCodes: "40,4030", err: "status 403"},
+		{name: "no response", kind: lb.CheckHTTP, addr: plainServer.Listener.Addr(), path: "/hang", err: "reading the response: timed out"},
+		{name: "non-HTTP response", kind: lb.CheckHTTP, addr: echoAddr, err: "malformed HTTP response"},
+		{name: "request smuggling", kind: lb.CheckHTTP, addr: plainServer.Listener.Addr(), path: "/ HTTP/1.1\r\n\r\nDELETE /", err: `invalid health check path "/ HTTP/1.1\r\n\r\nDELETE /"`},
+		{name: "https with untrusted certificate", kind: lb.CheckHTTPS, addr: tlsServer.Listener.Addr()},
+		{name: "https 503", kind: lb.CheckHTTPS, addr: tlsServer.Listener.Addr(), path: "/503", err: "status 503"},
+		{name: "https 403 accepted", kind: lb.CheckHTTPS, addr: tlsServer.Listener.Addr(), path: "/403", additionalCodes: "403"},
+		{name: "https to plain http", kind: lb.CheckHTTPS, addr: plainServer.Listener.Addr(), err: "TLS handshake: tls: first record does not look like a TLS handshake"},
+		{name: "http to https", kind: lb.CheckHTTP, addr: tlsServer.Listener.Addr(), err: "status 400"},
+		{name: "unknown", kind: "GRPC", addr: plainServer.Listener.Addr(), err: `unsupported health check type "GRPC"`},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			where := test.of.(*net.TCPAddr).AddrPort()
+			addr := test.addr.(*net.TCPAddr).AddrPort()
 			timeout := 10 * time.Second // The TLS handshake can be slow on a busy machine.
 			if strings.HasSuffix(test.err, "timed out") {
 				timeout = 300 * time.Millisecond
 			}
-			err := ask(lb.Probe{Address: where.Addr(), Check: lb.Check{
-				Kind: test.kind, Port: where.Port(), Path: test.path, Alive: test.alive, Timeout: timeout,
+			err := runProbe(lb.Probe{Address: addr.Addr(), Check: lb.Check{
+				Kind: test.kind, Port: addr.Port(), Path: test.path, AdditionalStatusCodes: test.additionalCodes, Timeout: timeout,
 			}})
-			if got := text(err); got != test.err {
+			if got := errorText(err); got != test.err {
 				t.Errorf("got %q, want %q", got, test.err)
 			}
 		})
 	}
 }
 
-func text(err error) string {
+func errorText(err error) string {
 	if err == nil {
 		return ""
 	}
@@ -104,11 +104,11 @@ func text(err error) string {
 
 // A lenient check passes if the target uses another protocol or rejects the client or path. It
 // fails if the target hangs or returns a 5xx status.
-func TestALenientCheckFallsBackToTCP(t *testing.T) {
-	plainServer, tlsServer := httptest.NewServer(http.HandlerFunc(answer)), httptest.NewTLSServer(http.HandlerFunc(answer))
+func TestLenientCheckFallsBackToTCP(t *testing.T) {
+	plainServer, tlsServer := httptest.NewServer(http.HandlerFunc(respond)), httptest.NewTLSServer(http.HandlerFunc(respond))
 	defer plainServer.Close()
 	defer tlsServer.Close()
-	mutual := httptest.NewUnstartedServer(http.HandlerFunc(answer))
+	mutual := httptest.NewUnstartedServer(http.HandlerFunc(respond))
 	mutual.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert}
 	mutual.StartTLS()
 	defer mutual.Close()
@@ -118,7 +118,7 @@ func TestALenientCheckFallsBackToTCP(t *testing.T) {
 	}
 	defer hangs.Close()
 	for name, c := range map[string]struct {
-		of        net.Addr
+		addr      net.Addr
 		path, err string
 	}{
 		"ready":                {tlsServer.Listener.Addr(), "/", ""},
@@ -134,8 +134,8 @@ func TestALenientCheckFallsBackToTCP(t *testing.T) {
 		if c.err == "TLS handshake: timed out" {
 			timeout = 300 * time.Millisecond
 		}
-		where := c.of.(*net.TCPAddr).AddrPort()
-		got := text(ask(lb.Probe{Address: where.Addr(), Check: lb.Check{Kind: lb.CheckHTTPS, Port: where.Port(), Path: c.path, Timeout: timeout, Lenient: true}}))
+		addr := c.addr.(*net.TCPAddr).AddrPort()
+		got := errorText(runProbe(lb.Probe{Address: addr.Addr(), Check: lb.Check{Kind: lb.CheckHTTPS, Port: addr.Port(), Path: c.path, Timeout: timeout, Lenient: true}}))
 		if got != c.err {
 			t.Errorf("%s: got %q, want %q", name, got, c.err)
 		}
@@ -143,10 +143,10 @@ func TestALenientCheckFallsBackToTCP(t *testing.T) {
 }
 
 // A lenient check times out if the target reads the request but never responds.
-func TestALenientCheckWaitsForTheAnswerNoLongerThanItsTimeout(t *testing.T) {
-	has := httptest.NewTLSServer(http.NotFoundHandler())
-	has.Close()
-	certificates := has.TLS.Certificates
+func TestLenientCheckResponseTimeout(t *testing.T) {
+	certSource := httptest.NewTLSServer(http.NotFoundHandler())
+	certSource.Close()
+	certificates := certSource.TLS.Certificates
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		defer near.Close()
@@ -160,8 +160,8 @@ func TestALenientCheckWaitsForTheAnswerNoLongerThanItsTimeout(t *testing.T) {
 			taken <- err
 		}()
 		began := time.Now()
-		err := verdict(near, "10.0.0.1:6443", lb.Check{Kind: lb.CheckHTTPS, Path: "/readyz", Timeout: 3 * time.Second, Lenient: true}, began.Add(3*time.Second))
-		if got := text(err); got != "reading the response: timed out" {
+		err := probeConn(near, "10.0.0.1:6443", lb.Check{Kind: lb.CheckHTTPS, Path: "/readyz", Timeout: 3 * time.Second, Lenient: true}, began.Add(3*time.Second))
+		if got := errorText(err); got != "reading the response: timed out" {
 			t.Errorf("got %q, want a response timeout", got)
 		}
 		if got := time.Since(began); got != 3*time.Second { // The fake clock makes the duration exact.
@@ -175,7 +175,7 @@ func TestALenientCheckWaitsForTheAnswerNoLongerThanItsTimeout(t *testing.T) {
 
 // A lenient check must detect a dead target as quickly as a TCP check, even with a long response
 // timeout.
-func TestALenientCheckConnectsWithinASecond(t *testing.T) {
+func TestLenientCheckConnectTimeout(t *testing.T) {
 	for _, c := range []struct {
 		check lb.Check
 		want  time.Duration
@@ -184,7 +184,7 @@ func TestALenientCheckConnectsWithinASecond(t *testing.T) {
 		{lb.Check{Kind: lb.CheckHTTPS, Timeout: 500 * time.Millisecond, Lenient: true}, 500 * time.Millisecond},
 		{lb.Check{Kind: lb.CheckHTTPS, Timeout: 3 * time.Second}, 3 * time.Second},
 	} {
-		if d := dialer(c.check); d.Timeout != c.want {
+		if d := newDialer(c.check); d.Timeout != c.want {
 			t.Errorf("%+v: got connect timeout %s, want %s", c.check, d.Timeout, c.want)
 		}
 	}
@@ -214,13 +214,13 @@ func echo(t *testing.T) net.Addr {
 
 // BenchmarkCheck measures one check, including the time spent in the kernel and the server.
 func BenchmarkCheck(b *testing.B) {
-	server := httptest.NewServer(http.HandlerFunc(answer))
+	server := httptest.NewServer(http.HandlerFunc(respond))
 	defer server.Close()
-	where := server.Listener.Addr().(*net.TCPAddr).AddrPort()
+	addr := server.Listener.Addr().(*net.TCPAddr).AddrPort()
 	for _, kind := range []lb.CheckKind{lb.CheckTCP, lb.CheckHTTP} {
 		b.Run(string(kind), func(b *testing.B) {
 			for b.Loop() {
-				if err := ask(lb.Probe{Address: where.Addr(), Check: lb.Check{Kind: kind, Port: where.Port(), Timeout: time.Second}}); err != nil {
+				if err := runProbe(lb.Probe{Address: addr.Addr(), Check: lb.Check{Kind: kind, Port: addr.Port(), Timeout: time.Second}}); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -239,7 +239,7 @@ func BenchmarkSetProbes(b *testing.B) {
 			Check:   lb.Check{Kind: lb.CheckTCP, Port: uint16(1000 + i/50), Interval: time.Hour},
 		})
 	}
-	wanted := shop(probes...)
+	wanted := singleTenant(probes...)
 	for b.Loop() {
 		c.SetProbes(wanted)
 	}

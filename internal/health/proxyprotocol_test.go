@@ -33,7 +33,7 @@ func listen(t *testing.T, address string, serve func(net.Conn)) netip.AddrPort {
 	return ln.Addr().(*net.TCPAddr).AddrPort()
 }
 
-func TestACheckOfAProxiedPortBeginsWithAHeader(t *testing.T) {
+func TestHTTPCheckSendsProxyHeader(t *testing.T) {
 	v2 := []byte{'\r', '\n', '\r', '\n', 0, '\r', '\n', 'Q', 'U', 'I', 'T', '\n', 0x20, 0, 0, 0}
 	for name, test := range map[string]struct {
 		version int
@@ -44,7 +44,7 @@ func TestACheckOfAProxiedPortBeginsWithAHeader(t *testing.T) {
 		"version 2": {2, lb.CheckHTTP, v2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			where := listen(t, "127.0.0.1:0", func(c net.Conn) {
+			addr := listen(t, "127.0.0.1:0", func(c net.Conn) {
 				r := bufio.NewReader(c)
 				got := make([]byte, len(test.header))
 				if _, err := io.ReadFull(r, got); err != nil || !bytes.Equal(got, test.header) {
@@ -57,30 +57,30 @@ func TestACheckOfAProxiedPortBeginsWithAHeader(t *testing.T) {
 				}
 				io.WriteString(c, "HTTP/1.1 200 OK\r\n\r\n")
 			})
-			p := lb.Probe{Address: where.Addr(), Check: lb.Check{Kind: test.kind, Port: where.Port(), Timeout: 10 * time.Second, ProxyProtocol: test.version}}
-			if err := ask(p); err != nil {
+			p := lb.Probe{Address: addr.Addr(), Check: lb.Check{Kind: test.kind, Port: addr.Port(), Timeout: 10 * time.Second, ProxyProtocol: test.version}}
+			if err := runProbe(p); err != nil {
 				t.Error(err)
 			}
 			p.Check.ProxyProtocol = 0
-			if err := ask(p); err == nil {
+			if err := runProbe(p); err == nil {
 				t.Error("check passed without a PROXY header, want an error")
 			}
 		})
 	}
-	where := echo(t).(*net.TCPAddr).AddrPort()
-	err := ask(lb.Probe{Address: where.Addr(), Check: lb.Check{Kind: lb.CheckTCP, Port: where.Port(), Timeout: 10 * time.Second, ProxyProtocol: 3}})
-	if text(err) != "unsupported PROXY protocol version 3" {
+	addr := echo(t).(*net.TCPAddr).AddrPort()
+	err := runProbe(lb.Probe{Address: addr.Addr(), Check: lb.Check{Kind: lb.CheckTCP, Port: addr.Port(), Timeout: 10 * time.Second, ProxyProtocol: 3}})
+	if errorText(err) != "unsupported PROXY protocol version 3" {
 		t.Error(err)
 	}
 }
 
-func TestATCPCheckSendsTheHeaderToo(t *testing.T) {
+func TestTCPCheckSendsProxyHeader(t *testing.T) {
 	got := make(chan string, 1)
-	where := listen(t, "127.0.0.1:0", func(c net.Conn) {
+	addr := listen(t, "127.0.0.1:0", func(c net.Conn) {
 		line, _ := bufio.NewReader(c).ReadString('\n')
 		got <- line
 	})
-	if err := ask(lb.Probe{Address: where.Addr(), Check: lb.Check{Kind: lb.CheckTCP, Port: where.Port(), Timeout: 10 * time.Second, ProxyProtocol: 1}}); err != nil {
+	if err := runProbe(lb.Probe{Address: addr.Addr(), Check: lb.Check{Kind: lb.CheckTCP, Port: addr.Port(), Timeout: 10 * time.Second, ProxyProtocol: 1}}); err != nil {
 		t.Fatal(err)
 	}
 	if line := <-got; line != "PROXY UNKNOWN\r\n" {
@@ -88,18 +88,18 @@ func TestATCPCheckSendsTheHeaderToo(t *testing.T) {
 	}
 }
 
-func TestMembersOverIPv6AreChecked(t *testing.T) {
-	where := listen(t, "[::1]:0", func(c net.Conn) {
+func TestProbeIPv6Target(t *testing.T) {
+	addr := listen(t, "[::1]:0", func(c net.Conn) {
 		line, _ := bufio.NewReader(c).ReadString('\n')
 		if line == "GET /healthz HTTP/1.1\r\n" {
 			io.WriteString(c, "HTTP/1.1 204 No Content\r\n\r\n")
 		}
 	})
 	for _, check := range []lb.Check{
-		{Kind: lb.CheckTCP, Port: where.Port(), Timeout: 10 * time.Second},
-		{Kind: lb.CheckHTTP, Port: where.Port(), Path: "/healthz", Timeout: 10 * time.Second},
+		{Kind: lb.CheckTCP, Port: addr.Port(), Timeout: 10 * time.Second},
+		{Kind: lb.CheckHTTP, Port: addr.Port(), Path: "/healthz", Timeout: 10 * time.Second},
 	} {
-		if err := ask(lb.Probe{Address: where.Addr(), Check: check}); err != nil {
+		if err := runProbe(lb.Probe{Address: addr.Addr(), Check: check}); err != nil {
 			t.Errorf("%s: %v", check, err)
 		}
 	}

@@ -11,17 +11,17 @@ import (
 // changes needs only one copy.
 type snapshot struct {
 	health  lb.Health
-	pending map[lb.Check]map[netip.Addr]lb.Verdict
+	pending map[lb.Check]map[netip.Addr]lb.HealthStatus
 }
 
 func newSnapshot() snapshot {
-	return snapshot{health: lb.Health{}, pending: map[lb.Check]map[netip.Addr]lb.Verdict{}}
+	return snapshot{health: lb.Health{}, pending: map[lb.Check]map[netip.Addr]lb.HealthStatus{}}
 }
 
-func (s *snapshot) set(p lb.Probe, v lb.Verdict) {
+func (s *snapshot) set(p lb.Probe, v lb.HealthStatus) {
 	m := s.pending[p.Check]
 	if m == nil {
-		m = map[netip.Addr]lb.Verdict{}
+		m = map[netip.Addr]lb.HealthStatus{}
 		s.pending[p.Check] = m
 	}
 	m[p.Address] = v
@@ -33,21 +33,21 @@ func (s *snapshot) get() lb.Health {
 	}
 	health := maps.Clone(s.health)
 	for check, changes := range s.pending {
-		verdicts := maps.Clone(health[check])
-		if verdicts == nil {
-			verdicts = lb.Verdicts{}
+		statuses := maps.Clone(health[check])
+		if statuses == nil {
+			statuses = lb.HealthStatuses{}
 		}
 		for a, v := range changes {
 			if v == lb.Unchecked {
-				delete(verdicts, a)
+				delete(statuses, a)
 			} else {
-				verdicts[a] = v
+				statuses[a] = v
 			}
 		}
-		if len(verdicts) == 0 {
+		if len(statuses) == 0 {
 			delete(health, check)
 		} else {
-			health[check] = verdicts
+			health[check] = statuses
 		}
 	}
 	s.health = health

@@ -5,29 +5,29 @@ import (
 )
 
 // Peers describes the proxies that do not claim an address but may be serving it.
-type Adopters struct {
+type Peers struct {
 	// Confirming lists the proxies that serve the address as its Address object specifies and are in
 	// sync with the hub.
-	Against []string
+	Confirming []string
 	// Overruled reports whether the Confirming proxies take precedence over the given claimant.
 	Overruled func(proxy string) bool
 	// Unverified lists the proxies that have served from this hub but whose applied state is
 	// currently unknown. They may be serving the address as its Address object specifies.
-	Behind []string
+	Unverified []string
 	// PriorClaimants lists the proxies from whose claims the Address object was adopted earlier,
 	// except fenced and decommissioned ones.
-	Earlier []string
+	PriorClaimants []string
 }
 
 // Adoption is the result of [Allocations.Adopt].
-type Adopted struct {
+type Adoption struct {
 	// Step is the write to perform. Its action is Keep if no write is needed.
 	Step
 	// Stale lists the claimants that were overruled by proxies that agree with the Address object.
 	Stale []string
 	// Conflicting lists proxies that contradict each other when it is unclear which one is right. The
 	// address is not adopted.
-	Disagree []string
+	Conflicting []string
 	// NoPool is true if the address cannot be adopted because no address pool contains it.
 	NoPool bool
 	// Full is true if the address cannot be adopted because it would exceed MaxHolders.
@@ -37,14 +37,14 @@ type Adopted struct {
 // Adopt decides how to update an Address object to match what the proxies still serve after a hub
 // restore or replacement. The proxies' claims win unless proxies contradict each other. claims must
 // contain all claims for the key. Adopt does not modify the allocations.
-func (l *Ledger) Adopt(w What, claims []Claim, who Adopters) Adopted {
+func (l *Allocations) Adopt(w Key, claims []Claim, peers Peers) Adoption {
 	e, held := l.Get(w.Name())
-	keep := Adopted{Step: Step{Keep, e}}
+	keep := Adoption{Step: Step{Keep, e}}
 	if len(claims) == 0 {
 		return keep
 	}
-	if two := contradiction(claims); two != nil {
-		keep.Disagree = two
+	if conflicting := conflictingProxies(claims); conflicting != nil {
+		keep.Conflicting = conflicting
 		return keep
 	}
 	pool, ok := l.PoolOf(w)
@@ -52,52 +52,52 @@ func (l *Ledger) Adopt(w What, claims []Claim, who Adopters) Adopted {
 	case !held && !ok:
 		keep.NoPool = true
 		return keep
-	case !held && l.crosses(w):
-		keep.Disagree = claimants(claims)
+	case !held && l.conflictsInGranularity(w):
+		keep.Conflicting = claimants(claims)
 		return keep
 	}
-	next, action := e, Change
+	next, action := e, Update
 	if !held {
 		next, action = Entry{Name: w.Name(), Address: w.Address, Port: w.Port, Pool: pool, ProxyPool: claims[0].ProxyPool}, Create
 	}
-	left := l.left(e, claims)
-	holders, exchanged := take(left, claims)
-	contested := held && (e.ProxyPool != claims[0].ProxyPool || !slices.EqualFunc(left, e.Holders, equalHolders) || exchanged && e.Phase != Moved)
+	left := l.remainingHolders(e, claims)
+	holders, replaced := mergeClaims(left, claims)
+	contested := held && (e.ProxyPool != claims[0].ProxyPool || !slices.EqualFunc(left, e.Holders, equalHolders) || replaced && e.Phase != Moved)
 	switch {
 	case !contested && e.Phase == Moved:
 		return keep // Proxies serve a Moved address like an allocated one.
 	case !contested:
-	case e.Phase == Granted && len(who.Against) > 0:
+	case e.Phase == Allocated && len(peers.Confirming) > 0:
 		for _, p := range claimants(claims) {
-			if who.Overruled(p) && !l.restoring(e.Pool) {
+			if peers.Overruled(p) && !l.isRestoring(e.Pool) {
 				keep.Stale = append(keep.Stale, p)
 			} else {
-				keep.Disagree = append(keep.Disagree, p)
+				keep.Conflicting = append(keep.Conflicting, p)
 			}
 		}
-		if len(keep.Disagree) > 0 {
-			keep.Disagree = join(keep.Disagree, who.Against)
+		if len(keep.Conflicting) > 0 {
+			keep.Conflicting = sortedUnion(keep.Conflicting, peers.Confirming)
 		}
 		return keep
-	case e.Phase == Granted && len(who.Behind) > 0:
-		keep.Disagree = join(claimants(claims), who.Behind)
+	case e.Phase == Allocated && len(peers.Unverified) > 0:
+		keep.Conflicting = sortedUnion(claimants(claims), peers.Unverified)
 		return keep
-	case len(who.Earlier) > 0 || e.Phase == Moved:
-		keep.Disagree = join(claimants(claims), who.Earlier)
+	case len(peers.PriorClaimants) > 0 || e.Phase == Moved:
+		keep.Conflicting = sortedUnion(claimants(claims), peers.PriorClaimants)
 		return keep
 	}
-	next.Holders, next.Phase, next.ProxyPool = holders, Granted, claims[0].ProxyPool
+	next.Holders, next.Phase, next.ProxyPool = holders, Allocated, claims[0].ProxyPool
 	if keep.Full = len(next.Holders) > MaxHolders; keep.Full || held && next.Equal(e) {
 		return keep
 	}
-	return Adopted{Step: Step{action, next}}
+	return Adoption{Step: Step{action, next}}
 }
 
 // conflictsInGranularity reports whether w is a port of an address that is allocated as a whole, or
 // a whole address that has individually allocated ports.
-func (l *Ledger) crosses(w What) bool {
+func (l *Allocations) conflictsInGranularity(w Key) bool {
 	if w.Port == (Port{}) {
-		return l.parts[w.Address] > 0
+		return l.portEntries[w.Address] > 0
 	}
 	_, whole := l.byAddress[w.Address]
 	return whole
@@ -105,17 +105,17 @@ func (l *Ledger) crosses(w What) bool {
 
 // mergeClaims adds the claimed ports to the holders. If a holder would exceed MaxPorts, the claimed
 // ports replace its previous ones and the second result is true.
-func take(left []Holder, claims []Claim) (holders []Holder, exchanged bool) {
+func mergeClaims(left []Holder, claims []Claim) (holders []Holder, replaced bool) {
 	e := Entry{Holders: left}
 	for ref, ports := range claimedPorts(claims) {
 		has, _ := e.Holder(ref)
 		both := SortPorts(slices.Concat(has.Ports, ports))
 		if len(both) > MaxPorts {
-			both, exchanged = ports, true
+			both, replaced = ports, true
 		}
 		e = e.With(ref, both)
 	}
-	return e.Holders, exchanged
+	return e.Holders, replaced
 }
 
 // claimedPorts returns the union of the ports that the proxies claim for each holder.
@@ -129,7 +129,7 @@ func claimedPorts(claims []Claim) map[Ref][]Port {
 
 // isRestoring reports whether a pool is being restored. Its Address objects may then be outdated,
 // so a proxy that agrees with them is not necessarily right.
-func (l *Ledger) restoring(pool string) bool {
+func (l *Allocations) isRestoring(pool string) bool {
 	p := l.pools[pool]
 	return p != nil && p.Restoring
 }
@@ -137,10 +137,10 @@ func (l *Ledger) restoring(pool string) bool {
 // remainingHolders returns the holders of e without the ports that are claimed for other
 // LoadBalancers. It omits holders that lose all ports or cannot share the address with those
 // LoadBalancers.
-func (l *Ledger) left(e Entry, claims []Claim) []Holder {
-	share := ShareNamespace
+func (l *Allocations) remainingHolders(e Entry, claims []Claim) []Holder {
+	share := SharingNamespace
 	if p := l.pools[e.Pool]; p != nil {
-		share = p.Share
+		share = p.SharingPolicy
 	}
 	var out []Holder
 	for _, h := range e.Holders {
@@ -148,7 +148,7 @@ func (l *Ledger) left(e Entry, claims []Claim) []Holder {
 		claimed := slices.ContainsFunc(claims, func(c Claim) bool { return c.Holder.Ref == h.Ref })
 		claims = slices.DeleteFunc(claims, func(c Claim) bool { return c.Holder.Ref == h.Ref })
 		if !claimed && slices.ContainsFunc(claims, func(c Claim) bool {
-			return e.Phase != Granted || share == ShareNone || share != ShareAny && c.Holder.Namespace != h.Namespace
+			return e.Phase != Allocated || share == SharingNone || share != SharingAny && c.Holder.Namespace != h.Namespace
 		}) {
 			continue
 		}
@@ -167,11 +167,11 @@ func equalHolders(a, b Holder) bool { return a.Ref == b.Ref && slices.Equal(a.Po
 
 // conflictingProxies returns proxies whose claims cannot all be true, or nil if the claims are
 // consistent. Claims that add up to more than MaxPorts for one holder also conflict.
-func contradiction(claims []Claim) []string {
+func conflictingProxies(claims []Claim) []string {
 	for i, a := range claims {
 		for _, b := range claims[:i] {
 			if a.ProxyPool != b.ProxyPool || a.Holder.Ref != b.Holder.Ref && len(intersect(a.Holder.Ports, b.Holder.Ports)) > 0 {
-				return join([]string{a.Proxy}, []string{b.Proxy})
+				return sortedUnion([]string{a.Proxy}, []string{b.Proxy})
 			}
 		}
 	}
@@ -188,10 +188,10 @@ func claimants(claims []Claim) []string {
 	for _, c := range claims {
 		out = append(out, c.Proxy)
 	}
-	return join(out, nil)
+	return sortedUnion(out, nil)
 }
 
 // sortedUnion returns the distinct elements of a and b in ascending order.
-func join(a, b []string) []string {
+func sortedUnion(a, b []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }

@@ -9,46 +9,46 @@ import (
 	"pgregory.net/rapid"
 )
 
-var served = netip.MustParseAddr("192.0.2.1")
+var claimedAddress = netip.MustParseAddr("192.0.2.1")
 
 func claim(proxy, holder string, ports ...int32) Claim {
-	c := Claim{Proxy: proxy, ProxyPool: "edge", What: What{Address: served}, Holder: Holder{Ref: Ref{"a", holder}}}
+	c := Claim{Proxy: proxy, ProxyPool: "edge", Key: Key{Address: claimedAddress}, Holder: Holder{Ref: Ref{"a", holder}}}
 	for _, p := range ports {
 		c.Holder.Ports = append(c.Holder.Ports, Port{"TCP", p})
 	}
 	return c
 }
 
-func granted(holder string, phase Phase, ports ...int32) Entry {
+func newEntry(holder string, phase Phase, ports ...int32) Entry {
 	c := claim("", holder, ports...)
-	return Entry{Name: served.String(), Address: served, Pool: "public", ProxyPool: "edge", Phase: phase, Holders: []Holder{c.Holder}}
+	return Entry{Name: claimedAddress.String(), Address: claimedAddress, Pool: "public", ProxyPool: "edge", Phase: phase, Holders: []Holder{c.Holder}}
 }
 
 // Restored Address objects may be outdated, so proxies that agree with them cannot overrule a
 // claim.
-func TestNobodyIsStaleWhileAPoolIsRestored(t *testing.T) {
+func TestAdoptOverrulesNoClaimWhileRestoring(t *testing.T) {
 	for _, restoring := range []bool{false, true} {
 		l := New()
 		p := pool(t, "public", 1, "192.0.2.0/29")
 		p.Restoring = restoring
 		l.SetPools([]Pool{p})
-		l.Set(granted("y", Granted, 80))
-		got := l.Adopt(What{Address: served}, []Claim{claim("p", "x", 80)}, Adopters{Against: []string{"u", "v", "z"}, Overruled: func(string) bool { return true }})
-		if got.Action != Keep || restoring == (len(got.Stale) > 0) || restoring != slices.Equal(got.Disagree, []string{"p", "u", "v", "z"}) {
+		l.Set(newEntry("y", Allocated, 80))
+		got := l.Adopt(Key{Address: claimedAddress}, []Claim{claim("p", "x", 80)}, Peers{Confirming: []string{"u", "v", "z"}, Overruled: func(string) bool { return true }})
+		if got.Action != Keep || restoring == (len(got.Stale) > 0) || restoring != slices.Equal(got.Conflicting, []string{"p", "u", "v", "z"}) {
 			t.Errorf("restoring %v: %+v", restoring, got)
 		}
 	}
 }
 
-func TestWhatRunsIsAdopted(t *testing.T) {
-	nobody := Adopters{}
-	against := func(overruled bool) Adopters {
-		return Adopters{Against: []string{"z"}, Overruled: func(string) bool { return overruled }}
+func TestAdopt(t *testing.T) {
+	noPeers := Peers{}
+	against := func(overruled bool) Peers {
+		return Peers{Confirming: []string{"z"}, Overruled: func(string) bool { return overruled }}
 	}
 	for name, c := range map[string]struct {
-		ledger   []Entry
+		entries  []Entry
 		claims   []Claim
-		who      Adopters
+		who      Peers
 		want     Action
 		holders  string
 		stale    []string
@@ -60,32 +60,32 @@ func TestWhatRunsIsAdopted(t *testing.T) {
 		"one proxy claims an extra port":            {claims: []Claim{claim("p", "x", 80), claim("q", "x", 80, 81)}, want: Create, holders: "a/x TCP/80 TCP/81;"},
 		"two holders share it":                      {claims: []Claim{claim("p", "x", 80), claim("p", "y", 81)}, want: Create, holders: "a/x TCP/80;a/y TCP/81;"},
 		"proxies contradict each other":             {claims: []Claim{claim("p", "x", 80), claim("q", "y", 80)}, want: Keep, disagree: []string{"p", "q"}},
-		"recorded holder is not served":             {ledger: []Entry{granted("y", Granted, 80)}, claims: []Claim{claim("p", "x", 80)}, want: Change, holders: "a/x TCP/80;"},
-		"other holder on a different port":          {ledger: []Entry{granted("y", Granted, 81)}, claims: []Claim{claim("p", "x", 80)}, want: Change, holders: "a/x TCP/80;a/y TCP/81;"},
-		"claim adds a port":                         {ledger: []Entry{granted("x", Granted, 80)}, claims: []Claim{claim("p", "x", 80, 81)}, want: Change, holders: "a/x TCP/80 TCP/81;"},
-		"claim already recorded":                    {ledger: []Entry{granted("x", Granted, 80, 81)}, claims: []Claim{claim("p", "x", 80)}, want: Keep},
-		"address is releasing":                      {ledger: []Entry{granted("x", Releasing, 80)}, claims: []Claim{claim("p", "x", 80)}, want: Change, holders: "a/x TCP/80;"},
-		"address is releasing from another holder":  {ledger: []Entry{granted("y", Releasing, 81)}, claims: []Claim{claim("p", "x", 80)}, want: Change, holders: "a/x TCP/80;"},
-		"moved address":                             {ledger: []Entry{granted("x", Moved, 80)}, claims: []Claim{claim("p", "x", 80)}, want: Keep},
-		"moved address of another holder":           {ledger: []Entry{granted("y", Moved, 80)}, claims: []Claim{claim("p", "x", 80)}, want: Keep, disagree: []string{"p"}},
-		"confirming peer overrules the claim":       {ledger: []Entry{granted("y", Granted, 80)}, claims: []Claim{claim("p", "x", 80)}, who: against(true), want: Keep, stale: []string{"p"}},
-		"confirming peer cannot overrule the claim": {ledger: []Entry{granted("y", Granted, 80)}, claims: []Claim{claim("p", "x", 80)}, who: against(false), want: Keep, disagree: []string{"p", "z"}},
-		"confirming peer and compatible claim":      {ledger: []Entry{granted("x", Granted, 80)}, claims: []Claim{claim("p", "x", 80, 81)}, who: against(true), want: Change, holders: "a/x TCP/80 TCP/81;"},
-		"unverified peer":                           {ledger: []Entry{granted("y", Granted, 80)}, claims: []Claim{claim("p", "x", 80)}, who: Adopters{Behind: []string{"z"}}, want: Keep, disagree: []string{"p", "z"}},
-		"unverified peer and compatible claim":      {ledger: []Entry{granted("x", Granted, 80)}, claims: []Claim{claim("p", "x", 80, 81)}, who: Adopters{Behind: []string{"z"}}, want: Change, holders: "a/x TCP/80 TCP/81;"},
-		"unverified peer and releasing address":     {ledger: []Entry{granted("y", Releasing, 80)}, claims: []Claim{claim("p", "x", 80)}, who: Adopters{Behind: []string{"z"}}, want: Change, holders: "a/x TCP/80;"},
-		"already adopted from another proxy":        {ledger: []Entry{granted("y", Granted, 80)}, claims: []Claim{claim("p", "x", 80)}, who: Adopters{Earlier: []string{"q"}}, want: Keep, disagree: []string{"p", "q"}},
+		"recorded holder is not served":             {entries: []Entry{newEntry("y", Allocated, 80)}, claims: []Claim{claim("p", "x", 80)}, want: Update, holders: "a/x TCP/80;"},
+		"other holder on a different port":          {entries: []Entry{newEntry("y", Allocated, 81)}, claims: []Claim{claim("p", "x", 80)}, want: Update, holders: "a/x TCP/80;a/y TCP/81;"},
+		"claim adds a port":                         {entries: []Entry{newEntry("x", Allocated, 80)}, claims: []Claim{claim("p", "x", 80, 81)}, want: Update, holders: "a/x TCP/80 TCP/81;"},
+		"claim already recorded":                    {entries: []Entry{newEntry("x", Allocated, 80, 81)}, claims: []Claim{claim("p", "x", 80)}, want: Keep},
+		"address is releasing":                      {entries: []Entry{newEntry("x", Releasing, 80)}, claims: []Claim{claim("p", "x", 80)}, want: Update, holders: "a/x TCP/80;"},
+		"address is releasing from another holder":  {entries: []Entry{newEntry("y", Releasing, 81)}, claims: []Claim{claim("p", "x", 80)}, want: Update, holders: "a/x TCP/80;"},
+		"moved address":                             {entries: []Entry{newEntry("x", Moved, 80)}, claims: []Claim{claim("p", "x", 80)}, want: Keep},
+		"moved address of another holder":           {entries: []Entry{newEntry("y", Moved, 80)}, claims: []Claim{claim("p", "x", 80)}, want: Keep, disagree: []string{"p"}},
+		"confirming peer overrules the claim":       {entries: []Entry{newEntry("y", Allocated, 80)}, claims: []Claim{claim("p", "x", 80)}, who: against(true), want: Keep, stale: []string{"p"}},
+		"confirming peer cannot overrule the claim": {entries: []Entry{newEntry("y", Allocated, 80)}, claims: []Claim{claim("p", "x", 80)}, who: against(false), want: Keep, disagree: []string{"p", "z"}},
+		"confirming peer and compatible claim":      {entries: []Entry{newEntry("x", Allocated, 80)}, claims: []Claim{claim("p", "x", 80, 81)}, who: against(true), want: Update, holders: "a/x TCP/80 TCP/81;"},
+		"unverified peer":                           {entries: []Entry{newEntry("y", Allocated, 80)}, claims: []Claim{claim("p", "x", 80)}, who: Peers{Unverified: []string{"z"}}, want: Keep, disagree: []string{"p", "z"}},
+		"unverified peer and compatible claim":      {entries: []Entry{newEntry("x", Allocated, 80)}, claims: []Claim{claim("p", "x", 80, 81)}, who: Peers{Unverified: []string{"z"}}, want: Update, holders: "a/x TCP/80 TCP/81;"},
+		"unverified peer and releasing address":     {entries: []Entry{newEntry("y", Releasing, 80)}, claims: []Claim{claim("p", "x", 80)}, who: Peers{Unverified: []string{"z"}}, want: Update, holders: "a/x TCP/80;"},
+		"already adopted from another proxy":        {entries: []Entry{newEntry("y", Allocated, 80)}, claims: []Claim{claim("p", "x", 80)}, who: Peers{PriorClaimants: []string{"q"}}, want: Keep, disagree: []string{"p", "q"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := New()
 			l.SetPools([]Pool{pool(t, "public", 1, "192.0.2.0/29")})
-			for _, e := range c.ledger {
+			for _, e := range c.entries {
 				l.Set(e)
 			}
 			if c.who.Overruled == nil {
-				c.who.Overruled = nobody.Overruled
+				c.who.Overruled = noPeers.Overruled
 			}
-			got := l.Adopt(What{Address: served}, c.claims, c.who)
+			got := l.Adopt(Key{Address: claimedAddress}, c.claims, c.who)
 			holders := ""
 			for _, h := range got.Entry.Holders {
 				holders += h.Ref.String()
@@ -94,20 +94,20 @@ func TestWhatRunsIsAdopted(t *testing.T) {
 				}
 				holders += ";"
 			}
-			if got.Action != c.want || c.want != Keep && (holders != c.holders || got.Entry.Phase != Granted || got.Entry.Pool != "public") ||
-				!slices.Equal(got.Stale, c.stale) || !slices.Equal(got.Disagree, c.disagree) || got.NoPool {
+			if got.Action != c.want || c.want != Keep && (holders != c.holders || got.Entry.Phase != Allocated || got.Entry.Pool != "public") ||
+				!slices.Equal(got.Stale, c.stale) || !slices.Equal(got.Conflicting, c.disagree) || got.NoPool {
 				t.Errorf("%+v", got)
 			}
 		})
 	}
-	if got := New().Adopt(What{Address: served}, []Claim{claim("p", "x", 80)}, nobody); !got.NoPool || got.Action != Keep {
+	if got := New().Adopt(Key{Address: claimedAddress}, []Claim{claim("p", "x", 80)}, noPeers); !got.NoPool || got.Action != Keep {
 		t.Errorf("Adopt() without pools = %+v, want NoPool and Keep", got)
 	}
 }
 
 // If the recorded and claimed ports together exceed MaxPorts, the claimed ports replace the
 // recorded ones, unless another proxy may still serve those.
-func TestPortsThatWereExchangedReplaceTheOldOnes(t *testing.T) {
+func TestAdoptReplacesPortsAboveLimit(t *testing.T) {
 	from := func(first, n int32) (out []int32) {
 		for i := range n {
 			out = append(out, first+i)
@@ -118,28 +118,28 @@ func TestPortsThatWereExchangedReplaceTheOldOnes(t *testing.T) {
 	for name, c := range map[string]struct {
 		phase    Phase
 		claims   []Claim
-		who      Adopters
+		who      Peers
 		ports    []int32 // empty if no write is expected
 		disagree []string
 	}{
-		"all":                                  {phase: Granted, claims: []Claim{claim("p", "x", now...)}, ports: now},
-		"some":                                 {phase: Granted, claims: []Claim{claim("p", "x", now[:3]...)}, ports: now[:3]},
-		"partial claims from two proxies":      {phase: Granted, claims: []Claim{claim("p", "x", now[:60]...), claim("q", "x", now[40:]...)}, ports: now},
+		"all":                                  {phase: Allocated, claims: []Claim{claim("p", "x", now...)}, ports: now},
+		"some":                                 {phase: Allocated, claims: []Claim{claim("p", "x", now[:3]...)}, ports: now[:3]},
+		"partial claims from two proxies":      {phase: Allocated, claims: []Claim{claim("p", "x", now[:60]...), claim("q", "x", now[40:]...)}, ports: now},
 		"address is releasing":                 {phase: Releasing, claims: []Claim{claim("p", "x", now...)}, ports: now},
 		"moved address":                        {phase: Moved, claims: []Claim{claim("p", "x", now...)}},
-		"claims exceed MaxPorts":               {phase: Granted, claims: []Claim{claim("p", "x", now...), claim("q", "x", 80), claim("r", "y", 81)}, disagree: []string{"p", "q"}},
-		"confirming peer":                      {phase: Granted, claims: []Claim{claim("p", "x", now...)}, who: Adopters{Against: []string{"z"}}, disagree: []string{"p", "z"}},
-		"unverified peer":                      {phase: Granted, claims: []Claim{claim("p", "x", now...)}, who: Adopters{Behind: []string{"z"}}, disagree: []string{"p", "z"}},
-		"old ports adopted from another proxy": {phase: Granted, claims: []Claim{claim("p", "x", now...)}, who: Adopters{Earlier: []string{"q"}}, disagree: []string{"p", "q"}},
+		"claims exceed MaxPorts":               {phase: Allocated, claims: []Claim{claim("p", "x", now...), claim("q", "x", 80), claim("r", "y", 81)}, disagree: []string{"p", "q"}},
+		"confirming peer":                      {phase: Allocated, claims: []Claim{claim("p", "x", now...)}, who: Peers{Confirming: []string{"z"}}, disagree: []string{"p", "z"}},
+		"unverified peer":                      {phase: Allocated, claims: []Claim{claim("p", "x", now...)}, who: Peers{Unverified: []string{"z"}}, disagree: []string{"p", "z"}},
+		"old ports adopted from another proxy": {phase: Allocated, claims: []Claim{claim("p", "x", now...)}, who: Peers{PriorClaimants: []string{"q"}}, disagree: []string{"p", "q"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := New()
 			l.SetPools([]Pool{pool(t, "public", 1, "192.0.2.0/29")})
-			l.Set(granted("x", c.phase, old...))
+			l.Set(newEntry("x", c.phase, old...))
 			c.who.Overruled = func(string) bool { return false }
-			got := l.Adopt(What{Address: served}, c.claims, c.who)
-			if (got.Action == Change) != (len(c.ports) > 0) || !slices.Equal(got.Disagree, c.disagree) || len(got.Stale) > 0 {
-				t.Fatalf("unexpected adoption: action %s, conflicting %v, stale %v", got.Action, got.Disagree, got.Stale)
+			got := l.Adopt(Key{Address: claimedAddress}, c.claims, c.who)
+			if (got.Action == Update) != (len(c.ports) > 0) || !slices.Equal(got.Conflicting, c.disagree) || len(got.Stale) > 0 {
+				t.Fatalf("unexpected adoption: action %s, conflicting %v, stale %v", got.Action, got.Conflicting, got.Stale)
 			}
 			if got.Action == Keep {
 				return
@@ -149,7 +149,7 @@ func TestPortsThatWereExchangedReplaceTheOldOnes(t *testing.T) {
 				t.Errorf("%+v", got.Entry.Holders)
 			}
 			l.Set(got.Entry)
-			if again := l.Adopt(What{Address: served}, c.claims, c.who); again.Action != Keep || len(again.Disagree) > 0 {
+			if again := l.Adopt(Key{Address: claimedAddress}, c.claims, c.who); again.Action != Keep || len(again.Conflicting) > 0 {
 				t.Errorf("second Adopt() = %+v, want no change", again)
 			}
 		})
@@ -158,7 +158,7 @@ func TestPortsThatWereExchangedReplaceTheOldOnes(t *testing.T) {
 
 // After any successful adoption, no port has two holders, every claim is satisfied, and adopting
 // again changes nothing.
-func TestAdoptionEnds(t *testing.T) {
+func TestAdoptConverges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		ports := func() []int32 {
 			return rapid.SliceOfNDistinct(rapid.Int32Range(80, 82), 1, 3, rapid.ID).Draw(t, "ports")
@@ -166,10 +166,10 @@ func TestAdoptionEnds(t *testing.T) {
 		name := rapid.SampledFrom([]string{"x", "y", "z"})
 		l := New()
 		p := pool(&testing.T{}, "public", 1, "192.0.2.0/29")
-		p.Share = rapid.SampledFrom([]Share{ShareNone, ShareNamespace, ShareAny}).Draw(t, "share")
+		p.SharingPolicy = rapid.SampledFrom([]SharingPolicy{SharingNone, SharingNamespace, SharingAny}).Draw(t, "share")
 		l.SetPools([]Pool{p})
 		if rapid.Bool().Draw(t, "held") {
-			l.Set(granted(name.Draw(t, "holder"), rapid.SampledFrom([]Phase{Granted, Releasing, Moved}).Draw(t, "phase"), ports()...))
+			l.Set(newEntry(name.Draw(t, "holder"), rapid.SampledFrom([]Phase{Allocated, Releasing, Moved}).Draw(t, "phase"), ports()...))
 		}
 		var claims []Claim
 		for _, proxy := range []string{"p", "q"} {
@@ -177,11 +177,11 @@ func TestAdoptionEnds(t *testing.T) {
 				claims = append(claims, claim(proxy, name.Draw(t, "claimed"), ports()...))
 			}
 		}
-		who := Adopters{Overruled: func(string) bool { return true }}
+		peers := Peers{Overruled: func(string) bool { return true }}
 		if rapid.Bool().Draw(t, "against") {
-			who.Against = []string{"c"}
+			peers.Confirming = []string{"c"}
 		}
-		got := l.Adopt(What{Address: served}, claims, who)
+		got := l.Adopt(Key{Address: claimedAddress}, claims, peers)
 		if got.Action == Keep {
 			return
 		}
@@ -198,26 +198,26 @@ func TestAdoptionEnds(t *testing.T) {
 				t.Fatalf("claim %+v is not satisfied by %+v", c, got.Entry)
 			}
 		}
-		if again := l.Adopt(What{Address: served}, claims, who); again.Action != Keep || len(again.Stale)+len(again.Disagree) > 0 {
+		if again := l.Adopt(Key{Address: claimedAddress}, claims, peers); again.Action != Keep || len(again.Stale)+len(again.Conflicting) > 0 {
 			t.Fatalf("second Adopt() = %+v, want no change", again)
 		}
 	})
 }
 
-func TestAnAddressThatIsFullIsSaid(t *testing.T) {
+func TestAdoptReportsFullAddress(t *testing.T) {
 	l := New()
 	l.SetPools([]Pool{pool(t, "public", 1, "192.0.2.0/29")})
-	e := granted("y", Granted, 1000)
+	e := newEntry("y", Allocated, 1000)
 	for i := range MaxHolders - 1 {
 		e = e.With(Ref{"a", fmt.Sprint("lb-", i)}, []Port{{"TCP", int32(1001 + i)}})
 	}
 	l.Set(e)
-	got := l.Adopt(What{Address: served}, []Claim{claim("p", "x", 80)}, Adopters{})
-	if got.Action != Keep || !got.Full || len(got.Disagree)+len(got.Stale) > 0 {
-		t.Errorf("got action %v, full %v, conflicting %v; want Keep, true, none", got.Action, got.Full, got.Disagree)
+	got := l.Adopt(Key{Address: claimedAddress}, []Claim{claim("p", "x", 80)}, Peers{})
+	if got.Action != Keep || !got.Full || len(got.Conflicting)+len(got.Stale) > 0 {
+		t.Errorf("got action %v, full %v, conflicting %v; want Keep, true, none", got.Action, got.Full, got.Conflicting)
 	}
 	l.Set(e.Without(Ref{"a", "lb-0"}))
-	if got := l.Adopt(What{Address: served}, []Claim{claim("p", "x", 80)}, Adopters{}); got.Action != Change || got.Full {
+	if got := l.Adopt(Key{Address: claimedAddress}, []Claim{claim("p", "x", 80)}, Peers{}); got.Action != Update || got.Full {
 		t.Errorf("after removing a holder: got action %v, full %v; want an update", got.Action, got.Full)
 	}
 }

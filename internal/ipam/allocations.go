@@ -11,33 +11,33 @@ import (
 
 // Allocations is an in-memory index of address pools and Address objects. It is not safe for
 // concurrent use.
-type Ledger struct {
+type Allocations struct {
 	entries map[string]Entry
 	// byAddress and byPort hold the names of whole-address and per-port entries.
-	byAddress map[netip.Addr]string
-	byPort    map[What]string
-	parts     map[netip.Addr]int // number of per-port entries on each address
-	byHolder  map[Ref]map[string]struct{}
-	usage     map[string]*Usage
-	pools     map[string]*poolState
-	frozen    map[string]diag.Problem
-	hosts     map[string][]netip.Addr // proxy host addresses, by proxy pool
-	away      map[string][]netip.Addr // addresses of fenced or decommissioned hosts, by proxy pool
+	byAddress     map[netip.Addr]string
+	byPort        map[Key]string
+	portEntries   map[netip.Addr]int // number of per-port entries on each address
+	byHolder      map[Ref]map[string]struct{}
+	usage         map[string]*Usage
+	pools         map[string]*poolState
+	frozen        map[string]diag.Problem
+	hosts         map[string][]netip.Addr // proxy host addresses, by proxy pool
+	inactiveHosts map[string][]netip.Addr // addresses of fenced or decommissioned hosts, by proxy pool
 }
 
 type poolState struct {
 	Pool
-	v4, v6             *allocator
-	granted, releasing int64
-	outside            int64
-	numbers            map[numbered]int // number of per-port entries, by address and port number
-	everywhere         map[familyPort]int
-	servedBy           map[string]int // number of entries, by proxy pool
-	overlaps           []string
+	v4, v6               *rangeAllocator
+	allocated, releasing int64
+	outOfRange           int64
+	portNumbers          map[addressPort]int // number of per-port entries, by address and port number
+	addressesPerPort     map[familyPort]int
+	servedBy             map[string]int // number of entries, by proxy pool
+	overlaps             []string
 }
 
 // addressPort is an address and a port number, regardless of protocol.
-type numbered struct {
+type addressPort struct {
 	address netip.Addr
 	number  int32
 }
@@ -62,40 +62,40 @@ type Usage struct {
 	// PerPool counts the entries in each pool: addresses, or ports in a per-port pool.
 	PerPool map[string]int
 	// byPort counts the per-port entries on each address.
-	byPort map[netip.Addr]parts
-	moved  moved
+	byPort map[netip.Addr]portCounts
+	moved  movedUsage
 }
 
 // movedUsage counts allocations that moved to another hub and remain reserved in this one. They are
 // not reported as usage but count against quotas, so that a tenant cannot evade its quota by moving
 // LoadBalancers. Each entry counts as one LoadBalancer because names can be reused.
-type moved struct {
+type movedUsage struct {
 	entries, addresses, ports int
 	perPool                   map[string]int
 }
 
 // portCounts counts the per-port entries on one address. all includes releasing but not moved.
-type parts struct{ all, releasing, moved int }
+type portCounts struct{ all, releasing, moved int }
 
 // New returns an empty index.
-func New() *Ledger {
-	return &Ledger{
-		entries: map[string]Entry{}, byAddress: map[netip.Addr]string{}, byPort: map[What]string{}, parts: map[netip.Addr]int{}, byHolder: map[Ref]map[string]struct{}{},
+func New() *Allocations {
+	return &Allocations{
+		entries: map[string]Entry{}, byAddress: map[netip.Addr]string{}, byPort: map[Key]string{}, portEntries: map[netip.Addr]int{}, byHolder: map[Ref]map[string]struct{}{},
 		usage: map[string]*Usage{}, pools: map[string]*poolState{},
 	}
 }
 
 // Get returns the entry with the given name.
-func (l *Ledger) Get(name string) (Entry, bool) {
+func (l *Allocations) Get(name string) (Entry, bool) {
 	e, ok := l.entries[name]
 	return e, ok
 }
 
 // At returns the whole-address entry for a. It ignores per-port entries.
-func (l *Ledger) At(a netip.Addr) (Entry, bool) { return l.Get(l.byAddress[a.Unmap()]) }
+func (l *Allocations) At(a netip.Addr) (Entry, bool) { return l.Get(l.byAddress[a.Unmap()]) }
 
 // HeldBy returns the entries of a LoadBalancer in any phase, oldest first.
-func (l *Ledger) HeldBy(r Ref) []Entry {
+func (l *Allocations) HeldBy(r Ref) []Entry {
 	names := l.byHolder[r]
 	if len(names) == 0 {
 		return nil
@@ -120,26 +120,26 @@ func compareAges(a, b Entry) int {
 }
 
 // All returns the entries sorted by name.
-func (l *Ledger) All() []Entry {
+func (l *Allocations) All() []Entry {
 	out := slices.Collect(maps.Values(l.entries))
 	slices.SortFunc(out, func(a, b Entry) int { return cmp.Compare(a.Name, b.Name) })
 	return out
 }
 
 // UsageOf returns a copy of a namespace's usage.
-func (l *Ledger) UsageOf(namespace string) Usage {
+func (l *Allocations) UsageOf(namespace string) Usage {
 	if u := l.usage[namespace]; u != nil {
 		c := *u
-		c.PerPool, c.byPort, c.moved = maps.Clone(u.PerPool), nil, moved{}
+		c.PerPool, c.byPort, c.moved = maps.Clone(u.PerPool), nil, movedUsage{}
 		return c
 	}
 	return Usage{}
 }
 
 // Set adds or replaces an entry.
-func (l *Ledger) Set(e Entry) {
+func (l *Allocations) Set(e Entry) {
 	if old, ok := l.entries[e.Name]; ok {
-		if old.What() == e.What() {
+		if old.Key() == e.Key() {
 			l.count(old, -1)
 		} else {
 			l.Delete(e.Name)
@@ -147,14 +147,14 @@ func (l *Ledger) Set(e Entry) {
 	}
 	if _, ok := l.entries[e.Name]; !ok {
 		was := l.isHeld(e.Address)
-		if w := e.What(); e.ByPort() {
+		if w := e.Key(); e.ByPort() {
 			l.byPort[w] = e.Name
-			l.parts[e.Address]++
+			l.portEntries[e.Address]++
 		} else {
 			l.byAddress[e.Address] = e.Name
 		}
 		if p, i, a := l.poolAt(e.Address); !was && p != nil && i >= 0 {
-			a.took()
+			a.markUsed()
 		}
 	}
 	l.entries[e.Name] = e
@@ -162,42 +162,42 @@ func (l *Ledger) Set(e Entry) {
 }
 
 // Delete removes an entry.
-func (l *Ledger) Delete(name string) {
+func (l *Allocations) Delete(name string) {
 	e, ok := l.entries[name]
 	if !ok {
 		return
 	}
 	l.count(e, -1)
 	delete(l.entries, name)
-	if w := e.What(); e.ByPort() {
+	if w := e.Key(); e.ByPort() {
 		if l.byPort[w] == name {
 			delete(l.byPort, w)
 		}
-		if l.parts[e.Address]--; l.parts[e.Address] == 0 {
-			delete(l.parts, e.Address)
+		if l.portEntries[e.Address]--; l.portEntries[e.Address] == 0 {
+			delete(l.portEntries, e.Address)
 		}
 	} else if l.byAddress[e.Address] == name {
 		delete(l.byAddress, e.Address)
 	}
 	if p, i, a := l.poolAt(e.Address); !l.isHeld(e.Address) && p != nil && i >= 0 {
-		a.gave(i, e.Address)
+		a.markFree(i, e.Address)
 	}
 }
 
 // isHeld reports whether the address or any of its ports has an entry.
-func (l *Ledger) isHeld(a netip.Addr) bool {
+func (l *Allocations) isHeld(a netip.Addr) bool {
 	_, whole := l.byAddress[a]
-	return whole || l.parts[a] > 0
+	return whole || l.portEntries[a] > 0
 }
 
 // count adds e to the pool and namespace counters if sign is 1, and removes it if sign is -1.
-func (l *Ledger) count(e Entry, sign int) {
+func (l *Allocations) count(e Entry, sign int) {
 	if p := l.pools[e.Pool]; p != nil {
 		p.tally(e, int64(sign))
 	}
 	seen := map[string]bool{}
 	for _, h := range e.Holders {
-		wasServed, hadPorts := l.served(h.Ref)
+		wasServed, hadPorts := l.holderUsage(h.Ref)
 		names := l.byHolder[h.Ref]
 		switch {
 		case sign > 0 && names == nil:
@@ -211,10 +211,10 @@ func (l *Ledger) count(e Entry, sign int) {
 		}
 		u := l.usage[h.Namespace]
 		if u == nil {
-			u = &Usage{PerPool: map[string]int{}, byPort: map[netip.Addr]parts{}, moved: moved{perPool: map[string]int{}}}
+			u = &Usage{PerPool: map[string]int{}, byPort: map[netip.Addr]portCounts{}, moved: movedUsage{perPool: map[string]int{}}}
 			l.usage[h.Namespace] = u
 		}
-		isServed, hasPorts := l.served(h.Ref)
+		isServed, hasPorts := l.holderUsage(h.Ref)
 		u.LoadBalancers += isServed - wasServed
 		u.Ports += hasPorts - hadPorts
 		perPool, first := u.PerPool, !seen[h.Namespace]
@@ -225,7 +225,7 @@ func (l *Ledger) count(e Entry, sign int) {
 		if seen[h.Namespace] = true; !first {
 			continue
 		}
-		u.address(e, sign)
+		u.countAddress(e, sign)
 		if e.Phase == Moved {
 			u.moved.entries += sign
 		}
@@ -242,36 +242,36 @@ func (l *Ledger) count(e Entry, sign int) {
 
 // countAddress adds or removes the address of e, depending on sign. An address with per-port
 // entries counts once, and counts as releasing only if all of those entries are.
-func (u *Usage) address(e Entry, sign int) {
-	more := parts{all: sign}
+func (u *Usage) countAddress(e Entry, sign int) {
+	delta := portCounts{all: sign}
 	switch e.Phase {
 	case Releasing:
-		more.releasing = sign
+		delta.releasing = sign
 	case Moved:
-		more = parts{moved: sign}
+		delta = portCounts{moved: sign}
 	}
 	switch {
-	case e.OfHosts():
+	case e.IsHostPort():
 		return
 	case !e.ByPort():
-		u.Addresses += more.all
-		u.Releasing += more.releasing
-		u.moved.addresses += more.moved
+		u.Addresses += delta.all
+		u.Releasing += delta.releasing
+		u.moved.addresses += delta.moved
 		return
 	}
 	was := u.byPort[e.Address]
-	is := parts{was.all + more.all, was.releasing + more.releasing, was.moved + more.moved}
-	if u.byPort[e.Address] = is; is == (parts{}) {
+	is := portCounts{was.all + delta.all, was.releasing + delta.releasing, was.moved + delta.moved}
+	if u.byPort[e.Address] = is; is == (portCounts{}) {
 		delete(u.byPort, e.Address)
 	}
 	u.Addresses += min(is.all, 1) - min(was.all, 1)
-	u.Releasing += is.whole() - was.whole()
-	u.moved.addresses += is.gone() - was.gone()
+	u.Releasing += is.onlyReleasing() - was.onlyReleasing()
+	u.moved.addresses += is.onlyMoved() - was.onlyMoved()
 }
 
 // onlyMoved returns 1 if the address has ports and all of them moved to another hub, and 0
 // otherwise.
-func (p parts) gone() int {
+func (p portCounts) onlyMoved() int {
 	if p.all > 0 {
 		return 0
 	}
@@ -279,7 +279,7 @@ func (p parts) gone() int {
 }
 
 // onlyReleasing returns 1 if all held ports of the address are being released, and 0 otherwise.
-func (p parts) whole() int {
+func (p portCounts) onlyReleasing() int {
 	if p.all > 0 && p.all == p.releasing {
 		return 1
 	}
@@ -287,21 +287,21 @@ func (p parts) whole() int {
 }
 
 // holderUsage returns how much r contributes to Usage.LoadBalancers (0 or 1) and Usage.Ports.
-func (l *Ledger) served(r Ref) (served, ports int) {
-	var granted []Entry
+func (l *Allocations) holderUsage(r Ref) (served, ports int) {
+	var allocated []Entry
 	for name := range l.byHolder[r] {
-		if e := l.entries[name]; e.Phase == Granted {
-			granted = append(granted, e)
+		if e := l.entries[name]; e.Phase == Allocated {
+			allocated = append(allocated, e)
 		}
 	}
-	if len(granted) == 0 {
+	if len(allocated) == 0 {
 		return 0, 0
 	}
-	return 1, len(portsOf(r, granted))
+	return 1, len(portsOf(r, allocated))
 }
 
 // usageOf is like UsageOf but does not copy. The caller must not modify the result.
-func (l *Ledger) usageOf(namespace string) *Usage {
+func (l *Allocations) usageOf(namespace string) *Usage {
 	if u := l.usage[namespace]; u != nil {
 		return u
 	}
@@ -310,30 +310,30 @@ func (l *Ledger) usageOf(namespace string) *Usage {
 
 func (p *poolState) tally(e Entry, sign int64) {
 	p.servedBy[e.ProxyPool] += int(sign)
-	if !p.has(e) {
-		p.outside += sign
+	if !p.contains(e) {
+		p.outOfRange += sign
 	}
-	if n := (numbered{e.Address, e.Port.Number}); e.ByPort() {
-		if p.numbers[n] += int(sign); p.numbers[n] == 0 {
-			delete(p.numbers, n)
+	if n := (addressPort{e.Address, e.Port.Number}); e.ByPort() {
+		if p.portNumbers[n] += int(sign); p.portNumbers[n] == 0 {
+			delete(p.portNumbers, n)
 		}
 	}
-	if f := (familyPort{FamilyOf(e.Address), e.Port}); e.ByPort() && !e.OfHosts() && p.has(e) {
-		if p.everywhere[f] += int(sign); p.everywhere[f] == 0 {
-			delete(p.everywhere, f)
+	if f := (familyPort{FamilyOf(e.Address), e.Port}); e.ByPort() && !e.IsHostPort() && p.contains(e) {
+		if p.addressesPerPort[f] += int(sign); p.addressesPerPort[f] == 0 {
+			delete(p.addressesPerPort, f)
 		}
 	}
 	switch e.Phase {
-	case Granted:
-		p.granted += sign
+	case Allocated:
+		p.allocated += sign
 	default:
 		p.releasing += sign
 	}
 }
 
 // contains reports whether e is within the pool's address ranges or host port range.
-func (p *poolState) has(e Entry) bool {
-	if e.OfHosts() {
+func (p *poolState) contains(e Entry) bool {
+	if e.IsHostPort() {
 		return p.Hosts == e.ProxyPool && p.HostPorts.Contains(e.Port.Number)
 	}
 	return p.allocator(e.Address).index(e.Address) >= 0

@@ -25,15 +25,15 @@ func mustRange(t testing.TB, s string) Range {
 
 func pool(t testing.TB, name string, age int, ranges ...string) Pool {
 	t.Helper()
-	p := Pool{Name: name, Created: time.Unix(int64(age), 0), Share: ShareNamespace, PerTenant: Unbounded, Requestable: true}
+	p := Pool{Name: name, Created: time.Unix(int64(age), 0), SharingPolicy: SharingNamespace, MaxPerTenant: Unlimited, Requestable: true}
 	for _, s := range ranges {
 		p.Ranges = append(p.Ranges, mustRange(t, s))
 	}
 	return p
 }
 
-func needs(namespace, name string, ports ...int32) Needs {
-	n := Needs{
+func newRequest(namespace, name string, ports ...int32) Request {
+	n := Request{
 		Ref: Ref{namespace, name}, Owner: Owner{Namespace: namespace, Tenant: namespace, Quota: NoQuota},
 		Pools: []string{"public"}, ProxyPool: "edge",
 	}
@@ -47,15 +47,15 @@ func needs(namespace, name string, ports ...int32) Needs {
 const wait Action = ""
 
 // singleDecision is a Decision reduced to its first step.
-type decided struct {
+type singleDecision struct {
 	Step
 	Surplus         []Entry
 	Reason, Message string
 }
 
-func decide(l *Ledger, n Needs) decided {
+func decide(l *Allocations, n Request) singleDecision {
 	d := l.Decide(n, nil)
-	out := decided{Surplus: d.Surplus, Reason: d.Reason, Message: d.Message}
+	out := singleDecision{Surplus: d.Surplus, Reason: d.Reason, Message: d.Message}
 	if len(d.Steps) > 0 {
 		out.Step = d.Steps[0]
 	}
@@ -63,17 +63,17 @@ func decide(l *Ledger, n Needs) decided {
 }
 
 // apply records a decision in l.
-func do(l *Ledger, d decided) decided {
-	if d.Action == Create || d.Action == Change {
+func apply(l *Allocations, d singleDecision) singleDecision {
+	if d.Action == Create || d.Action == Update {
 		l.Set(d.Entry)
 		for _, e := range d.Surplus {
-			giveUp(l, e, d.Entry)
+			removeHolders(l, e, d.Entry)
 		}
 	}
 	return d
 }
 
-func giveUp(l *Ledger, e, of Entry) {
+func removeHolders(l *Allocations, e, of Entry) {
 	for _, h := range of.Holders {
 		if _, ok := e.Holder(h.Ref); !ok {
 			continue
@@ -129,9 +129,9 @@ func TestOverlapStaysWithTheOlderPool(t *testing.T) {
 	if c := l.CountsOf("public"); c.Free != 3 || len(c.Overlaps) != 0 {
 		t.Errorf("public: %+v", c)
 	}
-	n := needs("a", "x", 80)
+	n := newRequest("a", "x", 80)
 	n.Pools = []string{"young"}
-	n.Wanted = []netip.Addr{netip.MustParseAddr("192.0.2.3")}
+	n.Addresses = []netip.Addr{netip.MustParseAddr("192.0.2.3")}
 	if d := decide(l, n); d.Reason != clusterv1.ReasonAddressNotInPool {
 		t.Errorf("requesting an address of the older pool: got %+v, want AddressNotInPool", d)
 	}
@@ -141,63 +141,63 @@ func TestFreedAddressIsFoundWithoutAScan(t *testing.T) {
 	l := New()
 	l.SetPools([]Pool{pool(t, "public", 1, "10.0.0.0/8")})
 	for i := range 20000 {
-		if d := do(l, decide(l, needs("a", fmt.Sprint(i), 80))); d.Action != Create {
+		if d := apply(l, decide(l, newRequest("a", fmt.Sprint(i), 80))); d.Action != Create {
 			t.Fatalf("%d: %+v", i, d)
 		}
 	}
-	looks := 0
+	lookups := 0
 	a := l.pools["public"].v4
-	held := func(x netip.Addr) bool { looks++; return l.isHeld(x) }
+	held := func(x netip.Addr) bool { lookups++; return l.isHeld(x) }
 	for range 1000 {
 		l.Delete("10.0.0.5")
-		got, ok := a.choose(held)
+		got, ok := a.lowestFree(held)
 		if !ok || got.String() != "10.0.0.5" {
 			t.Fatalf("chose %s", got)
 		}
-		l.Set(Entry{Name: "10.0.0.5", Address: got, Pool: "public", Phase: Granted})
-		if got, _ = a.choose(held); got.String() != "10.0.78.32" {
+		l.Set(Entry{Name: "10.0.0.5", Address: got, Pool: "public", Phase: Allocated})
+		if got, _ = a.lowestFree(held); got.String() != "10.0.78.32" {
 			t.Fatalf("chose %s", got)
 		}
 	}
-	if looks > 10000 {
-		t.Errorf("got %d lookups for 2000 allocations, want at most 10000", looks)
+	if lookups > 10000 {
+		t.Errorf("got %d lookups for 2000 allocations, want at most 10000", lookups)
 	}
 }
 
-func TestWishes(t *testing.T) {
+func TestRequestedAddresses(t *testing.T) {
 	want := []netip.Addr{netip.MustParseAddr("192.0.2.2")}
-	wish := func(namespace, name string, ports ...int32) Needs {
-		n := needs(namespace, name, ports...)
-		n.Wanted = want
+	specific := func(namespace, name string, ports ...int32) Request {
+		n := newRequest(namespace, name, ports...)
+		n.Addresses = want
 		return n
 	}
 	for name, c := range map[string]struct {
 		change func(*Pool)
-		before []Needs
-		needs  Needs
+		before []Request
+		needs  Request
 		reason string
 	}{
-		"free": {needs: wish("a", "x", 80)},
-		"not in the pool": {needs: func() Needs {
-			n := wish("a", "x", 80)
-			n.Wanted = []netip.Addr{netip.MustParseAddr("198.51.100.1")}
+		"free": {needs: specific("a", "x", 80)},
+		"not in the pool": {needs: func() Request {
+			n := specific("a", "x", 80)
+			n.Addresses = []netip.Addr{netip.MustParseAddr("198.51.100.1")}
 			return n
 		}(), reason: clusterv1.ReasonAddressNotInPool},
-		"second requested address": {needs: func() Needs {
-			n := wish("a", "x", 80)
-			n.Wanted = append([]netip.Addr{netip.MustParseAddr("198.51.100.1")}, want...)
+		"second requested address": {needs: func() Request {
+			n := specific("a", "x", 80)
+			n.Addresses = append([]netip.Addr{netip.MustParseAddr("198.51.100.1")}, want...)
 			return n
 		}()},
-		"not requestable":              {change: func(p *Pool) { p.Requestable = false }, needs: wish("a", "x", 80), reason: clusterv1.ReasonAddressNotRequestable},
-		"not requestable but restored": {change: func(p *Pool) { p.Requestable, p.Restoring = false, true }, needs: wish("a", "x", 80)},
-		"namespace without a Tenant":   {change: func(p *Pool) { p.Requestable, p.Namespaces = false, labels.Everything() }, needs: func() Needs { n := wish("a", "x", 80); n.Owner.Tenant = ""; return n }()},
-		"shared within the namespace":  {before: []Needs{wish("a", "y", 443)}, needs: wish("a", "x", 80)},
-		"same port":                    {before: []Needs{wish("a", "y", 80)}, needs: wish("a", "x", 80), reason: clusterv1.ReasonPortInUse},
-		"held by another tenant":       {before: []Needs{wish("b", "y", 443)}, needs: wish("a", "x", 80), reason: clusterv1.ReasonAddressInUse},
-		"shared by any":                {change: func(p *Pool) { p.Share = ShareAny }, before: []Needs{wish("b", "y", 443)}, needs: wish("a", "x", 80)},
-		"shared by any, same port":     {change: func(p *Pool) { p.Share = ShareAny }, before: []Needs{wish("b", "y", 80)}, needs: wish("a", "x", 80), reason: clusterv1.ReasonPortInUse},
-		"not shared":                   {change: func(p *Pool) { p.Share = ShareNone }, before: []Needs{wish("a", "y", 443)}, needs: wish("a", "x", 80), reason: clusterv1.ReasonAddressInUse},
-		"other proxies":                {before: []Needs{func() Needs { n := wish("a", "y", 443); n.ProxyPool = "inner"; return n }()}, needs: wish("a", "x", 80), reason: clusterv1.ReasonAddressInUse},
+		"not requestable":              {change: func(p *Pool) { p.Requestable = false }, needs: specific("a", "x", 80), reason: clusterv1.ReasonAddressNotRequestable},
+		"not requestable but restored": {change: func(p *Pool) { p.Requestable, p.Restoring = false, true }, needs: specific("a", "x", 80)},
+		"namespace without a Tenant":   {change: func(p *Pool) { p.Requestable, p.Namespaces = false, labels.Everything() }, needs: func() Request { n := specific("a", "x", 80); n.Owner.Tenant = ""; return n }()},
+		"shared within the namespace":  {before: []Request{specific("a", "y", 443)}, needs: specific("a", "x", 80)},
+		"same port":                    {before: []Request{specific("a", "y", 80)}, needs: specific("a", "x", 80), reason: clusterv1.ReasonPortInUse},
+		"held by another tenant":       {before: []Request{specific("b", "y", 443)}, needs: specific("a", "x", 80), reason: clusterv1.ReasonAddressInUse},
+		"shared by any":                {change: func(p *Pool) { p.SharingPolicy = SharingAny }, before: []Request{specific("b", "y", 443)}, needs: specific("a", "x", 80)},
+		"shared by any, same port":     {change: func(p *Pool) { p.SharingPolicy = SharingAny }, before: []Request{specific("b", "y", 80)}, needs: specific("a", "x", 80), reason: clusterv1.ReasonPortInUse},
+		"not shared":                   {change: func(p *Pool) { p.SharingPolicy = SharingNone }, before: []Request{specific("a", "y", 443)}, needs: specific("a", "x", 80), reason: clusterv1.ReasonAddressInUse},
+		"other proxies":                {before: []Request{func() Request { n := specific("a", "y", 443); n.ProxyPool = "inner"; return n }()}, needs: specific("a", "x", 80), reason: clusterv1.ReasonAddressInUse},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l, p := New(), pool(t, "public", 1, "192.0.2.0/29")
@@ -206,7 +206,7 @@ func TestWishes(t *testing.T) {
 			}
 			l.SetPools([]Pool{p})
 			for _, n := range c.before {
-				if d := do(l, decide(l, n)); d.Action == wait {
+				if d := apply(l, decide(l, n)); d.Action == wait {
 					t.Fatalf("before: %+v", d)
 				}
 			}
@@ -244,22 +244,22 @@ func TestReasonsToWait(t *testing.T) {
 	admitB := func(p *Pool) { p.Tenants = labels.SelectorFromSet(labels.Set{"tier": "b"}) }
 	for name, c := range map[string]struct {
 		change func(*Pool)
-		needs  func(*Needs)
+		needs  func(*Request)
 		reason string
 	}{
 		"exhausted":         {func(p *Pool) { p.Ranges = nil }, nil, clusterv1.ReasonPoolExhausted},
-		"no pools":          {nil, func(n *Needs) { n.Pools = nil }, clusterv1.ReasonPoolNotFound},
-		"pool missing":      {nil, func(n *Needs) { n.Pools = []string{"x"} }, clusterv1.ReasonPoolNotFound},
+		"no pools":          {nil, func(n *Request) { n.Pools = nil }, clusterv1.ReasonPoolNotFound},
+		"pool missing":      {nil, func(n *Request) { n.Pools = []string{"x"} }, clusterv1.ReasonPoolNotFound},
 		"pool not allowed":  {admitB, nil, clusterv1.ReasonPoolNotAllowed},
-		"namespace unknown": {nil, func(n *Needs) { n.Owner.Tenant = "" }, clusterv1.ReasonNamespaceNotAdmitted},
+		"namespace unknown": {nil, func(n *Request) { n.Owner.Tenant = "" }, clusterv1.ReasonNamespaceNotAdmitted},
 		"restoring":         {func(p *Pool) { p.Restoring = true }, nil, clusterv1.ReasonPending},
-		"per tenant":        {func(p *Pool) { p.PerTenant = 0 }, nil, clusterv1.ReasonQuotaExceeded},
-		"quota":             {nil, func(n *Needs) { n.Owner.Quota.Addresses = 0 }, clusterv1.ReasonQuotaExceeded},
-		"quota of ports":    {nil, func(n *Needs) { n.Owner.Quota.Ports = 0 }, clusterv1.ReasonQuotaExceeded},
+		"per tenant":        {func(p *Pool) { p.MaxPerTenant = 0 }, nil, clusterv1.ReasonQuotaExceeded},
+		"quota":             {nil, func(n *Request) { n.Owner.Quota.Addresses = 0 }, clusterv1.ReasonQuotaExceeded},
+		"quota of ports":    {nil, func(n *Request) { n.Owner.Quota.Ports = 0 }, clusterv1.ReasonQuotaExceeded},
 		"unusable":          {func(p *Pool) { p.Unusable = "granularity Port is not supported yet" }, nil, clusterv1.ReasonNotSupported},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l, p, n := New(), pool(t, "public", 1, "192.0.2.0/31"), needs("a", "x", 80)
+			l, p, n := New(), pool(t, "public", 1, "192.0.2.0/31"), newRequest("a", "x", 80)
 			if c.change != nil {
 				c.change(&p)
 			}
@@ -274,43 +274,43 @@ func TestReasonsToWait(t *testing.T) {
 	}
 }
 
-func TestAnotherWishMovesAnAddress(t *testing.T) {
+func TestRequestedAddressReplacesCurrent(t *testing.T) {
 	l := New()
 	l.SetPools([]Pool{pool(t, "public", 1, "192.0.2.0/29")})
-	n := needs("a", "x", 80)
-	first := do(l, decide(l, n))
-	n.Wanted = []netip.Addr{netip.MustParseAddr("192.0.2.5")}
-	moved := do(l, decide(l, n))
-	if moved.Action != Create || moved.Entry.Address != n.Wanted[0] || len(moved.Surplus) != 1 || moved.Surplus[0].Name != first.Entry.Name {
+	n := newRequest("a", "x", 80)
+	first := apply(l, decide(l, n))
+	n.Addresses = []netip.Addr{netip.MustParseAddr("192.0.2.5")}
+	moved := apply(l, decide(l, n))
+	if moved.Action != Create || moved.Entry.Address != n.Addresses[0] || len(moved.Surplus) != 1 || moved.Surplus[0].Name != first.Entry.Name {
 		t.Fatalf("%+v", moved)
 	}
 	if e, _ := l.Get(first.Entry.Name); e.Phase != Releasing {
 		t.Errorf("phase of the previous address = %s, want Releasing", e.Phase)
 	}
-	do(l, decide(l, needs("b", "y", 80))) // This gets 192.0.2.1 because 192.0.2.0 is still releasing.
-	n.Wanted = []netip.Addr{netip.MustParseAddr("192.0.2.1")}
+	apply(l, decide(l, newRequest("b", "y", 80))) // This gets 192.0.2.1 because 192.0.2.0 is still releasing.
+	n.Addresses = []netip.Addr{netip.MustParseAddr("192.0.2.1")}
 	if d := decide(l, n); d.Action != Keep || d.Reason != clusterv1.ReasonAddressInUse || d.Entry.Name != moved.Entry.Name {
 		t.Errorf("requesting an unavailable address: got %+v, want Keep and AddressInUse", d)
 	}
 }
 
-func TestAPortThatATenantGaveUpComesOnceProxiesHaveAppliedThat(t *testing.T) {
+func TestReleasedSharedPortWaitsForProxies(t *testing.T) {
 	p := pool(t, "public", 1, "192.0.2.0/32")
-	p.Share = ShareAny
-	wanted := netip.MustParseAddr("192.0.2.0")
-	settled := func(yes bool) func(Entry) bool { return func(Entry) bool { return yes } }
-	for name, before := range map[string]Phase{"held": Granted, "being released": Releasing} {
+	p.SharingPolicy = SharingAny
+	requested := netip.MustParseAddr("192.0.2.0")
+	applied := func(yes bool) func(Entry) bool { return func(Entry) bool { return yes } }
+	for name, before := range map[string]Phase{"held": Allocated, "being released": Releasing} {
 		t.Run(name, func(t *testing.T) {
 			l := New()
 			l.SetPools([]Pool{p})
 			// Another tenant has just released port 443, so the entry no longer lists it.
 			l.Set(Entry{
-				Name: "192.0.2.0", Address: wanted, Pool: "public", ProxyPool: "edge", Phase: before, Created: time.Unix(1, 0),
+				Name: "192.0.2.0", Address: requested, Pool: "public", ProxyPool: "edge", Phase: before, Created: time.Unix(1, 0),
 				Holders: []Holder{{Ref{"a", "x"}, []Port{{"TCP", 80}}}},
 			})
-			n := needs("a", "x", 80, 443)
+			n := newRequest("a", "x", 80, 443)
 			for _, yes := range []bool{false, true} {
-				d := l.Decide(n, settled(yes))
+				d := l.Decide(n, applied(yes))
 				if len(d.Steps) != 1 {
 					t.Fatalf("applied %v: got %+v, want one step", yes, d)
 				}
@@ -323,29 +323,29 @@ func TestAPortThatATenantGaveUpComesOnceProxiesHaveAppliedThat(t *testing.T) {
 	}
 }
 
-func TestAHolderGetsThePortsThatNobodyElseHas(t *testing.T) {
+func TestHolderGetsAvailablePorts(t *testing.T) {
 	for name, c := range map[string]struct {
 		quota  int
 		ports  []int32
 		want   string
 		reason string
 	}{
-		"all free":            {Unbounded, []int32{80, 8080}, "TCP/80 TCP/8080", ""},
-		"one taken":           {Unbounded, []int32{80, 443, 8080}, "TCP/80 TCP/8080", clusterv1.ReasonPortInUse},
-		"all taken":           {Unbounded, []int32{443}, "", clusterv1.ReasonPortInUse},
+		"all free":            {Unlimited, []int32{80, 8080}, "TCP/80 TCP/8080", ""},
+		"one taken":           {Unlimited, []int32{80, 443, 8080}, "TCP/80 TCP/8080", clusterv1.ReasonPortInUse},
+		"all taken":           {Unlimited, []int32{443}, "", clusterv1.ReasonPortInUse},
 		"no quota":            {2, []int32{80, 8080}, "TCP/80", clusterv1.ReasonQuotaExceeded},
 		"one taken, no quota": {2, []int32{80, 443, 8080}, "TCP/80", clusterv1.ReasonQuotaExceeded},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := New()
 			l.SetPools([]Pool{pool(t, "public", 1, "192.0.2.0/29")})
-			do(l, decide(l, needs("a", "x", 80)))
-			other := needs("a", "y", 443)
-			other.Wanted = []netip.Addr{netip.MustParseAddr("192.0.2.0")}
-			do(l, decide(l, other))
-			n := needs("a", "x", c.ports...)
+			apply(l, decide(l, newRequest("a", "x", 80)))
+			other := newRequest("a", "y", 443)
+			other.Addresses = []netip.Addr{netip.MustParseAddr("192.0.2.0")}
+			apply(l, decide(l, other))
+			n := newRequest("a", "x", c.ports...)
 			n.Owner.Quota.Ports = c.quota
-			d := do(l, decide(l, n))
+			d := apply(l, decide(l, n))
 			h, _ := d.Entry.Holder(n.Ref)
 			var got []string
 			for _, p := range h.Ports {
@@ -362,51 +362,51 @@ func TestAHolderGetsThePortsThatNobodyElseHas(t *testing.T) {
 }
 
 // This test checks the allocation invariants after each of a random sequence of operations.
-func TestLedgerKeepsItsPromises(t *testing.T) {
+func TestAllocationInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := New()
-		share := rapid.SampledFrom([]Share{ShareNone, ShareNamespace, ShareAny}).Draw(t, "share")
-		p := Pool{Name: "public", Created: time.Unix(1, 0), Share: share, PerTenant: rapid.IntRange(-1, 3).Draw(t, "maxPerTenant"), Requestable: true, Ranges: []Range{mustRangeRapid("192.0.2.0/29"), mustRangeRapid("192.0.2.20-192.0.2.21")}}
+		share := rapid.SampledFrom([]SharingPolicy{SharingNone, SharingNamespace, SharingAny}).Draw(t, "share")
+		p := Pool{Name: "public", Created: time.Unix(1, 0), SharingPolicy: share, MaxPerTenant: rapid.IntRange(-1, 3).Draw(t, "maxPerTenant"), Requestable: true, Ranges: []Range{mustRangeRapid("192.0.2.0/29"), mustRangeRapid("192.0.2.20-192.0.2.21")}}
 		l.SetPools([]Pool{p})
 		quota := Quota{rapid.IntRange(-1, 3).Draw(t, "lbs"), rapid.IntRange(-1, 3).Draw(t, "addresses"), rapid.IntRange(-1, 4).Draw(t, "ports")}
-		granted := map[Ref]netip.Addr{}
-		draw := func() Needs {
-			n := needs(rapid.SampledFrom([]string{"a", "b"}).Draw(t, "namespace"), rapid.SampledFrom([]string{"x", "y", "z"}).Draw(t, "name"))
+		allocated := map[Ref]netip.Addr{}
+		draw := func() Request {
+			n := newRequest(rapid.SampledFrom([]string{"a", "b"}).Draw(t, "namespace"), rapid.SampledFrom([]string{"x", "y", "z"}).Draw(t, "name"))
 			n.Owner.Quota = quota
 			n.Ports = []Port{{"TCP", rapid.Int32Range(80, 82).Draw(t, "port")}}
 			if rapid.Bool().Draw(t, "second port") {
 				n.Ports = append(n.Ports, Port{"TCP", 443})
 			}
 			if rapid.IntRange(0, 2).Draw(t, "specific") == 0 {
-				n.Wanted = []netip.Addr{netip.MustParseAddr("192.0.2.1").Next()}
+				n.Addresses = []netip.Addr{netip.MustParseAddr("192.0.2.1").Next()}
 			}
 			return n
 		}
 		t.Repeat(map[string]func(*rapid.T){
 			"allocate": func(*rapid.T) {
 				n := draw()
-				before, had := granted[n.Ref]
+				before, had := allocated[n.Ref]
 				usage := l.UsageOf(n.Namespace)
-				d := do(l, decide(l, n))
+				d := apply(l, decide(l, n))
 				if d.Action == wait {
 					if had {
 						t.Fatalf("%s lost %s: %+v", n.Ref, before, d)
 					}
 					return
 				}
-				if had && d.Entry.Address != before && !slices.Contains(n.Wanted, d.Entry.Address) {
+				if had && d.Entry.Address != before && !slices.Contains(n.Addresses, d.Entry.Address) {
 					t.Fatalf("%s moved from %s to %s", n.Ref, before, d.Entry.Address)
 				}
-				granted[n.Ref] = d.Entry.Address
+				allocated[n.Ref] = d.Entry.Address
 				after := l.UsageOf(n.Namespace)
 				for _, b := range []struct {
 					what           string
 					bound, was, is int
 				}{
 					{"loadBalancers", quota.LoadBalancers, usage.LoadBalancers, after.LoadBalancers}, {"addresses", quota.Addresses, usage.Addresses, after.Addresses},
-					{"ports", quota.Ports, usage.Ports, after.Ports}, {"maxPerTenant", p.PerTenant, usage.PerPool["public"], after.PerPool["public"]},
+					{"ports", quota.Ports, usage.Ports, after.Ports}, {"maxPerTenant", p.MaxPerTenant, usage.PerPool["public"], after.PerPool["public"]},
 				} {
-					if b.bound != Unbounded && b.is > b.bound && b.is > b.was {
+					if b.bound != Unlimited && b.is > b.bound && b.is > b.was {
 						t.Fatalf("%s of %s = %d, want at most %d", b.what, n.Namespace, b.is, b.bound)
 					}
 				}
@@ -414,11 +414,11 @@ func TestLedgerKeepsItsPromises(t *testing.T) {
 			"release": func(*rapid.T) {
 				n := draw()
 				for _, e := range l.HeldBy(n.Ref) {
-					if e.Phase == Granted {
-						giveUp(l, e, Entry{Holders: []Holder{{Ref: n.Ref}}})
+					if e.Phase == Allocated {
+						removeHolders(l, e, Entry{Holders: []Holder{{Ref: n.Ref}}})
 					}
 				}
-				delete(granted, n.Ref)
+				delete(allocated, n.Ref)
 			},
 			"free": func(*rapid.T) {
 				for _, e := range l.All() {
@@ -427,7 +427,7 @@ func TestLedgerKeepsItsPromises(t *testing.T) {
 					}
 				}
 			},
-			"": func(*rapid.T) { checkLedger(t, l, granted, share) },
+			"": func(*rapid.T) { checkAllocations(t, l, allocated, share) },
 		})
 	})
 }
@@ -440,7 +440,7 @@ func mustRangeRapid(s string) Range {
 	return r
 }
 
-func checkLedger(t *rapid.T, l *Ledger, granted map[Ref]netip.Addr, share Share) {
+func checkAllocations(t *rapid.T, l *Allocations, allocated map[Ref]netip.Addr, share SharingPolicy) {
 	type socket struct {
 		a netip.Addr
 		p Port
@@ -457,10 +457,10 @@ func checkLedger(t *rapid.T, l *Ledger, granted map[Ref]netip.Addr, share Share)
 		}
 		held++
 		for _, h := range e.Holders {
-			if granted[h.Ref] != e.Address {
-				t.Fatalf("%s is held by %s, which holds %s", e.Name, h.Ref, granted[h.Ref])
+			if allocated[h.Ref] != e.Address {
+				t.Fatalf("%s is held by %s, which holds %s", e.Name, h.Ref, allocated[h.Ref])
 			}
-			if share == ShareNone && len(e.Holders) > 1 || share == ShareNamespace && h.Namespace != e.Holders[0].Namespace {
+			if share == SharingNone && len(e.Holders) > 1 || share == SharingNamespace && h.Namespace != e.Holders[0].Namespace {
 				t.Fatalf("%s is shared: %v", e.Name, e.Holders)
 			}
 			for _, p := range h.Ports {
@@ -471,7 +471,7 @@ func checkLedger(t *rapid.T, l *Ledger, granted map[Ref]netip.Addr, share Share)
 			}
 		}
 	}
-	if c := l.CountsOf("public"); c.Granted != held || c.Releasing != releasing || c.Free != 10-held-releasing {
+	if c := l.CountsOf("public"); c.Allocated != held || c.Releasing != releasing || c.Free != 10-held-releasing {
 		t.Fatalf("counts = %+v, want %d allocated and %d releasing", c, held, releasing)
 	}
 	rebuilt := New()
@@ -481,7 +481,7 @@ func checkLedger(t *rapid.T, l *Ledger, granted map[Ref]netip.Addr, share Share)
 	for _, e := range entries {
 		rebuilt.Set(e)
 	}
-	for _, n := range []Needs{needs("a", "x", 80), needs("b", "new", 80, 443)} {
+	for _, n := range []Request{newRequest("a", "x", 80), newRequest("b", "new", 80, 443)} {
 		one, two := decide(l, n), decide(rebuilt, n)
 		if one.Action != two.Action || !one.Entry.Equal(two.Entry) || one.Reason != two.Reason || one.Message != two.Message {
 			t.Fatalf("the same entries produced different decisions: %+v and %+v", one, two)

@@ -13,25 +13,25 @@ import (
 func (c *chooser) checkPool(pool *poolState) *diag.Problem {
 	switch {
 	case pool.Unusable != "":
-		return diag.Problemf(clusterv1.ReasonNotSupported, "Address pool %s is misconfigured and must be fixed by the Fairlead administrator: %s", pool.Name, pool.Unusable)
+		return diag.Problemf(clusterv1.ReasonNotSupported, "Address pool %s is misconfigured and must be fixed by the hub administrator: %s", pool.Name, pool.Unusable)
 	case pool.Hosts != "" && pool.Hosts != c.ProxyPool:
-		return diag.Problemf(clusterv1.ReasonNotSupported, "Address pool %s uses the host addresses of proxy pool %s, but the load balancer class uses proxy pool %s. Ask the Fairlead administrator to remove the address pool from the class.", pool.Name, pool.Hosts, c.ProxyPool)
-	case !pool.Admits(c.Owner):
-		return diag.Problemf(clusterv1.ReasonPoolNotAllowed, "Address pool %s is not available to hub namespace %s. Ask the Fairlead administrator to allow it in the pool's spec.allowedConsumers.", pool.Name, c.Namespace)
+		return diag.Problemf(clusterv1.ReasonNotSupported, "Address pool %s uses the host addresses of proxy pool %s, but the load balancer class uses proxy pool %s. Ask the hub administrator to remove the address pool from the class.", pool.Name, pool.Hosts, c.ProxyPool)
+	case !pool.Allows(c.Owner):
+		return diag.Problemf(clusterv1.ReasonPoolNotAllowed, "Address pool %s is not available to hub namespace %s. Ask the hub administrator to allow it in the pool's spec.allowedConsumers.", pool.Name, c.Namespace)
 	}
 	return nil
 }
 
 // checkNewAllocation returns a problem if the LoadBalancer may not get a new address from the pool.
 // It does not check whether the pool has a free address.
-func (c *chooser) checkFresh(pool *poolState) *diag.Problem {
+func (c *chooser) checkNewAllocation(pool *poolState) *diag.Problem {
 	if p := c.checkPool(pool); p != nil {
 		return p
 	}
 	if p := c.checkFamily(pool); p != nil {
 		return p
 	}
-	if p := c.checkQuota(pool, more{1, 1}); p != nil {
+	if p := c.checkQuota(pool, usageDelta{1, 1}); p != nil {
 		return p
 	}
 	if p := c.checkFrozen(pool.Name); p != nil {
@@ -43,7 +43,7 @@ func (c *chooser) checkFresh(pool *poolState) *diag.Problem {
 func (c *chooser) checkFamily(pool *poolState) *diag.Problem {
 	switch {
 	case c.family == AnyFamily:
-	case pool.Hosts != "" && !c.hostsHave(pool.Hosts, c.family):
+	case pool.Hosts != "" && !c.hostsHaveFamily(pool.Hosts, c.family):
 		return diag.Problemf(clusterv1.ReasonFamilyNotInPool, "The proxy hosts of address pool %s have no %s addresses. %s", pool.Name, c.family, familyFix(c.family))
 	case pool.Hosts == "" && pool.sizeOf(c.family) == 0:
 		return diag.Problemf(clusterv1.ReasonFamilyNotInPool, "Address pool %s has no %s addresses. %s", pool.Name, c.family, familyFix(c.family))
@@ -59,55 +59,55 @@ func checkRestoring(pool *poolState) *diag.Problem {
 }
 
 func familyFix(f Family) string {
-	return fmt.Sprintf("Remove %s from ipFamilies, or ask the Fairlead administrator to add addresses of that family.", f)
+	return fmt.Sprintf("Remove %s from ipFamilies, or ask the hub administrator to add addresses of that family.", f)
 }
 
 // tryShare tries to add the LoadBalancer to the existing holders of e.
-func (c *chooser) tryJoin(pool *poolState, e Entry) ([]Step, *diag.Problem) {
+func (c *chooser) tryShare(pool *poolState, e Entry) ([]Step, *diag.Problem) {
 	foreign := slices.ContainsFunc(e.Holders, func(h Holder) bool { return h.Namespace != c.Namespace })
-	whose := "another tenant"
+	holder := "another tenant"
 	if !foreign {
-		whose = "another of your load balancers"
+		holder = "another of your load balancers"
 	}
 	switch {
 	case e.Phase == Moved:
-		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is reserved for a load balancer that moved to another hub cluster. Request another address, or ask the Fairlead administrator to delete Address %s once it is unused.", e.Address, e.Name)
-	case e.Phase != Granted:
-		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is still being released by %s. It will be allocated once all proxies have stopped serving it.", e.Address, whose)
+		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is reserved for a load balancer that moved to another hub cluster. Request another address, or ask the hub administrator to delete Address %s once it is unused.", e.Address, e.Name)
+	case e.Phase != Allocated:
+		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is still being released by %s. It will be allocated once all proxies have stopped serving it.", e.Address, holder)
 	case e.Pool != pool.Name:
 		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s cannot be shared because it was allocated from pool %s before its range moved to pool %s. Request another address, or wait until it is released.", e.Address, e.Pool, pool.Name)
 	case len(e.Holders) >= MaxHolders:
 		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is already shared by the maximum of %d load balancers. Request another address.", e.Address, len(e.Holders))
 	case e.ProxyPool != c.ProxyPool:
 		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is in use by a load balancer whose class uses different proxies. Request another address, or use the same class.", e.Address)
-	case pool.Share == ShareNone || pool.Share != ShareAny && foreign:
-		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is held by %s, and address pool %s does not allow sharing it. Request another address, or remove the request.", e.Address, whose, pool.Name)
+	case pool.SharingPolicy == SharingNone || pool.SharingPolicy != SharingAny && foreign:
+		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is held by %s, and address pool %s does not allow sharing it. Request another address, or remove the request.", e.Address, holder, pool.Name)
 	}
 	if p := c.checkPorts(e, c.Ports, 0); p != nil {
 		return nil, p
 	}
-	m := more{1, 1}
+	m := usageDelta{1, 1}
 	if slices.ContainsFunc(e.Holders, func(h Holder) bool { return h.Namespace == c.Namespace }) {
-		m = more{}
+		m = usageDelta{}
 	}
 	if p := c.checkQuota(pool, m); p != nil {
 		return nil, p
 	}
-	if p := c.checkSettled(pool, e); p != nil {
+	if p := c.checkApplied(pool, e); p != nil {
 		return nil, p
 	}
 	if p := c.checkFrozen(pool.Name); p != nil {
 		return nil, p
 	}
-	c.claim(pool.Name, m)
-	return []Step{{Change, e.With(c.Ref, c.Ports)}}, nil
+	c.addUsage(pool.Name, m)
+	return []Step{{Update, e.With(c.Ref, c.Ports)}}, nil
 }
 
 // checkApplied returns a problem if tenants may share e and some proxies have not applied its
 // latest version. Those proxies may still route a released port to its previous tenant, so no new
 // port can be allocated on e yet.
-func (c *chooser) checkSettled(pool *poolState, e Entry) *diag.Problem {
-	if pool == nil || pool.Share != ShareAny || c.settled == nil || c.settled(e) {
+func (c *chooser) checkApplied(pool *poolState, e Entry) *diag.Problem {
+	if pool == nil || pool.SharingPolicy != SharingAny || c.applied == nil || c.applied(e) {
 		return nil
 	}
 	return diag.Problemf(clusterv1.ReasonPending, "Waiting for the proxies to apply a recent change to the shared address %s.", e.Address)
@@ -115,81 +115,81 @@ func (c *chooser) checkSettled(pool *poolState, e Entry) *diag.Problem {
 
 // checkPorts returns a problem if another holder of e uses one of the ports, or if the given number
 // of additional ports would exceed the tenant's quota.
-func (c *chooser) checkPorts(e Entry, ports []Port, more int) *diag.Problem {
+func (c *chooser) checkPorts(e Entry, ports []Port, additional int) *diag.Problem {
 	for _, h := range e.Holders {
 		if h.Ref == c.Ref {
 			continue
 		}
 		if both := intersect(ports, h.Ports); len(both) > 0 {
-			whose := "another tenant"
+			holder := "another tenant"
 			if h.Namespace == c.Namespace {
-				whose = "LoadBalancer " + h.Name
+				holder = "LoadBalancer " + h.Name
 			}
-			return diag.Problemf(clusterv1.ReasonPortInUse, "Port %s of %s is held by %s. Use another port or address.", both[0], e.Address, whose)
+			return diag.Problemf(clusterv1.ReasonPortInUse, "Port %s of %s is held by %s. Use another port or address.", both[0], e.Address, holder)
 		}
 	}
 	u := c.usageOf(c.Namespace)
-	if q := c.Owner.Quota.Ports; q != Unbounded && more > 0 && u.Ports+u.moved.ports+more > q {
-		return quotaProblem("ports", u.Ports, q, 0, u.moved.ports, more)
+	if q := c.Owner.Quota.Ports; q != Unlimited && additional > 0 && u.Ports+u.moved.ports+additional > q {
+		return quotaProblem("ports", u.Ports, q, 0, u.moved.ports, additional)
 	}
 	return nil
 }
 
 // usageDelta is the quota that an allocation would consume: the number of new IP addresses and of
 // new pool entries. An entry is a whole address or, in a per-port pool, one port.
-type more struct{ addresses, grants int }
+type usageDelta struct{ addresses, entries int }
 
 // checkQuota returns a problem if m, added to what this decision has already allocated, would
 // exceed the tenant's quota or the pool's per-tenant limit.
-func (c *chooser) checkQuota(pool *poolState, m more) *diag.Problem {
+func (c *chooser) checkQuota(pool *poolState, m usageDelta) *diag.Problem {
 	u, q := c.usageOf(c.Namespace), c.Owner.Quota
 	newLoadBalancer := 1
-	if len(c.allGranted) > 0 {
+	if len(c.allAllocated) > 0 {
 		newLoadBalancer = 0 // A LoadBalancer that holds an address is already counted.
 	}
 	morePorts := len(c.Ports) - c.portsHeld
 	addresses := m.addresses
 	if addresses > 0 {
-		addresses += c.claimed
+		addresses += c.newAddresses
 	}
 	switch {
-	case newLoadBalancer > 0 && q.LoadBalancers != Unbounded && u.LoadBalancers+u.moved.entries+1 > q.LoadBalancers:
+	case newLoadBalancer > 0 && q.LoadBalancers != Unlimited && u.LoadBalancers+u.moved.entries+1 > q.LoadBalancers:
 		return quotaProblem("loadBalancers", u.LoadBalancers, q.LoadBalancers, 0, u.moved.entries, 1)
-	case morePorts > 0 && q.Ports != Unbounded && u.Ports+u.moved.ports+morePorts > q.Ports:
+	case morePorts > 0 && q.Ports != Unlimited && u.Ports+u.moved.ports+morePorts > q.Ports:
 		return quotaProblem("ports", u.Ports, q.Ports, 0, u.moved.ports, morePorts)
-	case addresses > 0 && q.Addresses != Unbounded && u.Addresses+u.moved.addresses+addresses > q.Addresses:
+	case addresses > 0 && q.Addresses != Unlimited && u.Addresses+u.moved.addresses+addresses > q.Addresses:
 		return quotaProblem("addresses", u.Addresses, q.Addresses, u.Releasing, u.moved.addresses, addresses)
 	}
-	return c.checkPerTenant(pool, m.grants)
+	return c.checkMaxPerTenant(pool, m.entries)
 }
 
 // checkMaxPerTenant returns a problem if the new entries would exceed the pool's per-tenant limit.
 // It ignores ports that this decision releases, so that a tenant at the limit can change ports.
 // Later decisions count those ports until they are freed.
-func (c *chooser) checkPerTenant(pool *poolState, grants int) *diag.Problem {
-	u, what, releasing := c.usageOf(c.Namespace), "addresses", 0
+func (c *chooser) checkMaxPerTenant(pool *poolState, newEntries int) *diag.Problem {
+	u, resource, releasing := c.usageOf(c.Namespace), "addresses", 0
 	held, moved := u.PerPool[pool.Name], u.moved.perPool[pool.Name]
 	if pool.ByPort {
-		what = "ports"
+		resource = "ports"
 	} else {
 		releasing = u.Releasing
 	}
-	if grants > 0 && pool.PerTenant != Unbounded && held+moved+c.claimedOf[pool.Name]+grants-c.leaving[pool.Name] > pool.PerTenant {
-		return diag.Problemf(clusterv1.ReasonQuotaExceeded, "The tenant holds %d %s of pool %s%s, and the limit is %d. Delete an unused load balancer, or ask the Fairlead administrator to raise the pool's maxPerTenant%s.",
-			held+moved, what, pool.Name, leftBehind(releasing, moved), pool.PerTenant, movedFix(moved))
+	if newEntries > 0 && pool.MaxPerTenant != Unlimited && held+moved+c.newEntries[pool.Name]+newEntries-c.releasedPorts[pool.Name] > pool.MaxPerTenant {
+		return diag.Problemf(clusterv1.ReasonQuotaExceeded, "The tenant holds %d %s of pool %s%s, and the limit is %d. Delete an unused load balancer, or ask the hub administrator to raise the pool's maxPerTenant%s.",
+			held+moved, resource, pool.Name, describeInactive(releasing, moved), pool.MaxPerTenant, movedFix(moved))
 	}
 	return nil
 }
 
 // quotaProblem returns the QuotaExceeded problem for one field of a Tenant's spec.quota.
-func quotaProblem(what string, have, bound, releasing, moved, more int) *diag.Problem {
-	return diag.Problemf(clusterv1.ReasonQuotaExceeded, "The tenant has %d %s%s and needs %d more, but its quota is %d. Delete an unused load balancer, or ask the Fairlead administrator to raise the tenant's spec.quota.%s%s.",
-		have+moved, strings.ToLower(what), leftBehind(releasing, moved), more, bound, what, movedFix(moved))
+func quotaProblem(resource string, have, limit, releasing, moved, additional int) *diag.Problem {
+	return diag.Problemf(clusterv1.ReasonQuotaExceeded, "The tenant has %d %s%s and needs %d more, but its quota is %d. Delete an unused load balancer, or ask the hub administrator to raise the tenant's spec.quota.%s%s.",
+		have+moved, strings.ToLower(resource), describeInactive(releasing, moved), additional, limit, resource, movedFix(moved))
 }
 
 // describeInactive returns a note for quota messages about allocations that count against the quota
 // although the tenant no longer uses them, or "" if there are none.
-func leftBehind(releasing, moved int) string {
+func describeInactive(releasing, moved int) string {
 	switch {
 	case releasing > 0 && moved > 0:
 		return fmt.Sprintf(" (%d of them being released, %d moved to another hub cluster)", releasing, moved)
@@ -208,7 +208,7 @@ func movedFix(moved int) string {
 	return " or to delete the Addresses that moved once they are unused"
 }
 
-func list(names []string) string {
+func joinOrNone(names []string) string {
 	if len(names) == 0 {
 		return "none"
 	}

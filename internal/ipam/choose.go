@@ -19,107 +19,107 @@ const (
 // chooser holds the state of one Decide call. It chooses a LoadBalancer's addresses one IP family
 // at a time.
 type chooser struct {
-	*Ledger
-	Needs
-	settled func(Entry) bool
+	*Allocations
+	Request
+	applied func(Entry) bool
 
-	allGranted, allReleasing []Entry
-	portsHeld                int // number of distinct ports across all of the LoadBalancer's addresses
+	allAllocated, allReleasing []Entry
+	portsHeld                  int // number of distinct ports across all of the LoadBalancer's addresses
 
 	family Family // the family that is being decided
-	// newAddresses and newEntries (by pool) count what this decision has allocated so far.
-	claimed   int
-	claimedOf map[string]int
-	leaving   map[string]int // number of ports that this decision releases, by pool
-	note      *diag.Problem  // the first part of the request that could not be satisfied
+	// newIPAllocator and newEntries (by pool) count what this decision has allocated so far.
+	newAddresses  int
+	newEntries    map[string]int
+	releasedPorts map[string]int // number of ports that this decision releases, by pool
+	problem       *diag.Problem  // the first part of the request that could not be satisfied
 }
 
-func (c *chooser) remember(p *diag.Problem) {
-	if c.note == nil {
-		c.note = p
+func (c *chooser) recordProblem(p *diag.Problem) {
+	if c.problem == nil {
+		c.problem = p
 	}
 }
 
-func (c *chooser) claim(pool string, m more) {
-	c.claimed += m.addresses
-	c.claimedOf[pool] += m.grants
+func (c *chooser) addUsage(pool string, m usageDelta) {
+	c.newAddresses += m.addresses
+	c.newEntries[pool] += m.entries
 }
 
 // chooseFamily chooses the address for one IP family. It returns one step, or one step per port in
 // a per-port pool. If there are no steps, the problem explains why the LoadBalancer must wait.
 // Otherwise a non-nil problem describes the unsatisfied part of the request.
-func (c *chooser) one(f Family) ([]Step, *diag.Problem) {
+func (c *chooser) chooseFamily(f Family) ([]Step, *diag.Problem) {
 	c.family = f
-	var granted []Entry
-	for _, e := range c.allGranted {
+	var allocated []Entry
+	for _, e := range c.allAllocated {
 		if f.Has(e.Address) {
-			granted = append(granted, e)
+			allocated = append(allocated, e)
 		}
 	}
-	if len(granted) > 0 {
-		if s := c.rehoused(granted); len(s) > 0 {
+	if len(allocated) > 0 {
+		if s := c.switchHostFamily(allocated); len(s) > 0 {
 			return s, nil
 		}
-		return c.held(c.rehomed(granted))
+		return c.keepOrReplace(c.withoutReplaced(allocated))
 	}
-	if s, p := c.tryWishes(); len(s) > 0 || p != nil {
+	if s, p := c.tryRequested(); len(s) > 0 || p != nil {
 		return s, p
 	}
 	for _, e := range c.allReleasing {
-		if s := c.tryReturn(e); len(s) > 0 {
+		if s := c.tryReclaim(e); len(s) > 0 {
 			return s, nil
 		}
 	}
-	return c.fresh()
+	return c.allocateNew()
 }
 
 // requested returns the requested addresses of the current family.
-func (c *chooser) wishes() []netip.Addr {
-	return slices.DeleteFunc(slices.Clone(c.Wanted), func(a netip.Addr) bool { return !c.family.Has(a) })
+func (c *chooser) requested() []netip.Addr {
+	return slices.DeleteFunc(slices.Clone(c.Addresses), func(a netip.Addr) bool { return !c.family.Has(a) })
 }
 
 // keepOrReplace handles a family in which the LoadBalancer already has an address. It keeps that
 // address unless a different one is requested and available.
-func (c *chooser) held(granted []Entry) ([]Step, *diag.Problem) {
-	wishes := c.wishes()
-	kept := granted[0]
-	for _, e := range granted {
-		if c.meets(wishes, e) {
+func (c *chooser) keepOrReplace(allocated []Entry) ([]Step, *diag.Problem) {
+	requested := c.requested()
+	kept := allocated[0]
+	for _, e := range allocated {
+		if c.satisfies(requested, e) {
 			kept = e
 			break
 		}
 	}
 	keep := func() ([]Step, *diag.Problem) {
 		if kept.ByPort() {
-			return c.keepPorts(kept, granted)
+			return c.keepPorts(kept, allocated)
 		}
-		s, note := c.keep(kept)
-		return []Step{s}, note
+		s, problem := c.keep(kept)
+		return []Step{s}, problem
 	}
-	if len(wishes) == 0 || c.meets(wishes, kept) {
+	if len(requested) == 0 || c.satisfies(requested, kept) {
 		return keep()
 	}
-	s, refusal := c.tryWishes()
+	s, rejection := c.tryRequested()
 	if len(s) > 0 {
 		return s, nil
 	}
-	s, note := keep()
-	if note == nil {
-		note = diag.Problemf(refusal.Reason, "%s Meanwhile, the load balancer keeps %s.", refusal.Message, c.place(kept))
+	s, problem := keep()
+	if problem == nil {
+		problem = diag.Problemf(rejection.Reason, "%s Meanwhile, the load balancer keeps %s.", rejection.Message, c.describeAddress(kept))
 	}
-	return s, note
+	return s, problem
 }
 
 // satisfies reports whether e provides one of the requested addresses.
-func (c *chooser) meets(wishes []netip.Addr, e Entry) bool {
-	return slices.ContainsFunc(wishes, func(a netip.Addr) bool {
-		return a == e.Address || e.OfHosts() && slices.Contains(c.hosts[e.ProxyPool], a)
+func (c *chooser) satisfies(requested []netip.Addr, e Entry) bool {
+	return slices.ContainsFunc(requested, func(a netip.Addr) bool {
+		return a == e.Address || e.IsHostPort() && slices.Contains(c.hosts[e.ProxyPool], a)
 	})
 }
 
 // describeAddress formats the address of e for a message.
-func (c *chooser) place(e Entry) string {
-	if e.OfHosts() {
+func (c *chooser) describeAddress(e Entry) string {
+	if e.IsHostPort() {
 		return "the addresses of the proxy hosts"
 	}
 	return e.Address.String()
@@ -131,19 +131,19 @@ func (c *chooser) keep(e Entry) (Step, *diag.Problem) {
 	if e.ByPort() {
 		return s, nil
 	}
-	var note *diag.Problem
+	var problem *diag.Problem
 	holder, _ := e.Holder(c.Ref)
 	if !slices.Equal(holder.Ports, c.Ports) {
 		ports, p := c.portsOn(e, holder.Ports)
 		if !slices.Equal(ports, holder.Ports) {
-			s = Step{Change, e.With(c.Ref, ports)}
+			s = Step{Update, e.With(c.Ref, ports)}
 		}
-		note = p
+		problem = p
 	}
 	if p := c.checkProxies(e); p != nil {
-		note = p
+		problem = p
 	}
-	return s, note
+	return s, problem
 }
 
 // checkProxies returns a problem if e was allocated for a proxy pool that the class no longer uses.
@@ -151,8 +151,8 @@ func (c *chooser) checkProxies(e Entry) *diag.Problem {
 	if e.ProxyPool == c.ProxyPool {
 		return nil
 	}
-	return diag.Problemf(clusterv1.ReasonNotServed, "The load balancer class changed from proxy pool %s to %s after %s was allocated. Recreate the load balancer, or ask the Fairlead administrator to revert the class.",
-		e.ProxyPool, c.ProxyPool, e.What())
+	return diag.Problemf(clusterv1.ReasonNotServed, "The load balancer class changed from proxy pool %s to %s after %s was allocated. Recreate the load balancer, or ask the hub administrator to revert the class.",
+		e.ProxyPool, c.ProxyPool, e.Key())
 }
 
 // portsOn returns the ports that the LoadBalancer gets on an address it already holds, and a
@@ -162,7 +162,7 @@ func (c *chooser) portsOn(e Entry, has []Port) ([]Port, *diag.Problem) {
 	if p := c.checkFrozen(e.Pool); p != nil && len(intersect(has, c.Ports)) < len(has) {
 		return has, p // Frozen proxies may still serve the removed ports and would claim them back.
 	}
-	note := c.checkPorts(e, c.Ports, 0)
+	problem := c.checkPorts(e, c.Ports, 0)
 	ports := c.Ports
 	for _, h := range e.Holders {
 		if h.Ref != c.Ref {
@@ -173,14 +173,14 @@ func (c *chooser) portsOn(e Entry, has []Port) ([]Port, *diag.Problem) {
 		return intersect(has, ports), p
 	}
 	if had := intersect(has, ports); len(had) < len(ports) {
-		if p := c.checkSettled(c.pools[e.Pool], e); p != nil {
+		if p := c.checkApplied(c.pools[e.Pool], e); p != nil {
 			return had, p
 		}
 		if p := c.checkFrozen(e.Pool); p != nil {
 			return had, p
 		}
 	}
-	return ports, note
+	return ports, problem
 }
 
 func intersect(a, b []Port) []Port {
@@ -208,10 +208,10 @@ func portsOf(r Ref, entries []Entry) []Port {
 
 // tryRequested allocates the first available requested address, or returns the first problem. It
 // returns nil, nil if no address of the current family is requested.
-func (c *chooser) tryWishes() ([]Step, *diag.Problem) {
+func (c *chooser) tryRequested() ([]Step, *diag.Problem) {
 	var first *diag.Problem
-	for _, want := range c.wishes() {
-		s, p := c.tryWish(want.Unmap())
+	for _, want := range c.requested() {
+		s, p := c.tryAddress(want.Unmap())
 		if p == nil {
 			return s, nil
 		}
@@ -222,37 +222,37 @@ func (c *chooser) tryWishes() ([]Step, *diag.Problem) {
 	return nil, first
 }
 
-func (c *chooser) tryWish(want netip.Addr) ([]Step, *diag.Problem) {
+func (c *chooser) tryAddress(want netip.Addr) ([]Step, *diag.Problem) {
 	for _, e := range c.allReleasing {
 		if e.Address == want {
-			if s := c.tryReturn(e); len(s) > 0 {
+			if s := c.tryReclaim(e); len(s) > 0 {
 				return s, nil
 			}
 		}
 	}
 	pool, _, _ := c.poolAt(want)
 	if hosts := c.poolOfHost(want); pool == nil && hosts != nil {
-		return c.freshPorts(hosts, true) // Host ports are always allocated on all hosts at once.
+		return c.allocatePorts(hosts, true) // Host ports are always allocated on all hosts at once.
 	}
 	if pool == nil || !slices.Contains(c.Pools, pool.Name) {
-		return nil, diag.Problemf(clusterv1.ReasonAddressNotInPool, "The requested address %s is not in any address pool available to this load balancer (%s). Request another address, or remove the request.", want, list(c.Pools))
+		return nil, diag.Problemf(clusterv1.ReasonAddressNotInPool, "The requested address %s is not in any address pool available to this load balancer (%s). Request another address, or remove the request.", want, joinOrNone(c.Pools))
 	}
 	if p := c.checkPool(pool); p != nil {
 		return nil, p
 	}
 	if c.Owner.Tenant != "" && !pool.Requestable && !pool.Restoring {
-		return nil, diag.Problemf(clusterv1.ReasonAddressNotRequestable, "Address pool %s does not allow requesting a specific address. Remove the request for %s, or ask the Fairlead administrator to set requestable on the pool.", pool.Name, want)
+		return nil, diag.Problemf(clusterv1.ReasonAddressNotRequestable, "Address pool %s does not allow requesting a specific address. Remove the request for %s, or ask the hub administrator to set requestable on the pool.", pool.Name, want)
 	}
 	if pool.ByPort {
 		return c.portsAt(pool, want)
 	}
 	if e, held := c.At(want); held {
-		return c.tryJoin(pool, e)
+		return c.tryShare(pool, e)
 	}
 	if c.isHeld(want) {
 		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "Other load balancers use ports of the requested address %s. Request another address, or remove the request.", want)
 	}
-	if p := c.checkQuota(pool, more{1, 1}); p != nil {
+	if p := c.checkQuota(pool, usageDelta{1, 1}); p != nil {
 		return nil, p
 	}
 	if p := c.checkFrozen(pool.Name); p != nil {
@@ -263,13 +263,13 @@ func (c *chooser) tryWish(want netip.Addr) ([]Step, *diag.Problem) {
 
 // tryReclaim gives a Releasing entry back to its last holder if the pool still contains it. For a
 // per-port entry, it allocates all requested ports on the same address. It returns nil on failure.
-func (c *chooser) tryReturn(e Entry) []Step {
+func (c *chooser) tryReclaim(e Entry) []Step {
 	pool := c.pools[e.Pool]
-	if len(e.Holders) != 1 || e.ProxyPool != c.ProxyPool || pool == nil || !slices.Contains(c.Pools, e.Pool) || pool.Unusable != "" || !pool.Admits(c.Owner) || !pool.has(e) || c.gone(e) {
+	if len(e.Holders) != 1 || e.ProxyPool != c.ProxyPool || pool == nil || !slices.Contains(c.Pools, e.Pool) || pool.Unusable != "" || !pool.Allows(c.Owner) || !pool.contains(e) || c.lostHostFamily(e) {
 		return nil
 	}
-	wishes := c.wishes()
-	if !c.family.Has(e.Address) || len(wishes) > 0 && !c.meets(wishes, e) {
+	requested := c.requested()
+	if !c.family.Has(e.Address) || len(requested) > 0 && !c.satisfies(requested, e) {
 		return nil
 	}
 	if e.ByPort() {
@@ -278,40 +278,40 @@ func (c *chooser) tryReturn(e Entry) []Step {
 		}
 		return nil
 	}
-	if c.checkQuota(pool, more{}) != nil {
+	if c.checkQuota(pool, usageDelta{}) != nil {
 		return nil
 	}
 	ports := c.Ports
-	if had := intersect(e.Holders[0].Ports, ports); len(had) < len(ports) && (c.checkSettled(pool, e) != nil || c.checkFrozen(pool.Name) != nil) {
+	if had := intersect(e.Holders[0].Ports, ports); len(had) < len(ports) && (c.checkApplied(pool, e) != nil || c.checkFrozen(pool.Name) != nil) {
 		ports = had // A later decision adds the new ports.
 	}
 	e = e.With(c.Ref, ports)
-	e.Phase = Granted
-	return []Step{{Change, e}}
+	e.Phase = Allocated
+	return []Step{{Update, e}}
 }
 
 // allocateNew allocates the lowest free address of the first pool that has one. It prefers IPv4 if
 // either family is acceptable.
-func (c *chooser) fresh() ([]Step, *diag.Problem) {
+func (c *chooser) allocateNew() ([]Step, *diag.Problem) {
 	if len(c.Pools) == 0 {
-		return nil, diag.Problemf(clusterv1.ReasonPoolNotFound, "The load balancer class has no address pools. Ask the Fairlead administrator to add one to the class's addressPools.")
+		return nil, diag.Problemf(clusterv1.ReasonPoolNotFound, "The load balancer class has no address pools. Ask the hub administrator to add one to the class's addressPools.")
 	}
 	var best *diag.Problem
 	for _, name := range c.Pools {
 		pool := c.pools[name]
-		p := diag.Problemf(clusterv1.ReasonPoolNotFound, "Address pool %s does not exist. Ask the Fairlead administrator to create it or fix the load balancer class.", name)
+		p := diag.Problemf(clusterv1.ReasonPoolNotFound, "Address pool %s does not exist. Ask the hub administrator to create it or fix the load balancer class.", name)
 		switch {
 		case pool != nil && pool.ByPort:
 			var s []Step
-			if s, p = c.freshPorts(pool, false); p == nil {
+			if s, p = c.allocatePorts(pool, false); p == nil {
 				return s, nil
 			}
 		case pool != nil:
-			p = c.checkFresh(pool)
+			p = c.checkNewAllocation(pool)
 		}
 		if p == nil {
 			for _, a := range pool.allocators(c.family) {
-				if free, ok := a.choose(c.isHeld); ok {
+				if free, ok := a.lowestFree(c.isHeld); ok {
 					return c.create(pool, free), nil
 				}
 			}
@@ -323,30 +323,30 @@ func (c *chooser) fresh() ([]Step, *diag.Problem) {
 	}
 	switch {
 	case best.Reason == clusterv1.ReasonPoolNotAllowed && c.Owner.Tenant == "":
-		best = diag.Problemf(clusterv1.ReasonNamespaceNotAdmitted, "Namespace %s does not belong to a Tenant, and none of the class's address pools (%s) allows it. Ask the Fairlead administrator to set allowedConsumers.namespaceSelector on a pool.", c.Namespace, list(c.Pools))
+		best = diag.Problemf(clusterv1.ReasonNamespaceNotAdmitted, "Namespace %s does not belong to a Tenant, and none of the class's address pools (%s) allows it. Ask the hub administrator to set allowedConsumers.namespaceSelector on a pool.", c.Namespace, joinOrNone(c.Pools))
 	case best.Reason == clusterv1.ReasonFamilyNotInPool && len(c.Pools) > 1:
-		best = diag.Problemf(clusterv1.ReasonFamilyNotInPool, "None of the address pools %s has %s addresses. %s", list(c.Pools), c.family, familyFix(c.family))
+		best = diag.Problemf(clusterv1.ReasonFamilyNotInPool, "None of the address pools %s has %s addresses. %s", joinOrNone(c.Pools), c.family, familyFix(c.family))
 	}
 	return nil, best
 }
 
 func (c *chooser) create(pool *poolState, a netip.Addr) []Step {
-	c.claim(pool.Name, more{1, 1})
+	c.addUsage(pool.Name, usageDelta{1, 1})
 	return []Step{{Create, Entry{
-		Name: AddressName(a), Address: a, Pool: pool.Name, ProxyPool: c.ProxyPool, Phase: Granted, Holders: []Holder{{c.Ref, c.Ports}},
+		Name: AddressName(a), Address: a, Pool: pool.Name, ProxyPool: c.ProxyPool, Phase: Allocated, Holders: []Holder{{c.Ref, c.Ports}},
 	}}}
 }
 
 func (c *chooser) exhausted(pool *poolState) *diag.Problem {
-	what := "address"
+	resource := "address"
 	if c.family != AnyFamily {
-		what = string(c.family) + " address"
+		resource = string(c.family) + " address"
 	}
 	releasing := ""
 	if n := c.CountsOf(pool.Name).Releasing; n > 0 {
 		releasing = fmt.Sprintf(" (%d are being released)", n)
 	}
-	return diag.Problemf(clusterv1.ReasonPoolExhausted, "Address pool %s has no free %s%s. Delete an unused load balancer, or ask the Fairlead administrator to extend the pool. Allocation is retried automatically.", pool.Name, what, releasing)
+	return diag.Problemf(clusterv1.ReasonPoolExhausted, "Address pool %s has no free %s%s. Delete an unused load balancer, or ask the hub administrator to extend the pool. Allocation is retried automatically.", pool.Name, resource, releasing)
 }
 
 // rank orders failure reasons by how close the allocation came to succeeding. If all pools fail,

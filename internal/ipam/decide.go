@@ -17,7 +17,7 @@ const (
 	// Create adds a new entry.
 	Create Action = "Create"
 	// Update replaces the existing entry with the same name.
-	Change Action = "Change"
+	Update Action = "Change"
 )
 
 // Step is the desired state of one entry and the action that produces it.
@@ -35,17 +35,17 @@ type Decision struct {
 	// writing Steps.
 	Surplus []Entry
 	// MissingFamily is true if the LoadBalancer has an address but lacks a required IP family.
-	Short bool
+	MissingFamily bool
 	// Reason and Message explain why the request is not fully satisfied, for use in a condition. They
 	// never name another tenant's objects.
 	Reason, Message string
 }
 
 // IsPending reports whether the LoadBalancer must wait for an address.
-func (d *Decision) Waits() bool { return len(d.Steps) == 0 }
+func (d *Decision) IsPending() bool { return len(d.Steps) == 0 }
 
 // IsUnchanged reports whether the LoadBalancer has an address and no step requires a write.
-func (d *Decision) Keeps() bool {
+func (d *Decision) IsUnchanged() bool {
 	return len(d.Steps) > 0 && !slices.ContainsFunc(d.Steps, func(s Step) bool { return s.Action != Keep })
 }
 
@@ -59,76 +59,76 @@ func (d *Decision) Keeps() bool {
 // For an address that tenants may share, applied reports whether all proxies have applied the
 // entry's latest version. No new port is allocated on it until they have. A nil function skips this
 // check.
-func (l *Ledger) Decide(n Needs, settled func(Entry) bool) Decision {
+func (l *Allocations) Decide(n Request, applied func(Entry) bool) Decision {
 	n.Ports = SortPorts(n.Ports)
-	c := &chooser{Ledger: l, Needs: n, settled: settled, claimedOf: map[string]int{}, leaving: map[string]int{}}
-	var granted []Entry
+	c := &chooser{Allocations: l, Request: n, applied: applied, newEntries: map[string]int{}, releasedPorts: map[string]int{}}
+	var allocated []Entry
 	for _, e := range l.HeldBy(n.Ref) {
 		switch e.Phase {
-		case Granted:
-			granted = append(granted, e)
+		case Allocated:
+			allocated = append(allocated, e)
 		case Releasing:
 			c.allReleasing = append(c.allReleasing, e)
 		}
 	}
-	c.allGranted, c.portsHeld = granted, len(portsOf(n.Ref, granted))
+	c.allAllocated, c.portsHeld = allocated, len(portsOf(n.Ref, allocated))
 
 	families := n.Families
 	if len(families) == 0 {
 		families = []Family{AnyFamily}
 	}
-	if p := strayWish(n.Wanted, families); p != nil && len(granted) == 0 {
+	if p := checkRequestedFamilies(n.Addresses, families); p != nil && len(allocated) == 0 {
 		return Decision{Reason: p.Reason, Message: p.Message}
 	} else if p != nil {
-		c.note = p
+		c.problem = p
 	}
 	d := Decision{}
 	var missing *diag.Problem
-	families, gone := c.present(families)
+	families, gone := c.partitionFamilies(families)
 	for _, f := range append(families, gone...) {
 		if slices.Contains(gone, f) {
 			if len(d.Steps) > 0 {
 				continue // The proxy hosts lost this family, and the other family is sufficient.
 			}
-			clear(c.leaving) // There is no replacement, so the old ports are not released.
+			clear(c.releasedPorts) // There is no replacement, so the old ports are not released.
 		}
-		s, p := c.one(f)
+		s, p := c.chooseFamily(f)
 		switch {
 		case len(s) > 0:
 			d.Steps = append(d.Steps, s...)
-			c.remember(p)
-		case missing == nil || missing.Reason == clusterv1.ReasonFamilyNotInPool && !n.Required:
+			c.recordProblem(p)
+		case missing == nil || missing.Reason == clusterv1.ReasonFamilyNotInPool && !n.RequireAllFamilies:
 			missing = p
 		}
 	}
-	if missing != nil && (n.Required || len(d.Steps) == 0) {
-		return c.wanting(d, missing)
+	if missing != nil && (n.RequireAllFamilies || len(d.Steps) == 0) {
+		return c.keepExisting(d, missing)
 	}
 	if missing != nil && missing.Reason != clusterv1.ReasonFamilyNotInPool {
-		c.remember(missing)
+		c.recordProblem(missing)
 	}
-	d.Surplus = c.given(without(granted, d.Steps))
-	return c.noted(d)
+	d.Surplus = c.releasable(without(allocated, d.Steps))
+	return c.withProblem(d)
 }
 
 // partitionFamilies splits the families of a request that prefers dual-stack. A family is gone if
 // the LoadBalancer holds only host ports in it, no proxy host has that family anymore, and no
 // specific address is requested. Those ports are excluded from the per-tenant limit because they
 // are released once the other family is allocated.
-func (c *chooser) present(families []Family) (present, gone []Family) {
-	if c.Required || len(families) < 2 {
+func (c *chooser) partitionFamilies(families []Family) (present, gone []Family) {
+	if c.RequireAllFamilies || len(families) < 2 {
 		return families, nil
 	}
 	for _, f := range families {
 		c.family = f
-		of := slices.DeleteFunc(slices.Clone(c.allGranted), func(e Entry) bool { return !f.Has(e.Address) })
-		if len(of) == 0 || len(c.wishes()) > 0 || slices.ContainsFunc(of, func(e Entry) bool { return !c.gone(e) }) {
+		of := slices.DeleteFunc(slices.Clone(c.allAllocated), func(e Entry) bool { return !f.Has(e.Address) })
+		if len(of) == 0 || len(c.requested()) > 0 || slices.ContainsFunc(of, func(e Entry) bool { return !c.lostHostFamily(e) }) {
 			present = append(present, f)
 			continue
 		}
 		gone = append(gone, f)
-		for _, e := range c.given(of) {
-			c.leaving[e.Pool]++
+		for _, e := range c.releasable(of) {
+			c.releasedPorts[e.Pool]++
 		}
 	}
 	return present, gone
@@ -136,39 +136,39 @@ func (c *chooser) present(families []Family) (present, gone []Family) {
 
 // keepExisting returns the decision for a request whose required family is unavailable. The
 // LoadBalancer keeps its current addresses and gets no new ones.
-func (c *chooser) wanting(d Decision, missing *diag.Problem) Decision {
+func (c *chooser) keepExisting(d Decision, missing *diag.Problem) Decision {
 	d.Steps = slices.DeleteFunc(d.Steps, func(s Step) bool {
-		return !slices.ContainsFunc(c.allGranted, func(e Entry) bool { return e.Name == s.Entry.Name })
+		return !slices.ContainsFunc(c.allAllocated, func(e Entry) bool { return e.Name == s.Entry.Name })
 	})
-	if len(c.allGranted) == 0 {
+	if len(c.allAllocated) == 0 {
 		return Decision{Reason: missing.Reason, Message: missing.Message}
 	}
-	for _, e := range without(c.allGranted, d.Steps) {
+	for _, e := range without(c.allAllocated, d.Steps) {
 		s, p := c.keep(e)
 		d.Steps = append(d.Steps, s)
-		c.remember(p)
+		c.recordProblem(p)
 	}
 	names := make([]string, 0, len(d.Steps))
 	for _, s := range d.Steps {
-		if name := c.place(s.Entry); !slices.Contains(names, name) {
+		if name := c.describeAddress(s.Entry); !slices.Contains(names, name) {
 			names = append(names, name)
 		}
 	}
-	c.note = diag.Problemf(missing.Reason, "%s Meanwhile, the load balancer keeps %s.", missing.Message, list(names))
-	d.Short = true
-	return c.noted(d)
+	c.problem = diag.Problemf(missing.Reason, "%s Meanwhile, the load balancer keeps %s.", missing.Message, joinOrNone(names))
+	d.MissingFamily = true
+	return c.withProblem(d)
 }
 
-func (c *chooser) noted(d Decision) Decision {
-	if c.note != nil {
-		d.Reason, d.Message = c.note.Reason, c.note.Message
+func (c *chooser) withProblem(d Decision) Decision {
+	if c.problem != nil {
+		d.Reason, d.Message = c.problem.Reason, c.problem.Message
 	}
 	return d
 }
 
 // checkRequestedFamilies returns a problem if a requested address belongs to none of the families.
-func strayWish(wanted []netip.Addr, families []Family) *diag.Problem {
-	for _, a := range wanted {
+func checkRequestedFamilies(requested []netip.Addr, families []Family) *diag.Problem {
+	for _, a := range requested {
 		if !slices.ContainsFunc(families, func(f Family) bool { return f.Has(a) }) {
 			return diag.Problemf(clusterv1.ReasonInvalid, "The requested address %s is of family %s, which is not listed in ipFamilies. Add the family, or request another address.", a, FamilyOf(a))
 		}

@@ -12,17 +12,17 @@ import (
 )
 
 // withFamilies returns a function that sets the IP families of a request.
-func of(required bool, families ...Family) func(*Needs) {
-	return func(n *Needs) { n.Families, n.Required = families, required }
+func withFamilies(required bool, families ...Family) func(*Request) {
+	return func(n *Request) { n.Families, n.RequireAllFamilies = families, required }
 }
 
-func carryOut(l *Ledger, n Needs) Decision {
+func decideAndApply(l *Allocations, n Request) Decision {
 	d := l.Decide(n, nil)
 	for _, s := range d.Steps {
 		l.Set(s.Entry)
 	}
 	for _, e := range d.Surplus {
-		giveUp(l, e, Entry{Holders: []Holder{{Ref: n.Ref}}})
+		removeHolders(l, e, Entry{Holders: []Holder{{Ref: n.Ref}}})
 	}
 	return d
 }
@@ -38,34 +38,34 @@ func addressesOf(d Decision) string {
 func TestFamilies(t *testing.T) {
 	const v4, v6 = "192.0.2.0/31", "fd00::/126"
 	for name, c := range map[string]struct {
-		pools  [][]string // ranges of public, then of second
-		needs  func(*Needs)
-		quota  int
-		want   string
-		reason string
-		says   string
+		pools   [][]string // ranges of public, then of second
+		needs   func(*Request)
+		quota   int
+		want    string
+		reason  string
+		message string
 	}{
 		"either, IPv4 first":               {pools: [][]string{{v6, v4}}, want: "192.0.2.0"},
 		"either, IPv6 only":                {pools: [][]string{{v6}}, want: "fd00::"},
-		"IPv6":                             {pools: [][]string{{v4, v6}}, needs: of(false, IPv6), want: "fd00::"},
-		"IPv6, in the second pool":         {pools: [][]string{{v4}, {v6}}, needs: of(false, IPv6), want: "fd00::"},
-		"IPv6, in no pool":                 {pools: [][]string{{v4}}, needs: of(false, IPv6), reason: clusterv1.ReasonFamilyNotInPool, says: "pool public has no IPv6"},
-		"IPv6, in neither pool":            {pools: [][]string{{v4}, {"198.51.100.0/24"}}, needs: of(false, IPv6), reason: clusterv1.ReasonFamilyNotInPool, says: "public, second has IPv6"},
-		"both preferred":                   {pools: [][]string{{v4, v6}}, needs: of(false, IPv6, IPv4), want: "fd00:: 192.0.2.0"},
-		"both preferred, one in no pool":   {pools: [][]string{{v4}}, needs: of(false, IPv6, IPv4), want: "192.0.2.0"},
-		"both preferred, no quota for two": {pools: [][]string{{v4, v6}}, needs: of(false, IPv4, IPv6), quota: 1, want: "192.0.2.0", reason: clusterv1.ReasonQuotaExceeded},
-		"both required":                    {pools: [][]string{{v4}, {v6}}, needs: of(true, IPv4, IPv6), want: "192.0.2.0 fd00::"},
-		"both required, one in no pool":    {pools: [][]string{{v4}}, needs: of(true, IPv4, IPv6), reason: clusterv1.ReasonFamilyNotInPool, says: "public has no IPv6"},
-		"both required, no quota for two":  {pools: [][]string{{v4, v6}}, needs: of(true, IPv4, IPv6), quota: 1, reason: clusterv1.ReasonQuotaExceeded, says: "needs 2 more"},
-		"requested address of another family": {pools: [][]string{{v4, v6}}, needs: func(n *Needs) {
-			n.Families, n.Wanted = []Family{IPv4}, []netip.Addr{netip.MustParseAddr("fd00::1")}
-		}, reason: clusterv1.ReasonInvalid, says: "fd00::1 is of family IPv6"},
-		"requested address for one of two families": {pools: [][]string{{v4, v6}}, needs: func(n *Needs) {
-			n.Families, n.Wanted = []Family{IPv4, IPv6}, []netip.Addr{netip.MustParseAddr("fd00::1")}
+		"IPv6":                             {pools: [][]string{{v4, v6}}, needs: withFamilies(false, IPv6), want: "fd00::"},
+		"IPv6, in the second pool":         {pools: [][]string{{v4}, {v6}}, needs: withFamilies(false, IPv6), want: "fd00::"},
+		"IPv6, in no pool":                 {pools: [][]string{{v4}}, needs: withFamilies(false, IPv6), reason: clusterv1.ReasonFamilyNotInPool, message: "pool public has no IPv6"},
+		"IPv6, in neither pool":            {pools: [][]string{{v4}, {"198.51.100.0/24"}}, needs: withFamilies(false, IPv6), reason: clusterv1.ReasonFamilyNotInPool, message: "public, second has IPv6"},
+		"both preferred":                   {pools: [][]string{{v4, v6}}, needs: withFamilies(false, IPv6, IPv4), want: "fd00:: 192.0.2.0"},
+		"both preferred, one in no pool":   {pools: [][]string{{v4}}, needs: withFamilies(false, IPv6, IPv4), want: "192.0.2.0"},
+		"both preferred, no quota for two": {pools: [][]string{{v4, v6}}, needs: withFamilies(false, IPv4, IPv6), quota: 1, want: "192.0.2.0", reason: clusterv1.ReasonQuotaExceeded},
+		"both required":                    {pools: [][]string{{v4}, {v6}}, needs: withFamilies(true, IPv4, IPv6), want: "192.0.2.0 fd00::"},
+		"both required, one in no pool":    {pools: [][]string{{v4}}, needs: withFamilies(true, IPv4, IPv6), reason: clusterv1.ReasonFamilyNotInPool, message: "public has no IPv6"},
+		"both required, no quota for two":  {pools: [][]string{{v4, v6}}, needs: withFamilies(true, IPv4, IPv6), quota: 1, reason: clusterv1.ReasonQuotaExceeded, message: "needs 2 more"},
+		"requested address of another family": {pools: [][]string{{v4, v6}}, needs: func(n *Request) {
+			n.Families, n.Addresses = []Family{IPv4}, []netip.Addr{netip.MustParseAddr("fd00::1")}
+		}, reason: clusterv1.ReasonInvalid, message: "fd00::1 is of family IPv6"},
+		"requested address for one of two families": {pools: [][]string{{v4, v6}}, needs: func(n *Request) {
+			n.Families, n.Addresses = []Family{IPv4, IPv6}, []netip.Addr{netip.MustParseAddr("fd00::1")}
 		}, want: "192.0.2.0 fd00::1"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l, n := New(), needs("a", "x", 80)
+			l, n := New(), newRequest("a", "x", 80)
 			var pools []Pool
 			n.Pools = nil
 			for i, ranges := range c.pools {
@@ -79,11 +79,11 @@ func TestFamilies(t *testing.T) {
 			if c.quota > 0 {
 				n.Owner.Quota.Addresses = c.quota
 			}
-			d := carryOut(l, n)
-			if got := addressesOf(d); got != c.want || d.Reason != c.reason || !strings.Contains(d.Message, c.says) {
+			d := decideAndApply(l, n)
+			if got := addressesOf(d); got != c.want || d.Reason != c.reason || !strings.Contains(d.Message, c.message) {
 				t.Errorf("got %q, %s %q, want %q, %s", got, d.Reason, d.Message, c.want, c.reason)
 			}
-			if again := l.Decide(n, nil); c.want != "" && (!again.Keeps() || addressesOf(again) != c.want || again.Reason != c.reason) {
+			if again := l.Decide(n, nil); c.want != "" && (!again.IsUnchanged() || addressesOf(again) != c.want || again.Reason != c.reason) {
 				t.Errorf("second Decide() = %+v, want no change", again)
 			}
 		})
@@ -91,29 +91,29 @@ func TestFamilies(t *testing.T) {
 }
 
 // Two LoadBalancers that require both families must not deadlock by holding one each.
-func TestBothOrNone(t *testing.T) {
+func TestRequiredFamiliesAreAllocatedTogether(t *testing.T) {
 	l := New()
 	l.SetPools([]Pool{pool(t, "public", 1, "192.0.2.0/31", "fd00::/128")})
-	both := func(name string) Needs {
-		n := needs("a", name, 80)
-		of(true, IPv4, IPv6)(&n)
+	both := func(name string) Request {
+		n := newRequest("a", name, 80)
+		withFamilies(true, IPv4, IPv6)(&n)
 		return n
 	}
-	if d := carryOut(l, both("first")); addressesOf(d) != "192.0.2.0 fd00::" {
+	if d := decideAndApply(l, both("first")); addressesOf(d) != "192.0.2.0 fd00::" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	d := carryOut(l, both("second"))
-	if !d.Waits() || d.Reason != clusterv1.ReasonPoolExhausted || !strings.Contains(d.Message, "pool public has no free IPv6 address") {
+	d := decideAndApply(l, both("second"))
+	if !d.IsPending() || d.Reason != clusterv1.ReasonPoolExhausted || !strings.Contains(d.Message, "pool public has no free IPv6 address") {
 		t.Errorf("unexpected decision: %+v", d)
 	}
-	if c := l.CountsOf("public"); c.Granted != 2 {
-		t.Errorf("got %d allocated addresses, want 2", c.Granted)
+	if c := l.CountsOf("public"); c.Allocated != 2 {
+		t.Errorf("got %d allocated addresses, want 2", c.Allocated)
 	}
-	one := needs("a", "third", 80)
-	of(false, IPv4)(&one)
-	carryOut(l, one)
-	of(true, IPv4, IPv6)(&one)
-	if d := carryOut(l, one); addressesOf(d) != "192.0.2.1" || !d.Short || d.Reason != clusterv1.ReasonPoolExhausted || !strings.Contains(d.Message, "keeps 192.0.2.1") {
+	one := newRequest("a", "third", 80)
+	withFamilies(false, IPv4)(&one)
+	decideAndApply(l, one)
+	withFamilies(true, IPv4, IPv6)(&one)
+	if d := decideAndApply(l, one); addressesOf(d) != "192.0.2.1" || !d.MissingFamily || d.Reason != clusterv1.ReasonPoolExhausted || !strings.Contains(d.Message, "keeps 192.0.2.1") {
 		t.Errorf("got %+v, want the current address to be kept", d)
 	}
 }
@@ -121,22 +121,22 @@ func TestBothOrNone(t *testing.T) {
 func TestFamiliesChange(t *testing.T) {
 	l := New()
 	l.SetPools([]Pool{pool(t, "public", 1, "192.0.2.0/31", "fd00::/126")})
-	n := needs("a", "x", 80, 443)
+	n := newRequest("a", "x", 80, 443)
 	for _, c := range []struct {
-		change      func(*Needs)
+		change      func(*Request)
 		want, given string
 	}{
-		{of(false, IPv4), "192.0.2.0", ""},
-		{of(true, IPv4, IPv6), "192.0.2.0 fd00::", ""},
-		{of(false, IPv6), "fd00::", "192.0.2.0"},
-		{of(false, IPv6, IPv4), "fd00:: 192.0.2.0", ""}, // The releasing address is reclaimed immediately.
-		{of(false, AnyFamily), "fd00::", "192.0.2.0"},
+		{withFamilies(false, IPv4), "192.0.2.0", ""},
+		{withFamilies(true, IPv4, IPv6), "192.0.2.0 fd00::", ""},
+		{withFamilies(false, IPv6), "fd00::", "192.0.2.0"},
+		{withFamilies(false, IPv6, IPv4), "fd00:: 192.0.2.0", ""}, // The releasing address is reclaimed immediately.
+		{withFamilies(false, AnyFamily), "fd00::", "192.0.2.0"},
 	} {
 		c.change(&n)
 		if n.Families[0] == AnyFamily {
-			n.Families, n.Wanted = nil, []netip.Addr{netip.MustParseAddr("fd00::")}
+			n.Families, n.Addresses = nil, []netip.Addr{netip.MustParseAddr("fd00::")}
 		}
-		d := carryOut(l, n)
+		d := decideAndApply(l, n)
 		var given []string
 		for _, e := range d.Surplus {
 			given = append(given, e.Address.String())
@@ -150,24 +150,24 @@ func TestFamiliesChange(t *testing.T) {
 	}
 }
 
-func TestSharedAddressWaitsUntilProxiesHaveSettled(t *testing.T) {
+func TestSharedAddressWaitsForProxies(t *testing.T) {
 	l, p := New(), pool(t, "public", 1, "192.0.2.0/31")
-	p.Share = ShareAny
+	p.SharingPolicy = SharingAny
 	l.SetPools([]Pool{p})
-	holder, joins := needs("a", "x", 80), needs("b", "y", 443)
+	holder, joins := newRequest("a", "x", 80), newRequest("b", "y", 443)
 	joins.Ports = append(joins.Ports, Port{"UDP", 80})
-	carryOut(l, holder)
-	joins.Wanted = []netip.Addr{netip.MustParseAddr("192.0.2.0")}
-	if d := l.Decide(joins, func(Entry) bool { return false }); !d.Waits() || d.Reason != clusterv1.ReasonPending {
+	decideAndApply(l, holder)
+	joins.Addresses = []netip.Addr{netip.MustParseAddr("192.0.2.0")}
+	if d := l.Decide(joins, func(Entry) bool { return false }); !d.IsPending() || d.Reason != clusterv1.ReasonPending {
 		t.Errorf("unexpected decision: %+v", d)
 	}
 	own := joins
-	own.Wanted = nil
-	carryOut(l, own)
-	if d := l.Decide(joins, func(Entry) bool { return false }); !d.Keeps() || addressesOf(d) != "192.0.2.1" || d.Reason != clusterv1.ReasonPending {
+	own.Addresses = nil
+	decideAndApply(l, own)
+	if d := l.Decide(joins, func(Entry) bool { return false }); !d.IsUnchanged() || addressesOf(d) != "192.0.2.1" || d.Reason != clusterv1.ReasonPending {
 		t.Errorf("got %+v, want the current address to be kept", d)
 	}
-	d := carryOut(l, joins)
+	d := decideAndApply(l, joins)
 	if addressesOf(d) != "192.0.2.0" || len(d.Surplus) != 1 {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
@@ -183,29 +183,29 @@ func TestSharedAddressWaitsUntilProxiesHaveSettled(t *testing.T) {
 
 // After any sequence of requests and releases, a LoadBalancer holds at most one address per
 // requested family and has all required families, and the usage counters are correct.
-func TestDualStackKeepsItsPromises(t *testing.T) {
+func TestDualStackInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := New()
-		p := Pool{Name: "public", Share: ShareNamespace, PerTenant: rapid.IntRange(-1, 5).Draw(t, "maxPerTenant"), Requestable: true,
+		p := Pool{Name: "public", SharingPolicy: SharingNamespace, MaxPerTenant: rapid.IntRange(-1, 5).Draw(t, "maxPerTenant"), Requestable: true,
 			Ranges: []Range{mustRangeRapid("192.0.2.0/30"), mustRangeRapid("fd00::/127")}}
 		l.SetPools([]Pool{p})
 		quota := Quota{rapid.IntRange(-1, 3).Draw(t, "lbs"), rapid.IntRange(-1, 5).Draw(t, "addresses"), rapid.IntRange(-1, 4).Draw(t, "ports")}
-		choices := []func(*Needs){of(false, IPv4), of(false, IPv6), of(false, IPv4, IPv6), of(true, IPv6, IPv4), of(false)}
+		choices := []func(*Request){withFamilies(false, IPv4), withFamilies(false, IPv6), withFamilies(false, IPv4, IPv6), withFamilies(true, IPv6, IPv4), withFamilies(false)}
 		t.Repeat(map[string]func(*rapid.T){
 			"request": func(*rapid.T) {
-				n := needs(rapid.SampledFrom([]string{"a", "b"}).Draw(t, "namespace"), rapid.SampledFrom([]string{"x", "y", "z"}).Draw(t, "name"))
+				n := newRequest(rapid.SampledFrom([]string{"a", "b"}).Draw(t, "namespace"), rapid.SampledFrom([]string{"x", "y", "z"}).Draw(t, "name"))
 				n.Owner.Quota = quota
 				n.Ports = []Port{{rapid.SampledFrom([]string{"TCP", "UDP"}).Draw(t, "protocol"), rapid.Int32Range(80, 82).Draw(t, "port")}}
 				choices[rapid.IntRange(0, len(choices)-1).Draw(t, "families")](&n)
 				before, was := len(l.HeldBy(n.Ref)), l.UsageOf(n.Namespace)
-				d := carryOut(l, n)
-				if n.Required && !d.Short && len(d.Steps) == 1 || d.Waits() && before > len(l.HeldBy(n.Ref)) {
-					t.Fatalf("incomplete allocation (required %t, families %v): %+v", n.Required, n.Families, d)
+				d := decideAndApply(l, n)
+				if n.RequireAllFamilies && !d.MissingFamily && len(d.Steps) == 1 || d.IsPending() && before > len(l.HeldBy(n.Ref)) {
+					t.Fatalf("incomplete allocation (required %t, families %v): %+v", n.RequireAllFamilies, n.Families, d)
 				}
 				seen := map[Family]bool{}
 				for _, s := range d.Steps {
 					f := FamilyOf(s.Entry.Address)
-					if seen[f] || len(n.Families) > 0 && !slices.Contains(n.Families, f) && !d.Short {
+					if seen[f] || len(n.Families) > 0 && !slices.Contains(n.Families, f) && !d.MissingFamily {
 						// A family that is no longer requested is kept only until its replacement is available.
 						if d.Reason == "" {
 							t.Fatalf("%v: %+v", n.Families, d)
@@ -215,8 +215,8 @@ func TestDualStackKeepsItsPromises(t *testing.T) {
 				}
 				if u := l.UsageOf(n.Namespace); quota.Addresses >= 0 && u.Addresses > max(quota.Addresses, was.Addresses) ||
 					quota.LoadBalancers >= 0 && u.LoadBalancers > max(quota.LoadBalancers, was.LoadBalancers) ||
-					p.PerTenant >= 0 && u.PerPool["public"] > max(p.PerTenant, was.PerPool["public"]) {
-					t.Fatalf("usage %+v exceeds quota %+v or per-tenant limit %d", u, quota, p.PerTenant)
+					p.MaxPerTenant >= 0 && u.PerPool["public"] > max(p.MaxPerTenant, was.PerPool["public"]) {
+					t.Fatalf("usage %+v exceeds quota %+v or per-tenant limit %d", u, quota, p.MaxPerTenant)
 				}
 			},
 			"release": func(*rapid.T) {
@@ -229,7 +229,7 @@ func TestDualStackKeepsItsPromises(t *testing.T) {
 					l.Delete(e.Name)
 					return
 				}
-				giveUp(l, e, Entry{Holders: e.Holders[:1]})
+				removeHolders(l, e, Entry{Holders: e.Holders[:1]})
 			},
 			"": func(*rapid.T) {
 				rebuilt := New()

@@ -10,80 +10,80 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestWhileFrozenNothingNewIsGranted(t *testing.T) {
+func TestFrozenPoolBlocksAllocation(t *testing.T) {
 	l := New()
 	l.SetPools([]Pool{pool(t, "public", 1, "192.0.2.0/29"), pool(t, "other", 2, "198.51.100.0/29")})
-	held := do(l, decide(l, needs("a", "held", 80)))
-	going := do(l, decide(l, needs("a", "going", 80)))
+	held := apply(l, decide(l, newRequest("a", "held", 80)))
+	going := apply(l, decide(l, newRequest("a", "going", 80)))
 	going.Entry.Phase = Releasing
 	l.Set(going.Entry)
 	l.SetFrozen(map[string]diag.Problem{"public": {Reason: "HubChanged", Message: "why"}})
 
-	more := needs("a", "held", 80, 81)
-	wish := needs("b", "specific", 80)
-	wish.Wanted = []netip.Addr{netip.MustParseAddr("192.0.2.5")}
-	join := needs("a", "join", 90)
-	join.Wanted = []netip.Addr{held.Entry.Address}
-	elsewhere := needs("b", "new", 80)
+	more := newRequest("a", "held", 80, 81)
+	specific := newRequest("b", "specific", 80)
+	specific.Addresses = []netip.Addr{netip.MustParseAddr("192.0.2.5")}
+	join := newRequest("a", "join", 90)
+	join.Addresses = []netip.Addr{held.Entry.Address}
+	elsewhere := newRequest("b", "new", 80)
 	elsewhere.Pools = []string{"public", "other"}
 	for name, c := range map[string]struct {
-		n    Needs
-		want Action
-		says string
+		n      Request
+		want   Action
+		reason string
 	}{
-		"new LoadBalancer waits":         {needs("b", "new", 80), wait, "HubChanged"},
-		"requested address waits":        {wish, wait, "HubChanged"},
+		"new LoadBalancer waits":         {newRequest("b", "new", 80), wait, "HubChanged"},
+		"requested address waits":        {specific, wait, "HubChanged"},
 		"sharing waits":                  {join, wait, "HubChanged"},
-		"holder keeps its address":       {needs("a", "held", 80), Keep, ""},
+		"holder keeps its address":       {newRequest("a", "held", 80), Keep, ""},
 		"holder gets no new ports":       {more, Keep, "HubChanged"},
-		"releasing address is reclaimed": {needs("a", "going", 80), Change, ""},
+		"releasing address is reclaimed": {newRequest("a", "going", 80), Update, ""},
 		"other pool still allocates":     {elsewhere, Create, ""},
 	} {
-		if got := decide(l, c.n); got.Action != c.want || got.Reason != c.says {
+		if got := decide(l, c.n); got.Action != c.want || got.Reason != c.reason {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}
 	l.SetFrozen(nil)
-	if got := decide(l, needs("b", "new", 80)); got.Action != Create {
+	if got := decide(l, newRequest("b", "new", 80)); got.Action != Create {
 		t.Errorf("after unfreezing: got %+v, want Create", got)
 	}
 }
 
-func TestWhileFrozenSurplusStays(t *testing.T) {
+func TestFrozenPoolKeepsSurplus(t *testing.T) {
 	l := New()
 	l.SetPools([]Pool{pool(t, "public", 1, "192.0.2.0/29")})
 	for i, a := range []string{"192.0.2.1", "192.0.2.2"} {
-		l.Set(Entry{Name: a, Address: netip.MustParseAddr(a), Pool: "public", ProxyPool: "edge", Phase: Granted, Created: pool(t, "", i+1).Created, Holders: []Holder{{Ref{"a", "x"}, []Port{{"TCP", 80}}}}})
+		l.Set(Entry{Name: a, Address: netip.MustParseAddr(a), Pool: "public", ProxyPool: "edge", Phase: Allocated, Created: pool(t, "", i+1).Created, Holders: []Holder{{Ref{"a", "x"}, []Port{{"TCP", 80}}}}})
 	}
 	l.SetFrozen(map[string]diag.Problem{"public": {Reason: "HubChanged", Message: "why"}})
-	if d := l.Decide(needs("a", "x", 80), nil); len(d.Surplus) != 0 {
+	if d := l.Decide(newRequest("a", "x", 80), nil); len(d.Surplus) != 0 {
 		t.Errorf("surplus = %v, want none", d.Surplus)
 	}
 	l.SetFrozen(nil)
-	if d := l.Decide(needs("a", "x", 80), nil); len(d.Surplus) != 1 || d.Surplus[0].Name != "192.0.2.2" {
+	if d := l.Decide(newRequest("a", "x", 80), nil); len(d.Surplus) != 1 || d.Surplus[0].Name != "192.0.2.2" {
 		t.Errorf("surplus = %v, want only the newer address", d.Surplus)
 	}
 }
 
 // No request adds a holder or a port to a frozen pool, or releases one of its entries.
-func TestFrozenLedgerOnlyKeeps(t *testing.T) {
+func TestFrozenPoolInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := New()
 		l.SetPools([]Pool{pool(&testing.T{}, "public", 1, "192.0.2.0/30")})
-		draw := func() Needs {
-			n := needs(rapid.SampledFrom([]string{"a", "b"}).Draw(t, "namespace"), fmt.Sprint(rapid.IntRange(0, 3).Draw(t, "name")))
+		draw := func() Request {
+			n := newRequest(rapid.SampledFrom([]string{"a", "b"}).Draw(t, "namespace"), fmt.Sprint(rapid.IntRange(0, 3).Draw(t, "name")))
 			for _, p := range []int32{80, 81, 82} {
 				if rapid.Bool().Draw(t, "port") {
 					n.Ports = append(n.Ports, Port{"TCP", p})
 				}
 			}
 			if rapid.Bool().Draw(t, "specific") {
-				n.Wanted = []netip.Addr{netip.AddrFrom4([4]byte{192, 0, 2, byte(rapid.IntRange(0, 5).Draw(t, "wanted"))})}
+				n.Addresses = []netip.Addr{netip.AddrFrom4([4]byte{192, 0, 2, byte(rapid.IntRange(0, 5).Draw(t, "wanted"))})}
 			}
 			return n
 		}
 		for range rapid.IntRange(0, 6).Draw(t, "before") {
-			do(l, decide(l, draw()))
+			apply(l, decide(l, draw()))
 		}
 		l.SetFrozen(map[string]diag.Problem{"public": {Reason: "HubChanged", Message: "why"}})
 		for range 8 {

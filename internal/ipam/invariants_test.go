@@ -14,10 +14,10 @@ import (
 // queue mimics the manager's allocator: it retries all pending requests, oldest first, whenever an
 // address may have been freed.
 type queue struct {
-	*Ledger
-	asks    map[Ref]Needs
-	waiting map[Ref]bool
-	had     map[Ref][]netip.Addr // most recent addresses of each LoadBalancer
+	*Allocations
+	requests map[Ref]Request
+	waiting  map[Ref]bool
+	had      map[Ref][]netip.Addr // most recent addresses of each LoadBalancer
 }
 
 func (q *queue) serve(t *rapid.T) {
@@ -25,14 +25,14 @@ func (q *queue) serve(t *rapid.T) {
 	for r := range q.waiting {
 		refs = append(refs, r)
 	}
-	slices.SortFunc(refs, func(a, b Ref) int { return CompareNeeds(q.asks[a], q.asks[b]) })
+	slices.SortFunc(refs, func(a, b Ref) int { return CompareRequests(q.requests[a], q.requests[b]) })
 	for i, r := range refs {
-		n := q.asks[r]
-		if d := grantAll(q.Ledger, n); !d.Waits() {
+		n := q.requests[r]
+		if d := allocateAll(q.Allocations, n); !d.IsPending() {
 			delete(q.waiting, r)
 			for _, older := range refs[:i] {
-				o := q.asks[older]
-				if q.waiting[older] && o.Namespace == n.Namespace && slices.Equal(o.Ports, n.Ports) && slices.Equal(o.Wanted, n.Wanted) {
+				o := q.requests[older]
+				if q.waiting[older] && o.Namespace == n.Namespace && slices.Equal(o.Ports, n.Ports) && slices.Equal(o.Addresses, n.Addresses) {
 					t.Fatalf("%s was served before the older identical request %s", r, older)
 				}
 			}
@@ -40,9 +40,9 @@ func (q *queue) serve(t *rapid.T) {
 	}
 }
 
-func placesOf(l *Ledger, r Ref) (out []netip.Addr) {
+func allocatedAddresses(l *Allocations, r Ref) (out []netip.Addr) {
 	for _, e := range l.HeldBy(r) {
-		if e.Phase == Granted && !slices.Contains(out, e.Address) {
+		if e.Phase == Allocated && !slices.Contains(out, e.Address) {
 			out = append(out, e.Address)
 		}
 	}
@@ -52,38 +52,38 @@ func placesOf(l *Ledger, r Ref) (out []netip.Addr) {
 
 // portsOf returns the ports that are allocated to r.
 func (q *queue) portsOf(r Ref) []Port {
-	return portsOf(r, slices.DeleteFunc(q.HeldBy(r), func(e Entry) bool { return e.Phase != Granted }))
+	return portsOf(r, slices.DeleteFunc(q.HeldBy(r), func(e Entry) bool { return e.Phase != Allocated }))
 }
 
 // This test runs random operations against each type of pool. A port never has two holders, an
 // unchanged request keeps its address, identical requests are served oldest first, and every
 // pending request succeeds once the other holders are gone.
-func TestEveryPoolKeepsItsPromises(t *testing.T) {
+func TestInvariantsForAllPoolTypes(t *testing.T) {
 	pools := map[string]func() Pool{
 		"whole": func() Pool {
-			return Pool{Name: "public", Created: time.Unix(1, 0), Share: ShareNone, PerTenant: Unbounded, Requestable: true, Ranges: []Range{mustRangeRapid("192.0.2.0/30")}}
+			return Pool{Name: "public", Created: time.Unix(1, 0), SharingPolicy: SharingNone, MaxPerTenant: Unlimited, Requestable: true, Ranges: []Range{mustRangeRapid("192.0.2.0/30")}}
 		},
 		"shared": func() Pool {
-			return Pool{Name: "public", Created: time.Unix(1, 0), Share: ShareAny, PerTenant: Unbounded, Requestable: true, Ranges: []Range{mustRangeRapid("192.0.2.0/31")}}
+			return Pool{Name: "public", Created: time.Unix(1, 0), SharingPolicy: SharingAny, MaxPerTenant: Unlimited, Requestable: true, Ranges: []Range{mustRangeRapid("192.0.2.0/31")}}
 		},
 		"by port": func() Pool {
-			return Pool{Name: "public", Created: time.Unix(1, 0), ByPort: true, Share: ShareAny, PerTenant: Unbounded, Requestable: true, Ranges: []Range{mustRangeRapid("192.0.2.0/31")}}
+			return Pool{Name: "public", Created: time.Unix(1, 0), ByPort: true, SharingPolicy: SharingAny, MaxPerTenant: Unlimited, Requestable: true, Ranges: []Range{mustRangeRapid("192.0.2.0/31")}}
 		},
 		"hosts": func() Pool { return hostsPool("80-90") },
 	}
 	for name, make := range pools {
 		t.Run(name, func(t *testing.T) {
-			rapid.Check(t, func(t *rapid.T) { keepPromises(t, make()) })
+			rapid.Check(t, func(t *rapid.T) { checkPoolInvariants(t, make()) })
 		})
 	}
 }
 
-func keepPromises(t *rapid.T, p Pool) {
-	q := &queue{Ledger: New(), asks: map[Ref]Needs{}, waiting: map[Ref]bool{}, had: map[Ref][]netip.Addr{}}
+func checkPoolInvariants(t *rapid.T, p Pool) {
+	q := &queue{Allocations: New(), requests: map[Ref]Request{}, waiting: map[Ref]bool{}, had: map[Ref][]netip.Addr{}}
 	q.SetPools([]Pool{p})
 	q.SetHosts(map[string][]netip.Addr{"edge": {netip.MustParseAddr("192.0.2.200")}}, nil)
 	clock := int64(0)
-	some := func(of map[Ref]Needs) (Ref, bool) {
+	some := func(of map[Ref]Request) (Ref, bool) {
 		var refs []Ref
 		for r := range of {
 			refs = append(refs, r)
@@ -107,24 +107,24 @@ func keepPromises(t *rapid.T, p Pool) {
 	t.Repeat(map[string]func(*rapid.T){
 		"request": func(t *rapid.T) {
 			clock++
-			n := needs(rapid.SampledFrom([]string{"a", "b"}).Draw(t, "namespace"), fmt.Sprintf("lb-%d", clock))
+			n := newRequest(rapid.SampledFrom([]string{"a", "b"}).Draw(t, "namespace"), fmt.Sprintf("lb-%d", clock))
 			n.Created, n.Ports = time.Unix(clock/2, 0), ports() // Pairs share a timestamp to exercise ordering by name.
-			q.asks[n.Ref], q.waiting[n.Ref] = n, true
+			q.requests[n.Ref], q.waiting[n.Ref] = n, true
 			settle()
 		},
 		"other ports": func(t *rapid.T) {
-			if r, ok := some(q.asks); ok {
-				n := q.asks[r]
-				before := placesOf(q.Ledger, r)
+			if r, ok := some(q.requests); ok {
+				n := q.requests[r]
+				before := allocatedAddresses(q.Allocations, r)
 				had := q.portsOf(r)
 				n.Ports = ports()
-				q.asks[r] = n
+				q.requests[r] = n
 				if !q.waiting[r] {
-					d := grantAll(q.Ledger, n)
-					if d.Waits() {
+					d := allocateAll(q.Allocations, n)
+					if d.IsPending() {
 						t.Fatalf("%s lost its address: %s", r, d.Message)
 					}
-					if after := placesOf(q.Ledger, r); len(intersect(had, n.Ports)) > 0 && !slices.Equal(before, after) {
+					if after := allocatedAddresses(q.Allocations, r); len(intersect(had, n.Ports)) > 0 && !slices.Equal(before, after) {
 						t.Fatalf("%s moved from %v to %v although it kept a port", r, before, after)
 					}
 				}
@@ -132,17 +132,17 @@ func keepPromises(t *rapid.T, p Pool) {
 			}
 		},
 		"again": func(*rapid.T) {
-			if r, ok := some(q.asks); ok && !q.waiting[r] {
-				before, had := placesOf(q.Ledger, r), intersect(q.portsOf(r), q.asks[r].Ports)
+			if r, ok := some(q.requests); ok && !q.waiting[r] {
+				before, had := allocatedAddresses(q.Allocations, r), intersect(q.portsOf(r), q.requests[r].Ports)
 				// A LoadBalancer may move only if it holds none of its requested ports.
-				if d := grantAll(q.Ledger, q.asks[r]); d.Waits() || len(had) > 0 && !slices.Equal(before, placesOf(q.Ledger, r)) {
+				if d := allocateAll(q.Allocations, q.requests[r]); d.IsPending() || len(had) > 0 && !slices.Equal(before, allocatedAddresses(q.Allocations, r)) {
 					t.Fatalf("%s moved although its request did not change: %+v", r, d)
 				}
 			}
 		},
 		"release": func(*rapid.T) {
-			if r, ok := some(q.asks); ok {
-				q.leave(r)
+			if r, ok := some(q.requests); ok {
+				q.releaseAll(r)
 				settle()
 			}
 		},
@@ -158,7 +158,7 @@ func keepPromises(t *rapid.T, p Pool) {
 			entries := q.All()
 			rand.New(rand.NewSource(clock)).Shuffle(len(entries), func(i, j int) { entries[i], entries[j] = entries[j], entries[i] })
 			hosts := q.hosts
-			q.Ledger = New()
+			q.Allocations = New()
 			q.SetPools([]Pool{p})
 			q.SetHosts(hosts, nil)
 			for _, e := range entries {
@@ -170,31 +170,31 @@ func keepPromises(t *rapid.T, p Pool) {
 	})
 	// Release all holders repeatedly. Every pending request must eventually succeed.
 	for len(q.waiting) > 0 {
-		before := len(q.asks)
+		before := len(q.requests)
 		for _, e := range q.All() {
 			if e.Phase == Releasing {
 				q.Delete(e.Name)
 			}
 		}
 		q.serve(t)
-		for r := range q.asks {
+		for r := range q.requests {
 			if !q.waiting[r] {
-				q.leave(r)
+				q.releaseAll(r)
 			}
 		}
-		if len(q.asks) == before {
+		if len(q.requests) == before {
 			t.Fatalf("requests were never served: %v", q.waiting)
 		}
 	}
 }
 
-func (q *queue) leave(r Ref) {
+func (q *queue) releaseAll(r Ref) {
 	for _, e := range q.HeldBy(r) {
-		if e.Phase == Granted {
-			giveUp(q.Ledger, e, Entry{Holders: []Holder{{Ref: r}}})
+		if e.Phase == Allocated {
+			removeHolders(q.Allocations, e, Entry{Holders: []Holder{{Ref: r}}})
 		}
 	}
-	delete(q.asks, r)
+	delete(q.requests, r)
 	delete(q.waiting, r)
 }
 
@@ -205,13 +205,13 @@ func (q *queue) check(t *rapid.T, p Pool) {
 		p Port
 	}
 	holder := map[socket]Ref{}
-	var granted, releasing int64
+	var allocated, releasing int64
 	for _, e := range q.All() {
-		if e.Name != e.What().Name() {
-			t.Fatalf("entry name %s does not match key %s", e.Name, e.What())
+		if e.Name != e.Key().Name() {
+			t.Fatalf("entry name %s does not match key %s", e.Name, e.Key())
 		}
-		if e.Phase == Granted {
-			granted++
+		if e.Phase == Allocated {
+			allocated++
 		} else {
 			releasing++
 		}
@@ -228,11 +228,11 @@ func (q *queue) check(t *rapid.T, p Pool) {
 			}
 		}
 	}
-	if c := q.CountsOf("public"); c.Granted != granted || c.Releasing != releasing {
-		t.Fatalf("counts = %+v, want %d allocated and %d releasing", c, granted, releasing)
+	if c := q.CountsOf("public"); c.Allocated != allocated || c.Releasing != releasing {
+		t.Fatalf("counts = %+v, want %d allocated and %d releasing", c, allocated, releasing)
 	}
-	for r := range q.asks {
-		if at := placesOf(q.Ledger, r); len(at) > 1 || len(at) == 0 && !q.waiting[r] {
+	for r := range q.requests {
+		if at := allocatedAddresses(q.Allocations, r); len(at) > 1 || len(at) == 0 && !q.waiting[r] {
 			t.Fatalf("%s has addresses %v, want exactly one", r, at)
 		}
 	}

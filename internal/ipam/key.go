@@ -9,7 +9,7 @@ import (
 
 // Key identifies a unit of allocation: a whole address, one port of an address, or one port on all
 // hosts of a proxy pool. It is comparable.
-type What struct {
+type Key struct {
 	// Address is the IP address. If Hosts is set, it is 0.0.0.0 or :: and stands for all host
 	// addresses of that family.
 	Address netip.Addr
@@ -31,7 +31,7 @@ const hostsPrefix = "hosts-"
 // Name returns the name of the key's Address object, such as 192.0.2.7, fd00-0-0-0-0-0-0-7,
 // 192.0.2.20.tcp.443 or hosts-edge.ipv4.tcp.20001. Because object names are unique, the API server
 // prevents duplicate allocations.
-func (w What) Name() string {
+func (w Key) Name() string {
 	if w.Port == (Port{}) {
 		return AddressName(w.Address)
 	}
@@ -43,7 +43,7 @@ func (w What) Name() string {
 }
 
 // String formats the key for a message.
-func (w What) String() string {
+func (w Key) String() string {
 	switch {
 	case w.Port == (Port{}):
 		return w.Address.String()
@@ -54,18 +54,18 @@ func (w What) String() string {
 }
 
 // ParseName is the inverse of [Key.Name].
-func ParseName(name string) (What, error) {
+func ParseName(name string) (Key, error) {
 	if a, err := ParseAddressName(name); err == nil {
-		return What{Address: a}, nil
+		return Key{Address: a}, nil
 	}
 	bad := fmt.Errorf("invalid Address name %q: must have the form 192.0.2.20, 192.0.2.20.tcp.443 or hosts-edge.ipv4.tcp.20001", name)
 	rest, number, ok := cutLast(name)
 	place, protocol, also := cutLast(rest)
 	n, err := strconv.ParseUint(number, 10, 16)
 	if !ok || !also || err != nil || n == 0 {
-		return What{}, bad
+		return Key{}, bad
 	}
-	w := What{Port: Port{strings.ToUpper(protocol), int32(n)}}
+	w := Key{Port: Port{strings.ToUpper(protocol), int32(n)}}
 	if hosts, is := strings.CutPrefix(place, hostsPrefix); is {
 		var family string
 		w.Hosts, family, _ = cutLast(hosts)
@@ -74,10 +74,10 @@ func ParseName(name string) (What, error) {
 			w.Address = netip.IPv6Unspecified()
 		}
 	} else if w.Address, err = ParseAddressName(place); err != nil {
-		return What{}, bad
+		return Key{}, bad
 	}
 	if w.Name() != name || w.Hosts == "" && w.Address.IsUnspecified() {
-		return What{}, bad
+		return Key{}, bad
 	}
 	return w, nil
 }

@@ -8,7 +8,7 @@ import (
 
 // poolAt returns the pool, range index and range allocator for addr, or nil, -1, nil if no pool
 // contains it.
-func (l *Ledger) poolAt(addr netip.Addr) (*poolState, int, *allocator) {
+func (l *Allocations) poolAt(addr netip.Addr) (*poolState, int, *rangeAllocator) {
 	for _, p := range l.pools {
 		a := p.allocator(addr)
 		if i := a.index(addr); i >= 0 {
@@ -18,7 +18,7 @@ func (l *Ledger) poolAt(addr netip.Addr) (*poolState, int, *allocator) {
 	return nil, -1, nil
 }
 
-func (p *poolState) allocator(addr netip.Addr) *allocator {
+func (p *poolState) allocator(addr netip.Addr) *rangeAllocator {
 	if addr.Is4() {
 		return p.v4
 	}
@@ -26,14 +26,14 @@ func (p *poolState) allocator(addr netip.Addr) *allocator {
 }
 
 // allocators returns the range allocators that match f, IPv4 first.
-func (p *poolState) allocators(f Family) []*allocator {
+func (p *poolState) allocators(f Family) []*rangeAllocator {
 	switch f {
 	case IPv4:
-		return []*allocator{p.v4}
+		return []*rangeAllocator{p.v4}
 	case IPv6:
-		return []*allocator{p.v6}
+		return []*rangeAllocator{p.v6}
 	}
-	return []*allocator{p.v4, p.v6}
+	return []*rangeAllocator{p.v4, p.v6}
 }
 
 // sizeOf returns the total number of addresses in a family, capped at math.MaxInt64. For AnyFamily,
@@ -46,15 +46,15 @@ func (p *poolState) sizeOf(f Family) (size int64) {
 }
 
 // SetPools replaces the pools. An address that is in several pools belongs to the oldest.
-func (l *Ledger) SetPools(pools []Pool) {
+func (l *Allocations) SetPools(pools []Pool) {
 	pools = slices.Clone(pools)
 	slices.SortFunc(pools, func(a, b Pool) int { return cmp.Or(a.Created.Compare(b.Created), cmp.Compare(a.Name, b.Name)) })
 	l.pools = make(map[string]*poolState, len(pools))
-	var taken []cut
+	var taken []ownedRange
 	for _, p := range pools {
-		s := &poolState{Pool: p, servedBy: map[string]int{}, numbers: map[numbered]int{}, everywhere: map[familyPort]int{}}
+		s := &poolState{Pool: p, servedBy: map[string]int{}, portNumbers: map[addressPort]int{}, addressesPerPort: map[familyPort]int{}}
 		var own []Range
-		var cuts []cut
+		var cuts []ownedRange
 		for _, r := range p.Ranges {
 			// Overlaps within one pool are harmless and are not reported.
 			rest, _ := r.subtract(own)
@@ -64,7 +64,7 @@ func (l *Ledger) SetPools(pools []Pool) {
 					kept, lost := r.subtract([]Range{older.Range})
 					next = append(next, kept...)
 					for _, c := range lost {
-						cuts = append(cuts, cut{c, older.pool})
+						cuts = append(cuts, ownedRange{c, older.pool})
 						if !slices.Contains(s.overlaps, older.pool) {
 							s.overlaps = append(s.overlaps, older.pool)
 						}
@@ -76,13 +76,13 @@ func (l *Ledger) SetPools(pools []Pool) {
 		}
 		var v4, v6 []Range
 		for _, r := range own {
-			if taken = append(taken, cut{r, p.Name}); r.First.Is4() {
+			if taken = append(taken, ownedRange{r, p.Name}); r.First.Is4() {
 				v4 = append(v4, r)
 			} else {
 				v6 = append(v6, r)
 			}
 		}
-		s.v4, s.v6 = newAllocator(v4, cuts), newAllocator(v6, cuts)
+		s.v4, s.v6 = newRangeAllocator(v4, cuts), newRangeAllocator(v6, cuts)
 		l.pools[p.Name] = s
 	}
 	for _, e := range l.entries {
@@ -97,7 +97,7 @@ func (l *Ledger) SetPools(pools []Pool) {
 		}
 		counted[e.Address] = struct{}{}
 		if p, i, a := l.poolAt(e.Address); p != nil && i >= 0 {
-			a.took()
+			a.markUsed()
 		}
 	}
 }
@@ -106,24 +106,24 @@ func (l *Ledger) SetPools(pools []Pool) {
 type Counts struct {
 	// Free, Allocated and Releasing count addresses, or ports in a per-port pool. Releasing includes
 	// Moved entries. A port number is free only if no protocol uses it.
-	Free, Granted, Releasing int64
+	Free, Allocated, Releasing int64
 	// OutOfRange counts the entries that are no longer within the pool's address or host port ranges.
-	Outside int64
+	OutOfRange int64
 	// NoHosts is true if the pool uses proxy host addresses and none is known.
-	Hostless bool
+	NoHosts bool
 	// Overlaps lists the older pools that own part of this pool's ranges.
 	Overlaps []string
 }
 
 // CountsOf returns the counts of a pool, or zero counts if the pool does not exist.
-func (l *Ledger) CountsOf(pool string) Counts {
+func (l *Allocations) CountsOf(pool string) Counts {
 	p := l.pools[pool]
 	if p == nil {
 		return Counts{}
 	}
 	c := Counts{
-		Granted: p.granted, Releasing: p.releasing, Outside: p.outside, Overlaps: slices.Clone(p.overlaps),
-		Hostless: p.Hosts != "" && len(l.hosts[p.Hosts]) == 0,
+		Allocated: p.allocated, Releasing: p.releasing, OutOfRange: p.outOfRange, Overlaps: slices.Clone(p.overlaps),
+		NoHosts: p.Hosts != "" && len(l.hosts[p.Hosts]) == 0,
 	}
 	if p.ByPort {
 		c.Free = p.freePorts()

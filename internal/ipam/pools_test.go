@@ -15,11 +15,11 @@ import (
 
 // When a range is removed from a pool, holders keep their addresses and can still change ports. The
 // addresses count as out of range and are not given to other LoadBalancers.
-func TestWhatIsGrantedStaysWhenItsRangeGoes(t *testing.T) {
+func TestAllocationSurvivesRangeRemoval(t *testing.T) {
 	at := netip.MustParseAddr("192.0.2.0")
-	wish := func(name string, port int32) Needs {
-		n := needs("a", name, port)
-		n.Wanted = []netip.Addr{at}
+	specific := func(name string, port int32) Request {
+		n := newRequest("a", name, port)
+		n.Addresses = []netip.Addr{at}
 		return n
 	}
 	for name, byPort := range map[string]bool{"whole": false, "by port": true} {
@@ -28,72 +28,72 @@ func TestWhatIsGrantedStaysWhenItsRangeGoes(t *testing.T) {
 			set := func(ranges ...string) {
 				p := pool(t, "public", 1, ranges...)
 				if p.ByPort = byPort; byPort {
-					p.Share = ShareAny
+					p.SharingPolicy = SharingAny
 				}
 				l.SetPools([]Pool{p})
 			}
 			outside := func(when string, want int64) {
 				t.Helper()
-				if c := l.CountsOf("public"); c.Outside != want {
+				if c := l.CountsOf("public"); c.OutOfRange != want {
 					t.Errorf("%s: got %+v, want %d out of range", when, c, want)
 				}
 			}
 			set("192.0.2.0/31")
-			if d := grantAll(l, wish("x", 80)); addressesOf(d) != at.String() {
+			if d := allocateAll(l, specific("x", 80)); addressesOf(d) != at.String() {
 				t.Fatalf("unexpected decision: %+v", d)
 			}
 			outside("allocated", 0)
 
 			set("192.0.2.1/32")
 			outside("range removed", 1)
-			for _, n := range []Needs{needs("a", "x", 80), wish("x", 80)} {
-				if d := l.Decide(n, nil); !d.Keeps() || addressesOf(d) != at.String() || d.Reason != "" || len(d.Surplus) > 0 {
+			for _, n := range []Request{newRequest("a", "x", 80), specific("x", 80)} {
+				if d := l.Decide(n, nil); !d.IsUnchanged() || addressesOf(d) != at.String() || d.Reason != "" || len(d.Surplus) > 0 {
 					t.Errorf("repeated request: got %+v, want no change", d)
 				}
 			}
-			if d := grantAll(l, needs("a", "x", 80, 443)); d.Waits() || d.Steps[0].Entry.Address != at || d.Reason != "" {
+			if d := allocateAll(l, newRequest("a", "x", 80, 443)); d.IsPending() || d.Steps[0].Entry.Address != at || d.Reason != "" {
 				t.Errorf("after adding a port: got %+v, want the same address", d)
 			}
-			if d := grantAll(l, needs("a", "x", 80)); d.Waits() || d.Steps[0].Entry.Address != at {
+			if d := allocateAll(l, newRequest("a", "x", 80)); d.IsPending() || d.Steps[0].Entry.Address != at {
 				t.Errorf("after removing the port: got %+v, want the same address", d)
 			}
-			if d := l.Decide(wish("y", 443), nil); !d.Waits() || d.Reason != clusterv1.ReasonAddressNotInPool {
+			if d := l.Decide(specific("y", 443), nil); !d.IsPending() || d.Reason != clusterv1.ReasonAddressNotInPool {
 				t.Errorf("request by another LoadBalancer: got %+v, want AddressNotInPool", d)
 			}
-			if d := grantAll(l, needs("a", "z", 80)); addressesOf(d) != "192.0.2.1" {
+			if d := allocateAll(l, newRequest("a", "z", 80)); addressesOf(d) != "192.0.2.1" {
 				t.Errorf("unexpected decision for another LoadBalancer: %+v", d)
 			}
 
-			leave(l, Ref{"a", "x"})
+			releaseAll(l, Ref{"a", "x"})
 			outside("being released", map[bool]int64{false: 1, true: 2}[byPort])
-			if d := l.Decide(wish("x", 80), nil); !d.Waits() || d.Reason != clusterv1.ReasonAddressNotInPool {
+			if d := l.Decide(specific("x", 80), nil); !d.IsPending() || d.Reason != clusterv1.ReasonAddressNotInPool {
 				t.Errorf("recreated LoadBalancer: got %+v, want AddressNotInPool", d)
 			}
 			set("192.0.2.0/31")
 			outside("range restored", 0)
-			if d := l.Decide(wish("x", 80), nil); d.Waits() || d.Steps[0].Action != Change || d.Steps[0].Entry.Address != at {
+			if d := l.Decide(specific("x", 80), nil); d.IsPending() || d.Steps[0].Action != Update || d.Steps[0].Entry.Address != at {
 				t.Errorf("range restored: got %+v, want the address to be reclaimed", d)
 			}
 			set("192.0.2.1/32")
-			prove(l)
+			freeReleasing(l)
 			outside("released", 0)
-			if d := grantAll(l, needs("a", "x", 80)); !byPort && (!d.Waits() || d.Reason != clusterv1.ReasonPoolExhausted) {
+			if d := allocateAll(l, newRequest("a", "x", 80)); !byPort && (!d.IsPending() || d.Reason != clusterv1.ReasonPoolExhausted) {
 				t.Errorf("released: %+v", d)
 			}
 		})
 	}
 }
 
-func leave(l *Ledger, r Ref) {
+func releaseAll(l *Allocations, r Ref) {
 	for _, e := range l.HeldBy(r) {
-		if e.Phase == Granted {
-			giveUp(l, e, Entry{Holders: []Holder{{Ref: r}}})
+		if e.Phase == Allocated {
+			removeHolders(l, e, Entry{Holders: []Holder{{Ref: r}}})
 		}
 	}
 }
 
 // freeReleasing deletes all Releasing entries, as if the proxies had acknowledged their release.
-func prove(l *Ledger) {
+func freeReleasing(l *Allocations) {
 	for _, e := range l.All() {
 		if e.Phase == Releasing {
 			l.Delete(e.Name)
@@ -103,35 +103,35 @@ func prove(l *Ledger) {
 
 // When a range moves to another pool, allocated addresses stay with their original pool. The new
 // pool cannot share them and allocates them only after they are freed.
-func TestARangeThatMovesToAnotherPool(t *testing.T) {
+func TestRangeMovesToAnotherPool(t *testing.T) {
 	l, at := New(), netip.MustParseAddr("192.0.2.0")
 	set := func(public, second string) {
 		l.SetPools([]Pool{pool(t, "public", 1, public), pool(t, "second", 2, second)})
 	}
 	set("192.0.2.0/32", "198.51.100.0/32")
-	grantAll(l, needs("a", "x", 80))
+	allocateAll(l, newRequest("a", "x", 80))
 	set("203.0.113.0/32", "192.0.2.0/32")
-	if p, s := l.CountsOf("public"), l.CountsOf("second"); p.Outside != 1 || p.Granted != 1 || p.Free != 1 || s.Outside != 0 || s.Granted != 0 || s.Free != 0 {
+	if p, s := l.CountsOf("public"), l.CountsOf("second"); p.OutOfRange != 1 || p.Allocated != 1 || p.Free != 1 || s.OutOfRange != 0 || s.Allocated != 0 || s.Free != 0 {
 		t.Errorf("public %+v, second %+v", p, s)
 	}
-	if d := l.Decide(needs("a", "x", 80), nil); !d.Keeps() || addressesOf(d) != at.String() {
+	if d := l.Decide(newRequest("a", "x", 80), nil); !d.IsUnchanged() || addressesOf(d) != at.String() {
 		t.Errorf("holder: got %+v, want no change", d)
 	}
-	other := needs("a", "y", 443)
+	other := newRequest("a", "y", 443)
 	other.Pools = []string{"second"}
-	if d := l.Decide(other, nil); !d.Waits() || d.Reason != clusterv1.ReasonPoolExhausted {
+	if d := l.Decide(other, nil); !d.IsPending() || d.Reason != clusterv1.ReasonPoolExhausted {
 		t.Errorf("unexpected decision for another LoadBalancer: %+v", d)
 	}
-	other.Wanted = []netip.Addr{at}
-	if d := l.Decide(other, nil); !d.Waits() || d.Reason != clusterv1.ReasonAddressInUse || !strings.Contains(d.Message, "before its range moved to pool second") {
+	other.Addresses = []netip.Addr{at}
+	if d := l.Decide(other, nil); !d.IsPending() || d.Reason != clusterv1.ReasonAddressInUse || !strings.Contains(d.Message, "before its range moved to pool second") {
 		t.Errorf("request to share the address: got %+v, want AddressInUse", d)
 	}
-	leave(l, Ref{"a", "x"})
-	prove(l)
-	if d := grantAll(l, other); addressesOf(d) != at.String() || d.Steps[0].Entry.Pool != "second" {
+	releaseAll(l, Ref{"a", "x"})
+	freeReleasing(l)
+	if d := allocateAll(l, other); addressesOf(d) != at.String() || d.Steps[0].Entry.Pool != "second" {
 		t.Errorf("after freeing: got %+v, want the address from pool second", d)
 	}
-	if p, s := l.CountsOf("public"), l.CountsOf("second"); p.Granted != 0 || p.Outside != 0 || s.Granted != 1 || s.Outside != 0 {
+	if p, s := l.CountsOf("public"), l.CountsOf("second"); p.Allocated != 0 || p.OutOfRange != 0 || s.Allocated != 1 || s.OutOfRange != 0 {
 		t.Errorf("public %+v, second %+v", p, s)
 	}
 }
@@ -139,13 +139,13 @@ func TestARangeThatMovesToAnotherPool(t *testing.T) {
 // Ranges move randomly between two pools while addresses are allocated and released. Holders must
 // keep their addresses, new addresses must be within their pool, and the counters must match those
 // of a rebuilt index.
-func TestPoolsChangeUnderUse(t *testing.T) {
+func TestPoolChangeInvariants(t *testing.T) {
 	for name, byPort := range map[string]bool{"whole": false, "by port": true} {
-		t.Run(name, func(t *testing.T) { rapid.Check(t, func(t *rapid.T) { changeUnderUse(t, byPort) }) })
+		t.Run(name, func(t *testing.T) { rapid.Check(t, func(t *rapid.T) { checkPoolChanges(t, byPort) }) })
 	}
 }
 
-func changeUnderUse(t *rapid.T, byPort bool) {
+func checkPoolChanges(t *rapid.T, byPort bool) {
 	blocks := []string{"192.0.2.0/31", "192.0.2.2/31", "192.0.2.4/31"}
 	draw := func() (pools []Pool) {
 		of := map[string][]Range{}
@@ -154,9 +154,9 @@ func changeUnderUse(t *rapid.T, byPort bool) {
 			of[p] = append(of[p], mustRangeRapid(b))
 		}
 		for i, name := range []string{"public", "second"} {
-			p := Pool{Name: name, Created: time.Unix(int64(i), 0), ByPort: byPort, Share: ShareNamespace, PerTenant: Unbounded, Requestable: true, Ranges: of[name]}
+			p := Pool{Name: name, Created: time.Unix(int64(i), 0), ByPort: byPort, SharingPolicy: SharingNamespace, MaxPerTenant: Unlimited, Requestable: true, Ranges: of[name]}
 			if byPort {
-				p.Share = ShareAny
+				p.SharingPolicy = SharingAny
 			}
 			pools = append(pools, p)
 		}
@@ -165,8 +165,8 @@ func changeUnderUse(t *rapid.T, byPort bool) {
 	l, pools := New(), draw()
 	l.SetPools(pools)
 	held := map[Ref]netip.Addr{}
-	who := func() Needs {
-		n := needs("a", rapid.SampledFrom([]string{"v", "w", "x", "y", "z"}).Draw(t, "name"), rapid.Int32Range(80, 81).Draw(t, "port"))
+	drawRequest := func() Request {
+		n := newRequest("a", rapid.SampledFrom([]string{"v", "w", "x", "y", "z"}).Draw(t, "name"), rapid.Int32Range(80, 81).Draw(t, "port"))
 		n.Pools = []string{"public", "second"}
 		return n
 	}
@@ -176,13 +176,13 @@ func changeUnderUse(t *rapid.T, byPort bool) {
 			l.SetPools(pools)
 		},
 		"request": func(t *rapid.T) {
-			n := who()
+			n := drawRequest()
 			if rapid.Bool().Draw(t, "specific") {
-				n.Wanted = []netip.Addr{mustRangeRapid(rapid.SampledFrom(blocks).Draw(t, "wanted")).First}
+				n.Addresses = []netip.Addr{mustRangeRapid(rapid.SampledFrom(blocks).Draw(t, "wanted")).First}
 			}
 			before, had := held[n.Ref]
-			d := grantAll(l, n)
-			if d.Waits() {
+			d := allocateAll(l, n)
+			if d.IsPending() {
 				if had {
 					t.Fatalf("%s lost %s: %s", n.Ref, before, d.Message)
 				}
@@ -192,7 +192,7 @@ func changeUnderUse(t *rapid.T, byPort bool) {
 			if held[n.Ref] = now.Address; had && now.Address == before {
 				return
 			}
-			if had && !byPort && !slices.Contains(n.Wanted, now.Address) {
+			if had && !byPort && !slices.Contains(n.Addresses, now.Address) {
 				t.Fatalf("%s was moved from %s to %s", n.Ref, before, now.Address)
 			}
 			has := func(p Pool) bool {
@@ -203,8 +203,8 @@ func changeUnderUse(t *rapid.T, byPort bool) {
 			}
 		},
 		"release": func(*rapid.T) {
-			r := who().Ref
-			leave(l, r)
+			r := drawRequest().Ref
+			releaseAll(l, r)
 			delete(held, r)
 		},
 		"free": func(t *rapid.T) {
@@ -216,15 +216,15 @@ func changeUnderUse(t *rapid.T, byPort bool) {
 		},
 		"": func(*rapid.T) {
 			for r, at := range held {
-				if got := placesOf(l, r); len(got) != 1 || got[0] != at {
+				if got := allocatedAddresses(l, r); len(got) != 1 || got[0] != at {
 					t.Fatalf("%s holds %v, had %s", r, got, at)
 				}
 			}
-			anew, entries := New(), l.All()
-			anew.SetPools(pools)
+			rebuilt, entries := New(), l.All()
+			rebuilt.SetPools(pools)
 			rand.New(rand.NewSource(int64(len(entries)))).Shuffle(len(entries), func(i, j int) { entries[i], entries[j] = entries[j], entries[i] })
 			for _, e := range entries {
-				anew.Set(e)
+				rebuilt.Set(e)
 			}
 			for _, p := range pools {
 				outside := int64(0)
@@ -233,8 +233,8 @@ func changeUnderUse(t *rapid.T, byPort bool) {
 						outside++
 					}
 				}
-				a, b := l.CountsOf(p.Name), anew.CountsOf(p.Name)
-				if a.Outside != outside || fmt.Sprint(a) != fmt.Sprint(b) {
+				a, b := l.CountsOf(p.Name), rebuilt.CountsOf(p.Name)
+				if a.OutOfRange != outside || fmt.Sprint(a) != fmt.Sprint(b) {
 					t.Fatalf("%s: incremental counts = %+v, want %+v with %d out of range", p.Name, a, b, outside)
 				}
 			}

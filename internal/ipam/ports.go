@@ -12,10 +12,12 @@ import (
 
 // SetHosts replaces the proxy host addresses, keyed by proxy pool. inactiveHosts holds the
 // addresses of hosts that cannot serve now but may return.
-func (l *Ledger) SetHosts(hosts, away map[string][]netip.Addr) { l.hosts, l.away = hosts, away }
+func (l *Allocations) SetHosts(hosts, inactiveHosts map[string][]netip.Addr) {
+	l.hosts, l.inactiveHosts = hosts, inactiveHosts
+}
 
 // HostPools returns the names of the pools that use proxy host addresses.
-func (l *Ledger) OfHosts() []string {
+func (l *Allocations) HostPools() []string {
 	var out []string
 	for name, p := range l.pools {
 		if p.Hosts != "" {
@@ -26,7 +28,7 @@ func (l *Ledger) OfHosts() []string {
 }
 
 // HostPortHolders returns the distinct LoadBalancers that hold host ports in a proxy pool.
-func (l *Ledger) OnHosts(proxyPool string) []Ref {
+func (l *Allocations) HostPortHolders(proxyPool string) []Ref {
 	seen := map[Ref]struct{}{}
 	for w, name := range l.byPort {
 		if w.Hosts == proxyPool {
@@ -40,40 +42,40 @@ func (l *Ledger) OnHosts(proxyPool string) []Ref {
 
 // hostsHaveFamily reports whether a host of the proxy pool has an address in the family. It returns
 // true if no host is known yet.
-func (l *Ledger) hostsHave(proxyPool string, f Family) bool {
+func (l *Allocations) hostsHaveFamily(proxyPool string, f Family) bool {
 	return len(l.hosts[proxyPool]) == 0 || slices.ContainsFunc(l.hosts[proxyPool], f.Has)
 }
 
 // lostHostFamily reports whether e is a host port in an IP family that no active or inactive host
 // has.
-func (l *Ledger) gone(e Entry) bool {
+func (l *Allocations) lostHostFamily(e Entry) bool {
 	f := FamilyOf(e.Address)
-	return e.OfHosts() && !l.hostsHave(e.ProxyPool, f) && !slices.ContainsFunc(l.away[e.ProxyPool], f.Has)
+	return e.IsHostPort() && !l.hostsHaveFamily(e.ProxyPool, f) && !slices.ContainsFunc(l.inactiveHosts[e.ProxyPool], f.Has)
 }
 
 // switchHostFamily reallocates the host ports of a LoadBalancer that accepts any family if no host
 // has their current family. This happens if the ports were allocated before any host was known, or
 // if the hosts were replaced. It returns nil if the ports stay where they are.
-func (c *chooser) rehoused(granted []Entry) []Step {
-	pool := granted[0].Pool
-	if c.family != AnyFamily || slices.ContainsFunc(granted, func(e Entry) bool {
-		return !c.gone(e) || e.Pool != pool || e.ProxyPool != c.ProxyPool
+func (c *chooser) switchHostFamily(allocated []Entry) []Step {
+	pool := allocated[0].Pool
+	if c.family != AnyFamily || slices.ContainsFunc(allocated, func(e Entry) bool {
+		return !c.lostHostFamily(e) || e.Pool != pool || e.ProxyPool != c.ProxyPool
 	}) {
 		return nil
 	}
-	c.leaving[pool] += len(granted)
-	s, _ := c.fresh() // On failure, the proxies already report that no host serves the ports.
-	c.leaving[pool] -= len(granted)
+	c.releasedPorts[pool] += len(allocated)
+	s, _ := c.allocateNew() // On failure, the proxies already report that no host serves the ports.
+	c.releasedPorts[pool] -= len(allocated)
 	return s
 }
 
 // withoutReplaced filters out the host ports that switchHostFamily has replaced with ports of the
 // other family.
-func (c *chooser) rehomed(granted []Entry) []Entry {
-	if c.family != AnyFamily || !slices.ContainsFunc(granted, func(e Entry) bool { return e.OfHosts() && !c.gone(e) }) {
-		return granted
+func (c *chooser) withoutReplaced(allocated []Entry) []Entry {
+	if c.family != AnyFamily || !slices.ContainsFunc(allocated, func(e Entry) bool { return e.IsHostPort() && !c.lostHostFamily(e) }) {
+		return allocated
 	}
-	return slices.DeleteFunc(slices.Clone(granted), c.gone)
+	return slices.DeleteFunc(slices.Clone(allocated), c.lostHostFamily)
 }
 
 // poolOfHost returns the first of the request's pools that has want as a proxy host address, or
@@ -90,19 +92,19 @@ func (c *chooser) poolOfHost(want netip.Addr) *poolState {
 // allocatePorts allocates all requested ports on the first address of the pool where they are all
 // available. explicit is true if the LoadBalancer requested a specific address, which is allowed
 // even while the pool is being restored.
-func (c *chooser) freshPorts(pool *poolState, named bool) ([]Step, *diag.Problem) {
+func (c *chooser) allocatePorts(pool *poolState, explicit bool) ([]Step, *diag.Problem) {
 	if p := c.checkPool(pool); p != nil {
 		return nil, p
 	}
 	if p := c.checkFamily(pool); p != nil {
 		return nil, p
 	}
-	if p := checkRestoring(pool); p != nil && !named {
+	if p := checkRestoring(pool); p != nil && !explicit {
 		return nil, p
 	}
 	if pool.Hosts != "" {
 		at := netip.IPv4Unspecified()
-		if c.family == IPv6 || c.family == AnyFamily && !c.hostsHave(pool.Hosts, IPv4) {
+		if c.family == IPv6 || c.family == AnyFamily && !c.hostsHaveFamily(pool.Hosts, IPv4) {
 			at = netip.IPv6Unspecified()
 		}
 		return c.portsAt(pool, at)
@@ -110,10 +112,10 @@ func (c *chooser) freshPorts(pool *poolState, named bool) ([]Step, *diag.Problem
 	if pool.sizeOf(c.family) == 0 {
 		return nil, c.exhausted(pool)
 	}
-	if at, ok := c.firstWith(pool); ok {
+	if at, ok := c.firstAvailable(pool); ok {
 		s, p := c.portsAt(pool, at)
 		if p != nil && p.Reason == clusterv1.ReasonQuotaExceeded {
-			if had := c.hadPorts(pool); len(had) > 0 {
+			if had := c.reuseAddress(pool); len(had) > 0 {
 				return had, nil
 			}
 		}
@@ -126,18 +128,18 @@ func (c *chooser) freshPorts(pool *poolState, named bool) ([]Step, *diag.Problem
 	if len(ranges) == 1 && ranges[0].Size() == 1 {
 		return c.portsAt(pool, ranges[0].First)
 	}
-	return nil, diag.Problemf(clusterv1.ReasonPortInUse, "Other load balancers use %s on each address of address pool %s. Use other ports, or ask the Fairlead administrator to extend the pool. Allocation is retried automatically.", portList(c.Ports), pool.Name)
+	return nil, diag.Problemf(clusterv1.ReasonPortInUse, "Other load balancers use %s on each address of address pool %s. Use other ports, or ask the hub administrator to extend the pool. Allocation is retried automatically.", portList(c.Ports), pool.Name)
 }
 
 // firstAvailable returns the first address of the pool on which all requested ports are available.
-func (c *chooser) firstWith(pool *poolState) (netip.Addr, bool) {
+func (c *chooser) firstAvailable(pool *poolState) (netip.Addr, bool) {
 	for _, a := range pool.allocators(c.family) {
-		if a.size == 0 || slices.ContainsFunc(c.Ports, func(p Port) bool { return c.everywhere(pool, a, p) }) {
+		if a.size == 0 || slices.ContainsFunc(c.Ports, func(p Port) bool { return c.portExhausted(pool, a, p) }) {
 			continue
 		}
 		for _, r := range a.ranges {
 			for at := r.First; at.IsValid() && r.Contains(at); at = at.Next() {
-				if c.canHave(pool, at) {
+				if c.allAvailable(pool, at) {
 					return at, true
 				}
 			}
@@ -148,10 +150,10 @@ func (c *chooser) firstWith(pool *poolState) (netip.Addr, bool) {
 
 // portExhausted reports whether other LoadBalancers hold p on every address of a. It uses counters
 // to avoid scanning the addresses.
-func (c *chooser) everywhere(pool *poolState, a *allocator, p Port) bool {
+func (c *chooser) portExhausted(pool *poolState, a *rangeAllocator, p Port) bool {
 	f := FamilyOf(a.ranges[0].First)
-	others := pool.everywhere[familyPort{f, p}]
-	for _, own := range [][]Entry{c.allGranted, c.allReleasing} {
+	others := pool.addressesPerPort[familyPort{f, p}]
+	for _, own := range [][]Entry{c.allAllocated, c.allReleasing} {
 		for _, e := range own {
 			if e.Pool == pool.Name && e.Port == p && f.Has(e.Address) {
 				others--
@@ -162,19 +164,19 @@ func (c *chooser) everywhere(pool *poolState, a *allocator, p Port) bool {
 }
 
 // allAvailable reports whether all requested ports are available on an address, ignoring quotas.
-func (c *chooser) canHave(pool *poolState, at netip.Addr) bool {
+func (c *chooser) allAvailable(pool *poolState, at netip.Addr) bool {
 	return !slices.ContainsFunc(c.Ports, func(p Port) bool { return !c.available(pool, at, p) })
 }
 
 // reuseAddress allocates the ports on an address that the namespace already uses, which consumes no
 // address quota. It returns nil if that is not possible.
-func (c *chooser) hadPorts(pool *poolState) []Step {
-	if c.Owner.Quota.Addresses == Unbounded || c.checkQuota(pool, more{}) != nil {
+func (c *chooser) reuseAddress(pool *poolState) []Step {
+	if c.Owner.Quota.Addresses == Unlimited || c.checkQuota(pool, usageDelta{}) != nil {
 		return nil
 	}
 	had := slices.SortedFunc(maps.Keys(c.usageOf(c.Namespace).byPort), netip.Addr.Compare)
 	for _, at := range had {
-		if c.family.Has(at) && pool.allocator(at).index(at) >= 0 && c.canHave(pool, at) {
+		if c.family.Has(at) && pool.allocator(at).index(at) >= 0 && c.allAvailable(pool, at) {
 			if s, p := c.portsAt(pool, at); p == nil {
 				return s
 			}
@@ -184,7 +186,7 @@ func (c *chooser) hadPorts(pool *poolState) []Step {
 }
 
 // isInUseReason reports whether reason is a conflict that a different address might avoid.
-func taken(reason string) bool {
+func isInUseReason(reason string) bool {
 	return reason == clusterv1.ReasonPortInUse || reason == clusterv1.ReasonAddressInUse
 }
 
@@ -203,31 +205,31 @@ func portList(ports []Port) string {
 func (c *chooser) portsAt(pool *poolState, at netip.Addr) ([]Step, *diag.Problem) {
 	var steps []Step
 	for _, p := range c.Ports {
-		s, why := c.port(pool, at, p)
-		if why != nil {
-			return nil, why
+		s, portProblem := c.portStep(pool, at, p)
+		if portProblem != nil {
+			return nil, portProblem
 		}
 		steps = append(steps, s)
 	}
-	m := c.moreFor(pool, at, steps)
+	m := c.deltaFor(pool, at, steps)
 	if p := c.checkQuota(pool, m); p != nil {
 		return nil, p
 	}
 	if p := c.checkFrozen(pool.Name); p != nil && slices.ContainsFunc(steps, func(s Step) bool { return s.Action == Create }) {
 		return nil, p
 	}
-	c.claim(pool.Name, m)
+	c.addUsage(pool.Name, m)
 	return steps, nil
 }
 
 // deltaFor returns the additional quota that the steps would consume.
-func (c *chooser) moreFor(pool *poolState, at netip.Addr, steps []Step) (m more) {
+func (c *chooser) deltaFor(pool *poolState, at netip.Addr, steps []Step) (m usageDelta) {
 	for _, s := range steps {
 		if s.Action == Create {
-			m.grants++
+			m.entries++
 		}
 	}
-	if u := c.usageOf(c.Namespace); m.grants > 0 && pool.Hosts == "" && u.byPort[at] == (parts{}) {
+	if u := c.usageOf(c.Namespace); m.entries > 0 && pool.Hosts == "" && u.byPort[at] == (portCounts{}) {
 		m.addresses = 1
 	}
 	return m
@@ -235,33 +237,33 @@ func (c *chooser) moreFor(pool *poolState, at netip.Addr, steps []Step) (m more)
 
 // portStep returns the step that gives the LoadBalancer one port on an address, or the problem that
 // prevents it.
-func (c *chooser) port(pool *poolState, at netip.Addr, p Port) (Step, *diag.Problem) {
-	w := What{at, pool.Hosts, p}
+func (c *chooser) portStep(pool *poolState, at netip.Addr, p Port) (Step, *diag.Problem) {
+	w := Key{at, pool.Hosts, p}
 	e, held := c.entries[c.byPort[w]]
 	switch ok := c.available(pool, at, p); {
 	case ok && !held:
-		return Step{Create, Entry{Name: w.Name(), Address: at, Port: p, Pool: pool.Name, ProxyPool: c.ProxyPool, Phase: Granted, Holders: []Holder{{c.Ref, []Port{p}}}}}, nil
-	case ok && e.Phase == Granted:
+		return Step{Create, Entry{Name: w.Name(), Address: at, Port: p, Pool: pool.Name, ProxyPool: c.ProxyPool, Phase: Allocated, Holders: []Holder{{c.Ref, []Port{p}}}}}, nil
+	case ok && e.Phase == Allocated:
 		return Step{Keep, e}, nil
 	case ok:
-		e.Phase = Granted
-		return Step{Change, e}, nil
+		e.Phase = Allocated
+		return Step{Update, e}, nil
 	}
 	if pool.Hosts != "" && !pool.HostPorts.Contains(p.Number) {
 		return Step{}, diag.Problemf(clusterv1.ReasonPortNotPermitted, "Port %s is not allowed by address pool %s, which offers only ports %s. Use a port in that range, or another pool.", p, pool.Name, pool.HostPorts)
 	}
 	if whole, ok := c.At(at); ok {
-		return Step{}, diag.Problemf(clusterv1.ReasonAddressInUse, "Address %s is held exclusively by %s. Request another address, or remove the request.", at, c.whose(whole))
+		return Step{}, diag.Problemf(clusterv1.ReasonAddressInUse, "Address %s is held exclusively by %s. Request another address, or remove the request.", at, c.describeHolder(whole))
 	}
 	switch {
 	case e.Phase == Moved:
-		return Step{}, diag.Problemf(clusterv1.ReasonPortInUse, "%s is reserved for a load balancer that moved to another hub cluster. Use another port, or ask the Fairlead administrator to delete Address %s once it is unused.", diag.Capitalize(w.String()), e.Name)
+		return Step{}, diag.Problemf(clusterv1.ReasonPortInUse, "%s is reserved for a load balancer that moved to another hub cluster. Use another port, or ask the hub administrator to delete Address %s once it is unused.", diag.Capitalize(w.String()), e.Name)
 	case e.Phase == Releasing:
-		return Step{}, diag.Problemf(clusterv1.ReasonPortInUse, "%s is still being released by %s. It will be allocated once all proxies have stopped serving it.", diag.Capitalize(w.String()), c.whose(e))
+		return Step{}, diag.Problemf(clusterv1.ReasonPortInUse, "%s is still being released by %s. It will be allocated once all proxies have stopped serving it.", diag.Capitalize(w.String()), c.describeHolder(e))
 	case pool.Hosts != "":
-		return Step{}, diag.Problemf(clusterv1.ReasonPortInUse, "%s is held by %s. Use another port.", diag.Capitalize(w.String()), c.whose(e))
+		return Step{}, diag.Problemf(clusterv1.ReasonPortInUse, "%s is held by %s. Use another port.", diag.Capitalize(w.String()), c.describeHolder(e))
 	}
-	return Step{}, diag.Problemf(clusterv1.ReasonPortInUse, "%s is held by %s. Use another port or address.", diag.Capitalize(w.String()), c.whose(e))
+	return Step{}, diag.Problemf(clusterv1.ReasonPortInUse, "%s is held by %s. Use another port or address.", diag.Capitalize(w.String()), c.describeHolder(e))
 }
 
 // available reports whether the LoadBalancer holds or can get a port on an address, ignoring
@@ -270,17 +272,17 @@ func (c *chooser) available(pool *poolState, at netip.Addr, p Port) bool {
 	if _, whole := c.byAddress[at]; whole || pool.Hosts != "" && !pool.HostPorts.Contains(p.Number) {
 		return false
 	}
-	name, held := c.byPort[What{at, pool.Hosts, p}]
+	name, held := c.byPort[Key{at, pool.Hosts, p}]
 	if !held {
 		return true
 	}
 	e := c.entries[name]
 	_, mine := e.Holder(c.Ref)
-	return mine && (e.Phase == Granted || e.Phase == Releasing && e.ProxyPool == c.ProxyPool && e.Pool == pool.Name)
+	return mine && (e.Phase == Allocated || e.Phase == Releasing && e.ProxyPool == c.ProxyPool && e.Pool == pool.Name)
 }
 
 // describeHolder formats the holder of e for a message without revealing another tenant's names.
-func (c *chooser) whose(e Entry) string {
+func (c *chooser) describeHolder(e Entry) string {
 	for _, h := range e.Holders {
 		if h.Namespace == c.Namespace {
 			return "LoadBalancer " + h.Name
@@ -292,11 +294,11 @@ func (c *chooser) whose(e Entry) string {
 // keepPorts handles a LoadBalancer that already has per-port entries. It keeps the ports that are
 // still requested and adds the available new ones on the same address. It moves to another address
 // only if no requested port is available on the current one.
-func (c *chooser) keepPorts(kept Entry, granted []Entry) ([]Step, *diag.Problem) {
+func (c *chooser) keepPorts(kept Entry, allocated []Entry) ([]Step, *diag.Problem) {
 	pool := c.pools[kept.Pool]
 	steps, all := []Step(nil), []Step(nil)
 	has := map[Port]bool{}
-	for _, e := range granted {
+	for _, e := range allocated {
 		if !e.ByPort() || e.Address != kept.Address || e.ProxyPool != kept.ProxyPool {
 			continue
 		}
@@ -308,35 +310,35 @@ func (c *chooser) keepPorts(kept Entry, granted []Entry) ([]Step, *diag.Problem)
 	if p := c.checkFrozen(kept.Pool); p != nil && len(steps) < len(all) {
 		return all, p // Frozen proxies may still serve the removed ports.
 	}
-	note := c.checkProxies(kept)
-	before := c.leaving[kept.Pool]
-	if c.given(granted) != nil {
-		c.leaving[kept.Pool] += len(all) - len(steps)
+	problem := c.checkProxies(kept)
+	before := c.releasedPorts[kept.Pool]
+	if c.releasable(allocated) != nil {
+		c.releasedPorts[kept.Pool] += len(all) - len(steps)
 	}
-	if note == nil && len(steps) < len(c.Ports) {
+	if problem == nil && len(steps) < len(c.Ports) {
 		var got []Step
-		if got, note = c.otherPorts(pool, kept, has); len(got) > 0 {
-			c.claim(pool.Name, c.moreFor(pool, kept.Address, got))
+		if got, problem = c.addPorts(pool, kept, has); len(got) > 0 {
+			c.addUsage(pool.Name, c.deltaFor(pool, kept.Address, got))
 			steps = append(steps, got...)
 		}
 	}
 	if len(steps) > 0 {
-		return steps, note
+		return steps, problem
 	}
-	if note != nil && taken(note.Reason) && len(c.wishes()) == 0 {
-		if s, p := c.fresh(); p == nil {
+	if problem != nil && isInUseReason(problem.Reason) && len(c.requested()) == 0 {
+		if s, p := c.allocateNew(); p == nil {
 			return s, nil
 		}
 	}
-	c.leaving[kept.Pool] = before // No ports are released after all.
-	return all, note
+	c.releasedPorts[kept.Pool] = before // No ports are released after all.
+	return all, problem
 }
 
 // addPorts returns steps for the newly requested ports that are available on the address of kept,
 // and a problem if some are not.
-func (c *chooser) otherPorts(pool *poolState, kept Entry, has map[Port]bool) (got []Step, note *diag.Problem) {
+func (c *chooser) addPorts(pool *poolState, kept Entry, has map[Port]bool) (got []Step, problem *diag.Problem) {
 	if pool == nil {
-		return nil, diag.Problemf(clusterv1.ReasonPoolNotFound, "Address pool %s no longer exists. Recreate the load balancer, or ask the Fairlead administrator to restore the pool.", kept.Pool)
+		return nil, diag.Problemf(clusterv1.ReasonPoolNotFound, "Address pool %s no longer exists. Recreate the load balancer, or ask the hub administrator to restore the pool.", kept.Pool)
 	}
 	if p := c.checkPool(pool); p != nil {
 		return nil, p
@@ -345,35 +347,35 @@ func (c *chooser) otherPorts(pool *poolState, kept Entry, has map[Port]bool) (go
 		if has[p] {
 			continue
 		}
-		s, why := c.port(pool, kept.Address, p)
-		if why == nil {
+		s, portProblem := c.portStep(pool, kept.Address, p)
+		if portProblem == nil {
 			got = append(got, s)
-		} else if note == nil {
-			note = why
+		} else if problem == nil {
+			problem = portProblem
 		}
 	}
-	m := c.moreFor(pool, kept.Address, got)
+	m := c.deltaFor(pool, kept.Address, got)
 	u := c.usageOf(c.Namespace)
 	switch q := c.Owner.Quota.Ports; {
-	case q != Unbounded && len(got) > 0 && u.Ports+u.moved.ports+len(c.Ports)-c.portsHeld > q && len(c.Ports) > c.portsHeld:
+	case q != Unlimited && len(got) > 0 && u.Ports+u.moved.ports+len(c.Ports)-c.portsHeld > q && len(c.Ports) > c.portsHeld:
 		return nil, quotaProblem("ports", u.Ports, q, 0, u.moved.ports, len(c.Ports)-c.portsHeld)
-	case m.grants == 0:
-		return got, note
+	case m.entries == 0:
+		return got, problem
 	}
-	if p := c.checkPerTenant(pool, m.grants); p != nil {
+	if p := c.checkMaxPerTenant(pool, m.entries); p != nil {
 		return nil, p
 	}
 	if p := c.checkFrozen(pool.Name); p != nil {
 		return nil, p
 	}
-	return got, note
+	return got, problem
 }
 
 // freePorts returns how many port numbers in the pool are not used by any protocol.
 func (p *poolState) freePorts() int64 {
 	if p.Hosts != "" {
 		used := map[int32]struct{}{}
-		for n := range p.numbers {
+		for n := range p.portNumbers {
 			if p.HostPorts.Contains(n.number) {
 				used[n.number] = struct{}{}
 			}
@@ -390,7 +392,7 @@ func (p *poolState) freePorts() int64 {
 		return math.MaxInt64
 	}
 	free := size * math.MaxUint16
-	for n := range p.numbers {
+	for n := range p.portNumbers {
 		if p.allocator(n.address).index(n.address) >= 0 {
 			free--
 		}

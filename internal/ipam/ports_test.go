@@ -15,7 +15,7 @@ import (
 
 func byPort(t testing.TB, ranges ...string) Pool {
 	p := pool(t, "public", 1, ranges...)
-	p.ByPort, p.Share = true, ShareAny
+	p.ByPort, p.SharingPolicy = true, SharingAny
 	return p
 }
 
@@ -24,14 +24,14 @@ func hostsPool(ports string) Pool {
 	if err != nil {
 		panic(err)
 	}
-	return Pool{Name: "public", Created: time.Unix(1, 0), ByPort: true, Share: ShareAny, PerTenant: Unbounded, Hosts: "edge", HostPorts: r}
+	return Pool{Name: "public", Created: time.Unix(1, 0), ByPort: true, SharingPolicy: SharingAny, MaxPerTenant: Unlimited, Hosts: "edge", HostPorts: r}
 }
 
 // allocateAll mimics the manager's allocator: it applies decisions until no writes remain and then
 // releases the surplus. The returned steps show the actions that were applied.
-func grantAll(l *Ledger, n Needs) Decision {
+func allocateAll(l *Allocations, n Request) Decision {
 	d, wrote := l.Decide(n, nil), map[string]Action{}
-	for tries := 0; !d.Keeps() && !d.Waits(); tries++ {
+	for tries := 0; !d.IsUnchanged() && !d.IsPending(); tries++ {
 		if tries == 10 {
 			panic(fmt.Sprintf("decisions for %s do not converge: %+v", n.Ref, d))
 		}
@@ -47,7 +47,7 @@ func grantAll(l *Ledger, n Needs) Decision {
 		d.Steps[i].Action = cmp.Or(wrote[s.Entry.Name], s.Action)
 	}
 	for _, e := range d.Surplus {
-		giveUp(l, e, Entry{Holders: []Holder{{Ref: n.Ref}}})
+		removeHolders(l, e, Entry{Holders: []Holder{{Ref: n.Ref}}})
 	}
 	return d
 }
@@ -60,9 +60,9 @@ func names(d Decision) string {
 	return strings.Join(out, " ")
 }
 
-func TestNamesSayWhatIsHeld(t *testing.T) {
+func TestKeyNameRoundTrip(t *testing.T) {
 	v4, v6 := netip.MustParseAddr("192.0.2.20"), netip.MustParseAddr("fd00::7")
-	for name, w := range map[string]What{
+	for name, w := range map[string]Key{
 		"192.0.2.20":                 {Address: v4},
 		"fd00-0-0-0-0-0-0-7":         {Address: v6},
 		"192.0.2.20.tcp.443":         {Address: v4, Port: Port{"TCP", 443}},
@@ -84,38 +84,38 @@ func TestNamesSayWhatIsHeld(t *testing.T) {
 	}
 }
 
-func TestPortsOfAnAddressAreGrantedByThemselves(t *testing.T) {
+func TestPerPortAllocation(t *testing.T) {
 	l := New()
 	l.SetPools([]Pool{byPort(t, "192.0.2.0/31")})
-	if d := grantAll(l, needs("a", "x", 80, 443)); names(d) != "192.0.2.0.tcp.443 192.0.2.0.tcp.80" {
+	if d := allocateAll(l, newRequest("a", "x", 80, 443)); names(d) != "192.0.2.0.tcp.443 192.0.2.0.tcp.80" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 	// Another tenant shares the address if its ports differ, and gets another address if they
 	// conflict.
-	if d := grantAll(l, needs("b", "y", 8080)); names(d) != "192.0.2.0.tcp.8080" {
+	if d := allocateAll(l, newRequest("b", "y", 8080)); names(d) != "192.0.2.0.tcp.8080" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	if d := grantAll(l, needs("b", "z", 443, 8080)); names(d) != "192.0.2.1.tcp.443 192.0.2.1.tcp.8080" {
+	if d := allocateAll(l, newRequest("b", "z", 443, 8080)); names(d) != "192.0.2.1.tcp.443 192.0.2.1.tcp.8080" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 	// TCP and UDP ports with the same number do not conflict.
-	udp := needs("c", "dns")
+	udp := newRequest("c", "dns")
 	udp.Ports = []Port{{"UDP", 443}}
-	if d := grantAll(l, udp); names(d) != "192.0.2.0.udp.443" {
+	if d := allocateAll(l, udp); names(d) != "192.0.2.0.udp.443" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 	// The port is in use on all addresses. The message suggests a fix and names no other tenant's
 	// objects.
-	d := grantAll(l, needs("c", "late", 443))
-	if !d.Waits() || d.Reason != clusterv1.ReasonPortInUse || !strings.Contains(d.Message, "Use other ports") || strings.Contains(d.Message, "LoadBalancer") {
+	d := allocateAll(l, newRequest("c", "late", 443))
+	if !d.IsPending() || d.Reason != clusterv1.ReasonPortInUse || !strings.Contains(d.Message, "Use other ports") || strings.Contains(d.Message, "LoadBalancer") {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	wish := needs("c", "late", 443)
-	wish.Wanted = []netip.Addr{netip.MustParseAddr("192.0.2.0")}
-	if d := grantAll(l, wish); !d.Waits() || d.Message != "Port TCP/443 of 192.0.2.0 is held by another tenant. Use another port or address." {
+	specific := newRequest("c", "late", 443)
+	specific.Addresses = []netip.Addr{netip.MustParseAddr("192.0.2.0")}
+	if d := allocateAll(l, specific); !d.IsPending() || d.Message != "Port TCP/443 of 192.0.2.0 is held by another tenant. Use another port or address." {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	if c := l.CountsOf("public"); c.Granted != 6 || c.Releasing != 0 || c.Free != 2*65535-5 {
+	if c := l.CountsOf("public"); c.Allocated != 6 || c.Releasing != 0 || c.Free != 2*65535-5 {
 		t.Fatalf("%+v", c)
 	}
 	if u := l.UsageOf("b"); u.Addresses != 2 || u.Ports != 3 || u.LoadBalancers != 2 || u.PerPool["public"] != 3 {
@@ -123,38 +123,38 @@ func TestPortsOfAnAddressAreGrantedByThemselves(t *testing.T) {
 	}
 	// A released port becomes available once its own entry is deleted, regardless of other ports on
 	// the address.
-	d = grantAll(l, needs("a", "x", 80))
+	d = allocateAll(l, newRequest("a", "x", 80))
 	if names(d) != "192.0.2.0.tcp.80" || len(d.Surplus) != 1 || d.Surplus[0].Name != "192.0.2.0.tcp.443" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	if d := grantAll(l, wish); !d.Waits() || !strings.Contains(d.Message, "still being released by another tenant") {
+	if d := allocateAll(l, specific); !d.IsPending() || !strings.Contains(d.Message, "still being released by another tenant") {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 	l.Delete("192.0.2.0.tcp.443")
-	if d := grantAll(l, wish); names(d) != "192.0.2.0.tcp.443" {
+	if d := allocateAll(l, specific); names(d) != "192.0.2.0.tcp.443" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 }
 
-func TestPortsStick(t *testing.T) {
+func TestPortsStayOnTheirAddress(t *testing.T) {
 	l := New()
 	l.SetPools([]Pool{byPort(t, "192.0.2.0/30")})
-	grantAll(l, needs("a", "first", 80))
-	grantAll(l, needs("b", "x", 80, 81))
-	if l.Delete("192.0.2.0.tcp.80"); names(grantAll(l, needs("b", "x", 80, 81))) != "192.0.2.1.tcp.80 192.0.2.1.tcp.81" {
+	allocateAll(l, newRequest("a", "first", 80))
+	allocateAll(l, newRequest("b", "x", 80, 81))
+	if l.Delete("192.0.2.0.tcp.80"); names(allocateAll(l, newRequest("b", "x", 80, 81))) != "192.0.2.1.tcp.80 192.0.2.1.tcp.81" {
 		t.Fatal("the LoadBalancer moved to a freed address, want it to stay")
 	}
 	// New ports are added on the same address. A conflict affects only the conflicting port.
-	grantAll(l, needs("a", "second", 82))
-	taken := needs("a", "third", 83)
-	taken.Wanted = []netip.Addr{netip.MustParseAddr("192.0.2.1")}
-	grantAll(l, taken)
-	d := grantAll(l, needs("b", "x", 80, 82, 83))
+	allocateAll(l, newRequest("a", "second", 82))
+	taken := newRequest("a", "third", 83)
+	taken.Addresses = []netip.Addr{netip.MustParseAddr("192.0.2.1")}
+	allocateAll(l, taken)
+	d := allocateAll(l, newRequest("b", "x", 80, 82, 83))
 	if names(d) != "192.0.2.1.tcp.80 192.0.2.1.tcp.82" || d.Reason != clusterv1.ReasonPortInUse || !strings.Contains(d.Message, "TCP/83 of 192.0.2.1") {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 	// The LoadBalancer moves if none of its ports is available on its current address.
-	if d := grantAll(l, needs("b", "x", 83)); names(d) != "192.0.2.0.tcp.83" || len(d.Surplus) != 2 {
+	if d := allocateAll(l, newRequest("b", "x", 83)); names(d) != "192.0.2.0.tcp.83" || len(d.Surplus) != 2 {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 	// A recreated LoadBalancer reclaims its releasing ports.
@@ -162,56 +162,56 @@ func TestPortsStick(t *testing.T) {
 		e.Phase = Releasing
 		l.Set(e)
 	}
-	if d := grantAll(l, needs("b", "x", 80, 82)); names(d) != "192.0.2.1.tcp.80 192.0.2.1.tcp.82" {
+	if d := allocateAll(l, newRequest("b", "x", 80, 82)); names(d) != "192.0.2.1.tcp.80 192.0.2.1.tcp.82" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 }
 
-func TestWholeAddressesAndPortsKeepOffEachOther(t *testing.T) {
+func TestWholeAddressAndPortEntriesConflict(t *testing.T) {
 	l := New()
 	l.SetPools([]Pool{byPort(t, "192.0.2.0/31")})
-	grantAll(l, needs("a", "x", 80))
+	allocateAll(l, newRequest("a", "x", 80))
 	// The pool switches to allocating whole addresses.
 	whole := pool(t, "public", 1, "192.0.2.0/31")
 	l.SetPools([]Pool{whole})
-	if d := grantAll(l, needs("b", "y", 80)); names(d) != "192.0.2.1" {
+	if d := allocateAll(l, newRequest("b", "y", 80)); names(d) != "192.0.2.1" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	wish := needs("b", "z", 443)
-	wish.Wanted = []netip.Addr{netip.MustParseAddr("192.0.2.0")}
-	if d := grantAll(l, wish); !d.Waits() || d.Reason != clusterv1.ReasonAddressInUse {
+	specific := newRequest("b", "z", 443)
+	specific.Addresses = []netip.Addr{netip.MustParseAddr("192.0.2.0")}
+	if d := allocateAll(l, specific); !d.IsPending() || d.Reason != clusterv1.ReasonAddressInUse {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	if c := l.CountsOf("public"); c.Free != 0 || c.Granted != 2 {
+	if c := l.CountsOf("public"); c.Free != 0 || c.Allocated != 2 {
 		t.Fatalf("%+v", c)
 	}
 	l.Delete("192.0.2.0.tcp.80")
-	if d := grantAll(l, wish); names(d) != "192.0.2.0" {
+	if d := allocateAll(l, specific); names(d) != "192.0.2.0" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 	l.SetPools([]Pool{byPort(t, "192.0.2.0/31")})
-	if d := grantAll(l, needs("c", "n", 8080)); !d.Waits() || d.Reason != clusterv1.ReasonPortInUse {
+	if d := allocateAll(l, newRequest("c", "n", 8080)); !d.IsPending() || d.Reason != clusterv1.ReasonPortInUse {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 }
 
-func TestPortsOfHosts(t *testing.T) {
+func TestHostPorts(t *testing.T) {
 	one, other := netip.MustParseAddr("192.0.2.20"), netip.MustParseAddr("fd00::20")
 	l := New()
 	l.SetPools([]Pool{hostsPool("20000-20009")})
-	if d := grantAll(l, needs("a", "x", 20001)); names(d) != "hosts-edge.ipv4.tcp.20001" || !d.Steps[0].Entry.OfHosts() {
+	if d := allocateAll(l, newRequest("a", "x", 20001)); names(d) != "hosts-edge.ipv4.tcp.20001" || !d.Steps[0].Entry.IsHostPort() {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	if d := grantAll(l, needs("a", "low", 80, 20002)); !d.Waits() || d.Reason != clusterv1.ReasonPortNotPermitted || !strings.Contains(d.Message, "20000-20009") {
+	if d := allocateAll(l, newRequest("a", "low", 80, 20002)); !d.IsPending() || d.Reason != clusterv1.ReasonPortNotPermitted || !strings.Contains(d.Message, "20000-20009") {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	if d := grantAll(l, needs("b", "y", 20001)); !d.Waits() || d.Message != "Port TCP/20001 on the hosts of proxy pool edge is held by another tenant. Use another port." {
+	if d := allocateAll(l, newRequest("b", "y", 20001)); !d.IsPending() || d.Message != "Port TCP/20001 on the hosts of proxy pool edge is held by another tenant. Use another port." {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	if d := grantAll(l, needs("a", "z", 20001)); !d.Waits() || !strings.Contains(d.Message, "held by LoadBalancer x") {
+	if d := allocateAll(l, newRequest("a", "z", 20001)); !d.IsPending() || !strings.Contains(d.Message, "held by LoadBalancer x") {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	if c := l.CountsOf("public"); c.Free != 9 || c.Granted != 1 {
+	if c := l.CountsOf("public"); c.Free != 9 || c.Allocated != 1 {
 		t.Fatalf("%+v", c)
 	}
 	if u := l.UsageOf("a"); u.Addresses != 0 || u.Ports != 1 || u.LoadBalancers != 1 {
@@ -219,100 +219,100 @@ func TestPortsOfHosts(t *testing.T) {
 	}
 	// Requesting one host's address allocates the port on all hosts.
 	l.SetHosts(map[string][]netip.Addr{"edge": {one}}, nil)
-	wish := needs("b", "y", 20002)
-	wish.Wanted = []netip.Addr{one}
-	if d := grantAll(l, wish); names(d) != "hosts-edge.ipv4.tcp.20002" || d.Reason != "" {
+	specific := newRequest("b", "y", 20002)
+	specific.Addresses = []netip.Addr{one}
+	if d := allocateAll(l, specific); names(d) != "hosts-edge.ipv4.tcp.20002" || d.Reason != "" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	if d := grantAll(l, wish); !d.Keeps() || d.Reason != "" {
+	if d := allocateAll(l, specific); !d.IsUnchanged() || d.Reason != "" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 	// Only the hosts' IP families are available.
-	both := needs("b", "both", 20003)
-	both.Families, both.Required = []Family{IPv4, IPv6}, true
-	if d := grantAll(l, both); !d.Waits() || d.Reason != clusterv1.ReasonFamilyNotInPool {
+	both := newRequest("b", "both", 20003)
+	both.Families, both.RequireAllFamilies = []Family{IPv4, IPv6}, true
+	if d := allocateAll(l, both); !d.IsPending() || d.Reason != clusterv1.ReasonFamilyNotInPool {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 	l.SetHosts(map[string][]netip.Addr{"edge": {one, other}}, nil)
-	if d := grantAll(l, both); names(d) != "hosts-edge.ipv4.tcp.20003 hosts-edge.ipv6.tcp.20003" {
+	if d := allocateAll(l, both); names(d) != "hosts-edge.ipv4.tcp.20003 hosts-edge.ipv6.tcp.20003" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 	// Existing allocations survive a smaller port range and the loss of all hosts.
 	l.SetHosts(nil, nil)
 	l.SetPools([]Pool{hostsPool("20008-20009")})
-	for _, n := range []Needs{needs("a", "x", 20001), wish, both} {
-		if d := grantAll(l, n); !d.Keeps() {
+	for _, n := range []Request{newRequest("a", "x", 20001), specific, both} {
+		if d := allocateAll(l, n); !d.IsUnchanged() {
 			t.Fatalf("unexpected decision: %+v", d)
 		}
 	}
-	if d := grantAll(l, needs("a", "x", 20001, 20002)); names(d) != "hosts-edge.ipv4.tcp.20001" || d.Reason != clusterv1.ReasonPortNotPermitted {
+	if d := allocateAll(l, newRequest("a", "x", 20001, 20002)); names(d) != "hosts-edge.ipv4.tcp.20001" || d.Reason != clusterv1.ReasonPortNotPermitted {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 	// The class and the address pool must use the same proxy pool.
-	elsewhere := needs("c", "n", 20008)
+	elsewhere := newRequest("c", "n", 20008)
 	elsewhere.ProxyPool = "internal"
-	if d := grantAll(l, elsewhere); !d.Waits() || d.Reason != clusterv1.ReasonNotSupported || !strings.Contains(d.Message, "pool edge") {
+	if d := allocateAll(l, elsewhere); !d.IsPending() || d.Reason != clusterv1.ReasonNotSupported || !strings.Contains(d.Message, "pool edge") {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 }
 
 // Ports that were allocated before any host was known move to the hosts' IP family if the
 // LoadBalancer accepts any family.
-func TestPortsOfHostsMoveToTheFamilyThatTheHostsHave(t *testing.T) {
+func TestHostPortsMoveToHostFamily(t *testing.T) {
 	v4, v6 := netip.MustParseAddr("192.0.2.200"), netip.MustParseAddr("2001:db8::200")
 	only := func(a netip.Addr) map[string][]netip.Addr { return map[string][]netip.Addr{"edge": {a}} }
 	l := New()
 	pool := hostsPool("20000-20009")
-	pool.PerTenant = 1
+	pool.MaxPerTenant = 1
 	l.SetPools([]Pool{pool})
-	web := needs("a", "web", 20001)
-	grantAll(l, web)
+	web := newRequest("a", "web", 20001)
+	allocateAll(l, web)
 
 	l.SetHosts(nil, only(v4)) // The only host is inactive but may return.
-	if d := grantAll(l, web); !d.Keeps() || names(d) != "hosts-edge.ipv4.tcp.20001" {
+	if d := allocateAll(l, web); !d.IsUnchanged() || names(d) != "hosts-edge.ipv4.tcp.20001" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 	l.SetHosts(only(v6), only(v4))
-	if d := grantAll(l, web); !d.Keeps() || names(d) != "hosts-edge.ipv4.tcp.20001" {
+	if d := allocateAll(l, web); !d.IsUnchanged() || names(d) != "hosts-edge.ipv4.tcp.20001" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 	four := web
 	four.Families = []Family{IPv4}
 	l.SetHosts(only(v6), nil)
-	if d := l.Decide(four, nil); !d.Keeps() || names(d) != "hosts-edge.ipv4.tcp.20001" {
+	if d := l.Decide(four, nil); !d.IsUnchanged() || names(d) != "hosts-edge.ipv4.tcp.20001" {
 		t.Fatalf("explicit IPv4 request: got %+v, want no change", d)
 	}
-	d := grantAll(l, web)
+	d := allocateAll(l, web)
 	if names(d) != "hosts-edge.ipv6.tcp.20001" || len(d.Surplus) != 1 || d.Surplus[0].Name != "hosts-edge.ipv4.tcp.20001" || d.Reason != "" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 	l.Delete("hosts-edge.ipv4.tcp.20001")
-	if d := l.Decide(web, nil); !d.Keeps() || names(d) != "hosts-edge.ipv6.tcp.20001" || len(d.Surplus) > 0 {
+	if d := l.Decide(web, nil); !d.IsUnchanged() || names(d) != "hosts-edge.ipv6.tcp.20001" || len(d.Surplus) > 0 {
 		t.Fatalf("after freeing the IPv4 port: got %+v, want no change", d)
 	}
 
 	// The port does not move if it is in use in the other family.
 	l = New()
 	l.SetPools([]Pool{hostsPool("20000-20009")})
-	grantAll(l, web)
+	allocateAll(l, web)
 	l.SetHosts(only(v6), nil)
-	grantAll(l, needs("b", "first", 20001))
-	if d := grantAll(l, web); !d.Keeps() || names(d) != "hosts-edge.ipv4.tcp.20001" {
+	allocateAll(l, newRequest("b", "first", 20001))
+	if d := allocateAll(l, web); !d.IsUnchanged() || names(d) != "hosts-edge.ipv4.tcp.20001" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 }
 
 // A LoadBalancer that prefers dual-stack releases a family when the hosts lose it, and gets it back
 // when they regain it.
-func TestPreferredFamiliesOfHostsAreThoseThatTheHostsHave(t *testing.T) {
+func TestPreferDualStackFollowsHostFamilies(t *testing.T) {
 	v4, v6 := netip.MustParseAddr("192.0.2.200"), netip.MustParseAddr("2001:db8::200")
 	edge := func(all ...netip.Addr) map[string][]netip.Addr { return map[string][]netip.Addr{"edge": all} }
 	const four, six = "hosts-edge.ipv4.tcp.20001", "hosts-edge.ipv6.tcp.20001"
 	l := New()
 	pool := hostsPool("20000-20009")
-	pool.PerTenant = 2
+	pool.MaxPerTenant = 2
 	l.SetPools([]Pool{pool})
-	web := needs("a", "web", 20001)
+	web := newRequest("a", "web", 20001)
 	for _, c := range []struct {
 		required    bool
 		hosts, away map[string][]netip.Addr
@@ -327,10 +327,10 @@ func TestPreferredFamiliesOfHostsAreThoseThatTheHostsHave(t *testing.T) {
 		{false, edge(v6), nil, six},
 		{false, edge(v4), nil, four}, // IPv4 replaces the only family that was allocated.
 	} {
-		of(c.required, IPv4, IPv6)(&web)
+		withFamilies(c.required, IPv4, IPv6)(&web)
 		l.SetHosts(c.hosts, c.away)
 		for range 2 {
-			if d := grantAll(l, web); names(d) != c.want || d.Reason != "" || d.Short {
+			if d := allocateAll(l, web); names(d) != c.want || d.Reason != "" || d.MissingFamily {
 				t.Fatalf("hosts %v, inactive %v: got %+v, want %s", c.hosts, c.away, d, c.want)
 			}
 		}
@@ -343,46 +343,46 @@ func TestPreferredFamiliesOfHostsAreThoseThatTheHostsHave(t *testing.T) {
 	l = New()
 	l.SetPools([]Pool{hostsPool("20000-20009")})
 	l.SetHosts(edge(v6), nil)
-	of(false, IPv4, IPv6)(&web)
-	grantAll(l, web)
+	withFamilies(false, IPv4, IPv6)(&web)
+	allocateAll(l, web)
 	l.SetHosts(edge(v4), nil)
-	grantAll(l, needs("b", "first", 20001))
-	if d := grantAll(l, web); names(d) != six || d.Reason != clusterv1.ReasonPortInUse {
+	allocateAll(l, newRequest("b", "first", 20001))
+	if d := allocateAll(l, web); names(d) != six || d.Reason != clusterv1.ReasonPortInUse {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 }
 
-func TestPortsAreBounded(t *testing.T) {
+func TestPortQuotas(t *testing.T) {
 	for name, c := range map[string]struct {
 		quota     Quota
 		perTenant int
 		want      string
 	}{
-		"ports":        {Quota{Unbounded, Unbounded, 2}, Unbounded, "spec.quota.ports"},
-		"addresses":    {Quota{Unbounded, 1, Unbounded}, Unbounded, "spec.quota.addresses"},
+		"ports":        {Quota{Unlimited, Unlimited, 2}, Unlimited, "spec.quota.ports"},
+		"addresses":    {Quota{Unlimited, 1, Unlimited}, Unlimited, "spec.quota.addresses"},
 		"maxPerTenant": {NoQuota, 2, "holds 2 ports of pool public, and the limit is 2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := New()
 			p := byPort(t, "192.0.2.0/30")
-			p.PerTenant = c.perTenant
+			p.MaxPerTenant = c.perTenant
 			l.SetPools([]Pool{p})
-			grantAll(l, needs("other", "x", 443))
-			n := func(name string, ports ...int32) Needs {
-				n := needs("a", name, ports...)
+			allocateAll(l, newRequest("other", "x", 443))
+			n := func(name string, ports ...int32) Request {
+				n := newRequest("a", name, ports...)
 				n.Owner.Quota = c.quota
 				return n
 			}
-			if d := grantAll(l, n("x", 80, 81)); len(d.Steps) != 2 {
+			if d := allocateAll(l, n("x", 80, 81)); len(d.Steps) != 2 {
 				t.Fatalf("unexpected decision: %+v", d)
 			}
-			d := grantAll(l, n("y", 443))
-			if !d.Waits() || d.Reason != clusterv1.ReasonQuotaExceeded || !strings.Contains(d.Message, c.want) {
+			d := allocateAll(l, n("y", 443))
+			if !d.IsPending() || d.Reason != clusterv1.ReasonQuotaExceeded || !strings.Contains(d.Message, c.want) {
 				t.Fatalf("unexpected decision: %+v", d)
 			}
 			// Replacing a port needs no additional quota.
 			if c.want != "holds 2 ports of pool public, and the limit is 2" {
-				if d := grantAll(l, n("x", 80, 82)); names(d) != "192.0.2.0.tcp.80 192.0.2.0.tcp.82" {
+				if d := allocateAll(l, n("x", 80, 82)); names(d) != "192.0.2.0.tcp.80 192.0.2.0.tcp.82" {
 					t.Fatalf("unexpected decision: %+v", d)
 				}
 			}
@@ -390,23 +390,23 @@ func TestPortsAreBounded(t *testing.T) {
 	}
 }
 
-func TestWhileFrozenPortsStay(t *testing.T) {
+func TestFrozenPoolKeepsPorts(t *testing.T) {
 	l := New()
 	l.SetPools([]Pool{byPort(t, "192.0.2.0/30")})
-	grantAll(l, needs("a", "x", 80, 81))
+	allocateAll(l, newRequest("a", "x", 80, 81))
 	l.SetFrozen(map[string]diag.Problem{"public": {Reason: clusterv1.ReasonHubChanged, Message: "the hub has changed"}})
-	if d := grantAll(l, needs("a", "x", 81, 82)); names(d) != "192.0.2.0.tcp.80 192.0.2.0.tcp.81" || len(d.Surplus) > 0 || d.Reason != clusterv1.ReasonHubChanged {
+	if d := allocateAll(l, newRequest("a", "x", 81, 82)); names(d) != "192.0.2.0.tcp.80 192.0.2.0.tcp.81" || len(d.Surplus) > 0 || d.Reason != clusterv1.ReasonHubChanged {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	if d := grantAll(l, needs("b", "y", 90)); !d.Waits() || d.Reason != clusterv1.ReasonHubChanged {
+	if d := allocateAll(l, newRequest("b", "y", 90)); !d.IsPending() || d.Reason != clusterv1.ReasonHubChanged {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	if got := l.Adopt(What{Address: netip.MustParseAddr("192.0.2.3"), Port: Port{"TCP", 80}}, []Claim{{Proxy: "p", ProxyPool: "edge", What: What{Address: netip.MustParseAddr("192.0.2.3"), Port: Port{"TCP", 80}}, Holder: Holder{Ref{"b", "z"}, []Port{{"TCP", 80}}}}}, Adopters{}); got.Action != Create || got.Entry.Name != "192.0.2.3.tcp.80" || !slices.Equal(got.Entry.Holders[0].Ports, []Port{{"TCP", 80}}) {
+	if got := l.Adopt(Key{Address: netip.MustParseAddr("192.0.2.3"), Port: Port{"TCP", 80}}, []Claim{{Proxy: "p", ProxyPool: "edge", Key: Key{Address: netip.MustParseAddr("192.0.2.3"), Port: Port{"TCP", 80}}, Holder: Holder{Ref{"b", "z"}, []Port{{"TCP", 80}}}}}, Peers{}); got.Action != Create || got.Entry.Name != "192.0.2.3.tcp.80" || !slices.Equal(got.Entry.Holders[0].Ports, []Port{{"TCP", 80}}) {
 		t.Fatalf("%+v", got)
 	}
 	// A claim for a whole address that is allocated by port is a conflict that an administrator must
 	// resolve.
-	if got := l.Adopt(What{Address: netip.MustParseAddr("192.0.2.0")}, []Claim{{Proxy: "p", ProxyPool: "edge", What: What{Address: netip.MustParseAddr("192.0.2.0")}, Holder: Holder{Ref{"b", "z"}, []Port{{"TCP", 99}}}}}, Adopters{}); got.Action != Keep || len(got.Disagree) != 1 {
+	if got := l.Adopt(Key{Address: netip.MustParseAddr("192.0.2.0")}, []Claim{{Proxy: "p", ProxyPool: "edge", Key: Key{Address: netip.MustParseAddr("192.0.2.0")}, Holder: Holder{Ref{"b", "z"}, []Port{{"TCP", 99}}}}}, Peers{}); got.Action != Keep || len(got.Conflicting) != 1 {
 		t.Fatalf("%+v", got)
 	}
 }

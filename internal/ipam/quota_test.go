@@ -11,32 +11,32 @@ import (
 
 // A tenant tries to evade its quota by moving each LoadBalancer to another hub right after
 // allocation.
-func TestWhatMovedIsBounded(t *testing.T) {
+func TestMovedAddressesCountAgainstQuota(t *testing.T) {
 	byAddress, ports := pool(t, "public", 1, "192.0.2.0/24"), byPort(t, "192.0.2.0/24")
 	perTenant, portsPerTenant := byAddress, ports
-	perTenant.PerTenant, portsPerTenant.PerTenant = 3, 3
+	perTenant.MaxPerTenant, portsPerTenant.MaxPerTenant = 3, 3
 	for name, c := range map[string]struct {
 		pool  Pool
 		quota Quota
 		want  string
 	}{
-		"loadBalancers":         {byAddress, Quota{3, Unbounded, Unbounded}, "The tenant has 3 loadbalancers (3 of them moved to another hub cluster) and needs 1 more, but its quota is 3"},
-		"addresses":             {byAddress, Quota{Unbounded, 3, Unbounded}, "The tenant has 3 addresses (3 of them moved to another hub cluster)"},
-		"ports":                 {byAddress, Quota{Unbounded, Unbounded, 3}, "The tenant has 3 ports (3 of them moved to another hub cluster)"},
+		"loadBalancers":         {byAddress, Quota{3, Unlimited, Unlimited}, "The tenant has 3 loadbalancers (3 of them moved to another hub cluster) and needs 1 more, but its quota is 3"},
+		"addresses":             {byAddress, Quota{Unlimited, 3, Unlimited}, "The tenant has 3 addresses (3 of them moved to another hub cluster)"},
+		"ports":                 {byAddress, Quota{Unlimited, Unlimited, 3}, "The tenant has 3 ports (3 of them moved to another hub cluster)"},
 		"maxPerTenant":          {perTenant, NoQuota, "holds 3 addresses of pool public (3 of them moved to another hub cluster)"},
-		"loadBalancers by port": {ports, Quota{3, Unbounded, Unbounded}, "3 loadbalancers (3 of them moved"},
-		"ports by port":         {ports, Quota{Unbounded, Unbounded, 3}, "3 ports (3 of them moved"},
+		"loadBalancers by port": {ports, Quota{3, Unlimited, Unlimited}, "3 loadbalancers (3 of them moved"},
+		"ports by port":         {ports, Quota{Unlimited, Unlimited, 3}, "3 ports (3 of them moved"},
 		"maxPerTenant by port":  {portsPerTenant, NoQuota, "holds 3 ports of pool public (3 of them moved"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := New()
 			l.SetPools([]Pool{c.pool})
-			n := needs("a", "same", 80) // Every iteration reuses this name.
+			n := newRequest("a", "same", 80) // Every iteration reuses this name.
 			n.Owner.Quota = c.quota
 			var last Decision
 			for i := range 20 {
 				n.Ports[0].Number = int32(80 + i)
-				if last = grantAll(l, n); last.Waits() {
+				if last = allocateAll(l, n); last.IsPending() {
 					break
 				}
 				for _, s := range last.Steps {
@@ -44,7 +44,7 @@ func TestWhatMovedIsBounded(t *testing.T) {
 					l.Set(s.Entry)
 				}
 			}
-			if got := len(l.All()); !last.Waits() || got != 3 {
+			if got := len(l.All()); !last.IsPending() || got != 3 {
 				t.Fatalf("got %d moved Addresses and decision %+v, want 3 and a pending decision", got, last)
 			}
 			if last.Reason != clusterv1.ReasonQuotaExceeded || !strings.Contains(last.Message, c.want) || !strings.Contains(last.Message, "Addresses that moved") {
@@ -55,7 +55,7 @@ func TestWhatMovedIsBounded(t *testing.T) {
 			}
 			// Deleting a moved Address frees quota.
 			l.Delete(l.All()[0].Name)
-			if d := grantAll(l, n); d.Waits() {
+			if d := allocateAll(l, n); d.IsPending() {
 				t.Fatalf("unexpected decision: %+v", d)
 			}
 			for _, e := range l.All() {
@@ -70,43 +70,43 @@ func TestWhatMovedIsBounded(t *testing.T) {
 
 // The first address with a free port would exceed the address quota, so the port must be allocated
 // on an address that the namespace already uses.
-func TestWhereItHasPortsNoAddressIsMore(t *testing.T) {
+func TestPortsReuseAddressAtQuota(t *testing.T) {
 	l := New()
 	l.SetPools([]Pool{byPort(t, "192.0.2.1-192.0.2.2")})
-	grantAll(l, needs("other", "x", 443))
-	one := func(name string, ports ...int32) Needs {
-		n := needs("a", name, ports...)
+	allocateAll(l, newRequest("other", "x", 443))
+	one := func(name string, ports ...int32) Request {
+		n := newRequest("a", name, ports...)
 		n.Owner.Quota.Addresses = 1
 		return n
 	}
-	if d := grantAll(l, one("x", 443)); names(d) != "192.0.2.2.tcp.443" {
+	if d := allocateAll(l, one("x", 443)); names(d) != "192.0.2.2.tcp.443" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	if d := grantAll(l, one("y", 80)); names(d) != "192.0.2.2.tcp.80" {
+	if d := allocateAll(l, one("y", 80)); names(d) != "192.0.2.2.tcp.80" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	if d := grantAll(l, one("z", 443)); !d.Waits() || d.Reason != clusterv1.ReasonPortInUse {
+	if d := allocateAll(l, one("z", 443)); !d.IsPending() || d.Reason != clusterv1.ReasonPortInUse {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 	// If the port is free only on an additional address, the quota is reported.
 	l.Delete("192.0.2.1.tcp.443")
-	if d := grantAll(l, one("z", 443)); !d.Waits() || d.Reason != clusterv1.ReasonQuotaExceeded || !strings.Contains(d.Message, "quota.addresses") {
+	if d := allocateAll(l, one("z", 443)); !d.IsPending() || d.Reason != clusterv1.ReasonQuotaExceeded || !strings.Contains(d.Message, "quota.addresses") {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 }
 
-func TestPortsAreExchangedAtTheBound(t *testing.T) {
+func TestPortsCanChangeAtTenantLimit(t *testing.T) {
 	l := New()
 	p := byPort(t, "192.0.2.0/31")
-	p.PerTenant = 2
+	p.MaxPerTenant = 2
 	l.SetPools([]Pool{p})
-	grantAll(l, needs("a", "x", 80, 90))
-	d := grantAll(l, needs("a", "x", 81, 90))
+	allocateAll(l, newRequest("a", "x", 80, 90))
+	d := allocateAll(l, newRequest("a", "x", 81, 90))
 	if names(d) != "192.0.2.0.tcp.81 192.0.2.0.tcp.90" || d.Reason != "" || len(d.Surplus) != 1 || d.Surplus[0].Name != "192.0.2.0.tcp.80" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 	// The old port counts against the limit until it is freed, which blocks a second change.
-	d = grantAll(l, needs("a", "x", 82, 90))
+	d = allocateAll(l, newRequest("a", "x", 82, 90))
 	if d.Reason != clusterv1.ReasonQuotaExceeded || len(l.All()) > 4 {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
@@ -115,7 +115,7 @@ func TestPortsAreExchangedAtTheBound(t *testing.T) {
 			l.Delete(e.Name)
 		}
 	}
-	if d = grantAll(l, needs("a", "x", 82, 90)); names(d) != "192.0.2.0.tcp.82 192.0.2.0.tcp.90" || d.Reason != "" {
+	if d = allocateAll(l, newRequest("a", "x", 82, 90)); names(d) != "192.0.2.0.tcp.82 192.0.2.0.tcp.90" || d.Reason != "" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 	for _, e := range l.All() {
@@ -124,7 +124,7 @@ func TestPortsAreExchangedAtTheBound(t *testing.T) {
 		}
 	}
 	// Replace all ports, first on the same address and then by moving to another one.
-	if d = grantAll(l, needs("a", "x", 83, 91)); names(d) != "192.0.2.0.tcp.83 192.0.2.0.tcp.91" || len(d.Surplus) != 2 {
+	if d = allocateAll(l, newRequest("a", "x", 83, 91)); names(d) != "192.0.2.0.tcp.83 192.0.2.0.tcp.91" || len(d.Surplus) != 2 {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 	for _, e := range l.All() {
@@ -132,8 +132,8 @@ func TestPortsAreExchangedAtTheBound(t *testing.T) {
 			l.Delete(e.Name)
 		}
 	}
-	grantAll(l, needs("other", "y", 84, 92))
-	if d = grantAll(l, needs("a", "x", 84, 92)); names(d) != "192.0.2.1.tcp.84 192.0.2.1.tcp.92" || len(d.Surplus) != 2 {
+	allocateAll(l, newRequest("other", "y", 84, 92))
+	if d = allocateAll(l, newRequest("a", "x", 84, 92)); names(d) != "192.0.2.1.tcp.84 192.0.2.1.tcp.92" || len(d.Surplus) != 2 {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 	// A restoring pool releases no ports, so there is no room for replacements.
@@ -145,28 +145,28 @@ func TestPortsAreExchangedAtTheBound(t *testing.T) {
 				l.Delete(e.Name)
 			}
 		}
-		if d = grantAll(l, needs("a", "x", 84, 94)); names(d) != "192.0.2.1.tcp.84" || d.Reason != clusterv1.ReasonQuotaExceeded || len(l.All()) != 4 {
+		if d = allocateAll(l, newRequest("a", "x", 84, 94)); names(d) != "192.0.2.1.tcp.84" || d.Reason != clusterv1.ReasonQuotaExceeded || len(l.All()) != 4 {
 			t.Fatalf("unexpected decision: %+v", d)
 		}
 	}
 	p.Restoring = false
 	l.SetPools([]Pool{p})
 	// Adding a port without removing one exceeds the limit.
-	if d = grantAll(l, needs("a", "x", 84, 92, 93)); names(d) != "192.0.2.1.tcp.84 192.0.2.1.tcp.92" || d.Reason != clusterv1.ReasonQuotaExceeded {
+	if d = allocateAll(l, newRequest("a", "x", 84, 92, 93)); names(d) != "192.0.2.1.tcp.84 192.0.2.1.tcp.92" || d.Reason != clusterv1.ReasonQuotaExceeded {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 }
 
 // The cost of rejecting a port that is in use must not grow with the size of the pool.
-func TestTakenPortsAreToldAtOnce(t *testing.T) {
+func TestPortConflictIsCheapInLargePool(t *testing.T) {
 	l := New()
 	l.SetPools([]Pool{byPort(t, "10.0.0.0/20")})
 	r := mustRange(t, "10.0.0.0/20")
 	for a, i := r.First, 0; r.Contains(a); a, i = a.Next(), i+1 {
-		w := What{Address: a, Port: Port{"TCP", 443}}
-		l.Set(Entry{Name: w.Name(), Address: a, Port: w.Port, Pool: "public", ProxyPool: "edge", Phase: Granted, Holders: []Holder{{Ref{"other", fmt.Sprint(i)}, []Port{w.Port}}}})
+		w := Key{Address: a, Port: Port{"TCP", 443}}
+		l.Set(Entry{Name: w.Name(), Address: a, Port: w.Port, Pool: "public", ProxyPool: "edge", Phase: Allocated, Holders: []Holder{{Ref{"other", fmt.Sprint(i)}, []Port{w.Port}}}})
 	}
-	n := needs("a", "late", 443)
+	n := newRequest("a", "late", 443)
 	var d Decision
 	if allocs := testing.AllocsPerRun(10, func() { d = l.Decide(n, nil) }); allocs > 100 {
 		t.Errorf("Decide() made %v heap allocations, want at most 100", allocs)
@@ -177,9 +177,9 @@ func TestTakenPortsAreToldAtOnce(t *testing.T) {
 	// Force a scan by freeing port 443 on an address whose port 80 is in use. The scan must not
 	// format a message for each address.
 	last := netip.MustParseAddr("10.0.15.255")
-	l.Delete(What{Address: last, Port: Port{"TCP", 443}}.Name())
-	e := Entry{Address: last, Port: Port{"TCP", 80}, Pool: "public", ProxyPool: "edge", Phase: Granted, Holders: []Holder{{Ref{"other", "x"}, []Port{{"TCP", 80}}}}}
-	w := e.What()
+	l.Delete(Key{Address: last, Port: Port{"TCP", 443}}.Name())
+	e := Entry{Address: last, Port: Port{"TCP", 80}, Pool: "public", ProxyPool: "edge", Phase: Allocated, Holders: []Holder{{Ref{"other", "x"}, []Port{{"TCP", 80}}}}}
+	w := e.Key()
 	e.Name = w.Name()
 	l.Set(e)
 	n.Ports = append(n.Ports, Port{"TCP", 80})

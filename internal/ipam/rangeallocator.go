@@ -10,34 +10,34 @@ import (
 // rangeAllocator finds the lowest free address in a pool's ranges without rescanning them. Every
 // address before the cursor (rangeIndex, next) is either in use or in the freed heap. The cursor
 // and the heap only speed up the search and never affect its result.
-type allocator struct {
-	ranges []Range // in spec order, overlapping neither each other nor older pools
-	cuts   []cut   // overlapping ranges that belong to older pools
-	size   int64
-	held   int64 // number of addresses in ranges that are in use
+type rangeAllocator struct {
+	ranges   []Range      // in spec order, overlapping neither each other nor older pools
+	overlaps []ownedRange // overlapping ranges that belong to older pools
+	size     int64
+	held     int64 // number of addresses in ranges that are in use
 
-	at    int        // index of the range that is being scanned
-	next  netip.Addr // address at which the scan resumes
-	freed freedHeap
+	rangeIndex int        // index of the range that is being scanned
+	next       netip.Addr // address at which the scan resumes
+	freed      freedHeap
 }
 
-type cut struct {
+type ownedRange struct {
 	Range
 	pool string
 }
 
 // position orders addresses by range, then address.
 type position struct {
-	at      int
-	address netip.Addr
+	rangeIndex int
+	address    netip.Addr
 }
 
 func (p position) less(o position) bool {
-	return p.at < o.at || p.at == o.at && p.address.Less(o.address)
+	return p.rangeIndex < o.rangeIndex || p.rangeIndex == o.rangeIndex && p.address.Less(o.address)
 }
 
-func newAllocator(ranges []Range, cuts []cut) *allocator {
-	a := &allocator{ranges: ranges, cuts: cuts}
+func newRangeAllocator(ranges []Range, cuts []ownedRange) *rangeAllocator {
+	a := &rangeAllocator{ranges: ranges, overlaps: cuts}
 	for _, r := range ranges {
 		if n := r.Size(); a.size > math.MaxInt64-n {
 			a.size = math.MaxInt64
@@ -52,41 +52,41 @@ func newAllocator(ranges []Range, cuts []cut) *allocator {
 }
 
 // index returns the index of the range that contains addr, or -1.
-func (a *allocator) index(addr netip.Addr) int {
+func (a *rangeAllocator) index(addr netip.Addr) int {
 	return slices.IndexFunc(a.ranges, func(r Range) bool { return r.Contains(addr) })
 }
 
 // free returns the number of unused addresses.
-func (a *allocator) free() int64 { return a.size - a.held }
+func (a *rangeAllocator) free() int64 { return a.size - a.held }
 
 // lowestFree returns the lowest address for which held returns false, or false if there is none.
-func (a *allocator) choose(held func(netip.Addr) bool) (netip.Addr, bool) {
+func (a *rangeAllocator) lowestFree(held func(netip.Addr) bool) (netip.Addr, bool) {
 	for len(a.freed) > 0 {
 		if addr := a.freed[0].address; !held(addr) {
 			return addr, true
 		}
 		heap.Pop(&a.freed)
 	}
-	for a.at < len(a.ranges) {
-		for r := a.ranges[a.at]; a.next.IsValid() && r.Contains(a.next); a.next = a.next.Next() {
+	for a.rangeIndex < len(a.ranges) {
+		for r := a.ranges[a.rangeIndex]; a.next.IsValid() && r.Contains(a.next); a.next = a.next.Next() {
 			if !held(a.next) {
 				return a.next, true
 			}
 		}
-		if a.at++; a.at < len(a.ranges) {
-			a.next = a.ranges[a.at].First
+		if a.rangeIndex++; a.rangeIndex < len(a.ranges) {
+			a.next = a.ranges[a.rangeIndex].First
 		}
 	}
 	return netip.Addr{}, false
 }
 
 // markUsed records that one more address is in use.
-func (a *allocator) took() { a.held++ }
+func (a *rangeAllocator) markUsed() { a.held++ }
 
 // markFree records that addr, which is in range i, is free again.
-func (a *allocator) gave(i int, addr netip.Addr) {
+func (a *rangeAllocator) markFree(i int, addr netip.Addr) {
 	a.held--
-	if p := (position{i, addr}); p.less(position{a.at, a.next}) {
+	if p := (position{i, addr}); p.less(position{a.rangeIndex, a.next}) {
 		heap.Push(&a.freed, p)
 	}
 }

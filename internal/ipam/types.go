@@ -48,13 +48,13 @@ func SortPorts(ports []Port) []Port {
 }
 
 // Unlimited disables a limit.
-const Unbounded = -1
+const Unlimited = -1
 
 // Quota limits a Tenant's allocations. Each field may be Unlimited.
 type Quota struct{ LoadBalancers, Addresses, Ports int }
 
 // NoQuota is a Quota without limits.
-var NoQuota = Quota{Unbounded, Unbounded, Unbounded}
+var NoQuota = Quota{Unlimited, Unlimited, Unlimited}
 
 // Owner describes a LoadBalancer's namespace and the Tenant that owns the namespace, if any.
 type Owner struct {
@@ -67,12 +67,12 @@ type Owner struct {
 }
 
 // SharingPolicy determines which LoadBalancers may share an address.
-type Share string
+type SharingPolicy string
 
 const (
-	ShareNone      Share = "None"
-	ShareNamespace Share = "Namespace"
-	ShareAny       Share = "Any"
+	SharingNone      SharingPolicy = "None"
+	SharingNamespace SharingPolicy = "Namespace"
+	SharingAny       SharingPolicy = "Any"
 )
 
 // Pool is a parsed AddressPool.
@@ -91,23 +91,23 @@ type Pool struct {
 	HostPorts PortRange
 	// Tenants and Namespaces select the allowed consumers. If both are nil, all Tenants are allowed.
 	Tenants, Namespaces labels.Selector
-	Share               Share
+	SharingPolicy       SharingPolicy
 	// MaxPerTenant limits the addresses of one namespace, or its ports if ByPort is set. It may be
 	// Unlimited.
-	PerTenant int
+	MaxPerTenant int
 	// Requestable allows Tenants to request specific addresses.
 	Requestable bool
 	// Restoring suspends automatic allocation. Specific addresses can be requested meanwhile, even if
 	// Requestable is false.
 	Restoring bool
 	// IgnoreUnreachable assumes that proxies with an expired Lease have stopped serving.
-	IgnoreSilent bool
+	IgnoreUnreachable bool
 	// Unusable describes the configuration error that prevents allocation, or is empty.
 	Unusable string
 }
 
 // Allows reports whether the owner may use the pool.
-func (p *Pool) Admits(o Owner) bool {
+func (p *Pool) Allows(o Owner) bool {
 	if p.Namespaces != nil && p.Namespaces.Matches(o.Labels) {
 		return true
 	}
@@ -124,7 +124,7 @@ func (p *Pool) Admits(o Owner) bool {
 type Phase string
 
 const (
-	Granted   Phase = "Allocated"
+	Allocated Phase = "Allocated"
 	Releasing Phase = "Releasing"
 	Moved     Phase = "Moved"
 )
@@ -155,8 +155,8 @@ type Entry struct {
 }
 
 // Key returns the address or port that the entry allocates.
-func (e *Entry) What() What {
-	w := What{Address: e.Address, Port: e.Port}
+func (e *Entry) Key() Key {
+	w := Key{Address: e.Address, Port: e.Port}
 	if w.Address.IsUnspecified() {
 		w.Hosts = e.ProxyPool
 	}
@@ -167,7 +167,7 @@ func (e *Entry) What() What {
 func (e *Entry) ByPort() bool { return e.Port != Port{} }
 
 // IsHostPort reports whether the entry allocates a port on all hosts of a proxy pool.
-func (e *Entry) OfHosts() bool { return e.Address.IsUnspecified() }
+func (e *Entry) IsHostPort() bool { return e.Address.IsUnspecified() }
 
 // Holder looks up a LoadBalancer among the entry's holders.
 func (e *Entry) Holder(r Ref) (Holder, bool) {
@@ -231,7 +231,7 @@ func FamilyOf(a netip.Addr) Family {
 func (f Family) Has(a netip.Addr) bool { return f == AnyFamily || f == FamilyOf(a) }
 
 // Request describes the addresses and ports that a LoadBalancer needs.
-type Needs struct {
+type Request struct {
 	Ref
 	// Created is the LoadBalancer's creation time. Pending requests are served oldest first.
 	Created time.Time
@@ -244,15 +244,15 @@ type Needs struct {
 	Families []Family
 	// RequireAllFamilies allocates all Families or none. If it is false, one family is enough and the
 	// other is added when it becomes available.
-	Required bool
+	RequireAllFamilies bool
 	// Addresses lists specifically requested addresses. The first available one of each family is
 	// used. A family without a requested address gets any free one.
-	Wanted []netip.Addr
+	Addresses []netip.Addr
 	// ProxyPool is the proxy pool that will serve the addresses.
 	ProxyPool string
 }
 
 // CompareRequests orders requests oldest first, then by namespace and name.
-func CompareNeeds(a, b Needs) int {
+func CompareRequests(a, b Request) int {
 	return cmp.Or(a.Created.Compare(b.Created), compareRefs(a.Ref, b.Ref))
 }

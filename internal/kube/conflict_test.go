@@ -12,8 +12,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-func TestPatientSaysEitherWhenOrWhatFailed(t *testing.T) {
-	away, later := errors.New("unreachable"), reconcile.Result{RequeueAfter: time.Hour}
+func TestRequeueOnConflict(t *testing.T) {
+	failure, later := errors.New("unreachable"), reconcile.Result{RequeueAfter: time.Hour}
 	for _, c := range []struct {
 		name   string
 		result reconcile.Result
@@ -23,11 +23,11 @@ func TestPatientSaysEitherWhenOrWhatFailed(t *testing.T) {
 	}{
 		{"success", reconcile.Result{}, nil, nil, false},
 		{"success with requeue", later, nil, nil, false},
-		{"failed", reconcile.Result{}, away, away, false},
-		{"error with requeue", later, away, away, false},
-		{"conflict", later, apierrors.NewConflict(schema.GroupResource{}, "x", away), nil, true},
+		{"failed", reconcile.Result{}, failure, failure, false},
+		{"error with requeue", later, failure, failure, false},
+		{"conflict", later, apierrors.NewConflict(schema.GroupResource{}, "x", failure), nil, true},
 	} {
-		p := kube.Patient{Reconciler: reconcile.Func(func(context.Context, reconcile.Request) (reconcile.Result, error) { return c.result, c.err })}
+		p := kube.RequeueOnConflict{Reconciler: reconcile.Func(func(context.Context, reconcile.Request) (reconcile.Result, error) { return c.result, c.err })}
 		got, err := p.Reconcile(t.Context(), reconcile.Request{})
 		if !errors.Is(err, c.wants) || err != nil && got != (reconcile.Result{}) {
 			t.Errorf("%s: unexpected result %+v, %v", c.name, got, err)

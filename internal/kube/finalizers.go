@@ -12,22 +12,22 @@ import (
 )
 
 // AddFinalizer patches a finalizer onto o. It does nothing if o already has it or is being deleted.
-func Guard(ctx context.Context, c client.Client, o client.Object, finalizer string) error {
+func AddFinalizer(ctx context.Context, c client.Client, o client.Object, finalizer string) error {
 	if o.GetDeletionTimestamp() != nil || controllerutil.ContainsFinalizer(o, finalizer) {
 		return nil
 	}
-	return finalizers(ctx, c, o, func() { controllerutil.AddFinalizer(o, finalizer) })
+	return patchFinalizers(ctx, c, o, func() { controllerutil.AddFinalizer(o, finalizer) })
 }
 
 // RemoveFinalizer removes a finalizer from o with a patch. It ignores NotFound errors.
-func LetGo(ctx context.Context, c client.Client, o client.Object, finalizer string) error {
+func RemoveFinalizer(ctx context.Context, c client.Client, o client.Object, finalizer string) error {
 	if !controllerutil.ContainsFinalizer(o, finalizer) {
 		return nil
 	}
-	return client.IgnoreNotFound(finalizers(ctx, c, o, func() { controllerutil.RemoveFinalizer(o, finalizer) }))
+	return client.IgnoreNotFound(patchFinalizers(ctx, c, o, func() { controllerutil.RemoveFinalizer(o, finalizer) }))
 }
 
-func finalizers(ctx context.Context, c client.Client, o client.Object, change func()) error {
+func patchFinalizers(ctx context.Context, c client.Client, o client.Object, change func()) error {
 	old, ok := o.DeepCopyObject().(client.Object)
 	if !ok {
 		return fmt.Errorf("copying %T %s", o, o.GetName())
@@ -40,7 +40,7 @@ func finalizers(ctx context.Context, c client.Client, o client.Object, change fu
 }
 
 // SetDeletionBlocked sets the DeletionBlocked condition, or removes it if message is empty.
-func SayHeld(conditions *[]metav1.Condition, generation int64, message string) {
+func SetDeletionBlocked(conditions *[]metav1.Condition, generation int64, message string) {
 	if message == "" {
 		meta.RemoveStatusCondition(conditions, v1alpha1.ConditionDeletionBlocked)
 		return

@@ -24,7 +24,7 @@ const FieldManager = "fairlead-manager"
 
 // UnreachableProxyRelease is the unreachableProxyPolicy that releases addresses without waiting for
 // unreachable proxies.
-const SilentRelease v1alpha1.OnSilentProxy = "Release"
+const UnreachableProxyRelease v1alpha1.UnreachableProxyPolicy = "Release"
 
 // TenantByNamespace is the name of the cache index that looks up Tenants by their hub namespace.
 const TenantByNamespace = "namespace"
@@ -40,7 +40,7 @@ func PatchStatus(ctx context.Context, c client.Client, old, next client.Object) 
 
 // PatchStatusWithLock is like PatchStatus but fails with a conflict if the object has changed since
 // old was read. This avoids merging two different statuses or patching a recreated object.
-func PatchStatusAsRead(ctx context.Context, c client.Client, old, next client.Object) (bool, error) {
+func PatchStatusWithLock(ctx context.Context, c client.Client, old, next client.Object) (bool, error) {
 	return patchStatus(ctx, c, old, next, client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{}))
 }
 
@@ -98,16 +98,16 @@ func Handler[T client.Object](set, forget func(T)) toolscache.ResourceEventHandl
 // concurrent use.
 type Versions struct {
 	mu   sync.Mutex
-	seen map[types.UID]sighting
+	seen map[types.UID]observation
 }
 
-type sighting struct {
+type observation struct {
 	content string
 	version ack.Version
 }
 
 // NewVersions returns an empty Versions.
-func NewVersions() *Versions { return &Versions{seen: map[types.UID]sighting{}} }
+func NewVersions() *Versions { return &Versions{seen: map[types.UID]observation{}} }
 
 // Of returns the resource version at which o's generation, labels and deletion state were first
 // observed. It returns 0 if the resource version cannot be parsed.
@@ -126,7 +126,7 @@ func (v *Versions) Of(o client.Object) ack.Version {
 	case ok && s.version > version:
 		return version // o is stale, so keep the newer record.
 	}
-	v.seen[o.GetUID()] = sighting{content, version}
+	v.seen[o.GetUID()] = observation{content, version}
 	return version
 }
 

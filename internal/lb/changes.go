@@ -22,19 +22,19 @@ func (c *Changes) Empty() bool {
 
 // String returns the number of changes of each kind, or "" if there are none.
 func (c *Changes) String() string {
-	var words []string
+	var parts []string
 	for _, part := range []struct {
 		n    int
-		what string
+		kind string
 	}{
 		{len(c.Listeners), "listeners"}, {len(c.Frontends), "frontends"}, {len(c.Pools), "pools"},
 		{len(c.Groups), "groups"}, {len(c.Health), "health statuses"},
 	} {
 		if part.n > 0 {
-			words = append(words, fmt.Sprintf("%d %s", part.n, part.what))
+			parts = append(parts, fmt.Sprintf("%d %s", part.n, part.kind))
 		}
 	}
-	return strings.Join(words, ", ")
+	return strings.Join(parts, ", ")
 }
 
 // ListenerChange describes a listener that was added or removed, or whose frontends changed.
@@ -61,17 +61,17 @@ type GroupChange struct {
 	Tenant   TenantID
 	ID       GroupID
 	Old, New *Group
-	Members  []MemberChange
+	Targets  []TargetChange
 }
 
 // TargetChange describes an added, removed or updated target.
-type MemberChange struct {
-	Key      MemberKey
-	Old, New *Member
+type TargetChange struct {
+	Key      TargetKey
+	Old, New *Target
 }
 
 // HealthChange describes a change in the health status of a probe.
 type HealthChange struct {
 	Probe    Probe
-	Old, New Verdict
+	Old, New HealthStatus
 }

@@ -28,7 +28,7 @@ func (f FrontendID) Compare(o FrontendID) int {
 }
 
 // Compare orders TargetKeys by UID, then address.
-func (k MemberKey) Compare(o MemberKey) int {
+func (k TargetKey) Compare(o TargetKey) int {
 	if c := strings.Compare(k.UID, o.UID); c != 0 {
 		return c
 	}
@@ -53,7 +53,7 @@ func (c Check) Compare(o Check) int {
 		cmp.Compare(c.Timeout, o.Timeout),
 		cmp.Compare(c.Rise, o.Rise),
 		cmp.Compare(c.Fall, o.Fall),
-		strings.Compare(c.Alive, o.Alive),
+		strings.Compare(c.AdditionalStatusCodes, o.AdditionalStatusCodes),
 		cmp.Compare(c.ProxyProtocol, o.ProxyProtocol),
 		compareBool(c.Lenient, o.Lenient),
 	)
@@ -70,7 +70,7 @@ func compareBool(a, b bool) int {
 }
 
 // Compare orders UnresolvedTargets by TargetGroup, then UID, then the remaining fields.
-func (a Absent) Compare(o Absent) int {
+func (a UnresolvedTarget) Compare(o UnresolvedTarget) int {
 	return cmp.Or(
 		strings.Compare(a.TargetGroup, o.TargetGroup),
 		strings.Compare(a.UID, o.UID),
@@ -78,8 +78,8 @@ func (a Absent) Compare(o Absent) int {
 		strings.Compare(a.Name, o.Name),
 		strings.Compare(a.GroupUID, o.GroupUID),
 		cmp.Compare(a.Used, o.Used),
-		cmp.Compare(a.Outside, o.Outside),
-		cmp.Compare(a.Beyond, o.Beyond),
+		cmp.Compare(a.Disallowed, o.Disallowed),
+		cmp.Compare(a.OverLimit, o.OverLimit),
 	)
 }
 

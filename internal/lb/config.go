@@ -59,7 +59,7 @@ type Check struct {
 	Rise, Fall int
 	// AdditionalStatusCodes is a sorted, comma-separated list of HTTP status codes that pass in
 	// addition to 200-399.
-	Alive string
+	AdditionalStatusCodes string
 	// Lenient makes the check pass if the target accepts the connection within a second, unless it
 	// then times out or returns an HTTP status of 500 or above.
 	Lenient bool
@@ -84,16 +84,16 @@ type Probe struct {
 
 // HealthStatus is the state of a probe. The zero value, Unchecked, means that there is no result
 // yet.
-type Verdict int
+type HealthStatus int
 
 const (
 	// Unchecked targets receive traffic.
-	Unchecked Verdict = iota
+	Unchecked HealthStatus = iota
 	Healthy
 	Unhealthy
 )
 
-func (v Verdict) String() string {
+func (v HealthStatus) String() string {
 	switch v {
 	case Healthy:
 		return "Healthy"
@@ -104,13 +104,13 @@ func (v Verdict) String() string {
 }
 
 // HealthStatuses holds the results of one Check by address. A missing address is Unchecked.
-type Verdicts map[netip.Addr]Verdict
+type HealthStatuses map[netip.Addr]HealthStatus
 
 // Health holds the results of all health checks.
-type Health map[Check]Verdicts
+type Health map[Check]HealthStatuses
 
 // Status returns the health status of an address. It returns Healthy if c disables health checking.
-func (h Health) Of(c Check, a netip.Addr) Verdict {
+func (h Health) Status(c Check, a netip.Addr) HealthStatus {
 	if c.Kind == CheckNone || c.Kind == "" {
 		return Healthy
 	}
@@ -122,13 +122,13 @@ const DrainUnset time.Duration = -1
 
 // TargetKey identifies a target within its tenant. A recreated target has a new UID and inherits no
 // state.
-type MemberKey struct {
+type TargetKey struct {
 	UID     string
 	Address netip.Addr
 }
 
 // Target is one backend address in a Group.
-type Member struct {
+type Target struct {
 	// UID is unique among the targets of a tenant.
 	UID string
 	// Name is the display name of the target.
@@ -144,18 +144,18 @@ type Member struct {
 	Ready bool
 	// Draining targets get no new connections. Open connections are closed after DrainTimeout, where
 	// 0 means no limit and DrainUnset means the Pool's DrainTimeout.
-	Draining bool
-	DrainFor time.Duration
+	Draining     bool
+	DrainTimeout time.Duration
 }
 
 // Key returns the key that identifies the target within its tenant.
-func (m *Member) Key() MemberKey { return MemberKey{m.UID, m.Address} }
+func (m *Target) Key() TargetKey { return TargetKey{m.UID, m.Address} }
 
 // Group is the union of the TargetGroups that match one selector, for one IP family. Targets are
 // unique and sorted by UID, then address.
 type Group struct {
 	ID      GroupID
-	Members []Member
+	Targets []Target
 }
 
 // Pool combines a Group with a target port and balancing settings. One or more Frontends send
@@ -174,7 +174,7 @@ type Pool struct {
 	Zone string
 	// PreserveSourceIP forwards traffic with the client's source IP instead of this host's. Targets
 	// must then route their replies through this host.
-	KeepClient bool
+	PreserveSourceIP bool
 	// DrainTimeout limits how long connections of removed targets and frontends stay open. Zero means
 	// no limit.
 	DrainTimeout time.Duration
@@ -221,7 +221,7 @@ type Frontend struct {
 	ProxyProtocol int
 	// AssignAddress makes the data plane add the address to this host while a frontend uses it. The
 	// data plane removes only addresses that it added.
-	Assign bool
+	AssignAddress bool
 }
 
 // Listener is a socket on this host and the frontends that use it. There is currently exactly one
@@ -252,13 +252,13 @@ type Effect int
 
 const (
 	// Rejected means that the object is not served.
-	Refused Effect = iota
+	Rejected Effect = iota
 	// Degraded means that the object is served, but Problem.Field is ignored.
-	ServedWithout
+	Degraded
 )
 
 func (e Effect) String() string {
-	if e == ServedWithout {
+	if e == Degraded {
 		return "Degraded"
 	}
 	return "Rejected"
@@ -276,7 +276,7 @@ type Problem struct {
 
 // UnresolvedTarget is a target specified by DNS name that resolves to no usable address, or to some
 // addresses that cannot be used.
-type Absent struct {
+type UnresolvedTarget struct {
 	// TargetGroup and GroupUID identify the TargetGroup. UID and Target identify the target within
 	// it.
 	TargetGroup, GroupUID, UID, Target string
@@ -286,7 +286,7 @@ type Absent struct {
 	Used int
 	// Disallowed counts resolved addresses that are not permitted as targets. OverLimit counts those
 	// dropped because there are too many.
-	Outside, Beyond int
+	Disallowed, OverLimit int
 }
 
 // Snapshot is the configuration of one tenant.
@@ -301,16 +301,16 @@ type Snapshot struct {
 	// Rejected lists objects that this proxy does not serve, or serves only in their last valid
 	// version, for reasons local to the proxy. The proxy must report them. The order is the same as
 	// in Problems.
-	Refused []Problem
+	Rejected []Problem
 	// Unresolved lists the non-draining DNS targets that are not fully usable, sorted by TargetGroup,
 	// then UID. The proxy must report them.
-	Absent []Absent
+	Unresolved []UnresolvedTarget
 }
 
 // Config is the complete configuration of a proxy. If two frontends request the same socket, the
 // address allocation decides which one gets it. The other is listed in its tenant's
 // Snapshot.Rejected.
-type Program struct {
+type Config struct {
 	Tenants map[TenantID]*Snapshot
 	// Listeners has one entry per socket, sorted by address, protocol and port.
 	Listeners []Listener
@@ -329,7 +329,7 @@ func HealthWithUnhealthy(probes []Probe) Health {
 // SetUnhealthy marks a probe as Unhealthy. h must not be shared yet.
 func (h Health) SetUnhealthy(p Probe) {
 	if h[p.Check] == nil {
-		h[p.Check] = Verdicts{}
+		h[p.Check] = HealthStatuses{}
 	}
 	h[p.Check][p.Address] = Unhealthy
 }

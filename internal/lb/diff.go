@@ -11,16 +11,16 @@ import (
 // Diff returns the changes from old to next. A nil Config is treated as empty. Values shared by
 // pointer are skipped, so the cost is proportional to the size of the change. Problems are not
 // compared.
-func Diff(old, next *Program) Changes {
+func Diff(old, next *Config) Changes {
 	var c Changes
 	if old == next {
 		return c
 	}
 	if old == nil {
-		old = &Program{}
+		old = &Config{}
 	}
 	if next == nil {
-		next = &Program{}
+		next = &Config{}
 	}
 	c.Listeners = diffListeners(old.Listeners, next.Listeners)
 	for id, n := range next.Tenants {
@@ -60,7 +60,7 @@ func (c *Changes) addSnapshot(id TenantID, old, next *Snapshot) {
 	})
 	diffMaps(old.Groups, next.Groups, func(gid GroupID, o, n *Group) {
 		if !o.Equal(n) {
-			c.Groups = append(c.Groups, GroupChange{Tenant: id, ID: gid, Old: o, New: n, Members: diffMembers(o, n)})
+			c.Groups = append(c.Groups, GroupChange{Tenant: id, ID: gid, Old: o, New: n, Targets: diffTargets(o, n)})
 		}
 	})
 }
@@ -89,10 +89,10 @@ func diffListeners(old, next []Listener) []ListenerChange {
 		return nil
 	}
 	// Skip the common prefix and suffix, usually almost everything, with a cheap pointer comparison.
-	for len(old) > 0 && len(next) > 0 && old[0].shared(&next[0]) {
+	for len(old) > 0 && len(next) > 0 && old[0].isCopyOf(&next[0]) {
 		old, next = old[1:], next[1:]
 	}
-	for len(old) > 0 && len(next) > 0 && old[len(old)-1].shared(&next[len(next)-1]) {
+	for len(old) > 0 && len(next) > 0 && old[len(old)-1].isCopyOf(&next[len(next)-1]) {
 		old, next = old[:len(old)-1], next[:len(next)-1]
 	}
 	var out []ListenerChange
@@ -107,25 +107,25 @@ func diffListeners(old, next []Listener) []ListenerChange {
 }
 
 // isCopyOf reports whether l is a shallow copy of o. It may return false for equal Listeners.
-func (l *Listener) shared(o *Listener) bool {
+func (l *Listener) isCopyOf(o *Listener) bool {
 	return l.Socket == o.Socket && sameSlice(l.Frontends, o.Frontends)
 }
 
-func diffMembers(old, next *Group) []MemberChange {
-	var o, n []Member
+func diffTargets(old, next *Group) []TargetChange {
+	var o, n []Target
 	if old != nil {
-		o = old.Members
+		o = old.Targets
 	}
 	if next != nil {
-		n = next.Members
+		n = next.Targets
 	}
-	var out []MemberChange
+	var out []TargetChange
 	mergeValues(o, n,
-		func(a, b *Member) int { return a.Key().Compare(b.Key()) },
-		func(o, n *Member) {
+		func(a, b *Target) int { return a.Key().Compare(b.Key()) },
+		func(o, n *Target) {
 			if o == nil || n == nil || *o != *n {
 				k := cmp.Or(n, o).Key()
-				out = append(out, MemberChange{Key: k, Old: o, New: n})
+				out = append(out, TargetChange{Key: k, Old: o, New: n})
 			}
 		})
 	return out
@@ -136,7 +136,7 @@ func diffHealth(old, next Health) []HealthChange {
 		return nil
 	}
 	var out []HealthChange
-	visit := func(check Check, o, n Verdicts) {
+	visit := func(check Check, o, n HealthStatuses) {
 		if sameMap(o, n) {
 			return
 		}
@@ -243,8 +243,8 @@ func order(old, next int, compare func() int) int {
 
 // ApplyTo returns a copy of old with the changes applied. Like Diff, it does not handle Problems.
 // It does not modify old.
-func (c *Changes) ApplyTo(old *Program) *Program {
-	next := &Program{Tenants: map[TenantID]*Snapshot{}}
+func (c *Changes) ApplyTo(old *Config) *Config {
+	next := &Config{Tenants: map[TenantID]*Snapshot{}}
 	if old != nil {
 		maps.Copy(next.Tenants, old.Tenants)
 		next.Listeners = slices.Clone(old.Listeners)
@@ -296,7 +296,7 @@ func (c *Changes) ApplyTo(old *Program) *Program {
 			continue
 		}
 		if v == nil {
-			v = Verdicts{}
+			v = HealthStatuses{}
 			if next.Health == nil {
 				next.Health = Health{}
 			}

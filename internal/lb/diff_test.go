@@ -11,18 +11,18 @@ import (
 )
 
 // flatConfig is a Config without pointers, for comparing and printing.
-type served struct {
+type flatConfig struct {
 	Listeners []Listener
 	Frontends map[FrontendID]Frontend
 	Pools     map[TenantID]map[PoolID]Pool
 	Groups    map[TenantID]map[GroupID]Group
-	Health    map[Probe]Verdict
+	Health    map[Probe]HealthStatus
 }
 
-func servedBy(p *Program) served {
-	s := served{
+func flatten(p *Config) flatConfig {
+	s := flatConfig{
 		Frontends: map[FrontendID]Frontend{}, Pools: map[TenantID]map[PoolID]Pool{},
-		Groups: map[TenantID]map[GroupID]Group{}, Health: map[Probe]Verdict{},
+		Groups: map[TenantID]map[GroupID]Group{}, Health: map[Probe]HealthStatus{},
 	}
 	s.Listeners = append(s.Listeners, p.Listeners...)
 	for id, t := range p.Tenants {
@@ -38,47 +38,47 @@ func servedBy(p *Program) served {
 		}
 	}
 	for c, v := range p.Health {
-		for a, verdict := range v {
-			s.Health[Probe{c, a}] = verdict
+		for a, status := range v {
+			s.Health[Probe{c, a}] = status
 		}
 	}
 	return s
 }
 
-func TestApplyingTheDiffToTheOldGivesTheNew(t *testing.T) {
+func TestDiffRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		old, next := drawProgram(t), drawProgram(t)
-		before := servedBy(old)
+		old, next := drawConfig(t), drawConfig(t)
+		before := flatten(old)
 		c := Diff(old, next)
 		got := c.ApplyTo(old)
-		if want := servedBy(next); !reflect.DeepEqual(servedBy(got), want) {
-			t.Fatalf("got %+v\nwant %+v", servedBy(got), want)
+		if want := flatten(next); !reflect.DeepEqual(flatten(got), want) {
+			t.Fatalf("got %+v\nwant %+v", flatten(got), want)
 		}
-		if !reflect.DeepEqual(servedBy(old), before) {
+		if !reflect.DeepEqual(flatten(old), before) {
 			t.Fatal("ApplyTo modified the old Config")
 		}
 		if again := Diff(got, next); !again.Empty() {
 			t.Fatalf("got diff %+v after ApplyTo, want none", again)
 		}
-		if c.Empty() != reflect.DeepEqual(before, servedBy(next)) {
+		if c.Empty() != reflect.DeepEqual(before, flatten(next)) {
 			t.Fatalf("Empty() = %v, which disagrees with a deep comparison", c.Empty())
 		}
 	})
 }
 
-func TestDiffIsSortedAndNamesWhatChanged(t *testing.T) {
+func TestDiffIsSortedAndMinimal(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		c := Diff(drawProgram(t), drawProgram(t))
+		c := Diff(drawConfig(t), drawConfig(t))
 		if !slices.IsSortedFunc(c.Frontends, func(a, b FrontendChange) int { return a.ID.Compare(b.ID) }) ||
 			!slices.IsSortedFunc(c.Listeners, func(a, b ListenerChange) int { return a.Socket.Compare(b.Socket) }) ||
 			!slices.IsSortedFunc(c.Health, func(a, b HealthChange) int { return a.Probe.Compare(b.Probe) }) {
 			t.Fatalf("changes are not sorted: %+v", c)
 		}
 		for _, g := range c.Groups {
-			if g.Old != nil && g.New != nil && len(g.Members) == 0 {
+			if g.Old != nil && g.New != nil && len(g.Targets) == 0 {
 				t.Fatalf("diff lists group %s without a target change: %+v", g.ID, g)
 			}
-			for _, m := range g.Members {
+			for _, m := range g.Targets {
 				if m.Old != nil && m.New != nil && *m.Old == *m.New {
 					t.Fatalf("diff lists unchanged target %v", m.Key)
 				}
@@ -92,29 +92,29 @@ func TestDiffIsSortedAndNamesWhatChanged(t *testing.T) {
 	})
 }
 
-func TestDiffOfNothing(t *testing.T) {
+func TestDiffWithNilOrIdenticalConfig(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		p := drawProgram(t)
+		p := drawConfig(t)
 		if c := Diff(p, p); !c.Empty() {
 			t.Fatalf("Diff(p, p) = %+v, want no changes", c)
 		}
-		made := Diff(nil, p)
-		if got := made.ApplyTo(nil); !reflect.DeepEqual(servedBy(got), servedBy(p)) {
-			t.Fatalf("applying Diff(nil, p): got %+v, want p", servedBy(got))
+		added := Diff(nil, p)
+		if got := added.ApplyTo(nil); !reflect.DeepEqual(flatten(got), flatten(p)) {
+			t.Fatalf("applying Diff(nil, p): got %+v, want p", flatten(got))
 		}
 		gone := Diff(p, nil)
-		if got := gone.ApplyTo(p); !reflect.DeepEqual(servedBy(got), servedBy(&Program{})) {
-			t.Fatalf("applying Diff(p, nil): got %+v, want an empty Config", servedBy(got))
+		if got := gone.ApplyTo(p); !reflect.DeepEqual(flatten(got), flatten(&Config{})) {
+			t.Fatalf("applying Diff(p, nil): got %+v, want an empty Config", flatten(got))
 		}
 	})
 }
 
-func TestDiffSkipsWhatIsShared(t *testing.T) {
-	p, _ := bigProgram(10000)
+func TestDiffSkipsSharedValues(t *testing.T) {
+	p, _ := largeConfig(10000)
 	next := *p
 	next.Tenants = maps.Clone(p.Tenants)
 	s := *p.Tenants["t"]
-	s.Groups = map[GroupID]*Group{"nodes": {ID: "nodes", Members: []Member{{UID: "a", Weight: 1}}}}
+	s.Groups = map[GroupID]*Group{"nodes": {ID: "nodes", Targets: []Target{{UID: "a", Weight: 1}}}}
 	next.Tenants["t"] = &s
 	c := Diff(p, &next)
 	if len(c.Groups) != 1 || len(c.Frontends)+len(c.Pools)+len(c.Listeners) != 0 {
@@ -126,9 +126,9 @@ func TestDiffSkipsWhatIsShared(t *testing.T) {
 }
 
 // largeConfig returns a Config with one tenant whose n frontends share a group.
-func bigProgram(n int) (*Program, *Snapshot) {
+func largeConfig(n int) (*Config, *Snapshot) {
 	s := &Snapshot{Pools: map[PoolID]*Pool{}, Groups: map[GroupID]*Group{"nodes": {ID: "nodes"}}}
-	p := &Program{Tenants: map[TenantID]*Snapshot{"t": s}}
+	p := &Config{Tenants: map[TenantID]*Snapshot{"t": s}}
 	for i := range n {
 		a := netip.AddrFrom4([4]byte{192, 0, byte(i >> 8), byte(i)})
 		name := "lb-" + a.String()
@@ -143,7 +143,7 @@ func bigProgram(n int) (*Program, *Snapshot) {
 
 // BenchmarkDiff compares two Configs that differ in one of 10,000 frontends.
 func BenchmarkDiff(b *testing.B) {
-	p, s := bigProgram(10000)
+	p, s := largeConfig(10000)
 	changed := *s
 	changed.Frontends = slices.Clone(s.Frontends)
 	f := *s.Frontends[5000]

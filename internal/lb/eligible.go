@@ -7,42 +7,42 @@ package lb
 //   - Unhealthy targets are excluded. If none would remain and p.FailOpen is set, they are all
 //     returned, regardless of zone.
 //   - Targets outside p.Zone are excluded if any target in that zone remains.
-func Eligible(g *Group, p *Pool, h Health) []Member {
-	weigh := false
-	for i := range g.Members {
-		if m := &g.Members[i]; !m.Draining && m.Weight > 0 {
-			weigh = true
+func Eligible(g *Group, p *Pool, h Health) []Target {
+	hasWeights := false
+	for i := range g.Targets {
+		if m := &g.Targets[i]; !m.Draining && m.Weight > 0 {
+			hasWeights = true
 			break
 		}
 	}
-	candidate := func(m *Member) bool { return !m.Draining && (m.Weight > 0 || !weigh) }
-	up := func(m *Member) bool { return h.Of(p.Check, m.Address) != Unhealthy }
-	near := func(m *Member) bool { return p.Zone != "" && m.Zone == p.Zone }
-	candidates, healthy, inside := 0, 0, 0
-	for i := range g.Members {
-		if m := &g.Members[i]; candidate(m) {
+	candidate := func(m *Target) bool { return !m.Draining && (m.Weight > 0 || !hasWeights) }
+	up := func(m *Target) bool { return h.Status(p.Check, m.Address) != Unhealthy }
+	inZone := func(m *Target) bool { return p.Zone != "" && m.Zone == p.Zone }
+	candidates, healthy, healthyInZone := 0, 0, 0
+	for i := range g.Targets {
+		if m := &g.Targets[i]; candidate(m) {
 			candidates++
 			if up(m) {
 				healthy++
-				if near(m) {
-					inside++
+				if inZone(m) {
+					healthyInZone++
 				}
 			}
 		}
 	}
-	n, takes := healthy, func(m *Member) bool { return candidate(m) && up(m) }
+	n, eligible := healthy, func(m *Target) bool { return candidate(m) && up(m) }
 	switch {
 	case healthy == 0 && p.FailOpen:
-		n, takes = candidates, candidate
-	case inside > 0:
-		n, takes = inside, func(m *Member) bool { return candidate(m) && up(m) && near(m) }
+		n, eligible = candidates, candidate
+	case healthyInZone > 0:
+		n, eligible = healthyInZone, func(m *Target) bool { return candidate(m) && up(m) && inZone(m) }
 	}
 	if n == 0 {
 		return nil
 	}
-	out := make([]Member, 0, n)
-	for i := range g.Members {
-		if m := &g.Members[i]; takes(m) {
+	out := make([]Target, 0, n)
+	for i := range g.Targets {
+		if m := &g.Targets[i]; eligible(m) {
 			out = append(out, *m)
 		}
 	}

@@ -9,7 +9,7 @@ func (f *Frontend) Equal(o *Frontend) bool {
 	}
 	return f.ID == o.ID && f.Name == o.Name && f.Pool == o.Pool &&
 		f.AffinityTimeout == o.AffinityTimeout && f.IdleTimeout == o.IdleTimeout &&
-		f.ProxyProtocol == o.ProxyProtocol && f.Assign == o.Assign && slices.Equal(f.Sources, o.Sources)
+		f.ProxyProtocol == o.ProxyProtocol && f.AssignAddress == o.AssignAddress && slices.Equal(f.Sources, o.Sources)
 }
 
 // Equal reports whether two Pools have the same configuration.
@@ -25,7 +25,7 @@ func (g *Group) Equal(o *Group) bool {
 	if g == o || g == nil || o == nil {
 		return g == o
 	}
-	return g.ID == o.ID && slices.Equal(g.Members, o.Members)
+	return g.ID == o.ID && slices.Equal(g.Targets, o.Targets)
 }
 
 // Equal reports whether two Listeners have the same socket and frontends.

@@ -17,14 +17,14 @@ func drawAddr(t *rapid.T, label string) netip.Addr {
 }
 
 // drawTargets generates targets with distinct keys, sorted as in a Group.
-func drawMembers(t *rapid.T, most int) []Member {
-	keys := rapid.SliceOfNDistinct(rapid.Custom(func(t *rapid.T) MemberKey {
-		return MemberKey{fmt.Sprintf("uid-%d", rapid.IntRange(0, 200).Draw(t, "uid")), drawAddr(t, "address")}
-	}), 0, most, rapid.ID[MemberKey]).Draw(t, "keys")
-	slices.SortFunc(keys, MemberKey.Compare)
-	var out []Member
+func drawTargets(t *rapid.T, maxLen int) []Target {
+	keys := rapid.SliceOfNDistinct(rapid.Custom(func(t *rapid.T) TargetKey {
+		return TargetKey{fmt.Sprintf("uid-%d", rapid.IntRange(0, 200).Draw(t, "uid")), drawAddr(t, "address")}
+	}), 0, maxLen, rapid.ID[TargetKey]).Draw(t, "keys")
+	slices.SortFunc(keys, TargetKey.Compare)
+	var out []Target
 	for _, k := range keys {
-		out = append(out, Member{
+		out = append(out, Target{
 			UID: k.UID, Address: k.Address, Name: "n-" + k.UID,
 			Weight:   rapid.SampledFrom([]int{0, 1, 1, 1, 3}).Draw(t, "weight"),
 			Ready:    rapid.Bool().Draw(t, "ready"),
@@ -47,15 +47,15 @@ func drawCheck(t *rapid.T) Check {
 }
 
 // drawConfig generates a Config from a small set of names, so that two generated Configs overlap.
-func drawProgram(t *rapid.T) *Program {
-	p := &Program{Tenants: map[TenantID]*Snapshot{}}
+func drawConfig(t *rapid.T) *Config {
+	p := &Config{Tenants: map[TenantID]*Snapshot{}}
 	sockets := map[Socket]bool{}
 	for i := range rapid.IntRange(0, 3).Draw(t, "tenants") {
 		id := TenantID(fmt.Sprintf("tenant-%d", i))
 		s := &Snapshot{Pools: map[PoolID]*Pool{}, Groups: map[GroupID]*Group{}}
 		for g := range rapid.IntRange(0, 2).Draw(t, "groups") {
 			gid := GroupID(fmt.Sprintf("group-%d", g))
-			s.Groups[gid] = &Group{ID: gid, Members: drawMembers(t, 5)}
+			s.Groups[gid] = &Group{ID: gid, Targets: drawTargets(t, 5)}
 		}
 		for n := range rapid.IntRange(0, 4).Draw(t, "frontends") {
 			f := &Frontend{
@@ -69,7 +69,7 @@ func drawProgram(t *rapid.T) *Program {
 					nil, nil, {netip.MustParsePrefix("10.0.0.0/8")}, {netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("192.0.2.0/24")},
 				}).Draw(t, "sources"),
 				ProxyProtocol: rapid.SampledFrom([]int{0, 0, 1, 2}).Draw(t, "proxy protocol"),
-				Assign:        rapid.Bool().Draw(t, "assign"),
+				AssignAddress: rapid.Bool().Draw(t, "assign"),
 			}
 			if sockets[f.ID.Socket()] {
 				continue
@@ -78,7 +78,7 @@ func drawProgram(t *rapid.T) *Program {
 			s.Frontends = append(s.Frontends, f)
 			s.Pools[f.Pool] = &Pool{
 				ID: f.Pool, Group: "group-0", Port: uint16(rapid.IntRange(1, 2).Draw(t, "target")), Check: drawCheck(t),
-				Zone: rapid.SampledFrom([]string{"", "a"}).Draw(t, "pool zone"), KeepClient: rapid.Bool().Draw(t, "preserve source IP"),
+				Zone: rapid.SampledFrom([]string{"", "a"}).Draw(t, "pool zone"), PreserveSourceIP: rapid.Bool().Draw(t, "preserve source IP"),
 			}
 			p.Listeners = append(p.Listeners, Listener{f.ID.Socket(), []FrontendID{f.ID}})
 		}
@@ -93,9 +93,9 @@ func drawProgram(t *rapid.T) *Program {
 			p.Health = Health{}
 		}
 		if p.Health[c] == nil {
-			p.Health[c] = Verdicts{}
+			p.Health[c] = HealthStatuses{}
 		}
-		p.Health[c][drawAddr(t, "probe")] = rapid.SampledFrom([]Verdict{Healthy, Unhealthy}).Draw(t, "status")
+		p.Health[c][drawAddr(t, "probe")] = rapid.SampledFrom([]HealthStatus{Healthy, Unhealthy}).Draw(t, "status")
 	}
 	return p
 }

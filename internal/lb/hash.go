@@ -44,13 +44,13 @@ func FlowHash(c netip.AddrPort) uint64 {
 func ClientHash(a netip.Addr) uint64 { return hashAddr(fnvOffset, a) }
 
 // Sum hashes the client's address and, unless h is HashClientIP, its port.
-func (h Hash) Of(client netip.AddrPort) uint64 {
+func (h Hash) Sum(client netip.AddrPort) uint64 {
 	if h == HashClientIP {
 		return ClientHash(client.Addr())
 	}
 	return FlowHash(client)
 }
 
-func (k MemberKey) hash(seed uint64) uint64 {
+func (k TargetKey) hash(seed uint64) uint64 {
 	return hashAddr(mix(hashString(seed, k.UID)), k.Address)
 }

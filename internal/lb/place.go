@@ -10,9 +10,9 @@ type Placement string
 
 const (
 	// PlacementActiveActive serves an address from all proxies.
-	PlacementEvery Placement = "ActiveActive"
+	PlacementActiveActive Placement = "ActiveActive"
 	// PlacementActiveStandby serves an address from one proxy and fails over to another.
-	PlacementOne Placement = "ActiveStandby"
+	PlacementActiveStandby Placement = "ActiveStandby"
 )
 
 // ProxyRef identifies a candidate proxy for Place.
@@ -33,13 +33,13 @@ func Place(address netip.Addr, p Placement, proxies []ProxyRef) []string {
 	}
 	slices.Sort(names)
 	names = slices.Compact(names)
-	if p != PlacementOne || len(names) == 0 {
+	if p != PlacementActiveStandby || len(names) == 0 {
 		return names
 	}
-	best, most := names[0], uint64(0)
+	best, maxHash := names[0], uint64(0)
 	for _, n := range names {
-		if h := hashAddr(mix(hashString(fnvOffset, n)), address); h > most {
-			best, most = n, h
+		if h := hashAddr(mix(hashString(fnvOffset, n)), address); h > maxHash {
+			best, maxHash = n, h
 		}
 	}
 	return []string{best}

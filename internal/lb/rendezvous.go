@@ -12,14 +12,14 @@ import (
 //
 // Rendezvous hashing takes time proportional to size times the number of targets: about 4 ms for
 // 65,537 slots and 50 targets, or ten times as long if their weights differ.
-func (h Hash) NewTable(members []Member, size int) *Table {
+func (h Hash) NewTable(targets []Target, size int) *Table {
 	if h != HashClientIP {
-		return NewTable(members, size)
+		return NewTable(targets, size)
 	}
-	t := &Table{members: len(members)}
-	order := seats(members)
-	r := newRanking(members, order)
-	taken := make([]bool, len(members))
+	t := &Table{targets: len(targets)}
+	order := newPermutations(targets)
+	r := newRanking(targets, order)
+	taken := make([]bool, len(targets))
 	if len(order) > 0 && size > 0 {
 		t.slots = make([]int32, size)
 		t.ranking = r
@@ -30,7 +30,7 @@ func (h Hash) NewTable(members []Member, size int) *Table {
 	}
 	for _, s := range order {
 		if !taken[s.index] {
-			t.rest = append(t.rest, s.index)
+			t.unslotted = append(t.unslotted, s.index)
 		}
 	}
 	return t
@@ -48,68 +48,68 @@ type ranked struct {
 	seed   uint64
 }
 
-func newRanking(members []Member, order []seat) *ranking {
+func newRanking(targets []Target, order []permutation) *ranking {
 	r := &ranking{}
-	at := map[uint64]int{}
+	indexByWeight := map[uint64]int{}
 	for _, s := range order {
-		i, ok := at[s.weight]
+		i, ok := indexByWeight[s.weight]
 		if !ok {
 			i = len(r.byWeight)
-			at[s.weight] = i
+			indexByWeight[s.weight] = i
 			r.byWeight = append(r.byWeight, nil)
 		}
-		k := members[s.index].Key()
+		k := targets[s.index].Key()
 		r.byWeight[i] = append(r.byWeight[i], ranked{s.index, s.weight, k.hash(fnvOffset)})
 	}
 	return r
 }
 
 // score returns the target's rendezvous hash for a slot.
-func (m ranked) draw(slot uint64) uint64 { return mix(m.seed + slot*0x9e3779b97f4a7c15) }
+func (m ranked) score(slot uint64) uint64 { return mix(m.seed + slot*0x9e3779b97f4a7c15) }
 
 // best returns the index of the highest-ranked target for a slot.
 func (r *ranking) best(slot int) int32 {
 	var first ranked
-	var least uint64
+	var minCost uint64
 	for i, ms := range r.byWeight {
-		b, most := ms[0], ms[0].draw(uint64(slot))
+		b, maxScore := ms[0], ms[0].score(uint64(slot))
 		for _, m := range ms[1:] {
-			if d := m.draw(uint64(slot)); d > most {
-				b, most = m, d
+			if d := m.score(uint64(slot)); d > maxScore {
+				b, maxScore = m, d
 			}
 		}
 		if len(r.byWeight) == 1 {
 			return b.index
 		}
-		if c := cost(most); i == 0 || compareShares(c, b.weight, least, first.weight) < 0 {
-			first, least = b, c
+		if c := cost(maxScore); i == 0 || compareShares(c, b.weight, minCost, first.weight) < 0 {
+			first, minCost = b, c
 		}
 	}
 	return first.index
 }
 
 // rank returns the indices of all targets in their failover order for a slot.
-func (r *ranking) all(slot int) []int32 {
-	type lot struct {
+func (r *ranking) rank(slot int) []int32 {
+	type candidate struct {
 		ranked
-		cost uint64
-		draw uint64
+		cost  uint64
+		score uint64
 	}
-	var lots []lot
+	var candidates []candidate
 	for _, ms := range r.byWeight {
 		for _, m := range ms {
-			d := m.draw(uint64(slot))
-			lots = append(lots, lot{m, cost(d), d})
+			d := m.score(uint64(slot))
+			candidates = append(candidates, candidate{m, cost(d), d})
 		}
 	}
-	slices.SortStableFunc(lots, func(a, b lot) int {
+	slices.SortStableFunc(candidates, func(a, b candidate) int {
 		if a.weight == b.weight {
-			return cmp.Compare(b.draw, a.draw)
+			return cmp.Compare(b.score, a.score)
 		}
 		return compareShares(a.cost, a.weight, b.cost, b.weight)
 	})
-	out := make([]int32, len(lots))
-	for i, l := range lots {
+	out := make([]int32, len(candidates))
+	for i, l := range candidates {
 		out[i] = l.index
 	}
 	return out

@@ -29,9 +29,9 @@ type Table struct {
 	// slots holds indices into the targets passed to NewTable.
 	slots []int32
 	// unslotted holds the usable targets that got no slot because the table is too small.
-	rest []int32
+	unslotted []int32
 	// targets is the number of targets passed to NewTable.
-	members int
+	targets int
 	// ranking is set only for HashClientIP tables.
 	ranking *ranking
 }
@@ -42,27 +42,27 @@ type Table struct {
 // Adding or removing a target moves its own slots and at most 4% of the others with 100 slots per
 // target, or 2% with 1,000. Prime sizes work best. Build time is proportional to size: about 2 ms
 // for 65,537 slots.
-func NewTable(members []Member, size int) *Table {
-	t := &Table{members: len(members)}
-	order := seats(members)
+func NewTable(targets []Target, size int) *Table {
+	t := &Table{targets: len(targets)}
+	order := newPermutations(targets)
 	if len(order) == 0 || size <= 0 {
 		for _, s := range order {
-			t.rest = append(t.rest, s.index)
+			t.unslotted = append(t.unslotted, s.index)
 		}
 		return t
 	}
-	heaviest := slices.MaxFunc(order, func(a, b seat) int { return cmp.Compare(a.weight, b.weight) }).weight
+	maxWeight := slices.MaxFunc(order, func(a, b permutation) int { return cmp.Compare(a.weight, b.weight) }).weight
 	for i := range order {
-		order[i].seed(members, uint64(size), heaviest)
+		order[i].seed(targets, uint64(size), maxWeight)
 	}
 	t.slots = make([]int32, size)
 	for i := range t.slots {
 		t.slots[i] = -1
 	}
-	fill(t.slots, order, heaviest)
+	fill(t.slots, order, maxWeight)
 	for i := range order {
 		if order[i].taken == 0 {
-			t.rest = append(t.rest, order[i].index)
+			t.unslotted = append(t.unslotted, order[i].index)
 		}
 	}
 	return t
@@ -70,41 +70,41 @@ func NewTable(members []Member, size int) *Table {
 
 // permutation is the order in which one target claims slots, and its progress while a table is
 // built.
-type seat struct {
-	index      int32
-	taken      int
-	weight     uint64
-	at, stride uint64
+type permutation struct {
+	index          int32
+	taken          int
+	weight         uint64
+	offset, stride uint64
 	// credit is the accumulated weight that the target has not yet spent on slots. Initial credits
 	// differ, so that low-weight targets do not all claim a slot in the same round.
-	due uint64
+	credit uint64
 }
 
 // newPermutations returns an entry for each target that can get slots, sorted by key so that the
 // input order does not matter.
-func seats(members []Member) []seat {
-	weigh := slices.ContainsFunc(members, func(m Member) bool { return m.Weight > 0 })
-	out := make([]seat, 0, len(members))
-	for i := range members {
-		switch w := members[i].Weight; {
+func newPermutations(targets []Target) []permutation {
+	hasWeights := slices.ContainsFunc(targets, func(m Target) bool { return m.Weight > 0 })
+	out := make([]permutation, 0, len(targets))
+	for i := range targets {
+		switch w := targets[i].Weight; {
 		case w > 0:
-			out = append(out, seat{index: int32(i), weight: uint64(w)})
-		case !weigh:
-			out = append(out, seat{index: int32(i), weight: 1})
+			out = append(out, permutation{index: int32(i), weight: uint64(w)})
+		case !hasWeights:
+			out = append(out, permutation{index: int32(i), weight: 1})
 		}
 	}
-	slices.SortStableFunc(out, func(a, b seat) int {
-		return cmp.Or(members[a.index].Key().Compare(members[b.index].Key()), cmp.Compare(a.weight, b.weight))
+	slices.SortStableFunc(out, func(a, b permutation) int {
+		return cmp.Or(targets[a.index].Key().Compare(targets[b.index].Key()), cmp.Compare(a.weight, b.weight))
 	})
 	return out
 }
 
 // seed initializes the slot sequence: offset, offset+stride, offset+2*stride and so on, modulo
 // size.
-func (s *seat) seed(members []Member, size, heaviest uint64) {
-	k := members[s.index].Key()
-	s.due = k.hash(fnvPrime) % heaviest
-	s.at = k.hash(fnvOffset) % size
+func (s *permutation) seed(targets []Target, size, maxWeight uint64) {
+	k := targets[s.index].Key()
+	s.credit = k.hash(fnvPrime) % maxWeight
+	s.offset = k.hash(fnvOffset) % size
 	if size == 1 {
 		s.stride = 1
 		return
@@ -126,19 +126,19 @@ func gcd(a, b uint64) uint64 {
 
 // fill assigns slots in rounds. In each round, a target gains its weight in credit. Once it has
 // maxWeight credit, it spends that on the next free slot of its permutation.
-func fill(slots []int32, order []seat, heaviest uint64) {
+func fill(slots []int32, order []permutation, maxWeight uint64) {
 	size := uint64(len(slots))
 	for free := len(slots); ; {
 		for i := range order {
 			s := &order[i]
-			if s.due += s.weight; s.due < heaviest {
+			if s.credit += s.weight; s.credit < maxWeight {
 				continue
 			}
-			s.due -= heaviest
-			for slots[s.at] >= 0 {
-				s.at = (s.at + s.stride) % size
+			s.credit -= maxWeight
+			for slots[s.offset] >= 0 {
+				s.offset = (s.offset + s.stride) % size
 			}
-			slots[s.at] = s.index
+			slots[s.offset] = s.index
 			s.taken++
 			if free--; free == 0 {
 				return
@@ -151,8 +151,8 @@ func fill(slots []int32, order []seat, heaviest uint64) {
 // if there is none.
 func (t *Table) Lookup(hash uint64) int {
 	if len(t.slots) == 0 {
-		if len(t.rest) > 0 {
-			return int(t.rest[0])
+		if len(t.unslotted) > 0 {
+			return int(t.unslotted[0])
 		}
 		return -1
 	}
@@ -166,7 +166,7 @@ func (t *Table) Lookup(hash uint64) int {
 func (t *Table) Order(hash uint64) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		if len(t.slots) == 0 {
-			t.yieldRest(yield)
+			t.yieldUnslotted(yield)
 			return
 		}
 		start := int(hash % uint64(len(t.slots)))
@@ -178,7 +178,7 @@ func (t *Table) Order(hash uint64) iter.Seq[int] {
 		if !yield(int(first)) {
 			return
 		}
-		seen := make([]bool, t.members)
+		seen := make([]bool, t.targets)
 		seen[first] = true
 		for _, half := range [2][]int32{t.slots[start+1:], t.slots[:start]} {
 			for _, m := range half {
@@ -191,7 +191,7 @@ func (t *Table) Order(hash uint64) iter.Seq[int] {
 				}
 			}
 		}
-		t.yieldRest(yield)
+		t.yieldUnslotted(yield)
 	}
 }
 
@@ -199,15 +199,15 @@ func (t *Table) yieldRanked(slot int, yield func(int) bool) {
 	if !yield(int(t.slots[slot])) {
 		return
 	}
-	for _, m := range t.ranking.all(slot)[1:] {
+	for _, m := range t.ranking.rank(slot)[1:] {
 		if !yield(int(m)) {
 			return
 		}
 	}
 }
 
-func (t *Table) yieldRest(yield func(int) bool) {
-	for _, m := range t.rest {
+func (t *Table) yieldUnslotted(yield func(int) bool) {
+	for _, m := range t.unslotted {
 		if !yield(int(m)) {
 			return
 		}

@@ -12,26 +12,26 @@ import (
 )
 
 // tableTargets returns n targets, where target i has weight(i).
-func tableMembers(n int, weight func(i int) int) []Member {
-	out := make([]Member, n)
+func tableTargets(n int, weight func(i int) int) []Target {
+	out := make([]Target, n)
 	for i := range out {
-		out[i] = Member{UID: fmt.Sprintf("uid-%d", i), Address: netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)}), Weight: weight(i)}
+		out[i] = Target{UID: fmt.Sprintf("uid-%d", i), Address: netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)}), Weight: weight(i)}
 	}
 	return out
 }
 
-func alike(int) int { return 1 }
+func equalWeight(int) int { return 1 }
 
 // keys returns the target key of each slot.
-func keys(t *Table, members []Member) []MemberKey {
-	out := make([]MemberKey, t.Size())
+func keys(t *Table, targets []Target) []TargetKey {
+	out := make([]TargetKey, t.Size())
 	for i := range out {
-		out[i] = members[t.Slot(i)].Key()
+		out[i] = targets[t.Slot(i)].Key()
 	}
 	return out
 }
 
-func moved(a, b []MemberKey) int {
+func moved(a, b []TargetKey) int {
 	n := 0
 	for i := range a {
 		if a[i] != b[i] {
@@ -41,19 +41,19 @@ func moved(a, b []MemberKey) int {
 	return n
 }
 
-func TestPermutedMembersGiveTheSameTable(t *testing.T) {
+func TestTableIgnoresTargetOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		members := drawMembers(t, 12)
+		targets := drawTargets(t, 12)
 		size := rapid.IntRange(1, 300).Draw(t, "size")
-		shuffled := rapid.Permutation(members).Draw(t, "shuffled")
-		a, b := NewTable(members, size), NewTable(shuffled, size)
-		if !slices.Equal(keys(a, members), keys(b, shuffled)) {
+		shuffled := rapid.Permutation(targets).Draw(t, "shuffled")
+		a, b := NewTable(targets, size), NewTable(shuffled, size)
+		if !slices.Equal(keys(a, targets), keys(b, shuffled)) {
 			t.Fatal("shuffling the targets changed the table")
 		}
 		h := rapid.Uint64().Draw(t, "hash")
-		var x, y []MemberKey
+		var x, y []TargetKey
 		for i := range a.Order(h) {
-			x = append(x, members[i].Key())
+			x = append(x, targets[i].Key())
 		}
 		for i := range b.Order(h) {
 			y = append(y, shuffled[i].Key())
@@ -64,23 +64,23 @@ func TestPermutedMembersGiveTheSameTable(t *testing.T) {
 	})
 }
 
-func TestOrderYieldsEachMemberOnceAndTheLookedUpFirst(t *testing.T) {
+func TestOrderYieldsEachTargetOnceStartingWithLookup(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		members := drawMembers(t, 12)
-		table := NewTable(members, rapid.IntRange(0, 40).Draw(t, "size"))
+		targets := drawTargets(t, 12)
+		table := NewTable(targets, rapid.IntRange(0, 40).Draw(t, "size"))
 		h := rapid.Uint64().Draw(t, "hash")
 		var got []int
 		for i := range table.Order(h) {
 			got = append(got, i)
 		}
 		first := table.Lookup(h)
-		if (first < 0) != (len(members) == 0) || (len(got) > 0 && got[0] != first) {
-			t.Fatalf("Lookup() = %d is inconsistent with Order() = %v for %d targets", first, got, len(members))
+		if (first < 0) != (len(targets) == 0) || (len(got) > 0 && got[0] != first) {
+			t.Fatalf("Lookup() = %d is inconsistent with Order() = %v for %d targets", first, got, len(targets))
 		}
-		weigh := slices.ContainsFunc(members, func(m Member) bool { return m.Weight > 0 })
+		hasWeights := slices.ContainsFunc(targets, func(m Target) bool { return m.Weight > 0 })
 		var want []int
-		for i, m := range members {
-			if m.Weight > 0 || !weigh {
+		for i, m := range targets {
+			if m.Weight > 0 || !hasWeights {
 				want = append(want, i)
 			}
 		}
@@ -92,7 +92,7 @@ func TestOrderYieldsEachMemberOnceAndTheLookedUpFirst(t *testing.T) {
 }
 
 func TestOrderStops(t *testing.T) {
-	table := NewTable(tableMembers(10, alike), 101)
+	table := NewTable(tableTargets(10, equalWeight), 101)
 	for stopAfter := 1; stopAfter <= 10; stopAfter++ {
 		n := 0
 		for range table.Order(7) {
@@ -108,28 +108,28 @@ func TestOrderStops(t *testing.T) {
 
 // Removing a target may move its own slots and at most 4% of all slots with 100 slots per target,
 // or 2% with 1,000. Callers rely on this bound.
-func TestAMembersChangeMovesFewSlots(t *testing.T) {
+func TestTargetRemovalMovesFewSlots(t *testing.T) {
 	for name, weight := range map[string]func(int) int{
-		"equal":            alike,
+		"equal":            equalWeight,
 		"weighted":         func(i int) int { return 1 + i%4 },
 		"one large weight": func(i int) int { return 1 + 99*max(0, 1-i) },
 	} {
 		for _, n := range []int{2, 3, 5, 10, 50, 100} {
 			for _, a := range []int{100, 1000} {
 				size := n * a
-				members := tableMembers(n, weight)
-				before := keys(NewTable(members, size), members)
+				targets := tableTargets(n, weight)
+				before := keys(NewTable(targets, size), targets)
 				worst := 0.0
-				for leaves := 0; leaves < n; leaves += 1 + n/10 {
+				for removed := 0; removed < n; removed += 1 + n/10 {
 					own := 0
 					for _, k := range before {
-						if k == members[leaves].Key() {
+						if k == targets[removed].Key() {
 							own++
 						}
 					}
-					left := slices.Delete(slices.Clone(members), leaves, leaves+1)
-					besides := moved(before, keys(NewTable(left, size), left)) - own
-					worst = max(worst, float64(besides)/float64(size))
+					left := slices.Delete(slices.Clone(targets), removed, removed+1)
+					extra := moved(before, keys(NewTable(left, size), left)) - own
+					worst = max(worst, float64(extra)/float64(size))
 				}
 				t.Logf("%s: %d targets, %d slots: %.1f%% extra slots moved", name, n, size, worst*100)
 				if worst > map[int]float64{100: 0.04, 1000: 0.02}[a] {
@@ -140,10 +140,10 @@ func TestAMembersChangeMovesFewSlots(t *testing.T) {
 	}
 }
 
-func TestADrainedMembersFlowsSpreadOverAllOthers(t *testing.T) {
-	members := tableMembers(5, alike)
-	table := NewTable(members, 5003)
-	second := make([]int, len(members))
+func TestRetriesSpreadOverRemainingTargets(t *testing.T) {
+	targets := tableTargets(5, equalWeight)
+	table := NewTable(targets, 5003)
+	second := make([]int, len(targets))
 	n := 0
 	for h := range uint64(5003) {
 		if table.Lookup(h) != 0 {
@@ -168,9 +168,9 @@ func TestADrainedMembersFlowsSpreadOverAllOthers(t *testing.T) {
 func TestWeightsAreRespected(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		weights := rapid.SliceOfN(rapid.IntRange(0, 256), 1, 20).Draw(t, "weights")
-		members := tableMembers(len(weights), func(i int) int { return weights[i] })
+		targets := tableTargets(len(weights), func(i int) int { return weights[i] })
 		size := rapid.IntRange(2000, 5000).Draw(t, "size")
-		table := NewTable(members, size)
+		table := NewTable(targets, size)
 		total, slots := 0, make([]int, len(weights))
 		for _, w := range weights {
 			total += w
@@ -192,8 +192,8 @@ func TestWeightsAreRespected(t *testing.T) {
 }
 
 func TestHashesSpreadFlows(t *testing.T) {
-	members := tableMembers(3, alike)
-	table := NewTable(members, 1021)
+	targets := tableTargets(3, equalWeight)
+	table := NewTable(targets, 1021)
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for name, hash := range map[string]func(i int) uint64{
 		"ports of one client": func(i int) uint64 {
@@ -223,33 +223,33 @@ func TestHashesSpreadFlows(t *testing.T) {
 }
 
 // Proxies of different versions must compute the same hashes, so these values must never change.
-func TestHashesAreTheSameEverywhere(t *testing.T) {
+func TestHashesAreStable(t *testing.T) {
 	c := netip.MustParseAddrPort("192.0.2.1:4711")
 	mapped := netip.AddrPortFrom(netip.MustParseAddr("::ffff:192.0.2.1"), 4711)
 	if FlowHash(c) != FlowHash(mapped) || ClientHash(c.Addr()) != ClientHash(mapped.Addr()) {
 		t.Error("an IPv4 address and its IPv4-mapped form hash differently")
 	}
-	if HashFlow.Of(c) != FlowHash(c) || HashClientIP.Of(c) != ClientHash(c.Addr()) {
+	if HashFlow.Sum(c) != FlowHash(c) || HashClientIP.Sum(c) != ClientHash(c.Addr()) {
 		t.Error("Hash.Sum disagrees with FlowHash or ClientHash")
 	}
 	if got := [2]uint64{FlowHash(c), ClientHash(c.Addr())}; got != [2]uint64{0xdd818248ddd91609, 0xc66a7454996821d9} {
 		t.Errorf("hash values changed: got %#x", got)
 	}
-	table := NewTable(tableMembers(3, alike), 16)
+	table := NewTable(tableTargets(3, equalWeight), 16)
 	if got := fmt.Sprint(table.slots); got != "[0 2 2 1 0 0 1 0 2 1 1 0 2 1 2 0]" {
 		t.Error(got)
 	}
 }
 
 func BenchmarkNewTable(b *testing.B) {
-	members := tableMembers(100, alike)
+	targets := tableTargets(100, equalWeight)
 	for b.Loop() {
-		NewTable(members, 65537)
+		NewTable(targets, 65537)
 	}
 }
 
 func BenchmarkOrderTwo(b *testing.B) {
-	table := NewTable(tableMembers(100, alike), 16381)
+	table := NewTable(tableTargets(100, equalWeight), 16381)
 	b.ReportAllocs()
 	for h := uint64(0); b.Loop(); h++ {
 		n := 0

@@ -36,7 +36,7 @@ import (
 )
 
 // ControllerNames returns the names of all controllers.
-func All() []string {
+func ControllerNames() []string {
 	return append([]string{tenant.Name, class.Name, addresspool.Name, loadbalancer.Name, targetgroup.Name}, capicontroller.Names()...)
 }
 
@@ -60,15 +60,15 @@ type Options struct {
 	Watcher client.WithWatch
 	// WriteFence blocks writes after a loss of leadership or a hub restore. If it is nil, all writes
 	// are allowed.
-	Guard   *leader.Guard
-	Metrics prometheus.Registerer
+	WriteFence *leader.WriteFence
+	Metrics    prometheus.Registerer
 }
 
 // Setup adds the controllers to a manager.
 func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 	for _, name := range o.Controllers {
-		if !slices.Contains(All(), name) {
-			return fmt.Errorf("unknown controller %q; valid controllers are %s", name, strings.Join(All(), ", "))
+		if !slices.Contains(ControllerNames(), name) {
+			return fmt.Errorf("unknown controller %q; valid controllers are %s", name, strings.Join(ControllerNames(), ", "))
 		}
 	}
 	if err := mgr.GetFieldIndexer().IndexField(ctx, &v1alpha1.Tenant{}, kube.TenantByNamespace, func(obj client.Object) []string {
@@ -86,12 +86,12 @@ func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 		Manager: mgr, Logger: o.Logger, Client: mgr.GetClient(), Watcher: o.Watcher,
 		Component: "fairlead-manager", SyncTimeout: 10 * time.Minute, Poll: o.Intervals.Poll,
 	}
-	if o.Guard != nil {
-		m.Client = leader.Client(m.Client, o.Guard.Check)
+	if o.WriteFence != nil {
+		m.Client = leader.Client(m.Client, o.WriteFence.Check)
 	}
 	s := newState(m, o)
-	m.WaitReady = s.complete
-	if err := errors.Join(mgr.Add(s.runner), s.remember(ctx)); err != nil {
+	m.WaitReady = s.waitForSync
+	if err := errors.Join(mgr.Add(s.runner), s.addEventHandlers(ctx)); err != nil {
 		return err
 	}
 	o.Metrics.MustRegister(addresspool.NewCollector(s.pools), tenant.NewCollector(s.tenants))
@@ -106,7 +106,7 @@ func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 			}
 		}
 	}
-	return capicontroller.Setup(m, capicontroller.Options{Controllers: o.Controllers, Metrics: o.Metrics, Versions: s.versions, Fleet: s.fleet, Backends: backends})
+	return capicontroller.Setup(m, capicontroller.Options{Controllers: o.Controllers, Metrics: o.Metrics, Versions: s.versions, ProxyTracker: s.tracker, Backends: backends})
 }
 
 // backends registers one backend for each translate.BackendType.
@@ -114,12 +114,12 @@ func (s *state) backends() backend.Registry {
 	m := s.mgr
 	return backend.Registry{
 		proxy.New(proxy.Options{
-			Logger: s.logger(loadbalancer.Name), Client: m.Client, Keeper: s.keeper, Fleet: s.fleet, Versions: s.versions, Metrics: proxy.NewMetrics(s.Metrics),
+			Logger: s.logger(loadbalancer.Name), Client: m.Client, Allocator: s.allocator, Tracker: s.tracker, Versions: s.versions, Metrics: proxy.NewMetrics(s.Metrics),
 			Queue: s.loadBalancers, Addresses: s.addresses.Queue, QuotaUsed: s.services.Count, ProxiesFor: s.groups.Proxies, Now: time.Now,
 		}),
 		provider.New(provider.Options{
-			Logger: s.Logger.With("part", "provider"), Client: m.Client, Cache: m.GetCache(), Reader: m.GetAPIReader(), Kinds: m.GetRESTMapper(),
-			Follow: m.StartInformer, Now: time.Now,
+			Logger: s.Logger.With("part", "provider"), Client: m.Client, Cache: m.GetCache(), Reader: m.GetAPIReader(), RESTMapper: m.GetRESTMapper(),
+			StartInformer: m.StartInformer, Now: time.Now,
 		}),
 		s.services,
 		external.Backend{},
@@ -139,7 +139,7 @@ func (s *state) controllers(backends backend.Registry) map[string][]controller {
 		targetgroup.Name: {s.groups},
 		tenant.Name: {
 			s.tenants,
-			epoch.New(epoch.Options{Logger: s.logger("epoch"), Client: m.Client, Fleet: s.fleet, Events: setup.Recorder[*v1alpha1.Tenant](m, "Wait"), Now: time.Now}),
+			epoch.New(epoch.Options{Logger: s.logger("epoch"), Client: m.Client, Tracker: s.tracker, Events: setup.Recorder[*v1alpha1.Tenant](m, "Wait"), Now: time.Now}),
 		},
 		loadbalancer.Name: {
 			loadbalancer.New(loadbalancer.Options{
@@ -147,11 +147,11 @@ func (s *state) controllers(backends backend.Registry) map[string][]controller {
 				Metrics: loadbalancer.NewMetrics(s.Metrics), Events: setup.Recorder[*clusterv1.LoadBalancer](m, "Reconcile"), Now: time.Now,
 			}),
 			s.addresses,
-			adoption.New(adoption.Options{Logger: s.logger("adoption"), Client: m.Client, Keeper: s.keeper, Fleet: s.fleet, Events: fencing}),
-			leaserefresh.New(leaserefresh.Options{Logger: s.logger("leaserefresh"), Client: m.Client, Fleet: s.fleet}),
+			adoption.New(adoption.Options{Logger: s.logger("adoption"), Client: m.Client, Allocator: s.allocator, Tracker: s.tracker, Events: fencing}),
+			leaserefresh.New(leaserefresh.Options{Logger: s.logger("leaserefresh"), Client: m.Client, Tracker: s.tracker}),
 			proxyfencing.New(proxyfencing.Options{
-				Logger: s.logger("proxyfencing"), Client: m.Client, Reader: m.GetAPIReader(), Kinds: m.GetRESTMapper(), Fleet: s.fleet,
-				PoolsServedBy: s.keeper.PoolsServedBy, Events: fencing,
+				Logger: s.logger("proxyfencing"), Client: m.Client, Reader: m.GetAPIReader(), RESTMapper: m.GetRESTMapper(), Tracker: s.tracker,
+				PoolsServedBy: s.allocator.PoolsServedBy, Events: fencing,
 			}),
 		},
 	}

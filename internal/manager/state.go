@@ -30,13 +30,13 @@ import (
 // state is the in-memory state that the controllers share. Standby replicas maintain it too.
 type state struct {
 	Options
-	mgr      *setup.Manager
-	versions *kube.Versions
-	fleet    *proxytracker.Fleet
-	runner   *proxytracker.Runner
-	keeper   *allocator.Keeper
-	services *service.Services
-	synced   []func() bool
+	mgr       *setup.Manager
+	versions  *kube.Versions
+	tracker   *proxytracker.Tracker
+	runner    *proxytracker.Runner
+	allocator *allocator.Allocator
+	services  *service.Backend
+	synced    []func() bool
 
 	// These controllers are notified when the state changes.
 	loadBalancers *kube.Queue
@@ -49,52 +49,52 @@ type state struct {
 func newState(m *setup.Manager, o Options) *state {
 	s := &state{Options: o, mgr: m, versions: kube.NewVersions(), loadBalancers: &kube.Queue{}}
 	enqueue := func(ref ipam.Ref) { s.loadBalancers.Add(ref.Namespace, ref.Name) }
-	s.fleet = proxytracker.New(proxytracker.Options{Logger: o.Logger.With("part", "proxytracker"), Now: time.Now, Lease: s.readLease, LeaseTimeout: o.Intervals.ProxyLease, WentBack: s.wentBack})
-	s.runner = s.fleet.Runner(proxytracker.Source{Cache: m.GetCache(), Watcher: o.Watcher})
-	s.keeper = allocator.New(allocator.Options{
+	s.tracker = proxytracker.New(proxytracker.Options{Logger: o.Logger.With("part", "proxytracker"), Now: time.Now, Lease: s.readLease, LeaseTimeout: o.Intervals.ProxyLease, OnRollback: s.recordRollback})
+	s.runner = s.tracker.Runner(proxytracker.Source{Cache: m.GetCache(), Watcher: o.Watcher})
+	s.allocator = allocator.New(allocator.Options{
 		Logger: o.Logger.With("part", "allocator"), Client: m.Client, Reader: m.GetAPIReader(),
-		Settled: s.settled, Trouble: s.fleet.Trouble, PoolsOf: s.poolsOf, Wake: enqueue, Changed: s.sumsChanged,
+		Applied: s.addressesApplied, OutOfSync: s.tracker.OutOfSync, PoolsOf: s.poolsOf, Enqueue: enqueue, UsageChanged: s.usageChanged,
 	})
 	s.addresses = address.New(address.Options{
 		Logger: s.logger("address"), Client: m.Client, Reader: m.GetAPIReader(),
-		Keeper: s.keeper, Fleet: s.fleet, Wake: enqueue, Events: setup.Recorder[*v1alpha1.Address](m, "Retain"), Now: time.Now,
+		Allocator: s.allocator, Tracker: s.tracker, Enqueue: enqueue, Events: setup.Recorder[*v1alpha1.Address](m, "Retain"), Now: time.Now,
 	})
 	s.services = service.New(service.Options{
 		Logger: o.Logger.With("part", "service"), Client: m.Client, Reader: m.GetAPIReader(), Now: time.Now,
-		Granted: func(namespace string) int { return s.keeper.UsageOf(namespace).LoadBalancers },
-		Wake:    enqueue,
-		WakeWaiters: func(namespace string) {
-			for _, r := range s.keeper.Waiting(namespace) {
+		QuotaUsed: func(namespace string) int { return s.allocator.UsageOf(namespace).LoadBalancers },
+		Enqueue:   enqueue,
+		QuotaFreed: func(namespace string) {
+			for _, r := range s.allocator.Waiting(namespace) {
 				enqueue(r)
 			}
 			s.tenants.NamespaceChanged(context.Background(), namespace)
 		},
 	})
-	s.pools = &addresspool.Reconciler{Client: m.Client, Keeper: s.keeper, Fleet: s.fleet, Queue: &kube.Queue{}, Events: setup.Recorder[*v1alpha1.AddressPool](m, "Release")}
-	s.tenants = tenant.New(tenant.Options{Logger: s.logger(tenant.Name), Client: m.Client, Reader: m.GetAPIReader(), Keeper: s.keeper, Services: s.services.Count, Now: time.Now})
-	s.groups = &targetgroup.Reconciler{Client: m.Client, Fleet: s.fleet, Versions: s.versions, Queue: &kube.Queue{}, Now: time.Now}
-	s.fleet.Subscribe(s.pools.FleetChanged)
-	s.fleet.Subscribe(s.groups.FleetChanged)
+	s.pools = &addresspool.Reconciler{Client: m.Client, Allocator: s.allocator, Tracker: s.tracker, Queue: &kube.Queue{}, Events: setup.Recorder[*v1alpha1.AddressPool](m, "Release")}
+	s.tenants = tenant.New(tenant.Options{Logger: s.logger(tenant.Name), Client: m.Client, Reader: m.GetAPIReader(), Allocator: s.allocator, Services: s.services.Count, Now: time.Now})
+	s.groups = &targetgroup.Reconciler{Client: m.Client, Tracker: s.tracker, Versions: s.versions, Queue: &kube.Queue{}, Now: time.Now}
+	s.tracker.Subscribe(s.pools.ProxiesChanged)
+	s.tracker.Subscribe(s.groups.ProxiesChanged)
 	return s
 }
 
 func (s *state) logger(name string) *slog.Logger { return s.Logger.With("controller", name) }
 
 // addEventHandlers connects the informers to the in-memory state.
-func (s *state) remember(ctx context.Context) error {
+func (s *state) addEventHandlers(ctx context.Context) error {
 	observe := func(o client.Object) { s.versions.Of(o) }
 	for _, m := range []struct {
-		of client.Object
-		to toolscache.ResourceEventHandler
+		object  client.Object
+		handler toolscache.ResourceEventHandler
 	}{
 		{&v1alpha1.AddressPool{}, kube.Handler(s.pools.Observe, s.pools.Forget)},
 		{&v1alpha1.Address{}, kube.Handler(
 			func(a *v1alpha1.Address) {
-				s.keeper.Observe(a)
+				s.allocator.Observe(a)
 				s.addresses.Queue.Add("", a.Name)
 			},
 			func(a *v1alpha1.Address) {
-				s.keeper.Forget(a)
+				s.allocator.Forget(a)
 				s.addresses.Forget(a)
 			})},
 		{&clusterv1.LoadBalancer{}, kube.Handler(observe, s.versions.Forget)},
@@ -104,13 +104,13 @@ func (s *state) remember(ctx context.Context) error {
 		{&corev1.Service{}, kube.Handler(s.services.Observe, func(*corev1.Service) {})},
 		{&discoveryv1.EndpointSlice{}, kube.Handler(s.services.ObserveSlice, func(*discoveryv1.EndpointSlice) {})},
 	} {
-		informer, err := s.mgr.GetCache().GetInformer(ctx, m.of)
+		informer, err := s.mgr.GetCache().GetInformer(ctx, m.object)
 		if err != nil {
-			return fmt.Errorf("watching %T: %w", m.of, err)
+			return fmt.Errorf("watching %T: %w", m.object, err)
 		}
-		registration, err := informer.AddEventHandler(s.following(m.to))
+		registration, err := informer.AddEventHandler(s.withRollbackDetection(m.handler))
 		if err != nil {
-			return fmt.Errorf("watching %T: %w", m.of, err)
+			return fmt.Errorf("watching %T: %w", m.object, err)
 		}
 		s.synced = append(s.synced, registration.HasSynced)
 	}
@@ -119,8 +119,8 @@ func (s *state) remember(ctx context.Context) error {
 
 // withRollbackDetection passes each update to the write fence before h, so that the fence can
 // detect a decreasing resource version.
-func (s *state) following(h toolscache.ResourceEventHandler) toolscache.ResourceEventHandler {
-	if s.Guard == nil {
+func (s *state) withRollbackDetection(h toolscache.ResourceEventHandler) toolscache.ResourceEventHandler {
+	if s.WriteFence == nil {
 		return h
 	}
 	return toolscache.ResourceEventHandlerFuncs{
@@ -128,7 +128,7 @@ func (s *state) following(h toolscache.ResourceEventHandler) toolscache.Resource
 		UpdateFunc: func(before, o any) {
 			b, ok := before.(client.Object)
 			if n, ok2 := o.(client.Object); ok && ok2 && b.GetUID() == n.GetUID() {
-				s.Guard.Follows(b, n)
+				s.WriteFence.ObserveUpdate(b, n)
 			}
 			h.OnUpdate(before, o)
 		},
@@ -136,15 +136,15 @@ func (s *state) following(h toolscache.ResourceEventHandler) toolscache.Resource
 	}
 }
 
-func (s *state) wentBack(what, before, now string) {
-	if s.Guard != nil {
-		s.Guard.WentBack(what, before, now)
+func (s *state) recordRollback(resource, before, now string) {
+	if s.WriteFence != nil {
+		s.WriteFence.RecordRollback(resource, before, now)
 	}
 }
 
 // waitForSync blocks until the in-memory state has synced.
-func (s *state) complete(ctx context.Context) error {
-	for !s.done() {
+func (s *state) waitForSync(ctx context.Context) error {
+	for !s.hasSynced() {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("waiting for caches to sync: %w", ctx.Err())
@@ -154,7 +154,7 @@ func (s *state) complete(ctx context.Context) error {
 	return s.runner.WaitForSync(ctx)
 }
 
-func (s *state) done() bool {
+func (s *state) hasSynced() bool {
 	for _, synced := range s.synced {
 		if !synced() {
 			return false
@@ -170,9 +170,9 @@ func (s *state) readLease(ctx context.Context, name string) (*coordinationv1.Lea
 
 // addressesApplied reports whether every proxy in a pool has applied the Addresses up to the given
 // resource version. It ignores fenced and decommissioned proxies.
-func (s *state) settled(proxyPool string, addresses ack.Version) bool {
-	for _, p := range s.fleet.Pool(proxyPool) {
-		if !p.Out && (!p.Reported || p.Through[ack.Addresses] < addresses) {
+func (s *state) addressesApplied(proxyPool string, addresses ack.Version) bool {
+	for _, p := range s.tracker.Pool(proxyPool) {
+		if !p.OutOfService && (!p.Reported || p.Applied[ack.Addresses] < addresses) {
 			return false
 		}
 	}
@@ -194,7 +194,7 @@ func (s *state) poolsOf(proxyPool string) []string {
 	return out
 }
 
-func (s *state) sumsChanged(pools, namespaces []string) {
+func (s *state) usageChanged(pools, namespaces []string) {
 	for _, p := range pools {
 		s.pools.Changed(p)
 	}

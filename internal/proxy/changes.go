@@ -10,7 +10,7 @@ import (
 
 // servedObjectChanged reports whether a pending change affects a LoadBalancer that p serves. The
 // manager waits for the new generation to be acknowledged, even if the Config is the same.
-func (l *loop) touches(p *lb.Program) bool {
+func (l *loop) servedObjectChanged(p *lb.Config) bool {
 	for _, c := range l.changes {
 		if c.Resource != watch.LoadBalancers {
 			continue
@@ -27,16 +27,16 @@ func (l *loop) touches(p *lb.Program) bool {
 }
 
 // isStructural reports whether c contains anything other than health changes.
-func structural(c *lb.Changes) bool {
+func isStructural(c *lb.Changes) bool {
 	return len(c.Listeners)+len(c.Frontends)+len(c.Pools)+len(c.Groups) > 0
 }
 
 // removesOrModifies reports whether c removes or modifies any existing part of the Config.
-func removes(c *lb.Changes) bool {
+func removesOrModifies(c *lb.Changes) bool {
 	return slices.ContainsFunc(c.Listeners, func(x lb.ListenerChange) bool { return x.Old != nil }) ||
 		slices.ContainsFunc(c.Frontends, func(x lb.FrontendChange) bool { return x.Old != nil }) ||
 		slices.ContainsFunc(c.Pools, func(x lb.PoolChange) bool { return x.Old != nil }) ||
 		slices.ContainsFunc(c.Groups, func(x lb.GroupChange) bool {
-			return x.New == nil || slices.ContainsFunc(x.Members, func(m lb.MemberChange) bool { return m.Old != nil })
+			return x.New == nil || slices.ContainsFunc(x.Targets, func(m lb.TargetChange) bool { return m.Old != nil })
 		})
 }

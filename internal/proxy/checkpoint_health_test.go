@@ -20,18 +20,18 @@ func node1() v1alpha1.Target {
 }
 
 // restartWithNewChecker starts a new process whose checker has no results.
-func (w *world) anew(dir string) {
+func (w *fixture) restartWithNewChecker(dir string) {
 	w.checker = &fakeChecker{changed: make(chan struct{}, 1)}
 	w.restart(dir)
 }
 
 // expectHealth checks a target's status in the applied Config.
-func (w *world) found(address string, want lb.Verdict) {
+func (w *fixture) expectHealth(address string, want lb.HealthStatus) {
 	w.t.Helper()
 	w.dp.mu.Lock()
 	defer w.dp.mu.Unlock()
-	for _, of := range w.dp.program.Health {
-		if got, ok := of[netip.MustParseAddr(address)]; ok {
+	for _, entries := range w.dp.config.Health {
+		if got, ok := entries[netip.MustParseAddr(address)]; ok {
 			if got != want {
 				w.t.Errorf("%s is %v, want %v", address, got, want)
 			}
@@ -43,84 +43,84 @@ func (w *world) found(address string, want lb.Verdict) {
 	}
 }
 
-func TestANodeThatIsDownStaysSoOverARestart(t *testing.T) {
+func TestUnhealthyStatusSurvivesRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		w := newWorld(t, dir)
+		w := newFixture(t, dir)
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		tg := proxytest.TargetGroup("shop", node1())
 		w.list(l, a, proxytest.Class(), tg)
-		settle(time.Second)
-		w.checker.find(lb.Unhealthy)
-		settle(time.Second)
-		w.found("10.0.0.1", lb.Unhealthy)
+		advance(time.Second)
+		w.checker.setAll(lb.Unhealthy)
+		advance(time.Second)
+		w.expectHealth("10.0.0.1", lb.Unhealthy)
 		w.stop()
 
-		w.hub.leave()
-		w.anew(dir)
-		settle(time.Second)
-		w.serves("192.0.2.1:80/TCP")
-		w.found("10.0.0.1", lb.Unhealthy)
-		w.checker.find(lb.Healthy)
-		settle(time.Second)
-		w.found("10.0.0.1", lb.Healthy)
+		w.hub.disconnect()
+		w.restartWithNewChecker(dir)
+		advance(time.Second)
+		w.expectListeners("192.0.2.1:80/TCP")
+		w.expectHealth("10.0.0.1", lb.Unhealthy)
+		w.checker.setAll(lb.Healthy)
+		advance(time.Second)
+		w.expectHealth("10.0.0.1", lb.Healthy)
 		w.stop()
 
-		w.anew(dir)
+		w.restartWithNewChecker(dir)
 		defer func() { w.stop() }()
-		settle(time.Second)
-		w.found("10.0.0.1", 0) // Healthy results are not saved.
+		advance(time.Second)
+		w.expectHealth("10.0.0.1", 0) // Healthy results are not saved.
 	})
 }
 
-func TestWhatWasFoundLongAgoIsBelievedForAWhile(t *testing.T) {
+func TestSavedHealthExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		w := newWorld(t, dir)
+		w := newFixture(t, dir)
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		w.list(l, a, proxytest.Class(), proxytest.TargetGroup("shop", node1()))
-		settle(time.Second)
-		w.checker.find(lb.Unhealthy)
-		settle(time.Second)
+		advance(time.Second)
+		w.checker.setAll(lb.Unhealthy)
+		advance(time.Second)
 		w.stop()
-		w.hub.leave()
-		w.anew(dir)
+		w.hub.disconnect()
+		w.restartWithNewChecker(dir)
 		defer func() { w.stop() }()
-		settle(beliefFor + time.Second)
+		advance(inheritedHealthTTL + time.Second)
 		w.checker.changed <- struct{}{} // Trigger a reconcile.
-		settle(time.Second)
-		w.found("10.0.0.1", 0)
+		advance(time.Second)
+		w.expectHealth("10.0.0.1", 0)
 	})
 }
 
-func TestFindingsGoWithTheFileAndAreNoCondition(t *testing.T) {
+func TestHealthFileIsOptionalAndRemovedOnFence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		w := newWorld(t, dir)
+		w := newFixture(t, dir)
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		w.list(l, a, proxytest.Class(), proxytest.TargetGroup("shop", node1()))
-		settle(time.Second)
-		w.checker.find(lb.Unhealthy)
-		settle(time.Second)
+		advance(time.Second)
+		w.checker.setAll(lb.Unhealthy)
+		advance(time.Second)
 		w.stop()
 		if err := os.WriteFile(checkpoint.HealthPath(dir, "edge-1"), []byte("[{"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		w.hub.leave()
-		w.anew(dir)
+		w.hub.disconnect()
+		w.restartWithNewChecker(dir)
 		defer func() { w.stop() }()
-		settle(time.Second)
-		w.serves("192.0.2.1:80/TCP")
-		w.found("10.0.0.1", 0)
+		advance(time.Second)
+		w.expectListeners("192.0.2.1:80/TCP")
+		w.expectHealth("10.0.0.1", 0)
 
-		w.hub.comeBack()
+		w.hub.reconnect()
 		w.list(l, a, proxytest.Class(), proxytest.TargetGroup("shop", node1()))
 		w.hub.mu.Lock()
 		px := w.hub.proxies["edge-1"].DeepCopy()
 		px.Spec.Fenced = &v1alpha1.Fence{By: "me", Reason: "burnt"}
 		w.hub.put(px)
 		w.hub.mu.Unlock()
-		settle(5 * time.Second)
+		advance(5 * time.Second)
 		if _, err := checkpoint.ReadHealth(checkpoint.OS{}, dir, "edge-1"); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("ReadHealth after fencing: got %v, want ErrNotExist", err)
 		}

@@ -16,86 +16,86 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-func TestServedFromTheFileWhileTheHubIsAway(t *testing.T) {
+func TestServesCheckpointWhileHubIsUnreachable(t *testing.T) {
 	l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 	l2, a2 := proxytest.LoadBalancer("shop", "api", "192.0.2.2")
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		w := newWorld(t, dir)
+		w := newFixture(t, dir)
 		w.list(l, a, proxytest.Class())
-		settle(100 * time.Millisecond)
+		advance(100 * time.Millisecond)
 		w.set(l2)
 		w.set(a2)
-		settle(100 * time.Millisecond)
+		advance(100 * time.Millisecond)
 		w.stop() // Stopping flushes the pending addition.
 		if !w.dp.closed {
 			t.Error("data plane was not closed")
 		}
-		w.hub.leave()
+		w.hub.disconnect()
 		w.restart(dir)
 		defer func() { w.stop() }()
-		settle(400 * time.Millisecond)
-		w.serves()
-		settle(200 * time.Millisecond)
-		w.serves("192.0.2.1:80/TCP", "192.0.2.2:80/TCP")
+		advance(400 * time.Millisecond)
+		w.expectListeners()
+		advance(200 * time.Millisecond)
+		w.expectListeners("192.0.2.1:80/TCP", "192.0.2.2:80/TCP")
 
 		// The hub's objects replace the checkpoint only after every kind is listed.
-		w.hub.comeBack()
+		w.hub.reconnect()
 		w.proxy.inbox.Replace(watch.LoadBalancers, []watch.Object{l2.DeepCopy()}, w.next())
-		settle(5 * time.Second)
-		w.serves("192.0.2.1:80/TCP", "192.0.2.2:80/TCP")
+		advance(5 * time.Second)
+		w.expectListeners("192.0.2.1:80/TCP", "192.0.2.2:80/TCP")
 		if st := w.status(); len(st.AppliedResourceVersions) != 0 || st.Phase != v1alpha1.ProxyStarting {
 			t.Errorf("status = %+v, want Starting with no applied versions", st)
 		}
 		w.list(l2.DeepCopy(), a2.DeepCopy(), proxytest.Class())
-		settle(time.Second)
-		w.serves("192.0.2.2:80/TCP")
+		advance(time.Second)
+		w.expectListeners("192.0.2.2:80/TCP")
 		g, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1")
-		if err != nil || len(g.Objects[watch.LoadBalancers]) != 1 || g.HubUID != "hub-uid" || g.ProxyUID == "" || g.Boot != w.proxy.Boot() {
+		if err != nil || len(g.Objects[watch.LoadBalancers]) != 1 || g.HubUID != "hub-uid" || g.ProxyUID == "" || g.InstanceID != w.proxy.InstanceID() {
 			t.Errorf("file %+v, %v", g, err)
 		}
 	})
 }
 
-func TestAFenceRemovesTheFile(t *testing.T) {
+func TestFenceRemovesCheckpoint(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		w := newWorld(t, dir)
+		w := newFixture(t, dir)
 		defer w.stop()
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		w.list(l, a, proxytest.Class())
-		settle(time.Second)
+		advance(time.Second)
 		w.hub.mu.Lock()
 		px := w.hub.proxies["edge-1"].DeepCopy()
 		px.Spec.Fenced = &v1alpha1.Fence{By: "me", Reason: "burnt"}
 		w.hub.put(px)
 		w.hub.mu.Unlock()
-		settle(time.Second)
+		advance(time.Second)
 		if _, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1"); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("reading checkpoint after fencing: got %v, want ErrNotExist", err)
 		}
 	})
 }
 
-func TestAnUnwritableFileHoldsUpWhatWouldBeReported(t *testing.T) {
+func TestUnwritableCheckpointBlocksAcknowledgement(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "state")
 		if err := os.WriteFile(dir, nil, 0o600); err != nil { // a file where the directory should be
 			t.Fatal(err)
 		}
-		w := newWorld(t, dir)
+		w := newFixture(t, dir)
 		defer w.stop()
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		w.list(l, a, proxytest.Class())
-		settle(10 * time.Second)
-		w.serves("192.0.2.1:80/TCP")
+		advance(10 * time.Second)
+		w.expectListeners("192.0.2.1:80/TCP")
 		if st := w.status(); len(st.AppliedResourceVersions) != 0 {
 			t.Errorf("applied versions = %+v without a checkpoint, want none", st.AppliedResourceVersions)
 		}
 		if err := os.Remove(dir); err != nil {
 			t.Fatal(err)
 		}
-		settle(5 * time.Second)
+		advance(5 * time.Second)
 		if st := w.status(); st.Frontends != 1 {
 			t.Errorf("status = %+v, want 1 frontend once the checkpoint is writable", st)
 		}
@@ -104,13 +104,13 @@ func TestAnUnwritableFileHoldsUpWhatWouldBeReported(t *testing.T) {
 
 // A proxy that was fenced while stopped must not serve its checkpoint, however long the initial
 // sync takes.
-func TestAFenceIsHeededBeforeTheFirstView(t *testing.T) {
+func TestFenceAppliesBeforeInitialSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		w := newWorld(t, dir)
+		w := newFixture(t, dir)
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		w.list(l, a, proxytest.Class())
-		settle(2 * time.Second)
+		advance(2 * time.Second)
 		w.stop()
 
 		w.hub.mu.Lock()
@@ -118,16 +118,16 @@ func TestAFenceIsHeededBeforeTheFirstView(t *testing.T) {
 		px.Spec.Fenced = &v1alpha1.Fence{By: "me", Reason: "address was reallocated"}
 		w.hub.put(px)
 		w.hub.mu.Unlock()
-		w.dp.program = nil
+		w.dp.config = nil
 		w.start(dir)
 		defer w.stop()
-		settle(5 * time.Second)
-		w.serves()
+		advance(5 * time.Second)
+		w.expectListeners()
 		if _, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1"); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("reading checkpoint after fencing: got %v, want ErrNotExist", err)
 		}
 		w.list(l, a, proxytest.Class())
-		settle(20 * time.Millisecond)
+		advance(20 * time.Millisecond)
 		if st := w.status(); len(st.Conditions) != 1 || st.Conditions[0].Reason != report.ReasonFenced {
 			t.Errorf("status = %+v after the initial sync, want Fenced", st)
 		}

@@ -23,13 +23,13 @@ import (
 
 const (
 	// responseTimeout is how long the client waits for each message from the running process.
-	answersWithin = 2 * time.Minute
+	responseTimeout = 2 * time.Minute
 	// leasePollInterval is how often the Lease is read to detect a proxy that runs on another host.
-	lookEvery = time.Second
+	leasePollInterval = time.Second
 )
 
 // DecommissionOptions configures Decommission. StateDir, Force and Dataplane are optional.
-type LeaveOptions struct {
+type DecommissionOptions struct {
 	Name string
 	// StateDir is the proxy's state directory. If it is empty, the proxy must not be running.
 	StateDir string
@@ -51,66 +51,66 @@ type LeaveOptions struct {
 // Decommission removes a proxy from service and waits until its phase is Decommissioned. It sends a
 // request to the running process, or cleans up directly if there is none. After an error the proxy
 // may already have stopped serving; it is safe to retry.
-func Leave(ctx context.Context, o LeaveOptions) error {
+func Decommission(ctx context.Context, o DecommissionOptions) error {
 	if o.StateDir == "" {
-		return o.alone(ctx)
+		return o.decommissionStopped(ctx)
 	}
 	if _, err := os.Stat(hotrestart.LockFile(o.StateDir, o.Name)); err != nil {
 		return fmt.Errorf("proxy %s has never run with state directory %s; check --name and --state-dir, or omit --state-dir if the directory is lost (%w)", o.Name, o.StateDir, err)
 	}
-	dialling, cancel := context.WithTimeout(ctx, hotrestart.StepTimeout)
+	dialCtx, cancel := context.WithTimeout(ctx, hotrestart.StepTimeout)
 	defer cancel()
-	c, err := wire.Dial(dialling, o.StateDir, hotrestart.SocketName(o.Name))
+	c, err := wire.Dial(dialCtx, o.StateDir, hotrestart.SocketName(o.Name))
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
-		held, err := hotrestart.Lock(ctx, o.StateDir, o.Name, hotrestart.LockTimeout)
+		lock, err := hotrestart.Lock(ctx, o.StateDir, o.Name, hotrestart.LockTimeout)
 		if errors.Is(err, hotrestart.ErrLocked) {
 			return fmt.Errorf("%w, but it does not accept decommission requests; stop it and rerun this command", err)
 		}
 		if err != nil {
 			return err
 		}
-		defer held.Close()
-		return o.alone(ctx)
+		defer lock.Close()
+		return o.decommissionStopped(ctx)
 	case err != nil:
 		return err
 	}
 	defer c.Close()
-	return o.ask(ctx, c)
+	return o.request(ctx, c)
 }
 
 // request sends the decommission request to the running process and waits for the result.
-func (o *LeaveOptions) ask(ctx context.Context, c *wire.Conn) error {
+func (o *DecommissionOptions) request(ctx context.Context, c *wire.Conn) error {
 	stop := context.AfterFunc(ctx, func() { c.Close() })
 	defer stop()
 	c.SetDeadline(time.Now().Add(hotrestart.StepTimeout))
-	if err := c.Send(hotrestart.Message{Step: hotrestart.StepLeave, Proxy: o.Name, Timeout: o.Timeout, Force: o.Force}); err != nil {
+	if err := c.Send(hotrestart.Message{Step: hotrestart.StepDecommission, Proxy: o.Name, Timeout: o.Timeout, Force: o.Force}); err != nil {
 		return err
 	}
-	began, told := false, int64(-1)
+	started, lastCount := false, int64(-1)
 	for {
-		c.SetDeadline(time.Now().Add(answersWithin))
+		c.SetDeadline(time.Now().Add(responseTimeout))
 		m, files, err := hotrestart.Receive(c)
 		hotrestart.CloseFiles(files)
 		switch {
-		case ctx.Err() != nil && began:
+		case ctx.Err() != nil && started:
 			return fmt.Errorf("%w; decommissioning continues in the background, rerun this command to check the result", context.Cause(ctx))
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case err != nil && !began:
+		case err != nil && !started:
 			return fmt.Errorf("the running proxy did not respond; upgrade it to this version or stop it, then rerun this command (%w)", err)
 		case err != nil:
 			return fmt.Errorf("the proxy exited before decommissioning finished; rerun this command (%w)", err)
 		}
 		switch m.Step {
-		case hotrestart.StepOpen:
-			if began = true; m.Count != told {
-				told = m.Count
+		case hotrestart.StepConnections:
+			if started = true; m.Count != lastCount {
+				lastCount = m.Count
 				o.Logger.Info("waiting for open connections to close", "proxy", o.Name, "open", m.Count)
 			}
-		case hotrestart.StepRefused:
+		case hotrestart.StepRejected:
 			return errors.New(m.Reason)
-		case hotrestart.StepLeft:
+		case hotrestart.StepDecommissioned:
 			if m.Reason != "" {
 				return errors.New(m.Reason)
 			}
@@ -123,8 +123,8 @@ func (o *LeaveOptions) ask(ctx context.Context, c *wire.Conn) error {
 }
 
 // decommissionStopped decommissions a proxy that is not running.
-func (o *LeaveOptions) alone(ctx context.Context) error {
-	g := o.lastGood()
+func (o *DecommissionOptions) decommissionStopped(ctx context.Context) error {
+	g := o.readCheckpoint()
 	w := report.Departure{Hub: o.Hub, Name: o.Name, HubUID: "", Logger: o.Logger}
 	if g != nil && g.Hub.Frozen == "" { // After a hub restore or replacement, the saved UID may be outdated.
 		w.HubUID = g.Identity().HubUID
@@ -135,11 +135,11 @@ func (o *LeaveOptions) alone(ctx context.Context) error {
 	if err := o.chooseDataplane(ctx); err != nil {
 		return err
 	}
-	if err := o.nobodyElse(ctx, g); err != nil {
+	if err := o.checkNotRunning(ctx, g); err != nil {
 		return err
 	}
 	o.Logger.Info("proxy is not running on this host; removing its leftover state", "proxy", o.Name)
-	if err := o.empty(ctx, g); err != nil {
+	if err := o.clearDataplane(ctx, g); err != nil {
 		return err
 	}
 	if o.StateDir != "" {
@@ -151,25 +151,25 @@ func (o *LeaveOptions) alone(ctx context.Context) error {
 }
 
 // chooseDataplane defaults o.Dataplane from the Proxy status, and fails if the two disagree.
-func (o *LeaveOptions) chooseDataplane(ctx context.Context) error {
+func (o *DecommissionOptions) chooseDataplane(ctx context.Context) error {
 	px, err := o.Hub.GetProxy(ctx, o.Name)
-	had := ""
+	reported := ""
 	if err == nil {
-		had = px.Status.Dataplane
+		reported = px.Status.Dataplane
 	}
 	switch {
-	case o.Dataplane == "" && had == "":
+	case o.Dataplane == "" && reported == "":
 		return errors.New("cannot determine the data plane from the Proxy status; set --dataplane")
 	case o.Dataplane == "":
-		o.Dataplane = had
-	case had != "" && had != o.Dataplane:
-		return fmt.Errorf("this proxy used data plane %s, not %s; omit --dataplane", had, o.Dataplane)
+		o.Dataplane = reported
+	case reported != "" && reported != o.Dataplane:
+		return fmt.Errorf("this proxy used data plane %s, not %s; omit --dataplane", reported, o.Dataplane)
 	}
 	return nil
 }
 
 // readCheckpoint returns nil if the checkpoint is missing or unreadable.
-func (o *LeaveOptions) lastGood() *checkpoint.Checkpoint {
+func (o *DecommissionOptions) readCheckpoint() *checkpoint.Checkpoint {
 	if o.StateDir == "" {
 		return nil
 	}
@@ -183,19 +183,19 @@ func (o *LeaveOptions) lastGood() *checkpoint.Checkpoint {
 // checkNotRunning fails if another process renews the proxy's Lease, because its addresses must not
 // be reused then. The check is skipped if the last process to update the status also wrote the
 // local checkpoint, since that process is known to have exited.
-func (o *LeaveOptions) nobodyElse(ctx context.Context, g *checkpoint.Checkpoint) error {
+func (o *DecommissionOptions) checkNotRunning(ctx context.Context, g *checkpoint.Checkpoint) error {
 	px, err := o.Hub.GetProxy(ctx, o.Name)
 	if err != nil && !watch.IsProxyNotFound(err, o.Name) && !o.Force {
 		return fmt.Errorf("reading Proxy %s: %w", o.Name, err)
 	}
-	if err != nil || px.Status.Phase == v1alpha1.ProxyLeft || g != nil && g.Boot == px.Status.Boot {
+	if err != nil || px.Status.Phase == v1alpha1.ProxyDecommissioned || g != nil && g.InstanceID == px.Status.InstanceID {
 		return nil // The Proxy is missing or known to be stopped, or Force overrides a read error.
 	}
 	o.Logger.Info("watching the Lease to verify that the proxy is not running on another host", "proxy", o.Name)
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(leasePollInterval)
 	defer tick.Stop()
 	first := ""
-	for until := time.Now().Add(report.RenewInterval + 2*lookEvery); time.Now().Before(until); {
+	for until := time.Now().Add(report.RenewInterval + 2*leasePollInterval); time.Now().Before(until); {
 		l, err := o.Hub.GetLease(ctx, v1alpha1.SystemNamespace, o.Name)
 		switch {
 		case apierrors.IsNotFound(err):
@@ -217,7 +217,7 @@ func (o *LeaveOptions) nobodyElse(ctx context.Context, g *checkpoint.Checkpoint)
 }
 
 // clearDataplane drains and removes the configuration that a stopped proxy left in the data plane.
-func (o *LeaveOptions) empty(ctx context.Context, g *checkpoint.Checkpoint) (err error) {
+func (o *DecommissionOptions) clearDataplane(ctx context.Context, g *checkpoint.Checkpoint) (err error) {
 	dp, err := o.NewDataplane(o.Dataplane)
 	if err != nil {
 		return err
@@ -225,7 +225,7 @@ func (o *LeaveOptions) empty(ctx context.Context, g *checkpoint.Checkpoint) (err
 	closed, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	cancel() // This process has no connections for Close to wait for.
 	defer dp.Close(closed)
-	var runs *lb.Program
+	var running *lb.Config
 	if g != nil {
 		b := o.NewBuilder(g.Pool, dp)
 		for r := range watch.NumResources {
@@ -233,32 +233,32 @@ func (o *LeaveOptions) empty(ctx context.Context, g *checkpoint.Checkpoint) (err
 				b.Set(object)
 			}
 		}
-		runs = b.Program()
+		running = b.Config()
 	}
-	if _, err := dp.Recover(ctx, runs); err != nil {
+	if _, err := dp.Recover(ctx, running); err != nil {
 		return fmt.Errorf("inspecting the data plane: %w", err)
 	}
-	var last *lb.Program
-	if _, inside := dp.(dataplane.Heritable); !inside && runs != nil {
-		last = boundDrains(runs, o.Timeout)
+	var last *lb.Config
+	if _, inProcess := dp.(dataplane.HotRestarter); !inProcess && running != nil {
+		last = capDrainTimeouts(running, o.Timeout)
 		if _, err := dp.Apply(ctx, last, lb.Diff(nil, last)); err != nil {
 			return fmt.Errorf("shortening drain timeouts: %w", err)
 		}
 	}
-	none := &lb.Program{}
+	none := &lb.Config{}
 	if _, err := dp.Apply(ctx, none, lb.Diff(last, none)); err != nil {
 		return fmt.Errorf("clearing the data plane: %w", err)
 	}
-	late := time.NewTimer(o.Timeout)
-	defer late.Stop()
+	timeout := time.NewTimer(o.Timeout)
+	defer timeout.Stop()
 	tick := time.NewTicker(hotrestart.PollInterval)
 	defer tick.Stop()
-	for over := false; !over && closing(dp.Observe()) > 0; {
+	for finished := false; !finished && countClosing(dp.Observe()) > 0; {
 		select {
-		case <-late.C:
-			over = true
+		case <-timeout.C:
+			finished = true
 		case <-ctx.Done():
-			over = true
+			finished = true
 		case <-tick.C:
 		}
 	}

@@ -27,8 +27,8 @@ import (
 )
 
 // decommission does the same as `fairlead proxy decommission`.
-func (s *site) leave(timeout time.Duration, change func(*LeaveOptions)) error {
-	o := LeaveOptions{
+func (s *hostFixture) decommission(timeout time.Duration, change func(*DecommissionOptions)) error {
+	o := DecommissionOptions{
 		Name: "edge-1", StateDir: s.dir, Timeout: timeout, Hub: s.hub,
 		NewDataplane: func(name string) (dataplane.Dataplane, error) {
 			if name != builtin.Name {
@@ -39,18 +39,18 @@ func (s *site) leave(timeout time.Duration, change func(*LeaveOptions)) error {
 		NewBuilder: func(pool string, dp dataplane.Dataplane) Builder {
 			return translate.New(translate.Options{ProxyPool: pool, Check: dp.Check})
 		},
-		Logger: slog.New(slog.NewTextHandler(lines{s.t}, nil)),
+		Logger: slog.New(slog.NewTextHandler(testLogWriter{s.t}, nil)),
 	}
 	if change != nil {
 		change(&o)
 	}
-	return Leave(s.t.Context(), o)
+	return Decommission(s.t.Context(), o)
 }
 
-func forced(o *LeaveOptions) { o.Force = true }
+func forced(o *DecommissionOptions) { o.Force = true }
 
 // phaseAndReason returns the Proxy's phase and the reason of its Ready condition.
-func (s *site) says() (phase v1alpha1.ProxyPhase, reason string) {
+func (s *hostFixture) phaseAndReason() (phase v1alpha1.ProxyPhase, reason string) {
 	s.hub.mu.Lock()
 	defer s.hub.mu.Unlock()
 	px := s.hub.proxies["edge-1"]
@@ -60,26 +60,26 @@ func (s *site) says() (phase v1alpha1.ProxyPhase, reason string) {
 	return px.Status.Phase, reason
 }
 
-func (s *site) mustSay(phase v1alpha1.ProxyPhase, reason string) {
+func (s *hostFixture) expectPhase(phase v1alpha1.ProxyPhase, reason string) {
 	s.t.Helper()
-	if p, r := s.says(); p != phase || r != reason {
+	if p, r := s.phaseAndReason(); p != phase || r != reason {
 		s.t.Errorf("got phase %q, reason %s; want %q, %s", p, r, phase, reason)
 	}
 }
 
 // openConnection opens a connection and waits until p relays it.
-func (s *site) hold(p *process) net.Conn {
+func (s *hostFixture) openConnection(p *process) net.Conn {
 	s.t.Helper()
 	c, err := net.Dial("tcp", s.tcp.String())
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	s.t.Cleanup(func() { c.Close() })
-	s.until("the connection is relayed", func() bool { o := p.o.Dataplane.(*builtin.Dataplane).Open(); return !o.Empty() })
+	s.waitFor("the connection is relayed", func() bool { o := p.o.Dataplane.(*builtin.Dataplane).OpenConnections(); return !o.Empty() })
 	return c
 }
 
-func isCut(t *testing.T, c net.Conn) {
+func expectClosed(t *testing.T, c net.Conn) {
 	t.Helper()
 	c.SetReadDeadline(time.Now().Add(10 * time.Second))
 	if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
@@ -87,7 +87,7 @@ func isCut(t *testing.T, c net.Conn) {
 	}
 }
 
-func (s *site) noFile() {
+func (s *hostFixture) expectNoCheckpoint() {
 	s.t.Helper()
 	if _, err := os.Stat(filepath.Join(s.dir, "edge-1.checkpoint")); !errors.Is(err, fs.ErrNotExist) {
 		s.t.Errorf("checkpoint was not removed (%v)", err)
@@ -95,35 +95,35 @@ func (s *site) noFile() {
 }
 
 // startServing starts a proxy and waits until it serves traffic and has reported its status.
-func serving(t *testing.T) (*site, *process) {
-	s := newSite(t)
+func startServing(t *testing.T) (*hostFixture, *process) {
+	s := newHostFixture(t)
 	p := s.start(nil)
-	s.until("the first response", func() bool { return s.answers() == nil })
-	s.writes(p)
+	s.waitFor("the first response", func() bool { return s.get() == nil })
+	s.waitActive(p)
 	return s, p
 }
 
-func TestALeavingProxyLetsConnectionsEnd(t *testing.T) {
-	s, p := serving(t)
-	held := s.hold(p)
+func TestDecommissionDrainsConnections(t *testing.T) {
+	s, p := startServing(t)
+	held := s.openConnection(p)
 	left := make(chan error, 1)
-	go func() { left <- s.leave(time.Minute, nil) }()
-	s.until("new connections are refused", func() bool { return s.answers() != nil })
-	s.until("the status shows Decommissioning", func() bool {
-		phase, reason := s.says()
+	go func() { left <- s.decommission(time.Minute, nil) }()
+	s.waitFor("new connections are refused", func() bool { return s.get() != nil })
+	s.waitFor("the status shows Decommissioning", func() bool {
+		phase, reason := s.phaseAndReason()
 		return phase == v1alpha1.ProxyStarting && reason == report.ReasonDecommissioning
 	})
 	s.hub.mu.Lock()
-	if through := s.hub.proxies["edge-1"].Status.AppliedResourceVersions; len(through) != 0 {
-		t.Errorf("applied versions = %+v while decommissioning, want none", through)
+	if applied := s.hub.proxies["edge-1"].Status.AppliedResourceVersions; len(applied) != 0 {
+		t.Errorf("applied versions = %+v while decommissioning, want none", applied)
 	}
 	s.hub.mu.Unlock()
-	s.noFile()
-	if !errors.Is(ended(p), errRuns) {
+	s.expectNoCheckpoint()
+	if !errors.Is(exitError(p), errRunning) {
 		t.Error("proxy exited with an open connection")
 	}
 	// A hot restart is rejected during decommissioning.
-	next := s.startBlind(nil)
+	next := s.startUnsynced(nil)
 	if err := <-next.ended; err == nil || !strings.Contains(err.Error(), "being decommissioned") {
 		t.Errorf("hot restart during decommissioning: got %v, want a rejection", err)
 	}
@@ -134,68 +134,68 @@ func TestALeavingProxyLetsConnectionsEnd(t *testing.T) {
 	if err := <-p.ended; err != nil {
 		t.Error(err)
 	}
-	s.mustSay(v1alpha1.ProxyLeft, report.ReasonDecommissioned)
+	s.expectPhase(v1alpha1.ProxyDecommissioned, report.ReasonDecommissioned)
 
 	// A decommissioned proxy can be started again.
 	again := s.start(nil)
-	s.writes(again)
-	if err := s.answers(); err != nil {
+	s.waitActive(again)
+	if err := s.get(); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestALeavingProxyCutsWhenItsTimeIsUp(t *testing.T) {
-	s, p := serving(t)
-	held := s.hold(p)
-	if err := s.leave(100*time.Millisecond, nil); err != nil {
+func TestDecommissionClosesConnectionsAfterTimeout(t *testing.T) {
+	s, p := startServing(t)
+	held := s.openConnection(p)
+	if err := s.decommission(100*time.Millisecond, nil); err != nil {
 		t.Fatal(err)
 	}
-	isCut(t, held)
-	s.mustSay(v1alpha1.ProxyLeft, report.ReasonDecommissioned)
+	expectClosed(t, held)
+	s.expectPhase(v1alpha1.ProxyDecommissioned, report.ReasonDecommissioned)
 }
 
-func TestALeavingProxyTakesItsElderAlong(t *testing.T) {
-	s, elder := serving(t)
-	held := s.hold(elder)
+func TestDecommissionStopsOldProcess(t *testing.T) {
+	s, old := startServing(t)
+	held := s.openConnection(old)
 	next := s.start(nil)
-	s.writes(next)
-	if !errors.Is(ended(elder), errRuns) {
+	s.waitActive(next)
+	if !errors.Is(exitError(old), errRunning) {
 		t.Fatal("old process exited early")
 	}
-	if err := s.leave(100*time.Millisecond, nil); err != nil {
+	if err := s.decommission(100*time.Millisecond, nil); err != nil {
 		t.Fatal(err)
 	}
-	s.mustSay(v1alpha1.ProxyLeft, report.ReasonDecommissioned)
-	if o := elder.o.Dataplane.(*builtin.Dataplane).Open(); !o.Empty() {
+	s.expectPhase(v1alpha1.ProxyDecommissioned, report.ReasonDecommissioned)
+	if o := old.o.Dataplane.(*builtin.Dataplane).OpenConnections(); !o.Empty() {
 		t.Errorf("old process has connections after decommissioning: %+v", o)
 	}
-	isCut(t, held)
-	if err := <-elder.ended; err != nil {
+	expectClosed(t, held)
+	if err := <-old.ended; err != nil {
 		t.Error(err)
 	}
 }
 
-func TestNobodyLeavesUnheard(t *testing.T) {
-	s, p := serving(t)
-	held := s.hold(p)
-	s.hub.leave()
-	if err := s.leave(time.Minute, nil); !strings.Contains(errorText(err), "--force") {
+func TestDecommissionNeedsHubOrForce(t *testing.T) {
+	s, p := startServing(t)
+	held := s.openConnection(p)
+	s.hub.disconnect()
+	if err := s.decommission(time.Minute, nil); !strings.Contains(errorText(err), "--force") {
 		t.Errorf("unreachable hub: got %v, want an error that suggests --force", err)
 	}
-	if err := s.answers(); err != nil {
+	if err := s.get(); err != nil {
 		t.Errorf("proxy stopped serving after a rejected request: %v", err)
 	}
-	s.until("the connection is still open", func() bool { o := p.o.Dataplane.(*builtin.Dataplane).Open(); return !o.Empty() })
+	s.waitFor("the connection is still open", func() bool { o := p.o.Dataplane.(*builtin.Dataplane).OpenConnections(); return !o.Empty() })
 
-	if err := s.leave(0, forced); err != nil {
+	if err := s.decommission(0, forced); err != nil {
 		t.Errorf("forced: %v", err)
 	}
-	isCut(t, held)
+	expectClosed(t, held)
 	if err := <-p.ended; err != nil {
 		t.Error(err)
 	}
-	s.hub.comeBack()
-	if phase, _ := s.says(); phase != v1alpha1.ProxyServing {
+	s.hub.reconnect()
+	if phase, _ := s.phaseAndReason(); phase != v1alpha1.ProxyServing {
 		t.Errorf("phase = %q, want Serving because the hub was unreachable", phase)
 	}
 }
@@ -207,49 +207,49 @@ func errorText(err error) string {
 	return err.Error()
 }
 
-func TestAProxyThatDoesNotRunLeaves(t *testing.T) {
-	s, p := serving(t)
+func TestDecommissionStoppedProxy(t *testing.T) {
+	s, p := startServing(t)
 	p.stop()
 	if err := <-p.ended; err != nil {
 		t.Fatal(err)
 	}
-	s.mustSay(v1alpha1.ProxyServing, report.ReasonServing)
-	s.hub.leave()
-	if err := s.leave(time.Second, nil); !strings.Contains(errorText(err), "--force") {
+	s.expectPhase(v1alpha1.ProxyServing, report.ReasonServing)
+	s.hub.disconnect()
+	if err := s.decommission(time.Second, nil); !strings.Contains(errorText(err), "--force") {
 		t.Errorf("unreachable hub: got %v, want an error that suggests --force", err)
 	}
-	s.hub.comeBack()
-	if err := s.leave(time.Second, func(o *LeaveOptions) { o.Dataplane = "nftables" }); !strings.Contains(errorText(err), "--dataplane") {
+	s.hub.reconnect()
+	if err := s.decommission(time.Second, func(o *DecommissionOptions) { o.Dataplane = "nftables" }); !strings.Contains(errorText(err), "--dataplane") {
 		t.Errorf("wrong data plane: got %v, want an error that mentions --dataplane", err)
 	}
 	s.hub.mu.Lock()
-	s.hub.putReport(&v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: "red", Name: "edge-1"}, Boot: p.boot})
+	s.hub.putReport(&v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: "red", Name: "edge-1"}, InstanceID: p.instanceID})
 	s.hub.mu.Unlock()
 	for range 2 { // Decommissioning is idempotent.
-		if err := s.leave(time.Second, nil); err != nil {
+		if err := s.decommission(time.Second, nil); err != nil {
 			t.Fatal(err)
 		}
-		s.mustSay(v1alpha1.ProxyLeft, report.ReasonDecommissioned)
-		s.noFile()
+		s.expectPhase(v1alpha1.ProxyDecommissioned, report.ReasonDecommissioned)
+		s.expectNoCheckpoint()
 	}
 	s.hub.mu.Lock()
 	if n := len(s.hub.reports); n > 0 {
 		t.Errorf("got %d ProxyReports, want 0", n)
 	}
 	s.hub.mu.Unlock()
-	if err := s.leave(time.Second, func(o *LeaveOptions) { o.StateDir = t.TempDir() }); !strings.Contains(errorText(err), "--state-dir") {
+	if err := s.decommission(time.Second, func(o *DecommissionOptions) { o.StateDir = t.TempDir() }); !strings.Contains(errorText(err), "--state-dir") {
 		t.Errorf("wrong state directory: got %v, want an error that mentions --state-dir", err)
 	}
 }
 
-func TestNobodyLeavesForAProxyThatRunsElsewhere(t *testing.T) {
+func TestDecommissionFailsWhileLeaseIsRenewed(t *testing.T) {
 	for name, renewed := range map[string]bool{"running": true, "stopped": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				hub := newFakeHub(&journal{})
 				in := watch.NewInbox(func(watch.Resource, string) {})
-				hub.own = watch.NewSelf(in)
-				px := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "edge-1", UID: "u"}, Status: v1alpha1.ProxyStatus{Boot: "b", Phase: v1alpha1.ProxyServing}}
+				hub.self = watch.NewSelf(in)
+				px := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "edge-1", UID: "u"}, Status: v1alpha1.ProxyStatus{InstanceID: "b", Phase: v1alpha1.ProxyServing}}
 				hub.put(px)
 				l, err := hub.CreateLease(t.Context(), &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: "edge-1"}})
 				if err != nil {
@@ -273,11 +273,11 @@ func TestNobodyLeavesForAProxyThatRunsElsewhere(t *testing.T) {
 					}
 				}()
 				dp := &fakeDataplane{t: t, changed: make(chan struct{}, 1), journal: &journal{}}
-				err = Leave(ctx, LeaveOptions{
+				err = Decommission(ctx, DecommissionOptions{
 					Name: "edge-1", Timeout: time.Second, Hub: hub, Logger: slog.New(slog.DiscardHandler),
 					Dataplane: "fake", NewDataplane: func(string) (dataplane.Dataplane, error) { return dp, nil },
 				})
-				left := hub.proxies["edge-1"].Status.Phase == v1alpha1.ProxyLeft
+				left := hub.proxies["edge-1"].Status.Phase == v1alpha1.ProxyDecommissioned
 				if renewed != (err != nil) || left == renewed || renewed && !strings.Contains(err.Error(), "still being renewed") {
 					t.Errorf("unexpected result: decommissioned = %v, error = %v", left, err)
 				}
@@ -290,17 +290,17 @@ func TestNobodyLeavesForAProxyThatRunsElsewhere(t *testing.T) {
 }
 
 // A drain timeout of 0 means no timeout, so it is capped too.
-func TestDrainsAreBounded(t *testing.T) {
-	p := &lb.Program{Tenants: map[lb.TenantID]*lb.Snapshot{"red": {Pools: map[lb.PoolID]*lb.Pool{}}}}
+func TestCapDrainTimeouts(t *testing.T) {
+	p := &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{"red": {Pools: map[lb.PoolID]*lb.Pool{}}}}
 	for i, drain := range []time.Duration{0, time.Second, time.Hour} {
 		id := lb.PoolID(fmt.Sprint(i))
 		p.Tenants["red"].Pools[id] = &lb.Pool{ID: id, DrainTimeout: drain}
 	}
 	for timeout, want := range map[time.Duration][]time.Duration{
 		time.Minute: {time.Minute, time.Second, time.Minute},
-		0:           {drainLeast, drainLeast, drainLeast},
+		0:           {minDrainTimeout, minDrainTimeout, minDrainTimeout},
 	} {
-		got := boundDrains(p, timeout)
+		got := capDrainTimeouts(p, timeout)
 		for i, w := range want {
 			if d := got.Tenants["red"].Pools[lb.PoolID(fmt.Sprint(i))].DrainTimeout; d != w {
 				t.Errorf("limit %v, pool %d: drain timeout = %v, want %v", timeout, i, d, w)
@@ -312,83 +312,83 @@ func TestDrainsAreBounded(t *testing.T) {
 	}
 }
 
-func TestTheLastWordIsNotSaidToAnotherHub(t *testing.T) {
+func TestDepartureRejectsDifferentHub(t *testing.T) {
 	hub := newFakeHub(&journal{})
-	hub.own = watch.NewSelf(watch.NewInbox(func(watch.Resource, string) {}))
+	hub.self = watch.NewSelf(watch.NewInbox(func(watch.Resource, string) {}))
 	w := report.Departure{Hub: hub, Name: "edge-1", HubUID: hub.uid, Logger: slog.New(slog.DiscardHandler)}
 	if err := w.TryPublish(t.Context()); err != nil {
 		t.Errorf("TryPublish without a Proxy: %v", err)
 	}
-	hub.bare = true
+	hub.noCRDs = true
 	if err := w.TryPublish(t.Context()); err == nil {
 		t.Error("TryPublish succeeded without the Proxy CRD")
 	}
-	hub.bare, hub.uid = false, "another"
+	hub.noCRDs, hub.uid = false, "another"
 	if err := w.TryPublish(t.Context()); err == nil {
 		t.Error("TryPublish succeeded on a different hub")
 	}
 }
 
-func TestNobodyLeavesByTheWordOfAnotherHub(t *testing.T) {
+func TestDecommissionRejectsDifferentHub(t *testing.T) {
 	for name, c := range map[string]struct {
 		change, back func(h *fakeHub)
 		says         string
 	}{
-		"missing CRDs":  {func(h *fakeHub) { h.bare = true }, func(h *fakeHub) { h.bare = false }, "could not find the requested resource"},
+		"missing CRDs":  {func(h *fakeHub) { h.noCRDs = true }, func(h *fakeHub) { h.noCRDs = false }, "could not find the requested resource"},
 		"different hub": {func(h *fakeHub) { h.uid = "another" }, func(h *fakeHub) { h.uid = "hub-uid" }, "different hub"},
 	} {
-		for _, runs := range []bool{true, false} {
-			t.Run(fmt.Sprintf("%s, runs %v", name, runs), func(t *testing.T) {
-				s, p := serving(t)
+		for _, running := range []bool{true, false} {
+			t.Run(fmt.Sprintf("%s, runs %v", name, running), func(t *testing.T) {
+				s, p := startServing(t)
 				change := func(f func(h *fakeHub)) {
 					s.hub.mu.Lock()
 					defer s.hub.mu.Unlock()
 					f(s.hub)
 				}
-				if !runs {
+				if !running {
 					p.stop()
 					if err := <-p.ended; err != nil {
 						t.Fatal(err)
 					}
 				}
 				change(c.change)
-				if err := s.leave(time.Second, nil); !strings.Contains(errorText(err), c.says) || !strings.Contains(err.Error(), "--force") {
+				if err := s.decommission(time.Second, nil); !strings.Contains(errorText(err), c.says) || !strings.Contains(err.Error(), "--force") {
 					t.Errorf("unexpected result from Decommission: %v", err)
 				}
 				if _, err := os.Stat(filepath.Join(s.dir, "edge-1.checkpoint")); err != nil {
 					t.Error(err)
 				}
-				if runs {
-					if err := s.answers(); err != nil {
+				if running {
+					if err := s.get(); err != nil {
 						t.Errorf("proxy stopped serving after a rejected request: %v", err)
 					}
 				}
 				change(c.back)
-				s.mustSay(v1alpha1.ProxyServing, report.ReasonServing)
-				if err := s.leave(time.Second, nil); err != nil {
+				s.expectPhase(v1alpha1.ProxyServing, report.ReasonServing)
+				if err := s.decommission(time.Second, nil); err != nil {
 					t.Fatal(err)
 				}
-				s.mustSay(v1alpha1.ProxyLeft, report.ReasonDecommissioned)
+				s.expectPhase(v1alpha1.ProxyDecommissioned, report.ReasonDecommissioned)
 			})
 		}
 	}
 }
 
 // A frozen proxy is registered with the replacement hub, so it is decommissioned there.
-func TestAProxyLeavesTheHubThatTookTheFirstOnesPlace(t *testing.T) {
-	s, p := serving(t)
+func TestDecommissionAfterHubReplacement(t *testing.T) {
+	s, p := startServing(t)
 	s.hub.replace("another")
 	for r := range watch.NumResources + 1 {
 		p.inbox.Lost(r)
 	}
-	s.frozen(p)
+	s.waitFrozen(p)
 	p.stop()
 	if err := <-p.ended; err != nil {
 		t.Fatal(err)
 	}
-	if err := s.leave(time.Second, nil); err != nil {
+	if err := s.decommission(time.Second, nil); err != nil {
 		t.Fatal(err)
 	}
-	s.mustSay(v1alpha1.ProxyLeft, report.ReasonDecommissioned)
-	s.noFile()
+	s.expectPhase(v1alpha1.ProxyDecommissioned, report.ReasonDecommissioned)
+	s.expectNoCheckpoint()
 }

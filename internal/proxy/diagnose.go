@@ -74,33 +74,33 @@ func (l *loop) diagnose(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		var program *lb.Program
+		var config *lb.Config
 		var done bool
-		if !l.do(ctx, func() { program, done = l.applied, l.role == replaced }) || done {
+		if !l.do(ctx, func() { config, done = l.applied, l.role == replaced }) || done {
 			return
 		}
-		if program == nil {
+		if config == nil {
 			continue
 		}
-		failures := d.run(program, time.Now())
+		failures := d.run(config, time.Now())
 		l.do(ctx, func() {
 			if !maps.Equal(failures, l.state.Failures) {
 				next := *l.state
 				next.Failures = failures
 				l.state = &next
-				l.tell(report.Update{State: l.state})
+				l.submit(report.Update{State: l.state})
 			}
 		})
 	}
 }
 
 // run performs one round and returns the first failure of each LoadBalancer that has one.
-func (d *diagnoser) run(program *lb.Program, now time.Time) map[lb.ObjectRef]lb.Problem {
-	d.track(program)
-	d.checkTargets(program.Health, now)
+func (d *diagnoser) run(config *lb.Config, now time.Time) map[lb.ObjectRef]lb.Problem {
+	d.track(config)
+	d.checkTargets(config.Health, now)
 	d.checkPaths()
 	out := map[lb.ObjectRef]lb.Problem{}
-	for id, t := range program.Tenants {
+	for id, t := range config.Tenants {
 		for _, f := range slices.Backward(t.Frontends) {
 			ref := dataplane.PoolRef{Tenant: id, Pool: f.Pool}
 			var reason, message string
@@ -115,16 +115,16 @@ func (d *diagnoser) run(program *lb.Program, now time.Time) map[lb.ObjectRef]lb.
 				continue
 			}
 			object := lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(id), Name: f.ID.LoadBalancer}
-			out[object] = lb.Problem{Object: object, Effect: lb.ServedWithout, Reason: reason, Message: "proxy " + d.o.Name + " " + message}
+			out[object] = lb.Problem{Object: object, Effect: lb.Degraded, Reason: reason, Message: "proxy " + d.o.Name + " " + message}
 		}
 	}
 	return out
 }
 
 // track starts a round by updating d.pools to match the Config.
-func (d *diagnoser) track(program *lb.Program) {
+func (d *diagnoser) track(config *lb.Config) {
 	d.round++
-	for id, t := range program.Tenants {
+	for id, t := range config.Tenants {
 		for _, f := range t.Frontends {
 			pool := t.Pools[f.Pool]
 			if pool == nil || t.Groups[pool.Group] == nil {
@@ -164,13 +164,13 @@ func (d *diagnoser) checkTargets(health lb.Health, now time.Time) {
 	var working, failing []*poolDiagnosis
 	for _, p := range d.pools {
 		check := p.pool.Check
-		serving := func(m lb.Member) bool { return !m.Draining }
-		healthy := func(m lb.Member) bool { return serving(m) && health.Of(check, m.Address) != lb.Unhealthy }
-		switch first := slices.IndexFunc(p.group.Members, serving); {
+		serving := func(m lb.Target) bool { return !m.Draining }
+		healthy := func(m lb.Target) bool { return serving(m) && health.Status(check, m.Address) != lb.Unhealthy }
+		switch first := slices.IndexFunc(p.group.Targets, serving); {
 		case first < 0: // The manager reports this without delay.
 			p.reason = ""
-		case !slices.ContainsFunc(p.group.Members, healthy):
-			m := p.group.Members[first]
+		case !slices.ContainsFunc(p.group.Targets, healthy):
+			m := p.group.Targets[first]
 			p.fail(now, clusterv1.ReasonNoHealthyTargets, fmt.Sprintf("finds that every target fails the health check %s, for example %s (%s)", check, m.Name, m.Address))
 		case p.frontend.ID.Protocol != lb.TCP, check.Kind == lb.CheckNone, check.Port == p.pool.Port:
 			p.reason = "" // A test connection is impossible, unwanted or redundant.
@@ -197,7 +197,7 @@ func (d *diagnoser) connect(p *poolDiagnosis, health lb.Health, now time.Time) {
 	if len(targets) == 0 {
 		return
 	}
-	i := slices.IndexFunc(targets, func(m lb.Member) bool { return m.Address == p.suspect })
+	i := slices.IndexFunc(targets, func(m lb.Target) bool { return m.Address == p.suspect })
 	if i < 0 {
 		i = rand.N(len(targets))
 	}
@@ -206,7 +206,7 @@ func (d *diagnoser) connect(p *poolDiagnosis, health lb.Health, now time.Time) {
 	err := d.o.Probe(lb.Probe{Check: check, Address: m.Address})
 	switch {
 	// Targets that see client addresses may admit the clients and drop the proxy's own connections.
-	case err == nil, p.pool.KeepClient && !errors.Is(err, syscall.ECONNREFUSED):
+	case err == nil, p.pool.PreserveSourceIP && !errors.Is(err, syscall.ECONNREFUSED):
 		p.reason, p.suspect = "", netip.Addr{}
 	case p.reason == clusterv1.ReasonTargetsUnreachable && p.suspect == m.Address:
 		p.last = now // Keep the message: errors that alternate must not cause writes.

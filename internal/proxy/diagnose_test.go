@@ -20,7 +20,7 @@ func (d *fakeDataplane) PathFaults() (map[dataplane.PoolRef]dataplane.PathFault,
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	out := map[dataplane.PoolRef]dataplane.PathFault{}
-	for tenant, s := range d.program.Tenants {
+	for tenant, s := range d.config.Tenants {
 		for id := range s.Pools {
 			out[dataplane.PoolRef{Tenant: tenant, Pool: id}] = d.fault
 		}
@@ -30,13 +30,13 @@ func (d *fakeDataplane) PathFaults() (map[dataplane.PoolRef]dataplane.PathFault,
 
 func TestTrafficFailureIsReportedOnlyWhileItPersists(t *testing.T) {
 	for reason, c := range map[string]struct {
-		verdict   lb.Verdict
-		refuse    bool
+		verdict   lb.HealthStatus
+		reject    bool
 		fault     dataplane.PathFault
 		tolerated time.Duration
 	}{
 		clusterv1.ReasonNoHealthyTargets:   {verdict: lb.Unhealthy, tolerated: failureGrace},
-		clusterv1.ReasonTargetsUnreachable: {verdict: lb.Healthy, refuse: true, tolerated: failureGrace},
+		clusterv1.ReasonTargetsUnreachable: {verdict: lb.Healthy, reject: true, tolerated: failureGrace},
 		clusterv1.ReasonForwardingBlocked:  {verdict: lb.Healthy, fault: dataplane.ForwardDropped, tolerated: diagnoseInterval},
 		clusterv1.ReasonNoReturnPath:       {verdict: lb.Healthy, fault: dataplane.NoReplies, tolerated: diagnoseInterval},
 	} {
@@ -55,9 +55,9 @@ func TestTrafficFailureIsReportedOnlyWhileItPersists(t *testing.T) {
 				l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 				l.Spec.HealthCheck = &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Port: 10256}
 				w.list(l, a, proxytest.Class(), proxytest.TargetGroup("shop", v1alpha1.Target{Name: "node-1", UID: "1", Addresses: []string{"10.0.0.1"}}))
-				settle(time.Second)
-				set := func(v lb.Verdict, refused bool, fault dataplane.PathFault) {
-					w.checker.find(v)
+				advance(time.Second)
+				set := func(v lb.HealthStatus, refused bool, fault dataplane.PathFault) {
+					w.checker.setAll(v)
 					refuse.Store(refused)
 					w.dp.mu.Lock()
 					defer w.dp.mu.Unlock()
@@ -65,17 +65,17 @@ func TestTrafficFailureIsReportedOnlyWhileItPersists(t *testing.T) {
 				}
 				expect := func(after time.Duration, want string) {
 					t.Helper()
-					settle(after)
+					advance(after)
 					got := ""
-					if r := w.report("shop"); r != nil && len(r.ServedWithout) > 0 {
-						got = r.ServedWithout[0].Problem.Reason
+					if r := w.report("shop"); r != nil && len(r.Degraded) > 0 {
+						got = r.Degraded[0].Problem.Reason
 					}
 					if got != want {
 						t.Fatalf("reported %q, want %q", got, want)
 					}
 				}
 				for range 2 { // A recovery restarts the grace period.
-					set(c.verdict, c.refuse, c.fault)
+					set(c.verdict, c.reject, c.fault)
 					expect(c.tolerated, "")
 					expect(2*diagnoseInterval, reason)
 					version := w.report("shop").ResourceVersion
@@ -92,7 +92,7 @@ func TestTrafficFailureIsReportedOnlyWhileItPersists(t *testing.T) {
 
 func TestDiagnoserCoversAllPoolsWithinItsBudget(t *testing.T) {
 	const pools = 10 * connectsPerRound
-	s := &lb.Snapshot{Pools: map[lb.PoolID]*lb.Pool{}, Groups: map[lb.GroupID]*lb.Group{"nodes": {Members: []lb.Member{{Address: netip.MustParseAddr("10.0.0.1")}}}}}
+	s := &lb.Snapshot{Pools: map[lb.PoolID]*lb.Pool{}, Groups: map[lb.GroupID]*lb.Group{"nodes": {Targets: []lb.Target{{Address: netip.MustParseAddr("10.0.0.1")}}}}}
 	for i := range pools {
 		id := lb.PoolID(fmt.Sprint(i))
 		s.Pools[id] = &lb.Pool{Group: "nodes", Port: uint16(30000 + i), Check: lb.Check{Kind: lb.CheckHTTP, Port: 10256}}
@@ -103,7 +103,7 @@ func TestDiagnoserCoversAllPoolsWithinItsBudget(t *testing.T) {
 	d.o.Probe = func(lb.Probe) error { connects.Add(1); return syscall.ECONNREFUSED }
 	reported := 0
 	for round := range 25 {
-		reported = len(d.run(&lb.Program{Tenants: map[lb.TenantID]*lb.Snapshot{"shop": s}}, time.Now().Add(time.Duration(round)*diagnoseInterval)))
+		reported = len(d.run(&lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{"shop": s}}, time.Now().Add(time.Duration(round)*diagnoseInterval)))
 		if n := connects.Swap(0); n > 2*connectsPerRound {
 			t.Fatalf("%d connections in round %d", n, round)
 		}

@@ -16,69 +16,69 @@ import (
 
 // startWithFullDisk returns a proxy that serves f and cannot write its checkpoint, a hub backup
 // from before f existed, and a function that frees the disk.
-func fullDisk(t *testing.T, dir string, f fleetOf) (w *world, old fakeCopy, back func()) {
+func startWithFullDisk(t *testing.T, dir string, f testObjects) (w *fixture, old hubBackup, undo func()) {
 	t.Helper()
-	w = newWorld(t, dir)
-	w.opened()
-	w.list(f.class_, f.shop)
-	settle(time.Second)
-	old = w.hub.copy()
+	w = newFixture(t, dir)
+	w.openProxyWatch()
+	w.list(f.class, f.shop)
+	advance(time.Second)
+	old = w.hub.backup()
 	for _, o := range f.all() {
 		w.set(o)
 	}
-	settle(5 * time.Second)
+	advance(5 * time.Second)
 	w.stop()
-	back = noRoom(t, dir)
+	undo = simulateFullDisk(t, dir)
 	w.restart(dir)
-	w.opened()
+	w.openProxyWatch()
 	w.list(f.all()...)
-	settle(5 * time.Second)
-	w.serves(ours...)
-	return w, old, back
+	advance(5 * time.Second)
+	w.expectListeners(allSockets...)
+	return w, old, undo
 }
 
 // holdsLease reports whether the current process has written the Lease.
-func (w *world) renewed() bool {
+func (w *fixture) holdsLease() bool {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
 	l := w.hub.leases[watch.Key{Namespace: v1alpha1.SystemNamespace, Name: "edge-1"}]
-	return l != nil && l.Annotations[v1alpha1.AnnotationBoot] == w.proxy.Boot()
+	return l != nil && l.Annotations[v1alpha1.AnnotationInstanceID] == w.proxy.InstanceID()
 }
 
 // With a full disk, the proxy still reports its addresses to a changed hub, and stays frozen across
 // a restart.
-func TestAProxyWithAFullDiskSaysThatItsHubHasChanged(t *testing.T) {
-	for reason, change := range map[string]func(h *fakeHub, old fakeCopy){
+func TestFullDiskReportsHubChange(t *testing.T) {
+	for reason, change := range map[string]func(h *fakeHub, old hubBackup){
 		v1alpha1.ReasonHubRestored: (*fakeHub).restore,
-		v1alpha1.ReasonHubReplaced: func(h *fakeHub, _ fakeCopy) { h.replace("another") },
+		v1alpha1.ReasonHubReplaced: func(h *fakeHub, _ hubBackup) { h.replace("another") },
 	} {
 		t.Run(reason, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newFleet()
+				f := newTestObjects()
 				dir := t.TempDir()
-				w, old, back := fullDisk(t, dir, f)
+				w, old, undo := startWithFullDisk(t, dir, f)
 				defer func() { w.stop() }()
-				w.lost()
+				w.breakWatches()
 				change(w.hub, old)
 				frozen := func() {
 					t.Helper()
 					w.version = 50
-					w.opened()
-					settle(time.Second)
-					w.list(f.class_, f.shop)
-					settle(15 * time.Second)
-					w.serves(ours...)
-					w.isFrozen(reason)
-					w.wantAgainst("shop", "192.0.2.1 web TCP/80")
-					w.wantAgainst("lab", "192.0.2.2 api TCP/80")
+					w.openProxyWatch()
+					advance(time.Second)
+					w.list(f.class, f.shop)
+					advance(15 * time.Second)
+					w.expectListeners(allSockets...)
+					w.expectFrozen(reason)
+					w.expectClaims("shop", "192.0.2.1 web TCP/80")
+					w.expectClaims("lab", "192.0.2.2 api TCP/80")
 					if c := w.ready(); c.Reason != report.ReasonCheckpointWriteFailed || !strings.Contains(c.Message, "serving its last known configuration") {
 						t.Errorf("condition %+v", c)
 					}
-					if !w.renewed() {
+					if !w.holdsLease() {
 						t.Error("the Lease is not renewed")
 					}
 					before := w.statuses()
-					settle(time.Minute)
+					advance(time.Minute)
 					if n := w.statuses() - before; n > 0 {
 						t.Errorf("got %d status writes in an idle minute, want 0", n)
 					}
@@ -88,15 +88,15 @@ func TestAProxyWithAFullDiskSaysThatItsHubHasChanged(t *testing.T) {
 				w.restart(dir)
 				frozen()
 
-				back()
+				undo()
 				for _, o := range f.all() {
 					w.set(o)
 				}
 				w.set(proxytest.Tenant("shop", 1, 1))
 				w.set(proxytest.Tenant("lab", 1, 1))
-				settle(5 * time.Second)
-				w.isThawed(1)
-				w.serves(ours...)
+				advance(5 * time.Second)
+				w.expectResynced(1)
+				w.expectListeners(allSockets...)
 				if g, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1"); err != nil || g.Hub.Frozen != "" || g.Hub.HubUID != w.hub.uid {
 					t.Errorf("got error %v and identity %+v, want the current hub", err, g.Hub)
 				}
@@ -107,115 +107,115 @@ func TestAProxyWithAFullDiskSaysThatItsHubHasChanged(t *testing.T) {
 
 // The checkpoint is missing a deletion, so the next process must not claim an address that was
 // reallocated.
-func TestANextProcessLeavesToOthersWhatItsFileLacksTheEndOf(t *testing.T) {
+func TestStaleCheckpointDropsReallocatedAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet()
+		f := newTestObjects()
 		dir := t.TempDir()
-		w, old, _ := fullDisk(t, dir, f)
+		w, old, _ := startWithFullDisk(t, dir, f)
 		defer func() { w.stop() }()
 		w.delete(f.web)
-		w.delete(f.webAt)
-		settle(time.Second)
-		w.serves(ours[1:]...)
-		w.lost()
+		w.delete(f.webAddr)
+		advance(time.Second)
+		w.expectListeners(allSockets[1:]...)
+		w.breakWatches()
 		w.hub.restore(old)
 		w.version = 50
-		w.opened()
-		settle(time.Second)
+		w.openProxyWatch()
+		advance(time.Second)
 		w.stop()
 		w.restart(dir)
-		w.opened()
-		rival, rivalAt := proxytest.LoadBalancer("rival", "web", f.webAt.Name)
-		w.list(rival, rivalAt, f.class_, f.shop)
-		settle(5 * time.Second)
-		w.isFrozen(v1alpha1.ReasonHubRestored)
-		w.wantAgainst("shop")
-		w.serves(ours[1:]...)
+		w.openProxyWatch()
+		rival, rivalAt := proxytest.LoadBalancer("rival", "web", f.webAddr.Name)
+		w.list(rival, rivalAt, f.class, f.shop)
+		advance(5 * time.Second)
+		w.expectFrozen(v1alpha1.ReasonHubRestored)
+		w.expectClaims("shop")
+		w.expectListeners(allSockets[1:]...)
 	})
 }
 
 // Finishing the resync would acknowledge changes, which requires a writable checkpoint.
-func TestAFullDiskHoldsUpWhatWouldBeProvenOfAChangedHub(t *testing.T) {
+func TestFullDiskBlocksResync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet()
+		f := newTestObjects()
 		dir := t.TempDir()
-		w, _, back := fullDisk(t, dir, f)
+		w, _, undo := startWithFullDisk(t, dir, f)
 		defer func() { w.stop() }()
-		w.lost()
+		w.breakWatches()
 		w.hub.replace("another")
 		w.version = 50
-		w.opened()
-		settle(time.Second)
+		w.openProxyWatch()
+		advance(time.Second)
 		w.list(f.all()...)
-		settle(5 * time.Second)
-		w.isFrozen(v1alpha1.ReasonHubReplaced)
+		advance(5 * time.Second)
+		w.expectFrozen(v1alpha1.ReasonHubReplaced)
 		w.set(proxytest.Tenant("shop", 1, 1))
 		w.set(proxytest.Tenant("lab", 1, 1))
-		settle(5 * time.Second)
-		w.isFrozen(v1alpha1.ReasonHubReplaced)
+		advance(5 * time.Second)
+		w.expectFrozen(v1alpha1.ReasonHubReplaced)
 		if g, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1"); err != nil || g.Hub.Frozen != v1alpha1.ReasonHubReplaced {
 			t.Errorf("got error %v and identity %+v, want it frozen", err, g.Hub)
 		}
-		back()
-		settle(5 * time.Second)
-		w.isThawed(1)
+		undo()
+		advance(5 * time.Second)
+		w.expectResynced(1)
 	})
 }
 
 // Writing to a changed hub before the change is on disk would hide the change from the next
 // process.
-func TestAHubThatChangesHearsNothingBeforeTheMarkSaysSo(t *testing.T) {
+func TestNoWritesToChangedHubWithoutMarker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet()
+		f := newTestObjects()
 		dir := t.TempDir()
-		w, _, back := fullDisk(t, dir, f)
+		w, _, undo := startWithFullDisk(t, dir, f)
 		defer func() { w.stop() }()
 		if err := os.Remove(checkpoint.MarkerPath(dir, "edge-1")); err != nil {
 			t.Fatal(err)
 		}
-		w.lost()
+		w.breakWatches()
 		w.hub.replace("another")
-		w.opened()
-		settle(15 * time.Second)
-		w.serves(ours...)
-		if st := w.status(); st.Boot != "" || w.renewed() {
-			t.Errorf("status %+v, lease renewed: %v", st, w.renewed())
+		w.openProxyWatch()
+		advance(15 * time.Second)
+		w.expectListeners(allSockets...)
+		if st := w.status(); st.InstanceID != "" || w.holdsLease() {
+			t.Errorf("status %+v, lease renewed: %v", st, w.holdsLease())
 		}
-		back()
-		settle(15 * time.Second)
-		w.isFrozen(v1alpha1.ReasonHubReplaced)
-		if !w.renewed() {
+		undo()
+		advance(15 * time.Second)
+		w.expectFrozen(v1alpha1.ReasonHubReplaced)
+		if !w.holdsLease() {
 			t.Error("the Lease is not renewed")
 		}
 	})
 }
 
 // Back on its original hub, the proxy registers but acknowledges nothing.
-func TestAProxyWithAFullDiskComesBackToItsFirstHub(t *testing.T) {
+func TestFullDiskReturnsToOriginalHub(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet()
-		w, _, back := fullDisk(t, t.TempDir(), f)
+		f := newTestObjects()
+		w, _, undo := startWithFullDisk(t, t.TempDir(), f)
 		defer func() { w.stop() }()
-		first := w.hub.copy()
-		w.lost()
+		first := w.hub.backup()
+		w.breakWatches()
 		w.hub.replace("another")
-		w.opened()
-		settle(5 * time.Second)
-		w.lost()
+		w.openProxyWatch()
+		advance(5 * time.Second)
+		w.breakWatches()
 		w.hub.restore(first)
 		w.hub.mu.Lock()
 		w.hub.uid = "hub-uid"
 		w.hub.mu.Unlock()
-		seq := w.status().Seq
-		w.opened()
-		settle(time.Second)
+		seq := w.status().Sequence
+		w.openProxyWatch()
+		advance(time.Second)
 		w.list(f.all()...)
-		settle(15 * time.Second)
-		if st, c := w.status(), w.ready(); st.Seq <= seq || len(st.AppliedResourceVersions) != 0 || c.Reason != report.ReasonCheckpointWriteFailed || w.condition().Status == "True" || !w.renewed() {
-			t.Errorf("status %+v, lease renewed: %v", st, w.renewed())
+		advance(15 * time.Second)
+		if st, c := w.status(), w.ready(); st.Sequence <= seq || len(st.AppliedResourceVersions) != 0 || c.Reason != report.ReasonCheckpointWriteFailed || w.hubChanged().Status == "True" || !w.holdsLease() {
+			t.Errorf("status %+v, lease renewed: %v", st, w.holdsLease())
 		}
-		back()
-		settle(5 * time.Second)
+		undo()
+		advance(5 * time.Second)
 		if st, c := w.status(), w.ready(); c.Reason != report.ReasonServing || len(st.AppliedResourceVersions) == 0 {
 			t.Errorf("condition = %+v, applied versions = %+v; want Serving with versions", c, st.AppliedResourceVersions)
 		}

@@ -18,19 +18,19 @@ import (
 )
 
 // dnsTarget returns a target that has only a DNS name.
-func named(state v1alpha1.TargetState) v1alpha1.Target {
+func dnsTarget(state v1alpha1.TargetState) v1alpha1.Target {
 	return v1alpha1.Target{Name: "elb", UID: "u-elb", Addresses: []string{"elb.example.com"}, State: state}
 }
 
 // expectTargets checks the applied target addresses in namespace shop.
-func (w *world) members(want ...string) {
+func (w *fixture) expectTargets(want ...string) {
 	w.t.Helper()
 	w.dp.mu.Lock()
 	defer w.dp.mu.Unlock()
 	var got []string
-	if s := w.dp.program.Tenants["shop"]; s != nil {
+	if s := w.dp.config.Tenants["shop"]; s != nil {
 		for _, g := range s.Groups {
-			for _, m := range g.Members {
+			for _, m := range g.Targets {
 				got = append(got, m.Address.String())
 			}
 		}
@@ -40,42 +40,42 @@ func (w *world) members(want ...string) {
 	}
 }
 
-func TestNamesOfTargetsAreFollowed(t *testing.T) {
+func TestTargetNamesAreResolved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
-		w.list(l, a, proxytest.Class(), proxytest.TargetGroup("shop", named("")))
-		settle(time.Second)
-		w.serves("192.0.2.1:80/TCP")
-		w.members()
-		w.reports("shop") // A pending lookup is not reported.
+		w.list(l, a, proxytest.Class(), proxytest.TargetGroup("shop", dnsTarget("")))
+		advance(time.Second)
+		w.expectListeners("192.0.2.1:80/TCP")
+		w.expectTargets()
+		w.expectReport("shop") // A pending lookup is not reported.
 		if !slices.Equal(w.names.wanted, []string{"elb.example.com"}) {
 			t.Errorf("names to resolve = %v, want elb.example.com", w.names.wanted)
 		}
-		w.names.stand("elb.example.com", errors.New("no such host"))
-		settle(time.Second)
-		w.reports("shop", "elb Unhealthy 0")
-		w.names.stand("elb.example.com", nil, "10.0.0.1", "10.0.0.2")
-		settle(time.Second)
-		w.members("10.0.0.1", "10.0.0.2")
-		w.checker.find(lb.Healthy)
-		settle(time.Second)
-		w.reports("shop")
-		w.names.stand("elb.example.com", errors.New("name server is unreachable"), "10.0.0.1", "10.0.0.2")
-		settle(time.Second)
-		w.members("10.0.0.1", "10.0.0.2")
-		w.reports("shop")
+		w.names.setResult("elb.example.com", errors.New("no such host"))
+		advance(time.Second)
+		w.expectReport("shop", "elb Unhealthy 0")
+		w.names.setResult("elb.example.com", nil, "10.0.0.1", "10.0.0.2")
+		advance(time.Second)
+		w.expectTargets("10.0.0.1", "10.0.0.2")
+		w.checker.setAll(lb.Healthy)
+		advance(time.Second)
+		w.expectReport("shop")
+		w.names.setResult("elb.example.com", errors.New("name server is unreachable"), "10.0.0.1", "10.0.0.2")
+		advance(time.Second)
+		w.expectTargets("10.0.0.1", "10.0.0.2")
+		w.expectReport("shop")
 		w.delete(l)
 		w.delete(a)
-		settle(time.Second)
+		advance(time.Second)
 		if len(w.names.wanted) > 0 {
 			t.Errorf("names to resolve = %v, want none", w.names.wanted)
 		}
 	})
 }
 
-func TestAddressesThatAreLeftOutAreReported(t *testing.T) {
+func TestIgnoredDNSAddressesAreReported(t *testing.T) {
 	for what, c := range map[string]struct {
 		addresses []string
 		says      string
@@ -85,20 +85,20 @@ func TestAddressesThatAreLeftOutAreReported(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, "")
+				w := newFixture(t, "")
 				defer w.stop()
 				l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
-				w.list(l, a, proxytest.Class(), &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "shop", UID: "t", Generation: 1}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{"10.0.0.0/8"}}}, proxytest.TargetGroup("shop", named("")))
-				w.checker.find(lb.Healthy)
-				w.names.stand("elb.example.com", nil, c.addresses...)
-				settle(2 * time.Second)
+				w.list(l, a, proxytest.Class(), &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "shop", UID: "t", Generation: 1}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{"10.0.0.0/8"}}}, proxytest.TargetGroup("shop", dnsTarget("")))
+				w.checker.setAll(lb.Healthy)
+				w.names.setResult("elb.example.com", nil, c.addresses...)
+				advance(2 * time.Second)
 				r := w.report("shop")
-				if r == nil || len(r.Refused) > 0 || len(r.ServedWithout) != 1 || r.ServedWithout[0].LoadBalancer != "web" || !strings.Contains(r.ServedWithout[0].Problem.Message, c.says) {
+				if r == nil || len(r.Rejected) > 0 || len(r.Degraded) != 1 || r.Degraded[0].LoadBalancer != "web" || !strings.Contains(r.Degraded[0].Problem.Message, c.says) {
 					t.Errorf("report %+v", r)
 				}
-				w.names.stand("elb.example.com", nil, "10.0.0.1", "fd00::1")
-				settle(2 * time.Second)
-				if r := w.report("shop"); r != nil && len(r.ServedWithout) > 0 {
+				w.names.setResult("elb.example.com", nil, "10.0.0.1", "fd00::1")
+				advance(2 * time.Second)
+				if r := w.report("shop"); r != nil && len(r.Degraded) > 0 {
 					t.Errorf("report %+v", r)
 				}
 			})
@@ -114,74 +114,74 @@ func many(n int) []string {
 	return out
 }
 
-func TestNamesOfTheLastGoodFileAreFollowedToo(t *testing.T) {
+func TestCheckpointTargetNamesAreResolved(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, dir)
+		w := newFixture(t, dir)
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
-		w.list(l, a, proxytest.Class(), proxytest.TargetGroup("shop", named("")))
-		settle(time.Second)
+		w.list(l, a, proxytest.Class(), proxytest.TargetGroup("shop", dnsTarget("")))
+		advance(time.Second)
 		w.stop()
 		names := w.names
 
 		w = unstarted(t)
 		w.names = names
-		w.hub.leave()
+		w.hub.disconnect()
 		w.start(dir)
 		defer w.stop()
-		settle(time.Second)
-		w.serves("192.0.2.1:80/TCP")
-		w.members()
-		w.names.stand("elb.example.com", nil, "10.0.0.1")
-		settle(time.Second)
-		w.members("10.0.0.1")
+		advance(time.Second)
+		w.expectListeners("192.0.2.1:80/TCP")
+		w.expectTargets()
+		w.names.setResult("elb.example.com", nil, "10.0.0.1")
+		advance(time.Second)
+		w.expectTargets("10.0.0.1")
 	})
 }
 
-func TestWhatIsServedWithoutSomethingIsReported(t *testing.T) {
+func TestDegradationIsReportedOncePerLoadBalancer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
-		w.dp.without = true
+		w.dp.degraded = true
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		l.Spec.Ports = append(l.Spec.Ports, clusterv1.Port{Port: 81})
 		a.Spec.Holders[0].Ports = append(a.Spec.Holders[0].Ports, "TCP/81")
 		w.list(l, a, proxytest.Class())
-		settle(time.Second)
-		w.serves("192.0.2.1:80/TCP", "192.0.2.1:81/TCP")
+		advance(time.Second)
+		w.expectListeners("192.0.2.1:80/TCP", "192.0.2.1:81/TCP")
 		r := w.report("shop")
-		if r == nil || len(r.Refused) > 0 || len(r.ServedWithout) != 1 || r.ServedWithout[0].Port != 0 || r.ServedWithout[0].Problem.Reason != "NotSupported" {
+		if r == nil || len(r.Rejected) > 0 || len(r.Degraded) != 1 || r.Degraded[0].Port != 0 || r.Degraded[0].Problem.Reason != "NotSupported" {
 			t.Errorf("report %+v", r)
 		}
 	})
 }
 
 // A target with several addresses is Gone only when none of them has connections.
-func TestATargetIsGoneWithItsLastAddress(t *testing.T) {
+func TestTargetIsGoneAfterAllAddressesDrain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		open := func(n int64) dataplane.Observation {
 			o := dataplane.Observation{}
 			if n > 0 {
-				o.Draining = map[lb.TenantID]map[lb.MemberKey]int64{"shop": {{UID: "u-elb", Address: netip.MustParseAddr("10.0.0.2")}: n}}
+				o.Draining = map[lb.TenantID]map[lb.TargetKey]int64{"shop": {{UID: "u-elb", Address: netip.MustParseAddr("10.0.0.2")}: n}}
 			}
 			return o
 		}
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
-		w.names.stand("elb.example.com", nil, "10.0.0.1", "10.0.0.2")
-		w.list(l, a, proxytest.Class(), proxytest.TargetGroup("shop", named("")))
-		settle(time.Second)
+		w.names.setResult("elb.example.com", nil, "10.0.0.1", "10.0.0.2")
+		w.list(l, a, proxytest.Class(), proxytest.TargetGroup("shop", dnsTarget("")))
+		advance(time.Second)
 		w.dp.observe(open(3))
-		drained := proxytest.TargetGroup("shop", named(v1alpha1.TargetDraining))
+		drained := proxytest.TargetGroup("shop", dnsTarget(v1alpha1.TargetDraining))
 		drained.Generation = 2
 		w.set(drained)
-		settle(time.Second)
-		w.reports("shop", "elb Draining 3", "elb Draining 0")
+		advance(time.Second)
+		w.expectReport("shop", "elb Draining 3", "elb Draining 0")
 		w.dp.observe(open(0))
-		settle(time.Second)
-		w.reports("shop", "elb Gone 0")
-		if got := w.report("shop").Members[0].Address; got != "elb.example.com" {
+		advance(time.Second)
+		w.expectReport("shop", "elb Gone 0")
+		if got := w.report("shop").Targets[0].Address; got != "elb.example.com" {
 			t.Errorf("reported address = %s, want elb.example.com", got)
 		}
 	})

@@ -15,140 +15,140 @@ import (
 )
 
 // startWithRejectedPort returns a proxy that has reported the only port of shop/web as rejected.
-func refusing(t *testing.T) *world {
-	w := newWorld(t, "")
-	w.dp.refuse[lb.Socket{Address: netip.MustParseAddr("192.0.2.1"), Protocol: lb.TCP, Port: 80}] = "PortInUse"
+func startWithRejectedPort(t *testing.T) *fixture {
+	w := newFixture(t, "")
+	w.dp.reject[lb.Socket{Address: netip.MustParseAddr("192.0.2.1"), Protocol: lb.TCP, Port: 80}] = "PortInUse"
 	l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 	w.list(l, a, proxytest.Class())
-	settle(2 * time.Second)
-	if r := w.report("shop"); r == nil || len(r.Refused) != 1 {
+	advance(2 * time.Second)
+	if r := w.report("shop"); r == nil || len(r.Rejected) != 1 {
 		t.Fatalf("report %+v", r)
 	}
 	return w
 }
 
 // modifyHub changes the hub as another client would.
-func (w *world) foreign(do func(h *fakeHub)) {
+func (w *fixture) modifyHub(do func(h *fakeHub)) {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
 	do(w.hub)
 }
 
-func (w *world) stillRefused(when string) {
+func (w *fixture) expectRejected(when string) {
 	w.t.Helper()
 	r := w.report("shop")
-	if r == nil || len(r.Refused) != 1 || r.Boot != w.proxy.Boot() {
+	if r == nil || len(r.Rejected) != 1 || r.InstanceID != w.proxy.InstanceID() {
 		w.t.Errorf("%s: report = %+v, want one rejected port", when, r)
 		return
 	}
-	if st := w.status(); st.Reports != r.ResourceVersion {
-		w.t.Errorf("%s: status.reportResourceVersion = %s, want %s", when, st.Reports, r.ResourceVersion)
+	if st := w.status(); st.ReportResourceVersion != r.ResourceVersion {
+		w.t.Errorf("%s: status.reportResourceVersion = %s, want %s", when, st.ReportResourceVersion, r.ResourceVersion)
 	}
 }
 
-func TestAReportThatSomebodyDeletesIsWrittenAgain(t *testing.T) {
+func TestDeletedReportIsRecreated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := refusing(t)
+		w := startWithRejectedPort(t)
 		defer w.stop()
-		w.foreign(func(h *fakeHub) { h.dropReport(watch.Key{Namespace: "shop", Name: "edge-1"}) })
-		settle(100 * time.Millisecond)
-		w.stillRefused("deleted")
+		w.modifyHub(func(h *fakeHub) { h.dropReport(watch.Key{Namespace: "shop", Name: "edge-1"}) })
+		advance(100 * time.Millisecond)
+		w.expectRejected("deleted")
 	})
 }
 
-func TestAReportThatSomebodyChangesIsWrittenAgain(t *testing.T) {
+func TestModifiedReportIsReverted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := refusing(t)
+		w := startWithRejectedPort(t)
 		defer w.stop()
 		change := func() {
-			w.foreign(func(h *fakeHub) {
+			w.modifyHub(func(h *fakeHub) {
 				r := h.reports[watch.Key{Namespace: "shop", Name: "edge-1"}].DeepCopy()
-				r.Refused = nil
+				r.Rejected = nil
 				h.putReport(r)
 			})
 		}
 		change()
-		settle(100 * time.Millisecond)
-		w.stillRefused("changed")
+		advance(100 * time.Millisecond)
+		w.expectRejected("changed")
 
 		// Repeated edits are reverted at most once per second.
 		before := w.hub.version
 		for range 100 {
 			change()
-			settle(100 * time.Millisecond)
+			advance(100 * time.Millisecond)
 		}
-		settle(2 * time.Second)
-		w.stillRefused("changed all the time")
+		advance(2 * time.Second)
+		w.expectRejected("changed all the time")
 		if n := w.hub.version - before - 100; n > 40 {
 			t.Errorf("got %d writes in response to 100 edits, want at most 40", n)
 		}
 	})
 }
 
-func TestWhatHappenedToReportsBetweenTwoWatchesIsSeen(t *testing.T) {
+func TestRelistDetectsDeletedReport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := refusing(t)
+		w := startWithRejectedPort(t)
 		defer w.stop()
-		w.foreign(func(h *fakeHub) {
+		w.modifyHub(func(h *fakeHub) {
 			delete(h.reports, watch.Key{Namespace: "shop", Name: "edge-1"})
-			h.own.ReplaceReports(nil, h.next())
+			h.self.ReplaceReports(nil, h.next())
 		})
-		settle(100 * time.Millisecond)
-		w.stillRefused("missing in a list")
+		advance(100 * time.Millisecond)
+		w.expectRejected("missing in a list")
 
 		// A list from before the last write is ignored.
-		settle(5 * time.Second)
+		advance(5 * time.Second)
 		before := w.report("shop").ResourceVersion
-		w.foreign(func(h *fakeHub) { h.own.ReplaceReports(nil, "1001") })
-		settle(2 * time.Second)
+		w.modifyHub(func(h *fakeHub) { h.self.ReplaceReports(nil, "1001") })
+		advance(2 * time.Second)
 		if after := w.report("shop").ResourceVersion; after != before {
 			t.Errorf("stale list caused a write: version = %s, want %s", after, before)
 		}
 	})
 }
 
-func TestALostGoneIsSaidAgain(t *testing.T) {
+func TestGoneEntryIsRestoredAfterReportDeletion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		w.list(proxytest.Class(), proxytest.TargetGroup("shop", node(1, v1alpha1.TargetDraining)))
-		settle(time.Minute)
-		w.reports("shop", "n1 Gone 0")
-		w.foreign(func(h *fakeHub) { h.dropReport(watch.Key{Namespace: "shop", Name: "edge-1"}) })
-		settle(100 * time.Millisecond)
-		w.reports("shop", "n1 Gone 0")
+		advance(time.Minute)
+		w.expectReport("shop", "n1 Gone 0")
+		w.modifyHub(func(h *fakeHub) { h.dropReport(watch.Key{Namespace: "shop", Name: "edge-1"}) })
+		advance(100 * time.Millisecond)
+		w.expectReport("shop", "n1 Gone 0")
 	})
 }
 
-func TestAStatusThatSomebodyChangesIsWrittenAgain(t *testing.T) {
+func TestModifiedStatusIsReverted(t *testing.T) {
 	for name, change := range map[string]func(*v1alpha1.Proxy){
 		"emptied":           func(px *v1alpha1.Proxy) { px.Status = v1alpha1.ProxyStatus{} },
 		"wrong versions":    func(px *v1alpha1.Proxy) { px.Status.AppliedResourceVersions[ack.LoadBalancers] = "999999" },
-		"no report version": func(px *v1alpha1.Proxy) { px.Status.Reports = "" },
+		"no report version": func(px *v1alpha1.Proxy) { px.Status.ReportResourceVersion = "" },
 		"replaced":          func(px *v1alpha1.Proxy) { px.UID, px.Status = "another", v1alpha1.ProxyStatus{} },
 		"pool":              func(px *v1alpha1.Proxy) { px.Spec.Pool = "core" },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := refusing(t)
+				w := startWithRejectedPort(t)
 				defer w.stop()
-				w.opened()
-				settle(5 * time.Second)
+				w.openProxyWatch()
+				advance(5 * time.Second)
 				want := w.status()
-				w.foreign(func(h *fakeHub) {
+				w.modifyHub(func(h *fakeHub) {
 					px := h.proxies["edge-1"].DeepCopy()
 					change(px)
 					if name == "replaced" {
-						h.own.Deleted(h.next())
+						h.self.Deleted(h.next())
 					}
 					h.put(px)
 				})
-				settle(time.Second)
+				advance(time.Second)
 				got := w.status()
-				if got.Seq <= want.Seq && name != "emptied" && name != "replaced" {
-					t.Errorf("sequence = %d, want more than %d", got.Seq, want.Seq)
+				if got.Sequence <= want.Sequence && name != "emptied" && name != "replaced" {
+					t.Errorf("sequence = %d, want more than %d", got.Sequence, want.Sequence)
 				}
-				got.Seq = want.Seq
+				got.Sequence = want.Sequence
 				for i := range got.Conditions {
 					got.Conditions[i].LastTransitionTime = want.Conditions[i].LastTransitionTime
 				}

@@ -29,13 +29,13 @@ type fakeDataplane struct {
 	fault   dataplane.PathFault
 	t       *testing.T
 	mu      sync.Mutex
-	program *lb.Program
+	config  *lb.Config
 	applies int
-	refuse  map[lb.Socket]string
+	reject  map[lb.Socket]string
 	failing float64
-	slow    time.Duration
+	latency time.Duration
 	// degraded makes Check report an unsupported field for every frontend.
-	without     bool
+	degraded    bool
 	observation dataplane.Observation
 	changed     chan struct{}
 	closed      bool
@@ -47,10 +47,10 @@ func (d *fakeDataplane) Name() string { return "fake" }
 func (d *fakeDataplane) Check(s *lb.Snapshot) []lb.Problem {
 	var out []lb.Problem
 	for _, f := range s.Frontends {
-		if d.without {
+		if d.degraded {
 			out = append(out, lb.Problem{
 				Object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(f.ID.Tenant), Name: f.ID.LoadBalancer, Port: f.ID.Port, Protocol: f.ID.Protocol},
-				Field:  "spec.proxy.sourceIP", Reason: "NotSupported", Message: "cannot preserve the source IP", Effect: lb.ServedWithout,
+				Field:  "spec.proxy.sourceIP", Reason: "NotSupported", Message: "cannot preserve the source IP", Effect: lb.Degraded,
 			})
 		}
 	}
@@ -65,27 +65,27 @@ func (d *fakeDataplane) Observe() (o dataplane.Observation) {
 	return d.observation
 }
 
-func (d *fakeDataplane) Recover(context.Context, *lb.Program) (dataplane.Drift, error) {
+func (d *fakeDataplane) Recover(context.Context, *lb.Config) (dataplane.Drift, error) {
 	return dataplane.Drift{}, nil
 }
 
-func (d *fakeDataplane) Apply(_ context.Context, next *lb.Program, c lb.Changes) (dataplane.Outcome, error) {
-	time.Sleep(d.slow)
+func (d *fakeDataplane) Apply(_ context.Context, next *lb.Config, c lb.Changes) (dataplane.Outcome, error) {
+	time.Sleep(d.latency)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.applies++
 	if rand.Float64() < d.failing {
 		return dataplane.Outcome{}, errors.New("injected failure")
 	}
-	if again := lb.Diff(c.ApplyTo(d.program), next); !again.Empty() {
+	if again := lb.Diff(c.ApplyTo(d.config), next); !again.Empty() {
 		d.t.Errorf("applying the diff does not produce the next Config; remaining changes: %+v", again)
 	}
-	d.program = next
+	d.config = next
 	d.journal.add("apply")
-	out := dataplane.Outcome{How: dataplane.Hot}
+	out := dataplane.Outcome{Result: dataplane.Hot}
 	for _, l := range next.Listeners {
-		if reason := d.refuse[l.Socket]; reason != "" {
-			out.Refused = append(out.Refused, lb.Problem{
+		if reason := d.reject[l.Socket]; reason != "" {
+			out.Rejected = append(out.Rejected, lb.Problem{
 				Object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(l.Frontends[0].Tenant), Name: l.Frontends[0].LoadBalancer, Port: l.Socket.Port, Protocol: l.Socket.Protocol},
 				Reason: reason, Message: "port rejected",
 			})
@@ -97,8 +97,8 @@ func (d *fakeDataplane) Apply(_ context.Context, next *lb.Program, c lb.Changes)
 func (d *fakeDataplane) served() (sockets []string, applies int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.program != nil {
-		for _, l := range d.program.Listeners {
+	if d.config != nil {
+		for _, l := range d.config.Listeners {
 			sockets = append(sockets, l.Socket.String())
 		}
 	}
@@ -119,21 +119,21 @@ func (d *fakeDataplane) observe(o dataplane.Observation) {
 
 // journal records the order of operations.
 type journal struct {
-	mu    sync.Mutex
-	lines []string
+	mu      sync.Mutex
+	entries []string
 }
 
 func (j *journal) add(format string, args ...any) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.lines = append(j.lines, fmt.Sprintf(format, args...))
+	j.entries = append(j.entries, fmt.Sprintf(format, args...))
 }
 
 func (j *journal) take() []string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	out := j.lines
-	j.lines = nil
+	out := j.entries
+	j.entries = nil
 	return out
 }
 
@@ -141,7 +141,7 @@ func (j *journal) take() []string {
 type fakeChecker struct {
 	mu       sync.Mutex
 	probes   []lb.Probe
-	verdicts lb.Health
+	statuses lb.Health
 	changed  chan struct{}
 }
 
@@ -149,26 +149,26 @@ func (c *fakeChecker) SetProbes(p map[lb.TenantID]map[lb.Probe]struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	seen := map[lb.Probe]struct{}{}
-	for _, of := range p {
-		maps.Copy(seen, of)
+	for _, entries := range p {
+		maps.Copy(seen, entries)
 	}
 	c.probes = slices.Collect(maps.Keys(seen))
 }
 
-func (c *fakeChecker) Verdicts() lb.Health      { c.mu.Lock(); defer c.mu.Unlock(); return c.verdicts }
+func (c *fakeChecker) Statuses() lb.Health      { c.mu.Lock(); defer c.mu.Unlock(); return c.statuses }
 func (c *fakeChecker) Changed() <-chan struct{} { return c.changed }
 
 // setAll sets the status of every probe.
-func (c *fakeChecker) find(v lb.Verdict) {
+func (c *fakeChecker) setAll(v lb.HealthStatus) {
 	c.mu.Lock()
 	next := lb.Health{}
 	for _, p := range c.probes {
 		if next[p.Check] == nil {
-			next[p.Check] = lb.Verdicts{}
+			next[p.Check] = lb.HealthStatuses{}
 		}
 		next[p.Check][p.Address] = v
 	}
-	c.verdicts = next
+	c.statuses = next
 	c.mu.Unlock()
 	select {
 	case c.changed <- struct{}{}:
@@ -177,7 +177,7 @@ func (c *fakeChecker) find(v lb.Verdict) {
 }
 
 // fakeResolver returns the DNS results that the test sets.
-type fakeNames struct {
+type fakeResolver struct {
 	mu        sync.Mutex
 	wanted    []string
 	addresses map[string][]netip.Addr
@@ -185,23 +185,23 @@ type fakeNames struct {
 	changed   chan struct{}
 }
 
-func (n *fakeNames) SetNames(names map[lb.TenantID][]string) {
+func (n *fakeResolver) SetNames(names map[lb.TenantID][]string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.wanted = names["shop"]
 }
 
-func (n *fakeNames) Addresses() map[string][]netip.Addr {
+func (n *fakeResolver) Addresses() map[string][]netip.Addr {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.addresses
 }
 
-func (n *fakeNames) Changed() <-chan struct{} { return n.changed }
-func (n *fakeNames) Err(name string) error    { n.mu.Lock(); defer n.mu.Unlock(); return n.errs[name] }
+func (n *fakeResolver) Changed() <-chan struct{} { return n.changed }
+func (n *fakeResolver) Err(name string) error    { n.mu.Lock(); defer n.mu.Unlock(); return n.errs[name] }
 
 // setResult sets the addresses and the lookup error of a name.
-func (n *fakeNames) stand(name string, err error, addresses ...string) {
+func (n *fakeResolver) setResult(name string, err error, addresses ...string) {
 	n.mu.Lock()
 	n.addresses, n.errs = maps.Clone(n.addresses), maps.Clone(n.errs)
 	n.addresses[name], n.errs[name] = nil, err
@@ -216,18 +216,18 @@ func (n *fakeNames) stand(name string, err error, addresses ...string) {
 }
 
 // fixture runs a proxy with fake dependencies. The test delivers the watch events.
-type world struct {
-	probe   func(lb.Probe) error
-	t       *testing.T
-	hub     *fakeHub
-	dp      *fakeDataplane
-	checker *fakeChecker
-	names   *fakeNames
-	journal *journal
-	proxy   *Proxy
-	stop    func()
-	version int
-	own     []netip.Addr
+type fixture struct {
+	probe         func(lb.Probe) error
+	t             *testing.T
+	hub           *fakeHub
+	dp            *fakeDataplane
+	checker       *fakeChecker
+	names         *fakeResolver
+	journal       *journal
+	proxy         *Proxy
+	stop          func()
+	version       int
+	hostAddresses []netip.Addr
 }
 
 // fakeSource delivers no events.
@@ -236,34 +236,34 @@ type fakeSource struct{}
 func (fakeSource) Watch(ctx context.Context, _ *watch.Inbox, _ *watch.Self) { <-ctx.Done() }
 
 // newFixture starts a proxy. It must be called in a synctest bubble.
-func newWorld(t *testing.T, stateDir string) *world {
+func newFixture(t *testing.T, stateDir string) *fixture {
 	t.Helper()
 	w := unstarted(t)
 	w.start(stateDir)
 	return w
 }
 
-func unstarted(t *testing.T) *world {
+func unstarted(t *testing.T) *fixture {
 	j := &journal{}
-	return &world{
+	return &fixture{
 		t: t, journal: j, hub: newFakeHub(j), version: 100,
-		dp:      &fakeDataplane{t: t, refuse: map[lb.Socket]string{}, changed: make(chan struct{}, 1), journal: j},
+		dp:      &fakeDataplane{t: t, reject: map[lb.Socket]string{}, changed: make(chan struct{}, 1), journal: j},
 		checker: &fakeChecker{changed: make(chan struct{}, 1)},
-		names:   &fakeNames{addresses: map[string][]netip.Addr{}, errs: map[string]error{}, changed: make(chan struct{}, 1)},
+		names:   &fakeResolver{addresses: map[string][]netip.Addr{}, errs: map[string]error{}, changed: make(chan struct{}, 1)},
 	}
 }
 
-func (w *world) start(stateDir string) {
+func (w *fixture) start(stateDir string) {
 	o := Options{
-		Name: "edge-1", Pool: "edge", Version: "test", Addresses: w.own, Hub: w.hub, Source: fakeSource{},
+		Name: "edge-1", Pool: "edge", Version: "test", Addresses: w.hostAddresses, Hub: w.hub, Source: fakeSource{},
 		NewBuilder: func() Builder {
-			return translate.New(translate.Options{ProxyPool: "edge", Addresses: w.own, Check: w.dp.Check})
+			return translate.New(translate.Options{ProxyPool: "edge", Addresses: w.hostAddresses, Check: w.dp.Check})
 		},
 		Dataplane: w.dp, Checker: w.checker, Probe: w.probe, Names: w.names, StateDir: stateDir, ShutdownTimeout: time.Second,
 		Logger: slog.New(slog.DiscardHandler), Metrics: NewMetrics(prometheus.NewRegistry()),
 	}
 	w.proxy = New(o)
-	w.hub.own = w.proxy.own
+	w.hub.self = w.proxy.self
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- w.proxy.Run(ctx) }()
@@ -276,15 +276,15 @@ func (w *world) start(stateDir string) {
 }
 
 // restart starts a new process with an empty data plane and the same hub. Call stop first.
-func (w *world) restart(stateDir string) {
-	w.dp = &fakeDataplane{t: w.t, refuse: map[lb.Socket]string{}, changed: make(chan struct{}, 1), journal: w.journal}
+func (w *fixture) restart(stateDir string) {
+	w.dp = &fakeDataplane{t: w.t, reject: map[lb.Socket]string{}, changed: make(chan struct{}, 1), journal: w.journal}
 	w.start(stateDir)
 }
 
-func (w *world) next() string { w.version++; return strconv.Itoa(w.version) }
+func (w *fixture) next() string { w.version++; return strconv.Itoa(w.version) }
 
 // list delivers a full list of every kind, containing the given objects.
-func (w *world) list(objects ...watch.Object) {
+func (w *fixture) list(objects ...watch.Object) {
 	by := map[watch.Resource][]watch.Object{}
 	for _, o := range objects {
 		by[watch.ResourceOf(o)] = append(by[watch.ResourceOf(o)], o.DeepCopyObject().(watch.Object))
@@ -295,18 +295,18 @@ func (w *world) list(objects ...watch.Object) {
 }
 
 // set delivers an add or update event.
-func (w *world) set(o watch.Object) {
+func (w *fixture) set(o watch.Object) {
 	o = o.DeepCopyObject().(watch.Object)
 	o.SetResourceVersion(w.next())
 	w.proxy.inbox.Set(watch.ResourceOf(o), o)
 }
 
-func (w *world) delete(o watch.Object) {
+func (w *fixture) delete(o watch.Object) {
 	w.proxy.inbox.Delete(watch.ResourceOf(o), watch.KeyOf(o), w.next())
 }
 
 // status returns the Proxy status that is stored in the hub.
-func (w *world) status() v1alpha1.ProxyStatus {
+func (w *fixture) status() v1alpha1.ProxyStatus {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
 	if px := w.hub.proxies["edge-1"]; px != nil {
@@ -315,20 +315,20 @@ func (w *world) status() v1alpha1.ProxyStatus {
 	return v1alpha1.ProxyStatus{}
 }
 
-func (w *world) report(namespace string) *v1alpha1.ProxyReport {
+func (w *fixture) report(namespace string) *v1alpha1.ProxyReport {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
 	return w.hub.reports[watch.Key{Namespace: namespace, Name: "edge-1"}].DeepCopy()
 }
 
-func (w *world) statuses() int {
+func (w *fixture) statuses() int {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
 	return w.hub.statuses
 }
 
 // expectListeners fails the test unless the proxy listens on exactly these sockets.
-func (w *world) serves(want ...string) {
+func (w *fixture) expectListeners(want ...string) {
 	w.t.Helper()
 	got, _ := w.dp.served()
 	if !slices.Equal(got, want) {
@@ -337,7 +337,7 @@ func (w *world) serves(want ...string) {
 }
 
 // advance moves the fake clock forward and waits until all goroutines are idle.
-func settle(d time.Duration) {
+func advance(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 }

@@ -25,39 +25,39 @@ import (
 // fakeHub is an in-memory watch.Hub with resource versions and conflicts. It can inject failures
 // before or after a write takes effect.
 type fakeHub struct {
-	mu      sync.Mutex
-	uid     string
-	version int
-	proxies map[string]*v1alpha1.Proxy
-	reports map[watch.Key]*v1alpha1.ProxyReport
-	leases  map[watch.Key]*coordinationv1.Lease
-	failing float64
-	away    bool
+	mu          sync.Mutex
+	uid         string
+	version     int
+	proxies     map[string]*v1alpha1.Proxy
+	reports     map[watch.Key]*v1alpha1.ProxyReport
+	leases      map[watch.Key]*coordinationv1.Lease
+	failing     float64
+	unreachable bool
 	// forbidUID rejects reads of the kube-system namespace. readOnly rejects Proxy updates.
-	nameless bool
-	readOnly bool
+	forbidUID bool
+	readOnly  bool
 	// noCRDs simulates a hub without the Proxy CRD.
-	bare bool
+	noCRDs bool
 	// latency delays the response of GetProxy, but not its connection.
-	slow   time.Duration
-	forbid map[string]bool
+	latency time.Duration
+	forbid  map[string]bool
 	// terminating marks namespaces that are being deleted. terminatingWrites counts the writes that
 	// they rejected.
-	ending map[string]bool
-	ended  int
+	terminating       map[string]bool
+	terminatingWrites int
 	// faults selects how report writes fail in each namespace, and faultCount counts those failures.
 	// hung makes all requests time out.
-	trouble  map[string]string
-	troubled int
-	hung     bool
-	statuses int
-	journal  *journal
-	own      *watch.Self
+	faults     map[string]string
+	faultCount int
+	hung       bool
+	statuses   int
+	journal    *journal
+	self       *watch.Self
 	// others belong to additional processes with the same proxy name.
 	others []*watch.Self
 	// crashAfterStatus makes the hub apply the next status update and become unreachable before it
 	// responds.
-	dying bool
+	crashAfterStatus bool
 	// onUID is called on every call to UID.
 	onUID func()
 	// onStatus is called once, between applying a status update and responding.
@@ -67,14 +67,14 @@ type fakeHub struct {
 }
 
 func newFakeHub(j *journal) *fakeHub {
-	return &fakeHub{uid: "hub-uid", version: 1000, proxies: map[string]*v1alpha1.Proxy{}, reports: map[watch.Key]*v1alpha1.ProxyReport{}, leases: map[watch.Key]*coordinationv1.Lease{}, forbid: map[string]bool{}, ending: map[string]bool{}, trouble: map[string]string{}, journal: j}
+	return &fakeHub{uid: "hub-uid", version: 1000, proxies: map[string]*v1alpha1.Proxy{}, reports: map[watch.Key]*v1alpha1.ProxyReport{}, leases: map[watch.Key]*coordinationv1.Lease{}, forbid: map[string]bool{}, terminating: map[string]bool{}, faults: map[string]string{}, journal: j}
 }
 
 func (h *fakeHub) next() string { h.version++; return strconv.Itoa(h.version) }
 
 func (h *fakeHub) fail(rate float64) { h.mu.Lock(); defer h.mu.Unlock(); h.failing = rate }
-func (h *fakeHub) leave()            { h.mu.Lock(); defer h.mu.Unlock(); h.away = true }
-func (h *fakeHub) comeBack()         { h.mu.Lock(); defer h.mu.Unlock(); h.away = false }
+func (h *fakeHub) disconnect()       { h.mu.Lock(); defer h.mu.Unlock(); h.unreachable = true }
+func (h *fakeHub) reconnect()        { h.mu.Lock(); defer h.mu.Unlock(); h.unreachable = false }
 
 // call runs f under the lock and injects the configured failures.
 func (h *fakeHub) call(f func() error) error {
@@ -85,7 +85,7 @@ func (h *fakeHub) call(f func() error) error {
 		return context.DeadlineExceeded
 	}
 	defer h.mu.Unlock()
-	if h.away {
+	if h.unreachable {
 		return errors.New("connection refused")
 	}
 	luck := rand.Float64()
@@ -99,9 +99,9 @@ func (h *fakeHub) call(f func() error) error {
 	return err
 }
 
-var anything = schema.GroupResource{Resource: "things"}
+var anyResource = schema.GroupResource{Resource: "things"}
 
-var ofProxies = schema.GroupResource{Group: v1alpha1.GroupVersion.Group, Resource: "proxies"}
+var proxiesResource = schema.GroupResource{Group: v1alpha1.GroupVersion.Group, Resource: "proxies"}
 
 func (h *fakeHub) UID(context.Context) (out string, err error) {
 	h.mu.Lock()
@@ -111,8 +111,8 @@ func (h *fakeHub) UID(context.Context) (out string, err error) {
 		read()
 	}
 	return out, h.call(func() error {
-		if h.nameless {
-			return apierrors.NewForbidden(anything, "kube-system", errors.New("no"))
+		if h.forbidUID {
+			return apierrors.NewForbidden(anyResource, "kube-system", errors.New("no"))
 		}
 		out = h.uid
 		return nil
@@ -120,20 +120,20 @@ func (h *fakeHub) UID(context.Context) (out string, err error) {
 }
 
 // hubBackup is a snapshot of a fakeHub.
-type fakeCopy struct {
+type hubBackup struct {
 	version int
 	proxies map[string]*v1alpha1.Proxy
 	reports map[watch.Key]*v1alpha1.ProxyReport
 	leases  map[watch.Key]*coordinationv1.Lease
 }
 
-func (h *fakeHub) copy() fakeCopy {
+func (h *fakeHub) backup() hubBackup {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return fakeCopy{h.version, maps.Clone(h.proxies), maps.Clone(h.reports), maps.Clone(h.leases)}
+	return hubBackup{h.version, maps.Clone(h.proxies), maps.Clone(h.reports), maps.Clone(h.leases)}
 }
 
-func (h *fakeHub) restore(c fakeCopy) {
+func (h *fakeHub) restore(c hubBackup) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.version, h.proxies, h.reports, h.leases = c.version, maps.Clone(c.proxies), maps.Clone(c.reports), maps.Clone(c.leases)
@@ -141,7 +141,7 @@ func (h *fakeHub) restore(c fakeCopy) {
 
 // replace turns h into an empty hub with a different UID.
 func (h *fakeHub) replace(uid string) {
-	h.restore(fakeCopy{1, map[string]*v1alpha1.Proxy{}, map[watch.Key]*v1alpha1.ProxyReport{}, map[watch.Key]*coordinationv1.Lease{}})
+	h.restore(hubBackup{1, map[string]*v1alpha1.Proxy{}, map[watch.Key]*v1alpha1.ProxyReport{}, map[watch.Key]*coordinationv1.Lease{}})
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.uid = uid
@@ -149,9 +149,9 @@ func (h *fakeHub) replace(uid string) {
 
 func (h *fakeHub) GetProxy(ctx context.Context, name string) (out *v1alpha1.Proxy, err error) {
 	h.mu.Lock()
-	slow, away := h.slow, h.away
+	slow, unreachable := h.latency, h.unreachable
 	h.mu.Unlock()
-	if t := httptrace.ContextClientTrace(ctx); t != nil && !away {
+	if t := httptrace.ContextClientTrace(ctx); t != nil && !unreachable {
 		t.GotConn(httptrace.GotConnInfo{})
 	}
 	select {
@@ -160,12 +160,12 @@ func (h *fakeHub) GetProxy(ctx context.Context, name string) (out *v1alpha1.Prox
 	case <-time.After(slow):
 	}
 	return out, h.call(func() error {
-		if h.bare {
-			return apierrors.NewGenericServerResponse(http.StatusNotFound, "get", ofProxies, name, "404 page not found", 0, true)
+		if h.noCRDs {
+			return apierrors.NewGenericServerResponse(http.StatusNotFound, "get", proxiesResource, name, "404 page not found", 0, true)
 		}
 		px := h.proxies[name]
 		if px == nil {
-			return apierrors.NewNotFound(ofProxies, name)
+			return apierrors.NewNotFound(proxiesResource, name)
 		}
 		out = px.DeepCopy()
 		return nil
@@ -173,8 +173,8 @@ func (h *fakeHub) GetProxy(ctx context.Context, name string) (out *v1alpha1.Prox
 }
 
 // notify calls f for every watching process.
-func (h *fakeHub) each(f func(*watch.Self)) {
-	f(h.own)
+func (h *fakeHub) notify(f func(*watch.Self)) {
+	f(h.self)
 	for _, o := range h.others {
 		f(o)
 	}
@@ -185,14 +185,14 @@ func (h *fakeHub) put(px *v1alpha1.Proxy) *v1alpha1.Proxy {
 	px = px.DeepCopy()
 	px.ResourceVersion = h.next()
 	h.proxies[px.Name] = px
-	h.each(func(o *watch.Self) { o.Set(px.DeepCopy(), px.ResourceVersion) })
+	h.notify(func(o *watch.Self) { o.Set(px.DeepCopy(), px.ResourceVersion) })
 	return px.DeepCopy()
 }
 
 func (h *fakeHub) CreateProxy(_ context.Context, px *v1alpha1.Proxy) (out *v1alpha1.Proxy, err error) {
 	return out, h.call(func() error {
 		if h.proxies[px.Name] != nil {
-			return apierrors.NewAlreadyExists(anything, px.Name)
+			return apierrors.NewAlreadyExists(anyResource, px.Name)
 		}
 		px = px.DeepCopy()
 		px.UID = types.UID("uid-" + h.next())
@@ -205,13 +205,13 @@ func (h *fakeHub) update(px *v1alpha1.Proxy, change func(*v1alpha1.Proxy)) (out 
 	return out, h.call(func() error {
 		old := h.proxies[px.Name]
 		if old == nil {
-			return apierrors.NewNotFound(ofProxies, px.Name)
+			return apierrors.NewNotFound(proxiesResource, px.Name)
 		}
 		if h.readOnly {
-			return apierrors.NewForbidden(anything, px.Name, errors.New("no"))
+			return apierrors.NewForbidden(anyResource, px.Name, errors.New("no"))
 		}
 		if old.ResourceVersion != px.ResourceVersion {
-			return apierrors.NewConflict(anything, px.Name, errors.New("old version"))
+			return apierrors.NewConflict(anyResource, px.Name, errors.New("old version"))
 		}
 		next := old.DeepCopy()
 		change(next)
@@ -230,8 +230,8 @@ func (h *fakeHub) UpdateProxyStatus(_ context.Context, px *v1alpha1.Proxy) (*v1a
 		o.Status = px.DeepCopy().Status
 		h.statuses++
 		h.journal.add("status %s", px.Status.AppliedResourceVersions[ack.LoadBalancers])
-		if h.dying {
-			lost, h.away, h.dying = true, true, false
+		if h.crashAfterStatus {
+			lost, h.unreachable, h.crashAfterStatus = true, true, false
 		}
 	})
 	h.mu.Lock()
@@ -266,7 +266,7 @@ func (h *fakeHub) GetReport(_ context.Context, namespace, name string) (out *v1a
 	return out, h.call(func() error {
 		r := h.reports[watch.Key{Namespace: namespace, Name: name}]
 		if r == nil {
-			return apierrors.NewNotFound(anything, name)
+			return apierrors.NewNotFound(anyResource, name)
 		}
 		out = r.DeepCopy()
 		return nil
@@ -278,7 +278,7 @@ func (h *fakeHub) putReport(r *v1alpha1.ProxyReport) *v1alpha1.ProxyReport {
 	r = r.DeepCopy()
 	r.ResourceVersion = h.next()
 	h.reports[watch.KeyOf(r)] = r
-	h.each(func(o *watch.Self) { o.SetReport(r.DeepCopy()) })
+	h.notify(func(o *watch.Self) { o.SetReport(r.DeepCopy()) })
 	return r.DeepCopy()
 }
 
@@ -286,15 +286,15 @@ func (h *fakeHub) putReport(r *v1alpha1.ProxyReport) *v1alpha1.ProxyReport {
 func (h *fakeHub) dropReport(k watch.Key) {
 	delete(h.reports, k)
 	version := h.next()
-	h.each(func(o *watch.Self) { o.DeleteReport(k.Namespace, version) })
+	h.notify(func(o *watch.Self) { o.DeleteReport(k.Namespace, version) })
 }
 
 // injectedError returns the configured error for report writes in the namespace, if any.
-func (h *fakeHub) fails(namespace string) error {
+func (h *fakeHub) injectedError(namespace string) error {
 	h.mu.Lock()
-	how := h.trouble[namespace]
+	how := h.faults[namespace]
 	if how != "" {
-		h.troubled++
+		h.faultCount++
 	}
 	h.mu.Unlock()
 	switch how {
@@ -314,21 +314,21 @@ func (h *fakeHub) fails(namespace string) error {
 }
 
 func (h *fakeHub) CreateReport(_ context.Context, r *v1alpha1.ProxyReport) (out *v1alpha1.ProxyReport, err error) {
-	if err := h.fails(r.Namespace); err != nil {
+	if err := h.injectedError(r.Namespace); err != nil {
 		return nil, err
 	}
 	return out, h.call(func() error {
 		k := watch.KeyOf(r)
 		switch {
-		case h.ending[r.Namespace]:
-			h.ended++
-			e := apierrors.NewForbidden(anything, r.Name, errors.New("namespace is being terminated"))
+		case h.terminating[r.Namespace]:
+			h.terminatingWrites++
+			e := apierrors.NewForbidden(anyResource, r.Name, errors.New("namespace is being terminated"))
 			e.ErrStatus.Details.Causes = []metav1.StatusCause{{Type: corev1.NamespaceTerminatingCause}}
 			return e
 		case h.forbid[r.Namespace]:
-			return apierrors.NewForbidden(anything, r.Name, errors.New("no"))
+			return apierrors.NewForbidden(anyResource, r.Name, errors.New("no"))
 		case h.reports[k] != nil:
-			return apierrors.NewAlreadyExists(anything, r.Name)
+			return apierrors.NewAlreadyExists(anyResource, r.Name)
 		}
 		out = h.putReport(r)
 		h.journal.add("report %s", r.Namespace)
@@ -344,11 +344,11 @@ func (h *fakeHub) UpdateReport(_ context.Context, r *v1alpha1.ProxyReport) (out 
 		old := h.reports[watch.KeyOf(r)]
 		switch {
 		case h.forbid[r.Namespace]:
-			return apierrors.NewForbidden(anything, r.Name, errors.New("no"))
+			return apierrors.NewForbidden(anyResource, r.Name, errors.New("no"))
 		case old == nil:
-			return apierrors.NewNotFound(anything, r.Name)
+			return apierrors.NewNotFound(anyResource, r.Name)
 		case old.ResourceVersion != r.ResourceVersion:
-			return apierrors.NewConflict(anything, r.Name, errors.New("old version"))
+			return apierrors.NewConflict(anyResource, r.Name, errors.New("old version"))
 		}
 		out = h.putReport(r)
 		h.journal.add("report %s", r.Namespace)
@@ -362,7 +362,7 @@ func (h *fakeHub) UpdateReport(_ context.Context, r *v1alpha1.ProxyReport) (out 
 func (h *fakeHub) DeleteReport(_ context.Context, namespace, name string) error {
 	return h.call(func() error {
 		if h.reports[watch.Key{Namespace: namespace, Name: name}] == nil {
-			return apierrors.NewNotFound(anything, name)
+			return apierrors.NewNotFound(anyResource, name)
 		}
 		h.dropReport(watch.Key{Namespace: namespace, Name: name})
 		h.journal.add("delete %s", namespace)
@@ -374,7 +374,7 @@ func (h *fakeHub) GetLease(_ context.Context, namespace, name string) (out *coor
 	return out, h.call(func() error {
 		l := h.leases[watch.Key{Namespace: namespace, Name: name}]
 		if l == nil {
-			return apierrors.NewNotFound(anything, name)
+			return apierrors.NewNotFound(anyResource, name)
 		}
 		out = l.DeepCopy()
 		return nil
@@ -384,7 +384,7 @@ func (h *fakeHub) GetLease(_ context.Context, namespace, name string) (out *coor
 func (h *fakeHub) CreateLease(_ context.Context, l *coordinationv1.Lease) (out *coordinationv1.Lease, err error) {
 	return out, h.call(func() error {
 		if h.leases[watch.KeyOf(l)] != nil {
-			return apierrors.NewAlreadyExists(anything, l.Name)
+			return apierrors.NewAlreadyExists(anyResource, l.Name)
 		}
 		out = l.DeepCopy()
 		out.ResourceVersion = h.next()
@@ -397,7 +397,7 @@ func (h *fakeHub) UpdateLease(_ context.Context, l *coordinationv1.Lease) (out *
 	return out, h.call(func() error {
 		old := h.leases[watch.KeyOf(l)]
 		if old == nil || old.ResourceVersion != l.ResourceVersion {
-			return apierrors.NewConflict(anything, l.Name, errors.New("old version"))
+			return apierrors.NewConflict(anyResource, l.Name, errors.New("old version"))
 		}
 		out = l.DeepCopy()
 		out.ResourceVersion = h.next()

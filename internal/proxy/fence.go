@@ -12,7 +12,7 @@ import (
 
 // fenceReadTimeout limits how long startup waits for a reachable hub to return spec.fenced before
 // the proxy serves its checkpoint.
-const fenceWithin = 10 * time.Second
+const fenceReadTimeout = 10 * time.Second
 
 const fenceRetryDelay = 50 * time.Millisecond
 
@@ -20,10 +20,10 @@ const fenceRetryDelay = 50 * time.Millisecond
 // is over. A proxy that was fenced while stopped must not serve its checkpoint, because its
 // addresses may have been reallocated. If no connection succeeds within initialSyncTimeout, the
 // wait ends early.
-func (l *loop) askFence(ctx context.Context) <-chan struct{} {
-	answered, may := make(chan struct{}), make(chan struct{})
+func (l *loop) startFenceCheck(ctx context.Context) <-chan struct{} {
+	answered, done := make(chan struct{}), make(chan struct{})
 	var reached atomic.Bool
-	ctx, cancel := context.WithTimeout(ctx, fenceWithin)
+	ctx, cancel := context.WithTimeout(ctx, fenceReadTimeout)
 	go func() {
 		for tries := 0; ctx.Err() == nil; tries++ {
 			if l.readFence(ctx, &reached) {
@@ -34,7 +34,7 @@ func (l *loop) askFence(ctx context.Context) <-chan struct{} {
 		}
 	}()
 	go func() {
-		defer close(may)
+		defer close(done)
 		defer cancel()
 		select {
 		case <-answered:
@@ -46,19 +46,19 @@ func (l *loop) askFence(ctx context.Context) <-chan struct{} {
 		if !reached.Load() {
 			return
 		}
-		l.log.Warn("hub is responding slowly; waiting to read the Proxy's spec.fenced before serving the checkpoint", "timeout", fenceWithin)
+		l.log.Warn("hub is responding slowly; waiting to read the Proxy's spec.fenced before serving the checkpoint", "timeout", fenceReadTimeout)
 		select {
 		case <-answered:
 		case <-ctx.Done():
 		}
 	}()
-	return may
+	return done
 }
 
 // readFence reads spec.fenced into l.self and reports whether it succeeded. It sets reached as soon
 // as it connects to the hub.
 func (l *loop) readFence(ctx context.Context, reached *atomic.Bool) bool {
-	era, _ := l.inbox.Generation()
+	generation, _ := l.inbox.Generation()
 	px, err := l.o.Hub.GetProxy(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		ConnectDone: func(_, _ string, err error) {
 			if err == nil {
@@ -74,5 +74,5 @@ func (l *loop) readFence(ctx context.Context, reached *atomic.Bool) bool {
 		l.log.Debug("failed to read Proxy", "err", err)
 		return false
 	}
-	return l.own.ObserveFence(era, px)
+	return l.self.ObserveFence(generation, px)
 }

@@ -14,100 +14,100 @@ import (
 // These tests check that a hub restore or replacement does not lift a fence prematurely.
 
 // expectIdleFor fails the test if the proxy serves or claims any address during d.
-func (w *world) servesNothingFor(d time.Duration) {
+func (w *fixture) expectIdleFor(d time.Duration) {
 	w.t.Helper()
 	for range d / time.Millisecond {
-		settle(time.Millisecond)
+		advance(time.Millisecond)
 		if got, _ := w.dp.served(); len(got) > 0 {
 			w.t.Fatalf("listeners = %v, want none", got)
 		}
 		for _, ns := range []string{"shop", "lab", "ops"} {
-			w.wantAgainst(ns)
+			w.expectClaims(ns)
 		}
 	}
 }
 
-func TestAFencedProxyServesNothingBeforeAReplacedHub(t *testing.T) {
+func TestFenceSurvivesHubReplacement(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet()
-		w := newWorld(t, t.TempDir())
+		f := newTestObjects()
+		w := newFixture(t, t.TempDir())
 		defer w.stop()
-		w.opened()
+		w.openProxyWatch()
 		w.list(f.all()...)
-		settle(time.Second)
+		advance(time.Second)
 		w.fence(&v1alpha1.Fence{By: "manager", Reason: "stale"})
-		settle(time.Second)
-		w.lost()
+		advance(time.Second)
+		w.breakWatches()
 		w.hub.replace("another")
-		w.opened()
-		w.servesNothingFor(3 * time.Second)
+		w.openProxyWatch()
+		w.expectIdleFor(3 * time.Second)
 		for r := range watch.NumResources {
 			if r == watch.Addresses {
 				continue
 			}
 			w.proxy.inbox.Replace(r, nil, w.next())
-			w.servesNothingFor(100 * time.Millisecond)
+			w.expectIdleFor(100 * time.Millisecond)
 		}
 		w.proxy.inbox.Replace(watch.Addresses, nil, w.next())
-		w.servesNothingFor(time.Second)
+		w.expectIdleFor(time.Second)
 		// The new hub has no fence, so the proxy serves its objects.
 		w.set(f.web)
-		w.set(f.webAt)
-		w.set(f.class_)
-		settle(time.Second)
-		w.serves(ours[0])
+		w.set(f.webAddr)
+		w.set(f.class)
+		advance(time.Second)
+		w.expectListeners(allSockets[0])
 		if st := w.status(); st.HubUID != "another" || len(st.AppliedResourceVersions) == 0 {
 			t.Errorf("status %+v", st)
 		}
 	})
 }
 
-func TestAFencedProxyServesNothingBeforeARestoredHub(t *testing.T) {
+func TestFenceSurvivesHubRestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet()
-		w := newWorld(t, t.TempDir())
+		f := newTestObjects()
+		w := newFixture(t, t.TempDir())
 		defer w.stop()
-		w.opened()
+		w.openProxyWatch()
 		w.list(f.all()...)
-		settle(time.Second)
+		advance(time.Second)
 		w.fence(&v1alpha1.Fence{By: "manager", Reason: "stale"})
-		settle(time.Second)
-		old := w.hub.copy()
+		advance(time.Second)
+		old := w.hub.backup()
 		w.fence(nil)
-		settle(time.Second)
-		w.serves(ours...)
+		advance(time.Second)
+		w.expectListeners(allSockets...)
 		w.fence(&v1alpha1.Fence{By: "manager", Reason: "stale again"})
-		settle(time.Second)
-		w.lost()
+		advance(time.Second)
+		w.breakWatches()
 		w.hub.restore(old)
 		w.hub.mu.Lock()
 		w.hub.readOnly = true
 		w.hub.mu.Unlock()
 		w.proxy.inbox.Lost(watch.SelfProxy)
-		w.servesNothingFor(time.Second)
+		w.expectIdleFor(time.Second)
 		// The lists arrive before the proxy can register.
 		w.list(f.all()...)
-		w.servesNothingFor(time.Second)
+		w.expectIdleFor(time.Second)
 		w.hub.mu.Lock()
 		w.hub.readOnly = false
 		w.hub.mu.Unlock()
-		w.servesNothingFor(3 * time.Second)
-		if era, _ := w.proxy.inbox.Generation(); era != 1 {
-			t.Errorf("watch generation = %d after the restore, want 1", era)
+		w.expectIdleFor(3 * time.Second)
+		if generation, _ := w.proxy.inbox.Generation(); generation != 1 {
+			t.Errorf("watch generation = %d after the restore, want 1", generation)
 		}
 		w.fence(nil)
-		settle(time.Second)
-		w.serves(ours...)
+		advance(time.Second)
+		w.expectListeners(allSockets...)
 	})
 }
 
 // A fenced proxy claims no addresses, even if the new hub's lists arrive in the same update as the
 // hub change.
-func TestAFencedProxyDoesNotFreeze(t *testing.T) {
-	f := newFleet()
+func TestFencedProxyDoesNotFreeze(t *testing.T) {
+	f := newTestObjects()
 	in := watch.NewInbox(func(watch.Resource, string) {})
 	o := Options{Pool: "edge", NewBuilder: func() Builder { return translate.New(translate.Options{ProxyPool: "edge"}) }, Logger: slog.New(slog.DiscardHandler)}
-	l := (&Proxy{o: o, inbox: in, own: watch.NewSelf(in)}).newLoop(nil, nil, coldStarted)
+	l := (&Proxy{o: o, inbox: in, self: watch.NewSelf(in)}).newLoop(nil, nil, coldStarted)
 	in.RecordWrite(0, "one", "", 5)
 	list := func(version, hub string, objects ...watch.Object) {
 		for r := range watch.NumResources {
@@ -123,80 +123,80 @@ func TestAFencedProxyDoesNotFreeze(t *testing.T) {
 		in.FinishVerification(q, watch.HubState{HubUID: hub, Proxy: &v1alpha1.Proxy{}})
 	}
 	list("10", "one", f.all()...)
-	l.takeIn(watch.SelfState{Known: true})
+	l.processInbox(watch.SelfState{Known: true})
 	l.fenced = &v1alpha1.Fence{By: "manager"}
 	list("20", "two")
 	list("20", "two")
-	l.takeIn(watch.SelfState{Known: true})
-	if s := l.picture.Frozen(); s != nil || !l.picture.InSync() || len(l.builder.Program().Listeners) > 0 {
-		t.Errorf("frozen = %+v, out of sync = %v, listeners = %d; want nil, false, 0", s, !l.picture.InSync(), len(l.builder.Program().Listeners))
+	l.processInbox(watch.SelfState{Known: true})
+	if s := l.store.Frozen(); s != nil || !l.store.InSync() || len(l.builder.Config().Listeners) > 0 {
+		t.Errorf("frozen = %+v, out of sync = %v, listeners = %d; want nil, false, 0", s, !l.store.InSync(), len(l.builder.Config().Listeners))
 	}
 }
 
-func TestAHubInDoubtLiftsNoFence(t *testing.T) {
-	for name, says := range map[string]func(own *watch.Self){
-		"Proxy is missing": func(own *watch.Self) {
-			if err := own.ProxyStore(0).Replace(nil, "9000"); err != nil {
+func TestUnverifiedHubCannotLiftFence(t *testing.T) {
+	for name, message := range map[string]func(self *watch.Self){
+		"Proxy is missing": func(self *watch.Self) {
+			if err := self.ProxyStore(0).Replace(nil, "9000"); err != nil {
 				panic(err)
 			}
 		},
-		"Proxy is not fenced": func(own *watch.Self) {
+		"Proxy is not fenced": func(self *watch.Self) {
 			px := &v1alpha1.Proxy{}
 			px.Name, px.ResourceVersion = "edge-1", "9000"
-			if err := own.ProxyStore(0).Replace([]any{px}, "9000"); err != nil {
+			if err := self.ProxyStore(0).Replace([]any{px}, "9000"); err != nil {
 				panic(err)
 			}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newFleet()
-				w := newWorld(t, t.TempDir())
+				f := newTestObjects()
+				w := newFixture(t, t.TempDir())
 				defer w.stop()
-				w.opened()
+				w.openProxyWatch()
 				w.list(f.all()...)
-				settle(time.Second)
+				advance(time.Second)
 				w.fence(&v1alpha1.Fence{By: "manager", Reason: "stale"})
-				settle(time.Second)
+				advance(time.Second)
 				w.hub.mu.Lock()
-				w.hub.nameless = true
+				w.hub.forbidUID = true
 				w.hub.mu.Unlock()
-				says(w.proxy.own)
-				w.servesNothingFor(time.Second)
+				message(w.proxy.self)
+				w.expectIdleFor(time.Second)
 				w.hub.mu.Lock()
-				w.hub.nameless = false
+				w.hub.forbidUID = false
 				w.hub.mu.Unlock()
 				w.fence(nil)
-				settle(5 * time.Second)
-				w.serves(ours...)
+				advance(5 * time.Second)
+				w.expectListeners(allSockets...)
 			})
 		})
 	}
 }
 
 // The proxy remembers a fence even if Apply kept failing until after the hub changed.
-func TestAFenceThatWasNotAppliedIsNotForgotten(t *testing.T) {
+func TestUnappliedFenceSurvivesHubChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet()
-		w := newWorld(t, t.TempDir())
+		f := newTestObjects()
+		w := newFixture(t, t.TempDir())
 		defer w.stop()
-		w.opened()
+		w.openProxyWatch()
 		w.list(f.all()...)
-		settle(time.Second)
+		advance(time.Second)
 		w.dp.fail(1)
 		w.fence(&v1alpha1.Fence{By: "manager", Reason: "stale"})
-		settle(time.Second)
-		w.serves(ours...)
-		w.lost()
+		advance(time.Second)
+		w.expectListeners(allSockets...)
+		w.breakWatches()
 		w.hub.replace("another")
-		w.opened()
-		settle(time.Second)
+		w.openProxyWatch()
+		advance(time.Second)
 		for r := range watch.NumResources {
 			w.proxy.inbox.Replace(r, nil, w.next())
 		}
-		settle(time.Second)
+		advance(time.Second)
 		w.dp.fail(0)
-		settle(10 * time.Second)
-		w.servesNothingFor(time.Second)
+		advance(10 * time.Second)
+		w.expectIdleFor(time.Second)
 	})
 }

@@ -18,33 +18,33 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-func TestASlowHubsFenceIsReadBeforeTheFileIsServed(t *testing.T) {
+func TestCheckpointWaitsForFenceFromSlowHub(t *testing.T) {
 	for name, frozen := range map[string]bool{"same hub": false, "frozen": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newFleet()
+				f := newTestObjects()
 				dir := t.TempDir()
-				w := newWorld(t, dir)
-				w.opened()
+				w := newFixture(t, dir)
+				w.openProxyWatch()
 				w.list(f.all()...)
-				settle(5 * time.Second)
+				advance(5 * time.Second)
 				if frozen {
-					w.lost()
+					w.breakWatches()
 					w.hub.replace("another")
-					w.opened()
-					settle(5 * time.Second)
-					w.isFrozen(v1alpha1.ReasonHubReplaced)
+					w.openProxyWatch()
+					advance(5 * time.Second)
+					w.expectFrozen(v1alpha1.ReasonHubReplaced)
 				}
 				w.stop()
 				w.fence(&v1alpha1.Fence{By: "me", Reason: "addresses were reallocated"})
 				w.hub.mu.Lock()
-				w.hub.slow = 3 * time.Second
+				w.hub.latency = 3 * time.Second
 				w.hub.mu.Unlock()
 				w.restart(dir)
 				defer w.stop()
 				for range 1000 {
-					settle(10 * time.Millisecond)
-					w.serves()
+					advance(10 * time.Millisecond)
+					w.expectListeners()
 				}
 				if _, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1"); !errors.Is(err, fs.ErrNotExist) {
 					t.Errorf("reading checkpoint after fencing: got %v, want ErrNotExist", err)
@@ -55,53 +55,53 @@ func TestASlowHubsFenceIsReadBeforeTheFileIsServed(t *testing.T) {
 }
 
 // If the hub accepts connections but never responds, the proxy eventually serves its checkpoint.
-func TestAHubThatHangsIsWaitedForWithinBounds(t *testing.T) {
+func TestFenceReadTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet()
+		f := newTestObjects()
 		dir := t.TempDir()
-		w := newWorld(t, dir)
-		w.opened()
+		w := newFixture(t, dir)
+		w.openProxyWatch()
 		w.list(f.all()...)
-		settle(5 * time.Second)
+		advance(5 * time.Second)
 		w.stop()
 		w.hub.mu.Lock()
-		w.hub.slow = time.Hour
+		w.hub.latency = time.Hour
 		w.hub.mu.Unlock()
 		w.restart(dir)
-		settle(fenceWithin - time.Second)
-		w.serves()
-		settle(2 * time.Second)
-		w.serves(ours...)
+		advance(fenceReadTimeout - time.Second)
+		w.expectListeners()
+		advance(2 * time.Second)
+		w.expectListeners(allSockets...)
 		w.stop()
 	})
 }
 
 // The fence takes effect even if the hub is read-only, so that the proxy cannot register.
-func TestAFenceIsHeededByWhoCannotRegister(t *testing.T) {
+func TestFenceAppliesWithoutRegistration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet()
+		f := newTestObjects()
 		dir := t.TempDir()
-		w := newWorld(t, dir)
-		w.opened()
+		w := newFixture(t, dir)
+		w.openProxyWatch()
 		w.list(f.all()...)
-		settle(5 * time.Second)
+		advance(5 * time.Second)
 		w.stop()
 		w.fence(&v1alpha1.Fence{By: "me", Reason: "addresses were reallocated"})
-		w.hub.leave()
+		w.hub.disconnect()
 		w.restart(dir)
 		defer w.stop()
-		settle(5 * time.Second)
-		w.serves(ours...)
+		advance(5 * time.Second)
+		w.expectListeners(allSockets...)
 		w.hub.mu.Lock()
 		w.hub.readOnly = true
 		w.hub.mu.Unlock()
-		w.hub.comeBack()
-		settle(5 * time.Second)
-		w.serves()
+		w.hub.reconnect()
+		advance(5 * time.Second)
+		w.expectListeners()
 	})
 }
 
-func TestAConnectionIsAHubThatIsThere(t *testing.T) {
+func TestReadFenceDetectsReachableHub(t *testing.T) {
 	at, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -118,7 +118,7 @@ func TestAConnectionIsAHubThatIsThere(t *testing.T) {
 			t.Fatal(err)
 		}
 		in := watch.NewInbox(func(watch.Resource, string) {})
-		l := &loop{o: Options{Name: "edge-1", Hub: c}, inbox: in, own: watch.NewSelf(in), log: slog.New(slog.DiscardHandler)}
+		l := &loop{o: Options{Name: "edge-1", Hub: c}, inbox: in, self: watch.NewSelf(in), log: slog.New(slog.DiscardHandler)}
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()
 		var r atomic.Bool

@@ -15,48 +15,48 @@ import (
 )
 
 // testObjects holds the objects of two tenants and of one namespace without a Tenant.
-type fleetOf struct {
-	web, api, own          *clusterv1.LoadBalancer
-	webAt, apiAt, ownAt    *v1alpha1.Address
-	webNodes, class_, shop watch.Object
+type testObjects struct {
+	web, api, ops             *clusterv1.LoadBalancer
+	webAddr, apiAddr, opsAddr *v1alpha1.Address
+	webNodes, class, shop     watch.Object
 }
 
-func newFleet() fleetOf {
-	f := fleetOf{webNodes: proxytest.TargetGroup("shop", v1alpha1.Target{Name: "n1", UID: "n1", Addresses: []string{"10.0.0.1"}}), class_: proxytest.Class(), shop: proxytest.Tenant("shop", 0, 0)}
-	f.web, f.webAt = proxytest.LoadBalancer("shop", "web", "192.0.2.1")
-	f.api, f.apiAt = proxytest.LoadBalancer("lab", "api", "192.0.2.2")
-	f.own, f.ownAt = proxytest.LoadBalancer("ops", "own", "192.0.2.3")
+func newTestObjects() testObjects {
+	f := testObjects{webNodes: proxytest.TargetGroup("shop", v1alpha1.Target{Name: "n1", UID: "n1", Addresses: []string{"10.0.0.1"}}), class: proxytest.Class(), shop: proxytest.Tenant("shop", 0, 0)}
+	f.web, f.webAddr = proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+	f.api, f.apiAddr = proxytest.LoadBalancer("lab", "api", "192.0.2.2")
+	f.ops, f.opsAddr = proxytest.LoadBalancer("ops", "own", "192.0.2.3")
 	return f
 }
 
-func (f fleetOf) all() []watch.Object {
-	return []watch.Object{f.web, f.webAt, f.webNodes, f.api, f.apiAt, f.own, f.ownAt, f.class_, f.shop, proxytest.Tenant("lab", 0, 0)}
+func (f testObjects) all() []watch.Object {
+	return []watch.Object{f.web, f.webAddr, f.webNodes, f.api, f.apiAddr, f.ops, f.opsAddr, f.class, f.shop, proxytest.Tenant("lab", 0, 0)}
 }
 
 // allSockets are the listeners that testObjects produce.
-var ours = []string{"192.0.2.1:80/TCP", "192.0.2.2:80/TCP", "192.0.2.3:80/TCP"}
+var allSockets = []string{"192.0.2.1:80/TCP", "192.0.2.2:80/TCP", "192.0.2.3:80/TCP"}
 
 // breakWatches ends all watches, as when the API server stops.
-func (w *world) lost() {
+func (w *fixture) breakWatches() {
 	for r := range watch.NumResources + 1 {
 		w.proxy.inbox.Lost(r)
 	}
 }
 
 // openProxyWatch opens the watch of the Proxy. Other watches open with their lists.
-func (w *world) opened() {
+func (w *fixture) openProxyWatch() {
 	w.proxy.inbox.Opened(watch.SelfProxy)
 	w.hub.mu.Lock()
 	px := w.hub.proxies["edge-1"].DeepCopy()
 	w.hub.mu.Unlock()
 	if px == nil {
-		w.proxy.own.Set(nil, "")
+		w.proxy.self.Set(nil, "")
 		return
 	}
-	w.proxy.own.Set(px, px.ResourceVersion)
+	w.proxy.self.Set(px, px.ResourceVersion)
 }
 
-func (w *world) condition() metav1.Condition {
+func (w *fixture) hubChanged() metav1.Condition {
 	st := w.status()
 	if c := meta.FindStatusCondition(st.Conditions, v1alpha1.ConditionHubChanged); c != nil {
 		return *c
@@ -66,64 +66,64 @@ func (w *world) condition() metav1.Condition {
 
 // expectFrozen checks that HubChanged is True with the given reason and that no versions are
 // acknowledged.
-func (w *world) isFrozen(reason string) {
+func (w *fixture) expectFrozen(reason string) {
 	w.t.Helper()
-	st, c := w.status(), w.condition()
-	if c.Status != metav1.ConditionTrue || c.Reason != reason || len(st.AppliedResourceVersions) != 0 || st.Boot != w.proxy.Boot() {
+	st, c := w.status(), w.hubChanged()
+	if c.Status != metav1.ConditionTrue || c.Reason != reason || len(st.AppliedResourceVersions) != 0 || st.InstanceID != w.proxy.InstanceID() {
 		w.t.Fatalf("want reason %s and no applied versions, got status %+v", reason, st)
 	}
 }
 
-func (w *world) isThawed(epoch int64) {
+func (w *fixture) expectResynced(epoch int64) {
 	w.t.Helper()
-	st, c := w.status(), w.condition()
-	if c.Status != metav1.ConditionFalse || len(st.AppliedResourceVersions) == 0 || st.Epoch != epoch || st.ThawedEpoch != epoch || len(st.Held) > 0 {
+	st, c := w.status(), w.hubChanged()
+	if c.Status != metav1.ConditionFalse || len(st.AppliedResourceVersions) == 0 || st.Epoch != epoch || st.ResyncedEpoch != epoch || len(st.UnconfirmedNamespaces) > 0 {
 		w.t.Fatalf("want HubChanged=False, applied versions and epoch %d, got status %+v", epoch, st)
 	}
 }
 
 // claims returns the address claims in a namespace's ProxyReport.
-func (w *world) against(namespace string) (out []string) {
+func (w *fixture) claims(namespace string) (out []string) {
 	r := w.report(namespace)
 	if r == nil {
 		return nil
 	}
-	for _, s := range r.Serves {
+	for _, s := range r.AddressClaims {
 		out = append(out, s.Address+" "+s.LoadBalancer+" "+strings.Join(s.Ports, ","))
 	}
 	return out
 }
 
-func (w *world) wantAgainst(namespace string, want ...string) {
+func (w *fixture) expectClaims(namespace string, want ...string) {
 	w.t.Helper()
-	if got := w.against(namespace); !slices.Equal(got, want) {
+	if got := w.claims(namespace); !slices.Equal(got, want) {
 		w.t.Fatalf("claims in %s = %v, want %v", namespace, got, want)
 	}
 }
 
 // startWithRestoredHub returns a proxy that serves f, and whose hub was restored to a backup
 // without f.
-func restored(t *testing.T, dir string, f fleetOf) *world {
-	w := newWorld(t, dir)
-	w.opened()
-	w.list(f.class_, proxytest.Tenant("shop", 0, 0))
-	settle(time.Second)
-	old := w.hub.copy()
+func startWithRestoredHub(t *testing.T, dir string, f testObjects) *fixture {
+	w := newFixture(t, dir)
+	w.openProxyWatch()
+	w.list(f.class, proxytest.Tenant("shop", 0, 0))
+	advance(time.Second)
+	old := w.hub.backup()
 	w.set(proxytest.Tenant("lab", 0, 0))
 	for _, o := range f.all() {
 		w.set(o)
 	}
-	settle(time.Second)
-	w.serves(ours...)
-	w.lost()
+	advance(time.Second)
+	w.expectListeners(allSockets...)
+	w.breakWatches()
 	w.hub.restore(old)
 	w.version = 50
-	w.opened()
-	settle(time.Second)
+	w.openProxyWatch()
+	advance(time.Second)
 	return w
 }
 
-func (w *world) fence(f *v1alpha1.Fence) {
+func (w *fixture) fence(f *v1alpha1.Fence) {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
 	px := w.hub.proxies["edge-1"].DeepCopy()
@@ -132,12 +132,12 @@ func (w *world) fence(f *v1alpha1.Fence) {
 }
 
 // waitFrozen waits until p reports HubChanged=True.
-func (s *site) frozen(p *process) {
+func (s *hostFixture) waitFrozen(p *process) {
 	s.t.Helper()
-	s.until("the process reports HubChanged", func() bool {
+	s.waitFor("the process reports HubChanged", func() bool {
 		s.hub.mu.Lock()
 		defer s.hub.mu.Unlock()
 		px := s.hub.proxies["edge-1"]
-		return px != nil && px.Status.Boot == p.boot && meta.IsStatusConditionTrue(px.Status.Conditions, v1alpha1.ConditionHubChanged)
+		return px != nil && px.Status.InstanceID == p.instanceID && meta.IsStatusConditionTrue(px.Status.Conditions, v1alpha1.ConditionHubChanged)
 	})
 }

@@ -14,157 +14,157 @@ import (
 
 // Claims from a missing namespace are reported in fairlead-system, so that they do not block
 // recovery.
-func TestNamespacesThatTheHubLacksAreNamed(t *testing.T) {
+func TestMissingNamespaceClaimsAreReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet()
-		w := restored(t, "", f)
+		f := newTestObjects()
+		w := startWithRestoredHub(t, "", f)
 		defer w.stop()
 		missing := func(yes bool) {
 			w.hub.mu.Lock()
 			defer w.hub.mu.Unlock()
-			w.hub.ending = map[string]bool{"lab": yes}
+			w.hub.terminating = map[string]bool{"lab": yes}
 		}
 		missing(true)
-		w.list(f.class_, f.shop)
-		settle(time.Minute)
-		w.isFrozen(v1alpha1.ReasonHubRestored)
-		w.wantAgainst("lab")
-		w.wantAgainst("ops", "192.0.2.3 own TCP/80")
-		says := w.condition().Message
-		if st := w.status(); !slices.Equal(st.Held, []string{"lab"}) || !strings.Contains(says, "(lab, ops, shop)") || !strings.Contains(says, "missing or terminating (lab)") {
-			t.Errorf("unexpected unconfirmed namespaces %v or message %q", st.Held, says)
+		w.list(f.class, f.shop)
+		advance(time.Minute)
+		w.expectFrozen(v1alpha1.ReasonHubRestored)
+		w.expectClaims("lab")
+		w.expectClaims("ops", "192.0.2.3 own TCP/80")
+		message := w.hubChanged().Message
+		if st := w.status(); !slices.Equal(st.UnconfirmedNamespaces, []string{"lab"}) || !strings.Contains(message, "(lab, ops, shop)") || !strings.Contains(message, "missing or terminating (lab)") {
+			t.Errorf("unexpected unconfirmed namespaces %v or message %q", st.UnconfirmedNamespaces, message)
 		}
-		elsewhere := func() []v1alpha1.MissingServedAddress {
+		orphaned := func() []v1alpha1.OrphanedAddressClaim {
 			if r := w.report(v1alpha1.SystemNamespace); r != nil {
-				return r.ServesMissing
+				return r.OrphanedAddressClaims
 			}
 			return nil
 		}
-		if got := elsewhere(); len(got) != 1 || got[0].Namespace != "lab" || got[0].Address != "192.0.2.2" || got[0].LoadBalancer != "api" || !slices.Equal(got[0].Ports, []string{"TCP/80"}) {
+		if got := orphaned(); len(got) != 1 || got[0].Namespace != "lab" || got[0].Address != "192.0.2.2" || got[0].LoadBalancer != "api" || !slices.Equal(got[0].Ports, []string{"TCP/80"}) {
 			t.Errorf("orphaned claims = %+v, want one for lab/api", got)
 		}
-		for _, o := range []watch.Object{f.webAt, f.ownAt, f.apiAt} {
+		for _, o := range []watch.Object{f.webAddr, f.opsAddr, f.apiAddr} {
 			w.set(o)
 		}
-		settle(time.Second)
-		if st := w.status(); !slices.Equal(st.Held, []string{"lab", "shop"}) || len(st.AppliedResourceVersions) == 0 || len(elsewhere()) > 0 {
-			t.Errorf("after restoring all Addresses: unexpected status %+v or orphaned claims %+v", st, elsewhere())
+		advance(time.Second)
+		if st := w.status(); !slices.Equal(st.UnconfirmedNamespaces, []string{"lab", "shop"}) || len(st.AppliedResourceVersions) == 0 || len(orphaned()) > 0 {
+			t.Errorf("after restoring all Addresses: unexpected status %+v or orphaned claims %+v", st, orphaned())
 		}
-		w.serves(ours...)
-		w.delete(f.apiAt) // An operator deletes the Address.
-		settle(time.Minute)
-		w.serves(ours[0], ours[2])
+		w.expectListeners(allSockets...)
+		w.delete(f.apiAddr) // An operator deletes the Address.
+		advance(time.Minute)
+		w.expectListeners(allSockets[0], allSockets[2])
 	})
 }
 
 // A failed write triggers a relist of the reports. That must not drop orphaned claims or retry the
 // missing namespace.
-func TestAFailedWriteTakesBackNothingOfANamespaceThatTheHubLacks(t *testing.T) {
+func TestFailedWriteKeepsOrphanedClaims(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet()
-		w := restored(t, "", f)
+		f := newTestObjects()
+		w := startWithRestoredHub(t, "", f)
 		defer w.stop()
-		w.foreign(func(h *fakeHub) { h.ending["lab"], h.trouble["ops"] = true, "unavailable" })
-		w.list(f.class_, f.shop)
-		settle(10 * time.Second) // Writes to namespace ops keep failing with 503.
-		w.foreign(func(h *fakeHub) {
-			if h.troubled < 2 || h.ended != 1 {
-				t.Errorf("got %d failed writes in ops and %d in lab, want at least 2 and exactly 1", h.troubled, h.ended)
+		w.modifyHub(func(h *fakeHub) { h.terminating["lab"], h.faults["ops"] = true, "unavailable" })
+		w.list(f.class, f.shop)
+		advance(10 * time.Second) // Writes to namespace ops keep failing with 503.
+		w.modifyHub(func(h *fakeHub) {
+			if h.faultCount < 2 || h.terminatingWrites != 1 {
+				t.Errorf("got %d failed writes in ops and %d in lab, want at least 2 and exactly 1", h.faultCount, h.terminatingWrites)
 			}
 		})
 		done := w.hub.journal.take()
-		if r := w.report(v1alpha1.SystemNamespace); r == nil || len(r.ServesMissing) != 1 || slices.Contains(done, "delete "+v1alpha1.SystemNamespace) {
+		if r := w.report(v1alpha1.SystemNamespace); r == nil || len(r.OrphanedAddressClaims) != 1 || slices.Contains(done, "delete "+v1alpha1.SystemNamespace) {
 			t.Errorf("fairlead-system report = %+v after %v, want one orphaned claim and no deletion", r, done)
 		}
 	})
 }
 
-func TestANamespaceThatComesBackIsToldThere(t *testing.T) {
+func TestClaimsMoveToRecreatedNamespace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet()
-		w := restored(t, "", f)
+		f := newTestObjects()
+		w := startWithRestoredHub(t, "", f)
 		defer w.stop()
 		missing := func(yes bool) {
 			w.hub.mu.Lock()
 			defer w.hub.mu.Unlock()
-			w.hub.ending = map[string]bool{"lab": yes}
+			w.hub.terminating = map[string]bool{"lab": yes}
 		}
 		missing(true)
-		w.list(f.class_, f.shop)
-		settle(time.Minute)
+		w.list(f.class, f.shop)
+		advance(time.Minute)
 		missing(false)
-		settle(time.Minute)
-		w.wantAgainst("lab", "192.0.2.2 api TCP/80")
-		if st, says := w.status(), w.condition().Message; len(st.Held) > 0 || strings.Contains(says, "missing or terminating") || w.report(v1alpha1.SystemNamespace) != nil && len(w.report(v1alpha1.SystemNamespace).ServesMissing) > 0 {
-			t.Errorf("unexpected unconfirmed namespaces %v or message %q", st.Held, says)
+		advance(time.Minute)
+		w.expectClaims("lab", "192.0.2.2 api TCP/80")
+		if st, message := w.status(), w.hubChanged().Message; len(st.UnconfirmedNamespaces) > 0 || strings.Contains(message, "missing or terminating") || w.report(v1alpha1.SystemNamespace) != nil && len(w.report(v1alpha1.SystemNamespace).OrphanedAddressClaims) > 0 {
+			t.Errorf("unexpected unconfirmed namespaces %v or message %q", st.UnconfirmedNamespaces, message)
 		}
 	})
 }
 
 // A Tenant resyncs once its Addresses are restored, even if another Tenant's cannot be.
-func TestATenantThawsThoughAnotherCannot(t *testing.T) {
+func TestTenantsResyncIndependently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet()
-		w := restored(t, "", f)
+		f := newTestObjects()
+		w := startWithRestoredHub(t, "", f)
 		defer w.stop()
-		w.list(f.web, f.webNodes, f.class_, f.shop)
+		w.list(f.web, f.webNodes, f.class, f.shop)
 		w.set(proxytest.Tenant("lab", 1, 1))
 		w.set(proxytest.Tenant("shop", 1, 1))
 		moved := f.webNodes.DeepCopyObject().(*v1alpha1.TargetGroup)
 		moved.Generation, moved.Spec.Targets[0].Addresses = 2, []string{"10.0.0.2"}
 		w.set(moved)
-		settle(time.Second)
-		w.members("10.0.0.1")
-		w.set(f.webAt)
-		settle(time.Second)
-		w.members("10.0.0.2")
-		w.serves(ours...)
-		w.isFrozen(v1alpha1.ReasonHubRestored)
-		w.wantAgainst("lab", "192.0.2.2 api TCP/80")
-		w.wantAgainst("ops", "192.0.2.3 own TCP/80")
+		advance(time.Second)
+		w.expectTargets("10.0.0.1")
+		w.set(f.webAddr)
+		advance(time.Second)
+		w.expectTargets("10.0.0.2")
+		w.expectListeners(allSockets...)
+		w.expectFrozen(v1alpha1.ReasonHubRestored)
+		w.expectClaims("lab", "192.0.2.2 api TCP/80")
+		w.expectClaims("ops", "192.0.2.3 own TCP/80")
 		moved = moved.DeepCopy()
 		moved.Generation, moved.Spec.Targets[0].Addresses = 3, []string{"10.0.0.3"}
 		w.set(moved)
-		settle(time.Second)
-		w.members("10.0.0.3")
+		advance(time.Second)
+		w.expectTargets("10.0.0.3")
 
 		// If a restored allocation is removed again, the proxy keeps serving it and claims it again.
-		w.set(proxytest.WithPhase(f.webAt, v1alpha1.AddressReleasing))
+		w.set(proxytest.WithPhase(f.webAddr, v1alpha1.AddressReleasing))
 		w.delete(f.web)
-		settle(time.Second)
-		w.wantAgainst("shop", "192.0.2.1 web TCP/80")
-		w.serves(ours...)
-		w.set(f.webAt)
+		advance(time.Second)
+		w.expectClaims("shop", "192.0.2.1 web TCP/80")
+		w.expectListeners(allSockets...)
+		w.set(f.webAddr)
 		w.set(f.web)
 		// A new namespace waits until all served addresses are allocated.
 		fresh, freshAt := proxytest.LoadBalancer("fresh", "web", "192.0.2.4")
 		w.set(fresh)
 		w.set(freshAt)
-		w.set(f.ownAt)
-		w.set(f.own)
-		settle(time.Second)
-		w.wantAgainst("shop")
-		w.wantAgainst("ops")
-		w.serves(ours...)
-		w.set(f.apiAt)
+		w.set(f.opsAddr)
+		w.set(f.ops)
+		advance(time.Second)
+		w.expectClaims("shop")
+		w.expectClaims("ops")
+		w.expectListeners(allSockets...)
+		w.set(f.apiAddr)
 		w.set(f.api)
-		settle(time.Second)
-		w.isThawed(1)
-		w.serves(append(ours[:3:3], "192.0.2.4:80/TCP")...)
+		advance(time.Second)
+		w.expectResynced(1)
+		w.expectListeners(append(allSockets[:3:3], "192.0.2.4:80/TCP")...)
 	})
 }
 
-func TestOneThatIsNewSaysThatItSawNoChange(t *testing.T) {
+func TestNewProxyAdoptsEpochWithoutResync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
-		w.opened()
+		w.openProxyWatch()
 		w.list(proxytest.Class(), proxytest.Tenant("shop", 3, 3))
-		settle(time.Second)
+		advance(time.Second)
 		w.set(proxytest.Tenant("shop", 4, 4))
-		settle(time.Second)
-		if st := w.status(); st.Epoch != 4 || st.ThawedEpoch != 0 {
-			t.Errorf("epoch = %d, resyncedEpoch = %d; want 4, 0", st.Epoch, st.ThawedEpoch)
+		advance(time.Second)
+		if st := w.status(); st.Epoch != 4 || st.ResyncedEpoch != 0 {
+			t.Errorf("epoch = %d, resyncedEpoch = %d; want 4, 0", st.Epoch, st.ResyncedEpoch)
 		}
 	})
 }

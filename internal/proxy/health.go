@@ -16,33 +16,33 @@ import (
 //     without Pods.
 //   - A new target starts unhealthy if its pool has a healthy one, because a host may have an
 //     address long before it serves.
-func carried(runs, next *lb.Program) lb.Health {
-	if runs == nil {
+func presumedUnhealthy(running, next *lb.Config) lb.Health {
+	if running == nil {
 		return nil
 	}
 	unhealthy := map[lb.Probe]bool{}
 	for id, t := range next.Tenants {
-		was := runs.Tenants[id]
-		if was == nil || was == t {
+		previous := running.Tenants[id]
+		if previous == nil || previous == t {
 			continue
 		}
 		for name, pool := range t.Pools {
-			before, g := was.Pools[name], t.Groups[pool.Group]
-			if before == nil || !asks(pool.Check) || !asks(before.Check) || g == nil {
+			before, g := previous.Pools[name], t.Groups[pool.Group]
+			if before == nil || !isCheckEnabled(pool.Check) || !isCheckEnabled(before.Check) || g == nil {
 				continue
 			}
 			if before.Check == pool.Check {
-				newcomers(was.Groups[before.Group], g, runs.Health[pool.Check], func(a netip.Addr) { unhealthy[lb.Probe{Check: pool.Check, Address: a}] = true })
+				forEachNewTarget(previous.Groups[before.Group], g, running.Health[pool.Check], func(a netip.Addr) { unhealthy[lb.Probe{Check: pool.Check, Address: a}] = true })
 				continue
 			}
-			for i := range g.Members {
-				p := lb.Probe{Check: pool.Check, Address: g.Members[i].Address}
+			for i := range g.Targets {
+				p := lb.Probe{Check: pool.Check, Address: g.Targets[i].Address}
 				all, several := unhealthy[p]
-				unhealthy[p] = (all || !several) && runs.Health.Of(before.Check, p.Address) == lb.Unhealthy
+				unhealthy[p] = (all || !several) && running.Health.Status(before.Check, p.Address) == lb.Unhealthy
 			}
 		}
 	}
-	maps.DeleteFunc(unhealthy, func(_ lb.Probe, is bool) bool { return !is })
+	maps.DeleteFunc(unhealthy, func(_ lb.Probe, ok bool) bool { return !ok })
 	out := lb.Health{}
 	for p := range unhealthy {
 		out.SetUnhealthy(p)
@@ -52,95 +52,95 @@ func carried(runs, next *lb.Program) lb.Health {
 
 // forEachNewTarget calls yield for each unchecked target that next adds, but only if an existing
 // target is healthy.
-func newcomers(was, next *lb.Group, found lb.Verdicts, yield func(netip.Addr)) {
-	if was == nil || was == next {
+func forEachNewTarget(previous, next *lb.Group, found lb.HealthStatuses, yield func(netip.Addr)) {
+	if previous == nil || previous == next {
 		return
 	}
-	there := map[netip.Addr]bool{}
-	for i := range was.Members {
-		there[was.Members[i].Address] = true
+	existing := map[netip.Addr]bool{}
+	for i := range previous.Targets {
+		existing[previous.Targets[i].Address] = true
 	}
-	stays := func(m lb.Member) bool { return !m.Draining && there[m.Address] && found[m.Address] == lb.Healthy }
-	if !slices.ContainsFunc(next.Members, stays) {
+	stays := func(m lb.Target) bool { return !m.Draining && existing[m.Address] && found[m.Address] == lb.Healthy }
+	if !slices.ContainsFunc(next.Targets, stays) {
 		return
 	}
-	for i := range next.Members {
-		if a := next.Members[i].Address; !there[a] && found[a] == lb.Unchecked {
+	for i := range next.Targets {
+		if a := next.Targets[i].Address; !existing[a] && found[a] == lb.Unchecked {
 			yield(a)
 		}
 	}
 }
 
-func asks(c lb.Check) bool { return c.Kind != lb.CheckNone && c.Kind != "" }
+func isCheckEnabled(c lb.Check) bool { return c.Kind != lb.CheckNone && c.Kind != "" }
 
 // presumeHealth records the probes in next that count as unhealthy until their first result.
-func (l *loop) carry(next *lb.Program) {
-	for check, of := range carried(l.applied, next) {
-		for a := range of {
-			if l.carried == nil {
-				l.carried = lb.Health{}
+func (l *loop) presumeHealth(next *lb.Config) {
+	for check, entries := range presumedUnhealthy(l.applied, next) {
+		for a := range entries {
+			if l.presumedHealth == nil {
+				l.presumedHealth = lb.Health{}
 			}
-			l.carried.SetUnhealthy(lb.Probe{Check: check, Address: a})
+			l.presumedHealth.SetUnhealthy(lb.Probe{Check: check, Address: a})
 		}
 	}
 }
 
 // prunePresumedHealth drops the presumed status of probes that no tenant uses any more.
-func (l *loop) uncarry(wanted map[lb.TenantID]map[lb.Probe]struct{}) {
-	for check, of := range l.carried {
-		for a := range of {
-			is := false
+func (l *loop) prunePresumedHealth(wanted map[lb.TenantID]map[lb.Probe]struct{}) {
+	for check, entries := range l.presumedHealth {
+		for a := range entries {
+			ok := false
 			for _, probes := range wanted {
-				if _, is = probes[lb.Probe{Check: check, Address: a}]; is {
+				if _, ok = probes[lb.Probe{Check: check, Address: a}]; ok {
 					break
 				}
 			}
-			if !is {
-				delete(of, a)
+			if !ok {
+				delete(entries, a)
 			}
 		}
 	}
 }
 
 // inheritedHealthTTL is how long the previous process's health results substitute for missing ones.
-const beliefFor = 30 * time.Second
+const inheritedHealthTTL = 30 * time.Second
 
 // currentHealth returns the checker's results. Probes without a result fall back to their presumed
 // status, and then to the previous process's result.
-func (l *loop) verdicts() lb.Health {
-	if time.Now().After(l.beforeUntil) {
-		l.before = nil
+func (l *loop) currentHealth() lb.Health {
+	if time.Now().After(l.inheritedUntil) {
+		l.inheritedHealth = nil
 	}
-	h := l.o.Checker.Verdicts()
-	h, l.carried = overlay(h, l.carried)
-	h, l.before = overlay(h, l.before)
+	h := l.o.Checker.Statuses()
+	h, l.presumedHealth = overlay(h, l.presumedHealth)
+	h, l.inheritedHealth = overlay(h, l.inheritedHealth)
 	return h
 }
 
 // overlay fills the gaps in current from fallback. missing holds the fallback entries that it used.
-func overlay(own, before lb.Health) (h, missing lb.Health) {
-	for check, of := range before {
-		for a, v := range of {
-			if _, known := own[check][a]; !known {
+func overlay(current, fallback lb.Health) (h, missing lb.Health) {
+	for check, entries := range fallback {
+		for a, v := range entries {
+			if _, known := current[check][a]; !known {
 				if missing == nil {
 					missing = lb.Health{}
 				}
 				if missing[check] == nil {
-					missing[check] = lb.Verdicts{}
+					missing[check] = lb.HealthStatuses{}
 				}
 				missing[check][a] = v
 			}
 		}
 	}
 	if missing == nil {
-		return own, nil
+		return current, nil
 	}
-	h = make(lb.Health, len(own)+len(missing))
-	maps.Copy(h, own)
-	for check, of := range missing {
-		all := make(lb.Verdicts, len(own[check])+len(of))
-		maps.Copy(all, own[check])
-		maps.Copy(all, of)
+	h = make(lb.Health, len(current)+len(missing))
+	maps.Copy(h, current)
+	for check, entries := range missing {
+		all := make(lb.HealthStatuses, len(current[check])+len(entries))
+		maps.Copy(all, current[check])
+		maps.Copy(all, entries)
 		h[check] = all
 	}
 	return h, missing

@@ -15,21 +15,21 @@ import (
 )
 
 // healthOf formats a target's applied health status for each frontend in namespace shop.
-func (w *world) verdictsOf(address string) string {
+func (w *fixture) healthOf(address string) string {
 	w.dp.mu.Lock()
 	defer w.dp.mu.Unlock()
-	t := w.dp.program.Tenants["shop"]
+	t := w.dp.config.Tenants["shop"]
 	var out []string
 	for _, f := range t.Frontends {
 		p := t.Pools[f.Pool]
-		out = append(out, fmt.Sprintf("%s %s", p.Check, w.dp.program.Health.Of(p.Check, netip.MustParseAddr(address))))
+		out = append(out, fmt.Sprintf("%s %s", p.Check, w.dp.config.Health.Status(p.Check, netip.MustParseAddr(address))))
 	}
 	return strings.Join(out, ", ")
 }
 
-func (w *world) hasVerdicts(want string) {
+func (w *fixture) expectStatuses(want string) {
 	w.t.Helper()
-	if got := w.verdictsOf("10.0.0.1"); got != want {
+	if got := w.healthOf("10.0.0.1"); got != want {
 		w.t.Errorf("10.0.0.1: %s; want %s", got, want)
 	}
 }
@@ -39,20 +39,20 @@ func checkedBy(port int32, kind clusterv1.HealthCheckType) *clusterv1.HealthChec
 }
 
 // setStatus sets the result of the named check.
-func (c *fakeChecker) say(check string, v lb.Verdict) {
+func (c *fakeChecker) setStatus(check string, v lb.HealthStatus) {
 	c.mu.Lock()
 	next := lb.Health{}
-	for known, of := range c.verdicts {
+	for known, entries := range c.statuses {
 		if known.String() != check {
-			next[known] = of
+			next[known] = entries
 		}
 	}
 	for _, p := range c.probes {
 		if p.Check.String() == check {
-			next[p.Check] = lb.Verdicts{p.Address: v}
+			next[p.Check] = lb.HealthStatuses{p.Address: v}
 		}
 	}
-	c.verdicts = next
+	c.statuses = next
 	c.mu.Unlock()
 	select {
 	case c.changed <- struct{}{}:
@@ -65,18 +65,18 @@ func (c *fakeChecker) forget(check string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	next := lb.Health{}
-	for known, of := range c.verdicts {
+	for known, entries := range c.statuses {
 		if known.String() != check {
-			next[known] = of
+			next[known] = entries
 		}
 	}
-	c.verdicts = next
+	c.statuses = next
 }
 
 // Two Services switch from kube-proxy's health endpoint to per-port TCP checks and back.
-func TestAnotherWayOfCheckingStartsFromWhatWasFound(t *testing.T) {
+func TestUnhealthyStatusSurvivesCheckChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer func() { w.stop() }()
 		l, a := proxytest.LoadBalancer("shop", "api", "192.0.2.1")
 		m, b := proxytest.LoadBalancer("shop", "web", "192.0.2.2")
@@ -88,85 +88,85 @@ func TestAnotherWayOfCheckingStartsFromWhatWasFound(t *testing.T) {
 			g.Spec.HealthCheck = c
 			g.Generation++
 			w.set(g)
-			settle(time.Millisecond)
+			advance(time.Millisecond)
 		}
 		w.list(l, a, m, b, proxytest.Class(), g)
-		settle(time.Second)
-		w.checker.say("HTTP:10256/", lb.Unhealthy)
-		settle(time.Second)
-		w.hasVerdicts("HTTP:10256/ Unhealthy, HTTP:10256/ Unhealthy")
+		advance(time.Second)
+		w.checker.setStatus("HTTP:10256/", lb.Unhealthy)
+		advance(time.Second)
+		w.expectStatuses("HTTP:10256/ Unhealthy, HTTP:10256/ Unhealthy")
 
 		by(checkedBy(0, clusterv1.HealthCheckTCP))
-		w.hasVerdicts("TCP:8080 Unhealthy, TCP:9090 Unhealthy")
-		settle(time.Hour) // The presumed status does not expire.
-		w.hasVerdicts("TCP:8080 Unhealthy, TCP:9090 Unhealthy")
-		w.checker.say("TCP:9090", lb.Healthy)
-		settle(time.Millisecond)
-		w.hasVerdicts("TCP:8080 Unhealthy, TCP:9090 Healthy")
+		w.expectStatuses("TCP:8080 Unhealthy, TCP:9090 Unhealthy")
+		advance(time.Hour) // The presumed status does not expire.
+		w.expectStatuses("TCP:8080 Unhealthy, TCP:9090 Unhealthy")
+		w.checker.setStatus("TCP:9090", lb.Healthy)
+		advance(time.Millisecond)
+		w.expectStatuses("TCP:8080 Unhealthy, TCP:9090 Healthy")
 
 		w.checker.forget("HTTP:10256/")
 		by(checkedBy(10256, clusterv1.HealthCheckHTTP))
-		w.hasVerdicts("HTTP:10256/ Unchecked, HTTP:10256/ Unchecked") // One port was healthy, so the node is not presumed down.
+		w.expectStatuses("HTTP:10256/ Unchecked, HTTP:10256/ Unchecked") // One port was healthy, so the node is not presumed down.
 
 		by(checkedBy(0, clusterv1.HealthCheckTCP))
-		w.checker.say("TCP:8080", lb.Unhealthy)
-		w.checker.say("TCP:9090", lb.Unhealthy)
-		settle(time.Millisecond)
+		w.checker.setStatus("TCP:8080", lb.Unhealthy)
+		w.checker.setStatus("TCP:9090", lb.Unhealthy)
+		advance(time.Millisecond)
 		by(checkedBy(10256, clusterv1.HealthCheckHTTP))
-		w.hasVerdicts("HTTP:10256/ Unhealthy, HTTP:10256/ Unhealthy")
-		w.checker.say("HTTP:10256/", lb.Healthy)
-		settle(time.Millisecond)
-		w.hasVerdicts("HTTP:10256/ Healthy, HTTP:10256/ Healthy")
+		w.expectStatuses("HTTP:10256/ Unhealthy, HTTP:10256/ Unhealthy")
+		w.checker.setStatus("HTTP:10256/", lb.Healthy)
+		advance(time.Millisecond)
+		w.expectStatuses("HTTP:10256/ Healthy, HTTP:10256/ Healthy")
 	})
 }
 
-func TestAnotherPortStartsFromWhatWasFoundAtTheFormer(t *testing.T) {
+func TestUnhealthyStatusSurvivesPortChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		w := newWorld(t, dir)
+		w := newFixture(t, dir)
 		defer func() { w.stop() }()
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		g := proxytest.TargetGroup("shop", node1())
 		w.list(l, a, proxytest.Class(), g)
-		settle(time.Second)
-		w.checker.find(lb.Unhealthy)
-		settle(time.Second)
+		advance(time.Second)
+		w.checker.setAll(lb.Unhealthy)
+		advance(time.Second)
 		to := func(port int32) {
 			l = l.DeepCopy()
 			l.Spec.Ports[0].TargetPort = port
 			l.Generation++
 			w.set(l)
-			settle(time.Millisecond)
+			advance(time.Millisecond)
 		}
 		to(9090)
-		w.hasVerdicts("TCP:9090 Unhealthy")
+		w.expectStatuses("TCP:9090 Unhealthy")
 
-		settle(time.Second)
+		advance(time.Second)
 		w.stop()
-		w.hub.leave()
-		w.anew(dir)
-		settle(time.Second)
-		w.hasVerdicts("TCP:9090 Unhealthy") // The presumed status survives a restart.
+		w.hub.disconnect()
+		w.restartWithNewChecker(dir)
+		advance(time.Second)
+		w.expectStatuses("TCP:9090 Unhealthy") // The presumed status survives a restart.
 
-		w.hub.comeBack()
+		w.hub.reconnect()
 		w.list(l, a, proxytest.Class(), g)
-		settle(time.Second)
-		w.checker.find(lb.Healthy)
-		settle(time.Millisecond)
+		advance(time.Second)
+		w.checker.setAll(lb.Healthy)
+		advance(time.Millisecond)
 		to(9091)
-		w.hasVerdicts("TCP:9091 Unchecked")
+		w.expectStatuses("TCP:9091 Unchecked")
 	})
 }
 
-func TestWhatIsCarriedOverIsForgottenWithItsProbe(t *testing.T) {
+func TestPresumedHealthIsDroppedWithProbe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		w.list(l, a, proxytest.Class(), proxytest.TargetGroup("shop", node1()))
-		settle(time.Second)
-		w.checker.find(lb.Unhealthy)
-		settle(time.Second)
+		advance(time.Second)
+		w.checker.setAll(lb.Unhealthy)
+		advance(time.Second)
 		to := func(port int32, targets ...v1alpha1.Target) {
 			l = l.DeepCopy()
 			l.Spec.Ports[0].TargetPort = port
@@ -175,48 +175,48 @@ func TestWhatIsCarriedOverIsForgottenWithItsProbe(t *testing.T) {
 			g := proxytest.TargetGroup("shop", targets...)
 			g.Generation = l.Generation
 			w.set(g)
-			settle(time.Millisecond)
+			advance(time.Millisecond)
 		}
 		to(9090, node1())
-		w.hasVerdicts("TCP:9090 Unhealthy")
+		w.expectStatuses("TCP:9090 Unhealthy")
 		to(9090)
 		to(9090, node1())
-		w.hasVerdicts("TCP:9090 Unchecked")
+		w.expectStatuses("TCP:9090 Unchecked")
 	})
 }
 
 // A Machine has an address before its API server listens, so it gets no traffic until it passes a
 // check.
-func TestAMemberThatComesWaitsForItsFirstCheck(t *testing.T) {
+func TestNewTargetWaitsForFirstCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer func() { w.stop() }()
 		l, a := proxytest.LoadBalancer("shop", "api", "192.0.2.1")
 		g := proxytest.TargetGroup("shop", node1())
-		come := func(address string) {
+		addTarget := func(address string) {
 			g = g.DeepCopy()
 			g.Spec.Targets = append(g.Spec.Targets, v1alpha1.Target{Name: "at-" + address, UID: "at-" + address, Addresses: []string{address}})
 			g.Generation++
 			w.set(g)
-			settle(time.Millisecond)
+			advance(time.Millisecond)
 		}
 		w.list(l, a, proxytest.Class(), g)
-		settle(time.Second)
-		come("10.0.0.2")
-		if got := w.verdictsOf("10.0.0.2"); got != "TCP:8080 Unchecked" { // No other target is healthy yet.
+		advance(time.Second)
+		addTarget("10.0.0.2")
+		if got := w.healthOf("10.0.0.2"); got != "TCP:8080 Unchecked" { // No other target is healthy yet.
 			t.Error(got)
 		}
-		w.checker.find(lb.Healthy)
-		settle(time.Millisecond)
-		come("10.0.0.3")
-		settle(time.Hour) // The presumed status does not expire.
-		if got := w.verdictsOf("10.0.0.3"); got != "TCP:8080 Unhealthy" {
+		w.checker.setAll(lb.Healthy)
+		advance(time.Millisecond)
+		addTarget("10.0.0.3")
+		advance(time.Hour) // The presumed status does not expire.
+		if got := w.healthOf("10.0.0.3"); got != "TCP:8080 Unhealthy" {
 			t.Error(got)
 		}
-		w.hasVerdicts("TCP:8080 Healthy")
-		w.checker.find(lb.Healthy)
-		settle(time.Millisecond)
-		if got := w.verdictsOf("10.0.0.3"); got != "TCP:8080 Healthy" {
+		w.expectStatuses("TCP:8080 Healthy")
+		w.checker.setAll(lb.Healthy)
+		advance(time.Millisecond)
+		if got := w.healthOf("10.0.0.3"); got != "TCP:8080 Healthy" {
 			t.Error(got)
 		}
 	})

@@ -16,7 +16,7 @@ import (
 
 // redirectWrites switches to a different hub that has a Proxy with the same name, without breaking
 // the watches.
-func (w *world) replaced() {
+func (w *fixture) redirectWrites() {
 	w.hub.replace("another")
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
@@ -24,60 +24,60 @@ func (w *world) replaced() {
 	w.hub.proxies["edge-1"] = &v1alpha1.Proxy{
 		ObjectMeta: metav1.ObjectMeta{Name: "edge-1", UID: "theirs", ResourceVersion: w.hub.next()},
 		Spec:       v1alpha1.ProxySpec{Pool: "edge"},
-		Status:     v1alpha1.ProxyStatus{Boot: "theirs", Seq: 1000},
+		Status:     v1alpha1.ProxyStatus{InstanceID: "theirs", Sequence: 1000},
 	}
 }
 
-func TestAnotherHubIsNotAdoptedByAWriteThatConflicts(t *testing.T) {
+func TestWriteConflictDetectsReplacedHub(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet()
-		w := newWorld(t, "")
+		f := newTestObjects()
+		w := newFixture(t, "")
 		defer w.stop()
-		w.opened()
+		w.openProxyWatch()
 		w.list(f.all()...)
-		settle(time.Second)
-		w.replaced()
+		advance(time.Second)
+		w.redirectWrites()
 		more, moreAt := proxytest.LoadBalancer("shop", "more", "192.0.2.4")
 		w.set(more)
 		w.set(moreAt)
-		settle(5 * time.Second)
-		w.isFrozen(v1alpha1.ReasonHubReplaced)
-		w.lost()
-		w.opened()
+		advance(5 * time.Second)
+		w.expectFrozen(v1alpha1.ReasonHubReplaced)
+		w.breakWatches()
+		w.openProxyWatch()
 		w.version = 6000
 		w.list()
-		settle(5 * time.Second)
-		w.isFrozen(v1alpha1.ReasonHubReplaced)
-		w.serves(append(ours[:3:3], "192.0.2.4:80/TCP")...)
+		advance(5 * time.Second)
+		w.expectFrozen(v1alpha1.ReasonHubReplaced)
+		w.expectListeners(append(allSockets[:3:3], "192.0.2.4:80/TCP")...)
 	})
 }
 
-func TestARegistrationAnewLooksWhoseHubItIs(t *testing.T) {
+func TestReregistrationVerifiesHub(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet()
-		w := newWorld(t, "")
+		f := newTestObjects()
+		w := newFixture(t, "")
 		defer w.stop()
-		w.opened()
+		w.openProxyWatch()
 		w.list(f.all()...)
-		settle(2 * time.Second)
+		advance(2 * time.Second)
 		w.hub.mu.Lock()
 		px := w.hub.proxies["edge-1"].DeepCopy()
 		w.hub.mu.Unlock()
-		w.replaced()
+		w.redirectWrites()
 		// The last event from the original hub clears the status, which triggers a new registration.
 		px.Status, px.ResourceVersion = v1alpha1.ProxyStatus{}, "2000"
-		w.proxy.own.Set(px, px.ResourceVersion)
-		settle(5 * time.Second)
-		w.isFrozen(v1alpha1.ReasonHubReplaced)
-		w.serves(ours...)
+		w.proxy.self.Set(px, px.ResourceVersion)
+		advance(5 * time.Second)
+		w.expectFrozen(v1alpha1.ReasonHubReplaced)
+		w.expectListeners(allSockets...)
 	})
 }
 
-func TestAWriteDoesNotMakeAnotherHubKnown(t *testing.T) {
+func TestRecordWriteRejectsDifferentHub(t *testing.T) {
 	in := watch.NewInbox(func(watch.Resource, string) {})
 	in.RecordWrite(0, "one", "px", 5)
 	in.RecordWrite(0, "two", "other", 1)
-	if m := in.Identity(); m.HubUID != "one" || m.ProxyUID != "px" || m.Seq != 5 || in.Verified() {
+	if m := in.Identity(); m.HubUID != "one" || m.ProxyUID != "px" || m.Sequence != 5 || in.Verified() {
 		t.Errorf("identity = %+v, verified = %v; want the original hub, unverified", m, in.Verified())
 	}
 }

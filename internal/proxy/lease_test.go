@@ -13,60 +13,60 @@ import (
 )
 
 // requestRenewal sets the annotation with which a manager requests a Lease renewal.
-func (w *world) ask(question string) {
+func (w *fixture) requestRenewal(value string) {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
 	px := w.hub.proxies["edge-1"].DeepCopy()
 	if px.Annotations == nil {
 		px.Annotations = map[string]string{}
 	}
-	px.Annotations[v1alpha1.AnnotationAsked] = question
+	px.Annotations[v1alpha1.AnnotationRenewRequest] = value
 	w.hub.put(px)
 }
 
-func (w *world) renewal() string {
+func (w *fixture) leaseVersion() string {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
 	return w.hub.leases[watch.Key{Namespace: v1alpha1.SystemNamespace, Name: "edge-1"}].ResourceVersion
 }
 
-func TestAProxyThatIsAskedRenewsItsLeaseAtOnce(t *testing.T) {
+func TestLeaseIsRenewedOnRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		w.list(proxytest.Class())
-		settle(13 * time.Second) // Wait for two renewals.
-		before, statuses := w.renewal(), w.statuses()
-		w.ask("one")
-		settle(0)
-		if w.renewal() == before {
+		advance(13 * time.Second) // Wait for two renewals.
+		before, statuses := w.leaseVersion(), w.statuses()
+		w.requestRenewal("one")
+		advance(0)
+		if w.leaseVersion() == before {
 			t.Fatal("the Lease was not renewed")
 		}
-		before = w.renewal()
-		w.ask("one")
-		settle(4 * time.Second)
-		if w.renewal() != before {
+		before = w.leaseVersion()
+		w.requestRenewal("one")
+		advance(4 * time.Second)
+		if w.leaseVersion() != before {
 			t.Error("one request caused two renewals")
 		}
 		renewals := 0
 		for i := range 100 {
-			w.ask(fmt.Sprint(i))
-			settle(100 * time.Millisecond)
-			if w.renewal() != before {
-				before, renewals = w.renewal(), renewals+1
+			w.requestRenewal(fmt.Sprint(i))
+			advance(100 * time.Millisecond)
+			if w.leaseVersion() != before {
+				before, renewals = w.leaseVersion(), renewals+1
 			}
 		}
 		if renewals < 9 || renewals > 11 {
 			t.Errorf("got %d renewals in 10s of requests, want 9 to 11", renewals)
 		}
-		settle(report.MinRenewInterval)
-		before = w.renewal()
-		settle(report.RenewInterval/2 - report.MinRenewInterval - time.Millisecond)
-		if w.renewal() != before {
+		advance(report.MinRenewInterval)
+		before = w.leaseVersion()
+		advance(report.RenewInterval/2 - report.MinRenewInterval - time.Millisecond)
+		if w.leaseVersion() != before {
 			t.Error("the Lease was renewed too early")
 		}
-		settle(report.RenewInterval)
-		if w.renewal() == before {
+		advance(report.RenewInterval)
+		if w.leaseVersion() == before {
 			t.Error("periodic renewals stopped after a request")
 		}
 		if w.statuses() != statuses {
@@ -75,25 +75,25 @@ func TestAProxyThatIsAskedRenewsItsLeaseAtOnce(t *testing.T) {
 	})
 }
 
-func TestTheLeaseIsRenewedAsSoonAsTheHubIsKnownAgain(t *testing.T) {
+func TestLeaseIsRenewedRightAfterVerification(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		w.list(proxytest.Class())
-		settle(13 * time.Second)
-		w.hub.leave()
+		advance(13 * time.Second)
+		w.hub.disconnect()
 		w.proxy.inbox.RequestVerification()
-		settle(time.Minute)
-		before := w.renewal()
-		w.hub.comeBack()
+		advance(time.Minute)
+		before := w.leaseVersion()
+		w.hub.reconnect()
 		for !w.proxy.inbox.Verified() {
-			if w.renewal() != before {
+			if w.leaseVersion() != before {
 				t.Fatal("the Lease was renewed before the hub was verified")
 			}
-			settle(time.Millisecond)
+			advance(time.Millisecond)
 		}
-		settle(time.Millisecond)
-		if w.renewal() == before {
+		advance(time.Millisecond)
+		if w.leaseVersion() == before {
 			t.Error("the Lease was not renewed after the hub was verified")
 		}
 	})

@@ -23,12 +23,12 @@ const (
 	// checkpoint.
 	initialSyncTimeout = 500 * time.Millisecond
 	// Rejected ports are retried with backoff in this range, because they may have become free.
-	refusedFrom = time.Second
-	refusedUpTo = 10 * time.Second
+	minRejectedBackoff = time.Second
+	maxRejectedBackoff = 10 * time.Second
 	// A failed Apply is retried with backoff in this range. A changed Config waits only for the
 	// minimum.
-	failedFrom = 100 * time.Millisecond
-	failedUpTo = 5 * time.Second
+	minApplyBackoff = 100 * time.Millisecond
+	maxApplyBackoff = 5 * time.Second
 )
 
 // source is where the loop takes its configuration from. It only advances.
@@ -48,20 +48,20 @@ type loop struct {
 	o        Options
 	log      *slog.Logger
 	inbox    *watch.Inbox
-	own      *watch.Self
+	self     *watch.Self
 	reporter *report.Reporter
 	ready    *atomic.Bool
 
 	builder Builder
-	picture *recovery.Store
-	watched *report.Index
-	probes  probes
+	store   *recovery.Store
+	index   *report.Index
+	probes  probeTracker
 	// checkpointBuilder builds checkpointConfig. Each is nil if there is no checkpoint or it is no
 	// longer needed.
-	filing Builder
-	filed  *lb.Program
+	checkpointBuilder Builder
+	checkpointConfig  *lb.Config
 	// dnsNames are the target names that are being resolved.
-	wanted map[lb.TenantID][]string
+	dnsNames map[lb.TenantID][]string
 
 	source source
 	// syncDeadline ends sourceNone. It is zero once it has passed.
@@ -69,33 +69,33 @@ type loop struct {
 	// fenceUnknown blocks the checkpoint while the hub is asked whether this proxy is fenced.
 	fenceUnknown bool
 	// built caches the Config for the hub's objects. It is nil after a change.
-	built    *lb.Program
+	built    *lb.Config
 	versions watch.Versions
 	// changes holds the latest unapplied change of each object. since is when the oldest arrived.
-	changes map[changed]watch.Change
+	changes map[changeKey]watch.Change
 	since   time.Time
 
 	// base and applied are the last applied Config, without and with health results.
-	base    *lb.Program
-	applied *lb.Program
+	base    *lb.Config
+	applied *lb.Config
 	state   *report.State
 	// fenced is the fence in effect, if any. unverified is true if the hub's identity was unverified
 	// in the last reconcile.
-	fenced *v1alpha1.Fence
-	unsure bool
+	fenced     *v1alpha1.Fence
+	unverified bool
 
 	healthDirty, observeDirty bool
-	hand
+	restartState
 	// retryAt is when a failed or partly rejected Apply is retried.
-	again     time.Time
-	failures  int
-	refusals  int
-	failed    *lb.Program // the Config of the last failed Apply, without health
-	attempted time.Time   // the time of the last failed Apply
+	retryAt    time.Time
+	failures   int
+	rejections int
+	failed     *lb.Config // the Config of the last failed Apply, without health
+	attempted  time.Time  // the time of the last failed Apply
 }
 
 // changeKey identifies the object of a Change.
-type changed struct {
+type changeKey struct {
 	resource watch.Resource
 	key      watch.Key
 }
@@ -103,18 +103,18 @@ type changed struct {
 // newLoop returns a loop that starts from the checkpoint g, which may be nil.
 func (p *Proxy) newLoop(r *report.Reporter, g *checkpoint.Checkpoint, role role) *loop {
 	o := p.o
-	l := &loop{o: o, log: o.Logger, inbox: p.inbox, own: p.own, reporter: r, ready: &p.ready, builder: o.NewBuilder(), watched: report.NewIndex(o.Pool, o.Addresses), changes: map[changed]watch.Change{}, hand: newHand()}
+	l := &loop{o: o, log: o.Logger, inbox: p.inbox, self: p.self, reporter: r, ready: &p.ready, builder: o.NewBuilder(), index: report.NewIndex(o.Pool, o.Addresses), changes: map[changeKey]watch.Change{}, restartState: newRestartState()}
 	l.role = role
 	var saved watch.Objects
 	if g != nil {
-		saved, l.filing = g.Objects, o.NewBuilder()
+		saved, l.checkpointBuilder = g.Objects, o.NewBuilder()
 		for c := range saved.All {
-			l.filing.Set(c.Object)
-			l.note(c)
+			l.checkpointBuilder.Set(c.Object)
+			l.recordChange(c)
 		}
-		l.filed, l.fenceUnknown = l.program(l.filing), role == coldStarted
+		l.checkpointConfig, l.fenceUnknown = l.buildConfig(l.checkpointBuilder), role == coldStarted
 	}
-	l.picture = recovery.NewStore(o.Pool, saved)
+	l.store = recovery.NewStore(o.Pool, saved)
 	if role == hotStarted || g != nil && g.Hub.Frozen != "" {
 		l.source = sourceCheckpoint // The checkpoint has the configuration to serve, so do not wait for the hub.
 	}
@@ -122,36 +122,36 @@ func (p *Proxy) newLoop(r *report.Reporter, g *checkpoint.Checkpoint, role role)
 }
 
 // buildConfig builds a Config with the current addresses of the targets' DNS names.
-func (l *loop) program(b Builder) *lb.Program {
-	p := b.Program()
+func (l *loop) buildConfig(b Builder) *lb.Config {
+	p := b.Config()
 	if l.o.Names == nil {
 		return p
 	}
-	if names := b.Names(); !maps.EqualFunc(names, l.wanted, slices.Equal[[]string]) {
-		l.wanted = names
+	if names := b.Names(); !maps.EqualFunc(names, l.dnsNames, slices.Equal[[]string]) {
+		l.dnsNames = names
 		l.o.Names.SetNames(names)
 	}
 	b.SetNames(l.o.Names.Addresses())
-	return b.Program()
+	return b.Config()
 }
 
 // onDNSChange invalidates the Config after a DNS result changes.
-func (l *loop) renamed() {
+func (l *loop) onDNSChange() {
 	l.built, l.healthDirty = nil, true
-	if l.source != sourceHub && l.filed != nil {
-		l.filed = l.program(l.filing)
+	if l.source != sourceHub && l.checkpointConfig != nil {
+		l.checkpointConfig = l.buildConfig(l.checkpointBuilder)
 	}
 }
 
 // start inspects the data plane and schedules the first reconcile.
 func (l *loop) start(ctx context.Context) error {
-	drift, err := l.o.Dataplane.Recover(ctx, l.filed)
+	drift, err := l.o.Dataplane.Recover(ctx, l.checkpointConfig)
 	if err != nil {
 		return err
 	}
-	l.log.Info("inspected existing data plane state", "missing", drift.Missing, "unexpected", drift.Foreign)
+	l.log.Info("inspected existing data plane state", "missing", drift.Missing, "unexpected", drift.Unexpected)
 	l.syncDeadline = time.Now().Add(initialSyncTimeout)
-	wake.Signal(l.own.WakeLoop)
+	wake.Signal(l.self.WakeLoop)
 	return nil
 }
 
@@ -165,19 +165,19 @@ func (l *loop) run(ctx context.Context) error {
 		names = l.o.Names.Changed()
 	}
 	if l.fenceUnknown {
-		fenceRead = l.askFence(ctx)
+		fenceRead = l.startFenceCheck(ctx)
 	}
 	for {
 		select {
 		case <-ctx.Done():
 		case <-l.inbox.Changed():
-		case <-l.own.WakeLoop:
+		case <-l.self.WakeLoop:
 		case <-l.o.Checker.Changed():
 			l.healthDirty = true
 		case <-l.o.Dataplane.Changed():
 			l.observeDirty = true
 		case <-names:
-			l.renamed()
+			l.onDNSChange()
 		case <-fenceRead:
 			l.fenceUnknown, fenceRead = false, nil
 		case <-wake.At(l.due()):
@@ -193,26 +193,26 @@ func (l *loop) run(ctx context.Context) error {
 }
 
 // due returns when the loop reconciles next without an event.
-func (l *loop) due() time.Time { return wake.Earlier(l.syncDeadline, l.again) }
+func (l *loop) due() time.Time { return wake.Earlier(l.syncDeadline, l.retryAt) }
 
 // reconcile applies all pending changes and submits the result to the reporter.
 func (l *loop) reconcile(ctx context.Context) {
 	if wake.Due(l.syncDeadline) {
 		l.source, l.syncDeadline = max(l.source, sourceCheckpoint), time.Time{}
 	}
-	own := l.own.State() // Read before the inbox, so that a hub change that cleared the fence is seen too.
-	l.takeIn(own)
-	own.Fence = l.fence(own, !l.picture.InSync())
-	base := l.choose(own)
+	self := l.self.State() // Read before the inbox, so that a hub change that cleared the fence is seen too.
+	l.processInbox(self)
+	self.Fence = l.effectiveFence(self, !l.store.InSync())
+	base := l.desiredConfig(self)
 	if base == nil || !l.mayApply(base) {
 		return
 	}
-	state := &report.State{FromHub: l.source == sourceHub, Fence: own.Fence, Leaving: own.Leaving, Frozen: l.picture.Frozen(), Generation: l.picture.Generation(), Epoch: l.picture.Epoch()}
-	turned := l.state == nil || l.state.FromHub != state.FromHub || (l.state.Fence == nil) != (state.Fence == nil) || l.state.Leaving != state.Leaving ||
+	state := &report.State{FromHub: l.source == sourceHub, Fence: self.Fence, Decommissioning: self.Decommissioning, Frozen: l.store.Frozen(), Generation: l.store.Generation(), Epoch: l.store.Epoch()}
+	modeChanged := l.state == nil || l.state.FromHub != state.FromHub || (l.state.Fence == nil) != (state.Fence == nil) || l.state.Decommissioning != state.Decommissioning ||
 		(l.state.Frozen == nil) != (state.Frozen == nil) || l.state.Generation != state.Generation || l.state.Epoch != state.Epoch
-	p := report.Update{State: state, Health: l.healthDirty, Urgent: turned, Removal: turned}
-	if !turned && l.state.Frozen != state.Frozen {
-		turned, p.Urgent = true, true
+	p := report.Update{State: state, Health: l.healthDirty, Urgent: modeChanged, Removal: modeChanged}
+	if !modeChanged && l.state.Frozen != state.Frozen {
+		modeChanged, p.Urgent = true, true
 	}
 	if l.source == sourceHub {
 		state.Versions = l.versions
@@ -220,16 +220,16 @@ func (l *loop) reconcile(ctx context.Context) {
 	}
 	if l.state != nil {
 		p.Urgent = p.Urgent || (l.state.Versions == watch.Versions{}) != (state.Versions == watch.Versions{})
-		state.Refused, state.Observation, state.Failures = l.state.Refused, l.state.Observation, l.state.Failures
+		state.Rejected, state.Observation, state.Failures = l.state.Rejected, l.state.Observation, l.state.Failures
 	}
 
-	forced := wake.Due(l.again)
+	forced := wake.Due(l.retryAt)
 	if base != l.base || l.healthDirty || forced || l.failures > 0 {
 		if base != l.base {
-			l.carry(base)
+			l.presumeHealth(base)
 		}
 		next := *base
-		next.Health = l.verdicts()
+		next.Health = l.currentHealth()
 		changes := lb.Diff(l.applied, &next)
 		if l.applied == nil || !changes.Empty() || forced {
 			if !l.apply(ctx, &next, changes, state) {
@@ -237,30 +237,30 @@ func (l *loop) reconcile(ctx context.Context) {
 				return
 			}
 			l.observeDirty = true
-			if structural(&changes) {
+			if isStructural(&changes) {
 				l.builder.SetLastGood(&next)
 			}
 		}
-		p.Urgent = p.Urgent || structural(&changes) || l.touches(&next) || !slices.Equal(state.Refused, l.state.Refused)
-		p.Removal = p.Removal || removes(&changes)
+		p.Urgent = p.Urgent || isStructural(&changes) || l.servedObjectChanged(&next) || !slices.Equal(state.Rejected, l.state.Rejected)
+		p.Removal = p.Removal || removesOrModifies(&changes)
 		p.Health = p.Health || len(changes.Health) > 0
 		l.base, l.applied = base, &next
 		if all, distinct, changed := l.probes.update(&next); changed {
 			if l.role != replaced {
 				l.o.Checker.SetProbes(all)
 			}
-			l.uncarry(all)
+			l.prunePresumedHealth(all)
 			l.o.Metrics.probes(distinct)
 		}
-		l.o.Metrics.program(&next)
-	} else if !turned && !p.Lazy && !l.observeDirty && l.state.Versions == state.Versions {
+		l.o.Metrics.recordConfig(&next)
+	} else if !modeChanged && !p.Lazy && !l.observeDirty && l.state.Versions == state.Versions {
 		return
 	}
 	if l.observeDirty {
 		state.Observation = l.o.Dataplane.Observe()
 	}
-	state.Program = l.applied
-	l.watched.Describe(state)
+	state.Config = l.applied
+	l.index.Describe(state)
 	l.state, l.healthDirty, l.observeDirty = state, false, false
 	if l.source == sourceHub {
 		l.since = time.Time{}
@@ -269,38 +269,38 @@ func (l *loop) reconcile(ctx context.Context) {
 	if !l.ready.Swap(true) {
 		close(l.first)
 	}
-	l.tell(p)
+	l.submit(p)
 }
 
 // effectiveFence returns the fence to enforce. A new fence takes effect immediately. It is lifted
 // only when the hub is verified and its objects are in sync, because the store may otherwise still
 // hold addresses that were reallocated.
-func (l *loop) fence(own watch.SelfState, behind bool) *v1alpha1.Fence {
-	if own.Fence != nil || !behind && own.Known && !l.unsure {
-		l.fenced = own.Fence
+func (l *loop) effectiveFence(self watch.SelfState, outOfSync bool) *v1alpha1.Fence {
+	if self.Fence != nil || !outOfSync && self.Known && !l.unverified {
+		l.fenced = self.Fence
 	}
 	return l.fenced
 }
 
 // processInbox passes pending watch events through the store to the builder.
-func (l *loop) takeIn(own watch.SelfState) {
+func (l *loop) processInbox(self watch.SelfState) {
 	d := l.inbox.Take()
-	l.unsure = !d.Verified
-	if l.fence(own, !l.picture.InSync() || d.Generation != l.picture.Generation()) != nil {
-		l.picture.Unfreeze()
+	l.unverified = !d.Verified
+	if l.effectiveFence(self, !l.store.InSync() || d.Generation != l.store.Generation()) != nil {
+		l.store.Unfreeze()
 		d.Frozen, d.ResyncedEpoch = nil, 0
 	}
-	was := l.picture.Frozen()
-	changes := l.picture.Apply(d)
-	if was != nil && l.picture.Frozen() == nil {
-		l.log.Info("resynchronized with the hub", "epoch", l.picture.Epoch())
+	previous := l.store.Frozen()
+	changes := l.store.Apply(d)
+	if previous != nil && l.store.Frozen() == nil {
+		l.log.Info("resynchronized with the hub", "epoch", l.store.Epoch())
 	}
-	if l.picture.InSync() {
-		l.inbox.Adopt(l.picture.Generation(), l.picture.Epoch(), l.picture.ResyncedEpoch())
+	if l.store.InSync() {
+		l.inbox.Adopt(l.store.Generation(), l.store.Epoch(), l.store.ResyncedEpoch())
 	}
 	for _, c := range changes {
-		l.note(c)
-		l.changes[changed{c.Resource, c.Key}] = c
+		l.recordChange(c)
+		l.changes[changeKey{c.Resource, c.Key}] = c
 	}
 	if len(changes) > 0 {
 		l.built = nil
@@ -308,15 +308,15 @@ func (l *loop) takeIn(own watch.SelfState) {
 			l.since = d.Since
 		}
 	}
-	l.versions = l.picture.Versions(d.Versions)
-	if l.source != sourceHub && d.Complete && own.Known {
-		l.source, l.filing = sourceHub, nil
+	l.versions = l.store.Versions(d.Versions)
+	if l.source != sourceHub && d.Complete && self.Known {
+		l.source, l.checkpointBuilder = sourceHub, nil
 		l.log.Info("initial sync with the hub completed")
 	}
 }
 
 // recordChange passes a change to the builder and the report index.
-func (l *loop) note(c watch.Change) {
+func (l *loop) recordChange(c watch.Change) {
 	if c.Object != nil {
 		l.builder.Set(c.Object)
 	} else {
@@ -325,25 +325,25 @@ func (l *loop) note(c watch.Change) {
 		deleted.SetName(c.Key.Name)
 		l.builder.Delete(deleted)
 	}
-	l.watched.Apply(c)
+	l.index.Apply(c)
 }
 
 // desiredConfig returns the Config to apply, without health results, or nil if none is available
 // yet.
-func (l *loop) choose(own watch.SelfState) *lb.Program {
+func (l *loop) desiredConfig(self watch.SelfState) *lb.Config {
 	switch {
-	case own.Fence != nil: // A fence overrides the checkpoint, even before the initial sync.
+	case self.Fence != nil: // A fence overrides the checkpoint, even before the initial sync.
 		if l.state == nil || l.state.Fence == nil {
-			if !own.Leaving {
-				l.log.Error("proxy is fenced (spec.fenced is set) and serves no traffic", "by", own.Fence.By, "reason", own.Fence.Reason)
+			if !self.Decommissioning {
+				l.log.Error("proxy is fenced (spec.fenced is set) and serves no traffic", "by", self.Fence.By, "reason", self.Fence.Reason)
 			}
-			l.filed = nil
-			return &lb.Program{}
+			l.checkpointConfig = nil
+			return &lb.Config{}
 		}
 		return l.base
-	case l.source == sourceCheckpoint && !l.fenceUnknown && l.filed != nil:
+	case l.source == sourceCheckpoint && !l.fenceUnknown && l.checkpointConfig != nil:
 		switch {
-		case l.base == l.filed:
+		case l.base == l.checkpointConfig:
 		case l.role == hotStarted:
 			l.log.Info("serving the previous process's configuration")
 		case l.inbox.Frozen() != nil:
@@ -351,28 +351,28 @@ func (l *loop) choose(own watch.SelfState) *lb.Program {
 		default:
 			l.log.Warn("hub is unreachable; serving the configuration from the checkpoint")
 		}
-		return l.filed
+		return l.checkpointConfig
 	case l.source != sourceHub:
 		return nil
 	}
 	if l.built == nil {
-		began := time.Now()
-		l.built = l.program(l.builder)
-		l.o.Metrics.built(time.Since(began))
+		started := time.Now()
+		l.built = l.buildConfig(l.builder)
+		l.o.Metrics.built(time.Since(started))
 	}
 	return l.built
 }
 
 // mayApply returns false during the backoff after a failed Apply. A changed Config shortens the
 // backoff.
-func (l *loop) mayApply(base *lb.Program) bool {
+func (l *loop) mayApply(base *lb.Config) bool {
 	if l.failures == 0 {
 		return true
 	}
 	if base != l.failed {
-		l.again = wake.Earlier(l.again, l.attempted.Add(failedFrom))
+		l.retryAt = wake.Earlier(l.retryAt, l.attempted.Add(minApplyBackoff))
 	}
-	return !time.Now().Before(l.again)
+	return !time.Now().Before(l.retryAt)
 }
 
 // retryDelay returns an exponential delay, shortened at random by up to a quarter.
@@ -381,44 +381,44 @@ func (l *loop) retryDelay(initial, limit time.Duration, retries int) time.Durati
 }
 
 // apply passes next to the data plane. On failure, it schedules a retry and returns false.
-func (l *loop) apply(ctx context.Context, next *lb.Program, changes lb.Changes, state *report.State) bool {
-	began := time.Now()
+func (l *loop) apply(ctx context.Context, next *lb.Config, changes lb.Changes, state *report.State) bool {
+	started := time.Now()
 	outcome, err := l.o.Dataplane.Apply(ctx, next, changes)
-	l.o.Metrics.applied(outcome, err, time.Since(began))
+	l.o.Metrics.applied(outcome, err, time.Since(started))
 	if err != nil {
 		if ctx.Err() != nil {
 			return false
 		}
-		l.again = time.Now().Add(l.retryDelay(failedFrom, failedUpTo, l.failures))
+		l.retryAt = time.Now().Add(l.retryDelay(minApplyBackoff, maxApplyBackoff, l.failures))
 		l.failures++
 		l.log.Error("failed to apply configuration", "err", err, "failures", l.failures)
 		if l.state != nil {
 			failed := *l.state
 			failed.ApplyError = err
 			l.state = &failed
-			l.tell(report.Update{State: l.state, Lazy: true})
+			l.submit(report.Update{State: l.state, Lazy: true})
 		}
 		return false
 	}
 	l.failures, l.failed = 0, nil
 	switch now := time.Now(); {
-	case len(outcome.Refused) == 0:
-		l.again, l.refusals = time.Time{}, 0
-	case l.state == nil || !slices.Equal(l.state.Refused, outcome.Refused):
-		l.again, l.refusals = now.Add(l.retryDelay(refusedFrom, refusedUpTo, 0)), 0
-	case !now.Before(l.again): // The scheduled retry was rejected again.
-		l.refusals++
-		l.again = now.Add(l.retryDelay(refusedFrom, refusedUpTo, l.refusals))
+	case len(outcome.Rejected) == 0:
+		l.retryAt, l.rejections = time.Time{}, 0
+	case l.state == nil || !slices.Equal(l.state.Rejected, outcome.Rejected):
+		l.retryAt, l.rejections = now.Add(l.retryDelay(minRejectedBackoff, maxRejectedBackoff, 0)), 0
+	case !now.Before(l.retryAt): // The scheduled retry was rejected again.
+		l.rejections++
+		l.retryAt = now.Add(l.retryDelay(minRejectedBackoff, maxRejectedBackoff, l.rejections))
 	}
 	if !l.since.IsZero() {
 		l.o.Metrics.lag(time.Since(l.since))
 	}
-	if l.state == nil || !slices.Equal(l.state.Refused, outcome.Refused) {
-		for _, p := range outcome.Refused {
+	if l.state == nil || !slices.Equal(l.state.Rejected, outcome.Rejected) {
+		for _, p := range outcome.Rejected {
 			l.log.Warn("data plane rejected a port", "tenant", p.Object.Namespace, "loadbalancer", p.Object.Name, "port", p.Object.Port, "reason", p.Reason, "message", p.Message)
 		}
 	}
-	state.Refused = outcome.Refused
-	l.log.Debug("applied configuration", "result", outcome.How, "reason", outcome.Because, "listeners", len(next.Listeners), "duration", time.Since(began))
+	state.Rejected = outcome.Rejected
+	l.log.Debug("applied configuration", "result", outcome.Result, "reason", outcome.Reason, "listeners", len(next.Listeners), "duration", time.Since(started))
 	return true
 }

@@ -19,9 +19,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-func TestNothingIsServedFromAnIncompleteView(t *testing.T) {
+func TestNoApplyBeforeInitialSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		for _, r := range []watch.Resource{watch.Addresses, watch.LoadBalancers, watch.Classes, watch.TargetGroups} {
@@ -32,7 +32,7 @@ func TestNothingIsServedFromAnIncompleteView(t *testing.T) {
 				}
 			}
 			w.proxy.inbox.Replace(r, objects, w.next())
-			settle(2 * time.Second)
+			advance(2 * time.Second)
 			if _, applies := w.dp.served(); applies != 0 {
 				t.Fatalf("applied after %s, with others not yet listed", r)
 			}
@@ -41,43 +41,43 @@ func TestNothingIsServedFromAnIncompleteView(t *testing.T) {
 			t.Errorf("ready = %v, phase = %q before the initial sync; want false, Starting", w.proxy.Ready(), w.status().Phase)
 		}
 		w.proxy.inbox.Replace(watch.Tenants, nil, w.next())
-		settle(time.Millisecond)
-		w.serves("192.0.2.1:80/TCP")
+		advance(time.Millisecond)
+		w.expectListeners("192.0.2.1:80/TCP")
 		if got := w.status(); got.Phase != v1alpha1.ProxyServing || got.Frontends != 1 || got.HubUID != "hub-uid" || got.AppliedResourceVersions[ack.Tenants] != "105" {
 			t.Errorf("status %+v", got)
 		}
 	})
 }
 
-func TestNotBeforeItIsRegistered(t *testing.T) {
+func TestNoApplyBeforeRegistration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := unstarted(t)
-		w.hub.leave()
+		w.hub.disconnect()
 		w.start("")
 		defer w.stop()
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		w.list(l, a, proxytest.Class())
-		settle(3 * time.Second)
-		w.serves()
-		w.hub.comeBack()
-		settle(3 * time.Second)
-		w.serves("192.0.2.1:80/TCP")
+		advance(3 * time.Second)
+		w.expectListeners()
+		w.hub.reconnect()
+		advance(3 * time.Second)
+		w.expectListeners("192.0.2.1:80/TCP")
 	})
 }
 
-func TestOneChangeIsAppliedAtOnceAndManyTogether(t *testing.T) {
+func TestChangesAreAppliedPromptlyAndBatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
-		w.dp.slow = 10 * time.Millisecond
+		w.dp.latency = 10 * time.Millisecond
 		w.list(proxytest.Class())
-		settle(time.Second)
+		advance(time.Second)
 		_, before := w.dp.served()
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		w.set(l)
 		w.set(a)
-		settle(25 * time.Millisecond)
-		w.serves("192.0.2.1:80/TCP")
+		advance(25 * time.Millisecond)
+		w.expectListeners("192.0.2.1:80/TCP")
 
 		// Changes that arrive during an Apply are batched into the next one.
 		for i := range 100 {
@@ -88,7 +88,7 @@ func TestOneChangeIsAppliedAtOnceAndManyTogether(t *testing.T) {
 				synctest.Wait()
 			}
 		}
-		settle(25 * time.Millisecond)
+		advance(25 * time.Millisecond)
 		got, applies := w.dp.served()
 		if len(got) != 101 {
 			t.Errorf("%d sockets served, want 101", len(got))
@@ -99,24 +99,24 @@ func TestOneChangeIsAppliedAtOnceAndManyTogether(t *testing.T) {
 	})
 }
 
-func TestStatusWritesOfOthersCostNothing(t *testing.T) {
+func TestStatusOnlyChangesAreIgnored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		w.list(l, a, proxytest.Class(), proxytest.TargetGroup("shop"))
-		settle(5 * time.Second)
+		advance(5 * time.Second)
 		statuses := w.statuses()
 		_, applies := w.dp.served()
 		for range 50 {
 			o := l.DeepCopy()
 			o.Status.ActiveTargets = []string{"x"}
 			w.set(o)
-			settle(100 * time.Millisecond)
+			advance(100 * time.Millisecond)
 		}
 		w.proxy.inbox.Bookmark(watch.Tenants, w.next())
 		last := fmt.Sprint(w.version)
-		settle(20 * time.Second)
+		advance(20 * time.Second)
 		if _, now := w.dp.served(); now != applies || w.statuses() != statuses {
 			t.Errorf("got %d applies and %d status writes, want none", now-applies, w.statuses()-statuses)
 		}
@@ -127,45 +127,45 @@ func TestStatusWritesOfOthersCostNothing(t *testing.T) {
 	})
 }
 
-func TestARelistRemovesWhatIsMissing(t *testing.T) {
+func TestRelistRemovesMissingObjects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		l2, a2 := proxytest.LoadBalancer("shop", "api", "192.0.2.2")
 		w.list(l, a, l2, a2, proxytest.Class())
-		settle(time.Second)
-		w.serves("192.0.2.1:80/TCP", "192.0.2.2:80/TCP")
+		advance(time.Second)
+		w.expectListeners("192.0.2.1:80/TCP", "192.0.2.2:80/TCP")
 		w.proxy.inbox.Replace(watch.Addresses, []watch.Object{a2.DeepCopy()}, w.next())
 		w.proxy.inbox.Replace(watch.LoadBalancers, []watch.Object{l2.DeepCopy()}, w.next())
-		settle(time.Millisecond)
-		w.serves("192.0.2.2:80/TCP")
+		advance(time.Millisecond)
+		w.expectListeners("192.0.2.2:80/TCP")
 	})
 }
 
-func TestAFailingDataplaneIsTriedAgainAndThroughWaits(t *testing.T) {
+func TestFailedApplyIsRetriedAndNotAcknowledged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		w.list(proxytest.Class())
-		settle(time.Second)
-		through := w.status().AppliedResourceVersions
+		advance(time.Second)
+		applied := w.status().AppliedResourceVersions
 		w.dp.fail(1)
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		w.set(l)
 		w.set(a)
-		settle(5 * time.Second)
+		advance(5 * time.Second)
 		st := w.status()
-		if !maps.Equal(st.AppliedResourceVersions, through) {
+		if !maps.Equal(st.AppliedResourceVersions, applied) {
 			t.Errorf("applied versions advanced to %+v although Apply failed", st.AppliedResourceVersions)
 		}
 		if c := st.Conditions[0]; c.Status != metav1.ConditionFalse || c.Reason != report.ReasonApplyFailed {
 			t.Errorf("condition %+v", c)
 		}
 		w.dp.fail(0)
-		settle(10 * time.Second) // twice the maximum backoff
-		w.serves("192.0.2.1:80/TCP")
-		if st := w.status(); maps.Equal(st.AppliedResourceVersions, through) || st.Conditions[0].Status != metav1.ConditionTrue {
+		advance(10 * time.Second) // twice the maximum backoff
+		w.expectListeners("192.0.2.1:80/TCP")
+		if st := w.status(); maps.Equal(st.AppliedResourceVersions, applied) || st.Conditions[0].Status != metav1.ConditionTrue {
 			t.Errorf("unexpected status after recovery: %+v", st)
 		}
 	})
@@ -174,7 +174,7 @@ func TestAFailingDataplaneIsTriedAgainAndThroughWaits(t *testing.T) {
 // The proxy converges even if 10% of the hub and data plane calls fail.
 func TestUnreliableHubAndDataplane(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, t.TempDir())
+		w := newFixture(t, t.TempDir())
 		defer w.stop()
 		w.hub.fail(0.1)
 		w.dp.fail(0.1)
@@ -184,7 +184,7 @@ func TestUnreliableHubAndDataplane(t *testing.T) {
 			l, a := proxytest.LoadBalancer(fmt.Sprint("t", i%7), fmt.Sprint("web", i), fmt.Sprint("192.0.2.", 100+i))
 			w.set(l)
 			w.set(a)
-			settle(30 * time.Millisecond)
+			advance(30 * time.Millisecond)
 			if i%3 == 0 {
 				w.delete(l)
 				a.Spec.Phase, a.Generation = v1alpha1.AddressReleasing, 2
@@ -193,8 +193,8 @@ func TestUnreliableHubAndDataplane(t *testing.T) {
 				want = append(want, fmt.Sprint("192.0.2.", 100+i, ":80/TCP"))
 			}
 		}
-		settle(10 * time.Second)
-		w.serves(want...)
+		advance(10 * time.Second)
+		w.expectListeners(want...)
 		if st := w.status(); int(st.Frontends) != len(want) || st.AppliedResourceVersions[ack.LoadBalancers] == "" {
 			t.Errorf("status %+v, want %d frontends", st, len(want))
 		}
@@ -212,42 +212,42 @@ func TestUnreliableHubAndDataplane(t *testing.T) {
 
 func TestFencedProxyServesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		w.list(l, a, proxytest.Class())
-		settle(time.Second)
+		advance(time.Second)
 		fence := func(f *v1alpha1.Fence) {
 			w.hub.mu.Lock()
 			px := w.hub.proxies["edge-1"].DeepCopy()
 			px.Spec.Fenced = f
 			w.hub.put(px)
 			w.hub.mu.Unlock()
-			settle(time.Second)
+			advance(time.Second)
 		}
 		fence(&v1alpha1.Fence{By: "me", Reason: "burnt"})
-		w.serves()
+		w.expectListeners()
 		if st := w.status(); len(st.AppliedResourceVersions) != 0 || st.Frontends != 0 || st.Conditions[0].Reason != report.ReasonFenced {
 			t.Errorf("status of a fenced proxy: %+v", st)
 		}
 		fence(nil)
-		w.serves("192.0.2.1:80/TCP")
+		w.expectListeners("192.0.2.1:80/TCP")
 		if st := w.status(); st.Frontends != 1 || st.Conditions[0].Reason != report.ReasonServing || st.AppliedResourceVersions[ack.LoadBalancers] == "" {
 			t.Errorf("status after the fence was lifted: %+v", st)
 		}
 	})
 }
 
-func TestProbesAreThoseOfMembersThatMayGetConnections(t *testing.T) {
+func TestDrainingTargetsAreNotProbed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		l2, a2 := proxytest.LoadBalancer("shop", "api", "192.0.2.2")
 		w.list(l, a, l2, a2, proxytest.Class(), proxytest.TargetGroup("shop",
 			v1alpha1.Target{Name: "n1", UID: "u1", Addresses: []string{"10.0.0.1"}},
 			v1alpha1.Target{Name: "n2", UID: "u2", Addresses: []string{"10.0.0.2"}, State: v1alpha1.TargetDraining}))
-		settle(time.Second)
+		advance(time.Second)
 		w.checker.mu.Lock()
 		defer w.checker.mu.Unlock()
 		var got []netip.Addr
@@ -260,31 +260,31 @@ func TestProbesAreThoseOfMembersThatMayGetConnections(t *testing.T) {
 	})
 }
 
-func TestARefusedPortIsTriedAgain(t *testing.T) {
+func TestRejectedPortIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		socket := lb.Socket{Address: netip.MustParseAddr("192.0.2.1"), Protocol: lb.TCP, Port: 80}
-		w.dp.refuse[socket] = "PortInUse"
+		w.dp.reject[socket] = "PortInUse"
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		w.list(l, a, proxytest.Class())
-		settle(100 * time.Millisecond)
+		advance(100 * time.Millisecond)
 		r := w.report("shop")
-		if r == nil || len(r.Refused) != 1 || r.Refused[0].LoadBalancer != "web" || r.Refused[0].Problem.Reason != "PortInUse" || r.Boot != w.proxy.Boot() {
+		if r == nil || len(r.Rejected) != 1 || r.Rejected[0].LoadBalancer != "web" || r.Rejected[0].Problem.Reason != "PortInUse" || r.InstanceID != w.proxy.InstanceID() {
 			t.Fatalf("report %+v", r)
 		}
-		if st := w.status(); st.Frontends != 0 || st.Reports != r.ResourceVersion {
+		if st := w.status(); st.Frontends != 0 || st.ReportResourceVersion != r.ResourceVersion {
 			t.Errorf("status %+v, report's version %s", st, r.ResourceVersion)
 		}
 		w.dp.mu.Lock()
-		delete(w.dp.refuse, socket)
+		delete(w.dp.reject, socket)
 		w.dp.mu.Unlock()
-		settle(1500 * time.Millisecond)
+		advance(1500 * time.Millisecond)
 		if r := w.report("shop"); r != nil {
 			t.Errorf("report %+v after the port could be bound", r)
 		}
 		_, applies := w.dp.served()
-		settle(30 * time.Second)
+		advance(30 * time.Second)
 		if _, now := w.dp.served(); now != applies {
 			t.Errorf("got %d applies while idle, want 0", now-applies)
 		}

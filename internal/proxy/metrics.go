@@ -57,7 +57,7 @@ func (m *Metrics) lag(d time.Duration)   { m.lagTime.Observe(d.Seconds()) }
 func (m *Metrics) probes(n int)          { m.size.WithLabelValues("probes").Set(float64(n)) }
 
 func (m *Metrics) applied(o dataplane.Outcome, err error, d time.Duration) {
-	result := map[dataplane.Result]string{dataplane.None: "none", dataplane.Hot: "hot", dataplane.Reload: "reload"}[o.How]
+	result := map[dataplane.Result]string{dataplane.None: "none", dataplane.Hot: "hot", dataplane.Reload: "reload"}[o.Result]
 	if err != nil {
 		result = "error"
 	}
@@ -65,18 +65,18 @@ func (m *Metrics) applied(o dataplane.Outcome, err error, d time.Duration) {
 	m.applyTime.Observe(d.Seconds())
 }
 
-func (m *Metrics) program(p *lb.Program) {
-	var frontends, pools, groups, members int
+func (m *Metrics) recordConfig(p *lb.Config) {
+	var frontends, pools, groups, targets int
 	for _, t := range p.Tenants {
 		frontends += len(t.Frontends)
 		pools += len(t.Pools)
 		groups += len(t.Groups)
 		for _, g := range t.Groups {
-			members += len(g.Members)
+			targets += len(g.Targets)
 		}
 	}
 	for kind, n := range map[string]int{
-		"tenants": len(p.Tenants), "listeners": len(p.Listeners), "frontends": frontends, "pools": pools, "groups": groups, "targets": members,
+		"tenants": len(p.Tenants), "listeners": len(p.Listeners), "frontends": frontends, "pools": pools, "groups": groups, "targets": targets,
 	} {
 		m.size.WithLabelValues(kind).Set(float64(n))
 	}

@@ -8,7 +8,7 @@ import (
 
 // probeTracker computes the probes that a Config needs: one for each health check and non-draining
 // target. It caches the probes of unchanged tenants.
-type probes struct {
+type probeTracker struct {
 	tenants map[lb.TenantID]tenantProbes
 }
 
@@ -19,17 +19,17 @@ type tenantProbes struct {
 
 // update returns the probes by tenant and the number of distinct probes. If nothing changed since
 // the last call, it returns zero values.
-func (p *probes) update(program *lb.Program) (all map[lb.TenantID]map[lb.Probe]struct{}, distinct int, changed bool) {
+func (p *probeTracker) update(config *lb.Config) (all map[lb.TenantID]map[lb.Probe]struct{}, distinct int, changed bool) {
 	if p.tenants == nil {
 		p.tenants, changed = map[lb.TenantID]tenantProbes{}, true
 	}
 	for id := range p.tenants {
-		if program.Tenants[id] == nil {
+		if config.Tenants[id] == nil {
 			delete(p.tenants, id)
 			changed = true
 		}
 	}
-	for id, t := range program.Tenants {
+	for id, t := range config.Tenants {
 		old, ok := p.tenants[id]
 		if ok && old.snapshot == t {
 			continue
@@ -64,8 +64,8 @@ func probesOf(t *lb.Snapshot) map[lb.Probe]struct{} {
 			continue
 		}
 		done[gc] = true
-		for i := range g.Members {
-			if m := &g.Members[i]; !m.Draining {
+		for i := range g.Targets {
+			if m := &g.Targets[i]; !m.Draining {
 				out[lb.Probe{Check: pool.Check, Address: m.Address}] = struct{}{}
 			}
 		}

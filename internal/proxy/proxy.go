@@ -30,10 +30,10 @@ type Builder interface {
 	// Delete removes the object with the same type, namespace and name.
 	Delete(metav1.Object)
 	// SetLastGood records the Config that is currently applied.
-	SetLastGood(*lb.Program)
+	SetLastGood(*lb.Config)
 	// Config returns the configuration without health results. It returns the same pointer if nothing
 	// changed.
-	Program() *lb.Program
+	Config() *lb.Config
 	// Names returns the DNS names of targets, by tenant. The result is immutable.
 	Names() map[lb.TenantID][]string
 	// SetNames sets the addresses of DNS names. Missing names are unresolved.
@@ -41,7 +41,7 @@ type Builder interface {
 }
 
 // Resolver resolves the DNS names of targets in the background. *resolve.Resolver implements it.
-type Names interface {
+type Resolver interface {
 	// SetNames replaces the names to resolve, by tenant.
 	SetNames(map[lb.TenantID][]string)
 	// Addresses returns an immutable snapshot of the resolved addresses.
@@ -57,7 +57,7 @@ type Checker interface {
 	// SetProbes replaces the probes to run, by tenant. The maps must not be modified afterwards.
 	SetProbes(map[lb.TenantID]map[lb.Probe]struct{})
 	// Statuses returns an immutable snapshot of the results.
-	Verdicts() lb.Health
+	Statuses() lb.Health
 	// Changed is signaled when the result of Statuses changes.
 	Changed() <-chan struct{}
 }
@@ -84,7 +84,7 @@ type Options struct {
 	// Probe runs one check immediately. If it is nil, traffic failures are not diagnosed.
 	Probe func(lb.Probe) error
 	// Names resolves DNS names. If it is nil, targets without an IP address receive no traffic.
-	Names Names
+	Names Resolver
 	// Explain returns a readable reason for a probe's failure, or "" if it is unknown.
 	Explain func(lb.Probe) string
 
@@ -97,8 +97,8 @@ type Options struct {
 	// OnActive is called once this is the proxy's only active process. OnReplaced is called during a
 	// hot restart, before the new process's OnActive. Use them for resources that only one process
 	// can hold. Either may be nil, and both should return quickly.
-	Alone      func()
-	HandedOver func()
+	OnActive   func()
+	OnReplaced func()
 
 	Logger  *slog.Logger
 	Metrics *Metrics
@@ -119,35 +119,35 @@ type Environment struct {
 
 // Proxy is one proxy process.
 type Proxy struct {
-	o        Options
-	boot     string
-	inbox    *watch.Inbox
-	own      *watch.Self
-	verifier *recovery.Verifier
-	process  *hotrestart.Process
-	ready    atomic.Bool
+	o          Options
+	instanceID string
+	inbox      *watch.Inbox
+	self       *watch.Self
+	verifier   *recovery.Verifier
+	process    *hotrestart.Process
+	ready      atomic.Bool
 	// shutdownListener accepts new processes that start while this one shuts down.
-	leave *hotrestart.Listener
+	shutdownListener *hotrestart.Listener
 	// oldProcess is the process that this one replaced, and newProcess is the connection to its own
 	// replacement. skipDrain is set when the replacement forwards a decommission request.
-	before  *hotrestart.OldProcess
-	heir    *wire.Conn
-	goodbye *goodbye
-	cut     atomic.Bool
+	oldProcess      *hotrestart.OldProcess
+	newProcess      *wire.Conn
+	decommissioning *decommissionRequest
+	skipDrain       atomic.Bool
 }
 
 // New returns a Proxy with a random instance ID.
 func New(o Options) *Proxy {
-	return newProxy(o, Environment{InstanceID: newBoot(), Disk: checkpoint.OS{}, Jitter: backoff.Jitter, Go: func(f func()) { go f() }})
+	return newProxy(o, Environment{InstanceID: newInstanceID(), Disk: checkpoint.OS{}, Jitter: backoff.Jitter, Go: func(f func()) { go f() }})
 }
 
 func newProxy(o Options, env Environment) *Proxy {
 	o.env = env
 	in := watch.NewInbox(o.Metrics.event)
-	own := watch.NewSelf(in)
+	self := watch.NewSelf(in)
 	return &Proxy{
-		o: o, boot: env.InstanceID, inbox: in, own: own,
-		verifier: &recovery.Verifier{Name: o.Name, Hub: o.Hub, Inbox: in, Self: own, Logger: o.Logger, Jitter: env.Jitter},
+		o: o, instanceID: env.InstanceID, inbox: in, self: self,
+		verifier: &recovery.Verifier{Name: o.Name, Hub: o.Hub, Inbox: in, Self: self, Logger: o.Logger, Jitter: env.Jitter},
 		process:  &hotrestart.Process{Name: o.Name, Pool: o.Pool, InstanceID: env.InstanceID, StateDir: o.StateDir, Dataplane: o.Dataplane, Logger: o.Logger},
 	}
 }
@@ -158,9 +158,9 @@ func (p *Proxy) load(role role, unhealthy []lb.Probe) *loop {
 	o := p.o
 	var writer *checkpoint.Writer
 	if o.StateDir != "" {
-		writer = checkpoint.NewWriter(o.env.Disk, o.StateDir, checkpoint.Header{Proxy: o.Name, Pool: o.Pool, Boot: p.boot})
+		writer = checkpoint.NewWriter(o.env.Disk, o.StateDir, checkpoint.Header{Proxy: o.Name, Pool: o.Pool, InstanceID: p.instanceID})
 	}
-	saved := p.readLastGood()
+	saved := p.readCheckpoint()
 	if saved != nil {
 		p.inbox.RestoreIdentity(saved.Identity(), role == hotStarted)
 		writer.Resume(saved)
@@ -168,29 +168,29 @@ func (p *Proxy) load(role role, unhealthy []lb.Probe) *loop {
 	r := report.New(report.Options{
 		Name: o.Name, Pool: o.Pool, Zone: o.Zone, Version: o.Version, Dataplane: o.Dataplane.Name(), Addresses: o.Addresses,
 		Hub: o.Hub, Explain: o.Explain, Names: o.Names, Logger: o.Logger, Metrics: o.Metrics.reporter, Jitter: o.env.Jitter, Go: o.env.Go,
-	}, p.boot, p.inbox, p.own, writer)
+	}, p.instanceID, p.inbox, p.self, writer)
 	l := p.newLoop(r, saved, role)
 	if role == coldStarted {
-		unhealthy = p.readFindings()
+		unhealthy = p.readSavedHealth()
 	}
-	l.before, l.beforeUntil = lb.HealthWithUnhealthy(unhealthy), time.Now().Add(beliefFor)
+	l.inheritedHealth, l.inheritedUntil = lb.HealthWithUnhealthy(unhealthy), time.Now().Add(inheritedHealthTTL)
 	return l
 }
 
-func newBoot() string {
+func newInstanceID() string {
 	var b [16]byte
 	rand.Read(b[:]) // never fails: see its documentation
 	return hex.EncodeToString(b[:])
 }
 
 // InstanceID returns the ID of this process, which differs on every start.
-func (p *Proxy) Boot() string { return p.boot }
+func (p *Proxy) InstanceID() string { return p.instanceID }
 
 // Ready reports whether a Config has been applied.
 func (p *Proxy) Ready() bool { return p.ready.Load() }
 
 // readSavedHealth returns the probes that were failing in the previous process, if known.
-func (p *Proxy) readFindings() []lb.Probe {
+func (p *Proxy) readSavedHealth() []lb.Probe {
 	if p.o.StateDir == "" {
 		return nil
 	}
@@ -202,7 +202,7 @@ func (p *Proxy) readFindings() []lb.Probe {
 }
 
 // readCheckpoint returns nil unless there is a valid checkpoint for this proxy and pool.
-func (p *Proxy) readLastGood() *checkpoint.Checkpoint {
+func (p *Proxy) readCheckpoint() *checkpoint.Checkpoint {
 	if p.o.StateDir == "" {
 		return nil
 	}

@@ -20,8 +20,8 @@ import (
 
 // A host's IP can also be allocated from a range. Host port listeners on that IP must not block its
 // release.
-func TestAnAddressIsReleasedThoughOthersAreServedThere(t *testing.T) {
-	own := netip.MustParseAddr("192.0.2.20")
+func TestHostPortsDoNotBlockAddressRelease(t *testing.T) {
+	hostIP := netip.MustParseAddr("192.0.2.20")
 	for name, ports := range map[string][]int32{
 		"different port": {80},
 		"same port":      {80, 20001}, // The other LoadBalancer takes over port 20001.
@@ -29,7 +29,7 @@ func TestAnAddressIsReleasedThoughOthersAreServedThere(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := unstarted(t)
-				w.own = []netip.Addr{own}
+				w.hostAddresses = []netip.Addr{hostIP}
 				w.start("")
 				defer w.stop()
 				web, x := proxytest.LoadBalancer("shop", "web", "192.0.2.20")
@@ -41,26 +41,26 @@ func TestAnAddressIsReleasedThoughOthersAreServedThere(t *testing.T) {
 				game, y := proxytest.OnHosts("ops", "game", 20001)
 				y.CreationTimestamp = metav1.NewTime(x.CreationTimestamp.Add(time.Minute))
 				w.list(proxytest.Class(), web, x, game, y)
-				settle(time.Second)
-				w.dp.observe(dataplane.Observation{Closing: map[lb.FrontendID]int64{{Tenant: "shop", LoadBalancer: "web", Address: own, Protocol: lb.TCP, Port: 80}: 2}})
+				advance(time.Second)
+				w.dp.observe(dataplane.Observation{Closing: map[lb.FrontendID]int64{{Tenant: "shop", LoadBalancer: "web", Address: hostIP, Protocol: lb.TCP, Port: 80}: 2}})
 				w.delete(web)
 				x.Spec.Phase, x.Generation = v1alpha1.AddressReleasing, 2
 				w.set(x)
-				settle(time.Second)
-				w.reports("shop", "192.0.2.20 Draining 2")
+				advance(time.Second)
+				w.expectReport("shop", "192.0.2.20 Draining 2")
 				w.dp.observe(dataplane.Observation{})
-				settle(time.Second)
-				w.reports("shop", "192.0.2.20 Gone 0")
-				w.serves("192.0.2.20:20001/TCP")
+				advance(time.Second)
+				w.expectReport("shop", "192.0.2.20 Gone 0")
+				w.expectListeners("192.0.2.20:20001/TCP")
 			})
 		})
 	}
 }
 
 // Releases beyond MaxEntries are reported in batches, without marking the report as truncated.
-func TestMoreReleasesThanFitProveOneAfterTheOther(t *testing.T) {
+func TestManyReleasesAreReportedInBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		objects := []watch.Object{proxytest.Class()}
 		var all []*v1alpha1.Address
@@ -75,7 +75,7 @@ func TestMoreReleasesThanFitProveOneAfterTheOther(t *testing.T) {
 		open := lb.FrontendID{Tenant: "shop", LoadBalancer: "old", Address: netip.MustParseAddr("192.0.2.7"), Protocol: lb.TCP, Port: 2199}
 		w.dp.observe(dataplane.Observation{Closing: map[lb.FrontendID]int64{open: 1}})
 		w.list(objects...)
-		settle(time.Second)
+		advance(time.Second)
 		freed := map[string]bool{}
 		for len(freed) < len(all)-1 {
 			r := w.report("shop")
@@ -96,8 +96,8 @@ func TestMoreReleasesThanFitProveOneAfterTheOther(t *testing.T) {
 			if len(freed) == before {
 				t.Fatalf("no more addresses are reported Gone after %d releases", before)
 			}
-			settle(10 * time.Second)
+			advance(10 * time.Second)
 		}
-		w.reports("shop", "192.0.2.7.tcp.2199 Draining 1")
+		w.expectReport("shop", "192.0.2.7.tcp.2199 Draining 1")
 	})
 }

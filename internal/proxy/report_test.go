@@ -24,15 +24,15 @@ func node(n int, state v1alpha1.TargetState) v1alpha1.Target {
 	return v1alpha1.Target{Name: fmt.Sprint("n", n), UID: fmt.Sprint("u", n), Addresses: []string{fmt.Sprint("10.0.0.", n)}, State: state}
 }
 
-func memberKey(n int) lb.MemberKey {
-	return lb.MemberKey{UID: fmt.Sprint("u", n), Address: netip.MustParseAddr(fmt.Sprint("10.0.0.", n))}
+func targetKey(n int) lb.TargetKey {
+	return lb.TargetKey{UID: fmt.Sprint("u", n), Address: netip.MustParseAddr(fmt.Sprint("10.0.0.", n))}
 }
 
 func states(r *v1alpha1.ProxyReport) (out []string) {
 	if r == nil {
 		return nil
 	}
-	for _, m := range r.Members {
+	for _, m := range r.Targets {
 		out = append(out, fmt.Sprintf("%s %s %d", m.Target, m.State, m.OpenConnections))
 	}
 	for _, a := range r.Addresses {
@@ -41,143 +41,143 @@ func states(r *v1alpha1.ProxyReport) (out []string) {
 	return out
 }
 
-func (w *world) reports(namespace string, want ...string) {
+func (w *fixture) expectReport(namespace string, want ...string) {
 	w.t.Helper()
 	if got := states(w.report(namespace)); !slices.Equal(got, want) {
 		w.t.Errorf("report of %s: %q, want %q", namespace, got, want)
 	}
 }
 
-func TestADisabledGroupsMembersAreReportedGone(t *testing.T) {
+func TestDisabledGroupTargetsAreReportedGone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		tg := proxytest.TargetGroup("shop", node(1, ""), node(2, ""))
 		w.list(l, a, proxytest.Class(), tg)
-		w.checker.find(lb.Healthy)
-		settle(time.Second)
-		w.reports("shop")
+		w.checker.setAll(lb.Healthy)
+		advance(time.Second)
+		w.expectReport("shop")
 		tg.Annotations = map[string]string{clusterv1.DisabledAnnotation: ""}
 		w.set(tg)
-		settle(100 * time.Millisecond)
-		w.reports("shop", "n1 Gone 0", "n2 Gone 0")
+		advance(100 * time.Millisecond)
+		w.expectReport("shop", "n1 Gone 0", "n2 Gone 0")
 	})
 }
 
-func TestDrainingMembersAreReportedUntilTheyAreNoTargetsAnyMore(t *testing.T) {
+func TestDrainingTargetsAreReportedUntilRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		tg := proxytest.TargetGroup("shop", node(1, ""), node(2, ""))
 		w.list(l, a, proxytest.Class(), tg)
-		settle(time.Second)
-		w.checker.find(lb.Healthy)
-		settle(time.Second)
-		w.reports("shop")
+		advance(time.Second)
+		w.checker.setAll(lb.Healthy)
+		advance(time.Second)
+		w.expectReport("shop")
 
-		w.dp.observe(dataplane.Observation{Draining: map[lb.TenantID]map[lb.MemberKey]int64{"shop": {memberKey(2): 4}}})
+		w.dp.observe(dataplane.Observation{Draining: map[lb.TenantID]map[lb.TargetKey]int64{"shop": {targetKey(2): 4}}})
 		tg.Spec.Targets[1].State, tg.Generation = v1alpha1.TargetDraining, 2
 		w.set(tg)
-		settle(100 * time.Millisecond)
-		w.reports("shop", "n2 Draining 4")
-		if st := w.status(); st.Reports != w.report("shop").ResourceVersion || st.AppliedResourceVersions[ack.TargetGroups] != fmt.Sprint(w.version) {
+		advance(100 * time.Millisecond)
+		w.expectReport("shop", "n2 Draining 4")
+		if st := w.status(); st.ReportResourceVersion != w.report("shop").ResourceVersion || st.AppliedResourceVersions[ack.TargetGroups] != fmt.Sprint(w.version) {
 			t.Errorf("status %+v does not cover the report", st)
 		}
 
 		// Connection counts are written at most every five seconds, but Gone is written immediately.
-		w.dp.observe(dataplane.Observation{Draining: map[lb.TenantID]map[lb.MemberKey]int64{"shop": {memberKey(2): 3}}})
-		settle(time.Second)
-		w.reports("shop", "n2 Draining 4")
-		settle(5 * time.Second)
-		w.reports("shop", "n2 Draining 3")
+		w.dp.observe(dataplane.Observation{Draining: map[lb.TenantID]map[lb.TargetKey]int64{"shop": {targetKey(2): 3}}})
+		advance(time.Second)
+		w.expectReport("shop", "n2 Draining 4")
+		advance(5 * time.Second)
+		w.expectReport("shop", "n2 Draining 3")
 		w.dp.observe(dataplane.Observation{})
-		settle(100 * time.Millisecond)
-		w.reports("shop", "n2 Gone 0")
-		settle(time.Minute)
-		w.reports("shop", "n2 Gone 0")
+		advance(100 * time.Millisecond)
+		w.expectReport("shop", "n2 Gone 0")
+		advance(time.Minute)
+		w.expectReport("shop", "n2 Gone 0")
 
 		// The report is first emptied by an update, which has a resource version, and deleted later.
-		said := w.status().Reports
+		version := w.status().ReportResourceVersion
 		tg.Spec.Targets, tg.Generation = tg.Spec.Targets[:1], 3
 		w.set(tg)
-		settle(100 * time.Millisecond)
-		w.reports("shop")
-		if st := w.status(); !watch.Newer(st.Reports, said) {
-			t.Errorf("reportResourceVersion = %s after clearing Gone, want newer than %s", st.Reports, said)
+		advance(100 * time.Millisecond)
+		w.expectReport("shop")
+		if st := w.status(); !watch.Newer(st.ReportResourceVersion, version) {
+			t.Errorf("reportResourceVersion = %s after clearing Gone, want newer than %s", st.ReportResourceVersion, version)
 		}
-		settle(15 * time.Second)
+		advance(15 * time.Second)
 		if r := w.report("shop"); r != nil {
 			t.Errorf("empty report still there: %+v", r)
 		}
 	})
 }
 
-func TestATargetThatNothingUsesIsGone(t *testing.T) {
+func TestUnusedDrainingTargetIsGone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		w.list(proxytest.Class(), proxytest.TargetGroup("shop", node(1, v1alpha1.TargetDraining)))
-		settle(time.Second)
-		w.reports("shop", "n1 Gone 0")
+		advance(time.Second)
+		w.expectReport("shop", "n1 Gone 0")
 	})
 }
 
 func TestReleasingAddressIsGoneWhenItsLastConnectionEnded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		other := a.DeepCopy()
 		other.Name, other.Spec.Address, other.Spec.ProxyPool, other.Spec.Phase = "192.0.2.9", "192.0.2.9", "core", v1alpha1.AddressReleasing
 		w.list(l, a, proxytest.Class(), other)
-		settle(time.Second)
+		advance(time.Second)
 		id := lb.FrontendID{Tenant: "shop", LoadBalancer: "web", Address: netip.MustParseAddr("192.0.2.1"), Protocol: lb.TCP, Port: 80}
 		w.dp.observe(dataplane.Observation{Closing: map[lb.FrontendID]int64{id: 2}})
 		w.delete(l)
 		a.Spec.Phase, a.Generation = v1alpha1.AddressReleasing, 2
 		w.set(a)
-		settle(100 * time.Millisecond)
-		w.reports("shop", "192.0.2.1 Draining 2")
+		advance(100 * time.Millisecond)
+		w.expectReport("shop", "192.0.2.1 Draining 2")
 		w.dp.observe(dataplane.Observation{})
-		settle(100 * time.Millisecond)
-		w.reports("shop", "192.0.2.1 Gone 0")
+		advance(100 * time.Millisecond)
+		w.expectReport("shop", "192.0.2.1 Gone 0")
 		if st := w.status(); st.AppliedResourceVersions[ack.Addresses] != fmt.Sprint(w.version) {
 			t.Errorf("applied Address version = %s, want %d", st.AppliedResourceVersions[ack.Addresses], w.version)
 		}
 	})
 }
 
-func TestHealthIsReportedOnceItIsWorthAWord(t *testing.T) {
+func TestUncheckedAndUnhealthyTargetsAreReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		w.list(l, a, proxytest.Class(), proxytest.TargetGroup("shop", node(1, "")))
-		settle(time.Second)
-		w.reports("shop")
-		settle(2 * time.Second)
-		w.reports("shop", "n1 Unchecked 0")
-		w.checker.find(lb.Unhealthy)
-		settle(2 * time.Second)
-		w.reports("shop", "n1 Unhealthy 0")
-		w.checker.find(lb.Healthy)
-		settle(2 * time.Second)
+		advance(time.Second)
+		w.expectReport("shop")
+		advance(2 * time.Second)
+		w.expectReport("shop", "n1 Unchecked 0")
+		w.checker.setAll(lb.Unhealthy)
+		advance(2 * time.Second)
+		w.expectReport("shop", "n1 Unhealthy 0")
+		w.checker.setAll(lb.Healthy)
+		advance(2 * time.Second)
 		if r := w.report("shop"); r != nil {
 			t.Errorf("report = %+v for a healthy target, want none", r)
 		}
 	})
 }
 
-func TestReportsComeBeforeThroughAndTheFileBeforeBoth(t *testing.T) {
+func TestWriteOrderIsCheckpointReportsStatus(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		w := newWorld(t, dir)
+		w := newFixture(t, dir)
 		defer w.stop()
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		w.list(l, a, proxytest.Class())
-		settle(3 * time.Second)
+		advance(3 * time.Second)
 		w.journal.take()
 		w.hub.mu.Lock()
 		w.hub.onReport = func() {
@@ -192,7 +192,7 @@ func TestReportsComeBeforeThroughAndTheFileBeforeBoth(t *testing.T) {
 		a.Spec.Phase, a.Generation = v1alpha1.AddressReleasing, 2
 		w.delete(l)
 		w.set(a)
-		settle(time.Second)
+		advance(time.Second)
 		got := w.journal.take()
 		if want := []string{"apply", "report shop", "status " + w.status().AppliedResourceVersions[ack.LoadBalancers]}; !slices.Equal(got, want) {
 			t.Errorf("order %q, want %q", got, want)
@@ -200,61 +200,61 @@ func TestReportsComeBeforeThroughAndTheFileBeforeBoth(t *testing.T) {
 	})
 }
 
-func TestOneNamespaceThatTakesNoReportHoldsUpNobody(t *testing.T) {
+func TestForbiddenNamespaceDoesNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		w.hub.mu.Lock()
-		w.hub.forbid["bad"], w.hub.ending["ending"] = true, true
+		w.hub.forbid["bad"], w.hub.terminating["ending"] = true, true
 		w.hub.mu.Unlock()
 		bad, ending, good := proxytest.TargetGroup("bad", node(1, v1alpha1.TargetDraining)), proxytest.TargetGroup("ending", node(1, v1alpha1.TargetDraining)), proxytest.TargetGroup("good", node(1, v1alpha1.TargetDraining))
 		w.list(proxytest.Class(), bad, ending, good)
-		settle(time.Second)
-		w.reports("good", "n1 Gone 0")
-		if st := w.status(); !slices.Equal(st.Held, []string{"bad"}) || st.AppliedResourceVersions[ack.TargetGroups] == "" {
+		advance(time.Second)
+		w.expectReport("good", "n1 Gone 0")
+		if st := w.status(); !slices.Equal(st.UnconfirmedNamespaces, []string{"bad"}) || st.AppliedResourceVersions[ack.TargetGroups] == "" {
 			t.Errorf("status = %+v, want namespace bad unconfirmed", st)
 		}
 		w.hub.mu.Lock()
 		delete(w.hub.forbid, "bad")
 		w.hub.mu.Unlock()
-		settle(time.Minute)
-		w.reports("bad", "n1 Gone 0")
-		if st := w.status(); len(st.Held) != 0 {
-			t.Errorf("unconfirmed namespaces = %v after recovery, want none", st.Held)
+		advance(time.Minute)
+		w.expectReport("bad", "n1 Gone 0")
+		if st := w.status(); len(st.UnconfirmedNamespaces) != 0 {
+			t.Errorf("unconfirmed namespaces = %v after recovery, want none", st.UnconfirmedNamespaces)
 		}
 	})
 }
 
-func TestANewBootDeletesReportsOfOlderOnes(t *testing.T) {
+func TestNewInstanceDeletesOldReports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := unstarted(t)
 		for _, ns := range []string{"old", "both"} {
-			w.hub.reports[watch.Key{Namespace: ns, Name: "edge-1"}] = &v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: ns, Name: "edge-1", ResourceVersion: "7"}, Boot: "older"}
+			w.hub.reports[watch.Key{Namespace: ns, Name: "edge-1"}] = &v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: ns, Name: "edge-1", ResourceVersion: "7"}, InstanceID: "older"}
 		}
-		w.hub.proxies["edge-1"] = &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "edge-1", ResourceVersion: "6"}, Spec: v1alpha1.ProxySpec{Pool: "core"}, Status: v1alpha1.ProxyStatus{Boot: "older", Seq: 41}}
+		w.hub.proxies["edge-1"] = &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "edge-1", ResourceVersion: "6"}, Spec: v1alpha1.ProxySpec{Pool: "core"}, Status: v1alpha1.ProxyStatus{InstanceID: "older", Sequence: 41}}
 		w.start("")
 		defer w.stop()
 		w.list(proxytest.Class(), proxytest.TargetGroup("both", node(1, v1alpha1.TargetDraining)))
-		settle(time.Second)
+		advance(time.Second)
 		if r := w.report("old"); r != nil {
 			t.Errorf("the previous instance's report was not deleted: %+v", r)
 		}
-		w.reports("both", "n1 Gone 0")
-		if r := w.report("both"); r.Boot != w.proxy.Boot() {
-			t.Errorf("report instance ID = %s, want %s", r.Boot, w.proxy.Boot())
+		w.expectReport("both", "n1 Gone 0")
+		if r := w.report("both"); r.InstanceID != w.proxy.InstanceID() {
+			t.Errorf("report instance ID = %s, want %s", r.InstanceID, w.proxy.InstanceID())
 		}
 		w.hub.mu.Lock()
 		defer w.hub.mu.Unlock()
-		if px := w.hub.proxies["edge-1"]; px.Status.Seq <= 41 || px.Spec.Pool != "edge" || px.Status.Boot != w.proxy.Boot() {
+		if px := w.hub.proxies["edge-1"]; px.Status.Sequence <= 41 || px.Spec.Pool != "edge" || px.Status.InstanceID != w.proxy.InstanceID() {
 			t.Errorf("registered as %+v", px)
 		}
 	})
 }
 
 // Merging a LoadBalancer's many failing checks must not hide the result of the TargetGroup's check.
-func TestManyFailuresHideNotTheTargetGroupsOwn(t *testing.T) {
+func TestMergedFailuresKeepTargetGroupCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		l.Spec.HealthCheck = &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Path: "/healthz"}
@@ -268,10 +268,10 @@ func TestManyFailuresHideNotTheTargetGroupsOwn(t *testing.T) {
 		tg.Spec.HealthCheck = &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP, Port: 10250}
 		checks := func(want ...string) {
 			t.Helper()
-			settle(report.UncheckedGracePeriod + 5*time.Second) // Wait until the targets are reported as unchecked.
+			advance(report.UncheckedGracePeriod + 5*time.Second) // Wait until the targets are reported as unchecked.
 			var got []string
 			if r := w.report("shop"); r != nil {
-				for _, m := range r.Members {
+				for _, m := range r.Targets {
 					got = append(got, m.Check+": "+m.Message)
 				}
 			}
@@ -292,38 +292,38 @@ func TestManyFailuresHideNotTheTargetGroupsOwn(t *testing.T) {
 	})
 }
 
-func TestANamespaceIsHeldNoLongerThanItHasSomethingToSay(t *testing.T) {
+func TestNamespaceIsConfirmedWhenReportIsNoLongerNeeded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		w.hub.forbid["shop"] = true
 		tg := proxytest.TargetGroup("shop", node(1, v1alpha1.TargetDraining))
 		w.list(proxytest.Class(), tg)
-		settle(2 * time.Second)
-		if held := w.status().Held; !slices.Equal(held, []string{"shop"}) {
+		advance(2 * time.Second)
+		if held := w.status().UnconfirmedNamespaces; !slices.Equal(held, []string{"shop"}) {
 			t.Fatalf("unconfirmed namespaces = %v, want [shop]", held)
 		}
 		w.delete(tg)
-		settle(2 * time.Minute)
-		if held := w.status().Held; len(held) > 0 {
+		advance(2 * time.Minute)
+		if held := w.status().UnconfirmedNamespaces; len(held) > 0 {
 			t.Errorf("unconfirmed namespaces = %v, want none", held)
 		}
 	})
 }
 
 // An IPv4-mapped IPv6 address must match the connections to the plain IPv4 address.
-func TestAMappedAddressIsNotGoneWhileItsConnectionsAreOpen(t *testing.T) {
+func TestMappedAddressDrainsUntilConnectionsClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		tg := proxytest.TargetGroup("shop", node(1, v1alpha1.TargetDraining))
 		tg.Spec.Targets[0].Addresses = []string{"2001:db8::1", "::ffff:10.0.0.1"}
-		w.dp.observe(dataplane.Observation{Draining: map[lb.TenantID]map[lb.MemberKey]int64{"shop": {memberKey(1): 4}}})
+		w.dp.observe(dataplane.Observation{Draining: map[lb.TenantID]map[lb.TargetKey]int64{"shop": {targetKey(1): 4}}})
 		w.list(l, a, proxytest.Class(), tg)
-		settle(time.Second)
-		w.reports("shop", "n1 Draining 4")
-		if m := w.report("shop").Members; len(m) != 1 || m[0].Address != "10.0.0.1" {
+		advance(time.Second)
+		w.expectReport("shop", "n1 Draining 4")
+		if m := w.report("shop").Targets; len(m) != 1 || m[0].Address != "10.0.0.1" {
 			t.Errorf("targets = %+v, want only 10.0.0.1", m)
 		}
 	})

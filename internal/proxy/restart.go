@@ -23,7 +23,7 @@ const (
 )
 
 // restartState is the part of the loop's state that hot restarts use.
-type hand struct {
+type restartState struct {
 	// first is closed after the first Apply.
 	first chan struct{}
 	// calls carries functions that the loop runs between reconciles.
@@ -31,11 +31,13 @@ type hand struct {
 	role  role
 	// inheritedHealth comes from the previous process, and presumedHealth from presumedUnhealthy.
 	// Both apply only to probes that have no result yet.
-	before, carried lb.Health
-	beforeUntil     time.Time
+	inheritedHealth, presumedHealth lb.Health
+	inheritedUntil                  time.Time
 }
 
-func newHand() hand { return hand{first: make(chan struct{}), calls: make(chan func())} }
+func newRestartState() restartState {
+	return restartState{first: make(chan struct{}), calls: make(chan func())}
+}
 
 // do runs f in the loop's goroutine and waits for it. It returns false if ctx is done first.
 func (l *loop) do(ctx context.Context, f func()) bool {
@@ -51,7 +53,7 @@ func (l *loop) do(ctx context.Context, f func()) bool {
 
 // pause blocks the loop until release is called or ctx is done. The caller may access the loop's
 // fields in the meantime. ok is false if ctx is done before the loop pauses.
-func (l *loop) hold(ctx context.Context) (release func(), ok bool) {
+func (l *loop) pause(ctx context.Context) (release func(), ok bool) {
 	held, released := make(chan struct{}), make(chan struct{})
 	select {
 	case l.calls <- func() {
@@ -69,13 +71,13 @@ func (l *loop) hold(ctx context.Context) (release func(), ok bool) {
 }
 
 // markReplaced stops health checks and reporting after a hot restart. The loop must be paused.
-func (l *loop) follow() {
+func (l *loop) markReplaced() {
 	l.role = replaced
 	l.o.Checker.SetProbes(nil)
 }
 
 // submit passes p to the reporter, unless this process has been replaced.
-func (l *loop) tell(p report.Update) {
+func (l *loop) submit(p report.Update) {
 	if l.role != replaced {
 		l.reporter.Submit(p)
 	}

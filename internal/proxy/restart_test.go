@@ -31,14 +31,14 @@ import (
 
 // hostFixture runs successive proxy processes with real sockets, files and locks. They serve one
 // LoadBalancer with a TCP port, a UDP port and one target.
-type site struct {
-	t       *testing.T
-	hub     *fakeHub
-	dir     string
-	objects []watch.Object
-	tcp     netip.AddrPort
-	udp     netip.AddrPort
-	boots   []string
+type hostFixture struct {
+	t           *testing.T
+	hub         *fakeHub
+	dir         string
+	objects     []watch.Object
+	tcp         netip.AddrPort
+	udp         netip.AddrPort
+	instanceIDs []string
 }
 
 type process struct {
@@ -47,11 +47,11 @@ type process struct {
 	ended chan error
 }
 
-func newSite(t *testing.T) *site {
+func newHostFixture(t *testing.T) *hostFixture {
 	t.Helper()
-	s := &site{t: t, hub: newFakeHub(&journal{}), dir: t.TempDir()}
+	s := &hostFixture{t: t, hub: newFakeHub(&journal{}), dir: t.TempDir()}
 	target := netip.MustParseAddr("127.85.0.1")
-	tcpTarget, udpTarget := serveHollow(t, target), serveEcho(t, target)
+	tcpTarget, udpTarget := serveHTTP(t, target), serveEcho(t, target)
 	port := freePort(t, "127.84.0.7")
 	s.tcp, s.udp = netip.AddrPortFrom(netip.MustParseAddr("127.84.0.7"), port), netip.AddrPortFrom(netip.MustParseAddr("127.84.0.7"), port)
 	l, a := proxytest.LoadBalancer("red", "web", "192.0.2.7")
@@ -65,16 +65,16 @@ func newSite(t *testing.T) *site {
 }
 
 // serveHTTP starts a backend for the traffic generator and returns its port.
-func serveHollow(t *testing.T, at netip.Addr) uint16 {
+func serveHTTP(t *testing.T, at netip.Addr) uint16 {
 	t.Helper()
 	ln, err := net.Listen("tcp", netip.AddrPortFrom(at, 0).String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	who := traffic.Identity{Cluster: "red", Namespace: "default", Pod: "web-1", Node: "node-1"}
+	identity := traffic.Identity{Cluster: "red", Namespace: "default", Pod: "web-1", Node: "node-1"}
 	mux := http.NewServeMux()
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		json.NewEncoder(w).Encode(traffic.Answer{Identity: who, Client: r.RemoteAddr})
+		json.NewEncoder(w).Encode(traffic.Response{Identity: identity, Client: r.RemoteAddr})
 	})
 	mux.HandleFunc("/hold", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Connection", "Upgrade")
@@ -85,7 +85,7 @@ func serveHollow(t *testing.T, at netip.Addr) uint16 {
 			return
 		}
 		defer c.Close()
-		if json.NewEncoder(rw).Encode(traffic.Answer{Identity: who}) == nil && rw.Flush() == nil {
+		if json.NewEncoder(rw).Encode(traffic.Response{Identity: identity}) == nil && rw.Flush() == nil {
 			io.Copy(c, rw)
 		}
 	})
@@ -136,28 +136,28 @@ func freePort(t *testing.T, address string) uint16 {
 }
 
 // start starts the next process; change may be nil.
-func (s *site) start(change func(*Options)) *process {
+func (s *hostFixture) start(change func(*Options)) *process {
 	s.t.Helper()
-	p := s.startBlind(change)
-	s.list(p, 100*len(s.boots))
+	p := s.startUnsynced(change)
+	s.list(p, 100*len(s.instanceIDs))
 	return p
 }
 
 // startUnsynced starts a process without delivering the initial lists.
-func (s *site) startBlind(change func(*Options)) *process {
+func (s *hostFixture) startUnsynced(change func(*Options)) *process {
 	s.t.Helper()
 	dp := builtin.New(builtin.Options{BindAs: []builtin.Translation{{From: netip.MustParsePrefix("192.0.2.0/24"), To: netip.MustParsePrefix("127.84.0.0/24")}}})
 	o := Options{
 		Name: "edge-1", Pool: "edge", Version: "test", Hub: s.hub, Source: fakeSource{},
 		NewBuilder: func() Builder { return translate.New(translate.Options{ProxyPool: "edge", Check: dp.Check}) },
 		Dataplane:  dp, Checker: &fakeChecker{changed: make(chan struct{}, 1)}, StateDir: s.dir, ShutdownTimeout: time.Second,
-		Logger: slog.New(slog.NewTextHandler(lines{s.t}, nil)), Metrics: NewMetrics(prometheus.NewRegistry()),
+		Logger: slog.New(slog.NewTextHandler(testLogWriter{s.t}, nil)), Metrics: NewMetrics(prometheus.NewRegistry()),
 	}
 	if change != nil {
 		change(&o)
 	}
 	p := &process{Proxy: New(o), ended: make(chan error, 1)}
-	s.hub.watch(p.own)
+	s.hub.watch(p.self)
 	ctx, cancel := context.WithCancel(context.Background())
 	p.stop = cancel
 	go func() {
@@ -168,29 +168,29 @@ func (s *site) startBlind(change func(*Options)) *process {
 		cancel()
 		<-p.ended
 	})
-	s.boots = append(s.boots, p.boot)
+	s.instanceIDs = append(s.instanceIDs, p.instanceID)
 	return p
 }
 
 // watch subscribes a process to its Proxy and ProxyReports, and delivers the current Proxy.
-func (h *fakeHub) watch(own *watch.Self) {
+func (h *fakeHub) watch(self *watch.Self) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	px := h.proxies["edge-1"]
-	if h.own == nil {
-		h.own = own
+	if h.self == nil {
+		h.self = self
 	} else {
-		h.others = append(h.others, own)
+		h.others = append(h.others, self)
 	}
 	if px != nil {
-		own.Set(px.DeepCopy(), px.ResourceVersion)
+		self.Set(px.DeepCopy(), px.ResourceVersion)
 	} else {
-		own.Set(nil, "1")
+		self.Set(nil, "1")
 	}
 }
 
 // list delivers the initial lists to p.
-func (s *site) list(p *process, version int) {
+func (s *hostFixture) list(p *process, version int) {
 	by := map[watch.Resource][]watch.Object{}
 	for _, o := range s.objects {
 		by[watch.ResourceOf(o)] = append(by[watch.ResourceOf(o)], o.DeepCopyObject().(watch.Object))
@@ -201,14 +201,14 @@ func (s *site) list(p *process, version int) {
 	}
 }
 
-type lines struct{ t *testing.T }
+type testLogWriter struct{ t *testing.T }
 
-func (l lines) Write(b []byte) (int, error) {
+func (l testLogWriter) Write(b []byte) (int, error) {
 	l.t.Logf("%s", b)
 	return len(b), nil
 }
 
-func (s *site) until(what string, ok func() bool) {
+func (s *hostFixture) waitFor(what string, ok func() bool) {
 	s.t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
@@ -220,37 +220,37 @@ func (s *site) until(what string, ok func() bool) {
 }
 
 // waitActive waits until the Proxy status has p's instance ID and phase Serving.
-func (s *site) writes(p *process) {
+func (s *hostFixture) waitActive(p *process) {
 	s.t.Helper()
-	s.until("the process to report", func() bool {
+	s.waitFor("the process to report", func() bool {
 		s.hub.mu.Lock()
 		defer s.hub.mu.Unlock()
 		px := s.hub.proxies["edge-1"]
-		return px != nil && px.Status.Boot == p.boot && px.Status.Phase == v1alpha1.ProxyServing
+		return px != nil && px.Status.InstanceID == p.instanceID && px.Status.Phase == v1alpha1.ProxyServing
 	})
 }
 
-func (s *site) answers() error {
+func (s *hostFixture) get() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	_, err := traffic.Ask(ctx, s.tcp, "/")
+	_, err := traffic.Request(ctx, s.tcp, "/")
 	return err
 }
 
 // udpClient sends requests continuously. seen counts the source addresses that the target observed.
-type asker struct {
-	asked, lost atomic.Int64
-	seen        atomic.Int64
-	stop, done  chan struct{}
+type udpClient struct {
+	sent, lost atomic.Int64
+	seen       atomic.Int64
+	stop, done chan struct{}
 }
 
-func (s *site) ask() *asker {
+func (s *hostFixture) startUDPClient() *udpClient {
 	s.t.Helper()
 	c, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(s.udp))
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	a := &asker{stop: make(chan struct{}), done: make(chan struct{})}
+	a := &udpClient{stop: make(chan struct{}), done: make(chan struct{})}
 	go func() {
 		defer close(a.done)
 		defer c.Close()
@@ -261,7 +261,7 @@ func (s *site) ask() *asker {
 				return
 			default:
 			}
-			a.asked.Add(1)
+			a.sent.Add(1)
 			c.Write([]byte("who am I"))
 			c.SetReadDeadline(time.Now().Add(5 * time.Second))
 			n, err := c.Read(b)
@@ -278,167 +278,167 @@ func (s *site) ask() *asker {
 	return a
 }
 
-func (a *asker) end() { close(a.stop); <-a.done }
+func (a *udpClient) end() { close(a.stop); <-a.done }
 
 const requestRate, heldConnections = 150, 10
 
 // underLoad runs event while generating traffic, and returns the clients' results.
-func (s *site) under(event func()) traffic.Report {
+func (s *hostFixture) underLoad(event func()) traffic.Report {
 	s.t.Helper()
 	g := traffic.NewGenerator()
 	defer g.Stop()
-	g.Add(s.t.Context(), traffic.Service{Name: "web", Ways: []traffic.Way{{Name: "edge-1", Address: s.tcp}}, Rate: requestRate, Held: heldConnections})
-	reports, err := g.Around(s.t.Context(), func(context.Context) error { event(); return nil })
+	g.Add(s.t.Context(), traffic.Service{Name: "web", Routes: []traffic.Route{{Name: "edge-1", Address: s.tcp}}, Rate: requestRate, Held: heldConnections})
+	reports, err := g.Measure(s.t.Context(), func(context.Context) error { event(); return nil })
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	return reports[0]
 }
 
-func TestProcessesFollowEachOtherUnnoticed(t *testing.T) {
-	s := newSite(t)
+func TestHotRestartLosesNoTraffic(t *testing.T) {
+	s := newHostFixture(t)
 	p := s.start(nil)
-	s.until("the first response", func() bool { return s.answers() == nil })
-	s.writes(p)
-	a := s.ask()
-	report := s.under(func() {
+	s.waitFor("the first response", func() bool { return s.get() == nil })
+	s.waitActive(p)
+	a := s.startUDPClient()
+	report := s.underLoad(func() {
 		for range 3 {
 			next := s.start(nil)
-			s.writes(next)
-			if err := ended(p); err != nil && !errors.Is(err, errRuns) {
+			s.waitActive(next)
+			if err := exitError(p); err != nil && !errors.Is(err, errRunning) {
 				t.Errorf("old process failed: %v", err)
 			}
 			p = next
 		}
 	})
-	if why := report.Wrong(); why != "" || report.Sent == 0 {
+	if why := report.CheckFailures(); why != "" || report.Sent == 0 {
 		t.Errorf("sent %d requests: %s", report.Sent, why)
 	}
 	a.end()
 	if a.lost.Load() > 0 || a.seen.Load() != 1 {
-		t.Errorf("of %d datagrams %d were lost, and the target saw %d addresses", a.asked.Load(), a.lost.Load(), a.seen.Load())
+		t.Errorf("of %d datagrams %d were lost, and the target saw %d addresses", a.sent.Load(), a.lost.Load(), a.seen.Load())
 	}
-	t.Logf("%s; %d datagrams", report.String(), a.asked.Load())
+	t.Logf("%s; %d datagrams", report.String(), a.sent.Load())
 }
 
-var errRuns = errors.New("process is still running")
+var errRunning = errors.New("process is still running")
 
-func ended(p *process) error {
+func exitError(p *process) error {
 	select {
 	case err := <-p.ended:
 		return err
 	default:
-		return errRuns
+		return errRunning
 	}
 }
 
 // This is the control for TestHotRestartLosesNoTraffic. It shows that the load generator detects an
 // outage.
-func TestARestartWithoutHandOverIsNoticed(t *testing.T) {
-	s := newSite(t)
+func TestColdRestartDropsTraffic(t *testing.T) {
+	s := newHostFixture(t)
 	p := s.start(nil)
-	s.until("the first response", func() bool { return s.answers() == nil })
-	s.writes(p)
-	report := s.under(func() {
+	s.waitFor("the first response", func() bool { return s.get() == nil })
+	s.waitActive(p)
+	report := s.underLoad(func() {
 		p.stop()
 		<-p.ended
 		p = s.start(nil)
-		s.writes(p)
+		s.waitActive(p)
 	})
 	if report.Failed == 0 || len(report.Lost) != heldConnections {
 		t.Errorf("%s; lost %v", report.String(), report.Lost)
 	}
 }
 
-func TestThePredecessorStaysAsLongAsItsConnections(t *testing.T) {
-	s := newSite(t)
+func TestOldProcessRunsUntilConnectionsClose(t *testing.T) {
+	s := newHostFixture(t)
 	p := s.start(nil)
-	s.until("the first response", func() bool { return s.answers() == nil })
-	s.writes(p)
+	s.waitFor("the first response", func() bool { return s.get() == nil })
+	s.waitActive(p)
 	held, err := net.Dial("tcp", s.tcp.String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer held.Close()
-	s.until("the connection is relayed", func() bool { o := p.o.Dataplane.(*builtin.Dataplane).Open(); return !o.Empty() })
+	s.waitFor("the connection is relayed", func() bool { o := p.o.Dataplane.(*builtin.Dataplane).OpenConnections(); return !o.Empty() })
 	next := s.start(nil)
-	s.writes(next)
+	s.waitActive(next)
 
 	// Drain the target. The new process must report the old process's connection.
 	tg := s.objects[3].(*v1alpha1.TargetGroup)
 	tg.Spec.Targets[0].State = v1alpha1.TargetDraining
 	tg.Generation++
-	tell := func(q *process) {
+	deliver := func(q *process) {
 		tg := tg.DeepCopy()
 		tg.ResourceVersion = "900"
 		q.inbox.Set(watch.TargetGroups, tg)
 	}
-	tell(next)
-	tell(p)
-	member := func() (m v1alpha1.ReportedMember) {
+	deliver(next)
+	deliver(p)
+	target := func() (m v1alpha1.ReportedTarget) {
 		s.hub.mu.Lock()
 		defer s.hub.mu.Unlock()
-		if r := s.hub.reports[watch.Key{Namespace: "red", Name: "edge-1"}]; r != nil && len(r.Members) == 1 {
-			m = r.Members[0]
+		if r := s.hub.reports[watch.Key{Namespace: "red", Name: "edge-1"}]; r != nil && len(r.Targets) == 1 {
+			m = r.Targets[0]
 		}
 		return m
 	}
-	s.until("the report", func() bool { return member().State != "" })
-	if m := member(); m.State != v1alpha1.ReportedDraining {
+	s.waitFor("the report", func() bool { return target().State != "" })
+	if m := target(); m.State != v1alpha1.ReportedDraining {
 		t.Errorf("state = %s, want Draining while the old process has a connection", m.State)
 	}
-	s.until("the report counts the open connection", func() bool { return member().OpenConnections == 1 })
-	if !errors.Is(ended(p), errRuns) {
+	s.waitFor("the report counts the open connection", func() bool { return target().OpenConnections == 1 })
+	if !errors.Is(exitError(p), errRunning) {
 		t.Error("the old process exited with an open connection")
 	}
 	held.Close()
-	s.until("the target is reported Gone", func() bool { return member().State == v1alpha1.ReportedGone })
+	s.waitFor("the target is reported Gone", func() bool { return target().State == v1alpha1.ReportedGone })
 	if err := <-p.ended; err != nil {
 		t.Error(err)
 	}
-	if got := s.hub.boot(); got != next.boot {
-		t.Errorf("status.instanceID = %s, want the new process's %s", got, next.boot)
+	if got := s.hub.instanceID(); got != next.instanceID {
+		t.Errorf("status.instanceID = %s, want the new process's %s", got, next.instanceID)
 	}
 }
 
-func (h *fakeHub) boot() string {
+func (h *fakeHub) instanceID() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.proxies["edge-1"].Status.Boot
+	return h.proxies["edge-1"].Status.InstanceID
 }
 
 // Neither process reaches the hub, so both serve the checkpoint.
-func TestProcessesFollowEachOtherWithoutAHub(t *testing.T) {
-	s := newSite(t)
+func TestHotRestartWithoutHub(t *testing.T) {
+	s := newHostFixture(t)
 	p := s.start(nil)
-	s.until("the first response", func() bool { return s.answers() == nil })
-	s.writes(p)
+	s.waitFor("the first response", func() bool { return s.get() == nil })
+	s.waitActive(p)
 	p.stop()
 	<-p.ended
-	s.hub.leave()
+	s.hub.disconnect()
 	for range 3 {
-		p = s.startBlind(nil)
-		s.until("a response", func() bool { return p.Ready() && s.answers() == nil })
+		p = s.startUnsynced(nil)
+		s.waitFor("a response", func() bool { return p.Ready() && s.get() == nil })
 	}
-	report := s.under(func() {
-		next := s.startBlind(nil)
-		s.until("the old process drains", func() bool {
-			o := p.o.Dataplane.(*builtin.Dataplane).Open()
-			return next.Ready() && len(o.Members) <= 1
+	report := s.underLoad(func() {
+		next := s.startUnsynced(nil)
+		s.waitFor("the old process drains", func() bool {
+			o := p.o.Dataplane.(*builtin.Dataplane).OpenConnections()
+			return next.Ready() && len(o.Targets) <= 1
 		})
 	})
-	if why := report.Wrong(); why != "" || report.Sent == 0 {
+	if why := report.CheckFailures(); why != "" || report.Sent == 0 {
 		t.Errorf("sent %d requests: %s", report.Sent, why)
 	}
 }
 
 // Only one of the processes that wait at the handover socket is accepted. The others must reconnect.
 func TestHandoverToProcessesThatStartTogether(t *testing.T) {
-	s := newSite(t)
-	s.writes(s.start(nil))
+	s := newHostFixture(t)
+	s.waitActive(s.start(nil))
 	for _, p := range []*process{s.start(nil), s.start(nil), s.start(nil)} {
-		s.until("the process is ready", func() bool {
-			if err := ended(p); err != nil && !errors.Is(err, errRuns) {
+		s.waitFor("the process is ready", func() bool {
+			if err := exitError(p); err != nil && !errors.Is(err, errRunning) {
 				t.Fatal(err)
 			}
 			return p.Ready()
@@ -446,18 +446,18 @@ func TestHandoverToProcessesThatStartTogether(t *testing.T) {
 	}
 }
 
-func TestThePredecessorCutsWhenItsTimeIsUp(t *testing.T) {
-	s := newSite(t)
+func TestOldProcessClosesConnectionsAfterTimeout(t *testing.T) {
+	s := newHostFixture(t)
 	p := s.start(func(o *Options) { o.HandoverTimeout, o.ShutdownTimeout = 100*time.Millisecond, 10*time.Millisecond })
-	s.until("the first response", func() bool { return s.answers() == nil })
-	s.writes(p)
+	s.waitFor("the first response", func() bool { return s.get() == nil })
+	s.waitActive(p)
 	held, err := net.Dial("tcp", s.tcp.String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer held.Close()
-	s.until("the connection is relayed", func() bool { o := p.o.Dataplane.(*builtin.Dataplane).Open(); return !o.Empty() })
-	s.writes(s.start(nil))
+	s.waitFor("the connection is relayed", func() bool { o := p.o.Dataplane.(*builtin.Dataplane).OpenConnections(); return !o.Empty() })
+	s.waitActive(s.start(nil))
 	if err := <-p.ended; err != nil {
 		t.Error(err)
 	}
@@ -467,15 +467,15 @@ func TestThePredecessorCutsWhenItsTimeIsUp(t *testing.T) {
 	}
 }
 
-func TestASuccessorThatFailsIsNotNoticed(t *testing.T) {
-	s := newSite(t)
+func TestOldProcessResumesWhenNewProcessFails(t *testing.T) {
+	s := newHostFixture(t)
 	p := s.start(nil)
-	s.until("the first response", func() bool { return s.answers() == nil })
-	s.writes(p)
+	s.waitFor("the first response", func() bool { return s.get() == nil })
+	s.waitActive(p)
 	for name, change := range map[string]func(*Options){
 		"different pool": func(o *Options) { o.Pool = "other" },
 		"exits before the first Apply": func(o *Options) {
-			o.Dataplane = dying{o.Dataplane.(*builtin.Dataplane)}
+			o.Dataplane = failingDataplane{o.Dataplane.(*builtin.Dataplane)}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -489,60 +489,60 @@ func TestASuccessorThatFailsIsNotNoticed(t *testing.T) {
 			case <-time.After(20 * time.Second):
 				t.Fatal("the new process did not exit")
 			}
-			if err := s.answers(); err != nil {
+			if err := s.get(); err != nil {
 				t.Error(err)
 			}
-			a := s.ask()
-			s.until("datagrams are answered", func() bool { return a.asked.Load()-a.lost.Load() > 10 })
+			a := s.startUDPClient()
+			s.waitFor("datagrams are answered", func() bool { return a.sent.Load()-a.lost.Load() > 10 })
 			a.end()
 		})
 	}
 	// A later hot restart still succeeds.
 	next := s.start(nil)
-	s.writes(next)
-	if err := s.answers(); err != nil {
+	s.waitActive(next)
+	if err := s.get(); err != nil {
 		t.Error(err)
 	}
 }
 
 // A hung hot restart must time out before the old process's Lease expires.
-func TestASuccessorThatHangsIsNotNoticed(t *testing.T) {
-	s := newSite(t)
+func TestOldProcessResumesWhenNewProcessHangs(t *testing.T) {
+	s := newHostFixture(t)
 	p := s.start(nil)
-	s.until("the first response", func() bool { return s.answers() == nil })
-	s.writes(p)
+	s.waitFor("the first response", func() bool { return s.get() == nil })
+	s.waitActive(p)
 	var hung chan struct{}
 	q := s.start(func(o *Options) {
-		h := hanging{o.Dataplane.(*builtin.Dataplane), make(chan struct{})}
+		h := hangingDataplane{o.Dataplane.(*builtin.Dataplane), make(chan struct{})}
 		o.Dataplane, hung = h, h.until
 	})
 	defer close(hung)
-	var silent time.Duration
+	var maxLeaseAge time.Duration
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
-	for over, began := false, time.Now(); !over; {
+	for finished, started := false, time.Now(); !finished; {
 		select {
 		case err := <-q.ended:
-			over = true
+			finished = true
 			if err == nil {
 				t.Error("Run succeeded, want an error")
 			}
 			t.Log(err)
 		case <-tick.C:
-			silent = max(silent, s.hub.sinceRenewal())
-			if time.Since(began) > time.Minute {
+			maxLeaseAge = max(maxLeaseAge, s.hub.sinceRenewal())
+			if time.Since(started) > time.Minute {
 				t.Fatal("the new process did not exit")
 			}
 		}
 	}
-	if silent > report.LeaseDuration-report.RenewInterval {
-		t.Errorf("the Lease was not renewed for %v", silent)
+	if maxLeaseAge > report.LeaseDuration-report.RenewInterval {
+		t.Errorf("the Lease was not renewed for %v", maxLeaseAge)
 	}
-	s.until("the Lease is renewed", func() bool { return s.hub.sinceRenewal() < report.RenewInterval })
-	if err := s.answers(); err != nil {
+	s.waitFor("the Lease is renewed", func() bool { return s.hub.sinceRenewal() < report.RenewInterval })
+	if err := s.get(); err != nil {
 		t.Error(err)
 	}
-	s.writes(s.start(nil))
+	s.waitActive(s.start(nil))
 }
 
 // sinceRenewal returns the time since the Lease was last renewed.
@@ -553,21 +553,21 @@ func (h *fakeHub) sinceRenewal() time.Duration {
 }
 
 // hangingDataplane blocks in Apply until its channel is closed.
-type hanging struct {
+type hangingDataplane struct {
 	*builtin.Dataplane
 	until chan struct{}
 }
 
-func (h hanging) Apply(context.Context, *lb.Program, lb.Changes) (o dataplane.Outcome, err error) {
+func (h hangingDataplane) Apply(context.Context, *lb.Config, lb.Changes) (o dataplane.Outcome, err error) {
 	<-h.until
 	return o, errors.New("injected hang")
 }
 
-func TestAPredecessorThatDiesHalfWayIsReplaced(t *testing.T) {
-	s := newSite(t)
+func TestNewProcessServesWhenOldProcessCrashes(t *testing.T) {
+	s := newHostFixture(t)
 	p := s.start(nil)
-	s.until("the first response", func() bool { return s.answers() == nil })
-	s.writes(p)
+	s.waitFor("the first response", func() bool { return s.get() == nil })
+	s.waitActive(p)
 	p.stop()
 	<-p.ended
 	l, err := wire.Listen(s.dir, hotrestart.SocketName("edge-1"))
@@ -584,7 +584,7 @@ func TestAPredecessorThatDiesHalfWayIsReplaced(t *testing.T) {
 		}
 		defer c.Close()
 		if _, err = hotrestart.Expect(c, hotrestart.StepHello); err == nil {
-			err = c.Send(hotrestart.Message{Step: hotrestart.StepHanded, Serves: true})
+			err = c.Send(hotrestart.Message{Step: hotrestart.StepListenersDone, Serving: true})
 		}
 		if err == nil {
 			_, err = hotrestart.Expect(c, hotrestart.StepReady)
@@ -595,18 +595,18 @@ func TestAPredecessorThatDiesHalfWayIsReplaced(t *testing.T) {
 	if err := <-died; err != nil {
 		t.Fatal(err)
 	}
-	s.writes(next)
-	if err := s.answers(); err != nil {
+	s.waitActive(next)
+	if err := s.get(); err != nil {
 		t.Error(err)
 	}
-	a := s.ask()
+	a := s.startUDPClient()
 	defer a.end()
-	s.until("datagrams are answered", func() bool { return a.asked.Load()-a.lost.Load() > 10 })
+	s.waitFor("datagrams are answered", func() bool { return a.sent.Load()-a.lost.Load() > 10 })
 }
 
 // failingDataplane returns an error from Recover.
-type dying struct{ *builtin.Dataplane }
+type failingDataplane struct{ *builtin.Dataplane }
 
-func (dying) Recover(context.Context, *lb.Program) (d dataplane.Drift, err error) {
+func (failingDataplane) Recover(context.Context, *lb.Config) (d dataplane.Drift, err error) {
 	return d, errors.New("injected failure")
 }

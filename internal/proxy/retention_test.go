@@ -13,140 +13,140 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-func TestWhatTheLedgerGrantsIsServedOn(t *testing.T) {
+func TestLostObjectsAreRetainedWhileAllocated(t *testing.T) {
 	l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 	tg := proxytest.TargetGroup("shop", v1alpha1.Target{Name: "n1", UID: "n1", Addresses: []string{"10.0.0.1"}})
 	other, _ := proxytest.LoadBalancer("lab", "web", "192.0.2.1")
-	ends := map[string]func(w *world){
-		"releasing": func(w *world) { w.set(proxytest.WithPhase(a, v1alpha1.AddressReleasing)) },
-		"gone":      func(w *world) { w.delete(a) },
-		"different holder": func(w *world) {
+	ends := map[string]func(w *fixture){
+		"releasing": func(w *fixture) { w.set(proxytest.WithPhase(a, v1alpha1.AddressReleasing)) },
+		"gone":      func(w *fixture) { w.delete(a) },
+		"different holder": func(w *fixture) {
 			b := proxytest.WithPhase(a, a.Spec.Phase)
 			b.Spec.Holders[0].Namespace = other.Namespace
 			w.set(b)
 		},
-		"different proxy pool": func(w *world) { b := proxytest.WithPhase(a, a.Spec.Phase); b.Spec.ProxyPool = "core"; w.set(b) },
+		"different proxy pool": func(w *fixture) { b := proxytest.WithPhase(a, a.Spec.Phase); b.Spec.ProxyPool = "core"; w.set(b) },
 	}
 	for name, end := range ends {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, "")
+				w := newFixture(t, "")
 				defer w.stop()
 				w.list(l, a, proxytest.Class(), tg)
-				settle(time.Second)
+				advance(time.Second)
 				w.delete(l)
 				w.delete(tg)
 				w.delete(proxytest.Class())
-				settle(time.Minute)
-				w.serves("192.0.2.1:80/TCP")
-				w.members("10.0.0.1")
+				advance(time.Minute)
+				w.expectListeners("192.0.2.1:80/TCP")
+				w.expectTargets("10.0.0.1")
 				end(w)
-				settle(time.Second)
-				w.serves()
-				w.set(proxytest.WithPhase(a, v1alpha1.AddressGranted))
-				settle(time.Second)
-				w.serves()
+				advance(time.Second)
+				w.expectListeners()
+				w.set(proxytest.WithPhase(a, v1alpha1.AddressAllocated))
+				advance(time.Second)
+				w.expectListeners()
 			})
 		})
 	}
 }
 
-func TestWhatIsHeldFollowsItsSuccessor(t *testing.T) {
+func TestRecreatedObjectReplacesRetainedOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		w.list(l, a, proxytest.Class())
-		settle(time.Second)
+		advance(time.Second)
 		w.delete(l)
-		settle(time.Second)
+		advance(time.Second)
 		l2 := l.DeepCopy()
 		l2.UID, l2.Spec.Ports = "recreated", nil
 		w.set(l2)
-		settle(time.Second)
-		w.serves()
+		advance(time.Second)
+		w.expectListeners()
 	})
 }
 
-func TestWhatIsDeletedInOrderIsNotHeld(t *testing.T) {
+func TestGracefullyDeletedObjectIsNotRetained(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		dir := t.TempDir()
-		w := newWorld(t, dir)
+		w := newFixture(t, dir)
 		defer w.stop()
 		w.list(l, a, proxytest.Class())
-		settle(time.Second)
+		advance(time.Second)
 		l = l.DeepCopy()
 		l.DeletionTimestamp = &metav1.Time{Time: time.Now()}
 		l.Generation++
 		w.set(l)
-		settle(time.Second)
-		w.serves()
+		advance(time.Second)
+		w.expectListeners()
 		w.delete(l)
-		settle(time.Second)
-		w.serves()
-		settle(time.Second)
+		advance(time.Second)
+		w.expectListeners()
+		advance(time.Second)
 		if g, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1"); err != nil || len(g.Objects[watch.LoadBalancers]) > 0 {
 			t.Errorf("checkpoint has %d LoadBalancers (error %v), want 0", len(g.Objects[watch.LoadBalancers]), err)
 		}
 	})
 }
 
-func TestWhatWasMovedIsServedOnWhereItWas(t *testing.T) {
+func TestMovedLoadBalancerKeepsServing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		tg := proxytest.TargetGroup("shop", v1alpha1.Target{Name: "n1", UID: "n1", Addresses: []string{"10.0.0.1"}})
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		w.list(l, a, proxytest.Class(), tg)
-		settle(time.Second)
+		advance(time.Second)
 		for _, o := range []watch.Object{tg, l} {
 			o = o.DeepCopyObject().(watch.Object)
 			o.SetAnnotations(map[string]string{clusterv1.MoveAnnotation: ""})
 			w.set(o)
-			settle(time.Second)
+			advance(time.Second)
 			o.SetDeletionTimestamp(&metav1.Time{Time: time.Now()})
 			o.SetGeneration(2)
 			w.set(o)
-			settle(time.Second)
+			advance(time.Second)
 			if o.GetName() == "web" {
 				w.set(proxytest.WithPhase(a, v1alpha1.AddressMoved))
 			}
 			w.delete(o)
-			settle(time.Second)
-			w.serves("192.0.2.1:80/TCP")
-			w.members("10.0.0.1")
+			advance(time.Second)
+			w.expectListeners("192.0.2.1:80/TCP")
+			w.expectTargets("10.0.0.1")
 		}
 		w.delete(a)
-		settle(time.Second)
-		w.serves()
+		advance(time.Second)
+		w.expectListeners()
 	})
 }
 
-func TestWhatIsHeldIsInTheFile(t *testing.T) {
+func TestRetainedObjectsSurviveRestart(t *testing.T) {
 	l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		w := newWorld(t, dir)
+		w := newFixture(t, dir)
 		w.list(l, a, proxytest.Class())
-		settle(time.Second)
+		advance(time.Second)
 		w.delete(l)
-		settle(time.Second)
+		advance(time.Second)
 		w.stop()
 		w.restart(dir)
 		defer func() { w.stop() }()
 		w.list(a, proxytest.Class())
-		settle(time.Minute)
-		w.serves("192.0.2.1:80/TCP")
+		advance(time.Minute)
+		w.expectListeners("192.0.2.1:80/TCP")
 		w.set(proxytest.WithPhase(a, v1alpha1.AddressReleasing))
-		settle(time.Second)
-		w.serves()
+		advance(time.Second)
+		w.expectListeners()
 	})
 }
 
 // The older of two Tenants wins a namespace, so a retained Tenant must be dropped when a new one is
 // created.
-func TestAHeldTenantGivesWayToAnother(t *testing.T) {
+func TestNewTenantReplacesRetainedOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		tg := proxytest.TargetGroup("shop", v1alpha1.Target{Name: "n1", UID: "n1", Addresses: []string{"10.0.0.1"}}, v1alpha1.Target{Name: "n2", UID: "n2", Addresses: []string{"172.16.0.1"}})
@@ -154,23 +154,23 @@ func TestAHeldTenantGivesWayToAnother(t *testing.T) {
 		first.CreationTimestamp = metav1.Time{Time: time.Now()}
 		second.CreationTimestamp = metav1.Time{Time: time.Now().Add(time.Hour)}
 		second.Spec.Namespace, second.Spec.TargetCIDRs = "shop", []string{"172.16.0.0/12"}
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		w.list(l, a, proxytest.Class(), tg, first)
-		settle(time.Second)
+		advance(time.Second)
 		w.delete(first)
-		settle(time.Second)
-		w.members("10.0.0.1")
+		advance(time.Second)
+		w.expectTargets("10.0.0.1")
 		w.set(second)
-		settle(time.Second)
-		w.members("172.16.0.1")
+		advance(time.Second)
+		w.expectTargets("172.16.0.1")
 
 		// If both Tenants disappear together, the older one still applies.
 		w.set(first)
-		settle(time.Second)
-		w.members("10.0.0.1")
+		advance(time.Second)
+		w.expectTargets("10.0.0.1")
 		w.list(l, a, proxytest.Class(), tg)
-		settle(time.Second)
-		w.members("10.0.0.1")
+		advance(time.Second)
+		w.expectTargets("10.0.0.1")
 	})
 }

@@ -30,17 +30,17 @@ func NewStepper(ctx context.Context, o Options, env Environment, old *Stepper) (
 	var l *loop
 	if old != nil {
 		old.Reporter.Flush()
-		l = p.load(hotStarted, old.loop.verdicts().Unhealthy())
+		l = p.load(hotStarted, old.loop.currentHealth().Unhealthy())
 	} else {
 		l = p.load(coldStarted, nil)
 	}
-	return &Stepper{p.inbox, p.own, p.verifier, l.reporter, report.NewLease(l.reporter), l}, l.start(ctx)
+	return &Stepper{p.inbox, p.self, p.verifier, l.reporter, report.NewLease(l.reporter), l}, l.start(ctx)
 }
 
 // StepLoop reconciles once if an event is pending or a deadline has passed, and reports whether it did.
 func (s *Stepper) StepLoop(ctx context.Context) bool {
 	l := s.loop
-	pending := wake.Pending(l.inbox.Changed(), l.own.WakeLoop) || wake.Due(l.due())
+	pending := wake.Pending(l.inbox.Changed(), l.self.WakeLoop) || wake.Due(l.due())
 	if l.fenceUnknown && (l.readFence(ctx, new(atomic.Bool)) || !time.Now().Before(l.syncDeadline)) {
 		l.fenceUnknown, pending = false, true
 	}

@@ -14,43 +14,43 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/proxytest"
 )
 
-func TestOneNamespaceWhoseWritesFailHoldsUpNobody(t *testing.T) {
+func TestFailingNamespaceDoesNotBlockOthers(t *testing.T) {
 	for how, within := range map[string]time.Duration{"unavailable": 2 * time.Second, "timeout": 2 * time.Second, "error": time.Second, "hang": 4 * time.Second, "broken": 2 * time.Second} {
 		t.Run(how, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, "")
+				w := newFixture(t, "")
 				defer w.stop()
 				w.list(proxytest.Class())
-				settle(2 * time.Second)
-				w.foreign(func(h *fakeHub) { h.trouble["bad"] = how })
+				advance(2 * time.Second)
+				w.modifyHub(func(h *fakeHub) { h.faults["bad"] = how })
 				bad, good := proxytest.TargetGroup("bad", node(1, v1alpha1.TargetDraining)), proxytest.TargetGroup("good", node(1, v1alpha1.TargetDraining))
 				w.set(bad)
 				w.set(good)
 				last := fmt.Sprint(w.version)
-				settle(within)
-				w.reports("good", "n1 Gone 0")
-				if st := w.status(); !slices.Equal(st.Held, []string{"bad"}) || st.AppliedResourceVersions[ack.TargetGroups] != last {
+				advance(within)
+				w.expectReport("good", "n1 Gone 0")
+				if st := w.status(); !slices.Equal(st.UnconfirmedNamespaces, []string{"bad"}) || st.AppliedResourceVersions[ack.TargetGroups] != last {
 					t.Errorf("status = %+v, want namespace bad unconfirmed and applied version %s", st, last)
 				}
 
 				// Retries back off and do not block other namespaces either.
-				calls := w.hub.troubled
+				calls := w.hub.faultCount
 				for i := range 100 {
 					good.Spec.Targets[0].Name, good.Generation = fmt.Sprint("n", i), int64(i+2)
 					w.set(good)
-					settle(time.Second)
-					w.reports("good", fmt.Sprintf("n%d Gone 0", i))
+					advance(time.Second)
+					w.expectReport("good", fmt.Sprintf("n%d Gone 0", i))
 					if got := w.status().AppliedResourceVersions[ack.TargetGroups]; got != fmt.Sprint(w.version) {
 						t.Fatalf("applied version = %s after one second, want %d", got, w.version)
 					}
 				}
-				if n := w.hub.troubled - calls; n < 2 || n > 10 {
+				if n := w.hub.faultCount - calls; n < 2 || n > 10 {
 					t.Errorf("got %d write attempts in 100s, want 2 to 10", n)
 				}
-				w.foreign(func(h *fakeHub) { delete(h.trouble, "bad") })
-				settle(70 * time.Second)
-				w.reports("bad", "n1 Gone 0")
-				if held := w.status().Held; len(held) != 0 {
+				w.modifyHub(func(h *fakeHub) { delete(h.faults, "bad") })
+				advance(70 * time.Second)
+				w.expectReport("bad", "n1 Gone 0")
+				if held := w.status().UnconfirmedNamespaces; len(held) != 0 {
 					t.Errorf("unconfirmed namespaces = %v after recovery, want none", held)
 				}
 			})
@@ -60,37 +60,37 @@ func TestOneNamespaceWhoseWritesFailHoldsUpNobody(t *testing.T) {
 
 // A hub outage is not attributed to any namespace, so reporting resumes without per-namespace
 // backoff.
-func TestAHubThatWasAwayHoldsNothing(t *testing.T) {
+func TestReportsResumeAfterHubOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		w.list(proxytest.Class())
-		settle(2 * time.Second)
-		w.hub.leave()
+		advance(2 * time.Second)
+		w.hub.disconnect()
 		w.set(proxytest.TargetGroup("shop", node(1, v1alpha1.TargetDraining)))
-		settle(5 * time.Minute)
-		w.hub.comeBack()
-		settle(2500 * time.Millisecond)
-		w.reports("shop", "n1 Gone 0")
-		if st := w.status(); len(st.Held) != 0 || st.AppliedResourceVersions[ack.TargetGroups] != fmt.Sprint(w.version) {
+		advance(5 * time.Minute)
+		w.hub.reconnect()
+		advance(2500 * time.Millisecond)
+		w.expectReport("shop", "n1 Gone 0")
+		if st := w.status(); len(st.UnconfirmedNamespaces) != 0 || st.AppliedResourceVersions[ack.TargetGroups] != fmt.Sprint(w.version) {
 			t.Errorf("status %+v", st)
 		}
 	})
 }
 
-func TestAHubThatHungHoldsNothingForLong(t *testing.T) {
+func TestReportsResumeAfterHubHang(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		w.list(proxytest.Class())
-		settle(2 * time.Second)
-		w.foreign(func(h *fakeHub) { h.hung = true })
+		advance(2 * time.Second)
+		w.modifyHub(func(h *fakeHub) { h.hung = true })
 		w.set(proxytest.TargetGroup("shop", node(1, v1alpha1.TargetDraining)))
-		settle(time.Minute)
-		w.foreign(func(h *fakeHub) { h.hung = false })
-		settle(10 * time.Second)
-		w.reports("shop", "n1 Gone 0")
-		if st := w.status(); len(st.Held) != 0 || st.AppliedResourceVersions[ack.TargetGroups] != fmt.Sprint(w.version) {
+		advance(time.Minute)
+		w.modifyHub(func(h *fakeHub) { h.hung = false })
+		advance(10 * time.Second)
+		w.expectReport("shop", "n1 Gone 0")
+		if st := w.status(); len(st.UnconfirmedNamespaces) != 0 || st.AppliedResourceVersions[ack.TargetGroups] != fmt.Sprint(w.version) {
 			t.Errorf("status %+v", st)
 		}
 	})
@@ -98,39 +98,39 @@ func TestAHubThatHungHoldsNothingForLong(t *testing.T) {
 
 // A rejected port cannot be reported in a terminating namespace. The namespace must stay
 // unconfirmed, or the port would appear to be served.
-func TestWhatIsRefusedInANamespaceThatEndsIsHeld(t *testing.T) {
+func TestRejectionInTerminatingNamespaceIsUnconfirmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
 		refuse := func(address string) {
 			w.dp.mu.Lock()
 			defer w.dp.mu.Unlock()
-			w.dp.refuse[lb.Socket{Address: netip.MustParseAddr(address), Protocol: lb.TCP, Port: 80}] = "PortInUse"
+			w.dp.reject[lb.Socket{Address: netip.MustParseAddr(address), Protocol: lb.TCP, Port: 80}] = "PortInUse"
 		}
 		refuse("192.0.2.1")
 		refuse("192.0.2.2")
-		w.foreign(func(h *fakeHub) { h.ending["shop"] = true })
+		w.modifyHub(func(h *fakeHub) { h.terminating["shop"] = true })
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		w.list(proxytest.Class(), l, a, proxytest.TargetGroup("shop", node(1, "")))
-		settle(time.Second)
-		if st := w.status(); !slices.Equal(st.Held, []string{"shop"}) || st.AppliedResourceVersions[ack.LoadBalancers] == "" {
+		advance(time.Second)
+		if st := w.status(); !slices.Equal(st.UnconfirmedNamespaces, []string{"shop"}) || st.AppliedResourceVersions[ack.LoadBalancers] == "" {
 			t.Errorf("status = %+v, want namespace shop unconfirmed", st)
 		}
 		// The write is retried early only if the content changes.
-		tried := w.hub.ended
-		settle(20 * time.Second)
-		if n := w.hub.ended - tried; n > 0 {
+		tried := w.hub.terminatingWrites
+		advance(20 * time.Second)
+		if n := w.hub.terminatingWrites - tried; n > 0 {
 			t.Errorf("got %d writes to a terminating namespace, want 0", n)
 		}
-		w.foreign(func(h *fakeHub) { delete(h.ending, "shop") })
+		w.modifyHub(func(h *fakeHub) { delete(h.terminating, "shop") })
 		next, at := proxytest.LoadBalancer("shop", "api", "192.0.2.2")
 		w.set(next)
 		w.set(at)
-		settle(time.Second)
-		if r := w.report("shop"); r == nil || len(r.Refused) != 2 {
+		advance(time.Second)
+		if r := w.report("shop"); r == nil || len(r.Rejected) != 2 {
 			t.Errorf("the report is %+v", r)
 		}
-		if held := w.status().Held; len(held) != 0 {
+		if held := w.status().UnconfirmedNamespaces; len(held) != 0 {
 			t.Errorf("unconfirmed namespaces = %v after recovery, want none", held)
 		}
 	})

@@ -26,27 +26,27 @@ import (
 )
 
 // After an outage, the watches reopen one by one and each requests a verification.
-func TestDoubtsThatComeOneAfterTheOtherAreSettledSoon(t *testing.T) {
+func TestSuccessiveVerificationsDoNotBackOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "")
+		w := newFixture(t, "")
 		defer w.stop()
-		w.opened()
+		w.openProxyWatch()
 		w.list(proxytest.Class())
-		settle(time.Second)
-		w.hub.leave()
-		w.lost()
-		settle(time.Hour)
-		const doubts = 30
+		advance(time.Second)
+		w.hub.disconnect()
+		w.breakWatches()
+		advance(time.Hour)
+		const requests = 30
 		n := 0
 		w.hub.mu.Lock()
-		w.hub.away = false
+		w.hub.unreachable = false
 		w.hub.onUID = func() {
-			if n++; n < doubts {
+			if n++; n < requests {
 				w.proxy.inbox.RequestVerification() // This request arrives during the read.
 			}
 		}
 		w.hub.mu.Unlock()
-		settle(recovery.MaxVerifyDelay + doubts*2*recovery.MinVerifyDelay)
+		advance(recovery.MaxVerifyDelay + requests*2*recovery.MinVerifyDelay)
 		if !w.proxy.inbox.Verified() {
 			t.Errorf("hub is still unverified after %d reads", n)
 		}
@@ -54,7 +54,7 @@ func TestDoubtsThatComeOneAfterTheOtherAreSettledSoon(t *testing.T) {
 }
 
 // Only a 404 that names this Proxy means that the Proxy does not exist.
-func TestAHubLacksAProxyOnlyIfItSaysSo(t *testing.T) {
+func TestReadHubDistinguishesNotFoundErrors(t *testing.T) {
 	lacking := func(kind, name string) any {
 		e := apierrors.NewNotFound(schema.GroupResource{Group: v1alpha1.GroupVersion.Group, Resource: kind}, name)
 		e.ErrStatus.TypeMeta = metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}
@@ -79,19 +79,19 @@ func TestAHubLacksAProxyOnlyIfItSaysSo(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				w.Header().Set("Content-Type", "application/json")
-				var says any = corev1.Namespace{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Namespace"}, ObjectMeta: metav1.ObjectMeta{UID: "one"}}
+				var message any = corev1.Namespace{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Namespace"}, ObjectMeta: metav1.ObjectMeta{UID: "one"}}
 				if strings.Contains(r.URL.Path, "/proxies/") {
 					if _, text := c.says.(string); text {
 						w.Header().Set("Content-Type", "text/plain")
 					}
 					w.WriteHeader(http.StatusNotFound)
-					says = c.says
+					message = c.says
 				}
-				if text, ok := says.(string); ok {
+				if text, ok := message.(string); ok {
 					io.WriteString(w, text)
 					return
 				}
-				if err := json.NewEncoder(w).Encode(says); err != nil {
+				if err := json.NewEncoder(w).Encode(message); err != nil {
 					t.Error(err)
 				}
 			}))
@@ -127,17 +127,17 @@ func TestProxyRejectsNonIntegerResourceVersions(t *testing.T) {
 	}
 }
 
-func TestASlowAnswerOfTheFirstHubDoesNotHideWhatTheNextSays(t *testing.T) {
+func TestSlowResponseFromOldHubDoesNotMaskNewHub(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet()
-		w := newWorld(t, "")
+		f := newTestObjects()
+		w := newFixture(t, "")
 		defer w.stop()
-		w.opened()
+		w.openProxyWatch()
 		w.list(f.all()...)
-		settle(time.Second)
+		advance(time.Second)
 		w.hub.mu.Lock()
 		w.hub.onStatus = func() {
-			w.lost()
+			w.breakWatches()
 			w.hub.replace("another")
 			time.Sleep(3 * time.Second)
 		}
@@ -145,13 +145,13 @@ func TestASlowAnswerOfTheFirstHubDoesNotHideWhatTheNextSays(t *testing.T) {
 		more, moreAt := proxytest.LoadBalancer("shop", "more", "192.0.2.4")
 		w.set(more)
 		w.set(moreAt)
-		settle(10 * time.Second)
-		w.isFrozen(v1alpha1.ReasonHubReplaced)
+		advance(10 * time.Second)
+		w.expectFrozen(v1alpha1.ReasonHubReplaced)
 		w.fence(&v1alpha1.Fence{By: "manager", Reason: "stale"})
-		settle(time.Second)
-		w.serves()
+		advance(time.Second)
+		w.expectListeners()
 		before := w.statuses()
-		settle(time.Minute)
+		advance(time.Minute)
 		if n := w.statuses() - before; n > 1 {
 			t.Errorf("got %d writes in an idle minute, want at most 1", n)
 		}

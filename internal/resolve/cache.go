@@ -12,7 +12,7 @@ import (
 )
 
 // saveDelay is how long changes are batched before the cache file is written.
-const saveAfter = time.Second
+const saveDelay = time.Second
 
 // readFile reads the cache file. It returns nil if path is empty or does not exist.
 func readFile(path string) (map[string][]netip.Addr, error) {
@@ -57,15 +57,15 @@ func writeFile(path string, names map[string][]netip.Addr) error {
 }
 
 // scheduleSave writes the cache file after saveDelay. The caller must hold r.mu.
-func (r *Resolver) save() {
-	if r.o.File == "" || r.saving {
+func (r *Resolver) scheduleSave() {
+	if r.opts.File == "" || r.savePending {
 		return
 	}
-	r.saving = true
-	time.AfterFunc(saveAfter, func() {
+	r.savePending = true
+	time.AfterFunc(saveDelay, func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if r.saving && !r.closed {
+		if r.savePending && !r.closed {
 			r.write()
 		}
 	})
@@ -73,8 +73,8 @@ func (r *Resolver) save() {
 
 // write writes the cache file immediately. The caller must hold r.mu.
 func (r *Resolver) write() {
-	r.saving = false
-	if err := writeFile(r.o.File, r.known()); err != nil {
-		r.o.Logger.Warn("failed to write DNS cache file", "err", err)
+	r.savePending = false
+	if err := writeFile(r.opts.File, r.snapshot()); err != nil {
+		r.opts.Logger.Warn("failed to write DNS cache file", "err", err)
 	}
 }

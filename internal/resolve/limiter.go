@@ -10,46 +10,46 @@ import (
 
 // limiter bounds concurrent lookups, in total and per tenant. A free slot goes to the waiting
 // tenant with the fewest running lookups, so names that time out delay only their own tenant.
-type turns struct {
-	max, share int
+type limiter struct {
+	max, maxPerTenant int
 
-	mu      sync.Mutex
-	all     int
-	of      map[lb.TenantID]int
-	waiting map[lb.TenantID][]*turn
+	mu              sync.Mutex
+	running         int
+	runningByTenant map[lb.TenantID]int
+	waiting         map[lb.TenantID][]*waiter
 }
 
 // waiter is a queued lookup. ready is closed when it may start.
-type turn struct{ granted chan struct{} }
+type waiter struct{ ready chan struct{} }
 
-func newTurns(n int) *turns {
-	return &turns{max: n, share: max(n/4, 1), of: map[lb.TenantID]int{}, waiting: map[lb.TenantID][]*turn{}}
+func newLimiter(n int) *limiter {
+	return &limiter{max: n, maxPerTenant: max(n/4, 1), runningByTenant: map[lb.TenantID]int{}, waiting: map[lb.TenantID][]*waiter{}}
 }
 
 // acquire waits for a slot, which the caller must release by calling done. It returns false if ctx
 // is done first.
-func (t *turns) take(ctx context.Context, tenant lb.TenantID) (done func(), ok bool) {
-	me := &turn{granted: make(chan struct{})}
+func (t *limiter) acquire(ctx context.Context, tenant lb.TenantID) (done func(), ok bool) {
+	w := &waiter{ready: make(chan struct{})}
 	t.mu.Lock()
-	t.waiting[tenant] = append(t.waiting[tenant], me)
-	t.grant()
+	t.waiting[tenant] = append(t.waiting[tenant], w)
+	t.dispatch()
 	t.mu.Unlock()
 	done = func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		t.all--
-		if t.of[tenant]--; t.of[tenant] == 0 {
-			delete(t.of, tenant)
+		t.running--
+		if t.runningByTenant[tenant]--; t.runningByTenant[tenant] == 0 {
+			delete(t.runningByTenant, tenant)
 		}
-		t.grant()
+		t.dispatch()
 	}
 	select {
-	case <-me.granted:
+	case <-w.ready:
 		return done, true
 	case <-ctx.Done():
 	}
 	t.mu.Lock()
-	i := slices.Index(t.waiting[tenant], me)
+	i := slices.Index(t.waiting[tenant], w)
 	if i >= 0 {
 		t.remove(tenant, i)
 	}
@@ -61,27 +61,27 @@ func (t *turns) take(ctx context.Context, tenant lb.TenantID) (done func(), ok b
 }
 
 // dispatch starts as many queued lookups as the limits allow. The caller must hold t.mu.
-func (t *turns) grant() {
-	for t.all < t.max {
+func (t *limiter) dispatch() {
+	for t.running < t.max {
 		var next lb.TenantID
-		some := false
+		found := false
 		for tenant := range t.waiting {
-			if n := t.of[tenant]; n < t.share && (!some || n < t.of[next]) {
-				next, some = tenant, true
+			if n := t.runningByTenant[tenant]; n < t.maxPerTenant && (!found || n < t.runningByTenant[next]) {
+				next, found = tenant, true
 			}
 		}
-		if !some {
+		if !found {
 			return
 		}
-		me := t.waiting[next][0]
+		w := t.waiting[next][0]
 		t.remove(next, 0)
-		t.all++
-		t.of[next]++
-		close(me.granted)
+		t.running++
+		t.runningByTenant[next]++
+		close(w.ready)
 	}
 }
 
-func (t *turns) remove(tenant lb.TenantID, i int) {
+func (t *limiter) remove(tenant lb.TenantID, i int) {
 	if t.waiting[tenant] = slices.Delete(t.waiting[tenant], i, i+1); len(t.waiting[tenant]) == 0 {
 		delete(t.waiting, tenant)
 	}

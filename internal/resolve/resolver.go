@@ -20,19 +20,19 @@ import (
 
 // Defaults for Options.
 const (
-	DefaultInterval    = 10 * time.Second
-	DefaultHold        = 30 * time.Second
-	DefaultTimeout     = 5 * time.Second
-	DefaultConcurrency = 32
-	DefaultPerTenant   = 256
+	DefaultInterval          = 10 * time.Second
+	DefaultRetention         = 30 * time.Second
+	DefaultTimeout           = 5 * time.Second
+	DefaultConcurrency       = 32
+	DefaultMaxNamesPerTenant = 256
 )
 
 const (
 	// initialBackoff is the first retry delay for a name that has no addresses yet. It doubles with
 	// each failure.
-	firstPause = time.Second
+	initialBackoff = time.Second
 	// maxBackoffIntervals caps the retry delay, as a multiple of Options.Interval.
-	lastPause = 3
+	maxBackoffIntervals = 3
 	// maxAddresses limits the addresses kept per name, because an untrusted DNS zone can return
 	// thousands.
 	maxAddresses = 256
@@ -49,13 +49,13 @@ type Options struct {
 	// Interval is the time between lookups of a name, with 10% jitter.
 	Interval time.Duration
 	// Retention is how long an address stays in use after it last appeared in a DNS answer.
-	Hold time.Duration
+	Retention time.Duration
 	// Timeout limits each lookup.
 	Timeout time.Duration
 	// Concurrency limits the number of concurrent lookups. One tenant can use a quarter of it.
 	Concurrency int
 	// MaxNamesPerTenant limits the number of names resolved for one tenant.
-	PerTenant int
+	MaxNamesPerTenant int
 	// File is the path of a cache that preserves resolved addresses across restarts. If it is empty,
 	// nothing is saved.
 	File string
@@ -74,22 +74,22 @@ func lookup(ctx context.Context, name string) ([]netip.Addr, error) {
 
 // Resolver keeps the addresses of a set of DNS names up to date. It is safe for concurrent use.
 type Resolver struct {
-	o       Options
+	opts    Options
 	metrics *metrics
-	turns   *turns
+	limiter *limiter
 	changed chan struct{}
 
 	mu     sync.Mutex
 	closed bool
 	names  map[string]*state
 	// overLimit holds an error for each name that is skipped because its tenant has too many.
-	excess map[string]error
+	overLimit map[string]error
 	// addresses caches the result of Addresses. It is set to nil when it becomes stale.
 	addresses map[string][]netip.Addr
 	// cached holds the entries of the cache file that SetNames has not requested yet.
-	remembered map[string][]netip.Addr
+	cached map[string][]netip.Addr
 	// savePending is true while a write of the cache file is scheduled.
-	saving bool
+	savePending bool
 }
 
 // state holds the lookup results for one name.
@@ -111,8 +111,8 @@ func New(o Options) *Resolver {
 	if o.Interval <= 0 {
 		o.Interval = DefaultInterval
 	}
-	if o.Hold <= 0 {
-		o.Hold = DefaultHold
+	if o.Retention <= 0 {
+		o.Retention = DefaultRetention
 	}
 	if o.Timeout <= 0 {
 		o.Timeout = DefaultTimeout
@@ -120,19 +120,19 @@ func New(o Options) *Resolver {
 	if o.Concurrency <= 0 {
 		o.Concurrency = DefaultConcurrency
 	}
-	if o.PerTenant <= 0 {
-		o.PerTenant = DefaultPerTenant
+	if o.MaxNamesPerTenant <= 0 {
+		o.MaxNamesPerTenant = DefaultMaxNamesPerTenant
 	}
 	if o.Lookup == nil {
 		o.Lookup = lookup
 	}
 	r := &Resolver{
-		o: o, metrics: newMetrics(o.Registerer),
-		turns: newTurns(o.Concurrency), changed: make(chan struct{}, 1),
+		opts: o, metrics: newMetrics(o.Registerer),
+		limiter: newLimiter(o.Concurrency), changed: make(chan struct{}, 1),
 		names: map[string]*state{}, addresses: map[string][]netip.Addr{},
 	}
 	var err error
-	if r.remembered, err = readFile(o.File); err != nil {
+	if r.cached, err = readFile(o.File); err != nil {
 		o.Logger.Warn("failed to read DNS cache file; starting with an empty cache", "err", err)
 	}
 	return r
@@ -154,57 +154,57 @@ func (r *Resolver) SetNames(names map[lb.TenantID][]string) {
 			delete(r.names, name)
 			if len(s.addresses) > 0 {
 				r.addresses = nil
-				r.save()
+				r.scheduleSave()
 			}
 		}
 	}
-	has := map[lb.TenantID]int{}
+	counts := map[lb.TenantID]int{}
 	var fresh []string
 	for name, tenant := range owners {
 		if s := r.names[name]; s != nil {
 			s.tenant = tenant
-			has[tenant]++
+			counts[tenant]++
 		} else {
 			fresh = append(fresh, name)
 		}
 	}
 	// Names in the cache file take priority, because their targets may already be serving traffic.
 	slices.SortFunc(fresh, func(a, b string) int {
-		return cmp.Or(cmp.Compare(len(r.remembered[b]), len(r.remembered[a])), strings.Compare(a, b))
+		return cmp.Or(cmp.Compare(len(r.cached[b]), len(r.cached[a])), strings.Compare(a, b))
 	})
-	r.excess = map[string]error{}
+	r.overLimit = map[string]error{}
 	for _, name := range fresh {
 		tenant := owners[name]
-		if has[tenant]++; has[tenant] > r.o.PerTenant {
-			r.excess[name] = fmt.Errorf("lookup skipped because the tenant's targets exceed the limit of %d DNS names; use fewer names, or use IP addresses", r.o.PerTenant)
+		if counts[tenant]++; counts[tenant] > r.opts.MaxNamesPerTenant {
+			r.overLimit[name] = fmt.Errorf("lookup skipped because the tenant's targets exceed the limit of %d DNS names; use fewer names, or use IP addresses", r.opts.MaxNamesPerTenant)
 			continue
 		}
-		r.begin(name, tenant)
+		r.track(name, tenant)
 	}
 	r.metrics.names.Set(float64(len(r.names)))
 }
 
 // track starts resolving a name. The caller must hold r.mu.
-func (r *Resolver) begin(name string, tenant lb.TenantID) {
+func (r *Resolver) track(name string, tenant lb.TenantID) {
 	ctx, stop := context.WithCancel(context.Background())
 	s := &state{stop: stop, tenant: tenant, seen: map[netip.Addr]time.Time{}}
 	r.names[name] = s
-	if known := r.remembered[name]; len(known) > 0 {
-		s.learn(known, time.Now())
-		s.settle()
+	if known := r.cached[name]; len(known) > 0 {
+		s.markSeen(known, time.Now())
+		s.updateAddresses()
 		r.addresses = nil
-		delete(r.remembered, name)
+		delete(r.cached, name)
 	}
-	go r.follow(ctx, name, s)
+	go r.poll(ctx, name, s)
 }
 
 // ownersOf assigns each name to a tenant. A shared name goes to the tenant with the fewest names.
 func ownersOf(names map[lb.TenantID][]string) map[string]lb.TenantID {
 	out := map[string]lb.TenantID{}
-	for tenant, of := range names {
-		for _, name := range of {
+	for tenant, tenantNames := range names {
+		for _, name := range tenantNames {
 			other, ok := out[name]
-			if !ok || cmp.Or(cmp.Compare(len(of), len(names[other])), cmp.Compare(tenant, other)) < 0 {
+			if !ok || cmp.Or(cmp.Compare(len(tenantNames), len(names[other])), cmp.Compare(tenant, other)) < 0 {
 				out[name] = tenant
 			}
 		}
@@ -217,11 +217,11 @@ func ownersOf(names map[lb.TenantID][]string) map[string]lb.TenantID {
 func (r *Resolver) Addresses() map[string][]netip.Addr {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.known()
+	return r.snapshot()
 }
 
 // snapshot implements Addresses. The caller must hold r.mu.
-func (r *Resolver) known() map[string][]netip.Addr {
+func (r *Resolver) snapshot() map[string][]netip.Addr {
 	if r.addresses == nil {
 		r.addresses = make(map[string][]netip.Addr, len(r.names))
 		for name, s := range r.names {
@@ -245,14 +245,14 @@ func (r *Resolver) Err(name string) error {
 	if s := r.names[name]; s != nil {
 		return s.err
 	}
-	return r.excess[name]
+	return r.overLimit[name]
 }
 
 // Close writes pending changes to the cache file and cancels all lookups without waiting for them.
 func (r *Resolver) Close() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.saving {
+	if r.savePending {
 		r.write()
 	}
 	r.closed = true
@@ -262,7 +262,7 @@ func (r *Resolver) Close() {
 }
 
 // poll resolves a name periodically until ctx is done.
-func (r *Resolver) follow(ctx context.Context, name string, s *state) {
+func (r *Resolver) poll(ctx context.Context, name string, s *state) {
 	failures := 0
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -272,7 +272,7 @@ func (r *Resolver) follow(ctx context.Context, name string, s *state) {
 			return
 		case <-timer.C:
 		}
-		done, ok := r.turns.take(ctx, r.tenantOf(s))
+		done, ok := r.limiter.acquire(ctx, r.tenantOf(s))
 		if !ok {
 			return
 		}
@@ -281,15 +281,15 @@ func (r *Resolver) follow(ctx context.Context, name string, s *state) {
 		if ctx.Err() != nil {
 			return
 		}
-		wait := r.o.Interval
-		if known := r.settle(name, s, found, err); known && err == nil {
+		wait := r.opts.Interval
+		if known := r.recordResult(name, s, found, err); known && err == nil {
 			failures = 0
 		} else {
-			from := firstPause
+			from := initialBackoff
 			if known {
-				from = r.o.Interval
+				from = r.opts.Interval
 			}
-			wait = backoff.Exponential(from, lastPause*r.o.Interval, failures)
+			wait = backoff.Exponential(from, maxBackoffIntervals*r.opts.Interval, failures)
 			failures++
 		}
 		timer.Reset(backoff.Jitter(wait, 0.9, 1.1))
@@ -303,14 +303,14 @@ func (r *Resolver) tenantOf(s *state) lb.TenantID {
 }
 
 func (r *Resolver) lookup(ctx context.Context, name string) ([]netip.Addr, error) {
-	ctx, cancel := context.WithTimeout(ctx, r.o.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, r.opts.Timeout)
 	defer cancel()
-	found, err := r.o.Lookup(ctx, name)
+	found, err := r.opts.Lookup(ctx, name)
 	return found, err
 }
 
 // recordResult applies the result of a lookup and reports whether the name has any addresses.
-func (r *Resolver) settle(name string, s *state, found []netip.Addr, err error) bool {
+func (r *Resolver) recordResult(name string, s *state, found []netip.Addr, err error) bool {
 	now := time.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -319,25 +319,25 @@ func (r *Resolver) settle(name string, s *state, found []netip.Addr, err error) 
 		return true
 	}
 	if (err == nil) != (s.err == nil) {
-		r.tell()
+		r.notify()
 	}
 	s.err = err
 	if err != nil {
-		r.o.Logger.Debug("DNS lookup failed", "name", name, "err", err)
+		r.opts.Logger.Debug("DNS lookup failed", "name", name, "err", err)
 		return len(s.addresses) > 0
 	}
-	s.learn(found, now)
-	maps.DeleteFunc(s.seen, func(_ netip.Addr, at time.Time) bool { return now.Sub(at) > r.o.Hold })
-	if before := s.addresses; s.settle() {
-		r.o.Logger.Debug("resolved addresses changed", "name", name, "addresses", s.addresses, "previous", before)
+	s.markSeen(found, now)
+	maps.DeleteFunc(s.seen, func(_ netip.Addr, at time.Time) bool { return now.Sub(at) > r.opts.Retention })
+	if before := s.addresses; s.updateAddresses() {
+		r.opts.Logger.Debug("resolved addresses changed", "name", name, "addresses", s.addresses, "previous", before)
 		r.addresses = nil
-		r.save()
-		r.tell()
+		r.scheduleSave()
+		r.notify()
 	}
 	return len(s.addresses) > 0
 }
 
-func (r *Resolver) tell() {
+func (r *Resolver) notify() {
 	select {
 	case r.changed <- struct{}{}:
 	default:
@@ -346,7 +346,7 @@ func (r *Resolver) tell() {
 
 // markSeen records the addresses in a DNS answer. Above maxAddresses it keeps the most recently
 // seen, and breaks ties in favor of addresses already in use.
-func (s *state) learn(found []netip.Addr, now time.Time) {
+func (s *state) markSeen(found []netip.Addr, now time.Time) {
 	for _, a := range found {
 		if a = a.Unmap().WithZone(""); a.IsValid() {
 			s.seen[a] = now
@@ -368,7 +368,7 @@ func (s *state) learn(found []netip.Addr, now time.Time) {
 }
 
 // updateAddresses rebuilds s.addresses from s.seen and reports whether it changed.
-func (s *state) settle() bool {
+func (s *state) updateAddresses() bool {
 	next := slices.SortedFunc(maps.Keys(s.seen), netip.Addr.Compare)
 	if slices.Equal(next, s.addresses) {
 		return false

@@ -16,48 +16,48 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-var errAway = errors.New("DNS server is unreachable")
+var errUnreachable = errors.New("DNS server is unreachable")
 
 // fakeDNS simulates a DNS server.
-type zone struct {
-	takes time.Duration
+type fakeDNS struct {
+	latency time.Duration
 	// hangs makes lookups of unknown names time out.
 	hangs bool
 
-	mu       sync.Mutex
-	names    map[string][]netip.Addr
-	away     bool
-	asked    map[string]int
-	now, max int
+	mu            sync.Mutex
+	names         map[string][]netip.Addr
+	unreachable   bool
+	calls         map[string]int
+	inFlight, max int
 }
 
-func (z *zone) lookup(ctx context.Context, name string) ([]netip.Addr, error) {
+func (z *fakeDNS) lookup(ctx context.Context, name string) ([]netip.Addr, error) {
 	z.mu.Lock()
-	z.asked[name]++
-	z.now++
-	z.max = max(z.max, z.now)
-	takes := z.takes
+	z.calls[name]++
+	z.inFlight++
+	z.max = max(z.max, z.inFlight)
+	latency := z.latency
 	if z.hangs && z.names[name] == nil {
-		takes = time.Hour
+		latency = time.Hour
 	}
 	z.mu.Unlock()
 	select {
-	case <-time.After(takes):
+	case <-time.After(latency):
 	case <-ctx.Done():
 	}
 	z.mu.Lock()
 	defer z.mu.Unlock()
-	z.now--
+	z.inFlight--
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
-	if z.away || z.names[name] == nil {
-		return nil, errAway
+	if z.unreachable || z.names[name] == nil {
+		return nil, errUnreachable
 	}
 	return z.names[name], nil
 }
 
-func (z *zone) set(name string, addresses ...string) {
+func (z *fakeDNS) set(name string, addresses ...string) {
 	z.mu.Lock()
 	defer z.mu.Unlock()
 	z.names[name] = nil
@@ -66,27 +66,27 @@ func (z *zone) set(name string, addresses ...string) {
 	}
 }
 
-func (z *zone) goAway(away bool) {
+func (z *fakeDNS) setUnreachable(unreachable bool) {
 	z.mu.Lock()
 	defer z.mu.Unlock()
-	z.away = away
+	z.unreachable = unreachable
 }
 
-func (z *zone) count(name string) int {
+func (z *fakeDNS) count(name string) int {
 	z.mu.Lock()
 	defer z.mu.Unlock()
-	return z.asked[name]
+	return z.calls[name]
 }
 
 // singleTenant assigns all names to one tenant.
-func shop(names ...string) map[lb.TenantID][]string {
+func singleTenant(names ...string) map[lb.TenantID][]string {
 	return map[lb.TenantID][]string{"shop": names}
 }
 
 // withResolver runs f with a Resolver, a fake DNS server and a fake clock.
-func story(t *testing.T, o Options, f func(t *testing.T, r *Resolver, z *zone)) {
+func withResolver(t *testing.T, o Options, f func(t *testing.T, r *Resolver, z *fakeDNS)) {
 	synctest.Test(t, func(t *testing.T) {
-		z := &zone{names: map[string][]netip.Addr{}, asked: map[string]int{}}
+		z := &fakeDNS{names: map[string][]netip.Addr{}, calls: map[string]int{}}
 		o.Lookup = z.lookup
 		r := New(o)
 		defer func() {
@@ -98,12 +98,12 @@ func story(t *testing.T, o Options, f func(t *testing.T, r *Resolver, z *zone)) 
 }
 
 // advance moves the fake clock forward and waits for the work that became due.
-func pass(d time.Duration) {
+func advance(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 }
 
-func want(t *testing.T, r *Resolver, name string, addresses ...string) {
+func expectAddresses(t *testing.T, r *Resolver, name string, addresses ...string) {
 	t.Helper()
 	var got []string
 	for _, a := range r.Addresses()[name] {
@@ -114,22 +114,22 @@ func want(t *testing.T, r *Resolver, name string, addresses ...string) {
 	}
 }
 
-func TestANameIsLookedUpAtOnceAndFollowed(t *testing.T) {
-	story(t, Options{}, func(t *testing.T, r *Resolver, z *zone) {
+func TestNameIsResolvedImmediatelyAndRefreshed(t *testing.T) {
+	withResolver(t, Options{}, func(t *testing.T, r *Resolver, z *fakeDNS) {
 		z.set("elb.example", "10.0.0.2", "::ffff:10.0.0.1", "fd00::1", "10.0.0.2")
-		r.SetNames(shop("elb.example"))
+		r.SetNames(singleTenant("elb.example"))
 		synctest.Wait()
 		<-r.Changed()
-		want(t, r, "elb.example", "10.0.0.1", "10.0.0.2", "fd00::1")
+		expectAddresses(t, r, "elb.example", "10.0.0.1", "10.0.0.2", "fd00::1")
 		z.set("elb.example", "10.0.0.1", "10.0.0.2", "10.0.0.3")
-		pass(12 * time.Second)
+		advance(12 * time.Second)
 		<-r.Changed()
-		want(t, r, "elb.example", "10.0.0.1", "10.0.0.2", "10.0.0.3", "fd00::1")
-		pass(45 * time.Second)
+		expectAddresses(t, r, "elb.example", "10.0.0.1", "10.0.0.2", "10.0.0.3", "fd00::1")
+		advance(45 * time.Second)
 		<-r.Changed()
-		want(t, r, "elb.example", "10.0.0.1", "10.0.0.2", "10.0.0.3")
+		expectAddresses(t, r, "elb.example", "10.0.0.1", "10.0.0.2", "10.0.0.3")
 		before := r.Addresses()
-		pass(time.Minute)
+		advance(time.Minute)
 		if now := r.Addresses(); fmt.Sprintf("%p", now) != fmt.Sprintf("%p", before) {
 			t.Error("Addresses returned a new map although nothing changed")
 		}
@@ -141,18 +141,18 @@ func TestANameIsLookedUpAtOnceAndFollowed(t *testing.T) {
 	})
 }
 
-func TestAnswersThatTakeTurnsAreOneSet(t *testing.T) {
-	story(t, Options{}, func(t *testing.T, r *Resolver, z *zone) {
+func TestRotatingAnswersAreMerged(t *testing.T) {
+	withResolver(t, Options{}, func(t *testing.T, r *Resolver, z *fakeDNS) {
 		z.set("elb.example", "10.0.0.1")
-		r.SetNames(shop("elb.example"))
-		pass(time.Second)
+		r.SetNames(singleTenant("elb.example"))
+		advance(time.Second)
 		z.set("elb.example", "10.0.0.2")
-		pass(12 * time.Second)
+		advance(12 * time.Second)
 		<-r.Changed()
 		for i := range 20 {
 			z.set("elb.example", fmt.Sprintf("10.0.0.%d", 1+i%2))
-			pass(12 * time.Second)
-			want(t, r, "elb.example", "10.0.0.1", "10.0.0.2")
+			advance(12 * time.Second)
+			expectAddresses(t, r, "elb.example", "10.0.0.1", "10.0.0.2")
 		}
 		if len(r.Changed()) > 0 {
 			t.Error("Changed was signaled although the answers only rotated")
@@ -160,59 +160,59 @@ func TestAnswersThatTakeTurnsAreOneSet(t *testing.T) {
 	})
 }
 
-func TestAFailureTakesNothingAway(t *testing.T) {
-	story(t, Options{}, func(t *testing.T, r *Resolver, z *zone) {
+func TestFailedLookupKeepsAddresses(t *testing.T) {
+	withResolver(t, Options{}, func(t *testing.T, r *Resolver, z *fakeDNS) {
 		z.set("elb.example", "10.0.0.1")
-		r.SetNames(shop("elb.example"))
+		r.SetNames(singleTenant("elb.example"))
 		synctest.Wait()
 		<-r.Changed()
-		z.goAway(true)
-		pass(time.Hour)
-		want(t, r, "elb.example", "10.0.0.1")
+		z.setUnreachable(true)
+		advance(time.Hour)
+		expectAddresses(t, r, "elb.example", "10.0.0.1")
 		<-r.Changed() // The new lookup error is signaled too.
-		if err := r.Err("elb.example"); !errors.Is(err, errAway) {
+		if err := r.Err("elb.example"); !errors.Is(err, errUnreachable) {
 			t.Errorf("Err() = %v, want errUnreachable", err)
 		}
 		z.set("elb.example", "10.0.0.9")
-		z.goAway(false)
-		pass(34 * time.Second)
-		want(t, r, "elb.example", "10.0.0.9")
+		z.setUnreachable(false)
+		advance(34 * time.Second)
+		expectAddresses(t, r, "elb.example", "10.0.0.9")
 		if err := r.Err("elb.example"); err != nil {
 			t.Errorf("Err() = %v, want nil", err)
 		}
 	})
 }
 
-func TestANameThatNobodyKnowsYetIsTriedSooner(t *testing.T) {
-	story(t, Options{}, func(t *testing.T, r *Resolver, z *zone) {
-		r.SetNames(shop("elb.example"))
-		pass(20 * time.Second)
+func TestUnresolvedNameIsRetriedWithBackoff(t *testing.T) {
+	withResolver(t, Options{}, func(t *testing.T, r *Resolver, z *fakeDNS) {
+		r.SetNames(singleTenant("elb.example"))
+		advance(20 * time.Second)
 		if n := z.count("elb.example"); n < 4 || n > 6 {
 			t.Errorf("got %d lookups in 20s, want 4 to 6", n)
 		}
-		pass(time.Hour)
+		advance(time.Hour)
 		if n := z.count("elb.example"); n > 150 {
 			t.Errorf("got %d lookups in an hour, want at most 150", n)
 		}
 		z.set("elb.example", "10.0.0.1")
-		pass(34 * time.Second)
-		want(t, r, "elb.example", "10.0.0.1")
+		advance(34 * time.Second)
+		expectAddresses(t, r, "elb.example", "10.0.0.1")
 	})
 }
 
-func TestForgottenNamesAreNotFollowed(t *testing.T) {
-	story(t, Options{}, func(t *testing.T, r *Resolver, z *zone) {
+func TestRemovedNamesAreNotResolved(t *testing.T) {
+	withResolver(t, Options{}, func(t *testing.T, r *Resolver, z *fakeDNS) {
 		z.set("a.example", "10.0.0.1")
 		z.set("b.example", "10.0.0.2")
-		r.SetNames(shop("a.example", "b.example"))
+		r.SetNames(singleTenant("a.example", "b.example"))
 		synctest.Wait()
 		for range 100 {
-			r.SetNames(shop("b.example"))
+			r.SetNames(singleTenant("b.example"))
 			synctest.Wait()
 		}
-		want(t, r, "a.example")
-		want(t, r, "b.example", "10.0.0.2")
-		pass(time.Minute)
+		expectAddresses(t, r, "a.example")
+		expectAddresses(t, r, "b.example", "10.0.0.2")
+		advance(time.Minute)
 		if n := z.count("a.example"); n != 1 {
 			t.Errorf("got %d lookups of the removed name, want 1", n)
 		}
@@ -223,14 +223,14 @@ func TestForgottenNamesAreNotFollowed(t *testing.T) {
 }
 
 func TestLookupsAreBoundedInNumberAndTime(t *testing.T) {
-	story(t, Options{Concurrency: 20, Timeout: time.Second}, func(t *testing.T, r *Resolver, z *zone) {
-		z.takes = time.Minute
+	withResolver(t, Options{Concurrency: 20, Timeout: time.Second}, func(t *testing.T, r *Resolver, z *fakeDNS) {
+		z.latency = time.Minute
 		var names []string
 		for i := range 50 {
 			names = append(names, fmt.Sprintf("n%d.example", i))
 		}
-		r.SetNames(shop(names...))
-		pass(11 * time.Second)
+		r.SetNames(singleTenant(names...))
+		advance(11 * time.Second)
 		if z.max != 5 {
 			t.Errorf("got %d concurrent lookups, want 5", z.max)
 		}
@@ -242,41 +242,41 @@ func TestLookupsAreBoundedInNumberAndTime(t *testing.T) {
 	})
 }
 
-func TestWhatWasKnownIsRememberedOverARestart(t *testing.T) {
+func TestCacheSurvivesRestart(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "state", "edge-1.names")
-	story(t, Options{File: file}, func(t *testing.T, r *Resolver, z *zone) {
+	withResolver(t, Options{File: file}, func(t *testing.T, r *Resolver, z *fakeDNS) {
 		z.set("elb.example", "10.0.0.1", "fd00::1")
 		z.set("nlb.example", "10.0.0.2")
-		r.SetNames(shop("elb.example", "nlb.example"))
-		pass(2 * time.Second)
-		r.SetNames(shop("elb.example"))
+		r.SetNames(singleTenant("elb.example", "nlb.example"))
+		advance(2 * time.Second)
+		r.SetNames(singleTenant("elb.example"))
 	})
-	story(t, Options{File: file}, func(t *testing.T, r *Resolver, z *zone) {
-		z.goAway(true)
-		want(t, r, "elb.example")
-		r.SetNames(shop("elb.example", "nlb.example"))
-		want(t, r, "elb.example", "10.0.0.1", "fd00::1")
-		want(t, r, "nlb.example")
-		pass(time.Hour)
-		want(t, r, "elb.example", "10.0.0.1", "fd00::1")
+	withResolver(t, Options{File: file}, func(t *testing.T, r *Resolver, z *fakeDNS) {
+		z.setUnreachable(true)
+		expectAddresses(t, r, "elb.example")
+		r.SetNames(singleTenant("elb.example", "nlb.example"))
+		expectAddresses(t, r, "elb.example", "10.0.0.1", "fd00::1")
+		expectAddresses(t, r, "nlb.example")
+		advance(time.Hour)
+		expectAddresses(t, r, "elb.example", "10.0.0.1", "fd00::1")
 		z.set("elb.example", "10.0.0.1")
-		z.goAway(false)
-		pass(time.Minute)
-		want(t, r, "elb.example", "10.0.0.1")
+		z.setUnreachable(false)
+		advance(time.Minute)
+		expectAddresses(t, r, "elb.example", "10.0.0.1")
 	})
 	if err := os.WriteFile(file, []byte("rubbish"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	story(t, Options{File: file}, func(t *testing.T, r *Resolver, z *zone) {
-		r.SetNames(shop("elb.example"))
-		want(t, r, "elb.example")
+	withResolver(t, Options{File: file}, func(t *testing.T, r *Resolver, z *fakeDNS) {
+		r.SetNames(singleTenant("elb.example"))
+		expectAddresses(t, r, "elb.example")
 	})
 }
 
-func TestTheHostsOwnResolver(t *testing.T) {
+func TestSystemResolver(t *testing.T) {
 	r := New(Options{})
 	defer r.Close()
-	r.SetNames(shop("localhost"))
+	r.SetNames(singleTenant("localhost"))
 	<-r.Changed()
 	if got := r.Addresses()["localhost"]; !slices.Contains(got, netip.MustParseAddr("127.0.0.1")) {
 		t.Errorf("localhost resolved to %v, want it to include 127.0.0.1", got)

@@ -13,7 +13,7 @@ import (
 )
 
 // unknownNames returns n names that the fake DNS server does not know.
-func silent(tenant string, n int) []string {
+func unknownNames(tenant string, n int) []string {
 	var out []string
 	for i := range n {
 		out = append(out, fmt.Sprintf("n%03d.%s.example", i, tenant))
@@ -24,56 +24,56 @@ func silent(tenant string, n int) []string {
 // Known names resolve immediately and all others time out. The low name limit keeps the number of
 // goroutines small, because the race detector sometimes crashes when thousands start and exit at
 // once.
-func TestNamesThatTimeOutHoldUpNobodyElse(t *testing.T) {
+func TestTimeoutsDoNotDelayOtherTenants(t *testing.T) {
 	for _, floods := range []int{1, 6} {
 		t.Run(fmt.Sprint(floods), func(t *testing.T) {
-			story(t, Options{PerTenant: 40, Concurrency: 8}, func(t *testing.T, r *Resolver, z *zone) {
+			withResolver(t, Options{MaxNamesPerTenant: 40, Concurrency: 8}, func(t *testing.T, r *Resolver, z *fakeDNS) {
 				z.hangs = true
 				names := map[lb.TenantID][]string{}
 				for i := range floods {
 					tenant := fmt.Sprintf("flood%d", i)
-					names[lb.TenantID(tenant)] = silent(tenant, 3000)
+					names[lb.TenantID(tenant)] = unknownNames(tenant, 3000)
 				}
 				r.SetNames(names)
-				pass(21 * time.Second)
+				advance(21 * time.Second)
 				z.set("elb.example", "10.0.0.1")
 				names = maps.Clone(names)
 				names["shop"] = []string{"elb.example"}
 				r.SetNames(names)
-				pass(DefaultTimeout + time.Second)
-				want(t, r, "elb.example", "10.0.0.1")
+				advance(DefaultTimeout + time.Second)
+				expectAddresses(t, r, "elb.example", "10.0.0.1")
 			})
 		})
 	}
 }
 
-func TestANameOfTwoTenantsCountsForTheOneWithFewer(t *testing.T) {
-	story(t, Options{PerTenant: 3}, func(t *testing.T, r *Resolver, z *zone) {
+func TestSharedNameIsChargedToSmallerTenant(t *testing.T) {
+	withResolver(t, Options{MaxNamesPerTenant: 3}, func(t *testing.T, r *Resolver, z *fakeDNS) {
 		z.set("zzz.example", "10.0.0.1")
-		r.SetNames(map[lb.TenantID][]string{"flood": append(silent("flood", 10), "zzz.example"), "shop": {"zzz.example"}})
-		pass(time.Second)
-		want(t, r, "zzz.example", "10.0.0.1")
+		r.SetNames(map[lb.TenantID][]string{"flood": append(unknownNames("flood", 10), "zzz.example"), "shop": {"zzz.example"}})
+		advance(time.Second)
+		expectAddresses(t, r, "zzz.example", "10.0.0.1")
 	})
 }
 
-func TestATenantHasSoManyNamesAndNoMore(t *testing.T) {
-	story(t, Options{PerTenant: 2}, func(t *testing.T, r *Resolver, z *zone) {
+func TestNameLimitPerTenant(t *testing.T) {
+	withResolver(t, Options{MaxNamesPerTenant: 2}, func(t *testing.T, r *Resolver, z *fakeDNS) {
 		for _, name := range []string{"a.example", "b.example", "c.example"} {
 			z.set(name, "10.0.0.1")
 		}
-		r.SetNames(shop("b.example", "c.example"))
-		pass(time.Second)
-		r.SetNames(shop("a.example", "b.example", "c.example"))
-		pass(time.Second)
-		want(t, r, "a.example")
-		want(t, r, "b.example", "10.0.0.1")
-		want(t, r, "c.example", "10.0.0.1")
+		r.SetNames(singleTenant("b.example", "c.example"))
+		advance(time.Second)
+		r.SetNames(singleTenant("a.example", "b.example", "c.example"))
+		advance(time.Second)
+		expectAddresses(t, r, "a.example")
+		expectAddresses(t, r, "b.example", "10.0.0.1")
+		expectAddresses(t, r, "c.example", "10.0.0.1")
 		if err := r.Err("a.example"); err == nil {
 			t.Error("Err() = nil for a name over the limit, want an error")
 		}
-		r.SetNames(shop("a.example", "c.example"))
-		pass(time.Second)
-		want(t, r, "a.example", "10.0.0.1")
+		r.SetNames(singleTenant("a.example", "c.example"))
+		advance(time.Second)
+		expectAddresses(t, r, "a.example", "10.0.0.1")
 		if err := r.Err("a.example"); err != nil {
 			t.Errorf("Err() = %v, want nil", err)
 		}
@@ -81,7 +81,7 @@ func TestATenantHasSoManyNamesAndNoMore(t *testing.T) {
 }
 
 func TestAddressesOfANameAreBounded(t *testing.T) {
-	story(t, Options{}, func(t *testing.T, r *Resolver, z *zone) {
+	withResolver(t, Options{}, func(t *testing.T, r *Resolver, z *fakeDNS) {
 		answer := func(from, n int) {
 			var all []string
 			for i := range n {
@@ -90,16 +90,16 @@ func TestAddressesOfANameAreBounded(t *testing.T) {
 			z.set("elb.example", all...)
 		}
 		answer(2, 2000)
-		r.SetNames(shop("elb.example"))
+		r.SetNames(singleTenant("elb.example"))
 		synctest.Wait()
 		first := r.Addresses()["elb.example"]
-		pass(time.Minute)
+		advance(time.Minute)
 		if now := r.Addresses()["elb.example"]; len(now) != maxAddresses || !slices.Equal(now, first) {
 			t.Errorf("got %d addresses, want the same maxAddresses addresses as before", len(now))
 		}
 		for i := range 20 {
 			answer(3+i, 1000)
-			pass(11 * time.Second)
+			advance(11 * time.Second)
 			if n := len(r.Addresses()["elb.example"]); n > maxAddresses {
 				t.Errorf("got %d addresses, want at most maxAddresses", n)
 			}

@@ -12,15 +12,15 @@ import (
 
 // parseAddresses returns the target's first IP address of each family, IPv4 first. If the target
 // has no IP address, it returns its first DNS name.
-func (f *findings) addresses(i int, t *v1alpha1.Target) (own []netip.Addr, name string) {
+func (f *validator) parseAddresses(i int, t *v1alpha1.Target) (addrs []netip.Addr, name string) {
 	field := targetField(i, "addresses")
 	some := false
 	for _, s := range t.Addresses {
 		a, err := netip.ParseAddr(s)
 		if err != nil {
-			switch n, ok := hostName(s); {
+			switch n, ok := parseHostname(s); {
 			case !ok:
-				f.without(field, clusterv1.ReasonInvalid, "address %q of target %q is not an IP address or a DNS name; correct or remove it", s, t.Name)
+				f.degrade(field, clusterv1.ReasonInvalid, "address %q of target %q is not an IP address or a DNS name; correct or remove it", s, t.Name)
 			case name == "":
 				name = n
 			}
@@ -28,33 +28,33 @@ func (f *findings) addresses(i int, t *v1alpha1.Target) (own []netip.Addr, name 
 		}
 		some = true
 		if a.Zone() != "" {
-			f.without(field, clusterv1.ReasonInvalid, "address %q of target %q has an IPv6 zone, which is valid only on its own host; use an address without a zone", s, t.Name)
+			f.degrade(field, clusterv1.ReasonInvalid, "address %q of target %q has an IPv6 zone, which is valid only on its own host; use an address without a zone", s, t.Name)
 		}
 	}
 	v4, v6 := t.IPs()
 	for _, a := range []netip.Addr{v4, v6} {
 		switch {
 		case !a.IsValid():
-		case !hosts(a):
-			f.without(field, clusterv1.ReasonInvalid, "address %s of target %q is not a routable unicast address; use the target's own IP address", a, t.Name)
+		case !isHostAddress(a):
+			f.degrade(field, clusterv1.ReasonInvalid, "address %s of target %q is not a routable unicast address; use the target's own IP address", a, t.Name)
 		default:
-			own = append(own, a)
+			addrs = append(addrs, a)
 		}
 	}
 	if some {
 		name = ""
 	}
-	return own, name
+	return addrs, name
 }
 
 // isHostAddress reports whether a is a unicast address that can be dialed without an IPv6 zone.
-func hosts(a netip.Addr) bool {
+func isHostAddress(a netip.Addr) bool {
 	return !a.IsUnspecified() && !a.IsMulticast() && a != netip.AddrFrom4([4]byte{255, 255, 255, 255}) && (a.Is4() || !a.IsLinkLocalUnicast())
 }
 
 // parseHostname normalizes s and reports whether it is a DNS name. A name with a numeric last label
 // is treated as a malformed IP address.
-func hostName(s string) (string, bool) {
+func parseHostname(s string) (string, bool) {
 	s = strings.ToLower(strings.TrimSuffix(s, "."))
 	last := s[strings.LastIndexByte(s, '.')+1:]
 	return s, len(validation.IsDNS1123Subdomain(s)) == 0 && strings.ContainsFunc(last, func(r rune) bool { return r < '0' || r > '9' })
@@ -63,49 +63,49 @@ func hostName(s string) (string, bool) {
 // filterAllowed returns the target's addresses that r allows, and reports the others. It does not
 // report an address if r has no range of that family and the target's other address is allowed,
 // which is normal for a dual-stack cluster with a single-stack hub.
-func (f *findings) allowed(i int, t *v1alpha1.Target, own []netip.Addr, r reach) []netip.Addr {
-	var out, outside []netip.Addr
-	for _, a := range own {
-		if r.admits(a) {
+func (f *validator) filterAllowed(i int, t *v1alpha1.Target, addrs []netip.Addr, r allowlist) []netip.Addr {
+	var out, disallowed []netip.Addr
+	for _, a := range addrs {
+		if r.allows(a) {
 			out = append(out, a)
 		} else {
-			outside = append(outside, a)
+			disallowed = append(disallowed, a)
 		}
 	}
-	for _, a := range outside {
+	for _, a := range disallowed {
 		switch {
 		case r.contains(a):
-			f.without(targetField(i, "addresses"), clusterv1.ReasonTargetNotAllowed, "address %s of target %q is ignored because loopback, link-local and cloud metadata addresses must be allowed explicitly; ask the hub's operator to add it to the Tenant's spec.targetCIDRs", a, t.Name)
-		case len(out) == 0 || r.has(familyOf(a)):
-			f.without(targetField(i, "addresses"), clusterv1.ReasonTargetNotAllowed, "address %s of target %q is ignored because it is outside the allowed CIDRs; ask the hub's operator to add its range to the Tenant's spec.targetCIDRs", a, t.Name)
+			f.degrade(targetField(i, "addresses"), clusterv1.ReasonTargetNotAllowed, "address %s of target %q is ignored because loopback, link-local and cloud metadata addresses must be allowed explicitly; ask the hub administrator to add it to the Tenant's spec.targetCIDRs", a, t.Name)
+		case len(out) == 0 || r.hasFamily(familyOf(a)):
+			f.degrade(targetField(i, "addresses"), clusterv1.ReasonTargetNotAllowed, "address %s of target %q is ignored because it is outside the allowed CIDRs; ask the hub administrator to add its range to the Tenant's spec.targetCIDRs", a, t.Name)
 		}
 	}
 	return out
 }
 
 // maxAddressesPerName keeps a tenant from bypassing the target quota with a DNS name.
-const maxNamed = 64
+const maxAddressesPerName = 64
 
 // filterResolved returns the usable addresses of a DNS name, and counts those that are disallowed
 // or exceed maxAddressesPerName. It returns only counts so that tenants cannot use the proxy to
 // look up private names. IP families without a range are handled as in filterAllowed.
-func allowedOf(known []netip.Addr, r reach) (used []netip.Addr, outside, beyond int) {
+func filterResolved(known []netip.Addr, r allowlist) (used []netip.Addr, disallowed, overLimit int) {
 	foreign := 0
 	for _, a := range known {
-		if a = a.Unmap(); a.Zone() == "" && a.IsValid() && hosts(a) && r.admits(a) {
+		if a = a.Unmap(); a.Zone() == "" && a.IsValid() && isHostAddress(a) && r.allows(a) {
 			used = append(used, a)
 			continue
 		}
-		outside++
-		if a.IsValid() && !r.has(familyOf(a)) {
+		disallowed++
+		if a.IsValid() && !r.hasFamily(familyOf(a)) {
 			foreign++
 		}
 	}
 	if len(used) > 0 {
-		outside -= foreign
+		disallowed -= foreign
 	}
 	slices.SortFunc(used, netip.Addr.Compare)
 	used = slices.Compact(used)
-	beyond = max(len(used)-maxNamed, 0)
-	return used[:len(used)-beyond], outside, beyond
+	overLimit = max(len(used)-maxAddressesPerName, 0)
+	return used[:len(used)-overLimit], disallowed, overLimit
 }

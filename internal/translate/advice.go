@@ -48,7 +48,7 @@ func NoTargets(l *clusterv1.LoadBalancer) string {
 func TrafficFix(l *clusterv1.LoadBalancer, reason string) string {
 	switch source := targetSourceOf(l); {
 	case reason == clusterv1.ReasonForwardingBlocked:
-		return "The hub's operator must accept forwarded connections on that host, for example with `iptables -I FORWARD -m connmark --mark 0x1b000000/0xff000000 -j ACCEPT`, " +
+		return "The hub administrator must accept forwarded connections on that host, for example with `iptables -I FORWARD -m connmark --mark 0x1b000000/0xff000000 -j ACCEPT`, " +
 			"or with `ct mark and 0xff000000 == 0x1b000000 accept` in the nftables forward chain."
 	case reason == clusterv1.ReasonNoReturnPath:
 		return "With sourceIP: Preserve, targets must route replies through the proxy. Add that route, or use a class with sourceIP: Masquerade."

@@ -16,47 +16,47 @@ import (
 type holder struct{ namespace, name string }
 
 // allocation is a parsed Address that is allocated to this proxy's pool.
-type line struct {
+type allocation struct {
 	name string
 	// created is the creation time in Unix nanoseconds. The older Address wins a conflict.
 	created int64
-	holders []held
+	holders []holderSockets
 }
 
-type held struct {
+type holderSockets struct {
 	holder
 	sockets []lb.Socket
-	// onHost is true if the sockets use the proxy host's addresses. If those are unknown, the sockets
+	// coversHostAddress is true if the sockets use the proxy host's addresses. If those are unknown, the sockets
 	// have the unspecified address.
-	own bool
+	onHost bool
 }
 
 // claim records that an Address lists a socket for a LoadBalancer.
 type claim struct {
-	line   *line
-	index  int
-	holder holder
+	allocation *allocation
+	index      int
+	holder     holder
 }
 
 // allocationIndex indexes Address objects by LoadBalancer and by socket.
-type ledger struct {
-	pool  string
-	own   []netip.Addr
-	lines map[string]*line
+type allocationIndex struct {
+	pool      string
+	hostAddrs []netip.Addr
+	byName    map[string]*allocation
 	// byHolder holds the sorted names of the Addresses that list each LoadBalancer.
-	of map[holder][]string
+	byHolder map[holder][]string
 	// claims holds the claims on each socket, with the winner first.
 	claims map[lb.Socket][]claim
 }
 
-func newLedger(pool string, own []netip.Addr) *ledger {
-	return &ledger{pool: pool, own: own, lines: map[string]*line{}, of: map[holder][]string{}, claims: map[lb.Socket][]claim{}}
+func newAllocationIndex(pool string, hostAddrs []netip.Addr) *allocationIndex {
+	return &allocationIndex{pool: pool, hostAddrs: hostAddrs, byName: map[string]*allocation{}, byHolder: map[holder][]string{}, claims: map[lb.Socket][]claim{}}
 }
 
 // parseAllocation returns nil unless a is a valid Address that is allocated to the proxy pool.
-func readLine(a *v1alpha1.Address, pool string, own []netip.Addr) *line {
+func parseAllocation(a *v1alpha1.Address, pool string, hostAddrs []netip.Addr) *allocation {
 	if a == nil || a.DeletionTimestamp != nil || a.Spec.ProxyPool != pool ||
-		a.Spec.Phase != v1alpha1.AddressGranted && a.Spec.Phase != v1alpha1.AddressMoved {
+		a.Spec.Phase != v1alpha1.AddressAllocated && a.Spec.Phase != v1alpha1.AddressMoved {
 		return nil
 	}
 	addr, err := netip.ParseAddr(a.Spec.Address)
@@ -64,15 +64,15 @@ func readLine(a *v1alpha1.Address, pool string, own []netip.Addr) *line {
 		return nil
 	}
 	addr = addr.Unmap()
-	l := &line{name: a.Name, created: a.CreationTimestamp.UnixNano()}
+	l := &allocation{name: a.Name, created: a.CreationTimestamp.UnixNano()}
 	for _, h := range a.Spec.Holders {
-		x := held{holder: holder{h.Namespace, h.Name}, own: addr.IsUnspecified()}
+		x := holderSockets{holder: holder{h.Namespace, h.Name}, onHost: addr.IsUnspecified()}
 		for _, s := range h.Ports {
 			p, port, ok := parsePort(s)
 			if !ok {
 				continue
 			}
-			for _, at := range places(addr, own) {
+			for _, at := range listenAddresses(addr, hostAddrs) {
 				x.sockets = append(x.sockets, lb.Socket{Address: at, Protocol: p, Port: port})
 			}
 		}
@@ -84,12 +84,12 @@ func readLine(a *v1alpha1.Address, pool string, own []netip.Addr) *line {
 // listenAddresses expands the unspecified address, which stands for all proxy hosts, to this host's
 // addresses of the same family. If the host has none at all, it returns a unchanged, and the port
 // is rejected later.
-func places(a netip.Addr, own []netip.Addr) []netip.Addr {
-	if !a.IsUnspecified() || len(own) == 0 {
+func listenAddresses(a netip.Addr, hostAddrs []netip.Addr) []netip.Addr {
+	if !a.IsUnspecified() || len(hostAddrs) == 0 {
 		return []netip.Addr{a}
 	}
 	var out []netip.Addr
-	for _, o := range own {
+	for _, o := range hostAddrs {
 		if familyOf(o) == familyOf(a) {
 			out = append(out, o)
 		}
@@ -99,12 +99,12 @@ func places(a netip.Addr, own []netip.Addr) []netip.Addr {
 
 // ServedAt returns where this host may have served an Address: whole IP addresses or, if the
 // Address allocates a single port, the sockets of that port.
-func ServedAt(a *v1alpha1.Address, own []netip.Addr) (whole []netip.Addr, sockets []lb.Socket) {
+func ServedAt(a *v1alpha1.Address, hostAddrs []netip.Addr) (whole []netip.Addr, sockets []lb.Socket) {
 	addr, err := netip.ParseAddr(a.Spec.Address)
 	if err != nil {
 		return nil, nil
 	}
-	at := places(addr.Unmap(), own)
+	at := listenAddresses(addr.Unmap(), hostAddrs)
 	w, err := ipam.ParseName(a.Name)
 	if err != nil || w.Port == (ipam.Port{}) {
 		return at, nil
@@ -117,23 +117,23 @@ func ServedAt(a *v1alpha1.Address, own []netip.Addr) (whole []netip.Addr, socket
 
 // AllocatedOnHost reports whether an Address is allocated to the proxy pool on one of the given
 // host addresses or on all proxy hosts.
-func GrantedAtHost(a *v1alpha1.Address, pool string, own []netip.Addr) bool {
-	if len(own) == 0 || a.DeletionTimestamp != nil || a.Spec.ProxyPool != pool ||
-		a.Spec.Phase != v1alpha1.AddressGranted && a.Spec.Phase != v1alpha1.AddressMoved {
+func AllocatedOnHost(a *v1alpha1.Address, pool string, hostAddrs []netip.Addr) bool {
+	if len(hostAddrs) == 0 || a.DeletionTimestamp != nil || a.Spec.ProxyPool != pool ||
+		a.Spec.Phase != v1alpha1.AddressAllocated && a.Spec.Phase != v1alpha1.AddressMoved {
 		return false
 	}
 	addr, err := netip.ParseAddr(a.Spec.Address)
-	return err == nil && (addr.IsUnspecified() || slices.Contains(own, addr.Unmap()))
+	return err == nil && (addr.IsUnspecified() || slices.Contains(hostAddrs, addr.Unmap()))
 }
 
 // FrontendsOf returns the IDs of the frontends that an Address allocates on this host.
-func FrontendsOf(a *v1alpha1.Address, own []netip.Addr) []lb.FrontendID {
+func FrontendsOf(a *v1alpha1.Address, hostAddrs []netip.Addr) []lb.FrontendID {
 	addr, err := netip.ParseAddr(a.Spec.Address)
 	if err != nil {
 		return nil
 	}
 	var out []lb.FrontendID
-	for _, at := range places(addr.Unmap(), own) {
+	for _, at := range listenAddresses(addr.Unmap(), hostAddrs) {
 		for _, h := range a.Spec.Holders {
 			for _, s := range h.Ports {
 				if p, port, ok := parsePort(s); ok {
@@ -152,18 +152,18 @@ func parsePort(s string) (lb.Protocol, uint16, bool) {
 	return lb.Protocol(p), uint16(port), ok && err == nil && port > 0
 }
 
-func (l *line) equal(o *line) bool {
+func (l *allocation) equal(o *allocation) bool {
 	if l == nil || o == nil {
 		return l == o
 	}
-	return l.created == o.created && slices.EqualFunc(l.holders, o.holders, func(a, b held) bool {
-		return a.holder == b.holder && a.own == b.own && slices.Equal(a.sockets, b.sockets)
+	return l.created == o.created && slices.EqualFunc(l.holders, o.holders, func(a, b holderSockets) bool {
+		return a.holder == b.holder && a.onHost == b.onHost && slices.Equal(a.sockets, b.sockets)
 	})
 }
 
 // set updates an Address, or removes it if a is nil. It returns the affected LoadBalancers.
-func (g *ledger) set(name string, a *v1alpha1.Address) map[holder]bool {
-	old, next := g.lines[name], readLine(a, g.pool, g.own)
+func (g *allocationIndex) set(name string, a *v1alpha1.Address) map[holder]bool {
+	old, next := g.byName[name], parseAllocation(a, g.pool, g.hostAddrs)
 	if old.equal(next) {
 		return nil
 	}
@@ -173,19 +173,19 @@ func (g *ledger) set(name string, a *v1alpha1.Address) map[holder]bool {
 	return touched
 }
 
-func (g *ledger) remove(l *line, touched map[holder]bool) {
+func (g *allocationIndex) remove(l *allocation, touched map[holder]bool) {
 	if l == nil {
 		return
 	}
-	delete(g.lines, l.name)
+	delete(g.byName, l.name)
 	for _, h := range l.holders {
 		touched[h.holder] = true
-		names := slices.DeleteFunc(g.of[h.holder], func(n string) bool { return n == l.name })
-		if g.of[h.holder] = names; len(names) == 0 {
-			delete(g.of, h.holder)
+		names := slices.DeleteFunc(g.byHolder[h.holder], func(n string) bool { return n == l.name })
+		if g.byHolder[h.holder] = names; len(names) == 0 {
+			delete(g.byHolder, h.holder)
 		}
 		for _, s := range h.sockets {
-			left := slices.DeleteFunc(g.claims[s], func(c claim) bool { return c.line == l })
+			left := slices.DeleteFunc(g.claims[s], func(c claim) bool { return c.allocation == l })
 			if g.claims[s] = left; len(left) == 0 {
 				delete(g.claims, s)
 			}
@@ -196,15 +196,15 @@ func (g *ledger) remove(l *line, touched map[holder]bool) {
 	}
 }
 
-func (g *ledger) add(l *line, touched map[holder]bool) {
+func (g *allocationIndex) add(l *allocation, touched map[holder]bool) {
 	if l == nil {
 		return
 	}
-	g.lines[l.name] = l
+	g.byName[l.name] = l
 	for i, h := range l.holders {
 		touched[h.holder] = true
-		if at, found := slices.BinarySearch(g.of[h.holder], l.name); !found {
-			g.of[h.holder] = slices.Insert(g.of[h.holder], at, l.name)
+		if at, found := slices.BinarySearch(g.byHolder[h.holder], l.name); !found {
+			g.byHolder[h.holder] = slices.Insert(g.byHolder[h.holder], at, l.name)
 		}
 		for _, s := range h.sockets {
 			c := claim{l, i, h.holder}
@@ -220,33 +220,33 @@ func (g *ledger) add(l *line, touched map[holder]bool) {
 // compareClaims orders claims by precedence: older Address, then name, then position of the holder.
 func compareClaims(a, b claim) int {
 	return cmp.Or(
-		cmp.Compare(a.line.created, b.line.created),
-		strings.Compare(a.line.name, b.line.name),
+		cmp.Compare(a.allocation.created, b.allocation.created),
+		strings.Compare(a.allocation.name, b.allocation.name),
 		cmp.Compare(a.index, b.index),
 	)
 }
 
 // socketsOf returns the sorted, unique sockets allocated to a LoadBalancer, including those that it
 // loses in a conflict.
-func (g *ledger) grants(h holder) []grant {
-	var out []grant
-	for _, name := range g.of[h] {
-		for _, x := range g.lines[name].holders {
+func (g *allocationIndex) socketsOf(h holder) []allocatedSocket {
+	var out []allocatedSocket
+	for _, name := range g.byHolder[h] {
+		for _, x := range g.byName[name].holders {
 			if x.holder != h {
 				continue
 			}
 			for _, s := range x.sockets {
-				out = append(out, grant{s, g.claims[s][0].holder == h, x.own})
+				out = append(out, allocatedSocket{s, g.claims[s][0].holder == h, x.onHost})
 			}
 		}
 	}
-	slices.SortFunc(out, func(a, b grant) int { return a.socket.Compare(b.socket) })
-	return slices.CompactFunc(out, func(a, b grant) bool { return a.socket == b.socket })
+	slices.SortFunc(out, func(a, b allocatedSocket) int { return a.socket.Compare(b.socket) })
+	return slices.CompactFunc(out, func(a, b allocatedSocket) bool { return a.socket == b.socket })
 }
 
-type grant struct {
+type allocatedSocket struct {
 	socket lb.Socket
 	won    bool
-	// onHost is true if the address belongs to the proxy's host.
-	own bool
+	// coversHostAddress is true if the address belongs to the proxy's host.
+	onHost bool
 }

@@ -50,8 +50,8 @@ type Backend struct {
 	// Describe returns the text that the CLI prints about the backend.
 	Describe func(*clusterv1.LoadBalancer, *v1alpha1.LoadBalancerClass) BackendDescription
 
-	validateClass func(*findings, *v1alpha1.LoadBalancerClass)
-	validate      func(*findings, *clusterv1.LoadBalancer, *v1alpha1.LoadBalancerClass, *v1alpha1.Tenant)
+	validateClass func(*validator, *v1alpha1.LoadBalancerClass)
+	validate      func(*validator, *clusterv1.LoadBalancer, *v1alpha1.LoadBalancerClass, *v1alpha1.Tenant)
 }
 
 // BackendDescription describes the backend of one LoadBalancer to a user.
@@ -90,7 +90,7 @@ func BackendOfClass(class *v1alpha1.LoadBalancerClass) Backend {
 
 func proxyBackend(t BackendType) Backend {
 	return Backend{
-		Type: t, validateClass: (*findings).classProxy, validate: (*findings).onProxies,
+		Type: t, validateClass: (*validator).validateProxyClass, validate: (*validator).validateForProxy,
 		Describe: func(_ *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) BackendDescription {
 			d := BackendDescription{Programmed: "applied by every proxy that was live at the time"}
 			if class != nil && class.Spec.Proxy != nil {
@@ -102,21 +102,21 @@ func proxyBackend(t BackendType) Backend {
 }
 
 // validateProxyClass validates spec.proxy of a class.
-func (f *findings) classProxy(class *v1alpha1.LoadBalancerClass) {
+func (f *validator) validateProxyClass(class *v1alpha1.LoadBalancerClass) {
 	switch p := class.Spec.Proxy; {
 	case p == nil:
-		f.refuse("spec", clusterv1.ReasonNotSupported, "the class has no backend; set spec.proxy, spec.service, spec.infrastructureTemplate or spec.hooksOnly")
-	case p.Placement != "" && p.Placement != v1alpha1.PlacementEvery:
-		f.refuse("spec.proxy.placement", clusterv1.ReasonNotSupported, "placement %s is not supported yet; use ActiveActive", p.Placement)
-	case p.ClientAddress != "" && p.ClientAddress != v1alpha1.ClientAddressKeep && p.ClientAddress != v1alpha1.ClientAddressHide:
-		f.without("spec.proxy.sourceIP", clusterv1.ReasonInvalid, "unknown value %q, so client IPs are masqueraded; use Preserve or Masquerade", p.ClientAddress)
+		f.reject("spec", clusterv1.ReasonNotSupported, "the class has no backend; set spec.proxy, spec.service, spec.infrastructureTemplate or spec.hooksOnly")
+	case p.Placement != "" && p.Placement != v1alpha1.PlacementActiveActive:
+		f.reject("spec.proxy.placement", clusterv1.ReasonNotSupported, "placement %s is not supported yet; use ActiveActive", p.Placement)
+	case p.SourceIP != "" && p.SourceIP != v1alpha1.SourceIPPreserve && p.SourceIP != v1alpha1.SourceIPMasquerade:
+		f.degrade("spec.proxy.sourceIP", clusterv1.ReasonInvalid, "unknown value %q, so client IPs are masqueraded; use Preserve or Masquerade", p.SourceIP)
 	}
 }
 
 // validateForProxy reports the fields that Fairlead's proxies ignore.
-func (f *findings) onProxies(l *clusterv1.LoadBalancer, _ *v1alpha1.LoadBalancerClass, _ *v1alpha1.Tenant) {
+func (f *validator) validateForProxy(l *clusterv1.LoadBalancer, _ *v1alpha1.LoadBalancerClass, _ *v1alpha1.Tenant) {
 	s := &l.Spec
 	if d := s.SessionAffinityTimeout; s.SessionAffinity == clusterv1.SessionAffinityClientIP && d != nil && d.Duration != defaultAffinityTimeout {
-		f.without("spec.sessionAffinityTimeout", clusterv1.ReasonNotSupported, "the session affinity timeout is ignored, and a client keeps its target until the targets change; remove the timeout")
+		f.degrade("spec.sessionAffinityTimeout", clusterv1.ReasonNotSupported, "the session affinity timeout is ignored, and a client keeps its target until the targets change; remove the timeout")
 	}
 }

@@ -16,27 +16,27 @@ import (
 // Builder translates objects incrementally, with the same result as Build. It is not safe for
 // concurrent use, but the Configs that it returns are immutable and can be shared.
 type Builder struct {
-	opts       Options
-	classes    map[string]*v1alpha1.LoadBalancerClass
-	tenants    map[string]*v1alpha1.Tenant
-	namespaces map[string]*namespace
-	ledger     *ledger
+	opts        Options
+	classes     map[string]*v1alpha1.LoadBalancerClass
+	tenants     map[string]*v1alpha1.Tenant
+	namespaces  map[string]*namespace
+	allocations *allocationIndex
 	// dirty holds the namespaces that the next call to Config must rebuild.
-	dirty   map[string]*namespace
-	program *lb.Program
+	dirty  map[string]*namespace
+	config *lb.Config
 	// names maps DNS names to their addresses. neededNames lists the names that each tenant's targets
 	// use.
-	names         map[string][]netip.Addr
-	wanted        map[lb.TenantID][]string
-	wantedChanged bool
+	names              map[string][]netip.Addr
+	neededNames        map[lb.TenantID][]string
+	neededNamesChanged bool
 }
 
 // New returns a Builder without objects.
 func New(opts Options) *Builder {
 	return &Builder{
 		opts: opts, classes: map[string]*v1alpha1.LoadBalancerClass{}, tenants: map[string]*v1alpha1.Tenant{},
-		namespaces: map[string]*namespace{}, ledger: newLedger(opts.ProxyPool, opts.Addresses), dirty: map[string]*namespace{},
-		program: &lb.Program{Tenants: map[lb.TenantID]*lb.Snapshot{}},
+		namespaces: map[string]*namespace{}, allocations: newAllocationIndex(opts.ProxyPool, opts.Addresses), dirty: map[string]*namespace{},
+		config: &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{}},
 	}
 }
 
@@ -47,27 +47,27 @@ func (b *Builder) Set(o metav1.Object) { b.update(o, false) }
 // Delete removes the object with the same type, namespace and name as o.
 func (b *Builder) Delete(o metav1.Object) { b.update(o, true) }
 
-func (b *Builder) update(o metav1.Object, gone bool) {
+func (b *Builder) update(o metav1.Object, deleted bool) {
 	switch o := o.(type) {
 	case *clusterv1.LoadBalancer:
 		if o == nil {
 			return
 		}
-		if n := b.namespace(o.Namespace, gone); n != nil && n.setLoadBalancer(o.Name, unless(gone, o)) {
+		if n := b.namespace(o.Namespace, deleted); n != nil && n.setLoadBalancer(o.Name, nilIf(deleted, o)) {
 			b.dirty[n.name] = n
 		}
 	case *v1alpha1.TargetGroup:
 		if o == nil {
 			return
 		}
-		if n := b.namespace(o.Namespace, gone); n != nil && n.setTargetGroup(o.Name, unless(gone, o), b.names) {
+		if n := b.namespace(o.Namespace, deleted); n != nil && n.setTargetGroup(o.Name, nilIf(deleted, o), b.names) {
 			b.dirty[n.name] = n
 		}
 	case *v1alpha1.Address:
 		if o == nil {
 			return
 		}
-		for h := range b.ledger.set(o.Name, unless(gone, o)) {
+		for h := range b.allocations.set(o.Name, nilIf(deleted, o)) {
 			if n := b.namespaces[h.namespace]; n != nil && n.loadBalancers[h.name] != nil {
 				n.dirty[h.name] = true
 				b.dirty[n.name] = n
@@ -75,17 +75,17 @@ func (b *Builder) update(o metav1.Object, gone bool) {
 		}
 	case *v1alpha1.LoadBalancerClass:
 		if o != nil {
-			b.setClass(o.Name, unless(gone, o))
+			b.setClass(o.Name, nilIf(deleted, o))
 		}
 	case *v1alpha1.Tenant:
 		if o != nil {
-			b.setTenant(o.Name, unless(gone, o))
+			b.setTenant(o.Name, nilIf(deleted, o))
 		}
 	}
 }
 
-func unless[T any](gone bool, o *T) *T {
-	if gone {
+func nilIf[T any](deleted bool, o *T) *T {
+	if deleted {
 		return nil
 	}
 	return o
@@ -93,9 +93,9 @@ func unless[T any](gone bool, o *T) *T {
 
 // namespace returns the state of a namespace. If there is none, it creates it, or returns nil for a
 // deletion.
-func (b *Builder) namespace(name string, gone bool) *namespace {
+func (b *Builder) namespace(name string, deleted bool) *namespace {
 	n := b.namespaces[name]
-	if n == nil && !gone {
+	if n == nil && !deleted {
 		n = newNamespace(name)
 		n.tenant = policy.TenantOf(name, maps.Values(b.tenants))
 		b.namespaces[name] = n
@@ -149,13 +149,13 @@ func (b *Builder) setTenant(name string, t *v1alpha1.Tenant) {
 }
 
 // equalInputs reports whether a and b are equal in all fields that affect translation.
-func servedAlike(a, b *clusterv1.LoadBalancer) bool {
+func equalInputs(a, b *clusterv1.LoadBalancer) bool {
 	return (a.DeletionTimestamp == nil) == (b.DeletionTimestamp == nil) && reflect.DeepEqual(a.Spec, b.Spec)
 }
 
 // SetLastGood records the configuration in use. Frontends that the data plane rejects fall back to
 // it.
-func (b *Builder) SetLastGood(p *lb.Program) {
+func (b *Builder) SetLastGood(p *lb.Config) {
 	b.opts.LastGood = p
 	for name, n := range b.namespaces {
 		if n.snapshot != n.base {
@@ -166,13 +166,13 @@ func (b *Builder) SetLastGood(p *lb.Program) {
 
 // Config returns the configuration for the current objects. It returns the previous pointer if
 // nothing changed, and otherwise shares the unchanged parts with the previous result.
-func (b *Builder) Program() *lb.Program {
-	tenants := b.program.Tenants
+func (b *Builder) Config() *lb.Config {
+	tenants := b.config.Tenants
 	var edits []edit
 	changed := false
 	for name, n := range b.dirty {
 		before := n.snapshot
-		b.settle(n)
+		b.syncNamespace(n)
 		if n.snapshot != before {
 			if !changed {
 				tenants, changed = maps.Clone(tenants), true
@@ -190,59 +190,59 @@ func (b *Builder) Program() *lb.Program {
 	}
 	clear(b.dirty)
 	if changed {
-		b.program = &lb.Program{Tenants: tenants, Listeners: applyEdits(b.program.Listeners, edits)}
+		b.config = &lb.Config{Tenants: tenants, Listeners: applyEdits(b.config.Listeners, edits)}
 	}
-	return b.program
+	return b.config
 }
 
 // syncNamespace rebuilds the dirty parts of a namespace.
-func (b *Builder) settle(n *namespace) {
+func (b *Builder) syncNamespace(n *namespace) {
 	var d delta
 	n.admit(b.names)
-	for _, c := range n.dirtyChoices {
-		group, known := c.resolve(n.candidates(c))
-		if group {
+	for _, c := range n.dirtySelections {
+		groupChanged, summaryChanged := c.resolve(n.candidates(c))
+		if groupChanged {
 			d.groups = append(d.groups, c)
 		}
-		if known {
+		if summaryChanged {
 			for name := range c.users {
 				n.dirty[name] = true
 			}
 		}
 	}
-	clear(n.dirtyChoices)
+	clear(n.dirtySelections)
 	for _, name := range slices.Sorted(maps.Keys(n.dirty)) {
-		b.settleLoadBalancer(n, name, &d)
+		b.syncLoadBalancer(n, name, &d)
 	}
 	clear(n.dirty)
 	n.rebuild(d)
-	n.finish(b.opts)
-	if len(n.named)+len(n.wanted) > 0 && n.settleNames() {
-		b.wantedChanged = true
+	n.applyDataplaneCheck(b.opts)
+	if len(n.dnsGroups)+len(n.neededNames) > 0 && n.syncNames() {
+		b.neededNamesChanged = true
 	}
 }
 
 // syncLoadBalancer translates one LoadBalancer and records the changes in d.
-func (b *Builder) settleLoadBalancer(n *namespace, name string, d *delta) {
+func (b *Builder) syncLoadBalancer(n *namespace, name string, d *delta) {
 	l := n.loadBalancers[name]
 	if l == nil {
 		return
 	}
 	var next outputs
-	var chosen *choice
+	var chosen *targetSelection
 	if l.object != nil {
 		class := b.classes[l.object.Spec.ClassName]
-		if ours(l.object, class, b.opts.ProxyPool) {
+		if belongsToPool(l.object, class, b.opts.ProxyPool) {
 			problems := Validate(l.object, class, n.tenant)
 			in := inputs{object: l.object, class: class, zone: b.opts.Zone}
-			if _, refused := RefusalOfAll(problems); !refused {
+			if _, rejected := Rejection(problems); !rejected {
 				if s, err := Selector(l.object); err == nil {
-					chosen = n.choose(s)
-					in.selected = chosen.selected()
+					chosen = n.selectionFor(s)
+					in.selected = chosen.summary()
 				}
-				in.grants = b.ledger.grants(holder{n.name, name})
+				in.sockets = b.allocations.socketsOf(holder{n.name, name})
 			}
-			next = serve(in, problems)
+			next = translateLoadBalancer(in, problems)
 		}
 	}
 	frontends, pools, problems := next.reuse(&l.outputs)
@@ -253,8 +253,8 @@ func (b *Builder) settleLoadBalancer(n *namespace, name string, d *delta) {
 		d.frontends = append(d.frontends, frontendDelta{name, next.frontends})
 	}
 	d.problems = d.problems || problems
-	d.move(n, l.choice, chosen, name, l.families, next.families)
-	l.choice, l.outputs = chosen, next
+	d.move(n, l.selection, chosen, name, l.families, next.families)
+	l.selection, l.outputs = chosen, next
 	if l.object == nil {
 		delete(n.loadBalancers, name)
 	}

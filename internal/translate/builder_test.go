@@ -9,56 +9,56 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-func TestNothingPanicsOnNothing(t *testing.T) {
+func TestNilAndEmptyObjects(t *testing.T) {
 	b := New(Options{})
 	for _, o := range []metav1.Object{
 		(*clusterv1.LoadBalancer)(nil), (*v1alpha1.TargetGroup)(nil), (*v1alpha1.Address)(nil), (*v1alpha1.LoadBalancerClass)(nil), (*v1alpha1.Tenant)(nil), nil,
 		&clusterv1.LoadBalancer{}, &v1alpha1.TargetGroup{}, &v1alpha1.Address{}, &v1alpha1.LoadBalancerClass{}, &v1alpha1.Tenant{}, &corev1.Pod{},
 	} {
 		b.Set(o)
-		b.Program()
+		b.Config()
 		b.Delete(o)
-		b.Program()
+		b.Config()
 	}
-	if len(b.namespaces) > 0 || len(b.Program().Tenants) > 0 {
+	if len(b.namespaces) > 0 || len(b.Config().Tenants) > 0 {
 		t.Errorf("leaked namespaces: %v", b.namespaces)
 	}
 	b.SetLastGood(nil)
-	Whole(Objects{LoadBalancers: []*clusterv1.LoadBalancer{nil}}, Options{})
+	Build(Objects{LoadBalancers: []*clusterv1.LoadBalancer{nil}}, Options{})
 	if Validate(nil, nil, nil) != nil || ValidateClass(nil) != nil || ValidateTargetGroup(nil, nil, Admission{}) != nil || ValidateTenant(nil) != nil {
 		t.Error("got problems for a nil object, want none")
 	}
 }
 
-func TestAStatusWriteIsNoChange(t *testing.T) {
-	l, objects := shop()
+func TestStatusUpdateKeepsConfig(t *testing.T) {
+	l, objects := shopObjects()
 	b := New(Options{ProxyPool: "edge"})
 	for _, o := range objects {
 		b.Set(o)
 	}
-	p := b.Program()
+	p := b.Config()
 	again := l.DeepCopy()
-	again.ResourceVersion, again.Status.Members = "77", "1/1"
+	again.ResourceVersion, again.Status.TargetSummary = "77", "1/1"
 	again.Annotations = map[string]string{"x": "y"}
 	b.Set(again)
 	g := objects[2].(*v1alpha1.TargetGroup).DeepCopy()
 	g.Status.TargetCount = 1
 	b.Set(g)
-	if b.Program() != p {
+	if b.Config() != p {
 		t.Error("got a new Config, want the same pointer")
 	}
 }
 
 // Objects may arrive before the objects that they refer to.
-func TestEverythingIsServedOnceItIsThere(t *testing.T) {
-	_, objects := shop()
+func TestObjectsArriveInAnyOrder(t *testing.T) {
+	_, objects := shopObjects()
 	for first := range objects {
 		b := New(Options{ProxyPool: "edge"})
 		for i := range objects {
 			b.Set(objects[(first+i)%len(objects)])
-			b.Program()
+			b.Config()
 		}
-		if p := b.Program(); len(p.Listeners) != 2 || len(p.Tenants["shop"].Groups) != 1 {
+		if p := b.Config(); len(p.Listeners) != 2 || len(p.Tenants["shop"].Groups) != 1 {
 			t.Errorf("beginning with %T: %+v", objects[first], p)
 		}
 	}

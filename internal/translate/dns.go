@@ -12,19 +12,19 @@ import (
 // Names returns the sorted, unique DNS names that each tenant's targets use, as of the last call to
 // Config. The map is immutable, and the same map is returned until the names change.
 func (b *Builder) Names() map[lb.TenantID][]string {
-	if b.wantedChanged {
-		b.wantedChanged = false
+	if b.neededNamesChanged {
+		b.neededNamesChanged = false
 		all := map[lb.TenantID][]string{}
 		for _, n := range b.namespaces {
-			if len(n.wanted) > 0 {
-				all[lb.TenantID(n.name)] = n.wanted
+			if len(n.neededNames) > 0 {
+				all[lb.TenantID(n.name)] = n.neededNames
 			}
 		}
-		if !maps.EqualFunc(all, b.wanted, slices.Equal[[]string]) {
-			b.wanted = all
+		if !maps.EqualFunc(all, b.neededNames, slices.Equal[[]string]) {
+			b.neededNames = all
 		}
 	}
-	return b.wanted
+	return b.neededNames
 }
 
 // SetNames replaces all DNS results. A missing name is unresolved. The caller must not modify the
@@ -36,9 +36,9 @@ func (b *Builder) SetNames(names map[string][]netip.Addr) {
 		return
 	}
 	for _, n := range b.namespaces {
-		for name, g := range maps.Clone(n.named) {
+		for name, g := range maps.Clone(n.dnsGroups) {
 			if slices.ContainsFunc(g.names, func(x string) bool { return !slices.Equal(old[x], names[x]) }) &&
-				n.putTargetGroup(name, readTargetGroup(g.object, reachOf(n.tenant), n.admission, names)) {
+				n.putTargetGroup(name, parseTargetGroup(g.object, allowlistFor(n.tenant), n.admission, names)) {
 				b.dirty[n.name] = n
 			}
 		}
@@ -46,49 +46,49 @@ func (b *Builder) SetNames(names map[string][]netip.Addr) {
 }
 
 // syncNames recomputes the DNS names that the namespace needs and reports whether they changed.
-func (n *namespace) settleNames() bool {
+func (n *namespace) syncNames() bool {
 	var now []string
-	for _, g := range n.named {
-		if n.selects(g, func(*choice) bool { return true }) {
+	for _, g := range n.dnsGroups {
+		if n.selects(g, func(*targetSelection) bool { return true }) {
 			now = append(now, g.names...)
 		}
 	}
 	slices.Sort(now)
-	if now = slices.Compact(now); slices.Equal(now, n.wanted) {
+	if now = slices.Compact(now); slices.Equal(now, n.neededNames) {
 		return false
 	}
-	n.wanted = now
+	n.neededNames = now
 	return true
 }
 
 // unresolvedTargets returns the sorted targets with DNS problems in the TargetGroups that receive
 // traffic.
-func (n *namespace) absent() []lb.Absent {
-	var out []lb.Absent
-	for _, g := range n.named {
-		if len(g.absent) > 0 && n.selects(g, func(c *choice) bool { return c.served != byFamily[int]{} }) {
-			out = append(out, g.absent...)
+func (n *namespace) unresolvedTargets() []lb.UnresolvedTarget {
+	var out []lb.UnresolvedTarget
+	for _, g := range n.dnsGroups {
+		if len(g.unresolved) > 0 && n.selects(g, func(c *targetSelection) bool { return c.served != byFamily[int]{} }) {
+			out = append(out, g.unresolved...)
 		}
 	}
-	slices.SortFunc(out, lb.Absent.Compare)
+	slices.SortFunc(out, lb.UnresolvedTarget.Compare)
 	return out
 }
 
 // selects reports whether any selection that passes filter matches the TargetGroup.
-func (n *namespace) selects(g *targetGroup, of func(*choice) bool) bool {
-	any := func(cs map[string]*choice) bool {
+func (n *namespace) selects(g *targetGroup, filter func(*targetSelection) bool) bool {
+	any := func(cs map[string]*targetSelection) bool {
 		for _, c := range cs {
-			if of(c) && c.selector.Matches(labels.Set(g.object.Labels)) {
+			if filter(c) && c.selector.Matches(labels.Set(g.object.Labels)) {
 				return true
 			}
 		}
 		return false
 	}
-	if any(n.choicesByPair[""]) {
+	if any(n.selectionsByLabel[""]) {
 		return true
 	}
 	for k, v := range g.object.Labels {
-		if any(n.choicesByPair[k+"="+v]) {
+		if any(n.selectionsByLabel[k+"="+v]) {
 			return true
 		}
 	}

@@ -24,7 +24,7 @@
 // # Problems
 //
 // Invalid or unsupported input becomes an lb.Problem. If ignoring a field would be unsafe or break
-// traffic, as with sourceRanges or proxyProtocol, the LoadBalancer or port is rejected. Otherwise,
+// traffic, as with setSourceRanges or proxyProtocol, the LoadBalancer or port is rejected. Otherwise,
 // as with timeouts, the field is ignored and the LoadBalancer is degraded. An invalid target
 // affects only itself. Each Backend adds its own rules.
 //
@@ -33,7 +33,7 @@
 //
 // # Targets
 //
-// A namespace without a Tenant belongs to the hub's operator and may use any class and target. A
+// A namespace without a Tenant belongs to the hub administrator and may use any class and target. A
 // Tenant's targets must be within its targetCIDRs, and an empty list allows none. Loopback,
 // link-local and cloud metadata addresses must be listed explicitly: 0.0.0.0/0 and ::/0 do not
 // allow them.

@@ -9,7 +9,7 @@ import (
 // EndpointPublishFailure returns the EndpointPublished condition of a control plane LoadBalancer
 // whose endpoint should be set on its Cluster but is not. Otherwise it returns nil, including when
 // the status is unknown, for example because RBAC permissions are missing.
-func Unpublished(l *clusterv1.LoadBalancer) *metav1.Condition {
+func EndpointPublishFailure(l *clusterv1.LoadBalancer) *metav1.Condition {
 	c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished)
 	switch {
 	case c == nil, c.Status != metav1.ConditionFalse, l.Spec.Role != clusterv1.RoleControlPlane:

@@ -10,7 +10,7 @@ import (
 func externalBackend() Backend {
 	return Backend{
 		Type: BackendExternal, Delegated: true, Health: HealthFromAnnotations,
-		validateClass: (*findings).classHooksOnly, validate: (*findings).onOthers,
+		validateClass: (*validator).validateExternalClass, validate: (*validator).validateForExternal,
 		Describe: func(_ *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) BackendDescription {
 			ref := class.Spec.HooksOnly.InfrastructureRef
 			return BackendDescription{
@@ -23,38 +23,38 @@ func externalBackend() Backend {
 }
 
 // validateExternalClass validates a class with spec.hooksOnly.
-func (f *findings) classHooksOnly(class *v1alpha1.LoadBalancerClass) {
+func (f *validator) validateExternalClass(class *v1alpha1.LoadBalancerClass) {
 	if len(class.Spec.AddressPools) > 0 {
-		f.without("spec.addressPools", clusterv1.ReasonNotSupported, "the external load balancer assigns its own address; remove addressPools")
+		f.degrade("spec.addressPools", clusterv1.ReasonNotSupported, "the external load balancer assigns its own address; remove addressPools")
 	}
 	if class.Spec.Defaults != nil {
-		f.without("spec.defaults", clusterv1.ReasonNotSupported, "the external load balancer handles health checks and draining; remove the defaults")
+		f.degrade("spec.defaults", clusterv1.ReasonNotSupported, "the external load balancer handles health checks and draining; remove the defaults")
 	}
 }
 
 // validateForExternal reports the fields that an externally managed load balancer cannot honor.
 // Fairlead passes only the Machines to it.
-func (f *findings) onOthers(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) {
+func (f *validator) validateForExternal(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) {
 	s, ref := &l.Spec, class.Spec.HooksOnly.InfrastructureRef
-	if kind, why := Resolved(l, class, tenant); kind == "" {
+	if kind, why := ResolvedKind(l, class, tenant); kind == "" {
 		if why == "" {
 			why = "a hooksOnly class supports only Machine targets; set spec.clusterName, or use another class"
 		}
-		f.refuse("spec.targetKind", clusterv1.ReasonNotSupported, "%s", why)
+		f.reject("spec.targetKind", clusterv1.ReasonNotSupported, "%s", why)
 	}
 	const unsafe = "%s %s is externally managed, and this field cannot be safely ignored; configure it on the external load balancer and remove it here"
 	if len(s.SourceRanges) > 0 {
-		f.refuse("spec.sourceRanges", clusterv1.ReasonNotSupported, unsafe, ref.Kind, ref.Name)
+		f.reject("spec.sourceRanges", clusterv1.ReasonNotSupported, unsafe, ref.Kind, ref.Name)
 	}
 	if s.ProxyProtocol != "" {
-		f.refuse("spec.proxyProtocol", clusterv1.ReasonNotSupported, unsafe, ref.Kind, ref.Name)
+		f.reject("spec.proxyProtocol", clusterv1.ReasonNotSupported, unsafe, ref.Kind, ref.Name)
 	}
 	for field, set := range map[string]bool{
 		"spec.addresses": len(s.Addresses) > 0, "spec.addressPools": len(s.AddressPools) > 0, "spec.healthCheck": s.HealthCheck != nil, "spec.drainTimeout": s.DrainTimeout != nil,
 		"spec.idleTimeout": s.IdleTimeout != nil, "spec.trafficDistribution": s.TrafficDistribution != "", "spec.sessionAffinity": s.SessionAffinity == clusterv1.SessionAffinityClientIP,
 	} {
 		if set {
-			f.without(field, clusterv1.ReasonNotSupported, "this field is ignored because %s %s is externally managed; configure it on the external load balancer and remove it here", ref.Kind, ref.Name)
+			f.degrade(field, clusterv1.ReasonNotSupported, "this field is ignored because %s %s is externally managed; configure it on the external load balancer and remove it here", ref.Kind, ref.Name)
 		}
 	}
 }

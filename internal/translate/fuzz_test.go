@@ -22,7 +22,7 @@ type fuzzLine struct {
 }
 
 // decodeFuzzInput decodes one object per line and skips invalid lines. The last duplicate wins.
-func readFuzzed(text []byte) hub {
+func decodeFuzzInput(text []byte) hub {
 	h := hub{}
 	for line := range bytes.Lines(text) {
 		var l fuzzLine
@@ -43,7 +43,7 @@ func readFuzzed(text []byte) hub {
 func kindOf(o metav1.Object) string { return reflect.TypeOf(o).Elem().Name() }
 
 // encodeFuzzInput is the inverse of decodeFuzzInput.
-func fuzzed(f testing.TB, h hub) []byte {
+func encodeFuzzInput(f testing.TB, h hub) []byte {
 	var out []byte
 	for _, k := range slices.Sorted(maps.Keys(h)) {
 		o, err := json.Marshal(h[k])
@@ -62,34 +62,34 @@ func fuzzed(f testing.TB, h hub) []byte {
 // FuzzBuild checks that any objects, even those an API server would reject, produce a valid
 // configuration, and that incremental and full builds agree.
 func FuzzBuild(f *testing.F) {
-	f.Add(fuzzed(f, goodHub()))
-	f.Add(fuzzed(f, hub{"": drawn(drawLoadBalancer)}))
+	f.Add(encodeFuzzInput(f, validHub()))
+	f.Add(encodeFuzzInput(f, hub{"": drawn(drawLoadBalancer)}))
 	for seed := range 40 {
-		f.Add(fuzzed(f, rapid.Custom(func(t *rapid.T) hub { return drawHub(t, 12) }).Example(seed)))
+		f.Add(encodeFuzzInput(f, rapid.Custom(func(t *rapid.T) hub { return drawHub(t, 12) }).Example(seed)))
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
-		h := readFuzzed(text)
+		h := decodeFuzzInput(text)
 		opts := Options{ProxyPool: "edge", Zone: "east"}
 		keys := slices.Sorted(maps.Keys(h))
 		objects := h.objects(keys)
 		objects.Names = map[string][]netip.Addr{"elb.example": {netip.MustParseAddr("10.0.0.9")}}
-		whole := Whole(objects, opts)
-		mustBeSound(t, whole)
+		whole := Build(objects, opts)
+		checkInvariants(t, whole)
 
 		b := New(opts)
 		slices.Reverse(keys)
 		for _, k := range keys {
 			b.Set(h[k])
-			b.Program()
+			b.Config()
 		}
 		b.SetNames(objects.Names)
-		if x, y := say(b.Program()), say(whole); !reflect.DeepEqual(x, y) {
+		if x, y := flatten(b.Config()), flatten(whole); !reflect.DeepEqual(x, y) {
 			t.Fatalf("incremental build: %+v\nfull build:        %+v", x, y)
 		}
 		for _, k := range keys {
 			b.Delete(h[k])
 		}
-		if p := b.Program(); len(p.Tenants)+len(p.Listeners) > 0 {
+		if p := b.Config(); len(p.Tenants)+len(p.Listeners) > 0 {
 			t.Fatalf("got %+v after deleting all objects, want an empty Config", p)
 		}
 		validateAll(h)
@@ -124,5 +124,5 @@ func drawn[T metav1.Object](draw func(*rapid.T) T) metav1.Object {
 // FuzzSteps runs the incremental build property test with coverage-guided input.
 func FuzzSteps(f *testing.F) {
 	f.Add([]byte{})
-	f.Fuzz(rapid.MakeFuzz(stepByStep))
+	f.Fuzz(rapid.MakeFuzz(checkIncrementalBuild))
 }

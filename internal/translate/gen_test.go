@@ -43,15 +43,15 @@ func drawHealthCheck(t *rapid.T) *clusterv1.HealthCheck {
 		return nil
 	}
 	return &clusterv1.HealthCheck{
-		Type:     clusterv1.HealthCheckType(rapid.SampledFrom([]string{"TCP", "HTTP", "None", "", "Gopher"}).Draw(t, "type")),
-		Port:     rapid.SampledFrom([]int32{0, 0, 10256, -1, 70000}).Draw(t, "check port"),
-		Path:     rapid.SampledFrom([]string{"", "/healthz", "x y\r\n"}).Draw(t, "path"),
-		Interval: drawDuration(t, "interval"),
-		Alive:    rapid.SliceOfN(rapid.SampledFrom([]int32{401, 403, 7}), 0, 2).Draw(t, "additionalStatusCodes"),
+		Type:                  clusterv1.HealthCheckType(rapid.SampledFrom([]string{"TCP", "HTTP", "None", "", "Gopher"}).Draw(t, "type")),
+		Port:                  rapid.SampledFrom([]int32{0, 0, 10256, -1, 70000}).Draw(t, "check port"),
+		Path:                  rapid.SampledFrom([]string{"", "/healthz", "x y\r\n"}).Draw(t, "path"),
+		Interval:              drawDuration(t, "interval"),
+		AdditionalStatusCodes: rapid.SliceOfN(rapid.SampledFrom([]int32{401, 403, 7}), 0, 2).Draw(t, "additionalStatusCodes"),
 	}
 }
 
-var testLabels = []map[string]string{nil, {"app": "web"}, {"app": "web", "tier": "a"}, {"app": "db"}, {v1alpha1.LabelFor: "lb-0"}}
+var testLabels = []map[string]string{nil, {"app": "web"}, {"app": "web", "tier": "a"}, {"app": "db"}, {v1alpha1.LabelLoadBalancerName: "lb-0"}}
 
 func drawSelector(t *rapid.T) *metav1.LabelSelector {
 	return rapid.SampledFrom([]*metav1.LabelSelector{
@@ -115,20 +115,20 @@ func drawTargetGroup(t *rapid.T) *v1alpha1.TargetGroup {
 			Addresses: rapid.SliceOfN(rapid.SampledFrom([]string{
 				"10.0.0.1", "10.0.0.2", "10.0.0.4", "10.0.0.5", "10.0.0.6", "10.0.0.7", "::ffff:10.0.0.3", "10.9.0.1", "127.0.0.1", "fd00::1", "fd00::2", "fd00::3", "fe80::1%eth0", "0.0.0.0", "elb.example", "elb.example", "nlb.example", "", "10.0.0.999",
 			}), 0, 3).Draw(t, "addresses"),
-			Zone:     rapid.SampledFrom([]string{"", "east", "west"}).Draw(t, "zone"),
-			Weight:   maybe(t, "weight", rapid.SampledFrom([]int32{0, 1, 5, -1})),
-			Ready:    maybe(t, "ready", rapid.Bool()),
-			State:    v1alpha1.TargetState(rapid.SampledFrom([]string{"", "Serving", "Serving", "Draining", "Draining", "Dancing"}).Draw(t, "state")),
-			DrainFor: drawDuration(t, "drainTimeout"),
+			Zone:         rapid.SampledFrom([]string{"", "east", "west"}).Draw(t, "zone"),
+			Weight:       maybe(t, "weight", rapid.SampledFrom([]int32{0, 1, 5, -1})),
+			Ready:        maybe(t, "ready", rapid.Bool()),
+			State:        v1alpha1.TargetState(rapid.SampledFrom([]string{"", "Serving", "Serving", "Draining", "Draining", "Dancing"}).Draw(t, "state")),
+			DrainTimeout: drawDuration(t, "drainTimeout"),
 		})
 	}
 	for i := range g.Spec.Targets {
-		if key := countsAs(&g.Spec.Targets[i]); rapid.Bool().Draw(t, "listed?") && !slices.Contains(g.Status.WithinQuota, key) {
+		if key := quotaKey(&g.Spec.Targets[i]); rapid.Bool().Draw(t, "listed?") && !slices.Contains(g.Status.WithinQuota, key) {
 			g.Status.WithinQuota = append(g.Status.WithinQuota, key)
 		}
 	}
 	g.Status.TargetCount = rapid.SampledFrom([]int32{0, 0, 0, 2}).Draw(t, "targetCount")
-	g.Status.BeyondQuota = rapid.SampledFrom([]int32{0, 0, 1}).Draw(t, "beyond")
+	g.Status.OverQuota = rapid.SampledFrom([]int32{0, 0, 1}).Draw(t, "beyond")
 	g.CreationTimestamp = metav1.Unix(rapid.Int64Range(1, 2).Draw(t, "group created"), 0)
 	return g
 }
@@ -159,7 +159,7 @@ func drawClass(t *rapid.T) *v1alpha1.LoadBalancerClass {
 	case 0:
 		c.Spec.Service = &v1alpha1.ClassService{Type: "LoadBalancer"}
 	case 1:
-		c.Spec.Proxy = &v1alpha1.ClassProxy{Pool: "edge", Placement: v1alpha1.PlacementOne}
+		c.Spec.Proxy = &v1alpha1.ClassProxy{Pool: "edge", Placement: v1alpha1.PlacementActiveStandby}
 	case 2:
 		c.Spec.Proxy = &v1alpha1.ClassProxy{Pool: "other"}
 	default:
@@ -167,7 +167,7 @@ func drawClass(t *rapid.T) *v1alpha1.LoadBalancerClass {
 	}
 	if c.Spec.Proxy != nil {
 		c.Spec.Proxy.AssignAddresses = rapid.Bool().Draw(t, "assign")
-		c.Spec.Proxy.ClientAddress = rapid.SampledFrom([]v1alpha1.ClientAddress{"", "Preserve", "Masquerade", "Forge"}).Draw(t, "client address")
+		c.Spec.Proxy.SourceIP = rapid.SampledFrom([]v1alpha1.SourceIPMode{"", "Preserve", "Masquerade", "Forge"}).Draw(t, "client address")
 	}
 	if rapid.Bool().Draw(t, "defaults?") {
 		c.Spec.Defaults = &v1alpha1.ClassDefaults{DrainTimeout: drawDuration(t, "drainTimeout"), HealthCheck: drawHealthCheck(t)}
@@ -220,7 +220,7 @@ func drawNames(t *rapid.T) map[string][]netip.Addr {
 type hub map[string]metav1.Object
 
 // validHub returns a working setup with two LoadBalancers and two TargetGroups in namespace "a".
-func goodHub() hub {
+func validHub() hub {
 	h := hub{}
 	add := func(o metav1.Object) { h[keyOf(o)] = o }
 	c := &v1alpha1.LoadBalancerClass{}
@@ -228,7 +228,7 @@ func goodHub() hub {
 	add(c)
 	a := &v1alpha1.Address{}
 	a.Name, a.CreationTimestamp = "address-0", metav1.Unix(2, 0)
-	a.Spec = v1alpha1.AddressSpec{Address: "192.0.2.1", ProxyPool: "edge", Phase: v1alpha1.AddressGranted, Holders: []v1alpha1.Holder{
+	a.Spec = v1alpha1.AddressSpec{Address: "192.0.2.1", ProxyPool: "edge", Phase: v1alpha1.AddressAllocated, Holders: []v1alpha1.Holder{
 		{Namespace: "a", Name: "lb-0", Ports: []string{"TCP/80", "TCP/443"}}, {Namespace: "a", Name: "lb-1", Ports: []string{"TCP/81"}},
 	}}
 	add(a)
@@ -293,8 +293,8 @@ func drawCheck(t *rapid.T) func(*lb.Snapshot) []lb.Problem {
 		return func(s *lb.Snapshot) []lb.Problem {
 			var out []lb.Problem
 			for _, f := range s.Frontends {
-				if s.Pools[f.Pool].KeepClient {
-					out = append(out, lb.Problem{Object: about(f), Field: "spec.proxy.sourceIP", Reason: clusterv1.ReasonNotSupported, Effect: lb.ServedWithout})
+				if s.Pools[f.Pool].PreserveSourceIP {
+					out = append(out, lb.Problem{Object: about(f), Field: "spec.proxy.sourceIP", Reason: clusterv1.ReasonNotSupported, Effect: lb.Degraded})
 				}
 			}
 			return out

@@ -26,18 +26,18 @@ const (
 )
 
 // validateHealthCheck reports an invalid health check, which is then ignored entirely.
-func (f *findings) healthCheck(field string, c *clusterv1.HealthCheck) {
+func (f *validator) validateHealthCheck(field string, c *clusterv1.HealthCheck) {
 	if c == nil {
 		return
 	}
-	if part, fix := badHealthCheck(c); fix != "" {
-		f.without(field+part, clusterv1.ReasonInvalid, "the health check is invalid, so the inherited or default check is used; %s", fix)
+	if part, fix := healthCheckError(c); fix != "" {
+		f.degrade(field+part, clusterv1.ReasonInvalid, "the health check is invalid, so the inherited or default check is used; %s", fix)
 	}
 }
 
 // healthCheckError returns the first invalid field of c and its fix, or empty strings if c is
 // valid.
-func badHealthCheck(c *clusterv1.HealthCheck) (field, fix string) {
+func healthCheckError(c *clusterv1.HealthCheck) (field, fix string) {
 	switch c.Type {
 	case clusterv1.HealthCheckTCP, clusterv1.HealthCheckHTTP, clusterv1.HealthCheckHTTPS, clusterv1.HealthCheckNone:
 	default:
@@ -46,33 +46,33 @@ func badHealthCheck(c *clusterv1.HealthCheck) (field, fix string) {
 	switch {
 	case c.Port < 0 || c.Port > 65535:
 		return ".port", "use 1 to 65535"
-	case c.Path != "" && !goodPath(c.Path):
+	case c.Path != "" && !isValidPath(c.Path):
 		return ".path", "use a path that starts with / and has only printable characters and no spaces"
-	case c.Interval != nil && !within(c.Interval, 100*time.Millisecond, time.Hour):
+	case c.Interval != nil && !inRange(c.Interval, 100*time.Millisecond, time.Hour):
 		return ".interval", "use 100ms to 1h"
-	case c.Timeout != nil && !within(c.Timeout, 10*time.Millisecond, time.Minute):
+	case c.Timeout != nil && !inRange(c.Timeout, 10*time.Millisecond, time.Minute):
 		return ".timeout", "use 10ms to 1m"
-	case c.Healthy < 0 || c.Healthy > 100:
+	case c.HealthyThreshold < 0 || c.HealthyThreshold > 100:
 		return ".healthyThreshold", "use 1 to 100"
-	case c.Unhealthy < 0 || c.Unhealthy > 100:
+	case c.UnhealthyThreshold < 0 || c.UnhealthyThreshold > 100:
 		return ".unhealthyThreshold", "use 1 to 100"
-	case slices.ContainsFunc(c.Alive, func(s int32) bool { return s < 100 || s > 599 }):
+	case slices.ContainsFunc(c.AdditionalStatusCodes, func(s int32) bool { return s < 100 || s > 599 }):
 		return ".additionalStatusCodes", "use 100 to 599"
 	}
 	return "", ""
 }
 
 // isValidPath prevents tenants from injecting HTTP headers or requests through the path.
-func goodPath(p string) bool {
+func isValidPath(p string) bool {
 	return p[0] == '/' && len(p) <= 1024 && !strings.ContainsFunc(p, func(r rune) bool { return r <= ' ' || r >= 0x7f })
 }
 
 // validOrNil returns c if it is valid, and nil otherwise.
-func usable(c *clusterv1.HealthCheck) *clusterv1.HealthCheck {
+func validOrNil(c *clusterv1.HealthCheck) *clusterv1.HealthCheck {
 	if c == nil {
 		return nil
 	}
-	if _, fix := badHealthCheck(c); fix != "" {
+	if _, fix := healthCheckError(c); fix != "" {
 		return nil
 	}
 	return c
@@ -81,13 +81,13 @@ func usable(c *clusterv1.HealthCheck) *clusterv1.HealthCheck {
 // effectiveCheck returns the health check for a target port. It prefers the LoadBalancer's check,
 // then the TargetGroup's, then the class's. The default is /readyz for API servers and a TCP check
 // otherwise. UDP and SCTP ports have no default, and inherit a TCP check only if it names a port.
-func checkFrom(p lb.Protocol, port uint16, apiServers bool, own, group, class *clusterv1.HealthCheck) lb.Check {
+func effectiveCheck(p lb.Protocol, port uint16, apiServers bool, own, group, class *clusterv1.HealthCheck) lb.Check {
 	if own != nil {
-		return checkOf(own, port)
+		return toCheck(own, port)
 	}
 	for _, c := range []*clusterv1.HealthCheck{group, class} {
 		if c != nil && (p == lb.TCP || c.Type != clusterv1.HealthCheckTCP || c.Port != 0) {
-			return checkOf(c, port)
+			return toCheck(c, port)
 		}
 	}
 	switch {
@@ -96,11 +96,11 @@ func checkFrom(p lb.Protocol, port uint16, apiServers bool, own, group, class *c
 	case apiServers:
 		return readyz(port)
 	}
-	return checkOf(&clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}, port)
+	return toCheck(&clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}, port)
 }
 
 // targetsAPIServers reports whether the targets of l are control plane Machines.
-func ofAPIServers(l *clusterv1.LoadBalancer) bool {
+func targetsAPIServers(l *clusterv1.LoadBalancer) bool {
 	return l.Spec.Role == clusterv1.RoleControlPlane && targetKind(l) == kindMachine
 }
 
@@ -108,31 +108,31 @@ func ofAPIServers(l *clusterv1.LoadBalancer) bool {
 // lacks the path or throttles the request counts as healthy.
 func Readyz() *clusterv1.HealthCheck {
 	return &clusterv1.HealthCheck{
-		Type: clusterv1.HealthCheckHTTPS, Path: "/readyz", Alive: []int32{401, 403, 404, 429},
+		Type: clusterv1.HealthCheckHTTPS, Path: "/readyz", AdditionalStatusCodes: []int32{401, 403, 404, 429},
 		Interval: &metav1.Duration{Duration: readyzInterval}, Timeout: &metav1.Duration{Duration: readyzTimeout},
-		Healthy: defaultRise, Unhealthy: defaultFall,
+		HealthyThreshold: defaultRise, UnhealthyThreshold: defaultFall,
 	}
 }
 
 // readyz returns the variant of Readyz that proxies use. It is lenient because the user did not
 // request it, and the port may belong to a control plane component that does not speak HTTP.
 func readyz(port uint16) lb.Check {
-	c := checkOf(Readyz(), port)
-	c.Alive, c.Lenient = "", true // Lenient already accepts these status codes.
+	c := toCheck(Readyz(), port)
+	c.AdditionalStatusCodes, c.Lenient = "", true // Lenient already accepts these status codes.
 	return c
 }
 
 // ProviderHealthCheck returns the single health check that a provider uses for all ports: that of
 // the LoadBalancer, that of the class, or Readyz for API servers. nil means a plain connection
 // check.
-func HealthCheckElsewhere(l *clusterv1.LoadBalancer, class *clusterv1.HealthCheck) *clusterv1.HealthCheck {
+func ProviderHealthCheck(l *clusterv1.LoadBalancer, class *clusterv1.HealthCheck) *clusterv1.HealthCheck {
 	tcp := !slices.ContainsFunc(l.Spec.Ports, func(p clusterv1.Port) bool { return protocol(p) != lb.TCP })
-	switch class = usable(class); {
+	switch class = validOrNil(class); {
 	case l.Spec.HealthCheck != nil:
 		return l.Spec.HealthCheck
 	case class != nil && (tcp || class.Type != clusterv1.HealthCheckTCP || class.Port != 0):
 		return class
-	case tcp && ofAPIServers(l):
+	case tcp && targetsAPIServers(l):
 		return Readyz()
 	}
 	return nil
@@ -141,19 +141,19 @@ func HealthCheckElsewhere(l *clusterv1.LoadBalancer, class *clusterv1.HealthChec
 // AppliesToTargetGroup reports whether the result of the reported check belongs in the status of a
 // TargetGroup with health check c. A check that is specific to one LoadBalancer does not: a Node
 // without a Pod of one Service is still healthy for the others. If c is nil, all results apply.
-func OfTargetGroup(c *clusterv1.HealthCheck, reported string) bool {
-	c = usable(c)
-	kind, where, asked := strings.Cut(reported, ":")
-	if c == nil || !asked {
+func AppliesToTargetGroup(c *clusterv1.HealthCheck, reported string) bool {
+	c = validOrNil(c)
+	kind, where, isProbe := strings.Cut(reported, ":")
+	if c == nil || !isProbe {
 		return true // This includes results that are not probes, such as DNS failures.
 	}
-	own := checkOf(c, 0)
+	own := toCheck(c, 0)
 	path := strings.TrimLeft(where, "0123456789")
 	return own.String() == reported || c.Port == 0 && string(own.Kind) == kind && own.Path == path
 }
 
 // toCheck converts c to an lb.Check and applies defaults. port is used if c sets none.
-func checkOf(c *clusterv1.HealthCheck, port uint16) lb.Check {
+func toCheck(c *clusterv1.HealthCheck, port uint16) lb.Check {
 	if c.Type == clusterv1.HealthCheckNone {
 		return lb.Check{Kind: lb.CheckNone}
 	}
@@ -170,11 +170,11 @@ func checkOf(c *clusterv1.HealthCheck, port uint16) lb.Check {
 	if c.Timeout != nil {
 		out.Timeout = c.Timeout.Duration
 	}
-	if c.Healthy > 0 {
-		out.Rise = int(c.Healthy)
+	if c.HealthyThreshold > 0 {
+		out.Rise = int(c.HealthyThreshold)
 	}
-	if c.Unhealthy > 0 {
-		out.Fall = int(c.Unhealthy)
+	if c.UnhealthyThreshold > 0 {
+		out.Fall = int(c.UnhealthyThreshold)
 	}
 	if out.Kind == lb.CheckTCP {
 		return out
@@ -182,12 +182,12 @@ func checkOf(c *clusterv1.HealthCheck, port uint16) lb.Check {
 	if out.Path = c.Path; out.Path == "" {
 		out.Path = "/"
 	}
-	alive := slices.Clone(c.Alive)
+	alive := slices.Clone(c.AdditionalStatusCodes)
 	slices.Sort(alive)
 	var codes []string
 	for _, s := range slices.Compact(alive) {
 		codes = append(codes, strconv.Itoa(int(s)))
 	}
-	out.Alive = strings.Join(codes, ",")
+	out.AdditionalStatusCodes = strings.Join(codes, ",")
 	return out
 }

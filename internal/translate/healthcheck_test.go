@@ -8,7 +8,7 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-func TestWhatSaysSomethingOfATargetGroup(t *testing.T) {
+func TestAppliesToTargetGroup(t *testing.T) {
 	nodes := &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Port: 10256, Path: "/healthz"}
 	for _, c := range []struct {
 		name     string
@@ -27,7 +27,7 @@ func TestWhatSaysSomethingOfATargetGroup(t *testing.T) {
 		{"traffic port, different type", &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}, lb.Check{Kind: lb.CheckHTTP, Port: 31080, Path: "/"}.String(), false},
 		{"traffic port, default path", &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTPS}, lb.Check{Kind: lb.CheckHTTPS, Port: 31443, Path: "/"}.String(), true},
 	} {
-		if got := OfTargetGroup(c.own, c.reported); got != c.want {
+		if got := AppliesToTargetGroup(c.own, c.reported); got != c.want {
 			t.Errorf("%s: AppliesToTargetGroup(%s) = %t", c.name, c.reported, got)
 		}
 	}
@@ -35,21 +35,21 @@ func TestWhatSaysSomethingOfATargetGroup(t *testing.T) {
 
 // Nodes without kube-proxy use a TCP check with no port. It probes the target port for TCP, and is
 // skipped for other protocols.
-func TestACheckWithoutAPortAsksTheTrafficsOwn(t *testing.T) {
+func TestCheckDefaultsToTargetPort(t *testing.T) {
 	group := &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}
 	class := &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}
 	for protocol, want := range map[lb.Protocol]string{lb.TCP: "TCP:31080", lb.UDP: "None", lb.SCTP: "None"} {
-		if c := checkFrom(protocol, 31080, false, nil, group, class); c.String() != want {
+		if c := effectiveCheck(protocol, 31080, false, nil, group, class); c.String() != want {
 			t.Errorf("%s: %s", protocol, c)
 		}
 	}
 	own := &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Port: 32000, Path: "/healthz"}
-	if c := checkFrom(lb.UDP, 31080, false, own, group, class); c.String() != "HTTP:32000/healthz" {
+	if c := effectiveCheck(lb.UDP, 31080, false, own, group, class); c.String() != "HTTP:32000/healthz" {
 		t.Errorf("got %s, want the LoadBalancer's check", c)
 	}
 }
 
-func TestControlPlanesAreAskedWhetherTheyAreReady(t *testing.T) {
+func TestControlPlaneDefaultsToReadyz(t *testing.T) {
 	tcp := &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}
 	for name, c := range map[string]struct {
 		protocol          lb.Protocol
@@ -62,7 +62,7 @@ func TestControlPlanesAreAskedWhetherTheyAreReady(t *testing.T) {
 		"TargetGroup check":  {protocol: lb.TCP, group: tcp, want: "TCP:6443"},
 		"class check":        {protocol: lb.TCP, class: tcp, want: "TCP:6443"},
 	} {
-		got := checkFrom(c.protocol, 6443, true, c.own, c.group, c.class)
+		got := effectiveCheck(c.protocol, 6443, true, c.own, c.group, c.class)
 		if got.String() != c.want || got.Lenient != (name == "by default") {
 			t.Errorf("%s: %+v", name, got)
 		}
@@ -71,7 +71,7 @@ func TestControlPlanesAreAskedWhetherTheyAreReady(t *testing.T) {
 
 // If one of three API servers hangs, clients must lose at most 2 seconds' worth of requests. A
 // server that waits 2 seconds for etcd must not count as hung.
-func TestAnAPIServerThatHangsIsFoundOutInTime(t *testing.T) {
+func TestReadyzDetectsHungAPIServer(t *testing.T) {
 	c := readyz(6443)
 	latest := 11*c.Interval/10 + time.Duration(c.Fall)*c.Timeout // Jitter adds up to 10% to the interval.
 	if shared := latest / 3; shared > 2*time.Second {
@@ -82,7 +82,7 @@ func TestAnAPIServerThatHangsIsFoundOutInTime(t *testing.T) {
 	}
 }
 
-func TestWhoseTargetsAreAPIServers(t *testing.T) {
+func TestTargetsAPIServers(t *testing.T) {
 	for name, c := range map[string]struct {
 		role    clusterv1.Role
 		cluster string
@@ -93,14 +93,14 @@ func TestWhoseTargetsAreAPIServers(t *testing.T) {
 		"a workload's Machines":          {clusterv1.RoleWorkload, "prod", false},
 		"Machines of no role":            {"", "prod", false},
 	} {
-		if got := ofAPIServers(&clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{Role: c.role, ClusterName: c.cluster}}); got != c.want {
+		if got := targetsAPIServers(&clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{Role: c.role, ClusterName: c.cluster}}); got != c.want {
 			t.Errorf("%s: %t", name, got)
 		}
 	}
 }
 
 // Providers get the same health check as proxies, if a single check can cover all ports.
-func TestHealthCheckElsewhere(t *testing.T) {
+func TestProviderHealthCheck(t *testing.T) {
 	tcp, http := &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}, &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Path: "/ok"}
 	for name, c := range map[string]struct {
 		role       clusterv1.Role
@@ -124,18 +124,18 @@ func TestHealthCheckElsewhere(t *testing.T) {
 			l.Spec.Ports = append(l.Spec.Ports, clusterv1.Port{Port: 6443, Protocol: p})
 		}
 		got := ""
-		if h := HealthCheckElsewhere(l, c.class); h != nil {
-			got = checkOf(h, 6443).String()
+		if h := ProviderHealthCheck(l, c.class); h != nil {
+			got = toCheck(h, 6443).String()
 		}
 		if got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
-	here, elsewhere := readyz(6443), checkOf(Readyz(), 6443)
-	if elsewhere.Alive, elsewhere.Lenient = "", true; here != elsewhere {
-		t.Errorf("proxy check %+v differs from provider check %+v", here, elsewhere)
+	proxyCheck, providerCheck := readyz(6443), toCheck(Readyz(), 6443)
+	if providerCheck.AdditionalStatusCodes, providerCheck.Lenient = "", true; proxyCheck != providerCheck {
+		t.Errorf("proxy check %+v differs from provider check %+v", proxyCheck, providerCheck)
 	}
-	if _, fix := badHealthCheck(Readyz()); fix != "" {
+	if _, fix := healthCheckError(Readyz()); fix != "" {
 		t.Errorf("Readyz is invalid: %s", fix)
 	}
 }

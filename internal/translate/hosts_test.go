@@ -13,7 +13,7 @@ import (
 
 // hostPortObjects returns a LoadBalancer with two ports, and the named Addresses that allocate them
 // on all proxy hosts.
-func onHosts(granted ...string) Objects {
+func hostPortObjects(names ...string) Objects {
 	o := Objects{
 		Classes: []*v1alpha1.LoadBalancerClass{{
 			ObjectMeta: metav1.ObjectMeta{Name: "edge"},
@@ -27,19 +27,19 @@ func onHosts(granted ...string) Objects {
 			},
 		}},
 	}
-	for _, name := range granted {
+	for _, name := range names {
 		address, port := "0.0.0.0", "TCP/"+name[strings.LastIndexByte(name, '.')+1:]
 		if strings.Contains(name, "ipv6") {
 			address = "::"
 		}
 		o.Addresses = append(o.Addresses, &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.AddressSpec{
-			Address: address, Pool: "hosts", ProxyPool: "edge", Phase: v1alpha1.AddressGranted, Holders: []v1alpha1.Holder{{Namespace: "ops", Name: "web", Ports: []string{port}}},
+			Address: address, Pool: "hosts", ProxyPool: "edge", Phase: v1alpha1.AddressAllocated, Holders: []v1alpha1.Holder{{Namespace: "ops", Name: "web", Ports: []string{port}}},
 		}})
 	}
 	return o
 }
 
-func served(p *lb.Program) string {
+func served(p *lb.Config) string {
 	var out []string
 	for _, l := range p.Listeners {
 		out = append(out, l.Socket.String())
@@ -47,9 +47,9 @@ func served(p *lb.Program) string {
 	return strings.Join(out, " ")
 }
 
-func TestPortsOfHostsAreServedOnTheHostsOwnAddresses(t *testing.T) {
+func TestHostPortsUseHostAddresses(t *testing.T) {
 	one, other, six := netip.MustParseAddr("192.0.2.20"), netip.MustParseAddr("192.0.2.21"), netip.MustParseAddr("fd00::20")
-	o := onHosts("hosts-edge.ipv4.tcp.20001", "hosts-edge.ipv4.tcp.20002", "hosts-edge.ipv6.tcp.20001")
+	o := hostPortObjects("hosts-edge.ipv4.tcp.20001", "hosts-edge.ipv4.tcp.20002", "hosts-edge.ipv6.tcp.20001")
 	for name, c := range map[string]struct {
 		own  []netip.Addr
 		want string
@@ -60,32 +60,32 @@ func TestPortsOfHostsAreServedOnTheHostsOwnAddresses(t *testing.T) {
 		"IPv6 only":     {[]netip.Addr{six}, "[fd00::20]:20001/TCP"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := Whole(o, Options{ProxyPool: "edge", Addresses: c.own})
+			p := Build(o, Options{ProxyPool: "edge", Addresses: c.own})
 			if got := served(p); got != c.want {
 				t.Errorf("served: %s, want %s", got, c.want)
 			}
 			s := p.Tenants["ops"]
 			for _, f := range s.Frontends {
-				if f.Assign {
+				if f.AssignAddress {
 					t.Errorf("frontend %+v assigns an address that the host already has", f.ID)
 				}
 			}
-			if len(s.Refused) > 0 {
-				t.Errorf("unexpected rejections: %+v", s.Refused)
+			if len(s.Rejected) > 0 {
+				t.Errorf("unexpected rejections: %+v", s.Rejected)
 			}
 		})
 	}
 }
 
-func TestAHostThatKnowsNoAddressRefusesPortsOfHosts(t *testing.T) {
-	p := Whole(onHosts("hosts-edge.ipv4.tcp.20001"), Options{ProxyPool: "edge"})
+func TestHostPortsRequireHostAddress(t *testing.T) {
+	p := Build(hostPortObjects("hosts-edge.ipv4.tcp.20001"), Options{ProxyPool: "edge"})
 	if len(p.Listeners) > 0 {
 		t.Fatalf("served: %s", served(p))
 	}
-	for _, x := range p.Tenants["ops"].Refused {
+	for _, x := range p.Tenants["ops"].Rejected {
 		if x.Reason == clusterv1.ReasonAddressNotLocal && strings.Contains(x.Message, "--address") {
 			return
 		}
 	}
-	t.Fatalf("%+v", p.Tenants["ops"].Refused)
+	t.Fatalf("%+v", p.Tenants["ops"].Rejected)
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // rejectIdleTimeouts is the Check function of a data plane without idle timeouts.
-func noIdle(s *lb.Snapshot) []lb.Problem {
+func rejectIdleTimeouts(s *lb.Snapshot) []lb.Problem {
 	var out []lb.Problem
 	for _, f := range s.Frontends {
 		if f.IdleTimeout > 0 {
@@ -26,8 +26,8 @@ func noIdle(s *lb.Snapshot) []lb.Problem {
 }
 
 // shopObjects returns the LoadBalancer shop/web with its class, two TargetGroups and an Address.
-func shop() (*clusterv1.LoadBalancer, []metav1.Object) {
-	l := goodLoadBalancer()
+func shopObjects() (*clusterv1.LoadBalancer, []metav1.Object) {
+	l := validLoadBalancer()
 	group := func(app, address string) *v1alpha1.TargetGroup {
 		return &v1alpha1.TargetGroup{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: app, Labels: map[string]string{"app": app}},
@@ -35,21 +35,21 @@ func shop() (*clusterv1.LoadBalancer, []metav1.Object) {
 		}
 	}
 	return l, []metav1.Object{
-		goodClass(), l, group("web", "10.0.0.1"), group("db", "10.0.0.2"),
+		validClass(), l, group("web", "10.0.0.1"), group("db", "10.0.0.2"),
 		&v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.7"}, Spec: v1alpha1.AddressSpec{
-			Address: "192.0.2.7", ProxyPool: "edge", Phase: v1alpha1.AddressGranted,
+			Address: "192.0.2.7", ProxyPool: "edge", Phase: v1alpha1.AddressAllocated,
 			Holders: []v1alpha1.Holder{{Namespace: "shop", Name: "web", Ports: []string{"TCP/80", "TCP/443"}}},
 		}},
 	}
 }
 
-func TestWhatTheDataPlaneCannotExpressKeepsItsLastGoodForm(t *testing.T) {
-	l, objects := shop()
-	b := New(Options{ProxyPool: "edge", Check: noIdle})
+func TestRejectedFrontendKeepsLastGoodConfig(t *testing.T) {
+	l, objects := shopObjects()
+	b := New(Options{ProxyPool: "edge", Check: rejectIdleTimeouts})
 	for _, o := range objects {
 		b.Set(o)
 	}
-	good := b.Program()
+	good := b.Config()
 	b.SetLastGood(good)
 
 	// The rejected update also changes the selector. Neither change may take effect.
@@ -57,21 +57,21 @@ func TestWhatTheDataPlaneCannotExpressKeepsItsLastGoodForm(t *testing.T) {
 	bad.Spec.IdleTimeout = duration(time.Minute)
 	bad.Spec.Selector.MatchLabels["app"] = "db"
 	b.Set(bad)
-	kept := b.Program()
+	kept := b.Config()
 	s := kept.Tenants["shop"]
 	if c := lb.Diff(good, kept); !c.Empty() {
 		t.Fatalf("got changes %+v, want none", c)
 	}
-	if len(s.Refused) != 2 || s.Refused[0].Field != "spec.idleTimeout" {
-		t.Fatalf("%+v", s.Refused)
+	if len(s.Rejected) != 2 || s.Rejected[0].Field != "spec.idleTimeout" {
+		t.Fatalf("%+v", s.Rejected)
 	}
 
 	// The last good configuration still receives target updates.
 	moved := objects[2].(*v1alpha1.TargetGroup).DeepCopy()
 	moved.Spec.Targets[0].Addresses = []string{"10.0.0.9"}
 	b.Set(moved)
-	g := b.Program().Tenants["shop"].Groups["IPv4:app=web"]
-	if len(g.Members) != 1 || g.Members[0].Address.String() != "10.0.0.9" {
+	g := b.Config().Tenants["shop"].Groups["IPv4:app=web"]
+	if len(g.Targets) != 1 || g.Targets[0].Address.String() != "10.0.0.9" {
 		t.Fatalf("%+v", g)
 	}
 
@@ -86,44 +86,44 @@ func TestWhatTheDataPlaneCannotExpressKeepsItsLastGoodForm(t *testing.T) {
 			return x
 		}(),
 	} {
-		gone := New(Options{ProxyPool: "edge", Check: noIdle, LastGood: good})
+		deleted := New(Options{ProxyPool: "edge", Check: rejectIdleTimeouts, LastGood: good})
 		for _, o := range append(slices.Clone(objects), bad, withdraw) {
-			gone.Set(o)
+			deleted.Set(o)
 		}
-		if p := gone.Program(); len(p.Listeners) > 0 {
+		if p := deleted.Config(); len(p.Listeners) > 0 {
 			t.Errorf("%s: still served: %+v", name, p.Listeners)
 		}
 	}
 
 	// Once the spec is fixed, it takes effect and the retained selection is dropped.
-	mended := bad.DeepCopy()
-	mended.Spec.IdleTimeout = nil
-	b.Set(mended)
-	s = b.Program().Tenants["shop"]
-	if len(s.Refused) > 0 || len(s.Groups) != 1 || s.Groups["IPv4:app=db"] == nil {
+	fixed := bad.DeepCopy()
+	fixed.Spec.IdleTimeout = nil
+	b.Set(fixed)
+	s = b.Config().Tenants["shop"]
+	if len(s.Rejected) > 0 || len(s.Groups) != 1 || s.Groups["IPv4:app=db"] == nil {
 		t.Fatalf("%+v", s)
 	}
-	if n := b.namespaces["shop"]; len(n.choices) != 1 || len(n.kept) != 0 {
-		t.Errorf("leaked selections: %v %v", n.choices, n.kept)
+	if n := b.namespaces["shop"]; len(n.selections) != 1 || len(n.retained) != 0 {
+		t.Errorf("leaked selections: %v %v", n.selections, n.retained)
 	}
 }
 
-func TestWithoutALastGoodFormItIsLeftOut(t *testing.T) {
-	l, objects := shop()
+func TestRejectedNewFrontendIsOmitted(t *testing.T) {
+	l, objects := shopObjects()
 	l.Spec.IdleTimeout = duration(time.Minute)
-	b := New(Options{ProxyPool: "edge", Check: noIdle})
+	b := New(Options{ProxyPool: "edge", Check: rejectIdleTimeouts})
 	for _, o := range objects {
 		b.Set(o)
 	}
-	p := b.Program()
-	if s := p.Tenants["shop"]; len(p.Listeners) > 0 || len(s.Refused) != 2 {
+	p := b.Config()
+	if s := p.Tenants["shop"]; len(p.Listeners) > 0 || len(s.Rejected) != 2 {
 		t.Fatalf("%+v", s)
 	}
 }
 
 // A data plane may reject one address of a port and serve the other.
-func TestARefusedAddressCostsNoOther(t *testing.T) {
-	_, objects := shop()
+func TestRejectedAddressDoesNotAffectOthers(t *testing.T) {
+	_, objects := shopObjects()
 	six := objects[4].(*v1alpha1.Address).DeepCopy()
 	six.Name, six.Spec.Address = "fd00-7", "fd00::7"
 	check := func(s *lb.Snapshot) []lb.Problem {
@@ -141,23 +141,23 @@ func TestARefusedAddressCostsNoOther(t *testing.T) {
 	for _, o := range append(objects, six) {
 		b.Set(o)
 	}
-	p := b.Program()
-	if len(p.Listeners) != 2 || !p.Listeners[0].Socket.Address.Is4() || !p.Listeners[1].Socket.Address.Is4() || len(p.Tenants["shop"].Refused) != 2 {
+	p := b.Config()
+	if len(p.Listeners) != 2 || !p.Listeners[0].Socket.Address.Is4() || !p.Listeners[1].Socket.Address.Is4() || len(p.Tenants["shop"].Rejected) != 2 {
 		t.Errorf("%+v", p.Listeners)
 	}
 }
 
-func TestAProxyWithoutAZoneSaysThatItPrefersNone(t *testing.T) {
-	l, objects := shop()
+func TestPreferSameZoneRequiresProxyZone(t *testing.T) {
+	l, objects := shopObjects()
 	l.Spec.TrafficDistribution = clusterv1.PreferSameZone
 	for zone, want := range map[string]int{"": 1, "east": 0} {
 		b := New(Options{ProxyPool: "edge", Zone: zone})
 		for _, o := range objects {
 			b.Set(o)
 		}
-		s := b.Program().Tenants["shop"]
-		if len(s.Frontends) != 2 || len(s.Refused) != want || want > 0 && s.Refused[0].Effect != lb.ServedWithout {
-			t.Errorf("zone %q: %+v", zone, s.Refused)
+		s := b.Config().Tenants["shop"]
+		if len(s.Frontends) != 2 || len(s.Rejected) != want || want > 0 && s.Rejected[0].Effect != lb.Degraded {
+			t.Errorf("zone %q: %+v", zone, s.Rejected)
 		}
 		for _, p := range s.Pools {
 			if p.Zone != zone {
@@ -167,7 +167,7 @@ func TestAProxyWithoutAZoneSaysThatItPrefersNone(t *testing.T) {
 	}
 }
 
-func TestGroupIDsCanBeReadBack(t *testing.T) {
+func TestGroupIDRoundTrip(t *testing.T) {
 	for _, l := range []*metav1.LabelSelector{
 		nil, {MatchLabels: map[string]string{"a/b": "c", "d": ""}},
 		{MatchExpressions: []metav1.LabelSelectorRequirement{
@@ -175,7 +175,7 @@ func TestGroupIDsCanBeReadBack(t *testing.T) {
 			{Key: "z", Operator: "Exists"}, {Key: "w", Operator: "DoesNotExist"},
 		}},
 	} {
-		x := goodLoadBalancer()
+		x := validLoadBalancer()
 		x.Spec.Selector = l
 		s, err := Selector(x)
 		if err != nil {

@@ -16,22 +16,22 @@ const defaultDrainTimeout = 5 * time.Minute
 
 // inputs holds everything that the translation of one LoadBalancer depends on.
 type inputs struct {
-	object *clusterv1.LoadBalancer
-	class  *v1alpha1.LoadBalancerClass
-	grants []grant
+	object  *clusterv1.LoadBalancer
+	class   *v1alpha1.LoadBalancerClass
+	sockets []allocatedSocket
 	// zone is the proxy's topology zone.
 	zone string
 	// selected is nil if the LoadBalancer is rejected.
-	selected *selected
+	selected *selectionSummary
 }
 
 // selectionSummary describes the TargetGroups that a LoadBalancer selects.
-type selected struct {
+type selectionSummary struct {
 	// key is the canonical form of the selector.
 	key string
 	// check is the health check of the first TargetGroup, by name, that has one.
 	check *clusterv1.HealthCheck
-	none  bool
+	empty bool
 }
 
 // outputs is the result of translating one LoadBalancer.
@@ -39,14 +39,14 @@ type outputs struct {
 	// frontends is sorted by ID.
 	frontends []*lb.Frontend
 	// pools holds the frontends' target pools without duplicates. families marks their IP families.
-	pools             []*lb.Pool
-	families          byFamily[bool]
-	problems, refused []lb.Problem
+	pools              []*lb.Pool
+	families           byFamily[bool]
+	problems, rejected []lb.Problem
 }
 
 // belongsToPool reports whether the proxy pool handles l. If the class is missing or has no
 // backend, the pool is unknown, so every pool does.
-func ours(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, pool string) bool {
+func belongsToPool(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, pool string) bool {
 	if l.DeletionTimestamp != nil || BackendOf(l, class).Delegated {
 		return false
 	}
@@ -55,44 +55,44 @@ func ours(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, pool str
 
 // translateLoadBalancer builds the frontends and target pools of one LoadBalancer. problems is the
 // result of Validate.
-func serve(in inputs, problems []lb.Problem) outputs {
+func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 	out := outputs{problems: problems}
 	l := in.object
-	if _, refused := RefusalOfAll(problems); refused || in.selected == nil {
+	if _, rejected := Rejection(problems); rejected || in.selected == nil {
 		return out
 	}
-	f := &findings{object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: l.Namespace, Name: l.Name}}
-	if in.selected.none {
-		f.without("spec.selector", clusterv1.ReasonNoTargets, "no TargetGroup matches the selector, so connections are refused; label a TargetGroup, or correct the selector")
+	f := &validator{object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: l.Namespace, Name: l.Name}}
+	if in.selected.empty {
+		f.degrade("spec.selector", clusterv1.ReasonNoTargets, "no TargetGroup matches the selector, so connections are refused; label a TargetGroup, or correct the selector")
 	}
 	out.problems = append(slices.Clip(problems), f.problems...)
 
 	if l.Spec.TrafficDistribution == clusterv1.PreferSameZone && in.zone == "" {
-		own := &findings{object: f.object}
-		own.without("spec.trafficDistribution", clusterv1.ReasonNotSupported, "a proxy has no zone configured, so it sends traffic to all zones; ask the hub's operator to start it with --zone")
-		out.refused = own.problems
+		own := &validator{object: f.object}
+		own.degrade("spec.trafficDistribution", clusterv1.ReasonNotSupported, "a proxy has no zone configured, so it sends traffic to all zones; ask the hub administrator to start it with --zone")
+		out.rejected = own.problems
 	}
 
-	sources, _ := readSources(l.Spec.SourceRanges)
+	sources, _ := parseSources(l.Spec.SourceRanges)
 	for i, p := range Ports(l) {
-		if _, refused := Refusal(problems, p); refused {
+		if _, rejected := PortRejection(problems, p); rejected {
 			continue
 		}
-		x := f.port(p)
+		x := f.forPort(p)
 		var pools byFamily[*lb.Pool]
-		for _, g := range in.grants {
+		for _, g := range in.sockets {
 			if g.socket.Protocol != protocol(p) || g.socket.Port != portNumber(p.Port) {
 				continue
 			}
 			family := familyOf(g.socket.Address)
 			switch {
 			case g.socket.Address.IsUnspecified():
-				x.refuse(fmt.Sprintf("spec.ports[%d]", i), clusterv1.ReasonAddressNotLocal, "a proxy has no host address configured; ask the hub's operator to start it with --address")
+				x.reject(fmt.Sprintf("spec.ports[%d]", i), clusterv1.ReasonAddressNotLocal, "a proxy has no host address configured; ask the hub administrator to start it with --address")
 				continue
 			case !g.won:
-				x.refuse(fmt.Sprintf("spec.ports[%d]", i), clusterv1.ReasonPortInUse, "%s is in use by another load balancer; use a different port or address", g.socket)
+				x.reject(fmt.Sprintf("spec.ports[%d]", i), clusterv1.ReasonPortInUse, "%s is in use by another load balancer; use a different port or address", g.socket)
 				continue
-			case sources.nobody(family):
+			case sources.blocksAll(family):
 				continue // Validate reports this if spec.ipFamilies includes the family.
 			}
 			if pools[family] == nil {
@@ -106,14 +106,14 @@ func serve(in inputs, problems []lb.Problem) outputs {
 				out.families[family] = true
 			}
 		}
-		out.refused = append(out.refused, x.problems...)
+		out.rejected = append(out.rejected, x.problems...)
 	}
 	slices.SortFunc(out.frontends, func(a, b *lb.Frontend) int { return a.ID.Compare(b.ID) })
 	return out
 }
 
 // frontend returns the Frontend for a port on one allocated socket.
-func (in *inputs) frontend(p clusterv1.Port, g grant, pool lb.PoolID, sources []netip.Prefix) *lb.Frontend {
+func (in *inputs) frontend(p clusterv1.Port, g allocatedSocket, pool lb.PoolID, sources []netip.Prefix) *lb.Frontend {
 	l := in.object
 	version, _ := proxyProtocol(l)
 	return &lb.Frontend{
@@ -124,7 +124,7 @@ func (in *inputs) frontend(p clusterv1.Port, g grant, pool lb.PoolID, sources []
 		Name: p.Name, Pool: pool, Sources: sources,
 		IdleTimeout:   firstDuration(0, l.Spec.IdleTimeout),
 		ProxyProtocol: version,
-		Assign:        in.class.Spec.Proxy.AssignAddresses && !g.own,
+		AssignAddress: in.class.Spec.Proxy.AssignAddresses && !g.onHost,
 	}
 }
 
@@ -148,9 +148,9 @@ func (in *inputs) pool(p clusterv1.Port, f family) *lb.Pool {
 	out := &lb.Pool{
 		ID:    lb.PoolID(fmt.Sprintf("%s/%s/%d/%s", l.Name, protocol(p), p.Port, f.name())),
 		Group: groupID(f, in.selected.key), Port: portNumber(p.Port), Hash: lb.HashFlow,
-		FailOpen:     l.Spec.FailOpen == nil || *l.Spec.FailOpen,
-		KeepClient:   in.class.Spec.Proxy.ClientAddress == v1alpha1.ClientAddressKeep,
-		DrainTimeout: DrainTimeout(l, in.class),
+		FailOpen:         l.Spec.FailOpen == nil || *l.Spec.FailOpen,
+		PreserveSourceIP: in.class.Spec.Proxy.SourceIP == v1alpha1.SourceIPPreserve,
+		DrainTimeout:     DrainTimeout(l, in.class),
 	}
 	if p.TargetPort != 0 {
 		out.Port = portNumber(p.TargetPort)
@@ -161,7 +161,7 @@ func (in *inputs) pool(p clusterv1.Port, f family) *lb.Pool {
 	if l.Spec.TrafficDistribution == clusterv1.PreferSameZone {
 		out.Zone = in.zone
 	}
-	out.Check = checkFrom(protocol(p), out.Port, ofAPIServers(l), usable(l.Spec.HealthCheck), in.selected.check, usable(defaultsOf(in.class).HealthCheck))
+	out.Check = effectiveCheck(protocol(p), out.Port, targetsAPIServers(l), validOrNil(l.Spec.HealthCheck), in.selected.check, validOrNil(defaultsOf(in.class).HealthCheck))
 	if version, _ := proxyProtocol(l); protocol(p) == lb.TCP && out.Check.Port == out.Port && out.Check.Kind != lb.CheckNone {
 		out.Check.ProxyProtocol = version
 	}
@@ -189,6 +189,6 @@ func (o *outputs) reuse(old *outputs) (frontends, pools, problems bool) {
 		}
 	}
 	pools = kept != len(o.pools) || kept != len(old.pools)
-	problems = !slices.Equal(o.problems, old.problems) || !slices.Equal(o.refused, old.refused)
+	problems = !slices.Equal(o.problems, old.problems) || !slices.Equal(o.rejected, old.rejected)
 	return frontends, pools, problems
 }

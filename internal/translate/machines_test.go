@@ -25,14 +25,14 @@ func TestMachines(t *testing.T) {
 			s.ClusterName, s.Selector.MatchLabels[clusterv1.ClusterNameLabel] = "", "prod"
 		}},
 		"Tenant namespace": {tenant: &v1alpha1.Tenant{}, fields: []string{"spec.addressTypes", "spec.machineHooks", "spec.targetKind"}},
-		"Service backend":  {yes: true, class: ofService, lb: func(s *clusterv1.LoadBalancerSpec) { s.DrainTimeout = duration(time.Hour) }},
-		"by a provider":    {yes: true, class: ofTemplate("infrastructure.cluster.x-k8s.io", "FooLoadBalancerTemplate")},
+		"Service backend":  {yes: true, class: withServiceBackend, lb: func(s *clusterv1.LoadBalancerSpec) { s.DrainTimeout = duration(time.Hour) }},
+		"by a provider":    {yes: true, class: withTemplate("infrastructure.cluster.x-k8s.io", "FooLoadBalancerTemplate")},
 		"by a reference": {yes: true, class: func(*v1alpha1.LoadBalancerClass) *v1alpha1.LoadBalancerClass { return nil }, lb: func(s *clusterv1.LoadBalancerSpec) {
 			s.ClassName, s.InfrastructureRef = "", &clusterv1.ObjectReference{APIGroup: "infrastructure.cluster.x-k8s.io", Kind: "FooLoadBalancer", Name: "x"}
 		}},
 		"TargetGroups": {lb: func(s *clusterv1.LoadBalancerSpec) { s.ClusterName = "" }, fields: []string{"spec.addressTypes", "spec.machineHooks"}},
 	} {
-		l, class := goodLoadBalancer(), goodClass()
+		l, class := validLoadBalancer(), validClass()
 		l.Spec.ClusterName, l.Spec.MachineHooks, l.Spec.AddressTypes = "prod", &clusterv1.MachineHooks{}, []string{"InternalIP"}
 		if c.lb != nil {
 			c.lb(&l.Spec)
@@ -40,7 +40,7 @@ func TestMachines(t *testing.T) {
 		if c.class != nil {
 			class = c.class(class)
 		}
-		if kind, _ := Resolved(l, class, c.tenant); (kind == lifecycle.Machines) != c.yes {
+		if kind, _ := ResolvedKind(l, class, c.tenant); (kind == lifecycle.Machines) != c.yes {
 			t.Errorf("%s: %q", name, kind)
 		}
 		problems := Validate(l, class, c.tenant)

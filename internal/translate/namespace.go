@@ -18,50 +18,50 @@ type namespace struct {
 	loadBalancers map[string]*loadBalancer
 	targetGroups  map[string]*targetGroup
 	// dnsGroups holds the TargetGroups that have targets with only a DNS name.
-	named map[string]*targetGroup
+	dnsGroups map[string]*targetGroup
 	// admission is the result of applying the Tenant's target quota. admissionStale is true if it
 	// must be recomputed.
-	admission Admission
-	recount   bool
+	admission      Admission
+	admissionStale bool
 	// groupsByLabel indexes TargetGroups by each of their labels, as key=value.
-	byPair map[string]map[string]*targetGroup
+	groupsByLabel map[string]map[string]*targetGroup
 	// selections is keyed by selector. selectionsByLabel indexes them by their indexLabel.
-	choices       map[string]*choice
-	choicesByPair map[string]map[string]*choice
+	selections        map[string]*targetSelection
+	selectionsByLabel map[string]map[string]*targetSelection
 
 	// The LoadBalancers and selections that must be recomputed.
-	dirty        map[string]bool
-	dirtyChoices map[string]*choice
+	dirty           map[string]bool
+	dirtySelections map[string]*targetSelection
 
 	// base is the desired configuration, and snapshot is the result of applying the data plane's
 	// check to it. Each is nil if empty.
 	base     *lb.Snapshot
 	snapshot *lb.Snapshot
 	// retained holds the selections that snapshot uses while it differs from base.
-	kept map[string]*choice
+	retained map[string]*targetSelection
 	// problemsChanged is true if a TargetGroup's problems changed since base was built.
 	problemsChanged bool
 	// neededNames holds the sorted, unique DNS names in the selected TargetGroups.
-	wanted []string
+	neededNames []string
 }
 
 type loadBalancer struct {
-	object *clusterv1.LoadBalancer
-	choice *choice
+	object    *clusterv1.LoadBalancer
+	selection *targetSelection
 	outputs
 }
 
 func newNamespace(name string) *namespace {
 	return &namespace{
 		name: name, loadBalancers: map[string]*loadBalancer{}, targetGroups: map[string]*targetGroup{},
-		byPair: map[string]map[string]*targetGroup{}, choices: map[string]*choice{}, choicesByPair: map[string]map[string]*choice{},
-		named: map[string]*targetGroup{}, dirty: map[string]bool{}, dirtyChoices: map[string]*choice{},
+		groupsByLabel: map[string]map[string]*targetGroup{}, selections: map[string]*targetSelection{}, selectionsByLabel: map[string]map[string]*targetSelection{},
+		dnsGroups: map[string]*targetGroup{}, dirty: map[string]bool{}, dirtySelections: map[string]*targetSelection{},
 	}
 }
 
 // empty reports whether the namespace has no state and can be dropped.
 func (n *namespace) empty() bool {
-	return len(n.loadBalancers)+len(n.targetGroups)+len(n.choices)+len(n.dirty)+len(n.dirtyChoices) == 0 && n.base == nil && n.snapshot == nil
+	return len(n.loadBalancers)+len(n.targetGroups)+len(n.selections)+len(n.dirty)+len(n.dirtySelections) == 0 && n.base == nil && n.snapshot == nil
 }
 
 // setLoadBalancer updates a LoadBalancer, or removes it if l is nil. It reports whether a rebuild
@@ -76,7 +76,7 @@ func (n *namespace) setLoadBalancer(name string, l *clusterv1.LoadBalancer) bool
 	case old == nil:
 		n.loadBalancers[name] = &loadBalancer{object: l}
 	default:
-		same := old.object != nil && servedAlike(old.object, l)
+		same := old.object != nil && equalInputs(old.object, l)
 		old.object = l
 		if same {
 			return false
@@ -88,14 +88,14 @@ func (n *namespace) setLoadBalancer(name string, l *clusterv1.LoadBalancer) bool
 
 // setTenant sets the namespace's Tenant, which may be nil. names holds the DNS results.
 func (n *namespace) setTenant(t *v1alpha1.Tenant, names map[string][]netip.Addr) {
-	was := reachOf(n.tenant)
-	n.tenant, n.recount = t, true
+	previous := allowlistFor(n.tenant)
+	n.tenant, n.admissionStale = t, true
 	for name := range n.loadBalancers {
 		n.dirty[name] = true
 	}
-	if now := reachOf(t); !was.equal(now) {
+	if now := allowlistFor(t); !previous.equal(now) {
 		for name, g := range maps.Clone(n.targetGroups) {
-			n.putTargetGroup(name, readTargetGroup(g.object, now, n.admission, names))
+			n.putTargetGroup(name, parseTargetGroup(g.object, now, n.admission, names))
 		}
 	}
 }
@@ -105,29 +105,29 @@ func (n *namespace) setTenant(t *v1alpha1.Tenant, names map[string][]netip.Addr)
 func (n *namespace) setTargetGroup(name string, g *v1alpha1.TargetGroup, names map[string][]netip.Addr) bool {
 	var next *targetGroup
 	if g != nil {
-		next = readTargetGroup(g, reachOf(n.tenant), n.admission, names)
+		next = parseTargetGroup(g, allowlistFor(n.tenant), n.admission, names)
 	}
-	n.recount = n.recount || n.tenant != nil && n.tenant.Spec.Quota != nil && n.tenant.Spec.Quota.Targets != nil
-	return n.putTargetGroup(name, next) || n.recount
+	n.admissionStale = n.admissionStale || n.tenant != nil && n.tenant.Spec.Quota != nil && n.tenant.Spec.Quota.Targets != nil
+	return n.putTargetGroup(name, next) || n.admissionStale
 }
 
 // admit reapplies the Tenant's target quota if the previous result is stale.
 func (n *namespace) admit(names map[string][]netip.Addr) {
-	if !n.recount {
+	if !n.admissionStale {
 		return
 	}
-	n.recount = false
+	n.admissionStale = false
 	groups := make([]*v1alpha1.TargetGroup, 0, len(n.targetGroups))
 	for _, g := range n.targetGroups {
 		groups = append(groups, g.object)
 	}
-	was := n.admission
-	if n.admission = Admit(groups, n.tenant); n.admission.equal(was) {
+	previous := n.admission
+	if n.admission = Admit(groups, n.tenant); n.admission.equal(previous) {
 		return
 	}
 	for _, g := range groups {
-		if was.concerns(n.admission, g) {
-			n.putTargetGroup(g.Name, readTargetGroup(g, reachOf(n.tenant), n.admission, names))
+		if previous.differsFor(n.admission, g) {
+			n.putTargetGroup(g.Name, parseTargetGroup(g, allowlistFor(n.tenant), n.admission, names))
 		}
 	}
 }
@@ -138,30 +138,30 @@ func (n *namespace) putTargetGroup(name string, next *targetGroup) bool {
 		return false
 	}
 	n.problemsChanged = n.problemsChanged || !slices.Equal(problemsOf(old), problemsOf(next))
-	delete(n.named, name)
+	delete(n.dnsGroups, name)
 	if next != nil && len(next.names) > 0 {
-		n.named[name] = next
+		n.dnsGroups[name] = next
 	}
-	if old != nil && next != nil && old.sendsLike(next) && maps.Equal(old.object.Labels, next.object.Labels) {
+	if old != nil && next != nil && old.equivalent(next) && maps.Equal(old.object.Labels, next.object.Labels) {
 		n.targetGroups[name] = next
 		for k, v := range next.object.Labels {
-			n.byPair[k+"="+v][name] = next
+			n.groupsByLabel[k+"="+v][name] = next
 		}
-		return n.problemsChanged || !slices.Equal(old.absent, next.absent) || !slices.Equal(old.names, next.names)
+		return n.problemsChanged || !slices.Equal(old.unresolved, next.unresolved) || !slices.Equal(old.names, next.names)
 	}
 	if old != nil {
 		delete(n.targetGroups, name)
 		for k, v := range old.object.Labels {
-			remove(n.byPair, k+"="+v, name)
+			remove(n.groupsByLabel, k+"="+v, name)
 		}
-		n.touchChoices(old.object.Labels)
+		n.markSelectionsDirty(old.object.Labels)
 	}
 	if next != nil {
 		n.targetGroups[name] = next
 		for k, v := range next.object.Labels {
-			insert(n.byPair, k+"="+v, name, next)
+			insert(n.groupsByLabel, k+"="+v, name, next)
 		}
-		n.touchChoices(next.object.Labels)
+		n.markSelectionsDirty(next.object.Labels)
 	}
 	return true
 }
@@ -174,51 +174,51 @@ func problemsOf(g *targetGroup) []lb.Problem {
 }
 
 // markSelectionsDirty marks the selections that match the given TargetGroup labels.
-func (n *namespace) touchChoices(l map[string]string) {
-	touch := func(cs map[string]*choice) {
+func (n *namespace) markSelectionsDirty(l map[string]string) {
+	touch := func(cs map[string]*targetSelection) {
 		for key, c := range cs {
 			if c.selector.Matches(labels.Set(l)) {
-				n.dirtyChoices[key] = c
+				n.dirtySelections[key] = c
 			}
 		}
 	}
-	touch(n.choicesByPair[""])
+	touch(n.selectionsByLabel[""])
 	for k, v := range l {
-		touch(n.choicesByPair[k+"="+v])
+		touch(n.selectionsByLabel[k+"="+v])
 	}
 }
 
 // candidates returns a new slice with a superset of the TargetGroups that c matches.
-func (n *namespace) candidates(c *choice) []*targetGroup {
+func (n *namespace) candidates(c *targetSelection) []*targetGroup {
 	from := n.targetGroups
 	switch {
 	case c.key == nothingKey:
 		return nil
-	case c.pair != "":
-		from = n.byPair[c.pair]
+	case c.indexLabel != "":
+		from = n.groupsByLabel[c.indexLabel]
 	}
 	return slices.Collect(maps.Values(from))
 }
 
 // selectionFor returns the selection for a selector, creating it if necessary.
-func (n *namespace) choose(s labels.Selector) *choice {
+func (n *namespace) selectionFor(s labels.Selector) *targetSelection {
 	key := selectionKey(s)
-	if c := n.choices[key]; c != nil {
+	if c := n.selections[key]; c != nil {
 		return c
 	}
-	c := &choice{key: key, selector: s, pair: pair(s), users: map[string]bool{}}
-	n.choices[key] = c
-	insert(n.choicesByPair, c.pair, key, c)
+	c := &targetSelection{key: key, selector: s, indexLabel: requiredLabel(s), users: map[string]bool{}}
+	n.selections[key] = c
+	insert(n.selectionsByLabel, c.indexLabel, key, c)
 	c.resolve(n.candidates(c))
 	return c
 }
 
 // dropIfUnused removes a selection that has no users and is not retained.
-func (n *namespace) forget(c *choice) {
-	if len(c.users) == 0 && !c.kept {
-		delete(n.choices, c.key)
-		delete(n.dirtyChoices, c.key)
-		remove(n.choicesByPair, c.pair, c.key)
+func (n *namespace) dropIfUnused(c *targetSelection) {
+	if len(c.users) == 0 && !c.retained {
+		delete(n.selections, c.key)
+		delete(n.dirtySelections, c.key)
+		remove(n.selectionsByLabel, c.indexLabel, c.key)
 	}
 }
 

@@ -31,17 +31,17 @@ type Options struct {
 	// Check returns the LoadBalancers and ports that the data plane does not support. It may be nil.
 	Check func(*lb.Snapshot) []lb.Problem
 	// LastGood is the last applied configuration. Frontends that Check rejects fall back to it.
-	LastGood *lb.Program
+	LastGood *lb.Config
 }
 
 // Build translates all objects at once. The result does not depend on their order, and its Health
 // field is nil.
-func Whole(o Objects, opts Options) *lb.Program {
-	return New(opts).fill(o)
+func Build(o Objects, opts Options) *lb.Config {
+	return New(opts).setAll(o)
 }
 
 // setAll adds all objects and returns the resulting configuration.
-func (b *Builder) fill(o Objects) *lb.Program {
+func (b *Builder) setAll(o Objects) *lb.Config {
 	b.SetNames(o.Names)
 	for _, x := range o.Classes {
 		b.Set(x)
@@ -58,5 +58,5 @@ func (b *Builder) fill(o Objects) *lb.Program {
 	for _, x := range o.LoadBalancers {
 		b.Set(x)
 	}
-	return b.Program()
+	return b.Config()
 }

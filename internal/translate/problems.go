@@ -10,20 +10,20 @@ import (
 )
 
 // validator collects the problems of one object.
-type findings struct {
+type validator struct {
 	object   lb.ObjectRef
 	problems []lb.Problem
 }
 
-func (f *findings) refuse(field, reason, format string, args ...any) {
-	f.add(lb.Refused, field, reason, fmt.Sprintf(format, args...))
+func (f *validator) reject(field, reason, format string, args ...any) {
+	f.add(lb.Rejected, field, reason, fmt.Sprintf(format, args...))
 }
 
-func (f *findings) without(field, reason, format string, args ...any) {
-	f.add(lb.ServedWithout, field, reason, fmt.Sprintf(format, args...))
+func (f *validator) degrade(field, reason, format string, args ...any) {
+	f.add(lb.Degraded, field, reason, fmt.Sprintf(format, args...))
 }
 
-func (f *findings) add(e lb.Effect, field, reason, message string) {
+func (f *validator) add(e lb.Effect, field, reason, message string) {
 	if len(message) > maxMessage {
 		message = strings.ToValidUTF8(message[:maxMessage-3], "") + "..."
 	}
@@ -34,25 +34,25 @@ func (f *findings) add(e lb.Effect, field, reason, message string) {
 const maxMessage = 1024
 
 // forPort returns a new validator for one port of the object.
-func (f *findings) port(p clusterv1.Port) *findings {
+func (f *validator) forPort(p clusterv1.Port) *validator {
 	o := f.object
 	o.Port, o.Protocol = portNumber(p.Port), protocol(p)
-	return &findings{object: o}
+	return &validator{object: o}
 }
 
-func (f *findings) sorted() []lb.Problem {
+func (f *validator) sorted() []lb.Problem {
 	slices.SortFunc(f.problems, lb.Problem.Compare)
 	return f.problems
 }
 
 // PortRejection returns the problem that rejects a port, if any. A rejection of the whole
 // LoadBalancer takes precedence.
-func Refusal(problems []lb.Problem, p clusterv1.Port) (lb.Problem, bool) {
-	if whole, ok := RefusalOfAll(problems); ok {
+func PortRejection(problems []lb.Problem, p clusterv1.Port) (lb.Problem, bool) {
+	if whole, ok := Rejection(problems); ok {
 		return whole, true
 	}
 	for _, x := range problems {
-		if x.Effect == lb.Refused && x.Object.Kind == lb.KindLoadBalancer &&
+		if x.Effect == lb.Rejected && x.Object.Kind == lb.KindLoadBalancer &&
 			x.Object.Port == portNumber(p.Port) && x.Object.Protocol == protocol(p) {
 			return x, true
 		}
@@ -61,9 +61,9 @@ func Refusal(problems []lb.Problem, p clusterv1.Port) (lb.Problem, bool) {
 }
 
 // Rejection returns the problem that rejects the whole LoadBalancer, if any.
-func RefusalOfAll(problems []lb.Problem) (lb.Problem, bool) {
+func Rejection(problems []lb.Problem) (lb.Problem, bool) {
 	for _, x := range problems {
-		if x.Effect == lb.Refused && x.Object.Kind == lb.KindLoadBalancer && x.Object.Port == 0 && x.Object.Protocol == "" {
+		if x.Effect == lb.Rejected && x.Object.Kind == lb.KindLoadBalancer && x.Object.Port == 0 && x.Object.Protocol == "" {
 			return x, true
 		}
 	}

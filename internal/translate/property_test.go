@@ -14,20 +14,20 @@ import (
 )
 
 // flatConfig is a Config without pointers, for comparison and printing.
-type said struct {
-	Listeners []lb.Listener
-	Frontends map[string][]lb.Frontend
-	Pools     map[string]lb.Pool
-	Groups    map[string]lb.Group
-	Problems  map[string][]lb.Problem
-	Refused   map[string][]lb.Problem
-	Absent    map[string][]lb.Absent
+type flatConfig struct {
+	Listeners  []lb.Listener
+	Frontends  map[string][]lb.Frontend
+	Pools      map[string]lb.Pool
+	Groups     map[string]lb.Group
+	Problems   map[string][]lb.Problem
+	Rejected   map[string][]lb.Problem
+	Unresolved map[string][]lb.UnresolvedTarget
 }
 
-func say(p *lb.Program) said {
-	s := said{
+func flatten(p *lb.Config) flatConfig {
+	s := flatConfig{
 		Listeners: append([]lb.Listener{}, p.Listeners...), Frontends: map[string][]lb.Frontend{}, Pools: map[string]lb.Pool{},
-		Groups: map[string]lb.Group{}, Problems: map[string][]lb.Problem{}, Refused: map[string][]lb.Problem{}, Absent: map[string][]lb.Absent{},
+		Groups: map[string]lb.Group{}, Problems: map[string][]lb.Problem{}, Rejected: map[string][]lb.Problem{}, Unresolved: map[string][]lb.UnresolvedTarget{},
 	}
 	for id, x := range p.Tenants {
 		n := string(id)
@@ -42,33 +42,33 @@ func say(p *lb.Program) said {
 			s.Groups[fmt.Sprint(id, " ", k)] = *v
 		}
 		s.Problems[n] = append([]lb.Problem{}, x.Problems...)
-		s.Refused[n] = append([]lb.Problem{}, x.Refused...)
-		s.Absent[n] = append([]lb.Absent{}, x.Absent...)
+		s.Rejected[n] = append([]lb.Problem{}, x.Rejected...)
+		s.Unresolved[n] = append([]lb.UnresolvedTarget{}, x.Unresolved...)
 	}
 	return s
 }
 
 // checkInvariants fails the test if p violates an invariant of lb.Config.
-func mustBeSound(t rapid.TB, p *lb.Program) {
+func checkInvariants(t rapid.TB, p *lb.Config) {
 	frontends := 0
 	for id, s := range p.Tenants {
-		if len(s.Frontends)+len(s.Problems)+len(s.Refused) == 0 {
+		if len(s.Frontends)+len(s.Problems)+len(s.Rejected) == 0 {
 			t.Fatalf("an empty Snapshot of %s", id)
 		}
 		if !slices.IsSortedFunc(s.Frontends, func(a, b *lb.Frontend) int { return a.ID.Compare(b.ID) }) {
 			t.Fatalf("frontends of %s are not sorted", id)
 		}
-		if !slices.IsSortedFunc(s.Problems, lb.Problem.Compare) || !slices.IsSortedFunc(s.Refused, lb.Problem.Compare) {
+		if !slices.IsSortedFunc(s.Problems, lb.Problem.Compare) || !slices.IsSortedFunc(s.Rejected, lb.Problem.Compare) {
 			t.Fatalf("problems of %s are not sorted", id)
 		}
 		frontends += len(s.Frontends)
 		pools, groups := map[lb.PoolID]bool{}, map[lb.GroupID]bool{}
-		if !slices.IsSortedFunc(s.Absent, lb.Absent.Compare) {
+		if !slices.IsSortedFunc(s.Unresolved, lb.UnresolvedTarget.Compare) {
 			t.Fatalf("unresolved targets of %s are not sorted", id)
 		}
 		for _, f := range s.Frontends {
 			pool := s.Pools[f.Pool]
-			mustRestrict(t, f)
+			checkSources(t, f)
 			if family, _, ok := parseGroupID(pool.Group); !ok || family != familyOf(f.ID.Address) {
 				t.Fatalf("%s: %+v sends to another family: %+v", id, f, pool)
 			}
@@ -81,15 +81,15 @@ func mustBeSound(t rapid.TB, p *lb.Program) {
 			t.Fatalf("%s has %d pools and %d groups, its frontends need %d and %d", id, len(s.Pools), len(s.Groups), len(pools), len(groups))
 		}
 		for gid, g := range s.Groups {
-			keys := map[lb.MemberKey]bool{}
+			keys := map[lb.TargetKey]bool{}
 			family, _, _ := parseGroupID(gid)
-			for _, m := range g.Members {
+			for _, m := range g.Targets {
 				if keys[m.Key()] || familyOf(m.Address) != family || m.Address.Is4In6() {
 					t.Fatalf("%s: duplicate or invalid target %+v in %s", id, m, gid)
 				}
 				keys[m.Key()] = true
 			}
-			if !slices.IsSortedFunc(g.Members, func(a, b lb.Member) int { return a.Key().Compare(b.Key()) }) {
+			if !slices.IsSortedFunc(g.Targets, func(a, b lb.Target) int { return a.Key().Compare(b.Key()) }) {
 				t.Fatalf("%s: targets of %s are not sorted", id, gid)
 			}
 		}
@@ -121,7 +121,7 @@ func mustBeSound(t rapid.TB, p *lb.Program) {
 
 // checkSources verifies that the source ranges match the frontend's IP family and are masked,
 // sorted and disjoint.
-func mustRestrict(t rapid.TB, f *lb.Frontend) {
+func checkSources(t rapid.TB, f *lb.Frontend) {
 	for i, p := range f.Sources {
 		if p != p.Masked() || familyOf(p.Addr()) != familyOf(f.ID.Address) || p.Bits() == 0 {
 			t.Fatalf("sources of %v: %v", f.ID, f.Sources)
@@ -132,48 +132,48 @@ func mustRestrict(t rapid.TB, f *lb.Frontend) {
 	}
 }
 
-func drawHub(t *rapid.T, most int) hub {
+func drawHub(t *rapid.T, upper int) hub {
 	h := hub{}
 	if rapid.Bool().Draw(t, "start valid") {
-		h = goodHub()
+		h = validHub()
 	}
-	for range rapid.IntRange(0, most).Draw(t, "objects") {
+	for range rapid.IntRange(0, upper).Draw(t, "objects") {
 		o := drawObject(t)
 		h[keyOf(o)] = o
 	}
 	return h
 }
 
-func TestPermutedInputGivesTheSameProgram(t *testing.T) {
+func TestBuildIgnoresInputOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := drawHub(t, 30)
 		opts := Options{ProxyPool: "edge", Zone: "east", Check: drawCheck(t)}
 		keys := slices.Sorted(maps.Keys(h))
 		names := drawNames(t)
-		whole := func(keys []string) *lb.Program {
+		whole := func(keys []string) *lb.Config {
 			o := h.objects(keys)
 			o.Names = names
-			return Whole(o, opts)
+			return Build(o, opts)
 		}
 		a := whole(keys)
-		mustBeSound(t, a)
+		checkInvariants(t, a)
 		b := whole(rapid.Permutation(keys).Draw(t, "permuted"))
-		if x, y := say(a), say(b); !reflect.DeepEqual(x, y) {
+		if x, y := flatten(a), flatten(b); !reflect.DeepEqual(x, y) {
 			t.Fatalf("got  %+v\nthen %+v", x, y)
 		}
 	})
 }
 
-func TestBuildingStepByStepEqualsBuildingWhole(t *testing.T) { rapid.Check(t, stepByStep) }
+func TestIncrementalBuildMatchesFullBuild(t *testing.T) { rapid.Check(t, checkIncrementalBuild) }
 
-func stepByStep(t *rapid.T) {
+func checkIncrementalBuild(t *rapid.T) {
 	opts := Options{ProxyPool: "edge", Check: drawCheck(t)}
 	b := New(opts)
 	h := drawHub(t, 0)
 	for _, o := range h {
 		b.Set(o)
 	}
-	last := b.Program()
+	last := b.Config()
 	var names map[string][]netip.Addr
 	for range rapid.IntRange(0, 40).Draw(t, "steps") {
 		o := drawObject(t)
@@ -188,29 +188,29 @@ func stepByStep(t *rapid.T) {
 			delete(h, keyOf(o))
 			b.Delete(o)
 		default: // Simulate applying the current configuration.
-			opts.LastGood = b.Program()
+			opts.LastGood = b.Config()
 			b.SetLastGood(opts.LastGood)
 			last = opts.LastGood
 		}
 		if !rapid.Bool().Draw(t, "build") {
 			continue
 		}
-		p := b.Program()
-		mustBeSound(t, p)
+		p := b.Config()
+		checkInvariants(t, p)
 		objects := h.objects(slices.Sorted(maps.Keys(h)))
 		objects.Names = names
 		whole := New(opts)
-		want := whole.fill(objects)
+		want := whole.setAll(objects)
 		if x, y := b.Names(), whole.Names(); !maps.EqualFunc(x, y, slices.Equal[[]string]) {
 			t.Fatalf("got DNS names %v from the incremental build, want %v", x, y)
 		}
-		if x, y := say(p), say(want); !reflect.DeepEqual(x, y) {
+		if x, y := flatten(p), flatten(want); !reflect.DeepEqual(x, y) {
 			t.Fatalf("incremental build: %+v\nfull build:        %+v", x, y)
 		}
-		if c := lb.Diff(last, p); p != last && c.Empty() && reflect.DeepEqual(say(last), say(p)) {
+		if c := lb.Diff(last, p); p != last && c.Empty() && reflect.DeepEqual(flatten(last), flatten(p)) {
 			t.Fatal("got a new Config with identical contents, want the same pointer")
 		}
-		if b.Program() != p {
+		if b.Config() != p {
 			t.Fatal("got a new Config without any update, want the same pointer")
 		}
 		last = p
@@ -218,32 +218,32 @@ func stepByStep(t *rapid.T) {
 }
 
 // lb.Diff relies on pointer equality to skip unchanged parts.
-func TestWhatDoesNotChangeKeepsItsPointer(t *testing.T) {
+func TestUnchangedPartsKeepPointers(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := New(Options{ProxyPool: "edge"})
 		for _, o := range drawHub(t, 30) {
 			b.Set(o)
 		}
-		old := b.Program()
+		old := b.Config()
 		b.Set(drawObject(t))
-		next := b.Program()
+		next := b.Config()
 		for id, s := range next.Tenants {
-			was := old.Tenants[id]
-			if was == nil {
+			previous := old.Tenants[id]
+			if previous == nil {
 				continue
 			}
 			for _, f := range s.Frontends {
-				if at, ok := findFrontend(was, f.ID); ok && was.Frontends[at] != f && was.Frontends[at].Equal(f) {
+				if at, ok := findFrontend(previous, f.ID); ok && previous.Frontends[at] != f && previous.Frontends[at].Equal(f) {
 					t.Fatalf("%v is unchanged but has a new pointer", f.ID)
 				}
 			}
 			for k, p := range s.Pools {
-				if o := was.Pools[k]; o != nil && o != p && o.Equal(p) {
+				if o := previous.Pools[k]; o != nil && o != p && o.Equal(p) {
 					t.Fatalf("%v is unchanged but has a new pointer", k)
 				}
 			}
 			for k, g := range s.Groups {
-				if o := was.Groups[k]; o != nil && o != g && o.Equal(g) {
+				if o := previous.Groups[k]; o != nil && o != g && o.Equal(g) {
 					t.Fatalf("%v is unchanged but has a new pointer", k)
 				}
 			}
@@ -252,15 +252,15 @@ func TestWhatDoesNotChangeKeepsItsPointer(t *testing.T) {
 }
 
 // Adding a LoadBalancer, even an invalid one, must not change the frontends of the others.
-func TestABrokenObjectCostsOnlyItself(t *testing.T) {
+func TestInvalidLoadBalancerDoesNotAffectOthers(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := drawHub(t, 30)
 		opts := Options{ProxyPool: "edge"}
-		before := Whole(h.objects(slices.Sorted(maps.Keys(h))), opts)
+		before := Build(h.objects(slices.Sorted(maps.Keys(h))), opts)
 		var o metav1.Object = drawLoadBalancer(t)
 		h[keyOf(o)] = o
-		after := Whole(h.objects(slices.Sorted(maps.Keys(h))), opts)
-		others := func(p *lb.Program) map[lb.FrontendID]lb.Frontend {
+		after := Build(h.objects(slices.Sorted(maps.Keys(h))), opts)
+		others := func(p *lb.Config) map[lb.FrontendID]lb.Frontend {
 			out := map[lb.FrontendID]lb.Frontend{}
 			for _, s := range p.Tenants {
 				for _, f := range s.Frontends {

@@ -18,7 +18,7 @@ const templateSuffix = "Template"
 func providerBackend() Backend {
 	return Backend{
 		Type: BackendProvider, Delegated: true, OperatorOnly: true, ManagesEndpoint: true, Health: HealthFromResource,
-		validateClass: (*findings).classTemplate, validate: (*findings).onProvider,
+		validateClass: (*validator).validateProviderClass, validate: (*validator).validateForProvider,
 		Describe: func(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) BackendDescription {
 			d := BackendDescription{Owner: providerObject(l), Programmed: "reported by " + providerObject(l)}
 			if ref := l.Spec.InfrastructureRef; ref != nil {
@@ -54,34 +54,34 @@ func KindOfTemplate(kind string) string {
 	return of
 }
 
-func (f *findings) infrastructureRef(l *clusterv1.LoadBalancer, tenant *v1alpha1.Tenant) {
+func (f *validator) validateInfrastructureRef(l *clusterv1.LoadBalancer, tenant *v1alpha1.Tenant) {
 	switch ref := l.Spec.InfrastructureRef; {
 	case tenant != nil:
-		f.refuse("spec.infrastructureRef", clusterv1.ReasonNotSupported, "infrastructure providers are not supported for tenants yet; use a class with a proxy or Service backend")
+		f.reject("spec.infrastructureRef", clusterv1.ReasonNotSupported, "infrastructure providers are not supported for tenants yet; use a class with a proxy or Service backend")
 	case ref.APIGroup != ProviderGroup:
-		f.refuse("spec.infrastructureRef.apiGroup", clusterv1.ReasonInvalid, "API group %q is not supported; use %s", ref.APIGroup, ProviderGroup)
+		f.reject("spec.infrastructureRef.apiGroup", clusterv1.ReasonInvalid, "API group %q is not supported; use %s", ref.APIGroup, ProviderGroup)
 	}
 }
 
 // validateProviderClass validates a class with spec.infrastructureTemplate.
-func (f *findings) classTemplate(class *v1alpha1.LoadBalancerClass) {
+func (f *validator) validateProviderClass(class *v1alpha1.LoadBalancerClass) {
 	switch t := class.Spec.InfrastructureTemplate; {
 	case t.APIGroup != ProviderGroup:
-		f.refuse("spec.infrastructureTemplate.apiGroup", clusterv1.ReasonInvalid, "API group %q is not supported; use %s", t.APIGroup, ProviderGroup)
+		f.reject("spec.infrastructureTemplate.apiGroup", clusterv1.ReasonInvalid, "API group %q is not supported; use %s", t.APIGroup, ProviderGroup)
 	case KindOfTemplate(t.Kind) == "":
-		f.refuse("spec.infrastructureTemplate.kind", clusterv1.ReasonInvalid, "%q is not a template kind; use a kind that ends in %s", t.Kind, templateSuffix)
+		f.reject("spec.infrastructureTemplate.kind", clusterv1.ReasonInvalid, "%q is not a template kind; use a kind that ends in %s", t.Kind, templateSuffix)
 	}
 	if len(class.Spec.AddressPools) > 0 {
-		f.without("spec.addressPools", clusterv1.ReasonNotSupported, "addresses come from the provider or the LoadBalancer's spec.endpoint; remove addressPools")
+		f.degrade("spec.addressPools", clusterv1.ReasonNotSupported, "addresses come from the provider or the LoadBalancer's spec.endpoint; remove addressPools")
 	}
 	if d := class.Spec.Defaults; d != nil && d.HealthCheck != nil {
-		f.without("spec.defaults.healthCheck", clusterv1.ReasonNotSupported, "a default health check is not supported for provider classes; set spec.healthCheck on the LoadBalancer instead")
+		f.degrade("spec.defaults.healthCheck", clusterv1.ReasonNotSupported, "a default health check is not supported for provider classes; set spec.healthCheck on the LoadBalancer instead")
 	}
 }
 
 // validateForProvider reports the fields that are not passed to a provider.
-func (f *findings) onProvider(l *clusterv1.LoadBalancer, _ *v1alpha1.LoadBalancerClass, _ *v1alpha1.Tenant) {
+func (f *validator) validateForProvider(l *clusterv1.LoadBalancer, _ *v1alpha1.LoadBalancerClass, _ *v1alpha1.Tenant) {
 	if len(l.Spec.AddressPools)+len(l.Spec.Addresses) > 0 {
-		f.without("spec.addresses", clusterv1.ReasonNotSupported, "the provider assigns the addresses; remove addresses and addressPools, and use spec.endpoint to request one")
+		f.degrade("spec.addresses", clusterv1.ReasonNotSupported, "the provider assigns the addresses; remove addresses and addressPools, and use spec.endpoint to request one")
 	}
 }

@@ -14,8 +14,8 @@ import (
 // Admission records the targets of a namespace that exceed the Tenant's quota. The zero value
 // admits all targets.
 type Admission struct {
-	bound  int
-	beyond map[string]bool // keyed by quotaKey
+	limit     int
+	overQuota map[string]bool // keyed by quotaKey
 }
 
 // Admit applies the Tenant's spec.quota.targets to all TargetGroups of its namespace. A nil tenant
@@ -28,20 +28,20 @@ func Admit(groups []*v1alpha1.TargetGroup, tenant *v1alpha1.Tenant) Admission {
 	if tenant == nil || tenant.Spec.Quota == nil || tenant.Spec.Quota.Targets == nil {
 		return Admission{}
 	}
-	a := Admission{bound: int(*tenant.Spec.Quota.Targets)}
+	a := Admission{limit: int(*tenant.Spec.Quota.Targets)}
 	all := 0
 	for _, g := range groups {
 		all += len(g.Spec.Targets)
 	}
-	if all <= a.bound {
+	if all <= a.limit {
 		return a
 	}
 	groups = slices.SortedFunc(slices.Values(groups), policy.CompareAge[*v1alpha1.TargetGroup])
 	within, later := map[string]bool{}, []string{}
 	for _, g := range groups {
-		listed := listedIn(g)
+		listed := previouslyAdmitted(g)
 		for i := range g.Spec.Targets {
-			if key := countsAs(&g.Spec.Targets[i]); listed[key] {
+			if key := quotaKey(&g.Spec.Targets[i]); listed[key] {
 				within[key] = true
 			} else {
 				later = append(later, key)
@@ -51,13 +51,13 @@ func Admit(groups []*v1alpha1.TargetGroup, tenant *v1alpha1.Tenant) Admission {
 	for _, key := range later {
 		switch {
 		case within[key]:
-		case len(within) < a.bound:
+		case len(within) < a.limit:
 			within[key] = true
 		default:
-			if a.beyond == nil {
-				a.beyond = map[string]bool{}
+			if a.overQuota == nil {
+				a.overQuota = map[string]bool{}
 			}
-			a.beyond[key] = true
+			a.overQuota[key] = true
 		}
 	}
 	return a
@@ -66,15 +66,15 @@ func Admit(groups []*v1alpha1.TargetGroup, tenant *v1alpha1.Tenant) Admission {
 // previouslyAdmitted returns the keys in a group's status.withinQuota. If the status counts targets
 // but has no quota information, all targets count as admitted. Such a status comes from an older
 // manager, or from before the namespace had a Tenant.
-func listedIn(g *v1alpha1.TargetGroup) map[string]bool {
+func previouslyAdmitted(g *v1alpha1.TargetGroup) map[string]bool {
 	s := &g.Status
 	listed := make(map[string]bool, len(s.WithinQuota))
 	for _, key := range s.WithinQuota {
 		listed[key] = true
 	}
-	if s.TargetCount > 0 && len(s.WithinQuota) == 0 && s.BeyondQuota == 0 {
+	if s.TargetCount > 0 && len(s.WithinQuota) == 0 && s.OverQuota == 0 {
 		for i := range g.Spec.Targets {
-			listed[countsAs(&g.Spec.Targets[i])] = true
+			listed[quotaKey(&g.Spec.Targets[i])] = true
 		}
 	}
 	return listed
@@ -85,7 +85,7 @@ func CountTargets(groups []*v1alpha1.TargetGroup) int {
 	seen := map[string]bool{}
 	for _, g := range groups {
 		for i := range g.Spec.Targets {
-			seen[countsAs(&g.Spec.Targets[i])] = true
+			seen[quotaKey(&g.Spec.Targets[i])] = true
 		}
 	}
 	return len(seen)
@@ -93,10 +93,10 @@ func CountTargets(groups []*v1alpha1.TargetGroup) int {
 
 // AdmittedKeys returns the sorted, unique keys of a group's admitted targets, for
 // status.withinQuota.
-func (a Admission) Within(g *v1alpha1.TargetGroup) []string {
+func (a Admission) AdmittedKeys(g *v1alpha1.TargetGroup) []string {
 	var out []string
 	for i := range g.Spec.Targets {
-		if key := countsAs(&g.Spec.Targets[i]); !a.beyond[key] {
+		if key := quotaKey(&g.Spec.Targets[i]); !a.overQuota[key] {
 			out = append(out, key)
 		}
 	}
@@ -105,10 +105,10 @@ func (a Admission) Within(g *v1alpha1.TargetGroup) []string {
 }
 
 // CountOverQuota returns the number of targets in a group that exceed the quota.
-func (a Admission) Beyond(g *v1alpha1.TargetGroup) int {
+func (a Admission) CountOverQuota(g *v1alpha1.TargetGroup) int {
 	n := 0
 	for i := range g.Spec.Targets {
-		if a.LeavesOut(g, i) {
+		if a.Excludes(g, i) {
 			n++
 		}
 	}
@@ -116,20 +116,20 @@ func (a Admission) Beyond(g *v1alpha1.TargetGroup) int {
 }
 
 // Excludes reports whether target i of a group exceeds the quota.
-func (a Admission) LeavesOut(g *v1alpha1.TargetGroup, i int) bool {
-	return len(a.beyond) > 0 && a.beyond[countsAs(&g.Spec.Targets[i])]
+func (a Admission) Excludes(g *v1alpha1.TargetGroup, i int) bool {
+	return len(a.overQuota) > 0 && a.overQuota[quotaKey(&g.Spec.Targets[i])]
 }
 
 // equal reports whether a and o exclude the same targets with the same message, which quotes the
 // limit.
 func (a Admission) equal(o Admission) bool {
-	return maps.Equal(a.beyond, o.beyond) && (a.bound == o.bound || len(a.beyond) == 0)
+	return maps.Equal(a.overQuota, o.overQuota) && (a.limit == o.limit || len(a.overQuota) == 0)
 }
 
 // differsFor reports whether a and o produce different targets or messages for a group.
-func (a Admission) concerns(o Admission, g *v1alpha1.TargetGroup) bool {
+func (a Admission) differsFor(o Admission, g *v1alpha1.TargetGroup) bool {
 	for i := range g.Spec.Targets {
-		if was, is := a.LeavesOut(g, i), o.LeavesOut(g, i); was != is || is && a.bound != o.bound {
+		if previous, is := a.Excludes(g, i), o.Excludes(g, i); previous != is || is && a.limit != o.limit {
 			return true
 		}
 	}
@@ -138,7 +138,7 @@ func (a Admission) concerns(o Admission, g *v1alpha1.TargetGroup) bool {
 
 // quotaKey identifies a target for quota purposes by its UID and the addresses that receive
 // traffic.
-func countsAs(t *v1alpha1.Target) string {
+func quotaKey(t *v1alpha1.Target) string {
 	switch v4, v6 := t.IPs(); {
 	case v4.IsValid() && v6.IsValid():
 		return t.UID + "/" + v4.String() + "," + v6.String()

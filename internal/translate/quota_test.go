@@ -33,12 +33,12 @@ func groupOf(name string, age int64, listed string, targets ...string) *v1alpha1
 	return g
 }
 
-func seen(targets int32, g *v1alpha1.TargetGroup) *v1alpha1.TargetGroup {
+func withTargetCount(targets int32, g *v1alpha1.TargetGroup) *v1alpha1.TargetGroup {
 	g.Status.TargetCount = targets
 	return g
 }
 
-func boundTo(n int32) *v1alpha1.Tenant {
+func tenantWithQuota(n int32) *v1alpha1.Tenant {
 	t := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "a"}}
 	t.Spec.TargetCIDRs = []string{"10.0.0.0/8"}
 	t.Spec.Quota = &v1alpha1.TenantQuota{Targets: ptr.To(n)}
@@ -46,7 +46,7 @@ func boundTo(n int32) *v1alpha1.Tenant {
 }
 
 // Targets over the quota get no traffic, but previously admitted targets always keep theirs.
-func TestTargetsBeyondTheQuotaAreLeftOut(t *testing.T) {
+func TestTargetsOverQuotaAreExcluded(t *testing.T) {
 	type groups = []*v1alpha1.TargetGroup
 	for _, c := range []struct {
 		name   string
@@ -64,8 +64,8 @@ func TestTargetsBeyondTheQuotaAreLeftOut(t *testing.T) {
 		{"lowered quota and a removed target", groups{groupOf("x", 1, "n1 n2 n3", "n2", "n3", "n4")}, 1, "n2 n3", 1},
 		{"removal frees quota", groups{groupOf("x", 1, "n1 n2", "n2", "n3")}, 2, "n2 n3", 0},
 		{"one of two new targets fits", groups{groupOf("x", 1, "n1 n2", "n2", "n4", "n3")}, 2, "n2 n4", 1},
-		{"status without quota information", groups{seen(2, groupOf("x", 1, "", "n1", "n2")), groupOf("y", 2, "", "n3")}, 1, "n1 n2", 1},
-		{"status with no targets", groups{seen(0, groupOf("x", 1, "", "n1", "n2"))}, 1, "n1", 1},
+		{"status without quota information", groups{withTargetCount(2, groupOf("x", 1, "", "n1", "n2")), groupOf("y", 2, "", "n3")}, 1, "n1 n2", 1},
+		{"status with no targets", groups{withTargetCount(0, groupOf("x", 1, "", "n1", "n2"))}, 1, "n1", 1},
 		{"shared Node counts once", groups{groupOf("x", 1, "", "n1", "n2"), groupOf("y", 2, "", "n2", "n1"), groupOf("z", 3, "", "n1")}, 2, "n1 n2", 0},
 		{"same UID with different addresses", groups{groupOf("x", 1, "n1", "n1"), groupOf("y", 2, "", "n1/10.0.0.7"), groupOf("z", 3, "", "n1/10.0.0.8")}, 1, "n1", 2},
 	} {
@@ -74,17 +74,17 @@ func TestTargetsBeyondTheQuotaAreLeftOut(t *testing.T) {
 			for _, g := range c.groups {
 				h[keyOf(g)] = g
 			}
-			for _, o := range goodHub() {
+			for _, o := range validHub() {
 				if _, group := o.(*v1alpha1.TargetGroup); !group {
 					h[keyOf(o)] = o
 				}
 			}
-			tenant := boundTo(c.bound)
+			tenant := tenantWithQuota(c.bound)
 			h[keyOf(tenant)] = tenant
-			s := Whole(h.objects(slices.Sorted(maps.Keys(h))), Options{ProxyPool: "edge"}).Tenants["a"]
+			s := Build(h.objects(slices.Sorted(maps.Keys(h))), Options{ProxyPool: "edge"}).Tenants["a"]
 			var got []string
 			for _, g := range s.Groups {
-				for _, m := range g.Members {
+				for _, m := range g.Targets {
 					got = append(got, m.UID)
 				}
 			}
@@ -92,17 +92,17 @@ func TestTargetsBeyondTheQuotaAreLeftOut(t *testing.T) {
 			if text := strings.Join(got, " "); text != c.want {
 				t.Errorf("got targets %q, want %q", text, c.want)
 			}
-			var beyond []lb.Problem
+			var overLimit []lb.Problem
 			for _, p := range s.Problems {
 				if p.Reason == clusterv1.ReasonQuotaExceeded {
-					beyond = append(beyond, p)
+					overLimit = append(overLimit, p)
 				}
 			}
-			if len(beyond) != c.beyond {
-				t.Errorf("got %d quota problems, want %d: %+v", len(beyond), c.beyond, beyond)
+			if len(overLimit) != c.beyond {
+				t.Errorf("got %d quota problems, want %d: %+v", len(overLimit), c.beyond, overLimit)
 			}
-			for _, p := range beyond {
-				if p.Object.Kind != lb.KindTargetGroup || !strings.HasPrefix(p.Field, "spec.targets[") || !strings.Contains(p.Message, "spec.quota.targets") || p.Effect != lb.ServedWithout {
+			for _, p := range overLimit {
+				if p.Object.Kind != lb.KindTargetGroup || !strings.HasPrefix(p.Field, "spec.targets[") || !strings.Contains(p.Message, "spec.quota.targets") || p.Effect != lb.Degraded {
 					t.Errorf("%+v", p)
 				}
 			}
@@ -111,7 +111,7 @@ func TestTargetsBeyondTheQuotaAreLeftOut(t *testing.T) {
 }
 
 // Admit never drops a previously admitted target, and admits new ones only up to the quota.
-func TestTheQuotaOfTargetsHolds(t *testing.T) {
+func TestAdmitInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var groups []*v1alpha1.TargetGroup
 		for i := range rapid.IntRange(0, 4).Draw(t, "groups") {
@@ -120,22 +120,22 @@ func TestTheQuotaOfTargetsHolds(t *testing.T) {
 			groups = append(groups, g)
 		}
 		bound := rapid.IntRange(0, 6).Draw(t, "bound")
-		tenant := boundTo(int32(bound))
+		tenant := tenantWithQuota(int32(bound))
 		a := Admit(groups, tenant)
 		listed, within, all := map[string]bool{}, map[string]bool{}, map[string]bool{}
 		for _, g := range groups {
 			for i := range g.Spec.Targets {
-				key := countsAs(&g.Spec.Targets[i])
+				key := quotaKey(&g.Spec.Targets[i])
 				all[key] = true
-				listed[key] = listed[key] || listedIn(g)[key]
+				listed[key] = listed[key] || previouslyAdmitted(g)[key]
 			}
-			for _, key := range a.Within(g) {
+			for _, key := range a.AdmittedKeys(g) {
 				within[key] = true
 			}
 		}
 		maps.DeleteFunc(listed, func(_ string, is bool) bool { return !is })
-		if most := min(max(bound, len(listed)), len(all)); len(within) != most || CountTargets(groups) != len(all) {
-			t.Fatalf("got %d admitted, want %d; got %d in total, want %d", len(within), most, CountTargets(groups), len(all))
+		if upper := min(max(bound, len(listed)), len(all)); len(within) != upper || CountTargets(groups) != len(all) {
+			t.Fatalf("got %d admitted, want %d; got %d in total, want %d", len(within), upper, CountTargets(groups), len(all))
 		}
 		for key := range listed {
 			if !within[key] {
@@ -143,7 +143,7 @@ func TestTheQuotaOfTargetsHolds(t *testing.T) {
 			}
 		}
 		for _, g := range groups { // Writing the result to the status must not change it.
-			g.Status.WithinQuota, g.Status.BeyondQuota = a.Within(g), int32(a.Beyond(g))
+			g.Status.WithinQuota, g.Status.OverQuota = a.AdmittedKeys(g), int32(a.CountOverQuota(g))
 		}
 		slices.Reverse(groups)
 		if again := Admit(groups, tenant); !again.equal(a) {
@@ -152,7 +152,7 @@ func TestTheQuotaOfTargetsHolds(t *testing.T) {
 	})
 }
 
-func TestATargetCountsByWhatIsSentTo(t *testing.T) {
+func TestQuotaKey(t *testing.T) {
 	for want, addresses := range map[string][]string{
 		"u/10.0.0.1":                            {"10.0.0.1", "10.0.0.2"},
 		"u/10.0.0.2,fd00::1":                    {"fd00::1", "::ffff:10.0.0.2", "elb.example"},
@@ -160,7 +160,7 @@ func TestATargetCountsByWhatIsSentTo(t *testing.T) {
 		"u/":                                    {"fe80::1%eth0"},
 		"u/" + netip.IPv6Unspecified().String(): {"::"},
 	} {
-		if got := countsAs(&v1alpha1.Target{UID: "u", Addresses: addresses}); got != want {
+		if got := quotaKey(&v1alpha1.Target{UID: "u", Addresses: addresses}); got != want {
 			t.Errorf("%q is %s, want %s", addresses, got, want)
 		}
 	}

@@ -24,7 +24,7 @@ var update = flag.Bool("update", false, "rewrite the expected text of testdata/*
 // TestScenarios runs the sections of each txtar file in order. "set" adds or updates objects,
 // "delete" removes them (kind namespace/name), and "names" replaces the DNS results. "want" holds
 // the expected configuration and changes for a proxy in pool edge and zone east.
-func TestStories(t *testing.T) {
+func TestScenarios(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txtar")
 	if err != nil || len(files) == 0 {
 		t.Fatal(files, err)
@@ -35,11 +35,11 @@ func TestStories(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			head, parts := parseStory(string(text))
+			head, parts := parseScenario(string(text))
 			b := New(Options{ProxyPool: "edge", Zone: "east"})
 			h := hub{}
 			var names map[string][]netip.Addr
-			served := b.Program()
+			served := b.Config()
 			for i, p := range parts {
 				switch p.name {
 				case "set":
@@ -57,15 +57,15 @@ func TestStories(t *testing.T) {
 					names = parseNames(t, p.text)
 					b.SetNames(names)
 				case "want":
-					next := b.Program()
-					got := show(next, lb.Diff(served, next)) + showNames(b.Names())
+					next := b.Config()
+					got := formatConfig(next, lb.Diff(served, next)) + formatNames(b.Names())
 					if got != p.text && !*update {
 						t.Errorf("part %d: got\n%s\nwant\n%s", i, got, p.text)
 					}
 					parts[i].text = got
 					objects := h.objects(slices.Sorted(maps.Keys(h)))
 					objects.Names = names
-					whole := Whole(objects, Options{ProxyPool: "edge", Zone: "east"})
+					whole := Build(objects, Options{ProxyPool: "edge", Zone: "east"})
 					if c := lb.Diff(next, whole); !c.Empty() {
 						t.Errorf("part %d: the full build differs: %+v", i, c)
 					}
@@ -75,7 +75,7 @@ func TestStories(t *testing.T) {
 				}
 			}
 			if *update {
-				if err := os.WriteFile(file, []byte(formatStory(head, parts)), 0o644); err != nil {
+				if err := os.WriteFile(file, []byte(formatScenario(head, parts)), 0o644); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -86,7 +86,7 @@ func TestStories(t *testing.T) {
 type part struct{ name, text string }
 
 // parseScenario parses the txtar format. Section names may repeat.
-func parseStory(text string) (head string, parts []part) {
+func parseScenario(text string) (head string, parts []part) {
 	for _, line := range strings.SplitAfter(text, "\n") {
 		if name, ok := strings.CutPrefix(strings.TrimSpace(line), "-- "); ok && strings.HasSuffix(name, " --") {
 			parts = append(parts, part{name: strings.TrimSuffix(name, " --")})
@@ -101,7 +101,7 @@ func parseStory(text string) (head string, parts []part) {
 	return head, parts
 }
 
-func formatStory(head string, parts []part) string {
+func formatScenario(head string, parts []part) string {
 	var b strings.Builder
 	b.WriteString(head)
 	for _, p := range parts {
@@ -159,7 +159,7 @@ func parseNames(t *testing.T, text string) map[string][]netip.Addr {
 	return out
 }
 
-func showNames(names map[lb.TenantID][]string) string {
+func formatNames(names map[lb.TenantID][]string) string {
 	out := ""
 	for _, tenant := range slices.Sorted(maps.Keys(names)) {
 		out += fmt.Sprintf("DNS names of %s: %s\n", tenant, strings.Join(names[tenant], ", "))
@@ -179,33 +179,33 @@ func parseName(t *testing.T, line string) metav1.Object {
 }
 
 // formatConfig renders a Config and its changes as text.
-func show(p *lb.Program, c lb.Changes) string {
+func formatConfig(p *lb.Config, c lb.Changes) string {
 	var b strings.Builder
 	for _, id := range slices.Sorted(maps.Keys(p.Tenants)) {
 		s := p.Tenants[id]
 		fmt.Fprintf(&b, "tenant %s\n", id)
 		for _, f := range s.Frontends {
-			fmt.Fprintf(&b, "  frontend %s of %s to %s%s\n", f.ID.Socket(), f.ID.LoadBalancer, f.Pool, showFrontend(f))
+			fmt.Fprintf(&b, "  frontend %s of %s to %s%s\n", f.ID.Socket(), f.ID.LoadBalancer, f.Pool, formatFrontend(f))
 		}
 		for _, id := range slices.Sorted(maps.Keys(s.Pools)) {
 			p := s.Pools[id]
 			fmt.Fprintf(&b, "  pool %s: port %d of %s, hash %s, check %s every %s, fail open %v, drain %s%s\n",
-				p.ID, p.Port, p.Group, p.Hash, p.Check, p.Check.Interval, p.FailOpen, p.DrainTimeout, showPool(p))
+				p.ID, p.Port, p.Group, p.Hash, p.Check, p.Check.Interval, p.FailOpen, p.DrainTimeout, formatPool(p))
 		}
 		for _, id := range slices.Sorted(maps.Keys(s.Groups)) {
 			fmt.Fprintf(&b, "  group %s\n", id)
-			for _, m := range s.Groups[id].Members {
-				fmt.Fprintf(&b, "    %s\n", showMember(&m))
+			for _, m := range s.Groups[id].Targets {
+				fmt.Fprintf(&b, "    %s\n", formatTarget(&m))
 			}
 		}
-		for _, a := range s.Absent {
-			fmt.Fprintf(&b, "  unresolved %s (%s of %s), for %s: %d used, %d disallowed, %d over limit\n", a.Target, a.UID, a.TargetGroup, a.Name, a.Used, a.Outside, a.Beyond)
+		for _, a := range s.Unresolved {
+			fmt.Fprintf(&b, "  unresolved %s (%s of %s), for %s: %d used, %d disallowed, %d over limit\n", a.Target, a.UID, a.TargetGroup, a.Name, a.Used, a.Disallowed, a.OverLimit)
 		}
 		for _, p := range s.Problems {
-			fmt.Fprintf(&b, "  problem %s\n", showProblem(p))
+			fmt.Fprintf(&b, "  problem %s\n", formatProblem(p))
 		}
-		for _, p := range s.Refused {
-			fmt.Fprintf(&b, "  proxy problem %s\n", showProblem(p))
+		for _, p := range s.Rejected {
+			fmt.Fprintf(&b, "  proxy problem %s\n", formatProblem(p))
 		}
 	}
 	if len(p.Tenants) == 0 {
@@ -221,7 +221,7 @@ func show(p *lb.Program, c lb.Changes) string {
 		fmt.Fprintf(&b, "changed: %s pool %s\n", verb(x.Old, x.New), x.ID)
 	}
 	for _, x := range c.Groups {
-		for _, m := range x.Members {
+		for _, m := range x.Targets {
 			fmt.Fprintf(&b, "changed: %s target %s of %s\n", verb(m.Old, m.New), m.Key.Address, x.ID)
 		}
 	}
@@ -238,28 +238,28 @@ func verb[T any](old, next *T) string {
 	return "updated"
 }
 
-func unless0(text string, d time.Duration) string {
+func formatNonZero(text string, d time.Duration) string {
 	if d == 0 {
 		return ""
 	}
 	return text + d.String()
 }
 
-func showFrontend(f *lb.Frontend) string {
-	out := unless0(", idle timeout ", f.IdleTimeout)
+func formatFrontend(f *lb.Frontend) string {
+	out := formatNonZero(", idle timeout ", f.IdleTimeout)
 	if len(f.Sources) > 0 {
 		out += fmt.Sprintf(", for %v", f.Sources)
 	}
 	if f.ProxyProtocol != 0 {
 		out += fmt.Sprintf(", PROXY v%d", f.ProxyProtocol)
 	}
-	if f.Assign {
+	if f.AssignAddress {
 		out += ", assigned"
 	}
 	return out
 }
 
-func showPool(p *lb.Pool) string {
+func formatPool(p *lb.Pool) string {
 	out := ""
 	if p.Check.ProxyProtocol != 0 {
 		out += fmt.Sprintf(", checked with PROXY v%d", p.Check.ProxyProtocol)
@@ -267,18 +267,18 @@ func showPool(p *lb.Pool) string {
 	if p.Zone != "" {
 		out += ", zone " + p.Zone
 	}
-	if p.KeepClient {
+	if p.PreserveSourceIP {
 		out += ", source IP preserved"
 	}
 	return out
 }
 
-func showMember(m *lb.Member) string {
+func formatTarget(m *lb.Target) string {
 	out := fmt.Sprintf("%s %s (%s of %s) weight %d", m.Address, m.Name, m.UID, m.TargetGroup, m.Weight)
 	if m.Draining {
 		out += ", draining"
-		if m.DrainFor != lb.DrainUnset {
-			out += " for " + m.DrainFor.String()
+		if m.DrainTimeout != lb.DrainUnset {
+			out += " for " + m.DrainTimeout.String()
 		}
 	}
 	if m.Zone != "" {
@@ -290,7 +290,7 @@ func showMember(m *lb.Member) string {
 	return out
 }
 
-func showProblem(p lb.Problem) string {
+func formatProblem(p lb.Problem) string {
 	port := ""
 	if p.Object.Port != 0 {
 		port = fmt.Sprintf(" port %s/%d", p.Object.Protocol, p.Object.Port)

@@ -12,31 +12,31 @@ import (
 
 // targetSelection caches the targets that a label selector matches. All LoadBalancers in a
 // namespace with the same selector share it.
-type choice struct {
+type targetSelection struct {
 	key      string
 	selector labels.Selector
 	// indexLabel is a key=value label that the selector requires, or "".
-	pair string
+	indexLabel string
 	// users holds the names of the LoadBalancers with this selector.
 	users map[string]bool
 	// served counts, per IP family, the users that have a target pool.
 	served byFamily[int]
 	// retained is true while a last good configuration may depend on this selection.
-	kept bool
+	retained bool
 
 	groups byFamily[*lb.Group]
 	check  *clusterv1.HealthCheck
-	none   bool
+	empty  bool
 }
 
 // summary returns the part of the selection that affects the translation of a LoadBalancer.
-func (c *choice) selected() *selected {
-	return &selected{key: c.key, check: c.check, none: c.none}
+func (c *targetSelection) summary() *selectionSummary {
+	return &selectionSummary{key: c.key, check: c.check, empty: c.empty}
 }
 
 // resolve recomputes the selection from candidate groups, which need not all match. It reports
 // whether the targets changed and whether the summary changed.
-func (c *choice) resolve(groups []*targetGroup) (group, known bool) {
+func (c *targetSelection) resolve(groups []*targetGroup) (groupChanged, summaryChanged bool) {
 	groups = slices.DeleteFunc(groups, func(g *targetGroup) bool { return !c.selector.Matches(labels.Set(g.object.Labels)) })
 	slices.SortFunc(groups, func(a, b *targetGroup) int { return strings.Compare(a.object.Name, b.object.Name) })
 	var check *clusterv1.HealthCheck
@@ -44,27 +44,27 @@ func (c *choice) resolve(groups []*targetGroup) (group, known bool) {
 		check = cmp.Or(check, g.check)
 	}
 	none := len(groups) == 0
-	known = c.groups[ipv4] == nil || none != c.none || !equalCheck(check, c.check)
-	c.check, c.none = check, none
+	summaryChanged = c.groups[ipv4] == nil || none != c.empty || !equalCheck(check, c.check)
+	c.check, c.empty = check, none
 	for f := range families {
 		if next := union(groupID(f, c.key), groups, f); !next.Equal(c.groups[f]) {
-			c.groups[f], group = next, true
+			c.groups[f], groupChanged = next, true
 		}
 	}
-	return group, known
+	return groupChanged, summaryChanged
 }
 
 // union merges the targets of one IP family. For a duplicate target, the first TargetGroup wins.
 func union(id lb.GroupID, groups []*targetGroup, f family) *lb.Group {
 	n := 0
 	for _, g := range groups {
-		n += len(g.members[f])
+		n += len(g.targets[f])
 	}
-	out := &lb.Group{ID: id, Members: make([]lb.Member, 0, n)}
+	out := &lb.Group{ID: id, Targets: make([]lb.Target, 0, n)}
 	for _, g := range groups {
-		out.Members = append(out.Members, g.members[f]...)
+		out.Targets = append(out.Targets, g.targets[f]...)
 	}
-	slices.SortStableFunc(out.Members, func(a, b lb.Member) int { return a.Key().Compare(b.Key()) })
-	out.Members = slices.CompactFunc(out.Members, func(a, b lb.Member) bool { return a.Key() == b.Key() })
+	slices.SortStableFunc(out.Targets, func(a, b lb.Target) int { return a.Key().Compare(b.Key()) })
+	out.Targets = slices.CompactFunc(out.Targets, func(a, b lb.Target) bool { return a.Key() == b.Key() })
 	return out
 }

@@ -24,7 +24,7 @@ const (
 // ResolvedKind returns the kind, Machine or Node, from which the manager generates the TargetGroups
 // of l. kind is empty if l selects TargetGroups directly or may not use its target kind. In the
 // latter case, why holds the cause and the fix. class and tenant may be nil.
-func Resolved(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) (kind lifecycle.Kind, why string) {
+func ResolvedKind(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) (kind lifecycle.Kind, why string) {
 	kind = lifecycle.KindOf(targetKind(l))
 	switch {
 	case kind == "":
@@ -43,7 +43,7 @@ func Resolved(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tena
 }
 
 // TargetsMachines reports whether l requests Machine targets, whether or not they are allowed.
-func OfMachines(l *clusterv1.LoadBalancer) bool { return targetKind(l) == kindMachine }
+func TargetsMachines(l *clusterv1.LoadBalancer) bool { return targetKind(l) == kindMachine }
 
 // KindOf returns the target kind that l requests, whether or not it is allowed. It returns ""
 // unless the kind is Machine or Node.
@@ -85,7 +85,7 @@ func Selector(l *clusterv1.LoadBalancer) (labels.Selector, error) {
 		if _, err := metav1.LabelSelectorAsSelector(s); err != nil {
 			return labels.Nothing(), err
 		}
-		return labels.SelectorFromSet(labels.Set{v1alpha1.LabelFor: l.Name}), nil
+		return labels.SelectorFromSet(labels.Set{v1alpha1.LabelLoadBalancerName: l.Name}), nil
 	}
 	if empty {
 		return labels.Nothing(), nil
@@ -135,7 +135,7 @@ func parseSelectionKey(key string) (labels.Selector, error) {
 
 // requiredLabel returns one key=value label that the selector requires, for index lookups, or "" if
 // there is none.
-func pair(s labels.Selector) string {
+func requiredLabel(s labels.Selector) string {
 	reqs, _ := s.Requirements()
 	for _, r := range reqs {
 		switch r.Operator() {

@@ -18,7 +18,7 @@ const typeClusterIP = "ClusterIP"
 func serviceBackend() Backend {
 	return Backend{
 		Type: BackendService, Delegated: true, Health: HealthFromReadiness,
-		validateClass: (*findings).classService, validate: (*findings).onService,
+		validateClass: (*validator).validateServiceClass, validate: (*validator).validateForService,
 		Describe: func(_ *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) BackendDescription {
 			return BackendDescription{
 				Class:      fmt.Sprintf("a Service of type %s in the hub cluster", class.Spec.Service.Type),
@@ -30,57 +30,57 @@ func serviceBackend() Backend {
 }
 
 // validateServiceClass validates a class with spec.service.
-func (f *findings) classService(class *v1alpha1.LoadBalancerClass) {
+func (f *validator) validateServiceClass(class *v1alpha1.LoadBalancerClass) {
 	s := class.Spec.Service
 	if s.Type == typeClusterIP && s.LoadBalancerClass != "" {
-		f.refuse("spec.service.loadBalancerClass", clusterv1.ReasonInvalid, "a ClusterIP Service cannot have a loadBalancerClass; remove it, or use type LoadBalancer")
+		f.reject("spec.service.loadBalancerClass", clusterv1.ReasonInvalid, "a ClusterIP Service cannot have a loadBalancerClass; remove it, or use type LoadBalancer")
 	}
 	if errs := metavalidation.ValidateLabels(s.Labels, field.NewPath("spec", "service", "labels")); len(errs) > 0 {
-		f.refuse(errs[0].Field, clusterv1.ReasonInvalid, "invalid Service label (%s); correct or remove it", errs[0].ErrorBody())
+		f.reject(errs[0].Field, clusterv1.ReasonInvalid, "invalid Service label (%s); correct or remove it", errs[0].ErrorBody())
 	}
 	if errs := apivalidation.ValidateAnnotations(s.Annotations, field.NewPath("spec", "service", "annotations")); len(errs) > 0 {
-		f.refuse(errs[0].Field, clusterv1.ReasonInvalid, "invalid Service annotation (%s); correct or remove it", errs[0].ErrorBody())
+		f.reject(errs[0].Field, clusterv1.ReasonInvalid, "invalid Service annotation (%s); correct or remove it", errs[0].ErrorBody())
 	}
 	if len(class.Spec.AddressPools) > 0 {
-		f.without("spec.addressPools", clusterv1.ReasonNotSupported, "the hub's Service implementation assigns the addresses; remove addressPools, and configure that implementation directly or through spec.service.annotations")
+		f.degrade("spec.addressPools", clusterv1.ReasonNotSupported, "the hub's Service implementation assigns the addresses; remove addressPools, and configure that implementation directly or through spec.service.annotations")
 	}
 	if defaultsOf(class).HealthCheck != nil {
-		f.without("spec.defaults.healthCheck", clusterv1.ReasonNotSupported, "the Service backend does not run health checks; remove the health check")
+		f.degrade("spec.defaults.healthCheck", clusterv1.ReasonNotSupported, "the Service backend does not run health checks; remove the health check")
 	}
 }
 
 // validateForService reports the fields that a Service in the hub cannot implement.
-func (f *findings) onService(l *clusterv1.LoadBalancer, of *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) {
+func (f *validator) validateForService(l *clusterv1.LoadBalancer, of *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) {
 	s, class := &l.Spec, of.Spec.Service
 	if s.ProxyProtocol != "" {
-		f.refuse("spec.proxyProtocol", clusterv1.ReasonNotSupported, "this load balancer class does not support the PROXY protocol; disable it, or use a class with a proxy backend")
+		f.reject("spec.proxyProtocol", clusterv1.ReasonNotSupported, "this load balancer class does not support the PROXY protocol; disable it, or use a class with a proxy backend")
 	}
 	if len(s.SourceRanges) > 0 && class.Type == typeClusterIP {
-		f.refuse("spec.sourceRanges", clusterv1.ReasonNotSupported, "this load balancer class uses a ClusterIP Service and cannot enforce source ranges; remove them, or use another class")
+		f.reject("spec.sourceRanges", clusterv1.ReasonNotSupported, "this load balancer class uses a ClusterIP Service and cannot enforce source ranges; remove them, or use another class")
 	}
 	switch c := s.HealthCheck; {
 	case c == nil || c.Type == clusterv1.HealthCheckNone:
 	case s.FailOpen != nil && !*s.FailOpen:
-		f.refuse("spec.healthCheck", clusterv1.ReasonNotSupported, "this load balancer class does not run health checks, which externalTrafficPolicy: Local (failOpen: false) requires; use externalTrafficPolicy: Cluster, or a class with a proxy backend")
+		f.reject("spec.healthCheck", clusterv1.ReasonNotSupported, "this load balancer class does not run health checks, which externalTrafficPolicy: Local (failOpen: false) requires; use externalTrafficPolicy: Cluster, or a class with a proxy backend")
 	default:
-		f.without("spec.healthCheck", clusterv1.ReasonNotSupported, "this load balancer class uses target readiness instead of health checks; remove the health check")
+		f.degrade("spec.healthCheck", clusterv1.ReasonNotSupported, "this load balancer class uses target readiness instead of health checks; remove the health check")
 	}
 	if s.IdleTimeout != nil && s.IdleTimeout.Duration != 0 {
-		f.without("spec.idleTimeout", clusterv1.ReasonNotSupported, "this load balancer class ignores the idle timeout; remove it")
+		f.degrade("spec.idleTimeout", clusterv1.ReasonNotSupported, "this load balancer class ignores the idle timeout; remove it")
 	}
 	// For Machine and Node targets, the drain timeout still delays their removal.
-	if kind, _ := Resolved(l, of, tenant); s.DrainTimeout != nil && s.DrainTimeout.Duration != 0 && kind == "" {
-		f.without("spec.drainTimeout", clusterv1.ReasonNotSupported, "this load balancer class ignores the drain timeout and leaves connections open; remove the timeout")
+	if kind, _ := ResolvedKind(l, of, tenant); s.DrainTimeout != nil && s.DrainTimeout.Duration != 0 && kind == "" {
+		f.degrade("spec.drainTimeout", clusterv1.ReasonNotSupported, "this load balancer class ignores the drain timeout and leaves connections open; remove the timeout")
 	}
 	if len(s.AddressPools) > 0 {
-		f.without("spec.addressPools", clusterv1.ReasonNotSupported, "this load balancer class does not use address pools; remove the address pool setting")
+		f.degrade("spec.addressPools", clusterv1.ReasonNotSupported, "this load balancer class does not use address pools; remove the address pool setting")
 	}
 }
 
 // Endpoints holds the targets of a TargetGroup that can be written to EndpointSlices.
 type Endpoints struct {
 	// IPv4 and IPv6 are sorted by key.
-	IPv4, IPv6 []lb.Member
+	IPv4, IPv6 []lb.Target
 	// Problems explains the omitted targets.
 	Problems []lb.Problem
 }
@@ -89,16 +89,16 @@ type Endpoints struct {
 // and link-local addresses, any of which would invalidate a whole EndpointSlice. tenant may be nil,
 // and a is the result of Admit.
 func EndpointsOf(g *v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, a Admission) Endpoints {
-	read := readTargetGroup(g, reachOf(tenant), a, nil)
-	f := &findings{object: lb.ObjectRef{Kind: lb.KindTargetGroup, Namespace: g.Namespace, Name: g.Name}, problems: slices.Clone(read.problems)}
+	read := parseTargetGroup(g, allowlistFor(tenant), a, nil)
+	f := &validator{object: lb.ObjectRef{Kind: lb.KindTargetGroup, Namespace: g.Namespace, Name: g.Name}, problems: slices.Clone(read.problems)}
 	for _, name := range read.names {
-		f.without("spec.targets", clusterv1.ReasonNotSupported, "target %s is ignored because this load balancer class does not support DNS names; add an IP address, or use a class with a proxy backend", name)
+		f.degrade("spec.targets", clusterv1.ReasonNotSupported, "target %s is ignored because this load balancer class does not support DNS names; add an IP address, or use a class with a proxy backend", name)
 	}
 	var out Endpoints
-	for family, to := range map[family]*[]lb.Member{ipv4: &out.IPv4, ipv6: &out.IPv6} {
-		for _, m := range read.members[family] {
-			if own(m.Address) {
-				f.without("spec.targets", clusterv1.ReasonTargetNotAllowed, "address %s of target %q is ignored because EndpointSlices cannot contain loopback or link-local addresses; use an address that the hub's Nodes can reach", m.Address, m.Name)
+	for family, to := range map[family]*[]lb.Target{ipv4: &out.IPv4, ipv6: &out.IPv6} {
+		for _, m := range read.targets[family] {
+			if isHostLocal(m.Address) {
+				f.degrade("spec.targets", clusterv1.ReasonTargetNotAllowed, "address %s of target %q is ignored because EndpointSlices cannot contain loopback or link-local addresses; use an address that the hub's Nodes can reach", m.Address, m.Name)
 				continue
 			}
 			*to = append(*to, m)
@@ -109,4 +109,4 @@ func EndpointsOf(g *v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, a Admission) 
 }
 
 // isHostLocal reports whether a is loopback or link-local, which EndpointSlices do not allow.
-func own(a netip.Addr) bool { return a.IsLoopback() || a.IsLinkLocalUnicast() }
+func isHostLocal(a netip.Addr) bool { return a.IsLoopback() || a.IsLinkLocalUnicast() }

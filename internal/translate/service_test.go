@@ -34,7 +34,7 @@ func TestEndpointsOf(t *testing.T) {
 	}
 }
 
-func addressesOf(ms []lb.Member) []string {
+func addressesOf(ms []lb.Target) []string {
 	var out []string
 	for _, m := range ms {
 		out = append(out, m.Address.String())
@@ -43,33 +43,33 @@ func addressesOf(ms []lb.Member) []string {
 }
 
 // Proxies stop serving a LoadBalancer that moves to another backend, even while its Address exists.
-func TestOthersAreNoProxys(t *testing.T) {
-	for name, turn := range map[string]func(b *Builder, l *clusterv1.LoadBalancer){
-		"a Service": func(b *Builder, _ *clusterv1.LoadBalancer) { b.Set(ofService(goodClass())) },
+func TestProxyIgnoresDelegatedBackends(t *testing.T) {
+	for name, switchBackend := range map[string]func(b *Builder, l *clusterv1.LoadBalancer){
+		"a Service": func(b *Builder, _ *clusterv1.LoadBalancer) { b.Set(withServiceBackend(validClass())) },
 		"a template": func(b *Builder, _ *clusterv1.LoadBalancer) {
-			b.Set(ofTemplate(ProviderGroup, "FooLoadBalancerTemplate")(goodClass()))
+			b.Set(withTemplate(ProviderGroup, "FooLoadBalancerTemplate")(validClass()))
 		},
 		"an object": func(b *Builder, l *clusterv1.LoadBalancer) {
 			l.Spec.ClassName, l.Spec.InfrastructureRef = "", &clusterv1.ObjectReference{APIGroup: ProviderGroup, Kind: "FooLoadBalancer", Name: "x"}
 			b.Set(l)
 		},
 	} {
-		l := goodLoadBalancer()
+		l := validLoadBalancer()
 		a := &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.7"}, Spec: v1alpha1.AddressSpec{
-			Address: "192.0.2.7", Pool: "public", ProxyPool: "edge", Phase: v1alpha1.AddressGranted,
+			Address: "192.0.2.7", Pool: "public", ProxyPool: "edge", Phase: v1alpha1.AddressAllocated,
 			Holders: []v1alpha1.Holder{{Namespace: l.Namespace, Name: l.Name, Ports: []string{"TCP/80"}}},
 		}}
 		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: l.Namespace, Name: "g", Labels: map[string]string{"app": "web"}}}
 		b := New(Options{ProxyPool: "edge"})
-		b.Set(goodClass())
+		b.Set(validClass())
 		b.Set(l)
 		b.Set(g)
 		b.Set(a)
-		if n := len(b.Program().Listeners); n != 1 {
+		if n := len(b.Config().Listeners); n != 1 {
 			t.Fatalf("%d listeners", n)
 		}
-		turn(b, l.DeepCopy())
-		if n := len(b.Program().Listeners); n != 0 {
+		switchBackend(b, l.DeepCopy())
+		if n := len(b.Config().Listeners); n != 0 {
 			t.Errorf("%s: %d listeners", name, n)
 		}
 	}

@@ -14,7 +14,7 @@ type delta struct {
 	frontends []frontendDelta
 	pools     []poolDelta
 	// groups holds the selections whose targets or users changed.
-	groups   []*choice
+	groups   []*targetSelection
 	problems bool
 }
 
@@ -26,7 +26,7 @@ type frontendDelta struct {
 type poolDelta struct{ old, next []*lb.Pool }
 
 // move updates the reference counts when a LoadBalancer changes its selection or its IP families.
-func (d *delta) move(n *namespace, from, to *choice, name string, had, has byFamily[bool]) {
+func (d *delta) move(n *namespace, from, to *targetSelection, name string, had, has byFamily[bool]) {
 	if from == to && had == has {
 		return
 	}
@@ -47,7 +47,7 @@ func (d *delta) move(n *namespace, from, to *choice, name string, had, has byFam
 	}
 	if from != nil && from != to {
 		delete(from.users, name)
-		n.forget(from)
+		n.dropIfUnused(from)
 	}
 }
 
@@ -81,18 +81,18 @@ func (n *namespace) rebuild(d delta) {
 	}
 	if d.problems || n.problemsChanged {
 		n.problemsChanged = false
-		problems, refused := n.problems()
-		if !slices.Equal(problems, old.Problems) || !slices.Equal(refused, old.Refused) {
-			next.Problems, next.Refused, changed = problems, refused, true
+		problems, rejected := n.problems()
+		if !slices.Equal(problems, old.Problems) || !slices.Equal(rejected, old.Rejected) {
+			next.Problems, next.Rejected, changed = problems, rejected, true
 		}
 	}
-	if len(n.named)+len(old.Absent) > 0 {
-		if absent := n.absent(); !slices.Equal(absent, old.Absent) {
-			next.Absent, changed = absent, true
+	if len(n.dnsGroups)+len(old.Unresolved) > 0 {
+		if absent := n.unresolvedTargets(); !slices.Equal(absent, old.Unresolved) {
+			next.Unresolved, changed = absent, true
 		}
 	}
 	switch {
-	case len(next.Frontends)+len(next.Problems)+len(next.Refused) == 0:
+	case len(next.Frontends)+len(next.Problems)+len(next.Rejected) == 0:
 		n.base = nil
 	case changed:
 		n.base = &next
@@ -119,7 +119,7 @@ func spliceFrontends(old []*lb.Frontend, ds []frontendDelta) []*lb.Frontend {
 
 // patchGroups returns a copy of old with the changed selections updated and the unused ones
 // removed. It returns nil if nothing changed.
-func patchGroups(old map[lb.GroupID]*lb.Group, changed []*choice) map[lb.GroupID]*lb.Group {
+func patchGroups(old map[lb.GroupID]*lb.Group, changed []*targetSelection) map[lb.GroupID]*lb.Group {
 	var out map[lb.GroupID]*lb.Group
 	for _, c := range changed {
 		for f, g := range c.groups {
@@ -146,15 +146,15 @@ func patchGroups(old map[lb.GroupID]*lb.Group, changed []*choice) map[lb.GroupID
 }
 
 // problems returns the sorted validation problems and proxy-specific problems of the namespace.
-func (n *namespace) problems() (problems, refused []lb.Problem) {
+func (n *namespace) problems() (problems, rejected []lb.Problem) {
 	for _, l := range n.loadBalancers {
 		problems = append(problems, l.problems...)
-		refused = append(refused, l.refused...)
+		rejected = append(rejected, l.rejected...)
 	}
 	for _, g := range n.targetGroups {
 		problems = append(problems, g.problems...)
 	}
 	slices.SortFunc(problems, lb.Problem.Compare)
-	slices.SortFunc(refused, lb.Problem.Compare)
-	return problems, refused
+	slices.SortFunc(rejected, lb.Problem.Compare)
+	return problems, rejected
 }

@@ -13,11 +13,11 @@ import (
 // empty one allows none.
 type sources byFamily[[]netip.Prefix]
 
-func (s sources) nobody(f family) bool { return s[f] != nil && len(s[f]) == 0 }
+func (s sources) blocksAll(f family) bool { return s[f] != nil && len(s[f]) == 0 }
 
 // parseSources parses source ranges. If any are given, an IP family without a range allows no
 // clients.
-func readSources(ranges []string) (sources, error) {
+func parseSources(ranges []string) (sources, error) {
 	var out sources
 	if len(ranges) == 0 {
 		return out, nil
@@ -60,15 +60,15 @@ func disjoint(ps []netip.Prefix) []netip.Prefix {
 	return out
 }
 
-func (f *findings) sources(l *clusterv1.LoadBalancer) {
-	s, err := readSources(l.Spec.SourceRanges)
+func (f *validator) validateSourceRanges(l *clusterv1.LoadBalancer) {
+	s, err := parseSources(l.Spec.SourceRanges)
 	if err != nil {
-		f.refuse("spec.sourceRanges", clusterv1.ReasonInvalid, "%v, so all clients are blocked; use a CIDR such as 192.0.2.0/24", err)
+		f.reject("spec.sourceRanges", clusterv1.ReasonInvalid, "%v, so all clients are blocked; use a CIDR such as 192.0.2.0/24", err)
 		return
 	}
 	for family := range families {
-		if s.nobody(family) && slices.Contains(l.Spec.IPFamilies, family.name()) {
-			f.without("spec.sourceRanges", clusterv1.ReasonInvalid, "there is no %[1]s source range, so all %[1]s clients are blocked; add one, or remove %[1]s from ipFamilies", family.name())
+		if s.blocksAll(family) && slices.Contains(l.Spec.IPFamilies, family.name()) {
+			f.degrade("spec.sourceRanges", clusterv1.ReasonInvalid, "there is no %[1]s source range, so all %[1]s clients are blocked; add one, or remove %[1]s from ipFamilies", family.name())
 		}
 	}
 }

@@ -11,19 +11,19 @@ import (
 )
 
 // allowlist holds the CIDRs that a namespace's targets may use.
-type reach struct {
+type allowlist struct {
 	// unrestricted is true for a namespace without a Tenant.
-	unbound  bool
-	prefixes []netip.Prefix
+	unrestricted bool
+	prefixes     []netip.Prefix
 }
 
 // allowlistFor returns the allowlist of a Tenant, skipping invalid CIDRs. A nil tenant is
 // unrestricted.
-func reachOf(tenant *v1alpha1.Tenant) reach {
+func allowlistFor(tenant *v1alpha1.Tenant) allowlist {
 	if tenant == nil {
-		return reach{unbound: true}
+		return allowlist{unrestricted: true}
 	}
-	var r reach
+	var r allowlist
 	for _, s := range tenant.Spec.TargetCIDRs {
 		if p, err := netip.ParsePrefix(s); err == nil {
 			r.prefixes = append(r.prefixes, p.Masked())
@@ -37,28 +37,28 @@ func ValidateTenant(tenant *v1alpha1.Tenant) []lb.Problem {
 	if tenant == nil {
 		return nil
 	}
-	f := &findings{object: lb.ObjectRef{Kind: "Tenant", Name: tenant.Name}}
+	f := &validator{object: lb.ObjectRef{Kind: "Tenant", Name: tenant.Name}}
 	for i, s := range tenant.Spec.TargetCIDRs {
 		p, err := netip.ParsePrefix(s)
 		if err != nil || p.Addr().Is4In6() {
-			f.without(fmt.Sprintf("spec.targetCIDRs[%d]", i), clusterv1.ReasonInvalid, "%q is not a valid CIDR and is ignored; use a CIDR such as 10.1.0.0/16", s)
+			f.degrade(fmt.Sprintf("spec.targetCIDRs[%d]", i), clusterv1.ReasonInvalid, "%q is not a valid CIDR and is ignored; use a CIDR such as 10.1.0.0/16", s)
 		}
 	}
 	return f.sorted()
 }
 
-func (r reach) admits(a netip.Addr) bool {
-	if r.unbound {
+func (r allowlist) allows(a netip.Addr) bool {
+	if r.unrestricted {
 		return true
 	}
 	return slices.ContainsFunc(r.prefixes, func(p netip.Prefix) bool {
-		return p.Contains(a) && (!special(a) || special(p.Addr()))
+		return p.Contains(a) && (!isSensitive(a) || isSensitive(p.Addr()))
 	})
 }
 
 // isSensitive reports whether a is a loopback, link-local or cloud metadata address. A broad CIDR
 // such as 0.0.0.0/0 does not allow these.
-func special(a netip.Addr) bool {
+func isSensitive(a netip.Addr) bool {
 	switch a {
 	case netip.AddrFrom4([4]byte{168, 63, 129, 16}), // Azure
 		netip.AddrFrom4([4]byte{100, 100, 100, 200}): // Alibaba Cloud
@@ -69,15 +69,15 @@ func special(a netip.Addr) bool {
 		netip.AddrFrom16([16]byte{0xfd, 0x20, 0x00, 0xce}): // Google Cloud, fd20:ce::/32
 		return true
 	}
-	if inner := embedded(a); inner.IsValid() {
-		return special(inner)
+	if inner := embeddedIPv4(a); inner.IsValid() {
+		return isSensitive(inner)
 	}
 	return a.IsLoopback() || a.IsLinkLocalUnicast()
 }
 
 // embeddedIPv4 returns the IPv4 address in a NAT64 (64:ff9b::/96), 6to4 (2002::/16) or
 // IPv4-compatible (::/96, except ::1) address. Otherwise it returns the zero Addr.
-func embedded(a netip.Addr) netip.Addr {
+func embeddedIPv4(a netip.Addr) netip.Addr {
 	if a.Is4() {
 		return netip.Addr{}
 	}
@@ -93,38 +93,38 @@ func embedded(a netip.Addr) netip.Addr {
 }
 
 // contains reports whether a is in one of the CIDRs, without the rule for sensitive addresses.
-func (r reach) contains(a netip.Addr) bool {
+func (r allowlist) contains(a netip.Addr) bool {
 	return slices.ContainsFunc(r.prefixes, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
 // hasFamily reports whether any CIDR belongs to the IP family.
-func (r reach) has(f family) bool {
+func (r allowlist) hasFamily(f family) bool {
 	return slices.ContainsFunc(r.prefixes, func(p netip.Prefix) bool { return familyOf(p.Addr()) == f })
 }
 
-func (r reach) equal(o reach) bool {
-	return r.unbound == o.unbound && slices.Equal(r.prefixes, o.prefixes)
+func (r allowlist) equal(o allowlist) bool {
+	return r.unrestricted == o.unrestricted && slices.Equal(r.prefixes, o.prefixes)
 }
 
 // targetGroup is a parsed TargetGroup. It is immutable.
 type targetGroup struct {
 	object *v1alpha1.TargetGroup
 	// targets holds the allowed targets, sorted by key and without duplicates.
-	members byFamily[[]lb.Member]
+	targets byFamily[[]lb.Target]
 	// usableCount is the number of targets with an allowed address or a DNS name.
-	sendable int
+	usableCount int
 	// names holds the sorted, unique DNS names of targets without an IP address.
 	names []string
 	// unresolved lists the targets whose DNS name has no usable address, or some unusable ones.
-	absent   []lb.Absent
-	check    *clusterv1.HealthCheck
-	problems []lb.Problem
+	unresolved []lb.UnresolvedTarget
+	check      *clusterv1.HealthCheck
+	problems   []lb.Problem
 }
 
 // equivalent reports whether g and o have the same targets and health check.
-func (g *targetGroup) sendsLike(o *targetGroup) bool {
+func (g *targetGroup) equivalent(o *targetGroup) bool {
 	for f := range families {
-		if !slices.Equal(g.members[f], o.members[f]) {
+		if !slices.Equal(g.targets[f], o.targets[f]) {
 			return false
 		}
 	}
@@ -135,7 +135,7 @@ func equalCheck(a, b *clusterv1.HealthCheck) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	return checkOf(a, 0) == checkOf(b, 0)
+	return toCheck(a, 0) == toCheck(b, 0)
 }
 
 // ValidateTargetGroup returns the problems of a TargetGroup. Each affects only one target or field.
@@ -144,60 +144,60 @@ func ValidateTargetGroup(g *v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, a Adm
 	if g == nil {
 		return nil
 	}
-	return readTargetGroup(g, reachOf(tenant), a, nil).problems
+	return parseTargetGroup(g, allowlistFor(tenant), a, nil).problems
 }
 
 // CountUsableTargets returns the number of targets that pass validation. It assumes that DNS names
 // resolve to allowed addresses.
-func Sendable(g *v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, a Admission) int {
-	return readTargetGroup(g, reachOf(tenant), a, nil).sendable
+func CountUsableTargets(g *v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, a Admission) int {
+	return parseTargetGroup(g, allowlistFor(tenant), a, nil).usableCount
 }
 
 // parseTargetGroup validates a TargetGroup against the allowlist and the quota. names holds the DNS
 // results.
-func readTargetGroup(g *v1alpha1.TargetGroup, r reach, quota Admission, names map[string][]netip.Addr) *targetGroup {
-	f := &findings{object: lb.ObjectRef{Kind: lb.KindTargetGroup, Namespace: g.Namespace, Name: g.Name}}
-	f.healthCheck("spec.healthCheck", g.Spec.HealthCheck)
-	out := &targetGroup{object: g, check: usable(g.Spec.HealthCheck)}
-	seen := make(map[lb.MemberKey]bool, len(g.Spec.Targets))
+func parseTargetGroup(g *v1alpha1.TargetGroup, r allowlist, quota Admission, names map[string][]netip.Addr) *targetGroup {
+	f := &validator{object: lb.ObjectRef{Kind: lb.KindTargetGroup, Namespace: g.Namespace, Name: g.Name}}
+	f.validateHealthCheck("spec.healthCheck", g.Spec.HealthCheck)
+	out := &targetGroup{object: g, check: validOrNil(g.Spec.HealthCheck)}
+	seen := make(map[lb.TargetKey]bool, len(g.Spec.Targets))
 	for i := range g.Spec.Targets {
 		t := &g.Spec.Targets[i]
-		m, ok := f.member(i, t)
+		m, ok := f.parseTarget(i, t)
 		if !ok {
 			continue
 		}
-		if quota.LeavesOut(g, i) {
-			f.without(fmt.Sprintf("spec.targets[%d]", i), clusterv1.ReasonQuotaExceeded, "target %q is ignored because the quota of %d targets is exceeded; remove other targets, or ask the hub's operator to raise the Tenant's spec.quota.targets", t.Name, quota.bound)
+		if quota.Excludes(g, i) {
+			f.degrade(fmt.Sprintf("spec.targets[%d]", i), clusterv1.ReasonQuotaExceeded, "target %q is ignored because the quota of %d targets is exceeded; remove other targets, or ask the hub administrator to raise the Tenant's spec.quota.targets", t.Name, quota.limit)
 			continue
 		}
 		m.TargetGroup, m.GroupUID = g.Name, string(g.UID)
-		m.Draining = g.Drains(i)
-		own, name := f.addresses(i, t)
-		addresses := f.allowed(i, t, own, r)
+		m.Draining = g.IsDraining(i)
+		addrs, name := f.parseAddresses(i, t)
+		addresses := f.filterAllowed(i, t, addrs, r)
 		if name != "" {
 			out.names = append(out.names, name)
-			a := lb.Absent{TargetGroup: g.Name, GroupUID: string(g.UID), UID: m.UID, Target: m.Name, Name: name}
-			addresses, a.Outside, a.Beyond = allowedOf(names[name], r)
+			a := lb.UnresolvedTarget{TargetGroup: g.Name, GroupUID: string(g.UID), UID: m.UID, Target: m.Name, Name: name}
+			addresses, a.Disallowed, a.OverLimit = filterResolved(names[name], r)
 			a.Used = len(addresses)
-			if (a.Used == 0 || a.Outside+a.Beyond > 0) && !m.Draining {
-				out.absent = append(out.absent, a)
+			if (a.Used == 0 || a.Disallowed+a.OverLimit > 0) && !m.Draining {
+				out.unresolved = append(out.unresolved, a)
 			}
 		}
 		if len(addresses) > 0 || name != "" {
-			out.sendable++
+			out.usableCount++
 		}
 		for _, a := range addresses {
 			m.Address = a
 			if seen[m.Key()] {
-				f.without(targetField(i, "uid"), clusterv1.ReasonInvalid, "target %q is ignored because an earlier target has the same UID and address; remove the duplicate", m.Name)
+				f.degrade(targetField(i, "uid"), clusterv1.ReasonInvalid, "target %q is ignored because an earlier target has the same UID and address; remove the duplicate", m.Name)
 				continue
 			}
 			seen[m.Key()] = true
-			out.members[familyOf(a)] = append(out.members[familyOf(a)], m)
+			out.targets[familyOf(a)] = append(out.targets[familyOf(a)], m)
 		}
 	}
-	for _, ms := range out.members {
-		slices.SortFunc(ms, func(a, b lb.Member) int { return a.Key().Compare(b.Key()) })
+	for _, ms := range out.targets {
+		slices.SortFunc(ms, func(a, b lb.Target) int { return a.Key().Compare(b.Key()) })
 	}
 	slices.Sort(out.names)
 	out.names = slices.Compact(out.names)
@@ -209,25 +209,25 @@ func targetField(i int, field string) string { return fmt.Sprintf("spec.targets[
 
 // parseTarget converts all fields of a target except its addresses. If the target is unusable, it
 // records a problem and returns false.
-func (f *findings) member(i int, t *v1alpha1.Target) (lb.Member, bool) {
-	m := lb.Member{UID: t.UID, Name: t.Name, Zone: t.Zone, Weight: int(t.EffectiveWeight()), Ready: t.Ready == nil || *t.Ready, DrainFor: lb.DrainUnset}
+func (f *validator) parseTarget(i int, t *v1alpha1.Target) (lb.Target, bool) {
+	m := lb.Target{UID: t.UID, Name: t.Name, Zone: t.Zone, Weight: int(t.EffectiveWeight()), Ready: t.Ready == nil || *t.Ready, DrainTimeout: lb.DrainUnset}
 	if t.UID == "" {
-		f.without(targetField(i, "uid"), clusterv1.ReasonInvalid, "target %q is ignored because it has no UID; set one", t.Name)
+		f.degrade(targetField(i, "uid"), clusterv1.ReasonInvalid, "target %q is ignored because it has no UID; set one", t.Name)
 		return m, false
 	}
 	switch t.State {
 	case "", v1alpha1.TargetServing, v1alpha1.TargetDraining:
 	default:
-		f.without(targetField(i, "state"), clusterv1.ReasonInvalid, "unknown state %q, so target %q is ignored; use Serving or Draining", t.State, t.Name)
+		f.degrade(targetField(i, "state"), clusterv1.ReasonInvalid, "unknown state %q, so target %q is ignored; use Serving or Draining", t.State, t.Name)
 		return m, false
 	}
 	if w := t.Weight; w != nil && int(*w) != m.Weight {
-		f.without(targetField(i, "weight"), clusterv1.ReasonInvalid, "weight %d of target %q is out of range, so 1 is used; use 0 to 256", *w, t.Name)
+		f.degrade(targetField(i, "weight"), clusterv1.ReasonInvalid, "weight %d of target %q is out of range, so 1 is used; use 0 to 256", *w, t.Name)
 	}
-	if d := t.DrainFor; d != nil {
-		f.bounded(targetField(i, "drainTimeout"), d, 0, maxDuration)
-		if within(d, 0, maxDuration) {
-			m.DrainFor = d.Duration
+	if d := t.DrainTimeout; d != nil {
+		f.validateDuration(targetField(i, "drainTimeout"), d, 0, maxDuration)
+		if inRange(d, 0, maxDuration) {
+			m.DrainTimeout = d.Duration
 		}
 	}
 	return m, true
@@ -235,6 +235,6 @@ func (f *findings) member(i int, t *v1alpha1.Target) (lb.Member, bool) {
 
 // TargetFilter returns a function that reports whether the Tenant's targetCIDRs allow an address.
 // It is for backends other than the proxy. A nil tenant allows every address.
-func Reach(tenant *v1alpha1.Tenant) func(netip.Addr) bool {
-	return reachOf(tenant).admits
+func TargetFilter(tenant *v1alpha1.Tenant) func(netip.Addr) bool {
+	return allowlistFor(tenant).allows
 }

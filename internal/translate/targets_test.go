@@ -11,7 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-func TestOneTarget(t *testing.T) {
+func TestParseTarget(t *testing.T) {
 	tenant := &v1alpha1.Tenant{Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{"10.0.0.0/8", "0.0.0.0/1", "169.254.7.0/24", "fd00::/8", "::/8", "2002::/16"}}}
 	for name, tt := range map[string]struct {
 		addresses []string
@@ -54,7 +54,7 @@ func TestOneTarget(t *testing.T) {
 		"no UID":                           {addresses: []string{"10.0.0.1"}, change: func(x *v1alpha1.Target) { x.UID = "" }, reason: clusterv1.ReasonInvalid},
 		"unknown state":                    {addresses: []string{"10.0.0.1"}, change: func(x *v1alpha1.Target) { x.State = "Dancing" }, reason: clusterv1.ReasonInvalid},
 		"negative weight":                  {addresses: []string{"10.0.0.1"}, change: func(x *v1alpha1.Target) { w := int32(-1); x.Weight = &w }, want: "10.0.0.1", reason: clusterv1.ReasonInvalid},
-		"negative drainTimeout":            {addresses: []string{"10.0.0.1"}, change: func(x *v1alpha1.Target) { x.DrainFor = duration(-1) }, want: "10.0.0.1", reason: clusterv1.ReasonInvalid},
+		"negative drainTimeout":            {addresses: []string{"10.0.0.1"}, change: func(x *v1alpha1.Target) { x.DrainTimeout = duration(-1) }, want: "10.0.0.1", reason: clusterv1.ReasonInvalid},
 		"octet out of range":               {addresses: []string{"10.0.0.256"}, reason: clusterv1.ReasonInvalid},
 		"an address with a leading zero":   {addresses: []string{"010.0.0.1"}, reason: clusterv1.ReasonInvalid},
 		"empty address":                    {addresses: []string{""}, reason: clusterv1.ReasonInvalid},
@@ -65,11 +65,11 @@ func TestOneTarget(t *testing.T) {
 				tt.change(&x)
 			}
 			g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "nodes"}, Spec: v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{x}}}
-			read := readTargetGroup(g, reachOf(tenant), Admission{}, map[string][]netip.Addr{"elb.example": {
+			read := parseTargetGroup(g, allowlistFor(tenant), Admission{}, map[string][]netip.Addr{"elb.example": {
 				netip.MustParseAddr("fd00::7"), netip.MustParseAddr("::ffff:10.0.0.8"), netip.MustParseAddr("10.0.0.7"), netip.MustParseAddr("192.168.0.1"),
 			}})
 			got, reason := "", ""
-			for _, ms := range read.members {
+			for _, ms := range read.targets {
 				for _, m := range ms {
 					got += " " + m.Address.String()
 				}
@@ -77,7 +77,7 @@ func TestOneTarget(t *testing.T) {
 			got = strings.TrimSpace(got)
 			for _, p := range read.problems {
 				reason += p.Reason
-				if p.Effect != lb.ServedWithout || p.Object.Kind != lb.KindTargetGroup || p.Object.Name != "nodes" {
+				if p.Effect != lb.Degraded || p.Object.Kind != lb.KindTargetGroup || p.Object.Name != "nodes" {
 					t.Errorf("%+v", p)
 				}
 			}
@@ -97,36 +97,36 @@ func TestTargetGroupDrains(t *testing.T) {
 		"group is disabled":      func(g *v1alpha1.TargetGroup) { g.Annotations = map[string]string{clusterv1.DisabledAnnotation: ""} },
 		"group is being deleted": func(g *v1alpha1.TargetGroup) { g.DeletionTimestamp = &metav1.Time{} },
 		"with an unbounded drainTimeout": func(g *v1alpha1.TargetGroup) {
-			g.Spec.Targets[0].State, g.Spec.Targets[0].DrainFor = v1alpha1.TargetDraining, duration(0)
+			g.Spec.Targets[0].State, g.Spec.Targets[0].DrainTimeout = v1alpha1.TargetDraining, duration(0)
 		},
 	} {
 		g := base()
 		change(g)
-		m := readTargetGroup(g, reachOf(nil), Admission{}, nil).members[ipv4][0]
+		m := parseTargetGroup(g, allowlistFor(nil), Admission{}, nil).targets[ipv4][0]
 		want := lb.DrainUnset
-		if g.Spec.Targets[0].DrainFor != nil {
+		if g.Spec.Targets[0].DrainTimeout != nil {
 			want = 0
 		}
-		if !m.Draining || m.DrainFor != want {
+		if !m.Draining || m.DrainTimeout != want {
 			t.Errorf("%s: %+v", name, m)
 		}
 	}
 }
 
-func TestATargetTwiceCountsOnce(t *testing.T) {
+func TestDuplicateTargetIsIgnored(t *testing.T) {
 	w := int32(7)
 	g := &v1alpha1.TargetGroup{Spec: v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{
 		{Name: "a", UID: "u", Addresses: []string{"10.0.0.1"}},
 		{Name: "b", UID: "u", Addresses: []string{"10.0.0.1"}, Weight: &w},
 		{Name: "c", UID: "u", Addresses: []string{"10.0.0.2"}},
 	}}}
-	read := readTargetGroup(g, reachOf(nil), Admission{}, nil)
-	if ms := read.members[ipv4]; len(ms) != 2 || ms[0].Name != "a" || ms[1].Name != "c" || len(read.problems) != 1 {
+	read := parseTargetGroup(g, allowlistFor(nil), Admission{}, nil)
+	if ms := read.targets[ipv4]; len(ms) != 2 || ms[0].Name != "a" || ms[1].Name != "c" || len(read.problems) != 1 {
 		t.Errorf("%+v", read)
 	}
 }
 
-func TestAFamilyThatTheHubDoesntHaveIsNoProblem(t *testing.T) {
+func TestDualStackTargetWithSingleStackCIDRs(t *testing.T) {
 	only4 := &v1alpha1.Tenant{Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{"10.0.0.0/8"}}}
 	group := func(addresses ...string) *v1alpha1.TargetGroup {
 		return &v1alpha1.TargetGroup{Spec: v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{{Name: "a", UID: "u", Addresses: addresses}}}}
@@ -134,16 +134,16 @@ func TestAFamilyThatTheHubDoesntHaveIsNoProblem(t *testing.T) {
 	if p := ValidateTargetGroup(group("10.0.0.1", "fd00::1"), only4, Admission{}); len(p) > 0 {
 		t.Errorf("%+v", p)
 	}
-	if n := Sendable(group("10.0.0.1", "fd00::1"), only4, Admission{}); n != 1 {
+	if n := CountUsableTargets(group("10.0.0.1", "fd00::1"), only4, Admission{}); n != 1 {
 		t.Errorf("%d targets", n)
 	}
-	if p := ValidateTargetGroup(group("fd00::1"), only4, Admission{}); len(p) != 1 || Sendable(group("fd00::1"), only4, Admission{}) != 0 {
+	if p := ValidateTargetGroup(group("fd00::1"), only4, Admission{}); len(p) != 1 || CountUsableTargets(group("fd00::1"), only4, Admission{}) != 0 {
 		t.Errorf("%+v", p)
 	}
-	if n := Sendable(group("10.0.0.1", "fd00::1"), nil, Admission{}); n != 1 {
+	if n := CountUsableTargets(group("10.0.0.1", "fd00::1"), nil, Admission{}); n != 1 {
 		t.Errorf("%d targets", n)
 	}
-	if n := Sendable(group("elb.example"), only4, Admission{}); n != 1 {
+	if n := CountUsableTargets(group("elb.example"), only4, Admission{}); n != 1 {
 		t.Errorf("%d targets", n)
 	}
 }

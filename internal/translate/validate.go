@@ -31,48 +31,48 @@ func Validate(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tena
 	if l == nil {
 		return nil
 	}
-	f := &findings{object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: l.Namespace, Name: l.Name}}
-	f.class(l, class, tenant)
-	f.wholeSpec(l, class)
-	f.comforts(l)
-	f.endpoint(l, class, tenant)
-	f.targets(l, class, tenant)
+	f := &validator{object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: l.Namespace, Name: l.Name}}
+	f.validateClassRef(l, class, tenant)
+	f.validateCriticalFields(l, class)
+	f.validateOptionalFields(l)
+	f.validateEndpoint(l, class, tenant)
+	f.validateTargetKind(l, class, tenant)
 	BackendOf(l, class).validate(f, l, class, tenant)
-	f.ports(l)
+	f.validatePorts(l)
 	return f.sorted()
 }
 
 // validateClassRef checks that the class exists, is valid, and may be used by the Tenant.
-func (f *findings) class(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) {
+func (f *validator) validateClassRef(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) {
 	name := l.Spec.ClassName
 	if name == "" && class != nil {
 		name = class.Name
 	}
 	if tenant != nil && tenant.Spec.Suspend {
-		f.refuse("metadata.namespace", clusterv1.ReasonSuspended, "tenant %q is suspended; ask the hub's operator to set the Tenant's spec.suspend to false", tenant.Name)
+		f.reject("metadata.namespace", clusterv1.ReasonSuspended, "tenant %q is suspended; ask the hub administrator to set the Tenant's spec.suspend to false", tenant.Name)
 	}
 	switch {
 	case l.Spec.InfrastructureRef != nil:
-		f.infrastructureRef(l, tenant)
+		f.validateInfrastructureRef(l, tenant)
 		return
 	case name == "":
-		f.refuse("spec.className", clusterv1.ReasonNoClass, "no load balancer class is set and there is no default; specify a class, or ask the hub's operator to set a default")
+		f.reject("spec.className", clusterv1.ReasonNoClass, "no load balancer class is set and there is no default; specify a class, or ask the hub administrator to set a default")
 		return
 	case tenant != nil && len(tenant.Spec.Classes) > 0 && !slices.Contains(tenant.Spec.Classes, name):
 		// Check this first so that the tenant cannot learn which other classes exist.
-		f.refuse("spec.className", clusterv1.ReasonClassNotAllowed, "load balancer class %q is not allowed for this tenant; use one of %q, or ask the hub's operator to allow it", name, tenant.Spec.Classes)
+		f.reject("spec.className", clusterv1.ReasonClassNotAllowed, "load balancer class %q is not allowed for this tenant; use one of %q, or ask the hub administrator to allow it", name, tenant.Spec.Classes)
 		return
 	case class == nil:
-		f.refuse("spec.className", clusterv1.ReasonClassNotFound, "load balancer class %q not found; ask the hub's operator to create it, or recreate the load balancer with another class", name)
+		f.reject("spec.className", clusterv1.ReasonClassNotFound, "load balancer class %q not found; ask the hub administrator to create it, or recreate the load balancer with another class", name)
 		return
 	}
 	for _, p := range ValidateClass(class) {
-		if p.Effect == lb.Refused {
-			f.refuse("spec.className", p.Reason, "class %q: %s: %s", name, p.Field, p.Message)
+		if p.Effect == lb.Rejected {
+			f.reject("spec.className", p.Reason, "class %q: %s: %s", name, p.Field, p.Message)
 		}
 	}
 	if tenant != nil && BackendOfClass(class).OperatorOnly {
-		f.refuse("spec.className", clusterv1.ReasonNotSupported, "class %q uses an infrastructure provider, which is not supported for tenants yet; use a class with a proxy or Service backend", name)
+		f.reject("spec.className", clusterv1.ReasonNotSupported, "class %q uses an infrastructure provider, which is not supported for tenants yet; use a class with a proxy or Service backend", name)
 	}
 }
 
@@ -82,104 +82,104 @@ func ValidateClass(class *v1alpha1.LoadBalancerClass) []lb.Problem {
 	if class == nil {
 		return nil
 	}
-	f := &findings{object: lb.ObjectRef{Kind: "LoadBalancerClass", Name: class.Name}}
+	f := &validator{object: lb.ObjectRef{Kind: "LoadBalancerClass", Name: class.Name}}
 	BackendOfClass(class).validateClass(f, class)
 	if d := class.Spec.Defaults; d != nil {
-		f.bounded("spec.defaults.drainTimeout", d.DrainTimeout, 0, maxDuration)
-		f.healthCheck("spec.defaults.healthCheck", d.HealthCheck)
+		f.validateDuration("spec.defaults.drainTimeout", d.DrainTimeout, 0, maxDuration)
+		f.validateHealthCheck("spec.defaults.healthCheck", d.HealthCheck)
 	}
 	return f.sorted()
 }
 
 // validateCriticalFields checks the fields whose errors reject the whole LoadBalancer.
-func (f *findings) wholeSpec(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) {
+func (f *validator) validateCriticalFields(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) {
 	s := &l.Spec
 	if len(Ports(l)) == 0 && !BackendOf(l, class).ManagesEndpoint { // Such a backend can default the ports.
-		f.refuse("spec.ports", clusterv1.ReasonNoPorts, "no ports are defined; add at least one")
+		f.reject("spec.ports", clusterv1.ReasonNoPorts, "no ports are defined; add at least one")
 	}
-	f.sources(l)
+	f.validateSourceRanges(l)
 	if _, ok := proxyProtocol(l); !ok {
-		f.refuse("spec.proxyProtocol", clusterv1.ReasonInvalid, "unknown PROXY protocol version %q; use V1 or V2", s.ProxyProtocol)
+		f.reject("spec.proxyProtocol", clusterv1.ReasonInvalid, "unknown PROXY protocol version %q; use V1 or V2", s.ProxyProtocol)
 	}
 	if _, err := Selector(l); err != nil {
-		f.refuse("spec.selector", clusterv1.ReasonInvalid, "invalid selector (%v); correct it", err)
+		f.reject("spec.selector", clusterv1.ReasonInvalid, "invalid selector (%v); correct it", err)
 	}
 }
 
 // validateOptionalFields checks the fields that are ignored if invalid.
-func (f *findings) comforts(l *clusterv1.LoadBalancer) {
+func (f *validator) validateOptionalFields(l *clusterv1.LoadBalancer) {
 	s := &l.Spec
 	if d := s.TrafficDistribution; d != "" && d != clusterv1.PreferSameZone {
-		f.without("spec.trafficDistribution", clusterv1.ReasonInvalid, "unknown traffic distribution %q, so traffic goes to all zones; use PreferSameZone", d)
+		f.degrade("spec.trafficDistribution", clusterv1.ReasonInvalid, "unknown traffic distribution %q, so traffic goes to all zones; use PreferSameZone", d)
 	}
-	f.bounded("spec.drainTimeout", s.DrainTimeout, 0, maxDuration)
-	f.bounded("spec.idleTimeout", s.IdleTimeout, 0, maxDuration)
-	f.healthCheck("spec.healthCheck", s.HealthCheck)
+	f.validateDuration("spec.drainTimeout", s.DrainTimeout, 0, maxDuration)
+	f.validateDuration("spec.idleTimeout", s.IdleTimeout, 0, maxDuration)
+	f.validateHealthCheck("spec.healthCheck", s.HealthCheck)
 }
 
 // validateEndpoint reports endpoints that will not be published to a Cluster.
-func (f *findings) endpoint(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) {
+func (f *validator) validateEndpoint(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) {
 	s := &l.Spec
 	if s.Role == clusterv1.RoleControlPlane {
 		if tenant != nil {
-			f.without("spec.role", clusterv1.ReasonNotSupported, "control plane endpoints are not published in a Tenant's namespace; create the LoadBalancer and its Cluster in a namespace without a Tenant, or set the Cluster's endpoint manually")
+			f.degrade("spec.role", clusterv1.ReasonNotSupported, "control plane endpoints are not published in a Tenant's namespace; create the LoadBalancer and its Cluster in a namespace without a Tenant, or set the Cluster's endpoint manually")
 		}
 		return
 	}
 	if e := s.Endpoint; e != nil && e.Host != "" && !BackendOf(l, class).ManagesEndpoint {
-		f.without("spec.endpoint", clusterv1.ReasonNotSupported, "the endpoint applies only to control plane load balancers; remove it, or set spec.role to ControlPlane")
+		f.degrade("spec.endpoint", clusterv1.ReasonNotSupported, "the endpoint applies only to control plane load balancers; remove it, or set spec.role to ControlPlane")
 	}
 	if len(s.AlternateEndpoints) > 0 {
-		f.without("spec.alternateEndpoints", clusterv1.ReasonNotSupported, "alternate endpoints apply only to control plane load balancers; remove them, or set spec.role to ControlPlane")
+		f.degrade("spec.alternateEndpoints", clusterv1.ReasonNotSupported, "alternate endpoints apply only to control plane load balancers; remove them, or set spec.role to ControlPlane")
 	}
 }
 
 // validateTargetKind checks the target kind and reports fields that do not apply to it.
-func (f *findings) targets(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) {
-	resolved, why := Resolved(l, class, tenant)
+func (f *validator) validateTargetKind(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) {
+	resolved, why := ResolvedKind(l, class, tenant)
 	switch kind := targetKind(l); {
 	case resolved != "", kind == kindTargetGroup:
 	case why != "":
-		f.without("spec.targetKind", clusterv1.ReasonNotSupported, "%s", why)
+		f.degrade("spec.targetKind", clusterv1.ReasonNotSupported, "%s", why)
 	default:
-		f.without("spec.targetKind", clusterv1.ReasonInvalid, "unknown target kind %q; use TargetGroup, Machine or Node", kind)
+		f.degrade("spec.targetKind", clusterv1.ReasonInvalid, "unknown target kind %q; use TargetGroup, Machine or Node", kind)
 	}
 	if resolved == lifecycle.Nodes && l.Spec.ClusterName != "" {
-		f.without("spec.clusterName", clusterv1.ReasonInvalid, "clusterName cannot be combined with Node targets, so no Nodes are added; remove it, or use Machine targets")
+		f.degrade("spec.clusterName", clusterv1.ReasonInvalid, "clusterName cannot be combined with Node targets, so no Nodes are added; remove it, or use Machine targets")
 	}
 	if l.Spec.MachineHooks != nil && resolved != lifecycle.Machines {
-		f.without("spec.machineHooks", clusterv1.ReasonNotSupported, "machineHooks applies only to Machine targets; remove it")
+		f.degrade("spec.machineHooks", clusterv1.ReasonNotSupported, "machineHooks applies only to Machine targets; remove it")
 	}
 	if len(l.Spec.AddressTypes) > 0 && resolved == "" {
-		f.without("spec.addressTypes", clusterv1.ReasonNotSupported, "addressTypes applies only to Machine and Node targets; remove it")
+		f.degrade("spec.addressTypes", clusterv1.ReasonNotSupported, "addressTypes applies only to Machine and Node targets; remove it")
 	}
 }
 
 // validatePorts rejects invalid ports individually.
-func (f *findings) ports(l *clusterv1.LoadBalancer) {
+func (f *validator) validatePorts(l *clusterv1.LoadBalancer) {
 	type key struct {
 		lb.Protocol
 		int32
 	}
 	seen := map[key]bool{}
 	for i, p := range Ports(l) {
-		x, field := f.port(p), fmt.Sprintf("spec.ports[%d]", i)
+		x, field := f.forPort(p), fmt.Sprintf("spec.ports[%d]", i)
 		k := key{protocol(p), p.Port}
 		switch {
 		case portNumber(p.Port) == 0:
-			x.refuse(field+".port", clusterv1.ReasonInvalid, "port %d is out of range; use 1 to 65535", p.Port)
+			x.reject(field+".port", clusterv1.ReasonInvalid, "port %d is out of range; use 1 to 65535", p.Port)
 		case p.TargetPort != 0 && portNumber(p.TargetPort) == 0:
-			x.refuse(field+".targetPort", clusterv1.ReasonInvalid, "target port %d is out of range; use 1 to 65535", p.TargetPort)
+			x.reject(field+".targetPort", clusterv1.ReasonInvalid, "target port %d is out of range; use 1 to 65535", p.TargetPort)
 		case seen[k]:
-			x.refuse(field, clusterv1.ReasonInvalid, "the port is listed twice; remove the duplicate")
+			x.reject(field, clusterv1.ReasonInvalid, "the port is listed twice; remove the duplicate")
 		case k.Protocol != lb.TCP && k.Protocol != lb.UDP && k.Protocol != lb.SCTP:
-			x.refuse(field+".protocol", clusterv1.ReasonInvalid, "unknown protocol %q; use TCP, UDP or SCTP", k.Protocol)
+			x.reject(field+".protocol", clusterv1.ReasonInvalid, "unknown protocol %q; use TCP, UDP or SCTP", k.Protocol)
 		case p.Mode == clusterv1.ModeTCP && k.Protocol != lb.TCP, p.Mode == clusterv1.ModeUDP && k.Protocol != lb.UDP:
-			x.refuse(field+".mode", clusterv1.ReasonInvalid, "mode %s cannot be used with protocol %s; remove the mode", p.Mode, k.Protocol)
+			x.reject(field+".mode", clusterv1.ReasonInvalid, "mode %s cannot be used with protocol %s; remove the mode", p.Mode, k.Protocol)
 		case p.Mode != "" && p.Mode != clusterv1.ModeTCP && p.Mode != clusterv1.ModeUDP:
-			x.refuse(field+".mode", clusterv1.ReasonNotSupported, "mode %s is not supported yet; use TCP", p.Mode)
+			x.reject(field+".mode", clusterv1.ReasonNotSupported, "mode %s is not supported yet; use TCP", p.Mode)
 		case p.TLS != nil:
-			x.refuse(field+".tls", clusterv1.ReasonNotSupported, "TLS termination is not supported yet; remove tls and terminate TLS at the targets")
+			x.reject(field+".tls", clusterv1.ReasonNotSupported, "TLS termination is not supported yet; remove tls and terminate TLS at the targets")
 		}
 		seen[k] = true
 		f.problems = append(f.problems, x.problems...)
@@ -193,20 +193,20 @@ const defaultAffinityTimeout = 3 * time.Hour
 const maxDuration = 720 * time.Hour
 
 // validateDuration reports a duration that is set and out of range.
-func (f *findings) bounded(field string, d *metav1.Duration, least, most time.Duration) {
-	if d != nil && !within(d, least, most) {
-		f.without(field, clusterv1.ReasonInvalid, "%s is out of range, so the default is used; use %s to %s", d.Duration, least, most)
+func (f *validator) validateDuration(field string, d *metav1.Duration, lower, upper time.Duration) {
+	if d != nil && !inRange(d, lower, upper) {
+		f.degrade(field, clusterv1.ReasonInvalid, "%s is out of range, so the default is used; use %s to %s", d.Duration, lower, upper)
 	}
 }
 
-func within(d *metav1.Duration, least, most time.Duration) bool {
-	return d.Duration >= least && d.Duration <= most
+func inRange(d *metav1.Duration, lower, upper time.Duration) bool {
+	return d.Duration >= lower && d.Duration <= upper
 }
 
 // firstDuration returns the first duration that is set and between 0 and maxDuration, or fallback.
 func firstDuration(fallback time.Duration, ds ...*metav1.Duration) time.Duration {
 	for _, d := range ds {
-		if d != nil && within(d, 0, maxDuration) {
+		if d != nil && inRange(d, 0, maxDuration) {
 			return d.Duration
 		}
 	}

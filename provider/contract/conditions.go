@@ -27,7 +27,7 @@ const (
 	// ReasonPaused: reconciliation is paused; to resume, unpause the object named in the message.
 	ReasonPaused = "Paused"
 	// ReasonNoLoadBalancer: no LoadBalancer in the namespace refers to this object; reference it in a
-	// LoadBalancer's spec.infrastructureRef.
+	// LoadBalancer's spec.validateInfrastructureRef.
 	ReasonNoLoadBalancer = "NoLoadBalancer"
 	// ReasonMultipleLoadBalancers: several LoadBalancers refer to this object; use a separate object
 	// for each.
@@ -133,7 +133,7 @@ const (
 	Finalizer = "provider.fairlead.dev/external-resources"
 	// CreatedIDAnnotation holds the ID of the load balancer that the controller created. If it is
 	// absent, the load balancer in spec.id was adopted.
-	MadeAnnotation = "provider.fairlead.dev/created-id"
+	CreatedIDAnnotation = "provider.fairlead.dev/created-id"
 	// CredentialsAnnotation holds, as JSON, the credential reference last inherited from the
 	// InfraCluster. It lets the controller manage and delete the load balancer in the same account
 	// after the InfraCluster is deleted.

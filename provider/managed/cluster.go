@@ -29,8 +29,8 @@ type Cluster struct{ object *unstructured.Unstructured }
 // OwnerCluster returns the Cluster that owns o. It returns nil if Cluster API has not set the owner
 // reference yet, or if no Cluster with the owner's UID exists. Pass an uncached reader, so that
 // stale data cannot trigger changes in the cloud.
-func Of(ctx context.Context, reader client.Reader, kinds meta.RESTMapper, o client.Object) (*Cluster, error) {
-	u, err := contract.Of(ctx, reader, kinds, o)
+func OwnerCluster(ctx context.Context, reader client.Reader, mapper meta.RESTMapper, o client.Object) (*Cluster, error) {
+	u, err := contract.GetOwnerCluster(ctx, reader, mapper, o)
 	if u == nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func Of(ctx context.Context, reader client.Reader, kinds meta.RESTMapper, o clie
 // IsOwnedBy reports whether the named Cluster owns o. It is useful for mapping Cluster events to
 // objects.
 func IsOwnedBy(o client.Object, cluster string) bool {
-	ref := contract.OwnerOf(o)
+	ref := contract.OwnerClusterRef(o)
 	return ref != nil && ref.Name == cluster
 }
 
@@ -49,7 +49,7 @@ func (c *Cluster) Name() string { return c.object.GetName() }
 
 // PauseMessage returns a sentence that explains why o must not be reconciled: it or its Cluster is
 // paused or being moved to another management cluster. Otherwise it returns "". cluster may be nil.
-func Holds(o client.Object, cluster *Cluster) string {
+func PauseMessage(o client.Object, cluster *Cluster) string {
 	if cluster == nil {
 		return contract.PauseMessage(nil, o)
 	}
@@ -57,7 +57,7 @@ func Holds(o client.Object, cluster *Cluster) string {
 }
 
 // InfrastructureProvisioned reports whether the Cluster's infrastructure is provisioned. It returns
-// true if the Cluster has no infrastructureRef.
+// true if the Cluster has no validateInfrastructureRef.
 func (c *Cluster) InfrastructureProvisioned() bool {
 	return contract.InfrastructureProvisioned(c.object)
 }

@@ -28,14 +28,14 @@ func clusterWith(content map[string]any) *Cluster {
 }
 
 // newObject returns a ConfigMap that stands in for a provider's object.
-func owned(name string) *corev1.ConfigMap {
+func newObject(name string) *corev1.ConfigMap {
 	return &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, UID: types.UID(name + "-uid")}}
 }
 
-func TestOf(t *testing.T) {
+func TestOwnerCluster(t *testing.T) {
 	c := clusterWith(map[string]any{})
-	kinds := meta.NewDefaultRESTMapper([]schema.GroupVersion{{Group: ClusterKind.Group, Version: "v1beta2"}})
-	kinds.Add(ClusterKind.WithVersion("v1beta2"), meta.RESTScopeNamespace)
+	mapper := meta.NewDefaultRESTMapper([]schema.GroupVersion{{Group: ClusterKind.Group, Version: "v1beta2"}})
+	mapper.Add(ClusterKind.WithVersion("v1beta2"), meta.RESTScopeNamespace)
 	reader := fake.NewClientBuilder().WithScheme(runtime.NewScheme()).WithObjects(c.object).Build()
 	for name, tc := range map[string]struct {
 		refs []metav1.OwnerReference
@@ -48,9 +48,9 @@ func TestOf(t *testing.T) {
 		"Cluster recreated":   {[]metav1.OwnerReference{{APIVersion: "cluster.x-k8s.io/v1beta2", Kind: "Cluster", Name: "c", UID: "before"}}, false},
 		"different API group": {[]metav1.OwnerReference{{APIVersion: "example.com/v1", Kind: "Cluster", Name: "c", UID: "cluster-uid"}}, false},
 	} {
-		o := owned("o")
+		o := newObject("o")
 		o.OwnerReferences = tc.refs
-		got, err := Of(t.Context(), reader, kinds, o)
+		got, err := OwnerCluster(t.Context(), reader, mapper, o)
 		if err != nil || (got != nil) != tc.want {
 			t.Errorf("%s: %v, %v", name, got, err)
 		}
@@ -89,23 +89,23 @@ func TestEndpoint(t *testing.T) {
 	}
 }
 
-func TestHolds(t *testing.T) {
+func TestPauseMessage(t *testing.T) {
 	annotated := func(key string) *corev1.ConfigMap {
-		o := owned("o")
+		o := newObject("o")
 		o.Annotations = map[string]string{key: ""}
 		return o
 	}
 	paused := clusterWith(map[string]any{"spec": map[string]any{"paused": true}})
 	moving := clusterWith(map[string]any{"metadata": map[string]any{"annotations": map[string]any{MoveAnnotation: ""}}})
-	if why := Holds(owned("o"), clusterWith(map[string]any{})); why != "" {
+	if why := PauseMessage(newObject("o"), clusterWith(map[string]any{})); why != "" {
 		t.Errorf("PauseMessage() = %q, want none", why)
 	}
-	if why := Holds(owned("o"), nil); why != "" {
+	if why := PauseMessage(newObject("o"), nil); why != "" {
 		t.Errorf("PauseMessage() without a Cluster = %q, want none", why)
 	}
 	for name, why := range map[string]string{
-		"object paused": Holds(annotated(PausedAnnotation), nil), "object moving": Holds(annotated(MoveAnnotation), nil),
-		"Cluster paused": Holds(owned("o"), paused), "Cluster moving": Holds(owned("o"), moving),
+		"object paused": PauseMessage(annotated(PausedAnnotation), nil), "object moving": PauseMessage(annotated(MoveAnnotation), nil),
+		"Cluster paused": PauseMessage(newObject("o"), paused), "Cluster moving": PauseMessage(newObject("o"), moving),
 	} {
 		if why == "" {
 			t.Errorf("%s: PauseMessage() is empty", name)
@@ -144,18 +144,18 @@ func TestPublish(t *testing.T) {
 		}
 		return e
 	}
-	e := publish(owned("o"), "10.0.0.1", 1)
+	e := publish(newObject("o"), "10.0.0.1", 1)
 	ref := metav1.GetControllerOf(e)
 	if e.Spec != (clusterv1.ClusterEndpointSpec{Cluster: "c", Host: "10.0.0.1", Port: 6443, Type: clusterv1.ClusterEndpointExternalControlPlane}) ||
 		e.Labels[clusterv1.ClusterNameLabel] != "c" || ref == nil || ref.UID != "o-uid" || ref.Kind != "ConfigMap" {
 		t.Errorf("unexpected ClusterEndpoint: %+v", e)
 	}
-	publish(owned("o"), "10.0.0.1", 0) // An unchanged endpoint causes no write.
+	publish(newObject("o"), "10.0.0.1", 0) // An unchanged endpoint causes no write.
 	e.Spec.Primary, e.Labels["mine"] = true, "yes"
 	if err := c.Update(t.Context(), e); err != nil {
 		t.Fatal(err)
 	}
-	restored := owned("o")
+	restored := newObject("o")
 	restored.UID = "another"
 	e = publish(restored, "10.0.0.2", 1)
 	if ref := metav1.GetControllerOf(e); e.Spec.Host != "10.0.0.2" || !e.Spec.Primary || e.Labels["mine"] != "yes" || ref.UID != "another" {
@@ -166,8 +166,8 @@ func TestPublish(t *testing.T) {
 		t.Fatal(err)
 	}
 	writes = 0
-	var taken *Taken
-	if err := Publish(t.Context(), c, owned("p"), "c", clusterv1.Endpoint{Host: "10.0.0.1", Port: 6443}); !errors.As(err, &taken) || writes != 0 {
+	var conflict *NameConflictError
+	if err := Publish(t.Context(), c, newObject("p"), "c", clusterv1.Endpoint{Host: "10.0.0.1", Port: 6443}); !errors.As(err, &conflict) || writes != 0 {
 		t.Errorf("got %v and %d writes, want a NameConflictError and no writes", err, writes)
 	}
 }

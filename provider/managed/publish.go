@@ -17,9 +17,9 @@ import (
 
 // NameConflictError reports that a ClusterEndpoint with the required name exists but does not
 // belong to the publishing object. Retrying does not help.
-type Taken struct{ Namespace, Name string }
+type NameConflictError struct{ Namespace, Name string }
 
-func (t *Taken) Error() string {
+func (t *NameConflictError) Error() string {
 	return fmt.Sprintf("ClusterEndpoint %s/%s exists but is not owned by this object; delete it, or recreate it under another name", t.Namespace, t.Name)
 }
 
@@ -39,7 +39,7 @@ func Publish(ctx context.Context, c client.Client, owner client.Object, cluster 
 	}
 	ref := metav1.NewControllerRef(owner, gvk)
 	ref.BlockOwnerDeletion = nil // Setting it requires permission to update the owner's finalizers.
-	wants := &clusterv1.ClusterEndpoint{
+	desired := &clusterv1.ClusterEndpoint{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: owner.GetNamespace(), Name: EndpointName(gvk.Kind, owner.GetName()),
 			Labels:          map[string]string{clusterv1.ClusterNameLabel: cluster},
@@ -47,41 +47,41 @@ func Publish(ctx context.Context, c client.Client, owner client.Object, cluster 
 		},
 		Spec: clusterv1.ClusterEndpointSpec{Cluster: cluster, Host: e.Host, Port: e.Port, Type: clusterv1.ClusterEndpointExternalControlPlane},
 	}
-	has := &clusterv1.ClusterEndpoint{}
-	err = c.Get(ctx, client.ObjectKeyFromObject(wants), has)
+	existing := &clusterv1.ClusterEndpoint{}
+	err = c.Get(ctx, client.ObjectKeyFromObject(desired), existing)
 	if apierrors.IsNotFound(err) {
-		if err := c.Create(ctx, wants); err != nil {
-			return fmt.Errorf("creating ClusterEndpoint %s/%s: %w", wants.Namespace, wants.Name, err)
+		if err := c.Create(ctx, desired); err != nil {
+			return fmt.Errorf("creating ClusterEndpoint %s/%s: %w", desired.Namespace, desired.Name, err)
 		}
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("reading ClusterEndpoint %s/%s: %w", wants.Namespace, wants.Name, err)
+		return fmt.Errorf("reading ClusterEndpoint %s/%s: %w", desired.Namespace, desired.Name, err)
 	}
-	if !isOf(has, gvk.GroupKind(), owner.GetName()) {
-		return &Taken{has.Namespace, has.Name}
+	if !isControlledBy(existing, gvk.GroupKind(), owner.GetName()) {
+		return &NameConflictError{existing.Namespace, existing.Name}
 	}
-	next := has.DeepCopy()
-	next.OwnerReferences = wants.OwnerReferences // The owner's UID changes after a restore from backup.
-	next.Labels = maps.Clone(has.Labels)
+	next := existing.DeepCopy()
+	next.OwnerReferences = desired.OwnerReferences // The owner's UID changes after a restore from backup.
+	next.Labels = maps.Clone(existing.Labels)
 	if next.Labels == nil {
 		next.Labels = map[string]string{}
 	}
 	next.Labels[clusterv1.ClusterNameLabel] = cluster
-	wants.Spec.Primary = has.Spec.Primary // Preserve the fields that users may set.
-	wants.Spec.Type = has.Spec.Type
-	next.Spec = wants.Spec
-	if equality.Semantic.DeepEqual(has, next) {
+	desired.Spec.Primary = existing.Spec.Primary // Preserve the fields that users may set.
+	desired.Spec.Type = existing.Spec.Type
+	next.Spec = desired.Spec
+	if equality.Semantic.DeepEqual(existing, next) {
 		return nil
 	}
-	if err := c.Patch(ctx, next, client.MergeFromWithOptions(has, client.MergeFromWithOptimisticLock{})); err != nil {
-		return fmt.Errorf("writing ClusterEndpoint %s/%s: %w", has.Namespace, has.Name, err)
+	if err := c.Patch(ctx, next, client.MergeFromWithOptions(existing, client.MergeFromWithOptimisticLock{})); err != nil {
+		return fmt.Errorf("writing ClusterEndpoint %s/%s: %w", existing.Namespace, existing.Name, err)
 	}
 	return nil
 }
 
 // isControlledBy reports whether the controller owner of e has the given kind and name.
-func isOf(e *clusterv1.ClusterEndpoint, kind schema.GroupKind, name string) bool {
+func isControlledBy(e *clusterv1.ClusterEndpoint, kind schema.GroupKind, name string) bool {
 	ref := metav1.GetControllerOf(e)
 	if ref == nil || ref.Kind != kind.Kind || ref.Name != name {
 		return false

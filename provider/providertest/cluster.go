@@ -15,7 +15,7 @@ var clusterKind = schema.GroupKind{Group: clusterv1.GroupVersion.Group, Kind: "C
 const clusterVersion = "v1beta2"
 
 // schemalessCRD returns a CRD for kind that accepts any fields.
-func standIn(kind schema.GroupVersionKind) *apiextensionsv1.CustomResourceDefinition {
+func schemalessCRD(kind schema.GroupVersionKind) *apiextensionsv1.CustomResourceDefinition {
 	anything, singular := true, strings.ToLower(kind.Kind)
 	return &apiextensionsv1.CustomResourceDefinition{
 		ObjectMeta: metav1.ObjectMeta{Name: singular + "s." + kind.Group},
@@ -43,7 +43,7 @@ func newCluster(namespace, name string) cluster {
 	return cluster{u}
 }
 
-func (c cluster) with(spec map[string]any) *unstructured.Unstructured {
+func (c cluster) withSpec(spec map[string]any) *unstructured.Unstructured {
 	c.Object["spec"] = spec
 	return c.Unstructured
 }

@@ -17,10 +17,10 @@ func TestExternalProvider(t *testing.T) {
 	if url == "" {
 		t.Fatal("set FAIRLEAD_PROVIDER_URL to the URL of the provider")
 	}
-	at := place{members: strings.Split(os.Getenv("FAIRLEAD_PROVIDER_TARGETS"), ",")}
+	at := network{targets: strings.Split(os.Getenv("FAIRLEAD_PROVIDER_TARGETS"), ",")}
 	port, err := strconv.ParseUint(os.Getenv("FAIRLEAD_PROVIDER_PORT"), 10, 16)
-	if err != nil || port == 0 || len(at.members) < 3 {
-		t.Fatalf("FAIRLEAD_PROVIDER_TARGETS: %q, FAIRLEAD_PROVIDER_PORT: %q: set three comma-separated addresses and a port on which they accept connections", at.members, os.Getenv("FAIRLEAD_PROVIDER_PORT"))
+	if err != nil || port == 0 || len(at.targets) < 3 {
+		t.Fatalf("FAIRLEAD_PROVIDER_TARGETS: %q, FAIRLEAD_PROVIDER_PORT: %q: set three comma-separated addresses and a port on which they accept connections", at.targets, os.Getenv("FAIRLEAD_PROVIDER_PORT"))
 	}
 	at.port = int32(port)
 	if at.first, err = netip.ParseAddrPort(os.Getenv("FAIRLEAD_PROVIDER_ENDPOINT")); err != nil {
@@ -33,7 +33,7 @@ func TestExternalProvider(t *testing.T) {
 		}
 	}
 	hub, controller := newHub(t)
-	s := suite(hub, controller, elsewhere(t, url, os.Getenv("FAIRLEAD_PROVIDER_TOKEN"), settle), at)
-	s.Patience = 2*time.Minute + 4*settle
+	s := newSuite(hub, controller, webhookOptions(t, url, os.Getenv("FAIRLEAD_PROVIDER_TOKEN"), settle), at)
+	s.Timeout = 2*time.Minute + 4*settle
 	s.Run(t)
 }

@@ -13,19 +13,19 @@ import (
 
 // createFailing creates a provider object and its LoadBalancer, and injects the fault before the
 // first provider call.
-func (p *play) failing(name string, how fault) (provider.Object, *clusterv1.LoadBalancer) {
+func (p *fixture) createFailing(name string, inject fault) (provider.Object, *clusterv1.LoadBalancer) {
 	p.t.Helper()
 	e := p.Endpoint()
-	o, l := p.object(name, &e)
+	o, l := p.newObjects(name, &e)
 	p.create(o)
 	p.waitFor(o, "Ready=False/NoLoadBalancer")
-	p.faults.set(string(o.GetUID()), how)
+	p.faults.set(string(o.GetUID()), inject)
 	p.create(l)
 	return o, l
 }
 
-func transient(p *play) {
-	o, _ := p.failing("transient", func(context.Context, string) error { return errors.New("503") })
+func testTransientError(p *fixture) {
+	o, _ := p.createFailing("transient", func(context.Context, string) error { return errors.New("503") })
 	p.waitFor(o, "LBExists=Unknown/ProviderError", "Ready=False/ProviderError", "Degraded=True/ProviderError")
 	p.faults.set(string(o.GetUID()), nil)
 	p.waitFor(o, "Ready=True", "LBExists=True")
@@ -35,27 +35,27 @@ func transient(p *play) {
 	p.waitFor(o, "Degraded=True/NoTargetGroups")
 }
 
-func refused(p *play) {
+func testTerminalError(p *fixture) {
 	start := time.Now()
-	o, _ := p.failing("refused", func(_ context.Context, method string) error {
+	o, _ := p.createFailing("refused", func(_ context.Context, method string) error {
 		if method == "Ensure" {
 			return provider.Terminal("load balancer quota exceeded")
 		}
 		return nil
 	})
 	p.waitFor(o, "Ready=False/ProviderRejected", "Degraded=True/ProviderRejected")
-	p.made("meanwhile", p.Members[0])
+	p.createReady("meanwhile", p.Targets[0])
 	// Allow a few calls for object changes, plus one per resync.
-	n, most := p.faults.count(string(o.GetUID()), "Ensure"), 5+int(time.Since(start)/p.Options.Resync)
-	if n > most {
-		p.t.Errorf("got %d Ensure calls after a terminal error, want at most %d", n, most)
+	n, limit := p.faults.count(string(o.GetUID()), "Ensure"), 5+int(time.Since(start)/p.Options.Resync)
+	if n > limit {
+		p.t.Errorf("got %d Ensure calls after a terminal error, want at most %d", n, limit)
 	}
 	p.faults.set(string(o.GetUID()), nil)
 	p.waitFor(o, "Ready=True")
 }
 
-func unchanged(p *play) {
-	o, l, g := p.made("unchanged", p.Members[0], p.Members[1])
+func testRejectedUpdate(p *fixture) {
+	o, l, g := p.createReady("unchanged", p.Targets[0], p.Targets[1])
 	start, before := time.Now(), p.faults.count(string(o.GetUID()), "Ensure")
 	p.faults.set(string(o.GetUID()), func(_ context.Context, method string) error {
 		if method == "Ensure" {
@@ -63,42 +63,42 @@ func unchanged(p *play) {
 		}
 		return nil
 	})
-	change(p, l, func(l *clusterv1.LoadBalancer) {
+	update(p, l, func(l *clusterv1.LoadBalancer) {
 		l.Spec.Ports = append(l.Spec.Ports, clusterv1.Port{Port: l.Spec.Ports[0].Port + 1, TargetPort: p.TargetPort, Protocol: clusterv1.ProtocolTCP})
 	})
 	p.waitFor(o, "LBExists=True", "LBMatchesConfig=False/ProviderRejected", "Degraded=True/ProviderRejected", "Ready=True")
-	change(p, g, func(g *v1alpha1.TargetGroup) { g.Spec.Targets[1].State = v1alpha1.TargetDraining })
-	p.state(o, "m1", contract.StateRemoved)
-	if n, most := p.faults.count(string(o.GetUID()), "Ensure")-before, 3+int(time.Since(start)/p.Options.Resync); n > most {
-		p.t.Errorf("got %d rejected Ensure calls while targets changed, want at most %d", n, most)
+	update(p, g, func(g *v1alpha1.TargetGroup) { g.Spec.Targets[1].State = v1alpha1.TargetDraining })
+	p.waitForTarget(o, "m1", contract.StateRemoved)
+	if n, limit := p.faults.count(string(o.GetUID()), "Ensure")-before, 3+int(time.Since(start)/p.Options.Resync); n > limit {
+		p.t.Errorf("got %d rejected Ensure calls while targets changed, want at most %d", n, limit)
 	}
-	change(p, l, func(l *clusterv1.LoadBalancer) { l.Spec.ProxyProtocol = "V2" })
+	update(p, l, func(l *clusterv1.LoadBalancer) { l.Spec.ProxyProtocol = "V2" })
 	if !p.Options.Supports.ProxyProtocol {
 		p.waitFor(o, "LBMatchesConfig=False/NotSupported", "Ready=True")
-		change(p, g, func(g *v1alpha1.TargetGroup) { g.Spec.Targets[1].State = v1alpha1.TargetServing })
-		p.state(o, "m1", contract.StateActive)
+		update(p, g, func(g *v1alpha1.TargetGroup) { g.Spec.Targets[1].State = v1alpha1.TargetServing })
+		p.waitForTarget(o, "m1", contract.StateActive)
 	}
 	p.faults.set(string(o.GetUID()), nil)
-	change(p, l, func(l *clusterv1.LoadBalancer) { l.Spec.ProxyProtocol, l.Spec.Ports = "", l.Spec.Ports[:1] })
+	update(p, l, func(l *clusterv1.LoadBalancer) { l.Spec.ProxyProtocol, l.Spec.Ports = "", l.Spec.Ports[:1] })
 	p.waitFor(o, "LBMatchesConfig=True", "Degraded=False")
 }
 
-func panics(p *play) {
-	o, _ := p.failing("panics", func(_ context.Context, method string) error { panic("a bug in " + method) })
+func testPanic(p *fixture) {
+	o, _ := p.createFailing("panics", func(_ context.Context, method string) error { panic("a bug in " + method) })
 	p.waitFor(o, "Ready=False/ProviderPanicked", "LBExists=Unknown/ProviderPanicked")
-	p.made("meanwhile", p.Members[0])
+	p.createReady("meanwhile", p.Targets[0])
 	p.faults.set(string(o.GetUID()), nil)
 	p.waitFor(o, "Ready=True")
 }
 
-func silent(p *play) {
+func testTimeout(p *fixture) {
 	free := make(chan struct{})
-	o, _ := p.failing("silent", func(context.Context, string) error {
+	o, _ := p.createFailing("silent", func(context.Context, string) error {
 		<-free // Ignore the context on purpose.
 		return nil
 	})
 	p.waitFor(o, "Ready=False/ProviderTimeout", "LBExists=Unknown/ProviderTimeout")
-	p.made("meanwhile", p.Members[0])
+	p.createReady("meanwhile", p.Targets[0])
 	if n := p.faults.count(string(o.GetUID()), "Describe"); n != 1 {
 		p.t.Errorf("got %d concurrent Describe calls for one object, want 1", n)
 	}

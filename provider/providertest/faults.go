@@ -11,112 +11,112 @@ import (
 type fault func(ctx context.Context, method string) error
 
 // faultInjector wraps a Provider to record calls and inject faults, separately for each Ref.Owner.
-type faulty struct {
+type faultInjector struct {
 	provider.Provider
 	mu     sync.Mutex
-	owners map[string]*owner
+	owners map[string]*ownerState
 }
 
-type owner struct {
+type ownerState struct {
 	calls map[string]int
 	fault fault
 	// dropResult turns the next successful Ensure into an error. droppedID records the ID that it
 	// returned.
-	lose bool
-	lost string
+	dropResult bool
+	droppedID  string
 	// open makes Describe report one open connection for each draining target.
 	open bool
 	// lastEnsure is the argument of the latest Ensure call.
-	wanted provider.Wanted
+	lastEnsure provider.Desired
 	// firstEnsure is the argument of the first Ensure call.
-	first *provider.Wanted
+	firstEnsure *provider.Desired
 	// deleteCredentials holds the credentials of the latest Delete call.
-	last provider.Credentials
+	deleteCredentials provider.Credentials
 }
 
-func (f *faulty) of(name string) *owner {
+func (f *faultInjector) stateFor(name string) *ownerState {
 	if f.owners[name] == nil {
-		f.owners[name] = &owner{calls: map[string]int{}}
+		f.owners[name] = &ownerState{calls: map[string]int{}}
 	}
 	return f.owners[name]
 }
 
 // set installs a fault for the named owner. A nil fault clears it.
-func (f *faulty) set(name string, how fault) {
+func (f *faultInjector) set(name string, inject fault) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.of(name).fault = how
+	f.stateFor(name).fault = inject
 }
 
 // withOwner calls fn with the state of the named owner while holding the lock.
-func (f *faulty) read(name string, look func(*owner)) {
+func (f *faultInjector) withOwner(name string, fn func(*ownerState)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	look(f.of(name))
+	fn(f.stateFor(name))
 }
 
-func (f *faulty) count(name, method string) int {
+func (f *faultInjector) count(name, method string) int {
 	n := 0
-	f.read(name, func(o *owner) { n = o.calls[method] })
+	f.withOwner(name, func(o *ownerState) { n = o.calls[method] })
 	return n
 }
 
-func (f *faulty) before(ctx context.Context, name, method string) error {
-	var how fault
-	f.read(name, func(o *owner) {
+func (f *faultInjector) before(ctx context.Context, name, method string) error {
+	var inject fault
+	f.withOwner(name, func(o *ownerState) {
 		o.calls[method]++
-		how = o.fault
+		inject = o.fault
 	})
-	if how == nil {
+	if inject == nil {
 		return nil
 	}
-	return how(ctx, method)
+	return inject(ctx, method)
 }
 
-func (f *faulty) Describe(ctx context.Context, ref provider.Ref) (provider.State, error) {
+func (f *faultInjector) Describe(ctx context.Context, ref provider.Ref) (provider.State, error) {
 	if err := f.before(ctx, ref.Owner, "Describe"); err != nil {
 		return provider.State{}, err
 	}
 	s, err := f.Provider.Describe(ctx, ref)
-	f.read(ref.Owner, func(o *owner) {
-		for i := range s.Members {
-			if one := int64(1); o.open && s.Members[i].Health == provider.MemberDraining {
-				s.Members[i].Connections = &one
+	f.withOwner(ref.Owner, func(o *ownerState) {
+		for i := range s.Targets {
+			if one := int64(1); o.open && s.Targets[i].Health == provider.TargetDraining {
+				s.Targets[i].Connections = &one
 			}
 		}
 	})
 	return s, err
 }
 
-func (f *faulty) Ensure(ctx context.Context, w provider.Wanted) (provider.State, error) {
-	f.read(w.Owner, func(o *owner) {
-		o.wanted = w
-		if o.first == nil {
-			o.first = &w
+func (f *faultInjector) Ensure(ctx context.Context, w provider.Desired) (provider.State, error) {
+	f.withOwner(w.Owner, func(o *ownerState) {
+		o.lastEnsure = w
+		if o.firstEnsure == nil {
+			o.firstEnsure = &w
 		}
 	})
 	if err := f.before(ctx, w.Owner, "Ensure"); err != nil {
 		return provider.State{}, err
 	}
 	s, err := f.Provider.Ensure(ctx, w)
-	f.read(w.Owner, func(o *owner) {
-		if err == nil && o.lose {
-			o.lose, o.lost = false, s.ID
+	f.withOwner(w.Owner, func(o *ownerState) {
+		if err == nil && o.dropResult {
+			o.dropResult, o.droppedID = false, s.ID
 			s, err = provider.State{}, context.Canceled
 		}
 	})
 	return s, err
 }
 
-func (f *faulty) SetTargets(ctx context.Context, ref provider.Ref, members []provider.Member) error {
+func (f *faultInjector) SetTargets(ctx context.Context, ref provider.Ref, targets []provider.Target) error {
 	if err := f.before(ctx, ref.Owner, "SetTargets"); err != nil {
 		return err
 	}
-	return f.Provider.SetTargets(ctx, ref, members)
+	return f.Provider.SetTargets(ctx, ref, targets)
 }
 
-func (f *faulty) Delete(ctx context.Context, ref provider.Ref) error {
-	f.read(ref.Owner, func(o *owner) { o.last = ref.Credentials })
+func (f *faultInjector) Delete(ctx context.Context, ref provider.Ref) error {
+	f.withOwner(ref.Owner, func(o *ownerState) { o.deleteCredentials = ref.Credentials })
 	if err := f.before(ctx, ref.Owner, "Delete"); err != nil {
 		return err
 	}

@@ -18,22 +18,22 @@ import (
 )
 
 // fixture is the state of one scenario, which runs in its own namespace.
-type play struct {
-	*stage
+type fixture struct {
+	*environment
 	t         *testing.T
 	namespace string
 }
 
-func (g *stage) play(t *testing.T) *play {
+func (g *environment) newFixture(t *testing.T) *fixture {
 	t.Helper()
 	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "scenario-"}}
 	if err := g.api.Create(t.Context(), ns); err != nil {
 		t.Fatal(err)
 	}
-	return &play{stage: g, t: t, namespace: ns.Name}
+	return &fixture{environment: g, t: t, namespace: ns.Name}
 }
 
-func (p *play) create(objects ...client.Object) {
+func (p *fixture) create(objects ...client.Object) {
 	p.t.Helper()
 	for _, o := range objects {
 		if err := p.api.Create(p.t.Context(), o); err != nil {
@@ -43,9 +43,9 @@ func (p *play) create(objects ...client.Object) {
 }
 
 // update applies f to the latest version of o, retrying on conflicts and other errors.
-func change[T client.Object](p *play, o T, f func(T)) {
+func update[T client.Object](p *fixture, o T, f func(T)) {
 	p.t.Helper()
-	eventually(p.t, p.Patience, "an update of "+o.GetName(), func(ctx context.Context) error {
+	eventually(p.t, p.Timeout, "an update of "+o.GetName(), func(ctx context.Context) error {
 		if err := p.api.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil {
 			return err
 		}
@@ -56,7 +56,7 @@ func change[T client.Object](p *play, o T, f func(T)) {
 
 // newObjects returns a provider object and a LoadBalancer that refers to it, without creating them.
 // e may be nil.
-func (p *play) object(name string, e *clusterv1.Endpoint) (provider.Object, *clusterv1.LoadBalancer) {
+func (p *fixture) newObjects(name string, e *clusterv1.Endpoint) (provider.Object, *clusterv1.LoadBalancer) {
 	o := p.New()
 	o.SetNamespace(p.namespace)
 	o.SetName(name)
@@ -81,7 +81,7 @@ func (p *play) object(name string, e *clusterv1.Endpoint) (provider.Object, *clu
 }
 
 // group returns a TargetGroup that the named LoadBalancer selects.
-func (p *play) group(name string, addresses ...string) *v1alpha1.TargetGroup {
+func (p *fixture) group(name string, addresses ...string) *v1alpha1.TargetGroup {
 	g := &v1alpha1.TargetGroup{ObjectMeta: objectMeta(p.namespace, name)}
 	g.Labels = map[string]string{"scenario": name}
 	for i, a := range addresses {
@@ -91,41 +91,41 @@ func (p *play) group(name string, addresses ...string) *v1alpha1.TargetGroup {
 }
 
 // createReady creates a load balancer and waits until it is ready and its targets are active.
-func (p *play) made(name string, members ...string) (provider.Object, *clusterv1.LoadBalancer, *v1alpha1.TargetGroup) {
+func (p *fixture) createReady(name string, targets ...string) (provider.Object, *clusterv1.LoadBalancer, *v1alpha1.TargetGroup) {
 	p.t.Helper()
 	e := p.Endpoint()
-	o, l := p.object(name, &e)
-	g := p.group(name, members...)
+	o, l := p.newObjects(name, &e)
+	g := p.group(name, targets...)
 	p.create(g, l, o)
 	wants := []string{"Ready=True"}
-	if len(members) > 0 {
+	if len(targets) > 0 {
 		wants = append(wants, "Degraded=False")
 	}
 	p.waitFor(o, wants...)
-	for i := range members {
-		p.state(o, fmt.Sprintf("m%d", i), "active")
+	for i := range targets {
+		p.waitForTarget(o, fmt.Sprintf("m%d", i), "active")
 	}
 	return o, l, g
 }
 
 // wait refreshes o until check returns nil.
-func (p *play) wait(o provider.Object, what string, right func() error) {
+func (p *fixture) wait(o provider.Object, what string, check func() error) {
 	p.t.Helper()
-	eventually(p.t, p.Patience, fmt.Sprintf("%s: %s", o.GetName(), what), func(ctx context.Context) error {
+	eventually(p.t, p.Timeout, fmt.Sprintf("%s: %s", o.GetName(), what), func(ctx context.Context) error {
 		if err := p.api.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil {
 			return err
 		}
-		return right()
+		return check()
 	})
 }
 
 // waitFor waits for conditions, given as Type=Status or Type=Status/Reason, at the current
 // generation of o.
-func (p *play) waitFor(o provider.Object, wants ...string) {
+func (p *fixture) waitFor(o provider.Object, wants ...string) {
 	p.t.Helper()
 	p.wait(o, strings.Join(wants, ", "), func() error {
 		for _, want := range wants {
-			if err := is(o, want); err != nil {
+			if err := checkCondition(o, want); err != nil {
 				return err
 			}
 		}
@@ -135,7 +135,7 @@ func (p *play) waitFor(o provider.Object, wants ...string) {
 
 // waitForTarget waits until a target has the given state, or is absent from the status if want is
 // empty.
-func (p *play) state(o provider.Object, target, want string) {
+func (p *fixture) waitForTarget(o provider.Object, target, want string) {
 	p.t.Helper()
 	p.wait(o, fmt.Sprintf("target %s to be %q", target, want), func() error {
 		_, status := o.Contract()
@@ -160,7 +160,7 @@ func (p *play) state(o provider.Object, target, want string) {
 }
 
 // waitForTargetReason waits until a target has the given state and reason.
-func (p *play) targetIs(o provider.Object, target, state, reason string) {
+func (p *fixture) waitForTargetReason(o provider.Object, target, state, reason string) {
 	p.t.Helper()
 	p.wait(o, fmt.Sprintf("target %s to be %s, %s", target, state, reason), func() error {
 		_, status := o.Contract()
@@ -174,14 +174,14 @@ func (p *play) targetIs(o provider.Object, target, state, reason string) {
 }
 
 func ref(o provider.Object) provider.Ref {
-	return provider.Ref{ID: contractOf(o).ID, Owner: string(o.GetUID()), Object: o}
+	return provider.Ref{ID: specOf(o).ID, Owner: string(o.GetUID()), Object: o}
 }
 
 // waitForRegistered waits until Describe returns exactly the given targets, written as
 // address:health.
-func (p *play) outside(o provider.Object, want ...string) {
+func (p *fixture) waitForRegistered(o provider.Object, want ...string) {
 	p.t.Helper()
-	eventually(p.t, p.Patience, fmt.Sprintf("targets %v at the provider", want), func(ctx context.Context) error {
+	eventually(p.t, p.Timeout, fmt.Sprintf("targets %v at the provider", want), func(ctx context.Context) error {
 		if err := p.api.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil {
 			return err
 		}
@@ -190,30 +190,30 @@ func (p *play) outside(o provider.Object, want ...string) {
 			return err
 		}
 		got := map[string]bool{}
-		for _, m := range s.Members {
+		for _, m := range s.Targets {
 			got[m.Address+":"+string(m.Health)] = true
 		}
 		for _, w := range want {
 			if !got[w] {
-				return fmt.Errorf("got targets %v", s.Members)
+				return fmt.Errorf("got targets %v", s.Targets)
 			}
 		}
 		if len(got) != len(want) {
-			return fmt.Errorf("got targets %v", s.Members)
+			return fmt.Errorf("got targets %v", s.Targets)
 		}
 		return nil
 	})
 }
 
 // waitForDeletion waits until both o and its external load balancer are deleted.
-func (p *play) absent(o provider.Object) {
+func (p *fixture) waitForDeletion(o provider.Object) {
 	p.t.Helper()
-	was := ref(o)
-	eventually(p.t, p.Patience, o.GetName()+" to be deleted", func(ctx context.Context) error {
-		if err := isGone(ctx, p.api, o); err != nil {
+	previous := ref(o)
+	eventually(p.t, p.Timeout, o.GetName()+" to be deleted", func(ctx context.Context) error {
+		if err := checkDeleted(ctx, p.api, o); err != nil {
 			return err
 		}
-		_, err := p.faults.Provider.Describe(ctx, was)
+		_, err := p.faults.Provider.Describe(ctx, previous)
 		if !errors.Is(err, provider.ErrNotFound) {
 			return fmt.Errorf("Describe() = %v, want ErrNotFound", err)
 		}
@@ -221,7 +221,7 @@ func (p *play) absent(o provider.Object) {
 	})
 }
 
-func (p *play) delete(o client.Object) {
+func (p *fixture) delete(o client.Object) {
 	p.t.Helper()
 	if err := p.api.Delete(p.t.Context(), o); err != nil {
 		p.t.Fatalf("deleting %s: %v", o.GetName(), err)
@@ -229,9 +229,9 @@ func (p *play) delete(o client.Object) {
 }
 
 // waitForEvent waits for an event about o with the given reason.
-func (p *play) event(o provider.Object, reason string) {
+func (p *fixture) waitForEvent(o provider.Object, reason string) {
 	p.t.Helper()
-	eventually(p.t, p.Patience, "an event "+reason, func(ctx context.Context) error {
+	eventually(p.t, p.Timeout, "an event "+reason, func(ctx context.Context) error {
 		all := &eventsv1.EventList{}
 		if err := p.api.List(ctx, all, client.InNamespace(p.namespace)); err != nil {
 			return err

@@ -32,10 +32,10 @@ func TestFooProvider(t *testing.T) {
 	t.Parallel()
 	hub, controller := newHub(t)
 	cloud := newCloud(t, hub)
-	asPrinted(t, hub)
-	suite(hub, controller, foo.Options(cloud), here(t, hub)).Run(t)
+	checkNullEndpoint(t, hub)
+	newSuite(hub, controller, foo.Options(cloud), localNetwork(t, hub)).Run(t)
 	if !t.Failed() {
-		onlyItsOwn(t, hub)
+		checkAuditLog(t, hub)
 	}
 }
 
@@ -57,26 +57,26 @@ func newCloud(t *testing.T, hub *kubetest.Cluster) *balancer.Cloud {
 }
 
 // network holds the addresses that the suite may use.
-type place struct {
+type network struct {
 	// targets accept connections on port.
-	members []string
+	targets []string
 	port    int32
 	// first is the first endpoint. Later endpoints use consecutive addresses.
 	first netip.AddrPort
 }
 
 // localNetwork starts three targets on loopback addresses.
-func here(t *testing.T, hub *kubetest.Cluster) place {
+func localNetwork(t *testing.T, hub *kubetest.Cluster) network {
 	t.Helper()
-	p := place{port: targetPort, first: netip.AddrPortFrom(hub.Address(101), 7443)}
+	p := network{port: targetPort, first: netip.AddrPortFrom(hub.Address(101), 7443)}
 	for n := byte(240); n < 243; n++ {
-		p.members = append(p.members, listen(t, hub.Address(n)))
+		p.targets = append(p.targets, listen(t, hub.Address(n)))
 	}
 	return p
 }
 
 // newSuite returns a Suite for an in-process or webhook FooLoadBalancer provider.
-func suite(hub *kubetest.Cluster, controller *rest.Config, o provider.Options, at place) providertest.Suite {
+func newSuite(hub *kubetest.Cluster, controller *rest.Config, o provider.Options, at network) providertest.Suite {
 	var mu sync.Mutex
 	next := at.first.Addr()
 	return providertest.Suite{
@@ -89,16 +89,16 @@ func suite(hub *kubetest.Cluster, controller *rest.Config, o provider.Options, a
 			next = next.Next()
 			return e
 		},
-		Members: at.members, TargetPort: at.port,
+		Targets: at.targets, TargetPort: at.port,
 	}
 }
 
 // checkNullEndpoint checks that the CRD accepts a null host and port, as used in the Cluster API
 // load balancer proposal.
-func asPrinted(t *testing.T, hub *kubetest.Cluster) {
+func checkNullEndpoint(t *testing.T, hub *kubetest.Cluster) {
 	t.Helper()
 	kubetest.Must(t, api.AddToScheme(hub.API.Scheme()))
-	u := kubetest.Parse(t, printed)
+	u := kubetest.Parse(t, nullEndpointManifest)
 	hub.Create(t, u)
 	o := &api.FooLoadBalancer{}
 	kubetest.Must(t, hub.API.Get(t.Context(), client.ObjectKeyFromObject(u), o))
@@ -108,7 +108,7 @@ func asPrinted(t *testing.T, hub *kubetest.Cluster) {
 	hub.Delete(t, u)
 }
 
-const printed = `
+const nullEndpointManifest = `
 apiVersion: infrastructure.cluster.x-k8s.io/v1alpha4
 kind: FooLoadBalancer
 metadata:
@@ -140,7 +140,7 @@ func listen(t *testing.T, a netip.Addr) string {
 
 // checkAuditLog checks that the provider wrote only FooLoadBalancers and Events, and that no write
 // was forbidden.
-func onlyItsOwn(t *testing.T, hub *kubetest.Cluster) {
+func checkAuditLog(t *testing.T, hub *kubetest.Cluster) {
 	t.Helper()
 	all, _, err := hub.Writes(0)
 	kubetest.Must(t, err)

@@ -20,24 +20,24 @@ import (
 // infraClusterKind is a fake InfraCluster that the provider inherits credentials from.
 // forbiddenKind is a fake control plane that only the administrator can read.
 var (
-	familyKind    = schema.GroupVersionKind{Group: "family.providertest.fairlead.dev", Version: "v1", Kind: "StandInCluster"}
-	secretiveKind = schema.GroupVersionKind{Group: "secretive.providertest.fairlead.dev", Version: "v1", Kind: "SecretivePlane"}
+	infraClusterKind = schema.GroupVersionKind{Group: "family.providertest.fairlead.dev", Version: "v1", Kind: "StandInCluster"}
+	forbiddenKind    = schema.GroupVersionKind{Group: "secretive.providertest.fairlead.dev", Version: "v1", Kind: "SecretivePlane"}
 )
 
-const familyField = "identityRef"
+const credentialField = "identityRef"
 
 // setInfraClusterReadable grants or revokes the permission of all authenticated users to get the
 // fake InfraCluster.
-func (g *stage) mayReadFamily(ctx context.Context, yes bool) error {
+func (g *environment) setInfraClusterReadable(ctx context.Context, allow bool) error {
 	name := objectMeta("", "providertest-family")
 	binding := &rbacv1.ClusterRoleBinding{
 		ObjectMeta: name, RoleRef: rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: name.Name},
 		Subjects: []rbacv1.Subject{{APIGroup: rbacv1.GroupName, Kind: rbacv1.GroupKind, Name: "system:authenticated"}},
 	}
-	if !yes {
+	if !allow {
 		return client.IgnoreNotFound(g.api.Delete(ctx, binding))
 	}
-	role := &rbacv1.ClusterRole{ObjectMeta: name, Rules: []rbacv1.PolicyRule{{APIGroups: []string{familyKind.Group}, Resources: []string{"*"}, Verbs: []string{"get"}}}}
+	role := &rbacv1.ClusterRole{ObjectMeta: name, Rules: []rbacv1.PolicyRule{{APIGroups: []string{infraClusterKind.Group}, Resources: []string{"*"}, Verbs: []string{"get"}}}}
 	for _, o := range []client.Object{role, binding} {
 		if err := client.IgnoreAlreadyExists(g.api.Create(ctx, o)); err != nil {
 			return err
@@ -47,10 +47,10 @@ func (g *stage) mayReadFamily(ctx context.Context, yes bool) error {
 }
 
 // restricted reports whether the controller runs as a user other than the administrator.
-func (g *stage) restricted() bool { return g.ControllerConfig != g.Config }
+func (g *environment) restricted() bool { return g.ControllerConfig != g.Config }
 
 // waitForMessage waits until a condition's message contains text.
-func (p *play) says(o provider.Object, kind, text string) {
+func (p *fixture) waitForMessage(o provider.Object, kind, text string) {
 	p.t.Helper()
 	p.wait(o, fmt.Sprintf("the message of %s to contain %q", kind, text), func() error {
 		_, status := o.Contract()
@@ -62,46 +62,46 @@ func (p *play) says(o provider.Object, kind, text string) {
 	})
 }
 
-func refers(kind schema.GroupVersionKind, name string) map[string]any {
+func objectRef(kind schema.GroupVersionKind, name string) map[string]any {
 	return map[string]any{"apiGroup": kind.Group, "kind": kind.Kind, "name": name}
 }
 
 // testInheritedCredentials checks that the provider is not called until the InfraCluster's
 // credentials are available, and that deletion uses them even after the Cluster is gone.
-func family(p *play) {
+func testInheritedCredentials(p *fixture) {
 	const name = "family"
 	e := p.Endpoint()
-	o, l := p.object(name, &e)
+	o, l := p.newObjects(name, &e)
 	o.SetLabels(map[string]string{clusterv1.ClusterNameLabel: name})
-	c := newCluster(p.namespace, name).with(map[string]any{"infrastructureRef": refers(familyKind, name)})
-	g := p.group(name, p.Members[0], p.Members[1])
+	c := newCluster(p.namespace, name).withSpec(map[string]any{"infrastructureRef": objectRef(infraClusterKind, name)})
+	g := p.group(name, p.Targets[0], p.Targets[1])
 	p.create(c, g, l, o)
 	p.waitFor(o, "Ready=False/CredentialsNotFound")
-	p.says(o, contract.ConditionReady, "StandInCluster family")
-	infra := &unstructured.Unstructured{Object: map[string]any{"spec": map[string]any{familyField: map[string]any{"kind": "Secret", "name": "key"}}}}
-	infra.SetGroupVersionKind(familyKind)
+	p.waitForMessage(o, contract.ConditionReady, "StandInCluster family")
+	infra := &unstructured.Unstructured{Object: map[string]any{"spec": map[string]any{credentialField: map[string]any{"kind": "Secret", "name": "key"}}}}
+	infra.SetGroupVersionKind(infraClusterKind)
 	infra.SetNamespace(p.namespace)
 	infra.SetName(name)
 	p.create(infra)
-	p.says(o, contract.ConditionReady, "Secret key")
+	p.waitForMessage(o, contract.ConditionReady, "Secret key")
 	if n := p.faults.count(string(o.GetUID()), "Describe"); n != 0 {
 		p.t.Errorf("got %d Describe calls before the credentials existed, want 0", n)
 	}
 	p.create(&corev1.Secret{ObjectMeta: objectMeta(p.namespace, "key"), Data: map[string][]byte{"token": []byte("hidden")}})
-	p.state(o, "m1", contract.StateActive)
+	p.waitForTarget(o, "m1", contract.StateActive)
 	var used provider.Credentials
-	p.faults.read(string(o.GetUID()), func(w *owner) { used = w.first.Credentials })
+	p.faults.withOwner(string(o.GetUID()), func(w *ownerState) { used = w.firstEnsure.Credentials })
 	if used.Ref == nil || *used.Ref != (contract.CredentialReference{Kind: "Secret", Name: "key"}) || string(used.Secret["token"]) != "hidden" {
 		p.t.Errorf("Ensure got credentials %+v, want Secret key", used)
 	}
 	if p.restricted() {
-		hidden(p, o, g)
+		testInfraClusterForbidden(p, o, g)
 	}
 	p.delete(c)
 	p.delete(infra)
 	p.delete(o)
-	p.absent(o)
-	p.faults.read(string(o.GetUID()), func(w *owner) { used = w.last })
+	p.waitForDeletion(o)
+	p.faults.withOwner(string(o.GetUID()), func(w *ownerState) { used = w.deleteCredentials })
 	if used.Ref == nil || used.Ref.Name != "key" {
 		p.t.Errorf("Delete got credentials %+v, want Secret key", used)
 	}
@@ -109,65 +109,65 @@ func family(p *play) {
 
 // testInfraClusterForbidden checks that the load balancer is left unchanged while the controller
 // cannot read the InfraCluster.
-func hidden(p *play, o provider.Object, g *v1alpha1.TargetGroup) {
-	if err := p.mayReadFamily(p.t.Context(), false); err != nil {
+func testInfraClusterForbidden(p *fixture, o provider.Object, g *v1alpha1.TargetGroup) {
+	if err := p.setInfraClusterReadable(p.t.Context(), false); err != nil {
 		p.t.Fatal(err)
 	}
 	p.waitFor(o, "Degraded=True/CredentialsNotFound", "Ready=True", "LBExists=True")
-	p.says(o, contract.ConditionDegraded, `cannot get resource "standinclusters"`)
+	p.waitForMessage(o, contract.ConditionDegraded, `cannot get resource "standinclusters"`)
 	before := p.faults.count(string(o.GetUID()), "SetTargets")
-	change(p, g, func(g *v1alpha1.TargetGroup) { g.Spec.Targets[1].State = v1alpha1.TargetDraining })
-	looked(p, o)
-	p.outside(o, p.Members[0]+":Active", p.Members[1]+":Active")
+	update(p, g, func(g *v1alpha1.TargetGroup) { g.Spec.Targets[1].State = v1alpha1.TargetDraining })
+	forceReconcile(p, o)
+	p.waitForRegistered(o, p.Targets[0]+":Active", p.Targets[1]+":Active")
 	if n := p.faults.count(string(o.GetUID()), "SetTargets"); n != before {
 		p.t.Errorf("got %d SetTargets calls while the credentials were unknown, want 0", n-before)
 	}
-	if err := p.mayReadFamily(p.t.Context(), true); err != nil {
+	if err := p.setInfraClusterReadable(p.t.Context(), true); err != nil {
 		p.t.Fatal(err)
 	}
-	p.state(o, "m1", contract.StateRemoved)
+	p.waitForTarget(o, "m1", contract.StateRemoved)
 	p.waitFor(o, "Degraded=False")
 }
 
 // forceReconcile bumps the generation of o and waits until the controller has observed it.
-func looked(p *play, o provider.Object) {
+func forceReconcile(p *fixture, o provider.Object) {
 	p.t.Helper()
-	change(p, o, func(o provider.Object) { contractOf(o).Endpoint.Port++ })
+	update(p, o, func(o provider.Object) { specOf(o).Endpoint.Port++ })
 	p.waitFor(o, "Degraded=True/CredentialsNotFound")
-	change(p, o, func(o provider.Object) { contractOf(o).Endpoint.Port-- })
+	update(p, o, func(o provider.Object) { specOf(o).Endpoint.Port-- })
 	p.waitFor(o, "Degraded=True/CredentialsNotFound")
 }
 
 // testRoleUnknown covers a control plane object that the controller cannot read. The Cluster's
 // endpoint might apply to the LoadBalancer, so creation must wait. Existing load balancers still
 // get target updates.
-func unread(p *play) {
+func testRoleUnknown(p *fixture) {
 	if !p.restricted() {
 		p.t.Skip("requires a Suite.ControllerConfig with restricted permissions")
 	}
 	const name = "unread"
-	o, l, g := p.made(name, p.Members[0], p.Members[1])
-	of := func(l *clusterv1.LoadBalancer) {
+	o, l, g := p.createReady(name, p.Targets[0], p.Targets[1])
+	joinCluster := func(l *clusterv1.LoadBalancer) {
 		l.Spec.ClusterName = name
 		l.Spec.TargetKind = &clusterv1.KindReference{Kind: "TargetGroup"}
 	}
-	p.create(newCluster(p.namespace, name).with(map[string]any{
-		"controlPlaneEndpoint": map[string]any{"host": "api.example.com", "port": int64(6443)}, "controlPlaneRef": refers(secretiveKind, name),
+	p.create(newCluster(p.namespace, name).withSpec(map[string]any{
+		"controlPlaneEndpoint": map[string]any{"host": "api.example.com", "port": int64(6443)}, "controlPlaneRef": objectRef(forbiddenKind, name),
 	}))
-	another, its := p.object("another", nil)
-	of(its)
-	p.create(another, its)
+	another, anotherLB := p.newObjects("another", nil)
+	joinCluster(anotherLB)
+	p.create(another, anotherLB)
 	p.waitFor(another, "Ready=False/RoleUnknown")
-	p.says(another, contract.ConditionReady, `cannot get resource "secretiveplanes"`)
+	p.waitForMessage(another, contract.ConditionReady, `cannot get resource "secretiveplanes"`)
 	if n := p.faults.count(string(another.GetUID()), "Ensure"); n != 0 {
 		p.t.Errorf("Ensure was called although the LoadBalancer's role is unknown")
 	}
-	change(p, l, of)
+	update(p, l, joinCluster)
 	p.waitFor(o, "Ready=True", "LBMatchesConfig=False/RoleUnknown", "Degraded=True/RoleUnknown")
-	change(p, g, func(g *v1alpha1.TargetGroup) { g.Spec.Targets[1].State = v1alpha1.TargetDraining })
-	p.state(o, "m1", contract.StateRemoved)
-	change(p, its, func(l *clusterv1.LoadBalancer) { l.Spec.Role = clusterv1.RoleWorkload })
+	update(p, g, func(g *v1alpha1.TargetGroup) { g.Spec.Targets[1].State = v1alpha1.TargetDraining })
+	p.waitForTarget(o, "m1", contract.StateRemoved)
+	update(p, anotherLB, func(l *clusterv1.LoadBalancer) { l.Spec.Role = clusterv1.RoleWorkload })
 	p.waitFor(another, "Ready=True")
-	change(p, l, func(l *clusterv1.LoadBalancer) { l.Spec.Role = clusterv1.RoleWorkload })
+	update(p, l, func(l *clusterv1.LoadBalancer) { l.Spec.Role = clusterv1.RoleWorkload })
 	p.waitFor(o, "LBMatchesConfig=True")
 }

@@ -9,54 +9,54 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-func quota(p *play) {
+func testQuota(p *fixture) {
 	one := int32(1)
 	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: p.namespace}, Spec: v1alpha1.TenantSpec{
 		TargetCIDRs: []string{"0.0.0.0/0", "::/0", "127.0.0.0/8"}, Quota: &v1alpha1.TenantQuota{Targets: &one},
 	}}
 	p.create(tenant)
-	o, _, g := p.made("quota", p.Members[0])
-	change(p, g, func(g *v1alpha1.TargetGroup) {
-		g.Spec.Targets = append(g.Spec.Targets, v1alpha1.Target{Name: "m1", UID: "uid-1", Addresses: []string{p.Members[1]}})
+	o, _, g := p.createReady("quota", p.Targets[0])
+	update(p, g, func(g *v1alpha1.TargetGroup) {
+		g.Spec.Targets = append(g.Spec.Targets, v1alpha1.Target{Name: "m1", UID: "uid-1", Addresses: []string{p.Targets[1]}})
 	})
-	p.targetIs(o, "m1", contract.StateWaiting, contract.ReasonQuotaExceeded)
-	p.state(o, "m0", contract.StateActive)
-	p.outside(o, p.Members[0]+":Active")
-	change(p, g, func(g *v1alpha1.TargetGroup) { g.Spec.Targets = g.Spec.Targets[1:] }) // Free up quota for m1.
-	p.state(o, "m1", contract.StateActive)
-	p.outside(o, p.Members[1]+":Active")
+	p.waitForTargetReason(o, "m1", contract.StateWaiting, contract.ReasonQuotaExceeded)
+	p.waitForTarget(o, "m0", contract.StateActive)
+	p.waitForRegistered(o, p.Targets[0]+":Active")
+	update(p, g, func(g *v1alpha1.TargetGroup) { g.Spec.Targets = g.Spec.Targets[1:] }) // Free up quota for m1.
+	p.waitForTarget(o, "m1", contract.StateActive)
+	p.waitForRegistered(o, p.Targets[1]+":Active")
 	none := int32(0)
-	change(p, tenant, func(t *v1alpha1.Tenant) { t.Spec.Quota.Targets = &none })
-	change(p, g, func(g *v1alpha1.TargetGroup) {
-		g.Spec.Targets = append(g.Spec.Targets, v1alpha1.Target{Name: "m2", UID: "uid-2", Addresses: []string{p.Members[2]}})
+	update(p, tenant, func(t *v1alpha1.Tenant) { t.Spec.Quota.Targets = &none })
+	update(p, g, func(g *v1alpha1.TargetGroup) {
+		g.Spec.Targets = append(g.Spec.Targets, v1alpha1.Target{Name: "m2", UID: "uid-2", Addresses: []string{p.Targets[2]}})
 	})
-	p.targetIs(o, "m2", contract.StateWaiting, contract.ReasonQuotaExceeded)
-	p.state(o, "m1", contract.StateActive) // Lowering the quota keeps registered targets.
+	p.waitForTargetReason(o, "m2", contract.StateWaiting, contract.ReasonQuotaExceeded)
+	p.waitForTarget(o, "m1", contract.StateActive) // Lowering the quota keeps registered targets.
 	two := int32(2)
-	change(p, tenant, func(t *v1alpha1.Tenant) { t.Spec.Quota.Targets = &two })
-	p.state(o, "m2", contract.StateActive)
+	update(p, tenant, func(t *v1alpha1.Tenant) { t.Spec.Quota.Targets = &two })
+	p.waitForTarget(o, "m2", contract.StateActive)
 	p.waitFor(o, "Degraded=False")
 	p.delete(tenant)
 }
 
-func classDrains(p *play) {
+func testClassDrainTimeout(p *fixture) {
 	class := &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: p.namespace}, Spec: v1alpha1.LoadBalancerClassSpec{
 		Defaults: &v1alpha1.ClassDefaults{DrainTimeout: &metav1.Duration{Duration: time.Second}},
 	}}
 	e := p.Endpoint()
-	o, l := p.object("class", &e)
+	o, l := p.newObjects("class", &e)
 	class.Spec.InfrastructureTemplate = l.Spec.InfrastructureRef
 	p.create(class)
 	l.Spec.ClassName, l.Spec.InfrastructureRef, l.Spec.DrainTimeout = class.Name, nil, nil
-	g := p.group("class", p.Members[0], p.Members[1])
+	g := p.group("class", p.Targets[0], p.Targets[1])
 	p.create(g, l)
 	// Set the owner reference that the manager sets on objects created from a class.
 	o.SetOwnerReferences([]metav1.OwnerReference{*metav1.NewControllerRef(l, clusterv1.GroupVersion.WithKind("LoadBalancer"))})
 	p.create(o)
-	p.state(o, "m1", contract.StateActive)
-	p.faults.read(string(o.GetUID()), func(w *owner) { w.open = true })
-	change(p, g, func(g *v1alpha1.TargetGroup) { g.Spec.Targets[1].State = v1alpha1.TargetDraining })
-	p.state(o, "m1", contract.StateRemoved)
-	p.outside(o, p.Members[0]+":Active")
+	p.waitForTarget(o, "m1", contract.StateActive)
+	p.faults.withOwner(string(o.GetUID()), func(w *ownerState) { w.open = true })
+	update(p, g, func(g *v1alpha1.TargetGroup) { g.Spec.Targets[1].State = v1alpha1.TargetDraining })
+	p.waitForTarget(o, "m1", contract.StateRemoved)
+	p.waitForRegistered(o, p.Targets[0]+":Active")
 	p.delete(class)
 }

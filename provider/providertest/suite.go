@@ -50,42 +50,42 @@ type Suite struct {
 	Endpoint func() clusterv1.Endpoint
 	// Targets lists at least three addresses that accept connections on TargetPort while the suite
 	// runs.
-	Members    []string
+	Targets    []string
 	TargetPort int32
 	// Timeout limits each wait in a scenario. It defaults to 1 minute.
-	Patience time.Duration
+	Timeout time.Duration
 	// Only restricts the suite to the named scenarios. By default it runs all of them, followed by a
 	// restart test.
 	Only []string
 }
 
 // environment is the state that all scenarios share.
-type stage struct {
+type environment struct {
 	Suite
 	api    client.Client
-	faults *faulty
+	faults *faultInjector
 	stop   func() error
 }
 
 // Run runs the scenarios as parallel subtests.
 func (s Suite) Run(t *testing.T) {
-	if len(s.Members) < 3 || s.New == nil || s.Endpoint == nil || s.AddToScheme == nil || s.TargetPort == 0 {
+	if len(s.Targets) < 3 || s.New == nil || s.Endpoint == nil || s.AddToScheme == nil || s.TargetPort == 0 {
 		t.Fatal("providertest.Suite: New, Endpoint, AddToScheme, TargetPort and at least three Targets are required")
 	}
 	for _, name := range s.Only {
-		if stories[name] == nil {
+		if scenarios[name] == nil {
 			t.Fatalf("providertest.Suite: Only: unknown scenario %q", name)
 		}
 	}
-	if s.Patience == 0 {
-		s.Patience = time.Minute
+	if s.Timeout == 0 {
+		s.Timeout = time.Minute
 	}
 	if s.ControllerConfig == nil {
 		s.ControllerConfig = s.Config
 	}
-	g := &stage{Suite: s, faults: &faulty{Provider: s.Options.Provider, owners: map[string]*owner{}}}
+	g := &environment{Suite: s, faults: &faultInjector{Provider: s.Options.Provider, owners: map[string]*ownerState{}}}
 	g.Options.Provider, g.Options.Resync = g.faults, time.Second
-	g.Options.InfraClusters = append(slices.Clip(g.Options.InfraClusters), provider.InfraCluster{GroupKind: familyKind.GroupKind(), CredentialField: familyField})
+	g.Options.InfraClusters = append(slices.Clip(g.Options.InfraClusters), provider.InfraCluster{GroupKind: infraClusterKind.GroupKind(), CredentialField: credentialField})
 	if g.Options.Timeout == 0 {
 		g.Options.Timeout = 2 * time.Second
 	}
@@ -100,49 +100,49 @@ func (s Suite) Run(t *testing.T) {
 		}
 	})
 	t.Run("scenarios", func(t *testing.T) {
-		for name, story := range stories {
+		for name, scenario := range scenarios {
 			if len(s.Only) > 0 && !slices.Contains(s.Only, name) {
 				continue
 			}
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				story(g.play(t))
+				scenario(g.newFixture(t))
 			})
 		}
 	})
 	if len(s.Only) > 0 {
 		return
 	}
-	t.Run("restart changes nothing", func(t *testing.T) { restarted(g.play(t), g) })
+	t.Run("restart changes nothing", func(t *testing.T) { testRestart(g.newFixture(t), g) })
 }
 
 // install creates the CRDs and RBAC rules that the suite needs.
-func (g *stage) install(t *testing.T) {
+func (g *environment) install(t *testing.T) {
 	t.Helper()
 	scheme := runtime.NewScheme()
 	if err := errors.Join(provider.AddToScheme(scheme), g.AddToScheme(scheme), apiextensionsv1.AddToScheme(scheme), eventsv1.AddToScheme(scheme), rbacv1.AddToScheme(scheme)); err != nil {
 		t.Fatal(err)
 	}
-	api, err := client.New(fast(g.Config), client.Options{Scheme: scheme})
+	api, err := client.New(withoutRateLimit(g.Config), client.Options{Scheme: scheme})
 	if err != nil {
 		t.Fatal(err)
 	}
 	g.api = api
-	ctx, cancel := context.WithTimeout(t.Context(), g.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), g.Timeout)
 	defer cancel()
-	if err := crd.Install(ctx, fast(g.Config)); err != nil {
+	if err := crd.Install(ctx, withoutRateLimit(g.Config)); err != nil {
 		t.Fatal(err)
 	}
-	for _, k := range []schema.GroupVersionKind{clusterKind.WithVersion(clusterVersion), familyKind, secretiveKind} {
-		g.serve(ctx, t, k)
+	for _, k := range []schema.GroupVersionKind{clusterKind.WithVersion(clusterVersion), infraClusterKind, forbiddenKind} {
+		g.ensureCRD(ctx, t, k)
 	}
-	if err := g.mayReadFamily(ctx, true); err != nil {
+	if err := g.setInfraClusterReadable(ctx, true); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // ensureCRD installs a schemaless CRD for kind unless the API server already serves it.
-func (g *stage) serve(ctx context.Context, t *testing.T, kind schema.GroupVersionKind) {
+func (g *environment) ensureCRD(ctx context.Context, t *testing.T, kind schema.GroupVersionKind) {
 	t.Helper()
 	_, err := g.api.RESTMapper().RESTMapping(kind.GroupKind())
 	if err == nil {
@@ -151,31 +151,31 @@ func (g *stage) serve(ctx context.Context, t *testing.T, kind schema.GroupVersio
 	if !meta.IsNoMatchError(err) {
 		t.Fatal(err)
 	}
-	if err := g.api.Create(ctx, standIn(kind)); err != nil {
+	if err := g.api.Create(ctx, schemalessCRD(kind)); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, g.Patience, kind.Kind+"s to be served", func(ctx context.Context) error {
+	eventually(t, g.Timeout, kind.Kind+"s to be served", func(ctx context.Context) error {
 		l := &unstructured.UnstructuredList{}
 		l.SetGroupVersionKind(kind.GroupVersion().WithKind(kind.Kind + "List"))
 		return g.api.List(ctx, l)
 	})
 }
 
-func fast(c *rest.Config) *rest.Config {
+func withoutRateLimit(c *rest.Config) *rest.Config {
 	c = rest.CopyConfig(c)
 	c.QPS, c.Burst = -1, -1
 	return c
 }
 
 // start runs the controller until g.stop is called.
-func (g *stage) start(t *testing.T) {
+func (g *environment) start(t *testing.T) {
 	t.Helper()
 	scheme := runtime.NewScheme()
 	if err := errors.Join(provider.AddToScheme(scheme), g.AddToScheme(scheme)); err != nil {
 		t.Fatal(err)
 	}
 	several := true
-	mgr, err := ctrl.NewManager(fast(g.ControllerConfig), ctrl.Options{
+	mgr, err := ctrl.NewManager(withoutRateLimit(g.ControllerConfig), ctrl.Options{
 		Scheme: scheme, Metrics: server.Options{BindAddress: "0"}, Controller: config.Controller{SkipNameValidation: &several},
 	})
 	if err != nil {
@@ -195,10 +195,10 @@ func (g *stage) start(t *testing.T) {
 }
 
 // eventually waits until f returns nil.
-func eventually(t *testing.T, patience time.Duration, what string, f func(context.Context) error) {
+func eventually(t *testing.T, timeout time.Duration, what string, f func(context.Context) error) {
 	t.Helper()
 	var last error
-	err := wait.PollUntilContextTimeout(t.Context(), 50*time.Millisecond, patience, true, func(ctx context.Context) (bool, error) {
+	err := wait.PollUntilContextTimeout(t.Context(), 50*time.Millisecond, timeout, true, func(ctx context.Context) (bool, error) {
 		err := f(ctx)
 		if err == nil || ctx.Err() == nil {
 			last = err
@@ -212,7 +212,7 @@ func eventually(t *testing.T, patience time.Duration, what string, f func(contex
 
 // checkCondition returns an error unless o has an up-to-date condition that matches want, given as
 // Type=Status or Type=Status/Reason.
-func is(o provider.Object, want string) error {
+func checkCondition(o provider.Object, want string) error {
 	_, status := o.Contract()
 	kind, rest, _ := strings.Cut(want, "=")
 	c := meta.FindStatusCondition(status.Conditions, kind)
@@ -229,7 +229,7 @@ func is(o provider.Object, want string) error {
 }
 
 // checkDeleted returns an error unless o has been deleted.
-func isGone(ctx context.Context, api client.Client, o client.Object) error {
+func checkDeleted(ctx context.Context, api client.Client, o client.Object) error {
 	err := api.Get(ctx, client.ObjectKeyFromObject(o), o)
 	if err == nil {
 		return errors.New("object still exists")
@@ -240,7 +240,7 @@ func isGone(ctx context.Context, api client.Client, o client.Object) error {
 	return err
 }
 
-func contractOf(o provider.Object) *contract.Spec {
+func specOf(o provider.Object) *contract.Spec {
 	spec, _ := o.Contract()
 	return spec
 }

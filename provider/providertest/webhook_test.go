@@ -13,7 +13,7 @@ import (
 )
 
 // webhookOptions returns options for a FooLoadBalancer controller that calls the webhook at url.
-func elsewhere(t *testing.T, url, token string, settle time.Duration) provider.Options {
+func webhookOptions(t *testing.T, url, token string, settle time.Duration) provider.Options {
 	t.Helper()
 	o := webhook.Options{URL: url}
 	if token != "" {
@@ -27,7 +27,7 @@ func elsewhere(t *testing.T, url, token string, settle time.Duration) provider.O
 }
 
 // webhookScenarios lists the scenarios that depend on the provider's responses.
-var overHTTP = []string{
+var webhookScenarios = []string{
 	"chooses an endpoint if none is set",
 	"retains an adopted load balancer",
 	"deletes the load balancer",
@@ -40,16 +40,16 @@ var overHTTP = []string{
 func TestFooProviderOverHTTP(t *testing.T) {
 	t.Parallel()
 	hub, controller := newHub(t)
-	answers := webhook.Handler(&foo.Provider{Cloud: newCloud(t, hub)}, func() provider.Object { return &api.FooLoadBalancer{} })
+	handler := webhook.Handler(&foo.Provider{Cloud: newCloud(t, hub)}, func() provider.Object { return &api.FooLoadBalancer{} })
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "Bearer key" {
 			http.Error(w, "invalid token", http.StatusUnauthorized)
 			return
 		}
-		answers.ServeHTTP(w, r)
+		handler.ServeHTTP(w, r)
 	}))
 	t.Cleanup(s.Close)
-	told := suite(hub, controller, elsewhere(t, s.URL, "key", foo.Settle), here(t, hub))
-	told.Only = overHTTP
-	told.Run(t)
+	conformance := newSuite(hub, controller, webhookOptions(t, s.URL, "key", foo.Settle), localNetwork(t, hub))
+	conformance.Only = webhookScenarios
+	conformance.Run(t)
 }

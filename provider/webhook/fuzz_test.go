@@ -15,31 +15,31 @@ import (
 )
 
 // checkingProvider is a stub Provider that validates its arguments.
-type asked struct{ *testing.T }
+type checkingProvider struct{ *testing.T }
 
-func (a asked) of(ref provider.Ref) {
+func (a checkingProvider) checkRef(ref provider.Ref) {
 	if ref.Owner == "" || ref.Object == nil {
 		a.Errorf("got ref %+v, want an owner and an object", ref)
 	}
 }
 
-func (a asked) Describe(_ context.Context, ref provider.Ref) (provider.State, error) {
-	a.of(ref)
+func (a checkingProvider) Describe(_ context.Context, ref provider.Ref) (provider.State, error) {
+	a.checkRef(ref)
 	return provider.State{}, provider.ErrNotFound
 }
 
-func (a asked) Ensure(_ context.Context, w provider.Wanted) (provider.State, error) {
-	a.of(w.Ref)
+func (a checkingProvider) Ensure(_ context.Context, w provider.Desired) (provider.State, error) {
+	a.checkRef(w.Ref)
 	return provider.State{ID: "x"}, nil
 }
 
-func (a asked) SetTargets(_ context.Context, ref provider.Ref, _ []provider.Member) error {
-	a.of(ref)
+func (a checkingProvider) SetTargets(_ context.Context, ref provider.Ref, _ []provider.Target) error {
+	a.checkRef(ref)
 	return provider.Terminal("no")
 }
 
-func (a asked) Delete(_ context.Context, ref provider.Ref) error {
-	a.of(ref)
+func (a checkingProvider) Delete(_ context.Context, ref provider.Ref) error {
+	a.checkRef(ref)
 	return nil
 }
 
@@ -58,23 +58,23 @@ func FuzzRequest(f *testing.F) {
 		}
 	}
 	f.Fuzz(func(t *testing.T, call uint8, text []byte) {
-		h := webhook.Handler(asked{t}, func() provider.Object { return &api.FooLoadBalancer{} })
+		h := webhook.Handler(checkingProvider{t}, func() provider.Object { return &api.FooLoadBalancer{} })
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/"+calls[int(call)%len(calls)], bytes.NewReader(text)))
-		said := struct {
+		body := struct {
 			Error *struct{ Kind, Message string }
 		}{}
-		if err := json.Unmarshal(w.Body.Bytes(), &said); err != nil {
+		if err := json.Unmarshal(w.Body.Bytes(), &body); err != nil {
 			t.Fatalf("invalid response %d %q: %v", w.Code, w.Body, err)
 		}
-		if (w.Code == http.StatusOK) != (said.Error == nil) || said.Error != nil && (said.Error.Kind == "" || said.Error.Message == "") {
+		if (w.Code == http.StatusOK) != (body.Error == nil) || body.Error != nil && (body.Error.Kind == "" || body.Error.Message == "") {
 			t.Errorf("unexpected response %d %q", w.Code, w.Body)
 		}
 	})
 }
 
 // For any response, the client must return either a state or a descriptive error.
-func FuzzAnswer(f *testing.F) {
+func FuzzResponse(f *testing.F) {
 	for _, text := range []string{
 		`{"state":{"id":"x","ready":true,"targets":[{"name":"a","health":"Healthy"}]}}`, `{}`, `{"state":null}`, `{"error":{"kind":"NotFound","message":"gone"}}`, `{"error":{}}`, `null`, ``, `{"state":{"id":7}}`,
 	} {
@@ -82,13 +82,13 @@ func FuzzAnswer(f *testing.F) {
 			f.Add(status, []byte(text))
 		}
 	}
-	answers := struct {
+	response := struct {
 		status int
 		text   []byte
 	}{}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.WriteHeader(answers.status)
-		_, _ = w.Write(answers.text) // Some status codes do not allow a body.
+		w.WriteHeader(response.status)
+		_, _ = w.Write(response.text) // Some status codes do not allow a body.
 	}))
 	f.Cleanup(s.Close)
 	c, err := webhook.New(webhook.Options{URL: s.URL})
@@ -96,14 +96,14 @@ func FuzzAnswer(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Fuzz(func(t *testing.T, status uint16, text []byte) {
-		answers.status, answers.text = 200+int(status)%400, text
+		response.status, response.text = 200+int(status)%400, text
 		ref := provider.Ref{Owner: "o"}
 		for call, err := range map[string]error{
 			"targets": c.SetTargets(t.Context(), ref, nil), "delete": c.Delete(t.Context(), ref),
-			"describe": second(c.Describe(t.Context(), ref)), "ensure": second(c.Ensure(t.Context(), provider.Wanted{Ref: ref})),
+			"describe": second(c.Describe(t.Context(), ref)), "ensure": second(c.Ensure(t.Context(), provider.Desired{Ref: ref})),
 		} {
-			if err == nil && answers.status != http.StatusOK {
-				t.Errorf("%s treated status %d as success", call, answers.status)
+			if err == nil && response.status != http.StatusOK {
+				t.Errorf("%s treated status %d as success", call, response.status)
 			}
 			if err != nil && (err.Error() == "" || provider.IsTerminal(err) && errors.Is(err, provider.ErrNotFound)) {
 				t.Errorf("%s returned unexpected error %q", call, err)

@@ -17,8 +17,8 @@ import (
 func Handler(p provider.Provider, newObject func() provider.Object) http.Handler {
 	h := &handler{p, newObject}
 	mux := http.NewServeMux()
-	for name, f := range map[string]func(context.Context, provider.Ref, request) (answer, error){
-		"describe": h.describe, "ensure": h.ensure, "targets": h.members, "delete": h.delete,
+	for name, f := range map[string]func(context.Context, provider.Ref, request) (response, error){
+		"describe": h.describe, "ensure": h.ensure, "targets": h.setTargets, "delete": h.delete,
 	} {
 		mux.HandleFunc("POST /"+name, func(w http.ResponseWriter, r *http.Request) { h.serve(w, r, f) })
 	}
@@ -30,40 +30,40 @@ type handler struct {
 	newObject func() provider.Object
 }
 
-func (h *handler) describe(ctx context.Context, ref provider.Ref, _ request) (answer, error) {
+func (h *handler) describe(ctx context.Context, ref provider.Ref, _ request) (response, error) {
 	s, err := h.Describe(ctx, ref)
-	return answer{State: &s}, err
+	return response{State: &s}, err
 }
 
-func (h *handler) ensure(ctx context.Context, ref provider.Ref, r request) (answer, error) {
-	if r.Wanted == nil {
-		return answer{}, provider.Terminal("the request has no desired state")
+func (h *handler) ensure(ctx context.Context, ref provider.Ref, r request) (response, error) {
+	if r.Desired == nil {
+		return response{}, provider.Terminal("the request has no desired state")
 	}
-	w := *r.Wanted
+	w := *r.Desired
 	w.Ref = ref
 	s, err := h.Ensure(ctx, w)
-	return answer{State: &s}, err
+	return response{State: &s}, err
 }
 
-func (h *handler) members(ctx context.Context, ref provider.Ref, r request) (answer, error) {
-	return answer{}, h.SetTargets(ctx, ref, r.Members)
+func (h *handler) setTargets(ctx context.Context, ref provider.Ref, r request) (response, error) {
+	return response{}, h.SetTargets(ctx, ref, r.Targets)
 }
 
-func (h *handler) delete(ctx context.Context, ref provider.Ref, _ request) (answer, error) {
-	return answer{}, h.Delete(ctx, ref)
+func (h *handler) delete(ctx context.Context, ref provider.Ref, _ request) (response, error) {
+	return response{}, h.Delete(ctx, ref)
 }
 
-func (h *handler) serve(w http.ResponseWriter, r *http.Request, f func(context.Context, provider.Ref, request) (answer, error)) {
-	a, err := h.answer(r.Context(), http.MaxBytesReader(w, r.Body, maxBody), f)
+func (h *handler) serve(w http.ResponseWriter, r *http.Request, f func(context.Context, provider.Ref, request) (response, error)) {
+	a, err := h.dispatch(r.Context(), http.MaxBytesReader(w, r.Body, maxBody), f)
 	status := http.StatusOK
 	if err != nil {
 		status = http.StatusInternalServerError
-		a = answer{Error: &failure{kindFailed, err.Error()}}
+		a = response{Error: &failure{kindFailed, err.Error()}}
 		switch {
 		case errors.Is(err, provider.ErrNotFound):
 			status, a.Error.Kind = http.StatusNotFound, kindNotFound
 		case provider.IsTerminal(err):
-			status, a.Error.Kind = http.StatusUnprocessableEntity, kindRefused
+			status, a.Error.Kind = http.StatusUnprocessableEntity, kindRejected
 		}
 	}
 	text, err := json.Marshal(a)
@@ -76,23 +76,23 @@ func (h *handler) serve(w http.ResponseWriter, r *http.Request, f func(context.C
 	_, _ = w.Write(text) // A write fails only if the client disconnected.
 }
 
-func (h *handler) answer(ctx context.Context, body io.Reader, f func(context.Context, provider.Ref, request) (answer, error)) (answer, error) {
+func (h *handler) dispatch(ctx context.Context, body io.Reader, f func(context.Context, provider.Ref, request) (response, error)) (response, error) {
 	var r request
 	if err := json.NewDecoder(body).Decode(&r); err != nil {
-		return answer{}, provider.Terminal("reading the request: %w", err)
+		return response{}, provider.Terminal("reading the request: %w", err)
 	}
 	ref := provider.Ref{ID: r.ID, Owner: r.Owner}
 	if ref.Owner == "" {
-		return answer{}, provider.Terminal("the request has no owner")
+		return response{}, provider.Terminal("the request has no owner")
 	}
 	if h.newObject != nil {
 		ref.Object = h.newObject()
 		text, err := json.Marshal(map[string]any{"spec": r.Spec})
 		if err != nil {
-			return answer{}, fmt.Errorf("encoding the spec: %w", err)
+			return response{}, fmt.Errorf("encoding the spec: %w", err)
 		}
 		if err := json.Unmarshal(text, ref.Object); err != nil {
-			return answer{}, provider.Terminal("reading the spec: %w", err)
+			return response{}, provider.Terminal("reading the spec: %w", err)
 		}
 	}
 	return f(ctx, ref, r)

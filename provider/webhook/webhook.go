@@ -19,7 +19,7 @@ const maxBody = 8 << 20
 // Values of error.kind in a response.
 const (
 	kindNotFound = "NotFound"
-	kindRefused  = "Rejected"
+	kindRejected = "Rejected"
 	kindFailed   = "Failed"
 )
 
@@ -27,11 +27,11 @@ type request struct {
 	ID      string            `json:"id,omitempty"`
 	Owner   string            `json:"owner"`
 	Spec    json.RawMessage   `json:"spec,omitempty"`
-	Wanted  *provider.Wanted  `json:"desired,omitempty"`
-	Members []provider.Member `json:"targets,omitempty"`
+	Desired *provider.Desired `json:"desired,omitempty"`
+	Targets []provider.Target `json:"targets,omitempty"`
 }
 
-type answer struct {
+type response struct {
 	State *provider.State `json:"state,omitempty"`
 	Error *failure        `json:"error,omitempty"`
 }
@@ -79,17 +79,17 @@ func New(o Options) (*Client, error) {
 
 // Describe returns the state of a load balancer.
 func (c *Client) Describe(ctx context.Context, ref provider.Ref) (provider.State, error) {
-	return c.stated(ctx, "describe", ref, request{})
+	return c.callForState(ctx, "describe", ref, request{})
 }
 
 // Ensure creates or updates a load balancer.
-func (c *Client) Ensure(ctx context.Context, w provider.Wanted) (provider.State, error) {
-	return c.stated(ctx, "ensure", w.Ref, request{Wanted: &w})
+func (c *Client) Ensure(ctx context.Context, w provider.Desired) (provider.State, error) {
+	return c.callForState(ctx, "ensure", w.Ref, request{Desired: &w})
 }
 
 // SetTargets replaces the targets of a load balancer.
-func (c *Client) SetTargets(ctx context.Context, ref provider.Ref, members []provider.Member) error {
-	_, err := c.call(ctx, "targets", ref, request{Members: members})
+func (c *Client) SetTargets(ctx context.Context, ref provider.Ref, targets []provider.Target) error {
+	_, err := c.call(ctx, "targets", ref, request{Targets: targets})
 	return err
 }
 
@@ -100,7 +100,7 @@ func (c *Client) Delete(ctx context.Context, ref provider.Ref) error {
 }
 
 // callForState sends a request whose response must include a state.
-func (c *Client) stated(ctx context.Context, name string, ref provider.Ref, r request) (provider.State, error) {
+func (c *Client) callForState(ctx context.Context, name string, ref provider.Ref, r request) (provider.State, error) {
 	a, err := c.call(ctx, name, ref, r)
 	if err != nil {
 		return provider.State{}, err
@@ -111,70 +111,70 @@ func (c *Client) stated(ctx context.Context, name string, ref provider.Ref, r re
 	return *a.State, nil
 }
 
-func (c *Client) call(ctx context.Context, name string, ref provider.Ref, r request) (answer, error) {
+func (c *Client) call(ctx context.Context, name string, ref provider.Ref, r request) (response, error) {
 	a, err := c.exchange(ctx, name, ref, r)
 	if err != nil {
-		return answer{}, fmt.Errorf("webhook %s: %w", name, err)
+		return response{}, fmt.Errorf("webhook %s: %w", name, err)
 	}
 	return a, nil
 }
 
-func (c *Client) exchange(ctx context.Context, name string, ref provider.Ref, r request) (answer, error) {
+func (c *Client) exchange(ctx context.Context, name string, ref provider.Ref, r request) (response, error) {
 	r.ID, r.Owner = ref.ID, ref.Owner
 	var err error
 	if r.Spec, err = specOf(ref.Object); err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	body, err := json.Marshal(r)
 	if err != nil {
-		return answer{}, fmt.Errorf("encoding the request: %w", err)
+		return response{}, fmt.Errorf("encoding the request: %w", err)
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.base.JoinPath(name).String(), bytes.NewReader(body))
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	req.Header.Set("Content-Type", "application/json")
 	if c.token != nil {
 		token, err := c.token()
 		if err != nil {
-			return answer{}, fmt.Errorf("getting the token: %w", err)
+			return response{}, fmt.Errorf("getting the token: %w", err)
 		}
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	defer resp.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(resp.Body, maxBody+1))
 	if err != nil {
-		return answer{}, fmt.Errorf("reading the response: %w", err)
+		return response{}, fmt.Errorf("reading the response: %w", err)
 	}
 	if len(text) > maxBody {
-		return answer{}, fmt.Errorf("the response exceeds %d bytes", maxBody)
+		return response{}, fmt.Errorf("the response exceeds %d bytes", maxBody)
 	}
-	return read(resp, text)
+	return parseResponse(resp, text)
 }
 
 // parseResponse decodes a response and converts failures to the errors of package provider.
-func read(resp *http.Response, text []byte) (answer, error) {
-	var a answer
+func parseResponse(resp *http.Response, text []byte) (response, error) {
+	var a response
 	err := json.Unmarshal(text, &a)
 	switch {
 	case resp.StatusCode != http.StatusOK && (err != nil || a.Error == nil):
-		return answer{}, fmt.Errorf("unexpected status %s without a JSON error in the body", resp.Status)
+		return response{}, fmt.Errorf("unexpected status %s without a JSON error in the body", resp.Status)
 	case err != nil:
-		return answer{}, fmt.Errorf("reading the response: %w", err)
+		return response{}, fmt.Errorf("reading the response: %w", err)
 	case resp.StatusCode == http.StatusOK && a.Error == nil:
 		return a, nil
 	case resp.StatusCode == http.StatusOK:
-		return answer{}, fmt.Errorf("status %s with an error: %s", resp.Status, a.Error.Message)
+		return response{}, fmt.Errorf("status %s with an error: %s", resp.Status, a.Error.Message)
 	case a.Error.Kind == kindNotFound:
-		return answer{}, fmt.Errorf("%s: %w", a.Error.Message, provider.ErrNotFound)
-	case a.Error.Kind == kindRefused:
-		return answer{}, provider.Terminal("%s", a.Error.Message)
+		return response{}, fmt.Errorf("%s: %w", a.Error.Message, provider.ErrNotFound)
+	case a.Error.Kind == kindRejected:
+		return response{}, provider.Terminal("%s", a.Error.Message)
 	}
-	return answer{}, errors.New(a.Error.Message)
+	return response{}, errors.New(a.Error.Message)
 }
 
 // specOf returns the spec of o as JSON, or nil if o is nil.

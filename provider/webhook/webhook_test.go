@@ -17,7 +17,7 @@ import (
 )
 
 // newClient starts a test server for h and returns a Client for it.
-func over(t *testing.T, h http.Handler) *webhook.Client {
+func newClient(t *testing.T, h http.Handler) *webhook.Client {
 	t.Helper()
 	s := httptest.NewServer(h)
 	t.Cleanup(s.Close)
@@ -32,7 +32,7 @@ func TestFooOverHTTP(t *testing.T) {
 	cloud := balancer.New(balancer.Options{Addresses: netip.MustParsePrefix("127.0.0.5/32")})
 	t.Cleanup(cloud.Close)
 	h := http.StripPrefix("/at", webhook.Handler(&foo.Provider{Cloud: cloud}, func() provider.Object { return &api.FooLoadBalancer{} }))
-	c := over(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	c := newClient(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "Bearer key" {
 			t.Errorf("Authorization = %q, want the bearer token", r.Header.Get("Authorization"))
 		}
@@ -42,19 +42,19 @@ func TestFooOverHTTP(t *testing.T) {
 	if _, err := c.Describe(t.Context(), ref); !errors.Is(err, provider.ErrNotFound) {
 		t.Fatalf("Describe() before Ensure() = %v, want ErrNotFound", err)
 	}
-	made, err := c.Ensure(t.Context(), provider.Wanted{Ref: ref, Name: "default/x", Ports: []clusterv1.Port{{Port: 17443, TargetPort: 9}}})
-	if err != nil || made.ID == "" || made.Endpoint != (clusterv1.Endpoint{Host: "127.0.0.5", Port: 17443}) {
-		t.Fatalf("Ensure() = %+v, %v, want an ID and endpoint 127.0.0.5:17443", made, err)
+	created, err := c.Ensure(t.Context(), provider.Desired{Ref: ref, Name: "default/x", Ports: []clusterv1.Port{{Port: 17443, TargetPort: 9}}})
+	if err != nil || created.ID == "" || created.Endpoint != (clusterv1.Endpoint{Host: "127.0.0.5", Port: 17443}) {
+		t.Fatalf("Ensure() = %+v, %v, want an ID and endpoint 127.0.0.5:17443", created, err)
 	}
-	if i, err := cloud.Get(made.ID, ""); err != nil || i.Owner != "owner" || i.Spec.MaxConnections != 7 {
+	if i, err := cloud.Get(created.ID, ""); err != nil || i.Owner != "owner" || i.Spec.MaxConnections != 7 {
 		t.Errorf("cloud.Get() = %+v, %v, want the requested owner and MaxConnections", i, err)
 	}
-	ref.ID = made.ID
-	if err := c.SetTargets(t.Context(), ref, []provider.Member{{Name: "a", Address: "127.0.0.1", Weight: 1, Draining: true}}); err != nil {
+	ref.ID = created.ID
+	if err := c.SetTargets(t.Context(), ref, []provider.Target{{Name: "a", Address: "127.0.0.1", Weight: 1, Draining: true}}); err != nil {
 		t.Fatal(err)
 	}
 	s, err := c.Describe(t.Context(), ref)
-	if err != nil || len(s.Members) != 1 || s.Members[0].Health != provider.MemberDraining || s.Members[0].Connections == nil {
+	if err != nil || len(s.Targets) != 1 || s.Targets[0].Health != provider.TargetDraining || s.Targets[0].Connections == nil {
 		t.Errorf("Describe() = %+v, %v, want one draining target with a connection count", s, err)
 	}
 	if err := c.Delete(t.Context(), ref); err != nil {
@@ -66,7 +66,7 @@ func TestFooOverHTTP(t *testing.T) {
 }
 
 // Only a well-formed error response may be treated as ErrNotFound or as a terminal error.
-func TestAnswers(t *testing.T) {
+func TestClientClassifiesErrors(t *testing.T) {
 	for name, tc := range map[string]struct {
 		status             int
 		body               string
@@ -85,7 +85,7 @@ func TestAnswers(t *testing.T) {
 		"truncated JSON":        {status: 200, body: `{"state":{"id":"a"`, message: "reading the response"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := over(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			c := newClient(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 				w.Header().Set("Location", "/elsewhere")
 				w.WriteHeader(tc.status)
 				_, _ = w.Write([]byte(tc.body))
@@ -103,7 +103,7 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-func TestRequests(t *testing.T) {
+func TestHandlerRejectsInvalidRequests(t *testing.T) {
 	h := webhook.Handler(&foo.Provider{Cloud: balancer.New(balancer.Options{})}, func() provider.Object { return &api.FooLoadBalancer{} })
 	for name, tc := range map[string]struct {
 		path, body string

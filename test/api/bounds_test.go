@@ -22,9 +22,9 @@ import (
 
 // violation is an invalid value and a substring of the expected error.
 type violation struct {
-	name  string
-	value any
-	says  string
+	name    string
+	value   any
+	wantErr string
 }
 
 // absent represents an omitted field.
@@ -33,7 +33,7 @@ type absent struct{}
 // violations returns an invalid value for each constraint of s. good is a valid value.
 func violations(s *apiextensionsv1.JSONSchemaProps, good any) []violation {
 	var out []violation
-	add := func(name string, value any, says string) { out = append(out, violation{name, value, says}) }
+	add := func(name string, value any, wantErr string) { out = append(out, violation{name, value, wantErr}) }
 	switch s.Type {
 	case "string":
 		add("a number", int64(5), "must be of type string")
@@ -104,11 +104,11 @@ func testEveryBound(t *testing.T, h *hub) {
 			all.SetLimit(8)
 			values := nodes(u.Object)
 			for _, path := range slices.Sorted(maps.Keys(values)) {
-				s := schemas[u.GetKind()+":"+general(path)]
-				if s == nil || done[u.GetKind()+":"+general(path)] {
+				s := schemas[u.GetKind()+":"+stripIndexes(path)]
+				if s == nil || done[u.GetKind()+":"+stripIndexes(path)] {
 					continue
 				}
-				done[u.GetKind()+":"+general(path)] = true
+				done[u.GetKind()+":"+stripIndexes(path)] = true
 				try := func(v violation) {
 					all.Go(func() error {
 						tried.Add(1)
@@ -118,8 +118,8 @@ func testEveryBound(t *testing.T, h *hub) {
 						} else {
 							from, to = with(from, path, v.value), with(to, path, v.value)
 						}
-						_, err := tryWhole(t, r, to, from, path)
-						if problem := judge(err, u, strings.TrimPrefix(path, "."), v); problem != nil {
+						_, err := dryRunWrite(t, r, to, from, path)
+						if problem := checkViolationError(err, u, strings.TrimPrefix(path, "."), v); problem != nil {
 							t.Errorf("%s, %s: %v", path, v.name, problem)
 						}
 						return nil
@@ -131,7 +131,7 @@ func testEveryBound(t *testing.T, h *hub) {
 					}
 				}
 				parent, name := path[:strings.LastIndexAny(path, ".")], path[strings.LastIndexAny(path, ".")+1:]
-				if p := schemas[u.GetKind()+":"+general(parent)]; p != nil && slices.Contains(p.Required, name) && parent != "" && p.Properties[name].Default == nil {
+				if p := schemas[u.GetKind()+":"+stripIndexes(parent)]; p != nil && slices.Contains(p.Required, name) && parent != "" && p.Properties[name].Default == nil {
 					try(violation{"omitted", absent{}, "Required value"})
 				}
 			}
@@ -149,19 +149,19 @@ func testEveryBound(t *testing.T, h *hub) {
 // matches reports whether a value that should violate the schema's pattern matches it.
 func matches(s *apiextensionsv1.JSONSchemaProps, v violation) bool {
 	text, ok := v.value.(string)
-	return ok && v.says == s.Pattern && regexp.MustCompile(s.Pattern).MatchString(text)
+	return ok && v.wantErr == s.Pattern && regexp.MustCompile(s.Pattern).MatchString(text)
 }
 
 // checkViolationError verifies that err is an Invalid error that names the kind, field and
 // constraint.
-func judge(err error, u *unstructured.Unstructured, path string, v violation) error {
+func checkViolationError(err error, u *unstructured.Unstructured, path string, v violation) error {
 	switch {
 	case err == nil:
 		return errors.New("invalid value was accepted")
 	case !apierrors.IsInvalid(err):
 		return fmt.Errorf("got %w, want an Invalid error", err)
 	}
-	for _, want := range []string{u.GetKind(), path, v.says} {
+	for _, want := range []string{u.GetKind(), path, v.wantErr} {
 		if !strings.Contains(err.Error(), want) {
 			return fmt.Errorf("the message lacks %q: %w", want, err)
 		}
@@ -171,9 +171,9 @@ func judge(err error, u *unstructured.Unstructured, path string, v violation) er
 
 // dryRunWrite updates the status of existing if path is a status field, and creates fresh
 // otherwise.
-func tryWhole(t *testing.T, r dynamic.ResourceInterface, there, fresh map[string]any, path string) (*unstructured.Unstructured, error) {
+func dryRunWrite(t *testing.T, r dynamic.ResourceInterface, existing, fresh map[string]any, path string) (*unstructured.Unstructured, error) {
 	if strings.HasPrefix(path, ".status") {
-		return r.UpdateStatus(t.Context(), &unstructured.Unstructured{Object: there}, metav1.UpdateOptions{DryRun: []string{metav1.DryRunAll}})
+		return r.UpdateStatus(t.Context(), &unstructured.Unstructured{Object: existing}, metav1.UpdateOptions{DryRun: []string{metav1.DryRunAll}})
 	}
 	n := &unstructured.Unstructured{Object: fresh}
 	n.SetName("another")
@@ -222,18 +222,18 @@ func without(tree map[string]any, path string) map[string]any {
 	return with(tree, path[:at], rest)
 }
 
-func TestEachRuleIsBroken(t *testing.T) {
-	says := []string{notFencedYet}
-	for _, r := range refusals() {
-		says = append(says, r.says...)
+func TestEveryCELRuleHasTestCase(t *testing.T) {
+	wantErr := []string{notFencedYet}
+	for _, r := range invalidSpecs() {
+		wantErr = append(wantErr, r.wantErr...)
 	}
 	for _, c := range changes() {
-		says = append(says, c.says)
+		wantErr = append(wantErr, c.wantErr)
 	}
-	says = slices.AppendSeq(says, maps.Values(namesRefused()))
+	wantErr = slices.AppendSeq(wantErr, maps.Values(invalidNames()))
 	eachSchema(t, func(path string, s *apiextensionsv1.JSONSchemaProps) {
 		for _, rule := range s.XValidations {
-			if !slices.ContainsFunc(says, func(said string) bool { return len(said) > 15 && strings.Contains(rule.Message, said) }) {
+			if !slices.ContainsFunc(wantErr, func(substr string) bool { return len(substr) > 15 && strings.Contains(rule.Message, substr) }) {
 				t.Errorf("%s: no test case violates the rule %q", path, rule.Message)
 			}
 		}

@@ -43,7 +43,7 @@ func testCLI(t *testing.T, h *hub) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o, err := hub.Everything(t.Context())
+	o, err := hub.ReadAll(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,17 +56,17 @@ func testCLI(t *testing.T, h *hub) {
 	if len(names) != more+1 {
 		t.Errorf("%d TargetGroups were read, want %d", len(names), more+1)
 	}
-	if len(o.LoadBalancers) < 2 || len(o.Classes) < 4 || len(o.Pools) < 2 || len(o.Addresses) < 1 || len(o.Tenants) < 1 || len(o.Proxies) < 1 || len(o.Reports) < 1 || len(o.Hidden) > 0 {
+	if len(o.LoadBalancers) < 2 || len(o.Classes) < 4 || len(o.Pools) < 2 || len(o.Addresses) < 1 || len(o.Tenants) < 1 || len(o.Proxies) < 1 || len(o.Reports) < 1 || len(o.Forbidden) > 0 {
 		t.Errorf("read %d LoadBalancers, %d classes, %d pools, %d addresses, %d tenants, %d proxies, %d reports; hidden %v",
-			len(o.LoadBalancers), len(o.Classes), len(o.Pools), len(o.Addresses), len(o.Tenants), len(o.Proxies), len(o.Reports), o.Hidden)
+			len(o.LoadBalancers), len(o.Classes), len(o.Pools), len(o.Addresses), len(o.Tenants), len(o.Proxies), len(o.Reports), o.Forbidden)
 	}
 	if v := cli.Summarize(o); v.Healthy || v.Totals.Total < 2 {
 		t.Errorf("hub without a manager: got totals %+v, want unhealthy and at least 2 LoadBalancers", v.Totals)
 	}
-	if o, err = hub.Namespace(t.Context(), namespace); err != nil {
+	if o, err = hub.ReadNamespace(t.Context(), namespace); err != nil {
 		t.Fatal(err)
 	}
-	if e := cli.ExplainLoadBalancer(o, types.NamespacedName{Namespace: namespace, Name: "full-class"}, nil); e.First() == nil || e.First().Reason != "ClassNotFound" {
+	if e := cli.ExplainLoadBalancer(o, types.NamespacedName{Namespace: namespace, Name: "full-class"}, nil); e.FirstFailure() == nil || e.FirstFailure().Reason != "ClassNotFound" {
 		t.Errorf("%+v", e)
 	}
 
@@ -74,14 +74,14 @@ func testCLI(t *testing.T, h *hub) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	nobody, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
+	unprivileged, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if hub, err = cli.NewHub(nobody, scheme); err != nil {
+	if hub, err = cli.NewHub(unprivileged, scheme); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := hub.Everything(t.Context()); err == nil || !strings.Contains(err.Error(), "you may not list LoadBalancers") {
+	if _, err := hub.ReadAll(t.Context()); err == nil || !strings.Contains(err.Error(), "you may not list LoadBalancers") {
 		t.Errorf("user without permissions: got %v, want a permission error", err)
 	}
 }

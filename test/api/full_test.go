@@ -36,7 +36,7 @@ func TestFullObjectsSetEveryField(t *testing.T) {
 	set := map[string]bool{}
 	for _, u := range fullObjects(t) {
 		for path := range leaves(u.Object) {
-			set[u.GetKind()+":"+general(path)] = true
+			set[u.GetKind()+":"+stripIndexes(path)] = true
 		}
 	}
 	eachSchema(t, func(path string, s *apiextensionsv1.JSONSchemaProps) {
@@ -49,7 +49,7 @@ func TestFullObjectsSetEveryField(t *testing.T) {
 }
 
 // stripIndexes turns .spec.ports[1].port into .spec.ports[].port.
-func general(path string) string {
+func stripIndexes(path string) string {
 	for {
 		i := strings.IndexByte(path, '[')
 		for i >= 0 && path[i+1] == ']' {
@@ -147,7 +147,7 @@ func (h *hub) createWithStatus(t *testing.T, namespace string, u *unstructured.U
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := r.Delete(testEnd(t), u.GetName(), metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
+		if err := r.Delete(cleanupContext(t), u.GetName(), metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
 			t.Error(err)
 		}
 	})

@@ -47,7 +47,7 @@ func hostileValues(good any) []any {
 // whole list for every typed client.
 func TestAcceptedValuesDecode(t *testing.T) {
 	h := startHub(t)
-	var tried, taken atomic.Int64
+	var tried, accepted atomic.Int64
 	for _, u := range fullObjects(t) {
 		t.Run(u.GetKind()+" "+u.GetName(), func(t *testing.T) {
 			namespace := h.namespace(t)
@@ -66,7 +66,7 @@ func TestAcceptedValuesDecode(t *testing.T) {
 						} else if err != nil {
 							return fmt.Errorf("%s = %.60v: %w", path, value, err)
 						}
-						taken.Add(1)
+						accepted.Add(1)
 						if _, err := decode(got); err != nil {
 							t.Errorf("API server accepted %s = %#.60v, but decoding failed: %v", path, value, err)
 						}
@@ -79,7 +79,7 @@ func TestAcceptedValuesDecode(t *testing.T) {
 			}
 		})
 	}
-	t.Logf("tried %d writes, %d were accepted", tried.Load(), taken.Load())
+	t.Logf("tried %d writes, %d were accepted", tried.Load(), accepted.Load())
 }
 
 // tryWrite writes u with another value at path, as a dry run: the object, or its status.

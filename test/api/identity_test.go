@@ -42,24 +42,24 @@ func testProxyIdentities(t *testing.T, h *hub) {
 		path, err := h.UserKubeconfig(name, v1alpha1.ProxyGroup)
 		return clientOf(t, path, err)
 	}
-	for who, c := range map[string]client.Client{"px-a": account("px-a"), "px-c": user(v1alpha1.ProxyUserPrefix + "px-c")} {
-		t.Run(who, func(t *testing.T) {
+	for identity, c := range map[string]client.Client{"px-a": account("px-a"), "px-c": user(v1alpha1.ProxyUserPrefix + "px-c")} {
+		t.Run(identity, func(t *testing.T) {
 			// Wait for the admission policy to take effect.
-			denied(t, c, proxyOf("px-b"), "is the identity of proxy "+who)
+			waitForbidden(t, c, proxyOf("px-b"), "is the identity of proxy "+identity)
 			ctx := t.Context()
-			px, report, lease := proxyOf(who), reportOf(ns, who), leaseOf(who)
+			px, report, lease := proxyOf(identity), reportOf(ns, identity), leaseOf(identity)
 			for _, o := range []client.Object{px, report, lease} {
 				if err := c.Create(ctx, o); err != nil {
 					t.Errorf("creating its own %T: %v", o, err)
 				}
 			}
-			px.Status.Boot = "boot"
+			px.Status.InstanceID = "boot"
 			if err := c.Status().Update(ctx, px); err != nil {
 				t.Errorf("updating the proxy's status: %v", err)
 			}
 			others := []client.Object{proxyOf("px-b"), reportOf(ns, "px-b"), leaseOf("px-b")}
 			for _, o := range others {
-				denied(t, c, o, "is the identity of proxy "+who)
+				waitForbidden(t, c, o, "is the identity of proxy "+identity)
 				kubetest.Must(t, h.API.Create(ctx, o))
 				o.SetLabels(map[string]string{"a": "b"})
 				if err := c.Update(ctx, o); !apierrors.IsForbidden(err) {
@@ -68,7 +68,7 @@ func testProxyIdentities(t *testing.T, h *hub) {
 			}
 			other := proxyOf("px-b")
 			kubetest.Must(t, c.Get(ctx, client.ObjectKeyFromObject(other), other))
-			other.Status.Boot = "mine"
+			other.Status.InstanceID = "mine"
 			if err := c.Status().Update(ctx, other); !apierrors.IsForbidden(err) {
 				t.Errorf("updating another proxy's status: got %v, want Forbidden", err)
 			}
@@ -104,8 +104,8 @@ func testProxyIdentities(t *testing.T, h *hub) {
 			}
 		})
 	}
-	denied(t, user("mallory"), proxyOf("mallory"), "is not a valid proxy user name")
-	denied(t, account("fairlead-manager"), leaseOf("fairlead-manager"), "cannot be named fairlead-manager")
+	waitForbidden(t, user("mallory"), proxyOf("mallory"), "is not a valid proxy user name")
+	waitForbidden(t, account("fairlead-manager"), leaseOf("fairlead-manager"), "cannot be named fairlead-manager")
 }
 
 func clientOf(t *testing.T, kubeconfig string, err error) client.Client {
@@ -115,13 +115,13 @@ func clientOf(t *testing.T, kubeconfig string, err error) client.Client {
 }
 
 // waitForbidden retries a dry-run create until it fails with a Forbidden error that contains want.
-func denied(t *testing.T, c client.Client, o client.Object, words string) {
+func waitForbidden(t *testing.T, c client.Client, o client.Object, want string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	err := poll.Until(ctx, 50*time.Millisecond, fmt.Sprintf("%T %s to be rejected", o, o.GetName()), func(ctx context.Context) error {
 		err := c.Create(ctx, o.DeepCopyObject().(client.Object), client.DryRunAll)
-		if !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), words) {
+		if !apierrors.IsForbidden(err) || !strings.Contains(err.Error(), want) {
 			return fmt.Errorf("got %w, want the admission policy's Forbidden error", err)
 		}
 		return nil
@@ -136,7 +136,7 @@ func proxyOf(name string) *v1alpha1.Proxy {
 }
 
 func reportOf(namespace, name string) *v1alpha1.ProxyReport {
-	return &v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}, Boot: "boot"}
+	return &v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}, InstanceID: "boot"}
 }
 
 func leaseOf(name string) *coordinationv1.Lease {

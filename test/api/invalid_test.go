@@ -11,39 +11,45 @@ import (
 )
 
 // invalidSpec is an invalid spec and the substrings expected in its error.
-type refusal struct {
+type invalidSpec struct {
 	kind, spec string
-	says       []string
+	wantErr    []string
 }
 
 const long = "a123456789012345678901234567890123456789012345678901234567890123" // 64
 
-func refusals() []refusal {
-	lb := func(spec string, says ...string) refusal {
-		return refusal{"cluster.x-k8s.io/v1beta1 LoadBalancer", spec, says}
+func invalidSpecs() []invalidSpec {
+	lb := func(spec string, wantErr ...string) invalidSpec {
+		return invalidSpec{"cluster.x-k8s.io/v1beta1 LoadBalancer", spec, wantErr}
 	}
-	old := func(spec string, says ...string) refusal {
-		return refusal{"cluster.x-k8s.io/v1alpha4 LoadBalancer", spec, says}
+	old := func(spec string, wantErr ...string) invalidSpec {
+		return invalidSpec{"cluster.x-k8s.io/v1alpha4 LoadBalancer", spec, wantErr}
 	}
-	tg := func(spec string, says ...string) refusal {
-		return refusal{"fairlead.dev/v1alpha1 TargetGroup", spec, says}
+	tg := func(spec string, wantErr ...string) invalidSpec {
+		return invalidSpec{"fairlead.dev/v1alpha1 TargetGroup", spec, wantErr}
 	}
-	class := func(spec string, says ...string) refusal {
-		return refusal{"fairlead.dev/v1alpha1 LoadBalancerClass", spec, says}
+	class := func(spec string, wantErr ...string) invalidSpec {
+		return invalidSpec{"fairlead.dev/v1alpha1 LoadBalancerClass", spec, wantErr}
 	}
-	pool := func(spec string, says ...string) refusal {
-		return refusal{"fairlead.dev/v1alpha1 AddressPool", spec, says}
+	pool := func(spec string, wantErr ...string) invalidSpec {
+		return invalidSpec{"fairlead.dev/v1alpha1 AddressPool", spec, wantErr}
 	}
-	address := func(spec string, says ...string) refusal { return refusal{"fairlead.dev/v1alpha1 Address", spec, says} }
-	tenant := func(spec string, says ...string) refusal { return refusal{"fairlead.dev/v1alpha1 Tenant", spec, says} }
-	proxy := func(spec string, says ...string) refusal { return refusal{"fairlead.dev/v1alpha1 Proxy", spec, says} }
-	endpoint := func(spec string, says ...string) refusal {
-		return refusal{"cluster.x-k8s.io/v1beta1 ClusterEndpoint", spec, says}
+	address := func(spec string, wantErr ...string) invalidSpec {
+		return invalidSpec{"fairlead.dev/v1alpha1 Address", spec, wantErr}
 	}
-	external := func(spec string, says ...string) refusal {
-		return refusal{"controlplane.cluster.x-k8s.io/v1beta1 ExternalControlPlane", spec, says}
+	tenant := func(spec string, wantErr ...string) invalidSpec {
+		return invalidSpec{"fairlead.dev/v1alpha1 Tenant", spec, wantErr}
 	}
-	return []refusal{
+	proxy := func(spec string, wantErr ...string) invalidSpec {
+		return invalidSpec{"fairlead.dev/v1alpha1 Proxy", spec, wantErr}
+	}
+	endpoint := func(spec string, wantErr ...string) invalidSpec {
+		return invalidSpec{"cluster.x-k8s.io/v1beta1 ClusterEndpoint", spec, wantErr}
+	}
+	external := func(spec string, wantErr ...string) invalidSpec {
+		return invalidSpec{"controlplane.cluster.x-k8s.io/v1beta1 ExternalControlPlane", spec, wantErr}
+	}
+	return []invalidSpec{
 		lb(`null`, "spec: Required value"),
 		lb(`{role: Queen}`, "spec.role", `"ControlPlane", "Workload"`),
 		lb(`{clusterName: `+long+`}`, "spec.clusterName", "63"),
@@ -189,24 +195,24 @@ func refusals() []refusal {
 	}
 }
 
-func testRefusals(t *testing.T, h *hub) {
+func testInvalidSpecs(t *testing.T, h *hub) {
 	namespace := h.namespace(t)
-	for _, r := range refusals() {
+	for _, r := range invalidSpecs() {
 		version, kind, _ := strings.Cut(r.kind, " ")
 		t.Run(kind+" "+r.spec, func(t *testing.T) {
 			u := kubetest.Parse(t, fmt.Sprintf("apiVersion: %s\nkind: %s\nmetadata: {name: x}\nspec: %s", version, kind, r.spec))
 			_, err := h.resource(t, u, namespace).Create(t.Context(), u, metav1.CreateOptions{})
-			checkRefused(t, err, r.says...)
+			checkInvalid(t, err, r.wantErr...)
 		})
 	}
 }
 
-func checkRefused(t *testing.T, err error, says ...string) {
+func checkInvalid(t *testing.T, err error, wantErr ...string) {
 	t.Helper()
 	if !apierrors.IsInvalid(err) {
 		t.Fatalf("got %v, want an Invalid error", err)
 	}
-	for _, s := range says {
+	for _, s := range wantErr {
 		if !strings.Contains(err.Error(), s) {
 			t.Errorf("error does not contain %q: %v", s, err)
 		}
@@ -214,7 +220,7 @@ func checkRefused(t *testing.T, err error, says ...string) {
 }
 
 // invalidNames maps manifests with invalid names to the expected error.
-func namesRefused() map[string]string {
+func invalidNames() map[string]string {
 	return map[string]string{
 		"apiVersion: cluster.x-k8s.io/v1beta1\nkind: LoadBalancer\nmetadata: {name: " + long + "}\nspec: {}":     "metadata.name must be at most 63 characters because it is used as a label value",
 		"apiVersion: cluster.x-k8s.io/v1alpha4\nkind: LoadBalancer\nmetadata: {name: " + long + "}\nspec: {}":    "metadata.name must be at most 63 characters",
@@ -228,10 +234,10 @@ func namesRefused() map[string]string {
 // testNames checks that names are rejected if they cannot be used as a label value or namespace.
 func testNames(t *testing.T, h *hub) {
 	namespace := h.namespace(t)
-	for manifest, says := range namesRefused() {
+	for manifest, wantErr := range invalidNames() {
 		u := kubetest.Parse(t, manifest)
 		_, err := h.resource(t, u, namespace).Create(t.Context(), u, metav1.CreateOptions{})
-		checkRefused(t, err, says)
+		checkInvalid(t, err, wantErr)
 	}
 	for _, manifest := range []string{
 		"apiVersion: cluster.x-k8s.io/v1beta1\nkind: LoadBalancer\nmetadata: {name: " + long[:63] + "}\nspec: {}",
@@ -253,7 +259,7 @@ func repeat(n int, f func(i int) any) []any {
 }
 
 // testSizeLimits checks the list limits that keep a tenant from filling shared caches.
-func testAbsurdSizes(t *testing.T, h *hub) {
+func testSizeLimits(t *testing.T, h *hub) {
 	namespace := h.namespace(t)
 	ip := func(i int) any { return fmt.Sprintf("10.%d.%d.%d", i>>16, i>>8&255, i&255) }
 	cidr := func(i int) any { return fmt.Sprint(ip(i), "/32") }
@@ -276,7 +282,7 @@ func testAbsurdSizes(t *testing.T, h *hub) {
 			u := kubetest.Parse(t, fmt.Sprintf("apiVersion: %s\nkind: %s\nmetadata: {name: x}\nspec: {}", version, kind))
 			u.Object["spec"] = map[string]any{test.path: test.value}
 			_, err := h.resource(t, u, namespace).Create(t.Context(), u, metav1.CreateOptions{})
-			checkRefused(t, err, "spec."+test.path, "must have at most")
+			checkInvalid(t, err, "spec."+test.path, "must have at most")
 			// A list of exactly the maximum size must be accepted and fit the CEL cost budget.
 			u.Object["spec"] = map[string]any{test.path: test.value.([]any)[1:]}
 			if _, err := h.resource(t, u, namespace).Create(t.Context(), u, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}); err != nil {

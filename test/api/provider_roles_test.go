@@ -21,7 +21,7 @@ import (
 
 // testProviderRoles checks that only users bound to fairlead-provider-operator can manage provider
 // objects, and only within the binding's scope.
-func testPeopleOfProviders(t *testing.T, h *hub) {
+func testProviderRoles(t *testing.T, h *hub) {
 	ctx := t.Context()
 	if err := errors.Join(rbac.InstallHub(ctx, h.config), testkit.Create(ctx, h.config, fooconfig.Manifests), testkit.Create(ctx, h.config, fksconfig.Manifests)); err != nil {
 		t.Fatal(err)
@@ -33,11 +33,11 @@ func testPeopleOfProviders(t *testing.T, h *hub) {
 	group := func(name string) []rbacv1.Subject {
 		return []rbacv1.Subject{{Kind: rbacv1.GroupKind, APIGroup: rbacv1.GroupName, Name: name}}
 	}
-	const gathers = "fairlead-provider-operator"
-	people := map[string]client.Client{}
+	const providerRole = "fairlead-provider-operator"
+	users := map[string]client.Client{}
 	for name, binding := range map[string]client.Object{
-		"hub's operator":     &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: "test-provider-operators"}, RoleRef: role(gathers)},
-		"namespace operator": &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: mine, Name: "operators"}, RoleRef: role(gathers)},
+		"hub's operator":     &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: "test-provider-operators"}, RoleRef: role(providerRole)},
+		"namespace operator": &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: mine, Name: "operators"}, RoleRef: role(providerRole)},
 		"tenant":             &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: mine, Name: "tenant"}, RoleRef: role("fairlead-tenant-admin")},
 		"Fairlead operator":  &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: "test-plain-operators"}, RoleRef: role("fairlead-operator")},
 		"user without roles": nil,
@@ -53,13 +53,13 @@ func testPeopleOfProviders(t *testing.T, h *hub) {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() {
-				if err := h.API.Delete(testEnd(t), binding); client.IgnoreNotFound(err) != nil {
+				if err := h.API.Delete(cleanupContext(t), binding); client.IgnoreNotFound(err) != nil {
 					t.Error(err)
 				}
 			})
 		}
 		path, err := h.UserKubeconfig("one", name)
-		people[name] = clientOf(t, path, err)
+		users[name] = clientOf(t, path, err)
 	}
 	in := func(namespace, version, kind string, spec map[string]any) *unstructured.Unstructured {
 		u := &unstructured.Unstructured{Object: map[string]any{"spec": spec}}
@@ -83,12 +83,12 @@ func testPeopleOfProviders(t *testing.T, h *hub) {
 		{controlPlane, "FKSControlPlane", versioned}, {controlPlane, "FKSControlPlaneTemplate", template},
 	} {
 		poll.Eventually(t, time.Minute, kind.name+" permissions to be aggregated", func(ctx context.Context) error {
-			return people["hub's operator"].List(ctx, listOf(in(mine, kind.version, kind.name, nil)), client.InNamespace(theirs))
+			return users["hub's operator"].List(ctx, listOf(in(mine, kind.version, kind.name, nil)), client.InNamespace(theirs))
 		})
-		for who, c := range people {
-			for namespace, may := range map[string]bool{
-				mine:   who == "hub's operator" || who == "namespace operator",
-				theirs: who == "hub's operator",
+		for identity, c := range users {
+			for namespace, allowed := range map[string]bool{
+				mine:   identity == "hub's operator" || identity == "namespace operator",
+				theirs: identity == "hub's operator",
 			} {
 				o := in(namespace, kind.version, kind.name, kind.spec)
 				for _, do := range []struct {
@@ -96,20 +96,20 @@ func testPeopleOfProviders(t *testing.T, h *hub) {
 					may  bool
 					f    func() error
 				}{
-					{"create", may, func() error { return c.Create(ctx, o.DeepCopy()) }},
-					{"change", may, func() error { return c.Patch(ctx, o.DeepCopy(), label) }},
+					{"create", allowed, func() error { return c.Create(ctx, o.DeepCopy()) }},
+					{"change", allowed, func() error { return c.Patch(ctx, o.DeepCopy(), label) }},
 					{"write the status of", false, func() error { return c.Status().Patch(ctx, o.DeepCopy(), status) }},
-					{"list", may, func() error { return c.List(ctx, listOf(o), client.InNamespace(namespace)) }},
-					{"delete", may, func() error { return c.Delete(ctx, o.DeepCopy()) }},
+					{"list", allowed, func() error { return c.List(ctx, listOf(o), client.InNamespace(namespace)) }},
+					{"delete", allowed, func() error { return c.Delete(ctx, o.DeepCopy()) }},
 				} {
 					if kind.spec["template"] != nil && do.what == "write the status of" {
 						continue // Templates have no status.
 					}
 					switch err := do.f(); {
 					case do.may && err != nil:
-						t.Errorf("%s failed to %s a %s in %s: %v", who, do.what, kind.name, namespace, err)
+						t.Errorf("%s failed to %s a %s in %s: %v", identity, do.what, kind.name, namespace, err)
 					case !do.may && !apierrors.IsForbidden(err):
-						t.Errorf("%s tried to %s a %s: got %v, want Forbidden", who, do.what, kind.name, err)
+						t.Errorf("%s tried to %s a %s: got %v, want Forbidden", identity, do.what, kind.name, err)
 					}
 				}
 			}

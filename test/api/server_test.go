@@ -36,10 +36,10 @@ func TestOnServer(t *testing.T) {
 		{"proposal fields", testProposalFields},
 		{"nulls", testNulls},
 		{"every field", testFullObjects},
-		{"invalid specs", testRefusals},
+		{"invalid specs", testInvalidSpecs},
 		{"names", testNames},
 		{"every bound", testEveryBound},
-		{"size limits", testAbsurdSizes},
+		{"size limits", testSizeLimits},
 		{"costliest ports", testCostliestPorts},
 		{"immutability", testImmutability},
 		{"defaults", testDefaults},
@@ -49,8 +49,8 @@ func TestOnServer(t *testing.T) {
 		{"short names", testShortNames},
 		{"docs", testDocs},
 		{"status and explain", testCLI},
-		{"user roles", testPeople},
-		{"provider roles", testPeopleOfProviders},
+		{"user roles", testUserRoles},
+		{"provider roles", testProviderRoles},
 		{"proxy identities", testProxyIdentities},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(t, h) })
@@ -67,7 +67,7 @@ func startHub(t *testing.T) *hub {
 }
 
 // cleanupContext returns a context for cleanup functions, which run after t.Context is canceled.
-func testEnd(t *testing.T) context.Context { return context.WithoutCancel(t.Context()) }
+func cleanupContext(t *testing.T) context.Context { return context.WithoutCancel(t.Context()) }
 
 // namespace creates a namespace and returns its name.
 func (h *hub) namespace(t *testing.T) string {

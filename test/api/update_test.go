@@ -18,7 +18,7 @@ import (
 )
 
 // change is a spec update and its expected error, which is empty if the update is allowed.
-type change struct{ name, kind, before, after, says string }
+type change struct{ name, kind, before, after, wantErr string }
 
 // changes returns updates of mutable and immutable fields.
 func changes() []change {
@@ -72,8 +72,8 @@ func testImmutability(t *testing.T, h *hub) {
 				delete(next.Object, "spec")
 			}
 			_, err := h.resource(t, next, namespace).Update(t.Context(), next, metav1.UpdateOptions{})
-			if test.says != "" {
-				checkRefused(t, err, test.says)
+			if test.wantErr != "" {
+				checkInvalid(t, err, test.wantErr)
 			} else if err != nil {
 				t.Error(err)
 			}
@@ -185,7 +185,7 @@ func writes(u *unstructured.Unstructured, field []string, value any, sub []strin
 	return out
 }
 
-func TestVersionsAreOneSchema(t *testing.T) {
+func TestVersionsShareSchema(t *testing.T) {
 	for _, d := range definitions(t) {
 		if d.Spec.Names.Kind != "LoadBalancer" {
 			continue

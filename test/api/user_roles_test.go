@@ -19,7 +19,7 @@ import (
 )
 
 // testUserRoles checks the permissions of an operator, a tenant admin and a user without roles.
-func testPeople(t *testing.T, h *hub) {
+func testUserRoles(t *testing.T, h *hub) {
 	ctx := t.Context()
 	if err := rbac.InstallHub(ctx, h.config); err != nil {
 		t.Fatal(err)
@@ -34,7 +34,7 @@ func testPeople(t *testing.T, h *hub) {
 	for _, o := range []client.Object{
 		&rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: "test-operators"}, RoleRef: role("fairlead-operator"), Subjects: group("operators")},
 		&rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: mine, Name: "people"}, RoleRef: role("fairlead-tenant-admin"), Subjects: group("people")},
-		&v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.77"}, Spec: v1alpha1.AddressSpec{Address: "192.0.2.77", Pool: "p", Phase: v1alpha1.AddressGranted}},
+		&v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.77"}, Spec: v1alpha1.AddressSpec{Address: "192.0.2.77", Pool: "p", Phase: v1alpha1.AddressAllocated}},
 		proxyOf("px-people"), reportOf(mine, "px-people"), reportOf(theirs, "px-people"),
 		&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: mine, Name: v1alpha1.AgentLease}},
 		&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: theirs, Name: v1alpha1.AgentLease}},
@@ -43,7 +43,7 @@ func testPeople(t *testing.T, h *hub) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() {
-			if err := h.API.Delete(testEnd(t), o); client.IgnoreNotFound(err) != nil {
+			if err := h.API.Delete(cleanupContext(t), o); client.IgnoreNotFound(err) != nil {
 				t.Error(err)
 			}
 		})
@@ -52,7 +52,7 @@ func testPeople(t *testing.T, h *hub) {
 		path, err := h.UserKubeconfig("user-"+fmt.Sprint(groups), groups...)
 		return clientOf(t, path, err)
 	}
-	operator, tenant, nobody := as("operators"), as("people"), as("others")
+	operator, tenant, unprivileged := as("operators"), as("people"), as("others")
 	lb := func(namespace string) client.Object {
 		return &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "people"}}
 	}
@@ -85,7 +85,7 @@ func testPeople(t *testing.T, h *hub) {
 	remove := func(o client.Object) func(client.Client) error {
 		return func(c client.Client) error { return c.Delete(ctx, copyOf(o)) }
 	}
-	say := func(o client.Object) func(client.Client) error {
+	patchStatus := func(o client.Object) func(client.Client) error {
 		return func(c client.Client) error { return c.Status().Patch(ctx, copyOf(o), status) }
 	}
 	list := func(l client.ObjectList, o ...client.ListOption) func(client.Client) error {
@@ -108,15 +108,15 @@ func testPeople(t *testing.T, h *hub) {
 		{"change another tenant's LoadBalancer", patch(lb(theirs), label), true, false},
 		{"create a ClusterEndpoint", create(endpoint), true, false},
 		{"change a ClusterEndpoint", patch(endpoint, label), true, false},
-		{"write a ClusterEndpoint's status", say(endpoint), false, false},
+		{"write a ClusterEndpoint's status", patchStatus(endpoint), false, false},
 		{"delete a ClusterEndpoint", remove(endpoint), true, false},
 		{"create an ExternalControlPlane", create(external), true, false},
-		{"write an ExternalControlPlane's status", say(external), false, false},
+		{"write an ExternalControlPlane's status", patchStatus(external), false, false},
 		{"create an UnmanagedCluster", create(unmanaged), true, false},
-		{"write an UnmanagedCluster's status", say(unmanaged), false, false},
+		{"write an UnmanagedCluster's status", patchStatus(unmanaged), false, false},
 		{"create an UnmanagedClusterTemplate", create(named(&infrav1.UnmanagedClusterTemplate{}, mine, "people")), true, false},
-		{"write a LoadBalancer's status", say(lb(mine)), false, false},
-		{"write a TargetGroup's status", say(tg(mine)), false, false},
+		{"write a LoadBalancer's status", patchStatus(lb(mine)), false, false},
+		{"write a TargetGroup's status", patchStatus(tg(mine)), false, false},
 		{"read reports", list(&v1alpha1.ProxyReportList{}, client.InNamespace(mine)), true, true},
 		{"read another tenant's reports", list(&v1alpha1.ProxyReportList{}, client.InNamespace(theirs)), true, false},
 		{"write a report", patch(reportOf(mine, "px-people"), label), false, false},
@@ -129,38 +129,38 @@ func testPeople(t *testing.T, h *hub) {
 		{"read Tenants", list(&v1alpha1.TenantList{}), true, false},
 		{"read proxies", list(&v1alpha1.ProxyList{}), true, false},
 		{"create a pool", create(pool), true, false},
-		{"write a pool's status", say(pool), false, false},
+		{"write a pool's status", patchStatus(pool), false, false},
 		{"delete a pool", remove(pool), true, false},
 		{"create a class", create(class), true, false},
 		{"delete a class", remove(class), true, false},
 		{"create a Tenant", create(named(&v1alpha1.Tenant{}, "", "people")), true, false},
 		{"change a Tenant", patch(named(&v1alpha1.Tenant{}, "", "people"), label), true, false},
-		{"write a Tenant's status", say(named(&v1alpha1.Tenant{}, "", "people")), false, false},
+		{"write a Tenant's status", patchStatus(named(&v1alpha1.Tenant{}, "", "people")), false, false},
 		{"delete a Tenant", remove(named(&v1alpha1.Tenant{}, "", "people")), true, false},
-		{"create an Address", create(&v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.78"}, Spec: v1alpha1.AddressSpec{Address: "192.0.2.78", Pool: "p", Phase: v1alpha1.AddressGranted}}), false, false},
+		{"create an Address", create(&v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.78"}, Spec: v1alpha1.AddressSpec{Address: "192.0.2.78", Pool: "p", Phase: v1alpha1.AddressAllocated}}), false, false},
 		{"label an Address", patch(address, label), true, false},
 		{"delete an Address", remove(address), true, false},
 		{"fence a proxy", patch(proxy, fence), true, false},
-		{"write a proxy's status", say(proxy), false, false},
+		{"write a proxy's status", patchStatus(proxy), false, false},
 		{"delete a proxy", remove(proxy), true, false},
 		{"bind a role", create(&rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: mine, Name: "more"}, RoleRef: role("cluster-admin"), Subjects: group("people")}), false, false},
 		{"delete a namespace", remove(named(&corev1.Namespace{}, "", theirs)), false, false},
 		{"delete a LoadBalancer", remove(lb(mine)), false, true},
 		{"delete another tenant's LoadBalancer", remove(lb(theirs)), true, false},
 	} {
-		if err := x.do(nobody); !apierrors.IsForbidden(err) {
+		if err := x.do(unprivileged); !apierrors.IsForbidden(err) {
 			t.Errorf("user without roles tried to %s: got %v, want Forbidden", x.what, err)
 		}
-		for who, may := range map[string]bool{"operator": x.operator, "tenant": x.tenant} {
-			c := map[string]client.Client{"operator": operator, "tenant": tenant}[who]
-			if who == "operator" && !may && x.tenant {
+		for identity, allowed := range map[string]bool{"operator": x.operator, "tenant": x.tenant} {
+			c := map[string]client.Client{"operator": operator, "tenant": tenant}[identity]
+			if identity == "operator" && !allowed && x.tenant {
 				continue // The operator is also allowed, but the operation can succeed only once.
 			}
 			switch err := x.do(c); {
-			case may && err != nil:
-				t.Errorf("%s failed to %s: %v", who, x.what, err)
-			case !may && !apierrors.IsForbidden(err):
-				t.Errorf("%s tried to %s: got %v, want Forbidden", who, x.what, err)
+			case allowed && err != nil:
+				t.Errorf("%s failed to %s: %v", identity, x.what, err)
+			case !allowed && !apierrors.IsForbidden(err):
+				t.Errorf("%s tried to %s: got %v, want Forbidden", identity, x.what, err)
 			}
 		}
 	}

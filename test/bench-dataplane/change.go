@@ -13,12 +13,12 @@ import (
 // Every kind of change is measured with every combination of frontend and target count.
 var (
 	frontendSizes = []int{10, 1000, 10000}
-	memberSizes   = []int{3, 50}
-	changeKinds   = []change{memberOut, memberIn, frontendAdded, frontendGone}
+	targetSizes   = []int{3, 50}
+	changeKinds   = []change{targetDrained, targetRestored, frontendAdded, frontendRemoved}
 )
 
 // changeSample holds the measurements of one configuration change.
-type once struct {
+type changeSample struct {
 	// Effect is the time from the start of lb.Diff until a probe connection has observed the change.
 	// Probes run every few hundred microseconds. Apply and Diff are the durations of those calls.
 	Effect time.Duration `json:"effect"`
@@ -35,16 +35,16 @@ type once struct {
 type changeCase struct {
 	Plane     string `json:"plane"`
 	Frontends int    `json:"frontends"`
-	Members   int    `json:"targets"`
+	Targets   int    `json:"targets"`
 	// Load is the duration of the first Apply. LoadEffect is the time until Apply has returned and
 	// the last frontend responds.
 	Load       time.Duration `json:"load"`
 	LoadEffect time.Duration `json:"loadEffect"`
 	LoadCPU    time.Duration `json:"loadCPU"`
 	// Kernel is the machine-wide growth of kernel memory during the first Apply, in bytes.
-	Kernel  int64             `json:"kernel"`
-	RSS     int64             `json:"rss"`
-	Changes map[change][]once `json:"changes"`
+	Kernel  int64                     `json:"kernel"`
+	RSS     int64                     `json:"rss"`
+	Changes map[change][]changeSample `json:"changes"`
 	// Messages and Bytes count the nftables netlink notifications caused by one change.
 	Messages map[change]int `json:"messages,omitempty"`
 	Bytes    map[change]int `json:"bytes,omitempty"`
@@ -53,16 +53,16 @@ type changeCase struct {
 // measureChanges measures the initial load and incremental changes for each data plane and
 // configuration size.
 func (b *bench) measureChanges(ctx context.Context) error {
-	for _, plane := range []string{ours, inGo} {
+	for _, plane := range []string{nftablesPlane, builtinPlane} {
 		for _, frontends := range frontendSizes {
-			for _, members := range memberSizes {
-				c := &changeCase{Plane: plane, Frontends: frontends, Members: members,
-					Changes: map[change][]once{}, Messages: map[change]int{}, Bytes: map[change]int{}}
+			for _, targets := range targetSizes {
+				c := &changeCase{Plane: plane, Frontends: frontends, Targets: targets,
+					Changes: map[change][]changeSample{}, Messages: map[change]int{}, Bytes: map[change]int{}}
 				if err := b.measureCase(ctx, c); err != nil {
-					return fmt.Errorf("%s, %d frontends, %d targets: %w", plane, frontends, members, err)
+					return fmt.Errorf("%s, %d frontends, %d targets: %w", plane, frontends, targets, err)
 				}
 				b.changes = append(b.changes, c)
-				say("%s, %5d frontends, %2d targets: initial load %s, %s", plane, frontends, members, c.LoadEffect.Round(time.Microsecond), c.line())
+				logf("%s, %5d frontends, %2d targets: initial load %s, %s", plane, frontends, targets, c.LoadEffect.Round(time.Microsecond), c.summary())
 			}
 		}
 	}
@@ -70,15 +70,15 @@ func (b *bench) measureChanges(ctx context.Context) error {
 }
 
 // testbed runs a data plane in its own network namespace, between a client and the targets.
-type stage struct {
+type testbed struct {
 	*network
 	lb            *balancer
 	plane, prober *helper
-	shape         shape
+	spec          configSpec
 	stops         []func()
 }
 
-func (s *stage) close() {
+func (s *testbed) close() {
 	for _, stop := range slices.Backward(s.stops) {
 		stop()
 	}
@@ -86,8 +86,8 @@ func (s *stage) close() {
 
 // newTestbed starts a data plane without applying a configuration. servers is the number of server
 // processes per backend host, among which the host's targets are divided.
-func newStage(ctx context.Context, plane string, frontends, memberCount, servers int) (_ *stage, err error) {
-	s := &stage{}
+func newTestbed(ctx context.Context, plane string, frontends, targetCount, servers int) (_ *testbed, err error) {
+	s := &testbed{}
 	defer func() {
 		if err != nil {
 			s.close()
@@ -97,7 +97,7 @@ func newStage(ctx context.Context, plane string, frontends, memberCount, servers
 		return nil, err
 	}
 	s.stops = append(s.stops, s.network.Close)
-	all := members(memberCount)
+	all := targetAddresses(targetCount)
 	for i := range len(s.backends) * servers {
 		h, err := s.backends[i%len(s.backends)].start("server")
 		if err != nil {
@@ -106,13 +106,13 @@ func newStage(ctx context.Context, plane string, frontends, memberCount, servers
 		s.stops = append(s.stops, h.stop)
 		p := serveParams{}
 		for j := i; j < len(all); j += len(s.backends) * servers {
-			p.Who = append(p.Who, netip.AddrPortFrom(all[j], whoPort), netip.AddrPortFrom(all[j], whoPort+1))
+			p.Identity = append(p.Identity, netip.AddrPortFrom(all[j], identityPort), netip.AddrPortFrom(all[j], identityPort+1))
 		}
 		if err := h.call(ctx, "serve", p, nil); err != nil {
 			return nil, err
 		}
 	}
-	if s.lb, err = s.balancer(plane); err != nil {
+	if s.lb, err = s.addBalancer(plane); err != nil {
 		return nil, err
 	}
 	if s.prober, err = s.client.start("probe"); err != nil {
@@ -123,26 +123,26 @@ func newStage(ctx context.Context, plane string, frontends, memberCount, servers
 		return nil, err
 	}
 	s.stops = append(s.stops, s.plane.stop)
-	s.shape = shape{Frontends: frontends, Members: all, Service: s.lb.service, MemberPort: whoPort, KeepClient: plane == ours}
-	return s, s.plane.call(ctx, "new", planeParams{plane, s.shape}, nil)
+	s.spec = configSpec{Frontends: frontends, Targets: all, Service: s.lb.service, TargetPort: identityPort, PreserveSourceIP: plane == nftablesPlane}
+	return s, s.plane.call(ctx, "new", planeParams{plane, s.spec}, nil)
 }
 
 // load applies the initial configuration and waits until the last frontend responds.
-func (s *stage) load(ctx context.Context) (applied, watchResult, error) {
-	a, seen, err := s.watched(ctx, watchParams{To: s.shape.last(), Want: true}, "load", nothing{})
+func (s *testbed) load(ctx context.Context) (applyResult, watchResult, error) {
+	a, seen, err := s.applyAndProbe(ctx, watchParams{To: s.spec.last(), Want: true}, "load", empty{})
 	if err != nil {
 		return a, seen, fmt.Errorf("applying the initial configuration: %w", err)
 	}
-	if s.lb.Name() == ours {
-		err = s.lb.set(forgetful)
+	if s.lb.Name() == nftablesPlane {
+		err = s.lb.setSysctls(conntrackSysctls)
 	}
 	return a, seen, err
 }
 
 // applyAndProbe runs an operation in the data plane process and waits until the prober observes its
 // effect.
-func (s *stage) watched(ctx context.Context, w watchParams, op string, params any) (applied, watchResult, error) {
-	var a applied
+func (s *testbed) applyAndProbe(ctx context.Context, w watchParams, op string, params any) (applyResult, watchResult, error) {
+	var a applyResult
 	var seen watchResult
 	w.From = s.lb.client
 	if err := s.prober.call(ctx, "watch", w, nil); err != nil {
@@ -151,11 +151,11 @@ func (s *stage) watched(ctx context.Context, w watchParams, op string, params an
 	if err := s.plane.call(ctx, op, params, &a); err != nil {
 		return a, seen, err
 	}
-	return a, seen, s.prober.call(ctx, "await", nothing{}, &seen)
+	return a, seen, s.prober.call(ctx, "await", empty{}, &seen)
 }
 
 func (b *bench) measureCase(ctx context.Context, c *changeCase) error {
-	s, err := newStage(ctx, c.Plane, c.Frontends, c.Members, 1)
+	s, err := newTestbed(ctx, c.Plane, c.Frontends, c.Targets, 1)
 	if err != nil {
 		return err
 	}
@@ -170,7 +170,7 @@ func (b *bench) measureCase(ctx context.Context, c *changeCase) error {
 		return err
 	}
 	c.Load, c.LoadCPU = a.Apply, a.CPU
-	c.LoadEffect = max(c.Load, time.Duration(seen.First-a.Began)) // The last frontend may respond before Apply returns.
+	c.LoadEffect = max(c.Load, time.Duration(seen.First-a.Start)) // The last frontend may respond before Apply returns.
 	if err := sleep(ctx, 300*time.Millisecond); err != nil {
 		return err
 	}
@@ -182,28 +182,28 @@ func (b *bench) measureCase(ctx context.Context, c *changeCase) error {
 	c.RSS = u.RSS
 
 	// Before making changes, find client ports that hash to the target that will be drained.
-	member := s.shape.Members[c.Members/2]
-	flows := watchParams{To: s.shape.last(), Member: member}
-	find := flowsParams{From: s.lb.client, To: flows.To, Member: member, Count: 64}
+	target := s.spec.Targets[c.Targets/2]
+	flows := watchParams{To: s.spec.last(), Target: target}
+	find := flowsParams{From: s.lb.client, To: flows.To, Target: target, Count: 64}
 	if err := s.prober.call(ctx, "flows", find, &flows.Ports); err != nil {
 		return err
 	}
 	for range b.repeats {
 		for _, kind := range changeKinds {
 			// The probes reuse client ports, so old conntrack entries would distort the measurement.
-			if err := s.lb.forget(); err != nil {
+			if err := s.lb.flushConntrack(); err != nil {
 				return err
 			}
-			a, seen, err := s.watched(ctx, s.watchFor(kind, flows), "change", changeParams{kind, member})
+			a, seen, err := s.applyAndProbe(ctx, s.watchFor(kind, flows), "change", changeParams{kind, target})
 			if err != nil {
 				return fmt.Errorf("%s: %w", kind, err)
 			}
-			c.Changes[kind] = append(c.Changes[kind], once{
-				Effect: time.Duration(seen.First - a.Began), Apply: a.Apply, Diff: a.Diff, CPU: a.CPU, DiffCPU: a.DiffCPU, Relapses: seen.Relapses,
+			c.Changes[kind] = append(c.Changes[kind], changeSample{
+				Effect: time.Duration(seen.First - a.Start), Apply: a.Apply, Diff: a.Diff, CPU: a.CPU, DiffCPU: a.DiffCPU, Relapses: seen.Relapses,
 			})
 		}
 	}
-	if c.Plane != ours {
+	if c.Plane != nftablesPlane {
 		return nil
 	}
 	// Count netlink notifications in a separate pass, because a subscriber slows down changes.
@@ -213,7 +213,7 @@ func (b *bench) measureCase(ctx context.Context, c *changeCase) error {
 	}
 	defer m.close()
 	for _, kind := range changeKinds {
-		if err := s.plane.call(ctx, "change", changeParams{kind, member}, nil); err != nil {
+		if err := s.plane.call(ctx, "change", changeParams{kind, target}, nil); err != nil {
 			return err
 		}
 		if c.Messages[kind], c.Bytes[kind], err = m.count(ctx); err != nil {
@@ -224,13 +224,13 @@ func (b *bench) measureCase(ctx context.Context, c *changeCase) error {
 }
 
 // watchFor returns the probe parameters that detect the given kind of change.
-func (s *stage) watchFor(kind change, flows watchParams) watchParams {
+func (s *testbed) watchFor(kind change, flows watchParams) watchParams {
 	switch kind {
-	case memberOut, memberIn:
-		flows.Want = kind == memberIn
+	case targetDrained, targetRestored:
+		flows.Want = kind == targetRestored
 		return flows
 	default:
-		return watchParams{To: s.shape.extra(), Want: kind == frontendAdded}
+		return watchParams{To: s.spec.extra(), Want: kind == frontendAdded}
 	}
 }
 
@@ -253,7 +253,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 }
 
 // durations returns one field of every sample of the given kinds.
-func (c *changeCase) of(field func(once) time.Duration, kinds ...change) []time.Duration {
+func (c *changeCase) durations(field func(changeSample) time.Duration, kinds ...change) []time.Duration {
 	var out []time.Duration
 	for _, k := range kinds {
 		for _, o := range c.Changes[k] {
@@ -263,16 +263,16 @@ func (c *changeCase) of(field func(once) time.Duration, kinds ...change) []time.
 	return out
 }
 
-func effectOf(o once) time.Duration  { return o.Effect }
-func applyOf(o once) time.Duration   { return o.Apply }
-func diffOf(o once) time.Duration    { return o.Diff }
-func cpuOf(o once) time.Duration     { return o.CPU }
-func bothCPUOf(o once) time.Duration { return o.CPU + o.DiffCPU }
+func effectOf(o changeSample) time.Duration  { return o.Effect }
+func applyOf(o changeSample) time.Duration   { return o.Apply }
+func diffOf(o changeSample) time.Duration    { return o.Diff }
+func cpuOf(o changeSample) time.Duration     { return o.CPU }
+func bothCPUOf(o changeSample) time.Duration { return o.CPU + o.DiffCPU }
 
-func (c *changeCase) line() string {
+func (c *changeCase) summary() string {
 	line := "time to take effect (median, maximum):"
 	for _, k := range changeKinds {
-		e := c.of(effectOf, k)
+		e := c.durations(effectOf, k)
 		line += fmt.Sprintf("  %s %s, %s", k, medianOf(e).Round(10*time.Microsecond), slices.Max(e).Round(10*time.Microsecond))
 	}
 	return line
@@ -282,15 +282,15 @@ func (b *bench) changesTable(t *tabwriter.Writer) {
 	ms := func(d time.Duration) string { return fmt.Sprintf("%.2f", milliseconds(d)) }
 	fmt.Fprintln(t, "CHANGE, ms\tFRONTENDS\tTARGETS\tTIME TO EFFECT\tMAX\tAPPLY\tDIFF\tAPPLY CPU\tDIFF CPU\tMESSAGES\tBYTES")
 	for _, c := range b.changes {
-		fmt.Fprintf(t, "%s: initial load\t%d\t%d\t%s\t\t%s\t\t%s\n", c.Plane, c.Frontends, c.Members, ms(c.LoadEffect), ms(c.Load), ms(c.LoadCPU))
+		fmt.Fprintf(t, "%s: initial load\t%d\t%d\t%s\t\t%s\t\t%s\n", c.Plane, c.Frontends, c.Targets, ms(c.LoadEffect), ms(c.Load), ms(c.LoadCPU))
 	}
 	for _, k := range changeKinds {
 		for _, c := range b.changes {
-			e := c.of(effectOf, k)
-			fmt.Fprintf(t, "%s: %s\t%d\t%d\t%s\t%s\t%s\t%s\t%s\t%s\t", c.Plane, k, c.Frontends, c.Members, ms(medianOf(e)), ms(slices.Max(e)),
-				ms(medianOf(c.of(applyOf, k))), ms(medianOf(c.of(diffOf, k))), ms(medianOf(c.of(cpuOf, k))),
-				ms(medianOf(c.of(func(o once) time.Duration { return o.DiffCPU }, k))))
-			if c.Plane == ours {
+			e := c.durations(effectOf, k)
+			fmt.Fprintf(t, "%s: %s\t%d\t%d\t%s\t%s\t%s\t%s\t%s\t%s\t", c.Plane, k, c.Frontends, c.Targets, ms(medianOf(e)), ms(slices.Max(e)),
+				ms(medianOf(c.durations(applyOf, k))), ms(medianOf(c.durations(diffOf, k))), ms(medianOf(c.durations(cpuOf, k))),
+				ms(medianOf(c.durations(func(o changeSample) time.Duration { return o.DiffCPU }, k))))
+			if c.Plane == nftablesPlane {
 				fmt.Fprintf(t, "%d\t%d", c.Messages[k], c.Bytes[k])
 			}
 			fmt.Fprintln(t)
@@ -300,15 +300,15 @@ func (b *bench) changesTable(t *tabwriter.Writer) {
 	t.Flush()
 	fmt.Fprintln(t, "MEMORY, MB\tFRONTENDS\tTARGETS\tKERNEL\tPROCESS")
 	for _, c := range b.changes {
-		fmt.Fprintf(t, "%s\t%d\t%d\t%.1f\t%.1f\n", c.Plane, c.Frontends, c.Members, float64(c.Kernel)/1e6, float64(c.RSS)/1e6)
+		fmt.Fprintf(t, "%s\t%d\t%d\t%.1f\t%.1f\n", c.Plane, c.Frontends, c.Targets, float64(c.Kernel)/1e6, float64(c.RSS)/1e6)
 	}
 	fmt.Fprintln(t)
 	t.Flush()
 }
 
 // evaluateChanges summarizes the change measurements and compares them with their bounds.
-func (b *bench) judgeChanges() {
-	for _, plane := range []string{ours, inGo} {
+func (b *bench) evaluateChanges() {
+	for _, plane := range []string{nftablesPlane, builtinPlane} {
 		var worst, load time.Duration
 		var effects []time.Duration
 		relapses, first := 0, ""
@@ -317,33 +317,33 @@ func (b *bench) judgeChanges() {
 			if c.Plane != plane {
 				continue
 			}
-			cpu[c.Frontends] = append(cpu[c.Frontends], c.of(cpuOf, changeKinds...)...)
-			both[c.Frontends] = append(both[c.Frontends], c.of(bothCPUOf, changeKinds...)...)
+			cpu[c.Frontends] = append(cpu[c.Frontends], c.durations(cpuOf, changeKinds...)...)
+			both[c.Frontends] = append(both[c.Frontends], c.durations(bothCPUOf, changeKinds...)...)
 			for _, k := range changeKinds {
 				for _, o := range c.Changes[k] {
 					if relapses += o.Relapses; relapses > 0 && first == "" {
-						first = fmt.Sprintf("first seen after %s, with %d frontends and %d targets", k, c.Frontends, c.Members)
+						first = fmt.Sprintf("first seen after %s, with %d frontends and %d targets", k, c.Frontends, c.Targets)
 					}
 				}
 			}
 			if c.Frontends == frontendSizes[len(frontendSizes)-1] {
 				load = max(load, c.LoadEffect)
-				effects = append(effects, c.of(effectOf, changeKinds...)...)
+				effects = append(effects, c.durations(effectOf, changeKinds...)...)
 				worst = slices.Max(effects)
 			}
 		}
 		if len(cpu) == 0 {
 			continue
 		}
-		least, most := frontendSizes[0], frontendSizes[len(frontendSizes)-1]
-		b.atMost(fmt.Sprintf("%s: time for a change to take effect with %d frontends", plane, most), "ms", milliseconds(worst), 20,
+		smallest, largest := frontendSizes[0], frontendSizes[len(frontendSizes)-1]
+		b.atMost(fmt.Sprintf("%s: time for a change to take effect with %d frontends", plane, largest), "ms", milliseconds(worst), 20,
 			fmt.Sprintf("maximum of %d samples; median %s", len(effects), medianOf(effects).Round(10*time.Microsecond)))
-		b.atMost(fmt.Sprintf("%s: CPU time of Apply with %d frontends, relative to %d frontends", plane, most, least), "",
-			float64(medianOf(cpu[most]))/float64(medianOf(cpu[least])), 2,
-			fmt.Sprintf("medians over all kinds of change: %s and %s", medianOf(cpu[most]).Round(time.Microsecond), medianOf(cpu[least]).Round(time.Microsecond)))
-		b.note(fmt.Sprintf("%s: CPU time of Diff and Apply per change with %d frontends", plane, most), "ms", milliseconds(medianOf(both[most])),
-			fmt.Sprintf("%s with %d frontends", medianOf(both[least]).Round(time.Microsecond), least))
-		b.atMost(fmt.Sprintf("%s: initial load of %d frontends", plane, most), "s", load.Seconds(), 3, "until Apply returns and the last frontend responds; maximum over all target counts")
+		b.atMost(fmt.Sprintf("%s: CPU time of Apply with %d frontends, relative to %d frontends", plane, largest, smallest), "",
+			float64(medianOf(cpu[largest]))/float64(medianOf(cpu[smallest])), 2,
+			fmt.Sprintf("medians over all kinds of change: %s and %s", medianOf(cpu[largest]).Round(time.Microsecond), medianOf(cpu[smallest]).Round(time.Microsecond)))
+		b.note(fmt.Sprintf("%s: CPU time of Diff and Apply per change with %d frontends", plane, largest), "ms", milliseconds(medianOf(both[largest])),
+			fmt.Sprintf("%s with %d frontends", medianOf(both[smallest]).Round(time.Microsecond), smallest))
+		b.atMost(fmt.Sprintf("%s: initial load of %d frontends", plane, largest), "s", load.Seconds(), 3, "until Apply returns and the last frontend responds; maximum over all target counts")
 		b.atMost(plane+": connections that used the old configuration after a change took effect", "", float64(relapses), 0, first)
 	}
 }

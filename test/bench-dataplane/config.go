@@ -13,45 +13,45 @@ const (
 	tenant = lb.TenantID("tenant")
 	nodes  = lb.GroupID("nodes")
 	// portsPerAddress is the number of frontends that share an address.
-	portsAnAddress = 100
+	portsPerAddress = 100
 )
 
 // configSpec describes a configuration for one tenant. Each frontend has its own target pool and
 // all pools share one group of nodes, like Services of type LoadBalancer that use node ports.
-type shape struct {
+type configSpec struct {
 	Frontends int
-	Members   []netip.Addr
+	Targets   []netip.Addr
 	// Service is the address of the first frontend. TargetPort is the target port of the first and
 	// last frontend. The other frontends receive no traffic, and nothing listens on their target
 	// ports.
 	Service    netip.Addr
-	MemberPort uint16
+	TargetPort uint16
 	// PreserveSourceIP is true if targets see the client's address.
-	KeepClient bool
+	PreserveSourceIP bool
 }
 
 // last returns the address and port of the last frontend.
-func (s *shape) last() netip.AddrPort { return s.socket(s.Frontends - 1) }
+func (s *configSpec) last() netip.AddrPort { return s.socket(s.Frontends - 1) }
 
 // socket returns the address and port of frontend i.
-func (s *shape) socket(i int) netip.AddrPort {
+func (s *configSpec) socket(i int) netip.AddrPort {
 	a := s.Service.As4()
-	a[3] += byte(i / portsAnAddress)
-	return netip.AddrPortFrom(netip.AddrFrom4(a), uint16(servicePort+i%portsAnAddress))
+	a[3] += byte(i / portsPerAddress)
+	return netip.AddrPortFrom(netip.AddrFrom4(a), uint16(servicePort+i%portsPerAddress))
 }
 
 // extra returns the address and port for an additional frontend, which sorts after all others.
-func (s *shape) extra() netip.AddrPort {
+func (s *configSpec) extra() netip.AddrPort {
 	a := s.Service.As4()
 	a[2], a[3] = 200, 1
 	return netip.AddrPortFrom(netip.AddrFrom4(a), servicePort)
 }
 
-func (s *shape) program() *lb.Program {
+func (s *configSpec) config() *lb.Config {
 	snap := &lb.Snapshot{Pools: map[lb.PoolID]*lb.Pool{}, Groups: map[lb.GroupID]*lb.Group{nodes: s.group()}}
-	p := &lb.Program{Tenants: map[lb.TenantID]*lb.Snapshot{tenant: snap}}
+	p := &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{tenant: snap}}
 	for i := range s.Frontends {
-		port := s.MemberPort
+		port := s.TargetPort
 		if i > 0 && i < s.Frontends-1 {
 			port = uint16(30000 + i)
 		}
@@ -60,20 +60,20 @@ func (s *shape) program() *lb.Program {
 	return p
 }
 
-func (s *shape) group() *lb.Group {
+func (s *configSpec) group() *lb.Group {
 	g := &lb.Group{ID: nodes}
-	for i, a := range s.Members {
+	for i, a := range s.Targets {
 		uid := fmt.Sprintf("node-%02d", i)
-		g.Members = append(g.Members, lb.Member{UID: uid, Name: uid, TargetGroup: "nodes-0", GroupUID: "nodes-0", Address: a, Weight: 1, Ready: true, DrainFor: lb.DrainUnset})
+		g.Targets = append(g.Targets, lb.Target{UID: uid, Name: uid, TargetGroup: "nodes-0", GroupUID: "nodes-0", Address: a, Weight: 1, Ready: true, DrainTimeout: lb.DrainUnset})
 	}
 	return g
 }
 
 // add appends a frontend. Callers must add names and sockets in ascending order.
-func (s *shape) add(p *lb.Program, snap *lb.Snapshot, name string, at netip.AddrPort, memberPort uint16) {
+func (s *configSpec) add(p *lb.Config, snap *lb.Snapshot, name string, at netip.AddrPort, targetPort uint16) {
 	pool := &lb.Pool{
-		ID: lb.PoolID(name), Group: nodes, Port: memberPort, Check: lb.Check{Kind: lb.CheckNone},
-		Hash: lb.HashFlow, FailOpen: true, KeepClient: s.KeepClient,
+		ID: lb.PoolID(name), Group: nodes, Port: targetPort, Check: lb.Check{Kind: lb.CheckNone},
+		Hash: lb.HashFlow, FailOpen: true, PreserveSourceIP: s.PreserveSourceIP,
 	}
 	f := &lb.Frontend{
 		ID:   lb.FrontendID{Tenant: tenant, LoadBalancer: name, Address: at.Addr(), Protocol: lb.TCP, Port: at.Port()},
@@ -85,24 +85,24 @@ func (s *shape) add(p *lb.Program, snap *lb.Snapshot, name string, at netip.Addr
 }
 
 // withDraining returns a shallow copy of p with the draining state of one target set.
-func withDraining(p *lb.Program, member netip.Addr, draining bool) *lb.Program {
+func withDraining(p *lb.Config, target netip.Addr, draining bool) *lb.Config {
 	g := *p.Tenants[tenant].Groups[nodes]
-	g.Members = slices.Clone(g.Members)
-	for i := range g.Members {
-		if g.Members[i].Address == member {
-			g.Members[i].Draining = draining
+	g.Targets = slices.Clone(g.Targets)
+	for i := range g.Targets {
+		if g.Targets[i].Address == target {
+			g.Targets[i].Draining = draining
 		}
 	}
 	snap := *p.Tenants[tenant]
 	snap.Groups = map[lb.GroupID]*lb.Group{nodes: &g}
-	return &lb.Program{Tenants: map[lb.TenantID]*lb.Snapshot{tenant: &snap}, Listeners: p.Listeners, Health: p.Health}
+	return &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{tenant: &snap}, Listeners: p.Listeners, Health: p.Health}
 }
 
 // withFrontend returns a shallow copy of p with an additional frontend.
-func (s *shape) withFrontend(p *lb.Program, at netip.AddrPort, memberPort uint16) *lb.Program {
+func (s *configSpec) withFrontend(p *lb.Config, at netip.AddrPort, targetPort uint16) *lb.Config {
 	snap := *p.Tenants[tenant]
 	snap.Frontends, snap.Pools = slices.Clone(snap.Frontends), maps.Clone(snap.Pools)
-	next := &lb.Program{Tenants: map[lb.TenantID]*lb.Snapshot{tenant: &snap}, Listeners: slices.Clone(p.Listeners), Health: p.Health}
-	s.add(next, &snap, "one-more", at, memberPort)
+	next := &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{tenant: &snap}, Listeners: slices.Clone(p.Listeners), Health: p.Health}
+	s.add(next, &snap, "one-more", at, targetPort)
 	return next
 }

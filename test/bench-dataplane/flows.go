@@ -17,9 +17,9 @@ import (
 
 const (
 	// packetsPerBatch is small so that a spike of background load affects few packets.
-	flowsBatch = 200
+	packetsPerBatch = 200
 	// batchesPerFlush limits the number of batches between two flushes of the conntrack table.
-	flowsTurns = 25
+	batchesPerFlush = 25
 )
 
 // measureFlows measures the CPU cost of forwarding one packet, for new and for existing flows. The
@@ -41,24 +41,24 @@ func (b *bench) measureFlows(ctx context.Context) error {
 		return err
 	}
 	defer sender.stop()
-	addresses := members(2)
-	carried := map[string]*balancer{}
-	for _, name := range []string{direct, ours, hands} {
-		lb, err := net.balancer(name)
+	addresses := targetAddresses(2)
+	balancers := map[string]*balancer{}
+	for _, name := range []string{direct, nftablesPlane, handwritten} {
+		lb, err := net.addBalancer(name)
 		if err != nil {
 			return err
 		}
 		t := &traffic{bench: b, targets: map[string][]netip.AddrPort{}, planes: map[string]*helper{}}
-		stop, err := t.carry(ctx, net, lb, addresses)
+		stop, err := t.startVariant(ctx, net, lb, addresses)
 		if err != nil {
 			return fmt.Errorf("setting up %s: %w", name, err)
 		}
 		defer stop()
-		carried[name] = lb
+		balancers[name] = lb
 	}
-	of := func(name string, running bool) sendParams {
-		lb := carried[name]
-		p := sendParams{From: lb.client, To: netip.AddrPortFrom(lb.service, servicePort), Running: running, Batch: flowsBatch}
+	paramsFor := func(name string, running bool) sendParams {
+		lb := balancers[name]
+		p := sendParams{From: lb.client, To: netip.AddrPortFrom(lb.service, servicePort), ExistingFlow: running, Batch: packetsPerBatch}
 		if name == direct {
 			p.To = netip.AddrPortFrom(addresses[0], httpPort)
 		}
@@ -70,10 +70,10 @@ func (b *bench) measureFlows(ctx context.Context) error {
 	}{{"first packet of a flow", false}, {"packet of an existing flow", true}} {
 		costs := map[string][]float64{}
 		for range b.flows {
-			p := takeTurns{Turns: flowsTurns}
-			names := []string{direct, ours, hands}
+			p := interleaveParams{Passes: batchesPerFlush}
+			names := []string{direct, nftablesPlane, handwritten}
 			for _, name := range names {
-				p.Of = append(p.Of, of(name, kind.running))
+				p.Batches = append(p.Batches, paramsFor(name, kind.running))
 			}
 			var out [][]float64
 			if err := sender.call(ctx, "turns", p, &out); err != nil {
@@ -82,19 +82,19 @@ func (b *bench) measureFlows(ctx context.Context) error {
 			for i, name := range names {
 				costs[name] = append(costs[name], out[i]...)
 			}
-			if err := errors.Join(carried[ours].forget(), carried[hands].forget()); err != nil {
+			if err := errors.Join(balancers[nftablesPlane].flushConntrack(), balancers[handwritten].flushConntrack()); err != nil {
 				return err
 			}
 		}
-		more := make([]float64, len(costs[ours]))
-		for i := range more {
-			more[i] = costs[ours][i] - costs[hands][i]
+		overhead := make([]float64, len(costs[nftablesPlane]))
+		for i := range overhead {
+			overhead[i] = costs[nftablesPlane][i] - costs[handwritten][i]
 		}
-		x := intervalOf(more)
+		x := intervalOf(overhead)
 		b.note(kind.name+": CPU time without a load balancer", "ns", intervalOf(costs[direct]).Median, "")
-		b.note(kind.name+": CPU time with handwritten rules", "ns", intervalOf(costs[hands]).Median, "")
+		b.note(kind.name+": CPU time with handwritten rules", "ns", intervalOf(costs[handwritten]).Median, "")
 		b.note(kind.name+": extra CPU time of nftables over handwritten rules", "ns", x.Median,
-			fmt.Sprintf("median of %d paired batches of %d packets, confidence interval %.0f to %.0f", len(more), flowsBatch, x.Low, x.High))
+			fmt.Sprintf("median of %d paired batches of %d packets, confidence interval %.0f to %.0f", len(overhead), packetsPerBatch, x.Low, x.High))
 	}
 	return nil
 }
@@ -110,33 +110,33 @@ const sinkRules = `table ip sink {
 // sendParams describes a batch of packets. If ExistingFlow is true, they all belong to one existing
 // flow. Otherwise each packet starts a new flow.
 type sendParams struct {
-	From    netip.Addr
-	To      netip.AddrPort
-	Running bool
-	Batch   int
+	From         netip.Addr
+	To           netip.AddrPort
+	ExistingFlow bool
+	Batch        int
 }
 
-type takeTurns struct {
-	Of    []sendParams
-	Turns int
+type interleaveParams struct {
+	Batches []sendParams
+	Passes  int
 }
 
 // senderOps returns the operations of a client that sends raw SYN packets and expects no reply.
 func senderOps() ops {
 	debug.SetGCPercent(-1) // Collect garbage only between measurements.
 	s := &sender{}
-	return ops{"turns": op(s.turns)}
+	return ops{"turns": op(s.interleave)}
 }
 
 type sender struct {
 	fd int
 	// flowCount is used to give each flow a different source address and port.
-	made uint32
+	flowCount uint32
 }
 
 // interleave sends the given batches repeatedly, reversing their order on every pass. It returns
 // the CPU time per packet in nanoseconds, indexed by batch and then by pass.
-func (s *sender) turns(p takeTurns) ([][]float64, error) {
+func (s *sender) interleave(p interleaveParams) ([][]float64, error) {
 	runtime.GC()
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -146,48 +146,48 @@ func (s *sender) turns(p takeTurns) ([][]float64, error) {
 	}
 	defer unix.Close(fd)
 	s.fd = fd
-	costs := make([][]float64, len(p.Of))
-	for turn := range p.Turns {
-		order := make([]int, len(p.Of))
+	costs := make([][]float64, len(p.Batches))
+	for pass := range p.Passes {
+		order := make([]int, len(p.Batches))
 		for i := range order {
 			order[i] = i
 		}
-		if turn%2 == 1 {
+		if pass%2 == 1 {
 			slices.Reverse(order)
 		}
 		for _, i := range order {
-			cost, err := s.batch(p.Of[i])
+			cost, err := s.sendBatch(p.Batches[i])
 			if err != nil {
 				return nil, err
 			}
-			costs[i] = append(costs[i], float64(cost)/float64(p.Of[i].Batch))
+			costs[i] = append(costs[i], float64(cost)/float64(p.Batches[i].Batch))
 		}
 	}
 	return costs, nil
 }
 
 // sendBatch sends one batch and returns the CPU time that the calling thread used.
-func (s *sender) batch(p sendParams) (time.Duration, error) {
+func (s *sender) sendBatch(p sendParams) (time.Duration, error) {
 	packets := make([][]byte, p.Batch)
 	for i := range packets {
-		if i == 0 || !p.Running {
-			s.made++
+		if i == 0 || !p.ExistingFlow {
+			s.flowCount++
 		}
-		packets[i] = syn(p.From, p.To, s.made)
+		packets[i] = syn(p.From, p.To, s.flowCount)
 	}
 	to := &unix.SockaddrInet4{Addr: p.To.Addr().As4()}
-	if p.Running { // Create the flow before the measurement starts.
+	if p.ExistingFlow { // Create the flow before the measurement starts.
 		if err := unix.Sendto(s.fd, packets[0], 0, to); err != nil {
 			return 0, os.NewSyscallError("sending", err)
 		}
 	}
-	began := spent(unix.CLOCK_THREAD_CPUTIME_ID)
+	began := cpuTime(unix.CLOCK_THREAD_CPUTIME_ID)
 	for _, packet := range packets {
 		if err := unix.Sendto(s.fd, packet, 0, to); err != nil {
 			return 0, os.NewSyscallError("sending", err)
 		}
 	}
-	return spent(unix.CLOCK_THREAD_CPUTIME_ID) - began, nil
+	return cpuTime(unix.CLOCK_THREAD_CPUTIME_ID) - began, nil
 }
 
 // syn returns the SYN packet of flow n. Its source port and the offset of its source address are

@@ -48,7 +48,7 @@ func generatorOps() ops {
 		errs := make(chan error)
 		start := make(chan time.Time)
 		for i := range loops {
-			loops[i] = &loop{loadParams: p, turn: i}
+			loops[i] = &loop{loadParams: p, nextTarget: i}
 			go func() { errs <- loops[i].run(p.CPUs[i], start, errs) }()
 		}
 		for range loops {
@@ -72,11 +72,11 @@ func generatorOps() ops {
 // loop holds the state of one load generator thread.
 type loop struct {
 	loadParams
-	turn    int
-	poll    int
-	conns   []*load
-	request []byte
-	buf     [256 << 10]byte
+	nextTarget int
+	poll       int
+	conns      []*clientConn
+	request    []byte
+	buf        [256 << 10]byte
 	// from and until delimit the measurement. They are zero during the warm-up.
 	from, until time.Time
 
@@ -88,7 +88,7 @@ type loop struct {
 }
 
 // clientConn is one connection of the load generator.
-type load struct {
+type clientConn struct {
 	// index is the position in loop.conns. It identifies the connection in epoll events.
 	index  int32
 	fd     int
@@ -110,15 +110,15 @@ func (l *loop) run(cpu int, start <-chan time.Time, warm chan<- error) error {
 	defer unix.Close(l.poll)
 	defer l.closeAll()
 	for i := range l.Connections {
-		c := &load{index: int32(i)}
+		c := &clientConn{index: int32(i)}
 		l.conns = append(l.conns, c)
 		if err := l.open(c); err != nil {
 			return err
 		}
 	}
 	// Warm up until every connection has received a response.
-	if err := l.turnUntil(func(time.Time) bool {
-		return !slices.ContainsFunc(l.conns, func(c *load) bool { return !c.warm })
+	if err := l.pollUntil(func(time.Time) bool {
+		return !slices.ContainsFunc(l.conns, func(c *clientConn) bool { return !c.warm })
 	}); err != nil {
 		return err
 	}
@@ -126,16 +126,16 @@ func (l *loop) run(cpu int, start <-chan time.Time, warm chan<- error) error {
 	began := <-start
 	l.requests, l.bytes, l.failed, l.latency = 0, 0, 0, [200_001]uint32{}
 	l.from, l.until = began, began.Add(l.Duration)
-	return l.turnUntil(func(now time.Time) bool { return now.After(l.until) })
+	return l.pollUntil(func(now time.Time) bool { return now.After(l.until) })
 }
 
 // progressTimeout is how long a measurement may make no progress before it fails.
-const patience = 10 * time.Second
+const progressTimeout = 10 * time.Second
 
-func (l *loop) turnUntil(over func(time.Time) bool) error {
+func (l *loop) pollUntil(done func(time.Time) bool) error {
 	var events [128]unix.EpollEvent
 	last := time.Now()
-	for now := last; !over(now); now = time.Now() {
+	for now := last; !done(now); now = time.Now() {
 		n, err := unix.EpollWait(l.poll, events[:], 50)
 		if err == unix.EINTR {
 			continue
@@ -144,8 +144,8 @@ func (l *loop) turnUntil(over func(time.Time) bool) error {
 		}
 		if n > 0 {
 			last = now
-		} else if now.Sub(last) > patience {
-			return fmt.Errorf("no response from %v for %s; first failure: %q", l.Targets, patience, l.failure)
+		} else if now.Sub(last) > progressTimeout {
+			return fmt.Errorf("no response from %v for %s; first failure: %q", l.Targets, progressTimeout, l.failure)
 		}
 		for _, e := range events[:n] {
 			if err := l.advance(l.conns[e.Pad], e); err != nil {
@@ -156,23 +156,23 @@ func (l *loop) turnUntil(over func(time.Time) bool) error {
 	return nil
 }
 
-func (l *loop) open(c *load) error {
+func (l *loop) open(c *clientConn) error {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return err
 	}
-	target := l.Targets[l.turn%len(l.Targets)]
-	l.turn++
-	*c = load{index: c.index, fd: fd, warm: c.warm, began: time.Now()}
+	target := l.Targets[l.nextTarget%len(l.Targets)]
+	l.nextTarget++
+	*c = clientConn{index: c.index, fd: fd, warm: c.warm, began: time.Now()}
 	if err := unix.Connect(fd, sockaddr(target)); err != nil && err != unix.EINPROGRESS {
 		return fmt.Errorf("connecting to %s: %w", target, err)
 	}
-	return unix.EpollCtl(l.poll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: edge, Fd: int32(fd), Pad: c.index})
+	return unix.EpollCtl(l.poll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: connEvents, Fd: int32(fd), Pad: c.index})
 }
 
 // advance reads and writes on a connection until it would block. Connection errors are counted as
 // failed requests. It returns an error only if it cannot open a new connection.
-func (l *loop) advance(c *load, e unix.EpollEvent) error {
+func (l *loop) advance(c *clientConn, e unix.EpollEvent) error {
 	if int32(c.fd) != e.Fd {
 		return nil // The event is for a socket that has since been closed.
 	}
@@ -195,7 +195,7 @@ func (l *loop) advance(c *load, e unix.EpollEvent) error {
 			return l.fail(c, fmt.Errorf("connection closed after %d bytes of the response", c.got))
 		}
 		if c.expect == 0 {
-			if c.expect = expected(l.buf[:n]); c.expect == 0 {
+			if c.expect = responseLength(l.buf[:n]); c.expect == 0 {
 				return l.fail(c, fmt.Errorf("unexpected response: %.40q", l.buf[:n]))
 			}
 		}
@@ -223,7 +223,7 @@ func (l *loop) advance(c *load, e unix.EpollEvent) error {
 	}
 }
 
-func (l *loop) send(c *load) error {
+func (l *loop) send(c *clientConn) error {
 	c.sent, c.got, c.expect = true, 0, 0
 	_, err := unix.Write(c.fd, l.request)
 	return err
@@ -231,7 +231,7 @@ func (l *loop) send(c *load) error {
 
 // responseLength returns the length of the response that starts with head, or 0 if head matches no
 // known response.
-func expected(head []byte) int {
+func responseLength(head []byte) int {
 	for _, r := range [][]byte{smallResponse, closeResponse} {
 		if bytes.HasPrefix(r, head[:min(len(head), len(r))]) {
 			return len(r)
@@ -243,7 +243,7 @@ func expected(head []byte) int {
 	return 0
 }
 
-func (l *loop) fail(c *load, err error) error {
+func (l *loop) fail(c *clientConn, err error) error {
 	l.failed++
 	if l.failure == "" {
 		l.failure = err.Error()

@@ -22,8 +22,8 @@ type helper struct {
 	cmd     *exec.Cmd
 	in      io.WriteCloser
 	mu      sync.Mutex // serializes calls
-	ask     *json.Encoder
-	answers *json.Decoder
+	encoder *json.Encoder
+	decoder *json.Decoder
 }
 
 // start starts a helper with the given role on the host.
@@ -45,7 +45,7 @@ func (h *host) start(role string) (*helper, error) {
 	if err := h.spawn(p.cmd); err != nil {
 		return nil, err
 	}
-	p.ask, p.answers = json.NewEncoder(p.in), json.NewDecoder(bufio.NewReader(out))
+	p.encoder, p.decoder = json.NewEncoder(p.in), json.NewDecoder(bufio.NewReader(out))
 	return p, nil
 }
 
@@ -72,11 +72,11 @@ func (p *helper) call(ctx context.Context, op string, params, result any) error 
 	if err != nil {
 		return err
 	}
-	if err := p.ask.Encode(question{op, raw}); err != nil {
+	if err := p.encoder.Encode(helperRequest{op, raw}); err != nil {
 		return fmt.Errorf("sending a request to %s: %w", p.name, cmp.Or(context.Cause(ctx), err))
 	}
-	var a answer
-	if err := p.answers.Decode(&a); err != nil {
+	var a helperResponse
+	if err := p.decoder.Decode(&a); err != nil {
 		return fmt.Errorf("operation %s of %s: reading the response: %w", op, p.name, cmp.Or(context.Cause(ctx), err))
 	}
 	if a.Error != "" {
@@ -97,12 +97,12 @@ func (p *helper) stop() {
 
 const roleArg = "as"
 
-type question struct {
+type helperRequest struct {
 	Op     string          `json:"op"`
 	Params json.RawMessage `json:"params"`
 }
 
-type answer struct {
+type helperResponse struct {
 	Error  string          `json:"error,omitempty"`
 	Result json.RawMessage `json:"result,omitempty"`
 }
@@ -122,26 +122,26 @@ func op[P, R any](f func(P) (R, error)) func(json.RawMessage) (any, error) {
 }
 
 // empty is the parameter or result type of an operation that has none.
-type nothing struct{}
+type empty struct{}
 
 // runHelper handles requests for the given role until stdin is closed.
-func play(role string) error {
+func runHelper(role string) error {
 	known := map[string]func() ops{"server": serverOps, "generator": generatorOps, "probe": probeOps, "plane": planeOps, "holder": holderOps, "sender": senderOps}
-	make, ok := known[role]
+	newOps, ok := known[role]
 	if !ok {
 		return fmt.Errorf("unknown role: %s", role)
 	}
-	answers := make()
+	handlers := newOps()
 	in, out := json.NewDecoder(bufio.NewReader(os.Stdin)), json.NewEncoder(os.Stdout)
 	for {
-		var q question
+		var q helperRequest
 		if err := in.Decode(&q); errors.Is(err, io.EOF) {
 			return nil
 		} else if err != nil {
 			return err
 		}
-		var a answer
-		f, ok := answers[q.Op]
+		var a helperResponse
+		f, ok := handlers[q.Op]
 		if !ok {
 			return fmt.Errorf("role %s does not support operation %s", role, q.Op)
 		}

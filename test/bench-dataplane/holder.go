@@ -14,7 +14,7 @@ type holdParams struct {
 }
 
 type dropParams struct {
-	Member netip.Addr
+	Target netip.Addr
 	Count  int
 }
 
@@ -29,11 +29,11 @@ func holderOps() ops {
 				if err != nil {
 					return nil, err
 				}
-				member, err := meet(fd, netip.AddrPortFrom(p.From.Addr(), p.From.Port()+uint16(i)), p.To, 2*slow)
+				target, err := connectAndIdentify(fd, netip.AddrPortFrom(p.From.Addr(), p.From.Port()+uint16(i)), p.To, 2*longProbeTimeout)
 				if err != nil {
 					return nil, fmt.Errorf("connection %d of %d: %w", i, p.Count, err)
 				}
-				held[member] = append(held[member], fd)
+				held[target] = append(held[target], fd)
 			}
 			counts := map[netip.Addr]int{}
 			for m, fds := range held {
@@ -43,12 +43,12 @@ func holderOps() ops {
 		}),
 		// drop closes up to Count connections to a target and returns how many it closed.
 		"drop": op(func(p dropParams) (int, error) {
-			fds := held[p.Member]
+			fds := held[p.Target]
 			n := min(p.Count, len(fds))
 			for _, fd := range fds[:n] {
 				unix.Close(fd) // This sends a reset, because connectAndIdentify sets SO_LINGER to 0.
 			}
-			held[p.Member] = fds[n:]
+			held[p.Target] = fds[n:]
 			return n, nil
 		}),
 	}

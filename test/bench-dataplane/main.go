@@ -24,18 +24,18 @@ import (
 )
 
 type options struct {
-	output    string
-	quick     bool
-	profile   string
-	only      string
-	rounds    int
-	turns     int
-	turn      time.Duration
-	frontends int
-	repeats   int
-	hold      int
-	period    time.Duration
-	flows     int
+	output         string
+	quick          bool
+	profile        string
+	only           string
+	rounds         int
+	samples        int
+	sampleDuration time.Duration
+	frontends      int
+	repeats        int
+	hold           int
+	period         time.Duration
+	flows          int
 }
 
 // bench holds the state of one benchmark run.
@@ -44,12 +44,12 @@ type bench struct {
 	cpus    []int
 	traffic map[string]rounds
 	changes []*changeCase
-	figures []figure
+	results []benchResult
 }
 
 func main() {
 	if len(os.Args) == 3 && os.Args[1] == roleArg {
-		if err := play(os.Args[2]); err != nil {
+		if err := runHelper(os.Args[2]); err != nil {
 			fatal(err)
 		}
 		return
@@ -61,10 +61,10 @@ func main() {
 	flag.BoolVar(&o.quick, "quick", false, "run a shorter benchmark with fewer samples; explicitly set flags take precedence")
 	flag.StringVar(&o.profile, "profile", "", "directory to write CPU profiles of Fairlead's data planes to")
 	flag.StringVar(&o.only, "only", "flows,traffic,changes,open", "comma-separated parts of the benchmark to run")
-	flag.IntVar(&o.flows, "flows", 20, fmt.Sprintf("number of times to send %d batches of packets through each load balancer", flowsTurns))
+	flag.IntVar(&o.flows, "flows", 20, fmt.Sprintf("number of times to send %d batches of packets through each load balancer", batchesPerFlush))
 	flag.IntVar(&o.rounds, "rounds", 21, "number of rounds of the traffic measurement")
-	flag.IntVar(&o.turns, "turns", 8, "number of traffic samples per load balancer and workload in each round")
-	flag.DurationVar(&o.turn, "turn", 250*time.Millisecond, "duration of each traffic sample")
+	flag.IntVar(&o.samples, "turns", 8, "number of traffic samples per load balancer and workload in each round")
+	flag.DurationVar(&o.sampleDuration, "turn", 250*time.Millisecond, "duration of each traffic sample")
 	flag.IntVar(&o.frontends, "frontends", 1000, "number of frontends configured in Fairlead's data planes; only one receives traffic")
 	flag.IntVar(&o.repeats, "repeats", 20, "number of times to measure each configuration change")
 	flag.IntVar(&o.hold, "hold", 50000, "number of connections to keep open while a target drains")
@@ -85,7 +85,7 @@ func (o *options) shorten() {
 	for name, do := range map[string]func(){
 		"flows":   func() { o.flows = 5 },
 		"rounds":  func() { o.rounds = 3 },
-		"turns":   func() { o.turns = 2 },
+		"turns":   func() { o.samples = 2 },
 		"repeats": func() { o.repeats = 5 },
 		"period":  func() { o.period = 10 * time.Second },
 	} {
@@ -105,38 +105,38 @@ func run(ctx context.Context, o options) (err error) {
 			return fmt.Errorf("-only %q: must be one of flows, traffic, changes, open", part)
 		}
 	}
-	if o.rounds < 1 || o.repeats < 1 || o.turns < 1 || o.turn <= 0 || o.period <= 0 || o.frontends < 1 || o.flows < 1 {
+	if o.rounds < 1 || o.repeats < 1 || o.samples < 1 || o.sampleDuration <= 0 || o.period <= 0 || o.frontends < 1 || o.flows < 1 {
 		return fmt.Errorf("-rounds, -turns, -turn, -repeats, -period, -flows and -frontends must be positive")
 	}
 	b := &bench{options: o, traffic: map[string]rounds{}}
-	if b.cpus, err = twoProcessors(); err != nil {
+	if b.cpus, err = pinToTwoCPUs(); err != nil {
 		return err
 	}
 	began := time.Now()
 	for _, part := range []struct {
-		name, doing string
-		do          func(context.Context) error
+		name, description string
+		do                func(context.Context) error
 	}{
 		{"flows", "measuring the CPU time per packet", b.measureFlows},
-		{"traffic", fmt.Sprintf("measuring traffic in %d rounds of %d samples of %s", o.rounds, o.turns, o.turn), b.measureTraffic},
+		{"traffic", fmt.Sprintf("measuring traffic in %d rounds of %d samples of %s", o.rounds, o.samples, o.sampleDuration), b.measureTraffic},
 		{"changes", fmt.Sprintf("measuring each configuration change %d times", o.repeats), b.measureChanges},
 		{"open", fmt.Sprintf("measuring a drain with %d open connections", o.hold), b.measureOpen},
 	} {
 		if !slices.Contains(only, part.name) {
 			continue
 		}
-		say("%6s %s", time.Since(began).Round(time.Second), part.doing)
+		logf("%6s %s", time.Since(began).Round(time.Second), part.description)
 		if err := part.do(ctx); err != nil {
-			return fmt.Errorf("%s: %w", part.doing, err)
+			return fmt.Errorf("%s: %w", part.description, err)
 		}
 	}
-	say("%6s done", time.Since(began).Round(time.Second))
+	logf("%6s done", time.Since(began).Round(time.Second))
 	return b.report(os.Stdout, o.output)
 }
 
 // pinToTwoCPUs restricts this process and its future children to the first two CPUs in its affinity
 // mask, and returns those CPUs.
-func twoProcessors() ([]int, error) {
+func pinToTwoCPUs() ([]int, error) {
 	var allowed, two unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &allowed); err != nil {
 		return nil, err
@@ -166,7 +166,7 @@ func twoProcessors() ([]int, error) {
 }
 
 // logf prints progress to standard error. Results go to standard output.
-func say(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }
+func logf(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }
 
 func fatal(err error) {
 	fmt.Fprintln(os.Stderr, "bench-dataplane:", err)

@@ -12,7 +12,7 @@ const (
 	// httpPort is the port on which targets serve the load generator's requests.
 	httpPort = 8080
 	// On identityPort and identityPort+1, a target responds with its own IP address.
-	whoPort = 9000
+	identityPort = 9000
 	// servicePort is the port of the measured frontend.
 	servicePort = 80
 )
@@ -26,7 +26,7 @@ type host struct {
 
 // hostSysctls are set on every host. They disable TIME_WAIT, which would otherwise make the number
 // of ephemeral ports limit the connection rate.
-var quiet = map[string]string{
+var hostSysctls = map[string]string{
 	"ipv4/tcp_max_tw_buckets":          "0",
 	"ipv4/ip_local_port_range":         "1024 65535",
 	"ipv4/conf/all/rp_filter":          "0",
@@ -40,20 +40,20 @@ var quiet = map[string]string{
 }
 
 // conntrackSysctls expire closed connections quickly so that the conntrack table does not fill up.
-var forgetful = map[string]string{
+var conntrackSysctls = map[string]string{
 	"netfilter/nf_conntrack_tcp_timeout_time_wait": "3",
 	"netfilter/nf_conntrack_tcp_timeout_close":     "3",
 }
 
 // setSysctls sets sysctls, given by their paths relative to /proc/sys/net.
-func (h *host) set(settings map[string]string) error {
+func (h *host) setSysctls(settings map[string]string) error {
 	for path, value := range settings {
-		h.Set(path, value)
+		h.Sysctl(path, value)
 	}
 	return h.network.Err()
 }
 
-func (h *host) forget() error {
+func (h *host) flushConntrack() error {
 	err := h.Do(func() error {
 		c, err := conntrack.Dial(nil)
 		if err != nil {
@@ -80,17 +80,17 @@ func (h *host) forget() error {
 //	         └──┤ …            ├──┘   └───────────┘
 type network struct {
 	*netns.Network
-	client   *host
-	backends [2]*host
-	made     int
+	client        *host
+	backends      [2]*host
+	balancerCount int
 }
 
 func newNetwork() (*network, error) {
 	n := &network{Network: netns.New()}
-	n.client = n.host("client")
+	n.client = n.addHost("client")
 	for i := range n.backends {
-		n.backends[i] = n.host(fmt.Sprintf("backend %d", i+1))
-		n.backends[i].Local(memberPrefix(i).String())
+		n.backends[i] = n.addHost(fmt.Sprintf("backend %d", i+1))
+		n.backends[i].LocalRoute(targetPrefix(i).String())
 	}
 	if err := n.Err(); err != nil {
 		n.Close()
@@ -99,19 +99,19 @@ func newNetwork() (*network, error) {
 	return n, nil
 }
 
-func (n *network) host(name string) *host {
+func (n *network) addHost(name string) *host {
 	h := &host{n.Namespace(name), n.Network}
-	h.set(quiet)
+	h.setSysctls(hostSysctls)
 	return h
 }
 
 // targetPrefix returns the prefix that contains a backend's target addresses.
-func memberPrefix(backend int) netip.Prefix {
+func targetPrefix(backend int) netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 3, byte(backend + 1), 0}), 24)
 }
 
 // targetAddresses returns n addresses that alternate between the two backends.
-func members(n int) []netip.Addr {
+func targetAddresses(n int) []netip.Addr {
 	out := make([]netip.Addr, n)
 	for i := range out {
 		out[i] = netip.AddrFrom4([4]byte{10, 3, byte(i%2 + 1), byte(i/2 + 1)})
@@ -130,23 +130,23 @@ type balancer struct {
 }
 
 // addBalancer adds a load balancer host. Its frontend addresses are local to that host.
-func (n *network) balancer(name string) (*balancer, error) {
-	n.made++
-	k := byte(n.made)
+func (n *network) addBalancer(name string) (*balancer, error) {
+	n.balancerCount++
+	k := byte(n.balancerCount)
 	b := &balancer{
-		host:    n.host(name),
+		host:    n.addHost(name),
 		client:  netip.AddrFrom4([4]byte{10, 1, k, 2}),
 		service: netip.AddrFrom4([4]byte{10, 100 + k, 0, 1}),
 	}
 	services := netip.PrefixFrom(b.service, 16).Masked()
-	b.Local(services.String())
+	b.LocalRoute(services.String())
 	clients := netip.PrefixFrom(b.client, 24)
-	n.wire(n.client, b.host, fmt.Sprintf("lb%d", k), clients, netip.PrefixFrom(b.gateway(), 24))
+	n.link(n.client, b.host, fmt.Sprintf("lb%d", k), clients, netip.PrefixFrom(b.gateway(), 24))
 	n.client.Route(services.String(), b.gateway().String())
 	for i, backend := range n.backends {
 		near, far := netip.AddrFrom4([4]byte{10, 2, k, byte(i*4 + 1)}), netip.AddrFrom4([4]byte{10, 2, k, byte(i*4 + 2)})
-		n.wire(b.host, backend, fmt.Sprintf("lb%db%d", k, i+1), netip.PrefixFrom(near, 30), netip.PrefixFrom(far, 30))
-		b.Route(memberPrefix(i).String(), far.String())
+		n.link(b.host, backend, fmt.Sprintf("lb%db%d", k, i+1), netip.PrefixFrom(near, 30), netip.PrefixFrom(far, 30))
+		b.Route(targetPrefix(i).String(), far.String())
 		backend.Route(clients.Masked().String(), near.String())
 	}
 	return b, n.Err()
@@ -156,16 +156,16 @@ func (n *network) balancer(name string) (*balancer, error) {
 func (b *balancer) gateway() netip.Addr { return b.client.Prev() }
 
 // link connects two hosts with a veth pair whose ends have the same name.
-func (n *network) wire(a, b *host, name string, atA, atB netip.Prefix) {
+func (n *network) link(a, b *host, name string, atA, atB netip.Prefix) {
 	a.Link(name, b.Namespace, name)
 	a.Address(name, atA.String())
 	b.Address(name, atB.String())
 }
 
 // routeDirect routes the client's traffic for target addresses through b, without load balancing.
-func (n *network) straight(b *balancer) error {
+func (n *network) routeDirect(b *balancer) error {
 	for i := range n.backends {
-		n.client.Route(memberPrefix(i).String(), b.gateway().String())
+		n.client.Route(targetPrefix(i).String(), b.gateway().String())
 	}
 	return n.Err()
 }

@@ -25,9 +25,9 @@ import (
 
 // Names of Fairlead's data planes and of the baseline with handwritten nftables rules.
 const (
-	ours  = nftables.Name
-	inGo  = builtin.Name
-	hands = "handwritten"
+	nftablesPlane = nftables.Name
+	builtinPlane  = builtin.Name
+	handwritten   = "handwritten"
 )
 
 // newDataplane creates the named data plane in the same way as the proxy.
@@ -35,45 +35,45 @@ func newDataplane(name string) (dataplane.Dataplane, error) {
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	metrics := prometheus.NewRegistry()
 	switch name {
-	case ours:
+	case nftablesPlane:
 		return nftables.New(nftables.Options{Logger: log, Registerer: metrics})
-	case inGo:
+	case builtinPlane:
 		return builtin.New(builtin.Options{Logger: log, Registerer: metrics}), nil
 	}
 	return nil, fmt.Errorf("unknown data plane: %s", name)
 }
 
 type planeParams struct {
-	Name  string
-	Shape shape
+	Name string
+	Spec configSpec
 }
 
 type changeParams struct {
 	Kind change
 	// Target is the target that starts or stops draining.
-	Member netip.Addr
+	Target netip.Addr
 }
 
 // change is a kind of configuration change.
 type change string
 
 const (
-	memberOut     change = "target drained"
-	memberIn      change = "target restored"
-	frontendAdded change = "frontend added"
-	frontendGone  change = "frontend removed"
+	targetDrained   change = "target drained"
+	targetRestored  change = "target restored"
+	frontendAdded   change = "frontend added"
+	frontendRemoved change = "frontend removed"
 )
 
 // applyResult holds the cost and outcome of one Apply. Start is the monotonic time before lb.Diff.
-type applied struct {
-	Began int64
+type applyResult struct {
+	Start int64
 	// Diff and Apply are wall-clock durations. CPU and DiffCPU are the calling thread's CPU time in
 	// Apply and lb.Diff, which excludes background work such as garbage collection.
 	Diff, Apply  time.Duration
 	CPU, DiffCPU time.Duration
-	How          dataplane.Result
-	Because      string
-	Refused      []lb.Problem
+	Result       dataplane.Result
+	Reason       string
+	Rejected     []lb.Problem
 }
 
 // usage is a sample of the data plane's resource usage and its open connections per draining
@@ -93,78 +93,78 @@ func planeOps() ops {
 		"load":   op(p.load),
 		"change": op(p.change),
 		"usage":  op(p.usage),
-		"profile": op(func(file string) (nothing, error) {
+		"profile": op(func(file string) (empty, error) {
 			f, err := os.Create(file)
 			if err != nil {
-				return nothing{}, err
+				return empty{}, err
 			}
-			return nothing{}, pprof.StartCPUProfile(f)
+			return empty{}, pprof.StartCPUProfile(f)
 		}),
-		"profiled": op(func(nothing) (nothing, error) { pprof.StopCPUProfile(); return nothing{}, nil }),
+		"profiled": op(func(empty) (empty, error) { pprof.StopCPUProfile(); return empty{}, nil }),
 	}
 }
 
 type plane struct {
 	dataplane.Dataplane
-	shape shape
-	base  *lb.Program // without the extra frontend
-	next  *lb.Program // the initial configuration
-	now   *lb.Program
+	spec    configSpec
+	base    *lb.Config // without the extra frontend
+	initial *lb.Config // the initial configuration
+	current *lb.Config
 }
 
-func (p *plane) create(params planeParams) (nothing, error) {
+func (p *plane) create(params planeParams) (empty, error) {
 	dp, err := newDataplane(params.Name)
 	if err != nil {
-		return nothing{}, err
+		return empty{}, err
 	}
-	p.Dataplane, p.shape = dp, params.Shape
-	p.next = p.shape.program()
-	p.base = p.next
-	for _, problem := range dp.Check(p.next.Tenants[tenant]) {
-		if problem.Effect == lb.Refused {
-			return nothing{}, fmt.Errorf("data plane %s rejected the benchmark's frontends: %s", params.Name, problem.Message)
+	p.Dataplane, p.spec = dp, params.Spec
+	p.initial = p.spec.config()
+	p.base = p.initial
+	for _, problem := range dp.Check(p.initial.Tenants[tenant]) {
+		if problem.Effect == lb.Rejected {
+			return empty{}, fmt.Errorf("data plane %s rejected the benchmark's frontends: %s", params.Name, problem.Message)
 		}
 	}
 	_, err = dp.Recover(context.Background(), nil)
-	return nothing{}, err
+	return empty{}, err
 }
 
 // load applies the initial configuration to the empty data plane.
-func (p *plane) load(nothing) (applied, error) { return p.apply(p.next) }
+func (p *plane) load(empty) (applyResult, error) { return p.apply(p.initial) }
 
-func (p *plane) change(c changeParams) (applied, error) {
+func (p *plane) change(c changeParams) (applyResult, error) {
 	next := p.base
 	switch c.Kind {
-	case memberOut, memberIn:
-		next = withDraining(p.base, c.Member, c.Kind == memberOut)
+	case targetDrained, targetRestored:
+		next = withDraining(p.base, c.Target, c.Kind == targetDrained)
 		p.base = next
 	case frontendAdded:
-		next = p.shape.withFrontend(p.base, p.shape.extra(), p.shape.MemberPort+1)
+		next = p.spec.withFrontend(p.base, p.spec.extra(), p.spec.TargetPort+1)
 	}
 	return p.apply(next)
 }
 
-func (p *plane) apply(next *lb.Program) (applied, error) {
-	var a applied
+func (p *plane) apply(next *lb.Config) (applyResult, error) {
+	var a applyResult
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	cpu := spent(unix.CLOCK_THREAD_CPUTIME_ID)
-	a.Began = monotonic()
+	cpu := cpuTime(unix.CLOCK_THREAD_CPUTIME_ID)
+	a.Start = monotonic()
 	began := time.Now()
-	changes := lb.Diff(p.now, next)
+	changes := lb.Diff(p.current, next)
 	a.Diff = time.Since(began)
-	diffed := spent(unix.CLOCK_THREAD_CPUTIME_ID)
+	diffed := cpuTime(unix.CLOCK_THREAD_CPUTIME_ID)
 	out, err := p.Apply(context.Background(), next, changes)
 	a.Apply = time.Since(began) - a.Diff
-	a.CPU, a.DiffCPU = spent(unix.CLOCK_THREAD_CPUTIME_ID)-diffed, diffed-cpu
-	a.How, a.Because, a.Refused = out.How, out.Because, out.Refused
+	a.CPU, a.DiffCPU = cpuTime(unix.CLOCK_THREAD_CPUTIME_ID)-diffed, diffed-cpu
+	a.Result, a.Reason, a.Rejected = out.Result, out.Reason, out.Rejected
 	if err != nil {
 		return a, err
 	}
-	if len(out.Refused) > 0 {
-		return a, fmt.Errorf("the data plane rejected %d objects, starting with %+v", len(out.Refused), out.Refused[0])
+	if len(out.Rejected) > 0 {
+		return a, fmt.Errorf("the data plane rejected %d objects, starting with %+v", len(out.Rejected), out.Rejected[0])
 	}
-	p.now = next
+	p.current = next
 	return a, nil
 }
 
@@ -172,7 +172,7 @@ func (p *plane) usage(fresh bool) (usage, error) {
 	if fresh {
 		debug.FreeOSMemory()
 	}
-	u := usage{CPU: spent(unix.CLOCK_PROCESS_CPUTIME_ID), At: monotonic(), RSS: resident(), Draining: map[netip.Addr]int64{}}
+	u := usage{CPU: cpuTime(unix.CLOCK_PROCESS_CPUTIME_ID), At: monotonic(), RSS: residentBytes(), Draining: map[netip.Addr]int64{}}
 	for k, n := range p.Observe().Draining[tenant] {
 		u.Draining[k.Address] = n
 	}
@@ -180,7 +180,7 @@ func (p *plane) usage(fresh bool) (usage, error) {
 }
 
 // cpuTime reads a process or thread CPU clock, which includes user and system time.
-func spent(clock int32) time.Duration {
+func cpuTime(clock int32) time.Duration {
 	var t unix.Timespec
 	if err := unix.ClockGettime(clock, &t); err != nil {
 		fatal(err)
@@ -188,7 +188,7 @@ func spent(clock int32) time.Duration {
 	return time.Duration(t.Nano())
 }
 
-func resident() int64 {
+func residentBytes() int64 {
 	status, err := os.ReadFile("/proc/self/status")
 	if err != nil {
 		fatal(err)

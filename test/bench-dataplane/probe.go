@@ -20,23 +20,23 @@ func monotonic() int64 {
 }
 
 // probeInterval is the pause between probes, which leaves CPU time for the data plane.
-const probePause = 100 * time.Microsecond
+const probeInterval = 100 * time.Microsecond
 
 // Probes that must succeed use longProbeTimeout, which allows for a busy machine. Probes that may
 // be refused use shortProbeTimeout and are repeated after a timeout, because a SYN can be lost when
 // it reaches a listener that is closing.
 const (
-	slow  = time.Second
-	brief = 10 * time.Millisecond
+	longProbeTimeout  = time.Second
+	shortProbeTimeout = 10 * time.Millisecond
 )
 
-var errSilent = errors.New("probe timed out")
+var errProbeTimeout = errors.New("probe timed out")
 
 // watchParams describes the change that the prober waits for.
 type watchParams struct {
 	From   netip.Addr
 	To     netip.AddrPort
-	Member netip.Addr
+	Target netip.Addr
 	// Ports are client ports that hash to Target. If Ports is set, Want is whether connections from
 	// them should reach Target. Otherwise Want is whether To should respond at all.
 	Ports []uint16
@@ -55,7 +55,7 @@ type watchResult struct {
 type flowsParams struct {
 	From   netip.Addr
 	To     netip.AddrPort
-	Member netip.Addr
+	Target netip.Addr
 	Count  int
 }
 
@@ -64,7 +64,7 @@ type flowsParams struct {
 func probeOps() ops {
 	p := &prober{}
 	return ops{
-		"flows": op(p.flows),
+		"flows": op(p.findPorts),
 		"watch": op(p.watch),
 		"await": op(p.await),
 	}
@@ -80,89 +80,89 @@ type prober struct {
 }
 
 // findPorts returns client ports whose connections reach the given target.
-func (p *prober) flows(f flowsParams) ([]uint16, error) {
+func (p *prober) findPorts(f flowsParams) ([]uint16, error) {
 	var out []uint16
 	for port := uint16(20000); port < 60000 && len(out) < f.Count; port++ {
-		who, err := ask(netip.AddrPortFrom(f.From, port), f.To, slow)
+		identity, err := identifyTarget(netip.AddrPortFrom(f.From, port), f.To, longProbeTimeout)
 		if err != nil {
 			return nil, fmt.Errorf("connecting from port %d: %w", port, err)
 		}
-		if who == f.Member {
+		if identity == f.Target {
 			out = append(out, port)
 		}
 	}
 	if len(out) < f.Count {
-		return nil, fmt.Errorf("found %d client ports that reach target %s, want %d", len(out), f.Member, f.Count)
+		return nil, fmt.Errorf("found %d client ports that reach target %s, want %d", len(out), f.Target, f.Count)
 	}
 	return out, nil
 }
 
 // watch verifies that the change has not taken effect yet and starts probing in the background.
-func (p *prober) watch(w watchParams) (nothing, error) {
+func (p *prober) watch(w watchParams) (empty, error) {
 	p.used = 0
-	before, err := p.look(w)
-	for deadline := time.Now().Add(patience); errors.Is(err, errSilent) && time.Now().Before(deadline); {
-		before, err = p.look(w)
+	before, err := p.probe(w)
+	for deadline := time.Now().Add(progressTimeout); errors.Is(err, errProbeTimeout) && time.Now().Before(deadline); {
+		before, err = p.probe(w)
 	}
 	if err != nil {
-		return nothing{}, err
+		return empty{}, err
 	}
 	if before == w.Want {
-		return nothing{}, errors.New("the probe saw the expected state before the change was applied")
+		return empty{}, errors.New("the probe saw the expected state before the change was applied")
 	}
 	p.result, p.failed = make(chan watchResult, 1), make(chan error, 1)
 	go func() {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
-		if r, err := p.follow(w); err != nil {
+		if r, err := p.probeUntilChanged(w); err != nil {
 			p.failed <- err
 		} else {
 			p.result <- r
 		}
 	}()
-	return nothing{}, nil
+	return empty{}, nil
 }
 
-func (p *prober) follow(w watchParams) (watchResult, error) {
+func (p *prober) probeUntilChanged(w watchParams) (watchResult, error) {
 	r := watchResult{}
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); pause(probePause) {
+	for deadline := time.Now().Add(progressTimeout); time.Now().Before(deadline); pause(probeInterval) {
 		began := monotonic()
-		is, err := p.look(w)
+		got, err := p.probe(w)
 		switch {
-		case errors.Is(err, errSilent):
+		case errors.Is(err, errProbeTimeout):
 		case err != nil:
 			return r, err
-		case is != w.Want:
+		case got != w.Want:
 			r.Last = began
 		default:
 			r.First = monotonic()
-			return r, p.relapses(w, &r.Relapses)
+			return r, p.countRelapses(w, &r.Relapses)
 		}
 	}
-	return r, fmt.Errorf("the change did not take effect within %s", patience)
+	return r, fmt.Errorf("the change did not take effect within %s", progressTimeout)
 }
 
 // countRelapses counts connections that see the old state after the change took effect. It does not
 // reuse client ports, because conntrack may still map them to their old target.
-func (p *prober) relapses(w watchParams, n *int) error {
+func (p *prober) countRelapses(w watchParams, n *int) error {
 	for range 32 {
 		if len(w.Ports) > 0 && p.used >= len(w.Ports) {
 			return nil
 		}
-		is, err := p.look(w)
-		if errors.Is(err, errSilent) {
+		got, err := p.probe(w)
+		if errors.Is(err, errProbeTimeout) {
 			continue
 		} else if err != nil {
 			return err
 		}
-		if is != w.Want {
+		if got != w.Want {
 			*n++
 		}
 	}
 	return nil
 }
 
-func (p *prober) await(nothing) (watchResult, error) {
+func (p *prober) await(empty) (watchResult, error) {
 	select {
 	case r := <-p.result:
 		return r, nil
@@ -173,25 +173,25 @@ func (p *prober) await(nothing) (watchResult, error) {
 
 // probe opens one connection and reports whether it reached w.Target or, if w.Ports is empty, any
 // target.
-func (p *prober) look(w watchParams) (bool, error) {
+func (p *prober) probe(w watchParams) (bool, error) {
 	if len(w.Ports) == 0 {
 		// Use a new source port for each probe to avoid old conntrack entries.
 		p.next = (p.next + 1) % 40000
-		_, err := ask(netip.AddrPortFrom(w.From, 20000+p.next), w.To, brief)
-		return err == nil, silence(err)
+		_, err := identifyTarget(netip.AddrPortFrom(w.From, 20000+p.next), w.To, shortProbeTimeout)
+		return err == nil, onlyTimeout(err)
 	}
 	port := w.Ports[p.used%len(w.Ports)]
 	p.used++
-	who, err := ask(netip.AddrPortFrom(w.From, port), w.To, slow)
+	identity, err := identifyTarget(netip.AddrPortFrom(w.From, port), w.To, longProbeTimeout)
 	if err != nil {
 		return false, fmt.Errorf("a connection failed during the change: %v", err)
 	}
-	return who == w.Member, nil
+	return identity == w.Target, nil
 }
 
 // onlyTimeout returns err if it is a probe timeout, and nil otherwise.
-func silence(err error) error {
-	if errors.Is(err, errSilent) {
+func onlyTimeout(err error) error {
+	if errors.Is(err, errProbeTimeout) {
 		return err
 	}
 	return nil
@@ -199,17 +199,17 @@ func silence(err error) error {
 
 // identifyTarget opens and resets a connection, and returns the address of the target that it
 // reached.
-func ask(from, to netip.AddrPort, wait time.Duration) (netip.Addr, error) {
+func identifyTarget(from, to netip.AddrPort, wait time.Duration) (netip.Addr, error) {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return netip.Addr{}, err
 	}
 	defer unix.Close(fd)
-	return meet(fd, from, to, wait)
+	return connectAndIdentify(fd, from, to, wait)
 }
 
 // connectAndIdentify connects the socket fd and returns the address of the target that it reached.
-func meet(fd int, from, to netip.AddrPort, wait time.Duration) (netip.Addr, error) {
+func connectAndIdentify(fd int, from, to netip.AddrPort, wait time.Duration) (netip.Addr, error) {
 	if err := errors.Join(
 		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1),
 		unix.SetsockoptLinger(fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1}),
@@ -224,7 +224,7 @@ func meet(fd int, from, to netip.AddrPort, wait time.Duration) (netip.Addr, erro
 	for deadline := time.Now().Add(wait); ; {
 		left := time.Until(deadline)
 		if left <= 0 {
-			return netip.Addr{}, fmt.Errorf("%s: %w", to, errSilent)
+			return netip.Addr{}, fmt.Errorf("%s: %w", to, errProbeTimeout)
 		}
 		n, err := unix.Poll(poll, int(left/time.Millisecond)+1)
 		if err == unix.EINTR || n == 0 {

@@ -9,37 +9,37 @@ import (
 )
 
 // benchResult is a measured value and its bound.
-type figure struct {
+type benchResult struct {
 	Name     string  `json:"name"`
 	Measured float64 `json:"measured"`
 	Unit     string  `json:"unit"`
 	// Operator is "≥" or "≤". It is empty if the result has no bound.
-	Must  string  `json:"must,omitempty"`
-	Bound float64 `json:"bound"`
+	Operator string  `json:"must,omitempty"`
+	Bound    float64 `json:"bound"`
 	// Details explains the bound or how the value was computed.
-	Because string `json:"because,omitempty"`
+	Details string `json:"because,omitempty"`
 	Pass    bool   `json:"pass"`
 }
 
 // note records a result that has no bound.
-func (b *bench) note(name, unit string, measured float64, because string) {
-	b.figures = append(b.figures, figure{Name: name, Measured: measured, Unit: unit, Because: because, Pass: true})
+func (b *bench) note(name, unit string, measured float64, details string) {
+	b.results = append(b.results, benchResult{Name: name, Measured: measured, Unit: unit, Details: details, Pass: true})
 }
 
-func (b *bench) atLeast(name, unit string, measured, bound float64, because string) {
-	b.figures = append(b.figures, figure{name, measured, unit, "≥", bound, because, measured >= bound})
+func (b *bench) atLeast(name, unit string, measured, bound float64, details string) {
+	b.results = append(b.results, benchResult{name, measured, unit, "≥", bound, details, measured >= bound})
 }
 
-func (b *bench) atMost(name, unit string, measured, bound float64, because string) {
-	b.figures = append(b.figures, figure{name, measured, unit, "≤", bound, because, measured <= bound})
+func (b *bench) atMost(name, unit string, measured, bound float64, details string) {
+	b.results = append(b.results, benchResult{name, measured, unit, "≤", bound, details, measured <= bound})
 }
 
 // report prints all measurements. It returns an error if any result violates its bound.
 func (b *bench) report(w io.Writer, format string) error {
-	b.judgeTraffic()
-	b.judgeChanges()
+	b.evaluateTraffic()
+	b.evaluateChanges()
 	var missed []string
-	for _, f := range b.figures {
+	for _, f := range b.results {
 		if !f.Pass {
 			missed = append(missed, f.Name)
 		}
@@ -48,7 +48,7 @@ func (b *bench) report(w io.Writer, format string) error {
 	if format == "json" {
 		e := json.NewEncoder(w)
 		e.SetIndent("", "  ")
-		err = e.Encode(map[string]any{"traffic": b.traffic, "changes": b.changes, "figures": b.figures})
+		err = e.Encode(map[string]any{"traffic": b.traffic, "changes": b.changes, "figures": b.results})
 	} else {
 		err = b.tables(w)
 	}
@@ -61,7 +61,7 @@ func (b *bench) report(w io.Writer, format string) error {
 func (b *bench) tables(w io.Writer) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	if len(b.traffic) > 0 {
-		fmt.Fprintf(w, "Traffic: each value is the median of %d interleaved samples of %s. Fairlead's data planes serve %d frontends.\n\n", b.turns, b.turn, b.frontends)
+		fmt.Fprintf(w, "Traffic: each value is the median of %d interleaved samples of %s. Fairlead's data planes serve %d frontends.\n\n", b.samples, b.sampleDuration, b.frontends)
 		b.roundsTable(t)
 		b.summaryTable(t)
 	}
@@ -69,33 +69,33 @@ func (b *bench) tables(w io.Writer) error {
 		b.changesTable(t)
 	}
 	fmt.Fprintln(t, "RESULT\tMEASURED\tBOUND\t\tDETAILS")
-	for _, f := range b.figures {
-		bound, verdict := "", ""
-		if f.Must != "" {
-			bound, verdict = fmt.Sprintf("%s %.4g %s", f.Must, f.Bound, f.Unit), "met"
+	for _, f := range b.results {
+		bound, status := "", ""
+		if f.Operator != "" {
+			bound, status = fmt.Sprintf("%s %.4g %s", f.Operator, f.Bound, f.Unit), "met"
 			if !f.Pass {
-				verdict = "MISSED"
+				status = "MISSED"
 			}
 		}
-		fmt.Fprintf(t, "%s\t%.4g %s\t%s\t%s\t%s\n", f.Name, f.Measured, f.Unit, bound, verdict, f.Because)
+		fmt.Fprintf(t, "%s\t%.4g %s\t%s\t%s\t%s\n", f.Name, f.Measured, f.Unit, bound, status, f.Details)
 	}
 	return t.Flush()
 }
 
 func (b *bench) roundsTable(t *tabwriter.Writer) {
-	for _, m := range measures {
+	for _, m := range workloads {
 		r := b.traffic[m.name]
 		fmt.Fprintf(t, "ROUND\t%s, %s:\t", m.name, m.unit)
-		for _, c := range carriers[1:] {
+		for _, c := range variants[1:] {
 			fmt.Fprintf(t, "%s\t", c)
 		}
-		fmt.Fprintf(t, "%s/%s\t%s/%s\t\n", ours, hands, inGo, haproxy)
+		fmt.Fprintf(t, "%s/%s\t%s/%s\t\n", nftablesPlane, handwritten, builtinPlane, haproxy)
 		for i := range r[direct] {
 			fmt.Fprintf(t, "%d\t%s %.0f\t", i+1, direct, r[direct][i].Value)
-			for _, c := range carriers[1:] {
+			for _, c := range variants[1:] {
 				fmt.Fprintf(t, "%.0f\t", r[c][i].Value)
 			}
-			fmt.Fprintf(t, "%.3f\t%.3f\t\n", r[ours][i].Value/r[hands][i].Value, r[inGo][i].Value/r[haproxy][i].Value)
+			fmt.Fprintf(t, "%.3f\t%.3f\t\n", r[nftablesPlane][i].Value/r[handwritten][i].Value, r[builtinPlane][i].Value/r[haproxy][i].Value)
 		}
 		fmt.Fprintln(t)
 		t.Flush()
@@ -104,9 +104,9 @@ func (b *bench) roundsTable(t *tabwriter.Writer) {
 
 func (b *bench) summaryTable(t *tabwriter.Writer) {
 	fmt.Fprintln(t, "WORKLOAD\tVIA\tMEDIAN\tRANGE\tPAIRED RATIO TO DIRECT\tP50 µs\tP99 µs\tFAILED")
-	for _, m := range measures {
+	for _, m := range workloads {
 		r := b.traffic[m.name]
-		for _, c := range carriers {
+		for _, c := range variants {
 			v := r.values(c)
 			to := intervalOf(ratios(v, r.values(direct)))
 			var p50, p99 []int64
@@ -123,15 +123,15 @@ func (b *bench) summaryTable(t *tabwriter.Writer) {
 }
 
 // evaluateTraffic summarizes the traffic measurements and compares them with their bounds.
-func (b *bench) judgeTraffic() {
+func (b *bench) evaluateTraffic() {
 	toHAProxy := []float64{0.6, 0.7, 0.9}
 	failed, requests := 0, ""
-	for i, m := range measures {
+	for i, m := range workloads {
 		r := b.traffic[m.name]
 		if len(r) == 0 {
 			return
 		}
-		for _, c := range carriers {
+		for _, c := range variants {
 			for _, s := range r[c] {
 				if failed += s.Failed; s.Failed > 0 && requests == "" {
 					requests = "first failure via " + c + ": " + s.Failure
@@ -139,15 +139,15 @@ func (b *bench) judgeTraffic() {
 			}
 		}
 		n := len(r[direct])
-		x := intervalOf(ratios(r.values(ours), r.values(hands)))
-		of := fmt.Sprintf("median of %d paired ratios, %.1f%% confidence interval %.3f to %.3f", n, 100*x.Covers, x.Low, x.High)
-		b.atLeast(m.name+": nftables relative to handwritten rules", "", x.Median, 0.95, of)
+		x := intervalOf(ratios(r.values(nftablesPlane), r.values(handwritten)))
+		details := fmt.Sprintf("median of %d paired ratios, %.1f%% confidence interval %.3f to %.3f", n, 100*x.Confidence, x.Low, x.High)
+		b.atLeast(m.name+": nftables relative to handwritten rules", "", x.Median, 0.95, details)
 		b.atLeast(m.name+": nftables relative to handwritten rules, upper confidence limit", "", x.High, 0.98, "")
-		for _, c := range []string{ours, hands} {
+		for _, c := range []string{nftablesPlane, handwritten} {
 			x := intervalOf(ratios(r.values(c), r.values(direct)))
 			b.note(fmt.Sprintf("%s: %s relative to a direct connection", m.name, c), "", x.Median, fmt.Sprintf("confidence interval %.3f to %.3f", x.Low, x.High))
 		}
-		x = intervalOf(ratios(r.values(inGo), r.values(haproxy)))
+		x = intervalOf(ratios(r.values(builtinPlane), r.values(haproxy)))
 		b.atLeast(m.name+": builtin relative to HAProxy in TCP mode", "", x.Median, toHAProxy[i], fmt.Sprintf("confidence interval %.3f to %.3f", x.Low, x.High))
 	}
 	b.atMost("failed requests under load", "", float64(failed), 0, requests)

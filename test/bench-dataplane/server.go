@@ -27,7 +27,7 @@ var (
 type serveParams struct {
 	// HTTP and Identity are the listen addresses. An Identity listener sends its own IP address and
 	// keeps the connection open until the client closes it.
-	HTTP, Who []netip.AddrPort
+	HTTP, Identity []netip.AddrPort
 	// CPUs lists the CPUs to pin one thread each to. If it is empty, the server runs one unpinned
 	// thread.
 	CPUs []int
@@ -41,7 +41,7 @@ type serveParams struct {
 // backend its own CPU would penalize load balancers that hash, because a hash is never perfectly
 // even.
 func serverOps() ops {
-	return ops{"serve": op(func(p serveParams) (nothing, error) {
+	return ops{"serve": op(func(p serveParams) (empty, error) {
 		cpus := p.CPUs
 		if len(cpus) == 0 {
 			cpus = []int{-1}
@@ -49,11 +49,11 @@ func serverOps() ops {
 		for _, cpu := range cpus {
 			s, err := newServer(p, cpu)
 			if err != nil {
-				return nothing{}, err
+				return empty{}, err
 			}
 			go s.run(cpu)
 		}
-		return nothing{}, nil
+		return empty{}, nil
 	})}
 }
 
@@ -61,21 +61,21 @@ type server struct {
 	poll      int
 	big       int
 	listeners map[int32]bool // by file descriptor; true for identity listeners
-	conns     map[int32]*served
+	conns     map[int32]*serverConn
 	buf       [16 << 10]byte
 }
 
 // serverConn is an accepted connection.
-type served struct {
-	fd   int
-	who  bool
-	part []byte // partially received request
+type serverConn struct {
+	fd       int
+	identity bool
+	part     []byte // partially received request
 	// remaining is the number of bytes of the large body that are still to be sent.
-	left int
+	remaining int
 }
 
 func newServer(p serveParams, cpu int) (*server, error) {
-	s := &server{listeners: map[int32]bool{}, conns: map[int32]*served{}}
+	s := &server{listeners: map[int32]bool{}, conns: map[int32]*serverConn{}}
 	var err error
 	if s.poll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
 		return nil, err
@@ -86,9 +86,9 @@ func newServer(p serveParams, cpu int) (*server, error) {
 	if _, err := unix.Write(s.big, bytes.Repeat([]byte("y"), bigSize)); err != nil {
 		return nil, err
 	}
-	for who, ats := range map[bool][]netip.AddrPort{false: p.HTTP, true: p.Who} {
+	for identity, ats := range map[bool][]netip.AddrPort{false: p.HTTP, true: p.Identity} {
 		for _, at := range ats {
-			if err := s.listen(at, who, cpu); err != nil {
+			if err := s.listen(at, identity, cpu); err != nil {
 				return nil, fmt.Errorf("listening on %s: %w", at, err)
 			}
 		}
@@ -96,7 +96,7 @@ func newServer(p serveParams, cpu int) (*server, error) {
 	return s, nil
 }
 
-func (s *server) listen(at netip.AddrPort, who bool, cpu int) error {
+func (s *server) listen(at netip.AddrPort, identity bool, cpu int) error {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return err
@@ -122,7 +122,7 @@ func (s *server) listen(at netip.AddrPort, who bool, cpu int) error {
 	if err := unix.Listen(fd, 4096); err != nil {
 		return err
 	}
-	s.listeners[int32(fd)] = who
+	s.listeners[int32(fd)] = identity
 	return unix.EpollCtl(s.poll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: unix.EPOLLIN, Fd: int32(fd)})
 }
 
@@ -138,8 +138,8 @@ func (s *server) run(cpu int) {
 			fatal(err)
 		}
 		for _, e := range events[:n] {
-			if who, ok := s.listeners[e.Fd]; ok {
-				s.accept(int(e.Fd), who)
+			if identity, ok := s.listeners[e.Fd]; ok {
+				s.accept(int(e.Fd), identity)
 			} else if c := s.conns[e.Fd]; c != nil && !s.advance(c) {
 				delete(s.conns, e.Fd)
 				unix.Close(c.fd)
@@ -148,14 +148,14 @@ func (s *server) run(cpu int) {
 	}
 }
 
-func (s *server) accept(from int, who bool) {
+func (s *server) accept(from int, identity bool) {
 	for range 64 {
 		fd, _, err := unix.Accept4(from, unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC)
 		if err != nil {
 			return
 		}
-		c := &served{fd: fd, who: who}
-		if who {
+		c := &serverConn{fd: fd, identity: identity}
+		if identity {
 			local, err := unix.Getsockname(fd)
 			if err == nil {
 				a := local.(*unix.SockaddrInet4).Addr
@@ -167,19 +167,19 @@ func (s *server) accept(from int, who bool) {
 			}
 		}
 		s.conns[int32(fd)] = c
-		unix.EpollCtl(s.poll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: edge, Fd: int32(fd)})
+		unix.EpollCtl(s.poll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: connEvents, Fd: int32(fd)})
 	}
 }
 
 // connEvents is the edge-triggered epoll event mask for connections.
-const edge = unix.EPOLLIN | unix.EPOLLOUT | unix.EPOLLRDHUP | unix.EPOLLET
+const connEvents = unix.EPOLLIN | unix.EPOLLOUT | unix.EPOLLRDHUP | unix.EPOLLET
 
 // advance reads and writes on a connection until it would block. It returns false if the connection
 // should be closed.
-func (s *server) advance(c *served) bool {
+func (s *server) advance(c *serverConn) bool {
 	for {
-		if c.left > 0 {
-			if again, ok := s.sendBig(c); !again {
+		if c.remaining > 0 {
+			if done, ok := s.sendBig(c); !done {
 				return ok
 			}
 		}
@@ -190,7 +190,7 @@ func (s *server) advance(c *served) bool {
 		if err != nil || n == 0 {
 			return false
 		}
-		if c.who {
+		if c.identity {
 			continue
 		}
 		request := s.buf[:n]
@@ -212,7 +212,7 @@ func (s *server) advance(c *served) bool {
 			if _, err := unix.Write(c.fd, bigHead); err != nil {
 				return false
 			}
-			c.left = bigSize
+			c.remaining = bigSize
 		default:
 			if _, err := unix.Write(c.fd, smallResponse); err != nil {
 				return false
@@ -223,17 +223,17 @@ func (s *server) advance(c *served) bool {
 
 // sendBig continues sending the large body. done reports whether the body is complete. ok is false
 // if the connection failed.
-func (s *server) sendBig(c *served) (again, ok bool) {
-	for c.left > 0 {
-		at := int64(bigSize - c.left)
-		n, err := unix.Sendfile(c.fd, s.big, &at, c.left)
+func (s *server) sendBig(c *serverConn) (done, ok bool) {
+	for c.remaining > 0 {
+		at := int64(bigSize - c.remaining)
+		n, err := unix.Sendfile(c.fd, s.big, &at, c.remaining)
 		if err == unix.EAGAIN {
 			return false, true
 		}
 		if err != nil {
 			return false, false
 		}
-		c.left -= n
+		c.remaining -= n
 	}
 	return true, true
 }

@@ -11,7 +11,7 @@ import (
 type interval struct {
 	Median, Low, High float64
 	// Confidence is the exact confidence level. It is at least 0.95 for six or more values.
-	Covers float64
+	Confidence float64
 }
 
 func medianOf[T cmp.Ordered](values []T) (m T) {
@@ -49,11 +49,11 @@ func binomial(n, k int) float64 {
 }
 
 // ratios divides two slices element by element. The ratio is 0 where the divisor is not positive.
-func ratios(of, by []float64) []float64 {
-	out := make([]float64, len(of))
-	for i := range of {
-		if by[i] > 0 {
-			out[i] = of[i] / by[i]
+func ratios(dividends, divisors []float64) []float64 {
+	out := make([]float64, len(dividends))
+	for i := range dividends {
+		if divisors[i] > 0 {
+			out[i] = dividends[i] / divisors[i]
 		}
 	}
 	return out

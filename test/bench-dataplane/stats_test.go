@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestIntervalIsThatOfTheOrderStatistics(t *testing.T) {
+func TestMedianConfidenceInterval(t *testing.T) {
 	// The expected ranks come from standard tables, such as the 4th and 12th of 15 values.
 	for _, c := range []struct {
 		n         int
@@ -26,7 +26,7 @@ func TestIntervalIsThatOfTheOrderStatistics(t *testing.T) {
 		}
 		rand.New(rand.NewPCG(1, 2)).Shuffle(c.n, func(i, j int) { values[i], values[j] = values[j], values[i] })
 		x := intervalOf(values)
-		if x.Low != c.low || x.High != c.high || x.Median != float64(c.n+1)/2 || math.Abs(x.Covers-c.covers) > 1e-4 {
+		if x.Low != c.low || x.High != c.high || x.Median != float64(c.n+1)/2 || math.Abs(x.Confidence-c.covers) > 1e-4 {
 			t.Errorf("intervalOf(%d values) = %+v, want %v to %v with confidence %v", c.n, x, c.low, c.high, c.covers)
 		}
 	}

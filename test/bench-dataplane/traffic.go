@@ -21,10 +21,10 @@ const (
 
 // variants lists the compared setups in measurement order. Each round runs through the list forward
 // and backward, so the last two, which need the most precise comparison, run closest together.
-var carriers = []string{direct, haproxy, inGo, ours, hands}
+var variants = []string{direct, haproxy, builtinPlane, nftablesPlane, handwritten}
 
 // workload is a traffic pattern and the metric that is reported for it.
-type measure struct {
+type workload struct {
 	name, unit  string
 	path        string
 	reconnect   bool
@@ -32,7 +32,7 @@ type measure struct {
 	value       func(loadResult) float64
 }
 
-var measures = []measure{
+var workloads = []workload{
 	{"new connections", "/s", closePath, true, 32, perSecond},
 	{"keep-alive requests", "/s", smallPath, false, 32, perSecond},
 	{"throughput", "MB/s", bigPath, false, 8, func(r loadResult) float64 { return float64(r.Bytes) / r.Seconds / 1e6 }},
@@ -42,7 +42,7 @@ func perSecond(r loadResult) float64 { return float64(r.Requests) / r.Seconds }
 
 // roundResult summarizes one round's samples for one variant and workload. It uses medians so that
 // a brief spike of background load does not distort the round.
-type slice struct {
+type roundResult struct {
 	Value float64 `json:"value"`
 	// P50 and P99 are request latencies in microseconds, including the handshake of new connections.
 	P50     int64  `json:"p50"`
@@ -52,11 +52,11 @@ type slice struct {
 }
 
 // rounds holds the results of one workload, indexed by variant and then by round.
-type rounds map[string][]slice
+type rounds map[string][]roundResult
 
-func (r rounds) values(carrier string) []float64 {
+func (r rounds) values(variant string) []float64 {
 	var out []float64
-	for _, s := range r[carrier] {
+	for _, s := range r[variant] {
 		out = append(out, s.Value)
 	}
 	return out
@@ -84,7 +84,7 @@ func (b *bench) measureTraffic(ctx context.Context) (err error) {
 			stop()
 		}
 	}()
-	addresses := members(2)
+	addresses := targetAddresses(2)
 	for i, h := range net.backends {
 		s, err := h.start("server")
 		if err != nil {
@@ -101,62 +101,62 @@ func (b *bench) measureTraffic(ctx context.Context) (err error) {
 		return err
 	}
 	stops = append(stops, t.generator.stop)
-	for _, name := range carriers {
-		lb, err := net.balancer(name)
+	for _, name := range variants {
+		lb, err := net.addBalancer(name)
 		if err != nil {
 			return err
 		}
 		if name != direct {
 			t.targets[name] = []netip.AddrPort{netip.AddrPortFrom(lb.service, servicePort)}
 		}
-		stop, err := t.carry(ctx, net, lb, addresses)
+		stop, err := t.startVariant(ctx, net, lb, addresses)
 		if err != nil {
 			return fmt.Errorf("setting up %s: %w", name, err)
 		}
 		stops = append(stops, stop)
 	}
 	// Warm up every variant before the first round.
-	for _, name := range carriers {
-		for _, m := range measures {
-			if _, err := t.load(ctx, name, m, b.turn); err != nil {
+	for _, name := range variants {
+		for _, m := range workloads {
+			if _, err := t.runLoad(ctx, name, m, b.sampleDuration); err != nil {
 				return err
 			}
 		}
 	}
 	for round := range b.rounds {
-		if err := t.round(ctx, round); err != nil {
+		if err := t.runRound(ctx, round); err != nil {
 			return err
 		}
 	}
 	if b.profile != "" {
-		return t.profiles(ctx)
+		return t.writeProfiles(ctx)
 	}
 	return nil
 }
 
 // startVariant sets up the variant that the host is named after, and returns a function that stops
 // it.
-func (t *traffic) carry(ctx context.Context, net *network, lb *balancer, addresses []netip.Addr) (stop func(), err error) {
+func (t *traffic) startVariant(ctx context.Context, net *network, lb *balancer, addresses []netip.Addr) (stop func(), err error) {
 	switch lb.Name() {
 	case direct:
-		return func() {}, net.straight(lb)
-	case hands:
-		return func() {}, lb.nft(ctx, handmadeRules(lb.service, addresses))
+		return func() {}, net.routeDirect(lb)
+	case handwritten:
+		return func() {}, lb.nft(ctx, handwrittenRules(lb.service, addresses))
 	case haproxy:
-		return t.haproxy(ctx, lb, addresses)
+		return t.startHAProxy(ctx, lb, addresses)
 	}
 	p, err := lb.start("plane")
 	if err != nil {
 		return nil, err
 	}
 	t.planes[lb.Name()] = p
-	s := shape{Frontends: t.frontends, Members: addresses, Service: lb.service, MemberPort: httpPort, KeepClient: lb.Name() == ours}
+	s := configSpec{Frontends: t.frontends, Targets: addresses, Service: lb.service, TargetPort: httpPort, PreserveSourceIP: lb.Name() == nftablesPlane}
 	err = errors.Join(err, p.call(ctx, "new", planeParams{lb.Name(), s}, nil))
 	if err == nil {
-		err = p.call(ctx, "load", nothing{}, nil)
+		err = p.call(ctx, "load", empty{}, nil)
 	}
-	if err == nil && lb.Name() == ours {
-		err = lb.set(forgetful)
+	if err == nil && lb.Name() == nftablesPlane {
+		err = lb.setSysctls(conntrackSysctls)
 	}
 	if err != nil {
 		p.stop()
@@ -166,37 +166,37 @@ func (t *traffic) carry(ctx context.Context, net *network, lb *balancer, address
 }
 
 // handwrittenRules returns a minimal nftables ruleset that balances one service over two targets.
-func handmadeRules(service netip.Addr, members []netip.Addr) string {
+func handwrittenRules(service netip.Addr, targets []netip.Addr) string {
 	return fmt.Sprintf(`table ip handmade {
 	chain prerouting {
 		type nat hook prerouting priority dstnat
 		ip daddr %s tcp dport %d dnat to numgen inc mod 2 map { 0 : %s, 1 : %s } : %d
 	}
 }
-`, service, servicePort, members[0], members[1], httpPort)
+`, service, servicePort, targets[0], targets[1], httpPort)
 }
 
 func (b *balancer) nft(ctx context.Context, rules string) error {
 	cmd := exec.CommandContext(ctx, "nft", "-f", "-")
 	cmd.Stdin = strings.NewReader(rules)
-	var said strings.Builder
-	cmd.Stdout, cmd.Stderr = &said, &said
+	var output strings.Builder
+	cmd.Stdout, cmd.Stderr = &output, &output
 	if err := b.spawn(cmd); err != nil {
 		return err
 	}
 	if err := cmd.Wait(); err != nil {
-		return fmt.Errorf("nft: %w: %s", err, said.String())
+		return fmt.Errorf("nft: %w: %s", err, output.String())
 	}
-	return b.set(forgetful)
+	return b.setSysctls(conntrackSysctls)
 }
 
 // startHAProxy starts HAProxy with a minimal TCP configuration and one thread per CPU.
-func (t *traffic) haproxy(ctx context.Context, lb *balancer, members []netip.Addr) (stop func(), err error) {
+func (t *traffic) startHAProxy(ctx context.Context, lb *balancer, targets []netip.Addr) (stop func(), err error) {
 	var c strings.Builder
 	fmt.Fprintf(&c, "global\n  maxconn 4000\n  nbthread %d\n", len(t.cpus))
 	fmt.Fprintf(&c, "defaults\n  mode tcp\n  maxconn 4000\n  timeout connect 1s\n  timeout client 1m\n  timeout server 1m\n")
 	fmt.Fprintf(&c, "listen service\n  bind %s:%d\n  balance roundrobin\n", lb.service, servicePort)
-	for i, m := range members {
+	for i, m := range targets {
 		fmt.Fprintf(&c, "  server m%d %s:%d\n", i, m, httpPort)
 	}
 	cmd := exec.Command("haproxy", "-db", "-f", "/dev/stdin")
@@ -209,69 +209,69 @@ func (t *traffic) haproxy(ctx context.Context, lb *balancer, members []netip.Add
 }
 
 // runLoad sends a workload through a variant for the duration d.
-func (t *traffic) load(ctx context.Context, carrier string, m measure, d time.Duration) (loadResult, error) {
+func (t *traffic) runLoad(ctx context.Context, variant string, m workload, d time.Duration) (loadResult, error) {
 	var r loadResult
 	var err error
-	p := loadParams{Targets: t.targets[carrier], Path: m.path, Reconnect: m.reconnect, Connections: m.connections, Duration: d, CPUs: t.cpus}
+	p := loadParams{Targets: t.targets[variant], Path: m.path, Reconnect: m.reconnect, Connections: m.connections, Duration: d, CPUs: t.cpus}
 	// Retry, because a proxy that has just started may not be listening yet.
-	for deadline := time.Now().Add(patience); ; pause(10 * time.Millisecond) {
+	for deadline := time.Now().Add(progressTimeout); ; pause(10 * time.Millisecond) {
 		if err = t.generator.call(ctx, "load", p, &r); err == nil || ctx.Err() != nil || time.Now().After(deadline) {
 			break
 		}
 	}
 	if err != nil {
-		return r, fmt.Errorf("%s through %s: %w", m.name, carrier, err)
+		return r, fmt.Errorf("%s through %s: %w", m.name, variant, err)
 	}
 	if r.Requests == 0 && m.path != bigPath {
-		return r, fmt.Errorf("%s through %s: no request succeeded; first failure: %s", m.name, carrier, r.Failure)
+		return r, fmt.Errorf("%s through %s: no request succeeded; first failure: %s", m.name, variant, r.Failure)
 	}
 	return r, nil
 }
 
 // runRound samples all variants in alternating forward and reverse order, so that drift in the
 // machine's speed favors none of them. The last two variants swap places every two passes.
-func (t *traffic) round(ctx context.Context, round int) error {
-	for _, m := range measures {
-		turns := map[string][]loadResult{}
-		for turn := range t.turns {
-			order := slices.Clone(carriers)
-			if n := len(order); (round+turn/2)%2 == 1 {
+func (t *traffic) runRound(ctx context.Context, round int) error {
+	for _, m := range workloads {
+		samples := map[string][]loadResult{}
+		for pass := range t.samples {
+			order := slices.Clone(variants)
+			if n := len(order); (round+pass/2)%2 == 1 {
 				order[n-1], order[n-2] = order[n-2], order[n-1]
 			}
-			if turn%2 == 1 {
+			if pass%2 == 1 {
 				slices.Reverse(order)
 			}
-			for _, carrier := range order {
-				r, err := t.load(ctx, carrier, m, t.turn)
+			for _, variant := range order {
+				r, err := t.runLoad(ctx, variant, m, t.sampleDuration)
 				if err != nil {
 					return err
 				}
-				turns[carrier] = append(turns[carrier], r)
+				samples[variant] = append(samples[variant], r)
 			}
 		}
 		line := fmt.Sprintf("round %2d %-20s", round+1, m.name)
-		for _, carrier := range carriers {
-			s := join(m, turns[carrier])
+		for _, variant := range variants {
+			s := summarize(m, samples[variant])
 			if t.traffic[m.name] == nil {
 				t.traffic[m.name] = rounds{}
 			}
-			t.traffic[m.name][carrier] = append(t.traffic[m.name][carrier], s)
-			line += fmt.Sprintf("  %s %.0f", carrier, s.Value)
+			t.traffic[m.name][variant] = append(t.traffic[m.name][variant], s)
+			line += fmt.Sprintf("  %s %.0f", variant, s.Value)
 			if s.Failed > 0 {
 				line += fmt.Sprintf(" (%d failed: %s)", s.Failed, s.Failure)
 			}
 		}
-		say("%s %s", line, m.unit)
+		logf("%s %s", line, m.unit)
 	}
 	return nil
 }
 
 // summarize combines the samples of one round.
-func join(m measure, turns []loadResult) slice {
-	var s slice
+func summarize(m workload, samples []loadResult) roundResult {
+	var s roundResult
 	var values []float64
 	var p50, p99 []time.Duration
-	for _, r := range turns {
+	for _, r := range samples {
 		values, p50, p99 = append(values, m.value(r)), append(p50, r.P50), append(p99, r.P99)
 		s.Failed += r.Failed
 		if s.Failure == "" {
@@ -284,7 +284,7 @@ func join(m measure, turns []loadResult) slice {
 }
 
 // writeProfiles writes a CPU profile of each Fairlead data plane under each workload.
-func (t *traffic) profiles(ctx context.Context) error {
+func (t *traffic) writeProfiles(ctx context.Context) error {
 	if err := os.MkdirAll(t.profile, 0o755); err != nil {
 		return err
 	}
@@ -293,18 +293,18 @@ func (t *traffic) profiles(ctx context.Context) error {
 		return err
 	}
 	for name, p := range t.planes {
-		for _, m := range measures {
+		for _, m := range workloads {
 			file := filepath.Join(dir, name+"-"+strings.ReplaceAll(m.name, " ", "-")+".pprof")
 			if err := p.call(ctx, "profile", file, nil); err != nil {
 				return err
 			}
-			if _, err := t.load(ctx, name, m, 3*time.Second); err != nil {
+			if _, err := t.runLoad(ctx, name, m, 3*time.Second); err != nil {
 				return err
 			}
-			if err := p.call(ctx, "profiled", nothing{}, nil); err != nil {
+			if err := p.call(ctx, "profiled", empty{}, nil); err != nil {
 				return err
 			}
-			say("wrote %s", file)
+			logf("wrote %s", file)
 		}
 	}
 	return nil

@@ -20,15 +20,15 @@ import (
 
 const (
 	// concurrency is the number of clients that write objects in parallel.
-	many      = 16
-	namespace = "default"
-	port      = 8080
+	concurrency = 16
+	namespace   = "default"
+	port        = 8080
 	// Fairlead implements benchClass. No controller implements otherClass, so Services of that class
 	// measure the cost of Kubernetes alone.
 	benchClass = "fairlead.dev/bench"
 	otherClass = "example.com/other"
 	// waitTimeout keeps a broken run from hanging. It is not a performance bound.
-	patience = 3 * time.Minute
+	waitTimeout = 3 * time.Minute
 	// maxWritesPerChange bounds the API writes caused by a single change of a node or Service.
 	maxWritesPerChange = 10
 	// maxBurstCPUPercent bounds the share of a burst's CPU time that Fairlead's processes use.
@@ -44,17 +44,17 @@ type bench struct {
 	// failures make the run fail after all measurements are done.
 	failures []error
 	// serviceCount is the number of Services that measureBurst and fill have left in the cluster.
-	inPlace int
+	serviceCount int
 }
 
 func newBench(ctx context.Context, f *fleet.Fleet, o options) (*bench, error) {
 	b := &bench{Fleet: f, options: o, tenant: f.Tenants[0]}
 	pool := &v1alpha1.AddressPool{
 		ObjectMeta: metav1.ObjectMeta{Name: "bench"},
-		Spec:       v1alpha1.AddressPoolSpec{Ranges: []string{f.Network.Wide().String()}, Share: v1alpha1.ShareNone},
+		Spec:       v1alpha1.AddressPoolSpec{Ranges: []string{f.Network.LargeRange().String()}, SharingPolicy: v1alpha1.SharingNone},
 	}
 	if o.scale { // Hollow tenants use the second half of the range.
-		first, _ := halves(f.Network.Wide())
+		first, _ := splitPrefix(f.Network.LargeRange())
 		pool.Spec.Ranges = []string{first.String()}
 	}
 	class := &v1alpha1.LoadBalancerClass{
@@ -93,7 +93,7 @@ func newBench(ctx context.Context, f *fleet.Fleet, o options) (*bench, error) {
 func (b *bench) close() { b.events.stop() }
 
 // newService returns a Service of type LoadBalancer that selects the Pods of the web example.
-func service(name, class string) *v1.Service {
+func newService(name, class string) *v1.Service {
 	return &v1.Service{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name},
 		Spec: v1.ServiceSpec{
@@ -127,7 +127,7 @@ func forEach(names []string, clients int, do func(string) error) error {
 	return errors.Join(errs...)
 }
 
-func names(prefix string, n int) []string {
+func numberedNames(prefix string, n int) []string {
 	out := make([]string, n)
 	for i := range out {
 		out[i] = fmt.Sprintf("%s-%04d", prefix, i)
@@ -137,22 +137,22 @@ func names(prefix string, n int) []string {
 
 // createAll creates the named Services with parallel clients and returns the elapsed time.
 func (b *bench) createAll(ctx context.Context, names []string, class string, clients int) (time.Duration, error) {
-	began := time.Now()
+	start := time.Now()
 	err := forEach(names, clients, func(name string) error {
-		if err := b.tenant.API.Create(ctx, service(name, class)); err != nil {
+		if err := b.tenant.API.Create(ctx, newService(name, class)); err != nil {
 			return fmt.Errorf("creating %s: %w", name, err)
 		}
 		return nil
 	})
-	return time.Since(began), err
+	return time.Since(start), err
 }
 
 // deleteAll deletes Services and waits until they are gone.
 func (b *bench) deleteAll(ctx context.Context, names []string) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
-	return forEach(names, many, func(name string) error {
-		s := service(name, otherClass)
+	return forEach(names, concurrency, func(name string) error {
+		s := newService(name, otherClass)
 		if err := b.tenant.API.Delete(ctx, s); err != nil {
 			return fmt.Errorf("deleting %s: %w", name, err)
 		}

@@ -15,7 +15,7 @@ import (
 // measureBursts measures two bursts: one from a single client that creates Services sequentially,
 // as kubectl does, and one from parallel clients, which is CPU-bound.
 func (b *bench) measureBursts(ctx context.Context) error {
-	for _, clients := range []int{1, many} {
+	for _, clients := range []int{1, concurrency} {
 		if err := b.measureBurst(ctx, clients); err != nil {
 			return err
 		}
@@ -30,28 +30,28 @@ func (b *bench) measureBurst(ctx context.Context, clients int) error {
 	if clients == 1 {
 		name = fmt.Sprintf("burst of %d Services, 1 client", n)
 	}
-	before, cpuBefore, err := b.alone(ctx, "before", clients)
+	before, cpuBefore, err := b.measureBaseline(ctx, "before", clients)
 	if err != nil {
 		return err
 	}
 	if err := b.settle(ctx, time.Second); err != nil {
 		return err
 	}
-	from, err := b.now()
+	from, err := b.auditOffsets()
 	if err != nil {
 		return err
 	}
 	done := b.startProfiles(fmt.Sprintf("burst-%d", clients))
-	cpuFrom, began := b.cpuNow(), time.Now()
-	s, err := b.serveAll(ctx, names(fmt.Sprintf("burst-%d", clients), n), clients)
+	cpuFrom, start := b.readCPUTimes(), time.Now()
+	s, err := b.createAndWait(ctx, numberedNames(fmt.Sprintf("burst-%d", clients), n), clients)
 	if err != nil {
 		return err
 	}
-	cpuBurst, cpuAnswered := b.cpuNow().since(cpuFrom), s.used.since(cpuFrom)
+	cpuBurst, cpuAnswered := b.readCPUTimes().since(cpuFrom), s.used.since(cpuFrom)
 	if err := done(); err != nil {
 		return err
 	}
-	b.inPlace += n
+	b.serviceCount += n
 	counted, _, err := b.writesSince(from)
 	if err != nil {
 		return err
@@ -59,24 +59,24 @@ func (b *bench) measureBurst(ctx context.Context, clients int) error {
 	if err := b.settle(ctx, time.Second); err != nil {
 		return err
 	}
-	after, cpuAfter, err := b.alone(ctx, "after", clients)
+	after, cpuAfter, err := b.measureBaseline(ctx, "after", clients)
 	if err != nil {
 		return err
 	}
-	alone := (before + after) / 2
-	b.add(name+": time until all are reachable through every proxy", "s", s.answered.Sub(began).Seconds(), 0, "")
-	b.add(name+": time until reachable, relative to the baseline", "times", s.answered.Sub(began).Seconds()/alone.Seconds(), 0,
+	baseline := (before + after) / 2
+	b.add(name+": time until all are reachable through every proxy", "s", s.reachable.Sub(start).Seconds(), 0, "")
+	b.add(name+": time until reachable, relative to the baseline", "times", s.reachable.Sub(start).Seconds()/baseline.Seconds(), 0,
 		fmt.Sprintf("baseline: creating %d Services that Fairlead ignores took %.2f s before and %.2f s after the burst", n, before.Seconds(), after.Seconds()))
-	b.add(name+": time until all are created", "s", s.created.Sub(began).Seconds(), 0, "")
-	b.add(name+": time until all have an address in their status", "s", s.published.Sub(began).Seconds(), 0, "")
+	b.add(name+": time until all are created", "s", s.created.Sub(start).Seconds(), 0, "")
+	b.add(name+": time until all have an address in their status", "s", s.published.Sub(start).Seconds(), 0, "")
 	b.add(name+": failed requests after the address was published", "", float64(s.failed), 0, "one request per Service and proxy")
-	b.add(name+": API writes per Service", "", float64(counted.total())/float64(n), 9, counted.per(n))
+	b.add(name+": API writes per Service", "", float64(counted.total())/float64(n), 9, counted.formatPer(n))
 	b.add(name+": CPU time until all are reachable", "s", cpuAnswered.total().Seconds(), 0, cpuAnswered.String())
 	b.add(name+": CPU time until all have an address", "s", cpuBurst.total().Seconds(), 0,
-		fmt.Sprintf("out of %.2f s available on %d CPUs: %s", s.published.Sub(began).Seconds()*float64(runtime.NumCPU()), runtime.NumCPU(), cpuBurst))
+		fmt.Sprintf("out of %.2f s available on %d CPUs: %s", s.published.Sub(start).Seconds()*float64(runtime.NumCPU()), runtime.NumCPU(), cpuBurst))
 	b.add(name+": mean CPU time of the baseline", "s", (cpuBefore.total()+cpuAfter.total()).Seconds()/2, 0, cpuAfter.String())
-	own := cpu{}
-	for _, p := range b.ours() {
+	own := cpuTimes{}
+	for _, p := range b.fairleadProcesses() {
 		own[p.Name()] = cpuBurst[p.Name()]
 	}
 	b.add(name+": Fairlead's share of the CPU time", "%", 100*own.total().Seconds()/cpuBurst.total().Seconds(), maxBurstCPUPercent,
@@ -86,52 +86,52 @@ func (b *bench) measureBurst(ctx context.Context, clients int) error {
 
 // measureBaseline returns the elapsed time and CPU time needed to create a burst of Services that
 // Fairlead ignores. It deletes the Services afterwards.
-func (b *bench) alone(ctx context.Context, prefix string, clients int) (time.Duration, cpu, error) {
-	all := names(prefix, b.options.burst)
-	from := b.cpuNow()
+func (b *bench) measureBaseline(ctx context.Context, prefix string, clients int) (time.Duration, cpuTimes, error) {
+	all := numberedNames(prefix, b.options.burst)
+	from := b.readCPUTimes()
 	took, err := b.createAll(ctx, all, otherClass, clients)
 	if err != nil {
 		return 0, nil, err
 	}
-	used := b.cpuNow().since(from)
+	used := b.readCPUTimes().since(from)
 	return took, used, b.deleteAll(ctx, all)
 }
 
 // serveResult records when a Service, or the last of several, was created, became reachable through
 // every proxy, and got an address in its status. failed counts the requests that failed immediately
 // after the status update.
-type served struct {
-	created, answered, published time.Time
-	failed                       int
-	err                          error
+type serveResult struct {
+	created, reachable, published time.Time
+	failed                        int
+	err                           error
 	// used is the cumulative CPU time of each process when the last Service became reachable.
-	used cpu
+	used cpuTimes
 }
 
 // createAndWait creates the named Services and waits until all are reachable and have an address in
 // their status. It starts probing each address as soon as the manager allocates it.
-func (b *bench) serveAll(ctx context.Context, all []string, clients int) (served, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func (b *bench) createAndWait(ctx context.Context, all []string, clients int) (serveResult, error) {
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
-	ends := make(chan served, len(all))
+	ends := make(chan serveResult, len(all))
 	var waiting atomic.Int64
 	waiting.Store(int64(len(all)))
 	for _, name := range all {
-		go func() { ends <- b.serveOne(ctx, name, &waiting) }()
+		go func() { ends <- b.waitForService(ctx, name, &waiting) }()
 	}
 	_, err := b.createAll(ctx, all, benchClass, clients)
 	if err != nil {
-		return served{}, err
+		return serveResult{}, err
 	}
-	last := served{created: time.Now()}
+	last := serveResult{created: time.Now()}
 	for range all {
 		s := <-ends
 		if s.err != nil {
-			return served{}, s.err
+			return serveResult{}, s.err
 		}
 		last.failed += s.failed
-		if s.answered.After(last.answered) {
-			last.answered = s.answered
+		if s.reachable.After(last.reachable) {
+			last.reachable = s.reachable
 		}
 		if s.published.After(last.published) {
 			last.published = s.published
@@ -145,24 +145,24 @@ func (b *bench) serveAll(ctx context.Context, all []string, clients int) (served
 
 // waitForService waits until one Service is reachable and has an address in its status. waiting
 // counts the Services that are not reachable yet.
-func (b *bench) serveOne(ctx context.Context, name string, waiting *atomic.Int64) (s served) {
-	grant, err := b.events.await(ctx, granted, name)
+func (b *bench) waitForService(ctx context.Context, name string, waiting *atomic.Int64) (s serveResult) {
+	allocation, err := b.events.await(ctx, addressAllocated, name)
 	if err != nil {
-		return served{err: err}
+		return serveResult{err: err}
 	}
-	if s.answered, s.err = b.answered(ctx, grant.address); s.err != nil {
+	if s.reachable, s.err = b.waitUntilReachable(ctx, allocation.address); s.err != nil {
 		return s
 	}
 	if waiting.Add(-1) == 0 {
-		s.used = b.cpuNow()
+		s.used = b.readCPUTimes()
 	}
-	p, err := b.events.await(ctx, published, name)
+	p, err := b.events.await(ctx, addressPublished, name)
 	if err != nil {
-		return served{err: err}
+		return serveResult{err: err}
 	}
 	s.published = p.at
 	for _, proxy := range b.Proxies {
-		if _, err := traffic.Ask(ctx, netip.AddrPortFrom(proxy.At(p.address), port), "/"); err != nil {
+		if _, err := traffic.Request(ctx, netip.AddrPortFrom(proxy.BindAddress(p.address), port), "/"); err != nil {
 			s.failed++
 		}
 	}
@@ -171,13 +171,13 @@ func (b *bench) serveOne(ctx context.Context, name string, waiting *atomic.Int64
 
 // waitUntilReachable probes an address through all proxies in parallel until each has responded. It
 // returns the time of the last response.
-func (b *bench) answered(ctx context.Context, a netip.Addr) (time.Time, error) {
+func (b *bench) waitUntilReachable(ctx context.Context, a netip.Addr) (time.Time, error) {
 	errs := make([]error, len(b.Proxies))
 	var all sync.WaitGroup
 	for i, p := range b.Proxies {
 		all.Go(func() {
 			for {
-				if _, errs[i] = traffic.Ask(ctx, netip.AddrPortFrom(p.At(a), port), "/"); errs[i] == nil {
+				if _, errs[i] = traffic.Request(ctx, netip.AddrPortFrom(p.BindAddress(a), port), "/"); errs[i] == nil {
 					return
 				}
 				select {
@@ -199,11 +199,11 @@ func (b *bench) answered(ctx context.Context, a netip.Addr) (time.Time, error) {
 
 // fill creates Services until the cluster has the number set by -in-place.
 func (b *bench) fill(ctx context.Context) error {
-	if n := b.options.inPlace - b.inPlace; n > 0 {
-		if _, err := b.serveAll(ctx, names("fill", n), many); err != nil {
+	if n := b.options.inPlace - b.serviceCount; n > 0 {
+		if _, err := b.createAndWait(ctx, numberedNames("fill", n), concurrency); err != nil {
 			return err
 		}
-		b.inPlace += n
+		b.serviceCount += n
 	}
 	return b.settle(ctx, 2*time.Second)
 }

@@ -17,14 +17,14 @@ import (
 const clockTick = 10 * time.Millisecond
 
 // cpuTimes maps process names to the CPU time they have used.
-type cpu map[string]time.Duration
+type cpuTimes map[string]time.Duration
 
 // readCPUTimes returns the cumulative CPU time of the control planes, the Fairlead processes and
 // this process.
-func (b *bench) cpuNow() cpu {
-	now := cpu{"this benchmark": used(os.Getpid())}
-	add := func(p *testkit.Process) { now[p.Name()] = used(p.PID()) }
-	for _, plane := range b.planes() {
+func (b *bench) readCPUTimes() cpuTimes {
+	now := cpuTimes{"this benchmark": processCPUTime(os.Getpid())}
+	add := func(p *testkit.Process) { now[p.Name()] = processCPUTime(p.PID()) }
+	for _, plane := range b.controlPlanes() {
 		for _, p := range plane.Processes() {
 			add(p)
 		}
@@ -38,7 +38,7 @@ func (b *bench) cpuNow() cpu {
 }
 
 // processCPUTime returns the user plus system time of a process, or 0 if it cannot be read.
-func used(pid int) time.Duration {
+func processCPUTime(pid int) time.Duration {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return 0
@@ -59,15 +59,15 @@ func used(pid int) time.Duration {
 }
 
 // since returns the CPU time that each process has used since an earlier sample.
-func (c cpu) since(earlier cpu) cpu {
-	d := cpu{}
+func (c cpuTimes) since(earlier cpuTimes) cpuTimes {
+	d := cpuTimes{}
 	for name, t := range c {
 		d[name] = t - earlier[name]
 	}
 	return d
 }
 
-func (c cpu) total() (sum time.Duration) {
+func (c cpuTimes) total() (sum time.Duration) {
 	for _, t := range c {
 		sum += t
 	}
@@ -75,7 +75,7 @@ func (c cpu) total() (sum time.Duration) {
 }
 
 // String lists the processes in descending order of CPU time.
-func (c cpu) String() string {
+func (c cpuTimes) String() string {
 	names := slices.SortedFunc(maps.Keys(c), func(a, b string) int { return cmp.Or(cmp.Compare(c[b], c[a]), strings.Compare(a, b)) })
 	parts := []string{}
 	for _, n := range names {

@@ -19,17 +19,17 @@ import (
 )
 
 // milestone is a step in the provisioning of a Service that can be observed through a watch.
-type what string
+type milestone string
 
 const (
-	seen      what = "the creation"
-	wanted    what = "the hub LoadBalancer"
-	granted   what = "the address allocation"
-	published what = "the status address"
+	serviceCreated      milestone = "the creation"
+	loadBalancerCreated milestone = "the hub LoadBalancer"
+	addressAllocated    milestone = "the address allocation"
+	addressPublished    milestone = "the status address"
 )
 
 // observation records when a Service reached a milestone, and its address if it has one.
-type mark struct {
+type observation struct {
 	done    chan struct{} // closed once the other fields are set
 	at      time.Time
 	address netip.Addr
@@ -39,24 +39,24 @@ type mark struct {
 type events struct {
 	stop context.CancelFunc
 
-	mu    sync.Mutex
-	marks map[markOf]*mark
+	mu           sync.Mutex
+	observations map[observationKey]*observation
 	// programmed is the set of LoadBalancers whose Programmed condition is true.
 	programmed map[client.ObjectKey]struct{}
 }
 
-type markOf struct {
-	what    what
-	service string
+type observationKey struct {
+	milestone milestone
+	service   string
 }
 
 // watchEvents watches Services, Addresses and LoadBalancers directly, without an informer cache,
 // until the result's stop function is called.
 func watchEvents(ctx context.Context, f *fleet.Fleet) (*events, error) {
 	ctx, stop := context.WithCancel(ctx)
-	e := &events{stop: stop, marks: map[markOf]*mark{}, programmed: map[client.ObjectKey]struct{}{}}
+	e := &events{stop: stop, observations: map[observationKey]*observation{}, programmed: map[client.ObjectKey]struct{}{}}
 	for _, kind := range []struct {
-		of   client.ObjectList
+		list client.ObjectList
 		api  client.WithWatch
 		opts client.ListOptions
 	}{
@@ -64,14 +64,14 @@ func watchEvents(ctx context.Context, f *fleet.Fleet) (*events, error) {
 		{&v1alpha1.AddressList{}, f.Hub.API, client.ListOptions{}},
 		{&clusterv1.LoadBalancerList{}, f.Hub.API, client.ListOptions{}},
 	} {
-		if err := kind.api.List(ctx, kind.of, &kind.opts); err != nil {
+		if err := kind.api.List(ctx, kind.list, &kind.opts); err != nil {
 			stop()
-			return nil, fmt.Errorf("listing %T: %w", kind.of, err)
+			return nil, fmt.Errorf("listing %T: %w", kind.list, err)
 		}
-		go e.follow(ctx, kind.of.GetResourceVersion(), func(version string) (watch.Interface, error) {
+		go e.watchFrom(ctx, kind.list.GetResourceVersion(), func(version string) (watch.Interface, error) {
 			o := kind.opts
 			o.Raw = &metav1.ListOptions{ResourceVersion: version}
-			return kind.api.Watch(ctx, kind.of, &o)
+			return kind.api.Watch(ctx, kind.list, &o)
 		})
 	}
 	return e, nil
@@ -79,12 +79,12 @@ func watchEvents(ctx context.Context, f *fleet.Fleet) (*events, error) {
 
 // watchFrom processes the events after a resource version. It resumes closed watches, because the
 // API server disconnects slow clients and this client can be slow on a busy machine.
-func (e *events) follow(ctx context.Context, version string, open func(version string) (watch.Interface, error)) {
+func (e *events) watchFrom(ctx context.Context, version string, open func(version string) (watch.Interface, error)) {
 	for ctx.Err() == nil {
 		w, err := open(version)
 		if err != nil {
 			if ctx.Err() == nil {
-				say("failed to start a watch, retrying: %v", err)
+				logf("failed to start a watch, retrying: %v", err)
 			}
 			select {
 			case <-ctx.Done():
@@ -96,51 +96,51 @@ func (e *events) follow(ctx context.Context, version string, open func(version s
 			now := time.Now()
 			switch o := event.Object.(type) {
 			case *v1.Service:
-				e.service(event.Type, o, now)
+				e.onService(event.Type, o, now)
 				version = o.ResourceVersion
 			case *v1alpha1.Address:
-				e.address(event.Type, o, now)
+				e.onAddress(event.Type, o, now)
 				version = o.ResourceVersion
 			case *clusterv1.LoadBalancer:
-				e.loadBalancer(event.Type, o, now)
+				e.onLoadBalancer(event.Type, o, now)
 				version = o.ResourceVersion
 			}
 		}
 	}
 }
 
-func (e *events) service(kind watch.EventType, s *v1.Service, now time.Time) {
+func (e *events) onService(kind watch.EventType, s *v1.Service, now time.Time) {
 	if kind == watch.Deleted {
-		e.forget(seen, s.Name)
-		e.forget(published, s.Name)
+		e.forget(serviceCreated, s.Name)
+		e.forget(addressPublished, s.Name)
 		return
 	}
-	e.set(seen, s.Name, now, netip.Addr{})
+	e.set(serviceCreated, s.Name, now, netip.Addr{})
 	for _, i := range s.Status.LoadBalancer.Ingress {
 		if a, err := netip.ParseAddr(i.IP); err == nil {
-			e.set(published, s.Name, now, a)
+			e.set(addressPublished, s.Name, now, a)
 		}
 	}
 }
 
-func (e *events) address(kind watch.EventType, a *v1alpha1.Address, now time.Time) {
+func (e *events) onAddress(kind watch.EventType, a *v1alpha1.Address, now time.Time) {
 	for _, h := range a.Spec.Holders {
 		name := serviceOf(h.Name)
-		if kind == watch.Deleted || a.Spec.Phase != v1alpha1.AddressGranted {
-			e.forget(granted, name)
+		if kind == watch.Deleted || a.Spec.Phase != v1alpha1.AddressAllocated {
+			e.forget(addressAllocated, name)
 			continue
 		}
 		if ip, err := netip.ParseAddr(a.Spec.Address); err == nil {
-			e.set(granted, name, now, ip)
+			e.set(addressAllocated, name, now, ip)
 		}
 	}
 }
 
-func (e *events) loadBalancer(kind watch.EventType, l *clusterv1.LoadBalancer, now time.Time) {
+func (e *events) onLoadBalancer(kind watch.EventType, l *clusterv1.LoadBalancer, now time.Time) {
 	if kind == watch.Deleted {
-		e.forget(wanted, serviceOf(l.Name))
+		e.forget(loadBalancerCreated, serviceOf(l.Name))
 	} else {
-		e.set(wanted, serviceOf(l.Name), now, netip.Addr{})
+		e.set(loadBalancerCreated, serviceOf(l.Name), now, netip.Addr{})
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -163,21 +163,21 @@ func (e *events) countProgrammed() int {
 }
 
 // get returns the observation for a milestone, creating a pending one if necessary.
-func (e *events) of(w what, service string) *mark {
+func (e *events) get(w milestone, service string) *observation {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	key := markOf{w, service}
-	m := e.marks[key]
+	key := observationKey{w, service}
+	m := e.observations[key]
 	if m == nil {
-		m = &mark{done: make(chan struct{})}
-		e.marks[key] = m
+		m = &observation{done: make(chan struct{})}
+		e.observations[key] = m
 	}
 	return m
 }
 
 // set records a milestone unless it has already been recorded.
-func (e *events) set(w what, service string, at time.Time, a netip.Addr) {
-	m := e.of(w, service)
+func (e *events) set(w milestone, service string, at time.Time, a netip.Addr) {
+	m := e.get(w, service)
 	select {
 	case <-m.done:
 	default: // Only one goroutine sets each milestone, so the channel is closed once.
@@ -186,15 +186,15 @@ func (e *events) set(w what, service string, at time.Time, a netip.Addr) {
 	}
 }
 
-func (e *events) forget(w what, service string) {
+func (e *events) forget(w milestone, service string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	delete(e.marks, markOf{w, service})
+	delete(e.observations, observationKey{w, service})
 }
 
 // await waits until a Service reaches a milestone.
-func (e *events) await(ctx context.Context, w what, service string) (*mark, error) {
-	m := e.of(w, service)
+func (e *events) await(ctx context.Context, w milestone, service string) (*observation, error) {
+	m := e.get(w, service)
 	select {
 	case <-m.done:
 		return m, nil

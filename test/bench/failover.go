@@ -19,20 +19,20 @@ import (
 
 const (
 	// probeInterval is the time between two requests through the same proxy.
-	askEvery  = 10 * time.Millisecond
-	askWithin = time.Second
+	probeInterval = 10 * time.Millisecond
+	probeTimeout  = time.Second
 	// A request slower than slowThreshold was sent to the failed node first and then retried. Normal
 	// requests take less than a tenth of this time.
-	slow = 500 * time.Millisecond
+	slowThreshold = 500 * time.Millisecond
 	// Failover is considered complete once no request has hit the failed node for quietPeriod.
-	unseen = 4 * time.Second
+	quietPeriod = 4 * time.Second
 	// maxFailoverTime allows for two failed health checks with a 2s interval and a 1s timeout, plus
 	// 10% jitter and a small margin.
-	mostDeath = 6 * time.Second
+	maxFailoverTime = 6 * time.Second
 )
 
 // checkFailoverPrerequisites returns an error if measureFailovers cannot run on this machine.
-func checkDeathPrerequisites() error {
+func checkFailoverPrerequisites() error {
 	network := netns.New()
 	defer network.Close()
 	network.Namespace("probe")
@@ -48,9 +48,9 @@ func checkDeathPrerequisites() error {
 }
 
 // measureFailovers measures a node failure with each data plane, using a new fleet each time.
-func (b *bench) measureDeaths(ctx context.Context) error {
+func (b *bench) measureFailovers(ctx context.Context) error {
 	for _, plane := range []string{"builtin", "nftables"} {
-		if err := b.measureDeath(ctx, plane); err != nil {
+		if err := b.measureFailover(ctx, plane); err != nil {
 			return fmt.Errorf("%s: %w", plane, err)
 		}
 	}
@@ -59,10 +59,10 @@ func (b *bench) measureDeaths(ctx context.Context) error {
 
 // measureFailover drops all packets to a node, as if it had lost power, and measures how long the
 // proxies keep sending requests to it.
-func (b *bench) measureDeath(ctx context.Context, plane string) (err error) {
+func (b *bench) measureFailover(ctx context.Context, plane string) (err error) {
 	f, err := fleet.Start(ctx, fleet.Options{
-		Self: filepath.Join(filepath.Dir(b.Dir), "fairlead"), KubeBinary: b.options.kube, Dir: filepath.Join(filepath.Dir(b.Dir), "death-"+plane),
-		Tenants: 1, Namespaces: true, Dataplane: plane, Say: say,
+		Binary: filepath.Join(filepath.Dir(b.Dir), "fairlead"), KubeBinary: b.options.kube, Dir: filepath.Join(filepath.Dir(b.Dir), "death-"+plane),
+		Tenants: 1, Namespaces: true, Dataplane: plane, Logf: logf,
 	})
 	defer func() { err = errors.Join(err, f.Stop()) }()
 	if err != nil {
@@ -76,39 +76,39 @@ func (b *bench) measureDeath(ctx context.Context, plane string) (err error) {
 	if err := tenant.Apply(ctx, objects...); err != nil {
 		return err
 	}
-	waiting, cancel := context.WithTimeout(ctx, patience)
+	waiting, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
-	address, err := awaitWeb(waiting, tenant)
+	address, err := waitForWebAddress(waiting, tenant)
 	if err != nil {
 		return err
 	}
 	for _, p := range f.Proxies {
-		way := p.Way(address, port)
+		way := p.Route(address, port)
 		err := poll.Until(waiting, 50*time.Millisecond, p.Name+" to respond", func(ctx context.Context) error {
-			_, err := way.Ask(ctx, "/")
+			_, err := way.Request(ctx, "/")
 			return err
 		})
 		if err != nil {
 			return err
 		}
 	}
-	asking, stop := context.WithCancel(ctx)
+	probeCtx, stop := context.WithCancel(ctx)
 	defer stop()
-	last := &lastMet{}
+	hits := &failedNodeHits{}
 	var all sync.WaitGroup
 	for _, p := range f.Proxies {
-		all.Go(func() { last.ask(asking, p.Way(address, port)) })
+		all.Go(func() { hits.probe(probeCtx, p.Route(address, port)) })
 	}
-	died := time.Now()
-	if err := kill(ctx, tenant, tenant.Nodes()[1].Address); err != nil {
+	failedAt := time.Now()
+	if err := blackholeNode(ctx, tenant, tenant.Nodes()[1].Address); err != nil {
 		return err
 	}
 	err = poll.Until(waiting, 20*time.Millisecond, "requests to stop hitting the failed node", func(context.Context) error {
-		met := last.when()
-		if met.Before(died) {
-			met = died
+		lastHit := hits.lastTime()
+		if lastHit.Before(failedAt) {
+			lastHit = failedAt
 		}
-		if left := unseen + askWithin - time.Since(met); left > 0 {
+		if left := quietPeriod + probeTimeout - time.Since(lastHit); left > 0 {
 			return fmt.Errorf("the quiet period ends in %s", left)
 		}
 		return nil
@@ -118,15 +118,15 @@ func (b *bench) measureDeath(ctx context.Context, plane string) (err error) {
 	if err != nil {
 		return err
 	}
-	if last.when().Before(died) {
+	if hits.lastTime().Before(failedAt) {
 		return errors.New("invalid measurement: no request hit the failed node")
 	}
-	b.add("node failure ("+plane+"): time until the node gets no new connections", "s", last.when().Sub(died).Seconds(), mostDeath.Seconds(), fmt.Sprintf("the bound allows for two health checks with a 2 s interval and a 1 s timeout; %d requests hit the node", last.met))
+	b.add("node failure ("+plane+"): time until the node gets no new connections", "s", hits.lastTime().Sub(failedAt).Seconds(), maxFailoverTime.Seconds(), fmt.Sprintf("the bound allows for two health checks with a 2 s interval and a 1 s timeout; %d requests hit the node", hits.count))
 	return nil
 }
 
 // waitForWebAddress waits until the Service "web" has an address and returns it.
-func awaitWeb(ctx context.Context, t *fleet.Tenant) (a netip.Addr, err error) {
+func waitForWebAddress(ctx context.Context, t *fleet.Tenant) (a netip.Addr, err error) {
 	err = poll.Until(ctx, 50*time.Millisecond, "Service web to have an address", func(ctx context.Context) (err error) {
 		a, err = t.ServiceAddress(ctx, "web")
 		return err
@@ -135,7 +135,7 @@ func awaitWeb(ctx context.Context, t *fleet.Tenant) (a netip.Addr, err error) {
 }
 
 // blackholeNode drops all packets to a node with an nftables rule in the nodes' network namespace.
-func kill(ctx context.Context, t *fleet.Tenant, node netip.Addr) error {
+func blackholeNode(ctx context.Context, t *fleet.Tenant, node netip.Addr) error {
 	for _, p := range t.Processes() {
 		if !strings.HasSuffix(p.Name(), " nodes") {
 			continue
@@ -151,13 +151,13 @@ func kill(ctx context.Context, t *fleet.Tenant, node netip.Addr) error {
 
 // failedNodeHits counts the requests that hit the failed node and records when the last one
 // started.
-type lastMet struct {
-	mu  sync.Mutex
-	at  time.Time
-	met int
+type failedNodeHits struct {
+	mu    sync.Mutex
+	at    time.Time
+	count int
 }
 
-func (l *lastMet) when() time.Time {
+func (l *failedNodeHits) lastTime() time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.at
@@ -165,10 +165,10 @@ func (l *lastMet) when() time.Time {
 
 // probe starts a request every probeInterval until ctx is done, without waiting for earlier
 // responses.
-func (l *lastMet) ask(ctx context.Context, way traffic.Way) {
+func (l *failedNodeHits) probe(ctx context.Context, way traffic.Route) {
 	var all sync.WaitGroup
 	defer all.Wait()
-	tick := time.NewTicker(askEvery)
+	tick := time.NewTicker(probeInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -177,18 +177,18 @@ func (l *lastMet) ask(ctx context.Context, way traffic.Way) {
 		case <-tick.C:
 		}
 		all.Go(func() {
-			within, cancel := context.WithTimeout(ctx, askWithin)
+			requestCtx, cancel := context.WithTimeout(ctx, probeTimeout)
 			defer cancel()
-			began := time.Now()
-			_, err := way.Ask(within, "/")
-			if ctx.Err() != nil || err == nil && time.Since(began) < slow {
+			start := time.Now()
+			_, err := way.Request(requestCtx, "/")
+			if ctx.Err() != nil || err == nil && time.Since(start) < slowThreshold {
 				return
 			}
 			l.mu.Lock()
 			defer l.mu.Unlock()
-			l.met++
-			if began.After(l.at) {
-				l.at = began
+			l.count++
+			if start.After(l.at) {
+				l.at = start
 			}
 		})
 	}

@@ -35,7 +35,7 @@ const (
 	// hollowNodePort is the first node port of each hollow tenant. It is outside the real tenant's range.
 	hollowNodePort = 21000
 	// progressInterval is how often fill logs its progress.
-	sayEvery = 15 * time.Second
+	progressInterval = 15 * time.Second
 )
 
 // hollow simulates tenants that have no cluster. It writes the objects that their agents would
@@ -44,13 +44,13 @@ type hollow struct {
 	*bench
 	tenants []*hollowTenant
 	servers []*http.Server
-	made    int
+	created int
 }
 
 type hollowTenant struct {
-	name string
-	hub  client.Client
-	made int
+	name    string
+	hub     client.Client
+	created int
 }
 
 func (b *bench) newHollow(ctx context.Context) (*hollow, error) {
@@ -62,7 +62,7 @@ func (b *bench) newHollow(ctx context.Context) (*hollow, error) {
 			Defaults: &v1alpha1.ClassDefaults{HealthCheck: &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Path: "/healthz", Port: healthPort}},
 		},
 	}
-	_, second := halves(b.Network.Wide())
+	_, second := splitPrefix(b.Network.LargeRange())
 	pool := &v1alpha1.AddressPool{
 		ObjectMeta: metav1.ObjectMeta{Name: hollowClass},
 		Spec:       v1alpha1.AddressPoolSpec{Ranges: []string{second.String()}},
@@ -73,7 +73,7 @@ func (b *bench) newHollow(ctx context.Context) (*hollow, error) {
 		}
 	}
 	for i := range b.options.tenants {
-		t, err := h.tenant(ctx, i)
+		t, err := h.createTenant(ctx, i)
 		if err != nil {
 			h.close()
 			return nil, err
@@ -97,7 +97,7 @@ func (h *hollow) close() {
 }
 
 // splitPrefix splits an IPv4 prefix into two halves.
-func halves(p netip.Prefix) (first, second netip.Prefix) {
+func splitPrefix(p netip.Prefix) (first, second netip.Prefix) {
 	b := p.Masked().Addr().As4()
 	bits := p.Bits()
 	b[bits/8] |= 0x80 >> (bits % 8)
@@ -106,10 +106,10 @@ func halves(p netip.Prefix) (first, second netip.Prefix) {
 
 // createTenant creates the Tenant and node TargetGroup of tenant i, and starts a health check
 // server for each of its nodes.
-func (h *hollow) tenant(ctx context.Context, i int) (*hollowTenant, error) {
+func (h *hollow) createTenant(ctx context.Context, i int) (*hollowTenant, error) {
 	t := &hollowTenant{name: fmt.Sprintf("hollow-%02d", i)}
 	// Avoid the addresses of the real tenants' nodes, whose third octet is 1 or 2.
-	nodes := netip.PrefixFrom(h.tenant0().Prev(), 24).Masked().Addr().As4()
+	nodes := netip.PrefixFrom(h.firstNodeAddress().Prev(), 24).Masked().Addr().As4()
 	nodes[2] = byte(100 + i)
 	o := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: t.name}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{netip.PrefixFrom(netip.AddrFrom4(nodes), 24).String()}}}
 	if err := h.Hub.API.Create(ctx, o); err != nil {
@@ -144,7 +144,7 @@ func (h *hollow) tenant(ctx context.Context, i int) (*hollowTenant, error) {
 		}
 	}
 	// Retry, because the ServiceAccount gets its RBAC permissions shortly after it is created.
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	return t, poll.Until(ctx, 50*time.Millisecond, "the creation of the node TargetGroup of "+t.name, func(ctx context.Context) error {
 		return client.IgnoreAlreadyExists(t.hub.Create(ctx, g.DeepCopy()))
@@ -152,7 +152,7 @@ func (h *hollow) tenant(ctx context.Context, i int) (*hollowTenant, error) {
 }
 
 // firstNodeAddress returns the address of the real tenant's first node.
-func (h *hollow) tenant0() netip.Addr { return h.bench.tenant.Nodes()[0].Address }
+func (h *hollow) firstNodeAddress() netip.Addr { return h.bench.tenant.Nodes()[0].Address }
 
 func (h *hollow) serve(a netip.AddrPort) error {
 	l, err := net.Listen("tcp", a.String())
@@ -174,7 +174,7 @@ func (t *hollowTenant) loadBalancer(i int) *clusterv1.LoadBalancer {
 			Ports: []v1.ServicePort{{Name: "http", Protocol: v1.ProtocolTCP, Port: hollowPort, NodePort: int32(hollowNodePort + i)}},
 		},
 	}
-	w := agentservice.Want(s, hollowClass, nil)
+	w := agentservice.Build(s, hollowClass, nil)
 	return &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{Namespace: t.name, Name: agentservice.Name(agentservice.Key(s)), Annotations: w.Annotations, Finalizers: []string{clusterv1.Finalizer}},
 		Spec:       w.Spec,
@@ -182,15 +182,15 @@ func (t *hollowTenant) loadBalancer(i int) *clusterv1.LoadBalancer {
 }
 
 // fillResult is the cost of creating and programming count LoadBalancers.
-type filled struct {
-	count  int
-	took   time.Duration
-	used   cpu
-	writes writes
+type fillResult struct {
+	count   int
+	elapsed time.Duration
+	used    cpuTimes
+	writes  writes
 }
 
 // cpuPerLoadBalancer returns the combined CPU time of the named processes per LoadBalancer.
-func (f *filled) each(processes ...string) (sum time.Duration) {
+func (f *fillResult) cpuPerLoadBalancer(processes ...string) (sum time.Duration) {
 	for _, p := range processes {
 		sum += f.used[p]
 	}
@@ -198,27 +198,27 @@ func (f *filled) each(processes ...string) (sum time.Duration) {
 }
 
 // fill creates LoadBalancers until there are size in total and waits until all are programmed.
-func (h *hollow) fill(ctx context.Context, size int) (*filled, error) {
-	from, err := h.now()
+func (h *hollow) fill(ctx context.Context, size int) (*fillResult, error) {
+	from, err := h.auditOffsets()
 	if err != nil {
 		return nil, err
 	}
 	before := h.events.countProgrammed()
-	f := &filled{count: size - h.made}
-	began, usedBefore := time.Now(), h.cpuNow()
+	f := &fillResult{count: size - h.created}
+	start, usedBefore := time.Now(), h.readCPUTimes()
 	done := h.startProfiles(fmt.Sprintf("fill-%d", size))
 	if err := h.create(ctx, size); err != nil {
 		return nil, err
 	}
-	say("       %d LoadBalancers created after %s", f.count, time.Since(began).Round(time.Second))
-	waiting, cancel := context.WithTimeout(ctx, 4*patience)
+	logf("       %d LoadBalancers created after %s", f.count, time.Since(start).Round(time.Second))
+	waiting, cancel := context.WithTimeout(ctx, 4*waitTimeout)
 	defer cancel()
-	said := time.Now()
+	lastLog := time.Now()
 	err = poll.Until(waiting, 50*time.Millisecond, fmt.Sprintf("%d new LoadBalancers to be programmed", f.count), func(context.Context) error {
 		n := h.events.countProgrammed() - before
-		if time.Since(said) > sayEvery {
-			said = time.Now()
-			say("       %d LoadBalancers programmed after %s", n, said.Sub(began).Round(time.Second))
+		if time.Since(lastLog) > progressInterval {
+			lastLog = time.Now()
+			logf("       %d LoadBalancers programmed after %s", n, lastLog.Sub(start).Round(time.Second))
 		}
 		if n < f.count {
 			return fmt.Errorf("only %d are programmed", n)
@@ -228,11 +228,11 @@ func (h *hollow) fill(ctx context.Context, size int) (*filled, error) {
 	if err != nil {
 		return nil, err
 	}
-	f.took = time.Since(began)
+	f.elapsed = time.Since(start)
 	if err := errors.Join(done(), h.settle(ctx, 3*time.Second)); err != nil {
 		return nil, err
 	}
-	f.used = h.cpuNow().since(usedBefore)
+	f.used = h.readCPUTimes().since(usedBefore)
 	f.writes, _, err = h.writesSince(from)
 	return f, err
 }
@@ -244,9 +244,9 @@ func (h *hollow) create(ctx context.Context, size int) error {
 		i int
 	}
 	work := make(chan job)
-	errs := make([]error, many)
+	errs := make([]error, concurrency)
 	var all sync.WaitGroup
-	for w := range many {
+	for w := range concurrency {
 		all.Go(func() {
 			for j := range work {
 				if err := j.t.hub.Create(ctx, j.t.loadBalancer(j.i)); err != nil && errs[w] == nil {
@@ -255,10 +255,10 @@ func (h *hollow) create(ctx context.Context, size int) error {
 			}
 		})
 	}
-	for ; h.made < size; h.made++ {
-		t := h.tenants[h.made%len(h.tenants)]
-		work <- job{t, t.made}
-		t.made++
+	for ; h.created < size; h.created++ {
+		t := h.tenants[h.created%len(h.tenants)]
+		work <- job{t, t.created}
+		t.created++
 	}
 	close(work)
 	all.Wait()
@@ -267,10 +267,10 @@ func (h *hollow) create(ctx context.Context, size int) error {
 
 // sampleFrontends returns the address and port of the newest LoadBalancer of the first, middle and
 // last tenant.
-func (h *hollow) someServed(ctx context.Context) ([]netip.AddrPort, error) {
+func (h *hollow) sampleFrontends(ctx context.Context) ([]netip.AddrPort, error) {
 	var out []netip.AddrPort
 	for _, t := range []*hollowTenant{h.tenants[0], h.tenants[len(h.tenants)/2], h.tenants[len(h.tenants)-1]} {
-		o := t.loadBalancer(t.made - 1)
+		o := t.loadBalancer(t.created - 1)
 		if err := h.Hub.API.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil {
 			return nil, err
 		}
@@ -287,7 +287,7 @@ func (h *hollow) someServed(ctx context.Context) ([]netip.AddrPort, error) {
 }
 
 // waitForListener waits until a TCP connection to the address succeeds.
-func accepts(ctx context.Context, at netip.AddrPort) error {
+func waitForListener(ctx context.Context, at netip.AddrPort) error {
 	return poll.Until(ctx, 5*time.Millisecond, at.String()+" to accept connections", func(ctx context.Context) error {
 		c, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", at.String())
 		if err != nil {

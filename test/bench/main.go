@@ -49,7 +49,7 @@ type options struct {
 	scale   bool
 	// The number of hollow tenants, and the total number of their LoadBalancers.
 	tenants, loadBalancers int
-	rest                   time.Duration
+	idlePeriod             time.Duration
 }
 
 // seatsPerProcessor sets the concurrency limit of the hub's API server, per CPU. Admitted requests
@@ -70,7 +70,7 @@ func main() {
 	flag.BoolVar(&o.scale, "scale", false, "measure a hub with many simulated tenants instead of one tenant")
 	flag.IntVar(&o.tenants, "tenants", 50, "number of simulated tenants with -scale (at most 100)")
 	flag.IntVar(&o.loadBalancers, "load-balancers", 10000, "total number of LoadBalancers with -scale")
-	flag.DurationVar(&o.rest, "rest", 2*time.Minute, "how long to measure idle resource usage with -scale")
+	flag.DurationVar(&o.idlePeriod, "rest", 2*time.Minute, "how long to measure idle resource usage with -scale")
 	flag.Parse()
 	if err := run(ctx, o); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
@@ -90,12 +90,12 @@ func run(ctx context.Context, o options) (err error) {
 	} else if o.parts == "" {
 		o.parts = parts
 		if os.Geteuid() != 0 {
-			say("not running as root: omitting the node failure measurement (-parts death)")
+			logf("not running as root: omitting the node failure measurement (-parts death)")
 			o.parts = unprivilegedParts
 		}
 	}
 	if !o.scale && slices.Contains(strings.Split(o.parts, ","), "death") {
-		if err := checkDeathPrerequisites(); err != nil {
+		if err := checkFailoverPrerequisites(); err != nil {
 			return fmt.Errorf("measuring a node failure requires root, nft and nsenter (omit it with -parts): %w", err)
 		}
 	}
@@ -114,7 +114,7 @@ func run(ctx context.Context, o options) (err error) {
 	if err := build.Run(); err != nil {
 		return fmt.Errorf("building fairlead: %w", err)
 	}
-	f, err := fleet.Start(ctx, fleet.Options{Self: self, KubeBinary: o.kube, Dir: filepath.Join(dir, "fleet"), Tenants: 1, Fairness: true, Seats: seatsPerProcessor * runtime.NumCPU(), Audit: true, Profiles: o.profile != "", Say: say})
+	f, err := fleet.Start(ctx, fleet.Options{Binary: self, KubeBinary: o.kube, Dir: filepath.Join(dir, "fleet"), Tenants: 1, Fairness: true, Seats: seatsPerProcessor * runtime.NumCPU(), Audit: true, Profiles: o.profile != "", Logf: logf})
 	defer func() {
 		if stopErr := f.Stop(); stopErr != nil && err == nil {
 			err = stopErr
@@ -128,35 +128,35 @@ func run(ctx context.Context, o options) (err error) {
 		return err
 	}
 	defer b.close()
-	began := time.Now()
+	start := time.Now()
 	for _, part := range []struct {
-		of    string
-		doing string
-		do    func(context.Context) error
+		names       string
+		description string
+		do          func(context.Context) error
 	}{
 		{"bursts", fmt.Sprintf("measuring bursts of %d Services", o.burst), b.measureBursts},
 		{"single,node", fmt.Sprintf("creating Services until there are %d", o.inPlace), b.fill},
 		{"single", fmt.Sprintf("measuring the creation of a single Service %d times", o.singles), b.measureSingles},
 		{"node", "measuring a node update", b.measureNode},
-		{"death", "measuring a node failure with each data plane", b.measureDeaths},
+		{"death", "measuring a node failure with each data plane", b.measureFailovers},
 		{scalePart, fmt.Sprintf("measuring %d simulated tenants with %d LoadBalancers", o.tenants, o.loadBalancers), b.measureScale},
 	} {
-		if o.scale != (part.of == scalePart) || !slices.ContainsFunc(strings.Split(part.of, ","), b.measures) {
+		if o.scale != (part.names == scalePart) || !slices.ContainsFunc(strings.Split(part.names, ","), b.isSelected) {
 			continue
 		}
-		say("%6s %s", time.Since(began).Round(time.Second), part.doing)
+		logf("%6s %s", time.Since(start).Round(time.Second), part.description)
 		if err := part.do(ctx); err != nil {
-			return fmt.Errorf("%s: %w", part.doing, err)
+			return fmt.Errorf("%s: %w", part.description, err)
 		}
 	}
-	if deaths := f.TakeDeaths(); len(deaths) > 0 {
+	if deaths := f.TakeCrashes(); len(deaths) > 0 {
 		return fmt.Errorf("processes exited unexpectedly: %v", deaths)
 	}
 	return errors.Join(b.failures...)
 }
 
 // isSelected reports whether the flags select the named part of the benchmark.
-func (b *bench) measures(part string) bool {
+func (b *bench) isSelected(part string) bool {
 	if b.options.scale && part == scalePart {
 		return true
 	}
@@ -164,4 +164,4 @@ func (b *bench) measures(part string) bool {
 }
 
 // logf prints progress to standard error. Results go to standard output.
-func say(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }
+func logf(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }

@@ -19,7 +19,7 @@ const (
 	// marks them as not ready after 50s.
 	manyNodes = 1000
 	// maxGroupSize bounds the targets per TargetGroup, which keeps the write for a node update small.
-	groupBound = 100
+	maxGroupSize = 100
 )
 
 // measureManyNodes adds manyNodes Nodes to the real tenant and counts the writes caused by updating
@@ -39,12 +39,12 @@ func (b *bench) measureManyNodes(ctx context.Context) error {
 	if err := b.Hub.API.Patch(ctx, tenant, client.MergeFrom(before)); err != nil {
 		return fmt.Errorf("extending spec.targetCIDRs of tenant %s: %w", tenant.Name, err)
 	}
-	all, address := names("many", manyNodes), map[string]netip.Addr{}
+	all, address := numberedNames("many", manyNodes), map[string]netip.Addr{}
 	for i, a := 0, wide.Addr().Next(); i < len(all); i, a = i+1, a.Next() {
 		address[all[i]] = a
 	}
-	began := time.Now()
-	err := forEach(all, many, func(name string) error {
+	start := time.Now()
+	err := forEach(all, concurrency, func(name string) error {
 		n := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}, Status: v1.NodeStatus{
 			Addresses:  []v1.NodeAddress{{Type: v1.NodeInternalIP, Address: address[name].String()}},
 			Conditions: []v1.NodeCondition{{Type: v1.NodeReady, Status: v1.ConditionTrue, LastHeartbeatTime: metav1.Now(), LastTransitionTime: metav1.Now()}},
@@ -57,18 +57,18 @@ func (b *bench) measureManyNodes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	waiting, cancel := context.WithTimeout(ctx, patience)
+	waiting, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
-	most := 0
+	largest := 0
 	err = poll.Until(waiting, 100*time.Millisecond, "all nodes to appear in the hub's TargetGroups", func(ctx context.Context) error {
 		groups, known := &v1alpha1.TargetGroupList{}, 0
 		if err := b.Hub.API.List(ctx, groups, client.InNamespace(b.tenant.Name())); err != nil {
 			return err
 		}
-		most = 0
+		largest = 0
 		for i := range groups.Items {
 			n := len(groups.Items[i].Spec.Targets)
-			known, most = known+n, max(most, n)
+			known, largest = known+n, max(largest, n)
 		}
 		if known < manyNodes {
 			return fmt.Errorf("found only %d targets", known)
@@ -78,12 +78,12 @@ func (b *bench) measureManyNodes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.add(fmt.Sprintf("%d nodes: time until all are synced to the hub", manyNodes), "s", time.Since(began).Seconds(), 0, "measured from the creation of the first node")
-	b.add(fmt.Sprintf("%d nodes: size of the largest TargetGroup", manyNodes), "", float64(most), groupBound, "")
+	b.add(fmt.Sprintf("%d nodes: time until all are synced to the hub", manyNodes), "s", time.Since(start).Seconds(), 0, "measured from the creation of the first node")
+	b.add(fmt.Sprintf("%d nodes: size of the largest TargetGroup", manyNodes), "", float64(largest), maxGroupSize, "")
 	if err := b.settle(ctx, time.Second); err != nil {
 		return err
 	}
-	from, err := b.now()
+	from, err := b.auditOffsets()
 	if err != nil {
 		return err
 	}
@@ -99,10 +99,10 @@ func (b *bench) measureManyNodes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	groups := w.of("patch targetgroups ") + w.of("update targetgroups ") + w.of("create targetgroups ") + w.of("delete targetgroups ")
+	groups := w.withPrefix("patch targetgroups ") + w.withPrefix("update targetgroups ") + w.withPrefix("create targetgroups ") + w.withPrefix("delete targetgroups ")
 	if groups == 0 {
 		return fmt.Errorf("invalid measurement: node excluded, but no TargetGroup was written")
 	}
-	b.add(fmt.Sprintf("one of %d nodes excluded: TargetGroup writes", manyNodes), "", float64(groups), 1, w.per(1))
+	b.add(fmt.Sprintf("one of %d nodes excluded: TargetGroup writes", manyNodes), "", float64(groups), 1, w.formatPer(1))
 	return nil
 }

@@ -18,7 +18,7 @@ func (b *bench) measureNode(ctx context.Context) error {
 		{"node excluded", `""`},
 		{"node included again", `null`},
 	} {
-		from, err := b.now()
+		from, err := b.auditOffsets()
 		if err != nil {
 			return err
 		}
@@ -35,12 +35,12 @@ func (b *bench) measureNode(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		groups := w.of("patch targetgroups ") + w.of("update targetgroups ") + w.of("create targetgroups ") + w.of("delete targetgroups ")
+		groups := w.withPrefix("patch targetgroups ") + w.withPrefix("update targetgroups ") + w.withPrefix("create targetgroups ") + w.withPrefix("delete targetgroups ")
 		if groups == 0 {
 			return fmt.Errorf("invalid measurement: %s, but no TargetGroup was written", change.what)
 		}
-		b.add(fmt.Sprintf("%s, %d Services: TargetGroup writes", change.what, b.inPlace), "", float64(groups), 1, "")
-		b.add(fmt.Sprintf("%s, %d Services: total API writes", change.what, b.inPlace), "", float64(w.total()), maxWritesPerChange, w.per(1))
+		b.add(fmt.Sprintf("%s, %d Services: TargetGroup writes", change.what, b.serviceCount), "", float64(groups), 1, "")
+		b.add(fmt.Sprintf("%s, %d Services: total API writes", change.what, b.serviceCount), "", float64(w.total()), maxWritesPerChange, w.formatPer(1))
 	}
 	return nil
 }

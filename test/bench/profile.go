@@ -32,7 +32,7 @@ func (b *bench) startProfiles(part string) func() error {
 	for _, p := range b.Proxies {
 		targets[p.Name] = plain(p.Debug)
 	}
-	for _, p := range b.planes() {
+	for _, p := range b.controlPlanes() {
 		client, err := rest.HTTPClientFor(p.RESTConfig())
 		if err != nil {
 			return func() error { return err }
@@ -44,7 +44,7 @@ func (b *bench) startProfiles(part string) func() error {
 	var errs []error
 	for name, t := range targets {
 		all.Go(func() {
-			err := keep(t.client, fmt.Sprintf("%s/debug/pprof/profile?seconds=%d", t.host, profileSeconds), filepath.Join(b.options.profile, part+"-"+name+".pprof"))
+			err := download(t.client, fmt.Sprintf("%s/debug/pprof/profile?seconds=%d", t.host, profileSeconds), filepath.Join(b.options.profile, part+"-"+name+".pprof"))
 			mu.Lock()
 			defer mu.Unlock()
 			errs = append(errs, err)
@@ -53,7 +53,7 @@ func (b *bench) startProfiles(part string) func() error {
 	// Also save the hub API server's metrics, which show where requests waited.
 	hub := targets[b.Hub.Name()+"-apiserver"]
 	metrics := func(when string) error {
-		return keep(hub.client, hub.host+"/metrics", filepath.Join(b.options.profile, part+"-"+b.Hub.Name()+"-apiserver."+when+".metrics"))
+		return download(hub.client, hub.host+"/metrics", filepath.Join(b.options.profile, part+"-"+b.Hub.Name()+"-apiserver."+when+".metrics"))
 	}
 	before := metrics("before")
 	return func() error {
@@ -64,7 +64,7 @@ func (b *bench) startProfiles(part string) func() error {
 }
 
 // download saves the contents of a URL to a file.
-func keep(client *http.Client, url, file string) error {
+func download(client *http.Client, url, file string) error {
 	req, err := http.NewRequestWithContext(context.Background(), http.MethodGet, url, nil)
 	if err != nil {
 		return err

@@ -9,22 +9,22 @@ import (
 )
 
 // result is a measured value and its upper bound. A zero Bound is not printed.
-type figure struct {
+type result struct {
 	Name     string  `json:"name"`
 	Measured float64 `json:"measured"`
 	Bound    float64 `json:"bound,omitempty"`
 	Unit     string  `json:"unit"`
 	// Details explains the bound or breaks down the value.
-	Because string `json:"because,omitempty"`
+	Details string `json:"because,omitempty"`
 	Pass    bool   `json:"pass"`
 }
 
-func (b *bench) add(name, unit string, measured, bound float64, because string) {
-	b.record(figure{name, measured, bound, unit, because, bound == 0 || measured <= bound})
+func (b *bench) add(name, unit string, measured, bound float64, details string) {
+	b.record(result{name, measured, bound, unit, details, bound == 0 || measured <= bound})
 }
 
 // record prints a result immediately, so that a later failure does not lose it.
-func (b *bench) record(f figure) {
+func (b *bench) record(f result) {
 	if !f.Pass {
 		b.failures = append(b.failures, fmt.Errorf("bound exceeded: %s", f.Name))
 	}
@@ -36,7 +36,7 @@ func (b *bench) record(f figure) {
 }
 
 // String formats the result as one line.
-func (f figure) String() string {
+func (f result) String() string {
 	status, value := "", fmt.Sprintf("%.4g", f.Measured)
 	if f.Unit != "" {
 		value += " " + f.Unit
@@ -48,8 +48,8 @@ func (f figure) String() string {
 	if !f.Pass {
 		status = "MISSED"
 	}
-	if f.Because != "" {
-		value += " (" + f.Because + ")"
+	if f.Details != "" {
+		value += " (" + f.Details + ")"
 	}
 	return fmt.Sprintf("%-6s %s = %s", status, f.Name, value)
 }

@@ -20,17 +20,17 @@ import (
 
 // Bounds and parameters of the -scale benchmark.
 const (
-	mostMemory = 300 << 20 // bytes, for the manager and for each proxy
-	mostAtRest = 0.05      // cores, for the manager, agent and proxies combined
-	heldOpen   = 500
+	maxMemory       = 300 << 20 // bytes, for the manager and for each proxy
+	maxIdleCPU      = 0.05      // cores, for the manager, agent and proxies combined
+	openConnections = 500
 	// maxCPUGrowth bounds the CPU time of a change in a large fleet, relative to a small fleet.
-	flat = 1.5
+	maxCPUGrowth = 1.5
 	// scaleSamples is the number of Services created at each fleet size. It is large enough to
 	// average out occasional garbage collections.
-	scaleSingles = 20
+	scaleSamples = 20
 	// idleSamplePeriod is how long idle CPU usage is sampled, in order to subtract it from the cost
 	// of a change.
-	idleFor = 20 * time.Second
+	idleSamplePeriod = 20 * time.Second
 )
 
 // measureScale fills the hub with hollow tenants and runs the measurements selected by -parts.
@@ -47,15 +47,15 @@ func (b *bench) measureScale(ctx context.Context) error {
 		name string
 		do   func(context.Context) error
 	}{
-		{"rest", b.measureRest},
+		{"rest", b.measureIdle},
 		{"restarts", h.measureRestarts},
 		{"flood", h.measureFlood},
 		{"nodes", b.measureManyNodes},
 	} {
-		if !b.measures(part.name) {
+		if !b.isSelected(part.name) {
 			continue
 		}
-		say("       %s", part.name)
+		logf("       %s", part.name)
 		if err := part.do(ctx); err != nil {
 			return fmt.Errorf("%s: %w", part.name, err)
 		}
@@ -66,7 +66,7 @@ func (b *bench) measureScale(ctx context.Context) error {
 // measureSizes fills the hub to a small size and then to its full size, and measures the cost of
 // adding a Service at each size.
 func (h *hollow) measureSizes(ctx context.Context) error {
-	var fills []*filled
+	var fills []*fillResult
 	var costs []time.Duration
 	var written []writes
 	full := h.options.loadBalancers
@@ -78,58 +78,58 @@ func (h *hollow) measureSizes(ctx context.Context) error {
 		}
 		h.addFill(size, f, fills)
 		fills = append(fills, f)
-		if !h.measures("more") {
+		if !h.isSelected("more") {
 			continue
 		}
-		cpu, writes, err := h.scaleSingles(ctx, size)
+		cpu, writes, err := h.measureSinglesAtScale(ctx, size)
 		if err != nil {
 			return err
 		}
 		costs, written = append(costs, cpu), append(written, writes)
 	}
 	if len(costs) == 2 {
-		each := func(w writes) float64 { return float64(w.total()) / scaleSingles }
-		h.add(fmt.Sprintf("new Service, %d LoadBalancers: CPU time of manager, agent and proxies", full), "ms", milliseconds(costs[1]), flat*milliseconds(costs[0]),
-			fmt.Sprintf("the bound is %.2g times the cost with %d LoadBalancers, %.1f ms; includes deletion, excludes idle usage", flat, small, milliseconds(costs[0])))
+		each := func(w writes) float64 { return float64(w.total()) / scaleSamples }
+		h.add(fmt.Sprintf("new Service, %d LoadBalancers: CPU time of manager, agent and proxies", full), "ms", milliseconds(costs[1]), maxCPUGrowth*milliseconds(costs[0]),
+			fmt.Sprintf("the bound is %.2g times the cost with %d LoadBalancers, %.1f ms; includes deletion, excludes idle usage", maxCPUGrowth, small, milliseconds(costs[0])))
 		h.add(fmt.Sprintf("new Service, %d LoadBalancers: API writes", full), "", each(written[1]), maxWritesPerChange,
-			fmt.Sprintf("with %d LoadBalancers: %.1f; %s", small, each(written[0]), written[1].per(scaleSingles)))
+			fmt.Sprintf("with %d LoadBalancers: %.1f; %s", small, each(written[0]), written[1].formatPer(scaleSamples)))
 	}
-	for name, p := range h.ours() {
+	for name, p := range h.fairleadProcesses() {
 		if strings.HasPrefix(name, "agent") {
 			continue
 		}
-		rss, err := resident(p.PID())
+		rss, err := residentBytes(p.PID())
 		if err != nil {
 			return err
 		}
-		h.add(fmt.Sprintf("%s, %d LoadBalancers: memory", name, full), "MB", float64(rss)/(1<<20), mostMemory>>20, "resident set size")
+		h.add(fmt.Sprintf("%s, %d LoadBalancers: memory", name, full), "MB", float64(rss)/(1<<20), maxMemory>>20, "resident set size")
 	}
 	return nil
 }
 
 // addFill records the cost of a call to fill. The first element of before, if any, determines the
 // bounds.
-func (b *bench) addFill(size int, f *filled, before []*filled) {
+func (b *bench) addFill(size int, f *fillResult, before []*fillResult) {
 	name := fmt.Sprintf("%d tenants, from %d to %d LoadBalancers", b.options.tenants, size-f.count, size)
-	b.add(name+": time until all are programmed", "s", f.took.Seconds(), 0, fmt.Sprintf("simulated tenants without API servers; CPU seconds: %s", f.used))
+	b.add(name+": time until all are programmed", "s", f.elapsed.Seconds(), 0, fmt.Sprintf("simulated tenants without API servers; CPU seconds: %s", f.used))
 	for what, processes := range map[string][]string{"manager": {"manager"}, "both proxies": {b.Proxies[0].Name, b.Proxies[1].Name}} {
-		bound, because := 0.0, ""
+		bound, details := 0.0, ""
 		if len(before) > 0 {
-			first := milliseconds(before[0].each(processes...))
-			bound, because = flat*first, fmt.Sprintf("the bound is %.2g times the mean of the first %d LoadBalancers, %.2f ms", flat, before[0].count, first)
+			first := milliseconds(before[0].cpuPerLoadBalancer(processes...))
+			bound, details = maxCPUGrowth*first, fmt.Sprintf("the bound is %.2g times the mean of the first %d LoadBalancers, %.2f ms", maxCPUGrowth, before[0].count, first)
 		}
-		b.add(name+": CPU time of "+what+" per LoadBalancer", "ms", milliseconds(f.each(processes...)), bound, because)
+		b.add(name+": CPU time of "+what+" per LoadBalancer", "ms", milliseconds(f.cpuPerLoadBalancer(processes...)), bound, details)
 	}
-	bound, because := 0.0, f.writes.per(f.count)
+	bound, details := 0.0, f.writes.formatPer(f.count)
 	if len(before) > 0 {
 		first := float64(before[0].writes.total()) / float64(before[0].count)
-		bound, because = first+0.5, fmt.Sprintf("the bound is 0.5 above the mean of the first %d LoadBalancers, %.1f; %s", before[0].count, first, because)
+		bound, details = first+0.5, fmt.Sprintf("the bound is 0.5 above the mean of the first %d LoadBalancers, %.1f; %s", before[0].count, first, details)
 	}
-	b.add(name+": API writes per LoadBalancer", "", float64(f.writes.total())/float64(f.count), bound, because)
+	b.add(name+": API writes per LoadBalancer", "", float64(f.writes.total())/float64(f.count), bound, details)
 }
 
 // fairleadProcesses returns the manager, agent and proxy processes by name.
-func (b *bench) ours() map[string]*testkit.Process {
+func (b *bench) fairleadProcesses() map[string]*testkit.Process {
 	out := map[string]*testkit.Process{"manager": b.Manager.Process, "agent": b.tenant.Agent.Process}
 	for _, p := range b.Proxies {
 		out[p.Name] = p.Process
@@ -137,15 +137,15 @@ func (b *bench) ours() map[string]*testkit.Process {
 	return out
 }
 
-func (b *bench) oursUsed() (sum time.Duration) {
-	for _, p := range b.ours() {
-		sum += used(p.PID())
+func (b *bench) fairleadCPUTime() (sum time.Duration) {
+	for _, p := range b.fairleadProcesses() {
+		sum += processCPUTime(p.PID())
 	}
 	return sum
 }
 
 // residentBytes returns the resident set size of a process.
-func resident(pid int) (int64, error) {
+func residentBytes(pid int) (int64, error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return 0, err
@@ -162,26 +162,26 @@ func resident(pid int) (int64, error) {
 
 // measureSinglesAtScale creates and deletes scaleSamples Services, one at a time. It returns
 // Fairlead's mean CPU time per Service and the API writes for all of them.
-func (b *bench) scaleSingles(ctx context.Context, size int) (cpu time.Duration, counted writes, err error) {
-	var echoes, answers []time.Duration
+func (b *bench) measureSinglesAtScale(ctx context.Context, size int) (cpu time.Duration, counted writes, err error) {
+	var baselines, latencies []time.Duration
 	counted = writes{}
-	idle, err := b.idle(ctx, idleFor)
+	idle, err := b.sampleCPUUsage(ctx, idleSamplePeriod)
 	if err != nil {
 		return 0, nil, err
 	}
 	done := b.startProfiles(fmt.Sprintf("more-%d", size))
-	for i := range scaleSingles {
-		echo, err := b.echo(ctx, fmt.Sprintf("echo-%d-%d", size, i))
+	for i := range scaleSamples {
+		baseline, err := b.measureWatchLatency(ctx, fmt.Sprintf("echo-%d-%d", size, i))
 		if err != nil {
 			return 0, nil, err
 		}
-		from, began := b.oursUsed(), time.Now()
-		s, err := b.single(ctx, fmt.Sprintf("more-%d-%d", size, i))
+		from, start := b.fairleadCPUTime(), time.Now()
+		s, err := b.measureSingle(ctx, fmt.Sprintf("more-%d-%d", size, i))
 		if err != nil {
 			return 0, nil, err
 		}
-		cpu += b.oursUsed() - from - time.Duration(idle*float64(time.Since(began)))
-		echoes, answers = append(echoes, echo), append(answers, s.answered)
+		cpu += b.fairleadCPUTime() - from - time.Duration(idle*float64(time.Since(start)))
+		baselines, latencies = append(baselines, baseline), append(latencies, s.reachable)
 		for k, n := range s.writes {
 			counted[k] += n
 		}
@@ -189,51 +189,51 @@ func (b *bench) scaleSingles(ctx context.Context, size int) (cpu time.Duration, 
 	if err := done(); err != nil {
 		return 0, nil, err
 	}
-	echo := quantile(echoes, 0.5)
-	b.add(fmt.Sprintf("new Service, %d LoadBalancers: time until reachable through every proxy, median of %d", size, scaleSingles), "ms", milliseconds(quantile(answers, 0.5)),
-		2*milliseconds(echo)+50, fmt.Sprintf("the bound is twice the API server's median create-to-watch latency of %.1f ms, plus 50 ms", milliseconds(echo)))
-	return cpu / scaleSingles, counted, nil
+	baseline := quantile(baselines, 0.5)
+	b.add(fmt.Sprintf("new Service, %d LoadBalancers: time until reachable through every proxy, median of %d", size, scaleSamples), "ms", milliseconds(quantile(latencies, 0.5)),
+		2*milliseconds(baseline)+50, fmt.Sprintf("the bound is twice the API server's median create-to-watch latency of %.1f ms, plus 50 ms", milliseconds(baseline)))
+	return cpu / scaleSamples, counted, nil
 }
 
 // measureIdle measures CPU usage and API writes while nothing changes.
-func (b *bench) measureRest(ctx context.Context) error {
+func (b *bench) measureIdle(ctx context.Context) error {
 	if err := b.settle(ctx, 10*time.Second); err != nil {
 		return err
 	}
-	from, err := b.now()
+	from, err := b.auditOffsets()
 	if err != nil {
 		return err
 	}
-	say("       measuring idle usage for %s", b.options.rest)
-	done, before := b.startProfiles("rest"), b.cpuNow()
-	share, err := b.idle(ctx, b.options.rest)
+	logf("       measuring idle usage for %s", b.options.idlePeriod)
+	done, before := b.startProfiles("rest"), b.readCPUTimes()
+	share, err := b.sampleCPUUsage(ctx, b.options.idlePeriod)
 	if err := errors.Join(err, done()); err != nil {
 		return err
 	}
-	all := b.cpuNow().since(before)
+	all := b.readCPUTimes().since(before)
 	w, _, err := b.writesSince(from)
 	if err != nil {
 		return err
 	}
 	name := fmt.Sprintf("idle, %d LoadBalancers", b.options.loadBalancers)
-	b.record(figure{name + ": API writes excluding Leases", float64(w.total()), 0, "", "must be 0; " + w.per(1), w.total() == 0})
-	b.add(name+": CPU usage of manager, agent and proxies", "cores", share, mostAtRest, fmt.Sprintf("CPU seconds in %s: %s", b.options.rest, all))
+	b.record(result{name + ": API writes excluding Leases", float64(w.total()), 0, "", "must be 0; " + w.formatPer(1), w.total() == 0})
+	b.add(name+": CPU usage of manager, agent and proxies", "cores", share, maxIdleCPU, fmt.Sprintf("CPU seconds in %s: %s", b.options.idlePeriod, all))
 	return nil
 }
 
 // sampleCPUUsage sleeps for d and returns the mean CPU usage of the Fairlead processes, in cores.
-func (b *bench) idle(ctx context.Context, d time.Duration) (float64, error) {
-	began, before := time.Now(), b.oursUsed()
+func (b *bench) sampleCPUUsage(ctx context.Context, d time.Duration) (float64, error) {
+	start, before := time.Now(), b.fairleadCPUTime()
 	select {
 	case <-ctx.Done():
 		return 0, context.Cause(ctx)
 	case <-time.After(d):
 	}
-	return (b.oursUsed() - before).Seconds() / time.Since(began).Seconds(), nil
+	return (b.fairleadCPUTime() - before).Seconds() / time.Since(start).Seconds(), nil
 }
 
 // instanceID returns the instance ID of a proxy, or an error if the proxy is not serving.
-func (b *bench) boot(ctx context.Context, name string) (string, error) {
+func (b *bench) instanceID(ctx context.Context, name string) (string, error) {
 	o := &v1alpha1.Proxy{}
 	if err := b.Hub.API.Get(ctx, client.ObjectKey{Name: name}, o); err != nil {
 		return "", err
@@ -241,37 +241,37 @@ func (b *bench) boot(ctx context.Context, name string) (string, error) {
 	if o.Status.Phase != v1alpha1.ProxyServing {
 		return "", fmt.Errorf("proxy is in phase %q, want Serving", o.Status.Phase)
 	}
-	return o.Status.Boot, nil
+	return o.Status.InstanceID, nil
 }
 
 // measureRestarts measures a hot restart of one proxy with open connections, and a cold start of
 // the other proxy.
 func (h *hollow) measureRestarts(ctx context.Context) error {
-	if _, err := h.serveAll(ctx, []string{"held"}, 1); err != nil {
+	if _, err := h.createAndWait(ctx, []string{"held"}, 1); err != nil {
 		return err
 	}
-	grant, err := h.events.await(ctx, granted, "held")
+	allocation, err := h.events.await(ctx, addressAllocated, "held")
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	proxy := h.Proxies[0]
-	held, err := traffic.Hold(ctx, traffic.Service{Name: "held", Ways: []traffic.Way{proxy.Way(grant.address, port)}, Held: heldOpen})
+	held, err := traffic.Hold(ctx, traffic.Service{Name: "held", Routes: []traffic.Route{proxy.Route(allocation.address, port)}, Held: openConnections})
 	if err != nil {
 		return fmt.Errorf("opening connections: %w", err)
 	}
 	defer held.Close()
-	before, err := h.boot(ctx, proxy.Name)
+	before, err := h.instanceID(ctx, proxy.Name)
 	if err != nil {
 		return err
 	}
-	began := time.Now()
-	if err := proxy.HandOver(filepath.Join(filepath.Dir(h.Dir), "fairlead")); err != nil {
+	start := time.Now()
+	if err := proxy.HotRestart(filepath.Join(filepath.Dir(h.Dir), "fairlead")); err != nil {
 		return err
 	}
 	err = poll.Until(ctx, 20*time.Millisecond, proxy.Name+" to complete its hot restart", func(ctx context.Context) error {
-		now, err := h.boot(ctx, proxy.Name)
+		now, err := h.instanceID(ctx, proxy.Name)
 		if err == nil && now == before {
 			err = fmt.Errorf("instance ID is still %s", now)
 		}
@@ -280,18 +280,18 @@ func (h *hollow) measureRestarts(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	h.add(fmt.Sprintf("hot restart of %s, %d LoadBalancers: time until the new process is serving", proxy.Name, h.options.loadBalancers), "s", time.Since(began).Seconds(), 0, "")
+	h.add(fmt.Sprintf("hot restart of %s, %d LoadBalancers: time until the new process is serving", proxy.Name, h.options.loadBalancers), "s", time.Since(start).Seconds(), 0, "")
 	if err := h.settle(ctx, 3*time.Second); err != nil {
 		return err
 	}
 	lost := held.Lost()
-	because := "must be 0"
+	details := "must be 0"
 	if len(lost) > 0 {
-		because += "; first lost connection: " + lost[0]
+		details += "; first lost connection: " + lost[0]
 	}
-	h.record(figure{fmt.Sprintf("hot restart, %d LoadBalancers: connections lost out of %d", h.options.loadBalancers, heldOpen), float64(len(lost)), 0, "", because, len(lost) == 0})
+	h.record(result{fmt.Sprintf("hot restart, %d LoadBalancers: connections lost out of %d", h.options.loadBalancers, openConnections), float64(len(lost)), 0, "", details, len(lost) == 0})
 
-	served, err := h.someServed(ctx)
+	served, err := h.sampleFrontends(ctx)
 	if err != nil {
 		return err
 	}
@@ -299,15 +299,15 @@ func (h *hollow) measureRestarts(ctx context.Context) error {
 	if err := proxy.Stop(ctx); err != nil {
 		return err
 	}
-	began = time.Now()
+	start = time.Now()
 	if err := proxy.Start(); err != nil {
 		return err
 	}
 	for _, a := range served {
-		if err := accepts(ctx, netip.AddrPortFrom(proxy.At(a.Addr()), a.Port())); err != nil {
+		if err := waitForListener(ctx, netip.AddrPortFrom(proxy.BindAddress(a.Addr()), a.Port())); err != nil {
 			return err
 		}
 	}
-	h.add(fmt.Sprintf("cold start of %s, %d LoadBalancers: time until it accepts connections", proxy.Name, h.options.loadBalancers), "s", time.Since(began).Seconds(), 0, "sampled on three LoadBalancers")
+	h.add(fmt.Sprintf("cold start of %s, %d LoadBalancers: time until it accepts connections", proxy.Name, h.options.loadBalancers), "s", time.Since(start).Seconds(), 0, "sampled on three LoadBalancers")
 	return nil
 }

@@ -9,21 +9,21 @@ import (
 // measureSingles repeatedly measures the creation of a single Service. Before each one, it measures
 // the API server's own latency as a baseline.
 func (b *bench) measureSingles(ctx context.Context) error {
-	echoes, answers, statuses := []time.Duration{}, []time.Duration{}, []time.Duration{}
-	counted, most := writes{}, writes{}
+	baselines, latencies, statuses := []time.Duration{}, []time.Duration{}, []time.Duration{}
+	counted, largest := writes{}, writes{}
 	done := b.startProfiles("singles")
 	for i := range b.options.singles {
-		echo, err := b.echo(ctx, fmt.Sprintf("echo-%02d", i))
+		baseline, err := b.measureWatchLatency(ctx, fmt.Sprintf("echo-%02d", i))
 		if err != nil {
 			return err
 		}
-		s, err := b.single(ctx, fmt.Sprintf("single-%02d", i))
+		s, err := b.measureSingle(ctx, fmt.Sprintf("single-%02d", i))
 		if err != nil {
 			return err
 		}
-		echoes, answers, statuses = append(echoes, echo), append(answers, s.answered), append(statuses, s.published)
-		if s.writes.total() > most.total() {
-			most = s.writes
+		baselines, latencies, statuses = append(baselines, baseline), append(latencies, s.reachable), append(statuses, s.published)
+		if s.writes.total() > largest.total() {
+			largest = s.writes
 		}
 		for k, c := range s.writes {
 			counted[k] += c
@@ -33,75 +33,75 @@ func (b *bench) measureSingles(ctx context.Context) error {
 		return err
 	}
 	n := b.options.singles
-	echo := quantile(echoes, 0.5)
-	bound := 2*milliseconds(echo) + 50
-	b.add(fmt.Sprintf("new Service, %d existing: time until reachable through every proxy, median of %d", b.inPlace, n), "ms", milliseconds(quantile(answers, 0.5)), bound,
-		fmt.Sprintf("the bound is twice the API server's median create-to-watch latency of %.1f ms, plus 50 ms", milliseconds(echo)))
-	b.add("new Service: time until reachable, 90th percentile", "ms", milliseconds(quantile(answers, 0.9)), 0, fmt.Sprintf("create-to-watch latency: %.1f ms", milliseconds(quantile(echoes, 0.9))))
+	baseline := quantile(baselines, 0.5)
+	bound := 2*milliseconds(baseline) + 50
+	b.add(fmt.Sprintf("new Service, %d existing: time until reachable through every proxy, median of %d", b.serviceCount, n), "ms", milliseconds(quantile(latencies, 0.5)), bound,
+		fmt.Sprintf("the bound is twice the API server's median create-to-watch latency of %.1f ms, plus 50 ms", milliseconds(baseline)))
+	b.add("new Service: time until reachable, 90th percentile", "ms", milliseconds(quantile(latencies, 0.9)), 0, fmt.Sprintf("create-to-watch latency: %.1f ms", milliseconds(quantile(baselines, 0.9))))
 	b.add("new Service: time until its status has an address, median", "ms", milliseconds(quantile(statuses, 0.5)), 0, "")
 	b.add("new Service: time until its status has an address, 90th percentile", "ms", milliseconds(quantile(statuses, 0.9)), 0, "")
-	b.add("new Service: API writes, mean", "", float64(counted.total())/float64(n), maxWritesPerChange, counted.per(n))
-	b.add("new Service: API writes, maximum", "", float64(most.total()), maxWritesPerChange, most.per(1))
+	b.add("new Service: API writes, mean", "", float64(counted.total())/float64(n), maxWritesPerChange, counted.formatPer(n))
+	b.add("new Service: API writes, maximum", "", float64(largest.total()), maxWritesPerChange, largest.formatPer(1))
 	return nil
 }
 
 // measureWatchLatency creates a Service that Fairlead ignores and returns the time until a watch
 // delivers it.
-func (b *bench) echo(ctx context.Context, name string) (time.Duration, error) {
-	began := time.Now()
-	if err := b.tenant.API.Create(ctx, service(name, otherClass)); err != nil {
+func (b *bench) measureWatchLatency(ctx context.Context, name string) (time.Duration, error) {
+	start := time.Now()
+	if err := b.tenant.API.Create(ctx, newService(name, otherClass)); err != nil {
 		return 0, fmt.Errorf("creating %s: %w", name, err)
 	}
-	m, err := b.events.await(ctx, seen, name)
+	m, err := b.events.await(ctx, serviceCreated, name)
 	if err != nil {
 		return 0, err
 	}
-	return m.at.Sub(began), b.deleteAll(ctx, []string{name})
+	return m.at.Sub(start), b.deleteAll(ctx, []string{name})
 }
 
 // singleResult holds the latencies and API writes of one new Service.
-type one struct {
-	answered, published time.Duration
-	writes              writes
+type singleResult struct {
+	reachable, published time.Duration
+	writes               writes
 }
 
 // measureSingle creates a Service, waits until it is reachable through every proxy and has an
 // address in its status, and deletes it. Writes caused by the deletion are not counted.
-func (b *bench) single(ctx context.Context, name string) (one, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func (b *bench) measureSingle(ctx context.Context, name string) (singleResult, error) {
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
-	from, err := b.now()
+	from, err := b.auditOffsets()
 	if err != nil {
-		return one{}, err
+		return singleResult{}, err
 	}
-	began := time.Now()
-	if err := b.tenant.API.Create(ctx, service(name, benchClass)); err != nil {
-		return one{}, fmt.Errorf("creating %s: %w", name, err)
+	start := time.Now()
+	if err := b.tenant.API.Create(ctx, newService(name, benchClass)); err != nil {
+		return singleResult{}, fmt.Errorf("creating %s: %w", name, err)
 	}
-	grant, err := b.events.await(ctx, granted, name)
+	allocation, err := b.events.await(ctx, addressAllocated, name)
 	if err != nil {
-		return one{}, err
+		return singleResult{}, err
 	}
-	answered, err := b.answered(ctx, grant.address)
+	answered, err := b.waitUntilReachable(ctx, allocation.address)
 	if err != nil {
-		return one{}, err
+		return singleResult{}, err
 	}
-	p, err := b.events.await(ctx, published, name)
+	p, err := b.events.await(ctx, addressPublished, name)
 	if err != nil {
-		return one{}, err
+		return singleResult{}, err
 	}
 	// Wait for trailing writes, such as the Event.
 	if err := b.settle(ctx, 300*time.Millisecond); err != nil {
-		return one{}, err
+		return singleResult{}, err
 	}
 	w, _, err := b.writesSince(from)
 	if err != nil {
-		return one{}, err
+		return singleResult{}, err
 	}
 	if err := b.deleteAll(ctx, []string{name}); err != nil {
-		return one{}, err
+		return singleResult{}, err
 	}
 	// Counts in status fields are updated with a delay. Wait for those writes so that they are not
 	// attributed to the next Service.
-	return one{answered.Sub(began), p.at.Sub(began), w}, b.settle(ctx, 1200*time.Millisecond)
+	return singleResult{answered.Sub(start), p.at.Sub(start), w}, b.settle(ctx, 1200*time.Millisecond)
 }

@@ -25,7 +25,7 @@ func (w writes) total() (n int) {
 }
 
 // withPrefix returns the sum of the counts whose key starts with prefix.
-func (w writes) of(prefix string) (n int) {
+func (w writes) withPrefix(prefix string) (n int) {
 	for k, c := range w {
 		if strings.HasPrefix(k, prefix) {
 			n += c
@@ -35,7 +35,7 @@ func (w writes) of(prefix string) (n int) {
 }
 
 // formatPer lists the counts in descending order, each divided by n.
-func (w writes) per(n int) string {
+func (w writes) formatPer(n int) string {
 	keys := slices.SortedFunc(maps.Keys(w), func(a, b string) int { return cmp.Or(w[b]-w[a], strings.Compare(a, b)) })
 	parts := []string{}
 	for _, k := range keys {
@@ -47,7 +47,7 @@ func (w writes) per(n int) string {
 // offsets holds a position in the audit log of each API server.
 type offsets []int64
 
-func (b *bench) planes() []*testkit.ControlPlane {
+func (b *bench) controlPlanes() []*testkit.ControlPlane {
 	planes := []*testkit.ControlPlane{b.Hub.ControlPlane}
 	for _, t := range b.Tenants {
 		planes = append(planes, t.ControlPlane)
@@ -56,8 +56,8 @@ func (b *bench) planes() []*testkit.ControlPlane {
 }
 
 // auditOffsets returns the current end of each audit log.
-func (b *bench) now() (offsets, error) {
-	_, end, err := b.writesSince(make(offsets, len(b.planes())))
+func (b *bench) auditOffsets() (offsets, error) {
+	_, end, err := b.writesSince(make(offsets, len(b.controlPlanes())))
 	return end, err
 }
 
@@ -65,7 +65,7 @@ func (b *bench) now() (offsets, error) {
 // ignores Leases, which are renewed even when nothing changes.
 func (b *bench) writesSince(from offsets) (writes, offsets, error) {
 	w, end := writes{}, make(offsets, len(from))
-	for i, p := range b.planes() {
+	for i, p := range b.controlPlanes() {
 		lines, next, err := p.Writes(from[i])
 		if err != nil {
 			return nil, nil, err
@@ -88,12 +88,12 @@ func (b *bench) writesSince(from offsets) (writes, offsets, error) {
 
 // settle waits until Fairlead has made no API writes for the duration quiet.
 func (b *bench) settle(ctx context.Context, quiet time.Duration) error {
-	from, err := b.now()
+	from, err := b.auditOffsets()
 	if err != nil {
 		return err
 	}
 	last := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	return poll.Until(ctx, 100*time.Millisecond, "API writes to stop", func(context.Context) error {
 		w, end, err := b.writesSince(from)

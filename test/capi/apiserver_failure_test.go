@@ -22,17 +22,17 @@ import (
 
 // TestFakeAPIServerFailureModes checks that the fake hangs and crashes like a real API server,
 // which the scenarios rely on.
-func TestFrontFails(t *testing.T) {
-	asked := make(chan *url.URL, 1)
+func TestFakeAPIServerFailureModes(t *testing.T) {
+	requested := make(chan *url.URL, 1)
 	backend := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/watch" {
-			asked <- r.URL
+			requested <- r.URL
 		}
 		fmt.Fprint(w, "hello from "+r.Host)
 	}))
 	t.Cleanup(backend.Close)
 	at := netip.MustParseAddrPort("127.77.200.1:6443")
-	cert, key, err := serving(nil, at.Addr().String())
+	cert, key, err := newServingCert(nil, at.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,32 +40,32 @@ func TestFrontFails(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f, err := startFront("machine-1", at, netip.MustParseAddrPort(strings.TrimPrefix(backend.URL, "https://")), pair)
+	f, err := startFakeAPIServer("machine-1", at, netip.MustParseAddrPort(strings.TrimPrefix(backend.URL, "https://")), pair)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(f.crash)
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(cert)
-	get := func(path string, patience time.Duration) (string, error) {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+	get := func(path string, timeout time.Duration) (string, error) {
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		defer cancel()
-		return visit(ctx, &tls.Config{RootCAs: roots}, "https://"+at.String()+path)
+		return sendRequest(ctx, &tls.Config{RootCAs: roots}, "https://"+at.String()+path)
 	}
 	serves := func() {
 		t.Helper()
 		for _, path := range []string{"/readyz", "/api"} {
-			if who, err := get(path, soon); err != nil || who != "machine-1" {
-				t.Errorf("%s: %q, %v", path, who, err)
+			if responder, err := get(path, waitTimeout); err != nil || responder != "machine-1" {
+				t.Errorf("%s: %q, %v", path, responder, err)
 			}
 		}
 	}
 	serves()
 
-	if _, err := get("/watch?watch=true&sendInitialEvents=true&resourceVersion=7", soon); err != nil {
+	if _, err := get("/watch?watch=true&sendInitialEvents=true&resourceVersion=7", waitTimeout); err != nil {
 		t.Error(err)
 	}
-	if q := (<-asked).Query(); q.Has("resourceVersion") || !q.Has("watch") {
+	if q := (<-requested).Query(); q.Has("resourceVersion") || !q.Has("watch") {
 		t.Errorf("backend got query %s, want watch without resourceVersion", q.Encode())
 	}
 
@@ -78,8 +78,8 @@ func TestFrontFails(t *testing.T) {
 
 	open := func(n int) {
 		t.Helper()
-		poll.Eventually(t, soon, fmt.Sprintf("%d open connections", n), func(context.Context) error {
-			if has := len(f.open()); has != n {
+		poll.Eventually(t, waitTimeout, fmt.Sprintf("%d open connections", n), func(context.Context) error {
+			if has := len(f.openConns()); has != n {
 				return fmt.Errorf("got %d", has)
 			}
 			return nil
@@ -89,7 +89,7 @@ func TestFrontFails(t *testing.T) {
 	answered := make(chan error)
 	f.hang()
 	go func() {
-		_, err := get("/api", soon)
+		_, err := get("/api", waitTimeout)
 		answered <- err
 	}()
 	open(1)
@@ -97,7 +97,7 @@ func TestFrontFails(t *testing.T) {
 	if err := <-answered; err == nil || errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("request in flight during a crash: got %v, want a connection error", err)
 	}
-	if _, err := get("/api", soon); !errors.Is(err, syscall.ECONNREFUSED) {
+	if _, err := get("/api", waitTimeout); !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("request after a crash: got %v, want ECONNREFUSED", err)
 	}
 }

@@ -20,26 +20,26 @@ import (
 )
 
 // machineHeader is the response header that names the Machine that served the request.
-const memberHeader = "X-Member"
+const machineHeader = "X-Member"
 
 // fakeAPIServer listens on one Machine's address and forwards requests to the in-memory API server,
 // which all Machines of the cluster share.
-type front struct {
+type fakeAPIServer struct {
 	address netip.AddrPort
 	server  *http.Server
 	// ioGate is write-locked while the server hangs, which blocks all reads and writes.
-	silence sync.RWMutex
+	ioGate sync.RWMutex
 
 	mu       sync.Mutex
 	listener net.Listener
 	hangs    bool
 	crashed  bool
-	conns    map[*frontConn]bool // open connections, including hijacked ones that http.Server does not track
+	conns    map[*gatedConn]bool // open connections, including hijacked ones that http.Server does not track
 }
 
 // startFakeAPIServer listens on address and forwards to backend. cert must be valid for address.
-func startFront(machine string, address, backend netip.AddrPort, cert tls.Certificate) (*front, error) {
-	f := &front{address: address, conns: map[*frontConn]bool{}}
+func startFakeAPIServer(machine string, address, backend netip.AddrPort, cert tls.Certificate) (*fakeAPIServer, error) {
+	f := &fakeAPIServer{address: address, conns: map[*gatedConn]bool{}}
 	l, err := net.Listen("tcp", address.String())
 	if err != nil {
 		return nil, fmt.Errorf("serving the API server of %s: %w", machine, err)
@@ -60,14 +60,14 @@ func startFront(machine string, address, backend netip.AddrPort, cert tls.Certif
 	}
 	f.server = &http.Server{
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			w.Header().Set(memberHeader, machine)
+			w.Header().Set(machineHeader, machine)
 			mux.ServeHTTP(w, r)
 		}),
 		Protocols: http1(),
 		TLSConfig: &tls.Config{Certificates: []tls.Certificate{cert}},
 		ErrorLog:  log.New(io.Discard, "", 0), // Health checks cause TLS handshake errors.
 	}
-	go func() { _ = f.server.ServeTLS(frontListener{l, f}, "", "") }() // Returns when the listener closes.
+	go func() { _ = f.server.ServeTLS(trackingListener{l, f}, "", "") }() // Returns when the listener closes.
 	return f, nil
 }
 
@@ -90,19 +90,19 @@ func toBackend(r *httputil.ProxyRequest, backend string) {
 	}
 }
 
-func (f *front) open() []*frontConn {
+func (f *fakeAPIServer) openConns() []*gatedConn {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Collect(maps.Keys(f.conns))
 }
 
 // crash closes the listener and all connections. Requests received during a hang get no response.
-func (f *front) crash() {
+func (f *fakeAPIServer) crash() {
 	_ = f.listener.Close()
 	f.mu.Lock()
 	f.crashed = true
 	f.mu.Unlock()
-	for _, c := range f.open() {
+	for _, c := range f.openConns() {
 		_ = c.Close()
 	}
 	f.resume() // Blocked reads and writes now see a closed connection.
@@ -110,73 +110,73 @@ func (f *front) crash() {
 }
 
 // hang makes the server accept connections but not respond until resume is called.
-func (f *front) hang() {
+func (f *fakeAPIServer) hang() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !f.hangs {
-		f.silence.Lock()
+		f.ioGate.Lock()
 		f.hangs = true
 	}
 }
 
-func (f *front) resume() {
+func (f *fakeAPIServer) resume() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.hangs {
-		f.silence.Unlock()
+		f.ioGate.Unlock()
 		f.hangs = false
 	}
 }
 
 // trackingListener registers accepted connections with a fakeAPIServer.
-type frontListener struct {
+type trackingListener struct {
 	net.Listener
-	front *front
+	apiServer *fakeAPIServer
 }
 
-func (l frontListener) Accept() (net.Conn, error) {
+func (l trackingListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	f := &frontConn{c, l.front}
-	l.front.mu.Lock()
-	defer l.front.mu.Unlock()
-	if l.front.crashed {
+	f := &gatedConn{c, l.apiServer}
+	l.apiServer.mu.Lock()
+	defer l.apiServer.mu.Unlock()
+	if l.apiServer.crashed {
 		return nil, errors.Join(net.ErrClosed, c.Close())
 	}
-	l.front.conns[f] = true
+	l.apiServer.conns[f] = true
 	return f, nil
 }
 
 // gatedConn is a connection that blocks while its fakeAPIServer hangs.
-type frontConn struct {
+type gatedConn struct {
 	net.Conn
-	front *front
+	apiServer *fakeAPIServer
 }
 
-func (c *frontConn) Read(b []byte) (int, error) {
+func (c *gatedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	c.front.silence.RLock()
-	defer c.front.silence.RUnlock()
+	c.apiServer.ioGate.RLock()
+	defer c.apiServer.ioGate.RUnlock()
 	return n, err
 }
 
-func (c *frontConn) Write(b []byte) (int, error) {
-	c.front.silence.RLock()
-	defer c.front.silence.RUnlock()
+func (c *gatedConn) Write(b []byte) (int, error) {
+	c.apiServer.ioGate.RLock()
+	defer c.apiServer.ioGate.RUnlock()
 	return c.Conn.Write(b)
 }
 
-func (c *frontConn) Close() error {
-	c.front.mu.Lock()
-	delete(c.front.conns, c)
-	c.front.mu.Unlock()
+func (c *gatedConn) Close() error {
+	c.apiServer.mu.Lock()
+	delete(c.apiServer.conns, c)
+	c.apiServer.mu.Unlock()
 	return c.Conn.Close()
 }
 
 // sendRequest sends one request on a new connection and returns the Machine that responded.
-func visit(ctx context.Context, client *tls.Config, target string) (member string, err error) {
+func sendRequest(ctx context.Context, client *tls.Config, target string) (machine string, err error) {
 	transport := &http.Transport{TLSClientConfig: client, DisableKeepAlives: true}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, target, nil)
 	if err != nil {
@@ -188,10 +188,10 @@ func visit(ctx context.Context, client *tls.Config, target string) (member strin
 	}
 	defer res.Body.Close()
 	if _, err := io.Copy(io.Discard, res.Body); err != nil {
-		return "", fmt.Errorf("reading the response from %s: %w", res.Header.Get(memberHeader), err)
+		return "", fmt.Errorf("reading the response from %s: %w", res.Header.Get(machineHeader), err)
 	}
 	if res.StatusCode != http.StatusOK {
-		return "", fmt.Errorf("%s returned %s", res.Header.Get(memberHeader), res.Status)
+		return "", fmt.Errorf("%s returned %s", res.Header.Get(machineHeader), res.Status)
 	}
-	return res.Header.Get(memberHeader), nil
+	return res.Header.Get(machineHeader), nil
 }

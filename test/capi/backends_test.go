@@ -22,7 +22,7 @@ import (
 const applyDelay = 5 * time.Second
 
 // foo uses a class that creates FooLoadBalancers from a template.
-var foo = dataPlane{name: "foo", serve: func(h *hub, class string) v1alpha1.LoadBalancerClassSpec {
+var foo = dataPlane{name: "foo", classSpec: func(h *hub, class string) v1alpha1.LoadBalancerClassSpec {
 	t := &unstructured.Unstructured{Object: map[string]any{"spec": map[string]any{"template": map[string]any{"spec": map[string]any{}}}}}
 	t.SetGroupVersionKind(api.GroupVersion.WithKind("FooLoadBalancerTemplate"))
 	t.SetNamespace(v1alpha1.SystemNamespace)
@@ -57,14 +57,14 @@ func (h *hub) startFooProvider() {
 // per second and does not acknowledge changes, so the drain timeout must cover its delay on a busy
 // host.
 var service = dataPlane{
-	name: "service", machines: machinesOfServices, leaves: 10 * time.Second,
-	serve: func(*hub, string) v1alpha1.LoadBalancerClassSpec {
+	name: "service", machines: serviceMachineSubnet, drainTimeout: 10 * time.Second,
+	classSpec: func(*hub, string) v1alpha1.LoadBalancerClassSpec {
 		return v1alpha1.LoadBalancerClassSpec{Service: &v1alpha1.ClassService{Type: string(corev1.ServiceTypeClusterIP)}}
 	},
 }
 
 // serviceMachineSubnet is outside 127.0.0.0/8 because EndpointSlices reject loopback addresses.
-const machinesOfServices = "198.18.%d.0/24"
+const serviceMachineSubnet = "198.18.%d.0/24"
 
 // startKubeProxy registers this host as a Node and starts kube-proxy on it.
 func (h *hub) startKubeProxy() {

@@ -27,11 +27,11 @@ import (
 
 const (
 	// fleetSize is the number of Clusters that the benchmark creates.
-	fleet = 100
+	fleetSize = 100
 	// The benchmark fails if publishing all endpoints takes longer than fleetTimeout, or if the
 	// manager uses more than maxManagerMB of memory.
-	fleetWithin = time.Minute
-	fleetMemory = 300
+	fleetTimeout = time.Minute
+	maxManagerMB = 300
 )
 
 // BenchmarkClusters creates 100 Clusters, each with a control plane LoadBalancer and no Machines.
@@ -40,34 +40,34 @@ const (
 func BenchmarkClusters(b *testing.B) {
 	h := newHub(b)
 	const namespace = "fleet"
-	h.operators(namespace, "127.79.100.0/24", dataPlanes[0])
+	h.createOperatorNamespace(namespace, "127.79.100.0/24", dataPlanes[0])
 	s := h.watch(namespace)
 	for b.Loop() {
-		began := time.Now()
-		for i := range fleet {
+		start := time.Now()
+		for i := range fleetSize {
 			h.Ensure(h.t, fleetCluster(namespace, fmt.Sprintf("c-%03d", i))...)
 		}
-		poll.Eventually(b, 5*time.Minute, "the endpoints of all Clusters", func(context.Context) error { return s.has(fleet) })
+		poll.Eventually(b, 5*time.Minute, "the endpoints of all Clusters", func(context.Context) error { return s.checkCount(fleetSize) })
 		delays := s.delays()
 		b.ReportMetric(0, "ns/op") // Suppress the default metric.
 		b.ReportMetric(delays[len(delays)/2].Seconds(), "s/p50")
 		b.ReportMetric(delays[(len(delays)*99-1)/100].Seconds(), "s/p99")
-		took, memory := s.last().Sub(began), resident(b, h.manager.PID())
+		took, memory := s.last().Sub(start), residentMB(b, h.manager.PID())
 		b.ReportMetric(took.Seconds(), "s/all")
 		b.ReportMetric(memory, "MB-manager")
-		if took > fleetWithin || memory > fleetMemory {
-			b.Errorf("publishing all endpoints took %s and the manager uses %.0f MB, want at most %s and %d MB", took, memory, fleetWithin, fleetMemory)
+		if took > fleetTimeout || memory > maxManagerMB {
+			b.Errorf("publishing all endpoints took %s and the manager uses %.0f MB, want at most %s and %d MB", took, memory, fleetTimeout, maxManagerMB)
 		}
-		h.provisioned(namespace)
+		h.provisionClusters(namespace)
 	}
 }
 
 // fleetCluster returns a Cluster without a control plane, its DevCluster and its LoadBalancer.
 func fleetCluster(namespace, name string) []client.Object {
 	metadata := metav1.ObjectMeta{Namespace: namespace, Name: name, Annotations: map[string]string{"loadbalancer.cluster.x-k8s.io/name": name}}
-	l := overHeldMembers(namespace)
+	l := hookedLoadBalancer(namespace)
 	l.Name, l.Spec.ClusterName = name, name
-	dev := infra("DevCluster", namespace, name)
+	dev := infraObject("DevCluster", namespace, name)
 	dev.SetAnnotations(map[string]string{"example.com/backend": "in-memory", capiv1.PausedAnnotation: ""}) // Paused until the Cluster has an endpoint.
 	dev.Object["spec"] = map[string]any{"backend": map[string]any{"inMemory": map[string]any{}}}
 	return []client.Object{l, &capiv1.Cluster{ObjectMeta: metadata, Spec: capiv1.ClusterSpec{
@@ -77,36 +77,36 @@ func fleetCluster(namespace, name string) []client.Object {
 
 // provisionClusters unpauses all DevClusters and waits until each Cluster has ready infrastructure
 // and an unchanged endpoint.
-func (h *hub) provisioned(namespace string) {
+func (h *hub) provisionClusters(namespace string) {
 	h.t.Helper()
 	all := &capiv1.ClusterList{}
 	kubetest.Must(h.t, h.API.List(h.t.Context(), all, client.InNamespace(namespace)))
 	for _, c := range all.Items {
 		patch := client.RawPatch(types.MergePatchType, []byte(`{"metadata":{"annotations":{"`+capiv1.PausedAnnotation+`":null}}}`))
-		kubetest.Must(h.t, h.API.Patch(h.t.Context(), infra("DevCluster", namespace, c.Name), patch))
+		kubetest.Must(h.t, h.API.Patch(h.t.Context(), infraObject("DevCluster", namespace, c.Name), patch))
 	}
 	for _, c := range all.Items {
 		endpoint := c.Spec.ControlPlaneEndpoint
-		kubetest.WaitSlow(h.t, h.API, &c, soon, "to have ready infrastructure and an unchanged endpoint", func(c *capiv1.Cluster) error {
+		kubetest.WaitSlow(h.t, h.API, &c, waitTimeout, "to have ready infrastructure and an unchanged endpoint", func(c *capiv1.Cluster) error {
 			if c.Spec.ControlPlaneEndpoint != endpoint {
 				return fmt.Errorf("got endpoint %s", c.Spec.ControlPlaneEndpoint)
 			}
-			return isTrue(c.Status.Conditions, capiv1.ClusterInfrastructureReadyCondition)
+			return checkTrue(c.Status.Conditions, capiv1.ClusterInfrastructureReadyCondition)
 		})
 	}
 }
 
 // endpointTimes records, by name, when LoadBalancers and Clusters first became usable.
-type seen struct {
+type endpointTimes struct {
 	mu        sync.Mutex
 	served    map[string]time.Time // when each LoadBalancer was programmed
 	published map[string]time.Time // when each Cluster got its endpoint
 }
 
 // watch records endpointTimes for a namespace until the test ends.
-func (h *hub) watch(namespace string) *seen {
+func (h *hub) watch(namespace string) *endpointTimes {
 	h.t.Helper()
-	s := &seen{served: map[string]time.Time{}, published: map[string]time.Time{}}
+	s := &endpointTimes{served: map[string]time.Time{}, published: map[string]time.Time{}}
 	objects, err := cache.New(h.RESTConfig(), cache.Options{Scheme: h.API.Scheme(), DefaultNamespaces: map[string]cache.Config{namespace: {}}})
 	kubetest.Must(h.t, err)
 	ctx, cancel := context.WithCancel(h.t.Context())
@@ -121,14 +121,14 @@ func (h *hub) watch(namespace string) *seen {
 	for _, o := range []client.Object{&clusterv1.LoadBalancer{}, &capiv1.Cluster{}} {
 		informer, err := objects.GetInformer(ctx, o)
 		if err == nil {
-			_, err = informer.AddEventHandler(toolscache.ResourceEventHandlerFuncs{AddFunc: s.see, UpdateFunc: func(_, o any) { s.see(o) }})
+			_, err = informer.AddEventHandler(toolscache.ResourceEventHandlerFuncs{AddFunc: s.record, UpdateFunc: func(_, o any) { s.record(o) }})
 		}
 		kubetest.Must(h.t, err)
 	}
 	return s
 }
 
-func (s *seen) see(o any) {
+func (s *endpointTimes) record(o any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	first := func(of map[string]time.Time, name string) {
@@ -150,7 +150,7 @@ func (s *seen) see(o any) {
 
 // checkCount returns an error unless n Clusters have an endpoint and n LoadBalancers are
 // programmed.
-func (s *seen) has(n int) error {
+func (s *endpointTimes) checkCount(n int) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.published) < n || len(s.served) < n {
@@ -161,7 +161,7 @@ func (s *seen) has(n int) error {
 
 // delays returns the sorted times from programming a LoadBalancer to publishing its endpoint. An
 // endpoint that was published first counts as zero.
-func (s *seen) delays() []time.Duration {
+func (s *endpointTimes) delays() []time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var all []time.Duration
@@ -172,7 +172,7 @@ func (s *seen) delays() []time.Duration {
 	return all
 }
 
-func (s *seen) last() (last time.Time) {
+func (s *endpointTimes) last() (last time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, at := range s.published {
@@ -184,7 +184,7 @@ func (s *seen) last() (last time.Time) {
 }
 
 // residentMB returns the resident set size of a process in megabytes.
-func resident(t testing.TB, pid int) float64 {
+func residentMB(t testing.TB, pid int) float64 {
 	t.Helper()
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	kubetest.Must(t, err)

@@ -19,7 +19,7 @@ import (
 
 // newServingCert returns a PEM certificate and key for the IP addresses. The certificate is
 // self-signed if authority is nil.
-func serving(authority *tls.Certificate, addresses ...string) (cert, key []byte, err error) {
+func newServingCert(authority *tls.Certificate, addresses ...string) (cert, key []byte, err error) {
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, nil, err

@@ -25,38 +25,38 @@ const (
 	// apiServerPort is used by both the API servers and their load balancers.
 	apiServerPort = 6443
 	// firstMachineOctet is the last octet of the first Machine's address.
-	firstMachine = 10
+	firstMachineOctet = 10
 	// retryInterval is how long fakeCloud waits after a failed reconcile.
-	again = 100 * time.Millisecond
+	retryInterval = 100 * time.Millisecond
 )
 
 // fakeCloud gives each control plane Machine in a namespace an address and a fakeAPIServer, which
 // the in-memory provider does not do. Like a real API server, the fake hangs once its etcd member
 // is removed or its DevMachine is being deleted, and refuses connections once the DevMachine is
 // gone.
-type cloud struct {
+type fakeCloud struct {
 	hub       *hub
 	namespace string
 	machines  netip.Prefix
 	reader    client.Reader
-	wake      chan struct{}
+	queue     chan struct{}
 	// stop ends reconciliation. The API servers keep running.
-	leave context.CancelFunc
+	stop context.CancelFunc
 	// observe is called after each successful reconcile.
 	observe func(context.Context, []capiv1.Machine) error
 
-	mu        sync.Mutex
-	addresses map[string]netip.Addr // by Machine name; addresses are never reused
-	fronts    map[string]*front     // by Machine name
+	mu         sync.Mutex
+	addresses  map[string]netip.Addr     // by Machine name; addresses are never reused
+	apiServers map[string]*fakeAPIServer // by Machine name
 }
 
 // startCloud runs a fakeCloud for the lifetime of the hub. observe may be nil.
-func (h *hub) startCloud(namespace string, machines netip.Prefix, observe func(context.Context, []capiv1.Machine) error) *cloud {
+func (h *hub) startCloud(namespace string, machines netip.Prefix, observe func(context.Context, []capiv1.Machine) error) *fakeCloud {
 	h.t.Helper()
-	t := h.life
-	c := &cloud{
-		hub: h.in(t), namespace: namespace, machines: machines, wake: make(chan struct{}, 1), observe: observe,
-		addresses: map[string]netip.Addr{}, fronts: map[string]*front{},
+	t := h.owner
+	c := &fakeCloud{
+		hub: h.forTest(t), namespace: namespace, machines: machines, queue: make(chan struct{}, 1), observe: observe,
+		addresses: map[string]netip.Addr{}, apiServers: map[string]*fakeAPIServer{},
 	}
 	objects, err := cache.New(h.RESTConfig(), cache.Options{Scheme: h.API.Scheme(), DefaultNamespaces: map[string]cache.Config{namespace: {}}})
 	if err != nil {
@@ -64,7 +64,7 @@ func (h *hub) startCloud(namespace string, machines netip.Prefix, observe func(c
 	}
 	c.reader = objects
 	ctx, cancel := context.WithCancel(t.Context())
-	c.leave = cancel
+	c.stop = cancel
 	all := sync.WaitGroup{}
 	all.Go(func() {
 		if err := objects.Start(ctx); err != nil {
@@ -74,15 +74,15 @@ func (h *hub) startCloud(namespace string, machines netip.Prefix, observe func(c
 	t.Cleanup(func() {
 		cancel()
 		all.Wait()
-		for _, f := range c.fronts {
+		for _, f := range c.apiServers {
 			f.crash()
 		}
 	})
-	for _, o := range []client.Object{&capiv1.Machine{}, infra("DevMachine", "", ""), infra("DevCluster", "", "")} {
+	for _, o := range []client.Object{&capiv1.Machine{}, infraObject("DevMachine", "", ""), infraObject("DevCluster", "", "")} {
 		informer, err := objects.GetInformer(ctx, o)
 		if err == nil {
 			_, err = informer.AddEventHandler(toolscache.ResourceEventHandlerFuncs{
-				AddFunc: func(any) { c.look() }, UpdateFunc: func(_, _ any) { c.look() }, DeleteFunc: func(any) { c.look() },
+				AddFunc: func(any) { c.enqueue() }, UpdateFunc: func(_, _ any) { c.enqueue() }, DeleteFunc: func(any) { c.enqueue() },
 			})
 		}
 		if err != nil {
@@ -93,28 +93,28 @@ func (h *hub) startCloud(namespace string, machines netip.Prefix, observe func(c
 	return c
 }
 
-func (c *cloud) front(machine string) (*front, error) {
+func (c *fakeCloud) apiServer(machine string) (*fakeAPIServer, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if f := c.fronts[machine]; f != nil {
+	if f := c.apiServers[machine]; f != nil {
 		return f, nil
 	}
 	return nil, fmt.Errorf("Machine %s has no API server", machine)
 }
 
 // restartAPIServer restarts a Machine's API server, dropping all its connections.
-func (c *cloud) start(machine string) {
+func (c *fakeCloud) restartAPIServer(machine string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if f := c.fronts[machine]; f != nil {
+	if f := c.apiServers[machine]; f != nil {
 		f.crash()
-		delete(c.fronts, machine)
+		delete(c.apiServers, machine)
 	}
-	c.look()
+	c.enqueue()
 }
 
 // infraObject returns an empty object in the infrastructure API group.
-func infra(kind, namespace, name string) *unstructured.Unstructured {
+func infraObject(kind, namespace, name string) *unstructured.Unstructured {
 	u := &unstructured.Unstructured{}
 	u.SetAPIVersion("infrastructure.cluster.x-k8s.io/v1beta2")
 	u.SetKind(kind)
@@ -124,27 +124,27 @@ func infra(kind, namespace, name string) *unstructured.Unstructured {
 }
 
 // enqueue requests a reconcile of all Machines.
-func (c *cloud) look() {
+func (c *fakeCloud) enqueue() {
 	select {
-	case c.wake <- struct{}{}:
+	case c.queue <- struct{}{}:
 	default: // A reconcile is already pending.
 	}
 }
 
-func (c *cloud) run(ctx context.Context) {
+func (c *fakeCloud) run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-c.wake:
+		case <-c.queue:
 		}
-		if err := c.lookAfter(ctx); err != nil && ctx.Err() == nil {
-			time.AfterFunc(again, c.look)
+		if err := c.reconcile(ctx); err != nil && ctx.Err() == nil {
+			time.AfterFunc(retryInterval, c.enqueue)
 		}
 	}
 }
 
-func (c *cloud) lookAfter(ctx context.Context) error {
+func (c *fakeCloud) reconcile(ctx context.Context) error {
 	list := &capiv1.MachineList{}
 	if err := c.reader.List(ctx, list, client.InNamespace(c.namespace), client.HasLabels{capiv1.MachineControlPlaneLabel}); err != nil {
 		return err
@@ -154,15 +154,15 @@ func (c *cloud) lookAfter(ctx context.Context) error {
 	for i := range list.Items {
 		m := &list.Items[i]
 		there[m.Name] = true
-		if err := c.machine(ctx, m); err != nil {
+		if err := c.reconcileMachine(ctx, m); err != nil {
 			failed = fmt.Errorf("Machine %s: %w", m.Name, err)
 		}
 	}
 	c.mu.Lock()
-	for name, f := range c.fronts {
+	for name, f := range c.apiServers {
 		if !there[name] {
 			f.crash()
-			delete(c.fronts, name)
+			delete(c.apiServers, name)
 		}
 	}
 	c.mu.Unlock()
@@ -172,21 +172,21 @@ func (c *cloud) lookAfter(ctx context.Context) error {
 	return failed
 }
 
-func (c *cloud) machine(ctx context.Context, m *capiv1.Machine) error {
-	dev := infra("DevMachine", m.Namespace, m.Spec.InfrastructureRef.Name)
+func (c *fakeCloud) reconcileMachine(ctx context.Context, m *capiv1.Machine) error {
+	dev := infraObject("DevMachine", m.Namespace, m.Spec.InfrastructureRef.Name)
 	if err := c.reader.Get(ctx, client.ObjectKeyFromObject(dev), dev); client.IgnoreNotFound(err) != nil {
 		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f := c.fronts[m.Name]
+	f := c.apiServers[m.Name]
 	switch {
 	case m.DeletionTimestamp != nil && dev.GetUID() == "":
 		if f != nil {
 			f.crash()
 		}
 		return nil
-	case dies(m, dev):
+	case isShuttingDown(m, dev):
 		if f != nil {
 			f.hang()
 		}
@@ -197,41 +197,41 @@ func (c *cloud) machine(ctx context.Context, m *capiv1.Machine) error {
 	address, given := c.addresses[m.Name]
 	if !given {
 		address = c.machines.Addr()
-		for range firstMachine + len(c.addresses) {
+		for range firstMachineOctet + len(c.addresses) {
 			address = address.Next()
 		}
 		c.addresses[m.Name] = address
 	}
 	if has, _, _ := unstructured.NestedSlice(dev.Object, "status", "addresses"); len(has) == 0 {
-		if err := c.giveAddress(ctx, dev, address); err != nil {
+		if err := c.setAddress(ctx, dev, address); err != nil {
 			return err
 		}
 	}
-	if f != nil || !is(dev, "APIServerProvisioned") && (len(c.fronts) == 0 || !is(dev, "NodeProvisioned")) {
+	if f != nil || !hasCondition(dev, "APIServerProvisioned") && (len(c.apiServers) == 0 || !hasCondition(dev, "NodeProvisioned")) {
 		return nil
 	}
-	f, err := c.startFront(ctx, m, netip.AddrPortFrom(address, apiServerPort))
+	f, err := c.startFakeAPIServer(ctx, m, netip.AddrPortFrom(address, apiServerPort))
 	if err == nil {
-		c.fronts[m.Name] = f
+		c.apiServers[m.Name] = f
 	}
 	return err
 }
 
 // isShuttingDown reports whether a deleted Machine's API server should stop responding: either its
 // DevMachine is being deleted, or KubeadmControlPlane has removed its etcd member and cleanup hook.
-func dies(m *capiv1.Machine, dev *unstructured.Unstructured) bool {
+func isShuttingDown(m *capiv1.Machine, dev *unstructured.Unstructured) bool {
 	_, inEtcd := m.Annotations[kcpv1.PreTerminateHookCleanupAnnotation]
 	return m.DeletionTimestamp != nil && (!inEtcd || dev.GetDeletionTimestamp() != nil)
 }
 
-func (c *cloud) giveAddress(ctx context.Context, dev *unstructured.Unstructured, address netip.Addr) error {
+func (c *fakeCloud) setAddress(ctx context.Context, dev *unstructured.Unstructured, address netip.Addr) error {
 	patch, err := json.Marshal(map[string]any{"status": map[string]any{"addresses": []capiv1.MachineAddress{
 		{Type: capiv1.MachineInternalIP, Address: address.String()},
 	}}})
 	if err != nil {
 		return err
 	}
-	return c.hub.API.Status().Patch(ctx, infra(dev.GetKind(), dev.GetNamespace(), dev.GetName()), client.RawPatch(types.MergePatchType, patch))
+	return c.hub.API.Status().Patch(ctx, infraObject(dev.GetKind(), dev.GetNamespace(), dev.GetName()), client.RawPatch(types.MergePatchType, patch))
 }
 
 // hasCondition reports whether a condition of the DevMachine is True.
@@ -239,7 +239,7 @@ func (c *cloud) giveAddress(ctx context.Context, dev *unstructured.Unstructured,
 // The in-memory provider marks the API server Pod ready before it sets APIServerProvisioned. For
 // every Machine but the first, the shared backend is already running, so the caller starts the fake
 // API server earlier, at NodeProvisioned.
-func is(dev *unstructured.Unstructured, condition string) bool {
+func hasCondition(dev *unstructured.Unstructured, condition string) bool {
 	conditions, _, _ := unstructured.NestedSlice(dev.Object, "status", "conditions")
 	for _, c := range conditions {
 		if c, ok := c.(map[string]any); ok && c["type"] == condition {
@@ -251,8 +251,8 @@ func is(dev *unstructured.Unstructured, condition string) bool {
 
 // startFakeAPIServer starts a Machine's API server. Its certificate is signed by the cluster CA and
 // covers the Machine's address and the control plane endpoint.
-func (c *cloud) startFront(ctx context.Context, m *capiv1.Machine, at netip.AddrPort) (*front, error) {
-	cluster, ca, dev := &capiv1.Cluster{}, &corev1.Secret{}, infra("DevCluster", m.Namespace, m.Spec.ClusterName)
+func (c *fakeCloud) startFakeAPIServer(ctx context.Context, m *capiv1.Machine, at netip.AddrPort) (*fakeAPIServer, error) {
+	cluster, ca, dev := &capiv1.Cluster{}, &corev1.Secret{}, infraObject("DevCluster", m.Namespace, m.Spec.ClusterName)
 	if err := c.hub.API.Get(ctx, client.ObjectKey{Namespace: m.Namespace, Name: m.Spec.ClusterName}, cluster); err != nil {
 		return nil, err
 	}
@@ -270,7 +270,7 @@ func (c *cloud) startFront(ctx context.Context, m *capiv1.Machine, at netip.Addr
 	if err != nil {
 		return nil, err
 	}
-	cert, key, err := serving(&authority, at.Addr().String(), cluster.Spec.ControlPlaneEndpoint.Host)
+	cert, key, err := newServingCert(&authority, at.Addr().String(), cluster.Spec.ControlPlaneEndpoint.Host)
 	if err != nil {
 		return nil, err
 	}
@@ -278,5 +278,5 @@ func (c *cloud) startFront(ctx context.Context, m *capiv1.Machine, at netip.Addr
 	if err != nil {
 		return nil, err
 	}
-	return startFront(m.Name, at, netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), uint16(port)), pair)
+	return startFakeAPIServer(m.Name, at, netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), uint16(port)), pair)
 }

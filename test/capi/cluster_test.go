@@ -32,10 +32,10 @@ const (
 	// clusterName is the name of the Cluster and its related objects in testdata/cluster.yaml.
 	clusterName = "prod"
 	// upgradeVersion is the target version of a rollout. No binaries of this version are run.
-	next = "v1.34.1"
+	upgradeVersion = "v1.34.1"
 	// machineTimeout bounds operations on one or more Machines. Each Machine takes about 20 s on an
 	// idle host.
-	patience = 6 * time.Minute
+	machineTimeout = 6 * time.Minute
 )
 
 //go:embed testdata/cluster.yaml
@@ -45,26 +45,26 @@ var clusterYAML []byte
 type cluster struct {
 	t            testing.TB
 	hub          *hub
-	cloud        *cloud
+	cloud        *fakeCloud
 	namespace    string
 	endpoint     netip.AddrPort
 	loadBalancer *clusterv1.LoadBalancer
-	members
+	targetMode
 	// publishDelay is the time from the LoadBalancer being programmed to the Cluster having an
 	// endpoint. It is zero with manualTargets.
-	published time.Duration
+	publishDelay time.Duration
 }
 
 // startCluster creates a Cluster with one control plane Machine behind l, and waits until the
 // control plane is available.
-func (h *hub) startCluster(machines netip.Prefix, l *clusterv1.LoadBalancer, m members, observe func(context.Context, []capiv1.Machine) error) *cluster {
+func (h *hub) startCluster(machines netip.Prefix, l *clusterv1.LoadBalancer, m targetMode, observe func(context.Context, []capiv1.Machine) error) *cluster {
 	h.t.Helper()
-	began := time.Now()
-	c := &cluster{t: h.t, hub: h, namespace: l.Namespace, loadBalancer: l, members: m}
+	start := time.Now()
+	c := &cluster{t: h.t, hub: h, namespace: l.Namespace, loadBalancer: l, targetMode: m}
 	c.cloud = h.startCloud(l.Namespace, machines, observe)
 	seen := h.watch(l.Namespace)
 	h.Ensure(h.t, l)
-	c.endpoint = h.served(l)
+	c.endpoint = h.waitForProgrammed(l)
 	objects, err := parse(clusterYAML)
 	kubetest.Must(h.t, err)
 	for _, o := range objects {
@@ -73,23 +73,23 @@ func (h *hub) startCluster(machines netip.Prefix, l *clusterv1.LoadBalancer, m m
 		h.Ensure(h.t, u)
 	}
 	c.publish()
-	if m != written {
-		poll.Eventually(h.t, soon, "the endpoint of "+l.Namespace+" to be published", func(context.Context) error { return seen.has(1) })
-		c.published = seen.delays()[0]
-		h.t.Logf("%s: endpoint published %s after the LoadBalancer was programmed", c.namespace, c.published.Round(time.Millisecond))
-		if *all && c.published > promptly {
-			h.t.Errorf("endpoint published too late: %s after the LoadBalancer was programmed", c.published)
+	if m != manualTargets {
+		poll.Eventually(h.t, waitTimeout, "the endpoint of "+l.Namespace+" to be published", func(context.Context) error { return seen.checkCount(1) })
+		c.publishDelay = seen.delays()[0]
+		h.t.Logf("%s: endpoint published %s after the LoadBalancer was programmed", c.namespace, c.publishDelay.Round(time.Millisecond))
+		if *all && c.publishDelay > maxPublishDelay {
+			h.t.Errorf("endpoint published too late: %s after the LoadBalancer was programmed", c.publishDelay)
 		}
 	}
-	c.settle(1)
-	h.t.Logf("%s: first replica available after %s", c.namespace, time.Since(began).Round(time.Second))
+	c.waitForReplicas(1)
+	h.t.Logf("%s: first replica available after %s", c.namespace, time.Since(start).Round(time.Second))
 	return c
 }
 
 // forTest returns a copy of c that reports failures to t.
-func (c *cluster) in(t testing.TB) *cluster {
+func (c *cluster) forTest(t testing.TB) *cluster {
 	same := *c
-	same.t, same.hub = t, c.hub.in(t)
+	same.t, same.hub = t, c.hub.forTest(t)
 	return &same
 }
 
@@ -97,12 +97,12 @@ func (c *cluster) in(t testing.TB) *cluster {
 // manualTargets, it first creates the ClusterEndpoint.
 func (c *cluster) publish() {
 	c.t.Helper()
-	if c.members == written {
+	if c.targetMode == manualTargets {
 		c.hub.Ensure(c.hub.t, &clusterv1.ClusterEndpoint{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: clusterName}, Spec: clusterv1.ClusterEndpointSpec{
 			Cluster: clusterName, Host: c.endpoint.Addr().String(), Port: int32(c.endpoint.Port()), Type: clusterv1.ClusterEndpointExternalControlPlane,
 		}})
 	}
-	kubetest.WaitSlow(c.t, c.hub.API, c.object(), soon, "endpoint "+c.endpoint.String(), func(o *capiv1.Cluster) error {
+	kubetest.WaitSlow(c.t, c.hub.API, c.object(), waitTimeout, "endpoint "+c.endpoint.String(), func(o *capiv1.Cluster) error {
 		e := o.Spec.ControlPlaneEndpoint
 		if got := net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))); got != c.endpoint.String() {
 			return fmt.Errorf("got endpoint %s", got)
@@ -110,7 +110,7 @@ func (c *cluster) publish() {
 		return nil
 	})
 	patch := []byte(`{"metadata":{"annotations":{"` + capiv1.PausedAnnotation + `":null}}}`)
-	kubetest.Must(c.t, c.hub.API.Patch(c.t.Context(), infra("DevCluster", c.namespace, clusterName), client.RawPatch(types.MergePatchType, patch)))
+	kubetest.Must(c.t, c.hub.API.Patch(c.t.Context(), infraObject("DevCluster", c.namespace, clusterName), client.RawPatch(types.MergePatchType, patch)))
 }
 
 func (c *cluster) object() *capiv1.Cluster {
@@ -123,16 +123,16 @@ func (c *cluster) controlPlane() *kcpv1.KubeadmControlPlane {
 
 // waitForReplicas waits until the control plane has exactly the given number of replicas, all up to
 // date and available.
-func (c *cluster) settle(replicas int32) {
+func (c *cluster) waitForReplicas(replicas int32) {
 	c.t.Helper()
-	kubetest.WaitSlow(c.t, c.hub.API, c.controlPlane(), patience, fmt.Sprintf("%d replicas", replicas), func(p *kcpv1.KubeadmControlPlane) error {
+	kubetest.WaitSlow(c.t, c.hub.API, c.controlPlane(), machineTimeout, fmt.Sprintf("%d replicas", replicas), func(p *kcpv1.KubeadmControlPlane) error {
 		if p.Status.ObservedGeneration != p.Generation {
 			return fmt.Errorf("observedGeneration = %d, want %d", p.Status.ObservedGeneration, p.Generation)
 		}
 		s := p.Status
 		all, current, available := ptr.Deref(s.Replicas, 0), ptr.Deref(s.UpToDateReplicas, 0), ptr.Deref(s.AvailableReplicas, 0)
 		if all != replicas || current != replicas || available != replicas {
-			return fmt.Errorf("got %d replicas, %d up to date, %d available: %v", all, current, available, whatIsWrong(s.Conditions))
+			return fmt.Errorf("got %d replicas, %d up to date, %d available: %v", all, current, available, conditionMessages(s.Conditions))
 		}
 		if has := len(c.machines()); has != int(replicas) { // The replica count may omit a Machine that is being deleted.
 			return fmt.Errorf("there are %d Machines", has)
@@ -142,7 +142,7 @@ func (c *cluster) settle(replicas int32) {
 }
 
 // conditionMessages formats the conditions that have a message.
-func whatIsWrong(conditions []metav1.Condition) (all []string) {
+func conditionMessages(conditions []metav1.Condition) (all []string) {
 	for _, c := range conditions {
 		if c.Message != "" {
 			all = append(all, fmt.Sprintf("%s=%s %s", c.Type, c.Status, c.Message))
@@ -165,16 +165,16 @@ func (c *cluster) rollOut(version string, replicas int32) {
 
 func (c *cluster) change(patch string, replicas int32) {
 	c.t.Helper()
-	began := time.Now()
+	start := time.Now()
 	kubetest.Must(c.t, c.hub.API.Patch(c.t.Context(), c.controlPlane(), client.RawPatch(types.MergePatchType, []byte(patch))))
-	c.settle(replicas)
-	c.t.Logf("%s: %s after %s", c.namespace, patch, time.Since(began).Round(time.Second))
+	c.waitForReplicas(replicas)
+	c.t.Logf("%s: %s after %s", c.namespace, patch, time.Since(start).Round(time.Second))
 }
 
 func (c *cluster) machines() []capiv1.Machine {
 	c.t.Helper()
 	list := &capiv1.MachineList{}
-	poll.Eventually(c.t, soon, "the Machines of "+c.namespace, func(ctx context.Context) error {
+	poll.Eventually(c.t, waitTimeout, "the Machines of "+c.namespace, func(ctx context.Context) error {
 		return c.hub.API.List(ctx, list, client.InNamespace(c.namespace))
 	})
 	return list.Items
@@ -187,9 +187,9 @@ func (c *cluster) machine(name string) *capiv1.Machine {
 	return m
 }
 
-func (c *cluster) front(machine string) *front {
+func (c *cluster) apiServer(machine string) *fakeAPIServer {
 	c.t.Helper()
-	f, err := c.cloud.front(machine)
+	f, err := c.cloud.apiServer(machine)
 	kubetest.Must(c.t, err)
 	return f
 }
@@ -206,19 +206,19 @@ func (c *cluster) healthCheck() *capiv1.MachineHealthCheck {
 }
 
 // waitForReplacement waits until m is deleted and the control plane is back at the given size.
-func (c *cluster) replaced(m *capiv1.Machine, replicas int32) {
+func (c *cluster) waitForReplacement(m *capiv1.Machine, replicas int32) {
 	c.t.Helper()
-	c.gone(m)
-	c.settle(replicas)
+	c.waitForDeletion(m)
+	c.waitForReplicas(replicas)
 }
 
-func (c *cluster) gone(m *capiv1.Machine) {
+func (c *cluster) waitForDeletion(m *capiv1.Machine) {
 	c.t.Helper()
-	poll.Eventually(c.t, patience, kubetest.Describe(m)+" to be gone", func(ctx context.Context) error {
+	poll.Eventually(c.t, machineTimeout, kubetest.Describe(m)+" to be gone", func(ctx context.Context) error {
 		has := &capiv1.Machine{}
 		err := c.hub.API.Get(ctx, client.ObjectKeyFromObject(m), has)
 		if err == nil && has.UID == m.UID {
-			return fmt.Errorf("still exists: %v", whatIsWrong(has.Status.Conditions))
+			return fmt.Errorf("still exists: %v", conditionMessages(has.Status.Conditions))
 		}
 		return client.IgnoreNotFound(err)
 	})
@@ -230,7 +230,7 @@ func (c *cluster) patch(m *capiv1.Machine, patch string) {
 }
 
 // startTraffic starts a client that uses the server and CA from the Cluster's kubeconfig.
-func (c *cluster) visited() *visitor {
+func (c *cluster) startTraffic() *trafficClient {
 	c.t.Helper()
 	secret := &corev1.Secret{}
 	kubetest.Must(c.t, c.hub.API.Get(c.t.Context(), client.ObjectKey{Namespace: c.namespace, Name: clusterName + "-kubeconfig"}, secret))
@@ -243,20 +243,20 @@ func (c *cluster) visited() *visitor {
 	if !roots.AppendCertsFromPEM(config.CAData) {
 		c.t.Fatal("the kubeconfig has no certificate authority")
 	}
-	return startVisitor(c.t, config.Host, &tls.Config{RootCAs: roots})
+	return startTrafficClient(c.t, config.Host, &tls.Config{RootCAs: roots})
 }
 
 // delete deletes the Cluster and waits until it is gone.
 func (c *cluster) delete() {
 	c.t.Helper()
-	began := time.Now()
+	start := time.Now()
 	kubetest.Must(c.t, c.hub.API.Delete(c.t.Context(), c.object()))
-	poll.Eventually(c.t, patience, "Cluster "+c.namespace+"/"+clusterName+" to be gone", func(ctx context.Context) error {
+	poll.Eventually(c.t, machineTimeout, "Cluster "+c.namespace+"/"+clusterName+" to be gone", func(ctx context.Context) error {
 		err := c.hub.API.Get(ctx, client.ObjectKeyFromObject(c.object()), c.object())
 		if err == nil {
 			return fmt.Errorf("still exists with %d Machines", len(c.machines()))
 		}
 		return client.IgnoreNotFound(err)
 	})
-	c.t.Logf("%s: deleted after %s", c.namespace, time.Since(began).Round(time.Second))
+	c.t.Logf("%s: deleted after %s", c.namespace, time.Since(start).Round(time.Second))
 }

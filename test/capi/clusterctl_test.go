@@ -36,7 +36,7 @@ const (
 	firstRelease, nextRelease = "v0.1.0", "v0.1.1"
 	image                     = "registry.example/fairlead:"
 	// moveNamespace is the namespace that clusterctl moves.
-	clusters = "clusters"
+	moveNamespace = "clusters"
 )
 
 // TestClusterctl runs clusterctl init, upgrade, move and delete on Fairlead. The clusters have the
@@ -44,7 +44,7 @@ const (
 // controllers.
 func TestClusterctl(t *testing.T) {
 	c := newClusterctl(t)
-	from, to := management(t, "from"), management(t, "to")
+	from, to := startManagementCluster(t, "from"), startManagementCluster(t, "to")
 
 	_, err := c.run(t, "init", "--kubeconfig="+from.Kubeconfig(), "--core=cluster-api", "--bootstrap=-", "--control-plane=-", "--addon=fairlead:"+firstRelease)
 	if err == nil || !strings.Contains(err.Error(), "FAIRLEAD_IMAGE") {
@@ -52,30 +52,30 @@ func TestClusterctl(t *testing.T) {
 	}
 	c.image = image + firstRelease
 	c.init(t, from, firstRelease)
-	policy := from.uid(policyOfProxies())
+	policy := from.uid(proxyPolicy())
 	if plan := c.must(t, "upgrade", "plan", "--kubeconfig="+from.Kubeconfig()); !strings.Contains(plan, nextRelease) {
 		t.Errorf("upgrade plan does not list %s:\n%s", nextRelease, plan)
 	}
 	c.image = image + nextRelease
 	c.must(t, "upgrade", "apply", "--kubeconfig="+from.Kubeconfig(), "--addon=fairlead:"+nextRelease)
-	from.isInstalled(c.release(nextRelease), c.image)
+	from.checkInstalled(c.releaseDir(nextRelease), c.image)
 	c.init(t, to, nextRelease)
-	if uid := from.uid(policyOfProxies()); uid != policy {
+	if uid := from.uid(proxyPolicy()); uid != policy {
 		t.Error("the upgrade recreated the proxy admission policy")
 	}
 
 	manager := from.startManager(9410)
 	to.startManager(9411)
-	moved := from.movable()
+	moved := from.createObjectsToMove()
 	to.state = from.state // The proxy keeps its state directory when it switches hubs.
-	carried := from.carry(moved.cluster(), to)
-	c.must(t, "move", "--dry-run", "--namespace="+clusters, "--kubeconfig="+from.Kubeconfig(), "--to-kubeconfig="+to.Kubeconfig())
+	fixture := from.startMoveFixture(moved.cluster(), to)
+	c.must(t, "move", "--dry-run", "--namespace="+moveNamespace, "--kubeconfig="+from.Kubeconfig(), "--to-kubeconfig="+to.Kubeconfig())
 	if o := moved.cluster(); from.API.Get(t.Context(), client.ObjectKeyFromObject(o), o) != nil || ptr.Deref(o.Spec.Paused, false) {
 		t.Errorf("a dry run changed the Cluster: %+v", o.Spec)
 	}
-	c.must(t, "move", "--namespace="+clusters, "--kubeconfig="+from.Kubeconfig(), "--to-kubeconfig="+to.Kubeconfig())
-	moved.are(from, to)
-	carried.are(from, to)
+	c.must(t, "move", "--namespace="+moveNamespace, "--kubeconfig="+from.Kubeconfig(), "--to-kubeconfig="+to.Kubeconfig())
+	moved.checkMoved(from, to)
+	fixture.checkMoved(from, to)
 
 	if _, err := c.run(t, "delete", "--kubeconfig="+to.Kubeconfig(), "--addon=fairlead", "--include-crd"); err == nil || !strings.Contains(err.Error(), "existing objects") {
 		t.Errorf("delete --include-crd: got %v, want an error about existing objects", err)
@@ -84,8 +84,8 @@ func TestClusterctl(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.must(t, "delete", "--kubeconfig="+from.Kubeconfig(), "--addon=fairlead")
-	from.isGone()
-	if uid := from.uid(policyOfProxies()); uid != policy {
+	from.checkUninstalled()
+	if uid := from.uid(proxyPolicy()); uid != policy {
 		t.Error("clusterctl delete did not preserve the proxy admission policy")
 	}
 }
@@ -141,8 +141,8 @@ releaseSeries: [{major: 1, minor: 14, contract: v1beta2}]
 func (c *clusterctl) init(t *testing.T, h *hub, release string) {
 	t.Helper()
 	c.must(t, "init", "--kubeconfig="+h.Kubeconfig(), "--core=cluster-api", "--bootstrap=-", "--control-plane=-", "--addon=fairlead:"+release)
-	h.isInstalled(c.release(release), c.image)
-	for _, o := range documents(h, filepath.Join(c.release(release), "proxies.yaml")) {
+	h.checkInstalled(c.releaseDir(release), c.image)
+	for _, o := range readManifests(h, filepath.Join(c.releaseDir(release), "proxies.yaml")) {
 		if group := (&unstructured.Unstructured{Object: o}).GroupVersionKind().Group; group != "flowcontrol.apiserver.k8s.io" { // The test API server disables this group.
 			h.Ensure(h.t, &unstructured.Unstructured{Object: o})
 		}
@@ -160,13 +160,13 @@ func command(t *testing.T, name string, args ...string) {
 }
 
 // releaseDir returns the repository directory for version.
-func (c *clusterctl) release(version string) string {
+func (c *clusterctl) releaseDir(version string) string {
 	return filepath.Join(c.repository, "addon-fairlead", version)
 }
 
 func (c *clusterctl) run(t *testing.T, args ...string) (string, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), soon)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, c.path, append(args, "--config="+c.config)...)
 	cmd.Env = append(os.Environ(), "HOME="+c.home, "XDG_CONFIG_HOME="+c.home, "CLUSTERCTL_DISABLE_VERSIONCHECK=true")
@@ -189,7 +189,7 @@ func (c *clusterctl) must(t *testing.T, args ...string) string {
 
 // startManagementCluster starts an API server with only the cert-manager Issuer and Certificate
 // CRDs.
-func management(t *testing.T, name string) *hub {
+func startManagementCluster(t *testing.T, name string) *hub {
 	t.Helper()
 	ctrllog.SetLogger(logr.Discard()) // Avoid controller-runtime's warning about an unset logger.
 	h := startHub(t, name, t.TempDir())
@@ -206,7 +206,7 @@ func management(t *testing.T, name string) *hub {
 		}})
 	}
 	for _, kind := range []string{"Issuer", "Certificate"} { // clusterctl tries to download cert-manager if either is missing.
-		poll.Eventually(t, soon, kind+" to be served", func(context.Context) error {
+		poll.Eventually(t, waitTimeout, kind+" to be served", func(context.Context) error {
 			_, err := h.API.RESTMapper().RESTMapping(schema.GroupKind{Group: "cert-manager.io", Kind: kind}, "v1")
 			return err
 		})
@@ -214,7 +214,7 @@ func management(t *testing.T, name string) *hub {
 	return h
 }
 
-func policyOfProxies() client.Object {
+func proxyPolicy() client.Object {
 	o := &unstructured.Unstructured{}
 	o.SetAPIVersion("admissionregistration.k8s.io/v1")
 	o.SetKind("ValidatingAdmissionPolicy")
@@ -229,9 +229,9 @@ func (h *hub) uid(o client.Object) string {
 }
 
 // checkInstalled checks that every object in the release exists and matches its manifest.
-func (h *hub) isInstalled(release, image string) {
+func (h *hub) checkInstalled(release, image string) {
 	h.t.Helper()
-	all := documents(h, filepath.Join(release, "addon-components.yaml"))
+	all := readManifests(h, filepath.Join(release, "addon-components.yaml"))
 	if len(all) < 20 {
 		h.t.Fatalf("%s has %d objects", release, len(all))
 	}
@@ -241,7 +241,7 @@ func (h *hub) isInstalled(release, image string) {
 		got.SetGroupVersionKind(w.GroupVersionKind())
 		if err := h.API.Get(h.t.Context(), client.ObjectKeyFromObject(w), got); err != nil {
 			h.t.Errorf("%s %s: %v", w.GetKind(), w.GetName(), err)
-		} else if err := covers(got.Object, want, w.GetKind()+" "+w.GetName(), image); err != nil {
+		} else if err := checkSubset(got.Object, want, w.GetKind()+" "+w.GetName(), image); err != nil {
 			h.t.Error(err)
 		}
 	}
@@ -257,7 +257,7 @@ func (h *hub) isInstalled(release, image string) {
 
 // checkSubset returns an error unless got contains all fields of want. It ignores extra fields,
 // such as API server defaults.
-func covers(got, want any, at, image string) error {
+func checkSubset(got, want any, at, image string) error {
 	switch w := want.(type) {
 	case map[string]any:
 		g, ok := got.(map[string]any)
@@ -265,7 +265,7 @@ func covers(got, want any, at, image string) error {
 			return fmt.Errorf("%s = %v, want %v", at, got, want)
 		}
 		for k, v := range w {
-			if err := covers(g[k], v, at+"."+k, image); err != nil {
+			if err := checkSubset(g[k], v, at+"."+k, image); err != nil {
 				return err
 			}
 		}
@@ -276,7 +276,7 @@ func covers(got, want any, at, image string) error {
 			return fmt.Errorf("%s = %v, want %v", at, got, want)
 		}
 		for i, v := range w {
-			if err := covers(g[i], v, fmt.Sprintf("%s[%d]", at, i), image); err != nil {
+			if err := checkSubset(g[i], v, fmt.Sprintf("%s[%d]", at, i), image); err != nil {
 				return err
 			}
 		}
@@ -297,13 +297,13 @@ func covers(got, want any, at, image string) error {
 }
 
 // checkUninstalled checks that the manager is removed and the CRDs remain.
-func (h *hub) isGone() {
+func (h *hub) checkUninstalled() {
 	h.t.Helper()
 	for kind, o := range map[string]client.Object{
 		"Deployment":     &unstructured.Unstructured{Object: map[string]any{"apiVersion": "apps/v1", "kind": "Deployment"}},
 		"ServiceAccount": &corev1.ServiceAccount{},
 	} {
-		poll.Eventually(h.t, soon, kind+" to be deleted", func(ctx context.Context) error {
+		poll.Eventually(h.t, waitTimeout, kind+" to be deleted", func(ctx context.Context) error {
 			if err := h.API.Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: "fairlead-manager"}, o); !apierrors.IsNotFound(err) {
 				return fmt.Errorf("want NotFound, got %w", err)
 			}
@@ -323,38 +323,38 @@ func (h *hub) startManager(port int) *testkit.Process {
 }
 
 // movedObjects records the specs of the Fairlead objects that must move with a Cluster.
-type movables struct {
+type movedObjects struct {
 	t  testing.TB
 	lb clusterv1.LoadBalancerSpec
 	ep clusterv1.ClusterEndpointSpec
 }
 
-func (m *movables) cluster() *capiv1.Cluster {
-	return &capiv1.Cluster{ObjectMeta: metav1.ObjectMeta{Namespace: clusters, Name: "my-cluster"}}
+func (m *movedObjects) cluster() *capiv1.Cluster {
+	return &capiv1.Cluster{ObjectMeta: metav1.ObjectMeta{Namespace: moveNamespace, Name: "my-cluster"}}
 }
 
 // createObjectsToMove creates a Cluster with an ExternalControlPlane, plus a LoadBalancer and a
 // ClusterEndpoint without owner references.
-func (h *hub) movable() *movables {
+func (h *hub) createObjectsToMove() *movedObjects {
 	h.t.Helper()
-	m := &movables{t: h.t}
+	m := &movedObjects{t: h.t}
 	named := m.cluster().ObjectMeta
 	cluster := m.cluster()
 	cluster.Spec.ControlPlaneRef = capiv1.ContractVersionedObjectReference{APIGroup: controlplanev1.GroupVersion.Group, Kind: "ExternalControlPlane", Name: named.Name}
-	h.Ensure(h.t, kubetest.Namespace(clusters), cluster)
+	h.Ensure(h.t, kubetest.Namespace(moveNamespace), cluster)
 	// clusterctl moves only fully provisioned Clusters, so set the status as Cluster API would.
-	change(h, cluster, h.API.Status().Patch, func() {
+	patchStatus(h, cluster, h.API.Status().Patch, func() {
 		cluster.Status.Initialization = capiv1.ClusterInitializationStatus{InfrastructureProvisioned: ptr.To(true), ControlPlaneInitialized: ptr.To(true)}
 		meta.SetStatusCondition(&cluster.Status.Conditions, metav1.Condition{Type: capiv1.ClusterControlPlaneInitializedCondition, Status: metav1.ConditionTrue, Reason: capiv1.ClusterControlPlaneInitializedReason})
 	})
 	owner := metav1.OwnerReference{APIVersion: capiv1.GroupVersion.String(), Kind: "Cluster", Name: cluster.Name, UID: cluster.UID, Controller: ptr.To(true)}
-	lb := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: clusters, Name: "my-cluster-api"}, Spec: clusterv1.LoadBalancerSpec{
+	lb := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: moveNamespace, Name: "my-cluster-api"}, Spec: clusterv1.LoadBalancerSpec{
 		ClassName: "edge", ClusterName: cluster.Name, Ports: []clusterv1.Port{{Port: 6443}},
 	}}
 	ep := &clusterv1.ClusterEndpoint{ObjectMeta: named, Spec: clusterv1.ClusterEndpointSpec{Cluster: cluster.Name, Host: "api.example.com", Port: 6443, Type: clusterv1.ClusterEndpointExternalControlPlane}}
-	h.Ensure(h.t, &controlplanev1.ExternalControlPlane{ObjectMeta: metav1.ObjectMeta{Namespace: clusters, Name: cluster.Name, OwnerReferences: []metav1.OwnerReference{owner}}}, lb, ep)
-	kubetest.WaitSlow(h.t, h.API, ep, soon, "Surfaced", func(e *clusterv1.ClusterEndpoint) error { return isTrue(e.Status.Conditions, "Surfaced") })
-	kubetest.WaitSlow(h.t, h.API, lb, soon, "to be reconciled", func(l *clusterv1.LoadBalancer) error {
+	h.Ensure(h.t, &controlplanev1.ExternalControlPlane{ObjectMeta: metav1.ObjectMeta{Namespace: moveNamespace, Name: cluster.Name, OwnerReferences: []metav1.OwnerReference{owner}}}, lb, ep)
+	kubetest.WaitSlow(h.t, h.API, ep, waitTimeout, "Surfaced", func(e *clusterv1.ClusterEndpoint) error { return checkTrue(e.Status.Conditions, "Surfaced") })
+	kubetest.WaitSlow(h.t, h.API, lb, waitTimeout, "to be reconciled", func(l *clusterv1.LoadBalancer) error {
 		if len(l.Status.Conditions) == 0 {
 			return errors.New("no conditions yet")
 		}
@@ -365,7 +365,7 @@ func (h *hub) movable() *movables {
 }
 
 // patchStatus patches only the fields that f changes, to avoid conflicts with controllers.
-func change[T client.Object](h *hub, o T, patch func(context.Context, client.Object, client.Patch, ...client.SubResourcePatchOption) error, f func()) {
+func patchStatus[T client.Object](h *hub, o T, patch func(context.Context, client.Object, client.Patch, ...client.SubResourcePatchOption) error, f func()) {
 	h.t.Helper()
 	before := o.DeepCopyObject().(client.Object)
 	f()
@@ -374,20 +374,20 @@ func change[T client.Object](h *hub, o T, patch func(context.Context, client.Obj
 
 // checkMoved checks that the objects arrived unchanged on the new hub and are gone from the old
 // one.
-func (m *movables) are(from, to *hub) {
+func (m *movedObjects) checkMoved(from, to *hub) {
 	m.t.Helper()
 	cluster := m.cluster()
-	kubetest.WaitSlow(m.t, to.API, cluster, soon, "to be unpaused and keep its endpoint", func(c *capiv1.Cluster) error {
+	kubetest.WaitSlow(m.t, to.API, cluster, waitTimeout, "to be unpaused and keep its endpoint", func(c *capiv1.Cluster) error {
 		if ptr.Deref(c.Spec.Paused, false) || c.Spec.ControlPlaneEndpoint.Host != m.ep.Host {
 			return fmt.Errorf("got spec %+v", c.Spec)
 		}
 		return nil
 	})
-	lb := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: clusters, Name: "my-cluster-api"}}
+	lb := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: moveNamespace, Name: "my-cluster-api"}}
 	ep := &clusterv1.ClusterEndpoint{ObjectMeta: m.cluster().ObjectMeta}
 	xcp := &controlplanev1.ExternalControlPlane{ObjectMeta: m.cluster().ObjectMeta}
-	kubetest.WaitSlow(m.t, to.API, ep, soon, "Surfaced", func(e *clusterv1.ClusterEndpoint) error { return isTrue(e.Status.Conditions, "Surfaced") })
-	kubetest.WaitSlow(m.t, to.API, lb, soon, "to be reconciled", func(l *clusterv1.LoadBalancer) error {
+	kubetest.WaitSlow(m.t, to.API, ep, waitTimeout, "Surfaced", func(e *clusterv1.ClusterEndpoint) error { return checkTrue(e.Status.Conditions, "Surfaced") })
+	kubetest.WaitSlow(m.t, to.API, lb, waitTimeout, "to be reconciled", func(l *clusterv1.LoadBalancer) error {
 		if len(l.Status.Conditions) == 0 {
 			return errors.New("no conditions yet")
 		}
@@ -396,14 +396,14 @@ func (m *movables) are(from, to *hub) {
 	if !reflect.DeepEqual(lb.Spec, m.lb) || !reflect.DeepEqual(ep.Spec, m.ep) {
 		m.t.Errorf("specs after the move:\n%+v\n%+v\nwant:\n%+v\n%+v", lb.Spec, ep.Spec, m.lb, m.ep)
 	}
-	kubetest.WaitSlow(m.t, to.API, xcp, soon, "to be owned by the Cluster", func(x *controlplanev1.ExternalControlPlane) error {
+	kubetest.WaitSlow(m.t, to.API, xcp, waitTimeout, "to be owned by the Cluster", func(x *controlplanev1.ExternalControlPlane) error {
 		if len(x.OwnerReferences) != 1 || x.OwnerReferences[0].UID != cluster.UID {
 			return fmt.Errorf("got owners %v", x.OwnerReferences)
 		}
 		return nil
 	})
 	for _, o := range []client.Object{m.cluster(), lb, ep, xcp} {
-		poll.Eventually(m.t, soon, kubetest.Describe(o)+" to be gone", func(ctx context.Context) error {
+		poll.Eventually(m.t, waitTimeout, kubetest.Describe(o)+" to be gone", func(ctx context.Context) error {
 			if err := from.API.Get(ctx, client.ObjectKeyFromObject(o), o); !apierrors.IsNotFound(err) {
 				return fmt.Errorf("want NotFound, got %w", err)
 			}

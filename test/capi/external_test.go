@@ -22,7 +22,7 @@ import (
 
 // testExternalControlPlane checks that Cluster API accepts an ExternalControlPlane and generates
 // bootstrap data for a worker. The hub's API server acts as the control plane.
-func externalControlPlane(h *hub) {
+func testExternalControlPlane(h *hub) {
 	const namespace, name = "external", "elsewhere"
 	kubeconfig, err := os.ReadFile(h.Kubeconfig())
 	kubetest.Must(h.t, err)
@@ -32,7 +32,7 @@ func externalControlPlane(h *hub) {
 	cluster := &capiv1.Cluster{ObjectMeta: meta, Spec: capiv1.ClusterSpec{ControlPlaneRef: capiv1.ContractVersionedObjectReference{
 		APIGroup: controlplanev1.GroupVersion.Group, Kind: "ExternalControlPlane", Name: name,
 	}}}
-	cert, key, err := serving(nil, at.Addr().String())
+	cert, key, err := newServingCert(nil, at.Addr().String())
 	kubetest.Must(h.t, err)
 	authority := &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name + "-ca", Labels: labels},
@@ -49,7 +49,7 @@ func externalControlPlane(h *hub) {
 			ControlPlaneEndpoint: &controlplanev1.APIEndpoint{Host: at.Addr().String(), Port: int32(at.Port())},
 		}},
 	)
-	kubetest.WaitSlow(h.t, h.API, cluster, soon, "initialized and available", func(c *capiv1.Cluster) error {
+	kubetest.WaitSlow(h.t, h.API, cluster, waitTimeout, "initialized and available", func(c *capiv1.Cluster) error {
 		e := c.Spec.ControlPlaneEndpoint
 		if got := net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))); got != at.String() {
 			return fmt.Errorf("got endpoint %s", got)
@@ -57,7 +57,7 @@ func externalControlPlane(h *hub) {
 		if i := c.Status.Initialization; !ptr.Deref(i.InfrastructureProvisioned, false) || !ptr.Deref(i.ControlPlaneInitialized, false) {
 			return fmt.Errorf("got status.initialization %+v", i)
 		}
-		return isTrue(c.Status.Conditions, capiv1.ClusterControlPlaneAvailableCondition)
+		return checkTrue(c.Status.Conditions, capiv1.ClusterControlPlaneAvailableCondition)
 	})
 	worker := &capiv1.Machine{ObjectMeta: meta, Spec: capiv1.MachineSpec{
 		ClusterName: name, Version: "v1.34.0",
@@ -70,9 +70,9 @@ func externalControlPlane(h *hub) {
 		NodeRegistration: bootstrapv1.NodeRegistrationOptions{CRISocket: "unix:///run/containerd/containerd.sock"},
 	}}}
 	h.Ensure(h.t, authority, config, worker)
-	kubetest.WaitSlow(h.t, h.API, config, patience, "to have bootstrap data", func(c *bootstrapv1.KubeadmConfig) error {
+	kubetest.WaitSlow(h.t, h.API, config, machineTimeout, "to have bootstrap data", func(c *bootstrapv1.KubeadmConfig) error {
 		if !ptr.Deref(c.Status.Initialization.DataSecretCreated, false) {
-			return fmt.Errorf("no bootstrap data Secret: %v", whatIsWrong(c.Status.Conditions))
+			return fmt.Errorf("no bootstrap data Secret: %v", conditionMessages(c.Status.Conditions))
 		}
 		return nil
 	})
@@ -83,10 +83,10 @@ func externalControlPlane(h *hub) {
 func (h *hub) deleteCluster(cluster *capiv1.Cluster) {
 	h.t.Helper()
 	h.Delete(h.t, cluster)
-	poll.Eventually(h.t, patience, kubetest.Describe(cluster)+" to be gone", func(ctx context.Context) error {
+	poll.Eventually(h.t, machineTimeout, kubetest.Describe(cluster)+" to be gone", func(ctx context.Context) error {
 		if err := h.API.Get(ctx, client.ObjectKeyFromObject(cluster), cluster); err != nil {
 			return client.IgnoreNotFound(err)
 		}
-		return fmt.Errorf("still exists: %v", whatIsWrong(cluster.Status.Conditions))
+		return fmt.Errorf("still exists: %v", conditionMessages(cluster.Status.Conditions))
 	})
 }

@@ -30,16 +30,16 @@ const (
 	managerMetrics = "127.0.0.1:9400"
 )
 
-// setHooks changes the LoadBalancer's machineHooks and drainTimeout, and waits until every Machine
+// setHooks changes the LoadBalancer's machineHooks and setDrainTimeout, and waits until every Machine
 // has the hook. It returns a function that restores the defaults.
-func (c *cluster) hooks(kind clusterv1.HookType, wait time.Duration, then clusterv1.OnMaxWait, drain time.Duration) (before func()) {
+func (c *cluster) setHooks(kind clusterv1.HookType, wait time.Duration, onMaxWait clusterv1.OnMaxWait, drain time.Duration) (restore func()) {
 	c.t.Helper()
-	patch := func(kind clusterv1.HookType, wait time.Duration, then clusterv1.OnMaxWait, drain time.Duration) {
+	patch := func(kind clusterv1.HookType, wait time.Duration, onMaxWait clusterv1.OnMaxWait, drain time.Duration) {
 		c.t.Helper()
-		text := fmt.Sprintf(`{"spec":{"drainTimeout":%q,"machineHooks":{"type":%q,"maxWait":%q,"onMaxWait":%q}}}`, drain, kind, wait, then)
+		text := fmt.Sprintf(`{"spec":{"drainTimeout":%q,"machineHooks":{"type":%q,"maxWait":%q,"onMaxWait":%q}}}`, drain, kind, wait, onMaxWait)
 		kubetest.Must(c.t, c.hub.API.Patch(c.t.Context(), c.loadBalancer, client.RawPatch(types.MergePatchType, []byte(text))))
 		key := lifecycle.HookKey(kind, c.loadBalancer.Name)
-		poll.Eventually(c.t, soon, "hook "+key+" of each Machine", func(context.Context) error {
+		poll.Eventually(c.t, waitTimeout, "hook "+key+" of each Machine", func(context.Context) error {
 			for _, m := range c.machines() {
 				if _, has := m.Annotations[key]; !has {
 					return fmt.Errorf("Machine %s has %v", m.Name, m.Annotations)
@@ -48,20 +48,22 @@ func (c *cluster) hooks(kind clusterv1.HookType, wait time.Duration, then cluste
 			return nil
 		})
 	}
-	patch(kind, wait, then, drain)
-	return func() { patch(clusterv1.HookPreDrain, 4*patience, clusterv1.OnMaxWaitRelease, watchesEnd) }
+	patch(kind, wait, onMaxWait, drain)
+	return func() {
+		patch(clusterv1.HookPreDrain, 4*machineTimeout, clusterv1.OnMaxWaitRelease, defaultDrainTimeout)
+	}
 }
 
 // waitForBlockedDeletion waits until m has the Fairlead hook and its Deleting condition has the
 // given reason.
-func (c *cluster) waits(m *capiv1.Machine, reason string) {
+func (c *cluster) waitForBlockedDeletion(m *capiv1.Machine, reason string) {
 	c.t.Helper()
-	kubetest.WaitSlow(c.t, c.hub.API, m, soon, reason, func(m *capiv1.Machine) error {
+	kubetest.WaitSlow(c.t, c.hub.API, m, waitTimeout, reason, func(m *capiv1.Machine) error {
 		at := meta.FindStatusCondition(m.Status.Conditions, capiv1.MachineDeletingCondition)
 		if at == nil || at.Reason != reason {
 			return fmt.Errorf("got Deleting condition %+v", at)
 		}
-		if !lifecycle.Hooked(m.Annotations, c.loadBalancer.Name) {
+		if !lifecycle.HasHook(m.Annotations, c.loadBalancer.Name) {
 			return errors.New("Machine has no deletion hook")
 		}
 		return nil
@@ -70,75 +72,75 @@ func (c *cluster) waits(m *capiv1.Machine, reason string) {
 
 // deleteWithPreTerminateHook checks that a PreTerminate hook lets the Node drain but keeps the
 // infrastructure until the proxies have drained the Machine.
-func heldLater(c *cluster, v *visitor) {
-	before := c.hooks(clusterv1.HookPreTerminate, 4*patience, clusterv1.OnMaxWaitRelease, 5*watchesEnd)
-	m := c.leaves(v)
-	c.waits(m, capiv1.MachineDeletingWaitingForPreTerminateHookReason)
-	c.replaced(m, 3)
-	before()
+func deleteWithPreTerminateHook(c *cluster, v *trafficClient) {
+	restore := c.setHooks(clusterv1.HookPreTerminate, 4*machineTimeout, clusterv1.OnMaxWaitRelease, 5*defaultDrainTimeout)
+	m := c.deleteWatchedMachine(v)
+	c.waitForBlockedDeletion(m, capiv1.MachineDeletingWaitingForPreTerminateHookReason)
+	c.waitForReplacement(m, 3)
+	restore()
 }
 
 // deleteWithHungProxy pauses the proxy and deletes a Machine with a short maxWait. The returned
 // functions resume the proxy and restore the hook settings.
-func (c *cluster) stuck(v *visitor, then clusterv1.OnMaxWait) (m *capiv1.Machine, resume, before func()) {
+func (c *cluster) deleteWithHungProxy(v *trafficClient, onMaxWait clusterv1.OnMaxWait) (m *capiv1.Machine, resume, restore func()) {
 	c.t.Helper()
-	before = c.hooks(clusterv1.HookPreDrain, shortWait, then, watchesEnd)
+	restore = c.setHooks(clusterv1.HookPreDrain, shortWait, onMaxWait, defaultDrainTimeout)
 	proxy := c.hub.proxies["nftables"]
 	kubetest.Must(c.t, proxy.Pause())
 	resume = func() {
 		kubetest.Must(c.t, proxy.Resume())
 	}
 	c.t.Cleanup(resume)
-	return c.leaves(v), resume, before
+	return c.deleteWatchedMachine(v), resume, restore
 }
 
 // blockAfterMaxWait checks that with onMaxWait: Block, a deleted Machine keeps serving until the
 // hung proxy recovers.
-func blocked(c *cluster, v *visitor) {
-	m, resume, before := c.stuck(v, clusterv1.OnMaxWaitBlock)
-	poll.Eventually(c.t, soon, kubetest.Describe(m)+" to be blocked for longer than maxWait", func(ctx context.Context) error {
+func blockAfterMaxWait(c *cluster, v *trafficClient) {
+	m, resume, restore := c.deleteWithHungProxy(v, clusterv1.OnMaxWaitBlock)
+	poll.Eventually(c.t, waitTimeout, kubetest.Describe(m)+" to be blocked for longer than maxWait", func(ctx context.Context) error {
 		held, err := gauge(ctx, managerMetrics, "fairlead_machine_deletion_longest_blocked_seconds")
 		if err == nil && held < 2*shortWait.Seconds() {
 			err = fmt.Errorf("blocked for %g s", held)
 		}
 		return err
 	})
-	answers := v.of(m.Name)
-	v.more(quiet)
-	if v.of(m.Name) == answers {
+	answers := v.responsesFrom(m.Name)
+	v.waitForRequests(requestBatch)
+	if v.responsesFrom(m.Name) == answers {
 		c.t.Errorf("%s served no requests while its deletion was blocked", kubetest.Describe(m))
 	}
-	c.waits(m, capiv1.MachineDeletingWaitingForPreDrainHookReason)
+	c.waitForBlockedDeletion(m, capiv1.MachineDeletingWaitingForPreDrainHookReason)
 	resume()
-	c.replaced(m, 3)
-	before()
+	c.waitForReplacement(m, 3)
+	restore()
 }
 
 // releaseAfterMaxWait checks that with onMaxWait: Release, a Machine is deleted although the proxy
 // hangs. Requests may fail until the proxy recovers.
-func released(c *cluster, v *visitor) {
-	m, resume, before := c.stuck(v, clusterv1.OnMaxWaitRelease)
-	c.gone(m)
+func releaseAfterMaxWait(c *cluster, v *trafficClient) {
+	m, resume, restore := c.deleteWithHungProxy(v, clusterv1.OnMaxWaitRelease)
+	c.waitForDeletion(m)
 	resume()
-	c.settle(3)
-	before()
-	c.whole()
-	v.excuse()
-	v.more(quiet)
+	c.waitForReplicas(3)
+	restore()
+	c.waitForSteadyState()
+	v.ignoreFailuresSoFar()
+	v.waitForRequests(requestBatch)
 }
 
 // testManagerCleanup stops the manager and checks that `manager cleanup` removes all hooks, so that
 // Cluster API can delete the Machines.
-func (c *cluster) left() {
+func (c *cluster) testManagerCleanup() {
 	c.t.Helper()
-	c.whole()
+	c.waitForSteadyState()
 	c.hub.stopManager()
 	leave := exec.CommandContext(c.t.Context(), c.hub.program, "manager", "cleanup", "--kubeconfig="+c.hub.Kubeconfig())
 	out, err := leave.CombinedOutput()
 	c.t.Logf("%s\n%s", leave, out)
 	kubetest.Must(c.t, err)
 	for _, m := range c.machines() {
-		if lifecycle.HookedByAny(m.Annotations) {
+		if lifecycle.HasAnyHook(m.Annotations) {
 			c.t.Errorf("%s has %v", kubetest.Describe(&m), m.Annotations)
 		}
 	}

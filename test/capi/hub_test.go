@@ -28,7 +28,7 @@ import (
 
 const (
 	// waitTimeout is a generous limit for fast operations, not a performance requirement.
-	soon = 2 * time.Minute
+	waitTimeout = 2 * time.Minute
 )
 
 // dataPlane is a load balancer implementation under test. A proxy data plane has one proxy, and its
@@ -40,12 +40,12 @@ type dataPlane struct {
 	args      []string
 	// classSpec returns the spec of the named class and creates any objects it needs. It is nil for
 	// proxy data planes.
-	serve func(h *hub, class string) v1alpha1.LoadBalancerClassSpec
+	classSpec func(h *hub, class string) v1alpha1.LoadBalancerClassSpec
 	// machines is a format string for the Machine subnet that takes the variant's number. If it is
 	// empty, a loopback subnet is used.
 	machines string
-	// drainTimeout overrides defaultDrainTimeout if it is not zero.
-	leaves time.Duration
+	// setDrainTimeout overrides defaultDrainTimeout if it is not zero.
+	drainTimeout time.Duration
 }
 
 var dataPlanes = []dataPlane{
@@ -58,8 +58,8 @@ var dataPlanes = []dataPlane{
 // plane.
 type hub struct {
 	*kubetest.Cluster
-	t    testing.TB
-	life testing.TB // the test whose cleanup stops the hub
+	t     testing.TB
+	owner testing.TB // the test whose cleanup stops the hub
 	// manager is the manager process, or the agent if the hub is remote. It is restarted on exit
 	// until stopManager is called.
 	manager     *testkit.Process
@@ -74,30 +74,30 @@ func newHub(t testing.TB) *hub {
 	t.Helper()
 	ctrllog.SetLogger(logr.Discard()) // Avoid controller-runtime's warning about an unset logger.
 	h := startHub(t, "hub", t.TempDir())
-	h.installKinds(filepath.Join(root(t), "bin", "capi", "crd"))
+	h.installCRDs(filepath.Join(root(t), "bin", "capi", "crd"))
 	h.startProviders()
 	h.startFairlead(managerMetrics)
 	for _, p := range dataPlanes {
-		h.proxied(p)
+		h.startProxy(p)
 	}
 	return h
 }
 
 // startProxy creates the class and AddressPool of a data plane and starts its proxy.
-func (h *hub) proxied(p dataPlane) {
+func (h *hub) startProxy(p dataPlane) {
 	h.t.Helper()
 	h.Ensure(h.t,
 		&v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: p.name}, Spec: v1alpha1.AddressPoolSpec{Ranges: []string{p.addresses}}},
 		kubetest.ProxyClass(p.name, p.name, p.name),
 	)
-	h.proxies[p.name] = kubetest.StartProcess(h.t, h.proxy(p))
+	h.proxies[p.name] = kubetest.StartProcess(h.t, h.proxyCommand(p))
 }
 
 // startHub starts an empty cluster. Its proxies keep their files in the directory state.
 func startHub(t testing.TB, name, state string) *hub {
 	t.Helper()
 	h := &hub{
-		t: t, life: t, Cluster: kubetest.StartCluster(t, testkit.Options{Name: name}),
+		t: t, owner: t, Cluster: kubetest.StartCluster(t, testkit.Options{Name: name}),
 		state: state, program: kubetest.Build(t, "cmd/fairlead"), proxies: map[string]*testkit.Process{},
 	}
 	scheme := h.API.Scheme()
@@ -106,7 +106,7 @@ func startHub(t testing.TB, name, state string) *hub {
 }
 
 // forTest returns a copy of h that reports failures to t.
-func (h *hub) in(t testing.TB) *hub {
+func (h *hub) forTest(t testing.TB) *hub {
 	same := *h
 	same.t = t
 	return &same
@@ -118,15 +118,15 @@ func (h *hub) startFairlead(metrics string) {
 	h.Install(h.t, crd.Install, rbac.InstallHub, rbac.InstallClusterAPI)
 	h.manager = kubetest.StartProcess(h.t, testkit.Command{Name: "manager", Path: h.program, Args: []string{"manager",
 		"--kubeconfig=" + h.KubeconfigFor(h.t, v1alpha1.SystemNamespace, "fairlead-manager"), "--metrics-address=" + metrics}})
-	h.stopManager = h.kept(h.manager)
+	h.stopManager = h.supervise(h.manager)
 }
 
 // supervise restarts p whenever it exits, until stop is called.
-func (h *hub) kept(p *testkit.Process) (stop func()) {
+func (h *hub) supervise(p *testkit.Process) (stop func()) {
 	stopRestarting := kubetest.Supervise(h.t, p)
 	return func() {
 		stopRestarting()
-		ctx, cancel := context.WithTimeout(context.Background(), soon)
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
 		if err := p.Stop(ctx); err != nil {
 			h.t.Errorf("stopping %s: %v", p.Name(), err)
@@ -135,7 +135,7 @@ func (h *hub) kept(p *testkit.Process) (stop func()) {
 }
 
 // proxyCommand returns the command that runs a data plane's proxy with credentials for this hub.
-func (h *hub) proxy(p dataPlane) testkit.Command {
+func (h *hub) proxyCommand(p dataPlane) testkit.Command {
 	h.t.Helper()
 	name := p.name + "-1"
 	return testkit.Command{Name: name, Path: h.program, Args: append([]string{"proxy", "--name=" + name, "--pool=" + p.name,
@@ -151,41 +151,41 @@ func root(t testing.TB) string {
 }
 
 // createTenant creates a Tenant with the given target CIDR and waits until it is ready.
-func (h *hub) tenant(name string, targets netip.Prefix, p dataPlane) {
+func (h *hub) createTenant(name string, targets netip.Prefix, p dataPlane) {
 	h.t.Helper()
 	tn := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{targets.String()}, DefaultClass: p.name}}
 	h.Ensure(h.t, tn)
-	if p.serve != nil {
-		h.Ensure(h.t, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: p.name}, Spec: p.serve(h, p.name)})
+	if p.classSpec != nil {
+		h.Ensure(h.t, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: p.name}, Spec: p.classSpec(h, p.name)})
 	}
-	kubetest.WaitSlow(h.t, h.API, tn, soon, "Ready", func(tn *v1alpha1.Tenant) error { return isTrue(tn.Status.Conditions, "Ready") })
+	kubetest.WaitSlow(h.t, h.API, tn, waitTimeout, "Ready", func(tn *v1alpha1.Tenant) error { return checkTrue(tn.Status.Conditions, "Ready") })
 }
 
 // createOperatorNamespace creates a namespace and a class of the same name for p. The namespace
 // belongs to no Tenant, because Machine hooks are not allowed in tenant namespaces.
-func (h *hub) operators(name, addresses string, p dataPlane) {
+func (h *hub) createOperatorNamespace(name, addresses string, p dataPlane) {
 	h.t.Helper()
 	h.Ensure(h.t, kubetest.Namespace(name))
-	if p.serve != nil {
-		h.Ensure(h.t, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: p.serve(h, name)})
+	if p.classSpec != nil {
+		h.Ensure(h.t, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: p.classSpec(h, name)})
 		return
 	}
 	h.Ensure(h.t,
 		&v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.AddressPoolSpec{
-			Ranges: []string{addresses}, Use: &v1alpha1.PoolUse{NamespaceSelector: &metav1.LabelSelector{MatchLabels: map[string]string{corev1.LabelMetadataName: name}}},
+			Ranges: []string{addresses}, AllowedConsumers: &v1alpha1.AllowedConsumers{NamespaceSelector: &metav1.LabelSelector{MatchLabels: map[string]string{corev1.LabelMetadataName: name}}},
 		}},
 		kubetest.ProxyClass(name, p.name, name),
 	)
 }
 
 // waitForProgrammed waits until l is programmed and returns its endpoint.
-func (h *hub) served(l *clusterv1.LoadBalancer) netip.AddrPort {
+func (h *hub) waitForProgrammed(l *clusterv1.LoadBalancer) netip.AddrPort {
 	h.t.Helper()
-	kubetest.WaitSlow(h.t, h.API, l, soon, "served", func(l *clusterv1.LoadBalancer) error {
+	kubetest.WaitSlow(h.t, h.API, l, waitTimeout, "served", func(l *clusterv1.LoadBalancer) error {
 		if len(l.Status.Addresses) == 0 {
-			return fmt.Errorf("no address: %v", whatIsWrong(l.Status.Conditions))
+			return fmt.Errorf("no address: %v", conditionMessages(l.Status.Conditions))
 		}
-		return isTrue(l.Status.Conditions, clusterv1.ConditionProgrammed)
+		return checkTrue(l.Status.Conditions, clusterv1.ConditionProgrammed)
 	})
 	address, err := netip.ParseAddr(l.Status.Addresses[0].Value)
 	kubetest.Must(h.t, err)
@@ -193,6 +193,6 @@ func (h *hub) served(l *clusterv1.LoadBalancer) netip.AddrPort {
 }
 
 // checkTrue returns an error unless the condition is True.
-func isTrue(conditions []metav1.Condition, kind string) error {
+func checkTrue(conditions []metav1.Condition, kind string) error {
 	return kubetest.CheckCondition(conditions, kind, metav1.ConditionTrue, "")
 }

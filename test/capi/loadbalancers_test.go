@@ -17,19 +17,19 @@ import (
 )
 
 // defaultDrainTimeout limits how long an open watch delays the deletion of its Machine.
-const watchesEnd = 2 * time.Second
+const defaultDrainTimeout = 2 * time.Second
 
 // hookedLoadBalancer returns a control plane LoadBalancer with PreDrain hooks, whose class is named
 // after the namespace. Its maxWait exceeds the test timeouts, so a stuck hook fails the test.
-func overHeldMembers(namespace string) *clusterv1.LoadBalancer {
+func hookedLoadBalancer(namespace string) *clusterv1.LoadBalancer {
 	return &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: clusterName},
 		Spec: clusterv1.LoadBalancerSpec{
 			ClassName: namespace, ClusterName: clusterName, Role: clusterv1.RoleControlPlane,
 			TargetKind:   &clusterv1.KindReference{APIGroup: capiv1.GroupVersion.Group, Kind: "Machine"},
 			Ports:        []clusterv1.Port{{Port: apiServerPort, Protocol: clusterv1.ProtocolTCP}},
-			DrainTimeout: &metav1.Duration{Duration: watchesEnd},
-			MachineHooks: &clusterv1.MachineHooks{Type: clusterv1.HookPreDrain, MaxWait: &metav1.Duration{Duration: 4 * patience}},
+			DrainTimeout: &metav1.Duration{Duration: defaultDrainTimeout},
+			MachineHooks: &clusterv1.MachineHooks{Type: clusterv1.HookPreDrain, MaxWait: &metav1.Duration{Duration: 4 * machineTimeout}},
 		},
 	}
 }
@@ -45,21 +45,21 @@ func readiness() *clusterv1.HealthCheck {
 
 // manualLoadBalancer returns a LoadBalancer that selects the TargetGroup maintained by
 // writeTargets.
-func overWrittenMembers(namespace string, p dataPlane) *clusterv1.LoadBalancer {
+func manualLoadBalancer(namespace string, p dataPlane) *clusterv1.LoadBalancer {
 	return &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: clusterName},
 		Spec: clusterv1.LoadBalancerSpec{
 			ClassName:   p.name,
 			Ports:       []clusterv1.Port{{Port: apiServerPort, Protocol: clusterv1.ProtocolTCP}},
 			HealthCheck: readiness(),
-			Selector:    &metav1.LabelSelector{MatchLabels: map[string]string{v1alpha1.LabelFor: clusterName}},
+			Selector:    &metav1.LabelSelector{MatchLabels: map[string]string{v1alpha1.LabelLoadBalancerName: clusterName}},
 		},
 	}
 }
 
 // writeTargets mimics a controller without deletion hooks: it adds a Machine as a target once it
 // has an address, and removes it only after the Machine is gone.
-func (h *hub) writeMembers(ctx context.Context, namespace string, machines []capiv1.Machine) error {
+func (h *hub) writeTargets(ctx context.Context, namespace string, machines []capiv1.Machine) error {
 	targets := []v1alpha1.Target{}
 	for _, m := range machines {
 		for _, a := range m.Status.Addresses {
@@ -70,7 +70,7 @@ func (h *hub) writeMembers(ctx context.Context, namespace string, machines []cap
 	}
 	slices.SortFunc(targets, func(a, b v1alpha1.Target) int { return strings.Compare(a.Name, b.Name) })
 	group := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{
-		Namespace: namespace, Name: clusterName + "-0", Labels: map[string]string{v1alpha1.LabelFor: clusterName},
+		Namespace: namespace, Name: clusterName + "-0", Labels: map[string]string{v1alpha1.LabelLoadBalancerName: clusterName},
 	}}
 	if err := h.API.Get(ctx, client.ObjectKeyFromObject(group), group); client.IgnoreNotFound(err) != nil {
 		return err

@@ -19,7 +19,7 @@ import (
 const lan = "192.0.2.1/24"
 
 // serviceCIDR is the hub's ClusterIP range.
-const services = "10.96.0.0/16"
+const serviceCIDR = "10.96.0.0/16"
 
 // insideEnv is set in the child process that runs inside the network namespace.
 const insideEnv = "FAIRLEAD_CAPI_INSIDE"
@@ -46,10 +46,10 @@ func runInside() error {
 	inside := network.Namespace("cluster-api")
 	inside.Bridge("lan0") // The bridge has no ports.
 	inside.Address("lan0", lan)
-	inside.Set("ipv4/ip_forward", "1") // Required by the nftables data plane.
+	inside.Sysctl("ipv4/ip_forward", "1") // Required by the nftables data plane.
 	// Connecting to a ClusterIP requires a route, even though kube-proxy rewrites the destination.
-	inside.Route(services, netip.MustParsePrefix(lan).Addr().Next().String())
-	inside.Local(netip.MustParsePrefix(fmt.Sprintf(machinesOfServices, 0)).Masked().Addr().String() + "/16")
+	inside.Route(serviceCIDR, netip.MustParsePrefix(lan).Addr().Next().String())
+	inside.LocalRoute(netip.MustParsePrefix(fmt.Sprintf(serviceMachineSubnet, 0)).Masked().Addr().String() + "/16")
 	if err := network.Err(); err != nil {
 		return err
 	}

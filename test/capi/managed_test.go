@@ -27,7 +27,7 @@ import (
 
 // testManagedControlPlanes provisions Clusters with fks-provider: one for each scenario of the
 // managed Kubernetes proposal, and one from the example ClusterClass, which has no InfraCluster.
-func managedControlPlanes(h *hub) {
+func testManagedControlPlanes(h *hub) {
 	const namespace = "managed"
 	kubetest.Must(h.t, testkit.Create(h.t.Context(), h.RESTConfig(), fksconfig.Manifests))
 	kubetest.StartProcess(h.t, testkit.Command{Name: "fks-provider", Path: kubetest.Build(h.t, "examples/fks-provider"), Args: []string{
@@ -35,30 +35,30 @@ func managedControlPlanes(h *hub) {
 	}})
 	h.Ensure(h.t, kubetest.Namespace(namespace))
 	names := []string{"entire", "subset", "endpoint", "from-class"}
-	h.Ensure(h.t, fks("FKSControlPlane", namespace, "entire", map[string]any{"version": next}), managedCluster(namespace, "entire", ""))
+	h.Ensure(h.t, fksObject("FKSControlPlane", namespace, "entire", map[string]any{"version": upgradeVersion}), managedCluster(namespace, "entire", ""))
 	h.Ensure(h.t,
-		fks("FKSControlPlane", namespace, "subset", map[string]any{"version": next}),
-		fks("FKSCluster", namespace, "subset", map[string]any{"bastion": map[string]any{}}),
+		fksObject("FKSControlPlane", namespace, "subset", map[string]any{"version": upgradeVersion}),
+		fksObject("FKSCluster", namespace, "subset", map[string]any{"bastion": map[string]any{}}),
 		managedCluster(namespace, "subset", "FKSCluster"),
 	)
 	h.Ensure(h.t,
-		fks("FKSControlPlane", namespace, "endpoint", map[string]any{"version": next, "endpointFrom": "Cluster"}),
-		fks("FKSCluster", namespace, "endpoint", map[string]any{"endpoint": map[string]any{}}),
+		fksObject("FKSControlPlane", namespace, "endpoint", map[string]any{"version": upgradeVersion, "endpointFrom": "Cluster"}),
+		fksObject("FKSCluster", namespace, "endpoint", map[string]any{"endpoint": map[string]any{}}),
 		managedCluster(namespace, "endpoint", "FKSCluster"),
 	)
-	for _, o := range documents(h, filepath.Join(root(h.t), "examples", "cluster-api", "cluster-class.yaml")) {
+	for _, o := range readManifests(h, filepath.Join(root(h.t), "examples", "cluster-api", "cluster-class.yaml")) {
 		u := &unstructured.Unstructured{Object: o}
 		u.SetNamespace(namespace)
 		h.Ensure(h.t, u)
 	}
 	for _, name := range names {
 		c := &capiv1.Cluster{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}}
-		kubetest.WaitSlow(h.t, h.API, c, patience, "available at its endpoint", func(c *capiv1.Cluster) error { return h.available(c) })
+		kubetest.WaitSlow(h.t, h.API, c, machineTimeout, "available at its endpoint", func(c *capiv1.Cluster) error { return h.checkAvailable(c) })
 	}
 	for _, name := range names {
 		h.deleteCluster(&capiv1.Cluster{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}})
 	}
-	poll.Eventually(h.t, soon, "all ClusterEndpoints to be deleted", func(ctx context.Context) error {
+	poll.Eventually(h.t, waitTimeout, "all ClusterEndpoints to be deleted", func(ctx context.Context) error {
 		left := &clusterv1.ClusterEndpointList{}
 		if err := h.API.List(ctx, left, client.InNamespace(namespace)); err != nil {
 			return err
@@ -72,9 +72,9 @@ func managedControlPlanes(h *hub) {
 
 // checkAvailable returns an error unless c is initialized, its endpoint matches its only
 // ClusterEndpoint, and Cluster API can connect to it.
-func (h *hub) available(c *capiv1.Cluster) error {
+func (h *hub) checkAvailable(c *capiv1.Cluster) error {
 	if i := c.Status.Initialization; !ptr.Deref(i.InfrastructureProvisioned, false) || !ptr.Deref(i.ControlPlaneInitialized, false) {
-		return fmt.Errorf("got status.initialization %+v: %v", i, whatIsWrong(c.Status.Conditions))
+		return fmt.Errorf("got status.initialization %+v: %v", i, conditionMessages(c.Status.Conditions))
 	}
 	all := &clusterv1.ClusterEndpointList{}
 	if err := h.API.List(h.t.Context(), all, client.InNamespace(c.Namespace), client.MatchingLabels{capiv1.ClusterNameLabel: c.Name}); err != nil {
@@ -84,7 +84,7 @@ func (h *hub) available(c *capiv1.Cluster) error {
 	if len(all.Items) != 1 || all.Items[0].Spec.Host != e.Host || all.Items[0].Spec.Port != e.Port {
 		return fmt.Errorf("got endpoint %s and ClusterEndpoints %+v", net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))), all.Items)
 	}
-	return errors.Join(isTrue(c.Status.Conditions, capiv1.ClusterControlPlaneAvailableCondition), isTrue(c.Status.Conditions, capiv1.ClusterRemoteConnectionProbeCondition))
+	return errors.Join(checkTrue(c.Status.Conditions, capiv1.ClusterControlPlaneAvailableCondition), checkTrue(c.Status.Conditions, capiv1.ClusterRemoteConnectionProbeCondition))
 }
 
 // managedCluster returns a Cluster that references an FKSControlPlane and, unless infra is empty,
@@ -100,7 +100,7 @@ func managedCluster(namespace, name, infra string) *capiv1.Cluster {
 }
 
 // fksObject returns an FKSControlPlane or FKSCluster.
-func fks(kind, namespace, name string, spec map[string]any) *unstructured.Unstructured {
+func fksObject(kind, namespace, name string, spec map[string]any) *unstructured.Unstructured {
 	o := &unstructured.Unstructured{Object: map[string]any{"spec": spec}}
 	group := map[string]schema.GroupVersion{"FKSControlPlane": controlplane.GroupVersion, "FKSCluster": infrastructure.GroupVersion}[kind]
 	o.SetGroupVersionKind(group.WithKind(kind))

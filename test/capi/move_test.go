@@ -28,7 +28,7 @@ import (
 
 // moveFixture has two load balancers that serve traffic while clusterctl moves their Cluster to
 // another hub. One uses a proxy and the other foo-provider.
-type carried struct {
+type moveFixture struct {
 	t         testing.TB
 	machines  []*capiv1.Machine
 	balancers []*balancer
@@ -38,67 +38,67 @@ type carried struct {
 type balancer struct {
 	*clusterv1.LoadBalancer
 	at      netip.AddrPort
-	outside string // ID in the Foo cloud; empty for other backends
-	visitor *visitor
+	cloudID string // ID in the Foo cloud; empty for other backends
+	traffic *trafficClient
 }
 
 // startMoveFixture creates Machines and load balancers for cluster and starts sending traffic. It
 // sets up the address pool, classes and foo-provider on both hubs.
-func (h *hub) carry(cluster *capiv1.Cluster, to *hub) *carried {
+func (h *hub) startMoveFixture(cluster *capiv1.Cluster, to *hub) *moveFixture {
 	h.t.Helper()
-	c := &carried{t: h.t}
+	c := &moveFixture{t: h.t}
 	h.uid(cluster)
 	startFooCloud(h.t)
 	for _, x := range []*hub{h, to} {
-		x.operators(cluster.Namespace, "127.79.50.0/24", dataPlanes[0])
+		x.createOperatorNamespace(cluster.Namespace, "127.79.50.0/24", dataPlanes[0])
 		x.startFooProvider()
-		x.Ensure(x.t, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: foo.name}, Spec: foo.serve(x, foo.name)})
+		x.Ensure(x.t, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: foo.name}, Spec: foo.classSpec(x, foo.name)})
 	}
-	kubetest.StartProcess(h.t, h.proxy(dataPlanes[0]))
+	kubetest.StartProcess(h.t, h.proxyCommand(dataPlanes[0]))
 	machines := []netip.Addr{netip.MustParseAddr("127.77.50.10"), netip.MustParseAddr("127.77.50.11")}
 	names := []string{machines[0].String(), machines[1].String()}
 	for _, class := range []string{cluster.Namespace, foo.name} {
-		b := &balancer{LoadBalancer: overWorkers(cluster, class)}
+		b := &balancer{LoadBalancer: workerLoadBalancer(cluster, class)}
 		h.Ensure(h.t, b.LoadBalancer)
-		b.at = h.served(b.LoadBalancer)
+		b.at = h.waitForProgrammed(b.LoadBalancer)
 		c.balancers, names = append(c.balancers, b), append(names, b.at.Addr().String())
 	}
-	cert, key, err := serving(nil, names...)
+	cert, key, err := newServingCert(nil, names...)
 	kubetest.Must(h.t, err)
 	pair, err := tls.X509KeyPair(cert, key)
 	kubetest.Must(h.t, err)
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(cert)
-	behind := startAnswering(h.t)
+	backend := startStubBackend(h.t)
 	for i, address := range machines {
-		c.machines = append(c.machines, h.worker(cluster, fmt.Sprintf("worker-%d", i), address))
-		f, err := startFront(c.machines[i].Name, netip.AddrPortFrom(address, apiServerPort), behind, pair)
+		c.machines = append(c.machines, h.createWorker(cluster, fmt.Sprintf("worker-%d", i), address))
+		f, err := startFakeAPIServer(c.machines[i].Name, netip.AddrPortFrom(address, apiServerPort), backend, pair)
 		kubetest.Must(h.t, err)
 		h.t.Cleanup(f.crash)
 	}
 	for _, b := range c.balancers {
-		c.has(h, b)
-		b.outside = h.outside(b.LoadBalancer)
-		b.visitor = startVisitor(h.t, "https://"+b.at.String(), &tls.Config{RootCAs: roots})
-		b.visitor.watchedMember()
+		c.waitForTargets(h, b)
+		b.cloudID = h.cloudID(b.LoadBalancer)
+		b.traffic = startTrafficClient(h.t, "https://"+b.at.String(), &tls.Config{RootCAs: roots})
+		b.traffic.watchedMachine()
 	}
-	if c.balancers[1].outside == "" {
+	if c.balancers[1].cloudID == "" {
 		h.t.Fatal("foo-provider did not create a cloud load balancer")
 	}
-	c.visited()
+	c.waitForTraffic()
 	return c
 }
 
 // workerLoadBalancer returns a LoadBalancer that selects all Machines of cluster.
-func overWorkers(cluster *capiv1.Cluster, class string) *clusterv1.LoadBalancer {
-	l := overHeldMembers(cluster.Namespace)
+func workerLoadBalancer(cluster *capiv1.Cluster, class string) *clusterv1.LoadBalancer {
+	l := hookedLoadBalancer(cluster.Namespace)
 	l.Name, l.Spec.ClassName, l.Spec.ClusterName, l.Spec.Role = "workers-"+class, class, cluster.Name, clusterv1.RoleWorkload
 	l.Spec.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{capiv1.ClusterNameLabel: cluster.Name}}
 	return l
 }
 
 // createWorker creates a Machine and sets its status as Cluster API would.
-func (h *hub) worker(cluster *capiv1.Cluster, name string, at netip.Addr) *capiv1.Machine {
+func (h *hub) createWorker(cluster *capiv1.Cluster, name string, at netip.Addr) *capiv1.Machine {
 	h.t.Helper()
 	m := &capiv1.Machine{
 		ObjectMeta: metav1.ObjectMeta{
@@ -111,20 +111,20 @@ func (h *hub) worker(cluster *capiv1.Cluster, name string, at netip.Addr) *capiv
 		},
 	}
 	h.Ensure(h.t, m)
-	h.runs(m, capiv1.MachineStatus{
+	h.setMachineStatus(m, capiv1.MachineStatus{
 		NodeRef:   capiv1.MachineNodeReference{Name: name},
 		Addresses: capiv1.MachineAddresses{{Type: capiv1.MachineInternalIP, Address: at.String()}},
 	})
 	return m
 }
 
-func (h *hub) runs(m *capiv1.Machine, s capiv1.MachineStatus) {
+func (h *hub) setMachineStatus(m *capiv1.Machine, s capiv1.MachineStatus) {
 	h.t.Helper()
-	change(h, m, h.API.Status().Patch, func() { m.Status = s })
+	patchStatus(h, m, h.API.Status().Patch, func() { m.Status = s })
 }
 
 // startStubBackend starts a server with the few Kubernetes API paths that trafficClient requests.
-func startAnswering(t testing.TB) netip.AddrPort {
+func startStubBackend(t testing.TB) netip.AddrPort {
 	t.Helper()
 	mux := http.NewServeMux()
 	mux.HandleFunc("/api", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") })
@@ -147,10 +147,10 @@ func startAnswering(t testing.TB) netip.AddrPort {
 
 // waitForTargets waits until b has its original address and every Machine is an active target with
 // a deletion hook.
-func (c *carried) has(h *hub, b *balancer) {
+func (c *moveFixture) waitForTargets(h *hub, b *balancer) {
 	c.t.Helper()
 	l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: b.Namespace, Name: b.Name}}
-	kubetest.WaitSlow(c.t, h.API, l, soon, "to have its original address and all Machines active", func(l *clusterv1.LoadBalancer) error {
+	kubetest.WaitSlow(c.t, h.API, l, waitTimeout, "to have its original address and all Machines active", func(l *clusterv1.LoadBalancer) error {
 		if s := l.Status; len(s.Addresses) != 1 || s.Addresses[0].Value != b.at.Addr().String() || len(s.ActiveTargets) != len(c.machines) {
 			return fmt.Errorf("got status %+v", s)
 		}
@@ -159,7 +159,7 @@ func (c *carried) has(h *hub, b *balancer) {
 			if err := h.API.Get(c.t.Context(), client.ObjectKeyFromObject(m), has); err != nil {
 				return err
 			}
-			if !lifecycle.Hooked(has.Annotations, l.Name) {
+			if !lifecycle.HasHook(has.Annotations, l.Name) {
 				return fmt.Errorf("Machine %s has no deletion hook; annotations: %v", m.Name, has.Annotations)
 			}
 		}
@@ -168,7 +168,7 @@ func (c *carried) has(h *hub, b *balancer) {
 }
 
 // cloudID returns the ID of l in the Foo cloud, or "" if l has no FooLoadBalancer.
-func (h *hub) outside(l *clusterv1.LoadBalancer) string {
+func (h *hub) cloudID(l *clusterv1.LoadBalancer) string {
 	h.t.Helper()
 	o := &unstructured.Unstructured{}
 	o.SetGroupVersionKind(api.GroupVersion.WithKind("FooLoadBalancer"))
@@ -182,27 +182,27 @@ func (h *hub) outside(l *clusterv1.LoadBalancer) string {
 }
 
 // waitForTraffic waits until each load balancer has received another batch of requests.
-func (c *carried) visited() {
+func (c *moveFixture) waitForTraffic() {
 	c.t.Helper()
 	for _, b := range c.balancers {
-		b.visitor.more(quiet)
+		b.traffic.waitForRequests(requestBatch)
 	}
 }
 
 // checkMoved restores Machine status on the new hub and switches the proxy to it. It checks that
 // addresses and cloud resources are unchanged and that no request or watch was interrupted.
-func (c *carried) are(from, to *hub) {
+func (c *moveFixture) checkMoved(from, to *hub) {
 	c.t.Helper()
-	c.visited()
+	c.waitForTraffic()
 	for _, m := range c.machines {
 		there := &capiv1.Machine{ObjectMeta: metav1.ObjectMeta{Namespace: m.Namespace, Name: m.Name}}
-		kubetest.WaitSlow(c.t, to.API, there, soon, "to have moved", func(*capiv1.Machine) error { return nil })
-		to.runs(there, m.Status)
+		kubetest.WaitSlow(c.t, to.API, there, waitTimeout, "to have moved", func(*capiv1.Machine) error { return nil })
+		to.setMachineStatus(there, m.Status)
 	}
 	// The proxy applies the targets of the new hub, so it must not switch before they are complete.
-	poll.Eventually(c.t, soon, "the new hub to have all targets", func(ctx context.Context) error {
+	poll.Eventually(c.t, waitTimeout, "the new hub to have all targets", func(ctx context.Context) error {
 		var groups v1alpha1.TargetGroupList
-		if err := to.API.List(ctx, &groups, client.MatchingLabels{v1alpha1.LabelFor: c.balancers[0].Name}); err != nil {
+		if err := to.API.List(ctx, &groups, client.MatchingLabels{v1alpha1.LabelLoadBalancerName: c.balancers[0].Name}); err != nil {
 			return err
 		}
 		serving := 0
@@ -219,24 +219,24 @@ func (c *carried) are(from, to *hub) {
 		}
 		return nil
 	})
-	kubetest.StartProcess(c.t, to.proxy(dataPlanes[0]))
+	kubetest.StartProcess(c.t, to.proxyCommand(dataPlanes[0]))
 	for _, b := range c.balancers {
-		c.has(to, b)
-		if id := to.outside(b.LoadBalancer); id != b.outside {
-			c.t.Errorf("cloud ID after the move = %q, want %q", id, b.outside)
+		c.waitForTargets(to, b)
+		if id := to.cloudID(b.LoadBalancer); id != b.cloudID {
+			c.t.Errorf("cloud ID after the move = %q, want %q", id, b.cloudID)
 		}
-		if id := from.outside(b.LoadBalancer); id != "" {
+		if id := from.cloudID(b.LoadBalancer); id != "" {
 			c.t.Errorf("source hub still has the FooLoadBalancer with ID %s", id)
 		}
 	}
-	c.visited()
+	c.waitForTraffic()
 	for _, b := range c.balancers {
-		b.visitor.leave()
-		c.t.Logf("%s, moved by clusterctl: %s", b.Name, b.visitor)
-		if n := b.visitor.failed(); n > 0 {
+		b.traffic.stop()
+		c.t.Logf("%s, moved by clusterctl: %s", b.Name, b.traffic)
+		if n := b.traffic.failed(); n > 0 {
 			c.t.Errorf("%d requests to %s were lost", n, b.Name)
 		}
-		if n := b.visitor.ended("cut") + b.visitor.ended("ended"); n > 0 {
+		if n := b.traffic.ended("cut") + b.traffic.ended("ended"); n > 0 {
 			c.t.Errorf("%d watches through %s were interrupted", n, b.Name)
 		}
 	}

@@ -25,11 +25,11 @@ import (
 
 // testNodeTargets puts the hub's Nodes behind a proxy and behind foo-provider. It checks that no
 // requests are lost when one Node is temporarily disabled and another is deleted.
-func nodes(h *hub) {
+func testNodeTargets(h *hub) {
 	const namespace, role = "nodes", "example.com/role"
 	h.Install(h.t, rbac.InstallNodes)
-	h.operators(namespace, "127.79.70.0/24", dataPlanes[0])
-	h.Ensure(h.t, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "nodes-foo"}, Spec: foo.serve(h, "nodes-foo")})
+	h.createOperatorNamespace(namespace, "127.79.70.0/24", dataPlanes[0])
+	h.Ensure(h.t, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "nodes-foo"}, Spec: foo.classSpec(h, "nodes-foo")})
 	at := map[string]netip.Addr{"node-a": netip.MustParseAddr("127.77.70.10"), "node-b": netip.MustParseAddr("127.77.70.11"), "node-c": netip.MustParseAddr("127.77.70.12")}
 	names := []string{}
 	for name, address := range at {
@@ -41,43 +41,43 @@ func nodes(h *hub) {
 	}
 	var balancers []*balancer
 	for _, class := range []string{namespace, "nodes-foo"} {
-		l := overHeldMembers(namespace)
+		l := hookedLoadBalancer(namespace)
 		l.Name, l.Spec.ClassName, l.Spec.ClusterName, l.Spec.Role, l.Spec.MachineHooks = class, class, "", clusterv1.RoleWorkload, nil
 		l.Spec.TargetKind = &clusterv1.KindReference{Kind: "Node"}
 		l.Spec.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{role: "edge"}}
 		b := &balancer{LoadBalancer: l}
 		h.Ensure(h.t, l)
-		b.at = h.served(l)
+		b.at = h.waitForProgrammed(l)
 		balancers, names = append(balancers, b), append(names, b.at.Addr().String())
 	}
-	cert, key, err := serving(nil, names...)
+	cert, key, err := newServingCert(nil, names...)
 	kubetest.Must(h.t, err)
 	pair, err := tls.X509KeyPair(cert, key)
 	kubetest.Must(h.t, err)
-	roots, fronts := x509.NewCertPool(), map[string]*front{}
+	roots, apiServers := x509.NewCertPool(), map[string]*fakeAPIServer{}
 	roots.AppendCertsFromPEM(cert)
-	behind := startAnswering(h.t)
+	backend := startStubBackend(h.t)
 	for name, address := range at {
-		if fronts[name], err = startFront(name, netip.AddrPortFrom(address, apiServerPort), behind, pair); err != nil {
+		if apiServers[name], err = startFakeAPIServer(name, netip.AddrPortFrom(address, apiServerPort), backend, pair); err != nil {
 			h.t.Fatal(err)
 		}
-		h.t.Cleanup(fronts[name].crash)
+		h.t.Cleanup(apiServers[name].crash)
 	}
 	has := func(active ...string) {
 		h.t.Helper()
 		for _, b := range balancers {
-			h.sendsTo(b.LoadBalancer, active)
+			h.waitForActiveTargets(b.LoadBalancer, active)
 		}
 	}
 	more := func() {
 		h.t.Helper()
 		for _, b := range balancers {
-			b.visitor.more(quiet)
+			b.traffic.waitForRequests(requestBatch)
 		}
 	}
 	has("node-a", "node-b", "node-c")
 	for _, b := range balancers {
-		b.visitor = startVisitor(h.t, "https://"+b.at.String(), &tls.Config{RootCAs: roots})
+		b.traffic = startTrafficClient(h.t, "https://"+b.at.String(), &tls.Config{RootCAs: roots})
 	}
 	more()
 
@@ -90,32 +90,32 @@ func nodes(h *hub) {
 	disable(`"maintenance"`)
 	has("node-b", "node-c")
 	for _, b := range balancers { // The server may stop once both report the Node as disabled.
-		h.says(node, b.LoadBalancer, lifecycle.Disabled)
+		h.waitForNodeState(node, b.LoadBalancer, lifecycle.Disabled)
 	}
-	fronts["node-a"].crash()
+	apiServers["node-a"].crash()
 	more()
-	if fronts["node-a"], err = startFront("node-a", netip.AddrPortFrom(at["node-a"], apiServerPort), behind, pair); err != nil {
+	if apiServers["node-a"], err = startFakeAPIServer("node-a", netip.AddrPortFrom(at["node-a"], apiServerPort), backend, pair); err != nil {
 		h.t.Fatal(err)
 	}
-	h.t.Cleanup(fronts["node-a"].crash)
+	h.t.Cleanup(apiServers["node-a"].crash)
 	disable("null")
 	has("node-a", "node-b", "node-c")
 	more()
 
 	h.Delete(h.t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node-b"}})
 	has("node-a", "node-c")
-	poll.Eventually(h.t, soon, "the deleted Node to be removed from the targets", func(ctx context.Context) error { return h.noTarget(ctx, namespace, "node-b") })
-	fronts["node-b"].crash()
+	poll.Eventually(h.t, waitTimeout, "the deleted Node to be removed from the targets", func(ctx context.Context) error { return h.checkNoTarget(ctx, namespace, "node-b") })
+	apiServers["node-b"].crash()
 	more()
 	for _, b := range balancers {
-		b.visitor.leave()
-		h.t.Logf("Nodes behind %s: %s", b.Name, b.visitor)
-		if n := b.visitor.failed(); n > 0 {
+		b.traffic.stop()
+		h.t.Logf("Nodes behind %s: %s", b.Name, b.traffic)
+		if n := b.traffic.failed(); n > 0 {
 			h.t.Errorf("%d requests to %s were lost", n, b.Name)
 		}
 		h.Delete(h.t, b.LoadBalancer)
 	}
-	kubetest.WaitSlow(h.t, h.API, node, soon, "to have no load balancer status annotation", func(n *corev1.Node) error {
+	kubetest.WaitSlow(h.t, h.API, node, waitTimeout, "to have no load balancer status annotation", func(n *corev1.Node) error {
 		if a := n.Annotations[lifecycle.StatusAnnotation]; a != "" {
 			return fmt.Errorf("got annotation %s", a)
 		}
@@ -124,9 +124,9 @@ func nodes(h *hub) {
 }
 
 // waitForActiveTargets waits until l has exactly the given active targets, which must be sorted.
-func (h *hub) sendsTo(l *clusterv1.LoadBalancer, active []string) {
+func (h *hub) waitForActiveTargets(l *clusterv1.LoadBalancer, active []string) {
 	h.t.Helper()
-	kubetest.WaitSlow(h.t, h.API, l, soon, "to have active targets "+strings.Join(active, ", "), func(l *clusterv1.LoadBalancer) error {
+	kubetest.WaitSlow(h.t, h.API, l, waitTimeout, "to have active targets "+strings.Join(active, ", "), func(l *clusterv1.LoadBalancer) error {
 		has := slices.Sorted(slices.Values(l.Status.ActiveTargets))
 		if !slices.Equal(has, active) {
 			return fmt.Errorf("got active targets %v: %+v", has, l.Status.Targets)
@@ -136,9 +136,9 @@ func (h *hub) sendsTo(l *clusterv1.LoadBalancer, active []string) {
 }
 
 // waitForNodeState waits until the Node's status annotation reports state s for l.
-func (h *hub) says(n *corev1.Node, l *clusterv1.LoadBalancer, s lifecycle.State) {
+func (h *hub) waitForNodeState(n *corev1.Node, l *clusterv1.LoadBalancer, s lifecycle.State) {
 	h.t.Helper()
-	kubetest.WaitSlow(h.t, h.API, n, soon, "to be "+string(s)+" for "+l.Name, func(n *corev1.Node) error {
+	kubetest.WaitSlow(h.t, h.API, n, waitTimeout, "to be "+string(s)+" for "+l.Name, func(n *corev1.Node) error {
 		if a := n.Annotations[lifecycle.StatusAnnotation]; !strings.Contains(a, l.Namespace+"/"+l.Name+"="+string(s)) {
 			return fmt.Errorf("got annotation %q", a)
 		}
@@ -147,7 +147,7 @@ func (h *hub) says(n *corev1.Node, l *clusterv1.LoadBalancer, s lifecycle.State)
 }
 
 // checkNoTarget returns an error if any TargetGroup in the namespace has the named target.
-func (h *hub) noTarget(ctx context.Context, namespace, name string) error {
+func (h *hub) checkNoTarget(ctx context.Context, namespace, name string) error {
 	list := &v1alpha1.TargetGroupList{}
 	if err := h.API.List(ctx, list, client.InNamespace(namespace)); err != nil {
 		return err

@@ -43,7 +43,7 @@ func (h *hub) startProviders() {
 	h.t.Helper()
 	built := filepath.Join(root(h.t), "bin", "capi")
 	certs := h.t.TempDir()
-	cert, key, err := serving(nil, "127.0.0.1")
+	cert, key, err := newServingCert(nil, "127.0.0.1")
 	if err == nil {
 		err = errors.Join(os.WriteFile(filepath.Join(certs, "tls.crt"), cert, 0o600), os.WriteFile(filepath.Join(certs, "tls.key"), key, 0o600))
 	}
@@ -62,18 +62,18 @@ func (h *hub) startProviders() {
 		})
 	}
 	for _, p := range providers {
-		poll.Eventually(h.t, soon, p.name+" to be ready", func(ctx context.Context) error {
+		poll.Eventually(h.t, waitTimeout, p.name+" to be ready", func(ctx context.Context) error {
 			if !running[p.name].Running() {
 				h.t.Fatalf("%s exited", p.name)
 			}
-			return answers(ctx, fmt.Sprintf("http://127.0.0.1:%d/readyz", p.health))
+			return checkHTTP(ctx, fmt.Sprintf("http://127.0.0.1:%d/readyz", p.health))
 		})
 		h.installWebhooks(filepath.Join(built, "webhook", p.name+".yaml"), p, cert)
 	}
 }
 
 // installCRDs creates the Cluster API CRDs and adds the contract version labels to provider CRDs.
-func (h *hub) installKinds(dir string) {
+func (h *hub) installCRDs(dir string) {
 	h.t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "*.yaml"))
 	if err != nil || len(files) == 0 {
@@ -81,7 +81,7 @@ func (h *hub) installKinds(dir string) {
 	}
 	var kinds []schema.GroupKind
 	for _, file := range files {
-		for _, o := range documents(h, file) {
+		for _, o := range readManifests(h, file) {
 			crd := &unstructured.Unstructured{Object: o}
 			group, _, _ := unstructured.NestedString(o, "spec", "group")
 			kind, _, _ := unstructured.NestedString(o, "spec", "names", "kind")
@@ -95,7 +95,7 @@ func (h *hub) installKinds(dir string) {
 		}
 	}
 	for _, kind := range kinds { // The controllers exit if a CRD is missing.
-		poll.Eventually(h.t, soon, kind.String()+" to be served", func(context.Context) error {
+		poll.Eventually(h.t, waitTimeout, kind.String()+" to be served", func(context.Context) error {
 			_, err := h.API.RESTMapper().RESTMapping(kind, "v1beta2")
 			return err
 		})
@@ -109,7 +109,7 @@ func (h *hub) installWebhooks(file string, p provider, ca []byte) {
 	local := func(c *admissionv1.WebhookClientConfig) {
 		*c = admissionv1.WebhookClientConfig{URL: ptr.To(fmt.Sprintf("https://127.0.0.1:%d%s", p.webhook, ptr.Deref(c.Service.Path, ""))), CABundle: ca}
 	}
-	for _, o := range documents(h, file) {
+	for _, o := range readManifests(h, file) {
 		switch kind := o["kind"]; kind {
 		case "MutatingWebhookConfiguration":
 			c := &admissionv1.MutatingWebhookConfiguration{}
@@ -139,7 +139,7 @@ func (h *hub) convert(from map[string]any, to any) {
 }
 
 // readManifests parses a multi-document YAML file.
-func documents(h *hub, file string) []map[string]any {
+func readManifests(h *hub, file string) []map[string]any {
 	h.t.Helper()
 	text, err := os.ReadFile(file)
 	kubetest.Must(h.t, err)
@@ -167,7 +167,7 @@ func parse(text []byte) ([]map[string]any, error) {
 }
 
 // checkHTTP returns an error unless a GET of url returns 200.
-func answers(ctx context.Context, url string) error {
+func checkHTTP(ctx context.Context, url string) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err

@@ -18,10 +18,10 @@ import (
 )
 
 // remoteHubScenarios run against a management cluster that is separate from the hub.
-var apartStories = []story{
-	{name: "rolling upgrade", tell: rolledOut},
-	{name: "API server hangs and restarts", tell: restarted, dies: true},
-	{name: "agent killed during Machine deletion", tell: managerKilled},
+var remoteHubScenarios = []scenario{
+	{name: "rolling upgrade", run: upgradeControlPlane},
+	{name: "API server hangs and restarts", run: restartHungAPIServer, unplanned: true},
+	{name: "agent killed during Machine deletion", run: killManager},
 }
 
 // TestManagementCluster checks that no requests are lost when the management cluster is not the
@@ -31,23 +31,23 @@ func TestManagementCluster(t *testing.T) {
 	const tenant, namespace = "management", "clusters"
 	machines, plane := netip.MustParsePrefix("127.77.60.0/24"), dataPlanes[0]
 	ctrllog.SetLogger(logr.Discard()) // Avoid controller-runtime's warning about an unset logger.
-	elsewhere := startHub(t, "hub", t.TempDir())
-	elsewhere.startFairlead(managerMetrics)
-	elsewhere.proxied(plane)
-	elsewhere.tenant(tenant, machines, plane)
-	here := startHub(t, tenant, "")
-	here.installKinds(filepath.Join(root(t), "bin", "capi", "crd"))
-	here.startProviders()
-	here.startAgent(tenant, elsewhere)
-	here.Ensure(here.t, kubetest.Namespace(namespace))
+	remote := startHub(t, "hub", t.TempDir())
+	remote.startFairlead(managerMetrics)
+	remote.startProxy(plane)
+	remote.createTenant(tenant, machines, plane)
+	local := startHub(t, tenant, "")
+	local.installCRDs(filepath.Join(root(t), "bin", "capi", "crd"))
+	local.startProviders()
+	local.startAgent(tenant, remote)
+	local.Ensure(local.t, kubetest.Namespace(namespace))
 
-	l := overHeldMembers(namespace)
+	l := hookedLoadBalancer(namespace)
 	l.Spec.ClassName = plane.name
-	c := here.startCluster(machines, l, held, nil)
+	c := local.startCluster(machines, l, withHooks, nil)
 	c.scale(3)
-	table, w := newTable(), world{plane: plane}
-	for _, s := range apartStories {
-		t.Run(s.name, func(t *testing.T) { table.add(w, s, c.in(t).told(s)) })
+	table, w := newTable(), variant{plane: plane}
+	for _, s := range remoteHubScenarios {
+		t.Run(s.name, func(t *testing.T) { table.add(w, s, c.forTest(t).runScenario(s)) })
 	}
 	c.delete()
 	c.deleteLoadBalancer()
@@ -56,12 +56,12 @@ func TestManagementCluster(t *testing.T) {
 
 // startAgent installs the Fairlead CRDs and agent RBAC, and starts an agent that connects to the
 // remote hub as the given tenant.
-func (h *hub) startAgent(tenant string, elsewhere *hub) {
+func (h *hub) startAgent(tenant string, remote *hub) {
 	h.t.Helper()
 	ctx, cfg := h.t.Context(), h.RESTConfig()
 	kubetest.Must(h.t, errors.Join(crd.Install(ctx, cfg), rbac.InstallTenant(ctx, cfg), rbac.InstallManagement(ctx, cfg)))
 	h.manager = kubetest.StartProcess(h.t, testkit.Command{Name: "agent", Path: h.program, Args: []string{"agent", "--management",
 		"--kubeconfig=" + h.KubeconfigFor(h.t, v1alpha1.SystemNamespace, v1alpha1.AgentServiceAccount), "--tenant=" + tenant,
-		"--hub-kubeconfig=" + elsewhere.KubeconfigFor(elsewhere.t, tenant, v1alpha1.AgentServiceAccount)}})
-	h.stopManager = h.kept(h.manager)
+		"--hub-kubeconfig=" + remote.KubeconfigFor(remote.t, tenant, v1alpha1.AgentServiceAccount)}})
+	h.stopManager = h.supervise(h.manager)
 }

@@ -6,5 +6,5 @@ import "testing"
 
 // TestRolloutLosesNoRequests upgrades a control plane of three Machines behind an nftables proxy.
 func TestRolloutLosesNoRequests(t *testing.T) {
-	world{1, dataPlanes[1], held}.start(newHub(t)).told(stories[0])
+	variant{1, dataPlanes[1], withHooks}.start(newHub(t)).runScenario(scenarios[0])
 }

@@ -15,15 +15,15 @@ type table struct{ lines, endpoints chan string }
 
 func newTable() *table { return &table{make(chan string, 100), make(chan string, 100)} }
 
-func (t *table) add(w world, s story, l lost) {
+func (t *table) add(w variant, s scenario, l trafficStats) {
 	t.lines <- fmt.Sprintf("%s\t%s\t%d\t%d\t%s\t%s\n", s.name, w, l.sent, l.failed,
-		l.worth().Round(100*time.Millisecond), l.longest.Round(time.Millisecond))
+		l.lostTime().Round(100*time.Millisecond), l.longest.Round(time.Millisecond))
 }
 
 // addPublishDelay records how long the variant's endpoint took to be published.
-func (t *table) endpoint(w world, c *cluster) {
-	if w.members != written {
-		t.endpoints <- fmt.Sprintf("%s\t%s\n", w, c.published.Round(time.Millisecond))
+func (t *table) addPublishDelay(w variant, c *cluster) {
+	if w.targetMode != manualTargets {
+		t.endpoints <- fmt.Sprintf("%s\t%s\n", w, c.publishDelay.Round(time.Millisecond))
 	}
 }
 

@@ -17,13 +17,13 @@ import (
 
 // waitForTargets waits until the cluster has n Machines and they are the LoadBalancer's only
 // targets, all active. They must have a deletion hook exactly if hooks are enabled.
-func (c *cluster) has(n int) {
+func (c *cluster) waitForTargets(n int) {
 	c.t.Helper()
-	kubetest.WaitSlow(c.t, c.hub.API, c.loadBalancer, soon, fmt.Sprintf("%d targets", n), func(l *clusterv1.LoadBalancer) error {
+	kubetest.WaitSlow(c.t, c.hub.API, c.loadBalancer, waitTimeout, fmt.Sprintf("%d targets", n), func(l *clusterv1.LoadBalancer) error {
 		var names []string
 		for _, m := range c.machines() {
 			names = append(names, m.Name)
-			if hooked := lifecycle.Hooked(m.Annotations, l.Name); hooked != (c.members == held) {
+			if hooked := lifecycle.HasHook(m.Annotations, l.Name); hooked != (c.targetMode == withHooks) {
 				return fmt.Errorf("Machine %s: unexpected hook presence %t; annotations: %v", m.Name, hooked, m.Annotations)
 			}
 		}
@@ -40,7 +40,7 @@ func (c *cluster) has(n int) {
 }
 
 // checkDraining returns an error if the Machine is a target in any state but Draining.
-func (c *cluster) drained(ctx context.Context, machine string) error {
+func (c *cluster) checkDraining(ctx context.Context, machine string) error {
 	list := &v1alpha1.TargetGroupList{}
 	if err := c.hub.API.List(ctx, list, client.InNamespace(c.namespace)); err != nil {
 		return err
@@ -77,13 +77,13 @@ func (c *cluster) deleteLoadBalancer() {
 	c.t.Helper()
 	l := c.loadBalancer
 	c.hub.Delete(c.t, l)
-	poll.Eventually(c.t, soon, kubetest.Describe(l)+" to be gone, with its TargetGroups", func(ctx context.Context) error {
+	poll.Eventually(c.t, waitTimeout, kubetest.Describe(l)+" to be gone, with its TargetGroups", func(ctx context.Context) error {
 		if err := c.hub.API.Get(ctx, client.ObjectKeyFromObject(l), l); err == nil {
 			return fmt.Errorf("still exists: %+v", l.Status)
 		} else if client.IgnoreNotFound(err) != nil {
 			return err
 		}
-		if c.members == written {
+		if c.targetMode == manualTargets {
 			return nil
 		}
 		groups := &v1alpha1.TargetGroupList{}

@@ -17,7 +17,7 @@ import (
 func TestSingleNode(t *testing.T) {
 	hub, _ := setup(t)
 	node := hub.Nodes[0]
-	ways := []traffic.Way{
+	ways := []traffic.Route{
 		hub.expose("cluster", "externalTrafficPolicy: Cluster"),
 		hub.expose("local", "externalTrafficPolicy: Local"),
 		hub.expose("pods", "allocateLoadBalancerNodePorts: false"),
@@ -75,13 +75,13 @@ func TestPodTargets(t *testing.T) {
 	report := tenant.measure(way, 0, 500, func() {
 		tenant.kubectl("annotate service direct fairlead.dev/target-type=Pod")
 		tenant.eventually("requests bypass kube-proxy", func() error {
-			answer, err := way.Ask(t.Context(), "/")
+			answer, err := way.Request(t.Context(), "/")
 			if err != nil {
 				return err
 			}
 			return contains("the source address", answer.Client, hub.Nodes[0].IP().String()+":")
 		})
-		held, err := traffic.Hold(t.Context(), traffic.Service{Ways: []traffic.Way{way}, Held: 8})
+		held, err := traffic.Hold(t.Context(), traffic.Service{Routes: []traffic.Route{way}, Held: 8})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -90,7 +90,7 @@ func TestPodTargets(t *testing.T) {
 		// The held connections keep the old Pods running, so only draining moves the requests.
 		tenant.eventually("terminating Pods get no new connections", func() error {
 			for range 50 {
-				if answer, err := way.Ask(t.Context(), "/"); err != nil || strings.Contains(oldPods, answer.Pod) {
+				if answer, err := way.Request(t.Context(), "/"); err != nil || strings.Contains(oldPods, answer.Pod) {
 					return fmt.Errorf("answer from %q, error %v", answer.Pod, err)
 				}
 			}
@@ -103,7 +103,7 @@ func TestPodTargets(t *testing.T) {
 		held.Close()
 		tenant.kubectl("wait --for=delete --timeout=1m %s", strings.ReplaceAll(oldPods, "\n", " "))
 	})
-	if problem := report.Wrong(); problem != "" {
+	if problem := report.CheckFailures(); problem != "" {
 		t.Error(problem)
 	}
 }
@@ -118,7 +118,7 @@ func TestHubAndTenant(t *testing.T) {
 		tenant.restart("fairlead-system", "deployment/fairlead-agent")
 		tenant.expose("after-restart", "externalTrafficPolicy: Local")
 	})
-	if problem := report.Wrong(); problem != "" {
+	if problem := report.CheckFailures(); problem != "" {
 		t.Error(problem)
 	}
 
@@ -148,7 +148,7 @@ func TestDiagnostics(t *testing.T) {
 		{"ForwardingBlocked", "iptables -I " + accept, hub.Nodes[0], "iptables -P FORWARD DROP", "iptables -I " + accept},
 	} {
 		condition := func() string {
-			way.Ask(t.Context(), "/") // Forwarding faults show only under traffic.
+			way.Request(t.Context(), "/") // Forwarding faults show only under traffic.
 			return tenant.kubectl("get service broken -o jsonpath='{.status.conditions}'")
 		}
 		tenant.on(c.host, c.fault)

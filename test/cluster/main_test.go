@@ -141,7 +141,7 @@ func (e env) eventually(what string, check func() error) {
 
 // expose creates a Service for the Deployment "web" on TCP and UDP port 20001, with further fields
 // of spec, and waits until it answers the client.
-func (e env) expose(name, spec string) traffic.Way {
+func (e env) expose(name, spec string) traffic.Route {
 	e.t.Helper()
 	e.kubectl(`apply -f - <<END
 apiVersion: v1
@@ -161,26 +161,26 @@ END`, name, spec)
 	})
 	e.kubectl("wait service/%s --for=condition=fairlead.dev/Programmed --timeout=2m", name)
 	ip := e.kubectl("get service %s -o jsonpath='{.status.loadBalancer.ingress[0].ip}'", name)
-	way := traffic.Way{Name: name, Address: netip.AddrPortFrom(netip.MustParseAddr(ip), 20001), Dial: client.Dial}
+	way := traffic.Route{Name: name, Address: netip.AddrPortFrom(netip.MustParseAddr(ip), 20001), Dial: client.Dial}
 	e.awaitAnswers(way)
 	return way
 }
 
 // awaitAnswers waits until kube-proxy, which Programmed does not cover, has caught up on all nodes.
-func (e env) awaitAnswers(way traffic.Way) {
+func (e env) awaitAnswers(way traffic.Route) {
 	e.t.Helper()
 	e.eventually(way.Name+" answers", func() error { return e.request(way) })
 }
 
 // request sends 30 requests each over TCP and UDP, on new connections, and returns the first error.
-func (e env) request(way traffic.Way) error {
+func (e env) request(way traffic.Route) error {
 	for i := range 30 {
-		if _, err := way.Ask(e.t.Context(), "/"); err != nil {
+		if _, err := way.Request(e.t.Context(), "/"); err != nil {
 			return fmt.Errorf("TCP request %d to %s: %w", i, way.Name, err)
 		}
-		flow, err := way.Open(e.t.Context())
+		flow, err := way.OpenFlow(e.t.Context())
 		if err == nil {
-			_, err = flow.Ask(e.t.Context(), "ping")
+			_, err = flow.Request(e.t.Context(), "ping")
 			flow.Close()
 		}
 		if err != nil {
@@ -192,12 +192,12 @@ func (e env) request(way traffic.Way) error {
 
 // measure sends 100 requests per second and holds connections open while action runs. It continues
 // until it has sent at least minRequests.
-func (e env) measure(way traffic.Way, held, minRequests int, action func()) traffic.Report {
+func (e env) measure(way traffic.Route, held, minRequests int, action func()) traffic.Report {
 	e.t.Helper()
 	g := traffic.NewGenerator()
 	defer g.Stop()
-	g.Add(e.t.Context(), traffic.Service{Name: way.Name, Ways: []traffic.Way{way}, Rate: 100, Held: held})
-	reports, err := g.Around(e.t.Context(), func(context.Context) error {
+	g.Add(e.t.Context(), traffic.Service{Name: way.Name, Routes: []traffic.Route{way}, Rate: 100, Held: held})
+	reports, err := g.Measure(e.t.Context(), func(context.Context) error {
 		before := g.Counts()[0].Sent
 		action()
 		e.eventually("enough requests are sent", func() error {

@@ -50,7 +50,7 @@ func NewNamespaces(root string) (*Namespaces, error) {
 	p.router = p.network.Namespace("router")
 	p.router.Bridge("br0")
 	p.router.Address("br0", "10.77.0.1/24")
-	p.router.Set("bridge/bridge-nf-call-iptables", "0")
+	p.router.Sysctl("bridge/bridge-nf-call-iptables", "0")
 	p.client = p.addHost("client", 2)
 	if err := p.network.Err(); err != nil {
 		return nil, errors.Join(fmt.Errorf("creating the network (needs root and the br_netfilter module): %w", err), p.Close())
@@ -125,8 +125,8 @@ func (p *Namespaces) addNodes(c *Cluster, size int) ([]*host, error) {
 	for i := 1; i <= size; i++ {
 		h := p.addHost(fmt.Sprintf("%s-%d", c.Name, i), 10*p.clusters+i)
 		h.podCIDR = fmt.Sprintf("10.20%d.%d.0/24", p.clusters, i)
-		h.ns.Set("ipv4/ip_forward", "1")
-		h.ns.Set("bridge/bridge-nf-call-iptables", "1")
+		h.ns.Sysctl("ipv4/ip_forward", "1")
+		h.ns.Sysctl("bridge/bridge-nf-call-iptables", "1")
 		for _, other := range p.nodes {
 			h.ns.Route(other.podCIDR, other.ip.String())
 			other.ns.Route(h.podCIDR, h.ip.String())
@@ -144,7 +144,7 @@ func (p *Namespaces) addHost(name string, octet int) *host {
 	}
 	port := fmt.Sprint("port", octet)
 	p.router.Link(port, h.ns, "eth0")
-	p.router.Plug("br0", port)
+	p.router.AddToBridge("br0", port)
 	h.ns.Address("eth0", h.ip.String()+"/24")
 	h.ns.Route("0.0.0.0/0", "10.77.0.1")
 	return h

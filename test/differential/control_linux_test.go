@@ -11,15 +11,15 @@ import (
 
 // TestChecksDetectSwappedNodes is the negative control. With the addresses of the two hollow nodes
 // swapped, checks must fail for a Service that behaves differently on each node.
-func TestWrongHollowNodesAreFound(t *testing.T) {
-	s := startSite(t, newNetwork(t), true)
-	same := example{name: "same behavior on both nodes", spec: corev1.ServiceSpec{Ports: one(30001)},
-		steps: []step{{endpoints: allPods, ask: both(tcpAt, 30001, everyPod)}}}
-	s.play(t, same)
-	s.play(t, example{name: "endpoint only on node-2, which has the address of node-1", spec: local(30030, 30130),
-		steps: []step{{endpoints: []string{"b1"}, ask: []question{tcpAt(1, 30030, "b1"), healthAt(1, 30130, "200 weight 1 ")}}}})
-	for _, q := range []question{tcpAt(1, 30030, refused), tcpAt(2, 30030, "b1"), healthAt(1, 30130, "503 weight 0 "), healthAt(2, 30130, "200 weight 1 ")} {
-		if err := s.judge(t.Context(), q, 500*time.Millisecond); err == nil {
+func TestChecksDetectSwappedNodes(t *testing.T) {
+	s := startFixture(t, newNetwork(t), true)
+	same := scenario{name: "same behavior on both nodes", spec: corev1.ServiceSpec{Ports: singlePort(30001)},
+		steps: []step{{endpoints: allPods, checks: onBothNodes(tcpAt, 30001, everyPod)}}}
+	s.run(t, same)
+	s.run(t, scenario{name: "endpoint only on node-2, which has the address of node-1", spec: localSpec(30030, 30130),
+		steps: []step{{endpoints: []string{"b1"}, checks: []check{tcpAt(1, 30030, "b1"), healthAt(1, 30130, "200 weight 1 ")}}}})
+	for _, q := range []check{tcpAt(1, 30030, refused), tcpAt(2, 30030, "b1"), healthAt(1, 30130, "503 weight 0 "), healthAt(2, 30130, "200 weight 1 ")} {
+		if err := s.verify(t.Context(), q, 500*time.Millisecond); err == nil {
 			t.Errorf("check of node-%d port %d passed, want a failure because the nodes are swapped", q.node, q.port)
 		} else {
 			t.Log(err)

@@ -19,60 +19,60 @@ import (
 
 // verify polls until a check has the expected result in every environment. It returns an error on
 // timeout.
-func (s *site) judge(ctx context.Context, q question, within time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, within)
+func (s *fixture) verify(ctx context.Context, q check, maxWait time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
-	to := at(address(node(q.node)), q.port)
-	if q.six {
-		to = at(address6(node(q.node)), q.port)
+	to := addrPort(address(nodeHost(q.node)), q.port)
+	if q.ipv6 {
+		to = addrPort(address6(nodeHost(q.node)), q.port)
 	}
 	return poll.Until(ctx, 20*time.Millisecond, fmt.Sprintf("node-%d port %d", q.node, q.port), func(ctx context.Context) error {
-		seen := make([]string, len(s.worlds))
+		seen := make([]string, len(s.environments))
 		done := make(chan struct{})
-		for i, w := range s.worlds {
+		for i, w := range s.environments {
 			go func() {
 				defer func() { done <- struct{}{} }()
-				seen[i] = q.how(ctx, w, to)
+				seen[i] = q.probe(ctx, w, to)
 			}()
 		}
-		for range s.worlds {
+		for range s.environments {
 			<-done
 		}
 		var errs []error
-		for i, w := range s.worlds {
+		for i, w := range s.environments {
 			want := q.want
-			if w.name == "hollow" && q.hollow != "" {
-				want = q.hollow
+			if w.name == "hollow" && q.wantHollow != "" {
+				want = q.wantHollow
 			}
 			if seen[i] != want && !(strings.HasSuffix(want, " ") && strings.HasPrefix(seen[i], want)) {
 				errs = append(errs, fmt.Errorf("%s: got %s, want %s", w.name, seen[i], want))
 			}
-			if q.hollow == "" && seen[i] != seen[0] {
-				errs = append(errs, fmt.Errorf("%s and %s differ: %s", s.worlds[0].name, w.name, seen[i]))
+			if q.wantHollow == "" && seen[i] != seen[0] {
+				errs = append(errs, fmt.Errorf("%s and %s differ: %s", s.environments[0].name, w.name, seen[i]))
 			}
 		}
 		return errors.Join(errs...)
 	})
 }
 
-func TestHollowNodesAreSeenAsKubeProxyIs(t *testing.T) {
+func TestHollowNodesMatchKubeProxy(t *testing.T) {
 	n := newNetwork(t)
-	s := startSite(t, n, false)
-	proxies := s.serveForReal(n)
-	for _, e := range examples() {
-		t.Run(e.name, func(t *testing.T) { s.play(t, e) })
+	s := startFixture(t, n, false)
+	proxies := s.addKubeProxyEnvironment(n)
+	for _, e := range scenarios() {
+		t.Run(e.name, func(t *testing.T) { s.run(t, e) })
 	}
-	t.Run("node health", func(t *testing.T) { s.playNode(t, proxies[1]) })
+	t.Run("node health", func(t *testing.T) { s.testNodeRemoval(t, proxies[1]) })
 }
 
 // testNodeRemoval checks the health endpoint of node-2 while the node is cordoned, tainted and
 // deleted. It must run last, because it does not restore the node.
-func (s *site) playNode(t *testing.T, proxy *testkit.Process) {
+func (s *fixture) testNodeRemoval(t *testing.T, proxy *testkit.Process) {
 	const healthz = 10256
-	ask := func(all ...question) {
+	expect := func(all ...check) {
 		t.Helper()
 		for _, q := range all {
-			if err := s.judge(t.Context(), q, soon); err != nil {
+			if err := s.verify(t.Context(), q, waitTimeout); err != nil {
 				t.Error(err)
 			}
 		}
@@ -87,23 +87,23 @@ func (s *site) playNode(t *testing.T, proxy *testkit.Process) {
 			t.Fatal(err)
 		}
 	}
-	s.play(t, example{name: "leaving", spec: corev1.ServiceSpec{Ports: one(30200)}, steps: []step{{endpoints: []string{"a1", "b1"}, ask: both(tcpAt, 30200, "a1 b1")}}})
-	ask(both(healthAt, healthz, "200 ")...)
+	s.run(t, scenario{name: "leaving", spec: corev1.ServiceSpec{Ports: singlePort(30200)}, steps: []step{{endpoints: []string{"a1", "b1"}, checks: onBothNodes(tcpAt, 30200, "a1 b1")}}})
+	expect(onBothNodes(healthAt, healthz, "200 ")...)
 	change(func() { node.Spec.Unschedulable = true })
-	ask(both(healthAt, healthz, "200 ")...)
-	leaves := corev1.Taint{Key: "ToBeDeletedByClusterAutoscaler", Effect: corev1.TaintEffectNoSchedule}
-	change(func() { node.Spec.Taints = append(node.Spec.Taints, leaves) })
-	ask(healthAt(1, healthz, "200 "), healthAt(2, healthz, "503 "), tcpAt(2, 30200, "a1 b1"))
+	expect(onBothNodes(healthAt, healthz, "200 ")...)
+	taint := corev1.Taint{Key: "ToBeDeletedByClusterAutoscaler", Effect: corev1.TaintEffectNoSchedule}
+	change(func() { node.Spec.Taints = append(node.Spec.Taints, taint) })
+	expect(healthAt(1, healthz, "200 "), healthAt(2, healthz, "503 "), tcpAt(2, 30200, "a1 b1"))
 	change(func() { node.Spec.Taints, node.Spec.Unschedulable = nil, false })
-	ask(healthAt(2, healthz, "200 "))
+	expect(healthAt(2, healthz, "200 "))
 	change(func() { node.Finalizers = append(node.Finalizers, "example.com/keeps") })
 	if err := s.API.Delete(t.Context(), node); err != nil {
 		t.Fatal(err)
 	}
-	ask(healthAt(2, healthz, "503 "), tcpAt(2, 30200, "a1 b1"))
+	expect(healthAt(2, healthz, "503 "), tcpAt(2, 30200, "a1 b1"))
 	change(func() { node.Finalizers = nil })
-	ask(healthAt(2, healthz, refused), tcpAt(2, 30200, "a1 b1").but(refused, rulesStay))
-	ctx, cancel := context.WithTimeout(t.Context(), soon)
+	expect(healthAt(2, healthz, refused), tcpAt(2, 30200, "a1 b1").exceptHollow(refused, diffNodeDeleted))
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	select {
 	case <-proxy.Done():

@@ -26,7 +26,7 @@ import (
 )
 
 // waitTimeout keeps a broken test from hanging. It is not a latency requirement.
-const soon = time.Minute
+const waitTimeout = time.Minute
 
 // Ports that every Pod listens on. Pods also have a port called "named", whose number differs by
 // node.
@@ -38,41 +38,41 @@ const (
 func namedPort(node int) int { return 8080 + node }
 
 // podNodes maps each Pod name to the number of its node.
-var pods = map[string]int{"a1": 1, "a2": 1, "b1": 2, "b2": 2}
+var podNodes = map[string]int{"a1": 1, "a2": 1, "b1": 2, "b2": 2}
 
 // zones lists the zones of node-1 and node-2.
 var zones = []string{"east", "west"}
 
 // fixture is a cluster whose Services are served by hollow nodes and, optionally, by kube-proxy.
-type site struct {
+type fixture struct {
 	t testing.TB
 	*kubetest.Cluster
-	worlds []*world
-	ips    map[string][]netip.Addr // by Pod name
-	hollow *netns.Namespace
+	environments []*environment
+	ips          map[string][]netip.Addr // by Pod name
+	hollow       *netns.Namespace
 }
 
 // startFixture starts a cluster with hollow nodes as its first environment. If swapped is true, the
 // two nodes get each other's addresses.
-func startSite(t testing.TB, n *network, swapped bool) *site {
+func startFixture(t testing.TB, n *network, swapped bool) *fixture {
 	t.Helper()
 	ctrllog.SetLogger(logr.Discard()) // controller-runtime prints a stack trace if no logger is set.
-	s := &site{t: t, ips: map[string][]netip.Addr{}, hollow: n.Namespace("hollow")}
+	s := &fixture{t: t, ips: map[string][]netip.Addr{}, hollow: n.Namespace("hollow")}
 	c := n.Namespace("hollow-client")
 	s.hollow.Link("eth0", c, "eth0")
-	s.hollow.Address("eth0", address(node(1))+"/24", address(node(2))+"/24", address6(node(1))+"/64", address6(node(2))+"/64")
+	s.hollow.Address("eth0", address(nodeHost(1))+"/24", address(nodeHost(2))+"/24", address6(nodeHost(1))+"/64", address6(nodeHost(2))+"/64")
 	c.Address("eth0", address(clientHost)+"/24", address6(clientHost)+"/64")
-	n.whole()
-	s.worlds = []*world{{name: "hollow", client: c}}
+	n.mustSucceed()
+	s.environments = []*environment{{name: "hollow", client: c}}
 	s.Cluster = kubetest.StartCluster(t, testkit.Options{
 		Name: "one", DualStack: true, NodesHost: s.hollow, ControllerFlags: []string{"--node-monitor-grace-period=1h"},
 	})
-	n.reaches(s.hollow, s.ControlPlane)
+	n.exposeAPIServer(s.hollow, s.ControlPlane)
 	specs := []testkit.NodeSpec{}
 	for i, zone := range zones {
-		at := node(i + 1)
+		at := nodeHost(i + 1)
 		if swapped {
-			at = node(len(zones) - i)
+			at = nodeHost(len(zones) - i)
 		}
 		specs = append(specs, testkit.NodeSpec{
 			Name: fmt.Sprintf("node-%d", i+1), Zone: zone, Address: netip.MustParseAddr(address(at)), Address6: netip.MustParseAddr(address6(at)),
@@ -85,19 +85,19 @@ func startSite(t testing.TB, n *network, swapped bool) *site {
 	return s
 }
 
-func (s *site) startPods() {
+func (s *fixture) startPods() {
 	s.t.Helper()
-	for _, name := range slices.Sorted(maps.Keys(pods)) {
+	for _, name := range slices.Sorted(maps.Keys(podNodes)) {
 		p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, Labels: map[string]string{"app": "web"}}}
-		p.Spec.NodeName = fmt.Sprintf("node-%d", pods[name])
+		p.Spec.NodeName = fmt.Sprintf("node-%d", podNodes[name])
 		p.Spec.Containers = []corev1.Container{{Name: "web", Image: "any", Ports: []corev1.ContainerPort{
-			{Name: "http", ContainerPort: httpPort}, {Name: "named", ContainerPort: int32(namedPort(pods[name]))},
+			{Name: "http", ContainerPort: httpPort}, {Name: "named", ContainerPort: int32(namedPort(podNodes[name]))},
 			{Name: "dns", ContainerPort: dnsPort, Protocol: corev1.ProtocolUDP},
 		}}}
 		s.Create(s.t, p)
 	}
-	for name := range pods {
-		poll.Eventually(s.t, soon, "Pod "+name, func(ctx context.Context) error {
+	for name := range podNodes {
+		poll.Eventually(s.t, waitTimeout, "Pod "+name, func(ctx context.Context) error {
 			p := &corev1.Pod{}
 			if err := s.API.Get(ctx, client.ObjectKey{Namespace: "default", Name: name}, p); err != nil {
 				return err
@@ -116,24 +116,24 @@ func (s *site) startPods() {
 
 // addKubeProxyEnvironment adds an environment in which each node runs kube-proxy and the Pods
 // listen in network namespaces. It returns the kube-proxy processes.
-func (s *site) serveForReal(n *network) []*testkit.Process {
+func (s *fixture) addKubeProxyEnvironment(n *network) []*testkit.Process {
 	s.t.Helper()
-	c := n.host("client", clientHost)
+	c := n.addHost("client", clientHost)
 	all := []*testkit.Process{}
-	for i, m := range n.machines(len(zones)) {
-		for name, node := range pods {
+	for i, m := range n.addMachines(len(zones)) {
+		for name, node := range podNodes {
 			if node == i+1 {
-				who := testkit.Answer{Cluster: "one", Namespace: "default", Pod: name, Node: fmt.Sprintf("node-%d", node)}
-				servePod(s.t, m.pods, who, s.ips[name], []int{httpPort, namedPort(node)}, []int{dnsPort})
+				response := testkit.Response{Cluster: "one", Namespace: "default", Pod: name, Node: fmt.Sprintf("node-%d", node)}
+				servePod(s.t, m.pods, response, s.ips[name], []int{httpPort, namedPort(node)}, []int{dnsPort})
 			}
 		}
-		n.reaches(m.host, s.ControlPlane)
+		n.exposeAPIServer(m.host, s.ControlPlane)
 		// Use a short sync period, because every test step waits for a sync.
 		all = append(all, startKubeProxy(s.t, s.ControlPlane, testkit.KubeProxy{
 			Node: fmt.Sprintf("node-%d", i+1), Host: m.host, ClusterCIDRs: podCIDRs, MinSyncPeriod: 10 * time.Millisecond,
 		}))
 	}
-	s.worlds = append(s.worlds, &world{name: "kube-proxy", client: c})
+	s.environments = append(s.environments, &environment{name: "kube-proxy", client: c})
 	return all
 }
 
@@ -156,7 +156,7 @@ func startKubeProxy(t testing.TB, c *testkit.ControlPlane, k testkit.KubeProxy) 
 // endpointSlice returns a Service's EndpointSlice for one IP family. Each endpoint is a Pod name,
 // which is ready unless it is followed by a state: "unready", "terminating" (still serving) or
 // "gone" (terminating and not serving).
-func (s *site) slice(service *corev1.Service, family int, endpoints []string) *discoveryv1.EndpointSlice {
+func (s *fixture) endpointSlice(service *corev1.Service, family int, endpoints []string) *discoveryv1.EndpointSlice {
 	e := &discoveryv1.EndpointSlice{ObjectMeta: metav1.ObjectMeta{
 		Namespace: service.Namespace, Name: fmt.Sprintf("%s-%d", service.Name, family), Labels: map[string]string{discoveryv1.LabelServiceName: service.Name},
 	}}
@@ -166,22 +166,22 @@ func (s *site) slice(service *corev1.Service, family int, endpoints []string) *d
 		e.Ports = append(e.Ports, discoveryv1.EndpointPort{Name: &p.Name, Protocol: &p.Protocol, Port: &target})
 	}
 	for _, text := range endpoints {
-		pod, is, _ := strings.Cut(text, " ")
-		ready, serving, terminating := is == "", is == "" || is == "terminating", is == "terminating" || is == "gone"
-		node := fmt.Sprintf("node-%d", pods[pod])
-		one := discoveryv1.Endpoint{Addresses: []string{s.ips[pod][family].String()}, NodeName: &node}
-		one.Conditions = discoveryv1.EndpointConditions{Ready: &ready, Serving: &serving, Terminating: &terminating}
+		pod, state, _ := strings.Cut(text, " ")
+		ready, serving, terminating := state == "", state == "" || state == "terminating", state == "terminating" || state == "gone"
+		node := fmt.Sprintf("node-%d", podNodes[pod])
+		endpoint := discoveryv1.Endpoint{Addresses: []string{s.ips[pod][family].String()}, NodeName: &node}
+		endpoint.Conditions = discoveryv1.EndpointConditions{Ready: &ready, Serving: &serving, Terminating: &terminating}
 		if service.Spec.TrafficDistribution != nil {
-			zone := zones[pods[pod]-1]
-			one.Zone, one.Hints = &zone, &discoveryv1.EndpointHints{ForZones: []discoveryv1.ForZone{{Name: zone}}}
+			zone := zones[podNodes[pod]-1]
+			endpoint.Zone, endpoint.Hints = &zone, &discoveryv1.EndpointHints{ForZones: []discoveryv1.ForZone{{Name: zone}}}
 		}
-		e.Endpoints = append(e.Endpoints, one)
+		e.Endpoints = append(e.Endpoints, endpoint)
 	}
 	return e
 }
 
 // apply creates an object, or updates it if it exists.
-func (s *site) apply(o client.Object) error {
+func (s *fixture) apply(o client.Object) error {
 	o.SetResourceVersion("")
 	err := s.API.Create(s.t.Context(), o)
 	if client.IgnoreAlreadyExists(err) != nil || err == nil {

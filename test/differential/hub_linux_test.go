@@ -28,7 +28,7 @@ const (
 // Each list has an IPv4 prefix followed by an IPv6 prefix.
 var (
 	// metalLBCIDRs are the ranges from which MetalLB allocates addresses.
-	served = []netip.Prefix{netip.MustParsePrefix("10.70.0.0/24"), netip.MustParsePrefix("fd00:70::/120")}
+	metalLBCIDRs = []netip.Prefix{netip.MustParsePrefix("10.70.0.0/24"), netip.MustParsePrefix("fd00:70::/120")}
 	// clusterIPs are the hub's Service CIDRs.
 	clusterIPs  = []netip.Prefix{netip.MustParsePrefix("10.96.0.0/16"), netip.MustParsePrefix("fd00:10:96::/112")}
 	hubPodCIDRs = []netip.Prefix{netip.MustParsePrefix("10.245.0.0/16"), netip.MustParsePrefix("fd00:10:245::/48")}
@@ -48,7 +48,7 @@ func startCluster(t testing.TB, name string) *cluster {
 }
 
 // registerNode creates a ready Node for the host with the given number, as its kubelet would.
-func (c *cluster) node(name string, number int) {
+func (c *cluster) registerNode(name string, number int) {
 	c.t.Helper()
 	c.Ensure(c.t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}, Status: corev1.NodeStatus{
 		Addresses: []corev1.NodeAddress{
@@ -58,7 +58,7 @@ func (c *cluster) node(name string, number int) {
 	}})
 }
 
-func (c *cluster) createText(text string) {
+func (c *cluster) createYAML(text string) {
 	c.t.Helper()
 	c.Ensure(c.t, kubetest.Parse(c.t, text))
 }
@@ -77,9 +77,9 @@ func startFairlead(t testing.TB, hub, tenant *cluster) {
 	kubetest.StartProcess(t, testkit.Command{Name: "manager", Path: program, Args: []string{"manager",
 		"--kubeconfig=" + hub.KubeconfigFor(hub.t, v1alpha1.SystemNamespace, "fairlead-manager"), "--metrics-address=" + hub.metrics()}})
 	for name, kind := range map[string]corev1.ServiceType{"hub": corev1.ServiceTypeLoadBalancer, "inside": corev1.ServiceTypeClusterIP} {
-		hub.createText(fmt.Sprintf(`{apiVersion: fairlead.dev/v1alpha1, kind: LoadBalancerClass, metadata: {name: %s}, spec: {service: {type: %s}}}`, name, kind))
+		hub.createYAML(fmt.Sprintf(`{apiVersion: fairlead.dev/v1alpha1, kind: LoadBalancerClass, metadata: {name: %s}, spec: {service: {type: %s}}}`, name, kind))
 	}
-	hub.createText(`{apiVersion: fairlead.dev/v1alpha1, kind: Tenant, metadata: {name: ` + tenantName + `}, spec: {targetCIDRs: [10.20.0.0/24, "fd00:20::/64"]}}`)
+	hub.createYAML(`{apiVersion: fairlead.dev/v1alpha1, kind: Tenant, metadata: {name: ` + tenantName + `}, spec: {targetCIDRs: [10.20.0.0/24, "fd00:20::/64"]}}`)
 	kubetest.StartProcess(t, testkit.Command{Name: "agent", Path: program, Args: []string{"agent", "--tenant=" + tenantName,
 		"--hub-kubeconfig=" + hub.KubeconfigFor(hub.t, tenantName, v1alpha1.AgentServiceAccount),
 		"--kubeconfig=" + tenant.KubeconfigFor(tenant.t, v1alpha1.SystemNamespace, "fairlead-agent"), "--metrics-address=" + tenant.metrics()}})
@@ -92,14 +92,14 @@ func startMetalLB(t testing.TB, n *network, hub *cluster) {
 	const namespace, pod = "metallb-system", "controller"
 	root, err := testkit.ModuleRoot()
 	kubetest.Must(t, err)
-	kinds, err := filepath.Glob(filepath.Join(root, "bin", "metallb", "crd", "*.yaml"))
-	if err != nil || len(kinds) == 0 {
+	crds, err := filepath.Glob(filepath.Join(root, "bin", "metallb", "crd", "*.yaml"))
+	if err != nil || len(crds) == 0 {
 		t.Fatalf("MetalLB is not built; run `make metallb` (%v)", err)
 	}
-	for _, kind := range kinds {
-		text, err := os.ReadFile(kind)
+	for _, file := range crds {
+		text, err := os.ReadFile(file)
 		kubetest.Must(t, err)
-		hub.createText(string(text))
+		hub.createYAML(string(text))
 	}
 	hub.Ensure(hub.t, kubetest.Namespace(namespace))
 	// The controller needs its own Pod object in order to write its status.
@@ -107,11 +107,11 @@ func startMetalLB(t testing.TB, n *network, hub *cluster) {
 		NodeName: "hub-1", Containers: []corev1.Container{{Name: "controller", Image: "any"}},
 	}})
 	host := n.Namespace("metallb")
-	n.whole()
-	n.reaches(host, hub.ControlPlane)
+	n.mustSucceed()
+	n.exposeAPIServer(host, hub.ControlPlane)
 	kubetest.StartProcess(t, testkit.Command{Name: "metallb", Path: filepath.Join(root, "bin", "metallb", "controller"), Host: host,
 		Env: []string{"METALLB_POD_NAME=" + pod}, Args: []string{
 			"--kubeconfig=" + hub.Kubeconfig(), "--namespace=" + namespace, "--webhook-mode=disabled", "--disable-cert-rotation", "--port=7472", "--health-probe-port=7473",
 		}})
-	hub.createText(`{apiVersion: metallb.io/v1beta1, kind: IPAddressPool, metadata: {name: public, namespace: ` + namespace + `}, spec: {addresses: ["` + served[0].String() + `", "` + served[1].String() + `"]}}`)
+	hub.createYAML(`{apiVersion: metallb.io/v1beta1, kind: IPAddressPool, metadata: {name: public, namespace: ` + namespace + `}, spec: {addresses: ["` + metalLBCIDRs[0].String() + `", "` + metalLBCIDRs[1].String() + `"]}}`)
 }

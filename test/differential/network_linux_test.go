@@ -31,12 +31,12 @@ func newNetwork(t testing.TB) *network {
 	t.Cleanup(n.Close)
 	n.fabric = n.Namespace("switch")
 	n.fabric.Bridge("br0")
-	n.whole()
+	n.mustSucceed()
 	return n
 }
 
 // mustSucceed fails the test if any earlier operation on the network failed.
-func (n *network) whole() {
+func (n *network) mustSucceed() {
 	n.t.Helper()
 	if err := n.Err(); err != nil {
 		n.t.Fatal(err)
@@ -44,10 +44,10 @@ func (n *network) whole() {
 }
 
 // addHost creates a host that has the addresses of the given host numbers.
-func (n *network) host(name string, numbers ...int) *netns.Namespace {
+func (n *network) addHost(name string, numbers ...int) *netns.Namespace {
 	ns := n.Namespace(name)
 	n.fabric.Link(name, ns, "eth0")
-	n.fabric.Plug("br0", name)
+	n.fabric.AddToBridge("br0", name)
 	for _, number := range numbers {
 		ns.Address("eth0", address(number)+"/24", address6(number)+"/64")
 	}
@@ -64,7 +64,7 @@ const (
 )
 
 // nodeHost returns the host number of node n, starting at 1.
-func node(n int) int { return 10 + n }
+func nodeHost(n int) int { return 10 + n }
 
 // machine holds the network namespaces of a node and of its Pods.
 type machine struct {
@@ -72,11 +72,11 @@ type machine struct {
 }
 
 // addMachines creates node-1 through node-<count>, with routes between their Pods.
-func (n *network) machines(count int) []machine {
+func (n *network) addMachines(count int) []machine {
 	n.t.Helper()
 	all := []machine{}
 	for i := 1; i <= count; i++ {
-		m := machine{host: n.host(fmt.Sprintf("node-%d", i), node(i)), pods: n.Namespace(fmt.Sprintf("pods-%d", i))}
+		m := machine{host: n.addHost(fmt.Sprintf("node-%d", i), nodeHost(i)), pods: n.Namespace(fmt.Sprintf("pods-%d", i))}
 		m.host.Link("pods", m.pods, "eth0")
 		inside4, inside6 := fmt.Sprintf("10.99.%d.", i), fmt.Sprintf("fd00:99:%d::", i)
 		m.host.Address("pods", inside4+"1/24", inside6+"1/64")
@@ -86,31 +86,31 @@ func (n *network) machines(count int) []machine {
 		for other := 1; other <= count; other++ {
 			pods4, pods6 := fmt.Sprintf("10.244.%d.0/24", other), fmt.Sprintf("fd00:10:244:%d::/64", other)
 			if other == i {
-				m.pods.Local(pods4)
-				m.pods.Local(pods6)
+				m.pods.LocalRoute(pods4)
+				m.pods.LocalRoute(pods6)
 				m.host.Route(pods4, inside4+"2")
 				m.host.Route(pods6, inside6+"2")
 				continue
 			}
-			m.host.Route(pods4, address(node(other)))
-			m.host.Route(pods6, address6(node(other)))
+			m.host.Route(pods4, address(nodeHost(other)))
+			m.host.Route(pods6, address6(nodeHost(other)))
 		}
-		m.pods.Set("ipv6/ip_nonlocal_bind", "1") // IPv6 needs this to bind to addresses of a local route.
-		forward(m.host)
+		m.pods.Sysctl("ipv6/ip_nonlocal_bind", "1") // IPv6 needs this to bind to addresses of a local route.
+		enableForwarding(m.host)
 		all = append(all, m)
 	}
-	n.whole()
+	n.mustSucceed()
 	return all
 }
 
-func forward(ns *netns.Namespace) {
-	ns.Set("ipv4/ip_forward", "1")
-	ns.Set("ipv6/conf/all/forwarding", "1")
+func enableForwarding(ns *netns.Namespace) {
+	ns.Sysctl("ipv4/ip_forward", "1")
+	ns.Sysctl("ipv6/conf/all/forwarding", "1")
 }
 
 // exposeAPIServer makes an API server that listens on the test's loopback interface reachable at
 // the same address inside ns.
-func (n *network) reaches(ns *netns.Namespace, c *testkit.ControlPlane) {
+func (n *network) exposeAPIServer(ns *netns.Namespace, c *testkit.ControlPlane) {
 	n.t.Helper()
 	l, err := ns.Listen("tcp", c.APIServerAddress().String())
 	if err != nil {
@@ -119,29 +119,29 @@ func (n *network) reaches(ns *netns.Namespace, c *testkit.ControlPlane) {
 	n.t.Cleanup(func() { l.Close() })
 	go func() {
 		for {
-			here, err := l.Accept()
+			downstream, err := l.Accept()
 			if err != nil {
 				return // The listener was closed.
 			}
-			go relay(here, c.APIServerAddress())
+			go relay(downstream, c.APIServerAddress())
 		}
 	}()
 }
 
 // relay proxies a connection to an address until either side closes it.
-func relay(here net.Conn, to netip.AddrPort) {
-	defer here.Close()
-	there, err := net.Dial("tcp", to.String())
+func relay(downstream net.Conn, to netip.AddrPort) {
+	defer downstream.Close()
+	upstream, err := net.Dial("tcp", to.String())
 	if err != nil {
 		return
 	}
 	go func() {
-		defer there.Close()
-		_, _ = io.Copy(there, here)
+		defer upstream.Close()
+		_, _ = io.Copy(upstream, downstream)
 	}()
-	_, _ = io.Copy(here, there)
+	_, _ = io.Copy(downstream, upstream)
 }
 
-func at(a string, port int) netip.AddrPort {
+func addrPort(a string, port int) netip.AddrPort {
 	return netip.MustParseAddrPort(net.JoinHostPort(a, fmt.Sprint(port)))
 }

@@ -17,19 +17,19 @@ import (
 
 // realPod is a server in a network namespace that responds in the same format as a hollow Pod.
 type realPod struct {
-	who testkit.Answer
+	identity testkit.Response
 }
 
 // servePod runs a realPod on the given addresses and ports until the test ends.
-func servePod(t testing.TB, ns *netns.Namespace, who testkit.Answer, ips []netip.Addr, tcp, udp []int) {
+func servePod(t testing.TB, ns *netns.Namespace, response testkit.Response, ips []netip.Addr, tcp, udp []int) {
 	t.Helper()
-	p := &realPod{who}
+	p := &realPod{response}
 	mux := http.NewServeMux()
-	mux.HandleFunc("/", p.once)
+	mux.HandleFunc("/", p.respond)
 	mux.HandleFunc("/hold", p.hold)
 	for _, ip := range ips {
 		for _, port := range tcp {
-			l, err := ns.Listen("tcp", at(ip.String(), port).String())
+			l, err := ns.Listen("tcp", addrPort(ip.String(), port).String())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -46,18 +46,18 @@ func servePod(t testing.TB, ns *netns.Namespace, who testkit.Answer, ips []netip
 			}()
 		}
 		for _, port := range udp {
-			c, err := ns.ListenPacket("udp", at(ip.String(), port).String())
+			c, err := ns.ListenPacket("udp", addrPort(ip.String(), port).String())
 			if err != nil {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { c.Close() })
-			go p.datagrams(c)
+			go p.serveUDP(c)
 		}
 	}
 }
 
-func (p *realPod) answer(local net.Addr, client string) testkit.Answer {
-	a := p.who
+func (p *realPod) response(local net.Addr, client string) testkit.Response {
+	a := p.identity
 	a.Client = client
 	if l, err := netip.ParseAddrPort(local.String()); err == nil {
 		a.Port = int(l.Port())
@@ -65,17 +65,17 @@ func (p *realPod) answer(local net.Addr, client string) testkit.Answer {
 	return a
 }
 
-func (p *realPod) asked(r *http.Request) testkit.Answer {
-	return p.answer(r.Context().Value(http.LocalAddrContextKey).(net.Addr), r.RemoteAddr)
+func (p *realPod) httpResponse(r *http.Request) testkit.Response {
+	return p.response(r.Context().Value(http.LocalAddrContextKey).(net.Addr), r.RemoteAddr)
 }
 
-func (p *realPod) once(w http.ResponseWriter, r *http.Request) {
-	_ = json.NewEncoder(w).Encode(p.asked(r)) // This fails only if the client has disconnected.
+func (p *realPod) respond(w http.ResponseWriter, r *http.Request) {
+	_ = json.NewEncoder(w).Encode(p.httpResponse(r)) // This fails only if the client has disconnected.
 }
 
 // hold upgrades the connection and echoes everything it receives.
 func (p *realPod) hold(w http.ResponseWriter, r *http.Request) {
-	a := p.asked(r)
+	a := p.httpResponse(r)
 	w.Header().Set("Connection", "Upgrade")
 	w.Header().Set("Upgrade", "echo")
 	w.WriteHeader(http.StatusSwitchingProtocols)
@@ -89,7 +89,7 @@ func (p *realPod) hold(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (p *realPod) datagrams(c net.PacketConn) {
+func (p *realPod) serveUDP(c net.PacketConn) {
 	in := make([]byte, 2048)
 	for {
 		n, from, err := c.ReadFrom(in)
@@ -98,7 +98,7 @@ func (p *realPod) datagrams(c net.PacketConn) {
 		} else if err != nil {
 			continue // An earlier response could not be delivered.
 		}
-		a := p.answer(c.LocalAddr(), from.String())
+		a := p.response(c.LocalAddr(), from.String())
 		a.Method, a.Path = "UDP", string(in[:n])
 		if b, err := json.Marshal(a); err == nil {
 			_, _ = c.WriteTo(b, from) // This fails only if the client is gone.

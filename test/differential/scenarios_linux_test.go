@@ -16,7 +16,7 @@ import (
 )
 
 // scenario describes a Service and the expected behavior of its node ports.
-type example struct {
+type scenario struct {
 	name  string
 	spec  corev1.ServiceSpec // run sets the type to LoadBalancer
 	steps []step
@@ -29,40 +29,40 @@ type step struct {
 	endpoints []string
 	// change modifies the Service. It may be nil.
 	change func(*corev1.ServiceSpec)
-	ask    []question
+	checks []check
 }
 
-type question struct {
-	node int
-	port int
-	how  how
+type check struct {
+	node  int
+	port  int
+	probe probeFunc
 	// want is the expected result of the probe. If it ends with a space, it is matched as a prefix.
 	want string
 	// ipv6 selects the node's IPv6 address.
-	six bool
+	ipv6 bool
 	// wantHollow, if set, overrides want for hollow nodes. reason is the known difference that
 	// explains it.
-	hollow  string
-	because string
+	wantHollow string
+	reason     string
 }
 
-func tcpAt(node, port int, want string) question {
-	return question{node: node, port: port, how: tcp, want: want}
+func tcpAt(node, port int, want string) check {
+	return check{node: node, port: port, probe: probeTCP, want: want}
 }
-func udpAt(node, port int, want string) question {
-	return question{node: node, port: port, how: udp, want: want}
+func udpAt(node, port int, want string) check {
+	return check{node: node, port: port, probe: probeUDP, want: want}
 }
-func healthAt(node, port int, want string) question {
-	return question{node: node, port: port, how: health, want: want}
+func healthAt(node, port int, want string) check {
+	return check{node: node, port: port, probe: probeHealth, want: want}
 }
 
 // exceptHollow returns a copy of the check that expects a different result from hollow nodes.
-func (q question) but(hollow, because string) question {
-	q.hollow, q.because = hollow, because
+func (q check) exceptHollow(hollow, reason string) check {
+	q.wantHollow, q.reason = hollow, reason
 	return q
 }
 
-func (q question) of6() question { q.six = true; return q }
+func (q check) overIPv6() check { q.ipv6 = true; return q }
 
 func tcpPort(port, target, nodePort int) corev1.ServicePort {
 	return corev1.ServicePort{Name: fmt.Sprintf("tcp-%d", port), Protocol: corev1.ProtocolTCP, Port: int32(port), TargetPort: intstr.FromInt32(int32(target)), NodePort: int32(nodePort)}
@@ -72,19 +72,19 @@ func udpPort(port, target, nodePort int) corev1.ServicePort {
 	return corev1.ServicePort{Name: fmt.Sprintf("udp-%d", port), Protocol: corev1.ProtocolUDP, Port: int32(port), TargetPort: intstr.FromInt32(int32(target)), NodePort: int32(nodePort)}
 }
 
-func one(nodePort int) []corev1.ServicePort {
+func singlePort(nodePort int) []corev1.ServicePort {
 	return []corev1.ServicePort{tcpPort(80, httpPort, nodePort)}
 }
 
 // localSpec returns a Service spec with externalTrafficPolicy Local.
-func local(nodePort, check int) corev1.ServiceSpec {
-	return corev1.ServiceSpec{ExternalTrafficPolicy: corev1.ServiceExternalTrafficPolicyLocal, HealthCheckNodePort: int32(check), Ports: one(nodePort)}
+func localSpec(nodePort, healthPort int) corev1.ServiceSpec {
+	return corev1.ServiceSpec{ExternalTrafficPolicy: corev1.ServiceExternalTrafficPolicyLocal, HealthCheckNodePort: int32(healthPort), Ports: singlePort(nodePort)}
 }
 
-func sticky(nodePort, seconds int) corev1.ServiceSpec {
+func affinitySpec(nodePort, seconds int) corev1.ServiceSpec {
 	timeout := int32(seconds)
 	return corev1.ServiceSpec{
-		SessionAffinity: corev1.ServiceAffinityClientIP, Ports: one(nodePort),
+		SessionAffinity: corev1.ServiceAffinityClientIP, Ports: singlePort(nodePort),
 		SessionAffinityConfig: &corev1.SessionAffinityConfig{ClientIP: &corev1.ClientIPConfig{TimeoutSeconds: &timeout}},
 	}
 }
@@ -96,128 +96,128 @@ const (
 )
 
 // onBothNodes returns the same check for node-1 and node-2.
-func both(f func(node, port int, want string) question, port int, want string) []question {
-	return []question{f(1, port, want), f(2, port, want)}
+func onBothNodes(f func(node, port int, want string) check, port int, want string) []check {
+	return []check{f(1, port, want), f(2, port, want)}
 }
 
 var allPods = []string{"a1", "a2", "b1", "b2"}
 
-func examples() []example {
+func scenarios() []scenario {
 	no, close, prefer := false, corev1.ServiceTrafficDistributionPreferClose, corev1.IPFamilyPolicyPreferDualStack
-	return []example{
-		{name: "one port", spec: corev1.ServiceSpec{Ports: one(30001)}, steps: []step{
-			{ask: both(tcpAt, 30001, refused)},
-			{endpoints: allPods, ask: both(tcpAt, 30001, everyPod)},
-			{ask: []question{question{node: 1, port: 30001, how: clients, want: "node"}.but("client", clientSeen)}},
-			{endpoints: []string{"a1", "b1"}, ask: both(tcpAt, 30001, "a1 b1")},
-			{endpoints: []string{}, ask: both(tcpAt, 30001, refused)},
-			{endpoints: []string{"b2"}, ask: both(tcpAt, 30001, "b2")},
-			{change: func(s *corev1.ServiceSpec) { s.Ports[0].NodePort = 30002 }, ask: []question{tcpAt(1, 30001, refused), tcpAt(1, 30002, "b2")}},
+	return []scenario{
+		{name: "one port", spec: corev1.ServiceSpec{Ports: singlePort(30001)}, steps: []step{
+			{checks: onBothNodes(tcpAt, 30001, refused)},
+			{endpoints: allPods, checks: onBothNodes(tcpAt, 30001, everyPod)},
+			{checks: []check{check{node: 1, port: 30001, probe: probeSourceIP, want: "node"}.exceptHollow("client", diffSourceIP)}},
+			{endpoints: []string{"a1", "b1"}, checks: onBothNodes(tcpAt, 30001, "a1 b1")},
+			{endpoints: []string{}, checks: onBothNodes(tcpAt, 30001, refused)},
+			{endpoints: []string{"b2"}, checks: onBothNodes(tcpAt, 30001, "b2")},
+			{change: func(s *corev1.ServiceSpec) { s.Ports[0].NodePort = 30002 }, checks: []check{tcpAt(1, 30001, refused), tcpAt(1, 30002, "b2")}},
 		}},
 		{name: "multiple ports, TCP and UDP on the same port", spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{
 			tcpPort(80, httpPort, 30010), tcpPort(53, httpPort, 30011), udpPort(53, dnsPort, 30011),
 		}}, steps: []step{
-			{ask: both(udpAt, 30011, refused)},
-			{endpoints: allPods, ask: append(append(both(tcpAt, 30010, everyPod), both(tcpAt, 30011, everyPod)...), both(udpAt, 30011, everyPod)...)},
-			{endpoints: []string{"a1 terminating", "b1"}, ask: append(both(tcpAt, 30010, "b1"), both(udpAt, 30011, "b1")...)},
-			{endpoints: []string{"a1 gone"}, ask: append(both(tcpAt, 30010, refused), both(udpAt, 30011, refused)...)},
+			{checks: onBothNodes(udpAt, 30011, refused)},
+			{endpoints: allPods, checks: append(append(onBothNodes(tcpAt, 30010, everyPod), onBothNodes(tcpAt, 30011, everyPod)...), onBothNodes(udpAt, 30011, everyPod)...)},
+			{endpoints: []string{"a1 terminating", "b1"}, checks: append(onBothNodes(tcpAt, 30010, "b1"), onBothNodes(udpAt, 30011, "b1")...)},
+			{endpoints: []string{"a1 gone"}, checks: append(onBothNodes(tcpAt, 30010, refused), onBothNodes(udpAt, 30011, refused)...)},
 		}},
 		{name: "named target port", spec: corev1.ServiceSpec{Selector: map[string]string{"app": "web"}, Ports: []corev1.ServicePort{
 			{Name: "web", Protocol: corev1.ProtocolTCP, Port: 80, TargetPort: intstr.FromString("named"), NodePort: 30020},
 		}}, steps: []step{
-			{ask: []question{{node: 1, port: 30020, how: ports, want: "a1:8081 a2:8081 b1:8082 b2:8082"}, {node: 2, port: 30020, how: ports, want: "a1:8081 a2:8081 b1:8082 b2:8082"}}},
+			{checks: []check{{node: 1, port: 30020, probe: probePorts, want: "a1:8081 a2:8081 b1:8082 b2:8082"}, {node: 2, port: 30020, probe: probePorts, want: "a1:8081 a2:8081 b1:8082 b2:8082"}}},
 		}},
 		{name: "closed target port", spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{tcpPort(80, 9999, 30025)}}, steps: []step{
-			{endpoints: []string{"a1"}, ask: []question{tcpAt(1, 30025, refused).but("(reset)", nobodyListens)}},
+			{endpoints: []string{"a1"}, checks: []check{tcpAt(1, 30025, refused).exceptHollow("(reset)", diffClosedTargetPort)}},
 		}},
-		{name: "externalTrafficPolicy Local", spec: local(30030, 30130), steps: []step{
-			{ask: append(both(tcpAt, 30030, refused), both(healthAt, 30130, "503 weight 0 ")...)},
-			{endpoints: allPods, ask: []question{
+		{name: "externalTrafficPolicy Local", spec: localSpec(30030, 30130), steps: []step{
+			{checks: append(onBothNodes(tcpAt, 30030, refused), onBothNodes(healthAt, 30130, "503 weight 0 ")...)},
+			{endpoints: allPods, checks: []check{
 				tcpAt(1, 30030, "a1 a2"), tcpAt(2, 30030, "b1 b2"), healthAt(1, 30130, "200 weight 2 "), healthAt(2, 30130, "200 weight 2 "),
-				{node: 1, port: 30030, how: clients, want: "client"},
+				{node: 1, port: 30030, probe: probeSourceIP, want: "client"},
 			}},
-			{endpoints: []string{"a1", "b1 unready"}, ask: []question{
-				tcpAt(1, 30030, "a1"), healthAt(1, 30130, "200 weight 1 "), tcpAt(2, 30030, timeout).but(refused, onlyElsewhere), healthAt(2, 30130, "503 weight 0 "),
+			{endpoints: []string{"a1", "b1 unready"}, checks: []check{
+				tcpAt(1, 30030, "a1"), healthAt(1, 30130, "200 weight 1 "), tcpAt(2, 30030, timeout).exceptHollow(refused, diffRemoteEndpoints), healthAt(2, 30130, "503 weight 0 "),
 			}},
-			{endpoints: []string{"a1 terminating", "b1"}, ask: []question{
+			{endpoints: []string{"a1 terminating", "b1"}, checks: []check{
 				tcpAt(1, 30030, "a1"), healthAt(1, 30130, "503 weight 0 "), tcpAt(2, 30030, "b1"), healthAt(2, 30130, "200 weight 1 "),
 			}},
-			{endpoints: []string{"a1 terminating", "a2", "b1"}, ask: []question{tcpAt(1, 30030, "a2"), healthAt(1, 30130, "200 weight 1 ")}},
-			{endpoints: []string{"b1"}, ask: []question{tcpAt(1, 30030, timeout).but(refused, onlyElsewhere), healthAt(1, 30130, "503 weight 0 "), tcpAt(2, 30030, "b1")}},
+			{endpoints: []string{"a1 terminating", "a2", "b1"}, checks: []check{tcpAt(1, 30030, "a2"), healthAt(1, 30130, "200 weight 1 ")}},
+			{endpoints: []string{"b1"}, checks: []check{tcpAt(1, 30030, timeout).exceptHollow(refused, diffRemoteEndpoints), healthAt(1, 30130, "503 weight 0 "), tcpAt(2, 30030, "b1")}},
 		}},
-		{name: "externalTrafficPolicy changes", spec: local(30040, 30140), steps: []step{
-			{endpoints: []string{"a1", "a2", "b1"}, ask: []question{tcpAt(1, 30040, "a1 a2"), tcpAt(2, 30040, "b1"), healthAt(2, 30140, "200 weight 1 ")}},
+		{name: "externalTrafficPolicy changes", spec: localSpec(30040, 30140), steps: []step{
+			{endpoints: []string{"a1", "a2", "b1"}, checks: []check{tcpAt(1, 30040, "a1 a2"), tcpAt(2, 30040, "b1"), healthAt(2, 30140, "200 weight 1 ")}},
 			{change: func(s *corev1.ServiceSpec) {
 				s.ExternalTrafficPolicy, s.HealthCheckNodePort = corev1.ServiceExternalTrafficPolicyCluster, 0
-			}, ask: append(both(tcpAt, 30040, "a1 a2 b1"), both(healthAt, 30140, refused)...)},
+			}, checks: append(onBothNodes(tcpAt, 30040, "a1 a2 b1"), onBothNodes(healthAt, 30140, refused)...)},
 		}},
-		{name: "terminating endpoints", spec: corev1.ServiceSpec{Ports: one(30050)}, steps: []step{
-			{endpoints: []string{"a1 terminating", "b1 terminating", "b2 gone"}, ask: both(tcpAt, 30050, "a1 b1")},
-			{endpoints: []string{"a1 terminating", "b1 terminating", "b2"}, ask: both(tcpAt, 30050, "b2")},
-			{endpoints: []string{"a1 unready", "b1 gone"}, ask: both(tcpAt, 30050, refused)},
+		{name: "terminating endpoints", spec: corev1.ServiceSpec{Ports: singlePort(30050)}, steps: []step{
+			{endpoints: []string{"a1 terminating", "b1 terminating", "b2 gone"}, checks: onBothNodes(tcpAt, 30050, "a1 b1")},
+			{endpoints: []string{"a1 terminating", "b1 terminating", "b2"}, checks: onBothNodes(tcpAt, 30050, "b2")},
+			{endpoints: []string{"a1 unready", "b1 gone"}, checks: onBothNodes(tcpAt, 30050, refused)},
 		}},
-		{name: "affinity", spec: sticky(30060, 600), steps: []step{
-			{endpoints: allPods, ask: []question{{node: 1, port: 30060, how: stays, want: "one Pod"}, {node: 2, port: 30060, how: stays, want: "one Pod"}}},
-			{endpoints: []string{"a2"}, ask: both(tcpAt, 30060, "a2")},
+		{name: "affinity", spec: affinitySpec(30060, 600), steps: []step{
+			{endpoints: allPods, checks: []check{{node: 1, port: 30060, probe: probeAffinity, want: "one Pod"}, {node: 2, port: 30060, probe: probeAffinity, want: "one Pod"}}},
+			{endpoints: []string{"a2"}, checks: onBothNodes(tcpAt, 30060, "a2")},
 		}},
-		{name: "affinity expires", spec: sticky(30070, 1), steps: []step{
-			{endpoints: allPods, ask: []question{{node: 1, port: 30070, how: moves, want: "moved"}}},
+		{name: "affinity expires", spec: affinitySpec(30070, 1), steps: []step{
+			{endpoints: allPods, checks: []check{{node: 1, port: 30070, probe: probeAffinityExpiry, want: "moved"}}},
 		}},
-		{name: "node ports ignore source ranges", spec: corev1.ServiceSpec{Ports: one(30080), LoadBalancerSourceRanges: []string{"192.0.2.0/24"}}, steps: []step{
-			{endpoints: []string{"a1"}, ask: both(tcpAt, 30080, "a1")},
+		{name: "node ports ignore source ranges", spec: corev1.ServiceSpec{Ports: singlePort(30080), LoadBalancerSourceRanges: []string{"192.0.2.0/24"}}, steps: []step{
+			{endpoints: []string{"a1"}, checks: onBothNodes(tcpAt, 30080, "a1")},
 		}},
-		{name: "no node ports", spec: corev1.ServiceSpec{AllocateLoadBalancerNodePorts: &no, Ports: one(0)}, steps: []step{
-			{endpoints: allPods, ask: both(tcpAt, 80, refused)},
-			{change: func(s *corev1.ServiceSpec) { s.Ports[0].NodePort = 30085 }, ask: both(tcpAt, 30085, everyPod)},
+		{name: "no node ports", spec: corev1.ServiceSpec{AllocateLoadBalancerNodePorts: &no, Ports: singlePort(0)}, steps: []step{
+			{endpoints: allPods, checks: onBothNodes(tcpAt, 80, refused)},
+			{change: func(s *corev1.ServiceSpec) { s.Ports[0].NodePort = 30085 }, checks: onBothNodes(tcpAt, 30085, everyPod)},
 		}},
-		{name: "zones", spec: corev1.ServiceSpec{TrafficDistribution: &close, Ports: one(30090)}, steps: []step{
-			{endpoints: allPods, ask: []question{tcpAt(1, 30090, "a1 a2"), tcpAt(2, 30090, "b1 b2")}},
-			{endpoints: []string{"a1", "a2"}, ask: both(tcpAt, 30090, "a1 a2")},
+		{name: "zones", spec: corev1.ServiceSpec{TrafficDistribution: &close, Ports: singlePort(30090)}, steps: []step{
+			{endpoints: allPods, checks: []check{tcpAt(1, 30090, "a1 a2"), tcpAt(2, 30090, "b1 b2")}},
+			{endpoints: []string{"a1", "a2"}, checks: onBothNodes(tcpAt, 30090, "a1 a2")},
 		}},
 		{name: "dual-stack", spec: corev1.ServiceSpec{IPFamilyPolicy: &prefer, Ports: []corev1.ServicePort{tcpPort(80, httpPort, 30095), udpPort(53, dnsPort, 30096)}}, steps: []step{
-			{ask: []question{tcpAt(1, 30095, refused), tcpAt(1, 30095, refused).of6()}},
-			{endpoints: []string{"a1", "b1"}, ask: []question{
-				tcpAt(1, 30095, "a1 b1"), tcpAt(1, 30095, "a1 b1").of6(), tcpAt(2, 30095, "a1 b1").of6(), udpAt(2, 30096, "a1 b1").of6(),
+			{checks: []check{tcpAt(1, 30095, refused), tcpAt(1, 30095, refused).overIPv6()}},
+			{endpoints: []string{"a1", "b1"}, checks: []check{
+				tcpAt(1, 30095, "a1 b1"), tcpAt(1, 30095, "a1 b1").overIPv6(), tcpAt(2, 30095, "a1 b1").overIPv6(), udpAt(2, 30096, "a1 b1").overIPv6(),
 			}},
 		}},
-		{name: "single-stack", spec: corev1.ServiceSpec{Ports: one(30098)}, steps: []step{
-			{endpoints: allPods, ask: []question{tcpAt(1, 30098, everyPod), tcpAt(1, 30098, refused).of6()}},
+		{name: "single-stack", spec: corev1.ServiceSpec{Ports: singlePort(30098)}, steps: []step{
+			{endpoints: allPods, checks: []check{tcpAt(1, 30098, everyPod), tcpAt(1, 30098, refused).overIPv6()}},
 		}},
 	}
 }
 
 // probeAffinity returns "one Pod" if the same Pod responds to all requests, and the result of
 // probeTCP otherwise.
-func stays(ctx context.Context, w *world, to netip.AddrPort) string {
-	switch who := tcp(ctx, w, to); who {
+func probeAffinity(ctx context.Context, w *environment, to netip.AddrPort) string {
+	switch response := probeTCP(ctx, w, to); response {
 	case "a1", "a2", "b1", "b2":
 		return "one Pod"
 	default:
-		return who
+		return response
 	}
 }
 
 // probeAffinityExpiry returns "moved" if a different Pod eventually responds when the client pauses
 // for longer than the one-second affinity timeout.
-func moves(ctx context.Context, w *world, to netip.AddrPort) string {
-	first := tcp(ctx, w, to)
-	away := time.NewTicker(1500 * time.Millisecond)
-	defer away.Stop()
+func probeAffinityExpiry(ctx context.Context, w *environment, to netip.AddrPort) string {
+	first := probeTCP(ctx, w, to)
+	ticker := time.NewTicker(1500 * time.Millisecond)
+	defer ticker.Stop()
 	for range 12 {
 		select {
 		case <-ctx.Done():
 			return ctx.Err().Error()
-		case <-away.C:
+		case <-ticker.C:
 		}
-		if who := tcp(ctx, w, to); who != first {
-			return map[bool]string{true: "moved", false: who}[len(who) == len(first)]
+		if response := probeTCP(ctx, w, to); response != first {
+			return map[bool]string{true: "moved", false: response}[len(response) == len(first)]
 		}
 	}
 	return first
 }
 
 // run creates the scenario's Service and runs its steps against every environment.
-func (s *site) play(t *testing.T, e example) {
+func (s *fixture) run(t *testing.T, e scenario) {
 	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "default", GenerateName: "example-"}, Spec: e.spec}
 	service.Spec.Type = corev1.ServiceTypeLoadBalancer
 	if err := s.API.Create(t.Context(), service); err != nil {
@@ -235,12 +235,12 @@ func (s *site) play(t *testing.T, e example) {
 			if step.endpoints == nil {
 				continue
 			}
-			if err := s.apply(s.slice(service, family, step.endpoints)); err != nil {
+			if err := s.apply(s.endpointSlice(service, family, step.endpoints)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		for _, q := range step.ask {
-			if err := s.judge(t.Context(), q, soon); err != nil {
+		for _, q := range step.checks {
+			if err := s.verify(t.Context(), q, waitTimeout); err != nil {
 				t.Errorf("step %d: %v", i+1, err)
 			}
 		}

@@ -26,24 +26,24 @@ import (
 
 const (
 	// The background traffic to each address: requests per second and long-lived connections.
-	rate = 20
-	held = 8
+	rate            = 20
+	heldConnections = 8
 )
 
 // services is the fixture for testing the Service backend with real kube-proxies and MetalLB.
 type services struct {
 	t           *testing.T
 	hub, tenant *cluster
-	all         []*front
-	leaves      *testkit.Process // kube-proxy of node-2
+	all         []*tenantService
+	node2Proxy  *testkit.Process // kube-proxy of node-2
 }
 
 // tenantService is a Service under test, together with its addresses and clients.
-type front struct {
+type tenantService struct {
 	*corev1.Service // in the tenant's cluster
 	// clients are the namespaces that can reach the Service. Background traffic comes from the first.
 	clients   []*netns.Namespace
-	in        []netip.Prefix // expected address range for each IP family
+	prefixes  []netip.Prefix // expected address range for each IP family
 	addresses []netip.AddrPort
 }
 
@@ -53,53 +53,53 @@ type front struct {
 // not disrupt the traffic.
 func TestClassServiceBetweenRealKubeProxies(t *testing.T) {
 	n := newNetwork(t)
-	machines := n.machines(2)
-	gateway, outside := n.host("hub-1", gatewayHost), n.host("client", clientHost)
-	inside := n.hubPod(gateway, machines)
+	machines := n.addMachines(2)
+	gateway, outside := n.addHost("hub-1", gatewayHost), n.addHost("client", clientHost)
+	inside := n.addHubPod(gateway, machines)
 	for i, via := range []string{address(gatewayHost), address6(gatewayHost)} {
-		outside.Route(served[i].String(), via)
+		outside.Route(metalLBCIDRs[i].String(), via)
 	}
-	n.whole()
+	n.mustSucceed()
 
 	s := &services{t: t, hub: startCluster(t, "hub"), tenant: startCluster(t, "tenant")}
-	s.hub.node("hub-1", gatewayHost)
-	n.reaches(gateway, s.hub.ControlPlane)
+	s.hub.registerNode("hub-1", gatewayHost)
+	n.exposeAPIServer(gateway, s.hub.ControlPlane)
 	startKubeProxy(t, s.hub.ControlPlane, testkit.KubeProxy{Node: "hub-1", Host: gateway, ClusterCIDRs: hubPodCIDRs})
 	for i, m := range machines {
 		name := fmt.Sprintf("node-%d", i+1)
-		s.tenant.node(name, node(i+1))
-		n.reaches(m.host, s.tenant.ControlPlane)
-		s.leaves = startKubeProxy(t, s.tenant.ControlPlane, testkit.KubeProxy{Node: name, Host: m.host, ClusterCIDRs: podCIDRs})
-		who := testkit.Answer{Cluster: "tenant", Namespace: "default", Pod: fmt.Sprintf("web-%d", i+1), Node: name}
-		servePod(t, m.pods, who, []netip.Addr{podAddress(i+1, 0), podAddress(i+1, 1)}, []int{httpPort}, nil)
+		s.tenant.registerNode(name, nodeHost(i+1))
+		n.exposeAPIServer(m.host, s.tenant.ControlPlane)
+		s.node2Proxy = startKubeProxy(t, s.tenant.ControlPlane, testkit.KubeProxy{Node: name, Host: m.host, ClusterCIDRs: podCIDRs})
+		response := testkit.Response{Cluster: "tenant", Namespace: "default", Pod: fmt.Sprintf("web-%d", i+1), Node: name}
+		servePod(t, m.pods, response, []netip.Addr{podAddress(i+1, 0), podAddress(i+1, 1)}, []int{httpPort}, nil)
 	}
 	startMetalLB(t, n, s.hub)
 	startFairlead(t, s.hub, s.tenant)
-	s.publish("public", "hub", served, outside)
-	s.publish("inside", "inside", []netip.Prefix{clusterIPs[1], clusterIPs[0]}, inside, gateway)
-	s.publish("six", "inside", clusterIPs[1:], inside, gateway)
-	s.await()
-	s.endpoints("node-1 ready serving", "node-2 ready serving")
-	s.ask("both nodes are used", everyWay...)
+	s.createService("public", "hub", metalLBCIDRs, outside)
+	s.createService("inside", "inside", []netip.Prefix{clusterIPs[1], clusterIPs[0]}, inside, gateway)
+	s.createService("six", "inside", clusterIPs[1:], inside, gateway)
+	s.waitForAddresses()
+	s.waitForEndpoints("node-1 ready serving", "node-2 ready serving")
+	s.waitForPaths("both nodes are used", allPaths...)
 
-	s.undisturbed("adding a port", s.addPort)
-	s.undisturbed("node becomes not ready", func() {
+	s.expectNoDisruption("adding a port", s.addPort)
+	s.expectNoDisruption("node becomes not ready", func() {
 		s.setReady("node-2", corev1.ConditionFalse)
-		s.endpoints("node-1 ready serving", "node-2")
-		s.ask("only the ready node is used", "web-1 by node-1", "web-2 by node-1")
+		s.waitForEndpoints("node-1 ready serving", "node-2")
+		s.waitForPaths("only the ready node is used", "web-1 by node-1", "web-2 by node-1")
 		s.setReady("node-2", corev1.ConditionTrue)
-		s.endpoints("node-1 ready serving", "node-2 ready serving")
-		s.ask("both nodes are used again", everyWay...)
+		s.waitForEndpoints("node-1 ready serving", "node-2 ready serving")
+		s.waitForPaths("both nodes are used again", allPaths...)
 	})
-	s.cut(n, "node-2")
-	s.undisturbed("removing a node", s.remove)
+	s.partitionNode(n, "node-2")
+	s.expectNoDisruption("removing a node", s.removeNode)
 
 	for _, f := range s.all {
 		if err := s.tenant.API.Delete(t.Context(), f.Service); err != nil {
 			t.Fatal(err)
 		}
 	}
-	poll.Eventually(t, soon, "the hub's Services to be deleted", func(ctx context.Context) error {
+	poll.Eventually(t, waitTimeout, "the hub's Services to be deleted", func(ctx context.Context) error {
 		list := &corev1.ServiceList{}
 		err := s.hub.API.List(ctx, list, client.InNamespace(tenantName))
 		if err == nil && len(list.Items) > 0 {
@@ -116,7 +116,7 @@ func podAddress(node, family int) netip.Addr {
 
 // addHubPod creates a Pod namespace behind the hub's node and adds return routes on the tenant's
 // nodes.
-func (n *network) hubPod(gateway *netns.Namespace, machines []machine) *netns.Namespace {
+func (n *network) addHubPod(gateway *netns.Namespace, machines []machine) *netns.Namespace {
 	n.t.Helper()
 	pod := n.Namespace("hub-pod")
 	gateway.Link("pods", pod, "eth0")
@@ -124,7 +124,7 @@ func (n *network) hubPod(gateway *netns.Namespace, machines []machine) *netns.Na
 	pod.Address("eth0", "10.245.1.2/24", "fd00:10:245:1::2/64")
 	pod.Route("0.0.0.0/0", "10.245.1.1")
 	pod.Route("::/0", "fd00:10:245:1::1")
-	forward(gateway)
+	enableForwarding(gateway)
 	for i, via := range []string{address(gatewayHost), address6(gatewayHost)} {
 		for _, m := range machines {
 			m.host.Route(hubPodCIDRs[i].String(), via)
@@ -139,21 +139,21 @@ func (n *network) hubPod(gateway *netns.Namespace, machines []machine) *netns.Na
 
 // createService creates a tenant Service of the given class. The Service is expected to get one
 // address from each prefix, in order.
-func (s *services) publish(name, class string, in []netip.Prefix, clients ...*netns.Namespace) {
+func (s *services) createService(name, class string, prefixes []netip.Prefix, clients ...*netns.Namespace) {
 	s.t.Helper()
 	class, policy := "fairlead.dev/"+class, corev1.IPFamilyPolicySingleStack
-	if len(in) == 2 {
+	if len(prefixes) == 2 {
 		policy = corev1.IPFamilyPolicyRequireDualStack
 	}
-	f := &front{clients: clients, in: in, Service: &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name}, Spec: corev1.ServiceSpec{
+	f := &tenantService{clients: clients, prefixes: prefixes, Service: &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name}, Spec: corev1.ServiceSpec{
 		Type: corev1.ServiceTypeLoadBalancer, LoadBalancerClass: &class, IPFamilyPolicy: &policy,
 		Ports: []corev1.ServicePort{{Name: "http", Port: 80, TargetPort: intstr.FromInt32(httpPort), Protocol: corev1.ProtocolTCP}},
 	}}}
-	for _, p := range in {
+	for _, p := range prefixes {
 		f.Spec.IPFamilies = append(f.Spec.IPFamilies, corev1.IPFamily(familyOf(p)))
 	}
 	s.tenant.Ensure(s.tenant.t, f.Service)
-	for _, slice := range f.pods(1, 2) {
+	for _, slice := range f.endpointSlices(1, 2) {
 		s.tenant.Ensure(s.tenant.t, slice)
 	}
 	s.all = append(s.all, f)
@@ -167,19 +167,19 @@ func familyOf(p netip.Prefix) discoveryv1.AddressType {
 }
 
 // waitForAddresses waits until every Service has its expected addresses.
-func (s *services) await() {
+func (s *services) waitForAddresses() {
 	s.t.Helper()
 	for _, f := range s.all {
-		poll.Eventually(s.t, soon, "the addresses of "+f.Name, func(ctx context.Context) error {
+		poll.Eventually(s.t, waitTimeout, "the addresses of "+f.Name, func(ctx context.Context) error {
 			if err := s.tenant.API.Get(ctx, client.ObjectKeyFromObject(f.Service), f.Service); err != nil {
 				return err
 			}
 			ingress := f.Status.LoadBalancer.Ingress
-			if len(ingress) != len(f.in) {
+			if len(ingress) != len(f.prefixes) {
 				return fmt.Errorf("got ingress %v, want one address per IP family; condition: %v", ingress, meta.FindStatusCondition(f.Status.Conditions, "fairlead.dev/Programmed"))
 			}
 			f.addresses = nil
-			for i, in := range f.in {
+			for i, in := range f.prefixes {
 				ip, err := netip.ParseAddr(ingress[i].IP)
 				if err != nil || !in.Contains(ip) {
 					return fmt.Errorf("address %d is %s (%v), want an address in %s", i, ip, err, in)
@@ -192,7 +192,7 @@ func (s *services) await() {
 }
 
 // endpointSlices returns one EndpointSlice per IP family for the Pods on the given nodes.
-func (f *front) pods(nodes ...int) (out []*discoveryv1.EndpointSlice) {
+func (f *tenantService) endpointSlices(nodes ...int) (out []*discoveryv1.EndpointSlice) {
 	ports := []discoveryv1.EndpointPort{}
 	for _, p := range f.Spec.Ports {
 		ports = append(ports, discoveryv1.EndpointPort{Name: &p.Name, Protocol: &p.Protocol, Port: &p.TargetPort.IntVal})
@@ -213,22 +213,22 @@ func (f *front) pods(nodes ...int) (out []*discoveryv1.EndpointSlice) {
 
 // waitForEndpoints waits until the hub has the given endpoints for every Service and IP family.
 // Each endpoint is a node name followed by its true conditions.
-func (s *services) endpoints(want ...string) {
+func (s *services) waitForEndpoints(want ...string) {
 	s.t.Helper()
 	families := 0
 	for _, f := range s.all {
-		families += len(f.in)
+		families += len(f.prefixes)
 	}
-	poll.Eventually(s.t, soon, "the hub's endpoints", func(ctx context.Context) error {
+	poll.Eventually(s.t, waitTimeout, "the hub's endpoints", func(ctx context.Context) error {
 		list := &discoveryv1.EndpointSliceList{}
 		if err := s.hub.API.List(ctx, list, client.InNamespace(tenantName)); err != nil {
 			return err
 		}
 		got := map[string][]string{}
 		for _, slice := range list.Items {
-			of := slice.Labels[discoveryv1.LabelServiceName] + " " + string(slice.AddressType)
+			key := slice.Labels[discoveryv1.LabelServiceName] + " " + string(slice.AddressType)
 			for _, e := range slice.Endpoints {
-				text := nodeAt[e.Addresses[0]]
+				text := nodeByAddress[e.Addresses[0]]
 				for _, c := range []struct {
 					is   *bool
 					name string
@@ -237,12 +237,12 @@ func (s *services) endpoints(want ...string) {
 						text += c.name
 					}
 				}
-				got[of] = append(got[of], text)
+				got[key] = append(got[key], text)
 			}
 		}
-		for of, those := range got {
-			if slices.Sort(those); !slices.Equal(those, want) {
-				return fmt.Errorf("%s: got endpoints %q, want %q", of, those, want)
+		for key, endpoints := range got {
+			if slices.Sort(endpoints); !slices.Equal(endpoints, want) {
+				return fmt.Errorf("%s: got endpoints %q, want %q", key, endpoints, want)
 			}
 		}
 		if len(got) != families {
@@ -253,43 +253,43 @@ func (s *services) endpoints(want ...string) {
 }
 
 // allPaths lists every combination of responding Pod and forwarding node.
-var everyWay = []string{"web-1 by node-1", "web-1 by node-2", "web-2 by node-1", "web-2 by node-2"}
+var allPaths = []string{"web-1 by node-1", "web-1 by node-2", "web-2 by node-1", "web-2 by node-2"}
 
 // nodeByAddress maps the external and Pod-facing addresses of the tenant's nodes to their names.
-var nodeAt = map[string]string{
-	address(node(1)): "node-1", address6(node(1)): "node-1", "10.99.1.1": "node-1", "fd00:99:1::1": "node-1",
-	address(node(2)): "node-2", address6(node(2)): "node-2", "10.99.2.1": "node-2", "fd00:99:2::1": "node-2",
+var nodeByAddress = map[string]string{
+	address(nodeHost(1)): "node-1", address6(nodeHost(1)): "node-1", "10.99.1.1": "node-1", "fd00:99:1::1": "node-1",
+	address(nodeHost(2)): "node-2", address6(nodeHost(2)): "node-2", "10.99.2.1": "node-2", "fd00:99:2::1": "node-2",
 }
 
 // waitForPaths waits until requests from every client to every address take exactly the given
 // paths. A path has the form "<pod> by <node>", where the node is identified by the source address
 // that the Pod sees.
-func (s *services) ask(what string, want ...string) {
+func (s *services) waitForPaths(description string, want ...string) {
 	s.t.Helper()
 	for _, f := range s.all {
 		for _, to := range f.addresses {
 			for _, from := range f.clients {
-				s.at(fmt.Sprintf("%s: %s from %s: %s", f.Name, to, from.Name(), what), &world{name: from.Name(), client: from}, to, want)
+				s.waitForPathsTo(fmt.Sprintf("%s: %s from %s: %s", f.Name, to, from.Name(), description), &environment{name: from.Name(), client: from}, to, want)
 			}
 		}
 	}
 }
 
 // waitForPathsTo is like waitForPaths for one client and address.
-func (s *services) at(what string, from *world, to netip.AddrPort, want []string) {
+func (s *services) waitForPathsTo(description string, from *environment, to netip.AddrPort, want []string) {
 	s.t.Helper()
-	poll.Eventually(s.t, soon, what, func(ctx context.Context) error {
+	poll.Eventually(s.t, waitTimeout, description, func(ctx context.Context) error {
 		got := []string{}
-		for range 2 * asks {
-			who := from.get(ctx, to, func(a testkit.Answer) string {
+		for range 2 * requestsPerProbe {
+			response := from.get(ctx, to, func(a testkit.Response) string {
 				host, _, err := net.SplitHostPort(a.Client)
 				if err != nil {
 					return err.Error()
 				}
-				return a.Pod + " by " + nodeAt[host]
+				return a.Pod + " by " + nodeByAddress[host]
 			})
-			if !slices.Contains(got, who) {
-				got = append(got, who)
+			if !slices.Contains(got, response) {
+				got = append(got, response)
 			}
 		}
 		if slices.Sort(got); !slices.Equal(got, want) {
@@ -301,17 +301,17 @@ func (s *services) at(what string, from *world, to netip.AddrPort, want []string
 
 // expectNoDisruption runs event and fails the test if a request fails or a connection is lost
 // meanwhile.
-func (s *services) undisturbed(what string, event func()) {
+func (s *services) expectNoDisruption(description string, event func()) {
 	s.t.Helper()
-	for _, report := range s.judge(what, func(*traffic.Generator) { event() }) {
-		if why := report.Verdict(); why != "" {
-			s.t.Error(why)
+	for _, report := range s.measure(description, func(*traffic.Generator) { event() }) {
+		if problem := report.Check(); problem != "" {
+			s.t.Error(problem)
 		}
 	}
 }
 
 // measure sends traffic to every address while event runs, and returns one report per address.
-func (s *services) judge(what string, event func(*traffic.Generator)) []traffic.Report {
+func (s *services) measure(description string, event func(*traffic.Generator)) []traffic.Report {
 	s.t.Helper()
 	g := traffic.NewGenerator()
 	defer g.Stop()
@@ -320,10 +320,10 @@ func (s *services) judge(what string, event func(*traffic.Generator)) []traffic.
 			return f.clients[0].Dial(ctx, net.Dialer{}, network, address)
 		}
 		for _, to := range f.addresses {
-			g.Add(s.t.Context(), traffic.Service{Name: fmt.Sprintf("%s, %s at %s", what, f.Name, to), Rate: rate, Held: held, Ways: []traffic.Way{{Name: "hub-1", Address: to, Dial: dial}}})
+			g.Add(s.t.Context(), traffic.Service{Name: fmt.Sprintf("%s, %s at %s", description, f.Name, to), Rate: rate, Held: heldConnections, Routes: []traffic.Route{{Name: "hub-1", Address: to, Dial: dial}}})
 		}
 	}
-	reports, err := g.Around(s.t.Context(), func(context.Context) error {
+	reports, err := g.Measure(s.t.Context(), func(context.Context) error {
 		event(g)
 		return nil
 	})
@@ -338,14 +338,14 @@ func (s *services) judge(what string, event func(*traffic.Generator)) []traffic.
 
 // partitionNode is the negative control. It temporarily disconnects a node without updating its
 // Node object, and expects requests to fail during that time only.
-func (s *services) cut(n *network, node string) {
+func (s *services) partitionNode(n *network, node string) {
 	s.t.Helper()
 	var from, to time.Time
-	reports := s.judge("node is partitioned", func(g *traffic.Generator) {
+	reports := s.measure("node is partitioned", func(g *traffic.Generator) {
 		from = time.Now().Add(-traffic.Timeout) // Requests that are already in flight may also fail.
 		n.fabric.Down(node)
-		n.whole()
-		poll.Eventually(s.t, soon, "a request to each address to fail", func(context.Context) error {
+		n.mustSucceed()
+		poll.Eventually(s.t, waitTimeout, "a request to each address to fail", func(context.Context) error {
 			for _, c := range g.Counts() {
 				if c.Failed == 0 {
 					return fmt.Errorf("no request has failed for %s", c.Service)
@@ -354,13 +354,13 @@ func (s *services) cut(n *network, node string) {
 			return nil
 		})
 		n.fabric.Up(node)
-		n.whole()
-		s.ask("both nodes are used after the partition", everyWay...)
+		n.mustSucceed()
+		s.waitForPaths("both nodes are used after the partition", allPaths...)
 		to = time.Now()
 	})
 	for _, report := range reports {
-		if why := report.OnlyBetween(from, to); why != "" {
-			s.t.Error(why)
+		if problem := report.CheckOutage(from, to); problem != "" {
+			s.t.Error(problem)
 		}
 	}
 }
@@ -368,72 +368,72 @@ func (s *services) cut(n *network, node string) {
 // addPort adds a port to every Service and waits until it is reachable.
 func (s *services) addPort() {
 	s.t.Helper()
-	const more = 81
+	const newPort = 81
 	for _, f := range s.all {
-		poll.Eventually(s.t, soon, "changing "+f.Name, func(ctx context.Context) error {
+		poll.Eventually(s.t, waitTimeout, "changing "+f.Name, func(ctx context.Context) error {
 			if err := s.tenant.API.Get(ctx, client.ObjectKeyFromObject(f.Service), f.Service); err != nil {
 				return err
 			}
-			f.Spec.Ports = append(f.Spec.Ports, corev1.ServicePort{Name: "more", Port: more, TargetPort: intstr.FromInt32(httpPort), Protocol: corev1.ProtocolTCP})
+			f.Spec.Ports = append(f.Spec.Ports, corev1.ServicePort{Name: "more", Port: newPort, TargetPort: intstr.FromInt32(httpPort), Protocol: corev1.ProtocolTCP})
 			return s.tenant.API.Update(ctx, f.Service)
 		})
-		for _, slice := range f.pods(1, 2) {
+		for _, slice := range f.endpointSlices(1, 2) {
 			if err := s.tenant.API.Update(s.t.Context(), slice); err != nil {
 				s.t.Fatal(err)
 			}
 		}
 	}
 	for _, f := range s.all {
-		from := &world{name: f.clients[0].Name(), client: f.clients[0]}
+		from := &environment{name: f.clients[0].Name(), client: f.clients[0]}
 		for _, a := range f.addresses {
-			s.at(f.Name+"'s new port", from, netip.AddrPortFrom(a.Addr(), more), everyWay)
+			s.waitForPathsTo(f.Name+"'s new port", from, netip.AddrPortFrom(a.Addr(), newPort), allPaths)
 		}
 	}
 }
 
 // removeNode removes node-2 as the cluster autoscaler would: it taints the Node, removes its Pods
 // and deletes it.
-func (s *services) remove() {
+func (s *services) removeNode() {
 	s.t.Helper()
-	s.change("node-2", func(n *corev1.Node) error {
+	s.updateNode("node-2", func(n *corev1.Node) error {
 		n.Spec.Taints = append(n.Spec.Taints, corev1.Taint{Key: "ToBeDeletedByClusterAutoscaler", Effect: corev1.TaintEffectNoSchedule})
 		return s.tenant.API.Update(s.t.Context(), n)
 	})
-	s.endpoints("node-1 ready serving", "node-2 serving terminating")
-	s.ask("only the remaining node is used", "web-1 by node-1", "web-2 by node-1")
+	s.waitForEndpoints("node-1 ready serving", "node-2 serving terminating")
+	s.waitForPaths("only the remaining node is used", "web-1 by node-1", "web-2 by node-1")
 	for _, f := range s.all {
-		for _, slice := range f.pods(1) {
+		for _, slice := range f.endpointSlices(1) {
 			if err := s.tenant.API.Update(s.t.Context(), slice); err != nil {
 				s.t.Fatal(err)
 			}
 		}
 	}
-	s.ask("only the remaining Pod responds", "web-1 by node-1")
+	s.waitForPaths("only the remaining Pod responds", "web-1 by node-1")
 	if err := s.tenant.API.Delete(s.t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node-2"}}); err != nil {
 		s.t.Fatal(err)
 	}
-	s.endpoints("node-1 ready serving")
-	poll.Eventually(s.t, soon, "kube-proxy to exit after node-2 is deleted", func(context.Context) error {
-		if s.leaves.Running() {
+	s.waitForEndpoints("node-1 ready serving")
+	poll.Eventually(s.t, waitTimeout, "kube-proxy to exit after node-2 is deleted", func(context.Context) error {
+		if s.node2Proxy.Running() {
 			return errors.New("kube-proxy is still running")
 		}
 		return nil
 	})
-	s.ask("only the remaining node is used", "web-1 by node-1")
+	s.waitForPaths("only the remaining node is used", "web-1 by node-1")
 }
 
 func (s *services) setReady(name string, status corev1.ConditionStatus) {
 	s.t.Helper()
-	s.change(name, func(n *corev1.Node) error {
+	s.updateNode(name, func(n *corev1.Node) error {
 		n.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: status}}
 		return s.tenant.API.Status().Update(s.t.Context(), n)
 	})
 }
 
 // updateNode gets a Node and passes it to write, retrying on errors such as conflicts.
-func (s *services) change(name string, write func(*corev1.Node) error) {
+func (s *services) updateNode(name string, write func(*corev1.Node) error) {
 	s.t.Helper()
-	poll.Eventually(s.t, soon, "changing "+name, func(ctx context.Context) error {
+	poll.Eventually(s.t, waitTimeout, "changing "+name, func(ctx context.Context) error {
 		n := &corev1.Node{}
 		if err := s.tenant.API.Get(ctx, client.ObjectKey{Name: name}, n); err != nil {
 			return err

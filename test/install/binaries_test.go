@@ -54,8 +54,8 @@ func run(m *testing.M) (code int, err error) {
 func build(ctx context.Context, dir, out, pkg string) error {
 	c := exec.CommandContext(ctx, "go", "build", "-o", out, pkg)
 	c.Dir, c.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
-	if said, err := c.CombinedOutput(); err != nil {
-		return fmt.Errorf("building %s: %w: %s", pkg, err, said)
+	if output, err := c.CombinedOutput(); err != nil {
+		return fmt.Errorf("building %s: %w: %s", pkg, err, output)
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ import (
 	ctrllog "sigs.k8s.io/controller-runtime/pkg/log"
 )
 
-const soon = 60 * time.Second
+const waitTimeout = 60 * time.Second
 
 // cluster is a control plane with Pod Security admission enabled.
 type cluster struct {
@@ -42,7 +42,7 @@ func (c *cluster) apply(t *testing.T, objects []*unstructured.Unstructured) {
 	t.Helper()
 	for _, o := range objects {
 		what := fmt.Sprintf("%s %s in %s", o.GetKind(), o.GetName(), c.Name())
-		poll.Eventually(t, soon, "applying "+what, func(ctx context.Context) error {
+		poll.Eventually(t, waitTimeout, "applying "+what, func(ctx context.Context) error {
 			err := c.API.Apply(ctx, client.ApplyConfigurationFromUnstructured(o.DeepCopy()), client.FieldOwner("kubectl"))
 			if apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) {
 				t.Fatalf("%s: %v", what, err)
@@ -103,11 +103,11 @@ func template(t *testing.T, objects []*unstructured.Unstructured, kind string) (
 }
 
 // checkPodAdmitted uses a dry run to check that the namespace admits a Pod with this template.
-func (c *cluster) admits(t *testing.T, namespace string, p corev1.PodTemplateSpec) {
+func (c *cluster) checkPodAdmitted(t *testing.T, namespace string, p corev1.PodTemplateSpec) {
 	t.Helper()
 	pod := &corev1.Pod{ObjectMeta: p.ObjectMeta, Spec: p.Spec}
 	pod.Namespace, pod.Name = namespace, "one"
-	poll.Eventually(t, soon, "namespace "+namespace+" to admit the Pod", func(ctx context.Context) error {
+	poll.Eventually(t, waitTimeout, "namespace "+namespace+" to admit the Pod", func(ctx context.Context) error {
 		err := c.API.Create(ctx, pod.DeepCopy(), client.DryRunAll)
 		if apierrors.IsForbidden(err) {
 			return err // Retry, because the ServiceAccount may not exist yet.

@@ -24,7 +24,7 @@ import (
 )
 
 // localContainer is a container that runs as a local process.
-type program struct {
+type localContainer struct {
 	name      string
 	container corev1.Container
 	at        netip.Addr // Replaces the Pod IP.
@@ -33,7 +33,7 @@ type program struct {
 
 // runContainer runs a Pod's only container as a local process that listens on at. replace holds
 // old, new pairs to substitute in the arguments.
-func runContainer(t *testing.T, name string, p corev1.PodTemplateSpec, at netip.Addr, env []string, replace ...string) *program {
+func runContainer(t *testing.T, name string, p corev1.PodTemplateSpec, at netip.Addr, env []string, replace ...string) *localContainer {
 	t.Helper()
 	if len(p.Spec.Containers) != 1 {
 		t.Fatalf("%s has %d containers, want 1", name, len(p.Spec.Containers))
@@ -49,11 +49,11 @@ func runContainer(t *testing.T, name string, p corev1.PodTemplateSpec, at netip.
 	}
 	log := filepath.Join(t.TempDir(), name+".log")
 	kubetest.StartProcess(t, testkit.Command{Name: name, Path: fairlead, Args: arguments, Env: env, Log: log})
-	return &program{name: name, container: c, at: at, log: log}
+	return &localContainer{name: name, container: c, at: at, log: log}
 }
 
 // probe checks that the liveness and readiness probes succeed and all container ports are open.
-func (p *program) probe(t *testing.T) {
+func (p *localContainer) probe(t *testing.T) {
 	t.Helper()
 	for what, probe := range map[string]*corev1.Probe{"alive": p.container.LivenessProbe, "ready": p.container.ReadinessProbe} {
 		if probe == nil || probe.HTTPGet == nil {
@@ -64,8 +64,8 @@ func (p *program) probe(t *testing.T) {
 		if get.Scheme == "" {
 			url = "http" + url
 		}
-		poll.Eventually(t, soon, p.name+" to be "+what, func(ctx context.Context) error {
-			code, body, err := ask(ctx, url, "")
+		poll.Eventually(t, waitTimeout, p.name+" to be "+what, func(ctx context.Context) error {
+			code, body, err := httpGet(ctx, url, "")
 			if err == nil && code != http.StatusOK {
 				err = fmt.Errorf("%s returned status %d: %s", url, code, body)
 			}
@@ -82,7 +82,7 @@ func (p *program) probe(t *testing.T) {
 	}
 }
 
-func (p *program) port(t *testing.T, port intstr.IntOrString) uint16 {
+func (p *localContainer) port(t *testing.T, port intstr.IntOrString) uint16 {
 	t.Helper()
 	if port.Type == intstr.Int {
 		return uint16(port.IntVal)
@@ -98,7 +98,7 @@ func (p *program) port(t *testing.T, port intstr.IntOrString) uint16 {
 
 // metrics scrapes the container with the reader token. It also checks that anonymous and
 // unauthorized requests are rejected.
-func (p *program) metrics(t *testing.T, reader, stranger string) []byte {
+func (p *localContainer) metrics(t *testing.T, reader, unauthorized string) []byte {
 	t.Helper()
 	port := ""
 	for _, a := range p.container.Args {
@@ -107,12 +107,12 @@ func (p *program) metrics(t *testing.T, reader, stranger string) []byte {
 		}
 	}
 	url := "https://" + net.JoinHostPort(p.at.String(), port) + "/metrics"
-	for token, want := range map[string]int{"": http.StatusUnauthorized, stranger: http.StatusForbidden} {
-		if code, body, err := ask(t.Context(), url, token); err != nil || code != want || bytes.Contains(body, []byte("fairlead_")) {
+	for token, want := range map[string]int{"": http.StatusUnauthorized, unauthorized: http.StatusForbidden} {
+		if code, body, err := httpGet(t.Context(), url, token); err != nil || code != want || bytes.Contains(body, []byte("fairlead_")) {
 			t.Errorf("unauthorized scrape of %s: got status %d, want %d and no metrics (error: %v)", p.name, code, want, err)
 		}
 	}
-	code, body, err := ask(t.Context(), url, reader)
+	code, body, err := httpGet(t.Context(), url, reader)
 	if err != nil || code != http.StatusOK {
 		t.Fatalf("scraping %s: status %d, body %s, error %v", p.name, code, body, err)
 	}
@@ -120,11 +120,11 @@ func (p *program) metrics(t *testing.T, reader, stranger string) []byte {
 }
 
 // checkNoRBACErrors fails the test if the container logged an authorization error.
-func (p *program) unhindered(t *testing.T) {
+func (p *localContainer) checkNoRBACErrors(t *testing.T) {
 	t.Helper()
-	said, err := os.ReadFile(p.log)
+	output, err := os.ReadFile(p.log)
 	kubetest.Must(t, err)
-	for line := range strings.Lines(string(said)) {
+	for line := range strings.Lines(string(output)) {
 		if strings.Contains(line, "forbidden") || strings.Contains(line, `" cannot `) { // User "x" cannot list ...
 			t.Errorf("%s lacks an RBAC permission: %s", p.name, line)
 		}
@@ -132,7 +132,7 @@ func (p *program) unhindered(t *testing.T) {
 }
 
 // httpGet sends a GET request with an optional bearer token. It skips certificate verification.
-func ask(ctx context.Context, url, token string) (code int, body []byte, err error) {
+func httpGet(ctx context.Context, url, token string) (code int, body []byte, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return 0, nil, err

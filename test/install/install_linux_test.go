@@ -35,11 +35,11 @@ func TestInstall(t *testing.T) {
 	managerKey, managerPod := template(t, forHub, "Deployment")
 	agentKey, agentPod := template(t, forTenant, "Deployment")
 	hosts, proxyPod := template(t, forHosts, "DaemonSet")
-	hub.admits(t, managerKey.Namespace, managerPod)
-	tenant.admits(t, agentKey.Namespace, agentPod)
-	hub.admits(t, hosts.Namespace, proxyPod)
-	hub.hasPods(t, managerKey)
-	tenant.hasPods(t, agentKey)
+	hub.checkPodAdmitted(t, managerKey.Namespace, managerPod)
+	tenant.checkPodAdmitted(t, agentKey.Namespace, agentPod)
+	hub.checkPodAdmitted(t, hosts.Namespace, proxyPod)
+	hub.waitForPods(t, managerKey)
+	tenant.waitForPods(t, agentKey)
 
 	address := func(c *cluster, last byte) netip.Addr {
 		a := c.Subnet().Addr().As4()
@@ -54,7 +54,7 @@ func TestInstall(t *testing.T) {
 		}
 		return []string{"KUBECONFIG=" + path}
 	}
-	managers := []*program{
+	managers := []*localContainer{
 		runContainer(t, "manager-1", managerPod, address(hub, 201), pod(hub, managerKey, managerPod)),
 		runContainer(t, "manager-2", managerPod, address(hub, 202), pod(hub, managerKey, managerPod)),
 	}
@@ -66,7 +66,7 @@ func TestInstall(t *testing.T) {
 	hub.create(t, `{apiVersion: fairlead.dev/v1alpha1, kind: LoadBalancerClass, metadata: {name: edge}, spec: {proxy: {pool: edge}, addressPools: [public]}}`)
 	hub.create(t, `{apiVersion: fairlead.dev/v1alpha1, kind: Tenant, metadata: {name: `+tenantName+`}, spec: {defaultClass: edge, targetCIDRs: ["`+tenant.Subnet().String()+`"]}}`)
 	agentInHub := hub.KubeconfigFor(t, tenantName, "fairlead-agent")
-	agents := []*program{
+	agents := []*localContainer{
 		runContainer(t, "agent-1", agentPod, address(tenant, 201), pod(tenant, agentKey, agentPod), "/etc/fairlead/hub/kubeconfig", agentInHub),
 		runContainer(t, "agent-2", agentPod, address(tenant, 202), pod(tenant, agentKey, agentPod), "/etc/fairlead/hub/kubeconfig", agentInHub),
 	}
@@ -74,7 +74,7 @@ func TestInstall(t *testing.T) {
 	proxy := runContainer(t, proxyName, proxyPod, address(hub, 203), nil,
 		"$(NODE_NAME)", proxyName, "$(HOST_IP)", address(hub, 203).String(), "$(ZONE)", "", "--dataplane=nftables", "--dataplane=builtin",
 		"/etc/fairlead/hub.kubeconfig", hub.account(t, "fairlead-proxies", proxyName), "/var/lib/fairlead", t.TempDir())
-	all := append(append([]*program{proxy}, managers...), agents...)
+	all := append(append([]*localContainer{proxy}, managers...), agents...)
 	for _, p := range all {
 		p.probe(t)
 	}
@@ -82,47 +82,47 @@ func TestInstall(t *testing.T) {
 	// The agent does not measure propagation for Services that exist at startup. Wait for a condition
 	// on a throwaway Service, which shows that the leader has started.
 	tenant.create(t, `{apiVersion: v1, kind: Service, metadata: {name: first, namespace: default}, spec: {type: LoadBalancer, loadBalancerClass: fairlead.dev/nowhere, ports: [{port: 8080}]}}`)
-	tenant.serviceThat(t, "first", somethingSaid)
+	tenant.waitForService(t, "first", checkHasConditions)
 
 	tenant.create(t, service("web"))
-	web := tenant.served(t, "web", 8080)
+	web := tenant.waitForServicePort(t, "web", 8080)
 	if web.Status.LoadBalancer.Ingress[0].IP != served.String() {
 		t.Errorf("got ingress IP %s, want %s", web.Status.LoadBalancer.Ingress[0].IP, served)
 	}
-	was := client.MergeFrom(web.DeepCopy())
+	patch := client.MergeFrom(web.DeepCopy())
 	web.Spec.Ports = append(web.Spec.Ports, corev1.ServicePort{Name: "admin", Port: 9090})
-	if err := tenant.API.Patch(t.Context(), web, was); err != nil {
+	if err := tenant.API.Patch(t.Context(), web, patch); err != nil {
 		t.Fatal(err)
 	}
-	tenant.served(t, "web", 9090)
+	tenant.waitForServicePort(t, "web", 9090)
 	// The pool has only one address, so this Service stays pending.
 	tenant.create(t, service("waits"))
-	tenant.serviceThat(t, "waits", somethingSaid)
+	tenant.waitForService(t, "waits", checkHasConditions)
 
-	shown, of := exposition{}, map[string]string{}
+	exported, of := exposition{}, map[string]string{}
 	for _, p := range all {
 		at := hub
 		if strings.HasPrefix(p.name, "agent") {
 			at = tenant
 		}
-		for _, name := range shown.add(t, p.metrics(t, at.reader(t), token(t, at.account(t, "monitoring", "stranger")))) {
+		for _, name := range exported.add(t, p.metrics(t, at.metricsReaderToken(t), token(t, at.account(t, "monitoring", "stranger")))) {
 			of[name] = p.container.Name
 		}
 	}
 	for _, event := range []string{"created", "changed"} {
-		if n := shown.value("fairlead_agent_propagation_duration_seconds_count", map[string]string{"tenant": tenantName, "event": event}); n != 1 {
+		if n := exported.value("fairlead_agent_propagation_duration_seconds_count", map[string]string{"tenant": tenantName, "event": event}); n != 1 {
 			t.Errorf("got %v propagation samples for event %s, want 1", n, event)
 		}
 	}
 	t.Run("systemd unit", func(t *testing.T) { testUnit(t, hub) })
 	for _, p := range all {
-		p.unhindered(t)
+		p.checkNoRBACErrors(t)
 	}
-	t.Run("queries use exported metrics", func(t *testing.T) { testQueries(t, shown) })
-	t.Run("metrics are documented", func(t *testing.T) { testDocumented(t, shown, of) })
+	t.Run("queries use exported metrics", func(t *testing.T) { testQueries(t, exported) })
+	t.Run("metrics are documented", func(t *testing.T) { testDocumented(t, exported, of) })
 }
 
-func somethingSaid(s *corev1.Service) error {
+func checkHasConditions(s *corev1.Service) error {
 	if len(s.Status.Conditions) == 0 {
 		return errors.New("the Service has no conditions")
 	}
@@ -134,9 +134,9 @@ func service(name string) string {
 }
 
 // waitForPods waits until a Deployment's Pods are created. They do not need to run.
-func (c *cluster) hasPods(t *testing.T, key types.NamespacedName) {
+func (c *cluster) waitForPods(t *testing.T, key types.NamespacedName) {
 	t.Helper()
-	poll.Eventually(t, soon, key.String()+" to have its Pods", func(ctx context.Context) error {
+	poll.Eventually(t, waitTimeout, key.String()+" to have its Pods", func(ctx context.Context) error {
 		d := &appsv1.Deployment{}
 		if err := c.API.Get(ctx, key, d); err != nil {
 			return err
@@ -149,9 +149,9 @@ func (c *cluster) hasPods(t *testing.T, key types.NamespacedName) {
 }
 
 // waitForServicePort waits until a Service's status reports the port without an error.
-func (c *cluster) served(t *testing.T, name string, port int32) *corev1.Service {
+func (c *cluster) waitForServicePort(t *testing.T, name string, port int32) *corev1.Service {
 	t.Helper()
-	return c.serviceThat(t, name, func(s *corev1.Service) error {
+	return c.waitForService(t, name, func(s *corev1.Service) error {
 		for _, i := range s.Status.LoadBalancer.Ingress {
 			for _, p := range i.Ports {
 				if p.Port == port && p.Error == nil && s.Status.Conditions[0].Status == metav1.ConditionTrue {
@@ -163,20 +163,20 @@ func (c *cluster) served(t *testing.T, name string, port int32) *corev1.Service 
 	})
 }
 
-func (c *cluster) serviceThat(t *testing.T, name string, is func(*corev1.Service) error) *corev1.Service {
+func (c *cluster) waitForService(t *testing.T, name string, check func(*corev1.Service) error) *corev1.Service {
 	t.Helper()
 	s := &corev1.Service{}
-	poll.Eventually(t, soon, "Service "+name, func(ctx context.Context) error {
+	poll.Eventually(t, waitTimeout, "Service "+name, func(ctx context.Context) error {
 		if err := c.API.Get(ctx, types.NamespacedName{Namespace: "default", Name: name}, s); err != nil {
 			return err
 		}
-		return is(s)
+		return check(s)
 	})
 	return s
 }
 
 // metricsReaderToken returns a token that is bound to the fairlead-metrics-reader ClusterRole.
-func (c *cluster) reader(t *testing.T) string {
+func (c *cluster) metricsReaderToken(t *testing.T) string {
 	t.Helper()
 	kubeconfig := c.account(t, "monitoring", "prometheus")
 	if err := c.API.Create(t.Context(), &rbacv1.ClusterRoleBinding{

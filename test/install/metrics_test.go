@@ -97,14 +97,14 @@ func (e exposition) labels(sample string) (map[string]bool, bool) {
 
 // metric holds the metadata of a metric family.
 type metric struct {
-	labels []string
-	help   string
-	of     string
+	labels    []string
+	help      string
+	component string
 }
 
 // registeredMetrics returns the metrics that components register. A scrape misses some of them,
 // because vectors appear only after first use and a proxy runs only one data plane.
-func declared(t *testing.T) map[string]metric {
+func registeredMetrics(t *testing.T) map[string]metric {
 	t.Helper()
 	log, all := slog.New(slog.DiscardHandler), map[string]metric{}
 	loadbalancer.NewMetrics(registrar{"manager", all})
@@ -122,8 +122,8 @@ func declared(t *testing.T) map[string]metric {
 
 // registrar is a prometheus.Registerer that records a component's metric descriptors.
 type registrar struct {
-	of  string
-	all map[string]metric
+	component string
+	all       map[string]metric
 }
 
 var descriptor = regexp.MustCompile(`fqName: "([^"]+)", help: ("(?:[^"\\]|\\.)*"), .*constLabels: \{.*\}, variableLabels: \{(.*)\}\}$`)
@@ -144,12 +144,12 @@ func (r registrar) Register(c prometheus.Collector) error {
 		if err != nil {
 			return fmt.Errorf("parsing the help text of %s: %w", m[1], err)
 		}
-		known := metric{help: help, of: r.of}
+		known := metric{help: help, component: r.component}
 		if m[3] != "" {
 			known.labels = strings.Split(m[3], ",")
 		}
 		if both, ok := r.all[m[1]]; ok {
-			known.of, known.help = "proxy", both.help // Both data planes export this metric.
+			known.component, known.help = "proxy", both.help // Both data planes export this metric.
 		}
 		r.all[m[1]] = known
 	}

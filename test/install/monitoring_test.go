@@ -47,8 +47,8 @@ type panel struct {
 }
 
 // testQueries checks that dashboard and alert queries use only existing metrics and labels.
-func testQueries(t *testing.T, shown exposition) {
-	of := labelsOf(t, shown)
+func testQueries(t *testing.T, exported exposition) {
+	of := labelsOf(t, exported)
 	for where, expression := range queries(t) {
 		q, err := parseQuery(expression)
 		if err == nil {
@@ -61,15 +61,15 @@ func testQueries(t *testing.T, shown exposition) {
 }
 
 // labelsOf returns a function that looks up the label names of a scraped or registered metric.
-func labelsOf(t *testing.T, shown exposition) func(sample string) (map[string]bool, bool) {
+func labelsOf(t *testing.T, exported exposition) func(sample string) (map[string]bool, bool) {
 	t.Helper()
-	known := declared(t)
+	known := registeredMetrics(t)
 	return func(sample string) (map[string]bool, bool) {
 		if sample == "up" { // Prometheus generates this metric itself.
 			return map[string]bool{}, true
 		}
-		labels, ok := shown.labels(sample)
-		if m, too := known[sample]; too && shown[sample].GetType() != dto.MetricType_HISTOGRAM {
+		labels, ok := exported.labels(sample)
+		if m, too := known[sample]; too && exported[sample].GetType() != dto.MetricType_HISTOGRAM {
 			ok = true
 			for _, l := range m.labels {
 				labels[l] = true
@@ -136,13 +136,13 @@ var (
 
 // testDocumented compares the table in the metrics reference with the exported metrics. With
 // -update, it rewrites the table.
-func testDocumented(t *testing.T, shown exposition, of map[string]string) {
-	all := declared(t)
-	for name, family := range shown {
+func testDocumented(t *testing.T, exported exposition, of map[string]string) {
+	all := registeredMetrics(t)
+	for name, family := range exported {
 		if _, known := all[name]; known || !strings.HasPrefix(name, "fairlead_") {
 			continue
 		}
-		m := metric{help: family.GetHelp(), of: of[name]}
+		m := metric{help: family.GetHelp(), component: of[name]}
 		for _, l := range family.GetMetric()[0].Label {
 			m.labels = append(m.labels, l.GetName())
 		}
@@ -150,11 +150,11 @@ func testDocumented(t *testing.T, shown exposition, of map[string]string) {
 	}
 	table := "| Metric | Labels | Component | Description |\n| --- | --- | --- | --- |\n"
 	for _, name := range slices.SortedFunc(maps.Keys(all), func(a, b string) int {
-		return cmp.Or(strings.Compare(all[a].of, all[b].of), strings.Compare(a, b))
+		return cmp.Or(strings.Compare(all[a].component, all[b].component), strings.Compare(a, b))
 	}) {
 		m := all[name]
 		slices.Sort(m.labels)
-		table += fmt.Sprintf("| `%s` | %s | %s | %s |\n", name, strings.Join(m.labels, ", "), m.of, m.help)
+		table += fmt.Sprintf("| `%s` | %s | %s | %s |\n", name, strings.Join(m.labels, ", "), m.component, m.help)
 	}
 	const page, begin, end = "docs/reference/metrics.md", "<!-- begin of the table -->\n", "<!-- end of the table -->\n"
 	head, rest, ok := strings.Cut(string(readFile(t, page)), begin)

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestQueriesAreRead(t *testing.T) {
+func TestQueryCheck(t *testing.T) {
 	labels := func(sample string) (map[string]bool, bool) {
 		switch sample {
 		case "asked_total":

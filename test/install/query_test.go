@@ -24,7 +24,7 @@ var (
 	grouping = regexp.MustCompile(`\b(?:by|without|on|ignoring|group_left|group_right)\s*\(([^)]*)\)`)
 	selector = regexp.MustCompile(`([a-zA-Z_:][a-zA-Z0-9_:]*)\s*(\{[^}]*\})?(\s*\()?`)
 	matcher  = regexp.MustCompile(`([a-zA-Z_][a-zA-Z0-9_]*)\s*(?:=~|!~|!=|=)`)
-	words    = []string{"and", "or", "unless", "offset", "bool", "inf", "nan"}
+	keywords = []string{"and", "or", "unless", "offset", "bool", "inf", "nan"}
 )
 
 func parseQuery(expression string) (query, error) {
@@ -44,7 +44,7 @@ func parseQuery(expression string) (query, error) {
 	e = grouping.ReplaceAllString(e, "")
 	for _, m := range selector.FindAllStringSubmatch(e, -1) {
 		name, matchers, call := m[1], m[2], m[3]
-		if call != "" || slices.Contains(words, strings.ToLower(name)) {
+		if call != "" || slices.Contains(keywords, strings.ToLower(name)) {
 			continue
 		}
 		q.samples[name] = append(q.samples[name], labelsIn(matchers)...)
@@ -64,7 +64,7 @@ func labelsIn(matchers string) []string {
 }
 
 // scrapeLabels are the labels that config/prometheus/scrape.yaml adds to every metric.
-var scraped = []string{"job", "instance", "namespace", "pod", "node"}
+var scrapeLabels = []string{"job", "instance", "namespace", "pod", "node"}
 
 // check returns an error if the query uses a metric or label that the labels function does not
 // know.
@@ -75,7 +75,7 @@ func (q query) check(labels func(sample string) (map[string]bool, bool)) error {
 		if !known {
 			return fmt.Errorf("unknown metric %s", name)
 		}
-		for _, l := range scraped {
+		for _, l := range scrapeLabels {
 			has[l] = true
 		}
 		for _, l := range matched {

@@ -26,11 +26,11 @@ import (
 // testUnit runs the builtin data plane's systemd unit on a simulated host. The proxy serves a
 // privileged port and is then upgraded, killed and decommissioned.
 func testUnit(t *testing.T, hub *cluster) {
-	const name, own, member, assigned = "metal-1", "192.0.2.20", "192.0.2.30", "198.51.100.7"
+	const name, hostIP, target, assigned = "metal-1", "192.0.2.20", "192.0.2.30", "198.51.100.7"
 	network := netns.New()
 	t.Cleanup(network.Close)
 	ns := network.Namespace(name)
-	ns.Address("lo", own+"/32", member+"/32")
+	ns.Address("lo", hostIP+"/32", target+"/32")
 	if err := network.Err(); err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func testUnit(t *testing.T, hub *cluster) {
 	}
 	relay := fleet.NewRelay(toHub, hub.APIServerAddress())
 	t.Cleanup(relay.Close)
-	serveEcho(t, ns, member+":8080")
+	serveEcho(t, ns, target+":8080")
 
 	host := newPlainHost(t, name, ns)
 	program, err := os.ReadFile(fairlead)
@@ -48,14 +48,14 @@ func testUnit(t *testing.T, hub *cluster) {
 		t.Fatal(err)
 	}
 	for _, version := range []string{"1.4", "1.5", "1.6"} {
-		host.file(t, "opt/fairlead/"+version+"/fairlead", program, 0o755, 0)
+		host.writeFile(t, "opt/fairlead/"+version+"/fairlead", program, 0o755, 0)
 	}
 	kubeconfig, err := os.ReadFile(hub.account(t, "fairlead-proxies", name))
 	if err != nil {
 		t.Fatal(err)
 	}
-	host.file(t, "etc/fairlead/hub.kubeconfig", kubeconfig, 0o640, host.user)
-	host.file(t, "etc/fairlead/proxy.env", []byte("POOL=metal\nADDRESS="+own+"\n"), 0o644, 0)
+	host.writeFile(t, "etc/fairlead/hub.kubeconfig", kubeconfig, 0o640, host.user)
+	host.writeFile(t, "etc/fairlead/proxy.env", []byte("POOL=metal\nADDRESS="+hostIP+"\n"), 0o644, 0)
 	u := readUnit(t, "fairlead-proxy@.service")
 
 	for _, text := range []string{
@@ -64,40 +64,40 @@ func testUnit(t *testing.T, hub *cluster) {
 		`{apiVersion: fairlead.dev/v1alpha1, kind: AddressPool, metadata: {name: put}, spec: {ranges: [` + assigned + `/32], allowedConsumers: {namespaceSelector: {matchLabels: {its: metal}}}}}`,
 		`{apiVersion: fairlead.dev/v1alpha1, kind: LoadBalancerClass, metadata: {name: put}, spec: {proxy: {pool: metal, assignAddresses: true}, addressPools: [put]}}`,
 		`{apiVersion: v1, kind: Namespace, metadata: {name: metal, labels: {its: metal}}}`,
-		`{apiVersion: fairlead.dev/v1alpha1, kind: TargetGroup, metadata: {name: web, namespace: metal, labels: {app: web}}, spec: {targets: [{name: a, uid: a, addresses: [` + member + `]}]}}`,
+		`{apiVersion: fairlead.dev/v1alpha1, kind: TargetGroup, metadata: {name: web, namespace: metal, labels: {app: web}}, spec: {targets: [{name: a, uid: a, addresses: [` + target + `]}]}}`,
 	} {
 		hub.create(t, text)
 	}
 	old := host.start(t, u, "1.4")
 	hub.create(t, `{apiVersion: cluster.x-k8s.io/v1beta1, kind: LoadBalancer, metadata: {name: web, namespace: metal}, spec: {role: Workload, className: metal, selector: {matchLabels: {app: web}}, ports: [{name: http, port: 80, targetPort: 8080}]}}`)
-	hub.programmed(t, "web")
-	if got, want := status(t, old, "Uid"), fmt.Sprint(host.user); got != want {
+	hub.waitForProgrammed(t, "web")
+	if got, want := procStatus(t, old, "Uid"), fmt.Sprint(host.user); got != want {
 		t.Errorf("the proxy runs as user %s, want %s", got, want)
 	}
-	if got := status(t, old, "CapEff"); got != "0000000000000400" || status(t, old, "CapBnd") != got || status(t, old, "NoNewPrivs") != "1" {
+	if got := procStatus(t, old, "CapEff"); got != "0000000000000400" || procStatus(t, old, "CapBnd") != got || procStatus(t, old, "NoNewPrivs") != "1" {
 		t.Errorf("got capabilities %s, want only CAP_NET_BIND_SERVICE", got)
 	}
-	since := began(t.Context(), t, ns)
-	open := dialEcho(t, ns, own+":80")
-	open.says(t, "before")
+	since := proxyStartTime(t.Context(), t, ns)
+	open := dialEcho(t, ns, hostIP+":80")
+	open.roundTrip(t, "before")
 
 	// Hot restart into the next version. The old process exits when its last connection closes.
 	second := host.start(t, u, "1.5")
-	poll.Eventually(t, soon, "the new process to be ready and serve metrics", func(ctx context.Context) error {
-		if now := began(ctx, t, ns); now == 0 || now == since {
+	poll.Eventually(t, waitTimeout, "the new process to be ready and serve metrics", func(ctx context.Context) error {
+		if now := proxyStartTime(ctx, t, ns); now == 0 || now == since {
 			return fmt.Errorf("got process start time %v, want a new one", now)
 		}
 		return nil
 	})
-	open.says(t, "meanwhile")
-	dialEcho(t, ns, own+":80").says(t, "after the hot restart")
+	open.roundTrip(t, "meanwhile")
+	dialEcho(t, ns, hostIP+":80").roundTrip(t, "after the hot restart")
 	if !old.Running() {
 		t.Error("the old process exited before its last connection closed")
 	}
 	if err := open.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := old.Wait(within(t)); err != nil {
+	if err := old.Wait(timeoutContext(t)); err != nil {
 		t.Errorf("the old process failed, so systemd would restart it: %v", err)
 	}
 
@@ -108,8 +108,8 @@ func testUnit(t *testing.T, hub *cluster) {
 	if err := second.Start(); err != nil {
 		t.Fatal(err)
 	}
-	poll.Eventually(t, soon, "the proxy to accept connections again", func(ctx context.Context) error {
-		c, err := ns.Dial(ctx, net.Dialer{}, "tcp", own+":80")
+	poll.Eventually(t, waitTimeout, "the proxy to accept connections again", func(ctx context.Context) error {
+		c, err := ns.Dial(ctx, net.Dialer{}, "tcp", hostIP+":80")
 		if err == nil {
 			err = c.Close()
 		}
@@ -119,7 +119,7 @@ func testUnit(t *testing.T, hub *cluster) {
 	// Assigning addresses to the host requires CAP_NET_ADMIN. The port status must report that it is
 	// missing.
 	hub.create(t, `{apiVersion: cluster.x-k8s.io/v1beta1, kind: LoadBalancer, metadata: {name: put, namespace: metal}, spec: {role: Workload, className: put, selector: {matchLabels: {app: web}}, ports: [{name: http, port: 443, targetPort: 8080}]}}`)
-	hub.loadBalancerThat(t, "put", func(l *clusterv1.LoadBalancer) error {
+	hub.waitForLoadBalancer(t, "put", func(l *clusterv1.LoadBalancer) error {
 		if p := l.Status.Ports; len(p) != 1 || !strings.Contains(p[0].Message, "CAP_NET_ADMIN") {
 			return fmt.Errorf("the status does not mention CAP_NET_ADMIN: %+v", l.Status)
 		}
@@ -129,21 +129,21 @@ func testUnit(t *testing.T, hub *cluster) {
 		u[key] += " CAP_NET_ADMIN"
 	}
 	third := host.start(t, u, "1.6")
-	hub.programmed(t, "put")
-	dialEcho(t, ns, assigned+":443").says(t, "on an assigned address")
-	if err := second.Wait(within(t)); err != nil {
+	hub.waitForProgrammed(t, "put")
+	dialEcho(t, ns, assigned+":443").roundTrip(t, "on an assigned address")
+	if err := second.Wait(timeoutContext(t)); err != nil {
 		t.Error(err)
 	}
 
-	leave := []string{"/opt/fairlead/1.6/fairlead", "proxy", "decommission", "--kubeconfig=/etc/fairlead/hub.kubeconfig", "--state-dir=/var/lib/fairlead", "--timeout=1s"}
+	decommission := []string{"/opt/fairlead/1.6/fairlead", "proxy", "decommission", "--kubeconfig=/etc/fairlead/hub.kubeconfig", "--state-dir=/var/lib/fairlead", "--timeout=1s"}
 	root := unit{"UMask": "0022", "StateDirectory": "fairlead"}
-	if err := host.run(t, root, leave...).Wait(within(t)); err == nil || !strings.Contains(err.Error(), "run this command as that user") {
+	if err := host.run(t, root, decommission...).Wait(timeoutContext(t)); err == nil || !strings.Contains(err.Error(), "run this command as that user") {
 		t.Errorf("decommissioning as root: got %v, want an error about the wrong user", err)
 	}
-	if err := host.run(t, u, leave...).Wait(within(t)); err != nil {
+	if err := host.run(t, u, decommission...).Wait(timeoutContext(t)); err != nil {
 		t.Errorf("decommissioning the proxy: %v", err)
 	}
-	if err := third.Wait(within(t)); err != nil {
+	if err := third.Wait(timeoutContext(t)); err != nil {
 		t.Errorf("the decommissioned proxy failed, so systemd would restart it: %v", err)
 	}
 	if left, err := ns.Addresses(); err != nil || len(left) != 2 {
@@ -151,17 +151,17 @@ func testUnit(t *testing.T, hub *cluster) {
 	}
 }
 
-func within(t *testing.T) context.Context {
+func timeoutContext(t *testing.T) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), soon)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
 // waitForProgrammed waits until a LoadBalancer is Programmed and has no port errors.
-func (c *cluster) programmed(t *testing.T, name string) {
+func (c *cluster) waitForProgrammed(t *testing.T, name string) {
 	t.Helper()
-	c.loadBalancerThat(t, name, func(l *clusterv1.LoadBalancer) error {
+	c.waitForLoadBalancer(t, name, func(l *clusterv1.LoadBalancer) error {
 		if !meta.IsStatusConditionTrue(l.Status.Conditions, clusterv1.ConditionProgrammed) {
 			return fmt.Errorf("unexpected status %+v", l.Status)
 		}
@@ -174,19 +174,19 @@ func (c *cluster) programmed(t *testing.T, name string) {
 	})
 }
 
-func (c *cluster) loadBalancerThat(t *testing.T, name string, is func(*clusterv1.LoadBalancer) error) {
+func (c *cluster) waitForLoadBalancer(t *testing.T, name string, check func(*clusterv1.LoadBalancer) error) {
 	t.Helper()
 	l := &clusterv1.LoadBalancer{}
-	poll.Eventually(t, soon, "LoadBalancer "+name, func(ctx context.Context) error {
+	poll.Eventually(t, waitTimeout, "LoadBalancer "+name, func(ctx context.Context) error {
 		if err := c.API.Get(ctx, client.ObjectKey{Namespace: "metal", Name: name}, l); err != nil {
 			return err
 		}
-		return is(l)
+		return check(l)
 	})
 }
 
 // procStatus returns a field of /proc/PID/status.
-func status(t *testing.T, p *testkit.Process, key string) string {
+func procStatus(t *testing.T, p *testkit.Process, key string) string {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join("/proc", fmt.Sprint(p.PID()), "status"))
 	if err != nil {
@@ -203,7 +203,7 @@ func status(t *testing.T, p *testkit.Process, key string) string {
 
 // proxyStartTime returns the start time of the proxy that serves metrics in ns, or 0 if none is
 // ready.
-func began(ctx context.Context, t *testing.T, ns *netns.Namespace) float64 {
+func proxyStartTime(ctx context.Context, t *testing.T, ns *netns.Namespace) float64 {
 	t.Helper()
 	c := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 		return ns.Dial(ctx, net.Dialer{}, network, address)
@@ -223,9 +223,9 @@ func began(ctx context.Context, t *testing.T, ns *netns.Namespace) float64 {
 			return 0
 		}
 	}
-	shown := exposition{}
-	shown.add(t, body)
-	return shown.value("process_start_time_seconds", nil)
+	exported := exposition{}
+	exported.add(t, body)
+	return exported.value("process_start_time_seconds", nil)
 }
 
 // serveEcho starts a TCP echo server in a network namespace.
@@ -255,7 +255,7 @@ type echo struct{ net.Conn }
 
 func dialEcho(t *testing.T, ns *netns.Namespace, address string) echo {
 	t.Helper()
-	c, err := ns.Dial(within(t), net.Dialer{}, "tcp", address)
+	c, err := ns.Dial(timeoutContext(t), net.Dialer{}, "tcp", address)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -263,9 +263,9 @@ func dialEcho(t *testing.T, ns *netns.Namespace, address string) echo {
 	return echo{c}
 }
 
-func (e echo) says(t *testing.T, what string) {
+func (e echo) roundTrip(t *testing.T, what string) {
 	t.Helper()
-	deadline, _ := within(t).Deadline()
+	deadline, _ := timeoutContext(t).Deadline()
 	if err := e.SetDeadline(deadline); err != nil {
 		t.Fatal(err)
 	}

@@ -37,14 +37,14 @@ func readUnit(t *testing.T, name string) unit {
 	return u
 }
 
-var known = map[string]uintptr{
+var capabilityByName = map[string]uintptr{
 	"CAP_NET_ADMIN": unix.CAP_NET_ADMIN, "CAP_NET_BIND_SERVICE": unix.CAP_NET_BIND_SERVICE, "CAP_NET_RAW": unix.CAP_NET_RAW, "CAP_SYS_ADMIN": unix.CAP_SYS_ADMIN,
 }
 
 func (u unit) capabilities(t *testing.T, key string) (all []uintptr) {
 	t.Helper()
 	for _, name := range strings.Fields(u[key]) {
-		c, ok := known[name]
+		c, ok := capabilityByName[name]
 		if !ok {
 			t.Fatalf("%s: unknown capability %s", key, name)
 		}
@@ -61,21 +61,21 @@ type plainHost struct {
 	user       int
 }
 
-const ofFairlead = 64217
+const fairleadUID = 64217
 
 func newPlainHost(t *testing.T, name string, ns *netns.Namespace) *plainHost {
 	t.Helper()
-	h := &plainHost{Namespace: ns, name: name, root: t.TempDir(), user: ofFairlead}
+	h := &plainHost{Namespace: ns, name: name, root: t.TempDir(), user: fairleadUID}
 	kubetest.Must(t, os.Chmod(h.root, 0o755))
 	for _, dir := range []string{"proc", "sys", "tmp", "opt", "etc/fairlead", "usr/local/bin", "var/lib"} {
 		kubetest.Must(t, os.MkdirAll(filepath.Join(h.root, dir), 0o755))
 	}
-	h.file(t, "dev/null", nil, 0o644, 0) // Mount point for /dev/null.
+	h.writeFile(t, "dev/null", nil, 0o644, 0) // Mount point for /dev/null.
 	return h
 }
 
 // writeFile creates a file on the host, owned by root and the given group.
-func (h *plainHost) file(t *testing.T, path string, content []byte, mode os.FileMode, group int) {
+func (h *plainHost) writeFile(t *testing.T, path string, content []byte, mode os.FileMode, group int) {
 	t.Helper()
 	at := filepath.Join(h.root, path)
 	for _, err := range []error{
@@ -100,7 +100,7 @@ func (h *plainHost) start(t *testing.T, u unit, instance string) *testkit.Proces
 	for i, w := range words {
 		words[i] = regexp.MustCompile(`\$\{\w+\}`).ReplaceAllStringFunc(w, func(v string) string { return environment[v[2:len(v)-1]] })
 	}
-	id, state := h.id(t, u), filepath.Join(h.root, "var/lib", u["StateDirectory"])
+	id, state := h.uid(t, u), filepath.Join(h.root, "var/lib", u["StateDirectory"])
 	for _, err := range []error{
 		os.MkdirAll(state, 0o755), os.Chmod(state, os.FileMode(octal(t, u["StateDirectoryMode"]))), os.Chown(state, id, id),
 	} {
@@ -110,7 +110,7 @@ func (h *plainHost) start(t *testing.T, u unit, instance string) *testkit.Proces
 }
 
 // uid returns the numeric ID of the unit's user.
-func (h *plainHost) id(t *testing.T, u unit) int {
+func (h *plainHost) uid(t *testing.T, u unit) int {
 	t.Helper()
 	id, ok := map[string]int{"": 0, "fairlead": h.user}[u["User"]]
 	if !ok {
@@ -122,8 +122,8 @@ func (h *plainHost) id(t *testing.T, u unit) int {
 // run starts a command with the unit's user and sandbox settings.
 func (h *plainHost) run(t *testing.T, u unit, words ...string) *testkit.Process {
 	t.Helper()
-	id := h.id(t, u)
-	c := confined{
+	id := h.uid(t, u)
+	c := sandbox{
 		plainHost: h, umask: octal(t, u["UMask"]), state: "/var/lib/" + u["StateDirectory"],
 		strict: u["ProtectSystem"] == "strict", noPrivileges: u["NoNewPrivileges"] == "yes",
 	}
@@ -135,9 +135,9 @@ func (h *plainHost) run(t *testing.T, u unit, words ...string) *testkit.Process 
 		},
 	}
 	_, bound := u["CapabilityBoundingSet"]
-	may := u.capabilities(t, "CapabilityBoundingSet")
+	allowed := u.capabilities(t, "CapabilityBoundingSet")
 	for n := uintptr(0); bound && n <= unix.CAP_LAST_CAP; n++ {
-		if !slices.Contains(may, n) {
+		if !slices.Contains(allowed, n) {
 			command.DropCapabilities = append(command.DropCapabilities, n)
 		}
 	}
@@ -152,7 +152,7 @@ func octal(t *testing.T, mode string) int {
 }
 
 // sandbox is the restricted environment in which a unit's process starts.
-type confined struct {
+type sandbox struct {
 	*plainHost
 	umask int
 	// state is the state directory, which stays writable with ProtectSystem=strict.
@@ -162,7 +162,7 @@ type confined struct {
 
 // Enter implements testkit.Host. It switches the calling thread to the host's network namespace,
 // hostname and root directory.
-func (c confined) Enter() error {
+func (c sandbox) Enter() error {
 	if err := c.Namespace.Enter(); err != nil {
 		return err
 	}
@@ -201,6 +201,6 @@ func (c confined) Enter() error {
 }
 
 // Dial implements testkit.Host.
-func (c confined) Dial(ctx context.Context, d net.Dialer, network, address string) (net.Conn, error) {
+func (c sandbox) Dial(ctx context.Context, d net.Dialer, network, address string) (net.Conn, error) {
 	return c.Namespace.Dial(ctx, d, network, address)
 }

@@ -17,14 +17,14 @@ import (
 
 // testAllocation checks that programming a LoadBalancer and releasing its address both wait for
 // every live proxy.
-func granted(h *hub) {
-	h.manager(app.LeaderElection{})
-	h.stage("192.0.2.0/30")
-	one, two := h.proxy("1"), h.proxy("2")
+func testAllocation(h *hub) {
+	h.startManager(app.LeaderElection{})
+	h.setup("192.0.2.0/30")
+	one, two := h.startFakeProxy("1"), h.startFakeProxy("2")
 	one.catchUp()
 	two.catchUp()
 
-	l := h.loadBalancer("web", 80)
+	l := h.createLoadBalancer("web", 80)
 	h.waitFor(l, "Accepted=True", "AddressAllocated=True", "Programmed=False/WaitingForProxies", "Ready=False/WaitingForProxies")
 	one.catchUp()
 	h.waitFor(l, "Programmed=False/WaitingForProxies")
@@ -34,7 +34,7 @@ func granted(h *hub) {
 		h.t.Errorf("status %+v", l.Status)
 	}
 
-	second := h.loadBalancer("api", 80)
+	second := h.createLoadBalancer("api", 80)
 	one.catchUp()
 	two.catchUp()
 	h.waitFor(second, "AddressAllocated=True")
@@ -49,9 +49,9 @@ func granted(h *hub) {
 	address := h.address(l)
 	h.Delete(h.t, l)
 	h.WaitDeleted(h.t, l)
-	kubetest.Wait(h.t, h.API, address, "Releasing", isReleasing)
+	kubetest.Wait(h.t, h.API, address, "Releasing", checkReleasing)
 	one.catchUp()
-	kubetest.Wait(h.t, h.API, address, "Releasing", isReleasing)
+	kubetest.Wait(h.t, h.API, address, "Releasing", checkReleasing)
 	two.catchUp()
 	h.WaitDeleted(h.t, address)
 
@@ -59,14 +59,14 @@ func granted(h *hub) {
 	address = h.address(second)
 	h.Delete(h.t, second)
 	h.WaitDeleted(h.t, second)
-	second = h.loadBalancer("api", 80)
+	second = h.createLoadBalancer("api", 80)
 	h.waitFor(second, "AddressAllocated=True")
 	if addressOf(second) != address.Name {
 		h.t.Errorf("recreated LoadBalancer has address %s, want %s", addressOf(second), address.Name)
 	}
 
 	// A new port is recorded in the Address, and the new generation is programmed.
-	h.change(second, func(client.Object) {
+	h.update(second, func(client.Object) {
 		second.Spec.Ports = append(second.Spec.Ports, clusterv1.Port{Port: 443, Protocol: clusterv1.ProtocolTCP})
 	})
 	kubetest.Wait(h.t, h.API, address, "two ports", func(a *v1alpha1.Address) error {
@@ -82,51 +82,51 @@ func granted(h *hub) {
 
 // testProxyMembership checks that starting and dead proxies do not block programming while another
 // proxy serves, and that losing proxies does not reset Programmed.
-func joined(h *hub) {
-	h.manager(app.LeaderElection{})
-	h.stage("192.0.2.8/30")
-	l := h.loadBalancer("web", 80)
+func testProxyMembership(h *hub) {
+	h.startManager(app.LeaderElection{})
+	h.setup("192.0.2.8/30")
+	l := h.createLoadBalancer("web", 80)
 	h.waitFor(l, "AddressAllocated=True", "Programmed=False/NoProxies", "Ready=False/NoProxies")
-	one := h.proxy("1")
-	h.proxy("2") // registers but never applies a configuration
+	one := h.startFakeProxy("1")
+	h.startFakeProxy("2") // registers but never applies a configuration
 	one.catchUp()
 	h.waitFor(l, "Programmed=True", "Ready=True")
 
-	three := h.proxy("3")
+	three := h.startFakeProxy("3")
 	three.catchUp()
-	three.die()
-	second := h.loadBalancer("api", 80)
+	three.expireLease()
+	second := h.createLoadBalancer("api", 80)
 	h.waitFor(second, "AddressAllocated=True")
 	one.catchUp()
 	h.waitFor(second, "Programmed=True")
 
-	one.die()
-	third := h.loadBalancer("db", 80)
+	one.expireLease()
+	third := h.createLoadBalancer("db", 80)
 	h.waitFor(third, "Programmed=False/WaitingForProxies") // proxy 2 is still starting
 	h.waitFor(l, "Programmed=True", "Ready=True")
 }
 
 // testRejectedPort checks that a port that a proxy rejects does not affect other ports, and that
 // the error clears when the proxy stops reporting it.
-func refused(h *hub) {
-	h.manager(app.LeaderElection{})
-	h.stage("192.0.2.16/30")
-	p := h.proxy("1")
-	p.refused[h.name] = []v1alpha1.RefusedFrontend{{LoadBalancer: "web", Port: 80, Protocol: clusterv1.ProtocolTCP, Problem: v1alpha1.Problem{
+func testRejectedPort(h *hub) {
+	h.startManager(app.LeaderElection{})
+	h.setup("192.0.2.16/30")
+	p := h.startFakeProxy("1")
+	p.rejected[h.name] = []v1alpha1.FrontendProblem{{LoadBalancer: "web", Port: 80, Protocol: clusterv1.ProtocolTCP, Problem: v1alpha1.Problem{
 		Reason: clusterv1.ReasonPortNotPermitted, Message: "the proxy may not bind port 80: use one above 1023",
 	}}}
 	p.catchUp()
-	l := h.loadBalancer("web", 80)
+	l := h.createLoadBalancer("web", 80)
 	h.waitFor(l, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(l, "Programmed=False/NotServed", "Ready=False/NotServed")
 	if s := l.Status.Ports[0]; s.Error != clusterv1.ReasonPortNotPermitted || s.Message == "" {
 		h.t.Errorf("port %+v", s)
 	}
-	h.change(l, func(client.Object) {
+	h.update(l, func(client.Object) {
 		l.Spec.Ports = append(l.Spec.Ports, clusterv1.Port{Port: 8080, Protocol: clusterv1.ProtocolTCP})
 	})
-	poll.Eventually(h.t, soon, "the Address to list the second port", func(ctx ctx) error {
+	poll.Eventually(h.t, waitTimeout, "the Address to list the second port", func(ctx ctx) error {
 		a := h.address(l)
 		if err := h.API.Get(ctx, client.ObjectKeyFromObject(a), a); err != nil {
 			return err
@@ -139,7 +139,7 @@ func refused(h *hub) {
 	p.catchUp()
 	h.waitFor(l, "Programmed=True", "Ready=True", "Degraded=True/PartiallyServed")
 
-	delete(p.refused, h.name)
+	delete(p.rejected, h.name)
 	p.catchUp()
 	h.waitFor(l, "Programmed=True", "Degraded=False")
 	if s := l.Status.Ports[0]; s.Error != "" {
@@ -153,8 +153,8 @@ func refused(h *hub) {
 
 // testClassDefaulting checks that the manager adds the default class, a finalizer and the address
 // to a minimal LoadBalancer.
-func classless(h *hub) {
-	h.manager(app.LeaderElection{})
+func testClassDefaulting(h *hub) {
+	h.startManager(app.LeaderElection{})
 	h.Create(h.t, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: h.name, Labels: map[string]string{"pool": h.name}}})
 	l := h.newLoadBalancer("web", 80)
 	l.Annotations, l.Finalizers, l.Spec.ClassName = nil, nil, ""
@@ -167,13 +167,13 @@ func classless(h *hub) {
 	class.Annotations = map[string]string{v1alpha1.AnnotationDefaultClass: "true"}
 	h.Create(h.t, pool, class)
 	h.waitFor(l, "Accepted=True", "AddressAllocated=False/NamespaceNotAdmitted", "Ready=False/NamespaceNotAdmitted")
-	opened := &v1alpha1.PoolUse{NamespaceSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"pool": h.name}}}
-	h.change(pool, func(client.Object) { pool.Spec.Use = opened })
+	opened := &v1alpha1.AllowedConsumers{NamespaceSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"pool": h.name}}}
+	h.update(pool, func(client.Object) { pool.Spec.AllowedConsumers = opened })
 	h.waitFor(l, "AddressAllocated=True")
 	if l.Spec.ClassName != class.Name || len(l.Finalizers) != 1 || len(l.Spec.Addresses) != 1 || l.Spec.Addresses[0] != addressOf(l) {
 		h.t.Errorf("class %q, finalizers %v, addresses %v", l.Spec.ClassName, l.Finalizers, l.Spec.Addresses)
 	}
-	p := h.proxy("1")
+	p := h.startFakeProxy("1")
 	p.catchUp()
 	h.waitFor(l, "Programmed=True", "Ready=True")
 	h.Delete(h.t, class) // other scenarios must not see a default class
@@ -186,41 +186,41 @@ func classless(h *hub) {
 
 // testSuspendedTenant checks that a suspended Tenant's LoadBalancer stops serving but keeps its
 // address.
-func suspended(h *hub) {
-	h.manager(app.LeaderElection{})
-	h.stage("192.0.2.32/30")
-	p := h.proxy("1")
+func testSuspendedTenant(h *hub) {
+	h.startManager(app.LeaderElection{})
+	h.setup("192.0.2.32/30")
+	p := h.startFakeProxy("1")
 	p.catchUp()
-	l := h.loadBalancer("web", 80)
+	l := h.createLoadBalancer("web", 80)
 	h.waitFor(l, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(l, "Programmed=True")
-	h.change(&v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, func(o client.Object) { o.(*v1alpha1.Tenant).Spec.Suspend = true })
+	h.update(&v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, func(o client.Object) { o.(*v1alpha1.Tenant).Spec.Suspend = true })
 	h.waitFor(l, "Accepted=False/Suspended", "AddressAllocated=True", "Programmed=False", "Ready=False/Suspended")
-	h.change(&v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, func(o client.Object) { o.(*v1alpha1.Tenant).Spec.Suspend = false })
+	h.update(&v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, func(o client.Object) { o.(*v1alpha1.Tenant).Spec.Suspend = false })
 	p.catchUp()
 	h.waitFor(l, "Programmed=True", "Ready=True")
 }
 
 // testEventSeries checks that repeated events on a user-created LoadBalancer are combined into a
 // series.
-func retold(h *hub) {
-	h.manager(app.LeaderElection{})
-	h.stage("192.0.2.144/30")
-	h.proxy("1").run()
+func testEventSeries(h *hub) {
+	h.startManager(app.LeaderElection{})
+	h.setup("192.0.2.144/30")
+	h.startFakeProxy("1").run()
 	l := h.newLoadBalancer("web", 80)
 	l.Annotations = nil
 	h.Create(h.t, l)
 	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
 	for _, suspend := range []bool{false, true, false} {
-		h.change(tenant, func(o client.Object) { o.(*v1alpha1.Tenant).Spec.Suspend = suspend })
+		h.update(tenant, func(o client.Object) { o.(*v1alpha1.Tenant).Spec.Suspend = suspend })
 		want := "Ready=True"
 		if suspend {
 			want = "Ready=False/Suspended"
 		}
 		h.waitFor(l, want)
 	}
-	poll.Eventually(h.t, soon, "an event series with count 2", func(ctx ctx) error {
+	poll.Eventually(h.t, waitTimeout, "an event series with count 2", func(ctx ctx) error {
 		list := &eventsv1.EventList{}
 		if err := h.API.List(ctx, list, client.InNamespace(h.name)); err != nil {
 			return err

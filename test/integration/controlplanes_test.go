@@ -28,7 +28,7 @@ import (
 )
 
 // kubeconfigSecret returns the kubeconfig Secret of a Cluster.
-func (h *hub) kubeconfigOf(cluster string, kubeconfig []byte) *corev1.Secret {
+func (h *hub) kubeconfigSecret(cluster string, kubeconfig []byte) *corev1.Secret {
 	return &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: cluster + "-kubeconfig", Labels: map[string]string{clusterv1.ClusterNameLabel: cluster}},
 		Type:       "cluster.x-k8s.io/secret", Data: map[string][]byte{"value": kubeconfig},
@@ -36,7 +36,7 @@ func (h *hub) kubeconfigOf(cluster string, kubeconfig []byte) *corev1.Secret {
 }
 
 // ownedBy returns the metadata that Cluster API sets on objects that a Cluster references.
-func owned(name string, by *unstructured.Unstructured) metav1.ObjectMeta {
+func ownedBy(name string, by *unstructured.Unstructured) metav1.ObjectMeta {
 	return metav1.ObjectMeta{
 		Namespace: by.GetNamespace(), Name: name, Labels: map[string]string{clusterv1.ClusterNameLabel: by.GetName()},
 		OwnerReferences: []metav1.OwnerReference{{APIVersion: by.GetAPIVersion(), Kind: by.GetKind(), Name: by.GetName(), UID: by.GetUID()}},
@@ -44,13 +44,13 @@ func owned(name string, by *unstructured.Unstructured) metav1.ObjectMeta {
 }
 
 // createExternalCluster creates a Cluster with an ExternalControlPlane.
-func (h *hub) external(name string) (*unstructured.Unstructured, *controlplanev1.ExternalControlPlane) {
+func (h *hub) createExternalCluster(name string) (*unstructured.Unstructured, *controlplanev1.ExternalControlPlane) {
 	h.t.Helper()
 	c := h.newCluster(name, nil)
 	kubetest.Must(h.t, unstructured.SetNestedField(c.Object, "ExternalControlPlane", "spec", "controlPlaneRef", "kind"))
-	poll.Eventually(h.t, soon, "Cluster "+name+" to be created", func(ctx ctx) error { return h.API.Create(ctx, c) })
+	poll.Eventually(h.t, waitTimeout, "Cluster "+name+" to be created", func(ctx ctx) error { return h.API.Create(ctx, c) })
 	x := &controlplanev1.ExternalControlPlane{
-		ObjectMeta: owned(name, c),
+		ObjectMeta: ownedBy(name, c),
 		Spec:       controlplanev1.ExternalControlPlaneSpec{ControlPlaneEndpoint: &controlplanev1.APIEndpoint{Host: name + ".example.com", Port: 6443}},
 	}
 	h.Create(h.t, x)
@@ -59,10 +59,10 @@ func (h *hub) external(name string) (*unstructured.Unstructured, *controlplanev1
 
 // waitForControlPlane waits until x has the given condition for its current generation and the
 // given value of controlPlaneInitialized.
-func (h *hub) is(x *controlplanev1.ExternalControlPlane, want string, initialized bool) {
+func (h *hub) waitForControlPlane(x *controlplanev1.ExternalControlPlane, want string, initialized bool) {
 	h.t.Helper()
-	poll.Eventually(h.t, 2*soon, fmt.Sprintf("ExternalControlPlane %s: %s", x.Name, want), func(ctx ctx) error {
-		u := object("controlplane.cluster.x-k8s.io/v1beta1", "ExternalControlPlane", x.Namespace, x.Name, map[string]any{})
+	poll.Eventually(h.t, 2*waitTimeout, fmt.Sprintf("ExternalControlPlane %s: %s", x.Name, want), func(ctx ctx) error {
+		u := newUnstructured("controlplane.cluster.x-k8s.io/v1beta1", "ExternalControlPlane", x.Namespace, x.Name, map[string]any{})
 		if err := errors.Join(h.API.Get(ctx, client.ObjectKeyFromObject(x), x), h.API.Get(ctx, client.ObjectKeyFromObject(x), u)); err != nil {
 			return err
 		}
@@ -77,7 +77,7 @@ func (h *hub) is(x *controlplanev1.ExternalControlPlane, want string, initialize
 		if is, _, err := unstructured.NestedBool(u.Object, "status", "externalManagedControlPlane"); err != nil || !is {
 			return fmt.Errorf("externalManagedControlPlane = %t, want true (error: %v)", is, err)
 		}
-		return condition(x.Status.Conditions, want)
+		return checkCondition(x.Status.Conditions, want)
 	})
 }
 
@@ -89,7 +89,7 @@ func TestExternalControlPlanes(t *testing.T) {
 	h.name = "external"
 	h.Create(h.t, kubetest.Namespace(h.name), kubetest.ClusterAPICRD(t, "clusters"))
 	outside := kubetest.Start(t, testkit.Options{Name: "outside"})
-	h.manager(app.LeaderElection{})
+	h.startManager(app.LeaderElection{})
 	kubeconfig, err := os.ReadFile(outside.Kubeconfig())
 	kubetest.Must(t, err)
 	toHub, err := os.ReadFile(h.Kubeconfig())
@@ -102,40 +102,40 @@ func TestExternalControlPlanes(t *testing.T) {
 	to := strings.ReplaceAll(string(kubeconfig), outside.APIServerAddress().String(), frozen.Addr().String())
 	var hanging []*controlplanev1.ExternalControlPlane
 	for i := range 10 {
-		c, x := h.external(fmt.Sprint("hangs-", i))
-		h.Create(h.t, h.kubeconfigOf(c.GetName(), []byte(to)))
+		c, x := h.createExternalCluster(fmt.Sprint("hangs-", i))
+		h.Create(h.t, h.kubeconfigSecret(c.GetName(), []byte(to)))
 		hanging = append(hanging, x)
 	}
 
-	c, x := h.external("mine")
-	_, other := h.external("other")
-	h.is(x, "Available=False/KubeconfigForbidden", false)
+	c, x := h.createExternalCluster("mine")
+	_, other := h.createExternalCluster("other")
+	h.waitForControlPlane(x, "Available=False/KubeconfigForbidden", false)
 	h.Install(t, rbac.InstallClusterAPI)
-	h.is(x, "Available=False/KubeconfigMissing", false)
-	secret := h.kubeconfigOf("mine", kubeconfig)
+	h.waitForControlPlane(x, "Available=False/KubeconfigMissing", false)
+	secret := h.kubeconfigSecret("mine", kubeconfig)
 	h.Create(h.t, secret)
-	h.is(x, "Available=True", true)
+	h.waitForControlPlane(x, "Available=True", true)
 	if !strings.HasPrefix(x.Status.Version, "v1.") || x.Status.ClusterUID == "" {
 		t.Errorf("unexpected status: %+v", x.Status)
 	}
-	h.is(hanging[9], "Available=False/Unreachable", false)
+	h.waitForControlPlane(hanging[9], "Available=False/Unreachable", false)
 
 	// Copy the endpoint to the Cluster, as Cluster API would. The control plane must own the
 	// generated ClusterEndpoint.
-	h.change(c, func(o client.Object) {
+	h.update(c, func(o client.Object) {
 		at := map[string]any{"host": "mine.example.com", "port": int64(6443)}
 		if err := unstructured.SetNestedMap(o.(*unstructured.Unstructured).Object, at, "spec", "controlPlaneEndpoint"); err != nil {
 			t.Error(err)
 		}
 	})
 	mirror := h.newEndpoint("mine", "mine", "", 0)
-	h.surfaced(mirror, "True/Surfaced")
+	h.waitForSurfaced(mirror, "True/Surfaced")
 	if o := mirror.OwnerReferences; mirror.Spec.Host != "mine.example.com" || len(o) != 1 || o[0].UID != x.UID {
 		t.Errorf("unexpected generated ClusterEndpoint: %+v", mirror)
 	}
 
 	// Available follows the state of the API server, but the control plane stays initialized.
-	says := func(want string) {
+	waitForMessage := func(want string) {
 		t.Helper()
 		kubetest.Wait(h.t, h.API, x, want, func(x *controlplanev1.ExternalControlPlane) error {
 			if c := meta.FindStatusCondition(x.Status.Conditions, controlplanev1.ConditionAvailable); !strings.Contains(c.Message, want) {
@@ -145,69 +145,69 @@ func TestExternalControlPlanes(t *testing.T) {
 		})
 	}
 	kubetest.Must(t, outside.APIServer().Pause())
-	h.is(x, "Available=False/Unreachable", true)
-	says("did not respond within")
+	h.waitForControlPlane(x, "Available=False/Unreachable", true)
+	waitForMessage("did not respond within")
 	kubetest.Must(t, outside.StopAPIServer(t.Context()))
-	says("refuses connections")
+	waitForMessage("refuses connections")
 	kubetest.Must(t, outside.StartAPIServer(t.Context()))
-	h.is(x, "Available=True", true)
+	h.waitForControlPlane(x, "Available=True", true)
 
 	// A kubeconfig for a different cluster is rejected until spec.clusterUID confirms it.
 	first := x.Status.ClusterUID
-	h.change(secret, func(o client.Object) { o.(*corev1.Secret).Data["value"] = toHub })
-	h.is(x, "Available=False/ClusterUIDMismatch", true)
+	h.update(secret, func(o client.Object) { o.(*corev1.Secret).Data["value"] = toHub })
+	h.waitForControlPlane(x, "Available=False/ClusterUIDMismatch", true)
 	if x.Status.ClusterUID != first {
 		t.Errorf("status.clusterUID changed to %s", x.Status.ClusterUID)
 	}
 	system := &corev1.Namespace{}
 	kubetest.Must(t, h.API.Get(t.Context(), client.ObjectKey{Name: metav1.NamespaceSystem}, system))
-	h.change(x, func(o client.Object) { o.(*controlplanev1.ExternalControlPlane).Spec.ClusterUID = string(system.UID) })
-	h.is(x, "Available=True", true)
+	h.update(x, func(o client.Object) { o.(*controlplanev1.ExternalControlPlane).Spec.ClusterUID = string(system.UID) })
+	h.waitForControlPlane(x, "Available=True", true)
 
 	// Pausing the Cluster pauses the control plane. No finalizer blocks the control plane's deletion.
-	h.change(c, func(o client.Object) {
+	h.update(c, func(o client.Object) {
 		if err := unstructured.SetNestedField(o.(*unstructured.Unstructured).Object, true, "spec", "paused"); err != nil {
 			t.Error(err)
 		}
 	})
-	h.is(x, "Paused=True", true)
+	h.waitForControlPlane(x, "Paused=True", true)
 	h.Delete(h.t, secret)
-	h.change(c, func(o client.Object) {
+	h.update(c, func(o client.Object) {
 		unstructured.RemoveNestedField(o.(*unstructured.Unstructured).Object, "spec", "paused")
 	})
-	h.is(x, "Paused=False", true)
-	h.is(x, "Available=False/KubeconfigMissing", true)
-	h.is(other, "Available=False/KubeconfigMissing", false)
+	h.waitForControlPlane(x, "Paused=False", true)
+	h.waitForControlPlane(x, "Available=False/KubeconfigMissing", true)
+	h.waitForControlPlane(other, "Available=False/KubeconfigMissing", false)
 	h.Delete(h.t, x)
 	h.WaitDeleted(h.t, x)
 
-	h.unmanaged()
-	h.examples()
-	h.controlPlaneRights()
+	h.testUnmanagedCluster()
+	h.testExampleManifests()
+	h.checkControlPlaneRBAC()
 }
 
 // testUnmanagedCluster checks that an UnmanagedCluster is provisioned once its Cluster has an
 // endpoint.
-func (h *hub) unmanaged() {
+func (h *hub) testUnmanagedCluster() {
 	h.t.Helper()
 	c := h.newCluster("unmanaged", nil)
 	h.Create(h.t, c)
-	u := &infrav1.UnmanagedCluster{ObjectMeta: owned("unmanaged", c)}
+	u := &infrav1.UnmanagedCluster{ObjectMeta: ownedBy("unmanaged", c)}
 	h.Create(h.t, u)
 	kubetest.Wait(h.t, h.API, u, "to wait", func(u *infrav1.UnmanagedCluster) error {
-		return condition(u.Status.Conditions, "Ready=False/WaitingForEndpoint")
+		return checkCondition(u.Status.Conditions, "Ready=False/WaitingForEndpoint")
 	})
 	h.Create(h.t, h.newEndpoint("unmanaged", "unmanaged", "unmanaged.example.com", 6443))
 	kubetest.Wait(h.t, h.API, u, "to be provisioned", func(u *infrav1.UnmanagedCluster) error {
 		if u.Status.Initialization == nil || !u.Status.Initialization.Provisioned {
 			return fmt.Errorf("initialization: %v", u.Status.Initialization)
 		}
-		return condition(u.Status.Conditions, "Ready=True")
+		return checkCondition(u.Status.Conditions, "Ready=True")
 	})
 }
 
 // testExampleManifests validates the example manifests against the Cluster API CRDs.
-func (h *hub) examples() {
+func (h *hub) testExampleManifests() {
 	h.t.Helper()
 	h.Create(h.t, kubetest.ClusterAPICRD(h.t, "clusterclasses"))
 	kubetest.Must(h.t, testkit.Create(h.t.Context(), h.RESTConfig(), fksconfig.Manifests))
@@ -217,7 +217,7 @@ func (h *hub) examples() {
 		for part := range strings.SplitSeq(string(text), "\n---\n") {
 			u := &unstructured.Unstructured{}
 			kubetest.Must(h.t, yaml.Unmarshal([]byte(part), &u.Object))
-			poll.Eventually(h.t, soon, file+": "+u.GetKind()+" to be accepted", func(ctx ctx) error {
+			poll.Eventually(h.t, waitTimeout, file+": "+u.GetKind()+" to be accepted", func(ctx ctx) error {
 				return h.API.Create(ctx, u.DeepCopy(), client.DryRunAll, client.FieldValidation(metav1.FieldValidationStrict))
 			})
 		}
@@ -226,7 +226,7 @@ func (h *hub) examples() {
 
 // checkControlPlaneRBAC checks that no write of the manager was denied and that it used every patch
 // permission in its control plane role.
-func (h *hub) controlPlaneRights() {
+func (h *hub) checkControlPlaneRBAC() {
 	h.t.Helper()
 	all, _, err := h.Writes(0)
 	kubetest.Must(h.t, err)

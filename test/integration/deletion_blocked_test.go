@@ -14,8 +14,8 @@ import (
 
 // checkDeletionBlocked returns an error unless DeletionBlocked is true and its message contains the
 // given text.
-func heldBy(conditions []metav1.Condition, words string) error {
-	if err := condition(conditions, "DeletionBlocked=True/InUse"); err != nil {
+func checkDeletionBlocked(conditions []metav1.Condition, words string) error {
+	if err := checkCondition(conditions, "DeletionBlocked=True/InUse"); err != nil {
 		return err
 	}
 	if c := meta.FindStatusCondition(conditions, v1alpha1.ConditionDeletionBlocked); !strings.Contains(c.Message, words) {
@@ -26,12 +26,12 @@ func heldBy(conditions []metav1.Condition, words string) error {
 
 // testDeletionBlocked checks that a deleted class, pool or Tenant keeps working and reports
 // DeletionBlocked while it is in use.
-func held(h *hub) {
-	h.manager(app.LeaderElection{})
-	h.stage("203.0.113.240/29")
-	p := h.proxy("1")
+func testDeletionBlocked(h *hub) {
+	h.startManager(app.LeaderElection{})
+	h.setup("203.0.113.240/29")
+	p := h.startFakeProxy("1")
 	p.catchUp()
-	web, api := h.loadBalancer("web", 80), h.loadBalancer("api", 80)
+	web, api := h.createLoadBalancer("web", 80), h.createLoadBalancer("api", 80)
 	h.waitFor(web, "AddressAllocated=True")
 	h.waitFor(api, "AddressAllocated=True")
 	p.catchUp()
@@ -39,26 +39,26 @@ func held(h *hub) {
 
 	class, pool, tn := h.newClass(), h.newPool(), &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
 	// Wait for the first reconcile to add the finalizers.
-	kubetest.Wait(h.t, h.API, class, "finalizer added", func(c *v1alpha1.LoadBalancerClass) error { return guarded(c.Finalizers) })
-	kubetest.Wait(h.t, h.API, pool, "finalizer added", func(p *v1alpha1.AddressPool) error { return guarded(p.Finalizers) })
+	kubetest.Wait(h.t, h.API, class, "finalizer added", func(c *v1alpha1.LoadBalancerClass) error { return checkInUseFinalizer(c.Finalizers) })
+	kubetest.Wait(h.t, h.API, pool, "finalizer added", func(p *v1alpha1.AddressPool) error { return checkInUseFinalizer(p.Finalizers) })
 	h.Delete(h.t, class)
 	h.Delete(h.t, pool)
 	h.Delete(h.t, tn)
 	kubetest.Wait(h.t, h.API, class, "deletion blocked", func(c *v1alpha1.LoadBalancerClass) error {
-		return heldBy(c.Status.Conditions, "LoadBalancers still use this class: in-use/api, in-use/web.")
+		return checkDeletionBlocked(c.Status.Conditions, "LoadBalancers still use this class: in-use/api, in-use/web.")
 	})
 	kubetest.Wait(h.t, h.API, pool, "deletion blocked", func(p *v1alpha1.AddressPool) error {
-		if err := condition(p.Status.Conditions, "Ready=False/Deleting"); err != nil {
+		if err := checkCondition(p.Status.Conditions, "Ready=False/Deleting"); err != nil {
 			return err
 		}
-		return heldBy(p.Status.Conditions, "(allocated: 2, releasing: 0)")
+		return checkDeletionBlocked(p.Status.Conditions, "(allocated: 2, releasing: 0)")
 	})
 	kubetest.Wait(h.t, h.API, tn, "deletion blocked", func(t *v1alpha1.Tenant) error {
-		return heldBy(t.Status.Conditions, "the Tenant still has LoadBalancers: api, web.")
+		return checkDeletionBlocked(t.Status.Conditions, "the Tenant still has LoadBalancers: api, web.")
 	})
 	h.waitFor(web, "Ready=True")
 	// A pool that is being deleted allocates no new addresses.
-	late := h.loadBalancer("late", 80)
+	late := h.createLoadBalancer("late", 80)
 	h.waitFor(late, "AddressAllocated=False")
 	if c := meta.FindStatusCondition(late.Status.Conditions, "AddressAllocated"); !strings.Contains(c.Message, "is being deleted") {
 		h.t.Errorf("got %q", c.Message)
@@ -69,7 +69,7 @@ func held(h *hub) {
 	h.Delete(h.t, api)
 	h.WaitDeleted(h.t, api)
 	kubetest.Wait(h.t, h.API, class, "deletion blocked only by web", func(c *v1alpha1.LoadBalancerClass) error {
-		return heldBy(c.Status.Conditions, "LoadBalancers still use this class: in-use/web.")
+		return checkDeletionBlocked(c.Status.Conditions, "LoadBalancers still use this class: in-use/web.")
 	})
 	h.Delete(h.t, web)
 	h.WaitDeleted(h.t, web)
@@ -79,7 +79,7 @@ func held(h *hub) {
 	h.WaitDeleted(h.t, tn)
 }
 
-func guarded(finalizers []string) error {
+func checkInUseFinalizer(finalizers []string) error {
 	if !slices.Contains(finalizers, v1alpha1.FinalizerInUse) {
 		return fmt.Errorf("finalizers %q", finalizers)
 	}

@@ -19,9 +19,9 @@ import (
 func (h *hub) infraClusterCRD(group, kind string) *unstructured.Unstructured {
 	h.t.Helper()
 	name := fmt.Sprintf("%s_%ss.yaml", group, strings.ToLower(kind))
-	b, err := os.ReadFile(filepath.Join("..", "capi", "endpoint", "testdata", "infraclusters", name))
+	b, err := os.ReadFile(filepath.Join("..", "..", "internal", "capi", "endpoint", "testdata", "infraclusters", name))
 	if os.IsNotExist(err) {
-		return openCRD(group, "v1beta1", kind)
+		return schemalessCRD(group, "v1beta1", kind)
 	}
 	u := &unstructured.Unstructured{}
 	if err == nil {
@@ -32,9 +32,9 @@ func (h *hub) infraClusterCRD(group, kind string) *unstructured.Unstructured {
 }
 
 // schemalessCRD returns a CRD that accepts any fields.
-func openCRD(group, version, kind string) *unstructured.Unstructured {
+func schemalessCRD(group, version, kind string) *unstructured.Unstructured {
 	plural := strings.ToLower(kind) + "s"
-	return object("apiextensions.k8s.io/v1", "CustomResourceDefinition", "", plural+"."+group, map[string]any{
+	return newUnstructured("apiextensions.k8s.io/v1", "CustomResourceDefinition", "", plural+"."+group, map[string]any{
 		"spec": map[string]any{
 			"group": group, "scope": "Namespaced", "names": map[string]any{"kind": kind, "plural": plural},
 			"versions": []any{map[string]any{
@@ -47,7 +47,7 @@ func openCRD(group, version, kind string) *unstructured.Unstructured {
 
 // waitForInfraSynced waits until the InfraClusterSynced condition matches want ("Status/Reason")
 // and returns its message.
-func (h *hub) told(e *clusterv1.ClusterEndpoint, want string) (message string) {
+func (h *hub) waitForInfraSynced(e *clusterv1.ClusterEndpoint, want string) (message string) {
 	h.t.Helper()
 	kubetest.Wait(h.t, h.API, e, "InfraClusterSynced="+want, func(e *clusterv1.ClusterEndpoint) error {
 		for _, c := range e.Status.Conditions {
@@ -55,18 +55,18 @@ func (h *hub) told(e *clusterv1.ClusterEndpoint, want string) (message string) {
 				message = c.Message
 			}
 		}
-		return condition(e.Status.Conditions, clusterv1.ConditionInfraClusterSynced+"="+want)
+		return checkCondition(e.Status.Conditions, clusterv1.ConditionInfraClusterSynced+"="+want)
 	})
 	return message
 }
 
 // testEndpointMisconfiguration checks that ClusterEndpoints report configuration errors and recover
 // without a manager restart. It returns the expected number of writes to each Cluster.
-func (h *hub) endpointMistakes() map[string]int {
+func (h *hub) testEndpointMisconfiguration() map[string]int {
 	h.t.Helper()
 	const group, kind = "infrastructure.cluster.x-k8s.io", "AWSCluster"
 	set := func(o *unstructured.Unstructured, value any, fields ...string) {
-		h.change(o, func(o client.Object) {
+		h.update(o, func(o client.Object) {
 			u := o.(*unstructured.Unstructured).Object
 			if value == nil {
 				unstructured.RemoveNestedField(u, fields...)
@@ -77,7 +77,7 @@ func (h *hub) endpointMistakes() map[string]int {
 	}
 
 	// The InfraCluster CRD is not installed.
-	ends, infras := map[string]*clusterv1.ClusterEndpoint{}, map[string]*unstructured.Unstructured{}
+	endpoints, infras := map[string]*clusterv1.ClusterEndpoint{}, map[string]*unstructured.Unstructured{}
 	for name, spec := range map[string]map[string]any{
 		"unknown":  {"controlPlaneLoadBalancer": map[string]any{"loadBalancerType": "disabled"}},
 		"competes": {"controlPlaneLoadBalancer": map[string]any{}}, // the CRD defaults to "classic"
@@ -85,37 +85,37 @@ func (h *hub) endpointMistakes() map[string]int {
 	} {
 		cluster := h.newCluster(name, nil)
 		kubetest.Must(h.t, unstructured.SetNestedMap(cluster.Object, map[string]any{"apiGroup": group, "kind": kind, "name": name}, "spec", "infrastructureRef"))
-		ends[name] = h.newEndpoint(name, name, name+".example.com", 6443)
-		infras[name] = object(group+"/v1beta2", kind, h.name, name, map[string]any{"spec": spec})
-		h.Create(h.t, cluster, ends[name])
-		h.shows(cluster, name+".example.com:6443")
+		endpoints[name] = h.newEndpoint(name, name, name+".example.com", 6443)
+		infras[name] = newUnstructured(group+"/v1beta2", kind, h.name, name, map[string]any{"spec": spec})
+		h.Create(h.t, cluster, endpoints[name])
+		h.waitForEndpoint(cluster, name+".example.com:6443")
 	}
-	for name, e := range ends {
-		if message := h.told(e, "False/"+clusterv1.ReasonInfraNotFound); !strings.Contains(message, kind+" "+name) {
+	for name, e := range endpoints {
+		if message := h.waitForInfraSynced(e, "False/"+clusterv1.ReasonInfraNotFound); !strings.Contains(message, kind+" "+name) {
 			h.t.Errorf("message %q does not name the InfraCluster", message)
 		}
 	}
 	h.Create(h.t, h.infraClusterCRD(group, kind))
 	for name, o := range infras {
-		poll.Eventually(h.t, soon, kind+" "+name+" to be created", func(ctx ctx) error { return h.API.Create(ctx, o) })
+		poll.Eventually(h.t, waitTimeout, kind+" "+name+" to be created", func(ctx ctx) error { return h.API.Create(ctx, o) })
 	}
 
 	// The Cluster has a conflicting host and no port. Clearing the host resolves the conflict.
 	half := h.newCluster("half", map[string]any{"host": "old.example.com"})
 	whole := h.newEndpoint("half", "half", "half.example.com", 6443)
 	h.Create(h.t, half, whole)
-	if message := h.surfaced(whole, "False/"+clusterv1.ReasonEndpointIncomplete); !strings.Contains(message, "old.example.com") {
+	if message := h.waitForSurfaced(whole, "False/"+clusterv1.ReasonEndpointIncomplete); !strings.Contains(message, "old.example.com") {
 		h.t.Errorf("message %q does not name the Cluster's host", message)
 	}
 	set(half, nil, "spec", "controlPlaneEndpoint")
-	h.surfaced(whole, "True/"+clusterv1.ReasonSurfaced)
-	h.shows(half, "half.example.com:6443")
+	h.waitForSurfaced(whole, "True/"+clusterv1.ReasonSurfaced)
+	h.waitForEndpoint(half, "half.example.com:6443")
 
-	h.told(ends["unknown"], "True/"+clusterv1.ReasonAsExpected)
-	if message := h.told(ends["competes"], "False/"+clusterv1.ReasonInfraManagesEndpoint); !strings.Contains(message, "spec.controlPlaneLoadBalancer.loadBalancerType=disabled") {
+	h.waitForInfraSynced(endpoints["unknown"], "True/"+clusterv1.ReasonAsExpected)
+	if message := h.waitForInfraSynced(endpoints["competes"], "False/"+clusterv1.ReasonInfraManagesEndpoint); !strings.Contains(message, "spec.controlPlaneLoadBalancer.loadBalancerType=disabled") {
 		h.t.Errorf("message %q does not name the field to set", message)
 	}
-	message := h.told(ends["differs"], "False/"+clusterv1.ReasonInfraEndpointMismatch)
+	message := h.waitForInfraSynced(endpoints["differs"], "False/"+clusterv1.ReasonInfraEndpointMismatch)
 	for _, both := range []string{"differs.example.com:6443", "else.example.com:443"} {
 		if !strings.Contains(message, both) {
 			h.t.Errorf("message %q does not contain %s", message, both)
@@ -124,22 +124,22 @@ func (h *hub) endpointMistakes() map[string]int {
 	set(infras["competes"], "disabled", "spec", "controlPlaneLoadBalancer", "loadBalancerType")
 	set(infras["differs"], nil, "spec", "controlPlaneEndpoint")
 	for name, o := range infras {
-		h.told(ends[name], "True/"+clusterv1.ReasonAsExpected)
-		h.shows(o, name+".example.com:6443")
+		h.waitForInfraSynced(endpoints[name], "True/"+clusterv1.ReasonAsExpected)
+		h.waitForEndpoint(o, name+".example.com:6443")
 	}
 
 	// Each ClusterEndpoint goes through at most five states, with at most one status write for each.
 	all, _, err := h.Writes(0)
 	kubetest.Must(h.t, err)
-	said := map[string]int{}
+	statusWrites := map[string]int{}
 	for _, w := range all {
 		if w.Resource == "clusterendpoints/status" && strings.HasSuffix(w.User, ":fairlead-manager") {
-			said[w.Name]++
+			statusWrites[w.Name]++
 		}
 	}
 	for _, name := range []string{"half", "unknown", "competes", "differs"} {
-		if said[name] < 2 || said[name] > 5 {
-			h.t.Errorf("the status of ClusterEndpoint %s was written %d times", name, said[name])
+		if statusWrites[name] < 2 || statusWrites[name] > 5 {
+			h.t.Errorf("the status of ClusterEndpoint %s was written %d times", name, statusWrites[name])
 		}
 	}
 	return map[string]int{"half": 1, "unknown": 1, "competes": 1, "differs": 1}

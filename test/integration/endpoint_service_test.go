@@ -15,7 +15,7 @@ import (
 )
 
 // hostedCluster is a Cluster whose ClusterEndpoint refers to the Service of a hosted control plane.
-type hosted struct {
+type hostedCluster struct {
 	*hub
 	cluster  *unstructured.Unstructured
 	endpoint *clusterv1.ClusterEndpoint
@@ -23,10 +23,10 @@ type hosted struct {
 }
 
 // createHostedCluster creates a hostedCluster with a two-port Service of the given type.
-func (h *hub) newHosted(name string, kind corev1.ServiceType) *hosted {
+func (h *hub) createHostedCluster(name string, kind corev1.ServiceType) *hostedCluster {
 	h.t.Helper()
 	port := intstr.FromString("api")
-	out := &hosted{hub: h, cluster: h.newCluster(name, nil), endpoint: h.newEndpoint(name, name, "", 0)}
+	out := &hostedCluster{hub: h, cluster: h.newCluster(name, nil), endpoint: h.newEndpoint(name, name, "", 0)}
 	out.endpoint.Spec.ServiceRef = &clusterv1.ServiceReference{Name: name + "-api", Port: &port}
 	out.service = &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: name + "-api"}, Spec: corev1.ServiceSpec{
 		Type: kind, Ports: []corev1.ServicePort{{Name: "konnectivity", Port: 8132}, {Name: "api", Port: 6443}},
@@ -36,9 +36,9 @@ func (h *hub) newHosted(name string, kind corev1.ServiceType) *hosted {
 }
 
 // setIngressIP sets the load balancer address in the Service's status.
-func (o *hosted) moves(address string) {
+func (o *hostedCluster) setIngressIP(address string) {
 	o.t.Helper()
-	poll.Eventually(o.t, soon, "Service "+o.service.Name+" to be at "+address, func(ctx ctx) error {
+	poll.Eventually(o.t, waitTimeout, "Service "+o.service.Name+" to be at "+address, func(ctx ctx) error {
 		if err := o.API.Get(ctx, client.ObjectKeyFromObject(o.service), o.service); err != nil {
 			return err
 		}
@@ -48,15 +48,15 @@ func (o *hosted) moves(address string) {
 }
 
 // createKubeconfig creates the Cluster's kubeconfig Secret, which marks the endpoint as in use.
-func (o *hosted) inUse() {
+func (o *hostedCluster) createKubeconfig() {
 	o.t.Helper()
 	o.Create(o.t, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: o.name, Name: o.cluster.GetName() + "-kubeconfig"}})
 }
 
 // expectSurfaced waits for the Surfaced condition and checks that its message contains all texts.
-func (o *hosted) says(want string, texts ...string) {
+func (o *hostedCluster) expectSurfaced(want string, texts ...string) {
 	o.t.Helper()
-	message := o.surfaced(o.endpoint, want)
+	message := o.waitForSurfaced(o.endpoint, want)
 	for _, text := range texts {
 		if !strings.Contains(message, text) {
 			o.t.Errorf("%s: message %q does not contain %q", want, message, text)
@@ -66,29 +66,29 @@ func (o *hosted) says(want string, texts ...string) {
 
 // createForbiddenHostedCluster revokes the manager's permission to get Services, creates a
 // hostedCluster and waits for the Forbidden reason.
-func (h *hub) servicesUnread() *hosted {
+func (h *hub) createForbiddenHostedCluster() *hostedCluster {
 	h.t.Helper()
-	h.change(&rbacv1.ClusterRole{ObjectMeta: metav1.ObjectMeta{Name: "fairlead-manager"}}, func(o client.Object) {
+	h.update(&rbacv1.ClusterRole{ObjectMeta: metav1.ObjectMeta{Name: "fairlead-manager"}}, func(o client.Object) {
 		for i, rule := range o.(*rbacv1.ClusterRole).Rules {
 			if slices.Contains(rule.Resources, "services") {
 				o.(*rbacv1.ClusterRole).Rules[i].Verbs = slices.DeleteFunc(slices.Clone(rule.Verbs), func(v string) bool { return v == "get" })
 			}
 		}
 	})
-	out := h.newHosted("hosted", corev1.ServiceTypeLoadBalancer)
-	out.says("False/"+clusterv1.ReasonForbidden, "Service hosted-api", "config/rbac/cluster-api")
+	out := h.createHostedCluster("hosted", corev1.ServiceTypeLoadBalancer)
+	out.expectSurfaced("False/"+clusterv1.ReasonForbidden, "Service hosted-api", "config/rbac/cluster-api")
 	return out
 }
 
 // testServiceEndpoint checks that the Service's address becomes the Cluster's endpoint once the
 // manager can read the Service. It returns the expected number of writes to each Cluster.
-func (o *hosted) follows() map[string]int {
+func (o *hostedCluster) testServiceEndpoint() map[string]int {
 	o.t.Helper()
-	o.says("False/"+clusterv1.ReasonServicePending, "Service hosted-api")
-	o.shows(o.cluster, ":0")
-	o.moves("192.0.2.200")
-	o.says("True/"+clusterv1.ReasonSurfaced, "192.0.2.200:6443", "Service hosted-api")
-	o.shows(o.cluster, "192.0.2.200:6443")
+	o.expectSurfaced("False/"+clusterv1.ReasonServicePending, "Service hosted-api")
+	o.waitForEndpoint(o.cluster, ":0")
+	o.setIngressIP("192.0.2.200")
+	o.expectSurfaced("True/"+clusterv1.ReasonSurfaced, "192.0.2.200:6443", "Service hosted-api")
+	o.waitForEndpoint(o.cluster, "192.0.2.200:6443")
 	if s := o.endpoint.Status; s.Host != "192.0.2.200" || s.Port != 6443 {
 		o.t.Errorf("unexpected status: %+v", s)
 	}
@@ -96,19 +96,19 @@ func (o *hosted) follows() map[string]int {
 }
 
 // testHostedControlPlane checks that the agent resolves spec.serviceRef when the hub is remote.
-func (m *managed) hostedHere() {
+func (m *managementFixture) testHostedControlPlane() {
 	m.t.Helper()
-	o := m.newHosted("hosted", corev1.ServiceTypeLoadBalancer)
-	o.says("False/"+clusterv1.ReasonServicePending, "Service hosted-api")
-	o.moves("192.0.2.200")
-	o.shows(o.cluster, "192.0.2.200:6443")
-	o.says("True/" + clusterv1.ReasonSurfaced)
-	o.inUse()
-	o.moves("192.0.2.201")
-	o.says("False/"+clusterv1.ReasonEndpointConflict, "192.0.2.200:6443", "192.0.2.201:6443")
+	o := m.createHostedCluster("hosted", corev1.ServiceTypeLoadBalancer)
+	o.expectSurfaced("False/"+clusterv1.ReasonServicePending, "Service hosted-api")
+	o.setIngressIP("192.0.2.200")
+	o.waitForEndpoint(o.cluster, "192.0.2.200:6443")
+	o.expectSurfaced("True/" + clusterv1.ReasonSurfaced)
+	o.createKubeconfig()
+	o.setIngressIP("192.0.2.201")
+	o.expectSurfaced("False/"+clusterv1.ReasonEndpointConflict, "192.0.2.200:6443", "192.0.2.201:6443")
 	o.Delete(o.t, o.service)
-	o.says("False/"+clusterv1.ReasonServiceNotFound, "keeps 192.0.2.200:6443")
-	o.shows(o.cluster, "192.0.2.200:6443")
+	o.expectSurfaced("False/"+clusterv1.ReasonServiceNotFound, "keeps 192.0.2.200:6443")
+	o.waitForEndpoint(o.cluster, "192.0.2.200:6443")
 	o.Delete(o.t, o.cluster)
 	o.Delete(o.t, o.endpoint)
 }

@@ -28,7 +28,7 @@ func (h *hub) newCluster(name string, endpoint map[string]any) *unstructured.Uns
 	if endpoint != nil {
 		spec["controlPlaneEndpoint"] = endpoint
 	}
-	return object("cluster.x-k8s.io/v1beta2", "Cluster", h.name, name, map[string]any{"spec": spec})
+	return newUnstructured("cluster.x-k8s.io/v1beta2", "Cluster", h.name, name, map[string]any{"spec": spec})
 }
 
 func (h *hub) newEndpoint(name, cluster, host string, port int32) *clusterv1.ClusterEndpoint {
@@ -39,7 +39,7 @@ func (h *hub) newEndpoint(name, cluster, host string, port int32) *clusterv1.Clu
 }
 
 // waitForEndpoint waits until spec.controlPlaneEndpoint of c equals want ("host:port").
-func (h *hub) shows(c *unstructured.Unstructured, want string) {
+func (h *hub) waitForEndpoint(c *unstructured.Unstructured, want string) {
 	h.t.Helper()
 	kubetest.Wait(h.t, h.API, c, "endpoint "+want, func(c *unstructured.Unstructured) error {
 		host, _, _ := unstructured.NestedString(c.Object, "spec", "controlPlaneEndpoint", "host")
@@ -53,7 +53,7 @@ func (h *hub) shows(c *unstructured.Unstructured, want string) {
 
 // waitForSurfaced waits until the Surfaced condition of the current generation matches want
 // ("Status/Reason") and returns its message.
-func (h *hub) surfaced(e *clusterv1.ClusterEndpoint, want string) string {
+func (h *hub) waitForSurfaced(e *clusterv1.ClusterEndpoint, want string) string {
 	h.t.Helper()
 	message := ""
 	kubetest.Wait(h.t, h.API, e, "Surfaced="+want, func(e *clusterv1.ClusterEndpoint) error {
@@ -64,7 +64,7 @@ func (h *hub) surfaced(e *clusterv1.ClusterEndpoint, want string) string {
 		if c != nil {
 			message = c.Message
 		}
-		return condition(e.Status.Conditions, "Surfaced="+want)
+		return checkCondition(e.Status.Conditions, "Surfaced="+want)
 	})
 	return message
 }
@@ -76,32 +76,32 @@ func TestClusterEndpoints(t *testing.T) {
 	h := newHub(t)
 	h.name = "endpoints"
 	h.Create(h.t, kubetest.Namespace(h.name))
-	stop := h.manager(app.LeaderElection{})
+	stop := h.startManager(app.LeaderElection{})
 
 	// The manager starts without the Cluster CRD and must pick it up once it is installed.
 	early := h.newEndpoint("from-foo", "scenario-1", "my-cluster-1234567890.region.elb.amazonaws.com", 1234)
 	h.Create(h.t, early)
-	h.surfaced(early, "False/ClusterNotFound")
+	h.waitForSurfaced(early, "False/ClusterNotFound")
 	h.Create(h.t, kubetest.ClusterAPICRD(t, "clusters"))
 	first := h.newCluster("scenario-1", nil)
-	poll.Eventually(h.t, soon, "a Cluster to be created", func(ctx ctx) error { return h.API.Create(ctx, first) })
-	poll.Eventually(t, time.Minute+soon, "the endpoint to surface", func(ctx ctx) error {
+	poll.Eventually(h.t, waitTimeout, "a Cluster to be created", func(ctx ctx) error { return h.API.Create(ctx, first) })
+	poll.Eventually(t, time.Minute+waitTimeout, "the endpoint to surface", func(ctx ctx) error {
 		if err := h.API.Get(ctx, client.ObjectKeyFromObject(early), early); err != nil {
 			return err
 		}
-		return condition(early.Status.Conditions, "Surfaced=True")
+		return checkCondition(early.Status.Conditions, "Surfaced=True")
 	})
-	h.shows(first, "my-cluster-1234567890.region.elb.amazonaws.com:1234")
+	h.waitForEndpoint(first, "my-cluster-1234567890.region.elb.amazonaws.com:1234")
 
 	// A Cluster that has an endpoint but no ClusterEndpoint gets a generated one.
 	legacy := h.newCluster("legacy", map[string]any{"host": "10.40.85.102", "port": int64(1234)})
 	h.Create(h.t, legacy)
 	mirror := h.newEndpoint("legacy", "legacy", "", 0)
-	h.surfaced(mirror, "True/Surfaced")
+	h.waitForSurfaced(mirror, "True/Surfaced")
 	if o := mirror.OwnerReferences; mirror.Spec.Host != "10.40.85.102" || len(o) != 1 || o[0].UID != legacy.GetUID() || mirror.Labels[clusterv1.ClusterNameLabel] != "legacy" {
 		t.Errorf("unexpected generated ClusterEndpoint: %+v", mirror)
 	}
-	h.change(legacy, func(o client.Object) {
+	h.update(legacy, func(o client.Object) {
 		if err := unstructured.SetNestedField(o.(*unstructured.Unstructured).Object, "10.40.85.103", "spec", "controlPlaneEndpoint", "host"); err != nil {
 			t.Error(err)
 		}
@@ -118,44 +118,44 @@ func TestClusterEndpoints(t *testing.T) {
 	// endpoint is in use.
 	own := h.newEndpoint("own", "legacy", "api.example.com", 6443)
 	h.Create(h.t, own)
-	h.surfaced(own, "False/EndpointConflict")
-	h.shows(legacy, "10.40.85.103:1234")
-	unread := h.servicesUnread()
+	h.waitForSurfaced(own, "False/EndpointConflict")
+	h.waitForEndpoint(legacy, "10.40.85.103:1234")
+	forbidden := h.createForbiddenHostedCluster()
 	h.Install(t, rbac.InstallClusterAPI)
-	h.shows(legacy, "api.example.com:6443")
-	h.surfaced(own, "True/Surfaced")
+	h.waitForEndpoint(legacy, "api.example.com:6443")
+	h.waitForSurfaced(own, "True/Surfaced")
 	h.WaitDeleted(h.t, mirror)
 
 	// Once a kubeconfig exists, changing the endpoint requires the accept-endpoint annotation.
 	h.Create(h.t, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: "legacy-kubeconfig"}})
-	h.change(own, func(o client.Object) { o.(*clusterv1.ClusterEndpoint).Spec.Host = "other.example.com" })
-	message := h.surfaced(own, "False/EndpointConflict")
+	h.update(own, func(o client.Object) { o.(*clusterv1.ClusterEndpoint).Spec.Host = "other.example.com" })
+	message := h.waitForSurfaced(own, "False/EndpointConflict")
 	for _, both := range []string{"api.example.com:6443", "other.example.com:6443"} {
 		if !strings.Contains(message, both) {
 			t.Errorf("message %q does not contain %s", message, both)
 		}
 	}
-	h.shows(legacy, "api.example.com:6443")
-	h.change(legacy, func(o client.Object) {
+	h.waitForEndpoint(legacy, "api.example.com:6443")
+	h.update(legacy, func(o client.Object) {
 		o.SetAnnotations(map[string]string{clusterv1.AcceptEndpointAnnotation: "other.example.com:6443"})
 	})
-	h.shows(legacy, "other.example.com:6443")
-	h.surfaced(own, "True/Surfaced")
+	h.waitForEndpoint(legacy, "other.example.com:6443")
+	h.waitForSurfaced(own, "True/Surfaced")
 
 	// A recreated Cluster must not inherit the endpoint from a generated ClusterEndpoint that has not
 	// been garbage collected yet.
 	again := h.newCluster("again", map[string]any{"host": "dead.example.com", "port": int64(6443)})
 	h.Create(h.t, again)
 	dead := h.newEndpoint("again", "again", "", 0)
-	h.surfaced(dead, "True/Surfaced")
+	h.waitForSurfaced(dead, "True/Surfaced")
 	// Orphan deletion is unreliable until the garbage collector has discovered the CRDs.
-	h.change(dead, func(o client.Object) { o.SetOwnerReferences(nil) })
+	h.update(dead, func(o client.Object) { o.SetOwnerReferences(nil) })
 	h.Delete(t, again)
-	h.surfaced(dead, "False/ClusterNotFound")
+	h.waitForSurfaced(dead, "False/ClusterNotFound")
 	again = h.newCluster("again", nil)
 	h.Create(h.t, again)
 	h.WaitDeleted(h.t, dead)
-	h.shows(again, ":0")
+	h.waitForEndpoint(again, ":0")
 
 	// A paused Cluster is not updated. If it has several ClusterEndpoints, one must be marked as
 	// primary.
@@ -163,57 +163,57 @@ func TestClusterEndpoints(t *testing.T) {
 	paused.SetAnnotations(map[string]string{"cluster.x-k8s.io/paused": ""})
 	a, b := h.newEndpoint("a", "paused", "a.example.com", 6443), h.newEndpoint("b", "paused", "b.example.com", 6443)
 	h.Create(h.t, paused, a)
-	h.surfaced(a, "False/Pending")
+	h.waitForSurfaced(a, "False/Pending")
 	h.Create(h.t, b)
-	h.surfaced(b, "False/Pending")
-	h.change(paused, func(o client.Object) { o.SetAnnotations(nil) })
-	h.surfaced(a, "False/NoPrimary")
-	h.surfaced(b, "False/NoPrimary")
-	h.change(b, func(o client.Object) { o.(*clusterv1.ClusterEndpoint).Spec.Primary = true })
-	h.shows(paused, "b.example.com:6443")
-	h.surfaced(b, "True/Surfaced")
-	h.surfaced(a, "False/NotPrimary")
+	h.waitForSurfaced(b, "False/Pending")
+	h.update(paused, func(o client.Object) { o.SetAnnotations(nil) })
+	h.waitForSurfaced(a, "False/NoPrimary")
+	h.waitForSurfaced(b, "False/NoPrimary")
+	h.update(b, func(o client.Object) { o.(*clusterv1.ClusterEndpoint).Spec.Primary = true })
+	h.waitForEndpoint(paused, "b.example.com:6443")
+	h.waitForSurfaced(b, "True/Surfaced")
+	h.waitForSurfaced(a, "False/NotPrimary")
 
-	patches := h.endpointMistakes()
-	maps.Copy(patches, unread.follows())
+	patches := h.testEndpointMisconfiguration()
+	maps.Copy(patches, forbidden.testServiceEndpoint())
 	maps.Copy(patches, map[string]int{"scenario-1": 1, "legacy": 2, "paused": 1, "again": 0})
-	for name := range h.infraClustersAreTold() {
+	for name := range h.testInfraClusterSync() {
 		patches[name] = 1
 	}
-	maps.Copy(patches, h.publishes(stop))
-	h.endpointRights(patches)
+	maps.Copy(patches, h.testPublishing(stop))
+	h.checkEndpointRBAC(patches)
 }
 
 // testInfraClusterSync checks that the endpoint is copied to every InfraCluster kind that needs it.
 // It returns the names of the Clusters that it created.
-func (h *hub) infraClustersAreTold() map[string]bool {
+func (h *hub) testInfraClusterSync() map[string]bool {
 	h.t.Helper()
 	names := map[string]bool{}
-	for _, push := range rules.Pushes() {
-		if push.Policy != rules.Tell || push.Kind == "AWSCluster" { // testEndpointMisconfiguration covers AWSCluster
+	for _, push := range rules.InfraRules() {
+		if push.Policy != rules.PolicyPropagate || push.Kind == "AWSCluster" { // testEndpointMisconfiguration covers AWSCluster
 			continue
 		}
 		name := strings.ToLower(push.Kind)
 		names[name] = true
 		h.Create(h.t, h.infraClusterCRD(push.Group, push.Kind))
 		spec := map[string]any{}
-		for _, s := range push.Needs {
-			value := any(s.Must)
-			if b, err := strconv.ParseBool(s.Must); err == nil {
+		for _, s := range push.Settings {
+			value := any(s.Required)
+			if b, err := strconv.ParseBool(s.Required); err == nil {
 				value = b
 			}
 			kubetest.Must(h.t, unstructured.SetNestedField(spec, value, strings.Split(strings.TrimPrefix(s.Field, "spec."), ".")...))
 		}
-		infra := object(push.Group+"/v1beta1", push.Kind, h.name, name, map[string]any{"spec": spec})
-		poll.Eventually(h.t, soon, push.Kind+" to be created", func(ctx ctx) error { return h.API.Create(ctx, infra) })
+		infra := newUnstructured(push.Group+"/v1beta1", push.Kind, h.name, name, map[string]any{"spec": spec})
+		poll.Eventually(h.t, waitTimeout, push.Kind+" to be created", func(ctx ctx) error { return h.API.Create(ctx, infra) })
 		cluster := h.newCluster(name, nil)
 		kubetest.Must(h.t, unstructured.SetNestedMap(cluster.Object, map[string]any{"apiGroup": push.Group, "kind": push.Kind, "name": name}, "spec", "infrastructureRef"))
 		e := h.newEndpoint(name, name, name+".example.com", 6443)
 		h.Create(h.t, cluster, e)
-		h.shows(cluster, name+".example.com:6443")
-		h.shows(infra, name+".example.com:6443")
+		h.waitForEndpoint(cluster, name+".example.com:6443")
+		h.waitForEndpoint(infra, name+".example.com:6443")
 		kubetest.Wait(h.t, h.API, e, "InfraCluster synced", func(e *clusterv1.ClusterEndpoint) error {
-			return condition(e.Status.Conditions, clusterv1.ConditionInfraClusterSynced+"=True")
+			return checkCondition(e.Status.Conditions, clusterv1.ConditionInfraClusterSynced+"=True")
 		})
 	}
 	return names
@@ -222,7 +222,7 @@ func (h *hub) infraClustersAreTold() map[string]bool {
 // checkEndpointRBAC checks that no write of the manager was denied, that it used every write
 // permission in its Cluster API roles, and that it patched each Cluster the expected number of
 // times.
-func (h *hub) endpointRights(patches map[string]int) {
+func (h *hub) checkEndpointRBAC(patches map[string]int) {
 	h.t.Helper()
 	all, _, err := h.Writes(0)
 	kubetest.Must(h.t, err)
@@ -244,13 +244,13 @@ func (h *hub) endpointRights(patches map[string]int) {
 			h.t.Errorf("Cluster %s was written %d times, want %d", name, got[name], n)
 		}
 	}
-	var may []rbacv1.PolicyRule
+	var policyRules []rbacv1.PolicyRule
 	for _, name := range []string{"fairlead-manager-cluster-api", "fairlead-cluster-api"} {
 		role := &rbacv1.ClusterRole{}
 		kubetest.Must(h.t, h.API.Get(h.t.Context(), client.ObjectKey{Name: name}, role))
-		may = append(may, role.Rules...)
+		policyRules = append(policyRules, role.Rules...)
 	}
-	for _, rule := range may {
+	for _, rule := range policyRules {
 		for _, resource := range rule.Resources {
 			for _, verb := range rule.Verbs {
 				if what := verb + " " + resource; verb != "get" && verb != "list" && verb != "watch" && !used[what] {

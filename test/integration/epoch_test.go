@@ -17,13 +17,13 @@ import (
 // testEpochs checks that every Tenant's hub epoch increases when a proxy reports a hub restore. The
 // agent epoch follows when the agent's Lease confirms a resync, or when the retention period
 // expires.
-func epochs(h *hub) {
-	h.manager(app.LeaderElection{})
-	h.stage("192.0.2.192/30")
+func testEpochs(h *hub) {
+	h.startManager(app.LeaderElection{})
+	h.setup("192.0.2.192/30")
 	other := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name + "-other"}}
 	h.Create(h.t, other)
 	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
-	p := h.proxy("1")
+	p := h.startFakeProxy("1")
 	p.epoch = 41 // other scenarios' proxies raise epochs too
 	p.catchUp()
 	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: v1alpha1.AgentLease, Annotations: map[string]string{v1alpha1.AnnotationClusterUID: "c"}}}
@@ -43,13 +43,13 @@ func epochs(h *hub) {
 		}
 	}
 	held := func(t *v1alpha1.Tenant) error {
-		until, err := time.Parse(time.RFC3339, t.Annotations[v1alpha1.AnnotationHeldUntil])
+		until, err := time.Parse(time.RFC3339, t.Annotations[v1alpha1.AnnotationRetainUntil])
 		if left := time.Until(until); err != nil || left < 23*time.Hour || left > 25*time.Hour {
-			return fmt.Errorf("retain-until = %q, want about 24h from now", t.Annotations[v1alpha1.AnnotationHeldUntil])
+			return fmt.Errorf("retain-until = %q, want about 24h from now", t.Annotations[v1alpha1.AnnotationRetainUntil])
 		}
 		return nil
 	}
-	p.changed = v1alpha1.ReasonHubRestored
+	p.hubChangedReason = v1alpha1.ReasonHubRestored
 	p.catchUp()
 	kubetest.Wait(h.t, h.API, tenant, "hub epoch updated", is(42, 0))
 	kubetest.Wait(h.t, h.API, other, "hub epoch updated", is(42, 0))
@@ -59,20 +59,20 @@ func epochs(h *hub) {
 	h.Create(h.t, late)
 	kubetest.Wait(h.t, h.API, late, "hub epoch updated", is(42, 0))
 
-	h.change(lease, func(client.Object) { renew("43") }) // an epoch that this hub never issued
-	h.change(lease, func(client.Object) { renew("42") })
+	h.update(lease, func(client.Object) { renew("43") }) // an epoch that this hub never issued
+	h.update(lease, func(client.Object) { renew("42") })
 	kubetest.Wait(h.t, h.API, tenant, "resync confirmed", is(42, 42))
 	kubetest.Wait(h.t, h.API, tenant, "retention cleared", func(t *v1alpha1.Tenant) error {
-		if s := t.Annotations[v1alpha1.AnnotationHeldUntil]; s != "" {
+		if s := t.Annotations[v1alpha1.AnnotationRetainUntil]; s != "" {
 			return fmt.Errorf("retain-until = %s, want none", s)
 		}
 		return nil
 	})
-	h.change(other, func(o client.Object) {
-		o.GetAnnotations()[v1alpha1.AnnotationHeldUntil] = time.Now().UTC().Format(time.RFC3339)
+	h.update(other, func(o client.Object) {
+		o.GetAnnotations()[v1alpha1.AnnotationRetainUntil] = time.Now().UTC().Format(time.RFC3339)
 	})
 	kubetest.Wait(h.t, h.API, other, "retention expired", is(42, 42))
-	poll.Eventually(h.t, soon, "an event on the Tenant", func(ctx ctx) error {
+	poll.Eventually(h.t, waitTimeout, "an event on the Tenant", func(ctx ctx) error {
 		var list eventsv1.EventList
 		if err := h.API.List(ctx, &list); err != nil {
 			return err
@@ -86,14 +86,14 @@ func epochs(h *hub) {
 	})
 
 	// A second restore increases the epoch again.
-	p.epoch, p.changed = 42, ""
+	p.epoch, p.hubChangedReason = 42, ""
 	p.catchUp()
-	p.changed = v1alpha1.ReasonHubRestored
+	p.hubChangedReason = v1alpha1.ReasonHubRestored
 	p.catchUp()
 	kubetest.Wait(h.t, h.API, tenant, "hub epoch updated again", is(43, 42))
-	p.epoch, p.changed = 43, ""
+	p.epoch, p.hubChangedReason = 43, ""
 	p.catchUp()
-	h.change(lease, func(client.Object) { renew("43") })
+	h.update(lease, func(client.Object) { renew("43") })
 	kubetest.Wait(h.t, h.API, tenant, "resync confirmed", is(43, 43))
 	h.Delete(h.t, late)
 	h.Delete(h.t, other)

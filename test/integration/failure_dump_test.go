@@ -17,10 +17,10 @@ import (
 )
 
 // logTailLines is the number of manager log lines that are printed on failure.
-const shownLines = 250
+const logTailLines = 250
 
 // tail returns the last lines of the log.
-func (l *logText) end(lines int) string {
+func (l *logBuffer) tail(lines int) string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all := strings.Split(strings.TrimSuffix(l.text.String(), "\n"), "\n")
@@ -29,22 +29,22 @@ func (l *logText) end(lines int) string {
 
 // dumpOnFailure logs the scenario's objects and the end of the manager log if the test failed.
 // Defer it so that it runs before the test's cleanup functions.
-func (h *hub) explain() {
+func (h *hub) dumpOnFailure() {
 	if !h.t.Failed() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	objects, err := h.objects(ctx)
+	objects, err := h.dumpObjects(ctx)
 	if err != nil {
 		h.t.Logf("failed to list some objects: %v", err)
 	}
 	h.t.Logf("at %s the objects of %s are:\n%s", time.Now().Format(time.RFC3339Nano), h.name, objects)
-	h.t.Logf("end of the manager log:\n%s", h.log.end(shownLines))
+	h.t.Logf("end of the manager log:\n%s", h.log.tail(logTailLines))
 }
 
 // dumpObjects returns the scenario's objects that relate to address allocation, as YAML.
-func (h *hub) objects(ctx context.Context) (string, error) {
+func (h *hub) dumpObjects(ctx context.Context) (string, error) {
 	text := strings.Builder{}
 	for _, list := range []client.ObjectList{
 		&v1alpha1.AddressPoolList{}, &v1alpha1.TenantList{}, &clusterv1.LoadBalancerList{}, &v1alpha1.AddressList{},
@@ -55,7 +55,7 @@ func (h *hub) objects(ctx context.Context) (string, error) {
 		}
 		err := meta.EachListItem(list, func(item runtime.Object) error {
 			o, ok := item.(client.Object)
-			if !ok || !h.concerns(o) {
+			if !ok || !h.inScenario(o) {
 				return nil
 			}
 			o.SetManagedFields(nil)
@@ -71,16 +71,16 @@ func (h *hub) objects(ctx context.Context) (string, error) {
 }
 
 // inScenario reports whether o belongs to this scenario.
-func (h *hub) concerns(o client.Object) bool {
+func (h *hub) inScenario(o client.Object) bool {
 	if a, ok := o.(*v1alpha1.Address); ok && (a.Spec.Pool == h.name || a.Spec.ProxyPool == h.name) {
 		return true
 	}
 	return o.GetNamespace() == h.name || o.GetName() == h.name || strings.HasPrefix(o.GetName(), h.name+"-")
 }
 
-func TestTheEndOfALogIsShown(t *testing.T) {
-	l := &logText{}
-	if got := l.end(2); got != "" {
+func TestLogBufferTail(t *testing.T) {
+	l := &logBuffer{}
+	if got := l.tail(2); got != "" {
 		t.Errorf("tail of an empty log = %q, want empty", got)
 	}
 	for i := range 3 {
@@ -88,10 +88,10 @@ func TestTheEndOfALogIsShown(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := l.end(2); got != "line 1\nline 2" {
+	if got := l.tail(2); got != "line 1\nline 2" {
 		t.Errorf("tail(2) = %q, want the last two lines", got)
 	}
-	if got := l.end(9); got != "line 0\nline 1\nline 2" {
+	if got := l.tail(9); got != "line 0\nline 1\nline 2" {
 		t.Errorf("tail(9) = %q, want all three lines", got)
 	}
 }

@@ -22,44 +22,44 @@ import (
 // fakeProxy writes ProxyReports and then its Proxy status, in the same order as a real proxy, but
 // serves no traffic. It syncs only when the test tells it to, and renews its Lease until
 // stopRenewing is called.
-type standin struct {
+type fakeProxy struct {
 	*hub
-	name    string
-	boot    string
-	refused map[string][]v1alpha1.RefusedFrontend // by namespace
-	sick    []v1alpha1.ReportedMember             // in the scenario's namespace
-	open    int64                                 // connections still open on addresses that are being released
-	busy    map[string]int64                      // open connections to draining targets, by "target" or "group/target"
-	also    []string                              // other namespaces whose targets are reported
+	name            string
+	instanceID      string
+	rejected        map[string][]v1alpha1.FrontendProblem // by namespace
+	unhealthy       []v1alpha1.ReportedTarget             // in the scenario's namespace
+	addressConns    int64                                 // connections still open on addresses that are being released
+	targetConns     map[string]int64                      // open connections to draining targets, by "target" or "group/target"
+	extraNamespaces []string                              // other namespaces whose targets are reported
 
 	// hubChangedReason, if set, makes the proxy report HubChanged and no applied resource versions.
-	changed string
-	serves  []v1alpha1.ServedAddress // in the scenario's namespace
-	epoch   int64
+	hubChangedReason string
+	claims           []v1alpha1.AddressClaim // in the scenario's namespace
+	epoch            int64
 
 	renewing sync.Mutex
 	// stopRenewing stops the periodic Lease renewal.
-	rest func()
+	stopRenewing func()
 }
 
-const renewEvery = time.Second
+const renewInterval = time.Second
 
 // startFakeProxy registers a fake proxy in the scenario's proxy pool and starts renewing its Lease.
-func (h *hub) proxy(name string) *standin {
+func (h *hub) startFakeProxy(name string) *fakeProxy {
 	h.t.Helper()
 	name = h.name + "-" + name
-	s := &standin{hub: h, name: name, boot: rand.String(8), refused: map[string][]v1alpha1.RefusedFrontend{}}
+	s := &fakeProxy{hub: h, name: name, instanceID: rand.String(8), rejected: map[string][]v1alpha1.FrontendProblem{}}
 	p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.ProxySpec{Pool: h.name}}
 	h.Create(h.t, p)
-	poll.Eventually(h.t, soon, "the proxy instance to be registered", func(ctx ctx) error {
+	poll.Eventually(h.t, waitTimeout, "the proxy instance to be registered", func(ctx ctx) error {
 		if err := h.API.Get(ctx, client.ObjectKeyFromObject(p), p); err != nil {
 			return err
 		}
-		p.Status.Boot, p.Status.Seq, p.Status.Phase = s.boot, 1, v1alpha1.ProxyStarting
+		p.Status.InstanceID, p.Status.Sequence, p.Status.Phase = s.instanceID, 1, v1alpha1.ProxyStarting
 		return h.API.Status().Update(ctx, p)
 	})
 	s.renew()
-	s.rest = s.repeat(renewEvery, func(ctx context.Context) error {
+	s.stopRenewing = s.repeat(renewInterval, func(ctx context.Context) error {
 		_ = s.tryRenew(ctx) // some tests stop the API server; the next tick retries
 		return nil
 	})
@@ -67,13 +67,13 @@ func (h *hub) proxy(name string) *standin {
 }
 
 // fastInterval is the period of a fake proxy's optional background loops.
-const often = 100 * time.Millisecond
+const fastInterval = 100 * time.Millisecond
 
 // renewFrequently renews the Lease at fastInterval until the test ends, so that a new manager sees
 // a renewal quickly.
-func (s *standin) beat() { s.repeat(often, s.tryRenew) }
+func (s *fakeProxy) renewFrequently() { s.repeat(fastInterval, s.tryRenew) }
 
-func (s *standin) renew() {
+func (s *fakeProxy) renew() {
 	s.t.Helper()
 	if err := s.tryRenew(s.t.Context()); err != nil {
 		s.t.Fatalf("renewing the lease of %s: %v", s.name, err)
@@ -81,26 +81,26 @@ func (s *standin) renew() {
 }
 
 // renewOnRequest renews the Lease whenever a manager requests it, until the test ends.
-func (s *standin) answer() {
+func (s *fakeProxy) renewOnRequest() {
 	answered := ""
-	s.repeat(often, func(ctx context.Context) error {
+	s.repeat(fastInterval, func(ctx context.Context) error {
 		p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: s.name}}
 		if err := s.API.Get(ctx, client.ObjectKeyFromObject(p), p); err != nil {
 			return err
 		}
-		question := p.Annotations[v1alpha1.AnnotationAsked]
-		if question == answered {
+		request := p.Annotations[v1alpha1.AnnotationRenewRequest]
+		if request == answered {
 			return nil
 		}
 		if err := s.tryRenew(ctx); err != nil {
 			return err
 		}
-		answered = question
+		answered = request
 		return nil
 	})
 }
 
-func (s *standin) tryRenew(ctx context.Context) error {
+func (s *fakeProxy) tryRenew(ctx context.Context) error {
 	s.renewing.Lock()
 	defer s.renewing.Unlock()
 	now := metav1.NewMicroTime(time.Now())
@@ -110,7 +110,7 @@ func (s *standin) tryRenew(ctx context.Context) error {
 		return err
 	}
 	l.Spec.HolderIdentity, l.Spec.RenewTime = &s.name, &now
-	l.Annotations = map[string]string{v1alpha1.AnnotationBoot: s.boot}
+	l.Annotations = map[string]string{v1alpha1.AnnotationInstanceID: s.instanceID}
 	if err != nil {
 		return s.API.Create(ctx, l)
 	}
@@ -118,23 +118,23 @@ func (s *standin) tryRenew(ctx context.Context) error {
 }
 
 // expireLease simulates an unreachable proxy by deleting its Lease.
-func (s *standin) die() {
+func (s *fakeProxy) expireLease() {
 	s.t.Helper()
-	s.rest()
+	s.stopRenewing()
 	s.Delete(s.t, &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: s.name}})
 }
 
 // run syncs continuously until the test ends.
-func (s *standin) run() { s.repeat(often, s.apply) }
+func (s *fakeProxy) run() { s.repeat(fastInterval, s.apply) }
 
 // repeat calls f periodically until the test ends or stop is called. The test fails only if the
 // last call failed.
-func (s *standin) repeat(every time.Duration, f func(context.Context) error) (stop func()) {
+func (s *fakeProxy) repeat(interval time.Duration, f func(context.Context) error) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() {
 		var last error
-		tick := time.NewTicker(every)
+		tick := time.NewTicker(interval)
 		defer tick.Stop()
 		for {
 			select {
@@ -159,12 +159,12 @@ func (s *standin) repeat(every time.Duration, f func(context.Context) error) (st
 }
 
 // catchUp syncs once, retrying on errors such as conflicts.
-func (s *standin) catchUp() {
+func (s *fakeProxy) catchUp() {
 	s.t.Helper()
-	poll.Eventually(s.t, soon, "fake proxy "+s.name+" to apply", s.apply)
+	poll.Eventually(s.t, waitTimeout, "fake proxy "+s.name+" to apply", s.apply)
 }
 
-func (s *standin) apply(ctx context.Context) error {
+func (s *fakeProxy) apply(ctx context.Context) error {
 	var lbs clusterv1.LoadBalancerList
 	var groups v1alpha1.TargetGroupList
 	var addresses v1alpha1.AddressList
@@ -178,19 +178,19 @@ func (s *standin) apply(ctx context.Context) error {
 	want := map[string]*v1alpha1.ProxyReport{}
 	in := func(namespace string) *v1alpha1.ProxyReport {
 		if want[namespace] == nil {
-			want[namespace] = &v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: s.name}, Boot: s.boot}
+			want[namespace] = &v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: s.name}, InstanceID: s.instanceID}
 		}
 		return want[namespace]
 	}
-	for namespace, refused := range s.refused {
-		in(namespace).Refused = refused
+	for namespace, refused := range s.rejected {
+		in(namespace).Rejected = refused
 	}
-	if len(s.sick) > 0 {
-		in(s.hub.name).Members = append(in(s.hub.name).Members, s.sick...)
+	if len(s.unhealthy) > 0 {
+		in(s.hub.name).Targets = append(in(s.hub.name).Targets, s.unhealthy...)
 	}
-	for _, served := range s.serves {
-		if !grants(addresses.Items, s.hub.name, served) {
-			in(s.hub.name).Serves = append(in(s.hub.name).Serves, served)
+	for _, served := range s.claims {
+		if !isAllocated(addresses.Items, s.hub.name, served) {
+			in(s.hub.name).AddressClaims = append(in(s.hub.name).AddressClaims, served)
 		}
 	}
 	for _, a := range addresses.Items {
@@ -198,26 +198,26 @@ func (s *standin) apply(ctx context.Context) error {
 			continue
 		}
 		e := v1alpha1.ReportedAddress{Name: a.Name, UID: string(a.UID), State: v1alpha1.ReportedGone}
-		if s.open > 0 {
-			e.State, e.OpenConnections = v1alpha1.ReportedDraining, s.open
+		if s.addressConns > 0 {
+			e.State, e.OpenConnections = v1alpha1.ReportedDraining, s.addressConns
 		}
 		for _, h := range a.Spec.Holders {
 			in(h.Namespace).Addresses = append(in(h.Namespace).Addresses, e)
 		}
 	}
 	for _, g := range groups.Items {
-		if g.Namespace != s.hub.name && !slices.Contains(s.also, g.Namespace) {
+		if g.Namespace != s.hub.name && !slices.Contains(s.extraNamespaces, g.Namespace) {
 			continue
 		}
 		for _, t := range g.Spec.Targets {
 			if t.State == v1alpha1.TargetDraining && len(t.Addresses) > 0 { // proxies ignore targets without an address
-				e := v1alpha1.ReportedMember{
+				e := v1alpha1.ReportedTarget{
 					TargetGroup: g.Name, GroupUID: string(g.UID), Target: t.Name, TargetUID: t.UID, Address: t.Addresses[0], State: v1alpha1.ReportedGone,
 				}
-				if n := s.busy[t.Name] + s.busy[g.Name+"/"+t.Name]; n > 0 {
+				if n := s.targetConns[t.Name] + s.targetConns[g.Name+"/"+t.Name]; n > 0 {
 					e.State, e.OpenConnections = v1alpha1.ReportedDraining, n
 				}
-				in(g.Namespace).Members = append(in(g.Namespace).Members, e)
+				in(g.Namespace).Targets = append(in(g.Namespace).Targets, e)
 			}
 		}
 	}
@@ -230,30 +230,30 @@ func (s *standin) apply(ctx context.Context) error {
 		return err
 	}
 	next := v1alpha1.ProxyStatus{
-		Boot: s.boot, Seq: p.Status.Seq, Phase: v1alpha1.ProxyServing, Reports: reports,
+		InstanceID: s.instanceID, Sequence: p.Status.Sequence, Phase: v1alpha1.ProxyServing, ReportResourceVersion: reports,
 		AppliedResourceVersions: v1alpha1.ResourceVersions{
 			ack.LoadBalancers: lbs.ResourceVersion, ack.TargetGroups: groups.ResourceVersion, ack.Addresses: addresses.ResourceVersion,
 			ack.Classes: classes.ResourceVersion, ack.Tenants: tenants.ResourceVersion,
 		},
 	}
-	next.Epoch, next.ThawedEpoch = s.epoch, s.epoch
-	if s.changed != "" {
+	next.Epoch, next.ResyncedEpoch = s.epoch, s.epoch
+	if s.hubChangedReason != "" {
 		next.AppliedResourceVersions = nil
-		meta.SetStatusCondition(&next.Conditions, metav1.Condition{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionTrue, Reason: s.changed})
+		meta.SetStatusCondition(&next.Conditions, metav1.Condition{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionTrue, Reason: s.hubChangedReason})
 	}
 	wasChanged := meta.IsStatusConditionTrue(p.Status.Conditions, v1alpha1.ConditionHubChanged)
-	if wasChanged == (s.changed != "") && maps.Equal(next.AppliedResourceVersions, p.Status.AppliedResourceVersions) && next.Reports == p.Status.Reports && p.Status.Boot == s.boot {
+	if wasChanged == (s.hubChangedReason != "") && maps.Equal(next.AppliedResourceVersions, p.Status.AppliedResourceVersions) && next.ReportResourceVersion == p.Status.ReportResourceVersion && p.Status.InstanceID == s.instanceID {
 		return nil
 	}
-	next.Seq++
+	next.Sequence++
 	p.Status = next
 	return s.API.Status().Update(ctx, p)
 }
 
 // isAllocated reports whether the claimed address and ports are allocated to the claim's
 // LoadBalancer.
-func grants(ledger []v1alpha1.Address, namespace string, served v1alpha1.ServedAddress) bool {
-	for _, a := range ledger {
+func isAllocated(addresses []v1alpha1.Address, namespace string, served v1alpha1.AddressClaim) bool {
+	for _, a := range addresses {
 		if a.Name != served.Address || a.Spec.Phase == v1alpha1.AddressReleasing {
 			continue
 		}
@@ -267,7 +267,7 @@ func grants(ledger []v1alpha1.Address, namespace string, served v1alpha1.ServedA
 }
 
 // report makes the proxy's ProxyReports match want and returns their newest resource version.
-func (s *standin) report(ctx context.Context, want map[string]*v1alpha1.ProxyReport) (string, error) {
+func (s *fakeProxy) report(ctx context.Context, want map[string]*v1alpha1.ProxyReport) (string, error) {
 	var list v1alpha1.ProxyReportList
 	if err := s.API.List(ctx, &list); err != nil {
 		return "", err

@@ -15,19 +15,19 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-func serves(address, loadBalancer string, ports ...string) v1alpha1.ServedAddress {
-	return v1alpha1.ServedAddress{Address: address, LoadBalancer: loadBalancer, Ports: ports}
+func addressClaim(address, loadBalancer string, ports ...string) v1alpha1.AddressClaim {
+	return v1alpha1.AddressClaim{Address: address, LoadBalancer: loadBalancer, Ports: ports}
 }
 
 // allocatedTo returns a check that an Address is allocated only to the named LoadBalancer, with the
 // given ports.
-func (h *hub) heldBy(name, ports string) func(*v1alpha1.Address) error {
+func (h *hub) allocatedTo(name, ports string) func(*v1alpha1.Address) error {
 	return func(a *v1alpha1.Address) error {
 		if len(a.Spec.Holders) != 1 {
 			return fmt.Errorf("holders %v", a.Spec.Holders)
 		}
 		have := a.Spec.Holders[0]
-		if a.Spec.Phase != v1alpha1.AddressGranted || have.Namespace != h.name || have.Name != name || fmt.Sprint(have.Ports) != ports {
+		if a.Spec.Phase != v1alpha1.AddressAllocated || have.Namespace != h.name || have.Name != name || fmt.Sprint(have.Ports) != ports {
 			return fmt.Errorf("got phase %s and holder %v", a.Spec.Phase, have)
 		}
 		return nil
@@ -36,11 +36,11 @@ func (h *hub) heldBy(name, ports string) func(*v1alpha1.Address) error {
 
 // waitForPoolCondition waits until the scenario's AddressPool has the condition and its message
 // contains all names.
-func (h *hub) says(want string, names ...string) {
+func (h *hub) waitForPoolCondition(want string, names ...string) {
 	h.t.Helper()
 	kubetest.Wait(h.t, h.API, h.newPool(), want, func(p *v1alpha1.AddressPool) error {
 		kind, _, _ := strings.Cut(want, "=")
-		if err := condition(p.Status.Conditions, want); err != nil {
+		if err := checkCondition(p.Status.Conditions, want); err != nil {
 			return err
 		}
 		for _, name := range names {
@@ -54,81 +54,81 @@ func (h *hub) says(want string, names ...string) {
 
 // testFrozenPool checks that no address is allocated or released while any proxy, even an
 // unreachable one, reports a hub restore.
-func frozen(h *hub) {
-	h.manager(app.LeaderElection{})
-	h.stage("192.0.2.160/30")
-	one, two := h.proxy("1"), h.proxy("2")
+func testFrozenPool(h *hub) {
+	h.startManager(app.LeaderElection{})
+	h.setup("192.0.2.160/30")
+	one, two := h.startFakeProxy("1"), h.startFakeProxy("2")
 	both := func() { one.catchUp(); two.catchUp() }
 	both()
-	web, going := h.loadBalancer("web", 80), h.loadBalancer("going", 80)
+	web, going := h.createLoadBalancer("web", 80), h.createLoadBalancer("going", 80)
 	h.waitFor(web, "AddressAllocated=True")
 	h.waitFor(going, "AddressAllocated=True")
 	both()
 	h.waitFor(web, "Programmed=True")
 	released := h.address(going)
-	one.open = 1
+	one.addressConns = 1
 	h.Delete(h.t, going)
 	h.WaitDeleted(h.t, going)
 	both()
-	kubetest.Wait(h.t, h.API, released, "Releasing", isReleasing)
+	kubetest.Wait(h.t, h.API, released, "Releasing", checkReleasing)
 
-	one.changed = v1alpha1.ReasonHubRestored
+	one.hubChangedReason = v1alpha1.ReasonHubRestored
 	both()
-	h.says("Degraded=True/HubRestored", one.name)
-	one.open = 0
+	h.waitForPoolCondition("Degraded=True/HubRestored", one.name)
+	one.addressConns = 0
 	both()
-	fresh := h.loadBalancer("new", 80)
+	fresh := h.createLoadBalancer("new", 80)
 	h.waitFor(fresh, "AddressAllocated=False/HubChanged", "Ready=False/HubChanged")
-	if c := meta.FindStatusCondition(fresh.Status.Conditions, clusterv1.ConditionAddressAllocated); c.Message != ack.FrozenWait {
+	if c := meta.FindStatusCondition(fresh.Status.Conditions, clusterv1.ConditionAddressAllocated); c.Message != ack.MessageFrozen {
 		h.t.Errorf("message %q", c.Message)
 	}
 	h.Delete(h.t, web)
 	h.waitFor(web, "Ready=False/HubChanged")
-	kubetest.Wait(h.t, h.API, h.address(web), "kept", h.heldBy("web", "[TCP/80]"))
-	kubetest.Wait(h.t, h.API, released, "Releasing", isReleasing)
+	kubetest.Wait(h.t, h.API, h.address(web), "kept", h.allocatedTo("web", "[TCP/80]"))
+	kubetest.Wait(h.t, h.API, released, "Releasing", checkReleasing)
 
 	// When the proxy becomes unreachable, the message explains how to recover.
-	one.die()
-	h.says("Degraded=True/HubRestored", one.name, "unreachable", "spec.fenced", "delete the object")
+	one.expireLease()
+	h.waitForPoolCondition("Degraded=True/HubRestored", one.name, "unreachable", "spec.fenced", "delete the object")
 	two.catchUp()
 	h.waitFor(fresh, "AddressAllocated=False/HubChanged")
-	h.change(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: one.name}}, func(o client.Object) {
+	h.update(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: one.name}}, func(o client.Object) {
 		o.(*v1alpha1.Proxy).Spec.Fenced = &v1alpha1.Fence{By: "operator", Reason: "its host is gone"}
 	})
 	h.waitFor(fresh, "AddressAllocated=True")
 	h.WaitDeleted(h.t, web)
 	two.catchUp()
 	h.WaitDeleted(h.t, released)
-	h.says("Degraded=False")
+	h.waitForPoolCondition("Degraded=False")
 }
 
 // testClaimConflict checks that conflicting address claims are reported and that a proxy with an
 // outdated claim is fenced.
-func disputed(h *hub) {
-	h.manager(app.LeaderElection{})
-	h.stage("192.0.2.176/30")
-	one, two, three := h.proxy("1"), h.proxy("2"), h.proxy("3")
+func testClaimConflict(h *hub) {
+	h.startManager(app.LeaderElection{})
+	h.setup("192.0.2.176/30")
+	one, two, three := h.startFakeProxy("1"), h.startFakeProxy("2"), h.startFakeProxy("3")
 	three.epoch = 1
 	three.catchUp()
-	one.changed, one.serves = v1alpha1.ReasonHubRestored, []v1alpha1.ServedAddress{serves("192.0.2.177", "x", "TCP/80")}
-	two.changed, two.serves = v1alpha1.ReasonHubRestored, []v1alpha1.ServedAddress{serves("192.0.2.177", "y", "TCP/80")}
+	one.hubChangedReason, one.claims = v1alpha1.ReasonHubRestored, []v1alpha1.AddressClaim{addressClaim("192.0.2.177", "x", "TCP/80")}
+	two.hubChangedReason, two.claims = v1alpha1.ReasonHubRestored, []v1alpha1.AddressClaim{addressClaim("192.0.2.177", "y", "TCP/80")}
 	one.catchUp()
 	two.catchUp()
-	h.says("Degraded=True/AddressClaimConflict", one.name, two.name, "192.0.2.177", "spec.fenced")
+	h.waitForPoolCondition("Degraded=True/AddressClaimConflict", one.name, two.name, "192.0.2.177", "spec.fenced")
 
 	// Once the claim for y is withdrawn, x gets the address. A proxy from an older epoch that then
 	// claims it for y is fenced.
-	two.serves = nil
+	two.claims = nil
 	two.catchUp()
 	address := &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.177"}}
-	kubetest.Wait(h.t, h.API, address, "allocated to x", h.heldBy("x", "[TCP/80]"))
-	one.changed, one.serves, one.epoch = "", nil, 1
-	two.changed, two.epoch = "", 1
-	for _, s := range []*standin{one, two, three} {
+	kubetest.Wait(h.t, h.API, address, "allocated to x", h.allocatedTo("x", "[TCP/80]"))
+	one.hubChangedReason, one.claims, one.epoch = "", nil, 1
+	two.hubChangedReason, two.epoch = "", 1
+	for _, s := range []*fakeProxy{one, two, three} {
 		s.catchUp()
 	}
-	late := h.proxy("4")
-	late.changed, late.serves = v1alpha1.ReasonHubRestored, []v1alpha1.ServedAddress{serves("192.0.2.177", "y", "TCP/80")}
+	late := h.startFakeProxy("4")
+	late.hubChangedReason, late.claims = v1alpha1.ReasonHubRestored, []v1alpha1.AddressClaim{addressClaim("192.0.2.177", "y", "TCP/80")}
 	late.catchUp()
 	kubetest.Wait(h.t, h.API, &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: late.name}}, "fenced", func(p *v1alpha1.Proxy) error {
 		if p.Spec.Fenced == nil || p.Spec.Fenced.By != "fairlead-manager" || !strings.Contains(p.Spec.Fenced.Reason, address.Name) {
@@ -136,41 +136,41 @@ func disputed(h *hub) {
 		}
 		return nil
 	})
-	kubetest.Wait(h.t, h.API, address, "allocated to x", h.heldBy("x", "[TCP/80]"))
+	kubetest.Wait(h.t, h.API, address, "allocated to x", h.allocatedTo("x", "[TCP/80]"))
 }
 
 // testRestoringPool checks that spec.restoring stops a pool from allocating and releasing
 // addresses, except for allocating explicitly requested ones.
-func restoring(h *hub) {
-	h.manager(app.LeaderElection{})
-	h.stage("192.0.2.184/29")
-	p := h.proxy("1")
+func testRestoringPool(h *hub) {
+	h.startManager(app.LeaderElection{})
+	h.setup("192.0.2.184/29")
+	p := h.startFakeProxy("1")
 	p.catchUp()
-	web := h.loadBalancer("web", 80)
+	web := h.createLoadBalancer("web", 80)
 	h.waitFor(web, "AddressAllocated=True")
-	h.change(h.newPool(), func(o client.Object) {
+	h.update(h.newPool(), func(o client.Object) {
 		s := &o.(*v1alpha1.AddressPool).Spec
 		s.Restoring, s.Requestable = true, false
 	})
-	h.says("Degraded=True/Restoring", "spec.restoring")
-	fresh := h.loadBalancer("new", 80)
+	h.waitForPoolCondition("Degraded=True/Restoring", "spec.restoring")
+	fresh := h.createLoadBalancer("new", 80)
 	h.waitFor(fresh, "AddressAllocated=False/Pending")
-	wish := h.newLoadBalancer("requesting", 80)
-	wish.Spec.Addresses = []string{"192.0.2.189"}
-	h.Create(h.t, wish)
-	h.waitFor(wish, "AddressAllocated=True")
+	requesting := h.newLoadBalancer("requesting", 80)
+	requesting.Spec.Addresses = []string{"192.0.2.189"}
+	h.Create(h.t, requesting)
+	h.waitFor(requesting, "AddressAllocated=True")
 	address := h.address(web)
 	h.Delete(h.t, web)
 	h.WaitDeleted(h.t, web)
 	p.catchUp()
-	kubetest.Wait(h.t, h.API, address, "Releasing", isReleasing)
-	ghost := h.stray("192.0.2.188", "ghost")
-	kubetest.Wait(h.t, h.API, ghost, "retained", isHeld)
-	h.change(ghost, func(o client.Object) {
-		o.GetAnnotations()[v1alpha1.AnnotationHeldUntil] = time.Now().UTC().Format(time.RFC3339)
+	kubetest.Wait(h.t, h.API, address, "Releasing", checkReleasing)
+	ghost := h.createOrphanedAddress("192.0.2.188", "ghost")
+	kubetest.Wait(h.t, h.API, ghost, "retained", checkRetained)
+	h.update(ghost, func(o client.Object) {
+		o.GetAnnotations()[v1alpha1.AnnotationRetainUntil] = time.Now().UTC().Format(time.RFC3339)
 	})
 	p.catchUp()
-	h.change(h.newPool(), func(o client.Object) { o.(*v1alpha1.AddressPool).Spec.Restoring = false })
+	h.update(h.newPool(), func(o client.Object) { o.(*v1alpha1.AddressPool).Spec.Restoring = false })
 	h.waitFor(fresh, "AddressAllocated=True")
 	if addressOf(fresh) == address.Name || addressOf(fresh) == ghost.Name {
 		h.t.Errorf("allocated %s, which was not free", addressOf(fresh))

@@ -27,14 +27,14 @@ import (
 
 // waitTimeout allows for a busy machine and for the 30 seconds that a new leader may wait for
 // proxies.
-const soon = 90 * time.Second
+const waitTimeout = 90 * time.Second
 
 // hub is a scenario's handle on an API server with Fairlead's CRDs and roles.
 type hub struct {
 	*kubetest.Cluster
 	t *testing.T
 	// log collects the output of the managers.
-	log logText
+	log logBuffer
 	// name is the name of the scenario and of its class, address pool, Tenant and proxy pool.
 	name string
 	// proxyLease overrides the Lease timeout of the managers that start later.
@@ -42,18 +42,18 @@ type hub struct {
 }
 
 // logBuffer collects log output. It is safe for concurrent use.
-type logText struct {
+type logBuffer struct {
 	mu   sync.Mutex
 	text strings.Builder
 }
 
-func (l *logText) Write(b []byte) (int, error) {
+func (l *logBuffer) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(b)
 }
 
-func (l *logText) has(s string) error {
+func (l *logBuffer) checkContains(s string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !strings.Contains(l.text.String(), s) {
@@ -66,80 +66,80 @@ func (l *logText) has(s string) error {
 // production RBAC rules. Scenario names are also used as object names.
 func TestScenarios(t *testing.T) {
 	t.Parallel()
-	whole := newHub(t)
+	shared := newHub(t)
 	ran := 0
 	scenarios := map[string]func(*hub){
-		"allocation":         granted,
-		"proxy-membership":   joined,
-		"rejected-port":      refused,
-		"unreachable-proxy":  silent,
-		"release-policy":     letGo,
-		"pending-order":      waiters,
-		"range-removal":      narrowed,
-		"quota":              quota,
-		"in-use":             held,
-		"class-defaulting":   classless,
-		"orphaned":           missing,
-		"manager-restart":    restarted,
-		"lease-refresh":      asked,
-		"failover":           elected,
-		"suspended":          suspended,
-		"event-series":       retold,
-		"tenant":             tenantLife,
-		"namespace-conflict": namespaceTaken,
-		"targets":            targets,
-		"overlap":            overlap,
-		"quarantine":         quarantine,
-		"foreign-finalizer":  kept,
-		"epochs":             epochs,
-		"fencing":            machines,
-		"frozen":             frozen,
-		"move":               takenAlong,
-		"claim-conflict":     disputed,
-		"restoring":          restoring,
-		"burst":              burst,
-		"rapid-updates":      changing,
-		"hub-outage":         away,
-		"service-backend":    byService,
-		"service-conflict":   nameTaken,
-		"backend-switch":     technology,
-		"service-quota":      serviceQuota,
-		"host-ports":         onHosts,
-		"dual-stack":         everyWay,
-		"sharing":            sharing,
+		"allocation":         testAllocation,
+		"proxy-membership":   testProxyMembership,
+		"rejected-port":      testRejectedPort,
+		"unreachable-proxy":  testUnreachableProxy,
+		"release-policy":     testReleasePolicy,
+		"pending-order":      testPendingOrder,
+		"range-removal":      testRangeRemoval,
+		"quota":              testAddressQuota,
+		"in-use":             testDeletionBlocked,
+		"class-defaulting":   testClassDefaulting,
+		"orphaned":           testOrphanedAddress,
+		"manager-restart":    testManagerRestart,
+		"lease-refresh":      testLeaseRefresh,
+		"failover":           testLeaderFailover,
+		"suspended":          testSuspendedTenant,
+		"event-series":       testEventSeries,
+		"tenant":             testTenantLifecycle,
+		"namespace-conflict": testNamespaceConflict,
+		"targets":            testTargetGroupStatus,
+		"overlap":            testPoolOverlap,
+		"quarantine":         testQuarantine,
+		"foreign-finalizer":  testForeignFinalizer,
+		"epochs":             testEpochs,
+		"fencing":            testProxyFencing,
+		"frozen":             testFrozenPool,
+		"move":               testMovedAddress,
+		"claim-conflict":     testClaimConflict,
+		"restoring":          testRestoringPool,
+		"burst":              testCreationBurst,
+		"rapid-updates":      testRapidUpdates,
+		"hub-outage":         testAPIServerOutage,
+		"service-backend":    testServiceBackend,
+		"service-conflict":   testServiceNameConflict,
+		"backend-switch":     testBackendSwitch,
+		"service-quota":      testServiceQuota,
+		"host-ports":         testHostPorts,
+		"dual-stack":         testDualStack,
+		"sharing":            testAddressSharing,
 	}
 	for name, scenario := range scenarios {
 		t.Run(name, func(t *testing.T) {
 			ran++
-			h := &hub{Cluster: whole.Cluster, t: t, name: name}
-			defer h.explain()
+			h := &hub{Cluster: shared.Cluster, t: t, name: name}
+			defer h.dumpOnFailure()
 			scenario(h)
 		})
 	}
 	if ran == len(scenarios) && !t.Failed() {
-		whole.rightsAreUsed("fairlead-manager")
+		shared.checkManagerRBAC("fairlead-manager")
 	}
 }
 
 // checkManagerRBAC calls checkRBAC for the manager.
-func (h *hub) rightsAreUsed(clusterRole string) {
+func (h *hub) checkManagerRBAC(clusterRole string) {
 	h.t.Helper()
-	h.rightsAreUsedBy("manager", clusterRole)
+	h.checkRBAC("manager", clusterRole)
 }
 
 // checkRBAC checks that no write of the ServiceAccount fairlead-<component> was denied and that it
 // used every write permission in clusterRole.
-func (h *hub) rightsAreUsedBy(who, clusterRole string) {
+func (h *hub) checkRBAC(component, clusterRole string) {
 	h.t.Helper()
 	all, _, err := h.Writes(0)
 	kubetest.Must(h.t, err)
 	used := map[string]bool{}
 	for _, w := range all {
-		if !strings.HasSuffix(w.User, ":fairlead-"+who) {
+		if !strings.HasSuffix(w.User, ":fairlead-"+component) {
 			continue
 		}
 		if w.StatusCode == http.StatusForbidden {
-			h.t.Errorf("the %s was denied permission to %s %s %s", who, w.Verb, w.Resource, w.Name)
+			h.t.Errorf("the %s was denied permission to %s %s %s", component, w.Verb, w.Resource, w.Name)
 		}
 		used[w.Verb+" "+w.Resource] = true
 	}
@@ -153,8 +153,8 @@ func (h *hub) rightsAreUsedBy(who, clusterRole string) {
 					continue
 				}
 				what := verb + " " + resource
-				if !used[what] && (who == "manager" || what != "patch events") { // only repeated events are patched
-					h.t.Errorf("the %s never used its permission to %s", who, what)
+				if !used[what] && (component == "manager" || what != "patch events") { // only repeated events are patched
+					h.t.Errorf("the %s never used its permission to %s", component, what)
 				}
 			}
 		}
@@ -167,7 +167,7 @@ func newHub(t *testing.T) *hub {
 }
 
 // startManager runs a manager with its ServiceAccount until the test ends or stop is called.
-func (h *hub) manager(election app.LeaderElection) (stop func()) {
+func (h *hub) startManager(election app.LeaderElection) (stop func()) {
 	h.t.Helper()
 	cfg := h.ConfigFor(h.t, v1alpha1.SystemNamespace, "fairlead-manager")
 	// Keep debug logs for the failure dump, but leave them out of verbose output.
@@ -185,7 +185,7 @@ func (h *hub) manager(election app.LeaderElection) (stop func()) {
 
 // checkCondition returns an error unless a condition matches want, which is "Type=Status" or
 // "Type=Status/Reason".
-func condition(conditions []metav1.Condition, want string) error {
+func checkCondition(conditions []metav1.Condition, want string) error {
 	kind, rest, _ := strings.Cut(want, "=")
 	status, reason, _ := strings.Cut(rest, "/")
 	return kubetest.CheckCondition(conditions, kind, metav1.ConditionStatus(status), reason)
@@ -196,7 +196,7 @@ func (h *hub) waitFor(l *clusterv1.LoadBalancer, wants ...string) *clusterv1.Loa
 	h.t.Helper()
 	kubetest.Wait(h.t, h.API, l, strings.Join(wants, ", "), func(l *clusterv1.LoadBalancer) error {
 		for _, want := range wants {
-			if err := condition(l.Status.Conditions, want); err != nil {
+			if err := checkCondition(l.Status.Conditions, want); err != nil {
 				return err
 			}
 			if c := meta.FindStatusCondition(l.Status.Conditions, strings.Split(want, "=")[0]); c.ObservedGeneration != l.Generation {
@@ -224,22 +224,22 @@ func (h *hub) newPool(ranges ...string) *v1alpha1.AddressPool {
 }
 
 // setup creates the scenario's AddressPool, class, Tenant and one TargetGroup.
-func (h *hub) stage(ranges ...string) {
+func (h *hub) setup(ranges ...string) {
 	h.t.Helper()
 	h.Create(h.t, h.newPool(ranges...), h.newClass())
-	h.tenant()
+	h.createTenant()
 	h.Create(h.t, h.newTargetGroup("10.0.0.1"))
 }
 
 // createTenant creates the Tenant and waits for its namespace.
-func (h *hub) tenant(change ...func(*v1alpha1.Tenant)) *v1alpha1.Tenant {
+func (h *hub) createTenant(change ...func(*v1alpha1.Tenant)) *v1alpha1.Tenant {
 	h.t.Helper()
 	tn := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{"10.0.0.0/8"}}}
 	for _, f := range change {
 		f(tn)
 	}
 	h.Create(h.t, tn)
-	kubetest.Wait(h.t, h.API, tn, "Ready", func(tn *v1alpha1.Tenant) error { return condition(tn.Status.Conditions, "Ready=True") })
+	kubetest.Wait(h.t, h.API, tn, "Ready", func(tn *v1alpha1.Tenant) error { return checkCondition(tn.Status.Conditions, "Ready=True") })
 	return tn
 }
 
@@ -261,7 +261,7 @@ func (h *hub) newLoadBalancer(name string, ports ...int32) *clusterv1.LoadBalanc
 	return l
 }
 
-func (h *hub) loadBalancer(name string, ports ...int32) *clusterv1.LoadBalancer {
+func (h *hub) createLoadBalancer(name string, ports ...int32) *clusterv1.LoadBalancer {
 	h.t.Helper()
 	l := h.newLoadBalancer(name, ports...)
 	h.Create(h.t, l)
@@ -290,12 +290,12 @@ func (h *hub) address(l *clusterv1.LoadBalancer) *v1alpha1.Address {
 // agent runs here to confirm it.
 func (h *hub) expire(a *v1alpha1.Address) {
 	h.t.Helper()
-	poll.Eventually(h.t, soon, "Address "+a.Name+" to start releasing", func(ctx context.Context) error {
+	poll.Eventually(h.t, waitTimeout, "Address "+a.Name+" to start releasing", func(ctx context.Context) error {
 		for _, o := range []client.Object{&v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, a} {
 			if err := h.API.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil {
 				return err
 			}
-			if o == client.Object(a) && isReleasing(a) == nil {
+			if o == client.Object(a) && checkReleasing(a) == nil {
 				return nil
 			}
 			was := o.DeepCopyObject().(client.Object)
@@ -303,17 +303,17 @@ func (h *hub) expire(a *v1alpha1.Address) {
 			if annotations == nil {
 				annotations = map[string]string{}
 			}
-			annotations[v1alpha1.AnnotationHeldUntil] = time.Now().UTC().Format(time.RFC3339)
+			annotations[v1alpha1.AnnotationRetainUntil] = time.Now().UTC().Format(time.RFC3339)
 			o.SetAnnotations(annotations)
 			if err := h.API.Patch(ctx, o, client.MergeFromWithOptions(was, client.MergeFromWithOptimisticLock{})); err != nil {
 				return err
 			}
 		}
-		return isReleasing(a)
+		return checkReleasing(a)
 	})
 }
 
-func isReleasing(a *v1alpha1.Address) error {
+func checkReleasing(a *v1alpha1.Address) error {
 	if a.Spec.Phase != v1alpha1.AddressReleasing || a.Spec.ReleasingSince == nil {
 		return fmt.Errorf("phase %s since %v", a.Spec.Phase, a.Spec.ReleasingSince)
 	}

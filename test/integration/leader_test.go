@@ -19,15 +19,15 @@ import (
 
 // testManagerRestart checks that a restarted manager keeps existing allocations, and neither
 // allocates nor releases addresses until the proxies renew their Leases.
-func restarted(h *hub) {
-	stop := h.manager(app.LeaderElection{})
-	h.stage("192.0.2.104/29")
-	p := h.proxy("1")
-	p.rest() // the test renews the Lease explicitly
+func testManagerRestart(h *hub) {
+	stop := h.startManager(app.LeaderElection{})
+	h.setup("192.0.2.104/29")
+	p := h.startFakeProxy("1")
+	p.stopRenewing() // the test renews the Lease explicitly
 	p.catchUp()
-	served := h.loadBalancer("served", 80)
+	served := h.createLoadBalancer("served", 80)
 	h.waitFor(served, "AddressAllocated=True")
-	going := h.loadBalancer("going", 80)
+	going := h.createLoadBalancer("going", 80)
 	h.waitFor(going, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(served, "Programmed=True")
@@ -36,12 +36,12 @@ func restarted(h *hub) {
 	h.WaitDeleted(h.t, going)
 	stop()
 
-	meanwhile := h.loadBalancer("meanwhile", 80)
+	meanwhile := h.createLoadBalancer("meanwhile", 80)
 	p.catchUp()
-	before := h.writes()
-	h.manager(app.LeaderElection{})
+	before := h.recordWrites()
+	h.startManager(app.LeaderElection{})
 	h.waitFor(meanwhile, "AddressAllocated=False/Pending") // the proxy might still report a hub restore
-	kubetest.Wait(h.t, h.API, address, "still Releasing before the proxy renews its Lease", isReleasing)
+	kubetest.Wait(h.t, h.API, address, "still Releasing before the proxy renews its Lease", checkReleasing)
 	p.renew()
 	h.waitFor(meanwhile, "AddressAllocated=True")
 	if addressOf(meanwhile) == addressOf(served) {
@@ -61,26 +61,26 @@ func restarted(h *hub) {
 
 // testLeaseRefresh checks that a restarted manager requests Lease renewals from the proxies instead
 // of waiting for periodic ones.
-func asked(h *hub) {
-	stop := h.manager(app.LeaderElection{})
-	h.stage("192.0.2.208/30")
-	p := h.proxy("1")
-	p.rest() // renew only on request
+func testLeaseRefresh(h *hub) {
+	stop := h.startManager(app.LeaderElection{})
+	h.setup("192.0.2.208/30")
+	p := h.startFakeProxy("1")
+	p.stopRenewing() // renew only on request
 	p.catchUp()
 	stop()
-	meanwhile := h.loadBalancer("meanwhile", 80)
+	meanwhile := h.createLoadBalancer("meanwhile", 80)
 	p.catchUp()
-	p.answer()
-	h.manager(app.LeaderElection{})
+	p.renewOnRequest()
+	h.startManager(app.LeaderElection{})
 	h.waitFor(meanwhile, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(meanwhile, "Programmed=True")
 }
 
 // testLeaderFailover checks that a standby manager takes over when the leader stops.
-func elected(h *hub) {
+func testLeaderFailover(h *hub) {
 	election := app.LeaderElection{Enabled: true, LeaseDuration: 15 * time.Second, RenewDeadline: 10 * time.Second, RetryPeriod: 500 * time.Millisecond}
-	stopOne := h.manager(election)
+	stopOne := h.startManager(election)
 	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: app.ManagerLease}}
 	leader := func(not string) string {
 		who := ""
@@ -94,11 +94,11 @@ func elected(h *hub) {
 		return who
 	}
 	first := leader("")
-	h.manager(election)
-	h.stage("192.0.2.112/29")
-	p := h.proxy("1")
+	h.startManager(election)
+	h.setup("192.0.2.112/29")
+	p := h.startFakeProxy("1")
 	p.catchUp()
-	one := h.loadBalancer("one", 80)
+	one := h.createLoadBalancer("one", 80)
 	h.waitFor(one, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(one, "Programmed=True")
@@ -106,7 +106,7 @@ func elected(h *hub) {
 
 	stopOne()
 	leader(first)
-	two := h.loadBalancer("two", 80)
+	two := h.createLoadBalancer("two", 80)
 	h.waitFor(two, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(two, "Programmed=True")
@@ -122,18 +122,18 @@ func elected(h *hub) {
 
 // testAPIServerOutage checks that a manager that loses leadership during an API server outage
 // restarts its controllers and recovers.
-func away(h *hub) {
-	h.manager(app.LeaderElection{Enabled: true, LeaseDuration: 5 * time.Second, RenewDeadline: 4 * time.Second, RetryPeriod: 200 * time.Millisecond})
-	h.stage("192.0.2.136/29")
-	p := h.proxy("1")
+func testAPIServerOutage(h *hub) {
+	h.startManager(app.LeaderElection{Enabled: true, LeaseDuration: 5 * time.Second, RenewDeadline: 4 * time.Second, RetryPeriod: 200 * time.Millisecond})
+	h.setup("192.0.2.136/29")
+	p := h.startFakeProxy("1")
 	p.catchUp()
-	one := h.loadBalancer("one", 80)
+	one := h.createLoadBalancer("one", 80)
 	h.waitFor(one, "AddressAllocated=True")
 	kubetest.Must(h.t, h.StopAPIServer(h.t.Context()))
-	poll.Eventually(h.t, soon, "the manager to restart its controllers", func(ctx) error { return h.log.has("lost leadership; restarting controllers") })
+	poll.Eventually(h.t, waitTimeout, "the manager to restart its controllers", func(ctx) error { return h.log.checkContains("lost leadership; restarting controllers") })
 	kubetest.Must(h.t, h.StartAPIServer(h.t.Context()))
-	p.beat()
-	two := h.loadBalancer("two", 80)
+	p.renewFrequently()
+	two := h.createLoadBalancer("two", 80)
 	h.waitFor(two, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(one, "Programmed=True")
@@ -142,13 +142,13 @@ func away(h *hub) {
 
 // testCreationBurst checks that concurrently created LoadBalancers each cost one Address creation
 // and at most two status writes.
-func burst(h *hub) {
-	h.manager(app.LeaderElection{})
-	h.stage("198.51.100.0/24")
+func testCreationBurst(h *hub) {
+	h.startManager(app.LeaderElection{})
+	h.setup("198.51.100.0/24")
 	const n = 64
-	h.proxy("1").run()
-	h.proxy("2").run()
-	before := h.writes()
+	h.startFakeProxy("1").run()
+	h.startFakeProxy("2").run()
+	before := h.recordWrites()
 	began := time.Now()
 	failed := make(chan error, n)
 	for i := range n {
@@ -159,7 +159,7 @@ func burst(h *hub) {
 	}
 	h.t.Logf("%d created in %s", n, time.Since(began).Round(time.Millisecond))
 	addresses := map[string]string{}
-	poll.Eventually(h.t, soon, "all LoadBalancers to be ready", func(ctx ctx) error {
+	poll.Eventually(h.t, waitTimeout, "all LoadBalancers to be ready", func(ctx ctx) error {
 		list := &clusterv1.LoadBalancerList{}
 		if err := h.API.List(ctx, list, client.InNamespace(h.name)); err != nil {
 			return err
@@ -167,7 +167,7 @@ func burst(h *hub) {
 		clear(addresses)
 		for i := range list.Items {
 			l := &list.Items[i]
-			if err := condition(l.Status.Conditions, "Ready=True"); err != nil {
+			if err := checkCondition(l.Status.Conditions, "Ready=True"); err != nil {
 				return fmt.Errorf("%s: %w", l.Name, err)
 			}
 			if other, taken := addresses[addressOf(l)]; taken {

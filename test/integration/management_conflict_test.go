@@ -16,25 +16,25 @@ import (
 
 // testManagerConflict checks that the agent pauses, and reports it, while a manager holds the
 // leader Lease in the management cluster.
-func (m *managed) managerBeside() {
+func (m *managementFixture) testManagerConflict() {
 	m.t.Helper()
 	who, renewed := "manager-1", metav1.NewMicroTime(time.Now().Add(time.Hour)) // clock skew must not matter
 	lease := &coordinationv1.Lease{
 		ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: v1alpha1.ManagerLease}, Spec: coordinationv1.LeaseSpec{HolderIdentity: &who, RenewTime: &renewed},
 	}
 	m.Create(m.t, lease)
-	stands := func(l *clusterv1.LoadBalancer) error {
+	checkPaused := func(l *clusterv1.LoadBalancer) error {
 		if c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionMirrored); c == nil || c.ObservedGeneration != l.Generation {
 			return fmt.Errorf("unexpected condition: %+v", c)
 		}
-		return condition(l.Status.Conditions, "Mirrored=False/ReconciliationPaused")
+		return checkCondition(l.Status.Conditions, "Mirrored=False/ReconciliationPaused")
 	}
-	kubetest.Wait(m.t, m.API, m.lb, "reconciliation paused", stands)
-	m.change(m.lb, func(o client.Object) {
+	kubetest.Wait(m.t, m.API, m.lb, "reconciliation paused", checkPaused)
+	m.update(m.lb, func(o client.Object) {
 		o.(*clusterv1.LoadBalancer).Spec.DrainTimeout = &metav1.Duration{Duration: 7 * time.Second}
 	})
 	inHub := func(ctx ctx) (mirrored bool, _ error) {
-		balancers, _, err := m.inHub(ctx)
+		balancers, _, err := m.listHubObjects(ctx)
 		if err == nil && len(balancers) != 1 {
 			err = fmt.Errorf("unexpected objects in the hub: %+v", balancers)
 		}
@@ -44,17 +44,17 @@ func (m *managed) managerBeside() {
 		d := balancers[0].Spec.DrainTimeout
 		return d != nil && d.Duration == 7*time.Second, nil
 	}
-	kubetest.Wait(m.t, m.API, m.lb, "reconciliation paused for the new generation", stands)
+	kubetest.Wait(m.t, m.API, m.lb, "reconciliation paused for the new generation", checkPaused)
 	if mirrored, err := inHub(m.t.Context()); err != nil || mirrored {
 		m.t.Errorf("change mirrored while paused = %v, want false (error: %v)", mirrored, err)
 	}
 	m.Delete(m.t, lease)
-	m.until("the change to reach the hub", func(ctx ctx) error {
+	m.eventually("the change to reach the hub", func(ctx ctx) error {
 		if mirrored, err := inHub(ctx); err != nil || !mirrored {
 			return errors.Join(err, errors.New("not mirrored yet"))
 		}
 		return nil
 	})
-	m.says("Programmed=True", "Mirrored=True")
-	m.change(m.lb, func(o client.Object) { o.(*clusterv1.LoadBalancer).Spec.DrainTimeout = nil })
+	m.waitForConditions("Programmed=True", "Mirrored=True")
+	m.update(m.lb, func(o client.Object) { o.(*clusterv1.LoadBalancer).Spec.DrainTimeout = nil })
 }

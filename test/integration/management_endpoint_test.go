@@ -19,12 +19,12 @@ import (
 
 // testEndpointPublished checks that the Cluster and its generated ClusterEndpoint get the address
 // that the hub allocated.
-func (m *managed) published() {
+func (m *managementFixture) testEndpointPublished() {
 	m.t.Helper()
-	m.says(clusterv1.ConditionEndpointPublished+"=True/Published", "Ready=True")
-	m.shows(m.newCluster("prod", nil), addressOf(m.lb)+":6443")
+	m.waitForConditions(clusterv1.ConditionEndpointPublished+"=True/Published", "Ready=True")
+	m.waitForEndpoint(m.newCluster("prod", nil), addressOf(m.lb)+":6443")
 	e := m.newEndpoint("prod", "prod", "", 0)
-	m.surfaced(e, "True/Surfaced")
+	m.waitForSurfaced(e, "True/Surfaced")
 	if o := e.OwnerReferences; e.Spec.Host != addressOf(m.lb) || len(o) != 1 || o[0].UID != m.lb.UID || m.lb.Spec.Role != clusterv1.RoleControlPlane {
 		m.t.Errorf("unexpected ClusterEndpoint %+v for LoadBalancer spec %+v", e, m.lb.Spec)
 	}
@@ -33,10 +33,10 @@ func (m *managed) published() {
 // createClusterDuringOutage creates a Cluster with the class annotation while the hub is down, and
 // checks that it gets a LoadBalancer but no endpoint. It also checks that an existing Cluster's
 // endpoint is restored after being cleared.
-func (m *managed) asks() (late *unstructured.Unstructured) {
+func (m *managementFixture) createClusterDuringOutage() (late *unstructured.Unstructured) {
 	m.t.Helper()
 	late = m.newCluster("late", nil)
-	late.SetAnnotations(map[string]string{clusterv1.ClassAnnotation: m.elsewhere.name})
+	late.SetAnnotations(map[string]string{clusterv1.ClassAnnotation: m.remote.name})
 	m.Create(m.t, late)
 	ofLate := metav1.ObjectMeta{Namespace: m.name, Name: "late", OwnerReferences: []metav1.OwnerReference{
 		{APIVersion: late.GetAPIVersion(), Kind: "Cluster", Name: "late", UID: late.GetUID()},
@@ -49,82 +49,82 @@ func (m *managed) asks() (late *unstructured.Unstructured) {
 		}
 		return nil
 	})
-	m.shows(late, ":0")
+	m.waitForEndpoint(late, ":0")
 	prod := m.newCluster("prod", nil)
-	m.change(prod, func(o client.Object) {
+	m.update(prod, func(o client.Object) {
 		unstructured.RemoveNestedField(o.(*unstructured.Unstructured).Object, "spec", "controlPlaneEndpoint")
 	})
-	m.shows(prod, addressOf(m.lb)+":6443")
+	m.waitForEndpoint(prod, addressOf(m.lb)+":6443")
 	return late
 }
 
 // checkClusterAfterOutage checks that the Cluster gets its endpoint once the hub is back, and that
 // its UnmanagedCluster and ExternalControlPlane are then reconciled.
-func (m *managed) answered(late *unstructured.Unstructured) {
+func (m *managementFixture) checkClusterAfterOutage(late *unstructured.Unstructured) {
 	m.t.Helper()
 	l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: m.name, Name: "late-api"}}
-	m.until("LoadBalancer late-api to be published", func(ctx ctx) error {
+	m.eventually("LoadBalancer late-api to be published", func(ctx ctx) error {
 		if err := m.API.Get(ctx, client.ObjectKeyFromObject(l), l); err != nil {
 			return err
 		}
-		return condition(l.Status.Conditions, clusterv1.ConditionEndpointPublished+"=True/Published")
+		return checkCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished+"=True/Published")
 	})
-	m.shows(late, addressOf(l)+":6443")
+	m.waitForEndpoint(late, addressOf(l)+":6443")
 	infra := &infrav1.UnmanagedCluster{ObjectMeta: metav1.ObjectMeta{Namespace: m.name, Name: "late"}}
-	kubetest.Wait(m.t, m.API, infra, "Ready", func(o *infrav1.UnmanagedCluster) error { return condition(o.Status.Conditions, "Ready=True") })
+	kubetest.Wait(m.t, m.API, infra, "Ready", func(o *infrav1.UnmanagedCluster) error { return checkCondition(o.Status.Conditions, "Ready=True") })
 	plane := &controlplanev1.ExternalControlPlane{ObjectMeta: metav1.ObjectMeta{Namespace: m.name, Name: "late"}}
 	kubetest.Wait(m.t, m.API, plane, "to lack a kubeconfig", func(o *controlplanev1.ExternalControlPlane) error {
-		return condition(o.Status.Conditions, "Available=False/"+controlplanev1.ReasonKubeconfigMissing)
+		return checkCondition(o.Status.Conditions, "Available=False/"+controlplanev1.ReasonKubeconfigMissing)
 	})
 	m.Delete(m.t, late) // otherwise the agent would recreate the LoadBalancer
 	m.Delete(m.t, l)
-	m.until("LoadBalancer late-api to be gone", func(ctx ctx) error {
-		return gone(m.API.Get(ctx, client.ObjectKeyFromObject(l), l))
+	m.eventually("LoadBalancer late-api to be gone", func(ctx ctx) error {
+		return checkNotFound(m.API.Get(ctx, client.ObjectKeyFromObject(l), l))
 	})
 }
 
 // testClusterctlMove checks that a LoadBalancer deleted by clusterctl move is retained in the hub,
 // that its Machines keep their hooks, and that it gets the same address when recreated.
-func (m *managed) moved() {
+func (m *managementFixture) testClusterctlMove() {
 	m.t.Helper()
 	address := addressOf(m.lb)
 	again := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: m.lb.Namespace, Name: m.lb.Name}, Spec: m.lb.Spec}
-	balancers, _, err := m.inHub(m.t.Context())
+	balancers, _, err := m.listHubObjects(m.t.Context())
 	if err != nil || len(balancers) != 1 {
 		m.t.Fatalf("%+v, %v", balancers, err)
 	}
 	was := balancers[0].UID
-	m.change(m.lb, func(o client.Object) {
+	m.update(m.lb, func(o client.Object) {
 		a := maps.Clone(o.GetAnnotations())
 		a[clusterv1.MoveAnnotation] = ""
 		o.SetAnnotations(a)
 	})
 	m.Delete(m.t, m.lb)
-	m.until("the hub's LoadBalancer to be retained", func(ctx ctx) error {
-		if err := gone(m.API.Get(ctx, client.ObjectKeyFromObject(m.lb), &clusterv1.LoadBalancer{})); err != nil {
+	m.eventually("the hub's LoadBalancer to be retained", func(ctx ctx) error {
+		if err := checkNotFound(m.API.Get(ctx, client.ObjectKeyFromObject(m.lb), &clusterv1.LoadBalancer{})); err != nil {
 			return err
 		}
-		balancers, _, err := m.inHub(ctx)
-		if err != nil || len(balancers) != 1 || balancers[0].Annotations[v1alpha1.AnnotationHeldUntil] == "" || balancers[0].DeletionTimestamp != nil {
+		balancers, _, err := m.listHubObjects(ctx)
+		if err != nil || len(balancers) != 1 || balancers[0].Annotations[v1alpha1.AnnotationRetainUntil] == "" || balancers[0].DeletionTimestamp != nil {
 			return errors.Join(err, fmt.Errorf("unexpected objects in the hub: %+v", balancers))
 		}
 		return nil
 	})
-	if has, err := m.hooked(m.t.Context(), m.newMachine("a3", "prod")); err != nil || !has {
+	if has, err := m.hasHook(m.t.Context(), m.newMachine("a3", "prod")); err != nil || !has {
 		m.t.Errorf("Machine a3 has no hook: %v", err)
 	}
 	m.lb = again
 	m.Create(m.t, m.lb)
-	m.states("a3=active")
-	m.says("Programmed=True", "Mirrored=True", clusterv1.ConditionEndpointPublished+"=True/Published")
-	if balancers, _, err = m.inHub(m.t.Context()); err != nil || len(balancers) != 1 || balancers[0].UID != was || addressOf(m.lb) != address {
+	m.waitForStates("a3=active")
+	m.waitForConditions("Programmed=True", "Mirrored=True", clusterv1.ConditionEndpointPublished+"=True/Published")
+	if balancers, _, err = m.listHubObjects(m.t.Context()); err != nil || len(balancers) != 1 || balancers[0].UID != was || addressOf(m.lb) != address {
 		m.t.Errorf("got address %s, want %s; hub LoadBalancers: %+v (error: %v)", addressOf(m.lb), address, balancers, err)
 	}
-	m.shows(m.newCluster("prod", nil), address+":6443")
+	m.waitForEndpoint(m.newCluster("prod", nil), address+":6443")
 }
 
 // checkNotFound returns nil only if err is a NotFound error.
-func gone(err error) error {
+func checkNotFound(err error) error {
 	switch {
 	case apierrors.IsNotFound(err):
 		return nil

@@ -19,9 +19,9 @@ import (
 
 // newClusterWithLoadBalancer returns a Cluster and its control plane LoadBalancer, which requests
 // address unless it is empty.
-func (m *managed) planeOf(name, address string) (*unstructured.Unstructured, *clusterv1.LoadBalancer) {
+func (m *managementFixture) newClusterWithLoadBalancer(name, address string) (*unstructured.Unstructured, *clusterv1.LoadBalancer) {
 	l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: m.name, Name: name}, Spec: clusterv1.LoadBalancerSpec{
-		Role: clusterv1.RoleControlPlane, ClassName: m.elsewhere.name, ClusterName: name, Ports: []clusterv1.Port{{Port: 6443, TargetPort: 6443, Protocol: clusterv1.ProtocolTCP}},
+		Role: clusterv1.RoleControlPlane, ClassName: m.remote.name, ClusterName: name, Ports: []clusterv1.Port{{Port: 6443, TargetPort: 6443, Protocol: clusterv1.ProtocolTCP}},
 	}}
 	if address != "" {
 		l.Spec.Addresses = []string{address}
@@ -30,33 +30,33 @@ func (m *managed) planeOf(name, address string) (*unstructured.Unstructured, *cl
 }
 
 // waitForProgrammed waits until l is programmed on address. An empty address matches any.
-func (m *managed) servedAt(l *clusterv1.LoadBalancer, address string) {
+func (m *managementFixture) waitForProgrammed(l *clusterv1.LoadBalancer, address string) {
 	m.t.Helper()
-	m.until("LoadBalancer "+l.Name+" to be served", func(ctx ctx) error {
+	m.eventually("LoadBalancer "+l.Name+" to be served", func(ctx ctx) error {
 		if err := m.API.Get(ctx, client.ObjectKeyFromObject(l), l); err != nil {
 			return err
 		}
 		if at := addressOf(l); at == "" || address != "" && at != address {
 			return fmt.Errorf("got address %q", at)
 		}
-		return condition(l.Status.Conditions, "Programmed=True")
+		return checkCondition(l.Status.Conditions, "Programmed=True")
 	})
 }
 
 // deleteCluster deletes a Cluster and its LoadBalancer and waits for the LoadBalancer to disappear.
-func (m *managed) ended(c *unstructured.Unstructured, l *clusterv1.LoadBalancer) {
+func (m *managementFixture) deleteCluster(c *unstructured.Unstructured, l *clusterv1.LoadBalancer) {
 	m.t.Helper()
 	m.Delete(m.t, c)
 	m.Delete(m.t, l)
-	m.until("LoadBalancer "+l.Name+" to be gone", func(ctx ctx) error {
-		return gone(m.API.Get(ctx, client.ObjectKeyFromObject(l), l))
+	m.eventually("LoadBalancer "+l.Name+" to be gone", func(ctx ctx) error {
+		return checkNotFound(m.API.Get(ctx, client.ObjectKeyFromObject(l), l))
 	})
 }
 
 // testAddressChangeBeforePublish changes a LoadBalancer's address while an admission policy blocks
 // updates to the Cluster. The Cluster must get the new address, not the old one from the generated
 // ClusterEndpoint.
-func (m *managed) unwritten() {
+func (m *managementFixture) testAddressChangeBeforePublish() {
 	m.t.Helper()
 	var free []string
 	for _, a := range []string{"192.0.2.4", "192.0.2.5", "192.0.2.6"} {
@@ -64,18 +64,18 @@ func (m *managed) unwritten() {
 			free = append(free, a)
 		}
 	}
-	c, l := m.planeOf("unwritten", free[0])
+	c, l := m.newClusterWithLoadBalancer("unwritten", free[0])
 	m.Create(m.t, c)
-	policy := object("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy", "", "no-endpoint", map[string]any{"spec": map[string]any{
+	policy := newUnstructured("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy", "", "no-endpoint", map[string]any{"spec": map[string]any{
 		"matchConstraints": map[string]any{"resourceRules": []any{map[string]any{
 			"apiGroups": []any{"cluster.x-k8s.io"}, "apiVersions": []any{"*"}, "resources": []any{"clusters"}, "operations": []any{"UPDATE"},
 		}}},
 		"validations": []any{map[string]any{"expression": "object.metadata.name != 'unwritten' || !has(object.spec.controlPlaneEndpoint)"}},
 	}})
-	m.Create(m.t, policy, object("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicyBinding", "", "no-endpoint", map[string]any{"spec": map[string]any{
+	m.Create(m.t, policy, newUnstructured("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicyBinding", "", "no-endpoint", map[string]any{"spec": map[string]any{
 		"policyName": "no-endpoint", "validationActions": []any{"Deny"},
 	}}))
-	poll.Eventually(m.t, soon, "the admission policy to take effect", func(ctx ctx) error {
+	poll.Eventually(m.t, waitTimeout, "the admission policy to take effect", func(ctx ctx) error {
 		p := client.RawPatch(types.MergePatchType, []byte(`{"spec":{"controlPlaneEndpoint":{"host":"192.0.2.1","port":6443}}}`))
 		if err := m.API.Patch(ctx, c.DeepCopy(), p, client.DryRunAll); !apierrors.IsInvalid(err) {
 			return fmt.Errorf("got error %v, want Invalid", err)
@@ -84,38 +84,38 @@ func (m *managed) unwritten() {
 	})
 	m.Create(m.t, l)
 	e := m.newEndpoint(c.GetName(), "", "", 0)
-	m.until("a ClusterEndpoint to be generated", func(ctx ctx) error {
+	m.eventually("a ClusterEndpoint to be generated", func(ctx ctx) error {
 		if err := m.API.Get(ctx, client.ObjectKeyFromObject(e), e); err != nil || e.Spec.Host != free[0] {
 			return errors.Join(err, fmt.Errorf("%+v", e.Spec))
 		}
 		return nil
 	})
-	m.change(l, func(o client.Object) { o.(*clusterv1.LoadBalancer).Spec.Addresses = []string{free[1]} })
-	m.servedAt(l, free[1])
-	m.shows(c, ":0")
+	m.update(l, func(o client.Object) { o.(*clusterv1.LoadBalancer).Spec.Addresses = []string{free[1]} })
+	m.waitForProgrammed(l, free[1])
+	m.waitForEndpoint(c, ":0")
 	m.Delete(m.t, policy)
-	m.shows(c, free[1]+":6443")
-	m.surfaced(e, "True/Surfaced")
+	m.waitForEndpoint(c, free[1]+":6443")
+	m.waitForSurfaced(e, "True/Surfaced")
 	if e.Spec.Host != free[1] {
 		m.t.Errorf("%+v", e.Spec)
 	}
-	m.ended(c, l)
+	m.deleteCluster(c, l)
 }
 
 // createPausedCluster creates a paused Cluster whose LoadBalancer is programmed but not yet
 // published.
-func (m *managed) served() (*unstructured.Unstructured, *clusterv1.LoadBalancer) {
+func (m *managementFixture) createPausedCluster() (*unstructured.Unstructured, *clusterv1.LoadBalancer) {
 	m.t.Helper()
-	c, l := m.planeOf("served", "")
+	c, l := m.newClusterWithLoadBalancer("served", "")
 	c.SetAnnotations(map[string]string{clusterv1.PausedAnnotation: ""})
 	m.Create(m.t, c, l)
-	m.servedAt(l, "")
-	m.waitsFor(l, "paused")
+	m.waitForProgrammed(l, "")
+	m.waitForPublishPending(l, "paused")
 	return c, l
 }
 
 // waitForPublishPending waits until EndpointPublished is Pending with a message that contains why.
-func (m *managed) waitsFor(l *clusterv1.LoadBalancer, why string) {
+func (m *managementFixture) waitForPublishPending(l *clusterv1.LoadBalancer, why string) {
 	m.t.Helper()
 	kubetest.Wait(m.t, m.API, l, "endpoint pending with message: "+why, func(l *clusterv1.LoadBalancer) error {
 		c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished)
@@ -128,40 +128,40 @@ func (m *managed) waitsFor(l *clusterv1.LoadBalancer, why string) {
 
 // checkUnpublishedDuringOutage unpauses the Cluster while the hub is down and checks that the agent
 // does not publish an endpoint from a status that it cannot verify.
-func (m *managed) unsure(c *unstructured.Unstructured, l *clusterv1.LoadBalancer) {
+func (m *managementFixture) checkUnpublishedDuringOutage(c *unstructured.Unstructured, l *clusterv1.LoadBalancer) {
 	m.t.Helper()
-	m.change(c, func(o client.Object) { o.SetAnnotations(nil) })
-	m.waitsFor(l, "the hub is unreachable")
-	if err := condition(l.Status.Conditions, "Programmed=True"); err != nil || addressOf(l) == "" {
+	m.update(c, func(o client.Object) { o.SetAnnotations(nil) })
+	m.waitForPublishPending(l, "the hub is unreachable")
+	if err := checkCondition(l.Status.Conditions, "Programmed=True"); err != nil || addressOf(l) == "" {
 		m.t.Errorf("LoadBalancer lost its last known status: %v", err)
 	}
-	m.shows(c, ":0")
+	m.waitForEndpoint(c, ":0")
 	e := m.newEndpoint(c.GetName(), "", "", 0)
-	if err := gone(m.API.Get(m.t.Context(), client.ObjectKeyFromObject(e), e)); err != nil {
+	if err := checkNotFound(m.API.Get(m.t.Context(), client.ObjectKeyFromObject(e), e)); err != nil {
 		m.t.Errorf("ClusterEndpoint %s: %v", e.Name, err)
 	}
 }
 
 // checkPublishedAfterOutage checks that the Cluster gets its endpoint once the hub is back.
-func (m *managed) vouched(c *unstructured.Unstructured, l *clusterv1.LoadBalancer) {
+func (m *managementFixture) checkPublishedAfterOutage(c *unstructured.Unstructured, l *clusterv1.LoadBalancer) {
 	m.t.Helper()
-	m.until("LoadBalancer "+l.Name+" to be published", func(ctx ctx) error {
+	m.eventually("LoadBalancer "+l.Name+" to be published", func(ctx ctx) error {
 		if err := m.API.Get(ctx, client.ObjectKeyFromObject(l), l); err != nil {
 			return err
 		}
-		return condition(l.Status.Conditions, clusterv1.ConditionEndpointPublished+"=True/Published")
+		return checkCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished+"=True/Published")
 	})
-	m.shows(c, addressOf(l)+":6443")
-	m.ended(c, l)
+	m.waitForEndpoint(c, addressOf(l)+":6443")
+	m.deleteCluster(c, l)
 }
 
 // startAgentWithoutEndpointRBAC starts an agent without permission to manage endpoints, waits for
 // the LoadBalancer to report that, and then restores the permission.
-func (m *managed) untended() (stop func()) {
+func (m *managementFixture) startAgentWithoutEndpointRBAC() (stop func()) {
 	m.t.Helper()
-	binding := object("rbac.authorization.k8s.io/v1", "ClusterRoleBinding", "", "fairlead-management-endpoints", map[string]any{})
+	binding := newUnstructured("rbac.authorization.k8s.io/v1", "ClusterRoleBinding", "", "fairlead-management-endpoints", map[string]any{})
 	m.Delete(m.t, binding)
-	stop = m.agent()
+	stop = m.startAgent()
 	kubetest.Wait(m.t, m.API, m.lb, "EndpointPublished to report Forbidden", func(l *clusterv1.LoadBalancer) error {
 		c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished)
 		if c == nil || c.Status != metav1.ConditionUnknown || c.Reason != clusterv1.ReasonForbidden || !strings.Contains(c.Message, "config/rbac/management/endpoints.yaml") {

@@ -27,48 +27,48 @@ import (
 )
 
 // managementFixture is a management cluster whose LoadBalancers are served by a remote hub.
-type managed struct {
-	*fleetOf
+type managementFixture struct {
+	*targetFixture
 	// remote is the hub. Its name is that of the management cluster's Tenant.
-	elsewhere *hub
+	remote *hub
 }
 
 // TestManagementCluster tests the Machine lifecycle in a management cluster that is separate from
 // the hub.
 func TestManagementCluster(t *testing.T) {
 	t.Parallel()
-	elsewhere := newHub(t)
-	elsewhere.name = "mgmt"
-	elsewhere.manager(app.LeaderElection{})
+	remote := newHub(t)
+	remote.name = "mgmt"
+	remote.startManager(app.LeaderElection{})
 	here := newManagementCluster(t)
-	elsewhere.Create(elsewhere.t, elsewhere.newPool("192.0.2.0/29"), elsewhere.newClass())
-	elsewhere.tenant()
+	remote.Create(remote.t, remote.newPool("192.0.2.0/29"), remote.newClass())
+	remote.createTenant()
 	here.Create(here.t, kubetest.Namespace(here.name))
 	c := here.newCluster("prod", nil)
 	c.SetAnnotations(map[string]string{lifecycle.NameAnnotation: "api"})
-	m := &managed{elsewhere: elsewhere, fleetOf: &fleetOf{hub: here, proxy: elsewhere.proxy("edge"), lb: &clusterv1.LoadBalancer{
+	m := &managementFixture{remote: remote, targetFixture: &targetFixture{hub: here, proxy: remote.startFakeProxy("edge"), lb: &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{Namespace: here.name, Name: "api"},
 		Spec: clusterv1.LoadBalancerSpec{
-			ClassName: elsewhere.name, ClusterName: "prod", Ports: []clusterv1.Port{{Port: 6443, TargetPort: 6443, Protocol: clusterv1.ProtocolTCP}},
+			ClassName: remote.name, ClusterName: "prod", Ports: []clusterv1.Port{{Port: 6443, TargetPort: 6443, Protocol: clusterv1.ProtocolTCP}},
 		},
 	}}}
-	m.proxy.beat()
+	m.proxy.renewFrequently()
 	here.Create(here.t, c, m.lb)
-	stop := m.rollout(m.untended())
-	m.published()
-	m.unwritten()
-	m.noted()
-	m.hostedHere()
-	m.managerBeside()
-	m.hubAway()
-	m.remade()
-	m.moved()
-	stop = m.missing(stop)
-	m.explained()
-	m.leaves(stop)
-	m.letGo()
+	stop := m.testRollout(m.startAgentWithoutEndpointRBAC())
+	m.testEndpointPublished()
+	m.testAddressChangeBeforePublish()
+	m.testHubAnnotation()
+	m.testHostedControlPlane()
+	m.testManagerConflict()
+	m.testHubOutage()
+	m.testHubObjectRecreated()
+	m.testClusterctlMove()
+	stop = m.testUnobservedDeletion(stop)
+	m.testExplain()
+	m.testAgentCleanup(stop)
+	m.testDeletion()
 	if !t.Failed() {
-		here.rightsAreUsedBy("agent", "fairlead-management")
+		here.checkRBAC("agent", "fairlead-management")
 	}
 }
 
@@ -81,7 +81,7 @@ func newManagementCluster(t *testing.T) *hub {
 }
 
 // startAgent runs an agent with leader election until the test ends or stop is called.
-func (m *managed) agent() (stop func()) {
+func (m *managementFixture) startAgent() (stop func()) {
 	m.t.Helper()
 	var to io.Writer = &m.log
 	if testing.Verbose() {
@@ -89,50 +89,50 @@ func (m *managed) agent() (stop func()) {
 	}
 	o := app.AgentOptions{
 		PollInterval: time.Second,
-		HubNamespace: m.elsewhere.name, Tenant: m.elsewhere.name, Management: true, LeaderElection: app.DefaultLeaderElection(),
+		HubNamespace: m.remote.name, Tenant: m.remote.name, Management: true, LeaderElection: app.DefaultLeaderElection(),
 		Logger: slog.New(slog.NewTextHandler(to, &slog.HandlerOptions{Level: slog.LevelInfo})).With("part", "agent"),
 	}
-	here, hub := m.ConfigFor(m.t, v1alpha1.SystemNamespace, v1alpha1.AgentServiceAccount), m.elsewhere.ConfigFor(m.elsewhere.t, m.elsewhere.name, v1alpha1.AgentServiceAccount)
+	here, hub := m.ConfigFor(m.t, v1alpha1.SystemNamespace, v1alpha1.AgentServiceAccount), m.remote.ConfigFor(m.remote.t, m.remote.name, v1alpha1.AgentServiceAccount)
 	return kubetest.Run(m.t, "agent", func(ctx ctx) error { return app.RunAgentWith(ctx, here, hub, o) })
 }
 
 // listHubObjects returns the LoadBalancers and Machine TargetGroups that the agent created in the
 // hub.
-func (m *managed) inHub(ctx ctx) ([]clusterv1.LoadBalancer, []v1alpha1.TargetGroup, error) {
+func (m *managementFixture) listHubObjects(ctx ctx) ([]clusterv1.LoadBalancer, []v1alpha1.TargetGroup, error) {
 	balancers, groups := &clusterv1.LoadBalancerList{}, &v1alpha1.TargetGroupList{}
 	err := errors.Join(
-		m.elsewhere.API.List(ctx, balancers, client.InNamespace(m.elsewhere.name)),
-		m.elsewhere.API.List(ctx, groups, client.InNamespace(m.elsewhere.name), client.MatchingLabels{v1alpha1.LabelGeneratedFrom: "Machine"}))
+		m.remote.API.List(ctx, balancers, client.InNamespace(m.remote.name)),
+		m.remote.API.List(ctx, groups, client.InNamespace(m.remote.name), client.MatchingLabels{v1alpha1.LabelGeneratedFrom: "Machine"}))
 	return balancers.Items, groups.Items, err
 }
 
 // testRollout checks that a replaced Machine keeps its hook until the proxy has drained it, even
 // across an agent failover.
-func (m *managed) rollout(stop func()) (next func()) {
-	old := m.machine("a1", "prod")
-	m.machine("a2", "prod")
-	m.states("a1=active", "a2=active")
-	m.says("Programmed=True", "Ready=True", "Mirrored=True", clusterv1.ConditionTargetsSynced+"=True/AsExpected")
-	if addressOf(m.lb) == "" || m.lb.Status.Members != "2/2" {
+func (m *managementFixture) testRollout(stop func()) (next func()) {
+	old := m.createMachine("a1", "prod")
+	m.createMachine("a2", "prod")
+	m.waitForStates("a1=active", "a2=active")
+	m.waitForConditions("Programmed=True", "Ready=True", "Mirrored=True", clusterv1.ConditionTargetsSynced+"=True/AsExpected")
+	if addressOf(m.lb) == "" || m.lb.Status.TargetSummary != "2/2" {
 		m.t.Errorf("%+v", m.lb.Status)
 	}
-	if has, err := m.hooked(m.t.Context(), old); err != nil || !has {
+	if has, err := m.hasHook(m.t.Context(), old); err != nil || !has {
 		m.t.Errorf("Machine %s has no hook: %v, %v", old.GetName(), old.GetAnnotations(), err)
 	}
-	m.proxy.busy = map[string]int64{"a1": 2}
+	m.proxy.targetConns = map[string]int64{"a1": 2}
 	m.Delete(m.t, old)
-	m.held(old)
-	next = m.agent()
+	m.waitForDeletionBlocked(old)
+	next = m.startAgent()
 	stop()
-	m.machine("a3", "prod")
-	m.states("a1=removing", "a2=active", "a3=active")
-	m.held(old)
-	m.proxy.busy = nil
-	m.unhooks(old)
-	m.collect(old)
-	m.states("a2=active", "a3=active")
-	m.until("target a1 to be removed from the hub", func(ctx ctx) error {
-		_, groups, err := m.inHub(ctx)
+	m.createMachine("a3", "prod")
+	m.waitForStates("a1=removing", "a2=active", "a3=active")
+	m.waitForDeletionBlocked(old)
+	m.proxy.targetConns = nil
+	m.waitForHookRemoval(old)
+	m.finalize(old)
+	m.waitForStates("a2=active", "a3=active")
+	m.eventually("target a1 to be removed from the hub", func(ctx ctx) error {
+		_, groups, err := m.listHubObjects(ctx)
 		if err != nil || len(groups) != 1 || slices.ContainsFunc(groups[0].Spec.Targets, func(t v1alpha1.Target) bool { return t.Name == "a1" }) {
 			return errors.Join(err, fmt.Errorf("unexpected objects in the hub: %+v", groups))
 		}
@@ -143,15 +143,15 @@ func (m *managed) rollout(stop func()) (next func()) {
 
 // testHubAnnotation checks that the agent corrects the annotation that records which hub serves a
 // LoadBalancer.
-func (m *managed) noted() {
+func (m *managementFixture) testHubAnnotation() {
 	system := &corev1.Namespace{}
-	kubetest.Must(m.t, m.elsewhere.API.Get(m.t.Context(), client.ObjectKey{Name: metav1.NamespaceSystem}, system))
+	kubetest.Must(m.t, m.remote.API.Get(m.t.Context(), client.ObjectKey{Name: metav1.NamespaceSystem}, system))
 	note := func(uid string) {
-		m.change(m.lb, func(o client.Object) { o.SetAnnotations(map[string]string{clusterv1.HubAnnotation: uid}) })
+		m.update(m.lb, func(o client.Object) { o.SetAnnotations(map[string]string{clusterv1.HubUIDAnnotation: uid}) })
 	}
 	note("another")
-	m.until("the hub annotation to be corrected", func(ctx ctx) error {
-		if err := m.API.Get(ctx, client.ObjectKeyFromObject(m.lb), m.lb); err != nil || m.lb.Annotations[clusterv1.HubAnnotation] != string(system.UID) {
+	m.eventually("the hub annotation to be corrected", func(ctx ctx) error {
+		if err := m.API.Get(ctx, client.ObjectKeyFromObject(m.lb), m.lb); err != nil || m.lb.Annotations[clusterv1.HubUIDAnnotation] != string(system.UID) {
 			return errors.Join(err, fmt.Errorf("%v", m.lb.Annotations))
 		}
 		return nil
@@ -160,67 +160,67 @@ func (m *managed) noted() {
 
 // testHubOutage checks that no target counts as drained while the hub is down. A hook is removed
 // only when maxWait expires or the hub returns and confirms the drain.
-func (m *managed) hubAway() {
-	now := m.t.Context()
+func (m *managementFixture) testHubOutage() {
+	testCtx := m.t.Context()
 	web := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: m.name, Name: "web"}, Spec: clusterv1.LoadBalancerSpec{
-		ClassName: m.elsewhere.name, ClusterName: "prod", Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"pool": "web"}},
+		ClassName: m.remote.name, ClusterName: "prod", Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"pool": "web"}},
 		Ports:        []clusterv1.Port{{Port: 443, TargetPort: 443, Protocol: clusterv1.ProtocolTCP}},
 		MachineHooks: &clusterv1.MachineHooks{MaxWait: &metav1.Duration{}, OnMaxWait: clusterv1.OnMaxWaitRelease},
 	}}
 	worker := m.newMachine("w1", "prod")
 	worker.SetLabels(map[string]string{lifecycle.ClusterNameLabel: "prod", "pool": "web"})
 	m.Create(m.t, web, worker)
-	m.addressed(worker)
-	m.until("Machine w1 to be active", func(ctx ctx) error {
+	m.assignAddress(worker)
+	m.eventually("Machine w1 to be active", func(ctx ctx) error {
 		if err := m.API.Get(ctx, client.ObjectKeyFromObject(web), web); err != nil || !slices.Equal(web.Status.ActiveTargets, []string{"w1"}) {
 			return errors.Join(err, fmt.Errorf("%+v", web.Status))
 		}
 		return nil
 	})
-	waiting, front := m.served()
-	kubetest.Must(m.t, m.elsewhere.StopAPIServer(now))
-	leaves := &unstructured.Unstructured{}
-	leaves.SetGroupVersionKind(m.newMachine("a2", "prod").GroupVersionKind())
-	leaves.SetNamespace(m.name)
-	leaves.SetName("a2")
-	m.Delete(m.t, leaves)
-	here := func(what string, check func(ctx) error) { poll.Eventually(m.t, soon, what, check) }
-	m.unsure(waiting, front)
-	late := m.asks()
-	here("Machine a2 to wait for the hub", func(ctx ctx) error { return m.has(ctx, "a2=removing", "a3=active") })
-	if has, err := m.hooked(now, leaves); err != nil || !has {
-		m.t.Errorf("Machine a2 has no hook: %v, %v", leaves.GetAnnotations(), err)
+	waiting, front := m.createPausedCluster()
+	kubetest.Must(m.t, m.remote.StopAPIServer(testCtx))
+	deleted := &unstructured.Unstructured{}
+	deleted.SetGroupVersionKind(m.newMachine("a2", "prod").GroupVersionKind())
+	deleted.SetNamespace(m.name)
+	deleted.SetName("a2")
+	m.Delete(m.t, deleted)
+	eventually := func(what string, check func(ctx) error) { poll.Eventually(m.t, waitTimeout, what, check) }
+	m.checkUnpublishedDuringOutage(waiting, front)
+	late := m.createClusterDuringOutage()
+	eventually("Machine a2 to wait for the hub", func(ctx ctx) error { return m.checkStates(ctx, "a2=removing", "a3=active") })
+	if has, err := m.hasHook(testCtx, deleted); err != nil || !has {
+		m.t.Errorf("Machine a2 has no hook: %v, %v", deleted.GetAnnotations(), err)
 	}
-	here("the LoadBalancer to report HubUnreachable", func(ctx ctx) error {
+	eventually("the LoadBalancer to report HubUnreachable", func(ctx ctx) error {
 		if err := m.API.Get(ctx, client.ObjectKeyFromObject(m.lb), m.lb); err != nil {
 			return err
 		}
-		return errors.Join(condition(m.lb.Status.Conditions, "Mirrored=False/HubUnreachable"), condition(m.lb.Status.Conditions, "Programmed=True"))
+		return errors.Join(checkCondition(m.lb.Status.Conditions, "Mirrored=False/HubUnreachable"), checkCondition(m.lb.Status.Conditions, "Programmed=True"))
 	})
-	if served, rungs, text := m.explains(false); served || !strings.HasPrefix(rungs, "mirrored=broken accepted=ok address=ok programmed=ok") {
-		m.t.Errorf("served %v, %s:\n%s", served, rungs, text)
+	if served, stages, text := m.runExplain(false); served || !strings.HasPrefix(stages, "mirrored=broken accepted=ok address=ok programmed=ok") {
+		m.t.Errorf("served %v, %s:\n%s", served, stages, text)
 	}
 	m.Delete(m.t, worker)
 	held := func(ctx ctx) (bool, error) {
 		err := m.API.Get(ctx, client.ObjectKeyFromObject(worker), worker)
-		return lifecycle.Hooked(worker.GetAnnotations(), web.Name), err
+		return lifecycle.HasHook(worker.GetAnnotations(), web.Name), err
 	}
-	here("the hook of Machine w1 to be removed", func(ctx ctx) error {
+	eventually("the hook of Machine w1 to be removed", func(ctx ctx) error {
 		if has, err := held(ctx); err != nil || has {
 			return errors.Join(err, fmt.Errorf("%v", worker.GetAnnotations()))
 		}
 		return nil
 	})
-	m.collect(worker)
-	kubetest.Must(m.t, m.elsewhere.StartAPIServer(now))
-	m.unhooks(leaves)
-	m.collect(leaves)
-	m.answered(late)
-	m.vouched(waiting, front)
-	m.states("a3=active")
-	m.says("Programmed=True", "Mirrored=True")
+	m.finalize(worker)
+	kubetest.Must(m.t, m.remote.StartAPIServer(testCtx))
+	m.waitForHookRemoval(deleted)
+	m.finalize(deleted)
+	m.checkClusterAfterOutage(late)
+	m.checkPublishedAfterOutage(waiting, front)
+	m.waitForStates("a3=active")
+	m.waitForConditions("Programmed=True", "Mirrored=True")
 	m.Delete(m.t, web)
-	m.until("LoadBalancer web to be gone", func(ctx ctx) error {
+	m.eventually("LoadBalancer web to be gone", func(ctx ctx) error {
 		if err := m.API.Get(ctx, client.ObjectKeyFromObject(web), web); client.IgnoreNotFound(err) != nil || err == nil {
 			return errors.Join(err, errors.New("the object still exists"))
 		}
@@ -230,25 +230,25 @@ func (m *managed) hubAway() {
 
 // testUnobservedDeletion checks that a LoadBalancer deleted while no agent runs is retained in the
 // hub and gets the same address when recreated.
-func (m *managed) missing(stop func()) (next func()) {
+func (m *managementFixture) testUnobservedDeletion(stop func()) (next func()) {
 	stop()
 	address := addressOf(m.lb)
 	again := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: m.lb.Namespace, Name: m.lb.Name}, Spec: m.lb.Spec}
-	m.change(m.lb, func(o client.Object) { o.SetFinalizers(nil) })
+	m.update(m.lb, func(o client.Object) { o.SetFinalizers(nil) })
 	m.Delete(m.t, m.lb)
-	next = m.agent()
-	m.until("the hub's LoadBalancer to be retained", func(ctx ctx) error {
-		balancers, _, err := m.inHub(ctx)
-		if err != nil || len(balancers) != 1 || balancers[0].Annotations[v1alpha1.AnnotationHeldUntil] == "" || balancers[0].DeletionTimestamp != nil {
+	next = m.startAgent()
+	m.eventually("the hub's LoadBalancer to be retained", func(ctx ctx) error {
+		balancers, _, err := m.listHubObjects(ctx)
+		if err != nil || len(balancers) != 1 || balancers[0].Annotations[v1alpha1.AnnotationRetainUntil] == "" || balancers[0].DeletionTimestamp != nil {
 			return errors.Join(err, fmt.Errorf("unexpected objects in the hub: %+v", balancers))
 		}
 		return nil
 	})
 	m.lb = again
 	m.Create(m.t, m.lb)
-	m.states("a3=active")
-	m.says("Programmed=True", "Mirrored=True")
-	balancers, _, err := m.inHub(m.t.Context())
+	m.waitForStates("a3=active")
+	m.waitForConditions("Programmed=True", "Mirrored=True")
+	balancers, _, err := m.listHubObjects(m.t.Context())
 	if err != nil || len(balancers) != 1 || balancers[0].Annotations[v1alpha1.AnnotationOriginUID] != string(m.lb.UID) || addressOf(m.lb) != address {
 		m.t.Errorf("got address %s, want %s; hub LoadBalancers: %+v (error: %v)", addressOf(m.lb), address, balancers, err)
 	}
@@ -257,40 +257,40 @@ func (m *managed) missing(stop func()) (next func()) {
 
 // testHubObjectRecreated checks that the agent recreates a LoadBalancer that is deleted from the
 // hub.
-func (m *managed) remade() {
-	balancers, _, err := m.inHub(m.t.Context())
+func (m *managementFixture) testHubObjectRecreated() {
+	balancers, _, err := m.listHubObjects(m.t.Context())
 	if err != nil || len(balancers) != 1 {
 		m.t.Fatalf("%+v, %v", balancers, err)
 	}
 	was := balancers[0]
-	m.elsewhere.Delete(m.elsewhere.t, &was)
-	m.until("the LoadBalancer to be recreated in the hub", func(ctx ctx) error {
-		balancers, _, err := m.inHub(ctx)
+	m.remote.Delete(m.remote.t, &was)
+	m.eventually("the LoadBalancer to be recreated in the hub", func(ctx ctx) error {
+		balancers, _, err := m.listHubObjects(ctx)
 		if err != nil || len(balancers) != 1 || balancers[0].UID == was.UID {
 			return errors.Join(err, fmt.Errorf("unexpected objects in the hub: %+v", balancers))
 		}
 		return nil
 	})
-	m.says("Programmed=True", "Mirrored=True")
-	m.states("a3=active")
+	m.waitForConditions("Programmed=True", "Mirrored=True")
+	m.waitForStates("a3=active")
 }
 
 // testDeletion checks that deleting a LoadBalancer cleans up both the management cluster and the
 // hub.
-func (m *managed) letGo() {
+func (m *managementFixture) testDeletion() {
 	last := m.newMachine("a3", "prod")
 	m.Delete(m.t, m.lb)
-	m.unhooks(last)
+	m.waitForHookRemoval(last)
 	if a := last.GetAnnotations(); a[lifecycle.StatusAnnotation] != "" || a[lifecycle.NameAnnotation] != "" {
 		m.t.Errorf("leftover annotations: %v", a)
 	}
-	m.until("the LoadBalancer and its generated objects to be deleted", func(ctx ctx) error {
+	m.eventually("the LoadBalancer and its generated objects to be deleted", func(ctx ctx) error {
 		for _, o := range []client.Object{m.lb, &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: m.name, Name: "api-targets-0"}}} {
 			if err := m.API.Get(ctx, client.ObjectKeyFromObject(o), o); client.IgnoreNotFound(err) != nil || err == nil {
 				return errors.Join(err, fmt.Errorf("%T still exists", o))
 			}
 		}
-		balancers, groups, err := m.inHub(ctx)
+		balancers, groups, err := m.listHubObjects(ctx)
 		if err != nil || len(balancers)+len(groups) > 0 {
 			return errors.Join(err, fmt.Errorf("the hub has %+v, %+v", balancers, groups))
 		}

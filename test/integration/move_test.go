@@ -15,10 +15,10 @@ import (
 
 // testMovedAddress checks that the address of a LoadBalancer deleted by clusterctl move stays
 // reserved until an operator deletes the Address.
-func takenAlong(h *hub) {
-	h.manager(app.LeaderElection{})
-	h.stage("192.0.2.196/32")
-	p := h.proxy("1")
+func testMovedAddress(h *hub) {
+	h.startManager(app.LeaderElection{})
+	h.setup("192.0.2.196/32")
+	p := h.startFakeProxy("1")
 	p.catchUp()
 	l := h.newLoadBalancer("web", 80)
 	l.Annotations["clusterctl.cluster.x-k8s.io/delete-for-move"] = ""
@@ -34,12 +34,12 @@ func takenAlong(h *hub) {
 		return nil
 	}
 	kubetest.Wait(h.t, h.API, address, "Moved", isMoved)
-	again := h.loadBalancer("web", 80)
+	again := h.createLoadBalancer("web", 80)
 	h.waitFor(again, "AddressAllocated=False/PoolExhausted")
-	wish := h.newLoadBalancer("requesting", 80)
-	wish.Spec.Addresses = []string{address.Name}
-	h.Create(h.t, wish)
-	h.waitFor(wish, "AddressAllocated=False/AddressInUse")
+	requesting := h.newLoadBalancer("requesting", 80)
+	requesting.Spec.Addresses = []string{address.Name}
+	h.Create(h.t, requesting)
+	h.waitFor(requesting, "AddressAllocated=False/AddressInUse")
 	p.catchUp()
 	kubetest.Wait(h.t, h.API, address, "Moved", isMoved)
 	kubetest.Wait(h.t, h.API, &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, "no addresses in use", func(t *v1alpha1.Tenant) error {
@@ -51,13 +51,13 @@ func takenAlong(h *hub) {
 	// Moved addresses count toward the quota, so that a tenant cannot exhaust the pool with repeated
 	// moves.
 	one := int32(1)
-	h.change(&v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, func(o client.Object) {
+	h.update(&v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, func(o client.Object) {
 		o.(*v1alpha1.Tenant).Spec.Quota = &v1alpha1.TenantQuota{Addresses: &one}
 	})
 	h.waitFor(again, "AddressAllocated=False/QuotaExceeded")
 	h.Delete(h.t, address)
-	poll.Eventually(h.t, soon, "a pending LoadBalancer to get the address", func(ctx ctx) error {
-		for _, l := range []*clusterv1.LoadBalancer{again, wish} {
+	poll.Eventually(h.t, waitTimeout, "a pending LoadBalancer to get the address", func(ctx ctx) error {
+		for _, l := range []*clusterv1.LoadBalancer{again, requesting} {
 			if err := h.API.Get(ctx, types.NamespacedName{Namespace: l.Namespace, Name: l.Name}, l); err != nil {
 				return err
 			}

@@ -13,10 +13,10 @@ import (
 
 // waitForPoolMessage waits until the pool is Ready with a message that contains want. An empty want
 // requires an empty message.
-func (h *hub) poolSays(pool *v1alpha1.AddressPool, want string) {
+func (h *hub) waitForPoolMessage(pool *v1alpha1.AddressPool, want string) {
 	h.t.Helper()
 	kubetest.Wait(h.t, h.API, pool, fmt.Sprintf("Ready with message %q", want), func(p *v1alpha1.AddressPool) error {
-		if err := condition(p.Status.Conditions, "Ready=True"); err != nil {
+		if err := checkCondition(p.Status.Conditions, "Ready=True"); err != nil {
 			return err
 		}
 		c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionReady)
@@ -27,42 +27,42 @@ func (h *hub) poolSays(pool *v1alpha1.AddressPool, want string) {
 	})
 }
 
-func (h *hub) ranges(pool *v1alpha1.AddressPool, ranges ...string) {
+func (h *hub) setRanges(pool *v1alpha1.AddressPool, ranges ...string) {
 	h.t.Helper()
-	h.change(pool, func(o client.Object) { o.(*v1alpha1.AddressPool).Spec.Ranges = ranges })
+	h.update(pool, func(o client.Object) { o.(*v1alpha1.AddressPool).Spec.Ranges = ranges })
 }
 
 // testRangeRemoval removes a range that contains an allocated address. The address must keep
 // working, even after a manager restart, but must not be allocated again once it is released.
-func narrowed(h *hub) {
-	stop := h.manager(app.LeaderElection{})
-	h.stage("203.0.113.112/32")
-	p := h.proxy("1")
+func testRangeRemoval(h *hub) {
+	stop := h.startManager(app.LeaderElection{})
+	h.setup("203.0.113.112/32")
+	p := h.startFakeProxy("1")
 	p.catchUp()
-	web := h.loadBalancer("web", 80)
+	web := h.createLoadBalancer("web", 80)
 	h.waitFor(web, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(web, "Ready=True")
 	address := h.address(web)
 	h.Get(h.t, address)
 	pool, version := h.newPool(), address.ResourceVersion
-	h.poolSays(pool, "")
+	h.waitForPoolMessage(pool, "")
 
-	h.ranges(pool, "203.0.113.113/32")
-	h.poolSays(pool, "1 allocation is outside the pool's current ranges")
+	h.setRanges(pool, "203.0.113.113/32")
+	h.waitForPoolMessage(pool, "1 allocation is outside the pool's current ranges")
 	wants := h.newLoadBalancer("wants", 80)
 	wants.Spec.Addresses = []string{address.Name}
 	h.Create(h.t, wants)
 	h.waitFor(wants, "AddressAllocated=False/AddressNotInPool")
-	next := h.loadBalancer("next", 80)
+	next := h.createLoadBalancer("next", 80)
 	h.waitFor(next, "AddressAllocated=True")
-	waiter := h.loadBalancer("waiter", 80)
+	waiter := h.createLoadBalancer("waiter", 80)
 	h.waitFor(waiter, "AddressAllocated=False/PoolExhausted")
 	p.catchUp()
 	h.waitFor(next, "Ready=True")
 	stop()
-	h.manager(app.LeaderElection{})
-	h.change(web, func(o client.Object) { o.SetLabels(map[string]string{"looked": "at"}) })
+	h.startManager(app.LeaderElection{})
+	h.update(web, func(o client.Object) { o.SetLabels(map[string]string{"looked": "at"}) })
 	h.waitFor(web, "AddressAllocated=True", "Programmed=True", "Ready=True", "Degraded=False")
 	kubetest.Wait(h.t, h.API, address, "unchanged", func(a *v1alpha1.Address) error {
 		if a.ResourceVersion != version || addressOf(web) != a.Name {
@@ -70,22 +70,22 @@ func narrowed(h *hub) {
 		}
 		return nil
 	})
-	h.poolSays(pool, "1 allocation is outside the pool's current ranges")
+	h.waitForPoolMessage(pool, "1 allocation is outside the pool's current ranges")
 
 	h.Delete(h.t, web)
 	h.WaitDeleted(h.t, web)
-	kubetest.Wait(h.t, h.API, address, "Releasing", isReleasing)
-	again := h.loadBalancer("web", 80)
+	kubetest.Wait(h.t, h.API, address, "Releasing", checkReleasing)
+	again := h.createLoadBalancer("web", 80)
 	h.waitFor(again, "AddressAllocated=False/PoolExhausted")
 	p.catchUp()
 	h.WaitDeleted(h.t, address)
-	h.poolSays(pool, "")
+	h.waitForPoolMessage(pool, "")
 	h.waitFor(waiter, "AddressAllocated=False/PoolExhausted")
 	h.waitFor(again, "AddressAllocated=False/PoolExhausted")
 
-	h.ranges(pool, "203.0.113.112/31")
+	h.setRanges(pool, "203.0.113.112/31")
 	kubetest.Wait(h.t, h.API, address, "allocated again after the range is restored", func(a *v1alpha1.Address) error {
-		if a.Spec.Phase != v1alpha1.AddressGranted {
+		if a.Spec.Phase != v1alpha1.AddressAllocated {
 			return fmt.Errorf("%+v", a.Spec)
 		}
 		return nil
@@ -94,77 +94,77 @@ func narrowed(h *hub) {
 
 // testReleasePolicy checks that with unreachableProxyPolicy Release, releasing an address waits
 // only for live proxies.
-func letGo(h *hub) {
-	h.manager(app.LeaderElection{})
-	h.stage("203.0.113.116/32")
-	one, two := h.proxy("1"), h.proxy("2")
-	l := h.loadBalancer("web", 80)
+func testReleasePolicy(h *hub) {
+	h.startManager(app.LeaderElection{})
+	h.setup("203.0.113.116/32")
+	one, two := h.startFakeProxy("1"), h.startFakeProxy("2")
+	l := h.createLoadBalancer("web", 80)
 	h.waitFor(l, "AddressAllocated=True")
 	one.catchUp()
 	two.catchUp()
 	h.waitFor(l, "Programmed=True")
 	address := h.address(l)
-	two.die()
+	two.expireLease()
 	h.Delete(h.t, l)
 	h.WaitDeleted(h.t, l)
-	next := h.loadBalancer("next", 80)
+	next := h.createLoadBalancer("next", 80)
 	one.catchUp()
 	pool := h.newPool()
-	h.poolIs(pool, "Degraded=True/ReleaseBlocked")
+	h.waitForPool(pool, "Degraded=True/ReleaseBlocked")
 	h.waitFor(next, "AddressAllocated=False/PoolExhausted")
 
-	h.onSilent(pool, "Release")
+	h.setUnreachableProxyPolicy(pool, "Release")
 	h.waitFor(next, "AddressAllocated=True")
 	if addressOf(next) != address.Name {
 		h.t.Errorf("got address %s, want %s", addressOf(next), address.Name)
 	}
-	h.poolIs(pool, "Degraded=False")
+	h.waitForPool(pool, "Degraded=False")
 	one.catchUp()
 	h.waitFor(next, "Programmed=True")
 
 	// With the policy already set, the release still waits for the live proxy.
 	h.Delete(h.t, next)
 	h.WaitDeleted(h.t, next)
-	third := h.loadBalancer("third", 80)
+	third := h.createLoadBalancer("third", 80)
 	h.waitFor(third, "AddressAllocated=False/PoolExhausted")
-	kubetest.Wait(h.t, h.API, address, "Releasing", isReleasing)
+	kubetest.Wait(h.t, h.API, address, "Releasing", checkReleasing)
 	one.catchUp()
 	h.waitFor(third, "AddressAllocated=True")
 	one.catchUp()
 	h.waitFor(third, "Programmed=True")
 
 	// Once the unreachable proxy reconnects, releases wait for it again.
-	h.onSilent(pool, "Retain")
-	h.poolIs(pool, "Degraded=False")
+	h.setUnreachableProxyPolicy(pool, "Retain")
+	h.waitForPool(pool, "Degraded=False")
 	h.Delete(h.t, third)
 	h.WaitDeleted(h.t, third)
 	one.catchUp()
-	h.poolIs(pool, "Degraded=True/ReleaseBlocked")
+	h.waitForPool(pool, "Degraded=True/ReleaseBlocked")
 	two.renew()
-	two.repeat(renewEvery, two.tryRenew)
-	h.poolIs(pool, "Degraded=False")
-	h.onSilent(pool, "Release")
-	h.poolIs(pool, "Degraded=False")
-	fourth := h.loadBalancer("fourth", 80)
+	two.repeat(renewInterval, two.tryRenew)
+	h.waitForPool(pool, "Degraded=False")
+	h.setUnreachableProxyPolicy(pool, "Release")
+	h.waitForPool(pool, "Degraded=False")
+	fourth := h.createLoadBalancer("fourth", 80)
 	h.waitFor(fourth, "AddressAllocated=False/PoolExhausted")
-	kubetest.Wait(h.t, h.API, address, "Releasing", isReleasing)
+	kubetest.Wait(h.t, h.API, address, "Releasing", checkReleasing)
 	two.catchUp()
 	h.waitFor(fourth, "AddressAllocated=True")
 }
 
-func (h *hub) onSilent(pool *v1alpha1.AddressPool, what v1alpha1.OnSilentProxy) {
+func (h *hub) setUnreachableProxyPolicy(pool *v1alpha1.AddressPool, what v1alpha1.UnreachableProxyPolicy) {
 	h.t.Helper()
-	h.change(pool, func(o client.Object) { o.(*v1alpha1.AddressPool).Spec.OnSilentProxy = what })
+	h.update(pool, func(o client.Object) { o.(*v1alpha1.AddressPool).Spec.UnreachableProxyPolicy = what })
 }
 
 // waitForPool waits until the pool has the condition for its current generation.
-func (h *hub) poolIs(pool *v1alpha1.AddressPool, want string) {
+func (h *hub) waitForPool(pool *v1alpha1.AddressPool, want string) {
 	h.t.Helper()
 	kubetest.Wait(h.t, h.API, pool, want, func(p *v1alpha1.AddressPool) error {
 		kind, _, _ := strings.Cut(want, "=")
 		if c := meta.FindStatusCondition(p.Status.Conditions, kind); c != nil && c.ObservedGeneration != p.Generation {
 			return fmt.Errorf("condition %s has observedGeneration %d, want %d", kind, c.ObservedGeneration, p.Generation)
 		}
-		return condition(p.Status.Conditions, want)
+		return checkCondition(p.Status.Conditions, want)
 	})
 }

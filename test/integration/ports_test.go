@@ -21,15 +21,15 @@ import (
 
 // testHostPorts checks that real proxies serve a port on their hosts' addresses, and that adding or
 // removing a proxy updates the status without affecting the other proxy's connections.
-func onHosts(h *hub) {
-	h.manager(app.LeaderElection{})
+func testHostPorts(h *hub) {
+	h.startManager(app.LeaderElection{})
 	pool := &v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
 	pool.Spec.ProxyHosts = &v1alpha1.ProxyHostsSource{Pool: h.name, Ports: "20000-20009"}
 	h.Create(h.t, pool, h.newClass())
-	h.tenant(func(t *v1alpha1.Tenant) { t.Spec.TargetCIDRs = []string{"127.0.0.1/32"} })
+	h.createTenant(func(t *v1alpha1.Tenant) { t.Spec.TargetCIDRs = []string{"127.0.0.1/32"} })
 	h.Create(h.t, h.newTargetGroup("127.0.0.1"))
-	target := h.greeter()
-	one, two := h.at(201), h.at(202)
+	target := h.startGreeter()
+	one, two := h.loopbackAddr(201), h.loopbackAddr(202)
 	want := func(name string, port int32) *clusterv1.LoadBalancer {
 		l := h.newLoadBalancer(name, port)
 		l.Spec.Ports[0].TargetPort = int32(target.Port())
@@ -40,7 +40,7 @@ func onHosts(h *hub) {
 	h.waitFor(web, "AddressAllocated=True", "Programmed=False/NoProxies")
 	h.runProxy("one", one)
 	h.waitFor(web, "Programmed=True", "Ready=True", "Degraded=False")
-	h.showsAt(web, one)
+	h.waitForAddresses(web, one)
 	open := h.dial(one, 20001)
 
 	clash := want("clash", 20001)
@@ -49,15 +49,15 @@ func onHosts(h *hub) {
 	h.waitFor(low, "AddressAllocated=False/PortNotPermitted")
 
 	leave := h.runProxy("two", two)
-	h.showsAt(web, one, two)
+	h.waitForAddresses(web, one, two)
 	h.dial(two, 20001)
 	h.waitFor(web, "Programmed=True", "Ready=True")
 
 	leave()
 	h.Delete(h.t, &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: h.name + "-two"}})
-	h.showsAt(web, one)
+	h.waitForAddresses(web, one)
 	h.waitFor(web, "Programmed=True", "Ready=True")
-	if err := say(open); err != nil {
+	if err := ping(open); err != nil {
 		h.t.Errorf("connection through the remaining proxy failed: %v", err)
 	}
 
@@ -71,7 +71,7 @@ func onHosts(h *hub) {
 }
 
 // loopbackAddr returns the nth address of this test's loopback subnet.
-func (h *hub) at(n byte) netip.Addr {
+func (h *hub) loopbackAddr(n byte) netip.Addr {
 	a := h.Subnet().Addr().As4()
 	a[3] = n
 	return netip.AddrFrom4(a)
@@ -95,7 +95,7 @@ func (h *hub) runProxy(name string, own ...netip.Addr) (stop func()) {
 }
 
 // waitForAddresses waits until l's status lists exactly the given addresses.
-func (h *hub) showsAt(l *clusterv1.LoadBalancer, want ...netip.Addr) {
+func (h *hub) waitForAddresses(l *clusterv1.LoadBalancer, want ...netip.Addr) {
 	h.t.Helper()
 	kubetest.Wait(h.t, h.API, l, fmt.Sprintf("addresses %v", want), func(l *clusterv1.LoadBalancer) error {
 		var got []string
@@ -110,15 +110,15 @@ func (h *hub) showsAt(l *clusterv1.LoadBalancer, want ...netip.Addr) {
 }
 
 // startGreeter calls startGreeterAt with a free loopback port.
-func (h *hub) greeter() netip.AddrPort {
+func (h *hub) startGreeter() netip.AddrPort {
 	h.t.Helper()
-	at, err := h.greet("127.0.0.1:0")
+	at, err := h.startGreeterAt("127.0.0.1:0")
 	kubetest.Must(h.t, err)
 	return at
 }
 
 // startGreeterAt starts a TCP server that replies "hello" to each line.
-func (h *hub) greet(at string) (netip.AddrPort, error) {
+func (h *hub) startGreeterAt(at string) (netip.AddrPort, error) {
 	l, err := net.Listen("tcp", at)
 	if err != nil {
 		return netip.AddrPort{}, err
@@ -152,8 +152,8 @@ func (h *hub) greet(at string) (netip.AddrPort, error) {
 func (h *hub) dial(a netip.Addr, port uint16) net.Conn {
 	h.t.Helper()
 	var c net.Conn
-	poll.Eventually(h.t, soon, fmt.Sprintf("a greeting at %s:%d", a, port), func(context.Context) (err error) {
-		c, err = h.tries(a, port)
+	poll.Eventually(h.t, waitTimeout, fmt.Sprintf("a greeting at %s:%d", a, port), func(context.Context) (err error) {
+		c, err = h.tryDial(a, port)
 		return err
 	})
 	h.t.Cleanup(func() {
@@ -165,7 +165,7 @@ func (h *hub) dial(a netip.Addr, port uint16) net.Conn {
 }
 
 // ping sends a line and checks the reply.
-func say(c net.Conn) error {
+func ping(c net.Conn) error {
 	if err := c.SetDeadline(time.Now().Add(5 * time.Second)); err != nil {
 		return err
 	}

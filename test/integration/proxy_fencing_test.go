@@ -13,7 +13,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-func object(version, kind, namespace, name string, fields map[string]any) *unstructured.Unstructured {
+func newUnstructured(version, kind, namespace, name string, fields map[string]any) *unstructured.Unstructured {
 	u := &unstructured.Unstructured{Object: fields}
 	u.SetAPIVersion(version)
 	u.SetKind(kind)
@@ -24,33 +24,33 @@ func object(version, kind, namespace, name string, fields map[string]any) *unstr
 
 // testProxyFencing checks that a proxy is fenced only if its Lease has expired and its Machine no
 // longer exists.
-func machines(h *hub) {
-	h.proxyLease = 10 * renewEvery
-	h.manager(app.LeaderElection{})
-	h.stage("192.0.2.200/30")
-	there, gone, alive := h.proxy("there"), h.proxy("gone"), h.proxy("alive")
-	look := func(s *standin) {
+func testProxyFencing(h *hub) {
+	h.proxyLease = 10 * renewInterval
+	h.startManager(app.LeaderElection{})
+	h.setup("192.0.2.200/30")
+	there, gone, alive := h.startFakeProxy("there"), h.startFakeProxy("gone"), h.startFakeProxy("alive")
+	touch := func(s *fakeProxy) {
 		h.t.Helper()
-		h.change(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: s.name}}, func(o client.Object) {
+		h.update(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: s.name}}, func(o client.Object) {
 			o.(*v1alpha1.Proxy).Spec.MachineRef = &v1alpha1.MachineReference{Namespace: h.name, Name: s.name}
 			o.SetLabels(map[string]string{"look": o.GetResourceVersion()})
 		})
 	}
-	for _, s := range []*standin{there, gone, alive} {
+	for _, s := range []*fakeProxy{there, gone, alive} {
 		s.catchUp()
-		look(s)
+		touch(s)
 	}
-	there.rest() // let both Leases expire
-	gone.rest()
-	h.Create(h.t, object("apiextensions.k8s.io/v1", "CustomResourceDefinition", "", "machines.cluster.x-k8s.io", map[string]any{
+	there.stopRenewing() // let both Leases expire
+	gone.stopRenewing()
+	h.Create(h.t, newUnstructured("apiextensions.k8s.io/v1", "CustomResourceDefinition", "", "machines.cluster.x-k8s.io", map[string]any{
 		"metadata": map[string]any{"annotations": map[string]any{"api-approved.kubernetes.io": "https://github.com/kubernetes-sigs/cluster-api"}},
 		"spec": map[string]any{
 			"group": "cluster.x-k8s.io", "scope": "Namespaced", "names": map[string]any{"kind": "Machine", "plural": "machines"},
 			"versions": []any{map[string]any{"name": "v1beta2", "served": true, "storage": true, "schema": map[string]any{"openAPIV3Schema": map[string]any{"type": "object"}}}},
 		},
 	}))
-	poll.Eventually(h.t, soon, "a Machine to be created", func(ctx ctx) error {
-		return h.API.Create(ctx, object("cluster.x-k8s.io/v1beta2", "Machine", h.name, there.name, map[string]any{}))
+	poll.Eventually(h.t, waitTimeout, "a Machine to be created", func(ctx ctx) error {
+		return h.API.Create(ctx, newUnstructured("cluster.x-k8s.io/v1beta2", "Machine", h.name, there.name, map[string]any{}))
 	})
 	fenced := func(p *v1alpha1.Proxy) error {
 		if p.Spec.Fenced == nil || p.Spec.Fenced.By != "fairlead-manager" || !strings.Contains(p.Spec.Fenced.Reason, h.name+"/"+p.Name) {
@@ -60,23 +60,23 @@ func machines(h *hub) {
 	}
 	// Proxies are reconciled in order, so the first two have been evaluated once the last is fenced.
 	px := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: gone.name}}
-	poll.Eventually(h.t, soon, "a proxy without its Machine to be fenced", func(ctx ctx) error {
-		look(there)
-		look(alive)
-		look(gone)
+	poll.Eventually(h.t, waitTimeout, "a proxy without its Machine to be fenced", func(ctx ctx) error {
+		touch(there)
+		touch(alive)
+		touch(gone)
 		if err := h.API.Get(ctx, client.ObjectKeyFromObject(px), px); err != nil {
 			return err
 		}
 		return fenced(px)
 	})
-	for _, s := range []*standin{there, alive} {
+	for _, s := range []*fakeProxy{there, alive} {
 		if err := h.API.Get(h.t.Context(), client.ObjectKey{Name: s.name}, px); err != nil || px.Spec.Fenced != nil {
 			h.t.Errorf("%s: %v, fenced: %v", s.name, err, px.Spec.Fenced)
 		}
 	}
-	poll.Eventually(h.t, soon, "the Machine to be deleted", func(ctx ctx) error {
-		return h.API.Delete(ctx, object("cluster.x-k8s.io/v1beta2", "Machine", h.name, there.name, map[string]any{}))
+	poll.Eventually(h.t, waitTimeout, "the Machine to be deleted", func(ctx ctx) error {
+		return h.API.Delete(ctx, newUnstructured("cluster.x-k8s.io/v1beta2", "Machine", h.name, there.name, map[string]any{}))
 	})
-	look(there)
+	touch(there)
 	kubetest.Wait(h.t, h.API, &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: there.name}}, "fenced", fenced)
 }

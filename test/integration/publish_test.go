@@ -18,51 +18,51 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-var given = map[string]any{"host": "test.example.com", "port": int64(443)}
+var externalEndpoint = map[string]any{"host": "test.example.com", "port": int64(443)}
 
 // publishCase is a scenario from the Cluster API load balancer proposal. All its objects are named
 // id.
-type publication struct {
+type publishCase struct {
 	name, id string
 	// endpoint is the Cluster's initial endpoint, if any.
 	endpoint map[string]any
 	// referrer is the kind of the object whose annotation names the LoadBalancer, if any.
-	says string
+	referrer string
 	// infra is the InfraCluster's initial endpoint. If it is nil, no InfraCluster is created.
 	infra map[string]any
 	// lbSpec is the LoadBalancer's spec without class, Cluster and ports. If it is nil, no
 	// LoadBalancer is created.
-	front *clusterv1.LoadBalancerSpec
-	want  string
+	lbSpec *clusterv1.LoadBalancerSpec
+	want   string
 	// writes is the expected number of writes to the Cluster.
 	writes int
 }
 
-func publications() []publication {
+func publishCases() []publishCase {
 	none := map[string]any{}
 	atGiven := &clusterv1.LoadBalancerSpec{Role: clusterv1.RoleControlPlane, Endpoint: &clusterv1.Endpoint{Host: "test.example.com", Port: 443}}
 	const (
-		external = "Cluster test.example.com:443, ClusterEndpoint test.example.com:443 from Cluster of Cluster"
-		granted  = "Cluster allocated:6443, ClusterEndpoint allocated:6443 from LoadBalancer of LoadBalancer"
+		external  = "Cluster test.example.com:443, ClusterEndpoint test.example.com:443 from Cluster of Cluster"
+		allocated = "Cluster allocated:6443, ClusterEndpoint allocated:6443 from LoadBalancer of LoadBalancer"
 	)
-	return []publication{
-		{"Cluster: externally managed endpoint and control plane", "external-plane", given, "", nil, nil, external, 0},
-		{"Cluster: externally managed endpoint", "external", given, "Cluster", nil, &clusterv1.LoadBalancerSpec{}, external + ", ControlPlane test.example.com:443 Published", 0},
+	return []publishCase{
+		{"Cluster: externally managed endpoint and control plane", "external-plane", externalEndpoint, "", nil, nil, external, 0},
+		{"Cluster: externally managed endpoint", "external", externalEndpoint, "Cluster", nil, &clusterv1.LoadBalancerSpec{}, external + ", ControlPlane test.example.com:443 Published", 0},
 		{
-			"Cluster: externally managed endpoint, which is not equal", "unequal", given, "Cluster", nil,
+			"Cluster: externally managed endpoint, which is not equal", "unequal", externalEndpoint, "Cluster", nil,
 			&clusterv1.LoadBalancerSpec{Endpoint: &clusterv1.Endpoint{Host: "other.example.com", Port: 443}}, external + ", ControlPlane other.example.com:443 EndpointConflict", 0,
 		},
-		{"Cluster: Cluster API managed endpoint", "managed", nil, "Cluster", nil, &clusterv1.LoadBalancerSpec{}, granted + ", ControlPlane allocated:6443 Published", 1},
+		{"Cluster: Cluster API managed endpoint", "managed", nil, "Cluster", nil, &clusterv1.LoadBalancerSpec{}, allocated + ", ControlPlane allocated:6443 Published", 1},
 		{
-			"KubeadmControlPlane: Load Balancer specified, externally managed endpoint", "kcp-external", given, "KubeadmControlPlane", none,
+			"KubeadmControlPlane: Load Balancer specified, externally managed endpoint", "kcp-external", externalEndpoint, "KubeadmControlPlane", none,
 			&clusterv1.LoadBalancerSpec{}, external + ", ControlPlane test.example.com:443 Published, Metal3Cluster test.example.com:443", 0,
 		},
 		{
 			"KubeadmControlPlane: Load Balancer specified, provider managed endpoint", "kcp-provider", nil, "KubeadmControlPlane", none,
-			&clusterv1.LoadBalancerSpec{}, granted + ", ControlPlane allocated:6443 Published, Metal3Cluster allocated:6443", 1,
+			&clusterv1.LoadBalancerSpec{}, allocated + ", ControlPlane allocated:6443 Published, Metal3Cluster allocated:6443", 1,
 		},
 		{
-			"KubeadmControlPlane: Load Balancer not specified (fallback behavior)", "kcp-fallback", given, "", given,
+			"KubeadmControlPlane: Load Balancer not specified (fallback behavior)", "kcp-fallback", externalEndpoint, "", externalEndpoint,
 			&clusterv1.LoadBalancerSpec{Role: clusterv1.RoleWorkload},
 			"Cluster test.example.com:443, ClusterEndpoint test.example.com:443 from InfraCluster of Metal3Cluster, Workload :0, Metal3Cluster test.example.com:443", 0,
 		},
@@ -70,23 +70,23 @@ func publications() []publication {
 			"LoadBalancer: externally managed endpoint", "lb-external", nil, "", nil, atGiven,
 			"Cluster test.example.com:443, ClusterEndpoint test.example.com:443 from LoadBalancer of LoadBalancer, ControlPlane test.example.com:443 Published", 1,
 		},
-		{"LoadBalancer: provider managed endpoint", "lb-provider", nil, "", nil, &clusterv1.LoadBalancerSpec{Role: clusterv1.RoleControlPlane}, granted + ", ControlPlane allocated:6443 Published", 1},
+		{"LoadBalancer: provider managed endpoint", "lb-provider", nil, "", nil, &clusterv1.LoadBalancerSpec{Role: clusterv1.RoleControlPlane}, allocated + ", ControlPlane allocated:6443 Published", 1},
 	}
 }
 
-func (f *fleetOf) front(id, cluster string, spec clusterv1.LoadBalancerSpec) *clusterv1.LoadBalancer {
+func (f *targetFixture) newClusterLoadBalancer(id, cluster string, spec clusterv1.LoadBalancerSpec) *clusterv1.LoadBalancer {
 	spec.ClassName, spec.ClusterName, spec.Ports = f.name, cluster, []clusterv1.Port{{Port: 6443, TargetPort: 6443, Protocol: clusterv1.ProtocolTCP}}
 	return &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: f.name, Name: id}, Spec: spec}
 }
 
 // createCase creates the objects of p, starting with those that the manager does not watch.
-func (f *fleetOf) enact(p publication) {
+func (f *targetFixture) createCase(p publishCase) {
 	f.t.Helper()
 	named := map[string]string{lifecycle.NameAnnotation: p.id}
 	c := f.newCluster(p.id, p.endpoint)
 	spec := c.Object["spec"].(map[string]any)
-	kcp := object("controlplane.cluster.x-k8s.io/v1beta2", "KubeadmControlPlane", f.name, p.id, map[string]any{"spec": map[string]any{}})
-	switch p.says {
+	kcp := newUnstructured("controlplane.cluster.x-k8s.io/v1beta2", "KubeadmControlPlane", f.name, p.id, map[string]any{"spec": map[string]any{}})
+	switch p.referrer {
 	case "Cluster":
 		c.SetAnnotations(named)
 	case "KubeadmControlPlane":
@@ -99,19 +99,19 @@ func (f *fleetOf) enact(p publication) {
 		if len(p.infra) > 0 {
 			infra["controlPlaneEndpoint"] = p.infra
 		}
-		f.Create(f.t, object("infrastructure.cluster.x-k8s.io/v1beta1", "Metal3Cluster", f.name, p.id, map[string]any{"spec": infra}))
+		f.Create(f.t, newUnstructured("infrastructure.cluster.x-k8s.io/v1beta1", "Metal3Cluster", f.name, p.id, map[string]any{"spec": infra}))
 	}
-	if p.front != nil {
-		f.Create(f.t, f.front(p.id, p.id, *p.front))
+	if p.lbSpec != nil {
+		f.Create(f.t, f.newClusterLoadBalancer(p.id, p.id, *p.lbSpec))
 	}
 	f.Create(f.t, c)
 }
 
 // describeEndpoints summarizes the endpoints of all objects named id. It replaces the
 // LoadBalancer's address with "allocated".
-func (f *fleetOf) shown(ctx ctx, id string) (string, error) {
-	c, e, l := f.newCluster(id, nil), f.newEndpoint(id, id, "", 0), f.front(id, id, clusterv1.LoadBalancerSpec{})
-	infra := object("infrastructure.cluster.x-k8s.io/v1beta1", "Metal3Cluster", f.name, id, nil)
+func (f *targetFixture) describeEndpoints(ctx ctx, id string) (string, error) {
+	c, e, l := f.newCluster(id, nil), f.newEndpoint(id, id, "", 0), f.newClusterLoadBalancer(id, id, clusterv1.LoadBalancerSpec{})
+	infra := newUnstructured("infrastructure.cluster.x-k8s.io/v1beta1", "Metal3Cluster", f.name, id, nil)
 	for _, o := range []client.Object{c, e, l, infra} {
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(o), o); client.IgnoreNotFound(err) != nil {
 			return "", err
@@ -135,8 +135,8 @@ func (f *fleetOf) shown(ctx ctx, id string) (string, error) {
 			is = *l.Spec.Endpoint
 		}
 		out += fmt.Sprintf(", %s %s:%d", l.Spec.Role, is.Host, is.Port)
-		if said := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished); said != nil {
-			out += " " + said.Reason
+		if cond := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished); cond != nil {
+			out += " " + cond.Reason
 		}
 	}
 	if infra.GetUID() != "" {
@@ -148,10 +148,10 @@ func (f *fleetOf) shown(ctx ctx, id string) (string, error) {
 	return out, nil
 }
 
-func (f *fleetOf) wantShown(id, want string) {
+func (f *targetFixture) waitForDescription(id, want string) {
 	f.t.Helper()
-	f.until(id+" to be "+want, func(ctx ctx) error {
-		got, err := f.shown(ctx, id)
+	f.eventually(id+" to be "+want, func(ctx ctx) error {
+		got, err := f.describeEndpoints(ctx, id)
 		if err == nil && got != want {
 			err = fmt.Errorf("got %s", got)
 		}
@@ -161,100 +161,100 @@ func (f *fleetOf) wantShown(id, want string) {
 
 // testPublishing checks that control plane LoadBalancers publish their endpoints to Clusters. It
 // restarts the manager, and returns the expected number of writes to each Cluster.
-func (h *hub) publishes(stop func()) map[string]int {
+func (h *hub) testPublishing(stop func()) map[string]int {
 	h.t.Helper()
 	of := &hub{Cluster: h.Cluster, t: h.t, name: "publishing"}
 	pool := of.newPool("192.0.2.0/26")
-	pool.Spec.Use = &v1alpha1.PoolUse{NamespaceSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"kubernetes.io/metadata.name": of.name}}}
+	pool.Spec.AllowedConsumers = &v1alpha1.AllowedConsumers{NamespaceSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"kubernetes.io/metadata.name": of.name}}}
 	of.Create(of.t, kubetest.Namespace(of.name), pool, of.newClass())
-	of.Create(of.t, openCRD("controlplane.cluster.x-k8s.io", "v1beta2", "KubeadmControlPlane"))
-	f := &fleetOf{hub: of, proxy: of.proxy("edge")}
-	f.proxy.beat()
-	poll.Eventually(f.t, soon, "the KubeadmControlPlane CRD to be established", func(ctx ctx) error {
+	of.Create(of.t, schemalessCRD("controlplane.cluster.x-k8s.io", "v1beta2", "KubeadmControlPlane"))
+	f := &targetFixture{hub: of, proxy: of.startFakeProxy("edge")}
+	f.proxy.renewFrequently()
+	poll.Eventually(f.t, waitTimeout, "the KubeadmControlPlane CRD to be established", func(ctx ctx) error {
 		l := &unstructured.UnstructuredList{}
 		l.SetAPIVersion("controlplane.cluster.x-k8s.io/v1beta2")
 		l.SetKind("KubeadmControlPlaneList")
 		return f.API.List(ctx, l)
 	})
 	writes := map[string]int{}
-	for _, p := range publications() {
-		f.enact(p)
+	for _, p := range publishCases() {
+		f.createCase(p)
 		writes[p.id] = p.writes
 	}
 	// The endpoint is not published until the LoadBalancer is programmed.
-	kubetest.Wait(of.t, of.API, f.front("managed", "managed", clusterv1.LoadBalancerSpec{}), "EndpointPublished to be Pending", func(l *clusterv1.LoadBalancer) error {
+	kubetest.Wait(of.t, of.API, f.newClusterLoadBalancer("managed", "managed", clusterv1.LoadBalancerSpec{}), "EndpointPublished to be Pending", func(l *clusterv1.LoadBalancer) error {
 		c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished)
 		if addressOf(l) == "" || c == nil || c.Reason != clusterv1.ReasonPending || !strings.Contains(c.Message, "not programmed yet") {
 			return fmt.Errorf("got address %q and condition %+v", addressOf(l), c)
 		}
 		return nil
 	})
-	f.shows(f.newCluster("managed", nil), ":0")
-	for _, p := range publications() {
+	f.waitForEndpoint(f.newCluster("managed", nil), ":0")
+	for _, p := range publishCases() {
 		h.t.Run(p.name, func(t *testing.T) {
 			in := &hub{Cluster: of.Cluster, t: t, name: of.name}
-			(&fleetOf{hub: in, proxy: f.proxy}).wantShown(p.id, p.want)
+			(&targetFixture{hub: in, proxy: f.proxy}).waitForDescription(p.id, p.want)
 		})
 	}
-	f.optedIn(writes)
-	f.disagreements()
-	f.several()
-	f.outlives(stop, writes)
+	f.testClassAnnotation(writes)
+	f.testEndpointConflicts()
+	f.testMultipleLoadBalancers()
+	f.testRestartAndDeletion(stop, writes)
 	return writes
 }
 
 // testEndpointConflicts checks that when a LoadBalancer and its Cluster have different endpoints,
 // neither is overwritten and the LoadBalancer reports the conflict.
-func (f *fleetOf) disagreements() {
+func (f *targetFixture) testEndpointConflicts() {
 	f.t.Helper()
-	l := f.front("managed", "managed", clusterv1.LoadBalancerSpec{})
-	says := func(e *clusterv1.Endpoint, alternates ...clusterv1.Endpoint) {
-		f.change(l, func(o client.Object) {
+	l := f.newClusterLoadBalancer("managed", "managed", clusterv1.LoadBalancerSpec{})
+	setEndpoints := func(e *clusterv1.Endpoint, alternates ...clusterv1.Endpoint) {
+		f.update(l, func(o client.Object) {
 			spec := &o.(*clusterv1.LoadBalancer).Spec
 			spec.Endpoint, spec.AlternateEndpoints = e, alternates
 		})
 	}
-	const granted = "Cluster allocated:6443, ClusterEndpoint allocated:6443 from LoadBalancer of LoadBalancer, ControlPlane "
+	const prefix = "Cluster allocated:6443, ClusterEndpoint allocated:6443 from LoadBalancer of LoadBalancer, ControlPlane "
 	other := &clusterv1.Endpoint{Host: "other.example.com", Port: 6443}
-	says(other)
-	f.wantShown("managed", granted+"other.example.com:6443 EndpointConflict")
-	f.until("Ready to report EndpointConflict", func(ctx ctx) error {
+	setEndpoints(other)
+	f.waitForDescription("managed", prefix+"other.example.com:6443 EndpointConflict")
+	f.eventually("Ready to report EndpointConflict", func(ctx ctx) error {
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(l), l); err != nil {
 			return err
 		}
-		return condition(l.Status.Conditions, "Ready=False/"+clusterv1.ReasonEndpointConflict)
+		return checkCondition(l.Status.Conditions, "Ready=False/"+clusterv1.ReasonEndpointConflict)
 	})
-	says(other, clusterv1.Endpoint{Host: addressOf(l), Port: 6443})
-	f.wantShown("managed", granted+"other.example.com:6443 Published")
-	says(nil) // like applying a manifest with null fields
-	f.wantShown("managed", granted+"allocated:6443 Published")
+	setEndpoints(other, clusterv1.Endpoint{Host: addressOf(l), Port: 6443})
+	f.waitForDescription("managed", prefix+"other.example.com:6443 Published")
+	setEndpoints(nil) // like applying a manifest with null fields
+	f.waitForDescription("managed", prefix+"allocated:6443 Published")
 
 	c := f.newCluster("external", nil)
-	f.change(c, func(o client.Object) {
+	f.update(c, func(o client.Object) {
 		if err := unstructured.SetNestedField(o.(*unstructured.Unstructured).Object, "moved.example.com", "spec", "controlPlaneEndpoint", "host"); err != nil {
 			f.t.Error(err)
 		}
 	})
-	f.wantShown("external", "Cluster moved.example.com:443, ClusterEndpoint moved.example.com:443 from Cluster of Cluster, ControlPlane test.example.com:443 EndpointConflict")
+	f.waitForDescription("external", "Cluster moved.example.com:443, ClusterEndpoint moved.example.com:443 from Cluster of Cluster, ControlPlane test.example.com:443 EndpointConflict")
 }
 
 // testMultipleLoadBalancers checks that only the LoadBalancer named by the Cluster is published.
-func (f *fleetOf) several() {
+func (f *targetFixture) testMultipleLoadBalancers() {
 	f.t.Helper()
-	inside, workers := f.front("inside", "managed", clusterv1.LoadBalancerSpec{Role: clusterv1.RoleControlPlane}), f.front("workers", "managed", clusterv1.LoadBalancerSpec{})
+	inside, workers := f.newClusterLoadBalancer("inside", "managed", clusterv1.LoadBalancerSpec{Role: clusterv1.RoleControlPlane}), f.newClusterLoadBalancer("workers", "managed", clusterv1.LoadBalancerSpec{})
 	workers.Spec.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{"app": "workers"}}
 	f.Create(f.t, inside, workers)
 	for _, l := range []*clusterv1.LoadBalancer{inside, workers} {
-		f.until(l.Name+" to be served", func(ctx ctx) error {
+		f.eventually(l.Name+" to be served", func(ctx ctx) error {
 			if err := f.API.Get(ctx, client.ObjectKeyFromObject(l), l); err != nil {
 				return err
 			}
 			if l == inside {
-				if err := condition(l.Status.Conditions, clusterv1.ConditionEndpointPublished+"=False/"+clusterv1.ReasonNotPrimary); err != nil {
+				if err := checkCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished+"=False/"+clusterv1.ReasonNotPrimary); err != nil {
 					return err
 				}
 			}
-			return condition(l.Status.Conditions, "Ready=True")
+			return checkCondition(l.Status.Conditions, "Ready=True")
 		})
 	}
 	if meta.FindStatusCondition(workers.Status.Conditions, clusterv1.ConditionEndpointPublished) != nil || workers.Spec.Role != "" {
@@ -265,23 +265,23 @@ func (f *fleetOf) several() {
 // testRestartAndDeletion checks that the manager handles changes made while it was down, that a
 // Cluster keeps its endpoint after its LoadBalancer is deleted, and that a LoadBalancer reports a
 // deleted Cluster.
-func (f *fleetOf) outlives(stop func(), writes map[string]int) {
+func (f *targetFixture) testRestartAndDeletion(stop func(), writes map[string]int) {
 	f.t.Helper()
 	c := f.newCluster("late", nil)
 	c.SetAnnotations(map[string]string{"cluster.x-k8s.io/paused": ""})
-	l := f.front("late", "late", clusterv1.LoadBalancerSpec{Role: clusterv1.RoleControlPlane})
+	l := f.newClusterLoadBalancer("late", "late", clusterv1.LoadBalancerSpec{Role: clusterv1.RoleControlPlane})
 	f.Create(f.t, c, l)
-	f.wantShown("late", "Cluster :0, ControlPlane :0 Pending")
+	f.waitForDescription("late", "Cluster :0, ControlPlane :0 Pending")
 	stop()
-	f.change(c, func(o client.Object) { o.SetAnnotations(nil) })
-	managed := f.front("managed", "managed", clusterv1.LoadBalancerSpec{})
+	f.update(c, func(o client.Object) { o.SetAnnotations(nil) })
+	managed := f.newClusterLoadBalancer("managed", "managed", clusterv1.LoadBalancerSpec{})
 	f.Delete(f.t, managed)
-	f.manager(app.LeaderElection{})
-	f.wantShown("late", "Cluster allocated:6443, ClusterEndpoint allocated:6443 from LoadBalancer of LoadBalancer, ControlPlane allocated:6443 Published")
+	f.startManager(app.LeaderElection{})
+	f.waitForDescription("late", "Cluster allocated:6443, ClusterEndpoint allocated:6443 from LoadBalancer of LoadBalancer, ControlPlane allocated:6443 Published")
 	writes["late"] = 1
 
 	host := ""
-	f.until("the LoadBalancer to be deleted and the Cluster to own the ClusterEndpoint", func(ctx ctx) error {
+	f.eventually("the LoadBalancer to be deleted and the Cluster to own the ClusterEndpoint", func(ctx ctx) error {
 		e := f.newEndpoint("managed", "managed", "", 0)
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(e), e); err != nil {
 			return err
@@ -292,31 +292,31 @@ func (f *fleetOf) outlives(stop func(), writes map[string]int) {
 		}
 		return nil
 	})
-	f.shows(f.newCluster("managed", nil), host+":6443")
+	f.waitForEndpoint(f.newCluster("managed", nil), host+":6443")
 	f.Delete(f.t, c)
-	f.until("LoadBalancer late to report ClusterNotFound", func(ctx ctx) error {
+	f.eventually("LoadBalancer late to report ClusterNotFound", func(ctx ctx) error {
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(l), l); err != nil {
 			return err
 		}
-		return condition(l.Status.Conditions, clusterv1.ConditionEndpointPublished+"=False/"+clusterv1.ReasonClusterNotFound)
+		return checkCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished+"=False/"+clusterv1.ReasonClusterNotFound)
 	})
 }
 
 // testClassAnnotation checks that a Cluster with only the class annotation gets a LoadBalancer and
 // an endpoint before it has Machines. If deleted, the LoadBalancer is recreated with the same
 // address.
-func (f *fleetOf) optedIn(writes map[string]int) {
+func (f *targetFixture) testClassAnnotation(writes map[string]int) {
 	f.t.Helper()
 	c := f.newCluster("opted-in", nil)
 	c.SetAnnotations(map[string]string{clusterv1.ClassAnnotation: f.name})
 	f.Create(f.t, c)
 	writes["opted-in"] = 1
-	l, e := f.front("opted-in-api", "opted-in", clusterv1.LoadBalancerSpec{}), f.newEndpoint("opted-in", "opted-in", "", 0)
+	l, e := f.newClusterLoadBalancer("opted-in-api", "opted-in", clusterv1.LoadBalancerSpec{}), f.newEndpoint("opted-in", "opted-in", "", 0)
 	// published waits until a LoadBalancer with a different UID is published, and returns its
 	// address.
 	published := func(not types.UID) string {
 		f.t.Helper()
-		f.until("the endpoint to be published", func(ctx ctx) error {
+		f.eventually("the endpoint to be published", func(ctx ctx) error {
 			for _, o := range []client.Object{l, e} {
 				if err := f.API.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil {
 					return err
@@ -325,12 +325,12 @@ func (f *fleetOf) optedIn(writes map[string]int) {
 			if l.UID == not || l.Spec.Endpoint == nil || addressOf(l) == "" || e.OwnerReferences[0].UID != l.UID {
 				return fmt.Errorf("%s: endpoint %+v, addresses %+v; the ClusterEndpoint is %+v", l.UID, l.Spec.Endpoint, l.Status.Addresses, e.OwnerReferences)
 			}
-			return condition(l.Status.Conditions, clusterv1.ConditionEndpointPublished+"=True/"+clusterv1.ReasonPublished)
+			return checkCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished+"=True/"+clusterv1.ReasonPublished)
 		})
 		return addressOf(l)
 	}
 	host := published("")
-	f.shows(c, host+":6443")
+	f.waitForEndpoint(c, host+":6443")
 	if e.Spec.Host != host || len(l.OwnerReferences) != 1 || l.OwnerReferences[0].UID != c.GetUID() {
 		f.t.Errorf("unexpected ClusterEndpoint %+v for LoadBalancer %+v", e, l)
 	}

@@ -12,14 +12,14 @@ import (
 
 // testAddressQuota checks that a Tenant's address quota is enforced and that raising it unblocks
 // allocation.
-func quota(h *hub) {
-	h.manager(app.LeaderElection{})
+func testAddressQuota(h *hub) {
+	h.startManager(app.LeaderElection{})
 	h.Create(h.t, h.newPool("192.0.2.88/29"), h.newClass())
 	one := int32(1)
-	h.tenant(func(t *v1alpha1.Tenant) { t.Spec.Quota = &v1alpha1.TenantQuota{Addresses: &one} })
-	first := h.loadBalancer("first", 80)
+	h.createTenant(func(t *v1alpha1.Tenant) { t.Spec.Quota = &v1alpha1.TenantQuota{Addresses: &one} })
+	first := h.createLoadBalancer("first", 80)
 	h.waitFor(first, "AddressAllocated=True")
-	second := h.loadBalancer("second", 80)
+	second := h.createLoadBalancer("second", 80)
 	h.waitFor(second, "AddressAllocated=False/QuotaExceeded", "Ready=False/QuotaExceeded")
 	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
 	kubetest.Wait(h.t, h.API, tenant, "usage", func(t *v1alpha1.Tenant) error {
@@ -29,14 +29,14 @@ func quota(h *hub) {
 		return nil
 	})
 	two := int32(2)
-	h.change(tenant, func(o client.Object) { o.(*v1alpha1.Tenant).Spec.Quota.Addresses = &two })
+	h.update(tenant, func(o client.Object) { o.(*v1alpha1.Tenant).Spec.Quota.Addresses = &two })
 	h.waitFor(second, "AddressAllocated=True")
 }
 
 // testPoolOverlap checks that the older of two pools keeps the addresses they share, and that
 // invalid pools and classes are reported.
-func overlap(h *hub) {
-	h.manager(app.LeaderElection{})
+func testPoolOverlap(h *hub) {
+	h.startManager(app.LeaderElection{})
 	h.Create(h.t, h.newPool("192.0.2.96/30"))
 	young := h.newPool("192.0.2.98/31", "192.0.2.100/32")
 	young.Name += "-young"
@@ -46,30 +46,30 @@ func overlap(h *hub) {
 		if p.Status.Free != 4 {
 			return fmt.Errorf("%d free", p.Status.Free)
 		}
-		return condition(p.Status.Conditions, "Ready=True")
+		return checkCondition(p.Status.Conditions, "Ready=True")
 	})
 	kubetest.Wait(h.t, h.API, young, "overlap", func(p *v1alpha1.AddressPool) error {
 		if p.Status.Free != 1 {
 			return fmt.Errorf("%d free", p.Status.Free)
 		}
-		return condition(p.Status.Conditions, "Ready=False/RangesOverlap")
+		return checkCondition(p.Status.Conditions, "Ready=False/RangesOverlap")
 	})
 	nowhere := h.newPool("0.0.0.0/30")
 	nowhere.Name += "-nowhere"
 	h.Create(h.t, nowhere)
 	kubetest.Wait(h.t, h.API, nowhere, "not usable", func(p *v1alpha1.AddressPool) error {
-		return condition(p.Status.Conditions, "Ready=False/NotSupported")
+		return checkCondition(p.Status.Conditions, "Ready=False/NotSupported")
 	})
 
 	class := h.newClass()
 	class.Spec.AddressPools = []string{h.name, "nonesuch"}
 	h.Create(h.t, class)
-	kubetest.Wait(h.t, h.API, class, "Accepted", func(c *v1alpha1.LoadBalancerClass) error { return condition(c.Status.Conditions, "Accepted=True") })
+	kubetest.Wait(h.t, h.API, class, "Accepted", func(c *v1alpha1.LoadBalancerClass) error { return checkCondition(c.Status.Conditions, "Accepted=True") })
 	one := h.newClass()
 	one.Name += "-one"
-	one.Spec.Proxy.Placement = v1alpha1.PlacementOne
+	one.Spec.Proxy.Placement = v1alpha1.PlacementActiveStandby
 	h.Create(h.t, one)
 	kubetest.Wait(h.t, h.API, one, "refused", func(c *v1alpha1.LoadBalancerClass) error {
-		return condition(c.Status.Conditions, "Accepted=False/NotSupported")
+		return checkCondition(c.Status.Conditions, "Accepted=False/NotSupported")
 	})
 }

@@ -13,12 +13,12 @@ import (
 // testRapidUpdates checks that rate limiting does not lose the last of many rapid changes. The rate
 // itself depends on the speed of the machine, so only the unit tests of throttle.FairQueue check
 // it, on a fake clock.
-func changing(h *hub) {
+func testRapidUpdates(h *hub) {
 	const changes = 60
-	h.manager(app.LeaderElection{})
-	h.stage("192.0.2.248/30")
-	p := h.proxy("1")
-	l := h.loadBalancer("web", 80)
+	h.startManager(app.LeaderElection{})
+	h.setup("192.0.2.248/30")
+	p := h.startFakeProxy("1")
+	l := h.createLoadBalancer("web", 80)
 	h.waitFor(l, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(l, "Programmed=True")

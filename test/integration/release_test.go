@@ -18,34 +18,34 @@ import (
 type ctx = context.Context
 
 // update applies f to o and retries until the update succeeds.
-func (h *hub) change(o client.Object, f func(client.Object)) {
+func (h *hub) update(o client.Object, f func(client.Object)) {
 	h.t.Helper()
 	kubetest.Update(h.t, h.API, o, f)
 }
 
 // testUnreachableProxy checks that an unreachable proxy blocks the release of an address until it
 // is fenced, and that the pool names the proxy.
-func silent(h *hub) {
-	h.manager(app.LeaderElection{})
-	h.stage("192.0.2.40/32")
-	one, two := h.proxy("1"), h.proxy("2")
+func testUnreachableProxy(h *hub) {
+	h.startManager(app.LeaderElection{})
+	h.setup("192.0.2.40/32")
+	one, two := h.startFakeProxy("1"), h.startFakeProxy("2")
 	one.catchUp()
 	two.catchUp()
-	l := h.loadBalancer("web", 80)
+	l := h.createLoadBalancer("web", 80)
 	h.waitFor(l, "AddressAllocated=True")
 	one.catchUp()
 	two.catchUp()
 	h.waitFor(l, "Programmed=True")
-	two.die()
+	two.expireLease()
 
 	address := h.address(l)
 	h.Delete(h.t, l)
 	h.WaitDeleted(h.t, l)
-	waiter := h.loadBalancer("waiter", 80)
+	waiter := h.createLoadBalancer("waiter", 80)
 	one.catchUp()
 	pool := h.newPool()
 	kubetest.Wait(h.t, h.API, pool, "Degraded", func(p *v1alpha1.AddressPool) error {
-		if err := condition(p.Status.Conditions, "Degraded=True/ReleaseBlocked"); err != nil {
+		if err := checkCondition(p.Status.Conditions, "Degraded=True/ReleaseBlocked"); err != nil {
 			return err
 		}
 		if c := meta.FindStatusCondition(p.Status.Conditions, clusterv1.ConditionDegraded); !strings.Contains(c.Message, two.name) || strings.Contains(c.Message, one.name) {
@@ -54,44 +54,44 @@ func silent(h *hub) {
 		return nil
 	})
 	h.waitFor(waiter, "AddressAllocated=False/PoolExhausted", "Ready=False/PoolExhausted")
-	kubetest.Wait(h.t, h.API, address, "Releasing", isReleasing)
+	kubetest.Wait(h.t, h.API, address, "Releasing", checkReleasing)
 
-	h.change(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: two.name}}, func(o client.Object) {
+	h.update(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: two.name}}, func(o client.Object) {
 		o.(*v1alpha1.Proxy).Spec.Fenced = &v1alpha1.Fence{By: "operator", Reason: "its host is gone"}
 	})
 	h.waitFor(waiter, "AddressAllocated=True")
 	if addressOf(waiter) != address.Name {
 		h.t.Errorf("got address %s, want %s", addressOf(waiter), address.Name)
 	}
-	kubetest.Wait(h.t, h.API, pool, "no longer degraded", func(p *v1alpha1.AddressPool) error { return condition(p.Status.Conditions, "Degraded=False") })
+	kubetest.Wait(h.t, h.API, pool, "no longer degraded", func(p *v1alpha1.AddressPool) error { return checkCondition(p.Status.Conditions, "Degraded=False") })
 
 	// Open connections also block the release.
 	one.catchUp()
 	h.waitFor(waiter, "Programmed=True")
-	one.open = 2
+	one.addressConns = 2
 	h.Delete(h.t, waiter)
 	h.WaitDeleted(h.t, waiter)
-	next := h.loadBalancer("next", 80)
+	next := h.createLoadBalancer("next", 80)
 	one.catchUp()
 	h.waitFor(next, "AddressAllocated=False/PoolExhausted")
-	one.open = 0
+	one.addressConns = 0
 	one.catchUp()
 	h.waitFor(next, "AddressAllocated=True")
 }
 
 // testPendingOrder checks that pending LoadBalancers get addresses in creation order, not name
 // order.
-func waiters(h *hub) {
-	stop := h.manager(app.LeaderElection{})
-	h.stage("192.0.2.48/32")
-	p := h.proxy("1")
+func testPendingOrder(h *hub) {
+	stop := h.startManager(app.LeaderElection{})
+	h.setup("192.0.2.48/32")
+	p := h.startFakeProxy("1")
 	p.catchUp()
-	holder := h.loadBalancer("holder", 80)
+	holder := h.createLoadBalancer("holder", 80)
 	h.waitFor(holder, "AddressAllocated=True")
 	p.catchUp()
-	old := h.loadBalancer("z-old", 80)
+	old := h.createLoadBalancer("z-old", 80)
 	h.waitFor(old, "AddressAllocated=False/PoolExhausted")
-	young := h.younger(old, "a-young")
+	young := h.createNewerLoadBalancer(old, "a-young")
 	h.waitFor(young, "AddressAllocated=False/PoolExhausted")
 
 	h.Delete(h.t, holder)
@@ -101,15 +101,15 @@ func waiters(h *hub) {
 	h.waitFor(young, "AddressAllocated=False/PoolExhausted")
 
 	// A new leader keeps the order.
-	older := h.younger(young, "b-third")
+	older := h.createNewerLoadBalancer(young, "b-third")
 	h.waitFor(older, "AddressAllocated=False/PoolExhausted")
 	h.Delete(h.t, old)
 	h.WaitDeleted(h.t, old)
 	stop()
 	p.run()
-	p.beat()
-	before := h.writes()
-	h.manager(app.LeaderElection{})
+	p.renewFrequently()
+	before := h.recordWrites()
+	h.startManager(app.LeaderElection{})
 	h.waitFor(young, "AddressAllocated=True")
 	for _, w := range before() {
 		if w.Resource == "addresses" && w.Verb != "delete" && w.Verb != "create" {
@@ -119,16 +119,16 @@ func waiters(h *hub) {
 	h.waitFor(older, "AddressAllocated=False/PoolExhausted")
 
 	// Growing the pool unblocks the remaining LoadBalancer.
-	h.change(h.newPool(), func(o client.Object) { o.(*v1alpha1.AddressPool).Spec.Ranges = []string{"192.0.2.48/31"} })
+	h.update(h.newPool(), func(o client.Object) { o.(*v1alpha1.AddressPool).Spec.Ranges = []string{"192.0.2.48/31"} })
 	h.waitFor(older, "AddressAllocated=True")
 }
 
 // testForeignFinalizer checks that a deleted LoadBalancer with a third-party finalizer releases its
 // address, reports Deleting and is not written again.
-func kept(h *hub) {
-	h.manager(app.LeaderElection{})
-	h.stage("192.0.2.44/32")
-	p := h.proxy("1")
+func testForeignFinalizer(h *hub) {
+	h.startManager(app.LeaderElection{})
+	h.setup("192.0.2.44/32")
+	p := h.startFakeProxy("1")
 	p.catchUp()
 	l := h.newLoadBalancer("kept", 80)
 	l.Finalizers = append(l.Finalizers, "example.com/kept")
@@ -143,22 +143,22 @@ func kept(h *hub) {
 		h.t.Errorf("finalizers %q, status %+v", l.Finalizers, l.Status)
 	}
 	p.catchUp()
-	next := h.loadBalancer("next", 80)
+	next := h.createLoadBalancer("next", 80)
 	h.waitFor(next, "AddressAllocated=True")
 	version := l.ResourceVersion
 	if h.waitFor(l, "Ready=False/Deleting"); l.ResourceVersion != version {
 		h.t.Errorf("LoadBalancer was written again: %+v", l.Status)
 	}
-	h.change(l, func(o client.Object) { o.SetFinalizers(nil) })
+	h.update(l, func(o client.Object) { o.SetFinalizers(nil) })
 	h.WaitDeleted(h.t, l)
 }
 
 // createNewerLoadBalancer creates a LoadBalancer with a later creation timestamp than the given
 // one.
-func (h *hub) younger(than *clusterv1.LoadBalancer, name string) *clusterv1.LoadBalancer {
+func (h *hub) createNewerLoadBalancer(than *clusterv1.LoadBalancer, name string) *clusterv1.LoadBalancer {
 	h.t.Helper()
 	var l *clusterv1.LoadBalancer
-	poll.Eventually(h.t, soon, "a younger LoadBalancer", func(ctx ctx) error {
+	poll.Eventually(h.t, waitTimeout, "a younger LoadBalancer", func(ctx ctx) error {
 		dry := h.newLoadBalancer(name, 80)
 		if err := h.API.Create(ctx, dry, client.DryRunAll); err != nil {
 			return err
@@ -173,23 +173,23 @@ func (h *hub) younger(than *clusterv1.LoadBalancer, name string) *clusterv1.Load
 }
 
 // testQuarantine checks that a released address is not reused during the quarantine period.
-func quarantine(h *hub) {
-	h.manager(app.LeaderElection{})
+func testQuarantine(h *hub) {
+	h.startManager(app.LeaderElection{})
 	pool := h.newPool("192.0.2.64/32")
 	pool.Spec.Quarantine = &metav1.Duration{Duration: 720 * 3600e9}
 	h.Create(h.t, pool, h.newClass())
-	h.tenant()
-	p := h.proxy("1")
+	h.createTenant()
+	p := h.startFakeProxy("1")
 	p.catchUp()
-	l := h.loadBalancer("web", 80)
+	l := h.createLoadBalancer("web", 80)
 	h.waitFor(l, "AddressAllocated=True")
 	address := h.address(l)
 	h.Delete(h.t, l)
 	h.WaitDeleted(h.t, l)
 	p.catchUp()
-	waiter := h.loadBalancer("waiter", 80)
+	waiter := h.createLoadBalancer("waiter", 80)
 	h.waitFor(waiter, "AddressAllocated=False/PoolExhausted")
-	kubetest.Wait(h.t, h.API, address, "Releasing", isReleasing)
-	h.change(pool, func(o client.Object) { o.(*v1alpha1.AddressPool).Spec.Quarantine = nil })
+	kubetest.Wait(h.t, h.API, address, "Releasing", checkReleasing)
+	h.update(pool, func(o client.Object) { o.(*v1alpha1.AddressPool).Spec.Quarantine = nil })
 	h.waitFor(waiter, "AddressAllocated=True")
 }

@@ -19,36 +19,36 @@ func TestRestoredHub(t *testing.T) {
 	t.Parallel()
 	h := newHub(t)
 	h.name = "restored"
-	defer h.explain()
-	h.manager(app.LeaderElection{Enabled: true, LeaseDuration: 60 * time.Second, RenewDeadline: 50 * time.Second, RetryPeriod: 200 * time.Millisecond})
-	h.stage("192.0.2.0/29")
-	p := h.proxy("1")
-	p.rest() // the test renews the Lease explicitly
+	defer h.dumpOnFailure()
+	h.startManager(app.LeaderElection{Enabled: true, LeaseDuration: 60 * time.Second, RenewDeadline: 50 * time.Second, RetryPeriod: 200 * time.Millisecond})
+	h.setup("192.0.2.0/29")
+	p := h.startFakeProxy("1")
+	p.stopRenewing() // the test renews the Lease explicitly
 	p.catchUp()
-	one := h.loadBalancer("one", 80)
+	one := h.createLoadBalancer("one", 80)
 	h.waitFor(one, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(one, "Programmed=True")
-	older, err := h.SaveCopy()
+	older, err := h.SaveSnapshot()
 	kubetest.Must(t, err)
-	two := h.loadBalancer("two", 80)
+	two := h.createLoadBalancer("two", 80)
 	h.waitFor(two, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(two, "Programmed=True")
 	had := addressOf(two)
 	kubetest.Must(t, h.Restore(t.Context(), older, 0))
-	poll.Eventually(h.t, soon, "the manager to detect the restore", func(ctx) error { return h.log.has(leader.ErrHubChanged.Error()) })
+	poll.Eventually(h.t, waitTimeout, "the manager to detect the restore", func(ctx) error { return h.log.checkContains(leader.ErrHubChanged.Error()) })
 
-	three := h.loadBalancer("three", 80)
+	three := h.createLoadBalancer("three", 80)
 	h.waitFor(three, "AddressAllocated=False/Pending")
 	// Like a real proxy, report the restore before renewing the Lease.
-	p.changed, p.serves = v1alpha1.ReasonHubRestored, []v1alpha1.ServedAddress{serves(had, "two", "TCP/80")}
+	p.hubChangedReason, p.claims = v1alpha1.ReasonHubRestored, []v1alpha1.AddressClaim{addressClaim(had, "two", "TCP/80")}
 	p.catchUp()
 	p.renew()
 	h.waitFor(three, "AddressAllocated=False/HubChanged")
 	address := &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: had}}
-	kubetest.Wait(h.t, h.API, address, "adopted", h.heldBy("two", "[TCP/80]"))
-	p.changed, p.serves, p.epoch = "", nil, 1
+	kubetest.Wait(h.t, h.API, address, "adopted", h.allocatedTo("two", "[TCP/80]"))
+	p.hubChangedReason, p.claims, p.epoch = "", nil, 1
 	p.catchUp()
 	h.waitFor(three, "AddressAllocated=True")
 	if addressOf(three) == had {

@@ -15,18 +15,18 @@ import (
 
 // testServiceNameConflict checks that the Service backend neither modifies nor adds endpoints to an
 // existing Service with the same name.
-func nameTaken(h *hub) {
-	h.manager(app.LeaderElection{})
+func testServiceNameConflict(h *hub) {
+	h.startManager(app.LeaderElection{})
 	h.Create(h.t, h.newServiceClass("ClusterIP"))
-	h.tenant()
+	h.createTenant()
 	h.Create(h.t, h.newTargetGroup("10.0.0.1"))
 	s := h.service("web")
 	s.Spec.Ports = []corev1.ServicePort{{Port: 80}}
 	h.Create(h.t, s)
 	version := s.ResourceVersion
-	l := h.loadBalancer("web", 80)
+	l := h.createLoadBalancer("web", 80)
 	h.waitFor(l, "AddressAllocated=False/NameConflict", "Ready=False/NameConflict")
-	h.endpoints("web")
+	h.waitForEndpointSlices("web")
 	kubetest.Wait(h.t, h.API, s, "untouched", func(s *corev1.Service) error {
 		if s.ResourceVersion != version {
 			return fmt.Errorf("resourceVersion = %s, want %s", s.ResourceVersion, version)
@@ -43,7 +43,7 @@ func nameTaken(h *hub) {
 	})
 
 	// A LoadBalancer works even if its name is not a valid Service name.
-	odd := h.loadBalancer("9.web", 80)
+	odd := h.createLoadBalancer("9.web", 80)
 	h.waitFor(odd, "Programmed=True", "Ready=True")
 	if addressOf(odd) == "" {
 		h.t.Error("LoadBalancer has no address")
@@ -53,7 +53,7 @@ func nameTaken(h *hub) {
 	v6.Spec.IPFamilies = []clusterv1.IPFamily{clusterv1.IPv6}
 	h.Create(h.t, v6)
 	h.waitFor(v6, "AddressAllocated=False/ServiceRejected", "Ready=False/ServiceRejected")
-	// A ClusterIP Service cannot enforce sourceRanges, so the LoadBalancer is rejected.
+	// A ClusterIP Service cannot enforce setSourceRanges, so the LoadBalancer is rejected.
 	closed := h.newLoadBalancer("closed", 80)
 	closed.Spec.SourceRanges = []string{"198.51.100.0/24"}
 	h.Create(h.t, closed)
@@ -62,21 +62,21 @@ func nameTaken(h *hub) {
 
 // testBackendSwitch checks that LoadBalancers migrate when their class switches from proxies to
 // Services and back.
-func technology(h *hub) {
-	h.manager(app.LeaderElection{})
-	h.stage("192.0.2.224/30")
-	p := h.proxy("1")
+func testBackendSwitch(h *hub) {
+	h.startManager(app.LeaderElection{})
+	h.setup("192.0.2.224/30")
+	p := h.startFakeProxy("1")
 	p.catchUp()
-	l := h.loadBalancer("web", 80)
+	l := h.createLoadBalancer("web", 80)
 	h.waitFor(l, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(l, "Programmed=True")
 	address := h.address(l)
 	class := h.newClass()
-	h.change(class, func(client.Object) {
+	h.update(class, func(client.Object) {
 		class.Spec.Proxy, class.Spec.Service = nil, &v1alpha1.ClassService{Type: "ClusterIP"}
 	})
-	kubetest.Wait(h.t, h.API, address, "Releasing", isReleasing)
+	kubetest.Wait(h.t, h.API, address, "Releasing", checkReleasing)
 	s := h.service("web")
 	kubetest.Wait(h.t, h.API, l, "served by the Service", func(l *clusterv1.LoadBalancer) error {
 		if err := h.API.Get(h.t.Context(), client.ObjectKeyFromObject(s), s); err != nil {
@@ -85,19 +85,19 @@ func technology(h *hub) {
 		if addressOf(l) != s.Spec.ClusterIP {
 			return fmt.Errorf("got address %q, want %s", addressOf(l), s.Spec.ClusterIP)
 		}
-		return condition(l.Status.Conditions, "Ready=True")
+		return checkCondition(l.Status.Conditions, "Ready=True")
 	})
 	p.catchUp()
 	h.WaitDeleted(h.t, address)
 	// Suspending the Tenant keeps the Service but removes its endpoints.
 	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
-	h.change(tenant, func(client.Object) { tenant.Spec.Suspend = true })
+	h.update(tenant, func(client.Object) { tenant.Spec.Suspend = true })
 	h.waitFor(l, "Accepted=False/Suspended")
-	h.endpoints("web")
-	h.change(tenant, func(client.Object) { tenant.Spec.Suspend = false })
+	h.waitForEndpointSlices("web")
+	h.update(tenant, func(client.Object) { tenant.Spec.Suspend = false })
 	h.waitFor(l, "Ready=True")
-	h.endpoints("web", "10.0.0.1 ready serving")
-	h.change(class, func(client.Object) {
+	h.waitForEndpointSlices("web", "10.0.0.1 ready serving")
+	h.update(class, func(client.Object) {
 		class.Spec.Service, class.Spec.Proxy = nil, &v1alpha1.ClassProxy{Pool: h.name}
 	})
 	h.WaitDeleted(h.t, s)
@@ -107,23 +107,23 @@ func technology(h *hub) {
 		if !strings.HasPrefix(addressOf(l), "192.0.2.") {
 			return fmt.Errorf("got address %s", addressOf(l))
 		}
-		return condition(l.Status.Conditions, "Programmed=True")
+		return checkCondition(l.Status.Conditions, "Programmed=True")
 	})
-	h.endpoints("web")
+	h.waitForEndpointSlices("web")
 }
 
 // testServiceQuota checks that LoadBalancers of the Service and proxy backends count toward the
 // same quota.
-func serviceQuota(h *hub) {
-	h.manager(app.LeaderElection{})
-	h.stageQuota("192.0.2.228/30", 2)
+func testServiceQuota(h *hub) {
+	h.startManager(app.LeaderElection{})
+	h.setupQuota("192.0.2.228/30", 2)
 	byProxy := h.newLoadBalancer("by-proxy", 80)
 	byProxy.Spec.ClassName = h.name + "-proxy"
 	h.Create(h.t, byProxy)
 	h.waitFor(byProxy, "AddressAllocated=True")
-	first := h.loadBalancer("first", 80)
+	first := h.createLoadBalancer("first", 80)
 	h.waitFor(first, "Ready=True")
-	second := h.loadBalancer("second", 80)
+	second := h.createLoadBalancer("second", 80)
 	h.waitFor(second, "AddressAllocated=False/QuotaExceeded", "Ready=False/QuotaExceeded")
 	h.Delete(h.t, byProxy)
 	h.waitFor(second, "Ready=True")
@@ -136,11 +136,11 @@ func serviceQuota(h *hub) {
 }
 
 // setupQuota creates a Tenant with a LoadBalancer quota, a proxy class and a Service class.
-func (h *hub) stageQuota(addresses string, loadBalancers int32) {
+func (h *hub) setupQuota(addresses string, loadBalancers int32) {
 	h.t.Helper()
 	proxies := h.newClass()
 	proxies.Name += "-proxy"
 	h.Create(h.t, h.newPool(addresses), proxies, h.newServiceClass("ClusterIP"))
-	h.tenant(func(t *v1alpha1.Tenant) { t.Spec.Quota = &v1alpha1.TenantQuota{LoadBalancers: &loadBalancers} })
+	h.createTenant(func(t *v1alpha1.Tenant) { t.Spec.Quota = &v1alpha1.TenantQuota{LoadBalancers: &loadBalancers} })
 	h.Create(h.t, h.newTargetGroup("10.0.0.1"))
 }

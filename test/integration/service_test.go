@@ -31,7 +31,7 @@ func (h *hub) service(name string) *corev1.Service {
 }
 
 // setIngress sets the Service's load balancer status, as a cloud controller would.
-func (h *hub) gives(s *corev1.Service, ingress ...corev1.LoadBalancerIngress) {
+func (h *hub) setIngress(s *corev1.Service, ingress ...corev1.LoadBalancerIngress) {
 	h.t.Helper()
 	kubetest.Wait(h.t, h.API, s, "to exist", func(s *corev1.Service) error {
 		s.Status.LoadBalancer.Ingress = ingress
@@ -41,9 +41,9 @@ func (h *hub) gives(s *corev1.Service, ingress ...corev1.LoadBalancerIngress) {
 
 // waitForEndpointSlices waits until the Service has exactly the given sorted endpoints, such as
 // "10.0.0.1 ready serving".
-func (h *hub) endpoints(service string, want ...string) {
+func (h *hub) waitForEndpointSlices(service string, want ...string) {
 	h.t.Helper()
-	poll.Eventually(h.t, soon, "endpoints of "+service, func(ctx context.Context) error {
+	poll.Eventually(h.t, waitTimeout, "endpoints of "+service, func(ctx context.Context) error {
 		list := &discoveryv1.EndpointSliceList{}
 		if err := h.API.List(ctx, list, client.InNamespace(h.name), client.MatchingLabels{discoveryv1.LabelServiceName: service}); err != nil {
 			return err
@@ -54,7 +54,7 @@ func (h *hub) endpoints(service string, want ...string) {
 				return fmt.Errorf("managed by %q", s.Labels[discoveryv1.LabelManagedBy])
 			}
 			for _, e := range s.Endpoints {
-				got = append(got, e.Addresses[0]+states(e.Conditions))
+				got = append(got, e.Addresses[0]+formatEndpointConditions(e.Conditions))
 			}
 		}
 		slices.Sort(got)
@@ -65,7 +65,7 @@ func (h *hub) endpoints(service string, want ...string) {
 	})
 }
 
-func states(c discoveryv1.EndpointConditions) string {
+func formatEndpointConditions(c discoveryv1.EndpointConditions) string {
 	out := ""
 	for _, x := range []struct {
 		is   *bool
@@ -80,14 +80,14 @@ func states(c discoveryv1.EndpointConditions) string {
 
 // testServiceBackend checks that a class with spec.service creates a selectorless Service and
 // EndpointSlices in the hub, and that the LoadBalancer reports the Service's address.
-func byService(h *hub) {
-	stop := h.manager(app.LeaderElection{})
+func testServiceBackend(h *hub) {
+	stop := h.startManager(app.LeaderElection{})
 	h.Create(h.t, h.newServiceClass("LoadBalancer"))
-	h.tenant()
+	h.createTenant()
 	group := h.newTargetGroup("10.0.0.1", "10.0.0.2", "127.0.0.1", "192.0.2.1")
 	h.Create(h.t, group)
 	kubetest.Wait(h.t, h.API, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, "Accepted", func(c *v1alpha1.LoadBalancerClass) error {
-		return condition(c.Status.Conditions, "Accepted=True")
+		return checkCondition(c.Status.Conditions, "Accepted=True")
 	})
 	l := h.newLoadBalancer("web", 80)
 	l.Spec.Ports = append(l.Spec.Ports, clusterv1.Port{Name: "dns", Port: 53, Protocol: clusterv1.ProtocolUDP, TargetPort: 30053})
@@ -107,46 +107,46 @@ func byService(h *hub) {
 	if s.Annotations["example.com/bandwidth"] != "" || s.Labels["team"] != "" {
 		h.t.Errorf("the tenant's labels or annotations were copied to the Service: %v %v", s.Labels, s.Annotations)
 	}
-	h.endpoints("web", "10.0.0.1 ready serving", "10.0.0.2 ready serving")
+	h.waitForEndpointSlices("web", "10.0.0.1 ready serving", "10.0.0.2 ready serving")
 
 	refusal := "example.com/NoSuchPort"
 	mode := corev1.LoadBalancerIPModeVIP
-	h.gives(s, corev1.LoadBalancerIngress{IP: "203.0.113.7", IPMode: &mode, Ports: []corev1.PortStatus{{Port: 53, Protocol: "UDP", Error: &refusal}}}, corev1.LoadBalancerIngress{Hostname: "web.lb.example.com"})
+	h.setIngress(s, corev1.LoadBalancerIngress{IP: "203.0.113.7", IPMode: &mode, Ports: []corev1.PortStatus{{Port: 53, Protocol: "UDP", Error: &refusal}}}, corev1.LoadBalancerIngress{Hostname: "web.lb.example.com"})
 	h.waitFor(l, "AddressAllocated=True", "Programmed=True", "Ready=True", "Degraded=True/PartiallyServed")
 	if got := fmt.Sprint(l.Status.Addresses); got != "[{IP 203.0.113.7 IPv4 } {Hostname web.lb.example.com  }]" || l.Status.Ports[1].Error != refusal && l.Status.Ports[0].Error != refusal {
 		h.t.Errorf("%s %+v", got, l.Status.Ports)
 	}
-	h.gives(s, corev1.LoadBalancerIngress{IP: "203.0.113.7"})
+	h.setIngress(s, corev1.LoadBalancerIngress{IP: "203.0.113.7"})
 	h.waitFor(l, "Ready=True", "Degraded=True/TargetNotAllowed")
 
 	// Endpoint conditions follow the targets: one unready, then the other draining, then all
 	// disabled.
-	h.change(group, func(o client.Object) {
+	h.update(group, func(o client.Object) {
 		g := o.(*v1alpha1.TargetGroup)
 		no := false
 		g.Spec.Targets = g.Spec.Targets[:2]
 		g.Spec.Targets[0].Ready = &no
 	})
-	h.endpoints("web", "10.0.0.1", "10.0.0.2 ready serving")
+	h.waitForEndpointSlices("web", "10.0.0.1", "10.0.0.2 ready serving")
 	h.waitFor(l, "Degraded=False")
-	h.change(group, func(o client.Object) { o.(*v1alpha1.TargetGroup).Spec.Targets[1].State = v1alpha1.TargetDraining })
-	h.endpoints("web", "10.0.0.1 ready serving", "10.0.0.2 serving terminating")
-	h.change(group, func(o client.Object) { o.SetAnnotations(map[string]string{clusterv1.DisabledAnnotation: ""}) })
-	h.endpoints("web", "10.0.0.1 terminating", "10.0.0.2 serving terminating")
+	h.update(group, func(o client.Object) { o.(*v1alpha1.TargetGroup).Spec.Targets[1].State = v1alpha1.TargetDraining })
+	h.waitForEndpointSlices("web", "10.0.0.1 ready serving", "10.0.0.2 serving terminating")
+	h.update(group, func(o client.Object) { o.SetAnnotations(map[string]string{clusterv1.DisabledAnnotation: ""}) })
+	h.waitForEndpointSlices("web", "10.0.0.1 terminating", "10.0.0.2 serving terminating")
 	h.waitFor(l, "Degraded=True/NoTargets", "Programmed=True")
-	h.change(group, func(o client.Object) {
+	h.update(group, func(o client.Object) {
 		o.SetAnnotations(nil)
 		o.(*v1alpha1.TargetGroup).Spec.Targets[1].State = ""
 		o.(*v1alpha1.TargetGroup).Spec.Targets[0].Ready = nil
 	})
 
-	h.serviceMended(s, l)
+	h.testServiceDrift(s, l)
 
 	// A restarted manager reuses the Service and its EndpointSlices.
 	stop()
-	writes := h.writes()
-	h.manager(app.LeaderElection{})
-	h.change(l, func(o client.Object) {
+	writes := h.recordWrites()
+	h.startManager(app.LeaderElection{})
+	h.update(l, func(o client.Object) {
 		o.(*clusterv1.LoadBalancer).Spec.Ports = o.(*clusterv1.LoadBalancer).Spec.Ports[:1]
 	})
 	h.waitFor(l, "Programmed=True")
@@ -157,44 +157,46 @@ func byService(h *hub) {
 	}
 
 	// A deleted LoadBalancer remains until its Service's finalizers are removed.
-	h.change(s, func(o client.Object) {
+	h.update(s, func(o client.Object) {
 		o.SetFinalizers([]string{"service.kubernetes.io/load-balancer-cleanup"})
 	})
 	h.Delete(h.t, l)
-	kubetest.Wait(h.t, h.API, l, "waiting for its Service", func(l *clusterv1.LoadBalancer) error { return condition(l.Status.Conditions, "Ready=False/Deleting") })
+	kubetest.Wait(h.t, h.API, l, "waiting for its Service", func(l *clusterv1.LoadBalancer) error {
+		return checkCondition(l.Status.Conditions, "Ready=False/Deleting")
+	})
 	kubetest.Wait(h.t, h.API, s, "deleted", func(s *corev1.Service) error {
 		if s.DeletionTimestamp == nil {
 			return errors.New("not yet")
 		}
 		return nil
 	})
-	h.endpoints("web", "10.0.0.1 ready serving", "10.0.0.2 ready serving")
-	h.change(s, func(o client.Object) { o.SetFinalizers(nil) })
+	h.waitForEndpointSlices("web", "10.0.0.1 ready serving", "10.0.0.2 ready serving")
+	h.update(s, func(o client.Object) { o.SetFinalizers(nil) })
 	h.WaitDeleted(h.t, l)
-	h.endpoints("web")
+	h.waitForEndpointSlices("web")
 }
 
 // testServiceDrift checks that the manager reverts changes to the Service fields that it owns,
 // keeps other changes, and recreates a deleted Service.
-func (h *hub) serviceMended(s *corev1.Service, l *clusterv1.LoadBalancer) {
+func (h *hub) testServiceDrift(s *corev1.Service, l *clusterv1.LoadBalancer) {
 	h.t.Helper()
-	h.endpoints("web", "10.0.0.1 ready serving", "10.0.0.2 ready serving")
+	h.waitForEndpointSlices("web", "10.0.0.1 ready serving", "10.0.0.2 ready serving")
 	class := &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
 	port := int32(0)
-	h.change(s, func(o client.Object) {
+	h.update(s, func(o client.Object) {
 		s.Spec.Selector = map[string]string{"app": "theirs"}
 		s.Annotations["example.com/theirs"] = "kept"
-		delete(s.Labels, v1alpha1.LabelFor)
+		delete(s.Labels, v1alpha1.LabelLoadBalancerName)
 		port = s.Spec.Ports[0].NodePort
 	})
 	right := func(s *corev1.Service) error {
-		if s.Spec.Selector != nil || s.Annotations["example.com/theirs"] != "kept" || s.Labels[v1alpha1.LabelFor] != "web" || s.Spec.Ports[0].NodePort != port {
+		if s.Spec.Selector != nil || s.Annotations["example.com/theirs"] != "kept" || s.Labels[v1alpha1.LabelLoadBalancerName] != "web" || s.Spec.Ports[0].NodePort != port {
 			return fmt.Errorf("%+v %+v", s.ObjectMeta, s.Spec)
 		}
 		return nil
 	}
 	kubetest.Wait(h.t, h.API, s, "restored", right)
-	h.change(class, func(o client.Object) {
+	h.update(class, func(o client.Object) {
 		o.(*v1alpha1.LoadBalancerClass).Spec.Service.Annotations = map[string]string{"example.com/other": "x"}
 	})
 	kubetest.Wait(h.t, h.API, s, "to match the updated class", func(s *corev1.Service) error {
@@ -212,7 +214,7 @@ func (h *hub) serviceMended(s *corev1.Service, l *clusterv1.LoadBalancer) {
 		}
 		return nil
 	})
-	h.endpoints("web", "10.0.0.1 ready serving", "10.0.0.2 ready serving")
-	h.gives(s, corev1.LoadBalancerIngress{IP: "203.0.113.8"})
+	h.waitForEndpointSlices("web", "10.0.0.1 ready serving", "10.0.0.2 ready serving")
+	h.setIngress(s, corev1.LoadBalancerIngress{IP: "203.0.113.8"})
 	h.waitFor(l, "Programmed=True", "Ready=True", "Degraded=False")
 }

@@ -18,8 +18,8 @@ import (
 
 // testTargetGroupNameConflict checks that a TargetGroup name conflict is reported and does not
 // prevent hook removal after maxWait.
-func takenName(f *fleetOf) {
-	f.states()
+func testTargetGroupNameConflict(f *targetFixture) {
+	f.waitForStates()
 	f.Delete(f.t, f.lb)
 	f.WaitDeleted(f.t, f.lb)
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: f.name, Name: "api-targets-0"}}
@@ -27,45 +27,45 @@ func takenName(f *fleetOf) {
 	l.Spec.MachineHooks = &clusterv1.MachineHooks{MaxWait: &metav1.Duration{}, OnMaxWait: clusterv1.OnMaxWaitRelease}
 	f.Create(f.t, g, l)
 	f.lb = l
-	m := f.machine("a1", "prod")
-	f.until("the Machine to be hooked", func(ctx ctx) error {
-		if has, err := f.hooked(ctx, m); err != nil || !has {
+	m := f.createMachine("a1", "prod")
+	f.eventually("the Machine to be hooked", func(ctx ctx) error {
+		if has, err := f.hasHook(ctx, m); err != nil || !has {
 			return errors.Join(err, errors.New("the hook is missing"))
 		}
 		return nil
 	})
-	f.followed("False/WriteFailed")
+	f.waitForSynced("False/WriteFailed")
 	f.Delete(f.t, m)
-	f.unhooks(m)
-	f.collect(m)
+	f.waitForHookRemoval(m)
+	f.finalize(m)
 	f.Delete(f.t, g)
 	f.WaitDeleted(f.t, g)
-	f.machine("a2", "prod")
-	f.followed("True/AsExpected")
-	f.states("a2=active")
+	f.createMachine("a2", "prod")
+	f.waitForSynced("True/AsExpected")
+	f.waitForStates("a2=active")
 }
 
 // testWithoutClusterName checks that a LoadBalancer without clusterName keeps its targets when
 // their Cluster is paused and all Machines disappear, as in clusterctl move. The targets stay until
 // new Machines appear.
-func unnamedCluster(f *fleetOf) {
-	f.change(f.lb, func(o client.Object) {
+func testWithoutClusterName(f *targetFixture) {
+	f.update(f.lb, func(o client.Object) {
 		spec := &o.(*clusterv1.LoadBalancer).Spec
 		spec.ClusterName, spec.Selector = "", &metav1.LabelSelector{MatchLabels: map[string]string{lifecycle.ControlPlaneLabel: ""}}
 		spec.TargetKind = &clusterv1.KindReference{APIGroup: "cluster.x-k8s.io", Kind: "Machine"}
 	})
-	all := []*unstructured.Unstructured{f.machine("a1", "prod"), f.machine("a2", "prod")}
-	f.states("a1=active", "a2=active")
+	all := []*unstructured.Unstructured{f.createMachine("a1", "prod"), f.createMachine("a2", "prod")}
+	f.waitForStates("a1=active", "a2=active")
 	c := f.newCluster("prod", nil)
 	pause := func(on bool) {
-		f.change(c, func(o client.Object) {
+		f.update(c, func(o client.Object) {
 			if err := unstructured.SetNestedField(o.(*unstructured.Unstructured).Object, on, "spec", "paused"); err != nil {
 				f.t.Error(err)
 			}
 		})
 	}
-	says := func(words string) {
-		f.until(words, func(ctx ctx) error {
+	waitForMessage := func(words string) {
+		f.eventually(words, func(ctx ctx) error {
 			if err := f.API.Get(ctx, client.ObjectKeyFromObject(f.lb), f.lb); err != nil {
 				return err
 			}
@@ -76,69 +76,69 @@ func unnamedCluster(f *fleetOf) {
 		})
 	}
 	pause(true)
-	says("paused")
+	waitForMessage("paused")
 	for _, m := range all {
 		f.Delete(f.t, m)
-		f.collect(m)
+		f.finalize(m)
 	}
-	f.change(f.lb, func(o client.Object) {
+	f.update(f.lb, func(o client.Object) {
 		o.(*clusterv1.LoadBalancer).Spec.IdleTimeout = &metav1.Duration{Duration: 1 << 36}
 	})
-	f.followed("False/ReconciliationPaused")
-	f.places("a1=Serving", "a2=Serving")
+	f.waitForSynced("False/ReconciliationPaused")
+	f.waitForGroupTargets("a1=Serving", "a2=Serving")
 	pause(false)
-	says("all of their Machines are missing")
-	f.places("a1=Serving", "a2=Serving")
-	f.machine("a3", "prod")
-	f.states("a3=active")
-	f.places("a3=Serving")
-	f.followed("True/AsExpected")
+	waitForMessage("all of their Machines are missing")
+	f.waitForGroupTargets("a1=Serving", "a2=Serving")
+	f.createMachine("a3", "prod")
+	f.waitForStates("a3=active")
+	f.waitForGroupTargets("a3=Serving")
+	f.waitForSynced("True/AsExpected")
 }
 
 // testSyncBlocked checks that targets are not synced if the class is missing or a manually created
 // TargetGroup is labeled for the LoadBalancer.
-func unclearProxies(f *fleetOf) {
-	other := &fleetOf{hub: f.hub, proxy: f.proxy, lb: &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: f.name, Name: "other"}, Spec: *f.lb.Spec.DeepCopy()}}
+func testSyncBlocked(f *targetFixture) {
+	other := &targetFixture{hub: f.hub, proxy: f.proxy, lb: &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: f.name, Name: "other"}, Spec: *f.lb.Spec.DeepCopy()}}
 	other.lb.Spec.ClassName = "nonexistent"
 	f.Create(f.t, other.lb)
-	other.followed("False/ClassNotFound")
-	if slices.Contains(other.lb.Finalizers, clusterv1.MembersFinalizer) {
+	other.waitForSynced("False/ClassNotFound")
+	if slices.Contains(other.lb.Finalizers, clusterv1.TargetCleanupFinalizer) {
 		f.t.Errorf("got finalizers %v, want no target cleanup finalizer", other.lb.Finalizers)
 	}
 	f.Delete(f.t, other.lb)
 	f.WaitDeleted(f.t, other.lb)
-	f.followed("True/AsExpected")
-	byHand := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: f.name, Name: "by-hand", Labels: map[string]string{v1alpha1.LabelFor: "api"}}}
+	f.waitForSynced("True/AsExpected")
+	byHand := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: f.name, Name: "by-hand", Labels: map[string]string{v1alpha1.LabelLoadBalancerName: "api"}}}
 	f.Create(f.t, byHand)
-	f.followed("False/ReconciliationPaused")
+	f.waitForSynced("False/ReconciliationPaused")
 	f.Delete(f.t, byHand)
-	f.followed("True/AsExpected")
+	f.waitForSynced("True/AsExpected")
 }
 
 // testMachineRBACRevoked checks that the manager leaves targets and hooks unchanged while it cannot
 // read Machines, and resumes afterwards.
-func rightsTaken(f *fleetOf) {
-	m := f.machine("a1", "prod")
-	f.machine("a2", "prod")
-	f.states("a1=active", "a2=active")
+func testMachineRBACRevoked(f *targetFixture) {
+	m := f.createMachine("a1", "prod")
+	f.createMachine("a2", "prod")
+	f.waitForStates("a1=active", "a2=active")
 	b := &rbacv1.ClusterRoleBinding{}
 	if err := f.API.Get(f.t.Context(), client.ObjectKey{Name: "fairlead-machines"}, b); err != nil {
 		f.t.Fatal(err)
 	}
 	f.Delete(f.t, b.DeepCopy())
-	f.followed("False/NotInstalled")
+	f.waitForSynced("False/NotInstalled")
 	f.Delete(f.t, m)
-	f.change(f.lb, func(o client.Object) {
+	f.update(f.lb, func(o client.Object) {
 		o.(*clusterv1.LoadBalancer).Spec.IdleTimeout = &metav1.Duration{Duration: 1 << 36}
 	})
-	f.followed("False/NotInstalled") // wait for the new generation
-	if still, err := f.hooked(f.t.Context(), m); err != nil || !still {
+	f.waitForSynced("False/NotInstalled") // wait for the new generation
+	if still, err := f.hasHook(f.t.Context(), m); err != nil || !still {
 		f.t.Errorf("Machine %s has no hook: %v, %v", m.GetName(), m.GetAnnotations(), err)
 	}
-	f.places("a1=Serving", "a2=Serving")
+	f.waitForGroupTargets("a1=Serving", "a2=Serving")
 	f.Create(f.t, &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: b.Name}, RoleRef: b.RoleRef, Subjects: b.Subjects})
-	f.followed("True/AsExpected")
-	f.unhooks(m)
-	f.collect(m)
-	f.states("a2=active")
+	f.waitForSynced("True/AsExpected")
+	f.waitForHookRemoval(m)
+	f.finalize(m)
+	f.waitForStates("a2=active")
 }

@@ -13,10 +13,10 @@ import (
 
 // testDrainCommand checks that the CLI can drain a Machine, wait for the drain and undo it, and
 // that it rejects a drain while the Cluster is paused.
-func drainedMachine(f *fleetOf) {
-	f.machine("a1", "prod")
-	f.machine("a2", "prod")
-	f.states("a1=active", "a2=active")
+func testDrainCommand(f *targetFixture) {
+	f.createMachine("a1", "prod")
+	f.createMachine("a2", "prod")
+	f.waitForStates("a1=active", "a2=active")
 	scheme, err := kubeclient.Scheme()
 	if err != nil {
 		f.t.Fatal(err)
@@ -28,8 +28,8 @@ func drainedMachine(f *fleetOf) {
 	targets := cli.Targets{Namespace: f.name, Group: "api-targets-0", Target: "a1"}
 	plan := func() cli.Drain {
 		f.t.Helper()
-		o, err := hub.Namespace(f.t.Context(), targets.Namespace)
-		if err := errors.Join(err, hub.Machines(f.t.Context(), o, targets)); err != nil {
+		o, err := hub.ReadNamespace(f.t.Context(), targets.Namespace)
+		if err := errors.Join(err, hub.ReadMachines(f.t.Context(), o, targets)); err != nil {
 			f.t.Fatal(err)
 		}
 		d, err := cli.PlanDrain(o, targets)
@@ -39,21 +39,21 @@ func drainedMachine(f *fleetOf) {
 		return d
 	}
 	d := plan()
-	if d.Refuse() || len(d.LoadBalancers) != 1 || d.LoadBalancers[0].Name != "api" || d.LoadBalancers[0].Before != 2 || d.LoadBalancers[0].After != 1 {
+	if d.RejectIfUnsafe() || len(d.LoadBalancers) != 1 || d.LoadBalancers[0].Name != "api" || d.LoadBalancers[0].Before != 2 || d.LoadBalancers[0].After != 1 {
 		f.t.Errorf("unexpected drain plan: %+v", d)
 	}
-	f.proxy.busy = map[string]int64{"a1": 2}
+	f.proxy.targetConns = map[string]int64{"a1": 2}
 	if _, err := hub.DrainTargets(f.t.Context(), targets, false); err != nil {
 		f.t.Fatal(err)
 	}
-	f.states("a1=disabling", "a2=active")
+	f.waitForStates("a1=disabling", "a2=active")
 	// follow polls the drain's progress, as the CLI does, until it contains the given text.
 	follow := func(until string) {
 		f.t.Helper()
-		f.until("the drain to report "+until, func(ctx ctx) error {
+		f.eventually("the drain to report "+until, func(ctx ctx) error {
 			once, stop := context.WithCancel(ctx)
 			defer stop()
-			if err := d.Follow(once, hub, targets, soon, func(*cli.Drain) { stop() }); err != nil {
+			if err := d.Wait(once, hub, targets, waitTimeout, func(*cli.Drain) { stop() }); err != nil {
 				return err
 			}
 			if text := string(d.State) + " " + d.Message; !strings.Contains(text, until) {
@@ -63,22 +63,22 @@ func drainedMachine(f *fleetOf) {
 		})
 	}
 	follow("Draining a1: 2 open connections")
-	f.proxy.busy = nil
+	f.proxy.targetConns = nil
 	follow("Drained no proxy has open connections")
-	f.states("a1=disabled", "a2=active")
-	f.places("a1=Draining", "a2=Serving")
+	f.waitForStates("a1=disabled", "a2=active")
+	f.waitForGroupTargets("a1=Draining", "a2=Serving")
 	if still, err := hub.DrainTargets(f.t.Context(), targets, true); err != nil || still != "" {
 		f.t.Errorf("%q, %v", still, err)
 	}
-	f.states("a1=active", "a2=active")
+	f.waitForStates("a1=active", "a2=active")
 
 	c := f.newCluster("prod", nil)
-	f.change(c, func(o client.Object) {
+	f.update(c, func(o client.Object) {
 		if err := unstructured.SetNestedField(o.(*unstructured.Unstructured).Object, true, "spec", "paused"); err != nil {
 			f.t.Error(err)
 		}
 	})
-	if d := plan(); !d.Refuse() || !strings.Contains(d.Message, "Machine a1: the Machine's Cluster is paused") {
+	if d := plan(); !d.RejectIfUnsafe() || !strings.Contains(d.Message, "Machine a1: the Machine's Cluster is paused") {
 		f.t.Errorf("drain plan for a paused Cluster = %+v, want it rejected", d)
 	}
 }

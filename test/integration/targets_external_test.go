@@ -18,17 +18,17 @@ import (
 
 // reportState acts as the external controller: it waits for the desired state on the Machine and
 // then sets the observed state annotation.
-func (f *fleetOf) answers(m *unstructured.Unstructured, wanted v1alpha1.TargetState, answer string) {
+func (f *targetFixture) reportState(m *unstructured.Unstructured, wanted v1alpha1.TargetState, answer string) {
 	f.t.Helper()
-	poll.Eventually(f.t, soon, fmt.Sprintf("desired state %s on Machine %s", wanted, m.GetName()), func(ctx ctx) error {
+	poll.Eventually(f.t, waitTimeout, fmt.Sprintf("desired state %s on Machine %s", wanted, m.GetName()), func(ctx ctx) error {
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(m), m); err != nil {
 			return err
 		}
-		if got := lifecycle.WantedIn(m.GetAnnotations(), "api"); got != wanted {
+		if got := lifecycle.DesiredStateIn(m.GetAnnotations(), "api"); got != wanted {
 			return fmt.Errorf("got desired state %q", got)
 		}
 		annotations := m.GetAnnotations()
-		annotations[lifecycle.AnswerPrefix+"api"] = answer
+		annotations[lifecycle.ObservedStatePrefix+"api"] = answer
 		m.SetAnnotations(annotations)
 		return f.API.Update(ctx, m)
 	})
@@ -36,13 +36,13 @@ func (f *fleetOf) answers(m *unstructured.Unstructured, wanted v1alpha1.TargetSt
 
 // waitForDesiredState waits until the Machine has the desired state and its previous observed state
 // is cleared.
-func (f *fleetOf) asked(m *unstructured.Unstructured, wanted v1alpha1.TargetState) {
+func (f *targetFixture) waitForDesiredState(m *unstructured.Unstructured, wanted v1alpha1.TargetState) {
 	f.t.Helper()
-	f.until(fmt.Sprintf("desired state %q on Machine %s", wanted, m.GetName()), func(ctx ctx) error {
+	f.eventually(fmt.Sprintf("desired state %q on Machine %s", wanted, m.GetName()), func(ctx ctx) error {
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(m), m); err != nil {
 			return err
 		}
-		if a := m.GetAnnotations(); lifecycle.WantedIn(a, "api") != wanted || a[lifecycle.AnswerPrefix+"api"] != "" {
+		if a := m.GetAnnotations(); lifecycle.DesiredStateIn(a, "api") != wanted || a[lifecycle.ObservedStatePrefix+"api"] != "" {
 			return fmt.Errorf("%v", a)
 		}
 		return nil
@@ -51,19 +51,19 @@ func (f *fleetOf) asked(m *unstructured.Unstructured, wanted v1alpha1.TargetStat
 
 // testExternalBackend checks that hooks and target states follow the reports of an externally
 // managed load balancer. Outdated reports are ignored, and maxWait limits the wait for a report.
-func machinesOfOthers(h *hub, restart func(meanwhile func())) {
+func testExternalBackend(h *hub, restart func(meanwhile func())) {
 	hooks := v1alpha1.LoadBalancerClassSpec{HooksOnly: &v1alpha1.ClassHooksOnly{InfrastructureRef: clusterv1.ObjectReference{APIGroup: "example.com", Kind: "F5Pool", Name: "by-hand"}}}
 	class := &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: h.name}, Spec: hooks}
-	f := h.machinesOf(class, func(l *clusterv1.LoadBalancer) {
+	f := h.newFixtureForClass(class, func(l *clusterv1.LoadBalancer) {
 		l.Spec.Endpoint = &clusterv1.Endpoint{Host: "192.0.2.200", Port: 6443}
 	})
-	one, two := f.machine("a1", "prod"), f.machine("a2", "prod")
-	f.states("a1=adding", "a2=adding")
-	f.says("Accepted=True", "AddressAllocated=True/ExternallyManaged", "Programmed=True/ExternallyManaged", "Ready=True", "Degraded=True/NoActiveTargets", "TargetsSynced=True", "EndpointPublished=True/Published")
-	f.answers(one, v1alpha1.TargetServing, "Healthy")
-	f.answers(two, v1alpha1.TargetServing, "Unhealthy: refused at port 6443")
-	f.until("the status to include the report for a2", func(ctx ctx) error {
-		if err := f.has(ctx, "a1=active", "a2=adding"); err != nil {
+	one, two := f.createMachine("a1", "prod"), f.createMachine("a2", "prod")
+	f.waitForStates("a1=adding", "a2=adding")
+	f.waitForConditions("Accepted=True", "AddressAllocated=True/ExternallyManaged", "Programmed=True/ExternallyManaged", "Ready=True", "Degraded=True/NoActiveTargets", "TargetsSynced=True", "EndpointPublished=True/Published")
+	f.reportState(one, v1alpha1.TargetServing, "Healthy")
+	f.reportState(two, v1alpha1.TargetServing, "Unhealthy: refused at port 6443")
+	f.eventually("the status to include the report for a2", func(ctx ctx) error {
+		if err := f.checkStates(ctx, "a1=active", "a2=adding"); err != nil {
 			return err
 		}
 		if text := f.lb.Status.Targets[1].Message; !strings.Contains(text, "the controller of F5Pool by-hand") || !strings.Contains(text, "refused at port 6443") {
@@ -71,58 +71,58 @@ func machinesOfOthers(h *hub, restart func(meanwhile func())) {
 		}
 		return nil
 	})
-	f.answers(two, v1alpha1.TargetServing, "Healthy")
-	f.states("a1=active", "a2=active")
-	f.says("Degraded=False")
+	f.reportState(two, v1alpha1.TargetServing, "Healthy")
+	f.waitForStates("a1=active", "a2=active")
+	f.waitForConditions("Degraded=False")
 
 	// Delete a Machine and restart the manager during the drain.
 	f.Delete(f.t, one)
-	f.asked(one, v1alpha1.TargetDraining)
-	f.answers(one, v1alpha1.TargetDraining, "Draining: 3 connections")
-	f.drains(one, "3 connections")
+	f.waitForDesiredState(one, v1alpha1.TargetDraining)
+	f.reportState(one, v1alpha1.TargetDraining, "Draining: 3 connections")
+	f.waitForDraining(one, "3 connections")
 	restart(func() {})
-	f.answers(one, v1alpha1.TargetDraining, "Draining: 2 connections")
-	f.drains(one, "2 connections")
-	f.answers(one, v1alpha1.TargetDraining, "Gone")
-	f.unhooks(one)
-	f.states("a1=removed", "a2=active")
-	f.collect(one)
-	f.places("a2=Serving")
+	f.reportState(one, v1alpha1.TargetDraining, "Draining: 2 connections")
+	f.waitForDraining(one, "2 connections")
+	f.reportState(one, v1alpha1.TargetDraining, "Gone")
+	f.waitForHookRemoval(one)
+	f.waitForStates("a1=removed", "a2=active")
+	f.finalize(one)
+	f.waitForGroupTargets("a2=Serving")
 
 	// A "Gone" report does not count if it was about an earlier Machine with the same name or an
 	// earlier drain, if it was withdrawn, or if no drain was requested.
-	third := f.machine("a1", "prod")
-	f.states("a1=adding", "a2=active")
-	f.answers(third, v1alpha1.TargetServing, "Healthy")
-	f.states("a1=active", "a2=active")
-	f.annotated(third, clusterv1.DisabledAnnotation, "")
-	f.answers(third, v1alpha1.TargetDraining, "Gone")
-	f.states("a1=disabled", "a2=active")
-	f.annotated(third, lifecycle.AnswerPrefix+"api", "-")
-	f.states("a1=disabling", "a2=active")
-	f.answers(third, v1alpha1.TargetDraining, "Gone")
-	f.states("a1=disabled", "a2=active")
-	f.annotated(third, clusterv1.DisabledAnnotation, "-")
-	f.asked(third, v1alpha1.TargetServing)
-	f.answers(third, v1alpha1.TargetServing, "Gone")
-	f.states("a1=adding", "a2=active")
+	third := f.createMachine("a1", "prod")
+	f.waitForStates("a1=adding", "a2=active")
+	f.reportState(third, v1alpha1.TargetServing, "Healthy")
+	f.waitForStates("a1=active", "a2=active")
+	f.annotate(third, clusterv1.DisabledAnnotation, "")
+	f.reportState(third, v1alpha1.TargetDraining, "Gone")
+	f.waitForStates("a1=disabled", "a2=active")
+	f.annotate(third, lifecycle.ObservedStatePrefix+"api", "-")
+	f.waitForStates("a1=disabling", "a2=active")
+	f.reportState(third, v1alpha1.TargetDraining, "Gone")
+	f.waitForStates("a1=disabled", "a2=active")
+	f.annotate(third, clusterv1.DisabledAnnotation, "-")
+	f.waitForDesiredState(third, v1alpha1.TargetServing)
+	f.reportState(third, v1alpha1.TargetServing, "Gone")
+	f.waitForStates("a1=adding", "a2=active")
 	f.Delete(f.t, third)
-	f.asked(third, v1alpha1.TargetDraining)
-	f.drains(third, "Gone yet")
+	f.waitForDesiredState(third, v1alpha1.TargetDraining)
+	f.waitForDraining(third, "Gone yet")
 
 	// Without a report, the hook is removed when maxWait expires or the LoadBalancer is deleted.
-	f.change(f.lb, func(o client.Object) {
+	f.update(f.lb, func(o client.Object) {
 		o.(*clusterv1.LoadBalancer).Spec.MachineHooks = &clusterv1.MachineHooks{MaxWait: &metav1.Duration{}}
 	})
-	f.unhooks(third)
-	f.collect(third)
-	f.change(f.lb, func(o client.Object) {
+	f.waitForHookRemoval(third)
+	f.finalize(third)
+	f.update(f.lb, func(o client.Object) {
 		o.(*clusterv1.LoadBalancer).Spec.MachineHooks = &clusterv1.MachineHooks{MaxWait: &metav1.Duration{Duration: time.Hour}, OnMaxWait: clusterv1.OnMaxWaitBlock}
 	})
 
 	h.Delete(h.t, f.lb)
-	f.unhooks(two)
-	f.asked(two, lifecycle.Absent)
+	f.waitForHookRemoval(two)
+	f.waitForDesiredState(two, lifecycle.Absent)
 	h.WaitDeleted(h.t, f.lb)
 	list := &v1alpha1.AddressList{}
 	if err := h.API.List(h.t.Context(), list); err != nil || slices.ContainsFunc(list.Items, func(a v1alpha1.Address) bool {

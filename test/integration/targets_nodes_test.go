@@ -19,20 +19,20 @@ import (
 
 // newNodeFixture creates a proxy and a LoadBalancer that targets the hub's Nodes labeled
 // role=<scenario name>.
-func (h *hub) nodesOf(addresses string) *fleetOf {
+func (h *hub) newNodeFixture(addresses string) *targetFixture {
 	h.t.Helper()
 	pool := h.newPool(addresses)
-	pool.Spec.Use = &v1alpha1.PoolUse{NamespaceSelector: &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{
+	pool.Spec.AllowedConsumers = &v1alpha1.AllowedConsumers{NamespaceSelector: &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{
 		{Key: "kubernetes.io/metadata.name", Operator: metav1.LabelSelectorOpIn, Values: []string{h.name, h.name + "-too"}},
 	}}}
 	h.Create(h.t, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, pool, h.newClass())
-	f := &fleetOf{hub: h, proxy: h.proxy("edge"), lb: h.overNodes(h.name)}
-	f.proxy.beat()
+	f := &targetFixture{hub: h, proxy: h.startFakeProxy("edge"), lb: h.newNodeLoadBalancer(h.name)}
+	f.proxy.renewFrequently()
 	h.Create(h.t, f.lb)
 	return f
 }
 
-func (h *hub) overNodes(namespace string) *clusterv1.LoadBalancer {
+func (h *hub) newNodeLoadBalancer(namespace string) *clusterv1.LoadBalancer {
 	return &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "api"},
 		Spec: clusterv1.LoadBalancerSpec{
@@ -43,31 +43,31 @@ func (h *hub) overNodes(namespace string) *clusterv1.LoadBalancer {
 }
 
 // createNode creates a ready Node with an address.
-func (f *fleetOf) node(name string) *corev1.Node {
+func (f *targetFixture) createNode(name string) *corev1.Node {
 	f.t.Helper()
-	f.next++
+	f.lastOctet++
 	n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"role": f.name}}}
 	f.Create(f.t, n)
-	poll.Eventually(f.t, soon, "Node "+name+" to be ready", func(ctx ctx) error {
+	poll.Eventually(f.t, waitTimeout, "Node "+name+" to be ready", func(ctx ctx) error {
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(n), n); err != nil {
 			return err
 		}
-		n.Status.Addresses = []corev1.NodeAddress{{Type: corev1.NodeHostName, Address: name}, {Type: corev1.NodeInternalIP, Address: fmt.Sprintf("10.0.1.%d", f.next)}}
+		n.Status.Addresses = []corev1.NodeAddress{{Type: corev1.NodeHostName, Address: name}, {Type: corev1.NodeInternalIP, Address: fmt.Sprintf("10.0.1.%d", f.lastOctet)}}
 		n.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}
 		return f.API.Status().Update(ctx, n)
 	})
 	return n
 }
 
-func (f *fleetOf) changed(n *corev1.Node, change func(*corev1.Node)) {
+func (f *targetFixture) updateNode(n *corev1.Node, change func(*corev1.Node)) {
 	f.t.Helper()
-	f.change(n, func(o client.Object) { change(o.(*corev1.Node)) })
+	f.update(n, func(o client.Object) { change(o.(*corev1.Node)) })
 }
 
 // waitForNodeStatus waits until the Node's status annotation equals want.
-func (f *fleetOf) noted(n *corev1.Node, want string) {
+func (f *targetFixture) waitForNodeStatus(n *corev1.Node, want string) {
 	f.t.Helper()
-	f.until(fmt.Sprintf("Node %s to have status annotation %q", n.Name, want), func(ctx ctx) error {
+	f.eventually(fmt.Sprintf("Node %s to have status annotation %q", n.Name, want), func(ctx ctx) error {
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(n), n); err != nil {
 			return err
 		}
@@ -80,9 +80,9 @@ func (f *fleetOf) noted(n *corev1.Node, want string) {
 
 // waitForOpenConnections waits until the target is in the given state and is draining open
 // connections.
-func (f *fleetOf) drainsOpen(name, state string) {
+func (f *targetFixture) waitForOpenConnections(name, state string) {
 	f.t.Helper()
-	f.until(name+" to drain", func(ctx ctx) error {
+	f.eventually(name+" to drain", func(ctx ctx) error {
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(f.lb), f.lb); err != nil {
 			return err
 		}
@@ -97,92 +97,92 @@ func (f *fleetOf) drainsOpen(name, state string) {
 
 // testNodeTargets checks that Nodes are drained when they are disabled, deselected or excluded. Two
 // LoadBalancers with the same name in different namespaces select them.
-func nodesBehind(f *fleetOf) {
-	n1, n2, n3 := f.node("n1"), f.node("n2"), f.node("n3")
-	f.followed("False/Forbidden")
+func testNodeTargets(f *targetFixture) {
+	n1, n2, n3 := f.createNode("n1"), f.createNode("n2"), f.createNode("n3")
+	f.waitForSynced("False/Forbidden")
 	if err := rbac.InstallNodes(f.t.Context(), f.RESTConfig()); err != nil {
 		f.t.Fatal(err)
 	}
-	f.followed("True/AsExpected")
-	f.states("n1=active", "n2=active", "n3=active")
-	f.says("Programmed=True", "Degraded=False")
+	f.waitForSynced("True/AsExpected")
+	f.waitForStates("n1=active", "n2=active", "n3=active")
+	f.waitForConditions("Programmed=True", "Degraded=False")
 	if f.lb.Status.TargetKind != "Node" || f.lb.Status.TargetSelector != "role="+f.name {
 		f.t.Errorf("unexpected targetKind %s or targetSelector %s", f.lb.Status.TargetKind, f.lb.Status.TargetSelector)
 	}
-	f.noted(n1, f.name+"/api=active")
+	f.waitForNodeStatus(n1, f.name+"/api=active")
 	f.Create(f.t, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: f.name + "-too"}})
-	f.proxy.also = []string{f.name + "-too"}
-	other := f.overNodes(f.name + "-too")
+	f.proxy.extraNamespaces = []string{f.name + "-too"}
+	other := f.newNodeLoadBalancer(f.name + "-too")
 	f.Create(f.t, other)
-	f.noted(n1, f.name+"-too/api=active,"+f.name+"/api=active")
+	f.waitForNodeStatus(n1, f.name+"-too/api=active,"+f.name+"/api=active")
 
-	f.proxy.busy = map[string]int64{"n1": 1}
-	f.changed(n1, func(n *corev1.Node) { n.Annotations[clusterv1.DisabledAnnotation] = "" })
-	f.drainsOpen("n1", string(lifecycle.Disabling))
-	f.proxy.busy = nil
-	f.states("n1=disabled", "n2=active", "n3=active")
-	f.changed(n1, func(n *corev1.Node) { delete(n.Annotations, clusterv1.DisabledAnnotation) })
-	f.states("n1=active", "n2=active", "n3=active")
+	f.proxy.targetConns = map[string]int64{"n1": 1}
+	f.updateNode(n1, func(n *corev1.Node) { n.Annotations[clusterv1.DisabledAnnotation] = "" })
+	f.waitForOpenConnections("n1", string(lifecycle.Disabling))
+	f.proxy.targetConns = nil
+	f.waitForStates("n1=disabled", "n2=active", "n3=active")
+	f.updateNode(n1, func(n *corev1.Node) { delete(n.Annotations, clusterv1.DisabledAnnotation) })
+	f.waitForStates("n1=active", "n2=active", "n3=active")
 
-	f.proxy.busy = map[string]int64{"n1": 1}
-	f.changed(n1, func(n *corev1.Node) { delete(n.Labels, "role") })
-	f.drainsOpen("n1", string(lifecycle.Removing))
-	f.proxy.busy = nil
-	f.states("n2=active", "n3=active")
-	f.places("n2=Serving", "n3=Serving")
-	f.noted(n1, "")
-	f.changed(n1, func(n *corev1.Node) {
+	f.proxy.targetConns = map[string]int64{"n1": 1}
+	f.updateNode(n1, func(n *corev1.Node) { delete(n.Labels, "role") })
+	f.waitForOpenConnections("n1", string(lifecycle.Removing))
+	f.proxy.targetConns = nil
+	f.waitForStates("n2=active", "n3=active")
+	f.waitForGroupTargets("n2=Serving", "n3=Serving")
+	f.waitForNodeStatus(n1, "")
+	f.updateNode(n1, func(n *corev1.Node) {
 		n.Labels = map[string]string{"role": f.name, corev1.LabelNodeExcludeBalancers: ""}
 	})
-	f.changed(n2, func(n *corev1.Node) { n.Labels[corev1.LabelNodeExcludeBalancers] = "" })
-	f.states("n3=active")
+	f.updateNode(n2, func(n *corev1.Node) { n.Labels[corev1.LabelNodeExcludeBalancers] = "" })
+	f.waitForStates("n3=active")
 	for _, n := range []*corev1.Node{n1, n2} {
-		f.changed(n, func(n *corev1.Node) { delete(n.Labels, corev1.LabelNodeExcludeBalancers); n.Spec.Unschedulable = true })
+		f.updateNode(n, func(n *corev1.Node) { delete(n.Labels, corev1.LabelNodeExcludeBalancers); n.Spec.Unschedulable = true })
 	}
-	f.states("n1=active", "n2=active", "n3=active")
-	f.places("n1=Serving", "n2=Serving", "n3=Serving")
-	endOfNodes(f, other, n1, n2, n3)
+	f.waitForStates("n1=active", "n2=active", "n3=active")
+	f.waitForGroupTargets("n1=Serving", "n2=Serving", "n3=Serving")
+	testNodeCleanup(f, other, n1, n2, n3)
 }
 
 // testInvalidNodeSpec checks that an empty selector or a clusterName is invalid for Node targets
 // and leaves the targets unchanged.
-func wrongNodes(f *fleetOf) {
-	f.node("w1")
-	f.node("w2")
-	f.states("w1=active", "w2=active")
-	selects := func(s *metav1.LabelSelector, cluster string) {
-		f.change(f.lb, func(o client.Object) {
+func testInvalidNodeSpec(f *targetFixture) {
+	f.createNode("w1")
+	f.createNode("w2")
+	f.waitForStates("w1=active", "w2=active")
+	setSelector := func(s *metav1.LabelSelector, cluster string) {
+		f.update(f.lb, func(o client.Object) {
 			spec := &o.(*clusterv1.LoadBalancer).Spec
 			spec.Selector, spec.ClusterName = s, cluster
 		})
 	}
 	right := f.lb.Spec.Selector
-	selects(&metav1.LabelSelector{}, "")
-	f.followed("False/Invalid")
-	third := f.node("w4")
-	f.places("w1=Serving", "w2=Serving")
-	selects(right, "prod")
-	f.followed("False/Invalid")
-	f.says("Degraded=True/Invalid")
-	f.places("w1=Serving", "w2=Serving")
-	f.noted(third, "")
-	selects(right, "")
-	f.followed("True/AsExpected")
-	f.states("w1=active", "w2=active", "w4=active")
+	setSelector(&metav1.LabelSelector{}, "")
+	f.waitForSynced("False/Invalid")
+	third := f.createNode("w4")
+	f.waitForGroupTargets("w1=Serving", "w2=Serving")
+	setSelector(right, "prod")
+	f.waitForSynced("False/Invalid")
+	f.waitForConditions("Degraded=True/Invalid")
+	f.waitForGroupTargets("w1=Serving", "w2=Serving")
+	f.waitForNodeStatus(third, "")
+	setSelector(right, "")
+	f.waitForSynced("True/AsExpected")
+	f.waitForStates("w1=active", "w2=active", "w4=active")
 	f.Delete(f.t, third)
-	f.places("w1=Serving", "w2=Serving")
+	f.waitForGroupTargets("w1=Serving", "w2=Serving")
 }
 
 // testNodeCleanup checks that deleting a LoadBalancer removes it from the Nodes' status
 // annotations.
-func endOfNodes(f *fleetOf, other *clusterv1.LoadBalancer, nodes ...*corev1.Node) {
+func testNodeCleanup(f *targetFixture, other *clusterv1.LoadBalancer, nodes ...*corev1.Node) {
 	f.Delete(f.t, other)
 	f.WaitDeleted(f.t, other)
 	for _, n := range nodes {
-		f.noted(n, f.name+"/api=active")
+		f.waitForNodeStatus(n, f.name+"/api=active")
 	}
 	f.Delete(f.t, f.lb)
-	f.until("the LoadBalancer and its generated objects to be deleted", func(ctx ctx) error {
+	f.eventually("the LoadBalancer and its generated objects to be deleted", func(ctx ctx) error {
 		for _, o := range []client.Object{f.lb, &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: f.name, Name: "api-targets-0"}}} {
 			if err := f.API.Get(ctx, client.ObjectKeyFromObject(o), o); client.IgnoreNotFound(err) != nil || err == nil {
 				return errors.Join(err, fmt.Errorf("%T still exists", o))
@@ -191,66 +191,66 @@ func endOfNodes(f *fleetOf, other *clusterv1.LoadBalancer, nodes ...*corev1.Node
 		return nil
 	})
 	for _, n := range nodes {
-		f.noted(n, "")
+		f.waitForNodeStatus(n, "")
 		f.Delete(f.t, n)
 	}
 }
 
 // testTargetKindSwitch switches a LoadBalancer from Machines to Nodes and back. The old targets
 // serve until a new one is active, and are then drained and lose their hooks.
-func turnedToNodes(f *fleetOf) {
-	m := f.machine("a1", "prod")
-	f.states("a1=active")
-	f.proxy.busy = map[string]int64{"a1": 1}
+func testTargetKindSwitch(f *targetFixture) {
+	m := f.createMachine("a1", "prod")
+	f.waitForStates("a1=active")
+	f.proxy.targetConns = map[string]int64{"a1": 1}
 	before := f.lb.Spec.DeepCopy()
-	f.change(f.lb, func(o client.Object) {
+	f.update(f.lb, func(o client.Object) {
 		spec := &o.(*clusterv1.LoadBalancer).Spec
 		spec.ClusterName, spec.TargetKind, spec.Selector = "", &clusterv1.KindReference{Kind: "Node"}, &metav1.LabelSelector{MatchLabels: map[string]string{"role": f.name}}
 	})
-	f.followed("False/ReconciliationPaused")
-	f.places("a1=Serving")
-	n := f.node("turned-1")
-	f.states("turned-1=active")
-	f.places("a1=Draining", "turned-1=Serving")
-	if held, err := f.hooked(f.t.Context(), m); err != nil || !held {
+	f.waitForSynced("False/ReconciliationPaused")
+	f.waitForGroupTargets("a1=Serving")
+	n := f.createNode("turned-1")
+	f.waitForStates("turned-1=active")
+	f.waitForGroupTargets("a1=Draining", "turned-1=Serving")
+	if held, err := f.hasHook(f.t.Context(), m); err != nil || !held {
 		f.t.Errorf("Machine lost its hook while connections are open: %v, %v", m.GetAnnotations(), err)
 	}
-	f.proxy.busy = nil
-	f.unhooks(m)
-	f.places("turned-1=Serving")
-	f.until("the Machine's status annotation to be removed", func(ctx ctx) error {
+	f.proxy.targetConns = nil
+	f.waitForHookRemoval(m)
+	f.waitForGroupTargets("turned-1=Serving")
+	f.eventually("the Machine's status annotation to be removed", func(ctx ctx) error {
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(m), m); err != nil || m.GetAnnotations()[lifecycle.StatusAnnotation] != "" {
 			return errors.Join(err, fmt.Errorf("%v", m.GetAnnotations()))
 		}
 		return nil
 	})
-	f.change(f.lb, func(o client.Object) { o.(*clusterv1.LoadBalancer).Spec = *before })
-	f.states("a1=active")
-	f.places("a1=Serving")
-	f.noted(n, "")
+	f.update(f.lb, func(o client.Object) { o.(*clusterv1.LoadBalancer).Spec = *before })
+	f.waitForStates("a1=active")
+	f.waitForGroupTargets("a1=Serving")
+	f.waitForNodeStatus(n, "")
 	f.Delete(f.t, n)
 }
 
 // testNodeRBACRevoked checks that the manager reports Forbidden and leaves the targets unchanged
 // while it cannot read Nodes.
-func nodeRightsTaken(f *fleetOf) {
-	f.node("r1")
-	n := f.node("r2")
-	f.states("r1=active", "r2=active")
+func testNodeRBACRevoked(f *targetFixture) {
+	f.createNode("r1")
+	n := f.createNode("r2")
+	f.waitForStates("r1=active", "r2=active")
 	b := &rbacv1.ClusterRoleBinding{}
 	if err := f.API.Get(f.t.Context(), client.ObjectKey{Name: "fairlead-nodes"}, b); err != nil {
 		f.t.Fatal(err)
 	}
 	f.Delete(f.t, b.DeepCopy())
-	f.followed("False/Forbidden")
+	f.waitForSynced("False/Forbidden")
 	f.Delete(f.t, n)
-	f.change(f.lb, func(o client.Object) {
+	f.update(f.lb, func(o client.Object) {
 		o.(*clusterv1.LoadBalancer).Spec.IdleTimeout = &metav1.Duration{Duration: 1 << 36}
 	})
-	f.followed("False/Forbidden") // wait for the new generation
-	f.places("r1=Serving", "r2=Serving")
+	f.waitForSynced("False/Forbidden") // wait for the new generation
+	f.waitForGroupTargets("r1=Serving", "r2=Serving")
 	f.Create(f.t, &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: b.Name, Labels: maps.Clone(b.Labels)}, RoleRef: b.RoleRef, Subjects: b.Subjects})
-	f.followed("True/AsExpected")
-	f.states("r1=active")
-	f.places("r1=Serving")
+	f.waitForSynced("True/AsExpected")
+	f.waitForStates("r1=active")
+	f.waitForGroupTargets("r1=Serving")
 }

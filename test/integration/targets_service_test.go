@@ -21,11 +21,11 @@ import (
 
 // newFixtureForClass creates a class that uses no proxies, a Cluster and its control plane
 // LoadBalancer.
-func (h *hub) machinesOf(class *v1alpha1.LoadBalancerClass, change ...func(*clusterv1.LoadBalancer)) *fleetOf {
+func (h *hub) newFixtureForClass(class *v1alpha1.LoadBalancerClass, change ...func(*clusterv1.LoadBalancer)) *targetFixture {
 	h.t.Helper()
 	c := h.newCluster("prod", nil)
 	c.SetAnnotations(map[string]string{lifecycle.NameAnnotation: "api"})
-	f := &fleetOf{hub: h, lb: &clusterv1.LoadBalancer{
+	f := &targetFixture{hub: h, lb: &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: "api"},
 		Spec: clusterv1.LoadBalancerSpec{
 			ClassName: h.name, ClusterName: "prod", Ports: []clusterv1.Port{{Port: 6443, TargetPort: 6443, Protocol: clusterv1.ProtocolTCP}},
@@ -38,18 +38,18 @@ func (h *hub) machinesOf(class *v1alpha1.LoadBalancerClass, change ...func(*clus
 	return f
 }
 
-func (f *fleetOf) drainFor(d time.Duration) {
+func (f *targetFixture) setDrainTimeout(d time.Duration) {
 	f.t.Helper()
-	f.change(f.lb, func(o client.Object) {
+	f.update(f.lb, func(o client.Object) {
 		o.(*clusterv1.LoadBalancer).Spec.DrainTimeout = &metav1.Duration{Duration: d}
 	})
 }
 
 // waitForDraining waits until the Machine is draining with a message that contains want, and checks
 // that it still has its hook. It returns the message.
-func (f *fleetOf) drains(m *unstructured.Unstructured, want string) (message string) {
+func (f *targetFixture) waitForDraining(m *unstructured.Unstructured, want string) (message string) {
 	f.t.Helper()
-	f.until(m.GetName()+" to drain, "+want, func(ctx ctx) error {
+	f.eventually(m.GetName()+" to drain, "+want, func(ctx ctx) error {
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(f.lb), f.lb); err != nil {
 			return err
 		}
@@ -61,16 +61,16 @@ func (f *fleetOf) drains(m *unstructured.Unstructured, want string) (message str
 		}
 		return fmt.Errorf("%+v", f.lb.Status.Targets)
 	})
-	if still, err := f.hooked(f.t.Context(), m); err != nil || !still {
+	if still, err := f.hasHook(f.t.Context(), m); err != nil || !still {
 		f.t.Errorf("Machine %s has no hook: %v, %v", m.GetName(), m.GetAnnotations(), err)
 	}
 	return message
 }
 
 // annotate sets an annotation on a Machine. The value "-" removes it.
-func (f *fleetOf) annotated(m *unstructured.Unstructured, key, value string) {
+func (f *targetFixture) annotate(m *unstructured.Unstructured, key, value string) {
 	f.t.Helper()
-	f.change(m, func(o client.Object) {
+	f.update(m, func(o client.Object) {
 		annotations := maps.Clone(o.GetAnnotations())
 		if annotations == nil {
 			annotations = map[string]string{}
@@ -85,44 +85,44 @@ func (f *fleetOf) annotated(m *unstructured.Unstructured, key, value string) {
 // testMachinesWithServiceBackend checks that, with the Service backend, a deleted Machine keeps its
 // hook until it is not ready in any EndpointSlice and the drain timeout has passed, even across a
 // manager restart.
-func machinesByService(h *hub, restart func(meanwhile func())) {
+func testMachinesWithServiceBackend(h *hub, restart func(meanwhile func())) {
 	hour := func(l *clusterv1.LoadBalancer) { l.Spec.DrainTimeout = &metav1.Duration{Duration: time.Hour} }
-	f := h.machinesOf(h.newServiceClass("LoadBalancer"), hour)
-	one, two := f.machine("a1", "prod"), f.machine("a2", "prod")
-	f.states("a1=active", "a2=active")
-	f.endpoints("api", "10.0.0.1 ready serving", "10.0.0.2 ready serving")
-	f.gives(h.service("api"), corev1.LoadBalancerIngress{IP: "203.0.113.9"})
-	f.says("Accepted=True", "Programmed=True", "Ready=True", "Degraded=False", "TargetsSynced=True")
+	f := h.newFixtureForClass(h.newServiceClass("LoadBalancer"), hour)
+	one, two := f.createMachine("a1", "prod"), f.createMachine("a2", "prod")
+	f.waitForStates("a1=active", "a2=active")
+	f.waitForEndpointSlices("api", "10.0.0.1 ready serving", "10.0.0.2 ready serving")
+	f.setIngress(h.service("api"), corev1.LoadBalancerIngress{IP: "203.0.113.9"})
+	f.waitForConditions("Accepted=True", "Programmed=True", "Ready=True", "Degraded=False", "TargetsSynced=True")
 
 	f.Delete(f.t, one)
-	f.endpoints("api", "10.0.0.1 serving terminating", "10.0.0.2 ready serving")
-	before := f.drains(one, "the target gets no new connections")
+	f.waitForEndpointSlices("api", "10.0.0.1 serving terminating", "10.0.0.2 ready serving")
+	before := f.waitForDraining(one, "the target gets no new connections")
 	seen := time.Now().Unix()
 	restart(func() { // the deadline in the message only changes after a full second
-		poll.Eventually(f.t, soon, "the next second", func(ctx) error {
+		poll.Eventually(f.t, waitTimeout, "the next second", func(ctx) error {
 			if time.Now().Unix() == seen {
 				return errors.New("still the same second")
 			}
 			return nil
 		})
 	})
-	f.until("the new manager to restart the drain timeout", func(ctx ctx) error {
-		if f.drains(one, "the target gets no new connections") == before {
+	f.eventually("the new manager to restart the drain timeout", func(ctx ctx) error {
+		if f.waitForDraining(one, "the target gets no new connections") == before {
 			return errors.New("the deadline is unchanged")
 		}
 		return nil
 	})
-	f.drainFor(time.Second)
-	f.unhooks(one)
-	f.states("a1=removed", "a2=active")
-	f.endpoints("api", "10.0.0.1 serving terminating", "10.0.0.2 ready serving")
-	f.collect(one)
-	f.places("a2=Serving")
-	f.endpoints("api", "10.0.0.2 ready serving")
+	f.setDrainTimeout(time.Second)
+	f.waitForHookRemoval(one)
+	f.waitForStates("a1=removed", "a2=active")
+	f.waitForEndpointSlices("api", "10.0.0.1 serving terminating", "10.0.0.2 ready serving")
+	f.finalize(one)
+	f.waitForGroupTargets("a2=Serving")
+	f.waitForEndpointSlices("api", "10.0.0.2 ready serving")
 
 	// A ready endpoint in another controller's EndpointSlice also blocks the drain.
-	f.machine("a3", "prod")
-	f.states("a2=active", "a3=active")
+	f.createMachine("a3", "prod")
+	f.waitForStates("a2=active", "a3=active")
 	yes, name, port := true, "other", int32(6443)
 	theirs := &discoveryv1.EndpointSlice{
 		ObjectMeta:  metav1.ObjectMeta{Namespace: h.name, Name: "theirs", Labels: map[string]string{discoveryv1.LabelServiceName: "api"}},
@@ -131,55 +131,55 @@ func machinesByService(h *hub, restart func(meanwhile func())) {
 	}
 	h.Create(h.t, theirs)
 	f.Delete(f.t, two)
-	f.drains(two, "still ready in EndpointSlice theirs")
+	f.waitForDraining(two, "still ready in EndpointSlice theirs")
 	h.Delete(h.t, theirs)
-	f.annotated(two, "example.com/look", "again")
-	f.unhooks(two)
-	f.collect(two)
+	f.annotate(two, "example.com/look", "again")
+	f.waitForHookRemoval(two)
+	f.finalize(two)
 
 	// Disable and enable a Machine, then delete the LoadBalancer during a drain.
-	f.machine("a4", "prod")
-	f.states("a3=active", "a4=active")
+	f.createMachine("a4", "prod")
+	f.waitForStates("a3=active", "a4=active")
 	three := f.newMachine("a3", "prod")
-	f.annotated(three, clusterv1.DisabledAnnotation, "")
-	f.states("a3=disabled", "a4=active")
-	f.drainFor(time.Hour)
-	f.annotated(three, clusterv1.DisabledAnnotation, "-")
-	f.states("a3=active", "a4=active")
+	f.annotate(three, clusterv1.DisabledAnnotation, "")
+	f.waitForStates("a3=disabled", "a4=active")
+	f.setDrainTimeout(time.Hour)
+	f.annotate(three, clusterv1.DisabledAnnotation, "-")
+	f.waitForStates("a3=active", "a4=active")
 	f.Delete(f.t, three)
-	f.drains(three, "the target gets no new connections")
+	f.waitForDraining(three, "the target gets no new connections")
 	h.Delete(h.t, f.lb)
-	f.unhooks(three)
+	f.waitForHookRemoval(three)
 	h.WaitDeleted(h.t, f.lb)
-	f.endpoints("api")
+	f.waitForEndpointSlices("api")
 }
 
 // testMachineReadiness checks that the Service backend derives endpoint readiness from the
 // Machines' APIServerPodHealthy condition.
-func machinesBefore(h *hub) {
-	f := h.machinesOf(h.newServiceClass("ClusterIP"))
-	one := f.machine("a1", "prod")
-	f.states("a1=active") // a Machine without the condition is active
-	f.condition(one, "APIServerPodHealthy", "True")
-	two := f.machine("a2", "prod")
-	f.states("a1=active", "a2=active") // even if other Machines have the condition
-	f.condition(two, "APIServerPodHealthy", "False")
-	f.states("a1=active", "a2=unhealthy")
-	f.endpoints("api", "10.0.0.1 ready serving", "10.0.0.2")
-	f.condition(two, "APIServerPodHealthy", "Unknown")
-	f.condition(one, "APIServerPodHealthy", "Unknown")
-	f.machine("a3", "prod")
-	f.states("a1=active", "a2=unhealthy", "a3=active")
-	f.condition(one, "APIServerPodHealthy", "False")
-	f.condition(two, "APIServerPodHealthy", "True")
-	f.states("a1=unhealthy", "a2=active", "a3=active")
-	f.endpoints("api", "10.0.0.1", "10.0.0.2 ready serving", "10.0.0.3 ready serving")
+func testMachineReadiness(h *hub) {
+	f := h.newFixtureForClass(h.newServiceClass("ClusterIP"))
+	one := f.createMachine("a1", "prod")
+	f.waitForStates("a1=active") // a Machine without the condition is active
+	f.setMachineCondition(one, "APIServerPodHealthy", "True")
+	two := f.createMachine("a2", "prod")
+	f.waitForStates("a1=active", "a2=active") // even if other Machines have the condition
+	f.setMachineCondition(two, "APIServerPodHealthy", "False")
+	f.waitForStates("a1=active", "a2=unhealthy")
+	f.waitForEndpointSlices("api", "10.0.0.1 ready serving", "10.0.0.2")
+	f.setMachineCondition(two, "APIServerPodHealthy", "Unknown")
+	f.setMachineCondition(one, "APIServerPodHealthy", "Unknown")
+	f.createMachine("a3", "prod")
+	f.waitForStates("a1=active", "a2=unhealthy", "a3=active")
+	f.setMachineCondition(one, "APIServerPodHealthy", "False")
+	f.setMachineCondition(two, "APIServerPodHealthy", "True")
+	f.waitForStates("a1=unhealthy", "a2=active", "a3=active")
+	f.waitForEndpointSlices("api", "10.0.0.1", "10.0.0.2 ready serving", "10.0.0.3 ready serving")
 }
 
 // setMachineCondition replaces the Machine's conditions with the given one.
-func (f *fleetOf) condition(m *unstructured.Unstructured, kind, status string) {
+func (f *targetFixture) setMachineCondition(m *unstructured.Unstructured, kind, status string) {
 	f.t.Helper()
-	poll.Eventually(f.t, soon, "Machine "+m.GetName()+" to have condition "+kind, func(ctx ctx) error {
+	poll.Eventually(f.t, waitTimeout, "Machine "+m.GetName()+" to have condition "+kind, func(ctx ctx) error {
 		if err := f.API.Get(ctx, client.ObjectKeyFromObject(m), m); err != nil {
 			return err
 		}
@@ -194,10 +194,10 @@ func (f *fleetOf) condition(m *unstructured.Unstructured, kind, status string) {
 
 // restarter returns a function that stops the current manager, calls meanwhile and starts a new
 // manager.
-func (h *hub) restarting(stop func()) func(meanwhile func()) {
+func (h *hub) restarter(stop func()) func(meanwhile func()) {
 	return func(meanwhile func()) {
 		stop()
 		meanwhile()
-		stop = h.manager(app.LeaderElection{})
+		stop = h.startManager(app.LeaderElection{})
 	}
 }

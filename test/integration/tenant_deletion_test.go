@@ -21,34 +21,34 @@ import (
 // TestTenantDeletionAndRecreation checks that deleting a Tenant removes its objects even while its
 // agent keeps writing, that other Tenants are unaffected, and that a recreated Tenant can request
 // its old address.
-func TestATenantGoesWholeAndComesBack(t *testing.T) {
+func TestTenantDeletionAndRecreation(t *testing.T) {
 	t.Parallel()
 	whole := newHub(t)
 	h := &hub{Cluster: whole.Cluster, t: t, name: "gone"}
-	h.manager(app.LeaderElection{})
-	h.stage("192.0.2.0/28")
+	h.startManager(app.LeaderElection{})
+	h.setup("192.0.2.0/28")
 	other := &hub{Cluster: whole.Cluster, t: t, name: "other"}
-	other.tenant()
+	other.createTenant()
 	other.Create(other.t, other.newTargetGroup("10.0.1.1"))
 	theirs := other.newLoadBalancer("web", 80)
 	theirs.Spec.ClassName = h.name
 	other.Create(other.t, theirs)
-	p := h.proxy("1")
+	p := h.startFakeProxy("1")
 	p.run()
-	l := h.loadBalancer("web", 80)
+	l := h.createLoadBalancer("web", 80)
 	h.waitFor(l, "AddressAllocated=True")
 	other.waitFor(theirs, "AddressAllocated=True")
 	address := addressOf(l)
 	// Block the namespace's deletion so that the recreated Tenant finds it terminating.
 	keep := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: "keep", Finalizers: []string{"example.com/keep"}}}
 	h.Create(h.t, keep)
-	stopAgent := h.stubbornAgent()
+	stopAgent := h.startRecreatingAgent()
 	tn := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
 	h.Delete(h.t, tn)
 	kubetest.Wait(h.t, h.API, tn, "deletion blocked", func(t *v1alpha1.Tenant) error {
-		return heldBy(t.Status.Conditions, "the Tenant still has LoadBalancers: web.")
+		return checkDeletionBlocked(t.Status.Conditions, "the Tenant still has LoadBalancers: web.")
 	})
-	h.change(tn, func(client.Object) { tn.Spec.Suspend = true })
+	h.update(tn, func(client.Object) { tn.Spec.Suspend = true })
 	h.WaitDeleted(h.t, tn)
 	stopAgent()
 	for _, o := range []client.Object{
@@ -66,10 +66,10 @@ func TestATenantGoesWholeAndComesBack(t *testing.T) {
 	again := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{"10.0.0.0/8"}}}
 	h.Create(h.t, again)
 	kubetest.Wait(h.t, h.API, again, "waiting for the namespace to be deleted", func(t *v1alpha1.Tenant) error {
-		return condition(t.Status.Conditions, "Ready=False/Deleting")
+		return checkCondition(t.Status.Conditions, "Ready=False/Deleting")
 	})
-	h.change(keep, func(o client.Object) { o.SetFinalizers(nil) })
-	kubetest.Wait(h.t, h.API, again, "Ready", func(t *v1alpha1.Tenant) error { return condition(t.Status.Conditions, "Ready=True") })
+	h.update(keep, func(o client.Object) { o.SetFinalizers(nil) })
+	kubetest.Wait(h.t, h.API, again, "Ready", func(t *v1alpha1.Tenant) error { return checkCondition(t.Status.Conditions, "Ready=True") })
 	next := h.newLoadBalancer("web", 80)
 	next.Spec.Addresses = []string{address}
 	h.Create(h.t, next)
@@ -83,17 +83,17 @@ func TestATenantGoesWholeAndComesBack(t *testing.T) {
 }
 
 // startRecreatingAgent keeps recreating a LoadBalancer with the credentials of the Tenant's agent.
-func (h *hub) stubbornAgent() (stop func()) {
+func (h *hub) startRecreatingAgent() (stop func()) {
 	h.t.Helper()
 	agent := kubetest.Client(h.t, h.ConfigFor(h.t, h.name, v1alpha1.AgentServiceAccount))
 	ctx, cancel := context.WithCancel(h.t.Context())
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		pace := time.NewTicker(10 * time.Millisecond)
-		defer pace.Stop()
+		ticker := time.NewTicker(10 * time.Millisecond)
+		defer ticker.Stop()
 		for ctx.Err() == nil {
-			<-pace.C
+			<-ticker.C
 			err := agent.Create(ctx, h.newLoadBalancer("web", 80))
 			if err == nil || apierrors.IsAlreadyExists(err) || apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) || ctx.Err() != nil {
 				continue

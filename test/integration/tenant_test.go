@@ -21,7 +21,7 @@ import (
 )
 
 // recordWrites returns a function that lists the write requests made since recordWrites was called.
-func (h *hub) writes() func() []testkit.Write {
+func (h *hub) recordWrites() func() []testkit.Write {
 	h.t.Helper()
 	_, offset, err := h.Writes(0)
 	kubetest.Must(h.t, err)
@@ -34,15 +34,15 @@ func (h *hub) writes() func() []testkit.Write {
 }
 
 // testTenantLifecycle checks a Tenant's namespace, agent RBAC, connection status and deletion.
-func tenantLife(h *hub) {
-	h.manager(app.LeaderElection{})
-	h.stage("192.0.2.120/30")
+func testTenantLifecycle(h *hub) {
+	h.startManager(app.LeaderElection{})
+	h.setup("192.0.2.120/30")
 	tn := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
 	kubetest.Wait(h.t, h.API, tn, "no agent", func(t *v1alpha1.Tenant) error {
-		return condition(t.Status.Conditions, "AgentConnected=False/WaitingForAgent")
+		return checkCondition(t.Status.Conditions, "AgentConnected=False/WaitingForAgent")
 	})
-	h.rights()
-	h.mended()
+	h.testAgentPermissions()
+	h.testTenantDrift()
 
 	now := metav1.NewMicroTime(time.Now())
 	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: v1alpha1.AgentLease, Annotations: map[string]string{
@@ -53,17 +53,17 @@ func tenantLife(h *hub) {
 		if t.Status.ClusterUID != "cluster-a" || t.Status.AgentVersion != "v1" {
 			return fmt.Errorf("status %+v", t.Status)
 		}
-		return condition(t.Status.Conditions, "AgentConnected=True")
+		return checkCondition(t.Status.Conditions, "AgentConnected=True")
 	})
-	h.bound(tn, lease)
+	h.testClusterBinding(tn, lease)
 
-	p := h.proxy("1")
+	p := h.startFakeProxy("1")
 	p.catchUp()
-	l := h.loadBalancer("web", 80)
+	l := h.createLoadBalancer("web", 80)
 	h.waitFor(l, "AddressAllocated=True")
 	address := h.address(l)
-	h.change(l, func(o client.Object) { o.GetAnnotations()[v1alpha1.AnnotationHeldUntil] = "2100-01-01T00:00:00Z" })
-	h.change(lease, func(o client.Object) {
+	h.update(l, func(o client.Object) { o.GetAnnotations()[v1alpha1.AnnotationRetainUntil] = "2100-01-01T00:00:00Z" })
+	h.update(lease, func(o client.Object) {
 		o.(*coordinationv1.Lease).Spec.RenewTime = &metav1.MicroTime{Time: now.Add(time.Second)}
 	})
 	kubetest.Wait(h.t, h.API, tn, "missing Services", func(t *v1alpha1.Tenant) error {
@@ -74,12 +74,12 @@ func tenantLife(h *hub) {
 	})
 	h.Delete(h.t, tn)
 	kubetest.Wait(h.t, h.API, tn, "deletion blocked", func(t *v1alpha1.Tenant) error {
-		return heldBy(t.Status.Conditions, "the Tenant still has LoadBalancers: web.")
+		return checkDeletionBlocked(t.Status.Conditions, "the Tenant still has LoadBalancers: web.")
 	})
-	h.change(tn, func(client.Object) { tn.Spec.Suspend = true })
+	h.update(tn, func(client.Object) { tn.Spec.Suspend = true })
 	h.WaitDeleted(h.t, l)
-	kubetest.Wait(h.t, h.API, address, "Releasing", isReleasing)
-	kubetest.Wait(h.t, h.API, tn, "deleting", func(t *v1alpha1.Tenant) error { return condition(t.Status.Conditions, "Ready=False/Deleting") })
+	kubetest.Wait(h.t, h.API, address, "Releasing", checkReleasing)
+	kubetest.Wait(h.t, h.API, tn, "deleting", func(t *v1alpha1.Tenant) error { return checkCondition(t.Status.Conditions, "Ready=False/Deleting") })
 	p.catchUp()
 	h.WaitDeleted(h.t, address)
 	h.WaitDeleted(h.t, tn)
@@ -89,7 +89,7 @@ func tenantLife(h *hub) {
 
 // testClusterBinding checks that a Tenant stays bound to its first cluster until an operator
 // rebinds it.
-func (h *hub) bound(tn *v1alpha1.Tenant, lease *coordinationv1.Lease) {
+func (h *hub) testClusterBinding(tn *v1alpha1.Tenant, lease *coordinationv1.Lease) {
 	h.t.Helper()
 	both := func(t *v1alpha1.Tenant) error {
 		c := meta.FindStatusCondition(t.Status.Conditions, v1alpha1.ConditionAgentConnected)
@@ -103,41 +103,41 @@ func (h *hub) bound(tn *v1alpha1.Tenant, lease *coordinationv1.Lease) {
 		}
 		return nil
 	}
-	h.change(lease, func(o client.Object) {
-		o.GetAnnotations()[v1alpha1.AnnotationRefused] = "cluster-b " + time.Now().UTC().Format(time.RFC3339)
+	h.update(lease, func(o client.Object) {
+		o.GetAnnotations()[v1alpha1.AnnotationRejectedCluster] = "cluster-b " + time.Now().UTC().Format(time.RFC3339)
 	})
 	kubetest.Wait(h.t, h.API, tn, "second cluster rejected", func(t *v1alpha1.Tenant) error {
-		return errors.Join(condition(t.Status.Conditions, "AgentConnected=True/ClusterUIDMismatch"), both(t))
+		return errors.Join(checkCondition(t.Status.Conditions, "AgentConnected=True/ClusterUIDMismatch"), both(t))
 	})
 	// Simulate an agent that takes over the Lease without checking the binding.
-	h.change(lease, func(o client.Object) { o.GetAnnotations()[v1alpha1.AnnotationClusterUID] = "cluster-b" })
+	h.update(lease, func(o client.Object) { o.GetAnnotations()[v1alpha1.AnnotationClusterUID] = "cluster-b" })
 	kubetest.Wait(h.t, h.API, tn, "other cluster", func(t *v1alpha1.Tenant) error {
-		return errors.Join(condition(t.Status.Conditions, "AgentConnected=False/ClusterUIDMismatch"), both(t))
+		return errors.Join(checkCondition(t.Status.Conditions, "AgentConnected=False/ClusterUIDMismatch"), both(t))
 	})
-	h.change(tn, func(o client.Object) {
+	h.update(tn, func(o client.Object) {
 		o.SetAnnotations(map[string]string{v1alpha1.AnnotationClusterUID: "cluster-b"})
 	})
 	kubetest.Wait(h.t, h.API, tn, "bound to cluster-b", func(t *v1alpha1.Tenant) error {
 		if t.Status.ClusterUID != "cluster-b" {
 			return fmt.Errorf("bound to %s", t.Status.ClusterUID)
 		}
-		return condition(t.Status.Conditions, "AgentConnected=True/AgentConnected")
+		return checkCondition(t.Status.Conditions, "AgentConnected=True/AgentConnected")
 	})
 }
 
 // testTenantDrift checks that the manager restores the agent's RBAC objects, ResourceQuota and
 // ServiceAccount.
-func (h *hub) mended() {
+func (h *hub) testTenantDrift() {
 	h.t.Helper()
 	other := []rbacv1.Subject{{Kind: rbacv1.UserKind, APIGroup: rbacv1.GroupName, Name: "mallory"}}
 	binding := &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: v1alpha1.AgentServiceAccount}}
-	h.change(binding, func(client.Object) { binding.Subjects = other })
+	h.update(binding, func(client.Object) { binding.Subjects = other })
 	cluster := &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: "fairlead-tenant-" + h.name}}
-	h.change(cluster, func(client.Object) { cluster.Subjects = other })
+	h.update(cluster, func(client.Object) { cluster.Subjects = other })
 	role := &rbacv1.ClusterRole{ObjectMeta: metav1.ObjectMeta{Name: "fairlead-tenant-" + h.name}}
-	h.change(role, func(client.Object) { role.Rules = nil })
-	kubetest.Wait(h.t, h.API, binding, "restored", func(b *rbacv1.RoleBinding) error { return isAgent(b.Subjects) })
-	kubetest.Wait(h.t, h.API, cluster, "restored", func(b *rbacv1.ClusterRoleBinding) error { return isAgent(b.Subjects) })
+	h.update(role, func(client.Object) { role.Rules = nil })
+	kubetest.Wait(h.t, h.API, binding, "restored", func(b *rbacv1.RoleBinding) error { return checkAgentSubject(b.Subjects) })
+	kubetest.Wait(h.t, h.API, cluster, "restored", func(b *rbacv1.ClusterRoleBinding) error { return checkAgentSubject(b.Subjects) })
 	kubetest.Wait(h.t, h.API, role, "restored", func(r *rbacv1.ClusterRole) error {
 		if len(r.Rules) != 3 {
 			return fmt.Errorf("rules %v", r.Rules)
@@ -145,7 +145,7 @@ func (h *hub) mended() {
 		return nil
 	})
 	counts := &corev1.ResourceQuota{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: "fairlead"}}
-	h.change(counts, func(client.Object) { counts.Spec.Hard = nil })
+	h.update(counts, func(client.Object) { counts.Spec.Hard = nil })
 	kubetest.Wait(h.t, h.API, counts, "restored", func(q *corev1.ResourceQuota) error {
 		if len(q.Spec.Hard) == 0 {
 			return errors.New("ResourceQuota has no limits")
@@ -157,7 +157,7 @@ func (h *hub) mended() {
 	kubetest.Wait(h.t, h.API, account, "recreated", func(*corev1.ServiceAccount) error { return nil })
 }
 
-func isAgent(subjects []rbacv1.Subject) error {
+func checkAgentSubject(subjects []rbacv1.Subject) error {
 	if len(subjects) != 1 || subjects[0].Name != v1alpha1.AgentServiceAccount {
 		return fmt.Errorf("subjects %v", subjects)
 	}
@@ -166,7 +166,7 @@ func isAgent(subjects []rbacv1.Subject) error {
 
 // testAgentPermissions checks that an agent has the permissions it needs and can write only in its
 // own namespace.
-func (h *hub) rights() {
+func (h *hub) testAgentPermissions() {
 	h.t.Helper()
 	who := "system:serviceaccount:" + h.name + ":" + v1alpha1.AgentServiceAccount
 	for _, c := range []struct {
@@ -199,7 +199,7 @@ func (h *hub) rights() {
 		if resource == "loadbalancers/status" {
 			resource, sub = "loadbalancers", "status"
 		}
-		poll.Eventually(h.t, soon, fmt.Sprintf("the agent's permission to %s %s to be %v", c.verb, c.resource, c.allowed), func(ctx ctx) error {
+		poll.Eventually(h.t, waitTimeout, fmt.Sprintf("the agent's permission to %s %s to be %v", c.verb, c.resource, c.allowed), func(ctx ctx) error {
 			r := &authorizationv1.SubjectAccessReview{Spec: authorizationv1.SubjectAccessReviewSpec{User: who, Groups: []string{"system:serviceaccounts"}, ResourceAttributes: &authorizationv1.ResourceAttributes{
 				Verb: c.verb, Group: c.group, Resource: resource, Subresource: sub, Namespace: c.namespace, Name: c.name,
 			}}}
@@ -216,15 +216,17 @@ func (h *hub) rights() {
 
 // testNamespaceConflict checks that a Tenant adopts an existing namespace only if it has the tenant
 // label, and does not delete it.
-func namespaceTaken(h *hub) {
-	h.manager(app.LeaderElection{})
+func testNamespaceConflict(h *hub) {
+	h.startManager(app.LeaderElection{})
 	n := kubetest.Namespace(h.name)
 	h.Create(h.t, n)
 	tn := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
 	h.Create(h.t, tn)
-	kubetest.Wait(h.t, h.API, tn, "taken", func(t *v1alpha1.Tenant) error { return condition(t.Status.Conditions, "Ready=False/NamespaceConflict") })
-	h.change(n, func(o client.Object) { o.SetLabels(map[string]string{v1alpha1.LabelTenant: h.name}) })
-	kubetest.Wait(h.t, h.API, tn, "namespace adopted", func(t *v1alpha1.Tenant) error { return condition(t.Status.Conditions, "Ready=True") })
+	kubetest.Wait(h.t, h.API, tn, "taken", func(t *v1alpha1.Tenant) error {
+		return checkCondition(t.Status.Conditions, "Ready=False/NamespaceConflict")
+	})
+	h.update(n, func(o client.Object) { o.SetLabels(map[string]string{v1alpha1.LabelTenant: h.name}) })
+	kubetest.Wait(h.t, h.API, tn, "namespace adopted", func(t *v1alpha1.Tenant) error { return checkCondition(t.Status.Conditions, "Ready=True") })
 	h.Delete(h.t, tn)
 	h.WaitDeleted(h.t, tn)
 	if err := h.API.Get(h.t.Context(), client.ObjectKeyFromObject(n), n); err != nil || n.DeletionTimestamp != nil {
@@ -234,22 +236,22 @@ func namespaceTaken(h *hub) {
 
 // testTargetGroupStatus checks that a TargetGroup's status reports unhealthy, draining and
 // disallowed targets.
-func targets(h *hub) {
-	h.manager(app.LeaderElection{})
+func testTargetGroupStatus(h *hub) {
+	h.startManager(app.LeaderElection{})
 	h.Create(h.t, h.newPool("192.0.2.128/30"), h.newClass())
-	h.tenant()
+	h.createTenant()
 	g := h.newTargetGroup("10.0.0.1", "10.0.0.2")
 	g.Spec.Targets = append(g.Spec.Targets, v1alpha1.Target{Name: "node-x", UID: "uid-x"})
 	h.Create(h.t, g)
-	p := h.proxy("1")
+	p := h.startFakeProxy("1")
 	p.catchUp()
-	l := h.loadBalancer("web", 80)
+	l := h.createLoadBalancer("web", 80)
 	h.waitFor(l, "AddressAllocated=True")
-	p.sick = []v1alpha1.ReportedMember{{TargetGroup: g.Name, GroupUID: string(g.UID), Target: "node-0", TargetUID: "uid-0", Address: "10.0.0.1", Check: "TCP:30080", State: v1alpha1.ReportedUnhealthy, Message: "connection refused"}}
+	p.unhealthy = []v1alpha1.ReportedTarget{{TargetGroup: g.Name, GroupUID: string(g.UID), Target: "node-0", TargetUID: "uid-0", Address: "10.0.0.1", Check: "TCP:30080", State: v1alpha1.ReportedUnhealthy, Message: "connection refused"}}
 	p.catchUp()
 	states := func(want string) func(*v1alpha1.TargetGroup) error {
 		return func(g *v1alpha1.TargetGroup) error {
-			got := g.Status.Members
+			got := g.Status.TargetSummary
 			for _, m := range g.Status.Targets {
 				got += fmt.Sprintf(" %s=%s", m.Name, m.State)
 			}
@@ -260,28 +262,28 @@ func targets(h *hub) {
 		}
 	}
 	kubetest.Wait(h.t, h.API, g, "unhealthy", states("1/3 node-0=unhealthy node-x=waiting"))
-	if err := condition(g.Status.Conditions, "Healthy=False/TargetsUnhealthy"); err != nil {
+	if err := checkCondition(g.Status.Conditions, "Healthy=False/TargetsUnhealthy"); err != nil {
 		h.t.Error(err)
 	}
-	p.sick = nil
+	p.unhealthy = nil
 	p.catchUp()
-	h.change(g, func(o client.Object) { o.(*v1alpha1.TargetGroup).Spec.Targets[1].State = v1alpha1.TargetDraining })
+	h.update(g, func(o client.Object) { o.(*v1alpha1.TargetGroup).Spec.Targets[1].State = v1alpha1.TargetDraining })
 	kubetest.Wait(h.t, h.API, g, "draining", states("1/3 node-1=draining node-x=waiting"))
 	p.catchUp()
 	kubetest.Wait(h.t, h.API, g, "drained", states("1/3 node-1=drained node-x=waiting"))
 
-	h.change(g, func(o client.Object) { o.(*v1alpha1.TargetGroup).Spec.Targets[0].Addresses = []string{"192.168.0.1"} })
+	h.update(g, func(o client.Object) { o.(*v1alpha1.TargetGroup).Spec.Targets[0].Addresses = []string{"192.168.0.1"} })
 	kubetest.Wait(h.t, h.API, g, "not allowed", func(g *v1alpha1.TargetGroup) error {
-		return condition(g.Status.Conditions, "Accepted=False/TargetNotAllowed")
+		return checkCondition(g.Status.Conditions, "Accepted=False/TargetNotAllowed")
 	})
-	h.change(g, func(o client.Object) { o.(*v1alpha1.TargetGroup).Spec.Targets[1].Addresses = []string{"192.168.0.2"} })
+	h.update(g, func(o client.Object) { o.(*v1alpha1.TargetGroup).Spec.Targets[1].Addresses = []string{"192.168.0.2"} })
 	h.waitFor(l, "Degraded=True/NoTargets")
 	kubetest.Wait(h.t, h.API, g, "none allowed", func(g *v1alpha1.TargetGroup) error {
-		if !strings.HasPrefix(g.Status.Members, "0/") {
-			return fmt.Errorf("%s targets are active", g.Status.Members)
+		if !strings.HasPrefix(g.Status.TargetSummary, "0/") {
+			return fmt.Errorf("%s targets are active", g.Status.TargetSummary)
 		}
 		return nil
 	})
-	h.change(g, func(o client.Object) { o.(*v1alpha1.TargetGroup).Spec.Targets[1].Addresses = []string{"10.0.0.2"} })
+	h.update(g, func(o client.Object) { o.(*v1alpha1.TargetGroup).Spec.Targets[1].Addresses = []string{"10.0.0.2"} })
 	h.waitFor(l, "Degraded=False")
 }

@@ -16,19 +16,19 @@ import (
 
 // testAddressSharing checks that a real proxy serves two tenants on different ports of one address,
 // and that deleting one LoadBalancer does not affect the other.
-func sharing(h *hub) {
-	h.manager(app.LeaderElection{})
-	at := h.at(203)
+func testAddressSharing(h *hub) {
+	h.startManager(app.LeaderElection{})
+	at := h.loopbackAddr(203)
 	pool := h.newPool(at.String() + "/32")
-	pool.Spec.Share = v1alpha1.ShareAny
+	pool.Spec.SharingPolicy = v1alpha1.SharingAny
 	h.Create(h.t, pool, h.newClass())
 	other := &hub{Cluster: h.Cluster, t: h.t, name: h.name + "-2"}
 	for _, x := range []*hub{h, other} {
-		x.tenant(func(t *v1alpha1.Tenant) { t.Spec.TargetCIDRs = []string{"127.0.0.1/32"} })
+		x.createTenant(func(t *v1alpha1.Tenant) { t.Spec.TargetCIDRs = []string{"127.0.0.1/32"} })
 		x.Create(x.t, x.newTargetGroup("127.0.0.1"))
 	}
-	h.runProxy("one", h.at(204))
-	tcp, udp := int32(h.greeter().Port()), int32(h.onBoth(h.echo))
+	h.runProxy("one", h.loopbackAddr(204))
+	tcp, udp := int32(h.startGreeter().Port()), int32(h.listenDualStack(h.startUDPEcho))
 	serve := func(x *hub, name string, ports ...clusterv1.Port) *clusterv1.LoadBalancer {
 		l := x.newLoadBalancer(name)
 		l.Spec.ClassName, l.Spec.Ports, l.Spec.Addresses = h.name, ports, []string{at.String()}
@@ -41,23 +41,23 @@ func sharing(h *hub) {
 	if addressOf(mine) != at.String() || addressOf(theirs) != at.String() {
 		h.t.Errorf("got addresses %s and %s, want both to be the shared address", addressOf(mine), addressOf(theirs))
 	}
-	h.hold(at.String(), fmt.Sprintf("%s/mine TCP/20011, %s/theirs UDP/20011 TCP/20012", h.name, other.name))
+	h.waitForHolders(at.String(), fmt.Sprintf("%s/mine TCP/20011, %s/theirs UDP/20011 TCP/20012", h.name, other.name))
 	h.dial(at, 20011)
 	open := h.dial(at, 20012)
-	h.echoes(at, 20011)
+	h.waitForEcho(at, 20011)
 	h.Delete(h.t, mine)
 	h.WaitDeleted(h.t, mine)
-	poll.Eventually(h.t, soon, "the released port to be closed", func(ctx context.Context) error {
+	poll.Eventually(h.t, waitTimeout, "the released port to be closed", func(ctx context.Context) error {
 		c, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", netip.AddrPortFrom(at, 20011).String())
 		if err != nil {
 			return nil
 		}
 		return errors.Join(errors.New("port is still open"), c.Close())
 	})
-	if err := say(open); err != nil {
+	if err := ping(open); err != nil {
 		h.t.Errorf("the other tenant's connection failed: %v", err)
 	}
-	h.echoes(at, 20011)
+	h.waitForEcho(at, 20011)
 	other.waitFor(theirs, "Programmed=True", "Degraded=False")
 	if err := open.Close(); err != nil {
 		h.t.Error(err)
@@ -66,21 +66,21 @@ func sharing(h *hub) {
 
 // testDualStack checks that a real proxy serves TCP and UDP on the same port of its host's IPv4 and
 // IPv6 addresses.
-func everyWay(h *hub) {
-	h.manager(app.LeaderElection{})
+func testDualStack(h *hub) {
+	h.startManager(app.LeaderElection{})
 	subnet := h.Subnet().Addr().As4()
 	number := 20000 + (uint16(subnet[1])<<8+uint16(subnet[2]))%9000 // all tests share ::1, so derive the port from this test's subnet
 	pool := &v1alpha1.AddressPool{}
 	pool.Name = h.name
 	pool.Spec.ProxyHosts = &v1alpha1.ProxyHostsSource{Pool: h.name, Ports: "20000-29999"}
 	h.Create(h.t, pool, h.newClass())
-	h.tenant(func(t *v1alpha1.Tenant) { t.Spec.TargetCIDRs = []string{"127.0.0.1/32", "::1/128"} })
+	h.createTenant(func(t *v1alpha1.Tenant) { t.Spec.TargetCIDRs = []string{"127.0.0.1/32", "::1/128"} })
 	g := h.newTargetGroup("127.0.0.1")
 	g.Spec.Targets[0].Addresses = []string{"127.0.0.1", "::1"}
 	h.Create(h.t, g)
-	four, six := h.at(205), netip.IPv6Loopback()
+	four, six := h.loopbackAddr(205), netip.IPv6Loopback()
 	h.runProxy("both", four, six)
-	tcp, udp := int32(h.onBoth(h.greet)), int32(h.onBoth(h.echo))
+	tcp, udp := int32(h.listenDualStack(h.startGreeterAt)), int32(h.listenDualStack(h.startUDPEcho))
 	l := h.newLoadBalancer("web")
 	l.Spec.IPFamilyPolicy = clusterv1.RequireDualStack
 	l.Spec.Ports = []clusterv1.Port{
@@ -89,18 +89,18 @@ func everyWay(h *hub) {
 	}
 	h.Create(h.t, l)
 	h.waitFor(l, "AddressAllocated=True", "Programmed=True", "Ready=True", "Degraded=False")
-	h.showsAt(l, four, six)
+	h.waitForAddresses(l, four, six)
 	for _, a := range []netip.Addr{four, six} {
 		h.dial(a, number)
-		h.echoes(a, number)
+		h.waitForEcho(a, number)
 	}
 }
 
 // listenDualStack starts a server on the same port of 127.0.0.1 and ::1 and returns the port.
-func (h *hub) onBoth(start func(at string) (netip.AddrPort, error)) uint16 {
+func (h *hub) listenDualStack(start func(at string) (netip.AddrPort, error)) uint16 {
 	h.t.Helper()
 	var port uint16
-	poll.Eventually(h.t, soon, "a port that is free on IPv4 and IPv6", func(context.Context) error {
+	poll.Eventually(h.t, waitTimeout, "a port that is free on IPv4 and IPv6", func(context.Context) error {
 		at, err := start("127.0.0.1:0")
 		if err != nil {
 			return err
@@ -113,7 +113,7 @@ func (h *hub) onBoth(start func(at string) (netip.AddrPort, error)) uint16 {
 }
 
 // startUDPEcho starts a UDP echo server that runs until the test ends.
-func (h *hub) echo(at string) (netip.AddrPort, error) {
+func (h *hub) startUDPEcho(at string) (netip.AddrPort, error) {
 	c, err := net.ListenPacket("udp", at)
 	if err != nil {
 		return netip.AddrPort{}, err
@@ -145,9 +145,9 @@ func (h *hub) echo(at string) (netip.AddrPort, error) {
 }
 
 // waitForEcho waits until a datagram sent to the address and port is echoed.
-func (h *hub) echoes(a netip.Addr, port uint16) {
+func (h *hub) waitForEcho(a netip.Addr, port uint16) {
 	h.t.Helper()
-	poll.Eventually(h.t, soon, fmt.Sprintf("an echo at %s:%d", a, port), func(ctx context.Context) error {
+	poll.Eventually(h.t, waitTimeout, fmt.Sprintf("an echo at %s:%d", a, port), func(ctx context.Context) error {
 		c, err := (&net.Dialer{}).DialContext(ctx, "udp", netip.AddrPortFrom(a, port).String())
 		if err != nil {
 			return err
@@ -168,12 +168,12 @@ func (h *hub) echoes(a netip.Addr, port uint16) {
 }
 
 // tryDial makes one attempt to connect and exchange a greeting.
-func (h *hub) tries(a netip.Addr, port uint16) (net.Conn, error) {
+func (h *hub) tryDial(a netip.Addr, port uint16) (net.Conn, error) {
 	c, err := (&net.Dialer{Timeout: time.Second}).DialContext(h.t.Context(), "tcp", netip.AddrPortFrom(a, port).String())
 	if err != nil {
 		return nil, err
 	}
-	if err := say(c); err != nil {
+	if err := ping(c); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
 	return c, nil

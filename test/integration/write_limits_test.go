@@ -6,7 +6,7 @@ import (
 
 // checkWriteLimits detects reconcile loops by limiting the manager's writes, including rejected
 // ones, in each namespace. Set each limit to about twice the count seen on a busy machine.
-func (h *hub) calm(most map[string]int) {
+func (h *hub) checkWriteLimits(limits map[string]int) {
 	h.t.Helper()
 	all, _, err := h.Writes(0)
 	if err != nil {
@@ -23,9 +23,9 @@ func (h *hub) calm(most map[string]int) {
 		}
 		resources[w.Namespace][w.Resource]++
 	}
-	for story, n := range most {
-		if wrote[story] == 0 || wrote[story] > n {
-			h.t.Errorf("the manager wrote %d times in namespace %s, want 1 to %d: %v", wrote[story], story, n, resources[story])
+	for scenario, n := range limits {
+		if wrote[scenario] == 0 || wrote[scenario] > n {
+			h.t.Errorf("the manager wrote %d times in namespace %s, want 1 to %d: %v", wrote[scenario], scenario, n, resources[scenario])
 		}
 	}
 }

@@ -28,33 +28,33 @@ import (
 
 const (
 	// outageDuration is how long the hub rejects all requests.
-	storm = 15 * time.Second
+	outageDuration = 15 * time.Second
 	// maxRequestRate limits each component's requests per second during the outage. It allows for
 	// four Services, one LoadBalancer and ten watches.
-	mostAsked = 25
+	maxRequestRate = 25
 )
 
 // TestUnreliableAPIServer checks that slow, failed and truncated responses only delay changes.
 // Traffic must keep flowing, addresses must stay allocated, and components must back off and
 // converge after the API server recovers.
-func TestBadAnswers(t *testing.T) {
+func TestUnreliableAPIServer(t *testing.T) {
 	h := startHub(t, testkit.Options{Name: "hub"})
 	own := &hub{Cluster: kubetest.StartCluster(t, testkit.Options{Name: "shop"}, rbac.InstallTenant), t: t}
-	parts := map[string]*faulty{}
+	faults := map[string]*faultProxy{}
 	for i, name := range []string{"manager", "proxy", "agent"} {
-		parts[name] = startFaulty(t, h.RESTConfig(), uint64(i))
+		faults[name] = startFaultProxy(t, h.RESTConfig(), uint64(i))
 	}
-	become := func(w weather) {
-		for _, f := range parts {
-			f.become(w)
+	setMode := func(w faultMode) {
+		for _, f := range faults {
+			f.setMode(w)
 		}
 	}
-	become(mixed)
-	h.basics(tenant("shop", nil))
-	h.manager(parts["manager"].through(t, h.managerAccount()))
-	kept(t, h.proxyCommand("edge-1", parts["proxy"].through(t, h.ProxyKubeconfig(h.t, "edge-1")), t.TempDir()))
-	kept(t, testkit.Command{Name: "agent", Path: program, Args: []string{
-		"agent", "--tenant=shop", "--hub-kubeconfig=" + parts["agent"].through(t, h.KubeconfigFor(h.t, "shop", v1alpha1.AgentServiceAccount)),
+	setMode(flaky)
+	h.createDefaults(tenant("shop", nil))
+	h.startManager(faults["manager"].wrapKubeconfig(t, h.managerKubeconfig()))
+	startSupervised(t, h.proxyCommand("edge-1", faults["proxy"].wrapKubeconfig(t, h.ProxyKubeconfig(h.t, "edge-1")), t.TempDir()))
+	startSupervised(t, testkit.Command{Name: "agent", Path: fairleadBinary, Args: []string{
+		"agent", "--tenant=shop", "--hub-kubeconfig=" + faults["agent"].wrapKubeconfig(t, h.KubeconfigFor(h.t, "shop", v1alpha1.AgentServiceAccount)),
 		"--kubeconfig=" + own.KubeconfigFor(own.t, v1alpha1.SystemNamespace, "fairlead-agent"), "--metrics-address=",
 	}})
 	target := startTarget(t)
@@ -65,19 +65,19 @@ func TestBadAnswers(t *testing.T) {
 	web.Spec.Selector = &metav1.LabelSelector{MatchLabels: g.Labels}
 	h.Create(h.t, g, web)
 	own.Create(own.t, service(0), service(1), service(2))
-	at := h.served(web)
+	at := h.waitForServing(web)
 	for i := range 3 {
-		own.addressed(i)
+		own.waitForIngress(i)
 	}
 	t.Log("all load balancers were provisioned despite intermittent faults")
 
-	become(refusing)
-	before := h.ledger()
-	own.storm(at)
-	for name, f := range parts {
-		asked, early := f.become(fair)
-		t.Logf("%s sent %d requests in %s; early retries: %v", name, asked, storm, early)
-		if rate := float64(asked) / storm.Seconds(); rate > mostAsked {
+	setMode(rejectAll)
+	before := h.addressPhases()
+	own.changeDuringOutage(at)
+	for name, f := range faults {
+		received, early := f.setMode(noFaults)
+		t.Logf("%s sent %d requests in %s; early retries: %v", name, received, outageDuration, early)
+		if rate := float64(received) / outageDuration.Seconds(); rate > maxRequestRate {
 			t.Errorf("the %s sent %.0f requests per second during the outage", name, rate)
 		}
 		for _, what := range slices.Sorted(maps.Keys(early)) {
@@ -87,39 +87,39 @@ func TestBadAnswers(t *testing.T) {
 			t.Errorf("the %s ignored Retry-After %d times for %s", name, early[what], what)
 		}
 	}
-	if after := h.ledger(); !maps.Equal(before, after) {
+	if after := h.addressPhases(); !maps.Equal(before, after) {
 		t.Errorf("allocations changed from %v to %v during the outage", before, after)
 	}
-	h.settled(own, at)
+	h.waitForConvergence(own, at)
 }
 
 // changeDuringOutage deletes one Service, creates another, and checks traffic until the outage
 // ends.
-func (h *hub) storm(at netip.AddrPort) {
+func (h *hub) changeDuringOutage(at netip.AddrPort) {
 	h.t.Helper()
 	kubetest.Must(h.t, h.API.Delete(h.t.Context(), service(0)))
 	h.Create(h.t, service(3))
-	for end := time.Now().Add(storm); time.Now().Before(end); {
-		if err := answers(h.t.Context(), at); err != nil {
+	for end := time.Now().Add(outageDuration); time.Now().Before(end); {
+		if err := checkResponds(h.t.Context(), at); err != nil {
 			h.t.Fatalf("connecting during the outage: %v", err)
 		}
 	}
 }
 
 // waitForConvergence waits until the changes made during the outage have taken effect.
-func (h *hub) settled(own *hub, at netip.AddrPort) {
+func (h *hub) waitForConvergence(own *hub, at netip.AddrPort) {
 	h.t.Helper()
-	own.addressed(3)
-	poll.Eventually(h.t, soon, "the Service to be deleted and its address released", func(ctx context.Context) error {
+	own.waitForIngress(3)
+	poll.Eventually(h.t, waitTimeout, "the Service to be deleted and its address released", func(ctx context.Context) error {
 		if err := own.API.Get(ctx, client.ObjectKeyFromObject(service(0)), &corev1.Service{}); !apierrors.IsNotFound(err) {
 			return fmt.Errorf("getting the Service: got %v, want NotFound", err)
 		}
-		if n := len(h.ledger()); n != 4 {
+		if n := len(h.addressPhases()); n != 4 {
 			return fmt.Errorf("got %d Addresses, want 4", n)
 		}
 		return nil
 	})
-	poll.Eventually(h.t, soon, "every LoadBalancer to be programmed", func(ctx context.Context) error {
+	poll.Eventually(h.t, waitTimeout, "every LoadBalancer to be programmed", func(ctx context.Context) error {
 		all := &clusterv1.LoadBalancerList{}
 		if err := h.API.List(ctx, all); err != nil {
 			return err
@@ -129,12 +129,12 @@ func (h *hub) settled(own *hub, at netip.AddrPort) {
 				return errors.New(l.Name + " has no address")
 			}
 		}
-		return answers(ctx, at)
+		return checkResponds(ctx, at)
 	})
 }
 
 // addressPhases returns the phase of each Address by name.
-func (h *hub) ledger() map[string]v1alpha1.AddressPhase {
+func (h *hub) addressPhases() map[string]v1alpha1.AddressPhase {
 	h.t.Helper()
 	all := &v1alpha1.AddressList{}
 	kubetest.Must(h.t, h.API.List(h.t.Context(), all))
@@ -153,9 +153,9 @@ func service(n int) *corev1.Service {
 }
 
 // waitForIngress waits until the nth Service has an ingress address.
-func (h *hub) addressed(n int) {
+func (h *hub) waitForIngress(n int) {
 	h.t.Helper()
-	poll.Eventually(h.t, soon, fmt.Sprintf("Service %d to have an address", n), func(ctx context.Context) error {
+	poll.Eventually(h.t, waitTimeout, fmt.Sprintf("Service %d to have an address", n), func(ctx context.Context) error {
 		s := service(n)
 		if err := h.API.Get(ctx, client.ObjectKeyFromObject(s), s); err != nil {
 			return err

@@ -29,7 +29,7 @@ import (
 )
 
 // checkpointWriteFailed is the message that a proxy logs when it cannot write its checkpoint.
-const cantFile = "failed to write checkpoint; status reporting is paused"
+const checkpointWriteFailed = "failed to write checkpoint; status reporting is paused"
 
 // smallDisk mounts a file system of 128 KiB. It needs root.
 func smallDisk(t *testing.T) string {
@@ -71,12 +71,12 @@ func TestFullDisk(t *testing.T) {
 	metrics := netip.AddrPortFrom(h.Address(50), 9400)
 	c := h.proxyCommand("edge-1", h.ProxyKubeconfig(h.t, "edge-1"), dir, "--metrics-address="+metrics.String())
 	c.Log = log
-	proxy := kept(t, c)
+	proxy := startSupervised(t, c)
 	target := startTarget(t)
 	first := loadBalancer("shop", "first", target)
 	h.Create(h.t, kubetest.NodeTargets("shop", target.Addr()), first)
-	at := h.served(first)
-	h.programmed(first)
+	at := h.waitForServing(first)
+	h.waitForProgrammed(first)
 
 	ballast := fill(t, dir)
 	added := 0
@@ -84,28 +84,28 @@ func TestFullDisk(t *testing.T) {
 		t.Helper()
 		l := loadBalancer("shop", "more-"+strconv.Itoa(added), target)
 		h.Create(h.t, l)
-		h.served(l)
+		h.waitForServing(l)
 		added++
 	}
 	// A few more objects may fit into the checkpoint's last page.
-	for said(t, log) == 0 {
+	for countCheckpointErrors(t, log) == 0 {
 		if more(); added > 30 {
 			t.Fatal("the proxy logged no checkpoint error although the disk is full")
 		}
 	}
 	more()
 	h.Delete(t, first)
-	poll.Eventually(h.t, soon, "the first address to refuse connections and be Releasing", func(ctx context.Context) error {
-		if err := answers(ctx, at); !errors.Is(err, syscall.ECONNREFUSED) {
+	poll.Eventually(h.t, waitTimeout, "the first address to refuse connections and be Releasing", func(ctx context.Context) error {
+		if err := checkResponds(ctx, at); !errors.Is(err, syscall.ECONNREFUSED) {
 			return fmt.Errorf("got %v", err)
 		}
-		return h.releasing(ctx, at)
+		return h.checkReleasing(ctx, at)
 	})
 	// The address must stay Releasing while the proxy retries the write.
 	for end := time.Now().Add(6 * time.Second); time.Now().Before(end); {
-		kubetest.Must(t, h.releasing(t.Context(), at))
+		kubetest.Must(t, h.checkReleasing(t.Context(), at))
 	}
-	poll.Eventually(h.t, soon, "the Proxy to report the write error", func(ctx context.Context) error {
+	poll.Eventually(h.t, waitTimeout, "the Proxy to report the write error", func(ctx context.Context) error {
 		px := &v1alpha1.Proxy{}
 		if err := h.API.Get(ctx, client.ObjectKey{Name: "edge-1"}, px); err != nil {
 			return err
@@ -116,7 +116,7 @@ func TestFullDisk(t *testing.T) {
 		}
 		return nil
 	})
-	if n := said(t, log); n != 1 {
+	if n := countCheckpointErrors(t, log); n != 1 {
 		t.Errorf("the error was logged %d times, want once", n)
 	}
 	if n := metric(t, metrics, "fairlead_proxy_checkpoint_write_failures_total"); n < 2 {
@@ -127,13 +127,13 @@ func TestFullDisk(t *testing.T) {
 	// confirm the release.
 	kubetest.Must(t, proxy.Kill())
 	more()
-	if err := h.releasing(t.Context(), at); err != nil {
+	if err := h.checkReleasing(t.Context(), at); err != nil {
 		t.Error(err)
 	}
 
 	kubetest.Must(t, os.Remove(ballast))
-	poll.Eventually(h.t, soon, "the address to be released after freeing disk space", func(ctx context.Context) error {
-		if err := h.releasing(ctx, at); !apierrors.IsNotFound(err) {
+	poll.Eventually(h.t, waitTimeout, "the address to be released after freeing disk space", func(ctx context.Context) error {
+		if err := h.checkReleasing(ctx, at); !apierrors.IsNotFound(err) {
 			return fmt.Errorf("getting the Address: got %v, want NotFound", err)
 		}
 		return nil
@@ -147,15 +147,15 @@ func TestFullDisk(t *testing.T) {
 func startHubWithManager(t *testing.T) *hub {
 	t.Helper()
 	h := startHub(t, testkit.Options{Name: "hub"})
-	h.basics(tenant("shop", nil))
-	h.manager(h.managerAccount())
+	h.createDefaults(tenant("shop", nil))
+	h.startManager(h.managerKubeconfig())
 	h.KubeconfigFor(h.t, "shop", v1alpha1.AgentServiceAccount)
 	return h
 }
 
-func (h *hub) programmed(l *clusterv1.LoadBalancer) {
+func (h *hub) waitForProgrammed(l *clusterv1.LoadBalancer) {
 	h.t.Helper()
-	poll.Eventually(h.t, soon, l.Name+" to be programmed", func(ctx context.Context) error {
+	poll.Eventually(h.t, waitTimeout, l.Name+" to be programmed", func(ctx context.Context) error {
 		if err := h.API.Get(ctx, client.ObjectKeyFromObject(l), l); err != nil {
 			return err
 		}
@@ -169,7 +169,7 @@ func (h *hub) programmed(l *clusterv1.LoadBalancer) {
 }
 
 // checkReleasing returns an error unless the Address is in phase Releasing.
-func (h *hub) releasing(ctx context.Context, at netip.AddrPort) error {
+func (h *hub) checkReleasing(ctx context.Context, at netip.AddrPort) error {
 	a := &v1alpha1.Address{}
 	if err := h.API.Get(ctx, client.ObjectKey{Name: at.Addr().String()}, a); err != nil {
 		return err
@@ -180,7 +180,10 @@ func (h *hub) releasing(ctx context.Context, at netip.AddrPort) error {
 	return nil
 }
 
-func said(t *testing.T, log string) int { t.Helper(); return count(t, log, cantFile) }
+func countCheckpointErrors(t *testing.T, log string) int {
+	t.Helper()
+	return count(t, log, checkpointWriteFailed)
+}
 
 // count returns the number of occurrences of text in a log file.
 func count(t *testing.T, log, text string) int {

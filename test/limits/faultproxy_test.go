@@ -22,14 +22,14 @@ import (
 )
 
 // faultMode selects which API server faults to inject.
-type weather int
+type faultMode int
 
 const (
-	fair weather = iota
+	noFaults faultMode = iota
 	// flaky delays, drops or rejects some requests and truncates watches.
-	mixed
+	flaky
 	// rejectAll fails every request with status 429, 500 or 503.
-	refusing
+	rejectAll
 )
 
 // retryAfter is the Retry-After value of 429 responses. It must be whole seconds.
@@ -37,21 +37,21 @@ const retryAfter = 2 * time.Second
 
 // faultProxy injects faults between a component and the API server. The faults are deterministic
 // for a given seed and request order.
-type faulty struct {
+type faultProxy struct {
 	server *httptest.Server
 	next   *httputil.ReverseProxy
 	seed   uint64
 
 	mu       sync.Mutex
-	weather  weather
+	mode     faultMode
 	requests uint64
 	// setMode resets the following fields.
-	asked int
-	told  map[string]time.Time // Earliest allowed retry for each request.
-	early map[string]int       // Number of retries that ignored Retry-After.
+	received int
+	retryAt  map[string]time.Time // Earliest allowed retry for each request.
+	early    map[string]int       // Number of retries that ignored Retry-After.
 }
 
-func startFaulty(t *testing.T, hub *rest.Config, seed uint64) *faulty {
+func startFaultProxy(t *testing.T, hub *rest.Config, seed uint64) *faultProxy {
 	t.Helper()
 	transport, err := rest.TransportFor(&rest.Config{Host: hub.Host, TLSClientConfig: rest.TLSClientConfig{CAData: hub.CAData}})
 	if err != nil {
@@ -61,13 +61,13 @@ func startFaulty(t *testing.T, hub *rest.Config, seed uint64) *faulty {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &faulty{seed: seed, told: map[string]time.Time{}, early: map[string]int{}}
+	f := &faultProxy{seed: seed, retryAt: map[string]time.Time{}, early: map[string]int{}}
 	f.next = &httputil.ReverseProxy{
 		Transport: transport, FlushInterval: -1, ErrorLog: log.New(io.Discard, "", 0),
 		Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(to) },
 		ModifyResponse: func(r *http.Response) error {
-			if after, ok := r.Request.Context().Value(cutAfter{}).(int64); ok {
-				r.Body = &cut{r.Body, after}
+			if after, ok := r.Request.Context().Value(truncateKey{}).(int64); ok {
+				r.Body = &truncatedBody{r.Body, after}
 			}
 			return nil
 		},
@@ -84,7 +84,7 @@ func startFaulty(t *testing.T, hub *rest.Config, seed uint64) *faulty {
 }
 
 // wrapKubeconfig writes a copy of kubeconfig that connects through f and returns its path.
-func (f *faulty) through(t *testing.T, kubeconfig string) string {
+func (f *faultProxy) wrapKubeconfig(t *testing.T, kubeconfig string) string {
 	t.Helper()
 	cfg, err := clientcmd.LoadFromFile(kubeconfig)
 	if err != nil {
@@ -103,65 +103,65 @@ func (f *faulty) through(t *testing.T, kubeconfig string) string {
 
 // setMode changes the fault mode and returns the request counts of the previous mode. Switching to
 // rejectAll also closes open connections.
-func (f *faulty) become(w weather) (asked int, early map[string]int) {
+func (f *faultProxy) setMode(w faultMode) (received int, early map[string]int) {
 	f.mu.Lock()
-	asked, early = f.asked, f.early
-	f.weather, f.asked, f.told, f.early = w, 0, map[string]time.Time{}, map[string]int{}
+	received, early = f.received, f.early
+	f.mode, f.received, f.retryAt, f.early = w, 0, map[string]time.Time{}, map[string]int{}
 	f.mu.Unlock()
-	if w == refusing {
+	if w == rejectAll {
 		f.server.CloseClientConnections()
 	}
-	return asked, early
+	return received, early
 }
 
 // record counts a request and returns the current mode and a random source for the request.
-func (f *faulty) note(what string) (weather, *rand.Rand) {
+func (f *faultProxy) record(what string) (faultMode, *rand.Rand) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.requests++
-	f.asked++
-	if time.Now().Before(f.told[what]) {
+	f.received++
+	if time.Now().Before(f.retryAt[what]) {
 		f.early[what]++
 	}
-	return f.weather, rand.New(rand.NewPCG(f.seed, f.requests))
+	return f.mode, rand.New(rand.NewPCG(f.seed, f.requests))
 }
 
 // reject responds with an error status. It adds Retry-After to a 429.
-func (f *faulty) refuse(w http.ResponseWriter, what string, status int) {
+func (f *faultProxy) reject(w http.ResponseWriter, what string, status int) {
 	if status == http.StatusTooManyRequests {
 		w.Header().Set("Retry-After", fmt.Sprint(int(retryAfter/time.Second)))
 		f.mu.Lock()
-		f.told[what] = time.Now().Add(retryAfter - 100*time.Millisecond)
+		f.retryAt[what] = time.Now().Add(retryAfter - 100*time.Millisecond)
 		f.mu.Unlock()
 	}
 	http.Error(w, "injected fault", status)
 }
 
 // ServeHTTP implements http.Handler.
-func (f *faulty) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (f *faultProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	watch := r.URL.Query().Get("watch") != ""
 	what := fmt.Sprintf("%s %s watch=%v", r.Method, r.URL.Path, watch)
-	now, luck := f.note(what)
-	switch n := luck.IntN(100); {
-	case now == fair:
-	case now == refusing && n < 50, n < 8:
-		f.refuse(w, what, http.StatusTooManyRequests)
+	now, rng := f.record(what)
+	switch n := rng.IntN(100); {
+	case now == noFaults:
+	case now == rejectAll && n < 50, n < 8:
+		f.reject(w, what, http.StatusTooManyRequests)
 		return
-	case now == refusing && n < 75, n < 12:
-		f.refuse(w, what, http.StatusInternalServerError)
+	case now == rejectAll && n < 75, n < 12:
+		f.reject(w, what, http.StatusInternalServerError)
 		return
-	case now == refusing, n < 20:
-		f.refuse(w, what, http.StatusServiceUnavailable)
+	case now == rejectAll, n < 20:
+		f.reject(w, what, http.StatusServiceUnavailable)
 		return
 	case n < 30:
 		panic(http.ErrAbortHandler) // Reset the stream without forwarding the request.
 	case n < 40 && !watch: // Forward the request but drop the response.
-		r = cutting(r, 0)
+		r = withTruncation(r, 0)
 	case watch && n < 80:
-		r = cutting(r, luck.Int64N(20_000))
+		r = withTruncation(r, rng.Int64N(20_000))
 	case n < 70:
 		select {
-		case <-time.After(time.Duration(luck.IntN(1500)) * time.Millisecond):
+		case <-time.After(time.Duration(rng.IntN(1500)) * time.Millisecond):
 		case <-r.Context().Done():
 			return
 		}

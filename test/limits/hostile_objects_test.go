@@ -27,12 +27,12 @@ import (
 
 // testHostileAddressRequests checks that requests for unavailable addresses are rejected without
 // revealing which tenant holds them.
-func testHostileWishes(t *testing.T, s *siege) {
+func testHostileAddressRequests(t *testing.T, s *hostileFixture) {
 	theirs := loadBalancer("quiet", "wished", s.alpha)
 	theirs.Spec.ClassName, theirs.Spec.Addresses = "wishes", []string{s.Address(200).String()}
 	s.Create(s.t, theirs)
-	s.served(theirs)
-	granted, accepted := clusterv1.ConditionAddressAllocated, clusterv1.ConditionAccepted
+	s.waitForServing(theirs)
+	allocated, accepted := clusterv1.ConditionAddressAllocated, clusterv1.ConditionAccepted
 	cases := []struct {
 		name              string
 		class             string
@@ -41,32 +41,32 @@ func testHostileWishes(t *testing.T, s *siege) {
 		condition, reason string
 		says              []string
 	}{
-		{name: "another-tenants", class: "wishes", addresses: []string{s.Address(200).String()}, condition: granted, reason: clusterv1.ReasonAddressInUse, says: []string{s.Address(200).String()}},
-		{name: "not-requestable", class: class, addresses: []string{s.Address(150).String()}, condition: granted, reason: clusterv1.ReasonAddressNotRequestable, says: []string{pool}},
-		{name: "web-address", class: class, addresses: []string{s.webAt.Addr().String()}, condition: granted, reason: clusterv1.ReasonAddressNotRequestable},
-		{name: "no-pools", class: "wishes", addresses: []string{"8.8.8.8"}, condition: granted, reason: clusterv1.ReasonAddressNotInPool, says: []string{"8.8.8.8"}},
-		{name: "the-hubs", class: "wishes", addresses: []string{s.Address(1).String()}, condition: granted, reason: clusterv1.ReasonAddressNotInPool},
-		{name: "anything", class: "wishes", addresses: []string{"0.0.0.0"}, condition: granted, reason: clusterv1.ReasonAddressNotInPool},
-		{name: "multicast", class: "wishes", addresses: []string{"224.0.0.1"}, condition: granted, reason: clusterv1.ReasonAddressNotInPool},
-		{name: "other-family", class: "wishes", addresses: []string{"2001:db8::1"}, condition: granted, reason: clusterv1.ReasonAddressNotInPool},
-		{name: "other-class", class: class, addresses: []string{s.Address(201).String()}, condition: granted, reason: clusterv1.ReasonAddressNotInPool},
-		{name: "gold-pool", class: "wishes", pools: []string{"private"}, condition: granted, reason: clusterv1.ReasonPoolNotAllowed, says: []string{"private"}},
-		{name: "gold-address", class: "wishes", pools: []string{"private"}, addresses: []string{s.Address(210).String()}, condition: granted, reason: clusterv1.ReasonPoolNotAllowed},
-		{name: "no-pool", class: "wishes", pools: []string{"nowhere"}, condition: granted, reason: clusterv1.ReasonPoolNotFound, says: []string{"nowhere"}},
-		{name: "no-ipv6", class: "wishes", families: []clusterv1.IPFamily{clusterv1.IPv6}, condition: granted, reason: clusterv1.ReasonFamilyNotInPool},
-		{name: "closed-class", class: "closed", condition: accepted, reason: clusterv1.ReasonClassNotAllowed, says: []string{`"closed"`, "ask the hub's operator"}},
+		{name: "another-tenants", class: "wishes", addresses: []string{s.Address(200).String()}, condition: allocated, reason: clusterv1.ReasonAddressInUse, says: []string{s.Address(200).String()}},
+		{name: "not-requestable", class: class, addresses: []string{s.Address(150).String()}, condition: allocated, reason: clusterv1.ReasonAddressNotRequestable, says: []string{pool}},
+		{name: "web-address", class: class, addresses: []string{s.webAt.Addr().String()}, condition: allocated, reason: clusterv1.ReasonAddressNotRequestable},
+		{name: "no-pools", class: "wishes", addresses: []string{"8.8.8.8"}, condition: allocated, reason: clusterv1.ReasonAddressNotInPool, says: []string{"8.8.8.8"}},
+		{name: "the-hubs", class: "wishes", addresses: []string{s.Address(1).String()}, condition: allocated, reason: clusterv1.ReasonAddressNotInPool},
+		{name: "anything", class: "wishes", addresses: []string{"0.0.0.0"}, condition: allocated, reason: clusterv1.ReasonAddressNotInPool},
+		{name: "multicast", class: "wishes", addresses: []string{"224.0.0.1"}, condition: allocated, reason: clusterv1.ReasonAddressNotInPool},
+		{name: "other-family", class: "wishes", addresses: []string{"2001:db8::1"}, condition: allocated, reason: clusterv1.ReasonAddressNotInPool},
+		{name: "other-class", class: class, addresses: []string{s.Address(201).String()}, condition: allocated, reason: clusterv1.ReasonAddressNotInPool},
+		{name: "gold-pool", class: "wishes", pools: []string{"private"}, condition: allocated, reason: clusterv1.ReasonPoolNotAllowed, says: []string{"private"}},
+		{name: "gold-address", class: "wishes", pools: []string{"private"}, addresses: []string{s.Address(210).String()}, condition: allocated, reason: clusterv1.ReasonPoolNotAllowed},
+		{name: "no-pool", class: "wishes", pools: []string{"nowhere"}, condition: allocated, reason: clusterv1.ReasonPoolNotFound, says: []string{"nowhere"}},
+		{name: "no-ipv6", class: "wishes", families: []clusterv1.IPFamily{clusterv1.IPv6}, condition: allocated, reason: clusterv1.ReasonFamilyNotInPool},
+		{name: "closed-class", class: "closed", condition: accepted, reason: clusterv1.ReasonClassNotAllowed, says: []string{`"closed"`, "ask the hub administrator"}},
 		{name: "unknown-class", class: "unknown", condition: accepted, reason: clusterv1.ReasonClassNotAllowed, says: []string{`"unknown"`}}, // Must not reveal whether the class exists.
 	}
-	var made []*clusterv1.LoadBalancer
+	var created []*clusterv1.LoadBalancer
 	for _, c := range cases {
 		l := loadBalancer("mallory", c.name, s.alpha)
 		l.Spec.ClassName, l.Spec.AddressPools, l.Spec.Addresses, l.Spec.IPFamilies = c.class, c.pools, c.addresses, c.families
 		kubetest.Must(t, s.mallory.Create(t.Context(), l))
-		made = append(made, l)
+		created = append(created, l)
 	}
 	for i, c := range cases {
-		s.refused(made[i], c.condition, c.reason, c.says...)
-		if held, err := s.holds(t.Context(), "mallory", c.name); err != nil || len(held) > 0 {
+		s.waitForRejection(created[i], c.condition, c.reason, c.says...)
+		if held, err := s.allocatedAddresses(t.Context(), "mallory", c.name); err != nil || len(held) > 0 {
 			t.Errorf("%s: got addresses %q (error: %v), want none", c.name, held, err)
 		}
 	}
@@ -78,24 +78,24 @@ func testHostileWishes(t *testing.T, s *siege) {
 			t.Errorf("requesting %q: got %v, want a validation error", a, err)
 		}
 	}
-	for _, l := range append(made, theirs) {
-		s.drop(l)
+	for _, l := range append(created, theirs) {
+		s.deleteAndWait(l)
 	}
 }
 
 // testHostileRBAC checks that an agent can access only its own tenant's objects in the hub.
-func testHostileRights(t *testing.T, s *siege) {
+func testHostileRBAC(t *testing.T, s *hostileFixture) {
 	ctx, in := t.Context(), func(namespace, name string) metav1.ObjectMeta {
 		return metav1.ObjectMeta{Namespace: namespace, Name: name}
 	}
 	tries := map[string]error{}
 	for _, o := range []client.Object{
 		loadBalancer("quiet", "trojan", s.alpha), kubetest.NodeTargets("quiet", s.alpha.Addr()),
-		&v1alpha1.Address{ObjectMeta: in("", "192.0.2.1"), Spec: v1alpha1.AddressSpec{Address: "192.0.2.1", Pool: pool, Phase: v1alpha1.AddressGranted}},
+		&v1alpha1.Address{ObjectMeta: in("", "192.0.2.1"), Spec: v1alpha1.AddressSpec{Address: "192.0.2.1", Pool: pool, Phase: v1alpha1.AddressAllocated}},
 		&v1alpha1.AddressPool{ObjectMeta: in("", "mine"), Spec: v1alpha1.AddressPoolSpec{Ranges: []string{"192.0.2.0/24"}}},
 		proxyClass("mine", "wished"), tenant("mine", nil),
 		&v1alpha1.Proxy{ObjectMeta: in("", "mine"), Spec: v1alpha1.ProxySpec{Pool: "edge"}},
-		&v1alpha1.ProxyReport{ObjectMeta: in("mallory", "edge-1"), Boot: "b"},
+		&v1alpha1.ProxyReport{ObjectMeta: in("mallory", "edge-1"), InstanceID: "b"},
 		&coordinationv1.Lease{ObjectMeta: in(v1alpha1.SystemNamespace, "edge-1")},
 		&corev1.Namespace{ObjectMeta: in("", "mine")}, &corev1.Secret{ObjectMeta: in("mallory", "mine")}, &corev1.Service{ObjectMeta: in("mallory", "mine")},
 		&corev1.ServiceAccount{ObjectMeta: in("mallory", "mine")}, &corev1.ResourceQuota{ObjectMeta: in("mallory", "mine")},
@@ -104,7 +104,7 @@ func testHostileRights(t *testing.T, s *siege) {
 		tries[fmt.Sprintf("creating %T in %q", o, o.GetNamespace())] = s.mallory.Create(ctx, o)
 	}
 	for _, o := range []client.Object{
-		s.web, &v1alpha1.TargetGroup{ObjectMeta: in("quiet", "nodes-0")}, &v1alpha1.Address{ObjectMeta: in("", s.webAt.Addr().String())}, s.wished,
+		s.web, &v1alpha1.TargetGroup{ObjectMeta: in("quiet", "nodes-0")}, &v1alpha1.Address{ObjectMeta: in("", s.webAt.Addr().String())}, s.requestable,
 		&v1alpha1.LoadBalancerClass{ObjectMeta: in("", class)}, &v1alpha1.Tenant{ObjectMeta: in("", "mallory")}, &v1alpha1.Tenant{ObjectMeta: in("", "quiet")},
 		&v1alpha1.Proxy{ObjectMeta: in("", "edge-1")}, &coordinationv1.Lease{ObjectMeta: in(v1alpha1.SystemNamespace, "edge-1")},
 		&coordinationv1.Lease{ObjectMeta: in(v1alpha1.SystemNamespace, "fairlead-manager")}, &coordinationv1.Lease{ObjectMeta: in("quiet", v1alpha1.AgentLease)},
@@ -134,20 +134,20 @@ func testHostileRights(t *testing.T, s *siege) {
 	l := loadBalancer("mallory", "boaster", s.alpha)
 	l.Status.Addresses = []clusterv1.LoadBalancerAddress{{Type: clusterv1.AddressTypeIP, Value: "192.0.2.1"}}
 	kubetest.Must(t, s.mallory.Create(ctx, l))
-	s.served(l)
+	s.waitForServing(l)
 	l.Status.Addresses[0].Value = "192.0.2.1"
 	if err := s.mallory.Update(ctx, l); client.IgnoreNotFound(err) != nil && !apierrors.IsConflict(err) {
 		t.Fatal(err)
 	}
-	if s.served(l); l.Status.Addresses[0].Value == "192.0.2.1" {
+	if s.waitForServing(l); l.Status.Addresses[0].Value == "192.0.2.1" {
 		t.Error("the tenant was able to set status.addresses")
 	}
-	s.drop(l)
+	s.deleteAndWait(l)
 }
 
 // testHostileMetadata checks that a tenant cannot use owner references, finalizers or labels to
 // affect other tenants' objects or block an address release.
-func testHostileMetadata(t *testing.T, s *siege) {
+func testHostileMetadata(t *testing.T, s *hostileFixture) {
 	ctx := t.Context()
 	yes := true
 	kubetest.Must(t, s.API.Get(ctx, client.ObjectKeyFromObject(s.web), s.web))
@@ -155,22 +155,22 @@ func testHostileMetadata(t *testing.T, s *siege) {
 	owned := loadBalancer("mallory", "owned", s.alpha)
 	owned.OwnerReferences = []metav1.OwnerReference{
 		{APIVersion: clusterv1.GroupVersion.String(), Kind: "LoadBalancer", Name: s.web.Name, UID: s.web.UID, BlockOwnerDeletion: &yes},
-		{APIVersion: v1alpha1.GroupVersion.String(), Kind: "AddressPool", Name: s.wished.Name, UID: s.wished.UID, BlockOwnerDeletion: &yes},
+		{APIVersion: v1alpha1.GroupVersion.String(), Kind: "AddressPool", Name: s.requestable.Name, UID: s.requestable.UID, BlockOwnerDeletion: &yes},
 	}
 	stuck, bare, marked := loadBalancer("mallory", "stuck", s.alpha), loadBalancer("mallory", "bare", s.alpha), loadBalancer("mallory", "marked", s.alpha)
 	stuck.Finalizers = append(stuck.Finalizers, "example.com/never")
 	bare.Finalizers = nil
-	marked.Labels = map[string]string{v1alpha1.LabelTenant: "quiet", v1alpha1.LabelFor: "web", "app.kubernetes.io/managed-by": "fairlead-manager"}
-	marked.Annotations = map[string]string{v1alpha1.AnnotationOrigin: "Service/default/web", v1alpha1.AnnotationHeldUntil: "9999-12-31T23:59:59Z", clusterv1.DisabledAnnotation: ""}
+	marked.Labels = map[string]string{v1alpha1.LabelTenant: "quiet", v1alpha1.LabelLoadBalancerName: "web", "app.kubernetes.io/managed-by": "fairlead-manager"}
+	marked.Annotations = map[string]string{v1alpha1.AnnotationOrigin: "Service/default/web", v1alpha1.AnnotationRetainUntil: "9999-12-31T23:59:59Z", clusterv1.DisabledAnnotation: ""}
 	for _, l := range []*clusterv1.LoadBalancer{owned, stuck, bare, marked} {
 		kubetest.Must(t, s.mallory.Create(ctx, l))
-		s.served(l)
+		s.waitForServing(l)
 	}
 	at := map[string]netip.Addr{}
 	for _, l := range []*clusterv1.LoadBalancer{owned, stuck, bare, marked} {
 		at[l.Name] = netip.MustParseAddr(l.Status.Addresses[0].Value)
 		if l == bare { // Without Fairlead's finalizer, the object disappears at once and its address is retained.
-			poll.Eventually(s.t, soon, "the deletion to succeed before the manager restores the finalizer", func(ctx context.Context) error {
+			poll.Eventually(s.t, waitTimeout, "the deletion to succeed before the manager restores the finalizer", func(ctx context.Context) error {
 				if err := s.mallory.Patch(ctx, l, client.RawPatch(types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`))); err != nil {
 					return err
 				}
@@ -179,34 +179,34 @@ func testHostileMetadata(t *testing.T, s *siege) {
 		} else if err := s.mallory.Delete(ctx, l); err != nil {
 			t.Fatal(err)
 		}
-		poll.Eventually(s.t, soon, "the address of "+l.Name+" to be released or retained", func(ctx context.Context) error {
+		poll.Eventually(s.t, waitTimeout, "the address of "+l.Name+" to be released or retained", func(ctx context.Context) error {
 			a := &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: at[l.Name].String()}}
 			err := s.API.Get(ctx, client.ObjectKeyFromObject(a), a)
-			if err == nil && (l != bare || a.Annotations[v1alpha1.AnnotationHeldUntil] == "") {
+			if err == nil && (l != bare || a.Annotations[v1alpha1.AnnotationRetainUntil] == "") {
 				return fmt.Errorf("the Address has phase %s and holders %v", a.Spec.Phase, a.Spec.Holders)
 			}
 			return client.IgnoreNotFound(err)
 		})
 		if l == bare { // Proxies keep serving a retained address, because the LoadBalancer may be missing by accident.
-			poll.Eventually(s.t, soon, "the retained address to respond", func(ctx context.Context) error {
-				heard, err := word(ctx, netip.AddrPortFrom(at[l.Name], 8080))
-				if err == nil && heard != "alpha" {
-					err = fmt.Errorf("got response %q, want alpha", heard)
+			poll.Eventually(s.t, waitTimeout, "the retained address to respond", func(ctx context.Context) error {
+				response, err := readGreeting(ctx, netip.AddrPortFrom(at[l.Name], 8080))
+				if err == nil && response != "alpha" {
+					err = fmt.Errorf("got response %q, want alpha", response)
 				}
 				return err
 			})
 			continue
 		}
-		s.unserved(netip.AddrPortFrom(at[l.Name], 8080))
+		s.waitForNoResponse(netip.AddrPortFrom(at[l.Name], 8080))
 	}
 	again := loadBalancer("mallory", "bare", s.alpha)
 	s.Create(s.t, again)
-	if is := s.served(again); is.Addr() != at["bare"] {
+	if is := s.waitForServing(again); is.Addr() != at["bare"] {
 		t.Errorf("the recreated LoadBalancer has address %s, want %s", is, at["bare"])
 	}
-	s.drop(again)
-	s.unserved(netip.AddrPortFrom(at["bare"], 8080))
-	poll.Eventually(s.t, soon, "the LoadBalancer with a tenant finalizer to report Deleting", func(ctx context.Context) error {
+	s.deleteAndWait(again)
+	s.waitForNoResponse(netip.AddrPortFrom(at["bare"], 8080))
+	poll.Eventually(s.t, waitTimeout, "the LoadBalancer with a tenant finalizer to report Deleting", func(ctx context.Context) error {
 		if err := s.API.Get(ctx, client.ObjectKeyFromObject(stuck), stuck); err != nil {
 			return err
 		}
@@ -223,7 +223,7 @@ func testHostileMetadata(t *testing.T, s *siege) {
 	if err := s.API.Get(ctx, client.ObjectKeyFromObject(s.web), s.web); err != nil || s.web.UID != before.UID || s.web.DeletionTimestamp != nil || s.web.Generation != before.Generation {
 		t.Errorf("another tenant's LoadBalancer was modified: %+v, %v", s.web.ObjectMeta, err)
 	}
-	for _, o := range []client.Object{s.wished, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: class}}} {
+	for _, o := range []client.Object{s.requestable, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: class}}} {
 		if err := s.API.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil || o.GetDeletionTimestamp() != nil {
 			t.Errorf("%T %s: %v", o, o.GetName(), err)
 		}
@@ -232,23 +232,23 @@ func testHostileMetadata(t *testing.T, s *siege) {
 
 // testHostileStrings checks that long strings with Unicode and control characters break neither
 // valid targets nor status updates.
-func testHostileWords(t *testing.T, s *siege) {
+func testHostileStrings(t *testing.T, s *hostileFixture) {
 	ctx := t.Context()
 	const odd = "\u202e\x1b[31mузел\n☃\u0000\u200b"
 	words := func(n int) string { return string([]rune(strings.Repeat(odd, n))[:n]) }
 	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "mallory", Name: v1alpha1.AgentLease, Annotations: map[string]string{
-		v1alpha1.AnnotationClusterUID: words(1000), v1alpha1.AnnotationVersion: words(1000), v1alpha1.AnnotationRefused: words(1000) + " now", v1alpha1.AnnotationEpoch: "-9223372036854775809",
+		v1alpha1.AnnotationClusterUID: words(1000), v1alpha1.AnnotationVersion: words(1000), v1alpha1.AnnotationRejectedCluster: words(1000) + " now", v1alpha1.AnnotationEpoch: "-9223372036854775809",
 	}}}
 	kubetest.Must(t, s.mallory.Create(ctx, lease))
 	mine := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "mallory"}}
-	connected := func(says string) {
+	connected := func(wantText string) {
 		t.Helper()
-		poll.Eventually(s.t, soon, "the Tenant's status to be written", func(ctx context.Context) error {
+		poll.Eventually(s.t, waitTimeout, "the Tenant's status to be written", func(ctx context.Context) error {
 			if err := s.API.Get(ctx, client.ObjectKeyFromObject(mine), mine); err != nil {
 				return err
 			}
 			c := meta.FindStatusCondition(mine.Status.Conditions, v1alpha1.ConditionAgentConnected)
-			if c == nil || c.Reason == v1alpha1.ReasonWaitingForAgent && says != c.Reason || !strings.Contains(c.Reason+" "+c.Message, says) {
+			if c == nil || c.Reason == v1alpha1.ReasonWaitingForAgent && wantText != c.Reason || !strings.Contains(c.Reason+" "+c.Message, wantText) {
 				return fmt.Errorf("%+v", c)
 			}
 			if strings.ContainsAny(c.Message, "\x1b\n\u202e") {
@@ -257,7 +257,7 @@ func testHostileWords(t *testing.T, s *siege) {
 			return nil
 		})
 	}
-	say := func(key, value string) {
+	annotate := func(key, value string) {
 		t.Helper()
 		lease.Annotations[key] = value
 		now := metav1.NowMicro()
@@ -265,8 +265,8 @@ func testHostileWords(t *testing.T, s *siege) {
 		kubetest.Must(t, s.mallory.Update(ctx, lease))
 	}
 	connected(v1alpha1.ReasonWaitingForAgent)
-	say(v1alpha1.AnnotationClusterUID, "11111111-2222-3333-4444-555555555555")
-	say(v1alpha1.AnnotationEpoch, "9223372036854775807")
+	annotate(v1alpha1.AnnotationClusterUID, "11111111-2222-3333-4444-555555555555")
+	annotate(v1alpha1.AnnotationEpoch, "9223372036854775807")
 	connected(v1alpha1.ReasonAgentConnected)
 	if mine.Status.AgentVersion != "" || mine.Status.AgentEpoch > mine.Status.HubEpoch {
 		t.Errorf("the manager accepted the invalid agent version %q or epoch %d", mine.Status.AgentVersion, mine.Status.AgentEpoch)
@@ -284,8 +284,8 @@ func testHostileWords(t *testing.T, s *siege) {
 	for _, o := range []client.Object{g, l} {
 		kubetest.Must(t, s.mallory.Create(ctx, o))
 	}
-	s.served(l)
-	poll.Eventually(s.t, soon, "the TargetGroup's status to be written", func(ctx context.Context) error {
+	s.waitForServing(l)
+	poll.Eventually(s.t, waitTimeout, "the TargetGroup's status to be written", func(ctx context.Context) error {
 		if err := s.API.Get(ctx, client.ObjectKeyFromObject(g), g); err != nil {
 			return err
 		}
@@ -294,11 +294,11 @@ func testHostileWords(t *testing.T, s *siege) {
 		}
 		return nil
 	})
-	s.drop(l)
+	s.deleteAndWait(l)
 }
 
 // testHostileSizes checks that objects at the schema's size limits are reconciled normally.
-func testHostileSizes(t *testing.T, s *siege) {
+func testHostileSizes(t *testing.T, s *hostileFixture) {
 	ctx := t.Context()
 	l := loadBalancer("mallory", "wordy", s.alpha)
 	l.Spec.Selector = &metav1.LabelSelector{}
@@ -326,20 +326,20 @@ func testHostileSizes(t *testing.T, s *siege) {
 	if err := s.mallory.Create(ctx, mixed); !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), "spec.sourceRanges") {
 		t.Errorf("IPv4-mapped source range: got %v, want a validation error", err)
 	}
-	s.refused(l, clusterv1.ConditionDegraded, clusterv1.ReasonNoTargets)
-	s.served(many)
-	poll.Eventually(s.t, soon, "all ports to respond", func(ctx context.Context) error {
+	s.waitForRejection(l, clusterv1.ConditionDegraded, clusterv1.ReasonNoTargets)
+	s.waitForServing(many)
+	poll.Eventually(s.t, waitTimeout, "all ports to respond", func(ctx context.Context) error {
 		at, err := netip.ParseAddr(many.Status.Addresses[0].Value)
 		if err != nil {
 			return err
 		}
 		for _, p := range many.Spec.Ports {
-			if heard, err := word(ctx, netip.AddrPortFrom(at, uint16(p.Port))); heard != "alpha" {
-				return errors.Join(fmt.Errorf("port %d: got response %q, want alpha", p.Port, heard), err)
+			if response, err := readGreeting(ctx, netip.AddrPortFrom(at, uint16(p.Port))); response != "alpha" {
+				return errors.Join(fmt.Errorf("port %d: got response %q, want alpha", p.Port, response), err)
 			}
 		}
 		return nil
 	})
-	s.drop(l)
-	s.drop(many)
+	s.deleteAndWait(l)
+	s.deleteAndWait(many)
 }

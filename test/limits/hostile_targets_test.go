@@ -20,7 +20,7 @@ import (
 )
 
 // withTarget returns a LoadBalancer and a TargetGroup whose only target has the given addresses.
-func (s *siege) to(namespace, name string, addresses ...string) (*clusterv1.LoadBalancer, *v1alpha1.TargetGroup) {
+func (s *hostileFixture) withTarget(namespace, name string, addresses ...string) (*clusterv1.LoadBalancer, *v1alpha1.TargetGroup) {
 	l, g := loadBalancer(namespace, name, s.beta), kubetest.NodeTargets(namespace, s.beta.Addr())
 	label := map[string]string{v1alpha1.LabelTargets: name}
 	g.Name, g.Labels, l.Spec.Selector = name, label, &metav1.LabelSelector{MatchLabels: label}
@@ -30,7 +30,7 @@ func (s *siege) to(namespace, name string, addresses ...string) (*clusterv1.Load
 
 // testHostileTargets checks that proxies never connect to a disallowed target address in any
 // notation, and that the condition identifies the target.
-func testHostileTargets(t *testing.T, s *siege) {
+func testHostileTargets(t *testing.T, s *hostileFixture) {
 	const notAllowed, invalid = clusterv1.ReasonTargetNotAllowed, clusterv1.ReasonInvalid
 	own, special := "add its range to the Tenant's spec.targetCIDRs", "add it to the Tenant's spec.targetCIDRs"
 	noHost, neither := "is not a routable unicast address; use the target's", "is not an IP address or a DNS name"
@@ -76,22 +76,22 @@ func testHostileTargets(t *testing.T, s *siege) {
 		{"wide", "::127.0.0.1", notAllowed, special},
 		{"wide", "localhost", notResolved, ""},
 	}
-	made := make([]*clusterv1.LoadBalancer, len(cases))
+	created := make([]*clusterv1.LoadBalancer, len(cases))
 	for i, c := range cases {
-		l, g := s.to(c.namespace, fmt.Sprintf("target-%d", i), c.address)
-		made[i] = l
+		l, g := s.withTarget(c.namespace, fmt.Sprintf("target-%d", i), c.address)
+		created[i] = l
 		s.Create(s.t, g, l)
 	}
 	for i, c := range cases {
 		if c.reason == notResolved {
-			s.silent(made[i])
+			s.checkNotForwarded(created[i])
 			continue
 		}
 		// The LoadBalancer's condition must name the TargetGroup, the field and the fix.
-		s.refused(made[i], clusterv1.ConditionDegraded, c.reason, "TargetGroup target-"+fmt.Sprint(i), "spec.targets[0].addresses", c.says)
-		s.silent(made[i])
-		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: made[i].Name}}
-		poll.Eventually(s.t, soon, "the TargetGroup to report the rejected target", func(ctx context.Context) error {
+		s.waitForRejection(created[i], clusterv1.ConditionDegraded, c.reason, "TargetGroup target-"+fmt.Sprint(i), "spec.targets[0].addresses", c.says)
+		s.checkNotForwarded(created[i])
+		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: created[i].Name}}
+		poll.Eventually(s.t, waitTimeout, "the TargetGroup to report the rejected target", func(ctx context.Context) error {
 			if err := s.API.Get(ctx, client.ObjectKeyFromObject(g), g); err != nil {
 				return err
 			}
@@ -104,13 +104,13 @@ func testHostileTargets(t *testing.T, s *siege) {
 		})
 	}
 	// An allowed target works in IPv4-mapped notation, even next to a rejected target.
-	mapped, g := s.to("mallory", "mapped", "10.0.0.1", "::FFFF:127.0.0.1")
+	mapped, g := s.withTarget("mallory", "mapped", "10.0.0.1", "::FFFF:127.0.0.1")
 	s.Create(s.t, g, mapped)
-	s.refused(mapped, clusterv1.ConditionDegraded, notAllowed, own) // Only the first address of each IP family is used.
+	s.waitForRejection(mapped, clusterv1.ConditionDegraded, notAllowed, own) // Only the first address of each IP family is used.
 	kubetest.Must(t, s.mallory.Patch(t.Context(), g, client.RawPatch(types.MergePatchType, []byte(`{"spec":{"targets":[{"name":"node-1","uid":"uid-1","addresses":["::FFFF:127.0.0.1"]},{"name":"node-2","uid":"uid-2","addresses":["10.0.0.1"]}]}}`))))
-	s.served(mapped)
-	for _, l := range append(made, mapped) {
-		s.drop(l)
+	s.waitForServing(mapped)
+	for _, l := range append(created, mapped) {
+		s.deleteAndWait(l)
 	}
 }
 
@@ -118,12 +118,12 @@ func testHostileTargets(t *testing.T, s *siege) {
 // resolves to.
 const notResolved = ""
 
-func (s *siege) drop(l *clusterv1.LoadBalancer) {
+func (s *hostileFixture) deleteAndWait(l *clusterv1.LoadBalancer) {
 	s.t.Helper()
 	if err := s.API.Delete(s.t.Context(), l); client.IgnoreNotFound(err) != nil {
 		s.t.Fatal(err)
 	}
-	poll.Eventually(s.t, soon, l.Name+" to be deleted", func(ctx context.Context) error {
+	poll.Eventually(s.t, waitTimeout, l.Name+" to be deleted", func(ctx context.Context) error {
 		err := s.API.Get(ctx, client.ObjectKeyFromObject(l), l)
 		if err == nil {
 			return fmt.Errorf("the LoadBalancer still exists with finalizers %q", l.Finalizers)
@@ -134,7 +134,7 @@ func (s *siege) drop(l *clusterv1.LoadBalancer) {
 
 // testTargetChurn checks that rapid TargetGroup updates cause few API writes and that the last
 // update takes effect.
-func testRestlessTargets(t *testing.T, s *siege) {
+func testTargetChurn(t *testing.T, s *hostileFixture) {
 	const changes, interval = 60, 100 * time.Millisecond
 	l := loadBalancer("mallory", "restless", s.alpha)
 	label := map[string]string{v1alpha1.LabelTargets: "restless"}
@@ -142,7 +142,7 @@ func testRestlessTargets(t *testing.T, s *siege) {
 	g := kubetest.NodeTargets("mallory", s.alpha.Addr())
 	g.Name, g.Labels = "restless", label
 	s.Create(s.t, g, l)
-	served := s.served(l)
+	served := s.waitForServing(l)
 	_, offset, err := s.Writes(0)
 	kubetest.Must(t, err)
 	for i, pace := 0, time.NewTicker(interval); i < changes; i++ {
@@ -155,14 +155,14 @@ func testRestlessTargets(t *testing.T, s *siege) {
 		for n := range 1 + i%5 {
 			g.Spec.Targets = append(g.Spec.Targets, v1alpha1.Target{Name: fmt.Sprintf("node-%d", n), UID: fmt.Sprintf("uid-%d-%d", i, n), Addresses: []string{at.Addr().String()}})
 		}
-		kubetest.Must(t, s.mallory.Patch(t.Context(), g.DeepCopy(), client.RawPatch(types.MergePatchType, merge(t, map[string]any{"spec": g.Spec}))))
-		if err := answers(t.Context(), served); err != nil {
+		kubetest.Must(t, s.mallory.Patch(t.Context(), g.DeepCopy(), client.RawPatch(types.MergePatchType, mustMarshal(t, map[string]any{"spec": g.Spec}))))
+		if err := checkResponds(t.Context(), served); err != nil {
 			t.Errorf("change %d: %v", i, err)
 		}
 	}
-	poll.Eventually(s.t, soon, "the last change to be served", func(ctx context.Context) error {
-		if heard, err := word(ctx, served); err != nil || heard != "beta." {
-			return fmt.Errorf("unexpected response %q (error: %w)", heard, err)
+	poll.Eventually(s.t, waitTimeout, "the last change to be served", func(ctx context.Context) error {
+		if response, err := readGreeting(ctx, served); err != nil || response != "beta." {
+			return fmt.Errorf("unexpected response %q (error: %w)", response, err)
 		}
 		if c, err := s.conditionOf(ctx, l, clusterv1.ConditionReady); err != nil || c.Status != metav1.ConditionTrue {
 			return fmt.Errorf("%+v %w", c, err)
@@ -170,14 +170,14 @@ func testRestlessTargets(t *testing.T, s *siege) {
 		if err := s.API.Get(ctx, client.ObjectKeyFromObject(g), g); err != nil {
 			return err
 		}
-		if n := len(g.Spec.Targets); g.Status.Members != fmt.Sprintf("%d/%d", n, n) {
-			return fmt.Errorf("got target summary %s, want all %d healthy: %+v", g.Status.Members, n, g.Status)
+		if n := len(g.Spec.Targets); g.Status.TargetSummary != fmt.Sprintf("%d/%d", n, n) {
+			return fmt.Errorf("got target summary %s, want all %d healthy: %+v", g.Status.TargetSummary, n, g.Status)
 		}
 		return nil
 	})
 	for range 100 {
-		if heard, err := word(t.Context(), served); err != nil || heard != "beta." {
-			t.Fatalf("unexpected response %q after the last update was applied (error: %v)", heard, err)
+		if response, err := readGreeting(t.Context(), served); err != nil || response != "beta." {
+			t.Fatalf("unexpected response %q after the last update was applied (error: %v)", response, err)
 		}
 	}
 	writes, _, err := s.Writes(offset)
@@ -196,10 +196,10 @@ func testRestlessTargets(t *testing.T, s *siege) {
 	if all > 2*changes {
 		t.Errorf("%d updates caused %d writes, want at most two each: %v", changes, all, by)
 	}
-	s.drop(l)
+	s.deleteAndWait(l)
 }
 
-func merge(t *testing.T, v any) []byte {
+func mustMarshal(t *testing.T, v any) []byte {
 	t.Helper()
 	b, err := json.Marshal(v)
 	kubetest.Must(t, err)

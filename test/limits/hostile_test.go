@@ -26,15 +26,15 @@ import (
 )
 
 // hostileFixture is a hub with a manager, a proxy, a hostile tenant and a well-behaved tenant.
-type siege struct {
+type hostileFixture struct {
 	*hub
 	// mallory authenticates as the hostile tenant's agent.
-	mallory         client.Client
-	managerLog      string
-	alpha, beta     netip.AddrPort // Targets that respond with their names.
-	web, own        *clusterv1.LoadBalancer
-	webAt, ownAt    netip.AddrPort
-	private, wished *v1alpha1.AddressPool
+	mallory              client.Client
+	managerLog           string
+	alpha, beta          netip.AddrPort // Targets that respond with their names.
+	web, own             *clusterv1.LoadBalancer
+	webAt, ownAt         netip.AddrPort
+	private, requestable *v1alpha1.AddressPool
 }
 
 // TestHostileTenant checks that disallowed requests are rejected with a useful message and do not
@@ -44,44 +44,44 @@ func TestHostileTenant(t *testing.T) {
 	mallory, quiet, wide := tenant("mallory", nil), tenant("quiet", nil), tenant("wide", nil)
 	mallory.Spec.TargetCIDRs, mallory.Spec.Classes = []string{"127.0.0.1/32", "127.0.0.2/32"}, []string{class, "wishes"}
 	wide.Spec.TargetCIDRs = []string{"0.0.0.0/0", "::/0"}
-	h.basics(mallory, quiet, wide)
-	s := &siege{hub: h, managerLog: filepath.Join(t.TempDir(), "manager.log")}
-	s.alpha, s.beta = startTwins(t)
-	s.wished = &v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: "wished"}, Spec: v1alpha1.AddressPoolSpec{Requestable: true, Ranges: []string{h.Address(200).String() + "-" + h.Address(209).String()}}}
+	h.createDefaults(mallory, quiet, wide)
+	s := &hostileFixture{hub: h, managerLog: filepath.Join(t.TempDir(), "manager.log")}
+	s.alpha, s.beta = startTargetPair(t)
+	s.requestable = &v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: "wished"}, Spec: v1alpha1.AddressPoolSpec{Requestable: true, Ranges: []string{h.Address(200).String() + "-" + h.Address(209).String()}}}
 	s.private = &v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: "private"}, Spec: v1alpha1.AddressPoolSpec{
-		Requestable: true, Ranges: []string{h.Address(210).String() + "-" + h.Address(219).String()}, Use: &v1alpha1.PoolUse{Tenants: &metav1.LabelSelector{MatchLabels: map[string]string{"tier": "gold"}}}}}
-	h.Create(h.t, s.wished, s.private, proxyClass("wishes", "wished"), proxyClass("closed", "wished"))
-	kept(t, testkit.Command{Name: "manager", Path: program, Log: s.managerLog, Args: []string{"manager", "--kubeconfig=" + h.managerAccount(), "--metrics-address="}})
-	kept(t, h.proxyCommand("edge-1", h.ProxyKubeconfig(h.t, "edge-1"), t.TempDir()))
+		Requestable: true, Ranges: []string{h.Address(210).String() + "-" + h.Address(219).String()}, AllowedConsumers: &v1alpha1.AllowedConsumers{Tenants: &metav1.LabelSelector{MatchLabels: map[string]string{"tier": "gold"}}}}}
+	h.Create(h.t, s.requestable, s.private, proxyClass("wishes", "wished"), proxyClass("closed", "wished"))
+	startSupervised(t, testkit.Command{Name: "manager", Path: fairleadBinary, Log: s.managerLog, Args: []string{"manager", "--kubeconfig=" + h.managerKubeconfig(), "--metrics-address="}})
+	startSupervised(t, h.proxyCommand("edge-1", h.ProxyKubeconfig(h.t, "edge-1"), t.TempDir()))
 	s.mallory = kubetest.Client(h.t, h.ConfigFor(h.t, "mallory", v1alpha1.AgentServiceAccount))
 
 	s.web, s.own = loadBalancer("quiet", "web", s.alpha), loadBalancer("mallory", "own", s.alpha)
 	h.Create(h.t, kubetest.NodeTargets("quiet", s.alpha.Addr()), kubetest.NodeTargets("mallory", s.alpha.Addr()), s.web, s.own)
-	s.webAt, s.ownAt = h.served(s.web), h.served(s.own)
-	unharmed := s.watched()
+	s.webAt, s.ownAt = h.waitForServing(s.web), h.waitForServing(s.own)
+	stop := s.monitorTraffic()
 	for _, test := range []struct {
 		name string
-		run  func(*testing.T, *siege)
+		run  func(*testing.T, *hostileFixture)
 	}{
 		{"targets", testHostileTargets},
-		{"address requests", testHostileWishes},
-		{"RBAC", testHostileRights},
+		{"address requests", testHostileAddressRequests},
+		{"RBAC", testHostileRBAC},
 		{"metadata", testHostileMetadata},
-		{"strings", testHostileWords},
+		{"strings", testHostileStrings},
 		{"sizes", testHostileSizes},
-		{"target churn", testRestlessTargets},
+		{"target churn", testTargetChurn},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			on := *s.hub
 			on.t = t
-			test.run(t, &siege{hub: &on, mallory: s.mallory, managerLog: s.managerLog, alpha: s.alpha, beta: s.beta, web: s.web, own: s.own, webAt: s.webAt, ownAt: s.ownAt, private: s.private, wished: s.wished})
+			test.run(t, &hostileFixture{hub: &on, mallory: s.mallory, managerLog: s.managerLog, alpha: s.alpha, beta: s.beta, web: s.web, own: s.own, webAt: s.webAt, ownAt: s.ownAt, private: s.private, requestable: s.requestable})
 		})
 	}
-	unharmed()
+	stop()
 	// None of the manager's writes may have failed API validation.
-	said, err := os.ReadFile(s.managerLog)
+	output, err := os.ReadFile(s.managerLog)
 	kubetest.Must(t, err)
-	for line := range strings.Lines(string(said)) {
+	for line := range strings.Lines(string(output)) {
 		if strings.Contains(line, "is invalid") || strings.Contains(line, "panic") {
 			t.Errorf("unexpected line in the manager's log: %s", line)
 		}
@@ -94,14 +94,14 @@ func proxyClass(name string, pools ...string) *v1alpha1.LoadBalancerClass {
 
 // monitorTraffic keeps connecting to both tenants' load balancers until stop is called. Any
 // connection error fails the test.
-func (s *siege) watched() (unharmed func()) {
+func (s *hostileFixture) monitorTraffic() (stop func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var all sync.WaitGroup
 	for _, at := range []netip.AddrPort{s.webAt, s.ownAt} {
 		all.Go(func() {
 			tries := 0
 			for pace := time.NewTicker(20 * time.Millisecond); ctx.Err() == nil; tries++ {
-				if err := answers(ctx, at); err != nil && ctx.Err() == nil {
+				if err := checkResponds(ctx, at); err != nil && ctx.Err() == nil {
 					s.t.Errorf("a connection to %s failed: %v", at, err)
 				}
 				<-pace.C
@@ -117,7 +117,7 @@ func (s *siege) watched() (unharmed func()) {
 }
 
 // startTargetPair starts two targets with the same port on different addresses.
-func startTwins(t *testing.T) (alpha, beta netip.AddrPort) {
+func startTargetPair(t *testing.T) (alpha, beta netip.AddrPort) {
 	t.Helper()
 	for range 100 {
 		a, err := net.Listen("tcp", "127.0.0.1:0")
@@ -128,8 +128,8 @@ func startTwins(t *testing.T) (alpha, beta netip.AddrPort) {
 			a.Close()
 			continue
 		}
-		say(t, a, "alpha")
-		say(t, b, "beta.")
+		serveGreeting(t, a, "alpha")
+		serveGreeting(t, b, "beta.")
 		return at, netip.MustParseAddrPort(b.Addr().String())
 	}
 	t.Fatal("found no port that is free on both addresses")
@@ -137,7 +137,7 @@ func startTwins(t *testing.T) (alpha, beta netip.AddrPort) {
 }
 
 // serveGreeting writes a five-byte greeting to each connection and closes it.
-func say(t *testing.T, l net.Listener, word string) {
+func serveGreeting(t *testing.T, l net.Listener, word string) {
 	t.Cleanup(func() { l.Close() })
 	go func() {
 		for {
@@ -152,7 +152,7 @@ func say(t *testing.T, l net.Listener, word string) {
 }
 
 // conditionOf returns a LoadBalancer's condition, or an error if it is missing or stale.
-func (s *siege) conditionOf(ctx context.Context, l *clusterv1.LoadBalancer, kind string) (*metav1.Condition, error) {
+func (s *hostileFixture) conditionOf(ctx context.Context, l *clusterv1.LoadBalancer, kind string) (*metav1.Condition, error) {
 	if err := s.API.Get(ctx, client.ObjectKeyFromObject(l), l); err != nil {
 		return nil, err
 	}
@@ -165,9 +165,9 @@ func (s *siege) conditionOf(ctx context.Context, l *clusterv1.LoadBalancer, kind
 
 // waitForRejection waits until a condition reports a problem with the given reason and message
 // substrings. The message must not name another tenant's objects.
-func (s *siege) refused(l *clusterv1.LoadBalancer, kind, reason string, says ...string) {
+func (s *hostileFixture) waitForRejection(l *clusterv1.LoadBalancer, kind, reason string, wantText ...string) {
 	s.t.Helper()
-	poll.Eventually(s.t, soon, l.Namespace+"/"+l.Name+" to be rejected", func(ctx context.Context) error {
+	poll.Eventually(s.t, waitTimeout, l.Namespace+"/"+l.Name+" to be rejected", func(ctx context.Context) error {
 		c, err := s.conditionOf(ctx, l, kind)
 		if err != nil {
 			return err
@@ -175,7 +175,7 @@ func (s *siege) refused(l *clusterv1.LoadBalancer, kind, reason string, says ...
 		if no := c.Status == metav1.ConditionFalse; no == (kind == clusterv1.ConditionDegraded) || c.Reason != reason {
 			return fmt.Errorf("%s is %s/%s: %s", kind, c.Status, c.Reason, c.Message)
 		}
-		for _, x := range says {
+		for _, x := range wantText {
 			if !strings.Contains(c.Message, x) {
 				return fmt.Errorf("condition %s does not contain %q: %s", kind, x, c.Message)
 			}
@@ -190,7 +190,7 @@ func (s *siege) refused(l *clusterv1.LoadBalancer, kind, reason string, says ...
 }
 
 // allocatedAddresses returns the addresses that are allocated to a LoadBalancer.
-func (s *siege) holds(ctx context.Context, namespace, name string) ([]string, error) {
+func (s *hostileFixture) allocatedAddresses(ctx context.Context, namespace, name string) ([]string, error) {
 	all := &v1alpha1.AddressList{}
 	if err := s.API.List(ctx, all); err != nil {
 		return nil, err
@@ -207,7 +207,7 @@ func (s *siege) holds(ctx context.Context, namespace, name string) ([]string, er
 }
 
 // readGreeting connects to an address and returns the target's greeting.
-func word(ctx context.Context, at netip.AddrPort) (string, error) {
+func readGreeting(ctx context.Context, at netip.AddrPort) (string, error) {
 	d := net.Dialer{Timeout: 5 * time.Second}
 	c, err := d.DialContext(ctx, "tcp", at.String())
 	if err != nil {
@@ -222,11 +222,11 @@ func word(ctx context.Context, at netip.AddrPort) (string, error) {
 	return string(b[:n]), err
 }
 
-func (s *siege) unserved(at netip.AddrPort) {
+func (s *hostileFixture) waitForNoResponse(at netip.AddrPort) {
 	s.t.Helper()
-	poll.Eventually(s.t, soon, at.String()+" to stop responding", func(ctx context.Context) error {
-		if heard, err := word(ctx, at); err == nil {
-			return fmt.Errorf("got response %q, want a connection error", heard)
+	poll.Eventually(s.t, waitTimeout, at.String()+" to stop responding", func(ctx context.Context) error {
+		if response, err := readGreeting(ctx, at); err == nil {
+			return fmt.Errorf("got response %q, want a connection error", response)
 		}
 		return nil
 	})
@@ -234,9 +234,9 @@ func (s *siege) unserved(at netip.AddrPort) {
 
 // checkNotForwarded waits until the proxies have applied a LoadBalancer. The test fails if a
 // connection reaches a target.
-func (s *siege) silent(l *clusterv1.LoadBalancer) {
+func (s *hostileFixture) checkNotForwarded(l *clusterv1.LoadBalancer) {
 	s.t.Helper()
-	poll.Eventually(s.t, soon, l.Name+" to reject connections", func(ctx context.Context) error {
+	poll.Eventually(s.t, waitTimeout, l.Name+" to reject connections", func(ctx context.Context) error {
 		if err := s.API.Get(ctx, client.ObjectKeyFromObject(l), l); err != nil {
 			return err
 		}
@@ -247,8 +247,8 @@ func (s *siege) silent(l *clusterv1.LoadBalancer) {
 		if err != nil {
 			return err
 		}
-		if heard, err := word(ctx, netip.AddrPortFrom(at, uint16(l.Spec.Ports[0].Port))); err == nil {
-			s.t.Fatalf("%s: a client reached a disallowed target and received %q", l.Name, heard)
+		if response, err := readGreeting(ctx, netip.AddrPortFrom(at, uint16(l.Spec.Ports[0].Port))); err == nil {
+			s.t.Fatalf("%s: a client reached a disallowed target and received %q", l.Name, response)
 		}
 		if c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionProgrammed); c == nil || c.Reason == clusterv1.ReasonWaitingForProxies || c.Reason == clusterv1.ReasonPending {
 			return fmt.Errorf("the proxies have not applied the LoadBalancer: %+v", c)

@@ -23,10 +23,10 @@ import (
 )
 
 // waitTimeout is long enough for a heavily loaded machine.
-const soon = 2 * time.Minute
+const waitTimeout = 2 * time.Minute
 
 // fairleadBinary is the path of the binary under test.
-var program string
+var fairleadBinary string
 
 func TestMain(m *testing.M) {
 	code, err := run(m)
@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 }
 
 func run(m *testing.M) (code int, err error) {
-	if program, err = testkit.Build(context.Background(), "cmd/fairlead"); err != nil {
+	if fairleadBinary, err = testkit.Build(context.Background(), "cmd/fairlead"); err != nil {
 		return 1, err
 	}
 	ctrllog.SetLogger(logr.Discard()) // Without a logger, controller-runtime prints a stack trace.
@@ -58,7 +58,7 @@ func startHub(t *testing.T, o testkit.Options) *hub {
 const pool, class = "public", "edge"
 
 // createDefaults creates an AddressPool, a default class and the given Tenants.
-func (h *hub) basics(tenants ...*v1alpha1.Tenant) {
+func (h *hub) createDefaults(tenants ...*v1alpha1.Tenant) {
 	h.t.Helper()
 	h.Create(h.t,
 		&v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: pool}, Spec: v1alpha1.AddressPoolSpec{Ranges: []string{h.Address(100).String() + "-" + h.Address(199).String()}}},
@@ -77,24 +77,24 @@ func tenant(name string, quota *v1alpha1.TenantQuota) *v1alpha1.Tenant {
 }
 
 // startSupervised starts a command and restarts it one second after each exit.
-func kept(t *testing.T, c testkit.Command) *testkit.Process {
+func startSupervised(t *testing.T, c testkit.Command) *testkit.Process {
 	t.Helper()
 	p := kubetest.StartProcess(t, c)
 	kubetest.Supervise(t, p)
 	return p
 }
 
-func (h *hub) manager(kubeconfig string) *testkit.Process {
+func (h *hub) startManager(kubeconfig string) *testkit.Process {
 	h.t.Helper()
-	return kept(h.t, testkit.Command{Name: "manager", Path: program, Args: []string{"manager", "--kubeconfig=" + kubeconfig, "--metrics-address="}})
+	return startSupervised(h.t, testkit.Command{Name: "manager", Path: fairleadBinary, Args: []string{"manager", "--kubeconfig=" + kubeconfig, "--metrics-address="}})
 }
 
-func (h *hub) managerAccount() string {
+func (h *hub) managerKubeconfig() string {
 	return h.KubeconfigFor(h.t, v1alpha1.SystemNamespace, "fairlead-manager")
 }
 
 func (h *hub) proxyCommand(name, kubeconfig, state string, flags ...string) testkit.Command {
-	return testkit.Command{Name: name, Path: program, Args: append([]string{
+	return testkit.Command{Name: name, Path: fairleadBinary, Args: append([]string{
 		"proxy", "--name=" + name, "--pool=edge", "--kubeconfig=" + kubeconfig, "--state-dir=" + state, "--metrics-address=",
 	}, flags...)}
 }
@@ -130,7 +130,7 @@ func startTarget(t *testing.T) netip.AddrPort {
 }
 
 // checkResponds returns an error unless a connection to the address receives data.
-func answers(ctx context.Context, at netip.AddrPort) error {
+func checkResponds(ctx context.Context, at netip.AddrPort) error {
 	d := net.Dialer{Timeout: 5 * time.Second}
 	c, err := d.DialContext(ctx, "tcp", at.String())
 	if err != nil {
@@ -146,10 +146,10 @@ func answers(ctx context.Context, at netip.AddrPort) error {
 }
 
 // waitForServing waits until a LoadBalancer's first port responds, and returns that endpoint.
-func (h *hub) served(l *clusterv1.LoadBalancer) netip.AddrPort {
+func (h *hub) waitForServing(l *clusterv1.LoadBalancer) netip.AddrPort {
 	h.t.Helper()
 	var at netip.AddrPort
-	poll.Eventually(h.t, soon, l.Namespace+"/"+l.Name+" to be served", func(ctx context.Context) error {
+	poll.Eventually(h.t, waitTimeout, l.Namespace+"/"+l.Name+" to be served", func(ctx context.Context) error {
 		if err := h.API.Get(ctx, client.ObjectKeyFromObject(l), l); err != nil {
 			return err
 		}
@@ -161,7 +161,7 @@ func (h *hub) served(l *clusterv1.LoadBalancer) netip.AddrPort {
 			return err
 		}
 		at = netip.AddrPortFrom(a, uint16(l.Spec.Ports[0].Port))
-		return answers(ctx, at)
+		return checkResponds(ctx, at)
 	})
 	return at
 }

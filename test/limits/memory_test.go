@@ -13,7 +13,7 @@ import (
 )
 
 // memoryMiB returns the anonymous resident memory of a process.
-func memory(t *testing.T, p *testkit.Process) int64 {
+func memoryMiB(t *testing.T, p *testkit.Process) int64 {
 	t.Helper()
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.PID()))
 	if err != nil {

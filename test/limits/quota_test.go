@@ -24,10 +24,10 @@ import (
 
 // waitForQuotaController waits until the ResourceQuota controller has discovered Fairlead's CRDs. A
 // quota created before then is not evaluated again for five minutes.
-func (h *hub) counts() {
+func (h *hub) waitForQuotaController() {
 	h.t.Helper()
 	tries := 0
-	poll.Eventually(h.t, soon, "a new ResourceQuota to track Fairlead resources", func(ctx context.Context) error {
+	poll.Eventually(h.t, waitTimeout, "a new ResourceQuota to track Fairlead resources", func(ctx context.Context) error {
 		tries++
 		q := &corev1.ResourceQuota{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "try-" + strconv.Itoa(tries)}}
 		q.Spec.Hard = corev1.ResourceList{"count/targetgroups.fairlead.dev": resource.MustParse("1"), "count/loadbalancers.cluster.x-k8s.io": resource.MustParse("1")}
@@ -50,10 +50,10 @@ func (h *hub) counts() {
 
 // checkObjectQuota checks that the namespace's ResourceQuota limits how many objects a tenant
 // creates.
-func (s *shop) tooMany() {
+func (s *fairnessFixture) checkObjectQuota() {
 	s.t.Helper()
 	quota := &corev1.ResourceQuota{}
-	poll.Eventually(s.t, soon, "the ResourceQuota to report usage", func(ctx context.Context) error {
+	poll.Eventually(s.t, waitTimeout, "the ResourceQuota to report usage", func(ctx context.Context) error {
 		if err := s.API.Get(ctx, client.ObjectKey{Namespace: "loud", Name: "fairlead"}, quota); err != nil {
 			return err
 		}
@@ -75,14 +75,14 @@ func (s *shop) tooMany() {
 			return g
 		}},
 	} {
-		var taken, refused atomic.Int64
+		var accepted, refused atomic.Int64
 		all, ctx := errgroup.WithContext(s.t.Context())
 		all.SetLimit(16)
 		for i := range int(what.tried) {
 			all.Go(func() error {
 				switch err := c.Create(ctx, what.make(i)); {
 				case err == nil:
-					taken.Add(1)
+					accepted.Add(1)
 				case apierrors.IsForbidden(err) && strings.Contains(err.Error(), "exceeded quota"):
 					refused.Add(1)
 				default:
@@ -92,8 +92,8 @@ func (s *shop) tooMany() {
 			})
 		}
 		kubetest.Must(s.t, all.Wait())
-		if taken.Load() != what.most || taken.Load()+refused.Load() != what.tried {
-			s.t.Errorf("creating %d %T: got %d accepted and %d rejected, want %d accepted", what.tried, what.make(0), taken.Load(), refused.Load(), what.most)
+		if accepted.Load() != what.most || accepted.Load()+refused.Load() != what.tried {
+			s.t.Errorf("creating %d %T: got %d accepted and %d rejected, want %d accepted", what.tried, what.make(0), accepted.Load(), refused.Load(), what.most)
 		}
 	}
 }
@@ -114,7 +114,7 @@ func hugeGroup(n, more int) *v1alpha1.TargetGroup {
 }
 
 // checkSizeLimits checks that the API server rejects oversized TargetGroups.
-func (s *shop) tooLarge() {
+func (s *fairnessFixture) checkSizeLimits() {
 	s.t.Helper()
 	c := kubetest.Client(s.t, kubetest.Config(s.t, s.loud))
 	notes, body := hugeGroup(0, 0), hugeGroup(0, 0)
@@ -130,7 +130,7 @@ func (s *shop) tooLarge() {
 }
 
 // hugeWrite returns a patch that replaces all targets of a maximum-size TargetGroup.
-func (s *shop) hugeWrite(n int) (client.Object, string) {
+func (s *fairnessFixture) hugeWrite(n int) (client.Object, string) {
 	g := hugeGroup(n, 0)
 	b, err := json.Marshal(map[string]any{"metadata": map[string]any{"annotations": g.Annotations}, "spec": g.Spec})
 	if err != nil {

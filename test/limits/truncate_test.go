@@ -9,19 +9,19 @@ import (
 )
 
 // truncateKey is the context key for the number of bytes after which a response is truncated.
-type cutAfter struct{}
+type truncateKey struct{}
 
-func cutting(r *http.Request, after int64) *http.Request {
-	return r.WithContext(context.WithValue(r.Context(), cutAfter{}, after))
+func withTruncation(r *http.Request, after int64) *http.Request {
+	return r.WithContext(context.WithValue(r.Context(), truncateKey{}, after))
 }
 
 // truncatedBody is a response body that fails after a fixed number of bytes.
-type cut struct {
+type truncatedBody struct {
 	io.ReadCloser
 	left int64
 }
 
-func (c *cut) Read(b []byte) (int, error) {
+func (c *truncatedBody) Read(b []byte) (int, error) {
 	if c.left <= 0 {
 		return 0, io.ErrUnexpectedEOF
 	}

@@ -24,7 +24,7 @@ import (
 
 // registerSelfAsTenant makes the hub its own tenant, with a Node, an agent, an AddressPool and a
 // proxy. The proxy maps 192.0.2.0/24 to the hub's loopback subnet.
-func (h *hub) ownTenant(t *testing.T) {
+func (h *hub) registerSelfAsTenant(t *testing.T) {
 	t.Helper()
 	const name = "own"
 	h.Install(t, rbac.InstallTenant)
@@ -66,9 +66,9 @@ func testAPIServerExample(t *testing.T, h *hub) {
 	services := h.createExample(t, metav1.NamespaceDefault, "api-server.yaml")
 	internal, external := services[0], services[1]
 	web := h.createExample(t, metav1.NamespaceDefault, "shared-address.yaml")[0]
-	h.isServed(t, internal, "192.0.2.100", "kube-apiserver")
-	h.isServed(t, external, "192.0.2.101", "kube-apiserver")
-	h.isServed(t, web, "192.0.2.100", "web")
+	h.waitForService(t, internal, "192.0.2.100", "kube-apiserver")
+	h.waitForService(t, external, "192.0.2.101", "kube-apiserver")
+	h.waitForService(t, web, "192.0.2.100", "web")
 	h.remove(t, nil, internal, external, web)
 }
 
@@ -77,12 +77,12 @@ func testControlPlaneExample(t *testing.T, h *hub) {
 	cluster := h.createAnnotatedCluster(t, metav1.NamespaceDefault)
 	h.createExample(t, metav1.NamespaceDefault, "cluster-api/control-plane.yaml")
 	l := exampleLoadBalancer(metav1.NamespaceDefault)
-	says(t, h, l, "Programmed=True/Programmed", "EndpointPublished=True/Published")
+	waitForConditions(t, h, l, "Programmed=True/Programmed", "EndpointPublished=True/Published")
 	h.remove(t, nil, l, cluster)
 }
 
 // waitForService waits until a Service has the given address and the named Pod responds there.
-func (h *hub) isServed(t *testing.T, u *unstructured.Unstructured, want, pod string) {
+func (h *hub) waitForService(t *testing.T, u *unstructured.Unstructured, want, pod string) {
 	t.Helper()
 	s := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: u.GetNamespace(), Name: u.GetName()}}
 	kubetest.Wait(t, h.API, s, "to be served at "+want, func(s *corev1.Service) error {
@@ -93,8 +93,8 @@ func (h *hub) isServed(t *testing.T, u *unstructured.Unstructured, want, pod str
 		return nil
 	})
 	a := netip.MustParseAddr(s.Status.LoadBalancer.Ingress[0].IP).As4()
-	poll.Eventually(t, patience, "a Pod to answer for Service "+s.Name, func(ctx context.Context) error {
-		r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+h.at(a[3], int(s.Spec.Ports[0].Port)), nil)
+	poll.Eventually(t, waitTimeout, "a Pod to answer for Service "+s.Name, func(ctx context.Context) error {
+		r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+h.hostPort(a[3], int(s.Spec.Ports[0].Port)), nil)
 		if err != nil {
 			return err
 		}
@@ -102,12 +102,12 @@ func (h *hub) isServed(t *testing.T, u *unstructured.Unstructured, want, pod str
 		if err != nil {
 			return err
 		}
-		var who testkit.Answer
-		if err := errors.Join(json.NewDecoder(resp.Body).Decode(&who), resp.Body.Close()); err != nil {
+		var responder testkit.Response
+		if err := errors.Join(json.NewDecoder(resp.Body).Decode(&responder), resp.Body.Close()); err != nil {
 			return err
 		}
-		if who.Pod != pod {
-			return fmt.Errorf("response from the wrong Pod: %+v", who)
+		if responder.Pod != pod {
+			return fmt.Errorf("response from the wrong Pod: %+v", responder)
 		}
 		return nil
 	})

@@ -35,10 +35,10 @@ const (
 
 // testExamples applies the example manifests and checks the results.
 func testExamples(t *testing.T, h *hub, cloud string) {
-	f := &front{hub: h, t: t, control: cloud}
+	f := &fooFixture{hub: h, t: t, control: cloud}
 	f.set(balancer.Settings{ApplyDelay: "0s"})
-	h.define(t, kubetest.ClusterAPICRD(t, "kubeadmcontrolplanes"))
-	h.define(t, kubetest.Parse(t, readFile(t, "../../internal/capi/endpoint/testdata/infraclusters/infrastructure.cluster.x-k8s.io_awsclusters.yaml")))
+	h.installCRD(t, kubetest.ClusterAPICRD(t, "kubeadmcontrolplanes"))
+	h.installCRD(t, kubetest.Parse(t, readFile(t, "../../internal/capi/endpoint/testdata/infraclusters/infrastructure.cluster.x-k8s.io_awsclusters.yaml")))
 	h.startSecondProvider(t, "OtherLoadBalancer")
 	for _, n := range []byte{240, 241} {
 		defer serveAt(t, netip.AddrPortFrom(h.Address(n), 6443)).Close()
@@ -48,13 +48,13 @@ func testExamples(t *testing.T, h *hub, cloud string) {
 	t.Run("dns-endpoint", func(t *testing.T) { testDNSEndpointExample(t, h) })
 	t.Run("machine-service", func(t *testing.T) { testMachineServiceExample(t, h) })
 	t.Run("cluster-endpoint", func(t *testing.T) { testClusterEndpointExample(t, h) })
-	h.ownTenant(t)
+	h.registerSelfAsTenant(t)
 	t.Run("api-server", func(t *testing.T) { testAPIServerExample(t, h) })
 	t.Run("control-plane", func(t *testing.T) { testControlPlaneExample(t, h) })
 }
 
 // installCRD creates a CRD and waits until it appears in discovery.
-func (h *hub) define(t *testing.T, definition *unstructured.Unstructured) {
+func (h *hub) installCRD(t *testing.T, definition *unstructured.Unstructured) {
 	t.Helper()
 	b, err := definition.MarshalJSON()
 	kubetest.Must(t, err)
@@ -92,7 +92,7 @@ func (h *hub) createExample(t *testing.T, namespace, file string) []*unstructure
 // createAnnotatedCluster creates my-cluster with the annotation that the examples ask for.
 func (h *hub) createAnnotatedCluster(t *testing.T, namespace string) *unstructured.Unstructured {
 	t.Helper()
-	cluster := prod(namespace)
+	cluster := newCluster(namespace)
 	cluster.SetName("my-cluster")
 	cluster.SetAnnotations(map[string]string{lifecycle.NameAnnotation: exampleName})
 	kubetest.Must(t, unstructured.SetNestedField(cluster.Object, "KubeadmControlPlane", "spec", "controlPlaneRef", "kind"))
@@ -105,7 +105,7 @@ func exampleLoadBalancer(namespace string) *clusterv1.LoadBalancer {
 }
 
 // findKind returns the first object of the given kind.
-func of(t *testing.T, kind string, all []*unstructured.Unstructured) *unstructured.Unstructured {
+func findKind(t *testing.T, kind string, all []*unstructured.Unstructured) *unstructured.Unstructured {
 	t.Helper()
 	at := slices.IndexFunc(all, func(u *unstructured.Unstructured) bool { return u.GetKind() == kind })
 	if at < 0 {
@@ -140,7 +140,7 @@ func endpointOf(u *unstructured.Unstructured, field string) (clusterv1.Endpoint,
 }
 
 // waitForEndpoint waits until spec.<field> equals want.
-func (h *hub) hasEndpoint(t *testing.T, u *unstructured.Unstructured, field string, want clusterv1.Endpoint) {
+func (h *hub) waitForEndpoint(t *testing.T, u *unstructured.Unstructured, field string, want clusterv1.Endpoint) {
 	t.Helper()
 	kubetest.Wait(t, h.API, u, fmt.Sprintf("to have %s %s:%d", field, want.Host, want.Port), func(u *unstructured.Unstructured) error {
 		got, err := endpointOf(u, field)
@@ -153,7 +153,7 @@ func (h *hub) hasEndpoint(t *testing.T, u *unstructured.Unstructured, field stri
 
 // waitForActive waits until exactly these Machines are active, according to both the LoadBalancer's
 // status and their annotations.
-func (h *hub) areActive(t *testing.T, l *clusterv1.LoadBalancer, machines ...*unstructured.Unstructured) {
+func (h *hub) waitForActive(t *testing.T, l *clusterv1.LoadBalancer, machines ...*unstructured.Unstructured) {
 	t.Helper()
 	var names []string
 	for _, m := range machines {
@@ -181,11 +181,11 @@ func testProviderExample(t *testing.T, h *hub, kind string) {
 	h.Create(t, kubetest.Namespace(namespace))
 	all := h.createManifest(t, namespace, readFile(t, "testdata/cluster.yaml"))
 	manifest := strings.ReplaceAll(readFile(t, examplesDir+"cluster-api/provider.yaml"), "FooLoadBalancer", kind)
-	cluster, object := of(t, "Cluster", all), of(t, kind, h.createManifest(t, namespace, manifest))
+	cluster, object := findKind(t, "Cluster", all), findKind(t, kind, h.createManifest(t, namespace, manifest))
 	machines := []*unstructured.Unstructured{h.newMachine(t, namespace, "my-cluster", "a", 240), h.newMachine(t, namespace, "my-cluster", "b", 241)}
 	l := exampleLoadBalancer(namespace)
-	says(t, h, l, "Ready=True/Ready", "LBExists=True/AsExpected", "LBMatchesConfig=True/AsExpected", "DNSResolvable=True/AsExpected", "EndpointPublished=True/Published")
-	h.areActive(t, l, machines...)
+	waitForConditions(t, h, l, "Ready=True/Ready", "LBExists=True/AsExpected", "LBMatchesConfig=True/AsExpected", "DNSResolvable=True/AsExpected", "EndpointPublished=True/Published")
+	h.waitForActive(t, l, machines...)
 	if l.Spec.Role != clusterv1.RoleControlPlane {
 		t.Errorf("spec.role = %q, want the control plane role", l.Spec.Role)
 	}
@@ -200,10 +200,10 @@ func testProviderExample(t *testing.T, h *hub, kind string) {
 	if err != nil || at.Host == "" {
 		t.Fatalf("%s has the endpoint %+v, %v", kind, at, err)
 	}
-	h.hasEndpoint(t, cluster, "controlPlaneEndpoint", at)
-	h.hasEndpoint(t, of(t, "AWSCluster", all), "controlPlaneEndpoint", at)
-	h.reaches(t, at, 240, 241)
-	moves(t, h, l, machines)
+	h.waitForEndpoint(t, cluster, "controlPlaneEndpoint", at)
+	h.waitForEndpoint(t, findKind(t, "AWSCluster", all), "controlPlaneEndpoint", at)
+	h.waitForReachable(t, at, 240, 241)
+	testMachineLifecycle(t, h, l, machines)
 	h.remove(t, machines, l, object, cluster)
 }
 
@@ -212,14 +212,14 @@ func testProviderExample(t *testing.T, h *hub, kind string) {
 func testDNSEndpointExample(t *testing.T, h *hub) {
 	const name = "dns-endpoint"
 	cluster := h.createAnnotatedCluster(t, name)
-	object := of(t, "FooLoadBalancer", h.createExample(t, name, "cluster-api/dns-endpoint.yaml"))
+	object := findKind(t, "FooLoadBalancer", h.createExample(t, name, "cluster-api/dns-endpoint.yaml"))
 	machine := h.newMachine(t, name, "my-cluster", "a", 240)
 	l := exampleLoadBalancer(name)
-	says(t, h, l, "Ready=True/Ready", "EndpointPublished=True/Published", "LBExists=True/AsExpected")
-	h.areActive(t, l, machine)
+	waitForConditions(t, h, l, "Ready=True/Ready", "EndpointPublished=True/Published", "LBExists=True/AsExpected")
+	h.waitForActive(t, l, machine)
 	want := clusterv1.Endpoint{Host: "api.example.com", Port: 6443}
-	h.hasEndpoint(t, object, "endpoint", want)
-	h.hasEndpoint(t, cluster, "controlPlaneEndpoint", want)
+	h.waitForEndpoint(t, object, "endpoint", want)
+	h.waitForEndpoint(t, cluster, "controlPlaneEndpoint", want)
 	h.remove(t, []*unstructured.Unstructured{machine}, l, object, cluster)
 }
 
@@ -249,9 +249,9 @@ func testMachineServiceExample(t *testing.T, h *hub) {
 		return h.API.Status().Update(t.Context(), s)
 	})
 	l := exampleLoadBalancer(name)
-	says(t, h, l, "Ready=True/Ready", "EndpointPublished=True/Published")
-	h.areActive(t, l, machine)
-	h.hasEndpoint(t, cluster, "controlPlaneEndpoint", clusterv1.Endpoint{Host: "192.0.2.77", Port: 443})
+	waitForConditions(t, h, l, "Ready=True/Ready", "EndpointPublished=True/Published")
+	h.waitForActive(t, l, machine)
+	h.waitForEndpoint(t, cluster, "controlPlaneEndpoint", clusterv1.Endpoint{Host: "192.0.2.77", Port: 443})
 	endpoints := &discoveryv1.EndpointSliceList{}
 	kubetest.Must(t, h.API.List(t.Context(), endpoints, client.InNamespace(name), client.MatchingLabels{discoveryv1.LabelServiceName: s.Name}))
 	if len(endpoints.Items) != 1 || len(endpoints.Items[0].Endpoints) != 1 || endpoints.Items[0].Endpoints[0].Addresses[0] != "10.0.0.1" || *endpoints.Items[0].Ports[0].Port != 6443 {
@@ -263,11 +263,11 @@ func testMachineServiceExample(t *testing.T, h *hub) {
 // testClusterEndpointExample checks that a ClusterEndpoint is copied to its Cluster.
 func testClusterEndpointExample(t *testing.T, h *hub) {
 	const name = "cluster-endpoint"
-	cluster := prod(name)
+	cluster := newCluster(name)
 	cluster.SetName("my-cluster")
 	h.Create(t, kubetest.Namespace(name), cluster)
 	h.createExample(t, name, "cluster-api/cluster-endpoint.yaml")
-	h.hasEndpoint(t, cluster, "controlPlaneEndpoint", clusterv1.Endpoint{Host: "api.example.com", Port: 6443})
+	h.waitForEndpoint(t, cluster, "controlPlaneEndpoint", clusterv1.Endpoint{Host: "api.example.com", Port: 6443})
 	endpoint := &clusterv1.ClusterEndpoint{ObjectMeta: metav1.ObjectMeta{Namespace: name, Name: "my-cluster"}}
 	kubetest.Wait(t, h.API, endpoint, "to report Surfaced", func(e *clusterv1.ClusterEndpoint) error {
 		return kubetest.CheckCondition(e.Status.Conditions, clusterv1.ConditionSurfaced, metav1.ConditionTrue, clusterv1.ReasonSurfaced)
@@ -275,18 +275,18 @@ func testClusterEndpointExample(t *testing.T, h *hub) {
 }
 
 // waitForReachable waits until connections to the endpoint have reached exactly the given hosts.
-func (h *hub) reaches(t *testing.T, at clusterv1.Endpoint, hosts ...byte) {
+func (h *hub) waitForReachable(t *testing.T, at clusterv1.Endpoint, hosts ...byte) {
 	t.Helper()
 	want, seen := map[string]bool{}, map[string]bool{}
 	for _, n := range hosts {
 		want[h.Address(n).String()] = true
 	}
-	poll.Eventually(t, patience, "connections to reach all Machines", func(context.Context) error {
-		c, who, err := hold(at)
+	poll.Eventually(t, waitTimeout, "connections to reach all Machines", func(context.Context) error {
+		c, responder, err := dial(at)
 		if err != nil {
 			return err
 		}
-		seen[who] = true
+		seen[responder] = true
 		if err := c.Close(); err != nil {
 			return err
 		}
@@ -299,9 +299,9 @@ func (h *hub) reaches(t *testing.T, at clusterv1.Endpoint, hosts ...byte) {
 
 // testMachineLifecycle checks that the disabled annotation disables a Machine until it is removed
 // again, and that a deleted Machine is removed from the targets and loses its hook.
-func moves(t *testing.T, h *hub, l *clusterv1.LoadBalancer, machines []*unstructured.Unstructured) {
+func testMachineLifecycle(t *testing.T, h *hub, l *clusterv1.LoadBalancer, machines []*unstructured.Unstructured) {
 	a, b := machines[0], machines[1]
-	says := func(m *unstructured.Unstructured, state string) {
+	waitForState := func(m *unstructured.Unstructured, state string) {
 		t.Helper()
 		kubetest.Wait(t, h.API, m, state, func(m *unstructured.Unstructured) error {
 			if m.GetAnnotations()[lifecycle.StatusAnnotation] != state {
@@ -319,17 +319,17 @@ func moves(t *testing.T, h *hub, l *clusterv1.LoadBalancer, machines []*unstruct
 		})
 	}
 	annotate(func(all map[string]string) { all[clusterv1.DisabledAnnotation] = "" })
-	says(a, "disabled")
-	h.areActive(t, l, b)
+	waitForState(a, "disabled")
+	h.waitForActive(t, l, b)
 	annotate(func(all map[string]string) { delete(all, clusterv1.DisabledAnnotation) })
-	h.areActive(t, l, a, b)
-	if !lifecycle.Hooked(b.GetAnnotations(), l.Name) {
+	h.waitForActive(t, l, a, b)
+	if !lifecycle.HasHook(b.GetAnnotations(), l.Name) {
 		t.Errorf("Machine has no deletion hook; annotations: %v", b.GetAnnotations())
 	}
 	h.Delete(t, b)
-	says(b, "removed")
+	waitForState(b, "removed")
 	kubetest.Wait(t, h.API, b, "to have no deletion hook", func(m *unstructured.Unstructured) error {
-		if lifecycle.Hooked(m.GetAnnotations(), l.Name) {
+		if lifecycle.HasHook(m.GetAnnotations(), l.Name) {
 			return fmt.Errorf("got %v", m.GetAnnotations())
 		}
 		return nil

@@ -24,7 +24,7 @@ import (
 
 // fksFixture is a namespace with a Cluster and its FKS objects. The test simulates the Cluster API
 // controllers.
-type world struct {
+type fksFixture struct {
 	*hub
 	t       *testing.T
 	cluster *unstructured.Unstructured
@@ -34,12 +34,12 @@ type world struct {
 
 // newFKSFixture creates a Cluster, an FKSControlPlane and, if infra is not nil, an FKSCluster. It
 // sets no owner references.
-func (h *hub) newWorld(t *testing.T, name string, infra *infrastructure.FKSClusterSpec, plane controlplane.FKSControlPlaneSpec) *world {
+func (h *hub) newFKSFixture(t *testing.T, name string, infra *infrastructure.FKSClusterSpec, plane controlplane.FKSControlPlaneSpec) *fksFixture {
 	t.Helper()
 	h.Create(t, kubetest.Namespace(name))
 	in := metav1.ObjectMeta{Namespace: name, Name: "my-cluster"}
 	plane.Version = "v1.36.1"
-	w := &world{hub: h, t: t, plane: &controlplane.FKSControlPlane{ObjectMeta: in, Spec: plane}}
+	w := &fksFixture{hub: h, t: t, plane: &controlplane.FKSControlPlane{ObjectMeta: in, Spec: plane}}
 	spec := map[string]any{"controlPlaneRef": map[string]any{"apiGroup": controlplane.GroupVersion.Group, "kind": "FKSControlPlane", "name": in.Name}}
 	if infra != nil {
 		w.infra = &infrastructure.FKSCluster{ObjectMeta: in, Spec: *infra}
@@ -56,7 +56,7 @@ func (h *hub) newWorld(t *testing.T, name string, infra *infrastructure.FKSClust
 }
 
 // adopt makes the Cluster the owner of o, as Cluster API would.
-func (w *world) owns(o client.Object) {
+func (w *fksFixture) adopt(o client.Object) {
 	w.t.Helper()
 	kubetest.Update(w.t, w.API, o, func(o client.Object) {
 		o.SetLabels(map[string]string{clusterv1.ClusterNameLabel: w.cluster.GetName()})
@@ -65,9 +65,9 @@ func (w *world) owns(o client.Object) {
 }
 
 // markProvisioned sets infrastructureProvisioned on the Cluster, as Cluster API would.
-func (w *world) provisioned() {
+func (w *fksFixture) markProvisioned() {
 	w.t.Helper()
-	poll.Eventually(w.t, patience, "the Cluster's status", func(ctx context.Context) error {
+	poll.Eventually(w.t, waitTimeout, "the Cluster's status", func(ctx context.Context) error {
 		if err := w.API.Get(ctx, client.ObjectKeyFromObject(w.cluster), w.cluster); err != nil {
 			return err
 		}
@@ -78,7 +78,7 @@ func (w *world) provisioned() {
 	})
 }
 
-func (w *world) waits(reason string) {
+func (w *fksFixture) waitForReason(reason string) {
 	w.t.Helper()
 	kubetest.Wait(w.t, w.API, w.plane, "to be "+reason, func(o *controlplane.FKSControlPlane) error {
 		return kubetest.CheckCondition(o.Status.Conditions, controlplane.ConditionAvailable, metav1.ConditionFalse, reason)
@@ -90,7 +90,7 @@ func (w *world) waits(reason string) {
 
 // waitForAvailable waits until the control plane is ready under both the v1beta1 and v1beta2
 // contracts.
-func (w *world) available() {
+func (w *fksFixture) waitForAvailable() {
 	w.t.Helper()
 	kubetest.Wait(w.t, w.API, w.plane, "to be available", func(o *controlplane.FKSControlPlane) error {
 		if s := o.Status; !s.Ready || s.Initialization == nil || !s.Initialization.ControlPlaneInitialized || !s.ExternalManagedControlPlane || s.Version != o.Spec.Version {
@@ -100,7 +100,7 @@ func (w *world) available() {
 	})
 }
 
-func (w *world) endpoints() []clusterv1.ClusterEndpoint {
+func (w *fksFixture) endpoints() []clusterv1.ClusterEndpoint {
 	w.t.Helper()
 	all := &clusterv1.ClusterEndpointList{}
 	kubetest.Must(w.t, w.API.List(w.t.Context(), all, client.InNamespace(w.cluster.GetNamespace())))
@@ -109,7 +109,7 @@ func (w *world) endpoints() []clusterv1.ClusterEndpoint {
 
 // checkPublished checks that there is one ClusterEndpoint with the Cluster's label and the given
 // owner, and waits until it is copied to the Cluster.
-func (w *world) published(kind string, owner client.Object) {
+func (w *fksFixture) checkPublished(kind string, owner client.Object) {
 	w.t.Helper()
 	all := w.endpoints()
 	if len(all) != 1 {
@@ -132,9 +132,9 @@ func (w *world) published(kind string, owner client.Object) {
 
 // waitForVersion waits until the control plane is reachable with the kubeconfig Secret and reports
 // version.
-func (w *world) answers(version string) (kubeconfig string) {
+func (w *fksFixture) waitForVersion(version string) (kubeconfig string) {
 	w.t.Helper()
-	poll.Eventually(w.t, patience, "the control plane to answer with "+version, func(ctx context.Context) error {
+	poll.Eventually(w.t, waitTimeout, "the control plane to answer with "+version, func(ctx context.Context) error {
 		s := &corev1.Secret{}
 		if err := w.API.Get(ctx, client.ObjectKey{Namespace: w.cluster.GetNamespace(), Name: w.cluster.GetName() + "-kubeconfig"}, s); err != nil {
 			return err
@@ -173,20 +173,20 @@ func (w *world) answers(version string) (kubeconfig string) {
 
 // testFullyManaged checks a control plane without an FKSCluster across a provider restart, an
 // upgrade and a pause.
-func entire(t *testing.T, h *hub, service *testkit.Process) {
-	w := h.newWorld(t, "scenario-1", nil, controlplane.FKSControlPlaneSpec{})
-	w.waits(controlplane.ReasonWaitingForCluster)
-	w.owns(w.plane)
-	w.available()
-	w.published("FKSControlPlane", w.plane)
-	before := w.answers("v1.36.1")
+func testFullyManaged(t *testing.T, h *hub, service *testkit.Process) {
+	w := h.newFKSFixture(t, "scenario-1", nil, controlplane.FKSControlPlaneSpec{})
+	w.waitForReason(controlplane.ReasonWaitingForCluster)
+	w.adopt(w.plane)
+	w.waitForAvailable()
+	w.checkPublished("FKSControlPlane", w.plane)
+	before := w.waitForVersion("v1.36.1")
 	kubetest.Must(t, errors.Join(service.Kill(), service.Start()))
-	if after := w.answers("v1.36.1"); after != before {
+	if after := w.waitForVersion("v1.36.1"); after != before {
 		t.Errorf("kubeconfig changed after the restart from\n%s\nto\n%s", before, after)
 	}
 	kubetest.Update(t, h.API, w.plane, func(o *controlplane.FKSControlPlane) { o.Spec.Version = "v1.37.0" })
-	w.available()
-	w.answers("v1.37.0")
+	w.waitForAvailable()
+	w.waitForVersion("v1.37.0")
 	kubetest.Update(t, h.API, w.cluster, func(c *unstructured.Unstructured) {
 		if err := unstructured.SetNestedField(c.Object, true, "spec", "paused"); err != nil {
 			t.Error(err)
@@ -196,34 +196,34 @@ func entire(t *testing.T, h *hub, service *testkit.Process) {
 		return kubetest.CheckCondition(o.Status.Conditions, controlplane.ConditionPaused, metav1.ConditionTrue, controlplane.ReasonPaused)
 	})
 	h.Delete(t, w.plane)
-	w.answers("v1.37.0")
+	w.waitForVersion("v1.37.0")
 	kubetest.Update(t, h.API, w.cluster, func(c *unstructured.Unstructured) { unstructured.RemoveNestedField(c.Object, "spec", "paused") })
 	h.WaitDeleted(t, w.plane)
 }
 
 // testPartiallyManaged checks that the control plane waits for the infrastructure and then creates
 // its own endpoint.
-func subset(t *testing.T, h *hub, _ *testkit.Process) {
-	w := h.newWorld(t, "scenario-2", &infrastructure.FKSClusterSpec{Bastion: &infrastructure.Piece{}}, controlplane.FKSControlPlaneSpec{})
-	w.owns(w.plane)
-	w.waits(controlplane.ReasonWaitingForInfrastructure)
-	w.owns(w.infra)
-	w.isProvisioned()
+func testPartiallyManaged(t *testing.T, h *hub, _ *testkit.Process) {
+	w := h.newFKSFixture(t, "scenario-2", &infrastructure.FKSClusterSpec{Bastion: &infrastructure.Resource{}}, controlplane.FKSControlPlaneSpec{})
+	w.adopt(w.plane)
+	w.waitForReason(controlplane.ReasonWaitingForInfrastructure)
+	w.adopt(w.infra)
+	w.waitForProvisioned()
 	if w.infra.Status.Bastion == "" || w.infra.Spec.Bastion.ID == "" {
 		t.Errorf("FKSCluster has no bastion: %+v", w.infra)
 	}
 	if all := w.endpoints(); len(all) != 0 {
 		t.Errorf("got ClusterEndpoints %+v, want none from the FKSCluster", all)
 	}
-	w.waits(controlplane.ReasonWaitingForInfrastructure) // The Cluster's status is not updated yet.
-	w.provisioned()
-	w.available()
-	w.published("FKSControlPlane", w.plane)
-	w.answers("v1.36.1")
-	w.end()
+	w.waitForReason(controlplane.ReasonWaitingForInfrastructure) // The Cluster's status is not updated yet.
+	w.markProvisioned()
+	w.waitForAvailable()
+	w.checkPublished("FKSControlPlane", w.plane)
+	w.waitForVersion("v1.36.1")
+	w.deleteAll()
 }
 
-func (w *world) isProvisioned() {
+func (w *fksFixture) waitForProvisioned() {
 	w.t.Helper()
 	kubetest.Wait(w.t, w.API, w.infra, "to be provisioned", func(o *infrastructure.FKSCluster) error {
 		if s := o.Status; !s.Ready || s.Initialization == nil || !s.Initialization.Provisioned {
@@ -234,7 +234,7 @@ func (w *world) isProvisioned() {
 }
 
 // deleteAll deletes the objects in the same order as Cluster API.
-func (w *world) end() {
+func (w *fksFixture) deleteAll() {
 	w.t.Helper()
 	for _, o := range []client.Object{w.plane, w.infra, w.cluster} {
 		w.Delete(w.t, o)
@@ -244,19 +244,19 @@ func (w *world) end() {
 
 // testInfraEndpoint checks that the control plane waits for the infrastructure and then for the
 // FKSCluster's endpoint, and listens on that endpoint.
-func noEndpoint(t *testing.T, h *hub, _ *testkit.Process) {
-	w := h.newWorld(t, "scenario-3", &infrastructure.FKSClusterSpec{Endpoint: &infrastructure.Piece{}}, controlplane.FKSControlPlaneSpec{EndpointFrom: controlplane.FromCluster})
-	w.owns(w.plane)
-	w.waits(controlplane.ReasonWaitingForInfrastructure)
-	w.provisioned() // Set early, before an endpoint exists.
-	w.waits(controlplane.ReasonWaitingForEndpoint)
-	w.owns(w.infra)
-	w.isProvisioned()
-	w.available()
-	w.published("FKSCluster", w.infra)
+func testInfraEndpoint(t *testing.T, h *hub, _ *testkit.Process) {
+	w := h.newFKSFixture(t, "scenario-3", &infrastructure.FKSClusterSpec{Endpoint: &infrastructure.Resource{}}, controlplane.FKSControlPlaneSpec{EndpointFrom: controlplane.FromCluster})
+	w.adopt(w.plane)
+	w.waitForReason(controlplane.ReasonWaitingForInfrastructure)
+	w.markProvisioned() // Set early, before an endpoint exists.
+	w.waitForReason(controlplane.ReasonWaitingForEndpoint)
+	w.adopt(w.infra)
+	w.waitForProvisioned()
+	w.waitForAvailable()
+	w.checkPublished("FKSCluster", w.infra)
 	if e := w.endpoints()[0].Spec; *w.plane.Status.Endpoint != (clusterv1.Endpoint{Host: e.Host, Port: e.Port}) {
 		t.Errorf("control plane endpoint = %v, want %s:%d", w.plane.Status.Endpoint, e.Host, e.Port)
 	}
-	w.answers("v1.36.1")
-	w.end()
+	w.waitForVersion("v1.36.1")
+	w.deleteAll()
 }

@@ -29,7 +29,7 @@ import (
 const targetPort = 9000
 
 // fooFixture is a FooLoadBalancer in its own namespace, with echo servers as targets.
-type front struct {
+type fooFixture struct {
 	*hub
 	t        *testing.T
 	control  string
@@ -42,11 +42,11 @@ type front struct {
 // newFooFixture creates a load balancer on the hub's nth address and waits until its targets are
 // active. control is the URL of the cloud's settings API, and delay is how long target changes
 // take.
-func (h *hub) newFront(t *testing.T, control, name string, n byte, delay time.Duration, machines ...byte) *front {
+func (h *hub) newFooFixture(t *testing.T, control, name string, n byte, delay time.Duration, machines ...byte) *fooFixture {
 	t.Helper()
 	h.Create(t, kubetest.Namespace(name))
 	in := metav1.ObjectMeta{Namespace: name, Name: name, Labels: map[string]string{"scenario": name}}
-	f := &front{
+	f := &fooFixture{
 		hub: h, t: t, control: control, endpoint: clusterv1.Endpoint{Host: h.Address(n).String(), Port: 7443},
 		foo: &api.FooLoadBalancer{ObjectMeta: in}, group: &v1alpha1.TargetGroup{ObjectMeta: in}, machines: map[string]net.Listener{},
 	}
@@ -62,19 +62,19 @@ func (h *hub) newFront(t *testing.T, control, name string, n byte, delay time.Du
 		Ports:             []clusterv1.Port{{Port: f.endpoint.Port, TargetPort: targetPort, Protocol: clusterv1.ProtocolTCP}},
 	}})
 	for _, m := range machines {
-		f.is(m, "active")
+		f.waitForState(m, "active")
 	}
 	return f
 }
 
 // set sets the cloud's delay and faults.
-func (f *front) set(s balancer.Settings) {
+func (f *fooFixture) set(s balancer.Settings) {
 	f.t.Helper()
 	b, err := json.Marshal(s)
 	kubetest.Must(f.t, err)
 	// Retry until the cloud is listening. Avoid t.Context, which is already canceled during cleanup.
 	var last error
-	for until := time.Now().Add(patience); time.Now().Before(until); <-time.After(20 * time.Millisecond) {
+	for until := time.Now().Add(waitTimeout); time.Now().Before(until); <-time.After(20 * time.Millisecond) {
 		req, err := http.NewRequest(http.MethodPut, f.control, bytes.NewReader(b))
 		kubetest.Must(f.t, err)
 		resp, err := http.DefaultClient.Do(req)
@@ -91,7 +91,7 @@ func (f *front) set(s balancer.Settings) {
 
 // add starts an echo server on the hub's nth address and adds it to the local copy of the
 // TargetGroup.
-func (f *front) add(n byte) {
+func (f *fooFixture) add(n byte) {
 	f.t.Helper()
 	a := f.Address(n).String()
 	f.machines[a] = serve(f.t, f.Address(n))
@@ -99,19 +99,19 @@ func (f *front) add(n byte) {
 }
 
 // updateGroup applies mutate to the local targets and writes them to the TargetGroup.
-func (f *front) write(how func(*v1alpha1.TargetGroup)) {
+func (f *fooFixture) updateGroup(mutate func(*v1alpha1.TargetGroup)) {
 	f.t.Helper()
 	targets := f.group.Spec.Targets
 	kubetest.Update(f.t, f.API, f.group, func(g *v1alpha1.TargetGroup) {
 		g.Spec.Targets = targets
-		how(g)
+		mutate(g)
 	})
 }
 
 // drain sets the target on the hub's nth address to Draining.
-func (f *front) drains(n byte) {
+func (f *fooFixture) drain(n byte) {
 	f.t.Helper()
-	f.write(func(g *v1alpha1.TargetGroup) {
+	f.updateGroup(func(g *v1alpha1.TargetGroup) {
 		for i := range g.Spec.Targets {
 			if g.Spec.Targets[i].Name == f.Address(n).String() {
 				g.Spec.Targets[i].State = v1alpha1.TargetDraining
@@ -122,7 +122,7 @@ func (f *front) drains(n byte) {
 
 // waitForState waits until the provider reports the given state for the target on the hub's nth
 // address.
-func (f *front) is(n byte, want string) {
+func (f *fooFixture) waitForState(n byte, want string) {
 	f.t.Helper()
 	machine := f.Address(n).String()
 	kubetest.Wait(f.t, f.API, f.foo, machine+" to be "+want, func(o *api.FooLoadBalancer) error {
@@ -137,19 +137,19 @@ func (f *front) is(n byte, want string) {
 
 // testDrain drains a target with an open connection. The connection must survive a controller
 // restart and cloud faults, and the target must be removed only after it closes.
-func drain(t *testing.T, h *hub, control string, controller *testkit.Process) {
-	f := h.newFront(t, control, "drain", 197, 100*time.Millisecond, 250, 251)
+func testDrain(t *testing.T, h *hub, control string, controller *testkit.Process) {
+	f := h.newFooFixture(t, control, "drain", 197, 100*time.Millisecond, 250, 251)
 	id := f.foo.Spec.ID
 	open := map[string]net.Conn{} // one connection per target
-	poll.Eventually(t, patience, "a connection through each machine", func(context.Context) error {
-		c, who, err := hold(f.endpoint)
+	poll.Eventually(t, waitTimeout, "a connection through each machine", func(context.Context) error {
+		c, responder, err := dial(f.endpoint)
 		if err != nil {
 			return err
 		}
-		if open[who] != nil {
-			return errors.Join(errors.New("already connected to "+who), c.Close())
+		if open[responder] != nil {
+			return errors.Join(errors.New("already connected to "+responder), c.Close())
 		}
-		open[who] = c
+		open[responder] = c
 		t.Cleanup(func() { c.Close() }) // May already be closed.
 		if len(open) < 2 {
 			return errors.New("connected to only one target")
@@ -157,12 +157,12 @@ func drain(t *testing.T, h *hub, control string, controller *testkit.Process) {
 		return nil
 	})
 	leaving := h.Address(250).String()
-	stop := connect(t, f.endpoint)
-	f.drains(250)
-	f.is(250, "removing")
-	kill(t, controller)
+	stop := startTraffic(t, f.endpoint)
+	f.drain(250)
+	f.waitForState(250, "removing")
+	killAndRestart(t, controller)
 	for _, faults := range []map[string]balancer.Fault{
-		{"SetTargets": balancer.Fails, "Ensure": balancer.Fails}, {"Get": balancer.Fails}, {"SetTargets": balancer.Forgets}, {"SetTargets": balancer.Halves, "Delete": balancer.Halves},
+		{"SetTargets": balancer.FaultFail, "Ensure": balancer.FaultFail}, {"Get": balancer.FaultFail}, {"SetTargets": balancer.FaultIgnore}, {"SetTargets": balancer.FaultPartial, "Delete": balancer.FaultPartial},
 	} {
 		f.set(balancer.Settings{ApplyDelay: "100ms", Faults: faults})
 		if faults["Get"] != "" {
@@ -184,7 +184,7 @@ func drain(t *testing.T, h *hub, control string, controller *testkit.Process) {
 		return kubetest.CheckCondition(o.Status.Conditions, "Degraded", metav1.ConditionFalse, "AsExpected")
 	})
 	kubetest.Must(t, errors.Join(echo(open[leaving]), open[leaving].Close()))
-	f.is(250, "removed")
+	f.waitForState(250, "removed")
 	kubetest.Must(t, f.machines[leaving].Close())
 	if err := echo(open[h.Address(251).String()]); err != nil {
 		t.Errorf("the other machine's connection: %v", err)
@@ -198,7 +198,7 @@ func drain(t *testing.T, h *hub, control string, controller *testkit.Process) {
 	}
 }
 
-func kill(t *testing.T, controller *testkit.Process) {
+func killAndRestart(t *testing.T, controller *testkit.Process) {
 	t.Helper()
 	kubetest.Must(t, errors.Join(controller.Kill(), controller.Start()))
 }
@@ -232,23 +232,23 @@ func serveAt(t *testing.T, at netip.AddrPort) net.Listener {
 }
 
 // dial opens a connection and returns it with the address of the target that accepted it.
-func hold(e clusterv1.Endpoint) (net.Conn, string, error) {
+func dial(e clusterv1.Endpoint) (net.Conn, string, error) {
 	c, err := net.Dial("tcp", net.JoinHostPort(e.Host, fmt.Sprint(e.Port)))
 	if err != nil {
 		return nil, "", err
 	}
-	who := make([]byte, 16)
-	if _, err := io.ReadFull(c, who); err != nil {
+	responder := make([]byte, 16)
+	if _, err := io.ReadFull(c, responder); err != nil {
 		return nil, "", errors.Join(err, c.Close())
 	}
-	return c, string(bytes.TrimSpace(who)), nil
+	return c, string(bytes.TrimSpace(responder)), nil
 }
 
 func echo(c net.Conn) error {
 	if _, err := c.Write([]byte("x")); err != nil {
 		return err
 	}
-	if err := c.SetReadDeadline(time.Now().Add(patience)); err != nil {
+	if err := c.SetReadDeadline(time.Now().Add(waitTimeout)); err != nil {
 		return err
 	}
 	_, err := io.ReadFull(c, make([]byte, 1))
@@ -257,7 +257,7 @@ func echo(c net.Conn) error {
 
 // startTraffic opens connections continuously until stop is called. stop returns the number of
 // successes and the errors.
-func connect(t *testing.T, e clusterv1.Endpoint) (stop func() (int, []error)) {
+func startTraffic(t *testing.T, e clusterv1.Endpoint) (stop func() (int, []error)) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var work sync.WaitGroup
 	var good int
@@ -267,7 +267,7 @@ func connect(t *testing.T, e clusterv1.Endpoint) (stop func() (int, []error)) {
 		defer ticker.Stop()
 		for ctx.Err() == nil {
 			<-ticker.C
-			c, _, err := hold(e)
+			c, _, err := dial(e)
 			if err == nil {
 				err = errors.Join(echo(c), c.Close())
 			}

@@ -25,7 +25,7 @@ import (
 )
 
 // waitTimeout is long enough for any step on a busy host.
-const patience = 2 * time.Minute
+const waitTimeout = 2 * time.Minute
 
 // hub is an API server with a manager and the CRDs of Fairlead, Cluster API and the example
 // providers.
@@ -38,27 +38,27 @@ type hub struct {
 
 func TestProviders(t *testing.T) {
 	h := newHub(t)
-	t.Run("RBAC", func(t *testing.T) { rights(t, h) })
-	cloud, controller := h.fooProgram(t)
-	t.Run("drain survives a controller restart and cloud faults", func(t *testing.T) { drain(t, h, cloud, controller) })
-	t.Run("conditions report provider misconfiguration", func(t *testing.T) { unserved(t, h) })
-	t.Run("provider object from a template survives restarts", func(t *testing.T) { byClass(t, h, cloud, controller) })
-	t.Run("existing provider object is owned while referenced", func(t *testing.T) { byReference(t, h) })
-	t.Run("Machine keeps its hook until the provider removes it", func(t *testing.T) { machinesBehind(t, h, cloud, controller) })
+	t.Run("RBAC", func(t *testing.T) { testRBAC(t, h) })
+	cloud, controller := h.startFooProvider(t)
+	t.Run("drain survives a controller restart and cloud faults", func(t *testing.T) { testDrain(t, h, cloud, controller) })
+	t.Run("conditions report provider misconfiguration", func(t *testing.T) { testMisconfiguration(t, h) })
+	t.Run("provider object from a template survives restarts", func(t *testing.T) { testTemplateLifecycle(t, h, cloud, controller) })
+	t.Run("existing provider object is owned while referenced", func(t *testing.T) { testReferenceLifecycle(t, h) })
+	t.Run("Machine keeps its hook until the provider removes it", func(t *testing.T) { testMachineHooks(t, h, cloud, controller) })
 	t.Run("examples", func(t *testing.T) { testExamples(t, h, cloud) })
-	service := h.fksProgram(t)
+	service := h.startFKSProvider(t)
 	for _, s := range []struct {
 		name string
-		tell func(*testing.T, *hub, *testkit.Process)
+		run  func(*testing.T, *hub, *testkit.Process)
 	}{
-		{"FKS manages all infrastructure", entire},
-		{"FKS manages part of the infrastructure", subset},
-		{"FKS does not manage the endpoint", noEndpoint},
+		{"FKS manages all infrastructure", testFullyManaged},
+		{"FKS manages part of the infrastructure", testPartiallyManaged},
+		{"FKS does not manage the endpoint", testInfraEndpoint},
 	} {
-		t.Run(s.name, func(t *testing.T) { s.tell(t, h, service) })
+		t.Run(s.name, func(t *testing.T) { s.run(t, h, service) })
 	}
 	if !t.Failed() {
-		onlyTheirOwn(t, h)
+		checkAuditLog(t, h)
 	}
 }
 
@@ -86,10 +86,10 @@ func (h *hub) startManager(t *testing.T) {
 
 // startFooProvider starts the Foo cloud and its controller as separate processes. It returns the
 // URL of the cloud's settings API and the controller.
-func (h *hub) fooProgram(t *testing.T) (control string, controller *testkit.Process) {
+func (h *hub) startFooProvider(t *testing.T) (control string, controller *testkit.Process) {
 	t.Helper()
 	file := kubetest.Build(t, "examples/foo-provider")
-	serve, control := h.at(198, 9090), h.at(198, 9091)
+	serve, control := h.hostPort(198, 9090), h.hostPort(198, 9091)
 	kubetest.StartProcess(t, testkit.Command{Name: "the Foo cloud", Path: file, Args: []string{
 		"--serve", serve, "--control", control, "--addresses", netip.PrefixFrom(h.Address(200), 29).String(), "--apply-delay", "1s",
 	}})
@@ -98,13 +98,13 @@ func (h *hub) fooProgram(t *testing.T) (control string, controller *testkit.Proc
 	}})
 }
 
-func (h *hub) fksProgram(t *testing.T) *testkit.Process {
+func (h *hub) startFKSProvider(t *testing.T) *testkit.Process {
 	t.Helper()
 	return kubetest.StartProcess(t, testkit.Command{Name: "fks-provider", Path: kubetest.Build(t, "examples/fks-provider"), Args: []string{
 		"--kubeconfig", h.fks, "--addresses", netip.PrefixFrom(h.Address(160), 27).String(), "--file", filepath.Join(t.TempDir(), "fks.json"),
 	}})
 }
 
-func (h *hub) at(n byte, port int) string {
+func (h *hub) hostPort(n byte, port int) string {
 	return net.JoinHostPort(h.Address(n).String(), strconv.Itoa(port))
 }

@@ -38,7 +38,7 @@ func (h *hub) newMachine(t *testing.T, namespace, cluster, name string, n byte) 
 	m.SetLabels(map[string]string{clusterv1.ClusterNameLabel: cluster, lifecycle.ControlPlaneLabel: ""})
 	m.SetFinalizers([]string{"machine.cluster.x-k8s.io"})
 	h.Create(t, m)
-	poll.Eventually(t, patience, "Machine "+name+" to have an address", func(ctx context.Context) error {
+	poll.Eventually(t, waitTimeout, "Machine "+name+" to have an address", func(ctx context.Context) error {
 		if err := h.API.Get(ctx, client.ObjectKeyFromObject(m), m); err != nil {
 			return err
 		}
@@ -51,18 +51,18 @@ func (h *hub) newMachine(t *testing.T, namespace, cluster, name string, n byte) 
 // testMachineHooks checks that a Cluster gets the provider's endpoint, and that a deleted Machine
 // keeps its hook until the provider reports it as removed. No connection may fail, even if the
 // manager and the provider restart.
-func machinesBehind(t *testing.T, h *hub, control string, controller *testkit.Process) {
+func testMachineHooks(t *testing.T, h *hub, control string, controller *testkit.Process) {
 	const name = "behind"
 	h.Create(t, kubetest.Namespace(name))
-	f := &front{hub: h, t: t, control: control}
+	f := &fooFixture{hub: h, t: t, control: control}
 	f.set(balancer.Settings{ApplyDelay: "500ms"})
 	t.Cleanup(func() { f.set(balancer.Settings{ApplyDelay: "0s"}) })
 	listeners := map[string]net.Listener{"a": serve(t, h.Address(252)), "b": serve(t, h.Address(253))}
-	l := lbOf(name, name, func(s *clusterv1.LoadBalancerSpec) {
+	l := newLoadBalancer(name, name, func(s *clusterv1.LoadBalancerSpec) {
 		s.ClassName, s.ClusterName, s.Role = name, "prod", clusterv1.RoleControlPlane
 		s.Selector.MatchLabels = map[string]string{clusterv1.ClusterNameLabel: "prod"}
 	})
-	cluster := prod(name)
+	cluster := newCluster(name)
 	h.Create(t, cluster, fooTemplate(name), fooClass(name), l)
 	kubetest.Wait(t, h.API, cluster, "to have the provider's endpoint, with no Machine yet", func(c *unstructured.Unstructured) error {
 		at, _, err := unstructured.NestedMap(c.Object, "spec", "controlPlaneEndpoint")
@@ -71,7 +71,7 @@ func machinesBehind(t *testing.T, h *hub, control string, controller *testkit.Pr
 		}
 		return err
 	})
-	leaves, stays := h.newMachine(t, name, "prod", "a", 252), h.newMachine(t, name, "prod", "b", 253)
+	deleted, remaining := h.newMachine(t, name, "prod", "a", 252), h.newMachine(t, name, "prod", "b", 253)
 	active := func(names ...string) {
 		t.Helper()
 		kubetest.Wait(t, h.API, l, fmt.Sprint(names, " to be active"), func(l *clusterv1.LoadBalancer) error {
@@ -83,7 +83,7 @@ func machinesBehind(t *testing.T, h *hub, control string, controller *testkit.Pr
 	}
 	active("a", "b")
 	f.foo = fooLB(name, name)
-	says := func(machine, state string) {
+	waitForState := func(machine, state string) {
 		t.Helper()
 		kubetest.Wait(t, h.API, f.foo, machine+" to be "+state, func(o *api.FooLoadBalancer) error {
 			for _, x := range o.Status.Targets {
@@ -94,24 +94,24 @@ func machinesBehind(t *testing.T, h *hub, control string, controller *testkit.Pr
 			return fmt.Errorf("got targets %+v", o.Status.Targets)
 		})
 	}
-	says("a", "active")
-	stop := connect(t, *f.foo.Spec.Endpoint)
-	h.Delete(t, leaves)
-	kill(t, h.manager)
-	says("a", "removing")
+	waitForState("a", "active")
+	stop := startTraffic(t, *f.foo.Spec.Endpoint)
+	h.Delete(t, deleted)
+	killAndRestart(t, h.manager)
+	waitForState("a", "removing")
 	began := time.Now()
-	kill(t, controller)
+	killAndRestart(t, controller)
 	hooked := func(m *unstructured.Unstructured) (bool, error) {
 		err := h.API.Get(t.Context(), client.ObjectKeyFromObject(m), m)
-		return lifecycle.Hooked(m.GetAnnotations(), name), err
+		return lifecycle.HasHook(m.GetAnnotations(), name), err
 	}
-	if has, err := hooked(leaves); err != nil || !has {
+	if has, err := hooked(deleted); err != nil || !has {
 		t.Errorf("draining Machine has hook = %t, %v; want true", has, err)
 	}
-	kill(t, h.manager)
-	poll.Eventually(t, patience, "the hook of Machine a to be removed", func(context.Context) error {
-		if has, err := hooked(leaves); err != nil || has {
-			return errors.Join(err, fmt.Errorf("got %v", leaves.GetAnnotations()))
+	killAndRestart(t, h.manager)
+	poll.Eventually(t, waitTimeout, "the hook of Machine a to be removed", func(context.Context) error {
+		if has, err := hooked(deleted); err != nil || has {
+			return errors.Join(err, fmt.Errorf("got %v", deleted.GetAnnotations()))
 		}
 		return nil
 	})
@@ -120,7 +120,7 @@ func machinesBehind(t *testing.T, h *hub, control string, controller *testkit.Pr
 	}
 	kubetest.Must(t, listeners["a"].Close())
 	active("b")
-	kubetest.Update(t, h.API, leaves, func(m *unstructured.Unstructured) { m.SetFinalizers(nil) })
+	kubetest.Update(t, h.API, deleted, func(m *unstructured.Unstructured) { m.SetFinalizers(nil) })
 	good, bad := stop()
 	if len(bad) > 0 || good == 0 {
 		t.Errorf("%d connections were served, and %d lost: %v", good, len(bad), errors.Join(bad...))
@@ -128,8 +128,8 @@ func machinesBehind(t *testing.T, h *hub, control string, controller *testkit.Pr
 	h.Delete(t, l)
 	h.WaitDeleted(t, l)
 	h.WaitDeleted(t, f.foo)
-	if has, err := hooked(stays); err != nil || has {
+	if has, err := hooked(remaining); err != nil || has {
 		t.Errorf("after deleting the LoadBalancer, Machine b has hook = %t, %v; want false", has, err)
 	}
-	kubetest.Update(t, h.API, stays, func(m *unstructured.Unstructured) { m.SetFinalizers(nil) })
+	kubetest.Update(t, h.API, remaining, func(m *unstructured.Unstructured) { m.SetFinalizers(nil) })
 }

@@ -35,7 +35,7 @@ func fooTemplate(name string) *api.FooLoadBalancerTemplate {
 }
 
 // newLoadBalancer returns a LoadBalancer that selects the test's TargetGroups, customized by spec.
-func lbOf(namespace, name string, spec func(*clusterv1.LoadBalancerSpec)) *clusterv1.LoadBalancer {
+func newLoadBalancer(namespace, name string, spec func(*clusterv1.LoadBalancerSpec)) *clusterv1.LoadBalancer {
 	l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}, Spec: clusterv1.LoadBalancerSpec{
 		Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"scenario": namespace}},
 		Ports:    []clusterv1.Port{{Port: 7443, TargetPort: targetPort, Protocol: clusterv1.ProtocolTCP}},
@@ -55,7 +55,7 @@ func fooLB(namespace, name string) *api.FooLoadBalancer {
 }
 
 // newCluster returns a Cluster named prod.
-func prod(namespace string) *unstructured.Unstructured {
+func newCluster(namespace string) *unstructured.Unstructured {
 	c := &unstructured.Unstructured{Object: map[string]any{"spec": map[string]any{
 		"controlPlaneRef": map[string]any{"apiGroup": "controlplane.cluster.x-k8s.io", "kind": "X", "name": "x"},
 	}}}
@@ -67,7 +67,7 @@ func prod(namespace string) *unstructured.Unstructured {
 }
 
 // waitForConditions waits until l has all the conditions, each written as Type=Status/Reason.
-func says(t *testing.T, h *hub, l *clusterv1.LoadBalancer, wants ...string) {
+func waitForConditions(t *testing.T, h *hub, l *clusterv1.LoadBalancer, wants ...string) {
 	t.Helper()
 	kubetest.Wait(t, h.API, l, strings.Join(wants, ", "), func(l *clusterv1.LoadBalancer) error {
 		var wrong []error
@@ -89,7 +89,7 @@ func message(l *clusterv1.LoadBalancer, kind string) string {
 
 // testMisconfiguration checks the reason reported for each invalid provider reference, and that a
 // LoadBalancer recovers when the missing object is created.
-func unserved(t *testing.T, h *hub) {
+func testMisconfiguration(t *testing.T, h *hub) {
 	const name = "unserved"
 	h.Create(t, kubetest.Namespace(name))
 	other := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: name, Name: "other"}}
@@ -112,24 +112,24 @@ func unserved(t *testing.T, h *hub) {
 			s.InfrastructureRef = &clusterv1.ObjectReference{Kind: "Secret", Name: "x"}
 		}, "Invalid"},
 	} {
-		o := lbOf(name, l, want.spec)
+		o := newLoadBalancer(name, l, want.spec)
 		h.Create(t, o)
-		says(t, h, o, "Ready=False/"+want.reason)
+		waitForConditions(t, h, o, "Ready=False/"+want.reason)
 		t.Logf("%s: %s", l, message(o, "Ready"))
 	}
 	h.Create(t, fooLB(name, "missing"), fooTemplate(name))
 	for _, l := range []string{"object", "template"} {
-		says(t, h, lbOf(name, l, func(*clusterv1.LoadBalancerSpec) {}), "Ready=True/Ready", "LBExists=True/AsExpected", "Degraded=True/NoTargets")
+		waitForConditions(t, h, newLoadBalancer(name, l, func(*clusterv1.LoadBalancerSpec) {}), "Ready=True/Ready", "LBExists=True/AsExpected", "Degraded=True/NoTargets")
 	}
 	// The Cluster's endpoint takes precedence over the provider object's endpoint.
-	cluster := prod(name)
+	cluster := newCluster(name)
 	cluster.Object["spec"].(map[string]any)["controlPlaneEndpoint"] = map[string]any{"host": "api.example.com", "port": int64(6443)}
 	mine := fooLB(name, "mine")
 	mine.Spec.Endpoint = &clusterv1.Endpoint{Host: h.Address(195).String(), Port: 7443}
-	l := lbOf(name, "clusters", refersTo("FooLoadBalancer", "mine"))
+	l := newLoadBalancer(name, "clusters", refersTo("FooLoadBalancer", "mine"))
 	l.Spec.ClusterName = "prod"
 	h.Create(t, cluster, mine, l)
-	says(t, h, l, "Ready=True/Ready", "LBExists=True/AsExpected")
+	waitForConditions(t, h, l, "Ready=True/Ready", "LBExists=True/AsExpected")
 	if l.Spec.Endpoint != nil {
 		t.Errorf("spec.endpoint = %+v, want nil because the Cluster has a different endpoint", l.Spec.Endpoint)
 	}
@@ -144,17 +144,17 @@ func unserved(t *testing.T, h *hub) {
 
 // testTemplateLifecycle creates and deletes a LoadBalancer whose class creates a FooLoadBalancer,
 // restarting the controllers along the way.
-func byClass(t *testing.T, h *hub, control string, controller *testkit.Process) {
+func testTemplateLifecycle(t *testing.T, h *hub, control string, controller *testkit.Process) {
 	const name = "classy"
 	h.Create(t, kubetest.Namespace(name))
-	f := &front{hub: h, t: t, control: control}
+	f := &fooFixture{hub: h, t: t, control: control}
 	machine := h.Address(247)
 	stop := serve(t, machine)
 	defer stop.Close()
 	group := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: name, Name: name, Labels: map[string]string{"scenario": name}}}
 	group.Spec.Targets = []v1alpha1.Target{{Name: "m", UID: "m", Addresses: []string{machine.String()}}}
 	kubetest.Must(t, controller.Kill())
-	l := lbOf(name, name, func(s *clusterv1.LoadBalancerSpec) { s.ClassName = name })
+	l := newLoadBalancer(name, name, func(s *clusterv1.LoadBalancerSpec) { s.ClassName = name })
 	h.Create(t, fooTemplate(name), fooClass(name), group, l)
 	o := fooLB(name, name)
 	kubetest.Wait(t, h.API, o, "to be created from the template", func(o *api.FooLoadBalancer) error {
@@ -163,13 +163,13 @@ func byClass(t *testing.T, h *hub, control string, controller *testkit.Process) 
 		}
 		return nil
 	})
-	says(t, h, l, "Accepted=True/Accepted", "AddressAllocated=False/WaitingForProvider", "Ready=False/WaitingForProvider")
+	waitForConditions(t, h, l, "Accepted=True/Accepted", "AddressAllocated=False/WaitingForProvider", "Ready=False/WaitingForProvider")
 	if m := message(l, "Ready"); !strings.Contains(m, "no Ready condition since its creation at 20") {
 		t.Errorf("Ready message = %q, want it to report the unresponsive provider", m)
 	}
-	kill(t, h.manager)
+	killAndRestart(t, h.manager)
 	kubetest.Must(t, controller.Start())
-	says(t, h, l, "Ready=True/Ready", "Programmed=True/Programmed", "AddressAllocated=True/AddressAllocated", "LBExists=True/AsExpected", "LBMatchesConfig=True/AsExpected",
+	waitForConditions(t, h, l, "Ready=True/Ready", "Programmed=True/Programmed", "AddressAllocated=True/AddressAllocated", "LBExists=True/AsExpected", "LBMatchesConfig=True/AsExpected",
 		"DNSResolvable=True/AsExpected", "Degraded=False/AsExpected")
 	kubetest.Wait(t, h.API, o, "to have an endpoint", func(o *api.FooLoadBalancer) error {
 		if o.Spec.Endpoint == nil || o.Spec.Endpoint.Host == "" {
@@ -181,17 +181,17 @@ func byClass(t *testing.T, h *hub, control string, controller *testkit.Process) 
 		t.Errorf("provider endpoint %+v does not match LoadBalancer endpoint %+v and addresses %+v", o.Spec.Endpoint, l.Spec.Endpoint, l.Status.Addresses)
 	}
 	f.endpoint, f.foo = *o.Spec.Endpoint, o
-	for _, one := range []func(){func() {}, func() { kill(t, h.manager) }, func() { kill(t, controller) }} {
+	for _, one := range []func(){func() {}, func() { killAndRestart(t, h.manager) }, func() { killAndRestart(t, controller) }} {
 		one()
 		kubetest.Wait(t, h.API, o, "to forward to its target", func(o *api.FooLoadBalancer) error {
-			c, _, err := hold(f.endpoint)
+			c, _, err := dial(f.endpoint)
 			if err == nil {
 				err = errors.Join(echo(c), c.Close())
 			}
 			return err
 		})
 	}
-	f.set(balancer.Settings{ApplyDelay: "0s", Faults: map[string]balancer.Fault{"Delete": balancer.Fails}})
+	f.set(balancer.Settings{ApplyDelay: "0s", Faults: map[string]balancer.Fault{"Delete": balancer.FaultFail}})
 	h.Delete(t, l)
 	kubetest.Wait(t, h.API, o, "being deleted", func(o *api.FooLoadBalancer) error {
 		if o.DeletionTimestamp == nil {
@@ -199,9 +199,9 @@ func byClass(t *testing.T, h *hub, control string, controller *testkit.Process) 
 		}
 		return nil
 	})
-	kill(t, h.manager)
-	kill(t, controller)
-	says(t, h, l, "Ready=False/Deleting")
+	killAndRestart(t, h.manager)
+	killAndRestart(t, controller)
+	waitForConditions(t, h, l, "Ready=False/Deleting")
 	f.set(balancer.Settings{ApplyDelay: "0s"})
 	h.WaitDeleted(t, l)
 	h.WaitDeleted(t, o)
@@ -221,17 +221,17 @@ func byClass(t *testing.T, h *hub, control string, controller *testkit.Process) 
 
 // testReferenceLifecycle creates, updates, pauses and deletes a LoadBalancer that references an
 // existing FooLoadBalancer.
-func byReference(t *testing.T, h *hub) {
+func testReferenceLifecycle(t *testing.T, h *hub) {
 	const name = "referred"
 	h.Create(t, kubetest.Namespace(name))
 	at := &clusterv1.Endpoint{Host: h.Address(196).String(), Port: 7443}
-	l := lbOf(name, name, func(s *clusterv1.LoadBalancerSpec) {
+	l := newLoadBalancer(name, name, func(s *clusterv1.LoadBalancerSpec) {
 		refersTo("FooLoadBalancer", "mine")(s)
 		s.Endpoint = at
 	})
 	first, second := fooLB(name, "mine"), fooLB(name, "next")
 	h.Create(t, &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: name, Name: name, Labels: map[string]string{"scenario": name}}}, first, second, l)
-	says(t, h, l, "Ready=True/Ready", "LBExists=True/AsExpected")
+	waitForConditions(t, h, l, "Ready=True/Ready", "LBExists=True/AsExpected")
 	kubetest.Wait(t, h.API, first, "to have the endpoint and an owner", func(o *api.FooLoadBalancer) error {
 		if _, moves := o.Labels["clusterctl.cluster.x-k8s.io/move"]; !moves || o.Spec.Endpoint == nil || *o.Spec.Endpoint != *at || !metav1.IsControlledBy(o, l) {
 			return fmt.Errorf("got spec %+v, labels %v, owners %v", o.Spec, o.Labels, o.OwnerReferences)
@@ -239,7 +239,7 @@ func byReference(t *testing.T, h *hub) {
 		return nil
 	})
 	kubetest.Update(t, h.API, l, func(l *clusterv1.LoadBalancer) { l.Spec.Endpoint.Port = 8443 })
-	says(t, h, l, "Programmed=False/EndpointMismatch", "Ready=False/EndpointMismatch", "AddressAllocated=True/AddressAllocated", "LBMatchesConfig=False/EndpointMismatch")
+	waitForConditions(t, h, l, "Programmed=False/EndpointMismatch", "Ready=False/EndpointMismatch", "AddressAllocated=True/AddressAllocated", "LBMatchesConfig=False/EndpointMismatch")
 	t.Log(message(l, "Ready"))
 	kubetest.Update(t, h.API, l, func(l *clusterv1.LoadBalancer) {
 		l.Spec.Endpoint, l.Spec.InfrastructureRef.Name = nil, "next"
@@ -266,7 +266,7 @@ func byReference(t *testing.T, h *hub) {
 		metav1.SetMetaDataAnnotation(&l.ObjectMeta, "cluster.x-k8s.io/paused", "")
 	})
 	h.Delete(t, l)
-	says(t, h, l, "Ready=False/Deleting")
+	waitForConditions(t, h, l, "Ready=False/Deleting")
 	if m := message(l, "Ready"); !strings.Contains(m, "paused") {
 		t.Errorf("Ready message = %q, want it to mention the pause", m)
 	}

@@ -22,7 +22,7 @@ import (
 )
 
 // allowedWrites lists the only write permissions that each provider's ServiceAccount may have.
-var writes = map[string][]string{
+var allowedWrites = map[string][]string{
 	"foo-provider": {
 		"create events.k8s.io/events", "patch events.k8s.io/events",
 		"patch infrastructure.cluster.x-k8s.io/fooloadbalancers", "patch infrastructure.cluster.x-k8s.io/fooloadbalancers/status",
@@ -37,13 +37,13 @@ var writes = map[string][]string{
 
 // optionalWrites are permissions that the tests may leave unused. They are needed only for repeated
 // events, or after a move or restore.
-var rarely = map[string]bool{"patch events.k8s.io/events": true, "patch /secrets": true, "patch cluster.x-k8s.io/clusterendpoints": true}
+var optionalWrites = map[string]bool{"patch events.k8s.io/events": true, "patch /secrets": true, "patch cluster.x-k8s.io/clusterendpoints": true}
 
 // testRBAC compares each provider's write permissions on all resources with allowedWrites, and
 // attempts some forbidden writes.
-func rights(t *testing.T, h *hub) {
+func testRBAC(t *testing.T, h *hub) {
 	h.Create(t, kubetest.Namespace("rbac"))
-	there := map[string]*unstructured.Unstructured{}
+	existing := map[string]*unstructured.Unstructured{}
 	for kind, spec := range map[string]map[string]any{
 		"cluster.x-k8s.io/v1beta1 LoadBalancer": {}, "fairlead.dev/v1alpha1 TargetGroup": {},
 		"cluster.x-k8s.io/v1beta2 Cluster": {"controlPlaneRef": map[string]any{"apiGroup": "controlplane.cluster.x-k8s.io", "kind": "X", "name": "x"}},
@@ -55,7 +55,7 @@ func rights(t *testing.T, h *hub) {
 		u.SetNamespace("rbac")
 		u.SetName("x")
 		h.Create(t, u)
-		there[kind] = u
+		existing[kind] = u
 	}
 	for name, file := range map[string]string{"foo-provider": h.foo, "fks-provider": h.fks} {
 		cfg, err := clientcmd.BuildConfigFromFlags("", file)
@@ -78,25 +78,25 @@ func rights(t *testing.T, h *hub) {
 			}
 			for _, r := range l.APIResources {
 				for _, verb := range []string{"create", "update", "patch", "delete", "deletecollection"} {
-					if may(t, c, verb, group, r.Name) {
+					if isAllowed(t, c, verb, group, r.Name) {
 						allowed[fmt.Sprintf("%s %s/%s", verb, group, r.Name)] = true
 					}
 				}
 			}
 		}
-		if got := slices.Sorted(maps.Keys(allowed)); !slices.Equal(got, slices.Sorted(slices.Values(writes[name]))) {
-			t.Errorf("%s has permissions:\n%s\nwant:\n%s", name, strings.Join(got, "\n"), strings.Join(writes[name], "\n"))
+		if got := slices.Sorted(maps.Keys(allowed)); !slices.Equal(got, slices.Sorted(slices.Values(allowedWrites[name]))) {
+			t.Errorf("%s has permissions:\n%s\nwant:\n%s", name, strings.Join(got, "\n"), strings.Join(allowedWrites[name], "\n"))
 		}
-		theirs, err := client.New(cfg, client.Options{})
+		providerClient, err := client.New(cfg, client.Options{})
 		kubetest.Must(t, err)
-		for kind, u := range there {
+		for kind, u := range existing {
 			for how, write := range map[string]func(*unstructured.Unstructured) error{
-				"update": func(u *unstructured.Unstructured) error { return theirs.Update(t.Context(), u) },
+				"update": func(u *unstructured.Unstructured) error { return providerClient.Update(t.Context(), u) },
 				"patch": func(u *unstructured.Unstructured) error {
-					return theirs.Patch(t.Context(), u, client.RawPatch("application/merge-patch+json", []byte(`{"metadata":{"labels":{"a":"b"}}}`)))
+					return providerClient.Patch(t.Context(), u, client.RawPatch("application/merge-patch+json", []byte(`{"metadata":{"labels":{"a":"b"}}}`)))
 				},
-				"write the status of": func(u *unstructured.Unstructured) error { return theirs.Status().Update(t.Context(), u) },
-				"delete":              func(u *unstructured.Unstructured) error { return theirs.Delete(t.Context(), u) },
+				"write the status of": func(u *unstructured.Unstructured) error { return providerClient.Status().Update(t.Context(), u) },
+				"delete":              func(u *unstructured.Unstructured) error { return providerClient.Delete(t.Context(), u) },
 			} {
 				if err := write(u.DeepCopy()); !apierrors.IsForbidden(err) {
 					t.Errorf("%s tried to %s a %s: got %v, want Forbidden", name, how, kind, err)
@@ -106,7 +106,7 @@ func rights(t *testing.T, h *hub) {
 	}
 }
 
-func may(t *testing.T, c kubernetes.Interface, verb, group, resource string) bool {
+func isAllowed(t *testing.T, c kubernetes.Interface, verb, group, resource string) bool {
 	t.Helper()
 	resource, subresource, _ := strings.Cut(resource, "/")
 	review, err := c.AuthorizationV1().SelfSubjectAccessReviews().Create(t.Context(), &authorizationv1.SelfSubjectAccessReview{
@@ -120,7 +120,7 @@ func may(t *testing.T, c kubernetes.Interface, verb, group, resource string) boo
 
 // checkAuditLog checks that no provider write was denied or unexpected, and that the providers used
 // all their required permissions.
-func onlyTheirOwn(t *testing.T, h *hub) {
+func checkAuditLog(t *testing.T, h *hub) {
 	t.Helper()
 	all, _, err := h.Writes(0)
 	kubetest.Must(t, err)
@@ -137,12 +137,12 @@ func onlyTheirOwn(t *testing.T, h *hub) {
 	}
 	for name, what := range used {
 		for w := range what {
-			if !slices.Contains(writes[name], w) {
+			if !slices.Contains(allowedWrites[name], w) {
 				t.Errorf("%s made an unexpected write: %s", name, w)
 			}
 		}
-		for _, w := range writes[name] {
-			if !rarely[w] && !what[w] {
+		for _, w := range allowedWrites[name] {
+			if !optionalWrites[w] && !what[w] {
 				t.Errorf("%s never used its permission to %s", name, w)
 			}
 		}

@@ -37,7 +37,7 @@ func (h *hub) startSecondProvider(t *testing.T, kind string) {
 	crd.SetName(plural + "." + api.GroupVersion.Group)
 	spec := crd.Object["spec"].(map[string]any)
 	spec["names"] = map[string]any{"kind": kind, "listKind": kind + "List", "plural": plural, "singular": strings.ToLower(kind)}
-	h.define(t, crd)
+	h.installCRD(t, crd)
 	if err := testkit.Create(t.Context(), h.RESTConfig(), fstest.MapFS{"role.yaml": {Data: []byte(fmt.Sprintf(`
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -56,7 +56,7 @@ rules: [{apiGroups: [%[2]s], resources: [%[1]s], verbs: [get, list, watch, creat
 	})
 	kubetest.Must(t, errors.Join(err, provider.AddToScheme(scheme)))
 	o := foo.Options(nil)
-	if o.Provider, err = webhook.New(webhook.Options{URL: "http://" + h.at(198, 9090)}); err != nil {
+	if o.Provider, err = webhook.New(webhook.Options{URL: "http://" + h.hostPort(198, 9090)}); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())

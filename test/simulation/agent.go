@@ -24,29 +24,29 @@ type agent struct {
 	// services holds the desired LoadBalancer spec for each Service name.
 	services map[string]clusterv1.LoadBalancerSpec
 	// nodes holds the tenant's nodes by name. nodesCreated makes their UIDs unique.
-	nodes map[string]*node
-	made  int
+	nodes        map[string]*node
+	nodesCreated int
 	// lastAddress holds the address in each Service's status. A recreated LoadBalancer requests it.
-	had map[string]string
+	lastAddress map[string]string
 	// tenant is the agent's Tenant, or nil. ackedEpoch is the hub epoch recorded in its Lease.
-	tenant *v1alpha1.Tenant
-	noted  int64
+	tenant     *v1alpha1.Tenant
+	ackedEpoch int64
 	// relisted is the last hub epoch for which the agent relisted all resources.
 	relisted int64
 	// hub and incarnation identify the hub at the last check. The next check is due at nextCheck.
-	hub    string
-	lived  int
-	lookAt time.Time
+	hub         string
+	incarnation int
+	nextCheck   time.Time
 }
 
 func newAgent(w *World, ns string) *agent {
-	a := &agent{w: w, namespace: ns, cache: map[types.NamespacedName]*clusterv1.LoadBalancer{}, services: map[string]clusterv1.LoadBalancerSpec{}, nodes: map[string]*node{}, had: map[string]string{}, groups: map[string]*v1alpha1.TargetGroup{}}
+	a := &agent{w: w, namespace: ns, cache: map[types.NamespacedName]*clusterv1.LoadBalancer{}, services: map[string]clusterv1.LoadBalancerSpec{}, nodes: map[string]*node{}, lastAddress: map[string]string{}, groups: map[string]*v1alpha1.TargetGroup{}}
 	a.link = newLink(w, a, loadBalancers, targetGroups, tenants)
 	a.addNode()
 	return a
 }
 
-func (a *agent) listed(k kind, all []client.Object, _ string) {
+func (a *agent) onList(k kind, all []client.Object, _ string) {
 	switch k {
 	case loadBalancers:
 		clear(a.cache)
@@ -56,11 +56,11 @@ func (a *agent) listed(k kind, all []client.Object, _ string) {
 		a.tenant = nil
 	}
 	for _, o := range all {
-		a.happened(k, event{object: o})
+		a.onEvent(k, event{object: o})
 	}
 }
 
-func (a *agent) happened(k kind, e event) {
+func (a *agent) onEvent(k kind, e event) {
 	switch {
 	case k == tenants && e.object.GetName() == a.namespace:
 		a.tenant = nil
@@ -78,42 +78,42 @@ func (a *agent) happened(k kind, e event) {
 		l := lbOf(e.object)
 		a.cache[keyOf(l)] = l
 		if programmed(l) {
-			a.had[l.Name] = l.Status.Addresses[0].Value
+			a.lastAddress[l.Name] = l.Status.Addresses[0].Value
 		}
 	}
 }
 
-func (a *agent) bookmark(kind, string) {}
+func (a *agent) onBookmark(kind, string) {}
 
 func lbOf(o client.Object) *clusterv1.LoadBalancer { return o.(*clusterv1.LoadBalancer) }
 
 // matches reports whether l has the desired spec, comparing only the fields that the simulation
 // varies. If spec requests no address, l may request its previous one.
-func (a *agent) alike(l *clusterv1.LoadBalancer, spec clusterv1.LoadBalancerSpec) bool {
+func (a *agent) matches(l *clusterv1.LoadBalancer, spec clusterv1.LoadBalancerSpec) bool {
 	return equality.Semantic.DeepEqual(l.Spec.MachineHooks, spec.MachineHooks) && equality.Semantic.DeepEqual(l.Spec.HealthCheck, spec.HealthCheck) && equality.Semantic.DeepEqual(l.Spec.FailOpen, spec.FailOpen) && (len(spec.Addresses) == 0 || slices.Equal(l.Spec.Addresses, spec.Addresses)) &&
 		slices.EqualFunc(l.Spec.Ports, spec.Ports, func(x, y clusterv1.Port) bool { return x.Port == y.Port && x.TargetPort == y.TargetPort })
 }
 
 // simulateUser makes one random change to a Service or a node.
-func (a *agent) user() {
+func (a *agent) simulateUser() {
 	if a.w.n(4) == 0 {
-		a.administer()
+		a.changeNodes()
 		return
 	}
-	if !a.w.server.stands(a.namespace) {
+	if !a.w.server.namespaceActive(a.namespace) {
 		return
 	}
 	name := fmt.Sprintf("svc-%d", a.w.n(services))
-	spec, there := a.services[name]
+	spec, exists := a.services[name]
 	switch {
-	case there && a.w.n(3) > 0:
-		a.w.forgo(a.namespace, name)
+	case exists && a.w.n(3) > 0:
+		a.w.unprotect(a.namespace, name)
 		delete(a.services, name)
-		delete(a.had, name)
+		delete(a.lastAddress, name)
 		a.w.trace("user deletes Service %s/%s", a.namespace, name)
 	default:
 		spec = a.w.spec()
-		a.w.forgo(a.namespace, name)
+		a.w.unprotect(a.namespace, name)
 		a.services[name] = spec
 		a.w.trace("user sets Service %s/%s, requesting %v", a.namespace, name, spec.Addresses)
 	}
@@ -140,11 +140,11 @@ func (a *agent) step() bool {
 			return true
 		}
 	}
-	if a.link.cut || !a.link.synced() || !a.w.server.stands(a.namespace) {
+	if a.link.cut || !a.link.synced() || !a.w.server.namespaceActive(a.namespace) {
 		return false
 	}
-	a.look()
-	if a.relists() || a.stepGroup() {
+	a.checkHub()
+	if a.relistOnNewEpoch() || a.stepGroup() {
 		return true
 	}
 	for _, name := range sortedNames(a.services) {
@@ -152,7 +152,7 @@ func (a *agent) step() bool {
 		have, spec := a.cache[key], a.services[name]
 		switch {
 		case have == nil:
-			if had := a.had[name]; had != "" && len(spec.Addresses) == 0 {
+			if had := a.lastAddress[name]; had != "" && len(spec.Addresses) == 0 {
 				spec.Addresses = []string{had}
 			}
 			_, err := a.link.create(&clusterv1.LoadBalancer{
@@ -165,7 +165,7 @@ func (a *agent) step() bool {
 			if err == nil || a.w.n(2) == 0 {
 				return true
 			}
-		case have.DeletionTimestamp == nil && !a.alike(have, spec):
+		case have.DeletionTimestamp == nil && !a.matches(have, spec):
 			uid := have.UID
 			_, _ = a.link.request(func() (client.Object, error) {
 				o, err := a.w.server.get(loadBalancers, key)
@@ -186,7 +186,7 @@ func (a *agent) step() bool {
 			continue
 		}
 		// The simulated agent always observes the deletion of a Service.
-		if keep, _ := syncer.Orphan(syncer.Evidence{Made: true, Listed: true, Absent: true, Deleted: true}); keep != "" {
+		if keep, _ := syncer.EvaluateOrphan(syncer.OrphanState{Owned: true, Listed: true, Absent: true, Deleted: true}); keep != "" {
 			continue
 		}
 		uid := have.UID

@@ -19,11 +19,11 @@ const tenantName = "blue"
 // stepEpoch records the hub's epoch in the agent's Lease once uncached reads show that all objects
 // are in sync. It returns false if there was nothing to do.
 func (a *agent) stepEpoch() bool {
-	if a.tenant == nil || a.tenant.Status.HubEpoch <= a.noted {
+	if a.tenant == nil || a.tenant.Status.HubEpoch <= a.ackedEpoch {
 		return false
 	}
 	epoch := a.tenant.Status.HubEpoch
-	if !a.allThere() {
+	if !a.inSync() {
 		return false
 	}
 	key := types.NamespacedName{Namespace: a.namespace, Name: v1alpha1.AgentLease}
@@ -45,19 +45,19 @@ func (a *agent) stepEpoch() bool {
 		_, err = a.link.update(l)
 	}
 	if err == nil {
-		a.noted = epoch
+		a.ackedEpoch = epoch
 		a.w.trace("agent of %s acknowledges epoch %d", a.namespace, epoch)
 	}
 	return true
 }
 
 // hubCheckInterval is how often an agent reads the hub's UID and its Tenant from the API server.
-const lookEvery = 10 * time.Second
+const hubCheckInterval = 10 * time.Second
 
 // checkHub periodically checks whether the hub was restored or replaced. It bypasses the cache,
 // which may still hold objects from before the change.
-func (a *agent) look() {
-	if time.Now().Before(a.lookAt) || a.namespace != tenantName {
+func (a *agent) checkHub() {
+	if time.Now().Before(a.nextCheck) || a.namespace != tenantName {
 		return
 	}
 	uid, err := a.link.uid()
@@ -68,20 +68,20 @@ func (a *agent) look() {
 	if err != nil {
 		return
 	}
-	a.tenant, a.lookAt = o.(*v1alpha1.Tenant), time.Now().Add(lookEvery)
+	a.tenant, a.nextCheck = o.(*v1alpha1.Tenant), time.Now().Add(hubCheckInterval)
 	switch {
 	case a.hub != uid:
-		a.hub, a.noted, a.relisted = uid, 0, 0
-		a.link.anew()
-	case a.lived != a.w.incarnation: // The hub was restored. Continue from the restored Lease, like a new agent.
-		a.noted = a.said()
-		a.link.anew()
+		a.hub, a.ackedEpoch, a.relisted = uid, 0, 0
+		a.link.relist()
+	case a.incarnation != a.w.incarnation: // The hub was restored. Continue from the restored Lease, like a new agent.
+		a.ackedEpoch = a.leaseEpoch()
+		a.link.relist()
 	}
-	a.lived = a.w.incarnation
+	a.incarnation = a.w.incarnation
 }
 
 // leaseEpoch returns the epoch in the agent's Lease in the current hub, or 0 if there is none.
-func (a *agent) said() int64 {
+func (a *agent) leaseEpoch() int64 {
 	l, ok := a.w.server.objects[leases][types.NamespacedName{Namespace: a.namespace, Name: v1alpha1.AgentLease}].(*coordinationv1.Lease)
 	if !ok {
 		return 0
@@ -95,21 +95,21 @@ func (a *agent) said() int64 {
 
 // relistOnNewEpoch relists all resources if the hub has started a new epoch, and reports whether it
 // did.
-func (a *agent) relists() bool {
-	if a.tenant == nil || a.tenant.Status.HubEpoch <= max(a.noted, a.relisted) {
+func (a *agent) relistOnNewEpoch() bool {
+	if a.tenant == nil || a.tenant.Status.HubEpoch <= max(a.ackedEpoch, a.relisted) {
 		return false
 	}
 	a.relisted = a.tenant.Status.HubEpoch
-	a.link.anew()
+	a.link.relist()
 	return true
 }
 
 // inSync reports whether uncached reads find all of the agent's objects in the desired state.
-func (a *agent) allThere() bool {
+func (a *agent) inSync() bool {
 	for _, name := range sortedNames(a.services) {
 		key := types.NamespacedName{Namespace: a.namespace, Name: name}
 		o, err := a.link.get(loadBalancers, key)
-		if err != nil || o.GetDeletionTimestamp() == nil && !a.alike(lbOf(o), a.services[name]) {
+		if err != nil || o.GetDeletionTimestamp() == nil && !a.matches(lbOf(o), a.services[name]) {
 			return false
 		}
 	}

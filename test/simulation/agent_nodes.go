@@ -12,24 +12,24 @@ import (
 
 const (
 	groupName = "nodes"
-	mostNodes = 3
+	maxNodes  = 3
 	drained   = "drained"
 )
 
 // node is a Node of a tenant cluster.
 type node struct {
 	uid, address string
-	drains       bool
+	draining     bool
 	// removing is true if the node is to be removed once it is drained.
-	goes bool
+	removing bool
 }
 
 func (a *agent) addNode() {
-	for i := range mostNodes {
+	for i := range maxNodes {
 		name := fmt.Sprintf("n%d", i)
 		if a.nodes[name] == nil {
-			a.made++
-			a.nodes[name] = &node{uid: fmt.Sprintf("%s-%s-%d", a.namespace, name, a.made), address: fmt.Sprintf("10.0.%d.%d", i, 1+a.w.n(100))}
+			a.nodesCreated++
+			a.nodes[name] = &node{uid: fmt.Sprintf("%s-%s-%d", a.namespace, name, a.nodesCreated), address: fmt.Sprintf("10.0.%d.%d", i, 1+a.w.n(100))}
 			return
 		}
 	}
@@ -46,7 +46,7 @@ func (a *agent) renumber() {
 }
 
 // changeNodes randomly drains, undrains, removes or adds a node.
-func (a *agent) administer() {
+func (a *agent) changeNodes() {
 	for _, name := range sortedNames(a.nodes) {
 		n := a.nodes[name]
 		if a.w.n(3) > 0 {
@@ -54,13 +54,13 @@ func (a *agent) administer() {
 		}
 		switch a.w.n(3) {
 		case 0:
-			n.drains = true
+			n.draining = true
 		case 1:
-			n.drains, n.goes = true, true
+			n.draining, n.removing = true, true
 		case 2:
-			n.drains, n.goes = false, false
+			n.draining, n.removing = false, false
 		}
-		a.w.trace("node %s of %s: draining=%v removing=%v", n.uid, a.namespace, n.drains, n.goes)
+		a.w.trace("node %s of %s: draining=%v removing=%v", n.uid, a.namespace, n.draining, n.removing)
 		return
 	}
 	a.addNode()
@@ -71,7 +71,7 @@ func (a *agent) group() *v1alpha1.TargetGroup {
 	for _, name := range sortedNames(a.nodes) {
 		n := a.nodes[name]
 		t := v1alpha1.Target{Name: name, UID: n.uid, Addresses: []string{n.address}}
-		if n.drains {
+		if n.draining {
 			t.State = v1alpha1.TargetDraining
 		}
 		g.Spec.Targets = append(g.Spec.Targets, t)
@@ -88,7 +88,7 @@ func (a *agent) stepGroup() bool {
 	}
 	for _, name := range sortedNames(a.nodes) {
 		n := a.nodes[name]
-		if n.goes && has(have, n.uid, v1alpha1.TargetDraining) && says(have, n.uid, drained) {
+		if n.removing && specHasTarget(have, n.uid, v1alpha1.TargetDraining) && statusHasTarget(have, n.uid, drained) {
 			delete(a.nodes, name)
 		}
 	}

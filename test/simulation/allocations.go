@@ -11,9 +11,9 @@ import (
 )
 
 // allocations builds the allocation state from the Address objects in the API server.
-func (w *World) ledger() *ipam.Ledger {
-	book := ipam.New()
-	book.SetPools(w.pools())
+func (w *World) allocations() *ipam.Allocations {
+	allocations := ipam.New()
+	allocations.SetPools(w.pools())
 	for _, o := range w.server.list(addresses) {
 		a := o.(*v1alpha1.Address)
 		e := ipam.Entry{Name: a.Name, Address: netip.MustParseAddr(a.Spec.Address), Pool: a.Spec.Pool, ProxyPool: a.Spec.ProxyPool, Phase: ipam.Phase(a.Spec.Phase), Created: a.CreationTimestamp.Time}
@@ -26,26 +26,26 @@ func (w *World) ledger() *ipam.Ledger {
 			}
 			e.Holders = append(e.Holders, holder)
 		}
-		book.Set(e)
+		allocations.Set(e)
 	}
-	return book
+	return allocations
 }
 
 func (w *World) pools() []ipam.Pool {
 	return []ipam.Pool{{
 		Name: poolName, Ranges: []ipam.Range{{First: addressAt(0), Last: addressAt(poolSize - 1)}}, Namespaces: labels.Everything(),
-		Share: ipam.ShareAny, PerTenant: ipam.Unbounded, Requestable: true, Restoring: w.restoring,
+		SharingPolicy: ipam.SharingAny, MaxPerTenant: ipam.Unlimited, Requestable: true, Restoring: w.restoring,
 	}}
 }
 
-func needs(l *clusterv1.LoadBalancer) ipam.Needs {
-	n := ipam.Needs{
+func allocationRequest(l *clusterv1.LoadBalancer) ipam.Request {
+	n := ipam.Request{
 		Ref: ipam.Ref{Namespace: l.Namespace, Name: l.Name}, Created: l.CreationTimestamp.Time,
 		Owner: ipam.Owner{Namespace: l.Namespace, Quota: ipam.NoQuota}, Ports: allocator.PortsOf(l.Spec.Ports),
 		Pools: []string{poolName}, ProxyPool: proxyPool,
 	}
 	for _, s := range l.Spec.Addresses {
-		n.Wanted = append(n.Wanted, netip.MustParseAddr(s))
+		n.Addresses = append(n.Addresses, netip.MustParseAddr(s))
 	}
 	return n
 }

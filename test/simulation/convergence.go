@@ -15,27 +15,27 @@ import (
 // unfinished returns the reason why the system has not converged, or "" if it has.
 func (w *World) unfinished() string {
 	if w.restoring {
-		return "the hub is still being restored: " + w.settled()
+		return "the hub is still being restored: " + w.pendingResync()
 	}
 	live := 0
 	for _, h := range w.hosts {
 		if h.up && !h.fenced {
 			live++
 			px, _ := w.server.objects[proxies][types.NamespacedName{Name: h.name}].(*v1alpha1.Proxy)
-			if px == nil || px.Status.Boot != h.boot || px.Status.Phase != v1alpha1.ProxyServing {
+			if px == nil || px.Status.InstanceID != h.instanceID || px.Status.Phase != v1alpha1.ProxyServing {
 				return h.name + " does not report phase Serving"
 			}
 			if c := meta.FindStatusCondition(px.Status.Conditions, v1alpha1.ConditionReady); c.Reason == report.ReasonDuplicateName {
 				return h.name + " still reports a duplicate name"
 			}
-			if h.aligned != w.incarnation || hubChanged(px) {
+			if h.syncedHub != w.incarnation || hubChanged(px) {
 				return h.name + " is still frozen"
 			}
 		}
 	}
-	book := w.ledger()
-	for _, e := range book.All() {
-		if e.Phase != ipam.Granted {
+	allocations := w.allocations()
+	for _, e := range allocations.All() {
+		if e.Phase != ipam.Allocated {
 			return e.Name + " is stuck in phase " + string(e.Phase)
 		}
 		for _, h := range e.Holders {
@@ -45,11 +45,11 @@ func (w *World) unfinished() string {
 		}
 	}
 	for _, a := range w.agents {
-		if !w.server.stands(a.namespace) {
+		if !w.server.namespaceActive(a.namespace) {
 			return "namespace " + a.namespace + " is still terminating"
 		}
 		for _, name := range sortedNames(a.nodes) {
-			if n := a.nodes[name]; n.goes && live > 0 {
+			if n := a.nodes[name]; n.removing && live > 0 {
 				return fmt.Sprintf("node %s of %s is not drained", n.uid, a.namespace)
 			}
 		}
@@ -64,14 +64,14 @@ func (w *World) unfinished() string {
 			if l == nil || l.DeletionTimestamp != nil {
 				return key.String() + " is missing although its Service exists"
 			}
-			held := book.HeldBy(ipam.Ref{Namespace: l.Namespace, Name: l.Name})
-			d := book.Decide(needs(l), nil)
+			held := allocations.HeldBy(ipam.Ref{Namespace: l.Namespace, Name: l.Name})
+			d := allocations.Decide(allocationRequest(l), nil)
 			switch {
-			case len(held) == 0 && !d.Waits():
+			case len(held) == 0 && !d.IsPending():
 				return fmt.Sprintf("%s has no address, but %s is available", key, d.Steps[0].Entry.Name)
-			case len(held) > 0 && !d.Keeps():
+			case len(held) > 0 && !d.IsUnchanged():
 				return fmt.Sprintf("%s holds %s, but has pending allocation steps %v", key, held[0].Name, d.Steps)
-			case len(held) > 0 && live > 0 && !programmed(l) && !w.refusedAll(l):
+			case len(held) > 0 && live > 0 && !programmed(l) && !w.allPortsRejected(l):
 				return fmt.Sprintf("%s holds %s, but is not Programmed", key, held[0].Name)
 			}
 		}
@@ -81,9 +81,9 @@ func (w *World) unfinished() string {
 
 // allPortsRejected reports whether every port of l is rejected by a running host or has an error in
 // the status.
-func (w *World) refusedAll(l *clusterv1.LoadBalancer) bool {
+func (w *World) allPortsRejected(l *clusterv1.LoadBalancer) bool {
 	for _, p := range l.Spec.Ports {
-		if !slices.ContainsFunc(w.hosts[:], func(h *host) bool { return h.up && !h.fenced && h.refuse[uint16(p.Port)] }) {
+		if !slices.ContainsFunc(w.hosts[:], func(h *host) bool { return h.up && !h.fenced && h.busyPorts[uint16(p.Port)] }) {
 			// Another holder of a shared address may have the port.
 			if !slices.ContainsFunc(l.Status.Ports, func(s clusterv1.PortStatus) bool { return s.Port == p.Port && s.Error != "" }) {
 				return false

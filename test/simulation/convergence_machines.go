@@ -16,20 +16,20 @@ func (w *World) unfinishedMachines(live int) string {
 		}
 		for _, name := range controlNames {
 			l, _ := w.server.objects[loadBalancers][controlKey(name)].(*clusterv1.LoadBalancer)
-			state, hooked := lifecycle.StateIn(m.GetAnnotations(), name), lifecycle.Hooked(m.GetAnnotations(), name)
+			state, hooked := lifecycle.StateIn(m.GetAnnotations(), name), lifecycle.HasHook(m.GetAnnotations(), name)
 			wanted := l != nil && m.GetLabels()[poolLabel] != ""
 			switch {
 			case !wanted && hooked:
 				return fmt.Sprintf("Machine %s has a hook of %s, which does not select it", m.GetName(), name)
 			case l == nil && state != "":
 				return fmt.Sprintf("Machine %s still has state %s for deleted LoadBalancer %s", m.GetName(), state, name)
-			case wanted && w.places(name, string(m.GetUID())) && hooked != (machines.HookType(l) != clusterv1.HookNone):
+			case wanted && w.hasServingTarget(name, string(m.GetUID())) && hooked != (machines.HookType(l) != clusterv1.HookNone):
 				return fmt.Sprintf("Machine %s serves %s with hook present=%v, want the opposite", m.GetName(), name, hooked)
 			case wanted && live > 0 && !disabled(m) && programmed(l) && w.fails(m, l):
 				if state == lifecycle.Active {
 					return fmt.Sprintf("Machine %s fails its health check, but is active for %s", m.GetName(), name)
 				}
-			case wanted && live > 0 && !w.inferred(m) && !disabled(m) && programmed(l) && state != lifecycle.Active:
+			case wanted && live > 0 && !w.onlyUpdating(m) && !disabled(m) && programmed(l) && state != lifecycle.Active:
 				return fmt.Sprintf("Machine %s has state %q for %s, want active", m.GetName(), state, name)
 			case wanted && live > 0 && disabled(m) && state != lifecycle.Disabled:
 				return fmt.Sprintf("Machine %s has state %q for %s, want disabled", m.GetName(), state, name)

@@ -16,10 +16,10 @@ import (
 // change records the state at the moment when the hub was last restored or replaced.
 type change struct {
 	// backupHolders holds the holders of each Address in the restored backup.
-	copied map[string][]v1alpha1.Holder
+	backupHolders map[string][]v1alpha1.Holder
 	// exempt holds the hosts that may conflict with new allocations: they were unreachable or
 	// unregistered, and the operator did not set spec.restoring on the pool.
-	excused map[*host]bool
+	exempt map[*host]bool
 	// known holds the instance IDs of proxies whose latest status is in the backup. These proxies
 	// need not detect the restore.
 	known map[string]bool
@@ -28,71 +28,71 @@ type change struct {
 	mixed map[string]bool
 	// untracked holds the hosts that were unreachable during the change or have no Proxy in the new
 	// hub. The manager cannot know which targets they use.
-	unknowable map[*host]bool
+	untracked map[*host]bool
 }
 
 // clone returns a snapshot of the server.
-func (s *server) copyOf() *server {
+func (s *server) clone() *server {
 	c := *s
 	for k := range s.objects {
 		c.objects[k] = maps.Clone(s.objects[k])
 		c.log[k] = slices.Clone(s.log[k])
 	}
-	c.refusing = map[string]bool{}
+	c.rejectReports = map[string]bool{}
 	return &c
 }
 
 // backup is a snapshot of the hub.
-type hubCopy struct {
+type backup struct {
 	*server
-	made time.Time
+	created time.Time
 }
 
-const mostCopies = 3
+const maxBackups = 3
 
 // backUp takes a backup of the hub, and drops the oldest one if there are too many.
 func (w *World) backUp() {
-	if len(w.copies) == mostCopies {
-		w.copies = slices.Delete(w.copies, 0, 1)
+	if len(w.backups) == maxBackups {
+		w.backups = slices.Delete(w.backups, 0, 1)
 	}
-	w.copies = append(w.copies, hubCopy{w.server.copyOf(), time.Now()})
+	w.backups = append(w.backups, backup{w.server.clone(), time.Now()})
 	w.trace("the hub is backed up")
 }
 
 // undetectableBy reports whether h could miss a restore of this backup: h has received newer
 // events, but has not written a status since. Once resource versions catch up, the restored hub
 // looks unchanged. This is rare because proxies write their status within seconds of an event.
-func (c hubCopy) unwritten(h *host) bool {
+func (c backup) undetectableBy(h *host) bool {
 	px, _ := c.objects[proxies][types.NamespacedName{Name: h.name}].(*v1alpha1.Proxy)
-	if !h.made || px == nil {
+	if !h.started || px == nil {
 		return false
 	}
 	heard, seq := int64(0), int64(0)
 	if h.up {
 		if h.lastStatus != nil {
-			seq = h.lastStatus.Status.Seq // Later writes got no response.
+			seq = h.lastStatus.Status.Sequence // Later writes got no response.
 		}
 		for _, k := range h.link.kinds {
 			heard = max(heard, h.link.at[k])
 		}
 	} else if good := h.disk.checkpoint(); good != nil {
-		seq = good.Hub.Seq
+		seq = good.Hub.Sequence
 		for _, v := range good.Versions {
 			if n, err := strconv.ParseInt(v, 10, 64); err == nil {
 				heard = max(heard, n)
 			}
 		}
 	}
-	return heard > c.version && px.Status.Seq >= seq
+	return heard > c.version && px.Status.Sequence >= seq
 }
 
 // restore restores the hub from a backup, unless a proxy could not detect that.
-func (w *World) restore(c hubCopy) {
-	if slices.ContainsFunc(w.hosts[:], c.unwritten) {
+func (w *World) restore(c backup) {
+	if slices.ContainsFunc(w.hosts[:], c.undetectableBy) {
 		return
 	}
 	bump := w.n(2) == 0
-	next := c.copyOf()
+	next := c.clone()
 	next.writes = w.server.writes
 	if bump {
 		next.version += 100_000
@@ -101,8 +101,8 @@ func (w *World) restore(c hubCopy) {
 		next.floor[k] = next.version // A restarted API server has no watch history.
 	}
 	w.trace("the hub is restored to v%d, versions bumped: %v", next.version, bump)
-	w.become(next)
-	w.end()
+	w.switchHub(next)
+	w.stressNamespaces()
 }
 
 // replace replaces the hub with a new one, in which the operator recreates the initial objects.
@@ -115,23 +115,23 @@ func (w *World) replace() {
 	}
 	next.writes = w.server.writes
 	w.trace("the hub is replaced, at v%d", next.version)
-	w.become(next)
-	w.furnish()
-	w.mislay()
+	w.switchHub(next)
+	w.createInitialObjects()
+	w.planMachineRestore()
 }
 
 // switchHub makes next the hub, and records the state that later invariant checks need.
-func (w *World) become(next *server) {
+func (w *World) switchHub(next *server) {
 	for _, h := range w.hosts {
-		w.keep(h)
+		w.protectFrontends(h)
 		for _, c := range h.plane.sorted() {
-			if h.unfiled(c.frontend) || !h.plane.has(c.frontend) {
-				h.plane.untold[c] = true // The new hub gets no report about connections of removed frontends.
+			if h.missingFromCheckpoint(c.frontend) || !h.plane.has(c.frontend) {
+				h.plane.exempt[c] = true // The new hub gets no report about connections of removed frontends.
 			}
 		}
 	}
 	was := w.server.uid
-	w.machinesChange(next)
+	w.resetMachineState(next)
 	w.past = append(w.past, w.server)
 	w.incarnation++
 	w.result.Changed++
@@ -139,50 +139,50 @@ func (w *World) become(next *server) {
 	w.server, w.delayed = next, nil
 	w.renewed, w.returned = map[string]time.Time{}, map[string]int64{}
 	for _, o := range next.list(loadBalancers) {
-		w.forgoEnding(o, o)
+		w.unprotectTerminating(o, o)
 	}
-	careful := w.n(2) == 0
-	w.change = &change{copied: map[string][]v1alpha1.Holder{}, excused: map[*host]bool{}, known: map[string]bool{}, mixed: map[string]bool{}, unknowable: map[*host]bool{}}
+	setRestoring := w.n(2) == 0
+	w.change = &change{backupHolders: map[string][]v1alpha1.Holder{}, exempt: map[*host]bool{}, known: map[string]bool{}, mixed: map[string]bool{}, untracked: map[*host]bool{}}
 	for _, o := range next.list(addresses) {
-		w.change.copied[o.GetName()] = o.(*v1alpha1.Address).Spec.Holders
+		w.change.backupHolders[o.GetName()] = o.(*v1alpha1.Address).Spec.Holders
 	}
 	for _, h := range w.hosts {
-		if h.on && !h.fenced && !careful && (!h.up || h.link.cut || next.objects[proxies][types.NamespacedName{Name: h.name}] == nil) {
-			w.change.excused[h] = true
+		if h.on && !h.fenced && !setRestoring && (!h.up || h.link.cut || next.objects[proxies][types.NamespacedName{Name: h.name}] == nil) {
+			w.change.exempt[h] = true
 		}
-		w.change.unknowable[h] = !h.up || h.link.cut || next.objects[proxies][types.NamespacedName{Name: h.name}] == nil
+		w.change.untracked[h] = !h.up || h.link.cut || next.objects[proxies][types.NamespacedName{Name: h.name}] == nil
 	}
 	for _, h := range w.hosts {
-		if h.up && w.remembered(h) {
-			h.spoke, w.change.known[h.boot] = w.incarnation, true
+		if h.up && w.hasLatestStatus(h) {
+			h.reportedHub, w.change.known[h.instanceID] = w.incarnation, true
 		}
-		w.change.mixed[h.boot] = h.up && (h.lastStatus == nil || h.spoke < w.incarnation-1)
+		w.change.mixed[h.instanceID] = h.up && (h.lastStatus == nil || h.reportedHub < w.incarnation-1)
 	}
-	if careful {
+	if setRestoring {
 		w.restoring = true
-		w.poolsChange()
+		w.notifyPoolChange()
 	}
 	for _, l := range w.links() {
-		l.broken()
+		l.closeWatches()
 	}
 	for _, m := range w.mgrs {
-		if w.n(2) == 0 || was == next.uid && m.canNotTell(next) {
+		if w.n(2) == 0 || was == next.uid && m.cannotDetectRestore(next) {
 			w.restart(m, false)
 		}
 	}
 	for _, a := range w.agents {
 		if a.namespace != tenantName {
-			a.link.anew() // This agent models the operator, who knows about the change.
+			a.link.relist() // This agent models the operator, who knows about the change.
 		}
 	}
 }
 
 // notifyPoolChange notifies the managers that spec.restoring of the address pool changed.
-func (w *World) poolsChange() {
+func (w *World) notifyPoolChange() {
 	w.trace("restoring: %v", w.restoring)
 	for _, m := range w.mgrs {
-		m.keeper.SetPools(w.pools())
-		m.adoption.Look()
+		m.allocator.SetPools(w.pools())
+		m.adoption.Enqueue()
 		for _, key := range sortedKeys(m.cache[addresses]) {
 			m.adQueue.Add(reconcile.Request{NamespacedName: key})
 		}

@@ -22,16 +22,16 @@ import (
 
 // observe checks invariants synchronously on every write to the API server.
 func (w *World) observe(k kind, old, now client.Object) {
-	w.tell(k, old, now)
-	w.forgoEnding(old, now)
+	w.traceWrite(k, old, now)
+	w.unprotectTerminating(old, now)
 	switch k {
 	case leases:
 		if l, ok := now.(*coordinationv1.Lease); ok {
-			if last, ok := w.renewed[l.Name]; !ok || time.Since(last) >= ack.Silence {
+			if last, ok := w.renewed[l.Name]; !ok || time.Since(last) >= ack.LeaseTimeout {
 				w.returned[l.Name] = versionOf(l)
 			}
 			w.renewed[l.Name] = time.Now()
-			w.judgeRenewal(l)
+			w.checkRenewal(l)
 		}
 	case loadBalancers:
 		if now == nil {
@@ -41,37 +41,37 @@ func (w *World) observe(k kind, old, now client.Object) {
 		before, _ := old.(*clusterv1.LoadBalancer)
 		if programmed(l) && (before == nil || before.UID != l.UID || !programmed(before)) {
 			w.result.Programmed++
-			if w.server.stands(l.Namespace) { // Proxies cannot create ProxyReports in a terminating namespace.
-				w.judgeProgrammed(l)
+			if w.server.namespaceActive(l.Namespace) { // Proxies cannot create ProxyReports in a terminating namespace.
+				w.checkProgrammed(l)
 			}
 		}
 	case proxies:
 		px, ok := now.(*v1alpha1.Proxy)
 		if before, had := old.(*v1alpha1.Proxy); ok && (!had || !equality.Semantic.DeepEqual(before.Status, px.Status)) {
-			w.judgeStatus(px) // Only status changes come from the proxy itself.
+			w.checkStatus(px) // Only status changes come from the proxy itself.
 		}
 	case targetGroups:
 		if g, ok := now.(*v1alpha1.TargetGroup); ok {
 			before, _ := old.(*v1alpha1.TargetGroup)
-			w.judgeDrained(before, g)
-			w.judgePlaced(before, g)
+			w.checkDrained(before, g)
+			w.checkTargetChanges(before, g)
 		}
 	case machineKind:
-		w.judgeMachine(old, now)
+		w.checkMachine(old, now)
 	case namespaceKind:
 		if now == nil {
-			w.untellNamespace(old.GetName())
+			w.exemptNamespace(old.GetName())
 		}
 	case clusterKind:
 		if now == nil || now.GetDeletionTimestamp() != nil {
-			w.clusterLeft = w.server.writes
+			w.clusterDeletedAt = w.server.writes
 		}
 	case addresses:
 		if now == nil {
 			w.result.Freed++
 			return // checkServed detects proxies that still serve the address.
 		}
-		w.judgeHolders(now.(*v1alpha1.Address))
+		w.checkHolders(now.(*v1alpha1.Address))
 	}
 }
 
@@ -82,18 +82,18 @@ func programmed(l *clusterv1.LoadBalancer) bool {
 
 // checkProgrammed verifies that every live proxy serves a LoadBalancer that has just become
 // Programmed.
-func (w *World) judgeProgrammed(l *clusterv1.LoadBalancer) {
+func (w *World) checkProgrammed(l *clusterv1.LoadBalancer) {
 	if len(l.Status.Addresses) == 0 {
-		w.broken("%s is Programmed without an address", keyOf(l))
+		w.failf("%s is Programmed without an address", keyOf(l))
 	}
 	for _, h := range w.hosts {
-		if !w.counts(h) {
+		if !w.mustAcknowledge(h) {
 			continue
 		}
 		if g := h.plane.served[keyOf(l)]; g.uid == l.UID && g.n > l.Generation {
 			continue // The proxy already serves a newer generation.
 		} else if g.uid != l.UID || g.n < l.Generation {
-			w.broken("%s (%s, generation %d) is Programmed, but %s serves %v", keyOf(l), l.UID, l.Generation, h.name, g)
+			w.failf("%s (%s, generation %d) is Programmed, but %s serves %v", keyOf(l), l.UID, l.Generation, h.name, g)
 			continue
 		}
 		for _, a := range l.Status.Addresses {
@@ -101,7 +101,7 @@ func (w *World) judgeProgrammed(l *clusterv1.LoadBalancer) {
 				f := lb.FrontendID{Tenant: lb.TenantID(l.Namespace), LoadBalancer: l.Name, Address: netip.MustParseAddr(a.Value), Protocol: lb.TCP, Port: uint16(p.Port)}
 				named := slices.ContainsFunc(l.Status.Ports, func(s clusterv1.PortStatus) bool { return s.Port == p.Port && s.Error != "" })
 				if !named && !h.plane.has(f) {
-					w.broken("%s (%s, generation %d) is Programmed, but %s does not serve %s port %d", keyOf(l), l.UID, l.Generation, h.name, a.Value, p.Port)
+					w.failf("%s (%s, generation %d) is Programmed, but %s does not serve %s port %d", keyOf(l), l.UID, l.Generation, h.name, a.Value, p.Port)
 				}
 			}
 		}
@@ -111,32 +111,32 @@ func (w *World) judgeProgrammed(l *clusterv1.LoadBalancer) {
 // mustAcknowledge reports whether the Programmed condition must wait for h, that is, whether h is
 // live and has completed its initial sync. A proxy that joins, restarts or reconnects counts only
 // once the writing manager has observed that.
-func (w *World) counts(h *host) bool {
+func (w *World) mustAcknowledge(h *host) bool {
 	o := w.server.objects[proxies][types.NamespacedName{Name: h.name}]
-	if !h.up || h.fenced || h.doubled || o == nil || !w.follows(h) || o.(*v1alpha1.Proxy).Spec.Fenced != nil || time.Since(w.renewed[h.name]) >= ack.Silence {
+	if !h.up || h.fenced || h.duplicated || o == nil || !w.follows(h) || o.(*v1alpha1.Proxy).Spec.Fenced != nil || time.Since(w.renewed[h.name]) >= ack.LeaseTimeout {
 		return false
 	}
 	px := o.(*v1alpha1.Proxy)
-	if px.Status.Boot != h.boot || px.Status.Phase != v1alpha1.ProxyServing {
+	if px.Status.InstanceID != h.instanceID || px.Status.Phase != v1alpha1.ProxyServing {
 		return false
 	}
-	return w.writer != nil && w.heard.serving[h.name] && w.heard.leases[h.name] >= w.returned[h.name]
+	return w.writer != nil && w.proxyView.serving[h.name] && w.proxyView.leases[h.name] >= w.returned[h.name]
 }
 
 // follows reports whether h takes its configuration from the current hub. It may still serve an
 // older configuration in frozen namespaces, but must report those.
 func (w *World) follows(h *host) bool {
 	f := h.proxy.Applied().Frozen
-	return h.aligned == w.incarnation || h.asked == w.incarnation && f != nil && f.Phase == recovery.ResyncingNamespaces && h.link.knows(w.incarnation)
+	return h.syncedHub == w.incarnation || h.verifiedHub == w.incarnation && f != nil && f.Phase == recovery.ResyncingNamespaces && h.link.syncedWith(w.incarnation)
 }
 
 // checkHolders verifies that no port of an Address has two holders.
-func (w *World) judgeHolders(a *v1alpha1.Address) {
+func (w *World) checkHolders(a *v1alpha1.Address) {
 	seen := map[string]string{}
 	for _, h := range a.Spec.Holders {
 		for _, p := range h.Ports {
 			if other, ok := seen[p]; ok {
-				w.broken("%s of %s is held by %s and %s", p, a.Name, other, h.Namespace+"/"+h.Name)
+				w.failf("%s of %s is held by %s and %s", p, a.Name, other, h.Namespace+"/"+h.Name)
 			}
 			seen[p] = h.Namespace + "/" + h.Name
 		}
@@ -145,46 +145,46 @@ func (w *World) judgeHolders(a *v1alpha1.Address) {
 
 // checkServed verifies that the frontends and connections of each host agree with the Address
 // objects.
-func (w *World) judgeServed() {
-	w.judgeMembers()
+func (w *World) checkServed() {
+	w.checkMachineTraffic()
 	for _, h := range w.hosts {
-		if px := w.proxyOf(h); !h.on || h.fenced || h.doubled || px != nil && px.Spec.Fenced != nil {
+		if px := w.proxyOf(h); !h.on || h.fenced || h.duplicated || px != nil && px.Spec.Fenced != nil {
 			continue
 		}
-		w.judgeKept(h)
-		for _, l := range h.plane.program.Listeners {
+		w.checkProtected(h)
+		for _, l := range h.plane.config.Listeners {
 			for _, f := range l.Frontends {
-				if h.plane.refuses(f) {
+				if h.plane.rejects(f) {
 					continue
 				}
 				a, _ := w.server.objects[addresses][types.NamespacedName{Name: ipam.AddressName(f.Address)}].(*v1alpha1.Address)
 				if a == nil {
-					if w.excusable(h, "", nil, "") {
+					if w.mayConflict(h, "", nil, "") {
 						continue
 					}
-					w.broken("%s is not allocated, but %s serves it for %s/%s", f.Address, h.name, f.Tenant, f.LoadBalancer)
+					w.failf("%s is not allocated, but %s serves it for %s/%s", f.Address, h.name, f.Tenant, f.LoadBalancer)
 					continue
 				}
 				for _, holder := range a.Spec.Holders {
 					if holder.Namespace != string(f.Tenant) && slices.Contains(holder.Ports, fmt.Sprintf("%s/%d", f.Protocol, f.Port)) {
-						if w.excusable(h, a.Name, &holder, fmt.Sprintf("%s/%d", f.Protocol, f.Port)) || w.portReleasedUnseen(h, a, f) {
+						if w.mayConflict(h, a.Name, &holder, fmt.Sprintf("%s/%d", f.Protocol, f.Port)) || w.portReleasedUnseen(h, a, f) {
 							continue
 						}
-						w.broken("%s of %s is allocated to %s/%s, but %s serves it for %s/%s", f.Socket(), a.Name, holder.Namespace, holder.Name, h.name, f.Tenant, f.LoadBalancer)
+						w.failf("%s of %s is allocated to %s/%s, but %s serves it for %s/%s", f.Socket(), a.Name, holder.Namespace, holder.Name, h.name, f.Tenant, f.LoadBalancer)
 					}
 				}
 			}
 		}
 		for _, c := range h.plane.closing() {
 			f := c.frontend
-			if !w.server.stands(string(f.Tenant)) {
-				h.plane.untold[c] = true // The namespace can no longer hold a ProxyReport.
+			if !w.server.namespaceActive(string(f.Tenant)) {
+				h.plane.exempt[c] = true // The namespace can no longer hold a ProxyReport.
 			}
-			if h.plane.untold[c] || w.excusable(h, "", nil, "") {
+			if h.plane.exempt[c] || w.mayConflict(h, "", nil, "") {
 				continue
 			}
 			if w.server.objects[addresses][types.NamespacedName{Name: ipam.AddressName(f.Address)}] == nil {
-				w.broken("%s is not allocated, but %s has open connections on it for %s/%s", f.Address, h.name, f.Tenant, f.LoadBalancer)
+				w.failf("%s is not allocated, but %s has open connections on it for %s/%s", f.Address, h.name, f.Tenant, f.LoadBalancer)
 			}
 		}
 	}
@@ -193,7 +193,7 @@ func (w *World) judgeServed() {
 // portReleasedUnseen recognizes a known limitation: after a hub change, a LoadBalancer released one
 // port of a shared address, before the host had registered with the new hub.
 func (w *World) portReleasedUnseen(h *host, a *v1alpha1.Address, f lb.FrontendID) bool {
-	if w.change == nil || h.aligned == w.incarnation || !w.change.unknowable[h] {
+	if w.change == nil || h.syncedHub == w.incarnation || !w.change.untracked[h] {
 		return false
 	}
 	heldPort := func(holder v1alpha1.Holder) bool {

@@ -14,8 +14,10 @@ import (
 
 // hostOf returns the host that runs the proxy with the given name and instance ID. It returns nil
 // if that process has exited or its name was duplicated.
-func (w *World) speaker(name, boot string) *host {
-	i := slices.IndexFunc(w.hosts[:], func(h *host) bool { return h != nil && h.name == name && h.up && h.boot == boot && !h.doubled })
+func (w *World) hostOf(name, instanceID string) *host {
+	i := slices.IndexFunc(w.hosts[:], func(h *host) bool {
+		return h != nil && h.name == name && h.up && h.instanceID == instanceID && !h.duplicated
+	})
 	if i < 0 {
 		return nil
 	}
@@ -23,35 +25,35 @@ func (w *World) speaker(name, boot string) *host {
 }
 
 // checkStatus checks the resource versions that a Proxy status acknowledges.
-func (w *World) judgeStatus(px *v1alpha1.Proxy) {
-	if h := w.speaker(px.Name, px.Status.Boot); h != nil {
-		h.spoke = w.incarnation
-		w.judgeThrough(h, px.Status.AppliedResourceVersions)
+func (w *World) checkStatus(px *v1alpha1.Proxy) {
+	if h := w.hostOf(px.Name, px.Status.InstanceID); h != nil {
+		h.reportedHub = w.incarnation
+		w.checkAcknowledged(h, px.Status.AppliedResourceVersions)
 	}
 }
 
 // checkRenewal checks the resource versions that a Lease acknowledges. It also verifies that a
 // proxy that watches a restored hub updates its status before it renews its Lease.
-func (w *World) judgeRenewal(l *coordinationv1.Lease) {
-	h := w.speaker(l.Name, l.Annotations[v1alpha1.AnnotationBoot])
+func (w *World) checkRenewal(l *coordinationv1.Lease) {
+	h := w.hostOf(l.Name, l.Annotations[v1alpha1.AnnotationInstanceID])
 	if h == nil || l.Namespace != v1alpha1.SystemNamespace {
 		return
 	}
-	if px := w.proxyOf(h); px != nil && px.Status.Boot == h.boot && h.spoke != w.incarnation && h.link.up != [kinds]bool{} {
-		w.broken("%s renewed its Lease before updating its stale status in the restored hub", h.name)
+	if px := w.proxyOf(h); px != nil && px.Status.InstanceID == h.instanceID && h.reportedHub != w.incarnation && h.link.up != [kinds]bool{} {
+		w.failf("%s renewed its Lease before updating its stale status in the restored hub", h.name)
 	}
 	var t v1alpha1.ResourceVersions
 	if err := json.Unmarshal([]byte(l.Annotations[v1alpha1.AnnotationAppliedResourceVersions]), &t); err != nil {
-		w.broken("Lease %s has invalid applied resource versions: %v", h.name, err)
+		w.failf("Lease %s has invalid applied resource versions: %v", h.name, err)
 		return
 	}
-	w.judgeThrough(h, t)
+	w.checkAcknowledged(h, t)
 }
 
 // checkAcknowledged verifies that h acknowledges only resource versions that it has received from
 // the current hub and applied.
-func (w *World) judgeThrough(h *host, t v1alpha1.ResourceVersions) {
-	if w.change != nil && w.change.mixed[h.boot] {
+func (w *World) checkAcknowledged(h *host, t v1alpha1.ResourceVersions) {
+	if w.change != nil && w.change.mixed[h.instanceID] {
 		return
 	}
 	for _, k := range h.link.kinds {
@@ -60,31 +62,31 @@ func (w *World) judgeThrough(h *host, t v1alpha1.ResourceVersions) {
 		switch {
 		case text == "":
 		case err != nil:
-			w.broken("%s acknowledges invalid version %q of %s", h.name, text, k)
-		case v > h.link.at[k] || v > w.server.version || h.link.hub[k] != w.incarnation && !w.change.known[h.boot]:
-			w.broken("%s acknowledges version %s of %s, which it has not received from this hub (its watch is at %d)", h.name, text, k, h.link.at[k])
+			w.failf("%s acknowledges invalid version %q of %s", h.name, text, k)
+		case v > h.link.at[k] || v > w.server.version || h.link.hub[k] != w.incarnation && !w.change.known[h.instanceID]:
+			w.failf("%s acknowledges version %s of %s, which it has not received from this hub (its watch is at %d)", h.name, text, k, h.link.at[k])
 		case v > h.applied[k]:
-			w.broken("%s acknowledges version %s of %s, but has only applied %d", h.name, text, k, h.applied[k])
+			w.failf("%s acknowledges version %s of %s, but has only applied %d", h.name, text, k, h.applied[k])
 		}
 	}
 }
 
 // checkWriter verifies that m does not start a write while another manager is the leader. A write
 // that started earlier may still complete.
-func (w *World) judgeWriter(m *manager) {
+func (w *World) checkWriter(m *manager) {
 	l, _ := w.server.objects[leases][electionKey].(*coordinationv1.Lease)
 	if w.change != nil || l == nil || l.Spec.HolderIdentity == nil {
 		return // A restored Lease may name a former leader.
 	}
 	if by := *l.Spec.HolderIdentity; by != "" && by != m.lock.Identity() {
-		w.broken("%s started a write while %s is the leader", m.name, by)
+		w.failf("%s started a write while %s is the leader", m.name, by)
 	}
 }
 
 // hasLatestStatus reports whether the hub has the last status that h's current process wrote.
-func (w *World) remembered(h *host) bool {
+func (w *World) hasLatestStatus(h *host) bool {
 	px, _ := w.server.objects[proxies][types.NamespacedName{Name: h.name}].(*v1alpha1.Proxy)
-	return px != nil && h.lastStatus != nil && px.UID == h.lastStatus.UID && px.Status.Boot == h.boot && px.Status.Seq >= h.lastStatus.Status.Seq
+	return px != nil && h.lastStatus != nil && px.UID == h.lastStatus.UID && px.Status.InstanceID == h.instanceID && px.Status.Sequence >= h.lastStatus.Status.Sequence
 }
 
 // checkPersisted verifies that a power failure cannot bring back an address that a proxy reports as gone.
@@ -92,7 +94,7 @@ func (w *World) checkPersisted(h *host, r *v1alpha1.ProxyReport) {
 	for _, a := range r.Addresses {
 		uses := func(f lb.FrontendID) bool { return ipam.AddressName(f.Address) == a.Name }
 		if a.State == v1alpha1.ReportedGone && slices.ContainsFunc(h.disk.durable().frontends(), uses) {
-			w.broken("%s reports %s as gone, but its synced checkpoint still serves it", h.name, a.Name)
+			w.failf("%s reports %s as gone, but its synced checkpoint still serves it", h.name, a.Name)
 		}
 	}
 }

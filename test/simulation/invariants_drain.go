@@ -12,7 +12,7 @@ import (
 // connections on addresses that the namespace no longer holds, because no report covers them.
 func (w *World) openTo(h *host, namespace, loadBalancer, uid string) (n int64) {
 	for c, open := range h.plane.conns {
-		if string(c.frontend.Tenant) != namespace || c.member.UID != uid || loadBalancer != "" && c.frontend.LoadBalancer != loadBalancer {
+		if string(c.frontend.Tenant) != namespace || c.target.UID != uid || loadBalancer != "" && c.frontend.LoadBalancer != loadBalancer {
 			continue
 		}
 		a, _ := w.server.objects[addresses][types.NamespacedName{Name: ipam.AddressName(c.frontend.Address)}].(*v1alpha1.Address)
@@ -24,30 +24,30 @@ func (w *World) openTo(h *host, namespace, loadBalancer, uid string) (n int64) {
 }
 
 // checkDrained verifies that no host uses a target that the status has just marked as drained.
-func (w *World) judgeDrained(before, g *v1alpha1.TargetGroup) {
+func (w *World) checkDrained(before, g *v1alpha1.TargetGroup) {
 	for _, m := range g.Status.Targets {
-		if m.State != drained || !has(g, m.UID, v1alpha1.TargetDraining) || before != nil && before.UID == g.UID && says(before, m.UID, drained) {
+		if m.State != drained || !specHasTarget(g, m.UID, v1alpha1.TargetDraining) || before != nil && before.UID == g.UID && statusHasTarget(before, m.UID, drained) {
 			continue
 		}
 		w.result.Drained++
 		for _, h := range w.hosts {
-			if !h.on || h.fenced || h.doubled || w.change != nil && (w.writer == nil || !w.heard.known[h.name]) {
+			if !h.on || h.fenced || h.duplicated || w.change != nil && (w.writer == nil || !w.proxyView.known[h.name]) {
 				continue
 			}
-			if n := w.openTo(h, g.Namespace, madeFor(g), m.UID); n > 0 {
-				w.broken("target %s of %s/%s is drained, but %s has %d connections to it", m.UID, g.Namespace, g.Name, h.name, n)
+			if n := w.openTo(h, g.Namespace, ownerOf(g), m.UID); n > 0 {
+				w.failf("target %s of %s/%s is drained, but %s has %d connections to it", m.UID, g.Namespace, g.Name, h.name, n)
 			}
-			if h.plane.sends(g.Namespace, madeFor(g), m.UID) {
-				w.broken("target %s of %s/%s is drained, but %s sends it new connections", m.UID, g.Namespace, g.Name, h.name)
+			if h.plane.sends(g.Namespace, ownerOf(g), m.UID) {
+				w.failf("target %s of %s/%s is drained, but %s sends it new connections", m.UID, g.Namespace, g.Name, h.name)
 			}
 		}
 	}
 }
 
-func has(g *v1alpha1.TargetGroup, uid string, state v1alpha1.TargetState) bool {
+func specHasTarget(g *v1alpha1.TargetGroup, uid string, state v1alpha1.TargetState) bool {
 	return slices.ContainsFunc(g.Spec.Targets, func(t v1alpha1.Target) bool { return t.UID == uid && t.State == state })
 }
 
-func says(g *v1alpha1.TargetGroup, uid, state string) bool {
-	return slices.ContainsFunc(g.Status.Targets, func(m v1alpha1.MemberStatus) bool { return m.UID == uid && m.State == state })
+func statusHasTarget(g *v1alpha1.TargetGroup, uid, state string) bool {
+	return slices.ContainsFunc(g.Status.Targets, func(m v1alpha1.TargetStatus) bool { return m.UID == uid && m.State == state })
 }

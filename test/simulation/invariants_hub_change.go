@@ -15,20 +15,20 @@ import (
 
 // missingFromCheckpoint reports whether a frontend exists only in the kernel, because the proxy
 // exited before saving it to the checkpoint.
-func (h *host) unfiled(f lb.FrontendID) bool {
+func (h *host) missingFromCheckpoint(f lb.FrontendID) bool {
 	return (!h.up || !h.proxy.Applied().FromHub) && !h.disk.serves(f)
 }
 
 // protectFrontends records the frontends of h that must survive a hub change: those that are
 // desired, allocated and Programmed.
-func (w *World) keep(h *host) {
-	if !h.on || h.fenced || !h.remembers && h.aligned != w.incarnation {
+func (w *World) protectFrontends(h *host) {
+	if !h.on || h.fenced || !h.hadCheckpoint && h.syncedHub != w.incarnation {
 		return
 	}
 	for _, f := range h.plane.frontends() {
 		l, _ := w.server.objects[loadBalancers][types.NamespacedName{Namespace: string(f.Tenant), Name: f.LoadBalancer}].(*clusterv1.LoadBalancer)
-		if l != nil && programmed(l) && !h.unfiled(f) && w.wants(f) && w.server.grants(f) && w.server.stands(l.Namespace) && !h.refuse[f.Port] {
-			h.keeps[conn{frontend: f}] = true
+		if l != nil && programmed(l) && !h.missingFromCheckpoint(f) && w.wants(f) && w.server.isAllocated(f) && w.server.namespaceActive(l.Namespace) && !h.busyPorts[f.Port] {
+			h.protected[conn{frontend: f}] = true
 			w.result.Kept++
 		}
 	}
@@ -37,8 +37,8 @@ func (w *World) keep(h *host) {
 // wants reports whether a Service requests the frontend.
 func (w *World) wants(f lb.FrontendID) bool {
 	for _, a := range w.agents {
-		spec, there := a.services[f.LoadBalancer]
-		if a.namespace == string(f.Tenant) && there {
+		spec, exists := a.services[f.LoadBalancer]
+		if a.namespace == string(f.Tenant) && exists {
 			return slices.ContainsFunc(spec.Ports, func(p clusterv1.Port) bool { return p.Port == int32(f.Port) }) &&
 				(len(spec.Addresses) == 0 || slices.Contains(spec.Addresses, f.Address.String()))
 		}
@@ -47,73 +47,73 @@ func (w *World) wants(f lb.FrontendID) bool {
 }
 
 // isAllocated reports whether the frontend's address and port are allocated to its LoadBalancer.
-func (s *server) grants(f lb.FrontendID) bool {
+func (s *server) isAllocated(f lb.FrontendID) bool {
 	a, _ := s.objects[addresses][types.NamespacedName{Name: ipam.AddressName(f.Address)}].(*v1alpha1.Address)
-	return a != nil && a.Spec.Phase == v1alpha1.AddressGranted && slices.ContainsFunc(a.Spec.Holders, func(h v1alpha1.Holder) bool {
+	return a != nil && a.Spec.Phase == v1alpha1.AddressAllocated && slices.ContainsFunc(a.Spec.Holders, func(h v1alpha1.Holder) bool {
 		return h.Namespace == string(f.Tenant) && h.Name == f.LoadBalancer && slices.Contains(h.Ports, fmt.Sprintf("TCP/%d", f.Port))
 	})
 }
 
 // unprotect allows hosts to drop the frontends of a Service that was changed or deleted. An empty
 // name matches all Services in the namespace.
-func (w *World) forgo(namespace, name string) {
+func (w *World) unprotect(namespace, name string) {
 	for _, h := range w.hosts {
-		for c := range h.keeps {
+		for c := range h.protected {
 			if string(c.frontend.Tenant) == namespace && (c.frontend.LoadBalancer == name || name == "") {
-				delete(h.keeps, c)
+				delete(h.protected, c)
 			}
 		}
 	}
 }
 
 // checkProtected verifies that h still serves the frontends that must survive a hub change.
-func (w *World) judgeKept(h *host) {
-	for c := range h.keeps {
+func (w *World) checkProtected(h *host) {
+	for c := range h.protected {
 		if !h.plane.has(c.frontend) {
 			f := c.frontend
-			w.broken("%s stopped serving %s/%s port %d of %s after a hub change", h.name, f.Tenant, f.LoadBalancer, f.Port, f.Address)
+			w.failf("%s stopped serving %s/%s port %d of %s after a hub change", h.name, f.Tenant, f.LoadBalancer, f.Port, f.Address)
 		}
 	}
 }
 
 // unprotectRemoved allows h to drop frontends that the previous hub had removed. The proxy may
 // apply such events before it detects the hub change.
-func (h *host) obeys(before, next *report.State) {
-	known := h.asked
+func (h *host) unprotectRemoved(before, next *report.State) {
+	known := h.verifiedHub
 	if before.Generation != next.Generation {
-		known = h.before
+		known = h.previousHub
 	}
 	if known == h.w.incarnation {
 		return
 	}
-	for c := range h.keeps {
-		if !h.plane.has(c.frontend) && h.w.past[known].ended(c.frontend) {
-			delete(h.keeps, c)
+	for c := range h.protected {
+		if !h.plane.has(c.frontend) && h.w.past[known].isRemoved(c.frontend) {
+			delete(h.protected, c)
 		}
 	}
 }
 
 // isRemoved reports whether the frontend is absent from this hub or is being removed.
-func (s *server) ended(f lb.FrontendID) bool {
+func (s *server) isRemoved(f lb.FrontendID) bool {
 	l, _ := s.objects[loadBalancers][types.NamespacedName{Namespace: string(f.Tenant), Name: f.LoadBalancer}].(*clusterv1.LoadBalancer)
-	return l == nil || l.DeletionTimestamp != nil || !s.grants(f) ||
+	return l == nil || l.DeletionTimestamp != nil || !s.isAllocated(f) ||
 		!slices.ContainsFunc(l.Spec.Ports, func(p clusterv1.Port) bool { return p.Port == int32(f.Port) })
 }
 
 // unprotectTerminating allows hosts to drop frontends in a terminating namespace. Kubernetes
 // resumes a namespace deletion that was in progress when the backup was taken.
-func (w *World) forgoEnding(old, now client.Object) {
+func (w *World) unprotectTerminating(old, now client.Object) {
 	switch o := old.(type) {
 	case *clusterv1.LoadBalancer:
-		if !w.server.stands(o.Namespace) && (now == nil || now.GetDeletionTimestamp() != nil) {
-			w.forgo(o.Namespace, o.Name)
+		if !w.server.namespaceActive(o.Namespace) && (now == nil || now.GetDeletionTimestamp() != nil) {
+			w.unprotect(o.Namespace, o.Name)
 		}
 	case *v1alpha1.Address:
 		next, _ := now.(*v1alpha1.Address)
 		for _, h := range o.Spec.Holders {
-			goes := next == nil || next.Spec.Phase != v1alpha1.AddressGranted || !slices.ContainsFunc(next.Spec.Holders, func(n v1alpha1.Holder) bool { return n.Namespace == h.Namespace && n.Name == h.Name })
-			if goes && !w.server.stands(h.Namespace) {
-				w.forgo(h.Namespace, h.Name)
+			goes := next == nil || next.Spec.Phase != v1alpha1.AddressAllocated || !slices.ContainsFunc(next.Spec.Holders, func(n v1alpha1.Holder) bool { return n.Namespace == h.Namespace && n.Name == h.Name })
+			if goes && !w.server.namespaceActive(h.Namespace) {
+				w.unprotect(h.Namespace, h.Name)
 			}
 		}
 	}
@@ -121,11 +121,11 @@ func (w *World) forgoEnding(old, now client.Object) {
 
 // exemptNamespace exempts the open connections of a deleted namespace from the checks. Proxies do
 // not report them, even if the namespace is recreated before their frontend closes.
-func (w *World) untellNamespace(namespace string) {
+func (w *World) exemptNamespace(namespace string) {
 	for _, h := range w.hosts {
 		for c := range h.plane.conns {
 			if string(c.frontend.Tenant) == namespace {
-				h.plane.untold[c] = true
+				h.plane.exempt[c] = true
 			}
 		}
 	}
@@ -133,15 +133,15 @@ func (w *World) untellNamespace(namespace string) {
 
 // mayConflict reports whether h may serve a port of Address a without a matching allocation,
 // because h has not yet resynced after a hub change. holder is the port's current holder, or nil.
-func (w *World) excusable(h *host, a string, holder *v1alpha1.Holder, port string) bool {
-	if w.change == nil || h.aligned == w.incarnation {
+func (w *World) mayConflict(h *host, a string, holder *v1alpha1.Holder, port string) bool {
+	if w.change == nil || h.syncedHub == w.incarnation {
 		return false
 	}
-	if holder == nil || w.change.excused[h] {
+	if holder == nil || w.change.exempt[h] {
 		return true
 	}
 	// The holder in the backup may keep the port, but it must not be allocated to a new holder.
-	return slices.ContainsFunc(w.change.copied[a], func(c v1alpha1.Holder) bool {
+	return slices.ContainsFunc(w.change.backupHolders[a], func(c v1alpha1.Holder) bool {
 		return c.Namespace == holder.Namespace && c.Name == holder.Name && slices.Contains(c.Ports, port)
 	})
 }

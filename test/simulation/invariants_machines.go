@@ -14,7 +14,7 @@ import (
 )
 
 // machineState tracks the Machines behind LoadBalancers.
-type membership struct {
+type machineState struct {
 	// hookTypes holds the type of Machine deletion hook that each LoadBalancer uses.
 	hookTypes map[string]clusterv1.HookType
 	// nodeDrained holds the Machines whose Node Cluster API has drained.
@@ -27,63 +27,63 @@ type membership struct {
 	// those whose hook was removed, for example manually or after a timeout.
 	released, unhooked map[pair]bool
 	// leaves records when each Machine's removal was requested.
-	leaves map[types.UID]leaving
+	leaves map[types.UID]removal
 	// removalRequestedAt holds the server's write count at the last time that each Machine was known
 	// to be deleted, disabled or deselected.
-	meantUntil map[types.UID]int
+	removalRequestedAt map[types.UID]int
 	// clusterDeletedAt is the server's write count at the last time that the Cluster was terminating
 	// or missing.
-	clusterLeft int
+	clusterDeletedAt int
 	// toRestore holds the Machines of a replaced hub that the operator has yet to recreate.
-	mislaid []*unstructured.Unstructured
+	toRestore []*unstructured.Unstructured
 	// origin is the targetsync reconcile that issued the current write, or nil.
-	by *deciding
+	origin *reconcileSnapshot
 }
 
 // pair identifies a Machine as the target of one LoadBalancer.
 type pair struct{ loadBalancer, uid string }
 
 // removal records when a Machine's removal was requested and, unless zero, when it was canceled.
-type leaving struct{ leaves, stays time.Time }
+type removal struct{ requested, canceled time.Time }
 
-func newMembership() membership {
-	return membership{down: map[string]bool{}, nodeDrained: map[types.UID]bool{}, released: map[pair]bool{}, unhooked: map[pair]bool{}, leaves: map[types.UID]leaving{}, meantUntil: map[types.UID]int{}}
+func newMachineState() machineState {
+	return machineState{down: map[string]bool{}, nodeDrained: map[types.UID]bool{}, released: map[pair]bool{}, unhooked: map[pair]bool{}, leaves: map[types.UID]removal{}, removalRequestedAt: map[types.UID]int{}}
 }
 
 // withOrigin wraps write so that World.origin names the reconcile that issued it, even if the write
 // is delayed.
-func (m *manager) decided(write func() (client.Object, error)) func() (client.Object, error) {
-	by := m.deciding
+func (m *manager) withOrigin(write func() (client.Object, error)) func() (client.Object, error) {
+	by := m.snapshot
 	if by == nil {
 		return write
 	}
 	return func() (client.Object, error) {
-		before := m.w.by
-		m.w.by = by
-		defer func() { m.w.by = before }()
+		before := m.w.origin
+		m.w.origin = by
+		defer func() { m.w.origin = before }()
 		return write()
 	}
 }
 
 // checkMachine checks the invariants on a write to a Machine.
-func (w *World) judgeMachine(old, now client.Object) {
+func (w *World) checkMachine(old, now client.Object) {
 	next, _ := now.(*unstructured.Unstructured)
 	if next == nil {
 		return
 	}
 	before, _ := old.(*unstructured.Unstructured)
 	uid := string(next.GetUID())
-	w.judgeLeaving(next)
-	w.judgeStill(next.GetName())
-	if before, ok := old.(*unstructured.Unstructured); ok && w.meant(before) {
-		w.meantUntil[next.GetUID()] = w.server.writes
+	w.trackRemoval(next)
+	w.checkNoWriteWhileFrozen(next.GetName())
+	if before, ok := old.(*unstructured.Unstructured); ok && w.removalRequested(before) {
+		w.removalRequestedAt[next.GetUID()] = w.server.writes
 	}
 	if before == nil || before.GetUID() != next.GetUID() {
 		return
 	}
 	for _, name := range controlNames {
 		p := pair{name, uid}
-		had, has := lifecycle.Hooked(before.GetAnnotations(), name), lifecycle.Hooked(next.GetAnnotations(), name)
+		had, has := lifecycle.HasHook(before.GetAnnotations(), name), lifecycle.HasHook(next.GetAnnotations(), name)
 		was, state := lifecycle.StateIn(before.GetAnnotations(), name), lifecycle.StateIn(next.GetAnnotations(), name)
 		out := state == lifecycle.Removed || state == lifecycle.Disabled
 		switch {
@@ -96,59 +96,59 @@ func (w *World) judgeMachine(old, now client.Object) {
 			w.unhooked[p] = true
 		}
 		switch {
-		case w.by == nil: // Manual changes are always allowed.
-		case w.judgeState(next, name, was, state):
+		case w.origin == nil: // Manual changes are always allowed.
+		case w.checkState(next, name, was, state):
 		case out && was != state:
 			w.released[p] = true
 			if had && !has {
-				w.result.Lifted++
+				w.result.HooksRemoved++
 			}
-			w.judgeReleased(p)
-		case had && !has && !out && !w.wayOut(before, name):
-			w.broken("the hook of %s was removed too early from Machine %s in state %q", name, next.GetName(), state)
+			w.checkReleased(p)
+		case had && !has && !out && !w.mayForceUnhook(before, name):
+			w.failf("the hook of %s was removed too early from Machine %s in state %q", name, next.GetName(), state)
 		}
 	}
 }
 
 // trackRemoval records when a Machine was deleted or deselected. It ignores cancellations shorter
 // than a minute, because the manager may not have observed them.
-func (w *World) judgeLeaving(m *unstructured.Unstructured) {
+func (w *World) trackRemoval(m *unstructured.Unstructured) {
 	uid := m.GetUID()
 	since, known := w.leaves[uid]
 	switch leaves := m.GetDeletionTimestamp() != nil || m.GetLabels()[poolLabel] == ""; {
-	case !leaves && known && since.stays.IsZero():
-		since.stays = time.Now()
+	case !leaves && known && since.canceled.IsZero():
+		since.canceled = time.Now()
 		w.leaves[uid] = since
-	case leaves && known && time.Since(since.stays) < time.Minute:
-		w.leaves[uid] = leaving{leaves: since.leaves}
-	case leaves && (!known || !since.stays.IsZero()):
-		w.leaves[uid] = leaving{leaves: time.Now()}
+	case leaves && known && time.Since(since.canceled) < time.Minute:
+		w.leaves[uid] = removal{requested: since.requested}
+	case leaves && (!known || !since.canceled.IsZero()):
+		w.leaves[uid] = removal{requested: time.Now()}
 	}
 }
 
 // mayForceUnhook reports whether the manager may remove a hook while proxies still use the Machine.
-func (w *World) wayOut(m *unstructured.Unstructured, name string) bool {
-	l := w.by.lb
+func (w *World) mayForceUnhook(m *unstructured.Unstructured, name string) bool {
+	l := w.origin.lb
 	if l == nil || l.DeletionTimestamp != nil {
 		return true
 	}
 	deleting := m.GetDeletionTimestamp() != nil
-	if c := w.server.objects[clusterKind][clusterKey]; c == nil || c.GetDeletionTimestamp() != nil || w.clusterLeft >= w.by.writes {
+	if c := w.server.objects[clusterKind][clusterKey]; c == nil || c.GetDeletionTimestamp() != nil || w.clusterDeletedAt >= w.origin.writes {
 		return true
 	}
-	if deleting && conditionOf(m, "HealthCheckSucceeded") == "False" && !w.wellThroughout(string(m.GetUID())) {
+	if deleting && conditionOf(m, "HealthCheckSucceeded") == "False" && !w.healthyThroughout(string(m.GetUID())) {
 		return true
 	}
-	shared := machines.Held(lifecycle.Machines, l)
+	shared := machines.HookPolicy(lifecycle.Machines, l)
 	since, known := w.leaves[m.GetUID()]
-	return known && time.Since(since.leaves) >= shared.MaxWait && (shared.Release || m.GetLabels()[poolLabel] == "") && !w.places(name, string(m.GetUID()))
+	return known && time.Since(since.requested) >= shared.MaxWait && (shared.ReleaseOnMaxWait || m.GetLabels()[poolLabel] == "") && !w.hasServingTarget(name, string(m.GetUID()))
 }
 
 // hasServingTarget reports whether a TargetGroup of the named LoadBalancer lists the target as not
 // draining.
-func (w *World) places(name, uid string) bool {
+func (w *World) hasServingTarget(name, uid string) bool {
 	for _, o := range w.server.objects[targetGroups] {
-		if g := o.(*v1alpha1.TargetGroup); madeFor(g) == name && serving(g, uid) {
+		if g := o.(*v1alpha1.TargetGroup); ownerOf(g) == name && serving(g, uid) {
 			return true
 		}
 	}
@@ -160,56 +160,56 @@ func serving(g *v1alpha1.TargetGroup, uid string) bool {
 }
 
 // checkReleased verifies that no host has open connections to a Machine or sends it new ones.
-func (w *World) judgeReleased(p pair) {
+func (w *World) checkReleased(p pair) {
 	for _, h := range w.hosts {
-		if !h.on || h.fenced || h.doubled || w.unknowable(h) {
+		if !h.on || h.fenced || h.duplicated || w.untracked(h) {
 			continue
 		}
 		if px := w.proxyOf(h); px != nil && px.Spec.Fenced != nil {
 			continue
 		}
 		if n := w.openTo(h, operatorName, p.loadBalancer, p.uid); n > 0 {
-			w.broken("%s has removed Machine %s, but %s has %d connections to it", p.loadBalancer, p.uid, h.name, n)
+			w.failf("%s has removed Machine %s, but %s has %d connections to it", p.loadBalancer, p.uid, h.name, n)
 		}
 		if h.plane.sends(operatorName, p.loadBalancer, p.uid) {
-			w.broken("%s has removed Machine %s, but %s sends it new connections", p.loadBalancer, p.uid, h.name)
+			w.failf("%s has removed Machine %s, but %s sends it new connections", p.loadBalancer, p.uid, h.name)
 		}
 	}
 }
 
 // checkTargetChanges verifies that a TargetGroup write drains or reactivates Machines only when
 // that is safe.
-func (w *World) judgePlaced(before, g *v1alpha1.TargetGroup) {
-	name := madeFor(g)
+func (w *World) checkTargetChanges(before, g *v1alpha1.TargetGroup) {
+	name := ownerOf(g)
 	if name == "" {
 		return
 	}
-	w.judgeStill(g.Name)
-	w.judgeMislaid(name, before, g)
-	w.disturb(name)
+	w.checkNoWriteWhileFrozen(g.Name)
+	w.checkOrphanedTargets(name, before, g)
+	w.invalidateHealth(name)
 	for _, t := range g.Spec.Targets {
 		m := w.machine(types.UID(t.UID))
 		switch serves := t.State != v1alpha1.TargetDraining; {
 		case serves && w.released[pair{name, t.UID}] && (m == nil || m.GetDeletionTimestamp() != nil):
-			w.broken("%s reactivated Machine %s after its hook was removed", name, t.Name)
+			w.failf("%s reactivated Machine %s after its hook was removed", name, t.Name)
 		case serves:
 			delete(w.released, pair{name, t.UID})
-		case before == nil || before.UID != g.UID || !serving(before, t.UID) || m == nil || w.by == nil:
-		case w.inferred(m) && w.meantUntil[m.GetUID()] < w.by.writes && !slices.ContainsFunc(g.Spec.Targets, w.by.mayServe):
-			w.broken("%s drained Machine %s for an in-place update while no other Machine is serving", name, t.Name)
-		case w.by.lone[t.UID] && w.standing(w.by.m, name, w.by.lb, before).lone[t.UID]:
-			w.broken("%s drained the last active Machine %s before its replacement was ready", name, t.Name)
+		case before == nil || before.UID != g.UID || !serving(before, t.UID) || m == nil || w.origin == nil:
+		case w.onlyUpdating(m) && w.removalRequestedAt[m.GetUID()] < w.origin.writes && !slices.ContainsFunc(g.Spec.Targets, w.origin.mayServe):
+			w.failf("%s drained Machine %s for an in-place update while no other Machine is serving", name, t.Name)
+		case w.origin.lastActive[t.UID] && w.healthView(w.origin.m, name, w.origin.lb, before).lastActive[t.UID]:
+			w.failf("%s drained the last active Machine %s before its replacement was ready", name, t.Name)
 		}
 	}
 }
 
 // onlyUpdating reports whether an in-place update is the only reason to drain the Machine.
-func (w *World) inferred(m *unstructured.Unstructured) bool {
-	return conditionOf(m, "Updating") == "True" && !w.meant(m)
+func (w *World) onlyUpdating(m *unstructured.Unstructured) bool {
+	return conditionOf(m, "Updating") == "True" && !w.removalRequested(m)
 }
 
 // removalRequested reports whether the Machine is deleted, disabled or no longer selected.
-func (w *World) meant(m *unstructured.Unstructured) bool {
+func (w *World) removalRequested(m *unstructured.Unstructured) bool {
 	return m.GetDeletionTimestamp() != nil || disabled(m) || m.GetLabels()[poolLabel] == ""
 }
 
@@ -220,12 +220,12 @@ func disabled(m *unstructured.Unstructured) bool {
 
 // checkMachineTraffic verifies that no host sends traffic to a Machine that was removed or lacks
 // its deletion hook.
-func (w *World) judgeMembers() {
+func (w *World) checkMachineTraffic() {
 	if !w.Machines {
 		return
 	}
 	for p := range w.released {
-		w.judgeReleased(p)
+		w.checkReleased(p)
 	}
 	for _, name := range controlNames {
 		l, _ := w.server.objects[loadBalancers][controlKey(name)].(*clusterv1.LoadBalancer)
@@ -234,12 +234,12 @@ func (w *World) judgeMembers() {
 		}
 		for _, o := range w.server.objects[machineKind] {
 			p := pair{name, string(o.GetUID())}
-			if w.unhooked[p] || lifecycle.Hooked(o.GetAnnotations(), name) {
+			if w.unhooked[p] || lifecycle.HasHook(o.GetAnnotations(), name) {
 				continue
 			}
 			for _, h := range w.hosts {
-				if h.on && !h.fenced && !h.doubled && (w.change == nil || h.aligned == w.incarnation) && h.plane.sends(operatorName, name, p.uid) {
-					w.broken("%s sends traffic to Machine %s, which lacks the deletion hook of %s", h.name, o.GetName(), name)
+				if h.on && !h.fenced && !h.duplicated && (w.change == nil || h.syncedHub == w.incarnation) && h.plane.sends(operatorName, name, p.uid) {
+					w.failf("%s sends traffic to Machine %s, which lacks the deletion hook of %s", h.name, o.GetName(), name)
 				}
 			}
 		}

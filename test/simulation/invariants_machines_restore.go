@@ -8,14 +8,14 @@ import (
 )
 
 // snapshotReconcile records the state at the start of a targetsync reconcile.
-func (w *World) decides(m *manager, name string, l *clusterv1.LoadBalancer) *deciding {
-	return &deciding{standing: w.standing(m, name, l, nil), name: name, lb: l, writes: w.server.writes, m: m, frozen: m.knowsFrozen(), orphaned: w.orphanedOf(name), found: m.finds(name)}
+func (w *World) snapshotReconcile(m *manager, name string, l *clusterv1.LoadBalancer) *reconcileSnapshot {
+	return &reconcileSnapshot{healthView: w.healthView(m, name, l, nil), name: name, lb: l, writes: w.server.writes, m: m, frozen: m.frozenProxy(), orphaned: w.isOrphaned(name), found: m.healthyMachines(name)}
 }
 
 // frozenProxy returns the name of a proxy that m knows to be frozen after a hub change, or "".
-func (m *manager) knowsFrozen() string {
-	for _, name := range sortedNames(m.heard.frozen) {
-		if m.heard.frozen[name] {
+func (m *manager) frozenProxy() string {
+	for _, name := range sortedNames(m.proxyView.frozen) {
+		if m.proxyView.frozen[name] {
 			return name
 		}
 	}
@@ -24,28 +24,28 @@ func (m *manager) knowsFrozen() string {
 
 // checkNoWriteWhileFrozen verifies that a reconcile does not write if its manager knew of a frozen
 // proxy when the reconcile started, and still does.
-func (w *World) judgeStill(what string) {
-	if by := w.by; by != nil && by.frozen != "" && by.m.knowsFrozen() != "" {
-		w.broken("%s wrote %s while proxy %s is frozen after a hub change", by.m.name, what, by.frozen)
+func (w *World) checkNoWriteWhileFrozen(what string) {
+	if by := w.origin; by != nil && by.frozen != "" && by.m.frozenProxy() != "" {
+		w.failf("%s wrote %s while proxy %s is frozen after a hub change", by.m.name, what, by.frozen)
 	}
 }
 
 // checkOrphanedTargets verifies that targets are kept while all Machines of a LoadBalancer are
 // missing, because the Machines may still be restored.
-func (w *World) judgeMislaid(name string, before, g *v1alpha1.TargetGroup) {
-	by := w.by
+func (w *World) checkOrphanedTargets(name string, before, g *v1alpha1.TargetGroup) {
+	by := w.origin
 	if by == nil || !by.orphaned || before == nil || before.UID != g.UID || by.lb == nil || by.lb.DeletionTimestamp != nil {
 		return
 	}
-	if c := w.server.objects[clusterKind][clusterKey]; c == nil || c.GetDeletionTimestamp() != nil || w.clusterLeft >= by.writes {
+	if c := w.server.objects[clusterKind][clusterKey]; c == nil || c.GetDeletionTimestamp() != nil || w.clusterDeletedAt >= by.writes {
 		return
 	}
-	if w.selectsAny() || w.there(before) {
+	if w.selectsAny() || w.anyMachineExists(before) {
 		return
 	}
 	for _, t := range before.Spec.Targets {
 		if t.State != v1alpha1.TargetDraining && !serving(g, t.UID) {
-			w.broken("%s removed target %s while all of its Machines are missing", name, t.Name)
+			w.failf("%s removed target %s while all of its Machines are missing", name, t.Name)
 		}
 	}
 }
@@ -61,7 +61,7 @@ func (w *World) selectsAny() bool {
 }
 
 // anyMachineExists reports whether the Machine of any target in g exists.
-func (w *World) there(g *v1alpha1.TargetGroup) bool {
+func (w *World) anyMachineExists(g *v1alpha1.TargetGroup) bool {
 	for _, t := range g.Spec.Targets {
 		if w.machine(types.UID(t.UID)) != nil {
 			return true
@@ -73,14 +73,14 @@ func (w *World) there(g *v1alpha1.TargetGroup) bool {
 // isOrphaned reports whether the named LoadBalancer has serving targets, although none of their
 // Machines exists and no other Machine is selected. The manager then changes nothing until a
 // Machine appears.
-func (w *World) orphanedOf(name string) bool {
+func (w *World) isOrphaned(name string) bool {
 	if l := w.server.objects[loadBalancers][controlKey(name)]; l == nil || l.GetDeletionTimestamp() != nil || w.selectsAny() {
 		return false
 	}
 	serves := false
 	for _, o := range w.server.objects[targetGroups] {
-		if g := o.(*v1alpha1.TargetGroup); madeFor(g) == name {
-			if w.there(g) {
+		if g := o.(*v1alpha1.TargetGroup); ownerOf(g) == name {
+			if w.anyMachineExists(g) {
 				return false
 			}
 			for _, t := range g.Spec.Targets {

@@ -13,8 +13,8 @@ import (
 
 // checkDrops verifies that a proxy does not drop a frontend whose objects are unchanged since the
 // proxy started.
-func (w *World) judgeDrops(h *host, before, after *lb.Program) {
-	if h.doubled {
+func (w *World) checkDrops(h *host, before, after *lb.Config) {
+	if h.duplicated {
 		return
 	}
 	still := map[lb.FrontendID]bool{}
@@ -26,7 +26,7 @@ func (w *World) judgeDrops(h *host, before, after *lb.Program) {
 	for _, l := range before.Listeners {
 		for _, f := range l.Frontends {
 			if !still[f] && w.unchanged(f, h.since) {
-				w.broken("%s dropped %s/%s port %d of %s, which has not changed since the proxy started", h.name, f.Tenant, f.LoadBalancer, f.Port, f.Address)
+				w.failf("%s dropped %s/%s port %d of %s, which has not changed since the proxy started", h.name, f.Tenant, f.LoadBalancer, f.Port, f.Address)
 			}
 		}
 	}
@@ -37,7 +37,7 @@ func (w *World) judgeDrops(h *host, before, after *lb.Program) {
 func (w *World) unchanged(f lb.FrontendID, since int64) bool {
 	l, _ := w.server.objects[loadBalancers][types.NamespacedName{Namespace: string(f.Tenant), Name: f.LoadBalancer}].(*clusterv1.LoadBalancer)
 	a, _ := w.server.objects[addresses][types.NamespacedName{Name: ipam.AddressName(f.Address)}].(*v1alpha1.Address)
-	if w.change != nil || l == nil || a == nil || l.DeletionTimestamp != nil || versionOf(a) > since || a.Spec.Phase != v1alpha1.AddressGranted {
+	if w.change != nil || l == nil || a == nil || l.DeletionTimestamp != nil || versionOf(a) > since || a.Spec.Phase != v1alpha1.AddressAllocated {
 		return false
 	}
 	for _, e := range w.server.log[loadBalancers] {

@@ -12,13 +12,13 @@ import (
 // sink receives watch results. It must not modify the objects.
 type sink interface {
 	// onList receives a complete, consistent list.
-	listed(k kind, all []client.Object, version string)
-	happened(k kind, e event)
-	bookmark(k kind, version string)
+	onList(k kind, all []client.Object, version string)
+	onEvent(k kind, e event)
+	onBookmark(k kind, version string)
 }
 
 // watchObserver is a sink that tracks the state of its watches.
-type doubter interface {
+type watchObserver interface {
 	// opened is called when a watch resumes, and lost when a watch ends.
 	opened(k kind)
 	lost(k kind)
@@ -26,7 +26,7 @@ type doubter interface {
 
 // hubIdentifier is a sink that must identify the hub first. It receives nothing until identifyHub
 // returns true.
-type meeter interface{ meets() bool }
+type hubIdentifier interface{ identifyHub() bool }
 
 // link is one process's connection to the API server.
 type link struct {
@@ -47,24 +47,24 @@ type link struct {
 
 func newLink(w *World, into sink, ks ...kind) *link { return &link{w: w, into: into, kinds: ks} }
 
-func (l *link) broken() {
+func (l *link) closeWatches() {
 	for _, k := range l.kinds {
-		l.end(k)
+		l.closeWatch(k)
 	}
 }
 
-func (l *link) end(k kind) {
-	if d, ok := l.into.(doubter); ok && l.up[k] {
+func (l *link) closeWatch(k kind) {
+	if d, ok := l.into.(watchObserver); ok && l.up[k] {
 		d.lost(k)
 	}
 	l.up[k] = false
 }
 
 // relist makes all watches start over with a list.
-func (l *link) anew() { l.up, l.have = [kinds]bool{}, [kinds]bool{} }
+func (l *link) relist() { l.up, l.have = [kinds]bool{}, [kinds]bool{} }
 
 // syncedWith reports whether all watches were opened on the given incarnation of the hub.
-func (l *link) knows(incarnation int) bool {
+func (l *link) syncedWith(incarnation int) bool {
 	for _, k := range l.kinds {
 		if !l.have[k] || l.hub[k] != incarnation {
 			return false
@@ -89,7 +89,7 @@ func (l *link) pump(k kind, n int) bool {
 	if l.cut || time.Now().Before(l.late[k]) {
 		return false
 	}
-	if m, ok := l.into.(meeter); ok && !m.meets() {
+	if m, ok := l.into.(hubIdentifier); ok && !m.identifyHub() {
 		return false
 	}
 	s := l.w.server
@@ -99,13 +99,13 @@ func (l *link) pump(k kind, n int) bool {
 		}
 		l.up[k], l.hub[k] = true, l.w.incarnation
 		if l.have[k] && l.at[k] >= s.floor[k] && l.at[k] <= s.version {
-			if d, ok := l.into.(doubter); ok {
+			if d, ok := l.into.(watchObserver); ok {
 				d.opened(k)
 			}
 			return true // The watch resumes without a list.
 		}
 		l.at[k], l.have[k] = s.version, true
-		l.into.listed(k, s.list(k), strconv.FormatInt(s.version, 10))
+		l.into.onList(k, s.list(k), strconv.FormatInt(s.version, 10))
 		return true
 	}
 	log := s.log[k]
@@ -118,12 +118,12 @@ func (l *link) pump(k kind, n int) bool {
 			return false
 		}
 		l.at[k] = s.version
-		l.into.bookmark(k, strconv.FormatInt(s.version, 10))
+		l.into.onBookmark(k, strconv.FormatInt(s.version, 10))
 		return true
 	}
 	for ; i < len(log) && n > 0; i, n = i+1, n-1 {
 		l.at[k] = log[i].version
-		l.into.happened(k, log[i])
+		l.into.onEvent(k, log[i])
 	}
 	return true
 }

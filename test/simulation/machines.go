@@ -13,12 +13,12 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// The hub operator's namespace contains one Cluster, whose Machines are the targets of two
+// The hub administrator's namespace contains one Cluster, whose Machines are the targets of two
 // LoadBalancers.
 const (
 	operatorName = "red"
 	clusterName  = "prod"
-	mostMachines = 3
+	maxMachines  = 3
 	// poolLabel is the label that LoadBalancers select Machines by, in addition to the cluster name.
 	poolLabel = "pool"
 )
@@ -51,7 +51,7 @@ func (w *World) machines() []*unstructured.Unstructured {
 }
 
 // editAsOperator applies a manual change to an object, without injecting faults.
-func (w *World) writeAsPerson(o client.Object, change func(*unstructured.Unstructured)) {
+func (w *World) editAsOperator(o client.Object, change func(*unstructured.Unstructured)) {
 	next := o.(*unstructured.Unstructured).DeepCopy()
 	change(next)
 	w.must(w.server.update(next))
@@ -59,7 +59,7 @@ func (w *World) writeAsPerson(o client.Object, change func(*unstructured.Unstruc
 
 // toggleAnnotation returns an edit that adds the annotation if it is absent and removes it
 // otherwise.
-func annotated(key string) func(*unstructured.Unstructured) {
+func toggleAnnotation(key string) func(*unstructured.Unstructured) {
 	return func(o *unstructured.Unstructured) {
 		a := o.GetAnnotations()
 		if _, has := a[key]; has {
@@ -74,27 +74,27 @@ func annotated(key string) func(*unstructured.Unstructured) {
 }
 
 // ensureCluster creates the Cluster if it is missing.
-func (w *World) furnishCluster() {
-	if w.Machines && w.server.stands(operatorName) && w.server.objects[clusterKind][clusterKey] == nil {
+func (w *World) ensureCluster() {
+	if w.Machines && w.server.namespaceActive(operatorName) && w.server.objects[clusterKind][clusterKey] == nil {
 		w.must(w.server.create(newObject(clusterGVK, clusterName, nil)))
 		w.trace("Cluster %s is created", clusterName)
 	}
 }
 
 // addMachine creates a Machine if there are fewer than limit.
-func (w *World) addMachine(most int) {
+func (w *World) addMachine(limit int) {
 	c := w.server.objects[clusterKind][clusterKey]
-	if c == nil || c.GetDeletionTimestamp() != nil || !w.server.stands(operatorName) {
+	if c == nil || c.GetDeletionTimestamp() != nil || !w.server.namespaceActive(operatorName) {
 		return
 	}
-	for i := range most {
+	for i := range limit {
 		name := fmt.Sprintf("m%d", i)
 		if w.server.objects[machineKind][types.NamespacedName{Namespace: operatorName, Name: name}] != nil {
 			continue
 		}
 		o := newObject(machineGVK, name, map[string]string{lifecycle.ClusterNameLabel: clusterName, poolLabel: "api"})
 		if w.n(3) > 0 {
-			w.address(o)
+			w.assignAddress(o)
 		}
 		w.must(w.server.create(o))
 		return
@@ -102,11 +102,11 @@ func (w *World) addMachine(most int) {
 }
 
 // assignAddress gives a Machine a new address.
-func (w *World) address(o *unstructured.Unstructured) {
+func (w *World) assignAddress(o *unstructured.Unstructured) {
 	w.addressed++
 	a := fmt.Sprintf("10.1.%d.%d", w.addressed/200, 1+w.addressed%200)
 	set(o, []any{map[string]any{"type": "InternalIP", "address": a}}, "status", "addresses")
-	w.boots(a)
+	w.bootServer(a)
 }
 
 func set(o *unstructured.Unstructured, value any, fields ...string) {
@@ -116,7 +116,7 @@ func set(o *unstructured.Unstructured, value any, fields ...string) {
 }
 
 // setCondition sets a condition on a Machine. An empty status removes it.
-func (w *World) condition(o *unstructured.Unstructured, kind, status string) {
+func (w *World) setCondition(o *unstructured.Unstructured, kind, status string) {
 	all, _, err := unstructured.NestedSlice(o.Object, "status", "conditions")
 	if err != nil {
 		panic(err)
@@ -155,10 +155,10 @@ func (w *World) controlPlaneSpec(name string) clusterv1.LoadBalancerSpec {
 }
 
 // setControlPlane sets a new desired spec for the named control plane LoadBalancer.
-func (w *World) wantControlPlane(name string) {
+func (w *World) setControlPlane(name string) {
 	for _, a := range w.agents {
-		if a.namespace == operatorName && w.server.stands(operatorName) {
-			w.forgo(operatorName, name)
+		if a.namespace == operatorName && w.server.namespaceActive(operatorName) {
+			w.unprotect(operatorName, name)
 			a.services[name] = w.controlPlaneSpec(name)
 			w.trace("operator sets %s, requesting %v, hooks %s %s %s", name, a.services[name].Addresses, a.services[name].MachineHooks.Type, a.services[name].MachineHooks.MaxWait.Duration, a.services[name].MachineHooks.OnMaxWait)
 		}
@@ -168,9 +168,9 @@ func (w *World) wantControlPlane(name string) {
 func (w *World) dropControlPlane(name string) {
 	for _, a := range w.agents {
 		if a.namespace == operatorName {
-			w.forgo(operatorName, name)
+			w.unprotect(operatorName, name)
 			delete(a.services, name)
-			delete(a.had, name)
+			delete(a.lastAddress, name)
 			w.trace("operator deletes %s", name)
 		}
 	}

@@ -11,27 +11,27 @@ import (
 
 // resetMachineState adjusts the tracked Machine state to the next hub, in which Cluster API
 // evaluates all hooks again.
-func (w *World) machinesChange(next *server) {
+func (w *World) resetMachineState(next *server) {
 	if !w.Machines {
 		return
 	}
-	w.mislaid = nil
+	w.toRestore = nil
 	clear(w.nodeDrained)
-	w.clusterLeft = w.server.writes
+	w.clusterDeletedAt = w.server.writes
 	for _, o := range w.server.list(machineKind) {
-		if w.meant(o.(*unstructured.Unstructured)) {
-			w.meantUntil[o.GetUID()] = w.server.writes
+		if w.removalRequested(o.(*unstructured.Unstructured)) {
+			w.removalRequestedAt[o.GetUID()] = w.server.writes
 		}
 	}
 	clear(w.unhooked)
 	for _, o := range next.list(machineKind) {
 		m := o.(*unstructured.Unstructured)
-		w.judgeLeaving(m)
+		w.trackRemoval(m)
 		if a := addressOf(m); w.Checks && a != "" && w.machine(m.GetUID()) == nil {
 			w.down[a] = true // The server was destroyed after the backup.
 		}
 		for _, name := range controlNames {
-			if p := (pair{name, string(m.GetUID())}); !lifecycle.Hooked(m.GetAnnotations(), name) {
+			if p := (pair{name, string(m.GetUID())}); !lifecycle.HasHook(m.GetAnnotations(), name) {
 				w.unhooked[p] = true // The Machine is exempt until the manager adds the hook.
 			}
 		}
@@ -39,7 +39,7 @@ func (w *World) machinesChange(next *server) {
 	for _, o := range next.list(targetGroups) {
 		g := o.(*v1alpha1.TargetGroup)
 		for _, t := range g.Spec.Targets {
-			if name := madeFor(g); name != "" && t.State != v1alpha1.TargetDraining {
+			if name := ownerOf(g); name != "" && t.State != v1alpha1.TargetDraining {
 				delete(w.released, pair{name, t.UID}) // The Machine may receive traffic again.
 			}
 		}
@@ -48,19 +48,19 @@ func (w *World) machinesChange(next *server) {
 
 // planMachineRestore picks the Machines of a replaced hub that the operator will recreate.
 // Sometimes it restores their TargetGroups first.
-func (w *World) mislay() {
+func (w *World) planMachineRestore() {
 	if !w.Machines {
 		return
 	}
 	last := w.past[len(w.past)-1]
 	for _, o := range last.list(machineKind) {
 		if o.GetDeletionTimestamp() == nil && w.n(4) > 0 {
-			w.mislaid = append(w.mislaid, o.(*unstructured.Unstructured))
+			w.toRestore = append(w.toRestore, o.(*unstructured.Unstructured))
 		}
 	}
 	whole := w.n(2) == 0
 	for _, o := range last.list(targetGroups) {
-		if g := o.(*v1alpha1.TargetGroup); whole && madeFor(g) != "" {
+		if g := o.(*v1alpha1.TargetGroup); whole && ownerOf(g) != "" {
 			w.must(w.server.create(&v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: g.Namespace, Name: g.Name, Labels: maps.Clone(g.Labels)}, Spec: *g.Spec.DeepCopy()}))
 		}
 	}
@@ -68,10 +68,10 @@ func (w *World) mislay() {
 
 // restoreMachine recreates one Machine of the replaced hub with a new UID, sometimes without its
 // annotations.
-func (w *World) bringBack() {
-	m := w.mislaid[0].DeepCopy()
-	w.mislaid = w.mislaid[1:]
-	if !w.server.stands(operatorName) || w.server.objects[machineKind][keyOf(m)] != nil {
+func (w *World) restoreMachine() {
+	m := w.toRestore[0].DeepCopy()
+	w.toRestore = w.toRestore[1:]
+	if !w.server.namespaceActive(operatorName) || w.server.objects[machineKind][keyOf(m)] != nil {
 		return
 	}
 	m.SetResourceVersion("")
@@ -84,6 +84,6 @@ func (w *World) bringBack() {
 
 // untracked reports whether h is exempt from the checks on Machine traffic: it was unreachable or
 // unregistered during a hub change and has not resynced.
-func (w *World) unknowable(h *host) bool {
-	return w.change != nil && h.aligned != w.incarnation && w.change.unknowable[h]
+func (w *World) untracked(h *host) bool {
+	return w.change != nil && h.syncedHub != w.incarnation && w.change.untracked[h]
 }

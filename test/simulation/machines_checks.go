@@ -13,7 +13,7 @@ import (
 )
 
 // bootServer randomly decides whether the server at a new address is initially down.
-func (w *World) boots(address string) {
+func (w *World) bootServer(address string) {
 	if w.Checks && w.n(3) == 0 {
 		w.down[address] = true
 	}
@@ -46,7 +46,7 @@ func addressOf(m *unstructured.Unstructured) string {
 
 // injectHealthFault stops or starts a Machine's server, toggles a host's route to it, or has a
 // MachineHealthCheck remediate the Machine.
-func (w *World) ail() {
+func (w *World) injectHealthFault() {
 	all := w.machines()
 	if len(all) == 0 {
 		return
@@ -59,10 +59,10 @@ func (w *World) ail() {
 	switch x := w.n(8); {
 	case x == 0:
 		h, at := w.hosts[w.n(hosts)], netip.MustParseAddr(a)
-		h.blind[at] = !h.blind[at]
-		w.trace("route from %s to %s: up=%v", h.name, a, !h.blind[at])
+		h.unreachable[at] = !h.unreachable[at]
+		w.trace("route from %s to %s: up=%v", h.name, a, !h.unreachable[at])
 	case w.down[a] && x == 1 && m.GetDeletionTimestamp() == nil:
-		w.writeAsPerson(m, func(o *unstructured.Unstructured) { w.condition(o, "HealthCheckSucceeded", "False") })
+		w.editAsOperator(m, func(o *unstructured.Unstructured) { w.setCondition(o, "HealthCheckSucceeded", "False") })
 		w.must(nil, w.server.remove(machineKind, keyOf(m), nil))
 		w.trace("Machine %s is remediated", m.GetName())
 	default:
@@ -72,12 +72,12 @@ func (w *World) ail() {
 }
 
 // endHealthFaults restores all routes to Machines and restarts about half of the stopped servers.
-func (w *World) mend() {
+func (w *World) endHealthFaults() {
 	if !w.Checks {
 		return
 	}
 	for _, h := range w.hosts {
-		clear(h.blind)
+		clear(h.unreachable)
 	}
 	for _, a := range sortedNames(w.down) {
 		if w.n(2) == 0 {
@@ -93,16 +93,16 @@ func (w *World) fails(m *unstructured.Unstructured, l *clusterv1.LoadBalancer) b
 
 // flapMachines implements Stress.Flapping. It re-enables a Machine as soon as it is disabled, and
 // disables it again while a proxy's report about the previous drain is stale.
-func (w *World) swing() {
-	if !w.Tempers.Swings || w.inside {
+func (w *World) flapMachines() {
+	if !w.Stress.Flapping || w.interleaving {
 		return
 	}
 	for _, m := range w.machines() {
 		name := controlNames[w.n(len(controlNames))]
 		is := disabled(m)
 		switch {
-		case is && lifecycle.StateIn(m.GetAnnotations(), name) == lifecycle.Disabled, !is && w.contradicts(name, string(m.GetUID())), !is && w.n(100) == 0:
-			w.writeAsPerson(m, annotated(clusterv1.DisabledAnnotation))
+		case is && lifecycle.StateIn(m.GetAnnotations(), name) == lifecycle.Disabled, !is && w.hasStaleReport(name, string(m.GetUID())), !is && w.n(100) == 0:
+			w.editAsOperator(m, toggleAnnotation(clusterv1.DisabledAnnotation))
 			w.trace("operator sets Machine %s disabled=%v", m.GetName(), !is)
 			return
 		}
@@ -111,10 +111,10 @@ func (w *World) swing() {
 
 // hasStaleReport reports whether a host sends traffic to a Machine that its ProxyReport lists as
 // gone.
-func (w *World) contradicts(name, uid string) bool {
+func (w *World) hasStaleReport(name, uid string) bool {
 	return slices.ContainsFunc(w.hosts[:], func(h *host) bool {
 		r, _ := w.server.objects[reports][types.NamespacedName{Namespace: operatorName, Name: h.name}].(*v1alpha1.ProxyReport)
-		return h.on && r != nil && h.plane.sends(operatorName, name, uid) && slices.ContainsFunc(r.Members, func(m v1alpha1.ReportedMember) bool {
+		return h.on && r != nil && h.plane.sends(operatorName, name, uid) && slices.ContainsFunc(r.Targets, func(m v1alpha1.ReportedTarget) bool {
 			return m.TargetUID == uid && m.State == v1alpha1.ReportedGone
 		})
 	})

@@ -13,7 +13,7 @@ const (
 	preTerminateHook = "pre-terminate.delete.hook.machine.cluster.x-k8s.io/"
 )
 
-func held(o *unstructured.Unstructured, by string) bool {
+func hasHook(o *unstructured.Unstructured, by string) bool {
 	for key := range o.GetAnnotations() {
 		if strings.HasPrefix(key, by) {
 			return true
@@ -25,7 +25,7 @@ func held(o *unstructured.Unstructured, by string) bool {
 // stepClusterAPI simulates one step of Cluster API's controllers. Unless it is paused, a deleted
 // Machine waits for its pre-drain hooks, is drained, waits for its pre-terminate hooks, and is
 // removed. It returns false if there was nothing to do.
-func (w *World) clusterAPIActs() bool {
+func (w *World) stepClusterAPI() bool {
 	c, _ := w.server.objects[clusterKind][clusterKey].(*unstructured.Unstructured)
 	if !w.Machines || c != nil && paused(c) {
 		return false
@@ -37,11 +37,11 @@ func (w *World) clusterAPIActs() bool {
 		case leaving && m.GetDeletionTimestamp() == nil:
 			w.must(nil, w.server.remove(machineKind, keyOf(m), nil))
 			return true
-		case m.GetDeletionTimestamp() == nil, paused(m), held(m, preDrainHook) && !w.nodeDrained[m.GetUID()]:
+		case m.GetDeletionTimestamp() == nil, paused(m), hasHook(m, preDrainHook) && !w.nodeDrained[m.GetUID()]:
 		case !w.nodeDrained[m.GetUID()]:
 			w.nodeDrained[m.GetUID()] = true
 			return true
-		case !held(m, preTerminateHook):
+		case !hasHook(m, preTerminateHook):
 			w.must(w.server.update(unfinalized(m)))
 			w.result.Gone++
 			return true

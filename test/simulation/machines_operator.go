@@ -15,7 +15,7 @@ import (
 var maxWaits = []time.Duration{20 * time.Second, 2 * time.Minute}
 
 // drawHookTypes picks a random Machine hook type for each LoadBalancer.
-func (w *World) drawMachines() {
+func (w *World) drawHookTypes() {
 	w.hookTypes = map[string]clusterv1.HookType{}
 	for _, name := range controlNames {
 		w.hookTypes[name] = []clusterv1.HookType{clusterv1.HookPreDrain, clusterv1.HookPreDrain, clusterv1.HookPreDrain, clusterv1.HookPreTerminate, clusterv1.HookNone}[w.n(5)]
@@ -27,39 +27,39 @@ func (w *World) operate() {
 	all := w.machines()
 	c := w.server.objects[clusterKind][clusterKey]
 	if c != nil && paused(c) && w.n(4) == 0 {
-		w.writeAsPerson(c, annotated(clusterv1.PausedAnnotation))
+		w.editAsOperator(c, toggleAnnotation(clusterv1.PausedAnnotation))
 		return
 	}
-	if len(w.mislaid) > 0 && w.n(3) == 0 {
-		w.bringBack()
+	if len(w.toRestore) > 0 && w.n(3) == 0 {
+		w.restoreMachine()
 		return
 	}
 	if w.Checks && w.n(2) == 0 {
-		w.ail()
+		w.injectHealthFault()
 		return
 	}
 	switch w.n(16) {
 	case 0, 1, 2:
-		w.addMachine(mostMachines)
+		w.addMachine(maxMachines)
 		return
 	case 3:
 		name := controlNames[w.n(len(controlNames))]
 		if w.n(4) == 0 {
 			w.dropControlPlane(name)
 		} else {
-			w.wantControlPlane(name)
+			w.setControlPlane(name)
 		}
 		return
 	case 4:
 		if c != nil && (paused(c) || w.n(2) == 0) {
-			w.writeAsPerson(c, annotated(clusterv1.PausedAnnotation))
+			w.editAsOperator(c, toggleAnnotation(clusterv1.PausedAnnotation))
 			w.trace("Cluster pause is toggled")
 		}
 		return
 	case 5:
 		switch {
 		case c == nil:
-			w.furnishCluster()
+			w.ensureCluster()
 		case c.GetDeletionTimestamp() == nil && w.n(8) == 0:
 			w.must(nil, w.server.remove(clusterKind, clusterKey, nil))
 			w.trace("Cluster is deleted")
@@ -67,12 +67,12 @@ func (w *World) operate() {
 		return
 	}
 	if len(all) < 2 {
-		w.addMachine(mostMachines)
+		w.addMachine(maxMachines)
 		return
 	}
 	m := all[w.n(len(all))]
 	if paused(m) && w.n(2) == 0 {
-		w.writeAsPerson(m, annotated(clusterv1.PausedAnnotation))
+		w.editAsOperator(m, toggleAnnotation(clusterv1.PausedAnnotation))
 		return
 	}
 	switch w.n(10) {
@@ -81,19 +81,19 @@ func (w *World) operate() {
 			w.must(nil, w.server.remove(machineKind, keyOf(m), nil))
 		}
 	case 3, 4:
-		w.writeAsPerson(m, annotated(clusterv1.DisabledAnnotation))
+		w.editAsOperator(m, toggleAnnotation(clusterv1.DisabledAnnotation))
 	case 5:
-		w.writeAsPerson(m, func(o *unstructured.Unstructured) {
-			w.condition(o, "Updating", map[string]string{"": "True"}[conditionOf(o, "Updating")])
+		w.editAsOperator(m, func(o *unstructured.Unstructured) {
+			w.setCondition(o, "Updating", map[string]string{"": "True"}[conditionOf(o, "Updating")])
 		})
 	case 6:
-		w.writeAsPerson(m, annotated(clusterv1.PausedAnnotation))
+		w.editAsOperator(m, toggleAnnotation(clusterv1.PausedAnnotation))
 	case 7:
 		if w.n(2) == 0 {
-			w.mishap(m)
+			w.injectMachineFault(m)
 		}
 	case 8:
-		w.writeAsPerson(m, func(o *unstructured.Unstructured) {
+		w.editAsOperator(m, func(o *unstructured.Unstructured) {
 			labels := maps.Clone(o.GetLabels())
 			if labels[poolLabel] == "" {
 				labels[poolLabel] = "api"
@@ -103,16 +103,16 @@ func (w *World) operate() {
 			o.SetLabels(labels)
 		})
 	case 9:
-		w.writeAsPerson(m, w.address)
+		w.editAsOperator(m, w.assignAddress)
 	}
 }
 
 // injectMachineFault removes a Machine's hooks manually, remediates it as unhealthy, or
 // force-deletes it.
-func (w *World) mishap(m *unstructured.Unstructured) {
+func (w *World) injectMachineFault(m *unstructured.Unstructured) {
 	switch w.n(3) {
 	case 0:
-		w.writeAsPerson(m, func(o *unstructured.Unstructured) {
+		w.editAsOperator(m, func(o *unstructured.Unstructured) {
 			a := maps.Clone(o.GetAnnotations())
 			for key, value := range a {
 				if value == lifecycle.HookValue {
@@ -122,7 +122,7 @@ func (w *World) mishap(m *unstructured.Unstructured) {
 			o.SetAnnotations(a)
 		})
 	case 1:
-		w.writeAsPerson(m, func(o *unstructured.Unstructured) { w.condition(o, "HealthCheckSucceeded", "False") })
+		w.editAsOperator(m, func(o *unstructured.Unstructured) { w.setCondition(o, "HealthCheckSucceeded", "False") })
 		if m.GetDeletionTimestamp() == nil {
 			w.must(nil, w.server.remove(machineKind, keyOf(m), nil))
 		}
@@ -131,45 +131,45 @@ func (w *World) mishap(m *unstructured.Unstructured) {
 			w.must(nil, w.server.remove(machineKind, keyOf(m), nil))
 			m = w.server.objects[machineKind][keyOf(m)].(*unstructured.Unstructured)
 		}
-		w.writeAsPerson(m, func(o *unstructured.Unstructured) { o.SetFinalizers(nil) })
+		w.editAsOperator(m, func(o *unstructured.Unstructured) { o.SetFinalizers(nil) })
 		w.trace("Machine %s is force-deleted", m.GetName())
 	}
 }
 
 // unblockMachines performs the manual steps that Machines need in order to converge after faults
 // stop.
-func (w *World) tidy() {
-	if !w.Machines || !w.calm {
+func (w *World) unblockMachines() {
+	if !w.Machines || !w.faultsOff {
 		return
 	}
-	w.furnishCluster()
-	for len(w.mislaid) > 0 {
-		w.bringBack()
+	w.ensureCluster()
+	for len(w.toRestore) > 0 {
+		w.restoreMachine()
 	}
 	if c := w.server.objects[clusterKind][clusterKey]; c != nil && paused(c) {
-		w.writeAsPerson(c, annotated(clusterv1.PausedAnnotation))
+		w.editAsOperator(c, toggleAnnotation(clusterv1.PausedAnnotation))
 	}
 	stays := false
 	for _, m := range w.machines() {
 		if paused(m) {
-			w.writeAsPerson(m, annotated(clusterv1.PausedAnnotation))
+			w.editAsOperator(m, toggleAnnotation(clusterv1.PausedAnnotation))
 		}
 		m = w.server.objects[machineKind][keyOf(m)].(*unstructured.Unstructured)
 		if addresses, _, err := unstructured.NestedSlice(m.Object, "status", "addresses"); err != nil || len(addresses) == 0 {
-			w.writeAsPerson(m, w.address)
+			w.editAsOperator(m, w.assignAddress)
 		}
 		stays = stays || m.GetDeletionTimestamp() == nil
 	}
 	switch {
 	case w.orphaned():
-		w.addMachine(mostMachines + 1) // Hooks may block all other Machines until this one exists.
+		w.addMachine(maxMachines + 1) // Hooks may block all other Machines until this one exists.
 	case !stays:
-		w.addMachine(mostMachines)
+		w.addMachine(maxMachines)
 	}
 }
 
 // orphaned reports whether any LoadBalancer has lost all its Machines and waits for a new one.
-func (w *World) orphaned() bool { return slices.ContainsFunc(controlNames, w.orphanedOf) }
+func (w *World) orphaned() bool { return slices.ContainsFunc(controlNames, w.isOrphaned) }
 
 func paused(o interface{ GetAnnotations() map[string]string }) bool {
 	_, is := o.GetAnnotations()[clusterv1.PausedAnnotation]
@@ -182,27 +182,27 @@ func (w *World) warmUpMachines() {
 		return
 	}
 	for _, name := range controlNames[:1+w.n(2)] {
-		w.wantControlPlane(name)
+		w.setControlPlane(name)
 	}
-	for range 1 + w.n(mostMachines) {
-		w.addMachine(mostMachines)
+	for range 1 + w.n(maxMachines) {
+		w.addMachine(maxMachines)
 	}
 }
 
 // actMachines occasionally runs one action that concerns Machines, and reports whether it did.
 func (w *World) actMachines() bool {
 	switch x := w.n(1000); {
-	case x < 2*w.temper.users:
+	case x < 2*w.profile.users:
 		w.operate()
 		return true
-	case x < 2*w.temper.users+20:
-		return w.clusterAPIActs()
-	case x < 2*w.temper.users+70:
-		if m := w.mgrs[w.n(2)]; !m.stands() && (w.working == 0 || w.inside && m != w.writer) {
-			before, had := w.writer, w.heard
-			w.writer, w.heard = m, m.heard.clone()
-			m.workMembers()
-			w.writer, w.heard = before, had
+	case x < 2*w.profile.users+20:
+		return w.stepClusterAPI()
+	case x < 2*w.profile.users+70:
+		if m := w.mgrs[w.n(2)]; !m.stalled() && (w.working == 0 || w.interleaving && m != w.writer) {
+			before, had := w.writer, w.proxyView
+			w.writer, w.proxyView = m, m.proxyView.clone()
+			m.workTargetSync()
+			w.writer, w.proxyView = before, had
 		}
 		return true
 	}

@@ -43,79 +43,79 @@ type manager struct {
 	link *link
 	candidate
 	// started is true once the caches have synced and the workers run.
-	begun bool
+	started bool
 
 	cache    [kinds]map[types.NamespacedName]client.Object
 	handlers [kinds][]func()
 
-	heard heard
+	proxyView proxyView
 
-	fleet    *proxytracker.Fleet
-	keeper   *allocator.Keeper
-	versions *kube.Versions
-	lbs      *loadbalancer.Reconciler
-	addrs    *address.Reconciler
-	groups   *targetgroup.Reconciler
-	adoption *adoption.Reconciler
-	epochs   *epoch.Reconciler
-	asks     *leaserefresh.Reconciler
-	members  *targetsync.Reconciler // nil unless Options.Machines is set
-	lbQueue  *queue
-	adQueue  *queue
-	tgQueue  *queue
-	apQueue  *queue
-	epQueue  *queue
-	asQueue  *queue
-	mbQueue  *queue
-	deciding *deciding // nil outside a targetsync reconcile
+	tracker      *proxytracker.Tracker
+	allocator    *allocator.Allocator
+	versions     *kube.Versions
+	lbs          *loadbalancer.Reconciler
+	addrs        *address.Reconciler
+	groups       *targetgroup.Reconciler
+	adoption     *adoption.Reconciler
+	epochs       *epoch.Reconciler
+	leaseRefresh *leaserefresh.Reconciler
+	targetSync   *targetsync.Reconciler // nil unless Options.Machines is set
+	lbQueue      *queue
+	adQueue      *queue
+	tgQueue      *queue
+	apQueue      *queue
+	epQueue      *queue
+	asQueue      *queue
+	mbQueue      *queue
+	snapshot     *reconcileSnapshot // nil outside a targetsync reconcile
 }
 
 // proxyView is the state of each proxy as a manager's event handlers have observed it. leases holds
 // Lease resource versions.
-type heard struct {
+type proxyView struct {
 	serving map[string]bool
 	known   map[string]bool
 	frozen  map[string]bool
 	leases  map[string]int64
 }
 
-func (h heard) clone() heard {
-	return heard{maps.Clone(h.serving), maps.Clone(h.known), maps.Clone(h.frozen), maps.Clone(h.leases)}
+func (h proxyView) clone() proxyView {
+	return proxyView{maps.Clone(h.serving), maps.Clone(h.known), maps.Clone(h.frozen), maps.Clone(h.leases)}
 }
 
 func newManager(w *World, name string) *manager {
-	m := &manager{heard: heard{map[string]bool{}, map[string]bool{}, map[string]bool{}, map[string]int64{}}, w: w, name: name, versions: kube.NewVersions(), lbQueue: newQueue(), adQueue: newQueue(), tgQueue: newQueue(), apQueue: newQueue(), epQueue: newQueue(), asQueue: newQueue()}
+	m := &manager{proxyView: proxyView{map[string]bool{}, map[string]bool{}, map[string]bool{}, map[string]int64{}}, w: w, name: name, versions: kube.NewVersions(), lbQueue: newQueue(), adQueue: newQueue(), tgQueue: newQueue(), apQueue: newQueue(), epQueue: newQueue(), asQueue: newQueue()}
 	m.link = newLink(w, m, loadBalancers, targetGroups, addresses, classes, tenants, proxies, reports, leases, namespaceKind)
 	for k := range m.cache {
 		m.cache[k] = map[types.NamespacedName]client.Object{}
 	}
 	m.candidate = newCandidate(w, name, m.link)
-	m.guard.OnChange(func(err error) { m.ends = err })
+	m.guard.OnChange(func(err error) { m.exitErr = err })
 	quiet := slog.New(slog.DiscardHandler)
 	cached, live := leader.Client(&cacheClient{m: m}, m.mayWrite), &liveReader{m: m}
-	m.fleet = proxytracker.New(proxytracker.Options{Logger: quiet, Now: time.Now, Lease: m.readLease, WentBack: m.wentBack})
-	m.keeper = allocator.New(allocator.Options{
-		Logger: quiet, Client: cached, Reader: live, Settled: m.settled, Trouble: m.trouble, PoolsOf: func(string) []string { return []string{poolName} },
-		Wake: func(r ipam.Ref) { m.lbs.Wake(r) }, Changed: func([]string, []string) {},
+	m.tracker = proxytracker.New(proxytracker.Options{Logger: quiet, Now: time.Now, Lease: m.readLease, OnRollback: m.wentBack})
+	m.allocator = allocator.New(allocator.Options{
+		Logger: quiet, Client: cached, Reader: live, Applied: m.settled, OutOfSync: m.trouble, PoolsOf: func(string) []string { return []string{poolName} },
+		Enqueue: func(r ipam.Ref) { m.lbs.Enqueue(r) }, UsageChanged: func([]string, []string) {},
 	})
-	m.keeper.SetPools(w.pools())
+	m.allocator.SetPools(w.pools())
 	m.addrs = address.New(address.Options{
-		Logger: quiet, Client: cached, Reader: live, Keeper: m.keeper, Fleet: m.fleet, Wake: func(r ipam.Ref) { m.lbs.Wake(r) }, Now: time.Now,
+		Logger: quiet, Client: cached, Reader: live, Allocator: m.allocator, Tracker: m.tracker, Enqueue: func(r ipam.Ref) { m.lbs.Enqueue(r) }, Now: time.Now,
 	})
 	queue := &kube.Queue{}
 	m.lbs = loadbalancer.New(loadbalancer.Options{Logger: quiet, Client: cached, Queue: queue, Now: time.Now, Backends: backend.Registry{
 		proxybackend.New(proxybackend.Options{
-			Logger: quiet, Client: cached, Keeper: m.keeper, Fleet: m.fleet, Versions: m.versions, Queue: queue, Addresses: m.addrs.Queue,
-			QuotaUsed: func(string) int { return 0 }, ProxiesFor: m.asked, Now: time.Now,
+			Logger: quiet, Client: cached, Allocator: m.allocator, Tracker: m.tracker, Versions: m.versions, Queue: queue, Addresses: m.addrs.Queue,
+			QuotaUsed: func(string) int { return 0 }, ProxiesFor: m.proxiesFor, Now: time.Now,
 		}),
 	}})
-	m.adoption = adoption.New(adoption.Options{Logger: quiet, Client: cached, Keeper: m.keeper, Fleet: m.fleet})
-	m.epochs = epoch.New(epoch.Options{Logger: quiet, Client: cached, Fleet: m.fleet, Now: time.Now})
-	m.asks = leaserefresh.New(leaserefresh.Options{Logger: quiet, Client: cached, Fleet: m.fleet})
-	m.groups = &targetgroup.Reconciler{Client: cached, Fleet: m.fleet, Versions: m.versions, Queue: &kube.Queue{}, Now: time.Now}
-	m.fleet.Subscribe(m.groups.FleetChanged)
+	m.adoption = adoption.New(adoption.Options{Logger: quiet, Client: cached, Allocator: m.allocator, Tracker: m.tracker})
+	m.epochs = epoch.New(epoch.Options{Logger: quiet, Client: cached, Tracker: m.tracker, Now: time.Now})
+	m.leaseRefresh = leaserefresh.New(leaserefresh.Options{Logger: quiet, Client: cached, Tracker: m.tracker})
+	m.groups = &targetgroup.Reconciler{Client: cached, Tracker: m.tracker, Versions: m.versions, Queue: &kube.Queue{}, Now: time.Now}
+	m.tracker.Subscribe(m.groups.ProxiesChanged)
 	if w.Machines {
-		m.newMembers(cached, live)
+		m.setUpTargetSync(cached, live)
 	}
 	return m
 }
@@ -123,11 +123,11 @@ func newManager(w *World, name string) *manager {
 // settled reports whether all proxies of a pool have applied Addresses up to version v. It mirrors
 // the production wiring.
 func (m *manager) settled(pool string, v ack.Version) bool {
-	if m.w.has(SettledAtOnce) {
+	if m.w.hasBug(PortReusedEarly) {
 		return true
 	}
-	for _, p := range m.fleet.Pool(pool) {
-		if !p.Out && (!p.Reported || p.Through[ack.Addresses] < v) {
+	for _, p := range m.tracker.Pool(pool) {
+		if !p.OutOfService && (!p.Reported || p.Applied[ack.Addresses] < v) {
 			return false
 		}
 	}
@@ -136,21 +136,21 @@ func (m *manager) settled(pool string, v ack.Version) bool {
 
 // wentBack notifies the write fence that a resource version has decreased.
 func (m *manager) wentBack(what, before, now string) {
-	if !m.w.has(OldCaches) {
-		m.guard.WentBack(what, before, now)
+	if !m.w.hasBug(OldCaches) {
+		m.guard.RecordRollback(what, before, now)
 	}
 }
 
-func (m *manager) trouble() *ack.Trouble {
-	if m.w.has(FrozenGranted) {
-		return &ack.Trouble{}
+func (m *manager) trouble() *ack.Blockers {
+	if m.w.hasBug(AllocateWhileFrozen) {
+		return &ack.Blockers{}
 	}
-	return m.fleet.Trouble()
+	return m.tracker.OutOfSync()
 }
 
 func (m *manager) readLease(_ context.Context, name string) (*coordinationv1.Lease, error) {
 	key := types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: name}
-	if m.w.has(SilentByCache) {
+	if m.w.hasBug(LeaseExpiryFromCache) {
 		if o := m.cache[leases][key]; o != nil {
 			return o.(*coordinationv1.Lease).DeepCopy(), nil
 		}
@@ -164,8 +164,8 @@ func (m *manager) readLease(_ context.Context, name string) (*coordinationv1.Lea
 }
 
 // start starts the workers once m is the leader and has handled its initial lists.
-func (m *manager) begin() {
-	if m.begun || !m.leads || !m.link.synced() {
+func (m *manager) start() {
+	if m.started || !m.leads || !m.link.synced() {
 		return
 	}
 	for _, h := range m.handlers {
@@ -173,25 +173,25 @@ func (m *manager) begin() {
 			return
 		}
 	}
-	m.begun = true
+	m.started = true
 	ctx := context.Background()
 	_ = m.lbs.Queue.Start(ctx, m.lbQueue)
 	_ = m.addrs.Queue.Start(ctx, m.adQueue)
 	_ = m.groups.Queue.Start(ctx, m.tgQueue)
 	_ = m.adoption.Queue.Start(ctx, m.apQueue)
 	_ = m.epochs.Queue.Start(ctx, m.epQueue)
-	_ = m.asks.Queue.Start(ctx, m.asQueue)
-	if m.members != nil {
-		_ = m.members.Queue.Start(ctx, m.mbQueue)
-		if err := m.members.All(ctx); err != nil {
+	_ = m.leaseRefresh.Queue.Start(ctx, m.asQueue)
+	if m.targetSync != nil {
+		_ = m.targetSync.Queue.Start(ctx, m.mbQueue)
+		if err := m.targetSync.EnqueueAll(ctx); err != nil {
 			panic(err) // The call only reads the cache, which cannot fail.
 		}
 	}
-	m.asks.Begin()
+	m.leaseRefresh.EnqueueUnverified()
 	for _, key := range sortedKeys(m.cache[tenants]) {
 		m.epQueue.Add(reconcile.Request{NamespacedName: key})
 	}
-	m.adoption.Look()
+	m.adoption.Enqueue()
 	_ = m.lbs.Prime(ctx)
 	for _, key := range sortedKeys(m.cache[loadBalancers]) {
 		m.lbQueue.Add(reconcile.Request{NamespacedName: key})
@@ -203,16 +203,16 @@ func (m *manager) begin() {
 
 // trackProxies lets the proxy tracker notify its subscribers and check for expired Leases. Standby
 // managers do this too.
-func (m *manager) follow() {
-	m.fleet.Tell()
+func (m *manager) trackProxies() {
+	m.tracker.Flush()
 	if m.link.synced() {
-		m.fleet.LookForSilent(context.Background())
+		m.tracker.ExpireLeases(context.Background())
 	}
 }
 
 // work reconciles one key from q, and reports whether it did.
 func (m *manager) work(q *queue, r reconcile.Reconciler) bool {
-	if !m.begun || !m.leads || m.link.cut {
+	if !m.started || !m.leads || m.link.cut {
 		return false
 	}
 	req, ok := q.pick(m.w.n)
@@ -225,7 +225,7 @@ func (m *manager) work(q *queue, r reconcile.Reconciler) bool {
 	switch {
 	case apierrors.IsConflict(err):
 		q.AddAfter(req, retryConflict)
-	case err != nil && m.w.has(ErrorsForgotten):
+	case err != nil && m.w.hasBug(ErrorsForgotten):
 	case err != nil:
 		m.w.trace("%s: %v", m.name, err)
 		q.AddAfter(req, retryError)

@@ -55,8 +55,8 @@ func (c *cacheClient) Get(_ context.Context, key client.ObjectKey, obj client.Ob
 	case *v1alpha1.AddressPool:
 		o.Name = key.Name
 		o.Spec.Quarantine = &metav1.Duration{Duration: c.m.w.quarantine}
-		if c.m.w.has(SilentLetGo) {
-			o.Spec.OnSilentProxy = "Release"
+		if c.m.w.hasBug(UnreachableProxyIgnored) {
+			o.Spec.UnreachableProxyPolicy = "Release"
 		}
 		o.Spec.Restoring = c.m.w.restoring
 		return nil
@@ -103,43 +103,43 @@ func (c *cacheClient) List(_ context.Context, list client.ObjectList, opts ...cl
 
 // request sends a write, possibly after stalling the manager.
 func (c *cacheClient) request(write func() (client.Object, error)) (client.Object, error) {
-	c.m.w.judgeWriter(c.m)
-	c.m.w.hang(c.m)
-	return c.m.link.request(c.m.decided(write))
+	c.m.w.checkWriter(c.m)
+	c.m.w.maybeStallWrite(c.m)
+	return c.m.link.request(c.m.withOrigin(write))
 }
 
 func (c *cacheClient) Create(_ context.Context, obj client.Object, _ ...client.CreateOption) error {
 	next := deepCopy(obj)
-	return c.answer(obj)(c.request(func() (client.Object, error) { return c.m.w.server.create(next) }))
+	return c.storeResponse(obj)(c.request(func() (client.Object, error) { return c.m.w.server.create(next) }))
 }
 
 func (c *cacheClient) Update(_ context.Context, obj client.Object, _ ...client.UpdateOption) error {
 	next := deepCopy(obj)
-	if c.m.w.has(NoVersionOnUpdate) {
+	if c.m.w.hasBug(NoVersionOnUpdate) {
 		next.SetResourceVersion("")
 	}
 	if next.GetResourceVersion() == "" {
-		c.m.w.broken("%s updated %s without a resource version", c.m.name, keyOf(next))
+		c.m.w.failf("%s updated %s without a resource version", c.m.name, keyOf(next))
 	}
-	return c.answer(obj)(c.request(func() (client.Object, error) { return c.m.w.server.update(next) }))
+	return c.storeResponse(obj)(c.request(func() (client.Object, error) { return c.m.w.server.update(next) }))
 }
 
 func (c *cacheClient) Delete(_ context.Context, obj client.Object, opts ...client.DeleteOption) error {
 	var o client.DeleteOptions
 	o.ApplyOptions(opts)
 	k, key, p := kindOf(obj), keyOf(obj), o.Preconditions
-	if c.m.w.has(NoPreconditions) {
+	if c.m.w.hasBug(NoPreconditions) {
 		p = nil
 	}
 	if k == addresses && (p == nil || p.UID == nil || p.ResourceVersion == nil) {
-		c.m.w.broken("%s deleted %s without UID and resource version preconditions", c.m.name, key.Name)
+		c.m.w.failf("%s deleted %s without UID and resource version preconditions", c.m.name, key.Name)
 	}
 	_, err := c.request(func() (client.Object, error) { return nil, c.m.w.server.remove(k, key, p) })
 	return err
 }
 
 // storeResponse returns a function that copies a successful response into to.
-func (c *cacheClient) answer(to client.Object) func(client.Object, error) error {
+func (c *cacheClient) storeResponse(to client.Object) func(client.Object, error) error {
 	return func(from client.Object, err error) error {
 		if err != nil {
 			return err
@@ -175,13 +175,13 @@ func (c *cacheClient) patch(obj client.Object, patch client.Patch) error {
 		if err != nil {
 			return nil, err
 		}
-		next, err := merged(have, data)
+		next, err := applyMergePatch(have, data)
 		if err != nil {
 			return nil, err
 		}
 		return c.m.w.server.update(next)
 	})
-	return c.answer(obj)(out, err)
+	return c.storeResponse(obj)(out, err)
 }
 
 // liveReader reads from the API server, bypassing the cache.

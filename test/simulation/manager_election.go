@@ -31,13 +31,13 @@ var electionKey = types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name
 type candidate struct {
 	// guard is the production write fence, which every write must pass. It is also used as lock,
 	// unless an injected bug bypasses it.
-	guard *leader.Guard
+	guard *leader.WriteFence
 	lock  resourcelock.Interface
 	// hubIdentified is true once the manager has read the hub's identity. Its caches stay empty until
 	// then.
-	met bool
+	hubIdentified bool
 	// exitErr is the reason why the manager must exit, or nil.
-	ends error
+	exitErr error
 	// leads is true if the manager believes that it is the leader.
 	leads bool
 	// paused is the time until which the process is stalled. It then resumes with stale state.
@@ -61,11 +61,11 @@ func newCandidate(w *World, name string, l *link) candidate {
 		}
 	}
 	g := leader.New(leader.Options{
-		Lock: lock(), Read: lock(), RenewDeadline: renewDeadline, Now: time.Now,
+		Lock: lock(), ReadLock: lock(), RenewDeadline: renewDeadline, Now: time.Now,
 		HubUID: func(context.Context) (string, error) { return l.uid() },
 	})
 	c := candidate{guard: g, lock: g}
-	if w.has(OldCaches) {
+	if w.hasBug(OldCaches) {
 		c.lock = lock()
 	}
 	return c
@@ -98,26 +98,26 @@ func leaseOf(o any, err error) (*coordinationv1.Lease, error) {
 	return o.(*coordinationv1.Lease).DeepCopy(), nil
 }
 
-func (m *manager) stands() bool { return time.Now().Before(m.paused) }
+func (m *manager) stalled() bool { return time.Now().Before(m.paused) }
 
 // identifyHub reads the hub's identity once, with no faults or interleaved events, and reports
 // whether it is known.
-func (m *manager) meets() bool {
-	if !m.met {
-		calm := m.w.calm
-		m.w.calm = true
-		m.met = m.guard.Meet(context.Background()) == nil
-		m.w.calm = calm
+func (m *manager) identifyHub() bool {
+	if !m.hubIdentified {
+		faultsOff := m.w.faultsOff
+		m.w.faultsOff = true
+		m.hubIdentified = m.guard.RecordBaseline(context.Background()) == nil
+		m.w.faultsOff = faultsOff
 	}
-	return m.met
+	return m.hubIdentified
 }
 
 // mayWrite returns an error if the manager must not write now.
 func (m *manager) mayWrite(ctx context.Context) error {
 	switch {
-	case m.w.has(OldLeaderWrites):
+	case m.w.hasBug(OldLeaderWrites):
 		return nil
-	case m.w.has(OldCaches):
+	case m.w.hasBug(OldCaches):
 		if !m.leads || time.Since(m.renewed) >= renewDeadline {
 			return leader.ErrNotLeading
 		}
@@ -131,10 +131,10 @@ func (m *manager) mayWrite(ctx context.Context) error {
 func (m *manager) elect() {
 	now := time.Now()
 	switch {
-	case m.stands():
+	case m.stalled():
 		return
-	case m.ends != nil:
-		m.w.trace("%s exits: %v", m.name, m.ends)
+	case m.exitErr != nil:
+		m.w.trace("%s exits: %v", m.name, m.exitErr)
 		m.w.restart(m, false)
 		return
 	case m.leads && now.Sub(m.renewed) >= renewDeadline:
@@ -207,7 +207,7 @@ func (m *manager) see(r resourcelock.LeaderElectionRecord, now time.Time) {
 }
 
 // releaseLease releases the leader Lease, as in a graceful shutdown.
-func (m *manager) giveUp() {
+func (m *manager) releaseLease() {
 	ctx := context.Background()
 	have, _, err := m.lock.Get(ctx)
 	if err != nil || !m.leads || have.HolderIdentity != m.lock.Identity() {
@@ -223,40 +223,40 @@ func (m *manager) giveUp() {
 
 // cannotDetectRestore reports whether the restored hub looks unchanged to m: m has not read the
 // leader Lease yet, or the Lease was not renewed since the backup.
-func (m *manager) canNotTell(hub *server) bool {
+func (m *manager) cannotDetectRestore(hub *server) bool {
 	l, _ := hub.objects[leases][electionKey].(*coordinationv1.Lease)
 	return l != nil && (m.raw == nil && !m.leads || m.observed.RenewTime.Equal(&metav1.Time{Time: l.Spec.RenewTime.Time}))
 }
 
 // stall pauses a manager for up to 30 seconds.
-func (w *World) stand(m *manager) {
+func (w *World) stall(m *manager) {
 	m.paused = time.Now().Add(time.Duration(w.n(30)) * time.Second)
 	w.trace("%s stalls until %s", m.name, m.paused.Format("05.000"))
 }
 
 // maybeStallWrite occasionally stalls a manager between its leadership check and a write. Another
 // manager may be the leader by the time the write arrives.
-func (w *World) hang(m *manager) {
-	if w.inside || w.calm || w.n(w.standstills()) > 0 {
+func (w *World) maybeStallWrite(m *manager) {
+	if w.interleaving || w.faultsOff || w.n(w.stallOdds()) > 0 {
 		return
 	}
-	w.inside = true
-	w.stand(m)
-	for m.stands() && w.result.Broken == "" {
+	w.interleaving = true
+	w.stall(m)
+	for m.stalled() && w.result.Violation == "" {
 		for range 1 + w.n(20) {
 			w.act()
-			w.judgeServed()
+			w.checkServed()
 		}
 		w.sleep(time.Second)
 	}
 	w.trace("%s resumes", m.name)
-	w.inside = false
+	w.interleaving = false
 }
 
 // restart replaces a manager with a new process.
-func (w *World) restart(m *manager, inOrder bool) {
-	if inOrder {
-		m.giveUp()
+func (w *World) restart(m *manager, graceful bool) {
+	if graceful {
+		m.releaseLease()
 	}
 	for i := range w.mgrs {
 		if w.mgrs[i] == m {

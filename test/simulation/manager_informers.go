@@ -12,22 +12,22 @@ import (
 )
 
 // opened makes the write fence verify the hub before the next write, because a watch has resumed.
-func (m *manager) opened(kind) { m.guard.Opened() }
+func (m *manager) opened(kind) { m.guard.RecordListOrWatch() }
 
 func (m *manager) lost(kind) {}
 
 // onList replaces the cached objects of a resource and queues the resulting events.
-func (m *manager) listed(k kind, all []client.Object, version string) {
+func (m *manager) onList(k kind, all []client.Object, version string) {
 	m.opened(k)
 	if k == reports {
 		list := make([]any, 0, len(all))
 		for _, o := range all {
 			list = append(list, o)
 		}
-		m.later(k, func() { _ = m.fleet.Reports().Replace(list, version) })
+		m.queueHandler(k, func() { _ = m.tracker.Reports().Replace(list, version) })
 		return
 	}
-	first := !m.begun && len(m.cache[k]) == 0
+	first := !m.started && len(m.cache[k]) == 0
 	gone := map[types.NamespacedName]client.Object{}
 	for key, o := range m.cache[k] {
 		gone[key] = o
@@ -49,12 +49,12 @@ func (m *manager) listed(k kind, all []client.Object, version string) {
 	}
 }
 
-func (m *manager) happened(k kind, e event) {
+func (m *manager) onEvent(k kind, e event) {
 	switch {
 	case k == reports && e.gone:
-		m.later(k, func() { _ = m.fleet.Reports().Delete(e.object) })
+		m.queueHandler(k, func() { _ = m.tracker.Reports().Delete(e.object) })
 	case k == reports:
-		m.later(k, func() { _ = m.fleet.Reports().Update(e.object) })
+		m.queueHandler(k, func() { _ = m.tracker.Reports().Update(e.object) })
 	case e.gone:
 		m.forget(k, e.object)
 	default:
@@ -62,14 +62,14 @@ func (m *manager) happened(k kind, e event) {
 	}
 }
 
-func (m *manager) bookmark(k kind, version string) {
+func (m *manager) onBookmark(k kind, version string) {
 	if k == reports {
-		m.later(k, func() { _ = m.fleet.Reports().Bookmark(version) })
+		m.queueHandler(k, func() { _ = m.tracker.Reports().Bookmark(version) })
 	}
 }
 
 // queueHandler queues an event handler call. Calls for one resource run in order.
-func (m *manager) later(k kind, f func()) { m.handlers[k] = append(m.handlers[k], f) }
+func (m *manager) queueHandler(k kind, f func()) { m.handlers[k] = append(m.handlers[k], f) }
 
 // handle runs up to n queued handler calls for a resource, and reports whether there were any.
 func (m *manager) handle(k kind, n int) bool {
@@ -88,11 +88,11 @@ func (m *manager) set(k kind, o client.Object, first bool) {
 	key := keyOf(o)
 	before := m.cache[k][key]
 	m.cache[k][key] = o
-	m.later(k, func() {
-		if before != nil && before.GetUID() == o.GetUID() && k != leases && k != proxies && !m.w.has(OldCaches) {
-			m.guard.Follows(before, o)
+	m.queueHandler(k, func() {
+		if before != nil && before.GetUID() == o.GetUID() && k != leases && k != proxies && !m.w.hasBug(OldCaches) {
+			m.guard.ObserveUpdate(before, o)
 		}
-		m.wakeMembers(k, before, o)
+		m.enqueueTargetSync(k, before, o)
 		switch o := o.(type) {
 		case *clusterv1.LoadBalancer:
 			m.versions.Of(o)
@@ -100,7 +100,7 @@ func (m *manager) set(k kind, o client.Object, first bool) {
 		case *v1alpha1.TargetGroup, *v1alpha1.LoadBalancerClass:
 			m.versions.Of(o)
 			if k == targetGroups {
-				m.tgQueue.AddAfter(reconcile.Request{NamespacedName: key}, targetgroup.Pause)
+				m.tgQueue.AddAfter(reconcile.Request{NamespacedName: key}, targetgroup.StatusDelay)
 			}
 			if first {
 				return
@@ -113,14 +113,14 @@ func (m *manager) set(k kind, o client.Object, first bool) {
 		case *v1alpha1.Tenant:
 			m.epQueue.Add(reconcile.Request{NamespacedName: key})
 		case *v1alpha1.Address:
-			m.keeper.Observe(o)
-			m.adoption.Look()
+			m.allocator.Observe(o)
+			m.adoption.Enqueue()
 			m.adQueue.Add(reconcile.Request{NamespacedName: key})
 		case *v1alpha1.Proxy:
-			m.fleet.SetProxy(m.heardOf(o))
-			m.heard.known[o.Name] = true
-			m.heard.frozen[o.Name] = o.Spec.Fenced == nil && hubChanged(o) && o.Status.AppliedResourceVersions[ack.Addresses] == ""
-			m.heard.serving[o.Name] = o.Status.Phase == v1alpha1.ProxyServing
+			m.tracker.SetProxy(m.withBugs(o))
+			m.proxyView.known[o.Name] = true
+			m.proxyView.frozen[o.Name] = o.Spec.Fenced == nil && hubChanged(o) && o.Status.AppliedResourceVersions[ack.Addresses] == ""
+			m.proxyView.serving[o.Name] = o.Status.Phase == v1alpha1.ProxyServing
 		case *coordinationv1.Lease:
 			switch {
 			case o.Name == electionLease:
@@ -129,23 +129,23 @@ func (m *manager) set(k kind, o client.Object, first bool) {
 				m.epQueue.Add(reconcile.Request{NamespacedName: types.NamespacedName{Name: o.Namespace}})
 				return
 			}
-			m.heard.leases[o.Name] = versionOf(o)
+			m.proxyView.leases[o.Name] = versionOf(o)
 			if first {
-				m.fleet.ListLease(o)
+				m.tracker.AddInitialLease(o)
 			} else {
-				m.fleet.SetLease(o)
+				m.tracker.SetLease(o)
 			}
 		}
 	})
 }
 
 // withBugs returns p as altered by the injected bug, if any.
-func (m *manager) heardOf(p *v1alpha1.Proxy) *v1alpha1.Proxy {
-	if m.w.has(ReportsNotAwaited) {
+func (m *manager) withBugs(p *v1alpha1.Proxy) *v1alpha1.Proxy {
+	if m.w.hasBug(ReportsNotAwaited) {
 		p = p.DeepCopy()
-		p.Status.Reports = ""
+		p.Status.ReportResourceVersion = ""
 	}
-	if m.w.has(FrozenUnheard) {
+	if m.w.hasBug(FrozenIgnored) {
 		p = p.DeepCopy()
 		p.Status.Conditions = nil
 	}
@@ -157,8 +157,8 @@ func (m *manager) forget(k kind, o client.Object) {
 		delete(m.cache[k], keyOf(o))
 	}
 	key := keyOf(o)
-	m.later(k, func() {
-		m.wakeMembers(k, nil, o)
+	m.queueHandler(k, func() {
+		m.enqueueTargetSync(k, nil, o)
 		switch o := o.(type) {
 		case *clusterv1.LoadBalancer:
 			m.versions.Forget(o)
@@ -168,15 +168,15 @@ func (m *manager) forget(k kind, o client.Object) {
 		case *v1alpha1.LoadBalancerClass:
 			m.versions.Forget(o)
 		case *v1alpha1.Address:
-			m.keeper.Forget(o)
-			m.adoption.Look()
+			m.allocator.Forget(o)
+			m.adoption.Enqueue()
 			m.addrs.Forget(o)
 			m.adQueue.Add(reconcile.Request{NamespacedName: key})
 		case *v1alpha1.Proxy:
-			m.fleet.DeleteProxy(o)
-			delete(m.heard.frozen, o.Name)
+			m.tracker.DeleteProxy(o)
+			delete(m.proxyView.frozen, o.Name)
 		case *coordinationv1.Lease:
-			m.fleet.DeleteLease(o.Name)
+			m.tracker.DeleteLease(o.Name)
 		}
 	})
 }

@@ -11,7 +11,7 @@ import (
 
 // applyMergePatch returns a patched copy of an object. A resource version or UID in the patch acts
 // as a precondition.
-func merged(have client.Object, patch []byte) (client.Object, error) {
+func applyMergePatch(have client.Object, patch []byte) (client.Object, error) {
 	whole, err := json.Marshal(have)
 	if err != nil {
 		return nil, err

@@ -23,35 +23,35 @@ import (
 )
 
 // setUpTargetSync creates the production reconciler that syncs Machines to targets.
-func (m *manager) newMembers(cached client.Client, live client.Reader) {
+func (m *manager) setUpTargetSync(cached client.Client, live client.Reader) {
 	m.link.kinds = append(m.link.kinds, machineKind, clusterKind)
 	quiet := slog.New(slog.DiscardHandler)
 	served := meta.NewDefaultRESTMapper(nil)
 	served.Add(machineGVK, meta.RESTScopeNamespace)
 	served.Add(clusterGVK, meta.RESTScopeNamespace)
 	m.mbQueue = newQueue()
-	m.members = targetsync.New(targetsync.Options{
+	m.targetSync = targetsync.New(targetsync.Options{
 		Logger: quiet, Client: cached, Cache: machineCache{m: m}, Reader: live,
-		Clusters: clusterendpoint.New(clusterendpoint.Options{Logger: quiet, Client: cached, Reader: live, Kinds: served}),
-		Fleet:    m.fleet, Backends: m.lbs.Backends, Versions: m.versions, Now: time.Now,
+		Clusters:     clusterendpoint.New(clusterendpoint.Options{Logger: quiet, Client: cached, Reader: live, Mapper: served}),
+		ProxyTracker: m.tracker, Backends: m.lbs.Backends, Versions: m.versions, Now: time.Now,
 	})
-	m.members.Watches(rules.Machines, machineGVK)
+	m.targetSync.SetWatched(rules.Machines, machineGVK)
 }
 
 // proxiesFor returns the proxies that may send traffic to a TargetGroup's targets.
-func (m *manager) asked(ctx context.Context, g *v1alpha1.TargetGroup) ([]*ack.Proxy, error) {
+func (m *manager) proxiesFor(ctx context.Context, g *v1alpha1.TargetGroup) ([]*ack.Proxy, error) {
 	all, err := m.groups.Proxies(ctx, g)
-	if m.w.has(OneProxyAsked) && len(all) > 1 {
+	if m.w.hasBug(OneProxyConfirms) && len(all) > 1 {
 		all = all[:1]
 	}
-	if m.w.has(OldWordCounts) {
+	if m.w.hasBug(StaleReportAccepted) {
 		for i, p := range all {
 			forged := *p
-			forged.Through = forged.Through.Max(ack.Vector{ack.TargetGroups: math.MaxInt64})
+			forged.Applied = forged.Applied.Max(ack.Vector{ack.TargetGroups: math.MaxInt64})
 			all[i] = &forged
 		}
 	}
-	if m.w.has(OpenToMachinesForgotten) {
+	if m.w.hasBug(OpenToMachinesForgotten) {
 		for i, p := range all {
 			all[i] = forgetOpen(p, g.Namespace)
 		}
@@ -66,9 +66,9 @@ func forgetOpen(p *ack.Proxy, namespace string) *ack.Proxy {
 		return p
 	}
 	forged, report := *p, r.DeepCopy()
-	for i := range report.Members {
-		if report.Members[i].State == v1alpha1.ReportedDraining {
-			report.Members[i].State = v1alpha1.ReportedGone
+	for i := range report.Targets {
+		if report.Targets[i].State == v1alpha1.ReportedDraining {
+			report.Targets[i].State = v1alpha1.ReportedGone
 		}
 	}
 	forged.Reports = maps.Clone(p.Reports)
@@ -77,7 +77,7 @@ func forgetOpen(p *ack.Proxy, namespace string) *ack.Proxy {
 }
 
 // reconcileSnapshot is the state at the start of a targetsync reconcile.
-type deciding struct {
+type reconcileSnapshot struct {
 	// lb is the cached LoadBalancer, or nil.
 	lb *clusterv1.LoadBalancer
 	// writes is the server's write count.
@@ -87,29 +87,29 @@ type deciding struct {
 	name string
 	// frozen names a proxy that the manager knew to be frozen after a hub change, or is empty.
 	frozen string
-	standing
+	healthView
 	// orphaned is true if the LoadBalancer had serving targets but no Machines.
 	orphaned bool
 	// found holds the Machines that at least one live proxy reported as healthy.
-	found map[string]finding
+	found map[string]targetRef
 }
 
 // workTargetSync reconciles the Machines of one queued LoadBalancer, and reports whether it did.
-func (m *manager) workMembers() bool {
-	if m.members == nil {
+func (m *manager) workTargetSync() bool {
+	if m.targetSync == nil {
 		return false
 	}
 	return m.work(m.mbQueue, reconcile.Func(func(ctx context.Context, r reconcile.Request) (reconcile.Result, error) {
 		l, _ := m.cache[loadBalancers][r.NamespacedName].(*clusterv1.LoadBalancer)
-		m.deciding = m.w.decides(m, r.Name, l)
-		defer func() { m.deciding = nil }()
-		return m.members.Reconcile(ctx, r)
+		m.snapshot = m.w.snapshotReconcile(m, r.Name, l)
+		defer func() { m.snapshot = nil }()
+		return m.targetSync.Reconcile(ctx, r)
 	}))
 }
 
 // enqueueTargetSync enqueues the LoadBalancers that an event affects, like the production watches.
-func (m *manager) wakeMembers(k kind, before, o client.Object) {
-	if m.members == nil {
+func (m *manager) enqueueTargetSync(k kind, before, o client.Object) {
+	if m.targetSync == nil {
 		return
 	}
 	ctx := context.Background()
@@ -120,21 +120,21 @@ func (m *manager) wakeMembers(k kind, before, o client.Object) {
 	}
 	switch k {
 	case loadBalancers:
-		if targetsync.Concerns(o.(*clusterv1.LoadBalancer)) {
+		if targetsync.Manages(o.(*clusterv1.LoadBalancer)) {
 			m.mbQueue.Add(reconcile.Request{NamespacedName: keyOf(o)})
 		}
 	case targetGroups:
-		wake(targetsync.OfGroup(ctx, o))
+		wake(targetsync.MapTargetGroup(ctx, o))
 	case machineKind:
 		if before != nil {
-			wake(m.members.OfMachine(ctx, before))
+			wake(m.targetSync.MapMachine(ctx, before))
 		}
-		wake(m.members.OfMachine(ctx, o))
+		wake(m.targetSync.MapMachine(ctx, o))
 	case clusterKind:
-		wake(m.members.OfCluster(ctx, o))
+		wake(m.targetSync.MapCluster(ctx, o))
 	case classes:
 		for _, key := range sortedKeys(m.cache[loadBalancers]) {
-			if targetsync.Concerns(m.cache[loadBalancers][key].(*clusterv1.LoadBalancer)) {
+			if targetsync.Manages(m.cache[loadBalancers][key].(*clusterv1.LoadBalancer)) {
 				m.mbQueue.Add(reconcile.Request{NamespacedName: key})
 			}
 		}
@@ -197,11 +197,11 @@ func kindOfUnstructured(o *unstructured.Unstructured) kind {
 }
 
 // ownerOf returns the name of the LoadBalancer from whose Machines g was generated, or "".
-func madeFor(g *v1alpha1.TargetGroup) string {
+func ownerOf(g *v1alpha1.TargetGroup) string {
 	if g.Labels[v1alpha1.LabelGeneratedFrom] != string(rules.Machines) {
 		return ""
 	}
-	return g.Labels[v1alpha1.LabelFor]
+	return g.Labels[v1alpha1.LabelLoadBalancerName]
 }
 
 func controlKey(name string) types.NamespacedName {

@@ -13,7 +13,7 @@ func newNamespace(name string) *metav1.PartialObjectMetadata {
 }
 
 // namespaceActive reports whether a namespace exists and is not terminating.
-func (s *server) stands(namespace string) bool {
+func (s *server) namespaceActive(namespace string) bool {
 	n := s.objects[namespaceKind][types.NamespacedName{Name: namespace}]
 	return n != nil && n.GetDeletionTimestamp() == nil
 }
@@ -25,7 +25,7 @@ func (w *World) sweep() {
 		have := w.server.objects[namespaceKind][key]
 		switch {
 		case have == nil:
-			if w.calm || w.n(3) == 0 {
+			if w.faultsOff || w.n(3) == 0 {
 				w.must(w.server.create(newNamespace(namespace)))
 			}
 			continue

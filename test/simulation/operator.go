@@ -26,34 +26,34 @@ func (w *World) fence(h *host) {
 // runOperator performs the manual recovery steps. It clears spec.restoring, reapplies fences that a
 // restore has lost, unfences idle proxies, and releases addresses that are retained for deleted
 // Services.
-func (w *World) persons() {
-	if w.restoring && w.settled() == "" {
+func (w *World) runOperator() {
+	if w.restoring && w.pendingResync() == "" {
 		w.restoring = false
-		w.poolsChange()
+		w.notifyPoolChange()
 	}
-	w.decide()
+	w.resolveClaimConflict()
 	for _, h := range w.hosts {
-		if px := w.proxyOf(h); h.fenced && px != nil && px.Spec.Fenced == nil && (w.calm || w.n(3) == 0) {
+		if px := w.proxyOf(h); h.fenced && px != nil && px.Spec.Fenced == nil && (w.faultsOff || w.n(3) == 0) {
 			w.fence(h)
 		}
-		if px := w.proxyOf(h); px != nil && px.Spec.Fenced != nil && !h.fenced && !w.frozen() && h.up && h.plane.idle() && (w.calm || w.n(3) == 0) {
+		if px := w.proxyOf(h); px != nil && px.Spec.Fenced != nil && !h.fenced && !w.frozen() && h.up && h.plane.idle() && (w.faultsOff || w.n(3) == 0) {
 			px = px.DeepCopy()
 			px.Spec.Fenced = nil
 			w.must(w.server.update(px))
 			h.start()
-			w.trace("%s is no longer fenced, and starts as %s", h.name, h.boot)
+			w.trace("%s is no longer fenced, and starts as %s", h.name, h.instanceID)
 		}
 	}
-	if !w.calm || w.restoring {
+	if !w.faultsOff || w.restoring {
 		return
 	}
 	for _, o := range w.server.list(addresses) {
 		a := o.(*v1alpha1.Address)
-		if until, held := a.Annotations[v1alpha1.AnnotationHeldUntil]; held && !w.holdersWanted(a) {
+		if until, held := a.Annotations[v1alpha1.AnnotationRetainUntil]; held && !w.holdersWanted(a) {
 			at, err := time.Parse(time.RFC3339, until)
 			if err == nil && at.After(time.Now()) {
 				a = a.DeepCopy()
-				a.Annotations[v1alpha1.AnnotationHeldUntil] = time.Now().UTC().Add(-time.Second).Format(time.RFC3339)
+				a.Annotations[v1alpha1.AnnotationRetainUntil] = time.Now().UTC().Add(-time.Second).Format(time.RFC3339)
 				w.must(w.server.update(a))
 				w.trace("operator ends the retention of %s", a.Name)
 			}
@@ -71,12 +71,12 @@ func (w *World) frozen() bool {
 
 // resolveClaimConflict handles conflicting address claims by fencing the proxies that have already
 // resynced, so that the configuration from before the hub change wins.
-func (w *World) decide() {
-	if !w.calm || !slices.ContainsFunc(w.mgrs[:], func(m *manager) bool { return m.leads && m.keeper.Disputed() }) {
+func (w *World) resolveClaimConflict() {
+	if !w.faultsOff || !slices.ContainsFunc(w.mgrs[:], func(m *manager) bool { return m.leads && m.allocator.HasConflicts() }) {
 		return
 	}
 	for _, h := range w.hosts {
-		if px := w.proxyOf(h); px != nil && h.up && px.Spec.Fenced == nil && h.aligned == w.incarnation {
+		if px := w.proxyOf(h); px != nil && h.up && px.Spec.Fenced == nil && h.syncedHub == w.incarnation {
 			px = px.DeepCopy()
 			px.Spec.Fenced = &v1alpha1.Fence{By: "operator", Reason: "conflicts with frozen proxies"}
 			w.must(w.server.update(px))
@@ -97,18 +97,18 @@ func (w *World) holdersWanted(a *v1alpha1.Address) bool {
 
 // pendingResync describes a proxy that has not resynced since the hub changed, or returns "" if all
 // have.
-func (w *World) settled() string {
+func (w *World) pendingResync() string {
 	for _, h := range w.hosts {
-		if h.fenced || !h.made {
+		if h.fenced || !h.started {
 			continue
 		}
 		px := w.proxyOf(h)
 		switch {
 		case !h.up:
 			return h.name + " is down"
-		case h.aligned != w.incarnation:
+		case h.syncedHub != w.incarnation:
 			return h.name + " has not resynced with the hub"
-		case px == nil || px.Status.Boot != h.boot || px.Status.Phase != v1alpha1.ProxyServing || hubChanged(px):
+		case px == nil || px.Status.InstanceID != h.instanceID || px.Status.Phase != v1alpha1.ProxyServing || hubChanged(px):
 			return h.name + " has not reported its resync"
 		}
 	}
@@ -116,7 +116,7 @@ func (w *World) settled() string {
 }
 
 // createInitialObjects creates the objects that an operator sets up in a new hub.
-func (w *World) furnish() {
+func (w *World) createInitialObjects() {
 	w.must(w.server.create(&v1alpha1.LoadBalancerClass{
 		ObjectMeta: metav1.ObjectMeta{Name: className},
 		Spec:       v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: proxyPool}, AddressPools: []string{poolName}},
@@ -127,19 +127,19 @@ func (w *World) furnish() {
 	w.must(w.server.create(&v1alpha1.Tenant{
 		ObjectMeta: metav1.ObjectMeta{Name: tenantName}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{"10.0.0.0/8"}},
 	}))
-	w.furnishCluster()
+	w.ensureCluster()
 }
 
 // maybeDeleteNamespace deletes a namespace and its Services in one of three calls.
-func (w *World) endNamespace(namespace string) {
-	if !w.server.stands(namespace) || w.n(3) > 0 {
+func (w *World) maybeDeleteNamespace(namespace string) {
+	if !w.server.namespaceActive(namespace) || w.n(3) > 0 {
 		return
 	}
 	for _, a := range w.agents {
 		if a.namespace == namespace {
-			w.forgo(namespace, "")
+			w.unprotect(namespace, "")
 			clear(a.services)
-			clear(a.had)
+			clear(a.lastAddress)
 		}
 	}
 	w.trace("namespace %s is deleted", namespace)

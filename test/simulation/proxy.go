@@ -32,35 +32,35 @@ type host struct {
 	kernel bool
 	// on is true while the host has power, and up while the proxy runs. started is true if the proxy
 	// has ever run, and fenced if the operator has declared the host gone.
-	on, up, made, fenced bool
-	plane                *plane
-	disk                 *disk
+	on, up, started, fenced bool
+	plane                   *plane
+	disk                    *disk
 	// duplicated is true if another proxy has run under the same name.
-	doubled bool
+	duplicated bool
 	// busyPorts holds the ports that other programs on the host use.
-	refuse map[uint16]bool
+	busyPorts map[uint16]bool
 	// protected holds the frontends that must survive a hub change. syncedHub is the last hub
 	// incarnation that the proxy has fully synced with.
-	keeps   map[conn]bool
-	aligned int
+	protected map[conn]bool
+	syncedHub int
 	// unreachable holds the target addresses that this host cannot reach.
-	blind map[netip.Addr]bool
+	unreachable map[netip.Addr]bool
 	// hadCheckpoint is true if the current process started with a checkpoint.
-	remembers bool
+	hadCheckpoint bool
 
 	process
 }
 
 // process is the state that is lost when a proxy restarts.
 type process struct {
-	link  *link
-	proxy *proxy.Stepper
-	boot  string
+	link       *link
+	proxy      *proxy.Stepper
+	instanceID string
 	// verifiedHub is the hub incarnation that the proxy last verified or started in. previousHub is
 	// its previous value.
-	asked, before int
+	verifiedHub, previousHub int
 	// reportedHub is the last hub incarnation known to have this process's latest status, or -1.
-	spoke int
+	reportedHub int
 	// since is the server's resource version when the process started.
 	since int64
 
@@ -70,12 +70,12 @@ type process struct {
 	// applied holds the watch positions at the end of the last reconcile.
 	applied [kinds]int64
 	// deferred is a Config whose Apply returned early (AckBeforeApply).
-	deferred *lb.Program
+	deferred *lb.Config
 	// lastStatus is the response to the last successful status update.
 	lastStatus *v1alpha1.Proxy
 	// probes lists the requested health checks, and found holds their results.
 	probes []lb.Probe
-	found  map[lb.Probe]lb.Verdict
+	found  map[lb.Probe]lb.HealthStatus
 
 	planeChanged, healthChanged chan struct{}
 }
@@ -92,7 +92,7 @@ const (
 )
 
 func newHost(w *World, i int) *host {
-	h := &host{w: w, name: fmt.Sprintf("edge-%d", i), kernel: w.n(2) == 0, plane: emptyPlane(), refuse: map[uint16]bool{}, keeps: map[conn]bool{}, blind: map[netip.Addr]bool{}}
+	h := &host{w: w, name: fmt.Sprintf("edge-%d", i), kernel: w.n(2) == 0, plane: emptyPlane(), busyPorts: map[uint16]bool{}, protected: map[conn]bool{}, unreachable: map[netip.Addr]bool{}}
 	h.disk = newDisk(h)
 	return h
 }
@@ -102,18 +102,18 @@ func (h *host) start() { h.startAfter(nil) }
 
 // startAfter starts a process that takes over from old in a hot restart, unless old is nil.
 func (h *host) startAfter(old *proxy.Stepper) {
-	h.on, h.up, h.made = true, true, true
-	boot := h.boot
-	if !h.w.has(SameBoot) || boot == "" {
-		boot = fmt.Sprintf("%s-%d", h.name, h.w.n(1<<30))
+	h.on, h.up, h.started = true, true, true
+	instanceID := h.instanceID
+	if !h.w.hasBug(InstanceIDReused) || instanceID == "" {
+		instanceID = fmt.Sprintf("%s-%d", h.name, h.w.n(1<<30))
 	}
 	h.process = process{
-		boot: boot, since: h.w.server.version, asked: h.w.incarnation, before: h.w.incarnation, spoke: -1,
+		instanceID: instanceID, since: h.w.server.version, verifiedHub: h.w.incarnation, previousHub: h.w.incarnation, reportedHub: -1,
 		link:  newLink(h.w, h, append(watchedKinds(), proxies, reports)...),
-		found: map[lb.Probe]lb.Verdict{}, planeChanged: make(chan struct{}, 1), healthChanged: make(chan struct{}, 1),
+		found: map[lb.Probe]lb.HealthStatus{}, planeChanged: make(chan struct{}, 1), healthChanged: make(chan struct{}, 1),
 	}
 	var disk checkpoint.FS = h.disk
-	if h.w.has(CheckpointUnreadable) {
+	if h.w.hasBug(CheckpointUnreadable) {
 		disk = unreadableDisk{disk}
 	}
 	var err error
@@ -124,7 +124,7 @@ func (h *host) startAfter(old *proxy.Stepper) {
 		},
 		Logger: slog.New(slog.DiscardHandler), Metrics: proxy.NewMetrics(prometheus.NewRegistry()),
 	}, proxy.Environment{
-		InstanceID: boot, Disk: disk, Go: func(f func()) { f() },
+		InstanceID: instanceID, Disk: disk, Go: func(f func()) { f() },
 		Jitter: func(d time.Duration, low, high float64) time.Duration {
 			return time.Duration((low + (high-low)*h.w.random.Float64()) * float64(d))
 		},
@@ -132,11 +132,11 @@ func (h *host) startAfter(old *proxy.Stepper) {
 	if err != nil {
 		panic(err)
 	}
-	h.remembers = h.disk.checkpoint() != nil
+	h.hadCheckpoint = h.disk.checkpoint() != nil
 	if h.w.change != nil {
-		h.untellUnfiled()
+		h.exemptUnsaved()
 	}
-	if h.w.has(IncompleteView) {
+	if h.w.hasBug(IncompleteView) {
 		for r := range watch.NumResources {
 			h.proxy.Inbox.Replace(r, nil, strconv.FormatInt(h.since, 10))
 		}
@@ -144,19 +144,19 @@ func (h *host) startAfter(old *proxy.Stepper) {
 }
 
 // crash kills the proxy process. A power failure also loses unsynced data and a kernel data plane.
-func (h *host) die(machine bool) {
+func (h *host) crash(powerFailure bool) {
 	h.up = false
-	if machine {
+	if powerFailure {
 		h.on = false
 		h.disk.losePower()
 	}
-	if machine || !h.kernel {
+	if powerFailure || !h.kernel {
 		h.plane = emptyPlane()
-		clear(h.keeps)
+		clear(h.protected)
 	}
-	for c := range h.keeps {
-		if h.unfiled(c.frontend) {
-			delete(h.keeps, c)
+	for c := range h.protected {
+		if h.missingFromCheckpoint(c.frontend) {
+			delete(h.protected, c)
 		}
 	}
 }
@@ -183,45 +183,45 @@ func (h *host) step(c component, step func(context.Context) bool) bool {
 func (h *host) reconcile() bool {
 	return h.step(loopComponent, func(ctx context.Context) bool {
 		if h.deferred != nil {
-			h.plane.apply(h.deferred, h.refuse)
+			h.plane.apply(h.deferred, h.busyPorts)
 			h.deferred = nil
 			wake.Signal(h.planeChanged)
 		}
-		before, program := h.proxy.Applied(), h.plane.program
+		before, config := h.proxy.Applied(), h.plane.config
 		ran := h.proxy.StepLoop(ctx)
 		after := h.proxy.Applied()
-		if ran && after.Program != nil {
+		if ran && after.Config != nil {
 			h.plane.served, h.applied = h.built, h.link.at
 		}
 		switch {
 		case after.Fence != nil:
-			clear(h.keeps)
+			clear(h.protected)
 		case after.FromHub:
-			h.afterReconcile(&before, &after, program)
+			h.afterReconcile(&before, &after, config)
 		}
 		return ran
 	})
 }
 
-func (h *host) afterReconcile(before, after *report.State, previous *lb.Program) {
+func (h *host) afterReconcile(before, after *report.State, previous *lb.Config) {
 	w := h.w
-	if previous != h.plane.program {
-		w.judgeDrops(h, previous, h.plane.program)
+	if previous != h.plane.config {
+		w.checkDrops(h, previous, h.plane.config)
 	}
 	if before.Frozen != nil && after.Frozen == nil {
-		w.result.Thawed++
+		w.result.Resynced++
 	}
 	listed := after.Versions != watch.Versions{} || after.Frozen != nil && after.Frozen.Phase > recovery.Listing
-	if in := h.proxy.Inbox; listed && in.Verified() && in.Frozen() == nil && h.link.knows(w.incarnation) {
-		h.aligned = w.incarnation
+	if in := h.proxy.Inbox; listed && in.Verified() && in.Frozen() == nil && h.link.syncedWith(w.incarnation) {
+		h.syncedHub = w.incarnation
 	}
 	// The proxy does not report connections of frontends that the previous hub removed.
-	if w.change != nil && (h.asked != w.incarnation || before.Generation != after.Generation && !listed) {
+	if w.change != nil && (h.verifiedHub != w.incarnation || before.Generation != after.Generation && !listed) {
 		for _, c := range h.plane.closing() {
-			h.plane.untold[c] = true
+			h.plane.exempt[c] = true
 		}
 	}
-	h.obeys(before, after)
+	h.unprotectRemoved(before, after)
 }
 
 // report advances the verifier or, if that is idle, the reporter.
@@ -236,10 +236,10 @@ func (h *host) verify(ctx context.Context) bool {
 	}
 	after, _ := h.proxy.Inbox.Generation()
 	if after != before || h.proxy.Inbox.Verified() {
-		h.hears()
+		h.markVerified()
 	}
 	if after != before {
-		h.link.anew()
+		h.link.relist()
 		h.lastStatus = nil
 		h.w.trace("%s: the hub has changed: %v", h.name, h.proxy.Inbox.Frozen())
 	}
@@ -250,7 +250,7 @@ func (h *host) verify(ctx context.Context) bool {
 func (h *host) renew() {
 	h.step(leaseComponent, func(ctx context.Context) bool {
 		h.proxy.Lease.Step(ctx)
-		if h.w.has(LeaseBeforeWord) {
+		if h.w.hasBug(LeaseBeforeStatus) {
 			if l, err := h.link.get(leases, types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: h.name}); err == nil {
 				h.w.server.put(deepCopy(l))
 			}
@@ -280,17 +280,17 @@ func (b recordingBuilder) Delete(o metav1.Object) {
 	b.Builder.Delete(o)
 }
 
-func (b recordingBuilder) Program() *lb.Program {
+func (b recordingBuilder) Config() *lb.Config {
 	b.h.built = maps.Clone(b.generations)
-	return b.Builder.Program()
+	return b.Builder.Config()
 }
 
 // exemptUnsaved exempts connections from the checks if their frontend is not in the checkpoint.
 // After a hub change, the new process cannot know about them.
-func (h *host) untellUnfiled() {
+func (h *host) exemptUnsaved() {
 	for c := range h.plane.conns {
 		if !h.disk.serves(c.frontend) {
-			h.plane.untold[c] = true
+			h.plane.exempt[c] = true
 		}
 	}
 }
@@ -304,13 +304,13 @@ func (h *host) traffic() {
 		wake.Signal(h.planeChanged)
 	}
 	if c := h.plane.opened; c != nil {
-		h.w.judgeOpened(h, *c)
+		h.w.checkOpened(h, *c)
 	}
 }
 
 // markVerified records that the proxy has verified the identity of the current hub.
-func (h *host) hears() {
-	if h.asked != h.w.incarnation {
-		h.before, h.asked = h.asked, h.w.incarnation
+func (h *host) markVerified() {
+	if h.verifiedHub != h.w.incarnation {
+		h.previousHub, h.verifiedHub = h.verifiedHub, h.w.incarnation
 	}
 }

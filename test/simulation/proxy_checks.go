@@ -9,8 +9,8 @@ import (
 )
 
 // poolOf returns a frontend's target pool and group, or nil if it has none.
-func poolOf(program *lb.Program, f lb.FrontendID) (*lb.Pool, *lb.Group) {
-	t := program.Tenants[f.Tenant]
+func poolOf(config *lb.Config, f lb.FrontendID) (*lb.Pool, *lb.Group) {
+	t := config.Tenants[f.Tenant]
 	if t == nil {
 		return nil, nil
 	}
@@ -33,14 +33,14 @@ func (c hostChecker) SetProbes(byTenant map[lb.TenantID]map[lb.Probe]struct{}) {
 		maps.Copy(all, probes)
 	}
 	c.probes = slices.SortedFunc(maps.Keys(all), lb.Probe.Compare)
-	maps.DeleteFunc(c.found, func(p lb.Probe, _ lb.Verdict) bool { return !slices.Contains(c.probes, p) })
+	maps.DeleteFunc(c.found, func(p lb.Probe, _ lb.HealthStatus) bool { return !slices.Contains(c.probes, p) })
 }
 
-func (c hostChecker) Verdicts() lb.Health {
+func (c hostChecker) Statuses() lb.Health {
 	out := lb.Health{}
 	for p, v := range c.found {
 		if out[p.Check] == nil {
-			out[p.Check] = lb.Verdicts{}
+			out[p.Check] = lb.HealthStatuses{}
 		}
 		out[p.Check][p.Address] = v
 	}
@@ -68,7 +68,7 @@ func (h *host) checkAll() {
 
 func (h *host) probe(p lb.Probe) bool {
 	v := lb.Healthy
-	if h.w.down[p.Address.String()] || h.blind[p.Address] {
+	if h.w.down[p.Address.String()] || h.unreachable[p.Address] {
 		v = lb.Unhealthy
 	}
 	if h.found[p] == v {

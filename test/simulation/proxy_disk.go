@@ -42,7 +42,7 @@ func (d *disk) losePower() {
 func (d *disk) checkpoint() *checkpoint.Checkpoint {
 	c, err := checkpoint.Read(d, stateDir, d.h.name)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		d.h.w.broken("%s has an invalid checkpoint: %v", d.h.name, err)
+		d.h.w.failf("%s has an invalid checkpoint: %v", d.h.name, err)
 	}
 	return c
 }
@@ -67,7 +67,7 @@ func (d *disk) frontends() []lb.FrontendID {
 			b.Set(change.Object)
 		}
 	}
-	return (&plane{program: b.Program()}).frontends()
+	return (&plane{config: b.Config()}).frontends()
 }
 
 func (d *disk) OpenFile(name string, flag int) (checkpoint.File, error) {
@@ -109,7 +109,7 @@ func (f *openFile) Write(b []byte) (int, error) {
 }
 
 func (f *openFile) Sync() error {
-	if f.synced == nil || !f.w.has(FileNotSynced) {
+	if f.synced == nil || !f.w.hasBug(CheckpointNotSynced) {
 		f.synced = append(f.synced[:0], f.data...)
 	}
 	return nil

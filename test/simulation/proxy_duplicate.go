@@ -9,28 +9,28 @@ import (
 // no port has two holders, and that the system converges once the duplicate stops.
 
 // allowsDuplicate reports whether this schedule may start a proxy with a duplicate name.
-func (w *World) rivalries() bool { return !w.Changes && w.Seed%8 == 7 }
+func (w *World) allowsDuplicate() bool { return !w.HubChanges && w.Seed%8 == 7 }
 
 // toggleDuplicate starts or stops a proxy with a duplicate name.
-func (w *World) rival() {
+func (w *World) toggleDuplicate() {
 	first, second := w.hosts[0], w.hosts[hosts-1]
 	switch {
 	case second.name == first.name && w.n(4) == 0:
-		w.endRivalry()
-	case second.name != first.name && !second.made && first.up:
+		w.stopDuplicate()
+	case second.name != first.name && !second.started && first.up:
 		second.name = first.name
-		first.doubled, second.doubled = true, true
+		first.duplicated, second.duplicated = true, true
 		second.start()
-		w.result.Rivals++
-		w.trace("a second %s starts as %s", second.name, second.boot)
+		w.result.Duplicates++
+		w.trace("a second %s starts as %s", second.name, second.instanceID)
 	}
 }
 
 // stopDuplicate powers off the host of the duplicate proxy.
-func (w *World) endRivalry() {
+func (w *World) stopDuplicate() {
 	if second := w.hosts[hosts-1]; second.name == w.hosts[0].name {
-		second.die(true)
-		second.made, second.name = false, fmt.Sprintf("edge-%d", hosts-1)
+		second.crash(true)
+		second.started, second.name = false, fmt.Sprintf("edge-%d", hosts-1)
 		second.disk = newDisk(second)
 		w.trace("the second %s is stopped", w.hosts[0].name)
 	}

@@ -40,7 +40,7 @@ func named[T any](all []client.Object, name string) (out []T) {
 	return out
 }
 
-func (h *host) listed(k kind, all []client.Object, version string) {
+func (h *host) onList(k kind, all []client.Object, version string) {
 	switch r, _ := watchOf(k); k {
 	case reports:
 		h.proxy.Self.ReplaceReports(named[*v1alpha1.ProxyReport](all, h.name), version)
@@ -57,7 +57,7 @@ func (h *host) listed(k kind, all []client.Object, version string) {
 	}
 }
 
-func (h *host) happened(k kind, e event) {
+func (h *host) onEvent(k kind, e event) {
 	if (k == proxies || k == reports) && e.object.GetName() != h.name {
 		return
 	}
@@ -76,25 +76,25 @@ func (h *host) happened(k kind, e event) {
 	default:
 		h.proxy.Inbox.Set(watch.ResourceOf(o), o)
 	}
-	if h.w.has(VersionsRunAhead) {
-		h.bookmark(k, strconv.FormatInt(h.w.server.version, 10))
+	if h.w.hasBug(VersionsRunAhead) {
+		h.onBookmark(k, strconv.FormatInt(h.w.server.version, 10))
 	}
 }
 
-func (h *host) bookmark(k kind, version string) {
+func (h *host) onBookmark(k kind, version string) {
 	if r, ok := watch.ParseResource(k.String()); ok {
 		h.proxy.Inbox.Bookmark(r, version)
 	}
 }
 
 func (h *host) opened(k kind) {
-	if r, ok := watchOf(k); ok && !h.w.has(ReopenedUnconfirmed) {
+	if r, ok := watchOf(k); ok && !h.w.hasBug(ReopenedUnconfirmed) {
 		h.proxy.Inbox.Opened(r)
 	}
 }
 
 func (h *host) lost(k kind) {
-	if r, ok := watchOf(k); ok && !h.w.has(ReopenedUnconfirmed) {
+	if r, ok := watchOf(k); ok && !h.w.hasBug(ReopenedUnconfirmed) {
 		h.proxy.Inbox.Lost(r)
 	}
 }
@@ -171,15 +171,15 @@ func (c hubClient) writeReport(r *v1alpha1.ProxyReport, write func(client.Object
 	c.w.checkPersisted(c.host, r)
 	r = r.DeepCopy()
 	switch c.w.Bug {
-	case ServesNotSaid:
-		r.Serves, r.ServesMissing = nil, nil
-	case MissingNotSaid:
-		r.ServesMissing = nil
+	case ClaimsNotReported:
+		r.AddressClaims, r.OrphanedAddressClaims = nil, nil
+	case OrphanedClaimsNotReported:
+		r.OrphanedAddressClaims = nil
 	case FailuresNotReported:
-		r.Members = slices.DeleteFunc(r.Members, func(m v1alpha1.ReportedMember) bool { return m.State == v1alpha1.ReportedUnhealthy })
+		r.Targets = slices.DeleteFunc(r.Targets, func(m v1alpha1.ReportedTarget) bool { return m.State == v1alpha1.ReportedUnhealthy })
 	}
 	out, err := write(r)
-	if apierrors.IsTimeout(err) && c.w.has(LostIsWritten) || apierrors.IsForbidden(err) && c.w.has(HeldNotSaid) {
+	if apierrors.IsTimeout(err) && c.w.hasBug(ReportTimeoutIgnored) || apierrors.IsForbidden(err) && c.w.hasBug(ReportRejectionIgnored) {
 		return r, nil
 	}
 	return response[*v1alpha1.ProxyReport](out, err)
@@ -188,11 +188,11 @@ func (c hubClient) writeReport(r *v1alpha1.ProxyReport, write func(client.Object
 func (c hubClient) UpdateProxyStatus(_ context.Context, px *v1alpha1.Proxy) (*v1alpha1.Proxy, error) {
 	sent := px.DeepCopy()
 	switch stored := c.w.proxyOf(c.host); {
-	case c.w.has(FrozenNotHeld) && hubChanged(px):
-		sent.Status.Held = nil
-	case c.w.has(ChangeNotSaid):
+	case c.w.hasBug(FrozenNamespacesNotReported) && hubChanged(px):
+		sent.Status.UnconfirmedNamespaces = nil
+	case c.w.hasBug(HubChangeNotReported):
 		meta.RemoveStatusCondition(&sent.Status.Conditions, v1alpha1.ConditionHubChanged)
-	case c.w.has(ThroughKept) && hubChanged(px) && stored != nil:
+	case c.w.hasBug(StaleVersionsReported) && hubChanged(px) && stored != nil:
 		sent.Status.AppliedResourceVersions = stored.Status.AppliedResourceVersions
 	}
 	out, err := response[*v1alpha1.Proxy](c.link.update(sent))
@@ -201,7 +201,7 @@ func (c hubClient) UpdateProxyStatus(_ context.Context, px *v1alpha1.Proxy) (*v1
 	}
 	px.Status.DeepCopyInto(&out.Status) // The proxy must not notice an injected bug.
 	if c.lastStatus == nil {
-		c.hears()
+		c.markVerified()
 	}
 	c.lastStatus = out
 	return out, nil

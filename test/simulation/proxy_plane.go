@@ -14,17 +14,17 @@ import (
 // plane is a host's simulated data plane, which the invariant checks inspect. It may outlive the
 // proxy process.
 type plane struct {
-	program *lb.Program
-	refused []lb.Problem
+	config   *lb.Config
+	rejected []lb.Problem
 	// conns counts open connections. They outlive the removal of their frontend or target.
 	conns map[conn]int64
 	// exempt holds the connections that the proxy cannot report, for example because their namespace
 	// was deleted.
-	untold map[conn]bool
+	exempt map[conn]bool
 	// served holds the LoadBalancer generations that config was built from.
 	served map[types.NamespacedName]generation
 	// health holds the health check results at the time when config was applied.
-	verdicts lb.Health
+	health lb.Health
 	// opened is the connection that the last call to traffic opened, or nil.
 	opened *conn
 }
@@ -32,7 +32,7 @@ type plane struct {
 // conn identifies the connections from one frontend to one target.
 type conn struct {
 	frontend lb.FrontendID
-	member   lb.MemberKey
+	target   lb.TargetKey
 }
 
 type generation struct {
@@ -41,34 +41,34 @@ type generation struct {
 }
 
 func emptyPlane() *plane {
-	return &plane{program: &lb.Program{}, conns: map[conn]int64{}, untold: map[conn]bool{}, served: map[types.NamespacedName]generation{}}
+	return &plane{config: &lb.Config{}, conns: map[conn]int64{}, exempt: map[conn]bool{}, served: map[types.NamespacedName]generation{}}
 }
 
 // has reports whether the data plane listens on the frontend.
 func (p *plane) has(f lb.FrontendID) bool {
-	for _, l := range p.program.Listeners {
+	for _, l := range p.config.Listeners {
 		if slices.Contains(l.Frontends, f) {
-			return !p.refuses(f)
+			return !p.rejects(f)
 		}
 	}
 	return false
 }
 
-func (p *plane) refuses(f lb.FrontendID) bool {
-	return slices.ContainsFunc(p.refused, func(r lb.Problem) bool {
+func (p *plane) rejects(f lb.FrontendID) bool {
+	return slices.ContainsFunc(p.rejected, func(r lb.Problem) bool {
 		return r.Object.Namespace == string(f.Tenant) && r.Object.Name == f.LoadBalancer && r.Object.Port == f.Port
 	})
 }
 
 // apply switches to next. Existing connections stay open.
-func (p *plane) apply(next *lb.Program, refuse map[uint16]bool) {
-	p.program, p.refused = next, nil
+func (p *plane) apply(next *lb.Config, busyPorts map[uint16]bool) {
+	p.config, p.rejected = next, nil
 	for _, l := range next.Listeners {
 		for _, f := range l.Frontends {
-			if refuse[f.Port] {
-				p.refused = append(p.refused, lb.Problem{
+			if busyPorts[f.Port] {
+				p.rejected = append(p.rejected, lb.Problem{
 					Object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(f.Tenant), Name: f.LoadBalancer, Port: f.Port, Protocol: f.Protocol},
-					Reason: "PortTaken", Message: "port is in use by another process", Effect: lb.Refused,
+					Reason: "PortTaken", Message: "port is in use by another process", Effect: lb.Rejected,
 				})
 			}
 		}
@@ -76,14 +76,14 @@ func (p *plane) apply(next *lb.Program, refuse map[uint16]bool) {
 }
 
 // idle reports whether there are no listeners and no open connections.
-func (p *plane) idle() bool { return len(p.program.Listeners) == 0 && len(p.conns) == 0 }
+func (p *plane) idle() bool { return len(p.config.Listeners) == 0 && len(p.conns) == 0 }
 
 // frontends returns the frontends that accept connections.
 func (p *plane) frontends() []lb.FrontendID {
 	var out []lb.FrontendID
-	for _, l := range p.program.Listeners {
+	for _, l := range p.config.Listeners {
 		for _, f := range l.Frontends {
-			if !p.refuses(f) {
+			if !p.rejects(f) {
 				out = append(out, f)
 			}
 		}
@@ -92,15 +92,15 @@ func (p *plane) frontends() []lb.FrontendID {
 }
 
 // targets returns the targets that are eligible for a frontend's new connections.
-func (p *plane) members(f lb.FrontendID) []lb.MemberKey {
-	t := p.program.Tenants[f.Tenant]
+func (p *plane) targets(f lb.FrontendID) []lb.TargetKey {
+	t := p.config.Tenants[f.Tenant]
 	if t == nil {
 		return nil
 	}
-	var out []lb.MemberKey
+	var out []lb.TargetKey
 	for _, x := range t.Frontends {
 		if pool := t.Pools[x.Pool]; x.ID == f && pool != nil && t.Groups[pool.Group] != nil {
-			for _, m := range lb.Eligible(t.Groups[pool.Group], pool, p.program.Health) {
+			for _, m := range lb.Eligible(t.Groups[pool.Group], pool, p.config.Health) {
 				out = append(out, m.Key())
 			}
 		}
@@ -112,7 +112,7 @@ func (p *plane) members(f lb.FrontendID) []lb.MemberKey {
 // matches all.
 func (p *plane) sends(namespace, loadBalancer, uid string) bool {
 	for _, f := range p.frontends() {
-		if string(f.Tenant) == namespace && (loadBalancer == "" || f.LoadBalancer == loadBalancer) && slices.ContainsFunc(p.members(f), func(m lb.MemberKey) bool { return m.UID == uid }) {
+		if string(f.Tenant) == namespace && (loadBalancer == "" || f.LoadBalancer == loadBalancer) && slices.ContainsFunc(p.targets(f), func(m lb.TargetKey) bool { return m.UID == uid }) {
 			return true
 		}
 	}
@@ -120,21 +120,21 @@ func (p *plane) sends(namespace, loadBalancer, uid string) bool {
 }
 
 // isDraining reports whether c's frontend or target no longer accepts new connections.
-func (p *plane) leaves(c conn) bool {
-	return !p.has(c.frontend) || !slices.Contains(p.members(c.frontend), c.member)
+func (p *plane) isDraining(c conn) bool {
+	return !p.has(c.frontend) || !slices.Contains(p.targets(c.frontend), c.target)
 }
 
 func (p *plane) observe() dataplane.Observation {
-	o := dataplane.Observation{Draining: map[lb.TenantID]map[lb.MemberKey]int64{}, Closing: map[lb.FrontendID]int64{}}
+	o := dataplane.Observation{Draining: map[lb.TenantID]map[lb.TargetKey]int64{}, Closing: map[lb.FrontendID]int64{}}
 	for c, n := range p.conns {
 		if !p.has(c.frontend) {
 			o.Closing[c.frontend] += n
 		}
-		if t := c.frontend.Tenant; !p.goesOn(c) {
+		if t := c.frontend.Tenant; !p.targetActive(c) {
 			if o.Draining[t] == nil {
-				o.Draining[t] = map[lb.MemberKey]int64{}
+				o.Draining[t] = map[lb.TargetKey]int64{}
 			}
-			o.Draining[t][c.member] += n
+			o.Draining[t][c.target] += n
 		}
 	}
 	return o
@@ -142,27 +142,27 @@ func (p *plane) observe() dataplane.Observation {
 
 // targetActive reports whether c's target is configured and not draining. If c's frontend no longer
 // lists the target, any group of the tenant counts.
-func (p *plane) goesOn(c conn) bool {
-	if g := p.groupOf(c.frontend); g != nil && p.has(c.frontend) && slices.ContainsFunc(g.Members, func(m lb.Member) bool { return m.Key() == c.member }) {
-		return slices.ContainsFunc(g.Members, func(m lb.Member) bool { return m.Key() == c.member && !m.Draining })
+func (p *plane) targetActive(c conn) bool {
+	if g := p.groupOf(c.frontend); g != nil && p.has(c.frontend) && slices.ContainsFunc(g.Targets, func(m lb.Target) bool { return m.Key() == c.target }) {
+		return slices.ContainsFunc(g.Targets, func(m lb.Target) bool { return m.Key() == c.target && !m.Draining })
 	}
-	return p.serves(c.frontend.Tenant, c.member)
+	return p.serves(c.frontend.Tenant, c.target)
 }
 
 // groupOf returns a frontend's target group, or nil.
 func (p *plane) groupOf(f lb.FrontendID) *lb.Group {
-	_, g := poolOf(p.program, f)
+	_, g := poolOf(p.config, f)
 	return g
 }
 
 // serves reports whether any group of the tenant lists the target as not draining.
-func (p *plane) serves(t lb.TenantID, k lb.MemberKey) bool {
-	s := p.program.Tenants[t]
+func (p *plane) serves(t lb.TenantID, k lb.TargetKey) bool {
+	s := p.config.Tenants[t]
 	if s == nil {
 		return false
 	}
 	for _, g := range s.Groups {
-		if slices.ContainsFunc(g.Members, func(m lb.Member) bool { return m.Key() == k && !m.Draining }) {
+		if slices.ContainsFunc(g.Targets, func(m lb.Target) bool { return m.Key() == k && !m.Draining }) {
 			return true
 		}
 	}
@@ -179,7 +179,7 @@ func (p *plane) sorted() []conn {
 		x, y := a.frontend, b.frontend
 		return cmp.Or(
 			x.Address.Compare(y.Address), cmp.Compare(x.Tenant, y.Tenant), cmp.Compare(x.LoadBalancer, y.LoadBalancer), cmp.Compare(x.Port, y.Port),
-			cmp.Compare(a.member.UID, b.member.UID), a.member.Address.Compare(b.member.Address),
+			cmp.Compare(a.target.UID, b.target.UID), a.target.Address.Compare(b.target.Address),
 		)
 	})
 }
@@ -188,24 +188,24 @@ func (p *plane) sorted() []conn {
 func (p *plane) traffic(n func(int) int) bool {
 	p.opened = nil
 	all := p.sorted()
-	leaving := slices.DeleteFunc(slices.Clone(all), func(c conn) bool { return !p.leaves(c) })
+	leaving := slices.DeleteFunc(slices.Clone(all), func(c conn) bool { return !p.isDraining(c) })
 	ending := all
 	if len(leaving) > 0 && n(2) == 0 {
 		ending = leaving
 	}
 	if len(ending) > 0 && (len(leaving) > 0 && n(4) > 0 || n(2) == 0) {
 		c := ending[n(len(ending))]
-		leaves := p.leaves(c)
+		leaves := p.isDraining(c)
 		if p.conns[c]--; p.conns[c] <= 0 {
 			delete(p.conns, c)
-			delete(p.untold, c)
+			delete(p.exempt, c)
 		}
 		return leaves
 	}
 	if ids := p.frontends(); len(ids) > 0 {
 		f := ids[n(len(ids))]
-		if members := p.members(f); len(members) > 0 {
-			c := conn{f, members[n(len(members))]}
+		if targets := p.targets(f); len(targets) > 0 {
+			c := conn{f, targets[n(len(targets))]}
 			p.conns[c]++
 			p.opened = &c
 		}
@@ -221,32 +221,32 @@ func (hostDataplane) Check(*lb.Snapshot) []lb.Problem { return nil }
 func (hostDataplane) Close(context.Context) error     { return nil }
 func (d hostDataplane) Changed() <-chan struct{}      { return d.planeChanged }
 
-func (hostDataplane) Recover(context.Context, *lb.Program) (dataplane.Drift, error) {
+func (hostDataplane) Recover(context.Context, *lb.Config) (dataplane.Drift, error) {
 	return dataplane.Drift{}, nil
 }
 
-func (d hostDataplane) Apply(_ context.Context, next *lb.Program, _ lb.Changes) (dataplane.Outcome, error) {
+func (d hostDataplane) Apply(_ context.Context, next *lb.Config, _ lb.Changes) (dataplane.Outcome, error) {
 	// The reporter runs concurrently with Apply, and must not acknowledge next yet.
-	if w := d.w; !w.inside && w.n(2) == 0 {
-		w.inside = true
+	if w := d.w; !w.interleaving && w.n(2) == 0 {
+		w.interleaving = true
 		d.step(reporterComponent, d.proxy.Reporter.Step)
-		w.inside = false
+		w.interleaving = false
 	}
-	d.plane.verdicts = next.Health
-	if d.w.has(ChecksIgnored) {
+	d.plane.health = next.Health
+	if d.w.hasBug(ChecksIgnored) {
 		unchecked := *next
 		unchecked.Health, next = nil, &unchecked
 	}
-	if d.w.has(SpeaksBeforeApply) && !d.w.calm {
+	if d.w.hasBug(AckBeforeApply) && !d.w.faultsOff {
 		d.deferred = next
 	} else {
-		d.plane.apply(next, d.refuse)
+		d.plane.apply(next, d.busyPorts)
 	}
-	return dataplane.Outcome{How: dataplane.Hot, Refused: d.plane.refused}, nil
+	return dataplane.Outcome{Result: dataplane.Hot, Rejected: d.plane.rejected}, nil
 }
 
 func (d hostDataplane) Observe() dataplane.Observation {
-	if d.w.has(OpenConnectionsForgotten) {
+	if d.w.hasBug(OpenConnectionsForgotten) {
 		return dataplane.Observation{}
 	}
 	return d.plane.observe()

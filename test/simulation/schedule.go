@@ -7,10 +7,10 @@ import (
 
 // step advances the clock or runs one random action.
 func (w *World) step() {
-	w.refuse()
-	w.recur()
+	w.stressReports()
+	w.applyStress()
 	if w.n(25) == 0 {
-		w.sleep(w.temper.pauses[w.n(len(w.temper.pauses))])
+		w.sleep(w.profile.pauses[w.n(len(w.profile.pauses))])
 		return
 	}
 	w.act()
@@ -21,7 +21,7 @@ func (w *World) sleep(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 	for i := range w.mgrs {
-		if w.Tempers.Standstills && !w.calm && w.n(2) == 0 {
+		if w.Stress.Stalls && !w.faultsOff && w.n(2) == 0 {
 			continue // The manager may act before its timers fire.
 		}
 		w.mgrs[i].elect()
@@ -38,12 +38,12 @@ func (w *World) act() {
 		return
 	}
 	switch x := w.n(1000); {
-	case x < w.temper.users:
-		w.agents[w.n(len(w.agents))].user()
+	case x < w.profile.users:
+		w.agents[w.n(len(w.agents))].simulateUser()
 		return
-	case x < w.temper.users+w.temper.chaos:
-		if !w.inside {
-			w.chaos()
+	case x < w.profile.users+w.profile.chaos:
+		if !w.interleaving {
+			w.injectFault()
 		}
 		return
 	}
@@ -63,13 +63,13 @@ func (w *World) act() {
 	case x < 92:
 		w.mgrs[w.n(2)].elect()
 	case x < 116:
-		if m := w.mgrs[w.n(2)]; !m.stands() {
+		if m := w.mgrs[w.n(2)]; !m.stalled() {
 			w.delay(m)
 			w.pump(m.link)
 		}
 	case x < 140:
 		m := w.mgrs[w.n(2)]
-		if m.stands() {
+		if m.stalled() {
 			break
 		}
 		for _, k := range m.link.kinds {
@@ -77,14 +77,14 @@ func (w *World) act() {
 				m.handle(k, 1+w.n(4))
 			}
 		}
-		m.begin()
+		m.start()
 	case x < 170:
-		if m := w.mgrs[w.n(2)]; !m.stands() && (w.working == 0 || w.inside && m != w.writer) {
+		if m := w.mgrs[w.n(2)]; !m.stalled() && (w.working == 0 || w.interleaving && m != w.writer) {
 			w.work(m)
 		}
 	case x < 176:
-		if m := w.mgrs[w.n(2)]; !m.stands() {
-			m.follow()
+		if m := w.mgrs[w.n(2)]; !m.stalled() {
+			m.trackProxies()
 		}
 	case x < 186:
 		w.agents[w.n(len(w.agents))].step()
@@ -111,35 +111,35 @@ func (w *World) pump(l *link) {
 
 // work runs one reconcile of a randomly chosen controller of m.
 func (w *World) work(m *manager) {
-	before, had := w.writer, w.heard
-	w.writer, w.heard = m, m.heard.clone()
+	before, had := w.writer, w.proxyView
+	w.writer, w.proxyView = m, m.proxyView.clone()
 	switch w.n(5) {
 	case 0, 1:
 		m.work(m.lbQueue, m.lbs)
 	case 2, 3:
 		m.work(m.adQueue, m.addrs)
 	default:
-		if w.n(3) == 0 && m.work(m.epQueue, m.epochs) || w.n(2) == 0 && m.work(m.asQueue, m.asks) {
+		if w.n(3) == 0 && m.work(m.epQueue, m.epochs) || w.n(2) == 0 && m.work(m.asQueue, m.leaseRefresh) {
 			break
 		}
-		if w.n(2) == 0 || w.has(NothingAdopted) || !m.work(m.apQueue, m.adoption) {
+		if w.n(2) == 0 || w.hasBug(NothingAdopted) || !m.work(m.apQueue, m.adoption) {
 			m.work(m.tgQueue, m.groups)
 		}
 	}
-	w.writer, w.heard = before, had
+	w.writer, w.proxyView = before, had
 }
 
 // interleave sometimes runs other actions while a request is in flight.
 func (w *World) interleave() {
-	if w.inside || w.calm || w.n(4) > 0 {
+	if w.interleaving || w.faultsOff || w.n(4) > 0 {
 		return
 	}
-	w.inside = true
+	w.interleaving = true
 	for range 1 + w.n(4) {
 		w.act()
-		w.judgeServed()
+		w.checkServed()
 	}
-	w.inside = false
+	w.interleaving = false
 }
 
 func (w *World) links() []*link {

@@ -88,7 +88,7 @@ type server struct {
 	// floor holds the oldest resource version from which a watch can resume.
 	floor [kinds]int64
 	// rejectReports holds the namespaces in which ProxyReport writes are forbidden.
-	refusing map[string]bool
+	rejectReports map[string]bool
 	// writes counts the writes to all resources except Leases.
 	writes int
 	// observe is called for each change. now is nil for a deletion.
@@ -96,7 +96,7 @@ type server struct {
 }
 
 func newServer() *server {
-	s := &server{uid: "hub-0", observe: func(kind, client.Object, client.Object) {}, refusing: map[string]bool{}}
+	s := &server{uid: "hub-0", observe: func(kind, client.Object, client.Object) {}, rejectReports: map[string]bool{}}
 	for k := range s.objects {
 		s.objects[k] = map[types.NamespacedName]client.Object{}
 	}
@@ -166,7 +166,7 @@ func (s *server) create(o client.Object) (client.Object, error) {
 	if s.objects[k][keyOf(o)] != nil {
 		return nil, apierrors.NewAlreadyExists(k.resource(), o.GetName())
 	}
-	if err := s.takes(k, o.GetNamespace()); err != nil {
+	if err := s.admit(k, o.GetNamespace()); err != nil {
 		return nil, err
 	}
 	if k == loadBalancers || k == targetGroups || k == machineKind || k == clusterKind || k == reports && o.GetNamespace() != v1alpha1.SystemNamespace {
@@ -196,7 +196,7 @@ func (s *server) update(o client.Object) (client.Object, error) {
 	case o.GetResourceVersion() != "" && o.GetResourceVersion() != old.GetResourceVersion(), o.GetUID() != "" && o.GetUID() != old.GetUID():
 		return nil, apierrors.NewConflict(k.resource(), o.GetName(), nil)
 	}
-	if err := s.takes(k, o.GetNamespace()); err != nil {
+	if err := s.admit(k, o.GetNamespace()); err != nil {
 		return nil, err
 	}
 	o = deepCopy(o)
@@ -219,8 +219,8 @@ func (s *server) update(o client.Object) (client.Object, error) {
 }
 
 // admit simulates admission control for a write.
-func (s *server) takes(k kind, namespace string) error {
-	if k == reports && s.refusing[namespace] {
+func (s *server) admit(k kind, namespace string) error {
+	if k == reports && s.rejectReports[namespace] {
 		return apierrors.NewForbidden(k.resource(), namespace, errors.New("denied by an admission policy"))
 	}
 	return nil

@@ -7,18 +7,18 @@ import (
 // settle stops all faults, and verifies that the system converges and then stays idle.
 func (w *World) settle() {
 	w.trace("faults stop")
-	w.calm = true
-	w.endRivalry()
+	w.faultsOff = true
+	w.stopDuplicate()
 	for _, f := range w.delayed {
 		_, _ = f()
 	}
 	w.delayed = nil
-	clear(w.server.refusing)
+	clear(w.server.rejectReports)
 	for _, m := range w.mgrs {
 		m.paused = time.Time{}
 	}
 	for _, h := range w.hosts {
-		if !h.up && h.made && !h.fenced {
+		if !h.up && h.started && !h.fenced {
 			if h.on || w.n(2) == 0 {
 				h.start()
 			} else {
@@ -26,28 +26,28 @@ func (w *World) settle() {
 			}
 		}
 	}
-	w.mend()
+	w.endHealthFaults()
 	for _, l := range w.links() {
 		if l.cut {
 			l.cut = false
-			l.broken()
+			l.closeWatches()
 		}
 		l.late = [kinds]time.Time{}
 	}
-	why, restless := "-", 0
-	for i := 0; i < 200 && why != "" && w.result.Broken == ""; i++ {
-		if restless++; w.round(time.Second) {
-			restless = 0
+	why, busyRounds := "-", 0
+	for i := 0; i < 200 && why != "" && w.result.Violation == ""; i++ {
+		if busyRounds++; w.round(time.Second) {
+			busyRounds = 0
 		}
-		if restless > 20 {
-			w.broken("livelock: the components never become idle")
+		if busyRounds > 20 {
+			w.failf("livelock: the components never become idle")
 		}
 		if i > 3 {
 			why = w.unfinished()
 		}
 	}
 	if why != "" {
-		w.broken("did not converge: %s", why)
+		w.failf("did not converge: %s", why)
 		return
 	}
 	for range 45 { // Outlast the longest delay in any component.
@@ -58,17 +58,17 @@ func (w *World) settle() {
 		w.round(time.Second)
 	}
 	if n := w.server.writes - writes; n > 0 {
-		w.broken("got %d writes after convergence, want 0", n)
+		w.failf("got %d writes after convergence, want 0", n)
 	}
 	if why := w.unfinished(); why != "" {
-		w.broken("did not stay converged: %s", why)
+		w.failf("did not stay converged: %s", why)
 	}
 }
 
 // round runs all components until they are idle, and then advances the clock by d. It returns false
 // if they did not become idle.
-func (w *World) round(d time.Duration) (rested bool) {
-	for turns := 0; !rested && turns < 60; turns++ {
+func (w *World) round(d time.Duration) (idle bool) {
+	for turns := 0; !idle && turns < 60; turns++ {
 		busy := false
 		for _, l := range w.links() {
 			for _, k := range l.kinds {
@@ -87,10 +87,10 @@ func (w *World) round(d time.Duration) (rested bool) {
 			for k := range kinds {
 				m.handle(k, 100)
 			}
-			m.begin()
-			m.follow()
-			w.writer, w.heard = m, m.heard
-			for n := 0; n < 50 && (m.work(m.lbQueue, m.lbs) || m.work(m.adQueue, m.addrs) || m.work(m.tgQueue, m.groups) || m.work(m.epQueue, m.epochs) || m.work(m.asQueue, m.asks) || !w.has(NothingAdopted) && m.work(m.apQueue, m.adoption) || m.workMembers()); n++ {
+			m.start()
+			m.trackProxies()
+			w.writer, w.proxyView = m, m.proxyView
+			for n := 0; n < 50 && (m.work(m.lbQueue, m.lbs) || m.work(m.adQueue, m.addrs) || m.work(m.tgQueue, m.groups) || m.work(m.epQueue, m.epochs) || m.work(m.asQueue, m.leaseRefresh) || !w.hasBug(NothingAdopted) && m.work(m.apQueue, m.adoption) || m.workTargetSync()); n++ {
 				busy = true
 			}
 			w.writer = nil
@@ -98,12 +98,12 @@ func (w *World) round(d time.Duration) (rested bool) {
 		for _, a := range w.agents {
 			busy = a.step() || busy
 		}
-		busy = w.clusterAPIActs() || busy
+		busy = w.stepClusterAPI() || busy
 		w.sweep()
-		w.persons()
-		w.tidy()
-		w.judgeServed()
-		rested = !busy
+		w.runOperator()
+		w.unblockMachines()
+		w.checkServed()
+		idle = !busy
 	}
 	for _, h := range w.hosts {
 		for range 5 {
@@ -111,5 +111,5 @@ func (w *World) round(d time.Duration) (rested bool) {
 		}
 	}
 	w.sleep(d)
-	return rested
+	return idle
 }

@@ -24,14 +24,14 @@ type Options struct {
 	Seed uint64
 	Bug  Bug
 	// HubChanges enables restores and replacements of the hub.
-	Changes bool
-	// Machines adds control plane Machines, and LoadBalancers that select them, to the hub operator's
+	HubChanges bool
+	// Machines adds control plane Machines, and LoadBalancers that select them, to the hub administrator's
 	// namespace.
 	Machines bool
 	// Checks enables health checks of Machines, and makes their servers fail and recover.
 	Checks bool
 	// Stress adds faults to those that the seed selects.
-	Tempers Tempers
+	Stress Stress
 	// Steps is the number of steps to run before faults stop.
 	Steps int
 	// Log, if set, receives one line for each change.
@@ -41,17 +41,17 @@ type Options struct {
 // Result is the outcome of a run.
 type Result struct {
 	// Violation describes the first invariant violation, or is empty.
-	Broken string
+	Violation string
 	// These counters let tests verify that a run exercised the system.
 	Programmed, Freed, Drained, Steps int
 	// Changed counts hub restores and replacements, Resynced the frozen proxies that recovered, and
 	// Kept the frontends that had to survive a hub change.
-	Changed, Thawed, Kept int
+	Changed, Resynced, Kept int
 	// Duplicates counts the proxies started with a duplicate name.
-	Rivals int
+	Duplicates int
 	// Gone counts completed Machine deletions, and HooksRemoved the hooks removed after a confirmed
 	// drain.
-	Gone, Lifted int
+	Gone, HooksRemoved int
 }
 
 // World holds the state of one simulation run.
@@ -63,25 +63,25 @@ type World struct {
 	hosts  [hosts]*host
 	agents []*agent
 
-	temper  temper
+	profile faultProfile
 	delayed []func() (client.Object, error)
 	// faultsOff is true while fault injection is disabled.
-	calm bool
+	faultsOff bool
 	// incarnation counts the restores and replacements of the hub.
 	incarnation int
 	change      *change
 	// past holds the final state of each earlier hub, indexed by incarnation.
 	past []*server
 	// backups holds the hub's backups, oldest first.
-	copies []hubCopy
+	backups []backup
 	// restoring is spec.restoring of the address pool.
 	restoring bool
 	// working counts the reconciles in progress. interleaving is true while other actions run in the
 	// middle of a request.
-	working int
-	inside  bool
+	working      int
+	interleaving bool
 
-	membership
+	machineState
 
 	quarantine time.Duration
 	renewed    map[string]time.Time
@@ -90,21 +90,23 @@ type World struct {
 	returned map[string]int64
 	writer   *manager
 	// proxyView is writer's view of the proxies at the start of its reconcile.
-	heard  heard
-	result Result
+	proxyView proxyView
+	result    Result
 }
 
-func (w *World) has(b Bug) bool { return w.Bug == b }
-func (w *World) n(k int) int    { return w.random.IntN(k) }
+func (w *World) hasBug(b Bug) bool { return w.Bug == b }
+func (w *World) n(k int) int       { return w.random.IntN(k) }
 
 // faulty randomly decides whether a request fails.
-func (w *World) faulty() bool { return !w.calm && w.temper.fault > 0 && w.n(w.temper.fault) == 0 }
+func (w *World) faulty() bool {
+	return !w.faultsOff && w.profile.fault > 0 && w.n(w.profile.fault) == 0
+}
 
 // failf records an invariant violation. Only the first one is kept.
-func (w *World) broken(format string, args ...any) {
-	if w.result.Broken == "" {
-		w.result.Broken = fmt.Sprintf(format, args...)
-		w.trace("VIOLATION %s", w.result.Broken)
+func (w *World) failf(format string, args ...any) {
+	if w.result.Violation == "" {
+		w.result.Violation = fmt.Sprintf(format, args...)
+		w.trace("VIOLATION %s", w.result.Violation)
 	}
 }
 
@@ -114,32 +116,32 @@ func Run(o Options) Result {
 	w := &World{Options: o, random: rand.New(rand.NewPCG(o.Seed, 5)), server: newServer(), renewed: map[string]time.Time{}, returned: map[string]int64{}}
 	w.server.observe = w.observe
 	w.quarantine = time.Duration(w.n(2)) * 5 * time.Second
-	w.drawTemper()
+	w.drawFaultProfile()
 	if o.Machines {
-		w.membership = newMembership()
-		w.drawMachines()
+		w.machineState = newMachineState()
+		w.drawHookTypes()
 	}
 	w.begin()
-	for i := 0; i < o.Steps && w.result.Broken == ""; i++ {
+	for i := 0; i < o.Steps && w.result.Violation == ""; i++ {
 		w.step()
-		w.judgeServed()
+		w.checkServed()
 		w.result.Steps++
 	}
-	if w.result.Broken == "" {
+	if w.result.Violation == "" {
 		w.settle()
 	}
 	return w.result
 }
 
 func (w *World) begin() {
-	w.furnish()
+	w.createInitialObjects()
 	for _, ns := range namespaces {
 		w.agents = append(w.agents, newAgent(w, ns))
 	}
 	for i := range w.hosts {
 		w.hosts[i] = newHost(w, i)
 		if w.n(2) == 0 {
-			w.hosts[i].refuse[81] = true
+			w.hosts[i].busyPorts[81] = true
 		}
 		if i < 2 {
 			w.hosts[i].start()
@@ -154,17 +156,17 @@ func (w *World) begin() {
 
 // warmUp creates load balancers without faults, so that later faults have traffic to disrupt.
 func (w *World) warmUp() {
-	w.calm = true
+	w.faultsOff = true
 	for _, a := range w.agents {
 		for range 2 + w.n(3) {
-			a.user()
+			a.simulateUser()
 		}
 	}
 	w.warmUpMachines()
 	for range 5 {
 		w.round(time.Second)
 	}
-	w.calm = false
+	w.faultsOff = false
 	w.backUp()
 }
 

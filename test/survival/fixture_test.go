@@ -18,16 +18,16 @@ import (
 const (
 	// rate is the minimum number of requests per second to each Service during a measurement.
 	rate = 200
-	// heldConns is the number of long-lived connections to each Service.
-	held = 50
+	// hijackedConns is the number of long-lived connections to each Service.
+	heldConns = 50
 	// waitTimeout is a generous limit for polling, not a latency requirement.
-	soon = time.Minute
-	look = 50 * time.Millisecond
+	waitTimeout  = time.Minute
+	pollInterval = 50 * time.Millisecond
 	// unreachableAfter is slightly longer than the manager takes to consider a proxy unreachable.
-	silence = 35 * time.Second
+	unreachableAfter = 35 * time.Second
 	// hangDetectionTime covers two health checks 2 s apart with a 1 s timeout each, up to 2 s before
 	// the first check, and jitter.
-	noticed = 8 * time.Second
+	hangDetectionTime = 8 * time.Second
 )
 
 // scaled returns full if FAIRLEAD_SURVIVAL=full, and short otherwise.
@@ -39,95 +39,95 @@ func scaled(short, full time.Duration) time.Duration {
 }
 
 // fixture is a fleet in which each tenant has a Service named web.
-type world struct {
+type fixture struct {
 	*fleet.Fleet
-	self string
+	binary string
 	// web holds the address of each tenant's web Service, or the zero value if the tenant was
 	// deleted.
 	web []netip.Addr
 	// inconclusive is set if the machine was too busy to reach the required request rate.
-	busy bool
+	inconclusive bool
 }
 
 // maxAttempts limits how often a scenario runs if its measurements are inconclusive.
-const tries = 3
+const maxAttempts = 3
 
 // scenario injects one kind of fault.
 type scenario struct {
 	name string
-	run  func(*testing.T, *world)
+	run  func(*testing.T, *fixture)
 	// expectsCrashes is true if the scenario kills processes of the fleet.
-	kills bool
+	expectsCrashes bool
 	// once is true if the scenario cannot be repeated on the same fleet.
 	once bool
 }
 
 // runScenarios runs scenarios in order on one fleet and stops at the first failure.
-func survive(t *testing.T, options fleet.Options, scenarios []scenario) {
-	w := startWorld(t, options)
+func runScenarios(t *testing.T, options fleet.Options, scenarios []scenario) {
+	w := newFixture(t, options)
 	for _, s := range scenarios {
-		w.busy = true
-		for try := 1; w.busy; try++ {
-			w.busy = false
-			held := t.Run(s.name, func(t *testing.T) {
+		w.inconclusive = true
+		for try := 1; w.inconclusive; try++ {
+			w.inconclusive = false
+			passed := t.Run(s.name, func(t *testing.T) {
 				s.run(t, w)
-				if deaths := w.TakeDeaths(); !s.kills && len(deaths) > 0 {
-					t.Errorf("unexpected crashes: %s", strings.Join(deaths, "; "))
+				if crashes := w.TakeCrashes(); !s.expectsCrashes && len(crashes) > 0 {
+					t.Errorf("unexpected crashes: %s", strings.Join(crashes, "; "))
 				}
 			})
-			if !held {
+			if !passed {
 				t.Fatalf("%s failed; not running the remaining scenarios, which share its fleet", s.name)
 			}
-			if w.busy && (s.once || try == tries) {
+			if w.inconclusive && (s.once || try == maxAttempts) {
 				t.Fatalf("%s is inconclusive: the machine is too busy to reach the request rate", s.name)
 			}
 		}
 	}
 }
 
-func startWorld(t *testing.T, o fleet.Options) *world {
+func newFixture(t *testing.T, o fleet.Options) *fixture {
 	t.Helper()
-	w := &world{self: kubetest.Build(t, "cmd/fairlead")}
-	o.Self, o.Tenants = w.self, 2
+	w := &fixture{binary: kubetest.Build(t, "cmd/fairlead")}
+	o.Binary, o.Tenants = w.binary, 2
 	w.Fleet = kubetest.StartFleet(t, o)
 	w.serveWeb(t)
 	return w
 }
 
 // entryPoint is a proxy that clients can send requests through.
-type front interface {
-	Way(a netip.Addr, port uint16) traffic.Way
+type entryPoint interface {
+	Route(a netip.Addr, port uint16) traffic.Route
 }
 
 // allProxies returns the fleet's proxies followed by more.
-func (w *world) all(more ...front) []front {
-	fronts := []front{}
+func (w *fixture) allProxies(more ...entryPoint) []entryPoint {
+	proxies := []entryPoint{}
 	for _, p := range w.Proxies {
-		fronts = append(fronts, p)
+		proxies = append(proxies, p)
 	}
-	return append(fronts, more...)
+	return append(proxies, more...)
 }
 
 // services returns the traffic to generate, with held[i] long-lived connections to tenant i.
-func (w *world) services(fronts []front, held [2]int) []traffic.Service {
+func (w *fixture) services(proxies []entryPoint, held [2]int) []traffic.Service {
 	services := []traffic.Service{}
 	for i, t := range w.Tenants {
 		if !w.web[i].IsValid() {
 			continue // The tenant was deleted.
 		}
-		ways := []traffic.Way{}
-		for _, p := range fronts {
-			ways = append(ways, p.Way(w.web[i], webPort))
+		routes := []traffic.Route{}
+		for _, p := range proxies {
+			routes = append(routes, p.Route(w.web[i], webPort))
 		}
-		services = append(services, traffic.Service{Name: t.Name(), Ways: ways, Rate: rate, Held: held[i], Allow: t.Pods.Allow("web")})
+		services = append(services, traffic.Service{Name: t.Name(), Routes: routes, Rate: rate, Held: held[i], Allow: t.Pods.Allow("web")})
 	}
 	return services
 }
 
 // measure sends traffic to both tenants while event runs, and returns a report for each.
-func (w *world) measure(t *testing.T, fronts []front, held [2]int, event func()) []traffic.Report {
+func (w *fixture) measure(t *testing.T, proxies []entryPoint, held [2]int, event func()) []traffic.Report {
 	t.Helper()
-	return measureServices(t, w.services(fronts, held), event)
+	return measureServices(t, w.services(proxies, held), event)
 }
 
 func measureServices(t *testing.T, services []traffic.Service, event func()) []traffic.Report {
@@ -139,7 +139,7 @@ func measureServices(t *testing.T, services []traffic.Service, event func()) []t
 	for _, s := range services {
 		g.Add(ctx, s)
 	}
-	reports, err := g.Around(ctx, func(context.Context) error {
+	reports, err := g.Measure(ctx, func(context.Context) error {
 		event()
 		return nil
 	})
@@ -151,53 +151,53 @@ func measureServices(t *testing.T, services []traffic.Service, event func()) []t
 }
 
 // expectNoDisruption runs event and fails the test if any request or connection fails.
-func (w *world) window(t *testing.T, fronts []front, held [2]int, event func()) {
+func (w *fixture) expectNoDisruption(t *testing.T, proxies []entryPoint, held [2]int, event func()) {
 	t.Helper()
-	reports := w.measure(t, fronts, held, event)
+	reports := w.measure(t, proxies, held, event)
 	for i := range reports {
-		w.nothingFailed(t, &reports[i])
+		w.checkNoFailures(t, &reports[i])
 	}
 }
 
 // isConclusive reports whether the required request rate was reached. If not, it marks the scenario
 // as inconclusive.
-func (w *world) proves(t *testing.T, r *traffic.Report) bool {
+func (w *fixture) isConclusive(t *testing.T, r *traffic.Report) bool {
 	t.Helper()
-	why := r.Busy()
-	if why != "" {
-		t.Log(why)
-		w.busy = true
+	problem := r.CheckRate()
+	if problem != "" {
+		t.Log(problem)
+		w.inconclusive = true
 	}
-	return why == ""
+	return problem == ""
 }
 
-func (w *world) nothingFailed(t *testing.T, r *traffic.Report) {
+func (w *fixture) checkNoFailures(t *testing.T, r *traffic.Report) {
 	t.Helper()
-	if !w.proves(t, r) {
+	if !w.isConclusive(t, r) {
 		return
 	}
-	if why := r.Verdict(); why != "" {
-		t.Error(why)
+	if problem := r.Check(); problem != "" {
+		t.Error(problem)
 	}
 }
 
 // checkOutage checks that some requests failed, and only between from and to.
-func (w *world) onlyBetween(t *testing.T, r *traffic.Report, from, to time.Time) {
+func (w *fixture) checkOutage(t *testing.T, r *traffic.Report, from, to time.Time) {
 	t.Helper()
-	if !w.proves(t, r) {
+	if !w.isConclusive(t, r) {
 		return
 	}
-	if why := r.OnlyBetween(from, to); why != "" {
-		t.Error(why)
+	if problem := r.CheckOutage(from, to); problem != "" {
+		t.Error(problem)
 	}
 }
 
 // consistently polls f for the given duration and fails the test on the first error.
-func throughout(t *testing.T, long time.Duration, what string, f func(context.Context) error) {
+func consistently(t *testing.T, duration time.Duration, what string, f func(context.Context) error) {
 	t.Helper()
-	ticker := time.NewTicker(look)
+	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
-	for began := time.Now(); time.Since(began) < long; {
+	for began := time.Now(); time.Since(began) < duration; {
 		if err := f(t.Context()); err != nil {
 			t.Fatalf("expected that %s, but the check failed after %s: %s", what, time.Since(began).Round(time.Millisecond), err)
 		}

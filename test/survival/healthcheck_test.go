@@ -21,12 +21,12 @@ import (
 
 // tcpFallbackTimeout bounds the wait for the agent to switch to TCP health checks. The agent first
 // probes the nodes three times over 20 s.
-const byPort = time.Minute
+const tcpFallbackTimeout = time.Minute
 
 // nodesWithoutKubeProxy replaces a tenant's nodes with nodes that have no kube-proxy health port.
 // The proxies must fail open until the agent switches to TCP checks on the node port. After that, a
 // node whose port closes must become unhealthy.
-func nodesWithoutKubeProxy(t *testing.T, w *world) {
+func nodesWithoutKubeProxy(t *testing.T, w *fixture) {
 	tenant := w.Tenants[0]
 	web := &v1.Service{}
 	kubetest.Must(t, tenant.API.Get(t.Context(), client.ObjectKey{Namespace: namespace, Name: "web"}, web))
@@ -47,45 +47,45 @@ func nodesWithoutKubeProxy(t *testing.T, w *world) {
 		ports, listeners = append(ports, at), append(listeners, open(at))
 	}
 	others := tenant.Nodes()
-	w.window(t, w.all(), [2]int{0, held}, func() {
+	w.expectNoDisruption(t, w.allProxies(), [2]int{0, heldConns}, func() {
 		for i, name := range names {
 			registerNode(t, tenant, name, ports[i].Addr())
 		}
 		for _, n := range others {
 			labelNode(t, tenant, n.Name, v1.LabelNodeExcludeBalancers, "true")
 		}
-		poll.Eventually(t, byPort, "the nodes of "+tenant.Name()+" to use TCP health checks", func(ctx context.Context) error {
+		poll.Eventually(t, tcpFallbackTimeout, "the nodes of "+tenant.Name()+" to use TCP health checks", func(ctx context.Context) error {
 			g, err := w.NodesGroup(ctx, tenant)
-			if err == nil && (g.CheckedByPort() == "" || len(g.Spec.Targets) != len(names)) {
+			if err == nil && (g.TCPFallbackReason() == "" || len(g.Spec.Targets) != len(names)) {
 				err = fmt.Errorf("got %d targets with health check %+v", len(g.Spec.Targets), g.Spec.HealthCheck)
 			}
 			return err
 		})
 		for _, name := range names {
-			w.awaitState(t, tenant, name, "", "")
-			w.awaitUse(t, tenant, name)
+			w.waitForTargetState(t, tenant, name, "", "")
+			w.waitForTraffic(t, tenant, name)
 		}
 	})
-	w.window(t, w.all(), [2]int{0, held}, func() {
+	w.expectNoDisruption(t, w.allProxies(), [2]int{0, heldConns}, func() {
 		kubetest.Must(t, listeners[1].Close())
-		w.awaitUnhealthy(t, tenant, names[1], len(w.Proxies))
-		m, err := w.Member(t.Context(), tenant, names[1])
+		w.waitForUnhealthy(t, tenant, names[1], len(w.Proxies))
+		m, err := w.TargetStatus(t.Context(), tenant, names[1])
 		kubetest.Must(t, err)
 		if by := fmt.Sprintf("TCP:%d", ports[1].Port()); !strings.Contains(m.Message, by) {
 			t.Errorf("the target's message does not mention health check %s: %s", by, m.Message)
 		}
-		w.awaitState(t, tenant, names[0], "", "")
+		w.waitForTargetState(t, tenant, names[0], "", "")
 	})
-	w.window(t, w.all(), [2]int{0, held}, func() {
+	w.expectNoDisruption(t, w.allProxies(), [2]int{0, heldConns}, func() {
 		open(ports[1])
-		w.awaitState(t, tenant, names[1], "", "")
+		w.waitForTargetState(t, tenant, names[1], "", "")
 		for _, n := range others {
 			labelNode(t, tenant, n.Name, v1.LabelNodeExcludeBalancers, nil)
-			w.awaitUse(t, tenant, n.Name)
+			w.waitForTraffic(t, tenant, n.Name)
 		}
 		for _, name := range names {
 			kubetest.Must(t, tenant.API.Delete(t.Context(), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}))
-			w.awaitNoTarget(t, tenant, name)
+			w.waitForTargetRemoval(t, tenant, name)
 		}
 	})
 }

@@ -18,39 +18,39 @@ import (
 // hubRestored restores the hub from an etcd snapshot, with and without a revision bump. The
 // snapshot lacks one Service and assigns another address to its previous holder. The proxies must
 // keep serving both addresses, and the manager must recover the current allocations.
-func hubRestored(t *testing.T, w *world) {
+func hubRestored(t *testing.T, w *fixture) {
 	for _, bump := range []int{0, 5000} {
-		h := w.waiting(t)
-		saved, err := w.Hub.SaveCopy()
+		h := w.contendForAddress(t)
+		saved, err := w.Hub.SaveSnapshot()
 		kubetest.Must(t, err)
-		giveUp(t, h.holder, "scarce")
-		w.passedOn(t, h, w.all()...)
-		makeService(t, h.holder, "young", "")
-		young := awaitAddress(t, h.holder, "young")
-		awaitAnswers(t, h.holder, young, w.all()...)
+		changeToNodePort(t, h.holder, "scarce")
+		w.waitForReallocation(t, h, w.allProxies()...)
+		createService(t, h.holder, "young", "")
+		young := waitForAddress(t, h.holder, "young")
+		waitForResponses(t, h.holder, young, w.allProxies()...)
 		epoch := w.epoch(t)
 
-		w.window(t, w.all(), [2]int{held, held}, func() {
+		w.expectNoDisruption(t, w.allProxies(), [2]int{heldConns, heldConns}, func() {
 			kubetest.Must(t, w.Hub.Restore(t.Context(), saved, bump))
 			serves := func(ctx context.Context) error {
-				if err := answers(ctx, h.waiter, h.address, w.all()...); err != nil {
+				if err := checkResponds(ctx, h.waiter, h.address, w.allProxies()...); err != nil {
 					return err
 				}
-				return answers(ctx, h.holder, young, w.all()...)
+				return checkResponds(ctx, h.holder, young, w.allProxies()...)
 			}
-			w.untilFollowed(t, epoch, v1alpha1.ReasonHubRestored, serves)
-			w.grantedTo(t, h.address, h.waiter)
-			w.grantedTo(t, young, h.holder)
-			throughout(t, 3*time.Second, "both addresses respond", serves)
-			w.grantsAgain(t)
+			w.waitForResync(t, epoch, v1alpha1.ReasonHubRestored, serves)
+			w.waitForAllocation(t, h.address, h.waiter)
+			w.waitForAllocation(t, young, h.holder)
+			consistently(t, 3*time.Second, "both addresses respond", serves)
+			w.checkNewService(t)
 		})
 		deleteService(t, h.holder, "young")
-		w.awaitFree(t, h)
+		w.releaseAddress(t, h)
 	}
 }
 
 // epoch returns the highest hub recovery epoch that any proxy has adopted.
-func (w *world) epoch(t *testing.T) int64 {
+func (w *fixture) epoch(t *testing.T) int64 {
 	t.Helper()
 	epoch, err := w.Epoch(t.Context())
 	kubetest.Must(t, err)
@@ -58,25 +58,25 @@ func (w *world) epoch(t *testing.T) int64 {
 }
 
 // waitForResync calls Fleet.WaitForResync with a timeout.
-func (w *world) untilFollowed(t *testing.T, epoch int64, reason string, meanwhile func(context.Context) error) {
+func (w *fixture) waitForResync(t *testing.T, epoch int64, reason string, invariant func(context.Context) error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 3*soon)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*waitTimeout)
 	defer cancel()
-	kubetest.Must(t, w.AwaitFollowed(ctx, epoch, reason, meanwhile))
+	kubetest.Must(t, w.WaitForResync(ctx, epoch, reason, invariant))
 }
 
-func (w *world) grantedTo(t *testing.T, a netip.Addr, tenant *fleet.Tenant) {
+func (w *fixture) waitForAllocation(t *testing.T, a netip.Addr, tenant *fleet.Tenant) {
 	t.Helper()
-	poll.Eventually(t, soon, fmt.Sprintf("%s to be allocated to %s", a, tenant.Name()), func(ctx context.Context) error { return w.IsGranted(ctx, tenant, a) })
+	poll.Eventually(t, waitTimeout, fmt.Sprintf("%s to be allocated to %s", a, tenant.Name()), func(ctx context.Context) error { return w.CheckAllocated(ctx, tenant, a) })
 }
 
 // checkNewService checks that a new Service responds, then deletes it.
-func (w *world) grantsAgain(t *testing.T) {
+func (w *fixture) checkNewService(t *testing.T) {
 	t.Helper()
 	tenant := w.Tenants[1]
-	makeService(t, tenant, "after", "")
-	a := awaitAddress(t, tenant, "after")
-	awaitAnswers(t, tenant, a, w.all()...)
+	createService(t, tenant, "after", "")
+	a := waitForAddress(t, tenant, "after")
+	waitForResponses(t, tenant, a, w.allProxies()...)
 	deleteService(t, tenant, "after")
-	awaitRefusal(t, a, w.all()...)
+	waitForRefused(t, a, w.allProxies()...)
 }

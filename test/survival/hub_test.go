@@ -17,60 +17,60 @@ import (
 // hubOutage stops the hub's API server, kills a node and restarts every Fairlead component. The
 // proxies must keep serving their last known configuration. Changes made during the outage must
 // take effect when the hub returns.
-func hubAway(t *testing.T, w *world) {
-	away := scaled(40*time.Second, 10*time.Minute)
+func hubOutage(t *testing.T, w *fixture) {
+	outage := scaled(40*time.Second, 10*time.Minute)
 	tenant := w.Tenants[0]
 	node := tenant.Nodes()[1].Name
-	makeService(t, tenant, "early", "")
-	early := awaitAddress(t, tenant, "early")
+	createService(t, tenant, "early", "")
+	early := waitForAddress(t, tenant, "early")
 	var stopped, died time.Time
-	reports := w.measure(t, w.all(), [2]int{held, held}, func() {
+	reports := w.measure(t, w.allProxies(), [2]int{heldConns, heldConns}, func() {
 		kubetest.Must(t, w.Hub.StopAPIServer(t.Context()))
 		stopped = time.Now()
-		makeService(t, tenant, "late", "")
-		giveUp(t, tenant, "early")
-		pause(t, away/4)
+		createService(t, tenant, "late", "")
+		changeToNodePort(t, tenant, "early")
+		pause(t, outage/4)
 
 		died = time.Now()
 		kubetest.Must(t, tenant.KillNode(t.Context(), node))
-		pause(t, noticed)
+		pause(t, hangDetectionTime)
 
 		for _, p := range w.Proxies {
 			kubetest.Must(t, p.Restart(t.Context()))
-			poll.Eventually(t, soon, p.Name+" to serve from its checkpoint", func(ctx context.Context) error { return ready(ctx, p) })
+			poll.Eventually(t, waitTimeout, p.Name+" to serve from its checkpoint", func(ctx context.Context) error { return checkReady(ctx, p) })
 		}
 		kubetest.Must(t, w.Manager.Restart(t.Context()))
 		for _, t2 := range w.Tenants {
 			kubetest.Must(t, t2.Agent.Restart(t.Context()))
 		}
-		pause(t, time.Until(stopped.Add(away)))
+		pause(t, time.Until(stopped.Add(outage)))
 
 		if a, err := tenant.ServiceAddress(t.Context(), "late"); err == nil {
 			t.Errorf("a new Service got address %s while the hub should have been down", a)
 		}
-		if err := answers(t.Context(), tenant, early, w.all()...); err != nil {
+		if err := checkResponds(t.Context(), tenant, early, w.allProxies()...); err != nil {
 			t.Errorf("an address stopped responding before the proxies could see its release: %s", err)
 		}
 		kubetest.Must(t, w.Hub.StartAPIServer(t.Context()))
-		awaitAnswers(t, tenant, awaitAddress(t, tenant, "late"), w.all()...)
-		awaitRefusal(t, early, w.all()...)
+		waitForResponses(t, tenant, waitForAddress(t, tenant, "late"), w.allProxies()...)
+		waitForRefused(t, early, w.allProxies()...)
 	})
-	w.onlyBetween(t, &reports[0], died, died.Add(noticed))
-	t.Logf("the hub was down for %s; %d of %d requests failed when %s crashed", away, reports[0].Failed, reports[0].Sent, node)
-	if why := reports[0].AllHeld(); w.proves(t, &reports[0]) && why != "" {
-		t.Error(why)
+	w.checkOutage(t, &reports[0], died, died.Add(hangDetectionTime))
+	t.Logf("the hub was down for %s; %d of %d requests failed when %s crashed", outage, reports[0].Failed, reports[0].Sent, node)
+	if problem := reports[0].CheckConnections(); w.isConclusive(t, &reports[0]) && problem != "" {
+		t.Error(problem)
 	}
-	w.nothingFailed(t, &reports[1])
-	w.window(t, w.all(), [2]int{held, held}, func() {
+	w.checkNoFailures(t, &reports[1])
+	w.expectNoDisruption(t, w.allProxies(), [2]int{heldConns, heldConns}, func() {
 		kubetest.Must(t, tenant.ReviveNode(t.Context(), node))
-		w.awaitState(t, tenant, node, "", "")
+		w.waitForTargetState(t, tenant, node, "", "")
 	})
 	deleteService(t, tenant, "late")
 	deleteService(t, tenant, "early")
 }
 
 // checkReady returns an error unless the proxy's readiness probe succeeds.
-func ready(ctx context.Context, p *fleet.Proxy) error {
+func checkReady(ctx context.Context, p *fleet.Proxy) error {
 	h := hostOf(p.Process)
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: h.dial}}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.Metrics.String()+"/readyz", nil)

@@ -22,38 +22,38 @@ import (
 // randomCrashes sends SIGKILL to random Fairlead and hub processes while Services are created and
 // deleted. Each process restarts after a second. No request may fail, because the kernel forwards
 // the traffic, and deleted Services must leave no objects behind.
-func killedParts(t *testing.T, w *world) {
-	long := scaled(45*time.Second, 5*time.Minute)
+func randomCrashes(t *testing.T, w *fixture) {
+	duration := scaled(45*time.Second, 5*time.Minute)
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
 	tenant, victims, kills := w.Tenants[0], w.victims(), map[string]int{}
 	last := 0
-	makeService(t, tenant, churned(last), "")
-	w.window(t, w.all(), [2]int{held, held}, func() {
-		for began := time.Now(); time.Since(began) < long || len(kills) < len(victims); {
+	createService(t, tenant, churned(last), "")
+	w.expectNoDisruption(t, w.allProxies(), [2]int{heldConns, heldConns}, func() {
+		for began := time.Now(); time.Since(began) < duration || len(kills) < len(victims); {
 			v := victims[random.IntN(len(victims))]
 			if !v.Running() {
-				pause(t, look)
+				pause(t, pollInterval)
 				continue
 			}
 			kubetest.Must(t, v.Kill())
 			kills[v.Name()]++
-			makeService(t, tenant, churned(last+1), "")
+			createService(t, tenant, churned(last+1), "")
 			deleteService(t, tenant, churned(last))
 			last++
 			pause(t, time.Duration(500+random.IntN(2500))*time.Millisecond)
 		}
-		awaitAnswers(t, tenant, awaitAddress(t, tenant, churned(last)), w.all()...)
-		w.awaitAddresses(t, tenant, 2)
+		waitForResponses(t, tenant, waitForAddress(t, tenant, churned(last)), w.allProxies()...)
+		w.waitForAddressCount(t, tenant, 2)
 	})
 	t.Logf("killed %v; created %d Services and deleted %d", kills, last+1, last)
-	total, deaths := 0, w.TakeDeaths()
+	total, crashes := 0, w.TakeCrashes()
 	for _, n := range kills {
 		total += n
 	}
-	if len(deaths) != total {
-		t.Errorf("got %d crashes, want only the %d injected ones: %s", len(deaths), total, strings.Join(deaths, "; "))
+	if len(crashes) != total {
+		t.Errorf("got %d crashes, want only the %d injected ones: %s", len(crashes), total, strings.Join(crashes, "; "))
 	}
 	deleteService(t, tenant, churned(last))
 }
@@ -61,9 +61,9 @@ func killedParts(t *testing.T, w *world) {
 func churned(i int) string { return fmt.Sprintf("churned-%d", i) }
 
 // waitForAddressCount waits until a tenant has exactly want LoadBalancers and allocated Addresses.
-func (w *world) awaitAddresses(t *testing.T, tenant *fleet.Tenant, want int) {
+func (w *fixture) waitForAddressCount(t *testing.T, tenant *fleet.Tenant, want int) {
 	t.Helper()
-	poll.Eventually(t, 2*soon, fmt.Sprintf("%s to have %d addresses", tenant.Name(), want), func(ctx context.Context) error {
+	poll.Eventually(t, 2*waitTimeout, fmt.Sprintf("%s to have %d addresses", tenant.Name(), want), func(ctx context.Context) error {
 		addresses, balancers := &v1alpha1.AddressList{}, &clusterv1.LoadBalancerList{}
 		if err := w.Hub.API.List(ctx, addresses); err != nil {
 			return err
@@ -77,7 +77,7 @@ func (w *world) awaitAddresses(t *testing.T, tenant *fleet.Tenant, want int) {
 				if h.Namespace != tenant.Name() {
 					continue
 				}
-				if a.Spec.Phase != v1alpha1.AddressGranted {
+				if a.Spec.Phase != v1alpha1.AddressAllocated {
 					return fmt.Errorf("%s is %s", a.Name, a.Spec.Phase)
 				}
 				have++
@@ -91,7 +91,7 @@ func (w *world) awaitAddresses(t *testing.T, tenant *fleet.Tenant, want int) {
 }
 
 // victims returns all Fairlead processes and the hub's control plane processes.
-func (w *world) victims() []*testkit.Process {
+func (w *fixture) victims() []*testkit.Process {
 	all := append(w.Hub.Processes(), w.Manager.Process)
 	for _, p := range w.Proxies {
 		all = append(all, p.Process)

@@ -34,28 +34,28 @@ const (
 
 // leaderOverlap pauses the leading manager until a standby takes over, then resumes it. Services
 // compete for too few addresses throughout, and no address may be allocated twice.
-func leaderOverlap(t *testing.T, w *world) {
-	w.contend(t)
-	leader := awaitLeader(t, w, "")
-	second := w.secondManager(t)
-	b := newBook(t, w)
-	w.window(t, w.all(), [2]int{held, held}, func() {
+func leaderOverlap(t *testing.T, w *fixture) {
+	w.createContenders(t)
+	leader := waitForLeader(t, w, "")
+	second := w.startStandbyManager(t)
+	b := watchAllocations(t, w)
+	w.expectNoDisruption(t, w.allProxies(), [2]int{heldConns, heldConns}, func() {
 		b.churn(t, contended/2)
 		kubetest.Must(t, w.Manager.Process.Pause())
 		w.churn(t, 0, func() {})
-		taken := awaitLeader(t, w, leader)
+		taken := waitForLeader(t, w, leader)
 		w.churn(t, 1, func() {})
 		kubetest.Must(t, w.Manager.Process.Resume())
 		b.churn(t, contended)
-		if now := awaitLeader(t, w, ""); now != taken {
+		if now := waitForLeader(t, w, ""); now != taken {
 			t.Errorf("the leader is %s after the old leader resumed, want %s", now, taken)
 		}
-		b.settle(t)
+		b.verify(t)
 	})
-	grants, again := b.close()
-	t.Logf("%d allocations of %d addresses, %d of them to a different Service", grants, contended, again)
+	allocations, again := b.close()
+	t.Logf("%d allocations of %d addresses, %d of them to a different Service", allocations, contended, again)
 	if again < contended {
-		t.Errorf("only %d of %d allocations reused an address, too few for a meaningful test", again, grants)
+		t.Errorf("only %d of %d allocations reused an address, too few for a meaningful test", again, allocations)
 	}
 	for _, tenant := range w.Tenants {
 		for i := range contenders {
@@ -63,13 +63,13 @@ func leaderOverlap(t *testing.T, w *world) {
 		}
 	}
 	kubetest.Must(t, second.Kill())
-	awaitLeader(t, w, leaderOf(t, w))
+	waitForLeader(t, w, leaderOf(t, w))
 }
 
 // createContenders creates a small AddressPool, its class, and competing Services in both tenants.
-func (w *world) contend(t *testing.T) {
+func (w *fixture) createContenders(t *testing.T) {
 	t.Helper()
-	first := w.Network.Served().Addr().As4()
+	first := w.Network.PoolRange().Addr().As4()
 	pool := &v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: "contended"}}
 	pool.Spec.Ranges = []string{fmt.Sprintf("%d.%d.%d.208/29", first[0], first[1], first[2])}
 	class := &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "contended"}}
@@ -79,7 +79,7 @@ func (w *world) contend(t *testing.T) {
 	kubetest.Must(t, client.IgnoreAlreadyExists(w.Hub.API.Create(t.Context(), class)))
 	for _, tenant := range w.Tenants {
 		for i := range contenders {
-			makeService(t, tenant, contender(i), class.Name)
+			createService(t, tenant, contender(i), class.Name)
 		}
 	}
 }
@@ -87,7 +87,7 @@ func (w *world) contend(t *testing.T) {
 func contender(i int) string { return fmt.Sprintf("contender-%d", i) }
 
 // churn deletes a third of the competing Services, calls between, and recreates them.
-func (w *world) churn(t *testing.T, round int, between func()) {
+func (w *fixture) churn(t *testing.T, round int, between func()) {
 	t.Helper()
 	for _, tenant := range w.Tenants {
 		for i := range contenders {
@@ -102,12 +102,12 @@ func (w *world) churn(t *testing.T, round int, between func()) {
 			if i%3 != round%3 {
 				continue
 			}
-			makeService(t, tenant, contender(i), "contended")
+			createService(t, tenant, contender(i), "contended")
 		}
 	}
 }
 
-func leaderOf(t *testing.T, w *world) string {
+func leaderOf(t *testing.T, w *fixture) string {
 	t.Helper()
 	l := &coordinationv1.Lease{}
 	kubetest.Must(t, w.Hub.API.Get(t.Context(), client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: app.ManagerLease}, l))
@@ -115,9 +115,9 @@ func leaderOf(t *testing.T, w *world) string {
 }
 
 // waitForLeader waits for a leader whose identity differs from other, and returns that identity.
-func awaitLeader(t *testing.T, w *world, other string) (name string) {
+func waitForLeader(t *testing.T, w *fixture, other string) (name string) {
 	t.Helper()
-	poll.Eventually(t, soon, "a manager to lead", func(context.Context) error {
+	poll.Eventually(t, waitTimeout, "a manager to lead", func(context.Context) error {
 		if name = leaderOf(t, w); name == "" || name == other {
 			return fmt.Errorf("the Lease holder is %q", name)
 		}
@@ -126,12 +126,12 @@ func awaitLeader(t *testing.T, w *world, other string) (name string) {
 	return name
 }
 
-func (w *world) secondManager(t *testing.T) *testkit.Process {
+func (w *fixture) startStandbyManager(t *testing.T) *testkit.Process {
 	t.Helper()
 	kubeconfig, err := w.Hub.ServiceAccountKubeconfig(t.Context(), v1alpha1.SystemNamespace, "fairlead-manager")
 	kubetest.Must(t, err)
 	p, err := testkit.StartProcess(testkit.Command{
-		Name: "second manager", Path: w.self, Args: []string{"manager", "--kubeconfig=" + kubeconfig}, Log: filepath.Join(w.Dir, "manager-2.log"),
+		Name: "second manager", Path: w.binary, Args: []string{"manager", "--kubeconfig=" + kubeconfig}, Log: filepath.Join(w.Dir, "manager-2.log"),
 	})
 	kubetest.Must(t, err)
 	t.Cleanup(func() {
@@ -143,21 +143,21 @@ func (w *world) secondManager(t *testing.T) *testkit.Process {
 }
 
 // allocationHistory records every holder of the addresses in the contended pool.
-type book struct {
-	w     *world
+type allocationHistory struct {
+	w     *fixture
 	watch watch.Interface
 	done  chan struct{}
 
-	mu     sync.Mutex
-	grants map[string][]string // Each address's holders as namespace/name, oldest first.
-	wrong  []string
+	mu         sync.Mutex
+	holders    map[string][]string // Each address's holders as namespace/name, oldest first.
+	violations []string
 }
 
-func newBook(t *testing.T, w *world) *book {
+func watchAllocations(t *testing.T, w *fixture) *allocationHistory {
 	t.Helper()
 	watcher, err := w.Hub.API.Watch(t.Context(), &v1alpha1.AddressList{})
 	kubetest.Must(t, err)
-	b := &book{w: w, watch: watcher, done: make(chan struct{}), grants: map[string][]string{}}
+	b := &allocationHistory{w: w, watch: watcher, done: make(chan struct{}), holders: map[string][]string{}}
 	go func() {
 		defer close(b.done)
 		phase := map[string]v1alpha1.AddressPhase{}
@@ -166,7 +166,7 @@ func newBook(t *testing.T, w *world) *book {
 			if !ok || a.Spec.Pool != "contended" {
 				continue
 			}
-			b.note(a, e.Type, phase)
+			b.record(a, e.Type, phase)
 		}
 	}()
 	t.Cleanup(func() { b.close() })
@@ -175,47 +175,47 @@ func newBook(t *testing.T, w *world) *book {
 
 // record checks a watch event for violations. An allocated Address must have exactly one holder,
 // and must enter Releasing before it is deleted or changes holders.
-func (b *book) note(a *v1alpha1.Address, event watch.EventType, phase map[string]v1alpha1.AddressPhase) {
+func (b *allocationHistory) record(a *v1alpha1.Address, event watch.EventType, phase map[string]v1alpha1.AddressPhase) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	was := phase[a.Name]
 	if event == watch.Deleted {
-		if was == v1alpha1.AddressGranted {
-			b.wrong = append(b.wrong, fmt.Sprintf("%s was deleted while allocated to %v", a.Name, a.Spec.Holders))
+		if was == v1alpha1.AddressAllocated {
+			b.violations = append(b.violations, fmt.Sprintf("%s was deleted while allocated to %v", a.Name, a.Spec.Holders))
 		}
 		delete(phase, a.Name)
 		return
 	}
 	phase[a.Name] = a.Spec.Phase
-	if a.Spec.Phase != v1alpha1.AddressGranted {
+	if a.Spec.Phase != v1alpha1.AddressAllocated {
 		return
 	}
 	if len(a.Spec.Holders) != 1 {
-		b.wrong = append(b.wrong, fmt.Sprintf("%s is allocated to %v, want exactly one holder", a.Name, a.Spec.Holders))
+		b.violations = append(b.violations, fmt.Sprintf("%s is allocated to %v, want exactly one holder", a.Name, a.Spec.Holders))
 		return
 	}
 	holder := a.Spec.Holders[0].Namespace + "/" + a.Spec.Holders[0].Name
-	had := b.grants[a.Name]
+	had := b.holders[a.Name]
 	switch {
-	case len(had) == 0 || was != v1alpha1.AddressGranted:
-		b.grants[a.Name] = append(had, holder)
+	case len(had) == 0 || was != v1alpha1.AddressAllocated:
+		b.holders[a.Name] = append(had, holder)
 	case had[len(had)-1] != holder:
-		b.wrong = append(b.wrong, fmt.Sprintf("%s moved from %s to %s without being released", a.Name, had[len(had)-1], holder))
+		b.violations = append(b.violations, fmt.Sprintf("%s moved from %s to %s without being released", a.Name, had[len(had)-1], holder))
 	}
 }
 
 // churn recreates Services until addresses have changed holders the given number of times.
-func (b *book) churn(t *testing.T, passed int) {
+func (b *allocationHistory) churn(t *testing.T, passed int) {
 	t.Helper()
 	round := 0
-	poll.Eventually(t, 2*soon, fmt.Sprintf("%d address reassignments", passed), func(context.Context) error {
-		before := b.granted()
+	poll.Eventually(t, 2*waitTimeout, fmt.Sprintf("%d address reassignments", passed), func(context.Context) error {
+		before := b.lastHolders()
 		b.w.churn(t, round, func() {
 			// A timeout is expected if none of the deleted Services had an address.
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 			defer cancel()
-			_ = poll.Until(ctx, look, "a released address to be reallocated", func(context.Context) error {
-				if maps.Equal(b.granted(), before) {
+			_ = poll.Until(ctx, pollInterval, "a released address to be reallocated", func(context.Context) error {
+				if maps.Equal(b.lastHolders(), before) {
 					return errors.New("no address has changed holders")
 				}
 				return nil
@@ -230,33 +230,33 @@ func (b *book) churn(t *testing.T, passed int) {
 }
 
 // lastHolders returns the most recent holder of each address.
-func (b *book) granted() map[string]string {
+func (b *allocationHistory) lastHolders() map[string]string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	out := map[string]string{}
-	for a, holders := range b.grants {
+	for a, holders := range b.holders {
 		out[a] = holders[len(holders)-1]
 	}
 	return out
 }
 
 // count returns the number of allocations and how many of them changed an address's holder.
-func (b *book) count() (grants, passed int) {
+func (b *allocationHistory) count() (allocations, passed int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, holders := range b.grants {
-		grants += len(holders)
+	for _, holders := range b.holders {
+		allocations += len(holders)
 		for i, h := range holders {
 			if i > 0 && h != holders[i-1] {
 				passed++
 			}
 		}
 	}
-	return grants, passed
+	return allocations, passed
 }
 
 // close stops the watch and returns the final counts.
-func (b *book) close() (grants, passed int) {
+func (b *allocationHistory) close() (allocations, passed int) {
 	b.watch.Stop()
 	<-b.done
 	return b.count()
@@ -264,34 +264,34 @@ func (b *book) close() (grants, passed int) {
 
 // verify waits until each contended address appears on exactly one Service and reaches that
 // tenant's Pods. It then reports any recorded violations.
-func (b *book) settle(t *testing.T) {
+func (b *allocationHistory) verify(t *testing.T) {
 	t.Helper()
-	poll.Eventually(t, 2*soon, "each contended address to belong to one Service", func(ctx context.Context) error {
-		shown := map[string]string{}
+	poll.Eventually(t, 2*waitTimeout, "each contended address to belong to one Service", func(ctx context.Context) error {
+		published := map[string]string{}
 		for _, tenant := range b.w.Tenants {
 			for i := range contenders {
 				a, err := tenant.ServiceAddress(ctx, contender(i))
 				if err != nil {
 					continue
 				}
-				if other, taken := shown[a.String()]; taken {
+				if other, taken := published[a.String()]; taken {
 					return fmt.Errorf("%s appears both in tenant %s and on Service %s/%s", a, other, tenant.Name(), contender(i))
 				}
-				shown[a.String()] = tenant.Name()
-				if err := answers(ctx, tenant, a, b.w.all()...); err != nil {
+				published[a.String()] = tenant.Name()
+				if err := checkResponds(ctx, tenant, a, b.w.allProxies()...); err != nil {
 					return err
 				}
 			}
 		}
-		if len(shown) != contended {
-			return fmt.Errorf("only %d addresses appear on Services", len(shown))
+		if len(published) != contended {
+			return fmt.Errorf("only %d addresses appear on Services", len(published))
 		}
 		return nil
 	})
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.wrong) > 0 {
-		slices.Sort(b.wrong)
-		t.Errorf("invalid allocations: %s", strings.Join(b.wrong, "; "))
+	if len(b.violations) > 0 {
+		slices.Sort(b.violations)
+		t.Errorf("invalid allocations: %s", strings.Join(b.violations, "; "))
 	}
 }

@@ -26,23 +26,23 @@ import (
 
 // healthChecksBlocked drops one proxy's health checks but not its forwarded traffic. That proxy
 // must fail open, all LoadBalancers must stay Programmed, and new Services must still work.
-func blindProxy(t *testing.T, w *world) {
+func healthChecksBlocked(t *testing.T, w *fixture) {
 	in := hostOf(w.Proxies[0].Process)
 	t.Cleanup(func() { _ = in.nft("delete table inet survival") }) // In case the test fails early.
-	w.window(t, w.all(), [2]int{held, held}, func() {
+	w.expectNoDisruption(t, w.allProxies(), [2]int{heldConns, heldConns}, func() {
 		kubetest.Must(t, in.nft("table inet survival { chain out { type filter hook output priority -10; ip daddr 10.20.0.0/16 drop; ip6 daddr fd00:20::/32 drop; }; }"))
 		for _, tenant := range w.Tenants {
 			for _, node := range tenant.Nodes() {
-				w.awaitUnhealthy(t, tenant, node.Name, 1)
+				w.waitForUnhealthy(t, tenant, node.Name, 1)
 			}
 		}
-		throughout(t, 5*time.Second, "all LoadBalancers stay Programmed", w.programmed)
-		makeService(t, w.Tenants[0], "meanwhile", "")
-		awaitAnswers(t, w.Tenants[0], awaitAddress(t, w.Tenants[0], "meanwhile"), w.all()...)
+		consistently(t, 5*time.Second, "all LoadBalancers stay Programmed", w.checkProgrammed)
+		createService(t, w.Tenants[0], "meanwhile", "")
+		waitForResponses(t, w.Tenants[0], waitForAddress(t, w.Tenants[0], "meanwhile"), w.allProxies()...)
 		kubetest.Must(t, in.nft("delete table inet survival"))
 		for _, tenant := range w.Tenants {
 			for _, node := range tenant.Nodes() {
-				w.awaitState(t, tenant, node.Name, "", "")
+				w.waitForTargetState(t, tenant, node.Name, "", "")
 			}
 		}
 	})
@@ -51,67 +51,67 @@ func blindProxy(t *testing.T, w *world) {
 
 // hangingNode drops all packets to a Ready node. Requests may fail only until two health checks
 // have failed. Connections to other nodes must stay open.
-func hangingNode(t *testing.T, w *world) {
+func hangingNode(t *testing.T, w *fixture) {
 	tenant := w.Tenants[0]
 	node := tenant.Nodes()[1]
 	in := nodesOf(t, tenant)
 	t.Cleanup(func() { _ = in.nft("delete table inet survival") })
 	var hung time.Time
-	reports := w.measure(t, w.all(), [2]int{held, held}, func() {
+	reports := w.measure(t, w.allProxies(), [2]int{heldConns, heldConns}, func() {
 		hung = time.Now()
 		kubetest.Must(t, in.nft(fmt.Sprintf("table inet survival { chain in { type filter hook input priority -10; ip daddr %s drop; }; }", node.Address)))
-		pause(t, noticed)
-		w.awaitUnhealthy(t, tenant, node.Name, len(w.Proxies))
+		pause(t, hangDetectionTime)
+		w.waitForUnhealthy(t, tenant, node.Name, len(w.Proxies))
 	})
-	w.onlyBetween(t, &reports[0], hung, hung.Add(noticed))
+	w.checkOutage(t, &reports[0], hung, hung.Add(hangDetectionTime))
 	for _, lost := range reports[0].Lost {
 		if !strings.Contains(lost, "timeout") {
 			t.Errorf("a connection failed with an error other than a timeout: %s", lost)
 		}
 	}
-	w.nothingFailed(t, &reports[1])
-	w.window(t, w.all(), [2]int{held, held}, func() {
+	w.checkNoFailures(t, &reports[1])
+	w.expectNoDisruption(t, w.allProxies(), [2]int{heldConns, heldConns}, func() {
 		kubetest.Must(t, in.nft("delete table inet survival"))
-		w.awaitState(t, tenant, node.Name, "", "")
+		w.waitForTargetState(t, tenant, node.Name, "", "")
 	})
 }
 
 // stoppedNode simulates a node that accepts connections but never responds. Requests may fail only
 // until two health checks have failed.
-func stoppedNode(t *testing.T, w *world) {
+func stoppedNode(t *testing.T, w *fixture) {
 	tenant := w.Tenants[0]
-	name, relays := w.anotherNode(t, tenant)
-	w.awaitUse(t, tenant, name)
+	name, relays := w.addRelayNode(t, tenant)
+	w.waitForTraffic(t, tenant, name)
 	var stopped time.Time
-	reports := w.measure(t, w.all(), [2]int{0, held}, func() {
+	reports := w.measure(t, w.allProxies(), [2]int{0, heldConns}, func() {
 		stopped = time.Now()
 		for _, r := range relays {
-			r.Cut()
+			r.PauseTraffic()
 		}
-		pause(t, noticed)
-		w.awaitUnhealthy(t, tenant, name, len(w.Proxies))
+		pause(t, hangDetectionTime)
+		w.waitForUnhealthy(t, tenant, name, len(w.Proxies))
 	})
-	w.onlyBetween(t, &reports[0], stopped, stopped.Add(noticed))
-	w.nothingFailed(t, &reports[1])
-	w.window(t, w.all(), [2]int{held, held}, func() {
+	w.checkOutage(t, &reports[0], stopped, stopped.Add(hangDetectionTime))
+	w.checkNoFailures(t, &reports[1])
+	w.expectNoDisruption(t, w.allProxies(), [2]int{heldConns, heldConns}, func() {
 		for _, r := range relays {
-			r.Mend()
+			r.ResumeTraffic()
 		}
-		w.awaitState(t, tenant, name, "", "")
+		w.waitForTargetState(t, tenant, name, "", "")
 	})
 	kubetest.Must(t, tenant.API.Delete(t.Context(), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}))
-	w.awaitNoTarget(t, tenant, name)
+	w.waitForTargetRemoval(t, tenant, name)
 }
 
 // waitForTraffic waits until each proxy has sent connections to a node.
-func (w *world) awaitUse(t *testing.T, tenant *fleet.Tenant, node string) {
+func (w *fixture) waitForTraffic(t *testing.T, tenant *fleet.Tenant, node string) {
 	t.Helper()
-	poll.Eventually(t, soon, "each proxy to use "+node, func(ctx context.Context) error {
+	poll.Eventually(t, waitTimeout, "each proxy to use "+node, func(ctx context.Context) error {
 		for _, p := range w.Proxies {
-			if err := answers(ctx, tenant, w.web[0], w.all()...); err != nil {
+			if err := checkResponds(ctx, tenant, w.web[0], w.allProxies()...); err != nil {
 				return err
 			}
-			n, err := p.Connects(ctx, tenant.Name(), node)
+			n, err := p.ConnectAttempts(ctx, tenant.Name(), node)
 			if err == nil && n < 3 {
 				err = fmt.Errorf("%s made %.0f connections to the node, want at least 3", p.Name, n)
 			}
@@ -124,11 +124,11 @@ func (w *world) awaitUse(t *testing.T, tenant *fleet.Tenant, node string) {
 }
 
 // waitForUnhealthy waits until the given number of proxies report a node as unhealthy.
-func (w *world) awaitUnhealthy(t *testing.T, tenant *fleet.Tenant, node string, proxies int) {
+func (w *fixture) waitForUnhealthy(t *testing.T, tenant *fleet.Tenant, node string, proxies int) {
 	t.Helper()
 	prefix := fmt.Sprintf("The health check fails on %d of ", proxies)
-	poll.Eventually(t, soon, fmt.Sprintf("%s of %s to be unhealthy for %d proxies", node, tenant.Name(), proxies), func(ctx context.Context) error {
-		m, err := w.Member(ctx, tenant, node)
+	poll.Eventually(t, waitTimeout, fmt.Sprintf("%s of %s to be unhealthy for %d proxies", node, tenant.Name(), proxies), func(ctx context.Context) error {
+		m, err := w.TargetStatus(ctx, tenant, node)
 		if err == nil && (m.State != "unhealthy" || !strings.HasPrefix(m.Message, prefix)) {
 			err = fmt.Errorf("the target has state %q: %s", m.State, m.Message)
 		}
@@ -136,9 +136,9 @@ func (w *world) awaitUnhealthy(t *testing.T, tenant *fleet.Tenant, node string, 
 	})
 }
 
-func (w *world) awaitNoTarget(t *testing.T, tenant *fleet.Tenant, node string) {
+func (w *fixture) waitForTargetRemoval(t *testing.T, tenant *fleet.Tenant, node string) {
 	t.Helper()
-	poll.Eventually(t, soon, node+" to be removed from the TargetGroup", func(ctx context.Context) error {
+	poll.Eventually(t, waitTimeout, node+" to be removed from the TargetGroup", func(ctx context.Context) error {
 		is, err := w.isTarget(ctx, tenant, node)
 		if err == nil && is {
 			err = errors.New("the node is still a target")
@@ -149,7 +149,7 @@ func (w *world) awaitNoTarget(t *testing.T, tenant *fleet.Tenant, node string) {
 
 // addRelayNode adds a Node on loopback that relays web traffic and health checks to the tenant's
 // first node. Pausing the returned relays makes the node accept connections without responding.
-func (w *world) anotherNode(t *testing.T, tenant *fleet.Tenant) (string, []*fleet.Relay) {
+func (w *fixture) addRelayNode(t *testing.T, tenant *fleet.Tenant) (string, []*fleet.Relay) {
 	t.Helper()
 	first := tenant.Nodes()[0].Address
 	b := first.As4()

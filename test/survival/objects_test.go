@@ -32,13 +32,13 @@ const (
 )
 
 // serveWeb applies the web example to each tenant and waits until it responds through each proxy.
-func (w *world) serveWeb(t *testing.T) {
+func (w *fixture) serveWeb(t *testing.T) {
 	t.Helper()
 	for _, tenant := range w.Tenants {
 		kubetest.Must(t, w.ApplyExample(t.Context(), tenant.Cluster, "web.yaml"))
 	}
 	for _, tenant := range w.Tenants {
-		poll.Eventually(t, soon, "the Pods of "+tenant.Name(), func(ctx context.Context) error {
+		poll.Eventually(t, waitTimeout, "the Pods of "+tenant.Name(), func(ctx context.Context) error {
 			d := &appsv1.Deployment{}
 			if err := tenant.API.Get(ctx, client.ObjectKey{Namespace: namespace, Name: "web"}, d); err != nil {
 				return err
@@ -48,17 +48,17 @@ func (w *world) serveWeb(t *testing.T) {
 			}
 			return nil
 		})
-		a := awaitAddress(t, tenant, "web")
+		a := waitForAddress(t, tenant, "web")
 		w.web = append(w.web, a)
-		awaitAnswers(t, tenant, a, w.all()...)
+		waitForResponses(t, tenant, a, w.allProxies()...)
 	}
 }
 
 // createService creates a Service. It waits for a terminating Service of the same name to
 // disappear.
-func makeService(t *testing.T, tenant *fleet.Tenant, name, class string) {
+func createService(t *testing.T, tenant *fleet.Tenant, name, class string) {
 	t.Helper()
-	poll.Eventually(t, soon, fmt.Sprintf("%s's Service %s to be created", tenant.Name(), name), func(ctx context.Context) error {
+	poll.Eventually(t, waitTimeout, fmt.Sprintf("%s's Service %s to be created", tenant.Name(), name), func(ctx context.Context) error {
 		old := &v1.Service{}
 		err := tenant.API.Create(ctx, fleet.WebService(name, class))
 		if !apierrors.IsAlreadyExists(err) {
@@ -79,16 +79,16 @@ func deleteService(t *testing.T, tenant *fleet.Tenant, name string) {
 
 // changeToNodePort changes a Service's type to NodePort. That releases its address but keeps its
 // node ports open for proxies with stale configuration.
-func giveUp(t *testing.T, tenant *fleet.Tenant, name string) {
+func changeToNodePort(t *testing.T, tenant *fleet.Tenant, name string) {
 	t.Helper()
 	kubetest.Must(t, tenant.API.Patch(t.Context(), &v1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}},
 		client.RawPatch(types.MergePatchType, []byte(`{"spec":{"type":"NodePort","loadBalancerClass":null}}`))))
 }
 
-func awaitAddress(t *testing.T, tenant *fleet.Tenant, name string) netip.Addr {
+func waitForAddress(t *testing.T, tenant *fleet.Tenant, name string) netip.Addr {
 	t.Helper()
 	a := netip.Addr{}
-	poll.Eventually(t, soon, fmt.Sprintf("%s's Service %s to get an address", tenant.Name(), name), func(ctx context.Context) (err error) {
+	poll.Eventually(t, waitTimeout, fmt.Sprintf("%s's Service %s to get an address", tenant.Name(), name), func(ctx context.Context) (err error) {
 		a, err = tenant.ServiceAddress(ctx, name)
 		return err
 	})
@@ -97,34 +97,34 @@ func awaitAddress(t *testing.T, tenant *fleet.Tenant, name string) netip.Addr {
 
 // checkResponds sends one request through each proxy. Every response must come from the tenant's
 // Pods.
-func answers(ctx context.Context, tenant *fleet.Tenant, a netip.Addr, fronts ...front) error {
-	for _, f := range fronts {
-		if _, err := tenant.Request(ctx, f.Way(a, webPort), v1.ProtocolTCP, "web"); err != nil {
+func checkResponds(ctx context.Context, tenant *fleet.Tenant, a netip.Addr, proxies ...entryPoint) error {
+	for _, f := range proxies {
+		if _, err := tenant.Request(ctx, f.Route(a, webPort), v1.ProtocolTCP, "web"); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func awaitAnswers(t *testing.T, tenant *fleet.Tenant, a netip.Addr, fronts ...front) {
+func waitForResponses(t *testing.T, tenant *fleet.Tenant, a netip.Addr, proxies ...entryPoint) {
 	t.Helper()
-	poll.Eventually(t, soon, fmt.Sprintf("%s to reach the Pods of %s", a, tenant.Name()), func(ctx context.Context) error { return answers(ctx, tenant, a, fronts...) })
+	poll.Eventually(t, waitTimeout, fmt.Sprintf("%s to reach the Pods of %s", a, tenant.Name()), func(ctx context.Context) error { return checkResponds(ctx, tenant, a, proxies...) })
 }
 
-// checkRefused returns an error unless every proxy refuses connections to the address.
-func refuses(ctx context.Context, a netip.Addr, fronts ...front) error {
-	for _, f := range fronts {
-		way := f.Way(a, webPort)
-		if _, err := way.Ask(ctx, "/"); traffic.KindOf(err) != traffic.FailureRefused {
-			return fmt.Errorf("%s through %s: got %v, want connection refused", a, way.Name, err)
+// checkInvalid returns an error unless every proxy refuses connections to the address.
+func checkRefused(ctx context.Context, a netip.Addr, proxies ...entryPoint) error {
+	for _, f := range proxies {
+		route := f.Route(a, webPort)
+		if _, err := route.Request(ctx, "/"); traffic.KindOf(err) != traffic.FailureRefused {
+			return fmt.Errorf("%s through %s: got %v, want connection refused", a, route.Name, err)
 		}
 	}
 	return nil
 }
 
-func awaitRefusal(t *testing.T, a netip.Addr, fronts ...front) {
+func waitForRefused(t *testing.T, a netip.Addr, proxies ...entryPoint) {
 	t.Helper()
-	poll.Eventually(t, soon, fmt.Sprintf("%s to refuse connections", a), func(ctx context.Context) error { return refuses(ctx, a, fronts...) })
+	poll.Eventually(t, waitTimeout, fmt.Sprintf("%s to refuse connections", a), func(ctx context.Context) error { return checkRefused(ctx, a, proxies...) })
 }
 
 // annotateNode sets a Node annotation, or removes it if value is nil.
@@ -147,27 +147,27 @@ func patchNode(t *testing.T, tenant *fleet.Tenant, node, field, key string, valu
 }
 
 // isTarget reports whether the node is in the tenant's TargetGroup.
-func (w *world) isTarget(ctx context.Context, tenant *fleet.Tenant, node string) (bool, error) {
+func (w *fixture) isTarget(ctx context.Context, tenant *fleet.Tenant, node string) (bool, error) {
 	g, err := w.NodesGroup(ctx, tenant)
 	return slices.ContainsFunc(g.Spec.Targets, func(x v1alpha1.Target) bool { return x.Name == node }), err
 }
 
 // waitForTargetState waits until the TargetGroup reports the given state and message for a node.
-func (w *world) awaitState(t *testing.T, tenant *fleet.Tenant, node, state, message string) {
+func (w *fixture) waitForTargetState(t *testing.T, tenant *fleet.Tenant, node, state, message string) {
 	t.Helper()
-	poll.Eventually(t, soon, fmt.Sprintf("%s of %s to be %q: %s", node, tenant.Name(), state, message), func(ctx context.Context) error {
-		return w.IsMember(ctx, tenant, node, state, message)
+	poll.Eventually(t, waitTimeout, fmt.Sprintf("%s of %s to be %q: %s", node, tenant.Name(), state, message), func(ctx context.Context) error {
+		return w.CheckTarget(ctx, tenant, node, state, message)
 	})
 }
 
 // fence sets a Proxy's spec.fenced, or clears it if reason is empty.
-func (w *world) fence(t *testing.T, proxy, reason string) {
+func (w *fixture) fence(t *testing.T, proxy, reason string) {
 	t.Helper()
 	kubetest.Must(t, w.tryFence(t, proxy, reason))
 }
 
 // tryFence is like fence but returns the error.
-func (w *world) tryFence(t *testing.T, proxy, reason string) error {
+func (w *fixture) tryFence(t *testing.T, proxy, reason string) error {
 	patch := `{"spec":{"fenced":null}}`
 	if reason != "" {
 		patch = fmt.Sprintf(`{"spec":{"fenced":{"by":"test","reason":%q}}}`, reason)
@@ -176,9 +176,9 @@ func (w *world) tryFence(t *testing.T, proxy, reason string) error {
 }
 
 // waitForProxyReason waits until a Proxy's Ready condition has the given reason.
-func (w *world) awaitProxy(t *testing.T, proxy, reason string) {
+func (w *fixture) waitForProxyReason(t *testing.T, proxy, reason string) {
 	t.Helper()
-	poll.Eventually(t, soon, proxy+" to be "+reason, func(ctx context.Context) error {
+	poll.Eventually(t, waitTimeout, proxy+" to be "+reason, func(ctx context.Context) error {
 		p := &v1alpha1.Proxy{}
 		if err := w.Hub.API.Get(ctx, client.ObjectKey{Name: proxy}, p); err != nil {
 			return err
@@ -192,7 +192,7 @@ func (w *world) awaitProxy(t *testing.T, proxy, reason string) {
 }
 
 // checkProgrammed returns an error unless all LoadBalancers are Programmed.
-func (w *world) programmed(ctx context.Context) error {
+func (w *fixture) checkProgrammed(ctx context.Context) error {
 	list := &clusterv1.LoadBalancerList{}
 	if err := w.Hub.API.List(ctx, list); err != nil {
 		return err
@@ -210,7 +210,7 @@ func (w *world) programmed(ctx context.Context) error {
 }
 
 // checkNotFound takes the results of a Get and returns nil only if the object does not exist.
-func gone[T client.Object](o T, err error) error {
+func checkNotFound[T client.Object](o T, err error) error {
 	switch {
 	case apierrors.IsNotFound(err):
 		return nil

@@ -9,5 +9,5 @@ import (
 )
 
 func TestHubOutage(t *testing.T) {
-	survive(t, fleet.Options{Dataplane: "nftables", Namespaces: true}, []scenario{{name: "APIServerDown", run: hubAway}})
+	runScenarios(t, fleet.Options{Dataplane: "nftables", Namespaces: true}, []scenario{{name: "APIServerDown", run: hubOutage}})
 }

@@ -25,7 +25,7 @@ import (
 
 // extraProxy is an additional proxy on loopback. It reaches the hub through a relay that tests can
 // pause.
-type extra struct {
+type extraProxy struct {
 	*fleet.Relay
 	name string
 	// block is the second octet of the addresses that the proxy binds.
@@ -38,11 +38,11 @@ type extra struct {
 }
 
 // Route returns the client route to an allocated address through this proxy.
-func (x *extra) Way(a netip.Addr, port uint16) traffic.Way {
-	return traffic.Way{Name: x.name, Address: netip.AddrPortFrom(x.at(a), port)}
+func (x *extraProxy) Route(a netip.Addr, port uint16) traffic.Route {
+	return traffic.Route{Name: x.name, Address: netip.AddrPortFrom(x.bindAddress(a), port)}
 }
 
-func (x *extra) at(a netip.Addr) netip.Addr {
+func (x *extraProxy) bindAddress(a netip.Addr) netip.Addr {
 	b := a.As4()
 	b[1] = x.block
 	return netip.AddrFrom4(b)
@@ -50,7 +50,7 @@ func (x *extra) at(a netip.Addr) netip.Addr {
 
 // startExtraProxy starts a proxy with the given name. Test cleanup kills the process and deletes
 // its Proxy object.
-func (w *world) newExtra(t *testing.T, name string, block byte) *extra {
+func (w *fixture) startExtraProxy(t *testing.T, name string, block byte) *extraProxy {
 	t.Helper()
 	account := &v1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.ProxyNamespace, Name: name}}
 	kubetest.Must(t, client.IgnoreAlreadyExists(w.Hub.API.Create(t.Context(), account)))
@@ -60,13 +60,13 @@ func (w *world) newExtra(t *testing.T, name string, block byte) *extra {
 	kubetest.Must(t, err)
 	metrics := netip.AddrPortFrom(w.hubAddress(block), 9400)
 	relayed := filepath.Join(state, "kubeconfig")
-	x := &extra{Relay: startRelay(t, netip.MustParseAddrPort("127.0.0.1:0"), w.Hub.APIServerAddress()), name: name, block: block, state: state, metrics: &fleet.Proxy{Program: &fleet.Program{Name: name}, Metrics: metrics}}
-	served := w.Network.Served()
+	x := &extraProxy{Relay: startRelay(t, netip.MustParseAddrPort("127.0.0.1:0"), w.Hub.APIServerAddress()), name: name, block: block, state: state, metrics: &fleet.Proxy{Component: &fleet.Component{Name: name}, Metrics: metrics}}
+	served := w.Network.PoolRange()
 	kubetest.Must(t, x.Kubeconfig(kubeconfig, relayed))
 	x.command = testkit.Command{
-		Name: name, Path: w.self, Log: filepath.Join(w.Dir, fmt.Sprintf("%s-%d.log", name, block)),
+		Name: name, Path: w.binary, Log: filepath.Join(w.Dir, fmt.Sprintf("%s-%d.log", name, block)),
 		Args: []string{"proxy", "--name=" + name, "--pool=" + fleet.ProxyPool, "--kubeconfig=" + relayed, "--state-dir=" + x.state,
-			"--metrics-address=" + metrics.String(), fmt.Sprintf("--bind-as=%s=%s", served, netip.PrefixFrom(x.at(served.Addr()), served.Bits()))},
+			"--metrics-address=" + metrics.String(), fmt.Sprintf("--bind-as=%s=%s", served, netip.PrefixFrom(x.bindAddress(served.Addr()), served.Bits()))},
 	}
 	x.process, err = testkit.StartProcess(x.command)
 	kubetest.Must(t, err)
@@ -83,9 +83,9 @@ func (w *world) newExtra(t *testing.T, name string, block byte) *extra {
 
 // waitForCheckpoint waits until the proxy's checkpoint contains the address, which can take a
 // second.
-func (x *extra) awaitFiled(t *testing.T, a netip.Addr) {
+func (x *extraProxy) waitForCheckpoint(t *testing.T, a netip.Addr) {
 	t.Helper()
-	poll.Eventually(t, soon, "the checkpoint of "+x.name+" to contain "+a.String(), func(context.Context) error {
+	poll.Eventually(t, waitTimeout, "the checkpoint of "+x.name+" to contain "+a.String(), func(context.Context) error {
 		text, err := os.ReadFile(filepath.Join(x.state, x.name+".checkpoint"))
 		if err == nil && !strings.Contains(string(text), fmt.Sprintf(`"address":%q`, a)) {
 			err = errors.New("the address is not in the checkpoint")
@@ -95,16 +95,16 @@ func (x *extra) awaitFiled(t *testing.T, a netip.Addr) {
 }
 
 // hubAddress returns an address in the hub's subnet.
-func (w *world) hubAddress(host byte) netip.Addr {
+func (w *fixture) hubAddress(host byte) netip.Addr {
 	b := w.Hub.Subnet().Addr().As4()
 	b[3] = host
 	return netip.AddrFrom4(b)
 }
 
 // waitForWeb waits until both tenants' web Services respond through the given proxies.
-func (w *world) awaitWeb(t *testing.T, fronts ...front) {
+func (w *fixture) waitForWeb(t *testing.T, proxies ...entryPoint) {
 	t.Helper()
 	for i, tenant := range w.Tenants {
-		awaitAnswers(t, tenant, w.web[i], fronts...)
+		waitForResponses(t, tenant, w.web[i], proxies...)
 	}
 }

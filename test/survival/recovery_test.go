@@ -33,12 +33,12 @@ func TestEachDataplane(t *testing.T) {
 		{name: "ServiceRemoved", run: serviceRemoved},
 	}
 	t.Run("builtin", func(t *testing.T) {
-		survive(t, fleet.Options{}, append(common,
+		runScenarios(t, fleet.Options{}, append(common,
 			scenario{name: "NodeCrash", run: nodeCrashWithRetries},
 			scenario{name: "HubService", run: hubService}))
 	})
 	t.Run("nftables", func(t *testing.T) {
-		survive(t, fleet.Options{Dataplane: "nftables", Namespaces: true}, append(common,
+		runScenarios(t, fleet.Options{Dataplane: "nftables", Namespaces: true}, append(common,
 			scenario{name: "NodeCrash", run: nodeCrashWithoutRetries},
 			scenario{name: "DualStackAndSourceIP", run: dualStackAndSourceIP},
 			scenario{name: "ProxyProtocolRejected", run: proxyProtocolRejected}))
@@ -50,7 +50,7 @@ func mergePatch(t *testing.T, tenant *fleet.Tenant, o client.Object, patch strin
 	kubetest.Must(t, tenant.API.Patch(t.Context(), o, client.RawPatch(types.MergePatchType, []byte(patch))))
 }
 
-func (w *world) waitForService(t *testing.T, tenant *fleet.Tenant, name string) *v1.Service {
+func (w *fixture) waitForService(t *testing.T, tenant *fleet.Tenant, name string) *v1.Service {
 	t.Helper()
 	service, err := w.WaitForService(t.Context(), tenant, name)
 	kubetest.Must(t, err)
@@ -59,52 +59,52 @@ func (w *world) waitForService(t *testing.T, tenant *fleet.Tenant, name string) 
 
 // nodeScaleDown checks that the autoscaler's taint drains a node without breaking its connections,
 // and that no request fails when the drained node stops.
-func nodeScaleDown(t *testing.T, w *world) {
+func nodeScaleDown(t *testing.T, w *fixture) {
 	tenant := w.Tenants[0]
 	node := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: tenant.Nodes()[2].Name}}
 	w.waitForService(t, tenant, "web")
-	open, err := traffic.Hold(t.Context(), w.services(w.all(), [2]int{held, 0})[0])
+	open, err := traffic.Hold(t.Context(), w.services(w.allProxies(), [2]int{heldConns, 0})[0])
 	kubetest.Must(t, err)
 	defer open.Close()
 	draining := func(ctx context.Context) error {
-		target, err := w.Member(ctx, tenant, node.Name)
+		target, err := w.TargetStatus(ctx, tenant, node.Name)
 		if err == nil && (target.State != "draining" || target.OpenConnections == 0) {
 			return fmt.Errorf("target status: %+v", target)
 		}
 		return err
 	}
-	w.window(t, w.all(), [2]int{0, held}, func() {
+	w.expectNoDisruption(t, w.allProxies(), [2]int{0, heldConns}, func() {
 		mergePatch(t, tenant, node, `{"spec":{"taints":[{"key":"ToBeDeletedByClusterAutoscaler","effect":"NoSchedule"}]}}`)
-		poll.Eventually(t, soon, "the drain to start", draining)
-		throughout(t, 3*time.Second, "the drain waits for open connections", draining)
+		poll.Eventually(t, waitTimeout, "the drain to start", draining)
+		consistently(t, 3*time.Second, "the drain waits for open connections", draining)
 		if lost := open.Lost(); len(lost) > 0 {
 			t.Errorf("the drain broke connections: %v", lost)
 		}
 		open.Close()
-		w.awaitState(t, tenant, node.Name, "drained", "")
+		w.waitForTargetState(t, tenant, node.Name, "drained", "")
 		kubetest.Must(t, tenant.KillNode(t.Context(), node.Name))
 	})
 	kubetest.Must(t, tenant.ReviveNode(t.Context(), node.Name))
 	w.waitForService(t, tenant, "web")
 	mergePatch(t, tenant, node, `{"spec":{"taints":null}}`)
-	w.awaitState(t, tenant, node.Name, "", "")
+	w.waitForTargetState(t, tenant, node.Name, "", "")
 }
 
 // nodeCrashWithRetries checks that no request fails when a node's ports close. The proxies must
 // stop connecting to the node within 2 s, and resume when it recovers.
-func nodeCrashWithRetries(t *testing.T, w *world) {
+func nodeCrashWithRetries(t *testing.T, w *fixture) {
 	tenant := w.Tenants[0]
 	node := tenant.Nodes()[1].Name
 	attempts := func() (counts [2]float64) {
 		for i, proxy := range w.Proxies {
-			n, err := proxy.Connects(t.Context(), tenant.Name(), node)
+			n, err := proxy.ConnectAttempts(t.Context(), tenant.Name(), node)
 			kubetest.Must(t, err)
 			counts[i] = n
 		}
 		return counts
 	}
-	w.window(t, w.all(), [2]int{held, held}, func() {
-		w.awaitUse(t, tenant, node)
+	w.expectNoDisruption(t, w.allProxies(), [2]int{heldConns, heldConns}, func() {
+		w.waitForTraffic(t, tenant, node)
 		kubetest.Must(t, tenant.KillNode(t.Context(), node))
 		pause(t, 2*time.Second)
 		before := attempts()
@@ -113,7 +113,7 @@ func nodeCrashWithRetries(t *testing.T, w *world) {
 			t.Errorf("connection attempts to the stopped node rose from %v to %v", before, now)
 		}
 		kubetest.Must(t, tenant.ReviveNode(t.Context(), node))
-		poll.Eventually(t, soon, "both proxies to use the node again", func(context.Context) error {
+		poll.Eventually(t, waitTimeout, "both proxies to use the node again", func(context.Context) error {
 			if now := attempts(); now[0] <= before[0] || now[1] <= before[1] {
 				return fmt.Errorf("connection attempts went from %v to %v", before, now)
 			}
@@ -123,94 +123,94 @@ func nodeCrashWithRetries(t *testing.T, w *world) {
 }
 
 // nodeCrashWithoutRetries checks that requests fail only until health checks detect the crash.
-func nodeCrashWithoutRetries(t *testing.T, w *world) {
+func nodeCrashWithoutRetries(t *testing.T, w *fixture) {
 	tenant := w.Tenants[0]
 	node := tenant.Nodes()[1].Name
 	var from, to time.Time
-	reports := w.measure(t, w.all(), [2]int{held, held}, func() {
+	reports := w.measure(t, w.allProxies(), [2]int{heldConns, heldConns}, func() {
 		from = time.Now()
 		kubetest.Must(t, tenant.KillNode(t.Context(), node))
 		to = time.Now().Add(detectionTime)
 		pause(t, detectionTime+traffic.After)
 		kubetest.Must(t, tenant.ReviveNode(t.Context(), node))
-		w.awaitState(t, tenant, node, "", "")
+		w.waitForTargetState(t, tenant, node, "", "")
 	})
-	w.onlyBetween(t, &reports[0], from, to)
-	if lost := reports[0].AllHeld(); lost != "" {
+	w.checkOutage(t, &reports[0], from, to)
+	if lost := reports[0].CheckConnections(); lost != "" {
 		t.Error(lost)
 	}
-	w.nothingFailed(t, &reports[1])
+	w.checkNoFailures(t, &reports[1])
 }
 
 // proxyDisconnected checks that a proxy keeps forwarding while it cannot reach the hub. Drains and
 // address releases must wait until it reconnects.
-func proxyDisconnected(t *testing.T, w *world) {
-	proxy, h, node := w.Proxies[1], w.waiting(t), w.Tenants[0].Nodes()[1].Name
-	w.window(t, w.all(), [2]int{0, held}, func() {
-		proxy.CutOff()
-		w.whileSilent(t, h, node, proxy.Name, w.Proxies[0])
-		kubetest.Must(t, answers(t.Context(), h.holder, h.address, proxy))
+func proxyDisconnected(t *testing.T, w *fixture) {
+	proxy, h, node := w.Proxies[1], w.contendForAddress(t), w.Tenants[0].Nodes()[1].Name
+	w.expectNoDisruption(t, w.allProxies(), [2]int{0, heldConns}, func() {
+		proxy.Partition()
+		w.checkWhileUnreachable(t, h, node, proxy.Name, w.Proxies[0])
+		kubetest.Must(t, checkResponds(t.Context(), h.holder, h.address, proxy))
 		proxy.Reconnect()
-		w.awaitState(t, h.holder, node, "drained", "")
-		w.passedOn(t, h, w.all()...)
-		awaitAnswers(t, h.waiter, awaitAddress(t, h.waiter, "meanwhile"), proxy)
+		w.waitForTargetState(t, h.holder, node, "drained", "")
+		w.waitForReallocation(t, h, w.allProxies()...)
+		waitForResponses(t, h.waiter, waitForAddress(t, h.waiter, "meanwhile"), proxy)
 	})
-	w.tidy(t, h, node)
+	w.cleanUpContention(t, h, node)
 }
 
 // hubReplaced checks that an empty hub recovers every allocation without interrupting traffic.
-func hubReplaced(t *testing.T, w *world) {
+func hubReplaced(t *testing.T, w *fixture) {
 	tenant := w.Tenants[0]
-	makeService(t, tenant, "recent", "")
+	createService(t, tenant, "recent", "")
 	w.waitForService(t, tenant, "recent")
-	recent, epoch := awaitAddress(t, tenant, "recent"), w.epoch(t)
-	responds := func(ctx context.Context) error { return answers(ctx, tenant, recent, w.all()...) }
-	w.window(t, w.all(), [2]int{held, held}, func() {
-		kubetest.Must(t, w.Hub.Empty(t.Context()))
-		throughout(t, 3*time.Second, "the Service responds", responds)
+	recent, epoch := waitForAddress(t, tenant, "recent"), w.epoch(t)
+	responds := func(ctx context.Context) error { return checkResponds(ctx, tenant, recent, w.allProxies()...) }
+	w.expectNoDisruption(t, w.allProxies(), [2]int{heldConns, heldConns}, func() {
+		kubetest.Must(t, w.Hub.Wipe(t.Context()))
+		consistently(t, 3*time.Second, "the Service responds", responds)
 		kubetest.Must(t, w.Reinstall(t.Context()))
-		w.untilFollowed(t, epoch, v1alpha1.ReasonHubReplaced, responds)
-		w.grantedTo(t, recent, tenant)
+		w.waitForResync(t, epoch, v1alpha1.ReasonHubReplaced, responds)
+		w.waitForAllocation(t, recent, tenant)
 		for i, tenant := range w.Tenants {
-			w.grantedTo(t, w.web[i], tenant)
+			w.waitForAllocation(t, w.web[i], tenant)
 		}
-		w.grantsAgain(t)
+		w.checkNewService(t)
 	})
 	deleteService(t, tenant, "recent")
-	w.awaitAddresses(t, tenant, 1)
+	w.waitForAddressCount(t, tenant, 1)
 }
 
 // tenantReplaced checks that a Service restored into a new cluster keeps its LoadBalancer and
 // address, and that the other tenant is unaffected.
-func tenantReplaced(t *testing.T, w *world) {
+func tenantReplaced(t *testing.T, w *fixture) {
 	tenant := w.Tenants[0]
-	before, err := w.LoadBalancerOf(t.Context(), tenant, "web")
+	before, err := w.LoadBalancerFor(t.Context(), tenant, "web")
 	kubetest.Must(t, err)
 	var from, to time.Time
-	reports := w.measure(t, w.all(), [2]int{0, held}, func() {
+	reports := w.measure(t, w.allProxies(), [2]int{0, heldConns}, func() {
 		from = time.Now()
 		kubetest.Must(t, w.ReplaceTenant(t.Context(), tenant, func() {
-			poll.Eventually(t, soon, "the agent to retain the LoadBalancer", func(ctx context.Context) error {
-				l, err := w.LoadBalancerOf(ctx, tenant, "web")
-				if err == nil && l.Annotations[v1alpha1.AnnotationHeldUntil] == "" {
+			poll.Eventually(t, waitTimeout, "the agent to retain the LoadBalancer", func(ctx context.Context) error {
+				l, err := w.LoadBalancerFor(ctx, tenant, "web")
+				if err == nil && l.Annotations[v1alpha1.AnnotationRetainUntil] == "" {
 					return errors.New("the annotation is missing")
 				}
 				return err
 			})
 		}))
 		w.waitForService(t, tenant, "web")
-		poll.Eventually(t, soon, "20 consecutive responses", func(ctx context.Context) (err error) {
+		poll.Eventually(t, waitTimeout, "20 consecutive responses", func(ctx context.Context) (err error) {
 			for i := 0; i < 20 && err == nil; i++ {
-				err = answers(ctx, tenant, w.web[0], w.all()...)
+				err = checkResponds(ctx, tenant, w.web[0], w.allProxies()...)
 			}
 			return err
 		})
 		to = time.Now()
 	})
-	w.onlyBetween(t, &reports[0], from, to)
-	w.nothingFailed(t, &reports[1])
-	w.grantedTo(t, w.web[0], tenant)
-	after, err := w.LoadBalancerOf(t.Context(), tenant, "web")
+	w.checkOutage(t, &reports[0], from, to)
+	w.checkNoFailures(t, &reports[1])
+	w.waitForAllocation(t, w.web[0], tenant)
+	after, err := w.LoadBalancerFor(t.Context(), tenant, "web")
 	kubetest.Must(t, err)
 	if after.UID != before.UID {
 		t.Error("the LoadBalancer was recreated")

@@ -24,26 +24,26 @@ import (
 
 // localPodMoves checks that no request fails while the only Pod of a Service with
 // externalTrafficPolicy Local moves to another node.
-func localPodMoves(t *testing.T, w *world) {
+func localPodMoves(t *testing.T, w *fixture) {
 	tenant := w.Tenants[1]
 	objects, err := w.Network.Example("local-traffic-policy.yaml")
 	kubetest.Must(t, err)
 	deployment := objects[0].Object
 	kubetest.Must(t, unstructured.SetNestedField(deployment, "node-1", "spec", "template", "spec", "nodeSelector", v1.LabelHostname))
 	kubetest.Must(t, tenant.Apply(t.Context(), objects...))
-	address := awaitAddress(t, tenant, "local")
+	address := waitForAddress(t, tenant, "local")
 	service, err := tenant.Service(t.Context(), "local")
 	kubetest.Must(t, err)
 	check := fmt.Sprintf("HTTP:%d/healthz", service.Spec.HealthCheckNodePort)
 	waitForUnhealthy := func(want ...string) {
 		for _, proxy := range w.Proxies {
-			poll.Eventually(t, soon, proxy.Name+" to find the Pod's node", func(ctx context.Context) error {
+			poll.Eventually(t, waitTimeout, proxy.Name+" to find the Pod's node", func(ctx context.Context) error {
 				report := &v1alpha1.ProxyReport{}
 				if err := w.Hub.API.Get(ctx, client.ObjectKey{Namespace: tenant.Name(), Name: proxy.Name}, report); err != nil {
 					return err
 				}
 				var got []string
-				for _, m := range report.Members {
+				for _, m := range report.Targets {
 					if m.Check == check && m.State == v1alpha1.ReportedUnhealthy {
 						got = append(got, m.Target)
 					}
@@ -57,13 +57,13 @@ func localPodMoves(t *testing.T, w *world) {
 	}
 	waitForUnhealthy("node-2", "node-3")
 	reports := measureServices(t, []traffic.Service{{
-		Name: "local", Ways: w.Routes(address, webPort), Rate: rate, Held: 20, Allow: tenant.Pods.AllowEnding("local", detectionTime),
+		Name: "local", Routes: w.Routes(address, webPort), Rate: rate, Held: 20, Allow: tenant.Pods.AllowTerminating("local", detectionTime),
 	}}, func() {
 		mergePatch(t, tenant, &appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "local"}},
 			`{"spec":{"template":{"spec":{"nodeSelector":{"kubernetes.io/hostname":"node-3"}}}}}`)
 		waitForUnhealthy("node-1", "node-2")
 	})
-	w.nothingFailed(t, &reports[0])
+	w.checkNoFailures(t, &reports[0])
 	if pods := reports[0].Pods; len(pods) != 2 {
 		t.Errorf("got responses from %v, want the old and the new Pod", pods)
 	}
@@ -71,29 +71,29 @@ func localPodMoves(t *testing.T, w *world) {
 
 // serviceRemoved checks that an address refuses connections one second after its Service is deleted
 // or changes to type ClusterIP.
-func serviceRemoved(t *testing.T, w *world) {
+func serviceRemoved(t *testing.T, w *fixture) {
 	tenant := w.Tenants[0]
 	for _, remove := range []func(){
 		func() { deleteService(t, tenant, "removed") },
 		func() { mergePatch(t, tenant, fleet.WebService("removed", ""), `{"spec":{"type":"ClusterIP"}}`) },
 	} {
-		makeService(t, tenant, "removed", "")
-		address := awaitAddress(t, tenant, "removed")
-		awaitAnswers(t, tenant, address, w.all()...)
+		createService(t, tenant, "removed", "")
+		address := waitForAddress(t, tenant, "removed")
+		waitForResponses(t, tenant, address, w.allProxies()...)
 		remove()
 		pause(t, time.Second)
-		kubetest.Must(t, refuses(t.Context(), address, w.all()...))
+		kubetest.Must(t, checkRefused(t.Context(), address, w.allProxies()...))
 	}
 }
 
 // hubService checks that a Service with the class in examples/service-class.yaml gets the cluster IP
 // of a Service in the hub.
-func hubService(t *testing.T, w *world) {
+func hubService(t *testing.T, w *fixture) {
 	tenant := w.Tenants[0]
 	kubetest.Must(t, w.ApplyExample(t.Context(), w.Hub, "service-class.yaml"))
-	makeService(t, tenant, "via-hub", "hub")
-	address := awaitAddress(t, tenant, "via-hub")
-	balancer, err := w.LoadBalancerOf(t.Context(), tenant, "via-hub")
+	createService(t, tenant, "via-hub", "hub")
+	address := waitForAddress(t, tenant, "via-hub")
+	balancer, err := w.LoadBalancerFor(t.Context(), tenant, "via-hub")
 	kubetest.Must(t, err)
 	service := &v1.Service{}
 	kubetest.Must(t, w.Hub.API.Get(t.Context(), client.ObjectKeyFromObject(balancer), service))
@@ -104,7 +104,7 @@ func hubService(t *testing.T, w *world) {
 
 // dualStackAndSourceIP checks TCP and UDP in both IP families. Pods must see the client's IP only
 // if the class preserves it.
-func dualStackAndSourceIP(t *testing.T, w *world) {
+func dualStackAndSourceIP(t *testing.T, w *fixture) {
 	tenant := w.Tenants[1]
 	for _, file := range []string{"tcp-udp.yaml", "dual-stack.yaml", "source-ip.yaml"} {
 		kubetest.Must(t, w.ApplyExample(t.Context(), tenant.Cluster, file))
@@ -126,8 +126,8 @@ func dualStackAndSourceIP(t *testing.T, w *world) {
 					source := netip.MustParseAddrPort(conn.LocalAddr().String()).Addr()
 					kubetest.Must(t, conn.Close())
 					// waitForService does not probe IPv6 node ports or Services with the Local policy.
-					var response traffic.Answer
-					poll.Eventually(t, soon, "a response", func(ctx context.Context) (err error) {
+					var response traffic.Response
+					poll.Eventually(t, waitTimeout, "a response", func(ctx context.Context) (err error) {
 						response, err = tenant.Request(ctx, route, port.Protocol, "echo")
 						return err
 					})
@@ -142,11 +142,11 @@ func dualStackAndSourceIP(t *testing.T, w *world) {
 
 // proxyProtocolRejected checks that a Service reports a feature that the data plane lacks, and
 // works once it stops requesting the feature.
-func proxyProtocolRejected(t *testing.T, w *world) {
+func proxyProtocolRejected(t *testing.T, w *fixture) {
 	tenant, service := w.Tenants[0], fleet.WebService("proxied", "")
 	service.Annotations = map[string]string{v1alpha1.AnnotationProxyProtocol: "V2"}
 	kubetest.Must(t, tenant.API.Create(t.Context(), service))
-	poll.Eventually(t, soon, "reason NotSupported", func(ctx context.Context) error {
+	poll.Eventually(t, waitTimeout, "reason NotSupported", func(ctx context.Context) error {
 		s, err := tenant.Service(ctx, service.Name)
 		if err == nil && !slices.ContainsFunc(s.Status.Conditions, func(c metav1.Condition) bool { return c.Reason == "NotSupported" }) {
 			return fmt.Errorf("conditions: %v", s.Status.Conditions)
@@ -154,5 +154,5 @@ func proxyProtocolRejected(t *testing.T, w *world) {
 		return err
 	})
 	mergePatch(t, tenant, service, `{"metadata":{"annotations":null}}`)
-	awaitAnswers(t, tenant, awaitAddress(t, tenant, service.Name), w.all()...)
+	waitForResponses(t, tenant, waitForAddress(t, tenant, service.Name), w.allProxies()...)
 }

@@ -10,32 +10,32 @@ import (
 
 // nftablesScenarios run with forwarding in the kernel, where a proxy crash must not break
 // connections.
-var inKernel = []scenario{
+var nftablesScenarios = []scenario{
 	{name: "StoppedProxy", run: stoppedProxy},
-	{name: "HealthChecksBlocked", run: blindProxy},
+	{name: "HealthChecksBlocked", run: healthChecksBlocked},
 	{name: "HangingNode", run: hangingNode},
 	{name: "LeaderOverlap", run: leaderOverlap},
-	{name: "RandomCrashes", run: killedParts, kills: true},
+	{name: "RandomCrashes", run: randomCrashes, expectsCrashes: true},
 	{name: "HubRestored", run: hubRestored},
 	{name: "TenantLost", run: tenantLost, once: true},
 }
 
 // builtinScenarios run with forwarding in the proxy process.
-var inProcess = []scenario{
+var builtinScenarios = []scenario{
 	{name: "StoppedNode", run: stoppedNode},
-	{name: "StaleCheckpoint", run: returnedProxy},
+	{name: "StaleCheckpoint", run: staleCheckpoint},
 	{name: "FencedProxy", run: fencedProxy},
-	{name: "DuplicateName", run: sameName},
+	{name: "DuplicateName", run: duplicateName},
 	{name: "TenantRestored", run: tenantRestored},
 	{name: "SecondCluster", run: secondCluster},
 	{name: "NodesWithoutKubeProxy", run: nodesWithoutKubeProxy},
 	{name: "TenantDeleted", run: tenantDeleted, once: true},
 }
 
-func TestInKernel(t *testing.T) {
-	survive(t, fleet.Options{Dataplane: "nftables", Namespaces: true}, inKernel)
+func TestNftablesFaults(t *testing.T) {
+	runScenarios(t, fleet.Options{Dataplane: "nftables", Namespaces: true}, nftablesScenarios)
 }
 
-func TestInProcess(t *testing.T) {
-	survive(t, fleet.Options{}, inProcess)
+func TestBuiltinFaults(t *testing.T) {
+	runScenarios(t, fleet.Options{}, builtinScenarios)
 }

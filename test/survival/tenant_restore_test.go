@@ -19,63 +19,63 @@ import (
 
 // tenantRestored restores a tenant cluster from a snapshot that lacks a Service. Because the
 // Service was never deleted, its LoadBalancer and address must be retained until it is recreated.
-func tenantRestored(t *testing.T, w *world) {
+func tenantRestored(t *testing.T, w *fixture) {
 	tenant := w.Tenants[0]
-	saved, err := tenant.SaveCopy()
+	saved, err := tenant.SaveSnapshot()
 	kubetest.Must(t, err)
-	makeService(t, tenant, "young", "")
-	a := awaitAddress(t, tenant, "young")
-	w.window(t, w.all(), [2]int{held, held}, func() {
+	createService(t, tenant, "young", "")
+	a := waitForAddress(t, tenant, "young")
+	w.expectNoDisruption(t, w.allProxies(), [2]int{heldConns, heldConns}, func() {
 		kubetest.Must(t, tenant.Restore(t.Context(), saved, 1000))
-		poll.Eventually(t, soon, "the missing Service's LoadBalancer to be retained", func(ctx context.Context) error {
+		poll.Eventually(t, waitTimeout, "the missing Service's LoadBalancer to be retained", func(ctx context.Context) error {
 			list := &clusterv1.LoadBalancerList{}
 			if err := w.Hub.API.List(ctx, list, client.InNamespace(tenant.Name())); err != nil {
 				return err
 			}
 			for _, l := range list.Items {
-				if l.Annotations[v1alpha1.AnnotationOrigin] == "Service/default/young" && l.Annotations[v1alpha1.AnnotationHeldUntil] != "" {
+				if l.Annotations[v1alpha1.AnnotationOrigin] == "Service/default/young" && l.Annotations[v1alpha1.AnnotationRetainUntil] != "" {
 					return nil
 				}
 			}
 			return fmt.Errorf("none of the %d LoadBalancers is retained", len(list.Items))
 		})
-		throughout(t, 3*time.Second, "the address stays allocated", func(ctx context.Context) error {
-			o, err := w.Ledger(ctx, a)
-			if err == nil && o.Spec.Phase != v1alpha1.AddressGranted {
+		consistently(t, 3*time.Second, "the address stays allocated", func(ctx context.Context) error {
+			o, err := w.GetAddress(ctx, a)
+			if err == nil && o.Spec.Phase != v1alpha1.AddressAllocated {
 				err = fmt.Errorf("the Address has phase %s", o.Spec.Phase)
 			}
 			return err
 		})
-		makeService(t, tenant, "young", "")
-		if got := awaitAddress(t, tenant, "young"); got != a {
+		createService(t, tenant, "young", "")
+		if got := waitForAddress(t, tenant, "young"); got != a {
 			t.Errorf("the Service's address changed from %s to %s", a, got)
 		}
-		awaitAnswers(t, tenant, a, w.all()...)
+		waitForResponses(t, tenant, a, w.allProxies()...)
 	})
 	deleteService(t, tenant, "young")
-	awaitRefusal(t, a, w.all()...)
+	waitForRefused(t, a, w.allProxies()...)
 }
 
 // secondCluster starts an agent with one tenant's credentials in another cluster. The agent must
 // not change the tenant's objects, and the Tenant must report the mismatch.
-func secondCluster(t *testing.T, w *world) {
+func secondCluster(t *testing.T, w *fixture) {
 	tenant, other := w.Tenants[0], w.Tenants[1]
 	hub, err := w.Hub.ServiceAccountKubeconfig(t.Context(), tenant.Name(), v1alpha1.AgentServiceAccount)
 	kubetest.Must(t, err)
 	own, err := other.ServiceAccountKubeconfig(t.Context(), v1alpha1.SystemNamespace, "fairlead-agent")
 	kubetest.Must(t, err)
-	w.window(t, w.all(), [2]int{held, held}, func() {
-		before := w.written(t, tenant.Name())
+	w.expectNoDisruption(t, w.allProxies(), [2]int{heldConns, heldConns}, func() {
+		before := w.generations(t, tenant.Name())
 		p, err := testkit.StartProcess(testkit.Command{
-			Name: "agent of another cluster", Path: w.self, Log: filepath.Join(w.Dir, "agent-other.log"),
+			Name: "agent of another cluster", Path: w.binary, Log: filepath.Join(w.Dir, "agent-other.log"),
 			Args: []string{"agent", "--tenant=" + tenant.Name(), "--hub-kubeconfig=" + hub, "--kubeconfig=" + own},
 		})
 		kubetest.Must(t, err)
-		poll.Eventually(t, soon, "the Tenant to report a cluster UID mismatch", func(ctx context.Context) error {
-			return w.says(ctx, tenant, v1alpha1.ConditionAgentConnected, v1alpha1.ReasonClusterUIDMismatch)
+		poll.Eventually(t, waitTimeout, "the Tenant to report a cluster UID mismatch", func(ctx context.Context) error {
+			return w.checkTenantReason(ctx, tenant, v1alpha1.ConditionAgentConnected, v1alpha1.ReasonClusterUIDMismatch)
 		})
 		pause(t, 3*time.Second)
-		if now := w.written(t, tenant.Name()); now != before {
+		if now := w.generations(t, tenant.Name()); now != before {
 			t.Errorf("the tenant's hub objects changed from %s to %s", before, now)
 		}
 		kubetest.Must(t, p.Kill())
@@ -84,7 +84,7 @@ func secondCluster(t *testing.T, w *world) {
 
 // generations lists the name, UID and generation of each LoadBalancer and TargetGroup in a
 // namespace.
-func (w *world) written(t *testing.T, namespace string) string {
+func (w *fixture) generations(t *testing.T, namespace string) string {
 	t.Helper()
 	balancers, groups, text := &clusterv1.LoadBalancerList{}, &v1alpha1.TargetGroupList{}, ""
 	kubetest.Must(t, w.Hub.API.List(t.Context(), balancers, client.InNamespace(namespace)))

@@ -23,37 +23,37 @@ import (
 
 // tenantDeleted deletes a Tenant that still has Services. The deletion must be blocked, without
 // affecting traffic, until the last Service is deleted. The agent must not recreate anything.
-func tenantDeleted(t *testing.T, w *world) {
+func tenantDeleted(t *testing.T, w *fixture) {
 	leaving := w.Tenants[1]
-	w.window(t, w.all(), [2]int{held, held}, func() { w.deleteHeld(t, leaving) })
+	w.expectNoDisruption(t, w.allProxies(), [2]int{heldConns, heldConns}, func() { w.checkDeletionBlocked(t, leaving) })
 	a := w.web[1]
 	w.web[1] = netip.Addr{}
-	w.window(t, w.all(), [2]int{held, 0}, func() {
+	w.expectNoDisruption(t, w.allProxies(), [2]int{heldConns, 0}, func() {
 		deleteService(t, leaving, "web")
-		w.awaitTenantGone(t, leaving, a)
+		w.waitForTenantDeletion(t, leaving, a)
 	})
 }
 
 // tenantLost permanently stops a tenant's API server and agent while its nodes keep running. Its
 // load balancers must keep working until the Tenant is both deleted and suspended. The manager must
 // then clean up without the agent.
-func tenantLost(t *testing.T, w *world) {
+func tenantLost(t *testing.T, w *fixture) {
 	lost := w.Tenants[1]
-	w.window(t, w.all(), [2]int{held, held}, func() {
+	w.expectNoDisruption(t, w.allProxies(), [2]int{heldConns, heldConns}, func() {
 		kubetest.Must(t, lost.Agent.Stop(t.Context()))
 		kubetest.Must(t, lost.StopAPIServer(t.Context()))
 		if scaled(0, time.Minute) > 0 {
 			poll.Eventually(t, 4*time.Minute, "the Tenant to report an expired agent Lease", func(ctx context.Context) error {
-				return w.says(ctx, lost, v1alpha1.ConditionAgentConnected, v1alpha1.ReasonAgentLeaseExpired)
+				return w.checkTenantReason(ctx, lost, v1alpha1.ConditionAgentConnected, v1alpha1.ReasonAgentLeaseExpired)
 			})
 		}
-		w.deleteHeld(t, lost)
+		w.checkDeletionBlocked(t, lost)
 	})
 	a := w.web[1]
 	w.web[1] = netip.Addr{}
-	w.window(t, w.all(), [2]int{held, 0}, func() {
+	w.expectNoDisruption(t, w.allProxies(), [2]int{heldConns, 0}, func() {
 		kubetest.Must(t, w.Hub.API.Patch(t.Context(), tenantOf(lost), client.RawPatch(types.MergePatchType, []byte(`{"spec":{"suspend":true}}`))))
-		w.awaitTenantGone(t, lost, a)
+		w.waitForTenantDeletion(t, lost, a)
 	})
 }
 
@@ -62,7 +62,7 @@ func tenantOf(t *fleet.Tenant) *v1alpha1.Tenant {
 }
 
 // checkTenantReason returns an error unless a Tenant's condition has the given reason.
-func (w *world) says(ctx context.Context, tenant *fleet.Tenant, condition, reason string) error {
+func (w *fixture) checkTenantReason(ctx context.Context, tenant *fleet.Tenant, condition, reason string) error {
 	o := tenantOf(tenant)
 	if err := w.Hub.API.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil {
 		return err
@@ -74,26 +74,26 @@ func (w *world) says(ctx context.Context, tenant *fleet.Tenant, condition, reaso
 }
 
 // checkDeletionBlocked deletes a Tenant and checks that the deletion stays blocked.
-func (w *world) deleteHeld(t *testing.T, tenant *fleet.Tenant) {
+func (w *fixture) checkDeletionBlocked(t *testing.T, tenant *fleet.Tenant) {
 	t.Helper()
 	kubetest.Must(t, w.Hub.API.Delete(t.Context(), tenantOf(tenant)))
 	held := func(ctx context.Context) error {
-		return w.says(ctx, tenant, v1alpha1.ConditionDeletionBlocked, v1alpha1.ReasonInUse)
+		return w.checkTenantReason(ctx, tenant, v1alpha1.ConditionDeletionBlocked, v1alpha1.ReasonInUse)
 	}
-	poll.Eventually(t, soon, "the Tenant to report DeletionBlocked", held)
-	throughout(t, 3*time.Second, "the Tenant's deletion stays blocked", held)
+	poll.Eventually(t, waitTimeout, "the Tenant to report DeletionBlocked", held)
+	consistently(t, 3*time.Second, "the Tenant's deletion stays blocked", held)
 }
 
 // waitForTenantDeletion waits until a Tenant and its objects are deleted, and checks that they are
 // not recreated.
-func (w *world) awaitTenantGone(t *testing.T, tenant *fleet.Tenant, a netip.Addr) {
+func (w *fixture) waitForTenantDeletion(t *testing.T, tenant *fleet.Tenant, a netip.Addr) {
 	t.Helper()
 	nothing := func(ctx context.Context) error {
 		o, namespace := tenantOf(tenant), &v1.Namespace{}
-		if err := gone(o, w.Hub.API.Get(ctx, client.ObjectKeyFromObject(o), o)); err != nil {
+		if err := checkNotFound(o, w.Hub.API.Get(ctx, client.ObjectKeyFromObject(o), o)); err != nil {
 			return err
 		}
-		if err := gone(namespace, w.Hub.API.Get(ctx, client.ObjectKey{Name: tenant.Name()}, namespace)); err != nil {
+		if err := checkNotFound(namespace, w.Hub.API.Get(ctx, client.ObjectKey{Name: tenant.Name()}, namespace)); err != nil {
 			return err
 		}
 		list := &clusterv1.LoadBalancerList{}
@@ -103,11 +103,11 @@ func (w *world) awaitTenantGone(t *testing.T, tenant *fleet.Tenant, a netip.Addr
 		if len(list.Items) > 0 {
 			return fmt.Errorf("there are %d LoadBalancers", len(list.Items))
 		}
-		return gone(w.Ledger(ctx, a))
+		return checkNotFound(w.GetAddress(ctx, a))
 	}
-	poll.Eventually(t, soon, "the deletion of all objects of "+tenant.Name(), nothing)
-	if err := refuses(t.Context(), a, w.all()...); err != nil {
+	poll.Eventually(t, waitTimeout, "the deletion of all objects of "+tenant.Name(), nothing)
+	if err := checkRefused(t.Context(), a, w.allProxies()...); err != nil {
 		t.Error(err)
 	}
-	throughout(t, 3*time.Second, "the objects of "+tenant.Name()+" stay deleted", nothing)
+	consistently(t, 3*time.Second, "the objects of "+tenant.Name()+" stay deleted", nothing)
 }

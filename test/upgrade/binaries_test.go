@@ -18,14 +18,14 @@ import (
 const fromEnv = "FAIRLEAD_UPGRADE_FROM"
 
 // sourceDirs lists the directories that are compared to decide whether two versions differ.
-var code = []string{"api", "cmd", "internal", "config"}
+var sourceDirs = []string{"api", "cmd", "internal", "config"}
 
 // buildBinaries builds the baseline commit and the working tree.
-func binaries(t *testing.T) (commit, before, now string) {
+func buildBinaries(t *testing.T) (commit, before, now string) {
 	t.Helper()
 	root, err := testkit.ModuleRoot()
 	kubetest.Must(t, err)
-	if commit, err = choose(root, candidates(t)); err != nil {
+	if commit, err = chooseBaseline(root, candidates(t)); err != nil {
 		t.Fatal(err)
 	}
 	before = filepath.Join(root, "bin", "fairlead-"+commit[:12])
@@ -54,14 +54,14 @@ func candidates(t *testing.T) []string {
 
 // chooseBaseline returns the full hash of the first commit whose code differs from the working
 // tree.
-func choose(root string, commits []string) (string, error) {
+func chooseBaseline(root string, commits []string) (string, error) {
 	for _, commit := range commits {
 		out, err := run(root, "git", "rev-parse", "--verify", "--quiet", commit+"^{commit}")
 		if err != nil {
 			return "", fmt.Errorf("baseline commit %s is not in this clone; run `git fetch --unshallow`, or clone without --depth: %w", commit, err)
 		}
 		commit = strings.TrimSpace(out)
-		if _, err := run(root, "git", append([]string{"diff", "--quiet", commit, "--"}, code...)...); err != nil {
+		if _, err := run(root, "git", append([]string{"diff", "--quiet", commit, "--"}, sourceDirs...)...); err != nil {
 			return commit, nil
 		}
 	}
@@ -85,23 +85,23 @@ func run(dir, name string, args ...string) (string, error) {
 	return string(out), nil
 }
 
-func TestWhatIsUpgradedFrom(t *testing.T) {
+func TestChooseBaseline(t *testing.T) {
 	root, err := testkit.ModuleRoot()
 	kubetest.Must(t, err)
 	dir := t.TempDir()
 	mustRun(t, dir, "git", "clone", "--quiet", "--depth=1", "file://"+root, "shallow")
 	shallow := filepath.Join(dir, "shallow")
-	if _, err := choose(shallow, candidates(t)); err == nil || !strings.Contains(err.Error(), "git fetch --unshallow") {
+	if _, err := chooseBaseline(shallow, candidates(t)); err == nil || !strings.Contains(err.Error(), "git fetch --unshallow") {
 		t.Errorf("shallow clone: got %v, want advice to fetch the history", err)
 	}
-	if _, err := choose(shallow, []string{"HEAD"}); err == nil || !strings.Contains(err.Error(), "same code") {
+	if _, err := chooseBaseline(shallow, []string{"HEAD"}); err == nil || !strings.Contains(err.Error(), "same code") {
 		t.Errorf("identical baseline: got %v, want an error about the same code", err)
 	}
 	mustRun(t, shallow, "git", "rm", "-q", "-r", "cmd")
 	mustRun(t, shallow, "git", "-c", "user.name=test", "-c", "user.email=test@example.com", "commit", "-q", "-m", "next")
 	head, err := run(shallow, "git", "rev-parse", "HEAD~1")
 	kubetest.Must(t, err)
-	if got, err := choose(shallow, []string{"HEAD", "HEAD~1"}); err != nil || got != strings.TrimSpace(head) {
+	if got, err := chooseBaseline(shallow, []string{"HEAD", "HEAD~1"}); err != nil || got != strings.TrimSpace(head) {
 		t.Errorf("got baseline %q (error: %v), want HEAD~1", got, err)
 	}
 }

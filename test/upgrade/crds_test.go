@@ -19,7 +19,7 @@ import (
 
 // installOld applies the baseline's CRDs and RBAC roles. It does not delete objects added since
 // then.
-func (s *site) installBefore(ctx context.Context) error {
+func (s *fixture) installOld(ctx context.Context) error {
 	root, err := testkit.ModuleRoot()
 	if err != nil {
 		return err
@@ -60,7 +60,7 @@ func (s *site) installBefore(ctx context.Context) error {
 }
 
 // installNew applies the current CRDs and RBAC roles, which is the first step of an upgrade.
-func (s *site) installNow(ctx context.Context) error {
+func (s *fixture) installNew(ctx context.Context) error {
 	if err := crd.Install(ctx, s.Hub.RESTConfig()); err != nil {
 		return err
 	}

@@ -19,17 +19,17 @@ import (
 
 // testDecommission decommissions a proxy twice: while it is stopped and blocks an address release,
 // and while it is serving.
-func (s *site) leave() {
+func (s *fixture) testDecommission() {
 	s.t.Helper()
 	ctx, p := s.t.Context(), s.Proxies[1]
-	name, err := s.create(ctx)
+	name, err := s.createService(ctx)
 	kubetest.Must(s.t, err)
-	a := s.mustServe(ctx, name)
+	a := s.mustWaitForService(ctx, name)
 	kubetest.Must(s.t, p.Stop(ctx))
-	kubetest.Must(s.t, s.remove(ctx, name))
+	kubetest.Must(s.t, s.deleteService(ctx, name))
 	kubetest.Must(s.t, s.poll(ctx, s.Proxies[0].Name+" to confirm the address release", func(ctx context.Context) error {
-		line, reports := &v1alpha1.Address{}, &v1alpha1.ProxyReportList{}
-		if err := s.Hub.API.Get(ctx, client.ObjectKey{Name: a.String()}, line); err != nil {
+		address, reports := &v1alpha1.Address{}, &v1alpha1.ProxyReportList{}
+		if err := s.Hub.API.Get(ctx, client.ObjectKey{Name: a.String()}, address); err != nil {
 			return err
 		}
 		if err := s.Hub.API.List(ctx, reports, client.InNamespace(s.tenant.Name())); err != nil {
@@ -42,45 +42,45 @@ func (s *site) leave() {
 				return nil
 			}
 		}
-		return fmt.Errorf("no confirmation in %d ProxyReports; the Address has phase %s", len(reports.Items), line.Spec.Phase)
+		return fmt.Errorf("no confirmation in %d ProxyReports; the Address has phase %s", len(reports.Items), address.Spec.Phase)
 	}))
 	began := time.Now()
-	kubetest.Must(s.t, s.goodbye(ctx, p, time.Second))
-	kubetest.Must(s.t, s.hasLeft(ctx, p))
+	kubetest.Must(s.t, s.decommission(ctx, p, time.Second))
+	kubetest.Must(s.t, s.checkDecommissioned(ctx, p))
 	left := time.Now()
-	kubetest.Must(s.t, s.freed(ctx, a))
+	kubetest.Must(s.t, s.waitForRelease(ctx, a))
 	s.t.Logf("decommissioning %s took %s; the address was released %s later", p.Name, left.Sub(began).Round(time.Millisecond), time.Since(left).Round(time.Millisecond))
 
 	// After a restart, the proxy registers again and serves traffic.
-	o, err := s.proxy(ctx, p)
+	o, err := s.getProxy(ctx, p)
 	kubetest.Must(s.t, err)
 	kubetest.Must(s.t, p.Start())
-	kubetest.Must(s.t, s.next(ctx, p, o.Status.Boot))
+	kubetest.Must(s.t, s.waitForNewInstance(ctx, p, o.Status.InstanceID))
 	kubetest.Must(s.t, s.poll(ctx, "a response through "+p.Name, func(ctx context.Context) error {
-		way := p.Way(s.web, webPort)
-		_, err := way.Ask(ctx, "/")
+		route := p.Route(s.web, webPort)
+		_, err := route.Request(ctx, "/")
 		return err
 	}))
 
 	// Decommission the running proxy. Open connections may drain until the timeout.
-	way := p.Way(s.web, webPort)
-	dial := way.Dial
+	route := p.Route(s.web, webPort)
+	dial := route.Dial
 	if dial == nil {
 		dial = (&net.Dialer{}).DialContext
 	}
-	open, err := dial(ctx, "tcp", way.Address.String())
+	open, err := dial(ctx, "tcp", route.Address.String())
 	kubetest.Must(s.t, err)
 	defer open.Close()
-	p.LetGo()
+	p.DisableRestart()
 	process := p.Process
 	began = time.Now()
 	const timeout = 3 * time.Second
-	kubetest.Must(s.t, s.goodbye(ctx, p, timeout))
+	kubetest.Must(s.t, s.decommission(ctx, p, timeout))
 	if took := time.Since(began); took < timeout {
 		s.t.Errorf("%s was decommissioned after %s despite an open connection, want at least %s", p.Name, took, timeout)
 	}
 	kubetest.Must(s.t, process.Wait(ctx))
-	kubetest.Must(s.t, s.hasLeft(ctx, p))
+	kubetest.Must(s.t, s.checkDecommissioned(ctx, p))
 	kubetest.Must(s.t, open.SetDeadline(time.Now().Add(2*time.Second)))
 	if _, err := open.Write([]byte("GET / HTTP/1.1\r\nHost: web\r\n\r\n")); err == nil {
 		_, err = open.Read(make([]byte, 1))
@@ -91,7 +91,7 @@ func (s *site) leave() {
 }
 
 // decommission runs `fairlead proxy decommission` on the proxy's host.
-func (s *site) goodbye(ctx context.Context, p *fleet.Proxy, timeout time.Duration) error {
+func (s *fixture) decommission(ctx context.Context, p *fleet.Proxy, timeout time.Duration) error {
 	args := []string{"proxy", "decommission", "--timeout=" + timeout.String()}
 	for _, flag := range p.Process.Command().Args {
 		for _, same := range []string{"--name=", "--kubeconfig=", "--state-dir="} {
@@ -104,25 +104,25 @@ func (s *site) goodbye(ctx context.Context, p *fleet.Proxy, timeout time.Duratio
 }
 
 // run runs the new binary on a proxy's host and waits for it to exit.
-func (s *site) run(ctx context.Context, p *fleet.Proxy, name string, args ...string) error {
-	c := testkit.Command{Name: name, Path: s.now, Args: args, Host: p.Process.Command().Host, Log: filepath.Join(s.Dir, name+".log")}
+func (s *fixture) run(ctx context.Context, p *fleet.Proxy, name string, args ...string) error {
+	c := testkit.Command{Name: name, Path: s.newBinary, Args: args, Host: p.Process.Command().Host, Log: filepath.Join(s.Dir, name+".log")}
 	process, err := testkit.StartProcess(c)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, soon)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	return process.Wait(ctx)
 }
 
 // checkDecommissioned returns an error unless the proxy is Decommissioned and refuses connections.
-func (s *site) hasLeft(ctx context.Context, p *fleet.Proxy) error {
-	o, err := s.proxy(ctx, p)
+func (s *fixture) checkDecommissioned(ctx context.Context, p *fleet.Proxy) error {
+	o, err := s.getProxy(ctx, p)
 	if err != nil {
 		return err
 	}
-	if o.Status.Phase != v1alpha1.ProxyLeft {
+	if o.Status.Phase != v1alpha1.ProxyDecommissioned {
 		return fmt.Errorf("the phase of %s is %q", p.Name, o.Status.Phase)
 	}
-	return s.refuses(ctx, p, s.web)
+	return s.checkRefused(ctx, p, s.web)
 }

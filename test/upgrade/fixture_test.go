@@ -26,57 +26,57 @@ const (
 	namespace = "default"
 	webPort   = 8080
 	// waitTimeout allows for a leader election, which can take 30 s.
-	soon = 90 * time.Second
-	look = 50 * time.Millisecond
-	// rate and heldConns are the requests per second and the number of long-lived connections.
-	rate = 300
-	held = 500
+	waitTimeout  = 90 * time.Second
+	pollInterval = 50 * time.Millisecond
+	// rate and hijackedConns are the requests per second and the number of long-lived connections.
+	rate      = 300
+	heldConns = 500
 	// minRequests is the number of requests needed for a meaningful result.
-	fewest = 10_000
+	minRequests = 10_000
 )
 
 // fixture is a fleet with one tenant, which has a Service named web.
-type site struct {
+type fixture struct {
 	*fleet.Fleet
-	t           *testing.T
-	dataplane   string
-	tenant      *fleet.Tenant
-	web         netip.Addr
-	commit      string
-	before, now string
-	services    int
+	t                    *testing.T
+	dataplane            string
+	tenant               *fleet.Tenant
+	web                  netip.Addr
+	commit               string
+	oldBinary, newBinary string
+	services             int
 	// hasPortPools is true while the port pools exist.
-	open bool
+	hasPortPools bool
 	// inconclusive explains why traffic to the port pools missed the required rate, or is empty.
-	busy string
+	inconclusive string
 }
 
-func start(t *testing.T, dataplane string) *site {
+func start(t *testing.T, dataplane string) *fixture {
 	t.Helper()
-	s := &site{t: t, dataplane: dataplane}
-	s.commit, s.before, s.now = binaries(t)
+	s := &fixture{t: t, dataplane: dataplane}
+	s.commit, s.oldBinary, s.newBinary = buildBinaries(t)
 	f := kubetest.StartFleet(t, fleet.Options{
-		Self: s.before, Dataplane: dataplane, Namespaces: dataplane == "nftables", HostAddresses: true, Tenants: 1,
-		Died: func(what string) { t.Error(what) },
+		Binary: s.oldBinary, Dataplane: dataplane, Namespaces: dataplane == "nftables", HostAddresses: true, Tenants: 1,
+		OnCrash: func(what string) { t.Error(what) },
 	})
 	s.Fleet = f
 	s.tenant = f.Tenants[0]
-	kubetest.Must(s.t, s.installBefore(t.Context()))
+	kubetest.Must(s.t, s.installOld(t.Context()))
 	objects, err := f.Network.Example("web.yaml")
 	kubetest.Must(t, err)
 	kubetest.Must(t, s.tenant.Apply(t.Context(), objects...))
-	s.web = s.mustServe(t.Context(), "web")
+	s.web = s.mustWaitForService(t.Context(), "web")
 	return s
 }
 
-func (s *site) poll(ctx context.Context, what string, f func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, soon)
+func (s *fixture) poll(ctx context.Context, what string, f func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
-	return poll.Until(ctx, look, what, f)
+	return poll.Until(ctx, pollInterval, what, f)
 }
 
 // waitForService waits until a Service has an address that responds through each proxy.
-func (s *site) serve(ctx context.Context, name string) (a netip.Addr, err error) {
+func (s *fixture) waitForService(ctx context.Context, name string) (a netip.Addr, err error) {
 	err = s.poll(ctx, "Service "+name+" to get an address", func(ctx context.Context) error {
 		a, err = s.tenant.ServiceAddress(ctx, name)
 		return err
@@ -86,8 +86,8 @@ func (s *site) serve(ctx context.Context, name string) (a netip.Addr, err error)
 	}
 	return a, s.poll(ctx, name+" to respond through each proxy", func(ctx context.Context) error {
 		for _, p := range s.Proxies {
-			way := p.Way(a, webPort)
-			if _, err := way.Ask(ctx, "/"); err != nil {
+			route := p.Route(a, webPort)
+			if _, err := route.Request(ctx, "/"); err != nil {
 				return fmt.Errorf("%s: %w", p.Name, err)
 			}
 		}
@@ -95,15 +95,15 @@ func (s *site) serve(ctx context.Context, name string) (a netip.Addr, err error)
 	})
 }
 
-func (s *site) mustServe(ctx context.Context, name string) netip.Addr {
+func (s *fixture) mustWaitForService(ctx context.Context, name string) netip.Addr {
 	s.t.Helper()
-	a, err := s.serve(ctx, name)
+	a, err := s.waitForService(ctx, name)
 	kubetest.Must(s.t, err)
 	return a
 }
 
 // createService creates another Service that selects the web Pods.
-func (s *site) create(ctx context.Context) (name string, err error) {
+func (s *fixture) createService(ctx context.Context) (name string, err error) {
 	s.services++
 	name = fmt.Sprintf("more-%d", s.services)
 	return name, s.tenant.Apply(ctx, serviceOf(name, "", webPort))
@@ -124,20 +124,20 @@ func serviceOf(name, class string, port uint16) *unstructured.Unstructured {
 	}}
 }
 
-func (s *site) remove(ctx context.Context, name string) error {
+func (s *fixture) deleteService(ctx context.Context, name string) error {
 	return s.tenant.API.Delete(ctx, &v1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}})
 }
 
 // waitForRelease waits until the Address is deleted, which requires confirmation from every proxy.
-func (s *site) freed(ctx context.Context, a netip.Addr) error {
+func (s *fixture) waitForRelease(ctx context.Context, a netip.Addr) error {
 	return s.poll(ctx, a.String()+" to be free", func(ctx context.Context) error {
-		line := &v1alpha1.Address{}
-		err := s.Hub.API.Get(ctx, client.ObjectKey{Name: a.String()}, line)
+		address := &v1alpha1.Address{}
+		err := s.Hub.API.Get(ctx, client.ObjectKey{Name: a.String()}, address)
 		switch {
 		case apierrors.IsNotFound(err):
 			return nil
 		case err == nil:
-			return fmt.Errorf("the Address still exists in phase %s", line.Spec.Phase)
+			return fmt.Errorf("the Address still exists in phase %s", address.Spec.Phase)
 		}
 		return err
 	})
@@ -145,47 +145,47 @@ func (s *site) freed(ctx context.Context, a netip.Addr) error {
 
 // checkServiceLifecycle creates, checks and deletes a Service, which exercises the agent, the
 // manager and the proxies together.
-func (s *site) works(ctx context.Context) error {
-	name, err := s.create(ctx)
+func (s *fixture) checkServiceLifecycle(ctx context.Context) error {
+	name, err := s.createService(ctx)
 	if err != nil {
 		return err
 	}
-	a, err := s.serve(ctx, name)
+	a, err := s.waitForService(ctx, name)
 	if err != nil {
 		return err
 	}
-	if err := s.remove(ctx, name); err != nil {
+	if err := s.deleteService(ctx, name); err != nil {
 		return err
 	}
-	if err := s.freed(ctx, a); err != nil {
+	if err := s.waitForRelease(ctx, a); err != nil {
 		return err
 	}
 	for _, p := range s.Proxies {
-		if err := s.refuses(ctx, p, a); err != nil {
+		if err := s.checkRefused(ctx, p, a); err != nil {
 			return err
 		}
 	}
-	if s.open {
-		return s.portsWork(ctx)
+	if s.hasPortPools {
+		return s.checkPortLifecycle(ctx)
 	}
 	return nil
 }
 
-// checkRefused returns an error unless the proxy refuses connections to the address.
-func (s *site) refuses(ctx context.Context, p *fleet.Proxy, a netip.Addr) error {
-	way := p.Way(a, webPort)
-	if _, err := way.Ask(ctx, "/"); traffic.KindOf(err) != traffic.FailureRefused {
+// checkInvalid returns an error unless the proxy refuses connections to the address.
+func (s *fixture) checkRefused(ctx context.Context, p *fleet.Proxy, a netip.Addr) error {
+	route := p.Route(a, webPort)
+	if _, err := route.Request(ctx, "/"); traffic.KindOf(err) != traffic.FailureRefused {
 		return fmt.Errorf("%s through %s: got %w, want connection refused", a, p.Name, orAnswered(err))
 	}
 	return nil
 }
 
 // checkRefusedFor checks that the proxy refuses connections to the web Service for the duration d.
-func (s *site) refusesFor(ctx context.Context, p *fleet.Proxy, d time.Duration) error {
-	tick := time.NewTicker(look)
+func (s *fixture) checkRefusedFor(ctx context.Context, p *fleet.Proxy, d time.Duration) error {
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for began := time.Now(); time.Since(began) < d; {
-		if err := s.refuses(ctx, p, s.web); err != nil {
+		if err := s.checkRefused(ctx, p, s.web); err != nil {
 			return err
 		}
 		select {
@@ -206,33 +206,33 @@ func orAnswered(err error) error {
 	return err
 }
 
-func (s *site) proxy(ctx context.Context, p *fleet.Proxy) (*v1alpha1.Proxy, error) {
+func (s *fixture) getProxy(ctx context.Context, p *fleet.Proxy) (*v1alpha1.Proxy, error) {
 	o := &v1alpha1.Proxy{}
 	return o, s.Hub.API.Get(ctx, client.ObjectKey{Name: p.Name}, o)
 }
 
 // waitForNewInstance waits until the Proxy is Serving with a different instance ID.
-func (s *site) next(ctx context.Context, p *fleet.Proxy, boot string) error {
+func (s *fixture) waitForNewInstance(ctx context.Context, p *fleet.Proxy, instanceID string) error {
 	return s.poll(ctx, "the next process of "+p.Name+" to serve", func(ctx context.Context) error {
-		o, err := s.proxy(ctx, p)
-		if err == nil && (o.Status.Boot == boot || o.Status.Phase != v1alpha1.ProxyServing) {
-			err = fmt.Errorf("got instance ID %q and phase %q", o.Status.Boot, o.Status.Phase)
+		o, err := s.getProxy(ctx, p)
+		if err == nil && (o.Status.InstanceID == instanceID || o.Status.Phase != v1alpha1.ProxyServing) {
+			err = fmt.Errorf("got instance ID %q and phase %q", o.Status.InstanceID, o.Status.Phase)
 		}
 		return err
 	})
 }
 
 // measure sends traffic to the web Service while event runs.
-func (s *site) judge(event func(context.Context) error) traffic.Report {
+func (s *fixture) measure(event func(context.Context) error) traffic.Report {
 	s.t.Helper()
-	service := traffic.Service{Name: "web", Rate: rate, Held: held, Allow: s.tenant.Pods.Allow("web")}
+	service := traffic.Service{Name: "web", Rate: rate, Held: heldConns, Allow: s.tenant.Pods.Allow("web")}
 	for _, p := range s.Proxies {
-		service.Ways = append(service.Ways, p.Way(s.web, webPort))
+		service.Routes = append(service.Routes, p.Route(s.web, webPort))
 	}
 	g := traffic.NewGenerator()
 	defer g.Stop()
 	g.Add(s.t.Context(), service)
-	reports, err := g.Around(s.t.Context(), event)
+	reports, err := g.Measure(s.t.Context(), event)
 	if len(reports) == 1 {
 		s.t.Log(reports[0].String())
 		for _, lost := range reports[0].Lost[:min(3, len(reports[0].Lost))] {

@@ -23,17 +23,17 @@ import (
 
 // portPool describes an AddressPool that allocates individual ports, and a class with the same
 // name.
-type granted struct {
+type portPool struct {
 	name string
 	// stablePort belongs to the Service under continuous traffic, and churnPort to short-lived
 	// Services.
-	stays, comes uint16
+	stablePort, churnPort uint16
 }
 
 var (
-	byPort = granted{"by-port", webPort, webPort + 1}
-	hosts  = granted{"hosts", 20001, 20002}
-	pools  = []granted{byPort, hosts}
+	byPort = portPool{"by-port", webPort, webPort + 1}
+	hosts  = portPool{"hosts", 20001, 20002}
+	pools  = []portPool{byPort, hosts}
 )
 
 const (
@@ -42,10 +42,10 @@ const (
 	poolHeld = 50
 )
 
-func (s *site) makePools(ctx context.Context) error {
+func (s *fixture) createPools(ctx context.Context) error {
 	for _, text := range []string{
-		fmt.Sprintf(`{"kind": "AddressPool", "metadata": {"name": %q}, "spec": {"granularity": "Port", "ranges": ["%s/32"]}}`, byPort.name, s.shared()),
-		fmt.Sprintf(`{"kind": "AddressPool", "metadata": {"name": %q}, "spec": {"proxyHosts": {"pool": %q, "ports": "%d-%d"}}}`, hosts.name, fleet.ProxyPool, hosts.stays, hosts.comes),
+		fmt.Sprintf(`{"kind": "AddressPool", "metadata": {"name": %q}, "spec": {"granularity": "Port", "ranges": ["%s/32"]}}`, byPort.name, s.sharedAddress()),
+		fmt.Sprintf(`{"kind": "AddressPool", "metadata": {"name": %q}, "spec": {"proxyHosts": {"pool": %q, "ports": "%d-%d"}}}`, hosts.name, fleet.ProxyPool, hosts.stablePort, hosts.churnPort),
 		classOf(byPort), classOf(hosts),
 	} {
 		u := &unstructured.Unstructured{}
@@ -60,61 +60,61 @@ func (s *site) makePools(ctx context.Context) error {
 }
 
 // sharedAddress returns the only address of the by-port pool.
-func (s *site) shared() netip.Addr {
-	a := s.Network.Served().Addr().As4()
+func (s *fixture) sharedAddress() netip.Addr {
+	a := s.Network.PoolRange().Addr().As4()
 	a[3] = 210
 	return netip.AddrFrom4(a)
 }
 
 // withPools creates the port pools, checks traffic to one Service in each while do runs, and
 // deletes them.
-func (s *site) withPools(ctx context.Context, do func(context.Context) error) error {
-	if err := s.makePools(ctx); err != nil {
+func (s *fixture) withPools(ctx context.Context, do func(context.Context) error) error {
+	if err := s.createPools(ctx); err != nil {
 		return err
 	}
 	g := traffic.NewGenerator()
 	defer g.Stop()
 	for _, p := range pools {
 		name := "web-" + p.name
-		if err := s.tenant.Apply(ctx, serviceOf(name, p.name, p.stays)); err != nil {
+		if err := s.tenant.Apply(ctx, serviceOf(name, p.name, p.stablePort)); err != nil {
 			return err
 		}
-		ways, err := s.answers(ctx, p, name, p.stays)
+		routes, err := s.waitForPortService(ctx, p, name, p.stablePort)
 		if err != nil {
 			return err
 		}
-		g.Add(ctx, traffic.Service{Name: name, Rate: poolRate, Held: poolHeld, Allow: s.tenant.Pods.Allow("web"), Ways: ways})
+		g.Add(ctx, traffic.Service{Name: name, Rate: poolRate, Held: poolHeld, Allow: s.tenant.Pods.Allow("web"), Routes: routes})
 	}
-	s.open = true
-	reports, err := g.Around(ctx, do)
-	s.open = false
-	s.busy = ""
+	s.hasPortPools = true
+	reports, err := g.Measure(ctx, do)
+	s.hasPortPools = false
+	s.inconclusive = ""
 	for _, r := range reports {
 		s.t.Log(r.String())
-		s.busy = cmp.Or(s.busy, r.Busy())
-		if why := r.Wrong(); why != "" {
-			err = errors.Join(err, errors.New(why))
+		s.inconclusive = cmp.Or(s.inconclusive, r.CheckRate())
+		if problem := r.CheckFailures(); problem != "" {
+			err = errors.Join(err, errors.New(problem))
 		}
 	}
 	if err != nil {
 		return err
 	}
 	g.Stop()
-	return s.withoutPools(ctx)
+	return s.deletePools(ctx)
 }
 
-func classOf(p granted) string {
+func classOf(p portPool) string {
 	return fmt.Sprintf(`{"kind": "LoadBalancerClass", "metadata": {"name": %q}, "spec": {"proxy": {"pool": %q}, "addressPools": [%q]}}`, p.name, fleet.ProxyPool, p.name)
 }
 
 // deletePools deletes the port pools with their Services and classes.
-func (s *site) withoutPools(ctx context.Context) error {
+func (s *fixture) deletePools(ctx context.Context) error {
 	for _, p := range pools {
-		if err := s.remove(ctx, "web-"+p.name); err != nil {
+		if err := s.deleteService(ctx, "web-"+p.name); err != nil {
 			return err
 		}
 	}
-	if err := s.noPorts(ctx, ""); err != nil {
+	if err := s.waitForPortRelease(ctx, ""); err != nil {
 		return err
 	}
 	for _, p := range pools {
@@ -141,7 +141,7 @@ func (s *site) withoutPools(ctx context.Context) error {
 
 // waitForPortRelease waits until no per-port Address has a name that ends in port. An empty string
 // matches all ports.
-func (s *site) noPorts(ctx context.Context, port string) error {
+func (s *fixture) waitForPortRelease(ctx context.Context, port string) error {
 	return s.poll(ctx, "per-port Addresses to be deleted", func(ctx context.Context) error {
 		list := &v1alpha1.AddressList{}
 		if err := s.Hub.API.List(ctx, list); err != nil {
@@ -158,16 +158,16 @@ func (s *site) noPorts(ctx context.Context, port string) error {
 
 // waitForPortService waits until a Service in a port pool has its addresses and responds through
 // each proxy. It returns the routes to the Service.
-func (s *site) answers(ctx context.Context, p granted, name string, port uint16) (ways []traffic.Way, err error) {
+func (s *fixture) waitForPortService(ctx context.Context, p portPool, name string, port uint16) (routes []traffic.Route, err error) {
 	want := []string{}
 	for _, proxy := range s.Proxies {
-		way := proxy.HostWay(port)
+		route := proxy.HostRoute(port)
 		if p == byPort {
-			way, want = proxy.Way(s.shared(), port), []string{s.shared().String()}
+			route, want = proxy.Route(s.sharedAddress(), port), []string{s.sharedAddress().String()}
 		} else {
-			want = append(want, way.Address.Addr().String())
+			want = append(want, route.Address.Addr().String())
 		}
-		ways = append(ways, way)
+		routes = append(routes, route)
 	}
 	err = s.poll(ctx, "the addresses of "+name, func(ctx context.Context) error {
 		o := &v1.Service{}
@@ -186,10 +186,10 @@ func (s *site) answers(ctx context.Context, p granted, name string, port uint16)
 	if err != nil {
 		return nil, err
 	}
-	return ways, s.poll(ctx, name+" to respond through each proxy", func(ctx context.Context) error {
-		for _, way := range ways {
-			if _, err := way.Ask(ctx, "/"); err != nil {
-				return fmt.Errorf("%s: %w", way.Name, err)
+	return routes, s.poll(ctx, name+" to respond through each proxy", func(ctx context.Context) error {
+		for _, route := range routes {
+			if _, err := route.Request(ctx, "/"); err != nil {
+				return fmt.Errorf("%s: %w", route.Name, err)
 			}
 		}
 		return nil
@@ -197,26 +197,26 @@ func (s *site) answers(ctx context.Context, p granted, name string, port uint16)
 }
 
 // checkPortLifecycle creates, checks and deletes a second Service in each port pool.
-func (s *site) portsWork(ctx context.Context) error {
+func (s *fixture) checkPortLifecycle(ctx context.Context) error {
 	for _, p := range pools {
 		s.services++
 		name := fmt.Sprintf("more-%d", s.services)
-		if err := s.tenant.Apply(ctx, serviceOf(name, p.name, p.comes)); err != nil {
+		if err := s.tenant.Apply(ctx, serviceOf(name, p.name, p.churnPort)); err != nil {
 			return err
 		}
-		ways, err := s.answers(ctx, p, name, p.comes)
+		routes, err := s.waitForPortService(ctx, p, name, p.churnPort)
 		if err != nil {
 			return err
 		}
-		if err := s.remove(ctx, name); err != nil {
+		if err := s.deleteService(ctx, name); err != nil {
 			return err
 		}
-		if err := s.noPorts(ctx, fmt.Sprintf(".%d", p.comes)); err != nil {
+		if err := s.waitForPortRelease(ctx, fmt.Sprintf(".%d", p.churnPort)); err != nil {
 			return err
 		}
-		for _, way := range ways {
-			if _, err := way.Ask(ctx, "/"); traffic.KindOf(err) != traffic.FailureRefused {
-				return fmt.Errorf("%s through %s: got %w, want connection refused", way.Address, way.Name, orAnswered(err))
+		for _, route := range routes {
+			if _, err := route.Request(ctx, "/"); traffic.KindOf(err) != traffic.FailureRefused {
+				return fmt.Errorf("%s through %s: got %w, want connection refused", route.Address, route.Name, orAnswered(err))
 			}
 		}
 	}

@@ -13,26 +13,26 @@ import (
 )
 
 // component is a unit that is upgraded independently. All proxies count as one component.
-type part string
+type component string
 
 const (
-	manager part = "manager"
-	agent   part = "agent"
-	proxies part = "proxies"
+	manager component = "manager"
+	agent   component = "agent"
+	proxies component = "proxies"
 )
 
 // maxAttempts limits how often the sequence runs if the machine is too busy to reach the request
 // rate.
-const tries = 3
+const maxAttempts = 3
 
 // sequence lists which component switches versions at each step. It visits all eight combinations
 // of old and new, and ends where it started. Proxies switch one at a time, so their pool briefly
 // runs both versions.
-var walk = []part{manager, agent, manager, proxies, manager, agent, manager, proxies}
+var sequence = []component{manager, agent, manager, proxies, manager, agent, manager, proxies}
 
-func TestTheWalkVisitsEachMixture(t *testing.T) {
-	now, seen := map[part]bool{}, map[[3]bool]bool{}
-	for _, p := range walk {
+func TestSequenceCoversAllCombinations(t *testing.T) {
+	now, seen := map[component]bool{}, map[[3]bool]bool{}
+	for _, p := range sequence {
 		now[p] = !now[p]
 		seen[[3]bool{now[manager], now[agent], now[proxies]}] = true
 	}
@@ -42,50 +42,50 @@ func TestTheWalkVisitsEachMixture(t *testing.T) {
 }
 
 // TestUpgradeBuiltin upgrades CRDs and RBAC roles first, and keeps them when components roll back.
-func TestUpgradeAndBack(t *testing.T) { upgrade(t, "builtin") }
+func TestUpgradeBuiltin(t *testing.T) { upgrade(t, "builtin") }
 
 // TestUpgradeNftables is like TestUpgradeBuiltin, but stops and starts proxies instead of hot
 // restarting them.
-func TestUpgradeAndBackInKernel(t *testing.T) { upgrade(t, "nftables") }
+func TestUpgradeNftables(t *testing.T) { upgrade(t, "nftables") }
 
 func upgrade(t *testing.T, dataplane string) {
 	s := start(t, dataplane)
-	report := s.judge(s.walk)
-	for try := 1; try < tries && report.Wrong() == "" && cmp.Or(report.Busy(), s.busy) != ""; try++ {
-		t.Logf("repeating an inconclusive measurement: %s", cmp.Or(report.Busy(), s.busy))
-		report = s.judge(s.walk)
+	report := s.measure(s.runSequence)
+	for try := 1; try < maxAttempts && report.CheckFailures() == "" && cmp.Or(report.CheckRate(), s.inconclusive) != ""; try++ {
+		t.Logf("repeating an inconclusive measurement: %s", cmp.Or(report.CheckRate(), s.inconclusive))
+		report = s.measure(s.runSequence)
 	}
-	if why := cmp.Or(report.Verdict(), s.busy); why != "" {
-		t.Error(why)
+	if problem := cmp.Or(report.Check(), s.inconclusive); problem != "" {
+		t.Error(problem)
 	}
-	if report.Sent < fewest || report.Held != held {
+	if report.Sent < minRequests || report.Held != heldConns {
 		t.Errorf("measured only %d requests and %d connections", report.Sent, report.Held)
 	}
 	if dataplane == "builtin" {
-		s.files(t.Context())
+		s.testCheckpoints(t.Context())
 	}
-	s.control()
-	s.leave()
+	s.testDisruptionIsDetected()
+	s.testDecommission()
 }
 
 // runSequence upgrades the CRDs and RBAC roles, then tests every combination of versions.
-func (s *site) walk(ctx context.Context) error {
-	if err := s.works(ctx); err != nil {
+func (s *fixture) runSequence(ctx context.Context) error {
+	if err := s.checkServiceLifecycle(ctx); err != nil {
 		return fmt.Errorf("old version: %w", err)
 	}
-	if err := s.installNow(ctx); err != nil {
+	if err := s.installNew(ctx); err != nil {
 		return fmt.Errorf("installing CRDs and RBAC roles: %w", err)
 	}
-	if err := s.works(ctx); err != nil {
+	if err := s.checkServiceLifecycle(ctx); err != nil {
 		return fmt.Errorf("old version with new CRDs and RBAC roles: %w", err)
 	}
-	is := map[part]string{manager: s.before, agent: s.before, proxies: s.before}
+	versions := map[component]string{manager: s.oldBinary, agent: s.oldBinary, proxies: s.oldBinary}
 	return s.withPools(ctx, func(ctx context.Context) error {
-		if err := s.works(ctx); err != nil {
+		if err := s.checkServiceLifecycle(ctx); err != nil {
 			return fmt.Errorf("old version with port pools: %w", err)
 		}
-		for _, p := range walk {
-			if err := s.step(ctx, is, p); err != nil {
+		for _, p := range sequence {
+			if err := s.step(ctx, versions, p); err != nil {
 				return err
 			}
 		}
@@ -94,35 +94,35 @@ func (s *site) walk(ctx context.Context) error {
 }
 
 // step switches a component to its other version and tests the resulting combination.
-func (s *site) step(ctx context.Context, is map[part]string, p part) error {
-	is[p] = s.other(is[p])
+func (s *fixture) step(ctx context.Context, versions map[component]string, p component) error {
+	versions[p] = s.other(versions[p])
 	began := time.Now()
-	if err := s.change(ctx, p, is[p]); err != nil {
+	if err := s.change(ctx, p, versions[p]); err != nil {
 		return fmt.Errorf("changing %s: %w", p, err)
 	}
-	mixture := fmt.Sprintf("manager %s, agent %s, proxies %s", s.word(is[manager]), s.word(is[agent]), s.word(is[proxies]))
-	if err := s.works(ctx); err != nil {
-		return fmt.Errorf("%s: %w", mixture, err)
+	combination := fmt.Sprintf("manager %s, agent %s, proxies %s", s.versionName(versions[manager]), s.versionName(versions[agent]), s.versionName(versions[proxies]))
+	if err := s.checkServiceLifecycle(ctx); err != nil {
+		return fmt.Errorf("%s: %w", combination, err)
 	}
-	s.t.Logf("%s: passed after %s", mixture, time.Since(began).Round(10*time.Millisecond))
+	s.t.Logf("%s: passed after %s", combination, time.Since(began).Round(10*time.Millisecond))
 	return nil
 }
 
-func (s *site) other(binary string) string {
-	if binary == s.before {
-		return s.now
+func (s *fixture) other(binary string) string {
+	if binary == s.oldBinary {
+		return s.newBinary
 	}
-	return s.before
+	return s.oldBinary
 }
 
-func (s *site) word(binary string) string {
-	if binary == s.before {
+func (s *fixture) versionName(binary string) string {
+	if binary == s.oldBinary {
 		return "old"
 	}
 	return "new"
 }
 
-func (s *site) change(ctx context.Context, p part, binary string) error {
+func (s *fixture) change(ctx context.Context, p component, binary string) error {
 	switch p {
 	case manager:
 		return s.Manager.Replace(ctx, binary)
@@ -139,29 +139,29 @@ func (s *site) change(ctx context.Context, p part, binary string) error {
 
 // changeProxy switches a proxy's binary, with a hot restart for builtin and a plain restart for
 // nftables.
-func (s *site) changeProxy(ctx context.Context, p *fleet.Proxy, binary string) error {
-	o, err := s.proxy(ctx, p)
+func (s *fixture) changeProxy(ctx context.Context, p *fleet.Proxy, binary string) error {
+	o, err := s.getProxy(ctx, p)
 	if err != nil {
 		return err
 	}
 	if s.dataplane == "builtin" {
-		err = p.HandOver(binary)
+		err = p.HotRestart(binary)
 	} else {
 		err = p.Replace(ctx, binary)
 	}
 	if err != nil {
 		return err
 	}
-	return s.next(ctx, p, o.Status.Boot)
+	return s.waitForNewInstance(ctx, p, o.Status.InstanceID)
 }
 
 // testDisruptionIsDetected checks that the measurement detects a disruptive restart. It restarts a
 // builtin proxy without a hot restart, or deletes an nftables proxy's rules.
-func (s *site) control() {
+func (s *fixture) testDisruptionIsDetected() {
 	s.t.Helper()
 	p := s.Proxies[1]
-	report := s.judge(func(ctx context.Context) error {
-		o, err := s.proxy(ctx, p)
+	report := s.measure(func(ctx context.Context) error {
+		o, err := s.getProxy(ctx, p)
 		if err != nil {
 			return err
 		}
@@ -172,14 +172,14 @@ func (s *site) control() {
 			if err := s.run(ctx, p, "cleanup", "proxy", "cleanup", "--dataplane="+s.dataplane); err != nil {
 				return err
 			}
-			if err := s.refusesFor(ctx, p, time.Second); err != nil {
+			if err := s.checkRefusedFor(ctx, p, time.Second); err != nil {
 				return err
 			}
 		}
-		if err := p.Replace(ctx, s.now); err != nil {
+		if err := p.Replace(ctx, s.newBinary); err != nil {
 			return err
 		}
-		return s.next(ctx, p, o.Status.Boot)
+		return s.waitForNewInstance(ctx, p, o.Status.InstanceID)
 	})
 	if report.Failed == 0 || len(report.Lost) == 0 {
 		s.t.Errorf("the measurement did not detect a disruptive restart: %s", report.String())

@@ -56,13 +56,13 @@ const (
 	// ReasonNoClass: no class is specified and there is no default class; specify one, or mark one as
 	// the default.
 	ReasonNoClass = "NoClass"
-	// ReasonClassNotFound: the class does not exist; use another class, or ask the hub operator to
+	// ReasonClassNotFound: the class does not exist; use another class, or ask the hub administrator to
 	// create it.
 	ReasonClassNotFound = "ClassNotFound"
 	// ReasonClassNotAllowed: the tenant is not allowed to use the class; use another class, or ask
-	// the hub operator for access.
+	// the hub administrator for access.
 	ReasonClassNotAllowed = "ClassNotAllowed"
-	// ReasonPoolNotFound: the address pool does not exist; ask the hub operator to create it or fix
+	// ReasonPoolNotFound: the address pool does not exist; ask the hub administrator to create it or fix
 	// the class.
 	ReasonPoolNotFound = "PoolNotFound"
 	// ReasonPoolNotAllowed: the namespace is not allowed to use the address pool; ask the hub
@@ -72,9 +72,9 @@ const (
 	// hub operator to extend the pool. Allocation resumes automatically.
 	ReasonPoolExhausted = "PoolExhausted"
 	// ReasonFamilyNotInPool: no usable address pool has a range or proxy host in the requested IP
-	// family; remove the family, or ask the hub operator to add a range or host.
+	// family; remove the family, or ask the hub administrator to add a range or host.
 	ReasonFamilyNotInPool = "FamilyNotInPool"
-	// ReasonQuotaExceeded: the tenant has reached its quota; reduce usage, or ask the hub operator to
+	// ReasonQuotaExceeded: the tenant has reached its quota; reduce usage, or ask the hub administrator to
 	// raise the quota.
 	ReasonQuotaExceeded = "QuotaExceeded"
 	// ReasonAddressInUse: the requested address is already allocated; request another address, or
@@ -113,14 +113,14 @@ const (
 	// through it, or set the class's sourceIP to Masquerade.
 	ReasonNoReturnPath = "NoReturnPath"
 	// ReasonTargetNotAllowed: a target is outside the Tenant's spec.targetCIDRs and gets no traffic;
-	// ask the hub operator to add its range.
+	// ask the hub administrator to add its range.
 	ReasonTargetNotAllowed = "TargetNotAllowed"
 	// ReasonNoProxies: the class's proxy pool has no running proxy; start one.
 	ReasonNoProxies = "NoProxies"
 	// ReasonWaitingForProxies: some proxies have not acknowledged the configuration yet; wait, or
 	// check the proxies in the message.
 	ReasonWaitingForProxies = "WaitingForProxies"
-	// ReasonSuspended: the Tenant is suspended; ask the hub operator to resume it.
+	// ReasonSuspended: the Tenant is suspended; ask the hub administrator to resume it.
 	ReasonSuspended = "Suspended"
 	// ReasonNamespaceNotAdmitted: the namespace belongs to no Tenant and no address pool selects it;
 	// create a Tenant, or update a pool's spec.allowedConsumers.
@@ -165,7 +165,7 @@ const (
 	// ReasonProviderForbidden: the manager lacks RBAC permissions for the provider's resources; add a
 	// ClusterRole with the label fairlead.dev/aggregate-to-manager.
 	ReasonProviderForbidden = "ProviderForbidden"
-	// ReasonProviderObjectNotFound: the object in spec.infrastructureRef does not exist in the
+	// ReasonProviderObjectNotFound: the object in spec.validateInfrastructureRef does not exist in the
 	// LoadBalancer's namespace; create it, or fix the reference.
 	ReasonProviderObjectNotFound = "ProviderObjectNotFound"
 	// ReasonProviderObjectConflict: the provider object has another owner or was created manually;
@@ -174,7 +174,7 @@ const (
 	// ReasonProviderObjectInvalid: the API server rejected the provider object generated from the
 	// class's template; fix the template.
 	ReasonProviderObjectInvalid = "ProviderObjectInvalid"
-	// ReasonTemplateNotFound: the class's template does not exist; ask the hub operator to create it
+	// ReasonTemplateNotFound: the class's template does not exist; ask the hub administrator to create it
 	// in the fairlead-system namespace.
 	ReasonTemplateNotFound = "TemplateNotFound"
 	// ReasonWaitingForProvider: the provider has not reported status for the current spec yet; wait,
@@ -217,13 +217,13 @@ const (
 	Finalizer = "fairlead.dev/address"
 	// TargetCleanupFinalizer blocks the deletion of a LoadBalancer until its hooks and state
 	// annotations are removed from all Machines and Nodes, and its TargetGroups are deleted.
-	MembersFinalizer = "fairlead.dev/target-cleanup"
+	TargetCleanupFinalizer = "fairlead.dev/target-cleanup"
 	// MirrorFinalizer blocks the deletion of a LoadBalancer in a management cluster until its copy in
 	// the hub is deleted.
 	MirrorFinalizer = "fairlead.dev/mirror"
 	// HubUIDAnnotation on a LoadBalancer in a management cluster is the UID of the hub that last
 	// served it.
-	HubAnnotation = "fairlead.dev/hub-uid"
+	HubUIDAnnotation = "fairlead.dev/hub-uid"
 	// DisabledAnnotation removes a target from load balancing while it is present. The value is
 	// ignored.
 	DisabledAnnotation = "loadbalancer.cluster.x-k8s.io/disabled"

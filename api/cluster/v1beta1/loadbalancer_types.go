@@ -179,20 +179,20 @@ type HealthCheck struct {
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=100
-	Healthy int32 `json:"healthyThreshold,omitempty"`
+	HealthyThreshold int32 `json:"healthyThreshold,omitempty"`
 	// unhealthyThreshold is the number of consecutive failures after which a healthy target becomes
 	// unhealthy. Defaults to 2.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=100
-	Unhealthy int32 `json:"unhealthyThreshold,omitempty"`
+	UnhealthyThreshold int32 `json:"unhealthyThreshold,omitempty"`
 	// additionalStatusCodes lists HTTP status codes that count as success in addition to 200-399.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
 	// +kubebuilder:validation:items:Minimum=100
 	// +kubebuilder:validation:items:Maximum=599
 	// +listType=set
-	Alive []int32 `json:"additionalStatusCodes,omitempty"`
+	AdditionalStatusCodes []int32 `json:"additionalStatusCodes,omitempty"`
 }
 
 // HookType is the Cluster API hook that blocks a Machine's deletion until it is removed from the
@@ -301,7 +301,7 @@ type LoadBalancerSpec struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	ClassName string `json:"className,omitempty"`
-	// infrastructureRef refers to the provider object that implements this LoadBalancer. It is
+	// validateInfrastructureRef refers to the provider object that implements this LoadBalancer. It is
 	// mutually exclusive with className.
 	// +optional
 	InfrastructureRef *ObjectReference `json:"infrastructureRef,omitempty"`
@@ -370,7 +370,7 @@ type LoadBalancerSpec struct {
 	// +kubebuilder:validation:XValidation:rule="self.size() < 2 || self[0] != self[1]",message="ipFamilies must not contain duplicates"
 	// +listType=atomic
 	IPFamilies []IPFamily `json:"ipFamilies,omitempty"`
-	// sourceRanges restricts clients to these CIDRs. If it is empty, all clients are allowed.
+	// setSourceRanges restricts clients to these CIDRs. If it is empty, all clients are allowed.
 	// +optional
 	// +kubebuilder:validation:MaxItems=256
 	// +kubebuilder:validation:items:MaxLength=49
@@ -396,8 +396,8 @@ type LoadBalancerSpec struct {
 	// +optional
 	// +kubebuilder:validation:Enum="";V1;V2
 	ProxyProtocol string `json:"proxyProtocol,omitempty"`
-	// drainTimeout is how long connections to a removed target stay open. 0s means no limit. Defaults
-	// to the class's drainTimeout.
+	// setDrainTimeout is how long connections to a removed target stay open. 0s means no limit. Defaults
+	// to the class's setDrainTimeout.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('720h')",message="drainTimeout must be a duration between 0s and 720h, such as 5m"
 	// +kubebuilder:validation:Type=string
@@ -516,7 +516,7 @@ type LoadBalancerStatus struct {
 	// Machine and Node targets.
 	// +optional
 	// +kubebuilder:validation:MaxLength=32
-	Members string `json:"targetSummary,omitempty"`
+	TargetSummary string `json:"targetSummary,omitempty"`
 	// conditions describe the current state of the object.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32

@@ -139,8 +139,8 @@ func (in *HealthCheck) DeepCopyInto(out *HealthCheck) {
 		*out = new(v1.Duration)
 		**out = **in
 	}
-	if in.Alive != nil {
-		in, out := &in.Alive, &out.Alive
+	if in.AdditionalStatusCodes != nil {
+		in, out := &in.AdditionalStatusCodes, &out.AdditionalStatusCodes
 		*out = make([]int32, len(*in))
 		copy(*out, *in)
 	}

@@ -37,21 +37,21 @@ const (
 // SharingPolicy controls which LoadBalancers can share an address on different ports.
 //
 // +kubebuilder:validation:Enum=None;Namespace;Any
-type Share string
+type SharingPolicy string
 
 const (
-	ShareNone      Share = "None"
-	ShareNamespace Share = "Namespace"
-	ShareAny       Share = "Any"
+	SharingNone      SharingPolicy = "None"
+	SharingNamespace SharingPolicy = "Namespace"
+	SharingAny       SharingPolicy = "Any"
 )
 
 // UnreachableProxyPolicy controls whether an unreachable proxy blocks the release of an address.
 //
 // +kubebuilder:validation:Enum=Retain;Release
-type OnSilentProxy string
+type UnreachableProxyPolicy string
 
 // AllowedConsumers selects the Tenants and namespaces that can use an address pool.
-type PoolUse struct {
+type AllowedConsumers struct {
 	// tenants selects Tenants by label. If both selectors are unset, all Tenants are allowed.
 	// +optional
 	Tenants *metav1.LabelSelector `json:"tenants,omitempty"`
@@ -85,16 +85,16 @@ type AddressPoolSpec struct {
 	// +optional
 	Granularity Granularity `json:"granularity,omitempty"`
 	// +optional
-	Use *PoolUse `json:"allowedConsumers,omitempty"`
+	AllowedConsumers *AllowedConsumers `json:"allowedConsumers,omitempty"`
 	// sharingPolicy controls which LoadBalancers can share an address on different ports. Defaults to
 	// Namespace, or to Any with Port granularity.
 	// +optional
-	Share Share `json:"sharingPolicy,omitempty"`
+	SharingPolicy SharingPolicy `json:"sharingPolicy,omitempty"`
 	// maxPerTenant limits the addresses (or ports, with Port granularity) allocated to each Tenant.
 	// By default, there is no limit.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
-	PerTenant *int32 `json:"maxPerTenant,omitempty"`
+	MaxPerTenant *int32 `json:"maxPerTenant,omitempty"`
 	// requestable allows tenants to request specific addresses. Defaults to false.
 	// +optional
 	Requestable bool `json:"requestable,omitempty"`
@@ -108,7 +108,7 @@ type AddressPoolSpec struct {
 	// unreachableProxyPolicy selects whether releasing an address waits for unreachable proxies to
 	// confirm (Retain) or ignores them (Release). Defaults to Retain.
 	// +optional
-	OnSilentProxy OnSilentProxy `json:"unreachableProxyPolicy,omitempty"`
+	UnreachableProxyPolicy UnreachableProxyPolicy `json:"unreachableProxyPolicy,omitempty"`
 	// restoring pauses dynamic allocation while the hub is being rebuilt.
 	// +optional
 	Restoring bool `json:"restoring,omitempty"`
@@ -123,14 +123,14 @@ type AddressPoolStatus struct {
 	Free int64 `json:"free"`
 	// allocated is the number of addresses or ports that are in use.
 	// +optional
-	Granted int64 `json:"allocated"`
+	Allocated int64 `json:"allocated"`
 	// releasing is the number of addresses or ports that are being released.
 	// +optional
 	Releasing int64 `json:"releasing"`
 	// orphaned is the number of allocated Addresses whose LoadBalancer is missing. Each is retained
 	// until the time in its fairlead.dev/retain-until annotation.
 	// +optional
-	Held int32 `json:"orphaned,omitempty"`
+	Orphaned int32 `json:"orphaned,omitempty"`
 	// conditions describe the current state of the object.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
@@ -178,7 +178,7 @@ type AddressPhase string
 
 const (
 	// AddressAllocated means that proxies serve the holders' ports on the address.
-	AddressGranted AddressPhase = "Allocated"
+	AddressAllocated AddressPhase = "Allocated"
 	// AddressReleasing means that proxies must stop serving the address. The same holder can reclaim
 	// it immediately. Other LoadBalancers must wait until every proxy reports it as Gone.
 	AddressReleasing AddressPhase = "Releasing"

@@ -11,20 +11,20 @@ import (
 type Placement string
 
 const (
-	PlacementEvery Placement = "ActiveActive"
-	PlacementOne   Placement = "ActiveStandby"
+	PlacementActiveActive  Placement = "ActiveActive"
+	PlacementActiveStandby Placement = "ActiveStandby"
 )
 
 // SourceIPMode selects the source address that targets see.
 //
 // +kubebuilder:validation:Enum=Preserve;Masquerade
-type ClientAddress string
+type SourceIPMode string
 
 const (
 	// SourceIPPreserve keeps the client's address. Targets must route replies through the proxy host.
-	ClientAddressKeep ClientAddress = "Preserve"
+	SourceIPPreserve SourceIPMode = "Preserve"
 	// SourceIPMasquerade replaces the client's address with the proxy's.
-	ClientAddressHide ClientAddress = "Masquerade"
+	SourceIPMasquerade SourceIPMode = "Masquerade"
 )
 
 // ClassProxy implements LoadBalancers with Fairlead proxies.
@@ -45,7 +45,7 @@ type ClassProxy struct {
 	// (Masquerade). Preserve requires data plane support, and targets must route replies through the
 	// proxy host. Defaults to Masquerade.
 	// +optional
-	ClientAddress ClientAddress `json:"sourceIP,omitempty"`
+	SourceIP SourceIPMode `json:"sourceIP,omitempty"`
 }
 
 // ClassService implements each LoadBalancer with a Service in the hub.
@@ -69,7 +69,7 @@ type ClassService struct {
 
 // ClassHooksOnly coordinates draining of targets with an externally managed load balancer.
 type ClassHooksOnly struct {
-	// infrastructureRef identifies the external load balancer. It is immutable, because the target
+	// validateInfrastructureRef identifies the external load balancer. It is immutable, because the target
 	// states that its controller reported would not apply to another load balancer.
 	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="infrastructureRef is immutable: create another LoadBalancerClass and recreate the LoadBalancers with it"
 	InfrastructureRef clusterv1.ObjectReference `json:"infrastructureRef"`
@@ -78,7 +78,7 @@ type ClassHooksOnly struct {
 // ClassDefaults holds values for fields that a LoadBalancer omits. They are never copied into its
 // spec.
 type ClassDefaults struct {
-	// drainTimeout is how long connections to a removed target stay open. Defaults to 5m.
+	// setDrainTimeout is how long connections to a removed target stay open. Defaults to 5m.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('720h')",message="drainTimeout must be a duration between 0s and 720h, such as 5m"
 	// +kubebuilder:validation:Type=string

@@ -64,7 +64,7 @@ const (
 	// ProxyServing means that the proxy has applied its first full configuration.
 	ProxyServing ProxyPhase = "Serving"
 	// ProxyDecommissioned means that the proxy has cleared its data plane and left the pool.
-	ProxyLeft ProxyPhase = "Decommissioned"
+	ProxyDecommissioned ProxyPhase = "Decommissioned"
 )
 
 // ResourceVersions maps plural resource names, such as "loadbalancers", to resource versions.
@@ -75,10 +75,10 @@ type ProxyStatus struct {
 	// instanceID is a random value that changes each time the proxy starts.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
-	Boot string `json:"instanceID,omitempty"`
+	InstanceID string `json:"instanceID,omitempty"`
 	// sequence increases with every status update.
 	// +optional
-	Seq int64 `json:"sequence,omitempty"`
+	Sequence int64 `json:"sequence,omitempty"`
 	// hubUID is the UID of the hub's kube-system namespace.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
@@ -93,7 +93,7 @@ type ProxyStatus struct {
 	// ones.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
-	ThawedEpoch int64 `json:"resyncedEpoch,omitempty"`
+	ResyncedEpoch int64 `json:"resyncedEpoch,omitempty"`
 	// version is the Fairlead version of the proxy.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
@@ -113,14 +113,14 @@ type ProxyStatus struct {
 	// wrote.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
-	Reports string `json:"reportResourceVersion,omitempty"`
+	ReportResourceVersion string `json:"reportResourceVersion,omitempty"`
 	// unconfirmedNamespaces lists the namespaces whose ProxyReport could not be written.
 	// appliedResourceVersions does not cover them.
 	// +optional
 	// +kubebuilder:validation:MaxItems=1000
 	// +kubebuilder:validation:items:MaxLength=63
 	// +listType=set
-	Held []string `json:"unconfirmedNamespaces,omitempty"`
+	UnconfirmedNamespaces []string `json:"unconfirmedNamespaces,omitempty"`
 	// frontends is the number of frontends (address, protocol and port) that the proxy serves.
 	// +optional
 	Frontends int32 `json:"frontends"`
@@ -183,7 +183,7 @@ type Problem struct {
 
 // FrontendProblem identifies a LoadBalancer port that a proxy rejected or cannot serve as
 // specified.
-type RefusedFrontend struct {
+type FrontendProblem struct {
 	// loadBalancer is the name of the LoadBalancer.
 	// +kubebuilder:validation:MaxLength=63
 	LoadBalancer string `json:"loadBalancer"`
@@ -213,7 +213,7 @@ const (
 )
 
 // ReportedTarget is a target that is unchecked, unhealthy, draining or drained.
-type ReportedMember struct {
+type ReportedTarget struct {
 	// targetGroup is the name of the TargetGroup.
 	// +kubebuilder:validation:MaxLength=253
 	TargetGroup string `json:"targetGroup"`
@@ -261,7 +261,7 @@ type ReportedAddress struct {
 
 // AddressClaim is an address that a proxy still serves for a LoadBalancer although the restored or
 // replaced hub has no matching allocation.
-type ServedAddress struct {
+type AddressClaim struct {
 	// address is the name of the Address object, which may not exist.
 	// +kubebuilder:validation:MaxLength=253
 	Address string `json:"address"`
@@ -278,11 +278,11 @@ type ServedAddress struct {
 }
 
 // OrphanedAddressClaim is an AddressClaim for a namespace that is missing from the hub.
-type MissingServedAddress struct {
+type OrphanedAddressClaim struct {
 	// namespace is the missing namespace.
 	// +kubebuilder:validation:MaxLength=63
-	Namespace     string `json:"namespace"`
-	ServedAddress `json:",inline"`
+	Namespace    string `json:"namespace"`
+	AddressClaim `json:",inline"`
 }
 
 // ProxyReport lists a proxy's exceptions for one namespace, such as rejected ports and unhealthy or
@@ -301,23 +301,23 @@ type ProxyReport struct {
 	// instanceID identifies the proxy process that wrote the report. Reports from earlier instances
 	// are ignored.
 	// +kubebuilder:validation:MaxLength=64
-	Boot string `json:"instanceID"`
+	InstanceID string `json:"instanceID"`
 	// rejected lists the LoadBalancers and ports that the proxy does not serve.
 	// +optional
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
-	Refused []RefusedFrontend `json:"rejected,omitempty"`
+	Rejected []FrontendProblem `json:"rejected,omitempty"`
 	// degraded lists LoadBalancers that are programmed but degraded: the data plane ignores the field
 	// that the problem names, or traffic does not reach the targets. Entries beyond the limit are omitted.
 	// +optional
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
-	ServedWithout []RefusedFrontend `json:"degraded,omitempty"`
+	Degraded []FrontendProblem `json:"degraded,omitempty"`
 	// targets lists the targets that are unchecked, unhealthy, draining or drained.
 	// +optional
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
-	Members []ReportedMember `json:"targets,omitempty"`
+	Targets []ReportedTarget `json:"targets,omitempty"`
 	// addresses lists the addresses that are being released.
 	// +optional
 	// +kubebuilder:validation:MaxItems=500
@@ -328,13 +328,13 @@ type ProxyReport struct {
 	// +optional
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
-	Serves []ServedAddress `json:"addressClaims,omitempty"`
+	AddressClaims []AddressClaim `json:"addressClaims,omitempty"`
 	// orphanedAddressClaims lists the address claims for namespaces that are missing from the hub. It
 	// is set only in the fairlead-system namespace.
 	// +optional
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
-	ServesMissing []MissingServedAddress `json:"orphanedAddressClaims,omitempty"`
+	OrphanedAddressClaims []OrphanedAddressClaim `json:"orphanedAddressClaims,omitempty"`
 	// truncated is true if entries were omitted because of size limits. The manager does not accept a
 	// truncated report as an acknowledgment.
 	// +optional

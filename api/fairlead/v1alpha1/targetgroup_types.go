@@ -17,7 +17,7 @@ const (
 	// TargetServing means that the target gets new connections while it is healthy.
 	TargetServing TargetState = "Serving"
 	// TargetDraining means that the target gets no new connections. Existing ones stay open for up to
-	// drainTimeout.
+	// setDrainTimeout.
 	TargetDraining TargetState = "Draining"
 )
 
@@ -55,13 +55,13 @@ type Target struct {
 	// state is the desired state of the target. Defaults to Serving.
 	// +optional
 	State TargetState `json:"state,omitempty"`
-	// drainTimeout is how long each proxy keeps connections open once the target is draining. 0s
-	// means no limit. Defaults to the LoadBalancer's drainTimeout, then the class's.
+	// setDrainTimeout is how long each proxy keeps connections open once the target is draining. 0s
+	// means no limit. Defaults to the LoadBalancer's setDrainTimeout, then the class's.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('720h')",message="drainTimeout must be a duration between 0s and 720h, such as 5m"
 	// +kubebuilder:validation:Type=string
 	// +kubebuilder:validation:MaxLength=32
-	DrainFor *metav1.Duration `json:"drainTimeout,omitempty"`
+	DrainTimeout *metav1.Duration `json:"drainTimeout,omitempty"`
 }
 
 // TargetGroupSpec is a set of targets.
@@ -78,7 +78,7 @@ type TargetGroupSpec struct {
 }
 
 // TargetStatus is the state of a target that is not fully active.
-type MemberStatus struct {
+type TargetStatus struct {
 	// name is the name of the target.
 	// +kubebuilder:validation:MaxLength=253
 	Name string `json:"name"`
@@ -108,11 +108,11 @@ type TargetGroupStatus struct {
 	// +kubebuilder:validation:MaxItems=100
 	// +listType=map
 	// +listMapKey=name
-	Targets []MemberStatus `json:"targets,omitempty"`
+	Targets []TargetStatus `json:"targets,omitempty"`
 	// targetSummary is the number of active and total targets, such as 2/3.
 	// +optional
 	// +kubebuilder:validation:MaxLength=32
-	Members string `json:"targetSummary,omitempty"`
+	TargetSummary string `json:"targetSummary,omitempty"`
 	// targetCount is the number of targets in the spec when the manager last updated this status.
 	// +optional
 	TargetCount int32 `json:"targetCount,omitempty"`
@@ -125,7 +125,7 @@ type TargetGroupStatus struct {
 	WithinQuota []string `json:"withinQuota,omitempty"`
 	// overQuota is the number of targets excluded because they exceed the Tenant's quota.
 	// +optional
-	BeyondQuota int32 `json:"overQuota,omitempty"`
+	OverQuota int32 `json:"overQuota,omitempty"`
 	// conditions describe the current state of the object.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
@@ -163,7 +163,7 @@ type TargetGroupList struct {
 
 // IsDraining reports whether target i must get no new connections, because its state is Draining or
 // the group is disabled or being deleted.
-func (g *TargetGroup) Drains(i int) bool {
+func (g *TargetGroup) IsDraining(i int) bool {
 	_, disabled := g.Annotations[clusterv1.DisabledAnnotation]
 	return disabled || g.DeletionTimestamp != nil || g.Spec.Targets[i].State == TargetDraining
 }
@@ -171,7 +171,7 @@ func (g *TargetGroup) Drains(i int) bool {
 // HasServingTarget reports whether the group has a target that is not draining.
 func (g *TargetGroup) HasServingTarget() bool {
 	for i := range g.Spec.Targets {
-		if !g.Drains(i) {
+		if !g.IsDraining(i) {
 			return true
 		}
 	}
@@ -180,17 +180,17 @@ func (g *TargetGroup) HasServingTarget() bool {
 
 // TCPFallbackReason returns why the agent fell back to TCP health checks on node ports, or "" if it
 // did not.
-func (g *TargetGroup) CheckedByPort() string {
+func (g *TargetGroup) TCPFallbackReason() string {
 	if c := g.Spec.HealthCheck; c == nil || c.Type != clusterv1.HealthCheckTCP || c.Port != 0 {
 		return ""
 	}
-	return g.Annotations[AnnotationCheckedByPort]
+	return g.Annotations[AnnotationTCPHealthCheckFallback]
 }
 
 // PrimaryAddress returns the address that identifies the target in ProxyReports: its first IPv4
 // address, else its first IPv6 address, else its first DNS name, else "". IP addresses are in
 // canonical form.
-func (t *Target) ServedAddress() string {
+func (t *Target) PrimaryAddress() string {
 	if ip := cmp.Or(t.IPs()); ip.IsValid() {
 		return ip.String()
 	}

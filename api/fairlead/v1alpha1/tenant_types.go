@@ -185,7 +185,7 @@ func (t *Tenant) NamespaceName() string {
 
 // BoundClusterUID returns the UID of the cluster that the Tenant is bound to, or "" if it is
 // unbound. The annotation overrides the status.
-func (t *Tenant) Cluster() string {
+func (t *Tenant) BoundClusterUID() string {
 	if uid := t.Annotations[AnnotationClusterUID]; uid != "" {
 		return uid
 	}

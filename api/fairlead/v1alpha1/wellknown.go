@@ -24,7 +24,7 @@ const (
 	LabelPods = "fairlead.dev/pods"
 	// LabelLoadBalancerName names the LoadBalancer that a TargetGroup, Service or EndpointSlice was
 	// generated for.
-	LabelFor = "fairlead.dev/loadbalancer-name"
+	LabelLoadBalancerName = "fairlead.dev/loadbalancer-name"
 	// LabelGeneratedFrom marks a TargetGroup that the manager generated. The value is the kind of its
 	// targets.
 	LabelGeneratedFrom = "fairlead.dev/generated-from"
@@ -49,7 +49,7 @@ const (
 	AnnotationImplementedBy = "fairlead.dev/implemented-by"
 	// AnnotationClonedFromTemplate names the template that the manager created a provider object
 	// from. Objects created by users do not have it.
-	AnnotationTemplate = "fairlead.dev/cloned-from-template"
+	AnnotationClonedFromTemplate = "fairlead.dev/cloned-from-template"
 	// AnnotationDefaultClass marks the default LoadBalancerClass with the value "true".
 	AnnotationDefaultClass = "fairlead.dev/is-default-class"
 	// AnnotationClass on a tenant's Service chooses its LoadBalancerClass where spec.loadBalancerClass is not set.
@@ -73,18 +73,18 @@ const (
 	// AnnotationPublishedAddresses is a comma-separated list of the addresses at which the hub serves
 	// a Service. The agent sets it if the Service cannot have status.loadBalancer or another
 	// controller owns that field.
-	AnnotationPublished = "fairlead.dev/published-addresses"
+	AnnotationPublishedAddresses = "fairlead.dev/published-addresses"
 	// AnnotationAppliedResourceVersions on a proxy's Lease repeats Proxy.status.appliedResourceVersions, as JSON, at each renewal.
 	AnnotationAppliedResourceVersions = "fairlead.dev/applied-resource-versions"
 	// AnnotationSequence on a proxy's Lease is the Proxy's status.sequence at renewal. Readers must
 	// ignore the Lease's resource versions until they have seen that status, or they could miss
 	// reported failures.
-	AnnotationSeq = "fairlead.dev/sequence"
+	AnnotationSequence = "fairlead.dev/sequence"
 	// AnnotationInstanceID on a proxy's Lease identifies the process that renews it.
-	AnnotationBoot = "fairlead.dev/instance-id"
+	AnnotationInstanceID = "fairlead.dev/instance-id"
 	// AnnotationRenewRequest on a Proxy asks it to renew its Lease immediately. A manager sets a
 	// unique value if it has seen no renewal since it started.
-	AnnotationAsked = "fairlead.dev/renew-request"
+	AnnotationRenewRequest = "fairlead.dev/renew-request"
 	// AnnotationLoadBalancer on a tenant's Service names its LoadBalancer in the hub. The agent adds
 	// and removes it together with the finalizer.
 	AnnotationLoadBalancer = "fairlead.dev/loadbalancer"
@@ -96,16 +96,16 @@ const (
 	// AnnotationRejectedCluster is set on the agent Lease by an agent whose cluster the Tenant is not
 	// bound to. Such an agent writes nothing else. The value is its cluster UID and the time of its
 	// last attempt, separated by a space.
-	AnnotationRefused = "fairlead.dev/rejected-cluster"
+	AnnotationRejectedCluster = "fairlead.dev/rejected-cluster"
 	// AnnotationEpoch on an agent's Lease is the latest hub epoch in which the agent resynchronized
 	// all of its objects.
 	AnnotationEpoch = "fairlead.dev/epoch"
 	// AnnotationRetainUntil is the RFC 3339 time at which an Address with a missing LoadBalancer is
 	// released. An operator can set an earlier time.
-	AnnotationHeldUntil = "fairlead.dev/retain-until"
+	AnnotationRetainUntil = "fairlead.dev/retain-until"
 	// AnnotationTCPHealthCheckFallback on a TargetGroup of Nodes explains why the agent fell back to
 	// TCP health checks on node ports.
-	AnnotationCheckedByPort = "fairlead.dev/tcp-health-check-fallback"
+	AnnotationTCPHealthCheckFallback = "fairlead.dev/tcp-health-check-fallback"
 )
 
 // FinalizerInUse blocks the deletion of a LoadBalancerClass or AddressPool that is in use.

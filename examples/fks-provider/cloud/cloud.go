@@ -51,7 +51,7 @@ type ControlPlane struct {
 }
 
 // Resource is an infrastructure resource, such as a bastion host.
-type Piece struct {
+type Resource struct {
 	ID, Owner string
 	Endpoint  netip.AddrPort
 }
@@ -70,7 +70,7 @@ type Cloud struct {
 type state struct {
 	Number        int
 	ControlPlanes map[string]*record
-	Pieces        map[string]*Piece
+	Resources     map[string]*Resource
 }
 
 // record is the persisted form of a control plane.
@@ -83,7 +83,7 @@ type record struct {
 // New returns a Cloud and starts the control planes in its state file. The caller must call Close.
 func New(o Options) (*Cloud, error) {
 	o.Port = cmp.Or(o.Port, 6443)
-	c := &Cloud{options: o, servers: map[string]*server{}, state: state{ControlPlanes: map[string]*record{}, Pieces: map[string]*Piece{}}}
+	c := &Cloud{options: o, servers: map[string]*server{}, state: state{ControlPlanes: map[string]*record{}, Resources: map[string]*Resource{}}}
 	if o.File == "" {
 		return c, nil
 	}
@@ -153,14 +153,14 @@ func (c *Cloud) ControlPlane(ctx context.Context, id, owner string) (ControlPlan
 	if r == nil {
 		return ControlPlane{}, ErrNotFound
 	}
-	return c.seen(r), nil
+	return c.describe(r), nil
 }
 
-func (c *Cloud) seen(r *record) ControlPlane {
+func (c *Cloud) describe(r *record) ControlPlane {
 	return ControlPlane{ID: r.ID, Owner: r.Owner, Version: r.Version, Endpoint: r.Endpoint, CA: r.Identity.CA, Token: r.Identity.Token, Running: c.servers[r.ID] != nil}
 }
 
-var versions = regexp.MustCompile(`^v[0-9]+\.[0-9]+\.[0-9]+$`)
+var versionPattern = regexp.MustCompile(`^v[0-9]+\.[0-9]+\.[0-9]+$`)
 
 // EnsureControlPlane creates a control plane if the owner has none, and updates its version. The
 // listen address never changes after creation.
@@ -169,7 +169,7 @@ func (c *Cloud) EnsureControlPlane(ctx context.Context, id, owner string, s Spec
 		return ControlPlane{}, err
 	}
 	defer c.mu.Unlock()
-	if !versions.MatchString(s.Version) {
+	if !versionPattern.MatchString(s.Version) {
 		return ControlPlane{}, fmt.Errorf("invalid version %q: use the form v1.37.0", s.Version)
 	}
 	r := c.find(id, owner)
@@ -177,13 +177,13 @@ func (c *Cloud) EnsureControlPlane(ctx context.Context, id, owner string, s Spec
 	case r == nil && id != "":
 		return ControlPlane{}, ErrNotFound
 	case r == nil:
-		made, err := c.make(owner, s)
+		created, err := c.create(owner, s)
 		if err != nil {
 			return ControlPlane{}, err
 		}
-		r = made
+		r = created
 	case r.Version == s.Version && c.servers[r.ID] != nil:
-		return c.seen(r), nil
+		return c.describe(r), nil
 	}
 	r.Version = s.Version
 	if err := c.save(); err != nil {
@@ -191,19 +191,19 @@ func (c *Cloud) EnsureControlPlane(ctx context.Context, id, owner string, s Spec
 	}
 	if server := c.servers[r.ID]; server != nil {
 		server.setVersion(r.Version)
-		return c.seen(r), nil
+		return c.describe(r), nil
 	}
 	if err := c.run(r); err != nil {
 		return ControlPlane{}, err
 	}
-	return c.seen(r), nil
+	return c.describe(r), nil
 }
 
 // create records a new control plane without starting it. The caller must hold c.mu.
-func (c *Cloud) make(owner string, s Spec) (*record, error) {
+func (c *Cloud) create(owner string, s Spec) (*record, error) {
 	at := s.Endpoint
 	if !at.Addr().IsValid() {
-		a, err := c.free()
+		a, err := c.freeAddress()
 		if err != nil {
 			return nil, err
 		}
@@ -211,11 +211,11 @@ func (c *Cloud) make(owner string, s Spec) (*record, error) {
 	}
 	c.state.Number++
 	id := fmt.Sprintf("fks-%d", c.state.Number)
-	who, err := newIdentity(id, append([]string{at.Addr().String()}, s.Names...))
+	ident, err := newIdentity(id, append([]string{at.Addr().String()}, s.Names...))
 	if err != nil {
 		return nil, err
 	}
-	r := &record{ID: id, Owner: owner, Version: s.Version, Endpoint: at, Identity: who}
+	r := &record{ID: id, Owner: owner, Version: s.Version, Endpoint: at, Identity: ident}
 	c.state.ControlPlanes[id] = r
 	return r, nil
 }
@@ -231,12 +231,12 @@ func (c *Cloud) run(r *record) error {
 }
 
 // freeAddress returns the first unused address. The caller must hold c.mu.
-func (c *Cloud) free() (netip.Addr, error) {
+func (c *Cloud) freeAddress() (netip.Addr, error) {
 	used := map[netip.Addr]bool{}
 	for _, r := range c.state.ControlPlanes {
 		used[r.Endpoint.Addr()] = true
 	}
-	for _, p := range c.state.Pieces {
+	for _, p := range c.state.Resources {
 		used[p.Endpoint.Addr()] = true
 	}
 	for a := c.options.Addresses.Addr(); a.IsValid() && c.options.Addresses.Contains(a); a = a.Next() {
@@ -266,32 +266,32 @@ func (c *Cloud) DeleteControlPlane(ctx context.Context, id, owner string) error 
 }
 
 // EnsureResource creates a resource, such as a bastion host, if the owner has none.
-func (c *Cloud) EnsurePiece(ctx context.Context, id, owner string) (Piece, error) {
+func (c *Cloud) EnsureResource(ctx context.Context, id, owner string) (Resource, error) {
 	if err := c.begin(ctx, "EnsureResource"); err != nil {
-		return Piece{}, err
+		return Resource{}, err
 	}
 	defer c.mu.Unlock()
-	if p := c.piece(id, owner); p != nil {
+	if p := c.findResource(id, owner); p != nil {
 		return *p, nil
 	}
 	if id != "" {
-		return Piece{}, fmt.Errorf("resource %s: %w", id, ErrNotFound)
+		return Resource{}, fmt.Errorf("resource %s: %w", id, ErrNotFound)
 	}
-	a, err := c.free()
+	a, err := c.freeAddress()
 	if err != nil {
-		return Piece{}, err
+		return Resource{}, err
 	}
 	c.state.Number++
-	p := &Piece{ID: fmt.Sprintf("resource-%d", c.state.Number), Owner: owner, Endpoint: netip.AddrPortFrom(a, c.options.Port)}
-	c.state.Pieces[p.ID] = p
+	p := &Resource{ID: fmt.Sprintf("resource-%d", c.state.Number), Owner: owner, Endpoint: netip.AddrPortFrom(a, c.options.Port)}
+	c.state.Resources[p.ID] = p
 	return *p, c.save()
 }
 
-func (c *Cloud) piece(id, owner string) *Piece {
+func (c *Cloud) findResource(id, owner string) *Resource {
 	if id != "" {
-		return c.state.Pieces[id]
+		return c.state.Resources[id]
 	}
-	for _, p := range c.state.Pieces {
+	for _, p := range c.state.Resources {
 		if p.Owner == owner {
 			return p
 		}
@@ -300,25 +300,25 @@ func (c *Cloud) piece(id, owner string) *Piece {
 }
 
 // DeleteResource deletes a resource. It returns ErrNotFound if there is none.
-func (c *Cloud) DeletePiece(ctx context.Context, id, owner string) error {
+func (c *Cloud) DeleteResource(ctx context.Context, id, owner string) error {
 	if err := c.begin(ctx, "DeleteResource"); err != nil {
 		return err
 	}
 	defer c.mu.Unlock()
-	p := c.piece(id, owner)
+	p := c.findResource(id, owner)
 	if p == nil {
 		return ErrNotFound
 	}
-	delete(c.state.Pieces, p.ID)
+	delete(c.state.Resources, p.ID)
 	return c.save()
 }
 
 // IDs returns the sorted IDs of all control planes and resources. Tests use it to detect leaks.
-func (c *Cloud) Everything() []string {
+func (c *Cloud) IDs() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Sorted(func(yield func(string) bool) {
-		for _, m := range []func(func(string) bool){maps.Keys(c.state.ControlPlanes), maps.Keys(c.state.Pieces)} {
+		for _, m := range []func(func(string) bool){maps.Keys(c.state.ControlPlanes), maps.Keys(c.state.Resources)} {
 			for id := range m {
 				if !yield(id) {
 					return

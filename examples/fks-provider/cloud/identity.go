@@ -22,7 +22,7 @@ type identity struct {
 }
 
 // certificateLifetime is long because this example does not renew certificates.
-const certified = 10 * 365 * 24 * time.Hour
+const certificateLifetime = 10 * 365 * 24 * time.Hour
 
 // newIdentity creates a CA and a serving certificate for the given DNS names and IP addresses. The
 // CA key is discarded after signing.
@@ -33,7 +33,7 @@ func newIdentity(id string, names []string) (identity, error) {
 		return identity{}, fmt.Errorf("creating the CA: %w", err)
 	}
 	ca := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: id}, NotBefore: now.Add(-time.Hour), NotAfter: now.Add(certified),
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: id}, NotBefore: now.Add(-time.Hour), NotAfter: now.Add(certificateLifetime),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}
 	caDER, err := x509.CreateCertificate(rand.Reader, ca, ca, &authority.PublicKey, authority)
@@ -45,7 +45,7 @@ func newIdentity(id string, names []string) (identity, error) {
 		return identity{}, fmt.Errorf("generating the serving key: %w", err)
 	}
 	leaf := &x509.Certificate{
-		SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: id}, NotBefore: now.Add(-time.Hour), NotAfter: now.Add(certified),
+		SerialNumber: big.NewInt(2), Subject: pkix.Name{CommonName: id}, NotBefore: now.Add(-time.Hour), NotAfter: now.Add(certificateLifetime),
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}
 	for _, n := range names {

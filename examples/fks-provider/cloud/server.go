@@ -65,53 +65,53 @@ func (s *server) setVersion(v string) {
 }
 
 func (s *server) handler() http.Handler {
-	open, closed := http.NewServeMux(), http.NewServeMux()
+	public, authenticated := http.NewServeMux(), http.NewServeMux()
 	for _, path := range []string{"/livez", "/readyz", "/healthz"} {
-		open.HandleFunc("GET "+path, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "ok") })
+		public.HandleFunc("GET "+path, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "ok") })
 	}
-	open.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
+	public.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		answer(w, http.StatusOK, version.Info{GitVersion: s.version})
+		writeJSON(w, http.StatusOK, version.Info{GitVersion: s.version})
 	})
-	open.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+	public.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		if subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+s.token)) != 1 {
-			answer(w, http.StatusUnauthorized, failure(http.StatusUnauthorized, metav1.StatusReasonUnauthorized))
+			writeJSON(w, http.StatusUnauthorized, failure(http.StatusUnauthorized, metav1.StatusReasonUnauthorized))
 			return
 		}
-		closed.ServeHTTP(w, r)
+		authenticated.ServeHTTP(w, r)
 	})
-	kinds := func(k string) metav1.TypeMeta { return metav1.TypeMeta{APIVersion: "v1", Kind: k} }
-	closed.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
-		answer(w, http.StatusNotFound, failure(http.StatusNotFound, metav1.StatusReasonNotFound))
+	typeMeta := func(k string) metav1.TypeMeta { return metav1.TypeMeta{APIVersion: "v1", Kind: k} }
+	authenticated.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
+		writeJSON(w, http.StatusNotFound, failure(http.StatusNotFound, metav1.StatusReasonNotFound))
 	})
-	closed.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) { // Cluster API probes this path.
-		answer(w, http.StatusOK, metav1.RootPaths{Paths: []string{"/api", "/api/v1", "/apis", "/livez", "/readyz", "/healthz", "/version"}})
+	authenticated.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) { // Cluster API probes this path.
+		writeJSON(w, http.StatusOK, metav1.RootPaths{Paths: []string{"/api", "/api/v1", "/apis", "/livez", "/readyz", "/healthz", "/version"}})
 	})
-	closed.HandleFunc("GET /api", func(w http.ResponseWriter, _ *http.Request) {
-		answer(w, http.StatusOK, metav1.APIVersions{TypeMeta: kinds("APIVersions"), Versions: []string{"v1"}})
+	authenticated.HandleFunc("GET /api", func(w http.ResponseWriter, _ *http.Request) {
+		writeJSON(w, http.StatusOK, metav1.APIVersions{TypeMeta: typeMeta("APIVersions"), Versions: []string{"v1"}})
 	})
-	closed.HandleFunc("GET /apis", func(w http.ResponseWriter, _ *http.Request) {
-		answer(w, http.StatusOK, metav1.APIGroupList{TypeMeta: kinds("APIGroupList")})
+	authenticated.HandleFunc("GET /apis", func(w http.ResponseWriter, _ *http.Request) {
+		writeJSON(w, http.StatusOK, metav1.APIGroupList{TypeMeta: typeMeta("APIGroupList")})
 	})
-	closed.HandleFunc("GET /api/v1", func(w http.ResponseWriter, _ *http.Request) {
-		answer(w, http.StatusOK, metav1.APIResourceList{TypeMeta: kinds("APIResourceList"), GroupVersion: "v1", APIResources: []metav1.APIResource{
+	authenticated.HandleFunc("GET /api/v1", func(w http.ResponseWriter, _ *http.Request) {
+		writeJSON(w, http.StatusOK, metav1.APIResourceList{TypeMeta: typeMeta("APIResourceList"), GroupVersion: "v1", APIResources: []metav1.APIResource{
 			{Name: "namespaces", SingularName: "namespace", Kind: "Namespace", Verbs: metav1.Verbs{"get"}},
 			{Name: "nodes", SingularName: "node", Kind: "Node", Verbs: metav1.Verbs{"list", "watch"}},
 		}})
 	})
-	closed.HandleFunc("GET /api/v1/namespaces/kube-system", func(w http.ResponseWriter, _ *http.Request) {
-		answer(w, http.StatusOK, corev1.Namespace{TypeMeta: kinds("Namespace"), ObjectMeta: metav1.ObjectMeta{Name: "kube-system", UID: types.UID(s.id)}})
+	authenticated.HandleFunc("GET /api/v1/namespaces/kube-system", func(w http.ResponseWriter, _ *http.Request) {
+		writeJSON(w, http.StatusOK, corev1.Namespace{TypeMeta: typeMeta("Namespace"), ObjectMeta: metav1.ObjectMeta{Name: "kube-system", UID: types.UID(s.id)}})
 	})
-	closed.HandleFunc("GET /api/v1/nodes", func(w http.ResponseWriter, r *http.Request) {
+	authenticated.HandleFunc("GET /api/v1/nodes", func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Get("watch") == "" {
-			answer(w, http.StatusOK, corev1.NodeList{TypeMeta: kinds("NodeList"), ListMeta: metav1.ListMeta{ResourceVersion: "1"}})
+			writeJSON(w, http.StatusOK, corev1.NodeList{TypeMeta: typeMeta("NodeList"), ListMeta: metav1.ListMeta{ResourceVersion: "1"}})
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(http.StatusOK)
 		if r.URL.Query().Get("sendInitialEvents") == "true" { // A streaming list ends with a bookmark.
-			end := corev1.Node{TypeMeta: kinds("Node"), ObjectMeta: metav1.ObjectMeta{ResourceVersion: "1", Annotations: map[string]string{metav1.InitialEventsAnnotationKey: "true"}}}
+			end := corev1.Node{TypeMeta: typeMeta("Node"), ObjectMeta: metav1.ObjectMeta{ResourceVersion: "1", Annotations: map[string]string{metav1.InitialEventsAnnotationKey: "true"}}}
 			if err := json.NewEncoder(w).Encode(map[string]any{"type": watch.Bookmark, "object": end}); err != nil {
 				return // The client disconnected.
 			}
@@ -121,15 +121,15 @@ func (s *server) handler() http.Handler {
 		}
 		<-r.Context().Done() // There are never any Node events.
 	})
-	return open
+	return public
 }
 
 func failure(code int32, reason metav1.StatusReason) metav1.Status {
 	return metav1.Status{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}, Status: metav1.StatusFailure, Code: code, Reason: reason, Message: string(reason)}
 }
 
-func answer(w http.ResponseWriter, code int, what any) {
-	b, err := json.Marshal(what)
+func writeJSON(w http.ResponseWriter, code int, body any) {
+	b, err := json.Marshal(body)
 	if err != nil {
 		http.Error(w, "encoding the response: "+err.Error(), http.StatusInternalServerError)
 		return

@@ -65,18 +65,21 @@ spec:
           metadata:
             type: object
           spec:
-            description: FKSControlPlaneSpec is what the service is to run.
+            description: FKSControlPlaneSpec is the desired state of an FKSControlPlane.
             properties:
               address:
-                description: 'Where the service listens. Default: at an address of
-                  its own, or at the Cluster''s endpoint where endpointFrom is Cluster.'
+                description: |-
+                  address is the host and port that the control plane listens on. It defaults to the Cluster's
+                  endpoint if endpointFrom is Cluster, and to an address allocated by the cloud otherwise.
                 properties:
                   host:
-                    description: A DNS name or an IP address.
+                    description: host is a DNS name or an IP address.
                     maxLength: 253
                     nullable: true
                     type: string
                   port:
+                    description: port is the port of the endpoint. It must be set
+                      together with host.
                     format: int32
                     maximum: 65535
                     minimum: 0
@@ -84,7 +87,7 @@ spec:
                     type: integer
                 type: object
                 x-kubernetes-validations:
-                - message: 'host and port go together: set both, or leave both out'
+                - message: 'host and port must be set together: set both or neither'
                   rule: (has(self.host) && dyn(self.host) != null && self.host.size()
                     > 0) == (has(self.port) && dyn(self.port) != null && self.port
                     != 0)
@@ -95,21 +98,24 @@ spec:
                     == 0 || isIP(self.host) || !format.dns1123Subdomain().validate(self.host.lowerAscii()).hasValue()'
               endpointFrom:
                 default: Service
-                description: 'Who makes the endpoint. Default: Service. Immutable.'
+                description: |-
+                  endpointFrom selects the source of the endpoint: Service (the default) lets the Foo Kubernetes
+                  Service create it, and Cluster uses the Cluster's endpoint. It is immutable.
                 enum:
                 - Service
                 - Cluster
                 type: string
                 x-kubernetes-validations:
-                - message: 'endpointFrom is immutable: make another control plane'
+                - message: endpointFrom is immutable; create a new FKSControlPlane
+                    instead
                   rule: self == oldSelf
               id:
-                description: Its name in the service, which the provider writes as
-                  soon as it has made it.
+                description: id identifies the control plane in the cloud. The provider
+                  sets it after creation.
                 maxLength: 128
                 type: string
               version:
-                description: Kubernetes version, such as v1.37.0.
+                description: version is the Kubernetes version, such as v1.37.0.
                 maxLength: 32
                 pattern: ^v[0-9]{1,4}\.[0-9]{1,4}\.[0-9]{1,4}$
                 type: string
@@ -117,8 +123,9 @@ spec:
             - version
             type: object
           status:
-            description: FKSControlPlaneStatus is what Cluster API's contract for
-              control planes asks for, and what was made.
+            description: |-
+              FKSControlPlaneStatus is the observed state of an FKSControlPlane. It implements the Cluster API
+              control plane contract.
             properties:
               conditions:
                 items:
@@ -186,14 +193,17 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               endpoint:
-                description: Where it is reached.
+                description: endpoint is the host and port that clients use to reach
+                  the control plane.
                 properties:
                   host:
-                    description: A DNS name or an IP address.
+                    description: host is a DNS name or an IP address.
                     maxLength: 253
                     nullable: true
                     type: string
                   port:
+                    description: port is the port of the endpoint. It must be set
+                      together with host.
                     format: int32
                     maximum: 65535
                     minimum: 0
@@ -201,7 +211,7 @@ spec:
                     type: integer
                 type: object
                 x-kubernetes-validations:
-                - message: 'host and port go together: set both, or leave both out'
+                - message: 'host and port must be set together: set both or neither'
                   rule: (has(self.host) && dyn(self.host) != null && self.host.size()
                     > 0) == (has(self.port) && dyn(self.port) != null && self.port
                     != 0)
@@ -211,28 +221,32 @@ spec:
                   rule: '!has(self.host) || dyn(self.host) == null || self.host.size()
                     == 0 || isIP(self.host) || !format.dns1123Subdomain().validate(self.host.lowerAscii()).hasValue()'
               externalManagedControlPlane:
-                description: 'Always true: no Machine of the Cluster is a control
-                  plane''s.'
+                description: externalManagedControlPlane is always true, because the
+                  control plane has no Machines.
                 type: boolean
               initialization:
-                description: Initialization is how far the control plane was ever.
+                description: Initialization reports the progress of initial provisioning.
                 properties:
                   controlPlaneInitialized:
-                    description: 'It was there. It stays true, as Cluster API wants
-                      it: the condition Available says what is so now.'
+                    description: |-
+                      controlPlaneInitialized is true once the control plane has started. Cluster API requires it to
+                      stay true; see the Available condition for the current state.
                     type: boolean
                 required:
                 - controlPlaneInitialized
                 type: object
               initialized:
-                description: The same, as the contract before v1beta2 has it.
+                description: |-
+                  initialized mirrors initialization.controlPlaneInitialized for Cluster API contracts before
+                  v1beta2.
                 type: boolean
               ready:
-                description: Provisioning is complete, as the contract before v1beta2
-                  has it.
+                description: ready is true once provisioning is complete. Cluster
+                  API contracts before v1beta2 use it.
                 type: boolean
               version:
-                description: Kubernetes version that the service runs.
+                description: version is the Kubernetes version that the control plane
+                  runs.
                 maxLength: 256
                 type: string
             type: object

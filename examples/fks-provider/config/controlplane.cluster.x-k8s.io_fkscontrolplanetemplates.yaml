@@ -25,7 +25,9 @@ spec:
   - name: v1beta1
     schema:
       openAPIV3Schema:
-        description: FKSControlPlaneTemplate is what a ClusterClass refers to in spec.controlPlane.templateRef.
+        description: |-
+          FKSControlPlaneTemplate is a template for FKSControlPlanes. A ClusterClass refers to it in
+          spec.controlPlane.templateRef.
         properties:
           apiVersion:
             description: |-
@@ -45,14 +47,15 @@ spec:
           metadata:
             type: object
           spec:
-            description: FKSControlPlaneTemplateSpec is what is made from a template.
+            description: FKSControlPlaneTemplateSpec holds the template.
             properties:
               template:
-                description: FKSControlPlaneTemplateResource is an FKSControlPlane
-                  that is to be.
+                description: FKSControlPlaneTemplateResource describes the FKSControlPlane
+                  to create.
                 properties:
                   metadata:
-                    description: ObjectMeta is the metadata that a template may give.
+                    description: ObjectMeta holds the labels and annotations for objects
+                      created from a template.
                     properties:
                       annotations:
                         additionalProperties:
@@ -68,11 +71,13 @@ spec:
                         type: object
                     type: object
                   spec:
-                    description: 'FKSControlPlaneTemplateResourceSpec has no version:
-                      a Cluster''s topology gives it.'
+                    description: |-
+                      FKSControlPlaneTemplateResourceSpec is the templated part of an FKSControlPlane's spec. The
+                      version comes from the Cluster's topology.
                     properties:
                       endpointFrom:
-                        description: 'Who makes the endpoint. Default: Service.'
+                        description: endpointFrom selects the source of the control
+                          plane endpoint. It defaults to Service.
                         enum:
                         - Service
                         - Cluster

@@ -38,8 +38,8 @@ spec:
     name: v1beta1
     schema:
       openAPIV3Schema:
-        description: FKSCluster is the part of a Cluster's infrastructure that the
-          Foo Kubernetes Service doesn't bring by itself.
+        description: FKSCluster is the infrastructure that a Cluster needs in addition
+          to its managed control plane.
         properties:
           apiVersion:
             description: |-
@@ -59,41 +59,44 @@ spec:
           metadata:
             type: object
           spec:
-            description: 'FKSClusterSpec says what is made beside the control plane.
-              It has no controlPlaneEndpoint: who makes the endpoint publishes it
-              by a ClusterEndpoint.'
+            description: |-
+              FKSClusterSpec lists the infrastructure to create in addition to the control plane. It has no
+              controlPlaneEndpoint field, because the endpoint is published as a ClusterEndpoint.
             properties:
               bastion:
-                description: 'A host to reach Machines through. Default: none.'
+                description: bastion, if set, requests a bastion host for access to
+                  Machines.
                 properties:
                   id:
-                    description: Its name in the cloud, which the provider writes
-                      as soon as it has made it.
+                    description: id identifies the resource in the cloud. The provider
+                      sets it after creation.
                     maxLength: 128
                     type: string
                 type: object
               endpoint:
-                description: 'The endpoint, for a control plane whose spec.endpointFrom
-                  is Cluster. Default: the control plane makes its own.'
+                description: |-
+                  endpoint, if set, requests an endpoint for a control plane whose spec.endpointFrom is Cluster.
+                  By default the control plane creates its own endpoint.
                 properties:
                   id:
-                    description: Its name in the cloud, which the provider writes
-                      as soon as it has made it.
+                    description: id identifies the resource in the cloud. The provider
+                      sets it after creation.
                     maxLength: 128
                     type: string
                 type: object
             type: object
             x-kubernetes-validations:
-            - message: 'bastion and endpoint can''t be taken away once they are set:
-                make another FKSCluster'
+            - message: bastion and endpoint cannot be removed once set; create a new
+                FKSCluster instead
               rule: (!has(oldSelf.bastion) || has(self.bastion)) && (!has(oldSelf.endpoint)
                 || has(self.endpoint))
           status:
-            description: FKSClusterStatus is what Cluster API's contract for InfraClusters
-              asks for, and what was made.
+            description: |-
+              FKSClusterStatus is the observed state of an FKSCluster. It implements the Cluster API
+              InfraCluster contract.
             properties:
               bastion:
-                description: Address of the bastion.
+                description: bastion is the address of the bastion host.
                 maxLength: 64
                 type: string
               conditions:
@@ -162,18 +165,19 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               initialization:
-                description: Initialization is how far the infrastructure was ever.
+                description: Initialization reports the progress of initial provisioning.
                 properties:
                   provisioned:
-                    description: 'All that was asked for was there. It stays true,
-                      as Cluster API wants it: the condition Ready says what is so
-                      now.'
+                    description: |-
+                      provisioned is true once all requested resources have been created. Cluster API requires it to
+                      stay true; see the Ready condition for the current state.
                     type: boolean
                 required:
                 - provisioned
                 type: object
               ready:
-                description: The same, as the contract before v1beta2 has it.
+                description: ready mirrors initialization.provisioned for Cluster
+                  API contracts before v1beta2.
                 type: boolean
             type: object
         type: object

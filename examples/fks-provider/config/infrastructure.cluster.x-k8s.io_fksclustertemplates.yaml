@@ -25,7 +25,9 @@ spec:
   - name: v1beta1
     schema:
       openAPIV3Schema:
-        description: FKSClusterTemplate is what a ClusterClass refers to in spec.infrastructure.templateRef.
+        description: |-
+          FKSClusterTemplate is a template for FKSClusters. A ClusterClass refers to it in
+          spec.infrastructure.templateRef.
         properties:
           apiVersion:
             description: |-
@@ -45,14 +47,15 @@ spec:
           metadata:
             type: object
           spec:
-            description: FKSClusterTemplateSpec is what is made from a template.
+            description: FKSClusterTemplateSpec holds the template.
             properties:
               template:
-                description: FKSClusterTemplateResource is an FKSCluster that is to
-                  be.
+                description: FKSClusterTemplateResource describes the FKSCluster to
+                  create.
                 properties:
                   metadata:
-                    description: ObjectMeta is the metadata that a template may give.
+                    description: ObjectMeta holds the labels and annotations for objects
+                      created from a template.
                     properties:
                       annotations:
                         additionalProperties:
@@ -68,33 +71,35 @@ spec:
                         type: object
                     type: object
                   spec:
-                    description: 'FKSClusterSpec says what is made beside the control
-                      plane. It has no controlPlaneEndpoint: who makes the endpoint
-                      publishes it by a ClusterEndpoint.'
+                    description: |-
+                      FKSClusterSpec lists the infrastructure to create in addition to the control plane. It has no
+                      controlPlaneEndpoint field, because the endpoint is published as a ClusterEndpoint.
                     properties:
                       bastion:
-                        description: 'A host to reach Machines through. Default: none.'
+                        description: bastion, if set, requests a bastion host for
+                          access to Machines.
                         properties:
                           id:
-                            description: Its name in the cloud, which the provider
-                              writes as soon as it has made it.
+                            description: id identifies the resource in the cloud.
+                              The provider sets it after creation.
                             maxLength: 128
                             type: string
                         type: object
                       endpoint:
-                        description: 'The endpoint, for a control plane whose spec.endpointFrom
-                          is Cluster. Default: the control plane makes its own.'
+                        description: |-
+                          endpoint, if set, requests an endpoint for a control plane whose spec.endpointFrom is Cluster.
+                          By default the control plane creates its own endpoint.
                         properties:
                           id:
-                            description: Its name in the cloud, which the provider
-                              writes as soon as it has made it.
+                            description: id identifies the resource in the cloud.
+                              The provider sets it after creation.
                             maxLength: 128
                             type: string
                         type: object
                     type: object
                     x-kubernetes-validations:
-                    - message: 'bastion and endpoint can''t be taken away once they
-                        are set: make another FKSCluster'
+                    - message: bastion and endpoint cannot be removed once set; create
+                        a new FKSCluster instead
                       rule: (!has(oldSelf.bastion) || has(self.bastion)) && (!has(oldSelf.endpoint)
                         || has(self.endpoint))
                 type: object

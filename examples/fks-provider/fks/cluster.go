@@ -16,21 +16,21 @@ import (
 )
 
 // clusterReconciler reconciles FKSClusters.
-type clusters struct{ hub }
+type clusterReconciler struct{ base }
 
 // Reconcile syncs the cloud resources of an FKSCluster and updates its status.
-func (r *clusters) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
+func (r *clusterReconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	o := &infrastructure.FKSCluster{}
 	if err := r.client.Get(ctx, req.NamespacedName, o); err != nil {
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
 	before := o.DeepCopy()
-	failed := r.see(ctx, o)
+	syncErr := r.sync(ctx, o)
 	if o.DeletionTimestamp != nil && !controllerutil.ContainsFinalizer(o, Finalizer) {
-		return reconcile.Result{}, failed
+		return reconcile.Result{}, syncErr
 	}
 	before.ObjectMeta, before.Spec = o.ObjectMeta, o.Spec
-	if err := errors.Join(failed, writeStatus(ctx, r.client, before, o)); err != nil {
+	if err := errors.Join(syncErr, writeStatus(ctx, r.client, before, o)); err != nil {
 		return reconcile.Result{}, err
 	}
 	return reconcile.Result{RequeueAfter: r.Resync}, nil
@@ -38,48 +38,48 @@ func (r *clusters) Reconcile(ctx context.Context, req reconcile.Request) (reconc
 
 // sync creates or deletes the cloud resources and records the outcome in o.Status. The caller
 // writes the status.
-func (r *clusters) see(ctx context.Context, o *infrastructure.FKSCluster) error {
-	say := func(status metav1.ConditionStatus, reason, message string) {
-		set(&o.Status.Conditions, o.Generation, infrastructure.ConditionReady, status, reason, message)
+func (r *clusterReconciler) sync(ctx context.Context, o *infrastructure.FKSCluster) error {
+	report := func(status metav1.ConditionStatus, reason, message string) {
+		setCondition(&o.Status.Conditions, o.Generation, infrastructure.ConditionReady, status, reason, message)
 	}
-	cluster, err := managed.Of(ctx, r.live, r.kinds, o)
+	cluster, err := managed.OwnerCluster(ctx, r.live, r.mapper, o)
 	if err != nil {
 		return err
 	}
-	if why := managed.Holds(o, cluster); why != "" {
-		set(&o.Status.Conditions, o.Generation, infrastructure.ConditionPaused, metav1.ConditionTrue, infrastructure.ReasonPaused, why)
+	if message := managed.PauseMessage(o, cluster); message != "" {
+		setCondition(&o.Status.Conditions, o.Generation, infrastructure.ConditionPaused, metav1.ConditionTrue, infrastructure.ReasonPaused, message)
 		return nil
 	}
-	set(&o.Status.Conditions, o.Generation, infrastructure.ConditionPaused, metav1.ConditionFalse, infrastructure.ReasonNotPaused, "")
+	setCondition(&o.Status.Conditions, o.Generation, infrastructure.ConditionPaused, metav1.ConditionFalse, infrastructure.ReasonNotPaused, "")
 	if o.DeletionTimestamp != nil {
-		say(metav1.ConditionFalse, infrastructure.ReasonDeleting, "The cloud resources are being deleted.")
+		report(metav1.ConditionFalse, infrastructure.ReasonDeleting, "The cloud resources are being deleted.")
 		return r.delete(ctx, o)
 	}
 	if cluster == nil {
-		say(metav1.ConditionFalse, infrastructure.ReasonWaitingForCluster, "No Cluster owns this FKSCluster. Reference it in a Cluster's spec.infrastructureRef.")
+		report(metav1.ConditionFalse, infrastructure.ReasonWaitingForCluster, "No Cluster owns this FKSCluster. Reference it in a Cluster's spec.infrastructureRef.")
 		return nil
 	}
 	if err := patch(ctx, r.client, o, func(o *infrastructure.FKSCluster) { controllerutil.AddFinalizer(o, Finalizer) }); err != nil {
 		return err
 	}
-	bastion, err := r.piece(ctx, o, "bastion", func(o *infrastructure.FKSCluster) *infrastructure.Piece { return o.Spec.Bastion })
+	bastion, err := r.ensureResource(ctx, o, "bastion", func(o *infrastructure.FKSCluster) *infrastructure.Resource { return o.Spec.Bastion })
 	if err == nil && bastion != nil {
 		o.Status.Bastion = bastion.Endpoint.Addr().String()
 	}
-	var endpoint *cloud.Piece
+	var endpoint *cloud.Resource
 	if err == nil {
-		endpoint, err = r.piece(ctx, o, "endpoint", func(o *infrastructure.FKSCluster) *infrastructure.Piece { return o.Spec.Endpoint })
+		endpoint, err = r.ensureResource(ctx, o, "endpoint", func(o *infrastructure.FKSCluster) *infrastructure.Resource { return o.Spec.Endpoint })
 	}
 	if err != nil {
-		say(metav1.ConditionFalse, infrastructure.ReasonCloudFailed, err.Error()+"; retrying.")
+		report(metav1.ConditionFalse, infrastructure.ReasonCloudFailed, err.Error()+"; retrying.")
 		return err
 	}
 	if endpoint != nil { // Otherwise the control plane creates and publishes the endpoint.
 		e := clusterv1.Endpoint{Host: endpoint.Endpoint.Addr().String(), Port: int32(endpoint.Endpoint.Port())}
 		err := managed.Publish(ctx, r.client, o, cluster.Name(), e)
-		var taken *managed.Taken
-		if errors.As(err, &taken) {
-			say(metav1.ConditionFalse, infrastructure.ReasonEndpointNameConflict, err.Error()+".")
+		var conflict *managed.NameConflictError
+		if errors.As(err, &conflict) {
+			report(metav1.ConditionFalse, infrastructure.ReasonEndpointNameConflict, err.Error()+".")
 			return nil
 		}
 		if err != nil {
@@ -87,42 +87,44 @@ func (r *clusters) see(ctx context.Context, o *infrastructure.FKSCluster) error 
 		}
 	}
 	o.Status.Initialization, o.Status.Ready = &infrastructure.Initialization{Provisioned: true}, true
-	say(metav1.ConditionTrue, infrastructure.ReasonReady, "")
+	report(metav1.ConditionTrue, infrastructure.ReasonReady, "")
 	return nil
 }
 
 // ensureResource creates a cloud resource and records its ID in the spec. It returns nil if the
 // spec does not request the resource.
-func (r *clusters) piece(ctx context.Context, o *infrastructure.FKSCluster, what string, of func(*infrastructure.FKSCluster) *infrastructure.Piece) (*cloud.Piece, error) {
-	wanted := of(o)
-	if wanted == nil {
+func (r *clusterReconciler) ensureResource(ctx context.Context, o *infrastructure.FKSCluster, name string, field func(*infrastructure.FKSCluster) *infrastructure.Resource) (*cloud.Resource, error) {
+	requested := field(o)
+	if requested == nil {
 		return nil, nil
 	}
-	p, err := bounded(ctx, r.Timeout, func(ctx context.Context) (cloud.Piece, error) {
-		return r.Service.EnsurePiece(ctx, wanted.ID, pieceOwner(o, what))
+	p, err := withTimeout(ctx, r.Timeout, func(ctx context.Context) (cloud.Resource, error) {
+		return r.Service.EnsureResource(ctx, requested.ID, resourceOwner(o, name))
 	})
 	if err != nil {
-		return nil, fmt.Errorf("creating the %s: %w", what, err)
+		return nil, fmt.Errorf("creating the %s: %w", name, err)
 	}
-	return &p, patch(ctx, r.client, o, func(o *infrastructure.FKSCluster) { of(o).ID = p.ID })
+	return &p, patch(ctx, r.client, o, func(o *infrastructure.FKSCluster) { field(o).ID = p.ID })
 }
 
-func pieceOwner(o *infrastructure.FKSCluster, what string) string { return string(o.UID) + "/" + what }
+func resourceOwner(o *infrastructure.FKSCluster, name string) string {
+	return string(o.UID) + "/" + name
+}
 
-func (r *clusters) delete(ctx context.Context, o *infrastructure.FKSCluster) error {
+func (r *clusterReconciler) delete(ctx context.Context, o *infrastructure.FKSCluster) error {
 	if !controllerutil.ContainsFinalizer(o, Finalizer) {
 		return nil
 	}
-	for what, p := range map[string]*infrastructure.Piece{"bastion": o.Spec.Bastion, "endpoint": o.Spec.Endpoint} {
+	for name, p := range map[string]*infrastructure.Resource{"bastion": o.Spec.Bastion, "endpoint": o.Spec.Endpoint} {
 		if p == nil {
 			continue
 		}
-		_, err := bounded(ctx, r.Timeout, func(ctx context.Context) (struct{}, error) {
-			return struct{}{}, r.Service.DeletePiece(ctx, p.ID, pieceOwner(o, what))
+		_, err := withTimeout(ctx, r.Timeout, func(ctx context.Context) (struct{}, error) {
+			return struct{}{}, r.Service.DeleteResource(ctx, p.ID, resourceOwner(o, name))
 		})
 		if err != nil && !errors.Is(err, cloud.ErrNotFound) {
-			return fmt.Errorf("deleting the %s: %w", what, err)
+			return fmt.Errorf("deleting the %s: %w", name, err)
 		}
 	}
-	return letGo(ctx, r.client, o)
+	return removeFinalizer(ctx, r.client, o)
 }

@@ -17,21 +17,21 @@ import (
 )
 
 // controlPlaneReconciler reconciles FKSControlPlanes.
-type controlPlanes struct{ hub }
+type controlPlaneReconciler struct{ base }
 
 // Reconcile syncs an FKSControlPlane to the cloud and updates its status.
-func (r *controlPlanes) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
+func (r *controlPlaneReconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	o := &controlplane.FKSControlPlane{}
 	if err := r.client.Get(ctx, req.NamespacedName, o); err != nil {
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
 	before := o.DeepCopy()
-	failed := r.see(ctx, o)
+	syncErr := r.sync(ctx, o)
 	if o.DeletionTimestamp != nil && !controllerutil.ContainsFinalizer(o, Finalizer) {
-		return reconcile.Result{}, failed
+		return reconcile.Result{}, syncErr
 	}
 	before.ObjectMeta, before.Spec = o.ObjectMeta, o.Spec
-	if err := errors.Join(failed, writeStatus(ctx, r.client, before, o)); err != nil {
+	if err := errors.Join(syncErr, writeStatus(ctx, r.client, before, o)); err != nil {
 		return reconcile.Result{}, err
 	}
 	return reconcile.Result{RequeueAfter: r.Resync}, nil
@@ -39,67 +39,67 @@ func (r *controlPlanes) Reconcile(ctx context.Context, req reconcile.Request) (r
 
 // sync creates, updates or deletes the control plane and records the outcome in o.Status. The
 // caller writes the status.
-func (r *controlPlanes) see(ctx context.Context, o *controlplane.FKSControlPlane) error {
-	say := func(status metav1.ConditionStatus, reason, message string) {
-		set(&o.Status.Conditions, o.Generation, controlplane.ConditionAvailable, status, reason, message)
+func (r *controlPlaneReconciler) sync(ctx context.Context, o *controlplane.FKSControlPlane) error {
+	report := func(status metav1.ConditionStatus, reason, message string) {
+		setCondition(&o.Status.Conditions, o.Generation, controlplane.ConditionAvailable, status, reason, message)
 	}
 	o.Status.ExternalManagedControlPlane = true
-	cluster, err := managed.Of(ctx, r.live, r.kinds, o)
+	cluster, err := managed.OwnerCluster(ctx, r.live, r.mapper, o)
 	if err != nil {
 		return err
 	}
-	if why := managed.Holds(o, cluster); why != "" {
-		set(&o.Status.Conditions, o.Generation, controlplane.ConditionPaused, metav1.ConditionTrue, controlplane.ReasonPaused, why)
+	if message := managed.PauseMessage(o, cluster); message != "" {
+		setCondition(&o.Status.Conditions, o.Generation, controlplane.ConditionPaused, metav1.ConditionTrue, controlplane.ReasonPaused, message)
 		return nil
 	}
-	set(&o.Status.Conditions, o.Generation, controlplane.ConditionPaused, metav1.ConditionFalse, controlplane.ReasonNotPaused, "")
+	setCondition(&o.Status.Conditions, o.Generation, controlplane.ConditionPaused, metav1.ConditionFalse, controlplane.ReasonNotPaused, "")
 	if o.DeletionTimestamp != nil {
-		say(metav1.ConditionFalse, controlplane.ReasonDeleting, "The control plane is being deleted.")
+		report(metav1.ConditionFalse, controlplane.ReasonDeleting, "The control plane is being deleted.")
 		return r.delete(ctx, o)
 	}
 	if cluster == nil {
-		say(metav1.ConditionFalse, controlplane.ReasonWaitingForCluster, "No Cluster owns this FKSControlPlane. Reference it in a Cluster's spec.controlPlaneRef.")
+		report(metav1.ConditionFalse, controlplane.ReasonWaitingForCluster, "No Cluster owns this FKSControlPlane. Reference it in a Cluster's spec.controlPlaneRef.")
 		return nil
 	}
-	its, has := cluster.Endpoint()
+	clusterEndpoint, has := cluster.Endpoint()
 	if o.Spec.ID == "" { // These prerequisites apply only to creation.
 		switch {
 		case !cluster.InfrastructureProvisioned():
-			say(metav1.ConditionFalse, controlplane.ReasonWaitingForInfrastructure, fmt.Sprintf("Waiting for the infrastructure of Cluster %s to be provisioned.", cluster.Name()))
+			report(metav1.ConditionFalse, controlplane.ReasonWaitingForInfrastructure, fmt.Sprintf("Waiting for the infrastructure of Cluster %s to be provisioned.", cluster.Name()))
 			return nil
 		case o.Spec.EndpointFrom == controlplane.FromCluster && !has:
-			say(metav1.ConditionFalse, controlplane.ReasonWaitingForEndpoint, fmt.Sprintf("spec.endpointFrom is Cluster, but Cluster %s has no endpoint yet. Create a ClusterEndpoint.", cluster.Name()))
+			report(metav1.ConditionFalse, controlplane.ReasonWaitingForEndpoint, fmt.Sprintf("spec.endpointFrom is Cluster, but Cluster %s has no endpoint yet. Create a ClusterEndpoint.", cluster.Name()))
 			return nil
 		}
 	}
 	if err := patch(ctx, r.client, o, func(o *controlplane.FKSControlPlane) { controllerutil.AddFinalizer(o, Finalizer) }); err != nil {
 		return err
 	}
-	made, err := bounded(ctx, r.Timeout, func(ctx context.Context) (cloud.ControlPlane, error) {
-		return r.Service.EnsureControlPlane(ctx, o.Spec.ID, string(o.UID), specOf(o, its))
+	plane, err := withTimeout(ctx, r.Timeout, func(ctx context.Context) (cloud.ControlPlane, error) {
+		return r.Service.EnsureControlPlane(ctx, o.Spec.ID, string(o.UID), cloudSpec(o, clusterEndpoint))
 	})
 	if errors.Is(err, cloud.ErrNotFound) {
-		say(metav1.ConditionFalse, controlplane.ReasonServiceFailed, fmt.Sprintf("Control plane %s no longer exists in the cloud. Remove spec.id to create a new, empty one.", o.Spec.ID))
+		report(metav1.ConditionFalse, controlplane.ReasonServiceFailed, fmt.Sprintf("Control plane %s no longer exists in the cloud. Remove spec.id to create a new, empty one.", o.Spec.ID))
 		return nil
 	}
 	if err != nil {
-		say(metav1.ConditionFalse, controlplane.ReasonServiceFailed, err.Error()+"; retrying.")
+		report(metav1.ConditionFalse, controlplane.ReasonServiceFailed, err.Error()+"; retrying.")
 		return fmt.Errorf("ensuring the control plane: %w", err)
 	}
-	if err := patch(ctx, r.client, o, func(o *controlplane.FKSControlPlane) { o.Spec.ID = made.ID }); err != nil {
+	if err := patch(ctx, r.client, o, func(o *controlplane.FKSControlPlane) { o.Spec.ID = plane.ID }); err != nil {
 		return err
 	}
-	return r.tell(ctx, o, cluster, made, its)
+	return r.publish(ctx, o, cluster, plane, clusterEndpoint)
 }
 
 // cloudSpec converts an FKSControlPlane to the cloud's representation.
-func specOf(o *controlplane.FKSControlPlane, its clusterv1.Endpoint) cloud.Spec {
+func cloudSpec(o *controlplane.FKSControlPlane, clusterEndpoint clusterv1.Endpoint) cloud.Spec {
 	s := cloud.Spec{Version: o.Spec.Version}
 	at := o.Spec.Address
-	if o.Spec.EndpointFrom == controlplane.FromCluster && its.Host != "" {
-		s.Names = []string{its.Host}
+	if o.Spec.EndpointFrom == controlplane.FromCluster && clusterEndpoint.Host != "" {
+		s.Names = []string{clusterEndpoint.Host}
 		if at == nil {
-			at = &its
+			at = &clusterEndpoint
 		}
 	}
 	if at == nil {
@@ -115,53 +115,53 @@ func specOf(o *controlplane.FKSControlPlane, its clusterv1.Endpoint) cloud.Spec 
 
 // publish writes the kubeconfig Secret and, if the cloud created the endpoint, the ClusterEndpoint.
 // It then sets the Available condition.
-func (r *controlPlanes) tell(ctx context.Context, o *controlplane.FKSControlPlane, cluster *managed.Cluster, made cloud.ControlPlane, its clusterv1.Endpoint) error {
-	say := func(status metav1.ConditionStatus, reason, message string) {
-		set(&o.Status.Conditions, o.Generation, controlplane.ConditionAvailable, status, reason, message)
+func (r *controlPlaneReconciler) publish(ctx context.Context, o *controlplane.FKSControlPlane, cluster *managed.Cluster, plane cloud.ControlPlane, clusterEndpoint clusterv1.Endpoint) error {
+	report := func(status metav1.ConditionStatus, reason, message string) {
+		setCondition(&o.Status.Conditions, o.Generation, controlplane.ConditionAvailable, status, reason, message)
 	}
-	e := clusterv1.Endpoint{Host: made.Endpoint.Addr().String(), Port: int32(made.Endpoint.Port())}
+	e := clusterv1.Endpoint{Host: plane.Endpoint.Addr().String(), Port: int32(plane.Endpoint.Port())}
 	switch {
 	case o.Spec.EndpointFrom != controlplane.FromCluster:
 		err := managed.Publish(ctx, r.client, o, cluster.Name(), e)
-		var taken *managed.Taken
-		if errors.As(err, &taken) {
-			say(metav1.ConditionFalse, controlplane.ReasonEndpointNameConflict, err.Error()+".")
+		var conflict *managed.NameConflictError
+		if errors.As(err, &conflict) {
+			report(metav1.ConditionFalse, controlplane.ReasonEndpointNameConflict, err.Error()+".")
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-	case its.Host != "":
-		e = its
+	case clusterEndpoint.Host != "":
+		e = clusterEndpoint
 	}
-	o.Status.Endpoint, o.Status.Version = &e, made.Version
-	taken, err := r.kubeconfig(ctx, o, cluster.Name(), made, e)
+	o.Status.Endpoint, o.Status.Version = &e, plane.Version
+	conflict, err := r.ensureKubeconfig(ctx, o, cluster.Name(), plane, e)
 	if err != nil {
 		return err
 	}
-	if taken != "" {
-		say(metav1.ConditionFalse, controlplane.ReasonKubeconfigConflict, taken)
+	if conflict != "" {
+		report(metav1.ConditionFalse, controlplane.ReasonKubeconfigConflict, conflict)
 		return nil
 	}
-	if !made.Running {
-		say(metav1.ConditionFalse, controlplane.ReasonPending, "Waiting for the cloud to start the control plane.")
+	if !plane.Running {
+		report(metav1.ConditionFalse, controlplane.ReasonPending, "Waiting for the cloud to start the control plane.")
 		return nil
 	}
 	o.Status.Initialization = &controlplane.Initialization{ControlPlaneInitialized: true}
 	o.Status.Initialized, o.Status.Ready = true, true
-	say(metav1.ConditionTrue, controlplane.ReasonAvailable, "")
+	report(metav1.ConditionTrue, controlplane.ReasonAvailable, "")
 	return nil
 }
 
-func (r *controlPlanes) delete(ctx context.Context, o *controlplane.FKSControlPlane) error {
+func (r *controlPlaneReconciler) delete(ctx context.Context, o *controlplane.FKSControlPlane) error {
 	if !controllerutil.ContainsFinalizer(o, Finalizer) {
 		return nil
 	}
-	_, err := bounded(ctx, r.Timeout, func(ctx context.Context) (struct{}, error) {
+	_, err := withTimeout(ctx, r.Timeout, func(ctx context.Context) (struct{}, error) {
 		return struct{}{}, r.Service.DeleteControlPlane(ctx, o.Spec.ID, string(o.UID))
 	})
 	if err != nil && !errors.Is(err, cloud.ErrNotFound) {
 		return fmt.Errorf("deleting the control plane: %w", err)
 	}
-	return letGo(ctx, r.client, o)
+	return removeFinalizer(ctx, r.client, o)
 }

@@ -35,8 +35,8 @@ const Finalizer = "fks.fairlead.dev/external-resources"
 type Service interface {
 	EnsureControlPlane(ctx context.Context, id, owner string, s cloud.Spec) (cloud.ControlPlane, error)
 	DeleteControlPlane(ctx context.Context, id, owner string) error
-	EnsurePiece(ctx context.Context, id, owner string) (cloud.Piece, error)
-	DeletePiece(ctx context.Context, id, owner string) error
+	EnsureResource(ctx context.Context, id, owner string) (cloud.Resource, error)
+	DeleteResource(ctx context.Context, id, owner string) error
 }
 
 // Options configures the controllers.
@@ -57,34 +57,34 @@ func AddToScheme(s *runtime.Scheme) error {
 // API must be installed.
 func Setup(mgr manager.Manager, o Options) error {
 	o.Timeout, o.Resync = cmp.Or(o.Timeout, 30*time.Second), cmp.Or(o.Resync, 30*time.Second)
-	h := hub{Options: o, client: mgr.GetClient(), live: mgr.GetAPIReader(), kinds: mgr.GetRESTMapper()}
-	m, err := h.kinds.RESTMapping(managed.ClusterKind)
+	h := base{Options: o, client: mgr.GetClient(), live: mgr.GetAPIReader(), mapper: mgr.GetRESTMapper()}
+	m, err := h.mapper.RESTMapping(managed.ClusterKind)
 	if err != nil {
 		return fmt.Errorf("discovering the Cluster kind: %w; install Cluster API first", err)
 	}
 	cluster := &unstructured.Unstructured{}
 	cluster.SetGroupVersionKind(m.GroupVersionKind)
 	return errors.Join(
-		builderOf(mgr, cluster, h, &infrastructure.FKSCluster{}, &infrastructure.FKSClusterList{}).Complete(&clusters{h}),
-		builderOf(mgr, cluster, h, &controlplane.FKSControlPlane{}, &controlplane.FKSControlPlaneList{}).Complete(&controlPlanes{h}),
+		newBuilder(mgr, cluster, h, &infrastructure.FKSCluster{}, &infrastructure.FKSClusterList{}).Complete(&clusterReconciler{h}),
+		newBuilder(mgr, cluster, h, &controlplane.FKSControlPlane{}, &controlplane.FKSControlPlaneList{}).Complete(&controlPlaneReconciler{h}),
 	)
 }
 
 // base holds the options and clients that both controllers share.
-type hub struct {
+type base struct {
 	Options
 	client client.Client
 	// live bypasses the cache, so that stale data cannot trigger changes in the cloud.
-	live  client.Reader
-	kinds meta.RESTMapper
+	live   client.Reader
+	mapper meta.RESTMapper
 }
 
-func retries() controller.Options {
+func controllerOptions() controller.Options {
 	return controller.Options{MaxConcurrentReconciles: 8, RateLimiter: workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](500*time.Millisecond, 2*time.Minute)}
 }
 
 // mapCluster maps a Cluster to the objects of list's kind that it owns.
-func (h hub) ofCluster(list client.ObjectList) handler.MapFunc {
+func (h base) mapCluster(list client.ObjectList) handler.MapFunc {
 	return func(ctx context.Context, c client.Object) []reconcile.Request {
 		all, ok := list.DeepCopyObject().(client.ObjectList)
 		if !ok {
@@ -106,7 +106,7 @@ func (h hub) ofCluster(list client.ObjectList) handler.MapFunc {
 	}
 }
 
-func bounded[T any](ctx context.Context, timeout time.Duration, f func(context.Context) (T, error)) (T, error) {
+func withTimeout[T any](ctx context.Context, timeout time.Duration, f func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return f(ctx)
@@ -144,17 +144,17 @@ func writeStatus(ctx context.Context, c client.Client, before, o client.Object) 
 	return nil
 }
 
-func letGo[T client.Object](ctx context.Context, c client.Client, o T) error {
+func removeFinalizer[T client.Object](ctx context.Context, c client.Client, o T) error {
 	return client.IgnoreNotFound(patch(ctx, c, o, func(o T) { controllerutil.RemoveFinalizer(o, Finalizer) }))
 }
 
-func set(all *[]metav1.Condition, generation int64, kind string, status metav1.ConditionStatus, reason, message string) {
+func setCondition(all *[]metav1.Condition, generation int64, kind string, status metav1.ConditionStatus, reason, message string) {
 	meta.SetStatusCondition(all, metav1.Condition{Type: kind, Status: status, Reason: reason, Message: message, ObservedGeneration: generation})
 }
 
 // newBuilder returns a controller builder that watches objects of o's kind, their ClusterEndpoints
 // and their owning Clusters.
-func builderOf(mgr manager.Manager, cluster client.Object, h hub, o client.Object, list client.ObjectList) *builder.Builder {
+func newBuilder(mgr manager.Manager, cluster client.Object, h base, o client.Object, list client.ObjectList) *builder.Builder {
 	return builder.ControllerManagedBy(mgr).For(o).Owns(&clusterv1.ClusterEndpoint{}).
-		Watches(cluster, handler.EnqueueRequestsFromMapFunc(h.ofCluster(list))).WithOptions(retries())
+		Watches(cluster, handler.EnqueueRequestsFromMapFunc(h.mapCluster(list))).WithOptions(controllerOptions())
 }

@@ -28,8 +28,8 @@ const (
 // ensureKubeconfig writes the Secret that Cluster API uses to reach the control plane. If the
 // Secret exists and o does not own it, ensureKubeconfig returns a message that describes the
 // conflict.
-func (r *controlPlanes) kubeconfig(ctx context.Context, o *controlplane.FKSControlPlane, cluster string, made cloud.ControlPlane, e clusterv1.Endpoint) (string, error) {
-	text, err := kubeconfigOf(cluster, made, e)
+func (r *controlPlaneReconciler) ensureKubeconfig(ctx context.Context, o *controlplane.FKSControlPlane, cluster string, plane cloud.ControlPlane, e clusterv1.Endpoint) (string, error) {
+	text, err := buildKubeconfig(cluster, plane, e)
 	if err != nil {
 		return "", err
 	}
@@ -38,8 +38,8 @@ func (r *controlPlanes) kubeconfig(ctx context.Context, o *controlplane.FKSContr
 	if err != nil && !apierrors.IsNotFound(err) {
 		return "", fmt.Errorf("reading Secret %s: %w", s.Name, err)
 	}
-	there := err == nil
-	if there {
+	exists := err == nil
+	if exists {
 		ref := metav1.GetControllerOf(s)
 		if ref == nil || ref.Kind != "FKSControlPlane" || ref.Name != o.Name {
 			return fmt.Sprintf("Secret %s exists but is not owned by this FKSControlPlane. Delete it so that the provider can recreate it.", s.Name), nil
@@ -57,7 +57,7 @@ func (r *controlPlanes) kubeconfig(ctx context.Context, o *controlplane.FKSContr
 	ref.BlockOwnerDeletion = nil // Setting it requires permission to update the owner's finalizers.
 	s.OwnerReferences = []metav1.OwnerReference{*ref}
 	s.Data = map[string][]byte{kubeconfigKey: text}
-	if there {
+	if exists {
 		err = r.client.Patch(ctx, s, client.MergeFromWithOptions(before, client.MergeFromWithOptimisticLock{}))
 	} else {
 		s.Type = kubeconfigType
@@ -70,13 +70,13 @@ func (r *controlPlanes) kubeconfig(ctx context.Context, o *controlplane.FKSContr
 }
 
 // buildKubeconfig returns a kubeconfig with the CA certificate and token embedded.
-func kubeconfigOf(cluster string, made cloud.ControlPlane, e clusterv1.Endpoint) ([]byte, error) {
+func buildKubeconfig(cluster string, plane cloud.ControlPlane, e clusterv1.Endpoint) ([]byte, error) {
 	user := cluster + "-admin"
 	text, err := clientcmd.Write(clientcmdapi.Config{
 		Clusters: map[string]*clientcmdapi.Cluster{cluster: {
-			Server: "https://" + net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))), CertificateAuthorityData: made.CA,
+			Server: "https://" + net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))), CertificateAuthorityData: plane.CA,
 		}},
-		AuthInfos:      map[string]*clientcmdapi.AuthInfo{user: {Token: made.Token}},
+		AuthInfos:      map[string]*clientcmdapi.AuthInfo{user: {Token: plane.Token}},
 		Contexts:       map[string]*clientcmdapi.Context{cluster: {Cluster: cluster, AuthInfo: user}},
 		CurrentContext: cluster,
 	})

@@ -20,7 +20,7 @@ type Options struct {
 	// ApplyDelay is how long target changes take to apply. SetApplyDelay overrides it.
 	ApplyDelay time.Duration
 	// CheckInterval is the time between health checks of a target. It defaults to 500ms.
-	CheckEvery time.Duration
+	CheckInterval time.Duration
 }
 
 // Spec is the desired state of a load balancer.
@@ -36,7 +36,7 @@ type Spec struct {
 type Port struct{ Port, Target uint16 }
 
 // Target is a host that receives connections.
-type Member struct {
+type Target struct {
 	Address string
 	// Draining stops new connections to the target. Open connections are closed only when the target
 	// is removed.
@@ -44,7 +44,7 @@ type Member struct {
 }
 
 // TargetInfo is the current state of a target.
-type Seen struct {
+type TargetInfo struct {
 	Address string
 	// Applied is false while a new target waits for the apply delay.
 	Applied, Draining, Healthy bool
@@ -55,7 +55,7 @@ type Seen struct {
 type Info struct {
 	ID, Owner string
 	Spec      Spec
-	Members   []Seen
+	Targets   []TargetInfo
 }
 
 // ErrNotFound is returned when a load balancer does not exist.
@@ -75,8 +75,8 @@ type Cloud struct {
 
 // New returns an empty Cloud. The caller must call Close.
 func New(o Options) *Cloud {
-	if o.CheckEvery == 0 {
-		o.CheckEvery = 500 * time.Millisecond
+	if o.CheckInterval == 0 {
+		o.CheckInterval = 500 * time.Millisecond
 	}
 	return &Cloud{options: o, delay: o.ApplyDelay, all: map[string]*loadBalancer{}, changed: make(chan struct{})}
 }
@@ -103,11 +103,11 @@ func (c *Cloud) find(id, owner string) *loadBalancer {
 
 // Get looks up a load balancer by ID, or by owner if id is empty.
 func (c *Cloud) Get(id, owner string) (Info, error) {
-	f, err := c.failing("Get")
+	f, err := c.injectFault("Get")
 	if err != nil {
 		return Info{}, err
 	}
-	if f == Forgets {
+	if f == FaultIgnore {
 		return Info{}, ErrNotFound
 	}
 	c.mu.Lock()
@@ -121,25 +121,25 @@ func (c *Cloud) Get(id, owner string) (Info, error) {
 
 // Ensure updates a load balancer to match s. It creates one if id is empty and the owner has none.
 func (c *Cloud) Ensure(id, owner string, s Spec) (Info, error) {
-	f, err := c.failing("Ensure")
+	f, err := c.injectFault("Ensure")
 	if err != nil {
 		return Info{}, err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l := c.find(id, owner)
-	if f == Forgets && l != nil {
+	if f == FaultIgnore && l != nil {
 		return l.info(), nil
 	}
 	if l == nil && id != "" {
 		return Info{}, ErrNotFound
 	}
 	if l == nil {
-		made, err := c.make(owner, s)
+		created, err := c.create(owner, s)
 		if err != nil {
 			return Info{}, err
 		}
-		l = made
+		l = created
 	}
 	if !s.Address.IsValid() {
 		s.Address = l.info().Spec.Address
@@ -147,16 +147,16 @@ func (c *Cloud) Ensure(id, owner string, s Spec) (Info, error) {
 	if err := l.listen(s); err != nil {
 		return Info{}, err
 	}
-	if f == Halves {
-		return Info{}, errHalf
+	if f == FaultPartial {
+		return Info{}, errPartial
 	}
 	return l.info(), nil
 }
 
 // create adds and starts a load balancer. The caller must hold c.mu.
-func (c *Cloud) make(owner string, s Spec) (*loadBalancer, error) {
-	l := newLoadBalancer(fmt.Sprintf("foo-%d", c.number+1), owner, c.options.CheckEvery)
-	if err := c.place(l, s); err != nil {
+func (c *Cloud) create(owner string, s Spec) (*loadBalancer, error) {
+	l := newLoadBalancer(fmt.Sprintf("foo-%d", c.number+1), owner, c.options.CheckInterval)
+	if err := c.bind(l, s); err != nil {
 		l.close()
 		return nil, err
 	}
@@ -167,7 +167,7 @@ func (c *Cloud) make(owner string, s Spec) (*loadBalancer, error) {
 
 // bind opens the listeners of a new load balancer on the requested address, or on the first free
 // one.
-func (c *Cloud) place(l *loadBalancer, s Spec) error {
+func (c *Cloud) bind(l *loadBalancer, s Spec) error {
 	if s.Address.IsValid() {
 		return l.listen(s)
 	}
@@ -182,8 +182,8 @@ func (c *Cloud) place(l *loadBalancer, s Spec) error {
 }
 
 // SetTargets replaces the targets of a load balancer after the apply delay.
-func (c *Cloud) SetTargets(id string, members []Member) error {
-	f, err := c.failing("SetTargets")
+func (c *Cloud) SetTargets(id string, targets []Target) error {
+	f, err := c.injectFault("SetTargets")
 	if err != nil {
 		return err
 	}
@@ -194,20 +194,20 @@ func (c *Cloud) SetTargets(id string, members []Member) error {
 		return ErrNotFound
 	}
 	switch f {
-	case Forgets:
+	case FaultIgnore:
 		return nil
-	case Halves:
-		l.setMembers(l.half(members), delay)
-		return errHalf
+	case FaultPartial:
+		l.setTargets(l.partialUpdate(targets), delay)
+		return errPartial
 	}
-	l.setMembers(members, delay)
+	l.setTargets(targets, delay)
 	return nil
 }
 
 // Delete removes a load balancer and closes its connections.
 func (c *Cloud) Delete(id, owner string) error {
-	f, err := c.failing("Delete")
-	if err != nil || f == Forgets {
+	f, err := c.injectFault("Delete")
+	if err != nil || f == FaultIgnore {
 		return err
 	}
 	c.mu.Lock()
@@ -220,8 +220,8 @@ func (c *Cloud) Delete(id, owner string) error {
 		return ErrNotFound
 	}
 	l.close()
-	if f == Halves {
-		return errHalf
+	if f == FaultPartial {
+		return errPartial
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 
 // startBackend starts a server that sends name on each connection and keeps it open. It returns the
 // port.
-func answer(t *testing.T, address, name string, port uint16) uint16 {
+func startBackend(t *testing.T, address, name string, port uint16) uint16 {
 	t.Helper()
 	l, err := net.Listen("tcp", hostPort(address, port))
 	if err != nil {
@@ -53,7 +53,7 @@ func eventually(t *testing.T, what string, f func() error) {
 }
 
 // connect dials the load balancer and returns the backend's name and the open connection.
-func ask(i Info) (string, net.Conn, error) {
+func connect(i Info) (string, net.Conn, error) {
 	c, err := net.Dial("tcp", hostPort(i.Spec.Address.String(), i.Spec.Ports[0].Port))
 	if err != nil {
 		return "", nil, err
@@ -76,10 +76,10 @@ func freePort(t *testing.T, address string) uint16 {
 	return netip.MustParseAddrPort(l.Addr().String()).Port()
 }
 
-func TestConnectionsGoToMembersUntilTheyAreGone(t *testing.T) {
-	port := answer(t, "127.0.0.1", "a", 0)
-	answer(t, "127.0.0.2", "b", port)
-	c := New(Options{Addresses: netip.MustParsePrefix("127.0.0.3/32"), CheckEvery: 10 * time.Millisecond})
+func TestLoadBalancerForwardsAndDrains(t *testing.T) {
+	port := startBackend(t, "127.0.0.1", "a", 0)
+	startBackend(t, "127.0.0.2", "b", port)
+	c := New(Options{Addresses: netip.MustParsePrefix("127.0.0.3/32"), CheckInterval: 10 * time.Millisecond})
 	defer c.Close()
 	spec := Spec{Ports: []Port{{freePort(t, "127.0.0.3"), port}}}
 	i, err := c.Ensure("", "owner", spec)
@@ -89,40 +89,40 @@ func TestConnectionsGoToMembersUntilTheyAreGone(t *testing.T) {
 	if again, err := c.Ensure("", "owner", spec); err != nil || again.ID != i.ID {
 		t.Fatalf("second Ensure() = %q, %v, want the same ID", again.ID, err)
 	}
-	set := func(members ...Member) {
+	set := func(targets ...Target) {
 		t.Helper()
-		if err := c.SetTargets(i.ID, members); err != nil {
+		if err := c.SetTargets(i.ID, targets); err != nil {
 			t.Fatal(err)
 		}
 	}
-	set(Member{Address: "127.0.0.1"}, Member{Address: "127.0.0.2"})
+	set(Target{Address: "127.0.0.1"}, Target{Address: "127.0.0.2"})
 	open := map[string]net.Conn{}
 	eventually(t, "a connection to each target", func() error {
-		who, conn, err := ask(i)
-		if err == nil && open[who] != nil {
+		backend, conn, err := connect(i)
+		if err == nil && open[backend] != nil {
 			err = conn.Close()
 		} else if err == nil {
-			open[who] = conn
+			open[backend] = conn
 		}
 		if len(open) < 2 {
 			return errors.Join(err, errors.New("reached fewer than two targets"))
 		}
 		return err
 	})
-	set(Member{Address: "127.0.0.1"}, Member{Address: "127.0.0.2", Draining: true})
+	set(Target{Address: "127.0.0.1"}, Target{Address: "127.0.0.2", Draining: true})
 	for range 20 {
-		who, conn, err := ask(i)
-		if err != nil || who != "a" {
-			t.Fatalf("got backend %q, %v, want a while b is draining", who, err)
+		backend, conn, err := connect(i)
+		if err != nil || backend != "a" {
+			t.Fatalf("got backend %q, %v, want a while b is draining", backend, err)
 		}
 		if err := conn.Close(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if i, err = c.Get(i.ID, ""); err != nil || i.Members[1].Connections != 1 || !i.Members[1].Draining {
+	if i, err = c.Get(i.ID, ""); err != nil || i.Targets[1].Connections != 1 || !i.Targets[1].Draining {
 		t.Fatalf("Get() = %+v, %v, want b draining with one connection", i, err)
 	}
-	set(Member{Address: "127.0.0.1"})
+	set(Target{Address: "127.0.0.1"})
 	if _, err := open["b"].Read(make([]byte, 1)); err == nil {
 		t.Error("connection to b is still open after b was removed")
 	}
@@ -131,7 +131,7 @@ func TestConnectionsGoToMembersUntilTheyAreGone(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "the connection limit to apply", func() error {
-		if _, conn, err := ask(i); err == nil {
+		if _, conn, err := connect(i); err == nil {
 			return errors.Join(errors.New("a second connection was accepted"), conn.Close())
 		}
 		return nil
@@ -144,24 +144,24 @@ func TestConnectionsGoToMembersUntilTheyAreGone(t *testing.T) {
 	}
 }
 
-func TestMembersApplyLaterAndCallsFail(t *testing.T) {
+func TestApplyDelayAndAddressExhaustion(t *testing.T) {
 	c := New(Options{Addresses: netip.MustParsePrefix("127.0.0.4/32"), ApplyDelay: time.Hour})
 	defer c.Close()
 	i, err := c.Ensure("", "owner", Spec{Ports: []Port{{freePort(t, "127.0.0.4"), 1}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := c.SetTargets(i.ID, []Member{{Address: "127.0.0.1"}}); err != nil {
+	if err := c.SetTargets(i.ID, []Target{{Address: "127.0.0.1"}}); err != nil {
 		t.Fatal(err)
 	}
-	if i, err = c.Get(i.ID, ""); err != nil || len(i.Members) != 1 || i.Members[0].Applied {
+	if i, err = c.Get(i.ID, ""); err != nil || len(i.Targets) != 1 || i.Targets[0].Applied {
 		t.Errorf("Get() = %+v, %v, want one pending target", i, err)
 	}
 	c.SetApplyDelay(0)
-	if err := c.SetTargets(i.ID, []Member{{Address: "127.0.0.1"}, {Address: "127.0.0.2"}}); err != nil {
+	if err := c.SetTargets(i.ID, []Target{{Address: "127.0.0.1"}, {Address: "127.0.0.2"}}); err != nil {
 		t.Fatal(err)
 	}
-	if i, err = c.Get(i.ID, ""); err != nil || slices.ContainsFunc(i.Members, func(m Seen) bool { return !m.Applied }) {
+	if i, err = c.Get(i.ID, ""); err != nil || slices.ContainsFunc(i.Targets, func(m TargetInfo) bool { return !m.Applied }) {
 		t.Errorf("Get() = %+v, %v, want both targets applied", i, err)
 	}
 	if _, err := c.Ensure("", "another", Spec{Ports: i.Spec.Ports}); err == nil {

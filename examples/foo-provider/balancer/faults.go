@@ -16,24 +16,24 @@ type Fault string
 // Supported faults.
 const (
 	// FaultReject makes the call return ErrRejected.
-	Refuses Fault = "refuses"
+	FaultReject Fault = "refuses"
 	// FaultFail makes the call return a transient error (status 500 over HTTP).
-	Fails Fault = "fails"
+	FaultFail Fault = "fails"
 	// FaultHang blocks the call until the fault is cleared.
-	Hangs Fault = "hangs"
+	FaultHang Fault = "hangs"
 	// FaultPartial makes the call fail after doing some or all of its work. SetTargets applies every
 	// other change.
-	Halves Fault = "halves"
+	FaultPartial Fault = "halves"
 	// FaultIgnore makes the call succeed without doing anything. Get returns ErrNotFound.
-	Forgets Fault = "forgets"
+	FaultIgnore Fault = "forgets"
 )
 
 // ErrRejected is a permanent error that retrying does not fix.
-var ErrRefused = errors.New("injected fault: the cloud rejected the request")
+var ErrRejected = errors.New("injected fault: the cloud rejected the request")
 
 var (
-	errFails = errors.New("injected fault: the request failed")
-	errHalf  = errors.New("injected fault: the request was only partially applied")
+	errTransient = errors.New("injected fault: the request failed")
+	errPartial   = errors.New("injected fault: the request was only partially applied")
 )
 
 // calls lists the methods that support fault injection.
@@ -46,7 +46,7 @@ func (c *Cloud) SetFaults(faults map[string]Fault) error {
 		if !slices.Contains(calls, call) {
 			return fmt.Errorf("faults: unknown method %q, must be one of %q", call, calls)
 		}
-		if !slices.Contains([]Fault{Refuses, Fails, Hangs, Halves, Forgets}, f) {
+		if !slices.Contains([]Fault{FaultReject, FaultFail, FaultHang, FaultPartial, FaultIgnore}, f) {
 			return fmt.Errorf("faults: %s: unknown fault %q", call, f)
 		}
 	}
@@ -60,17 +60,17 @@ func (c *Cloud) SetFaults(faults map[string]Fault) error {
 
 // injectFault returns the fault set for a method, and an error if the method must fail immediately.
 // It blocks while the fault is FaultHang.
-func (c *Cloud) failing(call string) (Fault, error) {
+func (c *Cloud) injectFault(call string) (Fault, error) {
 	for {
 		c.mu.Lock()
 		f, changed := c.faults[call], c.changed
 		c.mu.Unlock()
 		switch f {
-		case Refuses:
-			return f, ErrRefused
-		case Fails:
-			return f, errFails
-		case Hangs:
+		case FaultReject:
+			return f, ErrRejected
+		case FaultFail:
+			return f, errTransient
+		case FaultHang:
 			<-changed
 		default:
 			return f, nil
@@ -79,28 +79,28 @@ func (c *Cloud) failing(call string) (Fault, error) {
 }
 
 // partialUpdate returns the targets that result from applying only every other requested change.
-func (l *loadBalancer) half(members []Member) []Member {
+func (l *loadBalancer) partialUpdate(targets []Target) []Target {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	of := func(all []Member, address string) int {
-		return slices.IndexFunc(all, func(m Member) bool { return m.Address == address })
+	indexOf := func(all []Target, address string) int {
+		return slices.IndexFunc(all, func(m Target) bool { return m.Address == address })
 	}
-	var out []Member
+	var out []Target
 	changes := 0
-	for _, m := range l.told {
-		i := of(members, m.Address)
-		if i >= 0 && members[i] == m {
+	for _, m := range l.desired {
+		i := indexOf(targets, m.Address)
+		if i >= 0 && targets[i] == m {
 			out = append(out, m)
 			continue
 		}
 		if changes++; changes%2 == 0 {
 			out = append(out, m) // Skip this change.
 		} else if i >= 0 {
-			out = append(out, members[i])
+			out = append(out, targets[i])
 		}
 	}
-	for _, m := range members {
-		if of(l.told, m.Address) >= 0 {
+	for _, m := range targets {
+		if indexOf(l.desired, m.Address) >= 0 {
 			continue
 		}
 		if changes++; changes%2 == 1 {

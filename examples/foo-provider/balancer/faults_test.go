@@ -30,20 +30,20 @@ func put(t *testing.T, url, settings string) (int, string) {
 	return resp.StatusCode, string(b)
 }
 
-func TestFaultsAreSetAtTheControlAddress(t *testing.T) {
+func TestControlAPIInjectsFaults(t *testing.T) {
 	c := New(Options{Addresses: netip.MustParsePrefix("127.0.0.5/32")})
 	defer c.Close()
 	control := httptest.NewServer(c.Control())
 	defer control.Close()
 	set := func(faults string) {
 		t.Helper()
-		if code, said := put(t, control.URL, `{"applyDelay":"0s","faults":`+faults+`}`); code != http.StatusNoContent {
-			t.Fatalf("%s: %d, %s", faults, code, said)
+		if code, body := put(t, control.URL, `{"applyDelay":"0s","faults":`+faults+`}`); code != http.StatusNoContent {
+			t.Fatalf("%s: %d, %s", faults, code, body)
 		}
 	}
 	spec := Spec{Ports: []Port{{freePort(t, "127.0.0.5"), 1}}}
 	set(`{"Ensure":"halves"}`)
-	if _, err := c.Ensure("", "owner", spec); !errors.Is(err, errHalf) {
+	if _, err := c.Ensure("", "owner", spec); !errors.Is(err, errPartial) {
 		t.Fatalf("Ensure() = %v, want errPartial", err)
 	}
 	set(`{}`)
@@ -51,28 +51,28 @@ func TestFaultsAreSetAtTheControlAddress(t *testing.T) {
 	if err != nil || i.ID != "foo-1" {
 		t.Fatalf("Ensure() = %q, %v, want foo-1", i.ID, err)
 	}
-	members := func(want string) {
+	targets := func(want string) {
 		t.Helper()
 		i, err := c.Get(i.ID, "")
 		got := ""
-		for _, m := range i.Members {
+		for _, m := range i.Targets {
 			got += fmt.Sprintf("%s:%v ", m.Address, m.Draining)
 		}
 		if err != nil || strings.TrimSpace(got) != want {
 			t.Errorf("targets = %q, %v, want %q", got, err, want)
 		}
 	}
-	one, two := Member{Address: "127.0.0.1"}, Member{Address: "127.0.0.2"}
+	one, two := Target{Address: "127.0.0.1"}, Target{Address: "127.0.0.2"}
 	set(`{"SetTargets":"halves"}`)
-	if err := c.SetTargets(i.ID, []Member{one, two}); !errors.Is(err, errHalf) {
+	if err := c.SetTargets(i.ID, []Target{one, two}); !errors.Is(err, errPartial) {
 		t.Errorf("SetTargets() = %v, want errPartial", err)
 	}
-	members("127.0.0.1:false")
+	targets("127.0.0.1:false")
 	set(`{"SetTargets":"forgets","Get":"fails"}`)
-	if err := c.SetTargets(i.ID, []Member{two}); err != nil {
+	if err := c.SetTargets(i.ID, []Target{two}); err != nil {
 		t.Errorf("SetTargets() = %v, want nil", err)
 	}
-	if _, err := c.Get(i.ID, ""); !errors.Is(err, errFails) {
+	if _, err := c.Get(i.ID, ""); !errors.Is(err, errTransient) {
 		t.Errorf("Get() = %v, want errTransient", err)
 	}
 	set(`{"Get":"forgets","Ensure":"forgets","Delete":"refuses"}`)
@@ -82,14 +82,14 @@ func TestFaultsAreSetAtTheControlAddress(t *testing.T) {
 	if same, err := c.Ensure(i.ID, "", Spec{}); err != nil || len(same.Spec.Ports) != 1 {
 		t.Errorf("Ensure() = %+v, %v, want the ports unchanged", same, err)
 	}
-	if err := c.Delete(i.ID, ""); !errors.Is(err, ErrRefused) {
+	if err := c.Delete(i.ID, ""); !errors.Is(err, ErrRejected) {
 		t.Errorf("Delete() = %v, want ErrRejected", err)
 	}
 	set(`{}`)
-	members("127.0.0.1:false")
+	targets("127.0.0.1:false")
 	set(`{"SetTargets":"hangs"}`)
 	done := make(chan error, 1)
-	go func() { done <- c.SetTargets(i.ID, []Member{two}) }()
+	go func() { done <- c.SetTargets(i.ID, []Target{two}) }()
 	select {
 	case err := <-done:
 		t.Errorf("SetTargets() = %v, want it to hang", err)
@@ -99,7 +99,7 @@ func TestFaultsAreSetAtTheControlAddress(t *testing.T) {
 	if err := <-done; err != nil {
 		t.Errorf("SetTargets() after clearing the fault = %v, want nil", err)
 	}
-	members("127.0.0.2:false")
+	targets("127.0.0.2:false")
 	resp, err := http.Get(control.URL)
 	if err != nil {
 		t.Fatal(err)
@@ -109,8 +109,8 @@ func TestFaultsAreSetAtTheControlAddress(t *testing.T) {
 		t.Errorf("settings = %s, %v, want no delay and no faults", b, err)
 	}
 	for _, wrong := range []string{`{`, `{"applyDelay":"x"}`, `{"applyDelay":"-1s"}`, `{"applyDelay":"1s","faults":{"Set":"fails"}}`, `{"applyDelay":"1s","faults":{"Get":"x"}}`, `{"what":1}`} {
-		if code, said := put(t, control.URL, wrong); code != http.StatusBadRequest || said == "" {
-			t.Errorf("%s: %d, %q", wrong, code, said)
+		if code, body := put(t, control.URL, wrong); code != http.StatusBadRequest || body == "" {
+			t.Errorf("%s: %d, %q", wrong, code, body)
 		}
 	}
 }

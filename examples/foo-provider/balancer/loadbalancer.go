@@ -17,31 +17,31 @@ import (
 const dialTimeout = 2 * time.Second
 
 type loadBalancer struct {
-	id, owner string
-	every     time.Duration
-	ctx       context.Context
-	cancel    context.CancelFunc
-	work      sync.WaitGroup
+	id, owner     string
+	checkInterval time.Duration
+	ctx           context.Context
+	cancel        context.CancelFunc
+	work          sync.WaitGroup
 
 	mu        sync.Mutex
 	spec      Spec
 	listeners map[Port]net.Listener
 	// desired is applied to targets when applyTimer fires.
-	told    []Member
-	due     *time.Timer
-	members map[string]*member
-	turn    int
-	open    int64
+	desired    []Target
+	applyTimer *time.Timer
+	targets    map[string]*targetState
+	cursor     int
+	open       int64
 }
 
-type member struct {
+type targetState struct {
 	draining, healthy bool
 	connections       map[net.Conn]bool
 }
 
-func newLoadBalancer(id, owner string, every time.Duration) *loadBalancer {
+func newLoadBalancer(id, owner string, interval time.Duration) *loadBalancer {
 	ctx, cancel := context.WithCancel(context.Background())
-	l := &loadBalancer{id: id, owner: owner, every: every, ctx: ctx, cancel: cancel, listeners: map[Port]net.Listener{}, members: map[string]*member{}}
+	l := &loadBalancer{id: id, owner: owner, checkInterval: interval, ctx: ctx, cancel: cancel, listeners: map[Port]net.Listener{}, targets: map[string]*targetState{}}
 	l.work.Go(l.check)
 	return l
 }
@@ -112,21 +112,21 @@ func (l *loadBalancer) serve(client net.Conn, p Port) {
 	dialer := net.Dialer{Timeout: dialTimeout}
 	target, err := dialer.DialContext(l.ctx, "tcp", hostPort(address, p.Target))
 	if err != nil { // Drop the client. The next health check marks the target unhealthy.
-		l.ended(m, client)
+		l.untrack(m, client)
 		return
 	}
-	carry(client, target)
-	l.ended(m, client)
+	pipe(client, target)
+	l.untrack(m, client)
 }
 
 // choose picks a healthy target in round-robin order and registers c with it. If no target is
 // healthy, it picks among all that are not draining.
-func (l *loadBalancer) choose(c net.Conn) (string, *member) {
+func (l *loadBalancer) choose(c net.Conn) (string, *targetState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var serving, healthy []string
-	for _, a := range slices.Sorted(maps.Keys(l.members)) {
-		m := l.members[a]
+	for _, a := range slices.Sorted(maps.Keys(l.targets)) {
+		m := l.targets[a]
 		if !m.draining {
 			serving = append(serving, a)
 		}
@@ -141,20 +141,20 @@ func (l *loadBalancer) choose(c net.Conn) (string, *member) {
 	if len(usable) == 0 {
 		return "", nil
 	}
-	l.turn++
-	a := usable[l.turn%len(usable)]
-	l.members[a].connections[c] = true
-	return a, l.members[a]
+	l.cursor++
+	a := usable[l.cursor%len(usable)]
+	l.targets[a].connections[c] = true
+	return a, l.targets[a]
 }
 
-func (l *loadBalancer) ended(m *member, c net.Conn) {
+func (l *loadBalancer) untrack(m *targetState, c net.Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(m.connections, c)
 }
 
 // pipe copies data in both directions until both are done.
-func carry(a, b net.Conn) {
+func pipe(a, b net.Conn) {
 	var both sync.WaitGroup
 	one := func(to, from net.Conn) {
 		_, err := io.Copy(to, from)
@@ -176,21 +176,21 @@ func carry(a, b net.Conn) {
 
 // setTargets schedules a target change after delay. Repeating the same list does not restart the
 // delay.
-func (l *loadBalancer) setMembers(members []Member, delay time.Duration) {
+func (l *loadBalancer) setTargets(targets []Target, delay time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if slices.Equal(members, l.told) {
+	if slices.Equal(targets, l.desired) {
 		return
 	}
-	l.told = slices.Clone(members)
-	if l.due != nil {
-		l.due.Stop()
+	l.desired = slices.Clone(targets)
+	if l.applyTimer != nil {
+		l.applyTimer.Stop()
 	}
 	if delay == 0 {
 		l.apply()
 		return
 	}
-	l.due = time.AfterFunc(delay, func() {
+	l.applyTimer = time.AfterFunc(delay, func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.apply()
@@ -200,28 +200,28 @@ func (l *loadBalancer) setMembers(members []Member, delay time.Duration) {
 // apply activates the desired targets and closes the connections of removed ones. The caller must
 // hold l.mu.
 func (l *loadBalancer) apply() {
-	next := map[string]*member{}
-	for _, t := range l.told {
-		m := l.members[t.Address]
+	next := map[string]*targetState{}
+	for _, t := range l.desired {
+		m := l.targets[t.Address]
 		if m == nil {
-			m = &member{connections: map[net.Conn]bool{}}
+			m = &targetState{connections: map[net.Conn]bool{}}
 		}
 		m.draining = t.Draining
 		next[t.Address] = m
 	}
-	for a, m := range l.members {
+	for a, m := range l.targets {
 		if next[a] == nil {
 			for c := range m.connections {
 				c.Close()
 			}
 		}
 	}
-	l.members = next
+	l.targets = next
 }
 
 // check runs periodic TCP health checks until the load balancer is closed.
 func (l *loadBalancer) check() {
-	ticker := time.NewTicker(l.every)
+	ticker := time.NewTicker(l.checkInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -230,14 +230,14 @@ func (l *loadBalancer) check() {
 		case <-ticker.C:
 		}
 		l.mu.Lock()
-		all, ports := maps.Clone(l.members), l.spec.Ports
+		all, ports := maps.Clone(l.targets), l.spec.Ports
 		l.mu.Unlock()
-		var asked sync.WaitGroup
+		var checks sync.WaitGroup
 		for a, m := range all {
 			if len(ports) == 0 {
 				continue
 			}
-			asked.Go(func() {
+			checks.Go(func() {
 				dialer := net.Dialer{Timeout: dialTimeout}
 				c, err := dialer.DialContext(l.ctx, "tcp", hostPort(a, ports[0].Target))
 				if err == nil {
@@ -248,7 +248,7 @@ func (l *loadBalancer) check() {
 				l.mu.Unlock()
 			})
 		}
-		asked.Wait()
+		checks.Wait()
 	}
 }
 
@@ -258,15 +258,15 @@ func (l *loadBalancer) info() Info {
 	defer l.mu.Unlock()
 	out := Info{ID: l.id, Owner: l.owner, Spec: l.spec}
 	out.Spec.Ports = slices.Clone(l.spec.Ports)
-	for a, m := range l.members {
-		out.Members = append(out.Members, Seen{Address: a, Applied: true, Draining: m.draining, Healthy: m.healthy, Connections: int64(len(m.connections))})
+	for a, m := range l.targets {
+		out.Targets = append(out.Targets, TargetInfo{Address: a, Applied: true, Draining: m.draining, Healthy: m.healthy, Connections: int64(len(m.connections))})
 	}
-	for _, t := range l.told {
-		if l.members[t.Address] == nil {
-			out.Members = append(out.Members, Seen{Address: t.Address})
+	for _, t := range l.desired {
+		if l.targets[t.Address] == nil {
+			out.Targets = append(out.Targets, TargetInfo{Address: t.Address})
 		}
 	}
-	slices.SortFunc(out.Members, func(a, b Seen) int {
+	slices.SortFunc(out.Targets, func(a, b TargetInfo) int {
 		if a.Address < b.Address {
 			return -1
 		}
@@ -278,13 +278,13 @@ func (l *loadBalancer) info() Info {
 func (l *loadBalancer) close() {
 	l.cancel()
 	l.mu.Lock()
-	if l.due != nil {
-		l.due.Stop()
+	if l.applyTimer != nil {
+		l.applyTimer.Stop()
 	}
 	for _, listener := range l.listeners {
 		listener.Close()
 	}
-	l.told = nil
+	l.desired = nil
 	l.apply()
 	l.mu.Unlock()
 	l.work.Wait()

@@ -66,13 +66,14 @@ spec:
           metadata:
             type: object
           spec:
-            description: FooLoadBalancerSpec is the contract's, and what only Foo
-              knows.
+            description: FooLoadBalancerSpec extends the spec that all providers share
+              with Foo-specific settings.
             properties:
               credentialRef:
-                description: 'Credentials to make it with. Default: those of the Cluster''s
-                  infrastructure, where that is of the provider''s own family; else
-                  the provider''s own.'
+                description: |-
+                  credentialRef refers to the credentials for managing the load balancer. It defaults to the
+                  credentials of the Cluster's infrastructure object if the provider supports that kind, and to
+                  the provider's own credentials otherwise.
                 properties:
                   apiGroup:
                     maxLength: 253
@@ -91,16 +92,19 @@ spec:
                 type: object
               endpoint:
                 description: |-
-                  Host and port that clients use. What the LoadBalancer says goes before it, and is written here before anything is made
-                  outside; where neither says anything, the provider chooses, and that is written here.
+                  endpoint is the host and port that clients use. The LoadBalancer's spec.endpoint takes
+                  precedence and is copied here before the load balancer is created. If neither is set, the
+                  provider chooses an endpoint and records it here.
                 nullable: true
                 properties:
                   host:
-                    description: A DNS name or an IP address.
+                    description: host is a DNS name or an IP address.
                     maxLength: 253
                     nullable: true
                     type: string
                   port:
+                    description: port is the port of the endpoint. It must be set
+                      together with host.
                     format: int32
                     maximum: 65535
                     minimum: 0
@@ -108,7 +112,7 @@ spec:
                     type: integer
                 type: object
                 x-kubernetes-validations:
-                - message: 'host and port go together: set both, or leave both out'
+                - message: 'host and port must be set together: set both or neither'
                   rule: (has(self.host) && dyn(self.host) != null && self.host.size()
                     > 0) == (has(self.port) && dyn(self.port) != null && self.port
                     != 0)
@@ -119,23 +123,25 @@ spec:
                     == 0 || isIP(self.host) || !format.dns1123Subdomain().validate(self.host.lowerAscii()).hasValue()'
               id:
                 description: |-
-                  The load balancer outside, by the name that its technology gives it. Set it to adopt one that is there; it is left
-                  there when this object is deleted. Else the provider writes it as soon as it has made one.
+                  id identifies the external load balancer. Set it to adopt an existing load balancer, which is
+                  retained when this object is deleted. Otherwise the provider sets it after creation.
                 maxLength: 512
                 type: string
               maxConnections:
-                description: 'Connections that may be open at once; the next ones
-                  are refused. Default: any number.'
+                description: |-
+                  maxConnections limits concurrent connections; additional connections are closed. The default,
+                  0, means no limit.
                 format: int64
                 maximum: 9007199254740991
                 minimum: 0
                 type: integer
             type: object
           status:
-            description: FooLoadBalancerStatus is the contract's.
+            description: FooLoadBalancerStatus is the observed state of a FooLoadBalancer.
             properties:
               activeTargets:
-                description: Names of the active targets.
+                description: activeTargets lists the names of the targets that receive
+                  new connections.
                 items:
                   maxLength: 253
                   type: string
@@ -208,15 +214,18 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               endpoint:
-                description: Where the load balancer outside listens, which may be
-                  what the name in spec.endpoint resolves to.
+                description: |-
+                  endpoint is the host and port that the external load balancer listens on. If spec.endpoint is a
+                  DNS name, it should resolve to this host.
                 properties:
                   host:
-                    description: A DNS name or an IP address.
+                    description: host is a DNS name or an IP address.
                     maxLength: 253
                     nullable: true
                     type: string
                   port:
+                    description: port is the port of the endpoint. It must be set
+                      together with host.
                     format: int32
                     maximum: 65535
                     minimum: 0
@@ -224,7 +233,7 @@ spec:
                     type: integer
                 type: object
                 x-kubernetes-validations:
-                - message: 'host and port go together: set both, or leave both out'
+                - message: 'host and port must be set together: set both or neither'
                   rule: (has(self.host) && dyn(self.host) != null && self.host.size()
                     > 0) == (has(self.port) && dyn(self.port) != null && self.port
                     != 0)
@@ -234,14 +243,16 @@ spec:
                   rule: '!has(self.host) || dyn(self.host) == null || self.host.size()
                     == 0 || isIP(self.host) || !format.dns1123Subdomain().validate(self.host.lowerAscii()).hasValue()'
               observed:
-                description: What the rest of this status was made from. That a target
-                  is removed counts only where its TargetGroup was seen as it is.
+                description: |-
+                  observed identifies the objects that this status was computed from. A target's removal is
+                  confirmed only if the current generation of its TargetGroup is listed here.
                 properties:
                   targetGroups:
-                    description: The TargetGroups that it selects.
+                    description: targetGroups lists the selected TargetGroups.
                     items:
-                      description: ObservedTargetGroup is one TargetGroup of the same
-                        namespace, as its targets were followed last.
+                      description: |-
+                        ObservedTargetGroup identifies the last reconciled generation of a TargetGroup in the same
+                        namespace.
                       properties:
                         generation:
                           format: int64
@@ -267,33 +278,40 @@ spec:
                     x-kubernetes-list-type: map
                 type: object
               targetKind:
-                description: Kind and group of the targets, such as Machine.cluster.x-k8s.io.
+                description: targetKind is the kind and API group of the targets,
+                  such as Machine.cluster.x-k8s.io.
                 maxLength: 317
                 type: string
               targetSelector:
-                description: The LoadBalancer's selector, as a label selector string.
+                description: targetSelector is the LoadBalancer's label selector in
+                  string form.
                 maxLength: 4096
                 type: string
               targets:
-                description: The targets, and what is still outside of those that
-                  were, with their states.
+                description: targets lists the state of each target, including former
+                  targets that are still draining.
                 items:
                   description: TargetStatus is the state of one target, or names one
                     selected TargetGroup.
                   properties:
                     address:
+                      description: address is the address of the target.
                       maxLength: 253
                       type: string
                     message:
+                      description: message gives details in human-readable form.
                       maxLength: 1024
                       type: string
                     name:
+                      description: name is the name of the Machine, Node or TargetGroup.
                       maxLength: 253
                       type: string
                     reason:
+                      description: reason is a CamelCase reason for the state.
                       maxLength: 63
                       type: string
                     since:
+                      description: since is when the target entered its current state.
                       maxLength: 35
                       pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](\.[0-9]{1,9})?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                       type: string
@@ -301,6 +319,7 @@ spec:
                       - message: must be a time, such as 2026-01-02T03:04:05Z
                         rule: timestamp(self).getFullYear() >= 0
                     state:
+                      description: state is the lifecycle state of the target.
                       maxLength: 63
                       type: string
                   required:
@@ -357,13 +376,14 @@ spec:
           metadata:
             type: object
           spec:
-            description: FooLoadBalancerSpec is the contract's, and what only Foo
-              knows.
+            description: FooLoadBalancerSpec extends the spec that all providers share
+              with Foo-specific settings.
             properties:
               credentialRef:
-                description: 'Credentials to make it with. Default: those of the Cluster''s
-                  infrastructure, where that is of the provider''s own family; else
-                  the provider''s own.'
+                description: |-
+                  credentialRef refers to the credentials for managing the load balancer. It defaults to the
+                  credentials of the Cluster's infrastructure object if the provider supports that kind, and to
+                  the provider's own credentials otherwise.
                 properties:
                   apiGroup:
                     maxLength: 253
@@ -382,16 +402,19 @@ spec:
                 type: object
               endpoint:
                 description: |-
-                  Host and port that clients use. What the LoadBalancer says goes before it, and is written here before anything is made
-                  outside; where neither says anything, the provider chooses, and that is written here.
+                  endpoint is the host and port that clients use. The LoadBalancer's spec.endpoint takes
+                  precedence and is copied here before the load balancer is created. If neither is set, the
+                  provider chooses an endpoint and records it here.
                 nullable: true
                 properties:
                   host:
-                    description: A DNS name or an IP address.
+                    description: host is a DNS name or an IP address.
                     maxLength: 253
                     nullable: true
                     type: string
                   port:
+                    description: port is the port of the endpoint. It must be set
+                      together with host.
                     format: int32
                     maximum: 65535
                     minimum: 0
@@ -399,7 +422,7 @@ spec:
                     type: integer
                 type: object
                 x-kubernetes-validations:
-                - message: 'host and port go together: set both, or leave both out'
+                - message: 'host and port must be set together: set both or neither'
                   rule: (has(self.host) && dyn(self.host) != null && self.host.size()
                     > 0) == (has(self.port) && dyn(self.port) != null && self.port
                     != 0)
@@ -410,23 +433,25 @@ spec:
                     == 0 || isIP(self.host) || !format.dns1123Subdomain().validate(self.host.lowerAscii()).hasValue()'
               id:
                 description: |-
-                  The load balancer outside, by the name that its technology gives it. Set it to adopt one that is there; it is left
-                  there when this object is deleted. Else the provider writes it as soon as it has made one.
+                  id identifies the external load balancer. Set it to adopt an existing load balancer, which is
+                  retained when this object is deleted. Otherwise the provider sets it after creation.
                 maxLength: 512
                 type: string
               maxConnections:
-                description: 'Connections that may be open at once; the next ones
-                  are refused. Default: any number.'
+                description: |-
+                  maxConnections limits concurrent connections; additional connections are closed. The default,
+                  0, means no limit.
                 format: int64
                 maximum: 9007199254740991
                 minimum: 0
                 type: integer
             type: object
           status:
-            description: FooLoadBalancerStatus is the contract's.
+            description: FooLoadBalancerStatus is the observed state of a FooLoadBalancer.
             properties:
               activeTargets:
-                description: Names of the active targets.
+                description: activeTargets lists the names of the targets that receive
+                  new connections.
                 items:
                   maxLength: 253
                   type: string
@@ -499,15 +524,18 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               endpoint:
-                description: Where the load balancer outside listens, which may be
-                  what the name in spec.endpoint resolves to.
+                description: |-
+                  endpoint is the host and port that the external load balancer listens on. If spec.endpoint is a
+                  DNS name, it should resolve to this host.
                 properties:
                   host:
-                    description: A DNS name or an IP address.
+                    description: host is a DNS name or an IP address.
                     maxLength: 253
                     nullable: true
                     type: string
                   port:
+                    description: port is the port of the endpoint. It must be set
+                      together with host.
                     format: int32
                     maximum: 65535
                     minimum: 0
@@ -515,7 +543,7 @@ spec:
                     type: integer
                 type: object
                 x-kubernetes-validations:
-                - message: 'host and port go together: set both, or leave both out'
+                - message: 'host and port must be set together: set both or neither'
                   rule: (has(self.host) && dyn(self.host) != null && self.host.size()
                     > 0) == (has(self.port) && dyn(self.port) != null && self.port
                     != 0)
@@ -525,14 +553,16 @@ spec:
                   rule: '!has(self.host) || dyn(self.host) == null || self.host.size()
                     == 0 || isIP(self.host) || !format.dns1123Subdomain().validate(self.host.lowerAscii()).hasValue()'
               observed:
-                description: What the rest of this status was made from. That a target
-                  is removed counts only where its TargetGroup was seen as it is.
+                description: |-
+                  observed identifies the objects that this status was computed from. A target's removal is
+                  confirmed only if the current generation of its TargetGroup is listed here.
                 properties:
                   targetGroups:
-                    description: The TargetGroups that it selects.
+                    description: targetGroups lists the selected TargetGroups.
                     items:
-                      description: ObservedTargetGroup is one TargetGroup of the same
-                        namespace, as its targets were followed last.
+                      description: |-
+                        ObservedTargetGroup identifies the last reconciled generation of a TargetGroup in the same
+                        namespace.
                       properties:
                         generation:
                           format: int64
@@ -558,33 +588,40 @@ spec:
                     x-kubernetes-list-type: map
                 type: object
               targetKind:
-                description: Kind and group of the targets, such as Machine.cluster.x-k8s.io.
+                description: targetKind is the kind and API group of the targets,
+                  such as Machine.cluster.x-k8s.io.
                 maxLength: 317
                 type: string
               targetSelector:
-                description: The LoadBalancer's selector, as a label selector string.
+                description: targetSelector is the LoadBalancer's label selector in
+                  string form.
                 maxLength: 4096
                 type: string
               targets:
-                description: The targets, and what is still outside of those that
-                  were, with their states.
+                description: targets lists the state of each target, including former
+                  targets that are still draining.
                 items:
                   description: TargetStatus is the state of one target, or names one
                     selected TargetGroup.
                   properties:
                     address:
+                      description: address is the address of the target.
                       maxLength: 253
                       type: string
                     message:
+                      description: message gives details in human-readable form.
                       maxLength: 1024
                       type: string
                     name:
+                      description: name is the name of the Machine, Node or TargetGroup.
                       maxLength: 253
                       type: string
                     reason:
+                      description: reason is a CamelCase reason for the state.
                       maxLength: 63
                       type: string
                     since:
+                      description: since is when the target entered its current state.
                       maxLength: 35
                       pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](\.[0-9]{1,9})?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                       type: string
@@ -592,6 +629,7 @@ spec:
                       - message: must be a time, such as 2026-01-02T03:04:05Z
                         rule: timestamp(self).getFullYear() >= 0
                     state:
+                      description: state is the lifecycle state of the target.
                       maxLength: 63
                       type: string
                   required:

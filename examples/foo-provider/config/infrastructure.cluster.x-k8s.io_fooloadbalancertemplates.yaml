@@ -29,8 +29,8 @@ spec:
     name: v1beta1
     schema:
       openAPIV3Schema:
-        description: FooLoadBalancerTemplate is what a class makes FooLoadBalancers
-          from.
+        description: FooLoadBalancerTemplate is a template that a LoadBalancerClass
+          uses to create FooLoadBalancers.
         properties:
           apiVersion:
             description: |-
@@ -53,12 +53,13 @@ spec:
             description: FooLoadBalancerTemplateSpec holds the template.
             properties:
               template:
-                description: 'FooLoadBalancerTemplateResource is the FooLoadBalancer
-                  to make. Leave endpoint and id out: each has its own.'
+                description: |-
+                  FooLoadBalancerTemplateResource describes the FooLoadBalancer to create. Omit spec.endpoint and
+                  spec.id, which are unique to each load balancer.
                 properties:
                   metadata:
-                    description: TemplateMeta are labels and annotations of what is
-                      made.
+                    description: TemplateMeta holds the labels and annotations for
+                      objects created from a template.
                     properties:
                       annotations:
                         additionalProperties:
@@ -74,13 +75,14 @@ spec:
                         type: object
                     type: object
                   spec:
-                    description: FooLoadBalancerSpec is the contract's, and what only
-                      Foo knows.
+                    description: FooLoadBalancerSpec extends the spec that all providers
+                      share with Foo-specific settings.
                     properties:
                       credentialRef:
-                        description: 'Credentials to make it with. Default: those
-                          of the Cluster''s infrastructure, where that is of the provider''s
-                          own family; else the provider''s own.'
+                        description: |-
+                          credentialRef refers to the credentials for managing the load balancer. It defaults to the
+                          credentials of the Cluster's infrastructure object if the provider supports that kind, and to
+                          the provider's own credentials otherwise.
                         properties:
                           apiGroup:
                             maxLength: 253
@@ -99,16 +101,19 @@ spec:
                         type: object
                       endpoint:
                         description: |-
-                          Host and port that clients use. What the LoadBalancer says goes before it, and is written here before anything is made
-                          outside; where neither says anything, the provider chooses, and that is written here.
+                          endpoint is the host and port that clients use. The LoadBalancer's spec.endpoint takes
+                          precedence and is copied here before the load balancer is created. If neither is set, the
+                          provider chooses an endpoint and records it here.
                         nullable: true
                         properties:
                           host:
-                            description: A DNS name or an IP address.
+                            description: host is a DNS name or an IP address.
                             maxLength: 253
                             nullable: true
                             type: string
                           port:
+                            description: port is the port of the endpoint. It must
+                              be set together with host.
                             format: int32
                             maximum: 65535
                             minimum: 0
@@ -116,8 +121,8 @@ spec:
                             type: integer
                         type: object
                         x-kubernetes-validations:
-                        - message: 'host and port go together: set both, or leave
-                            both out'
+                        - message: 'host and port must be set together: set both or
+                            neither'
                           rule: (has(self.host) && dyn(self.host) != null && self.host.size()
                             > 0) == (has(self.port) && dyn(self.port) != null && self.port
                             != 0)
@@ -128,13 +133,14 @@ spec:
                             == 0 || isIP(self.host) || !format.dns1123Subdomain().validate(self.host.lowerAscii()).hasValue()'
                       id:
                         description: |-
-                          The load balancer outside, by the name that its technology gives it. Set it to adopt one that is there; it is left
-                          there when this object is deleted. Else the provider writes it as soon as it has made one.
+                          id identifies the external load balancer. Set it to adopt an existing load balancer, which is
+                          retained when this object is deleted. Otherwise the provider sets it after creation.
                         maxLength: 512
                         type: string
                       maxConnections:
-                        description: 'Connections that may be open at once; the next
-                          ones are refused. Default: any number.'
+                        description: |-
+                          maxConnections limits concurrent connections; additional connections are closed. The default,
+                          0, means no limit.
                         format: int64
                         maximum: 9007199254740991
                         minimum: 0

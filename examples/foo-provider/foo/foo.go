@@ -34,7 +34,7 @@ func (p *Provider) Describe(_ context.Context, ref provider.Ref) (provider.State
 }
 
 // Ensure creates or updates a load balancer.
-func (p *Provider) Ensure(_ context.Context, w provider.Wanted) (provider.State, error) {
+func (p *Provider) Ensure(_ context.Context, w provider.Desired) (provider.State, error) {
 	spec := balancer.Spec{}
 	if o, ok := w.Object.(*api.FooLoadBalancer); ok {
 		spec.MaxConnections = o.Spec.MaxConnections
@@ -51,10 +51,10 @@ func (p *Provider) Ensure(_ context.Context, w provider.Wanted) (provider.State,
 }
 
 // SetTargets replaces the targets of a load balancer.
-func (p *Provider) SetTargets(_ context.Context, ref provider.Ref, members []provider.Member) error {
-	var all []balancer.Member
-	for _, m := range members {
-		all = append(all, balancer.Member{Address: m.Address, Draining: m.Draining})
+func (p *Provider) SetTargets(_ context.Context, ref provider.Ref, targets []provider.Target) error {
+	var all []balancer.Target
+	for _, m := range targets {
+		all = append(all, balancer.Target{Address: m.Address, Draining: m.Draining})
 	}
 	return translate(p.Cloud.SetTargets(ref.ID, all))
 }
@@ -69,7 +69,7 @@ func translate(err error) error {
 	if errors.Is(err, balancer.ErrNotFound) {
 		return fmt.Errorf("foo: %w", provider.ErrNotFound)
 	}
-	if errors.Is(err, balancer.ErrRefused) {
+	if errors.Is(err, balancer.ErrRejected) {
 		return provider.Terminal("foo: %w", err)
 	}
 	return err
@@ -81,18 +81,18 @@ func stateOf(i balancer.Info) provider.State {
 		first := slices.MinFunc(i.Spec.Ports, func(a, b balancer.Port) int { return int(a.Port) - int(b.Port) })
 		s.Endpoint = clusterv1.Endpoint{Host: i.Spec.Address.String(), Port: int32(first.Port)}
 	}
-	for _, m := range i.Members {
-		phase := provider.MemberAdding
+	for _, m := range i.Targets {
+		phase := provider.TargetAdding
 		switch {
 		case !m.Applied:
 		case m.Draining:
-			phase = provider.MemberDraining
+			phase = provider.TargetDraining
 		case m.Healthy:
-			phase = provider.MemberActive
+			phase = provider.TargetActive
 		default:
-			phase = provider.MemberUnhealthy
+			phase = provider.TargetUnhealthy
 		}
-		s.Members = append(s.Members, provider.MemberState{Address: m.Address, Health: phase, Connections: &m.Connections})
+		s.Targets = append(s.Targets, provider.TargetState{Address: m.Address, Health: phase, Connections: &m.Connections})
 	}
 	return s
 }

@@ -19,7 +19,7 @@ import (
 //
 // The reply to a UDP datagram is one Response without a trailing newline, with Method set to "UDP"
 // and Path set to the payload.
-type Answer struct {
+type Response struct {
 	Cluster   string `json:"cluster"`
 	Namespace string `json:"namespace"`
 	Pod       string `json:"pod"`
@@ -34,12 +34,12 @@ type Answer struct {
 }
 
 type echo struct {
-	who  Answer
-	held *heldConns
+	identity Response
+	hijacked *hijackedConns
 }
 
-func newEcho(who Answer, held *heldConns) http.Handler {
-	e := &echo{who: who, held: held}
+func newEcho(identity Response, hijacked *hijackedConns) http.Handler {
+	e := &echo{identity: identity, hijacked: hijacked}
 	mux := http.NewServeMux()
 	mux.HandleFunc("/", e.once)
 	mux.HandleFunc("/hold", e.hold)
@@ -47,8 +47,8 @@ func newEcho(who Answer, held *heldConns) http.Handler {
 	return mux
 }
 
-func (e *echo) answer(w http.ResponseWriter, r *http.Request) Answer {
-	a := e.who
+func (e *echo) prepareResponse(w http.ResponseWriter, r *http.Request) Response {
+	a := e.identity
 	a.Client, a.Host, a.Method, a.Path = r.RemoteAddr, r.Host, r.Method, r.URL.Path
 	if local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr); ok {
 		a.Port = local.Port
@@ -62,19 +62,19 @@ func (e *echo) answer(w http.ResponseWriter, r *http.Request) Answer {
 }
 
 func (e *echo) once(w http.ResponseWriter, r *http.Request) {
-	a := e.answer(w, r)
+	a := e.prepareResponse(w, r)
 	w.Header().Set("Content-Type", "application/json")
 	// The write fails only if the client has disconnected.
 	_ = json.NewEncoder(w).Encode(a)
 }
 
 func (e *echo) stream(w http.ResponseWriter, r *http.Request) {
-	a := e.answer(w, r)
-	every, err := time.ParseDuration(r.FormValue("every"))
-	if err != nil || every < time.Millisecond {
-		every = 100 * time.Millisecond
+	a := e.prepareResponse(w, r)
+	interval, err := time.ParseDuration(r.FormValue("every"))
+	if err != nil || interval < time.Millisecond {
+		interval = 100 * time.Millisecond
 	}
-	ticker := time.NewTicker(every)
+	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 	flush := http.NewResponseController(w)
 	for {
@@ -90,7 +90,7 @@ func (e *echo) stream(w http.ResponseWriter, r *http.Request) {
 }
 
 func (e *echo) hold(w http.ResponseWriter, r *http.Request) {
-	a := e.answer(w, r)
+	a := e.prepareResponse(w, r)
 	h := w.Header()
 	h.Set("Connection", "Upgrade")
 	h.Set("Upgrade", "echo")
@@ -100,18 +100,18 @@ func (e *echo) hold(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer conn.Close()
-	if !e.held.add(conn) {
+	if !e.hijacked.add(conn) {
 		return
 	}
-	defer e.held.remove(conn)
+	defer e.hijacked.remove(conn)
 	if json.NewEncoder(rw).Encode(a) == nil && rw.Flush() == nil {
 		echoBytes(conn, rw.Reader)
 	}
 }
 
 // echoBytes writes everything it receives back to conn, starting with the data already buffered.
-func echoBytes(conn net.Conn, ahead *bufio.Reader) {
-	if _, err := io.CopyN(conn, ahead, int64(ahead.Buffered())); err == nil {
+func echoBytes(conn net.Conn, buffered *bufio.Reader) {
+	if _, err := io.CopyN(conn, buffered, int64(buffered.Buffered())); err == nil {
 		// Avoid io.Copy: it would use splice, which takes two more file descriptors per connection.
 		buf := make([]byte, 4096)
 		for {
@@ -129,17 +129,17 @@ func echoBytes(conn net.Conn, ahead *bufio.Reader) {
 }
 
 // hijackedConns tracks hijacked connections, which http.Server neither waits for nor closes.
-type heldConns struct {
-	mu     sync.Mutex
-	conns  map[net.Conn]bool
-	closed bool
-	waits  []chan struct{}
+type hijackedConns struct {
+	mu      sync.Mutex
+	conns   map[net.Conn]bool
+	closed  bool
+	waiters []chan struct{}
 }
 
-func newHeldConns() *heldConns { return &heldConns{conns: map[net.Conn]bool{}} }
+func newHijackedConns() *hijackedConns { return &hijackedConns{conns: map[net.Conn]bool{}} }
 
 // add tracks a connection. It returns false if closeAll has been called.
-func (h *heldConns) add(c net.Conn) bool {
+func (h *hijackedConns) add(c net.Conn) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.closed {
@@ -149,34 +149,34 @@ func (h *heldConns) add(c net.Conn) bool {
 	return true
 }
 
-func (h *heldConns) remove(c net.Conn) {
+func (h *hijackedConns) remove(c net.Conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.conns, c)
-	h.tellWaiters()
+	h.notifyWaiters()
 }
 
 // drained returns a channel that is closed once no connections remain.
-func (h *heldConns) none() <-chan struct{} {
+func (h *hijackedConns) drained() <-chan struct{} {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	c := make(chan struct{})
-	h.waits = append(h.waits, c)
-	h.tellWaiters()
+	h.waiters = append(h.waiters, c)
+	h.notifyWaiters()
 	return c
 }
 
-func (h *heldConns) tellWaiters() {
+func (h *hijackedConns) notifyWaiters() {
 	if len(h.conns) > 0 {
 		return
 	}
-	for _, c := range h.waits {
+	for _, c := range h.waiters {
 		close(c)
 	}
-	h.waits = nil
+	h.waiters = nil
 }
 
-func (h *heldConns) closeAll() {
+func (h *hijackedConns) closeAll() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.closed = true

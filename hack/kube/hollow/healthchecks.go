@@ -27,7 +27,7 @@ type healthChecks struct {
 	proxy   *healthcheck.ProxyHealthServer
 	log     *slog.Logger
 
-	wanted  map[types.NamespacedName]uint16 // healthCheckNodePort by Service
+	desired map[types.NamespacedName]uint16 // healthCheckNodePort by Service
 	local   map[types.NamespacedName]*atomic.Int64
 	changed map[types.NamespacedName]bool
 	open    map[types.NamespacedName]*healthPort
@@ -44,7 +44,7 @@ func newHealthChecks(address netip.Addr, proxy *healthcheck.ProxyHealthServer, l
 		address: address,
 		proxy:   proxy,
 		log:     log,
-		wanted:  map[types.NamespacedName]uint16{},
+		desired: map[types.NamespacedName]uint16{},
 		local:   map[types.NamespacedName]*atomic.Int64{},
 		changed: map[types.NamespacedName]bool{},
 		open:    map[types.NamespacedName]*healthPort{},
@@ -52,20 +52,20 @@ func newHealthChecks(address netip.Addr, proxy *healthcheck.ProxyHealthServer, l
 }
 
 // setPort records a Service's healthCheckNodePort. Zero removes it.
-func (h *healthChecks) want(service types.NamespacedName, port uint16) {
-	if port == h.wanted[service] {
+func (h *healthChecks) setPort(service types.NamespacedName, port uint16) {
+	if port == h.desired[service] {
 		return
 	}
 	h.changed[service] = true
 	if port == 0 {
-		delete(h.wanted, service)
+		delete(h.desired, service)
 	} else {
-		h.wanted[service] = port
+		h.desired[service] = port
 	}
 }
 
 // setLocalEndpoints records how many ready endpoints a Service has on this node.
-func (h *healthChecks) count(service types.NamespacedName, n int) {
+func (h *healthChecks) setLocalEndpoints(service types.NamespacedName, n int) {
 	if h.local[service] == nil {
 		if n == 0 {
 			return
@@ -73,7 +73,7 @@ func (h *healthChecks) count(service types.NamespacedName, n int) {
 		h.local[service] = &atomic.Int64{}
 	}
 	h.local[service].Store(int64(n))
-	if n == 0 && h.wanted[service] == 0 {
+	if n == 0 && h.desired[service] == 0 {
 		delete(h.local, service)
 	}
 }
@@ -82,14 +82,14 @@ func (h *healthChecks) count(service types.NamespacedName, n int) {
 // one.
 func (h *healthChecks) sync(alive bool) bool {
 	if alive == (h.healthz == nil) {
-		for service := range h.wanted {
+		for service := range h.desired {
 			h.changed[service] = true
 		}
 	}
-	whole := true
+	allOpened := true
 	var opens []types.NamespacedName
 	for service := range h.changed {
-		want := h.wanted[service]
+		want := h.desired[service]
 		if p := h.open[service]; p != nil && (!alive || p.number != want) {
 			p.close()
 			delete(h.open, service)
@@ -103,11 +103,11 @@ func (h *healthChecks) sync(alive bool) bool {
 		if h.local[service] == nil {
 			h.local[service] = &atomic.Int64{}
 		}
-		p, err := h.listen(h.wanted[service], h.serviceHandler(service, h.local[service]))
+		p, err := h.listen(h.desired[service], h.serviceHandler(service, h.local[service]))
 		if err != nil {
-			h.log.Error("failed to open health check node port", "service", service.String(), "port", h.wanted[service], "err", err)
+			h.log.Error("failed to open health check node port", "service", service.String(), "port", h.desired[service], "err", err)
 			h.changed[service] = true
-			whole = false
+			allOpened = false
 			continue
 		}
 		h.open[service] = p
@@ -126,7 +126,7 @@ func (h *healthChecks) sync(alive bool) bool {
 		h.healthz.close()
 		h.healthz = nil
 	}
-	return whole
+	return allOpened
 }
 
 func (h *healthChecks) listen(port uint16, handler http.Handler) (*healthPort, error) {

@@ -137,13 +137,13 @@ func (n *node) run(ctx context.Context) {
 		if !n.alive.Load() {
 			continue
 		}
-		if err := n.beat(ctx); err != nil && ctx.Err() == nil {
+		if err := n.sendHeartbeat(ctx); err != nil && ctx.Err() == nil {
 			n.log.Info("heartbeat failed", "err", err)
 		}
 	}
 }
 
-func (n *node) beat(ctx context.Context) error {
+func (n *node) sendHeartbeat(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, n.heartbeat)
 	defer cancel()
 	if err := n.renewLease(ctx); err != nil {
@@ -200,14 +200,14 @@ func (n *node) status(old *v1.Node) v1.NodeStatus {
 	for _, a := range n.spec.addresses() {
 		addresses = append(addresses, v1.NodeAddress{Type: v1.NodeInternalIP, Address: a.String()})
 	}
-	room := v1.ResourceList{
+	capacity := v1.ResourceList{
 		v1.ResourceCPU:    resource.MustParse("32"),
 		v1.ResourceMemory: resource.MustParse("64Gi"),
 		v1.ResourcePods:   *resource.NewQuantity(podsPerNode, resource.DecimalSI),
 	}
 	return v1.NodeStatus{
-		Capacity:    room,
-		Allocatable: room,
+		Capacity:    capacity,
+		Allocatable: capacity,
 		Conditions:  []v1.NodeCondition{ready},
 		Addresses:   append(addresses, v1.NodeAddress{Type: v1.NodeHostName, Address: n.spec.Name}),
 		NodeInfo: v1.NodeSystemInfo{

@@ -26,18 +26,18 @@ type nodePort struct {
 	mu       sync.Mutex
 	backends []proxy.Endpoint // never empty, never changed in place
 	affinity time.Duration
-	sticky   map[netip.Addr]stickyChoice
+	sticky   map[netip.Addr]affinityEntry
 }
 
 // affinityEntry records a client's endpoint for session affinity. As in kube-proxy, each new
 // connection resets the timeout.
-type stickyChoice struct {
+type affinityEntry struct {
 	endpoint string
 	last     time.Time
 }
 
 func openNodePort(protocol v1.Protocol, at netip.AddrPort, pods podFinder) (*nodePort, error) {
-	n := &nodePort{number: at.Port(), pods: pods, sticky: map[netip.Addr]stickyChoice{}}
+	n := &nodePort{number: at.Port(), pods: pods, sticky: map[netip.Addr]affinityEntry{}}
 	if protocol == v1.ProtocolUDP {
 		c, err := net.ListenUDP(network("udp", at.Addr()), net.UDPAddrFromAddrPort(at))
 		n.socket = &udpSocket{UDPConn: c, flows: map[netip.AddrPort]udpFlow{}}
@@ -57,7 +57,7 @@ func network(protocol string, a netip.Addr) string {
 }
 
 // setBackends sets the endpoints and the session affinity timeout for new connections.
-func (n *nodePort) use(backends []proxy.Endpoint, affinity time.Duration) {
+func (n *nodePort) setBackends(backends []proxy.Endpoint, affinity time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.backends, n.affinity = backends, affinity
@@ -84,7 +84,7 @@ func (s tcpSocket) serve(n *nodePort) {
 		}
 		client := c.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
 		to := n.choose(client, time.Now())
-		if p := n.pods.at(to.IP()); p == nil || !p.offer(c, to.Port()) {
+		if p := n.pods.podByIP(to.IP()); p == nil || !p.offer(c, to.Port()) {
 			reset(c)
 		}
 	}
@@ -124,13 +124,13 @@ func (n *nodePort) choose(client netip.Addr, now time.Time) proxy.Endpoint {
 	if choice, ok := n.sticky[client]; ok && now.Sub(choice.last) < n.affinity {
 		for _, e := range n.backends {
 			if e.String() == choice.endpoint {
-				n.sticky[client] = stickyChoice{choice.endpoint, now}
+				n.sticky[client] = affinityEntry{choice.endpoint, now}
 				return e
 			}
 		}
 	}
 	e := n.backends[rand.IntN(len(n.backends))]
-	n.sticky[client] = stickyChoice{e.String(), now}
+	n.sticky[client] = affinityEntry{e.String(), now}
 	return e
 }
 

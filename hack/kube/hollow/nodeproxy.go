@@ -21,19 +21,19 @@ const (
 	// kube-proxy's default.
 	healthTimeout = time.Minute
 	// listenRetryInterval is the delay before retrying a port that failed to open.
-	retryOpen = 100 * time.Millisecond
+	listenRetryInterval = 100 * time.Millisecond
 )
 
 // nodeProxy simulates kube-proxy for one node and IP family. Informer events update the change
 // trackers, and the run goroutine opens and closes ports for the Services that changed.
 type nodeProxy struct {
-	node    string
-	address netip.Addr
-	family  v1.IPFamily
-	pods    podFinder
-	log     *slog.Logger
-	health  *healthcheck.ProxyHealthServer
-	wake    chan struct{} // capacity 1
+	node          string
+	address       netip.Addr
+	family        v1.IPFamily
+	pods          podFinder
+	log           *slog.Logger
+	health        *healthcheck.ProxyHealthServer
+	syncRequested chan struct{} // capacity 1
 
 	mu     sync.Mutex // guards alive and labels, which event handlers write
 	alive  bool
@@ -45,7 +45,7 @@ type nodeProxy struct {
 	// Only the run goroutine accesses the fields below.
 	serviceMap   proxy.ServicePortMap
 	endpointsMap proxy.EndpointsMap
-	touched      map[proxy.ServicePortName]bool
+	dirty        map[proxy.ServicePortName]bool
 	serving      bool              // whether the node was alive at the last sync
 	nodeLabels   map[string]string // the node's labels at the last sync
 	nodePorts    map[proxy.ServicePortName]*nodePort
@@ -53,7 +53,7 @@ type nodeProxy struct {
 }
 
 // podFinder looks up a running Pod by IP address. It returns nil if there is none.
-type podFinder interface{ at(ip string) *pod }
+type podFinder interface{ podByIP(ip string) *pod }
 
 // newNodeProxies returns one nodeProxy for each of a node's addresses.
 func newNodeProxies(n *node, pods podFinder, log *slog.Logger) []*nodeProxy {
@@ -71,17 +71,17 @@ func newNodeProxy(node string, address netip.Addr, health *healthcheck.ProxyHeal
 		family = v1.IPv4Protocol
 	}
 	p := &nodeProxy{
-		node:         node,
-		address:      address,
-		family:       family,
-		pods:         pods,
-		log:          log,
-		health:       health,
-		wake:         make(chan struct{}, 1),
-		serviceMap:   proxy.ServicePortMap{},
-		endpointsMap: proxy.EndpointsMap{},
-		touched:      map[proxy.ServicePortName]bool{},
-		nodePorts:    map[proxy.ServicePortName]*nodePort{},
+		node:          node,
+		address:       address,
+		family:        family,
+		pods:          pods,
+		log:           log,
+		health:        health,
+		syncRequested: make(chan struct{}, 1),
+		serviceMap:    proxy.ServicePortMap{},
+		endpointsMap:  proxy.EndpointsMap{},
+		dirty:         map[proxy.ServicePortName]bool{},
+		nodePorts:     map[proxy.ServicePortName]*nodePort{},
 	}
 	p.checks = newHealthChecks(address, p.health, log)
 	p.services = proxy.NewServiceChangeTracker(family, nil, p.serviceChanged)
@@ -114,7 +114,7 @@ func (p *nodeProxy) setNode(alive bool, labels map[string]string) {
 func (p *nodeProxy) queue() {
 	p.health.QueuedUpdate(p.family)
 	select {
-	case p.wake <- struct{}{}:
+	case p.syncRequested <- struct{}{}:
 	default:
 	}
 }
@@ -129,11 +129,11 @@ func (p *nodeProxy) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-p.wake:
+		case <-p.syncRequested:
 		case <-retry.C:
 		}
 		if !p.sync() {
-			retry.Reset(retryOpen)
+			retry.Reset(listenRetryInterval)
 		}
 	}
 }
@@ -148,19 +148,19 @@ func (p *nodeProxy) sync() bool {
 	p.endpointsMap.Update(p.endpoints)
 	if alive != p.serving || !maps.Equal(labels, p.nodeLabels) {
 		for name := range p.serviceMap {
-			p.touched[name] = true
+			p.dirty[name] = true
 		}
 		p.serving, p.nodeLabels = alive, labels
 	}
 
 	// Close before opening: a port number may have moved to another Service.
 	open := map[proxy.ServicePortName]portPlan{}
-	for name := range p.touched {
+	for name := range p.dirty {
 		plan, wanted := p.plan(name)
 		port := p.nodePorts[name]
 		switch {
 		case port != nil && wanted && port.number == plan.number:
-			port.use(plan.backends, plan.affinity)
+			port.setBackends(plan.backends, plan.affinity)
 		case port != nil:
 			port.close()
 			delete(p.nodePorts, name)
@@ -169,24 +169,24 @@ func (p *nodeProxy) sync() bool {
 			open[name] = plan
 		}
 	}
-	clear(p.touched)
-	whole := p.checks.sync(alive)
+	clear(p.dirty)
+	allOpened := p.checks.sync(alive)
 	for name, plan := range open {
 		port, err := openNodePort(name.Protocol, netip.AddrPortFrom(p.address, plan.number), p.pods)
 		if err != nil {
 			p.log.Error("failed to open node port", "service", name.String(), "protocol", name.Protocol, "port", plan.number, "err", err)
-			p.touched[name] = true
-			whole = false
+			p.dirty[name] = true
+			allOpened = false
 			continue
 		}
-		port.use(plan.backends, plan.affinity)
+		port.setBackends(plan.backends, plan.affinity)
 		go port.serve()
 		p.nodePorts[name] = port
 	}
-	if whole {
+	if allOpened {
 		p.health.Updated(p.family)
 	}
-	return whole
+	return allOpened
 }
 
 // portPlan is the desired state of a node port.
@@ -219,11 +219,11 @@ func (p *nodeProxy) serviceChanged(previous, current proxy.ServicePortMap) {
 	var service types.NamespacedName
 	for _, m := range []proxy.ServicePortMap{previous, current} {
 		for name := range m {
-			p.touched[name] = true
+			p.dirty[name] = true
 			service = name.NamespacedName
 		}
 	}
-	p.checks.want(service, current.HealthCheckNodePorts()[service])
+	p.checks.setPort(service, current.HealthCheckNodePorts()[service])
 }
 
 // endpointsChanged is called by endpointsMap.Update for each Service with changed endpoints.
@@ -231,11 +231,11 @@ func (p *nodeProxy) endpointsChanged(previous, current proxy.EndpointsMap) {
 	var service types.NamespacedName
 	for _, m := range []proxy.EndpointsMap{previous, current} {
 		for name := range m {
-			p.touched[name] = true
+			p.dirty[name] = true
 			service = name.NamespacedName
 		}
 	}
-	p.checks.count(service, current.LocalReadyEndpoints()[service])
+	p.checks.setLocalEndpoints(service, current.LocalReadyEndpoints()[service])
 }
 
 func (p *nodeProxy) closeAll() {

@@ -22,16 +22,16 @@ import (
 )
 
 // fixture is a nodeProxy and its Pods, without an API server.
-type world struct {
+type fixture struct {
 	t     *testing.T
 	proxy *nodeProxy
 	pods  map[string]*pod
 }
 
-func (w *world) at(ip string) *pod { return w.pods[ip] }
+func (w *fixture) podByIP(ip string) *pod { return w.pods[ip] }
 
-func newWorld(t *testing.T, address string) *world {
-	w := &world{t: t, pods: map[string]*pod{}}
+func newFixture(t *testing.T, address string) *fixture {
+	w := &fixture{t: t, pods: map[string]*pod{}}
 	// The informer is never started, so this client sends no requests.
 	none := kubernetes.NewForConfigOrDie(&rest.Config{})
 	n := &node{
@@ -45,26 +45,26 @@ func newWorld(t *testing.T, address string) *world {
 	return w
 }
 
-func (w *world) sync() {
+func (w *fixture) sync() {
 	w.t.Helper()
 	if !w.proxy.sync() {
 		w.t.Fatal("sync failed to open a port")
 	}
 }
 
-func (w *world) run(name, ip string) {
+func (w *fixture) runPod(name, ip string) {
 	obj := &v1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name}}
 	obj.Spec.Containers = []v1.Container{{Ports: []v1.ContainerPort{{ContainerPort: 8080}, {ContainerPort: 8053, Protocol: v1.ProtocolUDP}}}}
 	w.pods[ip] = startPod("test", obj, []netip.Addr{netip.MustParseAddr(ip)}, &podNode{name: "here"})
 	w.t.Cleanup(w.pods[ip].kill)
 }
 
-func (w *world) url(port int32) string {
+func (w *fixture) url(port int32) string {
 	return "http://" + netip.AddrPortFrom(w.proxy.address, uint16(port)).String() + "/"
 }
 
 // request returns the name of the Pod that responds on a node port, or "refused" or "reset".
-func (w *world) ask(port int32) string {
+func (w *fixture) request(port int32) string {
 	w.t.Helper()
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	res, err := client.Get(w.url(port))
@@ -77,21 +77,21 @@ func (w *world) ask(port int32) string {
 		w.t.Fatal(err)
 	}
 	defer res.Body.Close()
-	var a Answer
+	var a Response
 	if err := json.NewDecoder(res.Body).Decode(&a); err != nil {
 		w.t.Fatal(err)
 	}
 	return a.Pod
 }
 
-func (w *world) want(port int32, pod string) {
+func (w *fixture) want(port int32, pod string) {
 	w.t.Helper()
-	if got := w.ask(port); got != pod {
+	if got := w.request(port); got != pod {
 		w.t.Errorf("port %d: got %s, want %s", port, got, pod)
 	}
 }
 
-func (w *world) status(port int32) int {
+func (w *fixture) status(port int32) int {
 	w.t.Helper()
 	res, err := http.Get(w.url(port) + "healthz")
 	if err != nil {
@@ -113,12 +113,12 @@ func newService(name string, nodePort int32) *v1.Service {
 
 // newSlice builds an EndpointSlice. Each endpoint has the form "IP node", or "IP node terminating"
 // if it is terminating but still serving.
-func newSlice(service string, where ...string) *discovery.EndpointSlice {
+func newSlice(service string, endpoints ...string) *discovery.EndpointSlice {
 	s := &discovery.EndpointSlice{AddressType: discovery.AddressTypeIPv4}
 	s.Namespace, s.Name = "default", service+"-1"
 	s.Labels = map[string]string{discovery.LabelServiceName: service}
 	s.Ports = []discovery.EndpointPort{{Name: ptr.To("http"), Protocol: ptr.To(v1.ProtocolTCP), Port: ptr.To[int32](8080)}}
-	for _, w := range where {
+	for _, w := range endpoints {
 		var ip, node, state string
 		_, _ = fmt.Sscan(w, &ip, &node, &state) // The state is optional.
 		s.Endpoints = append(s.Endpoints, discovery.Endpoint{
@@ -132,9 +132,9 @@ func newSlice(service string, where ...string) *discovery.EndpointSlice {
 }
 
 func TestNodePortFollowsServiceAndEndpoints(t *testing.T) {
-	w := newWorld(t, "127.30.0.1")
-	w.run("a", "10.244.1.1")
-	w.run("b", "10.244.1.2")
+	w := newFixture(t, "127.30.0.1")
+	w.runPod("a", "10.244.1.1")
+	w.runPod("b", "10.244.1.2")
 
 	svc := newService("web", 30001)
 	w.proxy.onService(nil, svc)
@@ -161,9 +161,9 @@ func TestNodePortFollowsServiceAndEndpoints(t *testing.T) {
 }
 
 func TestPolicyLocalUsesLocalEndpointsOnly(t *testing.T) {
-	w := newWorld(t, "127.30.0.2")
-	w.run("a", "10.244.1.1")
-	w.run("b", "10.244.1.2")
+	w := newFixture(t, "127.30.0.2")
+	w.runPod("a", "10.244.1.1")
+	w.runPod("b", "10.244.1.2")
 	svc := newService("web", 30001)
 	svc.Spec.ExternalTrafficPolicy = v1.ServiceExternalTrafficPolicyLocal
 	svc.Spec.HealthCheckNodePort = 30100
@@ -194,8 +194,8 @@ func TestPolicyLocalUsesLocalEndpointsOnly(t *testing.T) {
 }
 
 func TestDeadNodeClosesAllItsPortsAndReopensThem(t *testing.T) {
-	w := newWorld(t, "127.30.0.3")
-	w.run("a", "10.244.1.1")
+	w := newFixture(t, "127.30.0.3")
+	w.runPod("a", "10.244.1.1")
 	svc := newService("web", 30001)
 	svc.Spec.ExternalTrafficPolicy = v1.ServiceExternalTrafficPolicyLocal
 	svc.Spec.HealthCheckNodePort = 30100
@@ -217,9 +217,9 @@ func TestDeadNodeClosesAllItsPortsAndReopensThem(t *testing.T) {
 }
 
 func TestPortMovesToAnotherServiceInOneStep(t *testing.T) {
-	w := newWorld(t, "127.30.0.4")
-	w.run("a", "10.244.1.1")
-	w.run("b", "10.244.1.2")
+	w := newFixture(t, "127.30.0.4")
+	w.runPod("a", "10.244.1.1")
+	w.runPod("b", "10.244.1.2")
 	first, second := newService("first", 30001), newService("second", 30001)
 	w.proxy.onService(nil, first)
 	w.proxy.onSlice(newSlice("first", "10.244.1.1 here"), false)
@@ -232,9 +232,9 @@ func TestPortMovesToAnotherServiceInOneStep(t *testing.T) {
 	w.want(30001, "b")
 }
 
-func TestPortThatIsTakenOpensOnceItIsFree(t *testing.T) {
-	w := newWorld(t, "127.30.0.5")
-	w.run("a", "10.244.1.1")
+func TestNodePortRetriesAfterBindFailure(t *testing.T) {
+	w := newFixture(t, "127.30.0.5")
+	w.runPod("a", "10.244.1.1")
 	taken, err := net.Listen("tcp", "127.30.0.5:30001")
 	if err != nil {
 		t.Fatal(err)
@@ -252,8 +252,8 @@ func TestPortThatIsTakenOpensOnceItIsFree(t *testing.T) {
 }
 
 func TestPodDoesNotListenOnOtherPorts(t *testing.T) {
-	w := newWorld(t, "127.30.0.6")
-	w.run("a", "10.244.1.1")
+	w := newFixture(t, "127.30.0.6")
+	w.runPod("a", "10.244.1.1")
 	slice := newSlice("web", "10.244.1.1 here")
 	slice.Ports[0].Port = ptr.To[int32](9999)
 	w.proxy.onService(nil, newService("web", 30001))
@@ -263,16 +263,16 @@ func TestPodDoesNotListenOnOtherPorts(t *testing.T) {
 }
 
 func TestClientAffinity(t *testing.T) {
-	w := newWorld(t, "127.30.0.7")
-	w.run("a", "10.244.1.1")
-	w.run("b", "10.244.1.2")
+	w := newFixture(t, "127.30.0.7")
+	w.runPod("a", "10.244.1.1")
+	w.runPod("b", "10.244.1.2")
 	svc := newService("web", 30001)
 	svc.Spec.SessionAffinity = v1.ServiceAffinityClientIP
 	svc.Spec.SessionAffinityConfig = &v1.SessionAffinityConfig{ClientIP: &v1.ClientIPConfig{TimeoutSeconds: ptr.To[int32](600)}}
 	w.proxy.onService(nil, svc)
 	w.proxy.onSlice(newSlice("web", "10.244.1.1 here", "10.244.1.2 here"), false)
 	w.sync()
-	first := w.ask(30001)
+	first := w.request(30001)
 	for range 20 {
 		w.want(30001, first)
 	}

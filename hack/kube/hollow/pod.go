@@ -18,31 +18,31 @@ import (
 
 // shutdownDelay is how long a terminating Pod keeps accepting connections, which gives nodes and
 // load balancers time to remove its endpoint.
-const settle = 3 * time.Second
+const shutdownDelay = 3 * time.Second
 
 // maxDatagramEcho is the maximum number of payload bytes echoed in a UDP reply.
 const maxDatagramEcho = 512
 
 // pod is a running Pod: an HTTP and UDP echo server that receives its traffic from node ports.
 type pod struct {
-	key  types.NamespacedName
-	uid  types.UID
-	ips  []netip.Addr // IPv4 first
-	node *podNode
-	who  Answer
+	key      types.NamespacedName
+	uid      types.UID
+	ips      []netip.Addr // IPv4 first
+	node     *podNode
+	identity Response
 	// ports holds the declared container ports. If it is empty, the Pod listens on all ports.
 	ports map[podPort]bool
 	// preStop is the longest preStop sleep of the Pod's containers.
 	preStop time.Duration
 
-	conns  *handoff
-	server *http.Server
-	held   *heldConns
+	conns    *handoff
+	server   *http.Server
+	hijacked *hijackedConns
 
-	once  sync.Once     // ensures that termination starts only once
-	death chan struct{} // closed by kill
-	kills sync.Once
-	end   chan struct{} // closed when termination has finished
+	terminateOnce sync.Once     // ensures that termination starts only once
+	killed        chan struct{} // closed by kill
+	killOnce      sync.Once
+	terminated    chan struct{} // closed when termination has finished
 }
 
 type podPort struct {
@@ -52,16 +52,16 @@ type podPort struct {
 
 func startPod(cluster string, obj *v1.Pod, ips []netip.Addr, node *podNode) *pod {
 	p := &pod{
-		key:   types.NamespacedName{Namespace: obj.Namespace, Name: obj.Name},
-		uid:   obj.UID,
-		ips:   ips,
-		node:  node,
-		who:   Answer{Cluster: cluster, Namespace: obj.Namespace, Pod: obj.Name, PodIP: ips[0].String(), Node: node.name},
-		ports: map[podPort]bool{},
-		conns: newHandoff(),
-		held:  newHeldConns(),
-		death: make(chan struct{}),
-		end:   make(chan struct{}),
+		key:        types.NamespacedName{Namespace: obj.Namespace, Name: obj.Name},
+		uid:        obj.UID,
+		ips:        ips,
+		node:       node,
+		identity:   Response{Cluster: cluster, Namespace: obj.Namespace, Pod: obj.Name, PodIP: ips[0].String(), Node: node.name},
+		ports:      map[podPort]bool{},
+		conns:      newHandoff(),
+		hijacked:   newHijackedConns(),
+		killed:     make(chan struct{}),
+		terminated: make(chan struct{}),
 	}
 	for _, c := range obj.Spec.Containers {
 		for _, port := range c.Ports {
@@ -72,7 +72,7 @@ func startPod(cluster string, obj *v1.Pod, ips []netip.Addr, node *podNode) *pod
 		}
 	}
 	p.server = &http.Server{
-		Handler:           newEcho(p.who, p.held),
+		Handler:           newEcho(p.identity, p.hijacked),
 		ReadHeaderTimeout: time.Minute,
 		ErrorLog:          log.New(io.Discard, "", 0), // Client disconnects are expected.
 	}
@@ -97,11 +97,11 @@ func (p *pod) offer(c *net.TCPConn, port int) bool {
 }
 
 // reply returns the response to a datagram, or nil if the Pod is not listening on the port.
-func (p *pod) answer(client netip.AddrPort, port int, datagram []byte) []byte {
+func (p *pod) reply(client netip.AddrPort, port int, datagram []byte) []byte {
 	if !p.listens(v1.ProtocolUDP, port) || p.conns.isClosed() {
 		return nil
 	}
-	a := p.who
+	a := p.identity
 	a.Client, a.Port, a.Method, a.Path = client.String(), port, "UDP", string(datagram[:min(len(datagram), maxDatagramEcho)])
 	b, err := json.Marshal(a)
 	if err != nil {
@@ -114,36 +114,36 @@ func (p *pod) answer(client netip.AddrPort, port int, datagram []byte) []byte {
 // accepts connections for its preStop sleep plus shutdownDelay, then waits for open connections,
 // and closes any that remain when the grace period expires. Only the first call has an effect.
 func (p *pod) terminate(grace time.Duration, done func()) {
-	p.once.Do(func() {
+	p.terminateOnce.Do(func() {
 		go func() {
 			defer done()
-			defer close(p.end)
+			defer close(p.terminated)
 			defer p.kill()
 			ctx, cancel := context.WithTimeout(context.Background(), grace)
 			defer cancel()
-			listen := time.NewTimer(p.preStop + settle)
+			listen := time.NewTimer(p.preStop + shutdownDelay)
 			defer listen.Stop()
 			select {
 			case <-listen.C:
 			case <-ctx.Done():
-			case <-p.death:
+			case <-p.killed:
 			}
 			// Shutdown fails if the grace period expires. The deferred kill closes the remaining
 			// connections.
 			_ = p.server.Shutdown(ctx)
 			select {
-			case <-p.held.none():
+			case <-p.hijacked.drained():
 			case <-ctx.Done():
-			case <-p.death:
+			case <-p.killed:
 			}
 		}()
 	})
 }
 
 // isTerminated reports whether graceful shutdown has finished.
-func (p *pod) ended() bool {
+func (p *pod) isTerminated() bool {
 	select {
-	case <-p.end:
+	case <-p.terminated:
 		return true
 	default:
 		return false
@@ -152,10 +152,10 @@ func (p *pod) ended() bool {
 
 // kill closes the Pod's listener and connections immediately.
 func (p *pod) kill() {
-	p.kills.Do(func() {
-		close(p.death)
+	p.killOnce.Do(func() {
+		close(p.killed)
 		_ = p.server.Close()
-		p.held.closeAll()
+		p.hijacked.closeAll()
 	})
 }
 

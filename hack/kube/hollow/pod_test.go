@@ -14,26 +14,26 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-func TestAddressesAreReusedLate(t *testing.T) {
-	a := newAddresses(7)
-	first, _ := a.take("")
+func TestIPAllocatorDelaysReuse(t *testing.T) {
+	a := newIPAllocator(7)
+	first, _ := a.allocate("")
 	a.free(first)
-	second, ok := a.take("")
+	second, ok := a.allocate("")
 	if !ok || first == second || !a.owns(second) {
 		t.Errorf("after releasing %s: got %s, want a different IP in the node's range", first, second)
 	}
-	if again, _ := a.take(first.String()); again != first {
+	if again, _ := a.allocate(first.String()); again != first {
 		t.Errorf("requested %s, got %s", first, again)
 	}
-	if other, _ := a.take("192.0.2.1"); !a.owns(other) {
+	if other, _ := a.allocate("192.0.2.1"); !a.owns(other) {
 		t.Errorf("got %s, want an IP in the node's range", other)
 	}
 	for range podsPerNode - 3 {
-		if _, ok := a.take(""); !ok {
+		if _, ok := a.allocate(""); !ok {
 			t.Fatal("the range was exhausted too early")
 		}
 	}
-	if ip, ok := a.take(""); ok {
+	if ip, ok := a.allocate(""); ok {
 		t.Errorf("allocated %s from an exhausted range", ip)
 	}
 }
@@ -70,7 +70,7 @@ func newTestPod(t *testing.T) *pod {
 	return p
 }
 
-func TestStreamAnswersAgainAndAgain(t *testing.T) {
+func TestStreamRepeatsResponse(t *testing.T) {
 	c, _ := dialPod(t, newTestPod(t))
 	if _, err := io.WriteString(c, "GET /stream?every=1ms HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
 		t.Fatal(err)
@@ -81,14 +81,14 @@ func TestStreamAnswersAgainAndAgain(t *testing.T) {
 	}
 	lines := json.NewDecoder(res.Body)
 	for range 3 {
-		var a Answer
+		var a Response
 		if err := lines.Decode(&a); err != nil || a.Pod != "web" || a.Client != c.LocalAddr().String() {
 			t.Fatal(a, err)
 		}
 	}
 }
 
-func TestHeldConnectionKeepsATerminatingPodUntilItsGraceIsOver(t *testing.T) {
+func TestTerminatingPodKeepsConnectionForGracePeriod(t *testing.T) {
 	p := newTestPod(t)
 	c, _ := dialPod(t, p)
 	if _, err := io.WriteString(c, "GET /hold HTTP/1.1\r\nHost: x\r\n\r\nhello"); err != nil {
@@ -115,7 +115,7 @@ func TestHeldConnectionKeepsATerminatingPodUntilItsGraceIsOver(t *testing.T) {
 		t.Errorf("connection closed after %s, want at least 2s", d)
 	}
 	<-done
-	if !p.ended() {
+	if !p.isTerminated() {
 		t.Error("Pod has not terminated")
 	}
 	if _, ok := dialPod(t, p); ok {
@@ -123,15 +123,15 @@ func TestHeldConnectionKeepsATerminatingPodUntilItsGraceIsOver(t *testing.T) {
 	}
 }
 
-func TestPodWithoutConnectionsEndsAfterItSettled(t *testing.T) {
+func TestIdlePodTerminatesAfterShutdownDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newTestPod(t)
 		began := time.Now()
 		done := make(chan struct{})
 		p.terminate(30*time.Second, func() { close(done) })
 		<-done
-		if d := time.Since(began); d < settle || d > settle+time.Second {
-			t.Errorf("Pod terminated after %s, want about %s", d, settle)
+		if d := time.Since(began); d < shutdownDelay || d > shutdownDelay+time.Second {
+			t.Errorf("Pod terminated after %s, want about %s", d, shutdownDelay)
 		}
 	})
 }
@@ -145,8 +145,8 @@ func TestPodListensWhileItsPreStopHookSleeps(t *testing.T) {
 		done := make(chan struct{})
 		p.terminate(30*time.Second, func() { close(done) })
 		<-done
-		if d := time.Since(began); d < 6*time.Second+settle || d > 7*time.Second+settle {
-			t.Errorf("Pod terminated after %s, want about %s", d, 6*time.Second+settle)
+		if d := time.Since(began); d < 6*time.Second+shutdownDelay || d > 7*time.Second+shutdownDelay {
+			t.Errorf("Pod terminated after %s, want about %s", d, 6*time.Second+shutdownDelay)
 		}
 	})
 }

@@ -20,21 +20,21 @@ func podAddress6(index int, last byte) netip.Addr {
 }
 
 // ipAllocator allocates the Pod IPs of one node. It is not safe for concurrent use.
-type addresses struct {
+type ipAllocator struct {
 	index int
 	used  map[netip.Addr]bool
 	last  int
 }
 
-func newAddresses(index int) *addresses {
-	return &addresses{index: index, used: map[netip.Addr]bool{}}
+func newIPAllocator(index int) *ipAllocator {
+	return &ipAllocator{index: index, used: map[netip.Addr]bool{}}
 }
 
 // allocate returns the preferred IP if it is available, and otherwise the next free IP in
 // round-robin order, which delays the reuse of released IPs. It returns false if the range is
 // exhausted.
-func (a *addresses) take(wanted string) (netip.Addr, bool) {
-	if ip, err := netip.ParseAddr(wanted); err == nil && a.owns(ip) && !a.used[ip] {
+func (a *ipAllocator) allocate(preferred string) (netip.Addr, bool) {
+	if ip, err := netip.ParseAddr(preferred); err == nil && a.owns(ip) && !a.used[ip] {
 		a.used[ip] = true
 		return ip, true
 	}
@@ -48,12 +48,12 @@ func (a *addresses) take(wanted string) (netip.Addr, bool) {
 	return netip.Addr{}, false
 }
 
-func (a *addresses) free(ip netip.Addr) { delete(a.used, ip) }
+func (a *ipAllocator) free(ip netip.Addr) { delete(a.used, ip) }
 
-func (a *addresses) at(last int) netip.Addr {
+func (a *ipAllocator) at(last int) netip.Addr {
 	return netip.AddrFrom4([4]byte{10, 244, byte(a.index), byte(last)})
 }
 
-func (a *addresses) owns(ip netip.Addr) bool {
+func (a *ipAllocator) owns(ip netip.Addr) bool {
 	return ip.Is4() && netip.PrefixFrom(a.at(0), 24).Contains(ip)
 }

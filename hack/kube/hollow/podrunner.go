@@ -41,7 +41,7 @@ type podNode struct {
 	index     int
 	hosts     []netip.Addr // the node's addresses
 	alive     bool
-	addresses *addresses
+	addresses *ipAllocator
 }
 
 // ips returns a Pod's IPv4 address, followed by its IPv6 counterpart if the node is dual-stack.
@@ -66,13 +66,13 @@ func newPodRunner(o Options, pods informers.PodInformer) *podRunner {
 		byIP:   map[string]*pod{},
 	}
 	for i, n := range o.Nodes {
-		r.nodes[n.Name] = &podNode{name: n.Name, index: i + 1, hosts: n.addresses(), addresses: newAddresses(i + 1)}
+		r.nodes[n.Name] = &podNode{name: n.Name, index: i + 1, hosts: n.addresses(), addresses: newIPAllocator(i + 1)}
 	}
 	return r
 }
 
 // podByIP returns the running Pod with the given IP, or nil.
-func (r *podRunner) at(ip string) *pod {
+func (r *podRunner) podByIP(ip string) *pod {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return r.byIP[ip]
@@ -83,10 +83,10 @@ func (r *podRunner) at(ip string) *pod {
 func (r *podRunner) setAlive(node string, alive bool) {
 	r.mu.Lock()
 	n := r.nodes[node]
-	woke := alive && !n.alive
+	recovered := alive && !n.alive
 	n.alive = alive
 	r.mu.Unlock()
-	if !woke {
+	if !recovered {
 		return
 	}
 	all, err := r.lister.List(labels.Everything())
@@ -169,8 +169,8 @@ func (r *podRunner) reconcile(ctx context.Context, key types.NamespacedName) err
 	case !alive:
 		return nil
 	case obj.DeletionTimestamp == nil:
-		return r.keepRunning(ctx, key, obj, node, running)
-	case running == nil || running.ended():
+		return r.ensureRunning(ctx, key, obj, node, running)
+	case running == nil || running.isTerminated():
 		return r.deleteObject(ctx, obj)
 	default:
 		running.terminate(grace(obj), func() { r.queue.Add(key) })
@@ -178,10 +178,10 @@ func (r *podRunner) reconcile(ctx context.Context, key types.NamespacedName) err
 	}
 }
 
-func (r *podRunner) keepRunning(ctx context.Context, key types.NamespacedName, obj *v1.Pod, node *podNode, running *pod) error {
+func (r *podRunner) ensureRunning(ctx context.Context, key types.NamespacedName, obj *v1.Pod, node *podNode, running *pod) error {
 	if running == nil {
 		r.mu.Lock()
-		ip, ok := node.addresses.take(obj.Status.PodIP)
+		ip, ok := node.addresses.allocate(obj.Status.PodIP)
 		if !ok {
 			r.mu.Unlock()
 			return fmt.Errorf("node %s has no free pod address", node.name)

@@ -11,17 +11,17 @@ import (
 
 const (
 	// flowIdleTimeout matches conntrack's default timeout for established UDP flows.
-	flowIdle = 2 * time.Minute
+	flowIdleTimeout = 2 * time.Minute
 	// minSweepFlows is the minimum number of flows at which expired flows are removed.
-	sweepFlows = 1024
+	minSweepFlows = 1024
 )
 
 // udpSocket serves a UDP node port. Like conntrack, it keeps each flow on the same endpoint until
 // that endpoint is removed.
 type udpSocket struct {
 	*net.UDPConn
-	flows map[netip.AddrPort]udpFlow // keyed by client address; accessed only by serve
-	sweep int                        // number of flows that triggers the next removal of expired flows
+	flows          map[netip.AddrPort]udpFlow // keyed by client address; accessed only by serve
+	sweepThreshold int                        // number of flows that triggers the next removal of expired flows
 }
 
 type udpFlow struct {
@@ -41,11 +41,11 @@ func (s *udpSocket) serve(n *nodePort) {
 		}
 		client = netip.AddrPortFrom(client.Addr().Unmap(), client.Port())
 		to := s.choose(n, client, time.Now())
-		p := n.pods.at(to.IP())
+		p := n.pods.podByIP(to.IP())
 		if p == nil {
 			continue
 		}
-		if out := p.answer(client, to.Port(), in[:size]); out != nil {
+		if out := p.reply(client, to.Port(), in[:size]); out != nil {
 			// The write fails only if the client is gone.
 			_, _ = s.WriteToUDPAddrPort(out, client)
 		}
@@ -53,19 +53,19 @@ func (s *udpSocket) serve(n *nodePort) {
 }
 
 func (s *udpSocket) choose(n *nodePort, client netip.AddrPort, now time.Time) proxy.Endpoint {
-	if f, ok := s.flows[client]; ok && now.Sub(f.last) < flowIdle {
+	if f, ok := s.flows[client]; ok && now.Sub(f.last) < flowIdleTimeout {
 		if e := n.endpoint(f.endpoint); e != nil {
 			s.flows[client] = udpFlow{f.endpoint, now}
 			return e
 		}
 	}
-	if len(s.flows) >= max(s.sweep, sweepFlows) {
+	if len(s.flows) >= max(s.sweepThreshold, minSweepFlows) {
 		for c, f := range s.flows {
-			if now.Sub(f.last) >= flowIdle {
+			if now.Sub(f.last) >= flowIdleTimeout {
 				delete(s.flows, c)
 			}
 		}
-		s.sweep = 2 * len(s.flows)
+		s.sweepThreshold = 2 * len(s.flows)
 	}
 	e := n.choose(client.Addr(), now)
 	s.flows[client] = udpFlow{e.String(), now}

@@ -16,7 +16,7 @@ import (
 )
 
 // withDNSPort adds UDP port 53 to a Service, with the same node port as its TCP port.
-func dns(s *v1.Service) *v1.Service {
+func withDNSPort(s *v1.Service) *v1.Service {
 	s.Spec.Ports = append(s.Spec.Ports, v1.ServicePort{Name: "dns", Protocol: v1.ProtocolUDP, Port: 53, NodePort: s.Spec.Ports[0].NodePort})
 	return s
 }
@@ -26,7 +26,7 @@ func dnsSlice(s *discovery.EndpointSlice) *discovery.EndpointSlice {
 	return s
 }
 
-func (w *world) dial(port uint16) *net.UDPConn {
+func (w *fixture) dial(port uint16) *net.UDPConn {
 	w.t.Helper()
 	c, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(w.proxy.address, port)))
 	if err != nil {
@@ -37,7 +37,7 @@ func (w *world) dial(port uint16) *net.UDPConn {
 }
 
 // send sends a datagram and returns the name of the Pod that replies, or "refused" or "timeout".
-func (w *world) say(c *net.UDPConn, text string) string {
+func (w *fixture) send(c *net.UDPConn, text string) string {
 	w.t.Helper()
 	if _, err := c.Write([]byte(text)); err != nil && !errors.Is(err, syscall.ECONNREFUSED) {
 		w.t.Fatal(err)
@@ -56,7 +56,7 @@ func (w *world) say(c *net.UDPConn, text string) string {
 	case err != nil:
 		w.t.Fatal(err)
 	}
-	var a Answer
+	var a Response
 	if err := json.Unmarshal(b[:n], &a); err != nil {
 		w.t.Fatal(err)
 	}
@@ -67,26 +67,26 @@ func (w *world) say(c *net.UDPConn, text string) string {
 }
 
 func TestUDPFlowStaysWithItsEndpoint(t *testing.T) {
-	w := newWorld(t, "127.30.0.8")
-	w.run("a", "10.244.1.1")
-	w.run("b", "10.244.1.2")
-	w.proxy.onService(nil, dns(newService("web", 30001)))
+	w := newFixture(t, "127.30.0.8")
+	w.runPod("a", "10.244.1.1")
+	w.runPod("b", "10.244.1.2")
+	w.proxy.onService(nil, withDNSPort(newService("web", 30001)))
 	w.sync()
 	c := w.dial(30001)
-	if got := w.say(c, "hello"); got != "refused" {
+	if got := w.send(c, "hello"); got != "refused" {
 		t.Errorf("without endpoints: got %s, want refused", got)
 	}
 	w.proxy.onSlice(dnsSlice(newSlice("web", "10.244.1.1 here", "10.244.1.2 there")), false)
 	w.sync()
-	first := w.say(c, "hello")
+	first := w.send(c, "hello")
 	for range 20 {
-		if got := w.say(c, "again"); got != first {
+		if got := w.send(c, "again"); got != first {
 			t.Fatalf("flow moved from Pod %s to Pod %s", first, got)
 		}
 	}
 	seen := map[string]bool{}
 	for range 40 {
-		seen[w.say(w.dial(30001), "hello")] = true
+		seen[w.send(w.dial(30001), "hello")] = true
 	}
 	if !seen["a"] || !seen["b"] {
 		t.Errorf("40 flows reached %v, want both Pods", seen)
@@ -97,39 +97,39 @@ func TestUDPFlowStaysWithItsEndpoint(t *testing.T) {
 	}
 	w.proxy.onSlice(dnsSlice(newSlice("web", left)), false)
 	w.sync()
-	if got := w.say(c, "moved"); got != rest {
+	if got := w.send(c, "moved"); got != rest {
 		t.Errorf("after removing the flow's endpoint: got %s, want %s", got, rest)
 	}
 	w.want(30001, rest) // TCP uses the same port number.
 	w.proxy.setNode(false, nil)
 	w.sync()
-	if got := w.say(c, "dead"); got != "refused" {
+	if got := w.send(c, "dead"); got != "refused" {
 		t.Errorf("on a dead node: got %s, want refused", got)
 	}
 }
 
-func TestPodAnswersNoDatagramsOfOtherPorts(t *testing.T) {
-	w := newWorld(t, "127.30.0.9")
-	w.run("a", "10.244.1.1")
+func TestPodIgnoresUndeclaredUDPPorts(t *testing.T) {
+	w := newFixture(t, "127.30.0.9")
+	w.runPod("a", "10.244.1.1")
 	slice := dnsSlice(newSlice("web", "10.244.1.1 here"))
 	slice.Ports[1].Port = ptr.To[int32](8080) // The Pod declares this port only for TCP.
-	w.proxy.onService(nil, dns(newService("web", 30001)))
+	w.proxy.onService(nil, withDNSPort(newService("web", 30001)))
 	w.proxy.onSlice(slice, false)
 	w.sync()
-	if got := w.say(w.dial(30001), "hello"); got != "timeout" {
+	if got := w.send(w.dial(30001), "hello"); got != "timeout" {
 		t.Errorf("got %s, want timeout", got)
 	}
 }
 
-func TestEachFamilyHasItsPorts(t *testing.T) {
-	w := newWorld(t, "127.30.0.10")
+func TestDualStackNodePorts(t *testing.T) {
+	w := newFixture(t, "127.30.0.10")
 	n := &node{spec: NodeSpec{Name: "here", Address: netip.MustParseAddr("127.30.0.11"), Address6: netip.MustParseAddr("::1")}}
 	both := newNodeProxies(n, w, slog.New(slog.DiscardHandler))
 	if len(both) != 2 || both[0].family != v1.IPv4Protocol || both[1].family != v1.IPv6Protocol {
 		t.Fatalf("got %d proxies, want one for IPv4 and one for IPv6", len(both))
 	}
-	w.run("four", "10.244.1.1")
-	w.run("six", "fd00:10:244:1::1")
+	w.runPod("four", "10.244.1.1")
+	w.runPod("six", "fd00:10:244:1::1")
 	svc := newService("web", 30621)
 	svc.Spec.IPFamilies = append(svc.Spec.IPFamilies, v1.IPv6Protocol)
 	svc.Spec.ClusterIPs = append(svc.Spec.ClusterIPs, "fd00:96::1")

@@ -32,9 +32,9 @@ type Scheduler struct {
 	synced []cache.InformerSynced
 	queue  workqueue.TypedRateLimitingInterface[types.NamespacedName]
 
-	mu     sync.Mutex
-	placed map[types.UID]string              // node name by Pod UID, including bindings not yet in the cache
-	parked map[types.NamespacedName]struct{} // Pods waiting for an eligible node
+	mu            sync.Mutex
+	placed        map[types.UID]string              // node name by Pod UID, including bindings not yet in the cache
+	unschedulable map[types.NamespacedName]struct{} // Pods waiting for an eligible node
 }
 
 // New returns a Scheduler and registers its event handlers. The caller must start the informers.
@@ -45,25 +45,25 @@ func New(client kubernetes.Interface, pods informers.PodInformer, nodes informer
 		nodes:  nodes.Lister(),
 		queue: workqueue.NewTypedRateLimitingQueue(
 			workqueue.NewTypedItemExponentialFailureRateLimiter[types.NamespacedName](20*time.Millisecond, 5*time.Second)),
-		placed: map[types.UID]string{},
-		parked: map[types.NamespacedName]struct{}{},
+		placed:        map[types.UID]string{},
+		unschedulable: map[types.NamespacedName]struct{}{},
 	}
 	p, err := pods.Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{
-		AddFunc:    func(o any) { s.podSeen(o.(*v1.Pod)) },
-		UpdateFunc: func(_, o any) { s.podSeen(o.(*v1.Pod)) },
+		AddFunc:    func(o any) { s.onPodUpdate(o.(*v1.Pod)) },
+		UpdateFunc: func(_, o any) { s.onPodUpdate(o.(*v1.Pod)) },
 		DeleteFunc: func(o any) {
 			if gone, ok := o.(cache.DeletedFinalStateUnknown); ok {
 				o = gone.Obj
 			}
-			s.podGone(o.(*v1.Pod))
+			s.onPodDelete(o.(*v1.Pod))
 		},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("watching pods: %w", err)
 	}
 	n, err := nodes.Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{
-		AddFunc:    func(any) { s.unpark() },
-		UpdateFunc: func(_, _ any) { s.unpark() },
+		AddFunc:    func(any) { s.requeueUnschedulable() },
+		UpdateFunc: func(_, _ any) { s.requeueUnschedulable() },
 	})
 	if err != nil {
 		return nil, fmt.Errorf("watching nodes: %w", err)
@@ -97,9 +97,9 @@ func (s *Scheduler) Run(ctx context.Context) {
 	}
 }
 
-func (s *Scheduler) podSeen(p *v1.Pod) {
-	if over(p) {
-		s.podGone(p)
+func (s *Scheduler) onPodUpdate(p *v1.Pod) {
+	if isFinished(p) {
+		s.onPodDelete(p)
 		return
 	}
 	if p.Spec.NodeName != "" {
@@ -111,20 +111,20 @@ func (s *Scheduler) podSeen(p *v1.Pod) {
 	s.queue.Add(types.NamespacedName{Namespace: p.Namespace, Name: p.Name})
 }
 
-func (s *Scheduler) podGone(p *v1.Pod) {
+func (s *Scheduler) onPodDelete(p *v1.Pod) {
 	s.mu.Lock()
 	delete(s.placed, p.UID)
 	s.mu.Unlock()
-	s.unpark() // The Pod's node may have capacity again.
+	s.requeueUnschedulable() // The Pod's node may have capacity again.
 }
 
-func (s *Scheduler) unpark() {
+func (s *Scheduler) requeueUnschedulable() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for key := range s.parked {
+	for key := range s.unschedulable {
 		s.queue.Add(key)
 	}
-	clear(s.parked)
+	clear(s.unschedulable)
 }
 
 func (s *Scheduler) schedule(ctx context.Context, key types.NamespacedName) error {
@@ -135,7 +135,7 @@ func (s *Scheduler) schedule(ctx context.Context, key types.NamespacedName) erro
 	if err != nil {
 		return err
 	}
-	if p.Spec.NodeName != "" || p.DeletionTimestamp != nil || over(p) {
+	if p.Spec.NodeName != "" || p.DeletionTimestamp != nil || isFinished(p) {
 		return nil
 	}
 	nodes, err := s.nodes.List(labels.Everything())
@@ -152,7 +152,7 @@ func (s *Scheduler) schedule(ctx context.Context, key types.NamespacedName) erro
 	switch {
 	case bound:
 	case target == "":
-		s.parked[key] = struct{}{}
+		s.unschedulable[key] = struct{}{}
 	default:
 		s.placed[p.UID] = target
 	}
@@ -206,7 +206,7 @@ func fits(p *v1.Pod, n *v1.Node, load int) bool {
 			return false
 		}
 	}
-	if room, ok := n.Status.Allocatable[v1.ResourcePods]; ok && int64(load) >= room.Value() {
+	if limit, ok := n.Status.Allocatable[v1.ResourcePods]; ok && int64(load) >= limit.Value() {
 		return false
 	}
 	if !labels.SelectorFromSet(p.Spec.NodeSelector).Matches(labels.Set(n.Labels)) {
@@ -220,6 +220,6 @@ func fits(p *v1.Pod, n *v1.Node, load int) bool {
 	return false
 }
 
-func over(p *v1.Pod) bool {
+func isFinished(p *v1.Pod) bool {
 	return p.Status.Phase == v1.PodSucceeded || p.Status.Phase == v1.PodFailed
 }

@@ -54,7 +54,7 @@ func IgnorePermanent(err error) error {
 
 // isUnreachable reports whether err means that the API server is down or overloaded, as opposed to
 // rejecting the request.
-func unreachable(err error) bool {
+func isUnreachable(err error) bool {
 	var status apierrors.APIStatus
 	if !errors.As(err, &status) {
 		return true
@@ -69,31 +69,31 @@ func unreachable(err error) bool {
 // hubProblem converts a failed hub write to a problem for the user and a retry interval, where 0
 // means normal backoff. visible is false while the failure may be transient. For example, a
 // restarted API server briefly returns Forbidden for every request.
-func hubProblem(err error, failing time.Duration) (p diag.Problem, retry time.Duration, tell bool) {
+func hubProblem(err error, failing time.Duration) (p diag.Problem, retry time.Duration, visible bool) {
 	retry = RejectedRetry
 	switch {
 	case errors.As(err, new(nameConflictError)):
 		p.Reason, p.Message = clusterv1.ReasonNameConflict, err.Error()
 		return p, retry, true
 	case apierrors.IsInvalid(err):
-		p.Reason, p.Message = clusterv1.ReasonInvalid, "the load balancer configuration is invalid: "+invalid(err)
+		p.Reason, p.Message = clusterv1.ReasonInvalid, "the load balancer configuration is invalid: "+validationCauses(err)
 		return p, retry, true
 	case apierrors.IsForbidden(err):
-		p.Reason, p.Message = ReasonRejectedByHub, "the Fairlead agent is forbidden to write to the hub cluster; contact the platform team ("+err.Error()+")"
+		p.Reason, p.Message = ReasonRejectedByHub, "the Fairlead agent is forbidden to write to the hub cluster; contact the hub administrator ("+err.Error()+")"
 	case apierrors.IsUnauthorized(err):
-		p.Reason, p.Message = ReasonRejectedByHub, "the hub cluster rejected the Fairlead agent's credentials; get new ones from the platform team and restart the agent"
-	case unreachable(err):
+		p.Reason, p.Message = ReasonRejectedByHub, "the hub cluster rejected the Fairlead agent's credentials; get new ones from the hub administrator and restart the agent"
+	case isUnreachable(err):
 		retry = 0
-		p.Reason, p.Message = ReasonHubUnreachable, "the Fairlead agent cannot reach the hub cluster and keeps retrying; contact the platform team if this persists"
+		p.Reason, p.Message = ReasonHubUnreachable, "the Fairlead agent cannot reach the hub cluster and keeps retrying; contact the hub administrator if this persists"
 	default:
 		retry = ErrorRetry
-		p.Reason, p.Message = ReasonRejectedByHub, "the hub cluster rejected an update from the Fairlead agent, which keeps retrying; contact the platform team if this persists ("+err.Error()+")"
+		p.Reason, p.Message = ReasonRejectedByHub, "the hub cluster rejected an update from the Fairlead agent, which keeps retrying; contact the hub administrator if this persists ("+err.Error()+")"
 	}
 	return p, retry, failing >= ReportDelay
 }
 
 // validationCauses returns the field errors of an Invalid error, without the object's name.
-func invalid(err error) string {
+func validationCauses(err error) string {
 	var status apierrors.APIStatus
 	if !errors.As(err, &status) || status.Status().Details == nil || len(status.Status().Details.Causes) == 0 {
 		return err.Error()

@@ -205,7 +205,7 @@ func (l *Loop[T, H]) sync(ctx context.Context, key Key, obj T, current H) (time.
 // does not count.
 func (l *Loop[T, H]) recordFailure(key Key, err error) time.Duration {
 	failing := l.failing.Start(key)
-	if !unreachable(err) {
+	if !isUnreachable(err) {
 		return l.rejected.Start(key)
 	}
 	l.rejected.Stop(key)
@@ -264,7 +264,7 @@ func (l *Loop[T, H]) collectOrphan(ctx context.Context, key Key, current H) (tim
 		return 0, err
 	}
 	// Listed is true because a controller starts only after its caches have synced.
-	keep, until := Orphan(Evidence{Made: true, Listed: true, Absent: !exists(obj), Deleted: l.deleted.Has(key), HeldUntil: retainedUntil(current), Now: time.Now()})
+	keep, until := EvaluateOrphan(OrphanState{Owned: true, Listed: true, Absent: !exists(obj), Deleted: l.deleted.Has(key), RetainUntil: retainedUntil(current), Now: time.Now()})
 	log := l.env.Log.With("source", l.name, "key", key, "name", current.GetName())
 	switch {
 	case keep == "":

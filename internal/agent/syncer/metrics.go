@@ -47,10 +47,10 @@ func NewMetrics(tenant string) *Metrics {
 }
 
 // RecordWrite counts a write to an API server.
-func (m *Metrics) RecordWrite(cluster Cluster, what string, err error) {
+func (m *Metrics) RecordWrite(cluster Cluster, resource string, err error) {
 	result := "ok"
 	if err != nil {
 		result = "error"
 	}
-	m.writes.WithLabelValues(string(cluster), what, result).Inc()
+	m.writes.WithLabelValues(string(cluster), resource, result).Inc()
 }

@@ -6,12 +6,12 @@ import (
 
 // RetentionPeriod is how long a LoadBalancer is kept after its Service disappears without an
 // observed deletion.
-const HeldFor = 24 * time.Hour
+const RetentionPeriod = 24 * time.Hour
 
 // OrphanState describes a LoadBalancer whose Service is not in the cache.
-type Evidence struct {
+type OrphanState struct {
 	// Owned is true if an agent created the LoadBalancer for that Service.
-	Made bool
+	Owned bool
 	// Listed is true if the Service cache has synced.
 	Listed bool
 	// Absent is true if an uncached read confirmed that the Service does not exist.
@@ -20,8 +20,8 @@ type Evidence struct {
 	Deleted bool
 	// RetainUntil is the LoadBalancer's retention deadline in RFC 3339 format. An invalid value
 	// counts as unset.
-	HeldUntil string
-	Now       time.Time
+	RetainUntil string
+	Now         time.Time
 }
 
 // EvaluateOrphan returns the reason to keep a LoadBalancer, or "" to delete it, and the retention
@@ -29,9 +29,9 @@ type Evidence struct {
 //
 // A missing Service was not necessarily deleted. Its cluster may have been restored from an old or
 // partial backup.
-func Orphan(e Evidence) (keep string, until time.Time) {
+func EvaluateOrphan(e OrphanState) (keep string, until time.Time) {
 	switch {
-	case !e.Made:
+	case !e.Owned:
 		return "the LoadBalancer was not created by an agent", until
 	case !e.Listed:
 		return "the Service cache has not synced", until
@@ -40,9 +40,9 @@ func Orphan(e Evidence) (keep string, until time.Time) {
 	case e.Deleted:
 		return "", until
 	}
-	until, err := time.Parse(time.RFC3339, e.HeldUntil)
+	until, err := time.Parse(time.RFC3339, e.RetainUntil)
 	if err != nil {
-		until = e.Now.Add(HeldFor)
+		until = e.Now.Add(RetentionPeriod)
 	}
 	if !e.Now.Before(until) {
 		return "", time.Time{}

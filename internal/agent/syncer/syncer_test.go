@@ -22,7 +22,7 @@ func at(version string) *v1.Service {
 	return &v1.Service{ObjectMeta: metav1.ObjectMeta{ResourceVersion: version}}
 }
 
-func TestMemoryHoldsUntilTheCacheShows(t *testing.T) {
+func TestExpectationsPendingUntilCached(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &Expectations[Key, string]{}
 		if _, _, ok := m.Pending(key, nil); ok {
@@ -77,9 +77,9 @@ func TestHubProblem(t *testing.T) {
 		{"bad request", apierrors.NewBadRequest("x"), ReportDelay, ReasonRejectedByHub, ErrorRetry, true},
 		{"request too large", apierrors.NewRequestEntityTooLargeError("x"), ReportDelay, ReasonRejectedByHub, ErrorRetry, true},
 	} {
-		p, retry, tell := hubProblem(fmt.Errorf("writing: %w", c.err), c.failing)
-		if p.Reason != c.reason || retry != c.retry || tell != c.tell || p.Message == "" {
-			t.Errorf("%s: %+v, %s, %t", c.name, p, retry, tell)
+		p, retry, visible := hubProblem(fmt.Errorf("writing: %w", c.err), c.failing)
+		if p.Reason != c.reason || retry != c.retry || visible != c.tell || p.Message == "" {
+			t.Errorf("%s: %+v, %s, %t", c.name, p, retry, visible)
 		}
 	}
 }
@@ -92,26 +92,26 @@ func TestSoonest(t *testing.T) {
 	}
 }
 
-func TestOrphan(t *testing.T) {
+func TestEvaluateOrphan(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	at := func(d time.Duration) string { return now.Add(d).Format(time.RFC3339) }
 	for _, c := range []struct {
-		e    Evidence
+		e    OrphanState
 		keep bool
 		held time.Duration
 	}{
-		{Evidence{Made: true, Listed: true, Absent: true, Deleted: true}, false, 0},
-		{Evidence{Made: true, Listed: true, Absent: true}, true, HeldFor},
-		{Evidence{Made: true, Listed: true, Absent: true, HeldUntil: at(time.Hour)}, true, time.Hour},
-		{Evidence{Made: true, Listed: true, Absent: true, HeldUntil: at(0)}, false, 0},
-		{Evidence{Made: true, Listed: true, Absent: true, HeldUntil: "tomorrow"}, true, HeldFor},
-		{Evidence{Made: true, Listed: true, Absent: true, Deleted: true, HeldUntil: at(time.Hour)}, false, 0},
-		{Evidence{Listed: true, Absent: true, Deleted: true}, true, 0},
-		{Evidence{Made: true, Absent: true, Deleted: true}, true, 0},
-		{Evidence{Made: true, Listed: true, Deleted: true, HeldUntil: at(0)}, true, 0},
+		{OrphanState{Owned: true, Listed: true, Absent: true, Deleted: true}, false, 0},
+		{OrphanState{Owned: true, Listed: true, Absent: true}, true, RetentionPeriod},
+		{OrphanState{Owned: true, Listed: true, Absent: true, RetainUntil: at(time.Hour)}, true, time.Hour},
+		{OrphanState{Owned: true, Listed: true, Absent: true, RetainUntil: at(0)}, false, 0},
+		{OrphanState{Owned: true, Listed: true, Absent: true, RetainUntil: "tomorrow"}, true, RetentionPeriod},
+		{OrphanState{Owned: true, Listed: true, Absent: true, Deleted: true, RetainUntil: at(time.Hour)}, false, 0},
+		{OrphanState{Listed: true, Absent: true, Deleted: true}, true, 0},
+		{OrphanState{Owned: true, Absent: true, Deleted: true}, true, 0},
+		{OrphanState{Owned: true, Listed: true, Deleted: true, RetainUntil: at(0)}, true, 0},
 	} {
 		c.e.Now = now
-		keep, until := Orphan(c.e)
+		keep, until := EvaluateOrphan(c.e)
 		held := time.Duration(0)
 		if !until.IsZero() {
 			held = until.Sub(now)

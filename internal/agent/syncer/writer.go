@@ -204,7 +204,7 @@ func (w *Writer) createOrPatch(ctx context.Context, c Change) (client.Object, er
 	}
 	next := clone(c.Current)
 	specOf(next).Set(specOf(desired))
-	delete(next.GetAnnotations(), v1alpha1.AnnotationHeldUntil)
+	delete(next.GetAnnotations(), v1alpha1.AnnotationRetainUntil)
 	next.SetLabels(labels.Merge(next.GetLabels(), desired.GetLabels()))
 	next.SetAnnotations(labels.Merge(next.GetAnnotations(), desired.GetAnnotations()))
 	return next, w.env.Hub.Patch(ctx, next, client.MergeFromWithOptions(c.Current, client.MergeFromWithOptimisticLock{}), client.FieldOwner(FieldManager))
@@ -229,7 +229,7 @@ func (w *Writer) delete(ctx context.Context, objects ...client.Object) error {
 
 // setRetention sets an object's retention deadline, or removes it if until is nil.
 func (w *Writer) setRetention(ctx context.Context, obj client.Object, until *string) error {
-	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"uid": obj.GetUID(), "annotations": map[string]any{v1alpha1.AnnotationHeldUntil: until}}})
+	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"uid": obj.GetUID(), "annotations": map[string]any{v1alpha1.AnnotationRetainUntil: until}}})
 	if err != nil {
 		return fmt.Errorf("encoding a patch: %w", err)
 	}
@@ -250,7 +250,7 @@ func (w *Writer) record(verb string, id objectID, err error) error {
 func Matches(obj, desired client.Object) bool {
 	includes := func(have, want map[string]string) bool {
 		for k, v := range want {
-			if k != v1alpha1.AnnotationHeldUntil && have[k] != v {
+			if k != v1alpha1.AnnotationRetainUntil && have[k] != v {
 				return false
 			}
 		}
@@ -265,7 +265,7 @@ func retainedUntil(obj client.Object) string {
 	if !exists(obj) {
 		return ""
 	}
-	return obj.GetAnnotations()[v1alpha1.AnnotationHeldUntil]
+	return obj.GetAnnotations()[v1alpha1.AnnotationRetainUntil]
 }
 
 func specOf(obj client.Object) reflect.Value { return reflect.ValueOf(obj).Elem().FieldByName("Spec") }

@@ -53,23 +53,23 @@ func (Backend) Forget(context.Context, ipam.Ref) error { return nil }
 // Targets implements backend.Backend.
 func (Backend) Targets(req backend.TargetRequest) backend.TargetObserver {
 	ref := req.Class.Spec.HooksOnly.InfrastructureRef
-	return &observer{TargetRequest: req, who: fmt.Sprintf("the controller of %s %s", ref.Kind, ref.Name)}
+	return &observer{TargetRequest: req, source: fmt.Sprintf("the controller of %s %s", ref.Kind, ref.Name)}
 }
 
 // observer reads the annotations of Machines. A draining target whose Machine no longer exists is gone.
 type observer struct {
 	backend.TargetRequest
-	who string
+	source string
 }
 
 func (*observer) State() backend.ObserverState { return backend.ObserverState{} }
 
-func (o *observer) Observe(_ context.Context, g *v1alpha1.TargetGroup, _ func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) lifecycle.Sight, error) {
-	return func(at int) lifecycle.Sight {
-		has, there := o.Annotations(g.Spec.Targets[at].UID)
-		if !there && g.Drains(at) {
-			return lifecycle.Sight{By: o.who, Gone: true}
+func (o *observer) Observe(_ context.Context, g *v1alpha1.TargetGroup, _ func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) lifecycle.TargetObservation, error) {
+	return func(at int) lifecycle.TargetObservation {
+		annotations, exists := o.Annotations(g.Spec.Targets[at].UID)
+		if !exists && g.IsDraining(at) {
+			return lifecycle.TargetObservation{Observer: o.source, Drained: true}
 		}
-		return lifecycle.Answered(has, o.LoadBalancer.Name, o.who, g.Drains(at))
+		return lifecycle.ObserveAnnotations(annotations, o.LoadBalancer.Name, o.source, g.IsDraining(at))
 	}, nil
 }

@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 )
 
-func TestALoadBalancerOfOthersIsReady(t *testing.T) {
+func TestExternalLoadBalancerIsReady(t *testing.T) {
 	for host, want := range map[string]string{"": "", "192.0.2.200": "IP 192.0.2.200 IPv4", "api.example.com": "Hostname api.example.com "} {
 		req := &backend.Request{LoadBalancer: &clusterv1.LoadBalancer{}, Class: &v1alpha1.LoadBalancerClass{}, Selection: backend.Selection{Groups: make([]v1alpha1.TargetGroup, 1)}}
 		req.Resolved, req.Class.Spec.HooksOnly = lifecycle.Machines, &v1alpha1.ClassHooksOnly{}

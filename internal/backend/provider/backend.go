@@ -24,26 +24,26 @@ import (
 // releasePollInterval is how often an unfinished release is checked.
 const releasePollInterval = 10 * time.Second
 
-var _ backend.Watcher = (*Kinds)(nil)
+var _ backend.Watcher = (*Backend)(nil)
 
 // Type implements backend.Backend.
-func (k *Kinds) Type() translate.BackendType { return translate.BackendProvider }
+func (k *Backend) Type() translate.BackendType { return translate.BackendProvider }
 
 // Claim ignores the annotation in Tenant namespaces, where a tenant could forge it.
-func (k *Kinds) Claim(req *backend.Request) backend.Claim {
-	if req.Tenant == nil && Has(req.LoadBalancer) {
+func (k *Backend) Claim(req *backend.Request) backend.Claim {
+	if req.Tenant == nil && HasObject(req.LoadBalancer) {
 		return backend.ClaimTargets
 	}
 	return backend.ClaimNone
 }
 
 // Ensure implements backend.Backend.
-func (k *Kinds) Ensure(ctx context.Context, req *backend.Request) (backend.Status, error) {
+func (k *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Status, error) {
 	state, err := k.ensure(ctx, req)
-	if err != nil || state.Unread {
+	if err != nil || state.Syncing {
 		return backend.Status{Unchanged: true, RequeueAfter: state.RequeueAfter}, err
 	}
-	invalid, err := k.pull(ctx, req.LoadBalancer, state.Endpoint)
+	invalid, err := k.copyEndpoint(ctx, req.LoadBalancer, state.Endpoint)
 	state.Degraded = cmp.Or(state.Degraded, invalid)
 	status := state.Status(req)
 	status.Conditions = state.Conditions
@@ -51,51 +51,51 @@ func (k *Kinds) Ensure(ctx context.Context, req *backend.Request) (backend.Statu
 }
 
 // Release detaches the provider object without blocking the new backend.
-func (k *Kinds) Release(ctx context.Context, req *backend.Request) (backend.Wait, error) {
+func (k *Backend) Release(ctx context.Context, req *backend.Request) (backend.Wait, error) {
 	if k.Claim(req) == backend.ClaimNone {
 		return backend.Wait{}, nil
 	}
-	if left, err := k.detach(ctx, req.LoadBalancer); err != nil || left == "" {
+	if progress, err := k.detach(ctx, req.LoadBalancer); err != nil || progress == "" {
 		return backend.Wait{}, err
 	}
 	return backend.Wait{RequeueAfter: releasePollInterval}, nil
 }
 
 // Delete deletes the provider object, unless the LoadBalancer is moving to another hub.
-func (k *Kinds) Delete(ctx context.Context, req *backend.Request) (backend.Wait, error) {
+func (k *Backend) Delete(ctx context.Context, req *backend.Request) (backend.Wait, error) {
 	l := req.LoadBalancer
 	selected := req.Tenant == nil && translate.BackendOf(l, req.Class).Type == k.Type()
-	if contract.IsMoving(l) || !Has(l) && !selected {
+	if contract.IsMoving(l) || !HasObject(l) && !selected {
 		return backend.Wait{}, nil
 	}
-	left, err := k.Still(ctx, l)
-	if err == nil && left == "" {
-		left, err = k.release(ctx, l, req.Class)
+	progress, err := k.PauseReason(ctx, l)
+	if err == nil && progress == "" {
+		progress, err = k.release(ctx, l, req.Class)
 	}
-	return backend.Deleting(left, releasePollInterval), err
+	return backend.Deleting(progress, releasePollInterval), err
 }
 
 // Forget leaves the provider object to the garbage collector.
-func (k *Kinds) Forget(context.Context, ipam.Ref) error { return nil }
+func (k *Backend) Forget(context.Context, ipam.Ref) error { return nil }
 
 // Watch implements backend.Watcher.
-func (k *Kinds) Watch(m *setup.Manager, c controller.Controller) error {
+func (k *Backend) Watch(m *setup.Manager, c controller.Controller) error {
 	return k.WatchTargets(m, c, func(*clusterv1.LoadBalancer) bool { return true })
 }
 
 // WatchTargets registers c for the watch that starts when a kind is first used.
-func (k *Kinds) WatchTargets(m *setup.Manager, c controller.Controller, match func(*clusterv1.LoadBalancer) bool) error {
+func (k *Backend) WatchTargets(m *setup.Manager, c controller.Controller, match func(*clusterv1.LoadBalancer) bool) error {
 	k.watches = append(k.watches, func(kind client.Object) error {
 		return c.Watch(m.Kind(kind, func(ctx context.Context, o client.Object) []reconcile.Request {
 			name := OwnerOf(o)
-			return m.LoadBalancers(ctx, o.GetNamespace(), func(l *clusterv1.LoadBalancer) bool { return (l.Name == name || Refers(l, o)) && match(l) })
+			return m.LoadBalancers(ctx, o.GetNamespace(), func(l *clusterv1.LoadBalancer) bool { return (l.Name == name || RefersTo(l, o)) && match(l) })
 		}))
 	})
 	return nil
 }
 
-func (k *Kinds) watchKind(ctx context.Context, kind schema.GroupVersionKind) error {
-	if err := k.Follow(ctx, kind); err != nil {
+func (k *Backend) watchKind(ctx context.Context, kind schema.GroupVersionKind) error {
+	if err := k.StartInformer(ctx, kind); err != nil {
 		return err
 	}
 	for _, watch := range k.watches {
@@ -108,7 +108,7 @@ func (k *Kinds) watchKind(ctx context.Context, kind schema.GroupVersionKind) err
 
 // copyEndpoint copies the provider object's endpoint to a LoadBalancer that has none. It returns a
 // Problem if the API server rejects the endpoint as invalid.
-func (k *Kinds) pull(ctx context.Context, l *clusterv1.LoadBalancer, e clusterv1.Endpoint) (lack *diag.Problem, err error) {
+func (k *Backend) copyEndpoint(ctx context.Context, l *clusterv1.LoadBalancer, e clusterv1.Endpoint) (invalid *diag.Problem, err error) {
 	if e.Host == "" || l.Spec.Endpoint != nil && (l.Spec.Endpoint.Host != "" || l.Spec.Endpoint.Port != 0) {
 		return nil, nil
 	}

@@ -29,86 +29,86 @@ const moveLabel = "clusterctl.cluster.x-k8s.io/move"
 // ensure creates or adopts the provider object, sets its endpoint and returns its state. It changes
 // nothing if the LoadBalancer is rejected, its class is missing or its Cluster is paused. Errors
 // come from the API server and should be retried.
-func (k *Kinds) ensure(ctx context.Context, w *backend.Request) (State, error) {
-	l := w.LoadBalancer
-	_, refused := translate.RefusalOfAll(w.Problems)
-	want, template, ok := wanted(l, w.Class)
-	have, has := noted(l)
+func (k *Backend) ensure(ctx context.Context, req *backend.Request) (State, error) {
+	l := req.LoadBalancer
+	_, rejected := translate.Rejection(req.Problems)
+	want, template, ok := desiredReference(l, req.Class)
+	have, has := recordedReference(l)
 	cluster, paused, err := k.clusterOf(ctx, l)
 	if err != nil {
 		return State{}, err
 	}
-	if refused || !ok || paused != "" {
-		return k.asItIs(ctx, l, have, has, paused)
+	if rejected || !ok || paused != "" {
+		return k.observe(ctx, l, have, has, paused)
 	}
-	kind, t, err := k.follow(ctx, want.GroupKind)
+	kind, t, err := k.ensureWatch(ctx, want.GroupKind)
 	switch {
 	case err != nil:
 		return State{}, err
 	case t != nil && has && have != want:
-		return k.kept(ctx, l, have, has, t)
+		return k.observeBlocked(ctx, l, have, has, t)
 	case t != nil:
-		return unread(t, l, has), nil
+		return unreadableState(t, l, has), nil
 	}
 	o, err := k.read(ctx, k.Cache, kind, l.Namespace, want.Name)
 	if err != nil {
 		return State{}, err
 	}
 	if !has || have != want {
-		t := k.foreign(l, want, template, o)
+		t := k.ownershipConflict(l, want, template, o)
 		if t == nil && o == nil && template == nil {
-			t = missing(l, want)
+			t = objectNotFound(l, want)
 		}
 		if t == nil && has { // Release the previous object only if the new one is usable.
-			if t = drains(l, have); t == nil {
-				t, err = k.leave(ctx, l, have)
+			if t = pendingDrain(l, have); t == nil {
+				t, err = k.disown(ctx, l, have)
 			}
 		}
 		switch {
 		case err != nil:
 			return State{}, err
 		case t != nil:
-			return k.kept(ctx, l, have, has, t)
+			return k.observeBlocked(ctx, l, have, has, t)
 		}
-		if err := k.note(ctx, l, want.String()); err != nil {
+		if err := k.recordReference(ctx, l, want.String()); err != nil {
 			return State{}, err
 		}
 	}
 	if o == nil {
-		if o, t, err = k.make(ctx, l, want, kind, template); err != nil || t != nil {
-			return stopped(t), err
+		if o, t, err = k.create(ctx, l, want, kind, template); err != nil || t != nil {
+			return blockedState(t), err
 		}
 	}
-	if t := k.foreign(l, want, template, o); t != nil {
-		return stopped(t), nil
+	if t := k.ownershipConflict(l, want, template, o); t != nil {
+		return blockedState(t), nil
 	}
 	if o.GetDeletionTimestamp() != nil {
-		return stopped(problem(clusterv1.ReasonWaitingForProvider, "%s is being deleted; if it was created from a template, it will be recreated", want.text(l.Namespace))), nil
+		return blockedState(newBlocker(clusterv1.ReasonWaitingForProvider, "%s is being deleted; if it was created from a template, it will be recreated", want.describe(l.Namespace))), nil
 	}
-	differs, t, err := k.tell(ctx, l, want, o)
+	mismatch, t, err := k.syncObject(ctx, l, want, o)
 	switch {
 	case err != nil:
 		return State{}, err
 	case t != nil:
-		return k.kept(ctx, l, want, OwnerOf(o) == l.Name, t)
+		return k.observeBlocked(ctx, l, want, OwnerOf(o) == l.Name, t)
 	}
 	out := k.state(want, o)
-	if differs != "" && out.Reason == "" {
-		out.Reason, out.Message = clusterv1.ReasonEndpointMismatch, differs
+	if mismatch != "" && out.Reason == "" {
+		out.Reason, out.Message = clusterv1.ReasonEndpointMismatch, mismatch
 	}
-	if !contract.Endpoint(cluster).Empty() && l.Spec.Role != clusterv1.RoleWorkload {
+	if !contract.Endpoint(cluster).IsEmpty() && l.Spec.Role != clusterv1.RoleWorkload {
 		out.Endpoint = clusterv1.Endpoint{} // For a control plane, the Cluster's endpoint takes precedence.
 	}
 	return out, nil
 }
 
 // observe returns the state of the current provider object without modifying it.
-func (k *Kinds) asItIs(ctx context.Context, l *clusterv1.LoadBalancer, have reference, has bool, paused string) (State, error) {
+func (k *Backend) observe(ctx context.Context, l *clusterv1.LoadBalancer, have reference, has bool, paused string) (State, error) {
 	out := State{}
 	if has {
-		kind, t, err := k.follow(ctx, have.GroupKind)
+		kind, t, err := k.ensureWatch(ctx, have.GroupKind)
 		if err != nil || t != nil {
-			return unread(t, l, true), err
+			return unreadableState(t, l, true), err
 		}
 		o, err := k.read(ctx, k.Cache, kind, l.Namespace, have.Name)
 		if err != nil {
@@ -120,7 +120,7 @@ func (k *Kinds) asItIs(ctx context.Context, l *clusterv1.LoadBalancer, have refe
 		}
 	}
 	if paused != "" {
-		out.RequeueAfter = later
+		out.RequeueAfter = retryInterval
 		if out.Reason == "" && len(out.Addresses) == 0 {
 			out.Reason, out.Message = clusterv1.ReasonReconciliationPaused, paused
 		}
@@ -130,38 +130,38 @@ func (k *Kinds) asItIs(ctx context.Context, l *clusterv1.LoadBalancer, have refe
 
 // observeBlocked returns the state of the current provider object, which keeps serving, with the
 // reason and message of t.
-func (k *Kinds) kept(ctx context.Context, l *clusterv1.LoadBalancer, have reference, has bool, t *trouble) (State, error) {
-	out, err := k.asItIs(ctx, l, have, has, "")
-	if err != nil || out.Unread {
+func (k *Backend) observeBlocked(ctx context.Context, l *clusterv1.LoadBalancer, have reference, has bool, t *blocker) (State, error) {
+	out, err := k.observe(ctx, l, have, has, "")
+	if err != nil || out.Syncing {
 		return out, err
 	}
-	out.Reason, out.Message, out.RequeueAfter = t.reason, t.message, t.again
+	out.Reason, out.Message, out.RequeueAfter = t.reason, t.message, t.requeueAfter
 	return out, nil
 }
 
 // pendingDrain returns a blocker if a target is still draining from the provider object, or nil. A
 // replacement object could not report when that drain completes.
-func drains(l *clusterv1.LoadBalancer, of reference) *trouble {
+func pendingDrain(l *clusterv1.LoadBalancer, ref reference) *blocker {
 	for _, t := range l.Status.Targets {
 		switch lifecycle.State(t.State) {
 		case lifecycle.Removing, lifecycle.Disabling, lifecycle.Updating:
-			return problem(clusterv1.ReasonWaitingForProvider, "target %s is %s in %s, which cannot be replaced until the target has drained", t.Name, t.State, of.text(l.Namespace))
+			return newBlocker(clusterv1.ReasonWaitingForProvider, "target %s is %s in %s, which cannot be replaced until the target has drained", t.Name, t.State, ref.describe(l.Namespace))
 		}
 	}
 	return nil
 }
 
 // PauseReason returns why reconciliation of l is paused, or "" if it is not.
-func (k *Kinds) Still(ctx context.Context, l *clusterv1.LoadBalancer) (string, error) {
-	_, still, err := k.clusterOf(ctx, l)
-	return still, err
+func (k *Backend) PauseReason(ctx context.Context, l *clusterv1.LoadBalancer) (string, error) {
+	_, pauseReason, err := k.clusterOf(ctx, l)
+	return pauseReason, err
 }
 
 // clusterOf returns the Cluster of l, or nil if it has none, and the reason why reconciliation of l
 // is paused, if any.
-func (k *Kinds) clusterOf(ctx context.Context, l *clusterv1.LoadBalancer) (c *unstructured.Unstructured, still string, err error) {
+func (k *Backend) clusterOf(ctx context.Context, l *clusterv1.LoadBalancer) (c *unstructured.Unstructured, pauseReason string, err error) {
 	if name := lifecycle.ClusterName(l); name != "" {
-		c, err = contract.Get(ctx, k.Reader, k.Kinds, types.NamespacedName{Namespace: l.Namespace, Name: name})
+		c, err = contract.GetCluster(ctx, k.Reader, k.RESTMapper, types.NamespacedName{Namespace: l.Namespace, Name: name})
 		if apierrors.IsForbidden(err) {
 			return nil, fmt.Sprintf("the manager lacks RBAC permission to check whether Cluster %s is paused; apply config/rbac/hub (%v)", name, err), nil
 		}
@@ -170,14 +170,14 @@ func (k *Kinds) clusterOf(ctx context.Context, l *clusterv1.LoadBalancer) (c *un
 	case err != nil:
 		return nil, "", err
 	case contract.IsPaused(l):
-		still = fmt.Sprintf("the LoadBalancer has the annotation %s", clusterv1.PausedAnnotation)
+		pauseReason = fmt.Sprintf("the LoadBalancer has the annotation %s", clusterv1.PausedAnnotation)
 	case c == nil:
 	case contract.IsPaused(c):
-		still = fmt.Sprintf("Cluster %s is paused", c.GetName())
+		pauseReason = fmt.Sprintf("Cluster %s is paused", c.GetName())
 	case hasAnnotation(c, clusterv1.MoveAnnotation):
-		still = fmt.Sprintf("Cluster %s is being moved to another hub", c.GetName())
+		pauseReason = fmt.Sprintf("Cluster %s is being moved to another hub", c.GetName())
 	}
-	return c, still, nil
+	return c, pauseReason, nil
 }
 
 func hasAnnotation(o client.Object, key string) bool {
@@ -186,7 +186,7 @@ func hasAnnotation(o client.Object, key string) bool {
 }
 
 // read returns an object, or nil if it does not exist.
-func (k *Kinds) read(ctx context.Context, from client.Reader, kind schema.GroupVersionKind, namespace, name string) (*unstructured.Unstructured, error) {
+func (k *Backend) read(ctx context.Context, from client.Reader, kind schema.GroupVersionKind, namespace, name string) (*unstructured.Unstructured, error) {
 	o := &unstructured.Unstructured{}
 	o.SetGroupVersionKind(kind)
 	switch err := from.Get(ctx, types.NamespacedName{Namespace: namespace, Name: name}, o); {
@@ -200,10 +200,10 @@ func (k *Kinds) read(ctx context.Context, from client.Reader, kind schema.GroupV
 
 // recordReference stores the provider object reference in an annotation on l. An empty reference
 // removes the annotation.
-func (k *Kinds) note(ctx context.Context, l *clusterv1.LoadBalancer, of string) error {
+func (k *Backend) recordReference(ctx context.Context, l *clusterv1.LoadBalancer, ref string) error {
 	old := l.DeepCopy()
-	if delete(l.Annotations, v1alpha1.AnnotationImplementedBy); of != "" {
-		metav1.SetMetaDataAnnotation(&l.ObjectMeta, v1alpha1.AnnotationImplementedBy, of)
+	if delete(l.Annotations, v1alpha1.AnnotationImplementedBy); ref != "" {
+		metav1.SetMetaDataAnnotation(&l.ObjectMeta, v1alpha1.AnnotationImplementedBy, ref)
 	}
 	if err := k.Client.Patch(ctx, l, client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager)); err != nil {
 		return fmt.Errorf("recording the provider object of LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
@@ -211,74 +211,74 @@ func (k *Kinds) note(ctx context.Context, l *clusterv1.LoadBalancer, of string) 
 	return nil
 }
 
-func missing(l *clusterv1.LoadBalancer, of reference) *trouble {
-	return problem(clusterv1.ReasonProviderObjectNotFound, "spec.infrastructureRef: %s not found; create it or fix the reference", of.text(l.Namespace))
+func objectNotFound(l *clusterv1.LoadBalancer, ref reference) *blocker {
+	return newBlocker(clusterv1.ReasonProviderObjectNotFound, "spec.infrastructureRef: %s not found; create it or fix the reference", ref.describe(l.Namespace))
 }
 
 // ownershipConflict returns why l must not use o. It returns nil if l may use o or o is nil.
-func (k *Kinds) foreign(l *clusterv1.LoadBalancer, of reference, template *clusterv1.ObjectReference, o *unstructured.Unstructured) *trouble {
+func (k *Backend) ownershipConflict(l *clusterv1.LoadBalancer, ref reference, template *clusterv1.ObjectReference, o *unstructured.Unstructured) *blocker {
 	if o == nil {
 		return nil
 	}
 	by, _, other := owner(o)
 	switch {
 	case other != "":
-		return problem(clusterv1.ReasonProviderObjectConflict, "%s is already controlled by %s; reference an object that has no owner", of.text(l.Namespace), other)
+		return newBlocker(clusterv1.ReasonProviderObjectConflict, "%s is already controlled by %s; reference an object that has no owner", ref.describe(l.Namespace), other)
 	case by != "" && by != l.Name:
-		return problem(clusterv1.ReasonProviderObjectConflict, "%s is already owned by LoadBalancer %s; reference an object that has no owner", of.text(l.Namespace), by)
-	case by == "" && template != nil && !hasAnnotation(o, v1alpha1.AnnotationTemplate):
-		return problem(clusterv1.ReasonProviderObjectConflict, "%s already exists and was not created for this LoadBalancer; rename one of them, or adopt the object through spec.infrastructureRef of a LoadBalancer without a class", of.text(l.Namespace))
+		return newBlocker(clusterv1.ReasonProviderObjectConflict, "%s is already owned by LoadBalancer %s; reference an object that has no owner", ref.describe(l.Namespace), by)
+	case by == "" && template != nil && !hasAnnotation(o, v1alpha1.AnnotationClonedFromTemplate):
+		return newBlocker(clusterv1.ReasonProviderObjectConflict, "%s already exists and was not created for this LoadBalancer; rename one of them, or adopt the object through spec.infrastructureRef of a LoadBalancer without a class", ref.describe(l.Namespace))
 	}
 	return nil
 }
 
 // create creates the provider object from the class's template.
-func (k *Kinds) make(ctx context.Context, l *clusterv1.LoadBalancer, of reference, kind schema.GroupVersionKind, template *clusterv1.ObjectReference) (*unstructured.Unstructured, *trouble, error) {
+func (k *Backend) create(ctx context.Context, l *clusterv1.LoadBalancer, ref reference, kind schema.GroupVersionKind, template *clusterv1.ObjectReference) (*unstructured.Unstructured, *blocker, error) {
 	if template == nil {
-		return nil, missing(l, of), nil
+		return nil, objectNotFound(l, ref), nil
 	}
-	from, t, err := k.template(ctx, template)
+	from, t, err := k.getTemplate(ctx, template)
 	if err != nil || t != nil {
 		return nil, t, err
 	}
-	o := cloned(l, of, kind, from)
+	o := cloneTemplate(l, ref, kind, from)
 	err = k.Client.Create(ctx, o, client.FieldOwner(kube.FieldManager))
 	switch {
 	case apierrors.IsAlreadyExists(err): // The cache is stale.
-		o, err = k.read(ctx, k.Reader, kind, l.Namespace, of.Name)
+		o, err = k.read(ctx, k.Reader, kind, l.Namespace, ref.Name)
 		if err == nil && o == nil {
-			err = apierrors.NewConflict(schema.GroupResource{Group: of.Group, Resource: of.Kind}, of.Name, err)
+			err = apierrors.NewConflict(schema.GroupResource{Group: ref.Group, Resource: ref.Kind}, ref.Name, err)
 		}
 		return o, nil, err
 	case apierrors.IsNotFound(err): // The CRD was deleted.
-		return nil, notInstalled(of.GroupKind), nil
+		return nil, notInstalled(ref.GroupKind), nil
 	}
-	if t, err = refusedBy(err, "creating", of.text(l.Namespace)); err != nil || t != nil {
+	if t, err = classifyError(err, "creating", ref.describe(l.Namespace)); err != nil || t != nil {
 		return nil, t, err
 	}
-	k.Logger.Info("created provider object", "loadbalancer", l.Namespace+"/"+l.Name, "kind", of.Kind, "template", template.Name)
+	k.Logger.Info("created provider object", "loadbalancer", l.Namespace+"/"+l.Name, "kind", ref.Kind, "template", template.Name)
 	return o, nil, nil
 }
 
 // getTemplate reads a class's template from the system namespace.
-func (k *Kinds) template(ctx context.Context, of *clusterv1.ObjectReference) (*unstructured.Unstructured, *trouble, error) {
-	kind, t, err := k.served(schema.GroupKind{Group: of.APIGroup, Kind: of.Kind})
+func (k *Backend) getTemplate(ctx context.Context, ref *clusterv1.ObjectReference) (*unstructured.Unstructured, *blocker, error) {
+	kind, t, err := k.preferredVersion(schema.GroupKind{Group: ref.APIGroup, Kind: ref.Kind})
 	if err != nil || t != nil {
 		return nil, t, err
 	}
-	name := fmt.Sprintf("%s %s/%s", of.Kind, v1alpha1.SystemNamespace, of.Name)
+	name := fmt.Sprintf("%s %s/%s", ref.Kind, v1alpha1.SystemNamespace, ref.Name)
 	o := &unstructured.Unstructured{}
 	o.SetGroupVersionKind(kind)
-	err = k.Reader.Get(ctx, types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: of.Name}, o)
+	err = k.Reader.Get(ctx, types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: ref.Name}, o)
 	if apierrors.IsNotFound(err) {
-		return nil, problem(clusterv1.ReasonTemplateNotFound, "template %s not found; create it or fix spec.infrastructureTemplate of the LoadBalancerClass", name), nil
+		return nil, newBlocker(clusterv1.ReasonTemplateNotFound, "template %s not found; create it or fix spec.infrastructureTemplate of the LoadBalancerClass", name), nil
 	}
-	t, err = refusedBy(err, "reading", name)
+	t, err = classifyError(err, "reading", name)
 	return o, t, err
 }
 
 // cloneTemplate builds the provider object for l from a template.
-func cloned(l *clusterv1.LoadBalancer, of reference, kind schema.GroupVersionKind, from *unstructured.Unstructured) *unstructured.Unstructured {
+func cloneTemplate(l *clusterv1.LoadBalancer, ref reference, kind schema.GroupVersionKind, from *unstructured.Unstructured) *unstructured.Unstructured {
 	part := func(path ...string) map[string]any {
 		// Treat malformed fields as absent. The template's CRD validates them.
 		m, _, _ := unstructured.NestedMap(from.Object, append([]string{"spec", "template"}, path...)...)
@@ -293,22 +293,22 @@ func cloned(l *clusterv1.LoadBalancer, of reference, kind schema.GroupVersionKin
 	if e := endpointValue(l.Spec.Endpoint); e.Host != "" && e.Port != 0 {
 		spec["endpoint"] = map[string]any{"host": e.Host, "port": int64(e.Port)}
 	}
-	labels, annotations := words(part("metadata", "labels")), words(part("metadata", "annotations"))
-	annotations[v1alpha1.AnnotationTemplate], labels[moveLabel] = from.GetName(), ""
+	labels, annotations := stringMap(part("metadata", "labels")), stringMap(part("metadata", "annotations"))
+	annotations[v1alpha1.AnnotationClonedFromTemplate], labels[moveLabel] = from.GetName(), ""
 	if c := lifecycle.ClusterName(l); c != "" {
 		labels[clusterv1.ClusterNameLabel] = c
 	}
 	o := &unstructured.Unstructured{Object: map[string]any{"spec": spec}}
 	o.SetGroupVersionKind(kind)
 	o.SetNamespace(l.Namespace)
-	o.SetName(of.Name)
+	o.SetName(ref.Name)
 	o.SetLabels(labels)
 	o.SetAnnotations(annotations)
-	o.SetOwnerReferences([]metav1.OwnerReference{ownedBy(l)})
+	o.SetOwnerReferences([]metav1.OwnerReference{controllerRef(l)})
 	return o
 }
 
-func words(m map[string]any) map[string]string {
+func stringMap(m map[string]any) map[string]string {
 	out := map[string]string{}
 	for key, v := range m {
 		if s, ok := v.(string); ok {
@@ -320,10 +320,10 @@ func words(m map[string]any) map[string]string {
 
 // syncObject makes l the owner of o, and sets the endpoint of o unless the external load balancer
 // already exists. If that has a different endpoint, mismatch describes the difference.
-func (k *Kinds) tell(ctx context.Context, l *clusterv1.LoadBalancer, of reference, o *unstructured.Unstructured) (differs string, t *trouble, err error) {
+func (k *Backend) syncObject(ctx context.Context, l *clusterv1.LoadBalancer, ref reference, o *unstructured.Unstructured) (mismatch string, t *blocker, err error) {
 	next := o.DeepCopy()
 	if by, uid, _ := owner(o); by == "" || uid != l.UID {
-		next.SetOwnerReferences(append(others(o), ownedBy(l)))
+		next.SetOwnerReferences(append(nonControllerOwners(o), controllerRef(l)))
 	}
 	if _, has := o.GetLabels()[moveLabel]; !has {
 		labels := next.GetLabels()
@@ -334,31 +334,31 @@ func (k *Kinds) tell(ctx context.Context, l *clusterv1.LoadBalancer, of referenc
 		next.SetLabels(labels)
 	}
 	own := endpointOf(o.Object, "spec")
-	plan := endpoint.Decide(endpoint.Facts{LoadBalancer: &endpoint.LoadBalancer{
-		Name: l.Name, Spec: endpoint.HostPort(endpointValue(l.Spec.Endpoint)), Granted: endpoint.HostPort(own), Up: true,
+	plan := endpoint.Decide(endpoint.Input{LoadBalancer: &endpoint.LoadBalancer{
+		Name: l.Name, Spec: endpoint.HostPort(endpointValue(l.Spec.Endpoint)), Allocated: endpoint.HostPort(own), Programmed: true,
 		Provider: &endpoint.Provider{Spec: endpoint.HostPort(own), Exists: exists(o)},
 	}})
-	if plan.Provider.Whole() {
+	if plan.Provider.IsComplete() {
 		if err := unstructured.SetNestedMap(next.Object, map[string]any{"host": plan.Provider.Host, "port": int64(plan.Provider.Port)}, "spec", "endpoint"); err != nil {
-			return "", problem(clusterv1.ReasonProviderObjectInvalid, "%s: cannot set spec.endpoint: %v", of.text(l.Namespace), err), nil
+			return "", newBlocker(clusterv1.ReasonProviderObjectInvalid, "%s: cannot set spec.endpoint: %v", ref.describe(l.Namespace), err), nil
 		}
 	}
 	for _, p := range plan.Problems {
 		if p.Reason == endpoint.ReasonLBMatchesConfig {
-			differs = p.Message
+			mismatch = p.Message
 		}
 	}
-	t, err = k.patch(ctx, o, next, "writing", of.text(l.Namespace))
-	return differs, t, err
+	t, err = k.patch(ctx, o, next, "writing", ref.describe(l.Namespace))
+	return mismatch, t, err
 }
 
 // patch writes the changes from o to next with optimistic locking, and updates o on success.
-func (k *Kinds) patch(ctx context.Context, o, next *unstructured.Unstructured, doing, what string) (*trouble, error) {
+func (k *Backend) patch(ctx context.Context, o, next *unstructured.Unstructured, verb, subject string) (*blocker, error) {
 	if equality.Semantic.DeepEqual(o.Object, next.Object) {
 		return nil, nil
 	}
 	patch := client.MergeFromWithOptions(o, client.MergeFromWithOptimisticLock{})
-	t, err := refusedBy(k.Client.Patch(ctx, next, patch, client.FieldOwner(kube.FieldManager)), doing, what)
+	t, err := classifyError(k.Client.Patch(ctx, next, patch, client.FieldOwner(kube.FieldManager)), verb, subject)
 	if err == nil && t == nil {
 		*o = *next
 	}

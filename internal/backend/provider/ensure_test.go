@@ -24,9 +24,9 @@ import (
 )
 
 // readyObject returns a ready FooLoadBalancer with the given address.
-func served(name, address string) *unstructured.Unstructured {
-	o := object(1, map[string]any{"endpoint": at(address)}, map[string]any{
-		"endpoint": at(address), "conditions": []any{said("LBExists", "True", "AsExpected", 1), said("Ready", "True", "AsExpected", 1)},
+func readyObject(name, address string) *unstructured.Unstructured {
+	o := object(1, map[string]any{"endpoint": endpointAt(address)}, map[string]any{
+		"endpoint": endpointAt(address), "conditions": []any{newCondition("LBExists", "True", "AsExpected", 1), newCondition("Ready", "True", "AsExpected", 1)},
 	})
 	o.SetGroupVersionKind(foo.WithVersion("v1"))
 	o.SetName(name)
@@ -34,15 +34,15 @@ func served(name, address string) *unstructured.Unstructured {
 }
 
 // newTestBackend returns a Backend with a fake client. Reads of the kind named by forbidden fail.
-func hub(t *testing.T, forbidden string, objects ...client.Object) *Kinds {
+func newTestBackend(t *testing.T, forbidden string, objects ...client.Object) *Backend {
 	t.Helper()
 	scheme := runtime.NewScheme()
 	if err := clusterv1.AddToScheme(scheme); err != nil {
 		t.Fatal(err)
 	}
-	of, core := foo.WithVersion("v1").GroupVersion(), schema.GroupVersion{Version: "v1"}
-	kinds := meta.NewDefaultRESTMapper([]schema.GroupVersion{of, core})
-	for _, k := range []schema.GroupVersionKind{of.WithKind(foo.Kind), of.WithKind("Secret"), core.WithKind("Secret")} {
+	ref, core := foo.WithVersion("v1").GroupVersion(), schema.GroupVersion{Version: "v1"}
+	kinds := meta.NewDefaultRESTMapper([]schema.GroupVersion{ref, core})
+	for _, k := range []schema.GroupVersionKind{ref.WithKind(foo.Kind), ref.WithKind("Secret"), core.WithKind("Secret")} {
 		kinds.Add(k, meta.RESTScopeNamespace)
 	}
 	c := fake.NewClientBuilder().WithScheme(scheme).WithRESTMapper(kinds).WithObjects(objects...).WithInterceptorFuncs(interceptor.Funcs{
@@ -54,8 +54,8 @@ func hub(t *testing.T, forbidden string, objects ...client.Object) *Kinds {
 		},
 	}).Build()
 	return New(Options{
-		Logger: slog.New(slog.DiscardHandler), Client: c, Cache: c, Reader: c, Kinds: kinds, Now: time.Now,
-		Follow: func(_ context.Context, kind schema.GroupVersionKind) error {
+		Logger: slog.New(slog.DiscardHandler), Client: c, Cache: c, Reader: c, RESTMapper: kinds, Now: time.Now,
+		StartInformer: func(_ context.Context, kind schema.GroupVersionKind) error {
 			if kind.Kind == forbidden {
 				return apierrors.NewForbidden(schema.GroupResource{Resource: kind.Kind}, "", nil)
 			}
@@ -65,17 +65,17 @@ func hub(t *testing.T, forbidden string, objects ...client.Object) *Kinds {
 }
 
 // loadBalancerFor returns a LoadBalancer that references the named FooLoadBalancer.
-func referring(to string) *clusterv1.LoadBalancer {
+func loadBalancerFor(to string) *clusterv1.LoadBalancer {
 	l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "1"}}
-	refer(l, to)
+	setReference(l, to)
 	return l
 }
 
-func refer(l *clusterv1.LoadBalancer, to string) {
+func setReference(l *clusterv1.LoadBalancer, to string) {
 	l.Spec.InfrastructureRef = &clusterv1.ObjectReference{APIGroup: foo.Group, Kind: foo.Kind, Name: to}
 }
 
-func (k *Kinds) owner(t *testing.T, name string) string {
+func (k *Backend) owner(t *testing.T, name string) string {
 	t.Helper()
 	o, err := k.read(t.Context(), k.Client, foo.WithVersion("v1"), "shop", name)
 	if err != nil || o == nil {
@@ -86,34 +86,34 @@ func (k *Kinds) owner(t *testing.T, name string) string {
 
 // The current object must stay in use until its replacement is usable and no target is draining.
 // The replacement never had the draining target and would report it as removed too early.
-func TestTurningToAnotherObject(t *testing.T) {
-	l := referring("a")
-	taken := served("taken", "192.0.2.3")
-	taken.SetOwnerReferences([]metav1.OwnerReference{ownedBy(&clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Name: "db", UID: "2"}})})
-	k := hub(t, "", l, served("a", "192.0.2.1"), served("b", "192.0.2.2"), taken)
-	ensure := func(what, address, reason, text string) {
+func TestSwitchProviderObject(t *testing.T) {
+	l := loadBalancerFor("a")
+	taken := readyObject("taken", "192.0.2.3")
+	taken.SetOwnerReferences([]metav1.OwnerReference{controllerRef(&clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Name: "db", UID: "2"}})})
+	k := newTestBackend(t, "", l, readyObject("a", "192.0.2.1"), readyObject("b", "192.0.2.2"), taken)
+	ensure := func(subject, address, reason, text string) {
 		t.Helper()
 		s, err := k.ensure(t.Context(), &backend.Request{LoadBalancer: l})
 		if err != nil {
-			t.Fatal(what, err)
+			t.Fatal(subject, err)
 		}
 		if len(s.Addresses) != 1 || s.Addresses[0].Value != address || s.Reason != reason || !strings.Contains(s.Message, text) {
-			t.Errorf("%s: unexpected state: addresses %v, reason %q: %s", what, s.Addresses, s.Reason, s.Message)
+			t.Errorf("%s: unexpected state: addresses %v, reason %q: %s", subject, s.Addresses, s.Reason, s.Message)
 		}
 	}
 	ensure("adopted", "192.0.2.1", "", "")
-	refer(l, "none")
+	setReference(l, "none")
 	ensure("missing replacement", "192.0.2.1", clusterv1.ReasonProviderObjectNotFound, "FooLoadBalancer shop/none not found")
-	refer(l, "taken")
+	setReference(l, "taken")
 	ensure("replacement has an owner", "192.0.2.1", clusterv1.ReasonProviderObjectConflict, "is already owned by LoadBalancer db")
 	l.Spec.InfrastructureRef.Kind = "Bar"
 	ensure("replacement's CRD is missing", "192.0.2.1", clusterv1.ReasonProviderNotInstalled, "the CRD for Bar")
-	refer(l, "b")
+	setReference(l, "b")
 	for _, state := range []lifecycle.State{lifecycle.Removing, lifecycle.Disabling, lifecycle.Updating} {
 		l.Status.Targets = []clusterv1.TargetStatus{{Name: "m-1", State: string(lifecycle.Active)}, {Name: "m-2", State: string(state)}}
 		ensure("target is draining", "192.0.2.1", clusterv1.ReasonWaitingForProvider, "target m-2 is "+string(state)+" in FooLoadBalancer shop/a")
-		if left, err := k.detach(t.Context(), l); err != nil || !strings.Contains(left, "target m-2 is") {
-			t.Errorf("detach() = %q, %v, want it to wait for target m-2", left, err)
+		if progress, err := k.detach(t.Context(), l); err != nil || !strings.Contains(progress, "target m-2 is") {
+			t.Errorf("detach() = %q, %v, want it to wait for target m-2", progress, err)
 		}
 		if a, b := k.owner(t, "a"), k.owner(t, "b"); a != "web" || b != "" {
 			t.Errorf("unexpected owners: a has %q, b has %q", a, b)
@@ -126,15 +126,15 @@ func TestTurningToAnotherObject(t *testing.T) {
 	}
 }
 
-func TestStandingStill(t *testing.T) {
-	l := referring("a")
-	k := hub(t, "", l, served("a", "192.0.2.1"))
-	w := &backend.Request{LoadBalancer: l}
-	if s, err := k.ensure(t.Context(), w); err != nil || s.Endpoint.Host == "" {
+func TestPausedOrRejectedLoadBalancerGetsNoEndpoint(t *testing.T) {
+	l := loadBalancerFor("a")
+	k := newTestBackend(t, "", l, readyObject("a", "192.0.2.1"))
+	req := &backend.Request{LoadBalancer: l}
+	if s, err := k.ensure(t.Context(), req); err != nil || s.Endpoint.Host == "" {
 		t.Fatalf("%+v, %v", s, err)
 	}
-	w.Problems = []lb.Problem{{Field: "spec.ports", Reason: clusterv1.ReasonInvalid, Effect: lb.Refused, Object: lb.ObjectRef{Kind: lb.KindLoadBalancer}}}
-	if s, err := k.ensure(t.Context(), w); err != nil || len(s.Addresses) != 1 || s.Endpoint.Host != "" {
+	req.Problems = []lb.Problem{{Field: "spec.ports", Reason: clusterv1.ReasonInvalid, Effect: lb.Rejected, Object: lb.ObjectRef{Kind: lb.KindLoadBalancer}}}
+	if s, err := k.ensure(t.Context(), req); err != nil || len(s.Addresses) != 1 || s.Endpoint.Host != "" {
 		t.Errorf("rejected: got %+v, %v, want one address and no endpoint", s, err)
 	}
 	l.Annotations["cluster.x-k8s.io/paused"] = ""
@@ -144,39 +144,39 @@ func TestStandingStill(t *testing.T) {
 }
 
 // An invalid reference must not block the deletion of a LoadBalancer that never had an object.
-func TestReleaseOfNothing(t *testing.T) {
+func TestReleaseWithoutObject(t *testing.T) {
 	for name, ref := range map[string]clusterv1.ObjectReference{
 		"wrong group":    {Kind: "Secret", Name: "x"},
 		"forbidden kind": {APIGroup: foo.Group, Kind: "Secret", Name: "x"},
 		"empty kind":     {APIGroup: foo.Group, Name: "x"},
 		"unknown kind":   {APIGroup: foo.Group, Kind: "Bar", Name: "x"},
 	} {
-		l := referring("x")
+		l := loadBalancerFor("x")
 		l.Spec.InfrastructureRef = &ref
-		k := hub(t, "Secret", l)
-		if left, err := k.release(t.Context(), l, nil); left != "" || err != nil {
-			t.Errorf("%s: %q, %v", name, left, err)
+		k := newTestBackend(t, "Secret", l)
+		if progress, err := k.release(t.Context(), l, nil); progress != "" || err != nil {
+			t.Errorf("%s: %q, %v", name, progress, err)
 		}
-		if m, _, err := k.Members(t.Context(), l, nil); m != nil || ref.APIGroup == "" && len(k.kinds) > 0 || err != nil {
+		if m, _, err := k.ReadTargets(t.Context(), l, nil); m != nil || ref.APIGroup == "" && len(k.kinds) > 0 || err != nil {
 			t.Errorf("%s: got targets %v, watches %v, error %v, want none", name, m, k.kinds, err)
 		}
 	}
-	l := referring("x")
+	l := loadBalancerFor("x")
 	l.Annotations = map[string]string{v1alpha1.AnnotationImplementedBy: "Secret." + foo.Group + "/x"}
-	if left, err := hub(t, "Secret", l).release(t.Context(), l, nil); !strings.Contains(left, "the manager lacks RBAC permission") || err != nil {
-		t.Errorf("release() = %q, %v, want it to block on the unreadable object", left, err)
+	if progress, err := newTestBackend(t, "Secret", l).release(t.Context(), l, nil); !strings.Contains(progress, "the manager lacks RBAC permission") || err != nil {
+		t.Errorf("release() = %q, %v, want it to block on the unreadable object", progress, err)
 	}
 }
 
-func TestInventedKinds(t *testing.T) {
+func TestUnknownKindsArePruned(t *testing.T) {
 	now := time.Unix(1000, 0)
-	k := hub(t, "")
+	k := newTestBackend(t, "")
 	k.Now = func() time.Time { return now }
 	for range 100 {
-		if _, t2, err := k.follow(t.Context(), schema.GroupKind{Group: foo.Group, Kind: "X" + now.Format("150405")}); t2 == nil || err != nil {
+		if _, t2, err := k.ensureWatch(t.Context(), schema.GroupKind{Group: foo.Group, Kind: "X" + now.Format("150405")}); t2 == nil || err != nil {
 			t.Fatal(t2, err)
 		}
-		now = now.Add(later)
+		now = now.Add(retryInterval)
 	}
 	if len(k.kinds) > 1 {
 		t.Errorf("got %d tracked kinds, want at most 1", len(k.kinds))

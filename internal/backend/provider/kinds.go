@@ -19,7 +19,7 @@ import (
 
 // retryInterval is how often the backend rechecks problems that no watch covers: a missing CRD or
 // template, a rejected request, or a paused Cluster.
-const later = 15 * time.Second
+const retryInterval = 15 * time.Second
 
 // Options configures a Backend.
 type Options struct {
@@ -27,136 +27,136 @@ type Options struct {
 	// Client is used for writes. Cache reads watched kinds, and Reader reads from the API server.
 	Client        client.Client
 	Cache, Reader client.Reader
-	Kinds         meta.RESTMapper
+	RESTMapper    meta.RESTMapper
 	// StartInformer adds a kind to the cache and waits for it to sync. It is retried until it
 	// succeeds.
-	Follow func(ctx context.Context, kind schema.GroupVersionKind) error
-	Now    func() time.Time
+	StartInformer func(ctx context.Context, kind schema.GroupVersionKind) error
+	Now           func() time.Time
 }
 
 // Backend implements LoadBalancers with provider objects. It is safe for concurrent use with
 // different LoadBalancers.
-type Kinds struct {
+type Backend struct {
 	Options
 	mu    sync.Mutex
-	kinds map[schema.GroupKind]*followed
+	kinds map[schema.GroupKind]*kindWatch
 	// unobserved tracks the objects whose provider has not observed their current generation, keyed
 	// by kind, namespace and name.
-	unseen map[string]unseen
+	unobserved map[string]unobservedGeneration
 	// watches add a watch for a new provider kind to each controller. They are set before the manager
 	// starts.
 	watches []func(client.Object) error
 }
 
-type unseen struct {
+type unobservedGeneration struct {
 	uid        types.UID
 	generation int64
 	since      time.Time
 }
 
 // New returns a Backend that does not watch any provider kind yet.
-func New(o Options) *Kinds {
-	return &Kinds{Options: o, kinds: map[schema.GroupKind]*followed{}, unseen: map[string]unseen{}}
+func New(o Options) *Backend {
+	return &Backend{Options: o, kinds: map[schema.GroupKind]*kindWatch{}, unobserved: map[string]unobservedGeneration{}}
 }
 
 // kindWatch is the state of the watch for one provider kind.
-type followed struct {
+type kindWatch struct {
 	busy sync.Mutex // Held while the watch is being started.
 	kind schema.GroupVersionKind
 	// blocker caches the last failure until retryAt, so that not every LoadBalancer repeats the
 	// request.
-	trouble *trouble
-	until   time.Time
+	blocker *blocker
+	retryAt time.Time
 }
 
 // blocker describes why a reconcile cannot proceed and when to retry.
-type trouble struct {
+type blocker struct {
 	reason, message string
-	again           time.Duration
+	requeueAfter    time.Duration
 	// syncing is true if the reconcile only waits for the kind's initial cache sync.
-	first bool
+	syncing bool
 }
 
-func problem(reason, format string, args ...any) *trouble {
-	return &trouble{reason: reason, message: fmt.Sprintf(format, args...), again: later}
+func newBlocker(reason, format string, args ...any) *blocker {
+	return &blocker{reason: reason, message: fmt.Sprintf(format, args...), requeueAfter: retryInterval}
 }
 
 // ensureWatch starts watching a kind if necessary, and returns the watched version.
-func (k *Kinds) follow(ctx context.Context, of schema.GroupKind) (schema.GroupVersionKind, *trouble, error) {
+func (k *Backend) ensureWatch(ctx context.Context, ref schema.GroupKind) (schema.GroupVersionKind, *blocker, error) {
 	k.mu.Lock()
-	f := k.kinds[of]
+	f := k.kinds[ref]
 	if f == nil {
-		k.sweep()
-		f = &followed{}
-		k.kinds[of] = f
+		k.pruneFailedWatches()
+		f = &kindWatch{}
+		k.kinds[ref] = f
 	}
 	k.mu.Unlock()
 	if !f.busy.TryLock() {
-		return schema.GroupVersionKind{}, &trouble{clusterv1.ReasonWaitingForProvider, fmt.Sprintf("waiting for the %s cache to sync", of), time.Second, true}, nil
+		return schema.GroupVersionKind{}, &blocker{clusterv1.ReasonWaitingForProvider, fmt.Sprintf("waiting for the %s cache to sync", ref), time.Second, true}, nil
 	}
 	defer f.busy.Unlock()
 	if !f.kind.Empty() {
 		return f.kind, nil, nil
 	}
-	if f.trouble != nil && k.Now().Before(f.until) {
-		return schema.GroupVersionKind{}, f.trouble, nil
+	if f.blocker != nil && k.Now().Before(f.retryAt) {
+		return schema.GroupVersionKind{}, f.blocker, nil
 	}
-	kind, t, err := k.served(of)
+	kind, t, err := k.preferredVersion(ref)
 	if err == nil && t == nil {
 		if err = k.watchKind(ctx, kind); apierrors.IsNotFound(err) || meta.IsNoMatchError(err) { // The CRD was deleted.
-			t, err = notInstalled(of), nil
+			t, err = notInstalled(ref), nil
 		} else {
-			t, err = refusedBy(err, "watching", of.String())
+			t, err = classifyError(err, "watching", ref.String())
 		}
 	}
 	if err != nil {
 		return kind, nil, err
 	}
-	if f.trouble, f.until = t, k.Now().Add(later); t == nil {
+	if f.blocker, f.retryAt = t, k.Now().Add(retryInterval); t == nil {
 		f.kind = kind
-		k.Logger.Info("started watching provider kind", "kind", of.String(), "version", kind.Version)
+		k.Logger.Info("started watching provider kind", "kind", ref.String(), "version", kind.Version)
 	}
 	return f.kind, t, nil
 }
 
 // pruneFailedWatches removes expired failures. Users can reference arbitrary kinds, so the map
 // would otherwise grow without bound. The caller must hold k.mu.
-func (k *Kinds) sweep() {
-	maps.DeleteFunc(k.kinds, func(_ schema.GroupKind, f *followed) bool {
+func (k *Backend) pruneFailedWatches() {
+	maps.DeleteFunc(k.kinds, func(_ schema.GroupKind, f *kindWatch) bool {
 		if !f.busy.TryLock() {
 			return false
 		}
 		defer f.busy.Unlock()
-		return f.kind.Empty() && f.trouble != nil && !k.Now().Before(f.until)
+		return f.kind.Empty() && f.blocker != nil && !k.Now().Before(f.retryAt)
 	})
 }
 
 // preferredVersion returns the API server's preferred version of a kind.
-func (k *Kinds) served(of schema.GroupKind) (schema.GroupVersionKind, *trouble, error) {
-	m, err := k.Kinds.RESTMapping(of)
+func (k *Backend) preferredVersion(ref schema.GroupKind) (schema.GroupVersionKind, *blocker, error) {
+	m, err := k.RESTMapper.RESTMapping(ref)
 	switch {
 	case meta.IsNoMatchError(err):
-		return schema.GroupVersionKind{}, notInstalled(of), nil
+		return schema.GroupVersionKind{}, notInstalled(ref), nil
 	case err != nil:
-		return schema.GroupVersionKind{}, nil, fmt.Errorf("discovering kind %s: %w", of, err)
+		return schema.GroupVersionKind{}, nil, fmt.Errorf("discovering kind %s: %w", ref, err)
 	}
 	return m.GroupVersionKind, nil, nil
 }
 
-func notInstalled(of schema.GroupKind) *trouble {
-	return problem(clusterv1.ReasonProviderNotInstalled, "the CRD for %s is not installed in the hub; install its provider or fix the kind", of)
+func notInstalled(ref schema.GroupKind) *blocker {
+	return newBlocker(clusterv1.ReasonProviderNotInstalled, "the CRD for %s is not installed in the hub; install its provider or fix the kind", ref)
 }
 
 // classifyError converts a Forbidden, Invalid or BadRequest error to a blocker for the status. It
 // returns other errors so that they are retried.
-func refusedBy(err error, doing, what string) (*trouble, error) {
+func classifyError(err error, verb, subject string) (*blocker, error) {
 	switch {
 	case err == nil:
 		return nil, nil
 	case apierrors.IsForbidden(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause):
-		return problem(clusterv1.ReasonProviderForbidden, "%s %s: the manager lacks RBAC permission; install the provider's ClusterRole with the label fairlead.dev/aggregate-to-manager (%v)", doing, what, err), nil
+		return newBlocker(clusterv1.ReasonProviderForbidden, "%s %s: the manager lacks RBAC permission; install the provider's ClusterRole with the label fairlead.dev/aggregate-to-manager (%v)", verb, subject, err), nil
 	case apierrors.IsInvalid(err), apierrors.IsBadRequest(err):
-		return problem(clusterv1.ReasonProviderObjectInvalid, "%s %s: the API server rejected the request; fix the template or the object: %v", doing, what, err), nil
+		return newBlocker(clusterv1.ReasonProviderObjectInvalid, "%s %s: the API server rejected the request; fix the template or the object: %v", verb, subject, err), nil
 	}
-	return nil, fmt.Errorf("%s %s: %w", doing, what, err)
+	return nil, fmt.Errorf("%s %s: %w", verb, subject, err)
 }

@@ -22,11 +22,11 @@ type reference struct {
 func (r reference) String() string { return r.GroupKind.String() + "/" + r.Name }
 
 // describe formats the reference for messages.
-func (r reference) text(namespace string) string { return r.Kind + " " + namespace + "/" + r.Name }
+func (r reference) describe(namespace string) string { return r.Kind + " " + namespace + "/" + r.Name }
 
 // desiredReference returns the provider object that l should use, and the template to create it
 // from, if any. ok is false if neither l nor its class references a provider kind.
-func wanted(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) (of reference, template *clusterv1.ObjectReference, ok bool) {
+func desiredReference(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) (of reference, template *clusterv1.ObjectReference, ok bool) {
 	switch ref := l.Spec.InfrastructureRef; {
 	case ref != nil:
 		of = reference{schema.GroupKind{Group: ref.APIGroup, Kind: ref.Kind}, ref.Name}
@@ -34,32 +34,32 @@ func wanted(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) (of re
 		template = class.Spec.InfrastructureTemplate
 		of = reference{schema.GroupKind{Group: template.APIGroup, Kind: translate.KindOfTemplate(template.Kind)}, l.Name}
 	}
-	if !of.mayServe() {
+	if !of.isValid() {
 		return reference{}, nil, false
 	}
 	return of, template, true
 }
 
 // isValid reports whether r is complete and in the provider API group.
-func (r reference) mayServe() bool {
+func (r reference) isValid() bool {
 	return r.Group == translate.ProviderGroup && r.Kind != "" && r.Name != ""
 }
 
 // recordedReference returns the provider object recorded in the annotation on l, if any.
-func noted(l *clusterv1.LoadBalancer) (reference, bool) {
+func recordedReference(l *clusterv1.LoadBalancer) (reference, bool) {
 	kind, name, ok := strings.Cut(l.Annotations[v1alpha1.AnnotationImplementedBy], "/")
 	r := reference{schema.ParseGroupKind(kind), name}
-	// Users can edit the annotation, so restrict it to the same kinds as spec.infrastructureRef.
-	return r, ok && r.mayServe()
+	// Users can edit the annotation, so restrict it to the same kinds as spec.validateInfrastructureRef.
+	return r, ok && r.isValid()
 }
 
 // HasObject reports whether a provider object is recorded for l.
-func Has(l *clusterv1.LoadBalancer) bool {
-	_, has := noted(l)
+func HasObject(l *clusterv1.LoadBalancer) bool {
+	_, has := recordedReference(l)
 	return has
 }
 
-func ownedBy(l *clusterv1.LoadBalancer) metav1.OwnerReference {
+func controllerRef(l *clusterv1.LoadBalancer) metav1.OwnerReference {
 	yes := true
 	return metav1.OwnerReference{APIVersion: clusterv1.GroupVersion.String(), Kind: "LoadBalancer", Name: l.Name, UID: l.UID, Controller: &yes}
 }
@@ -78,7 +78,7 @@ func owner(o client.Object) (loadBalancer string, uid types.UID, other string) {
 	return "", "", c.Kind + " " + c.Name
 }
 
-func others(o client.Object) (out []metav1.OwnerReference) {
+func nonControllerOwners(o client.Object) (out []metav1.OwnerReference) {
 	for _, r := range o.GetOwnerReferences() {
 		if r.Controller == nil || !*r.Controller {
 			out = append(out, r)
@@ -94,14 +94,14 @@ func OwnerOf(o client.Object) string {
 }
 
 // RefersTo reports whether l references o in its spec or annotation.
-func Refers(l *clusterv1.LoadBalancer, o client.Object) bool {
-	of := reference{o.GetObjectKind().GroupVersionKind().GroupKind(), o.GetName()}
-	have, ok := noted(l)
-	if ok && have == of {
+func RefersTo(l *clusterv1.LoadBalancer, o client.Object) bool {
+	ref := reference{o.GetObjectKind().GroupVersionKind().GroupKind(), o.GetName()}
+	have, ok := recordedReference(l)
+	if ok && have == ref {
 		return true
 	}
-	want, _, ok := wanted(l, nil)
-	return ok && want == of
+	want, _, ok := desiredReference(l, nil)
+	return ok && want == ref
 }
 
 // endpointOf returns the endpoint in an object's "spec" or "status". It treats an invalid endpoint

@@ -16,7 +16,7 @@ import (
 
 // observeTimeout is how long a provider may take to observe a new generation before the
 // LoadBalancer reports the delay.
-const patience = 30 * time.Second
+const observeTimeout = 30 * time.Second
 
 // State is the observed state of a provider object.
 type State struct {
@@ -26,30 +26,30 @@ type State struct {
 	// Conditions are the provider contract conditions to copy to the LoadBalancer.
 	Conditions []metav1.Condition
 	// Syncing is true until the kind's cache has synced. The LoadBalancer keeps its status meanwhile.
-	Unread bool
+	Syncing bool
 }
 
 // unreadableState returns the state to report when the provider kind cannot be read. A LoadBalancer
 // that already had an object keeps its addresses, because the external load balancer still runs.
-func unread(t *trouble, l *clusterv1.LoadBalancer, had bool) State {
-	out := stopped(t)
+func unreadableState(t *blocker, l *clusterv1.LoadBalancer, had bool) State {
+	out := blockedState(t)
 	if t == nil || !had {
 		return out
 	}
-	out.Unread, out.From = t.first, " (last reported by the provider object)"
+	out.Syncing, out.AddressSource = t.syncing, " (last reported by the provider object)"
 	out.Addresses, out.Conditions = l.Status.Addresses, l.Status.Conditions
 	return out
 }
 
-func stopped(t *trouble) State {
+func blockedState(t *blocker) State {
 	if t == nil {
 		return State{}
 	}
-	return State{ResourceState: backend.ResourceState{Reason: t.reason, Message: t.message, RequeueAfter: t.again}}
+	return State{ResourceState: backend.ResourceState{Reason: t.reason, Message: t.message, RequeueAfter: t.requeueAfter}}
 }
 
 // mirroredConditions returns the condition types that are copied to the LoadBalancer.
-func mirrored() []string {
+func mirroredConditions() []string {
 	return []string{contract.ConditionExists, contract.ConditionMatchesConfig, contract.ConditionDNSResolvable}
 }
 
@@ -74,12 +74,12 @@ func conditions(o *unstructured.Unstructured) map[string]metav1.Condition {
 	return out
 }
 
-var reason = regexp.MustCompile(`^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$`)
+var reasonPattern = regexp.MustCompile(`^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$`)
 
 // validReason returns the reason of c, or a default if it would fail metav1.Condition validation.
-func typed(c metav1.Condition) string {
+func validReason(c metav1.Condition) string {
 	switch {
-	case len(c.Reason) <= 256 && reason.MatchString(c.Reason):
+	case len(c.Reason) <= 256 && reasonPattern.MatchString(c.Reason):
 		return c.Reason
 	case c.Status == metav1.ConditionTrue:
 		return contract.ReasonAsExpected
@@ -94,13 +94,13 @@ func exists(o *unstructured.Unstructured) bool {
 }
 
 // state converts the status of a provider object to a State.
-func (k *Kinds) state(of reference, o *unstructured.Unstructured) State {
-	name, all := of.text(o.GetNamespace()), conditions(o)
+func (k *Backend) state(ref reference, o *unstructured.Unstructured) State {
+	name, all := ref.describe(o.GetNamespace()), conditions(o)
 	out := State{Endpoint: endpointOf(o.Object, "spec")}
-	out.From = " from " + name
-	for _, kind := range mirrored() {
+	out.AddressSource = " from " + name
+	for _, kind := range mirroredConditions() {
 		if c, ok := all[kind]; ok {
-			c.Reason = typed(c)
+			c.Reason = validReason(c)
 			out.Conditions = append(out.Conditions, c)
 		}
 	}
@@ -113,11 +113,11 @@ func (k *Kinds) state(of reference, o *unstructured.Unstructured) State {
 			out.Addresses = []clusterv1.LoadBalancerAddress{backend.AddressOf(at.Host)}
 		}
 	}
-	ready, said := all[contract.ConditionReady]
-	late, again := k.late(of, o, ready)
-	out.RequeueAfter = again
+	ready, hasReady := all[contract.ConditionReady]
+	late, requeueAfter := k.checkObserved(ref, o, ready)
+	out.RequeueAfter = requeueAfter
 	switch {
-	case !said:
+	case !hasReady:
 		out.Reason, out.Message = clusterv1.ReasonWaitingForProvider, fmt.Sprintf("%s has had no Ready condition since its creation at %s; check that the provider's controller is running", name, o.GetCreationTimestamp().UTC().Format(time.RFC3339))
 	case ready.Status != metav1.ConditionTrue && late != "":
 		out.Reason, out.Message = clusterv1.ReasonWaitingForProvider, name+" "+late
@@ -139,8 +139,8 @@ func (k *Kinds) state(of reference, o *unstructured.Unstructured) State {
 
 // reasonOf maps a provider's reason to WaitingForProvider if it is transient, and to
 // ProviderNotReady otherwise.
-func reasonOf(theirs string) string {
-	switch theirs {
+func reasonOf(providerReason string) string {
+	switch providerReason {
 	case contract.ReasonPending, contract.ReasonEndpointNotPropagated, contract.ReasonDeleting, contract.ReasonPaused, contract.ReasonNoLoadBalancer:
 		return clusterv1.ReasonWaitingForProvider
 	}
@@ -149,28 +149,28 @@ func reasonOf(theirs string) string {
 
 // checkObserved returns a message if the provider has not observed the current generation of o
 // within observeTimeout. Before the timeout, it returns the remaining time.
-func (k *Kinds) late(of reference, o *unstructured.Unstructured, ready metav1.Condition) (text string, again time.Duration) {
+func (k *Backend) checkObserved(ref reference, o *unstructured.Unstructured, ready metav1.Condition) (text string, requeueAfter time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	key := of.text(o.GetNamespace())
+	key := ref.describe(o.GetNamespace())
 	if ready.ObservedGeneration == 0 || ready.ObservedGeneration >= o.GetGeneration() { // Some providers never set observedGeneration.
-		delete(k.unseen, key)
+		delete(k.unobserved, key)
 		return "", 0
 	}
-	u, ok := k.unseen[key]
+	u, ok := k.unobserved[key]
 	if !ok || u.uid != o.GetUID() || u.generation != o.GetGeneration() {
-		u = unseen{o.GetUID(), o.GetGeneration(), k.Now()}
-		k.unseen[key] = u
+		u = unobservedGeneration{o.GetUID(), o.GetGeneration(), k.Now()}
+		k.unobserved[key] = u
 	}
-	if waited := k.Now().Sub(u.since); waited < patience {
-		return "", patience - waited
+	if waited := k.Now().Sub(u.since); waited < observeTimeout {
+		return "", observeTimeout - waited
 	}
 	return fmt.Sprintf("has observedGeneration %d but generation %d; check that the provider's controller is running", ready.ObservedGeneration, o.GetGeneration()), 0
 }
 
 // forget stops tracking the generation of a provider object.
-func (k *Kinds) forget(namespace string, of reference) {
+func (k *Backend) forget(namespace string, ref reference) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	delete(k.unseen, of.text(namespace))
+	delete(k.unobserved, ref.describe(namespace))
 }

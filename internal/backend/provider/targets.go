@@ -13,51 +13,51 @@ import (
 )
 
 // targetObserver reads the state of a LoadBalancer's targets from its provider object.
-type provided struct {
-	of      *clusterv1.LoadBalancer
-	class   *v1alpha1.LoadBalancerClass
-	members func(context.Context, *clusterv1.LoadBalancer, *v1alpha1.LoadBalancerClass) (*Members, string, error)
+type targetObserver struct {
+	loadBalancer *clusterv1.LoadBalancer
+	class        *v1alpha1.LoadBalancerClass
+	readTargets  func(context.Context, *clusterv1.LoadBalancer, *v1alpha1.LoadBalancerClass) (*TargetReport, string, error)
 }
 
 // Targets implements backend.Backend.
-func (k *Kinds) Targets(req backend.TargetRequest) backend.TargetObserver {
-	return &provided{of: req.LoadBalancer, class: req.Class, members: k.Members}
+func (k *Backend) Targets(req backend.TargetRequest) backend.TargetObserver {
+	return &targetObserver{loadBalancer: req.LoadBalancer, class: req.Class, readTargets: k.ReadTargets}
 }
 
 // State polls, because the kind may not be watched yet.
-func (*provided) State() backend.ObserverState {
+func (*targetObserver) State() backend.ObserverState {
 	return backend.ObserverState{RequeueAfter: backend.TargetPollInterval}
 }
 
 // Observe implements backend.TargetObserver. It uses a reported state only if the provider has
 // observed the target's latest change and both the name and the address match.
-func (o *provided) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entered func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) lifecycle.Sight, error) {
-	said, why, err := o.members(ctx, o.of, o.class)
+func (o *targetObserver) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entryOf func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) lifecycle.TargetObservation, error) {
+	report, explanation, err := o.readTargets(ctx, o.loadBalancer, o.class)
 	if err != nil {
 		return nil, err
 	}
-	return func(at int) lifecycle.Sight {
-		s := lifecycle.Sight{By: "the provider", Waits: why}
-		if said == nil {
+	return func(at int) lifecycle.TargetObservation {
+		s := lifecycle.TargetObservation{Observer: "the provider", WaitReason: explanation}
+		if report == nil {
 			return s
 		}
-		s.By = said.Name
+		s.Observer = report.Name
 		t := &g.Spec.Targets[at]
-		if seen := said.Generation(g); seen < entered(t).Generation {
-			s.Waits = fmt.Sprintf("the provider has observed TargetGroup %s at generation %d, but the current generation is %d", g.Name, seen, g.Generation)
+		if seen := report.Generation(g); seen < entryOf(t).Generation {
+			s.WaitReason = fmt.Sprintf("the provider has observed TargetGroup %s at generation %d, but the current generation is %d", g.Name, seen, g.Generation)
 			return s
 		}
-		m, known := said.Of(t.Name, t.ServedAddress())
+		m, known := report.Find(t.Name, t.PrimaryAddress())
 		switch {
 		case !known:
-			s.Waits = fmt.Sprintf("the provider reports no status for target %s", t.Name)
-		case g.Drains(at):
-			s.Gone = m.State == contract.StateRemoved || m.State == contract.StateDisabled
-			s.Waits = strings.TrimSpace(fmt.Sprintf("the provider reports target %s as %s. %s", t.Name, m.State, m.Message))
+			s.WaitReason = fmt.Sprintf("the provider reports no status for target %s", t.Name)
+		case g.IsDraining(at):
+			s.Drained = m.State == contract.StateRemoved || m.State == contract.StateDisabled
+			s.WaitReason = strings.TrimSpace(fmt.Sprintf("the provider reports target %s as %s. %s", t.Name, m.State, m.Message))
 		case m.State == contract.StateActive:
 			s.Live, s.Healthy = 1, 1
 		case m.State == contract.StateUnhealthy:
-			s.Live, s.Unhealthy, s.Why = 1, 1, strings.TrimSuffix(strings.TrimSpace(said.Name+": the health check failed. "+m.Message), ".")
+			s.Live, s.Unhealthy, s.UnhealthyReason = 1, 1, strings.TrimSuffix(strings.TrimSpace(report.Name+": the health check failed. "+m.Message), ".")
 		default:
 			s.Live = 1 // The provider is still adding the target.
 		}

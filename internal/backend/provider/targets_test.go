@@ -14,16 +14,16 @@ import (
 )
 
 // fakeProvider reports a fixed status. A nil status simulates a missing object.
-type saying struct{ status *contract.Status }
+type fakeProvider struct{ status *contract.Status }
 
-func (s saying) Members(context.Context, *clusterv1.LoadBalancer, *v1alpha1.LoadBalancerClass) (*Members, string, error) {
+func (s fakeProvider) ReadTargets(context.Context, *clusterv1.LoadBalancer, *v1alpha1.LoadBalancerClass) (*TargetReport, string, error) {
 	if s.status == nil {
 		return nil, "not found", nil
 	}
-	return &Members{Name: "FooLoadBalancer shop/web", Status: *s.status}, "", nil
+	return &TargetReport{Name: "FooLoadBalancer shop/web", Status: *s.status}, "", nil
 }
 
-func TestWhatAProviderSees(t *testing.T) {
+func TestObserveIgnoresStaleAndAmbiguousStatus(t *testing.T) {
 	g := &v1alpha1.TargetGroup{
 		ObjectMeta: metav1.ObjectMeta{Name: "web-targets-0", UID: "g", Generation: 7},
 		Spec:       v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{{Name: "a", UID: "1", Addresses: []string{"10.0.0.1"}}, {Name: "b", UID: "2", Addresses: []string{"10.0.0.2"}, State: v1alpha1.TargetDraining}}},
@@ -39,35 +39,35 @@ func TestWhatAProviderSees(t *testing.T) {
 	for name, tt := range map[string]struct {
 		status *contract.Status
 		at     int
-		want   lifecycle.Sight
+		want   lifecycle.TargetObservation
 	}{
-		"no object":                         {nil, 1, lifecycle.Sight{}},
-		"no observed generation":            {&contract.Status{Targets: []clusterv1.TargetStatus{target("b", "10.0.0.2", contract.StateRemoved)}}, 1, lifecycle.Sight{}},
-		"removed":                           {status(7, target("b", "10.0.0.2", contract.StateRemoved)), 1, lifecycle.Sight{Gone: true}},
-		"removed at the drain's generation": {status(5, target("b", "10.0.0.2", contract.StateRemoved)), 1, lifecycle.Sight{Gone: true}},
-		"stale removal":                     {status(4, target("b", "10.0.0.2", contract.StateRemoved)), 1, lifecycle.Sight{}},
-		"different group UID":               {other, 1, lifecycle.Sight{}},
-		"disabled":                          {status(7, target("b", "10.0.0.2", contract.StateDisabled)), 1, lifecycle.Sight{Gone: true}},
-		"removing":                          {status(7, target("b", "10.0.0.2", contract.StateRemoving)), 1, lifecycle.Sight{}},
-		"different address":                 {status(7, target("b", "10.0.0.9", contract.StateRemoved)), 1, lifecycle.Sight{}},
-		"duplicate name":                    {status(7, target("b", "10.0.0.2", contract.StateRemoved), target("b", "10.0.0.2", contract.StateActive)), 1, lifecycle.Sight{}},
-		"not reported":                      {status(7), 1, lifecycle.Sight{}},
-		"active":                            {status(7, target("a", "10.0.0.1", contract.StateActive)), 0, lifecycle.Sight{Live: 1, Healthy: 1}},
-		"unhealthy":                         {status(7, target("a", "10.0.0.1", contract.StateUnhealthy)), 0, lifecycle.Sight{Live: 1, Unhealthy: 1}},
-		"adding":                            {status(7, target("a", "10.0.0.1", contract.StateAdding)), 0, lifecycle.Sight{Live: 1}},
-		"stale active state":                {status(4, target("a", "10.0.0.1", contract.StateActive)), 0, lifecycle.Sight{}},
+		"no object":                         {nil, 1, lifecycle.TargetObservation{}},
+		"no observed generation":            {&contract.Status{Targets: []clusterv1.TargetStatus{target("b", "10.0.0.2", contract.StateRemoved)}}, 1, lifecycle.TargetObservation{}},
+		"removed":                           {status(7, target("b", "10.0.0.2", contract.StateRemoved)), 1, lifecycle.TargetObservation{Drained: true}},
+		"removed at the drain's generation": {status(5, target("b", "10.0.0.2", contract.StateRemoved)), 1, lifecycle.TargetObservation{Drained: true}},
+		"stale removal":                     {status(4, target("b", "10.0.0.2", contract.StateRemoved)), 1, lifecycle.TargetObservation{}},
+		"different group UID":               {other, 1, lifecycle.TargetObservation{}},
+		"disabled":                          {status(7, target("b", "10.0.0.2", contract.StateDisabled)), 1, lifecycle.TargetObservation{Drained: true}},
+		"removing":                          {status(7, target("b", "10.0.0.2", contract.StateRemoving)), 1, lifecycle.TargetObservation{}},
+		"different address":                 {status(7, target("b", "10.0.0.9", contract.StateRemoved)), 1, lifecycle.TargetObservation{}},
+		"duplicate name":                    {status(7, target("b", "10.0.0.2", contract.StateRemoved), target("b", "10.0.0.2", contract.StateActive)), 1, lifecycle.TargetObservation{}},
+		"not reported":                      {status(7), 1, lifecycle.TargetObservation{}},
+		"active":                            {status(7, target("a", "10.0.0.1", contract.StateActive)), 0, lifecycle.TargetObservation{Live: 1, Healthy: 1}},
+		"unhealthy":                         {status(7, target("a", "10.0.0.1", contract.StateUnhealthy)), 0, lifecycle.TargetObservation{Live: 1, Unhealthy: 1}},
+		"adding":                            {status(7, target("a", "10.0.0.1", contract.StateAdding)), 0, lifecycle.TargetObservation{Live: 1}},
+		"stale active state":                {status(4, target("a", "10.0.0.1", contract.StateActive)), 0, lifecycle.TargetObservation{}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			by := &provided{of: &clusterv1.LoadBalancer{}, members: saying{tt.status}.Members}
-			sees, err := by.Observe(t.Context(), g, func(*v1alpha1.Target) *backend.TargetEntry { return &backend.TargetEntry{Generation: 5} })
+			by := &targetObserver{loadBalancer: &clusterv1.LoadBalancer{}, readTargets: fakeProvider{tt.status}.ReadTargets}
+			observe, err := by.Observe(t.Context(), g, func(*v1alpha1.Target) *backend.TargetEntry { return &backend.TargetEntry{Generation: 5} })
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := sees(tt.at)
-			if got.By == "" || !got.Gone && tt.at == 1 && got.Waits == "" {
+			got := observe(tt.at)
+			if got.Observer == "" || !got.Drained && tt.at == 1 && got.WaitReason == "" {
 				t.Errorf("observation lacks a source or a wait message: %+v", got)
 			}
-			if got.By, got.Waits, got.Why = "", "", ""; got.Gone != tt.want.Gone || got.Live != tt.want.Live || got.Healthy != tt.want.Healthy || got.Unhealthy != tt.want.Unhealthy {
+			if got.Observer, got.WaitReason, got.UnhealthyReason = "", "", ""; got.Drained != tt.want.Drained || got.Live != tt.want.Live || got.Healthy != tt.want.Healthy || got.Unhealthy != tt.want.Unhealthy {
 				t.Errorf("got %+v, want %+v", got, tt.want)
 			}
 		})

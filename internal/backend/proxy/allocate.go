@@ -18,52 +18,52 @@ import (
 
 // allocate allocates addresses for the LoadBalancer. A rejected LoadBalancer keeps its current
 // addresses but gets no new ones.
-func (b *Backend) grant(ctx context.Context, f *facts) error {
+func (b *Backend) allocate(ctx context.Context, f *evaluation) error {
 	l, ref := f.LoadBalancer, f.Ref()
 	if f.Rejected() {
-		b.Keeper.Leave(ref)
-		for _, e := range b.Keeper.HeldBy(ref) {
-			if a, ok := b.Keeper.Get(e.Name); ok && e.Phase == ipam.Granted {
-				f.grant.Held = append(f.grant.Held, e)
-				f.grant.Version = max(f.grant.Version, a.Version)
+		b.Allocator.RemoveWaiter(ref)
+		for _, e := range b.Allocator.HeldBy(ref) {
+			if a, ok := b.Allocator.Get(e.Name); ok && e.Phase == ipam.Allocated {
+				f.allocation.Entries = append(f.allocation.Entries, e)
+				f.allocation.Version = max(f.allocation.Version, a.Version)
 			}
 		}
 		return nil
 	}
-	began := b.Now()
-	grant, err := b.Keeper.Grant(ctx, b.needs(&f.Request))
+	start := b.Now()
+	allocation, err := b.Allocator.Allocate(ctx, b.allocationRequest(&f.Request))
 	if err != nil {
 		b.Metrics.failed("Error")
 		return err
 	}
-	f.grant = grant
-	for _, e := range grant.Held {
-		if a, ok := b.Keeper.Get(e.Name); ok && allocator.IsHeld(a.Object) {
+	f.allocation = allocation
+	for _, e := range allocation.Entries {
+		if a, ok := b.Allocator.Get(e.Name); ok && allocator.IsOrphaned(a.Object) {
 			b.Addresses.Add("", e.Name) // The LoadBalancer exists again, so clear the orphan annotations.
 		}
 	}
 	switch {
-	case grant.Fresh:
-		b.way.Urgent(ref)
-		b.Metrics.granted(b.Now().Sub(began))
-		b.Logger.Info("allocated addresses", "loadbalancer", ref.String(), "addresses", grant.Addresses())
-	case len(grant.Held) == 0:
-		b.Metrics.failed(grant.Reason)
+	case allocation.Written:
+		b.deferrer.RecordUrgent(ref)
+		b.Metrics.allocated(b.Now().Sub(start))
+		b.Logger.Info("allocated addresses", "loadbalancer", ref.String(), "addresses", allocation.Addresses())
+	case len(allocation.Entries) == 0:
+		b.Metrics.failed(allocation.Reason)
 	}
-	return b.note(ctx, l, grant)
+	return b.pinAddresses(ctx, l, allocation)
 }
 
 // pinAddresses writes the allocated addresses to spec.addresses, so that the LoadBalancer gets the
 // same ones after a move to another hub. It skips LoadBalancers that an agent manages or that
 // request other addresses.
-func (b *Backend) note(ctx context.Context, l *clusterv1.LoadBalancer, grant allocator.Grant) error {
-	granted := slices.DeleteFunc(grant.Addresses(), func(a string) bool { return a == ipam.HostsIPv4 || a == ipam.HostsIPv6 }) // Proxy host addresses cannot be requested.
-	foreign := func(a string) bool { return !slices.Contains(granted, a) }
-	if l.Annotations[v1alpha1.AnnotationOrigin] != "" || len(granted) <= len(l.Spec.Addresses) || slices.ContainsFunc(l.Spec.Addresses, foreign) {
+func (b *Backend) pinAddresses(ctx context.Context, l *clusterv1.LoadBalancer, allocation allocator.Result) error {
+	allocated := slices.DeleteFunc(allocation.Addresses(), func(a string) bool { return a == ipam.HostsIPv4 || a == ipam.HostsIPv6 }) // Proxy host addresses cannot be requested.
+	foreign := func(a string) bool { return !slices.Contains(allocated, a) }
+	if l.Annotations[v1alpha1.AnnotationOrigin] != "" || len(allocated) <= len(l.Spec.Addresses) || slices.ContainsFunc(l.Spec.Addresses, foreign) {
 		return nil
 	}
 	old := l.DeepCopy()
-	l.Spec.Addresses = granted
+	l.Spec.Addresses = allocated
 	if err := b.Client.Patch(ctx, l, client.MergeFrom(old), client.FieldOwner(kube.FieldManager)); err != nil {
 		return fmt.Errorf("setting spec.addresses of LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}
@@ -72,17 +72,17 @@ func (b *Backend) note(ctx context.Context, l *clusterv1.LoadBalancer, grant all
 
 // allocationRequest builds the allocator request for a LoadBalancer. It reduces the Tenant's quota
 // by the number of LoadBalancers that other backends implement.
-func (b *Backend) needs(req *backend.Request) ipam.Needs {
+func (b *Backend) allocationRequest(req *backend.Request) ipam.Request {
 	l, services := req.LoadBalancer, b.QuotaUsed(req.LoadBalancer.Namespace)
-	n := ipam.Needs{
-		Ref:     ipam.Ref{Namespace: l.Namespace, Name: l.Name},
-		Created: l.CreationTimestamp.Time,
-		Owner:   ipam.Owner{Namespace: l.Namespace, Labels: req.NamespaceLabels, Quota: ipam.NoQuota},
-		Ports:   allocator.PortsOf(translate.Ports(l)),
-		Pools:   l.Spec.AddressPools,
-		Wanted:  parseAddresses(l.Spec.Addresses),
+	n := ipam.Request{
+		Ref:       ipam.Ref{Namespace: l.Namespace, Name: l.Name},
+		Created:   l.CreationTimestamp.Time,
+		Owner:     ipam.Owner{Namespace: l.Namespace, Labels: req.NamespaceLabels, Quota: ipam.NoQuota},
+		Ports:     allocator.PortsOf(translate.Ports(l)),
+		Pools:     l.Spec.AddressPools,
+		Addresses: parseAddresses(l.Spec.Addresses),
 	}
-	n.Families, n.Required = families(l)
+	n.Families, n.RequireAllFamilies = families(l)
 	if req.Class != nil {
 		if len(n.Pools) == 0 {
 			n.Pools = req.Class.Spec.AddressPools
@@ -94,7 +94,7 @@ func (b *Backend) needs(req *backend.Request) ipam.Needs {
 	if req.Tenant != nil {
 		n.Owner.Tenant, n.Owner.TenantLabels = req.Tenant.Name, req.Tenant.Labels
 		if q := req.Tenant.Spec.Quota; q != nil {
-			n.Owner.Quota = ipam.Quota{LoadBalancers: less(bound(q.LoadBalancers), services), Addresses: bound(q.Addresses), Ports: bound(q.Ports)}
+			n.Owner.Quota = ipam.Quota{LoadBalancers: remainingQuota(quotaLimit(q.LoadBalancers), services), Addresses: quotaLimit(q.Addresses), Ports: quotaLimit(q.Ports)}
 		}
 	}
 	return n
@@ -121,24 +121,24 @@ func families(l *clusterv1.LoadBalancer) (out []ipam.Family, required bool) {
 	return out, policy == clusterv1.RequireDualStack
 }
 
-func less(bound, used int) int {
-	if bound == ipam.Unbounded {
-		return bound
+func remainingQuota(limit, used int) int {
+	if limit == ipam.Unlimited {
+		return limit
 	}
-	return max(bound-used, 0)
+	return max(limit-used, 0)
 }
 
-func bound(n *int32) int {
+func quotaLimit(n *int32) int {
 	if n == nil {
-		return ipam.Unbounded
+		return ipam.Unlimited
 	}
 	return int(*n)
 }
 
 // parseAddresses parses requested addresses. It skips invalid ones, which the CRD schema rejects.
-func parseAddresses(wanted []string) []netip.Addr {
+func parseAddresses(requested []string) []netip.Addr {
 	var out []netip.Addr
-	for _, s := range wanted {
+	for _, s := range requested {
 		if a, err := netip.ParseAddr(s); err == nil {
 			out = append(out, a.Unmap())
 		}

@@ -32,19 +32,19 @@ import (
 const (
 	// waitingStatusDelay delays the first WaitingForProxies status, because proxies usually finish
 	// sooner.
-	moment = time.Second
+	waitingStatusDelay = time.Second
 	// waitingStatusInterval is the minimum time between updates of the WaitingForProxies message.
-	anew = 10 * time.Second
+	waitingStatusInterval = 10 * time.Second
 )
 
 // Options configures a Backend.
 type Options struct {
-	Logger   *slog.Logger
-	Client   client.Client
-	Keeper   *allocator.Keeper
-	Fleet    *proxytracker.Fleet
-	Versions *kube.Versions
-	Metrics  *Metrics
+	Logger    *slog.Logger
+	Client    client.Client
+	Allocator *allocator.Allocator
+	Tracker   *proxytracker.Tracker
+	Versions  *kube.Versions
+	Metrics   *Metrics
 	// Queue and Addresses belong to the LoadBalancer and Address controllers.
 	Queue, Addresses *kube.Queue
 	// QuotaUsed returns how many LoadBalancers of other backends count against a namespace's quota.
@@ -62,7 +62,7 @@ type Backend struct {
 	// wait for a new proxy host.
 	pending, joining *pending
 	// deferrer postpones status writes during a burst of allocations.
-	way *throttle.Deferrer[ipam.Ref]
+	deferrer *throttle.Deferrer[ipam.Ref]
 }
 
 var (
@@ -73,20 +73,20 @@ var (
 // New returns a Backend that is subscribed to proxy changes.
 func New(o Options) *Backend {
 	b := &Backend{Options: o, pending: newPending(), joining: newPending()}
-	b.way = throttle.NewDeferrer(func(ref ipam.Ref) string { return ref.Namespace }, b.enqueue)
-	o.Fleet.Subscribe(b.fleetChanged)
+	b.deferrer = throttle.NewDeferrer(func(ref ipam.Ref) string { return ref.Namespace }, b.enqueue)
+	o.Tracker.Subscribe(b.proxiesChanged)
 	return b
 }
 
 func (b *Backend) enqueue(ref ipam.Ref) { b.Queue.Add(ref.Namespace, ref.Name) }
 
-func (b *Backend) fleetChanged(c proxytracker.Change) {
+func (b *Backend) proxiesChanged(c proxytracker.Change) {
 	if len(c.Pools) > 0 {
-		b.lookAtHosts()
+		b.syncHosts()
 	}
 	for pool := range c.Pools {
 		for _, waits := range []*pending{b.pending, b.joining} {
-			for _, ref := range waits.differing(pool, b.Fleet.Pool(pool)) {
+			for _, ref := range waits.changed(pool, b.Tracker.Pool(pool)) {
 				b.enqueue(ref)
 			}
 		}
@@ -98,14 +98,14 @@ func (b *Backend) fleetChanged(c proxytracker.Change) {
 
 // Prime queues the LoadBalancers without an address, so that a new leader serves the oldest first.
 func (b *Backend) Prime(reqs []*backend.Request) {
-	b.lookAtHosts()
-	var needs []ipam.Needs
+	b.syncHosts()
+	var needs []ipam.Request
 	for _, req := range reqs {
-		if !req.Rejected() && len(b.Keeper.HeldBy(req.Ref())) == 0 {
-			needs = append(needs, b.needs(req))
+		if !req.Rejected() && len(b.Allocator.HeldBy(req.Ref())) == 0 {
+			needs = append(needs, b.allocationRequest(req))
 		}
 	}
-	b.Keeper.Wait(needs)
+	b.Allocator.AddWaiters(needs)
 }
 
 // Type implements backend.Backend.
@@ -116,46 +116,46 @@ func (b *Backend) Claim(*backend.Request) backend.Claim { return backend.ClaimNo
 
 // Ensure allocates addresses and reports whether the proxies serve them.
 func (b *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Status, error) {
-	f, ref := facts{Request: *req}, req.Ref()
-	if err := b.grant(ctx, &f); err != nil {
+	f, ref := evaluation{Request: *req}, req.Ref()
+	if err := b.allocate(ctx, &f); err != nil {
 		return backend.Status{}, err
 	}
-	b.judge(&f)
+	b.evaluate(&f)
 	var requeue time.Duration
-	if waits(f) {
-		switch rest, told := b.pending.rest(ref, b.Now()); {
-		case rest > 0 && !told:
-			return backend.Status{Unchanged: true, RequeueAfter: rest}, nil
-		case rest > 0:
-			requeue, f.said = rest, saidWaiting(req.LoadBalancer)
+	if isWaitingForProxies(f) {
+		switch delay, reported := b.pending.statusDelay(ref, b.Now()); {
+		case delay > 0 && !reported:
+			return backend.Status{Unchanged: true, RequeueAfter: delay}, nil
+		case delay > 0:
+			requeue, f.waitingMessage = delay, currentWaitingMessage(req.LoadBalancer)
 		default:
-			requeue = anew
+			requeue = waitingStatusInterval
 		}
 	}
 	s := f.status()
 	s.RequeueAfter = requeue
 	// Allocation failures need attention, so they are never postponed.
-	s.Postpone = func() bool { return len(f.grant.Held) > 0 && b.way.Yields(ref) }
+	s.Postpone = func() bool { return len(f.allocation.Entries) > 0 && b.deferrer.ShouldDefer(ref) }
 	s.Written = func() {
-		if !f.kept && s.Programmed.OK {
+		if !f.alreadyProgrammed && s.Programmed.OK {
 			b.pending.forget(ref)
 		}
-		if waits(f) && f.said == "" {
-			b.pending.told(ref, b.Now())
+		if isWaitingForProxies(f) && f.waitingMessage == "" {
+			b.pending.markReported(ref, b.Now())
 		}
 	}
 	return s, nil
 }
 
 // evaluate records in f whether the proxies have applied the LoadBalancer.
-func (b *Backend) judge(f *facts) {
+func (b *Backend) evaluate(f *evaluation) {
 	l, ref := f.LoadBalancer, f.Ref()
-	if f.Rejected() || len(f.grant.Held) == 0 {
-		b.unasked(ref)
+	if f.Rejected() || len(f.allocation.Entries) == 0 {
+		b.stopWaiting(ref)
 		return
 	}
-	f.pool = f.grant.Held[0].ProxyPool
-	if kept(l, f.grant) && b.keep(l, f) {
+	f.pool = f.allocation.Entries[0].ProxyPool
+	if isAlreadyProgrammed(l, f.allocation) && b.keepProgrammed(l, f) {
 		return
 	}
 	b.joining.forget(ref)
@@ -163,19 +163,19 @@ func (b *Backend) judge(f *facts) {
 	for i := range f.Groups {
 		groups = max(groups, b.Versions.Of(&f.Groups[i]))
 	}
-	need := ack.Vector{ack.LoadBalancers: b.Versions.Of(l), ack.Addresses: f.grant.Version, ack.TargetGroups: groups}
+	need := ack.Vector{ack.LoadBalancers: b.Versions.Of(l), ack.Addresses: f.allocation.Version, ack.TargetGroups: groups}
 	if f.Class != nil {
 		need[ack.Classes] = b.Versions.Of(f.Class)
 	}
 	if f.Tenant != nil {
 		need[ack.Tenants] = b.Versions.Of(f.Tenant)
 	}
-	q := b.pending.ask(ref, question{l.UID, l.Generation, strings.Join(f.grant.Addresses(), ","), f.pool, need, b.Now()})
-	proxies := b.Fleet.Pool(f.pool)
-	f.programmed = ack.JudgeProgrammed(ref.Namespace, ref.Name, q.need, proxies)
-	f.hosts, _ = hostAddresses(l, f.grant.Held, q.need, proxies)
-	b.pending.answered(ref, f.programmed)
-	f.setAside(q.need, proxies)
+	q := b.pending.expect(ref, expectation{l.UID, l.Generation, strings.Join(f.allocation.Addresses(), ","), f.pool, need, b.Now()})
+	proxies := b.Tracker.Pool(f.pool)
+	f.programmed = ack.EvaluateProgrammed(ref.Namespace, ref.Name, q.need, proxies)
+	f.hosts, _ = hostAddresses(l, f.allocation.Entries, q.need, proxies)
+	b.pending.setResult(ref, f.programmed)
+	f.splitUnpublishedProblems(q.need, proxies)
 }
 
 // Release releases the addresses.
@@ -183,8 +183,8 @@ func (b *Backend) Release(ctx context.Context, req *backend.Request) (backend.Wa
 	if wait := b.frozen(req.Ref()); wait.Reason != "" {
 		return wait, nil
 	}
-	b.unasked(req.Ref())
-	return backend.Wait{}, b.Keeper.Release(ctx, req.Ref())
+	b.stopWaiting(req.Ref())
+	return backend.Wait{}, b.Allocator.Release(ctx, req.Ref())
 }
 
 // Delete releases the addresses, or hands them over if the LoadBalancer is moving to another hub.
@@ -194,9 +194,9 @@ func (b *Backend) Delete(ctx context.Context, req *backend.Request) (backend.Wai
 		wait.Message = "deletion is blocked because the addresses cannot be released yet. " + wait.Message
 		return wait, nil
 	}
-	b.unasked(ref)
+	b.stopWaiting(ref)
 	if contract.IsMoving(req.LoadBalancer) {
-		moved, err := b.Keeper.Move(ctx, ref)
+		moved, err := b.Allocator.Move(ctx, ref)
 		if err != nil {
 			return backend.Wait{}, err
 		}
@@ -204,15 +204,15 @@ func (b *Backend) Delete(ctx context.Context, req *backend.Request) (backend.Wai
 			b.Logger.Info("handed addresses over to another hub", "loadbalancer", ref.String(), "addresses", strings.Join(moved, ","))
 		}
 	}
-	return backend.Wait{}, b.Keeper.Release(ctx, ref)
+	return backend.Wait{}, b.Allocator.Release(ctx, ref)
 }
 
 // frozen blocks a release while proxies serve their last known configuration after a hub restore.
 // They resynchronize only when the allocations match the addresses that they serve.
 func (b *Backend) frozen(ref ipam.Ref) backend.Wait {
-	for _, e := range b.Keeper.HeldBy(ref) {
-		if frozen := b.Keeper.FrozenBy(e.Pool); e.Phase == ipam.Granted && len(frozen) > 0 {
-			return backend.Wait{Reason: clusterv1.ReasonHubChanged, Message: ack.FrozenText(frozen), RequeueAfter: moment}
+	for _, e := range b.Allocator.HeldBy(ref) {
+		if frozen := b.Allocator.FrozenBy(e.Pool); e.Phase == ipam.Allocated && len(frozen) > 0 {
+			return backend.Wait{Reason: clusterv1.ReasonHubChanged, Message: ack.FrozenMessage(frozen), RequeueAfter: waitingStatusDelay}
 		}
 	}
 	return backend.Wait{}
@@ -220,9 +220,9 @@ func (b *Backend) frozen(ref ipam.Ref) backend.Wait {
 
 // Forget passes the addresses to the Address controller, which decides how long to retain them.
 func (b *Backend) Forget(ctx context.Context, ref ipam.Ref) error {
-	b.unasked(ref)
-	b.Keeper.Leave(ref)
-	held, err := b.Keeper.Confirmed(ctx, ref)
+	b.stopWaiting(ref)
+	b.Allocator.RemoveWaiter(ref)
+	held, err := b.Allocator.PersistedAddresses(ctx, ref)
 	for _, name := range held {
 		b.Addresses.Add("", name)
 	}
@@ -233,7 +233,7 @@ func (b *Backend) Forget(ctx context.Context, ref ipam.Ref) error {
 func (b *Backend) Watch(m *setup.Manager, c controller.Controller) error {
 	return c.Watch(m.Kind(setup.Metadata(kube.NamespaceKind), func(_ context.Context, o client.Object) []reconcile.Request {
 		var out []reconcile.Request
-		for _, ref := range b.Keeper.Waiting(o.GetName()) {
+		for _, ref := range b.Allocator.Waiting(o.GetName()) {
 			out = append(out, setup.Request(ref.Namespace, ref.Name))
 		}
 		return out

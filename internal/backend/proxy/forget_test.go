@@ -27,24 +27,24 @@ import (
 
 // If the write that adopts an address for a missing LoadBalancer times out, Forget must check the
 // API server and keep the address only if the write took effect.
-func TestWhatIsAdoptedForAMissingLoadBalancerIsNotReleased(t *testing.T) {
+func TestForgetKeepsAdoptedAddress(t *testing.T) {
 	const name = "192.0.2.1"
 	before, missing := ipam.Ref{Namespace: "t", Name: "before"}, ipam.Ref{Namespace: "t", Name: "missing"}
-	what := ipam.What{Address: netip.MustParseAddr(name)}
+	key := ipam.Key{Address: netip.MustParseAddr(name)}
 	claim := func(ref ipam.Ref, port int32) ipam.Claim {
-		return ipam.Claim{Proxy: "a", ProxyPool: "edge", What: what, Holder: ipam.Holder{Ref: ref, Ports: []ipam.Port{{Protocol: "TCP", Number: port}}}}
+		return ipam.Claim{Proxy: "a", ProxyPool: "edge", Key: key, Holder: ipam.Holder{Ref: ref, Ports: []ipam.Port{{Protocol: "TCP", Number: port}}}}
 	}
 	lost := apierrors.NewTimeoutError("request timed out", 1)
 	for why, c := range map[string]struct {
 		// written is true if the timed-out write took effect. shared is true if another LoadBalancer
 		// already holds the Address.
-		written, beside bool
+		written, shared bool
 		holders         []string
 	}{
 		"a new Address is written":        {written: true, holders: []string{"missing"}},
 		"a new Address is not written":    {},
-		"a shared Address is written":     {written: true, beside: true, holders: []string{"before", "missing"}},
-		"a shared Address is not written": {beside: true, holders: []string{"before"}},
+		"a shared Address is written":     {written: true, shared: true, holders: []string{"before", "missing"}},
+		"a shared Address is not written": {shared: true, holders: []string{"before"}},
 	} {
 		t.Run(why, func(t *testing.T) {
 			scheme := runtime.NewScheme()
@@ -70,32 +70,32 @@ func TestWhatIsAdoptedForAMissingLoadBalancerIsNotReleased(t *testing.T) {
 				},
 			}).Build()
 			log := slog.New(slog.DiscardHandler)
-			keeper := allocator.New(allocator.Options{
-				Logger: log, Client: hub, Reader: hub, Settled: func(string, ack.Version) bool { return true },
-				PoolsOf: func(string) []string { return []string{"public"} }, Wake: func(ipam.Ref) {}, Changed: func(_, _ []string) {},
+			alloc := allocator.New(allocator.Options{
+				Logger: log, Client: hub, Reader: hub, Applied: func(string, ack.Version) bool { return true },
+				PoolsOf: func(string) []string { return []string{"public"} }, Enqueue: func(ipam.Ref) {}, UsageChanged: func(_, _ []string) {},
 			})
-			keeper.SetPools([]ipam.Pool{{
-				Name: "public", Share: ipam.ShareNamespace, PerTenant: ipam.Unbounded, Ranges: []ipam.Range{{First: what.Address, Last: what.Address}},
+			alloc.SetPools([]ipam.Pool{{
+				Name: "public", SharingPolicy: ipam.SharingNamespace, MaxPerTenant: ipam.Unlimited, Ranges: []ipam.Range{{First: key.Address, Last: key.Address}},
 			}})
 			claims := []ipam.Claim{claim(missing, 81)}
-			if c.beside {
+			if c.shared {
 				claims = append(claims, claim(before, 80))
-				if _, err := keeper.Adopt(t.Context(), what, claims[1:], nil); err != nil {
+				if _, err := alloc.Adopt(t.Context(), key, claims[1:], nil); err != nil {
 					t.Fatal(err)
 				}
 			}
 			loses = true
-			if _, err := keeper.Adopt(t.Context(), what, claims, nil); err == nil {
+			if _, err := alloc.Adopt(t.Context(), key, claims, nil); err == nil {
 				t.Fatal("Adopt succeeded, want a timeout")
 			}
 
 			queue := workqueue.NewTypedRateLimitingQueue(workqueue.DefaultTypedControllerRateLimiter[reconcile.Request]())
 			defer queue.ShutDown()
-			looks := &kube.Queue{}
-			if err := looks.Start(t.Context(), queue); err != nil {
+			addresses := &kube.Queue{}
+			if err := addresses.Start(t.Context(), queue); err != nil {
 				t.Fatal(err)
 			}
-			r := New(Options{Logger: log, Client: hub, Keeper: keeper, Fleet: proxytracker.New(proxytracker.Options{Logger: log, Now: time.Now}), Addresses: looks, Now: time.Now})
+			r := New(Options{Logger: log, Client: hub, Allocator: alloc, Tracker: proxytracker.New(proxytracker.Options{Logger: log, Now: time.Now}), Addresses: addresses, Now: time.Now})
 			if err := r.Forget(t.Context(), missing); err != nil {
 				t.Fatal(err)
 			}
@@ -108,15 +108,15 @@ func TestWhatIsAdoptedForAMissingLoadBalancerIsNotReleased(t *testing.T) {
 			for _, h := range a.Spec.Holders {
 				has = append(has, h.Name)
 			}
-			if slices.Sort(has); !slices.Equal(has, c.holders) || err == nil && a.Spec.Phase != v1alpha1.AddressGranted {
+			if slices.Sort(has); !slices.Equal(has, c.holders) || err == nil && a.Spec.Phase != v1alpha1.AddressAllocated {
 				t.Errorf("unexpected Address phase %s or holders %v", a.Spec.Phase, has)
 			}
-			stands := slices.Contains(c.holders, "missing")
-			if held := len(keeper.HeldBy(missing)) > 0; held != stands {
-				t.Errorf("allocated = %v, want %v", held, stands)
+			wantHeld := slices.Contains(c.holders, "missing")
+			if held := len(alloc.HeldBy(missing)) > 0; held != wantHeld {
+				t.Errorf("allocated = %v, want %v", held, wantHeld)
 			}
-			if queue.Len() > 0 != stands {
-				t.Errorf("Address enqueued = %v, want %v", queue.Len() > 0, stands)
+			if queue.Len() > 0 != wantHeld {
+				t.Errorf("Address enqueued = %v, want %v", queue.Len() > 0, wantHeld)
 			}
 		})
 	}

@@ -23,27 +23,27 @@ import (
 )
 
 // fixture is a Backend with a real proxy tracker and one LoadBalancer on host ports of pool edge.
-type stage struct {
+type fixture struct {
 	*testing.T
 	*Backend
-	queue   workqueue.TypedRateLimitingInterface[reconcile.Request]
-	lb      *clusterv1.LoadBalancer
-	held    []ipam.Entry
-	version ack.Version // The resource version of the Address.
-	reports []any
-	reached string // The resource version of the ProxyReport list.
+	queue         workqueue.TypedRateLimitingInterface[reconcile.Request]
+	lb            *clusterv1.LoadBalancer
+	held          []ipam.Entry
+	version       ack.Version // The resource version of the Address.
+	reports       []any
+	reportVersion string // The resource version of the ProxyReport list.
 }
 
-func newStage(t *testing.T, ports ...int32) *stage {
+func newFixture(t *testing.T, ports ...int32) *fixture {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
-	keeper := allocator.New(allocator.Options{
-		Logger: log, Settled: func(string, ack.Version) bool { return true },
-		PoolsOf: func(string) []string { return []string{"hosts"} }, Wake: func(ipam.Ref) {}, Changed: func(_, _ []string) {},
+	alloc := allocator.New(allocator.Options{
+		Logger: log, Applied: func(string, ack.Version) bool { return true },
+		PoolsOf: func(string) []string { return []string{"hosts"} }, Enqueue: func(ipam.Ref) {}, UsageChanged: func(_, _ []string) {},
 	})
-	s := &stage{T: t, version: 5, reached: "1"}
+	s := &fixture{T: t, version: 5, reportVersion: "1"}
 	s.lb = &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "web", UID: "u", Generation: 3, ResourceVersion: "5"}}
-	s.Backend = New(Options{Queue: &kube.Queue{}, Logger: log, Keeper: keeper, Versions: kube.NewVersions(), Fleet: proxytracker.New(proxytracker.Options{Logger: log, Now: time.Now}), Now: time.Now})
+	s.Backend = New(Options{Queue: &kube.Queue{}, Logger: log, Allocator: alloc, Versions: kube.NewVersions(), Tracker: proxytracker.New(proxytracker.Options{Logger: log, Now: time.Now}), Now: time.Now})
 	s.queue = workqueue.NewTypedRateLimitingQueue(workqueue.DefaultTypedControllerRateLimiter[reconcile.Request]())
 	t.Cleanup(s.queue.ShutDown)
 	if err := s.Queue.Start(t.Context(), s.queue); err != nil {
@@ -51,72 +51,72 @@ func newStage(t *testing.T, ports ...int32) *stage {
 	}
 	for _, n := range ports {
 		s.lb.Spec.Ports = append(s.lb.Spec.Ports, port(n))
-		s.hold(netip.IPv4Unspecified(), n)
+		s.allocatePort(netip.IPv4Unspecified(), n)
 	}
 	return s
 }
 
 // allocatePort allocates a port on all proxy hosts.
-func (s *stage) hold(family netip.Addr, n int32) {
+func (s *fixture) allocatePort(family netip.Addr, n int32) {
 	p := ipam.Port{Protocol: "TCP", Number: n}
 	s.held = append(s.held, ipam.Entry{
-		Name: ipam.What{Address: family, Hosts: "edge", Port: p}.Name(), Address: family, Port: p, Pool: "hosts", ProxyPool: "edge", Phase: ipam.Granted,
+		Name: ipam.Key{Address: family, Hosts: "edge", Port: p}.Name(), Address: family, Port: p, Pool: "hosts", ProxyPool: "edge", Phase: ipam.Allocated,
 		Holders: []ipam.Holder{{Ref: ipam.Ref{Namespace: "prod", Name: "web"}, Ports: []ipam.Port{p}}},
 	})
 }
 
 // setProxy registers a live proxy with its host address, applied resource version and rejected
 // ports.
-func (s *stage) says(name, address, through string, change func(*v1alpha1.Proxy), refused ...int32) {
+func (s *fixture) setProxy(name, address, applied string, change func(*v1alpha1.Proxy), rejected ...int32) {
 	s.Helper()
 	p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.ProxySpec{Pool: "edge", Addresses: []string{address}}}
-	p.Status = v1alpha1.ProxyStatus{Boot: "b", Seq: 1, Phase: v1alpha1.ProxyServing, Reports: "1", AppliedResourceVersions: v1alpha1.ResourceVersions{
-		ack.LoadBalancers: through, ack.Addresses: through, ack.TargetGroups: through, ack.Classes: through, ack.Tenants: through,
+	p.Status = v1alpha1.ProxyStatus{InstanceID: "b", Sequence: 1, Phase: v1alpha1.ProxyServing, ReportResourceVersion: "1", AppliedResourceVersions: v1alpha1.ResourceVersions{
+		ack.LoadBalancers: applied, ack.Addresses: applied, ack.TargetGroups: applied, ack.Classes: applied, ack.Tenants: applied,
 	}}
 	if change != nil {
 		change(p)
 	}
-	s.Fleet.SetProxy(p)
+	s.Tracker.SetProxy(p)
 	for range 2 { // The second update counts as a renewal.
 		now := metav1.NewMicroTime(time.Now())
-		s.Fleet.SetLease(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: coordinationv1.LeaseSpec{RenewTime: &now}})
+		s.Tracker.SetLease(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: coordinationv1.LeaseSpec{RenewTime: &now}})
 	}
 	s.reports = slices.DeleteFunc(s.reports, func(r any) bool { return r.(*v1alpha1.ProxyReport).Name == name })
-	if len(refused) > 0 {
-		r := &v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: name}, Boot: "b"}
-		for _, n := range refused {
-			r.Refused = append(r.Refused, v1alpha1.RefusedFrontend{LoadBalancer: "web", Port: n, Problem: v1alpha1.Problem{Reason: clusterv1.ReasonPortInUse, Message: "it is in use"}})
+	if len(rejected) > 0 {
+		r := &v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: name}, InstanceID: "b"}
+		for _, n := range rejected {
+			r.Rejected = append(r.Rejected, v1alpha1.FrontendProblem{LoadBalancer: "web", Port: n, Problem: v1alpha1.Problem{Reason: clusterv1.ReasonPortInUse, Message: "it is in use"}})
 		}
 		s.reports = append(s.reports, r)
 	}
-	s.report(s.reached)
+	s.report(s.reportVersion)
 }
 
 // report delivers the ProxyReports to the tracker as a list at the given resource version.
-func (s *stage) report(version string) {
+func (s *fixture) report(version string) {
 	s.Helper()
-	s.reached = version
-	if err := s.Fleet.Reports().Replace(s.reports, version); err != nil {
+	s.reportVersion = version
+	if err := s.Tracker.Reports().Replace(s.reports, version); err != nil {
 		s.Fatal(err)
 	}
 }
 
 // notify signals a proxy change and reports whether the backend enqueued the LoadBalancer.
-func (s *stage) told() bool {
-	s.fleetChanged(proxytracker.Change{Pools: map[string]struct{}{"edge": {}}})
-	woken := s.queue.Len() > 0
+func (s *fixture) notify() bool {
+	s.proxiesChanged(proxytracker.Change{Pools: map[string]struct{}{"edge": {}}})
+	enqueued := s.queue.Len() > 0
 	for s.queue.Len() > 0 {
 		key, _ := s.queue.Get()
 		s.queue.Done(key)
 	}
-	return woken
+	return enqueued
 }
 
 // expectStatus updates the status and checks its addresses and the reason of Programmed.
-func (s *stage) shows(reason string, want ...string) {
+func (s *fixture) expectStatus(reason string, want ...string) {
 	s.Helper()
-	f := facts{Request: backend.Request{LoadBalancer: s.lb, Selection: backend.Selection{Groups: make([]v1alpha1.TargetGroup, 1)}}, grant: allocator.Grant{Held: s.held, Version: s.version}}
-	s.judge(&f)
+	f := evaluation{Request: backend.Request{LoadBalancer: s.lb, Selection: backend.Selection{Groups: make([]v1alpha1.TargetGroup, 1)}}, allocation: allocator.Result{Entries: s.held, Version: s.version}}
+	s.evaluate(&f)
 	s.lb.Status = describe(f)
 	var got []string
 	for _, a := range s.lb.Status.Addresses {
@@ -128,7 +128,7 @@ func (s *stage) shows(reason string, want ...string) {
 	}
 }
 
-func (s *stage) degraded(reason, message string) {
+func (s *fixture) expectDegraded(reason, message string) {
 	s.Helper()
 	if c := meta.FindStatusCondition(s.lb.Status.Conditions, clusterv1.ConditionDegraded); c.Reason != reason || c.Message != message {
 		s.Errorf("got %+v, want %s %q", c, reason, message)
@@ -136,174 +136,174 @@ func (s *stage) degraded(reason, message string) {
 }
 
 // Publishing a host that cannot serve a port would make some client connections fail.
-func TestAHostThatRefusesIsNotShown(t *testing.T) {
+func TestHostThatRejectsPortIsNotPublished(t *testing.T) {
 	const yes = clusterv1.ReasonProgrammed
-	s := newStage(t, 20001)
-	s.says("a", "192.0.2.20", "9", nil)
-	s.shows(yes, "192.0.2.20")
-	s.says("b", "192.0.2.21", "9", nil, 20001)
-	s.shows(yes, "192.0.2.20")
-	s.degraded(clusterv1.ReasonPortInUse, "Some proxy hosts are omitted from the addresses because they cannot serve these ports: TCP/20001 PortInUse (It is in use).")
+	s := newFixture(t, 20001)
+	s.setProxy("a", "192.0.2.20", "9", nil)
+	s.expectStatus(yes, "192.0.2.20")
+	s.setProxy("b", "192.0.2.21", "9", nil, 20001)
+	s.expectStatus(yes, "192.0.2.20")
+	s.expectDegraded(clusterv1.ReasonPortInUse, "Some proxy hosts are omitted from the addresses because they cannot serve these ports: TCP/20001 PortInUse (It is in use).")
 	s.lb.Generation++ // Editing the LoadBalancer does not change the result.
-	s.shows(yes, "192.0.2.20")
-	s.degraded(clusterv1.ReasonPortInUse, "Some proxy hosts are omitted from the addresses because they cannot serve these ports: TCP/20001 PortInUse (It is in use).")
-	s.says("b", "192.0.2.21", "9", nil)
-	s.shows(yes, "192.0.2.20", "192.0.2.21")
-	s.degraded(clusterv1.ReasonAsExpected, "")
-	s.says("a", "192.0.2.20", "9", nil, 20001) // A published host stays published.
-	s.shows(yes, "192.0.2.20", "192.0.2.21")
+	s.expectStatus(yes, "192.0.2.20")
+	s.expectDegraded(clusterv1.ReasonPortInUse, "Some proxy hosts are omitted from the addresses because they cannot serve these ports: TCP/20001 PortInUse (It is in use).")
+	s.setProxy("b", "192.0.2.21", "9", nil)
+	s.expectStatus(yes, "192.0.2.20", "192.0.2.21")
+	s.expectDegraded(clusterv1.ReasonAsExpected, "")
+	s.setProxy("a", "192.0.2.20", "9", nil, 20001) // A published host stays published.
+	s.expectStatus(yes, "192.0.2.20", "192.0.2.21")
 	const somewhere = "Every port is unavailable on at least one proxy: TCP/20001 PortInUse (It is in use)."
-	s.degraded(clusterv1.ReasonNotServed, somewhere)
+	s.expectDegraded(clusterv1.ReasonNotServed, somewhere)
 	s.lb.Generation++ // One working host keeps an edited LoadBalancer Programmed.
-	s.shows(yes, "192.0.2.20", "192.0.2.21")
-	s.degraded(clusterv1.ReasonNotServed, somewhere)
+	s.expectStatus(yes, "192.0.2.20", "192.0.2.21")
+	s.expectDegraded(clusterv1.ReasonNotServed, somewhere)
 	if p := s.lb.Status.Ports; len(p) != 1 || p[0].Error != clusterv1.ReasonPortInUse {
 		t.Errorf("got ports %+v, want one with PortInUse", p)
 	}
-	s.says("b", "192.0.2.21", "9", nil, 20001)
-	s.shows(yes, "192.0.2.20", "192.0.2.21")
+	s.setProxy("b", "192.0.2.21", "9", nil, 20001)
+	s.expectStatus(yes, "192.0.2.20", "192.0.2.21")
 	s.lb.Generation++ // No host serves the new generation.
-	s.shows(clusterv1.ReasonNotServed, "192.0.2.20", "192.0.2.21")
-	s.says("b", "192.0.2.21", "9", nil)
-	s.shows(yes, "192.0.2.20", "192.0.2.21")
+	s.expectStatus(clusterv1.ReasonNotServed, "192.0.2.20", "192.0.2.21")
+	s.setProxy("b", "192.0.2.21", "9", nil)
+	s.expectStatus(yes, "192.0.2.20", "192.0.2.21")
 
-	s = newStage(t, 20001, 20002)
-	s.says("a", "192.0.2.20", "9", nil, 20002)
-	s.shows(yes, "192.0.2.20") // The only host is published although one port fails.
-	s.says("b", "192.0.2.21", "9", nil, 20002)
-	s.shows(yes, "192.0.2.20", "192.0.2.21") // Host b serves the same ports as a.
-	s.says("c", "192.0.2.22", "9", nil, 20001)
-	s.shows(yes, "192.0.2.20", "192.0.2.21", "192.0.2.22") // No host serves both ports.
-	s.says("d", "192.0.2.23", "9", nil)
-	s.says("e", "192.0.2.24", "9", nil, 20001)
-	s.says("f", "192.0.2.25", "9", nil, 0)
-	s.shows(yes, "192.0.2.20", "192.0.2.21", "192.0.2.22", "192.0.2.23")
+	s = newFixture(t, 20001, 20002)
+	s.setProxy("a", "192.0.2.20", "9", nil, 20002)
+	s.expectStatus(yes, "192.0.2.20") // The only host is published although one port fails.
+	s.setProxy("b", "192.0.2.21", "9", nil, 20002)
+	s.expectStatus(yes, "192.0.2.20", "192.0.2.21") // Host b serves the same ports as a.
+	s.setProxy("c", "192.0.2.22", "9", nil, 20001)
+	s.expectStatus(yes, "192.0.2.20", "192.0.2.21", "192.0.2.22") // No host serves both ports.
+	s.setProxy("d", "192.0.2.23", "9", nil)
+	s.setProxy("e", "192.0.2.24", "9", nil, 20001)
+	s.setProxy("f", "192.0.2.25", "9", nil, 0)
+	s.expectStatus(yes, "192.0.2.20", "192.0.2.21", "192.0.2.22", "192.0.2.23")
 
 	// While a host that served all ports restarts, a host with fewer ports is not published.
-	s = newStage(t, 20001, 20002)
-	s.says("a", "192.0.2.20", "9", nil)
-	s.shows(yes, "192.0.2.20")
-	s.says("a", "192.0.2.20", "9", func(p *v1alpha1.Proxy) { p.Status.Phase = v1alpha1.ProxyStarting })
-	s.says("b", "192.0.2.21", "9", nil, 20002)
-	s.shows(yes, "192.0.2.20")
-	s.told()
-	s.Keeper.Observe(&v1alpha1.Address{
+	s = newFixture(t, 20001, 20002)
+	s.setProxy("a", "192.0.2.20", "9", nil)
+	s.expectStatus(yes, "192.0.2.20")
+	s.setProxy("a", "192.0.2.20", "9", func(p *v1alpha1.Proxy) { p.Status.Phase = v1alpha1.ProxyStarting })
+	s.setProxy("b", "192.0.2.21", "9", nil, 20002)
+	s.expectStatus(yes, "192.0.2.20")
+	s.notify()
+	s.Allocator.Observe(&v1alpha1.Address{
 		ObjectMeta: metav1.ObjectMeta{Name: "hosts-edge.ipv4.tcp.20001", UID: "a", ResourceVersion: "5"},
-		Spec: v1alpha1.AddressSpec{Address: "0.0.0.0", Pool: "hosts", ProxyPool: "edge", Phase: v1alpha1.AddressGranted,
+		Spec: v1alpha1.AddressSpec{Address: "0.0.0.0", Pool: "hosts", ProxyPool: "edge", Phase: v1alpha1.AddressAllocated,
 			Holders: []v1alpha1.Holder{{Namespace: "prod", Name: "web", Ports: []string{"TCP/20001"}}}},
 	})
-	if s.told() {
+	if s.notify() {
 		t.Error("LoadBalancer was enqueued although nothing changed")
 	}
-	s.Fleet.DeleteLease("a") // An unreachable host must not keep a working one unpublished.
-	if !s.told() {
+	s.Tracker.DeleteLease("a") // An unreachable host must not keep a working one unpublished.
+	if !s.notify() {
 		t.Error("LoadBalancer was not enqueued when the restarting proxy became unreachable")
 	}
-	s.shows(yes, "192.0.2.20", "192.0.2.21")
+	s.expectStatus(yes, "192.0.2.20", "192.0.2.21")
 }
 
 func TestHostsAreComparedWithinAFamily(t *testing.T) {
-	s := newStage(t, 20001, 20002)
-	s.hold(netip.IPv6Unspecified(), 20001)
-	s.hold(netip.IPv6Unspecified(), 20002)
-	s.says("a", "192.0.2.20", "9", nil, 20002)
-	s.says("b", "2001:db8::20", "9", nil)
-	s.shows(clusterv1.ReasonProgrammed, "192.0.2.20", "2001:db8::20")
+	s := newFixture(t, 20001, 20002)
+	s.allocatePort(netip.IPv6Unspecified(), 20001)
+	s.allocatePort(netip.IPv6Unspecified(), 20002)
+	s.setProxy("a", "192.0.2.20", "9", nil, 20002)
+	s.setProxy("b", "2001:db8::20", "9", nil)
+	s.expectStatus(clusterv1.ReasonProgrammed, "192.0.2.20", "2001:db8::20")
 }
 
-func TestAHostIsShownOnceItServes(t *testing.T) {
+func TestHostIsPublishedAfterProxyApplies(t *testing.T) {
 	const yes = clusterv1.ReasonProgrammed
-	s := newStage(t, 20001)
-	s.says("a", "192.0.2.20", "9", nil)
-	s.shows(yes, "192.0.2.20")
-	s.told()
-	s.says("b", "192.0.2.21", "4", nil) // Version 4 predates the LoadBalancer.
-	if !s.told() {
+	s := newFixture(t, 20001)
+	s.setProxy("a", "192.0.2.20", "9", nil)
+	s.expectStatus(yes, "192.0.2.20")
+	s.notify()
+	s.setProxy("b", "192.0.2.21", "4", nil) // Version 4 predates the LoadBalancer.
+	if !s.notify() {
 		t.Error("LoadBalancer was not enqueued when a host joined")
 	}
-	s.shows(yes, "192.0.2.20")
-	s.says("b", "192.0.2.21", "5", nil)
-	if !s.told() {
+	s.expectStatus(yes, "192.0.2.20")
+	s.setProxy("b", "192.0.2.21", "5", nil)
+	if !s.notify() {
 		t.Error("LoadBalancer was not enqueued when the proxy applied it")
 	}
-	s.shows(yes, "192.0.2.20", "192.0.2.21")
+	s.expectStatus(yes, "192.0.2.20", "192.0.2.21")
 	if s.joining.count() != 0 {
 		t.Error("backend still waits for a host")
 	}
 }
 
-func TestAHostThatJoinsIsLookedAtUntilItIsShown(t *testing.T) {
+func TestNewHostIsPublishedWhenReportCompletes(t *testing.T) {
 	const yes = clusterv1.ReasonProgrammed
-	for name, short := range map[string]func(*stage){
-		"reports not delivered": func(s *stage) {
-			s.says("b", "192.0.2.21", "9", func(p *v1alpha1.Proxy) { p.Status.Reports = "8" })
+	for name, short := range map[string]func(*fixture){
+		"reports not delivered": func(s *fixture) {
+			s.setProxy("b", "192.0.2.21", "9", func(p *v1alpha1.Proxy) { p.Status.ReportResourceVersion = "8" })
 		},
-		"report write failed": func(s *stage) {
-			s.says("b", "192.0.2.21", "9", func(p *v1alpha1.Proxy) { p.Status.Held = []string{"prod"} })
+		"report write failed": func(s *fixture) {
+			s.setProxy("b", "192.0.2.21", "9", func(p *v1alpha1.Proxy) { p.Status.UnconfirmedNamespaces = []string{"prod"} })
 		},
-		"report truncated": func(s *stage) {
-			s.says("b", "192.0.2.21", "9", nil, 443)
+		"report truncated": func(s *fixture) {
+			s.setProxy("b", "192.0.2.21", "9", nil, 443)
 			s.reports[0].(*v1alpha1.ProxyReport).Truncated = true
 			s.report("1")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newStage(t, 20001)
-			s.says("a", "192.0.2.20", "9", nil)
-			s.shows(yes, "192.0.2.20")
-			s.says("b", "192.0.2.21", "9", nil)
-			s.told() // Consume the proxy's one transition to serving.
+			s := newFixture(t, 20001)
+			s.setProxy("a", "192.0.2.20", "9", nil)
+			s.expectStatus(yes, "192.0.2.20")
+			s.setProxy("b", "192.0.2.21", "9", nil)
+			s.notify() // Consume the proxy's one transition to serving.
 			short(s)
-			s.told()
-			s.shows(yes, "192.0.2.20")
-			s.says("b", "192.0.2.21", "9", nil)
-			if !s.told() {
+			s.notify()
+			s.expectStatus(yes, "192.0.2.20")
+			s.setProxy("b", "192.0.2.21", "9", nil)
+			if !s.notify() {
 				t.Error("LoadBalancer was not enqueued when the report was complete")
 			}
-			s.shows(yes, "192.0.2.20", "192.0.2.21")
+			s.expectStatus(yes, "192.0.2.20", "192.0.2.21")
 		})
 	}
 }
 
-func TestPortsOfHostsWithoutAnAddressAreNotServed(t *testing.T) {
-	s := newStage(t, 20001)
-	s.shows(clusterv1.ReasonNoProxies)
-	s.says("a", "2001:db8::20", "9", nil)
-	s.shows(clusterv1.ReasonNotServed)
+func TestHostPortsNeedHostAddressOfSameFamily(t *testing.T) {
+	s := newFixture(t, 20001)
+	s.expectStatus(clusterv1.ReasonNoProxies)
+	s.setProxy("a", "2001:db8::20", "9", nil)
+	s.expectStatus(clusterv1.ReasonNotServed)
 	c := meta.FindStatusCondition(s.lb.Status.Conditions, clusterv1.ConditionReady)
-	const want = "No proxy in pool edge serves this load balancer on an IPv4 host address; ask the hub's operator to start a proxy with an --address of that family."
+	const want = "No proxy in pool edge serves this load balancer on an IPv4 host address; ask the hub administrator to start a proxy with an --address of that family."
 	if c.Status != metav1.ConditionFalse || c.Message != want {
 		t.Errorf("%+v", c)
 	}
-	s.says("b", "192.0.2.21", "9", nil)
-	s.shows(clusterv1.ReasonProgrammed, "192.0.2.21")
-	s.Fleet.DeleteProxy(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "b"}})
-	s.shows(clusterv1.ReasonNotServed)
+	s.setProxy("b", "192.0.2.21", "9", nil)
+	s.expectStatus(clusterv1.ReasonProgrammed, "192.0.2.21")
+	s.Tracker.DeleteProxy(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "b"}})
+	s.expectStatus(clusterv1.ReasonNotServed)
 }
 
-func TestAFamilyWithoutHostsIsMissedAlone(t *testing.T) {
-	const yes, six = clusterv1.ReasonProgrammed, "No proxy in pool edge serves this load balancer on an IPv6 host address; ask the hub's operator to start a proxy with an --address of that family."
-	dual := func(policy clusterv1.IPFamilyPolicy) *stage {
-		s := newStage(t, 20001)
-		s.hold(netip.IPv6Unspecified(), 20001)
+func TestMissingOptionalFamilyOnlyDegrades(t *testing.T) {
+	const yes, six = clusterv1.ReasonProgrammed, "No proxy in pool edge serves this load balancer on an IPv6 host address; ask the hub administrator to start a proxy with an --address of that family."
+	dual := func(policy clusterv1.IPFamilyPolicy) *fixture {
+		s := newFixture(t, 20001)
+		s.allocatePort(netip.IPv6Unspecified(), 20001)
 		s.lb.Spec.IPFamilyPolicy = policy
-		s.says("a", "192.0.2.20", "9", nil)
+		s.setProxy("a", "192.0.2.20", "9", nil)
 		return s
 	}
 	s := dual(clusterv1.PreferDualStack) // Both families were allocated before any host was known.
-	s.shows(yes, "192.0.2.20")
-	s.degraded(clusterv1.ReasonFamilyNotInPool, six)
-	s.says("b", "2001:db8::20", "9", nil)
-	s.shows(yes, "192.0.2.20", "2001:db8::20")
-	s.degraded(clusterv1.ReasonAsExpected, "")
-	s.Fleet.DeleteProxy(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "b"}})
-	s.shows(yes, "192.0.2.20")
-	s.says("c", "192.0.2.21", "4", nil)
-	s.shows(yes, "192.0.2.20") // A lagging new proxy does not reset Programmed.
-	s.says("c", "192.0.2.21", "9", nil)
-	s.shows(yes, "192.0.2.20", "192.0.2.21") // New IPv4 hosts are still published.
-	s.degraded(clusterv1.ReasonFamilyNotInPool, six)
+	s.expectStatus(yes, "192.0.2.20")
+	s.expectDegraded(clusterv1.ReasonFamilyNotInPool, six)
+	s.setProxy("b", "2001:db8::20", "9", nil)
+	s.expectStatus(yes, "192.0.2.20", "2001:db8::20")
+	s.expectDegraded(clusterv1.ReasonAsExpected, "")
+	s.Tracker.DeleteProxy(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "b"}})
+	s.expectStatus(yes, "192.0.2.20")
+	s.setProxy("c", "192.0.2.21", "4", nil)
+	s.expectStatus(yes, "192.0.2.20") // A lagging new proxy does not reset Programmed.
+	s.setProxy("c", "192.0.2.21", "9", nil)
+	s.expectStatus(yes, "192.0.2.20", "192.0.2.21") // New IPv4 hosts are still published.
+	s.expectDegraded(clusterv1.ReasonFamilyNotInPool, six)
 
 	s = dual(clusterv1.RequireDualStack)
-	s.shows(clusterv1.ReasonNotServed, "192.0.2.20")
+	s.expectStatus(clusterv1.ReasonNotServed, "192.0.2.20")
 }

@@ -8,8 +8,8 @@ import (
 
 // Metrics measures address allocation. A nil Metrics records nothing.
 type Metrics struct {
-	failures     *prometheus.CounterVec
-	grantSeconds prometheus.Histogram
+	failures *prometheus.CounterVec
+	duration prometheus.Histogram
 }
 
 // NewMetrics registers the metrics.
@@ -18,12 +18,12 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		failures: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "fairlead_address_allocation_failures_total", Help: "Number of failed address allocation attempts, by reason.",
 		}, []string{"reason"}),
-		grantSeconds: prometheus.NewHistogram(prometheus.HistogramOpts{
+		duration: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "fairlead_address_allocation_duration_seconds", Help: "Time in seconds to allocate and store the addresses of a LoadBalancer.",
 			Buckets: prometheus.ExponentialBuckets(0.001, 2, 14),
 		}),
 	}
-	reg.MustRegister(m.failures, m.grantSeconds)
+	reg.MustRegister(m.failures, m.duration)
 	return m
 }
 
@@ -33,8 +33,8 @@ func (m *Metrics) failed(reason string) {
 	}
 }
 
-func (m *Metrics) granted(d time.Duration) {
+func (m *Metrics) allocated(d time.Duration) {
 	if m != nil {
-		m.grantSeconds.Observe(d.Seconds())
+		m.duration.Observe(d.Seconds())
 	}
 }

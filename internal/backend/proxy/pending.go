@@ -15,7 +15,7 @@ import (
 )
 
 // expectation is the version of a LoadBalancer that the proxies must apply.
-type question struct {
+type expectation struct {
 	uid        types.UID
 	generation int64
 	addresses  string // Comma-separated.
@@ -27,65 +27,65 @@ type question struct {
 // pending tracks the LoadBalancers that wait for proxies. It is safe for concurrent use.
 type pending struct {
 	mu     sync.Mutex
-	byPool map[string]map[ipam.Ref]*asked
+	byPool map[string]map[ipam.Ref]*pendingEntry
 	pools  map[ipam.Ref]string
 }
 
-type asked struct {
-	question
-	answer ack.Programmed
+type pendingEntry struct {
+	expectation
+	result ack.Programmed
 	// reportedAt is when the WaitingForProxies status was last written.
-	told time.Time
+	reportedAt time.Time
 }
 
 func newPending() *pending {
-	return &pending{byPool: map[string]map[ipam.Ref]*asked{}, pools: map[ipam.Ref]string{}}
+	return &pending{byPool: map[string]map[ipam.Ref]*pendingEntry{}, pools: map[ipam.Ref]string{}}
 }
 
 // expect registers an expectation and returns the one in effect. An unchanged LoadBalancer keeps
 // its original start time and versions, so that frequent TargetGroup updates cannot prolong the
 // wait. Only the Address version advances, because the Address may have gained ports or been
 // recreated.
-func (p *pending) ask(r ipam.Ref, q question) question {
+func (p *pending) expect(r ipam.Ref, q expectation) expectation {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if pool, ok := p.pools[r]; ok {
 		old := p.byPool[pool][r]
 		if old.uid == q.uid && old.generation == q.generation && old.addresses == q.addresses && old.pool == q.pool {
 			old.need = old.need.Max(ack.Vector{ack.Addresses: q.need[ack.Addresses]})
-			return old.question
+			return old.expectation
 		}
 		p.drop(r)
 	}
 	if p.byPool[q.pool] == nil {
-		p.byPool[q.pool] = map[ipam.Ref]*asked{}
+		p.byPool[q.pool] = map[ipam.Ref]*pendingEntry{}
 	}
-	p.byPool[q.pool][r] = &asked{question: q}
+	p.byPool[q.pool][r] = &pendingEntry{expectation: q}
 	p.pools[r] = q.pool
 	return q
 }
 
 // setResult records the result that the latest reconcile used.
-func (p *pending) answered(r ipam.Ref, a ack.Programmed) {
+func (p *pending) setResult(r ipam.Ref, a ack.Programmed) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if pool, ok := p.pools[r]; ok {
-		p.byPool[pool][r].answer = a
+		p.byPool[pool][r].result = a
 	}
 }
 
 // markReported records that the WaitingForProxies status was written.
-func (p *pending) told(r ipam.Ref, now time.Time) {
+func (p *pending) markReported(r ipam.Ref, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if pool, ok := p.pools[r]; ok {
-		p.byPool[pool][r].told = now
+		p.byPool[pool][r].reportedAt = now
 	}
 }
 
 // statusDelay returns how long to postpone the next WaitingForProxies status, and whether one was
 // already written.
-func (p *pending) rest(r ipam.Ref, now time.Time) (rest time.Duration, told bool) {
+func (p *pending) statusDelay(r ipam.Ref, now time.Time) (delay time.Duration, reported bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	pool, ok := p.pools[r]
@@ -93,10 +93,10 @@ func (p *pending) rest(r ipam.Ref, now time.Time) (rest time.Duration, told bool
 		return 0, false
 	}
 	a := p.byPool[pool][r]
-	if a.told.IsZero() {
-		return moment - now.Sub(a.since), false
+	if a.reportedAt.IsZero() {
+		return waitingStatusDelay - now.Sub(a.since), false
 	}
-	return anew - now.Sub(a.told), true
+	return waitingStatusInterval - now.Sub(a.reportedAt), true
 }
 
 func (p *pending) forget(r ipam.Ref) {
@@ -114,12 +114,12 @@ func (p *pending) drop(r ipam.Ref) {
 
 // changed evaluates the LoadBalancers that wait for a proxy pool, and returns those whose result
 // has changed since their last reconcile.
-func (p *pending) differing(pool string, proxies []*ack.Proxy) []ipam.Ref {
+func (p *pending) changed(pool string, proxies []*ack.Proxy) []ipam.Ref {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var out []ipam.Ref
 	for r, a := range p.byPool[pool] {
-		if next := ack.JudgeProgrammed(r.Namespace, r.Name, a.need, proxies); !next.Equal(&a.answer) {
+		if next := ack.EvaluateProgrammed(r.Namespace, r.Name, a.need, proxies); !next.Equal(&a.result) {
 			out = append(out, r)
 		}
 	}
@@ -134,15 +134,15 @@ func (p *pending) count() int {
 
 // isAlreadyProgrammed reports whether the current generation of l is Programmed and its status
 // lists the allocated addresses. Host addresses of an optional IP family may be missing.
-func kept(l *clusterv1.LoadBalancer, g allocator.Grant) bool {
-	shown := func(e ipam.Entry) bool {
+func isAlreadyProgrammed(l *clusterv1.LoadBalancer, g allocator.Result) bool {
+	published := func(e ipam.Entry) bool {
 		return slices.ContainsFunc(l.Status.Addresses, func(a clusterv1.LoadBalancerAddress) bool {
-			return a.Value == e.Address.String() || e.OfHosts() && a.Pool == e.Pool && string(a.Family) == string(ipam.FamilyOf(e.Address))
+			return a.Value == e.Address.String() || e.IsHostPort() && a.Pool == e.Pool && string(a.Family) == string(ipam.FamilyOf(e.Address))
 		})
 	}
 	_, required := families(l)
 	c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionProgrammed)
 	return c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration == l.Generation &&
-		slices.ContainsFunc(g.Held, shown) &&
-		!slices.ContainsFunc(g.Held, func(e ipam.Entry) bool { return !shown(e) && (required || !e.OfHosts()) })
+		slices.ContainsFunc(g.Entries, published) &&
+		!slices.ContainsFunc(g.Entries, func(e ipam.Entry) bool { return !published(e) && (required || !e.IsHostPort()) })
 }

@@ -13,60 +13,60 @@ import (
 )
 
 // targetObserver derives the state of a LoadBalancer's targets from the proxies' reports.
-type proxies struct {
-	of    string
-	all   []*ack.Proxy
-	asked func(context.Context, *v1alpha1.TargetGroup) ([]*ack.Proxy, error)
+type targetObserver struct {
+	pool       string
+	all        []*ack.Proxy
+	proxiesFor func(context.Context, *v1alpha1.TargetGroup) ([]*ack.Proxy, error)
 }
 
 // Targets implements backend.Backend.
 func (b *Backend) Targets(req backend.TargetRequest) backend.TargetObserver {
 	if req.Class == nil || req.Class.Spec.Proxy == nil {
-		return &proxies{all: b.Fleet.All(), asked: b.ProxiesFor} // Any pool may have served it.
+		return &targetObserver{all: b.Tracker.All(), proxiesFor: b.ProxiesFor} // Any pool may have served it.
 	}
 	pool := req.Class.Spec.Proxy.Pool
-	return &proxies{of: pool, all: b.Fleet.Pool(pool), asked: b.ProxiesFor}
+	return &targetObserver{pool: pool, all: b.Tracker.Pool(pool), proxiesFor: b.ProxiesFor}
 }
 
-func (p *proxies) State() backend.ObserverState {
-	return backend.ObserverState{Paused: p.paused(), CleanupBlocked: p.cleanupBlocked(), ProxyPool: p.of}
+func (p *targetObserver) State() backend.ObserverState {
+	return backend.ObserverState{Paused: p.paused(), CleanupBlocked: p.cleanupBlocked(), ProxyPool: p.pool}
 }
 
-func (p *proxies) paused() string {
-	if p.of == "" {
+func (p *targetObserver) paused() string {
+	if p.pool == "" {
 		return "" // The LoadBalancer has no proxy pool.
 	}
-	if frozen := slices.DeleteFunc(slices.Clone(p.all), func(x *ack.Proxy) bool { return x.Out || !x.Frozen() }); len(frozen) > 0 {
-		return ack.FrozenText(frozen)
+	if frozen := slices.DeleteFunc(slices.Clone(p.all), func(x *ack.Proxy) bool { return x.OutOfService || !x.Frozen() }); len(frozen) > 0 {
+		return ack.FrozenMessage(frozen)
 	}
 	return ""
 }
 
-func (p *proxies) cleanupBlocked() string {
-	switch t := ack.JudgeTrouble(p.all); {
+func (p *targetObserver) cleanupBlocked() string {
+	switch t := ack.FindBlockers(p.all); {
 	case len(t.Frozen) > 0:
-		return ack.FrozenText(t.Frozen)
-	case len(t.Unseen) > 0:
+		return ack.FrozenMessage(t.Frozen)
+	case len(t.Unverified) > 0:
 		// The proxy's next update may report that the hub was restored. The wait ends when its Lease is
 		// renewed or expires.
-		return fmt.Sprintf("proxy %s has not renewed its Lease since this manager started", t.Unseen[0].Name)
+		return fmt.Sprintf("proxy %s has not renewed its Lease since this manager started", t.Unverified[0].Name)
 	}
 	return ""
 }
 
-func (p *proxies) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entered func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) lifecycle.Sight, error) {
-	asked, err := p.asked(ctx, g)
+func (p *targetObserver) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entryOf func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) lifecycle.TargetObservation, error) {
+	relevant, err := p.proxiesFor(ctx, g)
 	if err != nil {
 		return nil, err
 	}
-	seen := (&machines.Group{Object: g, Proxies: asked, Since: func(t *v1alpha1.Target) ack.Version { return entered(t).Version }}).Seen
-	if p.of == "" || slices.ContainsFunc(asked, func(x *ack.Proxy) bool { return x.Pool == p.of }) {
+	seen := (&machines.Group{Object: g, Proxies: relevant, Since: func(t *v1alpha1.Target) ack.Version { return entryOf(t).Version }}).Observe
+	if p.pool == "" || slices.ContainsFunc(relevant, func(x *ack.Proxy) bool { return x.Pool == p.pool }) {
 		return seen, nil
 	}
-	return func(at int) lifecycle.Sight {
+	return func(at int) lifecycle.TargetObservation {
 		s := seen(at)
-		if s.Gone { // No proxy confirmed this. After a move, proxies may still use the previous hub.
-			s.Gone, s.By, s.Waits = false, "pool "+p.of, "no proxy is registered with this hub, and proxies that use a previous hub may still send traffic to the target"
+		if s.Drained { // No proxy confirmed this. After a move, proxies may still use the previous hub.
+			s.Drained, s.Observer, s.WaitReason = false, "pool "+p.pool, "no proxy is registered with this hub, and proxies that use a previous hub may still send traffic to the target"
 		}
 		return s
 	}, nil

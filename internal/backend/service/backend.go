@@ -21,13 +21,13 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-var _ backend.Watcher = (*Services)(nil)
+var _ backend.Watcher = (*Backend)(nil)
 
 // Type implements backend.Backend.
-func (s *Services) Type() translate.BackendType { return translate.BackendService }
+func (s *Backend) Type() translate.BackendType { return translate.BackendService }
 
 // Claim implements backend.Backend.
-func (s *Services) Claim(req *backend.Request) backend.Claim {
+func (s *Backend) Claim(req *backend.Request) backend.Claim {
 	if s.Has(req.Ref()) {
 		return backend.ClaimResources
 	}
@@ -35,30 +35,30 @@ func (s *Services) Claim(req *backend.Request) backend.Claim {
 }
 
 // Ensure implements backend.Backend.
-func (s *Services) Ensure(ctx context.Context, req *backend.Request) (backend.Status, error) {
+func (s *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Status, error) {
 	_, admission, err := kube.Admit(ctx, s.Client, req.LoadBalancer.Namespace, req.Tenant)
 	if err != nil {
 		return backend.Status{}, err
 	}
-	state, err := s.ensure(ctx, Wanted{LoadBalancer: req.LoadBalancer, Class: req.Class, Tenant: req.Tenant, Admission: admission, Problems: req.Problems, Groups: req.Groups})
-	state.From = " from the backing Service in the hub"
+	state, err := s.ensure(ctx, Desired{LoadBalancer: req.LoadBalancer, Class: req.Class, Tenant: req.Tenant, Admission: admission, Problems: req.Problems, Groups: req.Groups})
+	state.AddressSource = " from the backing Service in the hub"
 	return state.Status(req), err
 }
 
 // Release deletes the Service without blocking the new backend.
-func (s *Services) Release(ctx context.Context, req *backend.Request) (backend.Wait, error) {
+func (s *Backend) Release(ctx context.Context, req *backend.Request) (backend.Wait, error) {
 	_, err := s.release(ctx, req.Ref())
 	return backend.Wait{}, err
 }
 
 // Delete deletes the Service and waits until it is gone.
-func (s *Services) Delete(ctx context.Context, req *backend.Request) (backend.Wait, error) {
+func (s *Backend) Delete(ctx context.Context, req *backend.Request) (backend.Wait, error) {
 	left, err := s.release(ctx, req.Ref())
 	return backend.Deleting(left, 0), err
 }
 
 // Forget deletes the Service if the API server confirms that the LoadBalancer is gone.
-func (s *Services) Forget(ctx context.Context, ref ipam.Ref) error {
+func (s *Backend) Forget(ctx context.Context, ref ipam.Ref) error {
 	if !s.Has(ref) {
 		return nil
 	}
@@ -73,7 +73,7 @@ func (s *Services) Forget(ctx context.Context, ref ipam.Ref) error {
 }
 
 // Watch implements backend.Watcher.
-func (s *Services) Watch(m *setup.Manager, c controller.Controller) error {
+func (s *Backend) Watch(m *setup.Manager, c controller.Controller) error {
 	selecting := func(ctx context.Context, g client.Object) []reconcile.Request {
 		return m.LoadBalancers(ctx, g.GetNamespace(), func(l *clusterv1.LoadBalancer) bool {
 			return s.Has(ipam.Ref{Namespace: l.Namespace, Name: l.Name}) && backend.UsesGroup(l, g)
@@ -87,7 +87,7 @@ func (s *Services) Watch(m *setup.Manager, c controller.Controller) error {
 }
 
 // WatchTargets implements backend.Watcher.
-func (s *Services) WatchTargets(m *setup.Manager, c controller.Controller, match func(*clusterv1.LoadBalancer) bool) error {
+func (s *Backend) WatchTargets(m *setup.Manager, c controller.Controller, match func(*clusterv1.LoadBalancer) bool) error {
 	return c.Watch(m.Kind(&discoveryv1.EndpointSlice{}, func(ctx context.Context, o client.Object) []reconcile.Request {
 		return slices.DeleteFunc(ownerRequests(ctx, o), func(r reconcile.Request) bool {
 			l := &clusterv1.LoadBalancer{}

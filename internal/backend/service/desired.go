@@ -15,7 +15,7 @@ import (
 )
 
 // Desired holds the inputs for a LoadBalancer's Service and EndpointSlices.
-type Wanted struct {
+type Desired struct {
 	LoadBalancer *clusterv1.LoadBalancer
 	Class        *v1alpha1.LoadBalancerClass
 	// Tenant is nil if the namespace does not belong to a Tenant.
@@ -29,20 +29,20 @@ type Wanted struct {
 }
 
 // ports returns the ports that passed validation.
-func (w *Wanted) ports() []clusterv1.Port {
+func (w *Desired) ports() []clusterv1.Port {
 	return slices.DeleteFunc(slices.Clone(translate.Ports(w.LoadBalancer)), func(p clusterv1.Port) bool {
-		_, refused := translate.Refusal(w.Problems, p)
-		return refused
+		_, rejected := translate.PortRejection(w.Problems, p)
+		return rejected
 	})
 }
 
 // applyTo returns a copy of the Service with the desired state applied. It preserves fields that
 // other controllers set, such as node ports, cluster IPs, finalizers and annotations.
-func (w *Wanted) into(have *corev1.Service) *corev1.Service {
+func (w *Desired) applyTo(have *corev1.Service) *corev1.Service {
 	s, class := have.DeepCopy(), w.Class.Spec.Service
 	s.Namespace, s.Name = w.LoadBalancer.Namespace, NameOf(w.LoadBalancer.Name)
-	s.OwnerReferences = append(slices.DeleteFunc(s.OwnerReferences, func(o metav1.OwnerReference) bool { return o.Controller != nil && *o.Controller }), ownedBy(w.LoadBalancer))
-	w.keys(s)
+	s.OwnerReferences = append(slices.DeleteFunc(s.OwnerReferences, func(o metav1.OwnerReference) bool { return o.Controller != nil && *o.Controller }), controllerRef(w.LoadBalancer))
+	w.setMetadata(s)
 
 	s.Spec.Type = corev1.ServiceType(class.Type)
 	s.Spec.LoadBalancerClass, s.Spec.LoadBalancerSourceRanges = nil, nil
@@ -62,8 +62,8 @@ func (w *Wanted) into(have *corev1.Service) *corev1.Service {
 		}
 		s.Spec.Ports = append(s.Spec.Ports, port)
 	}
-	w.affinity(s)
-	w.families(s)
+	w.setSessionAffinity(s)
+	w.setIPFamilies(s)
 	s.Spec.TrafficDistribution = nil
 	if w.LoadBalancer.Spec.TrafficDistribution == clusterv1.PreferSameZone {
 		zone := corev1.ServiceTrafficDistributionPreferSameZone
@@ -74,7 +74,7 @@ func (w *Wanted) into(have *corev1.Service) *corev1.Service {
 
 // setMetadata copies the class's labels and annotations to s, and removes those that the class no
 // longer has. The class cannot override Fairlead's own keys.
-func (w *Wanted) keys(s *corev1.Service) {
+func (w *Desired) setMetadata(s *corev1.Service) {
 	if s.Labels == nil {
 		s.Labels = map[string]string{}
 	}
@@ -100,14 +100,14 @@ func (w *Wanted) keys(s *corev1.Service) {
 	}
 	maps.Copy(s.Labels, class.Labels)
 	maps.Copy(s.Annotations, class.Annotations)
-	s.Labels[v1alpha1.LabelFor] = w.LoadBalancer.Name
+	s.Labels[v1alpha1.LabelLoadBalancerName] = w.LoadBalancer.Name
 	delete(s.Annotations, annotationKeys)
 	if len(keys) > 0 {
 		s.Annotations[annotationKeys] = strings.Join(keys, ",")
 	}
 }
 
-func (w *Wanted) affinity(s *corev1.Service) {
+func (w *Desired) setSessionAffinity(s *corev1.Service) {
 	spec := &w.LoadBalancer.Spec
 	if spec.SessionAffinity != clusterv1.SessionAffinityClientIP {
 		s.Spec.SessionAffinity, s.Spec.SessionAffinityConfig = corev1.ServiceAffinityNone, nil
@@ -123,7 +123,7 @@ func (w *Wanted) affinity(s *corev1.Service) {
 
 // setIPFamilies copies the LoadBalancer's IP families to s. The policy defaults to RequireDualStack
 // for two families and to SingleStack otherwise.
-func (w *Wanted) families(s *corev1.Service) {
+func (w *Desired) setIPFamilies(s *corev1.Service) {
 	spec := &w.LoadBalancer.Spec
 	policy := corev1.IPFamilyPolicy(spec.IPFamilyPolicy)
 	if policy == "" {

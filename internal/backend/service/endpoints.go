@@ -19,44 +19,44 @@ import (
 // slices returns the desired EndpointSlices of s, one per TargetGroup and IP family with endpoints,
 // and any problem with the targets. A group has at most 100 targets and targets never move between
 // groups, so an endpoint stays in its slice.
-func (w *Wanted) slices(s *corev1.Service) (out []*discoveryv1.EndpointSlice, lack *diag.Problem) {
+func (w *Desired) slices(s *corev1.Service) (out []*discoveryv1.EndpointSlice, problem *diag.Problem) {
 	groups := slices.Clone(w.Groups)
 	slices.SortFunc(groups, func(a, b v1alpha1.TargetGroup) int { return strings.Compare(a.Name, b.Name) })
-	members := map[discoveryv1.AddressType][]lb.Member{}
+	targets := map[discoveryv1.AddressType][]lb.Target{}
 	fix := "check that the target Nodes or Pods are ready"
 	for i := range groups {
 		e := translate.EndpointsOf(&groups[i], w.Tenant, w.Admission)
-		members[discoveryv1.AddressTypeIPv4] = append(members[discoveryv1.AddressTypeIPv4], e.IPv4...)
-		members[discoveryv1.AddressTypeIPv6] = append(members[discoveryv1.AddressTypeIPv6], e.IPv6...)
-		if len(e.Problems) > 0 && lack == nil {
-			lack = diag.Problemf(e.Problems[0].Reason, "TargetGroup %s: %s", groups[i].Name, e.Problems[0].Message)
-			fix = lack.Message // This problem may explain why no target is active.
+		targets[discoveryv1.AddressTypeIPv4] = append(targets[discoveryv1.AddressTypeIPv4], e.IPv4...)
+		targets[discoveryv1.AddressTypeIPv6] = append(targets[discoveryv1.AddressTypeIPv6], e.IPv6...)
+		if len(e.Problems) > 0 && problem == nil {
+			problem = diag.Problemf(e.Problems[0].Reason, "TargetGroup %s: %s", groups[i].Name, e.Problems[0].Message)
+			fix = problem.Message // This problem may explain why no target is active.
 		}
 	}
 	for _, family := range s.Spec.IPFamilies {
 		kind := discoveryv1.AddressType(family)
-		made, active := w.ofFamily(s, kind, members[kind])
-		out = append(out, made...)
+		built, active := w.slicesForFamily(s, kind, targets[kind])
+		out = append(out, built...)
 		if !active {
-			lack = diag.Problemf(clusterv1.ReasonNoActiveTargets, "no target accepts new %s connections: %s", family, fix)
+			problem = diag.Problemf(clusterv1.ReasonNoActiveTargets, "no target accepts new %s connections: %s", family, fix)
 		}
 	}
-	return out, lack
+	return out, problem
 }
 
 // slicesForFamily builds the EndpointSlices of one IP family. active is true if any endpoint is
 // ready.
-func (w *Wanted) ofFamily(s *corev1.Service, kind discoveryv1.AddressType, members []lb.Member) (out []*discoveryv1.EndpointSlice, active bool) {
+func (w *Desired) slicesForFamily(s *corev1.Service, kind discoveryv1.AddressType, targets []lb.Target) (out []*discoveryv1.EndpointSlice, active bool) {
 	best := map[netip.Addr]int{} // Deduplicate addresses, preferring a usable target.
-	for i, m := range members {
-		if at, known := best[m.Address]; !known || !usable(members[at]) && usable(m) {
+	for i, m := range targets {
+		if at, known := best[m.Address]; !known || !usable(targets[at]) && usable(m) {
 			best[m.Address] = i
 		}
 		active = active || usable(m)
 	}
 	open := !active && (w.LoadBalancer.Spec.FailOpen == nil || *w.LoadBalancer.Spec.FailOpen)
 	byGroup := map[string]*discoveryv1.EndpointSlice{}
-	for i, m := range members {
+	for i, m := range targets {
 		if best[m.Address] != i {
 			continue
 		}
@@ -78,11 +78,11 @@ func (w *Wanted) ofFamily(s *corev1.Service, kind discoveryv1.AddressType, membe
 }
 
 // usable reports whether a target accepts new connections.
-func usable(m lb.Member) bool { return m.Ready && !m.Draining && m.Weight > 0 }
+func usable(m lb.Target) bool { return m.Ready && !m.Draining && m.Weight > 0 }
 
 // endpoint converts a target to an endpoint. A draining target is terminating, and a target that is
 // not ready is not serving.
-func (w *Wanted) endpoint(m lb.Member) discoveryv1.Endpoint {
+func (w *Desired) endpoint(m lb.Target) discoveryv1.Endpoint {
 	ready, serving, terminating := usable(m), m.Ready, m.Draining
 	e := discoveryv1.Endpoint{
 		Addresses:  []string{m.Address.String()},
@@ -98,13 +98,13 @@ func (w *Wanted) endpoint(m lb.Member) discoveryv1.Endpoint {
 }
 
 // slice returns an EndpointSlice without endpoints.
-func (w *Wanted) slice(s *corev1.Service, group string, kind discoveryv1.AddressType) *discoveryv1.EndpointSlice {
+func (w *Desired) slice(s *corev1.Service, group string, kind discoveryv1.AddressType) *discoveryv1.EndpointSlice {
 	yes := true
 	out := &discoveryv1.EndpointSlice{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: s.Namespace, Name: sliceName(s.Name, group, kind),
 			Labels: map[string]string{
-				discoveryv1.LabelServiceName: s.Name, discoveryv1.LabelManagedBy: manager, v1alpha1.LabelFor: w.LoadBalancer.Name,
+				discoveryv1.LabelServiceName: s.Name, discoveryv1.LabelManagedBy: managedBy, v1alpha1.LabelLoadBalancerName: w.LoadBalancer.Name,
 			},
 			OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Service", Name: s.Name, UID: s.UID, Controller: &yes}},
 		},

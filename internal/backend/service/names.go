@@ -17,7 +17,7 @@ import (
 
 // managedBy is the value of the managed-by label, which makes the Kubernetes EndpointSlice
 // controller ignore these slices.
-const manager = "fairlead"
+const managedBy = "fairlead"
 
 // annotationKeys lists the labels and annotations that a Service got from its class, so that they
 // can be removed when the class changes.
@@ -54,7 +54,7 @@ func protocol(p clusterv1.Port) corev1.Protocol {
 	return corev1.Protocol(cmp.Or(p.Protocol, clusterv1.ProtocolTCP))
 }
 
-func ownedBy(l *clusterv1.LoadBalancer) metav1.OwnerReference {
+func controllerRef(l *clusterv1.LoadBalancer) metav1.OwnerReference {
 	yes := true
 	return metav1.OwnerReference{
 		APIVersion: clusterv1.GroupVersion.String(), Kind: "LoadBalancer", Name: l.Name, UID: l.UID, Controller: &yes,
@@ -62,10 +62,10 @@ func ownedBy(l *clusterv1.LoadBalancer) metav1.OwnerReference {
 }
 
 // isOwnedBy reports whether a LoadBalancer with the given name controls s. It ignores the UID.
-func madeFor(s *corev1.Service, loadBalancer string) bool {
+func isOwnedBy(s *corev1.Service, loadBalancer string) bool {
 	o := metav1.GetControllerOf(s)
 	return o != nil && o.APIVersion == clusterv1.GroupVersion.String() && o.Kind == "LoadBalancer" && o.Name == loadBalancer
 }
 
 // LoadBalancerOf returns the LoadBalancer name from the label of a Service or EndpointSlice.
-func LoadBalancerOf(o metav1.Object) string { return o.GetLabels()[v1alpha1.LabelFor] }
+func LoadBalancerOf(o metav1.Object) string { return o.GetLabels()[v1alpha1.LabelLoadBalancerName] }

@@ -10,42 +10,42 @@ import (
 )
 
 // Observe records a Service from the informer.
-func (s *Services) Observe(o *corev1.Service) {
-	if name := LoadBalancerOf(o); madeFor(o, name) {
+func (s *Backend) Observe(o *corev1.Service) {
+	if name := LoadBalancerOf(o); isOwnedBy(o, name) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.made[ipam.Ref{Namespace: o.Namespace, Name: name}] = struct{}{}
+		s.owners[ipam.Ref{Namespace: o.Namespace, Name: name}] = struct{}{}
 	}
 }
 
 // ObserveSlice records an EndpointSlice from the informer, so that it is cleaned up even if its
 // Service is gone.
-func (s *Services) ObserveSlice(o *discoveryv1.EndpointSlice) {
-	if name := LoadBalancerOf(o); name != "" && o.Labels[discoveryv1.LabelManagedBy] == manager {
+func (s *Backend) ObserveSlice(o *discoveryv1.EndpointSlice) {
+	if name := LoadBalancerOf(o); name != "" && o.Labels[discoveryv1.LabelManagedBy] == managedBy {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.made[ipam.Ref{Namespace: o.Namespace, Name: name}] = struct{}{}
+		s.owners[ipam.Ref{Namespace: o.Namespace, Name: name}] = struct{}{}
 	}
 }
 
 // Has reports whether a Service may exist for a LoadBalancer.
-func (s *Services) Has(ref ipam.Ref) bool {
+func (s *Backend) Has(ref ipam.Ref) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_, ok := s.made[ref]
+	_, ok := s.owners[ref]
 	return ok
 }
 
 // Count returns the number of LoadBalancers in a namespace that have a Service.
-func (s *Services) Count(namespace string) int {
+func (s *Backend) Count(namespace string) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.count(namespace)
 }
 
-func (s *Services) count(namespace string) int {
+func (s *Backend) count(namespace string) int {
 	n := 0
-	for ref := range s.made {
+	for ref := range s.owners {
 		if ref.Namespace == namespace {
 			n++
 		}
@@ -55,15 +55,15 @@ func (s *Services) count(namespace string) int {
 
 // admit counts the LoadBalancer against the Tenant's quota, or returns a blocker if the quota is
 // exhausted. Older LoadBalancers are admitted first.
-func (s *Services) admit(ref ipam.Ref, w Wanted) *trouble {
-	granted := s.Granted(ref.Namespace)
+func (s *Backend) admit(ref ipam.Ref, w Desired) *blocker {
+	allocated := s.QuotaUsed(ref.Namespace)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, known := s.made[ref]; known {
+	if _, known := s.owners[ref]; known {
 		return nil
 	}
 	if w.Tenant != nil && w.Tenant.Spec.Quota != nil && w.Tenant.Spec.Quota.LoadBalancers != nil {
-		bound, used := int(*w.Tenant.Spec.Quota.LoadBalancers), granted+s.count(ref.Namespace)
+		limit, used := int(*w.Tenant.Spec.Quota.LoadBalancers), allocated+s.count(ref.Namespace)
 		created := w.LoadBalancer.CreationTimestamp.Time
 		ahead := 0
 		for other, since := range s.waiting {
@@ -71,42 +71,42 @@ func (s *Services) admit(ref ipam.Ref, w Wanted) *trouble {
 				ahead++
 			}
 		}
-		if used+ahead >= bound {
+		if used+ahead >= limit {
 			s.waiting[ref] = created
-			return &trouble{reason: clusterv1.ReasonQuotaExceeded, message: fmt.Sprintf("load balancer quota exceeded (%d in use, limit %d); delete a load balancer, or ask the hub's operator to raise the Tenant's spec.quota.loadBalancers", used, bound)}
+			return &blocker{reason: clusterv1.ReasonQuotaExceeded, message: fmt.Sprintf("load balancer quota exceeded (%d in use, limit %d); delete a load balancer, or ask the hub administrator to raise the Tenant's spec.quota.loadBalancers", used, limit)}
 		}
 	}
 	delete(s.waiting, ref)
-	delete(s.taken, ref)
-	s.made[ref] = struct{}{}
+	delete(s.conflicts, ref)
+	s.owners[ref] = struct{}{}
 	return nil
 }
 
-// stopWaiting clears a LoadBalancer's pending quota request and name conflict.
-func (s *Services) leave(ref ipam.Ref) {
+// dequeue clears a LoadBalancer's pending quota request and name conflict.
+func (s *Backend) stopWaiting(ref ipam.Ref) {
 	s.mu.Lock()
 	_, waited := s.waiting[ref]
 	delete(s.waiting, ref)
-	delete(s.taken, ref)
+	delete(s.conflicts, ref)
 	s.mu.Unlock()
 	if waited {
-		s.wakeWaiting(ref.Namespace)
+		s.enqueueWaiting(ref.Namespace)
 	}
 }
 
-func (s *Services) forget(ref ipam.Ref) {
+func (s *Backend) forget(ref ipam.Ref) {
 	s.mu.Lock()
-	_, had := s.made[ref]
-	delete(s.made, ref)
+	_, had := s.owners[ref]
+	delete(s.owners, ref)
 	s.mu.Unlock()
 	if had {
-		s.wakeWaiting(ref.Namespace)
-		s.WakeWaiters(ref.Namespace)
+		s.enqueueWaiting(ref.Namespace)
+		s.QuotaFreed(ref.Namespace)
 	}
 }
 
 // enqueueWaiting enqueues the LoadBalancers in a namespace that wait for quota.
-func (s *Services) wakeWaiting(namespace string) {
+func (s *Backend) enqueueWaiting(namespace string) {
 	var refs []ipam.Ref
 	s.mu.Lock()
 	for ref := range s.waiting {
@@ -116,9 +116,9 @@ func (s *Services) wakeWaiting(namespace string) {
 	}
 	s.mu.Unlock()
 	for _, ref := range refs {
-		s.Wake(ref)
+		s.Enqueue(ref)
 	}
 }
 
 // NamespaceChanged must be called when the allocator's quota usage in a namespace may have changed.
-func (s *Services) NamespaceChanged(namespace string) { s.wakeWaiting(namespace) }
+func (s *Backend) NamespaceChanged(namespace string) { s.enqueueWaiting(namespace) }

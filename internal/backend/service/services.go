@@ -33,7 +33,7 @@ func ServiceOf(o client.Object) []string {
 
 // retryInterval is how often the backend retries after a name conflict or a rejected request, which
 // no watch covers.
-const later = 15 * time.Second
+const retryInterval = 15 * time.Second
 
 // Options configures a Backend.
 type Options struct {
@@ -45,77 +45,77 @@ type Options struct {
 	Reader client.Reader
 	// QuotaUsed returns the number of LoadBalancers in a namespace that have an address from an
 	// AddressPool.
-	Granted func(namespace string) int
+	QuotaUsed func(namespace string) int
 	// Enqueue enqueues a LoadBalancer. QuotaFreed enqueues those in a namespace that wait for the
 	// allocator.
-	Wake        func(ipam.Ref)
-	WakeWaiters func(namespace string)
-	Now         func() time.Time
+	Enqueue    func(ipam.Ref)
+	QuotaFreed func(namespace string)
+	Now        func() time.Time
 }
 
 // Backend implements LoadBalancers with Services in the hub. It is safe for concurrent use with
 // different LoadBalancers.
-type Services struct {
+type Backend struct {
 	Options
 	mu sync.Mutex
 	// owners holds the LoadBalancers for which a Service may exist, even if it is not in the cache
 	// yet.
-	made map[ipam.Ref]struct{}
+	owners map[ipam.Ref]struct{}
 	// conflicts holds the LoadBalancers whose name is used by an unrelated Service.
-	taken map[ipam.Ref]struct{}
+	conflicts map[ipam.Ref]struct{}
 	// waiting maps the LoadBalancers that wait for quota to their creation time.
 	waiting map[ipam.Ref]time.Time
 }
 
 // New returns a Backend.
-func New(o Options) *Services {
-	return &Services{Options: o, made: map[ipam.Ref]struct{}{}, taken: map[ipam.Ref]struct{}{}, waiting: map[ipam.Ref]time.Time{}}
+func New(o Options) *Backend {
+	return &Backend{Options: o, owners: map[ipam.Ref]struct{}{}, conflicts: map[ipam.Ref]struct{}{}, waiting: map[ipam.Ref]time.Time{}}
 }
 
 // ensure reconciles the Service and its EndpointSlices and returns the Service's state. If the
 // LoadBalancer is rejected or its class is missing, it keeps the Service but deletes the slices.
 // Errors come from the API server and should be retried.
-func (s *Services) ensure(ctx context.Context, w Wanted) (backend.ResourceState, error) {
+func (s *Backend) ensure(ctx context.Context, w Desired) (backend.ResourceState, error) {
 	ref := ipam.Ref{Namespace: w.LoadBalancer.Namespace, Name: w.LoadBalancer.Name}
 	have, err := s.find(ctx, ref)
 	if err != nil {
 		return backend.ResourceState{}, err
 	}
-	_, refused := translate.RefusalOfAll(w.Problems)
-	if refused || w.Class == nil || len(w.ports()) == 0 {
-		s.leave(ref)
-		if have == nil || !madeFor(have, ref.Name) {
+	_, rejected := translate.Rejection(w.Problems)
+	if rejected || w.Class == nil || len(w.ports()) == 0 {
+		s.stopWaiting(ref)
+		if have == nil || !isOwnedBy(have, ref.Name) {
 			return backend.ResourceState{}, nil
 		}
-		return read(have), s.prune(ctx, have, nil)
+		return stateOf(have), s.prune(ctx, have, nil)
 	}
-	have, trouble, err := s.service(ctx, ref, w, have)
-	if err != nil || trouble != nil {
-		return s.state(ctx, ref, have, trouble, err)
+	have, blocked, err := s.ensureService(ctx, ref, w, have)
+	if err != nil || blocked != nil {
+		return s.blockedState(ctx, ref, have, blocked, err)
 	}
-	wanted, lack := w.slices(have)
-	trouble, err = s.write(ctx, have, wanted)
-	if err != nil || trouble != nil {
-		return s.state(ctx, ref, have, trouble, err)
+	desired, problem := w.slices(have)
+	blocked, err = s.syncSlices(ctx, have, desired)
+	if err != nil || blocked != nil {
+		return s.blockedState(ctx, ref, have, blocked, err)
 	}
-	out := read(have)
-	out.Degraded = lack
-	if missed := unmet(w.LoadBalancer.Spec.Addresses, out.Addresses); missed != "" && len(out.Addresses) > 0 && lack == nil {
+	out := stateOf(have)
+	out.Degraded = problem
+	if missed := firstUnassigned(w.LoadBalancer.Spec.Addresses, out.Addresses); missed != "" && len(out.Addresses) > 0 && problem == nil {
 		out.Degraded = diag.Problemf(clusterv1.ReasonAddressNotRequestable, "address %s was requested, but the hub's load balancer controller assigned a different one; remove the requested address", missed)
 	}
 	if len(out.Addresses) == 0 {
-		out.Reason, out.Message = clusterv1.ReasonWaitingForService, fmt.Sprintf("the backing Service %s/%s in the hub has no address yet; if this persists, ask the hub's operator to check its events", have.Namespace, have.Name)
+		out.Reason, out.Message = clusterv1.ReasonWaitingForService, fmt.Sprintf("the backing Service %s/%s in the hub has no address yet; if this persists, ask the hub administrator to check its events", have.Namespace, have.Name)
 	}
 	return out, nil
 }
 
 // firstUnassigned returns the first requested address that was not assigned, or "".
-func unmet(wanted []string, given []clusterv1.LoadBalancerAddress) string {
+func firstUnassigned(desired []string, given []clusterv1.LoadBalancerAddress) string {
 	have := map[string]bool{}
 	for _, a := range given {
 		have[a.Value] = true
 	}
-	for _, a := range wanted {
+	for _, a := range desired {
 		if !have[a] {
 			return a
 		}
@@ -124,25 +124,25 @@ func unmet(wanted []string, given []clusterv1.LoadBalancerAddress) string {
 }
 
 // blocker describes why the Service cannot be reconciled and when to retry.
-type trouble struct {
+type blocker struct {
 	reason, message string
-	again           time.Duration
+	requeueAfter    time.Duration
 	// nameConflict is true if an unrelated Service has the same name.
-	foreign bool
+	nameConflict bool
 }
 
 // blockedState returns the state of a LoadBalancer that t blocks. On a name conflict it deletes the
 // EndpointSlices, which would otherwise attach to the unrelated Service.
-func (s *Services) state(ctx context.Context, ref ipam.Ref, have *corev1.Service, t *trouble, err error) (backend.ResourceState, error) {
+func (s *Backend) blockedState(ctx context.Context, ref ipam.Ref, have *corev1.Service, t *blocker, err error) (backend.ResourceState, error) {
 	if err != nil {
 		return backend.ResourceState{}, err
 	}
 	out := backend.ResourceState{}
-	if have != nil && !t.foreign {
-		out = read(have)
+	if have != nil && !t.nameConflict {
+		out = stateOf(have)
 	}
-	out.Reason, out.Message, out.RequeueAfter = t.reason, t.message, t.again
-	if t.foreign {
+	out.Reason, out.Message, out.RequeueAfter = t.reason, t.message, t.requeueAfter
+	if t.nameConflict {
 		return out, s.prune(ctx, &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: ref.Namespace, Name: NameOf(ref.Name)}}, nil)
 	}
 	return out, nil
@@ -150,10 +150,10 @@ func (s *Services) state(ctx context.Context, ref ipam.Ref, have *corev1.Service
 
 // find returns the Service with the LoadBalancer's name, regardless of its owner, or nil if none is
 // known.
-func (s *Services) find(ctx context.Context, ref ipam.Ref) (*corev1.Service, error) {
+func (s *Backend) find(ctx context.Context, ref ipam.Ref) (*corev1.Service, error) {
 	out, key := &corev1.Service{}, types.NamespacedName{Namespace: ref.Namespace, Name: NameOf(ref.Name)}
 	err := s.Client.Get(ctx, key, out)
-	if apierrors.IsNotFound(err) && s.unseen(ref) {
+	if apierrors.IsNotFound(err) && s.mayBeUncached(ref) {
 		err = s.Reader.Get(ctx, key, out)
 	}
 	switch {
@@ -167,50 +167,50 @@ func (s *Services) find(ctx context.Context, ref ipam.Ref) (*corev1.Service, err
 
 // mayBeUncached reports whether the Service may be missing from the cache because it was just
 // created, lost its label, or does not belong to Fairlead.
-func (s *Services) unseen(ref ipam.Ref) bool {
+func (s *Backend) mayBeUncached(ref ipam.Ref) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_, taken := s.taken[ref]
-	_, made := s.made[ref]
-	return taken || made
+	_, taken := s.conflicts[ref]
+	_, owned := s.owners[ref]
+	return taken || owned
 }
 
 // ensureService creates or updates the Service.
-func (s *Services) service(ctx context.Context, ref ipam.Ref, w Wanted, have *corev1.Service) (*corev1.Service, *trouble, error) {
+func (s *Backend) ensureService(ctx context.Context, ref ipam.Ref, w Desired, have *corev1.Service) (*corev1.Service, *blocker, error) {
 	if have == nil {
 		return s.create(ctx, ref, w)
 	}
 	switch {
-	case !madeFor(have, ref.Name):
-		return have, s.foreign(ref, have), nil
+	case !isOwnedBy(have, ref.Name):
+		return have, s.nameConflict(ref, have), nil
 	case metav1.GetControllerOf(have).UID != w.LoadBalancer.UID && have.DeletionTimestamp == nil:
 		if err := s.remove(ctx, have); err != nil { // It belongs to a deleted LoadBalancer with the same name.
 			return nil, nil, err
 		}
 		fallthrough
 	case have.DeletionTimestamp != nil:
-		return have, &trouble{
+		return have, &blocker{
 			reason:  clusterv1.ReasonWaitingForService,
-			message: fmt.Sprintf("the backing Service %s/%s in the hub is being deleted and will be recreated; if this persists, ask the hub's operator to check its finalizers %q", have.Namespace, have.Name, have.Finalizers),
+			message: fmt.Sprintf("the backing Service %s/%s in the hub is being deleted and will be recreated; if this persists, ask the hub administrator to check its finalizers %q", have.Namespace, have.Name, have.Finalizers),
 		}, nil
 	}
-	next := w.into(have)
+	next := w.applyTo(have)
 	if equality.Semantic.DeepEqual(have, next) {
 		return have, nil, nil
 	}
 	if err := s.Client.Update(ctx, next, client.FieldOwner(kube.FieldManager)); err != nil {
-		t, err := refusedBy(err, "updating", have)
+		t, err := classifyError(err, "updating", have)
 		return have, t, err
 	}
 	return next, nil, nil
 }
 
 // create creates the Service if the Tenant's quota allows it.
-func (s *Services) create(ctx context.Context, ref ipam.Ref, w Wanted) (*corev1.Service, *trouble, error) {
+func (s *Backend) create(ctx context.Context, ref ipam.Ref, w Desired) (*corev1.Service, *blocker, error) {
 	if t := s.admit(ref, w); t != nil {
 		return nil, t, nil
 	}
-	next := w.into(&corev1.Service{})
+	next := w.applyTo(&corev1.Service{})
 	err := s.Client.Create(ctx, next, client.FieldOwner(kube.FieldManager))
 	if err == nil {
 		s.Logger.Info("created Service", "loadbalancer", ref.String(), "service", next.Name)
@@ -221,33 +221,33 @@ func (s *Services) create(ctx context.Context, ref ipam.Ref, w Wanted) (*corev1.
 		if err := s.Reader.Get(ctx, client.ObjectKeyFromObject(next), have); err != nil {
 			return nil, nil, fmt.Errorf("reading Service %s/%s: %w", next.Namespace, next.Name, err)
 		}
-		if madeFor(have, ref.Name) {
-			return s.service(ctx, ref, w, have)
+		if isOwnedBy(have, ref.Name) {
+			return s.ensureService(ctx, ref, w, have)
 		}
 		s.forget(ref)
-		return have, s.foreign(ref, have), nil
+		return have, s.nameConflict(ref, have), nil
 	}
-	t, err := refusedBy(err, "creating", next)
+	t, err := classifyError(err, "creating", next)
 	if t != nil {
 		s.forget(ref) // Only a rejection guarantees that the Service was not created.
 	}
 	return nil, t, err
 }
 
-func (s *Services) foreign(ref ipam.Ref, have *corev1.Service) *trouble {
+func (s *Backend) nameConflict(ref ipam.Ref, have *corev1.Service) *blocker {
 	s.mu.Lock()
-	s.taken[ref] = struct{}{}
+	s.conflicts[ref] = struct{}{}
 	s.mu.Unlock()
-	return &trouble{
-		reason: clusterv1.ReasonNameConflict, again: later, foreign: true,
-		message: fmt.Sprintf("an unrelated Service %s/%s already exists in the hub; use another name, or ask the hub's operator to rename that Service", have.Namespace, have.Name),
+	return &blocker{
+		reason: clusterv1.ReasonNameConflict, requeueAfter: retryInterval, nameConflict: true,
+		message: fmt.Sprintf("an unrelated Service %s/%s already exists in the hub; use another name, or ask the hub administrator to rename that Service", have.Namespace, have.Name),
 	}
 }
 
 // release deletes the Service and EndpointSlices of a LoadBalancer. It returns a progress message,
 // or "" once they are gone.
-func (s *Services) release(ctx context.Context, ref ipam.Ref) (left string, err error) {
-	s.leave(ref)
+func (s *Backend) release(ctx context.Context, ref ipam.Ref) (progress string, err error) {
+	s.stopWaiting(ref)
 	if !s.Has(ref) {
 		return "", nil
 	}
@@ -255,7 +255,7 @@ func (s *Services) release(ctx context.Context, ref ipam.Ref) (left string, err 
 	if err != nil {
 		return "", err
 	}
-	if have != nil && madeFor(have, ref.Name) {
+	if have != nil && isOwnedBy(have, ref.Name) {
 		if have.DeletionTimestamp == nil {
 			if err := s.remove(ctx, have); err != nil {
 				return "", err
@@ -263,10 +263,10 @@ func (s *Services) release(ctx context.Context, ref ipam.Ref) (left string, err 
 			s.Logger.Info("deleted Service", "loadbalancer", ref.String(), "service", have.Name)
 			return fmt.Sprintf("the backing Service %s/%s in the hub is being deleted", have.Namespace, have.Name), nil
 		}
-		return fmt.Sprintf("deletion of the backing Service %s/%s in the hub is waiting for finalizers %s; ask the hub's operator to check the hub's load balancer controller", have.Namespace, have.Name, strings.Join(have.Finalizers, ", ")), nil
+		return fmt.Sprintf("deletion of the backing Service %s/%s in the hub is waiting for finalizers %s; ask the hub administrator to check the hub's load balancer controller", have.Namespace, have.Name, strings.Join(have.Finalizers, ", ")), nil
 	}
-	of := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: ref.Namespace, Name: NameOf(ref.Name)}}
-	if err := s.prune(ctx, of, nil); err != nil {
+	svc := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: ref.Namespace, Name: NameOf(ref.Name)}}
+	if err := s.prune(ctx, svc, nil); err != nil {
 		return "", err
 	}
 	s.forget(ref)

@@ -14,22 +14,22 @@ import (
 const maxAddresses = 8
 
 // stateOf returns the addresses and port errors of a Service.
-func read(s *corev1.Service) backend.ResourceState {
+func stateOf(s *corev1.Service) backend.ResourceState {
 	var out backend.ResourceState
 	if s.Spec.Type == corev1.ServiceTypeClusterIP {
 		for _, a := range s.Spec.ClusterIPs {
-			add(&out, a, "")
+			addAddress(&out, a, "")
 		}
 		return out
 	}
 	for _, i := range s.Status.LoadBalancer.Ingress {
-		add(&out, i.IP, i.Hostname)
+		addAddress(&out, i.IP, i.Hostname)
 		for _, p := range i.Ports {
 			number, protocol := p.Port, clusterv1.Protocol(p.Protocol)
 			if _, known := out.Port(number, protocol); p.Error != nil && *p.Error != "" && !known {
 				out.Ports = append(out.Ports, clusterv1.PortStatus{
 					Port: number, Protocol: protocol, Error: *p.Error,
-					Message: fmt.Sprintf("the hub's load balancer controller reports %s; ask the hub's operator to check the events of Service %s/%s in the hub", *p.Error, s.Namespace, s.Name),
+					Message: fmt.Sprintf("the hub's load balancer controller reports %s; ask the hub administrator to check the events of Service %s/%s in the hub", *p.Error, s.Namespace, s.Name),
 				})
 			}
 		}
@@ -39,7 +39,7 @@ func read(s *corev1.Service) backend.ResourceState {
 
 // addAddress appends the IP address, or the host name if there is no valid IP. The ingress ipMode
 // is not copied, because it only applies to the hub's own Nodes.
-func add(s *backend.ResourceState, ip, name string) {
+func addAddress(s *backend.ResourceState, ip, name string) {
 	if len(s.Addresses) == maxAddresses {
 		return
 	}

@@ -13,11 +13,11 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-func TestAServicesTargetsServeByItsOwnEndpointSlices(t *testing.T) {
+func TestTargetHealthComesFromOwnedEndpointSlices(t *testing.T) {
 	yes, no := true, false
 	slice := func(owner string, ready *bool) discoveryv1.EndpointSlice {
 		return discoveryv1.EndpointSlice{
-			ObjectMeta: metav1.ObjectMeta{Name: "s", Labels: map[string]string{v1alpha1.LabelFor: owner}},
+			ObjectMeta: metav1.ObjectMeta{Name: "s", Labels: map[string]string{v1alpha1.LabelLoadBalancerName: owner}},
 			Endpoints:  []discoveryv1.Endpoint{{Addresses: []string{"10.0.0.1"}, Conditions: discoveryv1.EndpointConditions{Ready: ready}}},
 		}
 	}
@@ -34,15 +34,15 @@ func TestAServicesTargetsServeByItsOwnEndpointSlices(t *testing.T) {
 		"endpoint not ready": {slices: []discoveryv1.EndpointSlice{slice("api", &no)}, why: "EndpointSlice s"},
 		"fail open":          {slices: []discoveryv1.EndpointSlice{slice("api", &yes)}, ready: &no, healthy: 1},
 	} {
-		e := &endpoints{of: types.NamespacedName{Namespace: "ns", Name: "api"}, service: "api", slices: c.slices}
-		s := e.serves(&v1alpha1.TargetGroup{}, &v1alpha1.Target{Addresses: []string{"10.0.0.1"}, Ready: c.ready})
-		if s.Healthy != c.healthy || s.Live != 1 || s.Unhealthy != 1-c.healthy || !strings.Contains(s.Why, c.why) {
+		e := &targetObserver{loadBalancer: types.NamespacedName{Namespace: "ns", Name: "api"}, service: "api", slices: c.slices}
+		s := e.observeServing(&v1alpha1.TargetGroup{}, &v1alpha1.Target{Addresses: []string{"10.0.0.1"}, Ready: c.ready})
+		if s.Healthy != c.healthy || s.Live != 1 || s.Unhealthy != 1-c.healthy || !strings.Contains(s.UnhealthyReason, c.why) {
 			t.Errorf("%s: %+v", name, s)
 		}
 	}
 }
 
-func TestConnectionsHaveTheirTime(t *testing.T) {
+func TestEffectiveDrainTimeout(t *testing.T) {
 	d := func(d time.Duration) *metav1.Duration { return &metav1.Duration{Duration: d} }
 	for _, c := range []struct {
 		own, class, maxWait *metav1.Duration
@@ -56,7 +56,7 @@ func TestConnectionsHaveTheirTime(t *testing.T) {
 	} {
 		l := &clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{ClusterName: "prod", DrainTimeout: c.own, MachineHooks: &clusterv1.MachineHooks{MaxWait: c.maxWait}}}
 		class := &v1alpha1.LoadBalancerClass{Spec: v1alpha1.LoadBalancerClassSpec{Defaults: &v1alpha1.ClassDefaults{DrainTimeout: c.class}}}
-		if got := settle(l, class); got != c.want {
+		if got := effectiveDrainTimeout(l, class); got != c.want {
 			t.Errorf("%+v: %s", c, got)
 		}
 	}

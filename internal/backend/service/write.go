@@ -15,22 +15,22 @@ import (
 
 // classifyError converts an Invalid or Forbidden error to a blocker for the status. It returns
 // other errors so that they are retried.
-func refusedBy(err error, doing string, o client.Object) (*trouble, error) {
+func classifyError(err error, verb string, o client.Object) (*blocker, error) {
 	if apierrors.IsInvalid(err) || apierrors.IsForbidden(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
-		return &trouble{reason: clusterv1.ReasonServiceRejected, again: later, message: fmt.Sprintf("%s %s/%s: the hub's API server rejected the request: %v", doing, o.GetNamespace(), o.GetName(), err)}, nil
+		return &blocker{reason: clusterv1.ReasonServiceRejected, requeueAfter: retryInterval, message: fmt.Sprintf("%s %s/%s: the hub's API server rejected the request: %v", verb, o.GetNamespace(), o.GetName(), err)}, nil
 	}
-	return nil, fmt.Errorf("%s %T %s/%s: %w", doing, o, o.GetNamespace(), o.GetName(), err)
+	return nil, fmt.Errorf("%s %T %s/%s: %w", verb, o, o.GetNamespace(), o.GetName(), err)
 }
 
 // slicesOf returns the EndpointSlices that Fairlead manages for a Service, by name.
-func (s *Services) slicesOf(ctx context.Context, of *corev1.Service) (map[string]*discoveryv1.EndpointSlice, error) {
+func (s *Backend) slicesOf(ctx context.Context, svc *corev1.Service) (map[string]*discoveryv1.EndpointSlice, error) {
 	list := &discoveryv1.EndpointSliceList{}
-	if err := s.Client.List(ctx, list, client.InNamespace(of.Namespace), client.MatchingFields{SlicesByService: of.Name}); err != nil {
-		return nil, fmt.Errorf("listing the EndpointSlices of Service %s/%s: %w", of.Namespace, of.Name, err)
+	if err := s.Client.List(ctx, list, client.InNamespace(svc.Namespace), client.MatchingFields{SlicesByService: svc.Name}); err != nil {
+		return nil, fmt.Errorf("listing the EndpointSlices of Service %s/%s: %w", svc.Namespace, svc.Name, err)
 	}
 	out := map[string]*discoveryv1.EndpointSlice{}
 	for i := range list.Items {
-		if o := &list.Items[i]; o.Labels[discoveryv1.LabelManagedBy] == manager {
+		if o := &list.Items[i]; o.Labels[discoveryv1.LabelManagedBy] == managedBy {
 			out[o.Name] = o
 		}
 	}
@@ -38,8 +38,8 @@ func (s *Services) slicesOf(ctx context.Context, of *corev1.Service) (map[string
 }
 
 // prune deletes the Service's EndpointSlices, except those in keep.
-func (s *Services) prune(ctx context.Context, of *corev1.Service, keep []*discoveryv1.EndpointSlice) error {
-	have, err := s.slicesOf(ctx, of)
+func (s *Backend) prune(ctx context.Context, svc *corev1.Service, keep []*discoveryv1.EndpointSlice) error {
+	have, err := s.slicesOf(ctx, svc)
 	if err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func (s *Services) prune(ctx context.Context, of *corev1.Service, keep []*discov
 }
 
 // remove deletes o with a UID precondition and ignores NotFound errors.
-func (s *Services) remove(ctx context.Context, o client.Object) error {
+func (s *Backend) remove(ctx context.Context, o client.Object) error {
 	uid := o.GetUID()
 	if err := s.Client.Delete(ctx, o, client.Preconditions{UID: &uid}); client.IgnoreNotFound(err) != nil {
 		return fmt.Errorf("deleting %T %s/%s: %w", o, o.GetNamespace(), o.GetName(), err)
@@ -64,19 +64,19 @@ func (s *Services) remove(ctx context.Context, o client.Object) error {
 }
 
 // syncSlices creates, updates and deletes the Service's EndpointSlices to match the desired ones.
-func (s *Services) write(ctx context.Context, of *corev1.Service, wanted []*discoveryv1.EndpointSlice) (*trouble, error) {
-	have, err := s.slicesOf(ctx, of)
+func (s *Backend) syncSlices(ctx context.Context, svc *corev1.Service, desired []*discoveryv1.EndpointSlice) (*blocker, error) {
+	have, err := s.slicesOf(ctx, svc)
 	if err != nil {
 		return nil, err
 	}
-	for _, want := range wanted {
+	for _, want := range desired {
 		old, ok := have[want.Name]
 		if !ok {
 			if err := s.Client.Create(ctx, want, client.FieldOwner(kube.FieldManager)); err != nil {
 				if apierrors.IsAlreadyExists(err) { // The cache is stale.
 					return nil, apierrors.NewConflict(discoveryv1.Resource("endpointslices"), want.Name, err)
 				}
-				return refusedBy(err, "creating", want)
+				return classifyError(err, "creating", want)
 			}
 			continue
 		}
@@ -86,8 +86,8 @@ func (s *Services) write(ctx context.Context, of *corev1.Service, wanted []*disc
 			continue
 		}
 		if err := s.Client.Update(ctx, next, client.FieldOwner(kube.FieldManager)); err != nil {
-			return refusedBy(err, "updating", next)
+			return classifyError(err, "updating", next)
 		}
 	}
-	return nil, s.prune(ctx, of, wanted)
+	return nil, s.prune(ctx, svc, desired)
 }

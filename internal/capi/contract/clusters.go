@@ -15,11 +15,11 @@ import (
 
 // ServedKind returns a Cluster API kind in the newest supported version that the API server serves.
 // It returns the zero value if the CRD is not installed.
-func Served(kinds meta.RESTMapper, kind string) (schema.GroupVersionKind, error) {
+func ServedKind(mapper meta.RESTMapper, kind string) (schema.GroupVersionKind, error) {
 	group := schema.GroupVersion{Group: clusterv1.GroupVersion.Group}
 	for _, group.Version = range []string{"v1beta2", "v1beta1"} {
 		k := group.WithKind(kind)
-		switch served, err := Has(kinds, k); {
+		switch served, err := IsServed(mapper, k); {
 		case err != nil:
 			return schema.GroupVersionKind{}, err
 		case served:
@@ -30,8 +30,8 @@ func Served(kinds meta.RESTMapper, kind string) (schema.GroupVersionKind, error)
 }
 
 // IsServed reports whether the API server serves the given version of a kind.
-func Has(kinds meta.RESTMapper, k schema.GroupVersionKind) (bool, error) {
-	_, err := kinds.RESTMapping(k.GroupKind(), k.Version)
+func IsServed(mapper meta.RESTMapper, k schema.GroupVersionKind) (bool, error) {
+	_, err := mapper.RESTMapping(k.GroupKind(), k.Version)
 	if err != nil && !meta.IsNoMatchError(err) {
 		return false, fmt.Errorf("looking up kind %s: %w", k.Kind, err)
 	}
@@ -39,8 +39,8 @@ func Has(kinds meta.RESTMapper, k schema.GroupVersionKind) (bool, error) {
 }
 
 // GetCluster reads a Cluster. It returns nil if the Cluster or its CRD does not exist.
-func Get(ctx context.Context, reader client.Reader, kinds meta.RESTMapper, key types.NamespacedName) (*unstructured.Unstructured, error) {
-	kind, err := Served(kinds, "Cluster")
+func GetCluster(ctx context.Context, reader client.Reader, mapper meta.RESTMapper, key types.NamespacedName) (*unstructured.Unstructured, error) {
+	kind, err := ServedKind(mapper, "Cluster")
 	if err != nil || kind.Empty() {
 		return nil, err
 	}
@@ -49,7 +49,7 @@ func Get(ctx context.Context, reader client.Reader, kinds meta.RESTMapper, key t
 
 // OwnerClusterRef returns the object's owner reference to a Cluster, or nil if it has none. Cluster
 // API sets this reference on the objects that a Cluster refers to.
-func OwnerOf(o client.Object) *metav1.OwnerReference {
+func OwnerClusterRef(o client.Object) *metav1.OwnerReference {
 	for _, ref := range o.GetOwnerReferences() {
 		if gv, err := schema.ParseGroupVersion(ref.APIVersion); err == nil && gv.Group == clusterv1.GroupVersion.Group && ref.Kind == "Cluster" {
 			return &ref
@@ -60,12 +60,12 @@ func OwnerOf(o client.Object) *metav1.OwnerReference {
 
 // GetOwnerCluster reads the Cluster that owns an object. It returns nil if there is no such owner
 // or the owner was deleted, even if a new Cluster has the same name.
-func Of(ctx context.Context, reader client.Reader, kinds meta.RESTMapper, o client.Object) (*unstructured.Unstructured, error) {
-	ref := OwnerOf(o)
+func GetOwnerCluster(ctx context.Context, reader client.Reader, mapper meta.RESTMapper, o client.Object) (*unstructured.Unstructured, error) {
+	ref := OwnerClusterRef(o)
 	if ref == nil {
 		return nil, nil
 	}
-	c, err := Get(ctx, reader, kinds, types.NamespacedName{Namespace: o.GetNamespace(), Name: ref.Name})
+	c, err := GetCluster(ctx, reader, mapper, types.NamespacedName{Namespace: o.GetNamespace(), Name: ref.Name})
 	if err != nil || c == nil || c.GetUID() != ref.UID {
 		return nil, err
 	}

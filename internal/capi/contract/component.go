@@ -1,14 +1,14 @@
 package contract
 
 // Component describes the program that runs the Cluster API controllers, for use in messages.
-type Who struct {
+type Component struct {
 	Name string
 	// RBACDir is the directory that contains the component's RBAC manifests.
-	Rights string
+	RBACDir string
 }
 
 // Manager describes the manager, which reconciles Clusters in the hub.
-func Manager() Who { return Who{"the manager", "config/rbac/cluster-api"} }
+func Manager() Component { return Component{"the manager", "config/rbac/cluster-api"} }
 
 // Agent describes the agent, which reconciles Clusters in a management cluster with a remote hub.
-func Agent() Who { return Who{"the agent", "config/rbac/management"} }
+func Agent() Component { return Component{"the agent", "config/rbac/management"} }

@@ -20,7 +20,7 @@ func IsMoving(o metav1.Object) bool {
 }
 
 // IsDeletingOrMoving reports whether the object is being deleted or moved.
-func Leaving(o metav1.Object) bool { return o.GetDeletionTimestamp() != nil || IsMoving(o) }
+func IsDeletingOrMoving(o metav1.Object) bool { return o.GetDeletionTimestamp() != nil || IsMoving(o) }
 
 // HasPausedAnnotation reports whether the object has Cluster API's paused annotation.
 func HasPausedAnnotation(o metav1.Object) bool {
@@ -95,7 +95,7 @@ func APIServerPort(cluster *unstructured.Unstructured) int32 {
 }
 
 // InfrastructureProvisioned reports whether a Cluster's infrastructure is ready. It is true for a
-// Cluster without spec.infrastructureRef.
+// Cluster without spec.validateInfrastructureRef.
 func InfrastructureProvisioned(cluster *unstructured.Unstructured) bool {
 	ref, _, err := unstructured.NestedMap(cluster.Object, "spec", "infrastructureRef")
 	return err == nil && len(ref) == 0 ||

@@ -64,13 +64,13 @@ func ReferenceOf(cluster *unstructured.Unstructured, field string) (Reference, b
 }
 
 // Resolve parses a reference like ReferenceOf and reads the object.
-func Resolve(ctx context.Context, reader client.Reader, kinds meta.RESTMapper, cluster *unstructured.Unstructured, field string) (Reference, error) {
+func Resolve(ctx context.Context, reader client.Reader, mapper meta.RESTMapper, cluster *unstructured.Unstructured, field string) (Reference, error) {
 	ref, ok := ReferenceOf(cluster, field)
 	if !ok {
 		return ref, nil
 	}
 	var err error
-	if ref.Object, err = Read(ctx, reader, kinds, ref.Kind, cluster.GetNamespace(), ref.Name); apierrors.IsForbidden(err) {
+	if ref.Object, err = Read(ctx, reader, mapper, ref.Kind, cluster.GetNamespace(), ref.Name); apierrors.IsForbidden(err) {
 		return ref, nil
 	}
 	return ref, err
@@ -78,8 +78,8 @@ func Resolve(ctx context.Context, reader client.Reader, kinds meta.RESTMapper, c
 
 // Read gets an object in the API server's preferred version. It returns nil if the object or its
 // kind does not exist.
-func Read(ctx context.Context, reader client.Reader, kinds meta.RESTMapper, kind schema.GroupKind, namespace, name string) (*unstructured.Unstructured, error) {
-	mapping, err := kinds.RESTMapping(kind)
+func Read(ctx context.Context, reader client.Reader, mapper meta.RESTMapper, kind schema.GroupKind, namespace, name string) (*unstructured.Unstructured, error) {
+	mapping, err := mapper.RESTMapping(kind)
 	switch {
 	case meta.IsNoMatchError(err):
 		return nil, nil

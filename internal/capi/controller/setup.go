@@ -29,10 +29,10 @@ func Names() []string {
 
 // RemoteHub is the agent's view of a hub in another cluster.
 type RemoteHub interface {
-	targetsync.Elsewhere
-	clusterendpoint.Elsewhere
+	targetsync.RemoteHub
+	clusterendpoint.RemoteHub
 	// PauseReason returns why the agent must not write to the management cluster now, or "".
-	Still() string
+	PauseReason() string
 }
 
 // Options configures the controllers.
@@ -42,8 +42,8 @@ type Options struct {
 	Metrics     prometheus.Registerer
 	Versions    *kube.Versions
 	// The proxy tracker and the backends are only set in the hub.
-	Fleet    *proxytracker.Fleet
-	Backends backend.Registry
+	ProxyTracker *proxytracker.Tracker
+	Backends     backend.Registry
 }
 
 // Setup adds the controllers to the hub's manager.
@@ -55,18 +55,18 @@ func Setup(m *setup.Manager, o Options) error {
 // SetupRemote adds all controllers to the agent of a management cluster. The agent calls enqueue
 // when the hub's status of a LoadBalancer changes.
 func SetupRemote(m *setup.Manager, hub RemoteHub, metrics prometheus.Registerer) (enqueue func(types.NamespacedName), err error) {
-	m.Paused = func() bool { return hub.Still() != "" }
+	m.Paused = func() bool { return hub.PauseReason() != "" }
 	queue, err := add(m, Options{Controllers: Names(), Metrics: metrics, Versions: kube.NewVersions()}, contract.Agent(), hub)
 	if err != nil {
 		return nil, err
 	}
-	return func(key types.NamespacedName) { queue.AddAfter(key.Namespace, key.Name, targetsync.Pause) }, nil
+	return func(key types.NamespacedName) { queue.AddAfter(key.Namespace, key.Name, targetsync.ReportDelay) }, nil
 }
 
 // add sets up the enabled controllers. It returns the queue of the targetsync controller, if that
 // is enabled.
-func add(m *setup.Manager, o Options, who contract.Who, hub RemoteHub) (queue *kube.Queue, err error) {
-	reader, kinds := m.GetAPIReader(), m.GetRESTMapper()
+func add(m *setup.Manager, o Options, component contract.Component, hub RemoteHub) (queue *kube.Queue, err error) {
+	reader, mapper := m.GetAPIReader(), m.GetRESTMapper()
 	for _, name := range Names() {
 		if !slices.Contains(o.Controllers, name) {
 			continue
@@ -74,18 +74,18 @@ func add(m *setup.Manager, o Options, who contract.Who, hub RemoteHub) (queue *k
 		switch log := m.Logger.With("controller", name); name {
 		case clusterendpoint.Name:
 			err = clusterendpoint.New(clusterendpoint.Options{
-				Logger: log, Client: m.Client, Reader: reader, Kinds: kinds, Who: who, Elsewhere: hub,
+				Logger: log, Client: m.Client, Reader: reader, Mapper: mapper, Component: component, RemoteHub: hub,
 				Events: setup.Recorder[*unstructured.Unstructured](m, "Create"),
 			}).SetupWithManager(m)
 		case externalcontrolplane.Name:
-			err = externalcontrolplane.New(externalcontrolplane.Options{Logger: log, Client: m.Client, Reader: reader, Kinds: kinds, Who: who}).SetupWithManager(m)
+			err = externalcontrolplane.New(externalcontrolplane.Options{Logger: log, Client: m.Client, Reader: reader, Mapper: mapper, Component: component}).SetupWithManager(m)
 		case unmanagedcluster.Name:
-			err = unmanagedcluster.New(unmanagedcluster.Options{Client: m.Client, Reader: reader, Kinds: kinds}).SetupWithManager(m, who)
+			err = unmanagedcluster.New(unmanagedcluster.Options{Client: m.Client, Reader: reader, Mapper: mapper}).SetupWithManager(m, component)
 		case targetsync.Name:
 			r := targetsync.New(targetsync.Options{
 				Logger: log, Client: m.Client, Cache: m.GetCache(), Reader: reader,
-				Clusters:  clusterendpoint.New(clusterendpoint.Options{Logger: log, Client: m.Client, Reader: reader, Kinds: kinds}),
-				Elsewhere: hub, Fleet: o.Fleet, Backends: o.Backends, Versions: o.Versions,
+				Clusters:  clusterendpoint.New(clusterendpoint.Options{Logger: log, Client: m.Client, Reader: reader, Mapper: mapper}),
+				RemoteHub: hub, ProxyTracker: o.ProxyTracker, Backends: o.Backends, Versions: o.Versions,
 				Events: setup.Recorder[*clusterv1.LoadBalancer](m, "Release"), Now: time.Now,
 			})
 			o.Metrics.MustRegister(targetsync.NewCollector(r))

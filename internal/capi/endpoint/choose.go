@@ -25,20 +25,20 @@ func Choose(all []LoadBalancer, named string, cluster HostPort) (*LoadBalancer, 
 		return nil, nil
 	case named != "":
 		return nil, &Problem{
-			Reason: ReasonNotPrimary, Of: FromLoadBalancer,
+			Reason: ReasonNotPrimary, Source: FromLoadBalancer,
 			Message: fmt.Sprintf("the Cluster's control plane LoadBalancer %s does not exist or belongs to another Cluster: create it, or change the annotation loadbalancer.cluster.x-k8s.io/name", named),
 		}
 	case len(all) == 1:
 		return &all[0], nil
 	}
-	has := slices.DeleteFunc(slices.Clone(all), func(l LoadBalancer) bool {
-		return !cluster.Whole() || !l.Spec.Same(cluster) && !l.Granted.Same(cluster)
+	matching := slices.DeleteFunc(slices.Clone(all), func(l LoadBalancer) bool {
+		return !cluster.IsComplete() || !l.Spec.Equivalent(cluster) && !l.Allocated.Equivalent(cluster)
 	})
-	if len(has) == 1 {
-		return &has[0], nil
+	if len(matching) == 1 {
+		return &matching[0], nil
 	}
 	return nil, &Problem{
-		Reason: ReasonNoPrimary, Of: FromLoadBalancer,
+		Reason: ReasonNoPrimary, Source: FromLoadBalancer,
 		Message: fmt.Sprintf("LoadBalancers %s serve the same control plane: set the Cluster annotation loadbalancer.cluster.x-k8s.io/name to the one whose endpoint the Cluster should use", strings.Join(names, ", ")),
 	}
 }

@@ -4,7 +4,7 @@ import "testing"
 
 func TestChoose(t *testing.T) {
 	front := func(name string, spec, granted HostPort) LoadBalancer {
-		return LoadBalancer{Name: name, Spec: spec, Granted: granted}
+		return LoadBalancer{Name: name, Spec: spec, Allocated: granted}
 	}
 	internal, external := front("internal", HostPort{}, vip), front("external", elb, HostPort{})
 	for name, c := range map[string]struct {
@@ -34,7 +34,7 @@ func TestChoose(t *testing.T) {
 		if problem != nil {
 			reason = problem.Reason
 		}
-		is(t, name, chosen, c.want)
-		is(t, name+": the problem", reason, c.problem)
+		assertEqual(t, name, chosen, c.want)
+		assertEqual(t, name+": the problem", reason, c.problem)
 	}
 }

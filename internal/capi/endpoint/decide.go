@@ -37,7 +37,7 @@ type Problem struct {
 	Reason, Message string
 	// Source is the object whose endpoint has the problem. It is empty for a Cluster or
 	// ClusterEndpoint.
-	Of Source
+	Source Source
 }
 
 // Generated describes the ClusterEndpoint that the controller generates for a Cluster.
@@ -70,46 +70,46 @@ type Plan struct {
 	// provider may create external resources.
 	ProviderMayStart bool
 	// WaitReason explains why the endpoint cannot be published yet, or is empty.
-	Waits string
+	WaitReason string
 	// Problems is sorted by reason.
 	Problems []Problem
 }
 
-func (p *Plan) problem(reason, format string, args ...any) {
+func (p *Plan) addProblem(reason, format string, args ...any) {
 	p.Problems = append(p.Problems, Problem{Reason: reason, Message: fmt.Sprintf(format, args...)})
 }
 
-func (p *Plan) problemOf(of Source, reason, format string, args ...any) {
-	p.Problems = append(p.Problems, Problem{Reason: reason, Message: fmt.Sprintf(format, args...), Of: of})
+func (p *Plan) addProblemFor(of Source, reason, format string, args ...any) {
+	p.Problems = append(p.Problems, Problem{Reason: reason, Message: fmt.Sprintf(format, args...), Source: of})
 }
 
 // Decide computes the endpoint to write to each object.
-func Decide(f Facts) Plan {
+func Decide(f Input) Plan {
 	var p Plan
 	gen := f.generated()
-	if f.Still != "" {
-		p.Waits = f.Still
+	if f.PauseReason != "" {
+		p.WaitReason = f.PauseReason
 		if gen != nil {
 			p.Generated = &Generated{gen.HostPort, gen.Source}
 		}
 		return p
 	}
 	primary := f.primary(&p)
-	settled := primary != nil && primary.Lacks == nil
-	wanted := f.wanted(&p, primary)
-	value := f.surface(&p, wanted, settled)
-	if len(f.explicit()) == 0 || primary != nil && !settled {
+	resolved := primary != nil && primary.ServiceProblem == nil
+	desired := f.desired(&p, primary)
+	value := f.publish(&p, desired, resolved)
+	if len(f.explicit()) == 0 || primary != nil && !resolved {
 		f.generate(&p, value)
 	}
 	f.pushToLoadBalancer(&p, value)
 	f.pushToProvider(&p)
-	f.pushToInfraCluster(&p, value, settled)
+	f.pushToInfraCluster(&p, value, resolved)
 	slices.SortStableFunc(p.Problems, func(a, b Problem) int { return strings.Compare(a.Reason, b.Reason) })
 	return p
 }
 
 // primary returns the user-created ClusterEndpoint that is in effect, or nil if there is none.
-func (f *Facts) primary(p *Plan) *ClusterEndpoint {
+func (f *Input) primary(p *Plan) *ClusterEndpoint {
 	all := f.explicit()
 	if len(all) > 1 {
 		marked := slices.DeleteFunc(slices.Clone(all), func(e ClusterEndpoint) bool { return !e.Primary })
@@ -118,7 +118,7 @@ func (f *Facts) primary(p *Plan) *ClusterEndpoint {
 			for _, e := range all {
 				names = append(names, e.Name)
 			}
-			p.problem(ReasonNoPrimary, "%d of the ClusterEndpoints %s are marked as primary: set spec.primary on exactly one", len(marked), strings.Join(names, ", "))
+			p.addProblem(ReasonNoPrimary, "%d of the ClusterEndpoints %s are marked as primary: set spec.primary on exactly one", len(marked), strings.Join(names, ", "))
 			return nil
 		}
 		all = marked
@@ -132,62 +132,62 @@ func (f *Facts) primary(p *Plan) *ClusterEndpoint {
 
 // desired returns the endpoint that the Cluster should have, or the zero value if none is available
 // yet.
-func (f *Facts) wanted(p *Plan, primary *ClusterEndpoint) HostPort {
+func (f *Input) desired(p *Plan, primary *ClusterEndpoint) HostPort {
 	gen, l := f.generated(), f.LoadBalancer
-	if primary != nil && primary.Lacks != nil {
-		p.Problems = append(p.Problems, *primary.Lacks)
-		p.Waits = fmt.Sprintf("waiting for the Service of ClusterEndpoint %s, which takes precedence, to provide a host and port", primary.Name)
+	if primary != nil && primary.ServiceProblem != nil {
+		p.Problems = append(p.Problems, *primary.ServiceProblem)
+		p.WaitReason = fmt.Sprintf("waiting for the Service of ClusterEndpoint %s, which takes precedence, to provide a host and port", primary.Name)
 	}
 	switch {
-	case primary != nil && primary.Lacks == nil:
+	case primary != nil && primary.ServiceProblem == nil:
 		return primary.HostPort
-	case f.Cluster.Whole():
+	case f.Cluster.IsComplete():
 		return f.Cluster
 	case primary == nil && len(f.explicit()) > 1:
 		return HostPort{} // Wait for the user to choose a primary.
-	case gen != nil && gen.Whole() && f.had(gen):
+	case gen != nil && gen.IsComplete() && f.wasPublished(gen):
 		p.Restores = true // Replacing the Cluster object cleared its endpoint.
 		return gen.HostPort
 	case l == nil, primary != nil:
 		return HostPort{}
-	case l.Spec.Empty() && l.Granted.Empty():
-		p.Waits = fmt.Sprintf("LoadBalancer %s has no address yet", l.Name)
-	case !l.Up:
-		p.Waits = fmt.Sprintf("LoadBalancer %s is not programmed yet", l.Name)
-	case l.Unsure != "":
-		p.Waits = fmt.Sprintf("cannot verify that LoadBalancer %s is programmed: %s", l.Name, l.Unsure)
-	case l.Spec.Whole():
+	case l.Spec.IsEmpty() && l.Allocated.IsEmpty():
+		p.WaitReason = fmt.Sprintf("LoadBalancer %s has no address yet", l.Name)
+	case !l.Programmed:
+		p.WaitReason = fmt.Sprintf("LoadBalancer %s is not programmed yet", l.Name)
+	case l.UnverifiedReason != "":
+		p.WaitReason = fmt.Sprintf("cannot verify that LoadBalancer %s is programmed: %s", l.Name, l.UnverifiedReason)
+	case l.Spec.IsComplete():
 		return l.Spec
-	case l.Spec.Empty():
-		return l.Granted
+	case l.Spec.IsEmpty():
+		return l.Allocated
 	}
 	return HostPort{}
 }
 
 // publish plans to write the desired endpoint to the Cluster if that is allowed. It returns the
 // endpoint that the Cluster will have afterward.
-func (f *Facts) surface(p *Plan, wanted HostPort, explicit bool) HostPort {
+func (f *Input) publish(p *Plan, desired HostPort, explicit bool) HostPort {
 	switch {
-	case !f.Cluster.Whole() && !f.Cluster.Empty() && !wanted.completes(f.Cluster):
-		p.problem(ReasonEndpointIncomplete, "the Cluster's spec.controlPlaneEndpoint (host %q, port %d) is incomplete%s: set both fields or neither", f.Cluster.Host, f.Cluster.Port, other(wanted))
+	case !f.Cluster.IsComplete() && !f.Cluster.IsEmpty() && !desired.completes(f.Cluster):
+		p.addProblem(ReasonEndpointIncomplete, "the Cluster's spec.controlPlaneEndpoint (host %q, port %d) is incomplete%s: set both fields or neither", f.Cluster.Host, f.Cluster.Port, mismatchClause(desired))
 		return HostPort{}
-	case !wanted.Whole():
+	case !desired.IsComplete():
 		return HostPort{}
-	case !f.Cluster.Whole():
-		p.Cluster = wanted
-		return wanted
-	case f.Cluster.Same(wanted):
+	case !f.Cluster.IsComplete():
+		p.Cluster = desired
+		return desired
+	case f.Cluster.Equivalent(desired):
 		return f.Cluster
-	case explicit && (!f.InUse || f.Accepted.Same(wanted)):
-		p.Cluster = wanted
-		return wanted
+	case explicit && (!f.InUse || f.Accepted.Equivalent(desired)):
+		p.Cluster = desired
+		return desired
 	}
-	p.problem(ReasonEndpointConflict, "kubeconfigs and nodes already use the Cluster's endpoint %s, but ClusterEndpoint %s specifies %s: make them match, or set the Cluster annotation fairlead.dev/accept-endpoint to %s", f.Cluster, p.Primary, wanted, wanted)
+	p.addProblem(ReasonEndpointConflict, "kubeconfigs and nodes already use the Cluster's endpoint %s, but ClusterEndpoint %s specifies %s: make them match, or set the Cluster annotation fairlead.dev/accept-endpoint to %s", f.Cluster, p.Primary, desired, desired)
 	return f.Cluster
 }
 
-func other(h HostPort) string {
-	if h.Whole() {
+func mismatchClause(h HostPort) string {
+	if h.IsComplete() {
 		return fmt.Sprintf(" and does not match %s", h)
 	}
 	return ""
@@ -195,8 +195,8 @@ func other(h HostPort) string {
 
 // generate plans a ClusterEndpoint that mirrors the Cluster's endpoint. It is needed while no
 // user-created ClusterEndpoint provides a host and port.
-func (f *Facts) generate(p *Plan, value HostPort) {
-	if !value.Whole() {
+func (f *Input) generate(p *Plan, value HostPort) {
+	if !value.IsComplete() {
 		return
 	}
 	source := f.source(value)
@@ -206,22 +206,22 @@ func (f *Facts) generate(p *Plan, value HostPort) {
 		if i := f.InfraCluster; i != nil {
 			from = i.Kind + " " + i.Name
 		}
-		p.problem(ReasonLegacyEndpoint, "endpoint %s comes from the legacy field spec.controlPlaneEndpoint of %s: create a ClusterEndpoint, or use a provider that creates one", value, from)
+		p.addProblem(ReasonLegacyEndpoint, "endpoint %s comes from the legacy field spec.controlPlaneEndpoint of %s: create a ClusterEndpoint, or use a provider that creates one", value, from)
 	}
 }
 
 // source returns the object that supplied an endpoint. It prefers the recorded source, because all
 // objects have the same endpoint once it has been propagated.
-func (f *Facts) source(value HostPort) Source {
+func (f *Input) source(value HostPort) Source {
 	gen := f.generated()
 	switch {
-	case gen != nil && gen.Same(value) && gen.Source != "":
+	case gen != nil && gen.Equivalent(value) && gen.Source != "":
 		return gen.Source
-	case !f.Cluster.Whole(), f.LoadBalancer != nil && f.LoadBalancer.Granted.Same(value):
+	case !f.Cluster.IsComplete(), f.LoadBalancer != nil && f.LoadBalancer.Allocated.Equivalent(value):
 		return FromLoadBalancer // This is the only possible source if the Cluster has no endpoint.
-	case f.InfraCluster != nil && f.InfraCluster.Endpoint.Same(value):
+	case f.InfraCluster != nil && f.InfraCluster.Endpoint.Equivalent(value):
 		return FromInfraCluster
-	case f.ControlPlane.Same(value):
+	case f.ControlPlane.Equivalent(value):
 		return FromControlPlane
 	}
 	return FromCluster
@@ -229,57 +229,57 @@ func (f *Facts) source(value HostPort) Source {
 
 // pushToLoadBalancer fills in the LoadBalancer's spec.endpoint, or reports a conflict if it has a
 // different value.
-func (f *Facts) pushToLoadBalancer(p *Plan, value HostPort) {
+func (f *Input) pushToLoadBalancer(p *Plan, value HostPort) {
 	l := f.LoadBalancer
 	switch {
-	case l == nil || !value.Whole() || l.Spec.Same(value) || slices.ContainsFunc(l.Alternates, value.Same):
-	case l.Spec.Empty() || value.completes(l.Spec):
+	case l == nil || !value.IsComplete() || l.Spec.Equivalent(value) || slices.ContainsFunc(l.Alternates, value.Equivalent):
+	case l.Spec.IsEmpty() || value.completes(l.Spec):
 		p.LoadBalancer = value
 	default:
-		p.problemOf(FromLoadBalancer, ReasonEndpointConflict, "the Cluster's endpoint is %s, but LoadBalancer %s has spec.endpoint %s: make them match, or move that value to spec.alternateEndpoints", value, l.Name, l.Spec)
+		p.addProblemFor(FromLoadBalancer, ReasonEndpointConflict, "the Cluster's endpoint is %s, but LoadBalancer %s has spec.endpoint %s: make them match, or move that value to spec.alternateEndpoints", value, l.Name, l.Spec)
 	}
 }
 
 // pushToProvider copies the LoadBalancer's endpoint to the provider object. The provider may not
 // start until the copy is done.
-func (f *Facts) pushToProvider(p *Plan) {
+func (f *Input) pushToProvider(p *Plan) {
 	l := f.LoadBalancer
 	if l == nil || l.Provider == nil {
 		return
 	}
-	said := l.Spec
-	if p.LoadBalancer.Whole() {
-		said = p.LoadBalancer
+	desired := l.Spec
+	if p.LoadBalancer.IsComplete() {
+		desired = p.LoadBalancer
 	}
 	switch v := l.Provider; {
-	case !said.Whole() || v.Spec.Same(said):
+	case !desired.IsComplete() || v.Spec.Equivalent(desired):
 		p.ProviderMayStart = true
-	case v.Exists && v.Spec.Whole():
+	case v.Exists && v.Spec.IsComplete():
 		p.ProviderMayStart = true
-		p.problemOf(FromLoadBalancer, ReasonLBMatchesConfig, "the external load balancer already has endpoint %s, but LoadBalancer %s specifies %s: make them match", v.Spec, l.Name, said)
+		p.addProblemFor(FromLoadBalancer, ReasonLBMatchesConfig, "the external load balancer already has endpoint %s, but LoadBalancer %s specifies %s: make them match", v.Spec, l.Name, desired)
 	default:
-		p.Provider = said
+		p.Provider = desired
 	}
 }
 
 // pushToInfraCluster copies the endpoint to an InfraCluster that would otherwise wait forever or
 // create its own.
-func (f *Facts) pushToInfraCluster(p *Plan, value HostPort, explicit bool) {
+func (f *Input) pushToInfraCluster(p *Plan, value HostPort, explicit bool) {
 	i := f.InfraCluster
-	if i == nil || !value.Whole() || !explicit && f.LoadBalancer == nil {
+	if i == nil || !value.IsComplete() || !explicit && f.LoadBalancer == nil {
 		return // Fairlead does not provide an endpoint for this InfraCluster.
 	}
-	push := PushFor(i.Group, i.Kind)
-	missing := push.Missing(i.Spec)
+	rule := InfraRuleFor(i.Group, i.Kind)
+	missing := rule.MissingSettings(i.Spec)
 	switch {
-	case push.Policy == Competes:
-		p.problemOf(FromInfraCluster, ReasonInfraManagesEndpoint, "%s %s always creates its own load balancer and endpoint: use %s as an additional endpoint, or use another infrastructure provider", i.Kind, i.Name, value)
-	case push.Policy != Tell || i.Endpoint.Same(value):
+	case rule.Policy == PolicySelfManaged:
+		p.addProblemFor(FromInfraCluster, ReasonInfraManagesEndpoint, "%s %s always creates its own load balancer and endpoint: use %s as an additional endpoint, or use another infrastructure provider", i.Kind, i.Name, value)
+	case rule.Policy != PolicyPropagate || i.Endpoint.Equivalent(value):
 	case len(missing) > 0:
-		p.problemOf(FromInfraCluster, ReasonInfraManagesEndpoint, "%s %s creates its own control plane endpoint: set %s", i.Kind, i.Name, strings.Join(missing, ", "))
-	case i.Endpoint.Whole():
-		p.problemOf(FromInfraCluster, ReasonInfraEndpointMismatch, "the Cluster's endpoint is %s, but %s %s has %s: set the same spec.controlPlaneEndpoint on both", value, i.Kind, i.Name, i.Endpoint)
-	case p.Cluster.Empty(): // Update the Cluster first, or Cluster API copies the InfraCluster's endpoint to it.
+		p.addProblemFor(FromInfraCluster, ReasonInfraManagesEndpoint, "%s %s creates its own control plane endpoint: set %s", i.Kind, i.Name, strings.Join(missing, ", "))
+	case i.Endpoint.IsComplete():
+		p.addProblemFor(FromInfraCluster, ReasonInfraEndpointMismatch, "the Cluster's endpoint is %s, but %s %s has %s: set the same spec.controlPlaneEndpoint on both", value, i.Kind, i.Name, i.Endpoint)
+	case p.Cluster.IsEmpty(): // Update the Cluster first, or Cluster API copies the InfraCluster's endpoint to it.
 		p.InfraCluster = value
 	}
 }

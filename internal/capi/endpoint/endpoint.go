@@ -30,14 +30,14 @@ func Parse(s string) (HostPort, error) {
 }
 
 // IsComplete reports whether both host and port are set.
-func (h HostPort) Whole() bool { return h.Host != "" && h.Port > 0 }
+func (h HostPort) IsComplete() bool { return h.Host != "" && h.Port > 0 }
 
 // IsEmpty reports whether neither host nor port is set.
-func (h HostPort) Empty() bool { return h.Host == "" && h.Port == 0 }
+func (h HostPort) IsEmpty() bool { return h.Host == "" && h.Port == 0 }
 
 // Equivalent reports whether h and o are the same endpoint. It ignores case and a trailing dot in
 // DNS names, and the notation of IP addresses.
-func (h HostPort) Same(o HostPort) bool { return h.Port == o.Port && sameHost(h.Host, o.Host) }
+func (h HostPort) Equivalent(o HostPort) bool { return h.Port == o.Port && sameHost(h.Host, o.Host) }
 
 func sameHost(a, b string) bool {
 	x, errX := netip.ParseAddr(a)
@@ -50,7 +50,7 @@ func sameHost(a, b string) bool {
 
 // completes reports whether h is complete, o is not, and the fields that o sets match h.
 func (h HostPort) completes(o HostPort) bool {
-	return h.Whole() && !o.Whole() && (o.Host == "" || sameHost(h.Host, o.Host)) && (o.Port == 0 || o.Port == h.Port)
+	return h.IsComplete() && !o.IsComplete() && (o.Host == "" || sameHost(h.Host, o.Host)) && (o.Port == 0 || o.Port == h.Port)
 }
 
 func (h HostPort) String() string { return net.JoinHostPort(h.Host, strconv.Itoa(int(h.Port))) }
@@ -72,14 +72,14 @@ type ClusterEndpoint struct {
 	HostPort
 	// ServiceProblem explains why the referenced Service provides no host and port. It is nil if the
 	// Service provides them or there is no Service reference.
-	Lacks *Problem
+	ServiceProblem *Problem
 	// Primary is the value of spec.primary.
 	Primary bool
 	// Generated is true if the controller created the object from the endpoint of Source.
 	Generated bool
 	Source    Source
 	// Published is true if this endpoint has been observed on the Cluster.
-	Surfaced bool
+	Published bool
 }
 
 // LoadBalancer describes a LoadBalancer in front of the Cluster's control plane.
@@ -89,11 +89,11 @@ type LoadBalancer struct {
 	Spec       HostPort
 	Alternates []HostPort
 	// Allocated is the address and port assigned to the LoadBalancer. It is empty until allocation.
-	Granted HostPort
+	Allocated HostPort
 	// Programmed is true if the frontend exists, even if it has no targets.
-	Up bool
+	Programmed bool
 	// UnverifiedReason explains why Programmed may be stale. It is empty if Programmed is current.
-	Unsure string
+	UnverifiedReason string
 	// Provider is the provider object that implements the LoadBalancer, or nil if a LoadBalancerClass
 	// does.
 	Provider *Provider
@@ -107,7 +107,7 @@ type Provider struct {
 	Exists bool
 }
 
-// InfraCluster describes the object that the Cluster's spec.infrastructureRef refers to.
+// InfraCluster describes the object that the Cluster's spec.validateInfrastructureRef refers to.
 type InfraCluster struct {
 	// Group and Kind select an entry of InfraRules.
 	Group, Kind, Name string
@@ -117,17 +117,17 @@ type InfraCluster struct {
 }
 
 // Input is the observed state of all objects that affect a Cluster's endpoint.
-type Facts struct {
+type Input struct {
 	// PauseReason is set while the Cluster is paused, being deleted or being moved. It prevents all
 	// writes.
-	Still string
+	PauseReason string
 	// Cluster is the Cluster's spec.controlPlaneEndpoint.
 	Cluster HostPort
 	// InUse is true if a kubeconfig Secret or a Machine was created with the Cluster's endpoint.
 	InUse bool
 	// MayHaveKubeconfig is true if a kubeconfig Secret may exist, which implies that the Cluster once
 	// had an endpoint. Callers only need to set it if NeedsKubeconfigCheck returns true.
-	Kubeconfig bool
+	MayHaveKubeconfig bool
 	// Accepted is the endpoint that a user has approved to replace the one in use.
 	Accepted HostPort
 	// ControlPlane is the spec.controlPlaneEndpoint of the control plane object, if it has one.
@@ -142,14 +142,14 @@ type Facts struct {
 
 // explicit returns the user-created ClusterEndpoints, sorted by name. It includes those that are
 // still waiting for their Service.
-func (f *Facts) explicit() []ClusterEndpoint {
-	out := slices.DeleteFunc(slices.Clone(f.Endpoints), func(e ClusterEndpoint) bool { return e.Generated || !e.Whole() && e.Lacks == nil })
+func (f *Input) explicit() []ClusterEndpoint {
+	out := slices.DeleteFunc(slices.Clone(f.Endpoints), func(e ClusterEndpoint) bool { return e.Generated || !e.IsComplete() && e.ServiceProblem == nil })
 	slices.SortFunc(out, func(a, b ClusterEndpoint) int { return strings.Compare(a.Name, b.Name) })
 	return out
 }
 
 // generated returns the generated ClusterEndpoint, or nil if there is none.
-func (f *Facts) generated() *ClusterEndpoint {
+func (f *Input) generated() *ClusterEndpoint {
 	for i := range f.Endpoints {
 		if e := &f.Endpoints[i]; e.Generated {
 			return e
@@ -161,14 +161,14 @@ func (f *Facts) generated() *ClusterEndpoint {
 // wasPublished reports whether the Cluster ever had the generated endpoint. For an endpoint from a
 // LoadBalancer, the controller writes the ClusterEndpoint, the Cluster and the LoadBalancer in that
 // order. The ClusterEndpoint alone is therefore no evidence: the Cluster write may have failed.
-func (f *Facts) had(gen *ClusterEndpoint) bool {
+func (f *Input) wasPublished(gen *ClusterEndpoint) bool {
 	l := f.LoadBalancer
-	return gen.Source != FromLoadBalancer || gen.Surfaced || f.Kubeconfig || l != nil && (l.Spec.Same(gen.HostPort) || slices.ContainsFunc(l.Alternates, gen.Same))
+	return gen.Source != FromLoadBalancer || gen.Published || f.MayHaveKubeconfig || l != nil && (l.Spec.Equivalent(gen.HostPort) || slices.ContainsFunc(l.Alternates, gen.Equivalent))
 }
 
 // NeedsKubeconfigCheck reports whether the Cluster has no endpoint and only a kubeconfig Secret
 // could show that it once had the generated one.
-func (f *Facts) Doubts() bool {
+func (f *Input) NeedsKubeconfigCheck() bool {
 	gen := f.generated()
-	return f.Still == "" && !f.Cluster.Whole() && gen != nil && !f.had(gen)
+	return f.PauseReason == "" && !f.Cluster.IsComplete() && gen != nil && !f.wasPublished(gen)
 }

@@ -10,14 +10,14 @@ type Policy string
 
 const (
 	// PolicyIgnore is for kinds that need no endpoint or read it from the Cluster.
-	Leave Policy = "Leave"
+	PolicyIgnore Policy = "Leave"
 	// PolicyPropagate is for kinds that are not provisioned until the endpoint is written to them.
-	Tell Policy = "Tell"
+	PolicyPropagate Policy = "Tell"
 	// PolicyNeverWrite is for kinds that would treat the endpoint as their own and modify other
 	// objects.
-	Never Policy = "Never"
+	PolicyNeverWrite Policy = "Never"
 	// PolicySelfManaged is for kinds that always create their own endpoint.
-	Competes Policy = "Competes"
+	PolicySelfManaged Policy = "Competes"
 )
 
 // Setting is a spec field that stops an InfraCluster from creating its own endpoint.
@@ -25,15 +25,15 @@ type Setting struct {
 	// Field is a path such as "spec.a.b".
 	Field string
 	// Required is the value that the field must have. Default applies if the field is unset.
-	Must, Default string
+	Required, Default string
 }
 
 // InfraRule describes how an InfraCluster kind handles the control plane endpoint.
-type Push struct {
+type InfraRule struct {
 	Group, Kind string
 	Policy      Policy
 	// Settings must all have their required values before the endpoint is written.
-	Needs []Setting
+	Settings []Setting
 }
 
 // infrastructure is the API group of most infrastructure providers.
@@ -41,44 +41,44 @@ const infrastructure = "infrastructure.cluster.x-k8s.io"
 
 // InfraRules returns the rules for all known InfraCluster kinds. They reflect the providers' source
 // code as of August 2026. Tests check them against the CRDs that hack/infraclusters can download.
-func Pushes() []Push {
-	return []Push{
-		{Group: infrastructure, Kind: "AWSCluster", Policy: Tell, Needs: []Setting{{"spec.controlPlaneLoadBalancer.loadBalancerType", "disabled", "classic"}}},
-		{Group: infrastructure, Kind: "AzureCluster", Policy: Tell, Needs: []Setting{{"spec.controlPlaneEnabled", "false", "true"}}},
-		{Group: infrastructure, Kind: "HetznerCluster", Policy: Tell, Needs: []Setting{{"spec.controlPlaneLoadBalancer.enabled", "false", "true"}}},
-		{Group: infrastructure, Kind: "Metal3Cluster", Policy: Tell},
+func InfraRules() []InfraRule {
+	return []InfraRule{
+		{Group: infrastructure, Kind: "AWSCluster", Policy: PolicyPropagate, Settings: []Setting{{"spec.controlPlaneLoadBalancer.loadBalancerType", "disabled", "classic"}}},
+		{Group: infrastructure, Kind: "AzureCluster", Policy: PolicyPropagate, Settings: []Setting{{"spec.controlPlaneEnabled", "false", "true"}}},
+		{Group: infrastructure, Kind: "HetznerCluster", Policy: PolicyPropagate, Settings: []Setting{{"spec.controlPlaneLoadBalancer.enabled", "false", "true"}}},
+		{Group: infrastructure, Kind: "Metal3Cluster", Policy: PolicyPropagate},
 		// The fields that disable OpenStack's load balancer differ in each API version, so they are not
 		// checked. If it creates an endpoint, Decide reports the mismatch.
-		{Group: infrastructure, Kind: "OpenStackCluster", Policy: Tell},
-		{Group: infrastructure, Kind: "ProxmoxCluster", Policy: Tell, Needs: []Setting{{"spec.externalManagedControlPlane", "true", "false"}}},
+		{Group: infrastructure, Kind: "OpenStackCluster", Policy: PolicyPropagate},
+		{Group: infrastructure, Kind: "ProxmoxCluster", Policy: PolicyPropagate, Settings: []Setting{{"spec.externalManagedControlPlane", "true", "false"}}},
 		// These kinds are provisioned without an endpoint.
-		{Group: infrastructure, Kind: "NutanixCluster", Policy: Leave},
-		{Group: infrastructure, Kind: "VSphereCluster", Policy: Leave},
+		{Group: infrastructure, Kind: "NutanixCluster", Policy: PolicyIgnore},
+		{Group: infrastructure, Kind: "VSphereCluster", Policy: PolicyIgnore},
 		// These kinds read the endpoint from the Cluster.
-		{Group: "vmware.infrastructure.cluster.x-k8s.io", Kind: "VSphereCluster", Policy: Leave},
-		{Group: infrastructure, Kind: "TinkerbellCluster", Policy: Leave},
-		{Group: infrastructure, Kind: "MicrovmCluster", Policy: Leave},
+		{Group: "vmware.infrastructure.cluster.x-k8s.io", Kind: "VSphereCluster", Policy: PolicyIgnore},
+		{Group: infrastructure, Kind: "TinkerbellCluster", Policy: PolicyIgnore},
+		{Group: infrastructure, Kind: "MicrovmCluster", Policy: PolicyIgnore},
 		// These providers would rewrite the kubeconfig Secret.
-		{Group: infrastructure, Kind: "DevCluster", Policy: Never},
-		{Group: infrastructure, Kind: "DockerCluster", Policy: Never},
-		{Group: infrastructure, Kind: "GCPCluster", Policy: Competes},
+		{Group: infrastructure, Kind: "DevCluster", Policy: PolicyNeverWrite},
+		{Group: infrastructure, Kind: "DockerCluster", Policy: PolicyNeverWrite},
+		{Group: infrastructure, Kind: "GCPCluster", Policy: PolicySelfManaged},
 	}
 }
 
 // InfraRuleFor returns the rule for a kind. Unknown kinds get PolicyIgnore.
-func PushFor(group, kind string) Push {
-	for _, p := range Pushes() {
+func InfraRuleFor(group, kind string) InfraRule {
+	for _, p := range InfraRules() {
 		if p.Group == group && p.Kind == kind {
 			return p
 		}
 	}
-	return Push{Group: group, Kind: kind, Policy: Leave}
+	return InfraRule{Group: group, Kind: kind, Policy: PolicyIgnore}
 }
 
 // MissingSettings returns the required settings that spec lacks, formatted as field=value.
-func (p Push) Missing(spec map[string]any) []string {
+func (p InfraRule) MissingSettings(spec map[string]any) []string {
 	var out []string
-	for _, s := range p.Needs {
+	for _, s := range p.Settings {
 		value, at := s.Default, any(spec)
 		for _, name := range strings.Split(strings.TrimPrefix(s.Field, "spec."), ".") {
 			fields, ok := at.(map[string]any)
@@ -91,8 +91,8 @@ func (p Push) Missing(spec map[string]any) []string {
 		if at != nil {
 			value = fmt.Sprint(at)
 		}
-		if value != s.Must {
-			out = append(out, s.Field+"="+s.Must)
+		if value != s.Required {
+			out = append(out, s.Field+"="+s.Required)
 		}
 	}
 	return out

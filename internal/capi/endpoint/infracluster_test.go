@@ -14,13 +14,13 @@ import (
 )
 
 // kindsWithoutCRD have no CRD in testdata because their providers' Go modules are unavailable.
-var unseen = []string{"HetznerCluster", "Metal3Cluster", "MicrovmCluster", "NutanixCluster", "OpenStackCluster", "ProxmoxCluster", "TinkerbellCluster"}
+var kindsWithoutCRD = []string{"HetznerCluster", "Metal3Cluster", "MicrovmCluster", "NutanixCluster", "OpenStackCluster", "ProxmoxCluster", "TinkerbellCluster"}
 
 // Every InfraCluster field that Fairlead reads or writes must have the expected type in all served
 // versions of the provider's CRD.
-func TestInfraClustersHaveTheFieldsOfTheTable(t *testing.T) {
-	for _, p := range endpoint.Pushes() {
-		if slices.Contains(unseen, p.Kind) {
+func TestInfraRulesMatchProviderCRDs(t *testing.T) {
+	for _, p := range endpoint.InfraRules() {
+		if slices.Contains(kindsWithoutCRD, p.Kind) {
 			continue
 		}
 		t.Run(p.Group+"/"+p.Kind, func(t *testing.T) {
@@ -34,10 +34,10 @@ func TestInfraClustersHaveTheFieldsOfTheTable(t *testing.T) {
 					continue
 				}
 				served++
-				holds(t, v, "spec.controlPlaneEndpoint.host", "string")
-				holds(t, v, "spec.controlPlaneEndpoint.port", "integer")
-				for _, n := range p.Needs {
-					holdsSetting(t, v, n)
+				checkFieldType(t, v, "spec.controlPlaneEndpoint.host", "string")
+				checkFieldType(t, v, "spec.controlPlaneEndpoint.port", "integer")
+				for _, n := range p.Settings {
+					checkSetting(t, v, n)
 				}
 			}
 			if served == 0 {
@@ -62,7 +62,7 @@ func infraCluster(t *testing.T, group, kind string) *apiextensions.CustomResourc
 	return crd
 }
 
-func at(v apiextensions.CustomResourceDefinitionVersion, field string) (apiextensions.JSONSchemaProps, bool) {
+func schemaAt(v apiextensions.CustomResourceDefinitionVersion, field string) (apiextensions.JSONSchemaProps, bool) {
 	props := *v.Schema.OpenAPIV3Schema
 	for _, name := range strings.Split(field, ".") {
 		below, ok := props.Properties[name]
@@ -74,29 +74,29 @@ func at(v apiextensions.CustomResourceDefinitionVersion, field string) (apiexten
 	return props, true
 }
 
-func holds(t *testing.T, v apiextensions.CustomResourceDefinitionVersion, field, kind string) {
+func checkFieldType(t *testing.T, v apiextensions.CustomResourceDefinitionVersion, field, kind string) {
 	t.Helper()
-	if props, ok := at(v, field); !ok || props.Type != kind {
+	if props, ok := schemaAt(v, field); !ok || props.Type != kind {
 		t.Errorf("version %s: %s is %q, want %s", v.Name, field, props.Type, kind)
 	}
 }
 
 // checkSetting verifies that the CRD allows a setting's required value and has the expected
 // default.
-func holdsSetting(t *testing.T, v apiextensions.CustomResourceDefinitionVersion, n endpoint.Setting) {
+func checkSetting(t *testing.T, v apiextensions.CustomResourceDefinitionVersion, n endpoint.Setting) {
 	t.Helper()
-	props, ok := at(v, n.Field)
+	props, ok := schemaAt(v, n.Field)
 	switch {
 	case !ok:
 		t.Errorf("version %s has no %s", v.Name, n.Field)
 	case props.Type == "boolean":
-		if n.Must != "true" && n.Must != "false" || n.Default != "true" && n.Default != "false" {
-			t.Errorf("version %s: %s is a boolean, but the rule has values %s and %s", v.Name, n.Field, n.Must, n.Default)
+		if n.Required != "true" && n.Required != "false" || n.Default != "true" && n.Default != "false" {
+			t.Errorf("version %s: %s is a boolean, but the rule has values %s and %s", v.Name, n.Field, n.Required, n.Default)
 		}
 	case props.Type != "string":
 		t.Errorf("version %s: %s has type %s, want boolean or string", v.Name, n.Field, props.Type)
-	case !slices.ContainsFunc(props.Enum, func(x apiextensions.JSON) bool { return string(x.Raw) == `"`+n.Must+`"` }):
-		t.Errorf("version %s: %s does not allow %s, only %s", v.Name, n.Field, n.Must, props.Enum)
+	case !slices.ContainsFunc(props.Enum, func(x apiextensions.JSON) bool { return string(x.Raw) == `"`+n.Required+`"` }):
+		t.Errorf("version %s: %s does not allow %s, only %s", v.Name, n.Field, n.Required, props.Enum)
 	}
 	if props.Default == nil || strings.Trim(string(props.Default.Raw), `"`) != n.Default {
 		t.Errorf("version %s: default of %s = %s, want %s", v.Name, n.Field, props.Default, n.Default)

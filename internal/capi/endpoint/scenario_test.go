@@ -13,25 +13,25 @@ var (
 )
 
 // applyPlan simulates the controller's writes.
-func act(f Facts, p Plan) Facts {
-	if p.Cluster.Whole() {
+func applyPlan(f Input, p Plan) Input {
+	if p.Cluster.IsComplete() {
 		f.Cluster = p.Cluster
 	}
 	kept := f.explicit()
 	if g := p.Generated; g != nil {
-		kept = append(kept, ClusterEndpoint{Name: "my-cluster", HostPort: g.HostPort, Generated: true, Source: g.Source, Surfaced: g.Same(f.Cluster)})
+		kept = append(kept, ClusterEndpoint{Name: "my-cluster", HostPort: g.HostPort, Generated: true, Source: g.Source, Published: g.Equivalent(f.Cluster)})
 	}
 	f.Endpoints = kept
-	if p.InfraCluster.Whole() {
+	if p.InfraCluster.IsComplete() {
 		i := *f.InfraCluster
 		i.Endpoint, f.InfraCluster = p.InfraCluster, &i
 	}
-	if p.LoadBalancer.Whole() || p.Provider.Whole() {
+	if p.LoadBalancer.IsComplete() || p.Provider.IsComplete() {
 		l := *f.LoadBalancer
-		if p.LoadBalancer.Whole() {
+		if p.LoadBalancer.IsComplete() {
 			l.Spec = p.LoadBalancer
 		}
-		if p.Provider.Whole() {
+		if p.Provider.IsComplete() {
 			v := *l.Provider
 			v.Spec, l.Provider = p.Provider, &v
 		}
@@ -41,11 +41,11 @@ func act(f Facts, p Plan) Facts {
 }
 
 // converge applies plans until the state stops changing.
-func rest(t testing.TB, f Facts) (Facts, Plan) {
+func converge(t testing.TB, f Input) (Input, Plan) {
 	t.Helper()
 	for range 6 {
 		p := Decide(f)
-		next := act(f, p)
+		next := applyPlan(f, p)
 		if reflect.DeepEqual(next, f) {
 			return f, p
 		}
@@ -71,14 +71,14 @@ func lb(change ...func(*LoadBalancer)) *LoadBalancer {
 	return l
 }
 
-func granted(l *LoadBalancer)  { l.Granted = vip }
-func up(l *LoadBalancer)       { l.Granted, l.Up = vip, true }
-func provided(l *LoadBalancer) { l.Provider = &Provider{} }
+func allocated(l *LoadBalancer) { l.Allocated = vip }
+func up(l *LoadBalancer)        { l.Allocated, l.Programmed = vip, true }
+func provided(l *LoadBalancer)  { l.Provider = &Provider{} }
 func spec(h HostPort) func(*LoadBalancer) {
 	return func(l *LoadBalancer) { l.Spec = h }
 }
 
-func is(t *testing.T, what string, got, want any) {
+func assertEqual(t *testing.T, what string, got, want any) {
 	t.Helper()
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%s: got %+v, want %+v", what, got, want)
@@ -89,42 +89,42 @@ func is(t *testing.T, what string, got, want any) {
 func TestClusterScenarios(t *testing.T) {
 	t.Run("externally managed endpoint and control plane", func(t *testing.T) {
 		// A Cluster with an endpoint and no LoadBalancer is not modified.
-		f, p := rest(t, Facts{Cluster: test, InUse: true})
-		is(t, "the Cluster", f.Cluster, test)
-		is(t, "the ClusterEndpoint", *p.Generated, Generated{test, FromCluster})
-		is(t, "problems", reasons(p), []string(nil))
+		f, p := converge(t, Input{Cluster: test, InUse: true})
+		assertEqual(t, "the Cluster", f.Cluster, test)
+		assertEqual(t, "the ClusterEndpoint", *p.Generated, Generated{test, FromCluster})
+		assertEqual(t, "problems", reasons(p), []string(nil))
 	})
 	t.Run("externally managed endpoint", func(t *testing.T) {
 		// A LoadBalancer without an endpoint gets the Cluster's.
-		f, p := rest(t, Facts{Cluster: test, LoadBalancer: lb(up)})
-		is(t, "the LoadBalancer", f.LoadBalancer.Spec, test)
-		is(t, "the Cluster", f.Cluster, test)
-		is(t, "the ClusterEndpoint", *p.Generated, Generated{test, FromCluster})
+		f, p := converge(t, Input{Cluster: test, LoadBalancer: lb(up)})
+		assertEqual(t, "the LoadBalancer", f.LoadBalancer.Spec, test)
+		assertEqual(t, "the Cluster", f.Cluster, test)
+		assertEqual(t, "the ClusterEndpoint", *p.Generated, Generated{test, FromCluster})
 		// A different endpoint on the LoadBalancer is a conflict.
-		f, p = rest(t, Facts{Cluster: test, LoadBalancer: lb(up, spec(elb))})
-		is(t, "problems", reasons(p), []string{ReasonEndpointConflict})
-		is(t, "the Cluster", f.Cluster, test)
-		is(t, "the LoadBalancer", f.LoadBalancer.Spec, elb)
+		f, p = converge(t, Input{Cluster: test, LoadBalancer: lb(up, spec(elb))})
+		assertEqual(t, "problems", reasons(p), []string{ReasonEndpointConflict})
+		assertEqual(t, "the Cluster", f.Cluster, test)
+		assertEqual(t, "the LoadBalancer", f.LoadBalancer.Spec, elb)
 		// An equivalent endpoint or a matching alternate endpoint is not a conflict.
-		_, p = rest(t, Facts{Cluster: test, LoadBalancer: lb(up, spec(HostPort{"TEST.example.com.", 443}))})
-		is(t, "problems", reasons(p), []string(nil))
-		_, p = rest(t, Facts{Cluster: test, LoadBalancer: lb(up, spec(elb), func(l *LoadBalancer) { l.Alternates = []HostPort{test} })})
-		is(t, "problems", reasons(p), []string(nil))
+		_, p = converge(t, Input{Cluster: test, LoadBalancer: lb(up, spec(HostPort{"TEST.example.com.", 443}))})
+		assertEqual(t, "problems", reasons(p), []string(nil))
+		_, p = converge(t, Input{Cluster: test, LoadBalancer: lb(up, spec(elb), func(l *LoadBalancer) { l.Alternates = []HostPort{test} })})
+		assertEqual(t, "problems", reasons(p), []string(nil))
 	})
 	t.Run("Cluster API managed endpoint", func(t *testing.T) {
 		// The Cluster gets no endpoint until the LoadBalancer is programmed.
-		f, p := rest(t, Facts{LoadBalancer: lb()})
-		is(t, "the Cluster", f.Cluster, HostPort{})
-		is(t, "wait reason", p.Waits, "LoadBalancer my-cluster-control-plane-lb has no address yet")
-		f, p = rest(t, Facts{LoadBalancer: lb(granted)})
-		is(t, "the Cluster", f.Cluster, HostPort{})
-		is(t, "wait reason", p.Waits, "LoadBalancer my-cluster-control-plane-lb is not programmed yet")
+		f, p := converge(t, Input{LoadBalancer: lb()})
+		assertEqual(t, "the Cluster", f.Cluster, HostPort{})
+		assertEqual(t, "wait reason", p.WaitReason, "LoadBalancer my-cluster-control-plane-lb has no address yet")
+		f, p = converge(t, Input{LoadBalancer: lb(allocated)})
+		assertEqual(t, "the Cluster", f.Cluster, HostPort{})
+		assertEqual(t, "wait reason", p.WaitReason, "LoadBalancer my-cluster-control-plane-lb is not programmed yet")
 		// The endpoint is published as soon as the frontend exists, before any target is healthy.
-		f, p = rest(t, Facts{LoadBalancer: lb(up)})
-		is(t, "the Cluster", f.Cluster, vip)
-		is(t, "the LoadBalancer", f.LoadBalancer.Spec, vip)
-		is(t, "the ClusterEndpoint", *p.Generated, Generated{vip, FromLoadBalancer})
-		is(t, "wait reason", p.Waits, "")
+		f, p = converge(t, Input{LoadBalancer: lb(up)})
+		assertEqual(t, "the Cluster", f.Cluster, vip)
+		assertEqual(t, "the LoadBalancer", f.LoadBalancer.Spec, vip)
+		assertEqual(t, "the ClusterEndpoint", *p.Generated, Generated{vip, FromLoadBalancer})
+		assertEqual(t, "wait reason", p.WaitReason, "")
 	})
 }
 
@@ -132,30 +132,32 @@ func TestClusterScenarios(t *testing.T) {
 func TestLoadBalancerScenarios(t *testing.T) {
 	t.Run("externally managed endpoint", func(t *testing.T) {
 		// The provider must not start before it has the user's endpoint.
-		f := Facts{Cluster: test, LoadBalancer: lb(provided)}
+		f := Input{Cluster: test, LoadBalancer: lb(provided)}
 		p := Decide(f)
-		is(t, "ProviderMayStart", p.ProviderMayStart, false)
-		is(t, "the provider object", p.Provider, test)
-		f, p = rest(t, f)
-		is(t, "ProviderMayStart", p.ProviderMayStart, true)
-		is(t, "the provider object", f.LoadBalancer.Provider.Spec, test)
+		assertEqual(t, "ProviderMayStart", p.ProviderMayStart, false)
+		assertEqual(t, "the provider object", p.Provider, test)
+		f, p = converge(t, f)
+		assertEqual(t, "ProviderMayStart", p.ProviderMayStart, true)
+		assertEqual(t, "the provider object", f.LoadBalancer.Provider.Spec, test)
 		// The LoadBalancer overrides the provider object until the external load balancer exists.
 		f.LoadBalancer.Provider = &Provider{Spec: elb}
-		f, _ = rest(t, f)
-		is(t, "the provider object", f.LoadBalancer.Provider.Spec, test)
+		f, _ = converge(t, f)
+		assertEqual(t, "the provider object", f.LoadBalancer.Provider.Spec, test)
 		f.LoadBalancer.Provider = &Provider{Spec: elb, Exists: true}
-		f, p = rest(t, f)
-		is(t, "the provider object", f.LoadBalancer.Provider.Spec, elb)
-		is(t, "problems", reasons(p), []string{ReasonLBMatchesConfig})
+		f, p = converge(t, f)
+		assertEqual(t, "the provider object", f.LoadBalancer.Provider.Spec, elb)
+		assertEqual(t, "problems", reasons(p), []string{ReasonLBMatchesConfig})
 	})
 	t.Run("provider managed endpoint", func(t *testing.T) {
-		f, p := rest(t, Facts{LoadBalancer: lb(provided)})
-		is(t, "ProviderMayStart", p.ProviderMayStart, true)
-		is(t, "the Cluster", f.Cluster, HostPort{})
-		f.LoadBalancer = lb(func(l *LoadBalancer) { l.Granted, l.Up, l.Provider = elb, true, &Provider{Spec: elb, Exists: true} })
-		f, p = rest(t, f)
-		is(t, "the Cluster", f.Cluster, elb)
-		is(t, "the LoadBalancer", f.LoadBalancer.Spec, elb)
-		is(t, "problems", reasons(p), []string(nil))
+		f, p := converge(t, Input{LoadBalancer: lb(provided)})
+		assertEqual(t, "ProviderMayStart", p.ProviderMayStart, true)
+		assertEqual(t, "the Cluster", f.Cluster, HostPort{})
+		f.LoadBalancer = lb(func(l *LoadBalancer) {
+			l.Allocated, l.Programmed, l.Provider = elb, true, &Provider{Spec: elb, Exists: true}
+		})
+		f, p = converge(t, f)
+		assertEqual(t, "the Cluster", f.Cluster, elb)
+		assertEqual(t, "the LoadBalancer", f.LoadBalancer.Spec, elb)
+		assertEqual(t, "problems", reasons(p), []string(nil))
 	})
 }

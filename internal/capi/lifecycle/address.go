@@ -24,14 +24,14 @@ func DefaultAddressTypes() []string {
 // Parsing is lenient: prefix lengths and brackets are ignored, and an IP address is accepted under
 // any address type. Link-local, zoned, multicast and unspecified addresses are never used. Loopback
 // addresses are used only if there is no other IP address.
-func Addresses(have []Address, types []string, own func(netip.Addr) bool) []string {
+func Addresses(candidates []Address, types []string, exclude func(netip.Addr) bool) []string {
 	if len(types) == 0 {
 		types = DefaultAddressTypes()
 	}
 	var best, loopback [2]netip.Addr
 	name := ""
 	for _, t := range types {
-		for _, a := range have {
+		for _, a := range candidates {
 			if a.Type != t {
 				continue
 			}
@@ -39,11 +39,11 @@ func Addresses(have []Address, types []string, own func(netip.Addr) bool) []stri
 			switch {
 			case err != nil && name == "" && !strings.HasSuffix(t, "IP"):
 				name = hostName(a.Value)
-			case err != nil, !usable(ip), own != nil && own(ip):
+			case err != nil, !usable(ip), exclude != nil && exclude(ip):
 			case ip.IsLoopback():
-				first(&loopback, ip)
+				keepFirst(&loopback, ip)
 			default:
-				first(&best, ip)
+				keepFirst(&best, ip)
 			}
 		}
 	}
@@ -65,13 +65,13 @@ func Addresses(have []Address, types []string, own func(netip.Addr) bool) []stri
 }
 
 // keepFirst stores ip unless an address of its family is already stored.
-func first(of *[2]netip.Addr, ip netip.Addr) {
+func keepFirst(byFamily *[2]netip.Addr, ip netip.Addr) {
 	f := 0
 	if ip.Is6() {
 		f = 1
 	}
-	if !of[f].IsValid() {
-		of[f] = ip
+	if !byFamily[f].IsValid() {
+		byFamily[f] = ip
 	}
 }
 
@@ -101,12 +101,12 @@ func hostName(s string) string {
 
 // MatchAddresses returns a function that reports whether an address is among values. Values that
 // are not IP addresses are ignored.
-func OwnAddresses(values ...string) func(netip.Addr) bool {
-	var own []netip.Addr
+func MatchAddresses(values ...string) func(netip.Addr) bool {
+	var addrs []netip.Addr
 	for _, v := range values {
 		if ip, err := parseLenient(v); err == nil {
-			own = append(own, ip)
+			addrs = append(addrs, ip)
 		}
 	}
-	return func(ip netip.Addr) bool { return slices.Contains(own, ip) }
+	return func(ip netip.Addr) bool { return slices.Contains(addrs, ip) }
 }

@@ -79,23 +79,23 @@ const Absent v1alpha1.TargetState = ""
 type LoadBalancer struct {
 	// FrozenReason, if set, suspends all changes to targets. For example, the Cluster is paused or
 	// being moved, or the proxies have not resynchronized after a hub restore.
-	Frozen string
+	FrozenReason string
 	// Deleting is true if the LoadBalancer is being deleted.
-	Leaving bool
+	Deleting bool
 	// ClusterDeleting is true if the Cluster or its control plane object is being deleted.
-	ClusterLeaving bool
+	ClusterDeleting bool
 	// HooksEnabled is true if a hook blocks the deletion of each Machine until it is drained. It is
 	// always false for Nodes.
-	Hooked bool
+	HooksEnabled bool
 	// MaxWait limits how long a hook blocks the deletion of a draining Machine.
 	MaxWait time.Duration
 	// ReleaseOnMaxWait removes the hook after MaxWait. If false, the hook stays until the target is
 	// drained.
-	Release bool
+	ReleaseOnMaxWait bool
 }
 
 // Target is the observed state of one Machine or Node behind one LoadBalancer.
-type Member struct {
+type Target struct {
 	Name string
 
 	// The following fields come from the Machine or Node.
@@ -107,24 +107,24 @@ type Member struct {
 	// MachineUnhealthy is true if the Machine failed its MachineHealthCheck. It may still serve
 	// traffic, for example if only the kubelet died, so this alone does not remove the hook. See
 	// failureConfirmed.
-	Dead bool
+	MachineUnhealthy bool
 	// Disabled is true if a user has set the disabled annotation.
 	Disabled bool
 	// Cause is the inferred reason to drain the target, if any.
 	Cause Cause
 	// HasAddress is true if the object has a usable address.
-	Addressed bool
+	HasAddress bool
 	// HasHook is true if the Machine has this LoadBalancer's deletion hook.
-	Hook bool
+	HasHook bool
 
 	// The following fields describe the target in the data plane.
 
 	// GroupState is the target's current state in its TargetGroup.
-	Placed v1alpha1.TargetState
+	GroupState v1alpha1.TargetState
 	// Observation summarizes the proxies' reports for the current GroupState.
-	Sight Sight
+	Observation TargetObservation
 	// PreviousState is the last recorded lifecycle state.
-	Was State
+	PreviousState State
 	// Waited is the time since removal began, as adjusted by EffectiveWait.
 	Waited time.Duration
 }
@@ -135,10 +135,10 @@ type Decision struct {
 	State           State
 	Reason, Message string
 	// DesiredGroupState is the state to write to the TargetGroup.
-	Want v1alpha1.TargetState
+	DesiredGroupState v1alpha1.TargetState
 	// DesiredExternalState is the value of the Machine's desired state annotation, which an external
 	// load balancer controller reads. Absent removes the annotation.
-	Asked v1alpha1.TargetState
+	DesiredExternalState v1alpha1.TargetState
 	// Hook is true if the Machine should have the deletion hook. Callers must add hooks before they
 	// update the TargetGroup, and remove hooks afterward.
 	Hook bool
@@ -147,125 +147,127 @@ type Decision struct {
 // EffectiveWait returns how much of the time since a target's removal began counts toward MaxWait.
 // No time counts while the target is paused or frozen. At most half of MaxWait counts while it is
 // serving, which reserves the other half for draining.
-func Wait(l LoadBalancer, passed time.Duration, still, serves bool) time.Duration {
+func EffectiveWait(l LoadBalancer, elapsed time.Duration, paused, serves bool) time.Duration {
 	switch {
-	case still || l.Frozen != "":
+	case paused || l.FrozenReason != "":
 		return 0
 	case serves:
-		return min(passed, l.MaxWait/2)
+		return min(elapsed, l.MaxWait/2)
 	}
-	return passed
+	return elapsed
 }
 
 // Decide returns a decision for each target of a LoadBalancer, in the same order. It is
 // deterministic.
-func Decide(l LoadBalancer, members []Member) []Decision {
-	s := standing(l, members)
-	out := make([]Decision, len(members))
-	for i := range members {
-		out[i] = decide(l, &members[i], s)
+func Decide(l LoadBalancer, targets []Target) []Decision {
+	s := countRemaining(l, targets)
+	out := make([]Decision, len(targets))
+	for i := range targets {
+		out[i] = decide(l, &targets[i], s)
 	}
 	return out
 }
 
 // targetCounts counts the targets that have no reason to be drained.
-type stand struct {
+type targetCounts struct {
 	// Active targets accept connections now. Pending targets may do so later.
-	active, coming int
+	active, pending int
 }
 
-func standing(l LoadBalancer, members []Member) stand {
-	var s stand
-	for i := range members {
-		m := &members[i]
+func countRemaining(l LoadBalancer, targets []Target) targetCounts {
+	var s targetCounts
+	for i := range targets {
+		m := &targets[i]
 		switch {
-		case m.leaves(l) || m.Disabled || m.Cause != NoCause:
-		case m.serves():
+		case m.shouldRemove(l) || m.Disabled || m.Cause != NoCause:
+		case m.isActive():
 			s.active++
 		default:
-			s.coming++
+			s.pending++
 		}
 	}
 	return s
 }
 
 // shouldRemove reports whether the target must be removed permanently.
-func (m *Member) leaves(l LoadBalancer) bool { return m.Deleting || !m.Selected || l.Leaving }
+func (m *Target) shouldRemove(l LoadBalancer) bool { return m.Deleting || !m.Selected || l.Deleting }
 
 // isActive reports whether the target is serving and healthy on at least one live proxy.
-func (m *Member) serves() bool { return m.Placed == v1alpha1.TargetServing && m.Sight.Healthy > 0 }
+func (m *Target) isActive() bool {
+	return m.GroupState == v1alpha1.TargetServing && m.Observation.Healthy > 0
+}
 
-// isDrained reports whether all proxies have confirmed the drain, or the target never received
+// stateDrained reports whether all proxies have confirmed the drain, or the target never received
 // traffic.
-func (m *Member) gone(l LoadBalancer) bool {
-	return m.Placed == v1alpha1.TargetDraining && m.Sight.Gone || m.Placed == Absent && !m.everPlaced() && !m.maybePlaced(l)
+func (m *Target) isDrained(l LoadBalancer) bool {
+	return m.GroupState == v1alpha1.TargetDraining && m.Observation.Drained || m.GroupState == Absent && !m.wasListed() && !m.mayBeListed(l)
 }
 
 // mayBeListed reports whether the target could be in a TargetGroup update that is not in the cache
 // yet. Without hooks, nothing on the Machine records that it was added.
-func (m *Member) maybePlaced(l LoadBalancer) bool {
-	return !l.Hooked && m.Addressed && (m.Was == "" || m.Was == Waiting)
+func (m *Target) mayBeListed(l LoadBalancer) bool {
+	return !l.HooksEnabled && m.HasAddress && (m.PreviousState == "" || m.PreviousState == Waiting)
 }
 
 // wasListed reports whether the target may have been in a TargetGroup since it was last drained.
-func (m *Member) everPlaced() bool {
-	switch m.Was {
+func (m *Target) wasListed() bool {
+	switch m.PreviousState {
 	case "", Waiting, Removed, Disabled:
-		return m.Placed != Absent || m.Hook
+		return m.GroupState != Absent || m.HasHook
 	}
 	return true
 }
 
-func decide(l LoadBalancer, m *Member, s stand) Decision {
-	if l.Frozen != "" {
-		return Decision{State: m.Was, Reason: ReasonFrozen, Message: l.Frozen, Want: m.Placed, Hook: m.Hook}
+func decide(l LoadBalancer, m *Target, s targetCounts) Decision {
+	if l.FrozenReason != "" {
+		return Decision{State: m.PreviousState, Reason: ReasonFrozen, Message: l.FrozenReason, DesiredGroupState: m.GroupState, Hook: m.HasHook}
 	}
 	var d Decision
 	switch {
-	case m.leaves(l):
-		d = m.leave(l, s)
+	case m.shouldRemove(l):
+		d = m.decideRemoval(l, s)
 	case m.Disabled:
 		d = m.drain(l, Disabling, Disabled)
-	case m.Placed == Absent && !m.Addressed && !m.everPlaced():
+	case m.GroupState == Absent && !m.HasAddress && !m.wasListed():
 		d = Decision{State: Waiting, Reason: ReasonNoAddress, Message: "the target has no usable address yet"}
 	case m.Cause != NoCause:
-		d = m.inferred(l, s)
+		d = m.decideInferredDrain(l, s)
 	default:
 		d = m.serve()
 	}
-	d.Hook = m.hook(l, &d)
-	if d.Want == v1alpha1.TargetServing && m.Placed != d.Want && l.Hooked && !m.Hook {
+	d.Hook = m.needsHook(l, &d)
+	if d.DesiredGroupState == v1alpha1.TargetServing && m.GroupState != d.DesiredGroupState && l.HooksEnabled && !m.HasHook {
 		// Add the hook first. A Machine with neither a hook nor a TargetGroup entry is assumed to have
 		// never received traffic.
-		d.Want, d.Reason, d.Message = m.Placed, ReasonWaitingForHook, "the target will be added once its Machine has the deletion hook"
+		d.DesiredGroupState, d.Reason, d.Message = m.GroupState, ReasonWaitingForHook, "the target will be added once its Machine has the deletion hook"
 	}
 	return d
 }
 
 // decideRemoval handles a target that is being removed permanently.
-func (m *Member) leave(l LoadBalancer, s stand) Decision {
-	if m.unclear(l) {
+func (m *Target) decideRemoval(l LoadBalancer, s targetCounts) Decision {
+	if m.awaitsHealthReport(l) {
 		return Decision{
-			State: Removing, Want: m.Placed, Reason: ReasonHealthCheckPending,
-			Message: fmt.Sprintf("the Machine failed its MachineHealthCheck; waiting up to %s for a load balancer health check result before removing it", l.wordWait()),
+			State: Removing, DesiredGroupState: m.GroupState, Reason: ReasonHealthCheckPending,
+			Message: fmt.Sprintf("the Machine failed its MachineHealthCheck; waiting up to %s for a load balancer health check result before removing it", l.healthReportTimeout()),
 		}
 	}
-	if m.Deleting && !l.Leaving && !l.ClusterLeaving && m.serves() && s.active == 0 && s.coming > 0 && m.Waited < l.MaxWait/2 {
+	if m.Deleting && !l.Deleting && !l.ClusterDeleting && m.isActive() && s.active == 0 && s.pending > 0 && m.Waited < l.MaxWait/2 {
 		return Decision{
-			State: Removing, Want: m.Placed, Reason: ReasonLastActiveTarget,
+			State: Removing, DesiredGroupState: m.GroupState, Reason: ReasonLastActiveTarget,
 			Message: fmt.Sprintf("the last active target keeps serving for up to %s, until another target becomes active", l.MaxWait/2),
 		}
 	}
 	d := m.drain(l, Removing, Removed)
-	if d.State == Removed && !m.Selected && !m.Hook && m.Was == Removed {
-		d.Want = Absent // Dropping the entry before Removed is recorded would make drain add it again.
+	if d.State == Removed && !m.Selected && !m.HasHook && m.PreviousState == Removed {
+		d.DesiredGroupState = Absent // Dropping the entry before Removed is recorded would make drain add it again.
 	}
 	return d
 }
 
 // decideInferredDrain drains a target for an update or scale-down, unless no other target is
 // active.
-func (m *Member) inferred(l LoadBalancer, s stand) Decision {
+func (m *Target) decideInferredDrain(l LoadBalancer, s targetCounts) Decision {
 	if s.active == 0 {
 		d := m.serve()
 		if d.State == Active {
@@ -278,7 +280,7 @@ func (m *Member) inferred(l LoadBalancer, s stand) Decision {
 		during, after = Removing, Removed
 	}
 	d := m.drain(l, during, after)
-	if d.State == after && m.gone(l) {
+	if d.State == after && m.isDrained(l) {
 		d.Reason, d.Message = m.Cause.reason(), m.Cause.text()
 	}
 	return d
@@ -300,30 +302,30 @@ func (c Cause) text() string {
 
 // drain returns the state during while the target may still have traffic, and the state after once
 // it is drained.
-func (m *Member) drain(l LoadBalancer, during, after State) Decision {
+func (m *Target) drain(l LoadBalancer, during, after State) Decision {
 	switch {
-	case m.gone(l):
-		return Decision{State: after, Want: m.Placed}
-	case m.Placed == Absent:
+	case m.isDrained(l):
+		return Decision{State: after, DesiredGroupState: m.GroupState}
+	case m.GroupState == Absent:
 		// Proxies only confirm drains of listed targets, so add the missing entry.
-		return Decision{State: during, Want: v1alpha1.TargetDraining, Reason: ReasonDraining, Message: "adding the target to its TargetGroup as Draining so that proxies can confirm that it has no connections"}
+		return Decision{State: during, DesiredGroupState: v1alpha1.TargetDraining, Reason: ReasonDraining, Message: "adding the target to its TargetGroup as Draining so that proxies can confirm that it has no connections"}
 	}
-	d := Decision{State: during, Want: v1alpha1.TargetDraining, Reason: ReasonDraining, Message: "the target is starting to drain and will receive no new connections"}
-	if m.Placed == v1alpha1.TargetDraining {
-		d.Message = m.Sight.against()
+	d := Decision{State: during, DesiredGroupState: v1alpha1.TargetDraining, Reason: ReasonDraining, Message: "the target is starting to drain and will receive no new connections"}
+	if m.GroupState == v1alpha1.TargetDraining {
+		d.Message = m.Observation.waitMessage()
 	}
 	return d
 }
 
 // serve handles a target that should receive traffic.
-func (m *Member) serve() Decision {
-	d := Decision{State: Adding, Want: v1alpha1.TargetServing}
-	known := m.Was == Active || m.Was == Unhealthy
-	if m.Placed != v1alpha1.TargetServing {
+func (m *Target) serve() Decision {
+	d := Decision{State: Adding, DesiredGroupState: v1alpha1.TargetServing}
+	known := m.PreviousState == Active || m.PreviousState == Unhealthy
+	if m.GroupState != v1alpha1.TargetServing {
 		d.Reason, d.Message = ReasonHealthCheckPending, "the target is not receiving traffic yet"
 		return d
 	}
-	v := &m.Sight
+	v := &m.Observation
 	switch {
 	case v.Healthy > 0:
 		d.State = Active
@@ -331,33 +333,33 @@ func (m *Member) serve() Decision {
 			d.Reason = ReasonPartiallyHealthy
 			d.Message = fmt.Sprintf("%d of %d live proxies report the target as healthy, and %d as unhealthy", v.Healthy, v.Live, v.Unhealthy)
 		}
-	case v.By != "" && v.Live == 0:
-		d.Reason, d.Message = ReasonHealthCheckPending, fmt.Sprintf("%s has not reported the target's health yet", v.By)
+	case v.Observer != "" && v.Live == 0:
+		d.Reason, d.Message = ReasonHealthCheckPending, fmt.Sprintf("%s has not reported the target's health yet", v.Observer)
 		if known {
-			d.State = m.Was
+			d.State = m.PreviousState
 		}
-	case v.By != "" && v.Unhealthy > 0:
-		d.Reason, d.Message = ReasonHealthCheckFailed, fmt.Sprintf("reported unhealthy by %s: %s", v.By, v.Why)
+	case v.Observer != "" && v.Unhealthy > 0:
+		d.Reason, d.Message = ReasonHealthCheckFailed, fmt.Sprintf("reported unhealthy by %s: %s", v.Observer, v.UnhealthyReason)
 		if known {
 			d.State = Unhealthy
 		}
 	case v.Live == 0:
 		d.Reason, d.Message = ReasonNoProxies, "no live proxy is reporting the target's health"
 		if known {
-			d.State = m.Was
+			d.State = m.PreviousState
 		}
 	case v.Unhealthy > 0:
-		d.Reason, d.Message = ReasonHealthCheckFailed, fmt.Sprintf("reported unhealthy by %d of %d live proxies: %s", v.Unhealthy, v.Live, v.Why)
+		d.Reason, d.Message = ReasonHealthCheckFailed, fmt.Sprintf("reported unhealthy by %d of %d live proxies: %s", v.Unhealthy, v.Live, v.UnhealthyReason)
 		if known {
 			d.State = Unhealthy
 		}
 	default:
 		d.Reason, d.Message = ReasonHealthCheckPending, "waiting for a health check result"
-		if !m.Addressed {
+		if !m.HasAddress {
 			d.Reason, d.Message = ReasonNoAddress, "the target no longer has a usable address"
 		}
 		if known {
-			d.State = m.Was
+			d.State = m.PreviousState
 		}
 	}
 	return d
@@ -365,15 +367,15 @@ func (m *Member) serve() Decision {
 
 // needsHook reports whether the Machine should have the deletion hook. If MaxWait releases the
 // hook, needsHook also updates the reason and message of d.
-func (m *Member) hook(l LoadBalancer, d *Decision) bool {
+func (m *Target) needsHook(l LoadBalancer, d *Decision) bool {
 	switch {
-	case !l.Hooked, l.Leaving, l.ClusterLeaving:
+	case !l.HooksEnabled, l.Deleting, l.ClusterDeleting:
 		return false
 	case !m.Deleting && m.Selected:
-		return m.Hook || m.Placed != Absent || d.Want != Absent
-	case !m.Hook, d.State == Removed, m.lost(l):
+		return m.HasHook || m.GroupState != Absent || d.DesiredGroupState != Absent
+	case !m.HasHook, d.State == Removed, m.failureConfirmed(l):
 		return false
-	case m.Placed != v1alpha1.TargetServing && m.Waited >= l.MaxWait && (l.Release || !m.Selected):
+	case m.GroupState != v1alpha1.TargetServing && m.Waited >= l.MaxWait && (l.ReleaseOnMaxWait || !m.Selected):
 		if d.State == Removing {
 			d.Reason, d.Message = ReasonMaxWaitExceeded, fmt.Sprintf("Machine deletion is no longer blocked because maxWait (%s) has elapsed; %s", l.MaxWait, d.Message)
 		}

@@ -46,7 +46,7 @@ func HookKey(t clusterv1.HookType, loadBalancer string) string {
 }
 
 // HasHook reports whether annotations contain a deletion hook of either type for the LoadBalancer.
-func Hooked(annotations map[string]string, loadBalancer string) bool {
+func HasHook(annotations map[string]string, loadBalancer string) bool {
 	_, drain := annotations[HookKey(clusterv1.HookPreDrain, loadBalancer)]
 	_, terminate := annotations[HookKey(clusterv1.HookPreTerminate, loadBalancer)]
 	return drain || terminate
@@ -65,7 +65,7 @@ func Annotate(annotations map[string]string, loadBalancer string, d Decision, t 
 		out = map[string]string{}
 	}
 	states := statesIn(annotations)
-	others := out[NameAnnotation] != "" && out[NameAnnotation] != strings.Join(slices.Sorted(maps.Keys(states)), ",") && out[NameAnnotation] != loadBalancer
+	foreignName := out[NameAnnotation] != "" && out[NameAnnotation] != strings.Join(slices.Sorted(maps.Keys(states)), ",") && out[NameAnnotation] != loadBalancer
 	had := len(states) > 0
 	delete(states, loadBalancer)
 	if d.State != "" {
@@ -76,20 +76,20 @@ func Annotate(annotations map[string]string, loadBalancer string, d Decision, t 
 	case len(names) == 0 && !had:
 	case len(names) == 0:
 		delete(out, StatusAnnotation)
-		if !others {
+		if !foreignName {
 			delete(out, NameAnnotation)
 		}
-	case others:
-		out[StatusAnnotation] = list(states)
+	case foreignName:
+		out[StatusAnnotation] = formatStates(states)
 	case len(names) == 1:
 		out[NameAnnotation], out[StatusAnnotation] = names[0], string(states[names[0]])
 	default:
-		out[NameAnnotation], out[StatusAnnotation] = strings.Join(names, ","), list(states)
+		out[NameAnnotation], out[StatusAnnotation] = strings.Join(names, ","), formatStates(states)
 	}
-	ask(out, loadBalancer, d.Asked)
+	setDesiredState(out, loadBalancer, d.DesiredExternalState)
 	want := ""
 	if d.Hook {
-		if want = HookKey(t, loadBalancer); deleting && Hooked(annotations, loadBalancer) {
+		if want = HookKey(t, loadBalancer); deleting && HasHook(annotations, loadBalancer) {
 			return out
 		}
 	}
@@ -111,7 +111,7 @@ func StateIn(annotations map[string]string, loadBalancer string) State {
 
 // LoadBalancersIn returns the sorted, unique LoadBalancer names in annotations. The LoadBalancers
 // may not exist.
-func Named(annotations map[string]string) []string {
+func LoadBalancersIn(annotations map[string]string) []string {
 	states := statesIn(annotations)
 	names := slices.AppendSeq(strings.Split(annotations[NameAnnotation], ","), maps.Keys(states))
 	slices.Sort(names)
@@ -123,7 +123,7 @@ func Named(annotations map[string]string) []string {
 func statesIn(annotations map[string]string) map[string]State {
 	status := annotations[StatusAnnotation]
 	if strings.Contains(status, "=") {
-		return listed(status)
+		return parseStates(status)
 	}
 	out := map[string]State{}
 	if name := annotations[NameAnnotation]; name != "" && status != "" && !strings.ContainsAny(name+status, ",=") {

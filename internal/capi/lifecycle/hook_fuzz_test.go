@@ -52,7 +52,7 @@ func FuzzAnnotate(f *testing.F) {
 		if after := statesIn(got); !maps.Equal(after, want) {
 			t.Errorf("%q, %q: the states are %v, want %v", got[NameAnnotation], got[StatusAnnotation], after, want)
 		}
-		if d.State != "" && !slices.Contains(Named(got), loadBalancer) {
+		if d.State != "" && !slices.Contains(LoadBalancersIn(got), loadBalancer) {
 			t.Errorf("annotations %q, %q do not list the LoadBalancer", got[NameAnnotation], got[StatusAnnotation])
 		}
 		if again := Annotate(got, loadBalancer, d, of, deleting); !maps.Equal(again, got) {

@@ -71,7 +71,7 @@ func TestAnnotate(t *testing.T) {
 	}
 }
 
-func TestHooksAreKeysThatClusterAPITakes(t *testing.T) {
+func TestHookKeysAreValidAndUnique(t *testing.T) {
 	long := strings.Repeat("a", 63)
 	seen := map[string]bool{}
 	for _, lb := range []string{"a", "b", long, long[:62] + "b"} {
@@ -82,19 +82,19 @@ func TestHooksAreKeysThatClusterAPITakes(t *testing.T) {
 				t.Errorf("invalid or duplicate hook key %s for LoadBalancer %s", key, lb)
 			}
 			seen[key] = true
-			if !Hooked(map[string]string{key: ""}, lb) {
+			if !HasHook(map[string]string{key: ""}, lb) {
 				t.Errorf("HasHook() = false for key %s, want true", key)
 			}
 		}
 	}
-	if HookKey(clusterv1.HookNone, "a") != "" || Hooked(map[string]string{"": "", "pre-drain.delete.hook.machine.cluster.x-k8s.io/other": ""}, "a") {
+	if HookKey(clusterv1.HookNone, "a") != "" || HasHook(map[string]string{"": "", "pre-drain.delete.hook.machine.cluster.x-k8s.io/other": ""}, "a") {
 		t.Error("got a hook for HookNone or for unrelated annotations, want none")
 	}
 }
 
-func TestNamed(t *testing.T) {
+func TestLoadBalancersIn(t *testing.T) {
 	for _, c := range []struct{ name, status, want string }{{"", "", ""}, {"a", "active", "a"}, {"kcp", "a=active,b=removed", "a b kcp"}, {"b,a", "a=active,b=active", "a b"}} {
-		if got := strings.Join(Named(map[string]string{NameAnnotation: c.name, StatusAnnotation: c.status}), " "); got != c.want {
+		if got := strings.Join(LoadBalancersIn(map[string]string{NameAnnotation: c.name, StatusAnnotation: c.status}), " "); got != c.want {
 			t.Errorf("%s and %s: %q", c.name, c.status, got)
 		}
 	}

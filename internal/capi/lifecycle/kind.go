@@ -29,8 +29,8 @@ const (
 func Kinds() []Kind { return []Kind{Machines, Nodes} }
 
 // KindOf returns the Kind with the given name, or "" if it is not supported.
-func KindOf(word string) Kind {
-	if k := Kind(word); slices.Contains(Kinds(), k) {
+func KindOf(name string) Kind {
+	if k := Kind(name); slices.Contains(Kinds(), k) {
 		return k
 	}
 	return ""
@@ -47,12 +47,12 @@ func (k Kind) Key(namespace, name string) string {
 
 // ParseKey is the inverse of Key for an object in the given namespace. It returns false if key is
 // malformed.
-func (k Kind) Names(key, namespace string) (ofNamespace, name string, ok bool) {
+func (k Kind) ParseKey(key, namespace string) (lbNamespace, name string, ok bool) {
 	if k != Nodes {
 		return namespace, key, key != ""
 	}
-	ofNamespace, name, ok = strings.Cut(key, "/")
-	return ofNamespace, name, ok && ofNamespace != "" && name != ""
+	lbNamespace, name, ok = strings.Cut(key, "/")
+	return lbNamespace, name, ok && lbNamespace != "" && name != ""
 }
 
 // Annotate is like the Annotate function, but changes only StatusAnnotation on Nodes, always using
@@ -65,7 +65,7 @@ func (k Kind) Annotate(annotations map[string]string, key string, d Decision, t 
 	if out == nil {
 		out = map[string]string{}
 	}
-	states := listed(annotations[StatusAnnotation])
+	states := parseStates(annotations[StatusAnnotation])
 	had := len(states) > 0
 	delete(states, key)
 	if d.State != "" {
@@ -73,7 +73,7 @@ func (k Kind) Annotate(annotations map[string]string, key string, d Decision, t 
 	}
 	switch {
 	case len(states) > 0:
-		out[StatusAnnotation] = list(states)
+		out[StatusAnnotation] = formatStates(states)
 	case had:
 		delete(out, StatusAnnotation)
 	}
@@ -85,21 +85,21 @@ func (k Kind) StateIn(annotations map[string]string, key string) State {
 	if k != Nodes {
 		return StateIn(annotations, key)
 	}
-	return listed(annotations[StatusAnnotation])[key]
+	return parseStates(annotations[StatusAnnotation])[key]
 }
 
 // LoadBalancersIn returns the sorted, unique LoadBalancer keys in annotations. The LoadBalancers
 // may not exist.
-func (k Kind) Named(annotations map[string]string) []string {
+func (k Kind) LoadBalancersIn(annotations map[string]string) []string {
 	if k != Nodes {
-		return Named(annotations)
+		return LoadBalancersIn(annotations)
 	}
-	return slices.Sorted(maps.Keys(listed(annotations[StatusAnnotation])))
+	return slices.Sorted(maps.Keys(parseStates(annotations[StatusAnnotation])))
 }
 
 // HasHook reports whether annotations contain a deletion hook for the LoadBalancer.
-func (k Kind) Hooked(annotations map[string]string, key string) bool {
-	return k != Nodes && Hooked(annotations, key)
+func (k Kind) HasHook(annotations map[string]string, key string) bool {
+	return k != Nodes && HasHook(annotations, key)
 }
 
 // Strip is like the Strip function, but also supports Nodes.
@@ -108,7 +108,7 @@ func (k Kind) Strip(annotations map[string]string) map[string]string {
 		return Strip(annotations)
 	}
 	out := maps.Clone(annotations)
-	for key := range listed(annotations[StatusAnnotation]) {
+	for key := range parseStates(annotations[StatusAnnotation]) {
 		out = k.Annotate(out, key, Decision{}, "", false)
 	}
 	return out
@@ -149,7 +149,7 @@ func Excluded(labels map[string]string) bool {
 }
 
 // formatStates returns comma-separated key=state pairs, sorted by key.
-func list(states map[string]State) string {
+func formatStates(states map[string]State) string {
 	var each []string
 	for _, key := range slices.Sorted(maps.Keys(states)) {
 		each = append(each, key+"="+string(states[key]))
@@ -158,7 +158,7 @@ func list(states map[string]State) string {
 }
 
 // parseStates is the inverse of formatStates. It skips malformed pairs.
-func listed(status string) map[string]State {
+func parseStates(status string) map[string]State {
 	out := map[string]State{}
 	for _, each := range strings.Split(status, ",") {
 		if key, state, ok := strings.Cut(each, "="); ok && key != "" && state != "" && !strings.Contains(state, "=") {

@@ -11,7 +11,7 @@ import (
 )
 
 // Each LoadBalancer records its state on a Node under namespace/name and changes nothing else.
-func TestWhatIsNotedOnNodes(t *testing.T) {
+func TestNodeAnnotations(t *testing.T) {
 	const a, b = "blue/api", "green/api"
 	mark := func(status string) map[string]string { return map[string]string{StatusAnnotation: status} }
 	beside := map[string]string{NameAnnotation: "kcp", StatusAnnotation: "blue/api=removed", HookKey(clusterv1.HookPreDrain, a): HookValue, "x": "y"}
@@ -28,35 +28,35 @@ func TestWhatIsNotedOnNodes(t *testing.T) {
 		"last state is removed":        {mark("blue/api=active"), a, Decision{}, map[string]string{}},
 		"foreign value is kept":        {mark("up"), a, Decision{}, mark("up")},
 		"state replaces foreign value": {mark("up"), a, Decision{State: Active}, mark("blue/api=active")},
-		"no hook or desired state":     {beside, a, Decision{State: Active, Hook: true, Asked: serving}, func() map[string]string { m := maps.Clone(beside); m[StatusAnnotation] = "blue/api=active"; return m }()},
+		"no hook or desired state":     {beside, a, Decision{State: Active, Hook: true, DesiredExternalState: serving}, func() map[string]string { m := maps.Clone(beside); m[StatusAnnotation] = "blue/api=active"; return m }()},
 	} {
 		before := maps.Clone(c.have)
 		got := Nodes.Annotate(c.have, c.key, c.d, clusterv1.HookPreDrain, false)
 		if !maps.Equal(got, c.want) || !maps.Equal(before, c.have) {
 			t.Errorf("%s: %v", name, got)
 		}
-		if Nodes.StateIn(got, c.key) != c.d.State || Nodes.Hooked(got, c.key) {
+		if Nodes.StateIn(got, c.key) != c.d.State || Nodes.HasHook(got, c.key) {
 			t.Errorf("%s: unexpected hook or state; state is %q", name, Nodes.StateIn(got, c.key))
 		}
 	}
 	if got := Nodes.Strip(beside); got[StatusAnnotation] != "" || got[NameAnnotation] != "kcp" || len(got) != len(beside)-1 {
 		t.Errorf("Strip() = %v, want only the status annotation removed", got)
 	}
-	if got := Nodes.Named(mark("green/api=active,blue/api=removed,x")); len(got) != 2 || got[0] != a || got[1] != b {
+	if got := Nodes.LoadBalancersIn(mark("green/api=active,blue/api=removed,x")); len(got) != 2 || got[0] != a || got[1] != b {
 		t.Errorf("LoadBalancersIn() = %v, want [blue/api green/api]", got)
 	}
 	for key, ok := range map[string]bool{a: true, "api": false, "/api": false, "blue/": false} {
-		if namespace, name, is := Nodes.Names(key, ""); is != ok || ok && (namespace != "blue" || name != "api") {
+		if namespace, name, is := Nodes.ParseKey(key, ""); is != ok || ok && (namespace != "blue" || name != "api") {
 			t.Errorf("%s: %q, %q, %t", key, namespace, name, is)
 		}
 	}
-	if namespace, name, ok := Machines.Names("api", "blue"); namespace != "blue" || name != "api" || !ok || Machines.Key("blue", "api") != "api" {
+	if namespace, name, ok := Machines.ParseKey("api", "blue"); namespace != "blue" || name != "api" || !ok || Machines.Key("blue", "api") != "api" {
 		t.Errorf("Machines.ParseKey() = %q, %q, %t, want blue, api, true", namespace, name, ok)
 	}
 }
 
 // Node targets require a non-empty selector and do not allow spec.clusterName.
-func TestSelectorsOfNodes(t *testing.T) {
+func TestNodeSelector(t *testing.T) {
 	of := func(s *metav1.LabelSelector) clusterv1.LoadBalancerSpec {
 		return clusterv1.LoadBalancerSpec{Selector: s}
 	}

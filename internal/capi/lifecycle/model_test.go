@@ -13,110 +13,110 @@ import (
 // model simulates a LoadBalancer, its Machines, a manager that can crash between any two writes,
 // and proxies that apply and report changes at arbitrary times. The real ack package evaluates the
 // reports.
-type world struct {
+type model struct {
 	l        LoadBalancer
 	machines []*machine
 	proxies  []*proxyStub
 	version  ack.Version
 	// rejectGroupWrites makes TargetGroup writes fail. Other writes succeed.
-	refuses bool
+	rejectGroupWrites bool
 	// violations lists the invariant violations found so far.
-	breaches []string
+	violations []string
 }
 
 type machine struct {
-	Member
+	Target
 	exists bool
 	// groupStale is true if a failed write left the TargetGroup entry out of date.
-	kept bool
+	groupStale bool
 	// statusStale is true if a state update was skipped or lost.
-	untold bool
+	statusStale bool
 	// conns and applied are indexed by proxy.
 	conns   []int
 	applied []v1alpha1.TargetState
 }
 
 type proxyStub struct {
-	word    *ack.Proxy
-	applied ack.Version
-	healthy []bool
-	silent  bool
+	status      *ack.Proxy
+	applied     ack.Version
+	healthy     []bool
+	unreachable bool
 }
 
-func newWorld(l LoadBalancer, machines, proxies int) *world {
-	w := &world{l: l, version: 1}
+func newModel(l LoadBalancer, machines, proxies int) *model {
+	w := &model{l: l, version: 1}
 	for i := range proxies {
 		w.proxies = append(w.proxies, &proxyStub{
-			word:    &ack.Proxy{Name: fmt.Sprintf("edge-%d", i), Live: true, Renewed: true, Reported: true, Settled: true, Reports: map[string]*v1alpha1.ProxyReport{}},
+			status:  &ack.Proxy{Name: fmt.Sprintf("edge-%d", i), Live: true, Renewed: true, Reported: true, ReportsCurrent: true, Reports: map[string]*v1alpha1.ProxyReport{}},
 			healthy: make([]bool, machines),
 		})
 	}
 	for i := range machines {
 		w.machines = append(w.machines, &machine{
-			Member: Member{Name: fmt.Sprintf("m%d", i), Selected: true, Addressed: true}, exists: true,
+			Target: Target{Name: fmt.Sprintf("m%d", i), Selected: true, HasAddress: true}, exists: true,
 			conns: make([]int, proxies), applied: make([]v1alpha1.TargetState, proxies),
 		})
 	}
 	return w
 }
 
-func (w *world) breach(format string, args ...any) {
-	w.breaches = append(w.breaches, fmt.Sprintf(format, args...))
+func (w *model) addViolation(format string, args ...any) {
+	w.violations = append(w.violations, fmt.Sprintf(format, args...))
 }
 
 // mayHaveTraffic reports whether any unfenced proxy routes to the Machine or has open connections
 // to it.
-func (w *world) sends(m *machine) bool {
+func (w *model) mayHaveTraffic(m *machine) bool {
 	for i, p := range w.proxies {
-		if !p.word.Out && (m.applied[i] == v1alpha1.TargetServing || m.conns[i] > 0) {
+		if !p.status.OutOfService && (m.applied[i] == v1alpha1.TargetServing || m.conns[i] > 0) {
 			return true
 		}
 	}
 	return false
 }
 
-func (w *world) look() {
-	var words []*ack.Proxy
+func (w *model) observe() {
+	var statuses []*ack.Proxy
 	for _, p := range w.proxies {
-		words = append(words, p.word)
+		statuses = append(statuses, p.status)
 	}
 	for _, m := range w.machines {
-		asked := Asked{Removal: ack.Removal{Namespace: "ns", GroupUID: "g", TargetUID: m.Name, Address: "10.0.0.1", Version: w.version}, Draining: m.Placed == draining}
-		if m.Sight = (Sight{}); m.Placed != Absent {
-			m.Sight = Look(asked, words)
+		query := TargetQuery{Removal: ack.Removal{Namespace: "ns", GroupUID: "g", TargetUID: m.Name, Address: "10.0.0.1", Version: w.version}, Draining: m.GroupState == draining}
+		if m.Observation = (TargetObservation{}); m.GroupState != Absent {
+			m.Observation = Observe(query, statuses)
 		}
 	}
 }
 
 // decide calls Decide and checks the invariants on its result.
-func (w *world) decide() []Decision {
-	w.look()
-	var in []Member
+func (w *model) decide() []Decision {
+	w.observe()
+	var in []Target
 	for _, m := range w.machines {
-		in = append(in, m.Member)
+		in = append(in, m.Target)
 	}
 	out := Decide(w.l, in)
 	at := 0
 	for _, m := range w.machines {
 		d := out[at]
 		at++
-		if m.exists && w.l.Frozen == "" && (d.State == Removed || d.State == Disabled) && w.sends(m) {
-			w.breach("%s is %s while a proxy may send to it", m.Name, d.State)
+		if m.exists && w.l.FrozenReason == "" && (d.State == Removed || d.State == Disabled) && w.mayHaveTraffic(m) {
+			w.addViolation("%s is %s while a proxy may send to it", m.Name, d.State)
 		}
-		if w.l.Frozen != "" && (d.Want != m.Placed || d.Hook != m.Hook) {
-			w.breach("%s changed while the LoadBalancer is frozen", m.Name)
+		if w.l.FrozenReason != "" && (d.DesiredGroupState != m.GroupState || d.Hook != m.HasHook) {
+			w.addViolation("%s changed while the LoadBalancer is frozen", m.Name)
 		}
-		if d.Want == serving && m.Placed != serving && (m.Deleting || w.l.Hooked && !m.Hook) {
-			w.breach("%s begins to serve, deleting %v, hook %v", m.Name, m.Deleting, m.Hook)
+		if d.DesiredGroupState == serving && m.GroupState != serving && (m.Deleting || w.l.HooksEnabled && !m.HasHook) {
+			w.addViolation("%s begins to serve, deleting %v, hook %v", m.Name, m.Deleting, m.HasHook)
 		}
-		if m.Deleting && d.Hook && !m.Hook {
-			w.breach("%s gets a hook while it is being deleted", m.Name)
+		if m.Deleting && d.Hook && !m.HasHook {
+			w.addViolation("%s gets a hook while it is being deleted", m.Name)
 		}
-		inferred := m.Cause != NoCause && m.Selected && !m.Deleting && !m.Disabled && !w.l.Leaving
-		if inferred && d.Want == draining && d.Reason != ReasonWaitingForHook && w.l.Frozen == "" && !slices.ContainsFunc(w.machines, func(o *machine) bool {
-			return o != m && o.exists && o.serves() && o.Selected && !o.Deleting && !o.Disabled && o.Cause == NoCause
+		inferred := m.Cause != NoCause && m.Selected && !m.Deleting && !m.Disabled && !w.l.Deleting
+		if inferred && d.DesiredGroupState == draining && d.Reason != ReasonWaitingForHook && w.l.FrozenReason == "" && !slices.ContainsFunc(w.machines, func(o *machine) bool {
+			return o != m && o.exists && o.isActive() && o.Selected && !o.Deleting && !o.Disabled && o.Cause == NoCause
 		}) {
-			w.breach("%s is drained for %s although no other target is active", m.Name, m.Cause)
+			w.addViolation("%s is drained for %s although no other target is active", m.Name, m.Cause)
 		}
 	}
 	return out
@@ -124,11 +124,11 @@ func (w *world) decide() []Decision {
 
 // step runs one reconciliation that crashes after the given number of writes. It returns the number
 // of writes that a full reconciliation needs.
-func (w *world) step(writes int) int {
+func (w *model) step(writes int) int {
 	decisions := w.decide()
 	served := map[*machine]bool{} // the state before this step's writes
 	for _, m := range w.machines {
-		served[m] = m.Placed == serving
+		served[m] = m.GroupState == serving
 	}
 	made := 0
 	may := func() bool { made++; return made <= writes }
@@ -140,60 +140,60 @@ func (w *world) step(writes int) int {
 		}
 	}
 	exists(func(m *machine, d Decision) { // Add hooks.
-		if d.Hook && !m.Hook && may() {
-			m.Hook = true
+		if d.Hook && !m.HasHook && may() {
+			m.HasHook = true
 		}
 	})
 	changed := false
 	for i, m := range w.machines {
-		changed = changed || m.exists && decisions[i].Want != m.Placed || !m.exists && m.Placed != Absent
+		changed = changed || m.exists && decisions[i].DesiredGroupState != m.GroupState || !m.exists && m.GroupState != Absent
 	}
-	if changed && may() && !w.refuses { // Update the TargetGroup in a single write.
+	if changed && may() && !w.rejectGroupWrites { // Update the TargetGroup in a single write.
 		w.version++
 		for i, m := range w.machines {
-			if m.Placed = Absent; m.exists {
-				m.Placed = decisions[i].Want
+			if m.GroupState = Absent; m.exists {
+				m.GroupState = decisions[i].DesiredGroupState
 			}
 		}
 	} else if changed {
 		for i, m := range w.machines {
-			m.kept = m.kept || m.Placed != decisions[i].Want
+			m.groupStale = m.groupStale || m.GroupState != decisions[i].DesiredGroupState
 		}
 	}
 	exists(func(m *machine, d Decision) { // Remove hooks.
-		if d.Hook || !m.Hook || !may() {
+		if d.Hook || !m.HasHook || !may() {
 			return
 		}
-		if m.Hook = false; w.sends(m) && !w.exit(m, served[m]) {
-			w.breach("hook of %s was removed too early: the Machine may still have traffic", m.Name)
+		if m.HasHook = false; w.mayHaveTraffic(m) && !w.mayReleaseEarly(m, served[m]) {
+			w.addViolation("hook of %s was removed too early: the Machine may still have traffic", m.Name)
 		}
 	})
 	exists(func(m *machine, d Decision) { // Update the status.
-		if m.Was == d.State {
-			m.untold = m.untold && w.l.Frozen != ""
+		if m.PreviousState == d.State {
+			m.statusStale = m.statusStale && w.l.FrozenReason != ""
 			return
 		}
 		if !may() {
-			m.untold = true
+			m.statusStale = true
 			return
 		}
-		if !m.untold && !m.kept && !follows(m.Was, d.State) {
-			w.breach("%s made an invalid transition from %q to %q", m.Name, m.Was, d.State)
+		if !m.statusStale && !m.groupStale && !validTransition(m.PreviousState, d.State) {
+			w.addViolation("%s made an invalid transition from %q to %q", m.Name, m.PreviousState, d.State)
 		}
-		m.Was, m.untold, m.kept = d.State, false, d.Want != m.Placed
+		m.PreviousState, m.statusStale, m.groupStale = d.State, false, d.DesiredGroupState != m.GroupState
 	})
 	return made
 }
 
 // mayReleaseEarly reports whether the hook may be removed while the Machine still has traffic.
-func (w *world) exit(m *machine, served bool) bool {
-	return !w.l.Hooked || w.l.Leaving || w.l.ClusterLeaving || m.Dead && m.Deleting && served && m.Sight.Healthy == 0 ||
-		!served && m.Waited >= w.l.MaxWait && (m.Deleting && w.l.Release || !m.Selected)
+func (w *model) mayReleaseEarly(m *machine, served bool) bool {
+	return !w.l.HooksEnabled || w.l.Deleting || w.l.ClusterDeleting || m.MachineUnhealthy && m.Deleting && served && m.Observation.Healthy == 0 ||
+		!served && m.Waited >= w.l.MaxWait && (m.Deleting && w.l.ReleaseOnMaxWait || !m.Selected)
 }
 
 // validTransition reports whether a state change is allowed. A target can start draining in any
 // state, and normally returns to service through Adding.
-func follows(from, to State) bool {
+func validTransition(from, to State) bool {
 	switch to {
 	case Active:
 		return from == Adding || from == Unhealthy || from == Active || from == Removing // The last active target keeps serving in Removing.
@@ -206,28 +206,28 @@ func follows(from, to State) bool {
 }
 
 // apply makes proxy i apply the current TargetGroup.
-func (w *world) apply(i int) {
+func (w *model) apply(i int) {
 	p := w.proxies[i]
-	if p.word.Out || p.silent {
+	if p.status.OutOfService || p.unreachable {
 		return
 	}
 	p.applied = w.version
 	for _, m := range w.machines {
-		if m.applied[i] = m.Placed; m.Placed == serving && p.healthy[slices.Index(w.machines, m)] {
+		if m.applied[i] = m.GroupState; m.GroupState == serving && p.healthy[slices.Index(w.machines, m)] {
 			m.conns[i]++
 		}
 	}
 }
 
 // report makes proxy i report its applied version and its unhealthy and draining targets.
-func (w *world) report(i int) {
+func (w *model) report(i int) {
 	p := w.proxies[i]
-	if p.word.Out || p.silent {
+	if p.status.OutOfService || p.unreachable {
 		return
 	}
 	r := &v1alpha1.ProxyReport{}
 	for n, m := range w.machines {
-		e := v1alpha1.ReportedMember{GroupUID: "g", TargetUID: m.Name, Address: "10.0.0.1"}
+		e := v1alpha1.ReportedTarget{GroupUID: "g", TargetUID: m.Name, Address: "10.0.0.1"}
 		switch {
 		case m.applied[i] == draining && m.conns[i] > 0:
 			e.State, e.OpenConnections = v1alpha1.ReportedDraining, int64(m.conns[i])
@@ -238,17 +238,17 @@ func (w *world) report(i int) {
 		default:
 			continue
 		}
-		r.Members = append(r.Members, e)
+		r.Targets = append(r.Targets, e)
 	}
-	next := *p.word
-	next.Through = ack.Vector{ack.TargetGroups: p.applied}
+	next := *p.status
+	next.Applied = ack.Vector{ack.TargetGroups: p.applied}
 	next.Reports = maps.Clone(next.Reports)
 	next.Reports["ns"] = r
-	p.word = &next
+	p.status = &next
 }
 
 // closeConnections closes the connections of proxy i to draining and unlisted Machines.
-func (w *world) end(i int) {
+func (w *model) closeConnections(i int) {
 	for _, m := range w.machines {
 		if m.applied[i] != serving {
 			m.conns[i] = 0
@@ -256,26 +256,26 @@ func (w *world) end(i int) {
 	}
 }
 
-func (w *world) fence(i int) {
-	next := *w.proxies[i].word
-	next.Out = true
-	w.proxies[i].word = &next
+func (w *model) fence(i int) {
+	next := *w.proxies[i].status
+	next.OutOfService = true
+	w.proxies[i].status = &next
 }
 
 // clusterAPI completes the deletion of Machines that have no hook.
-func (w *world) clusterAPI() {
+func (w *model) clusterAPI() {
 	for _, m := range w.machines {
-		if m.exists && m.Deleting && !m.Hook {
+		if m.exists && m.Deleting && !m.HasHook {
 			m.exists = false
-			m.Member = Member{Name: m.Name, Placed: m.Placed, Deleting: true}
+			m.Target = Target{Name: m.Name, GroupState: m.GroupState, Deleting: true}
 		}
 	}
 }
 
-func (w *world) pass(d time.Duration) {
+func (w *model) advance(d time.Duration) {
 	for _, m := range w.machines {
 		if m.Deleting || !m.Selected {
-			m.Waited = Wait(w.l, m.Waited+d, false, m.Placed == serving)
+			m.Waited = EffectiveWait(w.l, m.Waited+d, false, m.GroupState == serving)
 		} else {
 			m.Waited = 0
 		}

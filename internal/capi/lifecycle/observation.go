@@ -11,66 +11,66 @@ import (
 
 // TargetObservation summarizes the reported health or drain progress of a target in its current
 // TargetGroup state. It comes from the proxies or from a single observer, such as a provider.
-type Sight struct {
+type TargetObservation struct {
 	// Observer names the single observer in messages, and is empty for proxies. A single observer
 	// counts as one live proxy once it has reported on the target.
-	By string
+	Observer string
 	// Live is the number of live proxies that are not frozen. Healthy and Unhealthy count their
 	// health check results. The remaining proxies have no result yet.
 	Live, Healthy, Unhealthy int
 	// UnhealthyReason is the message of the first proxy that reports the target as unhealthy.
-	Why string
+	UnhealthyReason string
 	// Drained is true if every proxy that could send traffic to a draining target, including
 	// unreachable proxies, has confirmed the drain.
-	Gone bool
+	Drained bool
 	// PendingProxies are the proxies that have not confirmed the drain.
-	Against []ack.Waiting
+	PendingProxies []ack.Waiting
 	// WaitReason explains why Observer has not confirmed the drain.
-	Waits string
+	WaitReason string
 }
 
 // waitMessage explains why the target is not drained yet.
-func (s *Sight) against() string {
-	if s.By != "" {
-		return fmt.Sprintf("waiting for %s: %s", s.By, s.Waits)
+func (s *TargetObservation) waitMessage() string {
+	if s.Observer != "" {
+		return fmt.Sprintf("waiting for %s: %s", s.Observer, s.WaitReason)
 	}
-	return "waiting for proxies: " + ack.Names(s.Against)
+	return "waiting for proxies: " + ack.FormatWaiting(s.PendingProxies)
 }
 
 // TargetQuery identifies the TargetGroup entry to observe.
-type Asked struct {
+type TargetQuery struct {
 	// Removal identifies the target and the resource version that proxies must have applied.
 	ack.Removal
 	// Draining is true if the TargetGroup marks the target as draining.
 	Draining bool
 	// IncludesCheck reports whether a health check in a ProxyReport belongs to the LoadBalancer. If
 	// it is nil, all checks are included.
-	Counts func(check string) bool
+	IncludesCheck func(check string) bool
 }
 
 // Observe summarizes the proxies' reports on a target. The caller must pass all proxies that could
 // send traffic to the target, sorted by name. Proxies do not list healthy targets, so a proxy
 // counts toward Healthy only if it has applied the TargetGroup and its report is complete.
-func Look(m Asked, proxies []*ack.Proxy) Sight {
-	var s Sight
+func Observe(m TargetQuery, proxies []*ack.Proxy) TargetObservation {
+	var s TargetObservation
 	if m.Draining {
-		s.Against = ack.JudgeRemoved(m.Removal, proxies)
-		s.Gone = len(s.Against) == 0
+		s.PendingProxies = ack.PendingRemoval(m.Removal, proxies)
+		s.Drained = len(s.PendingProxies) == 0
 		return s
 	}
 	for _, p := range proxies {
-		if !p.Live || p.Out || !p.Reported || p.Frozen() {
+		if !p.Live || p.OutOfService || !p.Reported || p.Frozen() {
 			continue
 		}
 		s.Live++
-		unhealthy, unchecked, why := m.word(p)
+		unhealthy, unchecked, why := m.reportedHealth(p)
 		switch {
 		case unhealthy:
 			s.Unhealthy++
-			if s.Why == "" {
-				s.Why = strings.TrimSuffix(p.Name+": "+why, ".")
+			if s.UnhealthyReason == "" {
+				s.UnhealthyReason = strings.TrimSuffix(p.Name+": "+why, ".")
 			}
-		case m.Address == "", unchecked, p.Through[ack.TargetGroups] < m.Version, !p.Settled, slices.Contains(p.Held, m.Namespace), m.truncated(p):
+		case m.Address == "", unchecked, p.Applied[ack.TargetGroups] < m.Version, !p.ReportsCurrent, slices.Contains(p.UnconfirmedNamespaces, m.Namespace), m.truncated(p):
 		default:
 			s.Healthy++
 		}
@@ -78,19 +78,19 @@ func Look(m Asked, proxies []*ack.Proxy) Sight {
 	return s
 }
 
-func (m *Asked) truncated(p *ack.Proxy) bool {
+func (m *TargetQuery) truncated(p *ack.Proxy) bool {
 	r := p.Reports[m.Namespace]
 	return r != nil && r.Truncated
 }
 
 // reportedHealth returns the target's health according to one proxy's report.
-func (m *Asked) word(p *ack.Proxy) (unhealthy, unchecked bool, why string) {
+func (m *TargetQuery) reportedHealth(p *ack.Proxy) (unhealthy, unchecked bool, why string) {
 	r := p.Reports[m.Namespace]
 	if r == nil {
 		return false, false, ""
 	}
-	for _, e := range r.Members {
-		if e.GroupUID != m.GroupUID || e.TargetUID != m.TargetUID || m.Counts != nil && !m.Counts(e.Check) {
+	for _, e := range r.Targets {
+		if e.GroupUID != m.GroupUID || e.TargetUID != m.TargetUID || m.IncludesCheck != nil && !m.IncludesCheck(e.Check) {
 			continue
 		}
 		switch e.State {

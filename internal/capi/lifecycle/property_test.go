@@ -17,28 +17,28 @@ import (
 //   - An inferred cause never drains the last active target.
 //
 // Once all proxies respond or are fenced, every removal must complete and writes must stop.
-func TestMembersUnderAnyEvents(t *testing.T) {
+func TestInvariantsUnderRandomEvents(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := LoadBalancer{
-			Hooked: rapid.IntRange(0, 4).Draw(t, "hooked") > 0, MaxWait: 10 * time.Minute, Release: rapid.Bool().Draw(t, "release"),
+			HooksEnabled: rapid.IntRange(0, 4).Draw(t, "hooked") > 0, MaxWait: 10 * time.Minute, ReleaseOnMaxWait: rapid.Bool().Draw(t, "release"),
 		}
-		w := newWorld(l, rapid.IntRange(1, 4).Draw(t, "machines"), rapid.IntRange(1, 3).Draw(t, "proxies"))
+		w := newModel(l, rapid.IntRange(1, 4).Draw(t, "machines"), rapid.IntRange(1, 3).Draw(t, "proxies"))
 		var history []string
 		for range rapid.IntRange(0, 120).Draw(t, "events") {
 			history = append(history, w.event(t))
-			if len(w.breaches) > 0 {
-				t.Fatalf("%v\nafter %v", w.breaches, history)
+			if len(w.violations) > 0 {
+				t.Fatalf("%v\nafter %v", w.violations, history)
 			}
 		}
 		w.settle()
-		if len(w.breaches) > 0 {
-			t.Fatalf("at the end: %v\nafter %v", w.breaches, history)
+		if len(w.violations) > 0 {
+			t.Fatalf("at the end: %v\nafter %v", w.violations, history)
 		}
 	})
 }
 
 // event applies a random event and returns its description.
-func (w *world) event(t *rapid.T) string {
+func (w *model) event(t *rapid.T) string {
 	m := w.machines[rapid.IntRange(0, len(w.machines)-1).Draw(t, "machine")]
 	i := rapid.IntRange(0, len(w.proxies)-1).Draw(t, "proxy")
 	// Routine manager and proxy events are repeated to make them more likely.
@@ -57,7 +57,7 @@ func (w *world) event(t *rapid.T) string {
 	case "report":
 		w.report(i)
 	case "end":
-		w.end(i)
+		w.closeConnections(i)
 	case "healthy", "unhealthy":
 		w.proxies[i].healthy[slices.Index(w.machines, m)] = kind == "healthy"
 	case "delete":
@@ -69,57 +69,57 @@ func (w *world) event(t *rapid.T) string {
 	case "deselect", "select":
 		m.Selected = kind == "select"
 	case "addresses", "addressless":
-		m.Addressed = kind == "addresses"
+		m.HasAddress = kind == "addresses"
 	case "dead", "remediated":
-		m.Dead = m.exists
+		m.MachineUnhealthy = m.exists
 		m.Deleting = m.Deleting || kind == "remediated"
 	case "dropped": // A user removes the TargetGroup entry, unless it is the only remaining record of traffic.
-		if was := m.Placed; was != Absent {
-			if m.Placed = Absent; w.sends(m) && !m.Hook && slices.Contains([]State{"", Waiting, Removed, Disabled}, m.Was) {
-				m.Placed = was
+		if was := m.GroupState; was != Absent {
+			if m.GroupState = Absent; w.mayHaveTraffic(m) && !m.HasHook && slices.Contains([]State{"", Waiting, Removed, Disabled}, m.PreviousState) {
+				m.GroupState = was
 			} else {
 				w.version++
 			}
 		}
 	case "unhooked": // A user removes the hook.
-		if !w.sends(m) {
-			m.Hook = false
+		if !w.mayHaveTraffic(m) {
+			m.HasHook = false
 		}
 	case "pass":
-		w.pass(4 * time.Minute)
+		w.advance(4 * time.Minute)
 	case "clusterapi":
 		w.clusterAPI()
 	case "freeze", "unfreeze":
-		w.l.Frozen = map[string]string{"freeze": "paused", "unfreeze": ""}[kind]
+		w.l.FrozenReason = map[string]string{"freeze": "paused", "unfreeze": ""}[kind]
 	case "rejectwrites", "acceptwrites":
-		w.refuses = kind == "rejectwrites"
+		w.rejectGroupWrites = kind == "rejectwrites"
 	case "unreachable", "back":
-		w.proxies[i].silent = kind == "unreachable"
+		w.proxies[i].unreachable = kind == "unreachable"
 	case "fence":
-		if w.proxies[i].silent {
+		if w.proxies[i].unreachable {
 			w.fence(i)
 		}
 	case "lost": // clusterctl move drops the status but keeps hooks, which are annotations.
-		if w.l.Hooked && m.Placed != Absent {
-			m.Was, m.untold = "", true
+		if w.l.HooksEnabled && m.GroupState != Absent {
+			m.PreviousState, m.statusStale = "", true
 		}
 	case "leaving":
-		w.l.Leaving = w.l.Leaving || rapid.IntRange(0, 9).Draw(t, "chance") == 0
+		w.l.Deleting = w.l.Deleting || rapid.IntRange(0, 9).Draw(t, "chance") == 0
 	case "clusterleaving":
-		w.l.ClusterLeaving = w.l.ClusterLeaving || rapid.IntRange(0, 9).Draw(t, "chance") == 0
+		w.l.ClusterDeleting = w.l.ClusterDeleting || rapid.IntRange(0, 9).Draw(t, "chance") == 0
 	case "recreate": // A new Machine replaces a deleted one.
-		if !m.exists && m.Placed == Absent && !w.sends(m) {
-			m.exists, m.Member = true, Member{Name: m.Name, Selected: true, Addressed: true}
+		if !m.exists && m.GroupState == Absent && !w.mayHaveTraffic(m) {
+			m.exists, m.Target = true, Target{Name: m.Name, Selected: true, HasAddress: true}
 		}
 	}
 	return fmt.Sprintf("%s(%s,%d)", kind, m.Name, i)
 }
 
 // settle runs the model without faults until it converges, and checks the final state.
-func (w *world) settle() {
-	w.l.Frozen, w.refuses = "", false
+func (w *model) settle() {
+	w.l.FrozenReason, w.rejectGroupWrites = "", false
 	for i, p := range w.proxies {
-		if p.silent {
+		if p.unreachable {
 			w.fence(i)
 		}
 	}
@@ -129,37 +129,37 @@ func (w *world) settle() {
 		w.clusterAPI()
 		for i := range w.proxies {
 			w.apply(i)
-			w.end(i)
+			w.closeConnections(i)
 			w.report(i)
 		}
-		w.pass(time.Minute)
+		w.advance(time.Minute)
 	}
 	if writes > 0 {
-		w.breach("got %d writes in steady state, want 0", writes)
+		w.addViolation("got %d writes in steady state, want 0", writes)
 	}
 	for _, m := range w.machines {
-		switch leaves := m.leaves(w.l); {
+		switch leaves := m.shouldRemove(w.l); {
 		case m.exists && m.Deleting:
-			w.breach("%s is still being deleted: state %s, hook %v", m.Name, m.Was, m.Hook)
-		case !m.exists && m.Placed != Absent:
-			w.breach("%s is deleted but still in the TargetGroup", m.Name)
-		case m.exists && leaves && (m.Hook || m.Was != Removed):
-			w.breach("%s should be removed, but has state %s, hook %v", m.Name, m.Was, m.Hook)
-		case m.exists && leaves && !w.l.Leaving && m.Placed != Absent:
-			w.breach("%s is deselected but still in the TargetGroup", m.Name)
-		case m.exists && !leaves && w.l.Hooked && !w.l.ClusterLeaving && m.Placed == serving && !m.Hook:
-			w.breach("%s serves without its hook", m.Name)
+			w.addViolation("%s is still being deleted: state %s, hook %v", m.Name, m.PreviousState, m.HasHook)
+		case !m.exists && m.GroupState != Absent:
+			w.addViolation("%s is deleted but still in the TargetGroup", m.Name)
+		case m.exists && leaves && (m.HasHook || m.PreviousState != Removed):
+			w.addViolation("%s should be removed, but has state %s, hook %v", m.Name, m.PreviousState, m.HasHook)
+		case m.exists && leaves && !w.l.Deleting && m.GroupState != Absent:
+			w.addViolation("%s is deselected but still in the TargetGroup", m.Name)
+		case m.exists && !leaves && w.l.HooksEnabled && !w.l.ClusterDeleting && m.GroupState == serving && !m.HasHook:
+			w.addViolation("%s serves without its hook", m.Name)
 		}
 	}
 }
 
 // An unreachable proxy blocks Machine deletion until maxWait with the Release policy, and until the
 // proxy is fenced with the Block policy.
-func TestASilentProxyHoldsAMachineNoLongerThanThePolicySays(t *testing.T) {
+func TestMaxWaitPolicyWithUnreachableProxy(t *testing.T) {
 	for _, release := range []bool{true, false} {
 		l := hooked
-		l.Release = release
-		w := newWorld(l, 2, 2)
+		l.ReleaseOnMaxWait = release
+		w := newModel(l, 2, 2)
 		round := func(n int) {
 			for range n {
 				w.step(1 << 20)
@@ -167,23 +167,23 @@ func TestASilentProxyHoldsAMachineNoLongerThanThePolicySays(t *testing.T) {
 				for i, p := range w.proxies {
 					p.healthy[0], p.healthy[1] = true, true
 					w.apply(i)
-					w.end(i)
+					w.closeConnections(i)
 					w.report(i)
 				}
 			}
 		}
 		round(5)
 		m := w.machines[0]
-		if m.Was != Active || !m.Hook {
-			t.Fatalf("release %v: got state %s, hook %v; want active with a hook", release, m.Was, m.Hook)
+		if m.PreviousState != Active || !m.HasHook {
+			t.Fatalf("release %v: got state %s, hook %v; want active with a hook", release, m.PreviousState, m.HasHook)
 		}
-		w.proxies[1].silent = true
+		w.proxies[1].unreachable = true
 		m.Deleting = true
-		w.pass(9 * time.Minute)
-		if round(5); !m.exists || !m.Hook || m.Was != Removing {
-			t.Fatalf("release %v: got state %s, hook %v before maxWait; want removing with a hook", release, m.Was, m.Hook)
+		w.advance(9 * time.Minute)
+		if round(5); !m.exists || !m.HasHook || m.PreviousState != Removing {
+			t.Fatalf("release %v: got state %s, hook %v before maxWait; want removing with a hook", release, m.PreviousState, m.HasHook)
 		}
-		w.pass(time.Hour)
+		w.advance(time.Hour)
 		if round(5); m.exists == release {
 			t.Fatalf("release %v: Machine exists after maxWait = %v, want %v", release, m.exists, !release)
 		}
@@ -191,8 +191,8 @@ func TestASilentProxyHoldsAMachineNoLongerThanThePolicySays(t *testing.T) {
 		if round(5); m.exists {
 			t.Errorf("release %v: Machine still exists after the proxy was fenced", release)
 		}
-		if len(w.breaches) > 0 {
-			t.Error(w.breaches)
+		if len(w.violations) > 0 {
+			t.Error(w.violations)
 		}
 	}
 }

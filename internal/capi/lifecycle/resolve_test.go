@@ -50,7 +50,7 @@ func TestAddresses(t *testing.T) {
 			kind, value, _ := strings.Cut(s, "=")
 			have = append(have, Address{kind, value})
 		}
-		if got := strings.Join(Addresses(have, c.types, OwnAddresses(c.own...)), " "); got != c.want {
+		if got := strings.Join(Addresses(have, c.types, MatchAddresses(c.own...)), " "); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
@@ -58,7 +58,7 @@ func TestAddresses(t *testing.T) {
 
 // For any input, the selected addresses are valid in a TargetGroup and exclude the load balancer's
 // address.
-func TestAddressesAreThoseThatATargetGroupTakes(t *testing.T) {
+func TestAddressesAreValidTargetAddresses(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		own := rapid.StringMatching(`(10\.0\.0\.[1-3]|fd00::[1-3])`).Draw(t, "own")
 		var have []Address
@@ -68,7 +68,7 @@ func TestAddressesAreThoseThatATargetGroupTakes(t *testing.T) {
 				rapid.OneOf(rapid.StringMatching(`(10\.0\.0\.[1-9]|fd00::[1-9]|127\.0\.0\.1|fe80::1)(/[0-9]{1,3})?`), rapid.StringMatching(`[a-zA-Z0-9._:/-]{0,20}`), rapid.String()).Draw(t, "value"),
 			})
 		}
-		got := Addresses(have, rapid.SampledFrom([][]string{nil, {"Hostname", "InternalIP"}}).Draw(t, "types"), OwnAddresses(own))
+		got := Addresses(have, rapid.SampledFrom([][]string{nil, {"Hostname", "InternalIP"}}).Draw(t, "types"), MatchAddresses(own))
 		four, six := 0, 0
 		for _, a := range got {
 			switch ip, err := netip.ParseAddr(a); {
@@ -120,9 +120,9 @@ func TestPlace(t *testing.T) {
 	if show(have) != "b:Serving:10.0.0.2" {
 		t.Errorf("Place modified its input: %s", show(have))
 	}
-	reborn := Place(have, []Resolved{{Name: "b", UID: "uid-new", State: serving}})
-	if show(reborn) != "b:Serving:" || reborn[0][0].Weight != nil {
-		t.Errorf("recreated target inherited the old address or weight: %s", show(reborn))
+	recreated := Place(have, []Resolved{{Name: "b", UID: "uid-new", State: serving}})
+	if show(recreated) != "b:Serving:" || recreated[0][0].Weight != nil {
+		t.Errorf("recreated target inherited the old address or weight: %s", show(recreated))
 	}
 	if got := Place(nil, nil); len(got) != 1 || len(got[0]) != 0 {
 		t.Errorf("Place(nil, nil) = %v, want one empty group", got)
@@ -170,7 +170,7 @@ func TestTargetsStayInTheirGroups(t *testing.T) {
 	})
 }
 
-func TestWhichMachinesALoadBalancerHas(t *testing.T) {
+func TestMachineSelectorAndRole(t *testing.T) {
 	lb := func(change ...func(*clusterv1.LoadBalancerSpec)) *clusterv1.LoadBalancer {
 		l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Name: "my-cluster-control-plane-lb"}}
 		for _, f := range change {
@@ -224,32 +224,32 @@ func TestWhichMachinesALoadBalancerHas(t *testing.T) {
 		{nil, nil, clusterv1.RoleControlPlane, clusterv1.RoleControlPlane},
 		{map[string]string{clusterv1.ClassAnnotation: "edge"}, nil, "", clusterv1.RoleWorkload}, // The class annotation implies the name prod-api.
 	} {
-		if got := RoleOf(lb(func(s *clusterv1.LoadBalancerSpec) { s.Role = c.spec }), NamedBy("prod", c.cluster, c.controlPlane)); got != c.want {
+		if got := RoleOf(lb(func(s *clusterv1.LoadBalancerSpec) { s.Role = c.spec }), ControlPlaneLoadBalancerName("prod", c.cluster, c.controlPlane)); got != c.want {
 			t.Errorf("%+v: %s", c, got)
 		}
 	}
 }
 
 // Generated LoadBalancer names are unique and are valid label values.
-func TestWhichLoadBalancerIsMade(t *testing.T) {
+func TestDefaultLoadBalancerName(t *testing.T) {
 	class := map[string]string{clusterv1.ClassAnnotation: "edge"}
-	if got := NamedBy("prod", class, nil); got != "prod-api" {
+	if got := ControlPlaneLoadBalancerName("prod", class, nil); got != "prod-api" {
 		t.Errorf("%q", got)
 	}
-	if got := NamedBy("prod", class, map[string]string{NameAnnotation: "mine"}); got != "mine" {
+	if got := ControlPlaneLoadBalancerName("prod", class, map[string]string{NameAnnotation: "mine"}); got != "mine" {
 		t.Errorf("%q", got)
 	}
 	seen := map[string]bool{}
 	for _, cluster := range []string{strings.Repeat("a", 59), strings.Repeat("a", 60), strings.Repeat("a", 61), strings.Repeat("a", 50) + "---------b"} {
-		got := MadeFor(cluster)
-		if len(got) > 63 || !dnsName.MatchString(got) || seen[got] || got != MadeFor(cluster) {
+		got := DefaultLoadBalancerName(cluster)
+		if len(got) > 63 || !dnsName.MatchString(got) || seen[got] || got != DefaultLoadBalancerName(cluster) {
 			t.Errorf("%s: %s", cluster, got)
 		}
 		seen[got] = true
 	}
 }
 
-func TestWhichMachinesGetTheLabel(t *testing.T) {
+func TestNeedsLabel(t *testing.T) {
 	of := func(pairs ...string) labels.Set {
 		out := labels.Set{ClusterNameLabel: "my-cluster", ControlPlaneLabel: ""}
 		for i := 0; i < len(pairs); i += 2 {
@@ -272,7 +272,7 @@ func TestWhichMachinesGetTheLabel(t *testing.T) {
 		"it is being deleted":   {of(), true, "lb", false},
 		"no LoadBalancer name":  {of(), false, "", false},
 	} {
-		if got := WantsLabel(c.machine, c.deleting, "my-cluster", c.named); got != c.want {
+		if got := NeedsLabel(c.machine, c.deleting, "my-cluster", c.named); got != c.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

@@ -34,14 +34,14 @@ func ClusterName(l *clusterv1.LoadBalancer) string {
 // ControlPlaneLoadBalancerName returns the name of a Cluster's control plane LoadBalancer, given
 // the Cluster's name and the annotations of the Cluster and its control plane object. It returns ""
 // if the annotations specify neither a LoadBalancer nor a class.
-func NamedBy(name string, cluster, controlPlane map[string]string) string {
+func ControlPlaneLoadBalancerName(name string, cluster, controlPlane map[string]string) string {
 	switch {
 	case cluster[NameAnnotation] != "":
 		return cluster[NameAnnotation]
 	case controlPlane[NameAnnotation] != "":
 		return controlPlane[NameAnnotation]
 	case cluster[clusterv1.ClassAnnotation] != "":
-		return MadeFor(name)
+		return DefaultLoadBalancerName(name)
 	}
 	return ""
 }
@@ -51,7 +51,7 @@ const maxName = 63
 
 // DefaultLoadBalancerName returns the name of the control plane LoadBalancer that is created for a
 // Cluster that does not specify a name.
-func MadeFor(cluster string) string {
+func DefaultLoadBalancerName(cluster string) string {
 	const suffix = "-api"
 	if len(cluster)+len(suffix) <= maxName {
 		return cluster + suffix
@@ -93,7 +93,7 @@ func Selector(l *clusterv1.LoadBalancer) (labels.Selector, error) {
 
 // NeedsLabel reports whether a control plane Machine needs NameLabel so that the default selector
 // matches it. If another field manager set a different value, the API server detects the conflict.
-func WantsLabel(machine labels.Set, deleting bool, cluster, named string) bool {
+func NeedsLabel(machine labels.Set, deleting bool, cluster, named string) bool {
 	_, controlPlane := machine[ControlPlaneLabel]
 	return named != "" && controlPlane && !deleting && machine[ClusterNameLabel] == cluster && machine[NameLabel] != named
 }

@@ -15,13 +15,13 @@ func Strip(annotations map[string]string) map[string]string {
 	}
 	out = maps.Clone(out)
 	maps.DeleteFunc(out, func(key, value string) bool {
-		return isHook(key, value) || key == StatusAnnotation || strings.HasPrefix(key, WantedPrefix)
+		return isHook(key, value) || key == StatusAnnotation || strings.HasPrefix(key, DesiredStatePrefix)
 	})
 	return out
 }
 
 // HasAnyHook reports whether annotations contain the deletion hook of any LoadBalancer.
-func HookedByAny(annotations map[string]string) bool {
+func HasAnyHook(annotations map[string]string) bool {
 	for key, value := range annotations {
 		if isHook(key, value) {
 			return true

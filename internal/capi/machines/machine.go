@@ -18,7 +18,7 @@ type Machine struct {
 	Deleting bool
 	// Unhealthy is true if the HealthCheckSucceeded condition is false, because of Node conditions or
 	// a remediation request. The Machine may still be serving traffic.
-	Dead bool
+	Unhealthy bool
 	// Cause is the inferred reason to drain the target, if any.
 	Cause lifecycle.Cause
 	// Ready is the status of the APIServerPodHealthy condition if there is one, and otherwise the
@@ -36,7 +36,7 @@ func (m *Machine) Disabled() bool {
 }
 
 // PauseReason returns why the Machine must not be modified, or "" if it may be.
-func (m *Machine) Still() string {
+func (m *Machine) PauseReason() string {
 	if _, ok := m.Annotations[clusterv1.MoveAnnotation]; ok {
 		return "the Machine is being moved to another management cluster"
 	}
@@ -50,31 +50,31 @@ func (m *Machine) Still() string {
 func Read(u *unstructured.Unstructured) Machine {
 	m := Machine{
 		Name: u.GetName(), UID: string(u.GetUID()), Labels: u.GetLabels(), Annotations: u.GetAnnotations(),
-		Deleting: u.GetDeletionTimestamp() != nil, Zone: word(u, "spec", "failureDomain"),
+		Deleting: u.GetDeletionTimestamp() != nil, Zone: nestedString(u, "spec", "failureDomain"),
 	}
-	for _, a := range list(u, "status", "addresses") {
-		m.Addresses = append(m.Addresses, lifecycle.Address{Type: text(a, "type"), Value: text(a, "address")})
+	for _, a := range nestedObjects(u, "status", "addresses") {
+		m.Addresses = append(m.Addresses, lifecycle.Address{Type: stringField(a, "type"), Value: stringField(a, "address")})
 	}
-	served := ""
-	for _, c := range slices.Concat(list(u, "status", "conditions"), list(u, "status", "v1beta2", "conditions")) {
-		switch is := text(c, "status"); text(c, "type") {
+	apiServerHealthy := ""
+	for _, c := range slices.Concat(nestedObjects(u, "status", "conditions"), nestedObjects(u, "status", "v1beta2", "conditions")) {
+		switch status := stringField(c, "status"); stringField(c, "type") {
 		case "NodeReady":
-			m.Ready = is
+			m.Ready = status
 		case "APIServerPodHealthy":
-			served = is
+			apiServerHealthy = status
 		case "Updating":
-			if is == "True" {
+			if status == "True" {
 				m.Cause = lifecycle.InPlaceUpdate
 			}
 		case "HealthCheckSucceeded":
-			m.Dead = m.Dead || is == "False"
+			m.Unhealthy = m.Unhealthy || status == "False"
 		}
 	}
-	m.Ready = cmp.Or(served, m.Ready)
+	m.Ready = cmp.Or(apiServerHealthy, m.Ready)
 	return m
 }
 
-func word(u *unstructured.Unstructured, fields ...string) string {
+func nestedString(u *unstructured.Unstructured, fields ...string) string {
 	s, _, err := unstructured.NestedString(u.Object, fields...)
 	if err != nil {
 		return ""
@@ -83,7 +83,7 @@ func word(u *unstructured.Unstructured, fields ...string) string {
 }
 
 // nestedObjects returns the objects in a list field without copying them.
-func list(u *unstructured.Unstructured, fields ...string) []map[string]any {
+func nestedObjects(u *unstructured.Unstructured, fields ...string) []map[string]any {
 	v, _, err := unstructured.NestedFieldNoCopy(u.Object, fields...)
 	if err != nil {
 		return nil
@@ -101,7 +101,7 @@ func list(u *unstructured.Unstructured, fields ...string) []map[string]any {
 	return out
 }
 
-func text(o map[string]any, field string) string {
+func stringField(o map[string]any, field string) string {
 	s, ok := o[field].(string)
 	if !ok {
 		return ""

@@ -58,7 +58,7 @@ func TestReadNode(t *testing.T) {
 		"paused, moved": {func(n *corev1.Node) {
 			n.Annotations[clusterv1.PausedAnnotation] = ""
 			n.Annotations[clusterv1.MoveAnnotation] = ""
-		}, func(m Machine) bool { return m.Still() == "" }},
+		}, func(m Machine) bool { return m.PauseReason() == "" }},
 	} {
 		n := node(c.change)
 		read := ReadNode(n)
@@ -75,7 +75,7 @@ func TestReadNode(t *testing.T) {
 }
 
 // newNodeInput returns the input for a LoadBalancer whose targets are the named Nodes, all active.
-func ofNodes(names ...string) Facts {
+func newNodeInput(names ...string) Input {
 	var all []Machine
 	for _, name := range names {
 		all = append(all, Machine{
@@ -83,79 +83,79 @@ func ofNodes(names ...string) Facts {
 			Addresses: []lifecycle.Address{{Type: "InternalIP", Value: "10.0.0." + name}}, Ready: "True",
 		})
 	}
-	f := facts(all...)
+	f := newInput(all...)
 	f.Kind, f.LoadBalancer.Spec.ClusterName = lifecycle.Nodes, ""
-	f.Shared = Held(f.Kind, f.LoadBalancer)
+	f.Shared = HookPolicy(f.Kind, f.LoadBalancer)
 	f.Selects = func(m *Machine) bool { return m.Labels["role"] == "edge" }
 	f.Groups[0].Object.Labels = map[string]string{v1alpha1.LabelGeneratedFrom: "Node"}
 	return f
 }
 
-func TestPlansOfNodes(t *testing.T) {
+func TestPlanForNodes(t *testing.T) {
 	for name, c := range map[string]struct {
-		change func(*Facts)
+		change func(*Input)
 		want   []string
 		// status is the expected status annotation of the first Node.
-		status string
-		rests  bool
+		status    string
+		unchanged bool
 	}{
-		"steady state": {want: []string{"0:1=Serving", "0:2=Serving"}, rests: true},
-		"another kind": {change: func(f *Facts) { f.Groups[0].Object.Labels[v1alpha1.LabelGeneratedFrom] = "Machine" }, want: []string{"0:1=Serving", "0:2=Serving"}},
+		"steady state": {want: []string{"0:1=Serving", "0:2=Serving"}, unchanged: true},
+		"another kind": {change: func(f *Input) { f.Groups[0].Object.Labels[v1alpha1.LabelGeneratedFrom] = "Machine" }, want: []string{"0:1=Serving", "0:2=Serving"}},
 		"disabled": {
-			change: func(f *Facts) { f.Machines[0].Annotations[clusterv1.DisabledAnnotation] = "" }, want: []string{"0:1=Draining", "0:2=Serving"}, status: "ns/api=disabling,other/api=removing",
+			change: func(f *Input) { f.Machines[0].Annotations[clusterv1.DisabledAnnotation] = "" }, want: []string{"0:1=Draining", "0:2=Serving"}, status: "ns/api=disabling,other/api=removing",
 		},
-		"unselected":      {change: func(f *Facts) { f.Machines[0].Labels = nil }, want: []string{"0:1=Draining", "0:2=Serving"}, status: "ns/api=removing,other/api=removing"},
-		"is gone":         {change: func(f *Facts) { f.Machines = f.Machines[1:] }, want: []string{"0:1=Draining", "0:2=Serving"}},
-		"all gone":        {change: func(f *Facts) { f.Machines = nil }, want: []string{"0:1=Serving", "0:2=Serving"}, rests: true},
-		"scaled down":     {change: func(f *Facts) { f.Machines[0].Cause = lifecycle.ScaleDown }, want: []string{"0:1=Draining", "0:2=Serving"}, status: "ns/api=removing,other/api=removing"},
-		"all scaled down": {change: func(f *Facts) { f.Machines[0].Cause, f.Machines[1].Cause = lifecycle.ScaleDown, lifecycle.ScaleDown }, want: []string{"0:1=Serving", "0:2=Serving"}, rests: true},
+		"unselected":      {change: func(f *Input) { f.Machines[0].Labels = nil }, want: []string{"0:1=Draining", "0:2=Serving"}, status: "ns/api=removing,other/api=removing"},
+		"is gone":         {change: func(f *Input) { f.Machines = f.Machines[1:] }, want: []string{"0:1=Draining", "0:2=Serving"}},
+		"all gone":        {change: func(f *Input) { f.Machines = nil }, want: []string{"0:1=Serving", "0:2=Serving"}, unchanged: true},
+		"scaled down":     {change: func(f *Input) { f.Machines[0].Cause = lifecycle.ScaleDown }, want: []string{"0:1=Draining", "0:2=Serving"}, status: "ns/api=removing,other/api=removing"},
+		"all scaled down": {change: func(f *Input) { f.Machines[0].Cause, f.Machines[1].Cause = lifecycle.ScaleDown, lifecycle.ScaleDown }, want: []string{"0:1=Serving", "0:2=Serving"}, unchanged: true},
 		"recreated": {
-			change: func(f *Facts) { f.Machines[0].UID, f.Machines[0].Annotations = "new", nil }, want: []string{"0:1=Serving", "0:2=Serving"}, status: "ns/api=adding",
+			change: func(f *Input) { f.Machines[0].UID, f.Machines[0].Annotations = "new", nil }, want: []string{"0:1=Serving", "0:2=Serving"}, status: "ns/api=adding",
 		},
-		"not ready, and checked": {change: func(f *Facts) { f.Machines[0].Ready = "False" }, want: []string{"0:1=Serving", "0:2=Serving"}, rests: true},
+		"not ready, and checked": {change: func(f *Input) { f.Machines[0].Ready = "False" }, want: []string{"0:1=Serving", "0:2=Serving"}, unchanged: true},
 		"target of another LoadBalancer": {
-			change: func(f *Facts) {
+			change: func(f *Input) {
 				f.Machines[0].Annotations, f.Machines[0].Labels = map[string]string{lifecycle.StatusAnnotation: "other/api=active"}, nil
 				f.Groups[0].Object.Spec.Targets = f.Groups[0].Object.Spec.Targets[1:]
-			}, want: []string{"0:2=Serving"}, rests: true,
+			}, want: []string{"0:2=Serving"}, unchanged: true,
 		},
 	} {
-		f := ofNodes("1", "2")
+		f := newNodeInput("1", "2")
 		if c.change != nil {
 			c.change(&f)
 		}
-		if Missing(f) != "" {
-			f.Shared.Frozen = Missing(f)
+		if AllMissingMessage(f) != "" {
+			f.Shared.FrozenReason = AllMissingMessage(f)
 		}
-		p := Make(f)
-		if got := placed(p); !slices.Equal(got, c.want) || p.Changes(f) == c.rests {
-			t.Errorf("%s: %v, changes: %t", name, got, p.Changes(f))
+		p := NewPlan(f)
+		if got := placed(p); !slices.Equal(got, c.want) || p.HasChanges(f) == c.unchanged {
+			t.Errorf("%s: %v, changes: %t", name, got, p.HasChanges(f))
 		}
 		if c.status != "" {
-			if got := p.Members[0].Annotations(f.LoadBalancer)[lifecycle.StatusAnnotation]; got != c.status {
+			if got := p.Targets[0].Annotations(f.LoadBalancer)[lifecycle.StatusAnnotation]; got != c.status {
 				t.Errorf("%s: status annotation = %q, want %q", name, got, c.status)
 			}
 		}
-		for _, m := range p.Members {
+		for _, m := range p.Targets {
 			if m.Hook || m.Kind != lifecycle.Nodes {
 				t.Errorf("%s: %+v", name, m)
 			}
 		}
 	}
-	f := ofNodes("1", "2")
-	f.Unchecked, f.Machines[0].Ready = true, "False"
-	if got := Make(f).Groups[0][0].Ready; got == nil || *got {
+	f := newNodeInput("1", "2")
+	f.NoHealthChecks, f.Machines[0].Ready = true, "False"
+	if got := NewPlan(f).Groups[0][0].Ready; got == nil || *got {
 		t.Error("want Ready = false for an unready Node when there are no health checks")
 	}
 	// The target of a deleted Node is dropped once it is drained or maxWait elapses.
-	f = ofNodes("1", "2")
+	f = newNodeInput("1", "2")
 	f.Machines, f.Groups[0].Object.Spec.Targets[0].State = f.Machines[1:], v1alpha1.TargetDraining
-	f.Groups[0].Proxies[0].Through = nil
-	if got := placed(Make(f)); len(got) != 2 {
+	f.Groups[0].Proxies[0].Applied = nil
+	if got := placed(NewPlan(f)); len(got) != 2 {
 		t.Errorf("got targets %v, want 2 until the proxy confirms the drain", got)
 	}
 	f.Waited = func(string) time.Duration { return DefaultMaxWait }
-	if got := placed(Make(f)); len(got) != 1 {
+	if got := placed(NewPlan(f)); len(got) != 1 {
 		t.Errorf("%v", got)
 	}
 }

@@ -9,11 +9,11 @@ import (
 )
 
 // ForEachTarget calls each with the group and index of every TargetGroup entry.
-func (f *Facts) Targets(each func(g *Group, at int)) {
+func (f *Input) ForEachTarget(each func(g *Group, index int)) {
 	for i := range f.Groups {
 		if o := f.Groups[i].Object; o != nil {
-			for at := range o.Spec.Targets {
-				each(&f.Groups[i], at)
+			for index := range o.Spec.Targets {
+				each(&f.Groups[i], index)
 			}
 		}
 	}
@@ -21,8 +21,8 @@ func (f *Facts) Targets(each func(g *Group, at int)) {
 
 // RecordedCluster returns the Cluster name from the labels of the non-empty TargetGroups, if any,
 // and the total number of targets.
-func (f *Facts) Noted() (cluster string, placed int) {
-	f.Targets(func(g *Group, _ int) {
+func (f *Input) RecordedCluster() (cluster string, placed int) {
+	f.ForEachTarget(func(g *Group, _ int) {
 		placed++
 		if cluster == "" {
 			cluster = g.Object.Labels[v1alpha1.LabelCluster]
@@ -32,17 +32,17 @@ func (f *Facts) Noted() (cluster string, placed int) {
 }
 
 // ServingUIDs returns the UIDs of the targets that are not draining.
-func (f *Facts) Serving() map[string]bool {
+func (f *Input) ServingUIDs() map[string]bool {
 	out := map[string]bool{}
-	f.Targets(func(g *Group, at int) {
-		if !g.Object.Drains(at) {
-			out[g.Object.Spec.Targets[at].UID] = true
+	f.ForEachTarget(func(g *Group, index int) {
+		if !g.Object.IsDraining(index) {
+			out[g.Object.Spec.Targets[index].UID] = true
 		}
 	})
 	return out
 }
 
-func (f *Facts) listed() map[string]bool {
+func (f *Input) machineUIDs() map[string]bool {
 	out := map[string]bool{}
 	for i := range f.Machines {
 		out[f.Machines[i].UID] = true
@@ -51,19 +51,19 @@ func (f *Facts) listed() map[string]bool {
 }
 
 // stays reports whether a Machine is selected and is not being deleted.
-func (f *Facts) stays(m *Machine) bool { return !m.Deleting && f.Selects(m) }
+func (f *Input) stays(m *Machine) bool { return !m.Deleting && f.Selects(m) }
 
 // AllMissingMessage returns a message if there are serving targets but all Machines have
 // disappeared, and "" otherwise. The caller should then leave the targets unchanged. A normal
 // deletion would have drained them first, so the Machines are probably about to be restored.
-func Missing(f Facts) string {
-	there := f.listed()
+func AllMissingMessage(f Input) string {
+	exists := f.machineUIDs()
 	var missing []string
-	found := f.Shared.ClusterLeaving || slices.ContainsFunc(f.Machines, func(m Machine) bool { return f.stays(&m) })
-	f.Targets(func(g *Group, at int) {
-		t := &g.Object.Spec.Targets[at]
-		found = found || there[t.UID]
-		if !g.Object.Drains(at) {
+	found := f.Shared.ClusterDeleting || slices.ContainsFunc(f.Machines, func(m Machine) bool { return f.stays(&m) })
+	f.ForEachTarget(func(g *Group, index int) {
+		t := &g.Object.Spec.Targets[index]
+		found = found || exists[t.UID]
+		if !g.Object.IsDraining(index) {
 			missing = append(missing, t.Name)
 		}
 	})
@@ -71,7 +71,7 @@ func Missing(f Facts) string {
 		return ""
 	}
 	l := f.LoadBalancer
-	return fmt.Sprintf("keeping the current targets because all of their %ss are missing (for example, %s): restore or replace them, or delete TargetGroup %s to remove the targets", f.Noun(), missing[0], GroupName(l.Name, 0))
+	return fmt.Sprintf("keeping the current targets because all of their %ss are missing (for example, %s): restore or replace them, or delete TargetGroup %s to remove the targets", f.KindName(), missing[0], GroupName(l.Name, 0))
 }
 
 // orphanedTargets returns the entries to keep although their Machine no longer exists, for example
@@ -80,30 +80,30 @@ func Missing(f Facts) string {
 // An orphan keeps serving while other Machines exist but none is healthy, or while a new Machine
 // with the same name waits for its hook. It then drains. It is dropped when the drain completes,
 // maxWait elapses, the Cluster is deleted, or a Machine with the same name replaces it.
-func (p *Plan) lost(f Facts) []lifecycle.Resolved {
-	there := f.listed()
-	serves, comes := false, false
+func (p *Plan) orphanedTargets(f Input) []lifecycle.Resolved {
+	exists := f.machineUIDs()
+	anyHealthy, anyRemaining := false, false
 	placing, waiting := map[string]bool{}, map[string]bool{}
-	for i := range p.Members {
-		x := &p.Members[i]
-		serves = serves || x.Seen.Placed == v1alpha1.TargetServing && x.Seen.Sight.Healthy > 0
-		comes = comes || f.stays(x.Machine)
-		placing[x.Machine.Name] = placing[x.Machine.Name] || x.Want != lifecycle.Absent
+	for i := range p.Targets {
+		x := &p.Targets[i]
+		anyHealthy = anyHealthy || x.Observed.GroupState == v1alpha1.TargetServing && x.Observed.Observation.Healthy > 0
+		anyRemaining = anyRemaining || f.stays(x.Machine)
+		placing[x.Machine.Name] = placing[x.Machine.Name] || x.DesiredGroupState != lifecycle.Absent
 		waiting[x.Machine.Name] = waiting[x.Machine.Name] || f.stays(x.Machine)
 	}
 	var out []lifecycle.Resolved
-	f.Targets(func(g *Group, at int) {
-		t := &g.Object.Spec.Targets[at]
-		if there[t.UID] || placing[t.Name] {
+	f.ForEachTarget(func(g *Group, index int) {
+		t := &g.Object.Spec.Targets[index]
+		if exists[t.UID] || placing[t.Name] {
 			return
 		}
 		r := lifecycle.Resolved{Name: t.Name, UID: t.UID, Zone: t.Zone, State: v1alpha1.TargetDraining, Ready: t.Ready}
 		switch {
-		case g.Object.Drains(at):
-			if f.Shared.ClusterLeaving || f.Waited(t.UID) >= f.Shared.MaxWait || g.Seen(at).Gone {
+		case g.Object.IsDraining(index):
+			if f.Shared.ClusterDeleting || f.Waited(t.UID) >= f.Shared.MaxWait || g.Observe(index).Drained {
 				return
 			}
-		case !f.Shared.ClusterLeaving && (waiting[t.Name] || comes && !serves):
+		case !f.Shared.ClusterDeleting && (waiting[t.Name] || anyRemaining && !anyHealthy):
 			r.State = v1alpha1.TargetServing
 		}
 		out = append(out, r)
@@ -113,7 +113,7 @@ func (p *Plan) lost(f Facts) []lifecycle.Resolved {
 
 // WasTarget reports whether the Machine's last recorded state shows a target that was not being
 // removed.
-func (f *Facts) Kept(m *Machine) bool {
+func (f *Input) WasTarget(m *Machine) bool {
 	switch f.Kind.StateIn(m.Annotations, f.Key()) {
 	case "", lifecycle.Removing, lifecycle.Removed:
 		return false

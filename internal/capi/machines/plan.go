@@ -25,11 +25,11 @@ type Group struct {
 	// Since returns the resource version at which a target's current entry was first observed.
 	Since func(*v1alpha1.Target) ack.Version
 	// Observer, if set, is used instead of Proxies to observe the target at an index.
-	Sees func(at int) lifecycle.Sight
+	Observer func(index int) lifecycle.TargetObservation
 }
 
 // Input is the observed state from which NewPlan computes a Plan.
-type Facts struct {
+type Input struct {
 	LoadBalancer *clusterv1.LoadBalancer
 	// Kind is the kind of the targets. It defaults to Machines.
 	Kind lifecycle.Kind
@@ -45,45 +45,45 @@ type Facts struct {
 	Cluster string
 	// NoHealthChecks is true if the backend does not check targets. Their readiness is then copied
 	// from the Machines.
-	Unchecked bool
+	NoHealthChecks bool
 	// ExternallyManaged is true if an external controller manages the load balancer and reads the
 	// desired state from Machine annotations.
-	Asks bool
+	ExternallyManaged bool
 	// Waited returns the time since a target's removal began, even if its Machine no longer exists.
 	Waited func(uid string) time.Duration
 }
 
 // KindName returns "Machine" or "Node", for use in messages.
-func (f *Facts) Noun() string { return string(cmp.Or(f.Kind, lifecycle.Machines)) }
+func (f *Input) KindName() string { return string(cmp.Or(f.Kind, lifecycle.Machines)) }
 
 // Key returns the identifier of the LoadBalancer in annotations.
-func (f *Facts) Key() string { return f.Kind.Key(f.LoadBalancer.Namespace, f.LoadBalancer.Name) }
+func (f *Input) Key() string { return f.Kind.Key(f.LoadBalancer.Namespace, f.LoadBalancer.Name) }
 
 // Target is a current or former target and the decision for it.
-type Member struct {
+type Target struct {
 	Machine *Machine
 	Kind    lifecycle.Kind
 	// Observed is the state on which the decision is based.
-	Seen lifecycle.Member
+	Observed lifecycle.Target
 	lifecycle.Decision
 	// Address is the address at which the target receives, or would receive, traffic.
 	Address string
 	// Detached is true if the target is fully removed and only its annotations remain to be cleaned
 	// up.
-	Forgotten bool
+	Detached bool
 }
 
 // Annotations returns the desired annotations of the target's Machine.
-func (m *Member) Annotations(l *clusterv1.LoadBalancer) map[string]string {
+func (m *Target) Annotations(l *clusterv1.LoadBalancer) map[string]string {
 	d := m.Decision
-	if m.Forgotten {
-		d.State, d.Asked = "", lifecycle.Absent
+	if m.Detached {
+		d.State, d.DesiredExternalState = "", lifecycle.Absent
 	}
-	return m.Kind.Annotate(m.Machine.Annotations, m.Kind.Key(l.Namespace, l.Name), d, HookType(l), m.Seen.Deleting)
+	return m.Kind.Annotate(m.Machine.Annotations, m.Kind.Key(l.Namespace, l.Name), d, HookType(l), m.Observed.Deleting)
 }
 
 // InTransition reports whether the target is waiting for a proxy report to change its state.
-func (m *Member) Unsettled() bool {
+func (m *Target) InTransition() bool {
 	switch m.State {
 	case lifecycle.Adding, lifecycle.Unhealthy, lifecycle.Removing, lifecycle.Disabling, lifecycle.Updating:
 		return true
@@ -94,11 +94,11 @@ func (m *Member) Unsettled() bool {
 // Plan is the desired state of a LoadBalancer's targets and TargetGroups.
 type Plan struct {
 	// Targets is sorted by name.
-	Members []Member
+	Targets []Target
 	// Groups holds the entries of each TargetGroup, indexed by group number.
 	Groups [][]v1alpha1.Target
 	// HasOrphans is true if Groups contains a target whose Machine no longer exists.
-	Lost bool
+	HasOrphans bool
 }
 
 // HookType returns the type of deletion hook that a LoadBalancer sets on its Machines.
@@ -114,21 +114,21 @@ const DefaultMaxWait = 10 * time.Minute
 
 // HookPolicy returns a LoadBalancer's effective deletion hook settings. Nodes have no hooks, but
 // MaxWait still limits how long the target of a deleted Node drains.
-func Held(kind lifecycle.Kind, l *clusterv1.LoadBalancer) lifecycle.LoadBalancer {
+func HookPolicy(kind lifecycle.Kind, l *clusterv1.LoadBalancer) lifecycle.LoadBalancer {
 	if kind == lifecycle.Nodes {
-		return lifecycle.LoadBalancer{MaxWait: DefaultMaxWait, Release: true}
+		return lifecycle.LoadBalancer{MaxWait: DefaultMaxWait, ReleaseOnMaxWait: true}
 	}
-	out := lifecycle.LoadBalancer{Hooked: HookType(l) != clusterv1.HookNone, MaxWait: DefaultMaxWait, Release: true}
+	out := lifecycle.LoadBalancer{HooksEnabled: HookType(l) != clusterv1.HookNone, MaxWait: DefaultMaxWait, ReleaseOnMaxWait: true}
 	if h := l.Spec.MachineHooks; h != nil {
 		if h.MaxWait != nil {
 			out.MaxWait = h.MaxWait.Duration
 		}
-		out.Release = h.OnMaxWait != clusterv1.OnMaxWaitBlock
+		out.ReleaseOnMaxWait = h.OnMaxWait != clusterv1.OnMaxWaitBlock
 	}
 	return out
 }
 
-func own(l *clusterv1.LoadBalancer) []string {
+func loadBalancerAddresses(l *clusterv1.LoadBalancer) []string {
 	out := slices.Clone(l.Spec.Addresses)
 	for _, a := range l.Status.Addresses {
 		out = append(out, a.Value)
@@ -143,7 +143,7 @@ func own(l *clusterv1.LoadBalancer) []string {
 }
 
 // position locates a target within the TargetGroups.
-type place struct {
+type position struct {
 	group *Group
 	at    int
 }
@@ -151,7 +151,7 @@ type place struct {
 // ready returns the target's Ready field: false if the Machine is not ready, and nil if it is. If
 // readiness is unknown, for example while the Cluster is unreachable, an existing target keeps its
 // value and a new one is not ready.
-func (m *Machine) ready(p place) *bool {
+func (m *Machine) ready(p position) *bool {
 	no := false
 	switch {
 	case m.Ready == "False", m.Ready == "Unknown" && p.group == nil:
@@ -163,118 +163,118 @@ func (m *Machine) ready(p place) *bool {
 }
 
 // NewPlan computes the desired TargetGroup entries and the state of each target.
-func Make(f Facts) Plan {
+func NewPlan(f Input) Plan {
 	l := f.LoadBalancer
 	have := make([][]v1alpha1.Target, len(f.Groups))
-	places := map[string]place{}
+	places := map[string]position{}
 	for i := range f.Groups {
 		if f.Groups[i].Object == nil {
 			continue
 		}
 		have[i] = f.Groups[i].Object.Spec.Targets
-		for at := range have[i] {
-			if uid := have[i][at].UID; places[uid].group == nil {
-				places[uid] = place{&f.Groups[i], at}
+		for index := range have[i] {
+			if uid := have[i][index].UID; places[uid].group == nil {
+				places[uid] = position{&f.Groups[i], index}
 			}
 		}
 	}
-	isOwn := lifecycle.OwnAddresses(own(l)...)
+	isOwn := lifecycle.MatchAddresses(loadBalancerAddresses(l)...)
 	var out Plan
 	usable := map[string][]string{}
 	for i := range f.Machines {
 		m := &f.Machines[i]
 		p, placed := places[m.UID]
-		x := Member{Machine: m, Kind: f.Kind}
-		x.Seen = lifecycle.Member{
-			Name: m.Name, Selected: f.Selects(m), Deleting: m.Deleting, Dead: m.Dead, Disabled: m.Disabled(), Cause: m.Cause,
-			Hook: f.Kind.Hooked(m.Annotations, f.Key()), Was: f.Kind.StateIn(m.Annotations, f.Key()), Waited: f.Waited(m.UID),
+		x := Target{Machine: m, Kind: f.Kind}
+		x.Observed = lifecycle.Target{
+			Name: m.Name, Selected: f.Selects(m), Deleting: m.Deleting, MachineUnhealthy: m.Unhealthy, Disabled: m.Disabled(), Cause: m.Cause,
+			HasHook: f.Kind.HasHook(m.Annotations, f.Key()), PreviousState: f.Kind.StateIn(m.Annotations, f.Key()), Waited: f.Waited(m.UID),
 		}
-		if !placed && !x.Seen.Selected && !x.Seen.Hook && x.Seen.Was == "" {
+		if !placed && !x.Observed.Selected && !x.Observed.HasHook && x.Observed.PreviousState == "" {
 			continue
 		}
 		addresses := lifecycle.Addresses(m.Addresses, l.Spec.AddressTypes, isOwn)
 		usable[m.UID] = addresses
-		x.Seen.Addressed = len(addresses) > 0
-		x.Address = (&v1alpha1.Target{Addresses: addresses}).ServedAddress()
+		x.Observed.HasAddress = len(addresses) > 0
+		x.Address = (&v1alpha1.Target{Addresses: addresses}).PrimaryAddress()
 		if placed {
 			t := &p.group.Object.Spec.Targets[p.at]
-			x.Address = t.ServedAddress()
-			if x.Seen.Placed = t.State; x.Seen.Placed != v1alpha1.TargetDraining {
-				x.Seen.Placed = v1alpha1.TargetServing
+			x.Address = t.PrimaryAddress()
+			if x.Observed.GroupState = t.State; x.Observed.GroupState != v1alpha1.TargetDraining {
+				x.Observed.GroupState = v1alpha1.TargetServing
 			}
-			x.Seen.Sight = p.group.Seen(p.at)
+			x.Observed.Observation = p.group.Observe(p.at)
 		}
-		out.Members = append(out.Members, x)
+		out.Targets = append(out.Targets, x)
 	}
-	slices.SortFunc(out.Members, func(a, b Member) int { return strings.Compare(a.Machine.Name, b.Machine.Name) })
+	slices.SortFunc(out.Targets, func(a, b Target) int { return strings.Compare(a.Machine.Name, b.Machine.Name) })
 	out.decide(f.Shared)
-	for i := range out.Members {
-		if x := &out.Members[i]; x.Machine.Still() != "" {
-			x.Asked = lifecycle.WantedIn(x.Machine.Annotations, l.Name)
-		} else if f.Asks {
+	for i := range out.Targets {
+		if x := &out.Targets[i]; x.Machine.PauseReason() != "" {
+			x.DesiredExternalState = lifecycle.DesiredStateIn(x.Machine.Annotations, l.Name)
+		} else if f.ExternallyManaged {
 			// Keep the Draining annotation until the TargetGroup entry is gone. Removing it earlier would
 			// also remove the external controller's drain confirmation.
-			if x.Asked = x.Want; x.Want == lifecycle.Absent && x.Seen.Placed == v1alpha1.TargetDraining {
-				x.Asked = x.Seen.Placed
+			if x.DesiredExternalState = x.DesiredGroupState; x.DesiredGroupState == lifecycle.Absent && x.Observed.GroupState == v1alpha1.TargetDraining {
+				x.DesiredExternalState = x.Observed.GroupState
 			}
 		}
 	}
-	if f.Shared.Frozen != "" {
+	if f.Shared.FrozenReason != "" {
 		out.Groups = have
 		return out
 	}
 	var targets []lifecycle.Resolved
-	for i := range out.Members {
-		x := &out.Members[i]
-		r := lifecycle.Resolved{Name: x.Machine.Name, UID: x.Machine.UID, Zone: x.Machine.Zone, State: x.Want}
-		if f.Unchecked {
+	for i := range out.Targets {
+		x := &out.Targets[i]
+		r := lifecycle.Resolved{Name: x.Machine.Name, UID: x.Machine.UID, Zone: x.Machine.Zone, State: x.DesiredGroupState}
+		if f.NoHealthChecks {
 			r.Ready = x.Machine.ready(places[x.Machine.UID])
 		}
-		if x.Want == v1alpha1.TargetServing && x.Machine.Still() == "" {
+		if x.DesiredGroupState == v1alpha1.TargetServing && x.Machine.PauseReason() == "" {
 			r.Addresses = usable[x.Machine.UID] // Draining targets keep their old address, which proxy reports refer to.
 		}
 		targets = append(targets, r)
 	}
-	lost := out.lost(f)
-	out.Lost = len(lost) > 0
-	out.Groups = lifecycle.Place(have, append(targets, lost...))
+	orphans := out.orphanedTargets(f)
+	out.HasOrphans = len(orphans) > 0
+	out.Groups = lifecycle.Place(have, append(targets, orphans...))
 	return out
 }
 
 // Observe returns the reported health or drain progress of the target at an index.
-func (g *Group) Seen(at int) lifecycle.Sight {
-	if g.Sees != nil {
-		return g.Sees(at)
+func (g *Group) Observe(index int) lifecycle.TargetObservation {
+	if g.Observer != nil {
+		return g.Observer(index)
 	}
-	t := &g.Object.Spec.Targets[at]
-	return lifecycle.Look(lifecycle.Asked{
+	t := &g.Object.Spec.Targets[index]
+	return lifecycle.Observe(lifecycle.TargetQuery{
 		Removal: ack.Removal{
-			Namespace: g.Object.Namespace, GroupUID: string(g.Object.UID), TargetUID: t.UID, Address: t.ServedAddress(), Version: g.Since(t),
+			Namespace: g.Object.Namespace, GroupUID: string(g.Object.UID), TargetUID: t.UID, Address: t.PrimaryAddress(), Version: g.Since(t),
 		},
-		Draining: g.Object.Drains(at),
+		Draining: g.Object.IsDraining(index),
 	}, g.Proxies)
 }
 
 // decide sets the decision of each target. A paused Machine is left unchanged, but its state still
 // affects the decisions for other targets.
 func (p *Plan) decide(shared lifecycle.LoadBalancer) {
-	in := make([]lifecycle.Member, len(p.Members))
-	for i := range p.Members {
-		in[i] = p.Members[i].Seen
+	in := make([]lifecycle.Target, len(p.Targets))
+	for i := range p.Targets {
+		in[i] = p.Targets[i].Observed
 	}
 	for i, d := range lifecycle.Decide(shared, in) {
-		x := &p.Members[i]
-		if why := x.Machine.Still(); why != "" {
-			d = lifecycle.Decision{State: x.Seen.Was, Reason: lifecycle.ReasonFrozen, Message: why, Want: x.Seen.Placed, Hook: x.Seen.Hook}
+		x := &p.Targets[i]
+		if why := x.Machine.PauseReason(); why != "" {
+			d = lifecycle.Decision{State: x.Observed.PreviousState, Reason: lifecycle.ReasonFrozen, Message: why, DesiredGroupState: x.Observed.GroupState, Hook: x.Observed.HasHook}
 		}
 		x.Decision = d
-		x.Forgotten = d.State == lifecycle.Removed && !x.Seen.Selected && !x.Seen.Deleting && x.Seen.Placed == lifecycle.Absent && !x.Seen.Hook && !d.Hook
+		x.Detached = d.State == lifecycle.Removed && !x.Observed.Selected && !x.Observed.Deleting && x.Observed.GroupState == lifecycle.Absent && !x.Observed.HasHook && !d.Hook
 	}
 }
 
 // HasChanges reports whether the plan requires a write to any TargetGroup or Machine.
-func (p *Plan) Changes(f Facts) bool {
-	if f.Shared.Frozen != "" {
+func (p *Plan) HasChanges(f Input) bool {
+	if f.Shared.FrozenReason != "" {
 		return false
 	}
 	if len(p.Groups) != len(f.Groups) {
@@ -285,7 +285,7 @@ func (p *Plan) Changes(f Facts) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(p.Members, func(m Member) bool {
+	return slices.ContainsFunc(p.Targets, func(m Target) bool {
 		return !maps.Equal(m.Machine.Annotations, m.Annotations(f.LoadBalancer))
 	})
 }
@@ -303,7 +303,7 @@ func GroupName(loadBalancer string, number int) string {
 }
 
 // ParseGroupName is the inverse of GroupName. It returns false for any other name.
-func GroupOf(name string) (loadBalancer string, number int, ok bool) {
+func ParseGroupName(name string) (loadBalancer string, number int, ok bool) {
 	i := strings.LastIndex(name, "-targets-")
 	if i <= 0 {
 		return "", 0, false
@@ -319,21 +319,21 @@ func GroupOf(name string) (loadBalancer string, number int, ok bool) {
 // then the name recorded on the TargetGroups, then the Cluster of the selected Machines. foreign
 // lists selected Machines that belong to other Clusters. problem is set if the Cluster is
 // ambiguous.
-func Cluster(l *clusterv1.LoadBalancer, selector labels.Selector, all []Machine, noted string) (cluster string, foreign []string, problem string) {
-	cluster = cmp.Or(lifecycle.ClusterName(l), noted)
-	of := map[string]bool{}
+func ResolveCluster(l *clusterv1.LoadBalancer, selector labels.Selector, all []Machine, recorded string) (cluster string, foreign []string, problem string) {
+	cluster = cmp.Or(lifecycle.ClusterName(l), recorded)
+	clusters := map[string]bool{}
 	for i := range all {
 		m := &all[i]
 		if !selector.Matches(labels.Set(m.Labels)) {
 			continue
 		}
-		of[m.Cluster()] = true
+		clusters[m.Cluster()] = true
 		if cluster != "" && m.Cluster() != cluster {
 			foreign = append(foreign, m.Name)
 		}
 	}
 	slices.Sort(foreign)
-	switch names := slices.Sorted(maps.Keys(of)); {
+	switch names := slices.Sorted(maps.Keys(clusters)); {
 	case cluster != "", len(names) == 0:
 	case len(names) == 1:
 		cluster = names[0]

@@ -20,7 +20,7 @@ func lb() *clusterv1.LoadBalancer {
 }
 
 // activeMachine returns an active Machine that has the deletion hook.
-func of(name string, change ...func(*Machine)) Machine {
+func activeMachine(name string, change ...func(*Machine)) Machine {
 	m := Machine{
 		Name: name, UID: "uid-" + name, Labels: map[string]string{lifecycle.ClusterNameLabel: "prod"},
 		Annotations: map[string]string{lifecycle.HookKey(clusterv1.HookPreDrain, "api"): lifecycle.HookValue, lifecycle.NameAnnotation: "api", lifecycle.StatusAnnotation: "active"},
@@ -35,26 +35,26 @@ func of(name string, change ...func(*Machine)) Machine {
 func deleting(m *Machine) { m.Deleting = true }
 
 // recreated gives a Machine a new UID and clears its annotations.
-func reborn(m *Machine) { m.UID, m.Annotations = "new-"+m.Name, nil }
+func recreated(m *Machine) { m.UID, m.Annotations = "new-"+m.Name, nil }
 
 // drained deletes the second of two Machines and marks its target as draining.
-func drained(f *Facts) {
+func drained(f *Input) {
 	f.Machines, f.Groups[0].Object.Spec.Targets[1].State = f.Machines[:1], v1alpha1.TargetDraining
 }
 
-func says(f *Facts, state v1alpha1.ReportedState) {
-	f.Groups[0].Proxies[0].Reports = map[string]*v1alpha1.ProxyReport{"ns": {Members: []v1alpha1.ReportedMember{{GroupUID: "g", TargetUID: "uid-2", Address: "10.0.0.2", State: state}}}}
+func reportSecondTarget(f *Input, state v1alpha1.ReportedState) {
+	f.Groups[0].Proxies[0].Reports = map[string]*v1alpha1.ProxyReport{"ns": {Targets: []v1alpha1.ReportedTarget{{GroupUID: "g", TargetUID: "uid-2", Address: "10.0.0.2", State: state}}}}
 }
 
-func facts(machines ...Machine) Facts {
+func newInput(machines ...Machine) Input {
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: GroupName("api", 0), UID: "g"}}
 	for _, m := range machines {
 		g.Spec.Targets = append(g.Spec.Targets, v1alpha1.Target{Name: m.Name, UID: m.UID, Addresses: []string{m.Addresses[0].Value}, State: v1alpha1.TargetServing})
 	}
-	well := &ack.Proxy{Name: "edge", Live: true, Renewed: true, Reported: true, Settled: true, Through: ack.Vector{ack.TargetGroups: 9}}
+	well := &ack.Proxy{Name: "edge", Live: true, Renewed: true, Reported: true, ReportsCurrent: true, Applied: ack.Vector{ack.TargetGroups: 9}}
 	l := lb()
-	return Facts{
-		LoadBalancer: l, Shared: Held(lifecycle.Machines, l), Machines: machines, Waited: func(string) time.Duration { return 0 },
+	return Input{
+		LoadBalancer: l, Shared: HookPolicy(lifecycle.Machines, l), Machines: machines, Waited: func(string) time.Duration { return 0 },
 		Selects: func(m *Machine) bool { return m.Cluster() == "prod" },
 		Groups:  []Group{{Object: g, Proxies: []*ack.Proxy{well}, Since: func(*v1alpha1.Target) ack.Version { return 9 }}},
 	}
@@ -73,60 +73,60 @@ func placed(p Plan) []string {
 func TestPlans(t *testing.T) {
 	for name, c := range map[string]struct {
 		machines []Machine
-		change   func(*Facts)
+		change   func(*Input)
 		want     []string
 		changes  bool
 	}{
-		"steady state":       {machines: []Machine{of("1"), of("2")}, want: []string{"0:1=Serving", "0:2=Serving"}},
-		"one is deleted":     {machines: []Machine{of("1", deleting), of("2")}, want: []string{"0:1=Draining", "0:2=Serving"}, changes: true},
-		"one is gone":        {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) { f.Machines = f.Machines[:1] }, want: []string{"0:1=Serving", "0:2=Draining"}, changes: true},
-		"orphan is drained":  {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) { drained(f); says(f, v1alpha1.ReportedGone) }, want: []string{"0:1=Serving"}, changes: true},
-		"orphan is draining": {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) { drained(f); says(f, v1alpha1.ReportedDraining) }, want: []string{"0:1=Serving", "0:2=Draining"}},
-		"orphan drain times out": {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) {
+		"steady state":       {machines: []Machine{activeMachine("1"), activeMachine("2")}, want: []string{"0:1=Serving", "0:2=Serving"}},
+		"one is deleted":     {machines: []Machine{activeMachine("1", deleting), activeMachine("2")}, want: []string{"0:1=Draining", "0:2=Serving"}, changes: true},
+		"one is gone":        {machines: []Machine{activeMachine("1"), activeMachine("2")}, change: func(f *Input) { f.Machines = f.Machines[:1] }, want: []string{"0:1=Serving", "0:2=Draining"}, changes: true},
+		"orphan is drained":  {machines: []Machine{activeMachine("1"), activeMachine("2")}, change: func(f *Input) { drained(f); reportSecondTarget(f, v1alpha1.ReportedGone) }, want: []string{"0:1=Serving"}, changes: true},
+		"orphan is draining": {machines: []Machine{activeMachine("1"), activeMachine("2")}, change: func(f *Input) { drained(f); reportSecondTarget(f, v1alpha1.ReportedDraining) }, want: []string{"0:1=Serving", "0:2=Draining"}},
+		"orphan drain times out": {machines: []Machine{activeMachine("1"), activeMachine("2")}, change: func(f *Input) {
 			drained(f)
 			f.Waited = func(string) time.Duration { return DefaultMaxWait }
 		}, want: []string{"0:1=Serving"}, changes: true},
-		"orphan is draining, Cluster is deleted": {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) { drained(f); f.Shared.ClusterLeaving = true }, want: []string{"0:1=Serving"}, changes: true},
-		"orphan without a healthy replacement":   {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) { f.Machines, f.Groups[0].Proxies = f.Machines[:1], nil }, want: []string{"0:1=Serving", "0:2=Serving"}},
-		"orphan, other Machine is being deleted": {machines: []Machine{of("1", deleting), of("2")}, change: func(f *Facts) { f.Machines, f.Groups[0].Proxies = f.Machines[:1], nil }, want: []string{"0:1=Draining", "0:2=Draining"}, changes: true},
-		"Machines restored with new UIDs": {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) {
-			f.Machines = []Machine{of("1", reborn), of("2", reborn)}
+		"orphan is draining, Cluster is deleted": {machines: []Machine{activeMachine("1"), activeMachine("2")}, change: func(f *Input) { drained(f); f.Shared.ClusterDeleting = true }, want: []string{"0:1=Serving"}, changes: true},
+		"orphan without a healthy replacement":   {machines: []Machine{activeMachine("1"), activeMachine("2")}, change: func(f *Input) { f.Machines, f.Groups[0].Proxies = f.Machines[:1], nil }, want: []string{"0:1=Serving", "0:2=Serving"}},
+		"orphan, other Machine is being deleted": {machines: []Machine{activeMachine("1", deleting), activeMachine("2")}, change: func(f *Input) { f.Machines, f.Groups[0].Proxies = f.Machines[:1], nil }, want: []string{"0:1=Draining", "0:2=Draining"}, changes: true},
+		"Machines restored with new UIDs": {machines: []Machine{activeMachine("1"), activeMachine("2")}, change: func(f *Input) {
+			f.Machines = []Machine{activeMachine("1", recreated), activeMachine("2", recreated)}
 		}, want: []string{"0:1=Serving", "0:2=Serving"}, changes: true},
-		"restored Machine with a hook replaces its orphan": {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) {
-			f.Machines = []Machine{of("1", func(m *Machine) { m.UID = "new" }), of("2", reborn)}
+		"restored Machine with a hook replaces its orphan": {machines: []Machine{activeMachine("1"), activeMachine("2")}, change: func(f *Input) {
+			f.Machines = []Machine{activeMachine("1", func(m *Machine) { m.UID = "new" }), activeMachine("2", recreated)}
 		}, want: []string{"0:1=Serving", "0:2=Serving"}, changes: true},
-		"Cluster label is missing": {machines: []Machine{of("1")}, change: func(f *Facts) { f.Cluster = "prod" }, want: []string{"0:1=Serving"}, changes: true},
-		"orphan while paused":      {machines: []Machine{of("1"), of("2")}, change: func(f *Facts) { f.Machines, f.Shared.Frozen = f.Machines[:1], "paused" }, want: []string{"0:1=Serving", "0:2=Serving"}},
-		"deleted during a move": {machines: []Machine{of("1", deleting, func(m *Machine) { m.Annotations = map[string]string{clusterv1.MoveAnnotation: ""} }), of("2")},
+		"Cluster label is missing": {machines: []Machine{activeMachine("1")}, change: func(f *Input) { f.Cluster = "prod" }, want: []string{"0:1=Serving"}, changes: true},
+		"orphan while paused":      {machines: []Machine{activeMachine("1"), activeMachine("2")}, change: func(f *Input) { f.Machines, f.Shared.FrozenReason = f.Machines[:1], "paused" }, want: []string{"0:1=Serving", "0:2=Serving"}},
+		"deleted during a move": {machines: []Machine{activeMachine("1", deleting, func(m *Machine) { m.Annotations = map[string]string{clusterv1.MoveAnnotation: ""} }), activeMachine("2")},
 			want: []string{"0:1=Serving", "0:2=Serving"}},
-		"deleted while paused":       {machines: []Machine{of("1", deleting, func(m *Machine) { m.Annotations[clusterv1.PausedAnnotation] = "" }), of("2")}, want: []string{"0:1=Serving", "0:2=Serving"}},
-		"hook is missing":            {machines: []Machine{of("1", func(m *Machine) { delete(m.Annotations, lifecycle.HookKey(clusterv1.HookPreDrain, "api")) })}, want: []string{"0:1=Serving"}, changes: true},
-		"Machine of another Cluster": {machines: []Machine{of("1", func(m *Machine) { m.Labels[lifecycle.ClusterNameLabel] = "other" }), of("2")}, want: []string{"0:1=Draining", "0:2=Serving"}, changes: true},
-		"new Machine gets the hook first": {machines: []Machine{of("1")}, change: func(f *Facts) {
-			f.Machines = append(f.Machines, of("2", func(m *Machine) { m.Annotations = nil }))
+		"deleted while paused":       {machines: []Machine{activeMachine("1", deleting, func(m *Machine) { m.Annotations[clusterv1.PausedAnnotation] = "" }), activeMachine("2")}, want: []string{"0:1=Serving", "0:2=Serving"}},
+		"hook is missing":            {machines: []Machine{activeMachine("1", func(m *Machine) { delete(m.Annotations, lifecycle.HookKey(clusterv1.HookPreDrain, "api")) })}, want: []string{"0:1=Serving"}, changes: true},
+		"Machine of another Cluster": {machines: []Machine{activeMachine("1", func(m *Machine) { m.Labels[lifecycle.ClusterNameLabel] = "other" }), activeMachine("2")}, want: []string{"0:1=Draining", "0:2=Serving"}, changes: true},
+		"new Machine gets the hook first": {machines: []Machine{activeMachine("1")}, change: func(f *Input) {
+			f.Machines = append(f.Machines, activeMachine("2", func(m *Machine) { m.Annotations = nil }))
 		}, want: []string{"0:1=Serving"}, changes: true},
-		"no addresses for a moment": {machines: []Machine{of("1")}, change: func(f *Facts) { f.Machines[0].Addresses = nil }, want: []string{"0:1=Serving"}},
-		"no group yet":              {change: func(f *Facts) { f.Groups = nil }, changes: true},
+		"no addresses for a moment": {machines: []Machine{activeMachine("1")}, change: func(f *Input) { f.Machines[0].Addresses = nil }, want: []string{"0:1=Serving"}},
+		"no group yet":              {change: func(f *Input) { f.Groups = nil }, changes: true},
 	} {
-		f := facts(c.machines...)
+		f := newInput(c.machines...)
 		if c.change != nil {
 			c.change(&f)
 		}
-		p := Make(f)
-		if got := placed(p); !slices.Equal(got, c.want) || p.Changes(f) != c.changes {
-			t.Errorf("%s: %v, changes %v: %+v", name, got, p.Changes(f), p.Members)
+		p := NewPlan(f)
+		if got := placed(p); !slices.Equal(got, c.want) || p.HasChanges(f) != c.changes {
+			t.Errorf("%s: %v, changes %v: %+v", name, got, p.HasChanges(f), p.Targets)
 		}
 	}
 }
 
 // A draining target keeps its old address, and the load balancer's address is never used for a
 // target.
-func TestAddressesOfAPlan(t *testing.T) {
-	f := facts(of("1"), of("2", deleting))
+func TestPlanAddresses(t *testing.T) {
+	f := newInput(activeMachine("1"), activeMachine("2", deleting))
 	f.Machines[0].Addresses = []lifecycle.Address{{Type: "InternalIP", Value: "192.0.2.1"}, {Type: "InternalIP", Value: "10.0.1.1/24"}}
 	f.Machines[1].Addresses = []lifecycle.Address{{Type: "InternalIP", Value: "10.0.1.2"}}
 	f.LoadBalancer.Status.Addresses = []clusterv1.LoadBalancerAddress{{Value: "192.0.2.1"}}
-	g := Make(f).Groups[0]
+	g := NewPlan(f).Groups[0]
 	if !slices.Equal(g[0].Addresses, []string{"10.0.1.1"}) || !slices.Equal(g[1].Addresses, []string{"10.0.0.2"}) {
 		t.Errorf("%+v", g)
 	}
@@ -134,11 +134,11 @@ func TestAddressesOfAPlan(t *testing.T) {
 
 // A group holds at most 100 targets, and targets do not move when another group has room.
 func TestManyMachines(t *testing.T) {
-	f := facts()
+	f := newInput()
 	for i := range 101 {
-		f.Machines = append(f.Machines, of(fmt.Sprint(100+i), func(m *Machine) { m.Addresses[0].Value = fmt.Sprintf("10.0.1.%d", i) }))
+		f.Machines = append(f.Machines, activeMachine(fmt.Sprint(100+i), func(m *Machine) { m.Addresses[0].Value = fmt.Sprintf("10.0.1.%d", i) }))
 	}
-	p := Make(f)
+	p := NewPlan(f)
 	if len(p.Groups) != 2 || len(p.Groups[0]) != 100 || len(p.Groups[1]) != 1 || p.Groups[1][0].Name != "200" {
 		t.Fatalf("%v", placed(p))
 	}
@@ -150,23 +150,23 @@ func TestManyMachines(t *testing.T) {
 		f.Groups[0].Object.Spec.Targets[i].State = v1alpha1.TargetDraining
 	}
 	f.Waited = func(string) time.Duration { return DefaultMaxWait }
-	if p = Make(f); len(p.Groups) != 2 || len(p.Groups[0]) != 50 || len(p.Groups[1]) != 1 {
+	if p = NewPlan(f); len(p.Groups) != 2 || len(p.Groups[0]) != 50 || len(p.Groups[1]) != 1 {
 		t.Errorf("%v", placed(p))
 	}
 }
 
 // Once a deselected Machine is removed, its annotations are cleared and it drops out of the plan.
-func TestAMachineIsForgotten(t *testing.T) {
-	f := facts(of("1"))
+func TestRemovedMachineIsDetached(t *testing.T) {
+	f := newInput(activeMachine("1"))
 	f.Selects = func(*Machine) bool { return false }
 	f.Machines[0].Annotations = lifecycle.Annotate(f.Machines[0].Annotations, "api", lifecycle.Decision{State: lifecycle.Removed}, clusterv1.HookPreDrain, false)
 	f.Groups[0].Object.Spec.Targets = nil
-	p := Make(f)
-	if m := p.Members[0]; !m.Forgotten || len(m.Annotations(f.LoadBalancer)) != 0 || !p.Changes(f) {
+	p := NewPlan(f)
+	if m := p.Targets[0]; !m.Detached || len(m.Annotations(f.LoadBalancer)) != 0 || !p.HasChanges(f) {
 		t.Errorf("%+v", m)
 	}
 	f.Machines[0].Annotations = nil
-	if p = Make(f); len(p.Members) != 0 || p.Changes(f) {
+	if p = NewPlan(f); len(p.Targets) != 0 || p.HasChanges(f) {
 		t.Errorf("%+v", p)
 	}
 }
@@ -176,7 +176,7 @@ func TestGroupNames(t *testing.T) {
 		"api-targets-0": "api 0", "a-targets-1-targets-12": "a-targets-1 12", "api-targets-01": "", "api-targets--1": "", "-targets-0": "", "nodes-0": "", "api-targets-x": "",
 	} {
 		got := ""
-		if lb, number, ok := GroupOf(name); ok {
+		if lb, number, ok := ParseGroupName(name); ok {
 			got = fmt.Sprint(lb, " ", number)
 		}
 		if got != want {
@@ -185,7 +185,7 @@ func TestGroupNames(t *testing.T) {
 	}
 }
 
-func TestWhoseMachines(t *testing.T) {
+func TestResolveCluster(t *testing.T) {
 	in := func(name, cluster string) Machine {
 		return Machine{Name: name, Labels: map[string]string{lifecycle.ClusterNameLabel: cluster}}
 	}
@@ -212,23 +212,23 @@ func TestWhoseMachines(t *testing.T) {
 		if l.Name == "noted" {
 			was = "prod"
 		}
-		cluster, foreign, problem := Cluster(l, labels.Everything(), c.all, was)
+		cluster, foreign, problem := ResolveCluster(l, labels.Everything(), c.all, was)
 		if cluster != c.cluster || !slices.Equal(foreign, c.foreign) || (problem != "") != c.problem {
 			t.Errorf("%s: %q, %v, %q", name, cluster, foreign, problem)
 		}
 	}
 }
 
-func TestHeld(t *testing.T) {
+func TestHookPolicy(t *testing.T) {
 	l := lb()
-	if got, want := Held(lifecycle.Machines, l), (lifecycle.LoadBalancer{Hooked: true, MaxWait: DefaultMaxWait, Release: true}); got != want {
+	if got, want := HookPolicy(lifecycle.Machines, l), (lifecycle.LoadBalancer{HooksEnabled: true, MaxWait: DefaultMaxWait, ReleaseOnMaxWait: true}); got != want {
 		t.Errorf("%+v", got)
 	}
-	if got, want := Held(lifecycle.Nodes, l), (lifecycle.LoadBalancer{MaxWait: DefaultMaxWait, Release: true}); got != want {
+	if got, want := HookPolicy(lifecycle.Nodes, l), (lifecycle.LoadBalancer{MaxWait: DefaultMaxWait, ReleaseOnMaxWait: true}); got != want {
 		t.Errorf("%+v", got)
 	}
 	l.Spec.MachineHooks = &clusterv1.MachineHooks{Type: clusterv1.HookNone, MaxWait: &metav1.Duration{Duration: time.Minute}, OnMaxWait: clusterv1.OnMaxWaitBlock}
-	if got, want := Held(lifecycle.Machines, l), (lifecycle.LoadBalancer{MaxWait: time.Minute}); got != want {
+	if got, want := HookPolicy(lifecycle.Machines, l), (lifecycle.LoadBalancer{MaxWait: time.Minute}); got != want {
 		t.Errorf("%+v", got)
 	}
 }
@@ -244,27 +244,29 @@ func TestRead(t *testing.T) {
 			}},
 		},
 	}})
-	if m.Name != "a" || m.Ready != "False" || m.UID != "u" || m.Zone != "eu-1a" || len(m.Addresses) != 1 || m.Cause != lifecycle.InPlaceUpdate || !m.Dead || m.Deleting || m.Disabled() || m.Still() != "" {
+	if m.Name != "a" || m.Ready != "False" || m.UID != "u" || m.Zone != "eu-1a" || len(m.Addresses) != 1 || m.Cause != lifecycle.InPlaceUpdate || !m.Unhealthy || m.Deleting || m.Disabled() || m.PauseReason() != "" {
 		t.Errorf("%+v", m)
 	}
 }
 
 // The desired and observed state annotations remain until the target's removal from the TargetGroup
 // has been written.
-func TestWhatDrainsIsAskedForWhileItIsListed(t *testing.T) {
-	f := facts(of("1"))
-	f.Asks, f.Selects = true, func(*Machine) bool { return false }
-	f.Groups[0].Sees = func(int) lifecycle.Sight { return lifecycle.Sight{By: "x", Gone: true} }
+func TestDesiredStateIsKeptWhileTargetIsListed(t *testing.T) {
+	f := newInput(activeMachine("1"))
+	f.ExternallyManaged, f.Selects = true, func(*Machine) bool { return false }
+	f.Groups[0].Observer = func(int) lifecycle.TargetObservation {
+		return lifecycle.TargetObservation{Observer: "x", Drained: true}
+	}
 	m, target := &f.Machines[0], &f.Groups[0].Object.Spec.Targets[0]
 	target.State = v1alpha1.TargetDraining
-	m.Annotations = lifecycle.Annotate(nil, "api", lifecycle.Decision{State: lifecycle.Removed, Asked: v1alpha1.TargetDraining}, clusterv1.HookPreDrain, false)
-	m.Annotations[lifecycle.AnswerPrefix+"api"] = string(lifecycle.AnswerGone)
-	p := Make(f)
-	if got := p.Members[0].Annotations(f.LoadBalancer); len(placed(p)) != 0 || lifecycle.WantedIn(got, "api") != v1alpha1.TargetDraining || got[lifecycle.AnswerPrefix+"api"] == "" {
+	m.Annotations = lifecycle.Annotate(nil, "api", lifecycle.Decision{State: lifecycle.Removed, DesiredExternalState: v1alpha1.TargetDraining}, clusterv1.HookPreDrain, false)
+	m.Annotations[lifecycle.ObservedStatePrefix+"api"] = string(lifecycle.ObservedGone)
+	p := NewPlan(f)
+	if got := p.Targets[0].Annotations(f.LoadBalancer); len(placed(p)) != 0 || lifecycle.DesiredStateIn(got, "api") != v1alpha1.TargetDraining || got[lifecycle.ObservedStatePrefix+"api"] == "" {
 		t.Errorf("%v, %v", placed(p), got)
 	}
 	f.Groups[0].Object.Spec.Targets = nil
-	if got := Make(f).Members[0].Annotations(f.LoadBalancer); len(got) != 0 {
+	if got := NewPlan(f).Targets[0].Annotations(f.LoadBalancer); len(got) != 0 {
 		t.Errorf("got annotations %v, want none", got)
 	}
 }

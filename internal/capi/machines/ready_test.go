@@ -19,17 +19,17 @@ func TestReadyTargets(t *testing.T) {
 		"no condition":        {was: &no},
 		"checked by proxies":  {says: "False", was: &no, checked: true},
 	} {
-		f := facts(of("1", func(m *Machine) { m.Ready = c.says }))
-		f.Unchecked = !c.checked
+		f := newInput(activeMachine("1", func(m *Machine) { m.Ready = c.says }))
+		f.NoHealthChecks = !c.checked
 		if f.Groups[0].Object.Spec.Targets[0].Ready = c.was; c.fresh {
 			f.Groups[0].Object.Spec.Targets = nil
 		}
-		p := Make(f)
+		p := NewPlan(f)
 		got := p.Groups[0][0].Ready
 		if (got == nil) != (c.want == nil) || got != nil && *got != *c.want {
 			t.Errorf("%s: %v", name, got)
 		}
-		if changes := c.fresh || (c.was == nil) != (c.want == nil); p.Changes(f) != changes {
+		if changes := c.fresh || (c.was == nil) != (c.want == nil); p.HasChanges(f) != changes {
 			t.Errorf("%s: HasChanges() = %t, want %t", name, !changes, changes)
 		}
 	}

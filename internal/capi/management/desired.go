@@ -17,29 +17,29 @@ func Key(l *clusterv1.LoadBalancer) types.NamespacedName {
 
 // ShouldMirror reports whether the agent mirrors a LoadBalancer to the hub, which it does if the
 // targets are Machines.
-func Mirrored(l *clusterv1.LoadBalancer) bool {
-	return translate.OfMachines(l)
+func ShouldMirror(l *clusterv1.LoadBalancer) bool {
+	return translate.TargetsMachines(l)
 }
 
 // Desired is the desired state of a LoadBalancer's copy in the hub.
-type Wanted struct {
+type Desired struct {
 	Annotations map[string]string
 	Spec        clusterv1.LoadBalancerSpec
 }
 
-// NewDesired returns the desired hub copy of l. hubCopy is the existing copy, or nil. The result
+// NewDesired returns the desired hub copy of l. backup is the existing copy, or nil. The result
 // selects TargetGroups and omits the fields that refer to the Cluster and its Machines.
-func Want(l, have *clusterv1.LoadBalancer) Wanted {
-	of := Key(l)
+func NewDesired(l, hubCopy *clusterv1.LoadBalancer) Desired {
+	key := Key(l)
 	s := l.Spec.DeepCopy()
-	return Wanted{
-		Annotations: map[string]string{v1alpha1.AnnotationOrigin: OriginOf(of), v1alpha1.AnnotationOriginUID: string(l.UID)},
+	return Desired{
+		Annotations: map[string]string{v1alpha1.AnnotationOrigin: OriginOf(key), v1alpha1.AnnotationOriginUID: string(l.UID)},
 		Spec: clusterv1.LoadBalancerSpec{
 			ClassName: s.ClassName, InfrastructureRef: s.InfrastructureRef,
 			TargetKind: &clusterv1.KindReference{APIGroup: v1alpha1.GroupVersion.Group, Kind: "TargetGroup"},
-			Selector:   &metav1.LabelSelector{MatchLabels: map[string]string{v1alpha1.LabelTargets: Name(of)}},
+			Selector:   &metav1.LabelSelector{MatchLabels: map[string]string{v1alpha1.LabelTargets: Name(key)}},
 			Ports:      translate.Ports(&clusterv1.LoadBalancer{Spec: *s}), HealthCheck: healthCheck(s), FailOpen: s.FailOpen,
-			Addresses: wish(l, have), AddressPools: s.AddressPools, IPFamilyPolicy: s.IPFamilyPolicy, IPFamilies: s.IPFamilies,
+			Addresses: requestedAddresses(l, hubCopy), AddressPools: s.AddressPools, IPFamilyPolicy: s.IPFamilyPolicy, IPFamilies: s.IPFamilies,
 			SourceRanges: s.SourceRanges, SessionAffinity: s.SessionAffinity, SessionAffinityTimeout: s.SessionAffinityTimeout,
 			TrafficDistribution: s.TrafficDistribution, ProxyProtocol: s.ProxyProtocol, DrainTimeout: s.DrainTimeout, IdleTimeout: s.IdleTimeout,
 		},
@@ -61,14 +61,14 @@ func healthCheck(s *clusterv1.LoadBalancerSpec) *clusterv1.HealthCheck {
 // precedence. Otherwise, an existing request is kept unless the hub rejected it. If the hub has no
 // copy, the addresses in the local status are requested, so that a rebuilt hub allocates the same
 // ones.
-func wish(l, have *clusterv1.LoadBalancer) []string {
+func requestedAddresses(l, hubCopy *clusterv1.LoadBalancer) []string {
 	var out []string
 	switch {
 	case len(l.Spec.Addresses) > 0:
 		out = append(out, l.Spec.Addresses...)
-	case have != nil && !service.WishRefused(have):
-		out = append(out, have.Spec.Addresses...)
-	case have == nil:
+	case hubCopy != nil && !service.AddressRequestRejected(hubCopy):
+		out = append(out, hubCopy.Spec.Addresses...)
+	case hubCopy == nil:
 		for _, a := range l.Status.Addresses {
 			if a.Type == clusterv1.AddressTypeIP {
 				out = append(out, a.Value)
@@ -78,13 +78,13 @@ func wish(l, have *clusterv1.LoadBalancer) []string {
 	return out
 }
 
-// Matches reports whether hubCopy exists and has the desired state.
-func (w *Wanted) Same(have *clusterv1.LoadBalancer) bool {
-	return syncer.Matches(have, syncer.LoadBalancer("", w.Annotations, w.Spec))
+// Matches reports whether backup exists and has the desired state.
+func (w *Desired) Matches(hubCopy *clusterv1.LoadBalancer) bool {
+	return syncer.Matches(hubCopy, syncer.LoadBalancer("", w.Annotations, w.Spec))
 }
 
 // Labels returns the labels for a TargetGroup in the hub, including the one that its LoadBalancer
 // selects.
-func Labels(inHub string) map[string]string {
-	return map[string]string{v1alpha1.LabelTargets: inHub, v1alpha1.LabelGeneratedFrom: FromMachine}
+func Labels(hubName string) map[string]string {
+	return map[string]string{v1alpha1.LabelTargets: hubName, v1alpha1.LabelGeneratedFrom: FromMachine}
 }

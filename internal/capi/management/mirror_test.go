@@ -26,15 +26,15 @@ func api() *clusterv1.LoadBalancer {
 
 // Hub names map back to their origin and cannot be mistaken for names generated for Services or by
 // the targetsync controller.
-func TestNamesInTheHub(t *testing.T) {
-	of := types.NamespacedName{Namespace: "clusters", Name: "api"}
-	lb := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Name: Name(of), Annotations: map[string]string{v1alpha1.AnnotationOrigin: OriginOf(of)}}}
-	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Name: GroupName(Name(of), 3), Annotations: lb.Annotations}}
+func TestHubNames(t *testing.T) {
+	key := types.NamespacedName{Namespace: "clusters", Name: "api"}
+	lb := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Name: Name(key), Annotations: map[string]string{v1alpha1.AnnotationOrigin: OriginOf(key)}}}
+	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Name: GroupName(Name(key), 3), Annotations: lb.Annotations}}
 	for _, o := range []metav1.Object{lb, g} {
-		if got, ok := Origin(o); !ok || got != of {
+		if got, ok := Origin(o); !ok || got != key {
 			t.Errorf("Origin(%s) = %v, %v, want clusters/api, true", o.GetName(), got, ok)
 		}
-		if _, ok := service.Origin(o); ok || o.GetName() == service.Name(of) {
+		if _, ok := service.Origin(o); ok || o.GetName() == service.Name(key) {
 			t.Errorf("%s is mistaken for an object generated from a Service", o.GetName())
 		}
 		o.SetName(o.GetName() + "x")
@@ -42,22 +42,22 @@ func TestNamesInTheHub(t *testing.T) {
 			t.Errorf("Origin(%s) succeeded although the name does not match the annotation", o.GetName())
 		}
 	}
-	local := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "clusters", Name: "api-targets-2", Labels: map[string]string{v1alpha1.LabelFor: "api", v1alpha1.LabelGeneratedFrom: FromMachine}}}
-	if got, n, ok := Local(local); !ok || n != 2 || got != of {
+	local := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "clusters", Name: "api-targets-2", Labels: map[string]string{v1alpha1.LabelLoadBalancerName: "api", v1alpha1.LabelGeneratedFrom: FromMachine}}}
+	if got, n, ok := ParseLocalGroup(local); !ok || n != 2 || got != key {
 		t.Errorf("%v, %d, %v", got, n, ok)
 	}
-	if _, _, ok := Local(g); ok {
+	if _, _, ok := ParseLocalGroup(g); ok {
 		t.Error("ParseLocalGroup accepted a hub TargetGroup")
 	}
 }
 
 // The hub's copy passes validation in a Tenant namespace and selects the mirrored TargetGroups.
-func TestTheHubTakesWhatItGets(t *testing.T) {
+func TestDesiredLoadBalancerIsValidInHub(t *testing.T) {
 	l := api()
-	if !Mirrored(l) {
+	if !ShouldMirror(l) {
 		t.Fatal("ShouldMirror() = false for Machine targets, want true")
 	}
-	w := Want(l, nil)
+	w := NewDesired(l, nil)
 	in := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "mgmt", Name: Name(Key(l)), Annotations: w.Annotations, Finalizers: []string{clusterv1.Finalizer}}, Spec: w.Spec}
 	class := &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "edge"}, Spec: v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: "edge"}}}
 	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "mgmt"}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{"10.0.0.0/8"}}}
@@ -71,16 +71,16 @@ func TestTheHubTakesWhatItGets(t *testing.T) {
 	if err != nil || !s.Matches(labels.Set(Labels(in.Name))) {
 		t.Errorf("selector %v does not match the TargetGroup labels (error: %v)", s, err)
 	}
-	if !w.Same(in) || w.Same(nil) {
+	if !w.Matches(in) || w.Matches(nil) {
 		t.Error("want Matches() to be true for the desired object and false for nil")
 	}
 	in.Spec.FailOpen = new(bool)
-	if w.Same(in) {
+	if w.Matches(in) {
 		t.Error("Matches() = true after a spec change, want false")
 	}
 }
 
-func TestTheHubAsksAPIServers(t *testing.T) {
+func TestControlPlaneDefaultsToReadyzCheck(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*clusterv1.LoadBalancerSpec)
 		want   clusterv1.HealthCheckType
@@ -101,7 +101,7 @@ func TestTheHubAsksAPIServers(t *testing.T) {
 		l := api()
 		c.change(&l.Spec)
 		got := clusterv1.HealthCheckType("")
-		if h := Want(l, nil).Spec.HealthCheck; h != nil {
+		if h := NewDesired(l, nil).Spec.HealthCheck; h != nil {
 			got = h.Type
 		}
 		if got != c.want {
@@ -112,36 +112,36 @@ func TestTheHubAsksAPIServers(t *testing.T) {
 
 // If the hub loses a LoadBalancer, the agent requests the previous addresses. Otherwise, it adds no
 // request.
-func TestAddressesStay(t *testing.T) {
+func TestRequestedAddresses(t *testing.T) {
 	l := api()
 	l.Status.Addresses = []clusterv1.LoadBalancerAddress{{Type: clusterv1.AddressTypeIP, Value: "192.0.2.7"}, {Type: clusterv1.AddressTypeHostname, Value: "x.example"}}
-	have := &clusterv1.LoadBalancer{}
-	wished := &clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{Addresses: []string{"192.0.2.7"}}}
-	refused := wished.DeepCopy()
-	refused.Status.Conditions = []metav1.Condition{{Type: clusterv1.ConditionAddressAllocated, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonAddressInUse}}
+	hubCopy := &clusterv1.LoadBalancer{}
+	requested := &clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{Addresses: []string{"192.0.2.7"}}}
+	rejected := requested.DeepCopy()
+	rejected.Status.Conditions = []metav1.Condition{{Type: clusterv1.ConditionAddressAllocated, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonAddressInUse}}
 	named := api()
 	named.Spec.Addresses = []string{"192.0.2.9"}
 	for name, c := range map[string]struct {
 		l, have *clusterv1.LoadBalancer
 		want    []string
 	}{
-		"new": {api(), nil, nil}, "lost": {l, nil, []string{"192.0.2.7"}}, "there": {l, have, nil}, "requested": {l, wished, []string{"192.0.2.7"}},
-		"rejected": {l, refused, nil}, "named": {named, refused, []string{"192.0.2.9"}},
+		"new": {api(), nil, nil}, "lost": {l, nil, []string{"192.0.2.7"}}, "there": {l, hubCopy, nil}, "requested": {l, requested, []string{"192.0.2.7"}},
+		"rejected": {l, rejected, nil}, "named": {named, rejected, []string{"192.0.2.9"}},
 	} {
-		if got := Want(c.l, c.have).Spec.Addresses; !slices.Equal(got, c.want) {
+		if got := NewDesired(c.l, c.have).Spec.Addresses; !slices.Equal(got, c.want) {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
 		}
 	}
 }
 
 // Stale conditions from the hub must not be attributed to the current local generation.
-func TestTheStatusSpeaksOfItsGeneration(t *testing.T) {
+func TestStatusObservedGeneration(t *testing.T) {
 	l := api()
 	l.Status.Conditions = []metav1.Condition{{Type: clusterv1.ConditionTargetsSynced, Status: metav1.ConditionTrue, Reason: "AsExpected", ObservedGeneration: 4}}
-	l.Status.Members = "1/1"
-	have := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Generation: 9}}
-	have.Status.Addresses = []clusterv1.LoadBalancerAddress{{Type: clusterv1.AddressTypeIP, Value: "192.0.2.7"}}
-	have.Status.Conditions = []metav1.Condition{
+	l.Status.TargetSummary = "1/1"
+	hubCopy := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Generation: 9}}
+	hubCopy.Status.Addresses = []clusterv1.LoadBalancerAddress{{Type: clusterv1.AddressTypeIP, Value: "192.0.2.7"}}
+	hubCopy.Status.Conditions = []metav1.Condition{
 		{Type: clusterv1.ConditionProgrammed, Status: metav1.ConditionTrue, Reason: "Programmed", ObservedGeneration: 9},
 		{Type: clusterv1.ConditionReady, Status: metav1.ConditionTrue, Reason: "Ready", ObservedGeneration: 8},
 	}
@@ -152,15 +152,15 @@ func TestTheStatusSpeaksOfItsGeneration(t *testing.T) {
 		}
 		return c.ObservedGeneration
 	}
-	s := Status(l, have, true, "LoadBalancer x of the hub", nil)
+	s := Status(l, hubCopy, true, "LoadBalancer x of the hub", nil)
 	if generation(s, "Programmed") != 4 || generation(s, "Ready") != 0 || generation(s, "Mirrored") != 4 || generation(s, "TargetsSynced") != 4 {
 		t.Errorf("%+v", s.Conditions)
 	}
-	if len(s.Addresses) != 1 || s.Members != "1/1" || s.TargetKind != "Machine.cluster.x-k8s.io" || s.TargetSelector == "" || !Served(have) {
+	if len(s.Addresses) != 1 || s.TargetSummary != "1/1" || s.TargetKind != "Machine.cluster.x-k8s.io" || s.TargetSelector == "" || !IsProgrammed(hubCopy) {
 		t.Errorf("%+v", s)
 	}
 	l.Status, l.Generation = s, 5
-	s = Status(l, have, false, "", &diag.Problem{Reason: "HubUnreachable", Message: "the hub is unreachable"})
+	s = Status(l, hubCopy, false, "", &diag.Problem{Reason: "HubUnreachable", Message: "the hub is unreachable"})
 	if c := meta.FindStatusCondition(s.Conditions, "Mirrored"); generation(s, "Programmed") != 4 || c.Status != metav1.ConditionFalse || c.Message != "The hub is unreachable." || len(s.Addresses) != 1 {
 		t.Errorf("%+v", s)
 	}

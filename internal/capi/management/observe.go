@@ -10,24 +10,24 @@ import (
 )
 
 // ObserverName identifies the hub in target status messages.
-const By = "the hub"
+const ObserverName = "the hub"
 
 // States of targets in a TargetGroup's status.
 const (
-	unhealthy = "unhealthy"
-	isDrained = "drained"
+	stateUnhealthy = "unhealthy"
+	stateDrained   = "drained"
 )
 
 // statusIsCurrent reports whether a TargetGroup's status reflects its current generation.
-func observed(g *v1alpha1.TargetGroup) bool {
+func statusIsCurrent(g *v1alpha1.TargetGroup) bool {
 	c := meta.FindStatusCondition(g.Status.Conditions, v1alpha1.ConditionAccepted)
 	return c != nil && c.ObservedGeneration == g.Generation
 }
 
 // targetStatus returns a target's status entry. It returns nil for active targets, which are not
 // listed.
-func said(g *v1alpha1.TargetGroup, uid string) *v1alpha1.MemberStatus {
-	i := slices.IndexFunc(g.Status.Targets, func(m v1alpha1.MemberStatus) bool { return m.UID == uid })
+func targetStatus(g *v1alpha1.TargetGroup, uid string) *v1alpha1.TargetStatus {
+	i := slices.IndexFunc(g.Status.Targets, func(m v1alpha1.TargetStatus) bool { return m.UID == uid })
 	if i < 0 {
 		return nil
 	}
@@ -36,8 +36,8 @@ func said(g *v1alpha1.TargetGroup, uid string) *v1alpha1.MemberStatus {
 
 // drained reports whether all of the hub's proxies have confirmed that a target is drained.
 func drained(g *v1alpha1.TargetGroup, uid string) bool {
-	m := said(g, uid)
-	return observed(g) && m != nil && m.State == isDrained
+	m := targetStatus(g, uid)
+	return statusIsCurrent(g) && m != nil && m.State == stateDrained
 }
 
 // Observe returns the health or drain progress that the hub reports for the target at an index of
@@ -47,33 +47,33 @@ func drained(g *v1alpha1.TargetGroup, uid string) bool {
 // since is the local generation in which the target last changed. Copies of older generations are
 // ignored, because a stale cache could show an earlier drain of a target that has served again
 // since.
-func See(local *v1alpha1.TargetGroup, at int, hub *v1alpha1.TargetGroup, since int64, unproven string) lifecycle.Sight {
-	s := lifecycle.Sight{By: By}
-	t := &local.Spec.Targets[at]
+func Observe(local *v1alpha1.TargetGroup, index int, hub *v1alpha1.TargetGroup, since int64, unverified string) lifecycle.TargetObservation {
+	s := lifecycle.TargetObservation{Observer: ObserverName}
+	t := &local.Spec.Targets[index]
 	if hub == nil {
-		s.Waits = "the target has not been synced to the hub yet"
+		s.WaitReason = "the target has not been synced to the hub yet"
 		return s
 	}
 	i := slices.IndexFunc(hub.Spec.Targets, func(h v1alpha1.Target) bool { return h.UID == t.UID && slices.Equal(h.Addresses, t.Addresses) })
-	if p := (Pair{Local: local, Hub: hub}); i < 0 || hub.Drains(i) != local.Drains(at) || !p.mirrors(since) {
-		s.Waits = "the latest change to the target has not been synced to the hub yet"
+	if p := (Pair{Local: local, Hub: hub}); i < 0 || hub.IsDraining(i) != local.IsDraining(index) || !p.mirrors(since) {
+		s.WaitReason = "the latest change to the target has not been synced to the hub yet"
 		return s
 	}
-	if !observed(hub) {
-		s.Waits = "the hub's manager has not reconciled the target yet"
+	if !statusIsCurrent(hub) {
+		s.WaitReason = "the hub's manager has not reconciled the target yet"
 		return s
 	}
-	m := said(hub, t.UID)
-	if local.Drains(at) {
+	m := targetStatus(hub, t.UID)
+	if local.IsDraining(index) {
 		switch {
-		case m == nil || m.State != isDrained:
-			if s.Waits = "the proxies have not finished draining the target"; m != nil && m.Message != "" {
-				s.Waits = lower(m.Message)
+		case m == nil || m.State != stateDrained:
+			if s.WaitReason = "the proxies have not finished draining the target"; m != nil && m.Message != "" {
+				s.WaitReason = toClause(m.Message)
 			}
-		case unproven != "":
-			s.Waits = unproven
+		case unverified != "":
+			s.WaitReason = unverified
 		default:
-			s.Gone = true
+			s.Drained = true
 		}
 		return s
 	}
@@ -81,14 +81,14 @@ func See(local *v1alpha1.TargetGroup, at int, hub *v1alpha1.TargetGroup, since i
 	switch {
 	case m == nil:
 		s.Healthy = 1
-	case m.State == unhealthy:
-		s.Unhealthy, s.Why = 1, lower(m.Message)
+	case m.State == stateUnhealthy:
+		s.Unhealthy, s.UnhealthyReason = 1, toClause(m.Message)
 	}
 	return s
 }
 
 // toClause lowercases the first letter of a sentence and removes its final period.
-func lower(message string) string {
+func toClause(message string) string {
 	message = strings.TrimSuffix(message, ".")
 	return strings.ToLower(message[:min(len(message), 1)]) + message[min(len(message), 1):]
 }

@@ -12,32 +12,32 @@ import (
 )
 
 // mirroredConditions are the condition types that are copied from the hub.
-var told = []string{
+var mirroredConditions = []string{
 	clusterv1.ConditionAccepted, clusterv1.ConditionAddressAllocated, clusterv1.ConditionProgrammed, clusterv1.ConditionReady, clusterv1.ConditionDegraded,
 }
 
-// Status returns the status of l merged with that of hubCopy, which may be nil. inSync is true if
-// hubCopy matches the current spec of l. Stale conditions are copied too, but get an older
-// observedGeneration. hubLocation describes hubCopy in the Mirrored condition.
-func Status(l, have *clusterv1.LoadBalancer, same bool, where string, problem *diag.Problem) clusterv1.LoadBalancerStatus {
+// Status returns the status of l merged with that of backup, which may be nil. inSync is true if
+// backup matches the current spec of l. Stale conditions are copied too, but get an older
+// observedGeneration. hubLocation describes backup in the Mirrored condition.
+func Status(l, hubCopy *clusterv1.LoadBalancer, inSync bool, hubLocation string, problem *diag.Problem) clusterv1.LoadBalancerStatus {
 	s := *l.Status.DeepCopy()
 	s.TargetKind = "Machine." + clusterv1.GroupVersion.Group
 	if selector, err := lifecycle.Selector(l); err == nil { // The targetsync controller reports invalid selectors.
 		s.TargetSelector = diag.Truncate(selector.String(), 4000)
 	}
-	if have != nil && have.DeletionTimestamp == nil {
-		s.Addresses, s.Ports = have.Status.Addresses, have.Status.Ports
-		for _, kind := range told {
-			c := meta.FindStatusCondition(have.Status.Conditions, kind)
+	if hubCopy != nil && hubCopy.DeletionTimestamp == nil {
+		s.Addresses, s.Ports = hubCopy.Status.Addresses, hubCopy.Status.Ports
+		for _, kind := range mirroredConditions {
+			c := meta.FindStatusCondition(hubCopy.Status.Conditions, kind)
 			if c == nil {
 				continue
 			}
 			next := metav1.Condition{Type: kind, Status: c.Status, Reason: c.Reason, Message: c.Message}
-			if p := translate.Unpublished(l); kind == clusterv1.ConditionReady && c.Status == metav1.ConditionTrue && p != nil {
+			if p := translate.EndpointPublishFailure(l); kind == clusterv1.ConditionReady && c.Status == metav1.ConditionTrue && p != nil {
 				next.Status, next.Reason, next.Message = metav1.ConditionFalse, p.Reason, p.Message // The hub cannot see the Cluster's endpoint.
 			}
 			switch old := meta.FindStatusCondition(l.Status.Conditions, kind); {
-			case same && c.ObservedGeneration == have.Generation:
+			case inSync && c.ObservedGeneration == hubCopy.Generation:
 				next.ObservedGeneration = l.Generation
 			case old != nil:
 				next.ObservedGeneration = min(old.ObservedGeneration, l.Generation-1)
@@ -45,10 +45,10 @@ func Status(l, have *clusterv1.LoadBalancer, same bool, where string, problem *d
 			meta.SetStatusCondition(&s.Conditions, next)
 		}
 	}
-	if problem == nil && !same {
+	if problem == nil && !inSync {
 		return s // The write to the hub has not been observed yet.
 	}
-	m := metav1.Condition{Type: clusterv1.ConditionMirrored, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonAsExpected, Message: "Mirrored to " + where + ".", ObservedGeneration: l.Generation}
+	m := metav1.Condition{Type: clusterv1.ConditionMirrored, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonAsExpected, Message: "Mirrored to " + hubLocation + ".", ObservedGeneration: l.Generation}
 	if problem != nil {
 		m.Status, m.Reason, m.Message = metav1.ConditionFalse, problem.Reason, diag.Sentence(problem.Message)
 	}
@@ -58,23 +58,23 @@ func Status(l, have *clusterv1.LoadBalancer, same bool, where string, problem *d
 
 // PausedConditions returns the conditions of l with Mirrored set to false because the agent is
 // paused.
-func StandsStill(l *clusterv1.LoadBalancer, why string) []metav1.Condition {
+func PausedConditions(l *clusterv1.LoadBalancer, why string) []metav1.Condition {
 	s := *l.Status.DeepCopy()
 	conditions.Set(&s.Conditions, l.Generation, clusterv1.ConditionMirrored, metav1.ConditionFalse, clusterv1.ReasonReconciliationPaused, diag.Sentence(why))
 	return s.Conditions
 }
 
 // UnverifiedReason returns why the addresses in the status of l may be stale, or "" if the hub
-// confirms them. hubCopy must be freshly read from the hub with the given UID, because an endpoint
+// confirms them. backup must be freshly read from the hub with the given UID, because an endpoint
 // cannot be withdrawn once it is published to a Cluster.
-func Unsure(l, have *clusterv1.LoadBalancer, hubUID string) string {
-	want := Want(l, have)
+func UnverifiedReason(l, hubCopy *clusterv1.LoadBalancer, hubUID string) string {
+	want := NewDesired(l, hubCopy)
 	switch {
-	case have == nil, !want.Same(have):
+	case hubCopy == nil, !want.Matches(hubCopy):
 		return "the current LoadBalancer spec has not been synced to the hub"
-	case hubUID != "" && l.Annotations[clusterv1.HubAnnotation] != hubUID:
+	case hubUID != "" && l.Annotations[clusterv1.HubUIDAnnotation] != hubUID:
 		return "the hub was replaced, and the new hub does not serve the LoadBalancer yet"
-	case !Served(have), !equality.Semantic.DeepEqual(l.Status.Addresses, have.Status.Addresses):
+	case !IsProgrammed(hubCopy), !equality.Semantic.DeepEqual(l.Status.Addresses, hubCopy.Status.Addresses):
 		return "the hub does not serve the LoadBalancer at the addresses in its status"
 	}
 	return ""
@@ -82,15 +82,15 @@ func Unsure(l, have *clusterv1.LoadBalancer, hubUID string) string {
 
 // IsReconciled reports whether the hub's manager has reconciled a LoadBalancer, and therefore knows
 // which proxies may send traffic to its targets.
-func Known(have *clusterv1.LoadBalancer) bool {
-	return have != nil && meta.FindStatusCondition(have.Status.Conditions, clusterv1.ConditionAccepted) != nil
+func IsReconciled(hubCopy *clusterv1.LoadBalancer) bool {
+	return hubCopy != nil && meta.FindStatusCondition(hubCopy.Status.Conditions, clusterv1.ConditionAccepted) != nil
 }
 
 // IsProgrammed reports whether the hub's proxies serve the current generation of a LoadBalancer.
-func Served(have *clusterv1.LoadBalancer) bool {
-	if have == nil || have.DeletionTimestamp != nil {
+func IsProgrammed(hubCopy *clusterv1.LoadBalancer) bool {
+	if hubCopy == nil || hubCopy.DeletionTimestamp != nil {
 		return false
 	}
-	c := meta.FindStatusCondition(have.Status.Conditions, clusterv1.ConditionProgrammed)
-	return c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration == have.Generation
+	c := meta.FindStatusCondition(hubCopy.Status.Conditions, clusterv1.ConditionProgrammed)
+	return c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration == hubCopy.Generation
 }

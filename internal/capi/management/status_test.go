@@ -11,20 +11,20 @@ import (
 
 // inHub returns a programmed and ready hub copy of l.
 func inHub(l *clusterv1.LoadBalancer) *clusterv1.LoadBalancer {
-	w := Want(l, nil)
-	have := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Generation: 9, Annotations: w.Annotations, Finalizers: []string{clusterv1.Finalizer}}, Spec: w.Spec}
-	have.Status.Addresses = l.Status.Addresses
+	w := NewDesired(l, nil)
+	hubCopy := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Generation: 9, Annotations: w.Annotations, Finalizers: []string{clusterv1.Finalizer}}, Spec: w.Spec}
+	hubCopy.Status.Addresses = l.Status.Addresses
 	for _, kind := range []string{clusterv1.ConditionProgrammed, clusterv1.ConditionReady} {
-		meta.SetStatusCondition(&have.Status.Conditions, metav1.Condition{Type: kind, Status: metav1.ConditionTrue, Reason: kind, ObservedGeneration: 9})
+		meta.SetStatusCondition(&hubCopy.Status.Conditions, metav1.Condition{Type: kind, Status: metav1.ConditionTrue, Reason: kind, ObservedGeneration: 9})
 	}
-	return have
+	return hubCopy
 }
 
 // A published endpoint cannot be withdrawn, so the hub must first confirm that it serves the
 // address.
-func TestAClusterIsToldWhatTheHubServesNow(t *testing.T) {
+func TestUnverifiedReason(t *testing.T) {
 	l := api()
-	l.Annotations = map[string]string{clusterv1.HubAnnotation: "hub"}
+	l.Annotations = map[string]string{clusterv1.HubUIDAnnotation: "hub"}
 	l.Status.Addresses = []clusterv1.LoadBalancerAddress{{Type: clusterv1.AddressTypeIP, Value: "192.0.2.7"}}
 	for name, c := range map[string]struct {
 		have func(*clusterv1.LoadBalancer) *clusterv1.LoadBalancer
@@ -45,11 +45,11 @@ func TestAClusterIsToldWhatTheHubServesNow(t *testing.T) {
 		}, "hub", "does not serve the LoadBalancer at"},
 		"not programmed yet": {func(h *clusterv1.LoadBalancer) *clusterv1.LoadBalancer { h.Generation++; return h }, "hub", "does not serve the LoadBalancer at"},
 	} {
-		have := inHub(l)
+		hubCopy := inHub(l)
 		if c.have != nil {
-			have = c.have(have)
+			hubCopy = c.have(hubCopy)
 		}
-		if got := Unsure(l, have, c.uid); got != c.want && (c.want == "" || !strings.Contains(got, c.want)) {
+		if got := UnverifiedReason(l, hubCopy, c.uid); got != c.want && (c.want == "" || !strings.Contains(got, c.want)) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}
@@ -57,11 +57,11 @@ func TestAClusterIsToldWhatTheHubServesNow(t *testing.T) {
 
 // An endpoint conflict makes the LoadBalancer not ready, even though the hub, which cannot see the
 // Cluster, reports it as ready.
-func TestALoadBalancerWhoseEndpointIsntPublishedIsntReady(t *testing.T) {
+func TestNotReadyWhileEndpointIsUnpublished(t *testing.T) {
 	l := api()
-	have := inHub(l)
+	hubCopy := inHub(l)
 	ready := func() metav1.Condition {
-		l.Status = Status(l, have, true, "", nil)
+		l.Status = Status(l, hubCopy, true, "", nil)
 		return *meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionReady)
 	}
 	if c := ready(); c.Status != metav1.ConditionTrue {

@@ -25,7 +25,7 @@ type Pair struct {
 }
 
 // HubAnnotations returns the annotations that link the hub's copy to Local, which must not be nil.
-func (p *Pair) Says(origin string) map[string]string {
+func (p *Pair) HubAnnotations(origin string) map[string]string {
 	return map[string]string{
 		v1alpha1.AnnotationOrigin: origin, v1alpha1.AnnotationOriginUID: string(p.Local.UID),
 		AnnotationOriginGeneration: strconv.FormatInt(p.Local.Generation, 10),
@@ -40,7 +40,7 @@ func (p *Pair) mirrors(generation int64) bool {
 
 // localIsCurrent reports whether Local is the object that Hub was copied from and is at least as
 // new. If so, targets that are missing from Local were removed deliberately.
-func (p *Pair) follows() bool {
+func (p *Pair) localIsCurrent() bool {
 	if p.Hub == nil {
 		return true
 	}
@@ -58,12 +58,12 @@ func (p *Pair) follows() bool {
 // dropped. If the local TargetGroup was replaced or rolled back, for example by a restore, the
 // removal may be unintended, so the target first keeps serving for a day. A local target with the
 // same name replaces it immediately.
-func Follow(p Pair) (targets []v1alpha1.Target, until time.Time) {
+func DesiredTargets(p Pair) (targets []v1alpha1.Target, until time.Time) {
 	uids, names := map[string]bool{}, map[string]bool{}
 	if p.Local != nil {
 		for i := range p.Local.Spec.Targets {
 			t := *p.Local.Spec.Targets[i].DeepCopy()
-			if p.Local.Drains(i) {
+			if p.Local.IsDraining(i) {
 				t.State = v1alpha1.TargetDraining
 			}
 			uids[t.UID], names[t.Name] = true, true
@@ -73,10 +73,10 @@ func Follow(p Pair) (targets []v1alpha1.Target, until time.Time) {
 	if p.Hub == nil {
 		return targets, until
 	}
-	follows := p.follows()
-	held, err := time.Parse(time.RFC3339, p.Hub.Annotations[v1alpha1.AnnotationHeldUntil])
+	current := p.localIsCurrent()
+	retainUntil, err := time.Parse(time.RFC3339, p.Hub.Annotations[v1alpha1.AnnotationRetainUntil])
 	if err != nil {
-		held = p.Now.Add(syncer.HeldFor)
+		retainUntil = p.Now.Add(syncer.RetentionPeriod)
 	}
 	for i := range p.Hub.Spec.Targets {
 		t := *p.Hub.Spec.Targets[i].DeepCopy()
@@ -88,8 +88,8 @@ func Follow(p Pair) (targets []v1alpha1.Target, until time.Time) {
 			if drained(p.Hub, t.UID) {
 				continue
 			}
-		case !follows && p.Now.Before(held):
-			until = held
+		case !current && p.Now.Before(retainUntil):
+			until = retainUntil
 		default:
 			t.State = v1alpha1.TargetDraining
 		}
@@ -101,6 +101,6 @@ func Follow(p Pair) (targets []v1alpha1.Target, until time.Time) {
 
 // CanDeleteHub reports whether the hub's TargetGroup can be deleted because Local is gone and no
 // targets remain.
-func (p *Pair) Spare(targets []v1alpha1.Target) bool {
+func (p *Pair) CanDeleteHub(targets []v1alpha1.Target) bool {
 	return p.Local == nil && p.Hub != nil && p.Hub.DeletionTimestamp == nil && len(targets) == 0
 }

@@ -27,13 +27,13 @@ func group(uid string, generation int64, targets string, drained ...string) *v1a
 		g.Spec.Targets = append(g.Spec.Targets, v1alpha1.Target{Name: name, UID: uid, Addresses: []string{"10.0.0.1"}, State: state})
 	}
 	for _, uid := range drained {
-		g.Status.Targets = append(g.Status.Targets, v1alpha1.MemberStatus{Name: uid, UID: uid, State: isDrained})
+		g.Status.Targets = append(g.Status.Targets, v1alpha1.TargetStatus{Name: uid, UID: uid, State: stateDrained})
 	}
 	g.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionAccepted, Status: metav1.ConditionTrue, ObservedGeneration: generation}}
 	return g
 }
 
-func of(targets []v1alpha1.Target) string {
+func formatTargets(targets []v1alpha1.Target) string {
 	var out []string
 	for _, t := range targets {
 		s := t.Name + "/" + t.UID
@@ -45,7 +45,7 @@ func of(targets []v1alpha1.Target) string {
 	return strings.Join(out, " ")
 }
 
-func TestTheHubFollowsWhatIsHere(t *testing.T) {
+func TestDesiredTargets(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	hub := func(noted int64, targets string, drained ...string) *v1alpha1.TargetGroup {
 		g := group("local", 7, targets, drained...)
@@ -57,7 +57,7 @@ func TestTheHubFollowsWhatIsHere(t *testing.T) {
 	other := hub(3, "a/1 b/2")
 	other.Annotations[v1alpha1.AnnotationOriginUID] = "another"
 	over := hub(9, "a/1 b/2")
-	over.Annotations[v1alpha1.AnnotationHeldUntil] = now.Add(-time.Second).Format(time.RFC3339)
+	over.Annotations[v1alpha1.AnnotationRetainUntil] = now.Add(-time.Second).Format(time.RFC3339)
 	unseen := hub(3, "a/1 b/2!", "2")
 	unseen.Generation++
 	for _, c := range []struct {
@@ -81,18 +81,18 @@ func TestTheHubFollowsWhatIsHere(t *testing.T) {
 		{"local group was deleted, drain complete", Pair{Hub: hub(3, "a/1! b/2!", "1", "2"), Deleted: true}, "", false},
 	} {
 		c.Now = now
-		targets, until := Follow(c.Pair)
-		if of(targets) != c.want || !until.IsZero() != c.held {
-			t.Errorf("%s: got %s, retained until %v; want %s", c.name, of(targets), until, c.want)
+		targets, until := DesiredTargets(c.Pair)
+		if formatTargets(targets) != c.want || !until.IsZero() != c.held {
+			t.Errorf("%s: got %s, retained until %v; want %s", c.name, formatTargets(targets), until, c.want)
 		}
-		if c.Spare(targets) != (c.want == "") {
-			t.Errorf("%s: unexpected CanDeleteHub() = %v", c.name, c.Spare(targets))
+		if c.CanDeleteHub(targets) != (c.want == "") {
+			t.Errorf("%s: unexpected CanDeleteHub() = %v", c.name, c.CanDeleteHub(targets))
 		}
 	}
 }
 
 // The hub's status is used only if it is current and the hub's entry matches the local target.
-func TestWhatTheHubSaysOfAMachine(t *testing.T) {
+func TestObserve(t *testing.T) {
 	local := group("", 4, "a/1 b/2!")
 	hub := func(change func(*v1alpha1.TargetGroup)) *v1alpha1.TargetGroup {
 		g := group("local", 7, "a/1 b/2!", "2")
@@ -102,9 +102,9 @@ func TestWhatTheHubSaysOfAMachine(t *testing.T) {
 		}
 		return g
 	}
-	says := func(uid, state, message string) func(*v1alpha1.TargetGroup) {
+	reports := func(uid, state, message string) func(*v1alpha1.TargetGroup) {
 		return func(g *v1alpha1.TargetGroup) {
-			g.Status.Targets = []v1alpha1.MemberStatus{{Name: "x", UID: uid, State: state, Message: message}}
+			g.Status.Targets = []v1alpha1.TargetStatus{{Name: "x", UID: uid, State: state, Message: message}}
 		}
 	}
 	for _, c := range []struct {
@@ -123,33 +123,33 @@ func TestWhatTheHubSaysOfAMachine(t *testing.T) {
 			g.Spec.Targets[0].Addresses, g.Spec.Targets[1].Addresses = []string{"10.0.0.9"}, []string{"10.0.0.8"}
 		}), "", "no report", "waits"},
 		{"different UIDs", hub(func(g *v1alpha1.TargetGroup) { g.Spec.Targets[0].UID, g.Spec.Targets[1].UID = "8", "9" }), "", "no report", "waits"},
-		{"open connections", hub(says("2", "draining", "Waiting for proxies: edge has open connections.")), "", "healthy", "waits"},
+		{"open connections", hub(reports("2", "draining", "Waiting for proxies: edge has open connections.")), "", "healthy", "waits"},
 		{"draining target has no status", hub(func(g *v1alpha1.TargetGroup) { g.Status.Targets = nil }), "", "healthy", "waits"},
-		{"health check failed", hub(says("1", "unhealthy", "Found so by 1 of 1 proxies: edge: TCP.")), "", "unhealthy", "waits"},
-		{"health check pending", hub(says("1", "adding", "")), "", "pending", "waits"},
+		{"health check failed", hub(reports("1", "unhealthy", "Found so by 1 of 1 proxies: edge: TCP.")), "", "unhealthy", "waits"},
+		{"health check pending", hub(reports("1", "adding", "")), "", "pending", "waits"},
 		{"another hub", hub(nil), "the hub is another one", "healthy", "waits"},
 		{"copy of an older generation", hub(func(g *v1alpha1.TargetGroup) { g.Annotations[AnnotationOriginGeneration] = "3" }), "", "no report", "waits"},
 		{"copy of another TargetGroup", hub(func(g *v1alpha1.TargetGroup) { g.Annotations[v1alpha1.AnnotationOriginUID] = "x" }), "", "no report", "waits"},
 	} {
 		var got []string
-		for at := range local.Spec.Targets {
-			s := See(local, at, c.hub, 4, c.unproven)
-			word := "no report"
+		for index := range local.Spec.Targets {
+			s := Observe(local, index, c.hub, 4, c.unproven)
+			result := "no report"
 			switch {
-			case s.By != By:
-				word = "wrong observer"
-			case s.Gone:
-				word = "gone"
-			case local.Drains(at) && s.Waits != "":
-				word = "waits"
+			case s.Observer != ObserverName:
+				result = "wrong observer"
+			case s.Drained:
+				result = "gone"
+			case local.IsDraining(index) && s.WaitReason != "":
+				result = "waits"
 			case s.Healthy == 1 && s.Live == 1:
-				word = "healthy"
-			case s.Unhealthy == 1 && s.Live == 1 && strings.HasPrefix(s.Why, "found so"):
-				word = "unhealthy"
+				result = "healthy"
+			case s.Unhealthy == 1 && s.Live == 1 && strings.HasPrefix(s.UnhealthyReason, "found so"):
+				result = "unhealthy"
 			case s.Live == 1:
-				word = "pending"
+				result = "pending"
 			}
-			got = append(got, word)
+			got = append(got, result)
 		}
 		if !slices.Equal(got, []string{c.a, c.b}) {
 			t.Errorf("%s: %v, want %s and %s", c.name, got, c.a, c.b)

@@ -49,12 +49,12 @@ Exit codes:
 			if err != nil {
 				return ExitError{2, err}
 			}
-			return verdict(r.OK, o.print(cmd, r, r.WriteText))
+			return exitStatus(r.OK, o.print(cmd, r, r.WriteText))
 		},
 	}
 	o.add(c, "name of the Tenant to check; requires --tenant-kubeconfig")
 	c.Flags().BoolVar(&management, "management", false, "also check the prerequisites of an agent that runs with --management")
-	return asks(c)
+	return withUsageExitCode(c)
 }
 
 func (o *tenantFlags) check(ctx context.Context, hub *cli.Hub, management bool) (cli.Report, error) {

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-const drainLook = time.Second
+const drainPollInterval = time.Second
 
 const drainLong = `
 Use --dry-run to preview the effect on each LoadBalancer. A drain that would leave a LoadBalancer
@@ -33,7 +33,7 @@ func newDrainCommand() *cobra.Command {
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	c.AddCommand(newDrainNodeCommand(), newDrainTargetCommand())
-	return asks(c)
+	return withUsageExitCode(c)
 }
 
 // drainFlags holds the flags shared by drain node and drain target.
@@ -88,8 +88,8 @@ loadbalancer.cluster.x-k8s.io/disabled. This does not evict Pods; use "kubectl d
 	}
 	o.add(c, "name of the Tenant that owns the Node")
 	o.addDrain(c)
-	c.ValidArgsFunction = oneName(func(cmd *cobra.Command) []string { return o.names(cmd, cli.NamesOfNodes) })
-	return asks(c)
+	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string { return o.names(cmd, cli.NamesOfNodes) })
+	return withUsageExitCode(c)
 }
 
 func newDrainTargetCommand() *cobra.Command {
@@ -134,7 +134,7 @@ The change depends on who manages the TargetGroup:
 		}
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	return asks(c)
+	return withUsageExitCode(c)
 }
 
 // run plans a drain, starts it and waits for it. prepare returns the targets and a function that
@@ -150,15 +150,15 @@ func (o *drainFlags) run(cmd *cobra.Command, prepare func(context.Context, *cli.
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
 	defer cancel()
-	targets, tell, err := prepare(ctx, hub)
+	targets, apply, err := prepare(ctx, hub)
 	if err != nil {
 		return ExitError{2, err}
 	}
-	objects, err := hub.Namespace(ctx, targets.Namespace)
+	objects, err := hub.ReadNamespace(ctx, targets.Namespace)
 	if err != nil {
 		return ExitError{2, err}
 	}
-	if err := hub.Machines(ctx, objects, targets); err != nil {
+	if err := hub.ReadMachines(ctx, objects, targets); err != nil {
 		return ExitError{2, err}
 	}
 	d, err := cli.PlanDrain(objects, targets)
@@ -167,39 +167,39 @@ func (o *drainFlags) run(cmd *cobra.Command, prepare func(context.Context, *cli.
 	}
 	switch {
 	case o.undo:
-		still, err := tell(ctx)
+		blocker, err := apply(ctx)
 		if err != nil {
 			return ExitError{2, err}
 		}
 		d.State, d.Message = cli.DrainUndone, "Drain canceled"
-		if still != "" {
-			d.Message += ", but " + still
+		if blocker != "" {
+			d.Message += ", but " + blocker
 		}
-	case d.Refuse() && !o.force:
-		return verdict(false, o.print(cmd, d, d.WriteText))
+	case d.RejectIfUnsafe() && !o.force:
+		return exitStatus(false, o.print(cmd, d, d.WriteText))
 	case o.dryRun:
 		d.State, d.Message, d.Fix = cli.DrainPlanned, "", ""
 	default:
-		if _, err := tell(ctx); err != nil {
+		if _, err := apply(ctx); err != nil {
 			return ExitError{2, err}
 		}
 		d.State, d.Message, d.Fix = cli.DrainDraining, "the drain was requested", ""
 		if o.wait {
-			if err := o.follow(ctx, cmd, hub, targets, &d); err != nil {
+			if err := o.waitForDrain(ctx, cmd, hub, targets, &d); err != nil {
 				return ExitError{2, err}
 			}
 		}
 	}
 	done := !o.wait || d.State != cli.DrainDraining && d.State != cli.DrainUnknown
-	return verdict(done, o.print(cmd, d, d.WriteText))
+	return exitStatus(done, o.print(cmd, d, d.WriteText))
 }
 
 // waitForDrain waits for the drain to finish. With text output, it prints each change in progress.
-func (o *drainFlags) follow(ctx context.Context, cmd *cobra.Command, hub *cli.Hub, t cli.Targets, d *cli.Drain) error {
-	began := time.Now()
-	return d.Follow(ctx, hub, t, drainLook, func(d *cli.Drain) {
+func (o *drainFlags) waitForDrain(ctx context.Context, cmd *cobra.Command, hub *cli.Hub, t cli.Targets, d *cli.Drain) error {
+	start := time.Now()
+	return d.Wait(ctx, hub, t, drainPollInterval, func(d *cli.Drain) {
 		if o.output == "" {
-			fmt.Fprintf(cmd.OutOrStdout(), "%5s  … %s\n", time.Since(began).Round(time.Second), d.Message)
+			fmt.Fprintf(cmd.OutOrStdout(), "%5s  … %s\n", time.Since(start).Round(time.Second), d.Message)
 		}
 	})
 }

@@ -21,7 +21,7 @@ func (e ExitError) Unwrap() error { return e.Err }
 
 // withUsageExitCode makes flag and argument errors exit with code 2, so that code 1 always means an
 // unhealthy result.
-func asks(c *cobra.Command) *cobra.Command {
+func withUsageExitCode(c *cobra.Command) *cobra.Command {
 	c.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return ExitError{2, err} })
 	if args := c.Args; args != nil {
 		c.Args = func(cmd *cobra.Command, a []string) error {

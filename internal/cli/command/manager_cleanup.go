@@ -11,7 +11,7 @@ import (
 
 // NewManagerCleanup returns the command that removes the manager's hooks from Machines and Nodes.
 func NewManagerCleanup() *cobra.Command {
-	o, leave := hubFlags{}, cli.LeaveOptions{}
+	o, cleanup := hubFlags{}, cli.CleanupOptions{}
 	c := &cobra.Command{
 		Use:   "cleanup",
 		Short: "Remove the manager's hooks and annotations from Machines and Nodes",
@@ -42,15 +42,15 @@ Exit codes:
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
 			defer cancel()
-			l, err := hub.Leave(ctx, leave, func(m cli.LeaveLine) {
-				if o.output == "" && !leave.DryRun {
+			l, err := hub.Cleanup(ctx, cleanup, func(m cli.CleanupLine) {
+				if o.output == "" && !cleanup.DryRun {
 					fmt.Fprintf(cmd.ErrOrStderr(), "%s: %s %s\n", m.String(), m.State, m.Message)
 				}
 			})
 			if err != nil {
 				return ExitError{2, err}
 			}
-			return verdict(l.State == cli.LeaveDone || l.State == cli.LeavePlanned, o.print(cmd, l, l.WriteText))
+			return exitStatus(l.State == cli.CleanupDone || l.State == cli.CleanupPlanned, o.print(cmd, l, l.WriteText))
 		},
 	}
 	o.add(c, "json", "yaml")
@@ -58,8 +58,8 @@ Exit codes:
 	timeout.Usage, timeout.DefValue = "how long to wait for the cleanup to finish", "10m0s"
 	o.timeout = 10 * time.Minute
 	f := c.Flags()
-	f.BoolVar(&leave.DryRun, "dry-run", false, "print what would be removed without changing anything")
-	f.BoolVar(&leave.Force, "force", false, "skip the check for a running manager")
-	f.BoolVar(&leave.Paused, "include-paused", false, "also clean up Machines if they or their Cluster are paused or being moved")
-	return asks(c)
+	f.BoolVar(&cleanup.DryRun, "dry-run", false, "print what would be removed without changing anything")
+	f.BoolVar(&cleanup.Force, "force", false, "skip the check for a running manager")
+	f.BoolVar(&cleanup.IncludePaused, "include-paused", false, "also clean up Machines if they or their Cluster are paused or being moved")
+	return withUsageExitCode(c)
 }

@@ -10,11 +10,11 @@ import (
 )
 
 // remoteHubFlags select the hub when --kubeconfig points to a separate management cluster.
-type elsewhereFlags struct {
+type remoteHubFlags struct {
 	kubeconfig, context, namespace string
 }
 
-func (o *elsewhereFlags) add(c *cobra.Command) {
+func (o *remoteHubFlags) add(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&o.kubeconfig, "hub-kubeconfig", "", "path to the hub's kubeconfig, if --kubeconfig points to a separate management cluster")
 	f.StringVar(&o.context, "hub-context", "", "name of the context to use in --hub-kubeconfig")
@@ -22,7 +22,7 @@ func (o *elsewhereFlags) add(c *cobra.Command) {
 }
 
 // read returns the management cluster's objects in the hub, or nil if no hub was specified.
-func (o *elsewhereFlags) read(ctx context.Context) (*cli.Elsewhere, error) {
+func (o *remoteHubFlags) read(ctx context.Context) (*cli.RemoteHub, error) {
 	if o.kubeconfig == "" && o.context == "" {
 		if o.namespace != "" {
 			return nil, errors.New("--hub-namespace requires --hub-kubeconfig")
@@ -44,9 +44,9 @@ func (o *elsewhereFlags) read(ctx context.Context) (*cli.Elsewhere, error) {
 	if err != nil {
 		return nil, err
 	}
-	objects, err := hub.Namespace(ctx, namespace)
+	objects, err := hub.ReadNamespace(ctx, namespace)
 	if err != nil {
 		return nil, err
 	}
-	return &cli.Elsewhere{Objects: objects, Namespace: namespace}, nil
+	return &cli.RemoteHub{Objects: objects, Namespace: namespace}, nil
 }

@@ -9,17 +9,17 @@ import (
 )
 
 // runAsCLIEnv is the environment variable that makes the test binary act as the CLI.
-const asProgram = "FAIRLEAD_TEST_AS_PROGRAM"
+const runAsCLIEnv = "FAIRLEAD_TEST_AS_PROGRAM"
 
 func TestMain(m *testing.M) {
-	if os.Getenv(asProgram) != "" {
+	if os.Getenv(runAsCLIEnv) != "" {
 		os.Exit(Execute(NewRoot()))
 	}
 	os.Exit(m.Run())
 }
 
 // runAs runs the CLI through a symlink with the given name.
-func linked(t *testing.T, name string, args ...string) string {
+func runAs(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	self, err := os.Executable()
 	if err != nil {
@@ -30,7 +30,7 @@ func linked(t *testing.T, name string, args ...string) string {
 		t.Fatal(err)
 	}
 	c := exec.CommandContext(t.Context(), link, args...)
-	c.Env = append(os.Environ(), asProgram+"=yes")
+	c.Env = append(os.Environ(), runAsCLIEnv+"=yes")
 	out, err := c.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s %v: %v\n%s", name, args, err, out)
@@ -38,11 +38,11 @@ func linked(t *testing.T, name string, args ...string) string {
 	return string(out)
 }
 
-func TestAsAPluginOfKubectl(t *testing.T) {
-	if out := linked(t, "kubectl-fairlead", "explain", "node", "--help"); !strings.Contains(out, "kubectl fairlead explain node NAME") {
+func TestPluginHelpUsesKubectlName(t *testing.T) {
+	if out := runAs(t, "kubectl-fairlead", "explain", "node", "--help"); !strings.Contains(out, "kubectl fairlead explain node NAME") {
 		t.Error(out)
 	}
-	if out := linked(t, "fairlead", "explain", "node", "--help"); strings.Contains(out, "kubectl fairlead") {
+	if out := runAs(t, "fairlead", "explain", "node", "--help"); strings.Contains(out, "kubectl fairlead") {
 		t.Error(out)
 	}
 }
@@ -50,7 +50,7 @@ func TestAsAPluginOfKubectl(t *testing.T) {
 // kubectl runs kubectl_complete-fairlead with the arguments after "kubectl fairlead" and expects
 // cobra's completion format.
 func TestCompletionForKubectl(t *testing.T) {
-	out := linked(t, "kubectl_complete-fairlead", "explain", "")
+	out := runAs(t, "kubectl_complete-fairlead", "explain", "")
 	for _, kind := range []string{"service", "loadbalancer", "node", "address", "proxy"} {
 		if !strings.Contains(out, "\n"+kind+"\t") && !strings.HasPrefix(out, kind+"\t") {
 			t.Errorf("missing completion %s in:\n%s", kind, out)
@@ -59,13 +59,13 @@ func TestCompletionForKubectl(t *testing.T) {
 	if !strings.Contains(out, "\n:4\n") {
 		t.Errorf("file completion is not disabled:\n%s", out)
 	}
-	if out := linked(t, "kubectl_complete-fairlead", "status", "-o", ""); !strings.HasPrefix(out, "json\nyaml\nwide\n:4\n") {
+	if out := runAs(t, "kubectl_complete-fairlead", "status", "-o", ""); !strings.HasPrefix(out, "json\nyaml\nwide\n:4\n") {
 		t.Error(out)
 	}
 }
 
 func TestVersionCommandMatchesFlag(t *testing.T) {
-	if got, want := linked(t, "fairlead", "version"), linked(t, "fairlead", "--version"); got != want {
+	if got, want := runAs(t, "fairlead", "version"), runAs(t, "fairlead", "--version"); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

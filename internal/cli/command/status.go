@@ -52,7 +52,7 @@ func (h *hubFlags) hub() (*cli.Hub, error) {
 }
 
 // exitStatus maps an error to exit code 2 and an unhealthy result to exit code 1.
-func verdict(served bool, err error) error {
+func exitStatus(served bool, err error) error {
 	switch {
 	case err != nil:
 		return ExitError{2, err}
@@ -89,20 +89,20 @@ proxy and the hub are synchronized.
 				return ExitError{2, err}
 			}
 			if watch <= 0 {
-				return verdict(o.status(cmd.Context(), hub, cmd.OutOrStdout()))
+				return exitStatus(o.status(cmd.Context(), hub, cmd.OutOrStdout()))
 			}
 			return o.watchStatus(cmd.Context(), hub, cmd.OutOrStdout(), watch)
 		},
 	}
 	o.add(c, "json", "yaml", "wide")
 	c.Flags().DurationVar(&watch, "watch", 0, "refresh at this interval until interrupted; 0 prints the status once")
-	return asks(c)
+	return withUsageExitCode(c)
 }
 
 func (h *hubFlags) status(ctx context.Context, hub *cli.Hub, out io.Writer) (healthy bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, h.timeout)
 	defer cancel()
-	objects, err := hub.Everything(ctx)
+	objects, err := hub.ReadAll(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -118,8 +118,8 @@ func (h *hubFlags) status(ctx context.Context, hub *cli.Hub, out io.Writer) (hea
 	return v.Healthy, err
 }
 
-func (h *hubFlags) watchStatus(ctx context.Context, hub *cli.Hub, out io.Writer, every time.Duration) error {
-	tick := time.NewTicker(every)
+func (h *hubFlags) watchStatus(ctx context.Context, hub *cli.Hub, out io.Writer, interval time.Duration) error {
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
 		healthy, err := h.status(ctx, hub, out)
@@ -132,7 +132,7 @@ func (h *hubFlags) watchStatus(ctx context.Context, hub *cli.Hub, out io.Writer,
 		}
 		select {
 		case <-ctx.Done():
-			return verdict(healthy, err)
+			return exitStatus(healthy, err)
 		case <-tick.C:
 			fmt.Fprintln(out, "\n---")
 		}

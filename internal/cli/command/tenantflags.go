@@ -18,10 +18,10 @@ type tenantFlags struct {
 	tenantKubeconfig, tenantContext string
 }
 
-func (o *tenantFlags) add(c *cobra.Command, whose string) {
+func (o *tenantFlags) add(c *cobra.Command, tenantUsage string) {
 	o.hubFlags.add(c, "json", "yaml")
 	f := c.Flags()
-	f.StringVar(&o.tenant, "tenant", "", whose)
+	f.StringVar(&o.tenant, "tenant", "", tenantUsage)
 	f.StringVar(&o.hubNamespace, "hub-namespace", "", "the Tenant's namespace in the hub; use instead of --tenant if you cannot read Tenants")
 	o.addCluster(c)
 	err := c.RegisterFlagCompletionFunc("tenant", func(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
@@ -67,12 +67,12 @@ func (o *tenantFlags) cluster() (*cli.Tenant, error) {
 
 // read returns the objects in the Tenant's hub namespace and the name of that namespace. If a
 // tenant cluster was specified, it also calls readTenant.
-func (o *tenantFlags) read(ctx context.Context, hub *cli.Hub, look func(*cli.Tenant, *cli.Objects) error) (*cli.Objects, string, error) {
+func (o *tenantFlags) read(ctx context.Context, hub *cli.Hub, readTenant func(*cli.Tenant, *cli.Objects) error) (*cli.Objects, string, error) {
 	namespace, err := o.namespace(ctx, hub)
 	if err != nil {
 		return nil, "", err
 	}
-	objects, err := hub.Namespace(ctx, namespace)
+	objects, err := hub.ReadNamespace(ctx, namespace)
 	if err != nil {
 		return nil, "", err
 	}
@@ -81,13 +81,13 @@ func (o *tenantFlags) read(ctx context.Context, hub *cli.Hub, look func(*cli.Ten
 		return nil, "", err
 	}
 	if tenant != nil {
-		err = look(tenant, objects)
+		err = readTenant(tenant, objects)
 	}
 	return objects, namespace, err
 }
 
 // names returns completion candidates from the Tenant's hub namespace, or nil on error.
-func (o *tenantFlags) names(cmd *cobra.Command, what string) []string {
+func (o *tenantFlags) names(cmd *cobra.Command, resource string) []string {
 	hub, err := o.hub()
 	if err != nil {
 		return nil
@@ -98,21 +98,21 @@ func (o *tenantFlags) names(cmd *cobra.Command, what string) []string {
 	if err != nil {
 		return nil
 	}
-	return o.candidates(cmd, what, namespace)
+	return o.candidates(cmd, resource, namespace)
 }
 
 // completionTimeout keeps shell completion responsive when the hub is slow.
 const completionTimeout = 2 * time.Second
 
 // candidates returns completion candidates from the hub, or nil on error.
-func (h *hubFlags) candidates(cmd *cobra.Command, what, namespace string) []string {
+func (h *hubFlags) candidates(cmd *cobra.Command, resource, namespace string) []string {
 	hub, err := h.hub()
 	if err != nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
-	names, err := hub.Names(ctx, what, namespace)
+	names, err := hub.Names(ctx, resource, namespace)
 	if err != nil {
 		return nil
 	}
@@ -120,7 +120,7 @@ func (h *hubFlags) candidates(cmd *cobra.Command, what, namespace string) []stri
 }
 
 // completeFirstArg returns a completion function for a command with one argument.
-func oneName(names func(*cobra.Command) []string) cobra.CompletionFunc {
+func completeFirstArg(names func(*cobra.Command) []string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp
@@ -130,9 +130,9 @@ func oneName(names func(*cobra.Command) []string) cobra.CompletionFunc {
 }
 
 // print writes result in the format selected by --output.
-func (h *hubFlags) print(cmd *cobra.Command, answer any, text func(io.Writer) error) error {
+func (h *hubFlags) print(cmd *cobra.Command, result any, text func(io.Writer) error) error {
 	if h.output == "" {
 		return text(cmd.OutOrStdout())
 	}
-	return cli.WriteAs(cmd.OutOrStdout(), h.output, answer)
+	return cli.WriteAs(cmd.OutOrStdout(), h.output, result)
 }

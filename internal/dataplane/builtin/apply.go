@@ -13,7 +13,7 @@ import (
 
 // Apply implements dataplane.Dataplane. It creates and updates objects before it removes the ones
 // they replace.
-func (d *Dataplane) Apply(ctx context.Context, next *lb.Program, changes lb.Changes) (dataplane.Outcome, error) {
+func (d *Dataplane) Apply(ctx context.Context, next *lb.Config, changes lb.Changes) (dataplane.Outcome, error) {
 	if err := ctx.Err(); err != nil {
 		return dataplane.Outcome{}, err
 	}
@@ -23,12 +23,12 @@ func (d *Dataplane) Apply(ctx context.Context, next *lb.Program, changes lb.Chan
 		return dataplane.Outcome{}, errClosed
 	}
 	d.health = next.Health
-	stale, settle := d.applyGroups(changes.Groups)
-	d.staleByHealth(changes.Health, stale)
+	stale, startDrain := d.applyGroups(changes.Groups)
+	d.markStaleByHealth(changes.Health, stale)
 	for t := range stale {
 		d.refresh(t)
 	}
-	for _, s := range settle {
+	for _, s := range startDrain {
 		s()
 	}
 	for _, c := range changes.Pools {
@@ -59,40 +59,40 @@ func (d *Dataplane) Apply(ctx context.Context, next *lb.Program, changes lb.Chan
 	}
 	for _, c := range changes.Groups {
 		if c.New == nil {
-			d.ended[groupKey{c.Tenant, c.ID}] = struct{}{}
+			d.removedGroups[groupKey{c.Tenant, c.ID}] = struct{}{}
 		}
 	}
-	d.forgetGroups()
-	d.assigned.settle()
+	d.pruneGroups()
+	d.hostAddresses.prune()
 	return d.outcome(changes, opened), nil
 }
 
-func (d *Dataplane) applyGroups(changes []lb.GroupChange) (stale map[*table]struct{}, settle []func()) {
+func (d *Dataplane) applyGroups(changes []lb.GroupChange) (stale map[*table]struct{}, startDrain []func()) {
 	stale = map[*table]struct{}{}
 	for _, c := range changes {
 		g := d.group(groupKey{c.Tenant, c.ID})
-		settle = append(settle, d.setGroup(g, c.New))
+		startDrain = append(startDrain, d.setGroup(g, c.New))
 		for t := range g.tables {
 			stale[t] = struct{}{}
 		}
 	}
-	return stale, settle
+	return stale, startDrain
 }
 
 // markStaleByHealth adds the tables that are affected by the health changes to stale.
-func (d *Dataplane) staleByHealth(changes []lb.HealthChange, stale map[*table]struct{}) {
+func (d *Dataplane) markStaleByHealth(changes []lb.HealthChange, stale map[*table]struct{}) {
 	addresses := map[lb.Check]map[netip.Addr]struct{}{}
 	for _, c := range changes {
-		of := addresses[c.Probe.Check]
-		if of == nil {
-			of = map[netip.Addr]struct{}{}
-			addresses[c.Probe.Check] = of
+		changed := addresses[c.Probe.Check]
+		if changed == nil {
+			changed = map[netip.Addr]struct{}{}
+			addresses[c.Probe.Check] = changed
 		}
-		of[c.Probe.Address] = struct{}{}
+		changed[c.Probe.Address] = struct{}{}
 	}
-	for check, of := range addresses {
+	for check, changed := range addresses {
 		for t := range d.byCheck[check] {
-			if t.group.view.hasAny(of) {
+			if t.group.view.hasAny(changed) {
 				stale[t] = struct{}{}
 			}
 		}
@@ -105,12 +105,12 @@ func (d *Dataplane) setPool(c lb.PoolChange) {
 	key := poolKey{c.Tenant, c.ID}
 	old := d.pools[key]
 	if old != nil {
-		was := old.config.Load()
-		if was.Group == c.New.Group && was.Port == c.New.Port {
+		previous := old.config.Load()
+		if previous.Group == c.New.Group && previous.Port == c.New.Port {
 			old.config.Store(&poolConfig{c.New, d.table(c.Tenant, c.New)})
-			d.dropTable(was.table)
-			if was.DrainTimeout != c.New.DrainTimeout {
-				for _, m := range d.groups[groupKey{c.Tenant, c.New.Group}].members {
+			d.dropTable(previous.table)
+			if previous.DrainTimeout != c.New.DrainTimeout {
+				for _, m := range d.groups[groupKey{c.Tenant, c.New.Group}].targets {
 					m.rearm()
 				}
 			}
@@ -147,19 +147,19 @@ func (d *Dataplane) dropPool(key poolKey) {
 }
 
 // pruneGroups deletes groups that were removed from the Config and have no connections left.
-func (d *Dataplane) forgetGroups() {
-	for key := range d.ended {
+func (d *Dataplane) pruneGroups() {
+	for key := range d.removedGroups {
 		g := d.groups[key]
 		switch {
 		case g == nil:
-			delete(d.ended, key)
-		case len(g.tables) > 0 || len(g.view.members) > 0: // The group is in use again.
-			delete(d.ended, key)
+			delete(d.removedGroups, key)
+		case len(g.tables) > 0 || len(g.view.targets) > 0: // The group is in use again.
+			delete(d.removedGroups, key)
 		default:
 			d.sweep(g, g.view)
-			if len(g.members) == 0 {
+			if len(g.targets) == 0 {
 				delete(d.groups, key)
-				delete(d.ended, key)
+				delete(d.removedGroups, key)
 			}
 		}
 	}
@@ -174,7 +174,7 @@ func (d *Dataplane) setFrontend(next *lb.Frontend) {
 	switch {
 	case old == nil:
 		d.frontends[next.ID] = d.newFrontend(next, p)
-		d.leaving.serve(next.ID)
+		d.tracker.markServed(next.ID)
 	case old.config.Load().pool == p:
 		old.config.Store(&frontendConfig{next, p})
 		d.assign(old)
@@ -187,9 +187,9 @@ func (d *Dataplane) setFrontend(next *lb.Frontend) {
 // connections are unaffected. Otherwise a new frontend takes over the listener and the old one
 // drains.
 func (d *Dataplane) replace(old *frontend, next *lb.Frontend, p *pool) {
-	was, is := old.config.Load().pool, p.config.Load()
-	if c := was.config.Load(); c.Group == is.Group && c.Port == is.Port {
-		delete(was.frontends, old)
+	previous, current := old.config.Load().pool, p.config.Load()
+	if c := previous.config.Load(); c.Group == current.Group && c.Port == current.Port {
+		delete(previous.frontends, old)
 		p.frontends[old] = struct{}{}
 		old.config.Store(&frontendConfig{next, p})
 		d.assign(old)
@@ -205,7 +205,7 @@ func (d *Dataplane) replace(old *frontend, next *lb.Frontend, p *pool) {
 
 func (d *Dataplane) dropFrontend(f *frontend) {
 	delete(d.frontends, f.id)
-	d.leaving.unserve(f.id)
+	d.tracker.unmarkServed(f.id)
 	if l := d.listeners[f.id.Socket()]; l != nil {
 		l.front.CompareAndSwap(f, nil)
 	}
@@ -222,8 +222,8 @@ func (d *Dataplane) closeListener(s lb.Socket) {
 	if l := d.listeners[s]; l != nil {
 		l.front.Store(nil)
 		l.close()
-		if l.udp != nil && !l.udp.over() {
-			d.ending[s] = l.udp
+		if l.udp != nil && !l.udp.isClosed() {
+			d.drainingUDP[s] = l.udp
 		}
 		delete(d.listeners, s)
 		delete(d.unbound, l)
@@ -233,9 +233,9 @@ func (d *Dataplane) closeListener(s lb.Socket) {
 // applyListeners opens new listeners and retries those that failed earlier. It returns the number
 // of listeners opened.
 func (d *Dataplane) applyListeners(changes []lb.ListenerChange) (opened int) {
-	for s, u := range d.ending {
-		if u.over() {
-			delete(d.ending, s)
+	for s, u := range d.drainingUDP {
+		if u.isClosed() {
+			delete(d.drainingUDP, s)
 		}
 	}
 	if d.yielded {
@@ -261,14 +261,14 @@ func (d *Dataplane) applyListeners(changes []lb.ListenerChange) (opened int) {
 		}
 		var p lb.Problem
 		var err error
-		if f.config.Load().Assign {
-			if err = d.assigned.ensure(d.o.bindAddress(f.id.Address)); err != nil {
-				p = d.o.assignProblem(f.id, err)
+		if f.config.Load().AssignAddress {
+			if err = d.hostAddresses.ensure(d.opts.bindAddress(f.id.Address)); err != nil {
+				p = d.opts.assignProblem(f.id, err)
 			}
 		}
 		if err == nil {
 			if err = d.open(l); err != nil {
-				p = d.o.bindProblem(f.id, err)
+				p = d.opts.bindProblem(f.id, err)
 			}
 		}
 		if err == nil {
@@ -285,15 +285,15 @@ func (d *Dataplane) applyListeners(changes []lb.ListenerChange) (opened int) {
 }
 
 func (d *Dataplane) outcome(c lb.Changes, opened int) dataplane.Outcome {
-	o := dataplane.Outcome{How: dataplane.None}
+	o := dataplane.Outcome{Result: dataplane.None}
 	if !c.Empty() || opened > 0 {
-		o.How, o.Because = dataplane.Hot, cmp.Or(c.String(), fmt.Sprintf("%d listeners opened on retry", opened))
+		o.Result, o.Reason = dataplane.Hot, cmp.Or(c.String(), fmt.Sprintf("%d listeners opened on retry", opened))
 	}
 	for _, p := range d.unbound {
 		if p.Reason != "" {
-			o.Refused = append(o.Refused, p)
+			o.Rejected = append(o.Rejected, p)
 		}
 	}
-	slices.SortFunc(o.Refused, lb.Problem.Compare)
+	slices.SortFunc(o.Rejected, lb.Problem.Compare)
 	return o
 }

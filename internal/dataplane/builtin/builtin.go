@@ -21,22 +21,22 @@ var errClosed = errors.New("the data plane is closed")
 
 // Dataplane proxies traffic in this process according to an lb.Config.
 type Dataplane struct {
-	o         Options
-	log       *slog.Logger
-	metrics   *metrics
-	penalties penalties
-	leaving   *leaving
-	assigned  *assigned
-	buffers   sync.Pool
-	pipes     pipes
-	datagrams sync.Pool
+	opts            Options
+	log             *slog.Logger
+	metrics         *metrics
+	penalties       penalties
+	tracker         *drainTracker
+	hostAddresses   *hostAddresses
+	buffers         sync.Pool
+	pipes           pipes
+	datagramBuffers sync.Pool
 	// flows counts all UDP flows. tenantFlows maps each lb.TenantID to its *tenantFlows.
 	flows       atomic.Int64
 	tenantFlows sync.Map
 	// exhaustionLog and acceptErrorLog rate-limit error logs.
-	fewFiles, failedAccept rate.Sometimes
+	exhaustionLog, acceptErrorLog rate.Sometimes
 	// predecessor counts the connections that are still open in the old process after a hot restart.
-	remain atomic.Pointer[dataplane.Open]
+	predecessor atomic.Pointer[dataplane.OpenConnections]
 	// running counts accept loops and connections.
 	running sync.WaitGroup
 
@@ -46,20 +46,20 @@ type Dataplane struct {
 	// inherited holds the unclaimed sockets of the old process. inheriting is true between Inherit
 	// and Adopt, while UDP reads are paused. yielded is true once a new process has taken over the
 	// sockets.
-	inherited           map[bound]int
+	inherited           map[bindKey]int
 	inheriting, yielded bool
 	health              lb.Health
 	groups              map[groupKey]*group
 	// removedGroups are no longer in the Config but may still have open connections.
-	ended     map[groupKey]struct{}
-	targets   map[targetKey]*target
-	tables    map[lb.TableKey]*table
-	byCheck   map[lb.Check]map[*table]struct{}
-	pools     map[poolKey]*pool
-	frontends map[lb.FrontendID]*frontend
-	listeners map[lb.Socket]*listener
+	removedGroups map[groupKey]struct{}
+	targets       map[targetKey]*sharedTarget
+	tables        map[lb.TableKey]*table
+	byCheck       map[lb.Check]map[*table]struct{}
+	pools         map[poolKey]*pool
+	frontends     map[lb.FrontendID]*frontend
+	listeners     map[lb.Socket]*listener
 	// drainingUDP holds sockets that are no longer in the Config but still have flows.
-	ending map[lb.Socket]*datagrams
+	drainingUDP map[lb.Socket]*udpSocket
 	// unbound are the listeners that could not be opened yet.
 	unbound map[*listener]lb.Problem
 }
@@ -68,30 +68,30 @@ var _ dataplane.Dataplane = (*Dataplane)(nil)
 
 // New returns a data plane with an empty configuration.
 func New(o Options) *Dataplane {
-	o = o.complete()
+	o = o.withDefaults()
 	return &Dataplane{
-		fewFiles:     rate.Sometimes{Interval: time.Minute},
-		failedAccept: rate.Sometimes{Interval: time.Minute},
-		o:            o,
-		log:          o.Logger,
-		metrics:      newMetrics(o.Registerer),
-		penalties:    newPenalties(),
-		leaving:      newLeaving(),
-		assigned:     newAssigned(o.Logger),
-		buffers:      sync.Pool{New: func() any { return new([bufferSize]byte) }},
-		datagrams:    sync.Pool{New: func() any { return new([datagramSize]byte) }},
-		inherited:    map[bound]int{},
-		pipes:        make(pipes, maxIdlePipes),
-		groups:       map[groupKey]*group{},
-		ending:       map[lb.Socket]*datagrams{},
-		ended:        map[groupKey]struct{}{},
-		targets:      map[targetKey]*target{},
-		tables:       map[lb.TableKey]*table{},
-		byCheck:      map[lb.Check]map[*table]struct{}{},
-		pools:        map[poolKey]*pool{},
-		frontends:    map[lb.FrontendID]*frontend{},
-		listeners:    map[lb.Socket]*listener{},
-		unbound:      map[*listener]lb.Problem{},
+		exhaustionLog:   rate.Sometimes{Interval: time.Minute},
+		acceptErrorLog:  rate.Sometimes{Interval: time.Minute},
+		opts:            o,
+		log:             o.Logger,
+		metrics:         newMetrics(o.Registerer),
+		penalties:       newPenalties(),
+		tracker:         newDrainTracker(),
+		hostAddresses:   newHostAddresses(o.Logger),
+		buffers:         sync.Pool{New: func() any { return new([bufferSize]byte) }},
+		datagramBuffers: sync.Pool{New: func() any { return new([datagramSize]byte) }},
+		inherited:       map[bindKey]int{},
+		pipes:           make(pipes, maxIdlePipes),
+		groups:          map[groupKey]*group{},
+		drainingUDP:     map[lb.Socket]*udpSocket{},
+		removedGroups:   map[groupKey]struct{}{},
+		targets:         map[targetKey]*sharedTarget{},
+		tables:          map[lb.TableKey]*table{},
+		byCheck:         map[lb.Check]map[*table]struct{}{},
+		pools:           map[poolKey]*pool{},
+		frontends:       map[lb.FrontendID]*frontend{},
+		listeners:       map[lb.Socket]*listener{},
+		unbound:         map[*listener]lb.Problem{},
 	}
 }
 
@@ -101,7 +101,7 @@ func (*Dataplane) Name() string { return Name }
 // Recover implements dataplane.Dataplane. It reports every frontend as missing, because listeners
 // do not outlive their process. Host addresses do, so it records them for the next Apply to clean
 // up.
-func (d *Dataplane) Recover(_ context.Context, lastGood *lb.Program) (dataplane.Drift, error) {
+func (d *Dataplane) Recover(_ context.Context, lastGood *lb.Config) (dataplane.Drift, error) {
 	var drift dataplane.Drift
 	if lastGood == nil {
 		return drift, nil
@@ -111,8 +111,8 @@ func (d *Dataplane) Recover(_ context.Context, lastGood *lb.Program) (dataplane.
 	}
 	for _, t := range lastGood.Tenants {
 		for _, f := range t.Frontends {
-			if f.Assign {
-				d.assigned.remember(d.o.bindAddress(f.ID.Address))
+			if f.AssignAddress {
+				d.hostAddresses.markRecovered(d.opts.bindAddress(f.ID.Address))
 			}
 		}
 	}
@@ -120,13 +120,13 @@ func (d *Dataplane) Recover(_ context.Context, lastGood *lb.Program) (dataplane.
 }
 
 // Changed implements dataplane.Dataplane.
-func (d *Dataplane) Changed() <-chan struct{} { return d.leaving.changed }
+func (d *Dataplane) Changed() <-chan struct{} { return d.tracker.changed }
 
 // Observe implements dataplane.Dataplane. Its cost is proportional to the number of draining
 // objects.
 func (d *Dataplane) Observe() dataplane.Observation {
-	o := d.leaving.observe()
-	d.addRemain(&o)
+	o := d.tracker.observe()
+	d.addPredecessorConnections(&o)
 	return o
 }
 
@@ -164,8 +164,8 @@ func (d *Dataplane) Close(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 	}
-	for _, f := range append(open, d.leaving.retired()...) {
-		f.cutAll()
+	for _, f := range append(open, d.tracker.retired()...) {
+		f.abortAll()
 	}
 	<-ended
 	d.pipes.closeIdle()

@@ -21,21 +21,21 @@ func (*Dataplane) Check(s *lb.Snapshot) []lb.Problem {
 	var out []lb.Problem
 	for _, f := range s.Frontends {
 		p := s.Pools[f.Pool]
-		if field, message := inexpressible(f, p); field != "" {
+		if field, message := unsupportedField(f, p); field != "" {
 			out = append(out, problem(f.ID, field, reasonNotSupported, message))
 			continue
 		}
-		if p != nil && p.KeepClient {
-			without := problem(f.ID, "spec.proxy.sourceIP", reasonNotSupported,
+		if p != nil && p.PreserveSourceIP {
+			degraded := problem(f.ID, "spec.proxy.sourceIP", reasonNotSupported,
 				"the builtin data plane cannot preserve the client source IP; use the PROXY protocol, or a class with the nftables data plane")
-			without.Effect = lb.ServedWithout
-			out = append(out, without)
+			degraded.Effect = lb.Degraded
+			out = append(out, degraded)
 		}
 	}
 	return out
 }
 
-func inexpressible(f *lb.Frontend, p *lb.Pool) (field, message string) {
+func unsupportedField(f *lb.Frontend, p *lb.Pool) (field, message string) {
 	switch {
 	case f.ID.Protocol != lb.TCP && f.ID.Protocol != lb.UDP:
 		return "spec.ports.protocol", fmt.Sprintf("the builtin data plane does not support protocol %s; use TCP or UDP, or a class with another data plane", f.ID.Protocol)
@@ -43,13 +43,13 @@ func inexpressible(f *lb.Frontend, p *lb.Pool) (field, message string) {
 		return "spec.proxyProtocol", "the builtin data plane does not support the PROXY protocol over UDP; disable it, or move this port to another load balancer"
 	case f.ProxyProtocol < 0 || f.ProxyProtocol > 2:
 		return "spec.proxyProtocol", fmt.Sprintf("unsupported PROXY protocol version %d; use 1 or 2", f.ProxyProtocol)
-	case p != nil && !checkable(p.Check.Kind):
+	case p != nil && !isSupportedCheck(p.Check.Kind):
 		return "spec.healthCheck.type", fmt.Sprintf("unsupported health check type %s; use TCP, HTTP, HTTPS or None", p.Check.Kind)
 	}
 	return "", ""
 }
 
-func checkable(k lb.CheckKind) bool {
+func isSupportedCheck(k lb.CheckKind) bool {
 	switch k {
 	case "", lb.CheckNone, lb.CheckTCP, lb.CheckHTTP, lb.CheckHTTPS:
 		return true

@@ -12,7 +12,7 @@ import (
 	"fairlead.dev/fairlead/test/framework/netns"
 )
 
-func TestPurgeTakesWhatAKilledProcessLeft(t *testing.T) {
+func TestCleanupRemovesOnlyOwnedAddresses(t *testing.T) {
 	network := netns.New()
 	defer network.Close()
 	ns := network.Namespace("host")
@@ -22,10 +22,10 @@ func TestPurgeTakesWhatAKilledProcessLeft(t *testing.T) {
 	}
 	left, theirs := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")
 	if err := ns.Do(func() error {
-		if err := hostaddr.OwnerOf(builtin.Name).Put(left); err != nil {
+		if err := hostaddr.OwnerOf(builtin.Name).Add(left); err != nil {
 			return err
 		}
-		if err := hostaddr.OwnerOf("another").Put(theirs); err != nil {
+		if err := hostaddr.OwnerOf("another").Add(theirs); err != nil {
 			return err
 		}
 		dp := builtin.New(builtin.Options{})

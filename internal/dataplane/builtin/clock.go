@@ -2,8 +2,8 @@ package builtin
 
 import "time"
 
-var began = time.Now()
+var processStart = time.Now()
 
 // monotonicNow returns the nanoseconds since process start. It uses the monotonic clock, so wall
 // clock changes do not affect idle timeouts.
-func moment() int64 { return int64(time.Since(began)) }
+func monotonicNow() int64 { return int64(time.Since(processStart)) }

@@ -16,15 +16,15 @@ type conn struct {
 	front  *frontend
 	// frontendLink and targetLink are the entries in the session lists of the frontend and the
 	// target.
-	inFront, inMember tie
+	frontendLink, targetLink link
 	// lastActive is the time of the last transfer. It is updated only if an idle timeout is set.
-	active atomic.Int64
+	lastActive atomic.Int64
 
 	// closed is true once the connection has ended. An upstream socket that connects later is closed
 	// immediately.
-	dead   atomic.Bool
-	mu     sync.Mutex
-	target *sock
+	closed   atomic.Bool
+	mu       sync.Mutex
+	upstream *sock
 }
 
 // serve proxies an accepted connection until it ends.
@@ -34,9 +34,9 @@ func (d *Dataplane) serve(l *listener, fd int, from netip.AddrPort) {
 	if err != nil {
 		return
 	}
-	c := &conn{client: client, from: clientOf(from)}
-	c.inFront.of, c.inMember.of = c, c
-	for c.front = l.front.Load(); c.front == nil || !c.front.admit(&c.inFront); {
+	c := &conn{client: client, from: unmapClient(from)}
+	c.frontendLink.session, c.targetLink.session = c, c
+	for c.front = l.front.Load(); c.front == nil || !c.front.admit(&c.frontendLink); {
 		next := l.front.Load()
 		if next == c.front { // The frontend was retired without a replacement.
 			client.reset()
@@ -44,10 +44,10 @@ func (d *Dataplane) serve(l *listener, fd int, from netip.AddrPort) {
 		}
 		c.front = next
 	}
-	defer c.front.dismiss(&c.inFront)
+	defer c.front.remove(&c.frontendLink)
 	config := c.front.config.Load()
 	if !config.allows(c.from.Addr()) {
-		d.metrics.refuse(c.front.id.Tenant, notAllowed)
+		d.metrics.reject(c.front.id.Tenant, notAllowed)
 		client.reset()
 		return
 	}
@@ -58,67 +58,67 @@ func (d *Dataplane) serve(l *listener, fd int, from netip.AddrPort) {
 		client.reset()
 		return
 	}
-	defer m.dismiss(&c.inMember)
+	defer m.remove(&c.targetLink)
 	c.front.metrics.open.Inc()
 	defer c.front.metrics.open.Dec()
 	d.relay(c, m, config.IdleTimeout)
 }
 
 // unmapClient converts an IPv4-mapped client address to IPv4, so that it matches Frontend.Sources.
-func clientOf(a netip.AddrPort) netip.AddrPort {
+func unmapClient(a netip.AddrPort) netip.AddrPort {
 	if a.Addr().Is4In6() {
 		return netip.AddrPortFrom(a.Addr().Unmap(), a.Port())
 	}
 	return a
 }
 
-func (c *conn) over() bool         { return c.dead.Load() }
-func (c *conn) through() *frontend { return c.front }
+func (c *conn) isClosed() bool      { return c.closed.Load() }
+func (c *conn) frontend() *frontend { return c.front }
 
 // dial connects to a target and sends the PROXY protocol header if one is configured.
-func (c *conn) reach(d *Dataplane, m *member, to netip.AddrPort) (result string) {
-	if !m.admit(&c.inMember) {
+func (c *conn) dial(d *Dataplane, m *target, to netip.AddrPort) (result string) {
+	if !m.admit(&c.targetLink) {
 		return declined
 	}
-	target, err := dialTCP(to, d.o.ConnectTimeout)
+	upstream, err := dialTCP(to, d.opts.ConnectTimeout)
 	if err == nil {
 		if version := c.front.config.Load().ProxyProtocol; version != 0 {
-			_, err = target.Write(proxyproto.Header(version, c.from, netip.AddrPortFrom(c.front.id.Address, c.front.id.Port)))
+			_, err = upstream.Write(proxyproto.Header(version, c.from, netip.AddrPortFrom(c.front.id.Address, c.front.id.Port)))
 		}
 		if err == nil {
-			if c.reaches(target) {
+			if c.setUpstream(upstream) {
 				return connected
 			}
-			m.dismiss(&c.inMember)
+			m.remove(&c.targetLink)
 			return declined
 		}
-		target.reset()
+		upstream.reset()
 	}
-	m.dismiss(&c.inMember)
-	return d.judge(to, err)
+	m.remove(&c.targetLink)
+	return d.recordDialResult(to, err)
 }
 
 // setUpstream attaches the upstream socket to c. If c was aborted during the dial, it closes the
 // socket and returns false.
-func (c *conn) reaches(target *sock) bool {
+func (c *conn) setUpstream(upstream *sock) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.dead.Load() {
-		target.reset()
+	if c.closed.Load() {
+		upstream.reset()
 		return false
 	}
-	c.target = target
+	c.upstream = upstream
 	return true
 }
 
 // abort resets both sockets, so that neither peer mistakes a truncated stream for a complete one.
-func (c *conn) cut() {
+func (c *conn) abort() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.dead.Store(true)
+	c.closed.Store(true)
 	c.client.reset()
-	if c.target != nil {
-		c.target.reset()
+	if c.upstream != nil {
+		c.upstream.reset()
 	}
 }
 
@@ -126,20 +126,20 @@ func (c *conn) cut() {
 func (c *conn) finish() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.dead.Store(true)
+	c.closed.Store(true)
 	c.client.Close()
-	c.target.Close()
+	c.upstream.Close()
 }
 
 // watchIdle closes c once it has been idle for limit. The returned function stops the timer.
 func (c *conn) watchIdle(limit time.Duration) (stop func()) {
-	c.active.Store(moment())
+	c.lastActive.Store(monotonicNow())
 	var mu sync.Mutex
 	var timer *time.Timer
 	check := func() {
 		mu.Lock()
 		defer mu.Unlock()
-		if left := limit - time.Duration(moment()-c.active.Load()); left > 0 {
+		if left := limit - time.Duration(monotonicNow()-c.lastActive.Load()); left > 0 {
 			timer.Reset(left)
 			return
 		}

@@ -15,21 +15,21 @@ const (
 	timedOut    = "timeout"
 	unreachable = "unreachable"
 	// earlyReset means that the target accepted the connection but reset it before sending data.
-	resetAtOnce = "reset"
+	earlyReset = "reset"
 	// noResources means that this host ran out of file descriptors, memory or ports.
 	noResources = "local"
 )
 
-var results = []string{connected, refused, timedOut, unreachable, resetAtOnce, noResources}
+var results = []string{connected, refused, timedOut, unreachable, earlyReset, noResources}
 
 // exhaustionBackoff is the delay before the next dial when this host is out of resources.
-const scarcePause = 10 * time.Millisecond
+const exhaustionBackoff = 10 * time.Millisecond
 
 // Reasons for rejecting a client, used as metric label values.
 const (
-	noMembers    = "no_target"
-	notConnected = "connect_failed"
-	notAllowed   = "not_allowed"
+	noTarget      = "no_target"
+	connectFailed = "connect_failed"
+	notAllowed    = "not_allowed"
 )
 
 // declined means that the target is draining or the session was aborted. It does not count as a
@@ -37,20 +37,20 @@ const (
 const declined = ""
 
 // dialer is a session that can connect to a target.
-type caller interface {
-	carried
+type dialer interface {
+	session
 	// dial registers the session with m and connects to it. The session stays registered only if the
 	// result is connected.
-	reach(d *Dataplane, m *member, to netip.AddrPort) (result string)
+	dial(d *Dataplane, m *target, to netip.AddrPort) (result string)
 }
 
 // attempts tracks the remaining dial attempts of a session and the targets it has tried.
 type attempts struct {
 	left  int
-	tried []*member
+	tried []*target
 }
 
-func (a *attempts) has(m *member) bool {
+func (a *attempts) has(m *target) bool {
 	for _, t := range a.tried {
 		if t == m {
 			return true
@@ -61,46 +61,46 @@ func (a *attempts) has(m *member) bool {
 
 // connect selects a target for c and dials it. It returns nil if all attempts fail. Otherwise the
 // caller must remove c from the returned target when the session ends.
-func (d *Dataplane) connect(c caller, from netip.AddrPort, p *pool) *member {
-	var first [DefaultConnectAttempts]*member
-	a := attempts{left: d.o.ConnectAttempts, tried: first[:0]}
+func (d *Dataplane) connect(c dialer, from netip.AddrPort, p *pool) *target {
+	var first [DefaultConnectAttempts]*target
+	a := attempts{left: d.opts.ConnectAttempts, tried: first[:0]}
 	for {
 		config := p.config.Load()
 		state := config.table.state.Load()
-		if m := d.try(c, from, config, state.built(), &a); m != nil {
+		if m := d.tryTargets(c, from, config, state.ensureBuilt(), &a); m != nil {
 			return m
 		}
-		if a.left > 0 && !c.over() && (p.config.Load() != config || config.table.state.Load() != state) {
+		if a.left > 0 && !c.isClosed() && (p.config.Load() != config || config.table.state.Load() != state) {
 			continue // The targets changed, so retry with the new table.
 		}
-		because := notConnected
-		if len(state.members) == 0 {
-			because = noMembers
+		reason := connectFailed
+		if len(state.targets) == 0 {
+			reason = noTarget
 		}
-		d.metrics.refuse(p.tenant, because)
+		d.metrics.reject(p.tenant, reason)
 		return nil
 	}
 }
 
 // tryTargets dials the targets in table order until one succeeds. Targets that failed recently are
 // tried last.
-func (d *Dataplane) try(c caller, from netip.AddrPort, p *poolConfig, s *tableState, a *attempts) *member {
-	var last []*member
-	for i := range s.table.Order(p.Hash.Of(from)) {
-		m := s.members[i]
-		if d.penalties.has(netip.AddrPortFrom(m.target.member.Address, p.Port)) {
-			last = append(last, m)
+func (d *Dataplane) tryTargets(c dialer, from netip.AddrPort, p *poolConfig, s *tableState, a *attempts) *target {
+	var penalized []*target
+	for i := range s.table.Order(p.Hash.Sum(from)) {
+		m := s.targets[i]
+		if d.penalties.has(netip.AddrPortFrom(m.shared.key.Address, p.Port)) {
+			penalized = append(penalized, m)
 			continue
 		}
-		if d.reach(c, m, p.Port, a) {
+		if d.dial(c, m, p.Port, a) {
 			return m
 		}
 		if a.left == 0 {
 			return nil
 		}
 	}
-	for _, m := range last {
-		if d.reach(c, m, p.Port, a) {
+	for _, m := range penalized {
+		if d.dial(c, m, p.Port, a) {
 			return m
 		}
 		if a.left == 0 {
@@ -111,31 +111,31 @@ func (d *Dataplane) try(c caller, from netip.AddrPort, p *poolConfig, s *tableSt
 }
 
 // dial makes one attempt to connect c to m and reports whether it succeeded.
-func (d *Dataplane) reach(c caller, m *member, port uint16, a *attempts) bool {
+func (d *Dataplane) dial(c dialer, m *target, port uint16, a *attempts) bool {
 	if a.has(m) {
 		return false
 	}
-	result := c.reach(d, m, netip.AddrPortFrom(m.target.member.Address, port))
+	result := c.dial(d, m, netip.AddrPortFrom(m.shared.key.Address, port))
 	if result == declined {
-		if c.over() {
+		if c.isClosed() {
 			a.left = 0
 		}
 		return false
 	}
 	if len(a.tried) > 0 {
-		d.metrics.retries.WithLabelValues(string(m.target.tenant)).Inc()
+		d.metrics.retries.WithLabelValues(string(m.shared.tenant)).Inc()
 	}
 	a.left--
 	a.tried = append(a.tried, m)
-	m.target.metrics.connects[result].Inc()
+	m.shared.metrics.connects[result].Inc()
 	if result == connected {
 		return true
 	}
-	if c.over() {
+	if c.isClosed() {
 		a.left = 0
 	}
 	if result == noResources {
-		time.Sleep(scarcePause)
+		time.Sleep(exhaustionBackoff)
 	}
 	return false
 }
@@ -143,50 +143,50 @@ func (d *Dataplane) reach(c caller, m *member, port uint16, a *attempts) bool {
 const (
 	// A reset within earlyResetWindow of the dial suggests that the target accepts connections but
 	// cannot serve them.
-	early = time.Second
+	earlyResetWindow = time.Second
 	// earlyResetThreshold is the number of consecutive early resets after which a target is penalized
 	// even though the clients sent data, which may have caused the resets.
-	resetsInARow = 3
+	earlyResetThreshold = 3
 )
 
 // clearResets clears the count of early resets. It is called when the target sends data.
-func (m *member) heard() {
+func (m *target) clearResets() {
 	if m.resets.Load() != 0 {
 		m.resets.Store(0)
 	}
 }
 
 // recordEarlyReset records that a target reset a connection before sending any data.
-func (d *Dataplane) resetEarly(m *member, c *conn, clientSpoke bool, after time.Duration) {
-	d.o.Suspect(m.target.member.Address)
-	if after > early {
+func (d *Dataplane) recordEarlyReset(m *target, c *conn, clientSentData bool, after time.Duration) {
+	d.opts.Suspect(m.shared.key.Address)
+	if after > earlyResetWindow {
 		return
 	}
-	m.target.metrics.connects[resetAtOnce].Inc()
-	if n := m.resets.Add(1); !clientSpoke || n >= resetsInARow {
+	m.shared.metrics.connects[earlyReset].Inc()
+	if n := m.resets.Add(1); !clientSentData || n >= earlyResetThreshold {
 		port := c.front.config.Load().pool.config.Load().Port
-		d.penalties.add(netip.AddrPortFrom(m.target.member.Address, port), refusedPenalty)
+		d.penalties.add(netip.AddrPortFrom(m.shared.key.Address, port), refusedPenalty)
 	}
 }
 
 // recordDialResult classifies a dial error. If the target is at fault, it penalizes the target and
 // notifies the health checker.
-func (d *Dataplane) judge(address netip.AddrPort, err error) string {
+func (d *Dataplane) recordDialResult(address netip.AddrPort, err error) string {
 	switch {
 	case err == nil:
 		return connected
-	case scarce(err), errors.Is(err, syscall.EADDRNOTAVAIL):
-		d.fewFiles.Do(func() {
+	case isResourceExhausted(err), errors.Is(err, syscall.EADDRNOTAVAIL):
+		d.exhaustionLog.Do(func() {
 			d.log.Error("failed to connect to target: this host is out of file descriptors, memory or ephemeral ports", "target", address.String(), "err", err)
 		})
 		return noResources
 	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, syscall.ECONNRESET): // Only this port is affected.
 		d.penalties.add(address, refusedPenalty)
-		d.o.Suspect(address.Addr())
+		d.opts.Suspect(address.Addr())
 		return refused
 	}
-	d.penalties.add(netip.AddrPortFrom(address.Addr(), 0), silentPenalty)
-	d.o.Suspect(address.Addr())
+	d.penalties.add(netip.AddrPortFrom(address.Addr(), 0), unreachablePenalty)
+	d.opts.Suspect(address.Addr())
 	if os.IsTimeout(err) || errors.Is(err, os.ErrDeadlineExceeded) {
 		return timedOut
 	}

@@ -8,74 +8,74 @@ import (
 )
 
 // drainTracker tracks the draining targets and retired frontends that still have open connections.
-type leaving struct {
+type drainTracker struct {
 	changed chan struct{}
 
 	mu        sync.Mutex
-	members   map[*member]struct{}
+	targets   map[*target]struct{}
 	frontends map[*frontend]struct{}
 	// served holds the frontend IDs in the Config. A retired frontend with one of these IDs was
 	// replaced, so it is not reported as closing.
 	served map[lb.FrontendID]struct{}
 }
 
-func newLeaving() *leaving {
-	return &leaving{
+func newDrainTracker() *drainTracker {
+	return &drainTracker{
 		changed:   make(chan struct{}, 1),
-		members:   map[*member]struct{}{},
+		targets:   map[*target]struct{}{},
 		frontends: map[*frontend]struct{}{},
 		served:    map[lb.FrontendID]struct{}{},
 	}
 }
 
-func (l *leaving) notify() {
+func (l *drainTracker) notify() {
 	select {
 	case l.changed <- struct{}{}:
 	default:
 	}
 }
 
-func (l *leaving) addMember(m *member) {
+func (l *drainTracker) addTarget(m *target) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.members[m] = struct{}{}
+	l.targets[m] = struct{}{}
 	l.notify()
 }
 
-func (l *leaving) dropMember(m *member) {
+func (l *drainTracker) removeTarget(m *target) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.members, m)
+	delete(l.targets, m)
 	l.notify()
 }
 
-func (l *leaving) addFrontend(f *frontend) {
+func (l *drainTracker) addFrontend(f *frontend) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.frontends[f] = struct{}{}
 	l.notify()
 }
 
-func (l *leaving) dropFrontend(f *frontend) {
+func (l *drainTracker) removeFrontend(f *frontend) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.frontends, f)
 	l.notify()
 }
 
-func (l *leaving) serve(id lb.FrontendID) {
+func (l *drainTracker) markServed(id lb.FrontendID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.served[id] = struct{}{}
 }
 
-func (l *leaving) unserve(id lb.FrontendID) {
+func (l *drainTracker) unmarkServed(id lb.FrontendID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.served, id)
 }
 
-func (l *leaving) retired() []*frontend {
+func (l *drainTracker) retired() []*frontend {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	out := make([]*frontend, 0, len(l.frontends))
@@ -85,26 +85,26 @@ func (l *leaving) retired() []*frontend {
 	return out
 }
 
-func (l *leaving) observe() dataplane.Observation {
+func (l *drainTracker) observe() dataplane.Observation {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	o := dataplane.Observation{
-		Draining: map[lb.TenantID]map[lb.MemberKey]int64{},
+		Draining: map[lb.TenantID]map[lb.TargetKey]int64{},
 		Closing:  map[lb.FrontendID]int64{},
 	}
-	for m := range l.members {
+	for m := range l.targets {
 		open := m.open.Load()
 		// A target that was removed from one group but is active in another is not reported as
 		// draining.
-		if open == 0 || m.removed.Load() && m.target.serving.Load() > 0 {
+		if open == 0 || m.removed.Load() && m.shared.serving.Load() > 0 {
 			continue
 		}
-		of := o.Draining[m.target.tenant]
-		if of == nil {
-			of = map[lb.MemberKey]int64{}
-			o.Draining[m.target.tenant] = of
+		counts := o.Draining[m.shared.tenant]
+		if counts == nil {
+			counts = map[lb.TargetKey]int64{}
+			o.Draining[m.shared.tenant] = counts
 		}
-		of[m.target.member] += open
+		counts[m.shared.key] += open
 	}
 	for f := range l.frontends {
 		if _, ok := l.served[f.id]; ok {

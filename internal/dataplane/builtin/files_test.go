@@ -28,7 +28,7 @@ type exhausted struct {
 }
 
 // connectWithoutFiles uses up the process's file descriptors and then connects one client.
-func connectWithoutFiles(t *testing.T, where net.Addr) *exhausted {
+func connectWithoutFiles(t *testing.T, addr net.Addr) *exhausted {
 	t.Helper()
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -52,7 +52,7 @@ func connectWithoutFiles(t *testing.T, where net.Addr) *exhausted {
 		}
 		e.files = append(e.files, f)
 	}
-	to := where.(*net.TCPAddr)
+	to := addr.(*net.TCPAddr)
 	if err := syscall.Connect(fd, &syscall.SockaddrInet4{Addr: to.AddrPort().Addr().As4(), Port: to.Port}); err != nil {
 		t.Fatal(err)
 	}

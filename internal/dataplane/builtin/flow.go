@@ -18,19 +18,19 @@ import (
 // own connected socket to the target, which ties replies and ICMP errors to the client.
 type flow struct {
 	client netip.AddrPort
-	in     *datagrams
+	socket *udpSocket
 	front  *frontend
-	member *member
+	target *target
 	// frontendLink and targetLink are the entries in the session lists of the frontend and the
 	// target.
-	inFront, inMember tie
+	frontendLink, targetLink link
 
-	target *os.File
-	raw    syscall.RawConn
+	upstream *os.File
+	raw      syscall.RawConn
 	// lastActive is the time of the last datagram in either direction.
-	active atomic.Int64
-	dead   atomic.Bool
-	mu     sync.Mutex // guards upstream until it is set
+	lastActive atomic.Int64
+	closed     atomic.Bool
+	mu         sync.Mutex // guards upstream until it is set
 
 	// config, pool and state are the versions that the flow was last validated against. Only the
 	// listener's receive goroutine accesses them.
@@ -39,53 +39,53 @@ type flow struct {
 	state  *tableState
 }
 
-func (f *flow) over() bool         { return f.dead.Load() }
-func (f *flow) through() *frontend { return f.front }
+func (f *flow) isClosed() bool      { return f.closed.Load() }
+func (f *flow) frontend() *frontend { return f.front }
 
 // abort ends the flow. The client's next datagram starts a new one.
-func (f *flow) cut() {
+func (f *flow) abort() {
 	f.mu.Lock()
-	f.dead.Store(true)
-	target := f.target
+	f.closed.Store(true)
+	upstream := f.upstream
 	f.mu.Unlock()
-	if target != nil {
-		target.Close()
+	if upstream != nil {
+		upstream.Close()
 	}
-	f.in.forget(f)
+	f.socket.forget(f)
 }
 
 // dial opens a socket to a target. UDP has no handshake, so a closed port shows up only on a later
 // read or write.
-func (f *flow) reach(d *Dataplane, m *member, to netip.AddrPort) (result string) {
-	if !m.admit(&f.inMember) {
+func (f *flow) dial(d *Dataplane, m *target, to netip.AddrPort) (result string) {
+	if !m.admit(&f.targetLink) {
 		return declined
 	}
-	target, err := dialDatagrams(to)
+	upstream, err := dialUDP(to)
 	if err == nil {
-		if f.raw, err = target.SyscallConn(); err == nil && f.reaches(target) {
+		if f.raw, err = upstream.SyscallConn(); err == nil && f.setUpstream(upstream) {
 			return connected
 		}
-		target.Close()
+		upstream.Close()
 	}
-	m.dismiss(&f.inMember)
+	m.remove(&f.targetLink)
 	if err == nil {
 		return declined
 	}
-	return d.judge(to, err)
+	return d.recordDialResult(to, err)
 }
 
 // setUpstream attaches the upstream socket to f. It returns false if f was aborted during the dial.
-func (f *flow) reaches(target *os.File) bool {
+func (f *flow) setUpstream(upstream *os.File) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.dead.Load() {
+	if f.closed.Load() {
 		return false
 	}
-	f.target = target
+	f.upstream = upstream
 	return true
 }
 
-func dialDatagrams(to netip.AddrPort) (*os.File, error) {
+func dialUDP(to netip.AddrPort) (*os.File, error) {
 	family, address := sockaddr(to)
 	fd, err := unix.Socket(family, unix.SOCK_DGRAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -118,9 +118,9 @@ func zoneOf(a netip.Addr) uint32 {
 
 // isFlowValid reports whether f can keep using its target. front is the listener's current
 // frontend, or nil if the frontend was removed.
-func (d *Dataplane) stays(f *flow, front *frontend) bool {
+func (d *Dataplane) isFlowValid(f *flow, front *frontend) bool {
 	switch {
-	case f.dead.Load():
+	case f.closed.Load():
 		return false
 	case front == nil:
 		return true // Existing flows continue while the frontend drains.
@@ -139,7 +139,7 @@ func (d *Dataplane) stays(f *flow, front *frontend) bool {
 	if pool == f.pool && state == f.state {
 		return true
 	}
-	if !state.keeps(f.member, pool.Check) {
+	if !state.keepsFlows(f.target, pool.Check) {
 		return false
 	}
 	f.pool, f.state = pool, state
@@ -148,15 +148,15 @@ func (d *Dataplane) stays(f *flow, front *frontend) bool {
 
 // keepsFlows reports whether existing flows can stay on m. They can if m is still in the group,
 // even while draining, and either is not unhealthy or the pool is failing open.
-func (s *tableState) keeps(m *member, check lb.Check) bool {
-	for i, is := range s.view.members {
-		if is != m {
+func (s *tableState) keepsFlows(m *target, check lb.Check) bool {
+	for i, current := range s.view.targets {
+		if current != m {
 			continue
 		}
-		if s.health.Of(check, s.view.Members[i].Address) != lb.Unhealthy {
+		if s.health.Status(check, s.view.Targets[i].Address) != lb.Unhealthy {
 			return true
 		}
-		for _, up := range s.built().members {
+		for _, up := range s.ensureBuilt().targets {
 			if up == m {
 				return true // All targets are unhealthy and the pool fails open.
 			}
@@ -167,31 +167,31 @@ func (s *tableState) keeps(m *member, check lb.Check) bool {
 }
 
 // failFlow aborts a flow whose target is unreachable and records the failure.
-func (d *Dataplane) fail(f *flow, err error) {
-	if f.dead.Load() {
+func (d *Dataplane) failFlow(f *flow, err error) {
+	if f.closed.Load() {
 		return
 	}
 	config := f.front.config.Load().pool.config.Load()
-	member := netip.AddrPortFrom(f.member.target.member.Address, config.Port)
-	result := d.judge(member, err)
+	address := netip.AddrPortFrom(f.target.shared.key.Address, config.Port)
+	result := d.recordDialResult(address, err)
 	if result == refused { // Use the longer penalty, because each retry may lose a client's datagram.
-		d.penalties.add(member, silentPenalty)
+		d.penalties.add(address, unreachablePenalty)
 	}
-	f.member.target.metrics.connects[result].Inc()
-	f.cut()
+	f.target.shared.metrics.connects[result].Inc()
+	f.abort()
 }
 
 // relayReplies forwards datagrams from the target to the client until the flow is idle or aborted.
-func (d *Dataplane) answer(f *flow) {
+func (d *Dataplane) relayReplies(f *flow) {
 	defer d.running.Done()
 	defer func() {
-		f.cut()
-		f.in.ended()
+		f.abort()
+		f.socket.flowEnded()
 		d.flows.Add(-1)
 		d.flowsOf(f.front.id.Tenant).remove(f)
 		f.front.metrics.flows.Dec()
-		f.member.dismiss(&f.inMember)
-		f.front.dismiss(&f.inFront)
+		f.target.remove(&f.targetLink)
+		f.front.remove(&f.frontendLink)
 	}()
 	var n int
 	var failed error
@@ -206,51 +206,51 @@ func (d *Dataplane) answer(f *flow) {
 	}
 	// Return the buffer to the pool while waiting, so that idle flows use little memory.
 	wait := func(fd uintptr) bool {
-		buffer = d.datagrams.Get().(*[datagramSize]byte)
+		buffer = d.datagramBuffers.Get().(*[datagramSize]byte)
 		if read(fd) {
 			return true
 		}
-		d.datagrams.Put(buffer)
+		d.datagramBuffers.Put(buffer)
 		buffer = nil
 		return false
 	}
-	f.target.SetReadDeadline(time.Now().Add(f.idle()))
+	f.upstream.SetReadDeadline(time.Now().Add(f.idleTimeout()))
 	for {
 		err := f.raw.Read(wait)
 		switch {
 		case errors.Is(err, os.ErrDeadlineExceeded):
-			left := f.idle() - time.Duration(moment()-f.active.Load())
+			left := f.idleTimeout() - time.Duration(monotonicNow()-f.lastActive.Load())
 			if left <= 0 {
 				return
 			}
-			f.target.SetReadDeadline(time.Now().Add(left))
+			f.upstream.SetReadDeadline(time.Now().Add(left))
 			continue
 		case err != nil:
 			return
 		}
 		if failed == nil {
-			f.active.Store(moment())
-			_, err = f.in.conn.WriteToUDPAddrPort(buffer[:n], f.client)
+			f.lastActive.Store(monotonicNow())
+			_, err = f.socket.conn.WriteToUDPAddrPort(buffer[:n], f.client)
 		}
-		d.datagrams.Put(buffer)
+		d.datagramBuffers.Put(buffer)
 		buffer = nil
 		switch {
-		case failed != nil && f.dead.Load():
+		case failed != nil && f.closed.Load():
 			return
 		case failed != nil:
-			d.fail(f, failed)
+			d.failFlow(f, failed)
 			return
 		case errors.Is(err, net.ErrClosed):
 			return
 		case err != nil: // Sending to the client failed, so do not penalize the target.
-			d.metrics.drop(f.front.id.Tenant, notSent)
+			d.metrics.drop(f.front.id.Tenant, sendFailed)
 		}
 	}
 }
 
-func (f *flow) idle() time.Duration {
+func (f *flow) idleTimeout() time.Duration {
 	if t := f.front.config.Load().IdleTimeout; t > 0 {
 		return t
 	}
-	return DefaultIdleFlow
+	return DefaultFlowIdleTimeout
 }

@@ -11,54 +11,54 @@ import (
 const (
 	// One listener may hold MaxFlows/listenerFlowDivisor flows, so that flooding it does not starve
 	// other listeners.
-	perListener = 4
+	listenerFlowDivisor = 4
 	// One tenant may hold MaxFlows/tenantFlowDivisor flows across all of its listeners.
-	perTenant = 2
+	tenantFlowDivisor = 2
 	// evictionSampleSize is the number of flows sampled to choose one to evict.
-	sampled = 8
+	evictionSampleSize = 8
 )
 
 // tenantFlows holds a tenant's UDP flows, including those that are closing.
 type tenantFlows struct {
-	n  atomic.Int64
-	mu sync.Mutex
-	of map[*flow]struct{}
+	n     atomic.Int64
+	mu    sync.Mutex
+	flows map[*flow]struct{}
 }
 
 func (t *tenantFlows) add(f *flow) {
 	t.n.Add(1)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.of[f] = struct{}{}
+	t.flows[f] = struct{}{}
 }
 
 func (t *tenantFlows) remove(f *flow) {
 	t.n.Add(-1)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	delete(t.of, f)
+	delete(t.flows, f)
 }
 
 // evictionCandidate returns the longest-idle flow of a random sample, or nil if there is no open
 // flow.
-func (t *tenantFlows) quiet() *flow {
+func (t *tenantFlows) evictionCandidate() *flow {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	var q quietest
-	for f := range t.of { // Map iteration order randomizes the sample.
-		if q.look(f) {
+	var q idleSampler
+	for f := range t.flows { // Map iteration order randomizes the sample.
+		if q.sample(f) {
 			break
 		}
 	}
 	return q.flow
 }
 
-func (u *datagrams) quiet() *flow {
+func (u *udpSocket) evictionCandidate() *flow {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	var q quietest
+	var q idleSampler
 	for _, f := range u.flows { // Map iteration order randomizes the sample.
-		if q.look(f) {
+		if q.sample(f) {
 			break
 		}
 	}
@@ -66,42 +66,42 @@ func (u *datagrams) quiet() *flow {
 }
 
 // idleSampler finds the longest-idle flow in a sample.
-type quietest struct {
+type idleSampler struct {
 	flow  *flow
 	since int64
 	seen  int
 }
 
 // sample adds f to the sample and reports whether the sample is complete.
-func (q *quietest) look(f *flow) bool {
-	if f.dead.Load() {
+func (q *idleSampler) sample(f *flow) bool {
+	if f.closed.Load() {
 		return false
 	}
 	if q.flow == nil {
 		q.since = math.MaxInt64
 	}
-	if at := f.active.Load(); at < q.since {
-		q.flow, q.since = f, at
+	if lastActive := f.lastActive.Load(); lastActive < q.since {
+		q.flow, q.since = f, lastActive
 	}
 	q.seen++
-	return q.seen == sampled
+	return q.seen == evictionSampleSize
 }
 
 func (d *Dataplane) flowsOf(t lb.TenantID) *tenantFlows {
-	of, ok := d.tenantFlows.Load(t)
+	flows, ok := d.tenantFlows.Load(t)
 	if !ok {
-		of, _ = d.tenantFlows.LoadOrStore(t, &tenantFlows{of: map[*flow]struct{}{}})
+		flows, _ = d.tenantFlows.LoadOrStore(t, &tenantFlows{flows: map[*flow]struct{}{}})
 	}
-	return of.(*tenantFlows)
+	return flows.(*tenantFlows)
 }
 
 // busiestTenant returns the flows of the tenant that has the most, or nil if there are no flows.
-func (d *Dataplane) largest() *tenantFlows {
+func (d *Dataplane) busiestTenant() *tenantFlows {
 	var out *tenantFlows
-	most := int64(0)
-	d.tenantFlows.Range(func(_, of any) bool {
-		if t := of.(*tenantFlows); t.n.Load() > most {
-			out, most = t, t.n.Load()
+	maxFlows := int64(0)
+	d.tenantFlows.Range(func(_, flows any) bool {
+		if t := flows.(*tenantFlows); t.n.Load() > maxFlows {
+			out, maxFlows = t, t.n.Load()
 		}
 		return true
 	})
@@ -111,20 +111,20 @@ func (d *Dataplane) largest() *tenantFlows {
 // ensureFlowCapacity reports whether a new flow can be created, and evicts an idle flow if
 // necessary. It evicts from the socket or tenant that is at its limit or, at the global limit, from
 // the tenant with the most flows.
-func (d *Dataplane) room(u *datagrams, t lb.TenantID) bool {
+func (d *Dataplane) ensureFlowCapacity(u *udpSocket, t lb.TenantID) bool {
 	u.mu.Lock()
 	n := len(u.flows)
 	u.mu.Unlock()
-	own := d.flowsOf(t)
+	tenant := d.flowsOf(t)
 	var victim *flow
 	switch {
 	case n >= u.max:
-		victim = u.quiet()
-	case own.n.Load() >= int64(max(d.o.MaxFlows/perTenant, 1)):
-		victim = own.quiet()
-	case d.flows.Load() >= int64(d.o.MaxFlows):
-		if most := d.largest(); most != nil {
-			victim = most.quiet()
+		victim = u.evictionCandidate()
+	case tenant.n.Load() >= int64(max(d.opts.MaxFlows/tenantFlowDivisor, 1)):
+		victim = tenant.evictionCandidate()
+	case d.flows.Load() >= int64(d.opts.MaxFlows):
+		if busiest := d.busiestTenant(); busiest != nil {
+			victim = busiest.evictionCandidate()
 		}
 	default:
 		return true
@@ -132,7 +132,7 @@ func (d *Dataplane) room(u *datagrams, t lb.TenantID) bool {
 	if victim == nil {
 		return false
 	}
-	victim.cut()
+	victim.abort()
 	d.metrics.evicted.Inc()
 	return true
 }

@@ -13,18 +13,18 @@ import (
 type frontend struct {
 	id      lb.FrontendID
 	config  atomic.Pointer[frontendConfig]
-	leaving *leaving
+	tracker *drainTracker
 	metrics *loadBalancerMetrics
 	open    atomic.Int64
 
 	// releaseAddress drops the frontend's reference to its host address.
-	release func()
+	releaseAddress func()
 
 	mu      sync.Mutex
 	retired bool
 	// assigned is true while the frontend holds a reference to its host address.
 	assigned bool
-	held     ties
+	sessions sessionList
 	timer    *time.Timer
 }
 
@@ -49,41 +49,41 @@ func (c *frontendConfig) allows(client netip.Addr) bool {
 func (d *Dataplane) newFrontend(f *lb.Frontend, p *pool) *frontend {
 	n := &frontend{
 		id:      f.ID,
-		leaving: d.leaving,
+		tracker: d.tracker,
 		metrics: d.metrics.loadBalancer(f.ID.Tenant, f.ID.LoadBalancer),
 	}
 	n.config.Store(&frontendConfig{f, p})
 	p.frontends[n] = struct{}{}
-	n.release = func() { d.assigned.release(d.o.bindAddress(n.id.Address)) }
+	n.releaseAddress = func() { d.hostAddresses.release(d.opts.bindAddress(n.id.Address)) }
 	d.assign(n)
 	return n
 }
 
 // admit registers a session. It returns false if the frontend is retired.
-func (f *frontend) admit(t *tie) bool {
+func (f *frontend) admit(t *link) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.retired {
 		return false
 	}
-	f.held.add(t)
+	f.sessions.add(t)
 	f.open.Add(1)
 	return true
 }
 
 // remove unregisters a session.
-func (f *frontend) dismiss(t *tie) {
+func (f *frontend) remove(t *link) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.held.remove(t)
+	f.sessions.remove(t)
 	f.open.Add(-1)
 	if !f.retired {
 		return
 	}
-	if f.held.n == 0 {
-		f.end()
+	if f.sessions.n == 0 {
+		f.cleanupLocked()
 	}
-	f.leaving.notify()
+	f.tracker.notify()
 }
 
 // retire stops admitting sessions and aborts the open ones after timeout. A zero timeout means no
@@ -95,35 +95,35 @@ func (f *frontend) retire(timeout time.Duration) {
 		return
 	}
 	f.retired = true
-	if f.held.n == 0 {
-		f.end()
+	if f.sessions.n == 0 {
+		f.cleanupLocked()
 		return
 	}
-	f.leaving.addFrontend(f)
+	f.tracker.addFrontend(f)
 	if timeout > 0 {
-		f.timer = time.AfterFunc(timeout, f.cutAll)
+		f.timer = time.AfterFunc(timeout, f.abortAll)
 	}
 }
 
 // cleanupLocked releases the resources of a retired frontend after its last connection. The caller
 // must hold f.mu.
-func (f *frontend) end() {
+func (f *frontend) cleanupLocked() {
 	if f.timer != nil {
 		f.timer.Stop()
 	}
-	f.leaving.dropFrontend(f)
+	f.tracker.removeFrontend(f)
 	f.metrics.release()
 	if f.assigned {
 		f.assigned = false
-		f.release()
+		f.releaseAddress()
 	}
 }
 
-func (f *frontend) cutAll() {
+func (f *frontend) abortAll() {
 	f.mu.Lock()
-	cut := f.held.all()
+	sessions := f.sessions.all()
 	f.mu.Unlock()
-	for _, c := range cut {
-		c.cut()
+	for _, c := range sessions {
+		c.abort()
 	}
 }

@@ -17,19 +17,19 @@ type group struct {
 	groupKey
 	view *groupView
 	// targets holds the current targets and any removed targets that still have open connections.
-	members map[lb.MemberKey]*member
+	targets map[lb.TargetKey]*target
 	tables  map[*table]struct{}
 }
 
 // groupView pairs an lb.Group with the runtime state of its targets, in the same order.
 type groupView struct {
 	*lb.Group
-	members []*member
+	targets []*target
 }
 
 func (v *groupView) hasAny(addresses map[netip.Addr]struct{}) bool {
-	for i := range v.Members {
-		if _, ok := addresses[v.Members[i].Address]; ok {
+	for i := range v.Targets {
+		if _, ok := addresses[v.Targets[i].Address]; ok {
 			return true
 		}
 	}
@@ -42,7 +42,7 @@ func (d *Dataplane) group(k groupKey) *group {
 		g = &group{
 			groupKey: k,
 			view:     &groupView{Group: &lb.Group{ID: k.id}},
-			members:  map[lb.MemberKey]*member{},
+			targets:  map[lb.TargetKey]*target{},
 			tables:   map[*table]struct{}{},
 		}
 		d.groups[k] = g
@@ -53,29 +53,29 @@ func (d *Dataplane) group(k groupKey) *group {
 // setGroup sets the targets of g, or removes them all if next is nil. Active targets accept
 // connections immediately. After publishing the new tables, the caller must call startDrain to
 // drain the others.
-func (d *Dataplane) setGroup(g *group, next *lb.Group) (settle func()) {
+func (d *Dataplane) setGroup(g *group, next *lb.Group) (startDrain func()) {
 	if next == nil {
 		next = &lb.Group{ID: g.id}
 	}
-	view := &groupView{Group: next, members: make([]*member, len(next.Members))}
-	for i := range next.Members {
-		n := &next.Members[i]
-		m := g.members[n.Key()]
+	view := &groupView{Group: next, targets: make([]*target, len(next.Targets))}
+	for i := range next.Targets {
+		n := &next.Targets[i]
+		m := g.targets[n.Key()]
 		if m == nil {
-			m = d.newMember(g, n)
+			m = d.newTarget(g, n)
 		}
 		if !n.Draining {
 			m.serve()
 		}
-		view.members[i] = m
+		view.targets[i] = m
 	}
 	old := g.view
 	g.view = view
 	return func() {
-		for i := range next.Members {
-			if n := &next.Members[i]; n.Draining {
-				view.members[i].removed.Store(false)
-				view.members[i].drain(n.DrainFor)
+		for i := range next.Targets {
+			if n := &next.Targets[i]; n.Draining {
+				view.targets[i].removed.Store(false)
+				view.targets[i].drain(n.DrainTimeout)
 			}
 		}
 		d.sweep(g, old)
@@ -84,44 +84,44 @@ func (d *Dataplane) setGroup(g *group, next *lb.Group) (settle func()) {
 
 // sweep drains the targets that were removed from g and deletes those that have no connections.
 func (d *Dataplane) sweep(g *group, old *groupView) {
-	drainFor := make(map[*member]*lb.Member, len(old.members))
-	for i, m := range old.members {
-		drainFor[m] = &old.Members[i]
+	oldSpecs := make(map[*target]*lb.Target, len(old.targets))
+	for i, m := range old.targets {
+		oldSpecs[m] = &old.Targets[i]
 	}
-	stay := make(map[*member]struct{}, len(g.view.members))
-	for _, m := range g.view.members {
+	stay := make(map[*target]struct{}, len(g.view.targets))
+	for _, m := range g.view.targets {
 		stay[m] = struct{}{}
 	}
-	for k, m := range g.members {
+	for k, m := range g.targets {
 		if _, ok := stay[m]; ok {
 			continue
 		}
-		if was := drainFor[m]; was != nil {
+		if previous := oldSpecs[m]; previous != nil {
 			m.removed.Store(true)
-			m.drain(was.DrainFor)
+			m.drain(previous.DrainTimeout)
 		}
 		if m.open.Load() == 0 {
-			delete(g.members, k)
-			d.dropTarget(m.target)
+			delete(g.targets, k)
+			d.releaseSharedTarget(m.shared)
 		}
 	}
 }
 
-func (d *Dataplane) newMember(g *group, n *lb.Member) *member {
+func (d *Dataplane) newTarget(g *group, n *lb.Target) *target {
 	k := targetKey{g.tenant, n.Key()}
 	t := d.targets[k]
 	if t == nil {
-		t = &target{targetKey: k, metrics: d.metrics.target(g.tenant, n.Name)}
+		t = &sharedTarget{targetKey: k, metrics: d.metrics.target(g.tenant, n.Name)}
 		d.targets[k] = t
 	}
 	t.refs++
 	t.serving.Add(1)
-	m := &member{target: t, leaving: d.leaving}
-	g.members[n.Key()] = m
+	m := &target{shared: t, tracker: d.tracker}
+	g.targets[n.Key()] = m
 	return m
 }
 
-func (d *Dataplane) dropTarget(t *target) {
+func (d *Dataplane) releaseSharedTarget(t *sharedTarget) {
 	if t.refs--; t.refs == 0 {
 		delete(d.targets, t.targetKey)
 		t.metrics.release()

@@ -19,13 +19,13 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-const patience = 30 * time.Second
+const testTimeout = 30 * time.Second
 
 func TestMain(m *testing.M) {
 	before := runtime.NumGoroutine()
 	code := m.Run()
 	if code == 0 {
-		deadline := time.Now().Add(patience)
+		deadline := time.Now().Add(testTimeout)
 		for runtime.NumGoroutine() > before && time.Now().Before(deadline) {
 			runtime.Gosched()
 		}
@@ -42,7 +42,7 @@ func TestMain(m *testing.M) {
 type plane struct {
 	testing.TB
 	*Dataplane
-	now *lb.Program
+	config *lb.Config
 
 	mu       sync.Mutex
 	suspects []netip.Addr
@@ -50,7 +50,7 @@ type plane struct {
 
 func start(t testing.TB, o Options) *plane {
 	t.Helper()
-	p := &plane{TB: t, now: nil}
+	p := &plane{TB: t, config: nil}
 	o.Suspect = func(a netip.Addr) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -85,13 +85,13 @@ func (p *plane) apply(services ...service) dataplane.Outcome {
 
 func (p *plane) applyWith(h lb.Health, services ...service) dataplane.Outcome {
 	p.Helper()
-	next := program(services...)
+	next := buildConfig(services...)
 	next.Health = h
-	out, err := p.Apply(context.Background(), next, lb.Diff(p.now, next))
+	out, err := p.Apply(context.Background(), next, lb.Diff(p.config, next))
 	if err != nil {
 		p.Fatal(err)
 	}
-	p.now = next
+	p.config = next
 	return out
 }
 
@@ -99,9 +99,9 @@ func (p *plane) applyWith(h lb.Health, services ...service) dataplane.Outcome {
 type service struct {
 	tenant  lb.TenantID
 	name    string
-	at      netip.AddrPort
+	address netip.AddrPort
 	port    uint16
-	members []lb.Member
+	targets []lb.Target
 	group   lb.GroupID
 	pool    lb.Pool
 	front   lb.Frontend
@@ -109,8 +109,8 @@ type service struct {
 	protocol lb.Protocol
 }
 
-func program(services ...service) *lb.Program {
-	p := &lb.Program{Tenants: map[lb.TenantID]*lb.Snapshot{}}
+func buildConfig(services ...service) *lb.Config {
+	p := &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{}}
 	for _, s := range services {
 		if s.tenant == "" {
 			s.tenant = "tenant"
@@ -127,7 +127,7 @@ func program(services ...service) *lb.Program {
 			s.protocol = lb.TCP
 		}
 		f, pool := s.front, s.pool
-		f.ID = lb.FrontendID{Tenant: s.tenant, LoadBalancer: s.name, Address: s.at.Addr(), Protocol: s.protocol, Port: s.at.Port()}
+		f.ID = lb.FrontendID{Tenant: s.tenant, LoadBalancer: s.name, Address: s.address.Addr(), Protocol: s.protocol, Port: s.address.Port()}
 		f.Pool = lb.PoolID(s.name)
 		pool.ID, pool.Group, pool.Port = f.Pool, s.group, s.port
 		if pool.Hash == "" {
@@ -135,14 +135,14 @@ func program(services ...service) *lb.Program {
 		}
 		snap.Frontends = append(snap.Frontends, &f)
 		snap.Pools[pool.ID] = &pool
-		snap.Groups[s.group] = &lb.Group{ID: s.group, Members: s.members}
+		snap.Groups[s.group] = &lb.Group{ID: s.group, Targets: s.targets}
 		p.Listeners = append(p.Listeners, lb.Listener{Socket: f.ID.Socket(), Frontends: []lb.FrontendID{f.ID}})
 	}
 	return p
 }
 
-func memberAt(uid string, address string) lb.Member {
-	return lb.Member{UID: uid, Name: uid, Address: netip.MustParseAddr(address), Weight: 1, Ready: true, DrainFor: lb.DrainUnset}
+func targetAt(uid string, address string) lb.Target {
+	return lb.Target{UID: uid, Name: uid, Address: netip.MustParseAddr(address), Weight: 1, Ready: true, DrainTimeout: lb.DrainUnset}
 }
 
 // freePort returns a TCP port that is unused on all of the addresses.
@@ -157,7 +157,7 @@ func freePort(t testing.TB, addresses ...string) uint16 {
 		ln.Close()
 		free := true
 		for _, a := range addresses {
-			other, err := net.Listen("tcp", at(a, port).String())
+			other, err := net.Listen("tcp", addrPort(a, port).String())
 			if err != nil {
 				free = false
 				break
@@ -172,7 +172,7 @@ func freePort(t testing.TB, addresses ...string) uint16 {
 	return 0
 }
 
-func at(address string, port uint16) netip.AddrPort {
+func addrPort(address string, port uint16) netip.AddrPort {
 	return netip.AddrPortFrom(netip.MustParseAddr(address), port)
 }
 
@@ -185,9 +185,9 @@ type backend struct {
 	wg    sync.WaitGroup
 }
 
-func listen(t testing.TB, name string, where netip.AddrPort) *backend {
+func listen(t testing.TB, name string, addr netip.AddrPort) *backend {
 	t.Helper()
-	return listenWith(t, name, where, func(c net.Conn) {
+	return listenWith(t, name, addr, func(c net.Conn) {
 		fmt.Fprintln(c, name)
 		in := bufio.NewReader(c)
 		for {
@@ -200,9 +200,9 @@ func listen(t testing.TB, name string, where netip.AddrPort) *backend {
 	})
 }
 
-func listenWith(t testing.TB, name string, where netip.AddrPort, talk func(net.Conn)) *backend {
+func listenWith(t testing.TB, name string, addr netip.AddrPort, handle func(net.Conn)) *backend {
 	t.Helper()
-	ln, err := net.Listen("tcp", where.String())
+	ln, err := net.Listen("tcp", addr.String())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -227,7 +227,7 @@ func listenWith(t testing.TB, name string, where netip.AddrPort, talk func(net.C
 					delete(b.conns, c)
 					b.mu.Unlock()
 				}()
-				talk(c)
+				handle(c)
 			})
 		}
 	})
@@ -254,13 +254,13 @@ type client struct {
 	name string
 }
 
-func connect(where netip.AddrPort) (*client, error) {
-	c, err := net.DialTimeout("tcp", where.String(), patience)
+func connect(addr netip.AddrPort) (*client, error) {
+	c, err := net.DialTimeout("tcp", addr.String(), testTimeout)
 	if err != nil {
 		return nil, err
 	}
 	out := &client{TCPConn: c.(*net.TCPConn), in: bufio.NewReader(c)}
-	c.SetDeadline(time.Now().Add(patience))
+	c.SetDeadline(time.Now().Add(testTimeout))
 	name, err := out.in.ReadString('\n')
 	if err != nil {
 		c.Close()
@@ -270,9 +270,9 @@ func connect(where netip.AddrPort) (*client, error) {
 	return out, nil
 }
 
-func mustConnect(t testing.TB, where netip.AddrPort) *client {
+func mustConnect(t testing.TB, addr netip.AddrPort) *client {
 	t.Helper()
-	c, err := connect(where)
+	c, err := connect(addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -281,7 +281,7 @@ func mustConnect(t testing.TB, where netip.AddrPort) *client {
 }
 
 // checkEcho returns an error if the connection no longer echoes data.
-func (c *client) echoes() error {
+func (c *client) checkEcho() error {
 	if _, err := io.WriteString(c, "hello\n"); err != nil {
 		return err
 	}
@@ -293,8 +293,8 @@ func (c *client) echoes() error {
 }
 
 func drainingOf(o dataplane.Observation) (n int64) {
-	for _, of := range o.Draining {
-		for _, open := range of {
+	for _, counts := range o.Draining {
+		for _, open := range counts {
 			n += open
 		}
 	}

@@ -13,62 +13,62 @@ import (
 
 // hostAddresses adds frontend addresses to this host and reference-counts them. An address is
 // present from before its first listener opens until its last connection ends.
-type assigned struct {
+type hostAddresses struct {
 	log   *slog.Logger
 	owner hostaddr.Owner
 
 	mu   sync.Mutex
 	refs map[netip.Addr]int
 	// owned holds the addresses that this process or a previous one added.
-	ours map[netip.Addr]bool
+	owned map[netip.Addr]bool
 	// host caches the host's addresses during one Apply. It is nil until they are listed.
 	host map[netip.Addr]bool
 	// recovered holds the addresses in the Config of the previous process.
-	former map[netip.Addr]bool
+	recovered map[netip.Addr]bool
 	// yielded is true once a new process has taken over the addresses in a hot restart.
 	yielded bool
 }
 
-func newAssigned(log *slog.Logger) *assigned {
-	return &assigned{log: log, owner: hostaddr.OwnerOf(Name), refs: map[netip.Addr]int{}, ours: map[netip.Addr]bool{}, former: map[netip.Addr]bool{}}
+func newHostAddresses(log *slog.Logger) *hostAddresses {
+	return &hostAddresses{log: log, owner: hostaddr.OwnerOf(Name), refs: map[netip.Addr]int{}, owned: map[netip.Addr]bool{}, recovered: map[netip.Addr]bool{}}
 }
 
-func (a *assigned) hold(at netip.Addr) {
+func (a *hostAddresses) acquire(addr netip.Addr) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.refs[at]++
+	a.refs[addr]++
 }
 
 // release drops a reference to an address and removes the address if it was the last one.
-func (a *assigned) release(at netip.Addr) {
+func (a *hostAddresses) release(addr netip.Addr) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.refs[at]--; a.refs[at] > 0 {
+	if a.refs[addr]--; a.refs[addr] > 0 {
 		return
 	}
-	delete(a.refs, at)
-	a.take(at)
+	delete(a.refs, addr)
+	a.removeLocked(addr)
 }
 
 // removeLocked removes an owned address from the host. The caller must hold a.mu.
-func (a *assigned) take(at netip.Addr) {
-	if !a.ours[at] || a.yielded {
+func (a *hostAddresses) removeLocked(addr netip.Addr) {
+	if !a.owned[addr] || a.yielded {
 		return
 	}
-	delete(a.ours, at)
-	delete(a.host, at)
-	if err := a.owner.Take(at); err != nil {
-		a.log.Error("failed to remove address from host", "address", at.String(), "err", err)
+	delete(a.owned, addr)
+	delete(a.host, addr)
+	if err := a.owner.Remove(addr); err != nil {
+		a.log.Error("failed to remove address from host", "address", addr.String(), "err", err)
 		return
 	}
-	a.log.Info("removed address from host", "address", at.String())
+	a.log.Info("removed address from host", "address", addr.String())
 }
 
 // ensure adds an address to this host if it is not already present.
-func (a *assigned) ensure(at netip.Addr) error {
+func (a *hostAddresses) ensure(addr netip.Addr) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.ours[at] {
+	if a.owned[addr] {
 		return nil
 	}
 	if a.host == nil {
@@ -77,34 +77,34 @@ func (a *assigned) ensure(at netip.Addr) error {
 			return err
 		}
 	}
-	if ours, there := a.host[at]; there {
-		if ours {
-			a.ours[at] = true // A previous proxy process added it.
+	if owned, exists := a.host[addr]; exists {
+		if owned {
+			a.owned[addr] = true // A previous proxy process added it.
 		}
 		return nil // An address that another program added is never removed.
 	}
-	if err := a.owner.Put(at); err != nil {
+	if err := a.owner.Add(addr); err != nil {
 		return err
 	}
-	a.ours[at], a.host[at] = true, true
-	a.log.Info("added address to host", "address", at.String())
+	a.owned[addr], a.host[addr] = true, true
+	a.log.Info("added address to host", "address", addr.String())
 	return nil
 }
 
 // markRecovered records an address of the previous process, so that prune can remove it if it is no
 // longer used.
-func (a *assigned) remember(at netip.Addr) {
+func (a *hostAddresses) markRecovered(addr netip.Addr) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.former[at] = true
+	a.recovered[addr] = true
 }
 
 // prune removes recovered addresses that no frontend uses and clears the host address cache.
-func (a *assigned) settle() {
+func (a *hostAddresses) prune() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for at := range a.former {
-		if a.refs[at] > 0 || a.yielded {
+	for addr := range a.recovered {
+		if a.refs[addr] > 0 || a.yielded {
 			continue
 		}
 		if a.host == nil {
@@ -114,32 +114,32 @@ func (a *assigned) settle() {
 				break
 			}
 		}
-		if a.host[at] {
-			a.ours[at] = true
-			a.take(at)
+		if a.host[addr] {
+			a.owned[addr] = true
+			a.removeLocked(addr)
 		}
 	}
-	clear(a.former)
+	clear(a.recovered)
 	a.host = nil
 }
 
 // Purge removes all addresses that the builtin data plane added to this host, including those left
 // behind by a killed proxy.
 func (d *Dataplane) Purge() error {
-	host, err := d.assigned.owner.List()
+	host, err := d.hostAddresses.owner.List()
 	if err != nil {
 		return err
 	}
 	var errs []error
-	for at, ours := range host {
-		if ours {
-			errs = append(errs, d.assigned.owner.Take(at))
+	for addr, owned := range host {
+		if owned {
+			errs = append(errs, d.hostAddresses.owner.Remove(addr))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-func (a *assigned) yield() {
+func (a *hostAddresses) yield() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.yielded = true
@@ -147,27 +147,27 @@ func (a *assigned) yield() {
 
 // assign acquires or releases the host address of f to match its AssignAddress setting.
 func (d *Dataplane) assign(f *frontend) {
-	want := f.config.Load().Assign
+	want := f.config.Load().AssignAddress
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.assigned == want || f.retired {
 		return
 	}
 	f.assigned = want
-	if at := d.o.bindAddress(f.id.Address); want {
-		d.assigned.hold(at)
+	if addr := d.opts.bindAddress(f.id.Address); want {
+		d.hostAddresses.acquire(addr)
 	} else {
-		d.assigned.release(at)
+		d.hostAddresses.release(addr)
 	}
 }
 
 // assignProblem converts a failure to add a frontend's address to the host into a Problem.
 func (o *Options) assignProblem(id lb.FrontendID, err error) lb.Problem {
-	at := o.bindAddress(id.Address)
-	if hostaddr.Forbidden(err) {
+	addr := o.bindAddress(id.Address)
+	if hostaddr.IsPermission(err) {
 		return problem(id, "status.addresses", reasonAddressNotLocal,
-			fmt.Sprintf("the proxy is not permitted to add address %s to its host; grant it CAP_NET_ADMIN, or add the address manually", at))
+			fmt.Sprintf("the proxy is not permitted to add address %s to its host; grant it CAP_NET_ADMIN, or add the address manually", addr))
 	}
 	return problem(id, "status.addresses", reasonAddressNotLocal,
-		fmt.Sprintf("the proxy failed to add address %s to its host and will retry: %v", at, err))
+		fmt.Sprintf("the proxy failed to add address %s to its host and will retry: %v", addr, err))
 }

@@ -15,25 +15,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-var _ dataplane.Heritable = (*Dataplane)(nil)
+var _ dataplane.HotRestarter = (*Dataplane)(nil)
 
 // bindKey identifies a socket by its protocol and local address.
-type bound struct {
+type bindKey struct {
 	Protocol lb.Protocol    `json:"protocol"`
-	At       netip.AddrPort `json:"address"`
+	Address  netip.AddrPort `json:"address"`
 }
 
 // flowState describes a UDP flow to the new process. It accompanies the flow's upstream socket.
-type handedFlow struct {
+type flowState struct {
 	Client   netip.AddrPort `json:"client"`
 	Frontend lb.FrontendID  `json:"frontend"`
-	Member   lb.MemberKey   `json:"target"`
+	Target   lb.TargetKey   `json:"target"`
 	// Idle is the time since the last datagram in either direction.
-	Quiet time.Duration `json:"idle"`
+	Idle time.Duration `json:"idle"`
 }
 
-func (d *Dataplane) boundTo(s lb.Socket) bound {
-	return bound{s.Protocol, netip.AddrPortFrom(d.o.bindAddress(s.Address), s.Port)}
+func (d *Dataplane) bindKeyFor(s lb.Socket) bindKey {
+	return bindKey{s.Protocol, netip.AddrPortFrom(d.opts.bindAddress(s.Address), s.Port)}
 }
 
 // fdOf returns the file descriptor of c without duplicating it, or -1 if c is closed.
@@ -47,22 +47,22 @@ func fdOf(c interface {
 	return fd
 }
 
-func part(what any, fd int) dataplane.Part {
-	b, err := json.Marshal(what)
+func socketFile(metadata any, fd int) dataplane.SocketFile {
+	b, err := json.Marshal(metadata)
 	if err != nil {
 		panic(err) // The metadata types always marshal.
 	}
-	return dataplane.Part{What: string(b), FD: fd}
+	return dataplane.SocketFile{Metadata: string(b), FD: fd}
 }
 
 // Listeners implements dataplane.HotRestarter.
-func (d *Dataplane) Listeners() []dataplane.Part {
+func (d *Dataplane) Listeners() []dataplane.SocketFile {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	out := make([]dataplane.Part, 0, len(d.listeners))
+	out := make([]dataplane.SocketFile, 0, len(d.listeners))
 	for s, l := range d.listeners {
 		if fd := l.fd(); fd >= 0 {
-			out = append(out, part(d.boundTo(s), fd))
+			out = append(out, socketFile(d.bindKeyFor(s), fd))
 		}
 	}
 	return out
@@ -82,19 +82,19 @@ func (l *listener) fd() int {
 }
 
 // Suspend implements dataplane.HotRestarter.
-func (d *Dataplane) Suspend() []dataplane.Part {
+func (d *Dataplane) Suspend() []dataplane.SocketFile {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	var out []dataplane.Part
-	now := moment()
+	var out []dataplane.SocketFile
+	now := monotonicNow()
 	for _, l := range d.listeners {
 		if l.udp == nil {
 			continue
 		}
 		l.udp.pause()
 		for _, f := range l.udp.all() {
-			if fd := fdOf(f.raw); fd >= 0 && !f.dead.Load() {
-				out = append(out, part(handedFlow{f.client, f.front.id, f.member.target.member, time.Duration(now - f.active.Load())}, fd))
+			if fd := fdOf(f.raw); fd >= 0 && !f.closed.Load() {
+				out = append(out, socketFile(flowState{f.client, f.front.id, f.target.shared.key, time.Duration(now - f.lastActive.Load())}, fd))
 			}
 		}
 	}
@@ -117,13 +117,13 @@ func (d *Dataplane) Yield() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.yielded = true
-	d.assigned.yield()
+	d.hostAddresses.yield()
 	for s, l := range d.listeners {
 		l.close() // Keep l.front for TCP connections that were just accepted.
 		if l.udp != nil {
 			l.front.Store(nil)
 			for _, f := range l.udp.all() {
-				f.cut() // The flow continues in the new process, which has a copy of its socket.
+				f.abort() // The flow continues in the new process, which has a copy of its socket.
 			}
 			l.udp.stop()
 		}
@@ -134,27 +134,27 @@ func (d *Dataplane) Yield() {
 
 // OpenConnections implements dataplane.HotRestarter. Its cost depends on the number of targets and
 // frontends, not connections.
-func (d *Dataplane) Open() dataplane.Open {
-	members, frontends := d.counts()
-	if r := d.remain.Load(); r != nil {
-		for _, m := range r.Members {
-			members[targetKey{m.Tenant, m.Key}] += m.Count
+func (d *Dataplane) OpenConnections() dataplane.OpenConnections {
+	targets, frontends := d.counts()
+	if r := d.predecessor.Load(); r != nil {
+		for _, m := range r.Targets {
+			targets[targetKey{m.Tenant, m.Key}] += m.Count
 		}
 		for _, f := range r.Frontends {
 			frontends[f.ID] += f.Count
 		}
 	}
-	var out dataplane.Open
-	for k, n := range members {
-		out.Members = append(out.Members, dataplane.OpenMember{Tenant: k.tenant, Key: k.member, Count: n})
+	var out dataplane.OpenConnections
+	for k, n := range targets {
+		out.Targets = append(out.Targets, dataplane.TargetConnections{Tenant: k.tenant, Key: k.key, Count: n})
 	}
 	for id, n := range frontends {
-		out.Frontends = append(out.Frontends, dataplane.OpenFrontend{ID: id, Count: n})
+		out.Frontends = append(out.Frontends, dataplane.FrontendConnections{ID: id, Count: n})
 	}
-	slices.SortFunc(out.Members, func(a, b dataplane.OpenMember) int {
+	slices.SortFunc(out.Targets, func(a, b dataplane.TargetConnections) int {
 		return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), a.Key.Compare(b.Key))
 	})
-	slices.SortFunc(out.Frontends, func(a, b dataplane.OpenFrontend) int { return a.ID.Compare(b.ID) })
+	slices.SortFunc(out.Frontends, func(a, b dataplane.FrontendConnections) int { return a.ID.Compare(b.ID) })
 	return out
 }
 
@@ -162,11 +162,11 @@ func (d *Dataplane) Open() dataplane.Open {
 func (d *Dataplane) counts() (map[targetKey]int64, map[lb.FrontendID]int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	members, frontends := map[targetKey]int64{}, map[lb.FrontendID]int64{}
+	targets, frontends := map[targetKey]int64{}, map[lb.FrontendID]int64{}
 	for _, g := range d.groups {
-		for _, m := range g.members {
+		for _, m := range g.targets {
 			if n := m.open.Load(); n > 0 {
-				members[m.target.targetKey] += n
+				targets[m.shared.targetKey] += n
 			}
 		}
 	}
@@ -178,36 +178,36 @@ func (d *Dataplane) counts() (map[targetKey]int64, map[lb.FrontendID]int64) {
 	for _, f := range d.frontends {
 		count(f)
 	}
-	for _, f := range d.leaving.retired() {
+	for _, f := range d.tracker.retired() {
 		if d.frontends[f.id] != f {
 			count(f)
 		}
 	}
-	return members, frontends
+	return targets, frontends
 }
 
 // Inherit implements dataplane.HotRestarter.
-func (d *Dataplane) Inherit(parts []dataplane.Part) {
+func (d *Dataplane) Inherit(files []dataplane.SocketFile) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.inheriting = true
-	for _, p := range parts {
-		var b bound
-		if err := json.Unmarshal([]byte(p.What), &b); err != nil {
-			d.log.Error("failed to parse metadata of inherited socket", "metadata", p.What, "err", err)
+	for _, p := range files {
+		var b bindKey
+		if err := json.Unmarshal([]byte(p.Metadata), &b); err != nil {
+			d.log.Error("failed to parse metadata of inherited socket", "metadata", p.Metadata, "err", err)
 			unix.Close(p.FD)
 			continue
 		}
-		if twice, ok := d.inherited[b]; ok {
-			unix.Close(twice)
+		if duplicate, ok := d.inherited[b]; ok {
+			unix.Close(duplicate)
 		}
 		d.inherited[b] = p.FD
 	}
 }
 
 // takeInherited claims the inherited socket for s. It returns nil if there is none.
-func (d *Dataplane) heir(s lb.Socket) *os.File {
-	b := d.boundTo(s)
+func (d *Dataplane) takeInherited(s lb.Socket) *os.File {
+	b := d.bindKeyFor(s)
 	fd, ok := d.inherited[b]
 	if !ok {
 		return nil
@@ -217,16 +217,16 @@ func (d *Dataplane) heir(s lb.Socket) *os.File {
 }
 
 // Adopt implements dataplane.HotRestarter.
-func (d *Dataplane) Adopt(parts []dataplane.Part) {
+func (d *Dataplane) Adopt(files []dataplane.SocketFile) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for b, fd := range d.inherited { // Close the sockets that the first Apply did not claim.
 		unix.Close(fd)
 		delete(d.inherited, b)
 	}
-	for _, p := range parts {
-		var h handedFlow
-		if err := json.Unmarshal([]byte(p.What), &h); err != nil || !d.adopt(h, p.FD) {
+	for _, p := range files {
+		var h flowState
+		if err := json.Unmarshal([]byte(p.Metadata), &h); err != nil || !d.adopt(h, p.FD) {
 			unix.Close(p.FD)
 		}
 	}
@@ -240,57 +240,57 @@ func (d *Dataplane) Adopt(parts []dataplane.Part) {
 
 // adopt resumes a flow of the old process. It takes ownership of fd unless it returns false, which
 // means that the flow's frontend or target does not exist in this process.
-func (d *Dataplane) adopt(h handedFlow, fd int) bool {
+func (d *Dataplane) adopt(h flowState, fd int) bool {
 	front := d.frontends[h.Frontend]
 	l := d.listeners[h.Frontend.Socket()]
 	if front == nil || l == nil || l.udp == nil || l.front.Load() != front {
 		return false
 	}
 	config := front.config.Load()
-	m := d.groups[groupKey{h.Frontend.Tenant, config.pool.config.Load().Group}].members[h.Member]
+	m := d.groups[groupKey{h.Frontend.Tenant, config.pool.config.Load().Group}].targets[h.Target]
 	if m == nil {
 		return false
 	}
-	f := &flow{client: h.Client, in: l.udp, front: front, member: m, config: config}
-	f.inFront.of, f.inMember.of = f, f
-	f.target = os.NewFile(uintptr(fd), "flow")
-	raw, err := f.target.SyscallConn()
-	if err != nil || !front.admit(&f.inFront) {
-		f.target.Close()
+	f := &flow{client: h.Client, socket: l.udp, front: front, target: m, config: config}
+	f.frontendLink.session, f.targetLink.session = f, f
+	f.upstream = os.NewFile(uintptr(fd), "flow")
+	raw, err := f.upstream.SyscallConn()
+	if err != nil || !front.admit(&f.frontendLink) {
+		f.upstream.Close()
 		return true
 	}
 	f.raw = raw
-	m.take(&f.inMember)
-	d.start(f)
-	f.active.Store(moment() - int64(max(h.Quiet, 0)))
+	m.adopt(&f.targetLink)
+	d.startFlow(f)
+	f.lastActive.Store(monotonicNow() - int64(max(h.Idle, 0)))
 	return true
 }
 
 // SetPredecessorConnections implements dataplane.HotRestarter.
-func (d *Dataplane) Remain(o dataplane.Open) {
-	d.remain.Store(&o)
-	d.leaving.notify()
+func (d *Dataplane) SetPredecessorConnections(o dataplane.OpenConnections) {
+	d.predecessor.Store(&o)
+	d.tracker.notify()
 }
 
 // addPredecessorConnections adds to o the old process's connections whose target or frontend is
 // draining or removed.
-func (d *Dataplane) addRemain(o *dataplane.Observation) {
-	r := d.remain.Load()
+func (d *Dataplane) addPredecessorConnections(o *dataplane.Observation) {
+	r := d.predecessor.Load()
 	if r == nil || r.Empty() {
 		return
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, m := range r.Members {
+	for _, m := range r.Targets {
 		if t := d.targets[targetKey{m.Tenant, m.Key}]; t != nil && t.serving.Load() > 0 {
 			continue
 		}
-		of := o.Draining[m.Tenant]
-		if of == nil {
-			of = map[lb.MemberKey]int64{}
-			o.Draining[m.Tenant] = of
+		counts := o.Draining[m.Tenant]
+		if counts == nil {
+			counts = map[lb.TargetKey]int64{}
+			o.Draining[m.Tenant] = counts
 		}
-		of[m.Key] += m.Count
+		counts[m.Key] += m.Count
 	}
 	for _, f := range r.Frontends {
 		if d.frontends[f.ID] == nil {

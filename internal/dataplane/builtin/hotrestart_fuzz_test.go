@@ -53,29 +53,29 @@ func FuzzInherit(f *testing.F) {
 	f.Add(`{"protocol":"TCP","address":""}`, byte(3), `{"frontend":{"Address":"x"}}`, byte(2))
 	f.Fuzz(func(t *testing.T, listeners string, listenerKind byte, flows string, flowKind byte) {
 		port := freeUDPPort(t, "127.0.0.1")
-		members := []lb.Member{memberAt("m1", "127.0.1.1")}
-		web := service{name: "web", at: at("127.0.0.1", port), port: port, members: members}
-		dns := service{name: "dns", protocol: lb.UDP, at: at("127.0.0.1", port), port: port, members: members}
+		targets := []lb.Target{targetAt("m1", "127.0.1.1")}
+		web := service{name: "web", address: addrPort("127.0.0.1", port), port: port, targets: targets}
+		dns := service{name: "dns", protocol: lb.UDP, address: addrPort("127.0.0.1", port), port: port, targets: targets}
 		before := openFiles(t)
-		parts := func(text string, kind byte) (out []dataplane.Part) {
-			for i, what := range strings.Split(strings.ReplaceAll(text, "PORT", strconv.Itoa(int(port))), "\n") {
+		files := func(text string, kind byte) (out []dataplane.SocketFile) {
+			for i, metadata := range strings.Split(strings.ReplaceAll(text, "PORT", strconv.Itoa(int(port))), "\n") {
 				if i < 8 {
-					out = append(out, dataplane.Part{What: what, FD: inheritable(t, kind)})
+					out = append(out, dataplane.SocketFile{Metadata: metadata, FD: inheritable(t, kind)})
 				}
 			}
 			return out
 		}
 		d := New(Options{})
-		d.Inherit(parts(listeners, listenerKind))
-		next := program(web, dns)
+		d.Inherit(files(listeners, listenerKind))
+		next := buildConfig(web, dns)
 		if _, err := d.Apply(t.Context(), next, lb.Diff(nil, next)); err != nil {
 			t.Fatal(err)
 		}
-		d.Adopt(parts(flows, flowKind))
+		d.Adopt(files(flows, flowKind))
 		d.Observe()
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel()
 		d.Close(ctx)
-		poll.True(t, patience, "all inherited files are closed", func() bool { return openFiles(t) <= before })
+		poll.True(t, testTimeout, "all inherited files are closed", func() bool { return openFiles(t) <= before })
 	})
 }

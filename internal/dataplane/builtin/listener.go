@@ -19,10 +19,10 @@ import (
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 30 * time.Second, Interval: 10 * time.Second, Count: 6}
 
 const (
-	firstBackoff = 5 * time.Millisecond
-	lastBackoff  = 500 * time.Millisecond
+	initialBackoff = 5 * time.Millisecond
+	maxBackoff     = 500 * time.Millisecond
 	// acceptBatchSize is the maximum number of accepts between checks for a closed listener.
-	acceptAtOnce = 64
+	acceptBatchSize = 64
 )
 
 // listener is a listening socket. It stays open for as long as it is in the Config.
@@ -32,7 +32,7 @@ type listener struct {
 	closed chan struct{}
 	// Either ln (TCP) or udp is set once the socket is open. Both are guarded by Dataplane.mu.
 	ln  *acceptor
-	udp *datagrams
+	udp *udpSocket
 }
 
 func newListener(s lb.Socket) *listener {
@@ -42,14 +42,14 @@ func newListener(s lb.Socket) *listener {
 // open binds the listener's socket and starts accepting clients.
 func (d *Dataplane) open(l *listener) error {
 	if l.socket.Protocol == lb.UDP {
-		return d.openDatagrams(l)
+		return d.openUDP(l)
 	}
-	if f := d.heir(l.socket); f != nil {
+	if f := d.takeInherited(l.socket); f != nil {
 		return d.listen(l, f)
 	}
-	lc := net.ListenConfig{KeepAlive: -1, Control: inherit}
+	lc := net.ListenConfig{KeepAlive: -1, Control: setListenerOptions}
 	lc.SetMultipathTCP(false) // Multipath TCP connections cannot be spliced.
-	address := netip.AddrPortFrom(d.o.bindAddress(l.socket.Address), l.socket.Port)
+	address := netip.AddrPortFrom(d.opts.bindAddress(l.socket.Address), l.socket.Port)
 	ln, err := lc.Listen(context.Background(), "tcp", address.String())
 	if err != nil {
 		return err
@@ -82,36 +82,36 @@ func (d *Dataplane) listen(l *listener, f *os.File) error {
 	return nil
 }
 
-func (d *Dataplane) openDatagrams(l *listener) error {
-	if u := d.ending[l.socket]; u != nil {
-		delete(d.ending, l.socket)
-		if u.revive(l) {
+func (d *Dataplane) openUDP(l *listener) error {
+	if u := d.drainingUDP[l.socket]; u != nil {
+		delete(d.drainingUDP, l.socket)
+		if u.reuse(l) {
 			l.udp = u
 			return nil
 		}
 	}
-	if f := d.heir(l.socket); f != nil {
+	if f := d.takeInherited(l.socket); f != nil {
 		conn, err := filePacketConn(f)
 		if err != nil {
 			return err
 		}
-		l.udp = d.newDatagrams(l, conn)
+		l.udp = d.newUDPSocket(l, conn)
 		return nil
 	}
-	address := netip.AddrPortFrom(d.o.bindAddress(l.socket.Address), l.socket.Port)
+	address := netip.AddrPortFrom(d.opts.bindAddress(l.socket.Address), l.socket.Port)
 	conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(address))
 	if err != nil {
 		return err
 	}
-	l.udp = d.newDatagrams(l, conn)
+	l.udp = d.newUDPSocket(l, conn)
 	return nil
 }
 
 // setListenerOptions sets TCP options on a listening socket. Accepted sockets inherit them on
 // Linux, which saves system calls per connection.
-func inherit(_, _ string, raw syscall.RawConn) error {
+func setListenerOptions(_, _ string, raw syscall.RawConn) error {
 	var failed error
-	if err := raw.Control(func(fd uintptr) { failed = setStream(int(fd)) }); err != nil {
+	if err := raw.Control(func(fd uintptr) { failed = setTCPOptions(int(fd)) }); err != nil {
 		return err
 	}
 	return failed
@@ -130,17 +130,17 @@ func (l *listener) close() {
 		l.ln.Close()
 	}
 	if l.udp != nil {
-		l.udp.end()
+		l.udp.drain()
 	}
 }
 
 func (d *Dataplane) accept(l *listener, ln *acceptor) {
 	defer d.running.Done()
 	defer d.metrics.listeners.Dec()
-	pause := firstBackoff
+	pause := initialBackoff
 	var failed error
-	take := func(fd uintptr) bool {
-		for range acceptAtOnce {
+	acceptBatch := func(fd uintptr) bool {
+		for range acceptBatchSize {
 			var client int
 			var from unix.Sockaddr
 			client, from, failed = unix.Accept4(int(fd), unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC)
@@ -158,22 +158,22 @@ func (d *Dataplane) accept(l *listener, ln *acceptor) {
 		return true
 	}
 	for {
-		if ln.raw.Read(take) != nil {
+		if ln.raw.Read(acceptBatch) != nil {
 			return // The listener is closed.
 		}
 		if failed == nil || failed == unix.EINTR || failed == unix.ECONNABORTED {
-			pause = firstBackoff
+			pause = initialBackoff
 			continue
 		}
 		// The process is probably out of file descriptors. Back off until some are closed.
 		d.metrics.acceptErrors.Inc()
-		d.failedAccept.Do(func() {
+		d.acceptErrorLog.Do(func() {
 			d.log.Error("failed to accept connection; retrying", "socket", l.socket.String(), "err", failed)
 		})
 		select {
 		case <-l.closed:
 		case <-time.After(pause):
-			pause = min(2*pause, lastBackoff)
+			pause = min(2*pause, maxBackoff)
 		}
 	}
 }
@@ -181,31 +181,31 @@ func (d *Dataplane) accept(l *listener, ln *acceptor) {
 // bindProblem converts a failure to open a frontend's socket into a Problem.
 func (o *Options) bindProblem(id lb.FrontendID, err error) lb.Problem {
 	bind := o.bindAddress(id.Address)
-	at := netip.AddrPortFrom(bind, id.Port).String()
+	addr := netip.AddrPortFrom(bind, id.Port).String()
 	if bind != id.Address {
-		at = fmt.Sprintf("%s (the local address for %s)", at, netip.AddrPortFrom(id.Address, id.Port))
+		addr = fmt.Sprintf("%s (the local address for %s)", addr, netip.AddrPortFrom(id.Address, id.Port))
 	}
 	switch {
 	case errors.Is(err, syscall.EACCES), errors.Is(err, syscall.EPERM):
 		return problem(id, "spec.ports.port", reasonPortNotPermitted,
-			fmt.Sprintf("the proxy is not permitted to bind %s; use a port above 1023, or grant the proxy CAP_NET_BIND_SERVICE", at))
+			fmt.Sprintf("the proxy is not permitted to bind %s; use a port above 1023, or grant the proxy CAP_NET_BIND_SERVICE", addr))
 	case errors.Is(err, syscall.EADDRINUSE):
 		return problem(id, "spec.ports.port", reasonPortInUse,
-			fmt.Sprintf("another process on the proxy host is listening on %s; stop it, or use another port", at))
+			fmt.Sprintf("another process on the proxy host is listening on %s; stop it, or use another port", addr))
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return problem(id, "status.addresses", reasonAddressNotLocal,
 			fmt.Sprintf("address %s is not configured on the proxy host; add it there, or start the proxy with --bind-as", bind))
-	case scarce(err):
+	case isResourceExhausted(err):
 		return problem(id, "spec.ports.port", reasonPending,
-			fmt.Sprintf("the proxy ran out of file descriptors or memory while opening %s and will retry; raise its open file limit", at))
+			fmt.Sprintf("the proxy ran out of file descriptors or memory while opening %s and will retry; raise its open file limit", addr))
 	}
 	return problem(id, "spec.ports.port", reasonPending,
-		fmt.Sprintf("the proxy failed to listen on %s and will retry: %v", at, err))
+		fmt.Sprintf("the proxy failed to listen on %s and will retry: %v", addr, err))
 }
 
 // isResourceExhausted reports whether err means that this host is out of file descriptors or
 // memory.
-func scarce(err error) bool {
+func isResourceExhausted(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) ||
 		errors.Is(err, syscall.ENOBUFS) || errors.Is(err, syscall.ENOMEM)
 }

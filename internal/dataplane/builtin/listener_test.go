@@ -16,19 +16,19 @@ import (
 )
 
 func TestServesTranslatedAddresses(t *testing.T) {
-	web, _, _ := pair(t)
+	web, _, _ := tcpService(t)
 	translation, err := ParseTranslation("127.80.0.0/24=127.81.0.0/24")
 	if err != nil {
 		t.Fatal(err)
 	}
 	p := start(t, Options{BindAs: []Translation{translation}})
 	public, here := web, web
-	public.at = at("127.80.0.7", web.at.Port())
-	here.name, here.at = "here", web.at
+	public.address = addrPort("127.80.0.7", web.address.Port())
+	here.name, here.address = "here", web.address
 	p.apply(public, here)
-	mustConnect(t, at("127.81.0.7", web.at.Port()))
-	mustConnect(t, web.at) // not translated
-	if _, err := connect(public.at); !errors.Is(err, syscall.ECONNREFUSED) {
+	mustConnect(t, addrPort("127.81.0.7", web.address.Port()))
+	mustConnect(t, web.address) // not translated
+	if _, err := connect(public.address); !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("untranslated address: got %v, want connection refused", err)
 	}
 }
@@ -59,23 +59,23 @@ func TestTranslationKeepsTheHostPart(t *testing.T) {
 	}
 }
 
-func TestRefusedBindNamesCauseAndFixAndIsTriedAgain(t *testing.T) {
-	web, _, _ := pair(t)
+func TestFailedBindIsReportedAndRetried(t *testing.T) {
+	web, _, _ := tcpService(t)
 	taken, err := net.Listen("tcp4", "127.0.0.9:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer taken.Close()
 	inUse, foreign := web, web
-	inUse.name, inUse.at, inUse.tenant = "in-use", taken.Addr().(*net.TCPAddr).AddrPort(), "other"
-	foreign.name, foreign.at = "foreign", at("192.0.2.1", web.at.Port())
+	inUse.name, inUse.address, inUse.tenant = "in-use", taken.Addr().(*net.TCPAddr).AddrPort(), "other"
+	foreign.name, foreign.address = "foreign", addrPort("192.0.2.1", web.address.Port())
 
 	p := start(t, Options{})
 	want := "PortInUse in-use, AddressNotLocal foreign"
 	if got := reasons(p.apply(web, foreign, inUse)); got != want {
 		t.Fatalf("got rejections %s, want %s", got, want)
 	}
-	c := mustConnect(t, web.at) // Other frontends are unaffected.
+	c := mustConnect(t, web.address) // Other frontends are unaffected.
 	if got := reasons(p.apply(web, foreign, inUse)); got != want {
 		t.Errorf("second Apply: got rejections %s, want %s", got, want)
 	}
@@ -84,21 +84,21 @@ func TestRefusedBindNamesCauseAndFixAndIsTriedAgain(t *testing.T) {
 	if got := reasons(out); got != "AddressNotLocal foreign" {
 		t.Errorf("after freeing the port: got rejections %s, want only AddressNotLocal", got)
 	}
-	if out.How != dataplane.Hot {
-		t.Errorf("got result %s, want Hot", out.How)
+	if out.Result != dataplane.Hot {
+		t.Errorf("got result %s, want Hot", out.Result)
 	}
-	mustConnect(t, inUse.at)
-	if out := p.apply(web, inUse); len(out.Refused) != 0 {
-		t.Errorf("got rejections %v after removing the frontend, want none", out.Refused)
+	mustConnect(t, inUse.address)
+	if out := p.apply(web, inUse); len(out.Rejected) != 0 {
+		t.Errorf("got rejections %v after removing the frontend, want none", out.Rejected)
 	}
-	if err := c.echoes(); err != nil {
+	if err := c.checkEcho(); err != nil {
 		t.Error(err)
 	}
 }
 
 func reasons(o dataplane.Outcome) string {
 	var out []string
-	for _, p := range o.Refused {
+	for _, p := range o.Rejected {
 		out = append(out, p.Reason+" "+p.Object.Name)
 	}
 	return strings.Join(out, ", ")
@@ -126,20 +126,20 @@ func TestBindErrorsHaveReasons(t *testing.T) {
 	}
 }
 
-func TestAcceptOutlivesALackOfFiles(t *testing.T) {
-	web, _, _ := pair(t)
+func TestAcceptSurvivesFileDescriptorExhaustion(t *testing.T) {
+	web, _, _ := tcpService(t)
 	p := start(t, Options{})
 	p.apply(web)
-	held := connectWithoutFiles(t, net.TCPAddrFromAddrPort(web.at))
-	poll.True(t, patience, "an accept fails", func() bool { return counter(t, p.metrics.acceptErrors) > 0 })
+	held := connectWithoutFiles(t, net.TCPAddrFromAddrPort(web.address))
+	poll.True(t, testTimeout, "an accept fails", func() bool { return counter(t, p.metrics.acceptErrors) > 0 })
 	held.release()
-	mustConnect(t, web.at)
+	mustConnect(t, web.address)
 	if n := counter(t, p.metrics.acceptErrors); n > 50 {
 		t.Errorf("got %v failed accepts, want at most 50; the accept loop is not backing off", n)
 	}
 }
 
-func TestCheckNamesWhatItCannotExpress(t *testing.T) {
+func TestCheckReportsUnsupportedFields(t *testing.T) {
 	v4, v6 := netip.MustParseAddr("192.0.2.7"), netip.MustParseAddr("2001:db8::7")
 	front := func(port uint16, a netip.Addr, proto lb.Protocol, change func(*lb.Frontend)) *lb.Frontend {
 		f := &lb.Frontend{ID: lb.FrontendID{Tenant: "prod", LoadBalancer: "web", Address: a, Protocol: proto, Port: port}, Pool: "web"}
@@ -149,7 +149,7 @@ func TestCheckNamesWhatItCannotExpress(t *testing.T) {
 		return f
 	}
 	s := &lb.Snapshot{
-		Pools: map[lb.PoolID]*lb.Pool{"web": {ID: "web"}, "keep": {ID: "keep", KeepClient: true}, "odd": {ID: "odd", Check: lb.Check{Kind: "GRPC", Port: 1}}},
+		Pools: map[lb.PoolID]*lb.Pool{"web": {ID: "web"}, "keep": {ID: "keep", PreserveSourceIP: true}, "odd": {ID: "odd", Check: lb.Check{Kind: "GRPC", Port: 1}}},
 		Frontends: []*lb.Frontend{
 			front(1, v4, lb.TCP, nil),
 			front(2, v4, lb.UDP, nil),

@@ -14,7 +14,7 @@ type metrics struct {
 	accepted        *prometheus.CounterVec
 	openConnections *prometheus.GaugeVec
 	retries         *prometheus.CounterVec
-	refusedClients  *prometheus.CounterVec
+	rejected        *prometheus.CounterVec
 	acceptErrors    prometheus.Counter
 	flows           *prometheus.GaugeVec
 	dropped         *prometheus.CounterVec
@@ -36,7 +36,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		connects:        counter("connect_attempts_total", "Connection attempts to targets, by result (ok, refused, timeout, unreachable, local, reset). local means the proxy host ran out of resources; reset is the subset of ok that the target reset immediately without sending data.", "tenant", "target", "result"),
 		accepted:        counter("accepted_connections_total", "Client connections accepted.", "tenant", "loadbalancer"),
 		retries:         counter("connect_retries_total", "Connection attempts retried on another target.", "tenant"),
-		refusedClients:  counter("rejected_connections_total", "Client connections rejected, by reason (no_target, connect_failed, not_allowed).", "tenant", "reason"),
+		rejected:        counter("rejected_connections_total", "Client connections rejected, by reason (no_target, connect_failed, not_allowed).", "tenant", "reason"),
 		openConnections: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "fairlead_proxy_open_connections", Help: "TCP connections currently being proxied."}, []string{"tenant"}),
 		flows:           prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "fairlead_proxy_udp_flows", Help: "UDP flows currently active."}, []string{"tenant"}),
 		dropped:         counter("udp_dropped_packets_total", "UDP datagrams dropped, by reason (flow_limit, not_allowed, send_failed). Datagrams without a target are counted as rejected connections instead.", "tenant", "reason"),
@@ -48,22 +48,22 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		tenants:         map[string]int{},
 	}
 	if r != nil {
-		r.MustRegister(m.connects, m.accepted, m.retries, m.refusedClients, m.openConnections, m.acceptErrors, m.listeners, m.flows, m.dropped, m.evicted)
+		r.MustRegister(m.connects, m.accepted, m.retries, m.rejected, m.openConnections, m.acceptErrors, m.listeners, m.flows, m.dropped, m.evicted)
 	}
 	return m
 }
 
-func (m *metrics) refuse(tenant lb.TenantID, because string) {
-	m.refusedClients.WithLabelValues(string(tenant), because).Inc()
+func (m *metrics) reject(tenant lb.TenantID, reason string) {
+	m.rejected.WithLabelValues(string(tenant), reason).Inc()
 }
 
-func (m *metrics) drop(tenant lb.TenantID, because string) {
-	m.dropped.WithLabelValues(string(tenant), because).Inc()
+func (m *metrics) drop(tenant lb.TenantID, reason string) {
+	m.dropped.WithLabelValues(string(tenant), reason).Inc()
 }
 
 // targetMetrics are the series of one target name, shared by its addresses.
 type targetMetrics struct {
-	of       *metrics
+	parent   *metrics
 	key      [2]string
 	refs     int
 	connects map[string]prometheus.Counter
@@ -75,7 +75,7 @@ func (m *metrics) target(tenant lb.TenantID, name string) *targetMetrics {
 	defer m.mu.Unlock()
 	t := m.targets[key]
 	if t == nil {
-		t = &targetMetrics{of: m, key: key, connects: make(map[string]prometheus.Counter, len(results))}
+		t = &targetMetrics{parent: m, key: key, connects: make(map[string]prometheus.Counter, len(results))}
 		for _, result := range results {
 			t.connects[result] = m.connects.WithLabelValues(key[0], key[1], result)
 		}
@@ -86,20 +86,20 @@ func (m *metrics) target(tenant lb.TenantID, name string) *targetMetrics {
 }
 
 func (t *targetMetrics) release() {
-	t.of.mu.Lock()
-	defer t.of.mu.Unlock()
+	t.parent.mu.Lock()
+	defer t.parent.mu.Unlock()
 	if t.refs--; t.refs > 0 {
 		return
 	}
-	delete(t.of.targets, t.key)
+	delete(t.parent.targets, t.key)
 	for _, result := range results {
-		t.of.connects.DeleteLabelValues(t.key[0], t.key[1], result)
+		t.parent.connects.DeleteLabelValues(t.key[0], t.key[1], result)
 	}
 }
 
 // loadBalancerMetrics are the series of one LoadBalancer, shared by its frontends.
 type loadBalancerMetrics struct {
-	of       *metrics
+	parent   *metrics
 	key      [2]string
 	refs     int
 	accepted prometheus.Counter
@@ -113,7 +113,7 @@ func (m *metrics) loadBalancer(tenant lb.TenantID, name string) *loadBalancerMet
 	defer m.mu.Unlock()
 	l := m.loadBalancers[key]
 	if l == nil {
-		l = &loadBalancerMetrics{of: m, key: key, accepted: m.accepted.WithLabelValues(key[0], key[1]),
+		l = &loadBalancerMetrics{parent: m, key: key, accepted: m.accepted.WithLabelValues(key[0], key[1]),
 			open: m.openConnections.WithLabelValues(key[0]), flows: m.flows.WithLabelValues(key[0])}
 		m.loadBalancers[key] = l
 		m.tenants[key[0]]++
@@ -125,7 +125,7 @@ func (m *metrics) loadBalancer(tenant lb.TenantID, name string) *loadBalancerMet
 // release drops a frontend's reference after its last connection. The last reference deletes the
 // LoadBalancer's series, and also the tenant's series if the tenant has no other LoadBalancer.
 func (l *loadBalancerMetrics) release() {
-	m := l.of
+	m := l.parent
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if l.refs--; l.refs > 0 {
@@ -137,10 +137,10 @@ func (l *loadBalancerMetrics) release() {
 		return
 	}
 	delete(m.tenants, l.key[0])
-	of := prometheus.Labels{"tenant": l.key[0]}
-	m.openConnections.Delete(of)
-	m.retries.Delete(of)
-	m.refusedClients.DeletePartialMatch(of)
-	m.flows.Delete(of)
-	m.dropped.DeletePartialMatch(of)
+	labels := prometheus.Labels{"tenant": l.key[0]}
+	m.openConnections.Delete(labels)
+	m.retries.Delete(labels)
+	m.rejected.DeletePartialMatch(labels)
+	m.flows.Delete(labels)
+	m.dropped.DeletePartialMatch(labels)
 }

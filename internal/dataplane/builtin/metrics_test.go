@@ -12,12 +12,12 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-func TestSeriesLiveAsLongAsWhatTheySpeakOf(t *testing.T) {
-	web, _, _ := pair(t)
+func TestSeriesAreDeletedAfterLastConnection(t *testing.T) {
+	web, _, _ := tcpService(t)
 	registry := prometheus.NewRegistry()
 	p := start(t, Options{Registerer: registry})
 	p.apply(web)
-	c := mustConnect(t, web.at)
+	c := mustConnect(t, web.address)
 	want := func(when string, lines ...string) {
 		t.Helper()
 		got := series(t, registry)
@@ -30,11 +30,11 @@ func TestSeriesLiveAsLongAsWhatTheySpeakOf(t *testing.T) {
 	want("with one connection", `accepted_connections_total loadbalancer=web tenant=tenant 1`, connects, "listeners 1", open+" 1")
 
 	p.apply() // The series must remain while the connection is open.
-	poll.True(t, patience, "the listener is closed", func() bool { return counter(t, p.metrics.listeners) == 0 })
+	poll.True(t, testTimeout, "the listener is closed", func() bool { return counter(t, p.metrics.listeners) == 0 })
 	want("without the frontend", `accepted_connections_total loadbalancer=web tenant=tenant 1`, connects, open+" 1")
 
 	c.Close()
-	poll.True(t, patience, "the connection ends", func() bool { return len(p.Observe().Closing) == 0 })
+	poll.True(t, testTimeout, "the connection ends", func() bool { return len(p.Observe().Closing) == 0 })
 	p.apply()
 	want("after its last connection")
 }
@@ -62,25 +62,25 @@ func series(t *testing.T, registry *prometheus.Registry) []string {
 	return out
 }
 
-func TestATenantsSeriesGoWithItsLastLoadBalancer(t *testing.T) {
+func TestTenantSeriesAreDeletedWithLastLoadBalancer(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	p := start(t, Options{Registerer: registry})
-	where, port := at("127.0.0.1", freePort(t, "127.0.0.1")), freePort(t, "127.0.1.1")
-	web := service{name: "web", at: where, port: port, members: []lb.Member{memberAt("m1", "127.0.1.1"), memberAt("m2", "127.0.1.2")}}
+	addr, port := addrPort("127.0.0.1", freePort(t, "127.0.0.1")), freePort(t, "127.0.1.1")
+	web := service{name: "web", address: addr, port: port, targets: []lb.Target{targetAt("m1", "127.0.1.1"), targetAt("m2", "127.0.1.2")}}
 	p.apply(web)
 	for range 2 { // No target is listening yet.
-		if c, err := connect(where); err == nil {
+		if c, err := connect(addr); err == nil {
 			c.Close()
 			t.Fatal("connect succeeded with no running target")
 		}
 	}
-	listen(t, "m1", at("127.0.1.1", port))
-	mustConnect(t, where).Close()
+	listen(t, "m1", addrPort("127.0.1.1", port))
+	mustConnect(t, addr).Close()
 	if got := strings.Join(series(t, registry), "\n"); !strings.Contains(got, "rejected_connections_total") || !strings.Contains(got, "connect_retries_total") {
 		t.Fatalf("want series for rejected connections and retries, got:\n%s", got)
 	}
 	p.apply()
-	poll.True(t, patience, "all series of the tenant are deleted", func() bool {
+	poll.True(t, testTimeout, "all series of the tenant are deleted", func() bool {
 		families, err := registry.Gather()
 		if err != nil {
 			t.Fatal(err)

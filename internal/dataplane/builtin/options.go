@@ -40,7 +40,7 @@ type Options struct {
 	Suspect func(netip.Addr)
 }
 
-func (o Options) complete() Options {
+func (o Options) withDefaults() Options {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}

@@ -10,45 +10,45 @@ import (
 
 // A target that accepts connections and immediately resets them must be tried last, whether or not
 // the client sent data first.
-func TestMemberThatResetsAtOnceIsTriedLast(t *testing.T) {
+func TestEarlyResetPenalizesTarget(t *testing.T) {
 	for _, test := range []struct {
-		name        string
-		speaks      bool
-		least, most int
+		name                 string
+		clientSends          bool
+		minFailed, maxFailed int
 	}{
 		// A reset that arrives during the dial counts as a refused connection and is retried
 		// transparently.
 		{"before the client sends data", false, 0, 3},
-		{"after the client sends data", true, 1, 3 * resetsInARow},
+		{"after the client sends data", true, 1, 3 * earlyResetThreshold},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			web, m1, m2 := pair(t)
+			web, m1, m2 := tcpService(t)
 			m1.stop()
 			m2.stop()
-			said := func(c net.Conn) {
-				if test.speaks {
+			readRequest := func(c net.Conn) {
+				if test.clientSends {
 					c.Read(make([]byte, 10))
 				}
 			}
-			listenWith(t, "m1", at("127.0.1.1", web.port), func(c net.Conn) {
-				said(c)
+			listenWith(t, "m1", addrPort("127.0.1.1", web.port), func(c net.Conn) {
+				readRequest(c)
 				c.(*net.TCPConn).SetLinger(0)
 			})
-			listenWith(t, "m2", at("127.0.1.2", web.port), func(c net.Conn) {
-				said(c)
+			listenWith(t, "m2", addrPort("127.0.1.2", web.port), func(c net.Conn) {
+				readRequest(c)
 				c.Write([]byte("m2\n"))
 			})
 			p := start(t, Options{})
 			p.apply(web)
 			failed := 0
 			for range 60 {
-				c, err := net.Dial("tcp", web.at.String())
+				c, err := net.Dial("tcp", web.address.String())
 				if err != nil { // The reset arrived before Dial returned.
 					failed++
 					continue
 				}
-				c.SetDeadline(time.Now().Add(patience))
-				if test.speaks {
+				c.SetDeadline(time.Now().Add(testTimeout))
+				if test.clientSends {
 					c.Write([]byte("hello"))
 				}
 				if _, err := c.Read(make([]byte, 10)); err != nil {
@@ -56,14 +56,14 @@ func TestMemberThatResetsAtOnceIsTriedLast(t *testing.T) {
 				}
 				c.Close()
 			}
-			if failed < test.least || failed > test.most {
-				t.Errorf("%d of 60 requests failed, want %d to %d", failed, test.least, test.most)
+			if failed < test.minFailed || failed > test.maxFailed {
+				t.Errorf("%d of 60 requests failed, want %d to %d", failed, test.minFailed, test.maxFailed)
 			}
 			connects := p.metrics.targets[[2]string{"tenant", "m1"}].connects
-			poll.True(t, patience, "Suspect is called for every reset, including resets during the dial", func() bool {
-				return p.suspected(web.members[0].Address) == failed+int(counter(t, connects[refused]))
+			poll.True(t, testTimeout, "Suspect is called for every reset, including resets during the dial", func() bool {
+				return p.suspected(web.targets[0].Address) == failed+int(counter(t, connects[refused]))
 			})
-			if n := counter(t, connects[resetAtOnce]); n != float64(failed) {
+			if n := counter(t, connects[earlyReset]); n != float64(failed) {
 				t.Errorf("got %v resets in the metric, want %d", n, failed)
 			}
 		})
@@ -71,31 +71,31 @@ func TestMemberThatResetsAtOnceIsTriedLast(t *testing.T) {
 }
 
 // Many healthy servers close connections with a reset after responding.
-func TestMemberThatAnswersAndResetsIsFine(t *testing.T) {
-	web, m1, _ := pair(t)
+func TestResetAfterResponseIsNotPenalized(t *testing.T) {
+	web, m1, _ := tcpService(t)
 	m1.stop()
-	listenWith(t, "m1", at("127.0.1.1", web.port), func(c net.Conn) {
+	listenWith(t, "m1", addrPort("127.0.1.1", web.port), func(c net.Conn) {
 		c.Write([]byte("m1\n"))
 		c.Read(make([]byte, 1))
 		c.(*net.TCPConn).SetLinger(0)
 	})
 	p := start(t, Options{})
 	p.apply(web)
-	heard := map[string]int{}
+	responses := map[string]int{}
 	for range 60 {
-		c, err := connect(web.at)
+		c, err := connect(web.address)
 		if err != nil {
 			t.Fatal(err)
 		}
-		heard[c.name]++
+		responses[c.name]++
 		c.Write([]byte("bye\n"))
 		c.in.ReadByte()
 		c.Close()
 	}
-	if heard["m1"] < 10 {
-		t.Errorf("got responses %v, want at least 10 from m1", heard)
+	if responses["m1"] < 10 {
+		t.Errorf("got responses %v, want at least 10 from m1", responses)
 	}
-	if n := p.suspected(web.members[0].Address); n > 0 {
+	if n := p.suspected(web.targets[0].Address); n > 0 {
 		t.Errorf("got %d Suspect calls, want 0", n)
 	}
 }

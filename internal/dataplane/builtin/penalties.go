@@ -11,17 +11,17 @@ const (
 	// refusedPenalty and unreachablePenalty are how long a target is tried last after a failed dial.
 	// They cover the time until health checks detect the failure. Timeouts take longer to detect and
 	// delay clients, so their penalty is longer.
-	refusedPenalty = time.Second
-	silentPenalty  = 5 * time.Second
+	refusedPenalty     = time.Second
+	unreachablePenalty = 5 * time.Second
 	// maxPenalties bounds memory use. When it is reached, all penalties are cleared.
 	maxPenalties = 10_000
 )
 
 // penalties tracks recently failed target addresses. Port 0 matches all ports.
 type penalties struct {
-	any   atomic.Bool
-	mu    sync.RWMutex
-	until map[netip.AddrPort]time.Time
+	nonEmpty atomic.Bool
+	mu       sync.RWMutex
+	until    map[netip.AddrPort]time.Time
 }
 
 func newPenalties() penalties { return penalties{until: map[netip.AddrPort]time.Time{}} }
@@ -34,23 +34,23 @@ func (p *penalties) add(a netip.AddrPort, d time.Duration) {
 		clear(p.until)
 	}
 	p.until[a] = now.Add(d)
-	p.any.Store(true)
+	p.nonEmpty.Store(true)
 }
 
 // has reports whether a is penalized. It takes no lock when there are no penalties.
 func (p *penalties) has(a netip.AddrPort) bool {
-	if !p.any.Load() {
+	if !p.nonEmpty.Load() {
 		return false
 	}
 	now, all := time.Now(), netip.AddrPortFrom(a.Addr(), 0)
 	p.mu.RLock()
-	until, ofPort := p.until[a]
-	untilAll, ofAll := p.until[all]
+	until, hasPort := p.until[a]
+	untilAll, hasAll := p.until[all]
 	p.mu.RUnlock()
-	if ofPort && now.Before(until) || ofAll && now.Before(untilAll) {
+	if hasPort && now.Before(until) || hasAll && now.Before(untilAll) {
 		return true
 	}
-	if ofPort || ofAll {
+	if hasPort || hasAll {
 		p.expire(now, a, all)
 	}
 	return false
@@ -64,5 +64,5 @@ func (p *penalties) expire(now time.Time, keys ...netip.AddrPort) {
 			delete(p.until, k)
 		}
 	}
-	p.any.Store(len(p.until) > 0)
+	p.nonEmpty.Store(len(p.until) > 0)
 }

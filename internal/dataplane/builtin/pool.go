@@ -43,20 +43,20 @@ type tableState struct {
 
 	once    sync.Once
 	table   *lb.Table
-	members []*member
+	targets []*target
 }
 
-func (s *tableState) built() *tableState {
+func (s *tableState) ensureBuilt() *tableState {
 	s.once.Do(func() {
 		eligible := lb.Eligible(s.view.Group, s.pool, s.health)
 		s.table = s.pool.Hash.NewTable(eligible, s.size)
-		s.members = make([]*member, len(eligible))
-		at := 0
+		s.targets = make([]*target, len(eligible))
+		next := 0
 		for i := range eligible { // eligible has the same order as the group.
-			for s.view.Members[at].Key() != eligible[i].Key() {
-				at++
+			for s.view.Targets[next].Key() != eligible[i].Key() {
+				next++
 			}
-			s.members[i] = s.view.members[at]
+			s.targets[i] = s.view.targets[next]
 		}
 	})
 	return s
@@ -68,7 +68,7 @@ func (d *Dataplane) refresh(t *table) {
 		view:   t.group.view,
 		pool:   &lb.Pool{Group: t.key.Group, Check: t.key.Check, FailOpen: t.key.FailOpen, Hash: t.key.Hash, Zone: t.key.Zone},
 		health: d.health,
-		size:   d.o.TableSize,
+		size:   d.opts.TableSize,
 	})
 }
 
@@ -97,8 +97,8 @@ func (d *Dataplane) dropTable(t *table) {
 	}
 	delete(d.tables, t.key)
 	delete(t.group.tables, t)
-	of := d.byCheck[t.key.Check]
-	if delete(of, t); len(of) == 0 {
+	tables := d.byCheck[t.key.Check]
+	if delete(tables, t); len(tables) == 0 {
 		delete(d.byCheck, t.key.Check)
 	}
 }

@@ -17,44 +17,44 @@ const (
 )
 
 // relay copies data in both directions until both reach EOF or one fails.
-func (d *Dataplane) relay(c *conn, m *member, idle time.Duration) {
+func (d *Dataplane) relay(c *conn, m *target, idle time.Duration) {
 	var active *atomic.Int64
 	if idle > 0 {
-		active = &c.active
+		active = &c.lastActive
 		defer c.watchIdle(idle)()
 	}
 	began := time.Now()
-	var e end
-	there := pump{d: d, from: c.client, to: c.target, active: active}
-	back := pump{d: d, from: c.target, to: c.client, active: active, first: m.heard}
+	var e relayState
+	toTarget := pump{d: d, from: c.client, to: c.upstream, lastActive: active}
+	toClient := pump{d: d, from: c.upstream, to: c.client, lastActive: active, onFirstRead: m.clearResets}
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		back.carry(c, &e)
+		toClient.forward(c, &e)
 	}()
-	there.carry(c, &e)
+	toTarget.forward(c, &e)
 	<-ended
-	if !back.moved && (isReset(back.readErr) || isReset(there.writeErr)) {
-		d.resetEarly(m, c, there.moved, time.Since(began))
+	if !toClient.received && (isReset(toClient.readErr) || isReset(toTarget.writeErr)) {
+		d.recordEarlyReset(m, c, toTarget.received, time.Since(began))
 	}
 	if e.broken.Load() {
-		c.cut()
+		c.abort()
 		return
 	}
 	c.finish()
 }
 
 // relayState is the shutdown state shared by both directions of a relay.
-type end struct {
+type relayState struct {
 	// broken is true if either direction failed, so the stream may be truncated.
 	broken atomic.Bool
 	// halfClosed is true once either direction has reached EOF. It is set before the EOF is
 	// forwarded.
-	said atomic.Bool
+	halfClosed atomic.Bool
 }
 
 // forward copies one direction and then propagates its EOF or reset.
-func (p *pump) carry(c *conn, e *end) {
+func (p *pump) forward(c *conn, e *relayState) {
 	p.readErr, p.writeErr = p.run()
 	switch {
 	case p.writeErr != nil:
@@ -63,17 +63,17 @@ func (p *pump) carry(c *conn, e *end) {
 		e.broken.Store(true)
 	case p.readErr != nil:
 		e.broken.Store(true)
-		c.cut()
-	case p.from.over() && !e.said.Load():
+		c.abort()
+	case p.from.isClosed() && !e.halfClosed.Load():
 		// This EOF is really a reset. The kernel reports a reset only once, and a write in the other
 		// direction consumed it. After a real EOF, the socket would be fully closed only if the relay
 		// had already half-closed it.
 		e.broken.Store(true)
-		c.cut()
+		c.abort()
 	case e.broken.Load():
-		c.cut()
+		c.abort()
 	default:
-		if !e.said.Swap(true) { // After the second EOF, relay closes both sockets.
+		if !e.halfClosed.Swap(true) { // After the second EOF, relay closes both sockets.
 			p.to.CloseWrite()
 		}
 	}
@@ -81,12 +81,12 @@ func (p *pump) carry(c *conn, e *end) {
 
 // pump copies data from one socket to another. It holds no buffer or pipe while it waits for data.
 type pump struct {
-	d        *Dataplane
-	from, to *sock
-	active   *atomic.Int64
+	d          *Dataplane
+	from, to   *sock
+	lastActive *atomic.Int64
 	// onFirstRead, if not nil, is called when the first bytes arrive. received is true from then on.
-	first func()
-	moved bool
+	onFirstRead func()
+	received    bool
 	// readErr and writeErr are the results of run.
 	readErr, writeErr error
 }
@@ -98,7 +98,7 @@ func (p *pump) run() (readErr, writeErr error) {
 	var failed error
 	read := func(fd uintptr) bool {
 		buffer = p.d.buffers.Get().(*[bufferSize]byte)
-		if n, failed = readNow(fd, buffer[:]); n > 0 {
+		if n, failed = rawRead(fd, buffer[:]); n > 0 {
 			return true
 		}
 		p.d.buffers.Put(buffer)
@@ -109,7 +109,7 @@ func (p *pump) run() (readErr, writeErr error) {
 	write := func(fd uintptr) bool {
 		for sent < n {
 			var m int
-			if m, failed = writeNow(fd, buffer[sent:n]); failed != nil {
+			if m, failed = rawWrite(fd, buffer[sent:n]); failed != nil {
 				return failed != syscall.EAGAIN
 			}
 			sent += m
@@ -124,10 +124,10 @@ func (p *pump) run() (readErr, writeErr error) {
 			return failed, nil // failed is nil at EOF.
 		}
 		p.touch()
-		if !p.moved {
-			p.moved = true
-			if p.first != nil {
-				p.first()
+		if !p.received {
+			p.received = true
+			if p.onFirstRead != nil {
+				p.onFirstRead()
 			}
 		}
 		sent = 0
@@ -160,7 +160,7 @@ func isReset(err error) bool {
 }
 
 func (p *pump) touch() {
-	if p.active != nil {
-		p.active.Store(moment())
+	if p.lastActive != nil {
+		p.lastActive.Store(monotonicNow())
 	}
 }

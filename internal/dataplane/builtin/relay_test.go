@@ -53,39 +53,39 @@ func sockOf(t *testing.T, c *net.TCPConn) *sock {
 
 // The kernel reports a reset only once. If a write consumes it, the next read returns EOF. The
 // client must still get a reset.
-func TestAResetThatAWriteWasToldOfIsNoEnd(t *testing.T) {
+func TestRelayPropagatesResetConsumedByWrite(t *testing.T) {
 	d := start(t, Options{}).Dataplane
 	client, user := tcpPair(t)
-	target, member := tcpPair(t)
-	c := &conn{client: sockOf(t, client), target: sockOf(t, target)}
-	member.SetLinger(0)
-	member.Close()
-	for deadline := time.Now().Add(5 * time.Second); !c.target.over(); {
+	upstream, server := tcpPair(t)
+	c := &conn{client: sockOf(t, client), upstream: sockOf(t, upstream)}
+	server.SetLinger(0)
+	server.Close()
+	for deadline := time.Now().Add(5 * time.Second); !c.upstream.isClosed(); {
 		if time.Now().After(deadline) {
 			t.Fatal("the reset did not arrive")
 		}
 	}
-	if _, err := c.target.Write([]byte("x")); !errors.Is(err, syscall.ECONNRESET) {
+	if _, err := c.upstream.Write([]byte("x")); !errors.Is(err, syscall.ECONNRESET) {
 		t.Fatalf("got write error %v, want ECONNRESET", err)
 	}
-	var e end
-	(&pump{d: d, from: c.target, to: c.client}).carry(c, &e)
+	var e relayState
+	(&pump{d: d, from: c.upstream, to: c.client}).forward(c, &e)
 	if _, err := user.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("the client got %v, want a reset", err)
 	}
 }
 
 // When both peers half-close, both must see EOF, even if the socket is already in the CLOSE state.
-func TestBothEndsSaidIsAnEnd(t *testing.T) {
+func TestRelayClosesCleanlyAfterBothHalfCloses(t *testing.T) {
 	d := start(t, Options{}).Dataplane
 	for range 100 {
 		client, user := tcpPair(t)
-		target, server := tcpPair(t)
-		c := &conn{client: sockOf(t, client), target: sockOf(t, target)}
+		upstream, server := tcpPair(t)
+		c := &conn{client: sockOf(t, client), upstream: sockOf(t, upstream)}
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			d.relay(c, &member{}, 0)
+			d.relay(c, &target{}, 0)
 		}()
 		user.CloseWrite()
 		server.CloseWrite()

@@ -13,14 +13,14 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-func TestRefusedConnectGoesToAnother(t *testing.T) {
+func TestRefusedConnectRetriesNextTarget(t *testing.T) {
 	port := freePort(t, "127.0.1.1", "127.0.1.2")
 	p := start(t, Options{})
-	where := at("127.0.0.1", freePort(t, "127.0.0.1"))
-	listen(t, "m2", at("127.0.1.2", port))
-	p.apply(service{name: "web", at: where, port: port, members: []lb.Member{memberAt("m1", "127.0.1.1"), memberAt("m2", "127.0.1.2")}})
+	addr := addrPort("127.0.0.1", freePort(t, "127.0.0.1"))
+	listen(t, "m2", addrPort("127.0.1.2", port))
+	p.apply(service{name: "web", address: addr, port: port, targets: []lb.Target{targetAt("m1", "127.0.1.1"), targetAt("m2", "127.0.1.2")}})
 	for range 100 {
-		c, err := connect(where)
+		c, err := connect(addr)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -32,13 +32,13 @@ func TestRefusedConnectGoesToAnother(t *testing.T) {
 	}
 }
 
-func TestNobodyTakesTheConnection(t *testing.T) {
+func TestClientIsResetWhenAllTargetsFail(t *testing.T) {
 	port := freePort(t, "127.0.1.1", "127.0.1.2")
 	p := start(t, Options{})
-	where := at("127.0.0.1", freePort(t, "127.0.0.1"))
-	p.apply(service{name: "web", at: where, port: port, members: []lb.Member{memberAt("m1", "127.0.1.1"), memberAt("m2", "127.0.1.2")}})
+	addr := addrPort("127.0.0.1", freePort(t, "127.0.0.1"))
+	p.apply(service{name: "web", address: addr, port: port, targets: []lb.Target{targetAt("m1", "127.0.1.1"), targetAt("m2", "127.0.1.2")}})
 	for range 3 { // Penalized targets are still tried as a last resort.
-		if _, err := connect(where); !errors.Is(err, syscall.ECONNRESET) {
+		if _, err := connect(addr); !errors.Is(err, syscall.ECONNRESET) {
 			t.Fatalf("got %v, want a reset", err)
 		}
 	}
@@ -47,13 +47,13 @@ func TestNobodyTakesTheConnection(t *testing.T) {
 	}
 }
 
-func TestResetIsHandedOn(t *testing.T) {
+func TestResetIsPropagated(t *testing.T) {
 	port := freePort(t, "127.0.1.1")
 	p := start(t, Options{})
-	where := at("127.0.0.1", freePort(t, "127.0.0.1"))
-	m := listen(t, "m1", at("127.0.1.1", port))
-	p.apply(service{name: "web", at: where, port: port, members: []lb.Member{memberAt("m1", "127.0.1.1")}})
-	c := mustConnect(t, where)
+	addr := addrPort("127.0.0.1", freePort(t, "127.0.0.1"))
+	m := listen(t, "m1", addrPort("127.0.1.1", port))
+	p.apply(service{name: "web", address: addr, port: port, targets: []lb.Target{targetAt("m1", "127.0.1.1")}})
+	c := mustConnect(t, addr)
 	m.stop()
 	if _, err := c.in.ReadByte(); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("got %v, want a reset because the response may be truncated", err)
@@ -61,12 +61,12 @@ func TestResetIsHandedOn(t *testing.T) {
 }
 
 // Large uploads use splice(2), whose errors do not identify the socket that was reset.
-func TestResetInTheMiddleOfALongUploadIsHandedOn(t *testing.T) {
+func TestResetDuringSpliceIsPropagated(t *testing.T) {
 	p := start(t, Options{})
-	where, port := at("127.31.4.1", freePort(t, "127.31.4.1")), freePort(t, "127.31.4.2")
+	addr, port := addrPort("127.31.4.1", freePort(t, "127.31.4.1")), freePort(t, "127.31.4.2")
 	got := make(chan int64, 1)
 	ended := make(chan error, 1)
-	listenWith(t, "one", at("127.31.4.2", port), func(c net.Conn) {
+	listenWith(t, "one", addrPort("127.31.4.2", port), func(c net.Conn) {
 		fmt.Fprintln(c, "one")
 		n, err := io.CopyN(io.Discard, c, 4<<20)
 		got <- n
@@ -75,8 +75,8 @@ func TestResetInTheMiddleOfALongUploadIsHandedOn(t *testing.T) {
 		}
 		ended <- err
 	})
-	p.apply(service{name: "a", at: where, port: port, members: []lb.Member{memberAt("one", "127.31.4.2")}})
-	c := mustConnect(t, where)
+	p.apply(service{name: "a", address: addr, port: port, targets: []lb.Target{targetAt("one", "127.31.4.2")}})
+	c := mustConnect(t, addr)
 	if _, err := c.Write(make([]byte, 4<<20)); err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +88,7 @@ func TestResetInTheMiddleOfALongUploadIsHandedOn(t *testing.T) {
 		if !errors.Is(err, syscall.ECONNRESET) {
 			t.Errorf("target got %v, want a reset", err)
 		}
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Error("timed out waiting for the client's reset to reach the target")
 	}
 }

@@ -1,29 +1,29 @@
 package builtin
 
 // session is a TCP connection or a UDP flow.
-type carried interface {
+type session interface {
 	// abort terminates the session immediately.
-	cut()
+	abort()
 	// isClosed reports whether the session was aborted or has ended.
-	over() bool
+	isClosed() bool
 	// frontend returns the frontend that accepted the session.
-	through() *frontend
+	frontend() *frontend
 }
 
 // link is an element of a sessionList. It is stored inside the session, so tracking a session needs
 // no allocation or hashing.
-type tie struct {
-	of         carried
-	prev, next *tie
+type link struct {
+	session    session
+	prev, next *link
 }
 
 // sessionList is an intrusive doubly linked list. It is not safe for concurrent use.
-type ties struct {
-	first *tie
+type sessionList struct {
+	first *link
 	n     int
 }
 
-func (l *ties) add(t *tie) {
+func (l *sessionList) add(t *link) {
 	t.prev, t.next = nil, l.first
 	if l.first != nil {
 		l.first.prev = t
@@ -32,7 +32,7 @@ func (l *ties) add(t *tie) {
 	l.n++
 }
 
-func (l *ties) remove(t *tie) {
+func (l *sessionList) remove(t *link) {
 	if t.prev != nil {
 		t.prev.next = t.next
 	} else {
@@ -46,10 +46,10 @@ func (l *ties) remove(t *tie) {
 }
 
 // all returns a copy of the list that the caller can use after releasing its lock.
-func (l *ties) all() []carried {
-	out := make([]carried, 0, l.n)
+func (l *sessionList) all() []session {
+	out := make([]session, 0, l.n)
 	for t := l.first; t != nil; t = t.next {
-		out = append(out, t.of)
+		out = append(out, t.session)
 	}
 	return out
 }

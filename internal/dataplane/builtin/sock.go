@@ -47,7 +47,7 @@ func (s *sock) reset() {
 // isClosed reports whether the socket is in the TCP CLOSE state, for example after a reset or
 // timeout. Errors alone are not enough: a splice error does not identify the socket, and the kernel
 // reports a reset only once.
-func (s *sock) over() bool {
+func (s *sock) isClosed() bool {
 	state, failed := 0, error(nil)
 	err := s.raw.Control(func(fd uintptr) {
 		// The first byte of TCP_INFO is the connection state.
@@ -56,7 +56,7 @@ func (s *sock) over() bool {
 	return err != nil || failed != nil || state&0xff == unix.BPF_TCP_CLOSE
 }
 
-func dialTCP(to netip.AddrPort, within time.Duration) (*sock, error) {
+func dialTCP(to netip.AddrPort, timeout time.Duration) (*sock, error) {
 	family := unix.AF_INET
 	if !to.Addr().Is4() {
 		family = unix.AF_INET6
@@ -65,12 +65,12 @@ func dialTCP(to netip.AddrPort, within time.Duration) (*sock, error) {
 	if err != nil {
 		return nil, os.NewSyscallError("socket", err)
 	}
-	if err := setStream(fd); err != nil {
+	if err := setTCPOptions(fd); err != nil {
 		unix.Close(fd)
 		return nil, os.NewSyscallError("setsockopt", err)
 	}
-	err = connectNow(fd, to)
-	if err != nil && !pending(err) {
+	err = rawConnect(fd, to)
+	if err != nil && !isConnectPending(err) {
 		unix.Close(fd)
 		return nil, os.NewSyscallError("connect", err)
 	}
@@ -78,11 +78,11 @@ func dialTCP(to netip.AddrPort, within time.Duration) (*sock, error) {
 	if failed != nil || err == nil {
 		return s, failed
 	}
-	s.SetWriteDeadline(time.Now().Add(within))
+	s.SetWriteDeadline(time.Now().Add(timeout))
 	// Calling connect again returns the result of the pending attempt.
 	failed = s.raw.Write(func(fd uintptr) bool {
-		err = connectNow(int(fd), to)
-		return !pending(err)
+		err = rawConnect(int(fd), to)
+		return !isConnectPending(err)
 	})
 	switch {
 	case failed != nil:
@@ -101,11 +101,11 @@ func dialTCP(to netip.AddrPort, within time.Duration) (*sock, error) {
 // rawRead and rawWrite access a non-blocking socket without notifying the Go scheduler. These calls
 // can take several microseconds, which is long enough for the scheduler to needlessly hand the
 // processor to another thread.
-func readNow(fd uintptr, b []byte) (int, error) { return now(syscall.SYS_READ, fd, b) }
+func rawRead(fd uintptr, b []byte) (int, error) { return rawIO(syscall.SYS_READ, fd, b) }
 
-func writeNow(fd uintptr, b []byte) (int, error) { return now(syscall.SYS_WRITE, fd, b) }
+func rawWrite(fd uintptr, b []byte) (int, error) { return rawIO(syscall.SYS_WRITE, fd, b) }
 
-func now(call, fd uintptr, b []byte) (int, error) {
+func rawIO(call, fd uintptr, b []byte) (int, error) {
 	for {
 		n, _, failed := syscall.RawSyscall(call, fd, uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)))
 		switch failed {
@@ -119,7 +119,7 @@ func now(call, fd uintptr, b []byte) (int, error) {
 }
 
 // rawConnect calls connect(2) without notifying the Go scheduler. See rawRead.
-func connectNow(fd int, to netip.AddrPort) error {
+func rawConnect(fd int, to netip.AddrPort) error {
 	port := binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, to.Port()))
 	var failed syscall.Errno
 	if to.Addr().Is4() {
@@ -136,12 +136,12 @@ func connectNow(fd int, to netip.AddrPort) error {
 }
 
 // isConnectPending reports whether a non-blocking connect is still in progress.
-func pending(err error) bool {
+func isConnectPending(err error) bool {
 	return err == unix.EINPROGRESS || err == unix.EALREADY || err == unix.EINTR
 }
 
 // setTCPOptions enables TCP_NODELAY and keepalives.
-func setStream(fd int) error {
+func setTCPOptions(fd int) error {
 	return errors.Join(
 		unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1),
 		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_KEEPALIVE, 1),

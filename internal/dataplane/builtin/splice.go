@@ -91,7 +91,7 @@ func (p *pump) splice() (readErr, writeErr error) {
 			return err, nil
 		}
 		switch {
-		case failed != nil && (scarce(failed) || failed == unix.EINVAL):
+		case failed != nil && (isResourceExhausted(failed) || failed == unix.EINVAL):
 			return nil, nil // Fall back to buffered copying.
 		case failed != nil:
 			return failed, nil
@@ -99,7 +99,7 @@ func (p *pump) splice() (readErr, writeErr error) {
 			return nil, nil
 		}
 		p.touch()
-		few := n < bufferSize
+		shortRead := n < bufferSize
 		for n > 0 {
 			err := p.to.raw.Write(out)
 			if err == nil {
@@ -113,7 +113,7 @@ func (p *pump) splice() (readErr, writeErr error) {
 			p.touch()
 		}
 		p.d.pipes.put(q)
-		if few {
+		if shortRead {
 			return nil, nil
 		}
 	}

@@ -10,12 +10,12 @@ import (
 
 type targetKey struct {
 	tenant lb.TenantID
-	member lb.MemberKey
+	key    lb.TargetKey
 }
 
 // sharedTarget holds the state of a target that is shared by all of a tenant's groups that contain
 // it.
-type target struct {
+type sharedTarget struct {
 	targetKey
 	metrics *targetMetrics
 	// serving counts the groups in which the target accepts new connections.
@@ -26,9 +26,9 @@ type target struct {
 
 // target is the runtime state of an lb.Target in one group. It tracks connections from all pools of
 // that group.
-type member struct {
-	target  *target
-	leaving *leaving
+type target struct {
+	shared  *sharedTarget
+	tracker *drainTracker
 	open    atomic.Int64
 	// removed is true if the target is no longer in the group.
 	removed atomic.Bool
@@ -37,138 +37,138 @@ type member struct {
 
 	mu sync.Mutex
 	// draining is true if the target accepts no new connections. Open connections are aborted
-	// drainTimeout after drainStart.
-	drains   bool
-	since    time.Time
-	drainFor time.Duration
-	held     ties
-	timer    *time.Timer
+	// setDrainTimeout after drainStart.
+	draining     bool
+	drainStart   time.Time
+	drainTimeout time.Duration
+	sessions     sessionList
+	timer        *time.Timer
 }
 
 // admit registers a new session. It returns false if the target is draining.
-func (m *member) admit(t *tie) bool {
+func (m *target) admit(t *link) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.drains {
+	if m.draining {
 		return false
 	}
-	m.held.add(t)
+	m.sessions.add(t)
 	m.open.Add(1)
 	return true
 }
 
 // adopt registers an established session, even if the target is draining.
-func (m *member) take(t *tie) {
+func (m *target) adopt(t *link) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.held.add(t)
+	m.sessions.add(t)
 	m.open.Add(1)
-	if m.drains {
-		m.leaving.addMember(m)
+	if m.draining {
+		m.tracker.addTarget(m)
 		m.arm()
 	}
 }
 
 // remove unregisters a session.
-func (m *member) dismiss(t *tie) {
+func (m *target) remove(t *link) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.held.remove(t)
+	m.sessions.remove(t)
 	m.open.Add(-1)
-	if !m.drains {
+	if !m.draining {
 		return
 	}
-	if m.held.n == 0 {
+	if m.sessions.n == 0 {
 		m.stopTimer()
-		m.leaving.dropMember(m)
+		m.tracker.removeTarget(m)
 	}
-	m.leaving.notify()
+	m.tracker.notify()
 }
 
 // drain stops admitting sessions and sets the drain timeout. If the target is already draining, the
 // timeout counts from the original start of the drain.
-func (m *member) drain(drainFor time.Duration) {
+func (m *target) drain(drainTimeout time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.drains {
-		m.drains, m.since = true, time.Now()
-		m.target.serving.Add(-1)
-		if m.held.n > 0 {
-			m.leaving.addMember(m)
+	if !m.draining {
+		m.draining, m.drainStart = true, time.Now()
+		m.shared.serving.Add(-1)
+		if m.sessions.n > 0 {
+			m.tracker.addTarget(m)
 		}
 	}
-	m.drainFor = drainFor
+	m.drainTimeout = drainTimeout
 	m.arm()
 }
 
 // serve makes the target accept new sessions and cancels any drain.
-func (m *member) serve() {
+func (m *target) serve() {
 	m.removed.Store(false)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.drains {
+	if !m.draining {
 		return
 	}
-	m.drains = false
-	m.target.serving.Add(1)
+	m.draining = false
+	m.shared.serving.Add(1)
 	m.stopTimer()
-	m.leaving.dropMember(m)
+	m.tracker.removeTarget(m)
 }
 
 // rearm recomputes the drain timer, for example after a pool's DrainTimeout changed.
-func (m *member) rearm() {
+func (m *target) rearm() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.drains {
+	if m.draining {
 		m.arm()
 	}
 }
 
 // arm sets the timer to the earliest drain deadline of any session. The caller must hold m.mu.
-func (m *member) arm() {
+func (m *target) arm() {
 	m.stopTimer()
 	var first time.Time
-	for t := m.held.first; t != nil; t = t.next {
-		if due := m.due(t.of); !due.IsZero() && (first.IsZero() || due.Before(first)) {
+	for t := m.sessions.first; t != nil; t = t.next {
+		if due := m.deadline(t.session); !due.IsZero() && (first.IsZero() || due.Before(first)) {
 			first = due
 		}
 	}
 	if !first.IsZero() {
-		m.timer = time.AfterFunc(time.Until(first), m.cutDue)
+		m.timer = time.AfterFunc(time.Until(first), m.abortExpired)
 	}
 }
 
 // deadline returns when c must be aborted, or the zero time if there is no limit or c is already
 // closed. The caller must hold m.mu.
-func (m *member) due(c carried) time.Time {
-	limit := m.drainFor
+func (m *target) deadline(c session) time.Time {
+	limit := m.drainTimeout
 	if limit == lb.DrainUnset {
-		limit = c.through().config.Load().pool.config.Load().DrainTimeout
+		limit = c.frontend().config.Load().pool.config.Load().DrainTimeout
 	}
-	if limit <= 0 || c.over() {
+	if limit <= 0 || c.isClosed() {
 		return time.Time{}
 	}
-	return m.since.Add(limit)
+	return m.drainStart.Add(limit)
 }
 
-func (m *member) cutDue() {
+func (m *target) abortExpired() {
 	m.mu.Lock()
-	var cut []carried
-	if now := time.Now(); m.drains {
-		for t := m.held.first; t != nil; t = t.next {
-			if due := m.due(t.of); !due.IsZero() && !due.After(now) {
-				cut = append(cut, t.of)
+	var sessions []session
+	if now := time.Now(); m.draining {
+		for t := m.sessions.first; t != nil; t = t.next {
+			if due := m.deadline(t.session); !due.IsZero() && !due.After(now) {
+				sessions = append(sessions, t.session)
 			}
 		}
 	}
 	m.mu.Unlock()
-	for _, c := range cut {
-		c.cut()
+	for _, c := range sessions {
+		c.abort()
 	}
 	m.rearm()
 }
 
-func (m *member) stopTimer() {
+func (m *target) stopTimer() {
 	if m.timer != nil {
 		m.timer.Stop()
 		m.timer = nil

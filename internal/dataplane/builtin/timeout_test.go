@@ -7,14 +7,14 @@ import (
 	"time"
 )
 
-func TestSilentMemberCostsOneClientATimeout(t *testing.T) {
-	web, m1, _ := pair(t)
+func TestUnresponsiveTargetDelaysOnlyOneClient(t *testing.T) {
+	web, m1, _ := tcpService(t)
 	m1.stop()
-	keepSilent(t, at("127.0.1.1", web.port))
+	listenUnresponsive(t, addrPort("127.0.1.1", web.port))
 	p := start(t, Options{ConnectTimeout: 100 * time.Millisecond})
 	p.apply(web)
 	for range 50 {
-		if c := mustConnect(t, web.at); c.name != "m2" {
+		if c := mustConnect(t, web.address); c.name != "m2" {
 			t.Fatalf("got target %s, want m2", c.name)
 		}
 	}
@@ -27,7 +27,7 @@ func TestSilentMemberCostsOneClientATimeout(t *testing.T) {
 }
 
 // listenUnresponsive listens with a full backlog, so that connection attempts time out.
-func keepSilent(t *testing.T, where netip.AddrPort) {
+func listenUnresponsive(t *testing.T, addr netip.AddrPort) {
 	t.Helper()
 	open := func() int {
 		fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC|syscall.SOCK_NONBLOCK, 0)
@@ -37,7 +37,7 @@ func keepSilent(t *testing.T, where netip.AddrPort) {
 		t.Cleanup(func() { syscall.Close(fd) })
 		return fd
 	}
-	to := &syscall.SockaddrInet4{Addr: where.Addr().As4(), Port: int(where.Port())}
+	to := &syscall.SockaddrInet4{Addr: addr.Addr().As4(), Port: int(addr.Port())}
 	fd := open()
 	if err := syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1); err != nil {
 		t.Fatal(err)

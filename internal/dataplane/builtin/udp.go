@@ -12,7 +12,7 @@ import (
 
 const (
 	// DefaultFlowIdleTimeout is the idle timeout of UDP flows whose frontend sets none.
-	DefaultIdleFlow = time.Minute
+	DefaultFlowIdleTimeout = time.Minute
 	// DefaultMaxFlows is the default limit on UDP flows. Each flow uses a file descriptor.
 	DefaultMaxFlows = 1 << 16
 	// datagramSize is large enough for any UDP datagram.
@@ -23,13 +23,13 @@ const (
 
 // UDP-specific reasons for dropping a datagram, used as metric label values.
 const (
-	noRoom  = "flow_limit"
-	notSent = "send_failed"
+	flowLimit  = "flow_limit"
+	sendFailed = "send_failed"
 )
 
 // udpSocket is the socket of a UDP listener and its flows. The socket stays open while it has
 // flows, because their replies are sent from it.
-type datagrams struct {
+type udpSocket struct {
 	l    *listener
 	conn *net.UDPConn
 	max  int
@@ -37,21 +37,21 @@ type datagrams struct {
 	mu    sync.Mutex
 	flows map[netip.AddrPort]*flow
 	// live counts the flows that may still send replies from this socket.
-	live   int
-	ending bool // the listener was removed, and the last flow closes the socket
-	closed bool
+	live     int
+	draining bool // the listener was removed, and the last flow closes the socket
+	closed   bool
 	// paused asks the receive goroutine to stop reading, and idle confirms that it has stopped. Both
 	// are signaled through cond.
 	paused, idle bool
 	// stopped is true once a new process has taken over reading from the socket.
 	stopped bool
-	woken   *sync.Cond
+	cond    *sync.Cond
 }
 
-func (d *Dataplane) newDatagrams(l *listener, conn *net.UDPConn) *datagrams {
+func (d *Dataplane) newUDPSocket(l *listener, conn *net.UDPConn) *udpSocket {
 	conn.SetReadBuffer(receiveBuffer) // Best effort: a smaller buffer also works.
-	u := &datagrams{l: l, conn: conn, max: max(d.o.MaxFlows/perListener, 1), flows: map[netip.AddrPort]*flow{}, paused: d.inheriting}
-	u.woken = sync.NewCond(&u.mu)
+	u := &udpSocket{l: l, conn: conn, max: max(d.opts.MaxFlows/listenerFlowDivisor, 1), flows: map[netip.AddrPort]*flow{}, paused: d.inheriting}
+	u.cond = sync.NewCond(&u.mu)
 	d.metrics.listeners.Inc()
 	d.running.Add(1)
 	go d.receive(u)
@@ -59,49 +59,49 @@ func (d *Dataplane) newDatagrams(l *listener, conn *net.UDPConn) *datagrams {
 }
 
 // drain arranges for the socket to be closed when its last flow ends.
-func (u *datagrams) end() {
+func (u *udpSocket) drain() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.ending = true
-	u.closeIfOver()
+	u.draining = true
+	u.closeIfDrained()
 }
 
 // reuse cancels a drain and attaches the socket to l. It returns false if the socket is already
 // closed.
-func (u *datagrams) revive(l *listener) bool {
+func (u *udpSocket) reuse(l *listener) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.closed {
 		return false
 	}
-	u.ending, u.l = false, l
+	u.draining, u.l = false, l
 	return true
 }
 
-func (u *datagrams) over() bool {
+func (u *udpSocket) isClosed() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.closed
 }
 
 // closeIfDrained closes a draining socket that has no flows. The caller must hold u.mu.
-func (u *datagrams) closeIfOver() {
-	if u.ending && u.live == 0 && !u.closed {
+func (u *udpSocket) closeIfDrained() {
+	if u.draining && u.live == 0 && !u.closed {
 		u.closed = true
 		u.conn.Close()
-		u.woken.Broadcast()
+		u.cond.Broadcast()
 	}
 }
 
 // flowEnded records that a flow will send no more replies.
-func (u *datagrams) ended() {
+func (u *udpSocket) flowEnded() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.live--
-	u.closeIfOver()
+	u.closeIfDrained()
 }
 
-func (u *datagrams) all() []*flow {
+func (u *udpSocket) all() []*flow {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	out := make([]*flow, 0, len(u.flows))
@@ -113,57 +113,57 @@ func (u *datagrams) all() []*flow {
 
 // pause stops reading and waits until no datagram is being forwarded. The kernel queues further
 // datagrams.
-func (u *datagrams) pause() {
+func (u *udpSocket) pause() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.paused = true
 	u.conn.SetReadDeadline(time.Unix(1, 0))
 	for !u.idle && !u.closed {
-		u.woken.Wait()
+		u.cond.Wait()
 	}
 }
 
 // resume undoes pause.
-func (u *datagrams) resume() {
+func (u *udpSocket) resume() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.paused {
 		u.paused = false
 		u.conn.SetReadDeadline(time.Time{})
-		u.woken.Broadcast()
+		u.cond.Broadcast()
 	}
 }
 
 // stop permanently stops reading datagrams. Replies are still sent. The socket must be paused.
-func (u *datagrams) stop() {
+func (u *udpSocket) stop() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.stopped, u.paused = true, false
-	u.woken.Broadcast()
+	u.cond.Broadcast()
 }
 
 // waitWhilePaused blocks while u is paused. It returns false if u was stopped.
-func (u *datagrams) rest() bool {
+func (u *udpSocket) waitWhilePaused() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for u.paused {
 		u.idle = true
-		u.woken.Broadcast()
-		u.woken.Wait()
+		u.cond.Broadcast()
+		u.cond.Wait()
 	}
 	u.idle = false
 	return !u.stopped
 }
 
 // listener returns the listener that currently owns the socket.
-func (u *datagrams) listener() *listener {
+func (u *udpSocket) listener() *listener {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.l
 }
 
 // forget removes f, so that the client's next datagram starts a new flow.
-func (u *datagrams) forget(f *flow) {
+func (u *udpSocket) forget(f *flow) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.flows[f.client] == f {
@@ -172,82 +172,82 @@ func (u *datagrams) forget(f *flow) {
 }
 
 // receive reads client datagrams and forwards them in order.
-func (d *Dataplane) receive(u *datagrams) {
+func (d *Dataplane) receive(u *udpSocket) {
 	defer d.running.Done()
 	defer d.metrics.listeners.Dec()
 	buffer := make([]byte, datagramSize)
 	out := newSender()
-	pause := firstBackoff
-	if !u.rest() {
+	pause := initialBackoff
+	if !u.waitWhilePaused() {
 		return
 	}
 	for {
 		n, from, err := u.conn.ReadFromUDPAddrPort(buffer)
 		switch {
 		case err == nil:
-			pause = firstBackoff
-			d.forward(u, clientOf(from), buffer[:n], out)
+			pause = initialBackoff
+			d.forward(u, unmapClient(from), buffer[:n], out)
 			continue
 		case errors.Is(err, net.ErrClosed):
 			return
 		case errors.Is(err, os.ErrDeadlineExceeded):
-			if !u.rest() {
+			if !u.waitWhilePaused() {
 				return
 			}
 			continue
 		}
 		d.metrics.acceptErrors.Inc()
-		d.failedAccept.Do(func() {
+		d.acceptErrorLog.Do(func() {
 			d.log.Error("failed to receive UDP datagram; retrying", "socket", u.listener().socket.String(), "err", err)
 		})
 		time.Sleep(pause)
-		pause = min(2*pause, lastBackoff)
+		pause = min(2*pause, maxBackoff)
 	}
 }
 
 // forward sends a datagram on the client's flow, creating the flow if needed.
-func (d *Dataplane) forward(u *datagrams, client netip.AddrPort, b []byte, out *sender) {
+func (d *Dataplane) forward(u *udpSocket, client netip.AddrPort, b []byte, out *sender) {
 	u.mu.Lock()
 	f, l := u.flows[client], u.l
 	u.mu.Unlock()
 	front := l.front.Load()
 	// The send may fail with an ICMP error caused by an earlier datagram. If so, retry on another
 	// target.
-	for range d.o.ConnectAttempts {
-		if f != nil && !d.stays(f, front) {
-			f.cut()
+	for range d.opts.ConnectAttempts {
+		if f != nil && !d.isFlowValid(f, front) {
+			f.abort()
 			f = nil
 		}
 		if f == nil {
-			if f = d.begin(u, client, front); f == nil {
+			if f = d.newFlow(u, client, front); f == nil {
 				return
 			}
 		}
 		err := out.send(f, b)
 		switch {
 		case err == nil:
-			f.active.Store(moment())
+			f.lastActive.Store(monotonicNow())
 			return
-		case errors.Is(err, syscall.EAGAIN), errors.Is(err, syscall.EMSGSIZE), scarce(err):
-			d.metrics.drop(f.front.id.Tenant, notSent)
+		case errors.Is(err, syscall.EAGAIN), errors.Is(err, syscall.EMSGSIZE), isResourceExhausted(err):
+			d.metrics.drop(f.front.id.Tenant, sendFailed)
 			return
 		}
-		d.fail(f, err)
+		d.failFlow(f, err)
 		f = nil
 	}
 	if front != nil {
-		d.metrics.drop(front.id.Tenant, notSent)
+		d.metrics.drop(front.id.Tenant, sendFailed)
 	}
 }
 
 // newFlow creates and starts a flow for client. It returns nil if the datagram must be dropped.
-func (d *Dataplane) begin(u *datagrams, client netip.AddrPort, front *frontend) *flow {
+func (d *Dataplane) newFlow(u *udpSocket, client netip.AddrPort, front *frontend) *flow {
 	if front == nil {
 		return nil
 	}
-	f := &flow{client: client, in: u}
-	f.inFront.of, f.inMember.of = f, f
-	for f.front = front; !f.front.admit(&f.inFront); {
+	f := &flow{client: client, socket: u}
+	f.frontendLink.session, f.targetLink.session = f, f
+	for f.front = front; !f.front.admit(&f.frontendLink); {
 		next := u.listener().front.Load()
 		if next == f.front || next == nil {
 			return nil
@@ -255,39 +255,39 @@ func (d *Dataplane) begin(u *datagrams, client netip.AddrPort, front *frontend) 
 		f.front = next
 	}
 	f.config = f.front.config.Load()
-	because := ""
+	reason := ""
 	switch {
 	case !f.config.allows(client.Addr()):
-		because = notAllowed
-	case !d.room(u, f.front.id.Tenant):
-		because = noRoom
+		reason = notAllowed
+	case !d.ensureFlowCapacity(u, f.front.id.Tenant):
+		reason = flowLimit
 	default:
-		f.member = d.connect(f, client, f.config.pool)
+		f.target = d.connect(f, client, f.config.pool)
 	}
-	if f.member == nil {
-		if because != "" {
-			d.metrics.drop(f.front.id.Tenant, because)
+	if f.target == nil {
+		if reason != "" {
+			d.metrics.drop(f.front.id.Tenant, reason)
 		}
-		f.front.dismiss(&f.inFront)
+		f.front.remove(&f.frontendLink)
 		return nil
 	}
 	f.front.metrics.accepted.Inc()
-	f.active.Store(moment())
-	d.start(f)
+	f.lastActive.Store(monotonicNow())
+	d.startFlow(f)
 	return f
 }
 
 // startFlow registers f and starts relaying its replies.
-func (d *Dataplane) start(f *flow) {
-	f.in.mu.Lock()
-	f.in.flows[f.client] = f
-	f.in.live++
-	f.in.mu.Unlock()
+func (d *Dataplane) startFlow(f *flow) {
+	f.socket.mu.Lock()
+	f.socket.flows[f.client] = f
+	f.socket.live++
+	f.socket.mu.Unlock()
 	d.flows.Add(1)
 	d.flowsOf(f.front.id.Tenant).add(f)
 	f.front.metrics.flows.Inc()
 	d.running.Add(1)
-	go d.answer(f)
+	go d.relayReplies(f)
 }
 
 // sender writes datagrams without blocking, so that a slow target cannot delay other flows.

@@ -19,9 +19,9 @@ type echo struct {
 	wg   sync.WaitGroup
 }
 
-func listenUDP(t testing.TB, name string, where netip.AddrPort) *echo {
+func listenUDP(t testing.TB, name string, addr netip.AddrPort) *echo {
 	t.Helper()
-	conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(where))
+	conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(addr))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,29 +48,29 @@ func (e *echo) stop() {
 }
 
 // udpClient is a client with a single UDP flow.
-type asker struct{ *net.UDPConn }
+type udpClient struct{ *net.UDPConn }
 
-func askFrom(t testing.TB, from netip.Addr, where netip.AddrPort) asker {
+func newUDPClientFrom(t testing.TB, from netip.Addr, addr netip.AddrPort) udpClient {
 	t.Helper()
-	c, err := net.DialUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(from, 0)), net.UDPAddrFromAddrPort(where))
+	c, err := net.DialUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(from, 0)), net.UDPAddrFromAddrPort(addr))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	return asker{c}
+	return udpClient{c}
 }
 
-func newAsker(t testing.TB, where netip.AddrPort) asker {
+func newUDPClient(t testing.TB, addr netip.AddrPort) udpClient {
 	t.Helper()
 	from := netip.AddrFrom4([4]byte{127, 0, 0, 1})
-	if where.Addr().Is6() {
+	if addr.Addr().Is6() {
 		from = netip.IPv6Loopback()
 	}
-	return askFrom(t, from, where)
+	return newUDPClientFrom(t, from, addr)
 }
 
 // query sends a datagram and returns the name of the target that replied, or "" if none did.
-func (a asker) once(wait time.Duration) string {
+func (a udpClient) query(wait time.Duration) string {
 	if _, err := a.Write([]byte("hello")); err != nil {
 		return ""
 	}
@@ -88,9 +88,9 @@ func (a asker) once(wait time.Duration) string {
 	return name
 }
 
-func (a asker) mustHear(t testing.TB) string {
+func (a udpClient) mustQuery(t testing.TB) string {
 	t.Helper()
-	name := a.once(patience)
+	name := a.query(testTimeout)
 	if name == "" {
 		t.Fatal("timed out waiting for a UDP reply")
 	}
@@ -98,15 +98,15 @@ func (a asker) mustHear(t testing.TB) string {
 }
 
 // noReplyTimeout is how long to wait before concluding that no reply will arrive over loopback.
-const silence = 100 * time.Millisecond
+const noReplyTimeout = 100 * time.Millisecond
 
 // udpService returns a UDP service with two running targets.
-func dns(t testing.TB) (s service, m1, m2 *echo) {
+func udpService(t testing.TB) (s service, m1, m2 *echo) {
 	port := freeUDPPort(t, "127.0.1.1", "127.0.1.2", "127.0.0.1")
-	m1, m2 = listenUDP(t, "m1", at("127.0.1.1", port)), listenUDP(t, "m2", at("127.0.1.2", port))
+	m1, m2 = listenUDP(t, "m1", addrPort("127.0.1.1", port)), listenUDP(t, "m2", addrPort("127.0.1.2", port))
 	return service{
-		name: "dns", protocol: lb.UDP, at: at("127.0.0.1", port), port: port,
-		members: []lb.Member{memberAt("m1", "127.0.1.1"), memberAt("m2", "127.0.1.2")},
+		name: "dns", protocol: lb.UDP, address: addrPort("127.0.0.1", port), port: port,
+		targets: []lb.Target{targetAt("m1", "127.0.1.1"), targetAt("m2", "127.0.1.2")},
 	}, m1, m2
 }
 
@@ -116,7 +116,7 @@ func freeUDPPort(t testing.TB, addresses ...string) uint16 {
 		port := freePort(t, addresses...)
 		free := true
 		for _, a := range addresses {
-			c, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(at(a, port)))
+			c, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(addrPort(a, port)))
 			if err != nil {
 				free = false
 				break
@@ -132,43 +132,43 @@ func freeUDPPort(t testing.TB, addresses ...string) uint16 {
 }
 
 // flowOn opens flows until one reaches the named target.
-func flowOn(t testing.TB, where netip.AddrPort, name string) asker {
+func flowOn(t testing.TB, addr netip.AddrPort, name string) udpClient {
 	t.Helper()
 	for range 200 {
-		if a := newAsker(t, where); a.mustHear(t) == name {
+		if a := newUDPClient(t, addr); a.mustQuery(t) == name {
 			return a
 		}
 	}
 	t.Fatalf("no flow to %s", name)
-	return asker{}
+	return udpClient{}
 }
 
 func (p *plane) openFlows() int64 { return p.flows.Load() }
 
-func TestFlowsOfOneClientStayTogetherWithClientIP(t *testing.T) {
-	s, _, _ := dns(t)
+func TestUDPClientIPAffinity(t *testing.T) {
+	s, _, _ := udpService(t)
 	s.pool.Hash = lb.HashClientIP
 	p := start(t, Options{})
 	p.apply(s)
-	first := newAsker(t, s.at).mustHear(t)
+	first := newUDPClient(t, s.address).mustQuery(t)
 	for range 20 {
-		if name := newAsker(t, s.at).mustHear(t); name != first {
+		if name := newUDPClient(t, s.address).mustQuery(t); name != first {
 			t.Fatalf("target changed from %s to %s", first, name)
 		}
 	}
 }
 
-func TestEmptyAndBigDatagramsArriveWhole(t *testing.T) {
+func TestEmptyAndLargeDatagramsArriveIntact(t *testing.T) {
 	port := freeUDPPort(t, "127.0.1.1", "127.0.0.1")
-	listenUDP(t, "m1", at("127.0.1.1", port))
+	listenUDP(t, "m1", addrPort("127.0.1.1", port))
 	p := start(t, Options{})
-	p.apply(service{name: "dns", protocol: lb.UDP, at: at("127.0.0.1", port), port: port, members: []lb.Member{memberAt("m1", "127.0.1.1")}})
-	a := newAsker(t, at("127.0.0.1", port))
+	p.apply(service{name: "dns", protocol: lb.UDP, address: addrPort("127.0.0.1", port), port: port, targets: []lb.Target{targetAt("m1", "127.0.1.1")}})
+	a := newUDPClient(t, addrPort("127.0.0.1", port))
 	for _, size := range []int{0, 1, 1472, 9000, 60000} {
 		if _, err := a.Write(make([]byte, size)); err != nil {
 			t.Fatal(err)
 		}
-		a.SetReadDeadline(time.Now().Add(patience))
+		a.SetReadDeadline(time.Now().Add(testTimeout))
 		b := make([]byte, datagramSize)
 		if n, err := a.Read(b); err != nil || n != size+3 {
 			t.Errorf("sent %d bytes, got %d back, error %v", size, n-3, err)
@@ -176,94 +176,94 @@ func TestEmptyAndBigDatagramsArriveWhole(t *testing.T) {
 	}
 }
 
-func TestFlowLeavesAMemberThatRefuses(t *testing.T) {
-	s, m1, _ := dns(t)
+func TestFlowMovesOffUnreachableTarget(t *testing.T) {
+	s, m1, _ := udpService(t)
 	p := start(t, Options{})
 	p.apply(s)
-	a := flowOn(t, s.at, "m1")
+	a := flowOn(t, s.address, "m1")
 	m1.stop()
-	poll.True(t, patience, "the flow moves to m2", func() bool { return a.once(silence) == "m2" })
-	if p.suspected(s.members[0].Address) == 0 {
+	poll.True(t, testTimeout, "the flow moves to m2", func() bool { return a.query(noReplyTimeout) == "m2" })
+	if p.suspected(s.targets[0].Address) == 0 {
 		t.Error("Suspect was not called for the stopped target")
 	}
 	for range 20 { // New flows must avoid m1 too.
-		if name := newAsker(t, s.at).once(patience); name != "m2" {
+		if name := newUDPClient(t, s.address).query(testTimeout); name != "m2" {
 			t.Fatalf("new flow: got target %q, want m2", name)
 		}
 	}
 }
 
-func TestFlowLeavesARemovedMember(t *testing.T) {
-	s, _, _ := dns(t)
+func TestFlowMovesOffRemovedTarget(t *testing.T) {
+	s, _, _ := udpService(t)
 	p := start(t, Options{})
 	p.apply(s)
-	a := flowOn(t, s.at, "m1")
+	a := flowOn(t, s.address, "m1")
 	p.apply(removed(s))
-	if name := a.mustHear(t); name != "m2" {
+	if name := a.mustQuery(t); name != "m2" {
 		t.Errorf("got target %s, want m2", name)
 	}
 }
 
-func TestIdleFlowEndsAndABusyOneDoesNot(t *testing.T) {
-	s, _, _ := dns(t)
+func TestOnlyIdleFlowsExpire(t *testing.T) {
+	s, _, _ := udpService(t)
 	s.front.IdleTimeout = 200 * time.Millisecond
 	p := start(t, Options{})
 	p.apply(s)
-	newAsker(t, s.at).mustHear(t)
-	busy := newAsker(t, s.at)
+	newUDPClient(t, s.address).mustQuery(t)
+	busy := newUDPClient(t, s.address)
 	began := time.Now()
-	poll.True(t, patience, "the idle flow ends", func() bool { busy.mustHear(t); return p.openFlows() == 1 })
+	poll.True(t, testTimeout, "the idle flow ends", func() bool { busy.mustQuery(t); return p.openFlows() == 1 })
 	if took := time.Since(began); took < s.front.IdleTimeout/2 {
 		t.Errorf("flow ended after %v, before its idle timeout", took)
 	}
-	poll.True(t, patience, "the second flow ends once it is idle", func() bool { return p.openFlows() == 0 })
+	poll.True(t, testTimeout, "the second flow ends once it is idle", func() bool { return p.openFlows() == 0 })
 }
 
-func TestFlowsOutliveTheirFrontendAndItsReturn(t *testing.T) {
-	s, _, _ := dns(t)
+func TestFlowsSurviveFrontendRecreation(t *testing.T) {
+	s, _, _ := udpService(t)
 	p := start(t, Options{})
 	p.apply(s)
-	a := newAsker(t, s.at)
-	name := a.mustHear(t)
-	id := p.now.Listeners[0].Frontends[0]
+	a := newUDPClient(t, s.address)
+	name := a.mustQuery(t)
+	id := p.config.Listeners[0].Frontends[0]
 	p.apply()
 	if n := p.Observe().Closing[id]; n != 1 {
 		t.Errorf("got %d closing flows, want 1", n)
 	}
-	if got := a.mustHear(t); got != name {
+	if got := a.mustQuery(t); got != name {
 		t.Errorf("target changed from %s to %s", name, got)
 	}
-	if got := newAsker(t, s.at).once(silence); got != "" {
+	if got := newUDPClient(t, s.address).query(noReplyTimeout); got != "" {
 		t.Errorf("new flow to a removed frontend got a reply from %s, want none", got)
 	}
 	p.apply(s)
-	if got := a.mustHear(t); got != name {
+	if got := a.mustQuery(t); got != name {
 		t.Errorf("flow moved to %s after the frontend was recreated", got)
 	}
-	newAsker(t, s.at).mustHear(t)
+	newUDPClient(t, s.address).mustQuery(t)
 
 	// When another tenant takes over the socket, existing clients must reach that tenant's targets.
 	other := s
-	other.tenant, other.name, other.members = "other", "theirs", s.members[:1]
+	other.tenant, other.name, other.targets = "other", "theirs", s.targets[:1]
 	if name == "m1" {
-		other.members = s.members[1:]
+		other.targets = s.targets[1:]
 	}
 	p.apply(other)
-	if got := a.mustHear(t); got == name {
+	if got := a.mustQuery(t); got == name {
 		t.Errorf("datagram reached target %s of the socket's previous owner", got)
 	}
 }
 
-func TestFrontendWithAShortDrainCutsItsFlowsAndClosesItsSocket(t *testing.T) {
-	s, _, _ := dns(t)
+func TestDrainTimeoutClosesFlowsAndSocket(t *testing.T) {
+	s, _, _ := udpService(t)
 	s.pool.DrainTimeout = 50 * time.Millisecond
 	p := start(t, Options{})
 	p.apply(s)
-	newAsker(t, s.at).mustHear(t)
+	newUDPClient(t, s.address).mustQuery(t)
 	p.apply()
-	poll.True(t, patience, "all flows are closed", func() bool { return len(p.Observe().Closing) == 0 && p.openFlows() == 0 })
-	poll.True(t, patience, "the socket is free", func() bool {
-		c, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(s.at))
+	poll.True(t, testTimeout, "all flows are closed", func() bool { return len(p.Observe().Closing) == 0 && p.openFlows() == 0 })
+	poll.True(t, testTimeout, "the socket is free", func() bool {
+		c, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(s.address))
 		if err == nil {
 			c.Close()
 		}
@@ -271,70 +271,70 @@ func TestFrontendWithAShortDrainCutsItsFlowsAndClosesItsSocket(t *testing.T) {
 	})
 }
 
-func TestAFloodOfFlowsIsBounded(t *testing.T) {
-	s, _, _ := dns(t)
+func TestFlowLimitPerListener(t *testing.T) {
+	s, _, _ := udpService(t)
 	other := s
-	other.name, other.at = "other", at("127.0.0.1", freeUDPPort(t, "127.0.0.1"))
+	other.name, other.address = "other", addrPort("127.0.0.1", freeUDPPort(t, "127.0.0.1"))
 	p := start(t, Options{MaxFlows: 40})
 	p.apply(s, other)
 	for range 60 {
-		newAsker(t, s.at).mustHear(t)
+		newUDPClient(t, s.address).mustQuery(t)
 	}
-	poll.True(t, patience, "the evicted flows are closed", func() bool { return p.openFlows() <= 10 })
+	poll.True(t, testTimeout, "the evicted flows are closed", func() bool { return p.openFlows() <= 10 })
 	if n := counter(t, p.metrics.evicted); n != 50 {
 		t.Errorf("got %v evicted flows, want 50", n)
 	}
-	newAsker(t, other.at).mustHear(t)
+	newUDPClient(t, other.address).mustQuery(t)
 }
 
-func TestATenantsFloodsLeaveRoomToOthers(t *testing.T) {
-	s, _, _ := dns(t)
+func TestFlowLimitPerTenant(t *testing.T) {
+	s, _, _ := udpService(t)
 	flooded, other := []service{s}, s
 	for i := range 3 {
 		next := s
-		next.name, next.at = fmt.Sprintf("dns%d", i), at("127.0.0.1", freeUDPPort(t, "127.0.0.1"))
+		next.name, next.address = fmt.Sprintf("dns%d", i), addrPort("127.0.0.1", freeUDPPort(t, "127.0.0.1"))
 		flooded = append(flooded, next)
 	}
-	other.tenant, other.name, other.at = "blue", "other", at("127.0.0.1", freeUDPPort(t, "127.0.0.1"))
+	other.tenant, other.name, other.address = "blue", "other", addrPort("127.0.0.1", freeUDPPort(t, "127.0.0.1"))
 	p := start(t, Options{MaxFlows: 40})
 	p.apply(append(flooded, other)...)
 	for range 10 {
 		for _, f := range flooded {
-			newAsker(t, f.at).mustHear(t)
+			newUDPClient(t, f.address).mustQuery(t)
 		}
 	}
-	poll.True(t, patience, "the tenant uses at most half of the flow limit", func() bool { return p.openFlows() <= 20 })
+	poll.True(t, testTimeout, "the tenant uses at most half of the flow limit", func() bool { return p.openFlows() <= 20 })
 	for range 10 {
-		newAsker(t, other.at).mustHear(t)
+		newUDPClient(t, other.address).mustQuery(t)
 	}
 }
 
 // When two tenants use up the global flow limit, a third tenant's new flow evicts one of theirs.
-func TestFloodsOfTwoTenantsLeaveRoomToAThird(t *testing.T) {
-	s, _, _ := dns(t)
+func TestGlobalFlowLimitEvictsFromBusiestTenant(t *testing.T) {
+	s, _, _ := udpService(t)
 	var flooded []service
 	for i := range 4 {
 		next := s
-		next.tenant, next.name, next.at = lb.TenantID(fmt.Sprintf("flood%d", i/2)), fmt.Sprintf("dns%d", i), at("127.0.0.1", freeUDPPort(t, "127.0.0.1"))
+		next.tenant, next.name, next.address = lb.TenantID(fmt.Sprintf("flood%d", i/2)), fmt.Sprintf("dns%d", i), addrPort("127.0.0.1", freeUDPPort(t, "127.0.0.1"))
 		flooded = append(flooded, next)
 	}
 	other := s
-	other.tenant, other.name, other.at = "blue", "other", at("127.0.0.1", freeUDPPort(t, "127.0.0.1"))
+	other.tenant, other.name, other.address = "blue", "other", addrPort("127.0.0.1", freeUDPPort(t, "127.0.0.1"))
 	p := start(t, Options{MaxFlows: 40})
 	p.apply(append(flooded, other)...)
 	flood := func() {
 		for range 12 {
 			for _, f := range flooded {
-				newAsker(t, f.at).mustHear(t)
+				newUDPClient(t, f.address).mustQuery(t)
 			}
 		}
 	}
 	flood()
-	quiet := newAsker(t, other.at)
-	name := quiet.mustHear(t)
-	poll.True(t, patience, "the flow count is within the limit", func() bool { return p.openFlows() <= 40 })
+	quiet := newUDPClient(t, other.address)
+	name := quiet.mustQuery(t)
+	poll.True(t, testTimeout, "the flow count is within the limit", func() bool { return p.openFlows() <= 40 })
 	flood()
-	if got := quiet.mustHear(t); got != name {
+	if got := quiet.mustQuery(t); got != name {
 		t.Errorf("target changed from %s to %s", name, got)
 	}
 	if n := p.flowsOf("blue").n.Load(); n != 1 {
@@ -343,11 +343,11 @@ func TestFloodsOfTwoTenantsLeaveRoomToAThird(t *testing.T) {
 }
 
 func TestFlowsEndWithClose(t *testing.T) {
-	s, _, _ := dns(t)
+	s, _, _ := udpService(t)
 	p := start(t, Options{})
 	p.apply(s)
-	newAsker(t, s.at).mustHear(t)
-	ctx, cancel := contextDone()
+	newUDPClient(t, s.address).mustQuery(t)
+	ctx, cancel := canceledContext()
 	defer cancel()
 	p.Close(ctx)
 	if n := p.openFlows(); n != 0 {

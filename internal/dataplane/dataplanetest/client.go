@@ -21,23 +21,23 @@ type conn struct {
 	*net.TCPConn
 	in *bufio.Reader
 	// target is the name of the target, and seenSource is the client address that it observed.
-	member, seen string
+	target, seenSource string
 }
 
 // sourceAddr returns a client address. Port 0 selects an ephemeral port.
-func from(address string, port int) netip.AddrPort {
+func sourceAddr(address string, port int) netip.AddrPort {
 	return netip.AddrPortFrom(netip.MustParseAddr(address), uint16(port))
 }
 
 // client and client6 return the nth IPv4 and IPv6 client address.
-func client(n int) netip.AddrPort  { return from(fmt.Sprintf("10.2.%d.%d", n/250, 1+n%250), 0) }
-func client6(n int) netip.AddrPort { return from(fmt.Sprintf("fd02::%x", 1+n), 0) }
+func client(n int) netip.AddrPort  { return sourceAddr(fmt.Sprintf("10.2.%d.%d", n/250, 1+n%250), 0) }
+func client6(n int) netip.AddrPort { return sourceAddr(fmt.Sprintf("fd02::%x", 1+n), 0) }
 
 // connect dials and reads the greeting within the timeout. The source may be the zero value.
-func (w *world) connect(source, to netip.AddrPort, most time.Duration) (*conn, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), most)
+func (w *testEnv) connect(source, to netip.AddrPort, timeout time.Duration) (*conn, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	d := net.Dialer{KeepAlive: -1, Control: reuse}
+	d := net.Dialer{KeepAlive: -1, Control: reuseAddr}
 	if source.IsValid() {
 		d.LocalAddr = net.TCPAddrFromAddrPort(source)
 	}
@@ -51,60 +51,60 @@ func (w *world) connect(source, to netip.AddrPort, most time.Duration) (*conn, e
 	line, err := c.in.ReadString('\n')
 	if err == nil {
 		var ok bool
-		if c.member, c.seen, ok = greeting(strings.TrimSuffix(line, "\n")); !ok {
+		if c.target, c.seenSource, ok = parseGreeting(strings.TrimSuffix(line, "\n")); !ok {
 			err = fmt.Errorf("unexpected greeting %q", line)
 		}
 	}
 	if err != nil {
-		c.drop()
+		c.abort()
 		return nil, fmt.Errorf("reading the greeting: %w", err)
 	}
-	c.SetDeadline(time.Now().Add(10 * patience))
+	c.SetDeadline(time.Now().Add(10 * waitTimeout))
 	return c, nil
 }
 
 // reuseAddr sets SO_REUSEADDR so that a client can reconnect from the same port.
-func reuse(_, _ string, raw syscall.RawConn) error {
+func reuseAddr(_, _ string, raw syscall.RawConn) error {
 	return raw.Control(func(fd uintptr) { _ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1) })
 }
 
-func greeting(s string) (member, seen string, ok bool) {
+func parseGreeting(s string) (target, seen string, ok bool) {
 	s, ok = strings.CutPrefix(s, "hello ")
-	member, seen, _ = strings.Cut(s, " ")
-	return member, seen, ok
+	target, seen, _ = strings.Cut(s, " ")
+	return target, seen, ok
 }
 
 // abort closes the connection with a reset, which avoids TIME_WAIT.
-func (c *conn) drop() {
+func (c *conn) abort() {
 	c.SetLinger(0)
 	c.Close()
 }
 
 // dial connects or fails the test. The connection is closed when the test ends.
-func (w *world) dial(to netip.AddrPort) *conn {
+func (w *testEnv) dial(to netip.AddrPort) *conn {
 	w.Helper()
 	return w.dialFrom(netip.AddrPort{}, to)
 }
 
-func (w *world) dialFrom(source, to netip.AddrPort) *conn {
+func (w *testEnv) dialFrom(source, to netip.AddrPort) *conn {
 	w.Helper()
-	c, err := w.connect(source, to, patience)
+	c, err := w.connect(source, to, waitTimeout)
 	if err != nil {
 		w.Fatalf("connecting to %s: %v", to, err)
 	}
-	w.Cleanup(c.drop)
+	w.Cleanup(c.abort)
 	return c
 }
 
 // dialTarget dials repeatedly until a connection reaches target n.
-func (w *world) dialTo(to netip.AddrPort, n int) *conn {
+func (w *testEnv) dialTarget(to netip.AddrPort, n int) *conn {
 	w.Helper()
 	for range 500 {
 		c := w.dial(to)
-		if c.member == fmt.Sprintf("m%d", n) {
+		if c.target == fmt.Sprintf("m%d", n) {
 			return c
 		}
-		c.drop()
+		c.abort()
 	}
 	w.Fatalf("none of 500 connections reached m%d", n)
 	return nil
@@ -123,31 +123,31 @@ func (c *conn) echo() error {
 }
 
 // expectAlive fails the test unless all connections still carry data.
-func (w *world) works(what string, conns ...*conn) {
+func (w *testEnv) expectAlive(desc string, conns ...*conn) {
 	w.Helper()
 	for _, c := range conns {
 		if err := c.echo(); err != nil {
-			w.Fatalf("%s: %v", what, err)
+			w.Fatalf("%s: %v", desc, err)
 		}
 	}
 }
 
 // waitClosed waits until the connection stops working.
-func (w *world) cut(what string, c *conn) {
+func (w *testEnv) waitClosed(desc string, c *conn) {
 	w.Helper()
-	w.until(what, func() bool {
+	w.waitUntil(desc, func() bool {
 		c.SetDeadline(time.Now().Add(time.Second))
 		return c.echo() != nil
 	})
 }
 
 // expectRejected checks that a new connection is refused or immediately reset.
-func (w *world) turnedAway(source, to netip.AddrPort) {
+func (w *testEnv) expectRejected(source, to netip.AddrPort) {
 	w.Helper()
-	c, err := w.connect(source, to, patience)
+	c, err := w.connect(source, to, waitTimeout)
 	if err == nil {
-		c.drop()
-		w.Fatalf("target %s replied at %s, want no reply", c.member, to)
+		c.abort()
+		w.Fatalf("target %s replied at %s, want no reply", c.target, to)
 	}
 	if !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, syscall.ECONNRESET) {
 		w.Errorf("connecting to %s: %v, want refused or reset", to, err)
@@ -155,35 +155,35 @@ func (w *world) turnedAway(source, to netip.AddrPort) {
 }
 
 // expectUnreachable fails the test if a new connection reaches a target.
-func (w *world) unserved(source, to netip.AddrPort) {
+func (w *testEnv) expectUnreachable(source, to netip.AddrPort) {
 	w.Helper()
 	if c, err := w.connect(source, to, 500*time.Millisecond); err == nil {
-		c.drop()
-		w.Errorf("target %s replied at %s, want no reply", c.member, to)
+		c.abort()
+		w.Errorf("target %s replied at %s, want no reply", c.target, to)
 	}
 }
 
 // distribution opens n short connections and returns the count per target.
-func (w *world) spread(to netip.AddrPort, n int) map[string]int {
+func (w *testEnv) distribution(to netip.AddrPort, n int) map[string]int {
 	w.Helper()
-	got, err := w.trySpread(to, n)
+	got, err := w.tryDistribution(to, n)
 	w.must(err)
 	return got
 }
 
-func (w *world) trySpread(to netip.AddrPort, n int) (map[string]int, error) {
-	return tally(n, func(int) (string, error) {
-		c, err := w.connect(noSource, to, patience)
+func (w *testEnv) tryDistribution(to netip.AddrPort, n int) (map[string]int, error) {
+	return countResults(n, func(int) (string, error) {
+		c, err := w.connect(noSource, to, waitTimeout)
 		if err != nil {
 			return "", err
 		}
-		defer c.drop()
-		return c.member, nil
+		defer c.abort()
+		return c.target, nil
 	})
 }
 
 // countResults calls query n times from several goroutines and counts each distinct result.
-func tally(n int, ask func(int) (string, error)) (map[string]int, error) {
+func countResults(n int, query func(int) (string, error)) (map[string]int, error) {
 	var (
 		mu     sync.Mutex
 		all    sync.WaitGroup
@@ -198,9 +198,9 @@ func tally(n int, ask func(int) (string, error)) (map[string]int, error) {
 	for range 8 {
 		all.Go(func() {
 			for i := range next {
-				who, err := ask(i)
+				replier, err := query(i)
 				mu.Lock()
-				counts[who]++
+				counts[replier]++
 				failed = cmp.Or(failed, err)
 				mu.Unlock()
 				if err != nil {
@@ -214,53 +214,53 @@ func tally(n int, ask func(int) (string, error)) (map[string]int, error) {
 }
 
 // expectTargets fails the test unless new connections reach exactly the given targets.
-func (w *world) only(to netip.AddrPort, members ...int) {
+func (w *testEnv) expectTargets(to netip.AddrPort, targets ...int) {
 	w.Helper()
-	if err := among(w.spread(to, 30*len(members)), members); err != nil {
+	if err := compareTargets(w.distribution(to, 30*len(targets)), targets); err != nil {
 		w.Fatalf("connections to %s: %v", to, err)
 	}
 }
 
 // waitForTargets waits until new connections reach exactly the given targets, then checks that this
 // is stable.
-func (w *world) settles(to netip.AddrPort, members ...int) {
+func (w *testEnv) waitForTargets(to netip.AddrPort, targets ...int) {
 	w.Helper()
 	var last error
 	// A single attempt can take waitTimeout if a target hangs.
-	if !wait(4*patience, func() bool {
-		got, err := w.trySpread(to, 30*len(members))
-		last = cmp.Or(err, among(got, members))
+	if !wait(4*waitTimeout, func() bool {
+		got, err := w.tryDistribution(to, 30*len(targets))
+		last = cmp.Or(err, compareTargets(got, targets))
 		return last == nil
 	}) {
 		w.Fatalf("connections to %s: %v", to, last)
 	}
-	w.only(to, members...)
+	w.expectTargets(to, targets...)
 }
 
-func among(got map[string]int, members []int) error {
+func compareTargets(got map[string]int, targets []int) error {
 	want := map[string]bool{}
-	for _, n := range members {
+	for _, n := range targets {
 		want[fmt.Sprintf("m%d", n)] = true
 	}
-	for who, n := range got {
-		if !want[who] {
-			return fmt.Errorf("%d connections in %v reached unexpected target %s", n, got, who)
+	for replier, n := range got {
+		if !want[replier] {
+			return fmt.Errorf("%d connections in %v reached unexpected target %s", n, got, replier)
 		}
 	}
 	if len(got) < len(want) {
-		return fmt.Errorf("got %v, want all of targets %v", got, members)
+		return fmt.Errorf("got %v, want all of targets %v", got, targets)
 	}
 	return nil
 }
 
 // udpConn is a connected UDP client socket.
-type packets struct {
+type udpConn struct {
 	net.Conn
 	sent int
 }
 
 // dialUDP opens a UDP socket. The source may be the zero value.
-func (w *world) packetsFrom(source, to netip.AddrPort) *packets {
+func (w *testEnv) dialUDP(source, to netip.AddrPort) *udpConn {
 	w.Helper()
 	var d net.Dialer
 	if source.IsValid() {
@@ -269,18 +269,18 @@ func (w *world) packetsFrom(source, to netip.AddrPort) *packets {
 	c, err := w.client.Dial(context.Background(), d, "udp", to.String())
 	w.must(err)
 	w.Cleanup(func() { c.Close() })
-	return &packets{Conn: c}
+	return &udpConn{Conn: c}
 }
 
 // query sends a datagram. It returns the name of the target that replied and the client address
 // that the target observed.
-func (p *packets) ask(most time.Duration) (member, seen string, err error) {
+func (p *udpConn) query(timeout time.Duration) (target, seen string, err error) {
 	p.sent++
 	mark := fmt.Sprintf("ping%d", p.sent)
 	if _, err := io.WriteString(p, mark); err != nil {
 		return "", "", err
 	}
-	p.SetReadDeadline(time.Now().Add(most))
+	p.SetReadDeadline(time.Now().Add(timeout))
 	buf := make([]byte, 2048)
 	for {
 		n, err := p.Read(buf)
@@ -288,29 +288,29 @@ func (p *packets) ask(most time.Duration) (member, seen string, err error) {
 			return "", "", err
 		}
 		if head, ok := strings.CutSuffix(string(buf[:n]), " "+mark); ok { // Skip late replies to earlier datagrams.
-			member, seen, _ = greeting(head)
-			return member, seen, nil
+			target, seen, _ = parseGreeting(head)
+			return target, seen, nil
 		}
 	}
 }
 
 // waitForReply repeats query until a target replies, because datagrams can be lost.
-func (w *world) answers(p *packets) (member, seen string) {
+func (w *testEnv) waitForReply(p *udpConn) (target, seen string) {
 	w.Helper()
-	w.until("a UDP reply arrives", func() bool {
+	w.waitUntil("a UDP reply arrives", func() bool {
 		var err error
-		member, seen, err = p.ask(time.Second)
+		target, seen, err = p.query(time.Second)
 		return err == nil
 	})
-	return member, seen
+	return target, seen
 }
 
 // expectNoReply fails the test if a target replies. ICMP errors are allowed.
-func (w *world) silent(p *packets) {
+func (w *testEnv) expectNoReply(p *udpConn) {
 	w.Helper()
 	for range 3 {
-		if member, _, err := p.ask(100 * time.Millisecond); err == nil {
-			w.Errorf("target %s replied at %s, want no reply", member, p.RemoteAddr())
+		if target, _, err := p.query(100 * time.Millisecond); err == nil {
+			w.Errorf("target %s replied at %s, want no reply", target, p.RemoteAddr())
 		} else if !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, syscall.EHOSTUNREACH) &&
 			!errors.Is(err, syscall.ENETUNREACH) {
 			w.Error(err)
@@ -324,22 +324,22 @@ var noSource netip.AddrPort
 func timedOut(err error) bool { return errors.Is(err, os.ErrDeadlineExceeded) }
 
 // dialContext dials from the client's namespace without reading a greeting.
-func (w *world) dialContext(ctx context.Context, network, address string) (net.Conn, error) {
+func (w *testEnv) dialContext(ctx context.Context, network, address string) (net.Conn, error) {
 	return w.client.Dial(ctx, net.Dialer{KeepAlive: -1}, network, address)
 }
 
 // queryOnce sends one datagram from a new socket and returns the target that replied. It uses a
 // short timeout if no target is expected to reply.
-func (w *world) askOnce(source, to netip.AddrPort, may []string) (string, error) {
+func (w *testEnv) queryOnce(source, to netip.AddrPort, eligible []string) (string, error) {
 	c, err := w.client.Dial(context.Background(), net.Dialer{LocalAddr: net.UDPAddrFromAddrPort(source)}, "udp", to.String())
 	if err != nil {
 		return "", err
 	}
 	defer c.Close()
-	most := patience
-	if len(may) == 0 {
-		most = 50 * time.Millisecond
+	timeout := waitTimeout
+	if len(eligible) == 0 {
+		timeout = 50 * time.Millisecond
 	}
-	who, _, err := (&packets{Conn: c}).ask(most)
-	return who, err
+	replier, _, err := (&udpConn{Conn: c}).query(timeout)
+	return replier, err
 }

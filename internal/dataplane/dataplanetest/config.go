@@ -17,11 +17,11 @@ const shop lb.TenantID = "shop"
 type service struct {
 	tenant   lb.TenantID
 	name     string
-	at       netip.AddrPort
+	addr     netip.AddrPort
 	protocol lb.Protocol
 	// port is the target port.
 	port    uint16
-	members []lb.Member
+	targets []lb.Target
 	// group defaults to the service's name.
 	group lb.GroupID
 	// pool and front hold settings that override the defaults.
@@ -30,13 +30,13 @@ type service struct {
 }
 
 // web returns a basic TCP service over IPv4 without health checks.
-func web(members ...lb.Member) service {
-	return service{name: "web", at: vip(1, 80), port: echoPort, members: members}
+func web(targets ...lb.Target) service {
+	return service{name: "web", addr: vip(1, 80), port: echoPort, targets: targets}
 }
 
 // dns returns a basic UDP service.
-func dns(members ...lb.Member) service {
-	return service{name: "dns", at: vip(1, 53), protocol: lb.UDP, port: echoPort, members: members}
+func dns(targets ...lb.Target) service {
+	return service{name: "dns", addr: vip(1, 53), protocol: lb.UDP, port: echoPort, targets: targets}
 }
 
 // vip and vip6 return the nth IPv4 and IPv6 load balancer address with the given port.
@@ -49,42 +49,42 @@ func vip6(n, port int) netip.AddrPort {
 }
 
 // m and m6 return target n with its IPv4 and IPv6 address, respectively.
-func m(n int) lb.Member {
+func m(n int) lb.Target {
 	name := fmt.Sprintf("m%d", n)
-	return lb.Member{
-		UID: name, Name: name, TargetGroup: "nodes", GroupUID: "nodes", Address: netip.MustParseAddr(memberAddress(n)),
-		Weight: 1, Ready: true, DrainFor: lb.DrainUnset,
+	return lb.Target{
+		UID: name, Name: name, TargetGroup: "nodes", GroupUID: "nodes", Address: netip.MustParseAddr(targetAddress(n)),
+		Weight: 1, Ready: true, DrainTimeout: lb.DrainUnset,
 	}
 }
 
-func m6(n int) lb.Member {
+func m6(n int) lb.Target {
 	out := m(n)
-	out.Address = netip.MustParseAddr(memberAddress6(n))
+	out.Address = netip.MustParseAddr(targetAddress6(n))
 	return out
 }
 
-func weighing(m lb.Member, weight int) lb.Member {
+func withWeight(m lb.Target, weight int) lb.Target {
 	m.Weight = weight
 	return m
 }
 
-func inZone(m lb.Member, zone string) lb.Member {
+func inZone(m lb.Target, zone string) lb.Target {
 	m.Zone = zone
 	return m
 }
 
-func draining(m lb.Member) lb.Member {
+func draining(m lb.Target) lb.Target {
 	m.Draining = true
 	return m
 }
 
-func (s *service) complete() {
+func (s *service) setDefaults() {
 	s.tenant = cmp.Or(s.tenant, shop)
 	s.protocol = cmp.Or(s.protocol, lb.TCP)
 	s.group = cmp.Or(s.group, lb.GroupID(s.name))
 	s.pool.Hash = cmp.Or(s.pool.Hash, lb.HashFlow)
-	s.pool.ID = lb.PoolID(fmt.Sprintf("%s/%s/%d", s.name, s.protocol, s.at.Port()))
-	if s.at.Addr().Is6() {
+	s.pool.ID = lb.PoolID(fmt.Sprintf("%s/%s/%d", s.name, s.protocol, s.addr.Port()))
+	if s.addr.Addr().Is6() {
 		s.pool.ID += "/6"
 	}
 	s.pool.Group, s.pool.Port = s.group, s.port
@@ -94,31 +94,31 @@ func (s *service) complete() {
 
 func (s service) id() lb.FrontendID {
 	return lb.FrontendID{
-		Tenant: cmp.Or(s.tenant, shop), LoadBalancer: s.name, Address: s.at.Addr(), Protocol: cmp.Or(s.protocol, lb.TCP), Port: s.at.Port(),
+		Tenant: cmp.Or(s.tenant, shop), LoadBalancer: s.name, Address: s.addr.Addr(), Protocol: cmp.Or(s.protocol, lb.TCP), Port: s.addr.Port(),
 	}
 }
 
 // buildConfig returns the data plane configuration for the services.
-func program(services ...service) *lb.Program {
-	p := &lb.Program{Tenants: map[lb.TenantID]*lb.Snapshot{}}
+func buildConfig(services ...service) *lb.Config {
+	p := &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{}}
 	for _, s := range services {
-		s.complete()
+		s.setDefaults()
 		snap := p.Tenants[s.tenant]
 		if snap == nil {
 			snap = &lb.Snapshot{Pools: map[lb.PoolID]*lb.Pool{}, Groups: map[lb.GroupID]*lb.Group{}}
 			p.Tenants[s.tenant] = snap
 		}
-		members := slices.SortedFunc(slices.Values(s.members), func(a, b lb.Member) int { return a.Key().Compare(b.Key()) })
+		targets := slices.SortedFunc(slices.Values(s.targets), func(a, b lb.Target) int { return a.Key().Compare(b.Key()) })
 		snap.Frontends = append(snap.Frontends, &s.front)
 		snap.Pools[s.pool.ID] = &s.pool
-		snap.Groups[s.group] = &lb.Group{ID: s.group, Members: members}
+		snap.Groups[s.group] = &lb.Group{ID: s.group, Targets: targets}
 	}
-	arrange(p)
+	rebuildListeners(p)
 	return p
 }
 
 // rebuildListeners sorts the frontends and derives the listeners from them.
-func arrange(p *lb.Program) {
+func rebuildListeners(p *lb.Config) {
 	p.Listeners = nil
 	for _, s := range p.Tenants {
 		slices.SortFunc(s.Frontends, func(a, b *lb.Frontend) int { return compareIDs(a.ID, b.ID) })
@@ -138,7 +138,7 @@ func compareIDs(a, b lb.FrontendID) int {
 }
 
 // isAffectedBy reports whether problem p refers to the service.
-func (s service) concerns(p lb.Problem) bool {
+func (s service) isAffectedBy(p lb.Problem) bool {
 	id, o := s.id(), p.Object
 	return o.Kind == lb.KindLoadBalancer && o.Namespace == string(id.Tenant) && o.Name == id.LoadBalancer &&
 		(o.Port == 0 || o.Port == id.Port && (o.Protocol == "" || o.Protocol == id.Protocol))

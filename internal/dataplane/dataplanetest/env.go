@@ -9,7 +9,7 @@ import (
 )
 
 // waitTimeout limits how long a test waits for an expected event.
-const patience = 20 * time.Second
+const waitTimeout = 20 * time.Second
 
 // testEnv is the network of one scenario:
 //
@@ -19,14 +19,14 @@ const patience = 20 * time.Second
 //
 // front and back are bridges. Initially, the client routes load balancer addresses to lb1, which is
 // also the targets' default gateway.
-type world struct {
+type testEnv struct {
 	*testing.T
 	factory Factory
 	net     *netns.Network
 	client  *netns.Namespace
 	fabric  *netns.Namespace
 	hosts   []*host
-	members map[int]*member
+	targets map[int]*targetHost
 }
 
 // host is the network namespace of a load balancer host. It outlives the data plane processes.
@@ -50,40 +50,40 @@ const (
 func (h *host) backAddress() string  { return fmt.Sprintf("10.3.0.%d", h.number) }
 func (h *host) frontAddress() string { return fmt.Sprintf("10.1.0.1%d", h.number) }
 
-func memberAddress(n int) string  { return fmt.Sprintf("10.3.0.%d", 100+n) }
-func memberAddress6(n int) string { return fmt.Sprintf("fd03::1:%d", n) }
+func targetAddress(n int) string  { return fmt.Sprintf("10.3.0.%d", 100+n) }
+func targetAddress6(n int) string { return fmt.Sprintf("fd03::1:%d", n) }
 
-func newWorld(t *testing.T, f Factory) *world {
+func newTestEnv(t *testing.T, f Factory) *testEnv {
 	t.Helper()
-	w := &world{T: t, factory: f, net: netns.New(), members: map[int]*member{}}
+	w := &testEnv{T: t, factory: f, net: netns.New(), targets: map[int]*targetHost{}}
 	t.Cleanup(w.net.Close)
 	w.fabric, w.client = w.net.Namespace("fabric"), w.net.Namespace("client")
 	w.fabric.Bridge("front")
 	w.fabric.Bridge("back")
 	w.fabric.Link("client", w.client, "eth0")
-	w.fabric.Plug("front", "client")
+	w.fabric.AddToBridge("front", "client")
 	w.client.Address("eth0", clientAddress+"/24", clientAddress6+"/64")
-	w.client.Set("ipv6/ip_nonlocal_bind", "1")
-	w.client.Local(manyClients)
-	w.client.Local(manyClients6)
+	w.client.Sysctl("ipv6/ip_nonlocal_bind", "1")
+	w.client.LocalRoute(manyClients)
+	w.client.LocalRoute(manyClients6)
 	w.must(w.net.Err())
-	w.host()
-	w.via(w.hosts[0])
+	w.addHost()
+	w.routeVia(w.hosts[0])
 	return w
 }
 
 // addHost adds a load balancer host.
-func (w *world) host() *host {
+func (w *testEnv) addHost() *host {
 	w.Helper()
 	n := len(w.hosts) + 1
 	name := fmt.Sprintf("lb%d", n)
 	h := &host{ns: w.net.Namespace(name), number: n}
 	for _, side := range []string{"front", "back"} {
 		w.fabric.Link(name+side, h.ns, side)
-		w.fabric.Plug(side, name+side)
+		w.fabric.AddToBridge(side, name+side)
 	}
-	h.ns.Set("ipv4/ip_forward", "1")
-	h.ns.Set("ipv6/conf/all/forwarding", "1")
+	h.ns.Sysctl("ipv4/ip_forward", "1")
+	h.ns.Sysctl("ipv6/conf/all/forwarding", "1")
 	h.ns.Address("front", h.frontAddress()+"/24", fmt.Sprintf("fd01::1%d/64", n))
 	h.ns.Address("back", h.backAddress()+"/24", fmt.Sprintf("fd03::%d/64", n))
 	h.ns.Route(manyClients, clientAddress)
@@ -99,7 +99,7 @@ func (w *world) host() *host {
 }
 
 // routeVia routes the client's traffic through h, as a router would after a failover.
-func (w *world) via(h *host) {
+func (w *testEnv) routeVia(h *host) {
 	w.Helper()
 	w.client.Route(vips, h.frontAddress())
 	w.client.Route(vips6, fmt.Sprintf("fd01::1%d", h.number))
@@ -107,10 +107,10 @@ func (w *world) via(h *host) {
 }
 
 // serve starts targets 1 to n and a data plane on the first host, and applies the services.
-func (w *world) serve(n int, services ...service) *proxy {
+func (w *testEnv) serve(n int, services ...service) *proxy {
 	w.Helper()
 	for i := 1; i <= n; i++ {
-		w.member(i)
+		w.addTarget(i)
 	}
 	p := w.start(w.hosts[0])
 	p.recover(nil)
@@ -118,7 +118,7 @@ func (w *world) serve(n int, services ...service) *proxy {
 	return p
 }
 
-func (w *world) must(err error) {
+func (w *testEnv) must(err error) {
 	w.Helper()
 	if err != nil {
 		w.Fatal(err)
@@ -126,18 +126,18 @@ func (w *world) must(err error) {
 }
 
 // waitUntil fails the test unless ok returns true within waitTimeout.
-func (w *world) until(what string, ok func() bool) {
+func (w *testEnv) waitUntil(desc string, ok func() bool) {
 	w.Helper()
-	if !wait(patience, ok) {
-		w.Fatalf("timed out waiting until %s", what)
+	if !wait(waitTimeout, ok) {
+		w.Fatalf("timed out waiting until %s", desc)
 	}
 }
 
 // wait polls ok and reports whether it returned true before the timeout.
-func wait(most time.Duration, ok func() bool) bool {
+func wait(timeout time.Duration, ok func() bool) bool {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for deadline := time.Now().Add(most); ; <-tick.C {
+	for deadline := time.Now().Add(timeout); ; <-tick.C {
 		if ok() {
 			return true
 		}

@@ -16,7 +16,7 @@ type Factory struct {
 	// New creates the data plane. It is called in a child process with its own network namespace.
 	New func(Options) (dataplane.Dataplane, error)
 	// Addresses specifies how load balancer addresses must be set up on the host.
-	Addresses Addresses
+	Addresses AddressMode
 	// Limits maps the names of unsupported scenarios to a reason for the feature table. It is for
 	// limitations that Check cannot report because no API field requests the behavior. The suite runs
 	// the scenario's fallback instead.
@@ -32,11 +32,11 @@ type Options struct {
 }
 
 // AddressMode specifies how load balancer addresses are set up on the host.
-type Addresses int
+type AddressMode int
 
 const (
 	// Routed means that the addresses are routed to the host but not assigned to an interface.
-	Routed Addresses = iota
+	Routed AddressMode = iota
 	// Local means that the addresses are assigned to the host's loopback interface.
 	Local
 )

@@ -15,14 +15,14 @@ var (
 )
 
 // checkedService returns a service with three targets and health check c.
-func checked(c lb.Check) service {
+func checkedService(c lb.Check) service {
 	s := web(m(1), m(2), m(3))
 	s.pool.Check = c
 	return s
 }
 
 // flappingServices returns a TCP and a UDP service that share health-checked targets.
-func flapping() []service {
+func flappingServices() []service {
 	out := []service{web(m(1), m(2)), dns(m(1), m(2))}
 	for i := range out {
 		out[i].pool.Check, out[i].group = quickTCP, "nodes"
@@ -30,117 +30,117 @@ func flapping() []service {
 	return out
 }
 
-func healthFlows() []flow {
-	return []flow{
+func healthScenarios() []scenario {
+	return []scenario{
 		{
-			name: "DeadTarget", says: "A failed target gets no new connections until it recovers", members: 3,
-			needs: func() []service { return []service{checked(quickTCP)} },
-			run: func(w *world, p *proxy) {
-				p.apply(checked(quickTCP))
-				w.settles(vip(1, 80), 1, 2, 3)
-				other := w.dialTo(vip(1, 80), 2)
+			name: "DeadTarget", description: "A failed target gets no new connections until it recovers", targets: 3,
+			requires: func() []service { return []service{checkedService(quickTCP)} },
+			run: func(w *testEnv, p *proxy) {
+				p.apply(checkedService(quickTCP))
+				w.waitForTargets(vip(1, 80), 1, 2, 3)
+				other := w.dialTarget(vip(1, 80), 2)
 				for range 2 {
-					w.members[1].die()
-					w.settles(vip(1, 80), 2, 3)
-					w.members[1].run()
-					w.settles(vip(1, 80), 1, 2, 3)
+					w.targets[1].stop()
+					w.waitForTargets(vip(1, 80), 2, 3)
+					w.targets[1].run()
+					w.waitForTargets(vip(1, 80), 1, 2, 3)
 				}
-				w.works("connection to another target", other)
+				w.expectAlive("connection to another target", other)
 			},
 		},
 		{
-			name: "ConnectRetry", says: "A failed connection attempt is retried on another target before health checks detect the failure", members: 3,
-			needs: func() []service { return []service{web(m(1), m(2), m(3))} },
-			run: func(w *world, p *proxy) {
+			name: "ConnectRetry", description: "A failed connection attempt is retried on another target before health checks detect the failure", targets: 3,
+			requires: func() []service { return []service{web(m(1), m(2), m(3))} },
+			run: func(w *testEnv, p *proxy) {
 				p.apply(web(m(1), m(2), m(3)))
-				w.members[1].die()
-				w.only(vip(1, 80), 2, 3)
+				w.targets[1].stop()
+				w.expectTargets(vip(1, 80), 2, 3)
 			},
-			without: func(w *world, p *proxy) {
-				p.apply(checked(quickTCP))
-				w.members[1].die()
-				w.settles(vip(1, 80), 2, 3)
-			},
-		},
-		{
-			name: "HangingTarget", says: "HTTP health checks exclude a target that accepts connections but does not respond", members: 3,
-			needs: func() []service { return []service{checked(quickHTTP)} },
-			run: func(w *world, p *proxy) {
-				p.apply(checked(quickHTTP))
-				w.settles(vip(1, 80), 1, 2, 3)
-				w.members[1].hang()
-				w.until("m1 is unhealthy", func() bool { return p.verdict(quickHTTP, m(1)) == lb.Unhealthy })
-				w.settles(vip(1, 80), 2, 3)
-				w.members[1].resume()
-				w.settles(vip(1, 80), 1, 2, 3)
+			fallback: func(w *testEnv, p *proxy) {
+				p.apply(checkedService(quickTCP))
+				w.targets[1].stop()
+				w.waitForTargets(vip(1, 80), 2, 3)
 			},
 		},
 		{
-			name: "UnreachableTarget", says: "An unreachable target is excluded until it is reachable again", members: 3,
-			needs: func() []service { return []service{checked(quickTCP)} },
-			run: func(w *world, p *proxy) {
-				p.apply(checked(quickTCP))
-				w.settles(vip(1, 80), 1, 2, 3)
-				w.members[1].vanish()
-				w.until("m1 is unhealthy", func() bool { return p.verdict(quickTCP, m(1)) == lb.Unhealthy })
-				w.settles(vip(1, 80), 2, 3)
-				w.members[1].appear()
-				w.settles(vip(1, 80), 1, 2, 3)
+			name: "HangingTarget", description: "HTTP health checks exclude a target that accepts connections but does not respond", targets: 3,
+			requires: func() []service { return []service{checkedService(quickHTTP)} },
+			run: func(w *testEnv, p *proxy) {
+				p.apply(checkedService(quickHTTP))
+				w.waitForTargets(vip(1, 80), 1, 2, 3)
+				w.targets[1].hang()
+				w.waitUntil("m1 is unhealthy", func() bool { return p.healthStatus(quickHTTP, m(1)) == lb.Unhealthy })
+				w.waitForTargets(vip(1, 80), 2, 3)
+				w.targets[1].resume()
+				w.waitForTargets(vip(1, 80), 1, 2, 3)
 			},
 		},
 		{
-			name: "FlappingTarget", says: "A brief health check failure does not affect later connections or datagrams", members: 2,
-			needs: func() []service { return flapping() },
-			run: func(w *world, p *proxy) {
-				asked := 10000
+			name: "UnreachableTarget", description: "An unreachable target is excluded until it is reachable again", targets: 3,
+			requires: func() []service { return []service{checkedService(quickTCP)} },
+			run: func(w *testEnv, p *proxy) {
+				p.apply(checkedService(quickTCP))
+				w.waitForTargets(vip(1, 80), 1, 2, 3)
+				w.targets[1].disconnect()
+				w.waitUntil("m1 is unhealthy", func() bool { return p.healthStatus(quickTCP, m(1)) == lb.Unhealthy })
+				w.waitForTargets(vip(1, 80), 2, 3)
+				w.targets[1].reconnect()
+				w.waitForTargets(vip(1, 80), 1, 2, 3)
+			},
+		},
+		{
+			name: "FlappingTarget", description: "A brief health check failure does not affect later connections or datagrams", targets: 2,
+			requires: func() []service { return flappingServices() },
+			run: func(w *testEnv, p *proxy) {
+				clients := 10000
 				for range 30 {
-					for _, v := range []lb.Verdict{lb.Unhealthy, lb.Healthy} {
-						next := program(flapping()...)
+					for _, v := range []lb.HealthStatus{lb.Unhealthy, lb.Healthy} {
+						next := buildConfig(flappingServices()...)
 						next.Health = lb.Health{quickTCP: {m(1).Address: v, m(2).Address: lb.Healthy}}
-						p.applyProgram(next)
+						p.applyConfig(next)
 					}
 					var conns []*conn
 					for range 40 {
-						asked++
+						clients++
 						conns = append(conns, w.dial(vip(1, 80)))
-						if _, err := w.askOnce(from(clientAddress, asked), vip(1, 53), []string{"m1", "m2"}); err != nil {
+						if _, err := w.queryOnce(sourceAddr(clientAddress, clients), vip(1, 53), []string{"m1", "m2"}); err != nil {
 							w.Fatalf("UDP query: %v", err)
 						}
 					}
-					w.works("new connection", conns...)
+					w.expectAlive("new connection", conns...)
 				}
 			},
 		},
 		{
-			name: "AllFail", says: "If all targets are unhealthy, failOpen selects between using them all and resetting clients", members: 3,
-			needs: func() []service { return []service{checked(quickHTTP)} },
-			run: func(w *world, p *proxy) {
+			name: "AllFail", description: "If all targets are unhealthy, failOpen selects between using them all and resetting clients", targets: 3,
+			requires: func() []service { return []service{checkedService(quickHTTP)} },
+			run: func(w *testEnv, p *proxy) {
 				for n := 1; n <= 3; n++ {
-					w.members[n].status.Store(http.StatusServiceUnavailable)
+					w.targets[n].status.Store(http.StatusServiceUnavailable)
 				}
-				s := checked(quickHTTP)
+				s := checkedService(quickHTTP)
 				p.apply(s)
-				w.until("all targets are unhealthy", func() bool {
+				w.waitUntil("all targets are unhealthy", func() bool {
 					for n := 1; n <= 3; n++ {
-						if p.verdict(quickHTTP, m(n)) != lb.Unhealthy {
+						if p.healthStatus(quickHTTP, m(n)) != lb.Unhealthy {
 							return false
 						}
 					}
 					return true
 				})
-				w.until("new connections fail", func() bool {
-					c, err := w.connect(noSource, vip(1, 80), patience)
+				w.waitUntil("new connections fail", func() bool {
+					c, err := w.connect(noSource, vip(1, 80), waitTimeout)
 					if err == nil {
-						c.drop()
+						c.abort()
 					}
 					return err != nil
 				})
-				w.turnedAway(noSource, vip(1, 80))
+				w.expectRejected(noSource, vip(1, 80))
 				s.pool.FailOpen = true
 				p.apply(s)
-				w.only(vip(1, 80), 1, 2, 3)
-				w.members[2].status.Store(http.StatusOK)
-				w.settles(vip(1, 80), 2)
+				w.expectTargets(vip(1, 80), 1, 2, 3)
+				w.targets[2].status.Store(http.StatusOK)
+				w.waitForTargets(vip(1, 80), 2)
 			},
 		},
 	}

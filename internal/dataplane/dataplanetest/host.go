@@ -25,8 +25,8 @@ type Host struct {
 	mu sync.Mutex
 	// desired is the last requested configuration. applied is the last one applied successfully,
 	// including health status.
-	wanted, applied *lb.Program
-	changes         int
+	desired, applied *lb.Config
+	changes          int
 }
 
 // runHost serves RPCs on file descriptor 3 until the test process closes its end. It returns the
@@ -53,7 +53,7 @@ func serveHost(f Factory, log *slog.Logger) error {
 	if name := h.dp.Name(); name != f.Name {
 		return fmt.Errorf("factory %s created a data plane named %s", f.Name, name)
 	}
-	go h.follow(log)
+	go h.watch(log)
 	server := rpc.NewServer()
 	if err := server.Register(h); err != nil {
 		return err
@@ -63,7 +63,7 @@ func serveHost(f Factory, log *slog.Logger) error {
 }
 
 // watch applies health changes and counts the data plane's Changed signals.
-func (h *Host) follow(log *slog.Logger) {
+func (h *Host) watch(log *slog.Logger) {
 	for {
 		select {
 		case <-h.dp.Changed():
@@ -72,7 +72,7 @@ func (h *Host) follow(log *slog.Logger) {
 			h.mu.Unlock()
 		case <-h.checker.Changed():
 			h.mu.Lock()
-			if h.wanted != nil {
+			if h.desired != nil {
 				if _, err := h.apply(); err != nil {
 					log.Error("failed to apply health check results", "err", err)
 				}
@@ -83,67 +83,67 @@ func (h *Host) follow(log *slog.Logger) {
 }
 
 // Empty is a placeholder RPC argument or result. It has a field because net/rpc requires one.
-type Nothing struct{ Nothing bool }
+type Empty struct{ Unused bool }
 
 // ConfigArgs is an RPC argument that carries a configuration.
-type Programs struct{ Program *lb.Program }
+type ConfigArgs struct{ Config *lb.Config }
 
 // CheckReply is the result of Check.
-type Problems struct{ Problems []lb.Problem }
+type CheckReply struct{ Problems []lb.Problem }
 
 // ApplyReply is the result of Apply.
-type Applied struct {
+type ApplyReply struct {
 	Outcome dataplane.Outcome
 	// Duration is the time spent in Apply, without RPC overhead.
-	Took time.Duration
+	Duration time.Duration
 }
 
 // ObserveReply is the result of Observe.
-type Observed struct {
+type ObserveReply struct {
 	Observation dataplane.Observation
 	// Changes counts the signals received from Changed.
 	Changes int
 }
 
 // CloseArgs is the argument of Close.
-type Farewell struct{ Patience time.Duration }
+type CloseArgs struct{ Timeout time.Duration }
 
 // Check returns the unsupported settings of all tenants.
-func (h *Host) Check(p Programs, out *Problems) error {
-	for _, s := range p.Program.Tenants {
+func (h *Host) Check(p ConfigArgs, out *CheckReply) error {
+	for _, s := range p.Config.Tenants {
 		out.Problems = append(out.Problems, h.dp.Check(s)...)
 	}
 	return nil
 }
 
 // Recover calls Dataplane.Recover.
-func (h *Host) Recover(p Programs, out *dataplane.Drift) (err error) {
+func (h *Host) Recover(p ConfigArgs, out *dataplane.Drift) (err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	*out, err = h.dp.Recover(context.Background(), p.Program)
+	*out, err = h.dp.Recover(context.Background(), p.Config)
 	return err
 }
 
 // Apply applies a configuration. If the configuration includes no health status, Apply starts its
 // health checks and uses their results.
-func (h *Host) Apply(p Programs, out *Applied) error {
+func (h *Host) Apply(p ConfigArgs, out *ApplyReply) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.wanted = p.Program
-	if p.Program.Health == nil {
-		h.checker.SetProbes(probes(p.Program))
+	h.desired = p.Config
+	if p.Config.Health == nil {
+		h.checker.SetProbes(probes(p.Config))
 	}
 	start := time.Now()
 	outcome, err := h.apply()
-	*out = Applied{outcome, time.Since(start)}
+	*out = ApplyReply{outcome, time.Since(start)}
 	return err
 }
 
 // apply applies the desired configuration. The caller must hold h.mu.
 func (h *Host) apply() (dataplane.Outcome, error) {
-	next := *h.wanted
+	next := *h.desired
 	if next.Health == nil {
-		next.Health = h.checker.Verdicts()
+		next.Health = h.checker.Statuses()
 	}
 	outcome, err := h.dp.Apply(context.Background(), &next, lb.Diff(h.applied, &next))
 	if err == nil {
@@ -153,13 +153,13 @@ func (h *Host) apply() (dataplane.Outcome, error) {
 }
 
 // Health returns the current health check results.
-func (h *Host) Health(_ Nothing, out *lb.Health) error {
-	*out = h.checker.Verdicts()
+func (h *Host) Health(_ Empty, out *lb.Health) error {
+	*out = h.checker.Statuses()
 	return nil
 }
 
 // Observe calls Dataplane.Observe.
-func (h *Host) Observe(_ Nothing, out *Observed) error {
+func (h *Host) Observe(_ Empty, out *ObserveReply) error {
 	out.Observation = h.dp.Observe()
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -168,8 +168,8 @@ func (h *Host) Observe(_ Nothing, out *Observed) error {
 }
 
 // Close calls Dataplane.Close. It is not an error if connections are still open at the timeout.
-func (h *Host) Close(f Farewell, _ *Nothing) error {
-	ctx, cancel := context.WithTimeout(context.Background(), f.Patience)
+func (h *Host) Close(f CloseArgs, _ *Empty) error {
+	ctx, cancel := context.WithTimeout(context.Background(), f.Timeout)
 	defer cancel()
 	if err := h.dp.Close(ctx); err != nil && !errors.Is(err, context.DeadlineExceeded) {
 		return err
@@ -178,7 +178,7 @@ func (h *Host) Close(f Farewell, _ *Nothing) error {
 }
 
 // probes returns the health probes for all targets that are not draining.
-func probes(p *lb.Program) map[lb.TenantID]map[lb.Probe]struct{} {
+func probes(p *lb.Config) map[lb.TenantID]map[lb.Probe]struct{} {
 	out := map[lb.TenantID]map[lb.Probe]struct{}{}
 	for id, s := range p.Tenants {
 		out[id] = map[lb.Probe]struct{}{}
@@ -187,7 +187,7 @@ func probes(p *lb.Program) map[lb.TenantID]map[lb.Probe]struct{} {
 			if g == nil {
 				continue
 			}
-			for _, m := range g.Members {
+			for _, m := range g.Targets {
 				if !m.Draining {
 					out[id][lb.Probe{Check: pool.Check, Address: m.Address}] = struct{}{}
 				}

@@ -12,18 +12,18 @@ import (
 	"pgregory.net/rapid"
 )
 
-func modelFlows() []flow {
-	return []flow{{
-		name: "Model", says: "100 random sequences of configuration changes route traffic correctly and keep connections open", members: 4,
-		needs: func() []service { return modelStart().services() },
-		run: func(w *world, p *proxy) {
+func modelScenarios() []scenario {
+	return []scenario{{
+		name: "Model", description: "100 random sequences of configuration changes route traffic correctly and keep connections open", targets: 4,
+		requires: func() []service { return newModel().services() },
+		run: func(w *testEnv, p *proxy) {
 			w.Helper()
-			asked := 0
+			clients := 0
 			rapid.Check(w.T, func(t *rapid.T) {
 				p.apply()
-				s := modelStart()
-				s.asked = &asked
-				if err := s.play(w, p, t); err != nil {
+				s := newModel()
+				s.clients = &clients
+				if err := s.run(w, p, t); err != nil {
 					t.Fatal(err)
 				}
 			})
@@ -34,12 +34,12 @@ func modelFlows() []flow {
 // model tracks the configuration and predicts which targets may reply.
 type model struct {
 	ports   []*modelPort
-	members map[lb.TenantID][]lb.Member
-	health  lb.Verdicts
+	targets map[lb.TenantID][]lb.Target
+	health  lb.HealthStatuses
 	open    []*conn
 	// clients counts the clients so far. Each uses a new source port, so that it does not match an
 	// earlier flow.
-	asked *int
+	clients *int
 }
 
 // modelPort is a port that is omitted from the configuration while off is true.
@@ -51,13 +51,13 @@ type modelPort struct {
 // modelCheck is a health check that never runs. The model supplies its results.
 var modelCheck = lb.Check{Kind: lb.CheckTCP, Port: echoPort, Interval: time.Hour, Timeout: time.Second, Rise: 1, Fall: 1}
 
-func modelStart() *model {
-	s := &model{health: lb.Verdicts{}, members: map[lb.TenantID][]lb.Member{}}
+func newModel() *model {
+	s := &model{health: lb.HealthStatuses{}, targets: map[lb.TenantID][]lb.Target{}}
 	for i, tenant := range []lb.TenantID{shop, "neighbor"} {
-		s.members[tenant] = []lb.Member{inZone(m(1), "a"), inZone(m(2), "a"), inZone(m(3), "b"), inZone(m(4), "b")}
+		s.targets[tenant] = []lb.Target{inZone(m(1), "a"), inZone(m(2), "a"), inZone(m(3), "b"), inZone(m(4), "b")}
 		for j, protocol := range []lb.Protocol{lb.TCP, lb.TCP, lb.UDP} {
 			port := &modelPort{service: service{
-				tenant: tenant, name: fmt.Sprintf("lb%d", j%2), at: vip(1+j%2, 80+i), protocol: protocol, port: echoPort, group: "nodes",
+				tenant: tenant, name: fmt.Sprintf("lb%d", j%2), addr: vip(1+j%2, 80+i), protocol: protocol, port: echoPort, group: "nodes",
 			}}
 			port.pool.Check = modelCheck
 			s.ports = append(s.ports, port)
@@ -70,7 +70,7 @@ func (s *model) services() []service {
 	var out []service
 	for _, p := range s.ports {
 		if !p.off {
-			p.members = s.members[p.tenant]
+			p.targets = s.targets[p.tenant]
 			out = append(out, p.service)
 		}
 	}
@@ -78,27 +78,27 @@ func (s *model) services() []service {
 }
 
 // run applies random changes and verifies the traffic after each step.
-func (s *model) play(w *world, p *proxy, t *rapid.T) error {
+func (s *model) run(w *testEnv, p *proxy, t *rapid.T) error {
 	defer func() {
 		for _, c := range s.open {
-			c.drop()
+			c.abort()
 		}
 	}()
 	for step := range rapid.IntRange(1, 8).Draw(t, "steps") {
-		what := s.step(t)
+		desc := s.step(t)
 		for range rapid.IntRange(0, 3).Draw(t, "more") {
-			what += ", " + s.step(t)
+			desc += ", " + s.step(t)
 		}
-		next := program(s.services()...)
+		next := buildConfig(s.services()...)
 		next.Health = lb.Health{modelCheck: maps.Clone(s.health)}
-		if out := p.applyProgram(next).Outcome; len(out.Refused) > 0 {
-			return fmt.Errorf("step %d (%s): rejected frontends: %v", step, what, out.Refused)
+		if out := p.applyConfig(next).Outcome; len(out.Rejected) > 0 {
+			return fmt.Errorf("step %d (%s): rejected frontends: %v", step, desc, out.Rejected)
 		}
-		if err := s.look(w, next); err != nil {
-			return fmt.Errorf("step %d (%s): %w", step, what, err)
+		if err := s.verify(w, next); err != nil {
+			return fmt.Errorf("step %d (%s): %w", step, desc, err)
 		}
 	}
-	return s.counted(p)
+	return s.waitForDrainCounts(p)
 }
 
 // step makes one random change and returns its description.
@@ -106,27 +106,27 @@ func (s *model) step(t *rapid.T) string {
 	tenant := rapid.SampledFrom([]lb.TenantID{shop, "neighbor"}).Draw(t, "tenant")
 	port := s.ports[rapid.IntRange(0, len(s.ports)-1).Draw(t, "port")]
 	n := rapid.IntRange(1, 4).Draw(t, "target")
-	members := slices.Clone(s.members[tenant])
-	at := slices.IndexFunc(members, func(o lb.Member) bool { return o.UID == m(n).UID })
-	s.members[tenant] = members
+	targets := slices.Clone(s.targets[tenant])
+	at := slices.IndexFunc(targets, func(o lb.Target) bool { return o.UID == m(n).UID })
+	s.targets[tenant] = targets
 	kind := rapid.SampledFrom([]string{"add or remove", "drain", "weight", "health", "port", "zone", "fail open", "sources", "hash"}).Draw(t, "kind")
 	switch kind {
 	case "add or remove":
 		if at < 0 {
-			s.members[tenant] = append(members, inZone(m(n), "b"))
+			s.targets[tenant] = append(targets, inZone(m(n), "b"))
 		} else {
-			s.members[tenant] = slices.Delete(members, at, at+1)
+			s.targets[tenant] = slices.Delete(targets, at, at+1)
 		}
 	case "drain":
 		if at >= 0 {
-			members[at].Draining = !members[at].Draining
+			targets[at].Draining = !targets[at].Draining
 		}
 	case "weight":
 		if at >= 0 {
-			members[at].Weight = rapid.IntRange(0, 3).Draw(t, "weight")
+			targets[at].Weight = rapid.IntRange(0, 3).Draw(t, "weight")
 		}
 	case "health":
-		s.health[m(n).Address] = rapid.SampledFrom([]lb.Verdict{lb.Unchecked, lb.Healthy, lb.Unhealthy}).Draw(t, "health")
+		s.health[m(n).Address] = rapid.SampledFrom([]lb.HealthStatus{lb.Unchecked, lb.Healthy, lb.Unhealthy}).Draw(t, "health")
 		return fmt.Sprintf("health of m%d: %s", n, s.health[m(n).Address])
 	case "port":
 		port.off = !port.off
@@ -139,27 +139,27 @@ func (s *model) step(t *rapid.T) string {
 	case "hash":
 		port.pool.Hash = rapid.SampledFrom([]lb.Hash{lb.HashFlow, lb.HashClientIP}).Draw(t, "hash")
 	}
-	return fmt.Sprintf("%s: m%d of %s, port %s", kind, n, tenant, port.at)
+	return fmt.Sprintf("%s: m%d of %s, port %s", kind, n, tenant, port.addr)
 }
 
 // verify checks new connections to every port, and checks that open connections still work.
-func (s *model) look(w *world, now *lb.Program) error {
+func (s *model) verify(w *testEnv, now *lb.Config) error {
 	for _, p := range s.ports {
-		may := p.answerers(now)
-		if err := s.ask(w, p, may); err != nil {
-			return fmt.Errorf("%s of tenant %s with eligible targets %v: %w", p.id().Socket(), p.id().Tenant, may, err)
+		eligible := p.eligibleTargets(now)
+		if err := s.verifyPort(w, p, eligible); err != nil {
+			return fmt.Errorf("%s of tenant %s with eligible targets %v: %w", p.id().Socket(), p.id().Tenant, eligible, err)
 		}
 	}
 	for _, c := range s.open {
 		if err := c.echo(); err != nil {
-			return fmt.Errorf("an open connection to %s: %w", c.member, err)
+			return fmt.Errorf("an open connection to %s: %w", c.target, err)
 		}
 	}
 	return nil
 }
 
 // eligibleTargets returns the targets that may receive a new connection to the port.
-func (p *modelPort) answerers(now *lb.Program) (may []string) {
+func (p *modelPort) eligibleTargets(now *lb.Config) (eligible []string) {
 	from := client(0).Addr()
 	allowed := len(p.front.Sources) == 0 || slices.ContainsFunc(p.front.Sources, func(s netip.Prefix) bool { return s.Contains(from) })
 	if p.off || !allowed {
@@ -168,46 +168,46 @@ func (p *modelPort) answerers(now *lb.Program) (may []string) {
 	snap := now.Tenants[p.id().Tenant]
 	pool := snap.Pools[pool(p.service)]
 	for _, m := range lb.Eligible(snap.Groups[pool.Group], pool, now.Health) {
-		may = append(may, m.UID)
+		eligible = append(eligible, m.UID)
 	}
-	return may
+	return eligible
 }
 
 func pool(s service) lb.PoolID {
-	s.complete()
+	s.setDefaults()
 	return s.pool.ID
 }
 
 // verifyPort opens several TCP connections or UDP flows and checks which targets reply. It may keep
 // one connection open.
-func (s *model) ask(w *world, p *modelPort, may []string) error {
+func (s *model) verifyPort(w *testEnv, p *modelPort, eligible []string) error {
 	for i := range 4 {
-		var who string
+		var replier string
 		var err error
-		*s.asked++
-		from := netip.AddrPortFrom(client(*s.asked/50000*4+i).Addr(), uint16(10000+*s.asked%50000))
+		*s.clients++
+		from := netip.AddrPortFrom(client(*s.clients/50000*4+i).Addr(), uint16(10000+*s.clients%50000))
 		if p.protocol == lb.UDP {
-			who, err = w.askOnce(from, p.at, may)
+			replier, err = w.queryOnce(from, p.addr, eligible)
 		} else {
-			most := patience
-			if len(may) == 0 {
-				most = 200 * time.Millisecond
+			timeout := waitTimeout
+			if len(eligible) == 0 {
+				timeout = 200 * time.Millisecond
 			}
 			var c *conn
-			if c, err = w.connect(from, p.at, most); err == nil {
-				if who = c.member; i == 0 && len(s.open) < 20 {
+			if c, err = w.connect(from, p.addr, timeout); err == nil {
+				if replier = c.target; i == 0 && len(s.open) < 20 {
 					s.open = append(s.open, c)
 				} else {
-					c.drop()
+					c.abort()
 				}
 			}
 		}
 		switch {
-		case err == nil && !slices.Contains(may, who):
-			return fmt.Errorf("got a reply from ineligible target %s", who)
-		case err != nil && len(may) > 0:
+		case err == nil && !slices.Contains(eligible, replier):
+			return fmt.Errorf("got a reply from ineligible target %s", replier)
+		case err != nil && len(eligible) > 0:
 			return err
-		case len(may) == 0:
+		case len(eligible) == 0:
 			return nil // Try only once, because each attempt waits for a timeout.
 		}
 	}
@@ -216,10 +216,10 @@ func (s *model) ask(w *world, p *modelPort, may []string) error {
 
 // waitForDrainCounts waits until the data plane reports the open connections of draining targets.
 // The counts can be higher because they include UDP flows.
-func (s *model) counted(p *proxy) error {
+func (s *model) waitForDrainCounts(p *proxy) error {
 	want := map[string]int64{}
-	for tenant, members := range s.members {
-		for _, m := range members {
+	for tenant, targets := range s.targets {
+		for _, m := range targets {
 			if m.Draining {
 				want[string(tenant)+"/"+m.UID] = 0
 			}
@@ -227,13 +227,13 @@ func (s *model) counted(p *proxy) error {
 	}
 	for _, c := range s.open {
 		tenant := map[int]lb.TenantID{80: shop, 81: "neighbor"}[c.RemoteAddr().(*net.TCPAddr).Port]
-		key := string(tenant) + "/" + c.member
+		key := string(tenant) + "/" + c.target
 		if _, ok := want[key]; ok {
 			want[key]++
 		}
 	}
 	var got map[string]int64
-	if wait(patience, func() bool {
+	if wait(waitTimeout, func() bool {
 		got = map[string]int64{}
 		for tenant, of := range p.observe().Draining {
 			for key, n := range of {

@@ -14,15 +14,15 @@ import (
 
 // proxy controls a child process that runs a data plane.
 type proxy struct {
-	w    *world
-	on   *host
-	cmd  *exec.Cmd
-	call *rpc.Client
-	dead chan struct{}
+	w         *testEnv
+	host      *host
+	cmd       *exec.Cmd
+	rpcClient *rpc.Client
+	exited    chan struct{}
 }
 
 // start starts a data plane process on h without configuring it.
-func (w *world) start(h *host) *proxy {
+func (w *testEnv) start(h *host) *proxy {
 	w.Helper()
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	w.must(err)
@@ -39,10 +39,10 @@ func (w *world) start(h *host) *proxy {
 	cmd.Stderr = os.Stderr
 	cmd.ExtraFiles = []*os.File{theirs}
 	w.must(h.ns.Start(cmd))
-	p := &proxy{w: w, on: h, cmd: cmd, call: rpc.NewClient(conn), dead: make(chan struct{})}
+	p := &proxy{w: w, host: h, cmd: cmd, rpcClient: rpc.NewClient(conn), exited: make(chan struct{})}
 	go func() {
 		_ = cmd.Wait()
-		close(p.dead)
+		close(p.exited)
 	}()
 	w.Cleanup(p.kill)
 	return p
@@ -50,46 +50,46 @@ func (w *world) start(h *host) *proxy {
 
 // kill sends SIGKILL to the process and waits for it to exit.
 func (p *proxy) kill() {
-	p.call.Close()
+	p.rpcClient.Close()
 	_ = p.cmd.Process.Kill()
-	<-p.dead
+	<-p.exited
 }
 
-func (p *proxy) ask(method string, args, out any) {
+func (p *proxy) invoke(method string, args, out any) {
 	p.w.Helper()
-	if err := p.call.Call("Host."+method, args, out); err != nil {
+	if err := p.rpcClient.Call("Host."+method, args, out); err != nil {
 		p.w.Fatalf("%s: %v", method, err)
 	}
 }
 
 // recover calls Recover with the previous process's last configuration, which is nil on the first
 // start.
-func (p *proxy) recover(lastGood *lb.Program) dataplane.Drift {
+func (p *proxy) recover(checkpoint *lb.Config) dataplane.Drift {
 	p.w.Helper()
 	var d dataplane.Drift
-	p.ask("Recover", Programs{lastGood}, &d)
+	p.invoke("Recover", ConfigArgs{checkpoint}, &d)
 	return d
 }
 
 // apply replaces the configuration with the given services. It fails the test if any are rejected.
 func (p *proxy) apply(services ...service) {
 	p.w.Helper()
-	if out := p.applyProgram(program(services...)); len(out.Outcome.Refused) > 0 {
-		p.w.Fatalf("rejected frontends: %v", out.Outcome.Refused)
+	if out := p.applyConfig(buildConfig(services...)); len(out.Outcome.Rejected) > 0 {
+		p.w.Fatalf("rejected frontends: %v", out.Outcome.Rejected)
 	}
 }
 
-func (p *proxy) applyProgram(next *lb.Program) Applied {
+func (p *proxy) applyConfig(next *lb.Config) ApplyReply {
 	p.w.Helper()
-	var out Applied
-	p.ask("Apply", Programs{next}, &out)
+	var out ApplyReply
+	p.invoke("Apply", ConfigArgs{next}, &out)
 	return out
 }
 
-func (p *proxy) check(next *lb.Program) []lb.Problem {
+func (p *proxy) check(next *lb.Config) []lb.Problem {
 	p.w.Helper()
-	var out Problems
-	p.ask("Check", Programs{next}, &out)
+	var out CheckReply
+	p.invoke("Check", ConfigArgs{next}, &out)
 	return out.Problems
 }
 
@@ -98,30 +98,30 @@ func (p *proxy) observe() dataplane.Observation {
 	return p.observed().Observation
 }
 
-func (p *proxy) observed() Observed {
+func (p *proxy) observed() ObserveReply {
 	p.w.Helper()
-	var out Observed
-	p.ask("Observe", Nothing{}, &out)
+	var out ObserveReply
+	p.invoke("Observe", Empty{}, &out)
 	return out
 }
 
 // draining returns the number of open connections to a draining target across all pools of the
 // tenant.
-func (p *proxy) draining(tenant lb.TenantID, m lb.Member) int64 {
+func (p *proxy) draining(tenant lb.TenantID, m lb.Target) int64 {
 	p.w.Helper()
 	return p.observe().Draining[tenant][m.Key()]
 }
 
 // healthStatus returns the result of health check c for target m.
-func (p *proxy) verdict(c lb.Check, m lb.Member) lb.Verdict {
+func (p *proxy) healthStatus(c lb.Check, m lb.Target) lb.HealthStatus {
 	p.w.Helper()
 	var out lb.Health
-	p.ask("Health", Nothing{}, &out)
-	return out.Of(c, m.Address)
+	p.invoke("Health", Empty{}, &out)
+	return out.Status(c, m.Address)
 }
 
 // close shuts down the data plane gracefully.
-func (p *proxy) close(patience time.Duration) {
+func (p *proxy) close(timeout time.Duration) {
 	p.w.Helper()
-	p.ask("Close", Farewell{patience}, &Nothing{})
+	p.invoke("Close", CloseArgs{timeout}, &Empty{})
 }

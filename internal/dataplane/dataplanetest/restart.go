@@ -6,77 +6,77 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-func restartFlows() []flow {
-	return []flow{
+func restartScenarios() []scenario {
+	return []scenario{
 		{
-			name: "Crash", says: "Killing and restarting the proxy process causes no failed requests or lost connections", members: 3,
-			needs: func() []service { return []service{page(m(1), m(2))} },
-			run: func(w *world, p *proxy) {
-				p.apply(page(m(1), m(2)), open())
-				w.judged(func(context.Context) error {
+			name: "Crash", description: "Killing and restarting the proxy process causes no failed requests or lost connections", targets: 3,
+			requires: func() []service { return []service{httpService(m(1), m(2))} },
+			run: func(w *testEnv, p *proxy) {
+				p.apply(httpService(m(1), m(2)), openService())
+				w.expectNoDisruption(func(context.Context) error {
 					for range 3 {
-						p = p.crash(page(m(1), m(2)), open())
+						p = p.crash(httpService(m(1), m(2)), openService())
 					}
 					return nil
 				})
-				p.serves()
+				p.expectReconfigurable()
 			},
-			without: func(w *world, p *proxy) {
-				p.apply(page(m(1), m(2)), open())
-				c := w.dial(open().at)
-				p = p.crash(page(m(1), m(2)), open())
+			fallback: func(w *testEnv, p *proxy) {
+				p.apply(httpService(m(1), m(2)), openService())
+				c := w.dial(openService().addr)
+				p = p.crash(httpService(m(1), m(2)), openService())
 				if c.echo() == nil {
 					w.Error("the connection survived the crash; remove Crash from Factory.Limits")
 				}
-				w.dial(open().at)
-				p.serves()
+				w.dial(openService().addr)
+				p.expectReconfigurable()
 			},
 		},
 		{
-			name: "Upgrade", says: "A planned restart loses no requests, connections, UDP flows or drain counts", members: 3,
-			needs: func() []service { return []service{page(m(1), m(2)), open2(m(1)), dns(m(2), m(3))} },
-			run:   upgrades,
+			name: "Upgrade", description: "A planned restart loses no requests, connections, UDP flows or drain counts", targets: 3,
+			requires: func() []service { return []service{httpService(m(1), m(2)), longLivedService(m(1)), dns(m(2), m(3))} },
+			run:      testUpgrade,
 		},
 		{
-			name: "Failover", says: "With source IP preservation, open connections survive a failover to another proxy host", members: 2,
-			needs: keepingClients,
-			run: func(w *world, p *proxy) {
-				other := w.start(w.host())
+			name: "Failover", description: "With source IP preservation, open connections survive a failover to another proxy host", targets: 2,
+			requires: preserveSourceServices,
+			run: func(w *testEnv, p *proxy) {
+				other := w.start(w.addHost())
 				other.recover(nil)
 				for _, each := range []*proxy{p, other} {
-					each.apply(keepingClients()...)
+					each.apply(preserveSourceServices()...)
 				}
 				conns := []*conn{w.dialFrom(client(1), vip(1, 80)), w.dialFrom(client(2), vip(1, 80)), w.dialFrom(client6(1), vip6(1, 80))}
 				w.hosts[0].ns.Down("front")
 				w.hosts[0].ns.Down("back")
-				w.via(w.hosts[1])
-				for _, m := range w.members {
-					m.routeBy(w.hosts[1])
+				w.routeVia(w.hosts[1])
+				for _, m := range w.targets {
+					m.setGateway(w.hosts[1])
 				}
-				w.works("existing connection", conns...)
-				sends(w, conns[0], 1<<20)
-				w.only(vip(1, 80), 1, 2)
+				w.expectAlive("existing connection", conns...)
+				verifyUpload(w, conns[0], 1<<20)
+				w.expectTargets(vip(1, 80), 1, 2)
 			},
 		},
 		{
-			name: "Drift", says: "Changes made while the proxy was down take effect at startup, with or without a checkpoint", members: 3,
-			needs: func() []service { return []service{web(m(1), m(2)), open()} },
-			run: func(w *world, p *proxy) {
-				p.apply(web(m(1), m(2)), open())
-				last := program(web(m(1), m(2)), open())
+			name: "Drift", description: "Changes made while the proxy was down take effect at startup, with or without a checkpoint", targets: 3,
+			requires: func() []service { return []service{web(m(1), m(2)), openService()} },
+			run: func(w *testEnv, p *proxy) {
+				p.apply(web(m(1), m(2)), openService())
+				last := buildConfig(web(m(1), m(2)), openService())
 				p.kill()
 				p = w.start(w.hosts[0])
 				p.recover(last)
 				p.apply(web(m(3)))
-				w.only(vip(1, 80), 3)
-				w.unserved(noSource, open().at)
+				w.expectTargets(vip(1, 80), 3)
+				w.expectUnreachable(noSource, openService().addr)
 				p.kill()
 				p = w.start(w.hosts[0])
 				if d := p.recover(nil); d.Missing != 0 {
 					w.Errorf("got %d missing frontends without a checkpoint, want 0", d.Missing)
 				}
 				p.apply(web(m(1)))
-				w.only(vip(1, 80), 1)
+				w.expectTargets(vip(1, 80), 1)
 			},
 		},
 	}
@@ -86,56 +86,56 @@ func restartFlows() []flow {
 func (p *proxy) crash(services ...service) *proxy {
 	p.w.Helper()
 	p.kill()
-	next := p.w.start(p.on)
-	next.recover(program(services...))
+	next := p.w.start(p.host)
+	next.recover(buildConfig(services...))
 	next.apply(services...)
 	return next
 }
 
 // expectReconfigurable checks that a restarted process can apply a new configuration.
-func (p *proxy) serves() {
+func (p *proxy) expectReconfigurable() {
 	p.w.Helper()
 	p.apply(web(m(3)))
-	p.w.only(vip(1, 80), 3)
-	p.w.unserved(noSource, open().at)
+	p.w.expectTargets(vip(1, 80), 3)
+	p.w.expectUnreachable(noSource, openService().addr)
 }
 
 // longLivedService returns the service used for connections that stay open across restarts.
-func open2(first ...lb.Member) service {
-	s := open()
-	s.members, s.group = append(first, m(2)), "open"
+func longLivedService(first ...lb.Target) service {
+	s := openService()
+	s.targets, s.group = append(first, m(2)), "open"
 	return s
 }
 
-func upgrades(w *world, p *proxy) {
-	plain := []service{page(m(1), m(2)), open2(m(1)), dns(m(2), m(3))}
+func testUpgrade(w *testEnv, p *proxy) {
+	plain := []service{httpService(m(1), m(2)), longLivedService(m(1)), dns(m(2), m(3))}
 	p.apply(plain...)
-	c, other := w.dialTo(open2().at, 1), w.dialTo(open2().at, 2)
-	flows := flowsOf(w, dns().at, 40)
+	c, other := w.dialTarget(longLivedService().addr, 1), w.dialTarget(longLivedService().addr, 2)
+	flows := openFlows(w, dns().addr, 40)
 	old := p
-	w.judged(func(context.Context) error {
+	w.expectNoDisruption(func(context.Context) error {
 		for range 3 {
-			p = p.successor(plain...)
-			stay(w, flows, nil)
-			w.works("existing connection", c, other)
-			w.dial(open2().at).drop()
+			p = p.restart(plain...)
+			expectFlowsUnmoved(w, flows, nil)
+			w.expectAlive("existing connection", c, other)
+			w.dial(longLivedService().addr).abort()
 		}
 		return nil
 	})
 	// A target drains in all of the tenant's services at once.
-	drains := []service{page(draining(m(1)), m(2)), open2(draining(m(1))), dns(m(2), m(3))}
+	drains := []service{httpService(draining(m(1)), m(2)), longLivedService(draining(m(1))), dns(m(2), m(3))}
 	p.apply(drains...)
-	handsOver := p.heritable()
+	hotRestart := p.supportsHotRestart()
 	counted := func() int64 {
-		if handsOver { // After a hot restart, the old process keeps applying changes and reporting its connections.
+		if hotRestart { // After a hot restart, the old process keeps applying changes and reporting its connections.
 			old.apply(drains...)
-			p.ask("Remain", old.open(), &Nothing{})
+			p.invoke("Remain", old.open(), &Empty{})
 		}
 		return p.draining(shop, m(1))
 	}
-	w.only(open2().at, 2)
-	w.until("only the existing connection is counted", func() bool { return counted() == 1 })
-	w.works("existing connection", c, other)
-	c.drop()
-	w.until("the closed connection is no longer counted", func() bool { return counted() == 0 })
+	w.expectTargets(longLivedService().addr, 2)
+	w.waitUntil("only the existing connection is counted", func() bool { return counted() == 1 })
+	w.expectAlive("existing connection", c, other)
+	c.abort()
+	w.waitUntil("the closed connection is no longer counted", func() bool { return counted() == 0 })
 }

@@ -10,32 +10,32 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-func sctpFlows() []flow {
-	return []flow{{
-		name: "SCTP", says: "SCTP INIT packets are forwarded to a target", members: 1,
-		needs: func() []service { return []service{signalling(m(1))} },
-		run: func(w *world, p *proxy) {
-			p.apply(signalling(m(1)))
-			member, err := w.members[1].ns.ListenPacket("ip4:132", memberAddress(1))
+func sctpScenarios() []scenario {
+	return []scenario{{
+		name: "SCTP", description: "SCTP INIT packets are forwarded to a target", targets: 1,
+		requires: func() []service { return []service{sctpService(m(1))} },
+		run: func(w *testEnv, p *proxy) {
+			p.apply(sctpService(m(1)))
+			target, err := w.targets[1].ns.ListenPacket("ip4:132", targetAddress(1))
 			w.must(err)
-			defer member.Close()
+			defer target.Close()
 			client, err := w.client.Dial(context.Background(), net.Dialer{}, "ip4:132", vip(1, 0).Addr().String())
 			w.must(err)
 			defer client.Close()
 			got := make([]byte, 1500)
-			w.until("the target receives the INIT packet", func() bool {
+			w.waitUntil("the target receives the INIT packet", func() bool {
 				_, err := client.Write(SCTPInit(40000, vip(1, 3868).Port()))
 				w.must(err)
-				member.SetReadDeadline(time.Now().Add(time.Second))
-				n, _, err := member.ReadFrom(got)
+				target.SetReadDeadline(time.Now().Add(time.Second))
+				n, _, err := target.ReadFrom(got)
 				return err == nil && n >= 4 && binary.BigEndian.Uint16(got[2:]) == echoPort
 			})
 		},
 	}}
 }
 
-func signalling(members ...lb.Member) service {
-	return service{name: "sctp", at: vip(1, 3868), protocol: lb.SCTP, port: echoPort, members: members}
+func sctpService(targets ...lb.Target) service {
+	return service{name: "sctp", addr: vip(1, 3868), protocol: lb.SCTP, port: echoPort, targets: targets}
 }
 
 // SCTPInit returns an SCTP packet with an INIT chunk. Tests send it over a raw socket because the

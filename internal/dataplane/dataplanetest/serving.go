@@ -8,82 +8,82 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-func servingFlows() []flow {
-	return []flow{
+func servingScenarios() []scenario {
+	return []scenario{
 		{
-			name: "NoTargets", says: "A TCP port without targets resets clients immediately", members: 1,
-			needs: func() []service { return []service{web()} },
-			run: func(w *world, p *proxy) {
+			name: "NoTargets", description: "A TCP port without targets resets clients immediately", targets: 1,
+			requires: func() []service { return []service{web()} },
+			run: func(w *testEnv, p *proxy) {
 				p.apply(web())
-				w.turnedAway(noSource, vip(1, 80))
+				w.expectRejected(noSource, vip(1, 80))
 				p.apply(web(m(1)))
-				w.only(vip(1, 80), 1)
+				w.expectTargets(vip(1, 80), 1)
 				p.apply(web())
-				w.turnedAway(noSource, vip(1, 80))
+				w.expectRejected(noSource, vip(1, 80))
 				p.apply()
-				w.unserved(noSource, vip(1, 80))
+				w.expectUnreachable(noSource, vip(1, 80))
 			},
 		},
 		{
-			name: "Ports", says: "TCP and UDP ports share an address, each with its own target port", members: 2,
-			needs: ports,
-			run: func(w *world, p *proxy) {
+			name: "Ports", description: "TCP and UDP ports share an address, each with its own target port", targets: 2,
+			requires: ports,
+			run: func(w *testEnv, p *proxy) {
 				p.apply(ports()...)
-				w.only(vip(1, 80), 1, 2)
-				w.only(vip(1, 443), 2)
-				w.only(vip(1, 53), 1)
-				if who, _ := w.answers(w.packetsFrom(noSource, vip(1, 53))); who != "m2" {
-					w.Errorf("got a UDP reply from %s, want m2", who)
+				w.expectTargets(vip(1, 80), 1, 2)
+				w.expectTargets(vip(1, 443), 2)
+				w.expectTargets(vip(1, 53), 1)
+				if replier, _ := w.waitForReply(w.dialUDP(noSource, vip(1, 53))); replier != "m2" {
+					w.Errorf("got a UDP reply from %s, want m2", replier)
 				}
-				w.unserved(noSource, vip(1, 81))
+				w.expectUnreachable(noSource, vip(1, 81))
 			},
 		},
 		{
-			name: "IPv6", says: "One LoadBalancer serves TCP over both IPv4 and IPv6", members: 2,
-			needs: dualStack,
-			run: func(w *world, p *proxy) {
+			name: "IPv6", description: "One LoadBalancer serves TCP over both IPv4 and IPv6", targets: 2,
+			requires: dualStack,
+			run: func(w *testEnv, p *proxy) {
 				p.apply(dualStack()...)
-				w.only(vip6(1, 80), 1, 2)
-				w.only(vip(1, 80), 1, 2)
+				w.expectTargets(vip6(1, 80), 1, 2)
+				w.expectTargets(vip(1, 80), 1, 2)
 				two := dualStack()
-				two[1].members = two[1].members[1:]
+				two[1].targets = two[1].targets[1:]
 				p.apply(two...)
-				w.only(vip6(1, 80), 2)
-				w.only(vip(1, 80), 1, 2)
-				two[1].members = nil
+				w.expectTargets(vip6(1, 80), 2)
+				w.expectTargets(vip(1, 80), 1, 2)
+				two[1].targets = nil
 				p.apply(two...)
-				w.turnedAway(noSource, vip6(1, 80))
+				w.expectRejected(noSource, vip6(1, 80))
 			},
 		},
 		{
-			name: "Sources", says: "sourceRanges restricts TCP clients over IPv4 and IPv6", members: 1,
-			needs: func() []service { return limited("10.2.0.0/24", "fd02::/120") },
-			run: func(w *world, p *proxy) {
-				p.apply(append(limited("10.2.0.0/24", "fd02::/120"), open())...)
+			name: "Sources", description: "sourceRanges restricts TCP clients over IPv4 and IPv6", targets: 1,
+			requires: func() []service { return restrictedServices("10.2.0.0/24", "fd02::/120") },
+			run: func(w *testEnv, p *proxy) {
+				p.apply(append(restrictedServices("10.2.0.0/24", "fd02::/120"), openService())...)
 				w.dialFrom(client(7), vip(1, 80))
 				w.dialFrom(client6(7), vip6(1, 80))
-				w.unserved(client(300), vip(1, 80))
-				w.unserved(client6(300), vip6(1, 80))
-				w.unserved(from(clientAddress, 0), vip(1, 80))
-				w.dialFrom(client(300), open().at)
-				p.apply(append(limited("10.2.1.0/24", "10.1.0.2/32", "fd02::100/120"), open())...)
-				w.unserved(client(7), vip(1, 80))
-				w.unserved(client6(7), vip6(1, 80))
+				w.expectUnreachable(client(300), vip(1, 80))
+				w.expectUnreachable(client6(300), vip6(1, 80))
+				w.expectUnreachable(sourceAddr(clientAddress, 0), vip(1, 80))
+				w.dialFrom(client(300), openService().addr)
+				p.apply(append(restrictedServices("10.2.1.0/24", "10.1.0.2/32", "fd02::100/120"), openService())...)
+				w.expectUnreachable(client(7), vip(1, 80))
+				w.expectUnreachable(client6(7), vip6(1, 80))
 				w.dialFrom(client(300), vip(1, 80))
 				w.dialFrom(client6(300), vip6(1, 80))
-				w.dialFrom(from(clientAddress, 0), vip(1, 80))
-				all := limited()
-				p.apply(append(all, open())...)
+				w.dialFrom(sourceAddr(clientAddress, 0), vip(1, 80))
+				all := restrictedServices()
+				p.apply(append(all, openService())...)
 				w.dialFrom(client(7), vip(1, 80))
 				w.dialFrom(client6(300), vip6(1, 80))
 			},
 		},
 		{
-			name: "Masquerade", says: "Targets see the proxy's address as the source by default", members: 1,
-			needs: func() []service { return []service{web(m(1))} },
-			run: func(w *world, p *proxy) {
+			name: "Masquerade", description: "Targets see the proxy's address as the source by default", targets: 1,
+			requires: func() []service { return []service{web(m(1))} },
+			run: func(w *testEnv, p *proxy) {
 				p.apply(web(m(1)))
-				seen, err := netip.ParseAddrPort(w.dial(vip(1, 80)).seen)
+				seen, err := netip.ParseAddrPort(w.dial(vip(1, 80)).seenSource)
 				w.must(err)
 				if want := w.hosts[0].backAddress(); seen.Addr().Unmap().String() != want {
 					w.Errorf("target saw source %s, want %s", seen, want)
@@ -91,45 +91,45 @@ func servingFlows() []flow {
 			},
 		},
 		{
-			name: "PreserveSourceIP", says: "The source IP can be preserved if targets route replies through the proxy", members: 2,
-			needs: keepingClients,
-			run: func(w *world, p *proxy) {
-				p.apply(keepingClients()...)
+			name: "PreserveSourceIP", description: "The source IP can be preserved if targets route replies through the proxy", targets: 2,
+			requires: preserveSourceServices,
+			run: func(w *testEnv, p *proxy) {
+				p.apply(preserveSourceServices()...)
 				for i, at := range []netip.AddrPort{vip(1, 80), vip6(1, 80)} {
 					c := w.dialFrom([]netip.AddrPort{client(42), client6(42)}[i], at)
-					w.works("connection with a preserved source IP", c)
-					if c.seen != c.LocalAddr().String() {
-						w.Errorf("target saw source %s, want %s", c.seen, c.LocalAddr())
+					w.expectAlive("connection with a preserved source IP", c)
+					if c.seenSource != c.LocalAddr().String() {
+						w.Errorf("target saw source %s, want %s", c.seenSource, c.LocalAddr())
 					}
 				}
 			},
 		},
 		{
-			name: "Assigned", says: "An address is added to the host while it is in use and removed afterward", members: 1,
-			needs: assigned,
-			run:   assigns,
+			name: "Assigned", description: "An address is added to the host while it is in use and removed afterward", targets: 1,
+			requires: assignedServices,
+			run:      testAddressAssignment,
 		},
 	}
 }
 
 func ports() []service {
 	tls, tcp, udp := web(m(2)), web(m(1)), dns(m(2))
-	tls.at, tls.port, tls.group = vip(1, 443), otherPort, "tls"
-	tcp.name, tcp.at, tcp.group = "dns", vip(1, 53), "dns-tcp"
+	tls.addr, tls.port, tls.group = vip(1, 443), otherPort, "tls"
+	tcp.name, tcp.addr, tcp.group = "dns", vip(1, 53), "dns-tcp"
 	return []service{web(m(1), m(2)), tls, tcp, udp}
 }
 
 func dualStack() []service {
 	four, six := web(m(1), m(2)), web(m6(1), m6(2))
-	six.at, six.group = vip6(1, 80), "web6"
+	six.addr, six.group = vip6(1, 80), "web6"
 	return []service{four, six}
 }
 
 // restrictedServices returns an IPv4 and an IPv6 service with the given source ranges.
-func limited(sources ...string) []service {
+func restrictedServices(sources ...string) []service {
 	out := dualStack()
 	for i := range out {
-		out[i].members = out[i].members[:1]
+		out[i].targets = out[i].targets[:1]
 		for _, s := range sources {
 			out[i].front.Sources = append(out[i].front.Sources, netip.MustParsePrefix(s))
 		}
@@ -139,66 +139,66 @@ func limited(sources ...string) []service {
 }
 
 // openService returns a service without source ranges.
-func open() service {
+func openService() service {
 	s := web(m(1))
-	s.name, s.at = "open", vip(1, 8080)
+	s.name, s.addr = "open", vip(1, 8080)
 	return s
 }
 
-func keepingClients() []service {
+func preserveSourceServices() []service {
 	out := dualStack()
 	for i := range out {
-		out[i].pool.KeepClient = true
+		out[i].pool.PreserveSourceIP = true
 	}
 	return out
 }
 
-func assigned() []service {
+func assignedServices() []service {
 	out := dualStack()
 	for i, at := range []netip.AddrPort{vip(assignedVIP, 80), vip6(assignedVIP, 80)} {
-		out[i].at, out[i].members, out[i].front.Assign = at, out[i].members[:1], true
+		out[i].addr, out[i].targets, out[i].front.AssignAddress = at, out[i].targets[:1], true
 	}
 	return out
 }
 
-func assigns(w *world, p *proxy) {
+func testAddressAssignment(w *testEnv, p *proxy) {
 	has := func() (n int) {
 		all, err := w.hosts[0].ns.Addresses()
 		w.must(err)
-		for _, s := range assigned() {
-			if slices.Contains(all, s.at.Addr()) {
+		for _, s := range assignedServices() {
+			if slices.Contains(all, s.addr.Addr()) {
 				n++
 			}
 		}
 		return n
 	}
-	other := assigned()
+	other := assignedServices()
 	for i := range other {
-		other[i].name, other[i].at = "other", netip.AddrPortFrom(other[i].at.Addr(), 81)
+		other[i].name, other[i].addr = "other", netip.AddrPortFrom(other[i].addr.Addr(), 81)
 		other[i].group = lb.GroupID(fmt.Sprintf("other%d", i))
 	}
-	p.apply(append(assigned(), other...)...)
+	p.apply(append(assignedServices(), other...)...)
 	if n := has(); n != 2 {
 		w.Fatalf("got %d addresses on the host, want 2", n)
 	}
-	w.dial(vip(assignedVIP, 80)).drop()
-	w.dial(vip6(assignedVIP, 80)).drop()
+	w.dial(vip(assignedVIP, 80)).abort()
+	w.dial(vip6(assignedVIP, 80)).abort()
 	p.apply(other...)
 	if n := has(); n != 2 {
 		w.Fatalf("got %d addresses on the host, want 2 because both are still in use", n)
 	}
-	w.dial(vip(assignedVIP, 81)).drop()
+	w.dial(vip(assignedVIP, 81)).abort()
 	p.apply()
-	w.until("the addresses are removed", func() bool { return has() == 0 })
-	kept := assigned()
-	kept[0].at = from(w.hosts[0].frontAddress(), 8000)
+	w.waitUntil("the addresses are removed", func() bool { return has() == 0 })
+	kept := assignedServices()
+	kept[0].addr = sourceAddr(w.hosts[0].frontAddress(), 8000)
 	p.apply(kept[0])
-	w.dial(kept[0].at).drop()
+	w.dial(kept[0].addr).abort()
 	p.apply()
-	w.until("all frontends are drained", func() bool { return len(p.observe().Closing) == 0 })
+	w.waitUntil("all frontends are drained", func() bool { return len(p.observe().Closing) == 0 })
 	all, err := w.hosts[0].ns.Addresses()
 	w.must(err)
-	if !slices.Contains(all, kept[0].at.Addr()) {
+	if !slices.Contains(all, kept[0].addr.Addr()) {
 		w.Error("a preexisting host address was removed")
 	}
 }

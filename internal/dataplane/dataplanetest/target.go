@@ -28,7 +28,7 @@ const (
 	otherPort = 7001
 	// proxyProtocolPort behaves like echoPort over TCP, but requires a PROXY header and reports the
 	// client address from it.
-	headedPort = 7002
+	proxyProtocolPort = 7002
 	// webPort serves the traffic generator's HTTP protocol.
 	webPort = 8080
 	// healthPort serves HTTP health checks.
@@ -43,14 +43,14 @@ const (
 	// connection.
 	download = "download\n"
 	// closeWrite makes the target close its sending side and keep reading.
-	hush = "close-write\n"
+	closeWrite = "close-write\n"
 
 	downloadSize = 32 << 20
 )
 
 // targetHost is a network namespace that runs the test servers of one target.
-type member struct {
-	w    *world
+type targetHost struct {
+	w    *testEnv
 	name string
 	ns   *netns.Namespace
 	n    int
@@ -59,7 +59,7 @@ type member struct {
 	status atomic.Int32
 	// malformed counts connections that lacked a required PROXY header. received counts the bytes
 	// read after closeWrite.
-	malformed, heard atomic.Int64
+	malformed, received atomic.Int64
 	// gate is locked while the servers hang.
 	gate    sync.RWMutex
 	hanging bool
@@ -71,31 +71,31 @@ type member struct {
 }
 
 // addTarget creates and starts target n.
-func (w *world) member(n int) *member {
+func (w *testEnv) addTarget(n int) *targetHost {
 	w.Helper()
-	m := &member{w: w, name: fmt.Sprintf("m%d", n), n: n, conns: map[net.Conn]struct{}{}}
+	m := &targetHost{w: w, name: fmt.Sprintf("m%d", n), n: n, conns: map[net.Conn]struct{}{}}
 	m.status.Store(http.StatusOK)
 	m.ns = w.net.Namespace(m.name)
 	w.fabric.Link(m.name, m.ns, "eth0")
-	w.fabric.Plug("back", m.name)
-	m.addresses()
+	w.fabric.AddToBridge("back", m.name)
+	m.configureNetwork()
 	w.must(w.net.Err())
-	w.members[n] = m
+	w.targets[n] = m
 	m.run()
 	w.Cleanup(func() {
 		m.resume()
-		m.die()
+		m.stop()
 	})
 	return m
 }
 
-func (m *member) addresses() {
-	m.ns.Address("eth0", memberAddress(m.n)+"/24", memberAddress6(m.n)+"/64")
-	m.routeBy(m.w.hosts[0])
+func (m *targetHost) configureNetwork() {
+	m.ns.Address("eth0", targetAddress(m.n)+"/24", targetAddress6(m.n)+"/64")
+	m.setGateway(m.w.hosts[0])
 }
 
 // setGateway points the target's default routes at load balancer host h.
-func (m *member) routeBy(h *host) {
+func (m *targetHost) setGateway(h *host) {
 	m.w.Helper()
 	m.ns.Route("0.0.0.0/0", h.backAddress())
 	m.ns.Route("::/0", fmt.Sprintf("fd03::%d", h.number))
@@ -103,11 +103,11 @@ func (m *member) routeBy(h *host) {
 }
 
 // run starts the servers.
-func (m *member) run() {
+func (m *targetHost) run() {
 	m.w.Helper()
 	m.serve(echoPort, m.greet)
 	m.serve(otherPort, m.greet)
-	m.serve(headedPort, m.greetHeaded)
+	m.serve(proxyProtocolPort, m.greetProxyProtocol)
 	m.serveUDP(echoPort)
 	m.serveUDP(otherPort)
 	mux := http.NewServeMux()
@@ -121,7 +121,7 @@ func (m *member) run() {
 }
 
 // stop simulates a crash by closing the listeners and resetting open connections.
-func (m *member) die() {
+func (m *targetHost) stop() {
 	m.mu.Lock()
 	for _, c := range m.open {
 		c.Close()
@@ -138,39 +138,39 @@ func (m *member) die() {
 }
 
 // hang makes the servers accept connections without responding until resume is called.
-func (m *member) hang() {
+func (m *targetHost) hang() {
 	m.gate.Lock()
 	m.hanging = true
 }
 
-func (m *member) resume() {
+func (m *targetHost) resume() {
 	if m.hanging {
 		m.hanging = false
 		m.gate.Unlock()
 	}
 }
 
-func (m *member) wait() {
+func (m *targetHost) wait() {
 	m.gate.RLock()
 	defer m.gate.RUnlock()
 }
 
 // disconnect takes the target's interface down without closing connections. reconnect reverses
 // this.
-func (m *member) vanish() {
+func (m *targetHost) disconnect() {
 	m.w.Helper()
 	m.ns.Down("eth0")
 	m.w.must(m.w.net.Err())
 }
 
-func (m *member) appear() {
+func (m *targetHost) reconnect() {
 	m.w.Helper()
 	m.ns.Up("eth0")
-	m.addresses()
+	m.configureNetwork()
 	m.w.must(m.w.net.Err())
 }
 
-func (m *member) serve(port int, talk func(net.Conn)) {
+func (m *targetHost) serve(port int, handle func(net.Conn)) {
 	m.w.Helper()
 	l, err := m.ns.Listen("tcp", fmt.Sprintf(":%d", port))
 	m.w.must(err)
@@ -197,19 +197,19 @@ func (m *member) serve(port int, talk func(net.Conn)) {
 					delete(m.conns, c)
 					m.mu.Unlock()
 				}()
-				talk(c)
+				handle(c)
 			})
 		}
 	})
 }
 
-func (m *member) greet(c net.Conn) {
+func (m *targetHost) greet(c net.Conn) {
 	m.wait()
 	fmt.Fprintf(c, "hello %s %s\n", m.name, c.RemoteAddr())
 	m.echo(c, bufio.NewReader(c))
 }
 
-func (m *member) greetHeaded(c net.Conn) {
+func (m *targetHost) greetProxyProtocol(c net.Conn) {
 	m.wait()
 	in := bufio.NewReader(c)
 	client, err := readHeader(in)
@@ -221,7 +221,7 @@ func (m *member) greetHeaded(c net.Conn) {
 	m.echo(c, in)
 }
 
-func (m *member) echo(c net.Conn, in *bufio.Reader) {
+func (m *targetHost) echo(c net.Conn, in *bufio.Reader) {
 	for {
 		line, err := in.ReadString('\n')
 		if err != nil {
@@ -238,14 +238,14 @@ func (m *member) echo(c net.Conn, in *bufio.Reader) {
 			return
 		case download:
 			sum := sha256.New()
-			if _, err := io.CopyN(io.MultiWriter(c, sum), noise(), downloadSize); err == nil {
+			if _, err := io.CopyN(io.MultiWriter(c, sum), randomStream(), downloadSize); err == nil {
 				fmt.Fprintf(c, "%x\n", sum.Sum(nil))
 			}
 			return
-		case hush:
+		case closeWrite:
 			_ = c.(*net.TCPConn).CloseWrite()
 			n, _ := io.Copy(io.Discard, in)
-			m.heard.Add(n)
+			m.received.Add(n)
 			return
 		}
 		if _, err := io.WriteString(c, line); err != nil {
@@ -256,11 +256,11 @@ func (m *member) echo(c net.Conn, in *bufio.Reader) {
 
 // randomStream returns an endless pseudorandom stream, so that checksums detect repeated or
 // reordered data.
-func noise() io.Reader { return rand.NewChaCha8([32]byte{}) }
+func randomStream() io.Reader { return rand.NewChaCha8([32]byte{}) }
 
-func (m *member) serveUDP(port int) {
+func (m *targetHost) serveUDP(port int) {
 	m.w.Helper()
-	for _, address := range []string{memberAddress(m.n), "[" + memberAddress6(m.n) + "]"} {
+	for _, address := range []string{targetAddress(m.n), "[" + targetAddress6(m.n) + "]"} {
 		c, err := m.ns.ListenPacket("udp", fmt.Sprintf("%s:%d", address, port))
 		m.w.must(err)
 		m.mu.Lock()
@@ -283,7 +283,7 @@ func (m *member) serveUDP(port int) {
 	}
 }
 
-func (m *member) serveHTTP(port int, handler http.Handler) {
+func (m *targetHost) serveHTTP(port int, handler http.Handler) {
 	m.w.Helper()
 	l, err := m.ns.Listen("tcp", fmt.Sprintf(":%d", port))
 	m.w.must(err)
@@ -294,16 +294,16 @@ func (m *member) serveHTTP(port int, handler http.Handler) {
 	m.running.Go(func() { _ = server.Serve(l) })
 }
 
-func (m *member) answer(w http.ResponseWriter, r *http.Request) {
+func (m *targetHost) answer(w http.ResponseWriter, r *http.Request) {
 	m.wait()
-	_ = json.NewEncoder(w).Encode(traffic.Answer{Identity: m.identity(), Client: r.RemoteAddr})
+	_ = json.NewEncoder(w).Encode(traffic.Response{Identity: m.identity(), Client: r.RemoteAddr})
 }
 
-func (m *member) identity() traffic.Identity {
+func (m *targetHost) identity() traffic.Identity {
 	return traffic.Identity{Cluster: "targets", Namespace: string(shop), Pod: m.name, Node: m.name}
 }
 
-func (m *member) hold(w http.ResponseWriter, r *http.Request) {
+func (m *targetHost) hold(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Connection", "Upgrade")
 	w.Header().Set("Upgrade", "echo")
 	w.WriteHeader(http.StatusSwitchingProtocols)
@@ -320,7 +320,7 @@ func (m *member) hold(w http.ResponseWriter, r *http.Request) {
 		delete(m.conns, c)
 		m.mu.Unlock()
 	}()
-	if json.NewEncoder(rw).Encode(traffic.Answer{Identity: m.identity(), Client: r.RemoteAddr}) == nil && rw.Flush() == nil {
+	if json.NewEncoder(rw).Encode(traffic.Response{Identity: m.identity(), Client: r.RemoteAddr}) == nil && rw.Flush() == nil {
 		_, _ = io.Copy(c, rw)
 	}
 }

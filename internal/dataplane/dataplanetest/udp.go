@@ -8,74 +8,74 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-func udpFlows() []flow {
-	return []flow{
+func udpScenarios() []scenario {
+	return []scenario{
 		{
-			name: "UDPNoTargets", says: "A UDP port without targets does not reply", members: 1,
-			needs: func() []service { return []service{dns()} },
-			run: func(w *world, p *proxy) {
+			name: "UDPNoTargets", description: "A UDP port without targets does not reply", targets: 1,
+			requires: func() []service { return []service{dns()} },
+			run: func(w *testEnv, p *proxy) {
 				p.apply(dns())
-				c := w.packetsFrom(noSource, vip(1, 53))
-				w.silent(c)
+				c := w.dialUDP(noSource, vip(1, 53))
+				w.expectNoReply(c)
 				p.apply(dns(m(1)))
-				w.answers(c)
+				w.waitForReply(c)
 				p.apply()
-				w.silent(w.packetsFrom(noSource, vip(1, 53)))
+				w.expectNoReply(w.dialUDP(noSource, vip(1, 53)))
 			},
 		},
 		{
-			name: "UDP", says: "UDP flows are distributed across targets, and each flow keeps its target", members: 3,
-			needs: func() []service { return []service{dns(m(1), m(2), m(3))} },
-			run: func(w *world, p *proxy) {
+			name: "UDP", description: "UDP flows are distributed across targets, and each flow keeps its target", targets: 3,
+			requires: func() []service { return []service{dns(m(1), m(2), m(3))} },
+			run: func(w *testEnv, p *proxy) {
 				p.apply(dns(m(1), m(2), m(3)))
-				spreadsUDP(w, vip(1, 53))
+				expectUDPDistribution(w, vip(1, 53))
 			},
 		},
 		{
-			name: "UDPIPv6", says: "UDP over IPv6", members: 3,
-			needs: dns6,
-			run: func(w *world, p *proxy) {
+			name: "UDPIPv6", description: "UDP over IPv6", targets: 3,
+			requires: dns6,
+			run: func(w *testEnv, p *proxy) {
 				p.apply(dns6()...)
-				spreadsUDP(w, vip6(1, 53))
+				expectUDPDistribution(w, vip6(1, 53))
 			},
 		},
 		{
-			name: "UDPSources", says: "sourceRanges restricts UDP clients", members: 1,
-			needs: func() []service { return []service{dnsFor("10.2.0.0/24")} },
-			run: func(w *world, p *proxy) {
+			name: "UDPSources", description: "sourceRanges restricts UDP clients", targets: 1,
+			requires: func() []service { return []service{dnsFor("10.2.0.0/24")} },
+			run: func(w *testEnv, p *proxy) {
 				p.apply(dnsFor("10.2.0.0/24"))
-				w.answers(w.packetsFrom(client(7), vip(1, 53)))
-				w.silent(w.packetsFrom(client(300), vip(1, 53)))
-				w.silent(w.packetsFrom(from(clientAddress, 0), vip(1, 53)))
+				w.waitForReply(w.dialUDP(client(7), vip(1, 53)))
+				w.expectNoReply(w.dialUDP(client(300), vip(1, 53)))
+				w.expectNoReply(w.dialUDP(sourceAddr(clientAddress, 0), vip(1, 53)))
 			},
 		},
 		{
-			name: "UDPDeadTarget", says: "UDP flows of a failed target move to another target with the next datagram", members: 3,
-			needs: func() []service { return []service{checkedDNS(m(1), m(2), m(3))} },
-			run: func(w *world, p *proxy) {
+			name: "UDPDeadTarget", description: "UDP flows of a failed target move to another target with the next datagram", targets: 3,
+			requires: func() []service { return []service{checkedDNS(m(1), m(2), m(3))} },
+			run: func(w *testEnv, p *proxy) {
 				s := checkedDNS(m(1), m(2), m(3))
 				p.apply(s)
-				flows := flowsOf(w, vip(1, 53), 60)
-				w.members[1].die()
-				w.until("m1 is unhealthy", func() bool { return p.verdict(s.pool.Check, m(1)) == lb.Unhealthy })
+				flows := openFlows(w, vip(1, 53), 60)
+				w.targets[1].stop()
+				w.waitUntil("m1 is unhealthy", func() bool { return p.healthStatus(s.pool.Check, m(1)) == lb.Unhealthy })
 				moved := 0
-				for c, was := range flows {
-					who := was
-					if was == "m1" { // m1 is unhealthy, so this flow must move.
-						who, _ = w.answers(c)
+				for c, before := range flows {
+					replier := before
+					if before == "m1" { // m1 is unhealthy, so this flow must move.
+						replier, _ = w.waitForReply(c)
 						moved++
 					} else {
-						who, _ = w.answers(c)
+						replier, _ = w.waitForReply(c)
 					}
-					if (was == "m1") == (who == was) {
-						w.Errorf("flow on %s is now on %s, want exactly the flows on m1 to move", was, who)
+					if (before == "m1") == (replier == before) {
+						w.Errorf("flow on %s is now on %s, want exactly the flows on m1 to move", before, replier)
 					}
 				}
-				w.members[1].run()
-				w.until("m1 is healthy", func() bool { return p.verdict(s.pool.Check, m(1)) == lb.Healthy })
-				w.until("m1 receives new flows", func() bool {
-					who, _ := w.answers(w.packetsFrom(noSource, vip(1, 53)))
-					return who == "m1"
+				w.targets[1].run()
+				w.waitUntil("m1 is healthy", func() bool { return p.healthStatus(s.pool.Check, m(1)) == lb.Healthy })
+				w.waitUntil("m1 receives new flows", func() bool {
+					replier, _ := w.waitForReply(w.dialUDP(noSource, vip(1, 53)))
+					return replier == "m1"
 				})
 				if moved == 0 {
 					w.Error("no flow was on m1")
@@ -83,31 +83,31 @@ func udpFlows() []flow {
 			},
 		},
 		{
-			name: "UDPDrain", says: "A draining target gets no new UDP flows and keeps existing ones until the drain timeout", members: 3,
-			needs: func() []service { return []service{dns(m(1), m(2), m(3))} },
-			run: func(w *world, p *proxy) {
+			name: "UDPDrain", description: "A draining target gets no new UDP flows and keeps existing ones until the drain timeout", targets: 3,
+			requires: func() []service { return []service{dns(m(1), m(2), m(3))} },
+			run: func(w *testEnv, p *proxy) {
 				p.apply(dns(m(1), m(2), m(3)))
-				flows := flowsOf(w, vip(1, 53), 60)
-				leaving := draining(m(1))
-				leaving.DrainFor = 0
-				p.apply(dns(leaving, m(2), m(3)))
-				stay(w, flows, nil)
-				for c, who := range flowsOf(w, vip(1, 53), 30) {
-					if who == "m1" {
+				flows := openFlows(w, vip(1, 53), 60)
+				drainingTarget := draining(m(1))
+				drainingTarget.DrainTimeout = 0
+				p.apply(dns(drainingTarget, m(2), m(3)))
+				expectFlowsUnmoved(w, flows, nil)
+				for c, replier := range openFlows(w, vip(1, 53), 30) {
+					if replier == "m1" {
 						w.Errorf("new flow from %s reached a draining target", c.LocalAddr())
 					}
 				}
 				if p.draining(shop, m(1)) == 0 {
-					w.until("the flows on m1 are counted", func() bool { return p.draining(shop, m(1)) > 0 })
+					w.waitUntil("the flows on m1 are counted", func() bool { return p.draining(shop, m(1)) > 0 })
 				}
-				leaving.DrainFor = time.Millisecond
-				p.apply(dns(leaving, m(2), m(3)))
-				for c, was := range flows {
-					if was == "m1" {
-						w.until("the flow has moved off m1", func() bool { who, _ := w.answers(c); return who != "m1" })
+				drainingTarget.DrainTimeout = time.Millisecond
+				p.apply(dns(drainingTarget, m(2), m(3)))
+				for c, before := range flows {
+					if before == "m1" {
+						w.waitUntil("the flow has moved off m1", func() bool { replier, _ := w.waitForReply(c); return replier != "m1" })
 					}
 				}
-				w.until("m1 is drained", func() bool { return p.draining(shop, m(1)) == 0 })
+				w.waitUntil("m1 is drained", func() bool { return p.draining(shop, m(1)) == 0 })
 			},
 		},
 	}
@@ -115,7 +115,7 @@ func udpFlows() []flow {
 
 func dns6() []service {
 	s := dns(m6(1), m6(2), m6(3))
-	s.at = vip6(1, 53)
+	s.addr = vip6(1, 53)
 	return []service{s}
 }
 
@@ -126,40 +126,40 @@ func dnsFor(sources string) service {
 }
 
 // checkedDNS returns a UDP service with a TCP health check.
-func checkedDNS(members ...lb.Member) service {
-	s := dns(members...)
+func checkedDNS(targets ...lb.Target) service {
+	s := dns(targets...)
 	s.pool.Check = quickTCP
 	return s
 }
 
 // openFlows opens n UDP flows and returns the target of each.
-func flowsOf(w *world, to netip.AddrPort, n int) map[*packets]string {
+func openFlows(w *testEnv, to netip.AddrPort, n int) map[*udpConn]string {
 	w.Helper()
-	out := map[*packets]string{}
+	out := map[*udpConn]string{}
 	for range n {
-		c := w.packetsFrom(noSource, to)
-		out[c], _ = w.answers(c)
+		c := w.dialUDP(noSource, to)
+		out[c], _ = w.waitForReply(c)
 	}
 	return out
 }
 
 // expectFlowsUnmoved checks that each flow keeps its target, unless the optional mayMove returns
 // true for that target.
-func stay(w *world, flows map[*packets]string, moves func(was string) bool) {
+func expectFlowsUnmoved(w *testEnv, flows map[*udpConn]string, mayMove func(before string) bool) {
 	w.Helper()
-	for c, was := range flows {
-		if who, _ := w.answers(c); who != was && (moves == nil || !moves(was)) {
-			w.Errorf("a flow moved from %s to %s", was, who)
+	for c, before := range flows {
+		if replier, _ := w.waitForReply(c); replier != before && (mayMove == nil || !mayMove(before)) {
+			w.Errorf("a flow moved from %s to %s", before, replier)
 		}
 	}
 }
 
-func spreadsUDP(w *world, to netip.AddrPort) {
+func expectUDPDistribution(w *testEnv, to netip.AddrPort) {
 	w.Helper()
-	flows := flowsOf(w, to, 90)
+	flows := openFlows(w, to, 90)
 	counts := map[string]int{}
-	for _, who := range flows {
-		counts[who]++
+	for _, replier := range flows {
+		counts[replier]++
 	}
 	for n := 1; n <= 3; n++ {
 		if got := counts[fmt.Sprintf("m%d", n)]; got < 10 {
@@ -167,6 +167,6 @@ func spreadsUDP(w *world, to netip.AddrPort) {
 		}
 	}
 	for range 5 {
-		stay(w, flows, nil)
+		expectFlowsUnmoved(w, flows, nil)
 	}
 }

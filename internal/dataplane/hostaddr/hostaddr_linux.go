@@ -81,7 +81,7 @@ func (o Owner) list(c *nl.Conn) (map[netip.Addr]bool, error) {
 }
 
 // Add adds an address to lo. It returns nil if the address already exists.
-func (o Owner) Put(a netip.Addr) error {
+func (o Owner) Add(a netip.Addr) error {
 	if err := o.change(unix.RTM_NEWADDR, unix.NLM_F_CREATE|unix.NLM_F_EXCL, a); err != nil && !errors.Is(err, unix.EEXIST) {
 		return fmt.Errorf("adding address %s to interface lo: %w", a, err)
 	}
@@ -89,14 +89,14 @@ func (o Owner) Put(a netip.Addr) error {
 }
 
 // Remove removes an address from lo. It returns nil if the address does not exist.
-func (o Owner) Take(a netip.Addr) error {
+func (o Owner) Remove(a netip.Addr) error {
 	if err := o.change(unix.RTM_DELADDR, 0, a); err != nil && !errors.Is(err, unix.EADDRNOTAVAIL) {
 		return fmt.Errorf("removing address %s from interface lo: %w", a, err)
 	}
 	return nil
 }
 
-func (o Owner) change(what, flags uint16, a netip.Addr) error {
+func (o Owner) change(msgType, flags uint16, a netip.Addr) error {
 	c, err := nl.Dial(unix.NETLINK_ROUTE)
 	if err != nil {
 		return err
@@ -116,14 +116,14 @@ func (o Owner) change(what, flags uint16, a netip.Addr) error {
 	if !a.Is4() {
 		// Set the preferred lifetime to zero and the valid lifetime to infinity, so that the kernel
 		// does not choose this address as the source of outgoing connections.
-		forever := make([]byte, 16)
-		binary.NativeEndian.PutUint32(forever[4:], 1<<32-1)
-		attrs.Bytes(unix.IFA_CACHEINFO, forever)
+		lifetimes := make([]byte, 16)
+		binary.NativeEndian.PutUint32(lifetimes[4:], 1<<32-1)
+		attrs.Bytes(unix.IFA_CACHEINFO, lifetimes)
 	}
-	return c.Do(what, flags, head, attrs)
+	return c.Do(msgType, flags, head, attrs)
 }
 
 // IsPermission reports whether err means that the process is not permitted to change addresses.
-func Forbidden(err error) bool {
+func IsPermission(err error) bool {
 	return errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.EACCES)
 }

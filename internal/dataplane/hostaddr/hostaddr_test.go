@@ -10,7 +10,7 @@ import (
 	"fairlead.dev/fairlead/test/framework/netns"
 )
 
-func TestAddressesComeAndGo(t *testing.T) {
+func TestAddAndRemove(t *testing.T) {
 	network := netns.New()
 	defer network.Close()
 	ns := network.Namespace("host")
@@ -28,17 +28,17 @@ func TestAddressesComeAndGo(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, a := range []netip.Addr{theirs, four, six} {
-			ours, there := got[a]
-			wantOurs, wantThere := want[a]
-			if there != wantThere || ours != wantOurs {
-				t.Errorf("%s: address %s: got exists=%t, owned=%t, want %t, %t", when, a, there, ours, wantThere, wantOurs)
+			ours, exists := got[a]
+			wantOurs, wantExists := want[a]
+			if exists != wantExists || ours != wantOurs {
+				t.Errorf("%s: address %s: got exists=%t, owned=%t, want %t, %t", when, a, exists, ours, wantExists, wantOurs)
 			}
 		}
 	}
 	if err := ns.Do(func() error {
 		for range 2 {
 			for _, a := range []netip.Addr{theirs, four, six} {
-				if err := owner.Put(a); err != nil {
+				if err := owner.Add(a); err != nil {
 					t.Error(err)
 				}
 			}
@@ -49,7 +49,7 @@ func TestAddressesComeAndGo(t *testing.T) {
 		}
 		for range 2 {
 			for _, a := range []netip.Addr{four, six} {
-				if err := owner.Take(a); err != nil {
+				if err := owner.Remove(a); err != nil {
 					t.Error(err)
 				}
 			}

@@ -15,33 +15,33 @@ import (
 
 // maxRejections limits how many objects rejected by the kernel one Apply call skips individually.
 // Beyond the limit, Apply skips all changes of the tenants that had a rejection.
-const mostRefused = 50
+const maxRejections = 50
 
 // Recover implements dataplane.Dataplane. It reads the table that a previous process left in the
 // kernel.
-func (d *Dataplane) Recover(_ context.Context, lastGood *lb.Program) (dataplane.Drift, error) {
+func (d *Dataplane) Recover(_ context.Context, checkpoint *lb.Config) (dataplane.Drift, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.closed {
 		return dataplane.Drift{}, errClosed
 	}
-	if err := d.begin(); err != nil {
+	if err := d.ensureStarted(); err != nil {
 		return dataplane.Drift{}, err
 	}
 	var drift dataplane.Drift
 	wanted := map[lb.Socket]bool{}
-	if lastGood != nil {
-		for i := range lastGood.Listeners {
-			l := &lastGood.Listeners[i]
+	if checkpoint != nil {
+		for i := range checkpoint.Listeners {
+			l := &checkpoint.Listeners[i]
 			wanted[l.Socket] = true
-			if s := d.sockets[l.Socket]; s == nil || s.have == nil || !s.have.served() {
+			if s := d.sockets[l.Socket]; s == nil || s.have == nil || !s.have.isActive() {
 				drift.Missing += len(l.Frontends)
 			}
 		}
 	}
 	for at, s := range d.sockets {
 		if s.have != nil && !wanted[at] {
-			drift.Foreign++
+			drift.Unexpected++
 		}
 	}
 	return drift, nil
@@ -49,43 +49,43 @@ func (d *Dataplane) Recover(_ context.Context, lastGood *lb.Program) (dataplane.
 
 // ensureStarted reads the kernel's state and starts the background goroutine, unless it has already
 // done so.
-func (d *Dataplane) begin() error {
-	if d.begun {
+func (d *Dataplane) ensureStarted() error {
+	if d.started {
 		return nil
 	}
 	if err := d.checkHost(); err != nil {
 		return err
 	}
-	if err := d.reread(); err != nil {
+	if err := d.reload(); err != nil {
 		return err
 	}
-	if err := d.readAssigned(); err != nil {
+	if err := d.loadHostAddresses(); err != nil {
 		return err
 	}
 	id, err := generation(d.tables)
 	if err != nil {
 		return err
 	}
-	d.guarded = guarded{generation: id, read: time.Now()}
-	if d.guarded.handle, err = d.layout.handle(d.tables); err != nil {
+	d.drift = driftState{generation: id, lastRead: time.Now()}
+	if d.drift.handle, err = d.layout.handle(d.tables); err != nil {
 		return err
 	}
-	d.leaving.whole = true
-	d.holdFound()
-	d.begun = true
+	d.drains.fullScan = true
+	d.retainInherited()
+	d.started = true
 	d.watchOnce.Do(func() { d.watching.Go(d.watch) })
 	return nil
 }
 
 // reload replaces the cached kernel state with a fresh read of the table. The caller must then
 // rebuild the desired state.
-func (d *Dataplane) reread() error {
+func (d *Dataplane) reload() error {
 	r, err := d.layout.read(d.tables)
 	if err != nil {
 		return err
 	}
 	d.stale = true
-	d.missing, d.replace = !r.current, r.exists && !r.current
+	d.createTable, d.replaceTable = !r.current, r.exists && !r.current
 	for _, s := range d.byMark {
 		s.have, s.listed = nil, false
 	}
@@ -95,57 +95,57 @@ func (d *Dataplane) reread() error {
 	for _, a := range d.vips {
 		a.have, a.haveAssigned = false, false
 	}
-	for _, a := range d.members {
+	for _, a := range d.targetAddrs {
 		a.have = false
 	}
-	for m, g := range r.spreads {
+	for m, g := range r.slotTables {
 		s := d.byMark[m]
 		if s == nil {
-			s = &spread{mark: m, note: g.comment, tag: noteTag(g.comment), pools: map[*pool]struct{}{}}
+			s = &slotTable{mark: m, comment: g.comment, tag: commentTag(g.comment), pools: map[*pool]struct{}{}}
 			d.byMark[m] = s
 			d.marks.claim(m)
-			if g.listed && g.comment != "" && d.byNote[g.comment] == nil {
-				d.byNote[g.comment] = s
+			if g.listed && g.comment != "" && d.byComment[g.comment] == nil {
+				d.byComment[g.comment] = s
 			}
 		}
 		s.have, s.listed = g.slots, g.listed && r.current
-		d.dirty.spreads[s] = struct{}{}
+		d.dirty.slotTables[s] = struct{}{}
 	}
 	for at, have := range r.sockets {
 		s := d.socket(at)
 		s.have = &route{
-			mark: have.mark, open: have.open, admitted: have.admitted, port: have.port, hasPort: have.hasPort, limited: have.limited,
-			sources: have.sources, comment: have.comment, id: idOf(have.comment, at), drain: d.o.OrphanTimeout,
+			mark: have.mark, inFrontends: have.inFrontends, inRestrictedFrontends: have.inRestrictedFrontends, port: have.port, hasPort: have.hasPort, restricted: have.restricted,
+			sources: have.sources, comment: have.comment, id: idOf(have.comment, at), drainTimeout: d.o.OrphanTimeout,
 		}
 		if g := d.byMark[have.mark]; g != nil {
 			s.have.tag = g.tag
 		}
 		d.dirty.sockets[s] = struct{}{}
 	}
-	for _, t := range d.targets {
+	for _, t := range d.targetPorts {
 		t.have = false
 	}
-	for p := range r.targets {
-		d.target(p).have = true
+	for p := range r.targetPorts {
+		d.touchTargetPort(p).have = true
 	}
 	for a := range r.vips {
-		d.use(a, 0, 0)
+		d.refVIP(a, 0, 0)
 		d.vips[a].have = r.current
 	}
 	for a := range r.assigned {
-		d.use(a, 0, 0)
+		d.refVIP(a, 0, 0)
 		d.vips[a].haveAssigned = true
 	}
-	for a := range r.members {
-		d.countMember(a, 0)
-		d.members[a].have = true
+	for a := range r.targetAddrs {
+		d.refTargetAddr(a, 0)
+		d.targetAddrs[a].have = true
 	}
 	return nil
 }
 
 // Apply implements dataplane.Dataplane. Its cost is proportional to the size of changes, except
 // that the first call and a call after an error process the whole configuration.
-func (d *Dataplane) Apply(ctx context.Context, next *lb.Program, changes lb.Changes) (dataplane.Outcome, error) {
+func (d *Dataplane) Apply(ctx context.Context, next *lb.Config, changes lb.Changes) (dataplane.Outcome, error) {
 	if err := ctx.Err(); err != nil {
 		return dataplane.Outcome{}, err
 	}
@@ -154,43 +154,43 @@ func (d *Dataplane) Apply(ctx context.Context, next *lb.Program, changes lb.Chan
 	if d.closed {
 		return dataplane.Outcome{}, errClosed
 	}
-	if err := d.begin(); err != nil {
+	if err := d.ensureStarted(); err != nil {
 		return dataplane.Outcome{}, err
 	}
-	if len(d.closedTo) > 0 && len(d.refused) > 0 {
+	if len(d.forwardingDisabled) > 0 && len(d.rejected) > 0 {
 		if err := d.checkHost(); err != nil {
 			return dataplane.Outcome{}, err
 		}
 	}
 	d.health = next.Health
-	work, again := &changes, len(d.refused)
+	work, rejectedBefore := &changes, len(d.rejected)
 	if d.stale {
-		whole := lb.Diff(nil, next)
-		work = &whole
-		d.forget()
+		full := lb.Diff(nil, next)
+		work = &full
+		d.resetDesired()
 	}
-	d.retryRefused()
+	d.retryRejected()
 	d.plan(work)
-	gone, err := d.commitAll(next)
+	replaced, err := d.commitAll(next)
 	if err != nil {
 		d.stale = true
 		return dataplane.Outcome{}, err
 	}
-	d.stale, d.guarded.torn, d.program = false, false, next
-	d.leave(&changes, gone)
-	d.assign()
-	out := dataplane.Outcome{How: dataplane.None, Refused: d.problems()}
-	if !changes.Empty() || len(gone.routes)+len(gone.slots) > 0 || again > len(d.refused) {
-		out.How, out.Because = dataplane.Hot, cmp.Or(changes.String(), "the nftables table differed from the desired configuration")
+	d.stale, d.drift.repairPending, d.config = false, false, next
+	d.updateDrains(&changes, replaced)
+	d.syncHostAddresses()
+	out := dataplane.Outcome{Result: dataplane.None, Rejected: d.problems()}
+	if !changes.Empty() || len(replaced.routes)+len(replaced.slots) > 0 || rejectedBefore > len(d.rejected) {
+		out.Result, out.Reason = dataplane.Hot, cmp.Or(changes.String(), "the nftables table differed from the desired configuration")
 	}
 	return out, nil
 }
 
 // retryRejected includes the previously rejected frontends in the next commit.
-func (d *Dataplane) retryRefused() {
-	for id := range d.refused {
-		if f := d.frontends[id]; f != nil && f.pool != nil && f.pool.spread != nil {
-			d.dirty.slots[f.pool.spread] = struct{}{}
+func (d *Dataplane) retryRejected() {
+	for id := range d.rejected {
+		if f := d.frontends[id]; f != nil && f.pool != nil && f.pool.slotTable != nil {
+			d.dirty.slots[f.pool.slotTable] = struct{}{}
 		}
 		d.planSocket(id.Socket())
 	}
@@ -198,9 +198,9 @@ func (d *Dataplane) retryRefused() {
 
 // replacedState holds the routes and slots that a commit replaced or removed. Open connections may
 // still depend on them.
-type departed struct {
+type replacedState struct {
 	routes map[*socket]*route
-	slots  []departedSlots
+	slots  []replacedSlots
 	// sockets lists all sockets that the commit updated.
 	sockets []*socket
 }
@@ -208,68 +208,68 @@ type departed struct {
 // commitAll writes all pending changes to the kernel. If the kernel rejects an object, commitAll
 // records a problem for it and retries without that change. After maxRejections, it skips all
 // changes of the affected tenants.
-func (d *Dataplane) commitAll(next *lb.Program) (departed, error) {
+func (d *Dataplane) commitAll(next *lb.Config) (replacedState, error) {
 	reread := false
-	blamed := map[lb.TenantID]bool{}
-	for n := range mostRefused + len(next.Tenants) + 1 {
-		if err := d.commitUnused(); err != nil {
+	rejectedTenants := map[lb.TenantID]bool{}
+	for n := range maxRejections + len(next.Tenants) + 1 {
+		if err := d.preloadSlotTables(); err != nil {
 			// The main transaction below includes these slot tables and reports the error.
 			d.log.Info("failed to preload target maps; retrying in the main nftables transaction", "err", err)
 		}
-		c := d.change()
+		c := d.buildChange()
 		if c.empty() {
-			return d.committed(), nil
+			return d.markCommitted(), nil
 		}
 		err := d.commit(c)
 		if err == nil {
-			return d.committed(), nil
+			return d.markCommitted(), nil
 		}
-		var r *refused
+		var r *rejectedError
 		if !errors.As(err, &r) {
-			return departed{}, fmt.Errorf("updating nftables table inet %s: %w", d.layout.table, err)
+			return replacedState{}, fmt.Errorf("updating nftables table inet %s: %w", d.layout.table, err)
 		}
 		if !reread {
 			// Another program may have modified the table. Reload it before attributing the error to a
 			// tenant.
 			d.log.Info("kernel rejected an nftables update; reloading the table and retrying", "table", d.layout.table, "err", err)
 			reread = true
-			if err := d.reread(); err != nil {
-				return departed{}, err
+			if err := d.reload(); err != nil {
+				return replacedState{}, err
 			}
-			d.forget()
-			whole := lb.Diff(nil, next)
-			d.plan(&whole)
+			d.resetDesired()
+			full := lb.Diff(nil, next)
+			d.plan(&full)
 			continue
 		}
-		tenant, ok := d.blame(r.owner, refusalOf(r))
+		tenant, ok := d.revertRejected(r.owner, rejectionMessage(r))
 		if !ok {
-			return departed{}, fmt.Errorf("updating nftables table inet %s: %w", d.layout.table, err)
+			return replacedState{}, fmt.Errorf("updating nftables table inet %s: %w", d.layout.table, err)
 		}
-		blamed[tenant] = true
-		if n >= mostRefused-1 {
-			d.blameAll(blamed, refusalOf(r))
+		rejectedTenants[tenant] = true
+		if n >= maxRejections-1 {
+			d.revertTenants(rejectedTenants, rejectionMessage(r))
 		}
 	}
-	return departed{}, fmt.Errorf("updating nftables table inet %s: the kernel rejected more than %d objects", d.layout.table, mostRefused)
+	return replacedState{}, fmt.Errorf("updating nftables table inet %s: the kernel rejected more than %d objects", d.layout.table, maxRejections)
 }
 
 // slotTableBatchSize limits the new slot tables per transaction, because the kernel briefly holds
 // two copies of a transaction in memory.
-const spreadsAtOnce = 500
+const slotTableBatchSize = 500
 
 // preloadSlotTables commits new slot tables in batches if there are too many for one transaction.
 // This does not affect traffic, because no frontend refers to them yet. It does nothing if the
 // whole nftables table is being replaced, which must be atomic.
-func (d *Dataplane) commitUnused() error {
-	if d.replace || len(d.dirty.spreads) <= spreadsAtOnce {
+func (d *Dataplane) preloadSlotTables() error {
+	if d.replaceTable || len(d.dirty.slotTables) <= slotTableBatchSize {
 		return nil
 	}
-	batch := make([]*spread, 0, spreadsAtOnce)
+	batch := make([]*slotTable, 0, slotTableBatchSize)
 	put := func() error {
 		c := newChange(d.layout)
-		c.whole = d.missing
+		c.createTable = d.createTable
 		for _, s := range batch {
-			s.put(c, d.layout)
+			s.appendDiff(c, d.layout)
 		}
 		if c.empty() {
 			return nil
@@ -277,19 +277,19 @@ func (d *Dataplane) commitUnused() error {
 		if err := d.commit(c); err != nil {
 			return err
 		}
-		d.missing = false
+		d.createTable = false
 		for _, s := range batch {
 			s.have, s.listed = s.want, true
-			delete(d.dirty.spreads, s)
+			delete(d.dirty.slotTables, s)
 		}
 		batch = batch[:0]
 		return nil
 	}
-	for s := range d.dirty.spreads {
+	for s := range d.dirty.slotTables {
 		if len(s.have) > 0 || len(s.pools) == 0 {
 			continue
 		}
-		if batch = append(batch, s); len(batch) == spreadsAtOnce {
+		if batch = append(batch, s); len(batch) == slotTableBatchSize {
 			if err := put(); err != nil {
 				return err
 			}
@@ -298,27 +298,27 @@ func (d *Dataplane) commitUnused() error {
 	return put()
 }
 
-func refusalOf(r *refused) string {
+func rejectionMessage(r *rejectedError) string {
 	return fmt.Sprintf("the kernel on the proxy host rejected the nftables update: %v; contact the load balancer administrator", errors.Unwrap(r.err))
 }
 
 // revertRejected discards the pending change to o and reports the affected frontends as rejected.
 // It returns o's tenant, or false if o has no change that can be discarded.
-func (d *Dataplane) blame(o owner, message string) (lb.TenantID, bool) {
-	switch s, g := o.socket, o.spread; {
+func (d *Dataplane) revertRejected(o owner, message string) (lb.TenantID, bool) {
+	switch s, g := o.socket, o.slotTable; {
 	case s != nil && s.want != nil:
 		id := s.want.id
-		d.unwant(s)
-		d.refuse(id, reasonPending, message)
+		d.revertSocket(s)
+		d.reject(id, reasonPending, message)
 		return id.Tenant, true
 	case g != nil && len(g.pools) > 0:
 		g.want = g.have
 		for o := range g.pools {
 			for id, f := range o.frontends {
 				if s := d.sockets[id.Socket()]; s.want != nil && s.want.id == f.f.ID {
-					d.unwant(s)
+					d.revertSocket(s)
 				}
-				d.refuse(id, reasonPending, message)
+				d.reject(id, reasonPending, message)
 			}
 		}
 		return g.key.Tenant, true
@@ -328,108 +328,108 @@ func (d *Dataplane) blame(o owner, message string) (lb.TenantID, bool) {
 
 // revertTenants discards the pending changes of the given tenants and reports their changed
 // frontends as rejected.
-func (d *Dataplane) blameAll(tenants map[lb.TenantID]bool, message string) {
-	for s := range d.dirty.spreads {
+func (d *Dataplane) revertTenants(tenants map[lb.TenantID]bool, message string) {
+	for s := range d.dirty.slotTables {
 		if len(s.pools) > 0 && tenants[s.key.Tenant] && !slices.Equal(s.want, s.have) {
-			d.blame(owner{spread: s}, message)
+			d.revertRejected(owner{slotTable: s}, message)
 		}
 	}
 	for s := range d.dirty.sockets {
-		if s.want != nil && tenants[s.want.id.Tenant] && !s.want.same(s.have) {
-			d.blame(owner{socket: s}, message)
+		if s.want != nil && tenants[s.want.id.Tenant] && !s.want.equal(s.have) {
+			d.revertRejected(owner{socket: s}, message)
 		}
 	}
 }
 
 // equal reports whether both routes produce the same set elements.
-func (r *route) same(have *route) bool {
-	return have != nil && r.open == have.open && r.admitted == have.admitted && r.mark == have.mark && r.hasPort == have.hasPort && r.port == have.port &&
-		r.limited == have.limited && r.comment == have.comment && slices.Equal(r.sources, have.sources)
+func (r *route) equal(have *route) bool {
+	return have != nil && r.inFrontends == have.inFrontends && r.inRestrictedFrontends == have.inRestrictedFrontends && r.mark == have.mark && r.hasPort == have.hasPort && r.port == have.port &&
+		r.restricted == have.restricted && r.comment == have.comment && slices.Equal(r.sources, have.sources)
 }
 
 // revertSocket discards the pending change to s, so that it keeps its current route.
-func (d *Dataplane) unwant(s *socket) {
+func (d *Dataplane) revertSocket(s *socket) {
 	s.want = s.have
-	d.hold(s)
+	d.updateSocketRefs(s)
 }
 
 // buildChange collects the updates for all dirty objects into one transaction.
-func (d *Dataplane) change() *change {
+func (d *Dataplane) buildChange() *change {
 	c := newChange(d.layout)
-	c.whole, c.remove = d.missing, d.replace
-	for s := range d.dirty.spreads {
-		s.put(c, d.layout)
+	c.createTable, c.deleteTable = d.createTable, d.replaceTable
+	for s := range d.dirty.slotTables {
+		s.appendDiff(c, d.layout)
 	}
 	for s := range d.dirty.sockets {
-		s.put(c, d.layout)
+		s.appendDiff(c, d.layout)
 	}
-	hostAddresses := sync.OnceValues(d.addresses)
+	hostAddresses := sync.OnceValues(d.listHostAddresses)
 	for a := range d.dirty.vips {
-		a.put(c, d.layout.of(a.at).vips)
-		a.wantAssigned = a.assigners > 0
-		if a.wantAssigned && !d.assigned.ours[a.at] {
+		a.appendDiff(c, d.layout.familyOf(a.addr).vips)
+		a.wantAssigned = a.hostRefs > 0
+		if a.wantAssigned && !d.assigned.owned[a.addr] {
 			host, err := hostAddresses()
-			_, owned := host[a.at]
+			_, owned := host[a.addr]
 			a.wantAssigned = err == nil && !owned // syncHostAddresses reports the error.
 		}
-		c.update(d.layout.of(a.at).assigned, a.at.AsSlice(), a.haveAssigned, a.wantAssigned)
+		c.update(d.layout.familyOf(a.addr).assigned, a.addr.AsSlice(), a.haveAssigned, a.wantAssigned)
 	}
-	for a := range d.dirty.members {
-		a.put(c, d.layout.of(a.at).members)
+	for a := range d.dirty.targetAddrs {
+		a.appendDiff(c, d.layout.familyOf(a.addr).targetAddrs)
 	}
-	for t := range d.dirty.targets {
-		t.put(c, d.layout)
+	for t := range d.dirty.targetPorts {
+		t.appendDiff(c, d.layout)
 	}
 	return c
 }
 
 // markCommitted records that the kernel now has the desired state, and returns the state that was
 // replaced.
-func (d *Dataplane) committed() departed {
-	gone := departed{routes: map[*socket]*route{}}
-	for s := range d.dirty.spreads {
+func (d *Dataplane) markCommitted() replacedState {
+	replaced := replacedState{routes: map[*socket]*route{}}
+	for s := range d.dirty.slotTables {
 		if len(s.have) > 0 {
-			gone.slots = append(gone.slots, departedSlots{s, s.have})
+			replaced.slots = append(replaced.slots, replacedSlots{s, s.have})
 		}
-		s.have, s.listed = s.want, len(s.pools) > 0 || s.quiet < quietSweeps
+		s.have, s.listed = s.want, len(s.pools) > 0 || s.emptyScans < requiredEmptyScans
 		if !s.listed {
 			delete(d.byMark, s.mark)
-			if d.byNote[s.note] == s {
-				delete(d.byNote, s.note)
+			if d.byComment[s.comment] == s {
+				delete(d.byComment, s.comment)
 			}
 			d.marks.free(s.mark)
 		}
 	}
 	for s := range d.dirty.sockets {
-		if s.have != nil && s.have.served() {
-			gone.routes[s] = s.have
+		if s.have != nil && s.have.isActive() {
+			replaced.routes[s] = s.have
 		}
 		s.have = s.want
-		gone.sockets = append(gone.sockets, s)
+		replaced.sockets = append(replaced.sockets, s)
 	}
 	for a := range d.dirty.vips {
-		a.have, a.haveAssigned = a.users > 0, a.wantAssigned
-		if !a.have && a.assigners == 0 {
-			delete(d.vips, a.at)
+		a.have, a.haveAssigned = a.refs > 0, a.wantAssigned
+		if !a.have && a.hostRefs == 0 {
+			delete(d.vips, a.addr)
 		}
 	}
-	for a := range d.dirty.members {
-		if a.have = a.users > 0; !a.have {
-			delete(d.members, a.at)
+	for a := range d.dirty.targetAddrs {
+		if a.have = a.refs > 0; !a.have {
+			delete(d.targetAddrs, a.addr)
 		}
 	}
-	for t := range d.dirty.targets {
-		if t.have = t.users > 0; !t.have {
-			delete(d.targets, t.port)
+	for t := range d.dirty.targetPorts {
+		if t.have = t.refs > 0; !t.have {
+			delete(d.targetPorts, t.port)
 		}
 	}
 	// Queue the changed addresses for syncHostAddresses.
 	for a := range d.dirty.vips {
-		d.assigned.look[a.at] = struct{}{}
+		d.assigned.pending[a.addr] = struct{}{}
 	}
 	d.dirty = newDirty()
-	d.missing, d.replace = false, false
-	return gone
+	d.createTable, d.replaceTable = false, false
+	return replaced
 }
 
 // checkHost reads the host's sysctls. It records the IP families that have forwarding disabled, and
@@ -440,13 +440,13 @@ func (d *Dataplane) checkHost() error {
 	if err != nil {
 		return err
 	}
-	if !d.begun && v[loose] == "0" {
+	if !d.started && v[loose] == "0" {
 		d.log.Warn("TCP connections without a conntrack entry will time out instead of being reset; set the sysctl to 1", "sysctl", loose)
 	}
-	d.closedTo = map[*family]string{}
+	d.forwardingDisabled = map[*family]string{}
 	for f, name := range map[*family]string{d.layout.v4: forwarding4, d.layout.v6: forwarding6} {
 		if v[name] == "0" {
-			d.closedTo[f] = name
+			d.forwardingDisabled[f] = name
 		}
 	}
 	return nil

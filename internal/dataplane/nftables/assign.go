@@ -9,29 +9,29 @@ import (
 )
 
 // hostAddressState tracks the load balancer addresses that the data plane added to the host.
-type assigned struct {
+type hostAddressState struct {
 	owner hostaddr.Owner
-	ours  map[netip.Addr]bool
+	owned map[netip.Addr]bool
 	// pending holds the addresses that may need to be added or removed.
-	look map[netip.Addr]struct{}
+	pending map[netip.Addr]struct{}
 }
 
-func newAssigned(table string) assigned {
-	return assigned{owner: hostaddr.OwnerOf("nftables " + table), ours: map[netip.Addr]bool{}, look: map[netip.Addr]struct{}{}}
+func newHostAddressState(table string) hostAddressState {
+	return hostAddressState{owner: hostaddr.OwnerOf("nftables " + table), owned: map[netip.Addr]bool{}, pending: map[netip.Addr]struct{}{}}
 }
 
 // loadHostAddresses finds the addresses that a previous process added to the host.
-func (d *Dataplane) readAssigned() error {
-	clear(d.assigned.ours)
-	host, err := d.addresses()
+func (d *Dataplane) loadHostAddresses() error {
+	clear(d.assigned.owned)
+	host, err := d.listHostAddresses()
 	if err != nil {
 		return err
 	}
 	for a, ours := range host {
 		if ours {
-			d.assigned.ours[a] = true
-			d.use(a, 0, 0)
-			d.assigned.look[a] = struct{}{}
+			d.assigned.owned[a] = true
+			d.refVIP(a, 0, 0)
+			d.assigned.pending[a] = struct{}{}
 		}
 	}
 	return nil
@@ -39,7 +39,7 @@ func (d *Dataplane) readAssigned() error {
 
 // listHostAddresses returns all addresses of the host. The map value is true if a data plane with
 // the same table name added the address.
-func (d *Dataplane) addresses() (host map[netip.Addr]bool, err error) {
+func (d *Dataplane) listHostAddresses() (host map[netip.Addr]bool, err error) {
 	err = d.ns.do(func() (err error) {
 		host, err = d.assigned.owner.List()
 		return err
@@ -49,26 +49,26 @@ func (d *Dataplane) addresses() (host map[netip.Addr]bool, err error) {
 
 // syncHostAddresses adds missing load balancer addresses to the host and removes those that are no
 // longer needed.
-func (d *Dataplane) assign() {
-	var put, take []netip.Addr
-	for a := range d.assigned.look {
+func (d *Dataplane) syncHostAddresses() {
+	var toAdd, toRemove []netip.Addr
+	for a := range d.assigned.pending {
 		v := d.vips[a]
-		wanted := v != nil && v.assigners > 0
+		wanted := v != nil && v.hostRefs > 0
 		switch {
-		case wanted && !d.assigned.ours[a]:
-			put = append(put, a)
-		case !wanted && d.assigned.ours[a]:
-			take = append(take, a)
+		case wanted && !d.assigned.owned[a]:
+			toAdd = append(toAdd, a)
+		case !wanted && d.assigned.owned[a]:
+			toRemove = append(toRemove, a)
 		default:
-			delete(d.assigned.look, a)
+			delete(d.assigned.pending, a)
 		}
 	}
-	if len(put)+len(take) == 0 {
+	if len(toAdd)+len(toRemove) == 0 {
 		return
 	}
 	err := d.ns.do(func() error {
-		d.put(put)
-		d.take(take)
+		d.addHostAddresses(toAdd)
+		d.removeHostAddresses(toRemove)
 		return nil
 	})
 	if err != nil {
@@ -78,64 +78,64 @@ func (d *Dataplane) assign() {
 
 // addHostAddresses adds addresses to the host. An address that fails stays pending and is retried.
 // Like removeHostAddresses, it must run in the data plane's network namespace.
-func (d *Dataplane) put(addresses []netip.Addr) {
+func (d *Dataplane) addHostAddresses(addresses []netip.Addr) {
 	if len(addresses) == 0 {
 		return
 	}
 	host, err := d.assigned.owner.List()
 	for _, a := range addresses {
-		if _, there := host[a]; there { // Another program added the address, so never remove it.
-			delete(d.assigned.look, a)
+		if _, exists := host[a]; exists { // Another program added the address, so never remove it.
+			delete(d.assigned.pending, a)
 			continue
 		}
 		failed := err
 		if failed == nil {
-			failed = d.assigned.owner.Put(a)
+			failed = d.assigned.owner.Add(a)
 		}
 		if failed != nil {
-			d.refuseAddress(a, failed)
+			d.rejectAddress(a, failed)
 			continue
 		}
-		d.assigned.ours[a] = true
-		delete(d.assigned.look, a)
+		d.assigned.owned[a] = true
+		delete(d.assigned.pending, a)
 		d.log.Info("added address to the host", "address", a.String())
 	}
 }
 
-func (d *Dataplane) take(addresses []netip.Addr) {
+func (d *Dataplane) removeHostAddresses(addresses []netip.Addr) {
 	for _, a := range addresses {
-		if err := d.assigned.owner.Take(a); err != nil {
+		if err := d.assigned.owner.Remove(a); err != nil {
 			d.log.Error("failed to remove address from the host", "address", a.String(), "err", err)
 			continue
 		}
-		delete(d.assigned.ours, a)
-		delete(d.assigned.look, a)
+		delete(d.assigned.owned, a)
+		delete(d.assigned.pending, a)
 		d.log.Info("removed address from the host", "address", a.String())
 	}
 }
 
-func (d *Dataplane) unassignAll() error {
-	if err := d.readAssigned(); err != nil {
+func (d *Dataplane) removeAllHostAddresses() error {
+	if err := d.loadHostAddresses(); err != nil {
 		return err
 	}
 	return d.ns.do(func() error {
 		var errs []error
-		for a := range d.assigned.ours {
-			if err := d.assigned.owner.Take(a); err != nil {
+		for a := range d.assigned.owned {
+			if err := d.assigned.owner.Remove(a); err != nil {
 				errs = append(errs, err)
 				continue
 			}
-			delete(d.assigned.ours, a)
+			delete(d.assigned.owned, a)
 		}
 		return errors.Join(errs...)
 	})
 }
 
 // rejectAddress rejects the frontends that need address a on the host.
-func (d *Dataplane) refuseAddress(a netip.Addr, err error) {
+func (d *Dataplane) rejectAddress(a netip.Addr, err error) {
 	for id, f := range d.frontends {
-		if id.Address == a && f.f.Assign {
-			d.refuse(id, reasonAddressNotLocal, fmt.Sprintf("failed to add address %s to the proxy host: %v; contact the load balancer administrator", a, err))
+		if id.Address == a && f.f.AssignAddress {
+			d.reject(id, reasonAddressNotLocal, fmt.Sprintf("failed to add address %s to the proxy host: %v; contact the load balancer administrator", a, err))
 		}
 	}
 }

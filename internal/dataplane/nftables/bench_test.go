@@ -15,31 +15,31 @@ import (
 
 // fleet returns a configuration with n frontends, 100 per tenant. Each tenant has one group of
 // nodes.
-func fleet(n, nodes int) *lb.Program { return fleetBy(n, nodes, 100) }
+func fleet(n, nodes int) *lb.Config { return fleetBy(n, nodes, 100) }
 
 // fleetBy is like fleet, with perTenant frontends for each tenant.
-func fleetBy(n, nodes, share int) *lb.Program {
-	b := newProgram()
+func fleetBy(n, nodes, perTenant int) *lb.Config {
+	b := newConfigBuilder()
 	for i := range n {
-		t := lb.TenantID(fmt.Sprintf("tenant-%d", i/share))
-		if i%share == 0 {
-			members := make([]lb.Member, nodes)
-			for m := range members {
-				members[m] = member(m, false)
-				members[m].UID = fmt.Sprintf("uid-%03d", m)
-				members[m].Address = netip.AddrFrom4([4]byte{10, 3, byte(i / share), byte(m + 1)})
+		t := lb.TenantID(fmt.Sprintf("tenant-%d", i/perTenant))
+		if i%perTenant == 0 {
+			targets := make([]lb.Target, nodes)
+			for m := range targets {
+				targets[m] = newTarget(m, false)
+				targets[m].UID = fmt.Sprintf("uid-%03d", m)
+				targets[m].Address = netip.AddrFrom4([4]byte{10, 3, byte(i / perTenant), byte(m + 1)})
 			}
-			b.group(t, "nodes", members...)
+			b.group(t, "nodes", targets...)
 		}
 		id := lb.PoolID(fmt.Sprintf("web-%d", i))
 		a := netip.AddrFrom4([4]byte{198, 18, byte(i >> 8), byte(i)})
 		b.pool(t, id, "nodes", uint16(30000+i%1000)).frontend(t, string(id), lb.TCP, netip.AddrPortFrom(a, 80).String(), id)
 	}
-	return b.done()
+	return b.build()
 }
 
 // withDrainingTarget returns a copy of p in which the first tenant's first target is draining.
-func without(p *lb.Program) *lb.Program {
+func withDrainingTarget(p *lb.Config) *lb.Config {
 	next := *p
 	next.Tenants = map[lb.TenantID]*lb.Snapshot{}
 	for t, s := range p.Tenants {
@@ -47,27 +47,27 @@ func without(p *lb.Program) *lb.Program {
 	}
 	s := *p.Tenants["tenant-0"]
 	g := *s.Groups["nodes"]
-	g.Members = append([]lb.Member(nil), g.Members...)
-	g.Members[0].Draining = true
+	g.Targets = append([]lb.Target(nil), g.Targets...)
+	g.Targets[0].Draining = true
 	s.Groups = map[lb.GroupID]*lb.Group{"nodes": &g}
 	next.Tenants["tenant-0"] = &s
 	return &next
 }
 
 // withoutFirstFrontend returns a copy of p without the first tenant's first frontend.
-func fewer(p *lb.Program) *lb.Program {
+func withoutFirstFrontend(p *lb.Config) *lb.Config {
 	next := *p
 	next.Tenants = map[lb.TenantID]*lb.Snapshot{}
 	for t, s := range p.Tenants {
 		next.Tenants[t] = s
 	}
 	s := *p.Tenants["tenant-0"]
-	gone := s.Frontends[0].ID
+	replaced := s.Frontends[0].ID
 	s.Frontends = s.Frontends[1:]
 	next.Tenants["tenant-0"] = &s
 	next.Listeners = nil
 	for _, l := range p.Listeners {
-		if l.Socket != gone.Socket() {
+		if l.Socket != replaced.Socket() {
 			next.Listeners = append(next.Listeners, l)
 		}
 	}
@@ -78,7 +78,7 @@ func benchNamespace(b *testing.B) *netns.Namespace {
 	n := netns.New()
 	b.Cleanup(n.Close)
 	ns := n.Namespace("host")
-	ns.Set("ipv4/ip_forward", "1")
+	ns.Sysctl("ipv4/ip_forward", "1")
 	if err := n.Err(); err != nil {
 		b.Fatal(err)
 	}
@@ -151,7 +151,7 @@ func BenchmarkRestart(b *testing.B) {
 	}
 }
 
-func benchmarkChange(b *testing.B, edit func(*lb.Program) *lb.Program) {
+func benchmarkChange(b *testing.B, edit func(*lb.Config) *lb.Config) {
 	for _, s := range sizes {
 		p := fleet(s.frontends, s.nodes)
 		next := edit(p)
@@ -174,5 +174,5 @@ func benchmarkChange(b *testing.B, edit func(*lb.Program) *lb.Program) {
 	}
 }
 
-func BenchmarkMembersChange(b *testing.B)   { benchmarkChange(b, without) }
-func BenchmarkFrontendsChange(b *testing.B) { benchmarkChange(b, fewer) }
+func BenchmarkTargetsChange(b *testing.B)   { benchmarkChange(b, withDrainingTarget) }
+func BenchmarkFrontendsChange(b *testing.B) { benchmarkChange(b, withoutFirstFrontend) }

@@ -18,7 +18,7 @@ import (
 var capabilities = map[string]uintptr{"NET_ADMIN": unix.CAP_NET_ADMIN, "NET_RAW": unix.CAP_NET_RAW, "SYS_ADMIN": unix.CAP_SYS_ADMIN}
 
 // grantedCapabilities returns the capabilities that a file in config/ grants to the proxy.
-func granted(t *testing.T, file, pattern string) []string {
+func grantedCapabilities(t *testing.T, file, pattern string) []string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("../../../config", file))
 	if err != nil {
@@ -36,26 +36,26 @@ func granted(t *testing.T, file, pattern string) []string {
 // The data plane must work with only the capabilities that the DaemonSet and the systemd unit
 // grant. The test also verifies that NET_RAW is required.
 func TestManifestCapabilitiesAreSufficient(t *testing.T) {
-	given := granted(t, "proxy/proxy.yaml", `capabilities: \{drop: \[ALL\], add: \[([^\]]*)\]\}`)
-	if unit := granted(t, "systemd/fairlead-proxy.service", `(?m)^CapabilityBoundingSet=(.*)$`); !slices.Equal(given, unit) {
+	given := grantedCapabilities(t, "proxy/proxy.yaml", `capabilities: \{drop: \[ALL\], add: \[([^\]]*)\]\}`)
+	if unit := grantedCapabilities(t, "systemd/fairlead-proxy.service", `(?m)^CapabilityBoundingSet=(.*)$`); !slices.Equal(given, unit) {
 		t.Errorf("DaemonSet grants %q and systemd unit grants %q, want the same", given, unit)
 	}
 	const cut = "TestDrainTimeoutTerminatesConnections"
 	work := []string{"TestConnectionsAreDistributed", "TestUDP", "TestIPv6", "TestHostAddressesAreAddedAndRemoved", "TestNamespaceOptionAcceptsPath",
 		"TestMetricsAreReadFromTheKernel", "TestRestartLeavesTableUnchanged", "TestFailoverResetsMasqueradedConnections", cut}
-	if said, err := underCapabilities(t, given, work); err != nil {
-		t.Errorf("with %q: %v\n%s", given, err, said)
-	} else if passed := strings.Count(said, "--- PASS: Test"); passed < len(work) {
-		t.Errorf("with %q: got %d passed tests, want %d:\n%s", given, passed, len(work), said)
+	if out, err := runWithCapabilities(t, given, work); err != nil {
+		t.Errorf("with %q: %v\n%s", given, err, out)
+	} else if passed := strings.Count(out, "--- PASS: Test"); passed < len(work) {
+		t.Errorf("with %q: got %d passed tests, want %d:\n%s", given, passed, len(work), out)
 	}
 	without := slices.DeleteFunc(slices.Clone(given), func(n string) bool { return n == "NET_RAW" })
-	if said, err := underCapabilities(t, without, []string{cut}); err == nil {
-		t.Errorf("test passed without NET_RAW, want a failure:\n%s", said)
+	if out, err := runWithCapabilities(t, without, []string{cut}); err == nil {
+		t.Errorf("test passed without NET_RAW, want a failure:\n%s", out)
 	}
 }
 
 // runWithCapabilities runs the given tests in a child process that has only the named capabilities.
-func underCapabilities(t *testing.T, names, tests []string) (said string, err error) {
+func runWithCapabilities(t *testing.T, names, tests []string) (out string, err error) {
 	t.Helper()
 	var drop []uintptr
 	for c := uintptr(0); c <= unix.CAP_LAST_CAP; c++ {

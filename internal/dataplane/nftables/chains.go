@@ -8,12 +8,12 @@ import (
 const (
 	flagFin, flagSyn, flagRst, flagAck = 0x01, 0x02, 0x04, 0x10
 
-	chainNobody  = "no_target"
-	chainDenied  = "denied"
-	chainAstray  = "unknown_connection"
-	chainCut     = "terminate"
-	chainInvalid = "invalid"
-	chainHide    = "source_nat"
+	chainNoTarget          = "no_target"
+	chainDenied            = "denied"
+	chainUnknownConnection = "unknown_connection"
+	chainTerminate         = "terminate"
+	chainInvalid           = "invalid"
+	chainSourceNAT         = "source_nat"
 )
 
 func reset() *expr.Reject {
@@ -21,24 +21,24 @@ func reset() *expr.Reject {
 }
 
 // regularChains returns the chains that have no hook and are only reached from other chains.
-func (l *layout) plainChains(w *rules) []chain {
+func (l *layout) regularChains(w *ruleWriter) []chain {
 	out := []chain{
 		// Reject connections to an unallocated port or to a frontend without targets.
-		{name: chainNobody, rules: [][]expr.Any{
-			join([]expr.Any{count(counterNobody)}, isTCP(), []expr.Any{reset()}),
+		{name: chainNoTarget, rules: [][]expr.Any{
+			join([]expr.Any{count(counterNoTarget)}, isTCP(), []expr.Any{reset()}),
 			{&expr.Reject{Type: unix.NFT_REJECT_ICMPX_UNREACH, Code: unix.NFT_REJECT_ICMPX_PORT_UNREACH}},
 		}},
 		{name: chainDenied, rules: [][]expr.Any{
 			{count(counterDenied), &expr.Verdict{Kind: expr.VerdictDrop}},
 		}},
 		// Reset TCP connections whose conntrack entry was deleted or has expired.
-		{name: chainAstray, rules: [][]expr.Any{
-			join([]expr.Any{count(counterAstray)}, isTCP(), []expr.Any{reset()}),
+		{name: chainUnknownConnection, rules: [][]expr.Any{
+			join([]expr.Any{count(counterUnknownConnection)}, isTCP(), []expr.Any{reset()}),
 		}},
-		{name: chainCut, rules: cutRules()},
+		{name: chainTerminate, rules: terminateRules()},
 		// Masquerade Fairlead's connections, so that targets see this host's address as the source.
-		{name: chainHide, rules: [][]expr.Any{
-			join(markBits(markMask|markKeep, markBase, expr.CmpOpEq), []expr.Any{&expr.Masq{}}),
+		{name: chainSourceNAT, rules: [][]expr.Any{
+			join(markBits(markMask|markPreserveSource, markBase, expr.CmpOpEq), []expr.Any{&expr.Masq{}}),
 		}},
 	}
 	invalid := chain{name: chainInvalid}
@@ -49,62 +49,62 @@ func (l *layout) plainChains(w *rules) []chain {
 			// If the address belongs to the host, drop invalid packets only for load balancer ports. The
 			// rule tests membership by setting the port from the map, because maps have no plain
 			// membership test before Linux 6.5.
-			join(isTCP(), f.is(), f.frontend(), f.setDestinationPort(), verdict(expr.VerdictDrop)),
-			f.sourceIn(f.members, &expr.Verdict{Kind: expr.VerdictDrop}))
+			join(isTCP(), f.match(), f.loadFrontendKey(), f.setDestinationPort(), verdict(expr.VerdictDrop)),
+			f.sourceIn(f.targetAddrs, &expr.Verdict{Kind: expr.VerdictDrop}))
 	}
 	out = append(out, invalid)
 	for _, f := range l.families() {
-		out = append(out, l.vipChain(w, f), l.spreadChain(w, f), f.translateChain(), f.dnatChain(w))
+		out = append(out, l.vipChain(w, f), l.selectTargetChain(w, f), f.translateChain(), f.dnatChain(w))
 	}
 	return out
 }
 
 // isMidStream matches any TCP segment other than an initial SYN.
-func midway() []expr.Any {
-	return flags(flagFin|flagSyn|flagRst|flagAck, flagSyn, expr.CmpOpNeq)
+func isMidStream() []expr.Any {
+	return tcpFlags(flagFin|flagSyn|flagRst|flagAck, flagSyn, expr.CmpOpNeq)
 }
 
 // unrestrictedRule looks up frontends that have no source ranges. It comes first because it matches
 // most new connections.
-func (f *family) open() []expr.Any { return f.markBy(f.fe) }
+func (f *family) unrestrictedRule() []expr.Any { return f.markBy(f.frontends) }
 
 // markBy returns a rule that looks up the frontend in map s, stores its mark in the connection, and
 // continues with target selection.
 func (f *family) markBy(s *set) []expr.Any {
-	return join(f.is(), f.frontend(), []expr.Any{
+	return join(f.match(), f.loadFrontendKey(), []expr.Any{
 		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: s.name},
-		&expr.Ct{Key: expr.CtKeyMARK, Register: 1, SourceRegister: true}, goTo(f.spray),
+		&expr.Ct{Key: expr.CtKeyMARK, Register: 1, SourceRegister: true}, goTo(f.selectChain),
 	})
 }
 
 // vipChain handles connections to a load balancer address that matched no unrestricted frontend. It
 // enforces source ranges and rejects unallocated ports.
-func (l *layout) vipChain(w *rules, f *family) chain {
+func (l *layout) vipChain(w *ruleWriter, f *family) chain {
 	others := w.protocols()
 	others.Invert = true
 	c := chain{name: f.vip, rules: [][]expr.Any{{l4proto(1), others, &expr.Verdict{Kind: expr.VerdictReturn}}}}
 	for _, p := range ipProtocols {
-		c.rules = append(c.rules, join(isProtocol(p), f.is(), f.frontend(), []expr.Any{
-			lookup(f.limited),
+		c.rules = append(c.rules, join(isProtocol(p), f.match(), f.loadFrontendKey(), []expr.Any{
+			lookup(f.restricted),
 			network(1, f.daddr, f.addrLen), transport(f.registers.proto, 2, 2), network(f.registers.port, f.saddr, f.addrLen),
 			&expr.Lookup{SourceRegister: 1, SetName: f.sources[p].name, Invert: true}, goTo(chainDenied),
 		}))
 	}
 	c.rules = append(c.rules,
-		f.markBy(f.admitted),
+		f.markBy(f.restrictedFrontends),
 		// The port is not allocated. An address that Fairlead added must not expose the host's servers.
-		f.destinationIn(f.assigned, goTo(chainNobody)),
+		f.destinationIn(f.assigned, goTo(chainNoTarget)),
 		// Forwarding the packet would loop it back to the router. Packets that do not match are left
 		// alone: they are addressed to the host itself, or sent by this host to an address that may be
 		// another host's.
 		join([]expr.Any{&expr.Meta{Key: expr.MetaKeyIIF, Register: 1}, unequal(u32le(0)...)},
-			destinationIsLocal(expr.CmpOpNeq), []expr.Any{goTo(chainNobody)}))
+			destinationIsLocal(expr.CmpOpNeq), []expr.Any{goTo(chainNoTarget)}))
 	return c
 }
 
 // isInitialSYN matches the first segment of a TCP connection.
-func opening() []expr.Any {
-	return flags(flagFin|flagSyn|flagRst|flagAck, flagSyn, expr.CmpOpEq)
+func isInitialSYN() []expr.Any {
+	return tcpFlags(flagFin|flagSyn|flagRst|flagAck, flagSyn, expr.CmpOpEq)
 }
 
 // selectTargetChain chooses the target for a connection. The first rule is a fast path for new TCP
@@ -113,26 +113,26 @@ func opening() []expr.Any {
 // A connection that fails over from another proxy can continue if the source IP is preserved,
 // because it hashes to the same target. A masqueraded connection would change its source address,
 // so it is reset.
-func (l *layout) spreadChain(w *rules, f *family) chain {
-	return chain{name: f.spray, rules: [][]expr.Any{
-		join(markBits(markIP, 0, expr.CmpOpEq), f.toMember(opening(), true)),
-		join(markBits(markKeep, 0, expr.CmpOpEq), midway(), []expr.Any{goTo(chainAstray)}),
-		join(markBits(markIP, 0, expr.CmpOpEq), f.toMember(w.carried(), true)),
-		f.toMember(w.carried(), false),
-		{goTo(chainNobody)},
+func (l *layout) selectTargetChain(w *ruleWriter, f *family) chain {
+	return chain{name: f.selectChain, rules: [][]expr.Any{
+		join(markBits(markHashClientIP, 0, expr.CmpOpEq), f.selectTarget(isInitialSYN(), true)),
+		join(markBits(markPreserveSource, 0, expr.CmpOpEq), isMidStream(), []expr.Any{goTo(chainUnknownConnection)}),
+		join(markBits(markHashClientIP, 0, expr.CmpOpEq), f.selectTarget(w.isSupportedProtocol(), true)),
+		f.selectTarget(w.isSupportedProtocol(), false),
+		{goTo(chainNoTarget)},
 	}}
 }
 
 // terminateRules reset a terminated connection. They answer a packet from the client with a reset,
 // and rewrite a packet from the target into a reset for the client. Once the client has been reset,
 // they answer the target with a reset too.
-func cutRules() [][]expr.Any {
-	tell := setMarkBits(markTold, markTold)
+func terminateRules() [][]expr.Any {
+	setClientReset := setMarkBits(markClientReset, markClientReset)
 	return [][]expr.Any{
 		{l4proto(1), unequal(unix.IPPROTO_TCP), &expr.Verdict{Kind: expr.VerdictDrop}},
-		join([]expr.Any{&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, equal(0)}, tell),
-		join(isTCP(), markBits(markTold, markTold, expr.CmpOpEq), []expr.Any{reset()}),
-		tell,
+		join([]expr.Any{&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, equal(0)}, setClientReset),
+		join(isTCP(), markBits(markClientReset, markClientReset, expr.CmpOpEq), []expr.Any{reset()}),
+		setClientReset,
 		join(isTCP(), []expr.Any{
 			transport(1, 12, 2),
 			masked([]byte{0xff, 0}, []byte{0, flagRst}),
@@ -146,20 +146,20 @@ func cutRules() [][]expr.Any {
 
 // baseChains returns the chains that attach to netfilter hooks. Chains of type nat see only the
 // first packet of a connection.
-func (l *layout) baseChains(w *rules) []chain {
-	guard := chain{name: "prerouting_filter", kind: "filter", hook: unix.NF_INET_PRE_ROUTING, priority: -110, rules: [][]expr.Any{
+func (l *layout) baseChains(w *ruleWriter) []chain {
+	filter := chain{name: "prerouting_filter", kind: "filter", hook: unix.NF_INET_PRE_ROUTING, priority: -110, rules: [][]expr.Any{
 		// Accept packets of tracked connections early, unless the connection is being terminated.
-		join(markBits(markCut, 0, expr.CmpOpEq), []expr.Any{&expr.Verdict{Kind: expr.VerdictAccept}}),
+		join(markBits(markTerminated, 0, expr.CmpOpEq), []expr.Any{&expr.Verdict{Kind: expr.VerdictAccept}}),
 		{&expr.Ct{Key: expr.CtKeySTATE, Register: 1}, masked(u32le(1), u32le(0)), unequal(0, 0, 0, 0), goTo(chainInvalid)},
-		join(markBits(markMask|markCut, markBase|markCut, expr.CmpOpEq), []expr.Any{goTo(chainCut)}),
+		join(markBits(markMask|markTerminated, markBase|markTerminated, expr.CmpOpEq), []expr.Any{goTo(chainTerminate)}),
 	}}
 	prerouting := chain{name: "prerouting", kind: "nat", hook: unix.NF_INET_PRE_ROUTING, priority: beforeKubeProxy}
 	output := chain{name: "output", kind: "nat", hook: unix.NF_INET_LOCAL_OUT, priority: beforeKubeProxy, rules: [][]expr.Any{
 		// Ignore the resets that the reject rules send to clients on this host.
-		join(flags(flagRst, flagRst, expr.CmpOpEq), []expr.Any{&expr.Verdict{Kind: expr.VerdictReturn}}),
+		join(tcpFlags(flagRst, flagRst, expr.CmpOpEq), []expr.Any{&expr.Verdict{Kind: expr.VerdictReturn}}),
 	}}
 	for _, find := range []func(*family) []expr.Any{
-		(*family).open,
+		(*family).unrestrictedRule,
 		func(f *family) []expr.Any { return f.destinationIn(f.vips, goTo(f.vip)) },
 	} {
 		for _, f := range l.families() {
@@ -170,15 +170,15 @@ func (l *layout) baseChains(w *rules) []chain {
 	for _, f := range l.families() {
 		// After a failover from another proxy, drop the target's packets until a packet from the client
 		// has recreated the conntrack entry.
-		prerouting.rules = append(prerouting.rules, join(f.sourceIn(f.members, nil), midway(),
-			[]expr.Any{l4proto(1), transport(9, 0, 2), lookup(l.targets), &expr.Verdict{Kind: expr.VerdictDrop}}))
+		prerouting.rules = append(prerouting.rules, join(f.sourceIn(f.targetAddrs, nil), isMidStream(),
+			[]expr.Any{l4proto(1), transport(9, 0, 2), lookup(l.targetPorts), &expr.Verdict{Kind: expr.VerdictDrop}}))
 	}
 	// This runs after kube-proxy's chain, which must clear the packet mark that it set.
 	postrouting := chain{name: "postrouting", kind: "nat", hook: unix.NF_INET_POST_ROUTING, priority: 101, rules: [][]expr.Any{
-		join(markBits(markMask|markKeep, markBase|markKeep, expr.CmpOpNeq), []expr.Any{goTo(chainHide)}),
+		join(markBits(markMask|markPreserveSource, markBase|markPreserveSource, expr.CmpOpNeq), []expr.Any{goTo(chainSourceNAT)}),
 	}}
 	for _, f := range l.families() { // Masquerade hairpin traffic, where the client is itself a target.
-		postrouting.rules = append(postrouting.rules, f.sourceIn(f.members, &expr.Masq{}))
+		postrouting.rules = append(postrouting.rules, f.sourceIn(f.targetAddrs, &expr.Masq{}))
 	}
 	// Masquerade locally generated packets (no input interface) whose source is a load balancer
 	// address, because replies to that address may reach another proxy.
@@ -190,6 +190,6 @@ func (l *layout) baseChains(w *rules) []chain {
 	probe := chain{name: "probe", kind: "filter", hook: unix.NF_INET_LOCAL_OUT, priority: -300, rules: [][]expr.Any{
 		{&expr.Meta{Key: expr.MetaKeyMARK, Register: 1}, equal(u32le(probeMark)...), &expr.Notrack{}},
 	}}
-	return []chain{guard, prerouting, output, postrouting, probe,
+	return []chain{filter, prerouting, output, postrouting, probe,
 		l.localChain(w, "prerouting_local", unix.NF_INET_PRE_ROUTING), l.localChain(w, "output_local", unix.NF_INET_LOCAL_OUT)}
 }

@@ -10,8 +10,8 @@ import (
 
 // owner is the object that a set element belongs to. At most one field is set.
 type owner struct {
-	socket *socket
-	spread *spread
+	socket    *socket
+	slotTable *slotTable
 }
 
 type element struct {
@@ -25,89 +25,89 @@ type change struct {
 	layout *layout
 	// createTable creates the table before adding elements. If deleteTable is also set, the existing
 	// table is deleted first.
-	whole     bool
-	remove    bool
-	out, in   [][]element
-	nout, nin int
+	createTable         bool
+	deleteTable         bool
+	deletes, adds       [][]element
+	numDeletes, numAdds int
 }
 
 func newChange(l *layout) *change {
-	return &change{layout: l, out: make([][]element, len(l.sets)+1), in: make([][]element, len(l.sets)+1)}
+	return &change{layout: l, deletes: make([][]element, len(l.sets)+1), adds: make([][]element, len(l.sets)+1)}
 }
 
-func (c *change) empty() bool { return !c.whole && c.nout+c.nin == 0 }
+func (c *change) empty() bool { return !c.createTable && c.numDeletes+c.numAdds == 0 }
 
-func (c *change) take(s *set, o owner, key []byte) {
-	c.out[s.id] = append(c.out[s.id], element{key: key, owner: o})
-	c.nout++
+func (c *change) delete(s *set, o owner, key []byte) {
+	c.deletes[s.id] = append(c.deletes[s.id], element{key: key, owner: o})
+	c.numDeletes++
 }
 
-func (c *change) takeRange(s *set, o owner, first, last []byte) {
-	c.out[s.id] = append(c.out[s.id], element{key: first, last: last, owner: o})
-	c.nout++
+func (c *change) deleteRange(s *set, o owner, first, last []byte) {
+	c.deletes[s.id] = append(c.deletes[s.id], element{key: first, last: last, owner: o})
+	c.numDeletes++
 }
 
-func (c *change) put(s *set, o owner, key, value []byte, comment string) {
-	c.in[s.id] = append(c.in[s.id], element{key: key, value: value, comment: comment, owner: o})
-	c.nin++
+func (c *change) add(s *set, o owner, key, value []byte, comment string) {
+	c.adds[s.id] = append(c.adds[s.id], element{key: key, value: value, comment: comment, owner: o})
+	c.numAdds++
 }
 
-func (c *change) putRange(s *set, o owner, first, last []byte) {
-	c.in[s.id] = append(c.in[s.id], element{key: first, last: last, owner: o})
-	c.nin++
+func (c *change) addRange(s *set, o owner, first, last []byte) {
+	c.adds[s.id] = append(c.adds[s.id], element{key: first, last: last, owner: o})
+	c.numAdds++
 }
 
 // update adds or removes a key if its desired membership differs from the actual one.
 func (c *change) update(s *set, key []byte, have, want bool) {
 	switch {
 	case want && !have:
-		c.put(s, owner{}, key, nil, "")
+		c.add(s, owner{}, key, nil, "")
 	case have && !want:
-		c.take(s, owner{}, key)
+		c.delete(s, owner{}, key)
 	}
 }
 
 // elementPosition locates an element in a batch, so that a kernel error can be traced to the
 // element's owner.
-type place struct {
+type elementPosition struct {
 	message, offset int
 	owner           owner
 }
 
 // rejectedError means that the kernel rejected a change. If the kernel identified an element, owner
 // is that element's owner.
-type refused struct {
+type rejectedError struct {
 	owner owner
 	err   error
 }
 
-func (r *refused) Error() string { return r.err.Error() }
-func (r *refused) Unwrap() error { return r.err }
+func (r *rejectedError) Error() string { return r.err.Error() }
+func (r *rejectedError) Unwrap() error { return r.err }
 
 // commit sends the change to the kernel. If the kernel rejects it, commit returns a *rejectedError
 // and the table is unchanged.
 func (c *change) commit(conn *nl.Conn) error {
 	b := &nl.Batch{}
-	if c.whole {
-		if c.remove {
+	if c.createTable {
+		if c.deleteTable {
 			b.Add(unix.NFT_MSG_DELTABLE, 0, unix.NFPROTO_INET, tableAttrs(c.layout.table))
 		}
 		c.layout.addTo(b, c.layout.version)
 	}
-	var places []place
+	var positions []elementPosition
 	for _, s := range c.layout.sets {
-		places = c.encode(b, places, unix.NFT_MSG_DELSETELEM, 0, s, c.out[s.id])
+		positions = c.encode(b, positions, unix.NFT_MSG_DELSETELEM, 0, s, c.deletes[s.id])
 	}
 	for _, s := range c.layout.sets {
-		places = c.encode(b, places, unix.NFT_MSG_NEWSETELEM, unix.NLM_F_CREATE|unix.NLM_F_EXCL, s, c.in[s.id])
+		positions = c.encode(b, positions, unix.NFT_MSG_NEWSETELEM, unix.NLM_F_CREATE|unix.NLM_F_EXCL, s, c.adds[s.id])
 	}
 	err := conn.Commit(b)
-	var r *nl.Refusal
+	var r *nl.BatchError
 	if !errors.As(err, &r) {
 		return err
 	}
-	out := &refused{err: fmt.Errorf("kernel rejected a transaction that deletes %d and adds %d set elements: %w", c.nout, c.nin, err)}
-	for _, p := range places {
+	out := &rejectedError{err: fmt.Errorf("kernel rejected a transaction that deletes %d and adds %d set elements: %w", c.numDeletes, c.numAdds, err)}
+	for _, p := range positions {
 		if p.message == r.Message && (p.offset <= r.Offset || out.owner == owner{}) {
 			out.owner = p.owner
 		}
@@ -122,44 +122,44 @@ func tableAttrs(name string) (a nl.Attrs) {
 
 // encode adds elements to a batch, splitting them across messages to stay within the netlink
 // attribute size limit.
-func (c *change) encode(b *nl.Batch, places []place, kind, flags uint16, s *set, elements []element) []place {
+func (c *change) encode(b *nl.Batch, positions []elementPosition, kind, flags uint16, s *set, elements []element) []elementPosition {
 	for len(elements) > 0 {
 		var a nl.Attrs
 		a.String(unix.NFTA_SET_ELEM_LIST_TABLE, c.layout.table)
 		a.String(unix.NFTA_SET_ELEM_LIST_SET, s.name)
-		first := len(places)
+		first := len(positions)
 		list := a.Begin(unix.NFTA_SET_ELEM_LIST_ELEMENTS)
 		for len(elements) > 0 && len(a) < nl.MaxList {
 			e := &elements[0]
-			places = append(places, place{offset: len(a), owner: e.owner})
+			positions = append(positions, elementPosition{offset: len(a), owner: e.owner})
 			e.encode(&a)
 			elements = elements[1:]
 		}
 		a.End(list)
 		message := b.Add(kind, flags, unix.NFPROTO_INET, a)
-		for i := first; i < len(places); i++ {
-			places[i].message = message
+		for i := first; i < len(positions); i++ {
+			positions[i].message = message
 		}
 	}
-	return places
+	return positions
 }
 
 func (e *element) encode(a *nl.Attrs) {
 	at := a.Begin(unix.NFTA_LIST_ELEM)
-	data(a, unix.NFTA_SET_ELEM_KEY, e.key)
+	appendData(a, unix.NFTA_SET_ELEM_KEY, e.key)
 	if e.last != nil {
-		data(a, nftaElemKeyEnd, e.last)
+		appendData(a, nftaElemKeyEnd, e.last)
 	}
 	if e.value != nil {
-		data(a, unix.NFTA_SET_ELEM_DATA, e.value)
+		appendData(a, unix.NFTA_SET_ELEM_DATA, e.value)
 	}
 	if e.comment != "" {
-		a.Bytes(nftaElemUserdata, comment(e.comment))
+		a.Bytes(nftaElemUserdata, encodeComment(e.comment))
 	}
 	a.End(at)
 }
 
-func data(a *nl.Attrs, t uint16, b []byte) {
+func appendData(a *nl.Attrs, t uint16, b []byte) {
 	at := a.Begin(t)
 	a.Bytes(unix.NFTA_DATA_VALUE, b)
 	a.End(at)

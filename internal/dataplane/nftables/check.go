@@ -27,7 +27,7 @@ func (*Dataplane) Check(s *lb.Snapshot) []lb.Problem {
 		if f.IdleTimeout != 0 {
 			p := problem(f.ID, "spec.idleTimeout", reasonNotSupported,
 				"the nftables data plane ignores the idle timeout and uses the host's conntrack timeouts (sysctl net.netfilter.nf_conntrack_*_timeout*); remove the setting, or use a load balancer class with another data plane")
-			p.Effect = lb.ServedWithout
+			p.Effect = lb.Degraded
 			out = append(out, p)
 		}
 	}
@@ -36,7 +36,7 @@ func (*Dataplane) Check(s *lb.Snapshot) []lb.Problem {
 
 // validateFrontend returns the reason why f cannot be written to the table, or "" if it is valid.
 // Unsupported settings are handled earlier, by Check.
-func impossible(f *lb.Frontend, p *lb.Pool) string {
+func validateFrontend(f *lb.Frontend, p *lb.Pool) string {
 	switch id := f.ID; {
 	case !id.Address.IsValid() || id.Address.Is4In6() || id.Address.Zone() != "":
 		return fmt.Sprintf("%s is not a plain IPv4 or IPv6 address", id.Address)

@@ -33,19 +33,19 @@ const (
 
 // flow is a conntrack entry for a connection from a client to a load balancer address.
 type flow struct {
-	family   byte
-	protocol byte
-	mark     mark
-	state    byte
-	client   netip.AddrPort
-	vip      netip.AddrPort
-	member   netip.AddrPort
+	family      byte
+	protocol    byte
+	mark        mark
+	state       byte
+	client      netip.AddrPort
+	vip         netip.AddrPort
+	replySource netip.AddrPort
 	// target is the destination that Fairlead chose. It equals replySource unless kube-proxy
 	// forwarded the connection to a Pod.
 	target netip.AddrPort
 	// replyDestination is the client's address, or this host's address if the connection is
 	// masqueraded.
-	back netip.AddrPort
+	replyDestination netip.AddrPort
 	// original and zone are the raw netlink attributes that identify the entry.
 	original, zone []byte
 }
@@ -55,7 +55,7 @@ func (f *flow) socket() lb.Socket {
 }
 
 // isClosed reports whether f is a closed TCP connection whose conntrack entry has not expired yet.
-func (f *flow) over() bool { return f.protocol == unix.IPPROTO_TCP && f.state >= tcpTimeWait }
+func (f *flow) isClosed() bool { return f.protocol == unix.IPPROTO_TCP && f.state >= tcpTimeWait }
 
 // dumpFlows calls each for every conntrack entry whose mark, masked with mask, equals m. The flow
 // is valid only during the call.
@@ -64,7 +64,7 @@ func dumpFlows(c *nl.Conn, m, mask mark, each func(*flow)) error {
 	a.U32(ctaMark, uint32(m))
 	a.U32(ctaMarkMask, uint32(mask))
 	var f flow
-	return c.Dump(nl.Conntrack<<8|ctGet, nl.Head(unix.AF_UNSPEC, 0), a, nl.HeadLen, func(head []byte, a nl.Attrs) error {
+	return c.Dump(nl.Conntrack<<8|ctGet, nl.Header(unix.AF_UNSPEC, 0), a, nl.HeaderLen, func(head []byte, a nl.Attrs) error {
 		f = flow{family: head[0]}
 		f.decode(a)
 		each(&f)
@@ -79,8 +79,8 @@ func (f *flow) decode(a nl.Attrs) {
 			f.original = v
 			f.client, f.vip, f.protocol = tuple(v)
 		case ctaTupleReply:
-			f.member, f.back, _ = tuple(v)
-			f.target = f.member
+			f.replySource, f.replyDestination, _ = tuple(v)
+			f.target = f.replySource
 		case ctaProtoInfo:
 			for t, tcp := range nl.Attrs(v).All() {
 				for u, state := range nl.Attrs(tcp).All() {
@@ -131,7 +131,7 @@ func (f *flow) key() (a nl.Attrs) {
 
 // delete removes the flow's conntrack entry. It returns nil if the entry does not exist.
 func (f *flow) delete(c *nl.Conn) error {
-	err := c.Do(nl.Conntrack<<8|ctDelete, 0, nl.Head(f.family, 0), f.key())
+	err := c.Do(nl.Conntrack<<8|ctDelete, 0, nl.Header(f.family, 0), f.key())
 	if errors.Is(err, unix.ENOENT) {
 		return nil
 	}
@@ -139,11 +139,11 @@ func (f *flow) delete(c *nl.Conn) error {
 }
 
 // terminate sets markTerminated on the conntrack entry, which makes the rules reset the connection.
-func (f *flow) setCut(c *nl.Conn) error {
+func (f *flow) terminate(c *nl.Conn) error {
 	a := f.key()
-	a.U32(ctaMark, uint32(markCut))
-	a.U32(ctaMarkMask, uint32(markCut))
-	err := c.Do(nl.Conntrack<<8|ctNew, 0, nl.Head(f.family, 0), a)
+	a.U32(ctaMark, uint32(markTerminated))
+	a.U32(ctaMarkMask, uint32(markTerminated))
+	err := c.Do(nl.Conntrack<<8|ctNew, 0, nl.Header(f.family, 0), a)
 	if errors.Is(err, unix.ENOENT) {
 		return nil
 	}
@@ -151,7 +151,7 @@ func (f *flow) setCut(c *nl.Conn) error {
 }
 
 // clone returns a copy of f that stays valid after the dumpFlows callback returns.
-func (f *flow) keep() flow {
+func (f *flow) clone() flow {
 	out := *f
 	out.original = append([]byte(nil), f.original...)
 	if f.zone != nil {

@@ -11,41 +11,41 @@ import (
 
 // requiredEmptyScans is the number of consecutive conntrack scans that must find no connections
 // before a drain is complete.
-const quietSweeps = 3
+const requiredEmptyScans = 3
 
 // drainingTargetKey identifies a target by its group and address.
-type leaverKey struct {
+type drainingTargetKey struct {
 	tag     tag
 	address netip.Addr
 }
 
 // drainingTarget is a draining or removed target that may still have open connections.
-type leaver struct {
+type drainingTarget struct {
 	tenant lb.TenantID
-	member lb.MemberKey
+	target lb.TargetKey
 	since  time.Time
-	// drainTimeout is the target's own drain timeout, or lb.DrainUnset to use that of the pool.
-	drainFor time.Duration
+	// setDrainTimeout is the target's own drain timeout, or lb.DrainUnset to use that of the pool.
+	drainTimeout time.Duration
 	// removed is true if the target is no longer in the configuration.
-	gone bool
+	removed bool
 	connCount
 }
 
 // drainingRouteKey identifies a route by its frontend socket, target group and target port.
-type closerKey struct {
+type drainingRouteKey struct {
 	socket lb.Socket
 	tag    tag
 	port   uint16
 }
 
 // drainingRoute is a removed or replaced route that may still have open connections.
-type closer struct {
-	closerKey
+type drainingRoute struct {
+	drainingRouteKey
 	id    lb.FrontendID
 	since time.Time
-	// drainTimeout limits how long the connections stay open. Zero means no limit.
-	drain  time.Duration
-	assign bool
+	// setDrainTimeout limits how long the connections stay open. Zero means no limit.
+	drainTimeout time.Duration
+	assign       bool
 	connCount
 }
 
@@ -54,23 +54,23 @@ type connCount struct {
 	open int64
 	// counted is true after the first scan. emptyScans counts consecutive scans that found no
 	// connections.
-	counted bool
-	quiet   int
+	counted    bool
+	emptyScans int
 }
 
-func (t *connCount) note(open int64) {
+func (t *connCount) record(open int64) {
 	t.open, t.counted = open, true
-	if t.quiet++; open > 0 {
-		t.quiet = 0
+	if t.emptyScans++; open > 0 {
+		t.emptyScans = 0
 	}
 }
 
-// isDrained reports whether enough consecutive scans have found no connections.
-func (t *connCount) ended() bool { return t.quiet >= quietSweeps }
+// stateDrained reports whether enough consecutive scans have found no connections.
+func (t *connCount) isDrained() bool { return t.emptyScans >= requiredEmptyScans }
 
 // reported returns the connection count to publish. It returns 1 before the first scan, so that the
 // drain does not appear complete.
-func (t *connCount) shown() int64 {
+func (t *connCount) reported() int64 {
 	if !t.counted {
 		return 1
 	}
@@ -87,138 +87,138 @@ type flush struct {
 }
 
 // drainState holds the targets and routes whose connections the conntrack scans track.
-type leaving struct {
-	leavers map[leaverKey]*leaver
-	closers map[closerKey]*closer
-	flushes map[flush]int
+type drainState struct {
+	drainingTargets map[drainingTargetKey]*drainingTarget
+	drainingRoutes  map[drainingRouteKey]*drainingRoute
+	flushes         map[flush]int
 	// fullScan is true until a scan has covered all of Fairlead's connections, including those left
 	// by a previous process.
-	whole bool
+	fullScan bool
 	// inherited holds the previous process's load balancer addresses until the full scan completes.
 	// The value is true if that process added the address to the host.
-	found map[netip.Addr]bool
+	inherited map[netip.Addr]bool
 	// terminated lists recently terminated connections. Only the background goroutine accesses it.
-	cut []cutFlow
+	terminated []terminatedFlow
 }
 
-func newLeaving() leaving {
-	return leaving{leavers: map[leaverKey]*leaver{}, closers: map[closerKey]*closer{}, flushes: map[flush]int{}, found: map[netip.Addr]bool{}}
+func newDrainState() drainState {
+	return drainState{drainingTargets: map[drainingTargetKey]*drainingTarget{}, drainingRoutes: map[drainingRouteKey]*drainingRoute{}, flushes: map[flush]int{}, inherited: map[netip.Addr]bool{}}
 }
 
 // retainInherited keeps all addresses found in the kernel until a full conntrack scan shows which
 // ones still have connections.
-func (d *Dataplane) holdFound() {
-	d.letGoFound()
+func (d *Dataplane) retainInherited() {
+	d.releaseInherited()
 	for a, v := range d.vips {
-		if assigned := d.assigned.ours[a]; v.have || v.users > 0 || assigned {
-			d.leaving.found[a] = assigned
-			d.use(a, 1, one(assigned))
+		if assigned := d.assigned.owned[a]; v.have || v.refs > 0 || assigned {
+			d.drains.inherited[a] = assigned
+			d.refVIP(a, 1, boolToInt(assigned))
 		}
 	}
 }
 
 // releaseInherited drops the address references that retainInherited took.
-func (d *Dataplane) letGoFound() {
-	for a, assigned := range d.leaving.found {
-		d.use(a, -1, -one(assigned))
+func (d *Dataplane) releaseInherited() {
+	for a, assigned := range d.drains.inherited {
+		d.refVIP(a, -1, -boolToInt(assigned))
 	}
-	clear(d.leaving.found)
+	clear(d.drains.inherited)
 }
 
 // replacedSlots holds the contents of a slot table before a commit.
-type departedSlots struct {
-	spread *spread
-	slots  []netip.Addr
+type replacedSlots struct {
+	slotTable *slotTable
+	slots     []netip.Addr
 }
 
 // updateDrains starts and cancels drains after a commit, and schedules a conntrack scan.
-func (d *Dataplane) leave(changes *lb.Changes, gone departed) {
+func (d *Dataplane) updateDrains(changes *lb.Changes, replaced replacedState) {
 	now := time.Now()
 	for _, c := range changes.Groups {
 		t := groupKey{c.Tenant, c.ID}.tag()
-		for _, m := range c.Members {
-			d.leaveMember(now, c.Tenant, t, d.groups[groupKey{c.Tenant, c.ID}], m)
+		for _, m := range c.Targets {
+			d.updateTargetDrain(now, c.Tenant, t, d.groups[groupKey{c.Tenant, c.ID}], m)
 		}
 	}
-	for s, old := range gone.routes {
-		d.leaveRoute(now, s, old)
+	for s, old := range replaced.routes {
+		d.startRouteDrain(now, s, old)
 	}
-	for _, s := range gone.sockets {
-		d.returnRoute(s)
-		d.hold(s)
+	for _, s := range replaced.sockets {
+		d.cancelRouteDrain(s)
+		d.updateSocketRefs(s)
 		if s.have == nil && s.owner.Port == 0 {
-			delete(d.sockets, s.at)
+			delete(d.sockets, s.key)
 		}
 	}
-	d.flushDead(changes, gone)
+	d.flushUnhealthy(changes, replaced)
 	d.publish()
 	select {
-	case d.kick <- struct{}{}:
+	case d.scanRequests <- struct{}{}:
 	default:
 	}
 }
 
-func (d *Dataplane) leaveMember(now time.Time, tenant lb.TenantID, t tag, g *group, m lb.MemberChange) {
-	key := leaverKey{t, m.Key.Address}
-	old := d.leaving.leavers[key]
+func (d *Dataplane) updateTargetDrain(now time.Time, tenant lb.TenantID, t tag, g *group, m lb.TargetChange) {
+	key := drainingTargetKey{t, m.Key.Address}
+	old := d.drains.drainingTargets[key]
 	switch {
 	case m.New != nil && m.New.Draining:
-		l := &leaver{tenant: tenant, member: m.Key, since: now, drainFor: m.New.DrainFor}
-		if old != nil && old.member == m.Key {
+		l := &drainingTarget{tenant: tenant, target: m.Key, since: now, drainTimeout: m.New.DrainTimeout}
+		if old != nil && old.target == m.Key {
 			l.since, l.connCount = old.since, old.connCount
 		}
-		d.leaving.leavers[key] = l
+		d.drains.drainingTargets[key] = l
 	case m.New != nil:
-		delete(d.leaving.leavers, key)
+		delete(d.drains.drainingTargets, key)
 	default:
-		d.leaving.flushes[flush{tag: t, address: m.Key.Address}] = 0
+		d.drains.flushes[flush{tag: t, address: m.Key.Address}] = 0
 		if g != nil {
 			if _, ok := g.addresses[m.Key.Address]; ok { // Another target has the same address, so their connections are indistinguishable.
 				return
 			}
 		}
-		l := &leaver{tenant: tenant, member: m.Key, since: now, drainFor: lb.DrainUnset, gone: true}
+		l := &drainingTarget{tenant: tenant, target: m.Key, since: now, drainTimeout: lb.DrainUnset, removed: true}
 		if m.Old.Draining {
-			l.drainFor = m.Old.DrainFor
+			l.drainTimeout = m.Old.DrainTimeout
 		}
-		if old != nil && old.member == m.Key {
+		if old != nil && old.target == m.Key {
 			l.since, l.connCount = old.since, old.connCount
 		}
-		d.leaving.leavers[key] = l
+		d.drains.drainingTargets[key] = l
 	}
 }
 
 // startRouteDrain starts draining the old route of s, unless the new route has the same target
 // group and port.
-func (d *Dataplane) leaveRoute(now time.Time, s *socket, old *route) {
+func (d *Dataplane) startRouteDrain(now time.Time, s *socket, old *route) {
 	if s.have != nil && s.have.tag == old.tag && s.have.port == old.port {
 		return
 	}
-	k := closerKey{s.at, old.tag, old.port}
-	if d.leaving.closers[k] != nil {
+	k := drainingRouteKey{s.key, old.tag, old.port}
+	if d.drains.drainingRoutes[k] != nil {
 		return
 	}
-	d.leaving.closers[k] = &closer{closerKey: k, id: old.id, since: now, drain: old.drain, assign: old.assign}
-	d.use(s.at.Address, 1, one(old.assign))
+	d.drains.drainingRoutes[k] = &drainingRoute{drainingRouteKey: k, id: old.id, since: now, drainTimeout: old.drainTimeout, assign: old.assign}
+	d.refVIP(s.key.Address, 1, boolToInt(old.assign))
 }
 
 // cancelRouteDrain stops draining a route that s uses again.
-func (d *Dataplane) returnRoute(s *socket) {
+func (d *Dataplane) cancelRouteDrain(s *socket) {
 	if s.have == nil {
 		return
 	}
-	k := closerKey{s.at, s.have.tag, s.have.port}
-	if c := d.leaving.closers[k]; c != nil {
-		delete(d.leaving.closers, k)
-		d.use(s.at.Address, -1, -one(c.assign))
+	k := drainingRouteKey{s.key, s.have.tag, s.have.port}
+	if c := d.drains.drainingRoutes[k]; c != nil {
+		delete(d.drains.drainingRoutes, k)
+		d.refVIP(s.key.Address, -1, -boolToInt(c.assign))
 	}
 }
 
 // flushUnhealthy schedules conntrack flushes for unhealthy targets, so that their UDP flows move to
 // other targets.
-func (d *Dataplane) flushDead(changes *lb.Changes, gone departed) {
-	dead := func(s *spread, a netip.Addr) {
-		if s.pool == nil || d.health.Of(s.key.Check, a) != lb.Unhealthy {
+func (d *Dataplane) flushUnhealthy(changes *lb.Changes, replaced replacedState) {
+	flushIfUnhealthy := func(s *slotTable, a netip.Addr) {
+		if s.pool == nil || d.health.Status(s.key.Check, a) != lb.Unhealthy {
 			return
 		}
 		for _, b := range s.have {
@@ -226,17 +226,17 @@ func (d *Dataplane) flushDead(changes *lb.Changes, gone departed) {
 				return
 			}
 		}
-		d.leaving.flushes[flush{mark: s.mark, tag: s.tag, address: a}] = 0
+		d.drains.flushes[flush{mark: s.mark, tag: s.tag, address: a}] = 0
 	}
-	for _, g := range gone.slots {
+	for _, g := range replaced.slots {
 		seen := map[netip.Addr]struct{}{}
 		for i, a := range g.slots {
-			if a != at(g.spread.have, i) {
+			if a != slotAt(g.slotTable.have, i) {
 				seen[a] = struct{}{}
 			}
 		}
 		for a := range seen {
-			dead(g.spread, a)
+			flushIfUnhealthy(g.slotTable, a)
 		}
 	}
 	for _, c := range changes.Health {
@@ -245,7 +245,7 @@ func (d *Dataplane) flushDead(changes *lb.Changes, gone departed) {
 		}
 		for s := range d.byCheck[c.Probe.Check] {
 			if _, ok := s.group.addresses[c.Probe.Address]; ok {
-				dead(s, c.Probe.Address)
+				flushIfUnhealthy(s, c.Probe.Address)
 			}
 		}
 	}
@@ -253,28 +253,28 @@ func (d *Dataplane) flushDead(changes *lb.Changes, gone departed) {
 
 // publish stores the latest connection counts for Observe and signals Changed if they differ.
 func (d *Dataplane) publish() {
-	o := dataplane.Observation{Draining: map[lb.TenantID]map[lb.MemberKey]int64{}, Closing: map[lb.FrontendID]int64{}}
-	for _, l := range d.leaving.leavers {
-		open := l.shown()
-		if open == 0 || l.ended() || l.member.UID == "" || l.gone && d.serving[tenantMember{l.tenant, l.member}] > 0 {
+	o := dataplane.Observation{Draining: map[lb.TenantID]map[lb.TargetKey]int64{}, Closing: map[lb.FrontendID]int64{}}
+	for _, l := range d.drains.drainingTargets {
+		open := l.reported()
+		if open == 0 || l.isDrained() || l.target.UID == "" || l.removed && d.serving[tenantTarget{l.tenant, l.target}] > 0 {
 			continue
 		}
 		of := o.Draining[l.tenant]
 		if of == nil {
-			of = map[lb.MemberKey]int64{}
+			of = map[lb.TargetKey]int64{}
 			o.Draining[l.tenant] = of
 		}
-		of[l.member] += open
+		of[l.target] += open
 	}
-	for _, c := range d.leaving.closers {
-		open := c.shown()
-		if _, ok := d.frontends[c.id]; ok || open == 0 || c.ended() || c.id.Port == 0 {
+	for _, c := range d.drains.drainingRoutes {
+		open := c.reported()
+		if _, ok := d.frontends[c.id]; ok || open == 0 || c.isDrained() || c.id.Port == 0 {
 			continue
 		}
 		o.Closing[c.id] += open
 	}
-	for a := range d.leaving.found {
-		if v := d.vips[a]; v != nil && v.users == 1 { // No frontend or draining route reports this address as in use.
+	for a := range d.drains.inherited {
+		if v := d.vips[a]; v != nil && v.refs == 1 { // No frontend or draining route reports this address as in use.
 			o.Closing[lb.FrontendID{Address: a}]++
 		}
 	}

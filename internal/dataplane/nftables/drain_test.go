@@ -13,27 +13,27 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-func draining(after time.Duration) func(*lb.Member) {
-	return func(m *lb.Member) { m.Draining, m.DrainFor = true, after }
+func draining(after time.Duration) func(*lb.Target) {
+	return func(m *lb.Target) { m.Draining, m.DrainTimeout = true, after }
 }
 
-func key(n int) lb.MemberKey { m := member(n, false); return m.Key() }
+func key(n int) lb.TargetKey { m := newTarget(n, false); return m.Key() }
 
 func webID() lb.FrontendID { return simple().Tenants["acme"].Frontends[0].ID }
 
 // draining returns the reported connection count of draining target n.
-func (w *world) draining(n int) int64 { return w.dp.Observe().Draining["acme"][key(n)] }
+func (w *testEnv) draining(n int) int64 { return w.dp.Observe().Draining["acme"][key(n)] }
 
 func TestDrainCountsConnections(t *testing.T) {
-	w := newWorld(t)
+	w := newTestEnv(t)
 	w.serve(8080, 11, 12)
-	w.apply(simple(member(11, false)))
+	w.apply(simple(newTarget(11, false)))
 	a, b := w.mustDial("", vip), w.mustDial("", vip)
-	w.apply(simple(member(11, false, draining(0)), member(12, false)))
+	w.apply(simple(newTarget(11, false, draining(0)), newTarget(12, false)))
 	if w.draining(11) == 0 {
 		t.Error("draining target reports 0 connections before the first scan")
 	}
-	if got := w.spread("", vip, 10); got["10.2.0.12"] != 10 {
+	if got := w.distribution("", vip, 10); got["10.2.0.12"] != 10 {
 		t.Errorf("new connections = %v, want all on 10.2.0.12", got)
 	}
 	w.eventually("two connections are counted", func() bool { return w.draining(11) == 2 })
@@ -52,20 +52,20 @@ func TestDrainCountsConnections(t *testing.T) {
 }
 
 func TestDrainTimeoutTerminatesConnections(t *testing.T) {
-	for name, after := range map[string]func(p *lb.Program) *lb.Program{
-		"draining": func(*lb.Program) *lb.Program {
-			return simple(member(11, false, draining(time.Second)), member(12, false))
+	for name, after := range map[string]func(p *lb.Config) *lb.Config{
+		"draining": func(*lb.Config) *lb.Config {
+			return simple(newTarget(11, false, draining(time.Second)), newTarget(12, false))
 		},
-		"removed": func(*lb.Program) *lb.Program {
-			p := simple(member(12, false))
+		"removed": func(*lb.Config) *lb.Config {
+			p := simple(newTarget(12, false))
 			p.Tenants["acme"].Pools["web"].DrainTimeout = time.Second
 			return p
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
+			w := newTestEnv(t)
 			w.serve(8080, 11, 12)
-			p := simple(member(11, false))
+			p := simple(newTarget(11, false))
 			p.Tenants["acme"].Pools["web"].DrainTimeout = time.Second
 			w.apply(p)
 			s, idle := w.mustDial("", vip), w.mustDial("", vip)
@@ -99,8 +99,8 @@ func TestDrainTimeoutTerminatesConnections(t *testing.T) {
 
 // The client only reads, so the rules must rewrite a packet from the target into a reset.
 func TestTerminationResetsReadOnlyClient(t *testing.T) {
-	w := newWorld(t)
-	l, err := w.members.Listen("tcp", "10.2.0.11:8080")
+	w := newTestEnv(t)
+	l, err := w.targets.Listen("tcp", "10.2.0.11:8080")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,9 +121,9 @@ func TestTerminationResetsReadOnlyClient(t *testing.T) {
 		}
 		accepted <- err
 	}()
-	w.apply(simple(member(11, false)))
+	w.apply(simple(newTarget(11, false)))
 	s := w.mustDial("", vip)
-	w.apply(simple(member(11, false, draining(500*time.Millisecond))))
+	w.apply(simple(newTarget(11, false, draining(500*time.Millisecond))))
 	s.SetReadDeadline(time.Now().Add(5 * time.Second))
 	if _, err := io.Copy(io.Discard, s); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("client: got %v, want a reset", err)
@@ -139,11 +139,11 @@ func TestTerminationResetsReadOnlyClient(t *testing.T) {
 }
 
 func TestRemovedFrontendKeepsConnections(t *testing.T) {
-	w := newWorld(t)
+	w := newTestEnv(t)
 	w.serve(8080, 11)
-	w.apply(simple(member(11, false)))
+	w.apply(simple(newTarget(11, false)))
 	s := w.mustDial("", vip)
-	w.apply(newProgram().done())
+	w.apply(newConfigBuilder().build())
 	closing := func() int64 { return w.dp.Observe().Closing[webID()] }
 	if closing() == 0 {
 		t.Error("removed frontend reports 0 connections while one is open")
@@ -156,22 +156,22 @@ func TestRemovedFrontendKeepsConnections(t *testing.T) {
 	}
 	s.Close()
 	w.eventually("no connections remain", func() bool { return closing() == 0 })
-	w.eventually("the table is empty", func() bool { return !w.elements() })
+	w.eventually("the table is empty", func() bool { return !w.hasElements() })
 }
 
 // hasElements reports whether the table contains any set elements.
-func (w *world) elements() bool {
+func (w *testEnv) hasElements() bool {
 	out := w.run(w.host, "nft", "list", "table", "inet", "fairlead")
 	out, _, _ = strings.Cut(out, "set forward_attempted") // Elements of the remaining sets expire.
 	return slotLists.MatchString(out) || elementLists.MatchString(out)
 }
 
 func TestTargetPortChangeDrainsOldConnections(t *testing.T) {
-	w := newWorld(t)
+	w := newTestEnv(t)
 	w.serve(8080, 11)
 	w.serve(9090, 11)
-	p := func(port uint16) *lb.Program {
-		p := simple(member(11, false))
+	p := func(port uint16) *lb.Config {
+		p := simple(newTarget(11, false))
 		p.Tenants["acme"].Pools["web"].Port = port
 		p.Tenants["acme"].Pools["web"].DrainTimeout = time.Second
 		return p
@@ -192,9 +192,9 @@ func TestTargetPortChangeDrainsOldConnections(t *testing.T) {
 // Terminating a connection takes one netlink request, so a large drain could delay Close for a long
 // time.
 func TestCloseInterruptsLargeDrain(t *testing.T) {
-	w := newWorld(t)
+	w := newTestEnv(t)
 	w.dp.Close(w.ctx)
-	if n := w.dp.EndAfterClose(1000); n > 0 {
+	if n := w.dp.TerminateAfterClose(1000); n > 0 {
 		t.Errorf("got %d connections terminated after Close, want 0", n)
 	}
 }

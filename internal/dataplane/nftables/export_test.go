@@ -11,18 +11,18 @@ import (
 // Compare immediately runs the full drift check, which normally runs at most once a minute.
 func (d *Dataplane) Compare() error {
 	d.mu.Lock()
-	commits := d.guarded.commits
+	commits := d.drift.commits
 	d.mu.Unlock()
 	return d.compare(commits)
 }
 
 // TerminateAfterClose simulates a scan that has n connections queued when the data plane closes. It
 // returns how many of them the scan terminates.
-func (d *Dataplane) EndAfterClose(n int) int {
-	s := &sweep{d: d, now: time.Now(), cut: make([]flow, n)}
-	for i := range s.cut {
-		s.cut[i].protocol = unix.IPPROTO_TCP
+func (d *Dataplane) TerminateAfterClose(n int) int {
+	s := &scan{d: d, now: time.Now(), toTerminate: make([]flow, n)}
+	for i := range s.toTerminate {
+		s.toTerminate[i].protocol = unix.IPPROTO_TCP
 	}
-	s.act()
-	return len(s.cut)
+	s.terminateQueued()
+	return len(s.toTerminate)
 }

@@ -36,19 +36,19 @@ func sortElements(s string) string {
 // do.
 var layoutVersion = regexp.MustCompile(`layout [0-9a-f]{16}`)
 
-func programs() map[string]*lb.Program {
+func goldenConfigs() map[string]*lb.Config {
 	client := func(p *lb.Pool) { p.Hash = lb.HashClientIP }
-	keep := func(p *lb.Pool) { p.KeepClient = true }
+	keep := func(p *lb.Pool) { p.PreserveSourceIP = true }
 	limited := func(f *lb.Frontend) {
 		f.Sources = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("10.1.0.0/16"), netip.MustParsePrefix("192.0.2.7/32"), netip.MustParsePrefix("2001:db8::/32")}
 	}
-	return map[string]*lb.Program{
-		"empty": newProgram().done(),
-		"one":   simple(member(11, false), member(12, false)),
-		"full": newProgram().
-			group("acme", "nodes", member(11, false), member(12, false)).
-			group("acme", "nodes6", member(11, true)).
-			group("globex", "nodes", member(13, false)).
+	return map[string]*lb.Config{
+		"empty": newConfigBuilder().build(),
+		"one":   simple(newTarget(11, false), newTarget(12, false)),
+		"full": newConfigBuilder().
+			group("acme", "nodes", newTarget(11, false), newTarget(12, false)).
+			group("acme", "nodes6", newTarget(11, true)).
+			group("globex", "nodes", newTarget(13, false)).
 			pool("acme", "web", "nodes", 8080).
 			pool("acme", "dns", "nodes", 5353, client).
 			pool("acme", "web6", "nodes6", 8080, keep).
@@ -57,16 +57,16 @@ func programs() map[string]*lb.Program {
 			frontend("acme", "web", lb.TCP, "198.18.0.1:80", "web", limited).
 			frontend("acme", "web", lb.TCP, "[2001:db8::1]:80", "web6", limited).
 			frontend("globex", "m3ua", lb.SCTP, "198.18.0.1:2905", "m3ua").
-			done(),
+			build(),
 	}
 }
 
 // TestTableMatchesGolden compares the output of `nft list` with testdata and verifies that nft can
 // load it again.
 func TestTableMatchesGolden(t *testing.T) {
-	for name, p := range programs() {
+	for name, p := range goldenConfigs() {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
+			w := newTestEnv(t)
 			w.apply(p)
 			listed := w.run(w.host, "nft", "list", "table", "inet", "fairlead")
 			w.reload(listed)
@@ -92,7 +92,7 @@ func TestTableMatchesGolden(t *testing.T) {
 }
 
 // reload loads a listing into a new network namespace and verifies that nft lists it unchanged.
-func (w *world) reload(listed string) {
+func (w *testEnv) reload(listed string) {
 	w.t.Helper()
 	file := filepath.Join(w.t.TempDir(), "listed.nft")
 	if err := os.WriteFile(file, []byte(listed), 0o644); err != nil {

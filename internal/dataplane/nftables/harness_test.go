@@ -28,38 +28,38 @@ import (
 // testEnv connects three network namespaces: a client, the data plane's host, and the targets.
 //
 //	client 10.1.0.2, fd01::2 ── host 10.1.0.1, 10.2.0.1 ── targets 10.2.0.11-15, fd02::11-15
-type world struct {
+type testEnv struct {
 	t                     *testing.T
-	client, host, members *netns.Namespace
+	client, host, targets *netns.Namespace
 	dp                    *nftables.Dataplane
-	program               *lb.Program
+	config                *lb.Config
 	options               nftables.Options
 	ctx                   context.Context
 	log                   *bytes.Buffer
 }
 
-func newWorld(t *testing.T) *world {
+func newTestEnv(t *testing.T) *testEnv {
 	t.Helper()
 	n := netns.New()
 	t.Cleanup(n.Close)
-	w := &world{t: t, client: n.Namespace("client"), host: n.Namespace("host"), members: n.Namespace("targets")}
-	for _, ns := range []*netns.Namespace{w.client, w.host, w.members} {
-		ns.Set("ipv6/conf/default/accept_dad", "0") // Make link-local addresses usable immediately.
+	w := &testEnv{t: t, client: n.Namespace("client"), host: n.Namespace("host"), targets: n.Namespace("targets")}
+	for _, ns := range []*netns.Namespace{w.client, w.host, w.targets} {
+		ns.Sysctl("ipv6/conf/default/accept_dad", "0") // Make link-local addresses usable immediately.
 	}
 	w.host.Link("clients", w.client, "host")
-	w.host.Link("targets", w.members, "host")
+	w.host.Link("targets", w.targets, "host")
 	w.client.Address("host", "10.1.0.2/24", "10.1.0.3/24", "10.1.0.4/24", "fd01::2/64", "fd01::3/64")
 	w.host.Address("clients", "10.1.0.1/24", "fd01::1/64")
 	w.host.Address("targets", "10.2.0.1/24", "fd02::1/64")
 	for i := range 5 {
-		w.members.Address("host", fmt.Sprintf("10.2.0.%d/24", 11+i), fmt.Sprintf("fd02::%d/64", 11+i))
+		w.targets.Address("host", fmt.Sprintf("10.2.0.%d/24", 11+i), fmt.Sprintf("fd02::%d/64", 11+i))
 	}
 	w.client.Route("0.0.0.0/0", "10.1.0.1")
 	w.client.Route("::/0", "fd01::1")
-	w.members.Route("0.0.0.0/0", "10.2.0.1")
-	w.members.Route("::/0", "fd02::1")
-	w.host.Set("ipv4/ip_forward", "1")
-	w.host.Set("ipv6/conf/all/forwarding", "1")
+	w.targets.Route("0.0.0.0/0", "10.2.0.1")
+	w.targets.Route("::/0", "fd02::1")
+	w.host.Sysctl("ipv4/ip_forward", "1")
+	w.host.Sysctl("ipv6/conf/all/forwarding", "1")
 	if err := n.Err(); err != nil {
 		t.Fatal(err)
 	}
@@ -90,12 +90,12 @@ func (l *lockedWriter) Write(b []byte) (int, error) {
 }
 
 // start creates a data plane in the host's namespace.
-func (w *world) start() {
+func (w *testEnv) start() {
 	w.t.Helper()
 	w.startIn(w.host)
 }
 
-func (w *world) startIn(ns *netns.Namespace) {
+func (w *testEnv) startIn(ns *netns.Namespace) {
 	w.t.Helper()
 	err := ns.Do(func() (err error) {
 		w.dp, err = nftables.New(w.options)
@@ -110,30 +110,30 @@ func (w *world) startIn(ns *netns.Namespace) {
 
 // restart replaces the data plane as a process restart would. The next apply sends the whole
 // configuration.
-func (w *world) restart() dataplane.Drift {
+func (w *testEnv) restart() dataplane.Drift {
 	w.t.Helper()
 	w.dp.Close(w.ctx)
 	w.start()
-	d, err := w.dp.Recover(w.ctx, w.program)
+	d, err := w.dp.Recover(w.ctx, w.config)
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	w.program = nil
+	w.config = nil
 	return d
 }
 
-func (w *world) apply(p *lb.Program) dataplane.Outcome {
+func (w *testEnv) apply(p *lb.Config) dataplane.Outcome {
 	w.t.Helper()
-	o, err := w.dp.Apply(w.ctx, p, lb.Diff(w.program, p))
+	o, err := w.dp.Apply(w.ctx, p, lb.Diff(w.config, p))
 	if err != nil {
 		w.t.Fatalf("apply: %v", err)
 	}
-	w.program = p
+	w.config = p
 	return o
 }
 
 // run runs a command in ns and returns its output.
-func (w *world) run(ns *netns.Namespace, name string, args ...string) string {
+func (w *testEnv) run(ns *netns.Namespace, name string, args ...string) string {
 	cmd := exec.Command(name, args...)
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
@@ -147,19 +147,19 @@ func (w *world) run(ns *netns.Namespace, name string, args ...string) string {
 	return out.String()
 }
 
-func (w *world) eventually(what string, is func() bool) {
+func (w *testEnv) eventually(what string, is func() bool) {
 	w.t.Helper()
 	poll.True(w.t, 20*time.Second, what, is)
 }
 
 // serve starts TCP servers on the given targets. Each server sends its own and the client's
 // address, then echoes its input.
-func (w *world) serve(port int, members ...int) {
+func (w *testEnv) serve(port int, targets ...int) {
 	w.t.Helper()
-	for _, m := range members {
+	for _, m := range targets {
 		for _, format := range []string{"10.2.0.%d", "fd02::%d"} {
 			a := fmt.Sprintf(format, m)
-			l, err := w.members.Listen("tcp", net.JoinHostPort(a, fmt.Sprint(port)))
+			l, err := w.targets.Listen("tcp", net.JoinHostPort(a, fmt.Sprint(port)))
 			if err != nil {
 				w.t.Fatal(err)
 			}
@@ -183,12 +183,12 @@ func (w *world) serve(port int, members ...int) {
 }
 
 // serveUDP starts UDP servers on the given targets. Each server replies with its own address.
-func (w *world) serveUDP(port int, members ...int) {
+func (w *testEnv) serveUDP(port int, targets ...int) {
 	w.t.Helper()
-	for _, m := range members {
+	for _, m := range targets {
 		for _, format := range []string{"10.2.0.%d", "fd02::%d"} {
 			a := fmt.Sprintf(format, m)
-			c, err := w.members.ListenPacket("udp", net.JoinHostPort(a, fmt.Sprint(port)))
+			c, err := w.targets.ListenPacket("udp", net.JoinHostPort(a, fmt.Sprint(port)))
 			if err != nil {
 				w.t.Fatal(err)
 			}
@@ -210,10 +210,10 @@ func (w *world) serveUDP(port int, members ...int) {
 // session is a client's connection.
 type session struct {
 	net.Conn
-	member, seen string
+	target, seenSource string
 }
 
-func (w *world) dial(ns *netns.Namespace, from, to string) (*session, error) {
+func (w *testEnv) dial(ns *netns.Namespace, from, to string) (*session, error) {
 	d := net.Dialer{Timeout: 2 * time.Second, KeepAlive: -1}
 	if from != "" {
 		if _, err := netip.ParseAddr(from); err == nil {
@@ -241,12 +241,12 @@ func (w *world) dial(ns *netns.Namespace, from, to string) (*session, error) {
 		line = append(line, b...)
 	}
 	c.SetReadDeadline(time.Time{})
-	fmt.Sscan(string(line), &s.member, &s.seen)
+	fmt.Sscan(string(line), &s.target, &s.seenSource)
 	w.t.Cleanup(func() { c.Close() })
 	return s, nil
 }
 
-func (w *world) mustDial(from, to string) *session {
+func (w *testEnv) mustDial(from, to string) *session {
 	w.t.Helper()
 	s, err := w.dial(w.client, from, to)
 	if err != nil {
@@ -272,12 +272,12 @@ func (s *session) echo() error {
 }
 
 // distribution opens n connections and returns the count per target.
-func (w *world) spread(from, to string, n int) map[string]int {
+func (w *testEnv) distribution(from, to string, n int) map[string]int {
 	w.t.Helper()
 	out := map[string]int{}
 	for range n {
 		s := w.mustDial(from, to)
-		out[s.member]++
+		out[s.target]++
 		s.Close()
 	}
 	return out
@@ -285,7 +285,7 @@ func (w *world) spread(from, to string, n int) map[string]int {
 
 // queryUDP sends a datagram and returns the address of the target that replies, or "" if there is
 // no reply.
-func ask(c net.Conn) string {
+func queryUDP(c net.Conn) string {
 	b := make([]byte, 100)
 	for range 4 {
 		if _, err := c.Write([]byte("?")); err != nil {
@@ -299,7 +299,7 @@ func ask(c net.Conn) string {
 	return ""
 }
 
-func (w *world) dialUDP(to string) net.Conn {
+func (w *testEnv) dialUDP(to string) net.Conn {
 	w.t.Helper()
 	c, err := w.client.Dial(w.ctx, net.Dialer{}, "udp", to)
 	if err != nil {
@@ -309,15 +309,15 @@ func (w *world) dialUDP(to string) net.Conn {
 	return c
 }
 
-type programmer struct {
-	p *lb.Program
+type configBuilder struct {
+	p *lb.Config
 }
 
-func newProgram() *programmer {
-	return &programmer{&lb.Program{Tenants: map[lb.TenantID]*lb.Snapshot{}}}
+func newConfigBuilder() *configBuilder {
+	return &configBuilder{&lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{}}}
 }
 
-func (b *programmer) tenant(t lb.TenantID) *lb.Snapshot {
+func (b *configBuilder) tenant(t lb.TenantID) *lb.Snapshot {
 	s := b.p.Tenants[t]
 	if s == nil {
 		s = &lb.Snapshot{Pools: map[lb.PoolID]*lb.Pool{}, Groups: map[lb.GroupID]*lb.Group{}}
@@ -326,8 +326,8 @@ func (b *programmer) tenant(t lb.TenantID) *lb.Snapshot {
 	return s
 }
 
-func member(n int, six bool, edit ...func(*lb.Member)) lb.Member {
-	m := lb.Member{UID: fmt.Sprintf("uid-%d", n), Name: fmt.Sprintf("m%d", n), Address: netip.AddrFrom4([4]byte{10, 2, 0, byte(n)}), Weight: 1, Ready: true, DrainFor: lb.DrainUnset}
+func newTarget(n int, six bool, edit ...func(*lb.Target)) lb.Target {
+	m := lb.Target{UID: fmt.Sprintf("uid-%d", n), Name: fmt.Sprintf("m%d", n), Address: netip.AddrFrom4([4]byte{10, 2, 0, byte(n)}), Weight: 1, Ready: true, DrainTimeout: lb.DrainUnset}
 	if six {
 		m.Address = netip.MustParseAddr(fmt.Sprintf("fd02::%d", n))
 	}
@@ -338,12 +338,12 @@ func member(n int, six bool, edit ...func(*lb.Member)) lb.Member {
 }
 
 // group adds a target group to a tenant.
-func (b *programmer) group(t lb.TenantID, id lb.GroupID, members ...lb.Member) *programmer {
-	b.tenant(t).Groups[id] = &lb.Group{ID: id, Members: members}
+func (b *configBuilder) group(t lb.TenantID, id lb.GroupID, targets ...lb.Target) *configBuilder {
+	b.tenant(t).Groups[id] = &lb.Group{ID: id, Targets: targets}
 	return b
 }
 
-func (b *programmer) pool(t lb.TenantID, id lb.PoolID, g lb.GroupID, port uint16, edit ...func(*lb.Pool)) *programmer {
+func (b *configBuilder) pool(t lb.TenantID, id lb.PoolID, g lb.GroupID, port uint16, edit ...func(*lb.Pool)) *configBuilder {
 	p := &lb.Pool{ID: id, Group: g, Port: port, Hash: lb.HashFlow, FailOpen: true, DrainTimeout: 5 * time.Minute}
 	for _, e := range edit {
 		e(p)
@@ -352,7 +352,7 @@ func (b *programmer) pool(t lb.TenantID, id lb.PoolID, g lb.GroupID, port uint16
 	return b
 }
 
-func (b *programmer) frontend(t lb.TenantID, name string, proto lb.Protocol, at string, pool lb.PoolID, edit ...func(*lb.Frontend)) *programmer {
+func (b *configBuilder) frontend(t lb.TenantID, name string, proto lb.Protocol, at string, pool lb.PoolID, edit ...func(*lb.Frontend)) *configBuilder {
 	a := netip.MustParseAddrPort(at)
 	f := &lb.Frontend{ID: lb.FrontendID{Tenant: t, LoadBalancer: name, Address: a.Addr(), Protocol: proto, Port: a.Port()}, Pool: pool}
 	for _, e := range edit {
@@ -363,7 +363,7 @@ func (b *programmer) frontend(t lb.TenantID, name string, proto lb.Protocol, at 
 }
 
 // health sets the targets' results for health check c.
-func (b *programmer) health(c lb.Check, v lb.Verdicts) *programmer {
+func (b *configBuilder) health(c lb.Check, v lb.HealthStatuses) *configBuilder {
 	if b.p.Health == nil {
 		b.p.Health = lb.Health{}
 	}
@@ -371,7 +371,7 @@ func (b *programmer) health(c lb.Check, v lb.Verdicts) *programmer {
 	return b
 }
 
-func (b *programmer) done() *lb.Program {
+func (b *configBuilder) build() *lb.Config {
 	for _, s := range b.p.Tenants {
 		sortFrontends(s.Frontends)
 		for _, f := range s.Frontends {
@@ -383,7 +383,7 @@ func (b *programmer) done() *lb.Program {
 }
 
 // load runs `nft -f` with the given rules on the host.
-func (w *world) load(rules string) {
+func (w *testEnv) load(rules string) {
 	w.t.Helper()
 	file := filepath.Join(w.t.TempDir(), "rules.nft")
 	if err := os.WriteFile(file, []byte(rules), 0o600); err != nil {
@@ -411,7 +411,7 @@ func (o *output) String() string {
 }
 
 // background starts a command and kills it when the test ends.
-func (w *world) background(ns *netns.Namespace, name string, args ...string) *output {
+func (w *testEnv) background(ns *netns.Namespace, name string, args ...string) *output {
 	w.t.Helper()
 	out := &output{}
 	cmd := exec.Command(name, args...)

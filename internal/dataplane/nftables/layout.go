@@ -24,28 +24,28 @@ const (
 
 // family holds the sets, chain names and header offsets for IPv4 or IPv6.
 type family struct {
-	suffix   string
-	nfproto  byte
-	addrType uint32
-	addrLen  int
-	saddr    uint32 // offset of the source address in the network header
-	daddr    uint32
-	userdata []byte // type information that `nft list` needs to print the slots map
-	fe, port *set
-	node     *set
-	vips     *set
+	suffix           string
+	nfproto          byte
+	addrType         uint32
+	addrLen          int
+	saddr            uint32 // offset of the source address in the network header
+	daddr            uint32
+	userdata         []byte // type information that `nft list` needs to print the slots map
+	frontends, ports *set
+	slots            *set
+	vips             *set
 	// assigned is the subset of vips that Fairlead itself added to the host.
-	assigned *set
-	members  *set
+	assigned    *set
+	targetAddrs *set
 	// restrictedFrontends maps frontends with source ranges to their marks. The rules consult it
 	// after checking the client's address.
-	admitted *set
-	limited  *set
+	restrictedFrontends *set
+	restricted          *set
 	// sources holds one set of allowed source ranges per IP protocol number. A single set with the
 	// protocol in its key would be simpler, but nft 1.0.6 cannot restore it on Linux 7.3.
-	sources               map[byte]*set
-	registers             registers
-	vip, spray, translate string // chain names
+	sources                     map[byte]*set
+	registers                   registers
+	vip, selectChain, translate string // chain names
 }
 
 // registers holds the register numbers that the nft command would choose. With other numbers, nft
@@ -96,10 +96,10 @@ type layout struct {
 	// targetPorts holds the protocol and port of targets whose pool preserves source IPs. The key
 	// includes the protocol because the kernel would store a port-only set as a bitmap, whose updates
 	// walk all elements.
-	targets *set
-	groups  *set
-	sets    []*set
-	version string
+	targetPorts *set
+	marks       *set
+	sets        []*set
+	version     string
 
 	forward, reply pathCheck
 }
@@ -108,16 +108,16 @@ func newLayout(table string) *layout {
 	l := &layout{table: table}
 	l.v4 = l.newFamily(family{
 		suffix: "4", nfproto: unix.NFPROTO_IPV4, addrType: typeIPv4, addrLen: 4, saddr: 12, daddr: 16,
-		userdata: userdataSlots4, vip: "vip4", spray: "select_target4", translate: "translate4",
+		userdata: userdataSlots4, vip: "vip4", selectChain: "select_target4", translate: "translate4",
 		registers: registers{proto: 9, port: 10, hashSource: 14, hashPort: 15},
 	})
 	l.v6 = l.newFamily(family{
 		suffix: "6", nfproto: unix.NFPROTO_IPV6, addrType: typeIPv6, addrLen: 16, saddr: 8, daddr: 24,
-		userdata: userdataSlots6, vip: "vip6", spray: "select_target6", translate: "translate6",
+		userdata: userdataSlots6, vip: "vip6", selectChain: "select_target6", translate: "translate6",
 		registers: registers{proto: 2, port: 13, hashSource: 14, hashPort: 18},
 	})
-	l.targets = l.add(&set{name: "target_ports", keyType: concat(typeProto, typeService), keyLen: 8})
-	l.groups = l.add(&set{name: "marks", keyType: typeMark, keyLen: 4, userdata: userdataHost})
+	l.targetPorts = l.add(&set{name: "target_ports", keyType: concat(typeProto, typeService), keyLen: 8})
+	l.marks = l.add(&set{name: "marks", keyType: typeMark, keyLen: 4, userdata: userdataHost})
 	l.forward, l.reply = l.newPathCheck("forward", dataplane.ForwardDropped), l.newPathCheck("reply", dataplane.NoReplies)
 	b := &nl.Batch{}
 	l.addTo(b, "")
@@ -136,14 +136,14 @@ func (l *layout) add(s *set) *set {
 func (l *layout) newFamily(f family) *family {
 	frontend := concat(f.addrType, typeProto, typeService)
 	length := uint32(f.addrLen) + 8
-	f.fe = l.add(&set{name: "frontends" + f.suffix, keyType: frontend, keyLen: length, dataType: typeMark, dataLen: 4, counter: true, userdata: userdataHostData})
-	f.port = l.add(&set{name: "ports" + f.suffix, keyType: frontend, keyLen: length, dataType: typeService, dataLen: 2, userdata: userdataNetData})
-	f.node = l.add(&set{name: "slots" + f.suffix, keyType: concat(typeMark, typeInteger), keyLen: 8, dataType: f.addrType, dataLen: uint32(f.addrLen), userdata: f.userdata})
+	f.frontends = l.add(&set{name: "frontends" + f.suffix, keyType: frontend, keyLen: length, dataType: typeMark, dataLen: 4, counter: true, userdata: userdataHostData})
+	f.ports = l.add(&set{name: "ports" + f.suffix, keyType: frontend, keyLen: length, dataType: typeService, dataLen: 2, userdata: userdataNetData})
+	f.slots = l.add(&set{name: "slots" + f.suffix, keyType: concat(typeMark, typeInteger), keyLen: 8, dataType: f.addrType, dataLen: uint32(f.addrLen), userdata: f.userdata})
 	f.vips = l.add(&set{name: "vips" + f.suffix, keyType: f.addrType, keyLen: uint32(f.addrLen), userdata: userdataNet})
 	f.assigned = l.add(&set{name: "assigned" + f.suffix, keyType: f.addrType, keyLen: uint32(f.addrLen), userdata: userdataNet})
-	f.members = l.add(&set{name: "targets" + f.suffix, keyType: f.addrType, keyLen: uint32(f.addrLen), userdata: userdataNet})
-	f.admitted = l.add(&set{name: "restricted_frontends" + f.suffix, keyType: frontend, keyLen: length, dataType: typeMark, dataLen: 4, counter: true, userdata: userdataHostData})
-	f.limited = l.add(&set{name: "restricted" + f.suffix, keyType: frontend, keyLen: length})
+	f.targetAddrs = l.add(&set{name: "targets" + f.suffix, keyType: f.addrType, keyLen: uint32(f.addrLen), userdata: userdataNet})
+	f.restrictedFrontends = l.add(&set{name: "restricted_frontends" + f.suffix, keyType: frontend, keyLen: length, dataType: typeMark, dataLen: 4, counter: true, userdata: userdataHostData})
+	f.restricted = l.add(&set{name: "restricted" + f.suffix, keyType: frontend, keyLen: length})
 	f.sources = map[byte]*set{}
 	for _, p := range ipProtocols {
 		f.sources[p] = l.add(&set{
@@ -156,10 +156,12 @@ func (l *layout) newFamily(f family) *family {
 }
 
 // frontends returns the maps from frontends to marks. Their elements have connection counters.
-func (l *layout) frontends() []*set { return []*set{l.v4.fe, l.v4.admitted, l.v6.fe, l.v6.admitted} }
+func (l *layout) frontends() []*set {
+	return []*set{l.v4.frontends, l.v4.restrictedFrontends, l.v6.frontends, l.v6.restrictedFrontends}
+}
 
 // familyOf returns the IP family of a.
-func (l *layout) of(a netip.Addr) *family {
+func (l *layout) familyOf(a netip.Addr) *family {
 	if a.Is4() {
 		return l.v4
 	}
@@ -217,7 +219,7 @@ func slotKey(m mark, slot int) []byte {
 	return binary.NativeEndian.AppendUint32(binary.NativeEndian.AppendUint32(make([]byte, 0, 8), uint32(m)), uint32(slot))
 }
 
-func targetKey(p uint16) []byte {
+func targetPortKey(p uint16) []byte {
 	return append(binary.BigEndian.AppendUint16([]byte{unix.IPPROTO_TCP, 0, 0, 0}, p), 0, 0)
 }
 

@@ -14,7 +14,7 @@ import (
 )
 
 // serveOnHost answers TCP and UDP on a port of every address of the proxy's host.
-func (w *world) serveOnHost(port string) {
+func (w *testEnv) serveOnHost(port string) {
 	w.t.Helper()
 	l, err := w.host.Listen("tcp", ":"+port)
 	if err != nil {
@@ -41,12 +41,12 @@ func (w *world) serveOnHost(port string) {
 }
 
 // expectAnswer checks which server answers the client over TCP and UDP.
-func (w *world) expectAnswer(to, want string) {
+func (w *testEnv) expectAnswer(to, want string) {
 	w.t.Helper()
 	s := w.mustDial("", to)
 	s.Close()
-	if udp := ask(w.dialUDP(to)); s.member != want || udp != want {
-		w.t.Errorf("%s is answered by %q over TCP and %q over UDP, want %q", to, s.member, udp, want)
+	if udp := queryUDP(w.dialUDP(to)); s.target != want || udp != want {
+		w.t.Errorf("%s is answered by %q over TCP and %q over UDP, want %q", to, s.target, udp, want)
 	}
 }
 
@@ -61,20 +61,20 @@ var families = map[string]struct {
 func TestUnallocatedPortsOfHostAddressStayOpen(t *testing.T) {
 	for name, f := range families {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
+			w := newTestEnv(t)
 			w.serve(8080, 11)
 			w.serveUDP(8080, 11)
 			w.serveOnHost("22")
 			// Complete offloaded checksums on egress, as a NIC would, so that the target verifies them.
 			w.run(w.host, "ethtool", "-K", "targets", "tx", "off")
 			for _, assign := range []bool{false, true} {
-				b := newProgram().group("acme", "nodes", member(11, f.ipv6)).pool("acme", "web", "nodes", 8080)
+				b := newConfigBuilder().group("acme", "nodes", newTarget(11, f.ipv6)).pool("acme", "web", "nodes", 8080)
 				for _, address := range []string{f.host, f.vip} {
 					for _, p := range []lb.Protocol{lb.TCP, lb.UDP} {
-						b.frontend("acme", "web", p, net.JoinHostPort(address, "80"), "web", func(f *lb.Frontend) { f.Assign = assign })
+						b.frontend("acme", "web", p, net.JoinHostPort(address, "80"), "web", func(f *lb.Frontend) { f.AssignAddress = assign })
 					}
 				}
-				w.apply(b.done())
+				w.apply(b.build())
 				w.expectAnswer(net.JoinHostPort(f.host, "80"), f.pod)
 				w.expectAnswer(net.JoinHostPort(f.host, "22"), "host")
 				if _, err := w.dial(w.host, "", net.JoinHostPort(f.host, "22")); err != nil {
@@ -92,25 +92,25 @@ func TestUnallocatedPortsOfHostAddressStayOpen(t *testing.T) {
 func TestTargetOnProxyHost(t *testing.T) {
 	for name, f := range families {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
+			w := newTestEnv(t)
 			w.serve(8080, 11)
 			w.serveUDP(8080, 11)
 			w.serveOnHost("6443")
 			// Packets arrive with full checksums, and only the target verifies them.
 			w.run(w.client, "ethtool", "-K", "host", "tx", "off")
-			w.host.Set("netfilter/nf_conntrack_checksum", "0")
+			w.host.Sysctl("netfilter/nf_conntrack_checksum", "0")
 			w.load(`table inet nodeports { chain prerouting { type nat hook prerouting priority dstnat
 				ip daddr 10.1.0.1 meta l4proto { tcp, udp } th dport 30080 dnat ip to 10.2.0.11:8080
 				ip6 daddr fd01::1 meta l4proto { tcp, udp } th dport 30080 dnat ip6 to [fd02::11]:8080
 			}; }`)
-			node := member(1, f.ipv6, func(m *lb.Member) { m.Address = netip.MustParseAddr(f.host) })
+			node := newTarget(1, f.ipv6, func(m *lb.Target) { m.Address = netip.MustParseAddr(f.host) })
 			nodePort, socket := net.JoinHostPort(f.vip, "80"), net.JoinHostPort(f.vip, "443")
 			apply := func() {
-				b := newProgram().group("acme", "nodes", node).pool("acme", "web", "nodes", 30080).pool("acme", "api", "nodes", 6443)
+				b := newConfigBuilder().group("acme", "nodes", node).pool("acme", "web", "nodes", 30080).pool("acme", "api", "nodes", 6443)
 				for _, p := range []lb.Protocol{lb.TCP, lb.UDP} {
 					b.frontend("acme", "web", p, nodePort, "web").frontend("acme", "api", p, socket, "api")
 				}
-				w.apply(b.done())
+				w.apply(b.build())
 			}
 			apply()
 			w.expectAnswer(nodePort, f.pod)
@@ -125,7 +125,7 @@ func TestTargetOnProxyHost(t *testing.T) {
 			if err := open.echo(); err != nil {
 				t.Errorf("connection to a draining node: %v", err)
 			}
-			node.DrainFor = time.Millisecond
+			node.DrainTimeout = time.Millisecond
 			apply()
 			w.eventually("the drain timeout ends the connection", func() bool { return open.echo() != nil })
 		})

@@ -18,40 +18,40 @@ const (
 	markBase mark = 0x1b000000
 	markMask mark = 0xff000000
 	// markTerminated makes the rules reset each side of the connection on its next packet.
-	markCut mark = 1 << 23
+	markTerminated mark = 1 << 23
 	// markClientReset means that a reset has been sent to the client.
-	markTold mark = 1 << 22
+	markClientReset mark = 1 << 22
 	// markPreserveSource disables masquerading, so that the target sees the client's address.
-	markKeep mark = 1 << 21
+	markPreserveSource mark = 1 << 21
 	// markHashClientIP selects the target by the client's address only, without its port.
-	markIP mark = 1 << 20
+	markHashClientIP mark = 1 << 20
 	// markDelegated means that the target is a port of this host and kube-proxy translated the
 	// connection.
 	markDelegated mark = 1 << 19
 	// markState covers the bits that differ between connections that use the same slot table.
-	markState = markCut | markTold | markDelegated
+	markState = markTerminated | markClientReset | markDelegated
 	// markIDs is the exclusive upper bound of slot table IDs.
 	markIDs mark = 1 << 19
 )
 
 // withoutState clears the per-connection bits, which leaves the mark of the slot table.
-func (m mark) spread() mark { return m &^ markState }
+func (m mark) withoutState() mark { return m &^ markState }
 
-func (m mark) ours() bool { return m&markMask == markBase }
+func (m mark) isFairlead() bool { return m&markMask == markBase }
 
-func (m mark) cut() bool { return m&markCut != 0 }
+func (m mark) isTerminated() bool { return m&markTerminated != 0 }
 
 // markAllocator allocates marks for slot tables. It cycles through all IDs before reusing one,
 // because old connections may still carry a freed mark.
-type marks struct {
+type markAllocator struct {
 	used map[mark]bool
 	next mark
 }
 
-func newMarks() *marks { return &marks{used: map[mark]bool{}, next: 1} }
+func newMarkAllocator() *markAllocator { return &markAllocator{used: map[mark]bool{}, next: 1} }
 
 // allocate returns an unused mark with the given flag bits, or 0 if none is available.
-func (m *marks) take(bits mark) mark {
+func (m *markAllocator) allocate(bits mark) mark {
 	for range markIDs {
 		id := m.next
 		if m.next++; m.next == markIDs {
@@ -66,7 +66,7 @@ func (m *marks) take(bits mark) mark {
 }
 
 // claim records that mark k is already in use.
-func (m *marks) claim(k mark) {
+func (m *markAllocator) claim(k mark) {
 	id := k % markIDs
 	m.used[id] = true
 	if id >= m.next {
@@ -74,4 +74,4 @@ func (m *marks) claim(k mark) {
 	}
 }
 
-func (m *marks) free(k mark) { delete(m.used, k%markIDs) }
+func (m *markAllocator) free(k mark) { delete(m.used, k%markIDs) }

@@ -17,41 +17,41 @@ type metrics struct {
 	d          *Dataplane
 	registerer prometheus.Registerer
 
-	accepted, perFrontend, turnedAway, entries, entriesMax, frontends, leaving *prometheus.Desc
+	accepted, perFrontend, rejected, entries, entriesMax, frontends, draining *prometheus.Desc
 
 	mu sync.Mutex
 	// scanCPU is the CPU time spent on conntrack scans.
-	sweeping prometheus.Counter
+	scanCPU  prometheus.Counter
 	failures prometheus.Counter
 	// seen holds each frontend's connection counter from the previous scrape.
-	seen map[lb.FrontendID]count64
+	seen map[lb.FrontendID]frontendCounter
 }
 
 // frontendCounter keeps a total that stays monotonic when a map element is replaced and its kernel
 // counter restarts at zero.
-type count64 struct {
+type frontendCounter struct {
 	kernel, before uint64
 	// set and mark identify the map element. If either changes, the element was replaced.
 	set  *set
 	mark mark
 }
 
-func (c count64) total() uint64 { return c.before + c.kernel }
+func (c frontendCounter) total() uint64 { return c.before + c.kernel }
 
 func newMetrics(d *Dataplane, r prometheus.Registerer) *metrics {
 	describe := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("fairlead_"+name, help, labels, nil)
 	}
 	m := &metrics{
-		d: d, registerer: r, seen: map[lb.FrontendID]count64{},
+		d: d, registerer: r, seen: map[lb.FrontendID]frontendCounter{},
 		accepted:    describe("proxy_accepted_connections_total", "Total number of client connections accepted.", "tenant", "loadbalancer"),
 		perFrontend: describe("nftables_frontend_connections_total", "Total number of new connections per frontend, including those rejected because no target was available.", "tenant", "loadbalancer", "address", "protocol", "port"),
-		turnedAway:  describe("nftables_rejected_packets_total", "Total number of rejected packets, by reason: no_target (unknown port or no available target), denied (client outside the source ranges), unknown_connection (no conntrack entry).", "reason"),
+		rejected:    describe("nftables_rejected_packets_total", "Total number of rejected packets, by reason: no_target (unknown port or no available target), denied (client outside the source ranges), unknown_connection (no conntrack entry).", "reason"),
 		entries:     describe("nftables_conntrack_entries", "Number of conntrack entries in the proxy's network namespace, including those of other programs."),
 		entriesMax:  describe("nftables_conntrack_entries_max", "Maximum number of conntrack entries. The kernel drops new connections when the table is full."),
 		frontends:   describe("proxy_listeners", "Number of active listeners."),
-		leaving:     describe("nftables_draining_objects", "Number of draining or removed targets and frontends whose connections are tracked, by kind.", "kind"),
-		sweeping:    prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_nftables_conntrack_scan_cpu_seconds_total", Help: "Total CPU time spent scanning conntrack for draining connections, in seconds."}),
+		draining:    describe("nftables_draining_objects", "Number of draining or removed targets and frontends whose connections are tracked, by kind.", "kind"),
+		scanCPU:     prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_nftables_conntrack_scan_cpu_seconds_total", Help: "Total CPU time spent scanning conntrack for draining connections, in seconds."}),
 		failures:    prometheus.NewCounter(prometheus.CounterOpts{Name: "fairlead_nftables_read_failures_total", Help: "Total number of failed attempts to read nftables counters."}),
 	}
 	if r != nil {
@@ -60,7 +60,7 @@ func newMetrics(d *Dataplane, r prometheus.Registerer) *metrics {
 	return m
 }
 
-func (m *metrics) swept(took time.Duration) { m.sweeping.Add(took.Seconds()) }
+func (m *metrics) observeScan(took time.Duration) { m.scanCPU.Add(took.Seconds()) }
 
 func (m *metrics) close() {
 	if m.registerer != nil {
@@ -70,10 +70,10 @@ func (m *metrics) close() {
 
 // Describe implements prometheus.Collector.
 func (m *metrics) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.accepted, m.perFrontend, m.turnedAway, m.entries, m.entriesMax, m.frontends, m.leaving} {
+	for _, d := range []*prometheus.Desc{m.accepted, m.perFrontend, m.rejected, m.entries, m.entriesMax, m.frontends, m.draining} {
 		out <- d
 	}
-	m.sweeping.Describe(out)
+	m.scanCPU.Describe(out)
 	m.failures.Describe(out)
 }
 
@@ -88,15 +88,15 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 			served[at] = s.want.id
 		}
 	}
-	leavers, closers, ready := len(m.d.leaving.leavers), len(m.d.leaving.closers), m.d.begun && !m.d.missing && !m.d.closed
+	numTargets, numRoutes, ready := len(m.d.drains.drainingTargets), len(m.d.drains.drainingRoutes), m.d.started && !m.d.createTable && !m.d.closed
 	m.d.mu.Unlock()
 
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
 	gauge(m.frontends, float64(len(served)))
-	gauge(m.leaving, float64(leavers), "target")
-	gauge(m.leaving, float64(closers), "frontend")
+	gauge(m.draining, float64(numTargets), "target")
+	gauge(m.draining, float64(numRoutes), "frontend")
 	if v, err := m.d.ns.sysctls(conntrackCount, conntrackMax); err == nil {
 		for name, desc := range map[string]*prometheus.Desc{conntrackCount: m.entries, conntrackMax: m.entriesMax} {
 			if n, err := strconv.ParseUint(v[name], 10, 64); err == nil {
@@ -106,9 +106,9 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 	}
 	if ready {
 		m.collectFrontends(out, served)
-		m.collectTurnedAway(out)
+		m.collectRejected(out)
 	}
-	m.sweeping.Collect(out)
+	m.scanCPU.Collect(out)
 	m.failures.Collect(out)
 }
 
@@ -118,9 +118,9 @@ const (
 )
 
 func (m *metrics) collectFrontends(out chan<- prometheus.Metric, served map[lb.Socket]lb.FrontendID) {
-	seen := make(map[lb.FrontendID]count64, len(served))
+	seen := make(map[lb.FrontendID]frontendCounter, len(served))
 	for _, set := range m.d.layout.frontends() {
-		err := m.d.layout.elements(m.d.reads, set, func(e listed) {
+		err := m.d.layout.elements(m.d.reads, set, func(e dumpedElement) {
 			at, ok := socketOf(e.key)
 			id, known := served[at]
 			if !ok || !known {
@@ -141,7 +141,7 @@ func (m *metrics) collectFrontends(out chan<- prometheus.Metric, served map[lb.S
 			m.failures.Inc()
 		}
 		for _, id := range served { // Keep the previous value of counters that could not be read.
-			if c, ok := m.seen[id]; ok && seen[id] == (count64{}) {
+			if c, ok := m.seen[id]; ok && seen[id] == (frontendCounter{}) {
 				seen[id] = c
 			}
 		}
@@ -162,21 +162,21 @@ func (m *metrics) collectFrontends(out chan<- prometheus.Metric, served map[lb.S
 	}
 }
 
-func (m *metrics) collectTurnedAway(out chan<- prometheus.Metric) {
+func (m *metrics) collectRejected(out chan<- prometheus.Metric) {
 	var a nl.Attrs
 	a.String(unix.NFTA_OBJ_TABLE, m.d.layout.table)
-	err := m.d.reads.Dump(nl.Tables<<8|unix.NFT_MSG_GETOBJ, nl.Head(unix.NFPROTO_INET, 0), a, nl.HeadLen, func(_ []byte, a nl.Attrs) error {
+	err := m.d.reads.Dump(nl.Tables<<8|unix.NFT_MSG_GETOBJ, nl.Header(unix.NFPROTO_INET, 0), a, nl.HeaderLen, func(_ []byte, a nl.Attrs) error {
 		var name string
 		var n uint64
 		for t, v := range a.All() {
 			switch t {
 			case unix.NFTA_OBJ_NAME:
-				name = text(v)
+				name = decodeString(v)
 			case unix.NFTA_OBJ_DATA:
-				n = counted(v)
+				n = decodeCounter(v)
 			}
 		}
-		out <- prometheus.MustNewConstMetric(m.turnedAway, prometheus.CounterValue, float64(n), name)
+		out <- prometheus.MustNewConstMetric(m.rejected, prometheus.CounterValue, float64(n), name)
 		return nil
 	})
 	if err != nil && !errors.Is(err, nl.ErrInterrupted) {

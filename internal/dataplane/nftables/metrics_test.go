@@ -13,15 +13,15 @@ import (
 )
 
 func TestMetricsAreReadFromTheKernel(t *testing.T) {
-	w := newWorld(t)
+	w := newTestEnv(t)
 	w.dp.Close(w.ctx)
 	r := prometheus.NewPedanticRegistry()
 	w.options.Registerer = r
 	w.start()
 	w.serve(8080, 11)
-	w.apply(both(lb.TCP, asIs, 11))
-	w.spread("", vip, 3)
-	w.spread("", vip6, 2)
+	w.apply(dualStack(lb.TCP, defaultPool, 11))
+	w.distribution("", vip, 3)
+	w.distribution("", vip6, 2)
 	w.dial(w.client, "", "198.18.0.1:99")
 	expect := func(text string, names ...string) {
 		t.Helper()
@@ -46,19 +46,19 @@ fairlead_nftables_rejected_packets_total{reason="denied"} 0
 fairlead_nftables_rejected_packets_total{reason="no_target"} 1
 `, "fairlead_nftables_rejected_packets_total")
 	// Changing the hash replaces the map element, which resets its kernel counter.
-	w.apply(both(lb.TCP, byClient, 11))
-	w.spread("", vip, 1)
+	w.apply(dualStack(lb.TCP, byClient, 11))
+	w.distribution("", vip, 1)
 	expect(`
 # HELP fairlead_proxy_accepted_connections_total Total number of client connections accepted.
 # TYPE fairlead_proxy_accepted_connections_total counter
 fairlead_proxy_accepted_connections_total{loadbalancer="web",tenant="acme"} 6
 `, "fairlead_proxy_accepted_connections_total")
-	limited := both(lb.TCP, byClient, 11)
+	limited := dualStack(lb.TCP, byClient, 11)
 	for _, f := range limited.Tenants["acme"].Frontends {
 		f.Sources = []netip.Prefix{netip.MustParsePrefix("10.1.0.3/32"), netip.MustParsePrefix("fd01::/64")}
 	}
 	w.apply(limited)
-	w.spread("10.1.0.3", vip, 2)
+	w.distribution("10.1.0.3", vip, 2)
 	w.dial(w.client, "10.1.0.2", vip)
 	expect(`
 # HELP fairlead_proxy_accepted_connections_total Total number of client connections accepted.

@@ -32,68 +32,68 @@ type Dataplane struct {
 	tables, reads, flows *nl.Conn
 	probes               *prober
 
-	changed     chan struct{}
-	kick        chan struct{}
-	observation atomic.Pointer[dataplane.Observation]
-	done        chan struct{}
-	watching    sync.WaitGroup
-	watchOnce   sync.Once
+	changed      chan struct{}
+	scanRequests chan struct{}
+	observation  atomic.Pointer[dataplane.Observation]
+	done         chan struct{}
+	watching     sync.WaitGroup
+	watchOnce    sync.Once
 
 	// mu guards the fields below. Apply holds it throughout, and conntrack scans hold it briefly.
 	mu     sync.Mutex
 	closed bool
 	// started is true once the kernel's state has been read. stale is true if the desired state must
 	// be rebuilt from the whole configuration.
-	begun, stale bool
+	started, stale bool
 	// createTable is true if the next commit must create the table. replaceTable is true if it must
 	// first delete a table with a different layout.
-	missing, replace bool
+	createTable, replaceTable bool
 
 	// config is the last applied configuration.
-	program   *lb.Program
-	guarded   guarded
-	health    lb.Health
-	groups    map[groupKey]*group
-	spreads   map[spreadKey]*spread
-	byMark    map[mark]*spread
-	byNote    map[string]*spread
-	byCheck   map[lb.Check]map[*spread]struct{}
-	pools     map[poolKey]*pool
-	frontends map[lb.FrontendID]*frontend
-	sockets   map[lb.Socket]*socket
-	vips      map[netip.Addr]*address
-	members   map[netip.Addr]*address
-	targets   map[uint16]*target
+	config      *lb.Config
+	drift       driftState
+	health      lb.Health
+	groups      map[groupKey]*group
+	slotTables  map[slotTableKey]*slotTable
+	byMark      map[mark]*slotTable
+	byComment   map[string]*slotTable
+	byCheck     map[lb.Check]map[*slotTable]struct{}
+	pools       map[poolKey]*pool
+	frontends   map[lb.FrontendID]*frontend
+	sockets     map[lb.Socket]*socket
+	vips        map[netip.Addr]*address
+	targetAddrs map[netip.Addr]*address
+	targetPorts map[uint16]*targetPort
 	// serving counts, for each target, the groups in which it is not draining.
-	serving map[tenantMember]int
-	marks   *marks
+	serving map[tenantTarget]int
+	marks   *markAllocator
 	dirty   dirty
 	// rejected maps each frontend that could not be configured to the cause.
-	refused map[lb.FrontendID]lb.Problem
+	rejected map[lb.FrontendID]lb.Problem
 
 	// forwardingDisabled maps each IP family that the host does not forward to the sysctl that
 	// enables forwarding.
-	closedTo map[*family]string
+	forwardingDisabled map[*family]string
 
-	leaving  leaving
-	assigned assigned
+	drains   drainState
+	assigned hostAddressState
 }
 
 // dirty holds the objects whose desired state may differ from the kernel's.
 type dirty struct {
-	spreads map[*spread]struct{}
-	sockets map[*socket]struct{}
-	vips    map[*address]struct{}
-	members map[*address]struct{}
-	targets map[*target]struct{}
+	slotTables  map[*slotTable]struct{}
+	sockets     map[*socket]struct{}
+	vips        map[*address]struct{}
+	targetAddrs map[*address]struct{}
+	targetPorts map[*targetPort]struct{}
 	// slots holds the slot tables whose desired contents must be recomputed.
-	slots map[*spread]struct{}
+	slots map[*slotTable]struct{}
 }
 
 func newDirty() dirty {
 	return dirty{
-		spreads: map[*spread]struct{}{}, sockets: map[*socket]struct{}{}, slots: map[*spread]struct{}{},
-		vips: map[*address]struct{}{}, members: map[*address]struct{}{}, targets: map[*target]struct{}{},
+		slotTables: map[*slotTable]struct{}{}, sockets: map[*socket]struct{}{}, slots: map[*slotTable]struct{}{},
+		vips: map[*address]struct{}{}, targetAddrs: map[*address]struct{}{}, targetPorts: map[*targetPort]struct{}{},
 	}
 }
 
@@ -101,19 +101,19 @@ var _ dataplane.Dataplane = (*Dataplane)(nil)
 
 // New returns a data plane. It does not read or modify nftables until Recover or Apply is called.
 func New(o Options) (*Dataplane, error) {
-	o = o.complete()
+	o = o.withDefaults()
 	ns, err := openNamespace(o.Namespace)
 	if err != nil {
 		return nil, err
 	}
 	d := &Dataplane{
 		o: o, log: o.Logger, layout: newLayout(o.Table), ns: ns,
-		changed: make(chan struct{}, 1), kick: make(chan struct{}, 1), done: make(chan struct{}),
-		groups: map[groupKey]*group{}, spreads: map[spreadKey]*spread{}, byMark: map[mark]*spread{}, byNote: map[string]*spread{},
-		byCheck: map[lb.Check]map[*spread]struct{}{}, pools: map[poolKey]*pool{}, frontends: map[lb.FrontendID]*frontend{},
-		sockets: map[lb.Socket]*socket{}, vips: map[netip.Addr]*address{}, members: map[netip.Addr]*address{}, targets: map[uint16]*target{},
-		marks: newMarks(), serving: map[tenantMember]int{}, dirty: newDirty(), refused: map[lb.FrontendID]lb.Problem{},
-		leaving: newLeaving(), assigned: newAssigned(o.Table),
+		changed: make(chan struct{}, 1), scanRequests: make(chan struct{}, 1), done: make(chan struct{}),
+		groups: map[groupKey]*group{}, slotTables: map[slotTableKey]*slotTable{}, byMark: map[mark]*slotTable{}, byComment: map[string]*slotTable{},
+		byCheck: map[lb.Check]map[*slotTable]struct{}{}, pools: map[poolKey]*pool{}, frontends: map[lb.FrontendID]*frontend{},
+		sockets: map[lb.Socket]*socket{}, vips: map[netip.Addr]*address{}, targetAddrs: map[netip.Addr]*address{}, targetPorts: map[uint16]*targetPort{},
+		marks: newMarkAllocator(), serving: map[tenantTarget]int{}, dirty: newDirty(), rejected: map[lb.FrontendID]lb.Problem{},
+		drains: newDrainState(), assigned: newHostAddressState(o.Table),
 	}
 	d.observation.Store(&dataplane.Observation{})
 	err = ns.do(func() (err error) {
@@ -193,7 +193,7 @@ func (d *Dataplane) Purge() error {
 			return fmt.Errorf("deleting nftables table inet %s: %w", d.layout.table, err)
 		}
 	}
-	d.program = nil
-	d.begun = false
-	return d.unassignAll()
+	d.config = nil
+	d.started = false
+	return d.removeAllHostAddresses()
 }

@@ -29,7 +29,7 @@ type Options struct {
 	OrphanTimeout time.Duration
 }
 
-func (o Options) complete() Options {
+func (o Options) withDefaults() Options {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}

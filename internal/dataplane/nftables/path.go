@@ -39,7 +39,7 @@ func (l *layout) pathChains() []chain {
 	isNew := []expr.Any{&expr.Ct{Key: expr.CtKeySTATE, Register: 1}, masked(u32le(expr.CtStateBitNEW), u32le(0)), unequal(0, 0, 0, 0)}
 	isReply := []expr.Any{&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, equal(1)}
 	ours := markBits(markMask, markBase, expr.CmpOpEq)
-	keepsClient := markBits(markMask|markKeep, markBase|markKeep, expr.CmpOpEq)
+	keepsClient := markBits(markMask|markPreserveSource, markBase|markPreserveSource, expr.CmpOpEq)
 	record := func(s *set) []expr.Any {
 		return []expr.Any{&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, &expr.Dynset{SrcRegKey: 1, SetName: s.name, Operation: unix.NFT_DYNSET_OP_UPDATE}}
 	}
@@ -48,8 +48,8 @@ func (l *layout) pathChains() []chain {
 			join(isNew, ours, record(l.forward.attempted)),
 		}},
 		{name: "forward_last", kind: "filter", hook: unix.NF_INET_FORWARD, priority: math.MaxInt16, rules: [][]expr.Any{
-			join(isNew, ours, record(l.forward.succeeded), keepsClient, opening(), record(l.reply.attempted)),
-			join(keepsClient, isReply, flags(flagSyn|flagRst, 0, expr.CmpOpNeq), record(l.reply.succeeded)),
+			join(isNew, ours, record(l.forward.succeeded), keepsClient, isInitialSYN(), record(l.reply.attempted)),
+			join(keepsClient, isReply, tcpFlags(flagSyn|flagRst, 0, expr.CmpOpNeq), record(l.reply.succeeded)),
 		}},
 	}
 }
@@ -61,9 +61,9 @@ func (d *Dataplane) PathFaults() (map[dataplane.PoolRef]dataplane.PathFault, err
 	faults := map[mark]dataplane.PathFault{}
 	for _, c := range []pathCheck{d.layout.reply, d.layout.forward} {
 		lost := map[mark]time.Duration{}
-		err := d.layout.elements(d.reads, c.attempted, func(e listed) { lost[markOf(e.key)] = e.expires })
+		err := d.layout.elements(d.reads, c.attempted, func(e dumpedElement) { lost[markOf(e.key)] = e.expires })
 		if err == nil {
-			err = d.layout.elements(d.reads, c.succeeded, func(e listed) {
+			err = d.layout.elements(d.reads, c.succeeded, func(e dumpedElement) {
 				if m := markOf(e.key); lost[m]-e.expires < pathLag {
 					delete(lost, m)
 				}
@@ -73,7 +73,7 @@ func (d *Dataplane) PathFaults() (map[dataplane.PoolRef]dataplane.PathFault, err
 			return nil, fmt.Errorf("reading sets %s and %s: %w", c.attempted.name, c.succeeded.name, err)
 		}
 		for m := range lost {
-			faults[m.spread()] = c.fault
+			faults[m.withoutState()] = c.fault
 		}
 	}
 	d.mu.Lock()

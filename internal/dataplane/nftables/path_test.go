@@ -13,29 +13,29 @@ import (
 func TestPathFaultAppearsAndClears(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault      dataplane.PathFault
-		cause, fix func(*world)
+		cause, fix func(*testEnv)
 	}{
 		"forward policy drop": {
 			dataplane.ForwardDropped,
-			func(w *world) {
+			func(w *testEnv) {
 				w.load("add table inet firewall\nadd chain inet firewall forward { type filter hook forward priority 0; policy drop; }\n")
 			},
-			func(w *world) {
+			func(w *testEnv) {
 				w.load("insert rule inet firewall forward ct mark and 0xff000000 == 0x1b000000 accept\n")
 			},
 		},
 		"replies take another route": {
 			dataplane.NoReplies,
-			func(w *world) { w.members.Route("10.1.0.0/24", "10.2.0.99") },
-			func(w *world) { w.members.Route("10.1.0.0/25", "10.2.0.1") },
+			func(w *testEnv) { w.targets.Route("10.1.0.0/24", "10.2.0.99") },
+			func(w *testEnv) { w.targets.Route("10.1.0.0/25", "10.2.0.1") },
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := newWorld(t)
+			w := newTestEnv(t)
 			w.serve(8080, 11)
-			p := simple(member(11, false))
-			p.Tenants["acme"].Pools["web"].KeepClient = c.fault == dataplane.NoReplies
+			p := simple(newTarget(11, false))
+			p.Tenants["acme"].Pools["web"].PreserveSourceIP = c.fault == dataplane.NoReplies
 			w.apply(p)
 			expect := func(want map[dataplane.PoolRef]dataplane.PathFault) {
 				t.Helper()

@@ -13,7 +13,7 @@ func (d *Dataplane) plan(changes *lb.Changes) {
 	for _, c := range changes.Groups {
 		d.planGroup(c)
 	}
-	d.staleByHealth(changes.Health)
+	d.invalidateByHealth(changes.Health)
 	for _, c := range changes.Pools {
 		if c.New != nil {
 			d.planPool(poolKey{c.Tenant, c.ID}, c.New)
@@ -49,42 +49,42 @@ func (d *Dataplane) plan(changes *lb.Changes) {
 }
 
 // resetDesired clears the desired state. It keeps the cached kernel state.
-func (d *Dataplane) forget() {
+func (d *Dataplane) resetDesired() {
 	for _, s := range d.byMark {
 		s.want, s.group, s.pool = nil, nil, nil
 		clear(s.pools)
-		d.dirty.spreads[s] = struct{}{}
+		d.dirty.slotTables[s] = struct{}{}
 	}
-	for _, set := range []map[netip.Addr]*address{d.vips, d.members} {
+	for _, set := range []map[netip.Addr]*address{d.vips, d.targetAddrs} {
 		for _, a := range set {
-			a.users, a.assigners = 0, 0
+			a.refs, a.hostRefs = 0, 0
 		}
 	}
-	for _, a := range d.members {
-		d.dirty.members[a] = struct{}{}
+	for _, a := range d.targetAddrs {
+		d.dirty.targetAddrs[a] = struct{}{}
 	}
-	for _, t := range d.targets {
-		t.users = 0
-		d.dirty.targets[t] = struct{}{}
+	for _, t := range d.targetPorts {
+		t.refs = 0
+		d.dirty.targetPorts[t] = struct{}{}
 	}
 	for _, a := range d.vips {
 		d.dirty.vips[a] = struct{}{}
 	}
-	for _, c := range d.leaving.closers {
-		d.use(c.socket.Address, 1, one(c.assign))
+	for _, c := range d.drains.drainingRoutes {
+		d.refVIP(c.socket.Address, 1, boolToInt(c.assign))
 	}
-	for a, assigned := range d.leaving.found {
-		d.use(a, 1, one(assigned))
+	for a, assigned := range d.drains.inherited {
+		d.refVIP(a, 1, boolToInt(assigned))
 	}
 	for _, s := range d.sockets {
-		s.owner, s.want, s.users, s.assigners = lb.FrontendID{}, nil, 0, 0
-		d.hold(s)
+		s.owner, s.want, s.refs, s.hostRefs = lb.FrontendID{}, nil, 0, 0
+		d.updateSocketRefs(s)
 		d.dirty.sockets[s] = struct{}{}
 	}
-	clear(d.refused)
+	clear(d.rejected)
 	clear(d.serving)
 	clear(d.groups)
-	clear(d.spreads)
+	clear(d.slotTables)
 	clear(d.byCheck)
 	clear(d.pools)
 	clear(d.frontends)
@@ -104,45 +104,45 @@ func (d *Dataplane) planGroup(c lb.GroupChange) {
 		g.g = &lb.Group{ID: c.ID}
 	}
 	d.countServing(g, 1)
-	for i := range g.g.Members {
-		if a := g.g.Members[i].Address; usable(a) {
+	for i := range g.g.Targets {
+		if a := g.g.Targets[i].Address; isUsable(a) {
 			g.addresses[a] = struct{}{}
 		}
 	}
 	for a := range g.addresses {
 		if _, ok := old[a]; !ok {
-			d.countMember(a, 1)
+			d.refTargetAddr(a, 1)
 		}
 	}
 	for a := range old {
 		if _, ok := g.addresses[a]; !ok {
-			d.countMember(a, -1)
+			d.refTargetAddr(a, -1)
 		}
 	}
-	for s := range g.spreads {
+	for s := range g.slotTables {
 		d.dirty.slots[s] = struct{}{}
 	}
 }
 
 func newGroup(key groupKey) *group {
-	return &group{key: key, tag: key.tag(), g: &lb.Group{ID: key.id}, addresses: map[netip.Addr]struct{}{}, spreads: map[*spread]struct{}{}}
+	return &group{key: key, tag: key.tag(), g: &lb.Group{ID: key.id}, addresses: map[netip.Addr]struct{}{}, slotTables: map[*slotTable]struct{}{}}
 }
 
 // dropGroup deletes g if it has no targets and no pool refers to it.
 func (d *Dataplane) dropGroup(g *group) {
-	if g != nil && len(g.g.Members)+len(g.spreads) == 0 {
+	if g != nil && len(g.g.Targets)+len(g.slotTables) == 0 {
 		delete(d.groups, g.key)
 	}
 }
 
 // countServing adds n to d.serving for each target in g that is not draining.
 func (d *Dataplane) countServing(g *group, n int) {
-	for i := range g.g.Members {
-		m := &g.g.Members[i]
+	for i := range g.g.Targets {
+		m := &g.g.Targets[i]
 		if m.Draining {
 			continue
 		}
-		k := tenantMember{g.key.tenant, m.Key()}
+		k := tenantTarget{g.key.tenant, m.Key()}
 		if d.serving[k] += n; d.serving[k] == 0 {
 			delete(d.serving, k)
 		}
@@ -150,32 +150,32 @@ func (d *Dataplane) countServing(g *group, n int) {
 }
 
 // isUsable reports whether a is a plain IPv4 or IPv6 address that can be used as a target.
-func usable(a netip.Addr) bool { return a.IsValid() && !a.Is4In6() && a.Zone() == "" }
+func isUsable(a netip.Addr) bool { return a.IsValid() && !a.Is4In6() && a.Zone() == "" }
 
-func (d *Dataplane) countMember(a netip.Addr, n int) {
-	m := d.members[a]
+func (d *Dataplane) refTargetAddr(a netip.Addr, n int) {
+	m := d.targetAddrs[a]
 	if m == nil {
-		m = &address{at: a}
-		d.members[a] = m
+		m = &address{addr: a}
+		d.targetAddrs[a] = m
 	}
-	m.users += n
-	d.dirty.members[m] = struct{}{}
+	m.refs += n
+	d.dirty.targetAddrs[m] = struct{}{}
 }
 
 // refVIP adjusts the two reference counts of a load balancer address. One keeps the address in the
 // table, and the other keeps it on the host.
-func (d *Dataplane) use(a netip.Addr, users, assigners int) {
+func (d *Dataplane) refVIP(a netip.Addr, refs, hostRefs int) {
 	v := d.vips[a]
 	if v == nil {
-		v = &address{at: a}
+		v = &address{addr: a}
 		d.vips[a] = v
 	}
-	v.users += users
-	v.assigners += assigners
+	v.refs += refs
+	v.hostRefs += hostRefs
 	d.dirty.vips[v] = struct{}{}
 }
 
-func one(yes bool) int {
+func boolToInt(yes bool) int {
 	if yes {
 		return 1
 	}
@@ -184,18 +184,18 @@ func one(yes bool) int {
 
 // updateSocketRefs makes s hold a reference to its address while s is desired or still in the
 // kernel. This prevents the address from being released before the socket starts draining.
-func (d *Dataplane) hold(s *socket) {
-	served := s.have != nil && s.have.served()
-	users := one(s.want != nil || served)
-	assigners := one(s.want != nil && s.want.assign || served && s.have.assign)
-	if users != s.users || assigners != s.assigners {
-		d.use(s.at.Address, users-s.users, assigners-s.assigners)
-		s.users, s.assigners = users, assigners
+func (d *Dataplane) updateSocketRefs(s *socket) {
+	served := s.have != nil && s.have.isActive()
+	refs := boolToInt(s.want != nil || served)
+	hostRefs := boolToInt(s.want != nil && s.want.assign || served && s.have.assign)
+	if refs != s.refs || hostRefs != s.hostRefs {
+		d.refVIP(s.key.Address, refs-s.refs, hostRefs-s.hostRefs)
+		s.refs, s.hostRefs = refs, hostRefs
 	}
 }
 
 // invalidateByHealth marks the slot tables affected by health changes for recomputation.
-func (d *Dataplane) staleByHealth(changes []lb.HealthChange) {
+func (d *Dataplane) invalidateByHealth(changes []lb.HealthChange) {
 	for _, c := range changes {
 		for s := range d.byCheck[c.Probe.Check] {
 			if _, ok := s.group.addresses[c.Probe.Address]; ok {
@@ -211,16 +211,16 @@ func (d *Dataplane) planPool(key poolKey, p *lb.Pool) {
 		o = &pool{frontends: map[lb.FrontendID]*frontend{}}
 		d.pools[key] = o
 	}
-	old := o.spread
+	old := o.slotTable
 	o.p = p
-	d.aim(o, p)
-	o.spread = d.spread(spreadKey{p.Key(key.tenant), p.KeepClient})
-	if o.spread != nil {
-		o.spread.pools[o] = struct{}{}
-		o.spread.pool = p
+	d.updateTargetPortRef(o, p)
+	o.slotTable = d.ensureSlotTable(slotTableKey{p.Key(key.tenant), p.PreserveSourceIP})
+	if o.slotTable != nil {
+		o.slotTable.pools[o] = struct{}{}
+		o.slotTable.pool = p
 	}
-	if old != nil && old != o.spread {
-		d.leaveSpread(old, o)
+	if old != nil && old != o.slotTable {
+		d.releaseSlotTable(old, o)
 	}
 	for _, f := range o.frontends {
 		d.planSocket(f.f.ID.Socket())
@@ -229,26 +229,26 @@ func (d *Dataplane) planPool(key poolKey, p *lb.Pool) {
 
 // updateTargetPortRef releases o's reference to its target port, and takes a new one if p preserves
 // source IPs. p is nil if the pool was removed.
-func (d *Dataplane) aim(o *pool, p *lb.Pool) {
-	if o.target != nil {
-		o.target.users--
-		d.dirty.targets[o.target] = struct{}{}
-		o.target = nil
+func (d *Dataplane) updateTargetPortRef(o *pool, p *lb.Pool) {
+	if o.targetPort != nil {
+		o.targetPort.refs--
+		d.dirty.targetPorts[o.targetPort] = struct{}{}
+		o.targetPort = nil
 	}
-	if p != nil && p.KeepClient && p.Port != 0 {
-		o.target = d.target(p.Port)
-		o.target.users++
+	if p != nil && p.PreserveSourceIP && p.Port != 0 {
+		o.targetPort = d.touchTargetPort(p.Port)
+		o.targetPort.refs++
 	}
 }
 
 // touchTargetPort returns the entry for port, creating it if necessary, and marks it as dirty.
-func (d *Dataplane) target(port uint16) *target {
-	t := d.targets[port]
+func (d *Dataplane) touchTargetPort(port uint16) *targetPort {
+	t := d.targetPorts[port]
 	if t == nil {
-		t = &target{port: port}
-		d.targets[port] = t
+		t = &targetPort{port: port}
+		d.targetPorts[port] = t
 	}
-	d.dirty.targets[t] = struct{}{}
+	d.dirty.targetPorts[t] = struct{}{}
 	return t
 }
 
@@ -258,61 +258,61 @@ func (d *Dataplane) dropPool(key poolKey) {
 		return
 	}
 	delete(d.pools, key)
-	d.aim(o, nil)
-	if o.spread != nil {
-		d.leaveSpread(o.spread, o)
+	d.updateTargetPortRef(o, nil)
+	if o.slotTable != nil {
+		d.releaseSlotTable(o.slotTable, o)
 	}
 }
 
-func (d *Dataplane) leaveSpread(s *spread, o *pool) {
+func (d *Dataplane) releaseSlotTable(s *slotTable, o *pool) {
 	delete(s.pools, o)
 	for other := range s.pools {
 		s.pool = other.p
 		return
 	}
 	// No pool uses the slot table anymore. Its mark stays allocated until its connections close.
-	delete(d.spreads, s.key)
+	delete(d.slotTables, s.key)
 	delete(d.byCheck[s.key.Check], s)
 	if len(d.byCheck[s.key.Check]) == 0 {
 		delete(d.byCheck, s.key.Check)
 	}
 	if s.group != nil {
-		delete(s.group.spreads, s)
+		delete(s.group.slotTables, s)
 		d.dropGroup(s.group)
 	}
-	s.want, s.quiet = nil, 0
+	s.want, s.emptyScans = nil, 0
 	delete(d.dirty.slots, s)
-	d.dirty.spreads[s] = struct{}{}
+	d.dirty.slotTables[s] = struct{}{}
 }
 
 // ensureSlotTable returns the slot table for key. It reuses an active or draining one if possible,
 // and otherwise creates one. It returns nil if no mark is available.
-func (d *Dataplane) spread(key spreadKey) *spread {
-	if s := d.spreads[key]; s != nil {
+func (d *Dataplane) ensureSlotTable(key slotTableKey) *slotTable {
+	if s := d.slotTables[key]; s != nil {
 		return s
 	}
-	note := key.note()
-	s := d.byNote[note]
+	comment := key.comment()
+	s := d.byComment[comment]
 	if s == nil {
-		m := d.marks.take(key.bits())
+		m := d.marks.allocate(key.bits())
 		if m == 0 {
 			return nil
 		}
-		s = &spread{mark: m, note: note, pools: map[*pool]struct{}{}}
-		d.byMark[m], d.byNote[note] = s, s
+		s = &slotTable{mark: m, comment: comment, pools: map[*pool]struct{}{}}
+		d.byMark[m], d.byComment[comment] = s, s
 	}
 	s.key, s.tag = key, key.groupKey().tag()
-	d.spreads[key] = s
+	d.slotTables[key] = s
 	g := d.groups[key.groupKey()]
 	if g == nil { // Treat a missing group as empty, so that clients are rejected.
 		g = newGroup(key.groupKey())
 		d.groups[g.key] = g
 	}
 	s.group = g
-	g.spreads[s] = struct{}{}
+	g.slotTables[s] = struct{}{}
 	of := d.byCheck[key.Check]
 	if of == nil {
-		of = map[*spread]struct{}{}
+		of = map[*slotTable]struct{}{}
 		d.byCheck[key.Check] = of
 	}
 	of[s] = struct{}{}
@@ -320,8 +320,8 @@ func (d *Dataplane) spread(key spreadKey) *spread {
 	return s
 }
 
-func (d *Dataplane) planSlots(s *spread) {
-	d.dirty.spreads[s] = struct{}{}
+func (d *Dataplane) planSlots(s *slotTable) {
+	d.dirty.slotTables[s] = struct{}{}
 	s.want = s.slotsOf(d.health)
 }
 
@@ -347,7 +347,7 @@ func (d *Dataplane) dropFrontend(id lb.FrontendID) {
 		return
 	}
 	delete(d.frontends, id)
-	delete(d.refused, id)
+	delete(d.rejected, id)
 	if o.pool != nil {
 		delete(o.pool.frontends, id)
 	}
@@ -364,11 +364,11 @@ func (d *Dataplane) planListener(c lb.ListenerChange) {
 	d.planSocket(c.Socket)
 }
 
-func (d *Dataplane) socket(at lb.Socket) *socket {
-	s := d.sockets[at]
+func (d *Dataplane) socket(key lb.Socket) *socket {
+	s := d.sockets[key]
 	if s == nil {
-		s = &socket{at: at}
-		d.sockets[at] = s
+		s = &socket{key: key}
+		d.sockets[key] = s
 	}
 	return s
 }
@@ -377,7 +377,7 @@ func (d *Dataplane) socket(at lb.Socket) *socket {
 func (d *Dataplane) planSocket(at lb.Socket) {
 	s := d.socket(at)
 	s.want = d.route(s)
-	d.hold(s)
+	d.updateSocketRefs(s)
 	d.dirty.sockets[s] = struct{}{}
 }
 
@@ -390,43 +390,43 @@ func (d *Dataplane) route(s *socket) *route {
 	if f.pool != nil {
 		p = f.pool.p
 	}
-	if why := impossible(f.f, p); why != "" {
-		d.refuse(f.f.ID, reasonInvalid, why+"; correct the load balancer's configuration")
+	if cause := validateFrontend(f.f, p); cause != "" {
+		d.reject(f.f.ID, reasonInvalid, cause+"; correct the load balancer's configuration")
 		return nil
 	}
-	if name := d.closedTo[d.layout.of(s.at.Address)]; name != "" {
-		d.refuse(f.f.ID, reasonPending, fmt.Sprintf("IP forwarding is disabled on the proxy host; the load balancer administrator must set sysctl %s=1", name))
+	if name := d.forwardingDisabled[d.layout.familyOf(s.key.Address)]; name != "" {
+		d.reject(f.f.ID, reasonPending, fmt.Sprintf("IP forwarding is disabled on the proxy host; the load balancer administrator must set sysctl %s=1", name))
 		return nil
 	}
-	if f.pool.spread == nil {
-		d.refuse(f.f.ID, reasonPending, "the proxy has reached its limit of distinct target sets; remove unused load balancers")
+	if f.pool.slotTable == nil {
+		d.reject(f.f.ID, reasonPending, "the proxy has reached its limit of distinct target sets; remove unused load balancers")
 		return nil
 	}
-	delete(d.refused, f.f.ID)
+	delete(d.rejected, f.f.ID)
 	r := &route{
-		id: f.f.ID, mark: f.pool.spread.mark, tag: f.pool.spread.tag, port: p.Port, hasPort: true,
-		comment: frontendComment(f.f.ID), drain: p.DrainTimeout, assign: f.f.Assign,
+		id: f.f.ID, mark: f.pool.slotTable.mark, tag: f.pool.slotTable.tag, port: p.Port, hasPort: true,
+		comment: frontendComment(f.f.ID), drainTimeout: p.DrainTimeout, assign: f.f.AssignAddress,
 	}
 	if len(f.f.Sources) == 0 {
-		r.open = true
+		r.inFrontends = true
 	} else {
-		r.admitted, r.limited = true, true
-		r.sources = sourcesOf(s.at, f.f.Sources)
+		r.inRestrictedFrontends, r.restricted = true, true
+		r.sources = sourcesOf(s.key, f.f.Sources)
 	}
 	return r
 }
 
-func (d *Dataplane) refuse(id lb.FrontendID, reason, message string) {
+func (d *Dataplane) reject(id lb.FrontendID, reason, message string) {
 	p := problem(id, "", reason, message)
-	if d.refused[id] != p {
+	if d.rejected[id] != p {
 		d.log.Info("rejected frontend configuration", "tenant", id.Tenant, "loadbalancer", id.LoadBalancer, "socket", id.Socket().String(), "reason", reason, "message", message)
 	}
-	d.refused[id] = p
+	d.rejected[id] = p
 }
 
 func (d *Dataplane) problems() []lb.Problem {
-	out := make([]lb.Problem, 0, len(d.refused))
-	for _, p := range d.refused {
+	out := make([]lb.Problem, 0, len(d.rejected))
+	for _, p := range d.rejected {
 		out = append(out, p)
 	}
 	slices.SortFunc(out, lb.Problem.Compare)

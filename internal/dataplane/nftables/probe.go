@@ -60,7 +60,7 @@ func (p *prober) probe(from, to netip.AddrPort) error {
 	if from.Addr().Is4() != to.Addr().Is4() || !from.IsValid() || !to.IsValid() {
 		return errors.New("source and destination must be valid addresses of the same IP family")
 	}
-	b := segment(from, to)
+	b := buildProbe(from, to)
 	if to.Addr().Is4() {
 		return unix.Sendto(p.fd4, b, 0, &unix.SockaddrInet4{Addr: to.Addr().As4()})
 	}
@@ -68,14 +68,14 @@ func (p *prober) probe(from, to netip.AddrPort) error {
 }
 
 // buildProbe returns an IP packet with an empty TCP ACK whose sequence numbers are zero.
-func segment(from, to netip.AddrPort) []byte {
+func buildProbe(from, to netip.AddrPort) []byte {
 	tcp := make([]byte, 20)
 	binary.BigEndian.PutUint16(tcp, from.Port())
 	binary.BigEndian.PutUint16(tcp[2:], to.Port())
 	tcp[12], tcp[13] = 5<<4, flagAck
 	src, dst := from.Addr().AsSlice(), to.Addr().AsSlice()
-	sum := add(add(add(uint32(unix.IPPROTO_TCP)+uint32(len(tcp)), src), dst), tcp)
-	binary.BigEndian.PutUint16(tcp[16:], fold(sum))
+	sum := addChecksum(addChecksum(addChecksum(uint32(unix.IPPROTO_TCP)+uint32(len(tcp)), src), dst), tcp)
+	binary.BigEndian.PutUint16(tcp[16:], foldChecksum(sum))
 	if len(src) == 4 {
 		ip := make([]byte, 20, 40)
 		ip[0], ip[8], ip[9] = 0x45, 64, unix.IPPROTO_TCP // The kernel fills in the length and checksum.
@@ -93,14 +93,14 @@ func segment(from, to netip.AddrPort) []byte {
 }
 
 // addChecksum adds b to a running Internet checksum.
-func add(sum uint32, b []byte) uint32 {
+func addChecksum(sum uint32, b []byte) uint32 {
 	for i := 0; i+1 < len(b); i += 2 {
 		sum += uint32(binary.BigEndian.Uint16(b[i:]))
 	}
 	return sum
 }
 
-func fold(sum uint32) uint16 {
+func foldChecksum(sum uint32) uint16 {
 	for sum > 0xffff {
 		sum = sum>>16 + sum&0xffff
 	}

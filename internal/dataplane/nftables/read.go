@@ -15,49 +15,49 @@ import (
 )
 
 // kernelState holds the contents of the table as read from the kernel.
-type running struct {
+type kernelState struct {
 	// exists is true if the table exists, and current is true if it has the expected layout version.
-	exists, current         bool
-	sockets                 map[lb.Socket]*runningSocket
-	spreads                 map[mark]*runningSpread
-	vips, assigned, members map[netip.Addr]bool
-	targets                 map[uint16]bool
+	exists, current             bool
+	sockets                     map[lb.Socket]*kernelSocket
+	slotTables                  map[mark]*kernelSlotTable
+	vips, assigned, targetAddrs map[netip.Addr]bool
+	targetPorts                 map[uint16]bool
 }
 
-type runningSocket struct {
+type kernelSocket struct {
 	mark mark
 	port uint16
 	// inFrontends and inRestrictedFrontends record which maps contain the socket.
-	open, admitted   bool
-	hasPort, limited bool
-	sources          []sourceKeys
-	comment          string
-	accepts          uint64
+	inFrontends, inRestrictedFrontends bool
+	hasPort, restricted                bool
+	sources                            []sourceKeys
+	comment                            string
+	accepts                            uint64
 }
 
 // sourceKeys holds the first and last set key of a source range.
 type sourceKeys struct{ first, last string }
 
-type runningSpread struct {
+type kernelSlotTable struct {
 	comment string
 	listed  bool
 	slots   []netip.Addr
 }
 
-func (r *running) socket(s lb.Socket) *runningSocket {
+func (r *kernelState) socket(s lb.Socket) *kernelSocket {
 	out := r.sockets[s]
 	if out == nil {
-		out = &runningSocket{}
+		out = &kernelSocket{}
 		r.sockets[s] = out
 	}
 	return out
 }
 
-func (r *running) spread(m mark) *runningSpread {
-	out := r.spreads[m]
+func (r *kernelState) slotTable(m mark) *kernelSlotTable {
+	out := r.slotTables[m]
 	if out == nil {
-		out = &runningSpread{}
-		r.spreads[m] = out
+		out = &kernelSlotTable{}
+		r.slotTables[m] = out
 	}
 	return out
 }
@@ -66,10 +66,10 @@ func (r *running) spread(m mark) *runningSpread {
 var errForeign = errors.New("was not created by Fairlead; delete it or use another table name")
 
 // read returns a consistent snapshot of the table. It retries if the table changes during the read.
-func (l *layout) read(c *nl.Conn) (*running, error) {
+func (l *layout) read(c *nl.Conn) (*kernelState, error) {
 	var err error
 	for range 5 {
-		var r *running
+		var r *kernelState
 		if r, err = l.readOnce(c); !errors.Is(err, nl.ErrInterrupted) {
 			return r, err
 		}
@@ -77,17 +77,17 @@ func (l *layout) read(c *nl.Conn) (*running, error) {
 	return nil, err
 }
 
-func (l *layout) readOnce(c *nl.Conn) (*running, error) {
-	r := &running{sockets: map[lb.Socket]*runningSocket{}, spreads: map[mark]*runningSpread{}, vips: map[netip.Addr]bool{}, assigned: map[netip.Addr]bool{}, members: map[netip.Addr]bool{}, targets: map[uint16]bool{}}
+func (l *layout) readOnce(c *nl.Conn) (*kernelState, error) {
+	r := &kernelState{sockets: map[lb.Socket]*kernelSocket{}, slotTables: map[mark]*kernelSlotTable{}, vips: map[netip.Addr]bool{}, assigned: map[netip.Addr]bool{}, targetAddrs: map[netip.Addr]bool{}, targetPorts: map[uint16]bool{}}
 	var foreign bool
-	err := c.Dump(nl.Tables<<8|unix.NFT_MSG_GETTABLE, nl.Head(unix.NFPROTO_INET, 0), nil, nl.HeadLen, func(_ []byte, a nl.Attrs) error {
+	err := c.Dump(nl.Tables<<8|unix.NFT_MSG_GETTABLE, nl.Header(unix.NFPROTO_INET, 0), nil, nl.HeaderLen, func(_ []byte, a nl.Attrs) error {
 		var name, note string
 		for t, v := range a.All() {
 			switch t {
 			case unix.NFTA_TABLE_NAME:
-				name = text(v)
+				name = decodeString(v)
 			case nftaTableUserdata:
-				note = commentOf(v)
+				note = decodeComment(v)
 			}
 		}
 		if name == l.table {
@@ -110,10 +110,10 @@ func (l *layout) readOnce(c *nl.Conn) (*running, error) {
 	// may still use.
 	sets := l.sets
 	if !r.current {
-		sets = []*set{l.groups, l.v4.vips, l.v6.vips}
+		sets = []*set{l.marks, l.v4.vips, l.v6.vips}
 	}
 	for _, s := range sets {
-		if err := l.elements(c, s, r.take(l, s)); err != nil {
+		if err := l.elements(c, s, r.recorder(l, s)); err != nil {
 			if !r.current && errors.Is(err, unix.ENOENT) {
 				continue
 			}
@@ -123,22 +123,22 @@ func (l *layout) readOnce(c *nl.Conn) (*running, error) {
 	return r, nil
 }
 
-func text(b []byte) string { return strings.TrimRight(string(b), "\x00") }
+func decodeString(b []byte) string { return strings.TrimRight(string(b), "\x00") }
 
 // dumpedElement is a set element read from the kernel. Its slices are valid only during the dump
 // callback.
-type listed struct {
+type dumpedElement struct {
 	key, last, value []byte
 	comment          string
 	packets          uint64
 	expires          time.Duration
 }
 
-func (l *layout) elements(c *nl.Conn, s *set, each func(listed)) error {
+func (l *layout) elements(c *nl.Conn, s *set, each func(dumpedElement)) error {
 	var a nl.Attrs
 	a.String(unix.NFTA_SET_ELEM_LIST_TABLE, l.table)
 	a.String(unix.NFTA_SET_ELEM_LIST_SET, s.name)
-	return c.Dump(nl.Tables<<8|unix.NFT_MSG_GETSETELEM, nl.Head(unix.NFPROTO_INET, 0), a, nl.HeadLen, func(_ []byte, a nl.Attrs) error {
+	return c.Dump(nl.Tables<<8|unix.NFT_MSG_GETSETELEM, nl.Header(unix.NFPROTO_INET, 0), a, nl.HeaderLen, func(_ []byte, a nl.Attrs) error {
 		for t, list := range a.All() {
 			if t != unix.NFTA_SET_ELEM_LIST_ELEMENTS {
 				continue
@@ -151,31 +151,31 @@ func (l *layout) elements(c *nl.Conn, s *set, each func(listed)) error {
 	})
 }
 
-func decode(e []byte) (out listed) {
+func decode(e []byte) (out dumpedElement) {
 	for t, v := range nl.Attrs(e).All() {
 		switch t {
 		case unix.NFTA_SET_ELEM_KEY:
-			out.key = value(v)
+			out.key = decodeValue(v)
 		case nftaElemKeyEnd:
-			out.last = value(v)
+			out.last = decodeValue(v)
 		case unix.NFTA_SET_ELEM_DATA:
-			out.value = value(v)
+			out.value = decodeValue(v)
 		case unix.NFTA_SET_ELEM_EXPIRATION:
 			out.expires = time.Duration(binary.BigEndian.Uint64(v)) * time.Millisecond
 		case nftaElemUserdata:
-			out.comment = commentOf(v)
+			out.comment = decodeComment(v)
 		case unix.NFTA_SET_ELEM_EXPR:
-			out.packets = packets(v)
+			out.packets = decodeCounterExpr(v)
 		case nftaElemExpressions:
 			for _, x := range nl.Attrs(v).All() {
-				out.packets = packets(x)
+				out.packets = decodeCounterExpr(x)
 			}
 		}
 	}
 	return out
 }
 
-func value(v []byte) []byte {
+func decodeValue(v []byte) []byte {
 	for t, b := range nl.Attrs(v).All() {
 		if t == unix.NFTA_DATA_VALUE {
 			return b
@@ -185,16 +185,16 @@ func value(v []byte) []byte {
 }
 
 // decodeCounterExpr returns the packet count of a counter expression.
-func packets(v []byte) (n uint64) {
+func decodeCounterExpr(v []byte) (n uint64) {
 	for t, b := range nl.Attrs(v).All() {
 		if t == unix.NFTA_EXPR_DATA {
-			n = counted(b)
+			n = decodeCounter(b)
 		}
 	}
 	return n
 }
 
-func counted(v []byte) (n uint64) {
+func decodeCounter(v []byte) (n uint64) {
 	for t, b := range nl.Attrs(v).All() {
 		if t == nftaCounterPackets && len(b) == 8 {
 			n = binary.BigEndian.Uint64(b)
@@ -204,36 +204,36 @@ func counted(v []byte) (n uint64) {
 }
 
 // recorder returns a callback that stores the elements of s in r.
-func (r *running) take(l *layout, s *set) func(listed) {
-	if s == l.groups {
-		return func(e listed) {
-			g := r.spread(markOf(e.key))
+func (r *kernelState) recorder(l *layout, s *set) func(dumpedElement) {
+	if s == l.marks {
+		return func(e dumpedElement) {
+			g := r.slotTable(markOf(e.key))
 			g.listed, g.comment = true, e.comment
 		}
 	}
-	if s == l.targets {
-		return func(e listed) {
+	if s == l.targetPorts {
+		return func(e dumpedElement) {
 			if len(e.key) == 8 {
-				r.targets[binary.BigEndian.Uint16(e.key[4:])] = true
+				r.targetPorts[binary.BigEndian.Uint16(e.key[4:])] = true
 			}
 		}
 	}
 	for _, f := range l.families() {
-		if note := r.takeFamily(f, s); note != nil {
-			return note
+		if record := r.familyRecorder(f, s); record != nil {
+			return record
 		}
 	}
-	return func(listed) {}
+	return func(dumpedElement) {}
 }
 
-func (r *running) takeFamily(f *family, set *set) func(listed) {
-	of := func(e listed, note func(*runningSocket)) {
+func (r *kernelState) familyRecorder(f *family, set *set) func(dumpedElement) {
+	withSocket := func(e dumpedElement, record func(*kernelSocket)) {
 		if at, ok := socketOf(e.key); ok {
-			note(r.socket(at))
+			record(r.socket(at))
 		}
 	}
-	address := func(to map[netip.Addr]bool) func(listed) {
-		return func(e listed) {
+	address := func(to map[netip.Addr]bool) func(dumpedElement) {
+		return func(e dumpedElement) {
 			if a, ok := netip.AddrFromSlice(e.key); ok {
 				to[a] = true
 			}
@@ -243,7 +243,7 @@ func (r *running) takeFamily(f *family, set *set) func(listed) {
 		if set != sources {
 			continue
 		}
-		return func(e listed) {
+		return func(e dumpedElement) {
 			if len(e.key) != int(set.keyLen) {
 				return
 			}
@@ -253,30 +253,30 @@ func (r *running) takeFamily(f *family, set *set) func(listed) {
 		}
 	}
 	switch set {
-	case f.fe, f.admitted:
-		return func(e listed) {
-			of(e, func(s *runningSocket) {
+	case f.frontends, f.restrictedFrontends:
+		return func(e dumpedElement) {
+			withSocket(e, func(s *kernelSocket) {
 				s.mark, s.comment, s.accepts = markOf(e.value), e.comment, e.packets
-				s.open, s.admitted = s.open || set == f.fe, s.admitted || set == f.admitted
+				s.inFrontends, s.inRestrictedFrontends = s.inFrontends || set == f.frontends, s.inRestrictedFrontends || set == f.restrictedFrontends
 			})
 		}
-	case f.port:
-		return func(e listed) {
-			of(e, func(s *runningSocket) {
+	case f.ports:
+		return func(e dumpedElement) {
+			withSocket(e, func(s *kernelSocket) {
 				if len(e.value) >= 2 {
 					s.port, s.hasPort = binary.BigEndian.Uint16(e.value), true
 				}
 			})
 		}
-	case f.limited:
-		return func(e listed) { of(e, func(s *runningSocket) { s.limited = true }) }
-	case f.node:
-		return func(e listed) {
+	case f.restricted:
+		return func(e dumpedElement) { withSocket(e, func(s *kernelSocket) { s.restricted = true }) }
+	case f.slots:
+		return func(e dumpedElement) {
 			a, ok := netip.AddrFromSlice(e.value)
 			if !ok || len(e.key) != 8 {
 				return
 			}
-			g, i := r.spread(markOf(e.key)), int(binary.NativeEndian.Uint32(e.key[4:]))
+			g, i := r.slotTable(markOf(e.key)), int(binary.NativeEndian.Uint32(e.key[4:]))
 			for i >= len(g.slots) {
 				g.slots = append(g.slots, make([]netip.Addr, max(slots, i+1)-len(g.slots))...)
 			}
@@ -286,8 +286,8 @@ func (r *running) takeFamily(f *family, set *set) func(listed) {
 		return address(r.vips)
 	case f.assigned:
 		return address(r.assigned)
-	case f.members:
-		return address(r.members)
+	case f.targetAddrs:
+		return address(r.targetAddrs)
 	}
 	return nil
 }

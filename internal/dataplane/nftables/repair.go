@@ -15,15 +15,15 @@ import (
 const (
 	// driftCheckInterval is how often the data plane polls the ruleset generation to detect changes
 	// by other programs.
-	lookEvery = time.Second
+	driftCheckInterval = time.Second
 	// fullReadInterval is the minimum time between full reads of the table after external ruleset
 	// changes.
-	readEvery = time.Minute
+	fullReadInterval = time.Minute
 )
 
 // driftState is used to detect ruleset changes by other programs. For example, `nft flush ruleset`
 // also deletes Fairlead's table.
-type guarded struct {
+type driftState struct {
 	// generation is the last observed generation number of the whole ruleset.
 	generation uint32
 	// handle is the kernel's ID for the table. It changes if the table is recreated.
@@ -31,15 +31,15 @@ type guarded struct {
 	// commits counts the transactions that this process has committed.
 	commits int
 	// repairPending is true if a repair of the table failed and must be retried.
-	torn bool
+	repairPending bool
 	// changed is true if another program has modified the ruleset since the table was read at
 	// lastRead.
-	changed bool
-	read    time.Time
+	changed  bool
+	lastRead time.Time
 }
 
 func generation(c *nl.Conn) (id uint32, err error) {
-	err = c.Get(nl.Tables<<8|unix.NFT_MSG_GETGEN, nl.Head(unix.AF_UNSPEC, 0), nil, nl.HeadLen, func(_ []byte, a nl.Attrs) {
+	err = c.Get(nl.Tables<<8|unix.NFT_MSG_GETGEN, nl.Header(unix.AF_UNSPEC, 0), nil, nl.HeaderLen, func(_ []byte, a nl.Attrs) {
 		for t, v := range a.All() {
 			if t == 1 && len(v) == 4 {
 				id = binary.BigEndian.Uint32(v)
@@ -51,7 +51,7 @@ func generation(c *nl.Conn) (id uint32, err error) {
 
 // handle returns the kernel's ID for the table, or 0 if the table does not exist.
 func (l *layout) handle(c *nl.Conn) (id uint64, err error) {
-	err = c.Get(nl.Tables<<8|unix.NFT_MSG_GETTABLE, nl.Head(unix.NFPROTO_INET, 0), tableAttrs(l.table), nl.HeadLen, func(_ []byte, a nl.Attrs) {
+	err = c.Get(nl.Tables<<8|unix.NFT_MSG_GETTABLE, nl.Header(unix.NFPROTO_INET, 0), tableAttrs(l.table), nl.HeaderLen, func(_ []byte, a nl.Attrs) {
 		for t, v := range a.All() {
 			if t == nftaTableHandle && len(v) == 8 {
 				id = binary.BigEndian.Uint64(v)
@@ -76,11 +76,11 @@ func (d *Dataplane) commit(c *change) error {
 	if err != nil {
 		return fmt.Errorf("reading the nftables ruleset generation: %w", err)
 	}
-	d.guarded.changed = d.guarded.changed || id != d.guarded.generation+1
-	d.guarded.generation = id
-	d.guarded.commits++
-	if c.whole {
-		if d.guarded.handle, err = d.layout.handle(d.tables); err != nil {
+	d.drift.changed = d.drift.changed || id != d.drift.generation+1
+	d.drift.generation = id
+	d.drift.commits++
+	if c.createTable {
+		if d.drift.handle, err = d.layout.handle(d.tables); err != nil {
 			return fmt.Errorf("reading nftables table inet %s: %w", d.layout.table, err)
 		}
 	}
@@ -88,18 +88,18 @@ func (d *Dataplane) commit(c *change) error {
 }
 
 // checkDrift detects and reverts changes that other programs made to the table.
-func (d *Dataplane) lookAround(now time.Time) {
+func (d *Dataplane) checkDrift(now time.Time) {
 	d.mu.Lock()
-	commits, whole := d.guarded.commits, false
+	commits, full := d.drift.commits, false
 	var err error
 	switch {
-	case d.guarded.torn && !d.closed:
+	case d.drift.repairPending && !d.closed:
 		err = d.restore()
-	case d.lookable():
-		whole, err = d.mend(now)
+	case d.canCheckDrift():
+		full, err = d.checkGeneration(now)
 	}
 	d.mu.Unlock()
-	if err == nil && whole {
+	if err == nil && full {
 		err = d.compare(commits)
 	}
 	if err != nil && !errors.Is(err, nl.ErrInterrupted) {
@@ -108,7 +108,7 @@ func (d *Dataplane) lookAround(now time.Time) {
 }
 
 // canCheckDrift reports whether a configuration has been applied and the cached state is valid.
-func (d *Dataplane) lookable() bool { return !d.closed && d.program != nil && !d.stale }
+func (d *Dataplane) canCheckDrift() bool { return !d.closed && d.config != nil && !d.stale }
 
 // compare reads the whole table and repairs it if it differs from the cached state. The read is
 // slow and runs without the lock, so its result is discarded if the commit count no longer equals
@@ -120,11 +120,11 @@ func (d *Dataplane) compare(commits int) error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !d.lookable() || d.guarded.commits != commits {
+	if !d.canCheckDrift() || d.drift.commits != commits {
 		return nil // The next drift check retries.
 	}
-	d.guarded.read, d.guarded.changed = time.Now(), false
-	if r.current && d.has(r) {
+	d.drift.lastRead, d.drift.changed = time.Now(), false
+	if r.current && d.matches(r) {
 		return nil
 	}
 	d.log.Warn("nftables table was modified by another program; repairing it", "table", d.layout.table)
@@ -132,39 +132,39 @@ func (d *Dataplane) compare(commits int) error {
 }
 
 // matches reports whether r equals the cached kernel state.
-func (d *Dataplane) has(r *running) bool {
-	same := len(r.vips) == countAll(d.vips, func(a *address) bool { return a.have && r.vips[a.at] }, func(a *address) bool { return a.have }) &&
-		len(r.assigned) == countAll(d.vips, func(a *address) bool { return a.haveAssigned && r.assigned[a.at] }, func(a *address) bool { return a.haveAssigned }) &&
-		len(r.members) == countAll(d.members, func(a *address) bool { return a.have && r.members[a.at] }, func(a *address) bool { return a.have }) &&
-		len(r.targets) == countAll(d.targets, func(t *target) bool { return t.have && r.targets[t.port] }, func(t *target) bool { return t.have })
+func (d *Dataplane) matches(r *kernelState) bool {
+	same := len(r.vips) == countAll(d.vips, func(a *address) bool { return a.have && r.vips[a.addr] }, func(a *address) bool { return a.have }) &&
+		len(r.assigned) == countAll(d.vips, func(a *address) bool { return a.haveAssigned && r.assigned[a.addr] }, func(a *address) bool { return a.haveAssigned }) &&
+		len(r.targetAddrs) == countAll(d.targetAddrs, func(a *address) bool { return a.have && r.targetAddrs[a.addr] }, func(a *address) bool { return a.have }) &&
+		len(r.targetPorts) == countAll(d.targetPorts, func(t *targetPort) bool { return t.have && r.targetPorts[t.port] }, func(t *targetPort) bool { return t.have })
 	if !same {
 		return false
 	}
-	sockets, spreads := 0, 0
+	sockets, slotTables := 0, 0
 	for at, s := range d.sockets {
 		if s.have == nil {
 			continue
 		}
-		if sockets++; !s.have.is(r.sockets[at]) {
+		if sockets++; !s.have.matches(r.sockets[at]) {
 			return false
 		}
 	}
 	for m, s := range d.byMark {
 		if s.listed {
-			if spreads++; r.spreads[m] == nil || !r.spreads[m].listed || !slices.Equal(s.have, r.spreads[m].slots) {
+			if slotTables++; r.slotTables[m] == nil || !r.slotTables[m].listed || !slices.Equal(s.have, r.slotTables[m].slots) {
 				return false
 			}
 		}
 	}
-	return sockets == len(r.sockets) && spreads == len(r.spreads)
+	return sockets == len(r.sockets) && slotTables == len(r.slotTables)
 }
 
 // countAll returns the number of values that satisfy found, or -1 if that differs from the number
 // that satisfy expected.
-func countAll[K comparable, V any](all map[K]V, found, should func(V) bool) (n int) {
+func countAll[K comparable, V any](all map[K]V, found, expected func(V) bool) (n int) {
 	wanted := 0
 	for _, v := range all {
-		if should(v) {
+		if expected(v) {
 			wanted++
 		}
 		if found(v) {
@@ -178,9 +178,9 @@ func countAll[K comparable, V any](all map[K]V, found, should func(V) bool) (n i
 }
 
 // matches reports whether the kernel's elements for a socket equal route r.
-func (r *route) is(s *runningSocket) bool {
-	if s == nil || s.mark != r.mark || s.port != r.port || s.open != r.open || s.admitted != r.admitted || s.hasPort != r.hasPort ||
-		s.limited != r.limited || s.comment != r.comment || len(s.sources) != len(r.sources) {
+func (r *route) matches(s *kernelSocket) bool {
+	if s == nil || s.mark != r.mark || s.port != r.port || s.inFrontends != r.inFrontends || s.inRestrictedFrontends != r.inRestrictedFrontends || s.hasPort != r.hasPort ||
+		s.restricted != r.restricted || s.comment != r.comment || len(s.sources) != len(r.sources) {
 		return false
 	}
 	for _, k := range s.sources {
@@ -193,40 +193,40 @@ func (r *route) is(s *runningSocket) bool {
 
 // checkGeneration polls the ruleset generation and recreates the table if it was deleted. It
 // reports whether a full comparison of the table is due.
-func (d *Dataplane) mend(now time.Time) (whole bool, err error) {
+func (d *Dataplane) checkGeneration(now time.Time) (full bool, err error) {
 	id, err := generation(d.tables)
 	if err != nil {
 		return false, err
 	}
-	if id != d.guarded.generation {
-		d.guarded.generation, d.guarded.changed = id, true
+	if id != d.drift.generation {
+		d.drift.generation, d.drift.changed = id, true
 		handle, err := d.layout.handle(d.tables)
 		if err != nil {
 			return false, err
 		}
-		if handle != d.guarded.handle {
+		if handle != d.drift.handle {
 			d.log.Warn("nftables table was deleted by another program; recreating it", "table", d.layout.table)
 			return false, d.restore()
 		}
 	}
-	return d.guarded.changed && now.Sub(d.guarded.read) >= readEvery, nil
+	return d.drift.changed && now.Sub(d.drift.lastRead) >= fullReadInterval, nil
 }
 
 // restore reloads the table from the kernel and reapplies the last configuration.
 func (d *Dataplane) restore() error {
-	d.guarded.read, d.guarded.changed, d.guarded.torn = time.Now(), false, true
-	if err := d.reread(); err != nil {
+	d.drift.lastRead, d.drift.changed, d.drift.repairPending = time.Now(), false, true
+	if err := d.reload(); err != nil {
 		return err
 	}
-	d.forget()
-	whole := lb.Diff(nil, d.program)
-	d.plan(&whole)
-	gone, err := d.commitAll(d.program)
+	d.resetDesired()
+	full := lb.Diff(nil, d.config)
+	d.plan(&full)
+	replaced, err := d.commitAll(d.config)
 	if err != nil {
 		return err
 	}
-	d.stale, d.guarded.torn = false, false
-	d.leave(&lb.Changes{}, gone)
-	d.assign()
+	d.stale, d.drift.repairPending = false, false
+	d.updateDrains(&lb.Changes{}, replaced)
+	d.syncHostAddresses()
 	return nil
 }

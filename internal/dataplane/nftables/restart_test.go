@@ -12,13 +12,13 @@ import (
 )
 
 func TestRestartLeavesTableUnchanged(t *testing.T) {
-	w := newWorld(t)
+	w := newTestEnv(t)
 	w.serve(8080, 11, 12)
-	p := programs()["full"]
+	p := goldenConfigs()["full"]
 	w.apply(p)
 	s := w.mustDial("10.1.0.2", vip)
 	before := w.run(w.host, "nft", "--stateless", "-a", "list", "table", "inet", "fairlead")
-	if d := w.restart(); d.Missing+d.Foreign > 0 {
+	if d := w.restart(); d.Missing+d.Unexpected > 0 {
 		t.Errorf("drift = %+v, want none", d)
 	}
 	monitor := w.monitor()
@@ -26,8 +26,8 @@ func TestRestartLeavesTableUnchanged(t *testing.T) {
 	if got := monitor(); got != "" {
 		t.Errorf("first Apply after a restart modified the table: %s", got)
 	}
-	if len(o.Refused) > 0 {
-		t.Errorf("rejected = %v, want none", o.Refused)
+	if len(o.Rejected) > 0 {
+		t.Errorf("rejected = %v, want none", o.Rejected)
 	}
 	if after := w.run(w.host, "nft", "--stateless", "-a", "list", "table", "inet", "fairlead"); unordered(after) != unordered(before) {
 		t.Errorf("table changed; before:\n%s\nafter:\n%s", before, after)
@@ -38,24 +38,24 @@ func TestRestartLeavesTableUnchanged(t *testing.T) {
 }
 
 func TestRestartAppliesOnlyDifferences(t *testing.T) {
-	w := newWorld(t)
+	w := newTestEnv(t)
 	w.serve(8080, 11, 12)
-	w.apply(simple(member(11, false)))
+	w.apply(simple(newTarget(11, false)))
 	s := w.mustDial("", vip)
 	w.dp.Close(w.ctx)
 	w.start()
-	next := newProgram().group("acme", "nodes", member(12, false)).pool("acme", "web", "nodes", 8080).
-		frontend("acme", "web", lb.TCP, "198.18.0.2:80", "web").done()
+	next := newConfigBuilder().group("acme", "nodes", newTarget(12, false)).pool("acme", "web", "nodes", 8080).
+		frontend("acme", "web", lb.TCP, "198.18.0.2:80", "web").build()
 	d, err := w.dp.Recover(w.ctx, next)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if d.Missing != 1 || d.Foreign != 1 {
+	if d.Missing != 1 || d.Unexpected != 1 {
 		t.Errorf("drift = %+v, want one missing and one foreign", d)
 	}
-	w.program = nil
+	w.config = nil
 	w.apply(next)
-	if got := w.spread("", "198.18.0.2:80", 5); got["10.2.0.12"] != 5 {
+	if got := w.distribution("", "198.18.0.2:80", 5); got["10.2.0.12"] != 5 {
 		t.Errorf("connections per target = %v, want all on 10.2.0.12", got)
 	}
 	if _, err := w.dial(w.client, "", vip); err == nil {
@@ -69,10 +69,10 @@ func TestRestartAppliesOnlyDifferences(t *testing.T) {
 }
 
 func TestOrphanedConnectionsTimeOut(t *testing.T) {
-	w := newWorld(t)
+	w := newTestEnv(t)
 	w.serve(8080, 11, 12)
-	p := func(m int) *lb.Program {
-		p := simple(member(m, false))
+	p := func(m int) *lb.Config {
+		p := simple(newTarget(m, false))
 		p.Tenants["acme"].Pools["web"].DrainTimeout = time.Second
 		return p
 	}
@@ -87,13 +87,13 @@ func TestOrphanedConnectionsTimeOut(t *testing.T) {
 // An address that the previous process removed must be reported as in use until its connections
 // close.
 func TestDrainingAddressStaysInUseAfterRestart(t *testing.T) {
-	w := newWorld(t)
+	w := newTestEnv(t)
 	w.serve(8080, 11)
-	w.apply(simple(member(11, false)))
+	w.apply(simple(newTarget(11, false)))
 	s := w.mustDial("", vip)
-	w.apply(newProgram().done())
+	w.apply(newConfigBuilder().build())
 	w.restart()
-	w.apply(newProgram().done())
+	w.apply(newConfigBuilder().build())
 	open := func() (n int64) {
 		for id, c := range w.dp.Observe().Closing {
 			if id.Address == netip.MustParseAddrPort(vip).Addr() {
@@ -118,7 +118,7 @@ func TestDrainingAddressStaysInUseAfterRestart(t *testing.T) {
 
 // monitor runs `nft monitor`. The returned function returns the ruleset changes recorded since
 // then.
-func (w *world) monitor() (stop func() string) {
+func (w *testEnv) monitor() (stop func() string) {
 	w.t.Helper()
 	m := w.background(w.host, "nft", "monitor")
 	probe := func(n string) {
@@ -145,9 +145,9 @@ func (w *world) monitor() (stop func() string) {
 // An upgrade that changes the layout replaces the table, but must keep established connections and
 // their marks.
 func TestOldLayoutIsReplaced(t *testing.T) {
-	w := newWorld(t)
+	w := newTestEnv(t)
 	w.serve(8080, 11, 12)
-	w.apply(simple(member(11, false)))
+	w.apply(simple(newTarget(11, false)))
 	s := w.mustDial("", vip)
 	// Simulate an older version's table, with the same marks and an obsolete chain.
 	listed := w.run(w.host, "nft", "list", "table", "inet", "fairlead")
@@ -155,12 +155,12 @@ func TestOldLayoutIsReplaced(t *testing.T) {
 	listed = strings.Replace(listed, "chain probe {", "chain obsolete {\n\t}\n\n\tchain probe {", 1)
 	w.load("delete table inet fairlead\n" + listed)
 	w.restart()
-	w.apply(simple(member(11, false, draining(0)), member(12, false)))
+	w.apply(simple(newTarget(11, false, draining(0)), newTarget(12, false)))
 	after := w.run(w.host, "nft", "list", "table", "inet", "fairlead")
 	if strings.Contains(after, "obsolete") {
 		t.Error("obsolete chain still exists")
 	}
-	if got := w.spread("", vip, 5); got["10.2.0.12"] != 5 {
+	if got := w.distribution("", vip, 5); got["10.2.0.12"] != 5 {
 		t.Errorf("connections per target = %v, want all on 10.2.0.12", got)
 	}
 	if err := s.echo(); err != nil {
@@ -170,14 +170,14 @@ func TestOldLayoutIsReplaced(t *testing.T) {
 }
 
 func TestForeignTableIsNotModified(t *testing.T) {
-	w := newWorld(t)
+	w := newTestEnv(t)
 	w.run(w.host, "nft", "add", "table", "inet", "fairlead")
 	w.run(w.host, "nft", "add", "table", "inet", "other")
 	if _, err := w.dp.Recover(w.ctx, nil); err == nil || !strings.Contains(err.Error(), "not created by Fairlead") {
 		t.Errorf("Recover() = %v, want an error about a table not created by Fairlead", err)
 	}
 	w.run(w.host, "nft", "delete", "table", "inet", "fairlead")
-	w.apply(simple(member(11, false)))
+	w.apply(simple(newTarget(11, false)))
 	if err := w.dp.Purge(); err != nil {
 		t.Fatal(err)
 	}
@@ -187,9 +187,9 @@ func TestForeignTableIsNotModified(t *testing.T) {
 }
 
 func TestDeletedTableIsRecreated(t *testing.T) {
-	w := newWorld(t)
+	w := newTestEnv(t)
 	w.serve(8080, 11, 12)
-	w.apply(simple(member(11, false)))
+	w.apply(simple(newTarget(11, false)))
 	s := w.mustDial("", vip)
 	w.load("flush ruleset")
 	w.eventually("the frontend accepts connections again", func() bool {
@@ -203,24 +203,24 @@ func TestDeletedTableIsRecreated(t *testing.T) {
 		t.Error(err)
 	}
 	w.load("flush ruleset") // This time, Apply runs before the drift check notices.
-	w.apply(simple(member(12, false)))
-	if got := w.spread("", vip, 5); got["10.2.0.12"] != 5 {
+	w.apply(simple(newTarget(12, false)))
+	if got := w.distribution("", vip, 5); got["10.2.0.12"] != 5 {
 		t.Errorf("connections per target = %v, want all on 10.2.0.12", got)
 	}
 }
 
 // When an external change makes a transaction fail, Apply must repair the whole table.
 func TestApplyRepairsModifiedTable(t *testing.T) {
-	w := newWorld(t)
+	w := newTestEnv(t)
 	w.serve(8080, 11)
 	w.serve(9090, 11)
-	p := simple(member(11, false))
+	p := simple(newTarget(11, false))
 	w.apply(p)
 	w.load("delete element inet fairlead ports4 { 198.18.0.1 . tcp . 80 }\nadd element inet fairlead vips4 { 198.18.0.7 }")
-	next := simple(member(11, false))
+	next := simple(newTarget(11, false))
 	next.Tenants["acme"].Pools["web"].Port = 9090
-	if o := w.apply(next); len(o.Refused) > 0 {
-		t.Errorf("rejected = %v, want none", o.Refused)
+	if o := w.apply(next); len(o.Rejected) > 0 {
+		t.Errorf("rejected = %v, want none", o.Rejected)
 	}
 	w.mustDial("", vip)
 	if got := w.run(w.host, "nft", "list", "set", "inet", "fairlead", "vips4"); strings.Contains(got, "198.18.0.7") {
@@ -230,13 +230,13 @@ func TestApplyRepairsModifiedTable(t *testing.T) {
 
 // The periodic comparison must repair external changes that cause no transaction to fail.
 func TestDriftCheckRepairsModifiedTable(t *testing.T) {
-	w := newWorld(t)
+	w := newTestEnv(t)
 	w.serve(8080, 11, 12)
-	p := both(lb.TCP, byClient, 11, 12)
+	p := dualStack(lb.TCP, byClient, 11, 12)
 	for _, f := range p.Tenants["acme"].Frontends {
 		f.Sources = []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16"), netip.MustParsePrefix("fd01::/64")}
 	}
-	p.Tenants["acme"].Pools["four"].KeepClient = true
+	p.Tenants["acme"].Pools["four"].PreserveSourceIP = true
 	w.apply(p)
 	monitor := w.monitor()
 	if err := w.dp.Compare(); err != nil {
@@ -246,7 +246,7 @@ func TestDriftCheckRepairsModifiedTable(t *testing.T) {
 		t.Errorf("drift check modified an intact table: %s", got)
 	}
 	before := w.run(w.host, "nft", "list", "table", "inet", "fairlead")
-	for _, harm := range []string{
+	for _, command := range []string{
 		"delete element inet fairlead slots4 { 0x1b300001 . 7 }",
 		"delete element inet fairlead sources6_tcp { 2001:db8::1 . 80 . fd01::/64 }",
 		"add element inet fairlead frontends4 { 198.18.0.1 . tcp . 80 : 0x1b300001 }",
@@ -255,40 +255,40 @@ func TestDriftCheckRepairsModifiedTable(t *testing.T) {
 		"add element inet fairlead ports4 { 198.18.0.9 . tcp . 80 : 1 }",
 		"delete element inet fairlead targets4 { 10.2.0.11 }",
 	} {
-		w.load(harm)
+		w.load(command)
 		if err := w.dp.Compare(); err != nil {
 			t.Fatal(err)
 		}
 		if after := w.run(w.host, "nft", "list", "table", "inet", "fairlead"); unordered(after) != unordered(before) {
-			t.Errorf("table was not repaired after %s:\n%s", harm, slotLists.ReplaceAllString(after, "$1"))
+			t.Errorf("table was not repaired after %s:\n%s", command, slotLists.ReplaceAllString(after, "$1"))
 		}
 	}
 }
 
 // During a restart, the old and the new process apply the same changes to the same table.
 func TestTwoProcessesShareTable(t *testing.T) {
-	w := newWorld(t)
+	w := newTestEnv(t)
 	w.serve(8080, 11, 12)
-	first, second := simple(member(11, false)), both(lb.TCP, byClient, 12)
+	first, second := simple(newTarget(11, false)), dualStack(lb.TCP, byClient, 12)
 	w.apply(first)
 	former := w.dp
 	w.start()
-	if d, err := w.dp.Recover(w.ctx, first); err != nil || d.Missing+d.Foreign > 0 {
+	if d, err := w.dp.Recover(w.ctx, first); err != nil || d.Missing+d.Unexpected > 0 {
 		t.Fatalf("Recover() = %+v, %v, want no drift", d, err)
 	}
-	w.program = nil
+	w.config = nil
 	w.apply(first)
-	for _, next := range []*lb.Program{second, first, second} {
-		changes := lb.Diff(w.program, next)
+	for _, next := range []*lb.Config{second, first, second} {
+		changes := lb.Diff(w.config, next)
 		w.apply(next)
-		if o, err := former.Apply(w.ctx, next, changes); err != nil || len(o.Refused) > 0 {
+		if o, err := former.Apply(w.ctx, next, changes); err != nil || len(o.Rejected) > 0 {
 			t.Fatalf("Apply() in the old process = %+v, %v, want success", o, err)
 		}
 		want := "10.2.0.11"
 		if next == second {
 			want = "10.2.0.12"
 		}
-		if got := w.spread("", vip, 5); got[want] != 5 {
+		if got := w.distribution("", vip, 5); got[want] != 5 {
 			t.Errorf("connections per target = %v, want all on %s", got, want)
 		}
 	}

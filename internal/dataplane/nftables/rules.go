@@ -29,11 +29,11 @@ const (
 const commentPrefix = "fairlead data plane, layout "
 
 // encodeComment encodes s as user data that nft displays as a comment on a table or element.
-func comment(s string) []byte {
+func encodeComment(s string) []byte {
 	return append(append([]byte{0, byte(len(s) + 1)}, s...), 0)
 }
 
-func commentOf(userdata []byte) string {
+func decodeComment(userdata []byte) string {
 	for len(userdata) >= 2 {
 		n := int(userdata[1])
 		if len(userdata) < 2+n {
@@ -49,9 +49,9 @@ func commentOf(userdata []byte) string {
 
 // Names of the counters for rejected packets. They are also used as metric label values.
 const (
-	counterNobody = "no_target"
-	counterDenied = "denied"
-	counterAstray = "unknown_connection"
+	counterNoTarget          = "no_target"
+	counterDenied            = "denied"
+	counterUnknownConnection = "unknown_connection"
 )
 
 // addTo adds the table to a batch, with its sets and rules, without elements.
@@ -59,9 +59,9 @@ func (l *layout) addTo(b *nl.Batch, version string) {
 	var a nl.Attrs
 	a.String(unix.NFTA_TABLE_NAME, l.table)
 	a.U32(unix.NFTA_TABLE_FLAGS, 0)
-	a.Bytes(nftaTableUserdata, comment(commentPrefix+version))
+	a.Bytes(nftaTableUserdata, encodeComment(commentPrefix+version))
 	b.Add(unix.NFT_MSG_NEWTABLE, unix.NLM_F_CREATE, unix.NFPROTO_INET, a)
-	for _, name := range []string{counterNobody, counterDenied, counterAstray} {
+	for _, name := range []string{counterNoTarget, counterDenied, counterUnknownConnection} {
 		var a nl.Attrs
 		a.String(unix.NFTA_OBJ_TABLE, l.table)
 		a.String(unix.NFTA_OBJ_NAME, name)
@@ -72,8 +72,8 @@ func (l *layout) addTo(b *nl.Batch, version string) {
 	for _, s := range l.sets {
 		l.addSet(b, s)
 	}
-	w := &rules{b: b, table: l.table, nextID: uint32(len(l.sets) + 1)}
-	chains := append(l.plainChains(w), l.baseChains(w)...)
+	w := &ruleWriter{b: b, table: l.table, nextID: uint32(len(l.sets) + 1)}
+	chains := append(l.regularChains(w), l.baseChains(w)...)
 	chains = append(chains, l.pathChains()...)
 	for _, c := range chains {
 		w.addChain(c)
@@ -141,13 +141,13 @@ type chain struct {
 }
 
 // ruleWriter writes chains and rules to a batch.
-type rules struct {
+type ruleWriter struct {
 	b      *nl.Batch
 	table  string
 	nextID uint32
 }
 
-func (w *rules) addChain(c chain) {
+func (w *ruleWriter) addChain(c chain) {
 	var a nl.Attrs
 	a.String(unix.NFTA_CHAIN_TABLE, w.table)
 	a.String(unix.NFTA_CHAIN_NAME, c.name)
@@ -162,7 +162,7 @@ func (w *rules) addChain(c chain) {
 	w.b.Add(unix.NFT_MSG_NEWCHAIN, unix.NLM_F_CREATE, unix.NFPROTO_INET, a)
 }
 
-func (w *rules) addRule(chain string, exprs []expr.Any) {
+func (w *ruleWriter) addRule(chain string, exprs []expr.Any) {
 	var a nl.Attrs
 	a.String(unix.NFTA_RULE_TABLE, w.table)
 	a.String(unix.NFTA_RULE_CHAIN, chain)
@@ -197,11 +197,11 @@ func marshal(e expr.Any) ([]byte, error) {
 }
 
 // isSupportedProtocol matches TCP, UDP and SCTP packets.
-func (w *rules) carried() []expr.Any { return []expr.Any{l4proto(1), w.protocols()} }
+func (w *ruleWriter) isSupportedProtocol() []expr.Any { return []expr.Any{l4proto(1), w.protocols()} }
 
 // protocols creates an anonymous set of the supported protocols and returns a lookup in it. Each
 // rule needs its own anonymous set.
-func (w *rules) protocols() *expr.Lookup {
+func (w *ruleWriter) protocols() *expr.Lookup {
 	const name = "__set%d"
 	id := w.nextID
 	w.nextID++
@@ -265,7 +265,7 @@ func masked(mask, xor []byte) *expr.Bitwise {
 	return &expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: uint32(len(mask)), Mask: mask, Xor: xor}
 }
 
-func (f *family) is() []expr.Any {
+func (f *family) match() []expr.Any {
 	return []expr.Any{&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1}, equal(f.nfproto)}
 }
 
@@ -302,23 +302,23 @@ func markBits(mask, value mark, op expr.CmpOp) []expr.Any {
 }
 
 // tcpFlags compares the TCP flags selected by mask with value.
-func flags(mask, value byte, op expr.CmpOp) []expr.Any {
+func tcpFlags(mask, value byte, op expr.CmpOp) []expr.Any {
 	return join(isTCP(), []expr.Any{transport(1, 13, 1), masked([]byte{mask}, []byte{0}), &expr.Cmp{Op: op, Register: 1, Data: []byte{value}}})
 }
 
 func lookup(s *set) *expr.Lookup { return &expr.Lookup{SourceRegister: 1, SetName: s.name} }
 
 // loadFrontendKey loads the destination address, protocol and port, starting at register 1.
-func (f *family) frontend() []expr.Any {
+func (f *family) loadFrontendKey() []expr.Any {
 	return []expr.Any{network(1, f.daddr, f.addrLen), l4proto(f.registers.proto), transport(f.registers.port, 2, 2)}
 }
 
 func (f *family) destinationIn(s *set, then expr.Any) []expr.Any {
-	return join(f.is(), []expr.Any{network(1, f.daddr, f.addrLen), lookup(s), then})
+	return join(f.match(), []expr.Any{network(1, f.daddr, f.addrLen), lookup(s), then})
 }
 
 func (f *family) sourceIn(s *set, then expr.Any) []expr.Any {
-	out := join(f.is(), []expr.Any{network(1, f.saddr, f.addrLen), lookup(s)})
+	out := join(f.match(), []expr.Any{network(1, f.saddr, f.addrLen), lookup(s)})
 	if then != nil {
 		out = append(out, then)
 	}
@@ -328,18 +328,18 @@ func (f *family) sourceIn(s *set, then expr.Any) []expr.Any {
 // selectTarget returns a rule that hashes the client's address to a slot and sends the packet to
 // that slot's target. If byFlow is true, the hash includes the client's port. The rule does not
 // match if the slot is empty.
-func (f *family) toMember(protocols []expr.Any, byFlow bool) []expr.Any {
+func (f *family) selectTarget(protocols []expr.Any, byFlow bool) []expr.Any {
 	r, length := f.registers, uint32(f.addrLen)
 	load := []expr.Any{network(r.hashSource, f.saddr, f.addrLen)}
 	if byFlow {
 		load, length = append(load, transport(r.hashPort, 0, 2)), length+4
 	}
 	return join(
-		protocols, f.is(),
+		protocols, f.match(),
 		[]expr.Any{&expr.Ct{Key: expr.CtKeyMARK, Register: 1}}, load,
 		[]expr.Any{
 			&expr.Hash{SourceRegister: r.hashSource, DestRegister: 9, Length: length, Modulus: slots, Seed: hashSeed, Type: expr.HashTypeJenkins},
-			&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: f.node.name},
+			&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: f.slots.name},
 			f.setDestinationAddress(), goTo(f.translate),
 		})
 }

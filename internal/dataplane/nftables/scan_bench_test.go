@@ -16,7 +16,7 @@ import (
 
 // fillConntrack creates n established conntrack entries with the given mark for the targets of
 // tenant-0.
-func fill(b *testing.B, ns *netns.Namespace, n int, mark uint32) {
+func fillConntrack(b *testing.B, ns *netns.Namespace, n int, mark uint32) {
 	err := ns.Do(func() error {
 		c, err := conntrack.Dial(nil)
 		if err != nil {
@@ -40,7 +40,7 @@ func fill(b *testing.B, ns *netns.Namespace, n int, mark uint32) {
 	}
 }
 
-func used() time.Duration {
+func processCPUTime() time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
 		panic(err)
@@ -49,7 +49,7 @@ func used() time.Duration {
 }
 
 // BenchmarkConntrackScan measures the CPU usage of counting connections while a target drains.
-func BenchmarkCounting(b *testing.B) {
+func BenchmarkConntrackScan(b *testing.B) {
 	for _, n := range []int{1000, 50000} {
 		b.Run(fmt.Sprintf("connections=%d", n), func(b *testing.B) {
 			ns := benchNamespace(b)
@@ -58,19 +58,19 @@ func BenchmarkCounting(b *testing.B) {
 			if _, err := dp.Apply(b.Context(), p, lb.Diff(nil, p)); err != nil {
 				b.Fatal(err)
 			}
-			fill(b, ns, n, 0x1b000001)
-			next := without(p)
+			fillConntrack(b, ns, n, 0x1b000001)
+			next := withDrainingTarget(p)
 			for b.Loop() {
-				began, at := used(), time.Now()
+				began, at := processCPUTime(), time.Now()
 				if _, err := dp.Apply(b.Context(), next, lb.Diff(p, next)); err != nil {
 					b.Fatal(err)
 				}
-				for dp.Observe().Draining["tenant-0"][lb.MemberKey{UID: "uid-000", Address: netip.MustParseAddr("10.3.0.1")}] < int64(n/3) {
+				for dp.Observe().Draining["tenant-0"][lb.TargetKey{UID: "uid-000", Address: netip.MustParseAddr("10.3.0.1")}] < int64(n/3) {
 					<-dp.Changed()
 				}
 				b.ReportMetric(float64(time.Since(at).Milliseconds()), "ms-to-count")
 				<-time.After(20*time.Second - time.Since(at))
-				b.ReportMetric(100*float64(used()-began)/float64(time.Since(at)), "%-of-a-core")
+				b.ReportMetric(100*float64(processCPUTime()-began)/float64(time.Since(at)), "%-of-a-core")
 			}
 		})
 	}

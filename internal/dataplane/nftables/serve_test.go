@@ -21,29 +21,29 @@ func sortListeners(l []lb.Listener) {
 
 const vip = "198.18.0.1:80"
 
-func simple(members ...lb.Member) *lb.Program {
-	return newProgram().group("acme", "nodes", members...).pool("acme", "web", "nodes", 8080).
-		frontend("acme", "web", lb.TCP, vip, "web").done()
+func simple(targets ...lb.Target) *lb.Config {
+	return newConfigBuilder().group("acme", "nodes", targets...).pool("acme", "web", "nodes", 8080).
+		frontend("acme", "web", lb.TCP, vip, "web").build()
 }
 
 func TestConnectionsAreDistributed(t *testing.T) {
-	w := newWorld(t)
+	w := newTestEnv(t)
 	w.serve(8080, 11, 12, 13)
-	w.apply(simple(member(11, false), member(12, false), member(13, false)))
-	got := w.spread("", vip, 90)
+	w.apply(simple(newTarget(11, false), newTarget(12, false), newTarget(13, false)))
+	got := w.distribution("", vip, 90)
 	for _, m := range []string{"10.2.0.11", "10.2.0.12", "10.2.0.13"} {
 		if got[m] < 12 {
 			t.Errorf("connections per target = %v, want about 30 each", got)
 		}
 	}
-	w.apply(simple(member(12, false), member(13, false)))
-	if got := w.spread("", vip, 30); got["10.2.0.11"] > 0 {
+	w.apply(simple(newTarget(12, false), newTarget(13, false)))
+	if got := w.distribution("", vip, 30); got["10.2.0.11"] > 0 {
 		t.Errorf("removed target received connections: %v", got)
 	}
 }
 
 func TestMissingTargetOrPortRejectsClients(t *testing.T) {
-	w := newWorld(t)
+	w := newTestEnv(t)
 	w.apply(simple())
 	for _, to := range []string{vip, "198.18.0.1:81"} {
 		if _, err := w.dial(w.client, "", to); !errors.Is(err, syscall.ECONNREFUSED) {
@@ -53,15 +53,15 @@ func TestMissingTargetOrPortRejectsClients(t *testing.T) {
 }
 
 func TestOpenConnectionsKeepTarget(t *testing.T) {
-	w := newWorld(t)
+	w := newTestEnv(t)
 	w.serve(8080, 11, 12)
-	w.apply(simple(member(11, false)))
+	w.apply(simple(newTarget(11, false)))
 	s := w.mustDial("", vip)
-	w.apply(simple(member(12, false)))
+	w.apply(simple(newTarget(12, false)))
 	if err := s.echo(); err != nil {
 		t.Errorf("connection to a removed target: %v", err)
 	}
-	if got := w.spread("", vip, 10); got["10.2.0.12"] != 10 {
+	if got := w.distribution("", vip, 10); got["10.2.0.12"] != 10 {
 		t.Errorf("new connections = %v, want all on 10.2.0.12", got)
 	}
 }

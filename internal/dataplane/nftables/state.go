@@ -33,28 +33,28 @@ func digest(parts ...string) string {
 
 // group is a target group, with an index of its addresses and the slot tables built from it.
 type group struct {
-	key       groupKey
-	tag       tag
-	g         *lb.Group
-	addresses map[netip.Addr]struct{}
-	spreads   map[*spread]struct{}
+	key        groupKey
+	tag        tag
+	g          *lb.Group
+	addresses  map[netip.Addr]struct{}
+	slotTables map[*slotTable]struct{}
 }
 
 // slotTableKey identifies a slot table. Pools with equal keys share one.
-type spreadKey struct {
+type slotTableKey struct {
 	lb.TableKey
-	keep bool
+	preserveSource bool
 }
 
-func (k spreadKey) groupKey() groupKey { return groupKey{k.Tenant, k.Group} }
+func (k slotTableKey) groupKey() groupKey { return groupKey{k.Tenant, k.Group} }
 
 // bits returns the mark flags for the key's source IP and hash settings.
-func (k spreadKey) bits() (m mark) {
-	if k.keep {
-		m |= markKeep
+func (k slotTableKey) bits() (m mark) {
+	if k.preserveSource {
+		m |= markPreserveSource
 	}
 	if k.Hash == lb.HashClientIP {
-		m |= markIP
+		m |= markHashClientIP
 	}
 	return m
 }
@@ -65,12 +65,12 @@ func (k spreadKey) bits() (m mark) {
 // The result must be stable across versions. Otherwise an upgraded process does not recognize its
 // marks and rebuilds every slot table. A field added to the key must therefore affect the hash only
 // when it is set.
-func (k spreadKey) note() string {
+func (k slotTableKey) comment() string {
 	text := fmt.Sprintf("%v", k) // values only, so that renaming a field has no effect
 	return fmt.Sprintf("%s %s %s", k.Tenant, k.groupKey().tag(), digest(text))
 }
 
-func noteTag(note string) tag {
+func commentTag(note string) tag {
 	if f := strings.Fields(note); len(f) == 3 {
 		return tag(f[1])
 	}
@@ -79,13 +79,13 @@ func noteTag(note string) tag {
 
 // slotTable maps hash slots to target addresses in the kernel. Every connection that it routes
 // carries its mark.
-type spread struct {
-	mark mark
-	note string
-	tag  tag
+type slotTable struct {
+	mark    mark
+	comment string
+	tag     tag
 	// key and group are unset for a slot table inherited from a previous process until a pool uses
 	// it.
-	key   spreadKey
+	key   slotTableKey
 	group *group
 	// pool is any one of pools. They all have the same balancing settings.
 	pool  *lb.Pool
@@ -96,12 +96,12 @@ type spread struct {
 	listed bool
 	// emptyScans counts consecutive conntrack scans that found no connections after the last pool
 	// stopped using the slot table.
-	quiet int
+	emptyScans int
 }
 
-type tenantMember struct {
+type tenantTarget struct {
 	tenant lb.TenantID
-	member lb.MemberKey
+	target lb.TargetKey
 }
 
 type poolKey struct {
@@ -113,9 +113,9 @@ type pool struct {
 	p *lb.Pool
 	// targetPort is the pool's entry in the target_ports set, or nil if the pool does not preserve
 	// source IPs.
-	target    *target
-	spread    *spread
-	frontends map[lb.FrontendID]*frontend
+	targetPort *targetPort
+	slotTable  *slotTable
+	frontends  map[lb.FrontendID]*frontend
 }
 
 type frontend struct {
@@ -131,44 +131,44 @@ type route struct {
 	port uint16
 	// inFrontends is true for a route that allows all clients, and inRestrictedFrontends for one with
 	// source ranges. A route read from a modified table can have both flags or neither.
-	open, admitted   bool
-	hasPort, limited bool
-	sources          []sourceKeys
-	comment          string
-	drain            time.Duration
-	assign           bool
+	inFrontends, inRestrictedFrontends bool
+	hasPort, restricted                bool
+	sources                            []sourceKeys
+	comment                            string
+	drainTimeout                       time.Duration
+	assign                             bool
 }
 
 // isActive reports whether the route accepts new connections.
-func (r *route) served() bool { return r.open || r.admitted }
+func (r *route) isActive() bool { return r.inFrontends || r.inRestrictedFrontends }
 
 // socket holds the desired and actual route for an address, protocol and port.
 type socket struct {
-	at lb.Socket
+	key lb.Socket
 	// owner is the socket's frontend, or the zero value if it has none.
 	owner      lb.FrontendID
 	want, have *route
 	// refs and hostRefs are the references that the socket holds on its address.
-	users, assigners int
+	refs, hostRefs int
 }
 
 // address is a reference-counted load balancer address (VIP) or target address.
 type address struct {
-	at netip.Addr
+	addr netip.Addr
 	// The address stays in its nftables set while refs is positive, and on the host while hostRefs is
 	// positive.
-	users, assigners int
-	have             bool
+	refs, hostRefs int
+	have           bool
 	// wantAssigned and haveAssigned are the address's desired and actual membership in the assigned4
 	// or assigned6 set.
 	wantAssigned, haveAssigned bool
 }
 
 // targetPort is a reference-counted element of the target_ports set.
-type target struct {
-	port  uint16
-	users int
-	have  bool
+type targetPort struct {
+	port uint16
+	refs int
+	have bool
 }
 
 // commentLimit is the maximum length of an nft comment. It fits two 63-character names and a slash.
@@ -188,13 +188,13 @@ func idOf(comment string, s lb.Socket) lb.FrontendID {
 // sourcesOf converts prefixes to set intervals for s. It skips prefixes of the other IP family and
 // prefixes contained in another one.
 func sourcesOf(s lb.Socket, prefixes []netip.Prefix) []sourceKeys {
-	own := make([]netip.Prefix, 0, len(prefixes))
+	matching := make([]netip.Prefix, 0, len(prefixes))
 	for _, p := range prefixes {
 		if p.IsValid() && p.Addr().Is4() == s.Address.Is4() {
-			own = append(own, p.Masked())
+			matching = append(matching, p.Masked())
 		}
 	}
-	slices.SortFunc(own, func(a, b netip.Prefix) int {
+	slices.SortFunc(matching, func(a, b netip.Prefix) int {
 		if c := a.Addr().Compare(b.Addr()); c != 0 {
 			return c
 		}
@@ -202,7 +202,7 @@ func sourcesOf(s lb.Socket, prefixes []netip.Prefix) []sourceKeys {
 	})
 	var out []sourceKeys
 	var last netip.Prefix
-	for _, p := range own {
+	for _, p := range matching {
 		if last.IsValid() && last.Contains(p.Addr()) {
 			continue
 		}
@@ -212,7 +212,7 @@ func sourcesOf(s lb.Socket, prefixes []netip.Prefix) []sourceKeys {
 	return out
 }
 
-func (s *spread) slotsOf(h lb.Health) []netip.Addr {
+func (s *slotTable) slotsOf(h lb.Health) []netip.Addr {
 	eligible := lb.Eligible(s.group.g, s.pool, h)
 	if len(eligible) == 0 {
 		return nil
@@ -220,7 +220,7 @@ func (s *spread) slotsOf(h lb.Health) []netip.Addr {
 	t := s.pool.Hash.NewTable(eligible, slots)
 	out := make([]netip.Addr, slots)
 	for i := range out {
-		if a := eligible[t.Slot(i)].Address; usable(a) {
+		if a := eligible[t.Slot(i)].Address; isUsable(a) {
 			out[i] = a
 		}
 	}
@@ -228,30 +228,30 @@ func (s *spread) slotsOf(h lb.Health) []netip.Addr {
 }
 
 // appendDiff adds the updates to c that bring the slot table to its desired state.
-func (s *spread) put(c *change, l *layout) {
-	o := owner{spread: s}
-	listed := len(s.pools) > 0 || s.quiet < quietSweeps
+func (s *slotTable) appendDiff(c *change, l *layout) {
+	o := owner{slotTable: s}
+	listed := len(s.pools) > 0 || s.emptyScans < requiredEmptyScans
 	switch {
 	case listed && !s.listed:
-		c.put(l.groups, o, markKey(s.mark), nil, s.note)
+		c.add(l.marks, o, markKey(s.mark), nil, s.comment)
 	case !listed && s.listed:
-		c.take(l.groups, o, markKey(s.mark))
+		c.delete(l.marks, o, markKey(s.mark))
 	}
 	for i := range max(len(s.want), len(s.have)) {
-		want, have := at(s.want, i), at(s.have, i)
+		want, have := slotAt(s.want, i), slotAt(s.have, i)
 		if want == have {
 			continue
 		}
 		if have.IsValid() {
-			c.take(l.of(have).node, o, slotKey(s.mark, i))
+			c.delete(l.familyOf(have).slots, o, slotKey(s.mark, i))
 		}
 		if want.IsValid() {
-			c.put(l.of(want).node, o, slotKey(s.mark, i), want.AsSlice(), "")
+			c.add(l.familyOf(want).slots, o, slotKey(s.mark, i), want.AsSlice(), "")
 		}
 	}
 }
 
-func at(s []netip.Addr, i int) netip.Addr {
+func slotAt(s []netip.Addr, i int) netip.Addr {
 	if i < len(s) {
 		return s[i]
 	}
@@ -259,8 +259,8 @@ func at(s []netip.Addr, i int) netip.Addr {
 }
 
 // appendDiff adds the updates to c that bring the socket to its desired state.
-func (s *socket) put(c *change, l *layout) {
-	f, o, key := l.of(s.at.Address), owner{socket: s}, frontendKey(s.at)
+func (s *socket) appendDiff(c *change, l *layout) {
+	f, o, key := l.familyOf(s.key.Address), owner{socket: s}, frontendKey(s.key)
 	want, have := s.want, s.have
 	if want == nil {
 		want = &route{}
@@ -272,33 +272,33 @@ func (s *socket) put(c *change, l *layout) {
 	for _, m := range []struct {
 		set        *set
 		have, want bool
-	}{{f.fe, have.open, want.open}, {f.admitted, have.admitted, want.admitted}} {
+	}{{f.frontends, have.inFrontends, want.inFrontends}, {f.restrictedFrontends, have.inRestrictedFrontends, want.inRestrictedFrontends}} {
 		if m.have && !(m.want && same) {
-			c.take(m.set, o, key)
+			c.delete(m.set, o, key)
 		}
 		if m.want && !(m.have && same) {
-			c.put(m.set, o, key, markKey(want.mark), want.comment)
+			c.add(m.set, o, key, markKey(want.mark), want.comment)
 		}
 	}
 	if have.hasPort != want.hasPort || have.port != want.port {
 		if have.hasPort {
-			c.take(f.port, o, key)
+			c.delete(f.ports, o, key)
 		}
 		if want.hasPort {
-			c.put(f.port, o, key, portValue(want.port), "")
+			c.add(f.ports, o, key, portValue(want.port), "")
 		}
 	}
-	if have.limited != want.limited {
-		if have.limited {
-			c.take(f.limited, o, key)
+	if have.restricted != want.restricted {
+		if have.restricted {
+			c.delete(f.restricted, o, key)
 		} else {
-			c.put(f.limited, o, key, nil, "")
+			c.add(f.restricted, o, key, nil, "")
 		}
 	}
 	if slices.Equal(have.sources, want.sources) {
 		return
 	}
-	sources := f.sources[protocolNumber(s.at.Protocol)]
+	sources := f.sources[protocolNumber(s.key.Protocol)]
 	keep := map[sourceKeys]bool{}
 	for _, k := range want.sources {
 		keep[k] = true
@@ -307,22 +307,22 @@ func (s *socket) put(c *change, l *layout) {
 		if keep[k] {
 			delete(keep, k)
 		} else {
-			c.takeRange(sources, o, []byte(k.first), []byte(k.last))
+			c.deleteRange(sources, o, []byte(k.first), []byte(k.last))
 		}
 	}
 	for _, k := range want.sources {
 		if keep[k] {
-			c.putRange(sources, o, []byte(k.first), []byte(k.last))
+			c.addRange(sources, o, []byte(k.first), []byte(k.last))
 		}
 	}
 }
 
 // appendDiff updates c so that the port is in its set only while it has references.
-func (t *target) put(c *change, l *layout) {
-	c.update(l.targets, targetKey(t.port), t.have, t.users > 0)
+func (t *targetPort) appendDiff(c *change, l *layout) {
+	c.update(l.targetPorts, targetPortKey(t.port), t.have, t.refs > 0)
 }
 
 // appendDiff updates c so that the address is in s only while it has references.
-func (a *address) put(c *change, s *set) {
-	c.update(s, a.at.AsSlice(), a.have, a.users > 0)
+func (a *address) appendDiff(c *change, s *set) {
+	c.update(s, a.addr.AsSlice(), a.have, a.refs > 0)
 }

@@ -34,7 +34,7 @@ func (f *family) translateChain() chain {
 }
 
 // dnatChain binds the connection to the packet's destination, or offers a local one to kube-proxy.
-func (f *family) dnatChain(w *rules) chain {
+func (f *family) dnatChain(w *ruleWriter) chain {
 	return chain{name: "dnat" + f.suffix, rules: [][]expr.Any{
 		join(destinationIsLocal(expr.CmpOpEq), setMarkBits(markDelegated, markDelegated), verdict(expr.VerdictAccept)),
 		f.dnat(w),
@@ -42,7 +42,7 @@ func (f *family) dnatChain(w *rules) chain {
 }
 
 // localChain translates the connections to a local target that kube-proxy did not take.
-func (l *layout) localChain(w *rules, name string, hook uint32) chain {
+func (l *layout) localChain(w *ruleWriter, name string, hook uint32) chain {
 	return chain{name: name, kind: "nat", hook: hook, priority: afterKubeProxy, rules: [][]expr.Any{
 		join(markBits(markMask|markDelegated, markBase|markDelegated, expr.CmpOpNeq), verdict(expr.VerdictAccept)),
 		setMarkBits(markDelegated, 0),
@@ -52,8 +52,8 @@ func (l *layout) localChain(w *rules, name string, hook uint32) chain {
 }
 
 // dnat translates the whole connection to the current destination of its first packet.
-func (f *family) dnat(w *rules) []expr.Any {
-	return join(w.carried(), f.is(), []expr.Any{
+func (f *family) dnat(w *ruleWriter) []expr.Any {
+	return join(w.isSupportedProtocol(), f.match(), []expr.Any{
 		network(1, f.daddr, f.addrLen), transport(2, 2, 2),
 		&expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(f.nfproto), RegAddrMin: 1, RegProtoMin: 2, Specified: true},
 	})
@@ -85,7 +85,7 @@ func (f *family) setDestinationAddress() expr.Any {
 // setDestinationPort writes the target port of the frontend in register 1 to the packet.
 func (f *family) setDestinationPort() []expr.Any {
 	return []expr.Any{
-		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: f.port.name},
+		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: f.ports.name},
 		writePayload(unix.NFT_PAYLOAD_TRANSPORT_HEADER, 2, 2),
 	}
 }
@@ -108,35 +108,35 @@ type localTargets struct {
 	// addresses lists the host's addresses, except those that Fairlead added.
 	addresses []netip.Addr
 	// ports maps a removed route, with port 0 in the key, to its target port.
-	ports map[closerKey]uint16
+	ports map[drainingRouteKey]uint16
 }
 
 // delegatedTarget returns the local node port that a flow was sent to. Conntrack only records the
 // Pod that kube-proxy chose, but draining applies to the node.
-func (s *sweep) delegatedTarget(f *flow, sp *spread) netip.AddrPort {
+func (s *scan) delegatedTarget(f *flow, sp *slotTable) netip.AddrPort {
 	d := s.d
 	if s.local == nil {
-		s.local = &localTargets{ports: map[closerKey]uint16{}}
-		host, err := d.addresses()
+		s.local = &localTargets{ports: map[drainingRouteKey]uint16{}}
+		host, err := d.listHostAddresses()
 		if err != nil {
 			d.log.Warn("failed to list the host's addresses", "err", err)
-			s.missing = true
+			s.incompleteDump = true
 		}
 		for a, assigned := range host {
 			if !assigned {
 				s.local.addresses = append(s.local.addresses, a)
 			}
 		}
-		for k := range d.leaving.closers {
-			s.local.ports[closerKey{k.socket, k.tag, 0}] = k.port
+		for k := range d.drains.drainingRoutes {
+			s.local.ports[drainingRouteKey{k.socket, k.tag, 0}] = k.port
 		}
 	}
-	port := s.local.ports[closerKey{f.socket(), sp.tag, 0}]
+	port := s.local.ports[drainingRouteKey{f.socket(), sp.tag, 0}]
 	if socket := d.sockets[f.socket()]; socket != nil && socket.have != nil && socket.have.tag == sp.tag {
 		port = socket.have.port
 	}
 	for _, a := range s.local.addresses {
-		_, target := d.leaving.leavers[leaverKey{sp.tag, a}]
+		_, target := d.drains.drainingTargets[drainingTargetKey{sp.tag, a}]
 		if !target && sp.group != nil {
 			_, target = sp.group.addresses[a]
 		}
@@ -144,5 +144,5 @@ func (s *sweep) delegatedTarget(f *flow, sp *spread) netip.AddrPort {
 			return netip.AddrPortFrom(a, port)
 		}
 	}
-	return netip.AddrPortFrom(f.member.Addr(), port)
+	return netip.AddrPortFrom(f.replySource.Addr(), port)
 }

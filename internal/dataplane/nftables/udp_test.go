@@ -11,32 +11,32 @@ import (
 
 var httpCheck = lb.Check{Kind: lb.CheckHTTP, Port: 10256, Path: "/healthz", Interval: time.Second, Timeout: time.Second, Rise: 1, Fall: 1}
 
-func udp(h lb.Verdicts, members ...lb.Member) *lb.Program {
-	return newProgram().group("acme", "nodes", members...).
+func udp(h lb.HealthStatuses, targets ...lb.Target) *lb.Config {
+	return newConfigBuilder().group("acme", "nodes", targets...).
 		pool("acme", "dns", "nodes", 8080, func(p *lb.Pool) { p.Check = httpCheck }).
-		frontend("acme", "dns", lb.UDP, vip, "dns").health(httpCheck, h).done()
+		frontend("acme", "dns", lb.UDP, vip, "dns").health(httpCheck, h).build()
 }
 
 func TestUDPFlowsLeaveUnavailableTarget(t *testing.T) {
-	eleven, twelve := member(11, false), member(12, false)
-	for name, after := range map[string]*lb.Program{
-		"dead":    udp(lb.Verdicts{eleven.Address: lb.Unhealthy}, eleven, twelve),
+	eleven, twelve := newTarget(11, false), newTarget(12, false)
+	for name, after := range map[string]*lb.Config{
+		"dead":    udp(lb.HealthStatuses{eleven.Address: lb.Unhealthy}, eleven, twelve),
 		"removed": udp(nil, twelve),
-		"drained": udp(nil, member(11, false, draining(time.Second)), twelve),
+		"drained": udp(nil, newTarget(11, false, draining(time.Second)), twelve),
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
+			w := newTestEnv(t)
 			w.serveUDP(8080, 11, 12)
 			w.apply(udp(nil, eleven))
 			c, other := w.dialUDP(vip), w.dialUDP(vip)
-			for _, x := range []string{ask(c), ask(other)} {
+			for _, x := range []string{queryUDP(c), queryUDP(other)} {
 				if x != "10.2.0.11" {
 					t.Fatalf("got a reply from %q, want 10.2.0.11", x)
 				}
 			}
 			began := time.Now()
 			w.apply(after)
-			w.eventually("another target replies", func() bool { return ask(c) == "10.2.0.12" })
+			w.eventually("another target replies", func() bool { return queryUDP(c) == "10.2.0.12" })
 			if took := time.Since(began); name == "drained" && took < 900*time.Millisecond {
 				t.Errorf("flow moved after %v, want it to stay for 1s", took)
 			}
@@ -46,27 +46,27 @@ func TestUDPFlowsLeaveUnavailableTarget(t *testing.T) {
 
 // Once a target is unhealthy, the client's retransmitted SYN must go to another target.
 func TestRetransmittedSYNAvoidsUnhealthyTarget(t *testing.T) {
-	w := newWorld(t)
+	w := newTestEnv(t)
 	w.serve(8080, 12)
-	p := func(h lb.Verdicts, members ...lb.Member) *lb.Program {
-		return newProgram().group("acme", "nodes", members...).
+	p := func(h lb.HealthStatuses, targets ...lb.Target) *lb.Config {
+		return newConfigBuilder().group("acme", "nodes", targets...).
 			pool("acme", "web", "nodes", 8080, func(p *lb.Pool) { p.Check = httpCheck }).
-			frontend("acme", "web", lb.TCP, vip, "web").health(httpCheck, h).done()
+			frontend("acme", "web", lb.TCP, vip, "web").health(httpCheck, h).build()
 	}
-	dead := member(200, false) // No host has this address.
+	dead := newTarget(200, false) // No host has this address.
 	w.apply(p(nil, dead))
 	done := make(chan error, 1)
 	go func() {
 		s, err := w.dial(w.client, "", vip)
-		if err == nil && s.member != "10.2.0.12" {
-			t.Errorf("connected to %s, want 10.2.0.12", s.member)
+		if err == nil && s.target != "10.2.0.12" {
+			t.Errorf("connected to %s, want 10.2.0.12", s.target)
 		}
 		done <- err
 	}()
 	w.eventually("the SYN has a conntrack entry", func() bool {
 		return len(w.run(w.host, "conntrack", "-L", "-p", "tcp", "--dport", "80")) > 100
 	})
-	w.apply(p(lb.Verdicts{dead.Address: lb.Unhealthy}, dead, member(12, false)))
+	w.apply(p(lb.HealthStatuses{dead.Address: lb.Unhealthy}, dead, newTarget(12, false)))
 	if err := <-done; err != nil {
 		t.Error(err)
 	}

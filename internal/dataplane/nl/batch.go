@@ -14,12 +14,12 @@ const (
 )
 
 // Header returns an nfnetlink message header (struct nfgenmsg).
-func Head(family uint8, resource uint16) []byte {
+func Header(family uint8, resource uint16) []byte {
 	return binary.BigEndian.AppendUint16([]byte{family, unix.NFNETLINK_V0}, resource)
 }
 
 // HeaderLen is the length of an nfnetlink message header in bytes.
-const HeadLen = 4
+const HeaderLen = 4
 
 // Batch is a list of nf_tables messages that the kernel applies atomically.
 type Batch struct {
@@ -30,9 +30,9 @@ type Batch struct {
 // Add appends a message of the given kind (unix.NFT_MSG_*) and returns its index.
 func (b *Batch) Add(kind, flags uint16, family uint8, attrs Attrs) int {
 	if len(b.buf) == 0 {
-		b.message(unix.NFNL_MSG_BATCH_BEGIN, 0, Head(unix.AF_UNSPEC, Tables), nil)
+		b.message(unix.NFNL_MSG_BATCH_BEGIN, 0, Header(unix.AF_UNSPEC, Tables), nil)
 	}
-	b.message(Tables<<8|kind, flags, Head(family, 0), attrs)
+	b.message(Tables<<8|kind, flags, Header(family, 0), attrs)
 	return len(b.starts) - 2
 }
 
@@ -48,7 +48,7 @@ func (b *Batch) message(kind, flags uint16, head, attrs []byte) {
 func (b *Batch) Bytes() []byte { return b.buf }
 
 // BatchError describes why the kernel rejected a Batch.
-type Refusal struct {
+type BatchError struct {
 	// Message is the index of the rejected message, or -1 if the error applies to the whole batch.
 	Message int
 	// Offset is the byte offset of the rejected attribute within the message's attributes, or -1 if
@@ -59,7 +59,7 @@ type Refusal struct {
 	Text string
 }
 
-func (r *Refusal) Error() string {
+func (r *BatchError) Error() string {
 	if r.Text != "" {
 		return fmt.Sprintf("%s (%s)", r.Errno.Error(), r.Text)
 	}
@@ -67,7 +67,7 @@ func (r *Refusal) Error() string {
 }
 
 // Unwrap returns the errno.
-func (r *Refusal) Unwrap() error { return r.Errno }
+func (r *BatchError) Unwrap() error { return r.Errno }
 
 // Commit sends the batch and waits until the kernel has applied it. If the kernel rejects the
 // batch, nothing changes and Commit returns a *BatchError for the first rejected message.
@@ -81,17 +81,17 @@ func (c *Conn) Commit(b *Batch) error {
 	// messages.
 	last := b.starts[len(b.starts)-1]
 	binary.NativeEndian.PutUint16(b.buf[last+6:], binary.NativeEndian.Uint16(b.buf[last+6:])|unix.NLM_F_ACK)
-	b.message(unix.NFNL_MSG_BATCH_END, 0, Head(unix.AF_UNSPEC, Tables), nil)
+	b.message(unix.NFNL_MSG_BATCH_END, 0, Header(unix.AF_UNSPEC, Tables), nil)
 	first := c.seq + 1
 	for i, at := range b.starts {
 		binary.NativeEndian.PutUint32(b.buf[at+8:], first+uint32(i))
 	}
 	c.seq += uint32(len(b.starts))
-	answer := first + uint32(len(b.starts)-2)
+	ackSeq := first + uint32(len(b.starts)-2)
 	if err := c.send(b.buf); err != nil {
 		return fmt.Errorf("sending a netlink batch of %d bytes: %w", len(b.buf), err)
 	}
-	var refusal *Refusal
+	var batchErr *BatchError
 	err := c.receive(func(m message) (bool, error) {
 		at := int(m.seq - first)
 		if m.kind != unix.NLMSG_ERROR || at < 0 || at >= len(b.starts) {
@@ -102,33 +102,33 @@ func (c *Conn) Commit(b *Batch) error {
 			if !ok {
 				return true, err
 			}
-			if refusal == nil {
-				refusal = refusalOf(at-1, errno, m)
+			if batchErr == nil {
+				batchErr = newBatchError(at-1, errno, m)
 			}
 		}
 		// An error for BATCH_BEGIN applies to the whole batch, and the kernel may send no further
 		// replies.
-		return m.seq == answer || at == 0 && refusal.Message < 0 && !c.more(), nil
+		return m.seq == ackSeq || at == 0 && batchErr.Message < 0 && !c.hasPending(), nil
 	})
 	if err != nil {
 		return err
 	}
-	if refusal != nil {
-		return refusal
+	if batchErr != nil {
+		return batchErr
 	}
 	return nil
 }
 
 // hasPending reports whether another reply is queued. It need not wait, because the kernel queues
 // all replies to a batch before sendto returns.
-func (c *Conn) more() bool {
+func (c *Conn) hasPending() bool {
 	n, _, err := unix.Recvfrom(c.fd, nil, unix.MSG_PEEK|unix.MSG_DONTWAIT|unix.MSG_TRUNC)
 	return err == nil && n > 0
 }
 
-func refusalOf(message int, errno unix.Errno, m message) *Refusal {
-	r := &Refusal{Message: message, Offset: -1, Errno: errno}
-	const capped = 4 + headerLen
+func newBatchError(message int, errno unix.Errno, m message) *BatchError {
+	r := &BatchError{Message: message, Offset: -1, Errno: errno}
+	const capped = 4 + nlmsgHeaderLen
 	if m.flags&unix.NLM_F_ACK_TLVS == 0 || len(m.body) < capped {
 		return r
 	}
@@ -137,7 +137,7 @@ func refusalOf(message int, errno unix.Errno, m message) *Refusal {
 		case t == unix.NLMSGERR_ATTR_MSG && len(v) > 0:
 			r.Text = string(v[:len(v)-1])
 		case t == unix.NLMSGERR_ATTR_OFFS && len(v) == 4:
-			r.Offset = int(binary.NativeEndian.Uint32(v)) - headerLen - HeadLen
+			r.Offset = int(binary.NativeEndian.Uint32(v)) - nlmsgHeaderLen - HeaderLen
 		}
 	}
 	return r

@@ -34,7 +34,7 @@ func named(s string) (a nl.Attrs) {
 
 func tables(t *testing.T, c *nl.Conn) (n int) {
 	t.Helper()
-	err := c.Dump(nl.Tables<<8|unix.NFT_MSG_GETTABLE, nl.Head(unix.NFPROTO_INET, 0), nil, nl.HeadLen, func([]byte, nl.Attrs) error {
+	err := c.Dump(nl.Tables<<8|unix.NFT_MSG_GETTABLE, nl.Header(unix.NFPROTO_INET, 0), nil, nl.HeaderLen, func([]byte, nl.Attrs) error {
 		n++
 		return nil
 	})
@@ -45,14 +45,14 @@ func tables(t *testing.T, c *nl.Conn) (n int) {
 }
 
 // A rejected batch must have no effect and must leave the connection usable.
-func TestARefusalNamesTheMessage(t *testing.T) {
+func TestBatchErrorIdentifiesMessage(t *testing.T) {
 	c := dial(t)
 	b := &nl.Batch{}
 	b.Add(unix.NFT_MSG_NEWTABLE, unix.NLM_F_CREATE, unix.NFPROTO_INET, named("one"))
 	bad := b.Add(unix.NFT_MSG_DELTABLE, 0, unix.NFPROTO_INET, named("none"))
 	b.Add(unix.NFT_MSG_NEWTABLE, unix.NLM_F_CREATE, unix.NFPROTO_INET, named("two"))
 	err := c.Commit(b)
-	var r *nl.Refusal
+	var r *nl.BatchError
 	if !errors.As(err, &r) || r.Message != bad || !errors.Is(err, unix.ENOENT) {
 		t.Fatalf("Commit() = %v (%+v), want ENOENT for message %d", err, r, bad)
 	}
@@ -72,13 +72,13 @@ func TestARefusalNamesTheMessage(t *testing.T) {
 	}
 }
 
-func TestAnEmptyBatchIsNothing(t *testing.T) {
+func TestCommitEmptyBatch(t *testing.T) {
 	if err := dial(t).Commit(&nl.Batch{}); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestAClosedConnectionSaysSo(t *testing.T) {
+func TestCommitFailsAfterClose(t *testing.T) {
 	c := dial(t)
 	c.Close()
 	b := &nl.Batch{}
@@ -88,7 +88,7 @@ func TestAClosedConnectionSaysSo(t *testing.T) {
 	}
 }
 
-func TestAttributesReadAsWritten(t *testing.T) {
+func TestAttrsRoundTrip(t *testing.T) {
 	var a nl.Attrs
 	a.String(1, "name")
 	at := a.Begin(2)

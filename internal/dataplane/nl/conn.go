@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	headerLen = unix.NLMSG_HDRLEN
+	nlmsgHeaderLen = unix.NLMSG_HDRLEN
 	// receiveTimeout limits the wait for a reply. The kernel normally replies immediately.
-	patience = 30 * time.Second
+	receiveTimeout = 30 * time.Second
 )
 
 // Conn is a netlink socket. It is safe for concurrent use and runs one request at a time.
@@ -50,7 +50,7 @@ func (c *Conn) prepare(family int) error {
 			return err
 		}
 	}
-	t := unix.NsecToTimeval(patience.Nanoseconds())
+	t := unix.NsecToTimeval(receiveTimeout.Nanoseconds())
 	if err := unix.SetsockoptTimeval(c.fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &t); err != nil {
 		return err
 	}
@@ -109,14 +109,14 @@ func (c *Conn) receive(each func(message) (last bool, err error)) error {
 		if n > len(c.in) {
 			return fmt.Errorf("netlink reply of %d bytes exceeds the buffer size of %d", n, len(c.in))
 		}
-		for b := c.in[:n]; len(b) >= headerLen; {
+		for b := c.in[:n]; len(b) >= nlmsgHeaderLen; {
 			size := int(binary.NativeEndian.Uint32(b))
-			if size < headerLen || size > len(b) {
+			if size < nlmsgHeaderLen || size > len(b) {
 				return errors.New("malformed netlink reply")
 			}
 			last, err := each(message{
 				kind: binary.NativeEndian.Uint16(b[4:]), flags: binary.NativeEndian.Uint16(b[6:]),
-				seq: binary.NativeEndian.Uint32(b[8:]), body: b[headerLen:size],
+				seq: binary.NativeEndian.Uint32(b[8:]), body: b[nlmsgHeaderLen:size],
 			})
 			if err != nil || last {
 				return err

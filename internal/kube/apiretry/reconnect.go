@@ -14,42 +14,42 @@ import (
 
 const (
 	// initialDelay and maxDelay bound the backoff between attempts.
-	first = 50 * time.Millisecond
-	most  = time.Second
+	initialDelay = 50 * time.Millisecond
+	maxDelay     = time.Second
 	// startupGracePeriod is how long to retry error responses after an API server becomes reachable
 	// again. It starts listening before its authorizer has loaded the RBAC roles.
-	waking = 5 * time.Second
+	startupGracePeriod = 5 * time.Second
 )
 
 // WithReconnect returns a copy of cfg that retries informer lists and watches until the API server
 // is reachable. Other requests are not affected.
-func Config(cfg *rest.Config) *rest.Config {
+func WithReconnect(cfg *rest.Config) *rest.Config {
 	cfg = rest.CopyConfig(cfg)
-	cfg.Wrap(func(rt http.RoundTripper) http.RoundTripper { return &patient{rt} })
+	cfg.Wrap(func(rt http.RoundTripper) http.RoundTripper { return &reconnectTransport{rt} })
 	return cfg
 }
 
-type patient struct{ next http.RoundTripper }
+type reconnectTransport struct{ next http.RoundTripper }
 
 // WrappedRoundTripper exposes the underlying transport to client-go.
-func (p *patient) WrappedRoundTripper() http.RoundTripper { return p.next }
+func (p *reconnectTransport) WrappedRoundTripper() http.RoundTripper { return p.next }
 
-func (p *patient) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.Method != http.MethodGet || !informers(r) {
+func (p *reconnectTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.Method != http.MethodGet || !isInformerRequest(r) {
 		return p.next.RoundTrip(r)
 	}
-	back := time.Time{} // time of the first response after the outage
-	away := false
-	for wait := first; ; wait = min(2*wait, most) {
+	reachableSince := time.Time{} // time of the first response after the outage
+	wasUnreachable := false
+	for wait := initialDelay; ; wait = min(2*wait, maxDelay) {
 		res, err := p.next.RoundTrip(r)
 		switch {
-		case err != nil && unreachable(err):
-			away, back = true, time.Time{}
-		case err == nil && away && unready(res.StatusCode):
-			if back.IsZero() {
-				back, wait = time.Now(), first
+		case err != nil && isUnreachable(err):
+			wasUnreachable, reachableSince = true, time.Time{}
+		case err == nil && wasUnreachable && isStartupStatus(res.StatusCode):
+			if reachableSince.IsZero() {
+				reachableSince, wait = time.Now(), initialDelay
 			}
-			if time.Since(back) > waking {
+			if time.Since(reachableSince) > startupGracePeriod {
 				return res, err
 			}
 		default:
@@ -65,7 +65,7 @@ func (p *patient) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // isInformerRequest reports whether r looks like an informer's list or watch.
-func informers(r *http.Request) bool {
+func isInformerRequest(r *http.Request) bool {
 	q := r.URL.Query()
 	return q.Has("watch") || q.Has("resourceVersion")
 }
@@ -73,14 +73,14 @@ func informers(r *http.Request) bool {
 // isUnreachable reports whether err means that the request did not reach an API server. This
 // includes resets and EOF, because a load balancer without backends accepts connections and then
 // closes them.
-func unreachable(err error) bool {
+func isUnreachable(err error) bool {
 	return !errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded) &&
 		(utilnet.IsConnectionRefused(err) || utilnet.IsConnectionReset(err) || errors.Is(err, io.EOF))
 }
 
 // isStartupStatus reports whether an API server may return this status while it is still loading
 // RBAC roles or CRDs.
-func unready(status int) bool {
+func isStartupStatus(status int) bool {
 	switch status {
 	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		return true

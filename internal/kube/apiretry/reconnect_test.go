@@ -17,7 +17,7 @@ import (
 // get lists Pods with the given query through the reconnecting transport.
 func get(ctx context.Context, t *testing.T, address, query string) (*http.Response, error) {
 	t.Helper()
-	client, err := rest.HTTPClientFor(Config(&rest.Config{Host: "http://" + address}))
+	client, err := rest.HTTPClientFor(WithReconnect(&rest.Config{Host: "http://" + address}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,11 +45,11 @@ func closedAddress(t *testing.T) string {
 
 // serveAfter starts a server after d that responds with 403 to the given number of requests and
 // with 200 afterward. It returns the request counter.
-func serveAfter(t *testing.T, address string, d time.Duration, refusals int32) *atomic.Int32 {
+func serveAfter(t *testing.T, address string, d time.Duration, rejections int32) *atomic.Int32 {
 	t.Helper()
-	asked := &atomic.Int32{}
+	requests := &atomic.Int32{}
 	s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		if asked.Add(1) <= refusals {
+		if requests.Add(1) <= rejections {
 			w.WriteHeader(http.StatusForbidden)
 		}
 	})}
@@ -59,10 +59,10 @@ func serveAfter(t *testing.T, address string, d time.Duration, refusals int32) *
 		}
 	})
 	t.Cleanup(func() { timer.Stop(); s.Close() })
-	return asked
+	return requests
 }
 
-func TestWatchWaitsForAServerThatIsAway(t *testing.T) {
+func TestWatchRetriesUnreachableServer(t *testing.T) {
 	t.Parallel()
 	address := closedAddress(t)
 	serveAfter(t, address, 300*time.Millisecond, 0)
@@ -106,24 +106,24 @@ func TestWatchWaitsForAServerBehindALoadBalancer(t *testing.T) {
 	}
 }
 
-func TestWatchWaitsForTheRolesOfAServerThatIsBack(t *testing.T) {
+func TestForbiddenIsRetriedAfterOutage(t *testing.T) {
 	t.Parallel()
 	address := closedAddress(t)
-	asked := serveAfter(t, address, 200*time.Millisecond, 2)
+	requests := serveAfter(t, address, 200*time.Millisecond, 2)
 	res, err := get(t.Context(), t, address, "resourceVersion=7")
 	if err != nil || res.StatusCode != http.StatusOK {
 		t.Fatalf("%v, %v", res, err)
 	}
-	if n := asked.Load(); n != 3 {
+	if n := requests.Load(); n != 3 {
 		t.Errorf("got %d requests, want 3", n)
 	}
 }
 
-func TestRefusalOfAServerThatWasThereIsAnAnswer(t *testing.T) {
+func TestForbiddenIsNotRetriedWithoutOutage(t *testing.T) {
 	t.Parallel()
-	asked := 0
+	requests := 0
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		asked++
+		requests++
 		w.WriteHeader(http.StatusForbidden)
 	}))
 	defer s.Close()
@@ -131,19 +131,19 @@ func TestRefusalOfAServerThatWasThereIsAnAnswer(t *testing.T) {
 	if err != nil || res.StatusCode != http.StatusForbidden {
 		t.Fatalf("%v, %v", res, err)
 	}
-	if asked != 1 {
-		t.Errorf("got %d requests, want 1", asked)
+	if requests != 1 {
+		t.Errorf("got %d requests, want 1", requests)
 	}
 }
 
-func TestOtherReadsFailAtOnce(t *testing.T) {
+func TestOtherReadsAreNotRetried(t *testing.T) {
 	t.Parallel()
 	if _, err := get(t.Context(), t, closedAddress(t), ""); err == nil {
 		t.Error("request to a closed port succeeded, want an error")
 	}
 }
 
-func TestPatienceEndsWithItsContext(t *testing.T) {
+func TestReconnectStopsWhenContextEnds(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()

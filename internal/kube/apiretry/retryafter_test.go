@@ -14,17 +14,17 @@ import (
 
 // server is a RoundTripper that responds with a fixed status and Retry-After header.
 type server struct {
-	status int
-	after  string
-	asked  int
+	status   int
+	after    string
+	requests int
 }
 
 func (s *server) RoundTrip(r *http.Request) (*http.Response, error) {
-	s.asked++
+	s.requests++
 	return &http.Response{StatusCode: s.status, Header: http.Header{"Retry-After": {s.after}}, Body: http.NoBody, Request: r}, nil
 }
 
-func TestNobodyIsAskedBeforeTheTimeItSaid(t *testing.T) {
+func TestRetryAfterDelaysRequests(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		status int
@@ -53,7 +53,7 @@ func TestNobodyIsAskedBeforeTheTimeItSaid(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				ask := func(ctx context.Context, method, path string) error {
+				send := func(ctx context.Context, method, path string) error {
 					r, err := http.NewRequestWithContext(ctx, method, "http://hub"+path, strings.NewReader("x"))
 					if err != nil {
 						t.Fatal(err)
@@ -64,19 +64,19 @@ func TestNobodyIsAskedBeforeTheTimeItSaid(t *testing.T) {
 					}
 					return res.Body.Close()
 				}
-				if err := ask(t.Context(), http.MethodPost, "/a"); err != nil {
+				if err := send(t.Context(), http.MethodPost, "/a"); err != nil {
 					t.Fatal(err)
 				}
 				began := time.Now()
 				if c.waits > 0 { // A request whose context expires during the delay is never sent.
 					ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 					defer cancel()
-					if err := ask(ctx, c.method, c.path); !errors.Is(err, context.DeadlineExceeded) || s.asked != 1 {
-						t.Errorf("unexpected request count %d or error %v", s.asked, err)
+					if err := send(ctx, c.method, c.path); !errors.Is(err, context.DeadlineExceeded) || s.requests != 1 {
+						t.Errorf("unexpected request count %d or error %v", s.requests, err)
 					}
 				}
-				if err := ask(t.Context(), c.method, c.path); err != nil || s.asked != 2 {
-					t.Errorf("unexpected request count %d or error %v", s.asked, err)
+				if err := send(t.Context(), c.method, c.path); err != nil || s.requests != 2 {
+					t.Errorf("unexpected request count %d or error %v", s.requests, err)
 				}
 				if waited := time.Since(began); waited < c.waits || waited > min(c.waits+c.waits/10, maxRetryAfter) {
 					t.Errorf("waited %s, want %s", waited, c.waits)

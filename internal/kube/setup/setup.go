@@ -41,7 +41,7 @@ type Manager struct {
 func (m *Manager) NewController(name string, r reconcile.Reconciler, workers int, sources ...source.Source) (controller.Controller, error) {
 	skip := true // One process may run several managers.
 	c, err := controller.New(name, m.Manager, controller.Options{
-		Reconciler: kube.Patient{Reconciler: r}, MaxConcurrentReconciles: workers, CacheSyncTimeout: m.SyncTimeout, SkipNameValidation: &skip,
+		Reconciler: kube.RequeueOnConflict{Reconciler: r}, MaxConcurrentReconciles: workers, CacheSyncTimeout: m.SyncTimeout, SkipNameValidation: &skip,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("adding controller %s: %w", name, err)
@@ -124,18 +124,18 @@ func (m *Manager) Polling(r reconcile.Reconciler) reconcile.Reconciler {
 
 // Recorder returns a recorder whose events have the given action.
 func Recorder[T client.Object](m *Manager, action string) kube.Recorder[T] {
-	return eventsOf[T]{m.GetEventRecorder(m.Component), action}
+	return typedRecorder[T]{m.GetEventRecorder(m.Component), action}
 }
 
 // typedRecorder records events with a fixed action for objects of one type.
-type eventsOf[T client.Object] struct {
+type typedRecorder[T client.Object] struct {
 	events.EventRecorder
 	action string
 }
 
 // Event records an event. It clears the object's resource version first, because client-go
 // aggregates repeated events only if their resource versions match.
-func (e eventsOf[T]) Event(o T, kind, reason, message string) {
+func (e typedRecorder[T]) Event(o T, kind, reason, message string) {
 	c := o.DeepCopyObject().(client.Object)
 	c.SetResourceVersion("")
 	e.Eventf(c, nil, kind, reason, e.action, "%s", message)

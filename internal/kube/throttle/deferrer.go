@@ -8,115 +8,115 @@ import (
 
 const (
 	// A burst is burstSize urgent writes within burstWindow.
-	many   = 8
-	window = 500 * time.Millisecond
+	burstSize   = 8
+	burstWindow = 500 * time.Millisecond
 	// maxDeferral is the longest time that a write is deferred.
-	most = 3 * time.Second
+	maxDeferral = 3 * time.Second
 	// pollInterval is how often the Deferrer checks whether a burst has ended.
-	look = 100 * time.Millisecond
+	pollInterval = 100 * time.Millisecond
 )
 
 // Deferrer postpones low-priority writes during a burst of urgent writes. Keys are grouped into
 // lanes, typically one per tenant, and a burst defers only the keys in its own lane. It is safe for
 // concurrent use.
 type Deferrer[K comparable] struct {
-	lane func(K) string
-	wake func(K)
+	lane    func(K) string
+	enqueue func(K)
 
-	mu    sync.Mutex
-	lanes map[string]*recent
-	held  map[K]hold
-	armed bool
+	mu            sync.Mutex
+	lanes         map[string]*recentWrites
+	deferred      map[K]deferral
+	pollScheduled bool
 }
 
 // recentWrites is a ring buffer with the times of a lane's latest urgent writes.
-type recent struct {
-	at     [many]time.Time
+type recentWrites struct {
+	at     [burstSize]time.Time
 	oldest int
 }
 
 // deferral records when a key was deferred. Once it has been enqueued again, the key is not
 // deferred for the rest of the burst.
-type hold struct {
-	since time.Time
-	woken bool
+type deferral struct {
+	since    time.Time
+	enqueued bool
 }
 
 // NewDeferrer returns a Deferrer. lane maps a key to its lane. enqueue is called once for each
 // deferred key when its deferral ends.
-func NewDeferrer[K comparable](lane func(K) string, wake func(K)) *Deferrer[K] {
-	return &Deferrer[K]{lane: lane, wake: wake, lanes: map[string]*recent{}, held: map[K]hold{}}
+func NewDeferrer[K comparable](lane func(K) string, enqueue func(K)) *Deferrer[K] {
+	return &Deferrer[K]{lane: lane, enqueue: enqueue, lanes: map[string]*recentWrites{}, deferred: map[K]deferral{}}
 }
 
 // RecordUrgent records a write for k that traffic depends on.
-func (w *Deferrer[K]) Urgent(k K) {
+func (w *Deferrer[K]) RecordUrgent(k K) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now, lane := time.Now(), w.lane(k)
 	r := w.lanes[lane]
 	if r == nil {
-		maps.DeleteFunc(w.lanes, func(_ string, r *recent) bool { return now.Sub(r.newest()) >= window })
-		r = &recent{}
+		maps.DeleteFunc(w.lanes, func(_ string, r *recentWrites) bool { return now.Sub(r.newest()) >= burstWindow })
+		r = &recentWrites{}
 		w.lanes[lane] = r
 	}
 	r.at[r.oldest] = now
-	r.oldest = (r.oldest + 1) % many
+	r.oldest = (r.oldest + 1) % burstSize
 }
 
-func (r *recent) newest() time.Time { return r.at[(r.oldest+many-1)%many] }
+func (r *recentWrites) newest() time.Time { return r.at[(r.oldest+burstSize-1)%burstSize] }
 
 // ShouldDefer reports whether the caller should postpone low-priority writes for k. If so, the
 // Deferrer enqueues k later.
-func (w *Deferrer[K]) Yields(k K) bool {
+func (w *Deferrer[K]) ShouldDefer(k K) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
-	if !w.burst(k, now) {
+	if !w.inBurst(k, now) {
 		return false
 	}
-	h, ok := w.held[k]
+	h, ok := w.deferred[k]
 	if !ok {
-		w.held[k] = hold{since: now}
-		w.arm()
+		w.deferred[k] = deferral{since: now}
+		w.schedulePoll()
 	}
-	return !h.woken
+	return !h.enqueued
 }
 
 // inBurst reports whether k's lane is in a burst. The caller must hold w.mu.
-func (w *Deferrer[K]) burst(k K, now time.Time) bool {
+func (w *Deferrer[K]) inBurst(k K, now time.Time) bool {
 	r := w.lanes[w.lane(k)]
-	return r != nil && now.Sub(r.at[r.oldest]) < window
+	return r != nil && now.Sub(r.at[r.oldest]) < burstWindow
 }
 
 // schedulePoll starts the poll timer unless it is running. The caller must hold w.mu.
-func (w *Deferrer[K]) arm() {
-	if !w.armed {
-		w.armed = true
-		time.AfterFunc(look, w.look)
+func (w *Deferrer[K]) schedulePoll() {
+	if !w.pollScheduled {
+		w.pollScheduled = true
+		time.AfterFunc(pollInterval, w.poll)
 	}
 }
 
 // poll enqueues the deferred keys whose burst has ended or that have waited for maxDeferral.
-func (w *Deferrer[K]) look() {
-	var woken []K
+func (w *Deferrer[K]) poll() {
+	var ready []K
 	w.mu.Lock()
 	now := time.Now()
-	for k, h := range w.held {
-		burst := w.burst(k, now)
+	for k, h := range w.deferred {
+		burst := w.inBurst(k, now)
 		switch {
-		case h.woken && !burst:
-			delete(w.held, k)
-		case !h.woken && (!burst || now.Sub(h.since) >= most):
-			w.held[k] = hold{h.since, true}
-			woken = append(woken, k)
+		case h.enqueued && !burst:
+			delete(w.deferred, k)
+		case !h.enqueued && (!burst || now.Sub(h.since) >= maxDeferral):
+			w.deferred[k] = deferral{h.since, true}
+			ready = append(ready, k)
 		}
 	}
-	w.armed = false
-	if len(w.held) > 0 {
-		w.arm()
+	w.pollScheduled = false
+	if len(w.deferred) > 0 {
+		w.schedulePoll()
 	}
 	w.mu.Unlock()
-	for _, k := range woken {
-		w.wake(k)
+	for _, k := range ready {
+		w.enqueue(k)
 	}
 }

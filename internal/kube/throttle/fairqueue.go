@@ -10,8 +10,8 @@ import (
 const (
 	// After processing a change, a lane pauses for cooldownFactor times the processing time, up to
 	// maxCooldown.
-	turnsRest     = 3
-	turnsRestMost = 2 * time.Second
+	cooldownFactor = 3
+	maxCooldown    = 2 * time.Second
 	// RequeueAfter is how long a caller should wait before calling TryAcquire again if its key is not
 	// enqueued sooner.
 	RequeueAfter = 2 * time.Second
@@ -22,102 +22,102 @@ const (
 // proportion to the processing time, so a busy tenant delays only itself. Changes to a waiting key
 // are coalesced. It is safe for concurrent use.
 type FairQueue[K comparable] struct {
-	wake func(K)
+	enqueue func(K)
 
-	mu       sync.Mutex
-	followed map[K]string // last processed content of each key
-	lanes    map[string]*lane[K]
+	mu        sync.Mutex
+	processed map[K]string // last processed content of each key
+	lanes     map[string]*lane[K]
 }
 
 // lane is a group of keys whose changes are processed one at a time.
 type lane[K comparable] struct {
-	taken   bool
-	free    time.Time // end of the cooldown
-	waiting []K       // in arrival order
+	busy        bool
+	availableAt time.Time // end of the cooldown
+	waiting     []K       // in arrival order
 }
 
 // NewFairQueue returns an empty FairQueue. It calls enqueue when a waiting key should try again.
-func NewFairQueue[K comparable](wake func(K)) *FairQueue[K] {
-	return &FairQueue[K]{wake: wake, followed: map[K]string{}, lanes: map[string]*lane[K]{}}
+func NewFairQueue[K comparable](enqueue func(K)) *FairQueue[K] {
+	return &FairQueue[K]{enqueue: enqueue, processed: map[K]string{}, lanes: map[string]*lane[K]{}}
 }
 
 // TryAcquire acquires the named lane to process a change to key. The caller must call release when
 // it is done. If the lane is busy, TryAcquire returns nil and the key is enqueued later. New keys
 // and keys with unchanged content never wait.
-func (t *FairQueue[K]) Take(name string, key K, content string) (over func()) {
+func (t *FairQueue[K]) TryAcquire(name string, key K, content string) (release func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	was, known := t.followed[key]
+	previous, known := t.processed[key]
 	l := t.lanes[name]
-	if !known || was == content {
-		t.followed[key] = content
-		t.leave(l, key)
+	if !known || previous == content {
+		t.processed[key] = content
+		t.removeWaiter(l, key)
 		return func() {}
 	}
 	now := time.Now()
 	if l == nil {
-		maps.DeleteFunc(t.lanes, func(_ string, l *lane[K]) bool { return !l.taken && len(l.waiting) == 0 && l.free.Before(now) })
+		maps.DeleteFunc(t.lanes, func(_ string, l *lane[K]) bool { return !l.busy && len(l.waiting) == 0 && l.availableAt.Before(now) })
 		l = &lane[K]{}
 		t.lanes[name] = l
 	}
 	first := len(l.waiting) == 0 || l.waiting[0] == key
-	if l.taken || now.Before(l.free) || !first && now.Before(l.free.Add(RequeueAfter)) {
+	if l.busy || now.Before(l.availableAt) || !first && now.Before(l.availableAt.Add(RequeueAfter)) {
 		if !slices.Contains(l.waiting, key) {
 			l.waiting = append(l.waiting, key)
 		}
 		return nil
 	}
 	l.waiting = slices.DeleteFunc(l.waiting, func(k K) bool { return k == key })
-	l.taken, t.followed[key] = true, content
-	return func() { t.over(l, now) }
+	l.busy, t.processed[key] = true, content
+	return func() { t.release(l, now) }
 }
 
 // release frees the lane and starts its cooldown.
-func (t *FairQueue[K]) over(l *lane[K], began time.Time) {
+func (t *FairQueue[K]) release(l *lane[K], began time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := time.Now()
-	rest := min(turnsRest*now.Sub(began), turnsRestMost)
-	l.taken, l.free = false, now.Add(rest)
-	time.AfterFunc(rest, func() { t.rested(l) })
+	delay := min(cooldownFactor*now.Sub(began), maxCooldown)
+	l.busy, l.availableAt = false, now.Add(delay)
+	time.AfterFunc(delay, func() { t.enqueueNext(l) })
 }
 
 // enqueueNext enqueues the first waiting key if the lane is available.
-func (t *FairQueue[K]) rested(l *lane[K]) {
+func (t *FairQueue[K]) enqueueNext(l *lane[K]) {
 	t.mu.Lock()
-	if l.taken || len(l.waiting) == 0 || time.Now().Before(l.free) {
+	if l.busy || len(l.waiting) == 0 || time.Now().Before(l.availableAt) {
 		t.mu.Unlock()
 		return
 	}
 	next := l.waiting[0]
 	t.mu.Unlock()
-	t.wake(next)
+	t.enqueue(next)
 }
 
 // MarkProcessed records content that the caller wrote itself, so that it does not count as a
 // change.
-func (t *FairQueue[K]) Followed(key K, content string) {
+func (t *FairQueue[K]) MarkProcessed(key K, content string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.followed[key] = content
+	t.processed[key] = content
 }
 
 // Forget removes a deleted key from the named lane.
 func (t *FairQueue[K]) Forget(name string, key K) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	delete(t.followed, key)
-	t.leave(t.lanes[name], key)
+	delete(t.processed, key)
+	t.removeWaiter(t.lanes[name], key)
 }
 
 // removeWaiter removes key from l, which may be nil, and enqueues the next key. The caller must
 // hold t.mu.
-func (t *FairQueue[K]) leave(l *lane[K], key K) {
+func (t *FairQueue[K]) removeWaiter(l *lane[K], key K) {
 	if l == nil {
 		return
 	}
 	if i := slices.Index(l.waiting, key); i >= 0 {
 		l.waiting = slices.Delete(l.waiting, i, i+1)
-		go t.rested(l)
+		go t.enqueueNext(l)
 	}
 }

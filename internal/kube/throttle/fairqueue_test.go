@@ -9,119 +9,119 @@ import (
 )
 
 // queueFixture wraps a FairQueue and records the keys that it enqueues.
-type changer struct {
-	turns *FairQueue[string]
-	woken []string
+type queueFixture struct {
+	queue    *FairQueue[string]
+	enqueued []string
 }
 
-func newChanger() *changer {
-	c := &changer{}
-	c.turns = NewFairQueue(func(key string) { c.woken = append(c.woken, key) })
+func newQueueFixture() *queueFixture {
+	c := &queueFixture{}
+	c.queue = NewFairQueue(func(key string) { c.enqueued = append(c.enqueued, key) })
 	return c
 }
 
 // process holds the lane for the given duration. It returns false if the lane is unavailable.
-func (c *changer) takes(lane, key, content string, long time.Duration) bool {
-	over := c.turns.Take(lane, key, content)
-	if over == nil {
+func (c *queueFixture) process(lane, key, content string, duration time.Duration) bool {
+	release := c.queue.TryAcquire(lane, key, content)
+	if release == nil {
 		return false
 	}
-	time.Sleep(long)
-	over()
+	time.Sleep(duration)
+	release()
 	return true
 }
 
-func TestChangesOfALaneAreFollowedOneAtATimeWithRests(t *testing.T) {
+func TestFairQueueSerializesLane(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const long = 100 * time.Millisecond
-		c, began := newChanger(), time.Now()
+		const duration = 100 * time.Millisecond
+		c, began := newQueueFixture(), time.Now()
 		for i := range 20 {
-			if !c.takes("busy", fmt.Sprint(i), "created", 0) {
+			if !c.process("busy", fmt.Sprint(i), "created", 0) {
 				t.Fatal("a new key had to wait")
 			}
 		}
-		if !c.takes("busy", "0", "changed", long) {
+		if !c.process("busy", "0", "changed", duration) {
 			t.Fatal("the first change had to wait")
 		}
 		for _, key := range []string{"1", "2", "0"} {
-			if c.takes("busy", key, "changed more", long) {
+			if c.process("busy", key, "changed more", duration) {
 				t.Fatalf("%s acquired the lane during the cooldown", key)
 			}
 		}
-		if !c.takes("busy", "5", "created", 0) {
+		if !c.process("busy", "5", "created", 0) {
 			t.Error("an unchanged key had to wait")
 		}
-		if c.takes("quiet", "q", "created", 0); !c.takes("quiet", "q", "changed", 0) {
+		if c.process("quiet", "q", "created", 0); !c.process("quiet", "q", "changed", 0) {
 			t.Error("a key in another lane had to wait")
 		}
 		for n, key := range []string{"1", "2", "0"} {
-			time.Sleep(turnsRest * long)
+			time.Sleep(cooldownFactor * duration)
 			synctest.Wait()
-			if !slices.Equal(c.woken, []string{key}) {
-				t.Fatalf("enqueued %v, want %s", c.woken, key)
+			if !slices.Equal(c.enqueued, []string{key}) {
+				t.Fatalf("enqueued %v, want %s", c.enqueued, key)
 			}
-			if c.woken = nil; c.takes("busy", "19", "changed", long) {
+			if c.enqueued = nil; c.process("busy", "19", "changed", duration) {
 				t.Fatal("a later key overtook a waiting key")
 			}
-			if !c.takes("busy", key, fmt.Sprint("changed again ", n), long) {
+			if !c.process("busy", key, fmt.Sprint("changed again ", n), duration) {
 				t.Fatalf("%s was enqueued but could not acquire the lane", key)
 			}
 		}
 		// Four changes are separated by three cooldowns.
-		if took := time.Since(began); took != 4*long+3*turnsRest*long {
-			t.Errorf("four changes of %s each took an unexpected total of %s", long, took)
+		if took := time.Since(began); took != 4*duration+3*cooldownFactor*duration {
+			t.Errorf("four changes of %s each took an unexpected total of %s", duration, took)
 		}
 	})
 }
 
 // A key that never retries blocks the lane only briefly, and a deleted key does not block it at
 // all.
-func TestALaneGoesOnWithoutWhoIsNext(t *testing.T) {
+func TestFairQueueSkipsAbsentKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newChanger()
+		c := newQueueFixture()
 		for _, key := range []string{"a", "b", "c", "d"} {
-			c.takes("busy", key, "created", 0)
+			c.process("busy", key, "created", 0)
 		}
-		c.takes("busy", "a", "changed", time.Millisecond)
+		c.process("busy", "a", "changed", time.Millisecond)
 		for _, key := range []string{"b", "c", "d"} {
-			c.takes("busy", key, "changed", 0)
+			c.process("busy", key, "changed", 0)
 		}
 		time.Sleep(RequeueAfter + time.Second)
-		if !c.takes("busy", "c", "changed", time.Millisecond) {
+		if !c.process("busy", "c", "changed", time.Millisecond) {
 			t.Error("c is still blocked by b, which never retried")
 		}
-		c.woken = nil
+		c.enqueued = nil
 		time.Sleep(time.Second)
-		c.turns.Forget("busy", "b")
+		c.queue.Forget("busy", "b")
 		synctest.Wait()
-		if len(c.woken) == 0 || c.woken[len(c.woken)-1] != "d" {
-			t.Errorf("enqueued %v after deleting b, want d last", c.woken)
+		if len(c.enqueued) == 0 || c.enqueued[len(c.enqueued)-1] != "d" {
+			t.Errorf("enqueued %v after deleting b, want d last", c.enqueued)
 		}
-		if !c.takes("busy", "d", "changed", 0) {
+		if !c.process("busy", "d", "changed", 0) {
 			t.Error("d still waits for b")
 		}
-		c.takes("busy", "a", "changed again", time.Millisecond)
+		c.process("busy", "a", "changed again", time.Millisecond)
 		for _, key := range []string{"b", "c"} {
-			c.takes("busy", key, "changed again", 0)
+			c.process("busy", key, "changed again", 0)
 		}
 		time.Sleep(time.Second)
-		c.turns.Followed("c", "own write")
-		if c.woken = nil; !c.takes("busy", "c", "own write", 0) {
+		c.queue.MarkProcessed("c", "own write")
+		if c.enqueued = nil; !c.process("busy", "c", "own write", 0) {
 			t.Error("content marked as processed had to wait")
 		}
 	})
 }
 
-func TestARestIsNoLongerThanItsBound(t *testing.T) {
+func TestFairQueueLimitsCooldown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newChanger()
-		c.takes("busy", "a", "created", 0)
-		c.takes("busy", "a", "changed", time.Minute)
-		c.takes("busy", "a", "changed again", 0)
-		time.Sleep(turnsRestMost)
+		c := newQueueFixture()
+		c.process("busy", "a", "created", 0)
+		c.process("busy", "a", "changed", time.Minute)
+		c.process("busy", "a", "changed again", 0)
+		time.Sleep(maxCooldown)
 		synctest.Wait()
-		if !c.takes("busy", "a", "changed again", 0) {
-			t.Errorf("the cooldown lasted longer than %s", turnsRestMost)
+		if !c.process("busy", "a", "changed again", 0) {
+			t.Errorf("the cooldown lasted longer than %s", maxCooldown)
 		}
 	})
 }

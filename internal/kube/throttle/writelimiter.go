@@ -9,46 +9,46 @@ import (
 // continue, the interval between them doubles from MinInterval to MaxInterval. It resets after a
 // quiet period. It is safe for concurrent use.
 type WriteLimiter struct {
-	From, UpTo time.Duration
+	MinInterval, MaxInterval time.Duration
 
-	mu sync.Mutex
-	of map[string]pace
+	mu    sync.Mutex
+	byKey map[string]writeState
 }
 
-type pace struct {
-	written time.Time
-	pause   time.Duration
+type writeState struct {
+	written  time.Time
+	interval time.Duration
 }
 
 // Delay returns how long to wait before the next write for key. A result of zero or less means no
 // wait.
-func (p *WriteLimiter) Rest(key string, now time.Time) time.Duration {
+func (p *WriteLimiter) Delay(key string, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	k := p.of[key]
-	return k.written.Add(k.pause).Sub(now)
+	k := p.byKey[key]
+	return k.written.Add(k.interval).Sub(now)
 }
 
 // RecordWrite records a write for key and adjusts its interval.
-func (p *WriteLimiter) Wrote(key string, now time.Time) {
+func (p *WriteLimiter) RecordWrite(key string, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	k := p.of[key]
-	if now.Sub(k.written) < 2*k.pause {
-		k.pause = min(2*k.pause, p.UpTo)
+	k := p.byKey[key]
+	if now.Sub(k.written) < 2*k.interval {
+		k.interval = min(2*k.interval, p.MaxInterval)
 	} else {
-		k.pause = p.From
+		k.interval = p.MinInterval
 	}
 	k.written = now
-	if p.of == nil {
-		p.of = map[string]pace{}
+	if p.byKey == nil {
+		p.byKey = map[string]writeState{}
 	}
-	p.of[key] = k
+	p.byKey[key] = k
 }
 
 // Forget removes the state of a deleted key.
 func (p *WriteLimiter) Forget(key string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.of, key)
+	delete(p.byKey, key)
 }

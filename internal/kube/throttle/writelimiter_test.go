@@ -7,16 +7,16 @@ import (
 
 // The interval grows while writes continue and resets after a quiet period.
 func TestWriteLimiter(t *testing.T) {
-	p := &WriteLimiter{From: time.Second, UpTo: 15 * time.Second}
+	p := &WriteLimiter{MinInterval: time.Second, MaxInterval: 15 * time.Second}
 	now := time.Unix(0, 0)
 	var writes []time.Duration
 	began := now
 	for ; now.Sub(began) < 2*time.Minute; now = now.Add(100 * time.Millisecond) {
-		if p.Rest("a", now) <= 0 {
+		if p.Delay("a", now) <= 0 {
 			writes = append(writes, now.Sub(began))
-			p.Wrote("a", now)
+			p.RecordWrite("a", now)
 		}
-		if p.Rest("b", now) > 0 {
+		if p.Delay("b", now) > 0 {
 			t.Fatal("writes for key a delayed key b")
 		}
 	}
@@ -26,14 +26,14 @@ func TestWriteLimiter(t *testing.T) {
 		}
 	}
 	now = now.Add(time.Minute)
-	if rest := p.Rest("a", now); rest > 0 {
-		t.Errorf("delay after an idle minute = %s, want none", rest)
+	if delay := p.Delay("a", now); delay > 0 {
+		t.Errorf("delay after an idle minute = %s, want none", delay)
 	}
-	p.Wrote("a", now)
-	if rest := p.Rest("a", now); rest != time.Second {
-		t.Errorf("delay after an idle minute and one write = %s, want %s", rest, time.Second)
+	p.RecordWrite("a", now)
+	if delay := p.Delay("a", now); delay != time.Second {
+		t.Errorf("delay after an idle minute and one write = %s, want %s", delay, time.Second)
 	}
-	if p.Forget("a"); p.Rest("a", now) > 0 {
+	if p.Forget("a"); p.Delay("a", now) > 0 {
 		t.Error("key is still delayed after Forget")
 	}
 }

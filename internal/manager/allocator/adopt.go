@@ -19,59 +19,59 @@ const annotationAdopted = "fairlead.dev/adopted-from"
 // Adopt creates or updates an Address to match what the proxies still serve after a hub restore or
 // replacement. claims must contain all claims for the key. The result is either persisted or
 // explains why the address was not adopted.
-func (k *Keeper) Adopt(ctx context.Context, what ipam.What, claims []ipam.Claim, proxies []*ack.Proxy) (ipam.Adopted, error) {
-	name := what.Name()
-	for range attempts {
+func (k *Allocator) Adopt(ctx context.Context, key ipam.Key, claims []ipam.Claim, proxies []*ack.Proxy) (ipam.Adoption, error) {
+	name := key.Name()
+	for range maxAttempts {
 		k.mu.Lock()
-		d := k.ledger.Adopt(what, claims, k.adopters(name, claims, proxies))
-		k.disagree(name, d)
+		d := k.allocations.Adopt(key, claims, k.peers(name, claims, proxies))
+		k.updateConflict(name, d)
 		if d.Action == ipam.Keep {
-			_, open := k.unwritten[name]
-			k.unlock()
-			if !open {
+			_, pending := k.unwritten[name]
+			k.unlockAndNotify()
+			if !pending {
 				return d, nil
 			}
 		} else {
 			k.put(d.Entry)
-			k.owe(name, d.Entry.Holders[0].Ref)
+			k.markUnwritten(name, d.Entry.Holders[0].Ref)
 			k.adopted[name] = claims
 			for _, h := range d.Entry.Holders {
-				k.woken = append(k.woken, h.Ref)
+				k.toEnqueue = append(k.toEnqueue, h.Ref)
 			}
-			k.unlock()
+			k.unlockAndNotify()
 		}
 		if _, err := k.write(ctx, name); err != nil {
-			return ipam.Adopted{}, err
+			return ipam.Adoption{}, err
 		}
 	}
-	return ipam.Adopted{}, fmt.Errorf("adopting address %s: %w", name, errBusy)
+	return ipam.Adoption{}, fmt.Errorf("adopting address %s: %w", name, errTooManyConflicts)
 }
 
 // peers classifies the proxies that do not claim the named Address. The caller must hold k.mu.
-func (k *Keeper) adopters(name string, claims []ipam.Claim, proxies []*ack.Proxy) ipam.Adopters {
-	var out ipam.Adopters
+func (k *Allocator) peers(name string, claims []ipam.Claim, proxies []*ack.Proxy) ipam.Peers {
+	var out ipam.Peers
 	r := k.objects[name]
 	if r == nil {
 		return out
 	}
 	earlier := strings.Split(r.object.Annotations[annotationAdopted], ",")
 	byName := map[string]*ack.Proxy{}
-	var thawed []int64 // the epoch in which each confirming proxy last resynchronized
+	var resynced []int64 // the epoch in which each confirming proxy last resynchronized
 	for _, p := range proxies {
 		byName[p.Name] = p
-		if p.Out || slices.ContainsFunc(claims, func(c ipam.Claim) bool { return c.Proxy == p.Name }) {
+		if p.OutOfService || slices.ContainsFunc(claims, func(c ipam.Claim) bool { return c.Proxy == p.Name }) {
 			continue
 		}
 		if slices.Contains(earlier, p.Name) {
-			out.Earlier = append(out.Earlier, p.Name)
+			out.PriorClaimants = append(out.PriorClaimants, p.Name)
 		}
 		switch {
 		case p.Frozen() || p.Pool != r.object.Spec.ProxyPool:
-		case p.Live && p.Reported && p.Settled && p.Through[ack.Addresses] >= r.version:
-			out.Against = append(out.Against, p.Name)
-			thawed = append(thawed, p.Thawed)
-		case p.Boot != "" && (p.Live || !k.ledger.IgnoresSilent(r.object.Spec.Pool)):
-			out.Behind = append(out.Behind, p.Name) // The proxy is restarting, unreachable or lagging.
+		case p.Live && p.Reported && p.ReportsCurrent && p.Applied[ack.Addresses] >= r.version:
+			out.Confirming = append(out.Confirming, p.Name)
+			resynced = append(resynced, p.ResyncedEpoch)
+		case p.InstanceID != "" && (p.Live || !k.allocations.IgnoresUnreachable(r.object.Spec.Pool)):
+			out.Unverified = append(out.Unverified, p.Name) // The proxy is restarting, unreachable or lagging.
 		}
 	}
 	claimants := map[string]struct{}{}
@@ -87,19 +87,19 @@ func (k *Keeper) adopters(name string, claims []ipam.Claim, proxies []*ack.Proxy
 		if p == nil {
 			return false
 		}
-		better := 0
-		for _, epoch := range thawed {
+		votes := 0
+		for _, epoch := range resynced {
 			if epoch > p.Epoch || epoch > 0 && p.HubChanged == v1alpha1.ReasonHubReplaced {
-				better++
+				votes++
 			}
 		}
-		return better > len(claimants)
+		return votes > len(claimants)
 	}
 	return out
 }
 
 // setAdoptedFrom records the claiming proxies in an annotation on a.
-func noteAdopted(a *v1alpha1.Address, claims []ipam.Claim) {
+func setAdoptedFrom(a *v1alpha1.Address, claims []ipam.Claim) {
 	names := map[string]struct{}{}
 	for _, c := range claims {
 		names[c.Proxy] = struct{}{}
@@ -111,62 +111,62 @@ func noteAdopted(a *v1alpha1.Address, claims []ipam.Claim) {
 }
 
 // updateConflict records or clears the claim conflict for an Address. The caller must hold k.mu.
-func (k *Keeper) disagree(name string, d ipam.Adopted) {
-	before := k.disputes[name]
-	if slices.Equal(before.Proxies, d.Disagree) {
+func (k *Allocator) updateConflict(name string, d ipam.Adoption) {
+	before := k.conflicts[name]
+	if slices.Equal(before.Proxies, d.Conflicting) {
 		return
 	}
 	if pool, ok := k.poolOf(name); ok {
-		k.changed[pool] = struct{}{}
+		k.changedPools[pool] = struct{}{}
 	}
-	if len(d.Disagree) == 0 {
-		delete(k.disputes, name)
+	if len(d.Conflicting) == 0 {
+		delete(k.conflicts, name)
 		return
 	}
-	k.disputes[name] = Dispute{name, d.Disagree}
+	k.conflicts[name] = ClaimConflict{name, d.Conflicting}
 }
 
 // poolOf returns the pool that the named Address belongs to.
-func (k *Keeper) poolOf(name string) (string, bool) {
+func (k *Allocator) poolOf(name string) (string, bool) {
 	w, err := ipam.ParseName(name)
 	if err != nil {
 		return "", false
 	}
-	return k.ledger.PoolOf(w)
+	return k.allocations.PoolOf(w)
 }
 
 // ClaimConflict identifies an Address and the proxies that serve it for different LoadBalancers.
-type Dispute struct {
+type ClaimConflict struct {
 	Address string
 	Proxies []string
 }
 
 // PruneConflicts clears the conflicts for addresses that are no longer claimed.
-func (k *Keeper) Undisputed(claimed map[ipam.What][]ipam.Claim) {
+func (k *Allocator) PruneConflicts(claimed map[ipam.Key][]ipam.Claim) {
 	k.mu.Lock()
-	for name := range k.disputes {
+	for name := range k.conflicts {
 		if w, err := ipam.ParseName(name); err != nil || len(claimed[w]) == 0 {
-			k.disagree(name, ipam.Adopted{})
+			k.updateConflict(name, ipam.Adoption{})
 		}
 	}
-	k.unlock()
+	k.unlockAndNotify()
 }
 
 // HasConflicts reports whether any Address has conflicting claims.
-func (k *Keeper) Disputed() bool {
+func (k *Allocator) HasConflicts() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return len(k.disputes) > 0
+	return len(k.conflicts) > 0
 }
 
 // Conflicts returns the claim conflicts in an AddressPool, sorted by Address name.
-func (k *Keeper) Disputes(pool string) []Dispute {
+func (k *Allocator) Conflicts(pool string) []ClaimConflict {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	var out []Dispute
-	for _, name := range slices.Sorted(maps.Keys(k.disputes)) {
+	var out []ClaimConflict
+	for _, name := range slices.Sorted(maps.Keys(k.conflicts)) {
 		if p, ok := k.poolOf(name); ok && p == pool {
-			out = append(out, k.disputes[name])
+			out = append(out, k.conflicts[name])
 		}
 	}
 	return out

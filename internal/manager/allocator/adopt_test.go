@@ -12,7 +12,7 @@ import (
 
 // An address must not be reassigned while another proxy may still serve it for the current holder,
 // even if that proxy cannot confirm it.
-func TestAnAddressIsNotAdoptedPastAWitnessThatIsAway(t *testing.T) {
+func TestAdoptWaitsForUnverifiedPeer(t *testing.T) {
 	for name, c := range map[string]struct {
 		change   func(*ack.Proxy)
 		adopts   bool
@@ -23,35 +23,35 @@ func TestAnAddressIsNotAdoptedPastAWitnessThatIsAway(t *testing.T) {
 		"peer is restarting":                  {change: func(p *ack.Proxy) { p.Reported = false }, disagree: []string{"a", "c"}},
 		"peer is unreachable":                 {change: func(p *ack.Proxy) { p.Live = false }, disagree: []string{"a", "c"}},
 		"pool ignores unreachable peer":       {change: func(p *ack.Proxy) { p.Live = false }, ignore: true, adopts: true},
-		"peer is lagging":                     {change: func(p *ack.Proxy) { p.Through[ack.Addresses] = 0 }, disagree: []string{"a", "c"}},
-		"peer's reports are not yet observed": {change: func(p *ack.Proxy) { p.Settled = false }, disagree: []string{"a", "c"}},
-		"peer has never served":               {change: func(p *ack.Proxy) { p.Boot, p.Reported = "", false }, adopts: true},
-		"peer is fenced":                      {change: func(p *ack.Proxy) { p.Out = true }, adopts: true},
+		"peer is lagging":                     {change: func(p *ack.Proxy) { p.Applied[ack.Addresses] = 0 }, disagree: []string{"a", "c"}},
+		"peer's reports are not yet observed": {change: func(p *ack.Proxy) { p.ReportsCurrent = false }, disagree: []string{"a", "c"}},
+		"peer has never served":               {change: func(p *ack.Proxy) { p.InstanceID, p.Reported = "", false }, adopts: true},
+		"peer is fenced":                      {change: func(p *ack.Proxy) { p.OutOfService = true }, adopts: true},
 		"peer is in another pool":             {change: func(p *ack.Proxy) { p.Pool, p.Live = "core", false }, adopts: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			k := newKeeper(t, newStore(1, 0), ignore, "192.0.2.0/32")
-			if _, err := k.Grant(t.Context(), needsOf(1)); err != nil {
+			k := newAllocator(t, newStore(1, 0), ignore, "192.0.2.0/32")
+			if _, err := k.Allocate(t.Context(), newRequest(1)); err != nil {
 				t.Fatal(err)
 			}
 			if c.ignore {
-				p := ipam.Pool{Name: "public", Share: ipam.ShareNamespace, PerTenant: ipam.Unbounded, IgnoreSilent: true}
+				p := ipam.Pool{Name: "public", SharingPolicy: ipam.SharingNamespace, MaxPerTenant: ipam.Unlimited, IgnoreUnreachable: true}
 				p.Ranges = []ipam.Range{{First: netip.MustParseAddr("192.0.2.0"), Last: netip.MustParseAddr("192.0.2.0")}}
 				k.SetPools([]ipam.Pool{p})
 			}
-			a := &ack.Proxy{Name: "a", Pool: "edge", Boot: "b", Live: true, Renewed: true, Reported: true, Settled: true, Through: ack.Vector{ack.Addresses: 99}}
+			a := &ack.Proxy{Name: "a", Pool: "edge", InstanceID: "b", Live: true, Renewed: true, Reported: true, ReportsCurrent: true, Applied: ack.Vector{ack.Addresses: 99}}
 			c.change(a)
-			frozen := &ack.Proxy{Name: "c", Pool: "edge", Boot: "b", Live: true, Renewed: true, Reported: true, Settled: true, HubChanged: v1alpha1.ReasonHubRestored}
+			frozen := &ack.Proxy{Name: "c", Pool: "edge", InstanceID: "b", Live: true, Renewed: true, Reported: true, ReportsCurrent: true, HubChanged: v1alpha1.ReasonHubRestored}
 			address := netip.MustParseAddr("192.0.2.0")
-			claims := []ipam.Claim{{Proxy: "c", ProxyPool: "edge", What: ipam.What{Address: address}, Holder: ipam.Holder{Ref: needsOf(2).Ref, Ports: needsOf(2).Ports}}}
-			d, err := k.Adopt(t.Context(), ipam.What{Address: address}, claims, []*ack.Proxy{a, frozen})
+			claims := []ipam.Claim{{Proxy: "c", ProxyPool: "edge", Key: ipam.Key{Address: address}, Holder: ipam.Holder{Ref: newRequest(2).Ref, Ports: newRequest(2).Ports}}}
+			d, err := k.Adopt(t.Context(), ipam.Key{Address: address}, claims, []*ack.Proxy{a, frozen})
 			if err != nil {
 				t.Fatal(err)
 			}
 			e := mustGet(k, "192.0.2.0")
-			_, adopted := e.Holder(needsOf(2).Ref)
-			if adopted != c.adopts || !slices.Equal(d.Disagree, c.disagree) || len(d.Stale) > 0 || k.Disputed() == c.adopts {
-				t.Errorf("unexpected result: adopted %v, conflicting %v, stale %v", adopted, d.Disagree, d.Stale)
+			_, adopted := e.Holder(newRequest(2).Ref)
+			if adopted != c.adopts || !slices.Equal(d.Conflicting, c.disagree) || len(d.Stale) > 0 || k.HasConflicts() == c.adopts {
+				t.Errorf("unexpected result: adopted %v, conflicting %v, stale %v", adopted, d.Conflicting, d.Stale)
 			}
 		})
 	}
@@ -59,12 +59,12 @@ func TestAnAddressIsNotAdoptedPastAWitnessThatIsAway(t *testing.T) {
 
 // Only proxies that resynchronized after the hub changed can overrule a claim. Proxies that joined
 // later cannot, regardless of their epoch.
-func TestNewcomersOverruleNobody(t *testing.T) {
+func TestNewProxiesCannotOverruleClaim(t *testing.T) {
 	for _, c := range []struct {
-		why           string
-		claims, there int64 // epochs of the claimant and of its peers
-		saw           int   // number of peers that resynchronized
-		stale         bool
+		reason                   string
+		claimantEpoch, peerEpoch int64 // epochs of the claimant and of its peers
+		resyncedPeers            int   // number of peers that resynchronized
+		stale                    bool
 	}{
 		{v1alpha1.ReasonHubReplaced, 0, 0, 0, false},
 		{v1alpha1.ReasonHubReplaced, 3, 0, 0, false},
@@ -77,23 +77,23 @@ func TestNewcomersOverruleNobody(t *testing.T) {
 		{v1alpha1.ReasonHubRestored, 1, 1, 3, false},
 		{v1alpha1.ReasonHubRestored, 0, 1, 2, true},
 	} {
-		k := newKeeper(t, newStore(1, 0), ignore, "192.0.2.0/32")
-		if _, err := k.Grant(t.Context(), needsOf(1)); err != nil {
+		k := newAllocator(t, newStore(1, 0), ignore, "192.0.2.0/32")
+		if _, err := k.Allocate(t.Context(), newRequest(1)); err != nil {
 			t.Fatal(err)
 		}
-		proxies := []*ack.Proxy{{Name: "old", Pool: "edge", Boot: "b", Live: true, Renewed: true, Reported: true, Settled: true, HubChanged: c.why, Epoch: c.claims}}
+		proxies := []*ack.Proxy{{Name: "old", Pool: "edge", InstanceID: "b", Live: true, Renewed: true, Reported: true, ReportsCurrent: true, HubChanged: c.reason, Epoch: c.claimantEpoch}}
 		for i, name := range []string{"x", "y", "z"} {
-			thawed := int64(0)
-			if i < c.saw {
-				thawed = c.there
+			resynced := int64(0)
+			if i < c.resyncedPeers {
+				resynced = c.peerEpoch
 			}
-			proxies = append(proxies, &ack.Proxy{Thawed: thawed, Name: name, Pool: "edge", Boot: "b", Live: true, Renewed: true, Reported: true, Settled: true, Epoch: c.there, Through: ack.Vector{ack.Addresses: 99}})
+			proxies = append(proxies, &ack.Proxy{ResyncedEpoch: resynced, Name: name, Pool: "edge", InstanceID: "b", Live: true, Renewed: true, Reported: true, ReportsCurrent: true, Epoch: c.peerEpoch, Applied: ack.Vector{ack.Addresses: 99}})
 		}
 		address := netip.MustParseAddr("192.0.2.0")
-		claims := []ipam.Claim{{Proxy: "old", ProxyPool: "edge", What: ipam.What{Address: address}, Holder: ipam.Holder{Ref: needsOf(2).Ref, Ports: needsOf(2).Ports}}}
-		d, err := k.Adopt(t.Context(), ipam.What{Address: address}, claims, proxies)
-		if err != nil || slices.Equal(d.Stale, []string{"old"}) != c.stale || (len(d.Disagree) == 4) == c.stale {
-			t.Errorf("%+v: got stale %v, conflicting %v, error %v", c, d.Stale, d.Disagree, err)
+		claimantEpoch := []ipam.Claim{{Proxy: "old", ProxyPool: "edge", Key: ipam.Key{Address: address}, Holder: ipam.Holder{Ref: newRequest(2).Ref, Ports: newRequest(2).Ports}}}
+		d, err := k.Adopt(t.Context(), ipam.Key{Address: address}, claimantEpoch, proxies)
+		if err != nil || slices.Equal(d.Stale, []string{"old"}) != c.stale || (len(d.Conflicting) == 4) == c.stale {
+			t.Errorf("%+v: got stale %v, conflicting %v, error %v", c, d.Stale, d.Conflicting, err)
 		}
 	}
 }

@@ -15,24 +15,24 @@ import (
 )
 
 // Result is the outcome of [Allocator.Allocate].
-type Grant struct {
+type Result struct {
 	// Entries lists the persisted allocations, starting with the primary family.
-	Held []ipam.Entry
+	Entries []ipam.Entry
 	// Version is the highest resource version among their Address objects.
 	Version ack.Version
 	// MissingFamily is true if the LoadBalancer has an address but lacks a required IP family.
-	Short bool
+	MissingFamily bool
 	// Written is true if this call created or updated one of the Entries.
-	Fresh bool
+	Written bool
 	// Reason and Message explain why the request is pending or only partly satisfied.
 	Reason, Message string
 }
 
 // Addresses returns the distinct allocated addresses. 0.0.0.0 and :: stand for the proxy host
 // addresses.
-func (g *Grant) Addresses() []string {
-	out := make([]string, 0, len(g.Held))
-	for _, e := range g.Held {
+func (g *Result) Addresses() []string {
+	out := make([]string, 0, len(g.Entries))
+	for _, e := range g.Entries {
 		if a := e.Address.String(); !slices.Contains(out, a) {
 			out = append(out, a)
 		}
@@ -41,96 +41,96 @@ func (g *Grant) Addresses() []string {
 }
 
 // maxAttempts limits how often one call retries after a conflicting write.
-const attempts = 64
+const maxAttempts = 64
 
 // errTooManyConflicts is returned after maxAttempts. The caller should retry later.
-var errBusy = errors.New("too many conflicting updates to Address objects")
+var errTooManyConflicts = errors.New("too many conflicting updates to Address objects")
 
 // Allocate allocates and persists addresses for a LoadBalancer, or queues the request if it cannot
 // be satisfied yet. After an error, the outcome is unknown and the caller must retry.
-func (k *Keeper) Grant(ctx context.Context, n ipam.Needs) (Grant, error) {
+func (k *Allocator) Allocate(ctx context.Context, n ipam.Request) (Result, error) {
 	fresh := false
-	for range attempts {
+	for range maxAttempts {
 		k.mu.Lock()
-		k.serve() // Queued requests take priority.
-		k.freeze()
+		k.retryWaiters() // Queued requests take priority.
+		k.updateFrozen()
 		d := k.decide(n)
-		delete(k.lacking, n.Ref)
-		if d.Waits() {
+		delete(k.partial, n.Ref)
+		if d.IsPending() {
 			k.waiters[n.Ref] = waiter{n, d.Reason, d.Message}
-			k.unlock()
-			return Grant{Reason: d.Reason, Message: d.Message}, nil
+			k.unlockAndNotify()
+			return Result{Reason: d.Reason, Message: d.Message}, nil
 		}
 		delete(k.waiters, n.Ref)
 		k.reserve(d, n.Ref)
 		if d.Reason != "" {
-			k.lacking[n.Ref] = waiter{n, d.Reason, d.Message}
+			k.partial[n.Ref] = waiter{n, d.Reason, d.Message}
 		}
-		open := k.owed(n.Ref)
-		g, written := Grant{Short: d.Short, Reason: d.Reason, Message: d.Message}, true
+		pending := k.unwrittenFor(n.Ref)
+		g, written := Result{MissingFamily: d.MissingFamily, Reason: d.Reason, Message: d.Message}, true
 		for _, s := range d.Steps {
-			g.Held = append(g.Held, s.Entry)
+			g.Entries = append(g.Entries, s.Entry)
 			if r := k.objects[s.Entry.Name]; r != nil {
 				g.Version = max(g.Version, r.version)
 			} else {
 				written = false
 			}
-			if _, ok := k.unwritten[s.Entry.Name]; ok && !slices.Contains(open, s.Entry.Name) {
-				open = append(open, s.Entry.Name) // Another holder of this address has a pending write.
+			if _, ok := k.unwritten[s.Entry.Name]; ok && !slices.Contains(pending, s.Entry.Name) {
+				pending = append(pending, s.Entry.Name) // Another holder of this address has a pending write.
 			}
 		}
-		k.unlock()
+		k.unlockAndNotify()
 
-		for _, name := range open {
+		for _, name := range pending {
 			wrote, err := k.write(ctx, name)
 			if err != nil {
-				return Grant{}, err
+				return Result{}, err
 			}
 			fresh = fresh || wrote && slices.ContainsFunc(d.Steps, func(s ipam.Step) bool { return s.Entry.Name == name })
 		}
-		if len(open) > 0 {
+		if len(pending) > 0 {
 			continue // Decide again in case a write conflicted.
 		}
 		for _, e := range d.Surplus {
-			if err := k.GiveUp(ctx, e.Name, n.Ref); err != nil {
-				return Grant{}, err
+			if err := k.RemoveHolder(ctx, e.Name, n.Ref); err != nil {
+				return Result{}, err
 			}
 		}
 		if written {
-			g.Fresh = fresh
+			g.Written = fresh
 			return g, nil
 		}
 	}
-	return Grant{}, fmt.Errorf("allocating an address for %s: %w", n.Ref, errBusy)
+	return Result{}, fmt.Errorf("allocating an address for %s: %w", n.Ref, errTooManyConflicts)
 }
 
 // decide calls ipam to choose addresses. On an address that namespaces may share, new ports must
 // wait until all proxies have applied the latest version of the Address.
-func (k *Keeper) decide(n ipam.Needs) ipam.Decision {
-	return k.ledger.Decide(n, func(e ipam.Entry) bool {
-		_, open := k.unwritten[e.Name] // Proxies cannot have applied a change that exists only in memory.
-		if r := k.objects[e.Name]; r != nil && !open && k.Settled(e.ProxyPool, r.version) {
+func (k *Allocator) decide(n ipam.Request) ipam.Decision {
+	return k.allocations.Decide(n, func(e ipam.Entry) bool {
+		_, pending := k.unwritten[e.Name] // Proxies cannot have applied a change that exists only in memory.
+		if r := k.objects[e.Name]; r != nil && !pending && k.Applied(e.ProxyPool, r.version) {
 			return true
 		}
-		k.unsettled = true
+		k.awaitingProxies = true
 		return false
 	})
 }
 
 // Release releases all addresses of a LoadBalancer. If it returns nil, the release is persisted.
-func (k *Keeper) Release(ctx context.Context, ref ipam.Ref) error {
+func (k *Allocator) Release(ctx context.Context, ref ipam.Ref) error {
 	k.mu.Lock()
 	delete(k.waiters, ref)
-	delete(k.lacking, ref)
-	names := k.owed(ref)
-	for _, e := range k.ledger.HeldBy(ref) {
+	delete(k.partial, ref)
+	names := k.unwrittenFor(ref)
+	for _, e := range k.allocations.HeldBy(ref) {
 		if !slices.Contains(names, e.Name) {
 			names = append(names, e.Name)
 		}
 	}
-	k.unlock()
+	k.unlockAndNotify()
 	for _, name := range names {
-		if err := k.GiveUp(ctx, name, ref); err != nil {
+		if err := k.RemoveHolder(ctx, name, ref); err != nil {
 			return err
 		}
 	}
@@ -140,46 +140,46 @@ func (k *Keeper) Release(ctx context.Context, ref ipam.Ref) error {
 // Move sets the unshared Addresses of a LoadBalancer to phase Moved and returns their names. They
 // are now used by another hub and stay reserved in this one until an administrator deletes them. If
 // the error is nil, the change is persisted.
-func (k *Keeper) Move(ctx context.Context, ref ipam.Ref) (moved []string, err error) {
-	for range attempts {
+func (k *Allocator) Move(ctx context.Context, ref ipam.Ref) (moved []string, err error) {
+	for range maxAttempts {
 		k.mu.Lock()
-		open := k.owed(ref)
+		pending := k.unwrittenFor(ref)
 		moved = nil
-		for _, e := range k.ledger.HeldBy(ref) {
+		for _, e := range k.allocations.HeldBy(ref) {
 			switch {
-			case e.Phase == ipam.Granted && len(e.Holders) == 1:
+			case e.Phase == ipam.Allocated && len(e.Holders) == 1:
 				e.Phase = ipam.Moved
 				k.put(e)
-				k.owe(e.Name, ref)
-				open = append(open, e.Name)
+				k.markUnwritten(e.Name, ref)
+				pending = append(pending, e.Name)
 			case e.Phase == ipam.Moved:
 				moved = append(moved, e.Name)
 			}
 		}
-		k.unlock()
-		if len(open) == 0 {
+		k.unlockAndNotify()
+		if len(pending) == 0 {
 			return moved, nil
 		}
-		for _, name := range open {
+		for _, name := range pending {
 			if _, err := k.write(ctx, name); err != nil {
 				return nil, err
 			}
 		}
 	}
-	return nil, fmt.Errorf("moving the addresses of %s: %w", ref, errBusy)
+	return nil, fmt.Errorf("moving the addresses of %s: %w", ref, errTooManyConflicts)
 }
 
 // RemoveHolder removes a LoadBalancer from a shared Address. If it is the only holder, the Address
 // enters phase Releasing instead.
-func (k *Keeper) GiveUp(ctx context.Context, name string, ref ipam.Ref) error {
-	for range attempts {
+func (k *Allocator) RemoveHolder(ctx context.Context, name string, ref ipam.Ref) error {
+	for range maxAttempts {
 		k.mu.Lock()
-		e, ok := k.ledger.Get(name)
+		e, ok := k.allocations.Get(name)
 		_, holds := e.Holder(ref)
-		if !ok || !holds || e.Phase != ipam.Granted {
-			_, open := k.unwritten[name]
-			k.unlock()
-			if !open {
+		if !ok || !holds || e.Phase != ipam.Allocated {
+			_, pending := k.unwritten[name]
+			k.unlockAndNotify()
+			if !pending {
 				return nil
 			}
 		} else {
@@ -189,29 +189,29 @@ func (k *Keeper) GiveUp(ctx context.Context, name string, ref ipam.Ref) error {
 				e.Phase = ipam.Releasing
 			}
 			k.put(e)
-			k.owe(name, ref)
-			k.unlock()
+			k.markUnwritten(name, ref)
+			k.unlockAndNotify()
 		}
 		if _, err := k.write(ctx, name); err != nil {
 			return err
 		}
 	}
-	return fmt.Errorf("releasing address %s of LoadBalancer %s: %w", name, ref, errBusy)
+	return fmt.Errorf("releasing address %s of LoadBalancer %s: %w", name, ref, errTooManyConflicts)
 }
 
 // write persists pending changes to an Address and reports whether it did. On a conflict, it
 // discards them and reloads the object from the API server.
-func (k *Keeper) write(ctx context.Context, name string) (bool, error) {
+func (k *Allocator) write(ctx context.Context, name string) (bool, error) {
 	lock := k.stripe(name)
 	lock.Lock()
 	defer lock.Unlock()
 
 	k.mu.Lock()
-	e, known := k.ledger.Get(name)
-	_, open := k.unwritten[name]
+	e, known := k.allocations.Get(name)
+	_, pending := k.unwritten[name]
 	r, claims := k.objects[name], k.adopted[name]
 	k.mu.Unlock()
-	if !known || !open {
+	if !known || !pending {
 		return false, nil
 	}
 	var written *v1alpha1.Address
@@ -221,16 +221,16 @@ func (k *Keeper) write(ctx context.Context, name string) (bool, error) {
 		written = r.object.DeepCopy()
 		written.Spec = toSpec(e, written.Spec.ReleasingSince)
 		if e.Phase == ipam.Releasing {
-			unnote(written)
+			clearHolderAnnotations(written)
 		}
 		if len(claims) > 0 {
-			noteAdopted(written, claims)
+			setAdoptedFrom(written, claims)
 		}
 		err = k.Client.Update(ctx, written)
-	case e.Phase == ipam.Granted:
+	case e.Phase == ipam.Allocated:
 		written = &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: toSpec(e, nil)}
 		if len(claims) > 0 {
-			noteAdopted(written, claims)
+			setAdoptedFrom(written, claims)
 		}
 		err = k.Client.Create(ctx, written)
 	default:
@@ -243,16 +243,16 @@ func (k *Keeper) write(ctx context.Context, name string) (bool, error) {
 		k.mu.Lock()
 		k.observe(written)
 		if r := k.objects[name]; r != nil && r.object.ResourceVersion == written.ResourceVersion {
-			k.adopt(r.object) // observe skips no-op updates, which keep their resource version.
+			k.syncEntry(r.object) // observe skips no-op updates, which keep their resource version.
 		}
-		k.unlock()
+		k.unlockAndNotify()
 		return true, nil
 	case apierrors.IsAlreadyExists(err), apierrors.IsConflict(err), apierrors.IsNotFound(err):
 		return false, k.refresh(ctx, name)
 	case apierrors.IsInvalid(err):
 		// Retrying an invalid object cannot succeed, so drop the reservation.
-		if refreshed := k.refresh(ctx, name); refreshed != nil {
-			return false, refreshed
+		if refreshErr := k.refresh(ctx, name); refreshErr != nil {
+			return false, refreshErr
 		}
 		return false, fmt.Errorf("writing address %s: %w", name, err)
 	}
@@ -262,7 +262,7 @@ func (k *Keeper) write(ctx context.Context, name string) (bool, error) {
 // PersistedAddresses returns the names of the Addresses held by a LoadBalancer that disappeared
 // without releasing them. It first reloads entries with pending writes from the API server, because
 // those writes may have failed.
-func (k *Keeper) Confirmed(ctx context.Context, ref ipam.Ref) ([]string, error) {
+func (k *Allocator) PersistedAddresses(ctx context.Context, ref ipam.Ref) ([]string, error) {
 	for _, e := range k.HeldBy(ref) {
 		if err := k.confirm(ctx, e.Name, ref); err != nil {
 			return nil, err
@@ -277,43 +277,43 @@ func (k *Keeper) Confirmed(ctx context.Context, ref ipam.Ref) ([]string, error) 
 
 // confirm reloads an Address if it still has a pending write and ref still holds it. The second
 // check protects another LoadBalancer's reservation if the address was freed in the meantime.
-func (k *Keeper) confirm(ctx context.Context, name string, ref ipam.Ref) error {
+func (k *Allocator) confirm(ctx context.Context, name string, ref ipam.Ref) error {
 	lock := k.stripe(name)
 	lock.Lock()
 	defer lock.Unlock()
 	k.mu.Lock()
-	_, open := k.unwritten[name]
-	e, _ := k.ledger.Get(name)
+	_, pending := k.unwritten[name]
+	e, _ := k.allocations.Get(name)
 	k.mu.Unlock()
-	if _, holds := e.Holder(ref); !open || !holds {
+	if _, holds := e.Holder(ref); !pending || !holds {
 		return nil
 	}
 	return k.refresh(ctx, name)
 }
 
 // refresh replaces the in-memory state of an Address with the API server's.
-func (k *Keeper) refresh(ctx context.Context, name string) error {
+func (k *Allocator) refresh(ctx context.Context, name string) error {
 	a, err := k.get(ctx, name)
 	if client.IgnoreNotFound(err) != nil {
 		return fmt.Errorf("reading address %s: %w", name, err)
 	}
 	k.mu.Lock()
 	if err != nil {
-		k.lose(name)
+		k.removeObject(name)
 	} else {
-		delete(k.buried, a.UID) // The object still exists.
+		delete(k.tombstones, a.UID) // The object still exists.
 		k.observe(a)
 		if r := k.objects[name]; r != nil {
-			k.adopt(r.object) // Discard any pending reservation.
+			k.syncEntry(r.object) // Discard any pending reservation.
 		}
 	}
-	k.unlock()
+	k.unlockAndNotify()
 	return nil
 }
 
 // Free deletes an Address so that it can be allocated again. The caller must ensure that no proxy
 // still serves it.
-func (k *Keeper) Free(ctx context.Context, a *v1alpha1.Address) error {
+func (k *Allocator) Free(ctx context.Context, a *v1alpha1.Address) error {
 	lock := k.stripe(a.Name)
 	lock.Lock()
 	defer lock.Unlock()
@@ -322,10 +322,10 @@ func (k *Keeper) Free(ctx context.Context, a *v1alpha1.Address) error {
 	case err == nil, apierrors.IsNotFound(err):
 		k.mu.Lock()
 		if r := k.objects[a.Name]; r != nil && r.object.UID == a.UID {
-			k.buried[a.UID] = struct{}{}
-			k.lose(a.Name)
+			k.tombstones[a.UID] = struct{}{}
+			k.removeObject(a.Name)
 		}
-		k.unlock()
+		k.unlockAndNotify()
 		return nil
 	case apierrors.IsConflict(err):
 		return k.refresh(ctx, a.Name)

@@ -35,57 +35,57 @@ type Options struct {
 	Reader Reader
 	// Applied reports whether every proxy in the pool that may be serving has applied all Addresses
 	// up to the given resource version.
-	Settled func(proxyPool string, addresses ack.Version) bool
+	Applied func(proxyPool string, addresses ack.Version) bool
 	// OutOfSync returns the proxies that may be serving addresses that the Address objects do not
 	// record. If it is nil, pools are never frozen.
-	Trouble func() *ack.Trouble
+	OutOfSync func() *ack.Blockers
 	// PoolsOf returns the AddressPools of the classes that use a proxy pool.
 	PoolsOf func(proxyPool string) []string
 	// Enqueue is called for each LoadBalancer whose allocation has changed or may now change.
-	Wake func(ipam.Ref)
+	Enqueue func(ipam.Ref)
 	// UsageChanged is called with the pools and namespaces whose counts have changed.
-	Changed func(pools, namespaces []string)
+	UsageChanged func(pools, namespaces []string)
 }
 
 // Allocator allocates addresses and persists them as Address objects. It is safe for concurrent
 // use.
-type Keeper struct {
+type Allocator struct {
 	Options
 
-	mu        sync.Mutex
-	ledger    *ipam.Ledger
-	objects   map[string]*record
-	passing   map[string]*record      // the few objects that are releasing or orphaned
-	buried    map[types.UID]struct{}  // deleted objects whose late watch events must be ignored
-	unwritten map[string]owing        // entries with changes that are not yet persisted
-	adopted   map[string][]ipam.Claim // claims behind the adoptions that are not yet persisted
-	disputes  map[string]Dispute
-	claimed   claimed
-	waiters   map[ipam.Ref]waiter
-	lacking   map[ipam.Ref]waiter // requests that have an address but are not fully satisfied
-	dirty     bool                // whether the queued requests need to be retried
-	unsettled bool                // whether a queued request is waiting for proxies
-	woken     []ipam.Ref
-	changed   map[string]struct{} // pools to pass to UsageChanged
-	changedNS map[string]struct{}
+	mu              sync.Mutex
+	allocations     *ipam.Allocations
+	objects         map[string]*record
+	transient       map[string]*record      // the few objects that are releasing or orphaned
+	tombstones      map[types.UID]struct{}  // deleted objects whose late watch events must be ignored
+	unwritten       map[string]refSet       // entries with changes that are not yet persisted
+	adopted         map[string][]ipam.Claim // claims behind the adoptions that are not yet persisted
+	conflicts       map[string]ClaimConflict
+	claimCache      claimCache
+	waiters         map[ipam.Ref]waiter
+	partial         map[ipam.Ref]waiter // requests that have an address but are not fully satisfied
+	dirty           bool                // whether the queued requests need to be retried
+	awaitingProxies bool                // whether a queued request is waiting for proxies
+	toEnqueue       []ipam.Ref
+	changedPools    map[string]struct{} // pools to pass to UsageChanged
+	changedNS       map[string]struct{}
 
 	stripes [64]sync.Mutex // serialize the writes to each Address
 }
 
 // refSet is a set of LoadBalancers.
-type owing map[ipam.Ref]struct{}
+type refSet map[ipam.Ref]struct{}
 
 // markUnwritten records that an entry has a pending write on behalf of a LoadBalancer.
-func (k *Keeper) owe(name string, r ipam.Ref) {
+func (k *Allocator) markUnwritten(name string, r ipam.Ref) {
 	if k.unwritten[name] == nil {
-		k.unwritten[name] = owing{}
+		k.unwritten[name] = refSet{}
 	}
 	k.unwritten[name][r] = struct{}{}
 }
 
 // unwrittenFor returns the names of the entries that have a pending or failed write for a
 // LoadBalancer.
-func (k *Keeper) owed(r ipam.Ref) []string {
+func (k *Allocator) unwrittenFor(r ipam.Ref) []string {
 	var out []string
 	for name, refs := range k.unwritten {
 		if _, ok := refs[r]; ok {
@@ -102,32 +102,32 @@ type record struct {
 }
 
 type waiter struct {
-	ipam.Needs
+	ipam.Request
 	reason, message string
 }
 
 // New returns an Allocator without pools or addresses.
-func New(o Options) *Keeper {
-	return &Keeper{
-		Options: o, ledger: ipam.New(), objects: map[string]*record{}, passing: map[string]*record{}, buried: map[types.UID]struct{}{}, unwritten: map[string]owing{},
-		waiters: map[ipam.Ref]waiter{}, lacking: map[ipam.Ref]waiter{}, changed: map[string]struct{}{}, changedNS: map[string]struct{}{},
-		adopted: map[string][]ipam.Claim{}, disputes: map[string]Dispute{}, claimed: claimed{},
+func New(o Options) *Allocator {
+	return &Allocator{
+		Options: o, allocations: ipam.New(), objects: map[string]*record{}, transient: map[string]*record{}, tombstones: map[types.UID]struct{}{}, unwritten: map[string]refSet{},
+		waiters: map[ipam.Ref]waiter{}, partial: map[ipam.Ref]waiter{}, changedPools: map[string]struct{}{}, changedNS: map[string]struct{}{},
+		adopted: map[string][]ipam.Claim{}, conflicts: map[string]ClaimConflict{}, claimCache: claimCache{},
 	}
 }
 
 // unlockAndNotify retries queued requests if needed, releases k.mu, and then runs the callbacks.
-func (k *Keeper) unlock() {
-	k.serve()
-	woken, pools, namespaces := k.woken, keys(k.changed), keys(k.changedNS)
-	k.woken = nil
-	clear(k.changed)
+func (k *Allocator) unlockAndNotify() {
+	k.retryWaiters()
+	enqueued, pools, namespaces := k.toEnqueue, keys(k.changedPools), keys(k.changedNS)
+	k.toEnqueue = nil
+	clear(k.changedPools)
 	clear(k.changedNS)
 	k.mu.Unlock()
-	for _, r := range woken {
-		k.Wake(r)
+	for _, r := range enqueued {
+		k.Enqueue(r)
 	}
 	if len(pools)+len(namespaces) > 0 {
-		k.Changed(pools, namespaces)
+		k.UsageChanged(pools, namespaces)
 	}
 }
 
@@ -140,30 +140,30 @@ func keys(m map[string]struct{}) []string {
 }
 
 // put stores an entry in the index and marks the affected pools and namespaces as changed.
-func (k *Keeper) put(e ipam.Entry) {
-	old, had := k.ledger.Get(e.Name)
+func (k *Allocator) put(e ipam.Entry) {
+	old, had := k.allocations.Get(e.Name)
 	if had {
-		k.note(old)
+		k.markChanged(old)
 	}
-	k.note(e)
-	k.ledger.Set(e)
+	k.markChanged(e)
+	k.allocations.Set(e)
 	// Updating an entry may free a port that a queued request needs.
 	k.dirty = k.dirty || had
 }
 
 // drop removes an entry and its pending writes.
-func (k *Keeper) drop(name string) {
-	if e, ok := k.ledger.Get(name); ok {
-		k.note(e)
-		k.ledger.Delete(name)
+func (k *Allocator) drop(name string) {
+	if e, ok := k.allocations.Get(name); ok {
+		k.markChanged(e)
+		k.allocations.Delete(name)
 		k.dirty = true
 	}
 	delete(k.unwritten, name)
 	delete(k.adopted, name)
 }
 
-func (k *Keeper) note(e ipam.Entry) {
-	k.changed[e.Pool] = struct{}{}
+func (k *Allocator) markChanged(e ipam.Entry) {
+	k.changedPools[e.Pool] = struct{}{}
 	for _, h := range e.Holders {
 		k.changedNS[h.Namespace] = struct{}{}
 	}
@@ -171,111 +171,111 @@ func (k *Keeper) note(e ipam.Entry) {
 
 // retryWaiters reserves addresses for queued requests, oldest first, and marks the LoadBalancers
 // whose outcome changed for reconciliation. The caller must hold k.mu.
-func (k *Keeper) serve() {
-	if !k.dirty || len(k.waiters)+len(k.lacking) == 0 {
+func (k *Allocator) retryWaiters() {
+	if !k.dirty || len(k.waiters)+len(k.partial) == 0 {
 		k.dirty = false
 		return
 	}
-	k.dirty, k.unsettled = false, false
-	k.freeze()
+	k.dirty, k.awaitingProxies = false, false
+	k.updateFrozen()
 	queue := make([]waiter, 0, len(k.waiters))
 	for _, w := range k.waiters {
 		queue = append(queue, w)
 	}
-	slices.SortFunc(queue, func(a, b waiter) int { return ipam.CompareNeeds(a.Needs, b.Needs) })
+	slices.SortFunc(queue, func(a, b waiter) int { return ipam.CompareRequests(a.Request, b.Request) })
 	for _, w := range queue {
-		d := k.decide(w.Needs)
+		d := k.decide(w.Request)
 		switch {
-		case !d.Waits():
+		case !d.IsPending():
 			k.reserve(d, w.Ref)
 			delete(k.waiters, w.Ref)
-			k.woken = append(k.woken, w.Ref)
+			k.toEnqueue = append(k.toEnqueue, w.Ref)
 		case d.Reason != w.reason || d.Message != w.message:
-			k.waiters[w.Ref] = waiter{w.Needs, d.Reason, d.Message}
-			k.woken = append(k.woken, w.Ref)
+			k.waiters[w.Ref] = waiter{w.Request, d.Reason, d.Message}
+			k.toEnqueue = append(k.toEnqueue, w.Ref)
 		}
 	}
-	for r, w := range k.lacking {
-		if d := k.decide(w.Needs); !d.Keeps() || d.Reason != w.reason || d.Message != w.message {
-			delete(k.lacking, r)
-			k.woken = append(k.woken, r)
+	for r, w := range k.partial {
+		if d := k.decide(w.Request); !d.IsUnchanged() || d.Reason != w.reason || d.Message != w.message {
+			delete(k.partial, r)
+			k.toEnqueue = append(k.toEnqueue, r)
 		}
 	}
 }
 
 // reserve applies a decision in memory and marks the changed entries as unwritten.
-func (k *Keeper) reserve(d ipam.Decision, r ipam.Ref) {
+func (k *Allocator) reserve(d ipam.Decision, r ipam.Ref) {
 	for _, s := range d.Steps {
 		if s.Action != ipam.Keep {
 			k.put(s.Entry)
-			k.owe(s.Entry.Name, r)
+			k.markUnwritten(s.Entry.Name, r)
 		}
 	}
 }
 
 // SetPools replaces the pools.
-func (k *Keeper) SetPools(pools []ipam.Pool) {
+func (k *Allocator) SetPools(pools []ipam.Pool) {
 	k.mu.Lock()
-	k.ledger.SetPools(pools)
-	clear(k.claimed)
+	k.allocations.SetPools(pools)
+	clear(k.claimCache)
 	for _, p := range pools {
-		k.changed[p.Name] = struct{}{}
+		k.changedPools[p.Name] = struct{}{}
 	}
 	k.dirty = true
-	k.unlock()
+	k.unlockAndNotify()
 }
 
 // SetHosts replaces the proxy host addresses, keyed by proxy pool. inactiveHosts holds the
 // addresses of fenced and decommissioned proxies.
-func (k *Keeper) SetHosts(hosts, away map[string][]netip.Addr) {
+func (k *Allocator) SetHosts(hosts, inactiveHosts map[string][]netip.Addr) {
 	k.mu.Lock()
-	k.ledger.SetHosts(hosts, away)
-	for _, pool := range k.ledger.OfHosts() {
-		k.changed[pool] = struct{}{}
+	k.allocations.SetHosts(hosts, inactiveHosts)
+	for _, pool := range k.allocations.HostPools() {
+		k.changedPools[pool] = struct{}{}
 	}
 	k.dirty = true
-	k.unlock()
+	k.unlockAndNotify()
 }
 
 // HostPortHolders returns the LoadBalancers that hold host ports in a proxy pool.
-func (k *Keeper) OnHosts(proxyPool string) []ipam.Ref {
+func (k *Allocator) HostPortHolders(proxyPool string) []ipam.Ref {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.ledger.OnHosts(proxyPool)
+	return k.allocations.HostPortHolders(proxyPool)
 }
 
 // ProxiesChanged retries the queued requests if any of them is waiting for proxies. Call it when a
 // proxy reports progress or a hub change.
-func (k *Keeper) RetryUnsettled() {
+func (k *Allocator) ProxiesChanged() {
 	k.mu.Lock()
-	k.dirty = k.dirty || k.unsettled
-	k.unlock()
+	k.dirty = k.dirty || k.awaitingProxies
+	k.unlockAndNotify()
 }
 
 // AddWaiters queues the requests that have no address, all at once. A new leader calls it before
 // allocating, so that requests are still served oldest first.
-func (k *Keeper) Wait(needs []ipam.Needs) {
+func (k *Allocator) AddWaiters(requests []ipam.Request) {
 	k.mu.Lock()
-	for _, n := range needs {
-		if len(k.ledger.HeldBy(n.Ref)) == 0 {
-			k.waiters[n.Ref] = waiter{Needs: n}
+	for _, n := range requests {
+		if len(k.allocations.HeldBy(n.Ref)) == 0 {
+			k.waiters[n.Ref] = waiter{Request: n}
 		}
 	}
 	k.dirty = true
-	k.unlock()
+	k.unlockAndNotify()
 }
 
 // RemoveWaiter removes a LoadBalancer's queued request.
-func (k *Keeper) Leave(r ipam.Ref) {
+func (k *Allocator) RemoveWaiter(r ipam.Ref) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	delete(k.waiters, r)
-	delete(k.lacking, r)
+	delete(k.partial, r)
 }
 
 // Waiting returns the LoadBalancers that are waiting for an address in a namespace, or in all
 // namespaces if it is empty.
-func (k *Keeper) Waiting(namespace string) []ipam.Ref {
+func (k *Allocator) Waiting(namespace string) []ipam.Ref {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	var out []ipam.Ref
@@ -288,7 +288,7 @@ func (k *Keeper) Waiting(namespace string) []ipam.Ref {
 }
 
 // WaitingByReason counts the waiting LoadBalancers by condition reason.
-func (k *Keeper) WaitingByReason() map[string]int {
+func (k *Allocator) WaitingByReason() map[string]int {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	out := map[string]int{}
@@ -299,17 +299,17 @@ func (k *Keeper) WaitingByReason() map[string]int {
 }
 
 // CountsOf returns the allocation counts of a pool.
-func (k *Keeper) CountsOf(pool string) ipam.Counts {
+func (k *Allocator) CountsOf(pool string) ipam.Counts {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.ledger.CountsOf(pool)
+	return k.allocations.CountsOf(pool)
 }
 
 // UsageOf returns the allocation counts of a namespace.
-func (k *Keeper) UsageOf(namespace string) ipam.Usage {
+func (k *Allocator) UsageOf(namespace string) ipam.Usage {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.ledger.UsageOf(namespace)
+	return k.allocations.UsageOf(namespace)
 }
 
 // Address is an observed Address object and its parsed resource version. Object must not be
@@ -320,7 +320,7 @@ type Address struct {
 }
 
 // Get returns the last observed state of the named Address.
-func (k *Keeper) Get(name string) (Address, bool) {
+func (k *Allocator) Get(name string) (Address, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if r := k.objects[name]; r != nil {
@@ -330,7 +330,7 @@ func (k *Keeper) Get(name string) (Address, bool) {
 }
 
 // Names returns the names of all Addresses.
-func (k *Keeper) Names() []string {
+func (k *Allocator) Names() []string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	out := make([]string, 0, len(k.objects))
@@ -341,14 +341,14 @@ func (k *Keeper) Names() []string {
 }
 
 // Releasing returns the Addresses of a proxy pool that are being released.
-func (k *Keeper) Releasing(proxyPool string) []Address {
+func (k *Allocator) Releasing(proxyPool string) []Address {
 	return k.filter(func(a *v1alpha1.Address) bool {
 		return a.Spec.Phase == v1alpha1.AddressReleasing && a.Spec.ProxyPool == proxyPool
 	})
 }
 
 // ReleasingInPool returns the Addresses of an AddressPool that are being released.
-func (k *Keeper) ReleasingInPool(pool string) []Address {
+func (k *Allocator) ReleasingInPool(pool string) []Address {
 	return k.filter(func(a *v1alpha1.Address) bool {
 		return a.Spec.Phase == v1alpha1.AddressReleasing && a.Spec.Pool == pool
 	})
@@ -356,11 +356,11 @@ func (k *Keeper) ReleasingInPool(pool string) []Address {
 
 // filter returns the releasing or orphaned Addresses that match keep. It runs on every proxy status
 // update, so its cost must not grow with the number of allocated Addresses.
-func (k *Keeper) filter(keep func(*v1alpha1.Address) bool) []Address {
+func (k *Allocator) filter(keep func(*v1alpha1.Address) bool) []Address {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	var out []Address
-	for _, r := range k.passing {
+	for _, r := range k.transient {
 		if keep(r.object) {
 			out = append(out, Address{r.object, r.version})
 		}
@@ -370,19 +370,19 @@ func (k *Keeper) filter(keep func(*v1alpha1.Address) bool) []Address {
 
 // HeldBy returns the entries of a LoadBalancer in any phase, including reservations that are not
 // yet persisted.
-func (k *Keeper) HeldBy(r ipam.Ref) []ipam.Entry {
+func (k *Allocator) HeldBy(r ipam.Ref) []ipam.Entry {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.ledger.HeldBy(r)
+	return k.allocations.HeldBy(r)
 }
 
-func (k *Keeper) stripe(name string) *sync.Mutex {
+func (k *Allocator) stripe(name string) *sync.Mutex {
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(name))
 	return &k.stripes[h.Sum32()%uint32(len(k.stripes))]
 }
 
-func (k *Keeper) get(ctx context.Context, name string) (*v1alpha1.Address, error) {
+func (k *Allocator) get(ctx context.Context, name string) (*v1alpha1.Address, error) {
 	a := &v1alpha1.Address{}
 	return a, k.Reader.Get(ctx, types.NamespacedName{Name: name}, a)
 }

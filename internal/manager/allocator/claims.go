@@ -19,12 +19,12 @@ func Claims(p *ack.Proxy) []ipam.Claim {
 // claimsIn returns the address claims in one ProxyReport.
 func claimsIn(p *ack.Proxy, namespace string, r *v1alpha1.ProxyReport) []ipam.Claim {
 	var out []ipam.Claim
-	add := func(namespace string, s v1alpha1.ServedAddress) {
-		what, err := ipam.ParseName(s.Address)
+	add := func(namespace string, s v1alpha1.AddressClaim) {
+		key, err := ipam.ParseName(s.Address)
 		if err != nil {
 			return
 		}
-		c := ipam.Claim{Proxy: p.Name, ProxyPool: p.Pool, What: what, Holder: ipam.Holder{Ref: ipam.Ref{Namespace: namespace, Name: s.LoadBalancer}}}
+		c := ipam.Claim{Proxy: p.Name, ProxyPool: p.Pool, Key: key, Holder: ipam.Holder{Ref: ipam.Ref{Namespace: namespace, Name: s.LoadBalancer}}}
 		for _, text := range s.Ports {
 			if port, err := ipam.ParsePort(text); err == nil {
 				c.Holder.Ports = append(c.Holder.Ports, port)
@@ -33,12 +33,12 @@ func claimsIn(p *ack.Proxy, namespace string, r *v1alpha1.ProxyReport) []ipam.Cl
 		c.Holder.Ports = ipam.SortPorts(c.Holder.Ports)
 		out = append(out, c)
 	}
-	for _, s := range r.Serves {
+	for _, s := range r.AddressClaims {
 		add(namespace, s)
 	}
 	if namespace == v1alpha1.SystemNamespace {
-		for _, s := range r.ServesMissing {
-			add(s.Namespace, s.ServedAddress)
+		for _, s := range r.OrphanedAddressClaims {
+			add(s.Namespace, s.AddressClaim)
 		}
 	}
 	return out

@@ -8,10 +8,10 @@ import (
 
 // Reloading an address for its previous holder must not discard the next holder's reservation,
 // which is not yet in the API server.
-func TestAPromiseOutlivesALookAtWhoHeldItBefore(t *testing.T) {
-	k := newKeeper(t, newStore(1, 0), ignore, "192.0.2.1/32")
-	old, first, second := needsOf(0), needsOf(1), needsOf(2)
-	k.Wait([]ipam.Needs{first, second})
+func TestConfirmKeepsOtherReservation(t *testing.T) {
+	k := newAllocator(t, newStore(1, 0), ignore, "192.0.2.1/32")
+	old, first, second := newRequest(0), newRequest(1), newRequest(2)
+	k.AddWaiters([]ipam.Request{first, second})
 	held := k.HeldBy(first.Ref)
 	if len(held) != 1 {
 		t.Fatalf("first waiter holds %v, want one entry", held)

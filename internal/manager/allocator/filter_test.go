@@ -14,8 +14,8 @@ import (
 
 // These queries run on every proxy status update, so they must not scan ordinary allocated
 // Addresses.
-func TestGrantedAddressesAreNotLookedAtAgain(t *testing.T) {
-	k := New(Options{Logger: slog.New(slog.DiscardHandler), Wake: func(ipam.Ref) {}, Changed: func(_, _ []string) {}})
+func TestFilterSkipsAllocatedAddresses(t *testing.T) {
+	k := New(Options{Logger: slog.New(slog.DiscardHandler), Enqueue: func(ipam.Ref) {}, UsageChanged: func(_, _ []string) {}})
 	version := 0
 	see := func(n int, phase v1alpha1.AddressPhase, missing string) *v1alpha1.Address {
 		version++
@@ -35,24 +35,24 @@ func TestGrantedAddressesAreNotLookedAtAgain(t *testing.T) {
 	}
 	const many = 1000
 	for n := range many {
-		see(n, v1alpha1.AddressGranted, "")
+		see(n, v1alpha1.AddressAllocated, "")
 	}
-	looked := func() (n int) {
+	scanned := func() (n int) {
 		k.filter(func(*v1alpha1.Address) bool { n++; return true })
 		return n
 	}
-	if n := looked(); n != 0 {
+	if n := scanned(); n != 0 {
 		t.Errorf("scanned %d of %d allocated Addresses, want 0", n, many)
 	}
 	see(1, v1alpha1.AddressReleasing, "")
 	gone := see(2, v1alpha1.AddressReleasing, "")
-	see(3, v1alpha1.AddressGranted, "prod/web-3")
+	see(3, v1alpha1.AddressAllocated, "prod/web-3")
 	see(4, v1alpha1.AddressReleasing, "")
-	see(5, v1alpha1.AddressGranted, "prod/web-5")
-	see(4, v1alpha1.AddressGranted, "") // The holder reclaimed the address.
-	see(5, v1alpha1.AddressGranted, "")
+	see(5, v1alpha1.AddressAllocated, "prod/web-5")
+	see(4, v1alpha1.AddressAllocated, "") // The holder reclaimed the address.
+	see(5, v1alpha1.AddressAllocated, "")
 	k.Forget(gone)
-	if n := looked(); n != 2 {
+	if n := scanned(); n != 2 {
 		t.Errorf("scanned %d Addresses, want 2", n)
 	}
 	names := func(all []Address) (out []string) {
@@ -65,9 +65,9 @@ func TestGrantedAddressesAreNotLookedAtAgain(t *testing.T) {
 	for what, c := range map[string]struct{ got, want []string }{
 		"being released":        {names(k.Releasing("edge")), []string{"10.0.0.2"}},
 		"releasing in pool":     {names(k.ReleasingInPool("public")), []string{"10.0.0.2"}},
-		"orphaned":              {names(k.Held("public")), []string{"10.0.0.4"}},
-		"orphaned in namespace": {names(k.HeldFor("prod")), []string{"10.0.0.4"}},
-		"both":                  {names(k.Unsettled()), []string{"10.0.0.2", "10.0.0.4"}},
+		"orphaned":              {names(k.OrphanedInPool("public")), []string{"10.0.0.4"}},
+		"orphaned in namespace": {names(k.OrphanedInNamespace("prod")), []string{"10.0.0.4"}},
+		"both":                  {names(k.ReleasingOrOrphaned()), []string{"10.0.0.2", "10.0.0.4"}},
 	} {
 		if !slices.Equal(c.got, c.want) {
 			t.Errorf("%s: %v, want %v", what, c.got, c.want)

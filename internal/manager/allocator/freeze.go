@@ -12,7 +12,7 @@ import (
 )
 
 // Frozen reports whether allocation and release are suspended in an AddressPool, and why.
-func (k *Keeper) Frozen(pool string) (diag.Problem, bool) {
+func (k *Allocator) Frozen(pool string) (diag.Problem, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	f, ok := k.frozen()[pool]
@@ -20,62 +20,62 @@ func (k *Keeper) Frozen(pool string) (diag.Problem, bool) {
 }
 
 // FrozenBy returns the frozen proxies that suspend allocation in an AddressPool.
-func (k *Keeper) FrozenBy(pool string) []*ack.Proxy {
-	if k.Trouble == nil {
+func (k *Allocator) FrozenBy(pool string) []*ack.Proxy {
+	if k.OutOfSync == nil {
 		return nil
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.concerned(k.Trouble().Frozen)[pool]
+	return k.proxiesByPool(k.OutOfSync().Frozen)[pool]
 }
 
 // PoolsServedBy returns the AddressPools that have Addresses served by the proxy pool.
-func (k *Keeper) PoolsServedBy(proxyPool string) []string {
+func (k *Allocator) PoolsServedBy(proxyPool string) []string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.ledger.PoolsServedBy(proxyPool)
+	return k.allocations.PoolsServedBy(proxyPool)
 }
 
 // updateFrozen passes the current set of frozen pools to the index. The caller must hold k.mu.
-func (k *Keeper) freeze() {
+func (k *Allocator) updateFrozen() {
 	f := k.frozen()
-	k.unsettled = k.unsettled || len(f) > 0
-	k.ledger.SetFrozen(f)
+	k.awaitingProxies = k.awaitingProxies || len(f) > 0
+	k.allocations.SetFrozen(f)
 }
 
-func (k *Keeper) frozen() map[string]diag.Problem {
-	if k.Trouble == nil {
+func (k *Allocator) frozen() map[string]diag.Problem {
+	if k.OutOfSync == nil {
 		return nil
 	}
-	t := k.Trouble()
-	k.claimed.keep(t)
-	if t.None() && !t.Mute {
+	t := k.OutOfSync()
+	k.claimCache.prune(t)
+	if t.None() && !t.NoneReported {
 		return nil
 	}
 	out := map[string]diag.Problem{}
-	if t.Mute {
-		for _, pool := range k.ledger.Restoring() {
-			out[pool] = diag.Problem{Reason: clusterv1.ReasonPending, Message: ack.MuteWait}
+	if t.NoneReported {
+		for _, pool := range k.allocations.RestoringPools() {
+			out[pool] = diag.Problem{Reason: clusterv1.ReasonPending, Message: ack.MessageNoneReported}
 		}
 	}
-	for pool := range k.concerned(t.Unseen) {
-		out[pool] = diag.Problem{Reason: clusterv1.ReasonPending, Message: ack.UnseenWait}
+	for pool := range k.proxiesByPool(t.Unverified) {
+		out[pool] = diag.Problem{Reason: clusterv1.ReasonPending, Message: ack.MessageUnverified}
 	}
-	for pool := range k.concerned(t.Frozen) {
-		out[pool] = diag.Problem{Reason: clusterv1.ReasonHubChanged, Message: ack.FrozenWait}
+	for pool := range k.proxiesByPool(t.Frozen) {
+		out[pool] = diag.Problem{Reason: clusterv1.ReasonHubChanged, Message: ack.MessageFrozen}
 	}
 	return out
 }
 
 // proxiesByPool groups proxies by the AddressPools that they may serve, according to the classes,
 // the Address objects and the proxies' own claims.
-func (k *Keeper) concerned(proxies []*ack.Proxy) map[string][]*ack.Proxy {
+func (k *Allocator) proxiesByPool(proxies []*ack.Proxy) map[string][]*ack.Proxy {
 	out := map[string][]*ack.Proxy{}
 	for _, p := range proxies {
-		pools := slices.Concat(k.PoolsOf(p.Pool), k.ledger.PoolsServedBy(p.Pool), k.claimed.pools(p, k.ledger.PoolOf))
+		pools := slices.Concat(k.PoolsOf(p.Pool), k.allocations.PoolsServedBy(p.Pool), k.claimCache.pools(p, k.allocations.PoolOf))
 		slices.Sort(pools)
 		for _, pool := range slices.Compact(pools) {
-			if p.Live || !k.ledger.IgnoresSilent(pool) {
+			if p.Live || !k.allocations.IgnoresUnreachable(pool) {
 				out[pool] = append(out[pool], p)
 			}
 		}
@@ -87,21 +87,21 @@ func (k *Keeper) concerned(proxies []*ack.Proxy) map[string][]*ack.Proxy {
 // Without it, every allocation during a freeze would parse all reports. Proxy snapshots and reports
 // are immutable, so they are compared by pointer. The cache must be cleared when pool ranges
 // change.
-type claimed map[string]*claimant
+type claimCache map[string]*cachedClaims
 
-type claimant struct {
-	view    *ack.Proxy
-	reports map[*v1alpha1.ProxyReport][]string
-	pools   []string
+type cachedClaims struct {
+	snapshot *ack.Proxy
+	reports  map[*v1alpha1.ProxyReport][]string
+	pools    []string
 }
 
 // pools returns the sorted names of the AddressPools that contain p's claims.
-func (c claimed) pools(p *ack.Proxy, poolOf func(ipam.What) (string, bool)) []string {
+func (c claimCache) pools(p *ack.Proxy, poolOf func(ipam.Key) (string, bool)) []string {
 	old := c[p.Name]
-	if old != nil && old.view == p {
+	if old != nil && old.snapshot == p {
 		return old.pools
 	}
-	next := &claimant{view: p, reports: make(map[*v1alpha1.ProxyReport][]string, len(p.Reports))}
+	next := &cachedClaims{snapshot: p, reports: make(map[*v1alpha1.ProxyReport][]string, len(p.Reports))}
 	for namespace, r := range p.Reports {
 		var in []string
 		known := false
@@ -110,7 +110,7 @@ func (c claimed) pools(p *ack.Proxy, poolOf func(ipam.What) (string, bool)) []st
 		}
 		if !known {
 			for _, claim := range claimsIn(p, namespace, r) {
-				if pool, ok := poolOf(claim.What); ok {
+				if pool, ok := poolOf(claim.Key); ok {
 					in = append(in, pool)
 				}
 			}
@@ -127,9 +127,9 @@ func (c claimed) pools(p *ack.Proxy, poolOf func(ipam.What) (string, bool)) []st
 }
 
 // prune evicts the proxies that no longer freeze any pool.
-func (c claimed) keep(t *ack.Trouble) {
-	maps.DeleteFunc(c, func(name string, _ *claimant) bool {
+func (c claimCache) prune(t *ack.Blockers) {
+	maps.DeleteFunc(c, func(name string, _ *cachedClaims) bool {
 		is := func(p *ack.Proxy) bool { return p.Name == name }
-		return !slices.ContainsFunc(t.Frozen, is) && !slices.ContainsFunc(t.Unseen, is)
+		return !slices.ContainsFunc(t.Frozen, is) && !slices.ContainsFunc(t.Unverified, is)
 	})
 }

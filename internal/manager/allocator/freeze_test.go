@@ -14,93 +14,93 @@ import (
 
 // A waiting LoadBalancer is not reconciled when the set of frozen proxies changes, only when the
 // pool unfreezes.
-func TestWaitersAreNotToldWhichProxiesAreFrozen(t *testing.T) {
-	woken := 0
-	k := newKeeper(t, newStore(1, 0), func(ipam.Ref) { woken++ }, "192.0.2.0/32")
-	var trouble ack.Trouble
-	k.Trouble, k.PoolsOf = func() *ack.Trouble { return &trouble }, func(string) []string { return []string{"public"} }
+func TestWaitersAreEnqueuedOnlyWhenPoolUnfreezes(t *testing.T) {
+	enqueued := 0
+	k := newAllocator(t, newStore(1, 0), func(ipam.Ref) { enqueued++ }, "192.0.2.0/32")
+	var outOfSync ack.Blockers
+	k.OutOfSync, k.PoolsOf = func() *ack.Blockers { return &outOfSync }, func(string) []string { return []string{"public"} }
 	frozen := func(names ...string) {
-		trouble = ack.Trouble{}
+		outOfSync = ack.Blockers{}
 		for i, name := range names {
-			trouble.Frozen = append(trouble.Frozen, &ack.Proxy{Name: name, Pool: "edge", Live: i%2 == 0, HubChanged: v1alpha1.ReasonHubRestored})
+			outOfSync.Frozen = append(outOfSync.Frozen, &ack.Proxy{Name: name, Pool: "edge", Live: i%2 == 0, HubChanged: v1alpha1.ReasonHubRestored})
 		}
-		k.RetryUnsettled()
+		k.ProxiesChanged()
 	}
 	frozen("p")
-	if g, err := k.Grant(t.Context(), needsOf(1)); err != nil || g.Reason != clusterv1.ReasonHubChanged || g.Message != ack.FrozenWait {
+	if g, err := k.Allocate(t.Context(), newRequest(1)); err != nil || g.Reason != clusterv1.ReasonHubChanged || g.Message != ack.MessageFrozen {
 		t.Fatalf("%+v, %v", g, err)
 	}
-	woken = 0
-	if frozen("p", "q"); woken != 0 {
-		t.Errorf("enqueued %d times after another proxy froze, want 0", woken)
+	enqueued = 0
+	if frozen("p", "q"); enqueued != 0 {
+		t.Errorf("enqueued %d times after another proxy froze, want 0", enqueued)
 	}
-	if frozen("q"); woken != 0 {
-		t.Errorf("enqueued %d times after one of two proxies resynchronized, want 0", woken)
+	if frozen("q"); enqueued != 0 {
+		t.Errorf("enqueued %d times after one of two proxies resynchronized, want 0", enqueued)
 	}
-	if frozen(); woken != 1 || len(k.HeldBy(needsOf(1).Ref)) != 1 {
-		t.Errorf("enqueued %d times after all proxies resynchronized, want 1 and an allocation", woken)
+	if frozen(); enqueued != 1 || len(k.HeldBy(newRequest(1).Ref)) != 1 {
+		t.Errorf("enqueued %d times after all proxies resynchronized, want 1 and an allocation", enqueued)
 	}
 }
 
 // Until a proxy has reported to an empty hub, a requested address may still be serving another
 // LoadBalancer.
-func TestAPoolThatIsRestoredGrantsNoWishBeforeAProxyHasSpoken(t *testing.T) {
-	woken := 0
-	k := newKeeper(t, newStore(1, 0), func(ipam.Ref) { woken++ }, "192.0.2.0/31")
+func TestRestoringPoolWaitsForFirstProxyReport(t *testing.T) {
+	enqueued := 0
+	k := newAllocator(t, newStore(1, 0), func(ipam.Ref) { enqueued++ }, "192.0.2.0/31")
 	pool := func(restoring bool) {
 		first := netip.MustParseAddr("192.0.2.0")
-		k.SetPools([]ipam.Pool{{Name: "public", Ranges: []ipam.Range{{First: first, Last: first.Next()}}, PerTenant: ipam.Unbounded, Requestable: true, Restoring: restoring}})
+		k.SetPools([]ipam.Pool{{Name: "public", Ranges: []ipam.Range{{First: first, Last: first.Next()}}, MaxPerTenant: ipam.Unlimited, Requestable: true, Restoring: restoring}})
 	}
-	trouble := ack.Trouble{Mute: true}
-	k.Trouble, k.PoolsOf = func() *ack.Trouble { return &trouble }, func(string) []string { return []string{"public"} }
-	wish := func(i int, address string) ipam.Needs {
-		n := needsOf(i)
-		n.Wanted = []netip.Addr{netip.MustParseAddr(address)}
+	outOfSync := ack.Blockers{NoneReported: true}
+	k.OutOfSync, k.PoolsOf = func() *ack.Blockers { return &outOfSync }, func(string) []string { return []string{"public"} }
+	requestFor := func(i int, address string) ipam.Request {
+		n := newRequest(i)
+		n.Addresses = []netip.Addr{netip.MustParseAddr(address)}
 		return n
 	}
-	if g, err := k.Grant(t.Context(), wish(1, "192.0.2.0")); err != nil || len(g.Addresses()) != 1 {
+	if g, err := k.Allocate(t.Context(), requestFor(1, "192.0.2.0")); err != nil || len(g.Addresses()) != 1 {
 		t.Fatalf("before the restore: got %+v, %v; want one address", g, err)
 	}
 	pool(true)
-	if g, err := k.Grant(t.Context(), wish(1, "192.0.2.0")); err != nil || len(g.Addresses()) != 1 {
+	if g, err := k.Allocate(t.Context(), requestFor(1, "192.0.2.0")); err != nil || len(g.Addresses()) != 1 {
 		t.Errorf("existing allocation: got %+v, %v; want one address", g, err)
 	}
-	if g, err := k.Grant(t.Context(), wish(2, "192.0.2.1")); err != nil || len(g.Addresses()) != 0 || g.Reason != clusterv1.ReasonPending || g.Message != ack.MuteWait {
+	if g, err := k.Allocate(t.Context(), requestFor(2, "192.0.2.1")); err != nil || len(g.Addresses()) != 0 || g.Reason != clusterv1.ReasonPending || g.Message != ack.MessageNoneReported {
 		t.Fatalf("before any proxy reported: got %+v, %v; want Pending", g, err)
 	}
-	woken = 0
-	trouble = ack.Trouble{}
-	if k.RetryUnsettled(); woken != 1 {
-		t.Errorf("enqueued %d times after a proxy reported, want 1", woken)
+	enqueued = 0
+	outOfSync = ack.Blockers{}
+	if k.ProxiesChanged(); enqueued != 1 {
+		t.Errorf("enqueued %d times after a proxy reported, want 1", enqueued)
 	}
-	if g, err := k.Grant(t.Context(), wish(2, "192.0.2.1")); err != nil || len(g.Addresses()) != 1 {
+	if g, err := k.Allocate(t.Context(), requestFor(2, "192.0.2.1")); err != nil || len(g.Addresses()) != 1 {
 		t.Errorf("after a proxy reported: got %+v, %v; want one address", g, err)
 	}
 }
 
 // newFrozenAllocator returns an Allocator with a frozen proxy that claims the given number of
 // addresses in 198.51.0.0/16, each in its own namespace.
-func frozenKeeper(t *testing.T, claims int) (*Keeper, *ack.Trouble) {
-	k := newKeeper(t, newStore(1, 0), ignore, "192.0.2.0/32")
+func newFrozenAllocator(t *testing.T, claims int) (*Allocator, *ack.Blockers) {
+	k := newAllocator(t, newStore(1, 0), ignore, "192.0.2.0/32")
 	setRanges(t, k, map[string]string{"public": "192.0.2.0/32", "claimed": "198.51.0.0/16"})
 	p := &ack.Proxy{Name: "p", Pool: "edge", Live: true, HubChanged: v1alpha1.ReasonHubRestored, Reports: map[string]*v1alpha1.ProxyReport{}}
 	for i := range claims {
 		p.Reports[fmt.Sprint("ns", i)] = claimsOf(fmt.Sprintf("198.51.%d.%d", i/256, i%256))
 	}
-	trouble := &ack.Trouble{Frozen: []*ack.Proxy{p}}
-	k.Trouble, k.PoolsOf = func() *ack.Trouble { return trouble }, func(string) []string { return nil }
-	return k, trouble
+	outOfSync := &ack.Blockers{Frozen: []*ack.Proxy{p}}
+	k.OutOfSync, k.PoolsOf = func() *ack.Blockers { return outOfSync }, func(string) []string { return nil }
+	return k, outOfSync
 }
 
 func claimsOf(addresses ...string) *v1alpha1.ProxyReport {
 	r := &v1alpha1.ProxyReport{}
 	for _, a := range addresses {
-		r.Serves = append(r.Serves, v1alpha1.ServedAddress{Address: a, LoadBalancer: "web", Ports: []string{"TCP/80"}})
+		r.AddressClaims = append(r.AddressClaims, v1alpha1.AddressClaim{Address: a, LoadBalancer: "web", Ports: []string{"TCP/80"}})
 	}
 	return r
 }
 
-func setRanges(t *testing.T, k *Keeper, pools map[string]string) {
+func setRanges(t *testing.T, k *Allocator, pools map[string]string) {
 	t.Helper()
 	var out []ipam.Pool
 	for name, cidr := range pools {
@@ -108,14 +108,14 @@ func setRanges(t *testing.T, k *Keeper, pools map[string]string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		out = append(out, ipam.Pool{Name: name, Ranges: []ipam.Range{r}, Share: ipam.ShareNamespace, PerTenant: ipam.Unbounded})
+		out = append(out, ipam.Pool{Name: name, Ranges: []ipam.Range{r}, SharingPolicy: ipam.SharingNamespace, MaxPerTenant: ipam.Unlimited})
 	}
 	k.SetPools(out)
 }
 
-func TestAGrantDoesNotCostAsMuchAsFrozenProxiesClaim(t *testing.T) {
+func TestFrozenCostIsIndependentOfClaims(t *testing.T) {
 	cost := func(claims int) float64 {
-		k, _ := frozenKeeper(t, claims)
+		k, _ := newFrozenAllocator(t, claims)
 		return testing.AllocsPerRun(10, func() {
 			if _, frozen := k.Frozen("claimed"); !frozen {
 				t.Fatal("the pool is not frozen")
@@ -127,8 +127,8 @@ func TestAGrantDoesNotCostAsMuchAsFrozenProxiesClaim(t *testing.T) {
 	}
 }
 
-func TestWhatFrozenProxiesClaimIsKeptUpWith(t *testing.T) {
-	k, trouble := frozenKeeper(t, 2)
+func TestClaimCacheInvalidation(t *testing.T) {
+	k, outOfSync := newFrozenAllocator(t, 2)
 	is := func(want ...string) {
 		t.Helper()
 		var got []string
@@ -142,31 +142,31 @@ func TestWhatFrozenProxiesClaimIsKeptUpWith(t *testing.T) {
 		}
 	}
 	is("claimed")
-	next := *trouble.Frozen[0]
+	next := *outOfSync.Frozen[0]
 	next.Reports = map[string]*v1alpha1.ProxyReport{"ns0": next.Reports["ns0"], "ns1": claimsOf("192.0.2.0")}
-	trouble.Frozen[0] = &next
+	outOfSync.Frozen[0] = &next
 	is("claimed", "public")
 	setRanges(t, k, map[string]string{"public": "192.0.2.0/32", "other": "198.51.0.0/16"})
 	is("other", "public")
 	last := next
 	last.Reports = map[string]*v1alpha1.ProxyReport{"ns1": next.Reports["ns1"]}
-	trouble.Frozen[0] = &last
+	outOfSync.Frozen[0] = &last
 	is("public")
-	trouble.Frozen, trouble.Unseen = nil, []*ack.Proxy{&next}
+	outOfSync.Frozen, outOfSync.Unverified = nil, []*ack.Proxy{&next}
 	is("other", "public")
-	if trouble.Unseen = nil; len(k.claimed) != 1 {
-		t.Errorf("got %d cached proxies, want 1", len(k.claimed))
+	if outOfSync.Unverified = nil; len(k.claimCache) != 1 {
+		t.Errorf("got %d cached proxies, want 1", len(k.claimCache))
 	}
 	is()
-	if len(k.claimed) != 0 {
-		t.Errorf("got %d cached proxies, want 0", len(k.claimed))
+	if len(k.claimCache) != 0 {
+		t.Errorf("got %d cached proxies, want 0", len(k.claimCache))
 	}
 }
 
 // Claims for namespaces that do not exist in the hub are accepted only from the report in the
 // system namespace.
-func TestClaimsOfNamespacesThatAreMissing(t *testing.T) {
-	r := &v1alpha1.ProxyReport{ServesMissing: []v1alpha1.MissingServedAddress{{Namespace: "lab", ServedAddress: claimsOf("192.0.2.0").Serves[0]}}}
+func TestClaimsForMissingNamespaces(t *testing.T) {
+	r := &v1alpha1.ProxyReport{OrphanedAddressClaims: []v1alpha1.OrphanedAddressClaim{{Namespace: "lab", AddressClaim: claimsOf("192.0.2.0").AddressClaims[0]}}}
 	p := &ack.Proxy{Name: "p", Pool: "edge", Reports: map[string]*v1alpha1.ProxyReport{"tenant": r}}
 	if c := Claims(p); len(c) > 0 {
 		t.Errorf("got claims %+v from a tenant namespace's report, want none", c)
@@ -176,8 +176,8 @@ func TestClaimsOfNamespacesThatAreMissing(t *testing.T) {
 	if len(c) != 1 || c[0].Holder.Ref != (ipam.Ref{Namespace: "lab", Name: "web"}) || len(c[0].Holder.Ports) != 1 {
 		t.Fatalf("claims %+v", c)
 	}
-	k := newKeeper(t, newStore(1, 0), ignore, "192.0.2.0/32")
-	if _, err := k.Adopt(t.Context(), c[0].What, c, []*ack.Proxy{p}); err != nil {
+	k := newAllocator(t, newStore(1, 0), ignore, "192.0.2.0/32")
+	if _, err := k.Adopt(t.Context(), c[0].Key, c, []*ack.Proxy{p}); err != nil {
 		t.Fatal(err)
 	}
 	e := mustGet(k, "192.0.2.0")

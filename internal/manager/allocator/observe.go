@@ -13,15 +13,15 @@ import (
 )
 
 // Observe handles an add or update event for an Address.
-func (k *Keeper) Observe(a *v1alpha1.Address) {
+func (k *Allocator) Observe(a *v1alpha1.Address) {
 	k.mu.Lock()
 	k.observe(a)
-	k.unlock()
+	k.unlockAndNotify()
 }
 
 // observe records a unless it is outdated. The caller must hold k.mu.
-func (k *Keeper) observe(a *v1alpha1.Address) {
-	if _, ok := k.buried[a.UID]; ok {
+func (k *Allocator) observe(a *v1alpha1.Address) {
+	if _, ok := k.tombstones[a.UID]; ok {
 		return
 	}
 	version, err := ack.ParseVersion(a.ResourceVersion)
@@ -33,36 +33,36 @@ func (k *Keeper) observe(a *v1alpha1.Address) {
 		if seen, err := ack.ParseVersion(old.object.ResourceVersion); err == nil && version <= seen {
 			return
 		}
-		if IsHeld(old.object) != IsHeld(a) {
-			k.changed[a.Spec.Pool] = struct{}{}
+		if IsOrphaned(old.object) != IsOrphaned(a) {
+			k.changedPools[a.Spec.Pool] = struct{}{}
 		}
-	} else if IsHeld(a) {
-		k.changed[a.Spec.Pool] = struct{}{}
+	} else if IsOrphaned(a) {
+		k.changedPools[a.Spec.Pool] = struct{}{}
 	}
 	// Record the new version even if the content is the same. Addresses have no status, so the object
 	// must have changed and changed back.
 	k.objects[a.Name] = &record{a, version}
-	if a.Spec.Phase == v1alpha1.AddressReleasing || IsHeld(a) {
-		k.passing[a.Name] = k.objects[a.Name]
+	if a.Spec.Phase == v1alpha1.AddressReleasing || IsOrphaned(a) {
+		k.transient[a.Name] = k.objects[a.Name]
 	} else {
-		delete(k.passing, a.Name)
+		delete(k.transient, a.Name)
 	}
-	k.adopt(a)
+	k.syncEntry(a)
 }
 
 // syncEntry overwrites the in-memory entry with the object and discards pending writes.
-func (k *Keeper) adopt(a *v1alpha1.Address) {
+func (k *Allocator) syncEntry(a *v1alpha1.Address) {
 	e, err := toEntry(a)
 	if err != nil {
 		k.Logger.Error("failed to parse Address", "address", a.Name, "err", err)
 		return
 	}
-	before, had := k.ledger.Get(a.Name)
+	before, had := k.allocations.Get(a.Name)
 	delete(k.unwritten, a.Name)
 	delete(k.adopted, a.Name)
 	if had && before.Equal(e) {
 		if before.Created.IsZero() {
-			k.ledger.Set(e) // Only the creation time is new.
+			k.allocations.Set(e) // Only the creation time is new.
 		}
 		return
 	}
@@ -70,30 +70,30 @@ func (k *Keeper) adopt(a *v1alpha1.Address) {
 	k.put(e)
 	k.dirty = true
 	for _, h := range slices.Concat(before.Holders, e.Holders) {
-		if !slices.Contains(k.woken, h.Ref) {
-			k.woken = append(k.woken, h.Ref)
+		if !slices.Contains(k.toEnqueue, h.Ref) {
+			k.toEnqueue = append(k.toEnqueue, h.Ref)
 		}
 	}
 }
 
 // Forget handles a delete event for an Address.
-func (k *Keeper) Forget(a *v1alpha1.Address) {
+func (k *Allocator) Forget(a *v1alpha1.Address) {
 	k.mu.Lock()
-	delete(k.buried, a.UID)
+	delete(k.tombstones, a.UID)
 	if r := k.objects[a.Name]; r != nil && r.object.UID == a.UID {
-		k.lose(a.Name)
+		k.removeObject(a.Name)
 	}
-	k.unlock()
+	k.unlockAndNotify()
 }
 
 // removeObject forgets a deleted Address and marks its holders for reconciliation.
-func (k *Keeper) lose(name string) {
-	e, _ := k.ledger.Get(name)
+func (k *Allocator) removeObject(name string) {
+	e, _ := k.allocations.Get(name)
 	delete(k.objects, name)
-	delete(k.passing, name)
+	delete(k.transient, name)
 	k.drop(name)
 	for _, h := range e.Holders {
-		k.woken = append(k.woken, h.Ref)
+		k.toEnqueue = append(k.toEnqueue, h.Ref)
 	}
 }
 

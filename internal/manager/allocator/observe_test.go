@@ -12,13 +12,13 @@ import (
 
 // noopStore is a store that, like a real API server, keeps the resource version on a no-op update.
 // It can also simulate an outage.
-type idle struct {
+type noopStore struct {
 	*store
-	away bool
+	unreachable bool
 }
 
-func (s *idle) Update(ctx context.Context, obj client.Object, opts ...client.UpdateOption) error {
-	if s.away {
+func (s *noopStore) Update(ctx context.Context, obj client.Object, opts ...client.UpdateOption) error {
+	if s.unreachable {
 		return errors.New("API server unreachable")
 	}
 	have := s.objects[obj.GetName()]
@@ -30,30 +30,30 @@ func (s *idle) Update(ctx context.Context, obj client.Object, opts ...client.Upd
 	return s.store.Update(ctx, obj, opts...)
 }
 
-func TestAGrantEndsWhereThereIsNothingToChange(t *testing.T) {
-	s := &idle{store: newStore(1, 0)}
-	k := newKeeper(t, s.store, ignore, "192.0.2.0/32")
+func TestAllocateCompletesAfterNoopUpdate(t *testing.T) {
+	s := &noopStore{store: newStore(1, 0)}
+	k := newAllocator(t, s.store, ignore, "192.0.2.0/32")
 	k.Client = s
-	n := needsOf(1)
-	if _, err := k.Grant(t.Context(), n); err != nil {
+	n := newRequest(1)
+	if _, err := k.Allocate(t.Context(), n); err != nil {
 		t.Fatal(err)
 	}
-	s.away = true
+	s.unreachable = true
 	if err := k.Release(t.Context(), n.Ref); err == nil {
 		t.Fatal("Release() succeeded during the outage, want an error")
 	}
-	s.away = false
+	s.unreachable = false
 	// The stored Address is still allocated, so reclaiming it is a no-op update.
-	g, err := k.Grant(t.Context(), n)
-	if err != nil || len(g.Held) != 1 || g.Held[0].Phase != ipam.Granted {
+	g, err := k.Allocate(t.Context(), n)
+	if err != nil || len(g.Entries) != 1 || g.Entries[0].Phase != ipam.Allocated {
 		t.Errorf("%+v, %v", g, err)
 	}
 }
 
-func TestAnAddressThatCameBackIsNews(t *testing.T) {
+func TestObserveAdvancesVersionForSameContent(t *testing.T) {
 	s := newStore(1, 0)
-	k := newKeeper(t, s, ignore, "192.0.2.0/32")
-	if _, err := k.Grant(t.Context(), needsOf(1)); err != nil {
+	k := newAllocator(t, s, ignore, "192.0.2.0/32")
+	if _, err := k.Allocate(t.Context(), newRequest(1)); err != nil {
 		t.Fatal(err)
 	}
 	before, _ := k.Get("192.0.2.0")

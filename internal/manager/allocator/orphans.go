@@ -17,46 +17,46 @@ const annotationMissing = "fairlead.dev/missing-holders"
 
 // MissingHolders parses the missing holders and the retention deadline from an Address's
 // annotations. It ignores an invalid deadline.
-func Noted(a *v1alpha1.Address) ack.Missing {
+func MissingHolders(a *v1alpha1.Address) ack.Missing {
 	var out ack.Missing
 	if s := a.Annotations[annotationMissing]; s != "" {
 		out.Holders = strings.Split(s, ",")
 	}
-	if t, err := time.Parse(time.RFC3339, a.Annotations[v1alpha1.AnnotationHeldUntil]); err == nil {
+	if t, err := time.Parse(time.RFC3339, a.Annotations[v1alpha1.AnnotationRetainUntil]); err == nil {
 		out.Until = t
 	}
 	return out
 }
 
 // IsOrphaned reports whether an Address is retained for a LoadBalancer that no longer exists.
-func IsHeld(a *v1alpha1.Address) bool {
-	return a.Spec.Phase == v1alpha1.AddressGranted && a.Annotations[annotationMissing] != ""
+func IsOrphaned(a *v1alpha1.Address) bool {
+	return a.Spec.Phase == v1alpha1.AddressAllocated && a.Annotations[annotationMissing] != ""
 }
 
 // SetMissingHolders stores m in the annotations of an Address and reports whether it updated the
 // object. a must be the version that the Allocator last observed.
-func (k *Keeper) Note(ctx context.Context, a *v1alpha1.Address, m ack.Missing) (bool, error) {
+func (k *Allocator) SetMissingHolders(ctx context.Context, a *v1alpha1.Address, m ack.Missing) (bool, error) {
 	until := ""
 	switch {
 	case m.Until.IsZero():
-	case m.Until.Equal(Noted(a).Until):
-		until = a.Annotations[v1alpha1.AnnotationHeldUntil] // Preserve the formatting of a manually edited value.
+	case m.Until.Equal(MissingHolders(a).Until):
+		until = a.Annotations[v1alpha1.AnnotationRetainUntil] // Preserve the formatting of a manually edited value.
 	default:
 		until = m.Until.UTC().Format(time.RFC3339)
 	}
-	return k.annotate(ctx, a, map[string]string{annotationMissing: strings.Join(m.Holders, ","), v1alpha1.AnnotationHeldUntil: until})
+	return k.annotate(ctx, a, map[string]string{annotationMissing: strings.Join(m.Holders, ","), v1alpha1.AnnotationRetainUntil: until})
 }
 
 // clearHolderAnnotations removes the annotations that apply only to the current holders.
-func unnote(a *v1alpha1.Address) {
+func clearHolderAnnotations(a *v1alpha1.Address) {
 	delete(a.Annotations, annotationMissing)
-	delete(a.Annotations, v1alpha1.AnnotationHeldUntil)
+	delete(a.Annotations, v1alpha1.AnnotationRetainUntil)
 	delete(a.Annotations, annotationAdopted)
 }
 
 // annotate updates annotations of an Address and reports whether they changed. An empty value
 // removes the annotation.
-func (k *Keeper) annotate(ctx context.Context, a *v1alpha1.Address, want map[string]string) (bool, error) {
+func (k *Allocator) annotate(ctx context.Context, a *v1alpha1.Address, want map[string]string) (bool, error) {
 	lock := k.stripe(a.Name)
 	lock.Lock()
 	defer lock.Unlock()
@@ -78,8 +78,8 @@ func (k *Keeper) annotate(ctx context.Context, a *v1alpha1.Address, want map[str
 	}
 	if err := k.Client.Update(ctx, next); err != nil {
 		if apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
-			if refreshed := k.refresh(ctx, a.Name); refreshed != nil {
-				return false, refreshed
+			if refreshErr := k.refresh(ctx, a.Name); refreshErr != nil {
+				return false, refreshErr
 			}
 		}
 		return false, fmt.Errorf("annotating address %s: %w", a.Name, err)
@@ -90,20 +90,20 @@ func (k *Keeper) annotate(ctx context.Context, a *v1alpha1.Address, want map[str
 }
 
 // OrphanedInPool returns the Addresses in a pool that are retained for missing LoadBalancers.
-func (k *Keeper) Held(pool string) []Address {
-	return k.filter(func(a *v1alpha1.Address) bool { return a.Spec.Pool == pool && IsHeld(a) })
+func (k *Allocator) OrphanedInPool(pool string) []Address {
+	return k.filter(func(a *v1alpha1.Address) bool { return a.Spec.Pool == pool && IsOrphaned(a) })
 }
 
 // ReleasingOrOrphaned returns all Addresses that are being released or retained for missing
 // LoadBalancers.
-func (k *Keeper) Unsettled() []Address {
+func (k *Allocator) ReleasingOrOrphaned() []Address {
 	return k.filter(func(*v1alpha1.Address) bool { return true })
 }
 
 // OrphanedInNamespace returns the orphaned Addresses that have a holder in the namespace.
-func (k *Keeper) HeldFor(namespace string) []Address {
+func (k *Allocator) OrphanedInNamespace(namespace string) []Address {
 	return k.filter(func(a *v1alpha1.Address) bool {
-		if !IsHeld(a) {
+		if !IsOrphaned(a) {
 			return false
 		}
 		for _, h := range a.Spec.Holders {

@@ -23,7 +23,7 @@ type store struct {
 	faults  float64 // fraction of requests that fail, half of them after taking effect
 	version int64
 	objects map[string]*v1alpha1.Address
-	watches []chan func(*Keeper)
+	watches []chan func(*Allocator)
 	denied  int
 }
 
@@ -35,8 +35,8 @@ func newStore(seed uint64, faults float64) *store {
 
 // watch delivers events to k asynchronously and in order. finish delivers the remaining events and
 // stops the watch.
-func (s *store) watch(k *Keeper) (finish func()) {
-	events := make(chan func(*Keeper), 1<<20)
+func (s *store) watch(k *Allocator) (finish func()) {
+	events := make(chan func(*Allocator), 1<<20)
 	s.mu.Lock()
 	s.watches = append(s.watches, events)
 	s.mu.Unlock()
@@ -61,7 +61,7 @@ func (s *store) watch(k *Keeper) (finish func()) {
 	}
 }
 
-func (s *store) tell(e func(*Keeper)) {
+func (s *store) broadcast(e func(*Allocator)) {
 	for _, w := range s.watches {
 		w <- e
 	}
@@ -100,7 +100,7 @@ func (s *store) Create(_ context.Context, obj client.Object, _ ...client.CreateO
 		a.CreationTimestamp = metav1.Unix(s.version, 0)
 		stored := a.DeepCopy()
 		s.objects[a.Name] = stored
-		s.tell(func(k *Keeper) { k.Observe(stored.DeepCopy()) })
+		s.broadcast(func(k *Allocator) { k.Observe(stored.DeepCopy()) })
 		return nil
 	})
 }
@@ -118,7 +118,7 @@ func (s *store) Update(_ context.Context, obj client.Object, _ ...client.UpdateO
 		s.stamp(a)
 		stored := a.DeepCopy()
 		s.objects[a.Name] = stored
-		s.tell(func(k *Keeper) { k.Observe(stored.DeepCopy()) })
+		s.broadcast(func(k *Allocator) { k.Observe(stored.DeepCopy()) })
 		return nil
 	})
 }
@@ -137,7 +137,7 @@ func (s *store) Delete(_ context.Context, obj client.Object, opts ...client.Dele
 		delete(s.objects, obj.GetName())
 		gone := have.DeepCopy()
 		s.stamp(gone)
-		s.tell(func(k *Keeper) { k.Forget(gone.DeepCopy()) })
+		s.broadcast(func(k *Allocator) { k.Forget(gone.DeepCopy()) })
 		return nil
 	})
 }

@@ -53,31 +53,31 @@ func (*lease) Identity() string   { return "me" }
 func (*lease) Describe() string   { return "lease" }
 
 // fixture is a WriteFence with a fake Lease, hub UID and clock.
-type scene struct {
-	*Guard
-	lease *lease
-	now   time.Time
-	hub   string
-	asked int
-	ended error
+type fixture struct {
+	*WriteFence
+	lease     *lease
+	now       time.Time
+	hub       string
+	uidReads  int
+	changeErr error
 }
 
-func newScene() *scene {
-	s := &scene{lease: &lease{}, now: time.Unix(1000, 123456789), hub: "hub"}
-	s.Guard = New(Options{
-		Lock: s.lease, Read: s.lease, RenewDeadline: 10 * time.Second, Now: func() time.Time { return s.now },
-		HubUID: func(context.Context) (string, error) { s.asked++; return s.hub, nil },
+func newFixture() *fixture {
+	s := &fixture{lease: &lease{}, now: time.Unix(1000, 123456789), hub: "hub"}
+	s.WriteFence = New(Options{
+		Lock: s.lease, ReadLock: s.lease, RenewDeadline: 10 * time.Second, Now: func() time.Time { return s.now },
+		HubUID: func(context.Context) (string, error) { s.uidReads++; return s.hub, nil },
 	})
-	s.OnChange(func(err error) { s.ended = err })
+	s.OnChange(func(err error) { s.changeErr = err })
 	return s
 }
 
-func (s *scene) renew(holder string, term int) error {
+func (s *fixture) renew(holder string, term int) error {
 	return s.Update(context.Background(), resourcelock.LeaderElectionRecord{HolderIdentity: holder, LeaderTransitions: term, RenewTime: metav1.NewTime(s.now)})
 }
 
-func TestOnlyWhoRenewedInTimeMayWrite(t *testing.T) {
-	s, ctx := newScene(), t.Context()
+func TestCheckRequiresRecentRenewal(t *testing.T) {
+	s, ctx := newFixture(), t.Context()
 	if err := s.Check(ctx); !errors.Is(err, ErrNotLeading) {
 		t.Errorf("Check() before the first renewal = %v, want ErrNotLeading", err)
 	}
@@ -101,24 +101,24 @@ func TestOnlyWhoRenewedInTimeMayWrite(t *testing.T) {
 	}
 }
 
-func TestAnOlderHubEndsTheRun(t *testing.T) {
-	older := func(s *scene) { s.lease.record.RenewTime = metav1.NewTime(s.now.Add(-time.Minute)) }
+func TestCheckDetectsHubChange(t *testing.T) {
+	older := func(s *fixture) { s.lease.record.RenewTime = metav1.NewTime(s.now.Add(-time.Minute)) }
 	for name, c := range map[string]struct {
-		change  func(*scene)
+		change  func(*fixture)
 		changed bool
 	}{
-		"nothing":          {func(*scene) {}, false},
+		"nothing":          {func(*fixture) {}, false},
 		"an older renewal": {older, true},
-		"earlier term with a newer time": {func(s *scene) {
+		"earlier term with a newer time": {func(s *fixture) {
 			s.lease.record.LeaderTransitions, s.lease.record.RenewTime = 2, metav1.NewTime(s.now.Add(time.Hour))
 		}, true},
-		"later term with an older time": {func(s *scene) { s.lease.record.LeaderTransitions++; older(s) }, false},
-		"the Lease is gone":             {func(s *scene) { s.lease.record = nil }, true},
-		"another hub":                   {func(s *scene) { s.hub = "other" }, true},
-		"hub unreachable":               {func(s *scene) { s.lease.fails = errors.New("unreachable") }, false},
+		"later term with an older time": {func(s *fixture) { s.lease.record.LeaderTransitions++; older(s) }, false},
+		"the Lease is gone":             {func(s *fixture) { s.lease.record = nil }, true},
+		"another hub":                   {func(s *fixture) { s.hub = "other" }, true},
+		"hub unreachable":               {func(s *fixture) { s.lease.fails = errors.New("unreachable") }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newScene()
+			s := newFixture()
 			if err := s.renew("me", 3); err != nil {
 				t.Fatal(err)
 			}
@@ -129,9 +129,9 @@ func TestAnOlderHubEndsTheRun(t *testing.T) {
 			if err := s.Check(t.Context()); err != nil {
 				t.Fatalf("Check() without a new list or watch = %v, want nil", err)
 			}
-			s.Opened()
-			if err := s.Check(t.Context()); errors.Is(err, ErrHubChanged) != c.changed || errors.Is(s.ended, ErrHubChanged) != c.changed {
-				t.Errorf("unexpected error %v or OnChange error %v", err, s.ended)
+			s.RecordListOrWatch()
+			if err := s.Check(t.Context()); errors.Is(err, ErrHubChanged) != c.changed || errors.Is(s.changeErr, ErrHubChanged) != c.changed {
+				t.Errorf("unexpected error %v or OnChange error %v", err, s.changeErr)
 			}
 			if c.changed {
 				if err := s.Check(t.Context()); !errors.Is(err, ErrHubChanged) {
@@ -142,19 +142,19 @@ func TestAnOlderHubEndsTheRun(t *testing.T) {
 	}
 }
 
-func TestTheElectionSeesAnOlderHubToo(t *testing.T) {
-	s := newScene()
+func TestGetDetectsOlderLease(t *testing.T) {
+	s := newFixture()
 	if err := s.renew("me", 3); err != nil {
 		t.Fatal(err)
 	}
 	s.lease.record.RenewTime = metav1.NewTime(s.now.Add(-time.Minute))
-	if _, _, err := s.Get(t.Context()); !errors.Is(err, ErrHubChanged) || s.ended == nil {
-		t.Errorf("unexpected error %v or OnChange error %v", err, s.ended)
+	if _, _, err := s.Get(t.Context()); !errors.Is(err, ErrHubChanged) || s.changeErr == nil {
+		t.Errorf("unexpected error %v or OnChange error %v", err, s.changeErr)
 	}
 }
 
-func TestTheHubIsAskedOnceForAllThatWasOpened(t *testing.T) {
-	s := newScene()
+func TestCheckVerifiesHubOnceAfterWatches(t *testing.T) {
+	s := newFixture()
 	if err := s.renew("me", 1); err != nil {
 		t.Fatal(err)
 	}
@@ -166,15 +166,15 @@ func TestTheHubIsAskedOnceForAllThatWasOpened(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		res, err := Transport(s.Guard, http.DefaultTransport).RoundTrip(r)
+		res, err := Transport(s.WriteFence, http.DefaultTransport).RoundTrip(r)
 		if err != nil {
 			t.Fatal(err)
 		}
 		_ = res.Body.Close()
 	}
 	for _, step := range []struct {
-		path  string
-		asked int
+		path     string
+		uidReads int
 	}{{"/first", 1}, {"/one", 1}, {"/all?watch=true", 2}, {"/all?resourceVersion=5", 3}, {"/one", 3}} {
 		get(step.path)
 		get(step.path)
@@ -183,29 +183,29 @@ func TestTheHubIsAskedOnceForAllThatWasOpened(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if s.asked != step.asked {
-			t.Errorf("%s: got %d hub UID reads, want %d", step.path, s.asked, step.asked)
+		if s.uidReads != step.uidReads {
+			t.Errorf("%s: got %d hub UID reads, want %d", step.path, s.uidReads, step.uidReads)
 		}
 	}
 }
 
 // A standby manager also has caches. It detects a restore by comparing against its baseline.
-func TestAManagerThatNeverLedKnowsAHubThatWasRestoredSince(t *testing.T) {
-	old := func() *scene {
-		s := newScene()
+func TestStandbyDetectsHubChange(t *testing.T) {
+	old := func() *fixture {
+		s := newFixture()
 		if err := s.renew("other", 7); err != nil {
 			t.Fatal(err)
 		}
-		s.Guard = New(s.Options) // Start a second manager that has not seen the Lease.
+		s.WriteFence = New(s.Options) // Start a second manager that has not seen the Lease.
 		return s
 	}
-	read := func(s *scene) error {
+	read := func(s *fixture) error {
 		s.lease.record.LeaderTransitions = 6
 		_, _, err := s.Get(t.Context())
 		return err
 	}
 	s := old()
-	if err := s.Meet(t.Context()); err != nil {
+	if err := s.RecordBaseline(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if err := read(s); !errors.Is(err, ErrHubChanged) {
@@ -215,28 +215,28 @@ func TestAManagerThatNeverLedKnowsAHubThatWasRestoredSince(t *testing.T) {
 		t.Errorf("without a baseline: got %v, want nil", err)
 	}
 
-	s = newScene()
-	if err := s.Meet(t.Context()); err != nil {
+	s = newFixture()
+	if err := s.RecordBaseline(t.Context()); err != nil {
 		t.Errorf("without a Lease: got %v, want nil", err)
 	}
 	s.hub = "another"
 	if err := s.renew("me", 1); err != nil {
 		t.Fatal(err)
 	}
-	s.Opened()
+	s.RecordListOrWatch()
 	if err := s.Check(t.Context()); !errors.Is(err, ErrHubChanged) {
 		t.Errorf("after the hub was replaced: got %v, want ErrHubChanged", err)
 	}
-	s = newScene()
+	s = newFixture()
 	s.lease.fails = errors.New("unreachable")
-	if err := s.Meet(t.Context()); err == nil {
+	if err := s.RecordBaseline(t.Context()); err == nil {
 		t.Error("RecordBaseline() succeeded with an unreachable hub, want an error")
 	}
 }
 
 // If two backups are restored in a row while there is no leader, the Lease can move forward
 // although resource versions decrease.
-func TestAnObjectWhoseVersionGoesBackEndsTheRun(t *testing.T) {
+func TestDecreasingResourceVersionIsHubChange(t *testing.T) {
 	at := func(version string) *coordinationv1.Lease {
 		return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "l", ResourceVersion: version}}
 	}
@@ -244,13 +244,13 @@ func TestAnObjectWhoseVersionGoesBackEndsTheRun(t *testing.T) {
 		before, now string
 		ends        bool
 	}{{"7", "7", false}, {"7", "10", false}, {"100044", "59", true}, {"10", "9", true}, {"7", "", false}, {"x", "3", false}} {
-		s := newScene()
+		s := newFixture()
 		if err := s.renew("me", 3); err != nil {
 			t.Fatal(err)
 		}
-		s.Follows(at(c.before), at(c.now))
-		if got := errors.Is(s.ended, ErrHubChanged); got != c.ends {
-			t.Errorf("from %q to %q: %v", c.before, c.now, s.ended)
+		s.ObserveUpdate(at(c.before), at(c.now))
+		if got := errors.Is(s.changeErr, ErrHubChanged); got != c.ends {
+			t.Errorf("from %q to %q: %v", c.before, c.now, s.changeErr)
 		}
 		if err := s.Check(t.Context()); errors.Is(err, ErrHubChanged) != c.ends {
 			t.Errorf("from %q to %q: unexpected Check() result %v", c.before, c.now, err)

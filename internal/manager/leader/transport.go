@@ -3,21 +3,23 @@ package leader
 import "net/http"
 
 // Transport wraps next so that g learns of each list and watch response before the caller reads it.
-func Transport(g *Guard, next http.RoundTripper) http.RoundTripper { return &telling{g, next} }
+func Transport(g *WriteFence, next http.RoundTripper) http.RoundTripper {
+	return &notifyingTransport{g, next}
+}
 
-type telling struct {
-	guard *Guard
+type notifyingTransport struct {
+	fence *WriteFence
 	next  http.RoundTripper
 }
 
 // WrappedRoundTripper exposes the underlying transport to client-go.
-func (t *telling) WrappedRoundTripper() http.RoundTripper { return t.next }
+func (t *notifyingTransport) WrappedRoundTripper() http.RoundTripper { return t.next }
 
 // RoundTrip treats every GET request with query parameters as a list or watch.
-func (t *telling) RoundTrip(r *http.Request) (*http.Response, error) {
+func (t *notifyingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	res, err := t.next.RoundTrip(r)
 	if err == nil && r.Method == http.MethodGet && r.URL.RawQuery != "" {
-		t.guard.Opened()
+		t.fence.RecordListOrWatch()
 	}
 	return res, err
 }

@@ -19,23 +19,23 @@ func FuzzLease(f *testing.F) {
 	} {
 		f.Add(s[0], s[1], s[2])
 	}
-	f.Fuzz(func(t *testing.T, boot, through, seq string) {
-		fleet := newFleet(nil)
+	f.Fuzz(func(t *testing.T, instanceID, applied, seq string) {
+		tracker := newTracker(nil)
 		p := proxyAt("", "5")
-		p.Status.Seq = 7
-		fleet.SetProxy(p)
-		l := leaseOf(boot, through, 1)
-		l.Annotations[v1alpha1.AnnotationSeq] = seq
-		fleet.ListLease(l)
-		got := one(t, fleet).Through
-		most := ack.Vector{ack.Addresses: 5}
-		var said v1alpha1.ResourceVersions
+		p.Status.Sequence = 7
+		tracker.SetProxy(p)
+		l := leaseOf(instanceID, applied, 1)
+		l.Annotations[v1alpha1.AnnotationSequence] = seq
+		tracker.AddInitialLease(l)
+		got := onlyProxy(t, tracker).Applied
+		upperBound := ack.Vector{ack.Addresses: 5}
+		var reported v1alpha1.ResourceVersions
 		n, err := strconv.ParseInt(seq, 10, 64)
-		if boot == p.Status.Boot && json.Unmarshal([]byte(through), &said) == nil && (seq == "" || err == nil && n <= p.Status.Seq) {
-			most = most.Max(ack.ParseVector(said))
+		if instanceID == p.Status.InstanceID && json.Unmarshal([]byte(applied), &reported) == nil && (seq == "" || err == nil && n <= p.Status.Sequence) {
+			upperBound = upperBound.Max(ack.ParseVector(reported))
 		}
-		if !most.Reaches(got) || !got.Reaches(ack.Vector{ack.Addresses: 5}) {
-			t.Fatalf("got applied versions %+v, want between those of the status and %+v", got, most)
+		if !upperBound.Reaches(got) || !got.Reaches(ack.Vector{ack.Addresses: 5}) {
+			t.Fatalf("got applied versions %+v, want between those of the status and %+v", got, upperBound)
 		}
 	})
 }

@@ -19,9 +19,9 @@ type ReportStore interface {
 }
 
 // Reports returns the store that feeds ProxyReports into the Tracker.
-func (f *Fleet) Reports() ReportStore { return reportStore{f} }
+func (f *Tracker) Reports() ReportStore { return reportStore{f} }
 
-type reportStore struct{ f *Fleet }
+type reportStore struct{ f *Tracker }
 
 func (s reportStore) Add(obj any) error    { return s.set(obj) }
 func (s reportStore) Update(obj any) error { return s.set(obj) }
@@ -34,7 +34,7 @@ func (s reportStore) set(obj any) error {
 	s.f.mu.Lock()
 	defer s.f.mu.Unlock()
 	s.f.replace(r.Name, r.Namespace, r)
-	s.f.reach(r.ResourceVersion)
+	s.f.advance(r.ResourceVersion)
 	return nil
 }
 
@@ -46,17 +46,17 @@ func (s reportStore) Delete(obj any) error {
 	s.f.mu.Lock()
 	defer s.f.mu.Unlock()
 	s.f.replace(r.Name, r.Namespace, nil)
-	s.f.reach(r.ResourceVersion)
+	s.f.advance(r.ResourceVersion)
 	return nil
 }
 
 // Replace replaces all reports with a list taken at the given resource version.
 func (s reportStore) Replace(list []any, version string) error {
 	s.f.mu.Lock()
-	reached := s.f.reached
+	reached := s.f.reportVersion
 	s.f.mu.Unlock()
 	if v, err := ack.ParseVersion(version); err == nil && v < reached {
-		s.f.wentBack("the list of ProxyReports", strconv.FormatUint(uint64(reached), 10), version)
+		s.f.onRollback("the list of ProxyReports", strconv.FormatUint(uint64(reached), 10), version)
 	}
 	s.f.mu.Lock()
 	defer s.f.mu.Unlock()
@@ -77,8 +77,8 @@ func (s reportStore) Replace(list []any, version string) error {
 	for r := range gone {
 		s.f.replace(r.Name, r.Namespace, nil)
 	}
-	s.f.reach(version)
-	s.f.once.Do(func() { close(s.f.reading) })
+	s.f.advance(version)
+	s.f.once.Do(func() { close(s.f.reportsSynced) })
 	return nil
 }
 
@@ -86,31 +86,31 @@ func (s reportStore) Replace(list []any, version string) error {
 func (s reportStore) Bookmark(version string) error {
 	s.f.mu.Lock()
 	defer s.f.mu.Unlock()
-	s.f.reach(version)
+	s.f.advance(version)
 	return nil
 }
 
 func (reportStore) Resync() error { return nil }
 
 // advance records that all reports up to version were received. The caller must hold f.mu.
-func (f *Fleet) reach(version string) {
+func (f *Tracker) advance(version string) {
 	v, err := ack.ParseVersion(version)
-	if err != nil || v <= f.reached {
+	if err != nil || v <= f.reportVersion {
 		return
 	}
-	before := f.reached
-	f.reached = v
+	before := f.reportVersion
+	f.reportVersion = v
 	for _, p := range f.proxies {
 		// Only proxies whose latest report has just arrived are affected.
-		if written, err := ack.ParseVersion(p.Status.Reports); err == nil && written > before && written <= v {
-			f.touch(p.Spec.Pool)
+		if written, err := ack.ParseVersion(p.Status.ReportResourceVersion); err == nil && written > before && written <= v {
+			f.invalidate(p.Spec.Pool)
 		}
 	}
 }
 
 // replace stores a report, or deletes it if next is nil, and marks the affected objects as changed.
 // The caller must hold f.mu.
-func (f *Fleet) replace(proxy, namespace string, next *v1alpha1.ProxyReport) {
+func (f *Tracker) replace(proxy, namespace string, next *v1alpha1.ProxyReport) {
 	old := f.reports[proxy][namespace]
 	switch {
 	case next != nil:
@@ -129,15 +129,15 @@ func (f *Fleet) replace(proxy, namespace string, next *v1alpha1.ProxyReport) {
 	if next == nil {
 		next = &v1alpha1.ProxyReport{}
 	}
-	about := func(r v1alpha1.RefusedFrontend) string { return r.LoadBalancer }
-	for _, name := range slices.Concat(differing(old.Refused, next.Refused, about), differing(old.ServedWithout, next.ServedWithout, about)) {
+	about := func(r v1alpha1.FrontendProblem) string { return r.LoadBalancer }
+	for _, name := range slices.Concat(differing(old.Rejected, next.Rejected, about), differing(old.Degraded, next.Degraded, about)) {
 		f.change.LoadBalancers[types.NamespacedName{Namespace: namespace, Name: name}] = struct{}{}
 	}
-	for _, name := range differing(old.Members, next.Members, func(m v1alpha1.ReportedMember) string { return m.TargetGroup }) {
+	for _, name := range differing(old.Targets, next.Targets, func(m v1alpha1.ReportedTarget) string { return m.TargetGroup }) {
 		f.change.TargetGroups[types.NamespacedName{Namespace: namespace, Name: name}] = struct{}{}
 	}
 	if p := f.proxies[proxy]; p != nil {
-		f.touch(p.Spec.Pool)
+		f.invalidate(p.Spec.Pool)
 	}
 	f.notify()
 }

@@ -25,15 +25,15 @@ type Source struct {
 }
 
 // Runner returns the manager.Runnable that keeps the Tracker up to date.
-func (f *Fleet) Runner(s Source) *Runner {
-	return &Runner{fleet: f, source: s, fed: make(chan struct{})}
+func (f *Tracker) Runner(s Source) *Runner {
+	return &Runner{tracker: f, source: s, synced: make(chan struct{})}
 }
 
 // Runner updates a Tracker from watches and notifies its subscribers.
 type Runner struct {
-	fleet  *Fleet
-	source Source
-	fed    chan struct{} // Closed when Proxies and Leases have synced.
+	tracker *Tracker
+	source  Source
+	synced  chan struct{} // Closed when Proxies and Leases have synced.
 }
 
 // NeedLeaderElection returns false, so that standby managers track proxies too.
@@ -41,7 +41,7 @@ func (*Runner) NeedLeaderElection() bool { return false }
 
 // WaitForSync blocks until the Tracker has the initial lists of Proxies, Leases and ProxyReports.
 func (r *Runner) WaitForSync(ctx context.Context) error {
-	for _, c := range []chan struct{}{r.fed, r.fleet.reading} {
+	for _, c := range []chan struct{}{r.synced, r.tracker.reportsSynced} {
 		select {
 		case <-c:
 		case <-ctx.Done():
@@ -53,26 +53,26 @@ func (r *Runner) WaitForSync(ctx context.Context) error {
 
 // Start runs until ctx ends.
 func (r *Runner) Start(ctx context.Context) error {
-	f := r.fleet
+	f := r.tracker
 	reflector := toolscache.NewReflectorWithOptions(reportList(r.source.Watcher), &v1alpha1.ProxyReport{}, reportStore{f}, toolscache.ReflectorOptions{Name: "proxyreports"})
 	go reflector.RunWithContext(ctx)
-	if err := r.feed(ctx); err != nil {
+	if err := r.addEventHandlers(ctx); err != nil {
 		return err
 	}
-	go f.watchSilence(ctx)
+	go f.runLeaseExpiry(ctx)
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-f.wake:
+		case <-f.changed:
 		}
-		f.Tell()
+		f.Flush()
 	}
 }
 
 // Flush passes the changes since the last call to the subscribers. It must not be called
 // concurrently.
-func (f *Fleet) Tell() {
+func (f *Tracker) Flush() {
 	f.mu.Lock()
 	change := f.change
 	f.change = newChange()
@@ -80,14 +80,14 @@ func (f *Fleet) Tell() {
 	if change.empty() {
 		return
 	}
-	for _, tell := range f.subs {
-		tell(change)
+	for _, subscriber := range f.subs {
+		subscriber(change)
 	}
 }
 
 // addEventHandlers registers handlers for Proxies and Leases and waits for them to sync.
-func (r *Runner) feed(ctx context.Context) error {
-	f := r.fleet
+func (r *Runner) addEventHandlers(ctx context.Context) error {
+	f := r.tracker
 	proxies, err := r.source.Cache.GetInformer(ctx, &v1alpha1.Proxy{})
 	if err != nil {
 		return fmt.Errorf("watching proxies: %w", err)
@@ -99,7 +99,7 @@ func (r *Runner) feed(ctx context.Context) error {
 	onLeases, err := leases.AddEventHandler(toolscache.ResourceEventHandlerDetailedFuncs{
 		AddFunc: func(obj any, isInInitialList bool) {
 			if l, ok := proxyLease(obj); ok && isInInitialList {
-				f.ListLease(l)
+				f.AddInitialLease(l)
 			} else if ok {
 				f.SetLease(l)
 			}
@@ -125,7 +125,7 @@ func (r *Runner) feed(ctx context.Context) error {
 	if !toolscache.WaitForCacheSync(ctx.Done(), onLeases.HasSynced, onProxies.HasSynced) {
 		return fmt.Errorf("watching proxies and leases: %w", ctx.Err())
 	}
-	close(r.fed)
+	close(r.synced)
 	return nil
 }
 
@@ -155,7 +155,7 @@ func reportList(c client.WithWatch) toolscache.ListerWatcher {
 }
 
 // runLeaseExpiry calls ExpireLeases whenever a Lease is due to expire.
-func (f *Fleet) watchSilence(ctx context.Context) {
+func (f *Tracker) runLeaseExpiry(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -165,14 +165,14 @@ func (f *Fleet) watchSilence(ctx context.Context) {
 		case <-timer.C:
 		case <-f.rearm:
 		}
-		timer.Reset(max(f.LookForSilent(ctx), time.Millisecond))
+		timer.Reset(max(f.ExpireLeases(ctx), time.Millisecond))
 	}
 }
 
 // ExpireLeases marks overdue Leases as expired, after reading each from the API server in case the
 // watch lags. It returns the time until the next check, at most an hour. It must not be called
 // concurrently.
-func (f *Fleet) LookForSilent(ctx context.Context) (again time.Duration) {
+func (f *Tracker) ExpireLeases(ctx context.Context) (nextCheck time.Duration) {
 	for _, name := range f.overdue() {
 		switch l, err := f.lease(ctx, name); {
 		case apierrors.IsNotFound(err):
@@ -183,32 +183,32 @@ func (f *Fleet) LookForSilent(ctx context.Context) (again time.Duration) {
 			f.postpone(name)
 		default:
 			f.SetLease(l)
-			f.markSilent(name)
+			f.markExpired(name)
 		}
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now := f.now()
-	if next, ok := f.liveness.NextSilence(now); ok {
+	if next, ok := f.liveness.NextExpiry(now); ok {
 		return min(time.Hour, next.Sub(now))
 	}
 	return time.Hour
 }
 
-func (f *Fleet) postpone(name string) {
+func (f *Tracker) postpone(name string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.liveness.Postpone(name, f.now())
 }
 
 // overdue returns the Leases that have timed out but are not marked as expired yet.
-func (f *Fleet) overdue() []string {
+func (f *Tracker) overdue() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now := f.now()
 	var out []string
 	for name := range f.leases {
-		if !f.silent[name] && !f.liveness.Live(name, now) {
+		if !f.expired[name] && !f.liveness.Live(name, now) {
 			out = append(out, name)
 		}
 	}
@@ -216,16 +216,16 @@ func (f *Fleet) overdue() []string {
 }
 
 // markExpired marks a Lease as expired, unless it was renewed meanwhile.
-func (f *Fleet) markSilent(name string) {
+func (f *Tracker) markExpired(name string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.silent[name] || f.liveness.Live(name, f.now()) || f.liveness.LastSeen(name).IsZero() {
+	if f.expired[name] || f.liveness.Live(name, f.now()) || f.liveness.LastSeen(name).IsZero() {
 		return
 	}
-	f.silent[name] = true
+	f.expired[name] = true
 	if p := f.proxies[name]; p != nil {
 		f.log.Info("proxy Lease expired", "proxy", name)
-		f.recount(name)
-		f.touch(p.Spec.Pool)
+		f.markReportedChanged(name)
+		f.invalidate(p.Spec.Pool)
 	}
 }

@@ -40,62 +40,62 @@ type Options struct {
 	Lease func(ctx context.Context, name string) (*coordinationv1.Lease, error)
 	// OnRollback, if set, is called when the resource version of the ProxyReport list decreases,
 	// which means that the hub was restored from a backup.
-	WentBack func(what, before, now string)
+	OnRollback func(resource, before, now string)
 }
 
 // Tracker holds the current state of all proxies. It is safe for concurrent use.
-type Fleet struct {
+type Tracker struct {
 	log   *slog.Logger
 	now   func() time.Time
 	lease func(ctx context.Context, name string) (*coordinationv1.Lease, error)
 	// onRollback is never nil.
-	wentBack func(what, before, now string)
+	onRollback func(resource, before, now string)
 
-	mu       sync.Mutex
-	proxies  map[string]*v1alpha1.Proxy
-	leases   map[string]ack.Lease
-	silent   map[string]bool // The names of expired Leases.
-	liveness *ack.Liveness
-	reports  map[string]map[string]*v1alpha1.ProxyReport // Keyed by proxy, then namespace.
-	reached  ack.Version
-	views    map[string][]*ack.Proxy // Keyed by pool and built on demand.
-	trouble  *ack.Trouble            // Built on demand.
-	change   Change
-	subs     []func(Change)
+	mu            sync.Mutex
+	proxies       map[string]*v1alpha1.Proxy
+	leases        map[string]ack.Lease
+	expired       map[string]bool // The names of expired Leases.
+	liveness      *ack.Liveness
+	reports       map[string]map[string]*v1alpha1.ProxyReport // Keyed by proxy, then namespace.
+	reportVersion ack.Version
+	views         map[string][]*ack.Proxy // Keyed by pool and built on demand.
+	outOfSync     *ack.Blockers           // Built on demand.
+	change        Change
+	subs          []func(Change)
 
-	wake    chan struct{}
-	rearm   chan struct{}
-	reading chan struct{} // Closed after the initial list of ProxyReports.
-	once    sync.Once
+	changed       chan struct{}
+	rearm         chan struct{}
+	reportsSynced chan struct{} // Closed after the initial list of ProxyReports.
+	once          sync.Once
 }
 
 // New returns an empty Tracker.
-func New(o Options) *Fleet {
-	if o.WentBack == nil {
-		o.WentBack = func(string, string, string) {}
+func New(o Options) *Tracker {
+	if o.OnRollback == nil {
+		o.OnRollback = func(string, string, string) {}
 	}
 	liveness := ack.NewLiveness()
 	liveness.Timeout = cmp.Or(o.LeaseTimeout, liveness.Timeout)
-	return &Fleet{
-		log: o.Logger, now: o.Now, lease: o.Lease, wentBack: o.WentBack,
-		proxies: map[string]*v1alpha1.Proxy{}, leases: map[string]ack.Lease{}, silent: map[string]bool{}, liveness: liveness,
+	return &Tracker{
+		log: o.Logger, now: o.Now, lease: o.Lease, onRollback: o.OnRollback,
+		proxies: map[string]*v1alpha1.Proxy{}, leases: map[string]ack.Lease{}, expired: map[string]bool{}, liveness: liveness,
 		reports: map[string]map[string]*v1alpha1.ProxyReport{}, views: map[string][]*ack.Proxy{}, change: newChange(),
-		wake: make(chan struct{}, 1), rearm: make(chan struct{}, 1), reading: make(chan struct{}),
+		changed: make(chan struct{}, 1), rearm: make(chan struct{}, 1), reportsSynced: make(chan struct{}),
 	}
 }
 
 // Subscribe registers fn to be called for each change, never concurrently. It must be called before
 // the Runner starts.
-func (f *Fleet) Subscribe(fn func(Change)) { f.subs = append(f.subs, fn) }
+func (f *Tracker) Subscribe(fn func(Change)) { f.subs = append(f.subs, fn) }
 
 // Pool returns the proxies of a pool sorted by name. The slice is shared.
-func (f *Fleet) Pool(pool string) []*ack.Proxy {
+func (f *Tracker) Pool(pool string) []*ack.Proxy {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.pool(pool)
 }
 
-func (f *Fleet) pool(pool string) []*ack.Proxy {
+func (f *Tracker) pool(pool string) []*ack.Proxy {
 	views, ok := f.views[pool]
 	if !ok {
 		for _, p := range f.proxies {
@@ -110,13 +110,13 @@ func (f *Fleet) pool(pool string) []*ack.Proxy {
 }
 
 // All returns the proxies of all pools.
-func (f *Fleet) All() []*ack.Proxy {
+func (f *Tracker) All() []*ack.Proxy {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.all()
 }
 
-func (f *Fleet) all() []*ack.Proxy {
+func (f *Tracker) all() []*ack.Proxy {
 	pools := map[string]struct{}{}
 	for _, p := range f.proxies {
 		pools[p.Spec.Pool] = struct{}{}
@@ -131,94 +131,94 @@ func (f *Fleet) all() []*ack.Proxy {
 
 // OutOfSync returns the proxies that may serve addresses of which the hub has no record, which
 // makes allocating and releasing unsafe. The result must not be modified.
-func (f *Fleet) Trouble() *ack.Trouble {
+func (f *Tracker) OutOfSync() *ack.Blockers {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.trouble == nil {
-		t := ack.JudgeTrouble(f.all())
-		f.trouble = &t
+	if f.outOfSync == nil {
+		t := ack.FindBlockers(f.all())
+		f.outOfSync = &t
 	}
-	return f.trouble
+	return f.outOfSync
 }
 
 // LastSeen returns when the Tracker last saw a proxy renew its Lease, or the zero time if it never
 // has.
-func (f *Fleet) LastSeen(proxy string) time.Time {
+func (f *Tracker) LastSeen(proxy string) time.Time {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.liveness.LastSeen(proxy)
 }
 
 // view combines a Proxy with its Lease and reports. The caller must hold f.mu.
-func (f *Fleet) view(p *v1alpha1.Proxy) *ack.Proxy {
-	written, err := ack.ParseVersion(p.Status.Reports)
+func (f *Tracker) view(p *v1alpha1.Proxy) *ack.Proxy {
+	written, err := ack.ParseVersion(p.Status.ReportResourceVersion)
 	return ack.NewProxy(p, ack.Observation{
 		Lease:          f.leases[p.Name],
-		Live:           !f.silent[p.Name] && !f.liveness.LastSeen(p.Name).IsZero(),
+		Live:           !f.expired[p.Name] && !f.liveness.LastSeen(p.Name).IsZero(),
 		Renewed:        f.liveness.Renewed(p.Name),
 		Reports:        f.reports[p.Name],
-		ReportsCurrent: err == nil && f.reached >= written,
+		ReportsCurrent: err == nil && f.reportVersion >= written,
 	})
 }
 
 // invalidate drops a pool's cached views and schedules a notification. The caller must hold f.mu.
-func (f *Fleet) touch(pool string) {
+func (f *Tracker) invalidate(pool string) {
 	delete(f.views, pool)
-	f.trouble = nil
+	f.outOfSync = nil
 	f.change.Pools[pool] = struct{}{}
 	f.notify()
 }
 
-func (f *Fleet) notify() {
+func (f *Tracker) notify() {
 	select {
-	case f.wake <- struct{}{}:
+	case f.changed <- struct{}{}:
 	default:
 	}
 }
 
 // SetProxy adds or updates a Proxy.
-func (f *Fleet) SetProxy(p *v1alpha1.Proxy) {
+func (f *Tracker) SetProxy(p *v1alpha1.Proxy) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	old := f.proxies[p.Name]
 	if old != nil && old.Spec.Pool != p.Spec.Pool {
-		f.touch(old.Spec.Pool)
+		f.invalidate(old.Spec.Pool)
 	}
-	if old == nil || old.Status.Boot != p.Status.Boot {
-		f.recount(p.Name)
+	if old == nil || old.Status.InstanceID != p.Status.InstanceID {
+		f.markReportedChanged(p.Name)
 	}
 	f.proxies[p.Name] = p
-	f.touch(p.Spec.Pool)
+	f.invalidate(p.Spec.Pool)
 }
 
 // markReportedChanged marks every object in a proxy's reports as changed, for when the reports
 // become valid or invalid. The caller must hold f.mu.
-func (f *Fleet) recount(proxy string) {
+func (f *Tracker) markReportedChanged(proxy string) {
 	for namespace, r := range f.reports[proxy] {
-		for _, x := range slices.Concat(r.Refused, r.ServedWithout) {
+		for _, x := range slices.Concat(r.Rejected, r.Degraded) {
 			f.change.LoadBalancers[types.NamespacedName{Namespace: namespace, Name: x.LoadBalancer}] = struct{}{}
 		}
-		for _, m := range r.Members {
+		for _, m := range r.Targets {
 			f.change.TargetGroups[types.NamespacedName{Namespace: namespace, Name: m.TargetGroup}] = struct{}{}
 		}
 	}
 }
 
 // DeleteProxy removes a Proxy.
-func (f *Fleet) DeleteProxy(p *v1alpha1.Proxy) {
+func (f *Tracker) DeleteProxy(p *v1alpha1.Proxy) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if old := f.proxies[p.Name]; old != nil && old.UID == p.UID {
 		delete(f.proxies, p.Name)
-		f.recount(p.Name)
-		f.touch(old.Spec.Pool)
+		f.markReportedChanged(p.Name)
+		f.invalidate(old.Spec.Pool)
 	}
 }
 
 // AddInitialLease adds a Lease from the informer's initial list, which does not count as a renewal.
-func (f *Fleet) ListLease(l *coordinationv1.Lease) {
+func (f *Tracker) AddInitialLease(l *coordinationv1.Lease) {
 	f.mu.Lock()
-	f.liveness.List(l.Name, renewal(l), f.now())
+	f.liveness.ObserveInitial(l.Name, renewal(l), f.now())
 	f.mu.Unlock()
 	f.SetLease(l)
 }
@@ -231,40 +231,40 @@ func renewal(l *coordinationv1.Lease) string {
 }
 
 // SetLease adds or updates a proxy's Lease.
-func (f *Fleet) SetLease(l *coordinationv1.Lease) {
+func (f *Tracker) SetLease(l *coordinationv1.Lease) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	wasLive, wasRenewed := !f.silent[l.Name] && !f.liveness.LastSeen(l.Name).IsZero(), f.liveness.Renewed(l.Name)
-	if f.liveness.See(l.Name, renewal(l), f.now()) {
-		if f.silent[l.Name] {
-			f.recount(l.Name)
+	wasLive, wasRenewed := !f.expired[l.Name] && !f.liveness.LastSeen(l.Name).IsZero(), f.liveness.Renewed(l.Name)
+	if f.liveness.Observe(l.Name, renewal(l), f.now()) {
+		if f.expired[l.Name] {
+			f.markReportedChanged(l.Name)
 		}
-		delete(f.silent, l.Name)
+		delete(f.expired, l.Name)
 		select {
 		case f.rearm <- struct{}{}:
 		default:
 		}
 	}
-	word, err := ack.ParseLease(l.Annotations)
+	parsed, err := ack.ParseLease(l.Annotations)
 	if err != nil {
 		f.log.Warn("ignoring the applied resource versions in an invalid proxy Lease", "proxy", l.Name, "err", err)
 	}
 	before, known := f.leases[l.Name]
-	changed := !known || !reflect.DeepEqual(word, before) || wasRenewed != f.liveness.Renewed(l.Name) || !wasLive
-	f.leases[l.Name] = word
+	changed := !known || !reflect.DeepEqual(parsed, before) || wasRenewed != f.liveness.Renewed(l.Name) || !wasLive
+	f.leases[l.Name] = parsed
 	if p := f.proxies[l.Name]; p != nil && changed {
-		f.touch(p.Spec.Pool)
+		f.invalidate(p.Spec.Pool)
 	}
 }
 
 // DeleteLease removes a proxy's Lease.
-func (f *Fleet) DeleteLease(name string) {
+func (f *Tracker) DeleteLease(name string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.liveness.Forget(name)
 	delete(f.leases, name)
-	delete(f.silent, name)
+	delete(f.expired, name)
 	if p := f.proxies[name]; p != nil {
-		f.touch(p.Spec.Pool)
+		f.invalidate(p.Spec.Pool)
 	}
 }

@@ -16,34 +16,34 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-func newFleet(lease func(context.Context, string) (*coordinationv1.Lease, error)) *Fleet {
+func newTracker(lease func(context.Context, string) (*coordinationv1.Lease, error)) *Tracker {
 	return New(Options{Logger: slog.New(slog.NewTextHandler(io.Discard, nil)), Now: time.Now, Lease: lease})
 }
 
 func proxyAt(reports, addresses string) *v1alpha1.Proxy {
 	return &v1alpha1.Proxy{
 		ObjectMeta: metav1.ObjectMeta{Name: "edge-1", UID: "u"}, Spec: v1alpha1.ProxySpec{Pool: "edge"},
-		Status: v1alpha1.ProxyStatus{Boot: "b", Phase: v1alpha1.ProxyServing, Reports: reports, AppliedResourceVersions: v1alpha1.ResourceVersions{ack.Addresses: addresses}},
+		Status: v1alpha1.ProxyStatus{InstanceID: "b", Phase: v1alpha1.ProxyServing, ReportResourceVersion: reports, AppliedResourceVersions: v1alpha1.ResourceVersions{ack.Addresses: addresses}},
 	}
 }
 
-func leaseOf(boot, through string, at int64) *coordinationv1.Lease {
+func leaseOf(instanceID, applied string, at int64) *coordinationv1.Lease {
 	t := metav1.NewMicroTime(time.Unix(at, 0))
 	return &coordinationv1.Lease{
-		ObjectMeta: metav1.ObjectMeta{Name: "edge-1", Annotations: map[string]string{v1alpha1.AnnotationBoot: boot, v1alpha1.AnnotationAppliedResourceVersions: through}},
+		ObjectMeta: metav1.ObjectMeta{Name: "edge-1", Annotations: map[string]string{v1alpha1.AnnotationInstanceID: instanceID, v1alpha1.AnnotationAppliedResourceVersions: applied}},
 		Spec:       coordinationv1.LeaseSpec{RenewTime: &t},
 	}
 }
 
-func reportAt(version, boot string, refused ...string) *v1alpha1.ProxyReport {
-	r := &v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "edge-1", ResourceVersion: version}, Boot: boot}
-	for _, name := range refused {
-		r.Refused = append(r.Refused, v1alpha1.RefusedFrontend{LoadBalancer: name})
+func reportAt(version, instanceID string, rejected ...string) *v1alpha1.ProxyReport {
+	r := &v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "edge-1", ResourceVersion: version}, InstanceID: instanceID}
+	for _, name := range rejected {
+		r.Rejected = append(r.Rejected, v1alpha1.FrontendProblem{LoadBalancer: name})
 	}
 	return r
 }
 
-func one(t *testing.T, f *Fleet) *ack.Proxy {
+func onlyProxy(t *testing.T, f *Tracker) *ack.Proxy {
 	t.Helper()
 	all := f.Pool("edge")
 	if len(all) != 1 {
@@ -53,7 +53,7 @@ func one(t *testing.T, f *Fleet) *ack.Proxy {
 }
 
 func TestReportsAreCompleteUpToTheVersionDelivered(t *testing.T) {
-	f := newFleet(nil)
+	f := newTracker(nil)
 	store := reportStore{f}
 	f.SetProxy(proxyAt("20", "5"))
 	for _, step := range []struct {
@@ -72,33 +72,33 @@ func TestReportsAreCompleteUpToTheVersionDelivered(t *testing.T) {
 		if err := step.do(); err != nil {
 			t.Fatal(err)
 		}
-		if p := one(t, f); p.Settled != step.settled || len(p.Reports) != step.reports {
-			t.Errorf("at version %d: got current = %v and %d reports, want %v and %d", f.reached, p.Settled, len(p.Reports), step.settled, step.reports)
+		if p := onlyProxy(t, f); p.ReportsCurrent != step.settled || len(p.Reports) != step.reports {
+			t.Errorf("at version %d: got current = %v and %d reports, want %v and %d", f.reportVersion, p.ReportsCurrent, len(p.Reports), step.settled, step.reports)
 		}
 	}
 }
 
 // After an undetected restore, the Tracker would assume that it has reports that are not written
 // yet.
-func TestAnOlderListOfReportsIsToldOf(t *testing.T) {
-	var told []string
-	f := New(Options{Logger: slog.New(slog.DiscardHandler), Now: time.Now, WentBack: func(_, before, now string) { told = append(told, before+" "+now) }})
+func TestOlderReportListSignalsRollback(t *testing.T) {
+	var rollbacks []string
+	f := New(Options{Logger: slog.New(slog.DiscardHandler), Now: time.Now, OnRollback: func(_, before, now string) { rollbacks = append(rollbacks, before+" "+now) }})
 	store := reportStore{f}
 	for _, version := range []string{"10", "10", "100044"} {
 		if err := store.Replace(nil, version); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if len(told) > 0 {
-		t.Errorf("got rollbacks %q, want none", told)
+	if len(rollbacks) > 0 {
+		t.Errorf("got rollbacks %q, want none", rollbacks)
 	}
-	if err := store.Replace(nil, "59"); err != nil || len(told) != 1 || told[0] != "100044 59" {
-		t.Errorf("got rollbacks %q, error %v, want one from 100044 to 59", told, err)
+	if err := store.Replace(nil, "59"); err != nil || len(rollbacks) != 1 || rollbacks[0] != "100044 59" {
+		t.Errorf("got rollbacks %q, error %v, want one from 100044 to 59", rollbacks, err)
 	}
 }
 
-func TestChangeNamesWhoIsConcerned(t *testing.T) {
-	f := newFleet(nil)
+func TestChangeListsAffectedObjects(t *testing.T) {
+	f := newTracker(nil)
 	store := reportStore{f}
 	f.SetProxy(proxyAt("", "5"))
 	if err := store.Add(reportAt("1", "b", "web", "api")); err != nil {
@@ -115,10 +115,10 @@ func TestChangeNamesWhoIsConcerned(t *testing.T) {
 	}
 }
 
-func TestReportsOfABootConcernAgainWhenTheBootIsKnown(t *testing.T) {
-	f := newFleet(nil)
+func TestNewInstanceMarksReportedObjectsChanged(t *testing.T) {
+	f := newTracker(nil)
 	next := proxyAt("", "5")
-	next.Status.Boot = "c"
+	next.Status.InstanceID = "c"
 	for _, step := range []struct {
 		name string
 		do   func()
@@ -139,83 +139,83 @@ func TestReportsOfABootConcernAgainWhenTheBootIsKnown(t *testing.T) {
 	}
 }
 
-func TestLeaseRepeatsHowFarItsBootHasCome(t *testing.T) {
-	f := newFleet(nil)
+func TestLeaseCarriesAppliedVersions(t *testing.T) {
+	f := newTracker(nil)
 	f.SetProxy(proxyAt("", "5"))
-	if one(t, f).Live {
+	if onlyProxy(t, f).Live {
 		t.Error("proxy is live without a Lease")
 	}
-	f.ListLease(leaseOf("b", `{"addresses":"9"}`, 1))
-	if p := one(t, f); !p.Live || p.Renewed || !p.Reported || p.Through[ack.Addresses] != 9 {
+	f.AddInitialLease(leaseOf("b", `{"addresses":"9"}`, 1))
+	if p := onlyProxy(t, f); !p.Live || p.Renewed || !p.Reported || p.Applied[ack.Addresses] != 9 {
 		t.Errorf("%+v", p)
 	}
 	f.SetLease(leaseOf("b", `{"addresses":"7"}`, 2))
-	if p := one(t, f); !p.Renewed || p.Through[ack.Addresses] != 7 {
+	if p := onlyProxy(t, f); !p.Renewed || p.Applied[ack.Addresses] != 7 {
 		t.Errorf("%+v", p)
 	}
 	f.SetLease(leaseOf("c", `{"addresses":"99"}`, 3))
-	if p := one(t, f); p.Reported || p.Through[ack.Addresses] != 5 {
+	if p := onlyProxy(t, f); p.Reported || p.Applied[ack.Addresses] != 5 {
 		t.Errorf("got %+v, want the versions in another instance's Lease to be ignored", p)
-	} else if !p.Passing {
+	} else if !p.Restarting {
 		t.Error("proxy is not marked as restarting")
 	} else if p.Renewed {
 		t.Error("renewal counted before the new instance's status arrived")
 	}
 }
 
-func TestAReportOfAnotherBootLeavesItsNamespaceUnproven(t *testing.T) {
-	f := newFleet(nil)
+func TestReportFromOtherInstanceLeavesNamespaceUnconfirmed(t *testing.T) {
+	f := newTracker(nil)
 	store := reportStore{f}
 	f.SetProxy(proxyAt("", "5"))
 	if err := store.Add(reportAt("7", "after", "web")); err != nil {
 		t.Fatal(err)
 	}
-	if p := one(t, f); len(p.Reports) != 0 || len(p.Held) != 1 || p.Held[0] != "prod" {
-		t.Errorf("got reports %v and unconfirmed namespaces %v, want none and [prod]", p.Reports, p.Held)
+	if p := onlyProxy(t, f); len(p.Reports) != 0 || len(p.UnconfirmedNamespaces) != 1 || p.UnconfirmedNamespaces[0] != "prod" {
+		t.Errorf("got reports %v and unconfirmed namespaces %v, want none and [prod]", p.Reports, p.UnconfirmedNamespaces)
 	}
 }
 
-func TestALeaseIsBelievedWithTheStatusThatBelongsToIt(t *testing.T) {
-	f := newFleet(nil)
+func TestLeaseRequiresMatchingStatus(t *testing.T) {
+	f := newTracker(nil)
 	px := proxyAt("", "5")
-	px.Status.Seq = 3
+	px.Status.Sequence = 3
 	f.SetProxy(px)
 	l := leaseOf("b", `{"addresses":"9"}`, 1)
-	l.Annotations[v1alpha1.AnnotationSeq] = "4"
+	l.Annotations[v1alpha1.AnnotationSequence] = "4"
 	f.SetLease(l)
-	if p := one(t, f); p.Through[ack.Addresses] != 5 {
-		t.Errorf("got applied version %d before the matching status arrived, want 5", p.Through[ack.Addresses])
-	} else if !p.Live || p.Renewed || len(f.Trouble().Unseen) != 1 {
+	if p := onlyProxy(t, f); p.Applied[ack.Addresses] != 5 {
+		t.Errorf("got applied version %d before the matching status arrived, want 5", p.Applied[ack.Addresses])
+	} else if !p.Live || p.Renewed || len(f.OutOfSync().Unverified) != 1 {
 		t.Errorf("got %+v, want an unverified proxy until the matching status arrives", p)
 	}
 	next := px.DeepCopy()
-	next.Status.Seq = 4
+	next.Status.Sequence = 4
 	f.SetProxy(next)
-	if p := one(t, f); p.Through[ack.Addresses] != 9 || !p.Renewed || !f.Trouble().None() {
-		t.Errorf("got applied version %d and renewed = %v, want 9 and true", p.Through[ack.Addresses], p.Renewed)
+	if p := onlyProxy(t, f); p.Applied[ack.Addresses] != 9 || !p.Renewed || !f.OutOfSync().None() {
+		t.Errorf("got applied version %d and renewed = %v, want 9 and true", p.Applied[ack.Addresses], p.Renewed)
 	}
 }
 
-func TestSilentOnlyAfterALookAtTheLease(t *testing.T) {
+func TestLeaseExpiresOnlyAfterLiveRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var answer *coordinationv1.Lease
 		failure := errors.New("hub unreachable")
-		looks := 0
-		f := newFleet(func(context.Context, string) (*coordinationv1.Lease, error) {
-			looks++
+		reads := 0
+		f := newTracker(func(context.Context, string) (*coordinationv1.Lease, error) {
+			reads++
 			return answer, failure
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		f.SetProxy(proxyAt("", "5"))
 		f.SetLease(leaseOf("b", "", 1))
-		go f.watchSilence(ctx)
-		after := func(d time.Duration, live bool, looked int) {
+		go f.runLeaseExpiry(ctx)
+		after := func(d time.Duration, live bool, wantReads int) {
 			t.Helper()
 			time.Sleep(d) // This advances the synctest clock.
 			synctest.Wait()
-			if p := one(t, f); p.Live != live || looks != looked {
-				t.Errorf("got live = %v after %d reads, want %v after %d", p.Live, looks, live, looked)
+			if p := onlyProxy(t, f); p.Live != live || reads != wantReads {
+				t.Errorf("got live = %v after %d reads, want %v after %d", p.Live, reads, live, wantReads)
 			}
 		}
 		after(29*time.Second, true, 0)

@@ -20,12 +20,12 @@ const compactAfter = 1 << 20
 
 // Header is the first line of a checkpoint. It identifies the proxy and its hub.
 type Header struct {
-	Format   string    `json:"format"`
-	Proxy    string    `json:"proxy"`
-	Pool     string    `json:"pool"`
-	ProxyUID types.UID `json:"proxyUID,omitempty"`
-	HubUID   string    `json:"hubUID,omitempty"`
-	Boot     string    `json:"instanceID,omitempty"`
+	Format     string    `json:"format"`
+	Proxy      string    `json:"proxy"`
+	Pool       string    `json:"pool"`
+	ProxyUID   types.UID `json:"proxyUID,omitempty"`
+	HubUID     string    `json:"hubUID,omitempty"`
+	InstanceID string    `json:"instanceID,omitempty"`
 }
 
 // Checkpoint is the decoded content of a checkpoint file.
@@ -50,20 +50,20 @@ type Writer struct {
 	disk          FS
 	path          string
 	header        Header
-	memory        watch.HubIdentity
-	through       watch.Versions
+	identity      watch.HubIdentity
+	versions      watch.Versions
 	objects       watch.Objects
 	identityState identityState
 	resumed       bool
 	// dirty is true if objects has unwritten changes. markerBlank is true if the marker file exists
 	// and is blank. Otherwise, marked is the identity that this process wrote to it.
-	lacks, blank bool
-	marked       watch.HubIdentity
+	dirty, markerBlank bool
+	marked             watch.HubIdentity
 	// savedHealth is the last list of failing probes that this process saved, or nil.
-	found    *[]lb.Probe
-	appended int
-	size     int
-	out      File
+	savedHealth *[]lb.Probe
+	appended    int
+	size        int
+	out         File
 }
 
 // identityState describes how the hub identity in memory differs from the one on disk.
@@ -89,16 +89,16 @@ func (f *Writer) Resume(g *Checkpoint) {
 	for r := range g.Objects {
 		f.objects[r] = maps.Clone(g.Objects[r])
 	}
-	f.memory, f.through, f.resumed = g.Identity(), g.Versions, true
-	f.memory.Versions = watch.Versions{}
-	f.header.HubUID, f.header.ProxyUID = f.memory.HubUID, f.memory.ProxyUID
+	f.identity, f.versions, f.resumed = g.Identity(), g.Versions, true
+	f.identity.Versions = watch.Versions{}
+	f.header.HubUID, f.header.ProxyUID = f.identity.HubUID, f.identity.ProxyUID
 }
 
 // Resumed reports whether the Writer continues another process's checkpoint.
 func (f *Writer) Resumed() bool { return f.resumed }
 
 // Frozen reports whether the hub identity that was last set is frozen.
-func (f *Writer) Frozen() bool { return f.memory.Frozen != "" }
+func (f *Writer) Frozen() bool { return f.identity.Frozen != "" }
 
 // FreezeSaved reports whether the checkpoint on disk agrees with Frozen.
 func (f *Writer) FreezeSaved() bool { return f.identityState != freezeChanged }
@@ -106,14 +106,14 @@ func (f *Writer) FreezeSaved() bool { return f.identityState != freezeChanged }
 // SetIdentity sets the hub identity that later writes record.
 func (f *Writer) SetIdentity(m watch.HubIdentity) {
 	m.Versions = watch.Versions{}
-	if m == f.memory {
+	if m == f.identity {
 		return
 	}
 	f.identityState = max(f.identityState, identityChanged)
-	if f.memory.Frozen != m.Frozen {
+	if f.identity.Frozen != m.Frozen {
 		f.identityState = freezeChanged
 	}
-	f.memory = m
+	f.identity = m
 	if f.header.HubUID != m.HubUID || f.header.ProxyUID != m.ProxyUID {
 		f.header.HubUID, f.header.ProxyUID = m.HubUID, m.ProxyUID
 		f.Close()
@@ -126,9 +126,9 @@ func (f *Writer) SaveIdentity() error {
 	case identitySaved:
 		return nil
 	case freezeChanged:
-		return f.Write(nil, f.through, Synced)
+		return f.Write(nil, f.versions, Synced)
 	}
-	return f.Write(nil, f.through, Buffered)
+	return f.Write(nil, f.versions, Buffered)
 }
 
 // Close closes the file. The next write replaces it.
@@ -141,30 +141,30 @@ func (f *Writer) Close() {
 
 // Write appends a batch of changes. With Synced, it returns once the batch is on disk. After an
 // error, the next call rewrites the whole file.
-func (f *Writer) Write(changes []watch.Change, through watch.Versions, durable Durability) error {
+func (f *Writer) Write(changes []watch.Change, versions watch.Versions, durable Durability) error {
 	f.Stage(changes)
-	f.through, f.lacks = through, f.lacks || len(changes) > 0
+	f.versions, f.dirty = versions, f.dirty || len(changes) > 0
 	if f.out == nil || f.appended > max(compactAfter, f.size) {
 		f.Close()
-		return f.rewrite(through)
+		return f.rewrite(versions)
 	}
 	var b bytes.Buffer
-	if _, err := encodeBatch(&b, slices.Values(changes), through, f.memory); err != nil {
+	if _, err := encodeBatch(&b, slices.Values(changes), versions, f.identity); err != nil {
 		return err
 	}
 	n, err := f.out.Write(b.Bytes())
 	f.appended += n
-	if err == nil && (durable == Synced || !f.blank) {
+	if err == nil && (durable == Synced || !f.markerBlank) {
 		err = f.out.Sync()
 	}
 	if err == nil {
-		err = f.blankMark()
+		err = f.clearMarker()
 	}
 	if err != nil {
 		f.Close()
 		return fmt.Errorf("writing checkpoint %s: %w", f.path, err)
 	}
-	f.identityState, f.lacks = identitySaved, false
+	f.identityState, f.dirty = identitySaved, false
 	return nil
 }
 
@@ -184,7 +184,7 @@ const (
 )
 
 // rewrite atomically replaces the file with a full snapshot and syncs it.
-func (f *Writer) rewrite(through watch.Versions) (err error) {
+func (f *Writer) rewrite(versions watch.Versions) (err error) {
 	defer func() {
 		if err != nil {
 			f.Close()
@@ -200,7 +200,7 @@ func (f *Writer) rewrite(through watch.Versions) (err error) {
 		return err
 	}
 	f.out = out
-	size, err := encode(out, &Checkpoint{f.header, f.memory, through, f.objects})
+	size, err := encode(out, &Checkpoint{f.header, f.identity, versions, f.objects})
 	if err != nil {
 		return err
 	}
@@ -213,10 +213,10 @@ func (f *Writer) rewrite(through watch.Versions) (err error) {
 	if err := f.disk.SyncDir(filepath.Dir(f.path)); err != nil {
 		return err
 	}
-	if err := f.blankMark(); err != nil {
+	if err := f.clearMarker(); err != nil {
 		return err
 	}
-	f.size, f.appended, f.identityState, f.lacks = size, 0, identitySaved, false
+	f.size, f.appended, f.identityState, f.dirty = size, 0, identitySaved, false
 	return nil
 }
 
@@ -226,10 +226,10 @@ func (f *Writer) Remove() error {
 	if err := f.disk.Remove(f.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("removing checkpoint: %w", err)
 	}
-	if err := f.removeMark(); err != nil {
+	if err := f.removeMarker(); err != nil {
 		return fmt.Errorf("removing checkpoint marker: %w", err)
 	}
-	if err := f.forgetFindings(); err != nil {
+	if err := f.removeHealth(); err != nil {
 		return fmt.Errorf("removing saved health check results: %w", err)
 	}
 	if err := f.disk.SyncDir(filepath.Dir(f.path)); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -250,7 +250,7 @@ func Read(disk FS, dir, proxy string) (*Checkpoint, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading checkpoint %s: %w", path, err)
 	}
-	m, err := readMark(disk, dir, proxy)
+	m, err := readMarker(disk, dir, proxy)
 	if err != nil {
 		return nil, err
 	}

@@ -13,7 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-func TestFileSurvivesATornTailAndNotDamage(t *testing.T) {
+func TestParseToleratesTruncationButNotCorruption(t *testing.T) {
 	dir := t.TempDir()
 	f := NewWriter(OS{}, dir, Header{Proxy: "p", Pool: "edge"})
 	defer f.Close()
@@ -52,7 +52,7 @@ func TestFileSurvivesATornTailAndNotDamage(t *testing.T) {
 	}
 }
 
-func TestFileIsWrittenAnewWhenItGrows(t *testing.T) {
+func TestCheckpointIsCompacted(t *testing.T) {
 	dir := t.TempDir()
 	f := NewWriter(OS{}, dir, Header{Proxy: "p", Pool: "edge"})
 	defer f.Close()
@@ -77,7 +77,7 @@ func TestFileIsWrittenAnewWhenItGrows(t *testing.T) {
 	}
 }
 
-func TestWhatWasFoundIsWrittenOnceAChange(t *testing.T) {
+func TestSaveHealthWritesOnlyChanges(t *testing.T) {
 	dir := t.TempDir()
 	var down []lb.Probe
 	for i := range 20 {
@@ -100,7 +100,7 @@ func TestWhatWasFoundIsWrittenOnceAChange(t *testing.T) {
 	for range 10 {
 		keep(false, "without a change")
 	}
-	if err := f.forgetFindings(); err != nil {
+	if err := f.removeHealth(); err != nil {
 		t.Fatal(err)
 	}
 	keep(true, "after removal")

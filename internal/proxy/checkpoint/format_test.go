@@ -15,9 +15,9 @@ import (
 )
 
 // sampleCheckpoint returns a checkpoint file with two batches.
-func lastGoodText(t testing.TB) []byte {
+func sampleCheckpoint(t testing.TB) []byte {
 	dir := t.TempDir()
-	f := NewWriter(OS{}, dir, Header{Proxy: "edge-1", Pool: "edge", HubUID: "h", ProxyUID: "p", Boot: "b"})
+	f := NewWriter(OS{}, dir, Header{Proxy: "edge-1", Pool: "edge", HubUID: "h", ProxyUID: "p", InstanceID: "b"})
 	defer f.Close()
 	l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 	for n, batch := range [][]watch.Change{
@@ -37,8 +37,8 @@ func lastGoodText(t testing.TB) []byte {
 
 // FuzzCheckpoint checks that any accepted input round-trips, and that a partial last line is
 // ignored.
-func FuzzLastGoodFile(f *testing.F) {
-	text := lastGoodText(f)
+func FuzzCheckpoint(f *testing.F) {
+	text := sampleCheckpoint(f)
 	f.Add(text, uint16(0))
 	f.Add(text, uint16(7))
 	f.Add([]byte(`{"kind":"tenants","data":null}`), uint16(1))
@@ -47,7 +47,7 @@ func FuzzLastGoodFile(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text []byte, torn uint16) {
 		for _, input := range [][]byte{text, appendBatch(valid, string(text), "{}")} {
 			if g, err := parse(input); err == nil {
-				mustReadAgain(t, g)
+				expectRoundTrip(t, g)
 			}
 		}
 		whole := text[:len(text)-min(int(torn), len(text))]
@@ -62,7 +62,7 @@ func FuzzLastGoodFile(f *testing.F) {
 	})
 }
 
-func mustReadAgain(t *testing.T, g *Checkpoint) {
+func expectRoundTrip(t *testing.T, g *Checkpoint) {
 	var text bytes.Buffer // Real files would slow down fuzzing.
 	for c := range g.Objects.All {
 		if watch.KeyOf(c.Object) != c.Key {
@@ -85,7 +85,7 @@ func appendBatch(text []byte, records, commit string) []byte {
 }
 
 func TestReaderSkipsUnknownKinds(t *testing.T) {
-	g, err := parse(appendBatch(lastGoodText(t),
+	g, err := parse(appendBatch(sampleCheckpoint(t),
 		`{"kind":"widgets","data":[1]}`+"\n"+`{"kind":"tenants","data":{"metadata":{"name":"shop"}}}`,
 		`{"versions":{"widgets":"8","tenants":"9"},"hub":{"hubUID":"h"}}`))
 	if err != nil || len(g.Objects[watch.Tenants]) != 1 || len(g.Objects[watch.Addresses]) != 1 || g.Versions[watch.Tenants] != "9" || g.Hub.HubUID != "h" {

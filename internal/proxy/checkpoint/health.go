@@ -20,18 +20,18 @@ func HealthPath(dir, proxy string) string { return filepath.Join(dir, proxy+".un
 
 // SaveHealth writes the failing probes in h if they have changed.
 func (f *Writer) SaveHealth(h lb.Health) error {
-	found := h.Unhealthy()
-	slices.SortFunc(found, compareProbes)
-	if f.found != nil && slices.Equal(*f.found, found) {
+	probes := h.Unhealthy()
+	slices.SortFunc(probes, compareProbes)
+	if f.savedHealth != nil && slices.Equal(*f.savedHealth, probes) {
 		return nil
 	}
-	f.found = &found // A failed write is not retried until the next change.
+	f.savedHealth = &probes // A failed write is not retried until the next change.
 	path := HealthPath(filepath.Dir(f.path), f.header.Proxy)
-	b, err := json.Marshal(found)
+	b, err := json.Marshal(probes)
 	if err == nil {
 		err = replaceFile(f.disk, path, b, Buffered)
 	}
-	if errors.Is(err, fs.ErrNotExist) && len(found) == 0 {
+	if errors.Is(err, fs.ErrNotExist) && len(probes) == 0 {
 		return nil // The first checkpoint write creates the directory.
 	}
 	if err != nil {
@@ -40,8 +40,8 @@ func (f *Writer) SaveHealth(h lb.Health) error {
 	return nil
 }
 
-func (f *Writer) forgetFindings() error {
-	f.found = nil
+func (f *Writer) removeHealth() error {
+	f.savedHealth = nil
 	err := f.disk.Remove(HealthPath(filepath.Dir(f.path), f.header.Proxy))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -56,11 +56,11 @@ func ReadHealth(disk FS, dir, proxy string) ([]lb.Probe, error) {
 	if err != nil {
 		return nil, err
 	}
-	var found []lb.Probe
-	if err := json.Unmarshal(b, &found); err != nil {
+	var probes []lb.Probe
+	if err := json.Unmarshal(b, &probes); err != nil {
 		return nil, fmt.Errorf("decoding saved health check results: %w", err)
 	}
-	return found, nil
+	return probes, nil
 }
 
 func compareProbes(a, b lb.Probe) int {

@@ -19,7 +19,7 @@ import (
 
 // markerSize is one file system block. The content fits in the first sector, which is written
 // atomically.
-const markSize = 4096
+const markerSize = 4096
 
 // MarkerPath returns the path of a proxy's marker file.
 func MarkerPath(dir, proxy string) string { return filepath.Join(dir, proxy+".marker") }
@@ -28,8 +28,8 @@ func MarkerPath(dir, proxy string) string { return filepath.Join(dir, proxy+".ma
 // checkpoint is missing changes, the identity is flagged as stale. It does nothing if neither file
 // exists.
 func (f *Writer) WriteMarker() error {
-	m := f.memory
-	m.Stale = m.Stale || f.lacks
+	m := f.identity
+	m.Stale = m.Stale || f.dirty
 	if f.marked == m {
 		return nil
 	}
@@ -37,7 +37,7 @@ func (f *Writer) WriteMarker() error {
 	if err != nil {
 		return err
 	}
-	err = f.overwriteMark(b)
+	err = f.overwriteMarker(b)
 	if errors.Is(err, fs.ErrNotExist) {
 		if _, none := f.disk.Size(f.path); errors.Is(none, fs.ErrNotExist) {
 			return nil
@@ -51,25 +51,25 @@ func (f *Writer) WriteMarker() error {
 }
 
 // clearMarker blanks the marker, creating it if needed. The checkpoint must already be synced.
-func (f *Writer) blankMark() error {
-	if f.blank {
+func (f *Writer) clearMarker() error {
+	if f.markerBlank {
 		return nil
 	}
-	err := f.overwriteMark(nil)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errNoMark) {
-		err = f.makeMark()
+	err := f.overwriteMarker(nil)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errMarkerSize) {
+		err = f.createMarker()
 	}
 	if err != nil {
 		return fmt.Errorf("writing checkpoint marker: %w", err)
 	}
-	f.blank, f.marked = true, watch.HubIdentity{}
+	f.markerBlank, f.marked = true, watch.HubIdentity{}
 	return nil
 }
 
-var errNoMark = errors.New("marker file has an unexpected size")
+var errMarkerSize = errors.New("marker file has an unexpected size")
 
 // overwriteMarker writes text to the existing marker without allocating disk space.
-func (f *Writer) overwriteMark(text []byte) (err error) {
+func (f *Writer) overwriteMarker(text []byte) (err error) {
 	path := MarkerPath(filepath.Dir(f.path), f.header.Proxy)
 	out, err := f.disk.OpenFile(path, os.O_WRONLY)
 	if err != nil {
@@ -78,10 +78,10 @@ func (f *Writer) overwriteMark(text []byte) (err error) {
 	defer func() { err = errors.Join(err, out.Close()) }()
 	if size, err := f.disk.Size(path); err != nil {
 		return err
-	} else if size != markSize || len(text) > markSize {
-		return errNoMark
+	} else if size != markerSize || len(text) > markerSize {
+		return errMarkerSize
 	}
-	f.blank, f.marked = false, watch.HubIdentity{} // The content is unknown until the write completes.
+	f.markerBlank, f.marked = false, watch.HubIdentity{} // The content is unknown until the write completes.
 	if _, err := out.Write(padded(text)); err != nil {
 		return err
 	}
@@ -89,15 +89,15 @@ func (f *Writer) overwriteMark(text []byte) (err error) {
 }
 
 func padded(text []byte) []byte {
-	return append(text, bytes.Repeat([]byte(" "), markSize-len(text))...)
+	return append(text, bytes.Repeat([]byte(" "), markerSize-len(text))...)
 }
 
-func (f *Writer) makeMark() error {
+func (f *Writer) createMarker() error {
 	return replaceFile(f.disk, MarkerPath(filepath.Dir(f.path), f.header.Proxy), padded(nil), Synced)
 }
 
-func (f *Writer) removeMark() error {
-	f.blank, f.marked = false, watch.HubIdentity{}
+func (f *Writer) removeMarker() error {
+	f.markerBlank, f.marked = false, watch.HubIdentity{}
 	err := f.disk.Remove(MarkerPath(filepath.Dir(f.path), f.header.Proxy))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -106,7 +106,7 @@ func (f *Writer) removeMark() error {
 }
 
 // readMarker returns nil if the marker is blank or does not exist.
-func readMark(disk FS, dir, proxy string) (*watch.HubIdentity, error) {
+func readMarker(disk FS, dir, proxy string) (*watch.HubIdentity, error) {
 	path := MarkerPath(dir, proxy)
 	b, err := disk.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {

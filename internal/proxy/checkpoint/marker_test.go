@@ -15,11 +15,11 @@ import (
 )
 
 // FuzzMarkerAndHealth checks that any accepted marker or health file round-trips.
-func FuzzBesideTheLastGoodFile(f *testing.F) {
+func FuzzMarkerAndHealth(f *testing.F) {
 	dir := f.TempDir()
 	written := NewWriter(OS{}, dir, Header{Proxy: "edge-1"})
 	p := lb.Probe{Address: netip.MustParseAddr("192.0.2.1")}
-	if err := errors.Join(written.makeMark(), written.overwriteMark([]byte(`{"hubUID":"x"}`)), written.SaveHealth(lb.HealthWithUnhealthy([]lb.Probe{p}))); err != nil {
+	if err := errors.Join(written.createMarker(), written.overwriteMarker([]byte(`{"hubUID":"x"}`)), written.SaveHealth(lb.HealthWithUnhealthy([]lb.Probe{p}))); err != nil {
 		f.Fatal(err)
 	}
 	for _, path := range []string{MarkerPath(dir, "edge-1"), HealthPath(dir, "edge-1")} {
@@ -40,54 +40,54 @@ func FuzzBesideTheLastGoodFile(f *testing.F) {
 				t.Fatal(err)
 			}
 		}
-		mark, err := readMark(OS{}, dir, "edge-1")
+		mark, err := readMarker(OS{}, dir, "edge-1")
 		if err != nil && mark != nil {
 			t.Fatalf("got error %v together with result %+v", err, mark)
 		}
 		if mark != nil {
-			if err := file.makeMark(); err != nil {
+			if err := file.createMarker(); err != nil {
 				t.Fatal(err)
 			}
-			file.memory = *mark
+			file.identity = *mark
 			if err := file.WriteMarker(); err == nil { // It fails if the identity exceeds the marker's size.
-				again, err := readMark(OS{}, dir, "edge-1")
+				again, err := readMarker(OS{}, dir, "edge-1")
 				if err != nil || again == nil && *mark != (watch.HubIdentity{}) || again != nil && *again != *mark {
 					t.Fatalf("read %+v, then %+v, %v", mark, again, err)
 				}
 			}
 		}
-		found, err := ReadHealth(OS{}, dir, "edge-1")
-		if err != nil && found != nil {
-			t.Fatalf("got error %v together with result %+v", err, found)
+		probes, err := ReadHealth(OS{}, dir, "edge-1")
+		if err != nil && probes != nil {
+			t.Fatalf("got error %v together with result %+v", err, probes)
 		}
 		if err != nil {
 			return
 		}
-		known := lb.HealthWithUnhealthy(found)
+		known := lb.HealthWithUnhealthy(probes)
 		if err := file.SaveHealth(known); err != nil {
 			t.Fatal(err)
 		}
 		again, err := ReadHealth(OS{}, dir, "edge-1")
-		slices.SortFunc(found, compareProbes)
-		if err != nil || !slices.Equal(slices.Compact(found), again) {
-			t.Fatalf("read %+v, then %+v, %v", found, again, err)
+		slices.SortFunc(probes, compareProbes)
+		if err != nil || !slices.Equal(slices.Compact(probes), again) {
+			t.Fatalf("read %+v, then %+v, %v", probes, again, err)
 		}
 	})
 }
 
 // A marker overrides the checkpoint's identity until the next write, and is removed with the
 // checkpoint.
-func TestAMark(t *testing.T) {
+func TestMarker(t *testing.T) {
 	dir := t.TempDir()
 	f := NewWriter(OS{}, dir, Header{Proxy: "edge-1"})
-	f.SetIdentity(watch.HubIdentity{HubUID: "hub", Seq: 5})
-	changed := watch.HubIdentity{HubUID: "hub", Seq: 5, Frozen: v1alpha1.ReasonHubRestored, Restored: true}
+	f.SetIdentity(watch.HubIdentity{HubUID: "hub", Sequence: 5})
+	changed := watch.HubIdentity{HubUID: "hub", Sequence: 5, Frozen: v1alpha1.ReasonHubRestored, Restored: true}
 	holds := func(want watch.HubIdentity) {
 		t.Helper()
 		if g, err := Read(OS{}, dir, "edge-1"); err != nil || g.Hub != want {
 			t.Errorf("identity = %+v, %v; want %+v", g.Hub, err, want)
 		}
-		if s, err := os.Stat(MarkerPath(dir, "edge-1")); err != nil || s.Size() != markSize {
+		if s, err := os.Stat(MarkerPath(dir, "edge-1")); err != nil || s.Size() != markerSize {
 			t.Errorf("marker is missing or has the wrong size: %v, %v", s, err)
 		}
 	}
@@ -104,8 +104,8 @@ func TestAMark(t *testing.T) {
 		}
 	}
 	write()
-	holds(f.memory)
-	same := f.memory
+	holds(f.identity)
+	same := f.identity
 	f.SetIdentity(changed)
 	mark()
 	holds(changed)
@@ -134,7 +134,7 @@ func TestAMark(t *testing.T) {
 	// Without a checkpoint, WriteMarker does nothing.
 	f.SetIdentity(changed)
 	mark()
-	if _, err := readMark(OS{}, dir, "edge-1"); err != nil {
+	if _, err := readMarker(OS{}, dir, "edge-1"); err != nil {
 		t.Error(err)
 	}
 }

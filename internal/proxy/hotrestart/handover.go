@@ -69,29 +69,29 @@ func (p *Process) Handshake(ctx context.Context, c *wire.Conn, rejectDecommissio
 	if err != nil {
 		return hello, err
 	}
-	because := ""
-	switch _, inside := p.Dataplane.(dataplane.Heritable); {
-	case hello.Step == StepLeave:
-		if because = rejectDecommission(ctx, hello); because == "" {
+	reason := ""
+	switch _, supported := p.Dataplane.(dataplane.HotRestarter); {
+	case hello.Step == StepDecommission:
+		if reason = rejectDecommission(ctx, hello); reason == "" {
 			return hello, nil
 		}
 	case hello.Step != StepHello:
 		return hello, fmt.Errorf("got message %q, want %q", hello.Step, StepHello)
-	case !inside:
-		because = "the data plane does not support hot restarts; stop the running process first"
+	case !supported:
+		reason = "the data plane does not support hot restarts; stop the running process first"
 	case hello.Version != ProtocolVersion:
-		because = fmt.Sprintf("the running process uses hot restart protocol version %d, not %d", ProtocolVersion, hello.Version)
+		reason = fmt.Sprintf("the running process uses hot restart protocol version %d, not %d", ProtocolVersion, hello.Version)
 	case hello.Proxy != p.Name || hello.Pool != p.Pool:
-		because = fmt.Sprintf("the running process is proxy %s in pool %s, not %s in pool %s", p.Name, p.Pool, hello.Proxy, hello.Pool)
+		reason = fmt.Sprintf("the running process is proxy %s in pool %s, not %s in pool %s", p.Name, p.Pool, hello.Proxy, hello.Pool)
 	case hello.Dataplane != p.Dataplane.Name():
-		because = fmt.Sprintf("the running process uses data plane %s, not %s", p.Dataplane.Name(), hello.Dataplane)
+		reason = fmt.Sprintf("the running process uses data plane %s, not %s", p.Dataplane.Name(), hello.Dataplane)
 	default:
-		p.Logger.Info("new process requested a hot restart", "instanceID", hello.Boot, "version", hello.Version)
+		p.Logger.Info("new process requested a hot restart", "instanceID", hello.InstanceID, "version", hello.Version)
 		return hello, nil
 	}
 	c.SetDeadline(time.Now().Add(StepTimeout))
-	c.Send(Message{Step: StepRefused, Reason: because})
-	return hello, fmt.Errorf("rejected %s request: %s", hello.Step, because)
+	c.Send(Message{Step: StepRejected, Reason: reason})
+	return hello, fmt.Errorf("rejected %s request: %s", hello.Step, reason)
 }
 
 // Snapshot is the state of the old process while its loop and reporter are paused.
@@ -105,26 +105,26 @@ type Snapshot struct {
 
 // HandOver passes the listeners and UDP flows to the new process within HandoverTimeout. The loop
 // and the reporter must be paused. After an error, the caller can resume serving.
-func (p *Process) HandOver(c *wire.Conn, dp dataplane.Heritable, s Snapshot) error {
+func (p *Process) HandOver(c *wire.Conn, dp dataplane.HotRestarter, s Snapshot) error {
 	if !s.Persisted {
-		c.Send(Message{Step: StepRefused, Reason: "the running process cannot write its checkpoint"})
+		c.Send(Message{Step: StepRejected, Reason: "the running process cannot write its checkpoint"})
 		return fmt.Errorf("cannot write the checkpoint for the new process")
 	}
 	listeners := dp.Listeners()
 	c.SetDeadline(time.Now().Add(HandoverTimeout))
-	if err := sendParts(c, stepListeners, listeners); err != nil {
+	if err := sendSockets(c, stepListeners, listeners); err != nil {
 		return fmt.Errorf("sending listeners to the new process: %w", err)
 	}
-	if err := c.Send(Message{Step: StepHanded, Serves: s.Serving, Unhealthy: s.Unhealthy}); err != nil {
+	if err := c.Send(Message{Step: StepListenersDone, Serving: s.Serving, Unhealthy: s.Unhealthy}); err != nil {
 		return fmt.Errorf("sending listeners to the new process: %w", err)
 	}
 	if _, err := Expect(c, StepReady); err != nil {
 		return fmt.Errorf("waiting for the new process: %w", err)
 	}
 	flows := dp.Suspend()
-	err := sendParts(c, stepFlows, flows)
+	err := sendSockets(c, stepFlows, flows)
 	if err == nil {
-		err = c.Send(Message{Step: stepFlowed})
+		err = c.Send(Message{Step: stepFlowsDone})
 	}
 	if err == nil {
 		_, err = Expect(c, stepServing)
@@ -140,18 +140,18 @@ func (p *Process) HandOver(c *wire.Conn, dp dataplane.Heritable, s Snapshot) err
 
 // ReportOpen sends the counts of open connections to the new process whenever they change. It
 // returns true when none remain, or false when ctx is done.
-func ReportOpen(ctx context.Context, c *wire.Conn, dp dataplane.Heritable) bool {
-	var told dataplane.Open
-	heard := true
+func ReportOpen(ctx context.Context, c *wire.Conn, dp dataplane.HotRestarter) bool {
+	var sent dataplane.OpenConnections
+	connected := true
 	tick := time.NewTicker(PollInterval)
 	defer tick.Stop()
 	for {
-		open := dp.Open()
-		if heard && !reflect.DeepEqual(open, told) {
+		open := dp.OpenConnections()
+		if connected && !reflect.DeepEqual(open, sent) {
 			c.SetDeadline(time.Now().Add(StepTimeout))
-			heard = c.Send(Message{Step: StepOpen, Open: &open}) == nil
+			connected = c.Send(Message{Step: StepConnections, Open: &open}) == nil
 			c.SetDeadline(time.Time{})
-			told = open
+			sent = open
 		}
 		if open.Empty() {
 			return true
@@ -166,11 +166,11 @@ func ReportOpen(ctx context.Context, c *wire.Conn, dp dataplane.Heritable) bool 
 
 // TransferLock completes the hot restart. It passes the lock's file descriptor to the new process,
 // so that no third process can acquire the lock in between.
-func (p *Process) TransferLock(c *wire.Conn, dp dataplane.Heritable, held *os.File) {
-	open := dp.Open()
-	m, files := Message{Step: StepYours, Open: &open}, []int(nil)
-	if held != nil {
-		m.Parts, files = []string{"lock"}, []int{int(held.Fd())}
+func (p *Process) TransferLock(c *wire.Conn, dp dataplane.HotRestarter, lockFile *os.File) {
+	open := dp.OpenConnections()
+	m, files := Message{Step: StepComplete, Open: &open}, []int(nil)
+	if lockFile != nil {
+		m.Files, files = []string{"lock"}, []int{int(lockFile.Fd())}
 	}
 	c.SetDeadline(time.Now().Add(StepTimeout))
 	if err := c.Send(m, files...); err != nil {
@@ -183,6 +183,6 @@ func Reject(c *wire.Conn) {
 	defer c.Close()
 	c.SetDeadline(time.Now().Add(StepTimeout))
 	if _, _, err := Receive(c); err == nil {
-		c.Send(Message{Step: StepRefused, Reason: "the proxy is being decommissioned; retry after its process has exited"})
+		c.Send(Message{Step: StepRejected, Reason: "the proxy is being decommissioned; retry after its process has exited"})
 	}
 }

@@ -15,7 +15,7 @@ var ErrLocked = errors.New("another proxy process is running with the same name 
 
 // Lock acquires the exclusive right to write the proxy's checkpoint and status. The lock is
 // released when the returned file is closed or the process exits.
-func Lock(ctx context.Context, dir, proxy string, within time.Duration) (*os.File, error) {
+func Lock(ctx context.Context, dir, proxy string, timeout time.Duration) (*os.File, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("creating the state directory: %w", err)
 	}
@@ -28,7 +28,7 @@ func Lock(ctx context.Context, dir, proxy string, within time.Duration) (*os.Fil
 		f.Close()
 		return nil, fmt.Errorf("locking the state directory: %w", err)
 	}
-	for until := time.Now().Add(within); ; {
+	for until := time.Now().Add(timeout); ; {
 		var failed error
 		err := raw.Control(func(fd uintptr) { failed = unix.Flock(int(fd), unix.LOCK_EX|unix.LOCK_NB) })
 		switch {

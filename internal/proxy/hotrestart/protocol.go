@@ -56,38 +56,38 @@ type Process struct {
 type Step string
 
 const (
-	StepHello     Step = "hello"
-	StepRefused   Step = "rejected"
-	stepListeners Step = "listeners"
-	StepHanded    Step = "listenersDone"
-	StepReady     Step = "ready"
-	stepFlows     Step = "flows"
-	stepFlowed    Step = "flowsDone"
-	stepServing   Step = "serving"
-	StepYours     Step = "complete"
-	StepOpen      Step = "connections"
-	StepLeave     Step = "decommission"
-	StepLeft      Step = "decommissioned"
+	StepHello          Step = "hello"
+	StepRejected       Step = "rejected"
+	stepListeners      Step = "listeners"
+	StepListenersDone  Step = "listenersDone"
+	StepReady          Step = "ready"
+	stepFlows          Step = "flows"
+	stepFlowsDone      Step = "flowsDone"
+	stepServing        Step = "serving"
+	StepComplete       Step = "complete"
+	StepConnections    Step = "connections"
+	StepDecommission   Step = "decommission"
+	StepDecommissioned Step = "decommissioned"
 )
 
 // Message is a protocol message. Step determines which fields are set.
 type Message struct {
 	Step Step `json:"step"`
 	// These fields identify the new process in StepHello.
-	Version   int    `json:"version,omitempty"`
-	Proxy     string `json:"proxy,omitempty"`
-	Pool      string `json:"pool,omitempty"`
-	Dataplane string `json:"dataplane,omitempty"`
-	Boot      string `json:"instanceID,omitempty"`
+	Version    int    `json:"version,omitempty"`
+	Proxy      string `json:"proxy,omitempty"`
+	Pool       string `json:"pool,omitempty"`
+	Dataplane  string `json:"dataplane,omitempty"`
+	InstanceID string `json:"instanceID,omitempty"`
 	// Reason is the error message in StepRejected and StepDecommissioned.
 	Reason string `json:"reason,omitempty"`
 	// Files describes each attached file descriptor: a listener, a UDP flow or the lock.
-	Parts []string `json:"files,omitempty"`
+	Files []string `json:"files,omitempty"`
 	// Serving and Unhealthy carry the old process's Snapshot in StepListenersDone.
-	Serves    bool       `json:"serving,omitempty"`
+	Serving   bool       `json:"serving,omitempty"`
 	Unhealthy []lb.Probe `json:"unhealthy,omitempty"`
 	// Open holds the old process's connection counts in StepComplete and StepConnections.
-	Open *dataplane.Open `json:"connections,omitempty"`
+	Open *dataplane.OpenConnections `json:"connections,omitempty"`
 	// Timeout and Force are the options of StepDecommission. Count is the number of open connections
 	// during decommissioning.
 	Timeout time.Duration `json:"timeout,omitempty"`
@@ -104,7 +104,7 @@ func SocketName(proxy string) string { return proxy + ".sock" }
 // Receive reads one message and its file descriptors, which the caller must close.
 func Receive(c *wire.Conn) (Message, []int, error) {
 	var m Message
-	files, err := c.Receive(&m, func() int { return len(m.Parts) })
+	files, err := c.Receive(&m, func() int { return len(m.Files) })
 	return m, files, err
 }
 
@@ -133,44 +133,44 @@ func CloseFiles(fds []int) {
 	}
 }
 
-func sendParts(c *wire.Conn, as Step, parts []dataplane.Part) error {
-	for len(parts) > 0 {
-		n := min(len(parts), wire.MaxFiles)
-		m := Message{Step: as}
+func sendSockets(c *wire.Conn, step Step, sockets []dataplane.SocketFile) error {
+	for len(sockets) > 0 {
+		n := min(len(sockets), wire.MaxFiles)
+		m := Message{Step: step}
 		fds := make([]int, n)
-		for i, p := range parts[:n] {
-			m.Parts = append(m.Parts, p.What)
+		for i, p := range sockets[:n] {
+			m.Files = append(m.Files, p.Metadata)
 			fds[i] = p.FD
 		}
 		if err := c.Send(m, fds...); err != nil {
 			return err
 		}
-		parts = parts[n:]
+		sockets = sockets[n:]
 	}
 	return nil
 }
 
 // receiveSockets collects the sockets from consecutive messages with the given step. It also
 // returns the first message with a different step.
-func receiveParts(c *wire.Conn, of Step) (parts []dataplane.Part, last Message, err error) {
+func receiveSockets(c *wire.Conn, step Step) (sockets []dataplane.SocketFile, last Message, err error) {
 	for {
 		m, files, err := Receive(c)
 		if err != nil {
-			closeParts(parts)
+			closeSockets(sockets)
 			return nil, m, err
 		}
-		if m.Step != of {
+		if m.Step != step {
 			CloseFiles(files)
-			return parts, m, nil
+			return sockets, m, nil
 		}
-		for i, what := range m.Parts {
-			parts = append(parts, dataplane.Part{What: what, FD: files[i]})
+		for i, metadata := range m.Files {
+			sockets = append(sockets, dataplane.SocketFile{Metadata: metadata, FD: files[i]})
 		}
 	}
 }
 
-func closeParts(parts []dataplane.Part) {
-	for _, p := range parts {
+func closeSockets(sockets []dataplane.SocketFile) {
+	for _, p := range sockets {
 		unix.Close(p.FD)
 	}
 }

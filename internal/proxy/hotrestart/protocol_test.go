@@ -22,16 +22,16 @@ func openFiles(t testing.TB) int {
 
 // FuzzHandover checks that arbitrary input yields only valid file descriptors and leaks none.
 func FuzzHandover(f *testing.F) {
-	said := func(body string) []byte {
+	frame := func(body string) []byte {
 		return append([]byte{0, 0, byte(len(body) >> 8), byte(len(body))}, body...)
 	}
 	f.Add([]byte{}, uint8(0))
 	f.Add([]byte{255, 255, 255, 255, '{'}, uint8(1))
-	f.Add(append(said(`{"step":"listeners","files":["a","b"]}`), said(`{"step":"listenersDone","serving":true,"unhealthy":[{}]}`)...), uint8(2))
-	f.Add(append(said(`{"step":"listeners","files":["a","b"]}`), said(`{"step":"complete","files":["x"],"connections":{"Targets":[{}]}}`)...), uint8(3))
-	f.Add(said(`{"step":"listeners","files":["a","b","c"]}`), uint8(2))
-	f.Add(said(`{"step":7}`), uint8(1))
-	f.Add(said(`null`), uint8(1))
+	f.Add(append(frame(`{"step":"listeners","files":["a","b"]}`), frame(`{"step":"listenersDone","serving":true,"unhealthy":[{}]}`)...), uint8(2))
+	f.Add(append(frame(`{"step":"listeners","files":["a","b"]}`), frame(`{"step":"complete","files":["x"],"connections":{"Targets":[{}]}}`)...), uint8(3))
+	f.Add(frame(`{"step":"listeners","files":["a","b","c"]}`), uint8(2))
+	f.Add(frame(`{"step":7}`), uint8(1))
+	f.Add(frame(`null`), uint8(1))
 	dir := f.TempDir()
 	l, err := wire.Listen(dir, "x.sock")
 	if err != nil {
@@ -39,15 +39,15 @@ func FuzzHandover(f *testing.F) {
 	}
 	f.Cleanup(func() { l.Close() })
 	f.Fuzz(func(t *testing.T, text []byte, files uint8) {
-		before := openFiles(t)
-		mustHear(t, l, dir, text, int(files%16))
-		if after := openFiles(t); after != before {
-			t.Fatalf("got %d open files, want %d", after, before)
+		old := openFiles(t)
+		checkReceive(t, l, dir, text, int(files%16))
+		if after := openFiles(t); after != old {
+			t.Fatalf("got %d open files, want %d", after, old)
 		}
 	})
 }
 
-func mustHear(t *testing.T, l *wire.Listener, dir string, text []byte, files int) {
+func checkReceive(t *testing.T, l *wire.Listener, dir string, text []byte, files int) {
 	raw, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: dir + "/x.sock", Net: "unix"})
 	if err != nil {
 		t.Fatal(err)
@@ -61,21 +61,21 @@ func mustHear(t *testing.T, l *wire.Listener, dir string, text []byte, files int
 	if err := c.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
 		t.Fatal(err)
 	}
-	said := make(chan error, 1)
-	go func() { said <- sayRaw(raw, text, files) }()
+	sent := make(chan error, 1)
+	go func() { sent <- sendRaw(raw, text, files) }()
 	defer func() {
 		c.Close()
-		<-said // The send may fail because the receiver closed early.
+		<-sent // The send may fail because the receiver closed early.
 	}()
-	parts, last, err := receiveParts(c, stepListeners)
-	defer closeParts(parts)
-	if err != nil && len(parts) > 0 {
-		t.Fatalf("got error %v together with %d sockets", err, len(parts))
+	sockets, last, err := receiveSockets(c, stepListeners)
+	defer closeSockets(sockets)
+	if err != nil && len(sockets) > 0 {
+		t.Fatalf("got error %v together with %d sockets", err, len(sockets))
 	}
 	if err == nil && last.Step == stepListeners {
 		t.Fatalf("last message = %+v, want a different step", last)
 	}
-	for _, p := range parts {
+	for _, p := range sockets {
 		if p.FD <= 0 {
 			t.Fatalf("invalid file descriptor in %+v", p)
 		}
@@ -86,7 +86,7 @@ func mustHear(t *testing.T, l *wire.Listener, dir string, text []byte, files int
 }
 
 // sendRaw sends text with the given number of file descriptors, and closes c.
-func sayRaw(c *net.UnixConn, text []byte, files int) error {
+func sendRaw(c *net.UnixConn, text []byte, files int) error {
 	defer c.Close()
 	if len(text) == 0 {
 		return nil

@@ -27,7 +27,7 @@ func LoadBalancer(namespace, name, address string) (*clusterv1.LoadBalancer, *v1
 		}, &v1alpha1.Address{
 			ObjectMeta: metav1.ObjectMeta{Name: address, UID: types.UID("a-" + address), Generation: 1},
 			Spec: v1alpha1.AddressSpec{
-				Address: address, Pool: "public", ProxyPool: "edge", Phase: v1alpha1.AddressGranted,
+				Address: address, Pool: "public", ProxyPool: "edge", Phase: v1alpha1.AddressAllocated,
 				Holders: []v1alpha1.Holder{{Namespace: namespace, Name: name, Ports: []string{"TCP/80"}}},
 			},
 		}

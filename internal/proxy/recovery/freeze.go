@@ -42,17 +42,17 @@ const (
 //
 // Until the hub has allocated every served address, the proxy acknowledges nothing and serves no
 // new addresses or namespaces.
-type catchUp struct {
-	phase Phase
-	era   int
+type resyncState struct {
+	phase      Phase
+	generation int
 	// observed holds the hub's objects until the phase is InSync.
-	heard watch.Objects
+	observed watch.Objects
 	// frozen describes the hub restore or replacement, or is nil if there was none.
 	frozen *watch.HubChange
 	// pending and resynced are the namespaces before and after their resync. Both are nil while
 	// listing.
-	still, thawed map[string]bool
-	disputed
+	pending, resynced map[string]bool
+	allocationDiff
 	// state is the snapshot that Frozen returns. It is replaced on every change.
 	state *Frozen
 }
@@ -62,7 +62,7 @@ type Frozen struct {
 	watch.HubChange
 	Phase Phase
 	// Claims lists, by namespace, the served addresses that the hub has not allocated.
-	Claims map[string][]v1alpha1.ServedAddress
+	Claims map[string][]v1alpha1.AddressClaim
 	// Namespaces lists, in order, the namespaces that have not resynchronized yet.
 	Namespaces []string
 }
@@ -74,31 +74,31 @@ func (p *Store) InSync() bool { return p.phase == InSync }
 func (p *Store) Frozen() *Frozen { return p.state }
 
 // Generation returns the watch generation of the last update.
-func (p *Store) Generation() int { return p.era }
+func (p *Store) Generation() int { return p.generation }
 
 // Epoch returns the last hub epoch that the Store adopted.
 func (p *Store) Epoch() int64 { return p.epoch }
 
 // ResyncedEpoch returns the epoch of the last resync, or 0 if there was none.
-func (p *Store) ResyncedEpoch() int64 { return p.witnessed }
+func (p *Store) ResyncedEpoch() int64 { return p.resyncedEpoch }
 
 // Apply processes an update and returns the resulting changes to the effective objects.
 func (p *Store) Apply(d watch.Update) []watch.Change {
 	var out []watch.Change
-	if d.Generation != p.era || p.phase == Idle {
+	if d.Generation != p.generation || p.phase == Idle {
 		if p.InSync() {
-			out = p.follow(d.Earlier)
+			out = p.applyChanges(d.Earlier)
 		}
-		p.catchUp = catchUp{phase: Listing, era: d.Generation, heard: watch.NewObjects(), frozen: d.Frozen}
-		for r := range p.held {
-			clear(p.held[r]) // The resync decides again which objects to retain.
+		p.resyncState = resyncState{phase: Listing, generation: d.Generation, observed: watch.NewObjects(), frozen: d.Frozen}
+		for r := range p.retained {
+			clear(p.retained[r]) // The resync decides again which objects to retain.
 		}
-		p.witnessed = d.ResyncedEpoch
-		p.describe(false)
+		p.resyncedEpoch = d.ResyncedEpoch
+		p.updateState(false)
 	}
 	p.epoch = max(p.epoch, d.Epoch)
 	if p.InSync() {
-		out = append(out, p.follow(d.Changes)...)
+		out = append(out, p.applyChanges(d.Changes)...)
 		for _, c := range d.Changes {
 			if t, ok := c.Object.(*v1alpha1.Tenant); ok {
 				p.epoch = max(p.epoch, t.Status.HubEpoch)
@@ -107,15 +107,15 @@ func (p *Store) Apply(d watch.Update) []watch.Change {
 		return out
 	}
 	for _, c := range d.Changes {
-		p.heard.Apply(c)
+		p.observed.Apply(c)
 	}
 	if !d.Complete {
 		return out
 	}
 	if p.frozen == nil {
-		return append(out, p.caughtUp()...)
+		return append(out, p.finishResync()...)
 	}
-	return append(out, p.thaw(d.Changes)...)
+	return append(out, p.resync(d.Changes)...)
 }
 
 // Versions returns v if the proxy may acknowledge those versions, and empty versions otherwise.
@@ -127,13 +127,13 @@ func (p *Store) Versions(v watch.Versions) watch.Versions {
 }
 
 // finishResync puts all observed objects into effect.
-func (p *Store) caughtUp() []watch.Change {
+func (p *Store) finishResync() []watch.Change {
 	all := p.differences(func(watch.Resource, watch.Key) bool { return true })
-	thawed := p.frozen != nil
-	p.catchUp = catchUp{phase: InSync, era: p.era}
-	out := p.follow(all)
-	if p.epoch = max(p.epoch, highestEpoch(&p.shown)); thawed {
-		p.witnessed = p.epoch
+	resynced := p.frozen != nil
+	p.resyncState = resyncState{phase: InSync, generation: p.generation}
+	out := p.applyChanges(all)
+	if p.epoch = max(p.epoch, highestEpoch(&p.effective)); resynced {
+		p.resyncedEpoch = p.epoch
 	}
 	return out
 }
@@ -141,21 +141,21 @@ func (p *Store) caughtUp() []watch.Change {
 // Unfreeze makes the Store accept the hub's objects as soon as they are listed. It is for fenced
 // proxies, which have no traffic to protect.
 func (p *Store) Unfreeze() {
-	p.frozen, p.state, p.witnessed = nil, nil, 0
+	p.frozen, p.state, p.resyncedEpoch = nil, nil, 0
 }
 
 // differences returns the changes from the effective to the observed objects that match the filter.
-func (p *Store) differences(in func(watch.Resource, watch.Key) bool) []watch.Change {
+func (p *Store) differences(filter func(watch.Resource, watch.Key) bool) []watch.Change {
 	var out []watch.Change
 	for r := range watch.NumResources {
-		for k, o := range p.heard[r] {
+		for k, o := range p.observed[r] {
 			// Compare pointers, because a restored hub can reuse a generation for different content.
-			if p.shown[r][k] != o && in(r, k) {
+			if p.effective[r][k] != o && filter(r, k) {
 				out = append(out, watch.Change{Resource: r, Key: k, Object: o})
 			}
 		}
-		for k := range p.shown[r] {
-			if p.heard[r][k] == nil && in(r, k) {
+		for k := range p.effective[r] {
+			if p.observed[r][k] == nil && filter(r, k) {
 				out = append(out, watch.Change{Resource: r, Key: k, Object: nil})
 			}
 		}
@@ -164,18 +164,18 @@ func (p *Store) differences(in func(watch.Resource, watch.Key) bool) []watch.Cha
 }
 
 // updateState replaces p.state if it is out of date.
-func (p *Store) describe(anew bool) {
+func (p *Store) updateState(claimsChanged bool) {
 	if p.frozen == nil {
 		p.state = nil
 		return
 	}
 	next := &Frozen{HubChange: *p.frozen, Phase: p.phase}
 	if p.phase == ResyncingNamespaces {
-		next.Namespaces = slices.Sorted(maps.Keys(p.still))
+		next.Namespaces = slices.Sorted(maps.Keys(p.pending))
 	} else {
-		next.Claims = p.serves
+		next.Claims = p.claims
 	}
-	if old := p.state; old == nil || anew || old.Phase != next.Phase || !slices.Equal(old.Namespaces, next.Namespaces) {
+	if old := p.state; old == nil || claimsChanged || old.Phase != next.Phase || !slices.Equal(old.Namespaces, next.Namespaces) {
 		p.state = next
 	}
 }
@@ -187,13 +187,13 @@ func (f *Frozen) BlocksAcknowledgement() bool { return f != nil && f.Phase < Res
 // Describe returns the message of the HubChanged condition. missing lists the namespaces that do
 // not exist in the hub or are terminating.
 func (f *Frozen) Describe(missing []string) string {
-	says := f.Message + "; the proxy is serving its last known configuration "
+	message := f.Message + "; the proxy is serving its last known configuration "
 	if f.Stale {
-		says += "(except reallocated addresses) "
+		message += "(except reallocated addresses) "
 	}
 	switch f.Phase {
 	case Idle, Listing:
-		return says + "while it lists the hub's objects again"
+		return message + "while it lists the hub's objects again"
 	case ResyncingAddresses:
 		all := slices.Sorted(maps.Keys(f.Claims))
 		n := 0
@@ -201,17 +201,17 @@ func (f *Frozen) Describe(missing []string) string {
 			n += len(s)
 		}
 		first := f.Claims[all[0]][0]
-		says += fmt.Sprintf("because %d of its addresses, such as %s for %s/%s, are not allocated in the hub; this affects %d namespaces (%s)", n, first.Address, all[0], first.LoadBalancer, len(all), some(all))
+		message += fmt.Sprintf("because %d of its addresses, such as %s for %s/%s, are not allocated in the hub; this affects %d namespaces (%s)", n, first.Address, all[0], first.LoadBalancer, len(all), joinNames(all))
 		if len(missing) > 0 {
-			return says + fmt.Sprintf("; the manager will restore the allocations, but some namespaces are missing or terminating (%s): recreate them and their Tenants", some(missing))
+			return message + fmt.Sprintf("; the manager will restore the allocations, but some namespaces are missing or terminating (%s): recreate them and their Tenants", joinNames(missing))
 		}
-		return says + "; the manager will restore the allocations"
+		return message + "; the manager will restore the allocations"
 	}
-	return says + fmt.Sprintf("in %d namespaces (%s) whose agents have not resynchronized; check that the agents are running and their Tenants exist", len(f.Namespaces), some(f.Namespaces))
+	return message + fmt.Sprintf("in %d namespaces (%s) whose agents have not resynchronized; check that the agents are running and their Tenants exist", len(f.Namespaces), joinNames(f.Namespaces))
 }
 
 // joinNames joins up to five names and counts the rest.
-func some(names []string) string {
+func joinNames(names []string) string {
 	if more := len(names) - 5; more > 0 {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:5], ", "), more)
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // While frozen, the cost of an Address event must not depend on the Addresses in other namespaces.
-func TestADeliveryToAFrozenProxyDoesNotCostTheWholeLedger(t *testing.T) {
+func TestFrozenUpdateIsIncremental(t *testing.T) {
 	cost := func(served int) uint64 {
 		one, oneAt := proxytest.LoadBalancer("small", "web", "192.0.2.1")
 		all := []watch.Object{one, oneAt}
@@ -21,16 +21,16 @@ func TestADeliveryToAFrozenProxyDoesNotCostTheWholeLedger(t *testing.T) {
 			l, a := proxytest.LoadBalancer("big", fmt.Sprint("web", i), fmt.Sprintf("198.51.%d.%d", i/256, i%256))
 			all = append(all, l, a)
 		}
-		p := pictureOf(all...)
-		p.Apply(changedTo())
+		p := storeWith(all...)
+		p.Apply(restoredUpdate())
 		if n := len(p.state.Claims["big"]); n != served {
 			t.Fatalf("unexpected number of claims: %d", n)
 		}
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		for range 10 {
-			p.Apply(changedTo(oneAt))
-			p.Apply(changedTo(watch.Change{Resource: watch.Addresses, Key: watch.KeyOf(oneAt), Object: nil}))
+			p.Apply(restoredUpdate(oneAt))
+			p.Apply(restoredUpdate(watch.Change{Resource: watch.Addresses, Key: watch.KeyOf(oneAt), Object: nil}))
 		}
 		runtime.ReadMemStats(&after)
 		if len(p.state.Claims["small"]) != 1 || p.phase == ResyncingNamespaces {
@@ -44,7 +44,7 @@ func TestADeliveryToAFrozenProxyDoesNotCostTheWholeLedger(t *testing.T) {
 }
 
 // storeWith returns a Store that starts from a checkpoint with these objects.
-func pictureOf(all ...watch.Object) *Store {
+func storeWith(all ...watch.Object) *Store {
 	saved := watch.NewObjects()
 	for _, o := range all {
 		saved[watch.ResourceOf(o)][watch.KeyOf(o)] = o
@@ -54,9 +54,9 @@ func pictureOf(all ...watch.Object) *Store {
 
 // restoredUpdate returns an Update from a restored hub. Each argument is a watch.Object or a
 // watch.Change.
-func changedTo(news ...any) watch.Update {
+func restoredUpdate(events ...any) watch.Update {
 	d := watch.Update{Generation: 1, Frozen: &watch.HubChange{Reason: v1alpha1.ReasonHubRestored}, Complete: true}
-	for _, x := range news {
+	for _, x := range events {
 		if o, ok := x.(watch.Object); ok {
 			x = watch.Change{Resource: watch.ResourceOf(o), Key: watch.KeyOf(o), Object: o}
 		}
@@ -65,112 +65,112 @@ func changedTo(news ...any) watch.Update {
 	return d
 }
 
-func TestANamespaceToWhichNothingIsGrantedThaws(t *testing.T) {
+func TestNamespaceWithoutAllocationsResyncs(t *testing.T) {
 	idle, _ := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
-	p := pictureOf(idle, proxytest.Tenant("shop", 0, 0))
-	if p.Apply(changedTo(proxytest.Tenant("shop", 1, 0))); !p.InSync() {
+	p := storeWith(idle, proxytest.Tenant("shop", 0, 0))
+	if p.Apply(restoredUpdate(proxytest.Tenant("shop", 1, 0))); !p.InSync() {
 		t.Errorf("Store is not in sync: %+v", p.state)
 	}
 }
 
-func TestAPortThatTheLedgerLacksIsTold(t *testing.T) {
+func TestUnallocatedPortIsClaimed(t *testing.T) {
 	web, at := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 	other := at.DeepCopy()
 	other.Spec.Holders[0].Ports = []string{"TCP/81"}
-	p := pictureOf(web, at)
-	if p.Apply(changedTo(web, other)); p.state == nil || len(p.state.Claims["shop"]) != 1 || p.phase == ResyncingNamespaces {
+	p := storeWith(web, at)
+	if p.Apply(restoredUpdate(web, other)); p.state == nil || len(p.state.Claims["shop"]) != 1 || p.phase == ResyncingNamespaces {
 		t.Errorf("state %+v", p.state)
 	}
 }
 
-func TestAnAddressThawsWithItsLastLoadBalancer(t *testing.T) {
-	web, webAt := proxytest.LoadBalancer("ops", "web", "192.0.2.1")
-	api, apiAt := proxytest.LoadBalancer("lab", "api", "192.0.2.2")
-	p := pictureOf(web, webAt, api, apiAt)
-	p.Apply(changedTo(web, webAt))
-	p.Apply(changedTo(proxytest.WithPhase(webAt, v1alpha1.AddressReleasing)))
+func TestAddressResyncsAfterLoadBalancerDeletion(t *testing.T) {
+	web, webAddr := proxytest.LoadBalancer("ops", "web", "192.0.2.1")
+	api, apiAddr := proxytest.LoadBalancer("lab", "api", "192.0.2.2")
+	p := storeWith(web, webAddr, api, apiAddr)
+	p.Apply(restoredUpdate(web, webAddr))
+	p.Apply(restoredUpdate(proxytest.WithPhase(webAddr, v1alpha1.AddressReleasing)))
 	if len(p.state.Claims["ops"]) != 1 {
 		t.Fatalf("state %+v", p.state)
 	}
 	going := web.DeepCopy()
 	going.DeletionTimestamp = &metav1.Time{}
-	p.Apply(changedTo(going))
-	p.Apply(changedTo(watch.Change{Resource: watch.LoadBalancers, Key: watch.KeyOf(web), Object: nil}))
-	if a := p.shown[watch.Addresses][watch.KeyOf(webAt)].(*v1alpha1.Address); len(p.state.Claims["ops"]) > 0 || a.Spec.Phase != v1alpha1.AddressReleasing || p.phase == ResyncingNamespaces {
+	p.Apply(restoredUpdate(going))
+	p.Apply(restoredUpdate(watch.Change{Resource: watch.LoadBalancers, Key: watch.KeyOf(web), Object: nil}))
+	if a := p.effective[watch.Addresses][watch.KeyOf(webAddr)].(*v1alpha1.Address); len(p.state.Claims["ops"]) > 0 || a.Spec.Phase != v1alpha1.AddressReleasing || p.phase == ResyncingNamespaces {
 		t.Errorf("phase = %s, claims = %+v; want Releasing and no claim in ops", a.Spec.Phase, p.state.Claims)
 	}
 }
 
-func TestWhatIsNotServedIsNotTold(t *testing.T) {
-	_, webAt := proxytest.LoadBalancer("ops", "web", "192.0.2.1")
-	p := pictureOf(webAt)
-	if p.Apply(changedTo()); !p.InSync() {
+func TestUnservedAddressIsNotClaimed(t *testing.T) {
+	_, webAddr := proxytest.LoadBalancer("ops", "web", "192.0.2.1")
+	p := storeWith(webAddr)
+	if p.Apply(restoredUpdate()); !p.InSync() {
 		t.Errorf("an Address without a LoadBalancer blocks the resync: %+v", p.state)
 	}
-	gone := webAt.DeepCopy()
+	gone := webAddr.DeepCopy()
 	gone.DeletionTimestamp = &metav1.Time{}
-	if g := grants(gone, "edge"); len(g) > 0 {
+	if g := holdersInPool(gone, "edge"); len(g) > 0 {
 		t.Errorf("holders of a terminating Address = %+v, want none", g)
 	}
 }
 
 // A stale proxy drops an Address that moved to another proxy pool, even if the holder is the same.
-func TestAStaleProxyLeavesToAnotherPoolWhatIsItsOwn(t *testing.T) {
-	web, webAt := proxytest.LoadBalancer("ops", "web", "192.0.2.1")
-	others := webAt.DeepCopy()
+func TestStaleProxyDropsAddressOfOtherPool(t *testing.T) {
+	web, webAddr := proxytest.LoadBalancer("ops", "web", "192.0.2.1")
+	others := webAddr.DeepCopy()
 	others.Spec.ProxyPool = "core"
-	p := pictureOf(web, webAt)
-	d := changedTo(web, others)
+	p := storeWith(web, webAddr)
+	d := restoredUpdate(web, others)
 	d.Frozen.Stale = true
-	if p.Apply(d); p.state != nil || p.granted[watch.KeyOf(web)] > 0 {
+	if p.Apply(d); p.state != nil || p.allocated[watch.KeyOf(web)] > 0 {
 		t.Errorf("state = %+v, want no claims", p.state)
 	}
 }
 
-func TestWhatCameBeforeTheChangeIsShown(t *testing.T) {
-	web, webAt := proxytest.LoadBalancer("ops", "web", "192.0.2.1")
-	p := pictureOf()
+func TestEarlierChangesApplyBeforeFreeze(t *testing.T) {
+	web, webAddr := proxytest.LoadBalancer("ops", "web", "192.0.2.1")
+	p := storeWith()
 	p.Apply(watch.Update{Complete: true})
-	d := changedTo()
-	d.Earlier = []watch.Change{{Resource: watch.LoadBalancers, Key: watch.KeyOf(web), Object: web}, {Resource: watch.Addresses, Key: watch.KeyOf(webAt), Object: webAt}}
+	d := restoredUpdate()
+	d.Earlier = []watch.Change{{Resource: watch.LoadBalancers, Key: watch.KeyOf(web), Object: web}, {Resource: watch.Addresses, Key: watch.KeyOf(webAddr), Object: webAddr}}
 	if p.Apply(d); len(p.state.Claims["ops"]) != 1 {
 		t.Errorf("state %+v", p.state)
 	}
 }
 
 // A LoadBalancer without a class name may be using any class.
-func TestAClassIsHeldForWhoNamesNone(t *testing.T) {
-	web, webAt := proxytest.LoadBalancer("ops", "web", "192.0.2.1")
+func TestClassIsRetainedForEmptyClassName(t *testing.T) {
+	web, webAddr := proxytest.LoadBalancer("ops", "web", "192.0.2.1")
 	web.Spec.ClassName = ""
-	p := pictureOf(web, webAt, proxytest.Class())
-	p.Apply(watch.Update{Complete: true, Changes: []watch.Change{{Resource: watch.LoadBalancers, Key: watch.KeyOf(web), Object: web}, {Resource: watch.Addresses, Key: watch.KeyOf(webAt), Object: webAt}}})
-	if p.shown[watch.Classes][watch.KeyOf(proxytest.Class())] == nil {
+	p := storeWith(web, webAddr, proxytest.Class())
+	p.Apply(watch.Update{Complete: true, Changes: []watch.Change{{Resource: watch.LoadBalancers, Key: watch.KeyOf(web), Object: web}, {Resource: watch.Addresses, Key: watch.KeyOf(webAddr), Object: webAddr}}})
+	if p.effective[watch.Classes][watch.KeyOf(proxytest.Class())] == nil {
 		t.Error("the class was not retained")
 	}
 }
 
 // A backup may contain allocations that have since moved to another pool or holder. The proxy must
 // not start serving them while addresses are still resyncing.
-func TestAFrozenProxyServesNothingThatItDidNotServe(t *testing.T) {
-	web, webAt := proxytest.LoadBalancer("shop", "web", "192.0.2.8")
+func TestFrozenProxyServesNothingNew(t *testing.T) {
+	web, webAddr := proxytest.LoadBalancer("shop", "web", "192.0.2.8")
 	_, old := proxytest.LoadBalancer("shop", "web", "192.0.2.7")
 	_, now := proxytest.LoadBalancer("lab", "api", "192.0.2.7")
 	now.Spec.ProxyPool = "core"
-	wider := webAt.DeepCopy()
+	wider := webAddr.DeepCopy()
 	wider.Spec.Holders[0].Ports = append(wider.Spec.Holders[0].Ports, "TCP/81")
 	for name, c := range map[string]struct {
-		shown []watch.Object
-		heard *v1alpha1.Address
+		effective []watch.Object
+		observed  *v1alpha1.Address
 	}{
 		"different proxy pool": {[]watch.Object{now}, old},
 		"unknown address":      {nil, old},
 		"additional port":      {nil, wider},
 	} {
 		t.Run(name, func(t *testing.T) {
-			other, otherAt := proxytest.LoadBalancer("ops", "own", "192.0.2.9")
-			p := pictureOf(append(c.shown, web, webAt, other, otherAt)...)
-			was := p.shown[watch.Addresses][watch.KeyOf(c.heard)]
-			told := func(want ...string) {
+			other, otherAddr := proxytest.LoadBalancer("ops", "own", "192.0.2.9")
+			p := storeWith(append(c.effective, web, webAddr, other, otherAddr)...)
+			was := p.effective[watch.Addresses][watch.KeyOf(c.observed)]
+			expectClaims := func(want ...string) {
 				t.Helper()
 				var got []string
 				for _, all := range p.state.Claims {
@@ -178,15 +178,15 @@ func TestAFrozenProxyServesNothingThatItDidNotServe(t *testing.T) {
 						got = append(got, s.Address)
 					}
 				}
-				if slices.Sort(got); !slices.Equal(got, want) || p.phase == ResyncingNamespaces || p.shown[watch.Addresses][watch.KeyOf(c.heard)] != was {
-					t.Fatalf("claims = %v, want %v; Address %s = %+v", got, want, c.heard.Name, p.shown[watch.Addresses][watch.KeyOf(c.heard)])
+				if slices.Sort(got); !slices.Equal(got, want) || p.phase == ResyncingNamespaces || p.effective[watch.Addresses][watch.KeyOf(c.observed)] != was {
+					t.Fatalf("claims = %v, want %v; Address %s = %+v", got, want, c.observed.Name, p.effective[watch.Addresses][watch.KeyOf(c.observed)])
 				}
 			}
-			p.Apply(changedTo(web, webAt, c.heard))
-			told("192.0.2.9")
-			p.Apply(changedTo(c.heard)) // An incremental event must not apply it either.
-			told("192.0.2.9")
-			if p.Apply(changedTo(other, otherAt)); !p.InSync() || p.shown[watch.Addresses][watch.KeyOf(c.heard)] != watch.Object(c.heard) {
+			p.Apply(restoredUpdate(web, webAddr, c.observed))
+			expectClaims("192.0.2.9")
+			p.Apply(restoredUpdate(c.observed)) // An incremental event must not apply it either.
+			expectClaims("192.0.2.9")
+			if p.Apply(restoredUpdate(other, otherAddr)); !p.InSync() || p.effective[watch.Addresses][watch.KeyOf(c.observed)] != watch.Object(c.observed) {
 				t.Errorf("Store is not in sync after all Addresses were restored: %+v", p.state)
 			}
 		})
@@ -194,30 +194,30 @@ func TestAFrozenProxyServesNothingThatItDidNotServe(t *testing.T) {
 }
 
 // A namespace whose only allocation is not yet served still waits for its agent.
-func TestANamespaceToWhichMoreIsGrantedWaitsForItsAgent(t *testing.T) {
-	web, webAt := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
-	other, otherAt := proxytest.LoadBalancer("ops", "own", "192.0.2.9")
-	p := pictureOf(web, proxytest.Tenant("shop", 0, 0), other, otherAt)
-	p.Apply(changedTo(web, webAt, proxytest.Tenant("shop", 1, 0)))
-	if p.thawed["shop"] {
+func TestNamespaceWithExtraAllocationWaitsForAgent(t *testing.T) {
+	web, webAddr := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+	other, otherAddr := proxytest.LoadBalancer("ops", "own", "192.0.2.9")
+	p := storeWith(web, proxytest.Tenant("shop", 0, 0), other, otherAddr)
+	p.Apply(restoredUpdate(web, webAddr, proxytest.Tenant("shop", 1, 0)))
+	if p.resynced["shop"] {
 		t.Fatal("namespace resynced before its agent")
 	}
-	p.Apply(changedTo(webAt, otherAt))
-	if p.phase != ResyncingNamespaces || p.thawed["shop"] || p.granted[watch.KeyOf(web)] != 1 {
+	p.Apply(restoredUpdate(webAddr, otherAddr))
+	if p.phase != ResyncingNamespaces || p.resynced["shop"] || p.allocated[watch.KeyOf(web)] != 1 {
 		t.Fatalf("state = %+v, want Addresses resynced and shop pending", p.state)
 	}
-	if p.Apply(changedTo(proxytest.Tenant("shop", 1, 1))); !p.InSync() {
+	if p.Apply(restoredUpdate(proxytest.Tenant("shop", 1, 1))); !p.InSync() {
 		t.Errorf("Store is not in sync: %+v", p.state)
 	}
 }
 
 // Restrictions from a backup must not affect namespaces that are still frozen.
-func TestATenantAndItsClassThawWithWhatTheyAllow(t *testing.T) {
-	web, webAt := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
-	api, apiAt := proxytest.LoadBalancer("lab", "api", "192.0.2.2")
-	other, otherAt := proxytest.LoadBalancer("ops", "own", "192.0.2.9")
+func TestTenantAndClassResyncWithTheirNamespaces(t *testing.T) {
+	web, webAddr := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+	api, apiAddr := proxytest.LoadBalancer("lab", "api", "192.0.2.2")
+	other, otherAddr := proxytest.LoadBalancer("ops", "own", "192.0.2.9")
 	other.Spec.ClassName = "else"
-	before, elsewhere := proxytest.Tenant("shop", 0, 0), proxytest.Tenant("idle", 0, 0)
+	before, idle := proxytest.Tenant("shop", 0, 0), proxytest.Tenant("idle", 0, 0)
 	suspended := func(t *v1alpha1.Tenant) *v1alpha1.Tenant {
 		t = t.DeepCopy()
 		t.Spec.Suspend = true
@@ -227,34 +227,34 @@ func TestATenantAndItsClassThawWithWhatTheyAllow(t *testing.T) {
 	moved.Spec.Proxy.Pool = "core"
 	unused := proxytest.Class()
 	unused.Name = "unused"
-	p := pictureOf(web, webAt, api, apiAt, other, otherAt, proxytest.Class(), before, elsewhere, proxytest.Tenant("lab", 0, 0))
+	p := storeWith(web, webAddr, api, apiAddr, other, otherAddr, proxytest.Class(), before, idle, proxytest.Tenant("lab", 0, 0))
 	isSuspended := func(name string) bool {
-		return p.shown[watch.Tenants][watch.Key{Name: name}].(*v1alpha1.Tenant).Spec.Suspend
+		return p.effective[watch.Tenants][watch.Key{Name: name}].(*v1alpha1.Tenant).Spec.Suspend
 	}
 	pool := func() string {
-		return p.shown[watch.Classes][watch.KeyOf(moved)].(*v1alpha1.LoadBalancerClass).Spec.Proxy.Pool
+		return p.effective[watch.Classes][watch.KeyOf(moved)].(*v1alpha1.LoadBalancerClass).Spec.Proxy.Pool
 	}
 
-	p.Apply(changedTo(web, webAt, api, apiAt, other, moved, unused, suspended(proxytest.Tenant("shop", 1, 0)), suspended(elsewhere), proxytest.Tenant("lab", 1, 0)))
+	p.Apply(restoredUpdate(web, webAddr, api, apiAddr, other, moved, unused, suspended(proxytest.Tenant("shop", 1, 0)), suspended(idle), proxytest.Tenant("lab", 1, 0)))
 	if isSuspended("shop") || pool() != "edge" {
 		t.Fatalf("suspended = %v, pool = %s; want false, edge", isSuspended("shop"), pool())
 	}
-	if !isSuspended("idle") || p.shown[watch.Classes][watch.KeyOf(unused)] == nil {
+	if !isSuspended("idle") || p.effective[watch.Classes][watch.KeyOf(unused)] == nil {
 		t.Error("an unused Tenant or class did not resync")
 	}
-	p.Apply(changedTo(suspended(proxytest.Tenant("shop", 1, 1))))
+	p.Apply(restoredUpdate(suspended(proxytest.Tenant("shop", 1, 1))))
 	if !isSuspended("shop") || pool() != "edge" {
 		t.Fatalf("after shop resynced: suspended = %v, pool = %s; want true, edge", isSuspended("shop"), pool())
 	}
-	if p.Apply(changedTo(proxytest.Tenant("lab", 1, 1))); pool() != "core" || p.phase == ResyncingNamespaces {
+	if p.Apply(restoredUpdate(proxytest.Tenant("lab", 1, 1))); pool() != "core" || p.phase == ResyncingNamespaces {
 		t.Errorf("after both namespaces resynced: pool = %s, want core", pool())
 	}
 }
 
 // Memory use must not grow with the number of events while the initial sync is incomplete.
 
-func TestWhatWaitsForTheFirstViewIsEachObjectOnce(t *testing.T) {
-	in, p, changes := watch.NewInbox(func(watch.Resource, string) {}), pictureOf(), 0
+func TestPendingEventsAreCoalesced(t *testing.T) {
+	in, p, changes := watch.NewInbox(func(watch.Resource, string) {}), storeWith(), 0
 	for i := range 1000 {
 		lb, _ := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 		lb.Generation = int64(i + 1)
@@ -262,10 +262,10 @@ func TestWhatWaitsForTheFirstViewIsEachObjectOnce(t *testing.T) {
 		in.Set(watch.LoadBalancers, lb)
 		changes += len(p.Apply(in.Take()))
 	}
-	if n := len(p.heard[watch.LoadBalancers]); n != 1 || changes > 0 {
+	if n := len(p.observed[watch.LoadBalancers]); n != 1 || changes > 0 {
 		t.Errorf("got %d pending objects and %d changes, want 1 and 0", n, changes)
 	}
-	for _, o := range p.heard[watch.LoadBalancers] {
+	for _, o := range p.observed[watch.LoadBalancers] {
 		if o.GetGeneration() != 1000 {
 			t.Errorf("generation = %d, want 1000", o.GetGeneration())
 		}
@@ -273,14 +273,14 @@ func TestWhatWaitsForTheFirstViewIsEachObjectOnce(t *testing.T) {
 }
 
 // A restored hub can reuse a UID and generation for different content.
-func TestAnotherHistoryHasTheSameGenerations(t *testing.T) {
+func TestResyncDetectsChangeWithSameGeneration(t *testing.T) {
 	group := func(address string) []watch.Object {
 		return []watch.Object{&v1alpha1.TargetGroup{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "nodes", UID: "g", Generation: 2},
 			Spec:       v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{{Name: "n", UID: "n", Addresses: []string{address}}}},
 		}}
 	}
-	in, p := watch.NewInbox(func(watch.Resource, string) {}), pictureOf()
+	in, p := watch.NewInbox(func(watch.Resource, string) {}), storeWith()
 	list := func(address, version string) []watch.Change {
 		for r := range watch.NumResources {
 			var all []watch.Object
@@ -289,8 +289,8 @@ func TestAnotherHistoryHasTheSameGenerations(t *testing.T) {
 			}
 			in.Replace(r, all, version)
 		}
-		if q, doubted := in.BeginVerification(); doubted {
-			in.FinishVerification(q, watch.HubState{HubUID: "h", Proxy: &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{UID: "p"}, Status: v1alpha1.ProxyStatus{Seq: 3}}})
+		if q, unverified := in.BeginVerification(); unverified {
+			in.FinishVerification(q, watch.HubState{HubUID: "h", Proxy: &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{UID: "p"}, Status: v1alpha1.ProxyStatus{Sequence: 3}}})
 		}
 		return p.Apply(in.Take())
 	}

@@ -13,58 +13,58 @@ import (
 // except for objects that are retained after an unexpected deletion or frozen after a hub restore.
 // A Store is not safe for concurrent use.
 type Store struct {
-	pool  string
-	shown watch.Objects
+	pool      string
+	effective watch.Objects
 	// retained marks the effective objects that no longer exist in the hub.
-	held [watch.NumResources]map[watch.Key]bool
+	retained [watch.NumResources]map[watch.Key]bool
 	// These maps count this proxy pool's allocated Addresses by LoadBalancer and by namespace.
-	granted   map[watch.Key]int
-	grantedIn map[string]int
-	epoch     int64
-	witnessed int64
-	catchUp
+	allocated     map[watch.Key]int
+	allocatedIn   map[string]int
+	epoch         int64
+	resyncedEpoch int64
+	resyncState
 }
 
 // NewStore returns a Store with the objects from a checkpoint, which may be empty. The hub's
 // objects take effect only after every kind is listed.
 func NewStore(pool string, saved watch.Objects) *Store {
-	p := &Store{pool: pool, shown: watch.NewObjects(), granted: map[watch.Key]int{}, grantedIn: map[string]int{}}
-	for r := range p.held {
-		p.held[r] = map[watch.Key]bool{}
+	p := &Store{pool: pool, effective: watch.NewObjects(), allocated: map[watch.Key]int{}, allocatedIn: map[string]int{}}
+	for r := range p.retained {
+		p.retained[r] = map[watch.Key]bool{}
 	}
 	for c := range saved.All {
-		p.show(c)
+		p.setEffective(c)
 	}
 	return p
 }
 
-func (p *Store) show(c watch.Change) {
+func (p *Store) setEffective(c watch.Change) {
 	if c.Resource == watch.Addresses {
-		p.count(p.shown[watch.Addresses][c.Key], -1)
+		p.count(p.effective[watch.Addresses][c.Key], -1)
 		p.count(c.Object, 1)
 	}
-	p.shown.Apply(c)
+	p.effective.Apply(c)
 }
 
 // count adds n to the allocation counts of the Address's holders.
 func (p *Store) count(o watch.Object, n int) {
-	for _, h := range grants(o, p.pool) {
+	for _, h := range holdersInPool(o, p.pool) {
 		k := watch.Key{Namespace: h.Namespace, Name: h.Name}
-		if p.granted[k] += n; p.granted[k] == 0 {
-			delete(p.granted, k)
+		if p.allocated[k] += n; p.allocated[k] == 0 {
+			delete(p.allocated, k)
 		}
-		if p.grantedIn[h.Namespace] += n; p.grantedIn[h.Namespace] == 0 {
-			delete(p.grantedIn, h.Namespace)
+		if p.allocatedIn[h.Namespace] += n; p.allocatedIn[h.Namespace] == 0 {
+			delete(p.allocatedIn, h.Namespace)
 		}
 	}
 }
 
 // holdersInPool returns the holders of an Address if it is allocated in the proxy pool. o may be
 // nil.
-func grants(o watch.Object, pool string) []v1alpha1.Holder {
+func holdersInPool(o watch.Object, pool string) []v1alpha1.Holder {
 	a, _ := o.(*v1alpha1.Address)
 	if a == nil || a.DeletionTimestamp != nil || a.Spec.ProxyPool != pool ||
-		a.Spec.Phase != v1alpha1.AddressGranted && a.Spec.Phase != v1alpha1.AddressMoved {
+		a.Spec.Phase != v1alpha1.AddressAllocated && a.Spec.Phase != v1alpha1.AddressMoved {
 		return nil
 	}
 	return a.Spec.Holders
@@ -72,11 +72,11 @@ func grants(o watch.Object, pool string) []v1alpha1.Holder {
 
 // applyChanges applies the hub's changes, except for deletions of objects that must be retained. It
 // returns the changes that took effect.
-func (p *Store) follow(changes []watch.Change) []watch.Change {
+func (p *Store) applyChanges(changes []watch.Change) []watch.Change {
 	var out []watch.Change
-	show := func(c watch.Change) {
-		delete(p.held[c.Resource], c.Key)
-		p.show(c)
+	apply := func(c watch.Change) {
+		delete(p.retained[c.Resource], c.Key)
+		p.setEffective(c)
 		out = append(out, c)
 	}
 	for r := range watch.NumResources {
@@ -84,14 +84,14 @@ func (p *Store) follow(changes []watch.Change) []watch.Change {
 			switch {
 			case c.Resource != r:
 			case c.Object != nil:
-				show(c)
-			case p.shown[r][c.Key] != nil:
-				p.held[r][c.Key] = true // The loop below decides, once all deletions are known.
+				apply(c)
+			case p.effective[r][c.Key] != nil:
+				p.retained[r][c.Key] = true // The loop below decides, once all deletions are known.
 			}
 		}
-		for k := range p.held[r] {
-			if !p.holds(r, k) {
-				show(watch.Change{Resource: r, Key: k, Object: nil})
+		for k := range p.retained[r] {
+			if !p.shouldRetain(r, k) {
+				apply(watch.Change{Resource: r, Key: k, Object: nil})
 			}
 		}
 	}
@@ -100,29 +100,29 @@ func (p *Store) follow(changes []watch.Change) []watch.Change {
 
 // shouldRetain reports whether to keep using an object that has disappeared from the hub. This is
 // rare, because finalizers normally block the deletion of objects that are in use.
-func (p *Store) holds(r watch.Resource, k watch.Key) bool {
+func (p *Store) shouldRetain(r watch.Resource, k watch.Key) bool {
 	switch r.Retention() {
 	case watch.RetainWhileAllocated:
-		return p.granted[k] > 0 && p.shown[r][k].GetDeletionTimestamp() == nil
+		return p.allocated[k] > 0 && p.effective[r][k].GetDeletionTimestamp() == nil
 	case watch.RetainWithLoadBalancers:
-		return p.holdsIn(k.Namespace) || watch.IsMoving(p.shown[r][k]) && p.grantedIn[k.Namespace] > 0
+		return p.hasRetainedLoadBalancer(k.Namespace) || watch.IsMoving(p.effective[r][k]) && p.allocatedIn[k.Namespace] > 0
 	case watch.RetainWhileClassInUse:
-		for lb := range p.granted {
-			if l, ok := p.shown[watch.LoadBalancers][lb].(*clusterv1.LoadBalancer); ok && (l.Spec.ClassName == k.Name || l.Spec.ClassName == "") {
+		for lb := range p.allocated {
+			if l, ok := p.effective[watch.LoadBalancers][lb].(*clusterv1.LoadBalancer); ok && (l.Spec.ClassName == k.Name || l.Spec.ClassName == "") {
 				return true
 			}
 		}
 	case watch.RetainWhileTenantInUse: // A namespace without a Tenant would be less restricted.
-		t := p.shown[r][k].(*v1alpha1.Tenant)
-		return p.grantedIn[t.NamespaceName()] > 0 && !p.hasTenant(t.NamespaceName())
+		t := p.effective[r][k].(*v1alpha1.Tenant)
+		return p.allocatedIn[t.NamespaceName()] > 0 && !p.hasTenant(t.NamespaceName())
 	}
 	return false
 }
 
 // hasTenant reports whether the hub has a Tenant for the namespace.
 func (p *Store) hasTenant(namespace string) bool {
-	for k, x := range p.shown[watch.Tenants] {
-		if !p.held[watch.Tenants][k] && x.(*v1alpha1.Tenant).NamespaceName() == namespace {
+	for k, x := range p.effective[watch.Tenants] {
+		if !p.retained[watch.Tenants][k] && x.(*v1alpha1.Tenant).NamespaceName() == namespace {
 			return true
 		}
 	}
@@ -130,8 +130,8 @@ func (p *Store) hasTenant(namespace string) bool {
 }
 
 // hasRetainedLoadBalancer reports whether any LoadBalancer in the namespace is retained.
-func (p *Store) holdsIn(namespace string) bool {
-	for k := range p.held[watch.LoadBalancers] {
+func (p *Store) hasRetainedLoadBalancer(namespace string) bool {
+	for k := range p.retained[watch.LoadBalancers] {
 		if k.Namespace == namespace {
 			return true
 		}

@@ -22,23 +22,23 @@ const (
 
 // content is the sorted body of one namespace's ProxyReport.
 type content struct {
-	Refused   []v1alpha1.RefusedFrontend
-	Without   []v1alpha1.RefusedFrontend
-	Members   []v1alpha1.ReportedMember
+	Rejected  []v1alpha1.FrontendProblem
+	Degraded  []v1alpha1.FrontendProblem
+	Targets   []v1alpha1.ReportedTarget
 	Addresses []v1alpha1.ReportedAddress
-	Serves    []v1alpha1.ServedAddress
+	Claims    []v1alpha1.AddressClaim
 	// OrphanedClaims are the address claims of namespaces that do not exist in the hub.
-	Missing   []v1alpha1.MissingServedAddress
-	Truncated bool
+	OrphanedClaims []v1alpha1.OrphanedAddressClaim
+	Truncated      bool
 }
 
 func (c *content) empty() bool {
-	return len(c.Refused)+len(c.Without)+len(c.Members)+len(c.Addresses)+len(c.Serves)+len(c.Missing) == 0 && !c.Truncated
+	return len(c.Rejected)+len(c.Degraded)+len(c.Targets)+len(c.Addresses)+len(c.Claims)+len(c.OrphanedClaims) == 0 && !c.Truncated
 }
 
 // hasGone reports whether any target or address is Gone, which allows the manager to release it.
-func (c *content) provesGone() bool {
-	return slices.ContainsFunc(c.Members, func(m v1alpha1.ReportedMember) bool { return m.State == v1alpha1.ReportedGone }) ||
+func (c *content) hasGone() bool {
+	return slices.ContainsFunc(c.Targets, func(m v1alpha1.ReportedTarget) bool { return m.State == v1alpha1.ReportedGone }) ||
 		slices.ContainsFunc(c.Addresses, func(a v1alpha1.ReportedAddress) bool { return a.State == v1alpha1.ReportedGone })
 }
 
@@ -46,32 +46,32 @@ func (c *content) provesGone() bool {
 type difference int
 
 const (
-	same difference = iota
+	diffNone difference = iota
 	// diffCounts means that only connection counts changed.
-	counts
+	diffCounts
 	// diffHealth means that the health of targets changed.
-	health
+	diffHealth
 	// diffUrgent means that the manager may be waiting for the change.
-	proof
+	diffUrgent
 )
 
-func (c *content) differs(o *content) difference {
-	if !slices.Equal(c.Refused, o.Refused) || !slices.Equal(c.Without, o.Without) || c.Truncated != o.Truncated ||
-		!slices.EqualFunc(c.Addresses, o.Addresses, sameAddress) || !slices.EqualFunc(c.Serves, o.Serves, sameServed) ||
-		!slices.EqualFunc(c.Missing, o.Missing, sameMissing) ||
-		!slices.EqualFunc(drains(c.Members), drains(o.Members), sameMember) {
-		return proof
+func (c *content) diff(o *content) difference {
+	if !slices.Equal(c.Rejected, o.Rejected) || !slices.Equal(c.Degraded, o.Degraded) || c.Truncated != o.Truncated ||
+		!slices.EqualFunc(c.Addresses, o.Addresses, sameAddress) || !slices.EqualFunc(c.Claims, o.Claims, sameClaim) ||
+		!slices.EqualFunc(c.OrphanedClaims, o.OrphanedClaims, sameOrphanedClaim) ||
+		!slices.EqualFunc(drainEntries(c.Targets), drainEntries(o.Targets), sameTarget) {
+		return diffUrgent
 	}
-	if !slices.EqualFunc(c.Members, o.Members, sameMember) {
-		return health
+	if !slices.EqualFunc(c.Targets, o.Targets, sameTarget) {
+		return diffHealth
 	}
-	if !slices.Equal(c.Members, o.Members) || !slices.Equal(c.Addresses, o.Addresses) {
-		return counts
+	if !slices.Equal(c.Targets, o.Targets) || !slices.Equal(c.Addresses, o.Addresses) {
+		return diffCounts
 	}
-	return same
+	return diffNone
 }
 
-func sameMember(a, b v1alpha1.ReportedMember) bool {
+func sameTarget(a, b v1alpha1.ReportedTarget) bool {
 	a.OpenConnections, b.OpenConnections = 0, 0
 	return a == b
 }
@@ -81,8 +81,8 @@ func sameAddress(a, b v1alpha1.ReportedAddress) bool {
 	return a == b
 }
 
-func drains(ms []v1alpha1.ReportedMember) []v1alpha1.ReportedMember {
-	var out []v1alpha1.ReportedMember
+func drainEntries(ms []v1alpha1.ReportedTarget) []v1alpha1.ReportedTarget {
+	var out []v1alpha1.ReportedTarget
 	for _, m := range ms {
 		if m.State == v1alpha1.ReportedDraining || m.State == v1alpha1.ReportedGone {
 			out = append(out, m)
@@ -93,22 +93,22 @@ func drains(ms []v1alpha1.ReportedMember) []v1alpha1.ReportedMember {
 
 // contentBuilder computes each namespace's ProxyReport from a State. It caches the health entries
 // of unchanged namespaces and is not safe for concurrent use.
-type exceptions struct {
+type contentBuilder struct {
 	explain func(lb.Probe) string
 	// names is nil if the proxy does not resolve DNS names.
 	names   NameErrors
 	tenants map[lb.TenantID]*tenantHealth
 	// lastHealth holds the health results from the previous call.
-	verdicts lb.Health
+	lastHealth lb.Health
 }
 
-func newExceptions(explain func(lb.Probe) string, names NameErrors) *exceptions {
-	return &exceptions{explain: explain, names: names, tenants: map[lb.TenantID]*tenantHealth{}}
+func newContentBuilder(explain func(lb.Probe) string, names NameErrors) *contentBuilder {
+	return &contentBuilder{explain: explain, names: names, tenants: map[lb.TenantID]*tenantHealth{}}
 }
 
 // build returns the report content by namespace, and the time at which the next
 // UncheckedGracePeriod expires, if any. healthChanged is true if failure messages may have changed.
-func (x *exceptions) of(s *State, now time.Time, healthChanged bool) (map[string]*content, time.Time) {
+func (x *contentBuilder) build(s *State, now time.Time, healthChanged bool) (map[string]*content, time.Time) {
 	out := map[string]*content{}
 	in := func(ns string) *content {
 		c := out[ns]
@@ -118,49 +118,49 @@ func (x *exceptions) of(s *State, now time.Time, healthChanged bool) (map[string
 		}
 		return c
 	}
-	refused(s, in)
-	draining(s, in)
-	releasing(s, in)
+	addProblems(s, in)
+	addDraining(s, in)
+	addReleasing(s, in)
 	if s.Frozen != nil {
 		for ns, serves := range s.Frozen.Claims {
-			in(ns).Serves = serves
+			in(ns).Claims = serves
 		}
 	}
-	again := x.health(s, now, healthChanged, in)
+	nextRun := x.health(s, now, healthChanged, in)
 	for _, c := range out {
 		c.finish()
 	}
-	return out, again
+	return out, nextRun
 }
 
 // finish sorts the lists and truncates them to MaxEntries.
 func (c *content) finish() {
-	slices.SortFunc(c.Refused, compareFrontends)
-	c.Refused = slices.Compact(c.Refused)
-	slices.SortFunc(c.Without, compareFrontends)
-	c.Without = slices.Compact(c.Without)
-	c.Without = c.Without[:min(len(c.Without), MaxEntries)] // These entries are informational, so Truncated is not set.
+	slices.SortFunc(c.Rejected, compareFrontends)
+	c.Rejected = slices.Compact(c.Rejected)
+	slices.SortFunc(c.Degraded, compareFrontends)
+	c.Degraded = slices.Compact(c.Degraded)
+	c.Degraded = c.Degraded[:min(len(c.Degraded), MaxEntries)] // These entries are informational, so Truncated is not set.
 	// Sort Gone and Draining targets first so that they survive truncation.
-	slices.SortFunc(c.Members, func(a, b v1alpha1.ReportedMember) int {
-		return cmp.Or(cmp.Compare(weight(a.State), weight(b.State)), cmp.Compare(a.TargetGroup, b.TargetGroup), cmp.Compare(a.Target, b.Target), cmp.Compare(a.Address, b.Address), cmp.Compare(a.Check, b.Check), cmp.Compare(a.TargetUID, b.TargetUID), cmp.Compare(a.GroupUID, b.GroupUID))
+	slices.SortFunc(c.Targets, func(a, b v1alpha1.ReportedTarget) int {
+		return cmp.Or(cmp.Compare(priority(a.State), priority(b.State)), cmp.Compare(a.TargetGroup, b.TargetGroup), cmp.Compare(a.Target, b.Target), cmp.Compare(a.Address, b.Address), cmp.Compare(a.Check, b.Check), cmp.Compare(a.TargetUID, b.TargetUID), cmp.Compare(a.GroupUID, b.GroupUID))
 	})
-	c.fewAddresses()
-	if len(c.Refused) > MaxEntries {
-		c.Refused, c.Truncated = c.Refused[:MaxEntries], true
+	c.truncateAddresses()
+	if len(c.Rejected) > MaxEntries {
+		c.Rejected, c.Truncated = c.Rejected[:MaxEntries], true
 	}
-	if len(c.Serves) > MaxEntries {
-		c.Serves, c.Truncated = c.Serves[:MaxEntries], true
+	if len(c.Claims) > MaxEntries {
+		c.Claims, c.Truncated = c.Claims[:MaxEntries], true
 	}
-	if len(c.Members) > MaxEntries {
-		c.Members, c.Truncated = c.Members[:MaxEntries], true
+	if len(c.Targets) > MaxEntries {
+		c.Targets, c.Truncated = c.Targets[:MaxEntries], true
 	}
 }
 
-func compareFrontends(a, b v1alpha1.RefusedFrontend) int {
+func compareFrontends(a, b v1alpha1.FrontendProblem) int {
 	return cmp.Or(cmp.Compare(a.LoadBalancer, b.LoadBalancer), cmp.Compare(a.Port, b.Port), cmp.Compare(a.Protocol, b.Protocol), cmp.Compare(a.Problem.Reason, b.Problem.Reason), cmp.Compare(a.Problem.Message, b.Problem.Message))
 }
 
-func weight(s v1alpha1.ReportedState) int {
+func priority(s v1alpha1.ReportedState) int {
 	switch s {
 	case v1alpha1.ReportedGone:
 		return 0
@@ -172,56 +172,56 @@ func weight(s v1alpha1.ReportedState) int {
 	return 3
 }
 
-func refused(s *State, in func(string) *content) {
+func addProblems(s *State, in func(string) *content) {
 	add := func(p lb.Problem) {
 		if p.Object.Kind != lb.KindLoadBalancer {
 			return
 		}
 		c := in(p.Object.Namespace)
-		f := v1alpha1.RefusedFrontend{
+		f := v1alpha1.FrontendProblem{
 			LoadBalancer: p.Object.Name,
 			Port:         int32(p.Object.Port),
 			Protocol:     clusterv1.Protocol(p.Object.Protocol),
-			Problem:      v1alpha1.Problem{Field: cut(p.Field, 253), Reason: cut(p.Reason, 63), Message: cut(p.Message, 1024)},
+			Problem:      v1alpha1.Problem{Field: truncate(p.Field, 253), Reason: truncate(p.Reason, 63), Message: truncate(p.Message, 1024)},
 		}
-		if p.Effect == lb.Refused {
-			c.Refused = append(c.Refused, f)
+		if p.Effect == lb.Rejected {
+			c.Rejected = append(c.Rejected, f)
 			return
 		}
 		f.Port, f.Protocol = 0, "" // Report degradation once per LoadBalancer, not per port.
-		c.Without = append(c.Without, f)
+		c.Degraded = append(c.Degraded, f)
 	}
-	for _, p := range s.Refused {
+	for _, p := range s.Rejected {
 		add(p)
 	}
 	for _, p := range s.Failures {
 		add(p)
 	}
-	for _, t := range s.Program.Tenants {
-		for _, p := range t.Refused {
+	for _, t := range s.Config.Tenants {
+		for _, p := range t.Rejected {
 			add(p)
 		}
-		partly(t, add)
+		addPartlyUsedNames(t, add)
 	}
 }
 
 // addPartlyUsedNames adds a problem to each LoadBalancer that ignores some addresses of a target's
 // DNS name.
-func partly(t *lb.Snapshot, add func(lb.Problem)) {
-	for _, a := range t.Absent {
+func addPartlyUsedNames(t *lb.Snapshot, add func(lb.Problem)) {
+	for _, a := range t.Unresolved {
 		if a.Used == 0 {
 			continue // It is reported as an unhealthy target instead.
 		}
-		p := lb.Problem{Field: "spec.selector", Effect: lb.ServedWithout, Reason: clusterv1.ReasonTargetNotAllowed}
-		if a.Outside > 0 {
-			p.Message = fmt.Sprintf("ignoring %d of the addresses of %s (target %q in TargetGroup %s): they are not valid host addresses or are outside the Tenant's spec.targetCIDRs; ask the hub operator to allow their range", a.Outside, a.Name, a.Target, a.TargetGroup)
+		p := lb.Problem{Field: "spec.selector", Effect: lb.Degraded, Reason: clusterv1.ReasonTargetNotAllowed}
+		if a.Disallowed > 0 {
+			p.Message = fmt.Sprintf("ignoring %d of the addresses of %s (target %q in TargetGroup %s): they are not valid host addresses or are outside the Tenant's spec.targetCIDRs; ask the hub administrator to allow their range", a.Disallowed, a.Name, a.Target, a.TargetGroup)
 		} else {
 			p.Reason = clusterv1.ReasonInvalid
-			p.Message = fmt.Sprintf("%s (target %q in TargetGroup %s) resolves to %d addresses, but only %d are used; split them across several DNS names", a.Name, a.Target, a.TargetGroup, a.Used+a.Beyond, a.Used)
+			p.Message = fmt.Sprintf("%s (target %q in TargetGroup %s) resolves to %d addresses, but only %d are used; split them across several DNS names", a.Name, a.Target, a.TargetGroup, a.Used+a.OverLimit, a.Used)
 		}
 		in := map[lb.GroupID]bool{}
 		for id, g := range t.Groups {
-			in[id] = slices.ContainsFunc(g.Members, func(m lb.Member) bool { return m.GroupUID == a.GroupUID && m.UID == a.UID })
+			in[id] = slices.ContainsFunc(g.Targets, func(m lb.Target) bool { return m.GroupUID == a.GroupUID && m.UID == a.UID })
 		}
 		for _, f := range t.Frontends { // sorted by LoadBalancer
 			if pool := t.Pools[f.Pool]; pool != nil && in[pool.Group] && f.ID.LoadBalancer != p.Object.Name {
@@ -234,42 +234,42 @@ func partly(t *lb.Snapshot, add func(lb.Problem)) {
 
 // addDraining reports each draining target as Draining while any of its current or former addresses
 // has connections, and as Gone otherwise.
-func draining(s *State, in func(string) *content) {
+func addDraining(s *State, in func(string) *content) {
 	for _, tg := range s.Draining {
 		open := s.Observation.Draining[lb.TenantID(tg.Namespace)]
 		for i, t := range tg.Spec.Targets {
-			if !tg.Drains(i) {
+			if !tg.IsDraining(i) {
 				continue
 			}
-			base := v1alpha1.ReportedMember{
+			base := v1alpha1.ReportedTarget{
 				TargetGroup: tg.Name, GroupUID: string(tg.UID), Target: t.Name, TargetUID: t.UID,
 			}
 			c := in(tg.Namespace)
 			add := func(address string, state v1alpha1.ReportedState, n int64) {
 				m := base
 				m.Address, m.State, m.OpenConnections = address, state, n
-				c.Members = append(c.Members, m)
+				c.Targets = append(c.Targets, m)
 			}
-			own := t.ServedAddress()
+			primary := t.PrimaryAddress()
 			listed, any := false, false
 			for k, n := range open {
 				if k.UID == t.UID {
 					add(k.Address.String(), v1alpha1.ReportedDraining, n)
-					listed, any = listed || k.Address.String() == own, true
+					listed, any = listed || k.Address.String() == primary, true
 				}
 			}
 			switch {
 			case !any:
-				add(own, v1alpha1.ReportedGone, 0)
+				add(primary, v1alpha1.ReportedGone, 0)
 			case !listed: // The manager looks up the target by this address only.
-				add(own, v1alpha1.ReportedDraining, 0)
+				add(primary, v1alpha1.ReportedDraining, 0)
 			}
 		}
 	}
 }
 
 // truncate shortens s to at most limit bytes without splitting a character.
-func cut(s string, limit int) string {
+func truncate(s string, limit int) string {
 	if len(s) <= limit {
 		return s
 	}

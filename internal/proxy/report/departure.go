@@ -15,8 +15,8 @@ import (
 
 const (
 	// publishTimeout limits the retries of the final status update.
-	sayLeftWithin = 30 * time.Second
-	leftEvery     = 500 * time.Millisecond
+	publishTimeout       = 30 * time.Second
+	publishRetryInterval = 500 * time.Millisecond
 )
 
 // ErrHubUnreachable is returned when the Proxy cannot be marked as decommissioned.
@@ -24,14 +24,14 @@ var ErrHubUnreachable = errors.New("cannot mark the proxy as decommissioned in t
 
 // Check returns an error if the hub is unreachable or is not the expected cluster.
 func (w Departure) Check(ctx context.Context) error {
-	if _, err := w.own(ctx); err != nil {
+	if _, err := w.getProxy(ctx); err != nil {
 		return fmt.Errorf("%w, so nothing was changed: %w; restore access to the hub, or use --force and later fence or delete Proxy %s", ErrHubUnreachable, err, w.Name)
 	}
 	return nil
 }
 
 // getProxy checks the hub's UID and returns the Proxy, or nil if it does not exist.
-func (w Departure) own(ctx context.Context) (*v1alpha1.Proxy, error) {
+func (w Departure) getProxy(ctx context.Context) (*v1alpha1.Proxy, error) {
 	a, err := watch.ReadHub(ctx, w.Hub, w.Name)
 	if err == nil && w.HubUID != "" && a.HubUID != w.HubUID {
 		err = fmt.Errorf("connected to a different hub: the UID of namespace kube-system is %s, expected %s", a.HubUID, w.HubUID)
@@ -52,17 +52,17 @@ type Departure struct {
 // Publish sets the phase to Decommissioned and deletes the proxy's ProxyReports. If forced is true,
 // it tries once and only logs a failure.
 func (w Departure) Publish(ctx context.Context, forced bool) error {
-	within := sayLeftWithin
+	timeout := publishTimeout
 	if forced {
-		within = 0
+		timeout = 0
 	}
-	for until := time.Now().Add(within); ; {
+	for until := time.Now().Add(timeout); ; {
 		err := w.TryPublish(ctx)
 		if err == nil {
 			w.Logger.Info("proxy decommissioned", "proxy", w.Name)
 			return nil
 		}
-		if again := apierrors.IsConflict(err) || unreachable(err); !again || time.Now().After(until) {
+		if retriable := apierrors.IsConflict(err) || isUnreachable(err); !retriable || time.Now().After(until) {
 			err = fmt.Errorf("%w, although it has stopped serving: %w; rerun this command when the hub is reachable, or fence or delete Proxy %s", ErrHubUnreachable, err, w.Name)
 			if forced {
 				w.Logger.Warn("proxy decommissioned, but its status in the hub was not updated", "err", err)
@@ -73,22 +73,22 @@ func (w Departure) Publish(ctx context.Context, forced bool) error {
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-time.After(leftEvery):
+		case <-time.After(publishRetryInterval):
 		}
 	}
 }
 
 // TryPublish is like Publish, but does not retry.
 func (w Departure) TryPublish(ctx context.Context) error {
-	px, err := w.own(ctx)
+	px, err := w.getProxy(ctx)
 	if err != nil || px == nil {
 		return err
 	}
-	if px.Status.Phase != v1alpha1.ProxyLeft {
+	if px.Status.Phase != v1alpha1.ProxyDecommissioned {
 		px.ManagedFields = nil
 		st := &px.Status
-		st.Seq++
-		st.Phase, st.AppliedResourceVersions, st.Reports, st.Held, st.Frontends = v1alpha1.ProxyLeft, nil, "", nil, 0
+		st.Sequence++
+		st.Phase, st.AppliedResourceVersions, st.ReportResourceVersion, st.UnconfirmedNamespaces, st.Frontends = v1alpha1.ProxyDecommissioned, nil, "", nil, 0
 		setReady(st, metav1.ConditionFalse, ReasonDecommissioned, "the proxy is decommissioned and serves no traffic; start it again or delete this Proxy")
 		if _, err := w.Hub.UpdateProxyStatus(ctx, px); err != nil {
 			return fmt.Errorf("writing the status of Proxy %s: %w", w.Name, err)

@@ -15,7 +15,7 @@ import (
 type tenantHealth struct {
 	snapshot *lb.Snapshot
 	checks   *namespaceChecks
-	entries  []v1alpha1.ReportedMember
+	entries  []v1alpha1.ReportedTarget
 	// uses is the set of checks in the tenant's pools. unchecked records since when each probe has
 	// had no result.
 	uses      map[lb.Check]struct{}
@@ -24,37 +24,37 @@ type tenantHealth struct {
 
 // health adds the targets that are unhealthy or overdue for their first check. It recomputes only
 // the affected tenants, so that a change stays cheap in large fleets.
-func (x *exceptions) health(s *State, now time.Time, changed bool, in func(string) *content) (again time.Time) {
+func (x *contentBuilder) health(s *State, now time.Time, changed bool, in func(string) *content) (nextRun time.Time) {
 	for id := range x.tenants {
-		if s.Program.Tenants[id] == nil {
+		if s.Config.Tenants[id] == nil {
 			delete(x.tenants, id)
 		}
 	}
-	turned := turnedChecks(x.verdicts, s.Program.Health)
-	x.verdicts = s.Program.Health
-	for id, t := range s.Program.Tenants {
+	updated := changedChecks(x.lastHealth, s.Config.Health)
+	x.lastHealth = s.Config.Health
+	for id, t := range s.Config.Tenants {
 		h := x.tenants[id]
-		if h == nil || h.snapshot != t || h.checks != s.Checks[string(id)] || len(h.unchecked) > 0 || changed && h.explains() || h.usesAny(turned) {
-			h = x.tenant(t, s.Checks[string(id)], s.Program.Health, now, h)
+		if h == nil || h.snapshot != t || h.checks != s.Checks[string(id)] || len(h.unchecked) > 0 || changed && h.hasMessages() || h.usesAny(updated) {
+			h = x.evaluateTenant(t, s.Checks[string(id)], s.Config.Health, now, h)
 			x.tenants[id] = h
 		}
 		if len(h.entries) > 0 {
 			c := in(string(id))
-			c.Members = append(c.Members, h.entries...)
+			c.Targets = append(c.Targets, h.entries...)
 		}
 		for _, since := range h.unchecked {
-			if due := since.Add(UncheckedGracePeriod); due.After(now) && (again.IsZero() || due.Before(again)) {
-				again = due
+			if due := since.Add(UncheckedGracePeriod); due.After(now) && (nextRun.IsZero() || due.Before(nextRun)) {
+				nextRun = due
 			}
 		}
 	}
-	return again
+	return nextRun
 }
 
 // changedChecks returns the checks for which any target's status changed.
-func turnedChecks(old, next lb.Health) map[lb.Check]struct{} {
+func changedChecks(old, next lb.Health) map[lb.Check]struct{} {
 	out := map[lb.Check]struct{}{}
-	for _, c := range lb.Diff(&lb.Program{Health: old}, &lb.Program{Health: next}).Health {
+	for _, c := range lb.Diff(&lb.Config{Health: old}, &lb.Config{Health: next}).Health {
 		out[c.Probe.Check] = struct{}{}
 	}
 	return out
@@ -62,7 +62,7 @@ func turnedChecks(old, next lb.Health) map[lb.Check]struct{} {
 
 // hasMessages reports whether the tenant may have probe or DNS errors, whose text can change
 // without a status change.
-func (h *tenantHealth) explains() bool { return len(h.entries)+len(h.snapshot.Absent) > 0 }
+func (h *tenantHealth) hasMessages() bool { return len(h.entries)+len(h.snapshot.Unresolved) > 0 }
 
 func (h *tenantHealth) usesAny(checks map[lb.Check]struct{}) bool {
 	few, many := h.uses, checks
@@ -83,9 +83,9 @@ type groupCheck struct {
 }
 
 // evaluateTenant computes one tenant's health entries. previous is the last result, or nil.
-func (x *exceptions) tenant(t *lb.Snapshot, own *namespaceChecks, verdicts lb.Health, now time.Time, before *tenantHealth) *tenantHealth {
-	h := &tenantHealth{snapshot: t, checks: own, uses: map[lb.Check]struct{}{}, unchecked: map[lb.Probe]time.Time{}}
-	var out []v1alpha1.ReportedMember
+func (x *contentBuilder) evaluateTenant(t *lb.Snapshot, checks *namespaceChecks, statuses lb.Health, now time.Time, previous *tenantHealth) *tenantHealth {
+	h := &tenantHealth{snapshot: t, checks: checks, uses: map[lb.Check]struct{}{}, unchecked: map[lb.Probe]time.Time{}}
+	var out []v1alpha1.ReportedTarget
 	done := make(map[groupCheck]bool)
 	for _, p := range t.Pools {
 		gc := groupCheck{p.Group, p.Check}
@@ -95,24 +95,24 @@ func (x *exceptions) tenant(t *lb.Snapshot, own *namespaceChecks, verdicts lb.He
 		}
 		done[gc] = true
 		h.uses[p.Check] = struct{}{}
-		for i := range g.Members {
-			m := &g.Members[i]
+		for i := range g.Targets {
+			m := &g.Targets[i]
 			if m.Draining {
 				continue
 			}
-			v := verdicts.Of(p.Check, m.Address)
+			v := statuses.Status(p.Check, m.Address)
 			if v == lb.Healthy {
 				continue
 			}
 			probe := lb.Probe{Check: p.Check, Address: m.Address}
-			e := v1alpha1.ReportedMember{
+			e := v1alpha1.ReportedTarget{
 				TargetGroup: m.TargetGroup, GroupUID: m.GroupUID, Target: m.Name, TargetUID: m.UID,
 				Address: m.Address.String(), Check: p.Check.String(), State: v1alpha1.ReportedUnhealthy,
 			}
 			if v == lb.Unchecked {
 				since := now
-				if before != nil {
-					if s, ok := before.unchecked[probe]; ok {
+				if previous != nil {
+					if s, ok := previous.unchecked[probe]; ok {
 						since = s
 					}
 				}
@@ -122,18 +122,18 @@ func (x *exceptions) tenant(t *lb.Snapshot, own *namespaceChecks, verdicts lb.He
 				}
 				e.State = v1alpha1.ReportedUnchecked
 			} else if x.explain != nil {
-				e.Message = cut(x.explain(probe), 1024)
+				e.Message = truncate(x.explain(probe), 1024)
 			}
 			out = append(out, e)
 		}
 	}
-	out = append(out, x.absent(t)...)
-	slices.SortFunc(out, func(a, b v1alpha1.ReportedMember) int {
+	out = append(out, x.unresolved(t)...)
+	slices.SortFunc(out, func(a, b v1alpha1.ReportedTarget) int {
 		return cmp.Or(cmp.Compare(a.TargetUID, b.TargetUID), cmp.Compare(a.Address, b.Address), cmp.Compare(a.Check, b.Check), cmp.Compare(a.GroupUID, b.GroupUID))
 	})
 	out = slices.Compact(out)
 	if len(out) > MaxEntries/2 {
-		out = fold(out, own)
+		out = mergeEntries(out, checks)
 	}
 	h.entries = out
 	return h
@@ -141,15 +141,15 @@ func (x *exceptions) tenant(t *lb.Snapshot, own *namespaceChecks, verdicts lb.He
 
 // unresolved returns entries for targets whose DNS name has no usable address. It skips pending
 // lookups.
-func (x *exceptions) absent(t *lb.Snapshot) []v1alpha1.ReportedMember {
-	var out []v1alpha1.ReportedMember
-	for _, a := range t.Absent {
+func (x *contentBuilder) unresolved(t *lb.Snapshot) []v1alpha1.ReportedTarget {
+	var out []v1alpha1.ReportedTarget
+	for _, a := range t.Unresolved {
 		message := ""
 		switch {
 		case a.Used > 0:
 			continue // It is reported on the LoadBalancers instead.
-		case a.Outside > 0:
-			message = "all addresses of this DNS name are outside the Tenant's spec.targetCIDRs; ask the hub operator to allow their range"
+		case a.Disallowed > 0:
+			message = "all addresses of this DNS name are outside the Tenant's spec.targetCIDRs; ask the hub administrator to allow their range"
 		case x.names == nil:
 			message = "DNS resolution is disabled on this proxy"
 		default:
@@ -159,9 +159,9 @@ func (x *exceptions) absent(t *lb.Snapshot) []v1alpha1.ReportedMember {
 			}
 			message = err.Error()
 		}
-		out = append(out, v1alpha1.ReportedMember{
+		out = append(out, v1alpha1.ReportedTarget{
 			TargetGroup: a.TargetGroup, GroupUID: a.GroupUID, Target: a.Target, TargetUID: a.UID,
-			Address: a.Name, Check: "DNS", State: v1alpha1.ReportedUnhealthy, Message: cut(message, 1024),
+			Address: a.Name, Check: "DNS", State: v1alpha1.ReportedUnhealthy, Message: truncate(message, 1024),
 		})
 	}
 	return out
@@ -170,17 +170,17 @@ func (x *exceptions) absent(t *lb.Snapshot) []v1alpha1.ReportedMember {
 // mergeEntries combines a target's failing checks, so that a dead node with a thousand ports takes
 // one entry. The TargetGroup's check stays separate from per-LoadBalancer checks, because it alone
 // determines the target's health.
-func fold(ms []v1alpha1.ReportedMember, own *namespaceChecks) []v1alpha1.ReportedMember {
+func mergeEntries(ms []v1alpha1.ReportedTarget, own *namespaceChecks) []v1alpha1.ReportedTarget {
 	type target struct {
 		group, uid, address string
 		state               v1alpha1.ReportedState
 		own                 bool
 	}
-	var out []v1alpha1.ReportedMember
+	var out []v1alpha1.ReportedTarget
 	at := map[target]int{}
 	more := map[target]int{}
 	for _, m := range ms {
-		k := target{m.GroupUID, m.TargetUID, m.Address, m.State, own.ofTargetGroup(m.TargetGroup, m.Check)}
+		k := target{m.GroupUID, m.TargetUID, m.Address, m.State, own.isGroupCheck(m.TargetGroup, m.Check)}
 		if _, ok := at[k]; ok {
 			more[k]++
 			continue
@@ -190,7 +190,7 @@ func fold(ms []v1alpha1.ReportedMember, own *namespaceChecks) []v1alpha1.Reporte
 	}
 	for k, n := range more {
 		m := &out[at[k]]
-		m.Message = cut(strings.TrimPrefix(fmt.Sprintf("%s; and %d more checks", m.Message, n), "; "), 1024)
+		m.Message = truncate(strings.TrimPrefix(fmt.Sprintf("%s; and %d more checks", m.Message, n), "; "), 1024)
 	}
 	return out
 }

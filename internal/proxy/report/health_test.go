@@ -14,8 +14,8 @@ import (
 
 // checkedTenants returns n tenants with one target and a unique check each. If shared is true, all
 // also use sharedCheck.
-func checkedTenants(n int, shared bool) *lb.Program {
-	p := &lb.Program{Tenants: map[lb.TenantID]*lb.Snapshot{}}
+func checkedTenants(n int, shared bool) *lb.Config {
+	p := &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{}}
 	for i := range n {
 		p.Tenants[checkedTenant(i)] = checked(i, shared)
 	}
@@ -28,8 +28,8 @@ func ownCheck(i int) lb.Check         { return lb.Check{Kind: lb.CheckTCP, Port:
 var sharedCheck = lb.Check{Kind: lb.CheckHTTP, Port: 10256}
 
 func checked(i int, shared bool) *lb.Snapshot {
-	s := &lb.Snapshot{Pools: map[lb.PoolID]*lb.Pool{}, Groups: map[lb.GroupID]*lb.Group{"g": {ID: "g", Members: []lb.Member{
-		{UID: "u", Name: "n", TargetGroup: "nodes-0", GroupUID: "g", Address: memberOf(i)},
+	s := &lb.Snapshot{Pools: map[lb.PoolID]*lb.Pool{}, Groups: map[lb.GroupID]*lb.Group{"g": {ID: "g", Targets: []lb.Target{
+		{UID: "u", Name: "n", TargetGroup: "nodes-0", GroupUID: "g", Address: targetAddr(i)},
 	}}}}
 	s.Pools["own"] = &lb.Pool{ID: "own", Group: "g", Check: ownCheck(i)}
 	if shared {
@@ -38,22 +38,22 @@ func checked(i int, shared bool) *lb.Snapshot {
 	return s
 }
 
-func memberOf(i int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}) }
+func targetAddr(i int) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}) }
 
-func TestOnlyTheTenantIsLookedAtWhoseHealthIsAnother(t *testing.T) {
+func TestOnlyAffectedTenantsAreReevaluated(t *testing.T) {
 	const tenants = 20
-	x, now := newExceptions(nil, nil), time.Now()
+	x, now := newContentBuilder(nil, nil), time.Now()
 	p := checkedTenants(tenants, false)
 	p.Health = lb.Health{}
 	for i := range tenants - 1 { // The last tenant has no result yet.
-		p.Health[ownCheck(i)] = lb.Verdicts{memberOf(i): lb.Healthy}
+		p.Health[ownCheck(i)] = lb.HealthStatuses{targetAddr(i): lb.Healthy}
 	}
-	looked := func(next *lb.Program) []lb.TenantID {
+	evaluated := func(next *lb.Config) []lb.TenantID {
 		before := map[lb.TenantID]*tenantHealth{}
 		for id, h := range x.tenants {
 			before[id] = h
 		}
-		x.of(&State{Program: next}, now, true)
+		x.build(&State{Config: next}, now, true)
 		var out []lb.TenantID
 		for id, h := range x.tenants {
 			if before[id] != h {
@@ -64,32 +64,32 @@ func TestOnlyTheTenantIsLookedAtWhoseHealthIsAnother(t *testing.T) {
 		return out
 	}
 	last := []lb.TenantID{checkedTenant(tenants - 1)}
-	if got := looked(p); len(got) != tenants {
+	if got := evaluated(p); len(got) != tenants {
 		t.Fatalf("first call evaluated %v, want all tenants", got)
 	}
-	if got := looked(p); !slices.Equal(got, last) {
+	if got := evaluated(p); !slices.Equal(got, last) {
 		t.Errorf("with a pending result: evaluated %v, want the last tenant", got)
 	}
 	next := *p
-	next.Health = lb.Health{ownCheck(tenants - 1): {memberOf(tenants - 1): lb.Healthy}}
+	next.Health = lb.Health{ownCheck(tenants - 1): {targetAddr(tenants - 1): lb.Healthy}}
 	for c, v := range p.Health {
 		next.Health[c] = v
 	}
-	if got := looked(&next); !slices.Equal(got, last) {
+	if got := evaluated(&next); !slices.Equal(got, last) {
 		t.Errorf("with a new result: evaluated %v, want the last tenant", got)
 	}
-	if got := looked(&next); len(got) > 0 {
+	if got := evaluated(&next); len(got) > 0 {
 		t.Errorf("without changes: evaluated %v, want none", got)
 	}
 }
 
-func TestHealthStepByStepIsThatOfTheWhole(t *testing.T) {
+func TestIncrementalHealthMatchesFullEvaluation(t *testing.T) {
 	const tenants = 8
 	r := rand.New(rand.NewPCG(1, 2))
-	x, now := newExceptions(nil, nil), time.Now()
+	x, now := newContentBuilder(nil, nil), time.Now()
 	p := checkedTenants(tenants, true)
 	for step := range 2000 {
-		next := &lb.Program{Tenants: map[lb.TenantID]*lb.Snapshot{}, Health: lb.Health{}}
+		next := &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{}, Health: lb.Health{}}
 		for id, s := range p.Tenants {
 			next.Tenants[id] = s
 		}
@@ -103,37 +103,37 @@ func TestHealthStepByStepIsThatOfTheWhole(t *testing.T) {
 		case 1:
 			next.Tenants[checkedTenant(i)] = checked(i, r.IntN(2) == 0)
 		default:
-			verdicts := lb.Verdicts{}
+			statuses := lb.HealthStatuses{}
 			for a, v := range next.Health[check] {
-				verdicts[a] = v
+				statuses[a] = v
 			}
 			// Never go back to Unchecked, because the Config does not record since when.
-			verdicts[memberOf(i)] = []lb.Verdict{lb.Healthy, lb.Unhealthy}[r.IntN(2)]
-			next.Health[check] = verdicts
+			statuses[targetAddr(i)] = []lb.HealthStatus{lb.Healthy, lb.Unhealthy}[r.IntN(2)]
+			next.Health[check] = statuses
 		}
 		p, now = next, now.Add(2*UncheckedGracePeriod)
-		x.of(&State{Program: p}, now, r.IntN(2) == 0)
+		x.build(&State{Config: p}, now, r.IntN(2) == 0)
 		now = now.Add(2 * UncheckedGracePeriod)
-		got, _ := x.of(&State{Program: p}, now, false)
-		fresh := newExceptions(nil, nil)
-		fresh.of(&State{Program: p}, now.Add(-2*UncheckedGracePeriod), true)
-		want, _ := fresh.of(&State{Program: p}, now, true)
+		got, _ := x.build(&State{Config: p}, now, false)
+		fresh := newContentBuilder(nil, nil)
+		fresh.build(&State{Config: p}, now.Add(-2*UncheckedGracePeriod), true)
+		want, _ := fresh.build(&State{Config: p}, now, true)
 		for i := range tenants {
 			g, w := got[string(checkedTenant(i))], want[string(checkedTenant(i))]
 			if g == nil || w == nil {
 				if g != w {
 					t.Fatalf("step %d, tenant %d: got %+v, want %+v", step, i, g, w)
 				}
-			} else if g.differs(w) != same {
+			} else if g.diff(w) != diffNone {
 				t.Fatalf("step %d, tenant %d: got %+v, want %+v", step, i, g, w)
 			}
 		}
 	}
 }
 
-func TestManyFailuresOfOneTargetAreOneLine(t *testing.T) {
-	x := newExceptions(func(lb.Probe) string { return "connection refused" }, nil)
-	snapshot := &lb.Snapshot{Pools: map[lb.PoolID]*lb.Pool{}, Groups: map[lb.GroupID]*lb.Group{"g": {ID: "g", Members: []lb.Member{
+func TestFailuresOfOneTargetAreMerged(t *testing.T) {
+	x := newContentBuilder(func(lb.Probe) string { return "connection refused" }, nil)
+	snapshot := &lb.Snapshot{Pools: map[lb.PoolID]*lb.Pool{}, Groups: map[lb.GroupID]*lb.Group{"g": {ID: "g", Targets: []lb.Target{
 		{UID: "u1", Name: "n1", TargetGroup: "nodes-0", GroupUID: "g1", Address: netip.MustParseAddr("10.0.0.1")},
 		{UID: "u2", Name: "n2", TargetGroup: "nodes-0", GroupUID: "g1", Address: netip.MustParseAddr("10.0.0.2")},
 	}}}}
@@ -142,23 +142,23 @@ func TestManyFailuresOfOneTargetAreOneLine(t *testing.T) {
 		check := lb.Check{Kind: lb.CheckTCP, Port: uint16(1000 + i)}
 		id := lb.PoolID(fmt.Sprint(i))
 		snapshot.Pools[id] = &lb.Pool{ID: id, Group: "g", Port: check.Port, Check: check}
-		health[check] = lb.Verdicts{netip.MustParseAddr("10.0.0.1"): lb.Unhealthy, netip.MustParseAddr("10.0.0.2"): lb.Healthy}
+		health[check] = lb.HealthStatuses{netip.MustParseAddr("10.0.0.1"): lb.Unhealthy, netip.MustParseAddr("10.0.0.2"): lb.Healthy}
 	}
-	got, _ := x.of(&State{Program: &lb.Program{Tenants: map[lb.TenantID]*lb.Snapshot{"shop": snapshot}, Health: health}}, time.Now(), true)
+	got, _ := x.build(&State{Config: &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{"shop": snapshot}, Health: health}}, time.Now(), true)
 	c := got["shop"]
-	if len(c.Members) != 1 || c.Truncated || c.Members[0].Message != "connection refused; and 999 more checks" {
-		t.Errorf("targets = %+v, truncated = %v; want one merged entry", c.Members, c.Truncated)
+	if len(c.Targets) != 1 || c.Truncated || c.Targets[0].Message != "connection refused; and 999 more checks" {
+		t.Errorf("targets = %+v, truncated = %v; want one merged entry", c.Targets, c.Truncated)
 	}
 }
 
-func TestMoreThanFitsIsTruncatedButKeepsWhatIsWaitedFor(t *testing.T) {
+func TestTruncationKeepsGoneEntries(t *testing.T) {
 	c := &content{}
 	for i := range 600 {
-		c.Members = append(c.Members, v1alpha1.ReportedMember{Target: fmt.Sprint("n", i), State: v1alpha1.ReportedUnhealthy})
+		c.Targets = append(c.Targets, v1alpha1.ReportedTarget{Target: fmt.Sprint("n", i), State: v1alpha1.ReportedUnhealthy})
 	}
-	c.Members = append(c.Members, v1alpha1.ReportedMember{Target: "last", State: v1alpha1.ReportedGone})
+	c.Targets = append(c.Targets, v1alpha1.ReportedTarget{Target: "last", State: v1alpha1.ReportedGone})
 	c.finish()
-	if !c.Truncated || len(c.Members) != MaxEntries || c.Members[0].Target != "last" {
-		t.Errorf("truncated = %v, targets = %d, first = %+v; want a full list that starts with Gone", c.Truncated, len(c.Members), c.Members[0])
+	if !c.Truncated || len(c.Targets) != MaxEntries || c.Targets[0].Target != "last" {
+		t.Errorf("truncated = %v, targets = %d, first = %+v; want a full list that starts with Gone", c.Truncated, len(c.Targets), c.Targets[0])
 	}
 }

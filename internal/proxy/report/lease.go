@@ -25,22 +25,22 @@ const (
 	// MinRenewInterval rate-limits the renewals that managers request.
 	MinRenewInterval = time.Second
 	// renewalsPerCount is the number of renewals between two counts of the hub's Proxies.
-	countEvery = 6
+	renewalsPerCount = 6
 )
 
 // errUnverified blocks writes while the hub may have been restored or replaced.
-var errUnsure = errors.New("the hub's identity is not verified yet")
+var errUnverified = errors.New("the hub's identity is not verified yet")
 
 // Lease renews the proxy's Lease after registration, periodically and when a manager requests it.
 // Each renewal carries the applied resource versions, so an idle proxy needs no status updates.
 type Lease struct {
-	o      Options
-	boot   string
-	log    *slog.Logger
-	r      *Reporter
-	object *coordinationv1.Lease
+	o          Options
+	instanceID string
+	log        *slog.Logger
+	r          *Reporter
+	object     *coordinationv1.Lease
 	// handledRequest is the last value of the renew-request annotation that led to a renewal.
-	answered string
+	handledRequest string
 	// attempted and err describe the last attempt. next is when the following one is scheduled.
 	attempted, next    time.Time
 	err                error
@@ -49,7 +49,7 @@ type Lease struct {
 
 // NewLease returns a Lease that publishes the versions that r has acknowledged.
 func NewLease(r *Reporter) *Lease {
-	return &Lease{o: r.o, boot: r.boot, log: r.log, r: r, next: time.Now()}
+	return &Lease{o: r.o, instanceID: r.instanceID, log: r.log, r: r, next: time.Now()}
 }
 
 // Run renews the Lease until ctx is done.
@@ -58,7 +58,7 @@ func (l *Lease) Run(ctx context.Context) {
 		l.Step(ctx)
 		select {
 		case <-ctx.Done():
-		case <-l.r.own.WakeLease:
+		case <-l.r.self.WakeLease:
 		case <-wake.At(l.due()):
 		}
 	}
@@ -67,12 +67,12 @@ func (l *Lease) Run(ctx context.Context) {
 // due returns the time of the next attempt. That is earlier than scheduled if the hub has been
 // verified since the last attempt, or if a manager requests a renewal.
 func (l *Lease) due() time.Time {
-	switch unverified := errors.Is(l.err, errUnsure); {
-	case l.r.spoken.Load() == unregistered:
+	switch unverified := errors.Is(l.err, errUnverified); {
+	case l.r.registeredGeneration.Load() == unregistered:
 		return time.Time{}
-	case unverified && l.may():
+	case unverified && l.canRenew():
 		return l.attempted
-	case !unverified && l.r.own.RenewRequest() != l.answered:
+	case !unverified && l.r.self.RenewRequest() != l.handledRequest:
 		return wake.Earlier(l.next, l.attempted.Add(MinRenewInterval))
 	}
 	return l.next
@@ -83,25 +83,25 @@ func (l *Lease) Step(ctx context.Context) {
 	if !wake.Due(l.due()) {
 		return
 	}
-	pause, request := RenewInterval, l.r.own.RenewRequest()
+	pause, request := RenewInterval, l.r.self.RenewRequest()
 	switch l.err = l.renew(ctx); {
 	case ctx.Err() != nil:
 	case l.err != nil:
 		l.failures++
-		if l.failures == 1 && !errors.Is(l.err, errUnsure) {
+		if l.failures == 1 && !errors.Is(l.err, errUnverified) {
 			l.log.Warn("failed to renew Lease", "err", l.err)
 		}
 		l.o.Metrics.write("failed", "lease")
 		pause = l.o.Jitter(backoff.Exponential(100*time.Millisecond, 2*time.Second, l.failures), 0.5, 1)
 	default:
 		l.failures = 0
-		if request != l.answered {
-			l.answered = request
+		if request != l.handledRequest {
+			l.handledRequest = request
 			pause = l.o.Jitter(pause, 0.5, 1) // All proxies receive the request at the same time.
 		}
 		l.o.Metrics.write("written", "lease")
-		if l.attempts%countEvery == 0 {
-			l.count(ctx)
+		if l.attempts%renewalsPerCount == 0 {
+			l.scaleStatusInterval(ctx)
 		}
 	}
 	l.attempts++
@@ -110,31 +110,31 @@ func (l *Lease) Step(ctx context.Context) {
 }
 
 // canRenew reports whether the hub is verified and this process is registered with it.
-func (l *Lease) may() bool {
-	era, _ := l.r.inbox.Generation()
-	return l.r.inbox.Verified() && l.r.spoken.Load() == int64(era)
+func (l *Lease) canRenew() bool {
+	generation, _ := l.r.inbox.Generation()
+	return l.r.inbox.Verified() && l.r.registeredGeneration.Load() == int64(generation)
 }
 
 // scaleStatusInterval lengthens the time between status updates in proportion to the number of
 // proxies.
-func (l *Lease) count(ctx context.Context) {
+func (l *Lease) scaleStatusInterval(ctx context.Context) {
 	if n, err := l.o.Hub.CountProxies(ctx); err == nil {
-		l.r.interval.Store(int64(max(statusEvery, time.Duration(n)*statusPerProxy)))
+		l.r.interval.Store(int64(max(minStatusInterval, time.Duration(n)*statusIntervalPerProxy)))
 	}
 }
 
 func (l *Lease) renew(ctx context.Context) error {
-	if !l.may() {
-		return errUnsure
+	if !l.canRenew() {
+		return errUnverified
 	}
-	through, seq := "{}", int64(0)
+	versions, seq := "{}", int64(0)
 	if p := l.r.published.Load(); p != nil {
 		seq = p.seq
-		b, err := json.Marshal(p.through)
+		b, err := json.Marshal(p.versions)
 		if err != nil {
 			return fmt.Errorf("encoding applied resource versions: %w", err)
 		}
-		through = string(b)
+		versions = string(b)
 	}
 	for range 3 {
 		var next *coordinationv1.Lease
@@ -142,9 +142,9 @@ func (l *Lease) renew(ctx context.Context) error {
 		if l.object == nil {
 			next, err = l.o.Hub.CreateLease(ctx, l.fill(&coordinationv1.Lease{
 				ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: l.o.Name},
-			}, through, seq))
+			}, versions, seq))
 		} else {
-			next, err = l.o.Hub.UpdateLease(ctx, l.fill(l.object.DeepCopy(), through, seq))
+			next, err = l.o.Hub.UpdateLease(ctx, l.fill(l.object.DeepCopy(), versions, seq))
 		}
 		switch {
 		case err == nil:
@@ -154,7 +154,7 @@ func (l *Lease) renew(ctx context.Context) error {
 			// Another client modified the Lease, or the hub was restored.
 			l.object = nil
 			l.r.inbox.RequestVerification()
-			return errUnsure
+			return errUnverified
 		case apierrors.IsAlreadyExists(err):
 			if l.object, err = l.o.Hub.GetLease(ctx, v1alpha1.SystemNamespace, l.o.Name); err != nil {
 				l.object = nil
@@ -167,16 +167,16 @@ func (l *Lease) renew(ctx context.Context) error {
 	return fmt.Errorf("renewing lease %s: too many conflicts", l.o.Name)
 }
 
-func (l *Lease) fill(to *coordinationv1.Lease, through string, seq int64) *coordinationv1.Lease {
+func (l *Lease) fill(to *coordinationv1.Lease, versions string, seq int64) *coordinationv1.Lease {
 	now := metav1.NowMicro()
 	to.ManagedFields = nil
-	metav1.SetMetaDataAnnotation(&to.ObjectMeta, v1alpha1.AnnotationBoot, l.boot)
-	metav1.SetMetaDataAnnotation(&to.ObjectMeta, v1alpha1.AnnotationAppliedResourceVersions, through)
-	metav1.SetMetaDataAnnotation(&to.ObjectMeta, v1alpha1.AnnotationSeq, strconv.FormatInt(seq, 10))
-	if ptr.Deref(to.Spec.HolderIdentity, "") != l.boot {
+	metav1.SetMetaDataAnnotation(&to.ObjectMeta, v1alpha1.AnnotationInstanceID, l.instanceID)
+	metav1.SetMetaDataAnnotation(&to.ObjectMeta, v1alpha1.AnnotationAppliedResourceVersions, versions)
+	metav1.SetMetaDataAnnotation(&to.ObjectMeta, v1alpha1.AnnotationSequence, strconv.FormatInt(seq, 10))
+	if ptr.Deref(to.Spec.HolderIdentity, "") != l.instanceID {
 		to.Spec.AcquireTime = &now
 	}
-	to.Spec.HolderIdentity = &l.boot
+	to.Spec.HolderIdentity = &l.instanceID
 	to.Spec.LeaseDurationSeconds = ptr.To(int32(LeaseDuration / time.Second))
 	to.Spec.RenewTime = &now
 	return to

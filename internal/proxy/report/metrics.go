@@ -10,10 +10,10 @@ import (
 
 // Metrics holds the metrics of the Reporter and the Lease.
 type Metrics struct {
-	versions  *prometheus.GaugeVec
-	writes    *prometheus.CounterVec
-	fileTime  prometheus.Histogram
-	fileFails prometheus.Counter
+	versions           *prometheus.GaugeVec
+	writes             *prometheus.CounterVec
+	checkpointTime     prometheus.Histogram
+	checkpointFailures prometheus.Counter
 }
 
 // NewMetrics registers the metrics with r. Durations use the given histogram buckets.
@@ -27,31 +27,31 @@ func NewMetrics(r prometheus.Registerer, buckets []float64) *Metrics {
 			Name: "fairlead_proxy_writes_total",
 			Help: "Writes to the hub by object (status, report, lease) and result (written, deleted, conflict, failed).",
 		}, []string{"object", "result"}),
-		fileTime: prometheus.NewHistogram(prometheus.HistogramOpts{
+		checkpointTime: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "fairlead_proxy_checkpoint_write_duration_seconds",
 			Help:    "Time taken to write the checkpoint.",
 			Buckets: buckets,
 		}),
-		fileFails: prometheus.NewCounter(prometheus.CounterOpts{
+		checkpointFailures: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "fairlead_proxy_checkpoint_write_failures_total",
 			Help: "Number of failed checkpoint writes. The proxy acknowledges no changes until a write succeeds.",
 		}),
 	}
-	r.MustRegister(m.versions, m.writes, m.fileTime, m.fileFails)
+	r.MustRegister(m.versions, m.writes, m.checkpointTime, m.checkpointFailures)
 	return m
 }
 
 func (m *Metrics) write(result, object string) { m.writes.WithLabelValues(object, result).Inc() }
 
-func (m *Metrics) filed(err error, d time.Duration) {
+func (m *Metrics) recordCheckpoint(err error, d time.Duration) {
 	if err != nil {
-		m.fileFails.Inc()
+		m.checkpointFailures.Inc()
 		return
 	}
-	m.fileTime.Observe(d.Seconds())
+	m.checkpointTime.Observe(d.Seconds())
 }
 
-func (m *Metrics) through(v watch.Versions) {
+func (m *Metrics) recordVersions(v watch.Versions) {
 	for r := range watch.NumResources {
 		if n, err := strconv.ParseUint(v[r], 10, 64); err == nil {
 			m.versions.WithLabelValues(r.String()).Set(float64(n))

@@ -33,9 +33,9 @@ func (p *Update) merge(q Update) {
 
 // queue merges Updates until the Reporter takes them, so that the loop never blocks.
 type queue struct {
-	mu   sync.Mutex
-	held *Update
-	wake chan struct{}
+	mu      sync.Mutex
+	pending *Update
+	wake    chan struct{}
 }
 
 func newQueue() *queue { return &queue{wake: make(chan struct{}, 1)} }
@@ -43,10 +43,10 @@ func newQueue() *queue { return &queue{wake: make(chan struct{}, 1)} }
 func (m *queue) put(p Update) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.held == nil {
-		m.held = &Update{}
+	if m.pending == nil {
+		m.pending = &Update{}
 	}
-	m.held.merge(p)
+	m.pending.merge(p)
 	wake.Signal(m.wake)
 }
 
@@ -54,7 +54,7 @@ func (m *queue) put(p Update) {
 func (m *queue) take() *Update {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	p := m.held
-	m.held = nil
+	p := m.pending
+	m.pending = nil
 	return p
 }

@@ -14,7 +14,7 @@ import (
 // addReleasing reports each Releasing Address in its holders' namespaces, oldest first. An Address
 // is Gone when it has no listeners or connections. For a single-port Address, only that port
 // counts.
-func releasing(s *State, in func(string) *content) {
+func addReleasing(s *State, in func(string) *content) {
 	if len(s.Releasing) == 0 {
 		return
 	}
@@ -22,26 +22,26 @@ func releasing(s *State, in func(string) *content) {
 	for f := range s.Observation.Closing {
 		closing[f.Address] = append(closing[f.Address], f)
 	}
-	others := &otherGrants{served: s}
+	others := &hostAllocations{served: s}
 	for _, a := range oldestFirst(s.Releasing) {
 		e := v1alpha1.ReportedAddress{Name: a.Name, UID: string(a.UID), State: v1alpha1.ReportedGone}
-		stands := func(f lb.FrontendID) {
-			if !others.have(f, a) {
+		addBlocker := func(f lb.FrontendID) {
+			if !others.belongsToOther(f, a) {
 				e.State, e.OpenConnections = v1alpha1.ReportedDraining, e.OpenConnections+s.Observation.Closing[f]
 			}
 		}
 		whole, sockets := translate.ServedAt(a, s.HostAddresses)
 		for _, at := range whole {
-			s.listening(lb.Socket{Address: at}, func(x lb.Socket) bool { return x.Address == at }, stands)
+			s.forEachFrontend(lb.Socket{Address: at}, func(x lb.Socket) bool { return x.Address == at }, addBlocker)
 			for _, f := range closing[at] {
-				stands(f)
+				addBlocker(f)
 			}
 		}
 		for _, at := range sockets {
-			s.listening(at, func(x lb.Socket) bool { return x == at }, stands)
+			s.forEachFrontend(at, func(x lb.Socket) bool { return x == at }, addBlocker)
 			for _, f := range closing[at.Address] {
 				if f.Socket() == at {
-					stands(f)
+					addBlocker(f)
 				}
 			}
 		}
@@ -59,11 +59,11 @@ func releasing(s *State, in func(string) *content) {
 // oldestFirst sorts Addresses by spec.releasingSince. All proxies in a pool compute the same order.
 func oldestFirst(all []*v1alpha1.Address) []*v1alpha1.Address {
 	return slices.SortedStableFunc(slices.Values(all), func(a, b *v1alpha1.Address) int { // The input is sorted by name, which breaks ties.
-		return since(a).Compare(since(b))
+		return releasingSince(a).Compare(releasingSince(b))
 	})
 }
 
-func since(a *v1alpha1.Address) time.Time {
+func releasingSince(a *v1alpha1.Address) time.Time {
 	if a.Spec.ReleasingSince == nil {
 		return time.Time{}
 	}
@@ -72,43 +72,43 @@ func since(a *v1alpha1.Address) time.Time {
 
 // forEachFrontend visits the frontends of the sorted listeners, starting at from and stopping at
 // the first socket that does not match.
-func (s *State) listening(from lb.Socket, among func(lb.Socket) bool, with func(lb.FrontendID)) {
-	i, _ := slices.BinarySearchFunc(s.Program.Listeners, from, func(l lb.Listener, at lb.Socket) int { return l.Socket.Compare(at) })
-	for ; i < len(s.Program.Listeners) && among(s.Program.Listeners[i].Socket); i++ {
-		for _, f := range s.Program.Listeners[i].Frontends {
-			with(f)
+func (s *State) forEachFrontend(from lb.Socket, match func(lb.Socket) bool, visit func(lb.FrontendID)) {
+	i, _ := slices.BinarySearchFunc(s.Config.Listeners, from, func(l lb.Listener, at lb.Socket) int { return l.Socket.Compare(at) })
+	for ; i < len(s.Config.Listeners) && match(s.Config.Listeners[i].Socket); i++ {
+		for _, f := range s.Config.Listeners[i].Frontends {
+			visit(f)
 		}
 	}
 }
 
 // hostAllocations indexes the allocations on this host's IPs. Such an IP can be allocated both from
 // a range and through a host port Address.
-type otherGrants struct {
-	served *State
-	of     map[lb.FrontendID][]*v1alpha1.Address
+type hostAllocations struct {
+	served     *State
+	byFrontend map[lb.FrontendID][]*v1alpha1.Address
 }
 
 // belongsToOther reports whether f is served through an Address other than a, and so does not block
 // the release of a.
-func (o *otherGrants) have(f lb.FrontendID, a *v1alpha1.Address) bool {
+func (o *hostAllocations) belongsToOther(f lb.FrontendID, a *v1alpha1.Address) bool {
 	if !slices.Contains(o.served.HostAddresses, f.Address) {
 		return false
 	}
-	if o.of == nil {
-		o.of = map[lb.FrontendID][]*v1alpha1.Address{}
+	if o.byFrontend == nil {
+		o.byFrontend = map[lb.FrontendID][]*v1alpha1.Address{}
 		for _, x := range slices.Concat(o.served.HostAllocations, o.served.Releasing) {
 			for _, id := range translate.FrontendsOf(x, o.served.HostAddresses) {
-				o.of[id] = append(o.of[id], x)
+				o.byFrontend[id] = append(o.byFrontend[id], x)
 			}
 		}
 	}
-	return slices.ContainsFunc(o.of[f], func(x *v1alpha1.Address) bool {
+	return slices.ContainsFunc(o.byFrontend[f], func(x *v1alpha1.Address) bool {
 		// If the LoadBalancer is releasing both Addresses, the frontend blocks both.
-		return x.Name != a.Name && (x.Spec.Phase != v1alpha1.AddressReleasing || !holds(a, f))
+		return x.Name != a.Name && (x.Spec.Phase != v1alpha1.AddressReleasing || !isHolder(a, f))
 	})
 }
 
-func holds(a *v1alpha1.Address, f lb.FrontendID) bool {
+func isHolder(a *v1alpha1.Address, f lb.FrontendID) bool {
 	return slices.ContainsFunc(a.Spec.Holders, func(h v1alpha1.Holder) bool {
 		return h.Namespace == string(f.Tenant) && h.Name == f.LoadBalancer
 	})
@@ -116,9 +116,9 @@ func holds(a *v1alpha1.Address, f lb.FrontendID) bool {
 
 // truncateAddresses limits and sorts the addresses, preferring Gone and then older ones. It does
 // not set Truncated, because an omitted Address only delays its own release.
-func (c *content) fewAddresses() {
+func (c *content) truncateAddresses() {
 	if len(c.Addresses) > MaxEntries {
-		slices.SortStableFunc(c.Addresses, func(a, b v1alpha1.ReportedAddress) int { return cmp.Compare(weight(a.State), weight(b.State)) })
+		slices.SortStableFunc(c.Addresses, func(a, b v1alpha1.ReportedAddress) int { return cmp.Compare(priority(a.State), priority(b.State)) })
 		c.Addresses = c.Addresses[:MaxEntries]
 	}
 	slices.SortFunc(c.Addresses, func(a, b v1alpha1.ReportedAddress) int { return cmp.Compare(a.Name, b.Name) })

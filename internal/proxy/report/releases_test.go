@@ -14,7 +14,7 @@ import (
 
 // A single-port Address is Gone even if other ports on its IP are served. For a host port, only
 // this host's IPs count.
-func TestAPortIsReleasedByItself(t *testing.T) {
+func TestPortsAreReleasedIndependently(t *testing.T) {
 	at, own := netip.MustParseAddr("192.0.2.7"), netip.MustParseAddr("192.0.2.20")
 	frontend := func(a netip.Addr, port uint16) lb.FrontendID {
 		return lb.FrontendID{Tenant: "shop", LoadBalancer: "web", Address: a, Protocol: lb.TCP, Port: port}
@@ -22,7 +22,7 @@ func TestAPortIsReleasedByItself(t *testing.T) {
 	listener := func(f lb.FrontendID) lb.Listener {
 		return lb.Listener{Socket: f.Socket(), Frontends: []lb.FrontendID{f}}
 	}
-	program := &lb.Program{Listeners: []lb.Listener{listener(frontend(at, 80)), listener(frontend(own, 20001))}}
+	config := &lb.Config{Listeners: []lb.Listener{listener(frontend(at, 80)), listener(frontend(own, 20001))}}
 	for name, c := range map[string]struct {
 		address string
 		want    v1alpha1.ReportedState
@@ -41,20 +41,20 @@ func TestAPortIsReleasedByItself(t *testing.T) {
 		a := &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: name, UID: "uid"}, Spec: v1alpha1.AddressSpec{
 			Address: c.address, ProxyPool: "edge", Phase: v1alpha1.AddressReleasing, Holders: []v1alpha1.Holder{{Namespace: "shop", Name: "web"}},
 		}}
-		said := &content{}
-		releasing(&State{
-			Program: program, HostAddresses: []netip.Addr{own}, Releasing: []*v1alpha1.Address{a},
+		got := &content{}
+		addReleasing(&State{
+			Config: config, HostAddresses: []netip.Addr{own}, Releasing: []*v1alpha1.Address{a},
 			Observation: dataplane.Observation{Closing: map[lb.FrontendID]int64{frontend(at, 443): 3, frontend(own, 20003): 1}},
-		}, func(string) *content { return said })
-		if len(said.Addresses) != 1 || said.Addresses[0].State != c.want || said.Addresses[0].OpenConnections != c.open {
-			t.Errorf("%s: %+v, want %s with %d open", name, said.Addresses, c.want, c.open)
+		}, func(string) *content { return got })
+		if len(got.Addresses) != 1 || got.Addresses[0].State != c.want || got.Addresses[0].OpenConnections != c.open {
+			t.Errorf("%s: %+v, want %s with %d open", name, got.Addresses, c.want, c.open)
 		}
 	}
 }
 
 // Listeners and connections block the release of the Address that they use, even if they belong to
 // a former holder. They never block another Address.
-func TestWhoIsInTheWayOfARelease(t *testing.T) {
+func TestReleaseBlockers(t *testing.T) {
 	own := netip.MustParseAddr("192.0.2.20")
 	_, x := proxytest.LoadBalancer("shop", "web", "192.0.2.20")
 	_, y := proxytest.OnHosts("ops", "game", 20001)
@@ -85,18 +85,18 @@ func TestWhoIsInTheWayOfARelease(t *testing.T) {
 		"same LoadBalancer releases both":          {closes: frontend("shop", "web", 80), releasing: []*v1alpha1.Address{sameLeaving}, want: v1alpha1.ReportedDraining},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := &State{Program: &lb.Program{}, HostAddresses: []netip.Addr{own}, Releasing: append([]*v1alpha1.Address{x}, c.releasing...), HostAllocations: c.beside}
+			s := &State{Config: &lb.Config{}, HostAddresses: []netip.Addr{own}, Releasing: append([]*v1alpha1.Address{x}, c.releasing...), HostAllocations: c.beside}
 			if c.listens.Port != 0 {
-				s.Program.Listeners = []lb.Listener{{Socket: c.listens.Socket(), Frontends: []lb.FrontendID{c.listens}}}
+				s.Config.Listeners = []lb.Listener{{Socket: c.listens.Socket(), Frontends: []lb.FrontendID{c.listens}}}
 			}
 			if c.closes.Address.IsValid() {
 				s.Observation.Closing = map[lb.FrontendID]int64{c.closes: 1}
 			}
-			said := map[string]*content{"shop": {}, "ops": {}}
-			releasing(s, func(ns string) *content { return said[ns] })
-			i := slices.IndexFunc(said["shop"].Addresses, func(a v1alpha1.ReportedAddress) bool { return a.Name == x.Name })
-			if i < 0 || said["shop"].Addresses[i].State != c.want {
-				t.Errorf("%+v, want %s", said["shop"].Addresses, c.want)
+			got := map[string]*content{"shop": {}, "ops": {}}
+			addReleasing(s, func(ns string) *content { return got[ns] })
+			i := slices.IndexFunc(got["shop"].Addresses, func(a v1alpha1.ReportedAddress) bool { return a.Name == x.Name })
+			if i < 0 || got["shop"].Addresses[i].State != c.want {
+				t.Errorf("%+v, want %s", got["shop"].Addresses, c.want)
 			}
 		})
 	}

@@ -21,15 +21,15 @@ import (
 const (
 	// checkpointDelay is how long changes that remove nothing may wait to be written to the
 	// checkpoint.
-	additionsWithin = time.Second
+	checkpointDelay = time.Second
 	// minStatusInterval is the minimum time between urgent status updates. Under continuous change,
 	// the interval doubles up to MaxStatusInterval.
-	statusEvery       = 50 * time.Millisecond
+	minStatusInterval = 50 * time.Millisecond
 	MaxStatusInterval = 500 * time.Millisecond
 	// statusIntervalPerProxy limits a large fleet to about 100 status updates per second in total.
-	statusPerProxy = 10 * time.Millisecond
+	statusIntervalPerProxy = 10 * time.Millisecond
 	// lazyStatusDelay is the delay of status updates that are not urgent.
-	lazyStatus = 500 * time.Millisecond
+	lazyStatusDelay = 500 * time.Millisecond
 )
 
 // unregistered is the registered watch generation of a process that has never registered.
@@ -60,24 +60,24 @@ type NameErrors interface{ Err(name string) error }
 // Reporter records the applied state in the checkpoint, the ProxyReports and the Proxy status, in
 // that order. It runs in a single goroutine.
 type Reporter struct {
-	o     Options
-	boot  string
-	log   *slog.Logger
-	own   *watch.Self
-	box   *queue
-	inbox *watch.Inbox
+	o          Options
+	instanceID string
+	log        *slog.Logger
+	self       *watch.Self
+	updates    *queue
+	inbox      *watch.Inbox
 
 	// file is nil if the proxy keeps no checkpoint.
 	file *checkpoint.Writer
 	// unsaved holds the changes that are not yet in the checkpoint. removal forces an immediate
 	// write.
-	unfiled      []watch.Change
-	unfiledSince time.Time
+	unsaved      []watch.Change
+	unsavedSince time.Time
 	removal      bool
 	// checkpointErr is the current checkpoint error. markerErrGeneration is the watch generation in
 	// which a marker error was last logged, or -1.
-	fileFails error
-	unheard   int
+	checkpointErr       error
+	markerErrGeneration int
 
 	// state is the most recently submitted State.
 	state       *State
@@ -85,10 +85,10 @@ type Reporter struct {
 
 	// hubUID is empty until this process registers in the current watch generation.
 	// registeredGeneration shares that generation with the Lease goroutine.
-	hubUID   string
-	era      int
-	spoken   atomic.Int64
-	failures int
+	hubUID               string
+	generation           int
+	registeredGeneration atomic.Int64
+	failures             int
 
 	reports reports
 	status  status
@@ -107,21 +107,21 @@ type Reporter struct {
 
 // published pairs applied resource versions with the status.sequence that they belong to.
 type published struct {
-	through v1alpha1.ResourceVersions
-	seq     int64
+	versions v1alpha1.ResourceVersions
+	seq      int64
 }
 
 // New returns a Reporter for the process with the given instance ID.
 // file is nil if the proxy keeps no checkpoint.
-func New(o Options, boot string, inbox *watch.Inbox, own *watch.Self, file *checkpoint.Writer) *Reporter {
-	r := &Reporter{o: o, boot: boot, log: o.Logger, own: own, box: newQueue(), inbox: inbox, file: file, unheard: -1, reports: newReports(o, boot), due: time.Now()}
-	r.spoken.Store(unregistered)
-	r.interval.Store(int64(statusEvery))
+func New(o Options, instanceID string, inbox *watch.Inbox, self *watch.Self, file *checkpoint.Writer) *Reporter {
+	r := &Reporter{o: o, instanceID: instanceID, log: o.Logger, self: self, updates: newQueue(), inbox: inbox, file: file, markerErrGeneration: -1, reports: newReports(o, instanceID), due: time.Now()}
+	r.registeredGeneration.Store(unregistered)
+	r.interval.Store(int64(minStatusInterval))
 	return r
 }
 
 // Submit queues the result of an Apply. It never blocks, and may be called from any goroutine.
-func (r *Reporter) Submit(p Update) { r.box.put(p) }
+func (r *Reporter) Submit(p Update) { r.updates.put(p) }
 
 // Run reports until ctx is done, and then flushes the checkpoint. It may be called again afterwards.
 func (r *Reporter) Run(ctx context.Context) {
@@ -130,9 +130,9 @@ func (r *Reporter) Run(ctx context.Context) {
 		r.due = r.step(ctx)
 		select {
 		case <-ctx.Done():
-		case <-r.box.wake:
-		case <-r.own.WakeReporter:
-		case <-r.reports.landed.wake:
+		case <-r.updates.wake:
+		case <-r.self.WakeReporter:
+		case <-r.reports.completed.wake:
 		case <-wake.At(r.due):
 		}
 	}
@@ -141,7 +141,7 @@ func (r *Reporter) Run(ctx context.Context) {
 
 // Step performs one iteration of Run if one is due, and reports whether it did.
 func (r *Reporter) Step(ctx context.Context) bool {
-	if !wake.Pending(r.box.wake, r.own.WakeReporter, r.reports.landed.wake) && !wake.Due(r.due) {
+	if !wake.Pending(r.updates.wake, r.self.WakeReporter, r.reports.completed.wake) && !wake.Due(r.due) {
 		return false
 	}
 	r.due = r.step(ctx)
@@ -150,10 +150,10 @@ func (r *Reporter) Step(ctx context.Context) bool {
 
 // Flush writes all submitted changes to the checkpoint and closes it. Persisted reports the result.
 func (r *Reporter) Flush() {
-	if p := r.box.take(); p != nil {
+	if p := r.updates.take(); p != nil {
 		r.take(p, time.Now())
 	}
-	r.keepFile(time.Now().Add(additionsWithin))
+	r.syncCheckpoint(time.Now().Add(checkpointDelay))
 	if r.file != nil {
 		r.file.Close()
 	}
@@ -162,22 +162,22 @@ func (r *Reporter) Flush() {
 // Persisted reports, after Flush, whether the checkpoint contains everything that was applied.
 func (r *Reporter) Persisted() bool {
 	s := r.state
-	return s == nil || !s.FromHub && s.Fence == nil || len(r.unfiled) == 0 && !r.removal && r.file.FreezeSaved()
+	return s == nil || !s.FromHub && s.Fence == nil || len(r.unsaved) == 0 && !r.removal && r.file.FreezeSaved()
 }
 
 // step performs the writes that are due. It returns the time of the next run, or zero if none is
 // scheduled.
 func (r *Reporter) step(ctx context.Context) time.Time {
 	now := time.Now()
-	if p := r.box.take(); p != nil {
+	if p := r.updates.take(); p != nil {
 		r.take(p, now)
-		if r.file != nil && p.Health && p.State.Program != nil && p.State.Fence == nil {
-			if err := r.file.SaveHealth(p.State.Program.Health); err != nil {
+		if r.file != nil && p.Health && p.State.Config != nil && p.State.Fence == nil {
+			if err := r.file.SaveHealth(p.State.Config.Health); err != nil {
 				r.log.Warn("failed to save health check results; unhealthy targets may briefly receive traffic after a restart", "err", err)
 			}
 		}
 	}
-	again, err := r.tell(ctx, now)
+	nextRun, err := r.sync(ctx, now)
 	switch {
 	case err == nil:
 		r.failures = 0
@@ -192,61 +192,61 @@ func (r *Reporter) step(ctx context.Context) time.Time {
 		r.log.Debug("retrying the status report to the hub", "err", err, "failures", r.failures)
 		r.o.Metrics.write("failed", "any")
 		pause := backoff.Exponential(50*time.Millisecond, 2*time.Second, r.failures)
-		again = wake.Earlier(again, now.Add(r.o.Jitter(pause, 0.5, 1)))
+		nextRun = wake.Earlier(nextRun, now.Add(r.o.Jitter(pause, 0.5, 1)))
 	}
-	return again
+	return nextRun
 }
 
 func (r *Reporter) take(p *Update, now time.Time) {
 	r.state = p.State
 	r.healthDirty = r.healthDirty || p.Health
 	if r.file != nil {
-		if len(p.Changes) > 0 && len(r.unfiled) == 0 {
-			r.unfiledSince = now
+		if len(p.Changes) > 0 && len(r.unsaved) == 0 {
+			r.unsavedSince = now
 		}
-		r.unfiled = append(r.unfiled, p.Changes...)
+		r.unsaved = append(r.unsaved, p.Changes...)
 		r.removal = r.removal || p.Removal
 	}
 	if p.State.FromHub {
-		r.status.want(p, now)
+		r.status.schedule(p, now)
 	}
 }
 
 // sync updates the checkpoint and then the hub.
-func (r *Reporter) tell(ctx context.Context, now time.Time) (again time.Time, err error) {
-	era, _ := r.inbox.Generation()
-	again, r.fileFails = r.keepFile(now)
-	if may, unmarked := r.maySpeak(era); may {
+func (r *Reporter) sync(ctx context.Context, now time.Time) (nextRun time.Time, err error) {
+	generation, _ := r.inbox.Generation()
+	nextRun, r.checkpointErr = r.syncCheckpoint(now)
+	if allowed, markerErr := r.canWriteHub(generation); allowed {
 		var due time.Time
-		due, err = r.say(ctx, now, era)
-		again = wake.Earlier(again, due)
+		due, err = r.syncHub(ctx, now, generation)
+		nextRun = wake.Earlier(nextRun, due)
 	} else {
-		err = unmarked
+		err = markerErr
 	}
-	if r.fileFails != nil {
-		err = errors.Join(err, r.sayFileFailed(ctx, era))
+	if r.checkpointErr != nil {
+		err = errors.Join(err, r.reportCheckpointFailure(ctx, generation))
 	}
 	if err != nil {
-		r.reports.reread = true
+		r.reports.needsRelist = true
 	}
-	return again, errors.Join(r.fileFails, err)
+	return nextRun, errors.Join(r.checkpointErr, err)
 }
 
 // canWriteHub reports whether the Reporter may write to the hub. While the checkpoint is
 // unwritable, that is allowed only after a hub change. A frozen proxy must first record the change
 // in the marker file, which canWriteHub attempts.
-func (r *Reporter) maySpeak(era int) (may bool, unmarked error) {
+func (r *Reporter) canWriteHub(generation int) (allowed bool, markerErr error) {
 	switch {
-	case r.fileFails == nil:
+	case r.checkpointErr == nil:
 		return true, nil
 	case r.state != nil && r.state.Fence != nil:
 		return false, nil // A fenced proxy must delete its checkpoint first.
 	case !r.file.Frozen():
-		return era != r.era, nil
+		return generation != r.generation, nil
 	}
 	err := r.file.WriteMarker()
-	if err != nil && r.unheard != era {
-		r.unheard = era
+	if err != nil && r.markerErrGeneration != generation {
+		r.markerErrGeneration = generation
 		r.log.Error("cannot report to the restored or replaced hub because the checkpoint and its marker are unwritable; free disk space in the state directory", "err", err)
 	}
 	return err == nil, err
@@ -254,64 +254,64 @@ func (r *Reporter) maySpeak(era int) (may bool, unmarked error) {
 
 // acknowledgesNothing reports whether the next status would have no applied resource versions, so
 // that it cannot cause a release.
-func (r *Reporter) provesNothing() bool {
-	return r.state == nil || r.state.Generation != r.era || r.state.Frozen.BlocksAcknowledgement()
+func (r *Reporter) acknowledgesNothing() bool {
+	return r.state == nil || r.state.Generation != r.generation || r.state.Frozen.BlocksAcknowledgement()
 }
 
 // syncHub registers the proxy if needed, and writes the ProxyReports and the status. The hub
 // identity of this watch generation must already be on disk.
-func (r *Reporter) say(ctx context.Context, now time.Time, era int) (again time.Time, err error) {
+func (r *Reporter) syncHub(ctx context.Context, now time.Time, generation int) (nextRun time.Time, err error) {
 	if !r.inbox.Verified() {
-		return again, nil // The Reporter is woken when verification finishes.
+		return nextRun, nil // The Reporter is woken when verification finishes.
 	}
-	if next, _ := r.inbox.Generation(); next != era {
+	if next, _ := r.inbox.Generation(); next != generation {
 		return now, nil // The hub changed again, which must be saved first.
 	}
-	r.lookForOthers(now)
-	if era != r.era {
-		r.startAnew(era)
+	r.checkExternalChanges(now)
+	if generation != r.generation {
+		r.resetRegistration(generation)
 	}
-	if r.hubUID == "" || r.gone() {
-		if due := r.status.registered.Add(registerEvery); due.After(now) {
-			return wake.Earlier(again, due), nil
+	if r.hubUID == "" || r.isProxyDeleted() {
+		if due := r.status.registered.Add(minRegisterInterval); due.After(now) {
+			return wake.Earlier(nextRun, due), nil
 		}
 		if err := r.register(ctx); err != nil {
-			return again, err
+			return nextRun, err
 		}
 	}
-	if r.status.yields(now) {
-		return wake.Earlier(again, r.status.claimAt), nil
+	if r.status.isBackingOff(now) {
+		return wake.Earlier(nextRun, r.status.backoffUntil), nil
 	}
-	if r.fileFails != nil && !r.provesNothing() {
-		return again, nil
+	if r.checkpointErr != nil && !r.acknowledgesNothing() {
+		return nextRun, nil
 	}
 	if r.state != nil && r.state.FromHub {
 		due, err := r.writeReports(ctx, now)
-		again = wake.Earlier(again, due)
+		nextRun = wake.Earlier(nextRun, due)
 		if err != nil {
-			return again, err
+			return nextRun, err
 		}
 	}
 	due, err := r.writeStatus(ctx, now)
-	return wake.Earlier(again, due), err
+	return wake.Earlier(nextRun, due), err
 }
 
 // syncCheckpoint updates the checkpoint. Removals are synced immediately, because they are about to
 // be acknowledged.
-func (r *Reporter) keepFile(now time.Time) (again time.Time, err error) {
+func (r *Reporter) syncCheckpoint(now time.Time) (nextRun time.Time, err error) {
 	if r.file == nil {
 		return time.Time{}, nil
 	}
 	r.file.SetIdentity(r.inbox.Identity())
 	if r.state == nil || !r.state.FromHub && r.state.Fence == nil {
 		if r.file.Resumed() {
-			return time.Time{}, r.filed(r.file.SaveIdentity())
+			return time.Time{}, r.logCheckpointError(r.file.SaveIdentity())
 		}
 		return time.Time{}, nil
 	}
 	if r.state.Fence != nil {
-		r.file.Stage(r.unfiled)
-		r.unfiled, r.removal = nil, false
+		r.file.Stage(r.unsaved)
+		r.unsaved, r.removal = nil, false
 		if err := r.file.Remove(); err != nil {
 			r.log.Error("failed to remove checkpoint; status reporting is paused", "err", err)
 			return time.Time{}, err
@@ -320,11 +320,11 @@ func (r *Reporter) keepFile(now time.Time) (again time.Time, err error) {
 	}
 	if !r.removal {
 		due := time.Time{}
-		if len(r.unfiled) > 0 {
-			due = r.unfiledSince.Add(additionsWithin)
+		if len(r.unsaved) > 0 {
+			due = r.unsavedSince.Add(checkpointDelay)
 		}
 		if due.IsZero() || now.Before(due) {
-			return due, r.filed(r.file.SaveIdentity())
+			return due, r.logCheckpointError(r.file.SaveIdentity())
 		}
 	}
 	durable := checkpoint.Buffered
@@ -332,22 +332,22 @@ func (r *Reporter) keepFile(now time.Time) (again time.Time, err error) {
 		durable = checkpoint.Synced
 	}
 	began := time.Now()
-	if err := r.file.Write(r.unfiled, r.state.Versions, durable); err != nil {
+	if err := r.file.Write(r.unsaved, r.state.Versions, durable); err != nil {
 		// The Writer keeps the changes and rewrites the whole file next time.
-		r.unfiled = nil
+		r.unsaved = nil
 		r.removal = true
-		if r.o.Metrics.filed(err, time.Since(began)); r.failures == 0 {
+		if r.o.Metrics.recordCheckpoint(err, time.Since(began)); r.failures == 0 {
 			r.log.Error("failed to write checkpoint; status reporting is paused", "err", err)
 		}
 		return time.Time{}, err
 	}
-	r.o.Metrics.filed(nil, time.Since(began))
-	r.unfiled, r.removal = nil, false
+	r.o.Metrics.recordCheckpoint(nil, time.Since(began))
+	r.unsaved, r.removal = nil, false
 	return time.Time{}, nil
 }
 
 // logCheckpointError returns err, and logs it if it is the first failure in a row.
-func (r *Reporter) filed(err error) error {
+func (r *Reporter) logCheckpointError(err error) error {
 	if err != nil && r.failures == 0 {
 		r.log.Error("failed to write checkpoint; status reporting is paused", "err", err)
 	}
@@ -355,9 +355,9 @@ func (r *Reporter) filed(err error) error {
 }
 
 // resetRegistration discards the state that belongs to the previous watch generation.
-func (r *Reporter) startAnew(era int) {
-	r.era, r.hubUID, r.status.object = era, "", nil
-	r.status.other, r.status.registered = "", time.Time{}
+func (r *Reporter) resetRegistration(generation int) {
+	r.generation, r.hubUID, r.status.object = generation, "", nil
+	r.status.duplicateID, r.status.registered = "", time.Time{}
 	r.reports.reset()
 	if f := r.inbox.Frozen(); f != nil {
 		r.log.Error("hub was restored or replaced; serving the last known configuration", "reason", f.Reason, "message", f.Message)
@@ -365,14 +365,14 @@ func (r *Reporter) startAnew(era int) {
 }
 
 // isProxyDeleted reports whether this process's Proxy object has been deleted.
-func (r *Reporter) gone() bool {
-	px, listed := r.own.Latest()
+func (r *Reporter) isProxyDeleted() bool {
+	px, listed := r.self.Latest()
 	return listed && px == nil
 }
 
 // isUnreachable reports whether err suggests a problem with the hub as a whole, not with one
 // object.
-func unreachable(err error) bool {
+func isUnreachable(err error) bool {
 	var answer apierrors.APIStatus
 	return !errors.As(err, &answer) || apierrors.IsTooManyRequests(err) || apierrors.IsServiceUnavailable(err) ||
 		apierrors.IsServerTimeout(err) || apierrors.IsTimeout(err) || apierrors.IsUnauthorized(err)

@@ -18,7 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-func TestWhatIsAppliedAtTheVeryEndIsFiled(t *testing.T) {
+func TestRunFlushesCheckpointOnExit(t *testing.T) {
 	dir := t.TempDir()
 	r := testReporter(nil, checkpoint.NewWriter(checkpoint.OS{}, dir, checkpoint.Header{Proxy: "edge-1"}))
 	l, _ := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
@@ -31,55 +31,55 @@ func TestWhatIsAppliedAtTheVeryEndIsFiled(t *testing.T) {
 	}
 }
 
-func TestWithoutAFileNothingWaitsForIt(t *testing.T) {
+func TestChangesAreNotBufferedWithoutCheckpoint(t *testing.T) {
 	r := testReporter(nil, nil)
 	for range 1000 {
 		r.take(&Update{State: &State{FromHub: true}, Changes: []watch.Change{{Resource: watch.Tenants, Key: watch.Key{Name: "a"}, Object: &v1alpha1.Tenant{}}}}, time.Now())
-		if _, err := r.keepFile(time.Now()); err != nil {
+		if _, err := r.syncCheckpoint(time.Now()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if len(r.unfiled) > 0 {
-		t.Errorf("got %d buffered changes, want 0", len(r.unfiled))
+	if len(r.unsaved) > 0 {
+		t.Errorf("got %d buffered changes, want 0", len(r.unsaved))
 	}
 }
 
-func TestAnEpochIsSaidWithWhatIsSaidOfTheHub(t *testing.T) {
+func TestEpochMatchesReportedState(t *testing.T) {
 	in := watch.NewInbox(func(watch.Resource, string) {})
 	in.Adopt(0, 4, 0)
 	r := &Reporter{inbox: in, state: &State{Epoch: 3, Frozen: &recovery.Frozen{}}}
 	if n := r.epoch(); n != 3 {
 		t.Errorf("epoch = %d, want 3 from the State", n)
 	}
-	r.era = 1
+	r.generation = 1
 	if n := r.epoch(); n != 4 {
 		t.Errorf("epoch = %d in a new watch generation, want 4", n)
 	}
 }
 
 // The hub changes between the checkpoint write and the first write to the hub.
-func TestAHubThatChangesHearsNothingBeforeTheFileSaysSo(t *testing.T) {
+func TestHubChangeIsSavedBeforeRegistration(t *testing.T) {
 	hub, dir := &emptyHub{}, t.TempDir()
 	r := testReporter(hub, checkpoint.NewWriter(checkpoint.OS{}, dir, checkpoint.Header{Proxy: "edge-1"}))
-	r.state = &State{FromHub: true, Program: &lb.Program{}}
+	r.state = &State{FromHub: true, Config: &lb.Config{}}
 	in := r.inbox
 
 	in.RecordWrite(0, "one", "px", 5)
 	r.removal = true
-	if _, err := r.keepFile(time.Now()); err != nil {
+	if _, err := r.syncCheckpoint(time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	in.Lost(watch.SelfProxy)
 	q, _ := in.BeginVerification()
 	in.FinishVerification(q, watch.HubState{HubUID: "hub-uid"})
-	if _, err := r.say(context.Background(), time.Now(), 0); err != nil || hub.registered {
+	if _, err := r.syncHub(context.Background(), time.Now(), 0); err != nil || hub.registered {
 		t.Errorf("registered: %v, %v", hub.registered, err)
 	}
 	// A registration for the previous watch generation must fail too.
 	if err := r.register(context.Background()); err == nil || hub.registered {
 		t.Errorf("registered: %v, %v", hub.registered, err)
 	}
-	if _, err := r.tell(context.Background(), time.Now()); err != nil || !hub.registered {
+	if _, err := r.sync(context.Background(), time.Now()); err != nil || !hub.registered {
 		t.Errorf("registered: %v, %v", hub.registered, err)
 	}
 	if g, err := checkpoint.Read(checkpoint.OS{}, dir, "edge-1"); err != nil || g.Hub.Frozen != v1alpha1.ReasonHubReplaced {
@@ -118,20 +118,20 @@ func (*emptyHub) ListReports(context.Context, string) ([]v1alpha1.ProxyReport, e
 	return nil, nil
 }
 
-func TestAReportWhoseAnswerWasLostIsNamed(t *testing.T) {
+func TestReportVersionIsRecordedAfterLostResponse(t *testing.T) {
 	s := newReports(Options{Name: "edge-1"}, "this")
-	of := func(boot, version string) *v1alpha1.ProxyReport {
-		return &v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "edge-1", ResourceVersion: version}, Boot: boot}
+	of := func(instanceID, version string) *v1alpha1.ProxyReport {
+		return &v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "edge-1", ResourceVersion: version}, InstanceID: instanceID}
 	}
-	s.stands(of("another", "7"))
-	if s.version != "" || s.unsaid {
+	s.observeVersion(of("another", "7"))
+	if s.version != "" || s.statusStale {
 		t.Errorf("version = %q after another instance's report, want none", s.version)
 	}
-	s.stands(of("this", "8"))
-	if s.version != "8" || !s.unsaid {
-		t.Errorf("version = %q, statusStale = %v; want 8, true", s.version, s.unsaid)
+	s.observeVersion(of("this", "8"))
+	if s.version != "8" || !s.statusStale {
+		t.Errorf("version = %q, statusStale = %v; want 8, true", s.version, s.statusStale)
 	}
-	s.believe("prod", watch.NewReportEvent(of("this", "9")))
+	s.applyEvent("prod", watch.NewReportEvent(of("this", "9")))
 	if s.version != "9" {
 		t.Errorf("version = %q after the watch event, want 9", s.version)
 	}

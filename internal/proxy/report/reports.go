@@ -17,50 +17,50 @@ import (
 const (
 	// These intervals rate-limit updates of a ProxyReport that change only health or connection
 	// counts.
-	healthEvery = time.Second
-	countsEvery = 5 * time.Second
+	healthInterval = time.Second
+	countsInterval = 5 * time.Second
 	// emptyReportTTL is how long an emptied report is kept before it is deleted. Gone entries are
 	// cleared with an update, because a deletion has no resource version for readers to wait for.
-	emptyFor = 10 * time.Second
+	emptyReportTTL = 10 * time.Second
 	// absentRetryDelay is the time between write attempts in a missing or terminating namespace.
-	absentFor = 30 * time.Second
+	absentRetryDelay = 30 * time.Second
 	// Failed ProxyReport writes are retried with backoff in this range.
-	heldFrom = 500 * time.Millisecond
-	heldUpTo = time.Minute
+	minWriteBackoff = 500 * time.Millisecond
+	maxWriteBackoff = time.Minute
 	// maxConcurrentWrites limits parallel ProxyReport writes. Failing namespaces have a separate
 	// limit of the same size.
-	writersAtOnce = 8
+	maxConcurrentWrites = 8
 )
 
 // reports caches this proxy's ProxyReports by namespace and tracks their writes.
 type reports struct {
-	name, boot string
-	have       map[string]*report
-	held       map[string]*hold
+	name, instanceID string
+	current          map[string]*report
+	failing          map[string]*retryState
 	// events holds watch events that are not yet merged into current.
-	heard map[string]watch.ReportEvent
+	events map[string]watch.ReportEvent
 	// inFlight holds the running writes, and completed holds the results that are not yet processed.
-	flying map[string]*task
-	landed *landing
+	inFlight  map[string]*task
+	completed *resultQueue
 	// missed counts a namespace's consecutive connectivity errors while other requests succeeded.
 	missed map[string]int
 	// semaphores limit the writes to working (0) and failing (1) namespaces.
-	gates [2]chan struct{}
+	semaphores [2]chan struct{}
 	// version is the highest resource version of a ProxyReport that this process wrote.
 	version string
 	// statusStale is true if the Proxy status does not include version yet.
-	unsaid bool
+	statusStale bool
 	// statusUrgent is true if the manager may be waiting for one of those writes.
-	proved bool
+	statusUrgent bool
 	// needsRelist is true if the cache may differ from the hub.
-	reread     bool
-	exceptions *exceptions
+	needsRelist bool
+	builder     *contentBuilder
 }
 
 // reset clears the cache after a hub restore or replacement.
 func (s *reports) reset() {
-	s.have, s.held, s.heard, s.missed = map[string]*report{}, map[string]*hold{}, map[string]watch.ReportEvent{}, map[string]int{}
-	s.version, s.unsaid, s.proved, s.reread = "", false, false, true
+	s.current, s.failing, s.events, s.missed = map[string]*report{}, map[string]*retryState{}, map[string]watch.ReportEvent{}, map[string]int{}
+	s.version, s.statusStale, s.statusUrgent, s.needsRelist = "", false, false, true
 }
 
 // report is one namespace's ProxyReport.
@@ -73,34 +73,34 @@ type report struct {
 	// the content counts as written unless it has rejected or degraded entries.
 	absent time.Time
 	// modifiedExternally is true if another client made the last change.
-	foreign bool
+	modifiedExternally bool
 }
 
 func contentOf(o *v1alpha1.ProxyReport) content {
-	return content{Refused: o.Refused, Without: o.ServedWithout, Members: o.Members, Addresses: o.Addresses, Serves: o.Serves, Missing: o.ServesMissing, Truncated: o.Truncated}
+	return content{Rejected: o.Rejected, Degraded: o.Degraded, Targets: o.Targets, Addresses: o.Addresses, Claims: o.AddressClaims, OrphanedClaims: o.OrphanedAddressClaims, Truncated: o.Truncated}
 }
 
 // retryState is the backoff of a namespace whose report cannot be written. next is zero during an
 // attempt.
-type hold struct {
+type retryState struct {
 	next    time.Time
 	retries int
 }
 
-func newReports(o Options, boot string) reports {
+func newReports(o Options, instanceID string) reports {
 	return reports{
-		name: o.Name, boot: boot, have: map[string]*report{}, held: map[string]*hold{}, heard: map[string]watch.ReportEvent{},
-		flying: map[string]*task{}, landed: newLanding(), missed: map[string]int{}, gates: [2]chan struct{}{make(chan struct{}, writersAtOnce), make(chan struct{}, writersAtOnce)},
-		exceptions: newExceptions(o.Explain, o.Names), reread: true,
+		name: o.Name, instanceID: instanceID, current: map[string]*report{}, failing: map[string]*retryState{}, events: map[string]watch.ReportEvent{},
+		inFlight: map[string]*task{}, completed: newResultQueue(), missed: map[string]int{}, semaphores: [2]chan struct{}{make(chan struct{}, maxConcurrentWrites), make(chan struct{}, maxConcurrentWrites)},
+		builder: newContentBuilder(o.Explain, o.Names), needsRelist: true,
 	}
 }
 
 // unconfirmedNamespaces returns the sorted namespaces whose reports are out of date, plus extra.
-func (s *reports) heldNames(beside []string) []string {
-	all := append(slices.Collect(maps.Keys(s.held)), beside...)
-	for ns, r := range s.have {
+func (s *reports) unconfirmedNamespaces(extra []string) []string {
+	all := append(slices.Collect(maps.Keys(s.failing)), extra...)
+	for ns, r := range s.current {
 		// If the namespace is recreated, the missing report would make rejected ports look served.
-		if r.object == nil && len(r.content.Refused)+len(r.content.Without) > 0 {
+		if r.object == nil && len(r.content.Rejected)+len(r.content.Degraded) > 0 {
 			all = append(all, ns)
 		}
 	}
@@ -110,74 +110,76 @@ func (s *reports) heldNames(beside []string) []string {
 
 // writeReports writes the ProxyReports that are due, and returns when to run next. It fails only if
 // the hub is unreachable.
-func (r *Reporter) writeReports(ctx context.Context, now time.Time) (again time.Time, err error) {
+func (r *Reporter) writeReports(ctx context.Context, now time.Time) (nextRun time.Time, err error) {
 	s := &r.reports
-	r.settle(s.landed.take(), now)
-	reached := s.reread
-	if s.reread {
+	r.recordResults(s.completed.take(), now)
+	reached := s.needsRelist
+	if s.needsRelist {
 		if err := r.readReports(ctx); err != nil {
 			return time.Time{}, err
 		}
 	}
-	s.hear(r.own.TakeReports())
+	s.applyEvents(r.self.TakeReports())
 	state := r.state
-	if state.Fence != nil || state.Generation != r.era {
-		state = &State{Program: state.Program} // The other fields are invalid while fenced or after a hub change.
+	if state.Fence != nil || state.Generation != r.generation {
+		state = &State{Config: state.Config} // The other fields are invalid while fenced or after a hub change.
 	}
-	want, wantAgain := s.exceptions.of(state, now, r.healthDirty)
+	want, wantAgain := s.builder.build(state, now, r.healthDirty)
 	r.healthDirty = false
-	sayMissing(want, s.absentIn)
-	again = wantAgain
+	addOrphanedClaims(want, s.isNamespaceAbsent)
+	nextRun = wantAgain
 	var tasks []*task
 	for _, ns := range s.namespaces(want) {
 		t, due := s.due(ns, want[ns], now)
 		if t != nil {
 			tasks = append(tasks, t)
 		}
-		again = wake.Earlier(again, due)
+		nextRun = wake.Earlier(nextRun, due)
 	}
 	if len(tasks) > 0 {
-		err = r.deliver(ctx, tasks, reached)
-		again = wake.Earlier(again, now.Add(time.Second))
+		err = r.runWrites(ctx, tasks, reached)
+		nextRun = wake.Earlier(nextRun, now.Add(time.Second))
 	}
-	for _, h := range s.held {
+	for _, h := range s.failing {
 		if !h.next.IsZero() {
-			again = wake.Earlier(again, h.next)
+			nextRun = wake.Earlier(nextRun, h.next)
 		}
 	}
-	return again, err
+	return nextRun, err
 }
 
 // isNamespaceAbsent reports whether the namespace has no report because it is missing or
 // terminating.
-func (s *reports) absentIn(ns string) bool { return s.have[ns] != nil && s.have[ns].object == nil }
+func (s *reports) isNamespaceAbsent(ns string) bool {
+	return s.current[ns] != nil && s.current[ns].object == nil
+}
 
 // addOrphanedClaims copies the address claims of absent namespaces to the report in
 // fairlead-system, which always exists. Claims beyond MaxEntries follow once the manager has
 // restored the earlier ones.
-func sayMissing(want map[string]*content, absent func(namespace string) bool) {
-	var out []v1alpha1.MissingServedAddress
+func addOrphanedClaims(want map[string]*content, absent func(namespace string) bool) {
+	var out []v1alpha1.OrphanedAddressClaim
 	for ns, c := range want {
-		if len(c.Serves) > 0 && ns != v1alpha1.SystemNamespace && absent(ns) {
-			for _, a := range c.Serves {
-				out = append(out, v1alpha1.MissingServedAddress{Namespace: ns, ServedAddress: a})
+		if len(c.Claims) > 0 && ns != v1alpha1.SystemNamespace && absent(ns) {
+			for _, a := range c.Claims {
+				out = append(out, v1alpha1.OrphanedAddressClaim{Namespace: ns, AddressClaim: a})
 			}
 		}
 	}
 	if len(out) == 0 {
 		return
 	}
-	slices.SortFunc(out, func(a, b v1alpha1.MissingServedAddress) int {
-		return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), recovery.CompareClaims(a.ServedAddress, b.ServedAddress))
+	slices.SortFunc(out, func(a, b v1alpha1.OrphanedAddressClaim) int {
+		return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), recovery.CompareClaims(a.AddressClaim, b.AddressClaim))
 	})
 	if want[v1alpha1.SystemNamespace] == nil {
 		want[v1alpha1.SystemNamespace] = &content{}
 	}
-	want[v1alpha1.SystemNamespace].Missing = out[:min(len(out), MaxEntries)]
+	want[v1alpha1.SystemNamespace].OrphanedClaims = out[:min(len(out), MaxEntries)]
 }
 
-func sameMissing(a, b v1alpha1.MissingServedAddress) bool {
-	return a.Namespace == b.Namespace && sameServed(a.ServedAddress, b.ServedAddress)
+func sameOrphanedClaim(a, b v1alpha1.OrphanedAddressClaim) bool {
+	return a.Namespace == b.Namespace && sameClaim(a.AddressClaim, b.AddressClaim)
 }
 
 // namespaces returns the namespaces that need a report, have one, or have a failed write.
@@ -186,10 +188,10 @@ func (s *reports) namespaces(want map[string]*content) []string {
 	for ns := range want {
 		all[ns] = struct{}{}
 	}
-	for ns := range s.have {
+	for ns := range s.current {
 		all[ns] = struct{}{}
 	}
-	for ns := range s.held {
+	for ns := range s.failing {
 		all[ns] = struct{}{}
 	}
 	return slices.Sorted(maps.Keys(all))
@@ -197,19 +199,19 @@ func (s *reports) namespaces(want map[string]*content) []string {
 
 // forget drops a namespace's failures.
 func (s *reports) forget(ns string) {
-	delete(s.held, ns)
+	delete(s.failing, ns)
 	delete(s.missed, ns)
 }
 
 // due returns the write to perform now in a namespace, or else the time at which one is due.
 func (s *reports) due(ns string, want *content, now time.Time) (*task, time.Time) {
-	if s.flying[ns] != nil {
+	if s.inFlight[ns] != nil {
 		return nil, time.Time{} // Wait for the running write.
 	}
 	if want == nil {
 		want = &content{}
 	}
-	have := s.have[ns]
+	have := s.current[ns]
 	if have == nil {
 		have = &report{}
 	}
@@ -217,43 +219,43 @@ func (s *reports) due(ns string, want *content, now time.Time) (*task, time.Time
 	switch {
 	case have.object == nil && want.empty():
 		s.forget(ns)
-		delete(s.have, ns)
+		delete(s.current, ns)
 		return nil, time.Time{}
-	case have.object != nil && have.object.Boot != s.boot:
-	case now.Before(have.absent) && have.content.differs(want) != proof: // Urgent changes skip the delay, since the namespace may have been recreated.
+	case have.object != nil && have.object.InstanceID != s.instanceID:
+	case now.Before(have.absent) && have.content.diff(want) != diffUrgent: // Urgent changes skip the delay, since the namespace may have been recreated.
 		return nil, have.absent
 	case have.object != nil && want.empty() && have.content.empty():
-		at = have.written.Add(emptyFor)
+		at = have.written.Add(emptyReportTTL)
 	default:
-		switch have.content.differs(want) {
-		case same:
+		switch have.content.diff(want) {
+		case diffNone:
 			if have.object != nil {
 				s.forget(ns)
 				return nil, time.Time{}
 			}
-		case counts:
-			at = have.written.Add(countsEvery)
-		case health:
-			at = have.written.Add(healthEvery)
+		case diffCounts:
+			at = have.written.Add(countsInterval)
+		case diffHealth:
+			at = have.written.Add(healthInterval)
 		}
 	}
-	if due := have.written.Add(healthEvery); have.foreign && due.After(at) {
+	if due := have.written.Add(healthInterval); have.modifiedExternally && due.After(at) {
 		at = due // Avoid a hot loop with another writer.
 	}
-	if h := s.held[ns]; h != nil && h.next.After(at) {
+	if h := s.failing[ns]; h != nil && h.next.After(at) {
 		at = h.next
 	}
 	if at.After(now) {
 		return nil, at
 	}
-	return &task{namespace: ns, want: want, have: have, news: have.content.differs(want)}, time.Time{}
+	return &task{namespace: ns, want: want, current: have, diff: have.content.diff(want)}, time.Time{}
 }
 
 // observeVersion records the resource version of a report from this process. This covers writes
 // that succeeded but whose response was lost.
-func (s *reports) stands(o *v1alpha1.ProxyReport) {
-	if o.Boot == s.boot && watch.Newer(o.ResourceVersion, s.version) {
-		s.version, s.unsaid = o.ResourceVersion, true
+func (s *reports) observeVersion(o *v1alpha1.ProxyReport) {
+	if o.InstanceID == s.instanceID && watch.Newer(o.ResourceVersion, s.version) {
+		s.version, s.statusStale = o.ResourceVersion, true
 	}
 }
 
@@ -268,63 +270,63 @@ func (r *Reporter) readReports(ctx context.Context) error {
 	for i := range list {
 		o := &list[i]
 		rep := &report{object: o, content: contentOf(o)}
-		if old := r.reports.have[o.Namespace]; old != nil {
+		if old := r.reports.current[o.Namespace]; old != nil {
 			rep.written = old.written
 		}
 		have[o.Namespace] = rep
-		r.reports.stands(o)
+		r.reports.observeVersion(o)
 	}
-	for ns, old := range r.reports.have {
+	for ns, old := range r.reports.current {
 		if have[ns] == nil && !old.absent.IsZero() {
 			have[ns] = old // Remember that the namespace is absent.
 		}
 	}
-	r.reports.have, r.reports.reread = have, false
+	r.reports.current, r.reports.needsRelist = have, false
 	return nil
 }
 
 // applyEvents merges watch events into the cache. Events for this process's writes have a known
 // version and are ignored.
-func (s *reports) hear(h watch.ReportEvents) {
+func (s *reports) applyEvents(h watch.ReportEvents) {
 	if h.Listed != nil {
-		for ns := range s.have {
+		for ns := range s.current {
 			if _, ok := h.Listed[ns]; !ok {
-				s.heard[ns] = watch.ReportEvent{Report: nil, Version: h.Version}
+				s.events[ns] = watch.ReportEvent{Report: nil, Version: h.Version}
 			}
 		}
 	}
 	for _, m := range []map[string]watch.ReportEvent{h.Listed, h.Changed} {
 		for ns, x := range m {
-			s.heard[ns] = x
+			s.events[ns] = x
 		}
 	}
-	for ns, x := range s.heard {
-		if s.flying[ns] != nil {
+	for ns, x := range s.events {
+		if s.inFlight[ns] != nil {
 			continue // Wait for the running write.
 		}
-		delete(s.heard, ns)
-		s.believe(ns, x)
+		delete(s.events, ns)
+		s.applyEvent(ns, x)
 	}
 }
 
 // applyEvent updates one namespace's cached report, unless the event is stale.
-func (s *reports) believe(ns string, x watch.ReportEvent) {
-	have := s.have[ns]
+func (s *reports) applyEvent(ns string, x watch.ReportEvent) {
+	have := s.current[ns]
 	known := have != nil && have.object != nil
 	if known && !watch.Newer(x.Version, have.object.ResourceVersion) || !known && x.Report == nil {
 		return
 	}
-	next := &report{object: x.Report, foreign: true}
+	next := &report{object: x.Report, modifiedExternally: true}
 	if x.Report != nil {
 		next.content = contentOf(x.Report)
-		s.stands(x.Report)
+		s.observeVersion(x.Report)
 	}
 	if have != nil {
 		next.written = have.written
 	}
-	s.have[ns] = next
+	s.current[ns] = next
 }
 
-func sameServed(a, b v1alpha1.ServedAddress) bool {
+func sameClaim(a, b v1alpha1.AddressClaim) bool {
 	return recovery.CompareClaims(a, b) == 0 && slices.Equal(a.Ports, b.Ports)
 }

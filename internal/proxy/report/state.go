@@ -30,16 +30,16 @@ type State struct {
 	Epoch      int64
 	Fence      *v1alpha1.Fence
 	// Decommissioning is true if the proxy serves nothing because it is being decommissioned.
-	Leaving bool
-	Program *lb.Program
+	Decommissioning bool
+	Config          *lb.Config
 	// Rejected lists the ports that the data plane could not apply.
-	Refused []lb.Problem
+	Rejected []lb.Problem
 	// Failures are the latest results of the diagnoser.
 	Failures map[lb.ObjectRef]lb.Problem
 	// Observation holds the data plane's connection counts after the Apply.
 	Observation dataplane.Observation
 	// Checks holds the health checks that are set on TargetGroups.
-	Checks ownChecks
+	Checks groupChecks
 	// Draining lists the TargetGroups that have a draining target.
 	Draining []*v1alpha1.TargetGroup
 	// Releasing lists this proxy pool's Addresses in phase Releasing. HostAllocations lists the
@@ -53,60 +53,60 @@ type State struct {
 // frontends returns the number of frontends that the data plane accepted.
 func (s *State) frontends() int {
 	n := 0
-	for _, t := range s.Program.Tenants {
+	for _, t := range s.Config.Tenants {
 		n += len(t.Frontends)
 	}
-	return max(n-len(s.Refused), 0)
+	return max(n-len(s.Rejected), 0)
 }
 
 // Index tracks the TargetGroups and Addresses that ProxyReports need in addition to the Config.
 type Index struct {
-	pool      string
-	draining  map[watch.Key]*v1alpha1.TargetGroup
-	releasing map[watch.Key]*v1alpha1.Address
-	own       []netip.Addr
-	beside    map[watch.Key]*v1alpha1.Address
+	pool            string
+	draining        map[watch.Key]*v1alpha1.TargetGroup
+	releasing       map[watch.Key]*v1alpha1.Address
+	hostAddresses   []netip.Addr
+	hostAllocations map[watch.Key]*v1alpha1.Address
 	// States share these lists, so they are replaced, never modified.
 	drainingList  []*v1alpha1.TargetGroup
 	releasingList []*v1alpha1.Address
 	// hostAllocationList is rebuilt lazily, because it can have thousands of entries.
-	besideList   []*v1alpha1.Address
-	besideTurned bool
-	checks       map[string]map[string]*clusterv1.HealthCheck
+	hostAllocationList   []*v1alpha1.Address
+	hostAllocationsDirty bool
+	checks               map[string]map[string]*clusterv1.HealthCheck
 	// checksList is the last snapshot of checks. dirty marks the namespaces that changed since.
-	checksList ownChecks
-	turned     map[string]bool
+	checksList groupChecks
+	dirty      map[string]bool
 }
 
 // groupChecks is an immutable map of the TargetGroups' health checks, by namespace and name.
-type ownChecks map[string]*namespaceChecks
+type groupChecks map[string]*namespaceChecks
 
 type namespaceChecks struct {
-	of map[string]*clusterv1.HealthCheck
+	byName map[string]*clusterv1.HealthCheck
 }
 
 // isGroupCheck reports whether check belongs to the named TargetGroup, as opposed to a LoadBalancer
 // that overrides it. c may be nil.
-func (c *namespaceChecks) ofTargetGroup(name, check string) bool {
-	return c == nil || translate.OfTargetGroup(c.of[name], check)
+func (c *namespaceChecks) isGroupCheck(name, check string) bool {
+	return c == nil || translate.AppliesToTargetGroup(c.byName[name], check)
 }
 
 // NewIndex returns an empty Index for a proxy pool and this host's addresses.
-func NewIndex(pool string, own []netip.Addr) *Index {
-	return &Index{pool: pool, own: own, draining: map[watch.Key]*v1alpha1.TargetGroup{}, releasing: map[watch.Key]*v1alpha1.Address{}, beside: map[watch.Key]*v1alpha1.Address{}, checks: map[string]map[string]*clusterv1.HealthCheck{}, turned: map[string]bool{}}
+func NewIndex(pool string, hostAddresses []netip.Addr) *Index {
+	return &Index{pool: pool, hostAddresses: hostAddresses, draining: map[watch.Key]*v1alpha1.TargetGroup{}, releasing: map[watch.Key]*v1alpha1.Address{}, hostAllocations: map[watch.Key]*v1alpha1.Address{}, checks: map[string]map[string]*clusterv1.HealthCheck{}, dirty: map[string]bool{}}
 }
 
 // Describe adds the indexed objects to a State whose Frozen field is already set.
 func (w *Index) Describe(s *State) {
-	s.Checks = w.ownChecks()
+	s.Checks = w.groupChecks()
 	if !s.Frozen.BlocksAcknowledgement() {
 		s.Draining, s.Releasing = w.drainingList, w.releasingList
-		s.HostAddresses, s.HostAllocations = w.own, w.grantedBeside()
+		s.HostAddresses, s.HostAllocations = w.hostAddresses, w.listHostAllocations()
 	}
 }
 
 // setCheck records a TargetGroup's health check, or removes it if c is nil.
-func (w *Index) noteCheck(k watch.Key, c *clusterv1.HealthCheck) {
+func (w *Index) setCheck(k watch.Key, c *clusterv1.HealthCheck) {
 	in := w.checks[k.Namespace]
 	switch {
 	case reflect.DeepEqual(in[k.Name], c):
@@ -120,19 +120,19 @@ func (w *Index) noteCheck(k watch.Key, c *clusterv1.HealthCheck) {
 		}
 		in[k.Name] = c
 	}
-	w.turned[k.Namespace] = true
+	w.dirty[k.Namespace] = true
 }
 
 // groupChecks returns a snapshot of the checks. Unchanged namespaces keep their pointers.
-func (w *Index) ownChecks() ownChecks {
-	if len(w.turned) == 0 {
+func (w *Index) groupChecks() groupChecks {
+	if len(w.dirty) == 0 {
 		return w.checksList
 	}
 	next := maps.Clone(w.checksList)
 	if next == nil {
-		next = ownChecks{}
+		next = groupChecks{}
 	}
-	for ns := range w.turned {
+	for ns := range w.dirty {
 		if len(w.checks[ns]) == 0 {
 			delete(w.checks, ns)
 			delete(next, ns)
@@ -140,7 +140,7 @@ func (w *Index) ownChecks() ownChecks {
 			next[ns] = &namespaceChecks{maps.Clone(w.checks[ns])}
 		}
 	}
-	clear(w.turned)
+	clear(w.dirty)
 	w.checksList = next
 	return next
 }
@@ -154,20 +154,20 @@ func (w *Index) Apply(c watch.Change) {
 		if tg != nil {
 			check = tg.Spec.HealthCheck
 		}
-		w.noteCheck(c.Key, check)
+		w.setCheck(c.Key, check)
 		if tg != nil && !drainsAny(tg) {
 			tg = nil
 		}
-		if keep(w.draining, c.Key, tg) {
+		if setOrDelete(w.draining, c.Key, tg) {
 			w.drainingList = sorted(w.draining)
 		}
 	case watch.Addresses:
 		a, _ := c.Object.(*v1alpha1.Address)
-		w.noteBeside(c.Key, a)
+		w.updateHostAllocation(c.Key, a)
 		if a != nil && (a.Spec.Phase != v1alpha1.AddressReleasing || a.Spec.ProxyPool != w.pool) {
 			a = nil
 		}
-		if keep(w.releasing, c.Key, a) {
+		if setOrDelete(w.releasing, c.Key, a) {
 			w.releasingList = sorted(w.releasing)
 		}
 	}
@@ -175,25 +175,25 @@ func (w *Index) Apply(c watch.Change) {
 
 // updateHostAllocation indexes a if it is allocated on one of this host's IPs. a is nil after a
 // deletion.
-func (w *Index) noteBeside(k watch.Key, a *v1alpha1.Address) {
-	if a != nil && !translate.GrantedAtHost(a, w.pool, w.own) {
+func (w *Index) updateHostAllocation(k watch.Key, a *v1alpha1.Address) {
+	if a != nil && !translate.AllocatedOnHost(a, w.pool, w.hostAddresses) {
 		a = nil
 	}
-	if keep(w.beside, k, a) {
-		w.besideTurned = true
+	if setOrDelete(w.hostAllocations, k, a) {
+		w.hostAllocationsDirty = true
 	}
 }
 
-func (w *Index) grantedBeside() []*v1alpha1.Address {
-	if w.besideTurned {
-		w.besideList, w.besideTurned = slices.Collect(maps.Values(w.beside)), false
+func (w *Index) listHostAllocations() []*v1alpha1.Address {
+	if w.hostAllocationsDirty {
+		w.hostAllocationList, w.hostAllocationsDirty = slices.Collect(maps.Values(w.hostAllocations)), false
 	}
-	return w.besideList
+	return w.hostAllocationList
 }
 
 func drainsAny(tg *v1alpha1.TargetGroup) bool {
 	for i := range tg.Spec.Targets {
-		if tg.Drains(i) {
+		if tg.IsDraining(i) {
 			return true
 		}
 	}
@@ -201,7 +201,7 @@ func drainsAny(tg *v1alpha1.TargetGroup) bool {
 }
 
 // setOrDelete stores o, or deletes the key if o is nil. It reports whether it modified m.
-func keep[T any](m map[watch.Key]*T, k watch.Key, o *T) bool {
+func setOrDelete[T any](m map[watch.Key]*T, k watch.Key, o *T) bool {
 	if o == nil {
 		if m[k] == nil {
 			return false

@@ -45,12 +45,12 @@ const (
 const (
 	// When two processes share a name, each backs off in this range before it overwrites the other's
 	// status. The conflict ends when the other has not written for duplicateTimeout.
-	claimFrom = 10 * time.Second
-	claimUpTo = time.Minute
-	othersFor = 2 * time.Minute
+	minDuplicateBackoff = 10 * time.Second
+	maxDuplicateBackoff = time.Minute
+	duplicateTimeout    = 2 * time.Minute
 	// minRegisterInterval prevents a hot loop if another client keeps deleting or resetting the
 	// Proxy.
-	registerEvery = time.Second
+	minRegisterInterval = time.Second
 )
 
 // status caches the Proxy object and schedules its status updates.
@@ -68,13 +68,13 @@ type status struct {
 	registered time.Time
 
 	// duplicateID is the instance ID of another process with this name, last seen at duplicateSeen.
-	other      string
-	otherAt    time.Time
-	claimAt    time.Time
-	claimPause time.Duration
+	duplicateID   string
+	duplicateSeen time.Time
+	backoffUntil  time.Time
+	backoff       time.Duration
 }
 
-func (s *status) want(p *Update, now time.Time) {
+func (s *status) schedule(p *Update, now time.Time) {
 	s.urgent = s.urgent || p.Urgent
 	if p.Lazy {
 		s.lazy(now)
@@ -89,11 +89,11 @@ func (s *status) lazy(now time.Time) {
 
 // recordWrite sets the delay before the next update. It starts at interval and doubles while
 // updates are frequent.
-func (s *status) wrote(now time.Time, every time.Duration) {
+func (s *status) recordWrite(now time.Time, interval time.Duration) {
 	if now.Sub(s.written) < 2*s.pause {
-		s.pause = max(every, min(2*s.pause, MaxStatusInterval))
+		s.pause = max(interval, min(2*s.pause, MaxStatusInterval))
 	} else {
-		s.pause = every
+		s.pause = interval
 	}
 	s.written = now
 }
@@ -106,52 +106,52 @@ func (r *Reporter) register(ctx context.Context) error {
 	}
 	px, err := r.o.Hub.GetProxy(ctx, r.o.Name)
 	// Check the hub's identity again, because it may have changed since it was verified.
-	if written := r.status.object != nil; (err == nil || apierrors.IsNotFound(err)) && !r.inbox.Matches(r.era, answerOf(uid, px, err), written) {
-		return fmt.Errorf("registering proxy %s: %w", r.o.Name, errUnsure)
+	if written := r.status.object != nil; (err == nil || apierrors.IsNotFound(err)) && !r.inbox.Matches(r.generation, newHubState(uid, px, err), written) {
+		return fmt.Errorf("registering proxy %s: %w", r.o.Name, errUnverified)
 	}
 	switch {
 	case apierrors.IsNotFound(err):
 		px, err = r.o.Hub.CreateProxy(ctx, &v1alpha1.Proxy{
 			ObjectMeta: metav1.ObjectMeta{Name: r.o.Name},
-			Spec:       v1alpha1.ProxySpec{Pool: r.o.Pool, Zone: r.o.Zone, Addresses: r.o.ownAddresses()},
+			Spec:       v1alpha1.ProxySpec{Pool: r.o.Pool, Zone: r.o.Zone, Addresses: r.o.addressStrings()},
 		})
-	case err == nil && !r.o.speaks(px):
-		px.Spec.Pool, px.Spec.Zone, px.Spec.Addresses = r.o.Pool, r.o.Zone, r.o.ownAddresses()
+	case err == nil && !r.o.matchesSpec(px):
+		px.Spec.Pool, px.Spec.Zone, px.Spec.Addresses = r.o.Pool, r.o.Zone, r.o.addressStrings()
 		px, err = r.o.Hub.UpdateProxy(ctx, px)
 	}
 	if err != nil {
 		return fmt.Errorf("registering proxy %s: %w", r.o.Name, err)
 	}
-	r.status.seq = max(r.status.seq, px.Status.Seq) + 1
+	r.status.seq = max(r.status.seq, px.Status.Sequence) + 1
 	px.Status = v1alpha1.ProxyStatus{
-		Boot: r.boot, Seq: r.status.seq, HubUID: uid, Version: cut(r.o.Version, 63), Dataplane: r.o.Dataplane, Phase: v1alpha1.ProxyStarting,
+		InstanceID: r.instanceID, Sequence: r.status.seq, HubUID: uid, Version: truncate(r.o.Version, 63), Dataplane: r.o.Dataplane, Phase: v1alpha1.ProxyStarting,
 	}
-	px.Status.Epoch, px.Status.ThawedEpoch = r.epoch(), r.inbox.Identity().ResyncedEpoch
+	px.Status.Epoch, px.Status.ResyncedEpoch = r.epoch(), r.inbox.Identity().ResyncedEpoch
 	setReady(&px.Status, metav1.ConditionFalse, ReasonStarting, "the proxy is loading its configuration from the hub")
 	r.setHubChanged(&px.Status)
 	px, err = r.o.Hub.UpdateProxyStatus(ctx, px)
 	if err != nil {
 		return fmt.Errorf("initializing the status of Proxy %s: %w", r.o.Name, err)
 	}
-	if !r.inbox.RecordWrite(r.era, uid, px.UID, px.Status.Seq) {
-		return fmt.Errorf("registering proxy %s: %w", r.o.Name, errUnsure)
+	if !r.inbox.RecordWrite(r.generation, uid, px.UID, px.Status.Sequence) {
+		return fmt.Errorf("registering proxy %s: %w", r.o.Name, errUnverified)
 	}
 	r.hubUID, r.status.object, r.status.registered = uid, px, time.Now()
 	r.publish(nil)
-	r.spoken.Store(int64(r.era))
+	r.registeredGeneration.Store(int64(r.generation))
 	r.status.urgent = r.state != nil && r.state.FromHub
-	r.reports.reread = true
-	r.own.SetRegistered(r.era, px)
-	r.log.Info("registered with the hub", "proxy", r.o.Name, "hub", uid, "sequence", px.Status.Seq)
+	r.reports.needsRelist = true
+	r.self.SetRegistered(r.generation, px)
+	r.log.Info("registered with the hub", "proxy", r.o.Name, "hub", uid, "sequence", px.Status.Sequence)
 	return nil
 }
 
 // matchesSpec reports whether the Proxy's spec matches the options.
-func (o *Options) speaks(px *v1alpha1.Proxy) bool {
-	return px.Spec.Pool == o.Pool && px.Spec.Zone == o.Zone && slices.Equal(px.Spec.Addresses, o.ownAddresses())
+func (o *Options) matchesSpec(px *v1alpha1.Proxy) bool {
+	return px.Spec.Pool == o.Pool && px.Spec.Zone == o.Zone && slices.Equal(px.Spec.Addresses, o.addressStrings())
 }
 
-func (o *Options) ownAddresses() []string {
+func (o *Options) addressStrings() []string {
 	var out []string
 	for _, a := range o.Addresses {
 		out = append(out, a.String())
@@ -161,121 +161,123 @@ func (o *Options) ownAddresses() []string {
 
 // checkExternalChanges processes changes that other clients made to the Proxy. A different instance
 // ID means that another process uses the same name.
-func (r *Reporter) lookForOthers(now time.Time) {
-	if px, _ := r.own.Latest(); px != nil && r.status.object != nil && watch.Newer(px.ResourceVersion, r.status.object.ResourceVersion) {
-		r.seen(px, now)
+func (r *Reporter) checkExternalChanges(now time.Time) {
+	if px, _ := r.self.Latest(); px != nil && r.status.object != nil && watch.Newer(px.ResourceVersion, r.status.object.ResourceVersion) {
+		r.observeProxy(px, now)
 	}
-	if s := &r.status; s.other != "" && now.Sub(s.otherAt) > othersFor {
-		r.log.Info("the other process with this proxy name has stopped reporting", "instanceID", s.other)
-		s.other, s.claimPause = "", 0
+	if s := &r.status; s.duplicateID != "" && now.Sub(s.duplicateSeen) > duplicateTimeout {
+		r.log.Info("the other process with this proxy name has stopped reporting", "instanceID", s.duplicateID)
+		s.duplicateID, s.backoff = "", 0
 		s.urgent = true
 	}
 }
 
 // observeProxy handles a newer version of the Proxy.
-func (r *Reporter) seen(px *v1alpha1.Proxy, now time.Time) {
+func (r *Reporter) observeProxy(px *v1alpha1.Proxy, now time.Time) {
 	s := &r.status
 	before := s.object
-	s.object, s.seq = px, max(s.seq, px.Status.Seq)
-	r.inbox.RecordRead(r.era, px.UID, px.Status.Seq)
+	s.object, s.seq = px, max(s.seq, px.Status.Sequence)
+	r.inbox.RecordRead(r.generation, px.UID, px.Status.Sequence)
 	switch {
-	case px.UID != before.UID || px.Status.Boot == "" || !r.o.speaks(px):
+	case px.UID != before.UID || px.Status.InstanceID == "" || !r.o.matchesSpec(px):
 		// The Proxy was recreated, its status cleared or its spec edited, so register again.
 		r.hubUID = ""
 		return
-	case px.Status.Boot == r.boot:
+	case px.Status.InstanceID == r.instanceID:
 		if !equality.Semantic.DeepEqual(px.Status, before.Status) {
 			s.lazy(now) // Revert another client's edit.
 		}
 		return
 	}
-	if s.other == "" {
-		r.log.Error("another process uses the same proxy name; give each a unique --name", "proxy", r.o.Name, "instanceID", px.Status.Boot)
+	if s.duplicateID == "" {
+		r.log.Error("another process uses the same proxy name; give each a unique --name", "proxy", r.o.Name, "instanceID", px.Status.InstanceID)
 	}
-	s.other, s.otherAt = px.Status.Boot, now
-	s.claimPause = min(max(s.claimPause*2, claimFrom), claimUpTo)
-	s.claimAt = now.Add(s.claimPause)
+	s.duplicateID, s.duplicateSeen = px.Status.InstanceID, now
+	s.backoff = min(max(s.backoff*2, minDuplicateBackoff), maxDuplicateBackoff)
+	s.backoffUntil = now.Add(s.backoff)
 	s.lazy(now)
-	r.reports.reread = true
+	r.reports.needsRelist = true
 }
 
 // isBackingOff reports whether writes must wait because another process with the same name wrote
 // recently.
-func (s *status) yields(now time.Time) bool { return s.other != "" && now.Before(s.claimAt) }
+func (s *status) isBackingOff(now time.Time) bool {
+	return s.duplicateID != "" && now.Before(s.backoffUntil)
+}
 
 // writeStatus updates the Proxy status if that is due, and returns when to run next.
-func (r *Reporter) writeStatus(ctx context.Context, now time.Time) (again time.Time, err error) {
+func (r *Reporter) writeStatus(ctx context.Context, now time.Time) (nextRun time.Time, err error) {
 	s := &r.status
 	if r.state == nil || !r.state.FromHub {
 		return time.Time{}, nil
 	}
-	next := r.statusNow()
-	if old := &s.object.Status; old.Frontends != next.Frontends || old.Phase != next.Phase || r.reports.unsaid || !sameConditions(old.Conditions, next.Conditions) {
+	next := r.desiredStatus()
+	if old := &s.object.Status; old.Frontends != next.Frontends || old.Phase != next.Phase || r.reports.statusStale || !sameConditions(old.Conditions, next.Conditions) {
 		s.lazy(now)
 	}
-	if r.reports.proved || !slices.Equal(s.object.Status.Held, next.Held) {
+	if r.reports.statusUrgent || !slices.Equal(s.object.Status.UnconfirmedNamespaces, next.UnconfirmedNamespaces) {
 		s.urgent = true
 	}
 	due := time.Time{}
 	if s.urgent {
 		due = s.written.Add(s.pause)
 	} else if !s.lazySince.IsZero() {
-		due = s.lazySince.Add(lazyStatus)
+		due = s.lazySince.Add(lazyStatusDelay)
 	}
 	switch {
 	case !s.urgent && s.lazySince.IsZero():
 		// Only resource versions changed. The next Lease renewal publishes them.
 		r.publish(next.AppliedResourceVersions)
-		return r.otherAgain(), nil
+		return r.duplicateExpiry(), nil
 	case due.After(now):
-		return wake.Earlier(due, r.otherAgain()), nil
+		return wake.Earlier(due, r.duplicateExpiry()), nil
 	}
 	for range 3 {
 		px := s.object.DeepCopy()
 		px.ManagedFields = nil
 		s.seq++
-		next.Seq = s.seq
+		next.Sequence = s.seq
 		px.Status = next
 		px, err = r.o.Hub.UpdateProxyStatus(ctx, px)
 		switch {
 		case err == nil:
-			if !r.inbox.RecordWrite(r.era, r.hubUID, px.UID, px.Status.Seq) {
+			if !r.inbox.RecordWrite(r.generation, r.hubUID, px.UID, px.Status.Sequence) {
 				return now, nil // The hub changed during the write.
 			}
 			s.object, s.urgent, s.lazySince = px, false, time.Time{}
-			s.wrote(time.Now(), time.Duration(r.interval.Load()))
-			if s.other != "" {
-				s.claimAt = now.Add(s.claimPause)
+			s.recordWrite(time.Now(), time.Duration(r.interval.Load()))
+			if s.duplicateID != "" {
+				s.backoffUntil = now.Add(s.backoff)
 			}
-			r.reports.unsaid, r.reports.proved = false, false
+			r.reports.statusStale, r.reports.statusUrgent = false, false
 			r.publish(next.AppliedResourceVersions)
-			r.own.Updated(r.era, px)
+			r.self.Updated(r.generation, px)
 			r.o.Metrics.write("written", "status")
-			r.o.Metrics.through(r.state.Versions)
-			if r.failures > 0 && r.fileFails == nil {
+			r.o.Metrics.recordVersions(r.state.Versions)
+			if r.failures > 0 && r.checkpointErr == nil {
 				r.log.Info("resumed reporting to the hub")
 			}
-			return r.otherAgain(), nil
+			return r.duplicateExpiry(), nil
 		case !apierrors.IsConflict(err):
-			return again, r.statusFailed(err)
+			return nextRun, r.statusFailed(err)
 		}
 		r.o.Metrics.write("conflict", "status")
 		if px, err = r.o.Hub.GetProxy(ctx, r.o.Name); err != nil {
-			return again, r.statusFailed(err)
+			return nextRun, r.statusFailed(err)
 		}
-		if px.UID != s.object.UID || px.Status.Seq < s.object.Status.Seq {
+		if px.UID != s.object.UID || px.Status.Sequence < s.object.Status.Sequence {
 			r.inbox.RequestVerification() // The Proxy was recreated, or the hub was restored or replaced.
-			return again, nil
+			return nextRun, nil
 		}
-		r.seen(px, now)
+		r.observeProxy(px, now)
 		if r.hubUID == "" {
 			return now, nil
 		}
-		if s.yields(now) {
-			return s.claimAt, nil
+		if s.isBackingOff(now) {
+			return s.backoffUntil, nil
 		}
 	}
-	return again, errors.New("updating Proxy status: too many conflicts")
+	return nextRun, errors.New("updating Proxy status: too many conflicts")
 }
 
 func (r *Reporter) statusFailed(err error) error {
@@ -285,44 +287,44 @@ func (r *Reporter) statusFailed(err error) error {
 	return fmt.Errorf("updating Proxy status: %w", err)
 }
 
-func (r *Reporter) otherAgain() time.Time {
-	if r.status.other == "" {
+func (r *Reporter) duplicateExpiry() time.Time {
+	if r.status.duplicateID == "" {
 		return time.Time{}
 	}
-	return r.status.otherAt.Add(othersFor + time.Second)
+	return r.status.duplicateSeen.Add(duplicateTimeout + time.Second)
 }
 
 func (r *Reporter) publish(t v1alpha1.ResourceVersions) {
 	if t == nil {
 		t = v1alpha1.ResourceVersions{} // Encoded as {}, not null.
 	}
-	r.published.Store(&published{t, r.status.object.Status.Seq})
+	r.published.Store(&published{t, r.status.object.Status.Sequence})
 }
 
-func (r *Reporter) statusNow() v1alpha1.ProxyStatus {
+func (r *Reporter) desiredStatus() v1alpha1.ProxyStatus {
 	st := v1alpha1.ProxyStatus{
-		Boot:                    r.boot,
+		InstanceID:              r.instanceID,
 		HubUID:                  r.hubUID,
-		Version:                 cut(r.o.Version, 63),
+		Version:                 truncate(r.o.Version, 63),
 		Dataplane:               r.o.Dataplane,
 		Phase:                   v1alpha1.ProxyServing,
 		Epoch:                   r.epoch(),
-		ThawedEpoch:             r.inbox.Identity().ResyncedEpoch,
+		ResyncedEpoch:           r.inbox.Identity().ResyncedEpoch,
 		AppliedResourceVersions: r.state.Versions.ByName(),
-		Reports:                 r.reports.version,
-		Held:                    r.reports.heldNames(r.frozen()),
+		ReportResourceVersion:   r.reports.version,
+		UnconfirmedNamespaces:   r.reports.unconfirmedNamespaces(r.frozenNamespaces()),
 		Frontends:               int32(r.state.frontends()),
 		Conditions:              slices.Clone(r.status.object.Status.Conditions),
 	}
-	if r.state.Generation != r.era {
+	if r.state.Generation != r.generation {
 		st.AppliedResourceVersions = nil // The versions predate the hub change.
 	}
-	if len(st.Held) > maxHeld {
+	if len(st.UnconfirmedNamespaces) > maxUnconfirmed {
 		// The status cannot list all unconfirmed namespaces, so acknowledge nothing.
-		st.Held, st.AppliedResourceVersions = st.Held[:maxHeld], nil
+		st.UnconfirmedNamespaces, st.AppliedResourceVersions = st.UnconfirmedNamespaces[:maxUnconfirmed], nil
 	}
 	switch {
-	case r.state.Leaving:
+	case r.state.Decommissioning:
 		// In phase Starting, the proxy does not delay new LoadBalancers but still blocks releases.
 		st.Phase, st.AppliedResourceVersions = v1alpha1.ProxyStarting, nil
 		setReady(&st, metav1.ConditionFalse, ReasonDecommissioning, "the proxy is being decommissioned; it accepts no new connections and is draining the open ones")
@@ -330,21 +332,21 @@ func (r *Reporter) statusNow() v1alpha1.ProxyStatus {
 		// Applied versions would wrongly imply that the proxy serves those objects.
 		st.AppliedResourceVersions = nil
 		setReady(&st, metav1.ConditionFalse, ReasonFenced, fmt.Sprintf("fenced by %s (%s); the proxy serves no traffic until spec.fenced is removed", r.state.Fence.By, r.state.Fence.Reason))
-	case r.fileFails != nil:
-		r.setFileFailed(&st)
-	case r.status.other != "":
-		setReady(&st, metav1.ConditionFalse, ReasonDuplicateName, fmt.Sprintf("another process (instance %s) uses this proxy name; give each proxy a unique --name", r.status.other))
+	case r.checkpointErr != nil:
+		r.setCheckpointFailed(&st)
+	case r.status.duplicateID != "":
+		setReady(&st, metav1.ConditionFalse, ReasonDuplicateName, fmt.Sprintf("another process (instance %s) uses this proxy name; give each proxy a unique --name", r.status.duplicateID))
 	case r.state.ApplyError != nil:
 		setReady(&st, metav1.ConditionFalse, ReasonApplyFailed, fmt.Sprintf("the data plane failed to apply the new configuration and keeps the previous one: %v", r.state.ApplyError))
 	default:
-		setReady(&st, metav1.ConditionTrue, ReasonServing, r.does())
+		setReady(&st, metav1.ConditionTrue, ReasonServing, r.servingMessage())
 	}
 	r.setHubChanged(&st)
 	return st
 }
 
 // servingMessage describes the configuration in use, for the Ready condition.
-func (r *Reporter) does() string {
+func (r *Reporter) servingMessage() string {
 	switch {
 	case r.state == nil:
 		return "the proxy has not applied a configuration yet"
@@ -360,7 +362,7 @@ func (r *Reporter) does() string {
 
 // epoch returns the value for status.epoch.
 func (r *Reporter) epoch() int64 {
-	if r.state != nil && r.state.Generation == r.era {
+	if r.state != nil && r.state.Generation == r.generation {
 		return r.state.Epoch // The manager needs the epoch and HubChanged to come from the same State.
 	}
 	return r.inbox.Identity().Epoch
@@ -368,18 +370,18 @@ func (r *Reporter) epoch() int64 {
 
 // frozenNamespaces returns the namespaces in which the proxy still serves its configuration from
 // before the hub change.
-func (r *Reporter) frozen() []string {
+func (r *Reporter) frozenNamespaces() []string {
 	if r.state.Frozen == nil {
 		return nil
 	}
-	return append(r.missing(r.state.Frozen), r.state.Frozen.Namespaces...)
+	return append(r.missingNamespaces(r.state.Frozen), r.state.Frozen.Namespaces...)
 }
 
 // missingNamespaces returns the sorted namespaces that have address claims but are missing or
 // terminating in the hub.
-func (r *Reporter) missing(f *recovery.Frozen) (out []string) {
+func (r *Reporter) missingNamespaces(f *recovery.Frozen) (out []string) {
 	for ns := range f.Claims {
-		if r.reports.absentIn(ns) {
+		if r.reports.isNamespaceAbsent(ns) {
 			out = append(out, ns)
 		}
 	}
@@ -392,22 +394,22 @@ func (r *Reporter) missing(f *recovery.Frozen) (out []string) {
 func (r *Reporter) setHubChanged(st *v1alpha1.ProxyStatus) {
 	c := metav1.Condition{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonAsExpected, Message: "the proxy has resynchronized with the hub"}
 	switch now := r.inbox.Frozen(); {
-	case now != nil && (r.state == nil || r.state.Frozen == nil || r.state.Generation != r.era):
+	case now != nil && (r.state == nil || r.state.Frozen == nil || r.state.Generation != r.generation):
 		c.Status, c.Reason, c.Message = metav1.ConditionTrue, now.Reason, (&recovery.Frozen{HubChange: *now}).Describe(nil)
-	case r.state != nil && r.state.Frozen != nil && r.state.Generation == r.era:
-		c.Status, c.Reason, c.Message = metav1.ConditionTrue, r.state.Frozen.Reason, r.state.Frozen.Describe(r.missing(r.state.Frozen))
+	case r.state != nil && r.state.Frozen != nil && r.state.Generation == r.generation:
+		c.Status, c.Reason, c.Message = metav1.ConditionTrue, r.state.Frozen.Reason, r.state.Frozen.Describe(r.missingNamespaces(r.state.Frozen))
 	case !meta.IsStatusConditionTrue(st.Conditions, v1alpha1.ConditionHubChanged):
 		return
 	}
-	c.Message = cut(c.Message, 1024)
+	c.Message = truncate(c.Message, 1024)
 	meta.SetStatusCondition(&st.Conditions, c)
 }
 
 // maxUnconfirmed is the maximum length of status.unconfirmedNamespaces.
-const maxHeld = 1000
+const maxUnconfirmed = 1000
 
 func setReady(st *v1alpha1.ProxyStatus, value metav1.ConditionStatus, reason, message string) {
-	meta.SetStatusCondition(&st.Conditions, metav1.Condition{Type: v1alpha1.ConditionReady, Status: value, Reason: reason, Message: cut(message, 1024)})
+	meta.SetStatusCondition(&st.Conditions, metav1.Condition{Type: v1alpha1.ConditionReady, Status: value, Reason: reason, Message: truncate(message, 1024)})
 }
 
 func sameConditions(a, b []metav1.Condition) bool {
@@ -417,54 +419,54 @@ func sameConditions(a, b []metav1.Condition) bool {
 }
 
 // setCheckpointFailed sets Ready to False with the checkpoint error.
-func (r *Reporter) setFileFailed(st *v1alpha1.ProxyStatus) {
-	does := "acknowledge changes or address releases"
+func (r *Reporter) setCheckpointFailed(st *v1alpha1.ProxyStatus) {
+	blocked := "acknowledge changes or address releases"
 	if r.inbox.Frozen() != nil {
-		does = "acknowledge address releases"
+		blocked = "acknowledge address releases"
 	}
 	setReady(st, metav1.ConditionFalse, ReasonCheckpointWriteFailed, fmt.Sprintf(
-		"%s, but cannot %s until it can write its checkpoint: %v; free disk space or fix this error", r.does(), does, r.fileFails))
+		"%s, but cannot %s until it can write its checkpoint: %v; free disk space or fix this error", r.servingMessage(), blocked, r.checkpointErr))
 }
 
 // reportCheckpointFailure writes the checkpoint error to the Ready condition without acknowledging
 // anything new.
-func (r *Reporter) sayFileFailed(ctx context.Context, era int) error {
+func (r *Reporter) reportCheckpointFailure(ctx context.Context, generation int) error {
 	s := &r.status
-	if r.hubUID == "" || era != r.era || !r.inbox.Verified() {
+	if r.hubUID == "" || generation != r.generation || !r.inbox.Verified() {
 		return nil // This process has no status in this hub to correct.
 	}
-	r.lookForOthers(time.Now())
-	if r.hubUID == "" || r.gone() || s.yields(time.Now()) {
+	r.checkExternalChanges(time.Now())
+	if r.hubUID == "" || r.isProxyDeleted() || s.isBackingOff(time.Now()) {
 		return nil
 	}
 	px := s.object.DeepCopy()
 	px.ManagedFields = nil
-	r.setFileFailed(&px.Status)
+	r.setCheckpointFailed(&px.Status)
 	if sameConditions(px.Status.Conditions, s.object.Status.Conditions) {
 		return nil
 	}
 	s.seq++
-	px.Status.Seq = s.seq
+	px.Status.Sequence = s.seq
 	px, err := r.o.Hub.UpdateProxyStatus(ctx, px)
 	if err != nil {
 		return r.statusFailed(err)
 	}
-	if !r.inbox.RecordWrite(era, r.hubUID, px.UID, px.Status.Seq) {
+	if !r.inbox.RecordWrite(generation, r.hubUID, px.UID, px.Status.Sequence) {
 		return nil // The hub changed during the write.
 	}
 	s.object = px
-	through := px.Status.AppliedResourceVersions
+	versions := px.Status.AppliedResourceVersions
 	if p := r.published.Load(); p != nil {
-		through = p.through // Keep the versions that the Lease already advertises.
+		versions = p.versions // Keep the versions that the Lease already advertises.
 	}
-	r.publish(through)
-	r.own.Updated(era, px)
+	r.publish(versions)
+	r.self.Updated(generation, px)
 	r.o.Metrics.write("written", "status")
 	return nil
 }
 
 // newHubState builds a HubState from the result of GetProxy. An error counts as a missing Proxy.
-func answerOf(uid string, px *v1alpha1.Proxy, err error) watch.HubState {
+func newHubState(uid string, px *v1alpha1.Proxy, err error) watch.HubState {
 	if err != nil {
 		px = nil
 	}

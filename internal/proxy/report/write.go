@@ -18,19 +18,19 @@ import (
 const (
 	// writeWaitTimeout is how long the status update waits for a ProxyReport write. After that, the
 	// namespace is listed as unconfirmed until the write completes.
-	answerWithin = 2 * time.Second
+	writeWaitTimeout = 2 * time.Second
 	// maxMissedWrites is how many consecutive connectivity errors a namespace may have, while other
 	// requests succeed, before it is listed as unconfirmed.
-	missedUpTo = 2
+	maxMissedWrites = 2
 )
 
 // task is the write of one ProxyReport.
 type task struct {
-	namespace string
-	want      *content
-	have      *report
-	news      difference
-	era       int
+	namespace  string
+	want       *content
+	current    *report
+	diff       difference
+	generation int
 	// These fields hold the result of writeReport.
 	object *v1alpha1.ProxyReport
 	absent bool
@@ -38,22 +38,22 @@ type task struct {
 }
 
 // resultQueue collects completed tasks.
-type landing struct {
+type resultQueue struct {
 	mu    sync.Mutex
 	tasks []*task
 	wake  chan struct{}
 }
 
-func newLanding() *landing { return &landing{wake: make(chan struct{}, 1)} }
+func newResultQueue() *resultQueue { return &resultQueue{wake: make(chan struct{}, 1)} }
 
-func (l *landing) put(t *task) {
+func (l *resultQueue) put(t *task) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.tasks = append(l.tasks, t)
 	wake.Signal(l.wake)
 }
 
-func (l *landing) take() []*task {
+func (l *resultQueue) take() []*task {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	tasks := l.tasks
@@ -64,14 +64,14 @@ func (l *landing) take() []*task {
 // runWrites starts the writes and waits up to writeWaitTimeout, except for namespaces that are
 // already failing. reached is true if the hub has responded in this iteration. It fails if the hub
 // seems unreachable.
-func (r *Reporter) deliver(ctx context.Context, tasks []*task, reached bool) error {
+func (r *Reporter) runWrites(ctx context.Context, tasks []*task, reached bool) error {
 	s := &r.reports
 	waiting := map[*task]struct{}{}
 	for _, t := range tasks {
-		s.flying[t.namespace], t.era = t, r.era
-		gate := s.gates[0]
-		if h := s.held[t.namespace]; h != nil {
-			gate, h.next = s.gates[1], time.Time{}
+		s.inFlight[t.namespace], t.generation = t, r.generation
+		gate := s.semaphores[0]
+		if h := s.failing[t.namespace]; h != nil {
+			gate, h.next = s.semaphores[1], time.Time{}
 		} else {
 			waiting[t] = struct{}{}
 		}
@@ -81,47 +81,47 @@ func (r *Reporter) deliver(ctx context.Context, tasks []*task, reached bool) err
 			gate <- struct{}{}
 			t.object, t.absent, t.err = r.writeReport(ctx, t)
 			<-gate
-			s.landed.put(t)
+			s.completed.put(t)
 		})
 	}
-	late := time.NewTimer(answerWithin)
-	defer late.Stop()
+	timeout := time.NewTimer(writeWaitTimeout)
+	defer timeout.Stop()
 	var failed []*task
 	for len(waiting) > 0 {
 		select {
-		case <-s.landed.wake:
-			for _, t := range s.landed.take() {
+		case <-s.completed.wake:
+			for _, t := range s.completed.take() {
 				delete(waiting, t)
-				if t.err != nil && s.held[t.namespace] == nil && unreachable(t.err) {
+				if t.err != nil && s.failing[t.namespace] == nil && isUnreachable(t.err) {
 					failed = append(failed, t)
 					continue
 				}
-				reached = reached || t.err == nil || !unreachable(t.err)
-				r.settle([]*task{t}, time.Now())
+				reached = reached || t.err == nil || !isUnreachable(t.err)
+				r.recordResults([]*task{t}, time.Now())
 			}
-		case <-late.C:
+		case <-timeout.C:
 			for t := range waiting {
-				r.hold(t.namespace, fmt.Errorf("no response within %s", answerWithin))
+				r.markFailing(t.namespace, fmt.Errorf("no response within %s", writeWaitTimeout))
 			}
 			clear(waiting)
 		}
 	}
-	return r.judge(failed, reached)
+	return r.handleUnreachable(failed, reached)
 }
 
 // handleUnreachable processes writes that failed with connectivity errors. Repeated errors while
 // the hub is reachable are attributed to the namespace. Other errors are returned.
-func (r *Reporter) judge(failed []*task, reached bool) (err error) {
+func (r *Reporter) handleUnreachable(failed []*task, reached bool) (err error) {
 	s := &r.reports
 	for _, t := range failed {
-		if reached && s.missed[t.namespace] >= missedUpTo {
-			r.settle([]*task{t}, time.Now())
+		if reached && s.missed[t.namespace] >= maxMissedWrites {
+			r.recordResults([]*task{t}, time.Now())
 			continue
 		}
 		if reached {
 			s.missed[t.namespace]++
 		}
-		delete(s.flying, t.namespace)
+		delete(s.inFlight, t.namespace)
 		r.o.Metrics.write("failed", "report")
 		err = fmt.Errorf("writing ProxyReport in namespace %s: %w", t.namespace, t.err)
 	}
@@ -131,17 +131,17 @@ func (r *Reporter) judge(failed []*task, reached bool) (err error) {
 // writeReport creates, updates or deletes one ProxyReport. absent is true if the namespace is
 // missing or terminating.
 func (r *Reporter) writeReport(ctx context.Context, t *task) (out *v1alpha1.ProxyReport, absent bool, err error) {
-	old := t.have.object
+	old := t.current.object
 	for range 3 {
 		switch {
 		case old == nil && t.want.empty():
 			return nil, false, nil
 		case old == nil:
-			out, err = r.o.Hub.CreateReport(ctx, r.reports.make(t, nil))
-		case t.want.empty() && (!t.have.content.provesGone() || old.Boot != r.boot):
+			out, err = r.o.Hub.CreateReport(ctx, r.reports.newObject(t, nil))
+		case t.want.empty() && (!t.current.content.hasGone() || old.InstanceID != r.instanceID):
 			out, err = nil, r.o.Hub.DeleteReport(ctx, t.namespace, r.o.Name)
 		default:
-			out, err = r.o.Hub.UpdateReport(ctx, r.reports.make(t, old))
+			out, err = r.o.Hub.UpdateReport(ctx, r.reports.newObject(t, old))
 		}
 		switch {
 		case err == nil:
@@ -168,50 +168,50 @@ func (r *Reporter) writeReport(ctx context.Context, t *task) (out *v1alpha1.Prox
 	return nil, false, err
 }
 
-func (s *reports) make(t *task, old *v1alpha1.ProxyReport) *v1alpha1.ProxyReport {
+func (s *reports) newObject(t *task, old *v1alpha1.ProxyReport) *v1alpha1.ProxyReport {
 	out := &v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: t.namespace, Name: s.name}}
 	if old != nil {
 		out.ObjectMeta = *old.ObjectMeta.DeepCopy()
 		out.ManagedFields = nil
 	}
-	out.Boot = s.boot
-	out.ServedWithout = t.want.Without
-	out.Serves, out.ServesMissing = t.want.Serves, t.want.Missing
-	out.Refused, out.Members, out.Addresses, out.Truncated = t.want.Refused, t.want.Members, t.want.Addresses, t.want.Truncated
+	out.InstanceID = s.instanceID
+	out.Degraded = t.want.Degraded
+	out.AddressClaims, out.OrphanedAddressClaims = t.want.Claims, t.want.OrphanedClaims
+	out.Rejected, out.Targets, out.Addresses, out.Truncated = t.want.Rejected, t.want.Targets, t.want.Addresses, t.want.Truncated
 	return out
 }
 
 // recordResults updates the cache and the backoff from completed writes.
-func (r *Reporter) settle(tasks []*task, now time.Time) {
+func (r *Reporter) recordResults(tasks []*task, now time.Time) {
 	s := &r.reports
 	for _, t := range tasks {
-		delete(s.flying, t.namespace)
-		if t.era != r.era { // The write began before a hub change, so its effect is unknown.
-			s.reread = true
+		delete(s.inFlight, t.namespace)
+		if t.generation != r.generation { // The write began before a hub change, so its effect is unknown.
+			s.needsRelist = true
 			continue
 		}
 		if t.err != nil {
 			r.o.Metrics.write("failed", "report")
-			h := r.hold(t.namespace, t.err)
-			h.next = now.Add(r.o.Jitter(backoff.Exponential(heldFrom, heldUpTo, h.retries), 0.5, 1))
+			h := r.markFailing(t.namespace, t.err)
+			h.next = now.Add(r.o.Jitter(backoff.Exponential(minWriteBackoff, maxWriteBackoff, h.retries), 0.5, 1))
 			h.retries++
 			continue
 		}
 		s.forget(t.namespace)
 		if t.object == nil && !t.absent && t.want.empty() {
 			r.o.Metrics.write("deleted", "report")
-			delete(s.have, t.namespace)
+			delete(s.current, t.namespace)
 			continue
 		}
 		rep := &report{object: t.object, content: *t.want, written: now}
 		if t.absent {
-			rep.absent = now.Add(absentFor)
+			rep.absent = now.Add(absentRetryDelay)
 		}
-		s.have[t.namespace] = rep
+		s.current[t.namespace] = rep
 		if t.object != nil {
 			r.o.Metrics.write("written", "report")
-			s.unsaid = true
-			s.proved = s.proved || t.news == proof
+			s.statusStale = true
+			s.statusUrgent = s.statusUrgent || t.diff == diffUrgent
 			if watch.Newer(t.object.ResourceVersion, s.version) {
 				s.version = t.object.ResourceVersion
 			}
@@ -220,12 +220,12 @@ func (r *Reporter) settle(tasks []*task, now time.Time) {
 }
 
 // markFailing lists a namespace as unconfirmed until its report is written.
-func (r *Reporter) hold(ns string, why error) *hold {
-	h := r.reports.held[ns]
+func (r *Reporter) markFailing(ns string, cause error) *retryState {
+	h := r.reports.failing[ns]
 	if h == nil {
-		h = &hold{}
-		r.reports.held[ns] = h
-		r.log.Error("failed to write ProxyReport; changes in this namespace are not acknowledged until a retry succeeds", "namespace", ns, "err", why)
+		h = &retryState{}
+		r.reports.failing[ns] = h
+		r.log.Error("failed to write ProxyReport; changes in this namespace are not acknowledged until a retry succeeds", "namespace", ns, "err", cause)
 	}
 	return h
 }

@@ -43,7 +43,7 @@ type Source interface {
 	// ctx is done. Lists must be consistent, and each kind's events ordered. Watch calls in.Opened
 	// before a watch's first event and in.Lost when it ends, and then reconnects. It relists
 	// everything in each new watch generation.
-	Watch(ctx context.Context, in *Inbox, own *Self)
+	Watch(ctx context.Context, in *Inbox, self *Self)
 }
 
 // ReadHub reads the hub's UID and the named Proxy from the API server.

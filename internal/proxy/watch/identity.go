@@ -15,7 +15,7 @@ type HubIdentity struct {
 	HubUID   string    `json:"hubUID,omitempty"`
 	ProxyUID types.UID `json:"proxyUID,omitempty"`
 	// Sequence is the highest status.sequence that the proxy has written.
-	Seq int64 `json:"sequence,omitempty"`
+	Sequence int64 `json:"sequence,omitempty"`
 	// Epoch is the last hub epoch that the proxy adopted.
 	Epoch int64 `json:"epoch,omitempty"`
 	// ResyncedEpoch is the epoch of the last resync after a hub change, or 0 if there was none.
@@ -35,7 +35,9 @@ type HubIdentity struct {
 
 // skipObservedEpoch makes the resync wait for an epoch after ObservedEpoch, because another restore
 // may have lost the agents' writes.
-func (m *HubIdentity) lose() { m.Epoch, m.ObservedEpoch = max(m.Epoch, m.ObservedEpoch), 0 }
+func (m *HubIdentity) skipObservedEpoch() {
+	m.Epoch, m.ObservedEpoch = max(m.Epoch, m.ObservedEpoch), 0
+}
 
 // HubState is the result of reading the hub's identity from the API server.
 type HubState struct {
@@ -58,7 +60,7 @@ type HubChange struct {
 }
 
 // detectChange returns how a differs from the known hub, or nil if it matches.
-func (m HubIdentity) changed(a HubState) *HubChange {
+func (m HubIdentity) detectChange(a HubState) *HubChange {
 	restored := func(format string, args ...any) *HubChange {
 		return &HubChange{Reason: v1alpha1.ReasonHubRestored, Message: fmt.Sprintf(format, args...)}
 	}
@@ -75,14 +77,14 @@ func (m HubIdentity) changed(a HubState) *HubChange {
 		return restored("this Proxy disappeared from the hub, which suggests a restore from backup")
 	case a.Proxy.UID != m.ProxyUID:
 		return restored("this Proxy has UID %s instead of %s, which suggests that the hub was restored", a.Proxy.UID, m.ProxyUID)
-	case a.Proxy.Status.Seq < m.Seq:
-		return restored("status.sequence went back to %d from %d, which suggests that the hub was restored", a.Proxy.Status.Seq, m.Seq)
+	case a.Proxy.Status.Sequence < m.Sequence:
+		return restored("status.sequence went back to %d from %d, which suggests that the hub was restored", a.Proxy.Status.Sequence, m.Sequence)
 	}
 	return nil
 }
 
 // detectRollback returns a HubChange if a consistent list is older than the known resource version.
-func (m HubIdentity) behind(r Resource, version string) *HubChange {
+func (m HubIdentity) detectRollback(r Resource, version string) *HubChange {
 	if !Newer(m.Versions[r], version) {
 		return nil
 	}

@@ -22,12 +22,12 @@ type Inbox struct {
 	since   time.Time
 	changed chan struct{}
 	events  func(Resource, string)
-	doubts
+	verifyState
 }
 
 // NewInbox returns an empty Inbox. It calls events for each watch event, for metrics.
 func NewInbox(events func(Resource, string)) *Inbox {
-	in := &Inbox{changed: make(chan struct{}, 1), events: events, doubts: newDoubts()}
+	in := &Inbox{changed: make(chan struct{}, 1), events: events, verifyState: newVerifyState()}
 	for r := range in.known {
 		in.known[r] = map[Key]Object{}
 	}
@@ -64,7 +64,7 @@ func (in *Inbox) Take() Update {
 	defer in.mu.Unlock()
 	d := Update{
 		Changes: in.pending, Versions: in.versions, Since: in.since, Complete: true,
-		Generation: in.era, Earlier: in.earlier, Frozen: in.frozen, Epoch: in.memory.Epoch, ResyncedEpoch: in.memory.ResyncedEpoch, Verified: in.answered == in.asked,
+		Generation: in.generation, Earlier: in.earlier, Frozen: in.frozen, Epoch: in.identity.Epoch, ResyncedEpoch: in.identity.ResyncedEpoch, Verified: in.verified == in.requested,
 	}
 	for _, v := range in.versions {
 		d.Complete = d.Complete && v != ""
@@ -106,7 +106,7 @@ func (in *Inbox) Delete(r Resource, k Key, version string) {
 // Replace handles a consistent list. Objects that it omits count as deleted. The Inbox takes
 // ownership of the objects.
 func (in *Inbox) Replace(r Resource, objects []Object, version string) {
-	b := wholeOf(r, objects, version)
+	b := listBatch(r, objects, version)
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.replace(r, b)
@@ -139,8 +139,8 @@ func batchOf(r Resource, o Object) batch {
 	return batch{objects: map[Key]Object{KeyOf(o): o}, version: version}
 }
 
-func wholeOf(r Resource, objects []Object, version string) batch {
-	b := batch{whole: true, objects: make(map[Key]Object, len(objects)), version: version}
+func listBatch(r Resource, objects []Object, version string) batch {
+	b := batch{isList: true, objects: make(map[Key]Object, len(objects)), version: version}
 	for _, o := range objects {
 		strip(r, o)
 		b.objects[KeyOf(o)] = o
@@ -149,15 +149,15 @@ func wholeOf(r Resource, objects []Object, version string) batch {
 }
 
 // applyBatch turns a batch into pending changes. The lock must be held.
-func (in *Inbox) takeIn(r Resource, b batch) {
+func (in *Inbox) applyBatch(r Resource, b batch) {
 	for k, o := range b.objects {
 		old := in.known[r][k]
 		switch {
-		case o != nil && old != nil && servedAlike(old, o):
+		case o != nil && old != nil && isEquivalent(old, o):
 			in.events(r, "unchanged")
 		case o != nil:
 			if t, ok := o.(*v1alpha1.Tenant); ok && in.frozen != nil {
-				in.memory.ObservedEpoch = max(in.memory.ObservedEpoch, t.Status.HubEpoch)
+				in.identity.ObservedEpoch = max(in.identity.ObservedEpoch, t.Status.HubEpoch)
 			}
 			in.events(r, "set")
 			in.known[r][k] = o
@@ -166,7 +166,7 @@ func (in *Inbox) takeIn(r Resource, b batch) {
 			in.forget(r, k)
 		}
 	}
-	if b.whole {
+	if b.isList {
 		for k := range in.known[r] {
 			if b.objects[k] == nil {
 				in.forget(r, k)
@@ -185,9 +185,9 @@ func (in *Inbox) forget(r Resource, k Key) {
 
 // store adapts the Inbox to one kind's reflector. It drops events after its watch generation ends.
 type store struct {
-	in       *Inbox
-	resource Resource
-	era      int
+	in         *Inbox
+	resource   Resource
+	generation int
 }
 
 func (s store) Add(o any) error { return s.Update(o) }
@@ -202,7 +202,9 @@ func (s store) Delete(o any) error {
 	})
 }
 
-func (s store) deliver(b batch) { s.in.during(s.era, func() { s.in.deliver(s.resource, b) }) }
+func (s store) deliver(b batch) {
+	s.in.ifGeneration(s.generation, func() { s.in.deliver(s.resource, b) })
+}
 
 func (s store) with(o any, do func(Object)) error {
 	obj, ok := o.(Object)
@@ -220,12 +222,12 @@ func (s store) Replace(list []any, version string) error {
 			return err
 		}
 	}
-	b := wholeOf(s.resource, objects, version)
-	s.in.during(s.era, func() { s.in.replace(s.resource, b) })
+	b := listBatch(s.resource, objects, version)
+	s.in.ifGeneration(s.generation, func() { s.in.replace(s.resource, b) })
 	return nil
 }
 
 func (s store) Bookmark(version string) error {
-	s.in.during(s.era, func() { s.in.bookmark(s.resource, version) })
+	s.in.ifGeneration(s.generation, func() { s.in.bookmark(s.resource, version) })
 	return nil
 }

@@ -113,7 +113,7 @@ func trimLoadBalancer(o Object) {
 
 func trimTargetGroup(o Object) {
 	g := o.(*v1alpha1.TargetGroup)
-	g.Status = quotaOf(g)
+	g.Status = quotaStatus(g)
 }
 
 func trimClass(o Object) { o.(*v1alpha1.LoadBalancerClass).Status = v1alpha1.LoadBalancerClassStatus{} }

@@ -50,32 +50,32 @@ func TestKindsAreConsistentAndPermitted(t *testing.T) {
 
 // Only the quota fields of a TargetGroup's status are kept, so frequent health updates cause no
 // rebuild.
-func TestWhatTheQuotaLeavesInIsKept(t *testing.T) {
+func TestTrimKeepsOnlyQuotaStatus(t *testing.T) {
 	type status = v1alpha1.TargetGroupStatus
 	group := func(s status) *v1alpha1.TargetGroup {
 		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: "nodes-0", Generation: 1}, Status: s}
 		strip(TargetGroups, g)
 		return g
 	}
-	well := []metav1.Condition{{Type: v1alpha1.ConditionHealthy}}
+	healthy := []metav1.Condition{{Type: v1alpha1.ConditionHealthy}}
 	for name, c := range map[string]struct{ is, kept, later status }{
 		"not evaluated":           {status{}, status{}, status{TargetCount: 2, WithinQuota: []string{"a"}}},
-		"evaluated":               {status{TargetCount: 2, WithinQuota: []string{"a"}, Conditions: well}, status{WithinQuota: []string{"a"}}, status{TargetCount: 2, WithinQuota: []string{"a", "b"}}},
-		"all over quota":          {status{TargetCount: 2, BeyondQuota: 2}, status{BeyondQuota: 2}, status{TargetCount: 2, BeyondQuota: 1}},
-		"evaluated without quota": {status{TargetCount: 2, Conditions: well}, status{TargetCount: 1}, status{TargetCount: 0}},
+		"evaluated":               {status{TargetCount: 2, WithinQuota: []string{"a"}, Conditions: healthy}, status{WithinQuota: []string{"a"}}, status{TargetCount: 2, WithinQuota: []string{"a", "b"}}},
+		"all over quota":          {status{TargetCount: 2, OverQuota: 2}, status{OverQuota: 2}, status{TargetCount: 2, OverQuota: 1}},
+		"evaluated without quota": {status{TargetCount: 2, Conditions: healthy}, status{TargetCount: 1}, status{TargetCount: 0}},
 		"empty group":             {status{}, status{}, status{TargetCount: 2}},
 	} {
 		g := group(c.is)
-		well := group(*c.is.DeepCopy())
-		well.Status.Members = "2/2"
-		strip(TargetGroups, well)
-		if !servedAlike(g, well) || servedAlike(g, group(c.later)) {
+		healthy := group(*c.is.DeepCopy())
+		healthy.Status.TargetSummary = "2/2"
+		strip(TargetGroups, healthy)
+		if !isEquivalent(g, healthy) || isEquivalent(g, group(c.later)) {
 			t.Errorf("%s: want quota changes detected and health changes ignored", name)
 		}
 		if !equality.Semantic.DeepEqual(g.Status, c.kept) {
 			t.Errorf("%s: trimmed status = %+v, want %+v", name, g.Status, c.kept)
 		}
-		if !servedAlike(g, group(c.is)) {
+		if !isEquivalent(g, group(c.is)) {
 			t.Errorf("%s: identical objects are not equivalent", name)
 		}
 	}

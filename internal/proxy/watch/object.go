@@ -66,7 +66,7 @@ func strip(r Resource, o Object) {
 }
 
 // isEquivalent reports whether two stripped objects produce the same configuration.
-func servedAlike(a, b Object) bool {
+func isEquivalent(a, b Object) bool {
 	return a.GetUID() == b.GetUID() &&
 		a.GetGeneration() == b.GetGeneration() &&
 		(a.GetDeletionTimestamp() == nil) == (b.GetDeletionTimestamp() == nil) &&
@@ -77,9 +77,9 @@ func servedAlike(a, b Object) bool {
 
 // quotaStatus keeps only the status fields that show whether the Tenant's quota was evaluated and
 // which targets it admits.
-func quotaOf(g *v1alpha1.TargetGroup) v1alpha1.TargetGroupStatus {
-	s := v1alpha1.TargetGroupStatus{WithinQuota: g.Status.WithinQuota, BeyondQuota: g.Status.BeyondQuota}
-	if len(s.WithinQuota) == 0 && s.BeyondQuota == 0 {
+func quotaStatus(g *v1alpha1.TargetGroup) v1alpha1.TargetGroupStatus {
+	s := v1alpha1.TargetGroupStatus{WithinQuota: g.Status.WithinQuota, OverQuota: g.Status.OverQuota}
+	if len(s.WithinQuota) == 0 && s.OverQuota == 0 {
 		s.TargetCount = min(g.Status.TargetCount, 1) // translate.Admit only checks for zero.
 	}
 	return s

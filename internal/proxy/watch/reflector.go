@@ -18,46 +18,46 @@ import (
 
 // reconnectBackoff doubles up to one second, with jitter so that proxies do not all reconnect
 // together.
-func reconnect() *wait.Backoff {
+func reconnectBackoff() *wait.Backoff {
 	return &wait.Backoff{Duration: 50 * time.Millisecond, Factor: 2, Jitter: 1, Steps: 6, Cap: time.Second}
 }
 
 // Watch implements Source. It selects the Proxy and ProxyReports by name, which the API server
 // indexes, so other proxies' reports add no cost.
-func (c *Client) Watch(ctx context.Context, in *Inbox, own *Self) {
+func (c *Client) Watch(ctx context.Context, in *Inbox, self *Self) {
 	var all sync.WaitGroup
-	each := func(gv schema.GroupVersion, resource, fields string, of, list runtime.Object, into func(era int) cache.ReflectorStore, opened, lost func()) {
+	each := func(gv schema.GroupVersion, resource, fields string, of, list runtime.Object, into func(generation int) cache.ReflectorStore, opened, lost func()) {
 		lw := &listWatch{client: c.groups[gv], parameters: c.parameters, resource: resource, fields: fields, list: list.DeepCopyObject, opened: opened, lost: lost}
 		all.Go(func() {
 			for ctx.Err() == nil {
-				era, cancel := context.WithCancel(ctx)
+				generation, cancel := context.WithCancel(ctx)
 				n, ends := in.Generation()
 				go func() {
 					select {
 					case <-ends:
 						cancel()
-					case <-era.Done():
+					case <-generation.Done():
 					}
 				}()
-				c.reflect(era, lw, of, into(n))
+				c.reflect(generation, lw, of, into(n))
 				cancel()
 			}
 		})
 	}
 	for r := range NumResources {
-		each(kinds[r].groupVersion, r.String(), "", r.New(), kinds[r].list, func(era int) cache.ReflectorStore { return store{in, r, era} }, func() { in.Opened(r) }, func() { in.Lost(r) })
+		each(kinds[r].groupVersion, r.String(), "", r.New(), kinds[r].list, func(generation int) cache.ReflectorStore { return store{in, r, generation} }, func() { in.Opened(r) }, func() { in.Lost(r) })
 	}
 	named := "metadata.name=" + c.name
-	each(v1alpha1.GroupVersion, "proxies", named, &v1alpha1.Proxy{}, &v1alpha1.ProxyList{}, own.ProxyStore, func() { in.Opened(SelfProxy) }, func() { in.Lost(SelfProxy) })
-	each(v1alpha1.GroupVersion, "proxyreports", named, &v1alpha1.ProxyReport{}, &v1alpha1.ProxyReportList{}, func(era int) cache.ReflectorStore { return reportStore{own, era} }, func() {}, func() {})
+	each(v1alpha1.GroupVersion, "proxies", named, &v1alpha1.Proxy{}, &v1alpha1.ProxyList{}, self.ProxyStore, func() { in.Opened(SelfProxy) }, func() { in.Lost(SelfProxy) })
+	each(v1alpha1.GroupVersion, "proxyreports", named, &v1alpha1.ProxyReport{}, &v1alpha1.ProxyReportList{}, func(generation int) cache.ReflectorStore { return reportStore{self, generation} }, func() {}, func() {})
 	all.Wait()
 }
 
 // reflect lists and watches one resource until ctx ends.
 func (c *Client) reflect(ctx context.Context, lw *listWatch, of runtime.Object, into cache.ReflectorStore) {
 	resource := lw.resource
-	r := cache.NewReflectorWithOptions(lw, of, into, cache.ReflectorOptions{Name: resource, Backoff: reconnect()})
-	pause := reconnect().DelayWithReset(clock.RealClock{}, 10*time.Second)
+	r := cache.NewReflectorWithOptions(lw, of, into, cache.ReflectorOptions{Name: resource, Backoff: reconnectBackoff()})
+	pause := reconnectBackoff().DelayWithReset(clock.RealClock{}, 10*time.Second)
 	for ctx.Err() == nil {
 		if err := r.ListAndWatchWithContext(ctx); err != nil && ctx.Err() == nil {
 			c.watchErrors(resource, err)
@@ -101,17 +101,17 @@ func (l *listWatch) WatchWithContext(ctx context.Context, o metav1.ListOptions) 
 		return nil, err
 	}
 	l.opened()
-	return &opened{w, l.lost, sync.Once{}}, nil
+	return &notifyingWatch{w, l.lost, sync.Once{}}, nil
 }
 
 // notifyingWatch calls lost on Stop, which the reflector calls whenever a watch ends.
-type opened struct {
+type notifyingWatch struct {
 	watch.Interface
 	lost func()
 	once sync.Once
 }
 
-func (w *opened) Stop() {
+func (w *notifyingWatch) Stop() {
 	w.Interface.Stop()
 	w.once.Do(w.lost)
 }

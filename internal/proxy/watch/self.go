@@ -12,15 +12,15 @@ import (
 // Self caches this proxy's Proxy object and buffers the events for its ProxyReports. It is safe for
 // concurrent use.
 type Self struct {
-	inbox      *Inbox
-	mu         sync.Mutex
-	era        int
-	heard      ReportEvents
-	object     *v1alpha1.Proxy
-	version    string
-	listed     bool
-	registered bool
-	leaving    bool
+	inbox           *Inbox
+	mu              sync.Mutex
+	generation      int
+	reportEvents    ReportEvents
+	object          *v1alpha1.Proxy
+	version         string
+	listed          bool
+	registered      bool
+	decommissioning bool
 	// These channels are signaled when the Proxy or the verification state of the hub changes.
 	WakeLoop     chan struct{}
 	WakeReporter chan struct{}
@@ -30,7 +30,7 @@ type Self struct {
 // NewSelf returns a Self that is reset whenever in detects that the hub has changed.
 func NewSelf(in *Inbox) *Self {
 	o := &Self{inbox: in, WakeLoop: make(chan struct{}, 1), WakeReporter: make(chan struct{}, 1), WakeLease: make(chan struct{}, 1)}
-	in.settled, in.eraBegins = o.wake, o.reset
+	in.onVerified, in.onNewGeneration = o.wake, o.reset
 	return o
 }
 
@@ -44,25 +44,25 @@ func (o *Self) wake() {
 func (o *Self) reset() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.era++
-	o.heard, o.object, o.version, o.listed, o.registered = ReportEvents{}, nil, "", false, false
+	o.generation++
+	o.reportEvents, o.object, o.version, o.listed, o.registered = ReportEvents{}, nil, "", false, false
 	o.wake()
 }
 
 // ifGeneration runs f under the lock if the watch generation is still current. Resource versions
 // from different generations are not comparable.
-func (o *Self) during(era int, f func()) {
+func (o *Self) ifGeneration(generation int, f func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if era == o.era {
+	if generation == o.generation {
 		f()
 	}
 }
 
 // ObserveFence records px, which may be nil, if it is fenced. It returns false if the watch
 // generation has ended.
-func (o *Self) ObserveFence(era int, px *v1alpha1.Proxy) (same bool) {
-	o.during(era, func() {
+func (o *Self) ObserveFence(generation int, px *v1alpha1.Proxy) (same bool) {
+	o.ifGeneration(generation, func() {
 		same = true
 		if px != nil && px.Spec.Fenced != nil {
 			o.set(px, px.ResourceVersion)
@@ -96,15 +96,15 @@ func (o *Self) set(px *v1alpha1.Proxy, version string) {
 
 // Updated records the result of a write that began in the given watch generation.
 func (o *Self) Updated(generation int, px *v1alpha1.Proxy) {
-	o.during(generation, func() { o.set(px, px.ResourceVersion) })
+	o.ifGeneration(generation, func() { o.set(px, px.ResourceVersion) })
 }
 
 // ProxyStore returns the store for a reflector of this Proxy in the given watch generation.
-func (o *Self) ProxyStore(generation int) cache.ReflectorStore { return ownStore{o, generation} }
+func (o *Self) ProxyStore(generation int) cache.ReflectorStore { return proxyStore{o, generation} }
 
 // SetRegistered records the Proxy after this process has written its instance ID to it.
-func (o *Self) SetRegistered(era int, px *v1alpha1.Proxy) {
-	o.during(era, func() {
+func (o *Self) SetRegistered(generation int, px *v1alpha1.Proxy) {
+	o.ifGeneration(generation, func() {
 		o.registered = true
 		o.set(px, px.ResourceVersion)
 		o.wake()
@@ -117,18 +117,18 @@ type SelfState struct {
 	Known bool
 	Fence *v1alpha1.Fence
 	// Decommissioning is true after Decommission. Fence is then always set.
-	Leaving bool
+	Decommissioning bool
 }
 
 // State returns the current registration and fence state.
 func (o *Self) State() SelfState {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	s := SelfState{Known: o.listed && o.registered, Leaving: o.leaving}
+	s := SelfState{Known: o.listed && o.registered, Decommissioning: o.decommissioning}
 	if o.object != nil {
 		s.Fence = o.object.Spec.Fenced
 	}
-	if s.Leaving && s.Fence == nil {
+	if s.Decommissioning && s.Fence == nil {
 		s.Fence = &v1alpha1.Fence{By: "fairlead proxy decommission", Reason: "the proxy is being decommissioned"}
 	}
 	return s
@@ -137,7 +137,7 @@ func (o *Self) State() SelfState {
 // Decommission makes this process stop serving, as if it were fenced.
 func (o *Self) Decommission() {
 	o.mu.Lock()
-	o.leaving = true
+	o.decommissioning = true
 	o.mu.Unlock()
 	o.wake()
 }
@@ -156,41 +156,41 @@ func (o *Self) RenewRequest() string {
 	if o.object == nil {
 		return ""
 	}
-	return o.object.Annotations[v1alpha1.AnnotationAsked]
+	return o.object.Annotations[v1alpha1.AnnotationRenewRequest]
 }
 
 // proxyStore adapts Self to the reflector that watches this Proxy.
-type ownStore struct {
-	own *Self
-	era int
+type proxyStore struct {
+	self       *Self
+	generation int
 }
 
-func (s ownStore) Add(o any) error { return s.Update(o) }
-func (s ownStore) Resync() error   { return nil }
+func (s proxyStore) Add(o any) error { return s.Update(o) }
+func (s proxyStore) Resync() error   { return nil }
 
-func (s ownStore) Update(o any) error {
+func (s proxyStore) Update(o any) error {
 	px, ok := o.(*v1alpha1.Proxy)
 	if !ok {
 		return fmt.Errorf("watching Proxy: unexpected type %T", o)
 	}
-	s.own.during(s.era, func() { s.own.set(px, px.ResourceVersion) })
+	s.self.ifGeneration(s.generation, func() { s.self.set(px, px.ResourceVersion) })
 	return nil
 }
 
-func (s ownStore) Delete(o any) error {
+func (s proxyStore) Delete(o any) error {
 	px, ok := o.(*v1alpha1.Proxy)
 	if !ok {
 		return fmt.Errorf("watching Proxy: unexpected type %T", o)
 	}
-	s.own.inbox.during(s.era, s.own.inbox.ownDeleted)
-	s.own.during(s.era, func() { s.own.set(nil, px.ResourceVersion) })
+	s.self.inbox.ifGeneration(s.generation, s.self.inbox.selfDeletedLocked)
+	s.self.ifGeneration(s.generation, func() { s.self.set(nil, px.ResourceVersion) })
 	return nil
 }
 
-func (s ownStore) Replace(list []any, version string) error {
-	s.own.inbox.during(s.era, s.own.inbox.doubt) // Verify the hub before acting on a missing Proxy.
+func (s proxyStore) Replace(list []any, version string) error {
+	s.self.inbox.ifGeneration(s.generation, s.self.inbox.requestVerificationLocked) // Verify the hub before acting on a missing Proxy.
 	if len(list) == 0 {
-		s.own.during(s.era, func() { s.own.set(nil, version) })
+		s.self.ifGeneration(s.generation, func() { s.self.set(nil, version) })
 		return nil
 	}
 	return s.Update(list[0])

@@ -28,22 +28,22 @@ func NewReportEvent(r *v1alpha1.ProxyReport) ReportEvent { return ReportEvent{r,
 func (o *Self) SetReport(r *v1alpha1.ProxyReport) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.hear(r.Namespace, NewReportEvent(r))
+	o.recordEvent(r.Namespace, NewReportEvent(r))
 }
 
 // DeleteReport handles a delete event with the given resource version.
 func (o *Self) DeleteReport(namespace, version string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.hear(namespace, ReportEvent{nil, version})
+	o.recordEvent(namespace, ReportEvent{nil, version})
 }
 
 // recordEvent is called with the lock held.
-func (o *Self) hear(namespace string, h ReportEvent) {
-	if o.heard.Changed == nil {
-		o.heard.Changed = map[string]ReportEvent{}
+func (o *Self) recordEvent(namespace string, h ReportEvent) {
+	if o.reportEvents.Changed == nil {
+		o.reportEvents.Changed = map[string]ReportEvent{}
 	}
-	o.heard.Changed[namespace] = h
+	o.reportEvents.Changed[namespace] = h
 	wake.Signal(o.WakeReporter)
 }
 
@@ -60,7 +60,7 @@ func (o *Self) replaceReports(all []*v1alpha1.ProxyReport, version string) {
 	for _, r := range all {
 		listed[r.Namespace] = NewReportEvent(r)
 	}
-	o.heard = ReportEvents{Listed: listed, Version: version}
+	o.reportEvents = ReportEvents{Listed: listed, Version: version}
 	wake.Signal(o.WakeReporter)
 }
 
@@ -68,15 +68,15 @@ func (o *Self) replaceReports(all []*v1alpha1.ProxyReport, version string) {
 func (o *Self) TakeReports() ReportEvents {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	h := o.heard
-	o.heard = ReportEvents{}
+	h := o.reportEvents
+	o.reportEvents = ReportEvents{}
 	return h
 }
 
 // reportStore adapts Self to the reflector that watches this proxy's ProxyReports.
 type reportStore struct {
-	own *Self
-	era int
+	self       *Self
+	generation int
 }
 
 func (s reportStore) Add(o any) error { return s.Update(o) }
@@ -84,13 +84,13 @@ func (s reportStore) Resync() error   { return nil }
 
 func (s reportStore) Update(o any) error {
 	return s.with(o, func(r *v1alpha1.ProxyReport) {
-		s.own.during(s.era, func() { s.own.hear(r.Namespace, NewReportEvent(r)) })
+		s.self.ifGeneration(s.generation, func() { s.self.recordEvent(r.Namespace, NewReportEvent(r)) })
 	})
 }
 
 func (s reportStore) Delete(o any) error {
 	return s.with(o, func(r *v1alpha1.ProxyReport) {
-		s.own.during(s.era, func() { s.own.hear(r.Namespace, ReportEvent{nil, r.ResourceVersion}) })
+		s.self.ifGeneration(s.generation, func() { s.self.recordEvent(r.Namespace, ReportEvent{nil, r.ResourceVersion}) })
 	})
 }
 
@@ -110,6 +110,6 @@ func (s reportStore) Replace(list []any, version string) error {
 			return err
 		}
 	}
-	s.own.during(s.era, func() { s.own.replaceReports(all, version) })
+	s.self.ifGeneration(s.generation, func() { s.self.replaceReports(all, version) })
 	return nil
 }

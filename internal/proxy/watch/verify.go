@@ -19,39 +19,39 @@ import (
 const SelfProxy = NumResources
 
 // verifyState is the part of an Inbox that tracks the hub's identity.
-type doubts struct {
+type verifyState struct {
 	// identity describes the hub that the served configuration came from. While frozen is set,
 	// newIdentity describes the restored or replacement hub.
-	memory, fresh HubIdentity
-	frozen        *HubChange
-	era           int
-	eraEnds       chan struct{}
+	identity, newIdentity HubIdentity
+	frozen                *HubChange
+	generation            int
+	generationDone        chan struct{}
 	// requested numbers the verification requests. verified is the number of the last completed one.
-	asked, answered int
-	doubted         chan struct{}
+	requested, verified int
+	unverified          chan struct{}
 	// fromCheckpoint is true from a cold start with a checkpoint until the first verification.
-	fromFile bool
+	fromCheckpoint bool
 	// opened is the number of the request that each watch made when it opened. connected is true
 	// until the watch ends.
-	opened   [NumResources + 1]int
-	standing [NumResources + 1]bool
+	opened    [NumResources + 1]int
+	connected [NumResources + 1]bool
 	// unlisted marks the kinds whose events are dropped until their next list.
 	unlisted [NumResources]bool
 	// waiting buffers each kind's events until the hub is verified.
 	waiting [NumResources]batch
 	// onVerified is called after each verification, preceded by onNewGeneration if the hub changed.
 	// Both run with the lock held.
-	settled, eraBegins func()
+	onVerified, onNewGeneration func()
 }
 
-func newDoubts() doubts {
-	return doubts{eraEnds: make(chan struct{}), doubted: make(chan struct{}, 1), settled: func() {}, eraBegins: func() {}}
+func newVerifyState() verifyState {
+	return verifyState{generationDone: make(chan struct{}), unverified: make(chan struct{}, 1), onVerified: func() {}, onNewGeneration: func() {}}
 }
 
 // batch holds the latest versions of one kind's changed objects. A nil object is a deletion.
 type batch struct {
 	// isList is true if objects is a full list, so that omitted objects are deleted.
-	whole   bool
+	isList  bool
 	objects map[Key]Object
 	version string
 }
@@ -60,7 +60,7 @@ func (b *batch) empty() bool { return b.version == "" && b.objects == nil }
 
 // merge adds a later batch to b.
 func (b *batch) merge(next batch) {
-	if next.whole || b.empty() {
+	if next.isList || b.empty() {
 		*b = next
 		return
 	}
@@ -68,7 +68,7 @@ func (b *batch) merge(next batch) {
 		b.objects = map[Key]Object{}
 	}
 	for k, o := range next.objects {
-		if o == nil && b.whole {
+		if o == nil && b.isList {
 			delete(b.objects, k)
 		} else {
 			b.objects[k] = o
@@ -88,85 +88,85 @@ func (in *Inbox) Opened(r Resource) {
 }
 
 func (in *Inbox) open(r Resource) {
-	in.doubt()
-	in.opened[r], in.standing[r] = in.asked, true
+	in.requestVerificationLocked()
+	in.opened[r], in.connected[r] = in.requested, true
 }
 
 // Lost must be called when a watch ends for any reason.
 func (in *Inbox) Lost(r Resource) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.standing[r] = false
-	in.doubt()
+	in.connected[r] = false
+	in.requestVerificationLocked()
 }
 
 // RequestVerification marks the hub as unverified after an unexpected response.
 func (in *Inbox) RequestVerification() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.doubt()
+	in.requestVerificationLocked()
 }
 
 // requestVerificationLocked succeeds immediately if there is no known hub to compare with.
-func (in *Inbox) doubt() {
-	in.asked++
-	if in.present().HubUID == "" {
-		in.answered = in.asked
+func (in *Inbox) requestVerificationLocked() {
+	in.requested++
+	if in.currentIdentity().HubUID == "" {
+		in.verified = in.requested
 		return
 	}
-	wake.Signal(in.doubted)
+	wake.Signal(in.unverified)
 }
 
 // currentIdentity returns the identity of the hub that the proxy is connected to.
-func (in *Inbox) present() *HubIdentity {
+func (in *Inbox) currentIdentity() *HubIdentity {
 	if in.frozen != nil {
-		return &in.fresh
+		return &in.newIdentity
 	}
-	return &in.memory
+	return &in.identity
 }
 
 // HubUID returns the UID of the hub that the proxy is connected to.
 func (in *Inbox) HubUID() string {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.present().HubUID
+	return in.currentIdentity().HubUID
 }
 
 // Verified reports whether no verification is pending, so that the proxy may write to the hub.
 func (in *Inbox) Verified() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.answered == in.asked
+	return in.verified == in.requested
 }
 
 // Matches reports whether a live read matches the known hub in the given watch generation. A
 // mismatch requests verification. If watched is true, a lower status.sequence is accepted, because
 // the Proxy was read before and a user may have cleared its status.
-func (in *Inbox) Matches(era int, a HubState, watched bool) bool {
+func (in *Inbox) Matches(generation int, a HubState, watched bool) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if era != in.era {
+	if generation != in.generation {
 		return false
 	}
-	m := *in.present()
+	m := *in.currentIdentity()
 	if watched {
-		m.Seq = 0
+		m.Sequence = 0
 	}
-	if m.changed(a) == nil {
+	if m.detectChange(a) == nil {
 		return true
 	}
-	in.doubt()
+	in.requestVerificationLocked()
 	return false
 }
 
 // Unverified is signaled when the hub needs to be verified.
-func (in *Inbox) Unverified() <-chan struct{} { return in.doubted }
+func (in *Inbox) Unverified() <-chan struct{} { return in.unverified }
 
 // Verification captures the expected hub identity at the start of a verification.
 type Verification struct {
-	asked, era int
-	memory     HubIdentity
-	watched    bool
+	requested, generation int
+	identity              HubIdentity
+	watched               bool
 }
 
 // BeginVerification must be called before reading the hub's state. It returns false if no
@@ -174,8 +174,8 @@ type Verification struct {
 func (in *Inbox) BeginVerification() (Verification, bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	watched := in.standing[SelfProxy] && in.opened[SelfProxy] <= in.answered
-	return Verification{in.asked, in.era, *in.present(), watched}, in.answered < in.asked
+	watched := in.connected[SelfProxy] && in.opened[SelfProxy] <= in.verified
+	return Verification{in.requested, in.generation, *in.currentIdentity(), watched}, in.verified < in.requested
 }
 
 // FinishVerification compares the hub's state with q. It returns false if the result is
@@ -183,39 +183,39 @@ func (in *Inbox) BeginVerification() (Verification, bool) {
 func (in *Inbox) FinishVerification(q Verification, a HubState) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if q.era != in.era || q.asked <= in.answered {
+	if q.generation != in.generation || q.requested <= in.verified {
 		return true
 	}
-	change := q.memory.changed(a)
-	if change != nil && q.watched && a.HubUID == q.memory.HubUID && (a.Proxy == nil || a.Proxy.UID != q.memory.ProxyUID) {
+	change := q.identity.detectChange(a)
+	if change != nil && q.watched && a.HubUID == q.identity.HubUID && (a.Proxy == nil || a.Proxy.UID != q.identity.ProxyUID) {
 		return false // The Proxy was just deleted. Wait for its watch to confirm that or to fail.
 	}
 	for r := Resource(0); r < NumResources && change == nil; r++ {
-		if b := in.waiting[r]; b.whole && in.opened[r] <= q.asked {
-			known := *in.present()
-			known.Versions = in.through()
-			change = known.behind(r, b.version)
+		if b := in.waiting[r]; b.isList && in.opened[r] <= q.requested {
+			known := *in.currentIdentity()
+			known.Versions = in.knownVersions()
+			change = known.detectRollback(r, b.version)
 		}
 	}
 	if change != nil {
-		in.begin(change, a)
+		in.startGeneration(change, a)
 	} else {
-		in.answered, in.fromFile = q.asked, false
+		in.verified, in.fromCheckpoint = q.requested, false
 		for r := range NumResources {
-			if b := in.waiting[r]; !b.empty() && in.opened[r] <= in.answered {
+			if b := in.waiting[r]; !b.empty() && in.opened[r] <= in.verified {
 				in.waiting[r] = batch{}
-				in.takeIn(r, b)
+				in.applyBatch(r, b)
 			}
 		}
 	}
-	in.settled()
+	in.onVerified()
 	return true
 }
 
 // knownVersions returns the latest resource versions seen from the current hub. The lock must be
 // held.
-func (in *Inbox) through() Versions {
-	out := in.present().Versions
+func (in *Inbox) knownVersions() Versions {
+	out := in.currentIdentity().Versions
 	for r, v := range in.versions {
 		if Newer(v, out[r]) {
 			out[r] = v
@@ -226,56 +226,56 @@ func (in *Inbox) through() Versions {
 
 // startGeneration starts a watch generation after a hub change, which relists every kind. The lock
 // must be held.
-func (in *Inbox) begin(change *HubChange, a HubState) {
-	was := in.frozen
-	if was == nil {
+func (in *Inbox) startGeneration(change *HubChange, a HubState) {
+	previous := in.frozen
+	if previous == nil {
 		in.earlier = append(in.earlier, in.pending...)
-		in.memory.Versions = in.through()
+		in.identity.Versions = in.knownVersions()
 	} else {
 		in.earlier = nil
-		in.memory.lose()
+		in.identity.skipObservedEpoch()
 	}
-	sinceServed := in.memory.changed(a)
+	sinceServed := in.identity.detectChange(a)
 	switch {
-	case was != nil && in.fresh.HubUID != in.memory.HubUID && sinceServed == nil:
+	case previous != nil && in.newIdentity.HubUID != in.identity.HubUID && sinceServed == nil:
 		in.frozen = nil // The proxy is connected to its original hub again.
-	case was != nil && sinceServed != nil:
+	case previous != nil && sinceServed != nil:
 		in.frozen = sinceServed
 	default:
 		in.frozen = change
 	}
 	if in.frozen != nil {
-		in.fresh = HubIdentity{HubUID: a.HubUID}
-		in.memory.Restored = in.memory.Restored || a.HubUID == in.memory.HubUID
-		in.frozen.Stale = (in.fromFile || was != nil && was.Stale) && a.HubUID == in.memory.HubUID && (a.Proxy == nil || a.Proxy.UID != in.memory.ProxyUID)
+		in.newIdentity = HubIdentity{HubUID: a.HubUID}
+		in.identity.Restored = in.identity.Restored || a.HubUID == in.identity.HubUID
+		in.frozen.Stale = (in.fromCheckpoint || previous != nil && previous.Stale) && a.HubUID == in.identity.HubUID && (a.Proxy == nil || a.Proxy.UID != in.identity.ProxyUID)
 	}
-	in.fromFile = false
+	in.fromCheckpoint = false
 	for r := range in.known {
 		in.known[r], in.waiting[r], in.unlisted[r] = map[Key]Object{}, batch{}, true
 	}
 	in.versions, in.pending, in.since = Versions{}, nil, time.Time{}
-	in.standing = [NumResources + 1]bool{}
-	in.answered = in.asked
-	in.era++
-	close(in.eraEnds)
-	in.eraEnds = make(chan struct{})
-	in.eraBegins()
+	in.connected = [NumResources + 1]bool{}
+	in.verified = in.requested
+	in.generation++
+	close(in.generationDone)
+	in.generationDone = make(chan struct{})
+	in.onNewGeneration()
 	wake.Signal(in.changed)
 }
 
 // RestoreIdentity loads the hub identity from a checkpoint. It must be called before any event.
 // hotRestart is true if the previous process is still serving that checkpoint.
-func (in *Inbox) RestoreIdentity(m HubIdentity, heir bool) {
+func (in *Inbox) RestoreIdentity(m HubIdentity, hotRestart bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.memory, in.fromFile = m, !heir
-	in.memory.Frozen, in.memory.Stale = "", false // in.frozen holds these values instead.
+	in.identity, in.fromCheckpoint = m, !hotRestart
+	in.identity.Frozen, in.identity.Stale = "", false // in.frozen holds these values instead.
 	if m.Frozen != "" {
 		in.frozen = &HubChange{m.Frozen, "the hub was restored or replaced before this process started", m.Stale}
-		in.memory.lose() // The hub may have changed again while the proxy was stopped.
+		in.identity.skipObservedEpoch() // The hub may have changed again while the proxy was stopped.
 		return
 	}
-	in.doubt() // The hub may have changed while the proxy was stopped.
+	in.requestVerificationLocked() // The hub may have changed while the proxy was stopped.
 }
 
 // Identity returns the identity to save in the checkpoint: that of the hub whose configuration is
@@ -283,7 +283,7 @@ func (in *Inbox) RestoreIdentity(m HubIdentity, heir bool) {
 func (in *Inbox) Identity() HubIdentity {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	m := in.memory
+	m := in.identity
 	m.Versions = Versions{}
 	if in.frozen != nil {
 		m.Frozen, m.Stale = in.frozen.Reason, in.frozen.Stale
@@ -303,45 +303,45 @@ func (in *Inbox) Frozen() *HubChange {
 func (in *Inbox) Generation() (n int, ends <-chan struct{}) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.era, in.eraEnds
+	return in.generation, in.generationDone
 }
 
 // ifGeneration runs f under the lock if the watch generation is still current.
-func (in *Inbox) during(era int, f func()) {
+func (in *Inbox) ifGeneration(generation int, f func()) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if era == in.era {
+	if generation == in.generation {
 		f()
 	}
 }
 
 // RecordWrite records a successful Proxy status update. It returns false if the watch generation
 // has ended or hubUID is unexpected.
-func (in *Inbox) RecordWrite(era int, hubUID string, proxyUID types.UID, seq int64) bool {
+func (in *Inbox) RecordWrite(generation int, hubUID string, proxyUID types.UID, seq int64) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if era != in.era {
+	if generation != in.generation {
 		return false
 	}
-	m := in.present()
+	m := in.currentIdentity()
 	if m.HubUID != "" && m.HubUID != hubUID {
-		in.doubt()
+		in.requestVerificationLocked()
 		return false
 	}
 	if m.HubUID != hubUID || m.ProxyUID != proxyUID {
-		m.Seq = 0
+		m.Sequence = 0
 	}
-	m.HubUID, m.ProxyUID, m.Seq = hubUID, proxyUID, max(m.Seq, seq)
+	m.HubUID, m.ProxyUID, m.Sequence = hubUID, proxyUID, max(m.Sequence, seq)
 	return true
 }
 
 // RecordRead records the status.sequence from a read of the Proxy. This covers writes whose
 // response was lost.
-func (in *Inbox) RecordRead(era int, proxyUID types.UID, seq int64) {
+func (in *Inbox) RecordRead(generation int, proxyUID types.UID, seq int64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if m := in.present(); era == in.era && m.ProxyUID == proxyUID {
-		m.Seq = max(m.Seq, seq)
+	if m := in.currentIdentity(); generation == in.generation && m.ProxyUID == proxyUID {
+		m.Sequence = max(m.Sequence, seq)
 	}
 }
 
@@ -350,38 +350,38 @@ func (in *Inbox) RecordRead(era int, proxyUID types.UID, seq int64) {
 func (in *Inbox) SelfDeleted() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.ownDeleted()
+	in.selfDeletedLocked()
 }
 
-func (in *Inbox) ownDeleted() {
-	if in.standing[SelfProxy] && in.opened[SelfProxy] <= in.answered {
-		m := in.present()
-		m.ProxyUID, m.Seq = "", 0
+func (in *Inbox) selfDeletedLocked() {
+	if in.connected[SelfProxy] && in.opened[SelfProxy] <= in.verified {
+		m := in.currentIdentity()
+		m.ProxyUID, m.Sequence = "", 0
 	}
 }
 
 // Adopt records that the proxy is in sync with the current hub. It does nothing if the watch
 // generation has ended.
-func (in *Inbox) Adopt(era int, epoch, thawed int64) {
+func (in *Inbox) Adopt(generation int, epoch, resyncedEpoch int64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if era != in.era {
+	if generation != in.generation {
 		return
 	}
 	if in.frozen != nil {
-		in.memory, in.fresh, in.frozen = in.fresh, HubIdentity{}, nil
-		in.settled()
+		in.identity, in.newIdentity, in.frozen = in.newIdentity, HubIdentity{}, nil
+		in.onVerified()
 	}
-	in.memory.Epoch, in.memory.ResyncedEpoch = epoch, thawed
+	in.identity.Epoch, in.identity.ResyncedEpoch = epoch, resyncedEpoch
 }
 
 // deliver applies a batch, or buffers it until the hub is verified. The lock must be held.
 func (in *Inbox) deliver(r Resource, b batch) {
 	switch {
 	case in.unlisted[r]: // Drop events from the previous generation's watch.
-	case in.opened[r] > in.answered:
+	case in.opened[r] > in.verified:
 		in.waiting[r].merge(b)
 	default:
-		in.takeIn(r, b)
+		in.applyBatch(r, b)
 	}
 }

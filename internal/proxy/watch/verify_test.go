@@ -12,13 +12,13 @@ import (
 )
 
 // syncedInbox returns an Inbox that has verified hub "one" and listed every kind at version 10.
-func knows(t *testing.T) *Inbox {
+func syncedInbox(t *testing.T) *Inbox {
 	in := NewInbox(func(Resource, string) {})
 	in.RecordWrite(0, "one", "px", 5)
 	for r := range NumResources {
 		in.Replace(r, nil, "10")
 	}
-	if answers(in, one(5)); !in.Verified() {
+	if verify(in, hubOne(5)); !in.Verified() {
 		t.Fatal("hub is not verified")
 	}
 	in.Take()
@@ -26,31 +26,31 @@ func knows(t *testing.T) *Inbox {
 }
 
 // hubOne returns the state of hub "one" with the given status.sequence.
-func one(seq int64) HubState {
+func hubOne(seq int64) HubState {
 	px := &v1alpha1.Proxy{}
-	px.UID, px.Status.Seq = "px", seq
+	px.UID, px.Status.Sequence = "px", seq
 	return HubState{HubUID: "one", Proxy: px}
 }
 
 // verify completes the pending verification with a.
-func answers(in *Inbox, a HubState) {
+func verify(in *Inbox, a HubState) {
 	q, _ := in.BeginVerification()
 	in.FinishVerification(q, a)
 }
 
-func TestTheLastOfTwoListsInDoubtCounts(t *testing.T) {
-	in := knows(t)
+func TestLatestBufferedListWins(t *testing.T) {
+	in := syncedInbox(t)
 	a, _ := proxytest.LoadBalancer("shop", "a", "192.0.2.1")
 	b, _ := proxytest.LoadBalancer("shop", "b", "192.0.2.2")
 	in.Replace(LoadBalancers, []Object{a}, "20")
 	in.Replace(LoadBalancers, []Object{b}, "21")
-	answers(in, one(5))
+	verify(in, hubOne(5))
 	if d := in.Take(); len(d.Changes) != 1 || d.Changes[0].Key != KeyOf(b) {
 		t.Errorf("changes %+v", d.Changes)
 	}
 }
 
-func TestWhoKnowsNoHubDoubtsNone(t *testing.T) {
+func TestFirstHubNeedsNoVerification(t *testing.T) {
 	in := NewInbox(func(Resource, string) {})
 	if in.Lost(SelfProxy); !in.Verified() {
 		t.Error("Verified() = false without a known hub, want true")
@@ -59,27 +59,27 @@ func TestWhoKnowsNoHubDoubtsNone(t *testing.T) {
 
 // A lower status.sequence is accepted only if the Proxy was being watched, since a user may have
 // cleared the status.
-func TestAStatusThatWasEmptied(t *testing.T) {
-	in := knows(t)
-	if !in.Matches(0, one(0), true) || !in.Verified() {
+func TestMatchesClearedStatus(t *testing.T) {
+	in := syncedInbox(t)
+	if !in.Matches(0, hubOne(0), true) || !in.Verified() {
 		t.Error("a cleared status was treated as a hub change")
 	}
-	if in.Matches(0, one(0), false) || in.Verified() {
+	if in.Matches(0, hubOne(0), false) || in.Verified() {
 		t.Error("a lower sequence did not trigger verification")
 	}
 }
 
-func TestAnAnswerSettlesNothingThatCameSince(t *testing.T) {
-	in := knows(t)
+func TestVerificationDoesNotCoverLaterRequests(t *testing.T) {
+	in := syncedInbox(t)
 	in.Lost(SelfProxy)
 	q, _ := in.BeginVerification()
 	a, _ := proxytest.LoadBalancer("shop", "a", "192.0.2.1")
 	in.Replace(LoadBalancers, []Object{a}, "5") // This is older than the known version, 10.
-	in.FinishVerification(q, one(5))
+	in.FinishVerification(q, hubOne(5))
 	if d := in.Take(); in.Verified() || in.Frozen() != nil || len(d.Changes) > 0 {
 		t.Errorf("verified = %v, frozen = %v, changes = %+v; want false, nil, none", in.Verified(), in.Frozen(), d.Changes)
 	}
-	answers(in, one(5))
+	verify(in, hubOne(5))
 	if f := in.Frozen(); f == nil || f.Reason != v1alpha1.ReasonHubRestored {
 		t.Errorf("frozen = %v after an older list, want HubRestored", f)
 	}
@@ -87,33 +87,33 @@ func TestAnAnswerSettlesNothingThatCameSince(t *testing.T) {
 
 // replacedHub returns an Inbox whose hub "one" was replaced by hub "two".
 func replacedHub(t *testing.T) *Inbox {
-	in := knows(t)
+	in := syncedInbox(t)
 	in.Opened(SelfProxy)
-	answers(in, one(5))
+	verify(in, hubOne(5))
 	in.Lost(LoadBalancers)
-	if answers(in, HubState{HubUID: "two"}); in.Frozen() == nil {
+	if verify(in, HubState{HubUID: "two"}); in.Frozen() == nil {
 		t.Fatal("the hub replacement was not detected")
 	}
 	return in
 }
 
-func TestAWatchOfTheHubBeforeDoesNotStand(t *testing.T) {
+func TestMissingProxyWithoutWatchIsRestore(t *testing.T) {
 	in := replacedHub(t)
 	in.RecordWrite(1, "two", "px2", 1)
 	in.RequestVerification()
-	answers(in, HubState{HubUID: "two"})
-	if era, _ := in.Generation(); era != 2 {
-		t.Errorf("watch generation = %d after the Proxy disappeared, want 2", era)
+	verify(in, HubState{HubUID: "two"})
+	if generation, _ := in.Generation(); generation != 2 {
+		t.Errorf("watch generation = %d after the Proxy disappeared, want 2", generation)
 	}
-	in = knows(t) // The Proxy's watch has never opened.
+	in = syncedInbox(t) // The Proxy's watch has never opened.
 	in.SelfDeleted()
 	in.RequestVerification()
-	if answers(in, HubState{HubUID: "one"}); in.Frozen() == nil {
+	if verify(in, HubState{HubUID: "one"}); in.Frozen() == nil {
 		t.Error("a delete event was trusted without an open watch")
 	}
 }
 
-func TestNothingIsTakenOfAHubThatChangedBeforeItIsListed(t *testing.T) {
+func TestEventsAreDroppedUntilRelist(t *testing.T) {
 	in := replacedHub(t)
 	a, _ := proxytest.LoadBalancer("shop", "a", "192.0.2.1")
 	in.Set(LoadBalancers, a)
@@ -122,10 +122,10 @@ func TestNothingIsTakenOfAHubThatChangedBeforeItIsListed(t *testing.T) {
 	}
 }
 
-func TestAnotherProxyOfThatNameTellsOfARestoredHub(t *testing.T) {
-	a := one(9)
+func TestDifferentProxyUIDIsRestore(t *testing.T) {
+	a := hubOne(9)
 	a.Proxy.UID = "another"
-	if c := (HubIdentity{HubUID: "one", ProxyUID: "px", Seq: 5}).changed(a); c == nil || c.Reason != v1alpha1.ReasonHubRestored {
+	if c := (HubIdentity{HubUID: "one", ProxyUID: "px", Sequence: 5}).detectChange(a); c == nil || c.Reason != v1alpha1.ReasonHubRestored {
 		t.Errorf("change %+v", c)
 	}
 	if IsProxyNotFound(apierrors.NewConflict(schema.GroupResource{Resource: "proxies"}, "edge-1", nil), "edge-1") {
@@ -134,9 +134,9 @@ func TestAnotherProxyOfThatNameTellsOfARestoredHub(t *testing.T) {
 }
 
 // Registration uses Matches, because a write to a changed hub would hide the change.
-func TestNobodyRegistersInAHubThatHeDoesNotKnow(t *testing.T) {
+func TestMatchesDetectsHubChanges(t *testing.T) {
 	px := func(uid types.UID, seq int64) *v1alpha1.Proxy {
-		return &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{UID: uid}, Status: v1alpha1.ProxyStatus{Seq: seq}}
+		return &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{UID: uid}, Status: v1alpha1.ProxyStatus{Sequence: seq}}
 	}
 	for name, c := range map[string]struct {
 		answer HubState
@@ -149,23 +149,23 @@ func TestNobodyRegistersInAHubThatHeDoesNotKnow(t *testing.T) {
 		"lower sequence":      {HubState{"h", px("p", 4)}, false},
 	} {
 		in := NewInbox(func(Resource, string) {})
-		in.memory = HubIdentity{HubUID: "h", ProxyUID: "p", Seq: 5}
+		in.identity = HubIdentity{HubUID: "h", ProxyUID: "p", Sequence: 5}
 		if in.Matches(0, c.answer, false) != c.same || in.Verified() != c.same {
 			t.Errorf("%s: unexpected result, verified = %v", name, in.Verified())
 		}
 	}
 }
 
-func TestAFileFollowsTheFirstHubAgain(t *testing.T) {
+func TestFrozenCheckpointUnfreezesOnOriginalHub(t *testing.T) {
 	in := NewInbox(func(Resource, string) {})
-	in.RestoreIdentity(HubIdentity{HubUID: "one", ProxyUID: "p", Seq: 5, Frozen: v1alpha1.ReasonHubReplaced, Stale: true}, false)
+	in.RestoreIdentity(HubIdentity{HubUID: "one", ProxyUID: "p", Sequence: 5, Frozen: v1alpha1.ReasonHubReplaced, Stale: true}, false)
 	if m := in.Identity(); m.Frozen != v1alpha1.ReasonHubReplaced || !m.Stale {
 		t.Fatalf("identity = %+v, want frozen and stale", m)
 	}
 	in.RecordWrite(0, "two", "q", 1)
 	in.Lost(SelfProxy)
 	q, _ := in.BeginVerification()
-	in.FinishVerification(q, HubState{"one", &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{UID: "p"}, Status: v1alpha1.ProxyStatus{Seq: 5}}})
+	in.FinishVerification(q, HubState{"one", &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{UID: "p"}, Status: v1alpha1.ProxyStatus{Sequence: 5}}})
 	if m := in.Identity(); in.Frozen() != nil || m.Frozen != "" || m.Stale {
 		t.Errorf("frozen = %v, identity = %+v; want unfrozen on the original hub", in.Frozen(), m)
 	}
@@ -173,34 +173,34 @@ func TestAFileFollowsTheFirstHubAgain(t *testing.T) {
 
 // A restored hub still counts as restored after status.sequence catches up, the proxy restarts, and
 // it briefly connects to another hub.
-func TestAHubThatHasLostSomethingIsNotTheFirstAgain(t *testing.T) {
+func TestRestoreIsRemembered(t *testing.T) {
 	in := NewInbox(func(Resource, string) {})
-	says := func(a HubState) {
+	connectTo := func(a HubState) {
 		in.Lost(SelfProxy)
 		q, _ := in.BeginVerification()
 		in.FinishVerification(q, a)
 	}
-	own := func(uid types.UID, seq int64) *v1alpha1.Proxy {
-		return &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{UID: uid}, Status: v1alpha1.ProxyStatus{Seq: seq}}
+	self := func(uid types.UID, seq int64) *v1alpha1.Proxy {
+		return &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{UID: uid}, Status: v1alpha1.ProxyStatus{Sequence: seq}}
 	}
 	in.RecordWrite(0, "one", "p", 5)
-	says(HubState{"one", own("p", 3)})
+	connectTo(HubState{"one", self("p", 3)})
 	in.RecordWrite(1, "one", "p", 6)
 	next := NewInbox(func(Resource, string) {})
 	next.RestoreIdentity(in.Identity(), false)
 	next.RecordWrite(0, "one", "p", 7)
 	in = next
-	says(HubState{"two", nil})
+	connectTo(HubState{"two", nil})
 	in.RecordWrite(1, "two", "q", 8)
-	says(HubState{"one", own("p", 7)})
+	connectTo(HubState{"one", self("p", 7)})
 	if f := in.Frozen(); f == nil || f.Reason != v1alpha1.ReasonHubRestored {
 		t.Errorf("frozen %v", f)
 	}
 }
 
-func TestWatchesOfTheFirstHubAreNotHeardInTheNextEra(t *testing.T) {
+func TestEventsFromPreviousGenerationAreIgnored(t *testing.T) {
 	in := NewInbox(func(Resource, string) {})
-	own := NewSelf(in)
+	self := NewSelf(in)
 	in.RecordWrite(0, "one", "px", 5)
 	in.Lost(SelfProxy)
 	q, _ := in.BeginVerification()
@@ -210,15 +210,15 @@ func TestWatchesOfTheFirstHubAreNotHeardInTheNextEra(t *testing.T) {
 	at.ResourceVersion = "900"
 	px := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "edge-1", ResourceVersion: "900"}}
 	report := &v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "edge-1", ResourceVersion: "900"}}
-	hear := func(era int) (n int) {
-		of := store{in, Addresses, era}
+	deliver := func(generation int) (n int) {
+		of := store{in, Addresses, generation}
 		for what, err := range map[string]error{
 			"list":        of.Replace([]any{at.DeepCopy()}, "900"),
 			"set":         of.Update(at.DeepCopy()),
-			"own list":    ownStore{own, era}.Replace([]any{px}, "900"),
-			"own":         ownStore{own, era}.Update(px),
-			"report":      reportStore{own, era}.Update(report),
-			"report list": reportStore{own, era}.Replace([]any{report}, "900"),
+			"own list":    proxyStore{self, generation}.Replace([]any{px}, "900"),
+			"own":         proxyStore{self, generation}.Update(px),
+			"report":      reportStore{self, generation}.Update(report),
+			"report list": reportStore{self, generation}.Replace([]any{report}, "900"),
 			"bookmark":    of.Bookmark("900"),
 		} {
 			if err != nil {
@@ -230,24 +230,24 @@ func TestWatchesOfTheFirstHubAreNotHeardInTheNextEra(t *testing.T) {
 			n++
 		}
 		in.mu.Unlock()
-		if x, listed := own.Latest(); x != nil || listed {
+		if x, listed := self.Latest(); x != nil || listed {
 			n++
 		}
-		if h := own.TakeReports(); h.Listed != nil || h.Changed != nil {
+		if h := self.TakeReports(); h.Listed != nil || h.Changed != nil {
 			n++
 		}
 		return n
 	}
-	if n := hear(0); n > 0 {
+	if n := deliver(0); n > 0 {
 		t.Errorf("%d stores accepted events from the previous generation, want 0", n)
 	}
-	if n := hear(1); n != 3 {
+	if n := deliver(1); n != 3 {
 		t.Errorf("%d stores accepted events from the current generation, want 3", n)
 	}
-	if err := (ownStore{own, 0}).Delete(px); err != nil {
+	if err := (proxyStore{self, 0}).Delete(px); err != nil {
 		t.Error(err)
 	}
-	if x, _ := own.Latest(); x == nil {
+	if x, _ := self.Latest(); x == nil {
 		t.Error("a delete event from the previous generation was accepted")
 	}
 }

@@ -35,7 +35,7 @@ func main() {
 }
 
 func answer(client, path string) []byte {
-	b, err := json.Marshal(traffic.Answer{Identity: traffic.Identity{Cluster: "kubeadm", Pod: os.Getenv("HOSTNAME")}, Client: client, Path: path})
+	b, err := json.Marshal(traffic.Response{Identity: traffic.Identity{Cluster: "kubeadm", Pod: os.Getenv("HOSTNAME")}, Client: client, Path: path})
 	if err != nil {
 		log.Fatal(err)
 	}

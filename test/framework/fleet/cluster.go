@@ -24,24 +24,24 @@ import (
 const joinTimeout = 3 * time.Minute
 
 // fieldManager is the server-side apply field manager for objects that a user would apply.
-const person = "kubectl"
+const fieldManager = "kubectl"
 
 // Cluster is a control plane with supervised processes and an administrator client.
 type Cluster struct {
 	*testkit.ControlPlane
 	API client.WithWatch
 	// components holds all supervised processes, including apiServer.
-	parts     []*Program
-	apiServer *Program
-	nodes     *testkit.Process // nil if the cluster has no nodes
+	components []*Component
+	apiServer  *Component
+	nodes      *testkit.Process // nil if the cluster has no nodes
 }
 
 // supervise restarts the cluster's processes when they exit unexpectedly, and calls onCrash each
 // time.
-func (c *Cluster) keep(died func(*Program, error)) {
+func (c *Cluster) supervise(onCrash func(*Component, error)) {
 	for _, process := range c.Processes() {
-		p := keepProcess(process, died)
-		c.parts = append(c.parts, p)
+		p := superviseProcess(process, onCrash)
+		c.components = append(c.components, p)
 		if process == c.ControlPlane.APIServer() {
 			c.apiServer = p
 		}
@@ -51,7 +51,7 @@ func (c *Cluster) keep(died func(*Program, error)) {
 // StopAPIServer kills the API server. It stays down until StartAPIServer is called.
 func (c *Cluster) StopAPIServer(ctx context.Context) error {
 	if c.apiServer != nil {
-		c.apiServer.letGo()
+		c.apiServer.disableRestart()
 	}
 	return c.ControlPlane.StopAPIServer(ctx)
 }
@@ -62,29 +62,29 @@ func (c *Cluster) StartAPIServer(ctx context.Context) error {
 		return err
 	}
 	if c.apiServer != nil {
-		c.apiServer.hold()
+		c.apiServer.enableRestart()
 	}
 	return nil
 }
 
 // Restore restarts the cluster from a snapshot. See testkit.ControlPlane.Restore.
-func (c *Cluster) Restore(ctx context.Context, from testkit.Copy, bump int) error {
-	return c.anew(func() error { return c.ControlPlane.Restore(ctx, from, bump) })
+func (c *Cluster) Restore(ctx context.Context, from testkit.Snapshot, bump int) error {
+	return c.withoutSupervision(func() error { return c.ControlPlane.Restore(ctx, from, bump) })
 }
 
 // Wipe restarts the cluster with an empty etcd, which simulates a new cluster at the same address.
-func (c *Cluster) Empty(ctx context.Context) error {
-	return c.anew(func() error { return c.ControlPlane.Empty(ctx) })
+func (c *Cluster) Wipe(ctx context.Context) error {
+	return c.withoutSupervision(func() error { return c.ControlPlane.Wipe(ctx) })
 }
 
 // Recreate is like Wipe, but also restarts the nodes with the same names and addresses. It returns
 // when they are Ready.
-func (c *Cluster) Lose(ctx context.Context) error {
-	return c.anew(func() error {
+func (c *Cluster) Recreate(ctx context.Context) error {
+	return c.withoutSupervision(func() error {
 		if err := c.nodes.Kill(); err != nil {
 			return err
 		}
-		if err := c.ControlPlane.Empty(ctx); err != nil {
+		if err := c.ControlPlane.Wipe(ctx); err != nil {
 			return err
 		}
 		if err := c.nodes.Start(); err != nil {
@@ -93,7 +93,7 @@ func (c *Cluster) Lose(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 		defer cancel()
 		for _, n := range c.Nodes() {
-			if err := poll.Until(ctx, 20*time.Millisecond, n.Name+" to join "+c.Name(), func(ctx context.Context) error { return c.isReady(ctx, n.Name) }); err != nil {
+			if err := poll.Until(ctx, 20*time.Millisecond, n.Name+" to join "+c.Name(), func(ctx context.Context) error { return c.checkNodeReady(ctx, n.Name) }); err != nil {
 				return err
 			}
 		}
@@ -101,7 +101,7 @@ func (c *Cluster) Lose(ctx context.Context) error {
 	})
 }
 
-func (c *Cluster) isReady(ctx context.Context, node string) error {
+func (c *Cluster) checkNodeReady(ctx context.Context, node string) error {
 	o := &v1.Node{}
 	if err := c.API.Get(ctx, client.ObjectKey{Name: node}, o); err != nil {
 		return err
@@ -115,23 +115,23 @@ func (c *Cluster) isReady(ctx context.Context, node string) error {
 }
 
 // withoutSupervision suspends automatic restarts while do stops and starts the cluster's processes.
-func (c *Cluster) anew(do func() error) error {
-	for _, p := range c.parts {
-		p.letGo()
+func (c *Cluster) withoutSupervision(do func() error) error {
+	for _, p := range c.components {
+		p.disableRestart()
 	}
 	if err := do(); err != nil {
 		return err
 	}
-	for _, p := range c.parts {
-		p.hold()
+	for _, p := range c.components {
+		p.enableRestart()
 	}
 	return nil
 }
 
 // Stop kills all of the cluster's processes.
 func (c *Cluster) Stop(ctx context.Context) error {
-	for _, p := range c.parts {
-		p.letGo()
+	for _, p := range c.components {
+		p.disableRestart()
 	}
 	return c.ControlPlane.Stop(ctx)
 }
@@ -158,11 +158,11 @@ func (w *Network) Example(name string) ([]*unstructured.Unstructured, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading example %s: %w", name, err)
 	}
-	objects, err := parseManifest([]byte(w.manifest(string(text))))
+	objects, err := parseManifest([]byte(w.rewriteAddresses(string(text))))
 	if err != nil {
 		return nil, fmt.Errorf("reading example %s: %w", name, err)
 	}
-	if w.world != nil {
+	if w.topology != nil {
 		for _, o := range objects {
 			if err := addIPv6(o); err != nil {
 				return nil, fmt.Errorf("reading example %s: %w", name, err)
@@ -178,9 +178,9 @@ func addIPv6(o *unstructured.Unstructured) error {
 	field, more := "", ""
 	switch {
 	case o.GetKind() == "AddressPool" && o.GetName() == "public":
-		field, more = "ranges", served6.String()
+		field, more = "ranges", poolRange6.String()
 	case o.GetKind() == "Tenant":
-		field, more = "targetCIDRs", nodes6.String()
+		field, more = "targetCIDRs", nodeRange6.String()
 	default:
 		return nil
 	}
@@ -210,7 +210,7 @@ func parseManifest(text []byte) ([]*unstructured.Unstructured, error) {
 // Apply applies objects like kubectl apply --server-side --force-conflicts.
 func (c *Cluster) Apply(ctx context.Context, objects ...*unstructured.Unstructured) error {
 	for _, u := range objects {
-		if err := c.API.Apply(ctx, client.ApplyConfigurationFromUnstructured(u), client.FieldOwner(person), client.ForceOwnership); err != nil {
+		if err := c.API.Apply(ctx, client.ApplyConfigurationFromUnstructured(u), client.FieldOwner(fieldManager), client.ForceOwnership); err != nil {
 			return fmt.Errorf("applying %s %s to %s: %w", u.GetKind(), u.GetName(), c.Name(), err)
 		}
 	}

@@ -11,20 +11,20 @@ import (
 )
 
 // restartDelay is the delay before a crashed process is restarted, like systemd's RestartSec.
-const restartAfter = time.Second
+const restartDelay = time.Second
 
 // stopTimeout is how long Stop waits after SIGTERM before it kills the process.
 const stopTimeout = 5 * time.Second
 
 // Component is a supervised process: it is restarted whenever it exits unexpectedly.
-type Program struct {
+type Component struct {
 	// Name identifies the component. Its log file is NAME.log.
 	Name    string
 	Process *testkit.Process
 	// Debug is the component's pprof address if Options.Profiles is set.
 	Debug netip.AddrPort
 	// onCrash is called after each unexpected exit.
-	died func(p *Program, err error)
+	onCrash func(p *Component, err error)
 
 	mu sync.Mutex
 	// watcher is nil while the process is not supervised.
@@ -35,48 +35,48 @@ type Program struct {
 type watcher struct{ released chan struct{} }
 
 // startComponent starts and supervises a command.
-func startProgram(c testkit.Command, died func(*Program, error)) (*Program, error) {
+func startComponent(c testkit.Command, onCrash func(*Component, error)) (*Component, error) {
 	process, err := testkit.StartProcess(c)
 	if err != nil {
 		return nil, err
 	}
-	return keepProcess(process, died), nil
+	return superviseProcess(process, onCrash), nil
 }
 
 // superviseProcess supervises a process that is already running.
-func keepProcess(process *testkit.Process, died func(*Program, error)) *Program {
-	p := &Program{Name: process.Name(), Process: process, died: died}
-	p.keep()
+func superviseProcess(process *testkit.Process, onCrash func(*Component, error)) *Component {
+	p := &Component{Name: process.Name(), Process: process, onCrash: onCrash}
+	p.startWatcher()
 	return p
 }
 
-func (p *Program) letGo() {
+func (p *Component) disableRestart() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.release()
+	p.stopWatcher()
 }
 
 // DisableRestart stops supervising the process, so that its next exit is not treated as a crash.
 // Start resumes supervision.
-func (p *Program) LetGo() { p.letGo() }
+func (p *Component) DisableRestart() { p.disableRestart() }
 
 // enableRestart resumes supervision after disableRestart.
-func (p *Program) hold() {
+func (p *Component) enableRestart() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.release()
-	p.keep()
+	p.stopWatcher()
+	p.startWatcher()
 }
 
 // startWatcher begins supervising the process. The caller must hold p.mu unless p is not yet
 // shared.
-func (p *Program) keep() {
+func (p *Component) startWatcher() {
 	p.watcher = &watcher{released: make(chan struct{})}
 	go p.watch(p.watcher, p.Process.Done())
 }
 
 // stopWatcher stops supervising the process. The caller must hold p.mu.
-func (p *Program) release() {
+func (p *Component) stopWatcher() {
 	if p.watcher != nil {
 		close(p.watcher.released)
 		p.watcher = nil
@@ -84,21 +84,21 @@ func (p *Program) release() {
 }
 
 // watch restarts the process after each exit until w is stopped.
-func (p *Program) watch(w *watcher, done <-chan struct{}) {
+func (p *Component) watch(w *watcher, done <-chan struct{}) {
 	for {
 		select {
 		case <-w.released:
 			return
 		case <-done:
 		}
-		if !p.watched(w) {
+		if !p.isActive(w) {
 			return
 		}
-		p.died(p, p.Process.Wait(context.Background()))
+		p.onCrash(p, p.Process.Wait(context.Background()))
 		select {
 		case <-w.released:
 			return
-		case <-time.After(restartAfter):
+		case <-time.After(restartDelay):
 		}
 		if done = p.restart(w); done == nil {
 			return
@@ -107,7 +107,7 @@ func (p *Program) watch(w *watcher, done <-chan struct{}) {
 }
 
 // isActive reports whether w is still the component's watcher.
-func (p *Program) watched(w *watcher) bool {
+func (p *Component) isActive(w *watcher) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.watcher == w
@@ -115,7 +115,7 @@ func (p *Program) watched(w *watcher) bool {
 
 // restart starts the process and returns a channel that is closed when it exits. It returns nil if
 // w was stopped or the process failed to start.
-func (p *Program) restart(w *watcher) <-chan struct{} {
+func (p *Component) restart(w *watcher) <-chan struct{} {
 	p.mu.Lock()
 	if p.watcher != w {
 		p.mu.Unlock()
@@ -123,21 +123,21 @@ func (p *Program) restart(w *watcher) <-chan struct{} {
 	}
 	err := p.Process.Start()
 	if err != nil {
-		p.release()
+		p.stopWatcher()
 	}
 	p.mu.Unlock()
 	if err != nil {
-		p.died(p, err)
+		p.onCrash(p, err)
 		return nil
 	}
 	return p.Process.Done()
 }
 
 // Stop shuts the process down gracefully and waits for it to exit.
-func (p *Program) Stop(ctx context.Context) error {
+func (p *Component) Stop(ctx context.Context) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.release()
+	p.stopWatcher()
 	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
 	defer cancel()
 	if err := p.Process.Stop(ctx); err != nil {
@@ -147,18 +147,18 @@ func (p *Program) Stop(ctx context.Context) error {
 }
 
 // Start starts and supervises a stopped component.
-func (p *Program) Start() error {
+func (p *Component) Start() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.Process.Start(); err != nil {
 		return err
 	}
-	p.keep()
+	p.startWatcher()
 	return nil
 }
 
 // Restart stops the component gracefully and starts it again.
-func (p *Program) Restart(ctx context.Context) error {
+func (p *Component) Restart(ctx context.Context) error {
 	if err := p.Stop(ctx); err != nil {
 		return err
 	}
@@ -166,7 +166,7 @@ func (p *Program) Restart(ctx context.Context) error {
 }
 
 // Replace stops the component and starts it from a different binary.
-func (p *Program) Replace(ctx context.Context, binary string) error {
+func (p *Component) Replace(ctx context.Context, binary string) error {
 	if err := p.Stop(ctx); err != nil {
 		return err
 	}
@@ -179,13 +179,13 @@ func (p *Program) Replace(ctx context.Context, binary string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.Process = next
-	p.keep()
+	p.startWatcher()
 	return nil
 }
 
 // startReplacement starts a new process from binary without stopping the old one. It returns the
 // old process, which is no longer supervised.
-func (p *Program) beside(binary string) (before *testkit.Process, err error) {
+func (p *Component) startReplacement(binary string) (before *testkit.Process, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	before = p.Process
@@ -195,16 +195,16 @@ func (p *Program) beside(binary string) (before *testkit.Process, err error) {
 	if err != nil {
 		return nil, err
 	}
-	p.release()
+	p.stopWatcher()
 	p.Process = next
-	p.keep()
+	p.startWatcher()
 	return before, nil
 }
 
 // kill stops supervising the process and kills it.
-func (p *Program) kill() error {
+func (p *Component) kill() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.release()
+	p.stopWatcher()
 	return p.Process.Kill()
 }

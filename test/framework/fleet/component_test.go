@@ -11,11 +11,11 @@ import (
 	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
-func TestProgramThatDiesIsRestarted(t *testing.T) {
+func TestComponentRestartsAfterCrash(t *testing.T) {
 	t.Parallel()
-	died := make(chan string, 10)
-	p, err := startProgram(testkit.Command{Name: "sleeper", Path: "/bin/sleep", Args: []string{"60"}}, func(p *Program, err error) {
-		died <- p.Name + ": " + err.Error()
+	crashes := make(chan string, 10)
+	p, err := startComponent(testkit.Command{Name: "sleeper", Path: "/bin/sleep", Args: []string{"60"}}, func(p *Component, err error) {
+		crashes <- p.Name + ": " + err.Error()
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -29,7 +29,7 @@ func TestProgramThatDiesIsRestarted(t *testing.T) {
 	if err := p.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	if got := <-died; !strings.HasPrefix(got, "sleeper: ") {
+	if got := <-crashes; !strings.HasPrefix(got, "sleeper: ") {
 		t.Errorf("got crash report %q, want one for sleeper", got)
 	}
 	err = poll.Until(t.Context(), 10*time.Millisecond, "the restart", func(ctx context.Context) error {
@@ -49,19 +49,19 @@ func TestProgramThatDiesIsRestarted(t *testing.T) {
 		t.Fatal(err)
 	}
 	select {
-	case what := <-died:
-		t.Errorf("Stop was reported as a crash: %s", what)
+	case description := <-crashes:
+		t.Errorf("Stop was reported as a crash: %s", description)
 	default:
 	}
 }
 
 // Calling Stop and Start while a restart is pending must cancel that restart and supervise the new
 // process.
-func TestProgramStoppedAndStartedRightAfterADeathIsKept(t *testing.T) {
+func TestManualRestartCancelsPendingRestart(t *testing.T) {
 	t.Parallel()
-	died := make(chan string, 10)
-	p, err := startProgram(testkit.Command{Name: "sleeper", Path: "/bin/sleep", Args: []string{"60"}}, func(p *Program, err error) {
-		died <- err.Error()
+	crashes := make(chan string, 10)
+	p, err := startComponent(testkit.Command{Name: "sleeper", Path: "/bin/sleep", Args: []string{"60"}}, func(p *Component, err error) {
+		crashes <- err.Error()
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -74,7 +74,7 @@ func TestProgramStoppedAndStartedRightAfterADeathIsKept(t *testing.T) {
 	if err := p.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	<-died
+	<-crashes
 	if err := p.Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -84,9 +84,9 @@ func TestProgramStoppedAndStartedRightAfterADeathIsKept(t *testing.T) {
 	started := p.Process.PID()
 	// Wait until the canceled restart would have happened.
 	select {
-	case what := <-died:
-		t.Errorf("the new process was reported as crashed: %s", what)
-	case <-time.After(restartAfter + 300*time.Millisecond):
+	case description := <-crashes:
+		t.Errorf("the new process was reported as crashed: %s", description)
+	case <-time.After(restartDelay + 300*time.Millisecond):
 	}
 	if !p.Process.Running() || p.Process.PID() != started {
 		t.Errorf("got running=%v with PID %d, want a running process with PID %d", p.Process.Running(), p.Process.PID(), started)
@@ -94,7 +94,7 @@ func TestProgramStoppedAndStartedRightAfterADeathIsKept(t *testing.T) {
 	if err := p.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	<-died
+	<-crashes
 	err = poll.Until(t.Context(), 10*time.Millisecond, "the restart", func(context.Context) error {
 		if !p.Process.Running() || p.Process.PID() == started {
 			return errors.New("process has not restarted")

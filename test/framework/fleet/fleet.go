@@ -35,7 +35,7 @@ var tenantNames = []string{"prod-eu", "prod-us"}
 // Options configures a Fleet.
 type Options struct {
 	// Binary is the path of the fairlead binary.
-	Self string
+	Binary string
 	// KubeBinary is the path of the kube binary. See testkit.KubeBinary for the default.
 	KubeBinary string
 	// Dir is the directory for data, logs and kubeconfigs. It must be empty or not exist, and is
@@ -61,10 +61,10 @@ type Options struct {
 	// Profiles makes each component serve pprof at Component.Debug.
 	Profiles bool
 	// Logf logs progress and crashes. It must be safe for concurrent use.
-	Say func(format string, args ...any)
+	Logf func(format string, args ...any)
 	// OnCrash, if set, is called when a process exits unexpectedly. It must be safe for concurrent
 	// use.
-	Died func(what string)
+	OnCrash func(description string)
 }
 
 // Fleet is a running hub with its tenant clusters and Fairlead components.
@@ -75,46 +75,46 @@ type Fleet struct {
 	Network *Network
 	Hub     *Cluster
 	Tenants []*Tenant
-	Manager *Program
+	Manager *Component
 	Proxies []*Proxy
 
-	mu     sync.Mutex
-	deaths []string
+	mu      sync.Mutex
+	crashes []string
 }
 
 // Tenant is a tenant cluster with its agent.
 type Tenant struct {
 	*Cluster
-	Agent *Program
-	Pods  *PodTracker
-	relay *Relay // connects the nodes' network namespace, if any, to the API server
-	own   string // path of the agent's kubeconfig for the tenant cluster
+	Agent           *Component
+	Pods            *PodTracker
+	relay           *Relay // connects the nodes' network namespace, if any, to the API server
+	agentKubeconfig string // path of the agent's kubeconfig for the tenant cluster
 }
 
 // Proxy is one proxy process.
 type Proxy struct {
-	*Program
+	*Component
 	// Metrics is the address of the proxy's metrics endpoint.
 	Metrics netip.AddrPort
 	// hostAddress is the value of the proxy's --address flag, if set.
-	own   netip.Addr
-	at    func(netip.Addr) netip.Addr
-	relay *Relay       // connects the proxy to the hub
-	host  testkit.Host // the proxy's network namespace, or nil for the host network
-	dial  traffic.Dial // dials from the clients' network namespace; nil for the host network
+	hostAddress netip.Addr
+	bindAddress func(netip.Addr) netip.Addr
+	relay       *Relay       // connects the proxy to the hub
+	host        testkit.Host // the proxy's network namespace, or nil for the host network
+	dial        traffic.Dial // dials from the clients' network namespace; nil for the host network
 	// ownsSockets is true if the proxy process carries the connections itself and so needs a hot
 	// restart to keep them.
-	ownSockets bool
+	ownsSockets bool
 	// oldProcesses were replaced by hot restarts. Each runs until its last connection closes.
-	elders []*testkit.Process
+	oldProcesses []*testkit.Process
 }
 
 // HotRestart starts a new proxy process from binary. The old process passes its listeners to the
 // new one and exits when its last connection closes.
-func (p *Proxy) HandOver(binary string) error {
-	before, err := p.beside(binary)
+func (p *Proxy) HotRestart(binary string) error {
+	before, err := p.startReplacement(binary)
 	if err == nil {
-		p.elders = append(p.elders, before)
+		p.oldProcesses = append(p.oldProcesses, before)
 	}
 	return err
 }
@@ -123,38 +123,38 @@ func (p *Proxy) HandOver(binary string) error {
 // needs one. It returns once the new process has started, possibly before that process serves
 // traffic.
 func (p *Proxy) Restart(ctx context.Context) error {
-	if p.ownSockets {
-		return p.HandOver(p.Process.Command().Path)
+	if p.ownsSockets {
+		return p.HotRestart(p.Process.Command().Path)
 	}
-	return p.Program.Restart(ctx)
+	return p.Component.Restart(ctx)
 }
 
 // Partition silently blocks all traffic between the proxy and the hub until Reconnect is called.
-func (p *Proxy) CutOff() { p.relay.Cut() }
+func (p *Proxy) Partition() { p.relay.PauseTraffic() }
 
 // Reconnect restores the proxy's connectivity to the hub.
-func (p *Proxy) Reconnect() { p.relay.Mend() }
+func (p *Proxy) Reconnect() { p.relay.ResumeTraffic() }
 
 // OldProcesses returns the processes that hot restarts have replaced.
-func (p *Proxy) Elders() []*testkit.Process { return p.elders }
+func (p *Proxy) OldProcesses() []*testkit.Process { return p.oldProcesses }
 
 // BindAddress returns the address at which this proxy serves an allocated address.
-func (p *Proxy) At(a netip.Addr) netip.Addr { return p.at(a) }
+func (p *Proxy) BindAddress(a netip.Addr) netip.Addr { return p.bindAddress(a) }
 
 // Route returns the clients' route to an allocated address through this proxy.
-func (p *Proxy) Way(a netip.Addr, port uint16) traffic.Way {
-	return traffic.Way{Name: p.Name, Address: netip.AddrPortFrom(p.At(a), port), Dial: p.dial}
+func (p *Proxy) Route(a netip.Addr, port uint16) traffic.Route {
+	return traffic.Route{Name: p.Name, Address: netip.AddrPortFrom(p.BindAddress(a), port), Dial: p.dial}
 }
 
 // HostRoute returns the clients' route to a port on the proxy's host address. It requires
 // Options.HostAddresses.
-func (p *Proxy) HostWay(port uint16) traffic.Way {
-	return traffic.Way{Name: p.Name, Address: netip.AddrPortFrom(p.own, port), Dial: p.dial}
+func (p *Proxy) HostRoute(port uint16) traffic.Route {
+	return traffic.Route{Name: p.Name, Address: netip.AddrPortFrom(p.hostAddress, port), Dial: p.dial}
 }
 
 // NodeRoute returns the route from this proxy's host to a port on a node.
-func (p *Proxy) ToNode(node testkit.NodeSpec, port uint16) traffic.Way {
-	w := traffic.Way{Name: node.Name, Address: netip.AddrPortFrom(node.Address, port)}
+func (p *Proxy) NodeRoute(node testkit.NodeSpec, port uint16) traffic.Route {
+	w := traffic.Route{Name: node.Name, Address: netip.AddrPortFrom(node.Address, port)}
 	if p.host != nil {
 		w.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 			return p.host.Dial(ctx, net.Dialer{}, network, address)
@@ -166,10 +166,10 @@ func (p *Proxy) ToNode(node testkit.NodeSpec, port uint16) traffic.Way {
 // ClientsNamespace returns the path of the network namespace of a proxy's clients, or "" if they
 // use the host network.
 func (f *Fleet) ClientsNamespace(p *Proxy) string {
-	if f.Network.world == nil {
+	if f.Network.topology == nil {
 		return ""
 	}
-	return f.Network.world.clientsPath(slices.Index(f.Proxies, p) + 1)
+	return f.Network.topology.clientsPath(slices.Index(f.Proxies, p) + 1)
 }
 
 // Start starts a fleet with the example AddressPools, LoadBalancerClasses and Tenants. The caller
@@ -181,15 +181,15 @@ func Start(ctx context.Context, o Options) (*Fleet, error) {
 		doing string
 		do    func(context.Context) error
 	}{
-		{"preparing the network and data directory", f.makeRoom},
+		{"preparing the network and data directory", f.prepare},
 		{fmt.Sprintf("starting a hub and %d tenant clusters of %d nodes each", o.Tenants, nodeCount), f.startClusters},
 		{"installing CRDs and RBAC roles", f.install},
 		{"starting the manager", f.startManager},
 		{"applying examples/hub.yaml: pools, classes, tenants", f.applyHub},
 		{"starting an agent in each tenant, and two proxies", f.startAgentsAndProxies},
-		{"waiting for the agents and proxies to become ready", f.awaitReady},
+		{"waiting for the agents and proxies to become ready", f.waitReady},
 	} {
-		o.Say("  %s ...", step.doing)
+		o.Logf("  %s ...", step.doing)
 		if err := step.do(ctx); err != nil {
 			return f, fmt.Errorf("%s: %w", step.doing, err)
 		}
@@ -197,9 +197,9 @@ func Start(ctx context.Context, o Options) (*Fleet, error) {
 	return f, nil
 }
 
-func (f *Fleet) makeRoom(context.Context) (err error) {
+func (f *Fleet) prepare(context.Context) (err error) {
 	if f.options.Namespaces {
-		f.Network, err = newWorld(f.options.Tenants)
+		f.Network, err = newNamespacedNetwork(f.options.Tenants)
 	} else {
 		f.Network, err = claimNetwork()
 	}
@@ -232,7 +232,7 @@ func (f *Fleet) startClusters(ctx context.Context) error {
 	all.Go(func() {
 		var err error
 		if f.Hub, err = f.startCluster(ctx, f.hubOptions()); err == nil {
-			f.Hub.keep(f.died)
+			f.Hub.supervise(f.recordCrash)
 		}
 		errs[f.options.Tenants] = err
 	})
@@ -245,7 +245,7 @@ func (f *Fleet) startClusters(ctx context.Context) error {
 
 func (f *Fleet) startCluster(ctx context.Context, o testkit.Options) (*Cluster, error) {
 	o.Dir, o.KubeBinary, o.Audit = filepath.Join(f.Dir, o.Name), f.options.KubeBinary, f.options.Audit
-	if w := f.Network.world; w != nil {
+	if w := f.Network.topology; w != nil {
 		o.DualStack, o.NodesHost = true, w.nodesHost()
 	}
 	return startCluster(ctx, o)
@@ -257,7 +257,7 @@ func (f *Fleet) startTenant(ctx context.Context, name string, number int) (*Tena
 		return nil, err
 	}
 	t := &Tenant{Cluster: c}
-	if w := f.Network.world; w != nil {
+	if w := f.Network.topology; w != nil {
 		if t.relay, err = w.relayToNodes(c.APIServerAddress()); err != nil {
 			return t, err
 		}
@@ -269,7 +269,7 @@ func (f *Fleet) startTenant(ctx context.Context, name string, number int) (*Tena
 	if c.nodes, err = c.StartNodes(ctx, nodes); err != nil {
 		return t, err
 	}
-	t.keep(f.died)
+	t.supervise(f.recordCrash)
 	t.Pods, err = trackPods(ctx, c)
 	return t, err
 }
@@ -280,7 +280,7 @@ func (f *Fleet) applyHub(ctx context.Context) error {
 
 // waitReady waits until the agents have published their nodes to the hub and the proxies are
 // serving.
-func (f *Fleet) awaitReady(ctx context.Context) error {
+func (f *Fleet) waitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	for _, t := range f.Tenants {
@@ -320,14 +320,14 @@ func (f *Fleet) awaitReady(ctx context.Context) error {
 }
 
 // recordCrash records and logs the unexpected exit of a process.
-func (f *Fleet) died(p *Program, err error) {
-	what := fmt.Sprintf("%s exited unexpectedly: %s", p.Name, lastLine(p.Process.LogTail(), err))
+func (f *Fleet) recordCrash(p *Component, err error) {
+	description := fmt.Sprintf("%s exited unexpectedly: %s", p.Name, lastLine(p.Process.LogTail(), err))
 	f.mu.Lock()
-	f.deaths = append(f.deaths, what)
+	f.crashes = append(f.crashes, description)
 	f.mu.Unlock()
-	f.options.Say("  %s; restarting it in %s", what, restartAfter)
-	if f.options.Died != nil {
-		f.options.Died(what)
+	f.options.Logf("  %s; restarting it in %s", description, restartDelay)
+	if f.options.OnCrash != nil {
+		f.options.OnCrash(description)
 	}
 }
 
@@ -340,22 +340,22 @@ func lastLine(log string, err error) string {
 }
 
 // TakeCrashes returns a description of each unexpected process exit since the previous call.
-func (f *Fleet) TakeDeaths() []string {
+func (f *Fleet) TakeCrashes() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	d := f.deaths
-	f.deaths = nil
+	d := f.crashes
+	f.crashes = nil
 	return d
 }
 
 // Stop kills all processes and releases the network. It keeps Dir; see Remove.
 func (f *Fleet) Stop() error {
 	var errs []error
-	programs, relays := []*Program{f.Manager}, []*Relay{}
+	programs, relays := []*Component{f.Manager}, []*Relay{}
 	for _, p := range f.Proxies {
-		programs, relays = append(programs, p.Program), append(relays, p.relay)
-		for _, elder := range p.elders {
-			errs = append(errs, elder.Kill())
+		programs, relays = append(programs, p.Component), append(relays, p.relay)
+		for _, old := range p.oldProcesses {
+			errs = append(errs, old.Kill())
 		}
 	}
 	for _, t := range f.Tenants {

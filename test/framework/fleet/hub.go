@@ -14,24 +14,24 @@ import (
 )
 
 // GetAddress returns the hub's Address object for an IP address.
-func (f *Fleet) Ledger(ctx context.Context, a netip.Addr) (*v1alpha1.Address, error) {
+func (f *Fleet) GetAddress(ctx context.Context, a netip.Addr) (*v1alpha1.Address, error) {
 	o := &v1alpha1.Address{}
 	return o, f.Hub.API.Get(ctx, client.ObjectKey{Name: a.String()}, o)
 }
 
 // CheckAllocated returns an error unless the address is allocated to this tenant only.
-func (f *Fleet) IsGranted(ctx context.Context, t *Tenant, a netip.Addr) error {
-	return f.isHeld(ctx, t, a, v1alpha1.AddressGranted)
+func (f *Fleet) CheckAllocated(ctx context.Context, t *Tenant, a netip.Addr) error {
+	return f.checkAddress(ctx, t, a, v1alpha1.AddressAllocated)
 }
 
 // CheckReleasing returns an error unless the address is in phase Releasing with this tenant as its
 // only holder.
-func (f *Fleet) IsReleasing(ctx context.Context, t *Tenant, a netip.Addr) error {
-	return f.isHeld(ctx, t, a, v1alpha1.AddressReleasing)
+func (f *Fleet) CheckReleasing(ctx context.Context, t *Tenant, a netip.Addr) error {
+	return f.checkAddress(ctx, t, a, v1alpha1.AddressReleasing)
 }
 
-func (f *Fleet) isHeld(ctx context.Context, t *Tenant, a netip.Addr, phase v1alpha1.AddressPhase) error {
-	o, err := f.Ledger(ctx, a)
+func (f *Fleet) checkAddress(ctx context.Context, t *Tenant, a netip.Addr, phase v1alpha1.AddressPhase) error {
+	o, err := f.GetAddress(ctx, a)
 	if err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (f *Fleet) NodesGroup(ctx context.Context, t *Tenant) (*v1alpha1.TargetGrou
 }
 
 // LoadBalancerFor returns the hub's LoadBalancer for a Service in the tenant's default namespace.
-func (f *Fleet) LoadBalancerOf(ctx context.Context, t *Tenant, service string) (*clusterv1.LoadBalancer, error) {
+func (f *Fleet) LoadBalancerFor(ctx context.Context, t *Tenant, service string) (*clusterv1.LoadBalancer, error) {
 	list := &clusterv1.LoadBalancerList{}
 	if err := f.Hub.API.List(ctx, list, client.InNamespace(t.Name())); err != nil {
 		return nil, err
@@ -63,22 +63,22 @@ func (f *Fleet) LoadBalancerOf(ctx context.Context, t *Tenant, service string) (
 
 // TargetStatus returns a node's entry in the status of its TargetGroup. An active target that has
 // no entry yields the zero value.
-func (f *Fleet) Member(ctx context.Context, t *Tenant, node string) (v1alpha1.MemberStatus, error) {
+func (f *Fleet) TargetStatus(ctx context.Context, t *Tenant, node string) (v1alpha1.TargetStatus, error) {
 	g, err := f.NodesGroup(ctx, t)
 	if err != nil {
-		return v1alpha1.MemberStatus{}, err
+		return v1alpha1.TargetStatus{}, err
 	}
 	for _, m := range g.Status.Targets {
 		if m.Name == node {
 			return m, nil
 		}
 	}
-	return v1alpha1.MemberStatus{}, nil
+	return v1alpha1.TargetStatus{}, nil
 }
 
 // CheckTarget returns an error unless a node's target status has the given state and message.
-func (f *Fleet) IsMember(ctx context.Context, t *Tenant, node, state, message string) error {
-	m, err := f.Member(ctx, t, node)
+func (f *Fleet) CheckTarget(ctx context.Context, t *Tenant, node, state, message string) error {
+	m, err := f.TargetStatus(ctx, t, node)
 	if err == nil && (m.State != state || m.Message != message) {
 		err = fmt.Errorf("target %s is %q (%s), want %q (%s)", node, m.State, m.Message, state, message)
 	}
@@ -87,13 +87,13 @@ func (f *Fleet) IsMember(ctx context.Context, t *Tenant, node, state, message st
 
 // WaitingMessage returns the status message of a target whose removal the given proxy has not yet
 // applied.
-func WaitsFor(proxy string) string {
+func WaitingMessage(proxy string) string {
 	return "Waiting for proxies: " + proxy + " has not applied the change yet."
 }
 
 // CheckReleaseBlocked returns an error unless an AddressPool reports that it cannot release
 // addresses because this proxy, and no other, is unreachable.
-func (f *Fleet) IsBlocked(ctx context.Context, pool, proxy string) error {
+func (f *Fleet) CheckReleaseBlocked(ctx context.Context, pool, proxy string) error {
 	o := &v1alpha1.AddressPool{}
 	if err := f.Hub.API.Get(ctx, client.ObjectKey{Name: pool}, o); err != nil {
 		return err
@@ -119,26 +119,26 @@ func (f *Fleet) Epoch(ctx context.Context) (int64, error) {
 // WaitForResync waits until every proxy has reported HubChanged with the given reason and has then
 // resynchronized in a later epoch than the given one. It calls invariant on every poll and fails if
 // that returns an error.
-func (f *Fleet) AwaitFollowed(ctx context.Context, epoch int64, reason string, meanwhile func(context.Context) error) error {
+func (f *Fleet) WaitForResync(ctx context.Context, epoch int64, reason string, invariant func(context.Context) error) error {
 	frozen := map[string]bool{}
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
 	for {
-		if err := meanwhile(ctx); err != nil {
+		if err := invariant(ctx); err != nil {
 			return fmt.Errorf("invariant violated while the proxies were resynchronizing: %w", err)
 		}
-		waits := ""
+		blocker := ""
 		for _, p := range f.Proxies {
-			if why := f.follows(ctx, p, epoch, reason, frozen); why != "" {
-				waits = why
+			if problem := f.resyncBlocker(ctx, p, epoch, reason, frozen); problem != "" {
+				blocker = problem
 			}
 		}
-		if waits == "" {
+		if blocker == "" {
 			return nil
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("waiting for the proxies to resynchronize with the hub: %s: %w", waits, context.Cause(ctx))
+			return fmt.Errorf("waiting for the proxies to resynchronize with the hub: %s: %w", blocker, context.Cause(ctx))
 		case <-ticker.C:
 		}
 	}
@@ -146,7 +146,7 @@ func (f *Fleet) AwaitFollowed(ctx context.Context, epoch int64, reason string, m
 
 // resyncBlocker returns the reason why a proxy has not resynchronized yet, or "" if it has. It adds
 // the proxy to frozen once it reports HubChanged.
-func (f *Fleet) follows(ctx context.Context, p *Proxy, epoch int64, reason string, frozen map[string]bool) string {
+func (f *Fleet) resyncBlocker(ctx context.Context, p *Proxy, epoch int64, reason string, frozen map[string]bool) string {
 	o := &v1alpha1.Proxy{}
 	if err := f.Hub.API.Get(ctx, client.ObjectKey{Name: p.Name}, o); err != nil {
 		return err.Error()

@@ -37,7 +37,7 @@ func proxyIdentity(proxy string) identity {
 func proxyName(number int) string { return fmt.Sprintf("edge-%d", number) }
 
 // createProxyAccount creates a proxy's ServiceAccount, which is normally an administrator's task.
-func (f *Fleet) makeProxyAccount(ctx context.Context, number int) error {
+func (f *Fleet) createProxyAccount(ctx context.Context, number int) error {
 	name := proxyName(number)
 	account := &v1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.ProxyNamespace, Name: name}}
 	if err := f.Hub.API.Create(ctx, account); err != nil {
@@ -53,7 +53,7 @@ func (f *Fleet) kubeconfig(id identity) string {
 
 // writeKubeconfig waits for a hub ServiceAccount to exist and writes a kubeconfig with a new token.
 // The kubeconfig points to the relay, or directly to the hub if the relay is nil.
-func (f *Fleet) identify(ctx context.Context, id identity, by *Relay) error {
+func (f *Fleet) writeKubeconfig(ctx context.Context, id identity, via *Relay) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	fresh := ""
@@ -64,8 +64,8 @@ func (f *Fleet) identify(ctx context.Context, id identity, by *Relay) error {
 	if err != nil {
 		return err
 	}
-	if by == nil {
+	if via == nil {
 		return os.Rename(fresh, f.kubeconfig(id))
 	}
-	return errors.Join(by.Kubeconfig(fresh, f.kubeconfig(id)), os.Remove(fresh))
+	return errors.Join(via.Kubeconfig(fresh, f.kubeconfig(id)), os.Remove(fresh))
 }

@@ -44,17 +44,17 @@ func (f *Fleet) Reinstall(ctx context.Context) error {
 	if err := f.applyHub(ctx); err != nil {
 		return err
 	}
-	if err := f.identify(ctx, managerIdentity, nil); err != nil {
+	if err := f.writeKubeconfig(ctx, managerIdentity, nil); err != nil {
 		return err
 	}
 	if err := f.Manager.Restart(ctx); err != nil {
 		return err
 	}
 	for i, p := range f.Proxies {
-		if err := f.makeProxyAccount(ctx, i+1); err != nil {
+		if err := f.createProxyAccount(ctx, i+1); err != nil {
 			return err
 		}
-		if err := f.identify(ctx, proxyIdentity(p.Name), p.relay); err != nil {
+		if err := f.writeKubeconfig(ctx, proxyIdentity(p.Name), p.relay); err != nil {
 			return err
 		}
 		if err := p.Restart(ctx); err != nil {
@@ -62,7 +62,7 @@ func (f *Fleet) Reinstall(ctx context.Context) error {
 		}
 	}
 	for _, t := range f.Tenants {
-		if err := f.identify(ctx, agentIdentity(t), nil); err != nil {
+		if err := f.writeKubeconfig(ctx, agentIdentity(t), nil); err != nil {
 			return err
 		}
 		if err := t.Agent.Restart(ctx); err != nil {

@@ -67,7 +67,7 @@ func (p *Proxy) metric(ctx context.Context, name string) ([]sample, error) {
 
 // ConnectAttempts returns how often the proxy has tried to connect to a tenant's target, excluding
 // health checks.
-func (p *Proxy) Connects(ctx context.Context, tenant, target string) (float64, error) {
+func (p *Proxy) ConnectAttempts(ctx context.Context, tenant, target string) (float64, error) {
 	samples, err := p.metric(ctx, "fairlead_proxy_connect_attempts_total")
 	if err != nil {
 		return 0, err

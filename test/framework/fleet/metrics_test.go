@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestConnectsAreThoseOfOneTarget(t *testing.T) {
+func TestConnectAttemptsFiltersByTarget(t *testing.T) {
 	t.Parallel()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = w.Write([]byte(`# HELP fairlead_proxy_connect_attempts_total Connects.
@@ -21,9 +21,9 @@ fairlead_proxy_connect_attempts_total_other{result="ok",target="node-1",tenant="
 `))
 	}))
 	defer s.Close()
-	p := &Proxy{Program: &Program{Name: "edge-1"}, Metrics: netip.MustParseAddrPort(strings.TrimPrefix(s.URL, "http://"))}
+	p := &Proxy{Component: &Component{Name: "edge-1"}, Metrics: netip.MustParseAddrPort(strings.TrimPrefix(s.URL, "http://"))}
 	for target, want := range map[string]float64{"node-1": 9, "node-2": 1e6, "node-3": 0} {
-		got, err := p.Connects(t.Context(), "prod-eu", target)
+		got, err := p.ConnectAttempts(t.Context(), "prod-eu", target)
 		if err != nil || got != want {
 			t.Errorf("%s: got %g, %v, want %g", target, got, err, want)
 		}

@@ -23,73 +23,73 @@ import (
 //	10.91.P.1                    host of proxy P
 //	10.80.0.0/24, fd00:80::/120  load balancer addresses, bound by both proxies
 type Network struct {
-	number int
-	claim  net.Listener
-	world  *world // nil if the fleet uses loopback addresses
+	number   int
+	claim    net.Listener
+	topology *topology // nil if the fleet uses loopback addresses
 }
 
 // These are the IPv6 ranges of a fleet that runs in network namespaces.
 var (
-	served6 = netip.MustParsePrefix("fd00:80::/120")
-	nodes6  = netip.MustParsePrefix("fd00:20::/32")
+	poolRange6 = netip.MustParsePrefix("fd00:80::/120")
+	nodeRange6 = netip.MustParsePrefix("fd00:20::/32")
 )
 
 const (
-	networks  = 16
-	claimPort = 6442
+	maxNetworks = 16
+	claimPort   = 6442
 )
 
 // claimNetwork reserves the first loopback network that no other fleet uses. The reservation is a
 // listening socket, so the kernel releases it when this process exits.
 func claimNetwork() (*Network, error) {
-	for n := range networks {
+	for n := range maxNetworks {
 		w := &Network{number: n}
-		l, err := net.Listen("tcp4", netip.AddrPortFrom(w.Served().Addr().Next(), claimPort).String())
+		l, err := net.Listen("tcp4", netip.AddrPortFrom(w.PoolRange().Addr().Next(), claimPort).String())
 		if err == nil {
 			w.claim = l
 			return w, nil
 		}
 	}
-	return nil, fmt.Errorf("all %d loopback networks are in use by other demos or tests", networks)
+	return nil, fmt.Errorf("all %d loopback networks are in use by other demos or tests", maxNetworks)
 }
 
 func (w *Network) release() {
-	if w.world != nil {
-		w.world.close()
+	if w.topology != nil {
+		w.topology.close()
 		return
 	}
 	_ = w.claim.Close()
 }
 
 // firstOctet returns the first byte of the network's IPv4 addresses.
-func (w *Network) first() byte {
-	if w.world != nil {
+func (w *Network) firstOctet() byte {
+	if w.topology != nil {
 		return 10
 	}
 	return 127
 }
 
 // PoolRange returns the range that contains the example AddressPools.
-func (w *Network) Served() netip.Prefix {
-	return netip.PrefixFrom(netip.AddrFrom4([4]byte{w.first(), 80, byte(w.number), 0}), 24)
+func (w *Network) PoolRange() netip.Prefix {
+	return netip.PrefixFrom(netip.AddrFrom4([4]byte{w.firstOctet(), 80, byte(w.number), 0}), 24)
 }
 
 // node returns the address of node n of tenant t. Both numbers start at 1.
 func (w *Network) node(t, n int) netip.Addr {
-	return netip.AddrFrom4([4]byte{w.first(), byte(20 + w.number), byte(t), byte(n)})
+	return netip.AddrFrom4([4]byte{w.firstOctet(), byte(20 + w.number), byte(t), byte(n)})
 }
 
 // proxy returns the client-facing address of a proxy's host. Proxy numbers start at 1.
 func (w *Network) proxy(number int) netip.Addr {
-	if w.world != nil {
-		return netip.AddrFrom4([4]byte{w.first(), 91, byte(number), 1})
+	if w.topology != nil {
+		return netip.AddrFrom4([4]byte{w.firstOctet(), 91, byte(number), 1})
 	}
-	return netip.AddrFrom4([4]byte{w.first(), byte(20 + w.number), 255, byte(number)})
+	return netip.AddrFrom4([4]byte{w.firstOctet(), byte(20 + w.number), 255, byte(number)})
 }
 
 // node6 is like node for IPv6. It returns the zero value on loopback, where nodes have only IPv4.
 func (w *Network) node6(t, n int) netip.Addr {
-	if w.world == nil {
+	if w.topology == nil {
 		return netip.Addr{}
 	}
 	return netip.AddrFrom16([16]byte{0xfd, 0, 0, 0x20, 0, byte(t), 15: byte(n)})
@@ -97,8 +97,8 @@ func (w *Network) node6(t, n int) netip.Addr {
 
 // LargeRange returns 32,768 addresses that the examples do not use, for tests that need many load
 // balancers.
-func (w *Network) Wide() netip.Prefix {
-	return netip.PrefixFrom(netip.AddrFrom4([4]byte{w.first(), byte(192 + w.number/2*2), byte(w.number % 2 * 128), 0}), 17)
+func (w *Network) LargeRange() netip.Prefix {
+	return netip.PrefixFrom(netip.AddrFrom4([4]byte{w.firstOctet(), byte(192 + w.number/2*2), byte(w.number % 2 * 128), 0}), 17)
 }
 
 // translate returns the address at which proxy edge-2 binds an allocated address. On loopback, the
@@ -112,16 +112,16 @@ func (w *Network) translate(a netip.Addr) netip.Addr {
 // bindAs returns the --bind-as flags that make edge-2 map addresses as translate does.
 func (w *Network) bindAs() []string {
 	flags := []string{}
-	for _, p := range []netip.Prefix{w.Served(), w.Wide()} {
+	for _, p := range []netip.Prefix{w.PoolRange(), w.LargeRange()} {
 		flags = append(flags, fmt.Sprintf("--bind-as=%s=%s", p, netip.PrefixFrom(w.translate(p.Addr()), p.Bits())))
 	}
 	return flags
 }
 
 // rewriteAddresses replaces the addresses in an example manifest with those of this network.
-func (w *Network) manifest(text string) string {
+func (w *Network) rewriteAddresses(text string) string {
 	return strings.NewReplacer(
-		"192.0.2.", fmt.Sprintf("%d.80.%d.", w.first(), w.number),
-		"10.20.", fmt.Sprintf("%d.%d.", w.first(), 20+w.number),
+		"192.0.2.", fmt.Sprintf("%d.80.%d.", w.firstOctet(), w.number),
+		"10.20.", fmt.Sprintf("%d.%d.", w.firstOctet(), 20+w.number),
 	).Replace(text)
 }

@@ -6,14 +6,14 @@ import (
 	"testing"
 )
 
-func TestNetworksDoNotMeet(t *testing.T) {
+func TestNetworksDoNotOverlap(t *testing.T) {
 	t.Parallel()
-	for n := range networks {
+	for n := range maxNetworks {
 		for m := range n {
 			a, b := &Network{number: n}, &Network{number: m}
 			for _, pair := range [][2]netip.Prefix{
-				{a.Served(), b.Served()},
-				{a.Wide(), b.Wide()},
+				{a.PoolRange(), b.PoolRange()},
+				{a.LargeRange(), b.LargeRange()},
 				{netip.PrefixFrom(a.node(1, 1), 16), netip.PrefixFrom(b.node(1, 1), 16)},
 			} {
 				if pair[0].Overlaps(pair[1]) {
@@ -24,7 +24,7 @@ func TestNetworksDoNotMeet(t *testing.T) {
 	}
 }
 
-func TestTwoDemosClaimTwoNetworks(t *testing.T) {
+func TestClaimNetworkIsExclusive(t *testing.T) {
 	t.Parallel()
 	a, err := claimNetwork()
 	if err != nil {
@@ -41,7 +41,7 @@ func TestTwoDemosClaimTwoNetworks(t *testing.T) {
 	}
 }
 
-func TestExampleIsMovedIntoItsNetwork(t *testing.T) {
+func TestExampleRewritesAddresses(t *testing.T) {
 	t.Parallel()
 	w := &Network{number: 3}
 	objects, err := w.Example("hub.yaml")

@@ -17,7 +17,7 @@ import (
 
 // terminationGrace is how long after its deletion a Pod may still serve new requests. It allows for
 // the endpoint removal to reach every node.
-const endsWithin = 2 * time.Second
+const terminationGrace = 2 * time.Second
 
 // PodTracker records a cluster's Pods and when each began terminating.
 type PodTracker struct {
@@ -29,8 +29,8 @@ type PodTracker struct {
 }
 
 type trackedPod struct {
-	labels map[string]string
-	ends   time.Time // when the Pod was first seen terminating; zero if it is running
+	labels    map[string]string
+	deletedAt time.Time // when the Pod was first seen terminating; zero if it is running
 }
 
 // trackPods returns a PodTracker that watches a cluster until its stop function is called.
@@ -40,12 +40,12 @@ func trackPods(ctx context.Context, c *Cluster) (*PodTracker, error) {
 }
 
 // restart marks all known Pods as terminated and starts watching a recreated cluster.
-func (t *PodTracker) anew(ctx context.Context, c *Cluster) error {
+func (t *PodTracker) restart(ctx context.Context, c *Cluster) error {
 	t.stop()
 	t.mu.Lock()
 	for key, p := range t.pods {
-		if p.ends.IsZero() {
-			p.ends = time.Now()
+		if p.deletedAt.IsZero() {
+			p.deletedAt = time.Now()
 			t.pods[key] = p
 		}
 	}
@@ -71,8 +71,8 @@ func (t *PodTracker) watch(ctx context.Context, c *Cluster) error {
 		key := p.Namespace + "/" + p.Name
 		known := t.pods[key]
 		known.labels = p.Labels
-		if p.DeletionTimestamp != nil && known.ends.IsZero() {
-			known.ends = time.Now()
+		if p.DeletionTimestamp != nil && known.deletedAt.IsZero() {
+			known.deletedAt = time.Now()
 		}
 		t.pods[key] = known
 	}
@@ -97,27 +97,27 @@ func (t *PodTracker) watch(ctx context.Context, c *Cluster) error {
 // Pods with the given app label, and rejects Pods that have been terminating for longer than
 // terminationGrace.
 func (t *PodTracker) Allow(app string) func(traffic.Identity, time.Time) string {
-	return t.AllowEnding(app, endsWithin)
+	return t.AllowTerminating(app, terminationGrace)
 }
 
 // AllowTerminating is like Allow with a custom grace period. With externalTrafficPolicy Local, a
 // node's last Pod keeps receiving requests while it terminates, until the node fails its health
 // check.
-func (t *PodTracker) AllowEnding(app string, within time.Duration) func(traffic.Identity, time.Time) string {
-	return func(who traffic.Identity, begun time.Time) string {
-		if who.Cluster != t.cluster {
-			return fmt.Sprintf("got a response from Pod %s of tenant %s, want tenant %s", who.Pod, who.Cluster, t.cluster)
+func (t *PodTracker) AllowTerminating(app string, grace time.Duration) func(traffic.Identity, time.Time) string {
+	return func(responder traffic.Identity, start time.Time) string {
+		if responder.Cluster != t.cluster {
+			return fmt.Sprintf("got a response from Pod %s of tenant %s, want tenant %s", responder.Pod, responder.Cluster, t.cluster)
 		}
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		p, known := t.pods[who.Namespace+"/"+who.Pod]
+		p, known := t.pods[responder.Namespace+"/"+responder.Pod]
 		switch {
 		case !known:
-			return fmt.Sprintf("got a response from Pod %s/%s, which does not exist in %s", who.Namespace, who.Pod, t.cluster)
+			return fmt.Sprintf("got a response from Pod %s/%s, which does not exist in %s", responder.Namespace, responder.Pod, t.cluster)
 		case p.labels["app"] != app:
-			return fmt.Sprintf("got a response from Pod %s/%s, which lacks the label app=%s", who.Namespace, who.Pod, app)
-		case !p.ends.IsZero() && begun.After(p.ends.Add(within)):
-			return fmt.Sprintf("got a response from Pod %s/%s %s after it began terminating", who.Namespace, who.Pod, begun.Sub(p.ends).Round(time.Millisecond))
+			return fmt.Sprintf("got a response from Pod %s/%s, which lacks the label app=%s", responder.Namespace, responder.Pod, app)
+		case !p.deletedAt.IsZero() && start.After(p.deletedAt.Add(grace)):
+			return fmt.Sprintf("got a response from Pod %s/%s %s after it began terminating", responder.Namespace, responder.Pod, start.Sub(p.deletedAt).Round(time.Millisecond))
 		}
 		return ""
 	}
@@ -129,7 +129,7 @@ func (t *PodTracker) Running(app string) []string {
 	defer t.mu.Unlock()
 	names := []string{}
 	for key, p := range t.pods {
-		if p.labels["app"] == app && p.ends.IsZero() {
+		if p.labels["app"] == app && p.deletedAt.IsZero() {
 			_, name, _ := strings.Cut(key, "/")
 			names = append(names, name)
 		}

@@ -8,13 +8,13 @@ import (
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
-func TestWhoMayAnswer(t *testing.T) {
+func TestPodTrackerAllow(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	allow := (&PodTracker{cluster: "prod-eu", pods: map[string]trackedPod{
 		"default/web-1":  {labels: map[string]string{"app": "web"}},
-		"default/web-2":  {labels: map[string]string{"app": "web"}, ends: now.Add(-time.Minute)},
-		"default/web-3":  {labels: map[string]string{"app": "web"}, ends: now.Add(-time.Second)},
+		"default/web-2":  {labels: map[string]string{"app": "web"}, deletedAt: now.Add(-time.Minute)},
+		"default/web-3":  {labels: map[string]string{"app": "web"}, deletedAt: now.Add(-time.Second)},
 		"default/shop-1": {labels: map[string]string{"app": "shop"}},
 	}}).Allow("web")
 	for _, c := range []struct{ cluster, pod, want string }{
@@ -32,17 +32,17 @@ func TestWhoMayAnswer(t *testing.T) {
 	}
 }
 
-func TestWhoMayAnswerWhileItEnds(t *testing.T) {
+func TestPodTrackerAllowTerminating(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	allow := (&PodTracker{cluster: "prod-eu", pods: map[string]trackedPod{
-		"default/local-1": {labels: map[string]string{"app": "local"}, ends: now.Add(-5 * time.Second)},
-		"default/local-2": {labels: map[string]string{"app": "local"}, ends: now.Add(-7 * time.Second)},
-	}}).AllowEnding("local", 6*time.Second)
-	if why := allow(traffic.Identity{Cluster: "prod-eu", Namespace: "default", Pod: "local-1"}, now); why != "" {
-		t.Error(why)
+		"default/local-1": {labels: map[string]string{"app": "local"}, deletedAt: now.Add(-5 * time.Second)},
+		"default/local-2": {labels: map[string]string{"app": "local"}, deletedAt: now.Add(-7 * time.Second)},
+	}}).AllowTerminating("local", 6*time.Second)
+	if problem := allow(traffic.Identity{Cluster: "prod-eu", Namespace: "default", Pod: "local-1"}, now); problem != "" {
+		t.Error(problem)
 	}
-	if why := allow(traffic.Identity{Cluster: "prod-eu", Namespace: "default", Pod: "local-2"}, now); !strings.Contains(why, "7s after it began terminating") {
-		t.Errorf("got %q, want a rejection because the grace period has expired", why)
+	if problem := allow(traffic.Identity{Cluster: "prod-eu", Namespace: "default", Pod: "local-2"}, now); !strings.Contains(problem, "7s after it began terminating") {
+		t.Errorf("got %q, want a rejection because the grace period has expired", problem)
 	}
 }

@@ -27,7 +27,7 @@ const (
 	relayPort   = 6443
 )
 
-func (f *Fleet) ownAddress(host int) netip.Addr {
+func (f *Fleet) subnetAddress(host int) netip.Addr {
 	b := f.Hub.Subnet().Addr().As4()
 	b[3] = byte(host)
 	return netip.AddrFrom4(b)
@@ -35,15 +35,15 @@ func (f *Fleet) ownAddress(host int) netip.Addr {
 
 // start runs a fairlead subcommand. host is the last byte of its metrics address in the hub's
 // subnet.
-func (f *Fleet) start(name string, host int, c testkit.Command, args ...string) (*Program, error) {
-	address := f.ownAddress(host)
+func (f *Fleet) start(name string, host int, c testkit.Command, args ...string) (*Component, error) {
+	address := f.subnetAddress(host)
 	args = append(args, "--metrics-address="+netip.AddrPortFrom(address, metricsPort).String())
 	debug := netip.AddrPortFrom(address, debugPort)
 	if f.options.Profiles {
 		args = append(args, "--debug-address="+debug.String())
 	}
-	c.Name, c.Path, c.Args, c.Log = name, f.options.Self, args, filepath.Join(f.Dir, name+".log")
-	p, err := startProgram(c, f.died)
+	c.Name, c.Path, c.Args, c.Log = name, f.options.Binary, args, filepath.Join(f.Dir, name+".log")
+	p, err := startComponent(c, f.recordCrash)
 	if err == nil {
 		p.Debug = debug
 	}
@@ -51,7 +51,7 @@ func (f *Fleet) start(name string, host int, c testkit.Command, args ...string) 
 }
 
 func (f *Fleet) startManager(ctx context.Context) error {
-	if err := f.identify(ctx, managerIdentity, nil); err != nil {
+	if err := f.writeKubeconfig(ctx, managerIdentity, nil); err != nil {
 		return err
 	}
 	var err error
@@ -67,7 +67,7 @@ func (f *Fleet) startAgentsAndProxies(ctx context.Context) error {
 		}
 	}
 	for number := range proxyCount {
-		if err := f.makeProxyAccount(ctx, number+1); err != nil {
+		if err := f.createProxyAccount(ctx, number+1); err != nil {
 			return err
 		}
 	}
@@ -75,7 +75,7 @@ func (f *Fleet) startAgentsAndProxies(ctx context.Context) error {
 	if err := f.startProxy(ctx, 1, same); err != nil {
 		return err
 	}
-	if f.Network.world != nil {
+	if f.Network.topology != nil {
 		return f.startProxy(ctx, 2, same)
 	}
 	return f.startProxy(ctx, 2, f.Network.translate, f.Network.bindAs()...)
@@ -83,49 +83,49 @@ func (f *Fleet) startAgentsAndProxies(ctx context.Context) error {
 
 // startAgent waits for the manager to create the agent's ServiceAccount, and then starts the agent.
 func (f *Fleet) startAgent(ctx context.Context, t *Tenant, number int) error {
-	if err := f.identify(ctx, agentIdentity(t), nil); err != nil {
+	if err := f.writeKubeconfig(ctx, agentIdentity(t), nil); err != nil {
 		return err
 	}
-	own, err := t.ServiceAccountKubeconfig(ctx, v1alpha1.SystemNamespace, agentAccount)
+	kubeconfig, err := t.ServiceAccountKubeconfig(ctx, v1alpha1.SystemNamespace, agentAccount)
 	if err != nil {
 		return err
 	}
-	t.own = own
+	t.agentKubeconfig = kubeconfig
 	t.Agent, err = f.start("agent-"+t.Name(), agentHost+number, testkit.Command{}, "agent",
 		"--tenant="+t.Name(),
 		"--hub-kubeconfig="+f.kubeconfig(agentIdentity(t)),
-		"--kubeconfig="+own)
+		"--kubeconfig="+kubeconfig)
 	return err
 }
 
-// Command returns a fairlead command that uses the hub's administrator kubeconfig.
+// Command returns a fairlead command that uses the hub administrator kubeconfig.
 func (f *Fleet) Command(ctx context.Context, args ...string) *exec.Cmd {
-	return exec.CommandContext(ctx, f.options.Self, append(args, "--kubeconfig="+f.Hub.Kubeconfig())...)
+	return exec.CommandContext(ctx, f.options.Binary, append(args, "--kubeconfig="+f.Hub.Kubeconfig())...)
 }
 
 // startProxy starts a proxy that cannot bind ports below 1024. When running as root, it drops
 // CAP_NET_BIND_SERVICE so that the proxy behaves as it does for an unprivileged user.
-func (f *Fleet) startProxy(ctx context.Context, number int, at func(netip.Addr) netip.Addr, flags ...string) error {
+func (f *Fleet) startProxy(ctx context.Context, number int, bindAddress func(netip.Addr) netip.Addr, flags ...string) error {
 	name := proxyName(number)
 	c, dial := testkit.Command{}, traffic.Dial(nil)
-	if w := f.Network.world; w != nil {
+	if w := f.Network.topology; w != nil {
 		c.Host, dial = w.proxyHost(number), w.dialProxy(number)
 	}
 	relay, err := f.relayToHub(number)
 	if err != nil {
 		return err
 	}
-	if err := f.identify(ctx, proxyIdentity(name), relay); err != nil {
+	if err := f.writeKubeconfig(ctx, proxyIdentity(name), relay); err != nil {
 		relay.Close()
 		return err
 	}
 	if os.Geteuid() == 0 {
 		c.DropCapabilities = []uintptr{unix.CAP_NET_BIND_SERVICE}
 	}
-	own := netip.Addr{}
+	hostAddress := netip.Addr{}
 	if f.options.HostAddresses {
-		own = f.Network.proxy(number)
-		flags = append(flags, "--address="+own.String())
+		hostAddress = f.Network.proxy(number)
+		flags = append(flags, "--address="+hostAddress.String())
 	}
 	p, err := f.start(name, proxyHost+number, c, append([]string{"proxy",
 		"--name=" + name,
@@ -138,8 +138,8 @@ func (f *Fleet) startProxy(ctx context.Context, number int, at func(netip.Addr) 
 		return err
 	}
 	f.Proxies = append(f.Proxies, &Proxy{
-		Program: p, Metrics: netip.AddrPortFrom(f.ownAddress(proxyHost+number), metricsPort),
-		own: own, at: at, relay: relay, host: c.Host, dial: dial, ownSockets: cmp.Or(f.options.Dataplane, builtin) == builtin,
+		Component: p, Metrics: netip.AddrPortFrom(f.subnetAddress(proxyHost+number), metricsPort),
+		hostAddress: hostAddress, bindAddress: bindAddress, relay: relay, host: c.Host, dial: dial, ownsSockets: cmp.Or(f.options.Dataplane, builtin) == builtin,
 	})
 	return nil
 }
@@ -147,10 +147,10 @@ func (f *Fleet) startProxy(ctx context.Context, number int, at func(netip.Addr) 
 // relayToHub starts the relay between a proxy and the hub. If the proxy has a network namespace,
 // the relay listens there on the API server's address.
 func (f *Fleet) relayToHub(number int) (*Relay, error) {
-	if w := f.Network.world; w != nil {
+	if w := f.Network.topology; w != nil {
 		return w.relayToProxy(number, f.Hub.APIServerAddress())
 	}
-	at := netip.AddrPortFrom(f.ownAddress(proxyHost+number), relayPort)
+	at := netip.AddrPortFrom(f.subnetAddress(proxyHost+number), relayPort)
 	l, err := net.Listen("tcp4", at.String())
 	if err != nil {
 		return nil, fmt.Errorf("relaying %s to the hub: %w", at, err)

@@ -31,10 +31,10 @@ func (f *Fleet) ReplaceTenant(ctx context.Context, t *Tenant, beforeRestore func
 	if err := t.Agent.Stop(ctx); err != nil {
 		return err
 	}
-	if err := t.Lose(ctx); err != nil {
+	if err := t.Recreate(ctx); err != nil {
 		return err
 	}
-	if err := t.Pods.anew(ctx, t.Cluster); err != nil {
+	if err := t.Pods.restart(ctx, t.Cluster); err != nil {
 		return err
 	}
 	if err := f.rejoinTenant(ctx, t); err != nil {
@@ -72,7 +72,7 @@ func (f *Fleet) rejoinTenant(ctx context.Context, t *Tenant) error {
 	}
 	fresh, err := t.ServiceAccountKubeconfig(ctx, v1alpha1.SystemNamespace, agentAccount)
 	if err == nil {
-		err = os.Rename(fresh, t.own)
+		err = os.Rename(fresh, t.agentKubeconfig)
 	}
 	if err != nil {
 		return err

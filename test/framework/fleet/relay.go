@@ -26,27 +26,27 @@ type Relay struct {
 	closed bool
 	open   chan struct{} // Receiving blocks while the relay is paused.
 	conns  map[net.Conn]struct{}
-	all    sync.WaitGroup
+	wg     sync.WaitGroup
 }
 
 // NewRelay forwards the connections accepted by l to the given address. Close also closes l.
 func NewRelay(l net.Listener, to netip.AddrPort) *Relay {
 	r := &Relay{listener: l, to: to, open: make(chan struct{}), conns: map[net.Conn]struct{}{}}
 	close(r.open)
-	r.all.Go(func() {
+	r.wg.Go(func() {
 		for {
 			c, err := l.Accept()
 			if err != nil {
 				return
 			}
-			r.all.Go(func() { r.pass(c) })
+			r.wg.Go(func() { r.forward(c) })
 		}
 	})
 	return r
 }
 
 // PauseTraffic blocks all traffic until ResumeTraffic is called.
-func (r *Relay) Cut() {
+func (r *Relay) PauseTraffic() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	select {
@@ -59,14 +59,14 @@ func (r *Relay) Cut() {
 }
 
 // ResumeTraffic lets traffic flow again after PauseTraffic.
-func (r *Relay) Mend() {
+func (r *Relay) ResumeTraffic() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.mend()
+	r.resumeLocked()
 }
 
 // resumeLocked implements ResumeTraffic. The caller must hold r.mu.
-func (r *Relay) mend() {
+func (r *Relay) resumeLocked() {
 	select {
 	case <-r.open:
 	default:
@@ -75,10 +75,10 @@ func (r *Relay) mend() {
 }
 
 // Kubeconfig copies the kubeconfig at source to path and points the copy to this relay.
-func (r *Relay) Kubeconfig(of, path string) error {
-	c, err := clientcmd.LoadFromFile(of)
+func (r *Relay) Kubeconfig(source, path string) error {
+	c, err := clientcmd.LoadFromFile(source)
 	if err != nil {
-		return fmt.Errorf("reading kubeconfig %s: %w", of, err)
+		return fmt.Errorf("reading kubeconfig %s: %w", source, err)
 	}
 	for _, cluster := range c.Clusters {
 		cluster.Server = "https://" + r.listener.Addr().String()
@@ -95,17 +95,17 @@ func (r *Relay) Close() {
 	_ = r.listener.Close()
 	r.mu.Lock()
 	r.closed = true
-	r.mend()
+	r.resumeLocked()
 	for c := range r.conns {
 		_ = c.Close()
 	}
 	r.mu.Unlock()
-	r.all.Wait()
+	r.wg.Wait()
 }
 
-func (r *Relay) pass(c net.Conn) {
-	defer r.forget(c)
-	if !r.keep(c) {
+func (r *Relay) forward(c net.Conn) {
+	defer r.closeConn(c)
+	if !r.track(c) {
 		return
 	}
 	<-r.gate()
@@ -113,14 +113,14 @@ func (r *Relay) pass(c net.Conn) {
 	if err != nil {
 		return
 	}
-	defer r.forget(d)
-	if !r.keep(d) {
+	defer r.closeConn(d)
+	if !r.track(d) {
 		return
 	}
 	ended := make(chan struct{}, 2)
-	for _, way := range [][2]net.Conn{{c, d}, {d, c}} {
-		r.all.Go(func() {
-			_, _ = io.Copy(gated{way[0], r}, way[1]) // An error ends the connection just as EOF does.
+	for _, pair := range [][2]net.Conn{{c, d}, {d, c}} {
+		r.wg.Go(func() {
+			_, _ = io.Copy(pausableConn{pair[0], r}, pair[1]) // An error ends the connection just as EOF does.
 			ended <- struct{}{}
 		})
 	}
@@ -129,12 +129,12 @@ func (r *Relay) pass(c net.Conn) {
 }
 
 // pausableConn blocks writes while the relay is paused.
-type gated struct {
+type pausableConn struct {
 	net.Conn
 	relay *Relay
 }
 
-func (g gated) Write(b []byte) (int, error) {
+func (g pausableConn) Write(b []byte) (int, error) {
 	<-g.relay.gate()
 	return g.Conn.Write(b)
 }
@@ -146,7 +146,7 @@ func (r *Relay) gate() <-chan struct{} {
 }
 
 // track registers a connection for Close. It returns false if the relay is already closed.
-func (r *Relay) keep(c net.Conn) bool {
+func (r *Relay) track(c net.Conn) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.closed {
@@ -155,7 +155,7 @@ func (r *Relay) keep(c net.Conn) bool {
 	return !r.closed
 }
 
-func (r *Relay) forget(c net.Conn) {
+func (r *Relay) closeConn(c net.Conn) {
 	_ = c.Close()
 	r.mu.Lock()
 	defer r.mu.Unlock()

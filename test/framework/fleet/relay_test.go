@@ -48,9 +48,9 @@ func dialRelay(t *testing.T, to netip.AddrPort) (*Relay, net.Conn, *bufio.Reader
 	return r, c, bufio.NewReader(c)
 }
 
-func says(t *testing.T, c net.Conn, r *bufio.Reader, want string, within time.Duration) error {
+func expectLine(t *testing.T, c net.Conn, r *bufio.Reader, want string, timeout time.Duration) error {
 	t.Helper()
-	if err := c.SetReadDeadline(time.Now().Add(within)); err != nil {
+	if err := c.SetReadDeadline(time.Now().Add(timeout)); err != nil {
 		t.Fatal(err)
 	}
 	got, err := r.ReadString('\n')
@@ -60,9 +60,9 @@ func says(t *testing.T, c net.Conn, r *bufio.Reader, want string, within time.Du
 	return err
 }
 
-func TestACutRelayIsSilentAndLosesNothing(t *testing.T) {
+func TestPausedRelayDelaysData(t *testing.T) {
 	t.Parallel()
-	r, c, answers := dialRelay(t, echo(t))
+	r, c, reader := dialRelay(t, echo(t))
 	send := func(s string) {
 		t.Helper()
 		if _, err := io.WriteString(c, s); err != nil {
@@ -70,57 +70,57 @@ func TestACutRelayIsSilentAndLosesNothing(t *testing.T) {
 		}
 	}
 	send("before\n")
-	if err := says(t, c, answers, "before\n", 10*time.Second); err != nil {
+	if err := expectLine(t, c, reader, "before\n", 10*time.Second); err != nil {
 		t.Fatal(err)
 	}
-	r.Cut()
-	r.Cut() // Pausing is idempotent.
+	r.PauseTraffic()
+	r.PauseTraffic() // Pausing is idempotent.
 	send("meanwhile\n")
 	late, err := net.Dial("tcp", c.RemoteAddr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer late.Close()
-	for _, silent := range []net.Conn{c, late} {
-		if err := silent.SetReadDeadline(time.Now().Add(100 * time.Millisecond)); err != nil {
+	for _, conn := range []net.Conn{c, late} {
+		if err := conn.SetReadDeadline(time.Now().Add(100 * time.Millisecond)); err != nil {
 			t.Fatal(err)
 		}
-		_, err := silent.Read(make([]byte, 1))
+		_, err := conn.Read(make([]byte, 1))
 		if e, ok := err.(net.Error); !ok || !e.Timeout() {
 			t.Errorf("reading through a paused relay: got %v, want a timeout", err)
 		}
 	}
-	r.Mend()
-	if err := says(t, c, answers, "meanwhile\n", 10*time.Second); err != nil {
+	r.ResumeTraffic()
+	if err := expectLine(t, c, reader, "meanwhile\n", 10*time.Second); err != nil {
 		t.Errorf("data sent during the pause was not delivered: %s", err)
 	}
 }
 
-func TestARelayToNobodyCloses(t *testing.T) {
+func TestRelayClosesConnectionIfDialFails(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	nobody := netip.MustParseAddrPort(l.Addr().String())
+	closedPort := netip.MustParseAddrPort(l.Addr().String())
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	_, c, answers := dialRelay(t, nobody)
-	if err := says(t, c, answers, "", 10*time.Second); err != io.EOF {
+	_, c, reader := dialRelay(t, closedPort)
+	if err := expectLine(t, c, reader, "", 10*time.Second); err != io.EOF {
 		t.Errorf("got %v, want EOF", err)
 	}
 }
 
-func TestACutRelayCanBeClosed(t *testing.T) {
+func TestClosePausedRelay(t *testing.T) {
 	t.Parallel()
-	r, c, answers := dialRelay(t, echo(t))
-	r.Cut()
+	r, c, reader := dialRelay(t, echo(t))
+	r.PauseTraffic()
 	if _, err := io.WriteString(c, "never\n"); err != nil {
 		t.Fatal(err)
 	}
 	r.Close()
-	if err := says(t, c, answers, "never\n", 10*time.Second); err == nil {
+	if err := expectLine(t, c, reader, "never\n", 10*time.Second); err == nil {
 		t.Error("connection stayed open after the relay was closed")
 	}
 }

@@ -45,9 +45,9 @@ func (f *Fleet) ApplyExample(ctx context.Context, c *Cluster, file string) error
 }
 
 // Routes returns one route to the address through each proxy.
-func (f *Fleet) Routes(address netip.Addr, port uint16) (routes []traffic.Way) {
+func (f *Fleet) Routes(address netip.Addr, port uint16) (routes []traffic.Route) {
 	for _, p := range f.Proxies {
-		routes = append(routes, p.Way(address, port))
+		routes = append(routes, p.Route(address, port))
 	}
 	return routes
 }
@@ -75,7 +75,7 @@ func (f *Fleet) WaitForService(ctx context.Context, t *Tenant, name string) (s *
 		}
 		for _, node := range t.Nodes() {
 			for _, port := range s.Spec.Ports {
-				if _, err := t.Request(ctx, f.Proxies[0].ToNode(node, uint16(port.NodePort)), port.Protocol, s.Spec.Selector["app"]); err != nil {
+				if _, err := t.Request(ctx, f.Proxies[0].NodeRoute(node, uint16(port.NodePort)), port.Protocol, s.Spec.Selector["app"]); err != nil {
 					return err
 				}
 			}
@@ -87,15 +87,15 @@ func (f *Fleet) WaitForService(ctx context.Context, t *Tenant, name string) (s *
 
 // Request sends one HTTP request or UDP datagram. The response must come from a Pod of this tenant
 // with the given app label.
-func (t *Tenant) Request(ctx context.Context, route traffic.Way, protocol v1.Protocol, app string) (traffic.Answer, error) {
-	send, start := route.Ask, time.Now()
+func (t *Tenant) Request(ctx context.Context, route traffic.Route, protocol v1.Protocol, app string) (traffic.Response, error) {
+	send, start := route.Request, time.Now()
 	if protocol == v1.ProtocolUDP {
-		flow, err := route.Open(ctx)
+		flow, err := route.OpenFlow(ctx)
 		if err != nil {
-			return traffic.Answer{}, err
+			return traffic.Response{}, err
 		}
 		defer flow.Close()
-		send = flow.Ask
+		send = flow.Request
 	}
 	response, err := send(ctx, "/")
 	if err != nil {

@@ -23,7 +23,7 @@ import (
 //
 // All other processes use the host's loopback interface. Relays make the API servers reachable at
 // the same addresses inside the namespaces.
-type world struct {
+type topology struct {
 	network        *netns.Network
 	nodes          *netns.Namespace
 	edges, clients []*netns.Namespace
@@ -31,9 +31,9 @@ type world struct {
 
 // newNamespacedNetwork creates the network namespaces and assigns the node addresses of all
 // tenants.
-func newWorld(tenants int) (*Network, error) {
-	w := &world{network: netns.New()}
-	result := &Network{world: w}
+func newNamespacedNetwork(tenants int) (*Network, error) {
+	w := &topology{network: netns.New()}
+	result := &Network{topology: w}
 	w.nodes = w.network.Namespace("nodes")
 	for t := range tenants {
 		for n := range nodeCount {
@@ -52,16 +52,16 @@ func newWorld(tenants int) (*Network, error) {
 		w.nodes.Address(fmt.Sprintf("edge-%d", i), back4+"1/24", back6+"1/64")
 		edge.Address("back", back4+"2/24", back6+"2/64")
 
-		clients.Route(result.Served().String(), front4+"1")
-		clients.Route(served6.String(), front6+"1")
-		edge.Local(result.Served().String())
-		edge.Local(served6.String())
+		clients.Route(result.PoolRange().String(), front4+"1")
+		clients.Route(poolRange6.String(), front6+"1")
+		edge.LocalRoute(result.PoolRange().String())
+		edge.LocalRoute(poolRange6.String())
 		edge.Route("10.20.0.0/16", back4+"1")
-		edge.Route(nodes6.String(), back6+"1")
+		edge.Route(nodeRange6.String(), back6+"1")
 		w.nodes.Route(front4+"0/24", back4+"2")
 		w.nodes.Route(front6+"/64", back6+"2")
-		edge.Set("ipv4/ip_forward", "1")
-		edge.Set("ipv6/conf/all/forwarding", "1")
+		edge.Sysctl("ipv4/ip_forward", "1")
+		edge.Sysctl("ipv6/conf/all/forwarding", "1")
 		w.edges, w.clients = append(w.edges, edge), append(w.clients, clients)
 	}
 	if err := w.network.Err(); err != nil {
@@ -71,26 +71,26 @@ func newWorld(tenants int) (*Network, error) {
 	return result, nil
 }
 
-func (w *world) close() { w.network.Close() }
+func (w *topology) close() { w.network.Close() }
 
-func (w *world) nodesHost() testkit.Host { return w.nodes }
+func (w *topology) nodesHost() testkit.Host { return w.nodes }
 
 // proxyHost returns a proxy's network namespace. Proxy numbers start at 1.
-func (w *world) proxyHost(number int) testkit.Host { return w.edges[number-1] }
+func (w *topology) proxyHost(number int) testkit.Host { return w.edges[number-1] }
 
 // dialProxy returns a function that dials from the network namespace of a proxy's clients.
-func (w *world) dialProxy(number int) traffic.Dial {
+func (w *topology) dialProxy(number int) traffic.Dial {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		return w.clients[number-1].Dial(ctx, net.Dialer{}, network, address)
 	}
 }
 
 // clientsPath returns the path of the network namespace of a proxy's clients.
-func (w *world) clientsPath(number int) string { return w.clients[number-1].Path() }
+func (w *topology) clientsPath(number int) string { return w.clients[number-1].Path() }
 
-func (w *world) relayToNodes(a netip.AddrPort) (*Relay, error) { return relay(w.nodes, a) }
+func (w *topology) relayToNodes(a netip.AddrPort) (*Relay, error) { return relay(w.nodes, a) }
 
-func (w *world) relayToProxy(number int, a netip.AddrPort) (*Relay, error) {
+func (w *topology) relayToProxy(number int, a netip.AddrPort) (*Relay, error) {
 	return relay(w.edges[number-1], a)
 }
 

@@ -144,7 +144,7 @@ func Supervise(t testing.TB, p *testkit.Process) (stop func()) {
 // a dump of its objects stay on disk.
 func StartFleet(t testing.TB, o fleet.Options) *fleet.Fleet {
 	t.Helper()
-	o.Say = func(format string, args ...any) { fmt.Fprintf(t.Output(), format+"\n", args...) }
+	o.Logf = func(format string, args ...any) { fmt.Fprintf(t.Output(), format+"\n", args...) }
 	f, err := fleet.Start(t.Context(), o)
 	t.Cleanup(func() {
 		if t.Failed() && f.Hub != nil {

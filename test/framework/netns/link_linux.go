@@ -37,7 +37,7 @@ func (ns *Namespace) Bridge(name string) {
 }
 
 // AddToBridge attaches a link to a bridge in the same namespace.
-func (ns *Namespace) Plug(bridge, link string) {
+func (ns *Namespace) AddToBridge(bridge, link string) {
 	ns.network.try(fmt.Sprintf("attaching %s to bridge %s in %s", link, bridge, ns.name), func() error {
 		b, err := ns.handle.LinkByName(bridge)
 		if err != nil {
@@ -126,7 +126,7 @@ func (ns *Namespace) Route(prefix, via string) {
 
 // LocalRoute adds a local route, so that every address in the prefix can be bound and reached in
 // this namespace.
-func (ns *Namespace) Local(prefix string) {
+func (ns *Namespace) LocalRoute(prefix string) {
 	ns.network.try(fmt.Sprintf("adding a local route for %s in %s", prefix, ns.name), func() error {
 		_, to, err := net.ParseCIDR(prefix)
 		if err != nil {

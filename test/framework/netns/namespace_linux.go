@@ -62,20 +62,20 @@ func (n *Network) Namespace(name string) *Namespace {
 		}
 		return ns.up("lo")
 	})
-	for _, of := range []string{"all", "default"} { // Make link-local addresses usable immediately.
-		ns.Set("ipv6/conf/"+of+"/accept_dad", "0")
-		ns.Set("ipv6/conf/"+of+"/dad_transmits", "0")
+	for _, iface := range []string{"all", "default"} { // Make link-local addresses usable immediately.
+		ns.Sysctl("ipv6/conf/"+iface+"/accept_dad", "0")
+		ns.Sysctl("ipv6/conf/"+iface+"/dad_transmits", "0")
 	}
 	return ns
 }
 
 // try calls do and records its error. It does nothing if an earlier step has failed.
-func (n *Network) try(what string, do func() error) {
+func (n *Network) try(operation string, do func() error) {
 	if n.err != nil {
 		return
 	}
 	if err := do(); err != nil {
-		n.err = fmt.Errorf("%s: %w", what, err)
+		n.err = fmt.Errorf("%s: %w", operation, err)
 	}
 }
 
@@ -93,12 +93,12 @@ func (ns *Namespace) Name() string { return ns.name }
 // create returns a file for a new network namespace. The calling thread stays in its current
 // namespace.
 func create() (*os.File, error) {
-	var made *os.File
-	err := elsewhere(func() error { return unix.Unshare(unix.CLONE_NEWNET) }, func() (err error) {
-		made, err = current()
+	var file *os.File
+	err := inNamespace(func() error { return unix.Unshare(unix.CLONE_NEWNET) }, func() (err error) {
+		file, err = current()
 		return err
 	})
-	return made, err
+	return file, err
 }
 
 func current() (*os.File, error) { return os.Open("/proc/thread-self/ns/net") }
@@ -109,7 +109,7 @@ func (ns *Namespace) Do(do func() error) error {
 	if ns.network.err != nil {
 		return ns.network.err
 	}
-	return elsewhere(func() error { return unix.Setns(int(ns.file.Fd()), unix.CLONE_NEWNET) }, do)
+	return inNamespace(func() error { return unix.Setns(int(ns.file.Fd()), unix.CLONE_NEWNET) }, do)
 }
 
 // Enter permanently moves the calling thread into the namespace. The caller must call
@@ -129,20 +129,20 @@ func (ns *Namespace) Path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Get
 
 // inNamespace calls enter and then do on a locked thread, and afterward restores the thread's
 // original namespace. If restoring fails, the thread stays locked so that the runtime discards it.
-func elsewhere(enter, do func() error) error {
+func inNamespace(enter, do func() error) error {
 	result := make(chan error, 1)
 	go func() {
 		runtime.LockOSThread()
-		home, err := current()
+		original, err := current()
 		if err != nil {
 			result <- err
 			return
 		}
-		defer home.Close()
+		defer original.Close()
 		if err = enter(); err == nil {
 			err = do()
 		}
-		if unix.Setns(int(home.Fd()), unix.CLONE_NEWNET) == nil {
+		if unix.Setns(int(original.Fd()), unix.CLONE_NEWNET) == nil {
 			runtime.UnlockOSThread()
 		}
 		result <- err
@@ -151,7 +151,7 @@ func elsewhere(enter, do func() error) error {
 }
 
 // Sysctl sets a kernel parameter in the namespace. The path is relative to /proc/sys/net.
-func (ns *Namespace) Set(path, value string) {
+func (ns *Namespace) Sysctl(path, value string) {
 	ns.network.try(fmt.Sprintf("setting net/%s to %s in %s", path, value, ns.name), func() error {
 		return ns.Do(func() error { return os.WriteFile(filepath.Join("/proc/sys/net", path), []byte(value), 0) })
 	})

@@ -26,9 +26,9 @@ func pair(t *testing.T) (n *netns.Network, a, b *netns.Namespace) {
 	return n, a, b
 }
 
-func TestSettingIsOfTheNamespaceAlone(t *testing.T) {
+func TestSysctlAffectsOnlyOneNamespace(t *testing.T) {
 	n, a, b := pair(t)
-	a.Set("ipv4/ip_forward", "1")
+	a.Sysctl("ipv4/ip_forward", "1")
 	if err := n.Err(); err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +42,7 @@ func TestSettingIsOfTheNamespaceAlone(t *testing.T) {
 	}
 }
 
-func TestFirstFailureIsRemembered(t *testing.T) {
+func TestErrReturnsFirstFailure(t *testing.T) {
 	n, a, _ := pair(t)
 	a.Address("eth7", "10.0.0.3/24")
 	a.Up("eth8")

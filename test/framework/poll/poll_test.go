@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestUntilCountsNothingThatItCutShort(t *testing.T) {
+func TestUntilIgnoresSuccessAfterDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestReadWritesLeavesHalfALineForLater(t *testing.T) {
+func TestReadWritesStopsAtPartialLine(t *testing.T) {
 	line := `{"verb":"patch","user":{"username":"jane"},"userAgent":"x","objectRef":{"apiGroup":"apps","resource":"deployments","subresource":"status","namespace":"a","name":"b"},"responseStatus":{"code":200},"stageTimestamp":"2026-01-02T03:04:05.000000Z"}` + "\n"
 	writes, offset, err := readWrites(strings.NewReader(line+line[:20]), 100)
 	if err != nil || len(writes) != 1 || offset != 100+int64(len(line)) {

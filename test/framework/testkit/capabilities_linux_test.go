@@ -14,7 +14,7 @@ import (
 
 // childCapabilities returns the effective capabilities of a child started with the given ones
 // dropped.
-func effective(t *testing.T, drop ...uintptr) uint64 {
+func childCapabilities(t *testing.T, drop ...uintptr) uint64 {
 	t.Helper()
 	command := testkit.Command{Path: "/bin/cat", Args: []string{"/proc/self/status"}, Log: filepath.Join(t.TempDir(), "log"), DropCapabilities: drop}
 	p, err := testkit.StartProcess(command)
@@ -41,19 +41,19 @@ func effective(t *testing.T, drop ...uintptr) uint64 {
 	return 0
 }
 
-func TestDroppedCapabilityIsGoneInThatChildAlone(t *testing.T) {
+func TestDropCapabilitiesAffectsOnlyOneChild(t *testing.T) {
 	const bind = 1 << unix.CAP_NET_BIND_SERVICE
-	ours := effective(t)
+	ours := childCapabilities(t)
 	if os.Geteuid() != 0 {
 		if ours&bind != 0 {
 			t.Error("child of an unprivileged user has CAP_NET_BIND_SERVICE")
 		}
 		return
 	}
-	if got := effective(t, unix.CAP_NET_BIND_SERVICE); got != ours&^bind {
+	if got := childCapabilities(t, unix.CAP_NET_BIND_SERVICE); got != ours&^bind {
 		t.Errorf("got capabilities %x, want %x without CAP_NET_BIND_SERVICE", got, ours)
 	}
-	if got := effective(t); got != ours {
+	if got := childCapabilities(t); got != ours {
 		t.Errorf("next child: got capabilities %x, want %x", got, ours)
 	}
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // certValidity is longer than any test control plane runs.
-const certLife = 30 * 24 * time.Hour
+const certValidity = 30 * 24 * time.Hour
 
 // authority issues a control plane's certificates. It is safe for concurrent use.
 type authority struct {
@@ -96,7 +96,7 @@ func template(name pkix.Name) *x509.Certificate {
 		SerialNumber: new(big.Int).SetBytes(serial),
 		Subject:      name,
 		NotBefore:    now.Add(-time.Hour),
-		NotAfter:     now.Add(certLife),
+		NotAfter:     now.Add(certValidity),
 	}
 }
 

@@ -59,14 +59,14 @@ func Start(ctx context.Context, o Options) (*ControlPlane, error) {
 		if err == nil {
 			return c, nil
 		}
-		if attempt == startAttempts || ctx.Err() != nil || !errors.Is(err, errEnded) || o.Dir != "" {
+		if attempt == startAttempts || ctx.Err() != nil || !errors.Is(err, errExited) || o.Dir != "" {
 			return nil, fmt.Errorf("starting control plane %s: %w", o.Name, err)
 		}
 	}
 }
 
 // errExited indicates that a process exited during startup.
-var errEnded = errors.New("exited before it was ready")
+var errExited = errors.New("exited before it was ready")
 
 func startOnce(ctx context.Context, o Options, kube string) (_ *ControlPlane, err error) {
 	c := &ControlPlane{options: o, kube: kube}
@@ -95,7 +95,7 @@ func startOnce(ctx context.Context, o Options, kube string) (_ *ControlPlane, er
 func (c *ControlPlane) makeDir() error {
 	var err error
 	if c.options.Dir == "" {
-		if c.temp, err = makeTempDir(os.TempDir(), c.options.Name); err != nil {
+		if c.temp, err = newTempDir(os.TempDir(), c.options.Name); err != nil {
 			return err
 		}
 		c.dir = c.temp.path
@@ -114,7 +114,7 @@ func (c *ControlPlane) makeDir() error {
 }
 
 func (c *ControlPlane) startEtcd() (err error) {
-	c.etcd, err = c.startPart("etcd", []string{
+	c.etcd, err = c.startComponent("etcd", []string{
 		"etcd",
 		"--data-dir=" + c.path("etcd"),
 		"--listen-client-url=" + c.url("http", etcdPort),
@@ -126,7 +126,7 @@ func (c *ControlPlane) startEtcd() (err error) {
 }
 
 func (c *ControlPlane) startAPIServer() (err error) {
-	c.apiServer, err = c.startPart("apiserver", append([]string{"kube-apiserver"}, c.apiServerFlags()...))
+	c.apiServer, err = c.startComponent("apiserver", append([]string{"kube-apiserver"}, c.apiServerFlags()...))
 	return err
 }
 
@@ -135,7 +135,7 @@ func (c *ControlPlane) startControllers() (err error) {
 	if c.options.Quota {
 		names = append(names[:len(names):len(names)], "resourcequota")
 	}
-	c.controllers, err = c.startPart("controllers", append([]string{
+	c.controllers, err = c.startComponent("controllers", append([]string{
 		"controllers",
 		"--kubeconfig=" + c.path("controllers.kubeconfig"),
 		"--service-account-private-key-file=" + c.path("sa.key"),
@@ -145,18 +145,18 @@ func (c *ControlPlane) startControllers() (err error) {
 	return err
 }
 
-func (c *ControlPlane) startPart(part string, args []string) (*Process, error) {
-	return c.startPartOn(nil, part, args)
+func (c *ControlPlane) startComponent(component string, args []string) (*Process, error) {
+	return c.startComponentOn(nil, component, args)
 }
 
-func (c *ControlPlane) startPartOn(h Host, part string, args []string) (*Process, error) {
+func (c *ControlPlane) startComponentOn(h Host, component string, args []string) (*Process, error) {
 	return StartProcess(Command{
 		Host: h,
-		Name: c.options.Name + " " + part,
+		Name: c.options.Name + " " + component,
 		Path: c.kube,
 		Args: args,
 		Dir:  c.dir,
-		Log:  c.path(part + ".log"),
+		Log:  c.path(component + ".log"),
 	})
 }
 
@@ -169,7 +169,7 @@ func (c *ControlPlane) waitReady(ctx context.Context) error {
 		go func() {
 			select {
 			case <-p.Done():
-				cancel(fmt.Errorf("%s %w; log tail:\n%s", p.Name(), errEnded, p.LogTail()))
+				cancel(fmt.Errorf("%s %w; log tail:\n%s", p.Name(), errExited, p.LogTail()))
 			case <-ctx.Done():
 			}
 		}()
@@ -178,7 +178,7 @@ func (c *ControlPlane) waitReady(ctx context.Context) error {
 		err := poll.Until(ctx, 100*time.Millisecond, path, func(ctx context.Context) error {
 			return c.call(ctx, http.MethodGet, path, nil, nil)
 		})
-		if err != nil && errors.Is(err, errEnded) {
+		if err != nil && errors.Is(err, errExited) {
 			return err
 		}
 		if err != nil {

@@ -9,7 +9,7 @@ import (
 	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
-func TestStartSaysWhatIsWrong(t *testing.T) {
+func TestStartErrors(t *testing.T) {
 	_, err := testkit.Start(t.Context(), testkit.Options{KubeBinary: filepath.Join(t.TempDir(), "kube")})
 	if !errors.Is(err, testkit.ErrNoKubeBinary) {
 		t.Errorf("missing binary: got %v, want ErrNoKubeBinary", err)

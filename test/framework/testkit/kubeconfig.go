@@ -13,7 +13,7 @@ import (
 )
 
 // tokenValidity is the lifetime of ServiceAccount tokens.
-const tokenLife = 24 * time.Hour
+const tokenValidity = 24 * time.Hour
 
 const mastersGroup = "system:masters"
 
@@ -68,7 +68,7 @@ func (c *ControlPlane) UserKubeconfig(user string, groups ...string) (string, er
 // ServiceAccountKubeconfig writes a kubeconfig with a token of an existing
 // ServiceAccount, valid for a day, and returns its path.
 func (c *ControlPlane) ServiceAccountKubeconfig(ctx context.Context, namespace, name string) (string, error) {
-	seconds := int64(tokenLife / time.Second)
+	seconds := int64(tokenValidity / time.Second)
 	request := &authentication.TokenRequest{Spec: authentication.TokenRequestSpec{ExpirationSeconds: &seconds}}
 	path := "/api/v1/namespaces/" + namespace + "/serviceaccounts/" + name + "/token"
 	if err := c.call(ctx, http.MethodPost, path, request, request); err != nil {
@@ -97,11 +97,11 @@ func (c *ControlPlane) writeUserKubeconfig(file, user string, groups ...string) 
 	return c.writeKubeconfig(file, &clientcmdapi.AuthInfo{ClientCertificateData: pair.cert, ClientKeyData: pair.key}, "")
 }
 
-func (c *ControlPlane) writeKubeconfig(file string, who *clientcmdapi.AuthInfo, namespace string) error {
+func (c *ControlPlane) writeKubeconfig(file string, auth *clientcmdapi.AuthInfo, namespace string) error {
 	name := c.options.Name
 	cfg := clientcmdapi.NewConfig()
 	cfg.Clusters[name] = &clientcmdapi.Cluster{Server: c.url("https", apiServerPort), CertificateAuthorityData: c.ca.pem}
-	cfg.AuthInfos[name] = who
+	cfg.AuthInfos[name] = auth
 	cfg.Contexts[name] = &clientcmdapi.Context{Cluster: name, AuthInfo: name, Namespace: namespace}
 	cfg.CurrentContext = name
 	if err := clientcmd.WriteToFile(*cfg, file); err != nil {

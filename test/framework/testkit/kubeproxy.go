@@ -48,7 +48,7 @@ func (c *ControlPlane) StartKubeProxy(ctx context.Context, k KubeProxy) (*Proces
 	if err != nil {
 		return nil, err
 	}
-	p, err := c.startPartOn(k.Host, "kube-proxy-"+k.Node, []string{"kube-proxy", "--config=" + config})
+	p, err := c.startComponentOn(k.Host, "kube-proxy-"+k.Node, []string{"kube-proxy", "--config=" + config})
 	if err != nil {
 		return nil, err
 	}
@@ -56,13 +56,13 @@ func (c *ControlPlane) StartKubeProxy(ctx context.Context, k KubeProxy) (*Proces
 	defer cancel()
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	answers := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: dialFrom(k.Host)}}
+	healthClient := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: dialFrom(k.Host)}}
 	err = poll.Until(ctx, 20*time.Millisecond, p.Name(), func(ctx context.Context) error {
 		if !p.Running() {
-			end(errEnded)
-			return errEnded
+			end(errExited)
+			return errExited
 		}
-		return request(ctx, answers, http.MethodGet, fmt.Sprintf("http://127.0.0.1:%d/healthz", kubeProxyPort), nil, nil)
+		return request(ctx, healthClient, http.MethodGet, fmt.Sprintf("http://127.0.0.1:%d/healthz", kubeProxyPort), nil, nil)
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("starting kube-proxy on node %s: %w; log tail:\n%s", k.Node, err, p.LogTail()), p.Kill())

@@ -36,7 +36,7 @@ func Create(ctx context.Context, cfg *rest.Config, files fs.FS) error {
 			return fmt.Errorf("creating %s %s: %w", o.GetKind(), o.GetName(), err)
 		}
 		if o.GetKind() == "CustomResourceDefinition" {
-			served = append(served, servedBy(o)...)
+			served = append(served, servedKinds(o)...)
 		}
 	}
 	return waitDiscovered(ctx, cfg, served)
@@ -67,7 +67,7 @@ func readManifests(files fs.FS) ([]*unstructured.Unstructured, error) {
 }
 
 // servedKinds returns a GroupVersionKind for each served version of a CRD.
-func servedBy(definition *unstructured.Unstructured) []schema.GroupVersionKind {
+func servedKinds(definition *unstructured.Unstructured) []schema.GroupVersionKind {
 	group, _, _ := unstructured.NestedString(definition.Object, "spec", "group")
 	kind, _, _ := unstructured.NestedString(definition.Object, "spec", "names", "kind")
 	versions, _, _ := unstructured.NestedSlice(definition.Object, "spec", "versions")

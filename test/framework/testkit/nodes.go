@@ -22,7 +22,7 @@ const (
 // Response is the JSON body that a hollow Pod returns for every HTTP request. GET /hold returns
 // status 101 and one Response line, and then echoes data until either side closes. GET
 // /stream?every=100ms returns one Response line per interval.
-type Answer struct {
+type Response struct {
 	Cluster   string `json:"cluster"` // the control plane's Options.Name
 	Namespace string `json:"namespace"`
 	Pod       string `json:"pod"`
@@ -59,7 +59,7 @@ func (c *ControlPlane) StartNodes(ctx context.Context, specs []NodeSpec) (*Proce
 		}
 		args = append(args, arg)
 	}
-	p, err := c.startPartOn(c.options.NodesHost, "nodes", args)
+	p, err := c.startComponentOn(c.options.NodesHost, "nodes", args)
 	if err != nil {
 		return nil, err
 	}
@@ -111,11 +111,11 @@ func (c *ControlPlane) waitNodes(ctx context.Context, p *Process, nodes []NodeSp
 	go func() {
 		select {
 		case <-p.Done():
-			cancel(errEnded)
+			cancel(errExited)
 		case <-ctx.Done():
 		}
 	}()
-	answers := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: dialFrom(c.options.NodesHost)}}
+	healthClient := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: dialFrom(c.options.NodesHost)}}
 	for _, n := range nodes {
 		err := poll.Until(ctx, 20*time.Millisecond, "node "+n.Name, func(ctx context.Context) error {
 			obj := &v1.Node{}
@@ -124,7 +124,7 @@ func (c *ControlPlane) waitNodes(ctx context.Context, p *Process, nodes []NodeSp
 			}
 			for _, condition := range obj.Status.Conditions {
 				if condition.Type == v1.NodeReady && condition.Status == v1.ConditionTrue {
-					return request(ctx, answers, http.MethodGet, "http://"+netip.AddrPortFrom(n.Address, kubeProxyPort).String()+"/healthz", nil, nil)
+					return request(ctx, healthClient, http.MethodGet, "http://"+netip.AddrPortFrom(n.Address, kubeProxyPort).String()+"/healthz", nil, nil)
 				}
 			}
 			return errors.New("node is not Ready")

@@ -10,7 +10,7 @@ import (
 
 // checkStopped returns an error unless every thread of a process is stopped. SIGSTOP is delivered
 // to one thread, and the others keep running until that thread is scheduled.
-func stopped(pid int) error {
+func checkStopped(pid int) error {
 	files, err := filepath.Glob(filepath.Join("/proc", strconv.Itoa(pid), "task", "*", "stat"))
 	if err != nil {
 		return err

@@ -189,7 +189,7 @@ func (p *Process) Pause() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), pauseTimeout)
 	defer cancel()
-	return poll.Until(ctx, time.Millisecond, p.command.Name+" to stop", func(context.Context) error { return stopped(p.PID()) })
+	return poll.Until(ctx, time.Millisecond, p.command.Name+" to stop", func(context.Context) error { return checkStopped(p.PID()) })
 }
 
 // Resume continues a paused process.
@@ -211,7 +211,7 @@ func (p *Process) Wait(ctx context.Context) error {
 // first. It returns nil once the process has exited, regardless of the exit status.
 func (p *Process) Stop(ctx context.Context) error {
 	r := p.latest()
-	if err := p.end(syscall.SIGTERM); err != nil {
+	if err := p.signalIfRunning(syscall.SIGTERM); err != nil {
 		return err
 	}
 	_ = r.cmd.Process.Signal(syscall.SIGCONT) // The process may already have exited.
@@ -226,14 +226,14 @@ func (p *Process) Stop(ctx context.Context) error {
 // Kill sends SIGKILL and waits for the process to exit.
 func (p *Process) Kill() error {
 	r := p.latest()
-	if err := p.end(syscall.SIGKILL); err != nil {
+	if err := p.signalIfRunning(syscall.SIGKILL); err != nil {
 		return err
 	}
 	<-r.done
 	return nil
 }
 
-func (p *Process) end(s os.Signal) error {
+func (p *Process) signalIfRunning(s os.Signal) error {
 	if err := p.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err
 	}

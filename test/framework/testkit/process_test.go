@@ -23,13 +23,13 @@ const parentEnv = "TESTKIT_RUN_AS_PARENT"
 
 func TestMain(m *testing.M) {
 	if log := os.Getenv(parentEnv); log != "" {
-		playParent(log)
+		runAsParent(log)
 	}
 	ctrllog.SetLogger(logr.Discard()) // controller-runtime prints a stack trace if no logger is set.
 	os.Exit(m.Run())
 }
 
-func playParent(log string) {
+func runAsParent(log string) {
 	p, err := StartProcess(Command{Path: "sleep", Args: []string{"600"}, Log: log})
 	if err != nil {
 		fmt.Println(err)
@@ -57,7 +57,7 @@ func startShell(t *testing.T, script string) *Process {
 	return p
 }
 
-func TestWaitReturnsTheEndOfTheLog(t *testing.T) {
+func TestWaitErrorIncludesLogTail(t *testing.T) {
 	p := startShell(t, "echo no such luck; exit 3")
 	err := p.Wait(t.Context())
 	var exit *exec.ExitError
@@ -72,7 +72,7 @@ func TestWaitReturnsTheEndOfTheLog(t *testing.T) {
 	}
 }
 
-func TestStopKillsWhatIgnoresSIGTERM(t *testing.T) {
+func TestStopKillsProcessThatIgnoresSIGTERM(t *testing.T) {
 	p := startShell(t, "trap '' TERM; echo up; while :; do sleep 0.01; done")
 	poll.Eventually(t, 10*time.Second, "the shell to ignore SIGTERM", func(context.Context) error {
 		if !strings.Contains(p.LogTail(), "up") {
@@ -90,7 +90,7 @@ func TestStopKillsWhatIgnoresSIGTERM(t *testing.T) {
 	}
 }
 
-func TestStopReachesAPausedProcess(t *testing.T) {
+func TestStopPausedProcess(t *testing.T) {
 	p := startShell(t, "exec sleep 600")
 	if err := p.Pause(); err != nil {
 		t.Fatal(err)
@@ -108,7 +108,7 @@ func TestStopReachesAPausedProcess(t *testing.T) {
 	}
 }
 
-func TestRestartIsANewRunWithTheSameLog(t *testing.T) {
+func TestRestartAppendsToLog(t *testing.T) {
 	p := startShell(t, "echo run; exec sleep 600")
 	first := p.PID()
 	if err := p.Start(); err == nil {

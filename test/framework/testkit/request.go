@@ -37,17 +37,17 @@ func request(ctx context.Context, client *http.Client, method, url string, in, o
 		return err // The error already includes the method and URL.
 	}
 	defer res.Body.Close()
-	answer, err := io.ReadAll(res.Body)
+	responseBody, err := io.ReadAll(res.Body)
 	if err != nil {
 		return fmt.Errorf("%s %s: %w", method, url, err)
 	}
 	if res.StatusCode/100 != 2 {
-		return fmt.Errorf("%s %s: %s: %s", method, url, res.Status, answer)
+		return fmt.Errorf("%s %s: %s: %s", method, url, res.Status, responseBody)
 	}
 	if out == nil {
 		return nil
 	}
-	if err := json.Unmarshal(answer, out); err != nil {
+	if err := json.Unmarshal(responseBody, out); err != nil {
 		return fmt.Errorf("%s %s: %w", method, url, err)
 	}
 	return nil

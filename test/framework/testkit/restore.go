@@ -18,44 +18,44 @@ import (
 
 // Snapshot is a copy of a control plane's etcd data. It is stored in the control plane's directory
 // and removed with it.
-type Copy struct{ dir string }
+type Snapshot struct{ dir string }
 
 // SaveSnapshot copies the data of a running control plane. etcd is paused during the copy.
-func (c *ControlPlane) SaveCopy() (_ Copy, err error) {
+func (c *ControlPlane) SaveSnapshot() (_ Snapshot, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	dir, err := os.MkdirTemp(c.dir, "copy-")
 	if err != nil {
-		return Copy{}, fmt.Errorf("saving a snapshot of %s: %w", c.options.Name, err)
+		return Snapshot{}, fmt.Errorf("saving a snapshot of %s: %w", c.options.Name, err)
 	}
 	if err := c.etcd.Pause(); err != nil {
-		return Copy{}, fmt.Errorf("saving a snapshot of %s: %w", c.options.Name, err)
+		return Snapshot{}, fmt.Errorf("saving a snapshot of %s: %w", c.options.Name, err)
 	}
 	// The copy is crash-consistent, so etcd can recover from it.
 	err = copyData(dir, c.path("etcd"))
 	if err := errors.Join(err, c.etcd.Resume()); err != nil {
-		return Copy{}, fmt.Errorf("saving a snapshot of %s: %w", c.options.Name, err)
+		return Snapshot{}, fmt.Errorf("saving a snapshot of %s: %w", c.options.Name, err)
 	}
-	return Copy{dir}, nil
+	return Snapshot{dir}, nil
 }
 
 // Restore restarts the control plane from a snapshot, with the same addresses and keys, and waits
 // until it is ready. It raises the etcd revision by bump, as recommended for restores, so that
 // resource versions are not reused. It does not restart the nodes.
-func (c *ControlPlane) Restore(ctx context.Context, from Copy, bump int) error {
-	return c.anew(ctx, "restoring a snapshot of", func() error { return copyData(c.path("etcd"), from.dir) }, bump)
+func (c *ControlPlane) Restore(ctx context.Context, from Snapshot, bump int) error {
+	return c.restartWithData(ctx, "restoring a snapshot of", func() error { return copyData(c.path("etcd"), from.dir) }, bump)
 }
 
 // Wipe restarts the control plane with an empty etcd and waits until it is ready. This simulates a
 // new cluster with the same addresses and keys. Existing ServiceAccount tokens become invalid. It
 // does not restart the nodes.
-func (c *ControlPlane) Empty(ctx context.Context) error {
-	return c.anew(ctx, "wiping", func() error { return nil }, 0)
+func (c *ControlPlane) Wipe(ctx context.Context) error {
+	return c.restartWithData(ctx, "wiping", func() error { return nil }, 0)
 }
 
 // restartWithData stops the control plane, deletes the etcd data, calls writeData and starts the
 // control plane again.
-func (c *ControlPlane) anew(ctx context.Context, doing string, data func() error, bump int) error {
+func (c *ControlPlane) restartWithData(ctx context.Context, operation string, writeData func() error, bump int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout, fmt.Errorf("not ready after %s", readyTimeout))
@@ -63,36 +63,36 @@ func (c *ControlPlane) anew(ctx context.Context, doing string, data func() error
 	steps := []func() error{
 		c.controllers.Kill, c.apiServer.Kill, c.etcd.Kill,
 		func() error { return os.RemoveAll(c.path("etcd")) },
-		data,
+		writeData,
 		c.etcd.Start,
-		func() error { return c.bump(ctx, bump) },
+		func() error { return c.bumpRevision(ctx, bump) },
 		c.apiServer.Start, c.controllers.Start,
 		func() error { return c.waitReady(ctx) },
 	}
 	for _, step := range steps {
 		if err := step(); err != nil {
-			return fmt.Errorf("%s %s: %w", doing, c.options.Name, err)
+			return fmt.Errorf("%s %s: %w", operation, c.options.Name, err)
 		}
 	}
 	return nil
 }
 
 // bumpRevision raises the etcd revision by n.
-func (c *ControlPlane) bump(ctx context.Context, n int) error {
+func (c *ControlPlane) bumpRevision(ctx context.Context, n int) error {
 	put := func(ctx context.Context) error {
 		body := bytes.NewReader([]byte(`{"key":"YnVtcA==","value":""}`)) // The key is "bump", which the API server does not use.
-		q, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url("http", etcdPort)+"/v3/kv/put", body)
+		req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url("http", etcdPort)+"/v3/kv/put", body)
 		if err != nil {
 			return err
 		}
-		a, err := http.DefaultClient.Do(q)
+		resp, err := http.DefaultClient.Do(req)
 		if err != nil {
 			return err
 		}
-		defer a.Body.Close()
-		text, err := io.ReadAll(a.Body)
-		if err == nil && a.StatusCode != http.StatusOK {
-			err = fmt.Errorf("%s: %s", a.Status, text)
+		defer resp.Body.Close()
+		text, err := io.ReadAll(resp.Body)
+		if err == nil && resp.StatusCode != http.StatusOK {
+			err = fmt.Errorf("%s: %s", resp.Status, text)
 		}
 		return err
 	}

@@ -20,7 +20,7 @@ const (
 )
 
 // errSubnetInUse indicates that another control plane or process uses the subnet.
-var errTaken = errors.New("subnet is in use")
+var errSubnetInUse = errors.New("subnet is in use")
 
 // subnet is a /24 of loopback addresses reserved for one control plane. The reservation is a
 // listening socket, so the kernel releases it when this process exits.
@@ -30,10 +30,10 @@ type subnet struct {
 }
 
 // claimSubnet reserves the requested subnet. Given the zero value, it picks a free one between
-// 127.64.0.0 and 127.191.255.0.
-func claimSubnet(wanted netip.Prefix) (*subnet, error) {
-	if wanted.IsValid() {
-		return tryClaim(wanted)
+// 127.128.0.0 and 127.191.255.0.
+func claimSubnet(requested netip.Prefix) (*subnet, error) {
+	if requested.IsValid() {
+		return tryClaim(requested)
 	}
 	for range subnetAttempts {
 		base := netip.AddrFrom4([4]byte{127, byte(128 + rand.IntN(64)), byte(rand.IntN(256)), 0})
@@ -51,7 +51,7 @@ func tryClaim(p netip.Prefix) (*subnet, error) {
 	s := &subnet{prefix: p.Masked()}
 	l, err := net.Listen("tcp4", netip.AddrPortFrom(s.host(claimHost), claimPort).String())
 	if err != nil {
-		return nil, fmt.Errorf("subnet %s: %w (%w)", p, errTaken, err)
+		return nil, fmt.Errorf("subnet %s: %w (%w)", p, errSubnetInUse, err)
 	}
 	s.claim = l
 	// Unrelated programs ignore the reservation, so also check that the ports are free.
@@ -59,7 +59,7 @@ func tryClaim(p netip.Prefix) (*subnet, error) {
 		l, err := net.Listen("tcp4", netip.AddrPortFrom(s.host(1), port).String())
 		if err != nil {
 			s.release()
-			return nil, fmt.Errorf("subnet %s: %w (%w)", p, errTaken, err)
+			return nil, fmt.Errorf("subnet %s: %w (%w)", p, errSubnetInUse, err)
 		}
 		_ = l.Close()
 	}

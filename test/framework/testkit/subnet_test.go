@@ -11,7 +11,7 @@ func TestClaimSubnet(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := claimSubnet(first.prefix); !errors.Is(err, errTaken) {
+	if _, err := claimSubnet(first.prefix); !errors.Is(err, errSubnetInUse) {
 		t.Errorf("second claim: got %v, want an in-use error", err)
 	}
 	first.release()

@@ -21,7 +21,7 @@ type tempDir struct {
 }
 
 // newTempDir removes stale directories under root and creates a new one.
-func makeTempDir(root, name string) (*tempDir, error) {
+func newTempDir(root, name string) (*tempDir, error) {
 	if err := sweep(root); err != nil {
 		return nil, fmt.Errorf("removing old temporary directories: %w", err)
 	}

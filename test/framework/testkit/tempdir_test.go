@@ -5,13 +5,13 @@ import (
 	"testing"
 )
 
-func TestTempDirOfAKilledProcessIsSwept(t *testing.T) {
+func TestStaleTempDirIsRemoved(t *testing.T) {
 	root := t.TempDir()
-	killed, err := makeTempDir(root, "a")
+	killed, err := newTempDir(root, "a")
 	if err != nil {
 		t.Fatal(err)
 	}
-	living, err := makeTempDir(root, "b")
+	living, err := newTempDir(root, "b")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -21,7 +21,7 @@ func TestTempDirOfAKilledProcessIsSwept(t *testing.T) {
 	if err := killed.lock.Close(); err != nil { // Simulate the death of the owning process.
 		t.Fatal(err)
 	}
-	next, err := makeTempDir(root, "c")
+	next, err := newTempDir(root, "c")
 	if err != nil {
 		t.Fatal(err)
 	}

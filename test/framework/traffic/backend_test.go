@@ -20,7 +20,7 @@ type backend struct {
 	held []net.Conn
 }
 
-func newBackend(t *testing.T, who Identity) *backend {
+func newBackend(t *testing.T, responder Identity) *backend {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -29,7 +29,7 @@ func newBackend(t *testing.T, who Identity) *backend {
 	mux := http.NewServeMux()
 	b := &backend{address: l.Addr().(*net.TCPAddr).AddrPort(), server: &http.Server{Handler: mux}}
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		_ = json.NewEncoder(w).Encode(Answer{Identity: who, Client: r.RemoteAddr})
+		_ = json.NewEncoder(w).Encode(Response{Identity: responder, Client: r.RemoteAddr})
 	})
 	mux.HandleFunc("/hold", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Connection", "Upgrade")
@@ -43,7 +43,7 @@ func newBackend(t *testing.T, who Identity) *backend {
 		b.mu.Lock()
 		b.held = append(b.held, conn)
 		b.mu.Unlock()
-		if json.NewEncoder(rw).Encode(Answer{Identity: who}) == nil && rw.Flush() == nil {
+		if json.NewEncoder(rw).Encode(Response{Identity: responder}) == nil && rw.Flush() == nil {
 			_, _ = io.Copy(conn, rw)
 		}
 	})
@@ -56,7 +56,7 @@ func newBackend(t *testing.T, who Identity) *backend {
 func (b *backend) close() { _ = b.server.Close() }
 
 // closeHeld closes the long-lived connections and returns their number.
-func (b *backend) cut() int {
+func (b *backend) closeHeld() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, c := range b.held {

@@ -10,7 +10,7 @@ import (
 type Flow struct{ conn net.Conn }
 
 // OpenFlow opens a UDP flow on this route without sending anything.
-func (w *Way) Open(ctx context.Context) (*Flow, error) {
+func (w *Route) OpenFlow(ctx context.Context) (*Flow, error) {
 	conn, err := w.dial()(ctx, "udp", w.Address.String())
 	if err != nil {
 		return nil, fmt.Errorf("opening a flow to %s: %w", w.Address, err)
@@ -19,21 +19,21 @@ func (w *Way) Open(ctx context.Context) (*Flow, error) {
 }
 
 // Request sends one datagram and waits up to Timeout for the matching reply. It does not retry.
-func (f *Flow) Ask(ctx context.Context, text string) (Answer, error) {
+func (f *Flow) Request(ctx context.Context, text string) (Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	deadline, _ := ctx.Deadline()
 	if err := f.conn.SetDeadline(deadline); err != nil {
-		return Answer{}, err
+		return Response{}, err
 	}
 	if _, err := f.conn.Write([]byte(text)); err != nil {
-		return Answer{}, err
+		return Response{}, err
 	}
-	b := make([]byte, maxAnswer)
+	b := make([]byte, maxResponseBytes)
 	for {
 		n, err := f.conn.Read(b)
 		if err != nil {
-			return Answer{}, err
+			return Response{}, err
 		}
 		a, err := parse(b[:n])
 		if err == nil && a.Path != text {

@@ -8,7 +8,7 @@ import (
 )
 
 // rateHeadroom multiplies Service.Rate, so that a busy machine still reaches the required rate.
-const spare = 1.1
+const rateHeadroom = 1.1
 
 // Generator continuously sends requests to its Services and records each result. It is safe for
 // concurrent use.
@@ -17,7 +17,7 @@ type Generator struct {
 
 	mu      sync.Mutex
 	streams []*stream
-	all     sync.WaitGroup
+	wg      sync.WaitGroup
 }
 
 // stream records the requests to one Service.
@@ -25,25 +25,25 @@ type stream struct {
 	service Service
 	stop    context.CancelFunc
 	failed  []atomic.Int64 // indexed by route
-	asked   []atomic.Int64 // indexed by route
+	sent    []atomic.Int64 // indexed by route
 
-	mu      sync.Mutex
-	records []record           // ordered by start time
-	settled int                // All requests before this index have finished.
-	who     map[Identity]int32 // index into identities, which keeps records small
-	names   []Identity
-	errors  []string // distinct error messages
-	texts   map[string]int32
+	mu            sync.Mutex
+	records       []record           // ordered by start time
+	finished      int                // All requests before this index have finished.
+	identityIndex map[Identity]int32 // index into identities, which keeps records small
+	identities    []Identity
+	errors        []string // distinct error messages
+	errorIndex    map[string]int32
 }
 
 // record is the result of one request.
 type record struct {
-	begun   time.Duration
-	took    time.Duration // zero while the request is in flight
-	way     int32
-	who     int32 // index into stream.identities, or -1 without a response
-	text    int32 // index into stream.errors, or -1
-	failure Failure
+	start    time.Duration
+	latency  time.Duration // zero while the request is in flight
+	route    int32
+	identity int32 // index into stream.identities, or -1 without a response
+	text     int32 // index into stream.errors, or -1
+	failure  Failure
 }
 
 // NewGenerator returns a Generator without Services.
@@ -54,16 +54,16 @@ func NewGenerator() *Generator { return &Generator{start: time.Now()} }
 func (g *Generator) Add(ctx context.Context, s Service) (remove func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	st := &stream{
-		service: s, stop: cancel, failed: make([]atomic.Int64, len(s.Ways)), asked: make([]atomic.Int64, len(s.Ways)),
-		who: map[Identity]int32{}, texts: map[string]int32{},
+		service: s, stop: cancel, failed: make([]atomic.Int64, len(s.Routes)), sent: make([]atomic.Int64, len(s.Routes)),
+		identityIndex: map[Identity]int32{}, errorIndex: map[string]int32{},
 	}
 	g.mu.Lock()
 	g.streams = append(g.streams, st)
 	g.mu.Unlock()
 	done := make(chan struct{})
-	g.all.Go(func() {
+	g.wg.Go(func() {
 		defer close(done)
-		g.pace(ctx, st)
+		g.send(ctx, st)
 	})
 	return func() {
 		cancel()
@@ -84,22 +84,22 @@ func (g *Generator) Stop() {
 	for _, st := range g.snapshot() {
 		st.stop()
 	}
-	g.all.Wait()
+	g.wg.Wait()
 }
 
 // Count holds the running totals for one Service and Route. Unlike a Report, it does not count
 // responses from unexpected Pods as failures.
 type Count struct {
-	Service, Way string
-	Sent, Failed int64
+	Service, Route string
+	Sent, Failed   int64
 }
 
 // Counts returns the counts so far, for a live view.
 func (g *Generator) Counts() []Count {
 	counts := []Count{}
 	for _, st := range g.snapshot() {
-		for i, w := range st.service.Ways {
-			counts = append(counts, Count{st.service.Name, w.Name, st.asked[i].Load(), st.failed[i].Load()})
+		for i, w := range st.service.Routes {
+			counts = append(counts, Count{st.service.Name, w.Name, st.sent[i].Load(), st.failed[i].Load()})
 		}
 	}
 	return counts
@@ -113,10 +113,10 @@ func (g *Generator) snapshot() []*stream {
 
 // send starts requests at even intervals without waiting for responses. If the machine is busy, it
 // sends overdue requests late instead of skipping them.
-func (g *Generator) pace(ctx context.Context, st *stream) {
-	out := sync.WaitGroup{}
-	defer out.Wait()
-	interval := time.Duration(float64(time.Second) / (float64(st.service.Rate) * spare))
+func (g *Generator) send(ctx context.Context, st *stream) {
+	inFlight := sync.WaitGroup{}
+	defer inFlight.Wait()
+	interval := time.Duration(float64(time.Second) / (float64(st.service.Rate) * rateHeadroom))
 	next := time.Now()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -126,11 +126,11 @@ func (g *Generator) pace(ctx context.Context, st *stream) {
 			return
 		case <-timer.C:
 		}
-		way := n % len(st.service.Ways)
-		i := st.begin(time.Since(g.start), way)
-		out.Go(func() {
+		route := n % len(st.service.Routes)
+		i := st.begin(time.Since(g.start), route)
+		inFlight.Go(func() {
 			began := time.Now()
-			a, err := ask(context.WithoutCancel(ctx), st.service.dial(st.service.Ways[way]), st.service.Ways[way].Address, "/")
+			a, err := request(context.WithoutCancel(ctx), st.service.dial(st.service.Routes[route]), st.service.Routes[route].Address, "/")
 			st.end(i, time.Since(began), a.Identity, err)
 		})
 		next = next.Add(interval)
@@ -139,53 +139,53 @@ func (g *Generator) pace(ctx context.Context, st *stream) {
 }
 
 // hasInFlight reports whether a request that started before the given time is still in flight.
-func (st *stream) unfinished(before time.Duration) bool {
+func (st *stream) hasInFlight(before time.Duration) bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	for i := range st.records[st.settled:] {
-		r := &st.records[st.settled+i]
-		if r.begun >= before {
+	for i := range st.records[st.finished:] {
+		r := &st.records[st.finished+i]
+		if r.start >= before {
 			break
 		}
-		if r.took == 0 {
-			st.settled += i
+		if r.latency == 0 {
+			st.finished += i
 			return true
 		}
 	}
 	return false
 }
 
-func (st *stream) begin(at time.Duration, way int) int {
-	st.asked[way].Add(1)
+func (st *stream) begin(at time.Duration, route int) int {
+	st.sent[route].Add(1)
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	st.records = append(st.records, record{begun: at, way: int32(way), who: -1, text: -1})
+	st.records = append(st.records, record{start: at, route: int32(route), identity: -1, text: -1})
 	return len(st.records) - 1
 }
 
-func (st *stream) end(i int, took time.Duration, who Identity, err error) {
+func (st *stream) end(i int, took time.Duration, responder Identity, err error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	r := &st.records[i]
-	r.took = max(took, 1)
+	r.latency = max(took, 1)
 	if err != nil {
-		st.failed[r.way].Add(1)
+		st.failed[r.route].Add(1)
 		r.failure = KindOf(err)
 		text := err.Error()
-		if _, known := st.texts[text]; !known && len(st.errors) < 100 {
-			st.texts[text] = int32(len(st.errors))
+		if _, known := st.errorIndex[text]; !known && len(st.errors) < 100 {
+			st.errorIndex[text] = int32(len(st.errors))
 			st.errors = append(st.errors, text)
 		}
-		if j, known := st.texts[text]; known {
+		if j, known := st.errorIndex[text]; known {
 			r.text = j
 		}
 		return
 	}
-	j, known := st.who[who]
+	j, known := st.identityIndex[responder]
 	if !known {
-		j = int32(len(st.names))
-		st.who[who] = j
-		st.names = append(st.names, who)
+		j = int32(len(st.identities))
+		st.identityIndex[responder] = j
+		st.identities = append(st.identities, responder)
 	}
-	r.who = j
+	r.identity = j
 }

@@ -12,16 +12,16 @@ import (
 )
 
 // pingInterval is the interval between pings on a long-lived connection.
-const pingEvery = time.Second
+const pingInterval = time.Second
 
 // ping is the payload that the backend must echo.
 const ping = "ping\n"
 
 // HeldConns is a set of long-lived connections, each checked with one ping per second.
-type Held struct {
+type HeldConns struct {
 	count  int
 	cancel context.CancelFunc
-	all    sync.WaitGroup
+	wg     sync.WaitGroup
 
 	mu   sync.Mutex
 	lost []string
@@ -29,17 +29,17 @@ type Held struct {
 
 // Hold opens s.Held long-lived connections, spread over the Service's routes, and waits for the
 // first response on each. It fails if any connection cannot be opened.
-func Hold(ctx context.Context, s Service) (*Held, error) {
+func Hold(ctx context.Context, s Service) (*HeldConns, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	h := &Held{count: s.Held, cancel: cancel}
+	h := &HeldConns{count: s.Held, cancel: cancel}
 	errs := make(chan error, s.Held)
 	for i := range s.Held {
-		way := s.Ways[i%len(s.Ways)]
-		h.all.Go(func() {
-			conn, r, who, err := h.open(ctx, s, way)
+		route := s.Routes[i%len(s.Routes)]
+		h.wg.Go(func() {
+			conn, r, responder, err := h.open(ctx, s, route)
 			errs <- err
 			if err == nil {
-				h.keep(ctx, conn, r, fmt.Sprintf("Pod %s on %s through %s", who.Pod, who.Node, way.Name), i)
+				h.pingLoop(ctx, conn, r, fmt.Sprintf("Pod %s on %s through %s", responder.Pod, responder.Node, route.Name), i)
 			}
 		})
 	}
@@ -52,45 +52,45 @@ func Hold(ctx context.Context, s Service) (*Held, error) {
 	return h, nil
 }
 
-func (h *Held) open(ctx context.Context, s Service, way Way) (net.Conn, *bufio.Reader, Answer, error) {
+func (h *HeldConns) open(ctx context.Context, s Service, route Route) (net.Conn, *bufio.Reader, Response, error) {
 	opening, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	conn, r, resp, err := open(opening, s.dial(way), way.Address, "/hold", "Connection: Upgrade\r\nUpgrade: echo\r\n")
+	conn, r, resp, err := open(opening, s.dial(route), route.Address, "/hold", "Connection: Upgrade\r\nUpgrade: echo\r\n")
 	if err != nil {
-		return nil, nil, Answer{}, err
+		return nil, nil, Response{}, err
 	}
-	who, err := func() (Answer, error) {
+	responder, err := func() (Response, error) {
 		if resp.StatusCode != http.StatusSwitchingProtocols {
-			return Answer{}, &failureError{FailureAnswer, fmt.Errorf("status %s", resp.Status)}
+			return Response{}, &failureError{FailureInvalidResponse, fmt.Errorf("status %s", resp.Status)}
 		}
 		line, err := r.ReadBytes('\n')
 		if err != nil {
-			return Answer{}, err
+			return Response{}, err
 		}
-		who, err := parse(line)
+		responder, err := parse(line)
 		if err == nil && s.Allow != nil {
-			if why := s.Allow(who.Identity, time.Now()); why != "" {
-				err = &failureError{FailureWrongPod, fmt.Errorf("%s", why)}
+			if problem := s.Allow(responder.Identity, time.Now()); problem != "" {
+				err = &failureError{FailureWrongPod, fmt.Errorf("%s", problem)}
 			}
 		}
-		return who, err
+		return responder, err
 	}()
 	if err != nil {
 		conn.Close()
 		readers.Put(r)
-		return nil, nil, Answer{}, err
+		return nil, nil, Response{}, err
 	}
-	return conn, r, who, nil
+	return conn, r, responder, nil
 }
 
 // pingLoop pings until ctx ends or the connection fails.
-func (h *Held) keep(ctx context.Context, conn net.Conn, r *bufio.Reader, name string, number int) {
+func (h *HeldConns) pingLoop(ctx context.Context, conn net.Conn, r *bufio.Reader, name string, number int) {
 	defer readers.Put(r)
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	defer conn.Close()
 	defer stop()
 	// Stagger the pings of different connections.
-	timer := time.NewTimer(pingEvery * time.Duration(number) / time.Duration(h.count))
+	timer := time.NewTimer(pingInterval * time.Duration(number) / time.Duration(h.count))
 	defer timer.Stop()
 	opened, back := time.Now(), make([]byte, len(ping))
 	for {
@@ -107,7 +107,7 @@ func (h *Held) keep(ctx context.Context, conn net.Conn, r *bufio.Reader, name st
 			_, err = io.ReadFull(r, back)
 		}
 		if err == nil && string(back) != ping {
-			err = &failureError{FailureAnswer, fmt.Errorf("unexpected ping reply %q", back)}
+			err = &failureError{FailureInvalidResponse, fmt.Errorf("unexpected ping reply %q", back)}
 		}
 		if err != nil {
 			if ctx.Err() == nil {
@@ -117,19 +117,19 @@ func (h *Held) keep(ctx context.Context, conn net.Conn, r *bufio.Reader, name st
 			}
 			return
 		}
-		timer.Reset(pingEvery)
+		timer.Reset(pingInterval)
 	}
 }
 
 // Lost returns a description of each connection that has failed.
-func (h *Held) Lost() []string {
+func (h *HeldConns) Lost() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return append([]string{}, h.lost...)
 }
 
 // Close closes the connections without counting them as lost.
-func (h *Held) Close() {
+func (h *HeldConns) Close() {
 	h.cancel()
-	h.all.Wait()
+	h.wg.Wait()
 }

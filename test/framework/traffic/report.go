@@ -11,14 +11,14 @@ import (
 
 // maxPause is the longest the generator can go without sending before a measurement is
 // inconclusive.
-const longestPause = time.Second
+const maxPause = time.Second
 
 // Report summarizes the traffic to one Service during a measurement window.
 type Report struct {
 	Service string
 	// Start and Duration define the window.
-	Began  time.Time
-	Length time.Duration
+	Start    time.Time
+	Duration time.Duration
 	// Rate is the minimum number of requests per second for a conclusive measurement.
 	Rate int
 	// Sent counts all requests, and Failed counts those without a valid response.
@@ -26,8 +26,8 @@ type Report struct {
 	// Failures counts the failed requests by kind.
 	Failures map[Failure]int
 	// Pods counts valid responses by Pod name. Routes counts requests by route name.
-	Pods map[string]int
-	Ways map[string]WayCount
+	Pods   map[string]int
+	Routes map[string]RouteCount
 	// Seconds counts the requests started in each second of the window.
 	Seconds []Second
 	// LongestGap is the longest time without a valid response. LongestPause is the longest time in
@@ -43,26 +43,26 @@ type Report struct {
 }
 
 // RouteCount counts the requests on one Route.
-type WayCount struct{ Sent, Failed int }
+type RouteCount struct{ Sent, Failed int }
 
 // Second counts the requests started in one second.
 type Second struct{ Sent, Failed int }
 
 // PerSecond returns the achieved request rate.
 func (r *Report) PerSecond() float64 {
-	if r.Length <= 0 {
+	if r.Duration <= 0 {
 		return 0
 	}
-	return float64(r.Sent) / r.Length.Seconds()
+	return float64(r.Sent) / r.Duration.Seconds()
 }
 
 // CheckRate returns "" if enough requests were sent for a conclusive measurement. Otherwise it
 // describes the shortfall.
-func (r *Report) Busy() string {
+func (r *Report) CheckRate() string {
 	switch {
 	case r.PerSecond() < float64(r.Rate):
 		return fmt.Sprintf("%s: sent only %.0f requests per second, want %d: the machine is too busy for a reliable measurement", r.Service, r.PerSecond(), r.Rate)
-	case r.LongestPause > longestPause:
+	case r.LongestPause > maxPause:
 		return fmt.Sprintf("%s: nothing was sent for %s: the machine is too busy for a reliable measurement", r.Service, r.LongestPause.Round(time.Millisecond))
 	}
 	return ""
@@ -70,23 +70,23 @@ func (r *Report) Busy() string {
 
 // CheckFailures describes failed requests or lost connections, or returns "" if there were none. It
 // does not check the request rate.
-func (r *Report) Wrong() string {
+func (r *Report) CheckFailures() string {
 	if r.Failed > 0 {
 		return fmt.Sprintf("%s: %d of %d requests failed (%s); first: %s", r.Service, r.Failed, r.Sent, r.kinds(), strings.Join(r.Examples, "; "))
 	}
-	return r.AllHeld()
+	return r.CheckConnections()
 }
 
 // Check returns "" if nothing failed and enough requests were sent. Otherwise it describes the
 // problem.
-func (r *Report) Verdict() string { return cmp.Or(r.Wrong(), r.Busy()) }
+func (r *Report) Check() string { return cmp.Or(r.CheckFailures(), r.CheckRate()) }
 
 // FailedOutside describes requests that failed outside the expected outage between from and to, or
 // returns "" if there were none. It has a resolution of one second and ignores long-lived
 // connections and the request rate.
 func (r *Report) FailedOutside(from, to time.Time) string {
 	for i, second := range r.Seconds {
-		at := r.Began.Add(time.Duration(i) * time.Second)
+		at := r.Start.Add(time.Duration(i) * time.Second)
 		if second.Failed > 0 && (at.Add(time.Second).Before(from) || at.After(to)) {
 			return fmt.Sprintf("%s: %d requests failed at %s, outside the expected outage from 0s to %s; first: %s", r.Service, second.Failed,
 				at.Sub(from).Round(time.Millisecond), to.Sub(from).Round(time.Millisecond), strings.Join(r.Examples, "; "))
@@ -97,9 +97,9 @@ func (r *Report) FailedOutside(from, to time.Time) string {
 
 // CheckOutage is like FailedOutside, but also checks the request rate and requires at least one
 // failure, which shows that the outage really happened.
-func (r *Report) OnlyBetween(from, to time.Time) string {
-	if why := cmp.Or(r.FailedOutside(from, to), r.Busy()); why != "" {
-		return why
+func (r *Report) CheckOutage(from, to time.Time) string {
+	if problem := cmp.Or(r.FailedOutside(from, to), r.CheckRate()); problem != "" {
+		return problem
 	}
 	if r.Failed == 0 {
 		return fmt.Sprintf("%s: none of %d requests failed, but an outage was expected", r.Service, r.Sent)
@@ -108,7 +108,7 @@ func (r *Report) OnlyBetween(from, to time.Time) string {
 }
 
 // CheckConnections describes the lost long-lived connections, or returns "" if there were none.
-func (r *Report) AllHeld() string {
+func (r *Report) CheckConnections() string {
 	if len(r.Lost) == 0 {
 		return ""
 	}
@@ -121,7 +121,7 @@ func (r *Report) String() string {
 	if r.Failed > 0 {
 		s += " (" + r.kinds() + ")"
 	}
-	s += fmt.Sprintf(", p50 %s, p99 %s, longest gap %s", short(r.P50), short(r.P99), short(r.LongestGap))
+	s += fmt.Sprintf(", p50 %s, p99 %s, longest gap %s", formatDuration(r.P50), formatDuration(r.P99), formatDuration(r.LongestGap))
 	if r.Held > 0 {
 		s += fmt.Sprintf(", %d of %d connections stayed open", r.Held-len(r.Lost), r.Held)
 	}
@@ -136,7 +136,7 @@ func (r *Report) kinds() string {
 	return strings.Join(parts, ", ")
 }
 
-func short(d time.Duration) string {
+func formatDuration(d time.Duration) string {
 	if d < 10*time.Millisecond {
 		return d.Round(100 * time.Microsecond).String()
 	}
@@ -144,61 +144,61 @@ func short(d time.Duration) string {
 }
 
 // report summarizes the requests started between from and to, which are offsets from start.
-func (st *stream) judge(start time.Time, from, to time.Duration) Report {
+func (st *stream) report(start time.Time, from, to time.Duration) Report {
 	st.mu.Lock()
 	records := slices.Clone(st.records)
-	names, texts := slices.Clone(st.names), slices.Clone(st.errors)
+	names, texts := slices.Clone(st.identities), slices.Clone(st.errors)
 	st.mu.Unlock()
 
 	s := st.service
 	r := Report{
-		Service: s.Name, Began: start.Add(from), Length: to - from, Rate: s.Rate,
-		Failures: map[Failure]int{}, Pods: map[string]int{}, Ways: map[string]WayCount{},
+		Service: s.Name, Start: start.Add(from), Duration: to - from, Rate: s.Rate,
+		Failures: map[Failure]int{}, Pods: map[string]int{}, Routes: map[string]RouteCount{},
 		Seconds: make([]Second, int((to-from+time.Second-1)/time.Second)),
 	}
 	took, good := []time.Duration{}, []time.Duration{from}
-	lastBegun := from
+	lastStart := from
 	// The records are sorted by start time.
-	first, _ := slices.BinarySearchFunc(records, from, func(r record, t time.Duration) int { return cmp.Compare(r.begun, t) })
+	first, _ := slices.BinarySearchFunc(records, from, func(r record, t time.Duration) int { return cmp.Compare(r.start, t) })
 	for _, rec := range records[first:] {
-		if rec.begun >= to {
+		if rec.start >= to {
 			break
 		}
-		r.LongestPause = max(r.LongestPause, rec.begun-lastBegun)
-		lastBegun = rec.begun
+		r.LongestPause = max(r.LongestPause, rec.start-lastStart)
+		lastStart = rec.start
 		failure, text := rec.failure, ""
 		switch {
-		case rec.took == 0:
+		case rec.latency == 0:
 			failure, text = FailureTimeout, "request did not finish"
 		case failure != "":
 			if rec.text >= 0 {
 				text = texts[rec.text]
 			}
 		case s.Allow != nil:
-			if why := s.Allow(names[rec.who], start.Add(rec.begun)); why != "" {
-				failure, text = FailureWrongPod, why
+			if problem := s.Allow(names[rec.identity], start.Add(rec.start)); problem != "" {
+				failure, text = FailureWrongPod, problem
 			}
 		}
-		second, way := &r.Seconds[(rec.begun-from)/time.Second], r.Ways[s.Ways[rec.way].Name]
+		second, route := &r.Seconds[(rec.start-from)/time.Second], r.Routes[s.Routes[rec.route].Name]
 		r.Sent++
 		second.Sent++
-		way.Sent++
+		route.Sent++
 		if failure != "" {
 			r.Failed++
 			second.Failed++
-			way.Failed++
+			route.Failed++
 			r.Failures[failure]++
 			if len(r.Examples) < 3 {
-				r.Examples = append(r.Examples, fmt.Sprintf("after %s through %s: %s", (rec.begun-from).Round(time.Millisecond), s.Ways[rec.way].Name, text))
+				r.Examples = append(r.Examples, fmt.Sprintf("after %s through %s: %s", (rec.start-from).Round(time.Millisecond), s.Routes[rec.route].Name, text))
 			}
 		} else {
-			took = append(took, rec.took)
-			good = append(good, rec.begun+rec.took)
-			r.Pods[names[rec.who].Pod]++
+			took = append(took, rec.latency)
+			good = append(good, rec.start+rec.latency)
+			r.Pods[names[rec.identity].Pod]++
 		}
-		r.Ways[s.Ways[rec.way].Name] = way
+		r.Routes[s.Routes[rec.route].Name] = route
 	}
-	r.LongestPause = max(r.LongestPause, to-lastBegun)
+	r.LongestPause = max(r.LongestPause, to-lastStart)
 	slices.Sort(took)
 	if n := len(took); n > 0 {
 		r.P50, r.P99 = took[n/2], took[n*99/100]

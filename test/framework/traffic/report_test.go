@@ -12,24 +12,24 @@ func records(end, interval time.Duration, skip func(time.Duration) bool) []recor
 	rs := []record{}
 	for at := time.Duration(0); at < end; at += interval {
 		if !skip(at) {
-			rs = append(rs, record{begun: at, took: time.Millisecond, text: -1})
+			rs = append(rs, record{start: at, latency: time.Millisecond, text: -1})
 		}
 	}
 	return rs
 }
 
-func judged(rs []record) Report {
-	st := &stream{service: Service{Name: "web", Ways: []Way{{Name: "edge-1"}}, Rate: 200}, records: rs, names: []Identity{{"red", "default", "web-1", "node-1"}}}
-	return st.judge(time.Now(), time.Second, 8*time.Second)
+func reportFor(rs []record) Report {
+	st := &stream{service: Service{Name: "web", Routes: []Route{{Name: "edge-1"}}, Rate: 200}, records: rs, identities: []Identity{{"red", "default", "web-1", "node-1"}}}
+	return st.report(time.Now(), time.Second, 8*time.Second)
 }
 
-func TestVerdict(t *testing.T) {
+func TestReportCheck(t *testing.T) {
 	t.Parallel()
 	never := func(time.Duration) bool { return false }
 	broken := records(9*time.Second, 4*time.Millisecond, never)
 	broken[500].failure = FailureRefused
 	open := records(9*time.Second, 4*time.Millisecond, never)
-	open[500].took = 0
+	open[500].latency = 0
 	slow := records(9*time.Second, 10*time.Millisecond, never)
 	slow[500].failure = FailureRefused
 	for _, c := range []struct {
@@ -50,8 +50,8 @@ func TestVerdict(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			r := judged(c.records)
-			got := r.Verdict()
+			r := reportFor(c.records)
+			got := r.Check()
 			if got == "" && c.want != "" || !strings.Contains(got, c.want) {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
@@ -59,13 +59,13 @@ func TestVerdict(t *testing.T) {
 	}
 }
 
-func TestOnlyBetween(t *testing.T) {
+func TestReportCheckOutage(t *testing.T) {
 	t.Parallel()
 	never := func(time.Duration) bool { return false }
 	// The window begins at 1 s; requests fail from 4 s to 6 s.
 	broken := records(9*time.Second, 4*time.Millisecond, never)
 	for i := range broken {
-		if at := broken[i].begun; at >= 4*time.Second && at < 6*time.Second {
+		if at := broken[i].start; at >= 4*time.Second && at < 6*time.Second {
 			broken[i].failure = FailureRefused
 		}
 	}
@@ -86,8 +86,8 @@ func TestOnlyBetween(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			r := judged(c.records)
-			got := r.OnlyBetween(r.Began.Add(c.from-time.Second), r.Began.Add(c.to-time.Second))
+			r := reportFor(c.records)
+			got := r.CheckOutage(r.Start.Add(c.from-time.Second), r.Start.Add(c.to-time.Second))
 			if got == "" && c.want != "" || got != "" && c.want == "" || !strings.Contains(got, c.want) {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
@@ -95,15 +95,15 @@ func TestOnlyBetween(t *testing.T) {
 	}
 }
 
-func TestGapIsBetweenRightAnswers(t *testing.T) {
+func TestLongestGapSpansFailures(t *testing.T) {
 	t.Parallel()
 	rs := records(9*time.Second, 4*time.Millisecond, func(time.Duration) bool { return false })
 	for i := range rs {
-		if rs[i].begun >= 3*time.Second && rs[i].begun < 3500*time.Millisecond {
+		if rs[i].start >= 3*time.Second && rs[i].start < 3500*time.Millisecond {
 			rs[i].failure = FailureRefused
 		}
 	}
-	r := judged(rs)
+	r := reportFor(rs)
 	if r.LongestGap < 500*time.Millisecond || r.LongestGap > 510*time.Millisecond {
 		t.Errorf("longest gap %s, want half a second", r.LongestGap)
 	}

@@ -20,7 +20,7 @@ import (
 const Timeout = 2 * time.Second
 
 // maxResponseBytes limits how much of a response is read.
-const maxAnswer = 64 << 10
+const maxResponseBytes = 64 << 10
 
 // failureError is a request error with an explicit Failure kind.
 type failureError struct {
@@ -57,31 +57,31 @@ var readers = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, 2048) 
 
 // Request sends an HTTP/1.1 GET on a new connection and reads the response within Timeout. It does
 // not retry.
-func Ask(ctx context.Context, to netip.AddrPort, path string) (Answer, error) {
-	return ask(ctx, plainly, to, path)
+func Request(ctx context.Context, to netip.AddrPort, path string) (Response, error) {
+	return request(ctx, defaultDial, to, path)
 }
 
 // defaultDial dials from the host network.
-func plainly(ctx context.Context, network, address string) (net.Conn, error) {
+func defaultDial(ctx context.Context, network, address string) (net.Conn, error) {
 	var d net.Dialer
 	return d.DialContext(ctx, network, address)
 }
 
-func ask(ctx context.Context, dial Dial, to netip.AddrPort, path string) (Answer, error) {
+func request(ctx context.Context, dial Dial, to netip.AddrPort, path string) (Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	conn, r, resp, err := open(ctx, dial, to, path, "Connection: close\r\n")
 	if err != nil {
-		return Answer{}, err
+		return Response{}, err
 	}
 	defer conn.Close()
 	defer readers.Put(r)
 	if resp.StatusCode != http.StatusOK {
-		return Answer{}, &failureError{FailureAnswer, fmt.Errorf("status %s", resp.Status)}
+		return Response{}, &failureError{FailureInvalidResponse, fmt.Errorf("status %s", resp.Status)}
 	}
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if err != nil {
-		return Answer{}, err
+		return Response{}, err
 	}
 	return parse(body)
 }
@@ -108,7 +108,7 @@ func open(ctx context.Context, dial Dial, to netip.AddrPort, path, header string
 		}
 		resp, err := http.ReadResponse(r, nil)
 		if err != nil && KindOf(err) == FailureOther {
-			return nil, &failureError{FailureAnswer, err}
+			return nil, &failureError{FailureInvalidResponse, err}
 		}
 		return resp, err
 	}()
@@ -120,13 +120,13 @@ func open(ctx context.Context, dial Dial, to netip.AddrPort, path, header string
 	return conn, r, resp, nil
 }
 
-func parse(body []byte) (Answer, error) {
-	a := Answer{}
+func parse(body []byte) (Response, error) {
+	a := Response{}
 	if err := json.Unmarshal(body, &a); err != nil {
-		return a, &failureError{FailureAnswer, fmt.Errorf("%w in %.80q", err, body)}
+		return a, &failureError{FailureInvalidResponse, fmt.Errorf("%w in %.80q", err, body)}
 	}
 	if a.Pod == "" || a.Cluster == "" {
-		return a, &failureError{FailureAnswer, fmt.Errorf("no Pod or cluster in %.80q", body)}
+		return a, &failureError{FailureInvalidResponse, fmt.Errorf("no Pod or cluster in %.80q", body)}
 	}
 	return a, nil
 }

@@ -12,7 +12,7 @@ type Service struct {
 	// Name identifies the Service in reports.
 	Name string
 	// Routes holds one route per proxy. Requests use them in round-robin order.
-	Ways []Way
+	Routes []Route
 	// Rate is the minimum number of requests per second, summed over all routes.
 	Rate int
 	// Held is the number of long-lived connections to keep open during a measurement.
@@ -28,7 +28,7 @@ type Service struct {
 // Dial opens a connection, as net.Dialer.DialContext does.
 type Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
-func (s *Service) dial(w Way) Dial {
+func (s *Service) dial(w Route) Dial {
 	if w.Dial == nil && s.Dial != nil {
 		return s.Dial
 	}
@@ -36,7 +36,7 @@ func (s *Service) dial(w Way) Dial {
 }
 
 // Route is one path to a Service, usually through a specific proxy.
-type Way struct {
+type Route struct {
 	// Name identifies the route in reports. It is usually the proxy's name.
 	Name    string
 	Address netip.AddrPort
@@ -44,16 +44,16 @@ type Way struct {
 	Dial Dial
 }
 
-func (w *Way) dial() Dial {
+func (w *Route) dial() Dial {
 	if w.Dial != nil {
 		return w.Dial
 	}
-	return plainly
+	return defaultDial
 }
 
 // Request is like the package-level Request, but uses the route's address and dialer.
-func (w *Way) Ask(ctx context.Context, path string) (Answer, error) {
-	return ask(ctx, w.dial(), w.Address, path)
+func (w *Route) Request(ctx context.Context, path string) (Response, error) {
+	return request(ctx, w.dial(), w.Address, path)
 }
 
 // Identity identifies the Pod that served a request.
@@ -65,7 +65,7 @@ type Identity struct {
 }
 
 // Response is the JSON body returned by a simulated Pod.
-type Answer struct {
+type Response struct {
 	Identity
 	// Client is the address and port that the Pod saw.
 	Client string `json:"client"`
@@ -86,7 +86,7 @@ const (
 	// FailureClosed means that the connection was closed before the response was complete.
 	FailureClosed Failure = "closed early"
 	// FailureInvalidResponse means that the response had an unexpected status or body.
-	FailureAnswer Failure = "invalid response"
+	FailureInvalidResponse Failure = "invalid response"
 	// FailureWrongPod means that Service.Allow rejected the Pod that responded.
 	FailureWrongPod Failure = "wrong Pod"
 	// FailureOther covers all other errors, such as running out of local ports.

@@ -18,9 +18,9 @@ const (
 //
 // Measure returns one Report per Service, in the order in which they were added. Traffic failures
 // appear only in the Reports. The error comes from event, from ctx or from opening the connections.
-func (g *Generator) Around(ctx context.Context, event func(context.Context) error) ([]Report, error) {
+func (g *Generator) Measure(ctx context.Context, event func(context.Context) error) ([]Report, error) {
 	streams := g.snapshot()
-	held := make([]*Held, len(streams))
+	held := make([]*HeldConns, len(streams))
 	for i, st := range streams {
 		h, err := Hold(ctx, st.service)
 		if err != nil {
@@ -43,21 +43,21 @@ func (g *Generator) Around(ctx context.Context, event func(context.Context) erro
 		lost[i] = h.Lost()
 		h.Close()
 	}
-	if err := settle(ctx, streams, to); err != nil && eventErr == nil {
+	if err := waitInFlight(ctx, streams, to); err != nil && eventErr == nil {
 		eventErr = err
 	}
 	reports := make([]Report, len(streams))
 	for i, st := range streams {
-		reports[i] = st.judge(g.start, from, to)
+		reports[i] = st.report(g.start, from, to)
 		reports[i].Held, reports[i].Lost = st.service.Held, lost[i]
 	}
 	return reports, eventErr
 }
 
 // waitInFlight waits for the requests that started before to. Each finishes within Timeout.
-func settle(ctx context.Context, streams []*stream, to time.Duration) error {
+func waitInFlight(ctx context.Context, streams []*stream, to time.Duration) error {
 	for _, st := range streams {
-		for st.unfinished(to) {
+		for st.hasInFlight(to) {
 			if err := wait(ctx, 20*time.Millisecond); err != nil {
 				return err
 			}

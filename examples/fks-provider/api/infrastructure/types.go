@@ -23,15 +23,15 @@ func AddToScheme(s *runtime.Scheme) error {
 type FKSClusterSpec struct {
 	// bastion, if set, requests a bastion host for access to Machines.
 	// +optional
-	Bastion *Piece `json:"bastion,omitempty"`
+	Bastion *Resource `json:"bastion,omitempty"`
 	// endpoint, if set, requests an endpoint for a control plane whose spec.endpointFrom is Cluster.
 	// By default the control plane creates its own endpoint.
 	// +optional
-	Endpoint *Piece `json:"endpoint,omitempty"`
+	Endpoint *Resource `json:"endpoint,omitempty"`
 }
 
 // Resource requests a cloud infrastructure resource.
-type Piece struct {
+type Resource struct {
 	// id identifies the resource in the cloud. The provider sets it after creation.
 	// +optional
 	// +kubebuilder:validation:MaxLength=128
@@ -156,7 +156,7 @@ const (
 	// ReasonReady: all requested resources exist.
 	ReasonReady = "Ready"
 	// ReasonWaitingForCluster: no Cluster owns the object; reference it in a Cluster's
-	// spec.infrastructureRef.
+	// spec.validateInfrastructureRef.
 	ReasonWaitingForCluster = "WaitingForCluster"
 	// ReasonCloudFailed: a call to the cloud failed and will be retried; see the message for the
 	// error.

@@ -35,23 +35,23 @@ type adapter struct {
 	trigger syncer.Trigger
 	proxied func(class string) (yes, known bool)
 	// enqueueMachines notifies the Machine controllers of a change in the hub.
-	enqueueMembers func(syncer.Key)
-	silent         *silence
-	beside         *beside
-	deletedGroups  syncer.Deletions[syncer.Key]
+	enqueueMachines func(syncer.Key)
+	breaker         *circuitBreaker
+	managers        *managerDetector
+	deletedGroups   syncer.Deletions[syncer.Key]
 }
 
 // NewSource returns the source for a management cluster, and adds its Machine controllers to mgr.
-func NewSource(env *syncer.Env, mgr manager.Manager, members Members) (syncer.Source, error) {
+func NewSource(env *syncer.Env, mgr manager.Manager, setup SetupFunc) (syncer.Source, error) {
 	if env.HubUID == env.ClusterUID {
 		return nil, errIsHub
 	}
-	r := &adapter{Env: env, writer: syncer.NewWriter(env), proxied: env.Defaults.Proxied, silent: newSilence(), beside: newBeside(env.TenantLive, env.Log)}
+	r := &adapter{Env: env, writer: syncer.NewWriter(env), proxied: env.Defaults.Proxied, breaker: newCircuitBreaker(), managers: newManagerDetector(env.TenantLive, env.Log)}
 	r.Loop = syncer.NewLoop[*clusterv1.LoadBalancer, *clusterv1.LoadBalancer]("mirrors", r.writer, r)
 	env.Metrics.Registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "fairlead_agent_paused", Help: "1 if the agent has paused reconciling Machines and Clusters because a Fairlead manager is active in the same management cluster, otherwise 0.",
-	}, r.beside.stands))
-	r.beside.changed = func(ctx context.Context) {
+	}, r.managers.pausedGauge))
+	r.managers.changed = func(ctx context.Context) {
 		all, err := syncer.List[*clusterv1.LoadBalancer](ctx, r.Tenant, &clusterv1.LoadBalancerList{}, client.UnsafeDisableDeepCopy)
 		if err != nil {
 			r.Log.Error("failed to enqueue LoadBalancers after pausing or resuming", "err", err)
@@ -61,10 +61,10 @@ func NewSource(env *syncer.Env, mgr manager.Manager, members Members) (syncer.So
 		}
 	}
 	var err error
-	if r.enqueueMembers, err = members(mgr, r); err != nil {
+	if r.enqueueMachines, err = setup(mgr, r); err != nil {
 		return nil, err
 	}
-	return r, mgr.Add(r.beside)
+	return r, mgr.Add(r.managers)
 }
 
 func (r *adapter) Controllers() []syncer.Controller {
@@ -74,10 +74,10 @@ func (r *adapter) Controllers() []syncer.Controller {
 }
 
 func (r *adapter) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
-	if why, known := r.beside.still(); why != "" {
+	if reason, known := r.managers.pauseReason(); reason != "" {
 		ctx, cancel := context.WithTimeout(ctx, syncer.ReconcileTimeout)
 		defer cancel()
-		return r.standStill(ctx, req.NamespacedName, why, known)
+		return r.reportPaused(ctx, req.NamespacedName, reason, known)
 	}
 	return r.Loop.Reconcile(ctx, req)
 }
@@ -93,7 +93,7 @@ func (*adapter) NewLists() (tenant, hub client.ObjectList) {
 func (r *adapter) Watches() []syncer.Watch {
 	notify := func(keys []syncer.Key) []syncer.Key {
 		for _, key := range keys {
-			r.enqueueMembers(key)
+			r.enqueueMachines(key)
 		}
 		return keys
 	}
@@ -102,10 +102,10 @@ func (r *adapter) Watches() []syncer.Watch {
 		syncer.WatchKind(syncer.Tenant, func(_ context.Context, e syncer.WatchEvent[*v1alpha1.TargetGroup]) []syncer.Key {
 			if key := client.ObjectKeyFromObject(e.Object); e.Type == syncer.Created {
 				r.deletedGroups.Forget(key)
-			} else if e.Type == syncer.Deleted && !moving(e.Object) {
+			} else if e.Type == syncer.Deleted && !isMoving(e.Object) {
 				r.deletedGroups.Add(key)
 			}
-			if of, _, ok := management.Local(e.Object); ok {
+			if of, _, ok := management.ParseLocalGroup(e.Object); ok {
 				return []syncer.Key{of}
 			}
 			return nil
@@ -122,7 +122,7 @@ func (r *adapter) Watches() []syncer.Watch {
 
 // isMoving reports whether an object is moving to another management cluster, whose agent takes
 // over the hub objects.
-func moving(o metav1.Object) bool {
+func isMoving(o metav1.Object) bool {
 	_, ok := o.GetAnnotations()[clusterv1.MoveAnnotation]
 	return ok
 }
@@ -133,16 +133,16 @@ func owns(key syncer.Key, o metav1.Object) bool {
 }
 
 func (*adapter) Observe(e syncer.WatchEvent[*clusterv1.LoadBalancer]) bool {
-	return e.Type == syncer.Deleted && !moving(e.Object)
+	return e.Type == syncer.Deleted && !isMoving(e.Object)
 }
 
 func (*adapter) Decide(l, _ *clusterv1.LoadBalancer) syncer.Action {
 	switch {
-	case l.DeletionTimestamp == nil && management.Mirrored(l):
+	case l.DeletionTimestamp == nil && management.ShouldMirror(l):
 		return syncer.Sync
 	case !controllerutil.ContainsFinalizer(l, clusterv1.MirrorFinalizer):
 		return syncer.Skip
-	case moving(l):
+	case isMoving(l):
 		return syncer.Detach
 	}
 	return syncer.Release
@@ -158,29 +158,29 @@ func (r *adapter) Prepare(ctx context.Context, l, have *clusterv1.LoadBalancer) 
 	if next.Spec.ClassName == "" {
 		next.Spec.ClassName = r.Defaults.Class()
 	}
-	if noted := l.Annotations[clusterv1.HubAnnotation]; r.HubUID != "" && noted != r.HubUID && (noted == "" || r.served(l, have)) {
-		metav1.SetMetaDataAnnotation(&next.ObjectMeta, clusterv1.HubAnnotation, r.HubUID)
+	if recorded := l.Annotations[clusterv1.HubUIDAnnotation]; r.HubUID != "" && recorded != r.HubUID && (recorded == "" || r.isServed(l, have)) {
+		metav1.SetMetaDataAnnotation(&next.ObjectMeta, clusterv1.HubUIDAnnotation, r.HubUID)
 	}
 	if equality.Semantic.DeepEqual(l, next) {
 		return 0, nil
 	}
-	return syncer.CacheTimeout, r.writeHere(ctx, l, next, false)
+	return syncer.CacheTimeout, r.patchLocal(ctx, l, next, false)
 }
 
 func (r *adapter) Desired(ctx context.Context, l, have *clusterv1.LoadBalancer, snapshot *syncer.Snapshot) (set syncer.Objects, report syncer.ReportFunc, err error) {
-	of, want := management.Key(l), management.Want(l, have)
+	of, want := management.Key(l), management.NewDesired(l, have)
 	var problem *diag.Problem
 	report = func(ctx context.Context, res syncer.Result) (time.Duration, error) {
 		if res.Problem != nil {
 			// The hub's status still applies if only a TargetGroup failed.
-			problem, res.InSync = res.Problem, want.Same(have)
+			problem, res.InSync = res.Problem, want.Matches(have)
 			if problem.Reason == clusterv1.ReasonNameConflict {
 				problem.Message += "; rename this LoadBalancer, or ask the hub administrator to delete the conflicting object"
 			}
 		}
 		next := l.DeepCopy()
 		next.Status = management.Status(l, have, res.InSync, fmt.Sprintf("LoadBalancer %s in namespace %s of the hub", management.Name(of), r.Namespace), problem)
-		return 0, r.say(ctx, l, next)
+		return 0, r.updateStatus(ctx, l, next)
 	}
 	classChanged := have != nil && have.Spec.ClassName != l.Spec.ClassName
 	switch proxied, known := r.proxied(l.Spec.ClassName); {
@@ -222,8 +222,8 @@ func (*adapter) ClearStatus(context.Context, *clusterv1.LoadBalancer) error { re
 func (r *adapter) RemoveFinalizer(ctx context.Context, l *clusterv1.LoadBalancer) error {
 	next := l.DeepCopy()
 	controllerutil.RemoveFinalizer(next, clusterv1.MirrorFinalizer)
-	delete(next.Annotations, clusterv1.HubAnnotation)
-	return r.writeHere(ctx, l, next, false)
+	delete(next.Annotations, clusterv1.HubUIDAnnotation)
+	return r.patchLocal(ctx, l, next, false)
 }
 
 func (*adapter) Forget(syncer.Key) {}
@@ -235,23 +235,23 @@ func (*adapter) RetentionEvent(of syncer.Key, until time.Time) syncer.Event {
 }
 
 // isServed reports whether the hub's copy of l is up to date and served by the proxies.
-func (r *adapter) served(l, have *clusterv1.LoadBalancer) bool {
-	want := management.Want(l, have)
-	return want.Same(have) && management.Served(have)
+func (r *adapter) isServed(l, have *clusterv1.LoadBalancer) bool {
+	want := management.NewDesired(l, have)
+	return want.Matches(have) && management.IsProgrammed(have)
 }
 
 // updateStatus patches the status if it changed.
-func (r *adapter) say(ctx context.Context, l, next *clusterv1.LoadBalancer) error {
+func (r *adapter) updateStatus(ctx context.Context, l, next *clusterv1.LoadBalancer) error {
 	if equality.Semantic.DeepEqual(l.Status, next.Status) {
 		return nil
 	}
-	return r.writeHere(ctx, l, next, true)
+	return r.patchLocal(ctx, l, next, true)
 }
 
 // patchLocal patches a LoadBalancer in the management cluster. It uses optimistic locking because
 // the Machine controller also writes to it. Conflict and NotFound errors are ignored, since the
 // change triggers another reconcile.
-func (r *adapter) writeHere(ctx context.Context, l, next *clusterv1.LoadBalancer, status bool) error {
+func (r *adapter) patchLocal(ctx context.Context, l, next *clusterv1.LoadBalancer, status bool) error {
 	patch := client.MergeFromWithOptions(l, client.MergeFromWithOptimisticLock{})
 	var err error
 	if status {

@@ -10,7 +10,7 @@ import (
 )
 
 // Only the hub whose proxies serve a LoadBalancer can confirm that a Machine is drained.
-func TestWhoseWordProves(t *testing.T) {
+func TestUnverifiedReason(t *testing.T) {
 	looked := &clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{ClassName: "edge"}, Status: clusterv1.LoadBalancerStatus{Conditions: []metav1.Condition{{Type: clusterv1.ConditionAccepted, Status: metav1.ConditionTrue}}}}
 	other := looked.DeepCopy()
 	other.Spec.ClassName = "service"
@@ -28,21 +28,21 @@ func TestWhoseWordProves(t *testing.T) {
 		"no LoadBalancer in the hub": {"one", "one", nil, false},
 		"not reconciled yet":         {"one", "one", &clusterv1.LoadBalancer{}, false},
 	} {
-		l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{clusterv1.HubAnnotation: c.noted}}}
-		if why := (&adapter{Env: &syncer.Env{HubUID: c.is}, proxied: proxied}).unproven(l, c.have); (why == "") != c.proves {
-			t.Errorf("%s: %q", name, why)
+		l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{clusterv1.HubUIDAnnotation: c.noted}}}
+		if reason := (&adapter{Env: &syncer.Env{HubUID: c.is}, proxied: proxied}).unverifiedReason(l, c.have); (reason == "") != c.proves {
+			t.Errorf("%s: %q", name, reason)
 		}
 	}
 }
 
-func TestNoHubMirrorsToItself(t *testing.T) {
+func TestNewSourceRejectsHubCluster(t *testing.T) {
 	if _, err := NewSource(&syncer.Env{ClusterUID: "a", HubUID: "a"}, nil, nil); !errors.Is(err, errIsHub) {
 		t.Error(err)
 	}
 }
 
 // Moving a LoadBalancer to another management cluster must not delete it from the hub.
-func TestWhatMovesWasDeletedByNobody(t *testing.T) {
+func TestMoveIsNotDeletion(t *testing.T) {
 	for name, c := range map[string]struct {
 		annotations map[string]string
 		deleted     bool

@@ -9,43 +9,43 @@ import (
 
 // breakerCooldown is how long requests to the hub are blocked after a timeout. It is shorter than
 // the callers' requeue interval.
-const silentFor = 3 * time.Second
+const breakerCooldown = 3 * time.Second
 
 // circuitBreaker keeps workers from blocking on an unresponsive hub. After breakerCooldown it
 // allows one trial request at a time. It is safe for concurrent use.
-type silence struct {
+type circuitBreaker struct {
 	now func() time.Time
 
-	mu     sync.Mutex
-	until  time.Time // zero while the breaker is closed
-	asking bool      // a trial request is in flight
+	mu        sync.Mutex
+	openUntil time.Time // zero while the breaker is closed
+	probing   bool      // a trial request is in flight
 }
 
-func newSilence() *silence { return &silence{now: time.Now} }
+func newCircuitBreaker() *circuitBreaker { return &circuitBreaker{now: time.Now} }
 
 // allow reports whether a request may be sent. If so, the caller must call record afterward.
-func (s *silence) breaks() bool {
+func (s *circuitBreaker) allow() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case s.until.IsZero():
+	case s.openUntil.IsZero():
 		return true
-	case s.asking || s.now().Before(s.until):
+	case s.probing || s.now().Before(s.openUntil):
 		return false
 	}
-	s.asking = true
+	s.probing = true
 	return true
 }
 
 // record updates the breaker after a request. ctxErr is the error of the request's context.
-func (s *silence) heard(end error) {
+func (s *circuitBreaker) record(ctxErr error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.asking = false
+	s.probing = false
 	switch {
-	case errors.Is(end, context.DeadlineExceeded):
-		s.until = s.now().Add(silentFor)
-	case end == nil: // the request succeeded or failed quickly
-		s.until = time.Time{}
+	case errors.Is(ctxErr, context.DeadlineExceeded):
+		s.openUntil = s.now().Add(breakerCooldown)
+	case ctxErr == nil: // the request succeeded or failed quickly
+		s.openUntil = time.Time{}
 	}
 }

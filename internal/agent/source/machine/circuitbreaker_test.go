@@ -22,7 +22,7 @@ import (
 
 // While the hub hangs, each worker times out at most once, and then one trial request is sent per
 // cooldown. Requests resume when the hub recovers.
-func TestASilentHubIsAskedForOneOfMany(t *testing.T) {
+func TestCircuitBreakerLimitsHubRequests(t *testing.T) {
 	var hangs atomic.Bool
 	var asked atomic.Int32
 	hangs.Store(true)
@@ -48,7 +48,7 @@ func TestASilentHubIsAskedForOneOfMany(t *testing.T) {
 		t.Fatal(err)
 	}
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	r := &adapter{Env: &syncer.Env{HubLive: live, Namespace: "mgmt"}, silent: &silence{now: func() time.Time { return now }}}
+	r := &adapter{Env: &syncer.Env{HubLive: live, Namespace: "mgmt"}, breaker: &circuitBreaker{now: func() time.Time { return now }}}
 	const clusters, askers = 200, 4
 	round := func(want string, most int32) {
 		t.Helper()
@@ -63,7 +63,7 @@ func TestASilentHubIsAskedForOneOfMany(t *testing.T) {
 			all.Go(func() {
 				for l := range waiting {
 					ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-					if got := r.Unsure(ctx, l); !strings.Contains(got, want) {
+					if got := r.VerifyStatus(ctx, l); !strings.Contains(got, want) {
 						t.Errorf("got %q, want it to contain %q", got, want)
 					}
 					cancel()
@@ -77,31 +77,31 @@ func TestASilentHubIsAskedForOneOfMany(t *testing.T) {
 	}
 	round("is unreachable", askers)
 	round("is unreachable", 0)
-	now = now.Add(silentFor)
+	now = now.Add(breakerCooldown)
 	round("is unreachable", 1)
 	hangs.Store(false)
-	now = now.Add(silentFor)
+	now = now.Add(breakerCooldown)
 	round("", clusters)
 	round("hasn't got it", clusters)
 }
 
-func TestWhoeverEndsHasFoundOutNothing(t *testing.T) {
+func TestCircuitBreakerIgnoresCanceledRequest(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	s := &silence{now: func() time.Time { return now }}
-	s.heard(context.DeadlineExceeded)
-	if s.breaks() {
+	s := &circuitBreaker{now: func() time.Time { return now }}
+	s.record(context.DeadlineExceeded)
+	if s.allow() {
 		t.Error("request allowed during the cooldown")
 	}
-	now = now.Add(silentFor)
-	if !s.breaks() || s.breaks() {
+	now = now.Add(breakerCooldown)
+	if !s.allow() || s.allow() {
 		t.Error("want exactly one trial request after the cooldown")
 	}
-	if s.heard(context.Canceled); !s.breaks() {
+	if s.record(context.Canceled); !s.allow() {
 		t.Error("no trial request allowed after a canceled one")
 	}
-	s.heard(nil)
+	s.record(nil)
 	for range 2 {
-		if !s.breaks() {
+		if !s.allow() {
 			t.Error("request blocked after a success")
 		}
 	}

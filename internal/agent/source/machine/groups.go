@@ -15,14 +15,14 @@ import (
 )
 
 // localGroups returns a LoadBalancer's Machine TargetGroups in the management cluster, by index.
-func (r *adapter) local(ctx context.Context, of types.NamespacedName) (map[int]*v1alpha1.TargetGroup, error) {
+func (r *adapter) localGroups(ctx context.Context, of types.NamespacedName) (map[int]*v1alpha1.TargetGroup, error) {
 	list := &v1alpha1.TargetGroupList{}
-	if err := r.Tenant.List(ctx, list, client.InNamespace(of.Namespace), client.MatchingLabels{v1alpha1.LabelFor: of.Name}); err != nil {
+	if err := r.Tenant.List(ctx, list, client.InNamespace(of.Namespace), client.MatchingLabels{v1alpha1.LabelLoadBalancerName: of.Name}); err != nil {
 		return nil, fmt.Errorf("listing TargetGroups: %w", err)
 	}
 	out := map[int]*v1alpha1.TargetGroup{}
 	for i := range list.Items {
-		if for_, n, ok := management.Local(&list.Items[i]); ok && for_ == of {
+		if owner, n, ok := management.ParseLocalGroup(&list.Items[i]); ok && owner == of {
 			out[n] = &list.Items[i]
 		}
 	}
@@ -40,7 +40,7 @@ func (r *adapter) hubGroups(ctx context.Context, of syncer.Key, snapshot *syncer
 	}
 	groups := map[int]*v1alpha1.TargetGroup{}
 	for i := range list.Items {
-		if n, ok := management.NumberOf(name, list.Items[i].Name); ok {
+		if n, ok := management.GroupNumber(name, list.Items[i].Name); ok {
 			groups[n] = &list.Items[i]
 		}
 	}
@@ -59,7 +59,7 @@ func (r *adapter) Dependencies(ctx context.Context, of syncer.Key) (objects []cl
 
 // groups returns the desired hub copies of a LoadBalancer's TargetGroups.
 func (r *adapter) groups(ctx context.Context, of syncer.Key, snapshot *syncer.Snapshot) (set syncer.Objects, err error) {
-	local, err := r.local(ctx, of)
+	local, err := r.localGroups(ctx, of)
 	if err != nil {
 		return set, err
 	}
@@ -73,24 +73,24 @@ func (r *adapter) groups(ctx context.Context, of syncer.Key, snapshot *syncer.Sn
 			Local: local[n], Hub: hub[n], Now: time.Now(),
 			Deleted: r.deletedGroups.Has(syncer.Key{Namespace: of.Namespace, Name: machines.GroupName(of.Name, n)}),
 		}
-		targets, until := management.Follow(p)
+		targets, until := management.DesiredTargets(p)
 		// The lock keeps a former leader from restoring a target that the new leader has drained.
 		change := syncer.Change{Current: p.Hub, Serial: true, Locked: true}
 		// A locked write keeps other annotations, so retained targets keep their origin's UID and generation.
 		annotations := map[string]string{v1alpha1.AnnotationOrigin: management.OriginOf(of)}
 		if !until.IsZero() {
-			annotations[v1alpha1.AnnotationHeldUntil] = until.UTC().Format(time.RFC3339)
+			annotations[v1alpha1.AnnotationRetainUntil] = until.UTC().Format(time.RFC3339)
 			set.RequeueAfter = syncer.Soonest(set.RequeueAfter, min(time.Until(until), syncer.RetentionPollInterval))
-			if p.Hub.Annotations[v1alpha1.AnnotationHeldUntil] == "" {
+			if p.Hub.Annotations[v1alpha1.AnnotationRetainUntil] == "" {
 				change.AfterWrite = func() {
 					r.Log.Warn("retaining missing targets because no removal was observed", "loadbalancer", of, "targetgroup", p.Hub.Name, "until", until)
 				}
 			}
 		} else if p.Local != nil {
-			annotations = p.Says(management.OriginOf(of))
+			annotations = p.HubAnnotations(management.OriginOf(of))
 		}
 		// Never delete a group with another origin. The writer reports it as a name conflict.
-		if !p.Spare(targets) || !owns(of, p.Hub) {
+		if !p.CanDeleteHub(targets) || !owns(of, p.Hub) {
 			change.Desired = syncer.TargetGroup(management.GroupName(name, n), management.Labels(name), annotations, v1alpha1.TargetGroupSpec{Targets: targets})
 		}
 		set.Dependencies = append(set.Dependencies, change)

@@ -20,32 +20,32 @@ import (
 type Hub interface {
 	// VerifyStatus verifies the status of l against the hub. It returns the reason why the status may be
 	// stale, or "" if it is current.
-	Unsure(ctx context.Context, l *clusterv1.LoadBalancer) string
+	VerifyStatus(ctx context.Context, l *clusterv1.LoadBalancer) string
 	// PauseReason returns the reason why writes to the management cluster are paused, or "" if they are
 	// not.
-	Still() string
+	PauseReason() string
 	// ObserveTargets returns a function that looks up the hub's state of each target in g by index. since
 	// returns the generation of g in which a target last changed.
-	Sees(ctx context.Context, g *v1alpha1.TargetGroup, since func(*v1alpha1.Target) int64) (func(at int) lifecycle.Sight, error)
+	ObserveTargets(ctx context.Context, g *v1alpha1.TargetGroup, since func(*v1alpha1.Target) int64) (func(at int) lifecycle.TargetObservation, error)
 }
 
 // SetupFunc adds the Machine and Cluster controllers to mgr. It returns a function that enqueues a
 // LoadBalancer in them.
-type Members func(mgr manager.Manager, hub Hub) (wake func(types.NamespacedName), err error)
+type SetupFunc func(mgr manager.Manager, hub Hub) (wake func(types.NamespacedName), err error)
 
 // hubReadTimeout limits a read from the hub's API server, or from a cache that has not synced yet.
-const hubRead = 2 * time.Second
+const hubReadTimeout = 2 * time.Second
 
 // unverifiedReason returns why the hub cannot be trusted to confirm that a Machine is drained, or
 // "" if it can. have is the hub's copy of l, or nil if there is none.
-func (r *adapter) unproven(l, have *clusterv1.LoadBalancer) string {
-	if !management.Known(have) {
+func (r *adapter) unverifiedReason(l, have *clusterv1.LoadBalancer) string {
+	if !management.IsReconciled(have) {
 		return "the manager in the hub has not reconciled the LoadBalancer yet"
 	}
 	if yes, _ := r.proxied(have.Spec.ClassName); !yes {
 		return fmt.Sprintf("LoadBalancerClass %q is unknown or does not use Fairlead proxies, so draining cannot be confirmed", have.Spec.ClassName)
 	}
-	if noted := l.Annotations[clusterv1.HubAnnotation]; r.HubUID != "" && noted != r.HubUID {
+	if recorded := l.Annotations[clusterv1.HubUIDAnnotation]; r.HubUID != "" && recorded != r.HubUID {
 		return "the hub was replaced, and its proxies do not serve this LoadBalancer yet"
 	}
 	return ""
@@ -53,25 +53,25 @@ func (r *adapter) unproven(l, have *clusterv1.LoadBalancer) string {
 
 // VerifyStatus implements Hub. It bypasses the cache, which is stale if the hub is unreachable or was
 // replaced.
-func (r *adapter) Unsure(ctx context.Context, l *clusterv1.LoadBalancer) string {
+func (r *adapter) VerifyStatus(ctx context.Context, l *clusterv1.LoadBalancer) string {
 	// The message omits the error because each change to the condition triggers another reconcile.
-	const away = "the hub is unreachable and the agent is retrying; see the LoadBalancer's Mirrored condition for the cause"
-	if !r.silent.breaks() {
-		return away
+	const unreachable = "the hub is unreachable and the agent is retrying; see the LoadBalancer's Mirrored condition for the cause"
+	if !r.breaker.allow() {
+		return unreachable
 	}
-	soon, cancel := context.WithTimeout(ctx, hubRead)
+	readCtx, cancel := context.WithTimeout(ctx, hubReadTimeout)
 	defer cancel()
-	have, err := r.loadBalancer(soon, management.Key(l), r.HubLive)
-	r.silent.heard(soon.Err())
+	have, err := r.loadBalancer(readCtx, management.Key(l), r.HubLive)
+	r.breaker.record(readCtx.Err())
 	if err != nil {
-		return away
+		return unreachable
 	}
-	return management.Unsure(l, have, r.HubUID)
+	return management.UnverifiedReason(l, have, r.HubUID)
 }
 
 // ObserveTargets implements Hub.
-func (r *adapter) Sees(ctx context.Context, g *v1alpha1.TargetGroup, since func(*v1alpha1.Target) int64) (func(at int) lifecycle.Sight, error) {
-	of, n, ok := management.Local(g)
+func (r *adapter) ObserveTargets(ctx context.Context, g *v1alpha1.TargetGroup, since func(*v1alpha1.Target) int64) (func(at int) lifecycle.TargetObservation, error) {
+	of, n, ok := management.ParseLocalGroup(g)
 	if !ok {
 		return nil, fmt.Errorf("TargetGroup %s/%s was not generated from Machines", g.Namespace, g.Name)
 	}
@@ -80,26 +80,26 @@ func (r *adapter) Sees(ctx context.Context, g *v1alpha1.TargetGroup, since func(
 		return nil, fmt.Errorf("reading LoadBalancer %s: %w", of, err)
 	}
 	// Time out if the hub cache has not synced, so that the caller can continue with its other work.
-	soon, cancel := context.WithTimeout(ctx, hubRead)
+	readCtx, cancel := context.WithTimeout(ctx, hubReadTimeout)
 	defer cancel()
-	have, in, err := r.inHub(soon, of, n)
+	have, in, err := r.hubCopies(readCtx, of, n)
 	if err != nil {
-		if ctx.Err() != nil || soon.Err() == nil {
+		if ctx.Err() != nil || readCtx.Err() == nil {
 			return nil, err
 		}
-		return func(int) lifecycle.Sight {
-			return lifecycle.Sight{By: management.By, Waits: "the agent has not been able to read from the hub yet"}
+		return func(int) lifecycle.TargetObservation {
+			return lifecycle.TargetObservation{Observer: management.ObserverName, WaitReason: "the agent has not been able to read from the hub yet"}
 		}, nil
 	}
-	unproven := r.unproven(l, have)
-	return func(at int) lifecycle.Sight {
-		return management.See(g, at, in, since(&g.Spec.Targets[at]), unproven)
+	unverified := r.unverifiedReason(l, have)
+	return func(at int) lifecycle.TargetObservation {
+		return management.Observe(g, at, in, since(&g.Spec.Targets[at]), unverified)
 	}, nil
 }
 
 // hubCopies returns the hub's copies of a LoadBalancer and of one of its TargetGroups. Either may
 // be nil.
-func (r *adapter) inHub(ctx context.Context, of syncer.Key, number int) (*clusterv1.LoadBalancer, *v1alpha1.TargetGroup, error) {
+func (r *adapter) hubCopies(ctx context.Context, of syncer.Key, number int) (*clusterv1.LoadBalancer, *v1alpha1.TargetGroup, error) {
 	have, err := r.loadBalancer(ctx, of, r.Hub)
 	if err != nil {
 		return nil, nil, err

@@ -20,71 +20,71 @@ import (
 
 // managerPollInterval is how often the agent reads the manager's Lease and requeues paused
 // LoadBalancers.
-const besideLook = 5 * time.Second
+const managerPollInterval = 5 * time.Second
 
 // managerDetector detects a Fairlead manager in the management cluster. It would reconcile the same
 // Machines and Clusters, so the agent pauses its --management controllers while one is active.
 //
 // Lease expiry is measured on the local clock, except that the first read trusts the Lease's
 // renewTime. It is safe for concurrent use.
-type beside struct {
+type managerDetector struct {
 	tenant client.Reader // uncached
 	// changed is called after the first poll and whenever the active manager changes.
 	changed func(context.Context)
 	log     *slog.Logger
 	now     func() time.Time
 
-	mu     sync.Mutex
-	seen   *ack.Liveness
-	leader string // empty if no manager is active
-	looked bool
-	hidden bool // a Forbidden error was already logged
+	mu        sync.Mutex
+	liveness  *ack.Liveness
+	leader    string // empty if no manager is active
+	polled    bool
+	forbidden bool // a Forbidden error was already logged
 }
 
-func newBeside(tenant client.Reader, log *slog.Logger) *beside {
-	return &beside{tenant: tenant, changed: func(context.Context) {}, log: log, now: time.Now, seen: ack.NewLiveness()}
+func newManagerDetector(tenant client.Reader, log *slog.Logger) *managerDetector {
+	return &managerDetector{tenant: tenant, changed: func(context.Context) {}, log: log, now: time.Now, liveness: ack.NewLiveness()}
 }
 
 // Start polls the manager's Lease until ctx is done.
-func (b *beside) Start(ctx context.Context) error {
+func (b *managerDetector) Start(ctx context.Context) error {
 	for {
-		if b.look(ctx) {
+		if b.poll(ctx) {
 			b.changed(ctx)
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(besideLook):
+		case <-time.After(managerPollInterval):
 		}
 	}
 }
 
 // poll reads the Lease and reports whether the state changed. A transient error keeps the previous
 // state.
-func (b *beside) look(ctx context.Context) (changed bool) {
-	soon, cancel := context.WithTimeout(ctx, besideLook)
+func (b *managerDetector) poll(ctx context.Context) (changed bool) {
+	readCtx, cancel := context.WithTimeout(ctx, managerPollInterval)
 	defer cancel()
 	l := &coordinationv1.Lease{}
-	err := b.tenant.Get(soon, types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: v1alpha1.ManagerLease}, l)
+	err := b.tenant.Get(readCtx, types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: v1alpha1.ManagerLease}, l)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	was, looked := b.leader, b.looked
+	was, looked := b.leader, b.polled
 	switch {
 	case apierrors.IsNotFound(err):
-		b.seen.Forget(v1alpha1.ManagerLease)
-		b.leader, b.hidden = "", false
+		b.liveness.Forget(v1alpha1.ManagerLease)
+		b.leader, b.forbidden = "", false
 	case apierrors.IsForbidden(err):
-		if !b.hidden {
+		if !b.forbidden {
 			b.log.Error("cannot check for a conflicting Fairlead manager because reading its Lease is forbidden; apply config/rbac/management", "err", err)
 		}
-		b.leader, b.hidden = "", true
+		b.leader, b.forbidden = "", true
 	case err != nil:
 		b.log.Debug("failed to check for a conflicting Fairlead manager", "err", err)
 		return false
 	default:
-		b.leader, b.hidden = b.leads(l), false
+		b.leader, b.forbidden = b.activeLeader(l), false
 	}
-	b.looked = true
+	b.polled = true
 	switch {
 	case b.leader != "" && was == "":
 		b.log.Error("pausing reconciliation of Machines and Clusters because a Fairlead manager is active in this management cluster", "manager", b.leader)
@@ -95,20 +95,20 @@ func (b *beside) look(ctx context.Context) (changed bool) {
 }
 
 // activeLeader returns the holder of l, or "" if the Lease is released or expired.
-func (b *beside) leads(l *coordinationv1.Lease) string {
+func (b *managerDetector) activeLeader(l *coordinationv1.Lease) string {
 	if l.Spec.RenewTime == nil || l.Spec.HolderIdentity == nil || *l.Spec.HolderIdentity == "" {
-		b.seen.Forget(v1alpha1.ManagerLease)
+		b.liveness.Forget(v1alpha1.ManagerLease)
 		return ""
 	}
 	now, renewal := b.now(), l.Spec.RenewTime.Time
-	word := renewal.UTC().Format(time.RFC3339Nano)
+	renewTime := renewal.UTC().Format(time.RFC3339Nano)
 	first := now
 	if renewal.Before(now) {
 		first = renewal
 	}
-	b.seen.List(v1alpha1.ManagerLease, word, first)
-	b.seen.See(v1alpha1.ManagerLease, word, now)
-	if !b.seen.Live(v1alpha1.ManagerLease, now) {
+	b.liveness.ObserveInitial(v1alpha1.ManagerLease, renewTime, first)
+	b.liveness.Observe(v1alpha1.ManagerLease, renewTime, now)
+	if !b.liveness.Live(v1alpha1.ManagerLease, now) {
 		return ""
 	}
 	return *l.Spec.HolderIdentity
@@ -116,11 +116,11 @@ func (b *beside) leads(l *coordinationv1.Lease) string {
 
 // pauseReason returns why writes to the management cluster are paused, or "" if they are not. known
 // is false until the first successful poll.
-func (b *beside) still() (why string, known bool) {
+func (b *managerDetector) pauseReason() (reason string, known bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
-	case !b.looked:
+	case !b.polled:
 		return "the agent has not yet checked for a conflicting Fairlead manager in this management cluster", false
 	case b.leader != "":
 		return fmt.Sprintf("the agent is paused because Fairlead manager %s is active in this management cluster and reconciles the same Machines and Clusters; remove the manager, or use this cluster as the hub and run the agent without --management", b.leader), true
@@ -129,7 +129,7 @@ func (b *beside) still() (why string, known bool) {
 }
 
 // pausedGauge returns 1 while a manager is active, and 0 otherwise.
-func (b *beside) stands() float64 {
+func (b *managerDetector) pausedGauge() float64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.leader != "" {
@@ -140,27 +140,27 @@ func (b *beside) stands() float64 {
 
 // reportPaused sets the pause reason, once known, in a LoadBalancer's conditions and changes
 // nothing else. Resync still repopulates a restored hub while the agent is paused.
-func (r *adapter) standStill(ctx context.Context, of types.NamespacedName, why string, known bool) (reconcile.Result, error) {
+func (r *adapter) reportPaused(ctx context.Context, of types.NamespacedName, reason string, known bool) (reconcile.Result, error) {
 	if !known {
-		return reconcile.Result{RequeueAfter: besideLook / 5}, nil
+		return reconcile.Result{RequeueAfter: managerPollInterval / 5}, nil
 	}
-	again := reconcile.Result{RequeueAfter: besideLook}
+	again := reconcile.Result{RequeueAfter: managerPollInterval}
 	l := &clusterv1.LoadBalancer{}
 	if err := r.Tenant.Get(ctx, of, l); apierrors.IsNotFound(err) {
 		return again, nil
 	} else if err != nil {
 		return reconcile.Result{}, fmt.Errorf("reading LoadBalancer: %w", err)
 	}
-	if l.DeletionTimestamp != nil || !management.Mirrored(l) {
+	if l.DeletionTimestamp != nil || !management.ShouldMirror(l) {
 		return again, nil
 	}
 	next := l.DeepCopy()
-	next.Status.Conditions = management.StandsStill(l, why)
-	return again, r.say(ctx, l, next)
+	next.Status.Conditions = management.PausedConditions(l, reason)
+	return again, r.updateStatus(ctx, l, next)
 }
 
 // PauseReason implements Hub.
-func (r *adapter) Still() string {
-	why, _ := r.beside.still()
-	return why
+func (r *adapter) PauseReason() string {
+	reason, _ := r.managers.pauseReason()
+	return reason
 }

@@ -38,7 +38,7 @@ func (r *leaseReader) Get(_ context.Context, _ client.ObjectKey, o client.Object
 }
 
 // A manager counts as active while it renews its Lease, regardless of clock skew.
-func TestAManagerBesideIsSeenByItsLease(t *testing.T) {
+func TestManagerDetectorFollowsLease(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	held := func(by string, at time.Time) *leaseReader {
 		renewed := metav1.NewMicroTime(at)
@@ -46,7 +46,7 @@ func TestAManagerBesideIsSeenByItsLease(t *testing.T) {
 	}
 	none := &leaseReader{err: apierrors.NewNotFound(coordinationv1.Resource("leases"), v1alpha1.ManagerLease)}
 	hidden := &leaseReader{err: apierrors.NewForbidden(coordinationv1.Resource("leases"), v1alpha1.ManagerLease, nil)}
-	away := &leaseReader{err: errors.New("unreachable")}
+	unreachable := &leaseReader{err: errors.New("unreachable")}
 	early := now.Add(-time.Hour)
 	type step struct {
 		after   time.Duration
@@ -55,46 +55,46 @@ func TestAManagerBesideIsSeenByItsLease(t *testing.T) {
 		changed bool
 	}
 	for name, steps := range map[string][]step{
-		"none":                      {{0, none, false, true}, {besideLook, none, false, false}},
-		"Lease deleted":             {{0, held("m", now), true, true}, {besideLook, held("m", now.Add(time.Second)), true, false}, {besideLook, none, false, true}},
-		"Lease released":            {{0, held("m", now), true, true}, {besideLook, held("", now), false, true}},
-		"Lease expires":             {{0, held("m", now), true, true}, {ack.Silence - 1, held("m", now), true, false}, {1, held("m", now), false, true}},
-		"Lease already expired":     {{0, held("m", early), false, true}, {besideLook, held("m", early), false, false}},
-		"manager's clock is behind": {{0, held("m", early), false, true}, {besideLook, held("m", early.Add(time.Second)), true, true}},
-		"manager's clock is ahead":  {{0, held("m", now.Add(time.Hour)), true, true}, {ack.Silence, held("m", now.Add(time.Hour)), false, true}},
-		"later read fails":          {{0, held("m", now), true, true}, {2 * ack.Silence, away, true, false}, {1, none, false, true}},
-		"first read fails":          {{0, away, true, false}, {1, away, true, false}, {1, none, false, true}},
+		"none":                      {{0, none, false, true}, {managerPollInterval, none, false, false}},
+		"Lease deleted":             {{0, held("m", now), true, true}, {managerPollInterval, held("m", now.Add(time.Second)), true, false}, {managerPollInterval, none, false, true}},
+		"Lease released":            {{0, held("m", now), true, true}, {managerPollInterval, held("", now), false, true}},
+		"Lease expires":             {{0, held("m", now), true, true}, {ack.LeaseTimeout - 1, held("m", now), true, false}, {1, held("m", now), false, true}},
+		"Lease already expired":     {{0, held("m", early), false, true}, {managerPollInterval, held("m", early), false, false}},
+		"manager's clock is behind": {{0, held("m", early), false, true}, {managerPollInterval, held("m", early.Add(time.Second)), true, true}},
+		"manager's clock is ahead":  {{0, held("m", now.Add(time.Hour)), true, true}, {ack.LeaseTimeout, held("m", now.Add(time.Hour)), false, true}},
+		"later read fails":          {{0, held("m", now), true, true}, {2 * ack.LeaseTimeout, unreachable, true, false}, {1, none, false, true}},
+		"first read fails":          {{0, unreachable, true, false}, {1, unreachable, true, false}, {1, none, false, true}},
 		"read forbidden":            {{0, hidden, false, true}, {1, hidden, false, false}},
 		"leader changes":            {{0, held("m", now), true, true}, {1, held("n", now.Add(time.Second)), true, true}},
 	} {
 		at := now
-		b := newBeside(nil, slog.New(slog.DiscardHandler))
+		b := newManagerDetector(nil, slog.New(slog.DiscardHandler))
 		b.now = func() time.Time { return at }
 		for i, s := range steps {
 			at, b.tenant = at.Add(s.after), s.is
-			changed := b.look(t.Context())
-			if why, _ := b.still(); (why != "") != s.still || changed != s.changed {
-				t.Errorf("%s, step %d: %q, changed %v", name, i, why, changed)
+			changed := b.poll(t.Context())
+			if reason, _ := b.pauseReason(); (reason != "") != s.still || changed != s.changed {
+				t.Errorf("%s, step %d: %q, changed %v", name, i, reason, changed)
 			}
 		}
 	}
 }
 
 // While a manager is active, the agent sets the paused condition once and does not contact the hub.
-func TestBesideAManagerNothingIsMirrored(t *testing.T) {
+func TestActiveManagerPausesMirroring(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := clusterv1.AddToScheme(scheme); err != nil {
 		t.Fatal(err)
 	}
 	l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "clusters", Name: "api", Generation: 3}, Spec: clusterv1.LoadBalancerSpec{ClusterName: "prod"}}
 	here := fake.NewClientBuilder().WithScheme(scheme).WithStatusSubresource(l).WithObjects(l).Build()
-	b := newBeside(nil, slog.New(slog.DiscardHandler))
-	r := &adapter{Env: &syncer.Env{Tenant: here, Log: b.log, Metrics: syncer.NewMetrics("mgmt")}, beside: b} // any hub access panics on the nil client
+	b := newManagerDetector(nil, slog.New(slog.DiscardHandler))
+	r := &adapter{Env: &syncer.Env{Tenant: here, Log: b.log, Metrics: syncer.NewMetrics("mgmt")}, managers: b} // any hub access panics on the nil client
 	is := &clusterv1.LoadBalancer{}
 	look := func() *metav1.Condition {
 		t.Helper()
 		again, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: types.NamespacedName{Namespace: "clusters", Name: "api"}})
-		if err != nil || again.RequeueAfter <= 0 || again.RequeueAfter > besideLook {
+		if err != nil || again.RequeueAfter <= 0 || again.RequeueAfter > managerPollInterval {
 			t.Fatalf("%+v, %v", again, err)
 		}
 		if err := here.Get(t.Context(), client.ObjectKeyFromObject(l), is); err != nil {
@@ -105,7 +105,7 @@ func TestBesideAManagerNothingIsMirrored(t *testing.T) {
 	if c := look(); c != nil || len(is.Finalizers) > 0 {
 		t.Errorf("got condition %+v before the first poll, want none", c)
 	}
-	b.looked, b.leader = true, "m"
+	b.polled, b.leader = true, "m"
 	c := look()
 	if c == nil || c.Status != metav1.ConditionFalse || c.Reason != clusterv1.ReasonReconciliationPaused || c.ObservedGeneration != 3 || len(is.Finalizers) > 0 {
 		t.Errorf("got condition %+v, want ReconciliationPaused", c)

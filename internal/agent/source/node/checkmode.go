@@ -8,21 +8,21 @@ import (
 )
 
 // CheckMode selects the health check for Nodes.
-type Way string
+type CheckMode string
 
 const (
 	// ByHealthz checks kube-proxy's health endpoint, which starts failing before the Node goes away.
-	ByHealthz Way = "Healthz"
+	ByHealthz CheckMode = "Healthz"
 	// ByPort connects to each TCP node port, for clusters without kube-proxy. UDP and SCTP ports are
 	// not checked.
-	ByPort Way = "Port"
+	ByPort CheckMode = "Port"
 )
 
 // noKubeProxy explains the ByPort mode to users.
 const noKubeProxy = "no Node listens on kube-proxy's health port 10256, so health checks connect to each TCP node port instead; UDP and SCTP ports are not checked"
 
 // check returns the health check for the mode. A check without a port uses the traffic port.
-func (w Way) check() *clusterv1.HealthCheck {
+func (w CheckMode) check() *clusterv1.HealthCheck {
 	if w == ByPort {
 		return &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}
 	}
@@ -31,7 +31,7 @@ func (w Way) check() *clusterv1.HealthCheck {
 
 // Reason returns the value of the tcp-health-check-fallback annotation, or "" if the mode needs
 // none.
-func (w Way) Reason() string {
+func (w CheckMode) Reason() string {
 	if w == ByPort {
 		return noKubeProxy
 	}
@@ -40,7 +40,7 @@ func (w Way) Reason() string {
 
 // CheckModeOf returns the mode of the Node TargetGroup with the lowest index. The default is
 // ByHealthz.
-func WayOf(groups []*v1alpha1.TargetGroup) Way {
+func CheckModeOf(groups []*v1alpha1.TargetGroup) CheckMode {
 	first, lowest := ByHealthz, -1
 	for _, g := range groups {
 		index, ok := Index(g.Name)
@@ -48,7 +48,7 @@ func WayOf(groups []*v1alpha1.TargetGroup) Way {
 			continue
 		}
 		first, lowest = ByHealthz, index
-		if g.CheckedByPort() != "" {
+		if g.TCPFallbackReason() != "" {
 			first = ByPort
 		}
 	}
@@ -56,39 +56,39 @@ func WayOf(groups []*v1alpha1.TargetGroup) Way {
 }
 
 // ProbeResult is the result of probing kube-proxy's health endpoint on a Node.
-type Answer int
+type ProbeResult int
 
 const (
 	// NoResponse means that the probe timed out or the Node is unreachable. It is inconclusive.
-	Silent Answer = iota
+	NoResponse ProbeResult = iota
 	// ConnectionRefused means that no process listens on the port.
-	Refused
+	ConnectionRefused
 	// Unhealthy means that the endpoint returned an error status.
-	Sick
+	Unhealthy
 	// Healthy means that the endpoint returned a 2xx or 3xx status.
-	Well
+	Healthy
 )
 
 // ProbeAddresses returns the addresses of the non-draining Nodes to probe. It skips NotReady and
 // missing Nodes unless there are no others, because a dead Node never responds and would block a
 // mode change.
-func Asked(groups []*v1alpha1.TargetGroup, held func(uid string) bool) []string {
-	var sound, others []string
+func ProbeAddresses(groups []*v1alpha1.TargetGroup, retained func(uid string) bool) []string {
+	var preferred, others []string
 	for _, g := range groups {
 		for i := range g.Spec.Targets {
 			t := &g.Spec.Targets[i]
-			address := t.ServedAddress()
+			address := t.PrimaryAddress()
 			switch {
-			case address == "" || g.Drains(i):
-			case t.Ready != nil && !*t.Ready || held(t.UID):
+			case address == "" || g.IsDraining(i):
+			case t.Ready != nil && !*t.Ready || retained(t.UID):
 				others = append(others, address)
 			default:
-				sound = append(sound, address)
+				preferred = append(preferred, address)
 			}
 		}
 	}
-	if len(sound) > 0 {
-		return sound
+	if len(preferred) > 0 {
+		return preferred
 	}
 	return others
 }
@@ -96,54 +96,54 @@ func Asked(groups []*v1alpha1.TargetGroup, held func(uid string) bool) []string 
 // The mode changes after SwitchThreshold consecutive probe rounds favor a change. These rounds are
 // ConfirmInterval apart. Otherwise, rounds are ProbeInterval apart.
 const (
-	Rounds = 3
-	Pause  = 10 * time.Second
-	Rest   = 30 * time.Second
+	SwitchThreshold = 3
+	ConfirmInterval = 10 * time.Second
+	ProbeInterval   = 30 * time.Second
 )
 
 // ModeSelector chooses the CheckMode from consecutive rounds of probes. The zero value is ready to
 // use.
-type Checking struct {
+type ModeSelector struct {
 	agreed int       // consecutive rounds that favored a change
 	next   time.Time // earliest start of the next round
 }
 
 // Wait returns the time until the next round, or 0 if it is due.
-func (c *Checking) Wait(now time.Time) time.Duration { return max(0, c.next.Sub(now)) }
+func (c *ModeSelector) Wait(now time.Time) time.Duration { return max(0, c.next.Sub(now)) }
 
 // Reset discards the results of earlier rounds, but keeps the time of the next round.
-func (c *Checking) Forget() { c.agreed = 0 }
+func (c *ModeSelector) Reset() { c.agreed = 0 }
 
 // ShouldSwitch reports whether the probe results favor changing the mode. Switching to ByPort
 // requires that all Nodes refuse the connection. Switching back requires that most responding Nodes
 // are healthy. settled is true if the outstanding probes cannot affect the outcome.
-func Other(present Way, nodes int, answers []Answer) (other, settled bool) {
-	count := map[Answer]int{}
-	for _, a := range answers {
+func ShouldSwitch(current CheckMode, nodes int, results []ProbeResult) (change, settled bool) {
+	count := map[ProbeResult]int{}
+	for _, a := range results {
 		count[a]++
 	}
-	if present == ByPort {
+	if current == ByPort {
 		// Count only Nodes that responded, so that dead Nodes cannot prevent switching back.
-		well, heard, rest := count[Well], len(answers)-count[Silent], nodes-len(answers)
-		return 2*well > heard, rest == 0 || 2*well > heard+rest || 2*(well+rest) <= heard+rest
+		healthy, responded, rest := count[Healthy], len(results)-count[NoResponse], nodes-len(results)
+		return 2*healthy > responded, rest == 0 || 2*healthy > responded+rest || 2*(healthy+rest) <= responded+rest
 	}
-	refused := count[Refused]
-	return nodes > 0 && refused == nodes, refused < len(answers) || refused >= nodes
+	refused := count[ConnectionRefused]
+	return nodes > 0 && refused == nodes, refused < len(results) || refused >= nodes
 }
 
 // Record records the outcome of a probe round and returns the mode to use.
-func (c *Checking) Round(present Way, other bool, now time.Time) Way {
-	if !other {
-		c.agreed, c.next = 0, now.Add(Rest)
-		return present
+func (c *ModeSelector) Record(current CheckMode, change bool, now time.Time) CheckMode {
+	if !change {
+		c.agreed, c.next = 0, now.Add(ProbeInterval)
+		return current
 	}
 	c.agreed++
-	if c.agreed < Rounds {
-		c.next = now.Add(Pause)
-		return present
+	if c.agreed < SwitchThreshold {
+		c.next = now.Add(ConfirmInterval)
+		return current
 	}
-	c.agreed, c.next = 0, now.Add(Rest)
-	if present == ByPort {
+	c.agreed, c.next = 0, now.Add(ProbeInterval)
+	if current == ByPort {
 		return ByHealthz
 	}
 	return ByPort

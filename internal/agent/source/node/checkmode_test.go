@@ -13,16 +13,16 @@ import (
 
 // parseResults parses one character per Node: w is Healthy, s is Unhealthy, r is ConnectionRefused
 // and "." is NoResponse.
-func answersOf(s string) (out []node.Answer) {
+func parseResults(s string) (out []node.ProbeResult) {
 	for _, x := range s {
-		out = append(out, map[rune]node.Answer{'w': node.Well, 's': node.Sick, 'r': node.Refused, '.': node.Silent}[x])
+		out = append(out, map[rune]node.ProbeResult{'w': node.Healthy, 's': node.Unhealthy, 'r': node.ConnectionRefused, '.': node.NoResponse}[x])
 	}
 	return out
 }
 
-func TestOther(t *testing.T) {
+func TestShouldSwitch(t *testing.T) {
 	for _, c := range []struct {
-		present node.Way
+		present node.CheckMode
 		nodes   int
 		answers string
 		other   bool
@@ -48,18 +48,18 @@ func TestOther(t *testing.T) {
 		{node.ByPort, 4, "ww.r", true},
 		{node.ByPort, 0, "", false},
 	} {
-		if other, _ := node.Other(c.present, c.nodes, answersOf(c.answers)); other != c.other {
+		if other, _ := node.ShouldSwitch(c.present, c.nodes, parseResults(c.answers)); other != c.other {
 			t.Errorf("%s, %q of %d: %t", c.present, c.answers, c.nodes, other)
 		}
 	}
 }
 
-func TestAsked(t *testing.T) {
+func TestProbeAddresses(t *testing.T) {
 	yes, no := true, false
 	ready := v1alpha1.Target{UID: "ready", Addresses: []string{"10.0.0.1"}, Ready: &yes}
 	silent := v1alpha1.Target{UID: "nothing", Addresses: []string{"10.0.0.2"}} // readiness is unset
 	dead := v1alpha1.Target{UID: "dead", Addresses: []string{"10.0.0.3"}, Ready: &no}
-	held := v1alpha1.Target{UID: "held", Addresses: []string{"10.0.0.4"}, Ready: &yes}
+	retained := v1alpha1.Target{UID: "held", Addresses: []string{"10.0.0.4"}, Ready: &yes}
 	drains := v1alpha1.Target{UID: "drains", Addresses: []string{"10.0.0.5"}, Ready: &yes, State: v1alpha1.TargetDraining}
 	bare := v1alpha1.Target{UID: "bare", Ready: &yes}
 	for _, c := range []struct {
@@ -67,31 +67,31 @@ func TestAsked(t *testing.T) {
 		want   string
 	}{
 		{nil, ""},
-		{[][]v1alpha1.Target{{ready, dead, held, drains, bare}, {silent}}, "10.0.0.1 10.0.0.2"},
-		{[][]v1alpha1.Target{{dead, drains}, {held, ready}}, "10.0.0.1"},
-		{[][]v1alpha1.Target{{dead, drains, bare}, {held}}, "10.0.0.3 10.0.0.4"}, // without ready Nodes, the others are probed
+		{[][]v1alpha1.Target{{ready, dead, retained, drains, bare}, {silent}}, "10.0.0.1 10.0.0.2"},
+		{[][]v1alpha1.Target{{dead, drains}, {retained, ready}}, "10.0.0.1"},
+		{[][]v1alpha1.Target{{dead, drains, bare}, {retained}}, "10.0.0.3 10.0.0.4"}, // without ready Nodes, the others are probed
 	} {
 		var groups []*v1alpha1.TargetGroup
 		for _, targets := range c.groups {
 			groups = append(groups, &v1alpha1.TargetGroup{Spec: v1alpha1.TargetGroupSpec{Targets: targets}})
 		}
-		if got := strings.Join(node.Asked(groups, func(uid string) bool { return uid == "held" }), " "); got != c.want {
+		if got := strings.Join(node.ProbeAddresses(groups, func(uid string) bool { return uid == "held" }), " "); got != c.want {
 			t.Errorf("%v: %q", c.groups, got)
 		}
 	}
 }
 
 // An outcome that is settled early must equal the outcome for all results.
-func TestOtherIsSettledForGood(t *testing.T) {
+func TestSettledOutcomeIsFinal(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		present := rapid.SampledFrom([]node.Way{node.ByHealthz, node.ByPort}).Draw(t, "present")
-		all := answersOf(rapid.StringOfN(rapid.RuneFrom([]rune("wsr.rrww")), 0, 9, -1).Draw(t, "answers"))
-		want, settled := node.Other(present, len(all), all)
+		current := rapid.SampledFrom([]node.CheckMode{node.ByHealthz, node.ByPort}).Draw(t, "present")
+		all := parseResults(rapid.StringOfN(rapid.RuneFrom([]rune("wsr.rrww")), 0, 9, -1).Draw(t, "answers"))
+		want, settled := node.ShouldSwitch(current, len(all), all)
 		if !settled {
 			t.Fatal("outcome is not settled after all results")
 		}
 		for i := range all {
-			if other, settled := node.Other(present, len(all), all[:i]); settled && other != want {
+			if other, settled := node.ShouldSwitch(current, len(all), all[:i]); settled && other != want {
 				t.Fatalf("%t after %d, %t after all", other, i, want)
 			}
 		}
@@ -100,64 +100,64 @@ func TestOtherIsSettledForGood(t *testing.T) {
 
 // In rounds, y favors a mode change and n does not. want has the mode after each round: h for
 // ByHealthz, p for ByPort.
-func TestRounds(t *testing.T) {
+func TestModeSelector(t *testing.T) {
 	for _, c := range []struct{ rounds, want string }{
 		{"yyy", "hhp"},
 		{"yynyyy", "hhhhhp"},
 		{"yyyyyy", "hhppph"},
 		{"yyynyynyyy", "hhppppppph"},
 	} {
-		var k node.Checking
-		way, now, got := node.ByHealthz, time.Unix(0, 0), ""
+		var k node.ModeSelector
+		mode, now, got := node.ByHealthz, time.Unix(0, 0), ""
 		for i, x := range c.rounds {
 			if wait := k.Wait(now); wait > 0 {
 				t.Fatalf("%s: round %d has to wait %s more", c.rounds, i, wait)
 			}
-			was := way
-			way = k.Round(way, x == 'y', now)
-			want := node.Pause
-			if x == 'n' || was != way {
-				want = node.Rest
+			was := mode
+			mode = k.Record(mode, x == 'y', now)
+			want := node.ConfirmInterval
+			if x == 'n' || was != mode {
+				want = node.ProbeInterval
 			}
 			if wait := k.Wait(now); wait != want {
 				t.Errorf("%s: %s after round %d, want %s", c.rounds, wait, i, want)
 			}
 			now = now.Add(k.Wait(now))
-			got += strings.ToLower(string(way[:1]))
+			got += strings.ToLower(string(mode[:1]))
 		}
 		if got != c.want {
 			t.Errorf("%s: %s, want %s", c.rounds, got, c.want)
 		}
 	}
-	var k node.Checking
+	var k node.ModeSelector
 	now := time.Unix(0, 0)
-	k.Round(node.ByHealthz, true, now)
-	k.Round(node.ByHealthz, true, now)
-	k.Forget()
-	if way := k.Round(node.ByHealthz, true, now); way != node.ByHealthz || k.Wait(now) != node.Pause {
-		t.Errorf("rounds before Reset still count: mode %s, wait %s", way, k.Wait(now))
+	k.Record(node.ByHealthz, true, now)
+	k.Record(node.ByHealthz, true, now)
+	k.Reset()
+	if mode := k.Record(node.ByHealthz, true, now); mode != node.ByHealthz || k.Wait(now) != node.ConfirmInterval {
+		t.Errorf("rounds before Reset still count: mode %s, wait %s", mode, k.Wait(now))
 	}
 }
 
 // A restarted agent recovers the check mode from the TargetGroups.
-func TestWayOf(t *testing.T) {
-	group := func(index int, way node.Way) *v1alpha1.TargetGroup {
-		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Name: node.GroupName(index)}, Spec: node.Place(nil, nil, way)[0]}
-		if reason := way.Reason(); reason != "" {
-			g.Annotations = map[string]string{v1alpha1.AnnotationCheckedByPort: reason}
+func TestCheckModeOf(t *testing.T) {
+	group := func(index int, mode node.CheckMode) *v1alpha1.TargetGroup {
+		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Name: node.GroupName(index)}, Spec: node.AssignGroups(nil, nil, mode)[0]}
+		if reason := mode.Reason(); reason != "" {
+			g.Annotations = map[string]string{v1alpha1.AnnotationTCPHealthCheckFallback: reason}
 		}
 		return g
 	}
 	bare := group(0, node.ByPort)
 	bare.Annotations = nil
 	annotated := group(0, node.ByHealthz)
-	annotated.Annotations = map[string]string{v1alpha1.AnnotationCheckedByPort: "x"}
+	annotated.Annotations = map[string]string{v1alpha1.AnnotationTCPHealthCheckFallback: "x"}
 	other := group(0, node.ByPort)
 	other.Name = "other"
 	for _, c := range []struct {
 		name   string
 		groups []*v1alpha1.TargetGroup
-		want   node.Way
+		want   node.CheckMode
 	}{
 		{"none", nil, node.ByHealthz},
 		{"the default", []*v1alpha1.TargetGroup{group(0, node.ByHealthz)}, node.ByHealthz},
@@ -169,8 +169,8 @@ func TestWayOf(t *testing.T) {
 		{"annotation without TCP check", []*v1alpha1.TargetGroup{annotated}, node.ByHealthz},
 		{"unrelated group", []*v1alpha1.TargetGroup{other}, node.ByHealthz},
 	} {
-		if way := node.WayOf(c.groups); way != c.want {
-			t.Errorf("%s: %s", c.name, way)
+		if mode := node.CheckModeOf(c.groups); mode != c.want {
+			t.Errorf("%s: %s", c.name, mode)
 		}
 	}
 }

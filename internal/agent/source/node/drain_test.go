@@ -12,7 +12,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-func TestDoomed(t *testing.T) {
+func TestScaleDownTaintOf(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	ago := func(d time.Duration) string { return strconv.FormatInt(now.Add(-d).Unix(), 10) }
 	tainted := func(value string) func(*v1.Node) {
@@ -39,18 +39,18 @@ func TestDoomed(t *testing.T) {
 		{"new taint without timestamp", worker(tainted("")), time.Hour, ago(2 * time.Hour), 0},
 		{"also drained by annotation", worker(tainted(""), func(n *v1.Node) { n.Annotations[clusterv1.DisabledAnnotation] = "" }), time.Minute, "", -1},
 	} {
-		before := node.Doom{}
+		before := node.ScaleDownTaint{}
 		if c.seen > 0 {
-			before = node.Doom{Since: now.Add(-c.seen), Value: c.had}
+			before = node.ScaleDownTaint{Since: now.Add(-c.seen), Value: c.had}
 		}
-		got := node.Doomed(c.n, before, now)
+		got := node.ScaleDownTaintOf(c.n, before, now)
 		if got.Since.IsZero() != (c.want < 0) || !got.Since.IsZero() && now.Sub(got.Since) != c.want {
 			t.Errorf("%s: since %s", c.name, got.Since)
 		}
 	}
 }
 
-func TestSpare(t *testing.T) {
+func TestLimitScaleDownDrain(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, c := range []struct {
 		name string
@@ -77,26 +77,26 @@ func TestSpare(t *testing.T) {
 		{"none", "", "", 0},
 	} {
 		var targets []v1alpha1.Target
-		doomed := map[string]node.Doom{}
+		scalingDown := map[string]node.ScaleDownTaint{}
 		for i, text := range strings.Fields(c.targets) {
 			text, not := strings.CutSuffix(text, "!")
 			ready := !not
 			x := v1alpha1.Target{UID: strconv.Itoa(i), State: v1alpha1.TargetDraining, Ready: &ready}
 			switch minutes, err := strconv.Atoi(text); {
 			case err == nil:
-				doomed[x.UID] = node.Doom{Since: now.Add(-time.Duration(minutes) * time.Minute)}
+				scalingDown[x.UID] = node.ScaleDownTaint{Since: now.Add(-time.Duration(minutes) * time.Minute)}
 			case text == "s":
 				x.State = v1alpha1.TargetServing
 			}
 			targets = append(targets, x)
 		}
-		got, again := node.Spare(targets, doomed, now)
+		got, requeueAfter := node.LimitScaleDownDrain(targets, scalingDown, now)
 		var states []string
 		for _, x := range got {
 			states = append(states, strings.ToLower(string(x.State[:1])))
 		}
-		if strings.Join(states, " ") != c.want || again != c.again {
-			t.Errorf("%s: got states %q, requeue after %s", c.name, states, again)
+		if strings.Join(states, " ") != c.want || requeueAfter != c.again {
+			t.Errorf("%s: got states %q, requeue after %s", c.name, states, requeueAfter)
 		}
 	}
 }

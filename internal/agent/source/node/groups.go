@@ -38,7 +38,7 @@ func Labels() map[string]string {
 // AssignGroups distributes targets over TargetGroups, keyed by index. Existing targets stay in
 // their group, and new ones fill the lowest groups first. Empty groups are omitted, except group 0,
 // so that selectors always match a group. Targets are sorted by name.
-func Place(have map[int][]v1alpha1.Target, targets []v1alpha1.Target, way Way) map[int]v1alpha1.TargetGroupSpec {
+func AssignGroups(have map[int][]v1alpha1.Target, targets []v1alpha1.Target, mode CheckMode) map[int]v1alpha1.TargetGroupSpec {
 	at := map[string]int{}
 	for _, index := range slices.Sorted(maps.Keys(have)) {
 		for _, t := range have[index] {
@@ -68,7 +68,7 @@ func Place(have map[int][]v1alpha1.Target, targets []v1alpha1.Target, way Way) m
 	for index, targets := range placed {
 		slices.SortFunc(targets, byName)
 		out[index] = v1alpha1.TargetGroupSpec{
-			HealthCheck: way.check(),
+			HealthCheck: mode.check(),
 			Targets:     targets,
 		}
 	}

@@ -20,67 +20,67 @@ import (
 
 const (
 	// probeTimeout limits one probe, and probeRoundTimeout limits probing all Nodes.
-	askFor    = time.Second
-	roundFor  = 10 * time.Second
-	askAtOnce = 16
+	probeTimeout        = time.Second
+	probeRoundTimeout   = 10 * time.Second
+	maxConcurrentProbes = 16
 )
 
 // kubeProxyDetector probes the Nodes to find out whether they run kube-proxy. It probes while all
 // Nodes fail the kube-proxy health check, and while the TCP fallback is in use. It is not safe for
 // concurrent use.
-type checking struct {
+type kubeProxyDetector struct {
 	*syncer.Env
 	nodes *nodes
 	// probe queries kube-proxy's health endpoint on one Node.
-	ask func(ctx context.Context, address string) Answer
+	probe func(ctx context.Context, address string) ProbeResult
 
-	decides Checking
+	selector ModeSelector
 }
 
 // Reconcile runs a probe round if one is due, and updates the check mode.
-func (r *checking) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
+func (r *kubeProxyDetector) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
 	list := &v1alpha1.TargetGroupList{}
 	if err := r.Hub.List(ctx, list, client.InNamespace(r.Namespace)); err != nil {
 		return reconcile.Result{}, fmt.Errorf("listing TargetGroups: %w", err)
 	}
 	groups := groupsOf(list)
-	present := r.nodes.checkedBy(groups)
-	if why, _ := Unwell(groups); present == ByHealthz && why == "" {
-		r.decides.Forget()
+	current := r.nodes.checkMode(groups)
+	if why, _ := AllUnhealthy(groups); current == ByHealthz && why == "" {
+		r.selector.Reset()
 		return reconcile.Result{}, nil
 	}
-	if wait := r.decides.Wait(time.Now()); wait > 0 {
+	if wait := r.selector.Wait(time.Now()); wait > 0 {
 		return reconcile.Result{RequeueAfter: wait}, nil
 	}
-	other := r.round(ctx, present, groups)
+	change := r.probeAll(ctx, current, groups)
 	if err := ctx.Err(); err != nil {
 		return reconcile.Result{}, fmt.Errorf("probing kube-proxy on Nodes: %w", err)
 	}
 	now := time.Now()
-	if next := r.decides.Round(present, other, now); next != present {
-		r.tell(next, now)
-		r.nodes.checkBy(next)
+	if next := r.selector.Record(current, change, now); next != current {
+		r.emitModeChange(next, now)
+		r.nodes.setCheckMode(next)
 	}
-	return reconcile.Result{RequeueAfter: r.decides.Wait(now)}, nil
+	return reconcile.Result{RequeueAfter: r.selector.Wait(now)}, nil
 }
 
 // probeAll probes Nodes until the outcome is certain, and reports whether it favors a mode change.
-func (r *checking) round(ctx context.Context, present Way, groups []*v1alpha1.TargetGroup) bool {
-	addresses := Asked(groups, r.nodes.holds)
-	ctx, cancel := context.WithTimeout(ctx, roundFor)
+func (r *kubeProxyDetector) probeAll(ctx context.Context, current CheckMode, groups []*v1alpha1.TargetGroup) bool {
+	addresses := ProbeAddresses(groups, r.nodes.isRetained)
+	ctx, cancel := context.WithTimeout(ctx, probeRoundTimeout)
 	defer cancel()
-	next, said := make(chan string), make(chan Answer)
-	var askers sync.WaitGroup
-	for range min(askAtOnce, len(addresses)) {
-		askers.Go(func() {
+	next, responses := make(chan string), make(chan ProbeResult)
+	var workers sync.WaitGroup
+	for range min(maxConcurrentProbes, len(addresses)) {
+		workers.Go(func() {
 			for address := range next {
-				said <- r.ask(ctx, address)
+				responses <- r.probe(ctx, address)
 			}
 		})
 	}
 	go func() {
-		defer close(said)
-		defer askers.Wait()
+		defer close(responses)
+		defer workers.Wait()
 		defer close(next)
 		for _, address := range addresses {
 			select {
@@ -90,55 +90,55 @@ func (r *checking) round(ctx context.Context, present Way, groups []*v1alpha1.Ta
 			}
 		}
 	}()
-	var answers []Answer
-	other, settled := Other(present, len(addresses), nil)
-	for a := range said {
+	var results []ProbeResult
+	change, settled := ShouldSwitch(current, len(addresses), nil)
+	for a := range responses {
 		if settled {
 			continue // discard the results of in-flight probes
 		}
-		answers = append(answers, a)
-		if other, settled = Other(present, len(addresses), answers); settled {
+		results = append(results, a)
+		if change, settled = ShouldSwitch(current, len(addresses), results); settled {
 			cancel()
 		}
 	}
-	return other
+	return change
 }
 
-func (r *checking) tell(way Way, at time.Time) {
+func (r *kubeProxyDetector) emitModeChange(mode CheckMode, at time.Time) {
 	h := syncer.Event{Name: fmt.Sprintf("fairlead-agent.checks.%x", at.UnixNano()), Reason: clusterv1.ReasonAsExpected,
 		Note: "kube-proxy is healthy on most Nodes, so health checks use kube-proxy again"}
-	if reason := way.Reason(); reason != "" {
+	if reason := mode.Reason(); reason != "" {
 		h.Warning, h.Reason, h.Note = true, v1alpha1.ReasonTCPHealthCheckFallback, "Falling back to TCP health checks: "+reason
 	}
-	r.Log.Warn("changed Node health check mode", "mode", way, "reason", h.Note)
+	r.Log.Warn("changed Node health check mode", "mode", mode, "reason", h.Note)
 	r.Emit(h)
 }
 
 // newHealthProbe returns a function that queries kube-proxy's health endpoint. It ignores
 // HTTP_PROXY.
-func askHealth() func(ctx context.Context, address string) Answer {
+func newHealthProbe() func(ctx context.Context, address string) ProbeResult {
 	c := &http.Client{
-		Timeout:       askFor,
+		Timeout:       probeTimeout,
 		Transport:     &http.Transport{DialContext: (&net.Dialer{}).DialContext, DisableKeepAlives: true},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
-	return func(ctx context.Context, address string) Answer {
+	return func(ctx context.Context, address string) ProbeResult {
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+net.JoinHostPort(address, strconv.Itoa(HealthPort))+HealthPath, nil)
 		if err != nil {
-			return Silent // invalid address
+			return NoResponse // invalid address
 		}
 		res, err := c.Do(req)
 		switch {
 		case errors.Is(err, syscall.ECONNREFUSED):
-			return Refused
+			return ConnectionRefused
 		case err != nil:
-			return Silent
+			return NoResponse
 		}
 		_ = res.Body.Close() // only the status code matters
 		if res.StatusCode < http.StatusOK || res.StatusCode >= http.StatusBadRequest {
-			return Sick
+			return Unhealthy
 		}
-		return Well
+		return Healthy
 	}
 }
 

@@ -23,42 +23,42 @@ import (
 
 // detectorFixture runs a kubeProxyDetector over two Node groups with fake probe results. Use it
 // inside synctest.
-type asked struct {
+type detectorFixture struct {
 	*testing.T
-	*checking
-	hub    client.WithWatch
-	events chan syncer.Event
-	answer func(address string) Answer
-	asked  atomic.Int64
-	woken  int
+	*kubeProxyDetector
+	hub      client.WithWatch
+	events   chan syncer.Event
+	answer   func(address string) ProbeResult
+	probes   atomic.Int64
+	enqueued int
 }
 
-func newAsked(t *testing.T, state string) *asked {
+func newDetectorFixture(t *testing.T, state string) *detectorFixture {
 	t.Helper()
 	scheme := runtime.NewScheme()
 	if err := v1alpha1.AddToScheme(scheme); err != nil {
 		t.Fatal(err)
 	}
-	a := &asked{T: t}
+	a := &detectorFixture{T: t}
 	var objects []client.Object
 	for index := range 2 {
 		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: GroupName(index)}}
 		for i := range 40 {
 			name := fmt.Sprintf("n%d-%d", index, i)
 			g.Spec.Targets = append(g.Spec.Targets, v1alpha1.Target{Name: name, UID: name, Addresses: []string{fmt.Sprintf("10.0.%d.%d", index, i)}})
-			g.Status.Targets = append(g.Status.Targets, v1alpha1.MemberStatus{Name: name, State: state})
+			g.Status.Targets = append(g.Status.Targets, v1alpha1.TargetStatus{Name: name, State: state})
 		}
 		objects = append(objects, g)
 	}
 	a.hub = fake.NewClientBuilder().WithScheme(scheme).WithObjects(objects...).Build()
 	env, events := newEnv(a.hub)
 	a.events = events
-	a.checking = &checking{
+	a.kubeProxyDetector = &kubeProxyDetector{
 		Env:   env,
-		nodes: &nodes{wake: func() { a.woken++ }},
-		ask: func(ctx context.Context, address string) Answer {
-			a.asked.Add(1)
-			if a.answer(address) == Silent {
+		nodes: &nodes{enqueue: func() { a.enqueued++ }},
+		probe: func(ctx context.Context, address string) ProbeResult {
+			a.probes.Add(1)
+			if a.answer(address) == NoResponse {
 				<-ctx.Done()
 			}
 			return a.answer(address)
@@ -68,7 +68,7 @@ func newAsked(t *testing.T, state string) *asked {
 }
 
 // until reconciles until done returns true, the timeout passes, or no requeue is requested.
-func (a *asked) until(most time.Duration, done func() bool) (took time.Duration) {
+func (a *detectorFixture) until(most time.Duration, done func() bool) (took time.Duration) {
 	a.Helper()
 	began := time.Now()
 	for !done() && time.Since(began) < most {
@@ -86,7 +86,7 @@ func (a *asked) until(most time.Duration, done func() bool) (took time.Duration)
 
 // unready marks the target with the given address as not ready. An empty address matches all
 // targets.
-func (a *asked) unready(address string) {
+func (a *detectorFixture) unready(address string) {
 	a.Helper()
 	list := &v1alpha1.TargetGroupList{}
 	if err := a.hub.List(a.Context(), list); err != nil {
@@ -105,55 +105,55 @@ func (a *asked) unready(address string) {
 	}
 }
 
-func all(answer Answer) func(string) Answer {
-	return func(string) Answer { return answer }
+func all(answer ProbeResult) func(string) ProbeResult {
+	return func(string) ProbeResult { return answer }
 }
 
-func TestNodesAreAskedWhereTheHubFindsAllUnwell(t *testing.T) {
+func TestHealthyNodesAreNotProbed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newAsked(t, "")
-		a.answer = all(Refused)
-		if a.until(time.Hour, func() bool { return false }) > 0 || a.asked.Load() > 0 {
-			t.Errorf("got %d probes, want 0", a.asked.Load())
+		a := newDetectorFixture(t, "")
+		a.answer = all(ConnectionRefused)
+		if a.until(time.Hour, func() bool { return false }) > 0 || a.probes.Load() > 0 {
+			t.Errorf("got %d probes, want 0", a.probes.Load())
 		}
 	})
 }
 
-func TestChecksFollowWhatAllNodesSay(t *testing.T) {
-	but := func(one string, says, others Answer) func(string) Answer {
-		return func(address string) Answer {
+func TestFallbackRequiresAllNodesToRefuse(t *testing.T) {
+	but := func(one string, says, others ProbeResult) func(string) ProbeResult {
+		return func(address string) ProbeResult {
 			if address == one {
 				return says
 			}
 			return others
 		}
 	}
-	none := func(*asked) {}
+	none := func(*detectorFixture) {}
 	for name, c := range map[string]struct {
-		answer func(string) Answer
-		given  func(*asked)
-		way    Way
+		answer func(string) ProbeResult
+		given  func(*detectorFixture)
+		mode   CheckMode
 	}{
-		"all refuse":                {all(Refused), none, ByPort},
-		"all time out":              {all(Silent), none, ByHealthz},
-		"all unhealthy":             {all(Sick), none, ByHealthz},
-		"a ready Node times out":    {but("10.0.1.39", Silent, Refused), none, ByHealthz},
-		"a NotReady Node times out": {but("10.0.1.39", Silent, Refused), func(a *asked) { a.unready("10.0.1.39") }, ByPort},
-		"a missing Node times out":  {but("10.0.1.39", Silent, Refused), func(a *asked) { a.nodes.kept = map[string]bool{"n1-39": true} }, ByPort},
-		"none ready, one times out": {but("10.0.1.39", Silent, Refused), func(a *asked) { a.unready("") }, ByHealthz},
-		"none ready, all refuse":    {all(Refused), func(a *asked) { a.unready("") }, ByPort},
-		"one healthy":               {but("10.0.0.20", Well, Refused), none, ByHealthz},
+		"all refuse":                {all(ConnectionRefused), none, ByPort},
+		"all time out":              {all(NoResponse), none, ByHealthz},
+		"all unhealthy":             {all(Unhealthy), none, ByHealthz},
+		"a ready Node times out":    {but("10.0.1.39", NoResponse, ConnectionRefused), none, ByHealthz},
+		"a NotReady Node times out": {but("10.0.1.39", NoResponse, ConnectionRefused), func(a *detectorFixture) { a.unready("10.0.1.39") }, ByPort},
+		"a missing Node times out":  {but("10.0.1.39", NoResponse, ConnectionRefused), func(a *detectorFixture) { a.nodes.retained = map[string]bool{"n1-39": true} }, ByPort},
+		"none ready, one times out": {but("10.0.1.39", NoResponse, ConnectionRefused), func(a *detectorFixture) { a.unready("") }, ByHealthz},
+		"none ready, all refuse":    {all(ConnectionRefused), func(a *detectorFixture) { a.unready("") }, ByPort},
+		"one healthy":               {but("10.0.0.20", Healthy, ConnectionRefused), none, ByHealthz},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				a := newAsked(t, "unhealthy")
+				a := newDetectorFixture(t, "unhealthy")
 				a.answer = c.answer
 				c.given(a)
-				took := a.until(10*time.Minute, func() bool { return a.nodes.checkedBy(nil) != ByHealthz })
-				if way := a.nodes.checkedBy(nil); way != c.way || len(a.events) != a.woken || (a.woken == 1) != (c.way == ByPort) {
-					t.Fatalf("got mode %s, %d enqueues, %d events", way, a.woken, len(a.events))
+				took := a.until(10*time.Minute, func() bool { return a.nodes.checkMode(nil) != ByHealthz })
+				if mode := a.nodes.checkMode(nil); mode != c.mode || len(a.events) != a.enqueued || (a.enqueued == 1) != (c.mode == ByPort) {
+					t.Fatalf("got mode %s, %d enqueues, %d events", mode, a.enqueued, len(a.events))
 				}
-				if c.way == ByPort && took < (Rounds-1)*Pause {
+				if c.mode == ByPort && took < (SwitchThreshold-1)*ConfirmInterval {
 					t.Errorf("switched too early, after %s", took)
 				}
 			})
@@ -161,31 +161,31 @@ func TestChecksFollowWhatAllNodesSay(t *testing.T) {
 	}
 }
 
-func TestChecksGoBackWhereMostNodesAreWell(t *testing.T) {
+func TestFallbackEndsWithHealthyMajority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newAsked(t, "unhealthy")
-		a.answer = all(Refused)
-		a.until(time.Hour, func() bool { return a.woken > 0 })
-		half := func(address string) Answer {
+		a := newDetectorFixture(t, "unhealthy")
+		a.answer = all(ConnectionRefused)
+		a.until(time.Hour, func() bool { return a.enqueued > 0 })
+		half := func(address string) ProbeResult {
 			if address < "10.0.1" {
-				return Well
+				return Healthy
 			}
-			return Refused
+			return ConnectionRefused
 		}
-		for _, answer := range []func(string) Answer{all(Refused), all(Silent), all(Sick), half} {
+		for _, answer := range []func(string) ProbeResult{all(ConnectionRefused), all(NoResponse), all(Unhealthy), half} {
 			a.answer = answer
-			if a.until(10*time.Minute, func() bool { return a.woken > 1 }); a.woken > 1 {
+			if a.until(10*time.Minute, func() bool { return a.enqueued > 1 }); a.enqueued > 1 {
 				t.Fatal("switched back without a healthy majority")
 			}
 		}
-		a.answer = func(address string) Answer {
+		a.answer = func(address string) ProbeResult {
 			if address == "10.0.1.3" { // a dead Node
-				return Silent
+				return NoResponse
 			}
 			return half(address)
 		}
-		if took := a.until(time.Hour, func() bool { return a.woken > 1 }); a.nodes.checkedBy(nil) != ByHealthz || took < (Rounds-1)*Pause {
-			t.Fatalf("%s after %s", a.nodes.checkedBy(nil), took)
+		if took := a.until(time.Hour, func() bool { return a.enqueued > 1 }); a.nodes.checkMode(nil) != ByHealthz || took < (SwitchThreshold-1)*ConfirmInterval {
+			t.Fatalf("%s after %s", a.nodes.checkMode(nil), took)
 		}
 		reasons := []string{(<-a.events).Reason, (<-a.events).Reason}
 		if !slices.Equal(reasons, []string{v1alpha1.ReasonTCPHealthCheckFallback, "AsExpected"}) {
@@ -195,35 +195,35 @@ func TestChecksGoBackWhereMostNodesAreWell(t *testing.T) {
 }
 
 // A kube-proxy that flaps faster than the confirmation rounds does not change the mode.
-func TestChecksDontFlap(t *testing.T) {
+func TestCheckModeDoesNotFlap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newAsked(t, "unhealthy")
+		a := newDetectorFixture(t, "unhealthy")
 		began := time.Now()
-		a.answer = func(string) Answer {
+		a.answer = func(string) ProbeResult {
 			if int(time.Since(began)/(15*time.Second))%2 == 0 {
-				return Refused
+				return ConnectionRefused
 			}
-			return Well
+			return Healthy
 		}
-		if a.until(time.Hour, func() bool { return a.woken > 0 }); a.woken > 0 {
+		if a.until(time.Hour, func() bool { return a.enqueued > 0 }); a.enqueued > 0 {
 			t.Errorf("changed after %s", time.Since(began))
 		}
 	})
 }
 
-func TestAskHealth(t *testing.T) {
-	ask := askHealth()
+func TestHealthProbe(t *testing.T) {
+	ask := newHealthProbe()
 	address := "127.97.31.1" // not used by other tests
-	if a := ask(t.Context(), address); a != Refused {
+	if a := ask(t.Context(), address); a != ConnectionRefused {
 		t.Errorf("closed port: got %d, want ConnectionRefused", a)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if a := ask(ctx, address); a != Silent {
+	if a := ask(ctx, address); a != NoResponse {
 		t.Errorf("canceled context: got %d, want NoResponse", a)
 	}
 	for _, bad := range []string{"no such name.invalid", "256.1.1.1"} {
-		if a := ask(t.Context(), bad); a != Silent {
+		if a := ask(t.Context(), bad); a != NoResponse {
 			t.Errorf("%s: %d", bad, a)
 		}
 	}
@@ -241,7 +241,7 @@ func TestAskHealth(t *testing.T) {
 	})}
 	ended := make(chan error, 1)
 	go func() { ended <- s.Serve(l) }()
-	for next, want := range map[int]Answer{http.StatusOK: Well, http.StatusFound: Well, http.StatusServiceUnavailable: Sick, http.StatusNotFound: Sick} {
+	for next, want := range map[int]ProbeResult{http.StatusOK: Healthy, http.StatusFound: Healthy, http.StatusServiceUnavailable: Unhealthy, http.StatusNotFound: Unhealthy} {
 		code = next
 		if a := ask(t.Context(), address); a != want {
 			t.Errorf("%d: %d", code, a)
@@ -255,7 +255,7 @@ func TestAskHealth(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a := ask(t.Context(), address); a != Silent {
+	if a := ask(t.Context(), address); a != NoResponse {
 		t.Errorf("hanging server: got %d, want NoResponse", a)
 	}
 	if err := mute.Close(); err != nil {
@@ -263,8 +263,8 @@ func TestAskHealth(t *testing.T) {
 	}
 }
 
-func TestARoundKnowsWhatIsHeld(t *testing.T) {
-	env, _ := newEnv(interceptor.NewClient(newAsked(t, "").hub, interceptor.Funcs{
+func TestApplyRecordsRetainedTargets(t *testing.T) {
+	env, _ := newEnv(interceptor.NewClient(newDetectorFixture(t, "").hub, interceptor.Funcs{
 		Apply: func(context.Context, client.WithWatch, runtime.ApplyConfiguration, ...client.ApplyOption) error {
 			return nil
 		},
@@ -274,7 +274,7 @@ func TestARoundKnowsWhatIsHeld(t *testing.T) {
 		ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: GroupName(0)},
 		Spec:       v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{{Name: "n1", UID: "u1", Addresses: []string{"10.0.0.1"}}}},
 	}}}
-	if _, err := n.apply(t.Context(), list); err != nil || !n.holds("u1") || n.holds("u2") {
-		t.Errorf("got error %v, retained %t, %t; want nil, true, false", err, n.holds("u1"), n.holds("u2"))
+	if _, err := n.apply(t.Context(), list); err != nil || !n.isRetained("u1") || n.isRetained("u2") {
+		t.Errorf("got error %v, retained %t, %t; want nil, true, false", err, n.isRetained("u1"), n.isRetained("u2"))
 	}
 }

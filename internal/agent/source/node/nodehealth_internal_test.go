@@ -18,7 +18,7 @@ import (
 
 // A restarted agent uses the same event name for an ongoing failure, so the event is not
 // duplicated.
-func TestWhatLastsHasOneNameForAllAgents(t *testing.T) {
+func TestHealthEventNameSurvivesRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		scheme := runtime.NewScheme()
 		if err := v1alpha1.AddToScheme(scheme); err != nil {
@@ -27,12 +27,12 @@ func TestWhatLastsHasOneNameForAllAgents(t *testing.T) {
 		since := metav1.NewTime(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC))
 		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: GroupName(0)},
 			Spec:   v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{{Name: "n1"}}},
-			Status: v1alpha1.TargetGroupStatus{Targets: []v1alpha1.MemberStatus{{Name: "n1", State: "unhealthy", Since: &since}}}}
+			Status: v1alpha1.TargetGroupStatus{Targets: []v1alpha1.TargetStatus{{Name: "n1", State: "unhealthy", Since: &since}}}}
 		hub := fake.NewClientBuilder().WithScheme(scheme).WithObjects(g).Build()
 		var names []string
 		for range 2 {
 			env, emitted := newEnv(hub)
-			r := &wellness{Env: env}
+			r := &healthReporter{Env: env}
 			first, err := r.Reconcile(t.Context(), reconcile.Request{})
 			if err != nil || first.RequeueAfter != syncer.ReportDelay || len(emitted) > 0 {
 				t.Fatalf("first reconcile: got %+v, %v, %d events; want only a requeue", first, err, len(emitted))
@@ -55,18 +55,18 @@ func TestWhatLastsHasOneNameForAllAgents(t *testing.T) {
 }
 
 // Falling back to TCP checks resolves the warning about unhealthy Nodes.
-func TestWhatLastsIsOverWhenNodesAreCheckedAtTheirPorts(t *testing.T) {
+func TestFallbackResolvesHealthWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		scheme := runtime.NewScheme()
 		if err := v1alpha1.AddToScheme(scheme); err != nil {
 			t.Fatal(err)
 		}
 		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: GroupName(0)},
-			Spec:   Place(nil, []v1alpha1.Target{{Name: "n1", UID: "n1"}}, ByHealthz)[0],
-			Status: v1alpha1.TargetGroupStatus{Targets: []v1alpha1.MemberStatus{{Name: "n1", State: "unhealthy"}}}}
+			Spec:   AssignGroups(nil, []v1alpha1.Target{{Name: "n1", UID: "n1"}}, ByHealthz)[0],
+			Status: v1alpha1.TargetGroupStatus{Targets: []v1alpha1.TargetStatus{{Name: "n1", State: "unhealthy"}}}}
 		hub := fake.NewClientBuilder().WithScheme(scheme).WithObjects(g).Build()
 		env, emitted := newEnv(hub)
-		r := &wellness{Env: env}
+		r := &healthReporter{Env: env}
 		look := func(events int) {
 			t.Helper()
 			if _, err := r.Reconcile(t.Context(), reconcile.Request{}); err != nil || len(emitted) != events {
@@ -80,8 +80,8 @@ func TestWhatLastsIsOverWhenNodesAreCheckedAtTheirPorts(t *testing.T) {
 			t.Fatal(err)
 		}
 		was := g.DeepCopy()
-		g.Spec.HealthCheck = Place(nil, g.Spec.Targets, ByPort)[0].HealthCheck
-		g.Annotations = map[string]string{v1alpha1.AnnotationCheckedByPort: ByPort.Reason()}
+		g.Spec.HealthCheck = AssignGroups(nil, g.Spec.Targets, ByPort)[0].HealthCheck
+		g.Annotations = map[string]string{v1alpha1.AnnotationTCPHealthCheckFallback: ByPort.Reason()}
 		if err := hub.Update(t.Context(), g); err != nil {
 			t.Fatal(err)
 		}

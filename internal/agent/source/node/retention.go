@@ -9,10 +9,10 @@ import (
 
 // RetentionPeriod is how long targets are kept after their Nodes disappear without an observed
 // deletion.
-const HeldFor = 24 * time.Hour
+const RetentionPeriod = 24 * time.Hour
 
 // RetentionInput is the input of RetainedTargets.
-type Missing struct {
+type RetentionInput struct {
 	// Have lists the current targets in the hub.
 	Have []v1alpha1.Target
 	// Nodes lists all Nodes in the tenant cluster.
@@ -30,43 +30,43 @@ type Missing struct {
 // was more likely restored from a backup. Removing those targets could cause an outage, whereas a
 // stale target only fails its health check. A target is never retained if an existing Node has its
 // name or address.
-func Held(m Missing) (held []v1alpha1.Target, until time.Time) {
-	there := map[string]bool{}
+func RetainedTargets(m RetentionInput) (retained []v1alpha1.Target, until time.Time) {
+	existing := map[string]bool{}
 	for i := range m.Nodes {
 		n := &m.Nodes[i]
-		there["uid "+string(n.UID)], there["name "+n.Name] = true, true
+		existing["uid "+string(n.UID)], existing["name "+n.Name] = true, true
 		for _, a := range n.Status.Addresses {
-			there["address "+a.Address] = true
+			existing["address "+a.Address] = true
 		}
 	}
 	known := 0
 	for _, t := range m.Have {
-		if there["uid "+t.UID] {
+		if existing["uid "+t.UID] {
 			known++
 			continue
 		}
-		if m.Deleted(t.UID) || there["name "+t.Name] || anyOf(there, t.Addresses) {
+		if m.Deleted(t.UID) || existing["name "+t.Name] || anyOf(existing, t.Addresses) {
 			continue
 		}
 		known++
-		held = append(held, t)
+		retained = append(retained, t)
 	}
 	switch {
-	case len(held) == 0:
+	case len(retained) == 0:
 		return nil, time.Time{}
 	case !m.Until.IsZero() && !m.Now.Before(m.Until):
 		return nil, time.Time{}
 	case !m.Until.IsZero():
-		return held, m.Until
-	case 2*len(held) <= known:
+		return retained, m.Until
+	case 2*len(retained) <= known:
 		return nil, time.Time{}
 	}
-	return held, m.Now.Add(HeldFor)
+	return retained, m.Now.Add(RetentionPeriod)
 }
 
-func anyOf(there map[string]bool, addresses []string) bool {
+func anyOf(existing map[string]bool, addresses []string) bool {
 	for _, a := range addresses {
-		if there["address "+a] {
+		if existing["address "+a] {
 			return true
 		}
 	}

@@ -12,9 +12,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-func TestHeld(t *testing.T) {
+func TestRetainedTargets(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	later, day := now.Add(time.Hour), now.Add(node.HeldFor)
+	later, day := now.Add(time.Hour), now.Add(node.RetentionPeriod)
 	target := func(n int) v1alpha1.Target {
 		return v1alpha1.Target{Name: fmt.Sprint("n", n), UID: fmt.Sprint("u", n), Addresses: []string{fmt.Sprint("10.0.0.", n)}}
 	}
@@ -45,9 +45,9 @@ func TestHeld(t *testing.T) {
 		{"address reused", four[:1], []v1.Node{there("x", "x", "10.0.0.1")}, "", time.Time{}, "", time.Time{}},
 		{"all are back", four[:1], []v1.Node{one}, "", later, "", time.Time{}},
 	} {
-		held, until := node.Held(node.Missing{Have: c.have, Nodes: c.nodes, Deleted: func(uid string) bool { return uid == c.deleted }, Until: c.until, Now: now})
+		retained, until := node.RetainedTargets(node.RetentionInput{Have: c.have, Nodes: c.nodes, Deleted: func(uid string) bool { return uid == c.deleted }, Until: c.until, Now: now})
 		got := ""
-		for _, h := range held {
+		for _, h := range retained {
 			got += h.Name + " "
 		}
 		if got != c.want || !until.Equal(c.lasts) {

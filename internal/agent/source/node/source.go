@@ -24,24 +24,24 @@ type nodes struct {
 	*syncer.Env
 	writer  *syncer.Writer
 	trigger syncer.Trigger
-	gone    syncer.Deletions[string] // by UID
+	deleted syncer.Deletions[string] // by UID
 
 	mu sync.Mutex // guards the fields below, and serializes writes
 	// scalingDown holds the Nodes that the cluster autoscaler is about to delete, by UID.
-	doomed map[string]Doom
+	scalingDown map[string]ScaleDownTaint
 	// mode is the health check mode. It is empty until it is read from the existing TargetGroups.
-	way Way
+	mode CheckMode
 	// retained holds the UIDs of targets that are kept although their Nodes are missing.
-	kept map[string]bool
+	retained map[string]bool
 	// enqueue triggers a reconcile.
-	wake func()
+	enqueue func()
 }
 
 // NewSource returns the source for Nodes. All Nodes share one set of TargetGroups and have no
 // finalizer or status, so it uses a syncer.Writer without a syncer.Loop.
 func NewSource(env *syncer.Env) syncer.Source {
 	r := &nodes{Env: env, writer: syncer.NewWriter(env)}
-	r.wake = func() { r.trigger.Enqueue(nodesKey) }
+	r.enqueue = func() { r.trigger.Enqueue(nodesKey) }
 	return r
 }
 
@@ -62,46 +62,46 @@ func (r *nodes) Controllers() []syncer.Controller {
 			r.trigger.Watch(nodesKey),
 			syncer.WatchKind(syncer.Tenant, func(_ context.Context, e syncer.WatchEvent[*v1.Node]) []syncer.Key {
 				if e.Type == syncer.Deleted {
-					r.gone.Add(string(e.Object.UID))
+					r.deleted.Add(string(e.Object.UID))
 				}
 				return enqueueIf(e.Old == nil || !sameTarget(e.Old, e.Object))
 			}),
 			syncer.WatchWritten(r.writer, func(e groupEvent) []syncer.Key { return enqueueIf(isGroup(e.Object)) }),
 		}},
-		{Name: "node-health", Reconciler: &wellness{Env: r.Env}, Workers: 1, Watches: health},
-		{Name: "kube-proxy-detection", Reconciler: &checking{Env: r.Env, nodes: r, ask: askHealth()}, Workers: 1, Watches: health},
+		{Name: "node-health", Reconciler: &healthReporter{Env: r.Env}, Workers: 1, Watches: health},
+		{Name: "kube-proxy-detection", Reconciler: &kubeProxyDetector{Env: r.Env, nodes: r, probe: newHealthProbe()}, Workers: 1, Watches: health},
 	}
 }
 
 // checkMode returns the health check mode. The first call reads it from groups, so that it survives
 // a restart.
-func (r *nodes) checkedBy(groups []*v1alpha1.TargetGroup) Way {
+func (r *nodes) checkMode(groups []*v1alpha1.TargetGroup) CheckMode {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.wayFrom(groups)
+	return r.checkModeLocked(groups)
 }
 
 // checkModeLocked is like checkMode, but the caller must hold r.mu.
-func (r *nodes) wayFrom(groups []*v1alpha1.TargetGroup) Way {
-	if r.way == "" {
-		r.way = WayOf(groups)
+func (r *nodes) checkModeLocked(groups []*v1alpha1.TargetGroup) CheckMode {
+	if r.mode == "" {
+		r.mode = CheckModeOf(groups)
 	}
-	return r.way
+	return r.mode
 }
 
 // setCheckMode changes the health check mode and triggers an update of the TargetGroups.
-func (r *nodes) checkBy(way Way) {
+func (r *nodes) setCheckMode(mode CheckMode) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.way = way
-	r.wake()
+	r.mode = mode
+	r.enqueue()
 }
 
 // isRetained reports whether a target is kept although its Node is missing.
-func (r *nodes) holds(uid string) bool {
+func (r *nodes) isRetained(uid string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.kept[uid]
+	return r.retained[uid]
 }
 
 // Reconcile updates the TargetGroups to match the Nodes.
@@ -141,31 +141,31 @@ func (r *nodes) apply(ctx context.Context, list *v1alpha1.TargetGroupList) (sync
 		}
 	}
 	// Include writes that have not reached the cache yet.
-	var again time.Duration
+	var requeueAfter time.Duration
 	for index := range indices(have, len(targets)) {
 		if last, wait := syncer.Pending(r.writer, GroupName(index), groups[index]); last != nil {
-			have[index], again = last.Spec.Targets, wait
+			have[index], requeueAfter = last.Spec.Targets, wait
 		}
 	}
-	held, annotations, until := r.held(have, groups[0], all)
-	set := syncer.Objects{RequeueAfter: syncer.Soonest(syncer.Soonest(again, lasts), until)}
-	targets = append(targets, held...)
-	r.kept = map[string]bool{}
-	for _, t := range held {
-		r.kept[t.UID] = true
+	retained, annotations, until := r.retainTargets(have, groups[0], all)
+	set := syncer.Objects{RequeueAfter: syncer.Soonest(syncer.Soonest(requeueAfter, lasts), until)}
+	targets = append(targets, retained...)
+	r.retained = map[string]bool{}
+	for _, t := range retained {
+		r.retained[t.UID] = true
 	}
-	way := r.wayFrom(groupsOf(list))
-	want := Place(have, targets, way)
+	mode := r.checkModeLocked(groupsOf(list))
+	want := AssignGroups(have, targets, mode)
 	r.Metrics.Targets.Set(float64(len(targets)))
 	for index, spec := range want {
-		says := map[string]string{}
+		groupAnnotations := map[string]string{}
 		if index == 0 {
-			maps.Copy(says, annotations)
+			maps.Copy(groupAnnotations, annotations)
 		}
-		if reason := way.Reason(); reason != "" {
-			says[v1alpha1.AnnotationCheckedByPort] = reason
+		if reason := mode.Reason(); reason != "" {
+			groupAnnotations[v1alpha1.AnnotationTCPHealthCheckFallback] = reason
 		}
-		set.Dependencies = append(set.Dependencies, syncer.Change{Desired: syncer.TargetGroup(GroupName(index), Labels(), says, spec), Current: groups[index]})
+		set.Dependencies = append(set.Dependencies, syncer.Change{Desired: syncer.TargetGroup(GroupName(index), Labels(), groupAnnotations, spec), Current: groups[index]})
 	}
 	for index, g := range groups {
 		if _, wanted := want[index]; !wanted {
@@ -189,9 +189,9 @@ func indices(have map[int][]v1alpha1.Target, targets int) map[int]struct{} {
 
 // targets converts Nodes to targets, and returns the time until the next scale-down taint expires.
 // The caller must hold r.mu.
-func (r *nodes) targets(all *v1.NodeList) (targets []v1alpha1.Target, again time.Duration) {
+func (r *nodes) targets(all *v1.NodeList) (targets []v1alpha1.Target, requeueAfter time.Duration) {
 	now := time.Now()
-	doomed := map[string]Doom{}
+	scalingDown := map[string]ScaleDownTaint{}
 	for i := range all.Items {
 		n := &all.Items[i]
 		t, why := Target(n)
@@ -199,45 +199,45 @@ func (r *nodes) targets(all *v1.NodeList) (targets []v1alpha1.Target, again time
 			r.Log.Debug("excluding Node from load balancing", "node", n.Name, "reason", why)
 			continue
 		}
-		if d := Doomed(n, r.doomed[t.UID], now); d != (Doom{}) {
-			doomed[t.UID] = d
+		if d := ScaleDownTaintOf(n, r.scalingDown[t.UID], now); d != (ScaleDownTaint{}) {
+			scalingDown[t.UID] = d
 		}
 		targets = append(targets, t)
 	}
-	r.doomed = doomed
-	return Spare(targets, doomed, now)
+	r.scalingDown = scalingDown
+	return LimitScaleDownDrain(targets, scalingDown, now)
 }
 
 // retainTargets returns the targets to keep although their Nodes are missing, and the annotation
 // that stores the deadline on the first group.
-func (r *nodes) held(have map[int][]v1alpha1.Target, first *v1alpha1.TargetGroup, all *v1.NodeList) (held []v1alpha1.Target, annotations map[string]string, again time.Duration) {
-	m := Missing{Nodes: all.Items, Deleted: r.gone.Has, Now: time.Now()}
+func (r *nodes) retainTargets(have map[int][]v1alpha1.Target, first *v1alpha1.TargetGroup, all *v1.NodeList) (retained []v1alpha1.Target, annotations map[string]string, requeueAfter time.Duration) {
+	m := RetentionInput{Nodes: all.Items, Deleted: r.deleted.Has, Now: time.Now()}
 	for _, index := range slices.Sorted(maps.Keys(have)) {
 		m.Have = append(m.Have, have[index]...)
 	}
 	if first != nil {
 		// A missing or invalid deadline means that retention has not started.
-		m.Until, _ = time.Parse(time.RFC3339, first.Annotations[v1alpha1.AnnotationHeldUntil])
+		m.Until, _ = time.Parse(time.RFC3339, first.Annotations[v1alpha1.AnnotationRetainUntil])
 	}
-	held, until := Held(m)
-	if len(held) == 0 {
+	retained, until := RetainedTargets(m)
+	if len(retained) == 0 {
 		return nil, nil, 0
 	}
 	text := until.UTC().Format(time.RFC3339)
 	if m.Until.IsZero() {
-		r.Log.Warn("retaining targets because most Nodes disappeared without an observed deletion", "nodes", len(held), "until", text)
+		r.Log.Warn("retaining targets because most Nodes disappeared without an observed deletion", "nodes", len(retained), "until", text)
 		r.Emit(syncer.Event{Name: fmt.Sprintf("fairlead-agent.nodes.%x", until.Unix()), Warning: true, Reason: syncer.ReasonNodesMissing,
-			Note: fmt.Sprintf("Most Nodes (%d) disappeared without an observed deletion, for example after a restore. They remain load balancer targets until %s. To remove them sooner, ask the platform team to set an earlier time in annotation %s of TargetGroup %s in the hub",
-				len(held), text, v1alpha1.AnnotationHeldUntil, GroupName(0))})
+			Note: fmt.Sprintf("Most Nodes (%d) disappeared without an observed deletion, for example after a restore. They remain load balancer targets until %s. To remove them sooner, ask the hub administrator to set an earlier time in annotation %s of TargetGroup %s in the hub",
+				len(retained), text, v1alpha1.AnnotationRetainUntil, GroupName(0))})
 	}
-	return held, map[string]string{v1alpha1.AnnotationHeldUntil: text}, min(time.Until(until), syncer.RetentionPollInterval)
+	return retained, map[string]string{v1alpha1.AnnotationRetainUntil: text}, min(time.Until(until), syncer.RetentionPollInterval)
 }
 
 // sameTarget reports whether two versions of a Node produce the same target, as after a heartbeat.
 func sameTarget(a, b *v1.Node) bool {
 	x, whyX := Target(a)
 	y, whyY := Target(b)
-	return whyX == whyY && equality.Semantic.DeepEqual(x, y) && SameDoom(a, b)
+	return whyX == whyY && equality.Semantic.DeepEqual(x, y) && SameScaleDownTaint(a, b)
 }
 
 func isGroup(g *v1alpha1.TargetGroup) bool {

@@ -26,7 +26,7 @@ func newEnv(hub client.Client) (*syncer.Env, chan syncer.Event) {
 
 // Anyone with write access to the namespace can create a group with a huge index, so the work must
 // not grow with it.
-func TestAGroupOfAnAbsurdIndexCostsNothing(t *testing.T) {
+func TestIndicesWithHugeIndex(t *testing.T) {
 	have := map[int][]v1alpha1.Target{0: nil, 2_000_000_000: nil}
 	got := slices.Sorted(maps.Keys(indices(have, 6)))
 	if !slices.Equal(got, []int{0, 1, 2, 3, 2_000_000_000}) {
@@ -36,7 +36,7 @@ func TestAGroupOfAnAbsurdIndexCostsNothing(t *testing.T) {
 
 // The cause and start of a drain determine when it ends, so changing either must trigger a
 // reconcile.
-func TestAChangeOfWhyANodeDrainsIsOne(t *testing.T) {
+func TestSameTargetDetectsDrainChanges(t *testing.T) {
 	at := func(disabled bool, taints ...v1.Taint) *v1.Node {
 		n := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n", Annotations: map[string]string{}}, Spec: v1.NodeSpec{Taints: taints}}
 		n.Status.Addresses = []v1.NodeAddress{{Type: v1.NodeInternalIP, Address: "10.0.0.1"}}
@@ -45,20 +45,20 @@ func TestAChangeOfWhyANodeDrainsIsOne(t *testing.T) {
 		}
 		return n
 	}
-	doomed := func(value string) v1.Taint { return v1.Taint{Key: "ToBeDeletedByClusterAutoscaler", Value: value} }
+	scalingDown := func(value string) v1.Taint { return v1.Taint{Key: "ToBeDeletedByClusterAutoscaler", Value: value} }
 	for _, c := range []struct {
 		name string
 		a, b *v1.Node
 		same bool
 	}{
-		{"nothing", at(false, doomed("1700000000")), at(false, doomed("1700000000")), true},
+		{"nothing", at(false, scalingDown("1700000000")), at(false, scalingDown("1700000000")), true},
 		{"another taint", at(false), at(false, v1.Taint{Key: "k"}), true},
-		{"taint added", at(false), at(false, doomed("")), false},
-		{"taint added to a disabled Node", at(true), at(true, doomed("")), true},
-		{"annotation removed from a tainted Node", at(true, doomed("")), at(false, doomed("")), false},
-		{"annotation replaced by taint", at(true), at(false, doomed("")), false},
-		{"timestamp changed", at(false, doomed("1700000000")), at(false, doomed("1700000001")), false},
-		{"timestamp becomes valid", at(false, doomed("soon")), at(false, doomed("1700000000")), false},
+		{"taint added", at(false), at(false, scalingDown("")), false},
+		{"taint added to a disabled Node", at(true), at(true, scalingDown("")), true},
+		{"annotation removed from a tainted Node", at(true, scalingDown("")), at(false, scalingDown("")), false},
+		{"annotation replaced by taint", at(true), at(false, scalingDown("")), false},
+		{"timestamp changed", at(false, scalingDown("1700000000")), at(false, scalingDown("1700000001")), false},
+		{"timestamp becomes valid", at(false, scalingDown("soon")), at(false, scalingDown("1700000000")), false},
 	} {
 		if sameTarget(c.a, c.b) != c.same || sameTarget(c.b, c.a) != c.same {
 			t.Errorf("%s: got sameTarget = %t", c.name, !c.same)
@@ -66,7 +66,7 @@ func TestAChangeOfWhyANodeDrainsIsOne(t *testing.T) {
 	}
 }
 
-func TestNodesAreKeptSlim(t *testing.T) {
+func TestTrim(t *testing.T) {
 	n := &v1.Node{
 		ObjectMeta: metav1.ObjectMeta{Name: "n", ManagedFields: []metav1.ManagedFieldsEntry{{}}},
 		Spec:       v1.NodeSpec{PodCIDR: "x", Taints: []v1.Taint{{Key: "k"}}},

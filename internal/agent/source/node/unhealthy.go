@@ -13,8 +13,8 @@ const unhealthy = "unhealthy"
 
 // AllUnhealthy returns a message if no target in groups passes its health check, and "" otherwise.
 // since is the time, on the hub's clock, when the last target started failing.
-func Unwell(groups []*v1alpha1.TargetGroup) (why string, since time.Time) {
-	var sick []string
+func AllUnhealthy(groups []*v1alpha1.TargetGroup) (why string, since time.Time) {
+	var failing []string
 	for _, g := range groups {
 		if len(g.Spec.Targets) > len(g.Status.Targets) {
 			return "", time.Time{} // the status omits healthy targets
@@ -23,17 +23,17 @@ func Unwell(groups []*v1alpha1.TargetGroup) (why string, since time.Time) {
 			if t.State != unhealthy {
 				continue
 			}
-			sick = append(sick, strings.TrimSuffix(strings.TrimSpace(t.Name+": "+t.Message), ":"))
+			failing = append(failing, strings.TrimSuffix(strings.TrimSpace(t.Name+": "+t.Message), ":"))
 			if t.Since != nil && t.Since.After(since) {
 				since = t.Since.Time
 			}
 		}
 	}
 	switch {
-	case len(sick) == 0:
+	case len(failing) == 0:
 		return "", time.Time{}
-	case len(sick) > 2:
-		sick = append(sick[:2], fmt.Sprintf("and %d more", len(sick)-2))
+	case len(failing) > 2:
+		failing = append(failing[:2], fmt.Sprintf("and %d more", len(failing)-2))
 	}
-	return "no Node passes its health check (" + strings.Join(sick, "; ") + ")", since
+	return "no Node passes its health check (" + strings.Join(failing, "; ") + ")", since
 }

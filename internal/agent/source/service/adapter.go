@@ -33,7 +33,7 @@ type adapter struct {
 	waiting     syncer.Timers // time spent waiting for an address
 	propagation *propagation
 	// addressRemoved holds the keys of Services whose external address was observed being removed.
-	emptied sync.Map
+	addressRemoved sync.Map
 }
 
 // NewSource returns the source for the Services that match filter.
@@ -70,14 +70,14 @@ func (r *adapter) Observe(e syncer.WatchEvent[*v1.Service]) bool {
 	_, ours := r.filter.Class(s)
 	switch {
 	case e.Gone():
-		r.emptied.Delete(Key(s))
+		r.addressRemoved.Delete(Key(s))
 	case e.Type == syncer.Created && ours:
-		r.propagation.seen(Key(s), eventCreated, s.ResourceVersion)
+		r.propagation.start(Key(s), eventCreated, s.ResourceVersion)
 	case e.Type == syncer.Updated:
-		if ours && byUser(e.Old, s) {
-			r.propagation.seen(Key(s), eventChanged, s.ResourceVersion)
+		if ours && changedByUser(e.Old, s) {
+			r.propagation.start(Key(s), eventChanged, s.ResourceVersion)
 		}
-		r.turned(e.Old, s)
+		r.trackAddressRemoval(e.Old, s)
 	}
 	return e.Type == syncer.Deleted
 }
@@ -91,7 +91,7 @@ func (r *adapter) Prepare(_ context.Context, s *v1.Service, l *clusterv1.LoadBal
 		r.Forget(Key(s))
 		return 0, nil
 	}
-	if len(Shown(s, r.filter.Place(s))) == 0 {
+	if len(PublishedIngress(s, r.filter.PublishMode(s))) == 0 {
 		r.waiting.Start(Key(s))
 	}
 	if l != nil && l.DeletionTimestamp != nil {
@@ -105,20 +105,20 @@ func (r *adapter) Decide(s *v1.Service, l *clusterv1.LoadBalancer) syncer.Action
 	switch action := Decide(r.filter, s, l); {
 	case action == Ignore:
 		return syncer.Prune
-	case action == Release, ClassChanged(class, l) && MadeFrom(l, s):
+	case action == Release, ClassChanged(class, l) && CreatedFrom(l, s):
 		return syncer.Release
 	}
 	return syncer.Sync
 }
 
 func (r *adapter) Desired(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, snapshot *syncer.Snapshot) (syncer.Objects, syncer.ReportFunc, error) {
-	if l != nil && !MadeFrom(l, s) {
+	if l != nil && !CreatedFrom(l, s) {
 		return syncer.Objects{}, func(ctx context.Context, _ syncer.Result) (time.Duration, error) {
-			return r.report(ctx, s, nil, []Problem{{Reason: ReasonNameConflict, Refuses: true,
-				Message: fmt.Sprintf("the load balancer name %s, which is generated from this Service's name, is already in use; rename the Service or contact the platform team", l.Name)}})
+			return r.report(ctx, s, nil, []Problem{{Reason: ReasonNameConflict, Fatal: true,
+				Message: fmt.Sprintf("the load balancer name %s, which is generated from this Service's name, is already in use; rename the Service or contact the hub administrator", l.Name)}})
 		}, nil
 	}
-	want, err := r.want(ctx, s, l)
+	want, err := r.desiredState(ctx, s, l)
 	if err != nil {
 		return syncer.Objects{}, nil, err
 	}
@@ -126,7 +126,7 @@ func (r *adapter) Desired(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 	return set, func(ctx context.Context, res syncer.Result) (time.Duration, error) {
 		p := res.Problem
 		switch {
-		case WishDropped(want, l) && (p == nil || p.Reason != syncer.ReasonHubUnreachable):
+		case AddressRequestDropped(want, l) && (p == nil || p.Reason != syncer.ReasonHubUnreachable):
 			return 0, nil // the hub's status is about an address that is no longer requested
 		case p != nil:
 			if res.DependencyFailed {
@@ -134,22 +134,22 @@ func (r *adapter) Desired(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 				want.Problems = slices.DeleteFunc(want.Problems, func(p Problem) bool { return p.Reason == ReasonNoBackend || p.Reason == ReasonBackendMissing })
 			}
 			if p.Reason == ReasonNameConflict {
-				p.Message = fmt.Sprintf("the load balancer name %s, which is generated from this Service's name, is already in use; rename the Service or contact the platform team (%s)", Name(Key(s)), p.Message)
+				p.Message = fmt.Sprintf("the load balancer name %s, which is generated from this Service's name, is already in use; rename the Service or contact the hub administrator (%s)", Name(Key(s)), p.Message)
 			}
-			want.Problems = append(want.Problems, Problem{Reason: p.Reason, Message: p.Message, Refuses: true, Outside: p.Reason != clusterv1.ReasonInvalid})
+			want.Problems = append(want.Problems, Problem{Reason: p.Reason, Message: p.Message, Fatal: true, External: p.Reason != clusterv1.ReasonInvalid})
 		case res.RequeueAfter == 0:
-			r.propagated(s, Judge(s, want.Problems, l))
+			r.finishPropagation(s, Evaluate(s, want.Problems, l))
 		}
 		return r.report(ctx, s, l, want.Problems)
 	}, err
 }
 
 func (r *adapter) AddFinalizer(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer) error {
-	at := r.filter.Place(s)
-	if l != nil && !MadeFrom(l, s) || Holds(s, at) || r.burst.Yields(Key(s)) {
+	at := r.filter.PublishMode(s)
+	if l != nil && !CreatedFrom(l, s) || IsClaimed(s, at) || r.burst.ShouldDefer(Key(s)) {
 		return nil
 	}
-	return r.patch(ctx, s, "finalizer", holdPatch(s, at))
+	return r.patch(ctx, s, "finalizer", claimPatch(s, at))
 }
 
 // clearsStatusLast reports whether the status must outlive the agent's annotation, because only
@@ -158,25 +158,25 @@ func (r *adapter) clearsStatusLast(s *v1.Service) bool {
 	if _, ours := r.filter.Class(s); ours && s.DeletionTimestamp == nil {
 		return false // a class change keeps the annotation
 	}
-	held := r.filter.Held(s)
-	return held == "" && Marked(s) || held == OwnFinalizer && Finalized(s)
+	finalizer := r.filter.OwnedFinalizer(s)
+	return finalizer == "" && HasOwnerAnnotation(s) || finalizer == OwnFinalizer && HasSharedFinalizer(s)
 }
 
 func (r *adapter) ClearStatus(ctx context.Context, s *v1.Service) error {
-	held := r.filter.Held(s)
-	remains := s.DeletionTimestamp == nil || slices.ContainsFunc(s.Finalizers, func(f string) bool { return f != held })
+	finalizer := r.filter.OwnedFinalizer(s)
+	remains := s.DeletionTimestamp == nil || slices.ContainsFunc(s.Finalizers, func(f string) bool { return f != finalizer })
 	if !remains || r.clearsStatusLast(s) {
 		return nil
 	}
-	return r.empty(ctx, s, held)
+	return r.removeStatus(ctx, s, finalizer)
 }
 
 func (r *adapter) RemoveFinalizer(ctx context.Context, s *v1.Service) error {
-	held := r.filter.Held(s)
-	if err := r.patch(ctx, s, "finalizer", unholdPatch(s, held)); err != nil || !r.clearsStatusLast(s) {
+	finalizer := r.filter.OwnedFinalizer(s)
+	if err := r.patch(ctx, s, "finalizer", releasePatch(s, finalizer)); err != nil || !r.clearsStatusLast(s) {
 		return err
 	}
-	return r.empty(ctx, s, held)
+	return r.removeStatus(ctx, s, finalizer)
 }
 
 func (r *adapter) Forget(key syncer.Key) {
@@ -187,26 +187,26 @@ func (r *adapter) Forget(key syncer.Key) {
 
 func (*adapter) RetentionEvent(key syncer.Key, until time.Time) syncer.Event {
 	return syncer.Event{Name: fmt.Sprintf("fairlead-agent.held.%x", until.Unix()), Warning: true, Reason: ReasonServicesMissing,
-		Note: fmt.Sprintf("Service %s and possibly others disappeared without an observed deletion, for example after a restore. Their load balancers are kept until %s; the platform team can list them. "+
+		Note: fmt.Sprintf("Service %s and possibly others disappeared without an observed deletion, for example after a restore. Their load balancers are kept until %s; the hub administrator can list them. "+
 			"Recreate a Service to keep its address, or recreate and delete it to release the address now", key, until.UTC().Format(time.RFC3339))}
 }
 
 // desiredState returns the desired hub state for s. l is the existing LoadBalancer, or nil.
-func (r *adapter) want(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer) (Wanted, error) {
+func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer) (Desired, error) {
 	asked, _ := r.filter.Class(s)
 	targetType, problems := TargetType(s, r.Defaults.TargetType(), l)
-	var want Wanted
+	var want Desired
 	switch {
 	case r.filter.Fronts(s):
-		want = Front(s, asked, l)
+		want = BuildFronting(s, asked, l)
 	case targetType == v1alpha1.TargetTypePod:
 		list := &discoveryv1.EndpointSliceList{}
 		if err := r.Tenant.List(ctx, list, client.MatchingFields{OwnerIndex: Key(s).String()}); err != nil {
 			return want, fmt.Errorf("listing EndpointSlices of Service %s: %w", Key(s), err)
 		}
-		want = WantPods(s, asked, l, list.Items)
+		want = BuildForPods(s, asked, l, list.Items)
 	default:
-		want = Want(s, asked, l)
+		want = Build(s, asked, l)
 	}
 	want.Problems = append(want.Problems, problems...)
 	return want, nil
@@ -214,10 +214,10 @@ func (r *adapter) want(ctx context.Context, s *v1.Service, l *clusterv1.LoadBala
 
 // finishPropagation records the propagation latency if the change was programmed, and discards the
 // measurement if it failed.
-func (r *adapter) propagated(s *v1.Service, v Verdict) {
+func (r *adapter) finishPropagation(s *v1.Service, v Outcome) {
 	switch v.Status {
 	case metav1.ConditionTrue:
-		r.propagation.served(Key(s), s.ResourceVersion)
+		r.propagation.finish(Key(s), s.ResourceVersion)
 	case metav1.ConditionFalse:
 		r.propagation.forget(Key(s))
 	}
@@ -225,27 +225,27 @@ func (r *adapter) propagated(s *v1.Service, v Verdict) {
 
 // report updates the Service's status, and emits an event if the condition changed. It returns a
 // requeue delay while the Service is pending.
-func (r *adapter) report(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, problems []Problem) (again time.Duration, err error) {
-	key, at := Key(s), r.filter.Place(s)
-	shown := Shown(s, at)
+func (r *adapter) report(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, problems []Problem) (requeueAfter time.Duration, err error) {
+	key, at := Key(s), r.filter.PublishMode(s)
+	shown := PublishedIngress(s, at)
 	ingress := shown
 	if l != nil || len(problems) > 0 {
 		ingress = Ingress(s, at, problems, l)
 	}
-	v := Judge(s, problems, l)
-	if v == (Verdict{}) && len(ingress) == 0 {
+	v := Evaluate(s, problems, l)
+	if v == (Outcome{}) && len(ingress) == 0 {
 		if waits := r.waiting.Start(key); waits < syncer.ReportDelay {
-			again = syncer.ReportDelay - waits
+			requeueAfter = syncer.ReportDelay - waits
 		} else {
-			v = Waits(l)
+			v = PendingOutcome(l)
 		}
 	}
-	condition, said := nextCondition(s, v)
-	if !said && equality.Semantic.DeepEqual(ingress, shown) || r.burst.Yields(key) {
-		return again, nil
+	condition, conditionChanged := nextCondition(s, v)
+	if !conditionChanged && equality.Semantic.DeepEqual(ingress, shown) || r.burst.ShouldDefer(key) {
+		return requeueAfter, nil
 	}
 	if err := r.patchStatus(ctx, s, publishPatch(s, at, ingress, condition)); err != nil {
-		return again, err
+		return requeueAfter, err
 	}
 	if len(ingress) > 0 {
 		if waited, ok := r.waiting.Stop(key); ok {
@@ -253,18 +253,18 @@ func (r *adapter) report(ctx context.Context, s *v1.Service, l *clusterv1.LoadBa
 			r.Log.Info("published Service address", "service", key, "address", ingress[0].IP+ingress[0].Hostname)
 		}
 	}
-	if said && !v.Quiet {
+	if conditionChanged && !v.Quiet {
 		r.emit(s, v)
-		if !v.Good() {
+		if !v.OK() {
 			r.Log.Info("load balancer for Service is degraded or not ready", "service", key, "reason", v.Reason, "message", v.Message)
 		}
 	}
-	return again, nil
+	return requeueAfter, nil
 }
 
 // nextCondition returns the condition for v, or nil and false if the Service needs no update.
-func nextCondition(s *v1.Service, v Verdict) (*metav1.Condition, bool) {
-	if v == (Verdict{}) {
+func nextCondition(s *v1.Service, v Outcome) (*metav1.Condition, bool) {
+	if v == (Outcome{}) {
 		return nil, false
 	}
 	next := metav1.Condition{Type: ConditionProgrammed, Status: v.Status, Reason: v.Reason, Message: v.Message, LastTransitionTime: metav1.Now()}
@@ -280,10 +280,10 @@ func nextCondition(s *v1.Service, v Verdict) (*metav1.Condition, bool) {
 }
 
 // emit queues an event on the Service that describes v.
-func (r *adapter) emit(s *v1.Service, v Verdict) {
+func (r *adapter) emit(s *v1.Service, v Outcome) {
 	h := syncer.Event{
 		About:   v1.ObjectReference{APIVersion: "v1", Kind: "Service", Namespace: s.Namespace, Name: s.Name, UID: s.UID},
-		Warning: !v.Good(), Reason: v.Reason, Note: v.Message,
+		Warning: !v.OK(), Reason: v.Reason, Note: v.Message,
 	}
 	if v.Reason == clusterv1.ReasonProgrammed && v.Message == "" {
 		h.Note = "Load balancer is ready"

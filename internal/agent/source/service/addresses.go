@@ -15,7 +15,7 @@ import (
 // foreignAddressAnnotations are the annotations that request addresses from MetalLB, kube-vip and
 // Cilium. Honoring them lets a migrated Service keep its address. They never change the address of
 // a Service that Fairlead already serves, because they may not be meant for Fairlead.
-var othersAddresses = []string{
+var foreignAddressAnnotations = []string{
 	"metallb.io/loadBalancerIPs", "metallb.universe.tf/loadBalancerIPs", "kube-vip.io/loadbalancerIPs",
 	"lbipam.cilium.io/ips", "io.cilium/lb-ipam-ips",
 }
@@ -23,8 +23,8 @@ var othersAddresses = []string{
 // setAddresses sets the addresses that the Service requests. If it requests none, a new
 // LoadBalancer requests the Service's published address, which clients may still use. That implicit
 // request is dropped if the hub rejects it.
-func (w *Wanted) addresses(s *v1.Service, at Place, existing *clusterv1.LoadBalancer) {
-	named, field := named(s, at, moves(s, at, existing))
+func (w *Desired) setAddresses(s *v1.Service, at PublishMode, existing *clusterv1.LoadBalancer) {
+	named, field := requestedAddresses(s, at, changesAddress(s, at, existing))
 	for _, text := range named {
 		a, err := netip.ParseAddr(text)
 		if err != nil || a.Zone() != "" || a.IsUnspecified() {
@@ -37,12 +37,12 @@ func (w *Wanted) addresses(s *v1.Service, at Place, existing *clusterv1.LoadBala
 	if len(named) > 0 {
 		return
 	}
-	for _, i := range Shown(s, at) {
+	for _, i := range PublishedIngress(s, at) {
 		a, err := netip.ParseAddr(i.IP)
-		if err != nil || !w.asks(a) {
+		if err != nil || !w.hasFamily(a) {
 			continue
 		}
-		if existing == nil || slices.Contains(existing.Spec.Addresses, a.String()) && !WishRefused(existing) {
+		if existing == nil || slices.Contains(existing.Spec.Addresses, a.String()) && !AddressRequestRejected(existing) {
 			w.Spec.Addresses = append(w.Spec.Addresses, a.String())
 		}
 	}
@@ -51,31 +51,31 @@ func (w *Wanted) addresses(s *v1.Service, at Place, existing *clusterv1.LoadBala
 // requestedAddresses returns the addresses that s requests and the field that they come from.
 // Annotations of other implementations are ignored if they would change the current address, or if
 // another load balancer also serves s.
-func named(s *v1.Service, at Place, moves func(address string) bool) (addresses []string, field string) {
-	if addresses = list(s.Annotations[v1alpha1.AnnotationAddresses]); len(addresses) > 0 {
+func requestedAddresses(s *v1.Service, at PublishMode, moves func(address string) bool) (addresses []string, field string) {
+	if addresses = splitList(s.Annotations[v1alpha1.AnnotationAddresses]); len(addresses) > 0 {
 		return addresses, "metadata.annotations[" + v1alpha1.AnnotationAddresses + "]"
 	}
 	if at == InAnnotation && s.Spec.Type == v1.ServiceTypeLoadBalancer {
 		return nil, ""
 	}
-	for _, key := range othersAddresses {
-		if addresses = slices.DeleteFunc(list(s.Annotations[key]), moves); len(addresses) > 0 {
+	for _, key := range foreignAddressAnnotations {
+		if addresses = slices.DeleteFunc(splitList(s.Annotations[key]), moves); len(addresses) > 0 {
 			return addresses, "metadata.annotations[" + key + "]"
 		}
 	}
-	return list(s.Spec.LoadBalancerIP), "spec.loadBalancerIP"
+	return splitList(s.Spec.LoadBalancerIP), "spec.loadBalancerIP"
 }
 
 // changesAddress returns a function that reports whether requesting an address would change the
 // address of an already served Service. It compares with the LoadBalancer's spec, or with the
 // published addresses if the LoadBalancer is missing.
-func moves(s *v1.Service, at Place, existing *clusterv1.LoadBalancer) func(address string) bool {
+func changesAddress(s *v1.Service, at PublishMode, existing *clusterv1.LoadBalancer) func(address string) bool {
 	var served []string
 	switch {
 	case existing != nil:
 		served = existing.Spec.Addresses
-	case Holds(s, at) && len(Shown(s, at)) > 0:
-		for _, i := range Shown(s, at) {
+	case IsClaimed(s, at) && len(PublishedIngress(s, at)) > 0:
+		for _, i := range PublishedIngress(s, at) {
 			served = append(served, i.IP)
 		}
 	default:
@@ -88,7 +88,7 @@ func moves(s *v1.Service, at Place, existing *clusterv1.LoadBalancer) func(addre
 }
 
 // hasFamily reports whether a belongs to a requested IP family.
-func (w *Wanted) asks(a netip.Addr) bool {
+func (w *Desired) hasFamily(a netip.Addr) bool {
 	family := clusterv1.IPv6
 	if a.Unmap().Is4() {
 		family = clusterv1.IPv4
@@ -97,13 +97,13 @@ func (w *Wanted) asks(a netip.Addr) bool {
 }
 
 // AddressRequestDropped reports whether want withdraws an address request that the hub rejected.
-func WishDropped(want Wanted, existing *clusterv1.LoadBalancer) bool {
-	return existing != nil && len(want.Spec.Addresses) == 0 && len(existing.Spec.Addresses) > 0 && WishRefused(existing)
+func AddressRequestDropped(want Desired, existing *clusterv1.LoadBalancer) bool {
+	return existing != nil && len(want.Spec.Addresses) == 0 && len(existing.Spec.Addresses) > 0 && AddressRequestRejected(existing)
 }
 
 // AddressRequestRejected reports whether the hub cannot allocate at least one address that l
 // requests.
-func WishRefused(l *clusterv1.LoadBalancer) bool {
+func AddressRequestRejected(l *clusterv1.LoadBalancer) bool {
 	refused := func(kind string, status metav1.ConditionStatus) bool {
 		c := meta.FindStatusCondition(l.Status.Conditions, kind)
 		if c == nil || c.Status != status || c.ObservedGeneration != l.Generation {

@@ -20,7 +20,7 @@ import (
 // f may differ from the agent's filter. The shared finalizer and status addresses are removed only
 // from Services with the owner annotation or a Fairlead class. If f.Unclassed is set, they are also
 // removed from terminating Services without a class.
-func Leave(ctx context.Context, tenant client.Client, f Filter, log *slog.Logger) (left int, err error) {
+func Cleanup(ctx context.Context, tenant client.Client, f Filter, log *slog.Logger) (cleaned int, err error) {
 	list := &v1.ServiceList{}
 	if err := tenant.List(ctx, list); err != nil {
 		return 0, fmt.Errorf("listing Services: %w", err)
@@ -28,39 +28,39 @@ func Leave(ctx context.Context, tenant client.Client, f Filter, log *slog.Logger
 	var errs []error
 	for i := range list.Items {
 		s := &list.Items[i]
-		held := leaves(s, f)
-		if !Marked(s) && !Told(s) && !slices.Contains(s.Finalizers, held) {
+		finalizer := finalizerToRemove(s, f)
+		if !HasOwnerAnnotation(s) && !HasCondition(s) && !slices.Contains(s.Finalizers, finalizer) {
 			continue
 		}
-		if err := leave(ctx, tenant, s, held); err != nil {
+		if err := cleanupService(ctx, tenant, s, finalizer); err != nil {
 			errs = append(errs, fmt.Errorf("cleaning up Service %s: %w", Key(s), err))
 			continue
 		}
-		left++
+		cleaned++
 		log.Info("cleaned up Service", "service", Key(s))
 	}
-	return left, errors.Join(errs...)
+	return cleaned, errors.Join(errs...)
 }
 
 // finalizerToRemove returns the finalizer to remove from s, or "". A non-terminating Service
 // without a class or owner annotation keeps its finalizer, which may belong to a cloud controller.
-func leaves(s *v1.Service, f Filter) string {
-	held := f.Held(s)
-	if held == Finalizer && !Marked(s) && s.Spec.LoadBalancerClass == nil && s.DeletionTimestamp == nil {
+func finalizerToRemove(s *v1.Service, f Filter) string {
+	finalizer := f.OwnedFinalizer(s)
+	if finalizer == Finalizer && !HasOwnerAnnotation(s) && s.Spec.LoadBalancerClass == nil && s.DeletionTimestamp == nil {
 		return ""
 	}
-	return held
+	return finalizer
 }
 
 // cleanupService clears the status first, because removing the finalizer may delete the Service. If
 // the agent owns no finalizer, the order is reversed, because a retry needs the status to recognize
 // that.
-func leave(ctx context.Context, tenant client.Client, s *v1.Service, held string) error {
-	status, err := rawPatch(emptyPatch(s, Showed(s, held)))
+func cleanupService(ctx context.Context, tenant client.Client, s *v1.Service, finalizer string) error {
+	status, err := rawPatch(clearStatusPatch(s, OwnsIngress(s, finalizer)))
 	if err != nil {
 		return err
 	}
-	hold, err := rawPatch(unholdPatch(s, held))
+	hold, err := rawPatch(releasePatch(s, finalizer))
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func leave(ctx context.Context, tenant client.Client, s *v1.Service, held string
 		},
 		func() error { return tenant.Patch(ctx, s.DeepCopy(), hold, client.FieldOwner(syncer.FieldManager)) },
 	}
-	if held == "" {
+	if finalizer == "" {
 		slices.Reverse(writes)
 	}
 	for _, write := range writes {

@@ -28,22 +28,22 @@ import (
 )
 
 // controllerResult summarizes how a controller handled a Service.
-type done struct {
+type controllerResult struct {
 	action service.Action
 	ports  string // served ports as protocol/port:nodePort
 	ip     string // requested address
 }
 
 // claimedNodePort returns an exposed NodePort Service with the agent's finalizer and annotation.
-func exposedAndHeld() *v1.Service {
-	return web(exposed("true"), held, annotated(v1alpha1.AnnotationLoadBalancer, "web-x"))
+func claimedNodePort() *v1.Service {
+	return web(exposed("true"), withOwnFinalizer, annotated(v1alpha1.AnnotationLoadBalancer, "web-x"))
 }
 
 // runCloudController runs the upstream service controller with a fake cloud. It returns the result
 // per Service and the Nodes that get traffic.
-func theirs(t *testing.T, services []*v1.Service, nodes []*v1.Node) (did map[string]done, hosts []string) {
+func runCloudController(t *testing.T, services []*v1.Service, nodes []*v1.Node) (did map[string]controllerResult, hosts []string) {
 	t.Helper()
-	did = map[string]done{}
+	did = map[string]controllerResult{}
 	synctest.Test(t, func(t *testing.T) {
 		var objects []runtime.Object
 		for _, s := range services {
@@ -76,8 +76,8 @@ func theirs(t *testing.T, services []*v1.Service, nodes []*v1.Node) (did map[str
 			if slices.Contains(s.Finalizers, service.OwnFinalizer) && !slices.Contains(now.Finalizers, service.OwnFinalizer) {
 				t.Errorf("the cloud controller removed the agent's finalizer from %s", s.Name)
 			}
-			d := done{action: service.Ignore}
-			if service.Finalized(s) && !service.Finalized(now) {
+			d := controllerResult{action: service.Ignore}
+			if service.HasSharedFinalizer(s) && !service.HasSharedFinalizer(now) {
 				d.action = service.Release
 			}
 			for _, call := range provider.EnsureCalls {
@@ -91,7 +91,7 @@ func theirs(t *testing.T, services []*v1.Service, nodes []*v1.Node) (did map[str
 				for _, h := range call.Hosts {
 					hosts = append(hosts, h.Name)
 				}
-				if !service.Finalized(now) {
+				if !service.HasSharedFinalizer(now) {
 					t.Errorf("the cloud controller serves %s without a finalizer", s.Name)
 				}
 			}
@@ -107,18 +107,18 @@ func theirs(t *testing.T, services []*v1.Service, nodes []*v1.Node) (did map[str
 
 // agentResult returns how the agent handles s. If withCloud is true, it leaves Services without a
 // class to the cloud controller.
-func ours(s *v1.Service, beside bool) done {
-	filter := service.Filter{ClassPrefix: "fairlead.dev", Unclassed: !beside}
-	d := done{action: service.Decide(filter, s, nil)}
+func agentResult(s *v1.Service, withCloud bool) controllerResult {
+	filter := service.Filter{ClassPrefix: "fairlead.dev", Unclassed: !withCloud}
+	d := controllerResult{action: service.Decide(filter, s, nil)}
 	if d.action != service.Serve {
 		return d
 	}
-	w := service.Want(s, "", nil)
+	w := service.Build(s, "", nil)
 	if chosen, _ := service.TargetType(s, "", nil); chosen == "Pod" {
-		w = service.WantPods(s, "", nil, nil)
+		w = service.BuildForPods(s, "", nil, nil)
 	}
 	if filter.Fronts(s) {
-		w = service.Front(s, "", nil)
+		w = service.BuildFronting(s, "", nil)
 	}
 	for _, p := range w.Spec.Ports {
 		d.ports += fmt.Sprintf("%s/%d:%d ", p.Protocol, p.Port, p.TargetPort)
@@ -143,7 +143,7 @@ func nodeOf(name string, change ...func(*v1.Node)) *v1.Node {
 
 // The agent must treat Services like the k8s.io/cloud-provider controller does, unless a case gives
 // a reason to differ.
-func TestServicesAsTheCloudProvidersControllerSeesThem(t *testing.T) {
+func TestServicesMatchCloudProvider(t *testing.T) {
 	mark := annotated(v1alpha1.AnnotationLoadBalancer, "web-x")
 	gone := func(s *v1.Service) {
 		s.DeletionTimestamp = ptr.To(metav1.NewTime(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)))
@@ -158,16 +158,16 @@ func TestServicesAsTheCloudProvidersControllerSeesThem(t *testing.T) {
 		{"cluster ip", web(clusterIP), ""},
 		{"node port", web(func(s *v1.Service) { s.Spec.Type = v1.ServiceTypeNodePort }), ""},
 		{"node port, exposed", web(exposed("true")), "the annotation is specific to Fairlead"},
-		{"node port, exposed and held", exposedAndHeld(), "the annotation is specific to Fairlead"},
-		{"node port, exposed and held by the shared finalizer", web(exposed("true"), finalized), "the cloud controller removes the shared finalizer from NodePort Services"},
+		{"node port, exposed and held", claimedNodePort(), "the annotation is specific to Fairlead"},
+		{"node port, exposed and held by the shared finalizer", web(exposed("true"), withSharedFinalizer), "the cloud controller removes the shared finalizer from NodePort Services"},
 		{"external name", web(func(s *v1.Service) { s.Spec.Type = v1.ServiceTypeExternalName }), ""},
 		{"another class", web(classed("example.com/lb")), ""},
 		{"our class", web(classed("fairlead.dev/edge")), "the class selects Fairlead"},
 		{"our prefix alone", web(classed("fairlead.dev/")), ""},
-		{"deleting, served", web(finalized, mark, gone), ""},
-		{"type changed", web(finalized, mark, clusterIP), ""},
-		{"type changed, another's", web(finalized, clusterIP), "without the owner annotation, the finalizer may belong to another controller"},
-		{"changed to a foreign class", web(finalized, mark, classed("example.com/lb")), "the agent releases Services that have its owner annotation"},
+		{"deleting, served", web(withSharedFinalizer, mark, gone), ""},
+		{"type changed", web(withSharedFinalizer, mark, clusterIP), ""},
+		{"type changed, another's", web(withSharedFinalizer, clusterIP), "without the owner annotation, the finalizer may belong to another controller"},
+		{"changed to a foreign class", web(withSharedFinalizer, mark, classed("example.com/lb")), "the agent releases Services that have its owner annotation"},
 		{"two ports", web(func(s *v1.Service) {
 			s.Spec.Ports = append(s.Spec.Ports, v1.ServicePort{Name: "https", Protocol: v1.ProtocolTCP, Port: 443, NodePort: 31443})
 		}), ""},
@@ -192,19 +192,19 @@ func TestServicesAsTheCloudProvidersControllerSeesThem(t *testing.T) {
 	// In the remaining cases, the agent runs alongside the cloud controller.
 	cases = append(cases,
 		row{"cloud", web(), "the Service has no expose annotation"},
-		row{"cloud, deleting", web(fronted("false"), finalized, gone), "the finalizer belongs to the cloud controller"},
-		row{"cloud, exposed", web(held, fronted("true")), "Fairlead forwards to the cloud's address on the Service port"},
-		row{"cloud, exposed, held by both and deleting", web(fronted("true"), mark, gone, both), ""},
-		row{"cloud, exposed, held by them alone and deleting", web(fronted("true"), finalized, gone), "the agent has already removed its finalizer"},
+		row{"cloud, deleting", web(fronted("false"), withSharedFinalizer, gone), "the finalizer belongs to the cloud controller"},
+		row{"cloud, exposed", web(withOwnFinalizer, fronted("true")), "Fairlead forwards to the cloud's address on the Service port"},
+		row{"cloud, exposed, held by both and deleting", web(fronted("true"), mark, gone, withBothFinalizers), ""},
+		row{"cloud, exposed, held by them alone and deleting", web(fronted("true"), withSharedFinalizer, gone), "the agent has already removed its finalizer"},
 	)
 	var all []*v1.Service
 	for i, c := range cases {
 		c.s.Name, c.s.UID = fmt.Sprintf("s%02d", i), types.UID(c.name)
 		all = append(all, c.s)
 	}
-	did, _ := theirs(t, all, []*v1.Node{nodeOf("n")})
+	did, _ := runCloudController(t, all, []*v1.Node{nodeOf("n")})
 	for i, c := range cases {
-		switch got, want := ours(c.s, i >= alone), did[c.s.Name]; {
+		switch got, want := agentResult(c.s, i >= alone), did[c.s.Name]; {
 		case got != want && c.differs == "":
 			t.Errorf("%s: agent result %+v, cloud controller result %+v", c.name, got, want)
 		case got == want && c.differs != "":
@@ -215,7 +215,7 @@ func TestServicesAsTheCloudProvidersControllerSeesThem(t *testing.T) {
 
 // The agent must send traffic to the same Nodes as the k8s.io/cloud-provider controller, unless a
 // case gives a reason to differ.
-func TestNodesAsTheCloudProvidersControllerSeesThem(t *testing.T) {
+func TestNodesMatchCloudProvider(t *testing.T) {
 	excluded := func(value string) func(*v1.Node) {
 		return func(n *v1.Node) { n.Labels[v1.LabelNodeExcludeBalancers] = value }
 	}
@@ -251,7 +251,7 @@ func TestNodesAsTheCloudProvidersControllerSeesThem(t *testing.T) {
 		c.n.Name, c.n.UID = fmt.Sprintf("n%02d", i), types.UID(c.name)
 		all = append(all, c.n)
 	}
-	_, hosts := theirs(t, []*v1.Service{web()}, all)
+	_, hosts := runCloudController(t, []*v1.Service{web()}, all)
 	for _, c := range cases {
 		target, why := node.Target(c.n)
 		if target.State != c.state {

@@ -23,7 +23,7 @@ const (
 	// ReasonTargetPortMismatch: the Service's Pods do not all expose the same target ports; use the same port numbers in every Pod, or use NodePort targets.
 	ReasonTargetPortMismatch = "TargetPortMismatch"
 	// ReasonNameConflict: the load balancer name generated for the Service is already in use; rename the
-	// Service or contact the platform team.
+	// Service or contact the hub administrator.
 	ReasonNameConflict = "NameConflict"
 	// ReasonNoBackend: the Service has no address in status.loadBalancer for Fairlead to forward to;
 	// check the cluster's load balancer controller.
@@ -41,7 +41,7 @@ const (
 
 // Outcome is the content of a Service's Programmed condition. The zero value leaves the condition
 // unchanged.
-type Verdict struct {
+type Outcome struct {
 	Status  metav1.ConditionStatus
 	Reason  string
 	Message string
@@ -50,7 +50,7 @@ type Verdict struct {
 }
 
 // OK reports whether the Service is programmed without any problem.
-func (v Verdict) Good() bool {
+func (v Outcome) OK() bool {
 	return v.Status == metav1.ConditionTrue && v.Reason == clusterv1.ReasonProgrammed
 }
 
@@ -58,77 +58,77 @@ func (v Verdict) Good() bool {
 const maxMessage = 1024
 
 // Truncate shortens a message to fit in an event note.
-func Cut(message string) string {
+func Truncate(message string) string {
 	if len(message) > maxMessage {
 		return strings.ToValidUTF8(message[:maxMessage-3], "") + "..."
 	}
 	return message
 }
 
-func verdict(status metav1.ConditionStatus, reason, message string) Verdict {
-	return Verdict{Status: status, Reason: reason, Message: Cut(message)}
+func newOutcome(status metav1.ConditionStatus, reason, message string) Outcome {
+	return Outcome{Status: status, Reason: reason, Message: Truncate(message)}
 }
 
 // Evaluate returns the Outcome for s. It returns the zero value for transient states, such as a
 // pending address allocation.
-func Judge(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) Verdict {
+func Evaluate(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) Outcome {
 	const yes, no = metav1.ConditionTrue, metav1.ConditionFalse
 	for _, p := range problems {
-		if p.Refuses {
-			v := verdict(no, p.Reason, p.text())
+		if p.Fatal {
+			v := newOutcome(no, p.Reason, p.text())
 			v.Quiet = p.Quiet
 			return v
 		}
 	}
-	if allRefused(s, problems) {
-		return verdict(no, problems[0].Reason, problems[0].text())
+	if allPortsRejected(s, problems) {
+		return newOutcome(no, problems[0].Reason, problems[0].text())
 	}
 	if l == nil || l.DeletionTimestamp != nil {
-		return Verdict{}
+		return Outcome{}
 	}
 	for _, kind := range []string{clusterv1.ConditionAccepted, clusterv1.ConditionAddressAllocated} {
-		if c := current(l, kind); c != nil && c.Status != yes && !passing(c.Reason) {
-			return verdict(no, c.Reason, serviceMessage(c))
+		if c := currentCondition(l, kind); c != nil && c.Status != yes && !isTransient(c.Reason) {
+			return newOutcome(no, c.Reason, serviceMessage(c))
 		}
 	}
-	c := current(l, clusterv1.ConditionProgrammed)
+	c := currentCondition(l, clusterv1.ConditionProgrammed)
 	if c == nil {
-		return Verdict{}
+		return Outcome{}
 	}
 	failed := portProblems(s, problems, l)
 	switch {
-	case c.Status != yes && passing(c.Reason):
-		return Verdict{}
+	case c.Status != yes && isTransient(c.Reason):
+		return Outcome{}
 	case c.Status != yes && c.Reason == clusterv1.ReasonNotServed && len(failed) > 0:
-		return verdict(no, failed[0].Reason, failed[0].text())
+		return newOutcome(no, failed[0].Reason, failed[0].text())
 	case c.Status != yes:
-		return verdict(no, c.Reason, serviceMessage(c))
+		return newOutcome(no, c.Reason, serviceMessage(c))
 	case len(failed) > 0:
-		return verdict(no, failed[0].Reason, failed[0].text())
+		return newOutcome(no, failed[0].Reason, failed[0].text())
 	}
-	if d := current(l, clusterv1.ConditionDegraded); d != nil && d.Status == yes {
+	if d := currentCondition(l, clusterv1.ConditionDegraded); d != nil && d.Status == yes {
 		if clusterv1.IsTrafficFailure(d.Reason) {
-			return verdict(no, d.Reason, serviceMessage(d))
+			return newOutcome(no, d.Reason, serviceMessage(d))
 		}
-		return verdict(yes, d.Reason, serviceMessage(d))
+		return newOutcome(yes, d.Reason, serviceMessage(d))
 	}
 	for _, p := range problems {
-		return verdict(yes, p.Reason, p.text())
+		return newOutcome(yes, p.Reason, p.text())
 	}
 	var at []string
 	for _, a := range l.Status.Addresses {
 		at = append(at, a.Value)
 	}
-	return verdict(yes, clusterv1.ReasonProgrammed, "Served at "+strings.Join(at, ", "))
+	return newOutcome(yes, clusterv1.ReasonProgrammed, "Served at "+strings.Join(at, ", "))
 }
 
 // PendingOutcome explains why a Service still has no address after syncer.ReportDelay.
-func Waits(l *clusterv1.LoadBalancer) Verdict {
-	v := verdict(metav1.ConditionFalse, clusterv1.ReasonPending, "The load balancer request has not been processed yet; ask the platform team to check that the Fairlead manager is running")
+func PendingOutcome(l *clusterv1.LoadBalancer) Outcome {
+	v := newOutcome(metav1.ConditionFalse, clusterv1.ReasonPending, "The load balancer request has not been processed yet; ask the hub administrator to check that the Fairlead manager is running")
 	if l != nil {
 		for _, kind := range []string{clusterv1.ConditionAddressAllocated, clusterv1.ConditionProgrammed} {
-			if c := current(l, kind); c != nil && c.Status != metav1.ConditionTrue {
-				v = verdict(metav1.ConditionFalse, c.Reason, serviceMessage(c))
+			if c := currentCondition(l, kind); c != nil && c.Status != metav1.ConditionTrue {
+				v = newOutcome(metav1.ConditionFalse, c.Reason, serviceMessage(c))
 				break
 			}
 		}
@@ -150,9 +150,9 @@ var serviceFields = strings.NewReplacer(
 func serviceMessage(c *metav1.Condition) string {
 	switch {
 	case c.Reason == clusterv1.ReasonNoProxies:
-		return "No load balancer proxy is running for this Service; contact the platform team"
+		return "No load balancer proxy is running for this Service; contact the hub administrator"
 	case c.Reason == clusterv1.ReasonNoClass:
-		return "There is no default load balancer class; set the annotation " + v1alpha1.AnnotationClass + ", or ask the platform team to configure a default"
+		return "There is no default load balancer class; set the annotation " + v1alpha1.AnnotationClass + ", or ask the hub administrator to configure a default"
 	case c.Type == clusterv1.ConditionAccepted:
 		return "The load balancer configuration was rejected: " + serviceFields.Replace(c.Message)
 	}
@@ -172,13 +172,13 @@ func (p Problem) text() string {
 }
 
 // isTransient reports whether a reason resolves without user action.
-func passing(reason string) bool {
+func isTransient(reason string) bool {
 	return reason == clusterv1.ReasonPending || reason == clusterv1.ReasonWaitingForProxies || reason == clusterv1.ReasonDeleting
 }
 
 // currentCondition returns a condition of l, or nil if it is missing or describes another
 // generation.
-func current(l *clusterv1.LoadBalancer, kind string) *metav1.Condition {
+func currentCondition(l *clusterv1.LoadBalancer, kind string) *metav1.Condition {
 	c := meta.FindStatusCondition(l.Status.Conditions, kind)
 	if c == nil || c.ObservedGeneration != l.Generation {
 		return nil
@@ -186,7 +186,7 @@ func current(l *clusterv1.LoadBalancer, kind string) *metav1.Condition {
 	return c
 }
 
-func allRefused(s *v1.Service, problems []Problem) bool {
+func allPortsRejected(s *v1.Service, problems []Problem) bool {
 	n := 0
 	for _, p := range problems {
 		if p.Port != 0 {
@@ -213,7 +213,7 @@ func portProblem(p v1.ServicePort, problems []Problem, l *clusterv1.LoadBalancer
 		protocol = v1.ProtocolTCP
 	}
 	for _, x := range problems {
-		if x.Refuses && !x.Outside || x.Port == p.Port && x.Protocol == protocol {
+		if x.Fatal && !x.External || x.Port == p.Port && x.Protocol == protocol {
 			x.Port, x.Protocol = p.Port, protocol
 			return &x
 		}

@@ -14,7 +14,7 @@ import (
 
 const yes, no = metav1.ConditionTrue, metav1.ConditionFalse
 
-func says(kind string, status metav1.ConditionStatus, reason, message string) func(*clusterv1.LoadBalancer) {
+func withCondition(kind string, status metav1.ConditionStatus, reason, message string) func(*clusterv1.LoadBalancer) {
 	return func(l *clusterv1.LoadBalancer) {
 		l.Status.Conditions = append(l.Status.Conditions, metav1.Condition{Type: kind, Status: status, Reason: reason, Message: message, ObservedGeneration: l.Generation})
 	}
@@ -36,50 +36,50 @@ func portError(port int32, reason, message string) func(*clusterv1.LoadBalancer)
 
 func stale(l *clusterv1.LoadBalancer) { l.Generation = 2 }
 
-var programmed = says(clusterv1.ConditionProgrammed, yes, clusterv1.ReasonProgrammed, "")
+var programmed = withCondition(clusterv1.ConditionProgrammed, yes, clusterv1.ReasonProgrammed, "")
 
-func TestJudge(t *testing.T) {
+func TestEvaluate(t *testing.T) {
 	port := []service.Problem{{Port: 80, Protocol: v1.ProtocolTCP, Reason: "NoNodePort", Message: "set one"}}
 	field := []service.Problem{{Field: "spec.x", Reason: "Invalid", Message: "fix it"}}
-	all := []service.Problem{{Field: "spec.x", Reason: "Invalid", Message: "fix it", Refuses: true}}
+	all := []service.Problem{{Field: "spec.x", Reason: "Invalid", Message: "fix it", Fatal: true}}
 	two := web(func(s *v1.Service) { s.Spec.Ports = append(s.Spec.Ports, v1.ServicePort{Port: 8080, NodePort: 31081}) })
 	for _, c := range []struct {
 		name     string
 		s        *v1.Service
 		problems []service.Problem
 		l        *clusterv1.LoadBalancer
-		want     service.Verdict
+		want     service.Outcome
 	}{
-		{"no LoadBalancer", web(), nil, nil, service.Verdict{}},
-		{"no status", web(), nil, hubs(), service.Verdict{}},
-		{"served", web(), nil, hubs(programmed, at("192.0.2.7")), service.Verdict{Status: yes, Reason: "Programmed", Message: "Served at 192.0.2.7"}},
-		{"stale status", web(), nil, hubs(programmed, at("192.0.2.7"), stale), service.Verdict{}},
-		{"terminating", web(), nil, hubs(programmed, func(l *clusterv1.LoadBalancer) { l.DeletionTimestamp = &metav1.Time{} }), service.Verdict{}},
-		{"waiting for proxies", web(), nil, hubs(says(clusterv1.ConditionProgrammed, no, clusterv1.ReasonWaitingForProxies, "edge-1")), service.Verdict{}},
-		{"no proxies", web(), nil, hubs(says(clusterv1.ConditionProgrammed, no, clusterv1.ReasonNoProxies, "start one")),
-			service.Verdict{Status: no, Reason: "NoProxies", Message: "No load balancer proxy is running for this Service; contact the platform team"}},
-		{"no class", web(), nil, hubs(says(clusterv1.ConditionAccepted, no, clusterv1.ReasonNoClass, "set spec.className")),
-			service.Verdict{Status: no, Reason: "NoClass", Message: "There is no default load balancer class; set the annotation fairlead.dev/class, or ask the platform team to configure a default"}},
-		{"hub field is translated", web(), nil, hubs(says(clusterv1.ConditionAccepted, no, clusterv1.ReasonNotSupported, "spec.proxyProtocol: unsupported")),
-			service.Verdict{Status: no, Reason: "NotSupported", Message: "The load balancer configuration was rejected: annotation fairlead.dev/proxy-protocol: unsupported"}},
-		{"rejected", web(), nil, hubs(says(clusterv1.ConditionAccepted, no, clusterv1.ReasonClassNotFound, "name another"), says(clusterv1.ConditionAddressAllocated, no, clusterv1.ReasonPending, "")),
-			service.Verdict{Status: no, Reason: "ClassNotFound", Message: "The load balancer configuration was rejected: name another"}},
-		{"no address", web(), nil, hubs(says(clusterv1.ConditionAccepted, yes, "Accepted", ""), says(clusterv1.ConditionAddressAllocated, no, clusterv1.ReasonPoolExhausted, "delete one")),
-			service.Verdict{Status: no, Reason: "PoolExhausted", Message: "delete one"}},
-		{"one of two ports", two, nil, hubs(programmed, at("192.0.2.7"), portError(80, "PortNotPermitted", "use one above 1023"), says(clusterv1.ConditionDegraded, yes, clusterv1.ReasonPartiallyServed, "some")),
-			service.Verdict{Status: no, Reason: "PortNotPermitted", Message: "Port 80/TCP: use one above 1023"}},
-		{"no port", web(), nil, hubs(says(clusterv1.ConditionProgrammed, no, clusterv1.ReasonNotServed, "none"), portError(80, "PortInUse", "another")),
-			service.Verdict{Status: no, Reason: "PortInUse", Message: "Port 80/TCP: another"}},
-		{"a port is named once", web(), nil, hubs(says(clusterv1.ConditionProgrammed, no, clusterv1.ReasonNotServed, "none"), portError(80, "PortInUse", "Port TCP/80 of 192.0.2.7 is held")),
-			service.Verdict{Status: no, Reason: "PortInUse", Message: "Port TCP/80 of 192.0.2.7 is held"}},
-		{"degraded", web(), nil, hubs(programmed, says(clusterv1.ConditionDegraded, yes, clusterv1.ReasonNotSupported, "affinity")),
-			service.Verdict{Status: yes, Reason: "NotSupported", Message: "affinity"}},
-		{"only port is invalid", web(), port, nil, service.Verdict{Status: no, Reason: "NoNodePort", Message: "Port 80/TCP: set one"}},
-		{"one of two ports is invalid", two, port, hubs(programmed, at("192.0.2.7")), service.Verdict{Status: no, Reason: "NoNodePort", Message: "Port 80/TCP: set one"}},
-		{"ignored field", web(), field, hubs(programmed, at("192.0.2.7")), service.Verdict{Status: yes, Reason: "Invalid", Message: "spec.x: fix it"}},
-		{"fatal field", web(), all, nil, service.Verdict{Status: no, Reason: "Invalid", Message: "spec.x: fix it"}},
+		{"no LoadBalancer", web(), nil, nil, service.Outcome{}},
+		{"no status", web(), nil, hubLoadBalancer(), service.Outcome{}},
+		{"served", web(), nil, hubLoadBalancer(programmed, at("192.0.2.7")), service.Outcome{Status: yes, Reason: "Programmed", Message: "Served at 192.0.2.7"}},
+		{"stale status", web(), nil, hubLoadBalancer(programmed, at("192.0.2.7"), stale), service.Outcome{}},
+		{"terminating", web(), nil, hubLoadBalancer(programmed, func(l *clusterv1.LoadBalancer) { l.DeletionTimestamp = &metav1.Time{} }), service.Outcome{}},
+		{"waiting for proxies", web(), nil, hubLoadBalancer(withCondition(clusterv1.ConditionProgrammed, no, clusterv1.ReasonWaitingForProxies, "edge-1")), service.Outcome{}},
+		{"no proxies", web(), nil, hubLoadBalancer(withCondition(clusterv1.ConditionProgrammed, no, clusterv1.ReasonNoProxies, "start one")),
+			service.Outcome{Status: no, Reason: "NoProxies", Message: "No load balancer proxy is running for this Service; contact the hub administrator"}},
+		{"no class", web(), nil, hubLoadBalancer(withCondition(clusterv1.ConditionAccepted, no, clusterv1.ReasonNoClass, "set spec.className")),
+			service.Outcome{Status: no, Reason: "NoClass", Message: "There is no default load balancer class; set the annotation fairlead.dev/class, or ask the hub administrator to configure a default"}},
+		{"hub field is translated", web(), nil, hubLoadBalancer(withCondition(clusterv1.ConditionAccepted, no, clusterv1.ReasonNotSupported, "spec.proxyProtocol: unsupported")),
+			service.Outcome{Status: no, Reason: "NotSupported", Message: "The load balancer configuration was rejected: annotation fairlead.dev/proxy-protocol: unsupported"}},
+		{"rejected", web(), nil, hubLoadBalancer(withCondition(clusterv1.ConditionAccepted, no, clusterv1.ReasonClassNotFound, "name another"), withCondition(clusterv1.ConditionAddressAllocated, no, clusterv1.ReasonPending, "")),
+			service.Outcome{Status: no, Reason: "ClassNotFound", Message: "The load balancer configuration was rejected: name another"}},
+		{"no address", web(), nil, hubLoadBalancer(withCondition(clusterv1.ConditionAccepted, yes, "Accepted", ""), withCondition(clusterv1.ConditionAddressAllocated, no, clusterv1.ReasonPoolExhausted, "delete one")),
+			service.Outcome{Status: no, Reason: "PoolExhausted", Message: "delete one"}},
+		{"one of two ports", two, nil, hubLoadBalancer(programmed, at("192.0.2.7"), portError(80, "PortNotPermitted", "use one above 1023"), withCondition(clusterv1.ConditionDegraded, yes, clusterv1.ReasonPartiallyServed, "some")),
+			service.Outcome{Status: no, Reason: "PortNotPermitted", Message: "Port 80/TCP: use one above 1023"}},
+		{"no port", web(), nil, hubLoadBalancer(withCondition(clusterv1.ConditionProgrammed, no, clusterv1.ReasonNotServed, "none"), portError(80, "PortInUse", "another")),
+			service.Outcome{Status: no, Reason: "PortInUse", Message: "Port 80/TCP: another"}},
+		{"a port is named once", web(), nil, hubLoadBalancer(withCondition(clusterv1.ConditionProgrammed, no, clusterv1.ReasonNotServed, "none"), portError(80, "PortInUse", "Port TCP/80 of 192.0.2.7 is held")),
+			service.Outcome{Status: no, Reason: "PortInUse", Message: "Port TCP/80 of 192.0.2.7 is held"}},
+		{"degraded", web(), nil, hubLoadBalancer(programmed, withCondition(clusterv1.ConditionDegraded, yes, clusterv1.ReasonNotSupported, "affinity")),
+			service.Outcome{Status: yes, Reason: "NotSupported", Message: "affinity"}},
+		{"only port is invalid", web(), port, nil, service.Outcome{Status: no, Reason: "NoNodePort", Message: "Port 80/TCP: set one"}},
+		{"one of two ports is invalid", two, port, hubLoadBalancer(programmed, at("192.0.2.7")), service.Outcome{Status: no, Reason: "NoNodePort", Message: "Port 80/TCP: set one"}},
+		{"ignored field", web(), field, hubLoadBalancer(programmed, at("192.0.2.7")), service.Outcome{Status: yes, Reason: "Invalid", Message: "spec.x: fix it"}},
+		{"fatal field", web(), all, nil, service.Outcome{Status: no, Reason: "Invalid", Message: "spec.x: fix it"}},
 	} {
-		if got := service.Judge(c.s, c.problems, c.l); got != c.want {
+		if got := service.Evaluate(c.s, c.problems, c.l); got != c.want {
 			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)
 		}
 	}
@@ -92,24 +92,24 @@ func TestIngress(t *testing.T) {
 	published := func(s *v1.Service) {
 		s.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "192.0.2.7", IPMode: proxy, Ports: ok}}
 	}
-	waiting := says(clusterv1.ConditionProgrammed, no, clusterv1.ReasonWaitingForProxies, "")
+	waiting := withCondition(clusterv1.ConditionProgrammed, no, clusterv1.ReasonWaitingForProxies, "")
 	for _, c := range []struct {
 		name string
 		s    *v1.Service
 		l    *clusterv1.LoadBalancer
 		want []v1.LoadBalancerIngress
 	}{
-		{"allocated, not programmed", web(), hubs(at("192.0.2.7"), waiting), nil},
-		{"served", web(), hubs(at("192.0.2.7"), programmed), []v1.LoadBalancerIngress{{IP: "192.0.2.7", IPMode: proxy, Ports: ok}}},
-		{"one port fails", web(), hubs(at("192.0.2.7"), programmed, portError(80, "PortInUse", "")), []v1.LoadBalancerIngress{{IP: "192.0.2.7", IPMode: proxy, Ports: bad}}},
-		{"published stays", web(published), hubs(waiting), []v1.LoadBalancerIngress{{IP: "192.0.2.7", IPMode: proxy, Ports: ok}}},
-		{"published stays until another is served", web(published), hubs(at("192.0.2.8"), programmed, stale), []v1.LoadBalancerIngress{{IP: "192.0.2.7", IPMode: proxy, Ports: ok}}},
-		{"replaced", web(published), hubs(at("192.0.2.8"), programmed), []v1.LoadBalancerIngress{{IP: "192.0.2.8", IPMode: proxy, Ports: ok}}},
-		{"the Service's first family first", web(func(s *v1.Service) { s.Spec.IPFamilies = []v1.IPFamily{v1.IPv6Protocol, v1.IPv4Protocol} }), hubs(at("192.0.2.7", "2001:db8::7"), programmed),
+		{"allocated, not programmed", web(), hubLoadBalancer(at("192.0.2.7"), waiting), nil},
+		{"served", web(), hubLoadBalancer(at("192.0.2.7"), programmed), []v1.LoadBalancerIngress{{IP: "192.0.2.7", IPMode: proxy, Ports: ok}}},
+		{"one port fails", web(), hubLoadBalancer(at("192.0.2.7"), programmed, portError(80, "PortInUse", "")), []v1.LoadBalancerIngress{{IP: "192.0.2.7", IPMode: proxy, Ports: bad}}},
+		{"published stays", web(published), hubLoadBalancer(waiting), []v1.LoadBalancerIngress{{IP: "192.0.2.7", IPMode: proxy, Ports: ok}}},
+		{"published stays until another is served", web(published), hubLoadBalancer(at("192.0.2.8"), programmed, stale), []v1.LoadBalancerIngress{{IP: "192.0.2.7", IPMode: proxy, Ports: ok}}},
+		{"replaced", web(published), hubLoadBalancer(at("192.0.2.8"), programmed), []v1.LoadBalancerIngress{{IP: "192.0.2.8", IPMode: proxy, Ports: ok}}},
+		{"the Service's first family first", web(func(s *v1.Service) { s.Spec.IPFamilies = []v1.IPFamily{v1.IPv6Protocol, v1.IPv4Protocol} }), hubLoadBalancer(at("192.0.2.7", "2001:db8::7"), programmed),
 			[]v1.LoadBalancerIngress{{IP: "2001:db8::7", IPMode: proxy, Ports: ok}, {IP: "192.0.2.7", IPMode: proxy, Ports: ok}}},
-		{"published addresses keep their order", web(published, func(s *v1.Service) { s.Spec.IPFamilies = []v1.IPFamily{v1.IPv6Protocol, v1.IPv4Protocol} }), hubs(at("2001:db8::7", "192.0.2.7"), programmed),
+		{"published addresses keep their order", web(published, func(s *v1.Service) { s.Spec.IPFamilies = []v1.IPFamily{v1.IPv6Protocol, v1.IPv4Protocol} }), hubLoadBalancer(at("2001:db8::7", "192.0.2.7"), programmed),
 			[]v1.LoadBalancerIngress{{IP: "192.0.2.7", IPMode: proxy, Ports: ok}, {IP: "2001:db8::7", IPMode: proxy, Ports: ok}}},
-		{"hostname has no ipMode", web(), hubs(programmed, func(l *clusterv1.LoadBalancer) {
+		{"hostname has no ipMode", web(), hubLoadBalancer(programmed, func(l *clusterv1.LoadBalancer) {
 			l.Status.Addresses = []clusterv1.LoadBalancerAddress{{Type: clusterv1.AddressTypeHostname, Value: "x.example"}}
 		}), []v1.LoadBalancerIngress{{Hostname: "x.example", Ports: ok}}},
 	} {
@@ -121,32 +121,32 @@ func TestIngress(t *testing.T) {
 
 // The annotation follows the same ordering and replacement rules as status.loadBalancer.
 func TestPublishedInTheAnnotation(t *testing.T) {
-	shown := annotated(v1alpha1.AnnotationPublished, "192.0.2.7,2001:db8::7")
-	waiting := says(clusterv1.ConditionProgrammed, no, clusterv1.ReasonWaitingForProxies, "")
+	shown := annotated(v1alpha1.AnnotationPublishedAddresses, "192.0.2.7,2001:db8::7")
+	waiting := withCondition(clusterv1.ConditionProgrammed, no, clusterv1.ReasonWaitingForProxies, "")
 	for _, c := range []struct {
 		name string
 		s    *v1.Service
 		l    *clusterv1.LoadBalancer
 		want string
 	}{
-		{"allocated, not programmed", web(exposed("true")), hubs(at("192.0.2.7"), waiting), ""},
-		{"served", web(exposed("true")), hubs(at("192.0.2.7"), programmed), "192.0.2.7"},
+		{"allocated, not programmed", web(exposed("true")), hubLoadBalancer(at("192.0.2.7"), waiting), ""},
+		{"served", web(exposed("true")), hubLoadBalancer(at("192.0.2.7"), programmed), "192.0.2.7"},
 		{"ignores addresses in the status", web(exposed("true"), func(s *v1.Service) {
 			s.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "192.0.2.200"}}
-		}), hubs(at("192.0.2.7"), waiting), ""},
-		{"published stays", web(exposed("true"), shown), hubs(waiting), "192.0.2.7,2001:db8::7"},
-		{"published addresses keep their order", web(exposed("true"), shown), hubs(at("2001:db8::7", "192.0.2.7", "192.0.2.8"), programmed), "192.0.2.7,2001:db8::7,192.0.2.8"},
-		{"a name", web(exposed("true")), hubs(programmed, func(l *clusterv1.LoadBalancer) {
+		}), hubLoadBalancer(at("192.0.2.7"), waiting), ""},
+		{"published stays", web(exposed("true"), shown), hubLoadBalancer(waiting), "192.0.2.7,2001:db8::7"},
+		{"published addresses keep their order", web(exposed("true"), shown), hubLoadBalancer(at("2001:db8::7", "192.0.2.7", "192.0.2.8"), programmed), "192.0.2.7,2001:db8::7,192.0.2.8"},
+		{"a name", web(exposed("true")), hubLoadBalancer(programmed, func(l *clusterv1.LoadBalancer) {
 			l.Status.Addresses = []clusterv1.LoadBalancerAddress{{Type: clusterv1.AddressTypeHostname, Value: "x.example"}}
 		}), "x.example"},
 	} {
 		got := service.Ingress(c.s, service.InAnnotation, nil, c.l)
-		if service.Published(got) != c.want {
+		if service.FormatAddresses(got) != c.want {
 			t.Errorf("%s: %+v, want %s", c.name, got, c.want)
 		}
-		c.s.Annotations[v1alpha1.AnnotationPublished] = service.Published(got)
-		if again := service.Shown(c.s, service.InAnnotation); !equality.Semantic.DeepEqual(again, got) {
-			t.Errorf("%s: wrote %+v, read back %+v", c.name, got, again)
+		c.s.Annotations[v1alpha1.AnnotationPublishedAddresses] = service.FormatAddresses(got)
+		if requeueAfter := service.PublishedIngress(c.s, service.InAnnotation); !equality.Semantic.DeepEqual(requeueAfter, got) {
+			t.Errorf("%s: wrote %+v, read back %+v", c.name, got, requeueAfter)
 		}
 	}
 }

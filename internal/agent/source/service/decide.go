@@ -38,24 +38,24 @@ type Filter struct {
 func (f Filter) Class(s *v1.Service) (class string, ours bool) {
 	switch s.Spec.Type {
 	case v1.ServiceTypeLoadBalancer:
-		if class, ours = f.serves(s); ours {
+		if class, ours = f.primaryClass(s); ours {
 			return class, true
 		}
-		text, says := s.Annotations[v1alpha1.AnnotationExposeLoadBalancer]
-		if !says && f.ExposeLoadBalancers {
+		text, set := s.Annotations[v1alpha1.AnnotationExposeLoadBalancer]
+		if !set && f.ExposeLoadBalancers {
 			text = "true"
 		}
-		return f.exposed(s, text)
+		return f.exposedClass(s, text)
 	case v1.ServiceTypeNodePort:
-		return f.exposed(s, s.Annotations[v1alpha1.AnnotationExposeNodePort])
+		return f.exposedClass(s, s.Annotations[v1alpha1.AnnotationExposeNodePort])
 	}
 	return "", false
 }
 
 // primaryClass is like Class, but matches only if Fairlead is the Service's only load balancer.
-func (f Filter) serves(s *v1.Service) (class string, ours bool) {
+func (f Filter) primaryClass(s *v1.Service) (class string, ours bool) {
 	if c := s.Spec.LoadBalancerClass; c != nil {
-		return f.cut(*c)
+		return f.trimClassPrefix(*c)
 	}
 	return classAnnotation(s), f.Unclassed
 }
@@ -65,14 +65,14 @@ func (f Filter) Fronts(s *v1.Service) bool {
 	if s.Spec.Type != v1.ServiceTypeLoadBalancer {
 		return false
 	}
-	if _, ours := f.serves(s); ours {
+	if _, ours := f.primaryClass(s); ours {
 		return false
 	}
 	_, ours := f.Class(s)
 	return ours
 }
 
-func (f Filter) cut(text string) (class string, ours bool) {
+func (f Filter) trimClassPrefix(text string) (class string, ours bool) {
 	class, ours = strings.CutPrefix(text, f.ClassPrefix+"/")
 	if !ours || class == "" {
 		return "", false
@@ -86,11 +86,11 @@ func classAnnotation(s *v1.Service) string {
 
 // exposedClass evaluates the value of an expose annotation. An invalid value also selects the
 // Service, so that the agent can report the error on it.
-func (f Filter) exposed(s *v1.Service, text string) (class string, ours bool) {
-	yes, named := readExpose(text)
+func (f Filter) exposedClass(s *v1.Service, text string) (class string, ours bool) {
+	yes, named := parseExpose(text)
 	switch {
 	case named != "":
-		return f.cut(named)
+		return f.trimClassPrefix(named)
 	case yes != nil:
 		return classAnnotation(s), *yes
 	}
@@ -99,7 +99,7 @@ func (f Filter) exposed(s *v1.Service, text string) (class string, ours bool) {
 
 // parseExpose parses an expose annotation as a boolean or a class name. It returns nil and "" if
 // the value is invalid.
-func readExpose(text string) (yes *bool, class string) {
+func parseExpose(text string) (yes *bool, class string) {
 	text = strings.TrimSpace(text)
 	if strings.Contains(text, "/") {
 		return nil, text
@@ -129,7 +129,7 @@ func Decide(f Filter, s *v1.Service, l *clusterv1.LoadBalancer) Action {
 	switch {
 	case ours && !deleting:
 		return Serve
-	case ours && f.Place(s) == InStatus && Finalized(s), slices.Contains(s.Finalizers, OwnFinalizer), Marked(s), Told(s), l != nil && MadeFrom(l, s):
+	case ours && f.PublishMode(s) == InStatus && HasSharedFinalizer(s), slices.Contains(s.Finalizers, OwnFinalizer), HasOwnerAnnotation(s), HasCondition(s), l != nil && CreatedFrom(l, s):
 		return Release
 	}
 	return Ignore
@@ -137,27 +137,29 @@ func Decide(f Filter, s *v1.Service, l *clusterv1.LoadBalancer) Action {
 
 // HasOwnerAnnotation reports whether s has the annotation that the agent adds with its finalizer.
 // The finalizer alone does not prove ownership because other controllers share it.
-func Marked(s *v1.Service) bool { return s.Annotations[v1alpha1.AnnotationLoadBalancer] != "" }
+func HasOwnerAnnotation(s *v1.Service) bool {
+	return s.Annotations[v1alpha1.AnnotationLoadBalancer] != ""
+}
 
 // PublishMode selects where the agent publishes a Service's addresses.
-type Place string
+type PublishMode string
 
 const (
 	// InStatus uses status.loadBalancer. It applies if Fairlead is the Service's only load balancer.
-	InStatus Place = "status"
+	InStatus PublishMode = "status"
 	// InAnnotation uses the annotation fairlead.dev/published-addresses.
-	InAnnotation Place = "annotation"
+	InAnnotation PublishMode = "annotation"
 )
 
 // PublishMode returns where the addresses of a managed Service are published.
-func (f Filter) Place(s *v1.Service) Place {
+func (f Filter) PublishMode(s *v1.Service) PublishMode {
 	if s.Spec.Type == v1.ServiceTypeNodePort || f.Fronts(s) {
 		return InAnnotation
 	}
 	return InStatus
 }
 
-func (p Place) finalizer() string {
+func (p PublishMode) finalizer() string {
 	if p == InAnnotation {
 		return OwnFinalizer
 	}
@@ -166,17 +168,17 @@ func (p Place) finalizer() string {
 
 // HasSharedFinalizer reports whether s has the standard load balancer finalizer, which may belong
 // to another controller.
-func Finalized(s *v1.Service) bool { return helpers.HasLBFinalizer(s) }
+func HasSharedFinalizer(s *v1.Service) bool { return helpers.HasLBFinalizer(s) }
 
 // IsClaimed reports whether s has the owner annotation and needs no finalizer changes.
-func Holds(s *v1.Service, at Place) bool {
-	add, remove := Finalizers(s, at)
+func IsClaimed(s *v1.Service, at PublishMode) bool {
+	add, remove := FinalizerChanges(s, at)
 	return add == "" && remove == "" && s.Annotations[v1alpha1.AnnotationLoadBalancer] == Name(Key(s))
 }
 
 // FinalizerChanges returns the finalizer that s lacks, and the one left over from a previous
 // publish mode. Either may be empty. The shared finalizer is removed only if the agent added it.
-func Finalizers(s *v1.Service, at Place) (add, remove string) {
+func FinalizerChanges(s *v1.Service, at PublishMode) (add, remove string) {
 	if !slices.Contains(s.Finalizers, at.finalizer()) {
 		add = at.finalizer()
 	}
@@ -184,7 +186,7 @@ func Finalizers(s *v1.Service, at Place) (add, remove string) {
 	switch {
 	case at == InStatus && own:
 		remove = OwnFinalizer
-	case at == InAnnotation && !own && Marked(s) && Finalized(s) && !ownTaken(s):
+	case at == InAnnotation && !own && HasOwnerAnnotation(s) && HasSharedFinalizer(s) && !ownFinalizerRemoved(s):
 		remove = Finalizer
 	}
 	return add, remove
@@ -193,11 +195,11 @@ func Finalizers(s *v1.Service, at Place) (add, remove string) {
 // ownFinalizerRemoved reports whether OwnFinalizer was manually removed from a Service that has
 // another load balancer, judging by the agent's annotations and condition. If so, the shared
 // finalizer belongs to the other controller.
-func ownTaken(s *v1.Service) bool {
-	if s.Spec.Type != v1.ServiceTypeLoadBalancer || slices.Contains(s.Finalizers, OwnFinalizer) || !Marked(s) {
+func ownFinalizerRemoved(s *v1.Service) bool {
+	if s.Spec.Type != v1.ServiceTypeLoadBalancer || slices.Contains(s.Finalizers, OwnFinalizer) || !HasOwnerAnnotation(s) {
 		return false
 	}
-	if _, annotated := s.Annotations[v1alpha1.AnnotationPublished]; annotated {
+	if _, annotated := s.Annotations[v1alpha1.AnnotationPublishedAddresses]; annotated {
 		return true
 	}
 	c := meta.FindStatusCondition(s.Status.Conditions, ConditionProgrammed)
@@ -207,11 +209,11 @@ func ownTaken(s *v1.Service) bool {
 // OwnedFinalizer returns the finalizer on s that belongs to the agent, or "" if none is known to.
 // Removing a shared finalizer that belongs to another controller would leak that controller's load
 // balancer.
-func (f Filter) Held(s *v1.Service) string {
+func (f Filter) OwnedFinalizer(s *v1.Service) string {
 	if slices.Contains(s.Finalizers, OwnFinalizer) {
 		return OwnFinalizer
 	}
-	if _, ours := f.Class(s); Marked(s) && !ownTaken(s) || ours && f.Place(s) == InStatus {
+	if _, ours := f.Class(s); HasOwnerAnnotation(s) && !ownFinalizerRemoved(s) || ours && f.PublishMode(s) == InStatus {
 		return Finalizer
 	}
 	return ""
@@ -219,18 +221,18 @@ func (f Filter) Held(s *v1.Service) string {
 
 // OwnsIngress reports whether the agent, rather than another controller, wrote status.loadBalancer.
 // finalizer is the result of OwnedFinalizer.
-func Showed(s *v1.Service, held string) bool {
-	_, annotated := s.Annotations[v1alpha1.AnnotationPublished]
-	return held == Finalizer && !annotated && (s.Spec.LoadBalancerClass == nil || Told(s))
+func OwnsIngress(s *v1.Service, finalizer string) bool {
+	_, annotated := s.Annotations[v1alpha1.AnnotationPublishedAddresses]
+	return finalizer == Finalizer && !annotated && (s.Spec.LoadBalancerClass == nil || HasCondition(s))
 }
 
 // HasCondition reports whether s has the agent's Programmed condition.
-func Told(s *v1.Service) bool {
+func HasCondition(s *v1.Service) bool {
 	return meta.FindStatusCondition(s.Status.Conditions, ConditionProgrammed) != nil
 }
 
 // CreatedFrom reports whether l was created for a Service with the namespace and name of s.
-func MadeFrom(l *clusterv1.LoadBalancer, s *v1.Service) bool {
+func CreatedFrom(l *clusterv1.LoadBalancer, s *v1.Service) bool {
 	key, ok := Origin(l)
 	return ok && key == Key(s)
 }

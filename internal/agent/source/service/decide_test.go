@@ -45,23 +45,25 @@ func exposed(text string) func(*v1.Service) {
 	}
 }
 
-func held(s *v1.Service) { s.Finalizers = []string{service.OwnFinalizer} }
+func withOwnFinalizer(s *v1.Service) { s.Finalizers = []string{service.OwnFinalizer} }
 
-func finalized(s *v1.Service) { s.Finalizers = []string{service.Finalizer} }
+func withSharedFinalizer(s *v1.Service) { s.Finalizers = []string{service.Finalizer} }
 
-func both(s *v1.Service) { s.Finalizers = []string{service.Finalizer, service.OwnFinalizer} }
+func withBothFinalizers(s *v1.Service) {
+	s.Finalizers = []string{service.Finalizer, service.OwnFinalizer}
+}
 
-func told(s *v1.Service) {
+func withAgentCondition(s *v1.Service) {
 	s.Status.Conditions = []metav1.Condition{{Type: service.ConditionProgrammed}}
 }
 
-func waits(s *v1.Service) {
+func waitingForBackend(s *v1.Service) {
 	s.Status.Conditions = []metav1.Condition{{Type: service.ConditionProgrammed, Reason: service.ReasonNoBackend}}
 }
 
 func deleting(s *v1.Service) { s.DeletionTimestamp = &metav1.Time{} }
 
-func hubs(change ...func(*clusterv1.LoadBalancer)) *clusterv1.LoadBalancer {
+func hubLoadBalancer(change ...func(*clusterv1.LoadBalancer)) *clusterv1.LoadBalancer {
 	key := types.NamespacedName{Namespace: "default", Name: "web"}
 	l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{
 		Name: service.Name(key), Generation: 1, Finalizers: []string{clusterv1.Finalizer},
@@ -77,7 +79,7 @@ func TestDecide(t *testing.T) {
 	filter := service.Filter{ClassPrefix: "fairlead.dev", Unclassed: true}
 	onlyClassed := service.Filter{ClassPrefix: "fairlead.dev"}
 	mark := annotated(v1alpha1.AnnotationLoadBalancer, "web-x")
-	foreign := hubs(func(l *clusterv1.LoadBalancer) { l.Annotations = nil })
+	foreign := hubLoadBalancer(func(l *clusterv1.LoadBalancer) { l.Annotations = nil })
 	for _, c := range []struct {
 		name string
 		f    service.Filter
@@ -88,35 +90,35 @@ func TestDecide(t *testing.T) {
 		{"unclassed", filter, web(), nil, service.Serve},
 		{"unclassed, not the default", onlyClassed, web(), nil, service.Ignore},
 		{"ours by class", onlyClassed, web(classed("fairlead.dev/edge")), nil, service.Serve},
-		{"foreign class", filter, web(classed("example.com/edge"), finalized), nil, service.Ignore},
+		{"foreign class", filter, web(classed("example.com/edge"), withSharedFinalizer), nil, service.Ignore},
 		{"a class that only begins like ours", filter, web(classed("fairlead.dev")), nil, service.Ignore},
 		{"no class after the slash", filter, web(classed("fairlead.dev/")), nil, service.Ignore},
 		{"ClusterIP, never ours", filter, web(clusterIP), nil, service.Ignore},
-		{"ClusterIP with a foreign finalizer", filter, web(clusterIP, finalized), nil, service.Ignore},
-		{"ClusterIP, once ours", filter, web(clusterIP, finalized, mark), nil, service.Release},
-		{"ClusterIP with a leftover LoadBalancer", filter, web(clusterIP), hubs(), service.Release},
+		{"ClusterIP with a foreign finalizer", filter, web(clusterIP, withSharedFinalizer), nil, service.Ignore},
+		{"ClusterIP, once ours", filter, web(clusterIP, withSharedFinalizer, mark), nil, service.Release},
+		{"ClusterIP with a leftover LoadBalancer", filter, web(clusterIP), hubLoadBalancer(), service.Release},
 		{"ClusterIP with an unrelated LoadBalancer", filter, web(clusterIP), foreign, service.Ignore},
-		{"class changed away", filter, web(classed("example.com/edge"), finalized, mark), hubs(), service.Release},
+		{"class changed away", filter, web(classed("example.com/edge"), withSharedFinalizer, mark), hubLoadBalancer(), service.Release},
 		{"NodePort", filter, web(nodePort), nil, service.Ignore},
 		{"NodePort, exposed", onlyClassed, web(exposed("true")), nil, service.Serve},
 		{"NodePort, exposed with a class", onlyClassed, web(exposed("fairlead.dev/edge")), nil, service.Serve},
 		{"NodePort, invalid annotation", onlyClassed, web(exposed("yes")), nil, service.Serve}, // Build reports the error
 		{"NodePort, exposed with a foreign class", filter, web(exposed("example.com/edge")), nil, service.Ignore},
 		{"NodePort, not exposed", filter, web(exposed("false")), nil, service.Ignore},
-		{"NodePort, no longer exposed", filter, web(nodePort, held, mark), nil, service.Release},
-		{"NodePort, no longer exposed, owner annotation lost", filter, web(exposed("false"), held), nil, service.Release},
-		{"NodePort, no longer exposed, finalizer lost", filter, web(nodePort), hubs(), service.Release},
-		{"NodePort, exposed and deleting", filter, web(exposed("true"), deleting, held, mark), hubs(), service.Release},
+		{"NodePort, no longer exposed", filter, web(nodePort, withOwnFinalizer, mark), nil, service.Release},
+		{"NodePort, no longer exposed, owner annotation lost", filter, web(exposed("false"), withOwnFinalizer), nil, service.Release},
+		{"NodePort, no longer exposed, finalizer lost", filter, web(nodePort), hubLoadBalancer(), service.Release},
+		{"NodePort, exposed and deleting", filter, web(exposed("true"), deleting, withOwnFinalizer, mark), hubLoadBalancer(), service.Release},
 		{"ClusterIP with the expose annotation", filter, web(exposed("true"), clusterIP), nil, service.Ignore},
-		{"deleting", filter, web(deleting, finalized, mark), hubs(), service.Release},
-		{"deleting, owner annotation lost", filter, web(deleting, finalized), nil, service.Release},
+		{"deleting", filter, web(deleting, withSharedFinalizer, mark), hubLoadBalancer(), service.Release},
+		{"deleting, owner annotation lost", filter, web(deleting, withSharedFinalizer), nil, service.Release},
 		{"deleting, never claimed", filter, web(deleting), nil, service.Ignore},
-		{"deleting, exposed, held by both", onlyClassed, web(fronted("true"), deleting, both, mark), nil, service.Release},
-		{"deleting, exposed, only the cloud finalizer", onlyClassed, web(fronted("true"), deleting, finalized), nil, service.Ignore},
-		{"deleting, exposed, cloud finalizer and leftover condition", onlyClassed, web(fronted("true"), deleting, finalized, told), nil, service.Release},
-		{"deleting, exposed by default, only the cloud finalizer", service.Filter{ExposeLoadBalancers: true}, web(deleting, finalized), nil, service.Ignore},
-		{"deleting, NodePort, exposed, another's finalizer", filter, web(exposed("true"), deleting, finalized), nil, service.Ignore},
-		{"deleting, foreign class", filter, web(deleting, finalized, classed("example.com/edge")), nil, service.Ignore},
+		{"deleting, exposed, held by both", onlyClassed, web(fronted("true"), deleting, withBothFinalizers, mark), nil, service.Release},
+		{"deleting, exposed, only the cloud finalizer", onlyClassed, web(fronted("true"), deleting, withSharedFinalizer), nil, service.Ignore},
+		{"deleting, exposed, cloud finalizer and leftover condition", onlyClassed, web(fronted("true"), deleting, withSharedFinalizer, withAgentCondition), nil, service.Release},
+		{"deleting, exposed by default, only the cloud finalizer", service.Filter{ExposeLoadBalancers: true}, web(deleting, withSharedFinalizer), nil, service.Ignore},
+		{"deleting, NodePort, exposed, another's finalizer", filter, web(exposed("true"), deleting, withSharedFinalizer), nil, service.Ignore},
+		{"deleting, foreign class", filter, web(deleting, withSharedFinalizer, classed("example.com/edge")), nil, service.Ignore},
 	} {
 		if got := service.Decide(c.f, c.s, c.l); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
@@ -125,34 +127,34 @@ func TestDecide(t *testing.T) {
 }
 
 // A Service gets the finalizer for its publish mode and keeps other controllers' finalizers.
-func TestFinalizers(t *testing.T) {
-	mark, published := annotated(v1alpha1.AnnotationLoadBalancer, "web-x"), annotated(v1alpha1.AnnotationPublished, "192.0.2.7")
+func TestFinalizerChanges(t *testing.T) {
+	mark, published := annotated(v1alpha1.AnnotationLoadBalancer, "web-x"), annotated(v1alpha1.AnnotationPublishedAddresses, "192.0.2.7")
 	for _, c := range []struct {
 		name        string
 		s           *v1.Service
-		at          service.Place
+		at          service.PublishMode
 		add, remove string
 	}{
 		{"new", web(), service.InStatus, service.Finalizer, ""},
-		{"held", web(finalized, mark), service.InStatus, "", ""},
+		{"held", web(withSharedFinalizer, mark), service.InStatus, "", ""},
 		{"new, exposed", web(), service.InAnnotation, service.OwnFinalizer, ""},
-		{"new, exposed, with cloud finalizer", web(finalized), service.InAnnotation, service.OwnFinalizer, ""},
-		{"held, exposed", web(held, mark), service.InAnnotation, "", ""},
-		{"claimed, exposed, with cloud finalizer", web(both, mark), service.InAnnotation, "", ""},
-		{"exposed from now on", web(finalized, mark), service.InAnnotation, service.OwnFinalizer, service.Finalizer},
-		{"exposed from now on, and once before", web(exposed("true"), finalized, mark, published), service.InAnnotation, service.OwnFinalizer, service.Finalizer},
-		{"own finalizer removed, with cloud finalizer", web(fronted("true"), finalized, mark, published), service.InAnnotation, service.OwnFinalizer, ""},
-		{"own finalizer removed before publishing", web(fronted("true"), finalized, mark, waits), service.InAnnotation, service.OwnFinalizer, ""},
-		{"exposed no longer", web(held, mark), service.InStatus, service.Finalizer, service.OwnFinalizer},
+		{"new, exposed, with cloud finalizer", web(withSharedFinalizer), service.InAnnotation, service.OwnFinalizer, ""},
+		{"held, exposed", web(withOwnFinalizer, mark), service.InAnnotation, "", ""},
+		{"claimed, exposed, with cloud finalizer", web(withBothFinalizers, mark), service.InAnnotation, "", ""},
+		{"exposed from now on", web(withSharedFinalizer, mark), service.InAnnotation, service.OwnFinalizer, service.Finalizer},
+		{"exposed from now on, and once before", web(exposed("true"), withSharedFinalizer, mark, published), service.InAnnotation, service.OwnFinalizer, service.Finalizer},
+		{"own finalizer removed, with cloud finalizer", web(fronted("true"), withSharedFinalizer, mark, published), service.InAnnotation, service.OwnFinalizer, ""},
+		{"own finalizer removed before publishing", web(fronted("true"), withSharedFinalizer, mark, waitingForBackend), service.InAnnotation, service.OwnFinalizer, ""},
+		{"exposed no longer", web(withOwnFinalizer, mark), service.InStatus, service.Finalizer, service.OwnFinalizer},
 	} {
-		if add, remove := service.Finalizers(c.s, c.at); add != c.add || remove != c.remove {
+		if add, remove := service.FinalizerChanges(c.s, c.at); add != c.add || remove != c.remove {
 			t.Errorf("%s: add %q, remove %q", c.name, add, remove)
 		}
 	}
 }
 
 // Without evidence that the agent added the shared finalizer, it belongs to another controller.
-func TestHeld(t *testing.T) {
+func TestOwnedFinalizer(t *testing.T) {
 	mark := annotated(v1alpha1.AnnotationLoadBalancer, "web-x")
 	filter := service.Filter{ClassPrefix: "fairlead.dev", Unclassed: true}
 	onlyClassed := service.Filter{ClassPrefix: "fairlead.dev"}
@@ -162,25 +164,25 @@ func TestHeld(t *testing.T) {
 		s    *v1.Service
 		want string
 	}{
-		{"default controller", filter, web(finalized), service.Finalizer},
-		{"selected by class", onlyClassed, web(classed("fairlead.dev/edge"), finalized), service.Finalizer},
-		{"owner annotation, type changed", onlyClassed, web(clusterIP, finalized, mark), service.Finalizer},
-		{"exposed", onlyClassed, web(fronted("true"), both, mark), service.OwnFinalizer},
-		{"own finalizer removed", onlyClassed, web(fronted("true"), finalized, mark, annotated(v1alpha1.AnnotationPublished, "192.0.2.7")), ""},
-		{"own finalizer removed before publishing", onlyClassed, web(fronted("true"), finalized, mark, waits), ""},
-		{"exposed, released", onlyClassed, web(fronted("true"), finalized), ""},
-		{"exposed, never claimed", onlyClassed, web(fronted("true"), finalized, told), ""},
-		{"exposed no longer, never claimed", onlyClassed, web(finalized, told), ""},
-		{"NodePort, exposed, never claimed", filter, web(exposed("true"), finalized), ""},
-		{"another's", filter, web(classed("example.com/edge"), finalized), ""},
+		{"default controller", filter, web(withSharedFinalizer), service.Finalizer},
+		{"selected by class", onlyClassed, web(classed("fairlead.dev/edge"), withSharedFinalizer), service.Finalizer},
+		{"owner annotation, type changed", onlyClassed, web(clusterIP, withSharedFinalizer, mark), service.Finalizer},
+		{"exposed", onlyClassed, web(fronted("true"), withBothFinalizers, mark), service.OwnFinalizer},
+		{"own finalizer removed", onlyClassed, web(fronted("true"), withSharedFinalizer, mark, annotated(v1alpha1.AnnotationPublishedAddresses, "192.0.2.7")), ""},
+		{"own finalizer removed before publishing", onlyClassed, web(fronted("true"), withSharedFinalizer, mark, waitingForBackend), ""},
+		{"exposed, released", onlyClassed, web(fronted("true"), withSharedFinalizer), ""},
+		{"exposed, never claimed", onlyClassed, web(fronted("true"), withSharedFinalizer, withAgentCondition), ""},
+		{"exposed no longer, never claimed", onlyClassed, web(withSharedFinalizer, withAgentCondition), ""},
+		{"NodePort, exposed, never claimed", filter, web(exposed("true"), withSharedFinalizer), ""},
+		{"another's", filter, web(classed("example.com/edge"), withSharedFinalizer), ""},
 	} {
-		if got := c.f.Held(c.s); got != c.want {
+		if got := c.f.OwnedFinalizer(c.s); got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}
 }
 
-func TestNamesAreLabelsAndTellNamespacesApart(t *testing.T) {
+func TestNamesAreValidAndUnique(t *testing.T) {
 	seen := map[string]types.NamespacedName{}
 	for _, key := range []types.NamespacedName{
 		{Namespace: "a-b", Name: "c"}, {Namespace: "a", Name: "b-c"}, {Namespace: "a", Name: "c"},
@@ -195,7 +197,7 @@ func TestNamesAreLabelsAndTellNamespacesApart(t *testing.T) {
 			t.Errorf("%s and %s are both %q", key, other, name)
 		}
 		seen[name] = key
-		l := hubs(func(l *clusterv1.LoadBalancer) {
+		l := hubLoadBalancer(func(l *clusterv1.LoadBalancer) {
 			l.Name = name
 			l.Annotations[v1alpha1.AnnotationOrigin] = "Service/" + key.String()
 		})
@@ -203,7 +205,7 @@ func TestNamesAreLabelsAndTellNamespacesApart(t *testing.T) {
 			t.Errorf("%s: origin %s, %t", key, back, ok)
 		}
 	}
-	if _, ok := service.Origin(hubs(func(l *clusterv1.LoadBalancer) { l.Name = "other" })); ok {
+	if _, ok := service.Origin(hubLoadBalancer(func(l *clusterv1.LoadBalancer) { l.Name = "other" })); ok {
 		t.Error("Origin accepted an object whose name does not match")
 	}
 }

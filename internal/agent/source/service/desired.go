@@ -27,15 +27,15 @@ type Problem struct {
 	// Message gives the cause and the fix.
 	Message string
 	// Fatal is true if the problem affects the whole Service.
-	Refuses bool
+	Fatal bool
 	// Quiet suppresses the event for a problem that may be transient.
 	Quiet bool
 	// External is true if the cause is not in the Service, so its ports are not marked as failed.
-	Outside bool
+	External bool
 }
 
 // Desired is the desired hub state for a Service.
-type Wanted struct {
+type Desired struct {
 	Annotations map[string]string
 	Spec        clusterv1.LoadBalancerSpec
 	Problems    []Problem
@@ -45,37 +45,37 @@ type Wanted struct {
 	Pods []v1alpha1.Target
 }
 
-// maxDrain is the longest drainTimeout that the hub accepts.
+// maxDrain is the longest setDrainTimeout that the hub accepts.
 const maxDrain = 720 * time.Hour
 
 // Build returns the desired LoadBalancer for a Service with node port targets. existing is the
 // current LoadBalancer, or nil.
-func Want(s *v1.Service, class string, existing *clusterv1.LoadBalancer) Wanted {
-	w := wanted(s, class, v1alpha1.TargetsNodes)
-	w.ports(s)
-	w.healthCheck(s)
+func Build(s *v1.Service, class string, existing *clusterv1.LoadBalancer) Desired {
+	w := newDesired(s, class, v1alpha1.TargetsNodes)
+	w.setPorts(s)
+	w.setHealthCheck(s)
 	w.complete(s, existing)
 	return *w
 }
 
 // complete adds the settings that node port and Pod targets share. Call it after setting ports.
-func (w *Wanted) complete(s *v1.Service, existing *clusterv1.LoadBalancer) {
+func (w *Desired) complete(s *v1.Service, existing *clusterv1.LoadBalancer) {
 	at := InStatus
 	if s.Spec.Type == v1.ServiceTypeNodePort {
 		at = InAnnotation
 	}
-	w.distribution(s)
-	w.addresses(s, at, existing)
-	w.options(s)
+	w.setTrafficDistribution(s)
+	w.setAddresses(s, at, existing)
+	w.setOptions(s)
 	if at == InAnnotation {
-		w.exposed(s, v1alpha1.AnnotationExposeNodePort)
+		w.validateExpose(s, v1alpha1.AnnotationExposeNodePort)
 	}
 }
 
 // newDesired returns the settings common to all target types. targets is the TargetGroup label
 // value to select.
-func wanted(s *v1.Service, class, targets string) *Wanted {
-	w := &Wanted{
+func newDesired(s *v1.Service, class, targets string) *Desired {
+	w := &Desired{
 		Annotations: map[string]string{
 			v1alpha1.AnnotationOrigin:    OriginOf(Key(s)),
 			v1alpha1.AnnotationOriginUID: string(s.UID),
@@ -83,27 +83,27 @@ func wanted(s *v1.Service, class, targets string) *Wanted {
 		Spec: clusterv1.LoadBalancerSpec{
 			ClassName:    class,
 			Selector:     &metav1.LabelSelector{MatchLabels: map[string]string{v1alpha1.LabelTargets: targets}},
-			AddressPools: list(s.Annotations[v1alpha1.AnnotationAddressPool]),
+			AddressPools: splitList(s.Annotations[v1alpha1.AnnotationAddressPool]),
 		},
 	}
 	if class != "" {
 		w.Annotations[v1alpha1.AnnotationClass] = class
 	}
-	w.families(s)
+	w.setIPFamilies(s)
 	return w
 }
 
 // setOptions sets the options that do not depend on the target type.
-func (w *Wanted) options(s *v1.Service) {
-	w.affinity(s)
-	w.drainTimeout(s)
-	w.sourceRanges(s)
-	w.proxyProtocol(s)
+func (w *Desired) setOptions(s *v1.Service) {
+	w.setAffinity(s)
+	w.setDrainTimeout(s)
+	w.setSourceRanges(s)
+	w.setProxyProtocol(s)
 }
 
 // setIPFamilies copies the Service's IP families, because the Nodes serve it only on those. A
 // single family results in SingleStack even if the Service prefers dual-stack.
-func (w *Wanted) families(s *v1.Service) {
+func (w *Desired) setIPFamilies(s *v1.Service) {
 	for _, f := range s.Spec.IPFamilies {
 		w.Spec.IPFamilies = append(w.Spec.IPFamilies, clusterv1.IPFamily(f))
 	}
@@ -115,14 +115,14 @@ func (w *Wanted) families(s *v1.Service) {
 
 // setTrafficDistribution maps every locality preference to PreferSameZone, because proxies do not
 // run on the tenant's Nodes.
-func (w *Wanted) distribution(s *v1.Service) {
+func (w *Desired) setTrafficDistribution(s *v1.Service) {
 	switch deref(s.Spec.TrafficDistribution) {
 	case v1.ServiceTrafficDistributionPreferClose, v1.ServiceTrafficDistributionPreferSameZone, v1.ServiceTrafficDistributionPreferSameNode:
 		w.Spec.TrafficDistribution = clusterv1.PreferSameZone
 	}
 }
 
-func (w *Wanted) ports(s *v1.Service) {
+func (w *Desired) setPorts(s *v1.Service) {
 	for i, p := range s.Spec.Ports {
 		protocol := p.Protocol
 		if protocol == "" {
@@ -143,7 +143,7 @@ func (w *Wanted) ports(s *v1.Service) {
 
 // setHealthCheck configures the check for externalTrafficPolicy Local, which passes only on Nodes
 // with a local endpoint. It disables fail-open because other Nodes would drop the traffic.
-func (w *Wanted) healthCheck(s *v1.Service) {
+func (w *Desired) setHealthCheck(s *v1.Service) {
 	closed := false
 	if path, port := helpers.GetServiceHealthCheckPathPort(s); port != 0 {
 		w.Spec.HealthCheck, w.Spec.FailOpen = &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Path: path, Port: port}, &closed
@@ -160,18 +160,18 @@ func (w *Wanted) healthCheck(s *v1.Service) {
 			return
 		}
 	}
-	w.refuse("spec.externalTrafficPolicy", "Local on a NodePort Service requires a TCP port, which is used to detect the Nodes that run its Pods; use Cluster, or set spec.type to LoadBalancer")
+	w.reject("spec.externalTrafficPolicy", "Local on a NodePort Service requires a TCP port, which is used to detect the Nodes that run its Pods; use Cluster, or set spec.type to LoadBalancer")
 }
 
 // validateExpose rejects the Service if the given expose annotation is invalid.
-func (w *Wanted) exposed(s *v1.Service, annotation string) {
+func (w *Desired) validateExpose(s *v1.Service, annotation string) {
 	text := s.Annotations[annotation]
-	if yes, class := readExpose(text); yes == nil && class == "" {
-		w.refuse("metadata.annotations["+annotation+"]", fmt.Sprintf("invalid value %q; use true or a class such as fairlead.dev/edge, or remove the annotation", text))
+	if yes, class := parseExpose(text); yes == nil && class == "" {
+		w.reject("metadata.annotations["+annotation+"]", fmt.Sprintf("invalid value %q; use true or a class such as fairlead.dev/edge, or remove the annotation", text))
 	}
 }
 
-func (w *Wanted) affinity(s *v1.Service) {
+func (w *Desired) setAffinity(s *v1.Service) {
 	if s.Spec.SessionAffinity != v1.ServiceAffinityClientIP {
 		return
 	}
@@ -181,7 +181,7 @@ func (w *Wanted) affinity(s *v1.Service) {
 	}
 }
 
-func (w *Wanted) drainTimeout(s *v1.Service) {
+func (w *Desired) setDrainTimeout(s *v1.Service) {
 	text := strings.TrimSpace(s.Annotations[v1alpha1.AnnotationDrainTimeout])
 	if text == "" {
 		return
@@ -195,10 +195,10 @@ func (w *Wanted) drainTimeout(s *v1.Service) {
 	w.Spec.DrainTimeout = &metav1.Duration{Duration: d}
 }
 
-func (w *Wanted) sourceRanges(s *v1.Service) {
+func (w *Desired) setSourceRanges(s *v1.Service) {
 	ranges, err := helpers.GetLoadBalancerSourceRanges(s)
 	if err != nil {
-		w.refuse("spec.loadBalancerSourceRanges", fmt.Sprintf("all connections are blocked until the invalid source ranges are fixed: %v", err))
+		w.reject("spec.loadBalancerSourceRanges", fmt.Sprintf("all connections are blocked until the invalid source ranges are fixed: %v", err))
 		return
 	}
 	named := slices.Sorted(slices.Values(ranges.StringSlice()))
@@ -208,20 +208,20 @@ func (w *Wanted) sourceRanges(s *v1.Service) {
 	w.Spec.SourceRanges = named
 }
 
-func (w *Wanted) proxyProtocol(s *v1.Service) {
+func (w *Desired) setProxyProtocol(s *v1.Service) {
 	switch text := strings.TrimSpace(s.Annotations[v1alpha1.AnnotationProxyProtocol]); strings.ToUpper(text) {
 	case "":
 	case "V1", "V2":
 		w.Spec.ProxyProtocol = strings.ToUpper(text)
 	default:
-		w.refuse("metadata.annotations["+v1alpha1.AnnotationProxyProtocol+"]", fmt.Sprintf("%q is not a PROXY protocol version; use V1 or V2, or remove the annotation", text))
+		w.reject("metadata.annotations["+v1alpha1.AnnotationProxyProtocol+"]", fmt.Sprintf("%q is not a PROXY protocol version; use V1 or V2, or remove the annotation", text))
 	}
 }
 
 // reject records a fatal problem and disables all ports.
-func (w *Wanted) refuse(field, message string) {
+func (w *Desired) reject(field, message string) {
 	w.Spec.Ports = nil
-	w.Problems = append(w.Problems, Problem{Field: field, Reason: clusterv1.ReasonInvalid, Message: message, Refuses: true})
+	w.Problems = append(w.Problems, Problem{Field: field, Reason: clusterv1.ReasonInvalid, Message: message, Fatal: true})
 }
 
 // ClassChanged reports whether l was created for another class than the Service now names. The
@@ -232,13 +232,13 @@ func ClassChanged(class string, l *clusterv1.LoadBalancer) bool {
 
 // LoadBalancer returns the desired hub object. If the Service names no class, it keeps the class
 // of existing, or uses defaultClass.
-func (w Wanted) LoadBalancer(name string, existing *clusterv1.LoadBalancer, defaultClass string) *clusterv1.LoadBalancer {
+func (w Desired) LoadBalancer(name string, existing *clusterv1.LoadBalancer, defaultClass string) *clusterv1.LoadBalancer {
 	w.Spec.ClassName = cmp.Or(w.Spec.ClassName, deref(existing).Spec.ClassName, defaultClass)
 	return syncer.LoadBalancer(name, w.Annotations, w.Spec)
 }
 
 // splitList splits a comma-separated list, trims spaces and drops empty items.
-func list(text string) []string {
+func splitList(text string) []string {
 	var out []string
 	for _, t := range strings.Split(text, ",") {
 		if t = strings.TrimSpace(t); t != "" {

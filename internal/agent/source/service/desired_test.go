@@ -27,7 +27,7 @@ func plain(change ...func(*clusterv1.LoadBalancerSpec)) clusterv1.LoadBalancerSp
 	return spec
 }
 
-func TestWant(t *testing.T) {
+func TestBuild(t *testing.T) {
 	noPorts := func(s *clusterv1.LoadBalancerSpec) { s.Ports = nil }
 	for _, c := range []struct {
 		name     string
@@ -110,7 +110,7 @@ func TestWant(t *testing.T) {
 			[]string{"Invalid metadata.annotations[fairlead.dev/drain-timeout]"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got := service.Want(c.s, c.class, nil)
+			got := service.Build(c.s, c.class, nil)
 			if !equality.Semantic.DeepEqual(got.Spec, c.want) {
 				t.Errorf("spec %+v\nwant %+v", got.Spec, c.want)
 			}
@@ -124,17 +124,17 @@ func TestWant(t *testing.T) {
 			if !slices.Equal(problems, c.problems) {
 				t.Errorf("problems %q, want %q", problems, c.problems)
 			}
-			again := hubs(func(l *clusterv1.LoadBalancer) { l.Spec, l.Annotations = got.Spec, got.Annotations })
-			if next := service.Want(c.s, c.class, again); !syncer.Matches(again, next.LoadBalancer("", again, "")) || service.ClassChanged(c.class, again) {
+			requeueAfter := hubLoadBalancer(func(l *clusterv1.LoadBalancer) { l.Spec, l.Annotations = got.Spec, got.Annotations })
+			if next := service.Build(c.s, c.class, requeueAfter); !syncer.Matches(requeueAfter, next.LoadBalancer("", requeueAfter, "")) || service.ClassChanged(c.class, requeueAfter) {
 				t.Errorf("second Build differs from the first: %+v", next)
 			}
 		})
 	}
 }
 
-func TestTheAddressInTheStatusIsAWish(t *testing.T) {
+func TestBuildRequestsPublishedAddress(t *testing.T) {
 	s := web(func(s *v1.Service) { s.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "192.0.2.7"}} })
-	wants := func(l *clusterv1.LoadBalancer) []string { return service.Want(s, "", l).Spec.Addresses }
+	wants := func(l *clusterv1.LoadBalancer) []string { return service.Build(s, "", l).Spec.Addresses }
 	wishing := func(l *clusterv1.LoadBalancer) { l.Spec.Addresses = []string{"192.0.2.7"} }
 	refusing := func(l *clusterv1.LoadBalancer) {
 		l.Status.Conditions = []metav1.Condition{{Type: clusterv1.ConditionAddressAllocated, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonAddressInUse, ObservedGeneration: 1}}
@@ -142,32 +142,32 @@ func TestTheAddressInTheStatusIsAWish(t *testing.T) {
 	if got := wants(nil); !slices.Equal(got, []string{"192.0.2.7"}) {
 		t.Errorf("LoadBalancer missing: got %q, want the published address", got)
 	}
-	if got := wants(hubs()); got != nil {
+	if got := wants(hubLoadBalancer()); got != nil {
 		t.Errorf("LoadBalancer exists: got %q, want no request", got)
 	}
-	if got := wants(hubs(wishing)); !slices.Equal(got, []string{"192.0.2.7"}) {
+	if got := wants(hubLoadBalancer(wishing)); !slices.Equal(got, []string{"192.0.2.7"}) {
 		t.Errorf("request pending: got %q, want the published address", got)
 	}
-	refused := hubs(wishing, refusing)
-	if got := wants(refused); got != nil || !service.WishDropped(service.Want(s, "", refused), refused) {
+	refused := hubLoadBalancer(wishing, refusing)
+	if got := wants(refused); got != nil || !service.AddressRequestDropped(service.Build(s, "", refused), refused) {
 		t.Errorf("request rejected: got %q, want it dropped", got)
 	}
-	named := hubs(wishing, refusing)
+	named := hubLoadBalancer(wishing, refusing)
 	s.Spec.LoadBalancerIP = "192.0.2.7"
-	if got := wants(named); !slices.Equal(got, []string{"192.0.2.7"}) || service.WishDropped(service.Want(s, "", named), named) {
+	if got := wants(named); !slices.Equal(got, []string{"192.0.2.7"}) || service.AddressRequestDropped(service.Build(s, "", named), named) {
 		t.Errorf("explicit request rejected: got %q, want it kept", got)
 	}
 }
 
-func TestOthersAnnotationsMoveNothingThatIsServed(t *testing.T) {
+func TestForeignAnnotationsKeepCurrentAddress(t *testing.T) {
 	shows := func(s *v1.Service) { s.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "192.0.2.55"}} }
-	held := func(s *v1.Service) {
-		finalized(s)
+	finalizer := func(s *v1.Service) {
+		withSharedFinalizer(s)
 		s.Annotations[v1alpha1.AnnotationLoadBalancer] = service.Name(service.Key(s))
 	}
 	metallb := annotated("metallb.io/loadBalancerIPs", "192.0.2.10, 2001:db8::10")
 	has := func(addresses ...string) *clusterv1.LoadBalancer {
-		return hubs(func(l *clusterv1.LoadBalancer) { l.Spec.Addresses = addresses })
+		return hubLoadBalancer(func(l *clusterv1.LoadBalancer) { l.Spec.Addresses = addresses })
 	}
 	for _, c := range []struct {
 		name string
@@ -177,58 +177,58 @@ func TestOthersAnnotationsMoveNothingThatIsServed(t *testing.T) {
 	}{
 		{"new Service", web(metallb), nil, []string{"192.0.2.10", "2001:db8::10"}},
 		{"migrated Service", web(metallb, shows), nil, []string{"192.0.2.10", "2001:db8::10"}},
-		{"claimed before the LoadBalancer exists", web(metallb, held), nil, []string{"192.0.2.10", "2001:db8::10"}},
-		{"served at another address", web(metallb, shows, held), has(), nil},
-		{"served at another address, which the hub lost", web(metallb, shows, held), nil, []string{"192.0.2.55"}},
-		{"served at another requested address", web(metallb, shows, held), has("192.0.2.55"), []string{"192.0.2.55"}},
-		{"already requested", web(metallb, held), has("192.0.2.10", "2001:db8::10"), []string{"192.0.2.10", "2001:db8::10"}},
-		{"one of two already requested", web(metallb, held), has("192.0.2.10"), []string{"192.0.2.10"}},
-		{"loadBalancerIP changes the address", web(metallb, shows, held, func(s *v1.Service) { s.Spec.LoadBalancerIP = "192.0.2.9" }), has(), []string{"192.0.2.9"}},
-		{"Fairlead annotation changes the address", web(metallb, shows, held, annotated(v1alpha1.AnnotationAddresses, "192.0.2.8")), has(), []string{"192.0.2.8"}},
+		{"claimed before the LoadBalancer exists", web(metallb, finalizer), nil, []string{"192.0.2.10", "2001:db8::10"}},
+		{"served at another address", web(metallb, shows, finalizer), has(), nil},
+		{"served at another address, which the hub lost", web(metallb, shows, finalizer), nil, []string{"192.0.2.55"}},
+		{"served at another requested address", web(metallb, shows, finalizer), has("192.0.2.55"), []string{"192.0.2.55"}},
+		{"already requested", web(metallb, finalizer), has("192.0.2.10", "2001:db8::10"), []string{"192.0.2.10", "2001:db8::10"}},
+		{"one of two already requested", web(metallb, finalizer), has("192.0.2.10"), []string{"192.0.2.10"}},
+		{"loadBalancerIP changes the address", web(metallb, shows, finalizer, func(s *v1.Service) { s.Spec.LoadBalancerIP = "192.0.2.9" }), has(), []string{"192.0.2.9"}},
+		{"Fairlead annotation changes the address", web(metallb, shows, finalizer, annotated(v1alpha1.AnnotationAddresses, "192.0.2.8")), has(), []string{"192.0.2.8"}},
 	} {
-		if got := service.Want(c.s, "", c.l).Spec.Addresses; !slices.Equal(got, c.want) {
+		if got := service.Build(c.s, "", c.l).Spec.Addresses; !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
 	}
 }
 
-func TestOnlyAddressesOfItsFamiliesAreWished(t *testing.T) {
+func TestAddressRequestsMatchIPFamilies(t *testing.T) {
 	s := web(func(s *v1.Service) {
 		s.Spec.IPFamilies = []v1.IPFamily{v1.IPv6Protocol}
 		s.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "192.0.2.7"}, {IP: "2001:db8::7"}}
 	})
-	if got := service.Want(s, "", nil).Spec.Addresses; !slices.Equal(got, []string{"2001:db8::7"}) {
+	if got := service.Build(s, "", nil).Spec.Addresses; !slices.Equal(got, []string{"2001:db8::7"}) {
 		t.Errorf("%q", got)
 	}
 	s.Spec.IPFamilies = append(s.Spec.IPFamilies, v1.IPv4Protocol)
-	short := hubs(func(l *clusterv1.LoadBalancer) {
+	short := hubLoadBalancer(func(l *clusterv1.LoadBalancer) {
 		l.Spec.Addresses = []string{"192.0.2.7", "2001:db8::7"}
 		l.Status.Conditions = []metav1.Condition{
 			{Type: clusterv1.ConditionAddressAllocated, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonAddressAllocated, ObservedGeneration: 1},
 			{Type: clusterv1.ConditionDegraded, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonAddressInUse, ObservedGeneration: 1},
 		}
 	})
-	if got := service.Want(s, "", short).Spec.Addresses; got != nil {
+	if got := service.Build(s, "", short).Spec.Addresses; got != nil {
 		t.Errorf("one address rejected: got %q, want no request", got)
 	}
 }
 
 func TestClassChangeNeedsANewLoadBalancer(t *testing.T) {
-	was := service.Want(web(), "edge", nil)
-	l := hubs(func(l *clusterv1.LoadBalancer) { l.Spec, l.Annotations = was.Spec, was.Annotations })
+	was := service.Build(web(), "edge", nil)
+	l := hubLoadBalancer(func(l *clusterv1.LoadBalancer) { l.Spec, l.Annotations = was.Spec, was.Annotations })
 	for class, want := range map[string]bool{"edge": false, "gold": true, "": true} {
 		if got := service.ClassChanged(class, l); got != want {
 			t.Errorf("from edge to %q: %t", class, got)
 		}
 	}
-	defaulted := hubs(func(l *clusterv1.LoadBalancer) { l.Spec = plain(); l.Spec.ClassName = "edge" })
-	w := service.Want(web(), "", defaulted)
+	defaulted := hubLoadBalancer(func(l *clusterv1.LoadBalancer) { l.Spec = plain(); l.Spec.ClassName = "edge" })
+	w := service.Build(web(), "", defaulted)
 	if service.ClassChanged("", defaulted) || !syncer.Matches(defaulted, w.LoadBalancer("", defaulted, "other")) {
 		t.Error("the class set by the manager was not preserved")
 	}
 }
 
-func TestWantOfNodePort(t *testing.T) {
+func TestBuildForNodePortService(t *testing.T) {
 	closed := false
 	local := func(s *v1.Service) { s.Spec.ExternalTrafficPolicy = v1.ServiceExternalTrafficPolicyLocal }
 	udp := func(s *v1.Service) { s.Spec.Ports[0].Protocol = v1.ProtocolUDP }
@@ -251,9 +251,9 @@ func TestWantOfNodePort(t *testing.T) {
 			s.HealthCheck, s.FailOpen = &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP, Port: 31081}, &closed
 		}), nil},
 		{"invalid annotation", web(exposed("yes")), plain(func(s *clusterv1.LoadBalancerSpec) { s.Ports = nil }), []string{"metadata.annotations[fairlead.dev/expose-nodeport]"}},
-		{"requests the published address again", web(exposed("true"), annotated(v1alpha1.AnnotationPublished, "192.0.2.7")), plain(func(s *clusterv1.LoadBalancerSpec) { s.Addresses = []string{"192.0.2.7"} }), nil},
+		{"requests the published address again", web(exposed("true"), annotated(v1alpha1.AnnotationPublishedAddresses, "192.0.2.7")), plain(func(s *clusterv1.LoadBalancerSpec) { s.Addresses = []string{"192.0.2.7"} }), nil},
 	} {
-		w := service.Want(c.s, "", nil)
+		w := service.Build(c.s, "", nil)
 		var problems []string
 		for _, p := range w.Problems {
 			problems = append(problems, p.Field)

@@ -39,7 +39,7 @@ func TestEveryFieldOfAServiceIsDocumented(t *testing.T) {
 	}
 }
 
-func TestWhatIsNotALoadBalancersChangesNothing(t *testing.T) {
+func TestBuildIgnoresUnrelatedFields(t *testing.T) {
 	for name, change := range map[string]func(*v1.Service){
 		"targetPort":  func(s *v1.Service) { s.Spec.Ports[0].TargetPort = intstr.FromString("http") },
 		"appProtocol": func(s *v1.Service) { s.Spec.Ports[0].AppProtocol = ptr.To("kubernetes.io/h2c") },
@@ -52,7 +52,7 @@ func TestWhatIsNotALoadBalancersChangesNothing(t *testing.T) {
 		"publishNotReadyAddresses": func(s *v1.Service) { s.Spec.PublishNotReadyAddresses = true },
 		"internalTrafficPolicy":    func(s *v1.Service) { s.Spec.InternalTrafficPolicy = ptr.To(v1.ServiceInternalTrafficPolicyLocal) },
 	} {
-		if got := service.Want(web(change), "", nil); !equality.Semantic.DeepEqual(got.Spec, plain()) || len(got.Problems) > 0 {
+		if got := service.Build(web(change), "", nil); !equality.Semantic.DeepEqual(got.Spec, plain()) || len(got.Problems) > 0 {
 			t.Errorf("%s: %+v, %+v", name, got.Spec, got.Problems)
 		}
 	}

@@ -26,17 +26,17 @@ const (
 // BuildFronting returns a LoadBalancer that forwards to the Service's other load balancer, on the
 // Service ports. It ignores the settings meant for that load balancer: node ports, health checks,
 // and address requests other than Fairlead's annotation.
-func Front(s *v1.Service, class string, existing *clusterv1.LoadBalancer) Wanted {
-	w := wanted(s, class, Name(Key(s)))
+func BuildFronting(s *v1.Service, class string, existing *clusterv1.LoadBalancer) Desired {
+	w := newDesired(s, class, Name(Key(s)))
 	w.Fronts = true
 	for _, p := range s.Spec.Ports {
 		protocol := clusterv1.Protocol(cmp.Or(p.Protocol, v1.ProtocolTCP))
 		w.Spec.Ports = append(w.Spec.Ports, clusterv1.Port{Name: p.Name, Protocol: protocol, Port: p.Port, TargetPort: p.Port})
 	}
-	w.addresses(s, InAnnotation, existing)
-	w.options(s)
-	if _, says := s.Annotations[v1alpha1.AnnotationExposeLoadBalancer]; says {
-		w.exposed(s, v1alpha1.AnnotationExposeLoadBalancer)
+	w.setAddresses(s, InAnnotation, existing)
+	w.setOptions(s)
+	if _, set := s.Annotations[v1alpha1.AnnotationExposeLoadBalancer]; set {
+		w.validateExpose(s, v1alpha1.AnnotationExposeLoadBalancer)
 	}
 	return *w
 }
@@ -48,14 +48,14 @@ func BackendLabels(s *v1.Service) map[string]string {
 
 // BackendTargets returns up to maxTargets sorted targets for the addresses in status.loadBalancer.
 // It skips Fairlead's own addresses, which would cause a forwarding loop. l may be nil.
-func Backend(s *v1.Service, l *clusterv1.LoadBalancer) []v1alpha1.Target {
-	hubs := map[string]bool{}
-	for _, i := range Shown(s, InAnnotation) {
-		hubs[cmp.Or(i.IP, i.Hostname)] = true
+func BackendTargets(s *v1.Service, l *clusterv1.LoadBalancer) []v1alpha1.Target {
+	hubAddresses := map[string]bool{}
+	for _, i := range PublishedIngress(s, InAnnotation) {
+		hubAddresses[cmp.Or(i.IP, i.Hostname)] = true
 	}
 	if l != nil {
 		for _, a := range l.Status.Addresses {
-			hubs[a.Value] = true
+			hubAddresses[a.Value] = true
 		}
 	}
 	var at []string
@@ -64,7 +64,7 @@ func Backend(s *v1.Service, l *clusterv1.LoadBalancer) []v1alpha1.Target {
 		if a, err := netip.ParseAddr(i.IP); err == nil && a.Zone() == "" {
 			text = a.Unmap().String()
 		}
-		if text != "" && !hubs[text] {
+		if text != "" && !hubAddresses[text] {
 			at = append(at, text)
 		}
 	}
@@ -84,28 +84,28 @@ func BackendSpec(targets []v1alpha1.Target) v1alpha1.TargetGroupSpec {
 }
 
 // RetentionInput is the input of RetainBackend.
-type Emptied struct {
+type RetentionInput struct {
 	// Have lists the targets in the hub, and Backend those in the Service's status.
 	Have, Backend []v1alpha1.Target
 	// RemovalObserved is true if a watch observed the removal of the Service's address.
-	Seen bool
+	RemovalObserved bool
 	// RetainUntil is the TargetGroup's retention deadline in RFC 3339 format. An invalid value counts
 	// as unset.
-	HeldUntil string
-	Now       time.Time
+	RetainUntil string
+	Now         time.Time
 }
 
 // RetainBackend returns the desired targets, and a deadline if it retains the previous ones.
 //
 // An empty status does not prove that the other load balancer is gone. A Service that is restored
 // from a backup has no status until its controller reconciles it.
-func Hold(e Emptied) (targets []v1alpha1.Target, until time.Time) {
-	if len(e.Backend) > 0 || len(e.Have) == 0 || e.Seen {
+func RetainBackend(e RetentionInput) (targets []v1alpha1.Target, until time.Time) {
+	if len(e.Backend) > 0 || len(e.Have) == 0 || e.RemovalObserved {
 		return e.Backend, until
 	}
-	until, err := time.Parse(time.RFC3339, e.HeldUntil)
+	until, err := time.Parse(time.RFC3339, e.RetainUntil)
 	if err != nil {
-		until = e.Now.Add(syncer.HeldFor).Truncate(time.Second)
+		until = e.Now.Add(syncer.RetentionPeriod).Truncate(time.Second)
 	}
 	if !e.Now.Before(until) {
 		return nil, time.Time{}
@@ -119,9 +119,9 @@ func BackendProblem(backend, targets []v1alpha1.Target, until time.Time) *Proble
 	case len(backend) > 0:
 		return nil
 	case len(targets) > 0:
-		return &Problem{Field: "status.loadBalancer", Reason: ReasonBackendMissing, Outside: true,
+		return &Problem{Field: "status.loadBalancer", Reason: ReasonBackendMissing, External: true,
 			Message: fmt.Sprintf("the address disappeared, for example after a restore; Fairlead keeps forwarding to %s until %s or until a new address appears. Check this cluster's load balancer controller", targets[0].Name, until.UTC().Format(time.RFC3339))}
 	}
-	return &Problem{Field: "status.loadBalancer", Reason: ReasonNoBackend, Refuses: true, Outside: true, Quiet: true,
+	return &Problem{Field: "status.loadBalancer", Reason: ReasonNoBackend, Fatal: true, External: true, Quiet: true,
 		Message: "the Service has no address yet for Fairlead to forward traffic to; check this cluster's load balancer controller"}
 }

@@ -21,11 +21,11 @@ func fronted(text string) func(*v1.Service) {
 }
 
 // withIngress sets the status that another load balancer's controller would write.
-func shows(ingress ...v1.LoadBalancerIngress) func(*v1.Service) {
+func withIngress(ingress ...v1.LoadBalancerIngress) func(*v1.Service) {
 	return func(s *v1.Service) { s.Status.LoadBalancer.Ingress = ingress }
 }
 
-func TestWhichServicesAreFronted(t *testing.T) {
+func TestFilterFronts(t *testing.T) {
 	isDefault := service.Filter{ClassPrefix: "fairlead.dev", Unclassed: true}
 	beside := service.Filter{ClassPrefix: "fairlead.dev"}
 	all := service.Filter{ClassPrefix: "fairlead.dev", ExposeLoadBalancers: true}
@@ -57,7 +57,7 @@ func TestWhichServicesAreFronted(t *testing.T) {
 	}
 }
 
-func TestFront(t *testing.T) {
+func TestBuildFronting(t *testing.T) {
 	fronting := func(change ...func(*clusterv1.LoadBalancerSpec)) clusterv1.LoadBalancerSpec {
 		return plain(append([]func(*clusterv1.LoadBalancerSpec){func(s *clusterv1.LoadBalancerSpec) {
 			s.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{"fairlead.dev/targets": service.Name(service.Key(web()))}}
@@ -75,16 +75,16 @@ func TestFront(t *testing.T) {
 		{"ignores externalTrafficPolicy", web(fronted("true"), func(s *v1.Service) {
 			s.Spec.ExternalTrafficPolicy, s.Spec.HealthCheckNodePort = v1.ServiceExternalTrafficPolicyLocal, 32000
 		}), fronting(), nil},
-		{"ignores the other load balancer's address", web(fronted("true"), shows(v1.LoadBalancerIngress{IP: "10.9.0.1"}), annotated("metallb.io/loadBalancerIPs", "10.9.0.1"), func(s *v1.Service) { s.Spec.LoadBalancerIP = "10.9.0.1" }),
+		{"ignores the other load balancer's address", web(fronted("true"), withIngress(v1.LoadBalancerIngress{IP: "10.9.0.1"}), annotated("metallb.io/loadBalancerIPs", "10.9.0.1"), func(s *v1.Service) { s.Spec.LoadBalancerIP = "10.9.0.1" }),
 			fronting(), nil},
 		{"requested address", web(fronted("true"), annotated(v1alpha1.AnnotationAddresses, "192.0.2.7")), fronting(func(s *clusterv1.LoadBalancerSpec) { s.Addresses = []string{"192.0.2.7"} }), nil},
-		{"requests the published address again", web(fronted("true"), annotated(v1alpha1.AnnotationPublished, "192.0.2.8")), fronting(func(s *clusterv1.LoadBalancerSpec) { s.Addresses = []string{"192.0.2.8"} }), nil},
+		{"requests the published address again", web(fronted("true"), annotated(v1alpha1.AnnotationPublishedAddresses, "192.0.2.8")), fronting(func(s *clusterv1.LoadBalancerSpec) { s.Addresses = []string{"192.0.2.8"} }), nil},
 		{"applies source ranges", web(fronted("true"), func(s *v1.Service) { s.Spec.LoadBalancerSourceRanges = []string{"10.0.0.0/8"} }),
 			fronting(func(s *clusterv1.LoadBalancerSpec) { s.SourceRanges = []string{"10.0.0.0/8"} }), nil},
 		{"invalid annotation", web(fronted("yes")), fronting(func(s *clusterv1.LoadBalancerSpec) { s.Ports = nil }), []string{"metadata.annotations[fairlead.dev/expose-loadbalancer]"}},
 		{"exposed by default", web(), fronting(), nil},
 	} {
-		w := service.Front(c.s, "", nil)
+		w := service.BuildFronting(c.s, "", nil)
 		var problems []string
 		for _, p := range w.Problems {
 			problems = append(problems, p.Field)
@@ -95,7 +95,7 @@ func TestFront(t *testing.T) {
 	}
 }
 
-func TestBackend(t *testing.T) {
+func TestBackendTargets(t *testing.T) {
 	ip := func(a string) v1.LoadBalancerIngress { return v1.LoadBalancerIngress{IP: a} }
 	many := make([]v1.LoadBalancerIngress, 150)
 	for i := range many {
@@ -108,17 +108,17 @@ func TestBackend(t *testing.T) {
 		want string
 	}{
 		{"none yet", web(), nil, ""},
-		{"an address", web(shows(ip("10.9.0.1"))), nil, "10.9.0.1"},
-		{"a name", web(shows(v1.LoadBalancerIngress{Hostname: "LB-1.elb.example.com."})), nil, "lb-1.elb.example.com"},
-		{"an address is better than a name", web(shows(v1.LoadBalancerIngress{IP: "10.9.0.1", Hostname: "lb.example.com"})), nil, "10.9.0.1"},
-		{"two families, twice", web(shows(ip("fd00::9"), ip("10.9.0.1"), ip("::ffff:10.9.0.1"))), nil, "10.9.0.1 fd00::9"},
-		{"nonsense", web(shows(ip("fe80::1%eth0"), ip("x"), v1.LoadBalancerIngress{})), nil, ""},
-		{"skips the LoadBalancer's address", web(shows(ip("192.0.2.7"), ip("10.9.0.1"))), hubs(at("192.0.2.7")), "10.9.0.1"},
-		{"skips the published address", web(shows(ip("192.0.2.7")), annotated(v1alpha1.AnnotationPublished, "192.0.2.7")), nil, ""},
+		{"an address", web(withIngress(ip("10.9.0.1"))), nil, "10.9.0.1"},
+		{"a name", web(withIngress(v1.LoadBalancerIngress{Hostname: "LB-1.elb.example.com."})), nil, "lb-1.elb.example.com"},
+		{"an address is better than a name", web(withIngress(v1.LoadBalancerIngress{IP: "10.9.0.1", Hostname: "lb.example.com"})), nil, "10.9.0.1"},
+		{"two families, twice", web(withIngress(ip("fd00::9"), ip("10.9.0.1"), ip("::ffff:10.9.0.1"))), nil, "10.9.0.1 fd00::9"},
+		{"nonsense", web(withIngress(ip("fe80::1%eth0"), ip("x"), v1.LoadBalancerIngress{})), nil, ""},
+		{"skips the LoadBalancer's address", web(withIngress(ip("192.0.2.7"), ip("10.9.0.1"))), hubLoadBalancer(at("192.0.2.7")), "10.9.0.1"},
+		{"skips the published address", web(withIngress(ip("192.0.2.7")), annotated(v1alpha1.AnnotationPublishedAddresses, "192.0.2.7")), nil, ""},
 	} {
 		var got []string
 		uids := map[string]bool{}
-		for _, x := range service.Backend(c.s, c.l) {
+		for _, x := range service.BackendTargets(c.s, c.l) {
 			got = append(got, x.Name)
 			if uids[x.UID] = true; x.Addresses[0] != x.Name || x.UID == "" || x.State != v1alpha1.TargetServing {
 				t.Errorf("%s: %+v", c.name, x)
@@ -128,49 +128,49 @@ func TestBackend(t *testing.T) {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}
-	if got := service.Backend(web(shows(many...)), nil); len(got) != 100 {
+	if got := service.BackendTargets(web(withIngress(many...)), nil); len(got) != 100 {
 		t.Errorf("%d targets", len(got))
 	}
 	// A recreated Service gets new target UIDs, even for the same address.
-	reborn := web(shows(ip("10.9.0.1")), func(s *v1.Service) { s.UID = "u-2" })
-	if service.Backend(reborn, nil)[0].UID == service.Backend(web(shows(ip("10.9.0.1"))), nil)[0].UID {
+	reborn := web(withIngress(ip("10.9.0.1")), func(s *v1.Service) { s.UID = "u-2" })
+	if service.BackendTargets(reborn, nil)[0].UID == service.BackendTargets(web(withIngress(ip("10.9.0.1"))), nil)[0].UID {
 		t.Error("recreated Service has the same target UID")
 	}
 }
 
-func TestHoldOfABackend(t *testing.T) {
+func TestRetainBackend(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	in := func(d time.Duration) string { return now.Add(d).Format(time.RFC3339) }
 	old, fresh := []v1alpha1.Target{{Name: "10.9.0.1"}}, []v1alpha1.Target{{Name: "10.9.0.2"}}
 	for _, c := range []struct {
 		name string
-		e    service.Emptied
+		e    service.RetentionInput
 		want []v1alpha1.Target
 		held time.Duration
 		says string
 	}{
-		{"new", service.Emptied{Backend: fresh}, fresh, 0, ""},
-		{"another address", service.Emptied{Have: old, Backend: fresh}, fresh, 0, ""},
-		{"none yet", service.Emptied{}, nil, 0, service.ReasonNoBackend},
-		{"removal not observed", service.Emptied{Have: old}, old, syncer.HeldFor, service.ReasonBackendMissing},
-		{"removal observed", service.Emptied{Have: old, Seen: true}, nil, 0, service.ReasonNoBackend},
-		{"already retained", service.Emptied{Have: old, HeldUntil: in(time.Hour)}, old, time.Hour, service.ReasonBackendMissing},
-		{"deadline passed", service.Emptied{Have: old, HeldUntil: in(0)}, nil, 0, service.ReasonNoBackend},
-		{"invalid deadline", service.Emptied{Have: old, HeldUntil: "tomorrow"}, old, syncer.HeldFor, service.ReasonBackendMissing},
-		{"back", service.Emptied{Have: old, Backend: old, HeldUntil: in(time.Hour)}, old, 0, ""},
+		{"new", service.RetentionInput{Backend: fresh}, fresh, 0, ""},
+		{"another address", service.RetentionInput{Have: old, Backend: fresh}, fresh, 0, ""},
+		{"none yet", service.RetentionInput{}, nil, 0, service.ReasonNoBackend},
+		{"removal not observed", service.RetentionInput{Have: old}, old, syncer.RetentionPeriod, service.ReasonBackendMissing},
+		{"removal observed", service.RetentionInput{Have: old, RemovalObserved: true}, nil, 0, service.ReasonNoBackend},
+		{"already retained", service.RetentionInput{Have: old, RetainUntil: in(time.Hour)}, old, time.Hour, service.ReasonBackendMissing},
+		{"deadline passed", service.RetentionInput{Have: old, RetainUntil: in(0)}, nil, 0, service.ReasonNoBackend},
+		{"invalid deadline", service.RetentionInput{Have: old, RetainUntil: "tomorrow"}, old, syncer.RetentionPeriod, service.ReasonBackendMissing},
+		{"back", service.RetentionInput{Have: old, Backend: old, RetainUntil: in(time.Hour)}, old, 0, ""},
 	} {
 		c.e.Now = now
-		got, until := service.Hold(c.e)
-		held := time.Duration(0)
+		got, until := service.RetainBackend(c.e)
+		finalizer := time.Duration(0)
 		if !until.IsZero() {
-			held = until.Sub(now)
+			finalizer = until.Sub(now)
 		}
-		says := ""
+		reason := ""
 		if p := service.BackendProblem(c.e.Backend, got, until); p != nil {
-			says = p.Reason
+			reason = p.Reason
 		}
-		if !equality.Semantic.DeepEqual(got, c.want) || held != c.held || says != c.says {
-			t.Errorf("%s: got %+v, retained for %s, reason %q", c.name, got, held, says)
+		if !equality.Semantic.DeepEqual(got, c.want) || finalizer != c.held || reason != c.says {
+			t.Errorf("%s: got %+v, retained for %s, reason %q", c.name, got, finalizer, reason)
 		}
 	}
 }

@@ -35,8 +35,8 @@ func FuzzAnnotations(f *testing.F) {
 			}
 			s.Spec.LoadBalancerIP = ip
 		})
-		w := service.Want(s, class, nil)
-		if !reflect.DeepEqual(w, service.Want(s, class, nil)) {
+		w := service.Build(s, class, nil)
+		if !reflect.DeepEqual(w, service.Build(s, class, nil)) {
 			t.Fatal("Build is not deterministic")
 		}
 		for _, a := range w.Spec.Addresses {
@@ -59,14 +59,14 @@ func FuzzAnnotations(f *testing.F) {
 			if p.Field == "" || p.Reason == "" || p.Message == "" {
 				t.Errorf("a problem without field, reason or message: %+v", p)
 			}
-			if p.Refuses && len(w.Spec.Ports) > 0 {
+			if p.Fatal && len(w.Spec.Ports) > 0 {
 				t.Errorf("%s has a fatal problem, but ports are still enabled", p.Field)
 			}
 		}
 		if limited(ranges) && len(w.Spec.SourceRanges) == 0 && len(w.Spec.Ports) > 0 {
 			t.Errorf("source ranges %q were dropped, which allows all clients", ranges)
 		}
-		service.Judge(s, w.Problems, nil)
+		service.Evaluate(s, w.Problems, nil)
 	})
 }
 

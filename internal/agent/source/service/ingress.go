@@ -14,12 +14,12 @@ import (
 )
 
 // PublishedIngress returns the addresses that are currently published on s.
-func Shown(s *v1.Service, at Place) []v1.LoadBalancerIngress {
+func PublishedIngress(s *v1.Service, at PublishMode) []v1.LoadBalancerIngress {
 	if at == InStatus {
 		return s.Status.LoadBalancer.Ingress
 	}
 	var out []v1.LoadBalancerIngress
-	for _, text := range list(s.Annotations[v1alpha1.AnnotationPublished]) {
+	for _, text := range splitList(s.Annotations[v1alpha1.AnnotationPublishedAddresses]) {
 		if _, err := netip.ParseAddr(text); err != nil {
 			out = append(out, v1.LoadBalancerIngress{Hostname: text})
 		} else {
@@ -30,7 +30,7 @@ func Shown(s *v1.Service, at Place) []v1.LoadBalancerIngress {
 }
 
 // FormatAddresses returns the value of the published-addresses annotation.
-func Published(ingress []v1.LoadBalancerIngress) string {
+func FormatAddresses(ingress []v1.LoadBalancerIngress) string {
 	var out []string
 	for _, i := range ingress {
 		out = append(out, cmp.Or(i.IP, i.Hostname))
@@ -42,15 +42,17 @@ func Published(ingress []v1.LoadBalancerIngress) string {
 // generation is Programmed, and stay until others replace them. Published addresses keep their
 // order because clients may use the first. New ones follow in the order of spec.ipFamilies. With
 // InStatus, each entry also lists the ports and their errors.
-func Ingress(s *v1.Service, at Place, problems []Problem, l *clusterv1.LoadBalancer) []v1.LoadBalancerIngress {
-	shown := Shown(s, at)
+func Ingress(s *v1.Service, at PublishMode, problems []Problem, l *clusterv1.LoadBalancer) []v1.LoadBalancerIngress {
+	shown := PublishedIngress(s, at)
 	var out []v1.LoadBalancerIngress
 	if l != nil && l.DeletionTimestamp == nil {
-		if c := current(l, clusterv1.ConditionProgrammed); c != nil && c.Status == metav1.ConditionTrue {
+		if c := currentCondition(l, clusterv1.ConditionProgrammed); c != nil && c.Status == metav1.ConditionTrue {
 			for _, a := range l.Status.Addresses {
 				out = append(out, entry(a, at))
 			}
-			slices.SortStableFunc(out, func(a, b v1.LoadBalancerIngress) int { return cmp.Compare(place(s, shown, a), place(s, shown, b)) })
+			slices.SortStableFunc(out, func(a, b v1.LoadBalancerIngress) int {
+				return cmp.Compare(ingressRank(s, shown, a), ingressRank(s, shown, b))
+			})
 		}
 	}
 	if len(out) == 0 {
@@ -75,7 +77,7 @@ func Ingress(s *v1.Service, at Place, problems []Problem, l *clusterv1.LoadBalan
 
 // ingressRank returns a sort key that puts published addresses first and orders the rest by IP
 // family.
-func place(s *v1.Service, shown []v1.LoadBalancerIngress, i v1.LoadBalancerIngress) int {
+func ingressRank(s *v1.Service, shown []v1.LoadBalancerIngress, i v1.LoadBalancerIngress) int {
 	if at := slices.IndexFunc(shown, func(x v1.LoadBalancerIngress) bool { return x.IP == i.IP && x.Hostname == i.Hostname }); at >= 0 {
 		return at
 	}
@@ -86,7 +88,7 @@ func place(s *v1.Service, shown []v1.LoadBalancerIngress, i v1.LoadBalancerIngre
 	return len(shown) + max(0, slices.Index(s.Spec.IPFamilies, family))
 }
 
-func entry(a clusterv1.LoadBalancerAddress, at Place) v1.LoadBalancerIngress {
+func entry(a clusterv1.LoadBalancerAddress, at PublishMode) v1.LoadBalancerIngress {
 	if a.Type == clusterv1.AddressTypeHostname {
 		return v1.LoadBalancerIngress{Hostname: a.Value}
 	}

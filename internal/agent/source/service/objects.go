@@ -102,7 +102,7 @@ func (r *adapter) Dependencies(ctx context.Context, key syncer.Key) (objects []c
 }
 
 // objects returns the hub objects of a Service, and adds problems with its targets to want.
-func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, want *Wanted, snapshot *syncer.Snapshot) (set syncer.Objects, err error) {
+func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, want *Desired, snapshot *syncer.Snapshot) (set syncer.Objects, err error) {
 	key, podSet := Key(s), PodSet(&want.Spec)
 	backend, pods, err := r.groups(ctx, key, snapshot)
 	if err != nil {
@@ -156,46 +156,46 @@ func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 	return set, nil
 }
 
-func (r *adapter) loadBalancer(key syncer.Key, want Wanted, l *clusterv1.LoadBalancer) *syncer.Change {
+func (r *adapter) loadBalancer(key syncer.Key, want Desired, l *clusterv1.LoadBalancer) *syncer.Change {
 	name := Name(key)
 	last, _ := syncer.Pending(r.writer, name, l)
 	return &syncer.Change{
 		Desired: want.LoadBalancer(name, l, r.Defaults.Class()), Current: l,
 		Serial:      ClassChanged(want.Spec.ClassName, last),
-		BeforeWrite: func() { r.burst.Urgent(key) },
-		AfterWrite:  func() { r.propagation.wrote(key) },
+		BeforeWrite: func() { r.burst.RecordUrgent(key) },
+		AfterWrite:  func() { r.propagation.markWritten(key) },
 	}
 }
 
 // trackAddressRemoval records whether an update removed the Service's address. A recreated Service
 // or a rollback to an older version does not count as a removal.
-func (r *adapter) turned(before, after *v1.Service) {
+func (r *adapter) trackAddressRemoval(before, after *v1.Service) {
 	switch {
 	case len(after.Status.LoadBalancer.Ingress) > 0 || before.UID != after.UID:
-		r.emptied.Delete(Key(after))
+		r.addressRemoved.Delete(Key(after))
 	case len(before.Status.LoadBalancer.Ingress) > 0 && !syncer.Older(after.ResourceVersion, before.ResourceVersion):
-		r.emptied.Store(Key(after), true)
+		r.addressRemoved.Store(Key(after), true)
 	}
 }
 
 // backendGroup returns the TargetGroup with the addresses of the Service's other load balancer.
-func (r *adapter) backendGroup(s *v1.Service, l *clusterv1.LoadBalancer, g *v1alpha1.TargetGroup, want *Wanted) (set syncer.Objects) {
+func (r *adapter) backendGroup(s *v1.Service, l *clusterv1.LoadBalancer, g *v1alpha1.TargetGroup, want *Desired) (set syncer.Objects) {
 	key := Key(s)
-	e := Emptied{Backend: Backend(s, l), Now: time.Now()}
-	_, e.Seen = r.emptied.Load(key)
+	e := RetentionInput{Backend: BackendTargets(s, l), Now: time.Now()}
+	_, e.RemovalObserved = r.addressRemoved.Load(key)
 	if ownsGroup(key, g) {
-		e.Have, e.HeldUntil = g.Spec.Targets, g.Annotations[v1alpha1.AnnotationHeldUntil]
+		e.Have, e.RetainUntil = g.Spec.Targets, g.Annotations[v1alpha1.AnnotationRetainUntil]
 	}
 	if last, _ := syncer.Pending(r.writer, Name(key), g); last != nil {
 		e.Have = last.Spec.Targets
 	}
-	targets, until := Hold(e)
+	targets, until := RetainBackend(e)
 	if p := BackendProblem(e.Backend, targets, until); p != nil {
 		want.Problems = append(want.Problems, *p)
 	}
 	annotations := map[string]string{v1alpha1.AnnotationOrigin: OriginOf(key), v1alpha1.AnnotationOriginUID: string(s.UID)}
 	if !until.IsZero() {
-		annotations[v1alpha1.AnnotationHeldUntil] = until.UTC().Format(time.RFC3339)
+		annotations[v1alpha1.AnnotationRetainUntil] = until.UTC().Format(time.RFC3339)
 		set.RequeueAfter = min(time.Until(until), syncer.RetentionPollInterval)
 	}
 	set.Dependencies = []syncer.Change{{Desired: syncer.TargetGroup(Name(key), BackendLabels(s), annotations, BackendSpec(targets)), Current: g}}
@@ -215,7 +215,7 @@ func inPodSet(groups []v1alpha1.TargetGroup, set string) map[int]*v1alpha1.Targe
 }
 
 // podsAccepted reports whether the hub has accepted the desired Pod set, and adds rejections to want.
-func podsAccepted(groups []v1alpha1.TargetGroup, want *Wanted) bool {
+func podsAccepted(groups []v1alpha1.TargetGroup, want *Desired) bool {
 	set, accepted := PodSet(&want.Spec), true
 	for _, g := range groups {
 		if g.Labels[v1alpha1.LabelPods] != set {
@@ -225,7 +225,7 @@ func podsAccepted(groups []v1alpha1.TargetGroup, want *Wanted) bool {
 		accepted = accepted && c != nil && c.Status == metav1.ConditionTrue
 		if c != nil && c.Status == metav1.ConditionFalse {
 			want.Problems = append(want.Problems, Problem{Reason: c.Reason,
-				Message: "Some of the Service's Pods were rejected as load balancer targets; use NodePort targets, or give the platform team these details: " + c.Message})
+				Message: "Some of the Service's Pods were rejected as load balancer targets; use NodePort targets, or give the hub administrator these details: " + c.Message})
 		}
 	}
 	return accepted
@@ -233,14 +233,14 @@ func podsAccepted(groups []v1alpha1.TargetGroup, want *Wanted) bool {
 
 // podGroups returns the desired Pod TargetGroups, and how long to wait for the cache to show
 // earlier writes. A Pod stays in its group, so a change to one Pod costs one write.
-func (r *adapter) podGroups(key syncer.Key, want *Wanted, have map[int]*v1alpha1.TargetGroup) (changes []syncer.Change, wait time.Duration) {
+func (r *adapter) podGroups(key syncer.Key, want *Desired, have map[int]*v1alpha1.TargetGroup) (changes []syncer.Change, wait time.Duration) {
 	set := PodSet(&want.Spec)
 	name := func(index int) string { return fmt.Sprintf("%s-%d", set, index) }
 	placed := map[int][]v1alpha1.Target{}
 	for index, g := range have {
 		placed[index] = g.Spec.Targets
 	}
-	specs := node.Place(placed, want.Pods, node.ByPort)
+	specs := node.AssignGroups(placed, want.Pods, node.ByPort)
 	for _, index := range slices.Sorted(maps.Keys(specs)) {
 		g := syncer.TargetGroup(name(index), map[string]string{v1alpha1.LabelPods: set}, map[string]string{v1alpha1.AnnotationOrigin: OriginOf(key)}, specs[index])
 		changes = append(changes, syncer.Change{Desired: g, Current: have[index], Frequent: len(have) > 0})

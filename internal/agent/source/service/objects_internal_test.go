@@ -37,21 +37,21 @@ func newAdapter(t *testing.T) (*adapter, client.WithWatch) {
 }
 
 func (r *adapter) applyBackend(ctx context.Context, s *v1.Service, g *v1alpha1.TargetGroup) (changed bool, err error) {
-	res, err := r.writer.Apply(ctx, r.backendGroup(s, nil, g, &Wanted{}))
+	res, err := r.writer.Apply(ctx, r.backendGroup(s, nil, g, &Desired{}))
 	return res.Changed, err
 }
 
 // The agent remembers an observed address removal for the whole of a hub outage.
-func TestAnAddressThatWasSeenToBeTakenIsNotHeld(t *testing.T) {
+func TestAddressRemovalSurvivesOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		away := errors.New("unreachable")
+		errUnreachable := errors.New("unreachable")
 		var wrote []v1alpha1.TargetGroup
 		b, hub := newAdapter(t)
 		b.Hub = interceptor.NewClient(hub, interceptor.Funcs{
 			Apply: func(_ context.Context, _ client.WithWatch, o runtime.ApplyConfiguration, _ ...client.ApplyOption) error {
 				text, err := json.Marshal(o)
-				if err != nil || away != nil {
-					return errors.Join(err, away)
+				if err != nil || errUnreachable != nil {
+					return errors.Join(err, errUnreachable)
 				}
 				g := v1alpha1.TargetGroup{}
 				wrote = append(wrote, g)
@@ -64,22 +64,22 @@ func TestAnAddressThatWasSeenToBeTakenIsNotHeld(t *testing.T) {
 				s.Namespace, s.Name, s.UID = key.Namespace, key.Name, types.UID(key.Name)
 			}
 			before.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "10.9.0.1"}}
-			b.turned(before, after)
+			b.trackAddressRemoval(before, after)
 			return before, after
 		}
 		before, after := empties(key)
 		has := &v1alpha1.TargetGroup{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: Name(key), Labels: BackendLabels(after), Annotations: map[string]string{
 				v1alpha1.AnnotationOrigin: OriginOf(key), v1alpha1.AnnotationOriginUID: string(after.UID)}},
-			Spec: BackendSpec(Backend(before, nil)),
+			Spec: BackendSpec(BackendTargets(before, nil)),
 		}
-		if _, err := b.applyBackend(t.Context(), after, has); !errors.Is(err, away) {
+		if _, err := b.applyBackend(t.Context(), after, has); !errors.Is(err, errUnreachable) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Hour) // fake clock
 		empties(types.NamespacedName{Namespace: "default", Name: "another"})
-		away = nil
-		if _, err := b.applyBackend(t.Context(), after, has); err != nil || len(wrote) != 1 || len(wrote[0].Spec.Targets) > 0 || wrote[0].Annotations[v1alpha1.AnnotationHeldUntil] != "" {
+		errUnreachable = nil
+		if _, err := b.applyBackend(t.Context(), after, has); err != nil || len(wrote) != 1 || len(wrote[0].Spec.Targets) > 0 || wrote[0].Annotations[v1alpha1.AnnotationRetainUntil] != "" {
 			t.Fatalf("%v, wrote %+v", err, wrote)
 		}
 		has.Spec = wrote[0].Spec
@@ -91,7 +91,7 @@ func TestAnAddressThatWasSeenToBeTakenIsNotHeld(t *testing.T) {
 
 // The agent must remember an observed address removal even if the stale cache shows an empty
 // TargetGroup.
-func TestAnAddressThatIsTakenAgainIsNotHeld(t *testing.T) {
+func TestAddressRemovalSurvivesStaleCache(t *testing.T) {
 	b, hub := newAdapter(t)
 	var wrote []v1alpha1.TargetGroup
 	b.Hub = interceptor.NewClient(hub, interceptor.Funcs{
@@ -106,39 +106,39 @@ func TestAnAddressThatIsTakenAgainIsNotHeld(t *testing.T) {
 			return err
 		},
 	})
-	bare, full := shown("2", ""), shown("1", "10.9.0.1")
+	bare, full := serviceWithAddress("2", ""), serviceWithAddress("1", "10.9.0.1")
 	has := &v1alpha1.TargetGroup{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: Name(key), Labels: BackendLabels(bare), Annotations: map[string]string{
 			v1alpha1.AnnotationOrigin: OriginOf(key), v1alpha1.AnnotationOriginUID: string(bare.UID)}},
 		Spec: BackendSpec(nil),
 	}
-	b.turned(full, bare)
+	b.trackAddressRemoval(full, bare)
 	if did, err := b.applyBackend(t.Context(), bare, has); err != nil || did {
 		t.Fatalf("%v, wrote: %t", err, did)
 	}
 	// The cache now shows the earlier write that added the address.
-	has.Spec = BackendSpec(Backend(full, nil))
+	has.Spec = BackendSpec(BackendTargets(full, nil))
 	if did, err := b.applyBackend(t.Context(), bare, has); err != nil || !did || len(wrote[0].Spec.Targets) > 0 {
 		t.Errorf("%v, wrote %+v", err, wrote)
 	}
 }
 
-func TestWhatWasSeenToBeTakenIsForgotten(t *testing.T) {
-	another := shown("3", "")
+func TestAddressRemovalIsCleared(t *testing.T) {
+	another := serviceWithAddress("3", "")
 	another.UID = "another"
 	r := &adapter{}
-	noted := func() bool { _, ok := r.emptied.Load(key); return ok }
+	noted := func() bool { _, ok := r.addressRemoved.Load(key); return ok }
 	for name, then := range map[string]func(){
-		"the address is back": func() { r.turned(shown("2", ""), shown("3", "10.9.0.1")) },
-		"Service recreated":   func() { r.turned(shown("2", ""), another) },
+		"the address is back": func() { r.trackAddressRemoval(serviceWithAddress("2", ""), serviceWithAddress("3", "10.9.0.1")) },
+		"Service recreated":   func() { r.trackAddressRemoval(serviceWithAddress("2", ""), another) },
 		"Service deleted": func() {
-			r.Observe(syncer.WatchEvent[*v1.Service]{Object: shown("2", ""), Type: syncer.Deleted})
+			r.Observe(syncer.WatchEvent[*v1.Service]{Object: serviceWithAddress("2", ""), Type: syncer.Deleted})
 		},
 		"Service missing": func() {
-			r.Observe(syncer.WatchEvent[*v1.Service]{Object: shown("2", ""), Type: syncer.Missing})
+			r.Observe(syncer.WatchEvent[*v1.Service]{Object: serviceWithAddress("2", ""), Type: syncer.Missing})
 		},
 	} {
-		r.turned(shown("1", "10.9.0.1"), shown("2", ""))
+		r.trackAddressRemoval(serviceWithAddress("1", "10.9.0.1"), serviceWithAddress("2", ""))
 		if !noted() {
 			t.Fatal("address removal was not recorded")
 		}
@@ -150,7 +150,7 @@ func TestWhatWasSeenToBeTakenIsForgotten(t *testing.T) {
 
 // serviceWithAddress returns a Service with the given resource version and optional ingress
 // address.
-func shown(version, address string) *v1.Service {
+func serviceWithAddress(version, address string) *v1.Service {
 	s := at(version)
 	s.Namespace, s.Name, s.UID = key.Namespace, key.Name, "u"
 	if address != "" {

@@ -18,12 +18,12 @@ import (
 
 // claimPatch adds the finalizer and owner annotation, and removes the finalizer of a previous
 // publish mode.
-func holdPatch(s *v1.Service, at Place) map[string]any {
+func claimPatch(s *v1.Service, at PublishMode) map[string]any {
 	meta := map[string]any{
 		"uid":         s.UID,
 		"annotations": map[string]any{v1alpha1.AnnotationLoadBalancer: Name(Key(s))},
 	}
-	add, remove := Finalizers(s, at)
+	add, remove := FinalizerChanges(s, at)
 	if add != "" {
 		meta["finalizers"] = []string{add}
 	}
@@ -34,27 +34,27 @@ func holdPatch(s *v1.Service, at Place) map[string]any {
 }
 
 // releasePatch removes the owner annotation and the given finalizer, which may be empty.
-func unholdPatch(s *v1.Service, held string) map[string]any {
+func releasePatch(s *v1.Service, finalizer string) map[string]any {
 	meta := map[string]any{"uid": s.UID, "annotations": map[string]any{v1alpha1.AnnotationLoadBalancer: nil}}
-	if held != "" {
-		meta["$deleteFromPrimitiveList/finalizers"] = []string{held}
+	if finalizer != "" {
+		meta["$deleteFromPrimitiveList/finalizers"] = []string{finalizer}
 	}
 	return map[string]any{"metadata": meta}
 }
 
 // publishPatch sets the addresses and the condition in one patch. This works because the Service
 // status subresource also accepts annotations. A nil condition leaves the existing one unchanged.
-func publishPatch(s *v1.Service, at Place, ingress []v1.LoadBalancerIngress, condition *metav1.Condition) map[string]any {
+func publishPatch(s *v1.Service, at PublishMode, ingress []v1.LoadBalancerIngress, condition *metav1.Condition) map[string]any {
 	meta, status := map[string]any{"uid": s.UID}, map[string]any{}
-	_, annotated := s.Annotations[v1alpha1.AnnotationPublished]
+	_, annotated := s.Annotations[v1alpha1.AnnotationPublishedAddresses]
 	switch {
 	case at == InStatus:
 		status["loadBalancer"] = map[string]any{"ingress": ingress}
 		if annotated {
-			meta["annotations"] = map[string]any{v1alpha1.AnnotationPublished: nil}
+			meta["annotations"] = map[string]any{v1alpha1.AnnotationPublishedAddresses: nil}
 		}
 	case len(ingress) > 0:
-		meta["annotations"] = map[string]any{v1alpha1.AnnotationPublished: Published(ingress)}
+		meta["annotations"] = map[string]any{v1alpha1.AnnotationPublishedAddresses: FormatAddresses(ingress)}
 	}
 	if condition != nil {
 		status["conditions"] = []any{condition}
@@ -64,13 +64,13 @@ func publishPatch(s *v1.Service, at Place, ingress []v1.LoadBalancerIngress, con
 
 // clearStatusPatch reverts publishPatch. It clears status.loadBalancer only if addresses is true,
 // because another controller may own that field.
-func emptyPatch(s *v1.Service, addresses bool) map[string]any {
+func clearStatusPatch(s *v1.Service, addresses bool) map[string]any {
 	status := map[string]any{"conditions": []any{map[string]any{"$patch": "delete", "type": ConditionProgrammed}}}
 	if addresses {
 		status["loadBalancer"] = map[string]any{"ingress": nil}
 	}
 	return map[string]any{
-		"metadata": map[string]any{"uid": s.UID, "annotations": map[string]any{v1alpha1.AnnotationPublished: nil}},
+		"metadata": map[string]any{"uid": s.UID, "annotations": map[string]any{v1alpha1.AnnotationPublishedAddresses: nil}},
 		"status":   status,
 	}
 }
@@ -90,9 +90,9 @@ func (r *adapter) patch(ctx context.Context, s *v1.Service, what string, patch m
 	if err != nil {
 		return err
 	}
-	answer := &v1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: s.Name}}
-	err = r.Tenant.Patch(ctx, answer, p, client.FieldOwner(syncer.FieldManager))
-	return r.patched(s, what, answer, err)
+	response := &v1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: s.Name}}
+	err = r.Tenant.Patch(ctx, response, p, client.FieldOwner(syncer.FieldManager))
+	return r.recordPatch(s, what, response, err)
 }
 
 func (r *adapter) patchStatus(ctx context.Context, s *v1.Service, patch map[string]any) error {
@@ -100,12 +100,12 @@ func (r *adapter) patchStatus(ctx context.Context, s *v1.Service, patch map[stri
 	if err != nil {
 		return err
 	}
-	answer := &v1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: s.Name}}
-	err = r.Tenant.Status().Patch(ctx, answer, p, client.FieldOwner(syncer.FieldManager))
-	return r.patched(s, "status", answer, err)
+	response := &v1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: s.Name}}
+	err = r.Tenant.Status().Patch(ctx, response, p, client.FieldOwner(syncer.FieldManager))
+	return r.recordPatch(s, "status", response, err)
 }
 
-func (r *adapter) patched(s *v1.Service, what string, answer *v1.Service, err error) error {
+func (r *adapter) recordPatch(s *v1.Service, what string, response *v1.Service, err error) error {
 	r.Metrics.RecordWrite(syncer.Tenant, what, err)
 	if apierrors.IsNotFound(err) {
 		return nil
@@ -113,16 +113,16 @@ func (r *adapter) patched(s *v1.Service, what string, answer *v1.Service, err er
 	if err != nil {
 		return fmt.Errorf("writing %s of Service %s: %w", what, Key(s), err)
 	}
-	r.patches.Expect(Key(s), struct{}{}, answer.ResourceVersion)
+	r.patches.Expect(Key(s), struct{}{}, response.ResourceVersion)
 	return nil
 }
 
 // removeStatus removes the agent's condition and published addresses from s.
-func (r *adapter) empty(ctx context.Context, s *v1.Service, held string) error {
-	_, annotated := s.Annotations[v1alpha1.AnnotationPublished]
-	ours := Showed(s, held)
-	if !Told(s) && !annotated && !(ours && len(s.Status.LoadBalancer.Ingress) > 0) {
+func (r *adapter) removeStatus(ctx context.Context, s *v1.Service, finalizer string) error {
+	_, annotated := s.Annotations[v1alpha1.AnnotationPublishedAddresses]
+	ours := OwnsIngress(s, finalizer)
+	if !HasCondition(s) && !annotated && !(ours && len(s.Status.LoadBalancer.Ingress) > 0) {
 		return nil
 	}
-	return r.patchStatus(ctx, s, emptyPatch(s, ours))
+	return r.patchStatus(ctx, s, clearStatusPatch(s, ours))
 }

@@ -61,15 +61,15 @@ func PodGroupOwner(g metav1.Object) (types.NamespacedName, bool) {
 
 // Programmed reports whether every live proxy has applied the current generation of l.
 func Programmed(l *clusterv1.LoadBalancer) bool {
-	c := current(l, clusterv1.ConditionProgrammed)
+	c := currentCondition(l, clusterv1.ConditionProgrammed)
 	return c != nil && c.Status == metav1.ConditionTrue
 }
 
 // BuildForPods is like Build, but the targets are the endpoints in the Service's EndpointSlices.
-func WantPods(s *v1.Service, class string, existing *clusterv1.LoadBalancer, from []discoveryv1.EndpointSlice) Wanted {
+func BuildForPods(s *v1.Service, class string, existing *clusterv1.LoadBalancer, from []discoveryv1.EndpointSlice) Desired {
 	before := deref(existing).Spec
 	pods := ResolvePods(s, followRenamedPorts(s, before.Ports, from))
-	w := wanted(s, class, "")
+	w := newDesired(s, class, "")
 	w.Pods = pods.Targets
 	set := PodSet(&before)
 	for i, p := range s.Spec.Ports {
@@ -106,7 +106,7 @@ func WantPods(s *v1.Service, class string, existing *clusterv1.LoadBalancer, fro
 }
 
 // KeepTargets makes w use the targets and target ports of l. New ports wait for the new targets.
-func (w *Wanted) KeepTargets(l *clusterv1.LoadBalancer) {
+func (w *Desired) KeepTargets(l *clusterv1.LoadBalancer) {
 	kept := slices.DeleteFunc(slices.Clone(l.Spec.Ports), func(old clusterv1.Port) bool {
 		return !slices.ContainsFunc(w.Spec.Ports, func(p clusterv1.Port) bool { return p.Port == old.Port && p.Protocol == old.Protocol })
 	})

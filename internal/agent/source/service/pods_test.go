@@ -24,7 +24,7 @@ func TestTargetType(t *testing.T) {
 			s.Spec.AllocateLoadBalancerNodePorts, s.Spec.Ports[0].NodePort = ptr.To(false), port
 		})
 	}
-	onPods := &clusterv1.LoadBalancer{Spec: service.WantPods(web(), "", nil, nil).Spec}
+	onPods := &clusterv1.LoadBalancer{Spec: service.BuildForPods(web(), "", nil, nil).Spec}
 	for name, c := range map[string]struct {
 		s        *v1.Service
 		tenant   v1alpha1.TargetType
@@ -81,7 +81,7 @@ func dnsPort(s *v1.Service) {
 	s.Spec.Ports = append(s.Spec.Ports, v1.ServicePort{Name: "dns", Protocol: v1.ProtocolUDP, Port: 53, TargetPort: intstr.FromInt32(5353)})
 }
 
-func TestWantPods(t *testing.T) {
+func TestBuildForPods(t *testing.T) {
 	const a, b = "a 10.0.0.1 ready", "b 10.0.0.2 ready"
 	one, two := web(dualStack), web(dualStack, dnsPort)
 	selecting := web(dualStack, dnsPort, func(s *v1.Service) { s.Spec.Selector = map[string]string{"app": "web"} })
@@ -114,7 +114,7 @@ func TestWantPods(t *testing.T) {
 			"TCP/81, UDP/5353, a [10.0.0.1] Serving"},
 	} {
 		for range 2 { // in both orders
-			w := service.WantPods(c.s, "", nil, c.from)
+			w := service.BuildForPods(c.s, "", nil, c.from)
 			var parts []string
 			for _, p := range w.Spec.Ports {
 				parts = append(parts, fmt.Sprintf("%s/%d", p.Protocol, p.TargetPort))
@@ -137,14 +137,14 @@ func TestPodSelectorChangesOnlyWithTargetPort(t *testing.T) {
 	from := func(http, dns int32) endpointSlices {
 		return endpointSlices{endpointSlice(http, dns, "a 10.0.0.1 ready")}
 	}
-	l := &clusterv1.LoadBalancer{Spec: service.WantPods(web(dualStack), "", nil, from(81, 0)).Spec}
+	l := &clusterv1.LoadBalancer{Spec: service.BuildForPods(web(dualStack), "", nil, from(81, 0)).Spec}
 	for name, c := range map[string]struct {
-		next    service.Wanted
+		next    service.Desired
 		changed bool
 	}{
-		"scaled to zero":  {service.WantPods(web(dualStack), "", l, nil), false},
-		"port added":      {service.WantPods(web(dualStack, dnsPort), "", l, from(81, 54)), false},
-		"new target port": {service.WantPods(web(dualStack), "", l, from(82, 0)), true},
+		"scaled to zero":  {service.BuildForPods(web(dualStack), "", l, nil), false},
+		"port added":      {service.BuildForPods(web(dualStack, dnsPort), "", l, from(81, 54)), false},
+		"new target port": {service.BuildForPods(web(dualStack), "", l, from(82, 0)), true},
 	} {
 		if got := service.PodSet(&c.next.Spec) != service.PodSet(&l.Spec); got != c.changed {
 			t.Errorf("%s: selector changed = %t, want %t", name, got, c.changed)
@@ -154,9 +154,9 @@ func TestPodSelectorChangesOnlyWithTargetPort(t *testing.T) {
 
 func TestRenamedPortKeepsPods(t *testing.T) {
 	s, from := web(dualStack), endpointSlices{endpointSlice(81, 0, "a 10.0.0.1 ready")}
-	existing := &clusterv1.LoadBalancer{Spec: service.WantPods(s, "", nil, from).Spec}
+	existing := &clusterv1.LoadBalancer{Spec: service.BuildForPods(s, "", nil, from).Spec}
 	s.Spec.Ports[0].Name = "renamed"
-	if w := service.WantPods(s, "", existing, from); len(w.Pods) != 1 || w.Spec.Ports[0].TargetPort != 81 {
+	if w := service.BuildForPods(s, "", existing, from); len(w.Pods) != 1 || w.Spec.Ports[0].TargetPort != 81 {
 		t.Errorf("got Pods %v and ports %v, want one Pod on port 81", w.Pods, w.Spec.Ports)
 	}
 }

@@ -43,7 +43,7 @@ func newPropagation(observe func(event string, took time.Duration)) *propagation
 }
 
 // start records a Service change at the given resource version.
-func (p *propagation) seen(key types.NamespacedName, event, version string) {
+func (p *propagation) start(key types.NamespacedName, event, version string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	c, known := p.changes[key]
@@ -55,7 +55,7 @@ func (p *propagation) seen(key types.NamespacedName, event, version string) {
 }
 
 // markWritten records that the change was written to the hub.
-func (p *propagation) wrote(key types.NamespacedName) {
+func (p *propagation) markWritten(key types.NamespacedName) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c, known := p.changes[key]; known {
@@ -65,7 +65,7 @@ func (p *propagation) wrote(key types.NamespacedName) {
 }
 
 // finish ends the measurement when the proxies have applied the given version of the Service.
-func (p *propagation) served(key types.NamespacedName, version string) {
+func (p *propagation) finish(key types.NamespacedName, version string) {
 	p.mu.Lock()
 	c, known := p.changes[key]
 	if known && syncer.Older(version, c.version) {
@@ -87,14 +87,14 @@ func (p *propagation) forget(key types.NamespacedName) {
 }
 
 // changedByUser reports whether an update changed the spec or the user's annotations.
-func byUser(before, after *v1.Service) bool {
-	return !equality.Semantic.DeepEqual(before.Spec, after.Spec) || !maps.Equal(wishes(before), wishes(after))
+func changedByUser(before, after *v1.Service) bool {
+	return !equality.Semantic.DeepEqual(before.Spec, after.Spec) || !maps.Equal(userAnnotations(before), userAnnotations(after))
 }
 
 // userAnnotations returns the annotations of s, except those that the agent writes.
-func wishes(s *v1.Service) map[string]string {
+func userAnnotations(s *v1.Service) map[string]string {
 	w := maps.Clone(s.Annotations)
 	delete(w, v1alpha1.AnnotationLoadBalancer)
-	delete(w, v1alpha1.AnnotationPublished)
+	delete(w, v1alpha1.AnnotationPublishedAddresses)
 	return w
 }

@@ -18,48 +18,53 @@ func TestPropagation(t *testing.T) {
 		do   func(p *propagation)
 		want []string
 	}{
-		{"served after it was written", func(p *propagation) { p.seen(web, eventCreated, "7"); p.wrote(web); p.served(web, "7") }, []string{eventCreated}},
+		{"served after it was written", func(p *propagation) { p.start(web, eventCreated, "7"); p.markWritten(web); p.finish(web, "7") }, []string{eventCreated}},
 		{"counts once", func(p *propagation) {
-			p.seen(web, eventCreated, "7")
-			p.wrote(web)
-			p.served(web, "7")
-			p.served(web, "7")
+			p.start(web, eventCreated, "7")
+			p.markWritten(web)
+			p.finish(web, "7")
+			p.finish(web, "7")
 		}, []string{eventCreated}},
 		{"overlapping changes count once", func(p *propagation) {
-			p.seen(web, eventCreated, "7")
-			p.wrote(web)
-			p.seen(web, eventChanged, "7")
-			p.wrote(web)
-			p.served(web, "7")
+			p.start(web, eventCreated, "7")
+			p.markWritten(web)
+			p.start(web, eventChanged, "7")
+			p.markWritten(web)
+			p.finish(web, "7")
 		}, []string{eventCreated}},
 		{"sequential changes count separately", func(p *propagation) {
-			p.seen(web, eventCreated, "7")
-			p.wrote(web)
-			p.served(web, "7")
-			p.seen(web, eventChanged, "7")
-			p.wrote(web)
-			p.served(web, "7")
+			p.start(web, eventCreated, "7")
+			p.markWritten(web)
+			p.finish(web, "7")
+			p.start(web, eventChanged, "7")
+			p.markWritten(web)
+			p.finish(web, "7")
 		}, []string{eventCreated, eventChanged}},
 		{"change during reconcile is pending", func(p *propagation) {
-			p.seen(web, eventCreated, "7")
-			p.wrote(web)
-			p.seen(web, eventChanged, "8")
-			p.served(web, "7")
+			p.start(web, eventCreated, "7")
+			p.markWritten(web)
+			p.start(web, eventChanged, "8")
+			p.finish(web, "7")
 		}, nil},
 		{"change during reconcile finishes later", func(p *propagation) {
-			p.seen(web, eventCreated, "7")
-			p.wrote(web)
-			p.seen(web, eventChanged, "8")
-			p.served(web, "7")
-			p.served(web, "9")
+			p.start(web, eventCreated, "7")
+			p.markWritten(web)
+			p.start(web, eventChanged, "8")
+			p.finish(web, "7")
+			p.finish(web, "9")
 		}, []string{eventCreated}},
-		{"change without a hub write", func(p *propagation) { p.seen(web, eventChanged, "7"); p.served(web, "7") }, nil},
-		{"unobserved change", func(p *propagation) { p.wrote(web); p.served(web, "7") }, nil},
-		{"rejected change", func(p *propagation) { p.seen(web, eventChanged, "7"); p.wrote(web); p.forget(web); p.served(web, "7") }, nil},
+		{"change without a hub write", func(p *propagation) { p.start(web, eventChanged, "7"); p.finish(web, "7") }, nil},
+		{"unobserved change", func(p *propagation) { p.markWritten(web); p.finish(web, "7") }, nil},
+		{"rejected change", func(p *propagation) {
+			p.start(web, eventChanged, "7")
+			p.markWritten(web)
+			p.forget(web)
+			p.finish(web, "7")
+		}, nil},
 		{"different Service", func(p *propagation) {
-			p.seen(web, eventChanged, "7")
-			p.wrote(web)
-			p.served(types.NamespacedName{Namespace: "default", Name: "api"}, "7")
+			p.start(web, eventChanged, "7")
+			p.markWritten(web)
+			p.finish(types.NamespacedName{Namespace: "default", Name: "api"}, "7")
 		}, nil},
 	} {
 		var got []string
@@ -76,7 +81,7 @@ func TestPropagation(t *testing.T) {
 	}
 }
 
-func TestByUser(t *testing.T) {
+func TestChangedByUser(t *testing.T) {
 	s := &v1.Service{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: v1.ServiceSpec{Ports: []v1.ServicePort{{Port: 80}}}}
 	for name, test := range map[string]struct {
 		change func(*v1.Service)
@@ -90,7 +95,7 @@ func TestByUser(t *testing.T) {
 	} {
 		after := s.DeepCopy()
 		test.change(after)
-		if got := byUser(s, after); got != test.want {
+		if got := changedByUser(s, after); got != test.want {
 			t.Errorf("%s: %t", name, got)
 		}
 	}

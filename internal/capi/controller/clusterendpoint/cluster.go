@@ -18,20 +18,20 @@ import (
 
 // ServedKind returns the served version of a Cluster API kind. It is empty if the CRD is not
 // installed.
-func (r *Reconciler) Served(kind string) (schema.GroupVersionKind, error) {
-	return contract.Served(r.Kinds, kind)
+func (r *Reconciler) ServedKind(kind string) (schema.GroupVersionKind, error) {
+	return contract.ServedKind(r.Mapper, kind)
 }
 
 // getCluster reads a Cluster directly from the API server. It returns nil if the Cluster does not
 // exist.
-func (r *Reconciler) cluster(ctx context.Context, key types.NamespacedName) (*unstructured.Unstructured, error) {
-	return contract.Get(ctx, r.Reader, r.Kinds, key)
+func (r *Reconciler) getCluster(ctx context.Context, key types.NamespacedName) (*unstructured.Unstructured, error) {
+	return contract.GetCluster(ctx, r.Reader, r.Mapper, key)
 }
 
 // endpointPauseReason returns why the Cluster's endpoint must not be written now, or "".
-func still(c *unstructured.Unstructured) string {
+func endpointPauseReason(c *unstructured.Unstructured) string {
 	switch {
-	case contract.Leaving(c):
+	case contract.IsDeletingOrMoving(c):
 		return "the Cluster is being deleted"
 	case contract.IsPaused(c):
 		return "the Cluster is paused"
@@ -41,7 +41,7 @@ func still(c *unstructured.Unstructured) string {
 
 // patchEndpoint sets spec.controlPlaneEndpoint of a Cluster or InfraCluster, with optimistic
 // locking.
-func (r *Reconciler) surface(ctx context.Context, c *unstructured.Unstructured, h rules.HostPort) error {
+func (r *Reconciler) patchEndpoint(ctx context.Context, c *unstructured.Unstructured, h rules.HostPort) error {
 	old := c.DeepCopy()
 	if err := contract.SetEndpoint(c, h); err != nil {
 		return fmt.Errorf("setting spec.controlPlaneEndpoint of %s %s/%s: %w", c.GetKind(), c.GetNamespace(), c.GetName(), err)
@@ -55,10 +55,10 @@ func (r *Reconciler) surface(ctx context.Context, c *unstructured.Unstructured, 
 
 // inUse reports whether a kubeconfig or a Machine may already depend on the Cluster's endpoint.
 func (r *Reconciler) inUse(ctx context.Context, c *unstructured.Unstructured) (bool, error) {
-	if yes, err := r.kubeconfig(ctx, c); err != nil || yes {
+	if yes, err := r.hasKubeconfig(ctx, c); err != nil || yes {
 		return yes, err
 	}
-	kind, err := r.Served("Machine")
+	kind, err := r.ServedKind("Machine")
 	if err != nil || kind.Empty() {
 		return false, err
 	}
@@ -72,7 +72,7 @@ func (r *Reconciler) inUse(ctx context.Context, c *unstructured.Unstructured) (b
 
 // hasKubeconfig reports whether the Cluster's kubeconfig Secret exists. To be safe, it returns true
 // if reading the Secret is forbidden.
-func (r *Reconciler) kubeconfig(ctx context.Context, c *unstructured.Unstructured) (bool, error) {
+func (r *Reconciler) hasKubeconfig(ctx context.Context, c *unstructured.Unstructured) (bool, error) {
 	secret := &metav1.PartialObjectMetadata{}
 	secret.SetGroupVersionKind(schema.GroupVersionKind{Version: "v1", Kind: "Secret"})
 	err := r.Reader.Get(ctx, types.NamespacedName{Namespace: c.GetNamespace(), Name: c.GetName() + "-kubeconfig"}, secret)

@@ -10,38 +10,38 @@ import (
 )
 
 // ClusterInfo is the state of a Cluster that the targetsync controller needs.
-type Cluster struct {
+type ClusterInfo struct {
 	Found bool
 	// PauseReason explains why the Cluster's objects must not be changed now, or is empty. Deleting a
 	// Cluster does not pause it.
-	Still string
+	PauseReason string
 	// Deleting is true if the Cluster or its control plane object is being deleted.
-	Leaving bool
+	Deleting bool
 	// ControlPlaneErr is the error from reading the control plane object, if any. An unreadable
 	// object is treated as not being deleted.
-	Unread error
+	ControlPlaneErr error
 	// LoadBalancerName is the control plane LoadBalancer that the annotations select, if any.
-	Named string
+	LoadBalancerName string
 }
 
 // GetClusterInfo reads a Cluster and its control plane object directly from the API server.
-func (r *Reconciler) Look(ctx context.Context, key types.NamespacedName) (Cluster, error) {
-	c, err := r.cluster(ctx, key)
+func (r *Reconciler) GetClusterInfo(ctx context.Context, key types.NamespacedName) (ClusterInfo, error) {
+	c, err := r.getCluster(ctx, key)
 	if err != nil || c == nil {
-		return Cluster{}, err
+		return ClusterInfo{}, err
 	}
-	control, err := contract.Resolve(ctx, r.Reader, r.Kinds, c, "controlPlaneRef")
-	out := Cluster{Found: true, Still: standsStill(c), Leaving: c.GetDeletionTimestamp() != nil, Unread: err}
+	control, err := contract.Resolve(ctx, r.Reader, r.Mapper, c, "controlPlaneRef")
+	out := ClusterInfo{Found: true, PauseReason: targetPauseReason(c), Deleting: c.GetDeletionTimestamp() != nil, ControlPlaneErr: err}
 	if o := control.Object; o != nil {
-		out.Leaving = out.Leaving || o.GetDeletionTimestamp() != nil
+		out.Deleting = out.Deleting || o.GetDeletionTimestamp() != nil
 	}
-	out.Named = lifecycle.NamedBy(c.GetName(), c.GetAnnotations(), control.Annotations())
+	out.LoadBalancerName = lifecycle.ControlPlaneLoadBalancerName(c.GetName(), c.GetAnnotations(), control.Annotations())
 	return out, nil
 }
 
 // targetPauseReason returns why targets of the Cluster must not change now, or "". clusterctl move
 // pauses a Cluster and annotates it before deleting it from the source cluster.
-func standsStill(c *unstructured.Unstructured) string {
+func targetPauseReason(c *unstructured.Unstructured) string {
 	switch {
 	case contract.IsMoving(c):
 		return "the Cluster is being moved to another management cluster"

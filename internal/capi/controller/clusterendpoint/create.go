@@ -18,49 +18,49 @@ import (
 // Event reasons for Clusters that request a LoadBalancer with the class annotation.
 const (
 	// EventCreated means that the LoadBalancer was created. No action is needed.
-	EventMade = "LoadBalancerCreated"
+	EventCreated = "LoadBalancerCreated"
 	// EventNotCreated: the LoadBalancer could not be created; the event message gives the cause.
-	EventNotMade = "LoadBalancerNotCreated"
+	EventNotCreated = "LoadBalancerNotCreated"
 	// EventClassMismatch: the existing LoadBalancer has a different class than the annotation; delete
 	// it to have it recreated with the annotated class.
-	EventOtherClass = "LoadBalancerClassMismatch"
+	EventClassMismatch = "LoadBalancerClassMismatch"
 )
 
 // ensureLoadBalancer creates the LoadBalancer that a Cluster requests with the class annotation. It
 // never updates or deletes one, even if the annotation is removed, because only a user should
 // remove a control plane's address.
-func (r *Reconciler) make(ctx context.Context, c *unstructured.Unstructured, named string, f *fronts, mirrored rules.HostPort) error {
+func (r *Reconciler) ensureLoadBalancer(ctx context.Context, c *unstructured.Unstructured, named string, f *loadBalancerSet, mirrored rules.HostPort) error {
 	class := c.GetAnnotations()[clusterv1.ClassAnnotation]
 	if class == "" {
 		return nil
 	}
 	switch {
-	case f.refused != "":
-		r.tell(c, "Warning", EventNotMade, diag.Sentence(f.refused))
+	case f.rejection != "":
+		r.recordEvent(c, "Warning", EventNotCreated, diag.Sentence(f.rejection))
 		return nil
-	case f.foreign != "":
-		r.tell(c, "Warning", EventNotMade, diag.Sentence(f.foreign+": choose another name with the annotation loadbalancer.cluster.x-k8s.io/name"))
+	case f.conflict != "":
+		r.recordEvent(c, "Warning", EventNotCreated, diag.Sentence(f.conflict+": choose another name with the annotation loadbalancer.cluster.x-k8s.io/name"))
 		return nil
 	case f.exists:
 		if l := f.primary; l != nil && l.Name == named && l.Spec.ClassName != "" && l.Spec.ClassName != class {
-			r.tell(c, "Warning", EventOtherClass, fmt.Sprintf("LoadBalancer %s has class %s, but the Cluster's annotation requests %s. The class is immutable: delete the LoadBalancer to have it recreated.", l.Name, l.Spec.ClassName, class))
+			r.recordEvent(c, "Warning", EventClassMismatch, fmt.Sprintf("LoadBalancer %s has class %s, but the Cluster's annotation requests %s. The class is immutable: delete the LoadBalancer to have it recreated.", l.Name, l.Spec.ClassName, class))
 		}
 		return nil
 	}
-	l := wanted(c, named, class, mirrored)
+	l := desiredLoadBalancer(c, named, class, mirrored)
 	if err := r.Client.Create(ctx, l, client.FieldOwner(kube.FieldManager)); err != nil {
 		return fmt.Errorf("creating LoadBalancer %s/%s for Cluster %s: %w", l.Namespace, l.Name, c.GetName(), err)
 	}
 	r.Logger.Info("created control plane LoadBalancer", "loadbalancer", l.Namespace+"/"+l.Name, "cluster", c.GetName(), "class", class)
-	r.tell(c, "Normal", EventMade, fmt.Sprintf("Created LoadBalancer %s with class %s for the control plane.", l.Name, class))
+	r.recordEvent(c, "Normal", EventCreated, fmt.Sprintf("Created LoadBalancer %s with class %s for the control plane.", l.Name, class))
 	return nil
 }
 
 // desiredLoadBalancer returns the LoadBalancer for a Cluster's control plane. mirrored is the
 // endpoint that an earlier LoadBalancer provided. If it is an IP address that the Cluster still
 // uses, the new LoadBalancer requests it so that existing clients keep working.
-func wanted(c *unstructured.Unstructured, name, class string, mirrored rules.HostPort) *clusterv1.LoadBalancer {
-	listens := contract.APIServerPort(c)
+func desiredLoadBalancer(c *unstructured.Unstructured, name, class string, mirrored rules.HostPort) *clusterv1.LoadBalancer {
+	port := contract.APIServerPort(c)
 	l := &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: c.GetNamespace(), Name: name,
@@ -69,12 +69,12 @@ func wanted(c *unstructured.Unstructured, name, class string, mirrored rules.Hos
 		},
 		Spec: clusterv1.LoadBalancerSpec{
 			Role: clusterv1.RoleControlPlane, ClusterName: c.GetName(), ClassName: class,
-			Ports: []clusterv1.Port{{Protocol: clusterv1.ProtocolTCP, Port: listens, TargetPort: listens}},
+			Ports: []clusterv1.Port{{Protocol: clusterv1.ProtocolTCP, Port: port, TargetPort: port}},
 		},
 	}
-	if h := contract.Endpoint(c); h.Whole() {
+	if h := contract.Endpoint(c); h.IsComplete() {
 		l.Spec.Endpoint, l.Spec.Ports[0].Port = &clusterv1.Endpoint{Host: h.Host, Port: h.Port}, h.Port
-		if a, err := netip.ParseAddr(h.Host); err == nil && mirrored.Same(h) {
+		if a, err := netip.ParseAddr(h.Host); err == nil && mirrored.Equivalent(h) {
 			l.Spec.Addresses = []string{a.Unmap().String()}
 		}
 	}
@@ -83,9 +83,9 @@ func wanted(c *unstructured.Unstructured, name, class string, mirrored rules.Hos
 
 // endpointFromLoadBalancer returns the generated endpoint that came from a LoadBalancer, or the
 // zero value. That LoadBalancer may no longer exist.
-func ofLoadBalancer(all []clusterv1.ClusterEndpoint) rules.HostPort {
+func endpointFromLoadBalancer(all []clusterv1.ClusterEndpoint) rules.HostPort {
 	for i := range all {
-		if e := read(&all[i]); e.Generated && e.Source == rules.FromLoadBalancer {
+		if e := endpointInput(&all[i]); e.Generated && e.Source == rules.FromLoadBalancer {
 			return e.HostPort
 		}
 	}
@@ -93,11 +93,11 @@ func ofLoadBalancer(all []clusterv1.ClusterEndpoint) rules.HostPort {
 }
 
 // recordEvent emits an event on a Cluster unless it repeats the previous message.
-func (r *Reconciler) tell(c *unstructured.Unstructured, kind, reason, message string) {
-	of := client.ObjectKeyFromObject(c)
+func (r *Reconciler) recordEvent(c *unstructured.Unstructured, kind, reason, message string) {
+	clusterKey := client.ObjectKeyFromObject(c)
 	r.mu.Lock()
-	before := r.told[of]
-	r.told[of] = message
+	before := r.lastEvent[clusterKey]
+	r.lastEvent[clusterKey] = message
 	r.mu.Unlock()
 	if before != message && r.Events != nil {
 		r.Events.Event(c, kind, reason, message)

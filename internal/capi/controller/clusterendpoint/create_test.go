@@ -16,17 +16,17 @@ import (
 
 // eventLog records event reasons. It also records messages without a final period, to fail the
 // test.
-type heard []string
+type eventLog []string
 
-func (h *heard) Event(_ *unstructured.Unstructured, _, reason, message string) {
+func (h *eventLog) Event(_ *unstructured.Unstructured, _, reason, message string) {
 	*h = append(*h, reason)
 	if !strings.HasSuffix(message, ".") {
 		*h = append(*h, message)
 	}
 }
 
-func TestTheAnnotationMakesALoadBalancer(t *testing.T) {
-	asks := func(class string, more ...string) func(*unstructured.Unstructured) {
+func TestClassAnnotationCreatesLoadBalancer(t *testing.T) {
+	withClass := func(class string, more ...string) func(*unstructured.Unstructured) {
 		return func(c *unstructured.Unstructured) {
 			a := map[string]string{clusterv1.ClassAnnotation: class}
 			for i := 0; i < len(more); i += 2 {
@@ -45,36 +45,36 @@ func TestTheAnnotationMakesALoadBalancer(t *testing.T) {
 		want    string // Formatted as name, class, port→targetPort, endpoint and addresses.
 		events  string
 	}{
-		"default name":           {[]client.Object{clusterWith("", 0, asks("edge"))}, "my-cluster-api edge 6443→6443 none []", EventMade},
-		"custom name":            {[]client.Object{clusterWith("", 0, asks("edge", lifecycle.NameAnnotation, "mine"))}, "mine edge 6443→6443 none []", EventMade},
-		"existing endpoint":      {[]client.Object{clusterWith("api.example.com", 443, asks("edge"))}, "my-cluster-api edge 443→6443 api.example.com:443 []", EventMade},
-		"custom API server port": {[]client.Object{clusterWith("", 0, asks("edge"), listens)}, "my-cluster-api edge 8443→8443 none []", EventMade},
+		"default name":           {[]client.Object{clusterWith("", 0, withClass("edge"))}, "my-cluster-api edge 6443→6443 none []", EventCreated},
+		"custom name":            {[]client.Object{clusterWith("", 0, withClass("edge", lifecycle.NameAnnotation, "mine"))}, "mine edge 6443→6443 none []", EventCreated},
+		"existing endpoint":      {[]client.Object{clusterWith("api.example.com", 443, withClass("edge"))}, "my-cluster-api edge 443→6443 api.example.com:443 []", EventCreated},
+		"custom API server port": {[]client.Object{clusterWith("", 0, withClass("edge"), listens)}, "my-cluster-api edge 8443→8443 none []", EventCreated},
 		"address from another source is not requested": {
-			[]client.Object{clusterWith("192.0.2.9", 6443, asks("edge"))}, "my-cluster-api edge 6443→6443 192.0.2.9:6443 []", EventMade,
+			[]client.Object{clusterWith("192.0.2.9", 6443, withClass("edge"))}, "my-cluster-api edge 6443→6443 192.0.2.9:6443 []", EventCreated,
 		},
 		"previous address is requested again": {
-			[]client.Object{clusterWith("192.0.2.9", 6443, asks("edge")), mirror}, "my-cluster-api edge 6443→6443 192.0.2.9:6443 [192.0.2.9]", EventMade,
+			[]client.Object{clusterWith("192.0.2.9", 6443, withClass("edge")), mirror}, "my-cluster-api edge 6443→6443 192.0.2.9:6443 [192.0.2.9]", EventCreated,
 		},
-		"paused Cluster": {[]client.Object{clusterWith("", 0, asks("edge", clusterv1.PausedAnnotation, ""))}, "", ""},
+		"paused Cluster": {[]client.Object{clusterWith("", 0, withClass("edge", clusterv1.PausedAnnotation, ""))}, "", ""},
 		"Tenant namespace": {
-			[]client.Object{clusterWith("", 0, asks("edge")), &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: key.Namespace}}}, "", EventNotMade,
+			[]client.Object{clusterWith("", 0, withClass("edge")), &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: key.Namespace}}}, "", EventNotCreated,
 		},
 		"already exists": {
-			[]client.Object{clusterWith("", 0, asks("edge")), balancer("my-cluster-api")}, "my-cluster-api edge 53→0 none []", "",
+			[]client.Object{clusterWith("", 0, withClass("edge")), newLoadBalancer("my-cluster-api")}, "my-cluster-api edge 53→0 none []", "",
 		},
 		"exists with another class": {
-			[]client.Object{clusterWith("", 0, asks("other")), balancer("my-cluster-api")}, "my-cluster-api edge 53→0 none []", EventOtherClass,
+			[]client.Object{clusterWith("", 0, withClass("other")), newLoadBalancer("my-cluster-api")}, "my-cluster-api edge 53→0 none []", EventClassMismatch,
 		},
 		"exists for another Cluster": {
-			[]client.Object{clusterWith("", 0, asks("edge")), balancer("my-cluster-api", func(l *clusterv1.LoadBalancer) { l.Spec.ClusterName = "other" })},
-			"my-cluster-api edge 53→0 none []", EventNotMade,
+			[]client.Object{clusterWith("", 0, withClass("edge")), newLoadBalancer("my-cluster-api", func(l *clusterv1.LoadBalancer) { l.Spec.ClusterName = "other" })},
+			"my-cluster-api edge 53→0 none []", EventNotCreated,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var events heard
-			r, hub := stage(t, interceptor.Funcs{}, c.objects...)
+			var events eventLog
+			r, hub := newTestReconciler(t, interceptor.Funcs{}, c.objects...)
 			r.Events = &events
-			rest(t, r)
+			settle(t, r)
 			list := &clusterv1.LoadBalancerList{}
 			if err := hub.List(t.Context(), list); err != nil {
 				t.Fatal(err)
@@ -83,19 +83,19 @@ func TestTheAnnotationMakesALoadBalancer(t *testing.T) {
 			for i := range list.Items {
 				l := &list.Items[i]
 				host := "none"
-				if h := hostPort(l.Spec.Endpoint); h.Whole() {
+				if h := hostPort(l.Spec.Endpoint); h.IsComplete() {
 					host = h.String()
 				}
 				got += fmt.Sprintf("%s %s %d→%d %s %v", l.Name, l.Spec.ClassName, l.Spec.Ports[0].Port, l.Spec.Ports[0].TargetPort, host, l.Spec.Addresses)
-				if o := l.OwnerReferences; c.events == EventMade && (len(o) != 1 || o[0].UID != "cluster-uid" || l.Spec.Role != clusterv1.RoleControlPlane || l.Spec.ClusterName != key.Name) {
+				if o := l.OwnerReferences; c.events == EventCreated && (len(o) != 1 || o[0].UID != "cluster-uid" || l.Spec.Role != clusterv1.RoleControlPlane || l.Spec.ClusterName != key.Name) {
 					t.Errorf("wrong owner, role or cluster name: %+v", l)
 				}
 			}
 			if got != c.want {
 				t.Errorf("LoadBalancers = %q, want %q", got, c.want)
 			}
-			if said := strings.Join(events, " "); said != c.events {
-				t.Errorf("events = %q, want %q", said, c.events)
+			if cond := strings.Join(events, " "); cond != c.events {
+				t.Errorf("events = %q, want %q", cond, c.events)
 			}
 		})
 	}

@@ -17,7 +17,7 @@ import (
 
 // generatedOwner returns the owner for a generated ClusterEndpoint: the object that provided the
 // endpoint, or else the Cluster.
-func owner(from rules.Source, c *unstructured.Unstructured, infra, control contract.Reference, f *fronts) metav1.OwnerReference {
+func generatedOwner(from rules.Source, c *unstructured.Unstructured, infra, control contract.Reference, f *loadBalancerSet) metav1.OwnerReference {
 	switch {
 	case from == rules.FromInfraCluster && infra.Object != nil:
 		return ownedBy(infra.Object)
@@ -32,7 +32,7 @@ func owner(from rules.Source, c *unstructured.Unstructured, infra, control contr
 // pruneStale deletes ClusterEndpoints that were generated for an earlier Cluster with the same name
 // and have not been garbage collected yet. One that matches the Cluster's current endpoint is
 // adopted instead, because restoring a Cluster changes its UID. It returns the remaining ones.
-func (r *Reconciler) forget(ctx context.Context, c *unstructured.Unstructured, infra, control contract.Reference, f *fronts, all []clusterv1.ClusterEndpoint) ([]clusterv1.ClusterEndpoint, error) {
+func (r *Reconciler) pruneStale(ctx context.Context, c *unstructured.Unstructured, infra, control contract.Reference, f *loadBalancerSet, all []clusterv1.ClusterEndpoint) ([]clusterv1.ClusterEndpoint, error) {
 	var out []clusterv1.ClusterEndpoint
 	for i := range all {
 		e := &all[i]
@@ -41,14 +41,14 @@ func (r *Reconciler) forget(ctx context.Context, c *unstructured.Unstructured, i
 			out = append(out, *e)
 			continue
 		}
-		if of := read(e); contract.Endpoint(c).Whole() && of.Same(contract.Endpoint(c)) {
-			if err := r.take(ctx, c, owner(of.Source, c, infra, control, f), e); err != nil {
+		if input := endpointInput(e); contract.Endpoint(c).IsComplete() && input.Equivalent(contract.Endpoint(c)) {
+			if err := r.adopt(ctx, c, generatedOwner(input.Source, c, infra, control, f), e); err != nil {
 				return nil, err
 			}
 			out = append(out, *e)
 			continue
 		}
-		if err := r.remove(ctx, e); err != nil {
+		if err := r.deleteGenerated(ctx, e); err != nil {
 			return nil, err
 		}
 	}
@@ -57,7 +57,7 @@ func (r *Reconciler) forget(ctx context.Context, c *unstructured.Unstructured, i
 
 // adopt assigns a generated ClusterEndpoint to Cluster c and to owner. It keeps the annotation that
 // records the endpoint's source.
-func (r *Reconciler) take(ctx context.Context, c *unstructured.Unstructured, owner metav1.OwnerReference, e *clusterv1.ClusterEndpoint) error {
+func (r *Reconciler) adopt(ctx context.Context, c *unstructured.Unstructured, owner metav1.OwnerReference, e *clusterv1.ClusterEndpoint) error {
 	old := e.DeepCopy()
 	e.Annotations[clusterv1.GeneratedForAnnotation] = string(c.GetUID())
 	e.OwnerReferences = []metav1.OwnerReference{owner}
@@ -72,7 +72,7 @@ func ownedBy(o *unstructured.Unstructured) metav1.OwnerReference {
 }
 
 // deleteGenerated deletes a generated ClusterEndpoint unless it has changed since it was read.
-func (r *Reconciler) remove(ctx context.Context, e *clusterv1.ClusterEndpoint) error {
+func (r *Reconciler) deleteGenerated(ctx context.Context, e *clusterv1.ClusterEndpoint) error {
 	if err := r.Client.Delete(ctx, e, client.Preconditions{UID: &e.UID, ResourceVersion: &e.ResourceVersion}); client.IgnoreNotFound(err) != nil {
 		return fmt.Errorf("deleting the generated ClusterEndpoint %s/%s: %w", e.Namespace, e.Name, err)
 	}
@@ -81,7 +81,7 @@ func (r *Reconciler) remove(ctx context.Context, e *clusterv1.ClusterEndpoint) e
 
 // syncGenerated creates, updates or deletes the generated ClusterEndpoint according to plan. It
 // returns the Cluster's resulting ClusterEndpoints.
-func (r *Reconciler) mirror(ctx context.Context, c *unstructured.Unstructured, owner metav1.OwnerReference, all []clusterv1.ClusterEndpoint, plan rules.Plan) ([]clusterv1.ClusterEndpoint, error) {
+func (r *Reconciler) syncGenerated(ctx context.Context, c *unstructured.Unstructured, owner metav1.OwnerReference, all []clusterv1.ClusterEndpoint, plan rules.Plan) ([]clusterv1.ClusterEndpoint, error) {
 	var out []clusterv1.ClusterEndpoint
 	found := false
 	for i := range all {
@@ -91,7 +91,7 @@ func (r *Reconciler) mirror(ctx context.Context, c *unstructured.Unstructured, o
 			continue
 		}
 		if plan.Generated == nil || found {
-			if err := r.remove(ctx, e); err != nil {
+			if err := r.deleteGenerated(ctx, e); err != nil {
 				return nil, err
 			}
 			continue
@@ -100,7 +100,7 @@ func (r *Reconciler) mirror(ctx context.Context, c *unstructured.Unstructured, o
 		old := e.DeepCopy()
 		e.Spec.Host, e.Spec.Port, e.Spec.ServiceRef = plan.Generated.Host, plan.Generated.Port, nil
 		owned := slices.ContainsFunc(e.OwnerReferences, func(o metav1.OwnerReference) bool { return o.UID == owner.UID })
-		if plan.Generated.Source == rules.FromLoadBalancer && plan.Waits == "" && !owned {
+		if plan.Generated.Source == rules.FromLoadBalancer && plan.WaitReason == "" && !owned {
 			e.OwnerReferences = []metav1.OwnerReference{owner} // Deleting the previous LoadBalancer must not garbage collect it.
 		}
 		if !equality.Semantic.DeepEqual(old, e) {
@@ -113,7 +113,7 @@ func (r *Reconciler) mirror(ctx context.Context, c *unstructured.Unstructured, o
 	if plan.Generated == nil || found {
 		return out, nil
 	}
-	e, err := r.generated(ctx, c, owner, *plan.Generated)
+	e, err := r.newGenerated(ctx, c, owner, *plan.Generated)
 	if err != nil {
 		return nil, err
 	}
@@ -125,7 +125,7 @@ func (r *Reconciler) mirror(ctx context.Context, c *unstructured.Unstructured, o
 
 // newGenerated builds a generated ClusterEndpoint that is named after the Cluster. It adds a suffix
 // if a user's or another Cluster's ClusterEndpoint has that name.
-func (r *Reconciler) generated(ctx context.Context, c *unstructured.Unstructured, owner metav1.OwnerReference, g rules.Generated) (*clusterv1.ClusterEndpoint, error) {
+func (r *Reconciler) newGenerated(ctx context.Context, c *unstructured.Unstructured, owner metav1.OwnerReference, g rules.Generated) (*clusterv1.ClusterEndpoint, error) {
 	e := &clusterv1.ClusterEndpoint{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: c.GetNamespace(), Name: c.GetName(),
@@ -140,7 +140,7 @@ func (r *Reconciler) generated(ctx context.Context, c *unstructured.Unstructured
 	case client.IgnoreNotFound(err) != nil:
 		return nil, fmt.Errorf("reading ClusterEndpoint %s/%s: %w", e.Namespace, e.Name, err)
 	case err != nil:
-	case other.Spec.Cluster != e.Spec.Cluster, !read(other).Generated:
+	case other.Spec.Cluster != e.Spec.Cluster, !endpointInput(other).Generated:
 		e.Name += "-generated"
 	}
 	return e, nil

@@ -18,29 +18,29 @@ import (
 
 // indexLoadBalancer records which LoadBalancer a Cluster names, so that changes to it enqueue the
 // Cluster. An empty name removes the entry.
-func (r *Reconciler) remember(cluster types.NamespacedName, named string) {
+func (r *Reconciler) indexLoadBalancer(cluster types.NamespacedName, named string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if before := r.named[cluster]; before != "" && before != named {
-		of := types.NamespacedName{Namespace: cluster.Namespace, Name: before}
-		if delete(r.naming[of], cluster.Name); len(r.naming[of]) == 0 {
-			delete(r.naming, of)
+	if before := r.lbByCluster[cluster]; before != "" && before != named {
+		lbKey := types.NamespacedName{Namespace: cluster.Namespace, Name: before}
+		if delete(r.clustersByLB[lbKey], cluster.Name); len(r.clustersByLB[lbKey]) == 0 {
+			delete(r.clustersByLB, lbKey)
 		}
 	}
 	if named == "" {
-		delete(r.named, cluster)
+		delete(r.lbByCluster, cluster)
 		return
 	}
-	r.named[cluster] = named
-	of := types.NamespacedName{Namespace: cluster.Namespace, Name: named}
-	if r.naming[of] == nil {
-		r.naming[of] = map[string]bool{}
+	r.lbByCluster[cluster] = named
+	lbKey := types.NamespacedName{Namespace: cluster.Namespace, Name: named}
+	if r.clustersByLB[lbKey] == nil {
+		r.clustersByLB[lbKey] = map[string]bool{}
 	}
-	r.naming[of][cluster.Name] = true
+	r.clustersByLB[lbKey][cluster.Name] = true
 }
 
 // MapLoadBalancer returns requests for the Clusters whose endpoint may depend on a LoadBalancer.
-func (r *Reconciler) OfLoadBalancer(_ context.Context, o client.Object) []reconcile.Request {
+func (r *Reconciler) MapLoadBalancer(_ context.Context, o client.Object) []reconcile.Request {
 	l, ok := o.(*clusterv1.LoadBalancer)
 	if !ok {
 		return nil
@@ -49,20 +49,20 @@ func (r *Reconciler) OfLoadBalancer(_ context.Context, o client.Object) []reconc
 	add := func(cluster string) {
 		out = append(out, reconcile.Request{NamespacedName: types.NamespacedName{Namespace: l.Namespace, Name: cluster}})
 	}
-	said := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished) != nil
-	if name := lifecycle.ClusterName(l); name != "" && (l.Spec.Role != clusterv1.RoleWorkload || said) {
+	hasCondition := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished) != nil
+	if name := lifecycle.ClusterName(l); name != "" && (l.Spec.Role != clusterv1.RoleWorkload || hasCondition) {
 		add(name)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for cluster := range r.naming[client.ObjectKeyFromObject(l)] {
+	for cluster := range r.clustersByLB[client.ObjectKeyFromObject(l)] {
 		add(cluster)
 	}
 	return out
 }
 
 // MapService returns requests for the Clusters whose ClusterEndpoints refer to a Service.
-func (r *Reconciler) OfService(ctx context.Context, s client.Object) []reconcile.Request {
+func (r *Reconciler) MapService(ctx context.Context, s client.Object) []reconcile.Request {
 	list := &clusterv1.ClusterEndpointList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(s.GetNamespace()), client.UnsafeDisableDeepCopy); err != nil {
 		r.Logger.Warn("failed to list the ClusterEndpoints that refer to a Service", "service", client.ObjectKeyFromObject(s).String(), "err", err)
@@ -78,7 +78,7 @@ func (r *Reconciler) OfService(ctx context.Context, s client.Object) []reconcile
 }
 
 // ServiceChanged accepts updates that can change a Service's address or port.
-var Reached = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
+var ServiceChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 	before, ok := e.ObjectOld.(*corev1.Service)
 	after, ok2 := e.ObjectNew.(*corev1.Service)
 	return !ok || !ok2 || before.UID != after.UID || (before.DeletionTimestamp == nil) != (after.DeletionTimestamp == nil) ||
@@ -86,22 +86,22 @@ var Reached = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 }}
 
 // forgetCluster drops the in-memory state of a deleted Cluster.
-func (r *Reconciler) gone(cluster types.NamespacedName) {
-	r.remember(cluster, "")
+func (r *Reconciler) forgetCluster(cluster types.NamespacedName) {
+	r.indexLoadBalancer(cluster, "")
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.told, cluster)
-	delete(r.reached, cluster)
+	delete(r.lastEvent, cluster)
+	delete(r.lastResolved, cluster)
 }
 
 // LoadBalancerChanged accepts updates that can affect the endpoint that a LoadBalancer publishes.
-var Publication = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
+var LoadBalancerChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 	before, ok := e.ObjectOld.(*clusterv1.LoadBalancer)
 	after, ok2 := e.ObjectNew.(*clusterv1.LoadBalancer)
 	if !ok || !ok2 {
 		return true
 	}
-	said := func(l *clusterv1.LoadBalancer, kind string) metav1.Condition {
+	cond := func(l *clusterv1.LoadBalancer, kind string) metav1.Condition {
 		c := meta.FindStatusCondition(l.Status.Conditions, kind)
 		if c == nil {
 			return metav1.Condition{}
@@ -112,7 +112,7 @@ var Publication = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 		return true
 	}
 	for _, kind := range []string{clusterv1.ConditionProgrammed, clusterv1.ConditionEndpointPublished, clusterv1.ConditionMirrored} {
-		if said(before, kind) != said(after, kind) {
+		if cond(before, kind) != cond(after, kind) {
 			return true
 		}
 	}

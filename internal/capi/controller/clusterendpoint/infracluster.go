@@ -14,17 +14,17 @@ import (
 
 // pollInterval is the requeue delay while waiting for unwatched objects: an InfraCluster, or the
 // kubeconfig Secret and Machines that block an endpoint change.
-const lookAgain = 15 * time.Second
+const pollInterval = 15 * time.Second
 
 // hubRetryInterval is the requeue delay after a remote hub could not confirm a LoadBalancer's
 // status. A status update from the hub usually triggers a reconcile sooner.
-const askAgain = 5 * time.Second
+const hubRetryInterval = 5 * time.Second
 
 // infraSyncedCondition returns the InfraClusterSynced condition and a requeue delay. The condition
 // is nil if there is no endpoint yet or the InfraCluster's kind does not need it.
-func (r *Reconciler) judgeTold(infra contract.Reference, now rules.HostPort, p rules.Plan) (*metav1.Condition, time.Duration) {
-	push := rules.PushFor(infra.Kind.Group, infra.Kind.Kind)
-	if !now.Whole() || push.Policy != rules.Tell && push.Policy != rules.Competes {
+func (r *Reconciler) infraSyncedCondition(infra contract.Reference, current rules.HostPort, p rules.Plan) (*metav1.Condition, time.Duration) {
+	push := rules.InfraRuleFor(infra.Kind.Group, infra.Kind.Kind)
+	if !current.IsComplete() || push.Policy != rules.PolicyPropagate && push.Policy != rules.PolicySelfManaged {
 		return nil, 0
 	}
 	out := &metav1.Condition{Type: clusterv1.ConditionInfraClusterSynced, Status: metav1.ConditionFalse}
@@ -33,17 +33,17 @@ func (r *Reconciler) judgeTold(infra contract.Reference, now rules.HostPort, p r
 	})
 	switch {
 	case infra.Object == nil:
-		out.Reason, out.Message = clusterv1.ReasonInfraNotFound, fmt.Sprintf("Cannot set the endpoint of %s %s because it does not exist or %s lacks permission to read it: create it, or apply %s.", infra.Kind.Kind, infra.Name, r.Who.Name, r.Who.Rights)
+		out.Reason, out.Message = clusterv1.ReasonInfraNotFound, fmt.Sprintf("Cannot set the endpoint of %s %s because it does not exist or %s lacks permission to read it: create it, or apply %s.", infra.Kind.Kind, infra.Name, r.Component.Name, r.Component.RBACDir)
 	case at >= 0:
 		out.Reason, out.Message = p.Problems[at].Reason, diag.Sentence(p.Problems[at].Message)
-		if push.Policy == rules.Competes {
+		if push.Policy == rules.PolicySelfManaged {
 			return out, 0 // This kind always manages its own endpoint, so polling is pointless.
 		}
-	case contract.Endpoint(infra.Object).Same(now):
+	case contract.Endpoint(infra.Object).Equivalent(current):
 		out.Status, out.Reason = metav1.ConditionTrue, clusterv1.ReasonAsExpected
 		return out, 0
 	default:
 		out.Reason, out.Message = clusterv1.ReasonPending, fmt.Sprintf("Waiting to set the endpoint of %s %s. If this persists, check whether it is paused.", infra.Kind.Kind, infra.Name)
 	}
-	return out, lookAgain
+	return out, pollInterval
 }

@@ -24,7 +24,7 @@ const (
 )
 
 // providerKinds returns the InfraCluster and control plane kinds that the tests use.
-func others() []schema.GroupVersionKind {
+func providerKinds() []schema.GroupVersionKind {
 	var out []schema.GroupVersionKind
 	for _, kind := range []string{"Metal3Cluster", "AWSCluster", "DevCluster", "GCPCluster", "FooCluster"} {
 		out = append(out, schema.GroupVersionKind{Group: infrastructure, Version: "v1beta1", Kind: kind})
@@ -34,7 +34,7 @@ func others() []schema.GroupVersionKind {
 
 // providerObject returns an InfraCluster or control plane object. It has no endpoint if host is
 // empty.
-func theirs(group, version, kind, host string, change ...func(*unstructured.Unstructured)) *unstructured.Unstructured {
+func providerObject(group, version, kind, host string, change ...func(*unstructured.Unstructured)) *unstructured.Unstructured {
 	o := clusterWith(host, 6443, change...)
 	o.SetAPIVersion(group + "/" + version)
 	o.SetKind(kind)
@@ -50,11 +50,11 @@ func refersTo(field, group, kind string) func(*unstructured.Unstructured) {
 }
 
 func metal(host string, change ...func(*unstructured.Unstructured)) *unstructured.Unstructured {
-	return theirs(infrastructure, "v1beta1", "Metal3Cluster", host, change...)
+	return providerObject(infrastructure, "v1beta1", "Metal3Cluster", host, change...)
 }
 
-func TestWhatIsGeneratedIsOwnedByWhatItCameFrom(t *testing.T) {
-	kcp := theirs(controlPlane, "v1beta2", "KubeadmControlPlane", "api.example.com")
+func TestGeneratedEndpointIsOwnedBySource(t *testing.T) {
+	kcp := providerObject(controlPlane, "v1beta2", "KubeadmControlPlane", "api.example.com")
 	for name, c := range map[string]struct {
 		cluster *unstructured.Unstructured
 		other   client.Object
@@ -62,14 +62,14 @@ func TestWhatIsGeneratedIsOwnedByWhatItCameFrom(t *testing.T) {
 		reason  string
 	}{
 		"the InfraCluster":                       {clusterWith("api.example.com", 6443, refersTo("infrastructureRef", infrastructure, "Metal3Cluster")), metal("api.example.com"), "Metal3Cluster/mine/its-uid", clusterv1.ReasonLegacyEndpoint},
-		"an InfraCluster of an unknown kind":     {clusterWith("api.example.com", 6443, refersTo("infrastructureRef", infrastructure, "FooCluster")), theirs(infrastructure, "v1beta1", "FooCluster", "api.example.com"), "FooCluster/mine/its-uid", clusterv1.ReasonLegacyEndpoint},
+		"an InfraCluster of an unknown kind":     {clusterWith("api.example.com", 6443, refersTo("infrastructureRef", infrastructure, "FooCluster")), providerObject(infrastructure, "v1beta1", "FooCluster", "api.example.com"), "FooCluster/mine/its-uid", clusterv1.ReasonLegacyEndpoint},
 		"InfraCluster with a different endpoint": {clusterWith("api.example.com", 6443, refersTo("infrastructureRef", infrastructure, "Metal3Cluster")), metal("other.example.com"), "Cluster/my-cluster/cluster-uid", clusterv1.ReasonSurfaced},
 		"the control plane":                      {clusterWith("api.example.com", 6443, refersTo("controlPlaneRef", controlPlane, "KubeadmControlPlane")), kcp, "KubeadmControlPlane/mine/its-uid", clusterv1.ReasonSurfaced},
 		"the Cluster":                            {clusterWith("api.example.com", 6443), metal("api.example.com"), "Cluster/my-cluster/cluster-uid", clusterv1.ReasonSurfaced},
 		"InfraCluster CRD not installed":         {clusterWith("api.example.com", 6443, refersTo("infrastructureRef", "example.com", "BarCluster")), kcp, "Cluster/my-cluster/cluster-uid", clusterv1.ReasonSurfaced},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, hub := stage(t, interceptor.Funcs{}, c.cluster, c.other)
+			r, hub := newTestReconciler(t, interceptor.Funcs{}, c.cluster, c.other)
 			result, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: key})
 			if err != nil || result.RequeueAfter > 0 {
 				t.Fatal(result, err)
@@ -81,9 +81,9 @@ func TestWhatIsGeneratedIsOwnedByWhatItCameFrom(t *testing.T) {
 			if o := e.OwnerReferences; len(o) != 1 || strings.Join([]string{o[0].Kind, o[0].Name, string(o[0].UID)}, "/") != c.owner {
 				t.Errorf("unexpected owners %+v", o)
 			}
-			said := meta.FindStatusCondition(e.Status.Conditions, clusterv1.ConditionSurfaced)
-			if said == nil || said.Status != metav1.ConditionTrue || said.Reason != c.reason || strings.Contains(said.Message, "mine") != (c.reason == clusterv1.ReasonLegacyEndpoint) {
-				t.Errorf("unexpected condition %+v", said)
+			cond := meta.FindStatusCondition(e.Status.Conditions, clusterv1.ConditionSurfaced)
+			if cond == nil || cond.Status != metav1.ConditionTrue || cond.Reason != c.reason || strings.Contains(cond.Message, "mine") != (c.reason == clusterv1.ReasonLegacyEndpoint) {
+				t.Errorf("unexpected condition %+v", cond)
 			}
 			if meta.FindStatusCondition(e.Status.Conditions, clusterv1.ConditionInfraClusterSynced) != nil {
 				t.Error("got an InfraClusterSynced condition, want none")
@@ -93,7 +93,7 @@ func TestWhatIsGeneratedIsOwnedByWhatItCameFrom(t *testing.T) {
 }
 
 // The endpoint of a user's ClusterEndpoint is copied to InfraClusters whose provider needs it.
-func TestInfraClustersAreTold(t *testing.T) {
+func TestEndpointPropagatesToInfraCluster(t *testing.T) {
 	byVersion := func(c *unstructured.Unstructured) { // Cluster API v1beta1 uses apiVersion instead of apiGroup.
 		c.Object["spec"].(map[string]any)["infrastructureRef"] = map[string]any{"apiVersion": infrastructure + "/v1beta1", "kind": "Metal3Cluster", "name": "mine"}
 	}
@@ -112,30 +112,30 @@ func TestInfraClustersAreTold(t *testing.T) {
 		}
 		return c.Get(ctx, k, o, opts...)
 	}}
-	const told = "new.example.com"
+	const newHost = "new.example.com"
 	for name, c := range map[string]struct {
 		cluster, infra *unstructured.Unstructured
 		hub            interceptor.Funcs
 		host           string // The InfraCluster's expected host.
-		says           string // The expected condition as status/reason, or empty for none.
+		wantCondition  string // The expected condition as status/reason, or empty for none.
 		again          bool
 	}{
-		"needs an endpoint":                       {to("Metal3Cluster"), metal(""), interceptor.Funcs{}, told, "True/" + clusterv1.ReasonAsExpected, false},
-		"referenced by apiVersion":                {clusterWith("", 0, byVersion), metal(""), interceptor.Funcs{}, told, "True/" + clusterv1.ReasonAsExpected, false},
-		"provider load balancer disabled":         {to("AWSCluster"), theirs(infrastructure, "v1beta1", "AWSCluster", "", disabled), interceptor.Funcs{}, told, "True/" + clusterv1.ReasonAsExpected, false},
-		"provider load balancer enabled":          {to("AWSCluster"), theirs(infrastructure, "v1beta1", "AWSCluster", ""), interceptor.Funcs{}, "", "False/" + clusterv1.ReasonInfraManagesEndpoint, true},
-		"provider always creates a load balancer": {to("GCPCluster"), theirs(infrastructure, "v1beta1", "GCPCluster", ""), interceptor.Funcs{}, "", "False/" + clusterv1.ReasonInfraManagesEndpoint, false},
+		"needs an endpoint":                       {to("Metal3Cluster"), metal(""), interceptor.Funcs{}, newHost, "True/" + clusterv1.ReasonAsExpected, false},
+		"referenced by apiVersion":                {clusterWith("", 0, byVersion), metal(""), interceptor.Funcs{}, newHost, "True/" + clusterv1.ReasonAsExpected, false},
+		"provider load balancer disabled":         {to("AWSCluster"), providerObject(infrastructure, "v1beta1", "AWSCluster", "", disabled), interceptor.Funcs{}, newHost, "True/" + clusterv1.ReasonAsExpected, false},
+		"provider load balancer enabled":          {to("AWSCluster"), providerObject(infrastructure, "v1beta1", "AWSCluster", ""), interceptor.Funcs{}, "", "False/" + clusterv1.ReasonInfraManagesEndpoint, true},
+		"provider always creates a load balancer": {to("GCPCluster"), providerObject(infrastructure, "v1beta1", "GCPCluster", ""), interceptor.Funcs{}, "", "False/" + clusterv1.ReasonInfraManagesEndpoint, false},
 		"different endpoint":                      {to("Metal3Cluster"), metal("other.example.com"), interceptor.Funcs{}, "other.example.com", "False/" + clusterv1.ReasonInfraEndpointMismatch, true},
 		"paused":                                  {to("Metal3Cluster"), metal("", annotated), interceptor.Funcs{}, "", "False/" + clusterv1.ReasonPending, true},
-		"not found":                               {to("Metal3Cluster"), theirs(infrastructure, "v1beta1", "FooCluster", ""), interceptor.Funcs{}, "", "False/" + clusterv1.ReasonInfraNotFound, true},
+		"not found":                               {to("Metal3Cluster"), providerObject(infrastructure, "v1beta1", "FooCluster", ""), interceptor.Funcs{}, "", "False/" + clusterv1.ReasonInfraNotFound, true},
 		"forbidden":                               {to("Metal3Cluster"), metal(""), denied, "", "False/" + clusterv1.ReasonInfraNotFound, true},
-		"kind must not be updated":                {to("DevCluster"), theirs(infrastructure, "v1beta1", "DevCluster", ""), interceptor.Funcs{}, "", "", false},
-		"unknown kind":                            {to("FooCluster"), theirs(infrastructure, "v1beta1", "FooCluster", ""), interceptor.Funcs{}, "", "", false},
+		"kind must not be updated":                {to("DevCluster"), providerObject(infrastructure, "v1beta1", "DevCluster", ""), interceptor.Funcs{}, "", "", false},
+		"unknown kind":                            {to("FooCluster"), providerObject(infrastructure, "v1beta1", "FooCluster", ""), interceptor.Funcs{}, "", "", false},
 		"the Cluster has no InfraCluster":         {clusterWith("", 0), metal(""), interceptor.Funcs{}, "", "", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			e := endpointAt("mine", key.Name, told)
-			r, hub := stage(t, c.hub, c.cluster, c.infra, e)
+			e := endpointAt("mine", key.Name, newHost)
+			r, hub := newTestReconciler(t, c.hub, c.cluster, c.infra, e)
 			var last reconcile.Result
 			for range 3 { // The Cluster is updated first, and the InfraCluster in a later reconcile.
 				var err error
@@ -146,22 +146,22 @@ func TestInfraClustersAreTold(t *testing.T) {
 			if (last.RequeueAfter > 0) != c.again {
 				t.Errorf("unexpected RequeueAfter %s", last.RequeueAfter)
 			}
-			infra := theirs(infrastructure, "v1beta1", c.infra.GetKind(), "")
+			infra := providerObject(infrastructure, "v1beta1", c.infra.GetKind(), "")
 			if err := hub.Get(t.Context(), client.ObjectKeyFromObject(infra), infra); err != nil && !apierrors.IsForbidden(err) {
 				t.Fatal(err)
 			}
-			if got := contract.Endpoint(infra); got.Host != c.host || got.Whole() != (c.host != "") {
+			if got := contract.Endpoint(infra); got.Host != c.host || got.IsComplete() != (c.host != "") {
 				t.Errorf("unexpected InfraCluster endpoint %+v", got)
 			}
 			if err := hub.Get(t.Context(), client.ObjectKeyFromObject(e), e); err != nil {
 				t.Fatal(err)
 			}
-			said := meta.FindStatusCondition(e.Status.Conditions, clusterv1.ConditionInfraClusterSynced)
+			cond := meta.FindStatusCondition(e.Status.Conditions, clusterv1.ConditionInfraClusterSynced)
 			switch {
-			case said == nil && c.says != "":
+			case cond == nil && c.wantCondition != "":
 				t.Error("InfraClusterSynced condition is missing")
-			case said != nil && (string(said.Status)+"/"+said.Reason != c.says || (said.Message == "") != (said.Status == metav1.ConditionTrue)):
-				t.Errorf("unexpected condition %+v", said)
+			case cond != nil && (string(cond.Status)+"/"+cond.Reason != c.wantCondition || (cond.Message == "") != (cond.Status == metav1.ConditionTrue)):
+				t.Errorf("unexpected condition %+v", cond)
 			}
 			if !meta.IsStatusConditionTrue(e.Status.Conditions, clusterv1.ConditionSurfaced) {
 				t.Errorf("got conditions %+v, want Surfaced=True", e.Status.Conditions)

@@ -24,12 +24,12 @@ import (
 
 // namePollInterval is the requeue delay for a Cluster that has LoadBalancers without a role. Its
 // control plane object, which is not watched, may later select one by annotation.
-const lookForNames = time.Minute
+const namePollInterval = time.Minute
 
 // loadBalancerSet holds the LoadBalancers that are relevant to a Cluster's endpoint.
-type fronts struct {
+type loadBalancerSet struct {
 	// controlPlane lists the control plane LoadBalancers, sorted by name.
-	of []*clusterv1.LoadBalancer
+	controlPlane []*clusterv1.LoadBalancer
 	// former lists LoadBalancers that no longer serve the control plane but still have the
 	// EndpointPublished condition.
 	former []*clusterv1.LoadBalancer
@@ -39,65 +39,65 @@ type fronts struct {
 	problem *rules.Problem
 	// conflict is a message that is set if the LoadBalancer named by the Cluster belongs to another
 	// Cluster.
-	foreign string
+	conflict string
 	// exists is true if the LoadBalancer named by the Cluster exists.
 	exists bool
 	// roleUnknown is true if a LoadBalancer has no role and the Cluster does not name any.
-	unsaid bool
+	roleUnknown bool
 	// rejection explains why no LoadBalancer in this namespace may publish an endpoint, or is empty.
-	refused string
+	rejection string
 }
 
 // listLoadBalancers classifies a Cluster's LoadBalancers, ignoring those being deleted. named is
 // the LoadBalancer that the Cluster's annotations select, if any.
-func (r *Reconciler) fronts(ctx context.Context, cluster types.NamespacedName, named string, has rules.HostPort) (*fronts, error) {
+func (r *Reconciler) listLoadBalancers(ctx context.Context, cluster types.NamespacedName, named string, currentEndpoint rules.HostPort) (*loadBalancerSet, error) {
 	list := &clusterv1.LoadBalancerList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(cluster.Namespace), client.UnsafeDisableDeepCopy); err != nil {
 		return nil, fmt.Errorf("listing the LoadBalancers of namespace %s: %w", cluster.Namespace, err)
 	}
-	out := &fronts{}
+	out := &loadBalancerSet{}
 	for i := range list.Items {
 		l := &list.Items[i]
-		of := lifecycle.ClusterName(l)
+		controlPlane := lifecycle.ClusterName(l)
 		out.exists = out.exists || l.Name == named
 		switch {
-		case of != "" && of != cluster.Name:
+		case controlPlane != "" && controlPlane != cluster.Name:
 			if l.Name == named {
-				out.foreign = fmt.Sprintf("LoadBalancer %s belongs to Cluster %s", l.Name, of)
+				out.conflict = fmt.Sprintf("LoadBalancer %s belongs to Cluster %s", l.Name, controlPlane)
 			}
-		case of == "" && l.Name != named:
+		case controlPlane == "" && l.Name != named:
 		case l.DeletionTimestamp != nil:
 		case lifecycle.RoleOf(l, named) == clusterv1.RoleControlPlane:
-			out.of = append(out.of, l.DeepCopy())
+			out.controlPlane = append(out.controlPlane, l.DeepCopy())
 		default:
-			out.unsaid = out.unsaid || l.Spec.Role == "" && named == ""
+			out.roleUnknown = out.roleUnknown || l.Spec.Role == "" && named == ""
 			if meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished) != nil {
 				out.former = append(out.former, l.DeepCopy())
 			}
 		}
 	}
-	slices.SortFunc(out.of, func(a, b *clusterv1.LoadBalancer) int { return strings.Compare(a.Name, b.Name) })
-	if len(out.of) == 0 && named == "" {
+	slices.SortFunc(out.controlPlane, func(a, b *clusterv1.LoadBalancer) int { return strings.Compare(a.Name, b.Name) })
+	if len(out.controlPlane) == 0 && named == "" {
 		return out, nil
 	}
 	var tenant *v1alpha1.Tenant
-	if r.Elsewhere == nil { // Tenants only exist in the hub.
+	if r.RemoteHub == nil { // Tenants only exist in the hub.
 		var err error
 		if tenant, err = kube.TenantOf(ctx, r.Client, cluster.Namespace); err != nil {
 			return nil, err
 		}
 	}
 	if tenant != nil { // A tenant can write LoadBalancers here and could redirect the Cluster's clients.
-		out.refused = fmt.Sprintf("control plane endpoints are not published in the namespace of Tenant %s: create the LoadBalancer and its Cluster in a namespace that does not belong to a Tenant", tenant.Name)
+		out.rejection = fmt.Sprintf("control plane endpoints are not published in the namespace of Tenant %s: create the LoadBalancer and its Cluster in a namespace that does not belong to a Tenant", tenant.Name)
 		return out, nil
 	}
 	var facts []rules.LoadBalancer
-	for _, l := range out.of {
-		facts = append(facts, front(l))
+	for _, l := range out.controlPlane {
+		facts = append(facts, loadBalancerInput(l))
 	}
-	chosen, problem := rules.Choose(facts, named, has)
+	chosen, problem := rules.Choose(facts, named, currentEndpoint)
 	out.problem = problem
-	for _, l := range out.of {
+	for _, l := range out.controlPlane {
 		if chosen != nil && l.Name == chosen.Name {
 			out.primary = l
 		}
@@ -107,26 +107,26 @@ func (r *Reconciler) fronts(ctx context.Context, cluster types.NamespacedName, n
 
 // primaryInput converts the primary LoadBalancer for the endpoint rules. It returns nil if there is
 // none.
-func (f *fronts) fact() *rules.LoadBalancer {
+func (f *loadBalancerSet) primaryInput() *rules.LoadBalancer {
 	if f.primary == nil {
 		return nil
 	}
-	out := front(f.primary)
+	out := loadBalancerInput(f.primary)
 	return &out
 }
 
 // loadBalancerInput extracts the fields of a LoadBalancer that the endpoint rules need.
-func front(l *clusterv1.LoadBalancer) rules.LoadBalancer {
+func loadBalancerInput(l *clusterv1.LoadBalancer) rules.LoadBalancer {
 	out := rules.LoadBalancer{Name: l.Name, Spec: hostPort(l.Spec.Endpoint)}
 	for i := range l.Spec.AlternateEndpoints {
 		out.Alternates = append(out.Alternates, hostPort(&l.Spec.AlternateEndpoints[i]))
 	}
 	tcp := slices.IndexFunc(translate.Ports(l), func(p clusterv1.Port) bool { return p.Protocol == clusterv1.ProtocolTCP || p.Protocol == "" })
 	if tcp >= 0 && len(l.Status.Addresses) > 0 {
-		out.Granted = rules.HostPort{Host: l.Status.Addresses[0].Value, Port: translate.Ports(l)[tcp].Port}
+		out.Allocated = rules.HostPort{Host: l.Status.Addresses[0].Value, Port: translate.Ports(l)[tcp].Port}
 	}
 	c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionProgrammed)
-	out.Up = c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration == l.Generation && !out.Granted.Empty()
+	out.Programmed = c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration == l.Generation && !out.Allocated.IsEmpty()
 	return out
 }
 
@@ -140,29 +140,29 @@ func hostPort(e *clusterv1.Endpoint) rules.HostPort {
 // verifyPrimary rereads the primary LoadBalancer from the API server and returns a conflict error
 // if the cached copy is stale. An endpoint cannot be withdrawn from a Cluster, so a stale address
 // must never be published.
-func (r *Reconciler) confirm(ctx context.Context, f *fronts) error {
+func (r *Reconciler) verifyPrimary(ctx context.Context, f *loadBalancerSet) error {
 	l := &clusterv1.LoadBalancer{}
 	err := r.Reader.Get(ctx, client.ObjectKeyFromObject(f.primary), l)
 	if client.IgnoreNotFound(err) != nil {
 		return fmt.Errorf("reading LoadBalancer %s/%s: %w", f.primary.Namespace, f.primary.Name, err)
 	}
-	if err != nil || l.UID != f.primary.UID || l.DeletionTimestamp != nil || !same(front(l), front(f.primary)) {
+	if err != nil || l.UID != f.primary.UID || l.DeletionTimestamp != nil || !sameEndpointState(loadBalancerInput(l), loadBalancerInput(f.primary)) {
 		return apierrors.NewConflict(clusterv1.GroupVersion.WithResource("loadbalancers").GroupResource(), f.primary.Name, fmt.Errorf("the cached object is out of date"))
 	}
 	return nil
 }
 
-func same(a, b rules.LoadBalancer) bool {
-	return a.Up == b.Up && a.Spec == b.Spec && a.Granted == b.Granted
+func sameEndpointState(a, b rules.LoadBalancer) bool {
+	return a.Programmed == b.Programmed && a.Spec == b.Spec && a.Allocated == b.Allocated
 }
 
 // updateLoadBalancers sets spec.role on the control plane LoadBalancers, because proxies do not
 // read Clusters. If h is complete, it also becomes spec.endpoint of the primary.
-func (r *Reconciler) tellFronts(ctx context.Context, f *fronts, h rules.HostPort) error {
-	for _, l := range f.of {
+func (r *Reconciler) updateLoadBalancers(ctx context.Context, f *loadBalancerSet, h rules.HostPort) error {
+	for _, l := range f.controlPlane {
 		old := l.DeepCopy()
 		l.Spec.Role = clusterv1.RoleControlPlane
-		if l == f.primary && h.Whole() {
+		if l == f.primary && h.IsComplete() {
 			l.Spec.Endpoint = &clusterv1.Endpoint{Host: h.Host, Port: h.Port}
 		}
 		if l.Spec.Role == old.Spec.Role && hostPort(l.Spec.Endpoint) == hostPort(old.Spec.Endpoint) {
@@ -178,20 +178,20 @@ func (r *Reconciler) tellFronts(ctx context.Context, f *fronts, h rules.HostPort
 
 // updateLoadBalancerStatus sets the EndpointPublished condition on control plane LoadBalancers and
 // removes it from former ones.
-func (r *Reconciler) sayFronts(ctx context.Context, f *fronts, of func(*clusterv1.LoadBalancer) metav1.Condition) error {
-	for _, l := range f.of {
+func (r *Reconciler) updateLoadBalancerStatus(ctx context.Context, f *loadBalancerSet, conditionFor func(*clusterv1.LoadBalancer) metav1.Condition) error {
+	for _, l := range f.controlPlane {
 		next := l.DeepCopy()
-		c := of(l)
+		c := conditionFor(l)
 		c.Type, c.ObservedGeneration = clusterv1.ConditionEndpointPublished, l.Generation
 		meta.SetStatusCondition(&next.Status.Conditions, c)
-		if _, err := kube.PatchStatusAsRead(ctx, r.Client, l, next); err != nil {
+		if _, err := kube.PatchStatusWithLock(ctx, r.Client, l, next); err != nil {
 			return fmt.Errorf("LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 		}
 	}
 	for _, l := range f.former {
 		next := l.DeepCopy()
 		meta.RemoveStatusCondition(&next.Status.Conditions, clusterv1.ConditionEndpointPublished)
-		if _, err := kube.PatchStatusAsRead(ctx, r.Client, l, next); err != nil {
+		if _, err := kube.PatchStatusWithLock(ctx, r.Client, l, next); err != nil {
 			return fmt.Errorf("LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 		}
 	}
@@ -200,40 +200,40 @@ func (r *Reconciler) sayFronts(ctx context.Context, f *fronts, of func(*clusterv
 
 // publishedCondition returns the EndpointPublished condition of l, given the Cluster's current
 // endpoint.
-func (f *fronts) published(l *clusterv1.LoadBalancer, now rules.HostPort, p rules.Plan) metav1.Condition {
-	said := func(status metav1.ConditionStatus, reason, message string) metav1.Condition {
+func (f *loadBalancerSet) publishedCondition(l *clusterv1.LoadBalancer, current rules.HostPort, p rules.Plan) metav1.Condition {
+	cond := func(status metav1.ConditionStatus, reason, message string) metav1.Condition {
 		return metav1.Condition{Status: status, Reason: reason, Message: message}
 	}
 	no := func(reason, message string) metav1.Condition {
-		return said(metav1.ConditionFalse, reason, diag.Sentence(message))
+		return cond(metav1.ConditionFalse, reason, diag.Sentence(message))
 	}
 	at := slices.IndexFunc(p.Problems, func(x rules.Problem) bool {
-		return x.Of == rules.FromLoadBalancer && x.Reason == rules.ReasonEndpointConflict || x.Of == "" && x.Reason == rules.ReasonEndpointIncomplete
+		return x.Source == rules.FromLoadBalancer && x.Reason == rules.ReasonEndpointConflict || x.Source == "" && x.Reason == rules.ReasonEndpointIncomplete
 	})
-	fact := front(l)
+	fact := loadBalancerInput(l)
 	switch {
-	case f.refused != "":
-		return no(clusterv1.ReasonNotSupported, f.refused)
+	case f.rejection != "":
+		return no(clusterv1.ReasonNotSupported, f.rejection)
 	case f.primary == nil && f.problem != nil:
 		return no(f.problem.Reason, f.problem.Message)
 	case f.primary != l:
 		return no(clusterv1.ReasonNotPrimary, fmt.Sprintf("the Cluster uses the endpoint of LoadBalancer %s instead", f.primary.Name))
-	case now.Whole() && (fact.Spec.Same(now) || slices.ContainsFunc(fact.Alternates, now.Same)):
-		if elsewhere(l, now.Host) {
-			return said(metav1.ConditionTrue, clusterv1.ReasonEndpointAddressNotAssigned, fmt.Sprintf("The Cluster's endpoint is %s, but the LoadBalancer's address is %s: request the endpoint's address in spec.addresses, or forward its traffic to the LoadBalancer.", now, fact.Granted.Host))
+	case current.IsComplete() && (fact.Spec.Equivalent(current) || slices.ContainsFunc(fact.Alternates, current.Equivalent)):
+		if isUnassignedIP(l, current.Host) {
+			return cond(metav1.ConditionTrue, clusterv1.ReasonEndpointAddressNotAssigned, fmt.Sprintf("The Cluster's endpoint is %s, but the LoadBalancer's address is %s: request the endpoint's address in spec.addresses, or forward its traffic to the LoadBalancer.", current, fact.Allocated.Host))
 		}
-		return said(metav1.ConditionTrue, clusterv1.ReasonPublished, "")
+		return cond(metav1.ConditionTrue, clusterv1.ReasonPublished, "")
 	case at >= 0:
 		return no(p.Problems[at].Reason, p.Problems[at].Message)
-	case p.Waits != "":
-		return no(clusterv1.ReasonPending, p.Waits)
+	case p.WaitReason != "":
+		return no(clusterv1.ReasonPending, p.WaitReason)
 	}
 	return no(clusterv1.ReasonPending, "waiting for the Cluster's control plane endpoint to be set")
 }
 
 // isUnassignedIP reports whether host is an IP address that differs from all addresses of l. It
 // returns false if l has none yet.
-func elsewhere(l *clusterv1.LoadBalancer, host string) bool {
+func isUnassignedIP(l *clusterv1.LoadBalancer, host string) bool {
 	want, err := netip.ParseAddr(host)
 	if err != nil || len(l.Status.Addresses) == 0 {
 		return false

@@ -22,15 +22,15 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-const frontName = "my-cluster-control-plane-lb"
+const lbName = "my-cluster-control-plane-lb"
 
 // withLBName annotates an object to select lbName as its control plane LoadBalancer.
-func names(o *unstructured.Unstructured) {
-	o.SetAnnotations(map[string]string{lifecycle.NameAnnotation: frontName})
+func withLBName(o *unstructured.Unstructured) {
+	o.SetAnnotations(map[string]string{lifecycle.NameAnnotation: lbName})
 }
 
 // newLoadBalancer returns a LoadBalancer of the test Cluster with a UDP and a TCP port.
-func balancer(name string, change ...func(*clusterv1.LoadBalancer)) *clusterv1.LoadBalancer {
+func newLoadBalancer(name string, change ...func(*clusterv1.LoadBalancer)) *clusterv1.LoadBalancer {
 	l := &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{Namespace: key.Namespace, Name: name, UID: types.UID(name + "-uid"), Generation: 1},
 		Spec: clusterv1.LoadBalancerSpec{
@@ -52,14 +52,14 @@ func onAddress(addresses ...string) func(*clusterv1.LoadBalancer) {
 }
 
 // programmed sets the Programmed condition, and an address if l has none.
-func served(l *clusterv1.LoadBalancer) {
+func programmed(l *clusterv1.LoadBalancer) {
 	if len(l.Status.Addresses) == 0 {
 		onAddress("192.0.2.7")(l)
 	}
 	meta.SetStatusCondition(&l.Status.Conditions, metav1.Condition{Type: clusterv1.ConditionProgrammed, Status: metav1.ConditionTrue, Reason: "Programmed", ObservedGeneration: l.Generation})
 }
 
-func at(host string, port int32) func(*clusterv1.LoadBalancer) {
+func withEndpoint(host string, port int32) func(*clusterv1.LoadBalancer) {
 	return func(l *clusterv1.LoadBalancer) { l.Spec.Endpoint = &clusterv1.Endpoint{Host: host, Port: port} }
 }
 
@@ -68,7 +68,7 @@ func role(r clusterv1.Role) func(*clusterv1.LoadBalancer) {
 }
 
 // settle reconciles often enough to reach a steady state and returns the last result.
-func rest(t *testing.T, r *Reconciler) reconcile.Result {
+func settle(t *testing.T, r *Reconciler) reconcile.Result {
 	t.Helper()
 	var out reconcile.Result
 	for range 4 {
@@ -82,14 +82,14 @@ func rest(t *testing.T, r *Reconciler) reconcile.Result {
 
 // summarize returns one line for the Cluster's endpoint, one per ClusterEndpoint (endpoint, source,
 // owner), and one per LoadBalancer (name, role, endpoint, condition reason).
-func shows(t *testing.T, hub client.Client) []string {
+func summarize(t *testing.T, hub client.Client) []string {
 	t.Helper()
 	c := clusterWith("", 0)
 	if err := hub.Get(t.Context(), key, c); client.IgnoreNotFound(err) != nil {
 		t.Fatal(err)
 	}
 	short := func(h rules.HostPort) string {
-		if h.Empty() {
+		if h.IsEmpty() {
 			return "-"
 		}
 		return h.String()
@@ -104,7 +104,7 @@ func shows(t *testing.T, hub client.Client) []string {
 	}
 	for i := range all.Items {
 		e := &all.Items[i]
-		of := read(e)
+		of := endpointInput(e)
 		text := "ClusterEndpoint " + short(of.HostPort)
 		if of.Generated {
 			text += fmt.Sprintf(" from %s of %s", of.Source, e.OwnerReferences[0].Kind)
@@ -117,10 +117,10 @@ func shows(t *testing.T, hub client.Client) []string {
 	for i := range fronts.Items {
 		l := &fronts.Items[i]
 		text := fmt.Sprintf("%s %s %s", l.Name, l.Spec.Role, short(hostPort(l.Spec.Endpoint)))
-		if said := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished); said != nil {
-			text += " " + said.Reason
-			if (said.Message == "") != (said.Reason == clusterv1.ReasonPublished) || said.ObservedGeneration != l.Generation {
-				t.Errorf("LoadBalancer %s has unexpected condition %+v", l.Name, said)
+		if cond := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished); cond != nil {
+			text += " " + cond.Reason
+			if (cond.Message == "") != (cond.Reason == clusterv1.ReasonPublished) || cond.ObservedGeneration != l.Generation {
+				t.Errorf("LoadBalancer %s has unexpected condition %+v", l.Name, cond)
 			}
 		}
 		out = append(out, text)
@@ -128,20 +128,20 @@ func shows(t *testing.T, hub client.Client) []string {
 	return out
 }
 
-func wantShown(t *testing.T, hub client.Client, want ...string) {
+func checkSummary(t *testing.T, hub client.Client, want ...string) {
 	t.Helper()
-	if got := shows(t, hub); !slices.Equal(got, want) {
+	if got := summarize(t, hub); !slices.Equal(got, want) {
 		t.Errorf("got:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }
 
 const (
-	given = "test.example.com"
-	fill  = frontName + " ControlPlane "
+	testHost = "test.example.com"
+	lbPrefix = lbName + " ControlPlane "
 )
 
 // This test covers edge cases. The integration tests run the main scenarios against an API server.
-func TestWhatIsPublished(t *testing.T) {
+func TestPublishEndpoint(t *testing.T) {
 	plane := role(clusterv1.RoleControlPlane)
 	deleted := func(l *clusterv1.LoadBalancer) {
 		l.DeletionTimestamp, l.Finalizers = &metav1.Time{Time: metav1.Now().Time}, []string{clusterv1.Finalizer}
@@ -156,140 +156,140 @@ func TestWhatIsPublished(t *testing.T) {
 		objects []client.Object
 		want    []string
 	}{
-		"no address yet":     {[]client.Object{clusterWith("", 0, names), balancer(frontName)}, []string{"Cluster -", fill + "- Pending"}},
-		"not programmed yet": {[]client.Object{clusterWith("", 0, names), balancer(frontName, onAddress("192.0.2.7"))}, []string{"Cluster -", fill + "- Pending"}},
+		"no address yet":     {[]client.Object{clusterWith("", 0, withLBName), newLoadBalancer(lbName)}, []string{"Cluster -", lbPrefix + "- Pending"}},
+		"not programmed yet": {[]client.Object{clusterWith("", 0, withLBName), newLoadBalancer(lbName, onAddress("192.0.2.7"))}, []string{"Cluster -", lbPrefix + "- Pending"}},
 		"host differs only in case": {
-			[]client.Object{clusterWith(given, 443, names), balancer(frontName, served, at("TEST.example.com", 443))},
-			[]string{"Cluster test.example.com:443", "ClusterEndpoint test.example.com:443 from Cluster of Cluster", fill + "TEST.example.com:443 Published"},
+			[]client.Object{clusterWith(testHost, 443, withLBName), newLoadBalancer(lbName, programmed, withEndpoint("TEST.example.com", 443))},
+			[]string{"Cluster test.example.com:443", "ClusterEndpoint test.example.com:443 from Cluster of Cluster", lbPrefix + "TEST.example.com:443 Published"},
 		},
 		"alternate endpoint": {
-			[]client.Object{clusterWith(given, 443, names), balancer(frontName, served, at("other.example.com", 443), func(l *clusterv1.LoadBalancer) {
-				l.Spec.AlternateEndpoints = []clusterv1.Endpoint{{Host: given, Port: 443}}
+			[]client.Object{clusterWith(testHost, 443, withLBName), newLoadBalancer(lbName, programmed, withEndpoint("other.example.com", 443), func(l *clusterv1.LoadBalancer) {
+				l.Spec.AlternateEndpoints = []clusterv1.Endpoint{{Host: testHost, Port: 443}}
 			})},
-			[]string{"Cluster test.example.com:443", "ClusterEndpoint test.example.com:443 from Cluster of Cluster", fill + "other.example.com:443 Published"},
+			[]string{"Cluster test.example.com:443", "ClusterEndpoint test.example.com:443 from Cluster of Cluster", lbPrefix + "other.example.com:443 Published"},
 		},
-		"workload role": {[]client.Object{clusterWith("", 0), balancer("workers", served, role(clusterv1.RoleWorkload))}, []string{"Cluster -", "workers Workload -"}},
-		"role not set":  {[]client.Object{clusterWith("", 0), balancer("workers", served)}, []string{"Cluster -", "workers  -"}},
+		"workload role": {[]client.Object{clusterWith("", 0), newLoadBalancer("workers", programmed, role(clusterv1.RoleWorkload))}, []string{"Cluster -", "workers Workload -"}},
+		"role not set":  {[]client.Object{clusterWith("", 0), newLoadBalancer("workers", programmed)}, []string{"Cluster -", "workers  -"}},
 		"role changed to workload": {
-			[]client.Object{clusterWith("", 0), balancer("workers", served, role(clusterv1.RoleWorkload), former)}, []string{"Cluster -", "workers Workload -"},
+			[]client.Object{clusterWith("", 0), newLoadBalancer("workers", programmed, role(clusterv1.RoleWorkload), former)}, []string{"Cluster -", "workers Workload -"},
 		},
 		"belongs to another Cluster": {
-			[]client.Object{clusterWith("", 0, names), balancer(frontName, served, func(l *clusterv1.LoadBalancer) { l.Spec.ClusterName = "other" })},
-			[]string{"Cluster -", frontName + "  -"},
+			[]client.Object{clusterWith("", 0, withLBName), newLoadBalancer(lbName, programmed, func(l *clusterv1.LoadBalancer) { l.Spec.ClusterName = "other" })},
+			[]string{"Cluster -", lbName + "  -"},
 		},
 		"selected by annotation only": {
-			[]client.Object{clusterWith("", 0, names), balancer(frontName, served, func(l *clusterv1.LoadBalancer) { l.Spec.ClusterName = "" })},
-			[]string{"Cluster 192.0.2.7:6443", "ClusterEndpoint 192.0.2.7:6443 from LoadBalancer of LoadBalancer", fill + "192.0.2.7:6443 Published"},
+			[]client.Object{clusterWith("", 0, withLBName), newLoadBalancer(lbName, programmed, func(l *clusterv1.LoadBalancer) { l.Spec.ClusterName = "" })},
+			[]string{"Cluster 192.0.2.7:6443", "ClusterEndpoint 192.0.2.7:6443 from LoadBalancer of LoadBalancer", lbPrefix + "192.0.2.7:6443 Published"},
 		},
 		"default port": {
-			[]client.Object{clusterWith("", 0, names), balancer(frontName, served, plane, func(l *clusterv1.LoadBalancer) { l.Spec.Ports = nil })},
-			[]string{"Cluster 192.0.2.7:6443", "ClusterEndpoint 192.0.2.7:6443 from LoadBalancer of LoadBalancer", fill + "192.0.2.7:6443 Published"},
+			[]client.Object{clusterWith("", 0, withLBName), newLoadBalancer(lbName, programmed, plane, func(l *clusterv1.LoadBalancer) { l.Spec.Ports = nil })},
+			[]string{"Cluster 192.0.2.7:6443", "ClusterEndpoint 192.0.2.7:6443 from LoadBalancer of LoadBalancer", lbPrefix + "192.0.2.7:6443 Published"},
 		},
 		"stale Programmed condition": {
-			[]client.Object{clusterWith("", 0, names), balancer(frontName, served, func(l *clusterv1.LoadBalancer) { l.Generation = 2 })},
-			[]string{"Cluster -", fill + "- Pending"},
+			[]client.Object{clusterWith("", 0, withLBName), newLoadBalancer(lbName, programmed, func(l *clusterv1.LoadBalancer) { l.Generation = 2 })},
+			[]string{"Cluster -", lbPrefix + "- Pending"},
 		},
-		"being deleted":   {[]client.Object{clusterWith("", 0, names), balancer(frontName, served, deleted)}, []string{"Cluster -", frontName + "  -"}},
-		"paused":          {[]client.Object{clusterWith("", 0, pausedNow), balancer(frontName, served, plane)}, []string{"Cluster -", fill + "- Pending"}},
-		"without Cluster": {[]client.Object{balancer(frontName, served, plane)}, []string{"Cluster -", fill + "- ClusterNotFound"}},
+		"being deleted":   {[]client.Object{clusterWith("", 0, withLBName), newLoadBalancer(lbName, programmed, deleted)}, []string{"Cluster -", lbName + "  -"}},
+		"paused":          {[]client.Object{clusterWith("", 0, pausedNow), newLoadBalancer(lbName, programmed, plane)}, []string{"Cluster -", lbPrefix + "- Pending"}},
+		"without Cluster": {[]client.Object{newLoadBalancer(lbName, programmed, plane)}, []string{"Cluster -", lbPrefix + "- ClusterNotFound"}},
 		"incomplete endpoint": {[]client.Object{clusterWith("", 443, func(c *unstructured.Unstructured) {
 			c.Object["spec"] = map[string]any{"controlPlaneEndpoint": map[string]any{"port": int64(443)}}
-		}), balancer(frontName, served, plane)}, []string{"Cluster :443", fill + "- EndpointIncomplete"}},
+		}), newLoadBalancer(lbName, programmed, plane)}, []string{"Cluster :443", lbPrefix + "- EndpointIncomplete"}},
 		"two candidates, one selected": {
-			[]client.Object{clusterWith("", 0, names), balancer(frontName, served), balancer("internal", served, plane, onAddress("10.0.0.1"))},
-			[]string{"Cluster 192.0.2.7:6443", "ClusterEndpoint 192.0.2.7:6443 from LoadBalancer of LoadBalancer", "internal ControlPlane - NotPrimary", fill + "192.0.2.7:6443 Published"},
+			[]client.Object{clusterWith("", 0, withLBName), newLoadBalancer(lbName, programmed), newLoadBalancer("internal", programmed, plane, onAddress("10.0.0.1"))},
+			[]string{"Cluster 192.0.2.7:6443", "ClusterEndpoint 192.0.2.7:6443 from LoadBalancer of LoadBalancer", "internal ControlPlane - NotPrimary", lbPrefix + "192.0.2.7:6443 Published"},
 		},
 		"two candidates, none selected": {
-			[]client.Object{clusterWith("", 0), balancer(frontName, served, plane), balancer("internal", served, plane)},
-			[]string{"Cluster -", "internal ControlPlane - NoPrimary", fill + "- NoPrimary"},
+			[]client.Object{clusterWith("", 0), newLoadBalancer(lbName, programmed, plane), newLoadBalancer("internal", programmed, plane)},
+			[]string{"Cluster -", "internal ControlPlane - NoPrimary", lbPrefix + "- NoPrimary"},
 		},
 		"two candidates, one matches the Cluster": {
-			[]client.Object{clusterWith("192.0.2.7", 6443), balancer(frontName, served, plane), balancer("internal", onAddress("10.0.0.1"), served, plane)},
-			[]string{"Cluster 192.0.2.7:6443", "ClusterEndpoint 192.0.2.7:6443 from LoadBalancer of LoadBalancer", "internal ControlPlane - NotPrimary", fill + "192.0.2.7:6443 Published"},
+			[]client.Object{clusterWith("192.0.2.7", 6443), newLoadBalancer(lbName, programmed, plane), newLoadBalancer("internal", onAddress("10.0.0.1"), programmed, plane)},
+			[]string{"Cluster 192.0.2.7:6443", "ClusterEndpoint 192.0.2.7:6443 from LoadBalancer of LoadBalancer", "internal ControlPlane - NotPrimary", lbPrefix + "192.0.2.7:6443 Published"},
 		},
 		"selected LoadBalancer is missing": {
-			[]client.Object{clusterWith("", 0, names), balancer("internal", served, plane)}, []string{"Cluster -", "internal ControlPlane - NotPrimary"},
+			[]client.Object{clusterWith("", 0, withLBName), newLoadBalancer("internal", programmed, plane)}, []string{"Cluster -", "internal ControlPlane - NotPrimary"},
 		},
 		"endpoint address is not assigned": {
-			[]client.Object{clusterWith("203.0.113.1", 6443, names), balancer(frontName, served)},
-			[]string{"Cluster 203.0.113.1:6443", "ClusterEndpoint 203.0.113.1:6443 from Cluster of Cluster", fill + "203.0.113.1:6443 EndpointAddressNotAssigned"},
+			[]client.Object{clusterWith("203.0.113.1", 6443, withLBName), newLoadBalancer(lbName, programmed)},
+			[]string{"Cluster 203.0.113.1:6443", "ClusterEndpoint 203.0.113.1:6443 from Cluster of Cluster", lbPrefix + "203.0.113.1:6443 EndpointAddressNotAssigned"},
 		},
 		"user's ClusterEndpoint takes precedence": {
-			[]client.Object{clusterWith("", 0, names), endpointAt("mine", key.Name, "new.example.com"), balancer(frontName, served)},
-			[]string{"Cluster new.example.com:6443", "ClusterEndpoint new.example.com:6443", fill + "new.example.com:6443 Published"},
+			[]client.Object{clusterWith("", 0, withLBName), endpointAt("mine", key.Name, "new.example.com"), newLoadBalancer(lbName, programmed)},
+			[]string{"Cluster new.example.com:6443", "ClusterEndpoint new.example.com:6443", lbPrefix + "new.example.com:6443 Published"},
 		},
 		"Tenant namespace": {
-			[]client.Object{clusterWith("", 0, names), &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: key.Namespace}}, balancer(frontName, served)},
-			[]string{"Cluster -", frontName + "  - NotSupported"},
+			[]client.Object{clusterWith("", 0, withLBName), &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: key.Namespace}}, newLoadBalancer(lbName, programmed)},
+			[]string{"Cluster -", lbName + "  - NotSupported"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, hub := stage(t, interceptor.Funcs{}, c.objects...)
-			again := rest(t, r)
-			wantShown(t, hub, c.want...)
-			if again.RequeueAfter > 0 != (name == "role not set") {
-				t.Errorf("unexpected RequeueAfter %s", again.RequeueAfter)
+			r, hub := newTestReconciler(t, interceptor.Funcs{}, c.objects...)
+			requeue := settle(t, r)
+			checkSummary(t, hub, c.want...)
+			if requeue.RequeueAfter > 0 != (name == "role not set") {
+				t.Errorf("unexpected RequeueAfter %s", requeue.RequeueAfter)
 			}
 		})
 	}
 }
 
 // An address from a stale cache must not be published, because it may have been reallocated.
-func TestWhatIsPublishedIsReadAgain(t *testing.T) {
-	r, hub := stage(t, interceptor.Funcs{}, clusterWith("", 0, names), balancer(frontName, served))
-	_, r.Reader = stage(t, interceptor.Funcs{}, clusterWith("", 0, names), balancer(frontName))
+func TestStaleAddressIsNotPublished(t *testing.T) {
+	r, hub := newTestReconciler(t, interceptor.Funcs{}, clusterWith("", 0, withLBName), newLoadBalancer(lbName, programmed))
+	_, r.Reader = newTestReconciler(t, interceptor.Funcs{}, clusterWith("", 0, withLBName), newLoadBalancer(lbName))
 	if _, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: key}); !apierrors.IsConflict(err) {
 		t.Fatalf("got error %v, want a conflict", err)
 	}
-	wantShown(t, hub, "Cluster -", frontName+"  -")
+	checkSummary(t, hub, "Cluster -", lbName+"  -")
 }
 
 // After the LoadBalancer is deleted, the Cluster keeps its endpoint and owns the regenerated
 // ClusterEndpoint.
-func TestADeletedLoadBalancerLeavesTheEndpoint(t *testing.T) {
-	l := balancer(frontName, served)
-	r, hub := stage(t, interceptor.Funcs{}, clusterWith("", 0, names), l)
-	rest(t, r)
+func TestEndpointSurvivesLoadBalancerDeletion(t *testing.T) {
+	l := newLoadBalancer(lbName, programmed)
+	r, hub := newTestReconciler(t, interceptor.Funcs{}, clusterWith("", 0, withLBName), l)
+	settle(t, r)
 	mirror := endpointAt(key.Name, key.Name, "")
 	for _, o := range []client.Object{l, mirror} { // Simulate garbage collection.
 		if err := hub.Delete(t.Context(), o); err != nil {
 			t.Fatal(err)
 		}
 	}
-	rest(t, r)
-	wantShown(t, hub, "Cluster 192.0.2.7:6443", "ClusterEndpoint 192.0.2.7:6443 from Cluster of Cluster")
+	settle(t, r)
+	checkSummary(t, hub, "Cluster 192.0.2.7:6443", "ClusterEndpoint 192.0.2.7:6443 from Cluster of Cluster")
 }
 
 // A LoadBalancer enqueues the Cluster that it belongs to and the Clusters that name it.
-func TestLoadBalancersWakeTheirClusters(t *testing.T) {
+func TestMapLoadBalancer(t *testing.T) {
 	writes := 0
 	count := interceptor.Funcs{Patch: func(ctx context.Context, c client.WithWatch, o client.Object, p client.Patch, opts ...client.PatchOption) error {
 		writes++
 		return c.Patch(ctx, o, p, opts...)
 	}}
 	bare := func(l *clusterv1.LoadBalancer) { l.Spec.ClusterName = "" }
-	l := balancer(frontName, served, bare)
-	r, _ := stage(t, count, clusterWith("", 0, names), l)
-	wakes := func(l *clusterv1.LoadBalancer, want bool) {
+	l := newLoadBalancer(lbName, programmed, bare)
+	r, _ := newTestReconciler(t, count, clusterWith("", 0, withLBName), l)
+	checkEnqueues := func(l *clusterv1.LoadBalancer, want bool) {
 		t.Helper()
-		if got := r.OfLoadBalancer(t.Context(), l); (len(got) == 1 && got[0].NamespacedName == key) != want {
+		if got := r.MapLoadBalancer(t.Context(), l); (len(got) == 1 && got[0].NamespacedName == key) != want {
 			t.Errorf("LoadBalancer %s maps to unexpected requests %v", l.Name, got)
 		}
 	}
-	wakes(l, false) // The index is empty until the Cluster's first reconcile.
-	rest(t, r)
+	checkEnqueues(l, false) // The index is empty until the Cluster's first reconcile.
+	settle(t, r)
 	before := writes
-	rest(t, r)
+	settle(t, r)
 	if writes != before {
 		t.Errorf("got %d writes in steady state, want 0", writes-before)
 	}
-	wakes(l, true)
-	wakes(balancer("other", bare), false)
-	wakes(balancer("other"), true)
-	wakes(balancer("workers", role(clusterv1.RoleWorkload)), false)
-	r.remember(key, "other")
-	wakes(l, false)
-	wakes(balancer("other", bare), true)
-	r.gone(key)
-	wakes(balancer("other", bare), false)
+	checkEnqueues(l, true)
+	checkEnqueues(newLoadBalancer("other", bare), false)
+	checkEnqueues(newLoadBalancer("other"), true)
+	checkEnqueues(newLoadBalancer("workers", role(clusterv1.RoleWorkload)), false)
+	r.indexLoadBalancer(key, "other")
+	checkEnqueues(l, false)
+	checkEnqueues(newLoadBalancer("other", bare), true)
+	r.forgetCluster(key)
+	checkEnqueues(newLoadBalancer("other", bare), false)
 }

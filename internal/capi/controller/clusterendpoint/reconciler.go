@@ -30,21 +30,21 @@ type Options struct {
 	Client client.Client
 	Reader client.Reader
 	// Mapper finds the served version of a kind.
-	Kinds meta.RESTMapper
+	Mapper meta.RESTMapper
 	// Events records events on Clusters. It may be nil.
 	Events kube.Recorder[*unstructured.Unstructured]
 	// Component identifies this process in RBAC error messages. It defaults to the manager.
-	Who contract.Who
+	Component contract.Component
 	// RemoteHub is nil if the controller runs in the hub.
-	Elsewhere Elsewhere
+	RemoteHub RemoteHub
 }
 
 // RemoteHub gives access to a hub outside the management cluster. It must be safe for concurrent
 // use.
-type Elsewhere interface {
+type RemoteHub interface {
 	// VerifyStatus checks with the hub that the local status of l is current. It returns why that
 	// could not be confirmed, or "" on success.
-	Unsure(ctx context.Context, l *clusterv1.LoadBalancer) string
+	VerifyStatus(ctx context.Context, l *clusterv1.LoadBalancer) string
 }
 
 // Reconciler reconciles control plane endpoints. Each request names a Cluster.
@@ -54,138 +54,138 @@ type Reconciler struct {
 	mu sync.Mutex
 	// lbByCluster maps a Cluster to the LoadBalancer that it names. clustersByLB is the reverse
 	// index.
-	named  map[types.NamespacedName]string
-	naming map[types.NamespacedName]map[string]bool
+	lbByCluster  map[types.NamespacedName]string
+	clustersByLB map[types.NamespacedName]map[string]bool
 	// lastEvent holds the message of each Cluster's latest event.
-	told map[types.NamespacedName]string
+	lastEvent map[types.NamespacedName]string
 	// lastResolved holds each Cluster's resolved Service references from its last reconcile.
-	reached map[types.NamespacedName]services
+	lastResolved map[types.NamespacedName]serviceEndpoints
 }
 
 // New returns a reconciler.
 func New(o Options) *Reconciler {
-	o.Who = cmp.Or(o.Who, contract.Manager())
-	return &Reconciler{Options: o, named: map[types.NamespacedName]string{}, naming: map[types.NamespacedName]map[string]bool{}, told: map[types.NamespacedName]string{}, reached: map[types.NamespacedName]services{}}
+	o.Component = cmp.Or(o.Component, contract.Manager())
+	return &Reconciler{Options: o, lbByCluster: map[types.NamespacedName]string{}, clustersByLB: map[types.NamespacedName]map[string]bool{}, lastEvent: map[types.NamespacedName]string{}, lastResolved: map[types.NamespacedName]serviceEndpoints{}}
 }
 
 // Reconcile syncs a Cluster's endpoint with its ClusterEndpoints and LoadBalancers.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
-	all, err := r.endpoints(ctx, req.NamespacedName)
+	all, err := r.listEndpoints(ctx, req.NamespacedName)
 	if err != nil {
 		return reconcile.Result{}, err
 	}
-	c, err := r.cluster(ctx, req.NamespacedName)
+	c, err := r.getCluster(ctx, req.NamespacedName)
 	if err != nil {
 		return reconcile.Result{}, err
 	}
 	if c == nil {
-		r.gone(req.NamespacedName)
-		if err := r.orphans(ctx, req.NamespacedName); err != nil {
+		r.forgetCluster(req.NamespacedName)
+		if err := r.reportClusterNotFound(ctx, req.NamespacedName); err != nil {
 			return reconcile.Result{}, err
 		}
 		text := fmt.Sprintf("Cluster %s not found in this namespace: create it, or delete the ClusterEndpoint.", req.Name)
-		return reconcile.Result{}, r.say(ctx, all, nil, func(*clusterv1.ClusterEndpoint) []metav1.Condition {
+		return reconcile.Result{}, r.updateEndpointStatus(ctx, all, nil, func(*clusterv1.ClusterEndpoint) []metav1.Condition {
 			return []metav1.Condition{{Type: clusterv1.ConditionSurfaced, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonClusterNotFound, Message: text}}
 		})
 	}
-	infra, err := contract.Resolve(ctx, r.Reader, r.Kinds, c, "infrastructureRef")
+	infra, err := contract.Resolve(ctx, r.Reader, r.Mapper, c, "infrastructureRef")
 	if err != nil {
 		return reconcile.Result{}, err
 	}
-	control, err := contract.Resolve(ctx, r.Reader, r.Kinds, c, "controlPlaneRef")
+	control, err := contract.Resolve(ctx, r.Reader, r.Mapper, c, "controlPlaneRef")
 	if err != nil {
 		return reconcile.Result{}, err
 	}
-	named := lifecycle.NamedBy(c.GetName(), c.GetAnnotations(), control.Annotations())
-	r.remember(req.NamespacedName, named)
-	front, err := r.fronts(ctx, req.NamespacedName, named, contract.Endpoint(c))
+	named := lifecycle.ControlPlaneLoadBalancerName(c.GetName(), c.GetAnnotations(), control.Annotations())
+	r.indexLoadBalancer(req.NamespacedName, named)
+	lbs, err := r.listLoadBalancers(ctx, req.NamespacedName, named, contract.Endpoint(c))
 	if err != nil {
 		return reconcile.Result{}, err
 	}
-	facts := rules.Facts{
-		Still: still(c), Cluster: contract.Endpoint(c), InUse: true,
-		ControlPlane: contract.Endpoint(control.Object), InfraCluster: infra.InfraCluster(), LoadBalancer: front.fact(),
+	facts := rules.Input{
+		PauseReason: endpointPauseReason(c), Cluster: contract.Endpoint(c), InUse: true,
+		ControlPlane: contract.Endpoint(control.Object), InfraCluster: infra.InfraCluster(), LoadBalancer: lbs.primaryInput(),
 	}
-	if facts.Still == "" {
-		if all, err = r.forget(ctx, c, infra, control, front, all); err != nil {
+	if facts.PauseReason == "" {
+		if all, err = r.pruneStale(ctx, c, infra, control, lbs, all); err != nil {
 			return reconcile.Result{}, err
 		}
-		if err := r.make(ctx, c, named, front, ofLoadBalancer(all)); err != nil {
+		if err := r.ensureLoadBalancer(ctx, c, named, lbs, endpointFromLoadBalancer(all)); err != nil {
 			return reconcile.Result{}, err
 		}
 	}
-	at, err := r.services(ctx, req.NamespacedName, all, contract.Endpoint(c))
+	resolved, err := r.resolveServices(ctx, req.NamespacedName, all, contract.Endpoint(c))
 	if err != nil {
 		return reconcile.Result{}, err
 	}
 	for i := range all {
-		facts.Endpoints = append(facts.Endpoints, at.read(&all[i]))
+		facts.Endpoints = append(facts.Endpoints, resolved.endpointInput(&all[i]))
 	}
 	// An invalid annotation is ignored. The condition keeps showing the value to set.
 	if h, err := rules.Parse(c.GetAnnotations()[clusterv1.AcceptEndpointAnnotation]); err == nil {
 		facts.Accepted = h
 	}
-	if facts.Doubts() {
-		if facts.Kubeconfig, err = r.kubeconfig(ctx, c); err != nil {
+	if facts.NeedsKubeconfigCheck() {
+		if facts.MayHaveKubeconfig, err = r.hasKubeconfig(ctx, c); err != nil {
 			return reconcile.Result{}, err
 		}
 	}
 	plan := rules.Decide(facts)
-	if conflicts(plan) {
+	if hasConflict(plan) {
 		if facts.InUse, err = r.inUse(ctx, c); err != nil {
 			return reconcile.Result{}, err
 		}
 		plan = rules.Decide(facts)
 	}
-	unsure := false
-	if plan.Cluster.Whole() && generatedFrom(plan) == rules.FromLoadBalancer && front.primary != nil {
-		if err := r.confirm(ctx, front); err != nil {
+	unverified := false
+	if plan.Cluster.IsComplete() && generatedFrom(plan) == rules.FromLoadBalancer && lbs.primary != nil {
+		if err := r.verifyPrimary(ctx, lbs); err != nil {
 			return reconcile.Result{}, err
 		}
-		if r.Elsewhere != nil && !plan.Restores {
-			facts.LoadBalancer.Unsure = r.Elsewhere.Unsure(ctx, front.primary)
-			unsure = facts.LoadBalancer.Unsure != ""
+		if r.RemoteHub != nil && !plan.Restores {
+			facts.LoadBalancer.UnverifiedReason = r.RemoteHub.VerifyStatus(ctx, lbs.primary)
+			unverified = facts.LoadBalancer.UnverifiedReason != ""
 			plan = rules.Decide(facts)
 		}
 	}
-	if all, err = r.mirror(ctx, c, owner(generatedFrom(plan), c, infra, control, front), all, plan); err != nil {
+	if all, err = r.syncGenerated(ctx, c, generatedOwner(generatedFrom(plan), c, infra, control, lbs), all, plan); err != nil {
 		return reconcile.Result{}, err
 	}
-	if plan.Cluster.Whole() {
-		if err := r.surface(ctx, c, plan.Cluster); err != nil {
+	if plan.Cluster.IsComplete() {
+		if err := r.patchEndpoint(ctx, c, plan.Cluster); err != nil {
 			return reconcile.Result{}, err
 		}
 	}
-	if facts.Still == "" && front.refused == "" {
-		if err := r.tellFronts(ctx, front, plan.LoadBalancer); err != nil {
+	if facts.PauseReason == "" && lbs.rejection == "" {
+		if err := r.updateLoadBalancers(ctx, lbs, plan.LoadBalancer); err != nil {
 			return reconcile.Result{}, err
 		}
 	}
-	if plan.InfraCluster.Whole() && infra.Writable() {
-		if err := r.surface(ctx, infra.Object, plan.InfraCluster); err != nil {
+	if plan.InfraCluster.IsComplete() && infra.Writable() {
+		if err := r.patchEndpoint(ctx, infra.Object, plan.InfraCluster); err != nil {
 			return reconcile.Result{}, err
 		}
 	}
-	told, again := r.judgeTold(infra, contract.Endpoint(c), plan)
-	if (plan.Primary == "" || at[plan.Primary].lacks != nil) && front.primary == nil {
-		told, again = nil, 0 // There is no endpoint to propagate to the InfraCluster yet.
+	infraCondition, requeue := r.infraSyncedCondition(infra, contract.Endpoint(c), plan)
+	if (plan.Primary == "" || resolved[plan.Primary].problem != nil) && lbs.primary == nil {
+		infraCondition, requeue = nil, 0 // There is no endpoint to propagate to the InfraCluster yet.
 	}
 	switch {
-	case conflicts(plan):
-		again = lookAgain // The kubeconfig Secret and Machines that block the change are not watched.
-	case unsure:
-		again = askAgain
-	case again == 0 && front.unsaid:
-		again = lookForNames
+	case hasConflict(plan):
+		requeue = pollInterval // The kubeconfig Secret and Machines that block the change are not watched.
+	case unverified:
+		requeue = hubRetryInterval
+	case requeue == 0 && lbs.roleUnknown:
+		requeue = namePollInterval
 	}
-	now := contract.Endpoint(c)
-	if err := r.sayFronts(ctx, front, func(l *clusterv1.LoadBalancer) metav1.Condition { return front.published(l, now, plan) }); err != nil {
+	current := contract.Endpoint(c)
+	if err := r.updateLoadBalancerStatus(ctx, lbs, func(l *clusterv1.LoadBalancer) metav1.Condition { return lbs.publishedCondition(l, current, plan) }); err != nil {
 		return reconcile.Result{}, err
 	}
-	return reconcile.Result{RequeueAfter: at.again(again)}, r.say(ctx, all, at, func(e *clusterv1.ClusterEndpoint) []metav1.Condition {
-		out := []metav1.Condition{judge(e, at, now, plan)}
-		if told != nil && (e.Name == plan.Primary || read(e).Generated) {
-			out = append(out, *told)
+	return reconcile.Result{RequeueAfter: resolved.requeueAfter(requeue)}, r.updateEndpointStatus(ctx, all, resolved, func(e *clusterv1.ClusterEndpoint) []metav1.Condition {
+		out := []metav1.Condition{surfacedCondition(e, resolved, current, plan)}
+		if infraCondition != nil && (e.Name == plan.Primary || endpointInput(e).Generated) {
+			out = append(out, *infraCondition)
 		}
 		return out
 	})
@@ -193,12 +193,12 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 
 // reportClusterNotFound sets the ClusterNotFound reason on the control plane LoadBalancers of a
 // missing Cluster.
-func (r *Reconciler) orphans(ctx context.Context, cluster types.NamespacedName) error {
-	front, err := r.fronts(ctx, cluster, "", rules.HostPort{})
-	if err != nil || front.refused != "" {
+func (r *Reconciler) reportClusterNotFound(ctx context.Context, cluster types.NamespacedName) error {
+	lbs, err := r.listLoadBalancers(ctx, cluster, "", rules.HostPort{})
+	if err != nil || lbs.rejection != "" {
 		return err
 	}
-	return r.sayFronts(ctx, front, func(*clusterv1.LoadBalancer) metav1.Condition {
+	return r.updateLoadBalancerStatus(ctx, lbs, func(*clusterv1.LoadBalancer) metav1.Condition {
 		return metav1.Condition{
 			Status: metav1.ConditionFalse, Reason: clusterv1.ReasonClusterNotFound,
 			Message: fmt.Sprintf("Cluster %s not found in this namespace: create it, or correct spec.clusterName.", cluster.Name),
@@ -207,8 +207,8 @@ func (r *Reconciler) orphans(ctx context.Context, cluster types.NamespacedName) 
 }
 
 // hasConflict reports whether a ClusterEndpoint conflicts with the Cluster's existing endpoint.
-func conflicts(p rules.Plan) bool {
-	return slices.ContainsFunc(p.Problems, func(x rules.Problem) bool { return x.Reason == rules.ReasonEndpointConflict && x.Of == "" })
+func hasConflict(p rules.Plan) bool {
+	return slices.ContainsFunc(p.Problems, func(x rules.Problem) bool { return x.Reason == rules.ReasonEndpointConflict && x.Source == "" })
 }
 
 // generatedFrom returns the source of the planned generated ClusterEndpoint, or "" if none is
@@ -221,7 +221,7 @@ func generatedFrom(p rules.Plan) rules.Source {
 }
 
 // listEndpoints returns a Cluster's ClusterEndpoints sorted by name, except those being deleted.
-func (r *Reconciler) endpoints(ctx context.Context, cluster types.NamespacedName) ([]clusterv1.ClusterEndpoint, error) {
+func (r *Reconciler) listEndpoints(ctx context.Context, cluster types.NamespacedName) ([]clusterv1.ClusterEndpoint, error) {
 	list := &clusterv1.ClusterEndpointList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(cluster.Namespace)); err != nil {
 		return nil, fmt.Errorf("listing the ClusterEndpoints of Cluster %s: %w", cluster, err)
@@ -233,44 +233,44 @@ func (r *Reconciler) endpoints(ctx context.Context, cluster types.NamespacedName
 	return out, nil
 }
 
-func read(e *clusterv1.ClusterEndpoint) rules.ClusterEndpoint {
+func endpointInput(e *clusterv1.ClusterEndpoint) rules.ClusterEndpoint {
 	from, generated := e.Annotations[clusterv1.GeneratedFromAnnotation]
 	return rules.ClusterEndpoint{
 		Name: e.Name, HostPort: rules.HostPort{Host: e.Spec.Host, Port: e.Spec.Port}, Primary: e.Spec.Primary,
-		Generated: generated, Source: rules.Source(from), Surfaced: surfaced(e),
+		Generated: generated, Source: rules.Source(from), Published: isSurfaced(e),
 	}
 }
 
 // isSurfaced reports whether the current generation of e has been applied to its Cluster.
-func surfaced(e *clusterv1.ClusterEndpoint) bool {
+func isSurfaced(e *clusterv1.ClusterEndpoint) bool {
 	c := meta.FindStatusCondition(e.Status.Conditions, clusterv1.ConditionSurfaced)
 	return c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration == e.Generation
 }
 
 // surfacedCondition returns the Surfaced condition of e, given the Cluster's current endpoint.
-func judge(e *clusterv1.ClusterEndpoint, at services, now rules.HostPort, p rules.Plan) metav1.Condition {
-	of := at.read(e)
+func surfacedCondition(e *clusterv1.ClusterEndpoint, resolved serviceEndpoints, current rules.HostPort, p rules.Plan) metav1.Condition {
+	input := resolved.endpointInput(e)
 	out := metav1.Condition{Type: clusterv1.ConditionSurfaced, Status: metav1.ConditionFalse}
 	legacy := slices.IndexFunc(p.Problems, func(x rules.Problem) bool { return x.Reason == rules.ReasonLegacyEndpoint })
-	mine := slices.DeleteFunc(slices.Clone(p.Problems), func(x rules.Problem) bool {
-		return x.Of != "" || x.Reason != rules.ReasonEndpointConflict && x.Reason != rules.ReasonNoPrimary && x.Reason != rules.ReasonEndpointIncomplete
+	relevant := slices.DeleteFunc(slices.Clone(p.Problems), func(x rules.Problem) bool {
+		return x.Source != "" || x.Reason != rules.ReasonEndpointConflict && x.Reason != rules.ReasonNoPrimary && x.Reason != rules.ReasonEndpointIncomplete
 	})
 	switch {
-	case of.Same(now) && of.Generated && legacy >= 0:
+	case input.Equivalent(current) && input.Generated && legacy >= 0:
 		out.Status, out.Reason, out.Message = metav1.ConditionTrue, clusterv1.ReasonLegacyEndpoint, diag.Sentence(p.Problems[legacy].Message)
-	case of.Same(now) && of.Lacks == nil:
-		out.Status, out.Reason, out.Message = metav1.ConditionTrue, clusterv1.ReasonSurfaced, at[e.Name].note
-	case !of.Generated && p.Primary != "" && p.Primary != e.Name:
+	case input.Equivalent(current) && input.ServiceProblem == nil:
+		out.Status, out.Reason, out.Message = metav1.ConditionTrue, clusterv1.ReasonSurfaced, resolved[e.Name].note
+	case !input.Generated && p.Primary != "" && p.Primary != e.Name:
 		out.Reason, out.Message = clusterv1.ReasonNotPrimary, fmt.Sprintf("The Cluster uses the primary ClusterEndpoint %s instead.", p.Primary)
-	case len(mine) > 0:
-		out.Reason, out.Message = mine[0].Reason, diag.Sentence(mine[0].Message)
-	case of.Lacks != nil && p.Primary == e.Name:
-		out.Reason, out.Message = of.Lacks.Reason, diag.Sentence(of.Lacks.Message)
-		if now.Whole() {
-			out.Message += fmt.Sprintf(" The Cluster keeps %s as its endpoint.", now)
+	case len(relevant) > 0:
+		out.Reason, out.Message = relevant[0].Reason, diag.Sentence(relevant[0].Message)
+	case input.ServiceProblem != nil && p.Primary == e.Name:
+		out.Reason, out.Message = input.ServiceProblem.Reason, diag.Sentence(input.ServiceProblem.Message)
+		if current.IsComplete() {
+			out.Message += fmt.Sprintf(" The Cluster keeps %s as its endpoint.", current)
 		}
-	case p.Waits != "":
-		out.Reason, out.Message = clusterv1.ReasonPending, diag.Sentence(p.Waits)
+	case p.WaitReason != "":
+		out.Reason, out.Message = clusterv1.ReasonPending, diag.Sentence(p.WaitReason)
 	default:
 		out.Reason, out.Message = clusterv1.ReasonPending, "Waiting for the Cluster's control plane endpoint to be set."
 	}
@@ -279,21 +279,21 @@ func judge(e *clusterv1.ClusterEndpoint, at services, now rules.HostPort, p rule
 
 // updateEndpointStatus writes the resolved Service address and the conditions of each
 // ClusterEndpoint. It removes conditions that no longer apply.
-func (r *Reconciler) say(ctx context.Context, all []clusterv1.ClusterEndpoint, at services, of func(*clusterv1.ClusterEndpoint) []metav1.Condition) error {
+func (r *Reconciler) updateEndpointStatus(ctx context.Context, all []clusterv1.ClusterEndpoint, at serviceEndpoints, conditionsFor func(*clusterv1.ClusterEndpoint) []metav1.Condition) error {
 	for i := range all {
 		e := &all[i]
-		said, next := of(e), e.DeepCopy()
+		cond, next := conditionsFor(e), e.DeepCopy()
 		next.Status.Host, next.Status.Port = at[e.Name].Host, at[e.Name].Port
 		for _, kind := range []string{clusterv1.ConditionSurfaced, clusterv1.ConditionInfraClusterSynced} {
-			at := slices.IndexFunc(said, func(c metav1.Condition) bool { return c.Type == kind })
+			at := slices.IndexFunc(cond, func(c metav1.Condition) bool { return c.Type == kind })
 			if at < 0 {
 				meta.RemoveStatusCondition(&next.Status.Conditions, kind)
 				continue
 			}
-			said[at].ObservedGeneration = e.Generation
-			meta.SetStatusCondition(&next.Status.Conditions, said[at])
+			cond[at].ObservedGeneration = e.Generation
+			meta.SetStatusCondition(&next.Status.Conditions, cond[at])
 		}
-		if _, err := kube.PatchStatusAsRead(ctx, r.Client, e, next); err != nil {
+		if _, err := kube.PatchStatusWithLock(ctx, r.Client, e, next); err != nil {
 			return fmt.Errorf("ClusterEndpoint %s/%s: %w", e.Namespace, e.Name, err)
 		}
 	}

@@ -28,7 +28,7 @@ import (
 var key = types.NamespacedName{Namespace: "ns", Name: "my-cluster"}
 
 // newTestReconciler returns a Reconciler and its fake client, which knows the Cluster API kinds.
-func stage(t *testing.T, f interceptor.Funcs, objects ...client.Object) (*Reconciler, client.Client) {
+func newTestReconciler(t *testing.T, f interceptor.Funcs, objects ...client.Object) (*Reconciler, client.Client) {
 	t.Helper()
 	scheme, kinds := runtime.NewScheme(), meta.NewDefaultRESTMapper([]schema.GroupVersion{
 		{Group: infrastructure, Version: "v1beta1"}, {Group: controlPlane, Version: "v1beta2"},
@@ -44,14 +44,14 @@ func stage(t *testing.T, f interceptor.Funcs, objects ...client.Object) (*Reconc
 		scheme.AddKnownTypeWithName(group.WithKind(kind+"List"), &unstructured.UnstructuredList{})
 		kinds.Add(group.WithKind(kind), meta.RESTScopeNamespace)
 	}
-	for _, gvk := range others() {
+	for _, gvk := range providerKinds() {
 		scheme.AddKnownTypeWithName(gvk, &unstructured.Unstructured{})
 		kinds.Add(gvk, meta.RESTScopeNamespace)
 	}
 	hub := fake.NewClientBuilder().WithScheme(scheme).WithStatusSubresource(&clusterv1.ClusterEndpoint{}, &clusterv1.LoadBalancer{}).
 		WithIndex(&v1alpha1.Tenant{}, kube.TenantByNamespace, func(o client.Object) []string { return []string{o.(*v1alpha1.Tenant).NamespaceName()} }).
 		WithObjects(objects...).WithInterceptorFuncs(f).Build()
-	return New(Options{Logger: slog.New(slog.DiscardHandler), Client: hub, Reader: hub, Kinds: kinds}), hub
+	return New(Options{Logger: slog.New(slog.DiscardHandler), Client: hub, Reader: hub, Mapper: kinds}), hub
 }
 
 func clusterWith(host string, port int64, change ...func(*unstructured.Unstructured)) *unstructured.Unstructured {
@@ -87,7 +87,7 @@ func machineOf(cluster string) *unstructured.Unstructured {
 	return m
 }
 
-func TestWhatIsInUseStays(t *testing.T) {
+func TestEndpointInUseIsNotReplaced(t *testing.T) {
 	secret := func(name string) client.Object {
 		return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: key.Namespace, Name: name}}
 	}
@@ -126,7 +126,7 @@ func TestWhatIsInUseStays(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := endpointAt("mine", key.Name, "new.example.com")
-			r, hub := stage(t, c.hub, append(c.others, c.cluster, e)...)
+			r, hub := newTestReconciler(t, c.hub, append(c.others, c.cluster, e)...)
 			result, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: key})
 			if err != nil {
 				t.Fatal(err)
@@ -138,33 +138,33 @@ func TestWhatIsInUseStays(t *testing.T) {
 			if err := hub.Get(t.Context(), key, c.cluster); err != nil {
 				t.Fatal(err)
 			}
-			if got := contract.Endpoint(c.cluster); got.Host != c.host || got.Whole() != (c.reason == clusterv1.ReasonSurfaced || c.reason == clusterv1.ReasonEndpointConflict) {
+			if got := contract.Endpoint(c.cluster); got.Host != c.host || got.IsComplete() != (c.reason == clusterv1.ReasonSurfaced || c.reason == clusterv1.ReasonEndpointConflict) {
 				t.Errorf("unexpected Cluster endpoint %+v", got)
 			}
 			if err := hub.Get(t.Context(), client.ObjectKeyFromObject(e), e); err != nil {
 				t.Fatal(err)
 			}
-			said := meta.FindStatusCondition(e.Status.Conditions, clusterv1.ConditionSurfaced)
-			if said == nil || said.Reason != c.reason || said.ObservedGeneration != 1 || (said.Message == "") != (c.reason == clusterv1.ReasonSurfaced) {
-				t.Errorf("unexpected condition %+v", said)
+			cond := meta.FindStatusCondition(e.Status.Conditions, clusterv1.ConditionSurfaced)
+			if cond == nil || cond.Reason != c.reason || cond.ObservedGeneration != 1 || (cond.Message == "") != (c.reason == clusterv1.ReasonSurfaced) {
+				t.Errorf("unexpected condition %+v", cond)
 			}
 		})
 	}
 }
 
-func TestAChangedClusterIsNotWritten(t *testing.T) {
+func TestConcurrentClusterChangeIsNotOverwritten(t *testing.T) {
 	changed := false
-	r, hub := stage(t, interceptor.Funcs{Patch: func(ctx context.Context, c client.WithWatch, o client.Object, p client.Patch, opts ...client.PatchOption) error {
+	r, hub := newTestReconciler(t, interceptor.Funcs{Patch: func(ctx context.Context, c client.WithWatch, o client.Object, p client.Patch, opts ...client.PatchOption) error {
 		if o.GetObjectKind().GroupVersionKind().Kind == "Cluster" && !changed {
 			changed = true
-			now := clusterWith("", 0)
-			if err := c.Get(ctx, key, now); err != nil {
+			current := clusterWith("", 0)
+			if err := c.Get(ctx, key, current); err != nil {
 				return err
 			}
-			if err := unstructured.SetNestedMap(now.Object, map[string]any{"host": "theirs.example.com", "port": int64(6443)}, "spec", "controlPlaneEndpoint"); err != nil {
+			if err := unstructured.SetNestedMap(current.Object, map[string]any{"host": "theirs.example.com", "port": int64(6443)}, "spec", "controlPlaneEndpoint"); err != nil {
 				return err
 			}
-			if err := c.Update(ctx, now); err != nil {
+			if err := c.Update(ctx, current); err != nil {
 				return err
 			}
 		}
@@ -184,7 +184,7 @@ func TestAChangedClusterIsNotWritten(t *testing.T) {
 
 // A Cluster ends up with at most one generated ClusterEndpoint, despite name conflicts and
 // duplicates.
-func TestOneIsGenerated(t *testing.T) {
+func TestSingleGeneratedEndpoint(t *testing.T) {
 	twice := func(name string) *clusterv1.ClusterEndpoint {
 		e := endpointAt(name, key.Name, "old.example.com")
 		e.Annotations = map[string]string{clusterv1.GeneratedFromAnnotation: "Cluster", clusterv1.GeneratedForAnnotation: "cluster-uid"}
@@ -201,13 +201,13 @@ func TestOneIsGenerated(t *testing.T) {
 		"outdated":                     {[]client.Object{twice("my-cluster")}, "my-cluster=new.example.com"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, hub := stage(t, interceptor.Funcs{}, append(c.objects, clusterWith("new.example.com", 6443))...)
+			r, hub := newTestReconciler(t, interceptor.Funcs{}, append(c.objects, clusterWith("new.example.com", 6443))...)
 			for range 2 {
 				if _, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: key}); err != nil {
 					t.Fatal(err)
 				}
 			}
-			all, err := r.endpoints(t.Context(), key)
+			all, err := r.listEndpoints(t.Context(), key)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -230,7 +230,7 @@ func TestOneIsGenerated(t *testing.T) {
 
 // A cleared endpoint is restored from the generated ClusterEndpoint only if the Cluster's UID
 // matches. A Cluster with a new UID but the same endpoint, as after a restore, adopts the object.
-func TestWhatMirroredAnotherClusterIsNotRestored(t *testing.T) {
+func TestRecreatedClusterIgnoresStaleEndpoint(t *testing.T) {
 	infra := refersTo("infrastructureRef", infrastructure, "Metal3Cluster")
 	pausedNow := func(c *unstructured.Unstructured) {
 		c.SetAnnotations(map[string]string{clusterv1.PausedAnnotation: ""})
@@ -257,7 +257,7 @@ func TestWhatMirroredAnotherClusterIsNotRestored(t *testing.T) {
 			if c.noted != "" {
 				mirror.Annotations[clusterv1.GeneratedForAnnotation] = c.noted
 			}
-			r, hub := stage(t, interceptor.Funcs{}, c.cluster, mirror, metal("old.example.com"))
+			r, hub := newTestReconciler(t, interceptor.Funcs{}, c.cluster, mirror, metal("old.example.com"))
 			for range 2 {
 				if _, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: key}); err != nil {
 					t.Fatal(err)
@@ -274,9 +274,9 @@ func TestWhatMirroredAnotherClusterIsNotRestored(t *testing.T) {
 			if err := hub.Get(t.Context(), key, e); client.IgnoreNotFound(err) != nil {
 				t.Fatal(err)
 			} else if err == nil {
-				said := meta.FindStatusCondition(e.Status.Conditions, clusterv1.ConditionSurfaced)
+				cond := meta.FindStatusCondition(e.Status.Conditions, clusterv1.ConditionSurfaced)
 				got = strings.Join([]string{
-					e.Spec.Host, e.Annotations[clusterv1.GeneratedForAnnotation], e.Annotations[clusterv1.GeneratedFromAnnotation], string(e.OwnerReferences[0].UID), said.Reason,
+					e.Spec.Host, e.Annotations[clusterv1.GeneratedForAnnotation], e.Annotations[clusterv1.GeneratedFromAnnotation], string(e.OwnerReferences[0].UID), cond.Reason,
 				}, " ")
 				if len(e.OwnerReferences) != 1 {
 					t.Errorf("got owners %+v, want exactly one", e.OwnerReferences)
@@ -289,7 +289,7 @@ func TestWhatMirroredAnotherClusterIsNotRestored(t *testing.T) {
 	}
 }
 
-func TestNothingIsWrittenAtRest(t *testing.T) {
+func TestNoWritesInSteadyState(t *testing.T) {
 	writes := 0
 	count := interceptor.Funcs{
 		Patch: func(ctx context.Context, c client.WithWatch, o client.Object, p client.Patch, opts ...client.PatchOption) error {
@@ -309,7 +309,7 @@ func TestNothingIsWrittenAtRest(t *testing.T) {
 			return c.Delete(ctx, o, opts...)
 		},
 	}
-	r, _ := stage(t, count, clusterWith("old.example.com", 6443), endpointAt("a", key.Name, "a.example.com"), endpointAt("b", key.Name, "b.example.com"))
+	r, _ := newTestReconciler(t, count, clusterWith("old.example.com", 6443), endpointAt("a", key.Name, "a.example.com"), endpointAt("b", key.Name, "b.example.com"))
 	for i := range 3 {
 		if _, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: key}); err != nil {
 			t.Fatal(err)

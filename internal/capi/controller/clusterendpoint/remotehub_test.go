@@ -12,51 +12,51 @@ import (
 )
 
 // fakeHub is a RemoteHub that returns a fixed result and counts calls.
-type hubSays struct {
-	why   string
-	asked int
+type fakeHub struct {
+	reason string
+	calls  int
 }
 
-func (h *hubSays) Unsure(context.Context, *clusterv1.LoadBalancer) string {
-	h.asked++
-	return h.why
+func (h *fakeHub) VerifyStatus(context.Context, *clusterv1.LoadBalancer) string {
+	h.calls++
+	return h.reason
 }
 
 // A new endpoint is only published after the remote hub confirms it. Restoring a Cluster's previous
 // endpoint does not need the hub.
-func TestAnotherClustersHubIsAsked(t *testing.T) {
-	r, here := stage(t, interceptor.Funcs{}, clusterWith("", 0, names), balancer(frontName, served))
-	says := &hubSays{why: "the hub is unreachable"}
-	r.Elsewhere = says
-	if again := rest(t, r).RequeueAfter; again != askAgain {
-		t.Errorf("RequeueAfter = %s, want the hub retry interval", again)
+func TestRemoteHubConfirmsNewEndpoint(t *testing.T) {
+	r, cl := newTestReconciler(t, interceptor.Funcs{}, clusterWith("", 0, withLBName), newLoadBalancer(lbName, programmed))
+	hub := &fakeHub{reason: "the hub is unreachable"}
+	r.RemoteHub = hub
+	if requeue := settle(t, r).RequeueAfter; requeue != hubRetryInterval {
+		t.Errorf("RequeueAfter = %s, want the hub retry interval", requeue)
 	}
-	if got := shows(t, here)[0]; got != "Cluster -" {
+	if got := summarize(t, cl)[0]; got != "Cluster -" {
 		t.Error(got)
 	}
 	l := &clusterv1.LoadBalancer{}
-	if err := here.Get(t.Context(), client.ObjectKey{Namespace: key.Namespace, Name: frontName}, l); err != nil {
+	if err := cl.Get(t.Context(), client.ObjectKey{Namespace: key.Namespace, Name: lbName}, l); err != nil {
 		t.Fatal(err)
 	}
 	if c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished); c == nil || c.Reason != clusterv1.ReasonPending || !strings.Contains(c.Message, "the hub is unreachable") {
 		t.Errorf("%+v", c)
 	}
-	says.why = ""
-	rest(t, r)
-	if got := shows(t, here)[0]; got != "Cluster 192.0.2.7:6443" {
+	hub.reason = ""
+	settle(t, r)
+	if got := summarize(t, cl)[0]; got != "Cluster 192.0.2.7:6443" {
 		t.Error(got)
 	}
-	says.why, says.asked = "the hub was replaced", 0
+	hub.reason, hub.calls = "the hub was replaced", 0
 	c := clusterWith("", 0)
-	if err := here.Get(t.Context(), key, c); err != nil {
+	if err := cl.Get(t.Context(), key, c); err != nil {
 		t.Fatal(err)
 	}
 	delete(c.Object["spec"].(map[string]any), "controlPlaneEndpoint")
-	if err := here.Update(t.Context(), c); err != nil {
+	if err := cl.Update(t.Context(), c); err != nil {
 		t.Fatal(err)
 	}
-	rest(t, r)
-	if got := shows(t, here)[0]; got != "Cluster 192.0.2.7:6443" || says.asked > 0 {
-		t.Errorf("got %s after %d hub queries, want the restored endpoint and no queries", got, says.asked)
+	settle(t, r)
+	if got := summarize(t, cl)[0]; got != "Cluster 192.0.2.7:6443" || hub.calls > 0 {
+		t.Errorf("got %s after %d hub queries, want the restored endpoint and no queries", got, hub.calls)
 	}
 }

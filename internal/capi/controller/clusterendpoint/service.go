@@ -22,87 +22,87 @@ import (
 // polled after a quarter of the problem's age, within the retry bounds. Other Services are polled
 // every serviceResyncInterval.
 const (
-	soonest     = 5 * time.Second
-	latest      = 30 * time.Second
-	followAgain = 2 * time.Minute
+	minServiceRetry       = 5 * time.Second
+	maxServiceRetry       = 30 * time.Second
+	serviceResyncInterval = 2 * time.Minute
 )
 
 // serviceEndpoint is the result of resolving a ClusterEndpoint's spec.serviceRef.
-type reached struct {
+type serviceEndpoint struct {
 	rules.HostPort
 	// note describes the address in the condition message.
 	note string
 	// problem explains why the Service has no usable address, or is nil.
-	lacks *rules.Problem
+	problem *rules.Problem
 	// since is when problem last changed.
 	since time.Time
 }
 
 // serviceEndpoints maps ClusterEndpoint names to their resolved Services.
-type services map[string]reached
+type serviceEndpoints map[string]serviceEndpoint
 
 // resolveServices resolves the Service references of a Cluster's ClusterEndpoints, bypassing the
 // cache.
-func (r *Reconciler) services(ctx context.Context, cluster types.NamespacedName, all []clusterv1.ClusterEndpoint, has rules.HostPort) (services, error) {
-	out := services{}
+func (r *Reconciler) resolveServices(ctx context.Context, cluster types.NamespacedName, all []clusterv1.ClusterEndpoint, currentEndpoint rules.HostPort) (serviceEndpoints, error) {
+	out := serviceEndpoints{}
 	for i := range all {
 		e := &all[i]
 		ref := e.Spec.ServiceRef
-		if ref == nil || read(e).Generated {
+		if ref == nil || endpointInput(e).Generated {
 			continue
 		}
-		s, at := &corev1.Service{}, reached{}
+		s, resolved := &corev1.Service{}, serviceEndpoint{}
 		switch err := r.Reader.Get(ctx, types.NamespacedName{Namespace: e.Namespace, Name: ref.Name}, s); {
 		case apierrors.IsForbidden(err):
-			at.lacks = &rules.Problem{Reason: clusterv1.ReasonForbidden, Message: fmt.Sprintf("%s lacks permission to read Service %s: apply %s", r.Who.Name, ref.Name, r.Who.Rights)}
+			resolved.problem = &rules.Problem{Reason: clusterv1.ReasonForbidden, Message: fmt.Sprintf("%s lacks permission to read Service %s: apply %s", r.Component.Name, ref.Name, r.Component.RBACDir)}
 		case apierrors.IsNotFound(err):
-			at.lacks = &rules.Problem{Reason: clusterv1.ReasonServiceNotFound, Message: fmt.Sprintf("Service %s not found in this namespace: create it, or correct spec.serviceRef", ref.Name)}
+			resolved.problem = &rules.Problem{Reason: clusterv1.ReasonServiceNotFound, Message: fmt.Sprintf("Service %s not found in this namespace: create it, or correct spec.serviceRef", ref.Name)}
 		case err != nil:
 			return nil, fmt.Errorf("reading Service %s/%s of ClusterEndpoint %s: %w", e.Namespace, ref.Name, e.Name, err)
 		default:
-			at = whereIs(s, ref, has)
+			resolved = resolveService(s, ref, currentEndpoint)
 		}
-		out[e.Name] = at
+		out[e.Name] = resolved
 	}
-	r.since(cluster, out)
+	r.recordResolved(cluster, out)
 	return out, nil
 }
 
 // recordResolved stores the results for the next reconcile. Entries whose problem is unchanged keep
 // their previous timestamp.
-func (r *Reconciler) since(cluster types.NamespacedName, all services) {
+func (r *Reconciler) recordResolved(cluster types.NamespacedName, all serviceEndpoints) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	before := r.reached[cluster]
-	for name, at := range all {
+	before := r.lastResolved[cluster]
+	for name, resolved := range all {
 		was, ok := before[name]
-		if at.since = time.Now(); ok && reflect.DeepEqual(was.lacks, at.lacks) {
-			at.since = was.since
+		if resolved.since = time.Now(); ok && reflect.DeepEqual(was.problem, resolved.problem) {
+			resolved.since = was.since
 		}
-		all[name] = at
+		all[name] = resolved
 	}
-	if delete(r.reached, cluster); len(all) > 0 {
-		r.reached[cluster] = all
+	if delete(r.lastResolved, cluster); len(all) > 0 {
+		r.lastResolved[cluster] = all
 	}
 }
 
 // endpointInput converts e for the endpoint rules, using the address of its Service if it refers to
 // one.
-func (s services) read(e *clusterv1.ClusterEndpoint) rules.ClusterEndpoint {
-	out := read(e)
+func (s serviceEndpoints) endpointInput(e *clusterv1.ClusterEndpoint) rules.ClusterEndpoint {
+	out := endpointInput(e)
 	if at, ok := s[e.Name]; ok {
-		out.HostPort, out.Lacks = at.HostPort, at.lacks
+		out.HostPort, out.ServiceProblem = at.HostPort, at.problem
 	}
 	return out
 }
 
 // requeueAfter returns the shorter of d and the delay until the next Service poll. Zero means no
 // requeue.
-func (s services) again(d time.Duration) time.Duration {
+func (s serviceEndpoints) requeueAfter(d time.Duration) time.Duration {
 	for _, at := range s {
-		next := followAgain
-		if at.lacks != nil {
-			next = min(max(time.Since(at.since)/4, soonest), latest)
+		next := serviceResyncInterval
+		if at.problem != nil {
+			next = min(max(time.Since(at.since)/4, minServiceRetry), maxServiceRetry)
 		}
 		if d == 0 || next < d {
 			d = next
@@ -114,17 +114,17 @@ func (s services) again(d time.Duration) time.Duration {
 // resolveService returns a Service's host and port. It prefers the Cluster's current endpoint, so
 // that reordered addresses change nothing, and otherwise takes the first host. A hostname comes
 // before its IP address, because kubeconfigs that use it survive an address change.
-func whereIs(s *corev1.Service, ref *clusterv1.ServiceReference, has rules.HostPort) reached {
-	hosts, lacks := hostsOf(s)
-	if lacks != nil && lacks.Reason != clusterv1.ReasonServicePending {
-		return reached{lacks: lacks}
+func resolveService(s *corev1.Service, ref *clusterv1.ServiceReference, currentEndpoint rules.HostPort) serviceEndpoint {
+	hosts, problem := hostsOf(s)
+	if problem != nil && problem.Reason != clusterv1.ReasonServicePending {
+		return serviceEndpoint{problem: problem}
 	}
 	port, wrong := portOf(s, ref.Port)
-	if lacks = cmp.Or(wrong, lacks); lacks != nil {
-		return reached{lacks: lacks}
+	if problem = cmp.Or(wrong, problem); problem != nil {
+		return serviceEndpoint{problem: problem}
 	}
-	at := slices.IndexFunc(hosts, func(h string) bool { return has.Same(rules.HostPort{Host: h, Port: port}) })
-	out := reached{HostPort: rules.HostPort{Host: hosts[max(at, 0)], Port: port}}
+	at := slices.IndexFunc(hosts, func(h string) bool { return currentEndpoint.Equivalent(rules.HostPort{Host: h, Port: port}) })
+	out := serviceEndpoint{HostPort: rules.HostPort{Host: hosts[max(at, 0)], Port: port}}
 	if out.note = fmt.Sprintf("%s is the load balancer address of Service %s.", out.HostPort, s.Name); s.Spec.Type != corev1.ServiceTypeLoadBalancer {
 		out.note = fmt.Sprintf("%s is the cluster IP of Service %s and is not reachable from outside this cluster.", out.HostPort, s.Name)
 	}
@@ -132,11 +132,11 @@ func whereIs(s *corev1.Service, ref *clusterv1.ServiceReference, has rules.HostP
 }
 
 // hostsOf returns a Service's hostnames and IP addresses, or the reason why it has none.
-func hostsOf(s *corev1.Service) (out []string, lacks *rules.Problem) {
+func hostsOf(s *corev1.Service) (out []string, problem *rules.Problem) {
 	no := func(reason, format string, args ...any) *rules.Problem {
 		return &rules.Problem{Reason: reason, Message: fmt.Sprintf("Service %s ", s.Name) + fmt.Sprintf(format, args...)}
 	}
-	const whole = "use a Service of type LoadBalancer, or replace spec.serviceRef with spec.host and spec.port"
+	const fix = "use a Service of type LoadBalancer, or replace spec.serviceRef with spec.host and spec.port"
 	switch {
 	case s.DeletionTimestamp != nil:
 		return nil, no(clusterv1.ReasonServiceNotFound, "is being deleted: recreate it, or change spec.serviceRef")
@@ -145,19 +145,19 @@ func hostsOf(s *corev1.Service) (out []string, lacks *rules.Problem) {
 			out = append(out, slices.DeleteFunc([]string{i.Hostname, i.IP}, func(h string) bool { return h == "" })...)
 		}
 		if len(out) == 0 {
-			who := "the cluster's load balancer controller"
+			provider := "the cluster's load balancer controller"
 			if c := s.Spec.LoadBalancerClass; c != nil {
-				who = "the controller for loadBalancerClass " + *c
+				provider = "the controller for loadBalancerClass " + *c
 			}
-			lacks = no(clusterv1.ReasonServicePending, "has no address in status.loadBalancer.ingress yet: wait for %s, or check the Service's events", who)
+			problem = no(clusterv1.ReasonServicePending, "has no address in status.loadBalancer.ingress yet: wait for %s, or check the Service's events", provider)
 		}
-		return out, lacks
+		return out, problem
 	case s.Spec.Type == corev1.ServiceTypeNodePort:
-		return nil, no(clusterv1.ReasonServiceNotSupported, "is of type NodePort and has no single external address: %s", whole)
+		return nil, no(clusterv1.ReasonServiceNotSupported, "is of type NodePort and has no single external address: %s", fix)
 	case s.Spec.Type == corev1.ServiceTypeExternalName:
 		return nil, no(clusterv1.ReasonServiceNotSupported, "is an ExternalName alias for %s: set that as spec.host, set spec.port, and remove spec.serviceRef", s.Spec.ExternalName)
 	case s.Spec.ClusterIP == corev1.ClusterIPNone:
-		return nil, no(clusterv1.ReasonServiceNotSupported, "is headless and has no cluster IP: %s", whole)
+		return nil, no(clusterv1.ReasonServiceNotSupported, "is headless and has no cluster IP: %s", fix)
 	case s.Spec.ClusterIP == "":
 		return nil, no(clusterv1.ReasonServicePending, "has no cluster IP yet: wait for the API server to allocate one")
 	case len(s.Spec.ClusterIPs) == 0:
@@ -167,31 +167,31 @@ func hostsOf(s *corev1.Service) (out []string, lacks *rules.Problem) {
 }
 
 // maxListedPorts limits the number of Service ports in a message.
-const listed = 8
+const maxListedPorts = 8
 
 // portOf returns the number of the requested TCP port. If none is requested, the Service must have
 // exactly one.
-func portOf(s *corev1.Service, meant *intstr.IntOrString) (int32, *rules.Problem) {
+func portOf(s *corev1.Service, requested *intstr.IntOrString) (int32, *rules.Problem) {
 	tcp := slices.DeleteFunc(slices.Clone(s.Spec.Ports), func(p corev1.ServicePort) bool {
 		return p.Protocol != corev1.ProtocolTCP && p.Protocol != ""
 	})
-	var has []string
+	var available []string
 	for _, p := range tcp {
-		if meant != nil && (meant.Type == intstr.String && p.Name == meant.StrVal || meant.Type == intstr.Int && p.Port == meant.IntVal) {
+		if requested != nil && (requested.Type == intstr.String && p.Name == requested.StrVal || requested.Type == intstr.Int && p.Port == requested.IntVal) {
 			return p.Port, nil
 		}
-		has = append(has, strings.TrimSpace(p.Name+" "+strconv.Itoa(int(p.Port))))
+		available = append(available, strings.TrimSpace(p.Name+" "+strconv.Itoa(int(p.Port))))
 	}
-	if len(has) > listed {
-		has = append(has[:listed], "…")
+	if len(available) > maxListedPorts {
+		available = append(available[:maxListedPorts], "…")
 	}
-	switch all := strings.Join(has, ", "); {
+	switch all := strings.Join(available, ", "); {
 	case len(tcp) == 0:
 		return 0, &rules.Problem{Reason: clusterv1.ReasonServicePortNotFound, Message: fmt.Sprintf("Service %s has no TCP port: add one, or refer to another Service in spec.serviceRef", s.Name)}
-	case meant != nil && meant.Type == intstr.String:
-		return 0, &rules.Problem{Reason: clusterv1.ReasonServicePortNotFound, Message: fmt.Sprintf("Service %s has no TCP port named %q: set spec.serviceRef.port to a port name, or to a number without quotes (available: %s)", s.Name, meant.StrVal, all)}
-	case meant != nil:
-		return 0, &rules.Problem{Reason: clusterv1.ReasonServicePortNotFound, Message: fmt.Sprintf("Service %s has no TCP port %d: correct spec.serviceRef.port (available: %s)", s.Name, meant.IntVal, all)}
+	case requested != nil && requested.Type == intstr.String:
+		return 0, &rules.Problem{Reason: clusterv1.ReasonServicePortNotFound, Message: fmt.Sprintf("Service %s has no TCP port named %q: set spec.serviceRef.port to a port name, or to a number without quotes (available: %s)", s.Name, requested.StrVal, all)}
+	case requested != nil:
+		return 0, &rules.Problem{Reason: clusterv1.ReasonServicePortNotFound, Message: fmt.Sprintf("Service %s has no TCP port %d: correct spec.serviceRef.port (available: %s)", s.Name, requested.IntVal, all)}
 	case len(tcp) > 1:
 		return 0, &rules.Problem{Reason: clusterv1.ReasonServicePortNotFound, Message: fmt.Sprintf("Service %s has several TCP ports: select one in spec.serviceRef.port (available: %s)", s.Name, all)}
 	}

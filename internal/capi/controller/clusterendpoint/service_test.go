@@ -48,7 +48,7 @@ func byService(port *intstr.IntOrString) *clusterv1.ClusterEndpoint {
 	return e
 }
 
-func TestWhereAServiceIsReached(t *testing.T) {
+func TestResolveService(t *testing.T) {
 	const balanced, inside = corev1.ServiceTypeLoadBalancer, corev1.ServiceTypeClusterIP
 	with := func(s *corev1.Service, change func(*corev1.Service)) *corev1.Service { change(s); return s }
 	named, numbered := intstr.FromString("p443"), intstr.FromInt32(6443)
@@ -62,8 +62,8 @@ func TestWhereAServiceIsReached(t *testing.T) {
 		port    *intstr.IntOrString
 		has     string
 		// want is the expected endpoint, or the reason of the expected problem.
-		want string
-		says []string
+		want     string
+		wantText []string
 	}{
 		"hostname only":                  {ingress(service(balanced, 6443), "lb.example.com"), nil, "", "lb.example.com:6443", []string{"the load balancer address of Service api"}},
 		"IPv4 address":                   {ingress(service(balanced, 6443), "=192.0.2.7"), nil, "", "192.0.2.7:6443", nil},
@@ -96,27 +96,27 @@ func TestWhereAServiceIsReached(t *testing.T) {
 		"only UDP":                       {with(ingress(service(balanced, 443), "=192.0.2.7"), func(s *corev1.Service) { s.Spec.Ports[0].Protocol = corev1.ProtocolUDP }), nil, "", clusterv1.ReasonServicePortNotFound, []string{"no TCP port"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var has rules.HostPort
+			var currentEndpoint rules.HostPort
 			if c.has != "" {
 				var err error
-				if has, err = rules.Parse(c.has); err != nil {
+				if currentEndpoint, err = rules.Parse(c.has); err != nil {
 					t.Fatal(err)
 				}
 			}
-			got := whereIs(c.service, byService(c.port).Spec.ServiceRef, has)
+			got := resolveService(c.service, byService(c.port).Spec.ServiceRef, currentEndpoint)
 			is, message := got.String(), got.note
-			if got.lacks != nil {
-				is, message = got.lacks.Reason, got.lacks.Message
-				if !strings.Contains(message, ": ") || len(message) > 400 || !got.Empty() {
+			if got.problem != nil {
+				is, message = got.problem.Reason, got.problem.Message
+				if !strings.Contains(message, ": ") || len(message) > 400 || !got.IsEmpty() {
 					t.Errorf("got message %q and endpoint %s, want a short message with a fix and no endpoint", message, got)
 				}
 			}
 			if is != c.want {
 				t.Errorf("got %s, want %s: %s", is, c.want, message)
 			}
-			for _, says := range c.says {
-				if !strings.Contains(message, says) {
-					t.Errorf("message %q does not contain %q", message, says)
+			for _, wantText := range c.wantText {
+				if !strings.Contains(message, wantText) {
+					t.Errorf("message %q does not contain %q", message, wantText)
 				}
 			}
 		})
@@ -125,10 +125,10 @@ func TestWhereAServiceIsReached(t *testing.T) {
 
 // endpointStatus returns the Surfaced condition and the resolved address of the test
 // ClusterEndpoint.
-func said(t *testing.T, here client.Client) (metav1.Condition, string) {
+func endpointStatus(t *testing.T, cl client.Client) (metav1.Condition, string) {
 	t.Helper()
 	e := &clusterv1.ClusterEndpoint{}
-	if err := here.Get(t.Context(), client.ObjectKey{Namespace: key.Namespace, Name: "mine"}, e); err != nil {
+	if err := cl.Get(t.Context(), client.ObjectKey{Namespace: key.Namespace, Name: "mine"}, e); err != nil {
 		t.Fatal(err)
 	}
 	c := meta.FindStatusCondition(e.Status.Conditions, clusterv1.ConditionSurfaced)
@@ -140,39 +140,39 @@ func said(t *testing.T, here client.Client) (metav1.Condition, string) {
 
 // The status reflects every change to the Service, but the Cluster keeps an endpoint that is in
 // use.
-func TestAServiceIsFollowed(t *testing.T) {
-	may := true
-	s, front := service(corev1.ServiceTypeLoadBalancer, 6443), balancer(frontName, served)
-	r, here := stage(t, interceptor.Funcs{Get: func(ctx context.Context, c client.WithWatch, k client.ObjectKey, o client.Object, opts ...client.GetOption) error {
-		if _, ok := o.(*corev1.Service); ok && !may {
+func TestEndpointTracksService(t *testing.T) {
+	allowed := true
+	s, front := service(corev1.ServiceTypeLoadBalancer, 6443), newLoadBalancer(lbName, programmed)
+	r, cl := newTestReconciler(t, interceptor.Funcs{Get: func(ctx context.Context, c client.WithWatch, k client.ObjectKey, o client.Object, opts ...client.GetOption) error {
+		if _, ok := o.(*corev1.Service); ok && !allowed {
 			return apierrors.NewForbidden(schema.GroupResource{Resource: "services"}, k.Name, errors.New("no"))
 		}
 		return c.Get(ctx, k, o, opts...)
-	}}, clusterWith("", 0, names), byService(nil), front)
-	step := func(what, cluster, surfaced, at string, says ...string) {
+	}}, clusterWith("", 0, withLBName), byService(nil), front)
+	step := func(name, cluster, surfaced, at string, wantText ...string) {
 		t.Helper()
-		again := rest(t, r).RequeueAfter
-		c, reached := said(t, here)
-		if got := shows(t, here)[0]; got != "Cluster "+cluster || string(c.Status)+"/"+c.Reason != surfaced || reached != at {
-			t.Errorf("%s: got %s, condition %s/%s %q, resolved address %s", what, got, c.Status, c.Reason, c.Message, reached)
+		requeue := settle(t, r).RequeueAfter
+		c, reached := endpointStatus(t, cl)
+		if got := summarize(t, cl)[0]; got != "Cluster "+cluster || string(c.Status)+"/"+c.Reason != surfaced || reached != at {
+			t.Errorf("%s: got %s, condition %s/%s %q, resolved address %s", name, got, c.Status, c.Reason, c.Message, reached)
 		}
-		for _, text := range says {
+		for _, text := range wantText {
 			if !strings.Contains(c.Message, text) {
-				t.Errorf("%s: message %q does not contain %q", what, c.Message, text)
+				t.Errorf("%s: message %q does not contain %q", name, c.Message, text)
 			}
 		}
-		if again <= 0 || again > followAgain {
-			t.Errorf("%s: unexpected RequeueAfter %s", what, again)
+		if requeue <= 0 || requeue > serviceResyncInterval {
+			t.Errorf("%s: unexpected RequeueAfter %s", name, requeue)
 		}
 	}
 	moves := func(hosts ...string) {
 		t.Helper()
-		if err := here.Status().Update(t.Context(), ingress(s, hosts...)); err != nil {
+		if err := cl.Status().Update(t.Context(), ingress(s, hosts...)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	step("no Service", "-", "False/ServiceNotFound", ":0", "Service api")
-	if err := here.Create(t.Context(), s); err != nil {
+	if err := cl.Create(t.Context(), s); err != nil {
 		t.Fatal(err)
 	}
 	step("no address", "-", "False/ServicePending", ":0", "Service api")
@@ -180,118 +180,118 @@ func TestAServiceIsFollowed(t *testing.T) {
 	step("address assigned", "192.0.2.20:6443", "True/Surfaced", "192.0.2.20:6443", "Service api")
 	moves("=192.0.2.21")
 	step("address changed before use", "192.0.2.21:6443", "True/Surfaced", "192.0.2.21:6443")
-	if err := here.Create(t.Context(), kubeconfig()); err != nil {
+	if err := cl.Create(t.Context(), kubeconfig()); err != nil {
 		t.Fatal(err)
 	}
 	moves("=192.0.2.22", "=192.0.2.21")
 	step("address added while in use", "192.0.2.21:6443", "True/Surfaced", "192.0.2.21:6443")
 	moves("=192.0.2.22")
 	step("address changed while in use", "192.0.2.21:6443", "False/EndpointConflict", "192.0.2.22:6443", "192.0.2.21:6443", "192.0.2.22:6443")
-	may = false
+	allowed = false
 	step("read forbidden", "192.0.2.21:6443", "False/Forbidden", ":0", "config/rbac/cluster-api", "keeps 192.0.2.21:6443")
-	may = true
-	if err := here.Delete(t.Context(), s); err != nil {
+	allowed = true
+	if err := cl.Delete(t.Context(), s); err != nil {
 		t.Fatal(err)
 	}
 	step("deleted", "192.0.2.21:6443", "False/ServiceNotFound", ":0", "keeps 192.0.2.21:6443")
-	changed(t, here, clusterWith("", 0), key, wipe)
+	update(t, cl, clusterWith("", 0), key, clearEndpoint)
 	step("Service deleted and Cluster endpoint cleared", "192.0.2.21:6443", "False/ServiceNotFound", ":0", "keeps 192.0.2.21:6443")
-	changed(t, here, &clusterv1.ClusterEndpoint{}, client.ObjectKey{Namespace: key.Namespace, Name: "mine"}, func(e *clusterv1.ClusterEndpoint) {
+	update(t, cl, &clusterv1.ClusterEndpoint{}, client.ObjectKey{Namespace: key.Namespace, Name: "mine"}, func(e *clusterv1.ClusterEndpoint) {
 		e.Spec.Host, e.Spec.Port, e.Spec.ServiceRef = "192.0.2.21", 6443, nil
 	})
-	if again := rest(t, r).RequeueAfter; again != 0 {
-		t.Errorf("RequeueAfter = %s without a serviceRef, want 0", again)
+	if requeue := settle(t, r).RequeueAfter; requeue != 0 {
+		t.Errorf("RequeueAfter = %s without a serviceRef, want 0", requeue)
 	}
-	if c, reached := said(t, here); c.Status != metav1.ConditionTrue || reached != ":0" {
+	if c, reached := endpointStatus(t, cl); c.Status != metav1.ConditionTrue || reached != ":0" {
 		t.Errorf("got condition %+v and resolved address %s, want True and none", c, reached)
 	}
 }
 
 // If a user's ClusterEndpoint has the Cluster's name and its Service is missing, the generated
 // ClusterEndpoint gets a different name.
-func TestWhatMirrorsBesideAService(t *testing.T) {
+func TestGeneratedEndpointWithUnresolvedService(t *testing.T) {
 	e := byService(nil)
 	e.Name = key.Name
-	r, here := stage(t, interceptor.Funcs{}, clusterWith("api.example.com", 6443), e)
-	rest(t, r)
-	wantShown(t, here, "Cluster api.example.com:6443", "ClusterEndpoint -", "ClusterEndpoint api.example.com:6443 from Cluster of Cluster")
-	if err := here.Create(t.Context(), ingress(service(corev1.ServiceTypeLoadBalancer, 6443), "API.example.com")); err != nil {
+	r, cl := newTestReconciler(t, interceptor.Funcs{}, clusterWith("api.example.com", 6443), e)
+	settle(t, r)
+	checkSummary(t, cl, "Cluster api.example.com:6443", "ClusterEndpoint -", "ClusterEndpoint api.example.com:6443 from Cluster of Cluster")
+	if err := cl.Create(t.Context(), ingress(service(corev1.ServiceTypeLoadBalancer, 6443), "API.example.com")); err != nil {
 		t.Fatal(err)
 	}
-	rest(t, r)
-	wantShown(t, here, "Cluster api.example.com:6443", "ClusterEndpoint -")
+	settle(t, r)
+	checkSummary(t, cl, "Cluster api.example.com:6443", "ClusterEndpoint -")
 }
 
-func TestWhatMirrorsRefersToNoService(t *testing.T) {
+func TestGeneratedEndpointDropsServiceRef(t *testing.T) {
 	s := ingress(service(corev1.ServiceTypeLoadBalancer, 6443), "=192.0.2.20")
-	r, here := stage(t, interceptor.Funcs{}, clusterWith("api.example.com", 6443), s)
-	rest(t, r)
+	r, cl := newTestReconciler(t, interceptor.Funcs{}, clusterWith("api.example.com", 6443), s)
+	settle(t, r)
 	refer := func(e *clusterv1.ClusterEndpoint) {
 		e.Spec.Host, e.Spec.Port, e.Spec.ServiceRef = "", 0, byService(nil).Spec.ServiceRef
 	}
-	changed(t, here, &clusterv1.ClusterEndpoint{}, key, refer)
-	rest(t, r)
-	wantShown(t, here, "Cluster api.example.com:6443", "ClusterEndpoint api.example.com:6443 from Cluster of Cluster")
+	update(t, cl, &clusterv1.ClusterEndpoint{}, key, refer)
+	settle(t, r)
+	checkSummary(t, cl, "Cluster api.example.com:6443", "ClusterEndpoint api.example.com:6443 from Cluster of Cluster")
 	e := &clusterv1.ClusterEndpoint{}
-	if err := here.Get(t.Context(), key, e); err != nil || e.Spec.ServiceRef != nil || e.Status.Host != "" {
+	if err := cl.Get(t.Context(), key, e); err != nil || e.Spec.ServiceRef != nil || e.Status.Host != "" {
 		t.Errorf("%+v, %+v: %v", e.Spec, e.Status, err)
 	}
-	changed(t, here, &clusterv1.ClusterEndpoint{}, key, refer)
-	changed(t, here, clusterWith("", 0), key, wipe)
-	rest(t, r)
-	wantShown(t, here, "Cluster -")
+	update(t, cl, &clusterv1.ClusterEndpoint{}, key, refer)
+	update(t, cl, clusterWith("", 0), key, clearEndpoint)
+	settle(t, r)
+	checkSummary(t, cl, "Cluster -")
 }
 
 // Polling slows down while a problem persists, and the backoff resets when the problem changes.
-func TestWhenAServiceIsLookedAtAgain(t *testing.T) {
+func TestServicePollBackoff(t *testing.T) {
 	s := service(corev1.ServiceTypeLoadBalancer, 6443)
-	r, here := stage(t, interceptor.Funcs{}, clusterWith("", 0), byService(nil))
-	step := func(what string, lacked, least, most time.Duration) {
+	r, cl := newTestReconciler(t, interceptor.Funcs{}, clusterWith("", 0), byService(nil))
+	step := func(name string, age, least, most time.Duration) {
 		t.Helper()
-		if at, ok := r.reached[key]["mine"]; ok {
-			at.since = at.since.Add(-lacked)
-			r.reached[key]["mine"] = at
+		if at, ok := r.lastResolved[key]["mine"]; ok {
+			at.since = at.since.Add(-age)
+			r.lastResolved[key]["mine"] = at
 		}
-		if again := rest(t, r).RequeueAfter; again < least || again > most {
-			t.Errorf("%s: unexpected RequeueAfter %s", what, again)
+		if requeue := settle(t, r).RequeueAfter; requeue < least || requeue > most {
+			t.Errorf("%s: unexpected RequeueAfter %s", name, requeue)
 		}
 	}
-	step("new problem", 0, soonest, soonest)
+	step("new problem", 0, minServiceRetry, minServiceRetry)
 	step("after a minute", time.Minute, 15*time.Second, 16*time.Second)
-	step("after an hour", time.Hour, latest, latest)
-	if err := here.Create(t.Context(), s); err != nil {
+	step("after an hour", time.Hour, maxServiceRetry, maxServiceRetry)
+	if err := cl.Create(t.Context(), s); err != nil {
 		t.Fatal(err)
 	}
-	step("different problem", 0, soonest, soonest)
-	if err := here.Status().Update(t.Context(), ingress(s, "=192.0.2.20")); err != nil {
+	step("different problem", 0, minServiceRetry, minServiceRetry)
+	if err := cl.Status().Update(t.Context(), ingress(s, "=192.0.2.20")); err != nil {
 		t.Fatal(err)
 	}
-	step("resolved", 0, followAgain, followAgain)
-	if err := here.Delete(t.Context(), clusterWith("", 0)); err != nil {
+	step("resolved", 0, serviceResyncInterval, serviceResyncInterval)
+	if err := cl.Delete(t.Context(), clusterWith("", 0)); err != nil {
 		t.Fatal(err)
 	}
 	step("Cluster deleted", 0, 0, 0)
-	if len(r.reached) > 0 {
-		t.Errorf("state remains after the Cluster was deleted: %+v", r.reached)
+	if len(r.lastResolved) > 0 {
+		t.Errorf("state remains after the Cluster was deleted: %+v", r.lastResolved)
 	}
 }
 
-func TestServicesWake(t *testing.T) {
+func TestMapService(t *testing.T) {
 	elsewhere := byService(nil)
 	elsewhere.Namespace = "other"
 	other := byService(nil)
 	other.Name, other.Spec.Cluster, other.Spec.ServiceRef.Name = "other", "other", "other"
-	r, _ := stage(t, interceptor.Funcs{}, byService(nil), elsewhere, other, endpointAt("host", "third", "api.example.com"))
+	r, _ := newTestReconciler(t, interceptor.Funcs{}, byService(nil), elsewhere, other, endpointAt("host", "third", "api.example.com"))
 	s := service(corev1.ServiceTypeLoadBalancer, 6443)
-	if got := r.OfService(t.Context(), s); len(got) != 1 || got[0] != (reconcile.Request{NamespacedName: key}) {
+	if got := r.MapService(t.Context(), s); len(got) != 1 || got[0] != (reconcile.Request{NamespacedName: key}) {
 		t.Errorf("%+v", got)
 	}
 	annotated := s.DeepCopy()
 	annotated.Annotations = map[string]string{"a": "b"}
-	if Reached.Update(event.UpdateEvent{ObjectOld: s, ObjectNew: annotated}) {
+	if ServiceChanged.Update(event.UpdateEvent{ObjectOld: s, ObjectNew: annotated}) {
 		t.Error("an annotation change triggered a reconcile")
 	}
-	if !Reached.Update(event.UpdateEvent{ObjectOld: s, ObjectNew: ingress(s.DeepCopy(), "=192.0.2.20")}) {
+	if !ServiceChanged.Update(event.UpdateEvent{ObjectOld: s, ObjectNew: ingress(s.DeepCopy(), "=192.0.2.20")}) {
 		t.Error("an address change did not trigger a reconcile")
 	}
 }

@@ -29,16 +29,16 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 			}
 			return nil
 		}, setup.ContentChanged),
-		m.Kind(&clusterv1.LoadBalancer{}, r.OfLoadBalancer, Publication),
+		m.Kind(&clusterv1.LoadBalancer{}, r.MapLoadBalancer, LoadBalancerChanged),
 		// The agent caches all Services, but the manager only caches those that it created for
 		// LoadBalancers. The others are polled.
-		m.Kind(&corev1.Service{}, r.OfService, Reached),
+		m.Kind(&corev1.Service{}, r.MapService, ServiceChanged),
 	}
 	watchClusters := func(cluster client.Object) error { return c.Watch(m.Kind(cluster, nil, setup.ContentChanged)) }
-	if r.Elsewhere != nil { // A management cluster may lack the ClusterEndpoint CRD too.
-		return clusterwatch.WhenServed(m, r.Who, func(cluster client.Object) error {
+	if r.RemoteHub != nil { // A management cluster may lack the ClusterEndpoint CRD too.
+		return clusterwatch.WhenServed(m, r.Component, func(cluster client.Object) error {
 			return errors.Join(setup.Watch(c, sources...), watchClusters(cluster))
-		}, r.Untended, clusterv1.GroupVersion.WithKind("ClusterEndpoint"))
+		}, r.ReportUnavailable, clusterv1.GroupVersion.WithKind("ClusterEndpoint"))
 	}
-	return errors.Join(setup.Watch(c, sources...), clusterwatch.WhenServed(m, r.Who, watchClusters, nil))
+	return errors.Join(setup.Watch(c, sources...), clusterwatch.WhenServed(m, r.Component, watchClusters, nil))
 }

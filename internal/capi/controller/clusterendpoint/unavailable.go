@@ -18,7 +18,7 @@ import (
 // ReportUnavailable sets EndpointPublished to Unknown on control plane LoadBalancers while this
 // controller cannot run, for example without RBAC permissions. A True condition is kept, because
 // the Cluster still has the endpoint. Annotations on control plane objects are not considered.
-func (r *Reconciler) Untended(ctx context.Context, reason, message string) error {
+func (r *Reconciler) ReportUnavailable(ctx context.Context, reason, message string) error {
 	list := &clusterv1.LoadBalancerList{}
 	if err := r.Client.List(ctx, list); err != nil {
 		return fmt.Errorf("listing LoadBalancers: %w", err)
@@ -29,17 +29,17 @@ func (r *Reconciler) Untended(ctx context.Context, reason, message string) error
 	}
 	for i := range list.Items {
 		l := &list.Items[i]
-		said := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished)
+		cond := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished)
 		next := l.DeepCopy()
 		switch {
-		case l.DeletionTimestamp != nil, said != nil && said.Status == metav1.ConditionTrue:
+		case l.DeletionTimestamp != nil, cond != nil && cond.Status == metav1.ConditionTrue:
 			continue
 		case l.Spec.Role == clusterv1.RoleControlPlane && lifecycle.ClusterName(l) != "", l.Spec.Role == "" && named[client.ObjectKeyFromObject(l)]:
 			conditions.Set(&next.Status.Conditions, l.Generation, clusterv1.ConditionEndpointPublished, metav1.ConditionUnknown, reason, message)
 		default:
 			meta.RemoveStatusCondition(&next.Status.Conditions, clusterv1.ConditionEndpointPublished)
 		}
-		if _, err := kube.PatchStatusAsRead(ctx, r.Client, l, next); err != nil && !apierrors.IsConflict(err) {
+		if _, err := kube.PatchStatusWithLock(ctx, r.Client, l, next); err != nil && !apierrors.IsConflict(err) {
 			return fmt.Errorf("LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 		}
 	}
@@ -49,7 +49,7 @@ func (r *Reconciler) Untended(ctx context.Context, reason, message string) error
 // namedByClusters returns the control plane LoadBalancers that Clusters select by annotation. It
 // returns nil if Cluster API is not installed or listing Clusters is forbidden.
 func (r *Reconciler) namedByClusters(ctx context.Context) (map[types.NamespacedName]bool, error) {
-	kind, err := r.Served("Cluster")
+	kind, err := r.ServedKind("Cluster")
 	if err != nil || kind.Empty() {
 		return nil, err
 	}
@@ -63,7 +63,7 @@ func (r *Reconciler) namedByClusters(ctx context.Context) (map[types.NamespacedN
 	out := map[types.NamespacedName]bool{}
 	for i := range list.Items {
 		c := &list.Items[i]
-		if name := lifecycle.NamedBy(c.Name, c.Annotations, nil); name != "" {
+		if name := lifecycle.ControlPlaneLoadBalancerName(c.Name, c.Annotations, nil); name != "" {
 			out[types.NamespacedName{Namespace: c.Namespace, Name: name}] = true
 		}
 	}

@@ -21,20 +21,20 @@ import (
 )
 
 // discoveryInterval is how often to check whether the Cluster API CRDs have been installed.
-const lookForClusters = 30 * time.Second
+const discoveryInterval = 30 * time.Second
 
 // WhenServed calls f with a metadata-only Cluster object once the CRDs for Clusters and for kinds
 // are installed. In the agent, it also waits for permission to watch them. Until then it
 // periodically calls reportUnavailable, if not nil, with the cause.
-func WhenServed(m *setup.Manager, who contract.Who, f func(cluster client.Object) error, untended func(ctx context.Context, reason, message string) error, kinds ...schema.GroupVersionKind) error {
+func WhenServed(m *setup.Manager, component contract.Component, f func(cluster client.Object) error, reportUnavailable func(ctx context.Context, reason, message string) error, kinds ...schema.GroupVersionKind) error {
 	served := func(ctx context.Context) (schema.GroupVersionKind, error) {
 		for _, k := range kinds {
-			if ok, err := contract.Has(m.GetRESTMapper(), k); err != nil || !ok {
+			if ok, err := contract.IsServed(m.GetRESTMapper(), k); err != nil || !ok {
 				return schema.GroupVersionKind{}, err
 			}
 		}
-		cluster, err := contract.Served(m.GetRESTMapper(), "Cluster")
-		if err != nil || cluster.Empty() || who != contract.Agent() {
+		cluster, err := contract.ServedKind(m.GetRESTMapper(), "Cluster")
+		if err != nil || cluster.Empty() || component != contract.Agent() {
 			return cluster, err
 		}
 		for _, k := range append(kinds, cluster) {
@@ -45,31 +45,31 @@ func WhenServed(m *setup.Manager, who contract.Who, f func(cluster client.Object
 		return cluster, nil
 	}
 	return m.Add(manager.RunnableFunc(func(ctx context.Context) error {
-		unread := false
+		failing := false
 		for {
 			kind, err := served(ctx)
-			was := unread
-			unread = err != nil && !apierrors.IsNotFound(err) // NotFound only means that a CRD is not installed.
+			wasFailing := failing
+			failing = err != nil && !apierrors.IsNotFound(err) // NotFound only means that a CRD is not installed.
 			switch {
 			case ctx.Err() != nil:
 				return nil
-			case unread && !was: // Log only the first of consecutive failures.
-				m.Logger.Error("failed to check access to Cluster API resources; if access is forbidden, apply "+who.Rights, "kinds", kinds, "err", err)
+			case failing && !wasFailing: // Log only the first of consecutive failures.
+				m.Logger.Error("failed to check access to Cluster API resources; if access is forbidden, apply "+component.RBACDir, "kinds", kinds, "err", err)
 			case err == nil && !kind.Empty():
 				if err := f(setup.Metadata(kind)); err != nil {
 					return fmt.Errorf("watching Clusters: %w", err)
 				}
 				return nil
 			}
-			if reason, message := lacks(who, err); untended != nil && reason != "" {
-				if err := untended(ctx, reason, message); err != nil && ctx.Err() == nil {
+			if reason, message := unavailableReason(component, err); reportUnavailable != nil && reason != "" {
+				if err := reportUnavailable(ctx, reason, message); err != nil && ctx.Err() == nil {
 					m.Logger.Error("failed to report in LoadBalancer status that endpoints cannot be published", "reason", message, "err", err)
 				}
 			}
 			select {
 			case <-ctx.Done():
 				return nil
-			case <-time.After(cmp.Or(m.Poll, lookForClusters)):
+			case <-time.After(cmp.Or(m.Poll, discoveryInterval)):
 			}
 		}
 	}))
@@ -77,12 +77,12 @@ func WhenServed(m *setup.Manager, who contract.Who, f func(cluster client.Object
 
 // unavailableReason returns the condition reason and message for a failed discovery. A nil err
 // means that a CRD is missing. The results are empty for unexpected errors.
-func lacks(who contract.Who, err error) (reason, message string) {
+func unavailableReason(component contract.Component, err error) (reason, message string) {
 	switch {
 	case err == nil, apierrors.IsNotFound(err):
 		return clusterv1.ReasonNotInstalled, "Cannot publish the endpoint because the Cluster or ClusterEndpoint CRD is missing: install Cluster API and apply config/crd."
 	case apierrors.IsForbidden(err):
-		return clusterv1.ReasonForbidden, fmt.Sprintf("%s lacks permission to watch Clusters and ClusterEndpoints, so it cannot publish the endpoint: apply %s/endpoints.yaml.", strings.ToUpper(who.Name[:1])+who.Name[1:], who.Rights)
+		return clusterv1.ReasonForbidden, fmt.Sprintf("%s lacks permission to watch Clusters and ClusterEndpoints, so it cannot publish the endpoint: apply %s/endpoints.yaml.", strings.ToUpper(component.Name[:1])+component.Name[1:], component.RBACDir)
 	}
 	return "", ""
 }
@@ -98,7 +98,7 @@ func OwnedBy(m *setup.Manager, list func() client.ObjectList) func(context.Conte
 		var out []reconcile.Request
 		if err := meta.EachListItem(all, func(o runtime.Object) error {
 			if c, ok := o.(client.Object); ok {
-				if ref := contract.OwnerOf(c); ref != nil && ref.Name == cluster.GetName() {
+				if ref := contract.OwnerClusterRef(c); ref != nil && ref.Name == cluster.GetName() {
 					out = append(out, setup.Request(c.GetNamespace(), c.GetName()))
 				}
 			}

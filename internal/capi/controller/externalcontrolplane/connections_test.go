@@ -15,24 +15,26 @@ import (
 )
 
 // connTracker counts a server's connections.
-type open struct {
+type connTracker struct {
 	mu      sync.Mutex
-	now     map[net.Conn]bool
-	ever    int
+	active  map[net.Conn]bool
+	total   int
 	changed chan struct{}
 }
 
-func newOpen() *open { return &open{now: map[net.Conn]bool{}, changed: make(chan struct{}, 1)} }
+func newConnTracker() *connTracker {
+	return &connTracker{active: map[net.Conn]bool{}, changed: make(chan struct{}, 1)}
+}
 
-func (o *open) set(c net.Conn, s http.ConnState) {
+func (o *connTracker) set(c net.Conn, s http.ConnState) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	switch s {
 	case http.StateNew:
-		o.now[c] = true
-		o.ever++
+		o.active[c] = true
+		o.total++
 	case http.StateClosed:
-		delete(o.now, c)
+		delete(o.active, c)
 	default:
 		return
 	}
@@ -44,12 +46,12 @@ func (o *open) set(c net.Conn, s http.ConnState) {
 
 // waitClosed waits until all connections are closed. It times out before idleTimeout, to show that
 // the probe closed them.
-func (o *open) none(t *testing.T, least int) {
+func (o *connTracker) waitClosed(t *testing.T, least int) {
 	t.Helper()
-	end := time.After(idle / 2)
+	end := time.After(idleTimeout / 2)
 	for {
 		o.mu.Lock()
-		now, ever := len(o.now), o.ever
+		now, ever := len(o.active), o.total
 		o.mu.Unlock()
 		if now == 0 && ever >= least {
 			return
@@ -62,8 +64,8 @@ func (o *open) none(t *testing.T, least int) {
 	}
 }
 
-func TestAProbeLeavesNoConnection(t *testing.T) {
-	says := map[string]string{"/version": `{"gitVersion": "v1.37.0"}`, "/api/v1/namespaces/kube-system": `{"metadata": {"uid": "its-uid"}}`}
+func TestProbeClosesConnections(t *testing.T) {
+	responses := map[string]string{"/version": `{"gitVersion": "v1.37.0"}`, "/api/v1/namespaces/kube-system": `{"metadata": {"uid": "its-uid"}}`}
 	for name, c := range map[string]struct {
 		with  rest.Config
 		code  int
@@ -77,10 +79,10 @@ func TestAProbeLeavesNoConnection(t *testing.T) {
 		"server unavailable": {rest.Config{BearerToken: "token"}, http.StatusServiceUnavailable, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			connections := newOpen()
+			connections := newConnTracker()
 			s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				w.WriteHeader(c.code)
-				_, _ = io.WriteString(w, says[r.URL.Path]) // A failed write shows up in the probe result.
+				_, _ = io.WriteString(w, responses[r.URL.Path]) // A failed write shows up in the probe result.
 			}))
 			s.Config.ConnState = connections.set
 			s.StartTLS()
@@ -88,23 +90,23 @@ func TestAProbeLeavesNoConnection(t *testing.T) {
 			at := c.with
 			at.Host, at.CAData = s.URL, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw})
 			for probe := range 3 {
-				if got := ask(t.Context(), &at); got.available() != c.found {
+				if got := probeAPIServer(t.Context(), &at); got.available() != c.found {
 					t.Fatalf("unexpected result %+v", got)
 				}
-				connections.none(t, probe+1)
+				connections.waitClosed(t, probe+1)
 			}
 		})
 	}
 }
 
 // A probe that is canceled during the TLS handshake must close its connection.
-func TestAProbeThatIsGivenUpLeavesNoConnection(t *testing.T) {
+func TestCanceledProbeClosesConnection(t *testing.T) {
 	frozen, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = frozen.Close() })
-	connections := newOpen()
+	connections := newConnTracker()
 	for probe := range 3 {
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() {
@@ -121,9 +123,9 @@ func TestAProbeThatIsGivenUpLeavesNoConnection(t *testing.T) {
 				connections.set(c, http.StateClosed)
 			}()
 		}()
-		if got := ask(ctx, &rest.Config{Host: "https://" + frozen.Addr().String(), BearerToken: "token"}); got.available() {
+		if got := probeAPIServer(ctx, &rest.Config{Host: "https://" + frozen.Addr().String(), BearerToken: "token"}); got.available() {
 			t.Fatalf("unexpected result %+v", got)
 		}
-		connections.none(t, probe+1)
+		connections.waitClosed(t, probe+1)
 	}
 }

@@ -15,27 +15,27 @@ import (
 //
 // The Secret's author is not trusted, so it rejects settings that would make this process read
 // local files, run a program, use a proxy, or send credentials without verified TLS.
-func parse(kubeconfig []byte) (*rest.Config, error) {
+func parseKubeconfig(kubeconfig []byte) (*rest.Config, error) {
 	file, err := clientcmd.Load(kubeconfig)
 	if err != nil {
 		return nil, errors.New("cannot parse the kubeconfig: replace it with a valid one")
 	}
-	at := file.Contexts[file.CurrentContext]
-	if at == nil {
+	current := file.Contexts[file.CurrentContext]
+	if current == nil {
 		return nil, errors.New("current-context must name one of the kubeconfig's contexts")
 	}
-	cluster, user := file.Clusters[at.Cluster], file.AuthInfos[at.AuthInfo]
+	cluster, user := file.Clusters[current.Cluster], file.AuthInfos[current.AuthInfo]
 	switch {
 	case cluster == nil:
 		return nil, errors.New("the current context must name one of the kubeconfig's clusters")
 	case user == nil:
 		return nil, errors.New("the current context must name one of the kubeconfig's users")
 	}
-	if err := selfContained(cluster, user); err != nil {
+	if err := checkSelfContained(cluster, user); err != nil {
 		return nil, err
 	}
-	if u, err := url.Parse(cluster.Server); err != nil || len(cluster.Server) > mostServer || u.Scheme != "https" || u.Host == "" || u.User != nil || u.RawQuery != "" {
-		return nil, fmt.Errorf("cluster.server must have the form https://host:port and be at most %d bytes long", mostServer)
+	if u, err := url.Parse(cluster.Server); err != nil || len(cluster.Server) > maxServerLength || u.Scheme != "https" || u.Host == "" || u.User != nil || u.RawQuery != "" {
+		return nil, fmt.Errorf("cluster.server must have the form https://host:port and be at most %d bytes long", maxServerLength)
 	}
 	cfg, err := clientcmd.NewNonInteractiveClientConfig(*file, file.CurrentContext, &clientcmd.ConfigOverrides{}, nil).ClientConfig()
 	if err != nil {
@@ -46,7 +46,7 @@ func parse(kubeconfig []byte) (*rest.Config, error) {
 
 // checkSelfContained rejects kubeconfig entries that use files, plugins or proxies, or that disable
 // TLS verification.
-func selfContained(cluster *clientcmdapi.Cluster, user *clientcmdapi.AuthInfo) error {
+func checkSelfContained(cluster *clientcmdapi.Cluster, user *clientcmdapi.AuthInfo) error {
 	switch {
 	case cluster.CertificateAuthority != "":
 		return errors.New("cluster.certificate-authority is not allowed: embed the file in certificate-authority-data")

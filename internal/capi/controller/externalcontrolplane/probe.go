@@ -22,20 +22,20 @@ import (
 
 const (
 	// probeTimeout applies once to reading the kubeconfig Secret and once to all requests of a probe.
-	patience = 5 * time.Second
+	probeTimeout = 5 * time.Second
 	// maxResponseBytes limits a response body. It is enough for a namespace with large annotations.
-	mostRead = 1 << 20
+	maxResponseBytes = 1 << 20
 	// maxVersionLength limits the version that is copied to the status.
-	mostVersion = 256
+	maxVersionLength = 256
 	// maxUIDLength and maxServerLength limit the cluster UID and server URL, which appear in the
 	// status.
-	mostUID, mostServer = 128, 1024
+	maxUIDLength, maxServerLength = 128, 1024
 	// idleTimeout is a safeguard only, because each probe closes its connections.
-	idle = time.Minute
+	idleTimeout = time.Minute
 )
 
 // ProbeResult is the outcome of probing a control plane.
-type Found struct {
+type ProbeResult struct {
 	// Reason and Message are used for the Available condition. The same cause always gives the same
 	// message.
 	Reason, Message string
@@ -44,38 +44,38 @@ type Found struct {
 }
 
 // available reports whether an API server responded. It does not check the cluster's identity.
-func (f Found) available() bool { return f.Reason == controlplanev1.ReasonAvailable }
+func (f ProbeResult) available() bool { return f.Reason == controlplanev1.ReasonAvailable }
 
-func found(reason, format string, args ...any) Found {
-	return Found{Reason: reason, Message: fmt.Sprintf(format, args...)}
+func failure(reason, format string, args ...any) ProbeResult {
+	return ProbeResult{Reason: reason, Message: fmt.Sprintf(format, args...)}
 }
 
 // probeAPIServer gets an API server's version and the UID of its kube-system namespace. The second
 // request also shows that the credentials and the server's storage work.
-func ask(ctx context.Context, cfg *rest.Config) Found {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func probeAPIServer(ctx context.Context, cfg *rest.Config) ProbeResult {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	server, client, connections, err := clientFor(cfg)
 	if err != nil {
-		return found(controlplanev1.ReasonKubeconfigInvalid, "cannot parse the kubeconfig's certificates or key: replace them with valid PEM data")
+		return failure(controlplanev1.ReasonKubeconfigInvalid, "cannot parse the kubeconfig's certificates or key: replace them with valid PEM data")
 	}
 	defer connections.CloseIdleConnections() // The client's method has no effect, because the auth wrappers do not forward it.
-	var says struct {
+	var info struct {
 		GitVersion string `json:"gitVersion"`
 	}
-	if f := get(ctx, client, server.JoinPath("version"), &says); f != nil {
+	if f := get(ctx, client, server.JoinPath("version"), &info); f != nil {
 		return *f
 	}
 	n := metav1.PartialObjectMetadata{}
 	if f := get(ctx, client, server.JoinPath("api", "v1", "namespaces", metav1.NamespaceSystem), &n); f != nil {
 		return *f
 	}
-	if n.UID == "" || len(n.UID) > mostUID {
-		return nonsense(server)
+	if n.UID == "" || len(n.UID) > maxUIDLength {
+		return invalidResponse(server)
 	}
-	out := Found{Reason: controlplanev1.ReasonAvailable, ClusterUID: string(n.UID)}
-	if _, err := version.ParseSemantic(says.GitVersion); err == nil && len(says.GitVersion) <= mostVersion {
-		out.Version = says.GitVersion
+	out := ProbeResult{Reason: controlplanev1.ReasonAvailable, ClusterUID: string(n.UID)}
+	if _, err := version.ParseSemantic(info.GitVersion); err == nil && len(info.GitVersion) <= maxVersionLength {
+		out.Version = info.GitVersion
 	}
 	return out
 }
@@ -94,7 +94,7 @@ func clientFor(cfg *rest.Config) (*url.URL, *http.Client, *http.Transport, error
 	}
 	connections := &http.Transport{
 		TLSClientConfig: trust, Proxy: http.ProxyFromEnvironment, MaxResponseHeaderBytes: 64 << 10, DisableCompression: true,
-		TLSHandshakeTimeout: patience, IdleConnTimeout: idle,
+		TLSHandshakeTimeout: probeTimeout, IdleConnTimeout: idleTimeout,
 	}
 	wrapped, err := rest.HTTPWrappersForConfig(cfg, connections)
 	if err != nil {
@@ -105,47 +105,47 @@ func clientFor(cfg *rest.Config) (*url.URL, *http.Client, *http.Transport, error
 }
 
 // get decodes a JSON response into out. It returns nil on success.
-func get(ctx context.Context, client *http.Client, from *url.URL, out any) *Found {
+func get(ctx context.Context, client *http.Client, from *url.URL, out any) *ProbeResult {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, from.String(), nil)
 	if err != nil {
-		f := found(controlplanev1.ReasonKubeconfigInvalid, "cluster.server must be https://host:port")
+		f := failure(controlplanev1.ReasonKubeconfigInvalid, "cluster.server must be https://host:port")
 		return &f
 	}
 	req.Header.Set("Accept", "application/json")
 	response, err := client.Do(req)
 	if err != nil {
-		f := found(controlplanev1.ReasonUnreachable, "%s %s.", from.Host, why(err))
+		f := failure(controlplanev1.ReasonUnreachable, "%s %s.", from.Host, describeError(err))
 		return &f
 	}
-	body, err := io.ReadAll(io.LimitReader(response.Body, mostRead))
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if closing := response.Body.Close(); err == nil {
 		err = closing
 	}
-	var f Found
+	var f ProbeResult
 	switch {
 	case err != nil:
-		f = found(controlplanev1.ReasonUnreachable, "%s %s.", from.Host, why(err))
+		f = failure(controlplanev1.ReasonUnreachable, "%s %s.", from.Host, describeError(err))
 	case response.StatusCode == http.StatusUnauthorized:
-		f = found(controlplanev1.ReasonUnauthorized, "API server %s rejected the kubeconfig's user: renew its credentials.", from.Host)
+		f = failure(controlplanev1.ReasonUnauthorized, "API server %s rejected the kubeconfig's user: renew its credentials.", from.Host)
 	case response.StatusCode == http.StatusForbidden:
-		f = found(controlplanev1.ReasonUnauthorized, "API server %s does not allow the kubeconfig's user to get %s: grant the RBAC permission.", from.Host, from.Path)
+		f = failure(controlplanev1.ReasonUnauthorized, "API server %s does not allow the kubeconfig's user to get %s: grant the RBAC permission.", from.Host, from.Path)
 	case response.StatusCode != http.StatusOK:
-		f = found(controlplanev1.ReasonNotReady, "%s returned HTTP %d for %s: check that it is a healthy Kubernetes API server.", from.Host, response.StatusCode, from.Path)
+		f = failure(controlplanev1.ReasonNotReady, "%s returned HTTP %d for %s: check that it is a healthy Kubernetes API server.", from.Host, response.StatusCode, from.Path)
 	case json.Unmarshal(body, out) != nil:
-		f = nonsense(from)
+		f = invalidResponse(from)
 	default:
 		return nil
 	}
 	return &f
 }
 
-func nonsense(from *url.URL) Found {
-	return found(controlplanev1.ReasonNotReady, "%s did not return a valid Kubernetes API response: check cluster.server in the kubeconfig.", from.Host)
+func invalidResponse(from *url.URL) ProbeResult {
+	return failure(controlplanev1.ReasonNotReady, "%s did not return a valid Kubernetes API response: check cluster.server in the kubeconfig.", from.Host)
 }
 
 // describeError describes a connection error. It omits source ports and timestamps, so that
 // repeated failures do not cause status updates.
-func why(err error) string {
+func describeError(err error) string {
 	var (
 		lookup    *net.DNSError
 		hostname  x509.HostnameError
@@ -157,7 +157,7 @@ func why(err error) string {
 	)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Sprintf("did not respond within %s", patience)
+		return fmt.Sprintf("did not respond within %s", probeTimeout)
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return "refuses connections"
 	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH):

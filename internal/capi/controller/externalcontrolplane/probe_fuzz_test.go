@@ -27,11 +27,11 @@ func FuzzAnswers(f *testing.F) {
 		func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(namespace) })
 	f.Fuzz(func(t *testing.T, code uint16, first, second []byte) {
 		status, version, namespace = 200+int(code)%400, first, second
-		got := ask(t.Context(), cfg)
+		got := probeAPIServer(t.Context(), cfg)
 		if got.Reason == "" || got.available() != (got.ClusterUID != "") || got.available() == (got.Message != "") {
 			t.Errorf("status %d with bodies %q and %q gave invalid result %+v", status, version, namespace, got)
 		}
-		if len(got.Message) > 512 || len(got.Version) > mostVersion || len(got.ClusterUID) > mostUID || got.available() && status != http.StatusOK {
+		if len(got.Message) > 512 || len(got.Version) > maxVersionLength || len(got.ClusterUID) > maxUIDLength || got.available() && status != http.StatusOK {
 			t.Errorf("status %d with bodies %q and %q gave invalid result %+v", status, version, namespace, got)
 		}
 		if got.Reason == controlplanev1.ReasonKubeconfigInvalid {

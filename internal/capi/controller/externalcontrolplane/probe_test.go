@@ -45,7 +45,7 @@ func code(n int) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(n) }
 }
 
-func TestWhatAProbeFinds(t *testing.T) {
+func TestProbeResults(t *testing.T) {
 	version, namespace := answer(`{"gitVersion": "v1.37.0"}`), answer(`{"metadata": {"uid": "its-uid"}}`)
 	elsewhere := server(t, version, namespace)
 	refused := func() *rest.Config {
@@ -67,9 +67,9 @@ func TestWhatAProbeFinds(t *testing.T) {
 	anonymous := server(t, version, namespace)
 	anonymous.BearerToken = ""
 	for name, c := range map[string]struct {
-		at     *rest.Config
-		reason string
-		says   string
+		at       *rest.Config
+		reason   string
+		wantText string
 	}{
 		"healthy":            {server(t, version, namespace), controlplanev1.ReasonAvailable, ""},
 		"invalid version":    {server(t, answer(`{"gitVersion": "main"}`), namespace), controlplanev1.ReasonAvailable, ""},
@@ -84,8 +84,8 @@ func TestWhatAProbeFinds(t *testing.T) {
 		"HTML response":      {server(t, answer("<html>"), namespace), controlplanev1.ReasonNotReady, "valid Kubernetes API response"},
 		"JSON string":        {server(t, version, answer(`"x"`)), controlplanev1.ReasonNotReady, "valid Kubernetes API response"},
 		"missing UID":        {server(t, version, answer(`{}`)), controlplanev1.ReasonNotReady, "valid Kubernetes API response"},
-		"UID too long":       {server(t, version, answer(`{"metadata": {"uid": "`+strings.Repeat("x", mostUID+1)+`"}}`)), controlplanev1.ReasonNotReady, "valid Kubernetes API response"},
-		"oversized response": {server(t, answer(`{"gitVersion": "`+strings.Repeat("x", 2*mostRead)+`"}`), namespace), controlplanev1.ReasonNotReady, "valid Kubernetes API response"},
+		"UID too long":       {server(t, version, answer(`{"metadata": {"uid": "`+strings.Repeat("x", maxUIDLength+1)+`"}}`)), controlplanev1.ReasonNotReady, "valid Kubernetes API response"},
+		"oversized response": {server(t, answer(`{"gitVersion": "`+strings.Repeat("x", 2*maxResponseBytes)+`"}`), namespace), controlplanev1.ReasonNotReady, "valid Kubernetes API response"},
 		"connection refused": {refused(), controlplanev1.ReasonUnreachable, "refuses connections"},
 		"unknown CA":         {untrusted, controlplanev1.ReasonUnreachable, "kubeconfig's CA"},
 		"hostname mismatch":  {misnamed, controlplanev1.ReasonUnreachable, "does not match the hostname"},
@@ -98,14 +98,14 @@ func TestWhatAProbeFinds(t *testing.T) {
 		}), controlplanev1.ReasonUnreachable, "closed the connection"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := ask(t.Context(), c.at)
-			if got.Reason != c.reason || !strings.Contains(got.Message, c.says) || (got.Message == "") != got.available() {
+			got := probeAPIServer(t.Context(), c.at)
+			if got.Reason != c.reason || !strings.Contains(got.Message, c.wantText) || (got.Message == "") != got.available() {
 				t.Errorf("unexpected result %+v", got)
 			}
 			if got.available() && got.ClusterUID != "its-uid" || (got.Version == "v1.37.0") != (name == "healthy") {
 				t.Errorf("unexpected result %+v", got)
 			}
-			if again := ask(t.Context(), c.at); again != got {
+			if again := probeAPIServer(t.Context(), c.at); again != got {
 				t.Errorf("repeated probes differ: %+v, then %+v", got, again)
 			}
 		})
@@ -113,7 +113,7 @@ func TestWhatAProbeFinds(t *testing.T) {
 }
 
 // A probe times out if the server never responds or never finishes its response.
-func TestAProbeEnds(t *testing.T) {
+func TestProbeTimesOut(t *testing.T) {
 	frozen, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -129,7 +129,7 @@ func TestAProbeEnds(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			defer cancel()
-			if got := ask(ctx, at); got.Reason != controlplanev1.ReasonUnreachable && got.Reason != controlplanev1.ReasonNotReady {
+			if got := probeAPIServer(ctx, at); got.Reason != controlplanev1.ReasonUnreachable && got.Reason != controlplanev1.ReasonNotReady {
 				t.Errorf("unexpected result %+v", got)
 			}
 		})

@@ -12,19 +12,19 @@ import (
 
 const (
 	// The interval between probes depends on whether the control plane is available.
-	whileWell = 10 * time.Second
-	whileNot  = 5 * time.Second
+	availableInterval   = 10 * time.Second
+	unavailableInterval = 5 * time.Second
 	// retryInterval is the delay before a second probe confirms a failure.
-	repeat = time.Second
+	retryInterval = time.Second
 	// jitter is the maximum fraction that is randomly added to an interval to spread out probes.
 	jitter = 0.2
 	// failureThreshold is the number of consecutive transient failures that make a control plane
 	// unavailable.
-	believed = 2
+	failureThreshold = 2
 )
 
 // probeSubject identifies the probed object. Earlier results are discarded when it changes.
-type subject struct {
+type probeSubject struct {
 	uid        types.UID
 	generation int64
 	cluster    types.UID
@@ -32,116 +32,116 @@ type subject struct {
 
 // probeFunc probes one control plane and must enforce its own timeout. It returns nil if the probe
 // could not be run.
-type probe func(context.Context) *Found
+type probeFunc func(context.Context) *ProbeResult
 
 // prober schedules probes, at most one at a time per control plane. It is safe for concurrent use.
-type rounds struct {
+type prober struct {
 	// enqueue is called when a probe finishes.
-	wake func(types.NamespacedName)
+	enqueue func(types.NamespacedName)
 
 	mu      sync.Mutex
-	ended   bool
-	all     map[types.NamespacedName]*round
+	stopped bool
+	states  map[types.NamespacedName]*probeState
 	running sync.WaitGroup
 }
 
 // probeState is the state of one control plane.
-type round struct {
-	of     subject
-	held   *Found // The last accepted result, or nil.
-	spare  int    // The number of transient failures that will still be ignored.
-	due    time.Time
-	cancel context.CancelFunc // Cancels the running probe. It is nil between probes.
+type probeState struct {
+	subject     probeSubject
+	result      *ProbeResult // The last accepted result, or nil.
+	retriesLeft int          // The number of transient failures that will still be ignored.
+	due         time.Time
+	cancel      context.CancelFunc // Cancels the running probe. It is nil between probes.
 }
 
-func newRounds(wake func(types.NamespacedName)) *rounds {
-	return &rounds{wake: wake, all: map[types.NamespacedName]*round{}}
+func newProber(enqueue func(types.NamespacedName)) *prober {
+	return &prober{enqueue: enqueue, states: map[types.NamespacedName]*probeState{}}
 }
 
 // poll starts a probe if one is due. It returns the last accepted result, or nil, and the time
 // until the next probe, or 0 while one is running. available is the object's current Available
 // condition, so that the failure threshold also applies after a restart.
-func (r *rounds) look(key types.NamespacedName, of subject, available bool, p probe) (*Found, time.Duration) {
+func (r *prober) poll(key types.NamespacedName, subj probeSubject, available bool, p probeFunc) (*ProbeResult, time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	x := r.all[key]
-	if x == nil || x.of != of {
+	x := r.states[key]
+	if x == nil || x.subject != subj {
 		r.drop(key)
-		x = &round{of: of}
+		x = &probeState{subject: subj}
 		if available {
-			x.spare = believed - 1
+			x.retriesLeft = failureThreshold - 1
 		}
-		r.all[key] = x
+		r.states[key] = x
 	}
 	switch pause := time.Until(x.due); {
-	case x.cancel != nil || r.ended:
-		return x.held, 0
+	case x.cancel != nil || r.stopped:
+		return x.result, 0
 	case pause > 0:
-		return x.held, pause
+		return x.result, pause
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	x.cancel = cancel
 	r.running.Go(func() {
 		defer cancel()
 		got := p(ctx)
-		r.end(key, x, got)
+		r.finish(key, x, got)
 	})
-	return x.held, 0
+	return x.result, 0
 }
 
 // finish records a probe's result, unless its state was dropped while it ran.
-func (r *rounds) end(key types.NamespacedName, x *round, got *Found) {
+func (r *prober) finish(key types.NamespacedName, x *probeState, got *ProbeResult) {
 	r.mu.Lock()
-	if r.all[key] != x || r.ended {
+	if r.states[key] != x || r.stopped {
 		r.mu.Unlock()
 		return
 	}
 	x.cancel = nil
-	x.due = time.Now().Add(wait.Jitter(x.take(got), jitter))
+	x.due = time.Now().Add(wait.Jitter(x.record(got), jitter))
 	r.mu.Unlock()
-	r.wake(key)
+	r.enqueue(key)
 }
 
 // record applies the failure threshold to a result and returns the delay until the next probe.
-func (x *round) take(got *Found) time.Duration {
+func (x *probeState) record(got *ProbeResult) time.Duration {
 	switch {
 	case got == nil:
-		return whileNot
+		return unavailableInterval
 	case got.available():
-		x.held, x.spare = got, believed-1
-		return whileWell
-	case got.passes() && x.spare > 0:
-		x.spare--
-		return repeat
+		x.result, x.retriesLeft = got, failureThreshold-1
+		return availableInterval
+	case got.isTransient() && x.retriesLeft > 0:
+		x.retriesLeft--
+		return retryInterval
 	}
-	x.held, x.spare = got, 0
-	return whileNot
+	x.result, x.retriesLeft = got, 0
+	return unavailableInterval
 }
 
 // isTransient reports whether the failure may resolve without intervention.
-func (f Found) passes() bool {
+func (f ProbeResult) isTransient() bool {
 	return f.Reason == controlplanev1.ReasonUnreachable || f.Reason == controlplanev1.ReasonNotReady
 }
 
 // forget stops probing a control plane.
-func (r *rounds) forget(key types.NamespacedName) {
+func (r *prober) forget(key types.NamespacedName) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.drop(key)
 }
 
-func (r *rounds) drop(key types.NamespacedName) {
-	if x := r.all[key]; x != nil && x.cancel != nil {
+func (r *prober) drop(key types.NamespacedName) {
+	if x := r.states[key]; x != nil && x.cancel != nil {
 		x.cancel()
 	}
-	delete(r.all, key)
+	delete(r.states, key)
 }
 
 // stop cancels all probes and waits for them to return.
-func (r *rounds) stop() {
+func (r *prober) stop() {
 	r.mu.Lock()
-	r.ended = true
-	for key := range r.all {
+	r.stopped = true
+	for key := range r.states {
 		r.drop(key)
 	}
 	r.mu.Unlock()

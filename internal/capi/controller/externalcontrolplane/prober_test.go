@@ -14,106 +14,106 @@ import (
 
 // proberFixture drives a prober as the controller does: it polls after each probe and after each
 // requeue delay.
-type theatre struct {
-	t      *testing.T
-	rounds *rounds
-	mu     sync.Mutex
-	answer map[string]func(context.Context) *Found
-	asked  map[string]int
-	of     map[string]subject
-	shown  map[string]bool // The initial Available condition of each control plane.
+type proberFixture struct {
+	t         *testing.T
+	prober    *prober
+	mu        sync.Mutex
+	answer    map[string]func(context.Context) *ProbeResult
+	probes    map[string]int
+	subjects  map[string]probeSubject
+	available map[string]bool // The initial Available condition of each control plane.
 }
 
-func newTheatre(t *testing.T) *theatre {
-	x := &theatre{t: t, answer: map[string]func(context.Context) *Found{}, asked: map[string]int{}, of: map[string]subject{}, shown: map[string]bool{}}
-	x.rounds = newRounds(func(key types.NamespacedName) { x.look(key.Name) })
+func newProberFixture(t *testing.T) *proberFixture {
+	x := &proberFixture{t: t, answer: map[string]func(context.Context) *ProbeResult{}, probes: map[string]int{}, subjects: map[string]probeSubject{}, available: map[string]bool{}}
+	x.prober = newProber(func(key types.NamespacedName) { x.poll(key.Name) })
 	return x
 }
 
-func (x *theatre) look(name string) *Found {
+func (x *proberFixture) poll(name string) *ProbeResult {
 	x.mu.Lock()
-	of, shown := x.of[name], x.shown[name]
+	subj, shown := x.subjects[name], x.available[name]
 	x.mu.Unlock()
-	held, again := x.rounds.look(types.NamespacedName{Name: name}, of, shown, func(ctx context.Context) *Found {
+	result, again := x.prober.poll(types.NamespacedName{Name: name}, subj, shown, func(ctx context.Context) *ProbeResult {
 		x.mu.Lock()
-		x.asked[name]++
+		x.probes[name]++
 		answer := x.answer[name]
 		x.mu.Unlock()
 		return answer(ctx)
 	})
 	if again > 0 {
-		time.AfterFunc(again, func() { x.look(name) })
+		time.AfterFunc(again, func() { x.poll(name) })
 	}
-	return held
+	return result
 }
 
-func (x *theatre) set(name string, answer func(context.Context) *Found) {
+func (x *proberFixture) set(name string, answer func(context.Context) *ProbeResult) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.answer[name] = answer
 }
 
 // count returns the number of probes of a control plane since the previous call.
-func (x *theatre) count(name string) int {
+func (x *proberFixture) count(name string) int {
 	synctest.Wait()
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	n := x.asked[name]
-	x.asked[name] = 0
+	n := x.probes[name]
+	x.probes[name] = 0
 	return n
 }
 
 // expectAfter advances time by d and checks the reason of the accepted result. An empty want means
 // no result.
-func (x *theatre) after(d time.Duration, name, want string) {
+func (x *proberFixture) expectAfter(d time.Duration, name, want string) {
 	x.t.Helper()
 	time.Sleep(d) // This uses synctest's fake clock.
 	synctest.Wait()
-	x.rounds.mu.Lock()
-	defer x.rounds.mu.Unlock()
+	x.prober.mu.Lock()
+	defer x.prober.mu.Unlock()
 	got := ""
-	if r := x.rounds.all[types.NamespacedName{Name: name}]; r != nil && r.held != nil {
-		got = r.held.Reason
+	if r := x.prober.states[types.NamespacedName{Name: name}]; r != nil && r.result != nil {
+		got = r.result.Reason
 	}
 	if got != want {
 		x.t.Errorf("%s: reason = %q, want %q", name, got, want)
 	}
 }
 
-func says(reason string) func(context.Context) *Found {
-	return func(context.Context) *Found { return &Found{Reason: reason} }
+func returns(reason string) func(context.Context) *ProbeResult {
+	return func(context.Context) *ProbeResult { return &ProbeResult{Reason: reason} }
 }
 
-func hangs(ctx context.Context) *Found {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func hangs(ctx context.Context) *ProbeResult {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	<-ctx.Done()
-	return &Found{Reason: controlplanev1.ReasonUnreachable}
+	return &ProbeResult{Reason: controlplanev1.ReasonUnreachable}
 }
 
-const well, away = controlplanev1.ReasonAvailable, controlplanev1.ReasonUnreachable
+const reasonAvailable, reasonUnreachable = controlplanev1.ReasonAvailable, controlplanev1.ReasonUnreachable
 
-func TestRounds(t *testing.T) {
-	longest := time.Duration(float64(whileWell) * (1 + jitter))
-	for name, play := range map[string]func(*theatre){
-		"probes an available control plane every 10 to 12 seconds": func(x *theatre) {
-			x.set("a", says(well))
-			x.look("a")
-			x.after(time.Minute*10, "a", well)
+func TestProber(t *testing.T) {
+	longest := time.Duration(float64(availableInterval) * (1 + jitter))
+	for name, run := range map[string]func(*proberFixture){
+		"probes an available control plane every 10 to 12 seconds": func(x *proberFixture) {
+			x.set("a", returns(reasonAvailable))
+			x.poll("a")
+			x.expectAfter(time.Minute*10, "a", reasonAvailable)
 			if n := x.count("a"); n < 50 || n > 61 {
 				x.t.Errorf("got %d probes in ten minutes, want 50 to 61", n)
 			}
 		},
-		"hanging probes do not block others": func(x *theatre) {
-			x.set("good", says(well))
+		"hanging probes do not block others": func(x *proberFixture) {
+			x.set("good", returns(reasonAvailable))
 			for i := range 100 {
 				x.set(fmt.Sprint("frozen", i), hangs)
-				x.look(fmt.Sprint("frozen", i))
+				x.poll(fmt.Sprint("frozen", i))
 			}
-			x.look("good")
-			x.after(0, "good", well)
-			x.after(patience, "frozen0", away)
-			x.after(time.Minute, "frozen99", away)
+			x.poll("good")
+			x.expectAfter(0, "good", reasonAvailable)
+			x.expectAfter(probeTimeout, "frozen0", reasonUnreachable)
+			x.expectAfter(time.Minute, "frozen99", reasonUnreachable)
 			if n := x.count("good"); n < 6 {
 				x.t.Errorf("got %d probes of the healthy control plane, want at least 6", n)
 			}
@@ -121,75 +121,75 @@ func TestRounds(t *testing.T) {
 				x.t.Errorf("got %d probes of a hanging control plane, want 5 to 8", n)
 			}
 		},
-		"ignores a single failure": func(x *theatre) {
+		"ignores a single failure": func(x *proberFixture) {
 			n := 0 // Probes do not overlap, so no lock is needed.
-			x.set("a", func(context.Context) *Found {
+			x.set("a", func(context.Context) *ProbeResult {
 				if n++; n == 3 {
-					return &Found{Reason: away}
+					return &ProbeResult{Reason: reasonUnreachable}
 				}
-				return &Found{Reason: well}
+				return &ProbeResult{Reason: reasonAvailable}
 			})
-			x.look("a")
+			x.poll("a")
 			for range 60 {
-				x.after(time.Second, "a", well)
+				x.expectAfter(time.Second, "a", reasonAvailable)
 			}
 			if x.count("a") < 4 {
 				x.t.Error("too few probes to get past the injected failure")
 			}
 		},
-		"reports two failures and the recovery": func(x *theatre) {
-			x.set("a", says(well))
-			x.look("a")
-			x.after(0, "a", well)
-			x.set("a", says(away))
-			x.after(longest+2*repeat, "a", away)
-			x.set("a", says(well))
-			x.after(2*whileNot, "a", well)
+		"reports two failures and the recovery": func(x *proberFixture) {
+			x.set("a", returns(reasonAvailable))
+			x.poll("a")
+			x.expectAfter(0, "a", reasonAvailable)
+			x.set("a", returns(reasonUnreachable))
+			x.expectAfter(longest+2*retryInterval, "a", reasonUnreachable)
+			x.set("a", returns(reasonAvailable))
+			x.expectAfter(2*unavailableInterval, "a", reasonAvailable)
 		},
-		"reports a permanent failure immediately": func(x *theatre) {
-			x.set("a", says(well))
-			x.look("a")
-			x.after(0, "a", well)
-			x.set("a", says(controlplanev1.ReasonKubeconfigMissing))
-			x.after(longest, "a", controlplanev1.ReasonKubeconfigMissing)
+		"reports a permanent failure immediately": func(x *proberFixture) {
+			x.set("a", returns(reasonAvailable))
+			x.poll("a")
+			x.expectAfter(0, "a", reasonAvailable)
+			x.set("a", returns(controlplanev1.ReasonKubeconfigMissing))
+			x.expectAfter(longest, "a", controlplanev1.ReasonKubeconfigMissing)
 		},
-		"ignores a single failure after a restart": func(x *theatre) {
-			x.shown["a"] = true
-			x.set("a", says(away))
-			x.look("a")
-			x.after(0, "a", "")
-			x.after(2*repeat, "a", away)
+		"ignores a single failure after a restart": func(x *proberFixture) {
+			x.available["a"] = true
+			x.set("a", returns(reasonUnreachable))
+			x.poll("a")
+			x.expectAfter(0, "a", "")
+			x.expectAfter(2*retryInterval, "a", reasonUnreachable)
 		},
-		"reports the first failure if never available": func(x *theatre) {
-			x.set("a", says(away))
-			x.look("a")
-			x.after(0, "a", away)
+		"reports the first failure if never available": func(x *proberFixture) {
+			x.set("a", returns(reasonUnreachable))
+			x.poll("a")
+			x.expectAfter(0, "a", reasonUnreachable)
 		},
-		"keeps the result if the Secret cannot be read": func(x *theatre) {
-			x.set("a", says(well))
-			x.look("a")
-			x.after(0, "a", well)
-			x.set("a", func(context.Context) *Found { return nil })
-			x.after(time.Hour, "a", well)
+		"keeps the result if the Secret cannot be read": func(x *proberFixture) {
+			x.set("a", returns(reasonAvailable))
+			x.poll("a")
+			x.expectAfter(0, "a", reasonAvailable)
+			x.set("a", func(context.Context) *ProbeResult { return nil })
+			x.expectAfter(time.Hour, "a", reasonAvailable)
 		},
-		"restarts probing after a spec change": func(x *theatre) {
+		"restarts probing after a spec change": func(x *proberFixture) {
 			x.set("a", hangs)
-			x.look("a")
+			x.poll("a")
 			x.count("a")
-			x.of["a"] = subject{generation: 2}
-			x.set("a", says(well))
-			x.look("a")
-			x.after(0, "a", well)
+			x.subjects["a"] = probeSubject{generation: 2}
+			x.set("a", returns(reasonAvailable))
+			x.poll("a")
+			x.expectAfter(0, "a", reasonAvailable)
 			if n := x.count("a"); n != 1 {
 				x.t.Errorf("got %d probes, want 1", n)
 			}
 		},
-		"forget stops probing": func(x *theatre) {
+		"forget stops probing": func(x *proberFixture) {
 			x.set("a", hangs)
-			x.look("a")
-			x.rounds.forget(types.NamespacedName{Name: "a"})
+			x.poll("a")
+			x.prober.forget(types.NamespacedName{Name: "a"})
 			x.count("a")
-			x.after(time.Hour, "a", "")
+			x.expectAfter(time.Hour, "a", "")
 			if n := x.count("a"); n != 0 {
 				x.t.Errorf("got %d probes, want 0", n)
 			}
@@ -197,28 +197,28 @@ func TestRounds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				x := newTheatre(t)
-				play(x)
-				x.rounds.stop()
+				x := newProberFixture(t)
+				run(x)
+				x.prober.stop()
 			})
 		})
 	}
 }
 
-func TestRoundsEnd(t *testing.T) {
+func TestProberStopCancelsProbes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := newTheatre(t)
+		x := newProberFixture(t)
 		x.set("a", hangs)
-		x.look("a")
+		x.poll("a")
 		if x.count("a") != 1 {
 			t.Error("want exactly one probe before stop")
 		}
 		began := time.Now()
-		x.rounds.stop()
+		x.prober.stop()
 		if time.Since(began) > 0 {
 			t.Error("stop waited for the probe instead of canceling it")
 		}
-		x.look("a")
+		x.poll("a")
 		if n := x.count("a"); n != 0 {
 			t.Errorf("got %d probes after stop, want 0", n)
 		}

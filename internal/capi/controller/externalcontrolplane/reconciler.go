@@ -29,9 +29,9 @@ type Options struct {
 	Client client.Client
 	Reader client.Reader
 	// Mapper finds the served version of a kind.
-	Kinds meta.RESTMapper
+	Mapper meta.RESTMapper
 	// Component identifies this process in RBAC error messages. It defaults to the manager.
-	Who contract.Who
+	Component contract.Component
 }
 
 // Reconciler writes probe results to the status of ExternalControlPlanes.
@@ -39,21 +39,21 @@ type Reconciler struct {
 	Options
 	// Queue triggers a reconcile when a probe finishes.
 	Queue  *kube.Queue
-	rounds *rounds
+	prober *prober
 }
 
 // New returns a Reconciler. The caller must also run its Start method.
 func New(o Options) *Reconciler {
-	o.Who = cmp.Or(o.Who, contract.Manager())
+	o.Component = cmp.Or(o.Component, contract.Manager())
 	r := &Reconciler{Options: o, Queue: &kube.Queue{}}
-	r.rounds = newRounds(func(key types.NamespacedName) { r.Queue.Add(key.Namespace, key.Name) })
+	r.prober = newProber(func(key types.NamespacedName) { r.Queue.Add(key.Namespace, key.Name) })
 	return r
 }
 
 // Start blocks until ctx is canceled and then stops all probes.
 func (r *Reconciler) Start(ctx context.Context) error {
 	<-ctx.Done()
-	r.rounds.stop()
+	r.prober.stop()
 	return nil
 }
 
@@ -61,45 +61,45 @@ func (r *Reconciler) Start(ctx context.Context) error {
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	o := &controlplanev1.ExternalControlPlane{}
 	if err := r.Client.Get(ctx, req.NamespacedName, o); err != nil {
-		r.rounds.forget(req.NamespacedName)
+		r.prober.forget(req.NamespacedName)
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
-	cluster, err := contract.Of(ctx, r.Reader, r.Kinds, o)
+	cluster, err := contract.GetOwnerCluster(ctx, r.Reader, r.Mapper, o)
 	if err != nil {
 		return reconcile.Result{}, err
 	}
-	if contract.Leaving(o) || cluster != nil && contract.Leaving(cluster) {
-		r.rounds.forget(req.NamespacedName) // There are no external resources to clean up.
+	if contract.IsDeletingOrMoving(o) || cluster != nil && contract.IsDeletingOrMoving(cluster) {
+		r.prober.forget(req.NamespacedName) // There are no external resources to clean up.
 		return reconcile.Result{}, nil
 	}
 	next := o.DeepCopy()
 	if contract.IsPaused(o) || cluster != nil && contract.IsPaused(cluster) {
-		r.rounds.forget(req.NamespacedName)
-		set(next, metav1.Condition{Type: controlplanev1.ConditionPaused, Status: metav1.ConditionTrue, Reason: controlplanev1.ReasonPaused})
-		return reconcile.Result{}, r.say(ctx, o, next)
+		r.prober.forget(req.NamespacedName)
+		setCondition(next, metav1.Condition{Type: controlplanev1.ConditionPaused, Status: metav1.ConditionTrue, Reason: controlplanev1.ReasonPaused})
+		return reconcile.Result{}, r.updateStatus(ctx, o, next)
 	}
-	set(next, metav1.Condition{Type: controlplanev1.ConditionPaused, Status: metav1.ConditionFalse, Reason: controlplanev1.ReasonNotPaused})
+	setCondition(next, metav1.Condition{Type: controlplanev1.ConditionPaused, Status: metav1.ConditionFalse, Reason: controlplanev1.ReasonNotPaused})
 	next.Status.ExternalManagedControlPlane = true
 	if cluster == nil {
-		r.rounds.forget(req.NamespacedName)
-		judge(next, found(controlplanev1.ReasonWaitingForCluster, "No Cluster owns this ExternalControlPlane: reference it in a Cluster's spec.controlPlaneRef."))
-		return reconcile.Result{}, r.say(ctx, o, next)
+		r.prober.forget(req.NamespacedName)
+		applyResult(next, failure(controlplanev1.ReasonWaitingForCluster, "No Cluster owns this ExternalControlPlane: reference it in a Cluster's spec.controlPlaneRef."))
+		return reconcile.Result{}, r.updateStatus(ctx, o, next)
 	}
-	is := subject{uid: o.UID, generation: o.Generation, cluster: cluster.GetUID()}
+	subj := probeSubject{uid: o.UID, generation: o.Generation, cluster: cluster.GetUID()}
 	available := meta.IsStatusConditionTrue(o.Status.Conditions, controlplanev1.ConditionAvailable)
-	held, again := r.rounds.look(req.NamespacedName, is, available, func(ctx context.Context) *Found {
+	result, requeue := r.prober.poll(req.NamespacedName, subj, available, func(ctx context.Context) *ProbeResult {
 		return r.probe(ctx, o.Namespace, cluster.GetName())
 	})
-	if held != nil {
-		judge(next, *held)
+	if result != nil {
+		applyResult(next, *result)
 	}
-	return reconcile.Result{RequeueAfter: again}, r.say(ctx, o, next)
+	return reconcile.Result{RequeueAfter: requeue}, r.updateStatus(ctx, o, next)
 }
 
 // updateStatus patches the status with optimistic locking and logs changes in availability.
-func (r *Reconciler) say(ctx context.Context, o, next *controlplanev1.ExternalControlPlane) error {
-	was, is := reason(o), reason(next)
-	wrote, err := kube.PatchStatusAsRead(ctx, r.Client, o, next)
+func (r *Reconciler) updateStatus(ctx context.Context, o, next *controlplanev1.ExternalControlPlane) error {
+	was, is := availableReason(o), availableReason(next)
+	wrote, err := kube.PatchStatusWithLock(ctx, r.Client, o, next)
 	if err != nil {
 		return fmt.Errorf("ExternalControlPlane %s/%s: %w", o.Namespace, o.Name, err)
 	}
@@ -109,7 +109,7 @@ func (r *Reconciler) say(ctx context.Context, o, next *controlplanev1.ExternalCo
 	return nil
 }
 
-func reason(o *controlplanev1.ExternalControlPlane) string {
+func availableReason(o *controlplanev1.ExternalControlPlane) string {
 	if c := meta.FindStatusCondition(o.Status.Conditions, controlplanev1.ConditionAvailable); c != nil {
 		return c.Reason
 	}
@@ -118,10 +118,10 @@ func reason(o *controlplanev1.ExternalControlPlane) string {
 
 // applyResult records a probe result in the status. The probed cluster must match spec.clusterUID
 // or, if that is empty, the first cluster that was reached.
-func judge(o *controlplanev1.ExternalControlPlane, f Found) {
-	if meant := cmp.Or(o.Spec.ClusterUID, o.Status.ClusterUID); f.available() && meant != "" && f.ClusterUID != meant {
-		f = found(controlplanev1.ReasonClusterUIDMismatch,
-			"The kubeconfig points to the cluster with UID %s instead of %s: correct the kubeconfig, or set spec.clusterUID to accept this cluster.", f.ClusterUID, meant)
+func applyResult(o *controlplanev1.ExternalControlPlane, f ProbeResult) {
+	if expected := cmp.Or(o.Spec.ClusterUID, o.Status.ClusterUID); f.available() && expected != "" && f.ClusterUID != expected {
+		f = failure(controlplanev1.ReasonClusterUIDMismatch,
+			"The kubeconfig points to the cluster with UID %s instead of %s: correct the kubeconfig, or set spec.clusterUID to accept this cluster.", f.ClusterUID, expected)
 	}
 	c := metav1.Condition{Type: controlplanev1.ConditionAvailable, Status: metav1.ConditionFalse, Reason: f.Reason, Message: f.Message}
 	if f.available() {
@@ -129,32 +129,32 @@ func judge(o *controlplanev1.ExternalControlPlane, f Found) {
 		o.Status.Version, o.Status.ClusterUID = f.Version, f.ClusterUID
 		o.Status.Initialization = &controlplanev1.Initialization{ControlPlaneInitialized: true}
 	}
-	set(o, c)
+	setCondition(o, c)
 }
 
-func set(o *controlplanev1.ExternalControlPlane, c metav1.Condition) {
+func setCondition(o *controlplanev1.ExternalControlPlane, c metav1.Condition) {
 	c.ObservedGeneration = o.Generation
 	meta.SetStatusCondition(&o.Status.Conditions, c)
 }
 
 // probe reads the Cluster's kubeconfig Secret and probes the control plane. It returns nil after a
 // transient error reading the Secret.
-func (r *Reconciler) probe(ctx context.Context, namespace, cluster string) *Found {
+func (r *Reconciler) probe(ctx context.Context, namespace, cluster string) *ProbeResult {
 	s := &corev1.Secret{}
 	s.Namespace, s.Name = namespace, cluster+"-kubeconfig"
-	reading, cancel := context.WithTimeout(ctx, patience)
+	reading, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	err := r.Reader.Get(reading, client.ObjectKeyFromObject(s), s)
 	if err == nil {
-		out := r.use(ctx, s, cluster)
+		out := r.probeWithSecret(ctx, s, cluster)
 		return &out
 	}
-	var out Found
+	var out ProbeResult
 	switch {
 	case apierrors.IsNotFound(err):
-		out = found(controlplanev1.ReasonKubeconfigMissing, "Secret %s not found in this namespace: create it with the kubeconfig in data.%s.", s.Name, kubeconfigKey)
+		out = failure(controlplanev1.ReasonKubeconfigMissing, "Secret %s not found in this namespace: create it with the kubeconfig in data.%s.", s.Name, kubeconfigKey)
 	case apierrors.IsForbidden(err):
-		out = found(controlplanev1.ReasonKubeconfigForbidden, "Secret %s cannot be read because %s lacks permission: apply %s.", s.Name, r.Who.Name, r.Who.Rights)
+		out = failure(controlplanev1.ReasonKubeconfigForbidden, "Secret %s cannot be read because %s lacks permission: apply %s.", s.Name, r.Component.Name, r.Component.RBACDir)
 	default:
 		r.Logger.Warn("failed to read the kubeconfig Secret of an external control plane", "secret", namespace+"/"+s.Name, "err", err)
 		return nil
@@ -163,15 +163,15 @@ func (r *Reconciler) probe(ctx context.Context, namespace, cluster string) *Foun
 }
 
 // probeWithSecret validates a kubeconfig Secret and uses it to probe the control plane.
-func (r *Reconciler) use(ctx context.Context, s *corev1.Secret, cluster string) Found {
+func (r *Reconciler) probeWithSecret(ctx context.Context, s *corev1.Secret, cluster string) ProbeResult {
 	if label := s.Labels[clusterv1.ClusterNameLabel]; label != cluster {
-		return found(controlplanev1.ReasonKubeconfigInvalid, "Secret %s must have the label %s=%s for Cluster API to find it, but the value is %q.", s.Name, clusterv1.ClusterNameLabel, cluster, label)
+		return failure(controlplanev1.ReasonKubeconfigInvalid, "Secret %s must have the label %s=%s for Cluster API to find it, but the value is %q.", s.Name, clusterv1.ClusterNameLabel, cluster, label)
 	}
-	cfg, err := parse(s.Data[kubeconfigKey])
+	cfg, err := parseKubeconfig(s.Data[kubeconfigKey])
 	if err != nil {
-		return found(controlplanev1.ReasonKubeconfigInvalid, "Secret %s, key %s: %s.", s.Name, kubeconfigKey, err)
+		return failure(controlplanev1.ReasonKubeconfigInvalid, "Secret %s, key %s: %s.", s.Name, kubeconfigKey, err)
 	}
-	out := ask(ctx, cfg)
+	out := probeAPIServer(ctx, cfg)
 	if out.Reason == controlplanev1.ReasonKubeconfigInvalid {
 		out.Message = fmt.Sprintf("Secret %s, key %s: %s.", s.Name, kubeconfigKey, out.Message)
 	}

@@ -23,7 +23,7 @@ import (
 )
 
 // newTestReconciler returns a Reconciler and its fake client, which knows the Cluster kind.
-func stage(t *testing.T, f interceptor.Funcs, objects ...client.Object) (*Reconciler, client.Client) {
+func newTestReconciler(t *testing.T, f interceptor.Funcs, objects ...client.Object) (*Reconciler, client.Client) {
 	t.Helper()
 	scheme := runtime.NewScheme()
 	if err := errors.Join(controlplanev1.AddToScheme(scheme), corev1.AddToScheme(scheme)); err != nil {
@@ -34,8 +34,8 @@ func stage(t *testing.T, f interceptor.Funcs, objects ...client.Object) (*Reconc
 	kinds := meta.NewDefaultRESTMapper(nil)
 	kinds.Add(of, meta.RESTScopeNamespace)
 	hub := fake.NewClientBuilder().WithScheme(scheme).WithStatusSubresource(&controlplanev1.ExternalControlPlane{}).WithObjects(objects...).WithInterceptorFuncs(f).Build()
-	r := New(Options{Logger: slog.New(slog.DiscardHandler), Client: hub, Reader: hub, Kinds: kinds})
-	t.Cleanup(r.rounds.stop)
+	r := New(Options{Logger: slog.New(slog.DiscardHandler), Client: hub, Reader: hub, Mapper: kinds})
+	t.Cleanup(r.prober.stop)
 	return r, hub
 }
 
@@ -63,7 +63,7 @@ func external(change ...func(*controlplanev1.ExternalControlPlane)) *controlplan
 	return o
 }
 
-func TestWhenItIsAsked(t *testing.T) {
+func TestProbeRequiresActiveCluster(t *testing.T) {
 	paused := func(c *unstructured.Unstructured) { c.Object["spec"] = map[string]any{"paused": true} }
 	moving := func(c *unstructured.Unstructured) { c.SetAnnotations(map[string]string{clusterv1.MoveAnnotation: ""}) }
 	annotated := func(o *controlplanev1.ExternalControlPlane) {
@@ -72,7 +72,7 @@ func TestWhenItIsAsked(t *testing.T) {
 	for name, c := range map[string]struct {
 		objects []client.Object
 		asked   bool
-		says    string // The expected Available reason and Paused status.
+		want    string // The expected Available reason and Paused status.
 	}{
 		"owned by a Cluster":             {[]client.Object{cluster(), external()}, true, "- False"},
 		"no owner":                       {[]client.Object{cluster(), external(func(o *controlplanev1.ExternalControlPlane) { o.OwnerReferences = nil })}, false, "WaitingForCluster False"},
@@ -84,36 +84,36 @@ func TestWhenItIsAsked(t *testing.T) {
 		"Cluster paused and being moved": {[]client.Object{cluster(moving, paused), external()}, false, "- -"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, hub := stage(t, interceptor.Funcs{}, c.objects...)
+			r, hub := newTestReconciler(t, interceptor.Funcs{}, c.objects...)
 			key := client.ObjectKeyFromObject(external())
 			if _, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: key}); err != nil {
 				t.Fatal(err)
 			}
-			r.rounds.mu.Lock()
-			asked := r.rounds.all[key] != nil
-			r.rounds.mu.Unlock()
-			if asked != c.asked {
-				t.Errorf("probed = %t, want %t", asked, c.asked)
+			r.prober.mu.Lock()
+			probed := r.prober.states[key] != nil
+			r.prober.mu.Unlock()
+			if probed != c.asked {
+				t.Errorf("probed = %t, want %t", probed, c.asked)
 			}
 			o := external()
 			if err := hub.Get(t.Context(), key, o); err != nil {
 				t.Fatal(err)
 			}
 			words := []string{"-", "-"}
-			if got := reason(o); got != "" {
+			if got := availableReason(o); got != "" {
 				words[0] = got
 			}
 			if p := meta.FindStatusCondition(o.Status.Conditions, controlplanev1.ConditionPaused); p != nil {
 				words[1] = string(p.Status)
 			}
-			if got := strings.Join(words, " "); got != c.says {
-				t.Errorf("conditions = %s, want %s", got, c.says)
+			if got := strings.Join(words, " "); got != c.want {
+				t.Errorf("conditions = %s, want %s", got, c.want)
 			}
 		})
 	}
 }
 
-func TestSecrets(t *testing.T) {
+func TestKubeconfigSecretErrors(t *testing.T) {
 	secret := func(label string, data map[string][]byte) *corev1.Secret {
 		return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "mine-kubeconfig", Labels: map[string]string{clusterv1.ClusterNameLabel: label}}, Data: data}
 	}
@@ -123,10 +123,10 @@ func TestSecrets(t *testing.T) {
 		}}
 	}
 	for name, c := range map[string]struct {
-		hub    interceptor.Funcs
-		secret *corev1.Secret
-		reason string // Empty if no result is expected.
-		says   string
+		hub      interceptor.Funcs
+		secret   *corev1.Secret
+		reason   string // Empty if no result is expected.
+		wantText string
 	}{
 		"not found":       {interceptor.Funcs{}, secret("mine", nil), controlplanev1.ReasonKubeconfigMissing, "Secret mine-kubeconfig not found"},
 		"forbidden":       {fails(apierrors.NewForbidden(schema.GroupResource{Resource: "secrets"}, "mine-kubeconfig", nil)), nil, controlplanev1.ReasonKubeconfigForbidden, "config/rbac/cluster-api"},
@@ -134,18 +134,18 @@ func TestSecrets(t *testing.T) {
 		"wrong label":     {interceptor.Funcs{}, secret("other", map[string][]byte{"value": kubeconfig(t, nil)}), controlplanev1.ReasonKubeconfigInvalid, `cluster.x-k8s.io/cluster-name=mine for Cluster API to find it, but the value is "other"`},
 		"without a label": {interceptor.Funcs{}, secret("", map[string][]byte{"value": kubeconfig(t, nil)}), controlplanev1.ReasonKubeconfigInvalid, `the value is ""`},
 		"wrong key":       {interceptor.Funcs{}, secret("mine", map[string][]byte{"kubeconfig": kubeconfig(t, nil)}), controlplanev1.ReasonKubeconfigInvalid, "key value: "},
-		"garbage":         {interceptor.Funcs{}, secret("mine", map[string][]byte{"value": []byte("users: " + hidden)}), controlplanev1.ReasonKubeconfigInvalid, "key value: cannot parse"},
+		"garbage":         {interceptor.Funcs{}, secret("mine", map[string][]byte{"value": []byte("users: " + sensitive)}), controlplanev1.ReasonKubeconfigInvalid, "key value: cannot parse"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var objects []client.Object
 			if c.secret != nil && c.reason != controlplanev1.ReasonKubeconfigMissing {
 				objects = append(objects, c.secret)
 			}
-			r, _ := stage(t, c.hub, objects...)
+			r, _ := newTestReconciler(t, c.hub, objects...)
 			switch got := r.probe(t.Context(), "ns", "mine"); {
 			case got == nil && c.reason != "":
 				t.Error("got no result, want one")
-			case got != nil && (got.Reason != c.reason || !strings.Contains(got.Message, c.says) || strings.Contains(got.Message, hidden)):
+			case got != nil && (got.Reason != c.reason || !strings.Contains(got.Message, c.wantText) || strings.Contains(got.Message, sensitive)):
 				t.Errorf("unexpected result %+v", *got)
 			}
 		})
@@ -154,54 +154,54 @@ func TestSecrets(t *testing.T) {
 
 // The expected cluster UID comes from the spec or from the first successful probe. An initialized
 // control plane stays initialized.
-func TestJudge(t *testing.T) {
+func TestApplyResult(t *testing.T) {
 	const a, b = "uid-a", "uid-b"
-	reached := func(uid string) Found {
-		return Found{Reason: controlplanev1.ReasonAvailable, Version: "v1.37.0", ClusterUID: uid}
+	reached := func(uid string) ProbeResult {
+		return ProbeResult{Reason: controlplanev1.ReasonAvailable, Version: "v1.37.0", ClusterUID: uid}
 	}
-	down := found(controlplanev1.ReasonUnreachable, "The server is unreachable.")
+	down := failure(controlplanev1.ReasonUnreachable, "The server is unreachable.")
 	for name, c := range map[string]struct {
-		spec  string
-		found []Found
-		says  string
-		uid   string
-		ever  bool
+		spec       string
+		found      []ProbeResult
+		wantReason string
+		uid        string
+		ever       bool
 	}{
-		"never reached":             {"", []Found{down}, controlplanev1.ReasonUnreachable, "", false},
-		"reached":                   {"", []Found{reached(a)}, controlplanev1.ReasonAvailable, a, true},
-		"unreachable after success": {"", []Found{reached(a), down}, controlplanev1.ReasonUnreachable, a, true},
-		"UID changed":               {"", []Found{reached(a), reached(b)}, controlplanev1.ReasonClusterUIDMismatch, a, true},
-		"UID changed back":          {"", []Found{reached(a), reached(b), reached(a)}, controlplanev1.ReasonAvailable, a, true},
-		"UID differs from spec":     {b, []Found{reached(a)}, controlplanev1.ReasonClusterUIDMismatch, "", false},
-		"UID matches spec":          {b, []Found{reached(b)}, controlplanev1.ReasonAvailable, b, true},
+		"never reached":             {"", []ProbeResult{down}, controlplanev1.ReasonUnreachable, "", false},
+		"reached":                   {"", []ProbeResult{reached(a)}, controlplanev1.ReasonAvailable, a, true},
+		"unreachable after success": {"", []ProbeResult{reached(a), down}, controlplanev1.ReasonUnreachable, a, true},
+		"UID changed":               {"", []ProbeResult{reached(a), reached(b)}, controlplanev1.ReasonClusterUIDMismatch, a, true},
+		"UID changed back":          {"", []ProbeResult{reached(a), reached(b), reached(a)}, controlplanev1.ReasonAvailable, a, true},
+		"UID differs from spec":     {b, []ProbeResult{reached(a)}, controlplanev1.ReasonClusterUIDMismatch, "", false},
+		"UID matches spec":          {b, []ProbeResult{reached(b)}, controlplanev1.ReasonAvailable, b, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := external(func(o *controlplanev1.ExternalControlPlane) { o.Spec.ClusterUID = c.spec })
 			for _, f := range c.found {
-				judge(o, f)
+				applyResult(o, f)
 			}
 			ever := o.Status.Initialization != nil && o.Status.Initialization.ControlPlaneInitialized
-			if reason(o) != c.says || o.Status.ClusterUID != c.uid || ever != c.ever || (o.Status.Version != "") != c.ever {
+			if availableReason(o) != c.wantReason || o.Status.ClusterUID != c.uid || ever != c.ever || (o.Status.Version != "") != c.ever {
 				t.Errorf("unexpected status %+v", o.Status)
 			}
-			if is := meta.IsStatusConditionTrue(o.Status.Conditions, controlplanev1.ConditionAvailable); is != (c.says == controlplanev1.ReasonAvailable) {
+			if is := meta.IsStatusConditionTrue(o.Status.Conditions, controlplanev1.ConditionAvailable); is != (c.wantReason == controlplanev1.ReasonAvailable) {
 				t.Errorf("Available = %t, want %t", is, !is)
 			}
 		})
 	}
 	// Setting spec.clusterUID accepts a cluster that was rejected before.
 	o := external()
-	judge(o, reached(a))
-	judge(o, reached(b))
+	applyResult(o, reached(a))
+	applyResult(o, reached(b))
 	o.Spec.ClusterUID = b
-	if judge(o, reached(b)); reason(o) != controlplanev1.ReasonAvailable || o.Status.ClusterUID != b {
+	if applyResult(o, reached(b)); availableReason(o) != controlplanev1.ReasonAvailable || o.Status.ClusterUID != b {
 		t.Errorf("unexpected status %+v", o.Status)
 	}
 }
 
-func TestNothingIsWrittenAtRest(t *testing.T) {
+func TestNoWritesInSteadyState(t *testing.T) {
 	writes := 0
-	r, _ := stage(t, interceptor.Funcs{SubResourcePatch: func(ctx context.Context, c client.Client, sub string, o client.Object, p client.Patch, opts ...client.SubResourcePatchOption) error {
+	r, _ := newTestReconciler(t, interceptor.Funcs{SubResourcePatch: func(ctx context.Context, c client.Client, sub string, o client.Object, p client.Patch, opts ...client.SubResourcePatchOption) error {
 		writes++
 		return c.SubResource(sub).Patch(ctx, o, p, opts...)
 	}}, cluster(), external())
@@ -209,7 +209,7 @@ func TestNothingIsWrittenAtRest(t *testing.T) {
 		if _, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: client.ObjectKeyFromObject(external())}); err != nil {
 			t.Fatal(err)
 		}
-		r.rounds.running.Wait()
+		r.prober.running.Wait()
 	}
 	if writes != 2 { // One write sets the initial status, and one records the probe result.
 		t.Errorf("got %d writes, want 2", writes)

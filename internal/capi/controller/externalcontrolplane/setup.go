@@ -19,7 +19,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	if err != nil {
 		return err
 	}
-	return clusterwatch.WhenServed(m, r.Who, func(cluster client.Object) error {
+	return clusterwatch.WhenServed(m, r.Component, func(cluster client.Object) error {
 		return setup.Watch(c,
 			m.Kind(&controlplanev1.ExternalControlPlane{}, nil),
 			m.Kind(cluster, clusterwatch.OwnedBy(m, func() client.ObjectList { return &controlplanev1.ExternalControlPlaneList{} }), setup.ContentChanged),

@@ -12,7 +12,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/event"
 )
 
-func TestWhatOfANodeIsOfInterest(t *testing.T) {
+func TestNodeChanged(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*corev1.Node)
 		want   bool
@@ -42,7 +42,7 @@ func TestWhatOfANodeIsOfInterest(t *testing.T) {
 		}
 		next := n.DeepCopy()
 		c.change(next)
-		if OfInterest.Update(event.UpdateEvent{ObjectOld: n, ObjectNew: next}) != c.want {
+		if NodeChanged.Update(event.UpdateEvent{ObjectOld: n, ObjectNew: next}) != c.want {
 			t.Errorf("%s: got %t, want %t", name, !c.want, c.want)
 		}
 	}
@@ -50,21 +50,21 @@ func TestWhatOfANodeIsOfInterest(t *testing.T) {
 
 // A Node enqueues the LoadBalancers that select it in any namespace, and those in its annotations
 // even if they do not exist.
-func TestWhomANodeWakes(t *testing.T) {
+func TestMapNode(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := clusterv1.AddToScheme(scheme); err != nil {
 		t.Fatal(err)
 	}
-	of := func(namespace, kind, role string) *clusterv1.LoadBalancer {
+	newLB := func(namespace, kind, role string) *clusterv1.LoadBalancer {
 		return &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "api"}, Spec: clusterv1.LoadBalancerSpec{
 			TargetKind: &clusterv1.KindReference{Kind: kind}, Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"role": role}},
 		}}
 	}
-	all := of("all", "Node", "edge")
+	all := newLB("all", "Node", "edge")
 	all.Spec.Selector = &metav1.LabelSelector{}
-	r := &Reconciler{Options: Options{Client: fake.NewClientBuilder().WithScheme(scheme).WithObjects(of("blue", "Node", "edge"), of("green", "Node", "db"), of("groups", "TargetGroup", "edge"), of("machines", "Machine", "edge"), all).Build()}}
+	r := &Reconciler{Options: Options{Client: fake.NewClientBuilder().WithScheme(scheme).WithObjects(newLB("blue", "Node", "edge"), newLB("green", "Node", "db"), newLB("groups", "TargetGroup", "edge"), newLB("machines", "Machine", "edge"), all).Build()}}
 	got := map[string]bool{}
-	for _, x := range r.OfNode(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{
+	for _, x := range r.MapNode(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{
 		Name: "n", Labels: map[string]string{"role": "edge"}, Annotations: map[string]string{rules.StatusAnnotation: "gone/api=active,odd=active"},
 	}}) {
 		got[x.String()] = true

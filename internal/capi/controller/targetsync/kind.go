@@ -19,76 +19,78 @@ import (
 var NodeKind = corev1.SchemeGroupVersion.WithKind("Node")
 
 // NodeRBACPath is the directory of the manifests that give the manager access to Nodes.
-const NodeRights = "config/rbac/nodes"
+const NodeRBACPath = "config/rbac/nodes"
 
 // watchState records whether the objects of a target kind are cached.
-type sight struct {
+type watchState struct {
 	// gvk is the watched version. It is empty if the kind is not watched.
-	as schema.GroupVersionKind
+	gvk schema.GroupVersionKind
 	// discovered is true after the first attempt to watch the kind. Its LoadBalancers are not
 	// reconciled before that.
-	looked bool
+	discovered bool
 }
 
 // SetWatched records that a kind is watched and cached as gvk. It reports whether that is a change.
-func (r *Reconciler) Watches(kind rules.Kind, as schema.GroupVersionKind) bool {
-	return r.sees(kind, as)
+func (r *Reconciler) SetWatched(kind rules.Kind, gvk schema.GroupVersionKind) bool {
+	return r.setWatchState(kind, gvk)
 }
 
 // SetUnwatched records that a kind cannot be watched. It reports whether that is a change.
-func (r *Reconciler) Unwatched(kind rules.Kind) bool {
-	return r.sees(kind, schema.GroupVersionKind{})
+func (r *Reconciler) SetUnwatched(kind rules.Kind) bool {
+	return r.setWatchState(kind, schema.GroupVersionKind{})
 }
 
 // SetDiscoveryFailed marks a kind as unwatched if its first discovery failed, and reports whether
 // it did. Later failures keep the previous state.
-func (r *Reconciler) Undecided(kind rules.Kind) bool { return r.blind(kind) && r.Unwatched(kind) }
+func (r *Reconciler) SetDiscoveryFailed(kind rules.Kind) bool {
+	return r.awaitsDiscovery(kind) && r.SetUnwatched(kind)
+}
 
-func (r *Reconciler) sees(kind rules.Kind, as schema.GroupVersionKind) (news bool) {
+func (r *Reconciler) setWatchState(kind rules.Kind, gvk schema.GroupVersionKind) (changed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	was := r.seen[kind]
-	r.seen[kind] = sight{as: as, looked: true}
-	return !was.looked || was.as != as
+	was := r.watches[kind]
+	r.watches[kind] = watchState{gvk: gvk, discovered: true}
+	return !was.discovered || was.gvk != gvk
 }
 
 // awaitsDiscovery reports whether discovery has yet to run for a kind, and requests it if so.
-func (r *Reconciler) blind(kind rules.Kind) bool {
+func (r *Reconciler) awaitsDiscovery(kind rules.Kind) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.seen[kind].looked {
+	if r.watches[kind].discovered {
 		return false
 	}
 	select {
-	case r.wanted <- struct{}{}:
+	case r.discoveryRequests <- struct{}{}:
 	default:
 	}
 	return true
 }
 
 // DiscoveryRequests returns a channel that is signaled when a reconcile is waiting for discovery.
-func (r *Reconciler) Wanted() <-chan struct{} { return r.wanted }
+func (r *Reconciler) DiscoveryRequests() <-chan struct{} { return r.discoveryRequests }
 
 func (r *Reconciler) watched(kind rules.Kind) schema.GroupVersionKind {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.seen[kind].as
+	return r.watches[kind].gvk
 }
 
 // unwatchedProblem returns the problem to report for a kind that cannot be watched.
-func (r *Reconciler) unread(kind rules.Kind) *diag.Problem {
+func (r *Reconciler) unwatchedProblem(kind rules.Kind) *diag.Problem {
 	if kind == rules.Nodes {
-		return diag.Problemf(clusterv1.ReasonForbidden, "%s lacks permission to read Nodes: apply %s", r.who().Name, r.rights(kind))
+		return diag.Problemf(clusterv1.ReasonForbidden, "%s lacks permission to read Nodes: apply %s", r.component().Name, r.rbacPath(kind))
 	}
-	return diag.Problemf(clusterv1.ReasonNotInstalled, "the Machine CRD is not installed, or %s lacks permission to read Machines: install Cluster API and apply %s", r.who().Name, r.rights(kind))
+	return diag.Problemf(clusterv1.ReasonNotInstalled, "the Machine CRD is not installed, or %s lacks permission to read Machines: install Cluster API and apply %s", r.component().Name, r.rbacPath(kind))
 }
 
 // rbacPath returns the directory of the RBAC manifests for a kind.
-func (r *Reconciler) rights(kind rules.Kind) string {
+func (r *Reconciler) rbacPath(kind rules.Kind) string {
 	if kind == rules.Nodes {
-		return NodeRights
+		return NodeRBACPath
 	}
-	return r.who().Rights
+	return r.component().RBACDir
 }
 
 // object pairs a Machine or Node with its parsed fields.
@@ -111,9 +113,9 @@ func (r *Reconciler) list(ctx context.Context, from client.Reader, kind rules.Ki
 		}
 		return out, nil
 	}
-	as := r.watched(kind)
+	gvk := r.watched(kind)
 	list := &unstructured.UnstructuredList{}
-	list.SetGroupVersionKind(as.GroupVersion().WithKind(as.Kind + "List"))
+	list.SetGroupVersionKind(gvk.GroupVersion().WithKind(gvk.Kind + "List"))
 	if err := from.List(ctx, list, client.InNamespace(namespace), client.UnsafeDisableDeepCopy); err != nil {
 		return nil, fmt.Errorf("listing the Machines of namespace %s: %w", namespace, err)
 	}

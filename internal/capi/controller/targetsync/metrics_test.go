@@ -49,7 +49,7 @@ func TestMachinesAreCountedByState(t *testing.T) {
 		objects = append(objects, u)
 	}
 	objects = append(objects, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n", Annotations: map[string]string{rules.StatusAnnotation: "blue/api=active,green/api=removing"}}})
-	r := New(Options{Cache: fake.NewClientBuilder().WithRuntimeObjects(objects...).Build(), Fleet: proxytracker.New(proxytracker.Options{Now: time.Now}), Now: func() time.Time { return now }})
+	r := New(Options{Cache: fake.NewClientBuilder().WithRuntimeObjects(objects...).Build(), ProxyTracker: proxytracker.New(proxytracker.Options{Now: time.Now}), Now: func() time.Time { return now }})
 	c := NewCollector(r)
 	shown := func(text string) {
 		t.Helper()
@@ -58,20 +58,20 @@ func TestMachinesAreCountedByState(t *testing.T) {
 		}
 	}
 	shown(expected(nil, nil, 0, 0))
-	r.Watches(rules.Machines, kind)
+	r.SetWatched(rules.Machines, kind)
 	machines := map[rules.State]int{rules.Active: 2, rules.Removing: 2, rules.Removed: 1}
 	shown(expected(machines, nil, 2, 3600))
-	r.Watches(rules.Nodes, NodeKind)
+	r.SetWatched(rules.Nodes, NodeKind)
 	shown(expected(machines, map[rules.State]int{rules.Active: 1, rules.Removing: 1}, 2, 3600))
 }
 
 // expected returns the Prometheus text output for the given counts.
-func expected(states, nodes map[rules.State]int, held, oldest int) string {
+func expected(states, nodes map[rules.State]int, blocked, oldest int) string {
 	b := &strings.Builder{}
 	b.WriteString("# HELP fairlead_machine_deletion_longest_blocked_seconds Age of the oldest Machine deletion that is blocked by a LoadBalancer's hook, or 0 if there is none.\n# TYPE fairlead_machine_deletion_longest_blocked_seconds gauge\n")
 	fmt.Fprintf(b, "fairlead_machine_deletion_longest_blocked_seconds %d\n", oldest)
 	b.WriteString("# HELP fairlead_machine_deletions_blocked Number of Machines whose deletion is blocked by a LoadBalancer's hook.\n# TYPE fairlead_machine_deletions_blocked gauge\n")
-	fmt.Fprintf(b, "fairlead_machine_deletions_blocked %d\n", held)
+	fmt.Fprintf(b, "fairlead_machine_deletions_blocked %d\n", blocked)
 	b.WriteString("# HELP fairlead_machines Number of Machine targets by state. A Machine counts once per LoadBalancer.\n# TYPE fairlead_machines gauge\n")
 	for _, s := range rules.States() {
 		fmt.Fprintf(b, "fairlead_machines{state=%q} %d\n", s, states[s])

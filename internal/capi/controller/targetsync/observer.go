@@ -12,8 +12,8 @@ import (
 
 // observer returns the source of a LoadBalancer's target status, and a problem if its backend is unknown.
 func (r *Reconciler) observer(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, annotations func(uid string) (map[string]string, bool)) (backend.TargetObserver, *diag.Problem) {
-	if r.Elsewhere != nil {
-		return elsewhere{r.Elsewhere}, nil
+	if r.RemoteHub != nil {
+		return remoteObserver{r.RemoteHub}, nil
 	}
 	o, known := r.Backends.Targets(backend.TargetRequest{LoadBalancer: l, Class: class, Annotations: annotations})
 	switch {
@@ -29,18 +29,18 @@ func (r *Reconciler) observer(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBal
 
 // RemoteHub provides target status from a hub outside the management cluster. It must be safe for
 // concurrent use and must enqueue LoadBalancers when their status changes.
-type Elsewhere interface {
+type RemoteHub interface {
 	// ObserveTargets returns a function that gives the hub's status for the target at an index of g.
 	// since returns the generation in which a target last changed. Older status is ignored.
-	Sees(ctx context.Context, g *v1alpha1.TargetGroup, since func(*v1alpha1.Target) int64) (func(at int) rules.Sight, error)
+	ObserveTargets(ctx context.Context, g *v1alpha1.TargetGroup, since func(*v1alpha1.Target) int64) (func(at int) rules.TargetObservation, error)
 }
 
 // remoteObserver adapts a RemoteHub to backend.TargetObserver. An unreachable hub does not pause
 // reconciliation; it only provides no new status.
-type elsewhere struct{ hub Elsewhere }
+type remoteObserver struct{ hub RemoteHub }
 
-func (e elsewhere) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entered func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) rules.Sight, error) {
-	return e.hub.Sees(ctx, g, func(t *v1alpha1.Target) int64 { return entered(t).Generation })
+func (e remoteObserver) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entered func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) rules.TargetObservation, error) {
+	return e.hub.ObserveTargets(ctx, g, func(t *v1alpha1.Target) int64 { return entered(t).Generation })
 }
 
-func (elsewhere) State() backend.ObserverState { return backend.ObserverState{} }
+func (remoteObserver) State() backend.ObserverState { return backend.ObserverState{} }

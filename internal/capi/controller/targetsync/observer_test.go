@@ -21,13 +21,13 @@ import (
 
 // After a class switches to another backend, its former proxies may still send traffic. A target is
 // only drained once they confirm it too.
-func TestProxiesThatStillSendAreAskedWhateverServesNow(t *testing.T) {
+func TestDrainWaitsForFormerProxies(t *testing.T) {
 	g := &v1alpha1.TargetGroup{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api-targets-0", UID: "g", Generation: 7, ResourceVersion: "7"},
 		Spec:       v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{{Name: "a", UID: "a", Addresses: []string{"10.0.0.1"}, State: v1alpha1.TargetDraining}}},
 	}
-	wants := map[string]string{rules.WantedPrefix + "api": string(v1alpha1.TargetDraining)}
-	answers := map[string]string{rules.WantedPrefix + "api": string(v1alpha1.TargetDraining), rules.AnswerPrefix + "api": string(rules.AnswerGone)}
+	wants := map[string]string{rules.DesiredStatePrefix + "api": string(v1alpha1.TargetDraining)}
+	answers := map[string]string{rules.DesiredStatePrefix + "api": string(v1alpha1.TargetDraining), rules.ObservedStatePrefix + "api": string(rules.ObservedGone)}
 	ref := clusterv1.ObjectReference{Kind: "F5Pool", Name: "by-hand"}
 	none := metav1.Duration{Duration: time.Nanosecond} // The drain timeout expires immediately.
 	for name, class := range map[string]v1alpha1.LoadBalancerClassSpec{
@@ -36,28 +36,28 @@ func TestProxiesThatStillSendAreAskedWhateverServesNow(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			now := time.Now()
-			edge := &ack.Proxy{Name: "edge-1", Boot: "b", Live: true, Renewed: true, Reported: true, Settled: true}
+			edge := &ack.Proxy{Name: "edge-1", InstanceID: "b", Live: true, Renewed: true, Reported: true, ReportsCurrent: true}
 			r := New(Options{Versions: kube.NewVersions(), Backends: backend.Registry{
 				proxy.New(proxy.Options{
-					Fleet:      proxytracker.New(proxytracker.Options{Now: time.Now}),
+					Tracker:    proxytracker.New(proxytracker.Options{Now: time.Now}),
 					ProxiesFor: func(context.Context, *v1alpha1.TargetGroup) ([]*ack.Proxy, error) { return []*ack.Proxy{edge}, nil },
 				}),
 				service.New(service.Options{Reader: sliceReader{}, Now: func() time.Time { now = now.Add(time.Second); return now }}),
 				external.Backend{},
 			}})
 			l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api"}}
-			says := answers
-			sees := func() (rules.Sight, time.Duration) {
+			annotations := answers
+			observe := func() (rules.TargetObservation, time.Duration) {
 				t.Helper()
-				by, problem := r.observer(l, &v1alpha1.LoadBalancerClass{Spec: class}, func(string) (map[string]string, bool) { return says, true })
+				observer, problem := r.observer(l, &v1alpha1.LoadBalancerClass{Spec: class}, func(string) (map[string]string, bool) { return annotations, true })
 				if problem != nil {
 					t.Fatal(problem)
 				}
-				groups, err := by.Observe(t.Context(), g, func(target *v1alpha1.Target) *backend.TargetEntry { return r.since(pin{}.of, g, target) })
+				groups, err := observer.Observe(t.Context(), g, func(target *v1alpha1.Target) *backend.TargetEntry { return r.targetEntry(targetKey{}.lb, g, target) })
 				if err != nil {
 					t.Fatal(err)
 				}
-				return groups(0), by.State().RequeueAfter
+				return groups(0), observer.State().RequeueAfter
 			}
 			for _, step := range []struct {
 				what    string
@@ -69,10 +69,10 @@ func TestProxiesThatStillSendAreAskedWhateverServesNow(t *testing.T) {
 				{"has connections", 7, v1alpha1.ReportedDraining, "has open connections"},
 				{"has finished draining", 7, v1alpha1.ReportedGone, ""},
 			} {
-				edge.Through = ack.Vector{ack.TargetGroups: step.through, ack.Addresses: step.through}
-				edge.Reports = map[string]*v1alpha1.ProxyReport{"ns": {Members: []v1alpha1.ReportedMember{{GroupUID: "g", TargetUID: "a", Address: "10.0.0.1", State: step.state}}}}
-				if s, again := sees(); s.Gone != (step.waits == "") || !strings.Contains(ack.Names(s.Against), step.waits) || !s.Gone && (again <= 0 || again > lookAgain) {
-					t.Errorf("proxy %s: unexpected observation %+v with requeue after %s", step.what, s, again)
+				edge.Applied = ack.Vector{ack.TargetGroups: step.through, ack.Addresses: step.through}
+				edge.Reports = map[string]*v1alpha1.ProxyReport{"ns": {Targets: []v1alpha1.ReportedTarget{{GroupUID: "g", TargetUID: "a", Address: "10.0.0.1", State: step.state}}}}
+				if s, requeue := observe(); s.Drained != (step.waits == "") || !strings.Contains(ack.FormatWaiting(s.PendingProxies), step.waits) || !s.Drained && (requeue <= 0 || requeue > pollInterval) {
+					t.Errorf("proxy %s: unexpected observation %+v with requeue after %s", step.what, s, requeue)
 				}
 			}
 			if name != "external" {
@@ -80,12 +80,12 @@ func TestProxiesThatStillSendAreAskedWhateverServesNow(t *testing.T) {
 			}
 			// The current backend must also confirm the drain, and the message lists everything that is
 			// pending.
-			says = wants
-			if s, _ := sees(); s.Gone || !strings.Contains(s.Waits, "Gone yet") {
+			annotations = wants
+			if s, _ := observe(); s.Drained || !strings.Contains(s.WaitReason, "Gone yet") {
 				t.Errorf("%+v", s)
 			}
-			edge.Settled = false
-			if s, _ := sees(); s.Gone || !strings.Contains(s.Waits, "Gone yet") || !strings.Contains(s.Waits, "edge-1 has written reports") {
+			edge.ReportsCurrent = false
+			if s, _ := observe(); s.Drained || !strings.Contains(s.WaitReason, "Gone yet") || !strings.Contains(s.WaitReason, "edge-1 has written reports") {
 				t.Errorf("%+v", s)
 			}
 		})

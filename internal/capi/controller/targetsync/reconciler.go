@@ -29,18 +29,18 @@ import (
 
 const (
 	// ReportDelay batches proxy reports by delaying the reconcile that they trigger.
-	Pause = 500 * time.Millisecond
+	ReportDelay = 500 * time.Millisecond
 	// pollInterval is the requeue delay after a rejected write or while waiting for an unwatched
 	// object.
-	lookAgain = 15 * time.Second
+	pollInterval = 15 * time.Second
 )
 
 // ClusterReader reads Clusters directly from the API server.
-type Clusters interface {
+type ClusterReader interface {
 	// ServedKind returns the served version of a Cluster API kind. It is empty if the CRD is not
 	// installed.
-	Served(kind string) (schema.GroupVersionKind, error)
-	Look(ctx context.Context, key types.NamespacedName) (clusterendpoint.Cluster, error)
+	ServedKind(kind string) (schema.GroupVersionKind, error)
+	GetClusterInfo(ctx context.Context, key types.NamespacedName) (clusterendpoint.ClusterInfo, error)
 }
 
 // Options configures a Reconciler.
@@ -50,11 +50,11 @@ type Options struct {
 	// Reader reads directly from the API server.
 	Client        client.Client
 	Cache, Reader client.Reader
-	Clusters      Clusters
+	Clusters      ClusterReader
 	// RemoteHub replaces the proxy tracker and Backends if the hub is another cluster.
-	Elsewhere Elsewhere
-	Fleet     *proxytracker.Fleet
-	Backends  backend.Registry
+	RemoteHub    RemoteHub
+	ProxyTracker *proxytracker.Tracker
+	Backends     backend.Registry
 	// Versions tracks the resource versions of TargetGroups.
 	Versions *kube.Versions
 	Events   kube.Recorder[*clusterv1.LoadBalancer]
@@ -66,55 +66,55 @@ type Reconciler struct {
 	Options
 	Queue *kube.Queue
 
-	mu   sync.Mutex
-	seen map[rules.Kind]sight
+	mu      sync.Mutex
+	watches map[rules.Kind]watchState
 	// tracked holds the LoadBalancers whose targets are being synced.
-	known map[types.NamespacedName]known
+	tracked map[types.NamespacedName]trackedLoadBalancer
 	// removingSince records when each target started to wait for removal.
-	leaving map[leaver]time.Time
-	pins    map[pin]*pinned
+	removingSince map[removalKey]time.Time
+	targets       map[targetKey]*targetRecord
 	// missingSince records when a LoadBalancer with leftover hooks or TargetGroups was first found
 	// missing.
-	missed map[types.NamespacedName]time.Time
+	missingSince map[types.NamespacedName]time.Time
 	// pools holds the last proxyFingerprint of each proxy pool.
-	pools  map[string]string
-	wanted chan struct{}
+	pools             map[string]string
+	discoveryRequests chan struct{}
 }
 
 // trackedLoadBalancer determines which proxy changes enqueue a LoadBalancer.
-type known struct {
+type trackedLoadBalancer struct {
 	// pool is the proxy pool that serves the LoadBalancer.
 	pool string
 	// waiting is true if a target is waiting for a proxy report.
-	waits bool
+	waiting bool
 }
 
-type leaver struct {
-	of  types.NamespacedName
+type removalKey struct {
+	lb  types.NamespacedName
 	uid string
 }
 
 // New returns a Reconciler and subscribes it to proxy changes.
 func New(o Options) *Reconciler {
 	r := &Reconciler{
-		Options: o, Queue: &kube.Queue{}, known: map[types.NamespacedName]known{}, leaving: map[leaver]time.Time{}, pins: map[pin]*pinned{}, pools: map[string]string{}, missed: map[types.NamespacedName]time.Time{},
-		seen: map[rules.Kind]sight{}, wanted: make(chan struct{}, 1),
+		Options: o, Queue: &kube.Queue{}, tracked: map[types.NamespacedName]trackedLoadBalancer{}, removingSince: map[removalKey]time.Time{}, targets: map[targetKey]*targetRecord{}, pools: map[string]string{}, missingSince: map[types.NamespacedName]time.Time{},
+		watches: map[rules.Kind]watchState{}, discoveryRequests: make(chan struct{}, 1),
 	}
-	if o.Fleet != nil {
-		o.Fleet.Subscribe(r.fleetChanged)
+	if o.ProxyTracker != nil {
+		o.ProxyTracker.Subscribe(r.onProxyChange)
 	}
 	return r
 }
 
 // Reconcile syncs the targets of one LoadBalancer.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
-	if r.blind(rules.Machines) {
+	if r.awaitsDiscovery(rules.Machines) {
 		return reconcile.Result{}, nil // All LoadBalancers are enqueued after discovery.
 	}
 	l := &clusterv1.LoadBalancer{}
 	switch err := r.Client.Get(ctx, req.NamespacedName, l); {
 	case apierrors.IsNotFound(err):
-		return reconcile.Result{}, r.vanished(ctx, req.NamespacedName)
+		return reconcile.Result{}, r.cleanupMissing(ctx, req.NamespacedName)
 	case err != nil:
 		return reconcile.Result{}, fmt.Errorf("reading LoadBalancer %s: %w", req, err)
 	}
@@ -122,56 +122,56 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err != nil {
 		return reconcile.Result{}, err
 	}
-	if translate.KindOf(l) == rules.Nodes && r.Elsewhere == nil && r.blind(rules.Nodes) {
+	if translate.KindOf(l) == rules.Nodes && r.RemoteHub == nil && r.awaitsDiscovery(rules.Nodes) {
 		return reconcile.Result{}, nil
 	}
 	if l.DeletionTimestamp != nil || kind == "" {
-		if !controllerutil.ContainsFinalizer(l, clusterv1.MembersFinalizer) {
+		if !controllerutil.ContainsFinalizer(l, clusterv1.TargetCleanupFinalizer) {
 			r.forget(req.NamespacedName)
 			return reconcile.Result{}, nil
 		}
-		return r.letGo(ctx, l, class)
+		return r.finalize(ctx, l, class)
 	}
-	if (translate.BackendOf(l, class).Type != translate.BackendUnknown || r.Elsewhere != nil) && !r.watched(kind).Empty() { // Otherwise nothing is written, so no finalizer is needed.
-		if err := kube.Guard(ctx, r.Client, l, clusterv1.MembersFinalizer); err != nil {
+	if (translate.BackendOf(l, class).Type != translate.BackendUnknown || r.RemoteHub != nil) && !r.watched(kind).Empty() { // Otherwise nothing is written, so no finalizer is needed.
+		if err := kube.AddFinalizer(ctx, r.Client, l, clusterv1.TargetCleanupFinalizer); err != nil {
 			return reconcile.Result{}, err
 		}
 	}
-	v, err := r.view(ctx, l, class, kind, readers{r.Cache, r.Client})
+	v, err := r.readSnapshot(ctx, l, class, kind, readers{r.Cache, r.Client})
 	if err != nil {
 		return reconcile.Result{}, err
 	}
-	plan := machines.Make(v.Facts)
-	others, err := r.traces(ctx, req.NamespacedName, kind)
+	plan := machines.NewPlan(v.Input)
+	others, err := r.annotatedKinds(ctx, req.NamespacedName, kind)
 	if err != nil {
 		return reconcile.Result{}, err
 	}
 	var failed error
-	if plan.Changes(v.Facts) || v.unlabelled() || len(others) > 0 {
-		if v, err = r.view(ctx, l, class, kind, readers{r.Reader, r.Reader}); err != nil {
+	if plan.HasChanges(v.Input) || v.hasUnlabeledMachines() || len(others) > 0 {
+		if v, err = r.readSnapshot(ctx, l, class, kind, readers{r.Reader, r.Reader}); err != nil {
 			return reconcile.Result{}, err
 		}
-		plan = machines.Make(v.Facts)
+		plan = machines.NewPlan(v.Input)
 		var p *diag.Problem
-		if p, failed = r.refusal(kind, errors.Join(r.write(ctx, v, &plan), r.shed(ctx, v, others))); p != nil {
+		if p, failed = r.classifyWriteError(kind, errors.Join(r.applyPlan(ctx, v, &plan), r.cleanupPreviousKinds(ctx, v, others))); p != nil {
 			v.problem = p
 		}
 	}
-	again := r.remember(req.NamespacedName, v, &plan)
-	if len(others) > 0 && (again == 0 || again > lookAgain) {
-		again = lookAgain
+	requeue := r.track(req.NamespacedName, v, &plan)
+	if len(others) > 0 && (requeue == 0 || requeue > pollInterval) {
+		requeue = pollInterval
 	}
-	return reconcile.Result{RequeueAfter: again}, errors.Join(failed, r.say(ctx, v, &plan))
+	return reconcile.Result{RequeueAfter: requeue}, errors.Join(failed, r.updateStatus(ctx, v, &plan))
 }
 
 // classifyWriteError splits joined write errors into a problem to report in the status and
 // transient errors, such as conflicts, that only need a retry.
-func (r *Reconciler) refusal(kind rules.Kind, err error) (*diag.Problem, error) {
+func (r *Reconciler) classifyWriteError(kind rules.Kind, err error) (*diag.Problem, error) {
 	if err == nil {
 		return nil, nil
 	}
 	var out *diag.Problem
-	var passing []error
+	var transient []error
 	for all := []error{err}; len(all) > 0; all = all[1:] {
 		e := all[0]
 		joined, several := e.(interface{ Unwrap() []error })
@@ -179,19 +179,19 @@ func (r *Reconciler) refusal(kind rules.Kind, err error) (*diag.Problem, error) 
 		case several:
 			all = append(all, joined.Unwrap()...)
 		case apierrors.IsConflict(e), errors.Is(e, context.Canceled):
-			passing = append(passing, e)
+			transient = append(transient, e)
 		case apierrors.IsForbidden(e) && (out == nil || out.Reason != clusterv1.ReasonForbidden):
-			out = diag.Problemf(clusterv1.ReasonForbidden, "%s was denied a write needed to sync %s targets: apply %s, or check quotas and admission policies (%v)", r.who().Name, kind, r.rights(kind), e)
+			out = diag.Problemf(clusterv1.ReasonForbidden, "%s was denied a write needed to sync %s targets: apply %s, or check quotas and admission policies (%v)", r.component().Name, kind, r.rbacPath(kind), e)
 		case out == nil:
 			out = diag.Problemf(clusterv1.ReasonWriteFailed, "failed to update some targets, will retry: %v", e)
 		}
 	}
-	return out, errors.Join(passing...)
+	return out, errors.Join(transient...)
 }
 
 // component returns the component that runs this controller.
-func (r *Reconciler) who() contract.Who {
-	if r.Elsewhere != nil {
+func (r *Reconciler) component() contract.Component {
+	if r.RemoteHub != nil {
 		return contract.Agent()
 	}
 	return contract.Manager()
@@ -200,8 +200,8 @@ func (r *Reconciler) who() contract.Who {
 // kindOf returns a LoadBalancer's class, or nil, and its target kind. The kind is empty if this
 // controller does not manage the targets.
 func (r *Reconciler) kindOf(ctx context.Context, l *clusterv1.LoadBalancer) (class *v1alpha1.LoadBalancerClass, kind rules.Kind, err error) {
-	if r.Elsewhere != nil { // Classes, Tenants and Node targets only exist in the hub.
-		if translate.OfMachines(l) {
+	if r.RemoteHub != nil { // Classes, Tenants and Node targets only exist in the hub.
+		if translate.TargetsMachines(l) {
 			kind = rules.Machines
 		}
 		return nil, kind, nil
@@ -219,17 +219,17 @@ func (r *Reconciler) kindOf(ctx context.Context, l *clusterv1.LoadBalancer) (cla
 			return nil, "", fmt.Errorf("reading class %s: %w", l.Spec.ClassName, err)
 		}
 	}
-	kind, _ = translate.Resolved(l, class, tenant)
-	if tenant == nil && unknownKind(l) != nil && controllerutil.ContainsFinalizer(l, clusterv1.MembersFinalizer) {
-		kind, err = r.kindBefore(ctx, l)
+	kind, _ = translate.ResolvedKind(l, class, tenant)
+	if tenant == nil && validateTargetKind(l) != nil && controllerutil.ContainsFinalizer(l, clusterv1.TargetCleanupFinalizer) {
+		kind, err = r.previousKind(ctx, l)
 	}
 	return class, kind, err
 }
 
 // previousKind returns the kind from which the existing TargetGroups were generated. It is used to
 // keep the targets while spec.targetKind is invalid.
-func (r *Reconciler) kindBefore(ctx context.Context, l *clusterv1.LoadBalancer) (kind rules.Kind, err error) {
-	groups, _, err := r.generated(ctx, r.Client, client.ObjectKeyFromObject(l))
+func (r *Reconciler) previousKind(ctx context.Context, l *clusterv1.LoadBalancer) (kind rules.Kind, err error) {
+	groups, _, err := r.listGenerated(ctx, r.Client, client.ObjectKeyFromObject(l))
 	for _, g := range groups {
 		kind = rules.KindOf(g.Labels[v1alpha1.LabelGeneratedFrom])
 	}
@@ -237,7 +237,7 @@ func (r *Reconciler) kindBefore(ctx context.Context, l *clusterv1.LoadBalancer) 
 }
 
 // validateTargetKind returns an error if spec.targetKind is not a known kind.
-func unknownKind(l *clusterv1.LoadBalancer) error {
+func validateTargetKind(l *clusterv1.LoadBalancer) error {
 	if kind := translate.UnknownKind(l); kind != "" {
 		return fmt.Errorf("spec.targetKind: kind %q is unknown: use TargetGroup, Machine or Node", kind)
 	}
@@ -246,51 +246,51 @@ func unknownKind(l *clusterv1.LoadBalancer) error {
 
 // track records whether the LoadBalancer is waiting for proxies and returns its requeue delay, or 0
 // for none.
-func (r *Reconciler) remember(of types.NamespacedName, v *view, plan *machines.Plan) time.Duration {
+func (r *Reconciler) track(lbKey types.NamespacedName, v *snapshot, plan *machines.Plan) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	k := known{pool: v.observer.State().ProxyPool}
-	again := time.Duration(0)
+	k := trackedLoadBalancer{pool: v.observer.State().ProxyPool}
+	requeue := time.Duration(0)
 	within := func(d time.Duration) {
-		if d > 0 && (again == 0 || d < again) {
-			again = d
+		if d > 0 && (requeue == 0 || d < requeue) {
+			requeue = d
 		}
 	}
 	within(v.observer.State().RequeueAfter)
 	if v.problem != nil {
-		within(lookAgain)
+		within(pollInterval)
 	}
-	if plan.Lost {
-		k.waits = true
-		within(lookAgain)
+	if plan.HasOrphans {
+		k.waiting = true
+		within(pollInterval)
 	}
-	for i := range plan.Members {
-		m := &plan.Members[i]
-		k.waits = k.waits || m.Unsettled()
-		if m.Seen.Deleting || !m.Seen.Selected {
-			within(v.Shared.MaxWait/2 - m.Seen.Waited)
-			within(v.Shared.MaxWait - m.Seen.Waited)
+	for i := range plan.Targets {
+		m := &plan.Targets[i]
+		k.waiting = k.waiting || m.InTransition()
+		if m.Observed.Deleting || !m.Observed.Selected {
+			within(v.Shared.MaxWait/2 - m.Observed.Waited)
+			within(v.Shared.MaxWait - m.Observed.Waited)
 			if v.Kind == rules.Machines {
-				within(lookAgain) // The Cluster's control plane object is not watched.
+				within(pollInterval) // The Cluster's control plane object is not watched.
 			}
 		}
 	}
-	r.known[of] = k
-	return again
+	r.tracked[lbKey] = k
+	return requeue
 }
 
-func (r *Reconciler) forget(of types.NamespacedName) {
+func (r *Reconciler) forget(lbKey types.NamespacedName) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.known, of)
-	for k := range r.leaving {
-		if k.of == of {
-			delete(r.leaving, k)
+	delete(r.tracked, lbKey)
+	for k := range r.removingSince {
+		if k.lb == lbKey {
+			delete(r.removingSince, k)
 		}
 	}
-	for k := range r.pins {
-		if k.of == of {
-			delete(r.pins, k)
+	for k := range r.targets {
+		if k.lb == lbKey {
+			delete(r.targets, k)
 		}
 	}
 }

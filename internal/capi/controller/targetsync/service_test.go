@@ -20,23 +20,23 @@ import (
 
 // A target is drained once no EndpointSlice has listed it as ready for the whole drain timeout. The
 // timeout restarts if the target becomes ready or starts draining again.
-func TestAServicesTargetsGoByItsEndpointSlices(t *testing.T) {
+func TestServiceBackendDrainUsesEndpointSlices(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	r := &Reconciler{Options: Options{Now: func() time.Time { return now }, Versions: kube.NewVersions()}, pins: map[pin]*pinned{}}
-	of := types.NamespacedName{Namespace: "ns", Name: "api"}
+	r := &Reconciler{Options: Options{Now: func() time.Time { return now }, Versions: kube.NewVersions()}, targets: map[targetKey]*targetRecord{}}
+	lbKey := types.NamespacedName{Namespace: "ns", Name: "api"}
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api-targets-0", UID: "g", ResourceVersion: "1", Generation: 1}}
 	g.Spec.Targets = []v1alpha1.Target{{Name: "a", UID: "a", Addresses: []string{"10.0.0.1", "fd00::1"}, State: v1alpha1.TargetDraining}}
 	slice := func(owner, address string, ready *bool) discoveryv1.EndpointSlice {
 		return discoveryv1.EndpointSlice{
-			ObjectMeta: metav1.ObjectMeta{Name: "s", Labels: map[string]string{v1alpha1.LabelFor: owner}},
+			ObjectMeta: metav1.ObjectMeta{Name: "s", Labels: map[string]string{v1alpha1.LabelLoadBalancerName: owner}},
 			Endpoints:  []discoveryv1.Endpoint{{Addresses: []string{address}, Conditions: discoveryv1.EndpointConditions{Ready: ready}}},
 		}
 	}
-	sees := func(slices ...discoveryv1.EndpointSlice) (rules.Sight, time.Duration) {
-		l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: of.Namespace, Name: of.Name}}
+	observe := func(slices ...discoveryv1.EndpointSlice) (rules.TargetObservation, time.Duration) {
+		l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: lbKey.Namespace, Name: lbKey.Name}}
 		l.Spec.DrainTimeout = &metav1.Duration{Duration: time.Minute}
 		e := service.New(service.Options{Reader: sliceReader{items: slices}, Now: r.Now}).Targets(backend.TargetRequest{LoadBalancer: l, Class: &v1alpha1.LoadBalancerClass{}})
-		seen, err := e.Observe(t.Context(), g, func(t *v1alpha1.Target) *backend.TargetEntry { return r.since(of, g, t) })
+		seen, err := e.Observe(t.Context(), g, func(t *v1alpha1.Target) *backend.TargetEntry { return r.targetEntry(lbKey, g, t) })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -70,9 +70,9 @@ func TestAServicesTargetsGoByItsEndpointSlices(t *testing.T) {
 			g.Spec.Targets[0].State = step.state
 			g.Generation++
 		}
-		s, again := sees(step.slice...)
-		if s.Gone != step.gone || !strings.Contains(s.Waits, step.says) || again != step.again {
-			t.Errorf("%s: unexpected observation %+v with requeue after %s", step.what, s, again)
+		s, requeue := observe(step.slice...)
+		if s.Drained != step.gone || !strings.Contains(s.WaitReason, step.says) || requeue != step.again {
+			t.Errorf("%s: unexpected observation %+v with requeue after %s", step.what, s, requeue)
 		}
 	}
 }

@@ -28,31 +28,31 @@ import (
 const Name = "targetsync"
 
 // discoveryInterval is how often to check that Machines and Nodes can be watched.
-const lookForMachines = 10 * time.Second
+const discoveryInterval = 10 * time.Second
 
 // SetupWithManager adds the controller and its watches to m.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	sources := []source.Source{
 		m.Kind(&clusterv1.LoadBalancer{}, nil, predicate.NewPredicateFuncs(func(o client.Object) bool {
 			l, ok := o.(*clusterv1.LoadBalancer)
-			return !ok || Concerns(l)
+			return !ok || Manages(l)
 		})),
-		m.Kind(&v1alpha1.TargetGroup{}, OfGroup, predicate.Funcs{DeleteFunc: func(e event.DeleteEvent) bool {
-			if r.Elsewhere != nil { // In the hub, the manager maintains the versions.
+		m.Kind(&v1alpha1.TargetGroup{}, MapTargetGroup, predicate.Funcs{DeleteFunc: func(e event.DeleteEvent) bool {
+			if r.RemoteHub != nil { // In the hub, the manager maintains the versions.
 				r.Versions.Forget(e.Object)
 			}
 			return true
 		}}),
 		m.Barrier(r.Queue, nil),
 	}
-	if r.Elsewhere == nil {
+	if r.RemoteHub == nil {
 		sources = append(sources,
 			m.Kind(&v1alpha1.LoadBalancerClass{}, func(ctx context.Context, o client.Object) []reconcile.Request {
-				return m.LoadBalancers(ctx, "", func(l *clusterv1.LoadBalancer) bool { return l.Spec.ClassName == o.GetName() && Concerns(l) })
+				return m.LoadBalancers(ctx, "", func(l *clusterv1.LoadBalancer) bool { return l.Spec.ClassName == o.GetName() && Manages(l) })
 			}, setup.ContentChanged),
 			m.Kind(&v1alpha1.Tenant{}, func(ctx context.Context, o client.Object) []reconcile.Request {
 				if t, ok := o.(*v1alpha1.Tenant); ok {
-					return m.LoadBalancers(ctx, t.NamespaceName(), Concerns)
+					return m.LoadBalancers(ctx, t.NamespaceName(), Manages)
 				}
 				return nil
 			}, setup.CreatedOrDeleted),
@@ -64,20 +64,20 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	}
 	for _, b := range r.Backends {
 		if w, ok := b.(backend.Watcher); ok {
-			if err := w.WatchTargets(m, c, Concerns); err != nil {
+			if err := w.WatchTargets(m, c, Manages); err != nil {
 				return err
 			}
 		}
 	}
 	return m.Add(manager.RunnableFunc(func(ctx context.Context) error {
-		f := following{Manager: m, controller: c, members: r, heard: map[schema.GroupVersionKind]bool{}, unread: map[rules.Kind]bool{}}
+		f := kindWatcher{Manager: m, controller: c, reconciler: r, started: map[schema.GroupVersionKind]bool{}, failing: map[rules.Kind]bool{}}
 		for {
-			news, err := f.look(ctx)
+			changed, err := f.discover(ctx)
 			if ctx.Err() != nil {
 				return nil
 			}
-			if err == nil && news {
-				err = r.All(ctx)
+			if err == nil && changed {
+				err = r.EnqueueAll(ctx)
 			}
 			if err != nil {
 				return err
@@ -85,8 +85,8 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 			select {
 			case <-ctx.Done():
 				return nil
-			case <-r.Wanted():
-			case <-time.After(cmp.Or(m.Poll, lookForMachines)):
+			case <-r.DiscoveryRequests():
+			case <-time.After(cmp.Or(m.Poll, discoveryInterval)):
 			}
 		}
 	}))
@@ -94,52 +94,52 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 
 // kindWatcher starts the watches on Machines and Nodes. Their CRDs and RBAC permissions can be
 // added or removed at any time.
-type following struct {
+type kindWatcher struct {
 	*setup.Manager
 	controller controller.Controller
-	members    *Reconciler
+	reconciler *Reconciler
 	// started holds the kinds whose watch is running.
-	heard map[schema.GroupVersionKind]bool
+	started map[schema.GroupVersionKind]bool
 	// failing holds the kinds whose last discovery failed, to avoid logging the error again.
-	unread map[rules.Kind]bool
+	failing map[rules.Kind]bool
 }
 
 // discover starts the watches that have become possible. It reports whether the availability of
 // Machines or Nodes has changed.
-func (f *following) look(ctx context.Context) (news bool, _ error) {
-	machine, cluster, err := f.served(ctx)
-	news, failed := f.found(rules.Machines, machine, err == nil && (machine.Empty() || cluster.Empty()), err, func() error { return f.hear(ctx, machine, cluster) })
-	if failed != nil || f.members.Elsewhere != nil || !f.ofNodes(ctx) {
-		return news, failed
+func (f *kindWatcher) discover(ctx context.Context) (changed bool, _ error) {
+	machine, cluster, err := f.servedKinds(ctx)
+	changed, failed := f.handleDiscovery(rules.Machines, machine, err == nil && (machine.Empty() || cluster.Empty()), err, func() error { return f.watchMachines(ctx, machine, cluster) })
+	if failed != nil || f.reconciler.RemoteHub != nil || !f.needsNodes(ctx) {
+		return changed, failed
 	}
 	// To save memory, Nodes are only watched once a LoadBalancer targets them.
-	also, failed := f.found(rules.Nodes, NodeKind, false, f.CanWatch(ctx, NodeKind), func() error { return f.hearNodes(ctx) })
-	return news || also, failed
+	also, failed := f.handleDiscovery(rules.Nodes, NodeKind, false, f.CanWatch(ctx, NodeKind), func() error { return f.watchNodes(ctx) })
+	return changed || also, failed
 }
 
 // handleDiscovery starts the watch for a kind if possible and updates the reconciler. absent means
 // that the CRD is not installed.
-func (f *following) found(kind rules.Kind, as schema.GroupVersionKind, absent bool, err error, hear func() error) (news bool, _ error) {
-	unread := f.unread[kind]
-	f.unread[kind] = err != nil && !apierrors.IsForbidden(err) && !apierrors.IsNotFound(err)
+func (f *kindWatcher) handleDiscovery(kind rules.Kind, gvk schema.GroupVersionKind, absent bool, err error, startWatch func() error) (changed bool, _ error) {
+	wasFailing := f.failing[kind]
+	f.failing[kind] = err != nil && !apierrors.IsForbidden(err) && !apierrors.IsNotFound(err)
 	switch {
 	case apierrors.IsForbidden(err), apierrors.IsNotFound(err), absent:
-		return f.members.Unwatched(kind), nil
+		return f.reconciler.SetUnwatched(kind), nil
 	case err != nil:
-		if !unread { // Log only the first of consecutive failures.
+		if !wasFailing { // Log only the first of consecutive failures.
 			f.Logger.Error("failed to check whether the target kind can be watched", "kind", string(kind), "err", err)
 		}
-		return f.members.Undecided(kind), nil
+		return f.reconciler.SetDiscoveryFailed(kind), nil
 	}
-	if err := hear(); err != nil {
+	if err := startWatch(); err != nil {
 		return false, fmt.Errorf("watching %ss: %w", kind, err)
 	}
-	return f.members.Watches(kind, as), nil
+	return f.reconciler.SetWatched(kind, gvk), nil
 }
 
 // needsNodes reports whether any LoadBalancer targets Nodes or any TargetGroup generated from Nodes
 // remains.
-func (f *following) ofNodes(ctx context.Context) bool {
+func (f *kindWatcher) needsNodes(ctx context.Context) bool {
 	if len(f.LoadBalancers(ctx, "", func(l *clusterv1.LoadBalancer) bool { return translate.KindOf(l) == rules.Nodes })) > 0 {
 		return true
 	}
@@ -151,28 +151,28 @@ func (f *following) ofNodes(ctx context.Context) bool {
 }
 
 // watchNodes starts the Node watch unless it is already running.
-func (f *following) hearNodes(ctx context.Context) error {
-	if f.heard[NodeKind] {
+func (f *kindWatcher) watchNodes(ctx context.Context) error {
+	if f.started[NodeKind] {
 		return nil
 	}
 	if _, err := f.GetCache().GetInformer(ctx, &corev1.Node{}); err != nil {
 		return err
 	}
-	if err := setup.Watch(f.controller, f.Kind(&corev1.Node{}, f.members.OfNode, OfInterest)); err != nil {
+	if err := setup.Watch(f.controller, f.Kind(&corev1.Node{}, f.reconciler.MapNode, NodeChanged)); err != nil {
 		return err
 	}
-	f.heard[NodeKind] = true
+	f.started[NodeKind] = true
 	return nil
 }
 
 // servedKinds returns the served versions of Machine and Cluster, which are empty if the CRD is
 // missing. It returns an error if this process cannot watch them.
-func (f *following) served(ctx context.Context) (machine, cluster schema.GroupVersionKind, err error) {
+func (f *kindWatcher) servedKinds(ctx context.Context) (machine, cluster schema.GroupVersionKind, err error) {
 	for _, k := range []struct {
 		name string
 		kind *schema.GroupVersionKind
 	}{{"Machine", &machine}, {"Cluster", &cluster}} {
-		if *k.kind, err = f.members.Clusters.Served(k.name); err == nil && !k.kind.Empty() {
+		if *k.kind, err = f.reconciler.Clusters.ServedKind(k.name); err == nil && !k.kind.Empty() {
 			err = f.CanWatch(ctx, *k.kind)
 		}
 		if err != nil {
@@ -184,17 +184,17 @@ func (f *following) served(ctx context.Context) (machine, cluster schema.GroupVe
 
 // watchMachines starts the Machine and Cluster watches. They are never stopped: if permissions are
 // revoked, the informers retry until they are restored.
-func (f *following) hear(ctx context.Context, machine, cluster schema.GroupVersionKind) error {
-	if f.heard[machine] && f.heard[cluster] {
+func (f *kindWatcher) watchMachines(ctx context.Context, machine, cluster schema.GroupVersionKind) error {
+	if f.started[machine] && f.started[cluster] {
 		return nil
 	}
 	m, c := setup.Unstructured(machine), setup.Metadata(cluster)
 	if _, err := f.GetCache().GetInformer(ctx, m); err != nil { // This blocks until the cache has synced.
 		return err
 	}
-	if err := setup.Watch(f.controller, f.Kind(m, f.members.OfMachine), f.Kind(c, f.members.OfCluster, setup.ContentChanged)); err != nil {
+	if err := setup.Watch(f.controller, f.Kind(m, f.reconciler.MapMachine), f.Kind(c, f.reconciler.MapCluster, setup.ContentChanged)); err != nil {
 		return err
 	}
-	f.heard[machine], f.heard[cluster] = true, true
+	f.started[machine], f.started[cluster] = true, true
 	return nil
 }

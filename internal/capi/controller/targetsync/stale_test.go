@@ -29,31 +29,31 @@ import (
 var machineKind = schema.GroupVersionKind{Group: "cluster.x-k8s.io", Version: "v1beta2", Kind: "Machine"}
 
 // staleClient reads from a separate, stale cache and writes to the API server.
-type lagging struct {
+type staleClient struct {
 	client.Client
 	cache client.Client
 }
 
-func (l lagging) Get(ctx context.Context, key client.ObjectKey, o client.Object, opts ...client.GetOption) error {
+func (l staleClient) Get(ctx context.Context, key client.ObjectKey, o client.Object, opts ...client.GetOption) error {
 	return l.cache.Get(ctx, key, o, opts...)
 }
 
-func (l lagging) List(ctx context.Context, list client.ObjectList, opts ...client.ListOption) error {
+func (l staleClient) List(ctx context.Context, list client.ObjectList, opts ...client.ListOption) error {
 	return l.cache.List(ctx, list, opts...)
 }
 
 // oneCluster is a ClusterReader that always finds an active Cluster.
 type oneCluster struct{}
 
-func (oneCluster) Served(string) (schema.GroupVersionKind, error) { return machineKind, nil }
+func (oneCluster) ServedKind(string) (schema.GroupVersionKind, error) { return machineKind, nil }
 
-func (oneCluster) Look(context.Context, types.NamespacedName) (clusterendpoint.Cluster, error) {
-	return clusterendpoint.Cluster{Found: true}, nil
+func (oneCluster) GetClusterInfo(context.Context, types.NamespacedName) (clusterendpoint.ClusterInfo, error) {
+	return clusterendpoint.ClusterInfo{Found: true}, nil
 }
 
 // A drained target starts serving again, and its Machine is deleted before the cache sees the new
 // TargetGroup. The old drain report must not cause the hook to be removed.
-func TestAHookStaysWhereTheCacheLacksThatItsTargetServesAgain(t *testing.T) {
+func TestStaleCacheDoesNotRemoveHook(t *testing.T) {
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{clusterv1.AddToScheme, v1alpha1.AddToScheme} {
 		if err := add(scheme); err != nil {
@@ -64,7 +64,7 @@ func TestAHookStaysWhereTheCacheLacksThatItsTargetServesAgain(t *testing.T) {
 	scheme.AddKnownTypeWithName(machineKind.GroupVersion().WithKind("MachineList"), &unstructured.UnstructuredList{})
 	hook := rules.HookKey(clusterv1.HookPreDrain, "api")
 	l := &clusterv1.LoadBalancer{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api", UID: "l", Finalizers: []string{clusterv1.MembersFinalizer}},
+		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api", UID: "l", Finalizers: []string{clusterv1.TargetCleanupFinalizer}},
 		Spec:       clusterv1.LoadBalancerSpec{ClassName: "edge", ClusterName: "prod", Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"pool": "api"}}},
 	}
 	class := &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "edge"}, Spec: v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: "edge"}}}
@@ -72,7 +72,7 @@ func TestAHookStaysWhereTheCacheLacksThatItsTargetServesAgain(t *testing.T) {
 		return &v1alpha1.TargetGroup{
 			ObjectMeta: metav1.ObjectMeta{
 				Namespace: "ns", Name: machines.GroupName("api", 0), UID: "g", Generation: generation, ResourceVersion: version,
-				Labels: map[string]string{v1alpha1.LabelFor: "api", v1alpha1.LabelGeneratedFrom: string(rules.Machines), v1alpha1.LabelCluster: "prod"},
+				Labels: map[string]string{v1alpha1.LabelLoadBalancerName: "api", v1alpha1.LabelGeneratedFrom: string(rules.Machines), v1alpha1.LabelCluster: "prod"},
 			},
 			Spec: v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{{Name: "a", UID: "a", Addresses: []string{"10.0.0.1"}, State: state}}},
 		}
@@ -101,23 +101,23 @@ func TestAHookStaysWhereTheCacheLacksThatItsTargetServesAgain(t *testing.T) {
 					WithIndex(&v1alpha1.Tenant{}, kube.TenantByNamespace, func(o client.Object) []string { return []string{o.(*v1alpha1.Tenant).NamespaceName()} }).Build()
 			}
 			cache, server := build(group(7, "7", v1alpha1.TargetDraining)), build(c.live)
-			for _, of := range []client.Client{cache, server} { // The cache does see the Machine's deletion.
-				if err := of.Delete(t.Context(), machine()); err != nil {
+			for _, cl := range []client.Client{cache, server} { // The cache does see the Machine's deletion.
+				if err := cl.Delete(t.Context(), machine()); err != nil {
 					t.Fatal(err)
 				}
 			}
-			gone := &ack.Proxy{Name: "edge-1", Pool: "edge", Boot: "b", Live: true, Renewed: true, Reported: true, Settled: true, Through: ack.Vector{ack.TargetGroups: 70}}
-			gone.Reports = map[string]*v1alpha1.ProxyReport{"ns": {Members: []v1alpha1.ReportedMember{{GroupUID: "g", TargetUID: "a", Address: "10.0.0.1", State: v1alpha1.ReportedGone}}}}
+			gone := &ack.Proxy{Name: "edge-1", Pool: "edge", InstanceID: "b", Live: true, Renewed: true, Reported: true, ReportsCurrent: true, Applied: ack.Vector{ack.TargetGroups: 70}}
+			gone.Reports = map[string]*v1alpha1.ProxyReport{"ns": {Targets: []v1alpha1.ReportedTarget{{GroupUID: "g", TargetUID: "a", Address: "10.0.0.1", State: v1alpha1.ReportedGone}}}}
 			quiet := slog.New(slog.DiscardHandler)
 			r := New(Options{
-				Logger: quiet, Client: lagging{server, cache}, Cache: cache, Reader: server, Clusters: oneCluster{}, Versions: kube.NewVersions(), Now: time.Now,
-				Fleet: proxytracker.New(proxytracker.Options{Logger: quiet, Now: time.Now}),
+				Logger: quiet, Client: staleClient{server, cache}, Cache: cache, Reader: server, Clusters: oneCluster{}, Versions: kube.NewVersions(), Now: time.Now,
+				ProxyTracker: proxytracker.New(proxytracker.Options{Logger: quiet, Now: time.Now}),
 				Backends: backend.Registry{proxy.New(proxy.Options{
-					Fleet:      proxytracker.New(proxytracker.Options{Logger: quiet, Now: time.Now}),
+					Tracker:    proxytracker.New(proxytracker.Options{Logger: quiet, Now: time.Now}),
 					ProxiesFor: func(context.Context, *v1alpha1.TargetGroup) ([]*ack.Proxy, error) { return []*ack.Proxy{gone}, nil },
 				})},
 			})
-			r.Watches(rules.Machines, machineKind)
+			r.SetWatched(rules.Machines, machineKind)
 			_, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: types.NamespacedName{Namespace: "ns", Name: "api"}})
 			m := machine()
 			if e := server.Get(t.Context(), client.ObjectKeyFromObject(m), m); e != nil {

@@ -18,18 +18,18 @@ const maxTargets = 1000
 
 // updateStatus writes the targets and the TargetsSynced condition to the LoadBalancer's status. The
 // target list is left unchanged while reconciliation is paused.
-func (r *Reconciler) say(ctx context.Context, v *view, plan *machines.Plan) error {
+func (r *Reconciler) updateStatus(ctx context.Context, v *snapshot, plan *machines.Plan) error {
 	l := v.LoadBalancer
 	next := l.DeepCopy()
-	if v.Shared.Frozen == "" {
-		describe(&next.Status, &l.Status, plan, metav1.NewTime(r.Now()))
+	if v.Shared.FrozenReason == "" {
+		setTargetStatus(&next.Status, &l.Status, plan, metav1.NewTime(r.Now()))
 	}
 	c := metav1.Condition{Type: clusterv1.ConditionTargetsSynced, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonAsExpected, ObservedGeneration: l.Generation}
 	if v.problem != nil {
 		c.Status, c.Reason, c.Message = metav1.ConditionFalse, v.problem.Reason, diag.Sentence(v.problem.Message)
 	}
 	meta.SetStatusCondition(&next.Status.Conditions, c)
-	if _, err := kube.PatchStatusAsRead(ctx, r.Client, l, next); err != nil {
+	if _, err := kube.PatchStatusWithLock(ctx, r.Client, l, next); err != nil {
 		return fmt.Errorf("LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}
 	return nil
@@ -37,16 +37,16 @@ func (r *Reconciler) say(ctx context.Context, v *view, plan *machines.Plan) erro
 
 // setTargetStatus fills in the targets of s. Targets whose state is the same as in before keep
 // their timestamp.
-func describe(s, before *clusterv1.LoadBalancerStatus, plan *machines.Plan, now metav1.Time) {
+func setTargetStatus(s, before *clusterv1.LoadBalancerStatus, plan *machines.Plan, now metav1.Time) {
 	old := map[string]clusterv1.TargetStatus{}
 	for _, t := range before.Targets {
 		old[t.Name] = t
 	}
 	s.Targets, s.ActiveTargets = nil, nil
 	active, all := 0, 0
-	for i := range plan.Members {
-		m := &plan.Members[i]
-		if m.Forgotten {
+	for i := range plan.Targets {
+		m := &plan.Targets[i]
+		if m.Detached {
 			continue
 		}
 		all++
@@ -65,5 +65,5 @@ func describe(s, before *clusterv1.LoadBalancerStatus, plan *machines.Plan, now 
 			s.ActiveTargets = append(s.ActiveTargets, m.Machine.Name)
 		}
 	}
-	s.Members = fmt.Sprintf("%d/%d", active, all)
+	s.TargetSummary = fmt.Sprintf("%d/%d", active, all)
 }

@@ -20,24 +20,24 @@ import (
 // continues after errors and returns them joined. That is safe because no write depends on another
 // in the same plan: only Machines that already had a hook are added as targets, and hook removals
 // are based on the state before this reconcile.
-func (r *Reconciler) write(ctx context.Context, v *view, plan *machines.Plan) error {
-	if v.Shared.Frozen != "" {
+func (r *Reconciler) applyPlan(ctx context.Context, v *snapshot, plan *machines.Plan) error {
+	if v.Shared.FrozenReason != "" {
 		return nil
 	}
 	var failed []error
 	for i := range v.Machines {
-		if m := &v.Machines[i]; v.wantsLabel(*m) {
+		if m := &v.Machines[i]; v.needsLabel(*m) {
 			failed = append(failed, r.label(ctx, v, m))
 		}
 	}
-	for i := range plan.Members {
-		if m := &plan.Members[i]; m.Hook && !m.Seen.Hook {
+	for i := range plan.Targets {
+		if m := &plan.Targets[i]; m.Hook && !m.Observed.HasHook {
 			failed = append(failed, r.annotate(ctx, v, m))
 		}
 	}
-	failed = append(failed, r.place(ctx, v, plan))
-	for i := range plan.Members {
-		if m := &plan.Members[i]; !m.Hook || m.Seen.Hook {
+	failed = append(failed, r.syncTargetGroups(ctx, v, plan))
+	for i := range plan.Targets {
+		if m := &plan.Targets[i]; !m.Hook || m.Observed.HasHook {
 			failed = append(failed, r.annotate(ctx, v, m))
 		}
 	}
@@ -46,7 +46,7 @@ func (r *Reconciler) write(ctx context.Context, v *view, plan *machines.Plan) er
 
 // label adds the LoadBalancer's name label to a control plane Machine, so that the default selector
 // matches it.
-func (r *Reconciler) label(ctx context.Context, v *view, m *machines.Machine) error {
+func (r *Reconciler) label(ctx context.Context, v *snapshot, m *machines.Machine) error {
 	return r.patch(ctx, v, m.UID, func(o client.Object) {
 		labels := maps.Clone(o.GetLabels())
 		labels[rules.NameLabel] = v.LoadBalancer.Name
@@ -55,15 +55,15 @@ func (r *Reconciler) label(ctx context.Context, v *view, m *machines.Machine) er
 }
 
 // annotate writes the hook and state annotations of a Machine, or the state annotation of a Node.
-func (r *Reconciler) annotate(ctx context.Context, v *view, m *machines.Member) error {
+func (r *Reconciler) annotate(ctx context.Context, v *snapshot, m *machines.Target) error {
 	want := m.Annotations(v.LoadBalancer)
-	if m.Machine.Still() != "" || maps.Equal(want, m.Machine.Annotations) {
+	if m.Machine.PauseReason() != "" || maps.Equal(want, m.Machine.Annotations) {
 		return nil
 	}
 	if err := r.patch(ctx, v, m.Machine.UID, func(o client.Object) { reannotate(o, m.Machine.Annotations, want) }); err != nil {
 		return err
 	}
-	if m.Seen.Hook && !m.Hook {
+	if m.Observed.HasHook && !m.Hook {
 		r.Logger.Info("removed deletion hook from Machine", "loadbalancer", client.ObjectKeyFromObject(v.LoadBalancer).String(), "machine", m.Machine.Name, "state", string(m.State))
 		if m.Reason == rules.ReasonMaxWaitExceeded && r.Events != nil {
 			r.Events.Event(v.LoadBalancer, "Warning", m.Reason, fmt.Sprintf("Machine %s: %s.", m.Machine.Name, m.Message))
@@ -74,7 +74,7 @@ func (r *Reconciler) annotate(ctx context.Context, v *view, m *machines.Member) 
 
 // patch patches an object and stores the result in v, so that later patches use the new resource
 // version.
-func (r *Reconciler) patch(ctx context.Context, v *view, uid string, change func(client.Object)) error {
+func (r *Reconciler) patch(ctx context.Context, v *snapshot, uid string, change func(client.Object)) error {
 	next, err := r.patchOne(ctx, v.Kind, v.objects[uid], change)
 	if err == nil {
 		v.objects[uid] = next
@@ -104,16 +104,16 @@ func nameOf(o client.Object) string {
 
 // syncTargetGroups creates, updates and deletes TargetGroups to match the plan. It continues after
 // errors.
-func (r *Reconciler) place(ctx context.Context, v *view, plan *machines.Plan) error {
+func (r *Reconciler) syncTargetGroups(ctx context.Context, v *snapshot, plan *machines.Plan) error {
 	var failed []error
 	for i, targets := range plan.Groups {
 		if i >= len(v.Groups) || v.Groups[i].Object == nil {
-			failed = append(failed, r.create(ctx, v, i, targets))
+			failed = append(failed, r.createGroup(ctx, v, i, targets))
 			continue
 		}
 		g := v.Groups[i].Object
 		next := g.DeepCopy()
-		note(next, v)
+		setSourceLabels(next, v)
 		if maps.Equal(g.Labels, next.Labels) && machines.SameTargets(g.Spec.Targets, targets) {
 			continue
 		}
@@ -125,7 +125,7 @@ func (r *Reconciler) place(ctx context.Context, v *view, plan *machines.Plan) er
 	}
 	for i := len(plan.Groups); i < len(v.Groups); i++ {
 		if g := v.Groups[i].Object; g != nil {
-			failed = append(failed, r.drop(ctx, g))
+			failed = append(failed, r.deleteGroup(ctx, g))
 		}
 	}
 	return errors.Join(failed...)
@@ -133,7 +133,7 @@ func (r *Reconciler) place(ctx context.Context, v *view, plan *machines.Plan) er
 
 // setSourceLabels labels a TargetGroup with its target kind and Cluster. The Cluster label lets the
 // controller check whether the Cluster is paused even when no Machines remain.
-func note(g *v1alpha1.TargetGroup, v *view) {
+func setSourceLabels(g *v1alpha1.TargetGroup, v *snapshot) {
 	g.Labels[v1alpha1.LabelGeneratedFrom] = string(v.Kind)
 	switch {
 	case v.Kind == rules.Nodes:
@@ -143,19 +143,19 @@ func note(g *v1alpha1.TargetGroup, v *view) {
 	}
 }
 
-func (r *Reconciler) create(ctx context.Context, v *view, number int, targets []v1alpha1.Target) error {
+func (r *Reconciler) createGroup(ctx context.Context, v *snapshot, number int, targets []v1alpha1.Target) error {
 	l := v.LoadBalancer
 	g := &v1alpha1.TargetGroup{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: l.Namespace, Name: machines.GroupName(l.Name, number),
-			Labels: map[string]string{v1alpha1.LabelFor: l.Name},
+			Labels: map[string]string{v1alpha1.LabelLoadBalancerName: l.Name},
 		},
 		Spec: v1alpha1.TargetGroupSpec{Targets: targets},
 	}
-	note(g, v)
+	setSourceLabels(g, v)
 	err := r.Client.Create(ctx, g, client.FieldOwner(kube.FieldManager))
 	if apierrors.IsAlreadyExists(err) {
-		return r.taken(ctx, g)
+		return r.alreadyExistsError(ctx, g)
 	}
 	if err != nil {
 		return fmt.Errorf("creating TargetGroup %s/%s: %w", g.Namespace, g.Name, err)
@@ -165,19 +165,19 @@ func (r *Reconciler) create(ctx context.Context, v *view, number int, targets []
 
 // alreadyExistsError returns the error for a TargetGroup name that is in use. It is a retryable
 // conflict if this controller generated the existing object.
-func (r *Reconciler) taken(ctx context.Context, g *v1alpha1.TargetGroup) error {
+func (r *Reconciler) alreadyExistsError(ctx context.Context, g *v1alpha1.TargetGroup) error {
 	other := &v1alpha1.TargetGroup{}
 	if err := r.Reader.Get(ctx, client.ObjectKeyFromObject(g), other); err != nil {
 		return fmt.Errorf("reading TargetGroup %s/%s: %w", g.Namespace, g.Name, err)
 	}
-	if generated(other) {
+	if isGenerated(other) {
 		return apierrors.NewConflict(v1alpha1.GroupVersion.WithResource("targetgroups").GroupResource(), g.Name, errors.New("it was created concurrently"))
 	}
 	return fmt.Errorf("TargetGroup %s/%s uses a name that is reserved for the group generated from %ss: recreate it with another name", g.Namespace, g.Name, g.Labels[v1alpha1.LabelGeneratedFrom])
 }
 
 // deleteGroup deletes a TargetGroup unless it has changed since it was read.
-func (r *Reconciler) drop(ctx context.Context, g *v1alpha1.TargetGroup) error {
+func (r *Reconciler) deleteGroup(ctx context.Context, g *v1alpha1.TargetGroup) error {
 	if err := r.Client.Delete(ctx, g, client.Preconditions{UID: &g.UID, ResourceVersion: &g.ResourceVersion}); client.IgnoreNotFound(err) != nil {
 		return fmt.Errorf("deleting TargetGroup %s/%s: %w", g.Namespace, g.Name, err)
 	}

@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-func TestWhatAWriteFailedAt(t *testing.T) {
+func TestClassifyWriteError(t *testing.T) {
 	machine := schema.GroupResource{Group: "cluster.x-k8s.io", Resource: "machines"}
 	conflict := fmt.Errorf("writing: %w", apierrors.NewConflict(machine, "a", errors.New("changed")))
 	forbidden := fmt.Errorf("writing: %w", apierrors.NewForbidden(machine, "b", errors.New("quota")))
@@ -30,9 +30,9 @@ func TestWhatAWriteFailedAt(t *testing.T) {
 		"forbidden":     {err: errors.Join(invalid, forbidden), reason: clusterv1.ReasonForbidden, says: "quota"},
 		"nested errors": {err: errors.Join(errors.Join(conflict, invalid), nil), reason: clusterv1.ReasonWriteFailed, says: "a webhook", passes: true},
 	} {
-		p, passing := (&Reconciler{}).refusal(rules.Machines, c.err)
-		if (p == nil) != (c.reason == "") || p != nil && (p.Reason != c.reason || !strings.Contains(p.Message, c.says)) || (passing != nil) != c.passes {
-			t.Errorf("%s: %+v, %v", name, p, passing)
+		p, transient := (&Reconciler{}).classifyWriteError(rules.Machines, c.err)
+		if (p == nil) != (c.reason == "") || p != nil && (p.Reason != c.reason || !strings.Contains(p.Message, c.says)) || (transient != nil) != c.passes {
+			t.Errorf("%s: %+v, %v", name, p, transient)
 		}
 	}
 }

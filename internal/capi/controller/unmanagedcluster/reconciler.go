@@ -18,11 +18,11 @@ import (
 
 // ManagedByAnnotation is the Cluster API annotation for infrastructure whose status another system
 // writes.
-const ManagedBy = "cluster.x-k8s.io/managed-by"
+const ManagedByAnnotation = "cluster.x-k8s.io/managed-by"
 
 // pollInterval is the requeue delay while waiting for the control plane object, which is not
 // watched.
-const lookAgain = 5 * time.Second
+const pollInterval = 5 * time.Second
 
 // Options configures a Reconciler.
 type Options struct {
@@ -30,7 +30,7 @@ type Options struct {
 	Client client.Client
 	Reader client.Reader
 	// Mapper finds the served version of a kind.
-	Kinds meta.RESTMapper
+	Mapper meta.RESTMapper
 }
 
 // Reconciler reconciles UnmanagedClusters.
@@ -45,34 +45,34 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err := r.Client.Get(ctx, req.NamespacedName, o); err != nil {
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
-	if _, others := o.Annotations[ManagedBy]; others || contract.Leaving(o) {
+	if _, external := o.Annotations[ManagedByAnnotation]; external || contract.IsDeletingOrMoving(o) {
 		return reconcile.Result{}, nil
 	}
-	cluster, err := contract.Of(ctx, r.Reader, r.Kinds, o)
-	if err != nil || cluster != nil && contract.Leaving(cluster) {
+	cluster, err := contract.GetOwnerCluster(ctx, r.Reader, r.Mapper, o)
+	if err != nil || cluster != nil && contract.IsDeletingOrMoving(cluster) {
 		return reconcile.Result{}, err
 	}
 	plane := contract.Reference{}
-	if cluster != nil && !contract.Endpoint(cluster).Whole() {
-		if plane, err = contract.Resolve(ctx, r.Reader, r.Kinds, cluster, "controlPlaneRef"); err != nil {
+	if cluster != nil && !contract.Endpoint(cluster).IsComplete() {
+		if plane, err = contract.Resolve(ctx, r.Reader, r.Mapper, cluster, "controlPlaneRef"); err != nil {
 			return reconcile.Result{}, err
 		}
 	}
 	next := o.DeepCopy()
-	judge(next, cluster, plane)
-	if _, err := kube.PatchStatusAsRead(ctx, r.Client, o, next); err != nil {
+	setStatus(next, cluster, plane)
+	if _, err := kube.PatchStatusWithLock(ctx, r.Client, o, next); err != nil {
 		return reconcile.Result{}, fmt.Errorf("UnmanagedCluster %s/%s: %w", o.Namespace, o.Name, err)
 	}
 	result := reconcile.Result{}
 	if plane.Name != "" && !contract.IsExternallyManaged(plane.Object) {
-		result.RequeueAfter = lookAgain
+		result.RequeueAfter = pollInterval
 	}
 	return result, nil
 }
 
 // setStatus computes the status of o from its Cluster, which may be nil, and that Cluster's control
 // plane.
-func judge(o *infrav1.UnmanagedCluster, cluster *unstructured.Unstructured, plane contract.Reference) {
+func setStatus(o *infrav1.UnmanagedCluster, cluster *unstructured.Unstructured, plane contract.Reference) {
 	set := conditions.Setter(&o.Status.Conditions, o.Generation)
 	if contract.IsPaused(o) || cluster != nil && contract.IsPaused(cluster) {
 		set(infrav1.ConditionPaused, metav1.ConditionTrue, infrav1.ReasonPaused, "")
@@ -82,7 +82,7 @@ func judge(o *infrav1.UnmanagedCluster, cluster *unstructured.Unstructured, plan
 	switch {
 	case cluster == nil:
 		set(infrav1.ConditionReady, metav1.ConditionFalse, infrav1.ReasonWaitingForCluster, "No Cluster owns this UnmanagedCluster: reference it in a Cluster's spec.infrastructureRef.")
-	case !contract.Endpoint(cluster).Whole() && !contract.IsExternallyManaged(plane.Object):
+	case !contract.Endpoint(cluster).IsComplete() && !contract.IsExternallyManaged(plane.Object):
 		message := fmt.Sprintf("Cluster %s has no endpoint: create a ClusterEndpoint, or set the Cluster's spec.controlPlaneEndpoint.", cluster.GetName())
 		if plane.Name != "" {
 			message += fmt.Sprintf(" If %s %s provides the endpoint, its controller must set status.externalManagedControlPlane.", plane.Kind.Kind, plane.Name)

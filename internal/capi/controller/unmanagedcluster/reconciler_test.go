@@ -92,7 +92,7 @@ func TestUnmanagedClusters(t *testing.T) {
 		"UnmanagedCluster paused":             {cluster(at()), unmanaged(annotated(clusterv1.PausedAnnotation)), false, "", "True", 1},
 		"Cluster being moved":                 {cluster(at(), clusterv1.MoveAnnotation), unmanaged(), false, "", "", 0},
 		"UnmanagedCluster being moved":        {cluster(at()), unmanaged(annotated(clusterv1.MoveAnnotation)), false, "", "", 0},
-		"managed-by annotation":               {cluster(at()), unmanaged(annotated(ManagedBy)), false, "", "", 0},
+		"managed-by annotation":               {cluster(at()), unmanaged(annotated(ManagedByAnnotation)), false, "", "", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			scheme, kinds, writes := runtime.NewScheme(), meta.NewDefaultRESTMapper([]schema.GroupVersion{plane.GroupVersion()}), 0
@@ -113,7 +113,7 @@ func TestUnmanagedClusters(t *testing.T) {
 					return c.SubResource(sub).Patch(ctx, o, p, opts...)
 				},
 			}).Build()
-			r := New(Options{Client: hub, Reader: hub, Kinds: kinds})
+			r := New(Options{Client: hub, Reader: hub, Mapper: kinds})
 			for range 3 { // Repeated reconciles must not write again.
 				if result, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: client.ObjectKeyFromObject(c.unmanaged)}); err != nil || (result.RequeueAfter > 0) != (c.cluster != nil && c.cluster.Object["spec"].(map[string]any)["controlPlaneRef"] != nil && !c.provisioned) {
 					t.Fatal(result, err)

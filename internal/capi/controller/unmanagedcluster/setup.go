@@ -12,12 +12,12 @@ import (
 const Name = "unmanagedcluster"
 
 // SetupWithManager adds the controller and its watches to m.
-func (r *Reconciler) SetupWithManager(m *setup.Manager, who contract.Who) error {
+func (r *Reconciler) SetupWithManager(m *setup.Manager, component contract.Component) error {
 	c, err := m.NewController(Name, m.Pausable(r, nil), 4)
 	if err != nil {
 		return err
 	}
-	return clusterwatch.WhenServed(m, who, func(cluster client.Object) error {
+	return clusterwatch.WhenServed(m, component, func(cluster client.Object) error {
 		return setup.Watch(c,
 			m.Kind(&infrav1.UnmanagedCluster{}, nil),
 			m.Kind(cluster, clusterwatch.OwnedBy(m, func() client.ObjectList { return &infrav1.UnmanagedClusterList{} }), setup.ContentChanged),

@@ -22,42 +22,42 @@ import (
 
 // orphanCheckInterval is the maximum time between checks of an orphaned Address. It limits the
 // effect of clock changes.
-const lookAgain = time.Hour
+const orphanCheckInterval = time.Hour
 
 // agentCheckInterval is how often an expired orphan is checked while its Tenant's agent has not
 // resynchronized.
-const lookSoon = time.Minute
+const agentCheckInterval = time.Minute
 
 // reconcileOrphan retains an Address for its missing LoadBalancers until they are recreated or the
 // retention period ends.
-func (r *Reconciler) missing(ctx context.Context, a *v1alpha1.Address) (reconcile.Result, error) {
+func (r *Reconciler) reconcileOrphan(ctx context.Context, a *v1alpha1.Address) (reconcile.Result, error) {
 	var holders []string
 	var refs []ipam.Ref
 	wrote := false
 	for _, h := range a.Spec.Holders {
 		key := types.NamespacedName{Namespace: h.Namespace, Name: h.Name}
-		there, err := r.exists(ctx, key)
+		found, err := r.exists(ctx, key)
 		if err != nil {
 			return reconcile.Result{}, err
 		}
-		if there {
+		if found {
 			continue
 		}
-		left, err := r.left(ctx, h.Namespace)
+		releaseNow, err := r.isTerminating(ctx, h.Namespace)
 		if err != nil {
 			return reconcile.Result{}, err
 		}
-		if left {
+		if releaseNow {
 			// A frozen proxy still claims the address, so it would be adopted again at once. Keep it as
 			// an orphan, which is reconciled when the pool is no longer frozen.
-			still, err := r.standsStill(ctx, a)
+			paused, err := r.isReleasePaused(ctx, a)
 			if err != nil {
 				return reconcile.Result{}, err
 			}
-			left = !still
+			releaseNow = !paused
 		}
-		if ref := (ipam.Ref{Namespace: h.Namespace, Name: h.Name}); left {
-			if err := r.giveUp(ctx, a.Name, ref); err != nil {
+		if ref := (ipam.Ref{Namespace: h.Namespace, Name: h.Name}); releaseNow {
+			if err := r.removeHolder(ctx, a.Name, ref); err != nil {
 				return reconcile.Result{}, err
 			}
 			wrote = true
@@ -68,38 +68,38 @@ func (r *Reconciler) missing(ctx context.Context, a *v1alpha1.Address) (reconcil
 	if wrote {
 		return reconcile.Result{}, nil // The update triggers another reconcile.
 	}
-	noted := allocator.Noted(a)
-	next, over := ack.JudgeMissing(noted, holders, r.Now())
-	if over {
-		if still, err := r.standsStill(ctx, a); err != nil || still {
-			return reconcile.Result{RequeueAfter: lookAgain}, err
+	recorded := allocator.MissingHolders(a)
+	next, expired := ack.EvaluateMissing(recorded, holders, r.Now())
+	if expired {
+		if paused, err := r.isReleasePaused(ctx, a); err != nil || paused {
+			return reconcile.Result{RequeueAfter: orphanCheckInterval}, err
 		}
-		if comes, err := r.agentComes(ctx, refs); err != nil || comes {
-			return reconcile.Result{RequeueAfter: lookSoon}, err
+		if pending, err := r.isAgentResyncPending(ctx, refs); err != nil || pending {
+			return reconcile.Result{RequeueAfter: agentCheckInterval}, err
 		}
 		for _, ref := range refs {
-			if err := r.giveUp(ctx, a.Name, ref); err != nil {
+			if err := r.removeHolder(ctx, a.Name, ref); err != nil {
 				return reconcile.Result{}, err
 			}
 		}
 		return reconcile.Result{}, nil
 	}
-	said, err := r.Keeper.Note(ctx, a, next)
+	updated, err := r.Allocator.SetMissingHolders(ctx, a, next)
 	if err != nil {
 		return reconcile.Result{}, err
 	}
 	if len(holders) == 0 {
 		return reconcile.Result{}, nil
 	}
-	if said && !next.Until.Equal(noted.Until) {
+	if updated && !next.Until.Equal(recorded.Until) {
 		r.Logger.Warn("retaining address for missing LoadBalancers", "address", a.Name, "loadbalancers", strings.Join(holders, ","), "until", next.Until)
 		if r.Events != nil {
 			r.Events.Event(a, "Warning", v1alpha1.ReasonHolderMissing, fmt.Sprintf(
 				"The LoadBalancers that hold this address are missing: %s. The address is retained until %s. Recreate them, or set the annotation %s to an earlier time to release it sooner.",
-				diag.List(holders, 3), next.Until.UTC().Format(time.RFC3339), v1alpha1.AnnotationHeldUntil))
+				diag.List(holders, 3), next.Until.UTC().Format(time.RFC3339), v1alpha1.AnnotationRetainUntil))
 		}
 	}
-	return reconcile.Result{RequeueAfter: min(lookAgain, max(next.Until.Sub(r.Now()), time.Second))}, nil
+	return reconcile.Result{RequeueAfter: min(orphanCheckInterval, max(next.Until.Sub(r.Now()), time.Second))}, nil
 }
 
 // exists reports whether a LoadBalancer exists. It confirms a cache miss with the API server.
@@ -118,7 +118,7 @@ func (r *Reconciler) exists(ctx context.Context, key types.NamespacedName) (bool
 
 // isTerminating reports whether a namespace or its Tenant is being deleted, in which case its
 // addresses are not retained.
-func (r *Reconciler) left(ctx context.Context, namespace string) (bool, error) {
+func (r *Reconciler) isTerminating(ctx context.Context, namespace string) (bool, error) {
 	n := &metav1.PartialObjectMetadata{}
 	n.SetGroupVersionKind(kube.NamespaceKind)
 	switch err := r.Client.Get(ctx, types.NamespacedName{Name: namespace}, n); {
@@ -134,7 +134,7 @@ func (r *Reconciler) left(ctx context.Context, namespace string) (bool, error) {
 // isAgentResyncPending reports whether a holder's agent has not yet recreated its LoadBalancers
 // after a hub restore. An expired retention deadline may then come from the backup and must be
 // ignored.
-func (r *Reconciler) agentComes(ctx context.Context, holders []ipam.Ref) (bool, error) {
+func (r *Reconciler) isAgentResyncPending(ctx context.Context, holders []ipam.Ref) (bool, error) {
 	for _, h := range holders {
 		t, err := kube.TenantOf(ctx, r.Client, h.Namespace)
 		if err != nil || t != nil && t.Status.AgentEpoch < t.Status.HubEpoch {
@@ -144,11 +144,11 @@ func (r *Reconciler) agentComes(ctx context.Context, holders []ipam.Ref) (bool, 
 	return false, nil
 }
 
-func (r *Reconciler) giveUp(ctx context.Context, name string, ref ipam.Ref) error {
+func (r *Reconciler) removeHolder(ctx context.Context, name string, ref ipam.Ref) error {
 	r.Logger.Warn("releasing address of missing LoadBalancer", "address", name, "loadbalancer", ref.String())
-	if err := r.Keeper.GiveUp(ctx, name, ref); err != nil {
+	if err := r.Allocator.RemoveHolder(ctx, name, ref); err != nil {
 		return err
 	}
-	r.Wake(ref) // The LoadBalancer may have been recreated meanwhile.
+	r.Enqueue(ref) // The LoadBalancer may have been recreated meanwhile.
 	return nil
 }

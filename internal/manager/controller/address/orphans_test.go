@@ -22,16 +22,16 @@ import (
 )
 
 // fixture is a fake hub with one Tenant and an Address whose LoadBalancer is missing.
-type stage struct {
+type fixture struct {
 	*testing.T
 	*Reconciler
-	hub     client.Client
-	trouble *ack.Trouble
+	hub       client.Client
+	outOfSync *ack.Blockers
 }
 
-const held = "192.0.2.1"
+const testAddress = "192.0.2.1"
 
-func newStage(t *testing.T, tenant *v1alpha1.Tenant, address *v1alpha1.Address) *stage {
+func newFixture(t *testing.T, tenant *v1alpha1.Tenant, address *v1alpha1.Address) *fixture {
 	t.Helper()
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{clientgoscheme.AddToScheme, clusterv1.AddToScheme, v1alpha1.AddToScheme} {
@@ -40,40 +40,40 @@ func newStage(t *testing.T, tenant *v1alpha1.Tenant, address *v1alpha1.Address) 
 		}
 	}
 	tenant.Name = "t"
-	address.Name = held
+	address.Name = testAddress
 	address.Spec = v1alpha1.AddressSpec{
-		Address: held, Pool: "public", ProxyPool: "edge", Phase: v1alpha1.AddressGranted,
+		Address: testAddress, Pool: "public", ProxyPool: "edge", Phase: v1alpha1.AddressAllocated,
 		Holders: []v1alpha1.Holder{{Namespace: tenant.NamespaceName(), Name: "web", Ports: []string{"TCP/80"}}},
 	}
 	byNamespace := func(o client.Object) []string { return []string{o.(*v1alpha1.Tenant).NamespaceName()} }
 	hub := fake.NewClientBuilder().WithScheme(scheme).WithStatusSubresource(tenant).WithIndex(tenant, kube.TenantByNamespace, byNamespace).WithObjects(tenant, address).Build()
-	s := &stage{T: t, hub: hub, trouble: &ack.Trouble{}}
+	s := &fixture{T: t, hub: hub, outOfSync: &ack.Blockers{}}
 	log := slog.New(slog.DiscardHandler)
-	keeper := allocator.New(allocator.Options{
-		Logger: log, Client: hub, Reader: hub, Settled: func(string, ack.Version) bool { return true },
-		Trouble: func() *ack.Trouble { return s.trouble }, PoolsOf: poolsOf,
-		Wake: func(ipam.Ref) {}, Changed: func(_, _ []string) {},
+	alloc := allocator.New(allocator.Options{
+		Logger: log, Client: hub, Reader: hub, Applied: func(string, ack.Version) bool { return true },
+		OutOfSync: func() *ack.Blockers { return s.outOfSync }, PoolsOf: poolsOf,
+		Enqueue: func(ipam.Ref) {}, UsageChanged: func(_, _ []string) {},
 	})
 	s.Reconciler = New(Options{
-		Logger: log, Client: hub, Reader: hub, Keeper: keeper, Fleet: proxytracker.New(proxytracker.Options{Logger: log, Now: time.Now}), Wake: func(ipam.Ref) {}, Now: time.Now,
+		Logger: log, Client: hub, Reader: hub, Allocator: alloc, Tracker: proxytracker.New(proxytracker.Options{Logger: log, Now: time.Now}), Enqueue: func(ipam.Ref) {}, Now: time.Now,
 	})
-	keeper.Observe(s.address())
+	alloc.Observe(s.address())
 	return s
 }
 
-func (s *stage) address() *v1alpha1.Address {
+func (s *fixture) address() *v1alpha1.Address {
 	s.Helper()
 	a := &v1alpha1.Address{}
-	if err := s.hub.Get(s.Context(), client.ObjectKey{Name: held}, a); err != nil {
+	if err := s.hub.Get(s.Context(), client.ObjectKey{Name: testAddress}, a); err != nil {
 		s.Fatal(err)
 	}
 	return a
 }
 
 // reconcileOnce runs one reconcile and returns the updated Address.
-func (s *stage) round() *v1alpha1.Address {
+func (s *fixture) reconcileOnce() *v1alpha1.Address {
 	s.Helper()
-	if _, err := s.Reconcile(s.Context(), reconcile.Request{NamespacedName: client.ObjectKey{Name: held}}); err != nil {
+	if _, err := s.Reconcile(s.Context(), reconcile.Request{NamespacedName: client.ObjectKey{Name: testAddress}}); err != nil {
 		s.Fatal(err)
 	}
 	return s.address()
@@ -87,7 +87,7 @@ func poolsOf(proxyPool string) []string {
 }
 
 // queue starts the reconciler's work queue and returns it.
-func (s *stage) queue() workqueue.TypedRateLimitingInterface[reconcile.Request] {
+func (s *fixture) queue() workqueue.TypedRateLimitingInterface[reconcile.Request] {
 	s.Helper()
 	q := workqueue.NewTypedRateLimitingQueue(workqueue.DefaultTypedControllerRateLimiter[reconcile.Request]())
 	if err := s.Queue.Start(s.Context(), q); err != nil {
@@ -97,48 +97,48 @@ func (s *stage) queue() workqueue.TypedRateLimitingInterface[reconcile.Request] 
 }
 
 // Releasing an address that a frozen proxy claims would cause a loop of adoption and release.
-func TestNothingIsGivenUpWithItsTenantWhileAProxyIsFrozen(t *testing.T) {
+func TestFrozenProxyBlocksReleaseForDeletedTenant(t *testing.T) {
 	gone := metav1.Now()
-	s := newStage(t, &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{DeletionTimestamp: &gone, Finalizers: []string{"f"}}}, &v1alpha1.Address{})
-	s.trouble = &ack.Trouble{Frozen: []*ack.Proxy{{Name: "p", Pool: "edge", Live: true, HubChanged: v1alpha1.ReasonHubRestored}}}
+	s := newFixture(t, &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{DeletionTimestamp: &gone, Finalizers: []string{"f"}}}, &v1alpha1.Address{})
+	s.outOfSync = &ack.Blockers{Frozen: []*ack.Proxy{{Name: "p", Pool: "edge", Live: true, HubChanged: v1alpha1.ReasonHubRestored}}}
 	for range 2 {
-		if a := s.round(); a.Spec.Phase != v1alpha1.AddressGranted || !allocator.IsHeld(a) {
+		if a := s.reconcileOnce(); a.Spec.Phase != v1alpha1.AddressAllocated || !allocator.IsOrphaned(a) {
 			t.Fatalf("%+v", a)
 		}
 	}
 	queue := s.queue()
-	if s.fleetChanged(proxytracker.Change{}); queue.Len() != 0 {
+	if s.proxiesChanged(proxytracker.Change{}); queue.Len() != 0 {
 		t.Error("Address was enqueued while its pool is still frozen")
 	}
 	other := ack.Proxy{Name: "q", Pool: "core", HubChanged: v1alpha1.ReasonHubRestored}
-	s.trouble = &ack.Trouble{Frozen: []*ack.Proxy{&other}}
-	if s.fleetChanged(proxytracker.Change{}); queue.Len() != 1 {
+	s.outOfSync = &ack.Blockers{Frozen: []*ack.Proxy{&other}}
+	if s.proxiesChanged(proxytracker.Change{}); queue.Len() != 1 {
 		t.Error("Address was not enqueued when the freeze ended")
 	}
-	if a := s.round(); a.Spec.Phase != v1alpha1.AddressReleasing {
+	if a := s.reconcileOnce(); a.Spec.Phase != v1alpha1.AddressReleasing {
 		t.Errorf("%+v", a)
 	}
 }
 
 // A retention deadline restored from a backup must not apply until the agent has resynchronized.
-func TestATimeThatIsOverWaitsForTheAgent(t *testing.T) {
+func TestExpiredRetentionWaitsForAgentResync(t *testing.T) {
 	for _, c := range []struct {
 		hub, agent int64
 		phase      v1alpha1.AddressPhase
-	}{{0, 0, v1alpha1.AddressReleasing}, {4, 3, v1alpha1.AddressGranted}, {4, 4, v1alpha1.AddressReleasing}} {
+	}{{0, 0, v1alpha1.AddressReleasing}, {4, 3, v1alpha1.AddressAllocated}, {4, 4, v1alpha1.AddressReleasing}} {
 		tenant := &v1alpha1.Tenant{Status: v1alpha1.TenantStatus{HubEpoch: c.hub, AgentEpoch: c.agent}}
-		s := newStage(t, tenant, &v1alpha1.Address{})
-		a := s.round()
-		if !allocator.IsHeld(a) {
+		s := newFixture(t, tenant, &v1alpha1.Address{})
+		a := s.reconcileOnce()
+		if !allocator.IsOrphaned(a) {
 			t.Fatalf("%+v", a)
 		}
 		old := a.DeepCopy()
-		a.Annotations[v1alpha1.AnnotationHeldUntil] = time.Now().Add(-time.Hour).UTC().Format(time.RFC3339)
+		a.Annotations[v1alpha1.AnnotationRetainUntil] = time.Now().Add(-time.Hour).UTC().Format(time.RFC3339)
 		if err := s.hub.Patch(t.Context(), a, client.MergeFrom(old)); err != nil {
 			t.Fatal(err)
 		}
-		s.Keeper.Observe(s.address())
-		if a := s.round(); a.Spec.Phase != c.phase {
+		s.Allocator.Observe(s.address())
+		if a := s.reconcileOnce(); a.Spec.Phase != c.phase {
 			t.Errorf("case %+v: got phase %s", c, a.Spec.Phase)
 		}
 	}

@@ -24,14 +24,14 @@ import (
 type Options struct {
 	Logger *slog.Logger
 	// Client reads from the cache, and Reader from the API server.
-	Client client.Client
-	Reader client.Reader
-	Keeper *allocator.Keeper
-	Fleet  *proxytracker.Fleet
+	Client    client.Client
+	Reader    client.Reader
+	Allocator *allocator.Allocator
+	Tracker   *proxytracker.Tracker
 	// Enqueue enqueues a LoadBalancer.
-	Wake   func(ipam.Ref)
-	Events kube.Recorder[*v1alpha1.Address]
-	Now    func() time.Time
+	Enqueue func(ipam.Ref)
+	Events  kube.Recorder[*v1alpha1.Address]
+	Now     func() time.Time
 }
 
 // Reconciler reconciles Addresses.
@@ -39,48 +39,48 @@ type Reconciler struct {
 	Options
 	Queue *kube.Queue
 
-	mu      sync.Mutex
-	resting map[types.UID]time.Time // When all proxies had confirmed the release of each Address.
-	stood   map[string]struct{}     // AddressPools in which a freeze blocked a release.
+	mu          sync.Mutex
+	releasedAt  map[types.UID]time.Time // When all proxies had confirmed the release of each Address.
+	frozenPools map[string]struct{}     // AddressPools in which a freeze blocked a release.
 }
 
 // New returns a Reconciler that is subscribed to proxy changes.
 func New(o Options) *Reconciler {
-	r := &Reconciler{Options: o, Queue: &kube.Queue{}, resting: map[types.UID]time.Time{}, stood: map[string]struct{}{}}
-	o.Fleet.Subscribe(r.fleetChanged)
+	r := &Reconciler{Options: o, Queue: &kube.Queue{}, releasedAt: map[types.UID]time.Time{}, frozenPools: map[string]struct{}{}}
+	o.Tracker.Subscribe(r.proxiesChanged)
 	return r
 }
 
-func (r *Reconciler) fleetChanged(c proxytracker.Change) {
-	if thawed := r.thawed(); len(thawed) > 0 {
-		for _, a := range r.Keeper.Unsettled() {
-			if slices.Contains(thawed, a.Object.Spec.Pool) {
+func (r *Reconciler) proxiesChanged(c proxytracker.Change) {
+	if unfrozen := r.takeUnfrozenPools(); len(unfrozen) > 0 {
+		for _, a := range r.Allocator.ReleasingOrOrphaned() {
+			if slices.Contains(unfrozen, a.Object.Spec.Pool) {
 				r.Queue.Add("", a.Object.Name)
 			}
 		}
 	}
 	for pool := range c.Pools {
-		for _, a := range r.Keeper.Releasing(pool) {
-			waiting, err := r.judge(context.Background(), a)
+		for _, a := range r.Allocator.Releasing(pool) {
+			waiting, err := r.pendingProxies(context.Background(), a)
 			if err != nil || len(waiting) == 0 { // Reconcile retries and logs the error.
 				r.Queue.Add("", a.Object.Name)
 			}
 		}
 	}
 	if len(c.Pools) > 0 {
-		r.Keeper.RetryUnsettled()
+		r.Allocator.ProxiesChanged()
 	}
 }
 
 // takeUnfrozenPools removes the pools that are no longer frozen from r.frozenPools and returns
 // them.
-func (r *Reconciler) thawed() []string {
+func (r *Reconciler) takeUnfrozenPools() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var out []string
-	for pool := range r.stood {
-		if _, frozen := r.Keeper.Frozen(pool); !frozen {
-			delete(r.stood, pool)
+	for pool := range r.frozenPools {
+		if _, frozen := r.Allocator.Frozen(pool); !frozen {
+			delete(r.frozenPools, pool)
 			out = append(out, pool)
 		}
 	}
@@ -89,13 +89,13 @@ func (r *Reconciler) thawed() []string {
 
 // Reconcile implements reconcile.Reconciler.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
-	a, ok := r.Keeper.Get(req.Name)
+	a, ok := r.Allocator.Get(req.Name)
 	if !ok {
 		return reconcile.Result{}, nil
 	}
 	switch a.Object.Spec.Phase {
-	case v1alpha1.AddressGranted:
-		return r.missing(ctx, a.Object)
+	case v1alpha1.AddressAllocated:
+		return r.reconcileOrphan(ctx, a.Object)
 	case v1alpha1.AddressReleasing:
 		return r.release(ctx, a)
 	}
@@ -105,23 +105,23 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 // release deletes the Address once all proxies have stopped serving it and its quarantine has
 // passed.
 func (r *Reconciler) release(ctx context.Context, a allocator.Address) (reconcile.Result, error) {
-	waiting, err := r.judge(ctx, a)
+	waiting, err := r.pendingProxies(ctx, a)
 	if err != nil {
 		return reconcile.Result{}, err
 	}
 	if len(waiting) > 0 {
 		r.forget(a.Object.UID)
-		r.Logger.Debug("waiting for proxies to release address", "address", a.Object.Name, "proxies", ack.Names(waiting))
+		r.Logger.Debug("waiting for proxies to release address", "address", a.Object.Name, "proxies", ack.FormatWaiting(waiting))
 		return reconcile.Result{}, nil
 	}
-	if still, err := r.standsStill(ctx, a.Object); err != nil || still {
+	if paused, err := r.isReleasePaused(ctx, a.Object); err != nil || paused {
 		return reconcile.Result{}, err
 	}
-	rest, err := r.rest(ctx, a.Object)
-	if err != nil || rest > 0 {
-		return reconcile.Result{RequeueAfter: rest}, err
+	remaining, err := r.remainingQuarantine(ctx, a.Object)
+	if err != nil || remaining > 0 {
+		return reconcile.Result{RequeueAfter: remaining}, err
 	}
-	if err := r.Keeper.Free(ctx, a.Object); err != nil {
+	if err := r.Allocator.Free(ctx, a.Object); err != nil {
 		return reconcile.Result{}, err
 	}
 	r.forget(a.Object.UID)
@@ -131,13 +131,13 @@ func (r *Reconciler) release(ctx context.Context, a allocator.Address) (reconcil
 
 // isReleasePaused reports whether the Address's pool is frozen or being restored. The Address is
 // enqueued again when that ends.
-func (r *Reconciler) standsStill(ctx context.Context, a *v1alpha1.Address) (bool, error) {
-	if why, frozen := r.Keeper.Frozen(a.Spec.Pool); frozen {
+func (r *Reconciler) isReleasePaused(ctx context.Context, a *v1alpha1.Address) (bool, error) {
+	if why, frozen := r.Allocator.Frozen(a.Spec.Pool); frozen {
 		r.mu.Lock()
-		r.stood[a.Spec.Pool] = struct{}{}
+		r.frozenPools[a.Spec.Pool] = struct{}{}
 		r.mu.Unlock()
 		// Check again, in case the freeze ended before the pool was recorded above.
-		if _, frozen = r.Keeper.Frozen(a.Spec.Pool); frozen {
+		if _, frozen = r.Allocator.Frozen(a.Spec.Pool); frozen {
 			r.Logger.Debug("cannot release address while its pool is frozen", "address", a.Name, "pool", a.Spec.Pool, "reason", why.Message)
 			return true, nil
 		}
@@ -155,12 +155,12 @@ func (r *Reconciler) Forget(a *v1alpha1.Address) { r.forget(a.UID) }
 func (r *Reconciler) forget(uid types.UID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.resting, uid)
+	delete(r.releasedAt, uid)
 }
 
 // remainingQuarantine returns how long a released Address must stay unavailable. The quarantine
 // starts over when the manager restarts.
-func (r *Reconciler) rest(ctx context.Context, a *v1alpha1.Address) (time.Duration, error) {
+func (r *Reconciler) remainingQuarantine(ctx context.Context, a *v1alpha1.Address) (time.Duration, error) {
 	pool := &v1alpha1.AddressPool{}
 	if err := r.Client.Get(ctx, types.NamespacedName{Name: a.Spec.Pool}, pool); client.IgnoreNotFound(err) != nil {
 		return 0, fmt.Errorf("reading address pool %s: %w", a.Spec.Pool, err)
@@ -170,27 +170,27 @@ func (r *Reconciler) rest(ctx context.Context, a *v1alpha1.Address) (time.Durati
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	since, ok := r.resting[a.UID]
+	since, ok := r.releasedAt[a.UID]
 	if !ok {
 		since = r.Now()
-		r.resting[a.UID] = since
+		r.releasedAt[a.UID] = since
 	}
 	return pool.Spec.Quarantine.Duration - r.Now().Sub(since), nil
 }
 
-func (r *Reconciler) judge(ctx context.Context, a allocator.Address) ([]ack.Waiting, error) {
-	return Judge(ctx, r.Client, r.Fleet, a)
+func (r *Reconciler) pendingProxies(ctx context.Context, a allocator.Address) ([]ack.Waiting, error) {
+	return PendingProxies(ctx, r.Client, r.Tracker, a)
 }
 
 // PendingProxies returns the proxies that have not confirmed the release of an Address.
-func Judge(ctx context.Context, c client.Reader, f *proxytracker.Fleet, a allocator.Address) ([]ack.Waiting, error) {
+func PendingProxies(ctx context.Context, c client.Reader, f *proxytracker.Tracker, a allocator.Address) ([]ack.Waiting, error) {
 	pool := &v1alpha1.AddressPool{}
 	if err := c.Get(ctx, types.NamespacedName{Name: a.Object.Spec.Pool}, pool); client.IgnoreNotFound(err) != nil {
 		return nil, fmt.Errorf("reading address pool %s: %w", a.Object.Spec.Pool, err)
 	}
 	release := ack.Release{
 		Name: a.Object.Name, UID: string(a.Object.UID), Version: a.Version,
-		IgnoreSilent: pool.Spec.OnSilentProxy == kube.SilentRelease,
+		IgnoreUnreachable: pool.Spec.UnreachableProxyPolicy == kube.UnreachableProxyRelease,
 	}
 	for _, h := range a.Object.Spec.Holders {
 		if slices.Contains(release.Namespaces, h.Namespace) {
@@ -205,5 +205,5 @@ func Judge(ctx context.Context, c client.Reader, f *proxytracker.Fleet, a alloca
 			return nil, fmt.Errorf("reading namespace %s: %w", h.Namespace, err)
 		}
 	}
-	return ack.JudgeReleased(release, f.Pool(a.Object.Spec.ProxyPool)), nil
+	return ack.PendingRelease(release, f.Pool(a.Object.Spec.ProxyPool)), nil
 }

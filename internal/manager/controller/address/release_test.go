@@ -16,14 +16,14 @@ import (
 
 // A proxy may not report again for a long time, so an error while evaluating its report must
 // enqueue the Address.
-func TestAReleaseThatCantBeJudgedIsLookedAtAgain(t *testing.T) {
-	s := newStage(t, &v1alpha1.Tenant{}, &v1alpha1.Address{})
+func TestReleaseIsRetriedAfterError(t *testing.T) {
+	s := newFixture(t, &v1alpha1.Tenant{}, &v1alpha1.Address{})
 	a := s.address()
 	a.Spec.Phase, a.Spec.ReleasingSince = v1alpha1.AddressReleasing, &metav1.Time{Time: time.Now()}
 	if err := s.hub.Update(t.Context(), a); err != nil {
 		t.Fatal(err)
 	}
-	s.Keeper.Observe(s.address())
+	s.Allocator.Observe(s.address())
 	queue := workqueue.NewTypedRateLimitingQueue(workqueue.DefaultTypedControllerRateLimiter[reconcile.Request]())
 	defer queue.ShutDown()
 	if err := s.Queue.Start(t.Context(), queue); err != nil {
@@ -36,24 +36,24 @@ func TestAReleaseThatCantBeJudgedIsLookedAtAgain(t *testing.T) {
 	s.Client = interceptor.NewClient(hub, interceptor.Funcs{Get: func(context.Context, client.WithWatch, client.ObjectKey, client.Object, ...client.GetOption) error {
 		return errors.New("injected error")
 	}})
-	says := func(boot string) {
-		s.Fleet.SetProxy(&v1alpha1.Proxy{
-			ObjectMeta: metav1.ObjectMeta{Name: "edge-1"}, Spec: v1alpha1.ProxySpec{Pool: "edge"}, Status: v1alpha1.ProxyStatus{Boot: boot},
+	setProxy := func(instanceID string) {
+		s.Tracker.SetProxy(&v1alpha1.Proxy{
+			ObjectMeta: metav1.ObjectMeta{Name: "edge-1"}, Spec: v1alpha1.ProxySpec{Pool: "edge"}, Status: v1alpha1.ProxyStatus{InstanceID: instanceID},
 		})
-		s.Fleet.Tell()
+		s.Tracker.Flush()
 	}
-	says("a")
+	setProxy("a")
 	if n := queue.Len(); n != 1 {
 		t.Fatalf("got %d enqueued Addresses after the error, want 1", n)
 	}
 	key, _ := queue.Get()
-	if key.Name != held {
+	if key.Name != testAddress {
 		t.Errorf("unexpected Address %s was enqueued", key.Name)
 	}
 	queue.Done(key)
 	// Without the error, the Address waits for the proxy's next report.
 	s.Client = s.hub
-	says("b")
+	setProxy("b")
 	if n := queue.Len(); n != 0 {
 		t.Errorf("got %d enqueued Addresses while the proxy is pending, want 0", n)
 	}

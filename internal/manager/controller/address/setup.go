@@ -20,23 +20,23 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	return m.AddController("address", r, workers,
 		m.Kind(&v1alpha1.AddressPool{}, func(_ context.Context, o client.Object) []reconcile.Request {
 			// The pool's quarantine, unreachableProxyPolicy or restoring field may have changed.
-			return requests(slices.Concat(r.Keeper.ReleasingInPool(o.GetName()), r.Keeper.Held(o.GetName())))
+			return requests(slices.Concat(r.Allocator.ReleasingInPool(o.GetName()), r.Allocator.OrphanedInPool(o.GetName())))
 		}, setup.ContentChanged),
 		// Release orphaned addresses as soon as their Tenant or namespace is being deleted.
 		m.Kind(&v1alpha1.Tenant{}, func(_ context.Context, o client.Object) []reconcile.Request {
 			if t, ok := o.(*v1alpha1.Tenant); ok && t.DeletionTimestamp != nil {
-				return requests(r.Keeper.HeldFor(t.NamespaceName()))
+				return requests(r.Allocator.OrphanedInNamespace(t.NamespaceName()))
 			}
 			return nil
 		}, setup.ContentChanged),
 		m.Kind(setup.Metadata(kube.NamespaceKind), func(_ context.Context, o client.Object) []reconcile.Request {
 			if o.GetDeletionTimestamp() != nil {
-				return requests(r.Keeper.HeldFor(o.GetName()))
+				return requests(r.Allocator.OrphanedInNamespace(o.GetName()))
 			}
 			return nil
 		}, setup.ContentChanged),
 		m.Barrier(r.Queue, func(context.Context) error {
-			for _, name := range r.Keeper.Names() {
+			for _, name := range r.Allocator.Names() {
 				r.Queue.Add("", name)
 			}
 			return nil

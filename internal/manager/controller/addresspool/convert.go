@@ -13,24 +13,24 @@ import (
 // reason.
 func Convert(p *v1alpha1.AddressPool) ipam.Pool {
 	out := ipam.Pool{
-		Name: p.Name, Created: p.CreationTimestamp.Time, Share: ipam.ShareNamespace, PerTenant: ipam.Unbounded,
-		Requestable: p.Spec.Requestable, Restoring: p.Spec.Restoring, IgnoreSilent: p.Spec.OnSilentProxy == kube.SilentRelease, Unusable: unusable(p),
+		Name: p.Name, Created: p.CreationTimestamp.Time, SharingPolicy: ipam.SharingNamespace, MaxPerTenant: ipam.Unlimited,
+		Requestable: p.Spec.Requestable, Restoring: p.Spec.Restoring, IgnoreUnreachable: p.Spec.UnreachableProxyPolicy == kube.UnreachableProxyRelease, Unusable: unusable(p),
 	}
 	if p.Spec.Granularity == v1alpha1.GranularityPort {
-		out.ByPort, out.Share = true, ipam.ShareAny
+		out.ByPort, out.SharingPolicy = true, ipam.SharingAny
 	}
 	if h := p.Spec.ProxyHosts; h != nil {
 		var err error
-		out.ByPort, out.Share, out.Hosts = true, ipam.ShareAny, h.Pool
+		out.ByPort, out.SharingPolicy, out.Hosts = true, ipam.SharingAny, h.Pool
 		if out.HostPorts, err = ipam.ParsePortRange(h.Ports); err != nil {
 			out.Unusable = fmt.Sprintf("invalid spec.proxyHosts: %v.", err)
 		}
 	}
-	if p.Spec.Share != "" && !out.ByPort {
-		out.Share = ipam.Share(p.Spec.Share)
+	if p.Spec.SharingPolicy != "" && !out.ByPort {
+		out.SharingPolicy = ipam.SharingPolicy(p.Spec.SharingPolicy)
 	}
-	if n := p.Spec.PerTenant; n != nil {
-		out.PerTenant = int(*n)
+	if n := p.Spec.MaxPerTenant; n != nil {
+		out.MaxPerTenant = int(*n)
 	}
 	for _, s := range p.Spec.Ranges {
 		r, err := ipam.ParseRange(s)
@@ -43,7 +43,7 @@ func Convert(p *v1alpha1.AddressPool) ipam.Pool {
 		}
 		out.Ranges = append(out.Ranges, r)
 	}
-	if u := p.Spec.Use; u != nil {
+	if u := p.Spec.AllowedConsumers; u != nil {
 		var err error
 		if u.Tenants != nil {
 			if out.Tenants, err = metav1.LabelSelectorAsSelector(u.Tenants); err != nil {

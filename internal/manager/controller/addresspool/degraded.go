@@ -15,23 +15,23 @@ import (
 )
 
 // problems holds the inputs for a pool's Degraded condition.
-type trouble struct {
+type problems struct {
 	// conflicts lists the addresses that different proxies serve for different LoadBalancers.
-	disputes []allocator.Dispute
+	conflicts []allocator.ClaimConflict
 	// frozen lists the proxies that may serve addresses of which the restored hub has no record.
 	frozen []*ack.Proxy
 	// blocked lists the unreachable proxies that block a release.
 	blocked []string
 	// orphaned lists the addresses whose LoadBalancers are missing.
-	held []allocator.Address
+	orphaned []allocator.Address
 }
 
-func (r *Reconciler) trouble(ctx context.Context, p *v1alpha1.AddressPool) (trouble, error) {
-	blocked, err := r.blocked(ctx, p)
+func (r *Reconciler) findProblems(ctx context.Context, p *v1alpha1.AddressPool) (problems, error) {
+	blocked, err := r.blockingProxies(ctx, p)
 	if err != nil {
-		return trouble{}, err
+		return problems{}, err
 	}
-	t := trouble{disputes: r.Keeper.Disputes(p.Name), frozen: r.Keeper.FrozenBy(p.Name), held: r.Keeper.Held(p.Name)}
+	t := problems{conflicts: r.Allocator.Conflicts(p.Name), frozen: r.Allocator.FrozenBy(p.Name), orphaned: r.Allocator.OrphanedInPool(p.Name)}
 	for _, w := range blocked {
 		t.blocked = append(t.blocked, w.Proxy)
 	}
@@ -39,40 +39,40 @@ func (r *Reconciler) trouble(ctx context.Context, p *v1alpha1.AddressPool) (trou
 }
 
 // degraded returns the Degraded condition for the most severe problem.
-func degraded(p *v1alpha1.AddressPool, t trouble) metav1.Condition {
+func degraded(p *v1alpha1.AddressPool, t problems) metav1.Condition {
 	c := metav1.Condition{Type: clusterv1.ConditionDegraded, Status: metav1.ConditionTrue, ObservedGeneration: p.Generation}
 	switch {
-	case len(t.disputes) > 0:
-		c.Reason, c.Message = v1alpha1.ReasonAddressClaimConflict, disputesText(t.disputes)
+	case len(t.conflicts) > 0:
+		c.Reason, c.Message = v1alpha1.ReasonAddressClaimConflict, conflictsMessage(t.conflicts)
 	case len(t.frozen) > 0:
-		c.Reason, c.Message = t.frozen[0].HubChanged, ack.FrozenText(t.frozen)
+		c.Reason, c.Message = t.frozen[0].HubChanged, ack.FrozenMessage(t.frozen)
 	case len(t.blocked) > 0:
 		c.Reason = clusterv1.ReasonReleaseBlocked
 		c.Message = fmt.Sprintf("Addresses cannot be released because proxies are unreachable: %s. Restart each proxy or, if it no longer serves traffic, set spec.fenced on its Proxy or delete the Proxy.", strings.Join(t.blocked, ", "))
 	case p.Spec.Restoring:
 		c.Reason = v1alpha1.ReasonRestoring
 		c.Message = "The hub is being restored, so the pool allocates only explicitly requested addresses and releases none. Set spec.restoring to false once all proxies and agents have reconnected."
-	case len(t.held) > 0:
-		c.Reason, c.Message = v1alpha1.ReasonHolderMissing, heldText(t.held)
+	case len(t.orphaned) > 0:
+		c.Reason, c.Message = v1alpha1.ReasonHolderMissing, orphanedMessage(t.orphaned)
 	default:
 		c.Status, c.Reason = metav1.ConditionFalse, clusterv1.ReasonAsExpected
 	}
 	return c
 }
 
-func disputesText(disputes []allocator.Dispute) string {
+func conflictsMessage(conflicts []allocator.ClaimConflict) string {
 	var names []string
-	for _, d := range disputes {
+	for _, d := range conflicts {
 		names = append(names, fmt.Sprintf("%s (proxies %s)", d.Address, diag.List(d.Proxies, 3)))
 	}
 	return fmt.Sprintf("Since the hub was restored or replaced, proxies serve the same address for different LoadBalancers: %s. Compare addressClaims in their ProxyReports, and set spec.fenced on the outdated Proxy.", diag.List(names, 3))
 }
 
-func heldText(held []allocator.Address) string {
+func orphanedMessage(orphaned []allocator.Address) string {
 	var names []string
-	for _, a := range held {
-		names = append(names, fmt.Sprintf("%s for %s", a.Object.Name, diag.List(allocator.Noted(a.Object).Holders, 3)))
+	for _, a := range orphaned {
+		names = append(names, fmt.Sprintf("%s for %s", a.Object.Name, diag.List(allocator.MissingHolders(a.Object).Holders, 3)))
 	}
 	slices.Sort(names)
-	return fmt.Sprintf("Addresses are retained for missing LoadBalancers: %s. Recreate the LoadBalancers, or set the annotation %s on an Address to an earlier time to release it sooner.", diag.List(names, 3), v1alpha1.AnnotationHeldUntil)
+	return fmt.Sprintf("Addresses are retained for missing LoadBalancers: %s. Recreate the LoadBalancers, or set the annotation %s on an Address to an earlier time to release it sooner.", diag.List(names, 3), v1alpha1.AnnotationRetainUntil)
 }

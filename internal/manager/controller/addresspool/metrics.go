@@ -18,12 +18,12 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	addresses := prometheus.NewDesc("fairlead_pool_addresses", "Number of addresses in an AddressPool, by state.", []string{"pool", "state"}, nil)
 	waiting := prometheus.NewDesc("fairlead_pending_loadbalancers", "Number of LoadBalancers waiting for an address, by reason.", []string{"reason"}, nil)
 	for _, name := range c.pools.Names() {
-		n := c.pools.Keeper.CountsOf(name)
-		for state, count := range map[string]int64{"free": n.Free, "allocated": n.Granted, "releasing": n.Releasing} {
+		n := c.pools.Allocator.CountsOf(name)
+		for state, count := range map[string]int64{"free": n.Free, "allocated": n.Allocated, "releasing": n.Releasing} {
 			out <- prometheus.MustNewConstMetric(addresses, prometheus.GaugeValue, float64(count), name, state)
 		}
 	}
-	for reason, count := range c.pools.Keeper.WaitingByReason() {
+	for reason, count := range c.pools.Allocator.WaitingByReason() {
 		out <- prometheus.MustNewConstMetric(waiting, prometheus.GaugeValue, float64(count), reason)
 	}
 }

@@ -26,15 +26,15 @@ import (
 )
 
 // StatusInterval is the minimum time between updates of a pool's address counts.
-const Pause = time.Second
+const StatusInterval = time.Second
 
 // Reconciler reconciles AddressPools.
 type Reconciler struct {
-	Client client.Client
-	Keeper *allocator.Keeper
-	Fleet  *proxytracker.Fleet
-	Queue  *kube.Queue
-	Events kube.Recorder[*v1alpha1.AddressPool]
+	Client    client.Client
+	Allocator *allocator.Allocator
+	Tracker   *proxytracker.Tracker
+	Queue     *kube.Queue
+	Events    kube.Recorder[*v1alpha1.AddressPool]
 
 	mu    sync.Mutex
 	known map[string]*v1alpha1.AddressPool
@@ -53,7 +53,7 @@ func (r *Reconciler) Observe(p *v1alpha1.AddressPool) {
 	old := r.known[p.Name]
 	r.known[p.Name] = p
 	if old == nil || old.UID != p.UID || old.Generation != p.Generation {
-		r.Keeper.SetPools(r.pools())
+		r.Allocator.SetPools(r.pools())
 	}
 }
 
@@ -62,7 +62,7 @@ func (r *Reconciler) Forget(p *v1alpha1.AddressPool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.known, p.Name)
-	r.Keeper.SetPools(r.pools())
+	r.Allocator.SetPools(r.pools())
 }
 
 func (r *Reconciler) pools() []ipam.Pool {
@@ -86,18 +86,18 @@ func (r *Reconciler) Names() []string {
 }
 
 // Changed schedules a status update for a pool.
-func (r *Reconciler) Changed(pool string) { r.Queue.AddAfter("", pool, Pause) }
+func (r *Reconciler) Changed(pool string) { r.Queue.AddAfter("", pool, StatusInterval) }
 
 // ProxiesChanged schedules a status update for the pools with releasing addresses. While any proxy
 // is frozen, and once afterward, it does so for all pools.
-func (r *Reconciler) FleetChanged(c proxytracker.Change) {
-	if frozen := len(r.Fleet.Trouble().Frozen) > 0; r.frozen.Swap(frozen) || frozen {
+func (r *Reconciler) ProxiesChanged(c proxytracker.Change) {
+	if frozen := len(r.Tracker.OutOfSync().Frozen) > 0; r.frozen.Swap(frozen) || frozen {
 		for _, name := range r.Names() {
 			r.Changed(name)
 		}
 	}
 	for pool := range c.Pools {
-		for _, a := range r.Keeper.Releasing(pool) {
+		for _, a := range r.Allocator.Releasing(pool) {
 			r.Changed(a.Object.Spec.Pool)
 		}
 	}
@@ -109,35 +109,35 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err := r.Client.Get(ctx, req.NamespacedName, p); err != nil {
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
-	counts := r.Keeper.CountsOf(p.Name)
-	held := ""
+	counts := r.Allocator.CountsOf(p.Name)
+	blockedMessage := ""
 	if p.DeletionTimestamp != nil {
-		if counts.Granted+counts.Releasing == 0 {
-			return reconcile.Result{}, kube.LetGo(ctx, r.Client, p, v1alpha1.FinalizerInUse)
+		if counts.Allocated+counts.Releasing == 0 {
+			return reconcile.Result{}, kube.RemoveFinalizer(ctx, r.Client, p, v1alpha1.FinalizerInUse)
 		}
-		held = fmt.Sprintf("Deletion is blocked because addresses are in use (allocated: %d, releasing: %d). They keep working, but no new ones are allocated. To finish, delete the Services that use them (see kubectl get addresses).",
-			counts.Granted, counts.Releasing)
+		blockedMessage = fmt.Sprintf("Deletion is blocked because addresses are in use (allocated: %d, releasing: %d). They keep working, but no new ones are allocated. To finish, delete the Services that use them (see kubectl get addresses).",
+			counts.Allocated, counts.Releasing)
 	}
-	if err := kube.Guard(ctx, r.Client, p, v1alpha1.FinalizerInUse); err != nil {
+	if err := kube.AddFinalizer(ctx, r.Client, p, v1alpha1.FinalizerInUse); err != nil {
 		return reconcile.Result{}, err
 	}
-	t, err := r.trouble(ctx, p)
+	t, err := r.findProblems(ctx, p)
 	if err != nil {
 		return reconcile.Result{}, err
 	}
 	next := p.DeepCopy()
-	next.Status.Free, next.Status.Granted, next.Status.Releasing = counts.Free, counts.Granted, counts.Releasing
-	next.Status.Held = int32(len(t.held))
+	next.Status.Free, next.Status.Allocated, next.Status.Releasing = counts.Free, counts.Allocated, counts.Releasing
+	next.Status.Orphaned = int32(len(t.orphaned))
 	for _, c := range []metav1.Condition{ready(p, counts), degraded(p, t)} {
 		meta.SetStatusCondition(&next.Status.Conditions, c)
 	}
-	kube.SayHeld(&next.Status.Conditions, p.Generation, held)
+	kube.SetDeletionBlocked(&next.Status.Conditions, p.Generation, blockedMessage)
 	wrote, err := kube.PatchStatus(ctx, r.Client, p, next)
 	if err != nil {
 		return reconcile.Result{}, fmt.Errorf("address pool %s: %w", p.Name, err)
 	}
-	was := meta.IsStatusConditionTrue(p.Status.Conditions, clusterv1.ConditionDegraded)
-	if c := meta.FindStatusCondition(next.Status.Conditions, clusterv1.ConditionDegraded); wrote && !was && c.Status == metav1.ConditionTrue && r.Events != nil {
+	wasDegraded := meta.IsStatusConditionTrue(p.Status.Conditions, clusterv1.ConditionDegraded)
+	if c := meta.FindStatusCondition(next.Status.Conditions, clusterv1.ConditionDegraded); wrote && !wasDegraded && c.Status == metav1.ConditionTrue && r.Events != nil {
 		r.Events.Event(p, "Warning", c.Reason, c.Message)
 	}
 	return reconcile.Result{}, nil
@@ -150,7 +150,7 @@ func ready(p *v1alpha1.AddressPool, counts ipam.Counts) metav1.Condition {
 		c.Reason, c.Message = clusterv1.ReasonDeleting, "The pool is being deleted and allocates no new addresses."
 	case why != "":
 		c.Reason, c.Message = clusterv1.ReasonNotSupported, diag.Capitalize(why)
-	case counts.Hostless:
+	case counts.NoHosts:
 		c.Reason = clusterv1.ReasonNoProxies
 		c.Message = fmt.Sprintf("No proxy in pool %s has a host address. Start one with --address. Ports can still be allocated.", p.Spec.ProxyHosts.Pool)
 	case len(counts.Overlaps) > 0:
@@ -159,14 +159,14 @@ func ready(p *v1alpha1.AddressPool, counts ipam.Counts) metav1.Condition {
 	default:
 		c.Status, c.Reason = metav1.ConditionTrue, clusterv1.ReasonReady
 	}
-	if counts.Outside > 0 && p.DeletionTimestamp == nil {
-		c.Message = strings.TrimSpace(c.Message + " " + outsideText(counts.Outside))
+	if counts.OutOfRange > 0 && p.DeletionTimestamp == nil {
+		c.Message = strings.TrimSpace(c.Message + " " + outOfRangeMessage(counts.OutOfRange))
 	}
 	return c
 }
 
 // outOfRangeMessage describes the allocations whose address or port was removed from the pool.
-func outsideText(n int64) string {
+func outOfRangeMessage(n int64) string {
 	if n == 1 {
 		return "1 allocation is outside the pool's current ranges. It is kept until its LoadBalancer is deleted and will not be reused."
 	}
@@ -174,15 +174,15 @@ func outsideText(n int64) string {
 }
 
 // blockingProxies returns the unreachable proxies that block a release in p, sorted by name.
-func (r *Reconciler) blocked(ctx context.Context, p *v1alpha1.AddressPool) ([]ack.Waiting, error) {
+func (r *Reconciler) blockingProxies(ctx context.Context, p *v1alpha1.AddressPool) ([]ack.Waiting, error) {
 	var out []ack.Waiting
-	for _, a := range r.Keeper.ReleasingInPool(p.Name) {
-		waiting, err := address.Judge(ctx, r.Client, r.Fleet, a)
+	for _, a := range r.Allocator.ReleasingInPool(p.Name) {
+		waiting, err := address.PendingProxies(ctx, r.Client, r.Tracker, a)
 		if err != nil {
 			return nil, err
 		}
 		for _, w := range waiting {
-			if w.Silent && !slices.ContainsFunc(out, func(o ack.Waiting) bool { return o.Proxy == w.Proxy }) {
+			if w.Unreachable && !slices.ContainsFunc(out, func(o ack.Waiting) bool { return o.Proxy == w.Proxy }) {
 				out = append(out, w)
 			}
 		}

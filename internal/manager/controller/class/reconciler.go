@@ -32,19 +32,19 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err := r.Client.Get(ctx, req.NamespacedName, class); err != nil {
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
-	held := ""
+	blockedMessage := ""
 	if class.DeletionTimestamp != nil {
 		users, err := r.users(ctx, class.Name)
 		if err != nil {
 			return reconcile.Result{}, err
 		}
 		if len(users) == 0 {
-			return reconcile.Result{}, kube.LetGo(ctx, r.Client, class, v1alpha1.FinalizerInUse)
+			return reconcile.Result{}, kube.RemoveFinalizer(ctx, r.Client, class, v1alpha1.FinalizerInUse)
 		}
-		held = fmt.Sprintf("Deletion is blocked because LoadBalancers still use this class: %s. Delete their Services or move them to another class. To stop them all immediately, remove the finalizer %s.",
+		blockedMessage = fmt.Sprintf("Deletion is blocked because LoadBalancers still use this class: %s. Delete their Services or move them to another class. To stop them all immediately, remove the finalizer %s.",
 			diag.List(users, 3), v1alpha1.FinalizerInUse)
 	}
-	if err := kube.Guard(ctx, r.Client, class, v1alpha1.FinalizerInUse); err != nil {
+	if err := kube.AddFinalizer(ctx, r.Client, class, v1alpha1.FinalizerInUse); err != nil {
 		return reconcile.Result{}, err
 	}
 	var missing []string
@@ -58,7 +58,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	}
 	next := class.DeepCopy()
 	meta.SetStatusCondition(&next.Status.Conditions, accepted(class, missing))
-	kube.SayHeld(&next.Status.Conditions, class.Generation, held)
+	kube.SetDeletionBlocked(&next.Status.Conditions, class.Generation, blockedMessage)
 	if _, err := kube.PatchStatus(ctx, r.Client, class, next); err != nil {
 		return reconcile.Result{}, fmt.Errorf("class %s: %w", class.Name, err)
 	}
@@ -84,7 +84,7 @@ func (r *Reconciler) users(ctx context.Context, class string) ([]string, error) 
 func accepted(class *v1alpha1.LoadBalancerClass, missing []string) metav1.Condition {
 	c := metav1.Condition{Type: v1alpha1.ConditionAccepted, Status: metav1.ConditionFalse, ObservedGeneration: class.Generation}
 	for _, p := range translate.ValidateClass(class) {
-		if p.Effect == lb.Refused {
+		if p.Effect == lb.Rejected {
 			c.Reason, c.Message = p.Reason, p.Message
 			return c
 		}
@@ -92,7 +92,7 @@ func accepted(class *v1alpha1.LoadBalancerClass, missing []string) metav1.Condit
 	switch {
 	case translate.BackendOfClass(class).Delegated:
 		c.Status, c.Reason = metav1.ConditionTrue, clusterv1.ReasonAccepted
-		c.Message = without(class)
+		c.Message = ignoredFieldsMessage(class)
 	case len(class.Spec.AddressPools) == 0:
 		c.Reason, c.Message = clusterv1.ReasonPoolNotFound, "The class has no AddressPools. Add at least one to spec.addressPools."
 	case len(missing) == len(class.Spec.AddressPools):
@@ -107,10 +107,10 @@ func accepted(class *v1alpha1.LoadBalancerClass, missing []string) metav1.Condit
 }
 
 // ignoredFieldsMessage describes the fields of a class that its backend ignores, or returns "".
-func without(class *v1alpha1.LoadBalancerClass) string {
+func ignoredFieldsMessage(class *v1alpha1.LoadBalancerClass) string {
 	var out []string
 	for _, p := range translate.ValidateClass(class) {
-		if p.Effect == lb.ServedWithout {
+		if p.Effect == lb.Degraded {
 			out = append(out, p.Field+": "+p.Message+".")
 		}
 	}

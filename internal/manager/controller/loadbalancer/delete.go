@@ -19,7 +19,7 @@ import (
 
 // reconcileDelete frees the LoadBalancer's resources in every backend and then removes its
 // finalizer.
-func (r *Reconciler) release(ctx context.Context, l *clusterv1.LoadBalancer) (reconcile.Result, error) {
+func (r *Reconciler) reconcileDelete(ctx context.Context, l *clusterv1.LoadBalancer) (reconcile.Result, error) {
 	ref := ipam.Ref{Namespace: l.Namespace, Name: l.Name}
 	in, err := r.inputs(ctx, l)
 	if err != nil {
@@ -34,7 +34,7 @@ func (r *Reconciler) release(ctx context.Context, l *clusterv1.LoadBalancer) (re
 		}
 	}
 	if !controllerutil.ContainsFinalizer(l, clusterv1.Finalizer) {
-		return reconcile.Result{}, r.sayReleased(ctx, l)
+		return reconcile.Result{}, r.reportReleased(ctx, l)
 	}
 	old := l.DeepCopy()
 	controllerutil.RemoveFinalizer(l, clusterv1.Finalizer)
@@ -50,7 +50,7 @@ func (r *Reconciler) release(ctx context.Context, l *clusterv1.LoadBalancer) (re
 func (r *Reconciler) reportBlocked(ctx context.Context, l *clusterv1.LoadBalancer, wait backend.Wait) error {
 	next := l.DeepCopy()
 	conditions.Set(&next.Status.Conditions, l.Generation, clusterv1.ConditionReady, metav1.ConditionFalse, wait.Reason, diag.Sentence(wait.Message))
-	if _, err := kube.PatchStatusAsRead(ctx, r.Client, l, next); err != nil {
+	if _, err := kube.PatchStatusWithLock(ctx, r.Client, l, next); err != nil {
 		return fmt.Errorf("LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}
 	return nil
@@ -58,7 +58,7 @@ func (r *Reconciler) reportBlocked(ctx context.Context, l *clusterv1.LoadBalance
 
 // reportReleased clears the addresses and ports in the status of a deleted LoadBalancer that still
 // has other controllers' finalizers.
-func (r *Reconciler) sayReleased(ctx context.Context, l *clusterv1.LoadBalancer) error {
+func (r *Reconciler) reportReleased(ctx context.Context, l *clusterv1.LoadBalancer) error {
 	if len(l.Finalizers) == 0 {
 		return nil
 	}
@@ -70,7 +70,7 @@ func (r *Reconciler) sayReleased(ctx context.Context, l *clusterv1.LoadBalancer)
 		conditions.Set(&s.Conditions, l.Generation, kind, metav1.ConditionFalse, clusterv1.ReasonDeleting, text)
 	}
 	conditions.Set(&s.Conditions, l.Generation, clusterv1.ConditionDegraded, metav1.ConditionFalse, clusterv1.ReasonAsExpected, "")
-	if _, err := kube.PatchStatusAsRead(ctx, r.Client, l, next); err != nil {
+	if _, err := kube.PatchStatusWithLock(ctx, r.Client, l, next); err != nil {
 		return fmt.Errorf("LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}
 	return nil

@@ -57,16 +57,16 @@ func (r *Reconciler) inputs(ctx context.Context, l *clusterv1.LoadBalancer) (*ba
 }
 
 // resolveTargets sets in.Selection from the TargetGroups that the LoadBalancer selects.
-func (r *Reconciler) targets(ctx context.Context, in *backend.Request) error {
+func (r *Reconciler) resolveTargets(ctx context.Context, in *backend.Request) error {
 	l := in.LoadBalancer
 	selector, err := translate.Selector(l)
 	if err != nil {
 		return nil // translate.Validate reports the invalid selector.
 	}
 	in.Selector, in.TargetKind = selector.String(), "TargetGroup."+v1alpha1.GroupVersion.Group
-	if in.Resolved, _ = translate.Resolved(l, in.Class, in.Tenant); in.Resolved != "" {
-		members, _ := in.Resolved.Selector(l) // The targetsync controller reports an invalid selector.
-		in.Selector, in.TargetKind = members.String(), string(in.Resolved)
+	if in.Resolved, _ = translate.ResolvedKind(l, in.Class, in.Tenant); in.Resolved != "" {
+		targetSelector, _ := in.Resolved.Selector(l) // The targetsync controller reports an invalid selector.
+		in.Selector, in.TargetKind = targetSelector.String(), string(in.Resolved)
 		if in.Resolved == lifecycle.Machines {
 			in.TargetKind += "." + clusterv1.GroupVersion.Group
 		}
@@ -81,7 +81,7 @@ func (r *Reconciler) targets(ctx context.Context, in *backend.Request) error {
 	if err != nil {
 		return err
 	}
-	if in.Unusable, err = barren(groups, in.Tenant, sync.OnceValues(func() (translate.Admission, error) {
+	if in.Unusable, err = allTargetsRejected(groups, in.Tenant, sync.OnceValues(func() (translate.Admission, error) {
 		_, a, err := kube.Admit(ctx, r.Client, l.Namespace, in.Tenant)
 		return a, err
 	})); err != nil {
@@ -94,7 +94,7 @@ func (r *Reconciler) targets(ctx context.Context, in *backend.Request) error {
 
 // allTargetsRejected returns a problem if the groups have targets but all are invalid or over
 // quota. It does not validate accepted groups again, because many LoadBalancers can share a group.
-func barren(groups []v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, admit func() (translate.Admission, error)) (*diag.Problem, error) {
+func allTargetsRejected(groups []v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, admit func() (translate.Admission, error)) (*diag.Problem, error) {
 	var first *diag.Problem
 	for i := range groups {
 		g := &groups[i]
@@ -108,7 +108,7 @@ func barren(groups []v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, admit func()
 		switch a, err := admit(); {
 		case err != nil:
 			return nil, err
-		case translate.Sendable(g, tenant, a) > 0:
+		case translate.CountUsableTargets(g, tenant, a) > 0:
 			return nil, nil
 		}
 		if first == nil {

@@ -41,18 +41,18 @@ type Reconciler struct {
 	// fairQueue serializes spec changes within each namespace. A change causes several API writes, so
 	// one busy tenant could otherwise starve the others. Creations, deletions and status updates do
 	// not wait.
-	turns *throttle.FairQueue[ipam.Ref]
+	fairQueue *throttle.FairQueue[ipam.Ref]
 }
 
 // New returns a reconciler.
 func New(o Options) *Reconciler {
 	r := &Reconciler{Options: o}
-	r.turns = throttle.NewFairQueue(r.Wake)
+	r.fairQueue = throttle.NewFairQueue(r.Enqueue)
 	return r
 }
 
 // Enqueue schedules a reconcile of a LoadBalancer.
-func (r *Reconciler) Wake(ref ipam.Ref) { r.Queue.Add(ref.Namespace, ref.Name) }
+func (r *Reconciler) Enqueue(ref ipam.Ref) { r.Queue.Add(ref.Namespace, ref.Name) }
 
 // Reconcile implements reconcile.Reconciler.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
@@ -71,13 +71,13 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	}
 	if l.DeletionTimestamp != nil {
 		r.forget(ref)
-		return r.release(ctx, l)
+		return r.reconcileDelete(ctx, l)
 	}
-	over := r.turns.Take(ref.Namespace, ref, contentOf(l))
-	if over == nil {
+	done := r.fairQueue.TryAcquire(ref.Namespace, ref, specVersion(l))
+	if done == nil {
 		return reconcile.Result{RequeueAfter: throttle.RequeueAfter}, nil // The fair queue may enqueue it sooner.
 	}
-	defer over()
+	defer done()
 	in, err := r.inputs(ctx, l)
 	if err != nil {
 		return reconcile.Result{}, err
@@ -86,7 +86,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		return reconcile.Result{}, err
 	}
 	in.Problems = translate.Validate(l, in.Class, in.Tenant)
-	if err := r.targets(ctx, in); err != nil {
+	if err := r.resolveTargets(ctx, in); err != nil {
 		return reconcile.Result{}, err
 	}
 	return r.ensure(ctx, in)
@@ -112,7 +112,7 @@ func (r *Reconciler) ensure(ctx context.Context, in *backend.Request) (reconcile
 		return reconcile.Result{}, err
 	}
 	if l.Generation != generation { // The backend's own change to the spec is not throttled.
-		r.turns.Followed(in.Ref(), contentOf(l))
+		r.fairQueue.MarkProcessed(in.Ref(), specVersion(l))
 	}
 	return reconcile.Result{RequeueAfter: status.RequeueAfter}, r.writeStatus(ctx, in, status)
 }
@@ -126,7 +126,7 @@ func (r *Reconciler) writeStatus(ctx context.Context, in *backend.Request, statu
 	if status.Postpone != nil && !equality.Semantic.DeepEqual(l.Status, next.Status) && status.Postpone() {
 		return nil
 	}
-	wrote, err := kube.PatchStatusAsRead(ctx, r.Client, l, next)
+	wrote, err := kube.PatchStatusWithLock(ctx, r.Client, l, next)
 	if err != nil {
 		return fmt.Errorf("LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}
@@ -141,7 +141,7 @@ func (r *Reconciler) writeStatus(ctx context.Context, in *backend.Request, statu
 	if !status.AlreadyProgrammed && meta.IsStatusConditionTrue(next.Status.Conditions, clusterv1.ConditionProgrammed) {
 		r.Metrics.programmed(r.Now().Sub(l.CreationTimestamp.Time))
 	}
-	r.tell(next, reason)
+	r.recordEvent(next, reason)
 	return nil
 }
 
@@ -160,7 +160,7 @@ func (r *Reconciler) prepare(ctx context.Context, l *clusterv1.LoadBalancer, in 
 	if err := r.Client.Patch(ctx, l, patch, client.FieldOwner(kube.FieldManager)); err != nil {
 		return fmt.Errorf("setting the class and finalizer of LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}
-	r.turns.Followed(ipam.Ref{Namespace: l.Namespace, Name: l.Name}, contentOf(l))
+	r.fairQueue.MarkProcessed(ipam.Ref{Namespace: l.Namespace, Name: l.Name}, specVersion(l))
 	return nil
 }
 
@@ -173,7 +173,7 @@ func readyReason(s *clusterv1.LoadBalancerStatus) string {
 
 // recordEvent emits an event for a change of the Ready condition. It skips LoadBalancers that an
 // agent manages, because the agent emits events on the Service.
-func (r *Reconciler) tell(l *clusterv1.LoadBalancer, reason string) {
+func (r *Reconciler) recordEvent(l *clusterv1.LoadBalancer, reason string) {
 	if l.Annotations[v1alpha1.AnnotationOrigin] != "" || r.Events == nil {
 		return
 	}
@@ -189,10 +189,10 @@ func (r *Reconciler) tell(l *clusterv1.LoadBalancer, reason string) {
 }
 
 // specVersion returns a key that changes whenever the spec of l changes or l is recreated.
-func contentOf(l *clusterv1.LoadBalancer) string { return fmt.Sprint(l.UID, "/", l.Generation) }
+func specVersion(l *clusterv1.LoadBalancer) string { return fmt.Sprint(l.UID, "/", l.Generation) }
 
 // forget drops the in-memory state of a deleted LoadBalancer.
 func (r *Reconciler) forget(ref ipam.Ref) {
 	r.Metrics.forget(ref)
-	r.turns.Forget(ref.Namespace, ref)
+	r.fairQueue.Forget(ref.Namespace, ref)
 }

@@ -28,7 +28,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 		m.Kind(&clusterv1.LoadBalancer{}, nil),
 		m.Kind(&v1alpha1.TargetGroup{}, func(ctx context.Context, o client.Object) []reconcile.Request {
 			return m.LoadBalancers(ctx, o.GetNamespace(), func(l *clusterv1.LoadBalancer) bool { return backend.UsesGroup(l, o) })
-		}, acceptance),
+		}, groupUsabilityChanged),
 		m.Kind(&v1alpha1.LoadBalancerClass{}, func(ctx context.Context, o client.Object) []reconcile.Request {
 			return m.LoadBalancers(ctx, "", func(l *clusterv1.LoadBalancer) bool { return l.Spec.ClassName == o.GetName() || l.Spec.ClassName == "" })
 		}, setup.ContentChanged),
@@ -55,19 +55,19 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 
 // groupUsabilityChanged passes TargetGroup updates that change its labels, whether it has a serving
 // target, or which of its targets are rejected.
-var acceptance = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
+var groupUsabilityChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 	before, ok := e.ObjectOld.(*v1alpha1.TargetGroup)
 	after, ok2 := e.ObjectNew.(*v1alpha1.TargetGroup)
 	if !ok || !ok2 || setup.LabelsChanged.Update(e) || before.HasServingTarget() != after.HasServingTarget() {
 		return true
 	}
-	said := func(g *v1alpha1.TargetGroup) metav1.Condition {
+	accepted := func(g *v1alpha1.TargetGroup) metav1.Condition {
 		if c := meta.FindStatusCondition(g.Status.Conditions, v1alpha1.ConditionAccepted); c != nil {
 			return metav1.Condition{Status: c.Status, Reason: c.Reason, Message: c.Message}
 		}
 		return metav1.Condition{Status: metav1.ConditionTrue}
 	}
-	a, b := said(before), said(after)
+	a, b := accepted(before), accepted(after)
 	if a.Status != metav1.ConditionFalse && b.Status != metav1.ConditionFalse {
 		return false
 	}

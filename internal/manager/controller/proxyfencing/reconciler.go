@@ -21,12 +21,12 @@ import (
 )
 
 // FencedBy is the value that this controller writes to spec.fenced.by.
-const By = "fairlead-manager"
+const FencedBy = "fairlead-manager"
 
 // machineKinds returns the supported versions of the Machine kind. They are explicit because the
 // RESTMapper repeats discovery only for a specific version, and Cluster API may be installed after
 // the manager starts.
-func kinds() []schema.GroupVersionKind {
+func machineKinds() []schema.GroupVersionKind {
 	group := schema.GroupVersion{Group: "cluster.x-k8s.io"}
 	var out []schema.GroupVersionKind
 	for _, group.Version = range []string{"v1beta2", "v1beta1"} {
@@ -36,16 +36,16 @@ func kinds() []schema.GroupVersionKind {
 }
 
 // pollInterval is how often the Machine of an unreachable proxy is checked.
-const lookAgain = time.Minute
+const pollInterval = time.Minute
 
 // Options configures a Reconciler.
 type Options struct {
 	Logger *slog.Logger
 	// Client reads from the cache, and Reader from the API server.
-	Client client.Client
-	Reader client.Reader
-	Kinds  meta.RESTMapper
-	Fleet  *proxytracker.Fleet
+	Client     client.Client
+	Reader     client.Reader
+	RESTMapper meta.RESTMapper
+	Tracker    *proxytracker.Tracker
 	// PoolsServedBy returns the AddressPools that have addresses allocated to a proxy pool.
 	PoolsServedBy func(proxyPool string) []string
 	Events        kube.Recorder[*v1alpha1.Proxy]
@@ -60,10 +60,10 @@ type Reconciler struct {
 // New returns a Reconciler that is subscribed to proxy changes.
 func New(o Options) *Reconciler {
 	r := &Reconciler{Options: o, Queue: &kube.Queue{}}
-	o.Fleet.Subscribe(func(c proxytracker.Change) {
+	o.Tracker.Subscribe(func(c proxytracker.Change) {
 		for pool := range c.Pools {
-			for _, p := range r.Fleet.Pool(pool) {
-				if p.OnMachine && !p.Live && !p.Out {
+			for _, p := range r.Tracker.Pool(pool) {
+				if p.OnMachine && !p.Live && !p.OutOfService {
 					r.Queue.Add("", p.Name)
 				}
 			}
@@ -78,19 +78,19 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err := r.Client.Get(ctx, req.NamespacedName, p); err != nil {
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
-	if p.Spec.MachineRef == nil || r.Fleet.LastSeen(p.Name).IsZero() || !mayFence(p.Name, r.Fleet.Pool(p.Spec.Pool)) {
+	if p.Spec.MachineRef == nil || r.Tracker.LastSeen(p.Name).IsZero() || !mayFence(p.Name, r.Tracker.Pool(p.Spec.Pool)) {
 		return reconcile.Result{}, nil // The proxy tracker enqueues the Proxy when this changes.
 	}
-	again := reconcile.Result{RequeueAfter: lookAgain}
-	if restoring, err := r.restoring(ctx, p.Spec.Pool); err != nil || restoring {
-		return again, err
+	requeue := reconcile.Result{RequeueAfter: pollInterval}
+	if restoring, err := r.isRestoring(ctx, p.Spec.Pool); err != nil || restoring {
+		return requeue, err
 	}
-	gone, err := r.gone(ctx, types.NamespacedName{Namespace: p.Spec.MachineRef.Namespace, Name: p.Spec.MachineRef.Name})
+	gone, err := r.isMachineDeleted(ctx, types.NamespacedName{Namespace: p.Spec.MachineRef.Namespace, Name: p.Spec.MachineRef.Name})
 	if err != nil || !gone {
-		return again, err
+		return requeue, err
 	}
 	reason := fmt.Sprintf("The proxy is unreachable and its Machine %s/%s no longer exists.", p.Spec.MachineRef.Namespace, p.Spec.MachineRef.Name)
-	wrote, err := kube.Fence(ctx, r.Client, p, v1alpha1.Fence{By: By, Reason: reason})
+	wrote, err := kube.Fence(ctx, r.Client, p, v1alpha1.Fence{By: FencedBy, Reason: reason})
 	if err != nil || !wrote {
 		return reconcile.Result{}, err
 	}
@@ -105,25 +105,25 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 // the whole pool is unreachable or has detected a hub restore, the Machine was more likely lost in
 // the restore than deleted.
 func mayFence(name string, pool []*ack.Proxy) bool {
-	silent, witness := false, false
+	unreachable, hasHealthyPeer := false, false
 	for _, v := range pool {
 		switch {
-		case v.Out:
+		case v.OutOfService:
 		case v.Frozen() || v.Live && !v.Renewed:
 			return false
 		case v.Name == name:
-			silent = !v.Live
+			unreachable = !v.Live
 		case v.Live && v.Reported && v.HubChanged == "":
-			witness = true
+			hasHealthyPeer = true
 		}
 	}
-	return silent && witness
+	return unreachable && hasHealthyPeer
 }
 
 // isRestoring reports whether an AddressPool that the proxy pool serves has spec.restoring set, in
 // which case Machines may not be restored yet. If no class uses the proxy pool, classes may be
 // missing too, so every AddressPool counts.
-func (r *Reconciler) restoring(ctx context.Context, proxyPool string) (bool, error) {
+func (r *Reconciler) isRestoring(ctx context.Context, proxyPool string) (bool, error) {
 	pools, classes := &v1alpha1.AddressPoolList{}, &v1alpha1.LoadBalancerClassList{}
 	if err := r.Client.List(ctx, pools, client.UnsafeDisableDeepCopy); err != nil {
 		return false, fmt.Errorf("listing address pools: %w", err)
@@ -148,8 +148,8 @@ func (r *Reconciler) restoring(ctx context.Context, proxyPool string) (bool, err
 
 // isMachineDeleted reports whether the API server confirms that a Machine does not exist. It
 // returns false if Machines cannot be listed.
-func (r *Reconciler) gone(ctx context.Context, machine types.NamespacedName) (bool, error) {
-	served, err := r.served()
+func (r *Reconciler) isMachineDeleted(ctx context.Context, machine types.NamespacedName) (bool, error) {
+	served, err := r.servedMachineKind()
 	if err != nil || served.Empty() {
 		return false, err
 	}
@@ -171,9 +171,9 @@ func (r *Reconciler) gone(ctx context.Context, machine types.NamespacedName) (bo
 
 // servedMachineKind returns the version of the Machine kind that the hub serves, or the zero value
 // if there is none.
-func (r *Reconciler) served() (schema.GroupVersionKind, error) {
-	for _, k := range kinds() {
-		switch _, err := r.Kinds.RESTMapping(k.GroupKind(), k.Version); {
+func (r *Reconciler) servedMachineKind() (schema.GroupVersionKind, error) {
+	for _, k := range machineKinds() {
+		switch _, err := r.RESTMapper.RESTMapping(k.GroupKind(), k.Version); {
 		case err == nil:
 			return k, nil
 		case !meta.IsNoMatchError(err):

@@ -19,14 +19,14 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-func TestWhoMayBeFenced(t *testing.T) {
+func TestMayFence(t *testing.T) {
 	dead := &ack.Proxy{Name: "dead"}
 	serving := func(change func(*ack.Proxy)) *ack.Proxy {
-		p := &ack.Proxy{Name: "other", Live: true, Renewed: true, Reported: true, Through: ack.Vector{ack.Addresses: 9}}
+		p := &ack.Proxy{Name: "other", Live: true, Renewed: true, Reported: true, Applied: ack.Vector{ack.Addresses: 9}}
 		change(p)
 		return p
 	}
-	frozen := func(p *ack.Proxy) { p.HubChanged, p.Through = v1alpha1.ReasonHubRestored, ack.Vector{} }
+	frozen := func(p *ack.Proxy) { p.HubChanged, p.Applied = v1alpha1.ReasonHubRestored, ack.Vector{} }
 	plain := serving(func(*ack.Proxy) {})
 	for name, c := range map[string]struct {
 		pool []*ack.Proxy
@@ -36,7 +36,7 @@ func TestWhoMayBeFenced(t *testing.T) {
 		"no peer":                        {[]*ack.Proxy{dead}, false},
 		"peer unreachable":               {[]*ack.Proxy{dead, serving(func(p *ack.Proxy) { p.Live = false })}, false},
 		"peer starting":                  {[]*ack.Proxy{dead, serving(func(p *ack.Proxy) { p.Reported = false })}, false},
-		"peer fenced":                    {[]*ack.Proxy{dead, serving(func(p *ack.Proxy) { p.Out = true })}, false},
+		"peer fenced":                    {[]*ack.Proxy{dead, serving(func(p *ack.Proxy) { p.OutOfService = true })}, false},
 		"peer has not renewed its Lease": {[]*ack.Proxy{dead, serving(func(p *ack.Proxy) { p.Renewed = false })}, false},
 		"peer frozen":                    {[]*ack.Proxy{dead, serving(frozen)}, false},
 		"second peer frozen":             {[]*ack.Proxy{dead, plain, serving(frozen)}, false},
@@ -44,7 +44,7 @@ func TestWhoMayBeFenced(t *testing.T) {
 		"second peer waits for an agent": {[]*ack.Proxy{dead, plain, serving(func(p *ack.Proxy) { p.HubChanged = v1alpha1.ReasonHubRestored })}, true},
 		"proxy frozen":                   {[]*ack.Proxy{{Name: "dead", HubChanged: v1alpha1.ReasonHubRestored}, plain}, false},
 		"proxy live":                     {[]*ack.Proxy{{Name: "dead", Live: true, Renewed: true}, plain}, false},
-		"proxy already fenced":           {[]*ack.Proxy{{Name: "dead", Out: true}, plain}, false},
+		"proxy already fenced":           {[]*ack.Proxy{{Name: "dead", OutOfService: true}, plain}, false},
 		"proxy not in the pool":          {[]*ack.Proxy{plain}, false},
 	} {
 		if may := mayFence("dead", c.pool); may != c.may {
@@ -59,24 +59,24 @@ func classOf(proxies, addresses string) *v1alpha1.LoadBalancerClassSpec {
 }
 
 // A partially restored hub can have Proxies but no Machines yet.
-func TestAMachineThatIsMissingIsNotEnough(t *testing.T) {
+func TestMissingMachineAloneDoesNotFenceProxy(t *testing.T) {
 	for name, c := range map[string]struct {
-		heard, restoring, machine, fenced bool
-		class                             *v1alpha1.LoadBalancerClassSpec
-		ledger                            []string // The AddressPools with addresses allocated to the proxy pool.
+		hasLease, poolRestoring, machine, fenced bool
+		class                                    *v1alpha1.LoadBalancerClassSpec
+		allocatedPools                           []string // The AddressPools with addresses allocated to the proxy pool.
 	}{
-		"gone":                                   {heard: true, fenced: true},
-		"there":                                  {heard: true, machine: true},
+		"gone":                                   {hasLease: true, fenced: true},
+		"there":                                  {hasLease: true, machine: true},
 		"without a Lease":                        {},
-		"restoring, no class":                    {heard: true, restoring: true},
-		"restoring the class's pool":             {heard: true, restoring: true, class: classOf("edge", "public")},
-		"restoring an unrelated pool":            {heard: true, restoring: true, class: classOf("edge", "private"), fenced: true},
-		"restoring, no class for the proxy pool": {heard: true, restoring: true, class: classOf("core", "public")},
+		"restoring, no class":                    {hasLease: true, poolRestoring: true},
+		"restoring the class's pool":             {hasLease: true, poolRestoring: true, class: classOf("edge", "public")},
+		"restoring an unrelated pool":            {hasLease: true, poolRestoring: true, class: classOf("edge", "private"), fenced: true},
+		"restoring, no class for the proxy pool": {hasLease: true, poolRestoring: true, class: classOf("core", "public")},
 		"Machine exists, no Lease":               {machine: true},
-		"restoring a pool with allocations":      {heard: true, restoring: true, class: classOf("edge", "private"), ledger: []string{"public"}},
+		"restoring a pool with allocations":      {hasLease: true, poolRestoring: true, class: classOf("edge", "private"), allocatedPools: []string{"public"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			kind := kinds()[0]
+			kind := machineKinds()[0]
 			scheme := runtime.NewScheme()
 			if err := v1alpha1.AddToScheme(scheme); err != nil {
 				t.Fatal(err)
@@ -85,7 +85,7 @@ func TestAMachineThatIsMissingIsNotEnough(t *testing.T) {
 			scheme.AddKnownTypeWithName(kind.GroupVersion().WithKind("MachineList"), &unstructured.UnstructuredList{})
 			ref := &v1alpha1.MachineReference{Namespace: "machines", Name: "m"}
 			dead := proxy("dead", ref)
-			objects := []client.Object{dead, &v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: "public"}, Spec: v1alpha1.AddressPoolSpec{Restoring: c.restoring}}}
+			objects := []client.Object{dead, &v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: "public"}, Spec: v1alpha1.AddressPoolSpec{Restoring: c.poolRestoring}}}
 			if c.class != nil {
 				objects = append(objects, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "edge"}, Spec: *c.class})
 			}
@@ -104,15 +104,15 @@ func TestAMachineThatIsMissingIsNotEnough(t *testing.T) {
 			log := slog.New(slog.DiscardHandler)
 			last := lease("dead", 1)
 			proxies := proxytracker.New(proxytracker.Options{Logger: log, Now: func() time.Time { return clock }, Lease: func(context.Context, string) (*coordinationv1.Lease, error) { return last, nil }})
-			r := New(Options{Logger: log, Client: hub, Reader: hub, Kinds: kinds, Fleet: proxies, PoolsServedBy: func(string) []string { return c.ledger }})
+			r := New(Options{Logger: log, Client: hub, Reader: hub, RESTMapper: kinds, Tracker: proxies, PoolsServedBy: func(string) []string { return c.allocatedPools }})
 			proxies.SetProxy(dead)
 			proxies.SetProxy(proxy("other", nil))
-			if c.heard {
-				proxies.ListLease(last)
+			if c.hasLease {
+				proxies.AddInitialLease(last)
 			}
-			clock = clock.Add(ack.Silence)
+			clock = clock.Add(ack.LeaseTimeout)
 			proxies.SetLease(lease("other", 2))
-			proxies.LookForSilent(t.Context())
+			proxies.ExpireLeases(t.Context())
 			key := client.ObjectKeyFromObject(dead)
 			if _, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: key}); err != nil {
 				t.Fatal(err)
@@ -128,11 +128,11 @@ func TestAMachineThatIsMissingIsNotEnough(t *testing.T) {
 func proxy(name string, machine *v1alpha1.MachineReference) *v1alpha1.Proxy {
 	return &v1alpha1.Proxy{
 		ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.ProxySpec{Pool: "edge", MachineRef: machine},
-		Status: v1alpha1.ProxyStatus{Boot: "b", Phase: v1alpha1.ProxyServing, AppliedResourceVersions: v1alpha1.ResourceVersions{ack.Addresses: "9"}},
+		Status: v1alpha1.ProxyStatus{InstanceID: "b", Phase: v1alpha1.ProxyServing, AppliedResourceVersions: v1alpha1.ResourceVersions{ack.Addresses: "9"}},
 	}
 }
 
 func lease(name string, at int64) *coordinationv1.Lease {
 	renewed := metav1.NewMicroTime(time.Unix(at, 0))
-	return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{v1alpha1.AnnotationBoot: "b"}}, Spec: coordinationv1.LeaseSpec{RenewTime: &renewed}}
+	return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{v1alpha1.AnnotationInstanceID: "b"}}, Spec: coordinationv1.LeaseSpec{RenewTime: &renewed}}
 }

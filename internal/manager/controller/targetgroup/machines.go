@@ -17,12 +17,12 @@ import (
 )
 
 // isGenerated reports whether g was generated from Machines or Nodes.
-func ofMembers(g *v1alpha1.TargetGroup) bool {
+func isGenerated(g *v1alpha1.TargetGroup) bool {
 	return rules.KindOf(g.Labels[v1alpha1.LabelGeneratedFrom]) != ""
 }
 
 // targetVersion records the TargetGroup resource version at which a target last changed.
-type pinned struct {
+type targetVersion struct {
 	content string
 	version ack.Version
 	// generation is the TargetGroup generation in which the target was last seen.
@@ -32,41 +32,41 @@ type pinned struct {
 // updateTargetVersions returns the resource version at which each target of g last changed, by UID,
 // and forgets removed targets. Tracking each target separately keeps the proxies' reports about it
 // valid when other targets change.
-func (r *Reconciler) since(g *v1alpha1.TargetGroup) map[string]ack.Version {
+func (r *Reconciler) updateTargetVersions(g *v1alpha1.TargetGroup) map[string]ack.Version {
 	version := r.Versions.Of(g)
 	out := map[string]ack.Version{}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	next := map[string]pinned{}
+	next := map[string]targetVersion{}
 	for i := range g.Spec.Targets {
 		t := &g.Spec.Targets[i]
-		content := fmt.Sprint(g.Drains(i), t.Addresses)
-		p, ok := r.pins[g.UID][t.UID]
+		content := fmt.Sprint(g.IsDraining(i), t.Addresses)
+		p, ok := r.targetVersions[g.UID][t.UID]
 		if !ok || p.content != content || p.version > version || g.Generation > p.generation+1 {
 			p.version = version // The target changed, or may have in a generation that was missed.
 		}
 		p.content, p.generation = content, g.Generation
 		next[t.UID], out[t.UID] = p, p.version
 	}
-	if r.pins == nil {
-		r.pins = map[types.UID]map[string]pinned{}
+	if r.targetVersions == nil {
+		r.targetVersions = map[types.UID]map[string]targetVersion{}
 	}
-	r.pins[g.UID] = next
+	r.targetVersions[g.UID] = next
 	return out
 }
 
 // generatedTargetState returns the state of a serving Machine or Node. The state is empty, meaning
 // active, once any live proxy has applied the target and finds it healthy.
-func machine(f facts, t *v1alpha1.Target, address string) (state, message string) {
-	sight := rules.Look(rules.Asked{Removal: ack.Removal{
-		Namespace: f.group.Namespace, GroupUID: string(f.group.UID), TargetUID: t.UID, Address: address, Version: f.since[t.UID],
+func generatedTargetState(f statusInputs, t *v1alpha1.Target, address string) (state, message string) {
+	observation := rules.Observe(rules.TargetQuery{Removal: ack.Removal{
+		Namespace: f.group.Namespace, GroupUID: string(f.group.UID), TargetUID: t.UID, Address: address, Version: f.targetVersions[t.UID],
 	}}, f.proxies)
 	switch {
-	case sight.Healthy > 0:
+	case observation.Healthy > 0:
 		return "", ""
-	case sight.Unhealthy > 0:
-		return unhealthy, diag.Message(fmt.Sprintf("The health check fails on %d of %d live proxies: %s.", sight.Unhealthy, sight.Live, strings.TrimSuffix(sight.Why, ".")))
-	case sight.Live == 0:
+	case observation.Unhealthy > 0:
+		return unhealthy, diag.Message(fmt.Sprintf("The health check fails on %d of %d live proxies: %s.", observation.Unhealthy, observation.Live, strings.TrimSuffix(observation.UnhealthyReason, ".")))
+	case observation.Live == 0:
 		return adding, "No live proxy has reported on the target."
 	}
 	return adding, "No live proxy has applied and health checked the target yet."
@@ -74,12 +74,12 @@ func machine(f facts, t *v1alpha1.Target, address string) (state, message string
 
 // delegatedTo returns the name of a generated group's LoadBalancer if its backend does not use
 // proxies, and "" otherwise.
-func (r *Reconciler) apart(ctx context.Context, g *v1alpha1.TargetGroup) (string, error) {
-	if !ofMembers(g) {
+func (r *Reconciler) delegatedTo(ctx context.Context, g *v1alpha1.TargetGroup) (string, error) {
+	if !isGenerated(g) {
 		return "", nil
 	}
 	l, class := &clusterv1.LoadBalancer{}, &v1alpha1.LoadBalancerClass{}
-	err := r.Client.Get(ctx, types.NamespacedName{Namespace: g.Namespace, Name: g.Labels[v1alpha1.LabelFor]}, l)
+	err := r.Client.Get(ctx, types.NamespacedName{Namespace: g.Namespace, Name: g.Labels[v1alpha1.LabelLoadBalancerName]}, l)
 	if err == nil && translate.BackendOf(l, nil).Delegated {
 		return l.Name, nil
 	}
@@ -96,11 +96,11 @@ func (r *Reconciler) apart(ctx context.Context, g *v1alpha1.TargetGroup) (string
 }
 
 // delegatedTargetState returns the state of target i when the backend does not use proxies.
-func told(f facts, i int) (state, message string) {
+func delegatedTargetState(f statusInputs, i int) (state, message string) {
 	t := &f.group.Spec.Targets[i]
 	switch {
-	case f.group.Drains(i):
-		return draining, fmt.Sprintf("See the status of LoadBalancer %s for the progress of the drain.", f.apart)
+	case f.group.IsDraining(i):
+		return draining, fmt.Sprintf("See the status of LoadBalancer %s for the progress of the drain.", f.delegatedTo)
 	case t.Ready != nil && !*t.Ready:
 		if f.group.Labels[v1alpha1.LabelGeneratedFrom] == string(rules.Nodes) {
 			return unhealthy, "The Node is not ready."
@@ -112,17 +112,17 @@ func told(f facts, i int) (state, message string) {
 
 // trackWaiting records whether a generated group has targets that are being added or drained. Such
 // a group is reconciled on every proxy change.
-func (r *Reconciler) waits(g *v1alpha1.TargetGroup, s *v1alpha1.TargetGroupStatus) {
-	of := types.NamespacedName{Namespace: g.Namespace, Name: g.Name}
-	waits := ofMembers(g) && slices.ContainsFunc(s.Targets, func(m v1alpha1.MemberStatus) bool { return m.State == adding || m.State == draining })
+func (r *Reconciler) trackWaiting(g *v1alpha1.TargetGroup, s *v1alpha1.TargetGroupStatus) {
+	key := types.NamespacedName{Namespace: g.Namespace, Name: g.Name}
+	waits := isGenerated(g) && slices.ContainsFunc(s.Targets, func(m v1alpha1.TargetStatus) bool { return m.State == adding || m.State == draining })
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !waits {
-		delete(r.waiting, of)
+		delete(r.waiting, key)
 		return
 	}
 	if r.waiting == nil {
 		r.waiting = map[types.NamespacedName]struct{}{}
 	}
-	r.waiting[of] = struct{}{}
+	r.waiting[key] = struct{}{}
 }

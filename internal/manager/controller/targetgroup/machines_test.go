@@ -10,15 +10,15 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-func TestMachinesAreActiveByTheRuleOfMembers(t *testing.T) {
+func TestMachineIsActiveIfHealthyOnAnyProxy(t *testing.T) {
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "g", UID: "g", Labels: map[string]string{v1alpha1.LabelGeneratedFrom: "Machine"}}}
 	g.Spec.Targets = []v1alpha1.Target{{Name: "a", UID: "a", Addresses: []string{"10.0.0.1"}}}
-	proxy := func(name string, through ack.Version, says ...v1alpha1.ReportedState) *ack.Proxy {
+	proxy := func(name string, applied ack.Version, expected ...v1alpha1.ReportedState) *ack.Proxy {
 		r := &v1alpha1.ProxyReport{}
-		for _, s := range says {
-			r.Members = append(r.Members, v1alpha1.ReportedMember{TargetGroup: "g", GroupUID: "g", TargetUID: "a", Address: "10.0.0.1", Check: "TCP:6443", State: s})
+		for _, s := range expected {
+			r.Targets = append(r.Targets, v1alpha1.ReportedTarget{TargetGroup: "g", GroupUID: "g", TargetUID: "a", Address: "10.0.0.1", Check: "TCP:6443", State: s})
 		}
-		return &ack.Proxy{Name: name, Live: true, Renewed: true, Reported: true, Settled: true, Through: ack.Vector{ack.TargetGroups: through}, Reports: map[string]*v1alpha1.ProxyReport{"prod": r}}
+		return &ack.Proxy{Name: name, Live: true, Renewed: true, Reported: true, ReportsCurrent: true, Applied: ack.Vector{ack.TargetGroups: applied}, Reports: map[string]*v1alpha1.ProxyReport{"prod": r}}
 	}
 	for name, c := range map[string]struct {
 		proxies     []*ack.Proxy
@@ -32,38 +32,38 @@ func TestMachinesAreActiveByTheRuleOfMembers(t *testing.T) {
 		"healthy on one proxy": {[]*ack.Proxy{proxy("p", 7, v1alpha1.ReportedUnhealthy), proxy("q", 7)}, "", ""},
 		"one proxy lags":       {[]*ack.Proxy{proxy("p", 6), proxy("q", 7)}, "", ""},
 	} {
-		s := describe(facts{group: g, version: 9, since: map[string]ack.Version{"a": 7}, proxies: c.proxies, now: metav1.Now()})
-		got := v1alpha1.MemberStatus{}
+		s := buildStatus(statusInputs{group: g, version: 9, targetVersions: map[string]ack.Version{"a": 7}, proxies: c.proxies, now: metav1.Now()})
+		got := v1alpha1.TargetStatus{}
 		if len(s.Targets) == 1 {
 			got = s.Targets[0]
 		}
-		if got.State != c.state || !strings.Contains(got.Message, c.says) || (s.Members == "1/1") != (c.state == "") {
-			t.Errorf("%s: %s, %+v", name, s.Members, got)
+		if got.State != c.state || !strings.Contains(got.Message, c.says) || (s.TargetSummary == "1/1") != (c.state == "") {
+			t.Errorf("%s: %s, %+v", name, s.TargetSummary, got)
 		}
 	}
 }
 
-func TestMachinesWithoutProxiesAreTheirLoadBalancers(t *testing.T) {
+func TestDelegatedGroupNeverReportsDrained(t *testing.T) {
 	no := false
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "g", UID: "g"}}
 	g.Spec.Targets = []v1alpha1.Target{
 		{Name: "a", UID: "a", Addresses: []string{"10.0.0.1"}}, {Name: "b", UID: "b", Addresses: []string{"10.0.0.2"}, Ready: &no},
 		{Name: "c", UID: "c", Addresses: []string{"10.0.0.3"}, State: v1alpha1.TargetDraining},
 	}
-	s := describe(facts{group: g, apart: "api", since: map[string]ack.Version{}, now: metav1.Now()})
-	if len(s.Targets) != 2 || s.Targets[0].State != unhealthy || s.Targets[1].State != draining || !strings.Contains(s.Targets[1].Message, "LoadBalancer api") || s.Members != "1/3" {
-		t.Errorf("%s: %+v", s.Members, s.Targets)
+	s := buildStatus(statusInputs{group: g, delegatedTo: "api", targetVersions: map[string]ack.Version{}, now: metav1.Now()})
+	if len(s.Targets) != 2 || s.Targets[0].State != unhealthy || s.Targets[1].State != draining || !strings.Contains(s.Targets[1].Message, "LoadBalancer api") || s.TargetSummary != "1/3" {
+		t.Errorf("%s: %+v", s.TargetSummary, s.Targets)
 	}
 }
 
 // A target keeps its version when other targets change, unless the controller missed a generation.
-func TestAnotherMachinesChangeVoidsNoProof(t *testing.T) {
+func TestTargetVersionsAreIndependent(t *testing.T) {
 	r := &Reconciler{Versions: kube.NewVersions()}
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{UID: "g", Generation: 1, ResourceVersion: "5"}}
 	has := func(version string, generation int64, targets ...v1alpha1.Target) map[string]ack.Version {
 		g = g.DeepCopy()
 		g.ResourceVersion, g.Generation, g.Spec.Targets = version, generation, targets
-		return r.since(g)
+		return r.updateTargetVersions(g)
 	}
 	a, b := v1alpha1.Target{Name: "a", UID: "a", Addresses: []string{"10.0.0.1"}}, v1alpha1.Target{Name: "b", UID: "b", Addresses: []string{"10.0.0.2"}}
 	leaves := a
@@ -86,7 +86,7 @@ func TestAnotherMachinesChangeVoidsNoProof(t *testing.T) {
 		}
 	}
 	r.Forget(g)
-	if len(r.pins) > 0 {
-		t.Errorf("got versions %v after Forget, want none", r.pins)
+	if len(r.targetVersions) > 0 {
+		t.Errorf("got versions %v after Forget, want none", r.targetVersions)
 	}
 }

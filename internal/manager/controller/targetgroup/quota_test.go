@@ -21,7 +21,7 @@ import (
 )
 
 // fixture runs a Reconciler on the TargetGroups of one Tenant.
-type bench struct {
+type fixture struct {
 	*testing.T
 	client.Client
 	*Reconciler
@@ -29,13 +29,13 @@ type bench struct {
 }
 
 // immediateQueue is a work queue that ignores delays.
-type hurried struct {
+type immediateQueue struct {
 	workqueue.TypedRateLimitingInterface[reconcile.Request]
 }
 
-func (q hurried) AddAfter(key reconcile.Request, _ time.Duration) { q.Add(key) }
+func (q immediateQueue) AddAfter(key reconcile.Request, _ time.Duration) { q.Add(key) }
 
-func newBench(t *testing.T) *bench {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{clusterv1.AddToScheme, v1alpha1.AddToScheme} {
@@ -45,8 +45,8 @@ func newBench(t *testing.T) *bench {
 	}
 	c := fake.NewClientBuilder().WithScheme(scheme).WithStatusSubresource(&v1alpha1.TargetGroup{}).
 		WithIndex(&v1alpha1.Tenant{}, kube.TenantByNamespace, func(o client.Object) []string { return []string{o.GetName()} }).Build()
-	b := &bench{T: t, Client: c, queue: hurried{workqueue.NewTypedRateLimitingQueue(workqueue.DefaultTypedControllerRateLimiter[reconcile.Request]())}}
-	b.Reconciler = &Reconciler{Client: c, Fleet: proxytracker.New(proxytracker.Options{Now: time.Now}), Versions: kube.NewVersions(), Queue: &kube.Queue{}, Now: time.Now}
+	b := &fixture{T: t, Client: c, queue: immediateQueue{workqueue.NewTypedRateLimitingQueue(workqueue.DefaultTypedControllerRateLimiter[reconcile.Request]())}}
+	b.Reconciler = &Reconciler{Client: c, Tracker: proxytracker.New(proxytracker.Options{Now: time.Now}), Versions: kube.NewVersions(), Queue: &kube.Queue{}, Now: time.Now}
 	t.Cleanup(b.queue.ShutDown)
 	if err := b.Queue.Start(t.Context(), b.queue); err != nil {
 		t.Fatal(err)
@@ -54,7 +54,7 @@ func newBench(t *testing.T) *bench {
 	return b
 }
 
-func (b *bench) must(err error) {
+func (b *fixture) must(err error) {
 	b.Helper()
 	if err != nil {
 		b.Fatal(err)
@@ -62,7 +62,7 @@ func (b *bench) must(err error) {
 }
 
 // setQuota sets the Tenant's target quota and reconciles the named group.
-func (b *bench) bound(n int32, look string) {
+func (b *fixture) setQuota(n int32, group string) {
 	b.Helper()
 	t := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "prod"}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{"10.0.0.0/8"}}}
 	err := b.Get(b.Context(), client.ObjectKeyFromObject(t), t)
@@ -73,11 +73,11 @@ func (b *bench) bound(n int32, look string) {
 		b.must(err)
 		b.must(b.Update(b.Context(), t))
 	}
-	b.look(look)
+	b.reconcileAll(group)
 }
 
 // setGroup creates or updates a group, or deletes it if there are no targets, and reconciles it.
-func (b *bench) has(name string, targets ...string) {
+func (b *fixture) setGroup(name string, targets ...string) {
 	b.Helper()
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: name}}
 	err := b.Get(b.Context(), client.ObjectKeyFromObject(g), g)
@@ -94,11 +94,11 @@ func (b *bench) has(name string, targets ...string) {
 	default:
 		b.must(b.Update(b.Context(), g))
 	}
-	b.look(name)
+	b.reconcileAll(name)
 }
 
 // reconcileAll enqueues a group and reconciles until the queue is empty.
-func (b *bench) look(name string) {
+func (b *fixture) reconcileAll(name string) {
 	b.Helper()
 	b.Queue.Add("prod", name)
 	for n := 0; b.queue.Len() > 0; n++ {
@@ -114,7 +114,7 @@ func (b *bench) look(name string) {
 
 // expectQuota checks which targets of a group are within the quota and which are reported as
 // exceeding it.
-func (b *bench) says(name, within, out string) {
+func (b *fixture) expectQuota(name, within, out string) {
 	b.Helper()
 	g := &v1alpha1.TargetGroup{}
 	b.must(b.Get(b.Context(), client.ObjectKey{Namespace: "prod", Name: name}, g))
@@ -134,23 +134,23 @@ func (b *bench) says(name, within, out string) {
 	}
 }
 
-func TestGroupsSayWhatIsBeyondTheQuota(t *testing.T) {
-	b := newBench(t)
-	b.bound(3, "none")
-	b.has("local", "n2", "n3")
-	b.has("nodes-0", "n2", "n3", "n4")
-	b.says("local", "n2 n3", "")
-	b.says("nodes-0", "n2 n3 n4", "")
-	b.has("nodes-0", "n1", "n2", "n3", "n4")
-	b.says("nodes-0", "n2 n3 n4", "n1")
-	b.bound(1, "nodes-0") // Lowering the quota does not evict targets.
-	b.says("nodes-0", "n2 n3 n4", "n1")
-	b.says("local", "n2 n3", "")
-	b.has("more", "n5")
-	b.says("more", "", "n5")
-	b.bound(4, "more") // The free slot goes to the first group by name.
-	b.says("nodes-0", "n2 n3 n4", "n1")
-	b.says("more", "n5", "")
-	b.has("more")
-	b.says("nodes-0", "n1 n2 n3 n4", "")
+func TestStatusReportsTargetsOverQuota(t *testing.T) {
+	b := newFixture(t)
+	b.setQuota(3, "none")
+	b.setGroup("local", "n2", "n3")
+	b.setGroup("nodes-0", "n2", "n3", "n4")
+	b.expectQuota("local", "n2 n3", "")
+	b.expectQuota("nodes-0", "n2 n3 n4", "")
+	b.setGroup("nodes-0", "n1", "n2", "n3", "n4")
+	b.expectQuota("nodes-0", "n2 n3 n4", "n1")
+	b.setQuota(1, "nodes-0") // Lowering the quota does not evict targets.
+	b.expectQuota("nodes-0", "n2 n3 n4", "n1")
+	b.expectQuota("local", "n2 n3", "")
+	b.setGroup("more", "n5")
+	b.expectQuota("more", "", "n5")
+	b.setQuota(4, "more") // The free slot goes to the first group by name.
+	b.expectQuota("nodes-0", "n2 n3 n4", "n1")
+	b.expectQuota("more", "n5", "")
+	b.setGroup("more")
+	b.expectQuota("nodes-0", "n1 n2 n3 n4", "")
 }

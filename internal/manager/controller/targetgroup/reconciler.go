@@ -20,28 +20,28 @@ import (
 )
 
 // StatusDelay is how long a status update is delayed in order to batch proxy reports.
-const Pause = time.Second
+const StatusDelay = time.Second
 
 // Reconciler reconciles TargetGroups.
 type Reconciler struct {
 	Client   client.Client
-	Fleet    *proxytracker.Fleet
+	Tracker  *proxytracker.Tracker
 	Versions *kube.Versions
 	Queue    *kube.Queue
 	Now      func() time.Time
 
 	mu sync.Mutex
 	// targetVersions is keyed by group UID and then target UID. It only covers generated groups.
-	pins map[types.UID]map[string]pinned
+	targetVersions map[types.UID]map[string]targetVersion
 	// waiting holds the generated groups that wait for proxies.
 	waiting map[types.NamespacedName]struct{}
 }
 
 // ProxiesChanged schedules a status update for the groups whose reports changed and those that wait
 // for proxies.
-func (r *Reconciler) FleetChanged(c proxytracker.Change) {
+func (r *Reconciler) ProxiesChanged(c proxytracker.Change) {
 	for key := range c.TargetGroups {
-		r.Queue.AddAfter(key.Namespace, key.Name, Pause)
+		r.Queue.AddAfter(key.Namespace, key.Name, StatusDelay)
 	}
 	if len(c.Pools) == 0 {
 		return
@@ -49,7 +49,7 @@ func (r *Reconciler) FleetChanged(c proxytracker.Change) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for key := range r.waiting {
-		r.Queue.AddAfter(key.Namespace, key.Name, Pause)
+		r.Queue.AddAfter(key.Namespace, key.Name, StatusDelay)
 	}
 }
 
@@ -59,7 +59,7 @@ func (r *Reconciler) Forget(g *v1alpha1.TargetGroup) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.waiting, client.ObjectKeyFromObject(g))
-	delete(r.pins, g.UID)
+	delete(r.targetVersions, g.UID)
 }
 
 // Reconcile writes one group's status.
@@ -83,21 +83,21 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err != nil {
 		return reconcile.Result{}, err
 	}
-	f := facts{group: g, tenant: tenant, admission: admission, version: r.Versions.Of(g), proxies: proxies, now: metav1.NewTime(r.Now())}
-	if f.apart, err = r.apart(ctx, g); err != nil {
+	f := statusInputs{group: g, tenant: tenant, admission: admission, version: r.Versions.Of(g), proxies: proxies, now: metav1.NewTime(r.Now())}
+	if f.delegatedTo, err = r.delegatedTo(ctx, g); err != nil {
 		return reconcile.Result{}, err
 	}
-	if ofMembers(g) {
-		f.since = r.since(g)
+	if isGenerated(g) {
+		f.targetVersions = r.updateTargetVersions(g)
 	}
 	next := g.DeepCopy()
-	next.Status = describe(f)
-	r.waits(g, &next.Status)
+	next.Status = buildStatus(f)
+	r.trackWaiting(g, &next.Status)
 	if _, err := kube.PatchStatus(ctx, r.Client, g, next); err != nil {
 		return reconcile.Result{}, fmt.Errorf("TargetGroup %s: %w", req, err)
 	}
 	for _, m := range next.Status.Targets {
-		if m.State == draining && f.apart == "" {
+		if m.State == draining && f.delegatedTo == "" {
 			// Poll, because a proxy may confirm the drain only through its next Lease renewal.
 			return reconcile.Result{RequeueAfter: 10 * time.Second}, nil
 		}
@@ -107,18 +107,18 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 
 // admit applies the Tenant's target quota to a group's namespace, and enqueues the other groups
 // whose status.withinQuota is outdated.
-func (r *Reconciler) admit(ctx context.Context, of types.NamespacedName) (*v1alpha1.Tenant, translate.Admission, error) {
-	tenant, err := kube.TenantOf(ctx, r.Client, of.Namespace)
+func (r *Reconciler) admit(ctx context.Context, key types.NamespacedName) (*v1alpha1.Tenant, translate.Admission, error) {
+	tenant, err := kube.TenantOf(ctx, r.Client, key.Namespace)
 	if err != nil {
 		return nil, translate.Admission{}, err
 	}
-	groups, a, err := kube.Admit(ctx, r.Client, of.Namespace, tenant)
+	groups, a, err := kube.Admit(ctx, r.Client, key.Namespace, tenant)
 	if err != nil {
 		return nil, translate.Admission{}, err
 	}
 	for _, g := range groups {
-		if g.Name != of.Name && g.DeletionTimestamp == nil && !slices.Equal(g.Status.WithinQuota, a.Within(g)) {
-			r.Queue.AddAfter(g.Namespace, g.Name, Pause)
+		if g.Name != key.Name && g.DeletionTimestamp == nil && !slices.Equal(g.Status.WithinQuota, a.AdmittedKeys(g)) {
+			r.Queue.AddAfter(g.Namespace, g.Name, StatusDelay)
 		}
 	}
 	return tenant, a, nil
@@ -161,21 +161,21 @@ func (r *Reconciler) proxies(ctx context.Context, g *v1alpha1.TargetGroup) ([]*a
 			pools[class.Spec.Proxy.Pool] = struct{}{}
 		}
 	}
-	if drains(g) {
-		if err := r.holding(ctx, g.Namespace, pools); err != nil {
+	if hasDrainingTarget(g) {
+		if err := r.addProxyPools(ctx, g.Namespace, pools); err != nil {
 			return nil, err
 		}
 	}
-	return slices.DeleteFunc(r.Fleet.All(), func(p *ack.Proxy) bool {
-		_, asked := pools[p.Pool]
-		serves := drains(g) && servesOn(p, g)
-		return !asked && !serves && !reportsDraining(p, g)
+	return slices.DeleteFunc(r.Tracker.All(), func(p *ack.Proxy) bool {
+		_, included := pools[p.Pool]
+		serves := hasDrainingTarget(g) && mayServeStaleConfig(p, g)
+		return !included && !serves && !reportsDraining(p, g)
 	}), nil
 }
 
 // addProxyPools adds the proxy pool of every Address that the namespace holds, in any phase, to
 // pools.
-func (r *Reconciler) holding(ctx context.Context, namespace string, pools map[string]struct{}) error {
+func (r *Reconciler) addProxyPools(ctx context.Context, namespace string, pools map[string]struct{}) error {
 	list := &v1alpha1.AddressList{}
 	if err := r.Client.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {
 		return fmt.Errorf("listing the addresses of namespace %s: %w", namespace, err)
@@ -189,9 +189,9 @@ func (r *Reconciler) holding(ctx context.Context, namespace string, pools map[st
 	return nil
 }
 
-func drains(g *v1alpha1.TargetGroup) bool {
+func hasDrainingTarget(g *v1alpha1.TargetGroup) bool {
 	for i := range g.Spec.Targets {
-		if g.Drains(i) {
+		if g.IsDraining(i) {
 			return true
 		}
 	}
@@ -201,14 +201,14 @@ func drains(g *v1alpha1.TargetGroup) bool {
 // mayServeStaleConfig reports whether p may serve a configuration from before a hub restore in the
 // namespace of g. That cannot be ruled out for a proxy that has no status yet or has not renewed
 // its Lease since this manager started.
-func servesOn(p *ack.Proxy, g *v1alpha1.TargetGroup) bool {
-	return p.Boot == "" || p.Unheard() || p.Frozen() || p.HubChanged != "" && slices.Contains(p.Held, g.Namespace)
+func mayServeStaleConfig(p *ack.Proxy, g *v1alpha1.TargetGroup) bool {
+	return p.InstanceID == "" || p.Unverified() || p.Frozen() || p.HubChanged != "" && slices.Contains(p.UnconfirmedNamespaces, g.Namespace)
 }
 
 // reportsDraining reports whether p still has connections to a draining target of g.
 func reportsDraining(p *ack.Proxy, g *v1alpha1.TargetGroup) bool {
 	r := p.Reports[g.Namespace]
-	return r != nil && slices.ContainsFunc(r.Members, func(m v1alpha1.ReportedMember) bool {
+	return r != nil && slices.ContainsFunc(r.Targets, func(m v1alpha1.ReportedTarget) bool {
 		return m.GroupUID == string(g.UID) && m.State == v1alpha1.ReportedDraining
 	})
 }

@@ -15,14 +15,14 @@ import (
 
 // After a hub restore, a proxy of another pool delays a drain only until it has resynchronized the
 // group's namespace.
-func TestOneMissingAgentHoldsUpItsOwnNamespaceOnly(t *testing.T) {
+func TestMissingAgentBlocksOnlyItsNamespace(t *testing.T) {
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{clusterv1.AddToScheme, v1alpha1.AddToScheme} {
 		if err := add(scheme); err != nil {
 			t.Fatal(err)
 		}
 	}
-	const unsaid = "unsaid"
+	const noStatus = "unsaid"
 	for name, c := range map[string]struct {
 		state   v1alpha1.TargetState
 		through string
@@ -34,21 +34,21 @@ func TestOneMissingAgentHoldsUpItsOwnNamespaceOnly(t *testing.T) {
 		"this namespace unconfirmed":    {v1alpha1.TargetDraining, "9", []string{"other", "prod"}, true},
 		"another namespace unconfirmed": {v1alpha1.TargetDraining, "9", []string{"other"}, false},
 		"all namespaces confirmed":      {v1alpha1.TargetDraining, "9", nil, false},
-		"no status yet":                 {v1alpha1.TargetDraining, unsaid, nil, true},
+		"no status yet":                 {v1alpha1.TargetDraining, noStatus, nil, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			proxies := proxytracker.New(proxytracker.Options{Now: time.Now})
 			p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "p"}, Spec: v1alpha1.ProxySpec{Pool: "edge"}, Status: v1alpha1.ProxyStatus{
-				Boot: "b", Phase: v1alpha1.ProxyServing, Held: c.held, AppliedResourceVersions: v1alpha1.ResourceVersions{ack.Addresses: c.through},
+				InstanceID: "b", Phase: v1alpha1.ProxyServing, UnconfirmedNamespaces: c.held, AppliedResourceVersions: v1alpha1.ResourceVersions{ack.Addresses: c.through},
 				Conditions: []metav1.Condition{{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonHubRestored}},
 			}}
-			if c.through == unsaid { // The proxy has registered but not written its status.
+			if c.through == noStatus { // The proxy has registered but not written its status.
 				p.Status = v1alpha1.ProxyStatus{}
 			}
 			proxies.SetProxy(p)
 			g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "g"}}
 			g.Spec.Targets = []v1alpha1.Target{{Name: "a", State: c.state}}
-			r := &Reconciler{Client: fake.NewClientBuilder().WithScheme(scheme).Build(), Fleet: proxies}
+			r := &Reconciler{Client: fake.NewClientBuilder().WithScheme(scheme).Build(), Tracker: proxies}
 			got, err := r.proxies(t.Context(), g)
 			if err != nil || (len(got) == 1) != c.asked {
 				t.Errorf("got %d proxies, error %v, want included = %v", len(got), err, c.asked)

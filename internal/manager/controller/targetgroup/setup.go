@@ -14,12 +14,12 @@ const Name = "targetgroup"
 
 // SetupWithManager adds the controller and its watches to m.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
-	later := func(_ context.Context, o client.Object) []reconcile.Request {
-		r.Queue.AddAfter(o.GetNamespace(), o.GetName(), Pause)
+	enqueueDelayed := func(_ context.Context, o client.Object) []reconcile.Request {
+		r.Queue.AddAfter(o.GetNamespace(), o.GetName(), StatusDelay)
 		return nil
 	}
 	return m.AddController(Name, r, 4,
-		m.Kind(&v1alpha1.TargetGroup{}, later, setup.ContentChanged),
+		m.Kind(&v1alpha1.TargetGroup{}, enqueueDelayed, setup.ContentChanged),
 		m.Kind(&v1alpha1.Tenant{}, func(ctx context.Context, o client.Object) []reconcile.Request {
 			t, ok := o.(*v1alpha1.Tenant)
 			if !ok {
@@ -30,7 +30,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 				m.Logger.Error("failed to list TargetGroups", "namespace", t.NamespaceName(), "err", err)
 			}
 			for i := range list.Items {
-				later(ctx, &list.Items[i])
+				enqueueDelayed(ctx, &list.Items[i])
 			}
 			return nil
 		}, setup.ContentChanged),

@@ -25,15 +25,15 @@ const (
 )
 
 // statusInputs holds the inputs for a TargetGroup's status.
-type facts struct {
+type statusInputs struct {
 	group   *v1alpha1.TargetGroup
 	tenant  *v1alpha1.Tenant
 	version ack.Version
 	// targetVersions maps each target's UID to the resource version at which it last changed. It is
 	// nil unless the group was generated from Machines or Nodes.
-	since map[string]ack.Version
+	targetVersions map[string]ack.Version
 	// delegatedTo names the group's LoadBalancer if its backend does not use proxies.
-	apart string
+	delegatedTo string
 	// admission identifies the targets that exceed the Tenant's quota.
 	admission translate.Admission
 	// proxies lists the proxies that may send traffic to the group, sorted by name.
@@ -41,16 +41,16 @@ type facts struct {
 	now     metav1.Time
 }
 
-func describe(f facts) v1alpha1.TargetGroupStatus {
+func buildStatus(f statusInputs) v1alpha1.TargetGroupStatus {
 	s := *f.group.Status.DeepCopy()
-	old := map[string]v1alpha1.MemberStatus{}
+	old := map[string]v1alpha1.TargetStatus{}
 	for _, m := range s.Targets {
 		old[m.UID] = m
 	}
 	s.Targets = nil
-	var sick []string
+	var failing []string
 	for i := range f.group.Spec.Targets {
-		m := member(f, i)
+		m := targetStatus(f, i)
 		if m.State == "" {
 			continue
 		}
@@ -61,15 +61,15 @@ func describe(f facts) v1alpha1.TargetGroupStatus {
 		m.Since = &since
 		s.Targets = append(s.Targets, m)
 		if m.State == unhealthy {
-			sick = append(sick, m.Name)
+			failing = append(failing, m.Name)
 		}
 	}
-	slices.SortFunc(s.Targets, func(a, b v1alpha1.MemberStatus) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(s.Targets, func(a, b v1alpha1.TargetStatus) int { return cmp.Compare(a.Name, b.Name) })
 	set := conditions.Setter(&s.Conditions, f.group.Generation)
 	active := len(f.group.Spec.Targets) - len(s.Targets)
 	if problems := translate.ValidateTargetGroup(f.group, f.tenant, f.admission); len(problems) > 0 {
 		// Proxies do not report on rejected targets, which must not count as active.
-		active = min(active, translate.Sendable(f.group, f.tenant, f.admission))
+		active = min(active, translate.CountUsableTargets(f.group, f.tenant, f.admission))
 		var lines []string
 		for _, p := range problems {
 			lines = append(lines, p.Field+": "+p.Message)
@@ -78,23 +78,23 @@ func describe(f facts) v1alpha1.TargetGroupStatus {
 	} else {
 		set(v1alpha1.ConditionAccepted, metav1.ConditionTrue, clusterv1.ReasonAccepted, "")
 	}
-	s.WithinQuota, s.BeyondQuota = nil, int32(f.admission.Beyond(f.group))
+	s.WithinQuota, s.OverQuota = nil, int32(f.admission.CountOverQuota(f.group))
 	if f.tenant != nil {
-		s.WithinQuota = f.admission.Within(f.group)
+		s.WithinQuota = f.admission.AdmittedKeys(f.group)
 	}
 	s.TargetCount = int32(len(f.group.Spec.Targets))
-	s.Members = fmt.Sprintf("%d/%d", active, s.TargetCount)
-	byPort := f.group.CheckedByPort()
+	s.TargetSummary = fmt.Sprintf("%d/%d", active, s.TargetCount)
+	fallbackReason := f.group.TCPFallbackReason()
 	switch {
-	case len(sick) > 0:
-		slices.Sort(sick)
+	case len(failing) > 0:
+		slices.Sort(failing)
 		message := "These targets fail their health check"
-		if byPort != "" {
+		if fallbackReason != "" {
 			message += " on at least one Service's node port"
 		}
-		set(v1alpha1.ConditionHealthy, metav1.ConditionFalse, v1alpha1.ReasonTargetsUnhealthy, diag.Message(message+": "+strings.Join(sick, ", ")+"."))
-	case byPort != "":
-		set(v1alpha1.ConditionHealthy, metav1.ConditionTrue, v1alpha1.ReasonTCPHealthCheckFallback, diag.Message("Falling back to TCP health checks: "+byPort+"."))
+		set(v1alpha1.ConditionHealthy, metav1.ConditionFalse, v1alpha1.ReasonTargetsUnhealthy, diag.Message(message+": "+strings.Join(failing, ", ")+"."))
+	case fallbackReason != "":
+		set(v1alpha1.ConditionHealthy, metav1.ConditionTrue, v1alpha1.ReasonTCPHealthCheckFallback, diag.Message("Falling back to TCP health checks: "+fallbackReason+"."))
 	default:
 		set(v1alpha1.ConditionHealthy, metav1.ConditionTrue, clusterv1.ReasonAsExpected, "")
 	}
@@ -102,22 +102,22 @@ func describe(f facts) v1alpha1.TargetGroupStatus {
 }
 
 // targetStatus returns the status of target i. State is empty if the target is active.
-func member(f facts, i int) v1alpha1.MemberStatus {
+func targetStatus(f statusInputs, i int) v1alpha1.TargetStatus {
 	t := &f.group.Spec.Targets[i]
-	m := v1alpha1.MemberStatus{Name: t.Name, UID: t.UID}
-	address := t.ServedAddress()
-	if f.apart != "" {
-		m.State, m.Message = told(f, i)
+	m := v1alpha1.TargetStatus{Name: t.Name, UID: t.UID}
+	address := t.PrimaryAddress()
+	if f.delegatedTo != "" {
+		m.State, m.Message = delegatedTargetState(f, i)
 		return m
 	}
-	if f.group.Drains(i) {
+	if f.group.IsDraining(i) {
 		removal := ack.Removal{Namespace: f.group.Namespace, GroupUID: string(f.group.UID), TargetUID: t.UID, Address: address, Version: f.version}
-		if v, ok := f.since[t.UID]; ok {
+		if v, ok := f.targetVersions[t.UID]; ok {
 			removal.Version = v
 		}
 		m.State = drained
-		if against := ack.JudgeRemoved(removal, f.proxies); len(against) > 0 {
-			m.State, m.Message = draining, diag.Message("Waiting for proxies: "+ack.Names(against)+".")
+		if pending := ack.PendingRemoval(removal, f.proxies); len(pending) > 0 {
+			m.State, m.Message = draining, diag.Message("Waiting for proxies: "+ack.FormatWaiting(pending)+".")
 		}
 		for _, p := range f.proxies {
 			for _, e := range entries(p, f.group, t) {
@@ -128,7 +128,7 @@ func member(f facts, i int) v1alpha1.MemberStatus {
 		}
 		return m
 	}
-	if f.admission.LeavesOut(f.group, i) {
+	if f.admission.Excludes(f.group, i) {
 		m.State, m.Message = waiting, "The target exceeds the Tenant's quota."
 		return m
 	}
@@ -136,20 +136,20 @@ func member(f facts, i int) v1alpha1.MemberStatus {
 		m.State, m.Message = waiting, "The target has no address yet."
 		return m
 	}
-	if f.since != nil {
-		m.State, m.Message = machine(f, t, address)
+	if f.targetVersions != nil {
+		m.State, m.Message = generatedTargetState(f, t, address)
 		return m
 	}
 	live := 0
-	said := map[v1alpha1.ReportedState][]string{}
+	reported := map[v1alpha1.ReportedState][]string{}
 	for _, p := range f.proxies {
-		if !p.Live || p.Out {
+		if !p.Live || p.OutOfService {
 			continue
 		}
 		live++
 		worst, why := v1alpha1.ReportedState(""), ""
 		for _, e := range entries(p, f.group, t) {
-			if !translate.OfTargetGroup(f.group.Spec.HealthCheck, e.Check) {
+			if !translate.AppliesToTargetGroup(f.group.Spec.HealthCheck, e.Check) {
 				continue
 			}
 			if e.State == v1alpha1.ReportedUnhealthy || e.State == v1alpha1.ReportedUnchecked && worst == "" {
@@ -160,27 +160,27 @@ func member(f facts, i int) v1alpha1.MemberStatus {
 			}
 		}
 		if worst != "" {
-			said[worst] = append(said[worst], strings.TrimSpace(p.Name+": "+why))
+			reported[worst] = append(reported[worst], strings.TrimSpace(p.Name+": "+why))
 		}
 	}
 	switch {
-	case len(said[v1alpha1.ReportedUnhealthy]) > 0:
+	case len(reported[v1alpha1.ReportedUnhealthy]) > 0:
 		m.State = unhealthy
-		m.Message = diag.Message(fmt.Sprintf("The health check fails on %d of %d proxies: %s.", len(said[v1alpha1.ReportedUnhealthy]), live, strings.Join(said[v1alpha1.ReportedUnhealthy], "; ")))
-	case len(said[v1alpha1.ReportedUnchecked]) > 0:
-		m.State, m.Message = adding, diag.Message("Waiting for the first health check: "+strings.Join(said[v1alpha1.ReportedUnchecked], "; ")+".")
+		m.Message = diag.Message(fmt.Sprintf("The health check fails on %d of %d proxies: %s.", len(reported[v1alpha1.ReportedUnhealthy]), live, strings.Join(reported[v1alpha1.ReportedUnhealthy], "; ")))
+	case len(reported[v1alpha1.ReportedUnchecked]) > 0:
+		m.State, m.Message = adding, diag.Message("Waiting for the first health check: "+strings.Join(reported[v1alpha1.ReportedUnchecked], "; ")+".")
 	}
 	return m
 }
 
 // entries returns the entries for t in the proxy's report.
-func entries(p *ack.Proxy, g *v1alpha1.TargetGroup, t *v1alpha1.Target) []v1alpha1.ReportedMember {
+func entries(p *ack.Proxy, g *v1alpha1.TargetGroup, t *v1alpha1.Target) []v1alpha1.ReportedTarget {
 	r := p.Reports[g.Namespace]
 	if r == nil {
 		return nil
 	}
-	var out []v1alpha1.ReportedMember
-	for _, e := range r.Members {
+	var out []v1alpha1.ReportedTarget
+	for _, e := range r.Targets {
 		if e.GroupUID == string(g.UID) && e.TargetUID == t.UID {
 			out = append(out, e)
 		}

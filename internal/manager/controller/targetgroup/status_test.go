@@ -13,32 +13,32 @@ import (
 
 // With externalTrafficPolicy Local, Nodes without a Pod fail the Service's health check by design.
 // That must not mark them unhealthy in the shared TargetGroup.
-func TestACheckOfOneLoadBalancerIsNotTheTargetGroups(t *testing.T) {
+func TestLoadBalancerHealthCheckDoesNotAffectGroup(t *testing.T) {
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "nodes-0", UID: "g"}}
 	g.Spec.HealthCheck = &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Port: 10256, Path: "/healthz"}
 	g.Spec.Targets = []v1alpha1.Target{{Name: "n1", UID: "u1", Addresses: []string{"10.0.0.1"}}, {Name: "n2", UID: "u2", Addresses: []string{"10.0.0.2"}}}
-	fails := func(uid, address, check string) v1alpha1.ReportedMember {
-		return v1alpha1.ReportedMember{TargetGroup: "nodes-0", GroupUID: "g", TargetUID: uid, Address: address, Check: check, State: v1alpha1.ReportedUnhealthy}
+	fails := func(uid, address, check string) v1alpha1.ReportedTarget {
+		return v1alpha1.ReportedTarget{TargetGroup: "nodes-0", GroupUID: "g", TargetUID: uid, Address: address, Check: check, State: v1alpha1.ReportedUnhealthy}
 	}
 	for _, c := range []struct {
 		name    string
-		members []v1alpha1.ReportedMember
+		members []v1alpha1.ReportedTarget
 		want    string
 	}{
-		{"no local Pods", []v1alpha1.ReportedMember{fails("u1", "10.0.0.1", "HTTP:32000/healthz"), fails("u2", "10.0.0.2", "HTTP:32000/healthz")}, "2/2"},
-		{"one Node down", []v1alpha1.ReportedMember{fails("u1", "10.0.0.1", "HTTP:10256/healthz"), fails("u1", "10.0.0.1", "HTTP:32000/healthz")}, "1/2"},
+		{"no local Pods", []v1alpha1.ReportedTarget{fails("u1", "10.0.0.1", "HTTP:32000/healthz"), fails("u2", "10.0.0.2", "HTTP:32000/healthz")}, "2/2"},
+		{"one Node down", []v1alpha1.ReportedTarget{fails("u1", "10.0.0.1", "HTTP:10256/healthz"), fails("u1", "10.0.0.1", "HTTP:32000/healthz")}, "1/2"},
 	} {
-		r := &v1alpha1.ProxyReport{Members: c.members}
-		s := describe(facts{group: g, proxies: []*ack.Proxy{{Name: "edge-1", Live: true, Reports: map[string]*v1alpha1.ProxyReport{"prod": r}}}, now: metav1.Now()})
-		well := meta.IsStatusConditionTrue(s.Conditions, v1alpha1.ConditionHealthy)
-		if s.Members != c.want || well != (c.want == "2/2") {
-			t.Errorf("%s: %s, %+v", c.name, s.Members, s)
+		r := &v1alpha1.ProxyReport{Targets: c.members}
+		s := buildStatus(statusInputs{group: g, proxies: []*ack.Proxy{{Name: "edge-1", Live: true, Reports: map[string]*v1alpha1.ProxyReport{"prod": r}}}, now: metav1.Now()})
+		healthy := meta.IsStatusConditionTrue(s.Conditions, v1alpha1.ConditionHealthy)
+		if s.TargetSummary != c.want || healthy != (c.want == "2/2") {
+			t.Errorf("%s: %s, %+v", c.name, s.TargetSummary, s)
 		}
 	}
 }
 
-func TestChecksByPortAreSaid(t *testing.T) {
-	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "nodes-0", UID: "g", Annotations: map[string]string{v1alpha1.AnnotationCheckedByPort: "kube-proxy not detected"}}}
+func TestTCPFallbackIsReported(t *testing.T) {
+	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "nodes-0", UID: "g", Annotations: map[string]string{v1alpha1.AnnotationTCPHealthCheckFallback: "kube-proxy not detected"}}}
 	g.Spec.Targets = []v1alpha1.Target{{Name: "n1", UID: "u1", Addresses: []string{"10.0.0.1"}}}
 	for _, c := range []struct {
 		name   string
@@ -55,9 +55,9 @@ func TestChecksByPortAreSaid(t *testing.T) {
 		g.Spec.HealthCheck = &c.check
 		r := &v1alpha1.ProxyReport{}
 		if c.failed != "" {
-			r.Members = []v1alpha1.ReportedMember{{TargetGroup: "nodes-0", GroupUID: "g", TargetUID: "u1", Address: "10.0.0.1", Check: c.failed, State: v1alpha1.ReportedUnhealthy}}
+			r.Targets = []v1alpha1.ReportedTarget{{TargetGroup: "nodes-0", GroupUID: "g", TargetUID: "u1", Address: "10.0.0.1", Check: c.failed, State: v1alpha1.ReportedUnhealthy}}
 		}
-		s := describe(facts{group: g, proxies: []*ack.Proxy{{Name: "edge-1", Live: true, Reports: map[string]*v1alpha1.ProxyReport{"prod": r}}}, now: metav1.Now()})
+		s := buildStatus(statusInputs{group: g, proxies: []*ack.Proxy{{Name: "edge-1", Live: true, Reports: map[string]*v1alpha1.ProxyReport{"prod": r}}}, now: metav1.Now()})
 		healthy := meta.FindStatusCondition(s.Conditions, v1alpha1.ConditionHealthy)
 		if healthy.Reason != c.reason || !strings.Contains(healthy.Message, c.says) || c.says == "" && healthy.Message != "" {
 			t.Errorf("%s: %+v", c.name, healthy)

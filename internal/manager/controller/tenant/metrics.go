@@ -11,18 +11,18 @@ func NewCollector(r *Reconciler) prometheus.Collector {
 }
 
 type collector struct {
-	r     *Reconciler
-	heard *prometheus.Desc
+	r    *Reconciler
+	desc *prometheus.Desc
 }
 
 // Describe implements prometheus.Collector.
-func (c collector) Describe(out chan<- *prometheus.Desc) { out <- c.heard }
+func (c collector) Describe(out chan<- *prometheus.Desc) { out <- c.desc }
 
 // Collect implements prometheus.Collector.
 func (c collector) Collect(out chan<- prometheus.Metric) {
 	c.r.mu.Lock()
 	defer c.r.mu.Unlock()
 	for name, s := range c.r.agents {
-		out <- prometheus.MustNewConstMetric(c.heard, prometheus.GaugeValue, float64(s.agent.seen.UnixMilli())/1000, name)
+		out <- prometheus.MustNewConstMetric(c.desc, prometheus.GaugeValue, float64(s.agent.seen.UnixMilli())/1000, name)
 	}
 }

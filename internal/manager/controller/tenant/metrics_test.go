@@ -21,7 +21,7 @@ import (
 )
 
 // The metric uses the manager's clock, and resets when a Tenant is recreated with the same name.
-func TestWhenAnAgentWasHeard(t *testing.T) {
+func TestAgentHeartbeatMetric(t *testing.T) {
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{clientgoscheme.AddToScheme, clusterv1.AddToScheme, v1alpha1.AddToScheme} {
 		if err := add(scheme); err != nil {
@@ -37,11 +37,11 @@ func TestWhenAnAgentWasHeard(t *testing.T) {
 		return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "web", Name: v1alpha1.AgentLease}, Spec: coordinationv1.LeaseSpec{RenewTime: &at}}
 	}
 	c := fake.NewClientBuilder().WithScheme(scheme).WithStatusSubresource(&v1alpha1.Tenant{}).Build()
-	keeper := allocator.New(allocator.Options{Logger: slog.New(slog.DiscardHandler), Client: c, Reader: c, Wake: func(ipam.Ref) {}, Changed: func(_, _ []string) {}})
-	r := New(Options{Logger: slog.New(slog.DiscardHandler), Client: c, Reader: c, Keeper: keeper, Services: func(string) int { return 0 }, Now: func() time.Time { return now }})
+	alloc := allocator.New(allocator.Options{Logger: slog.New(slog.DiscardHandler), Client: c, Reader: c, Enqueue: func(ipam.Ref) {}, UsageChanged: func(_, _ []string) {}})
+	r := New(Options{Logger: slog.New(slog.DiscardHandler), Client: c, Reader: c, Allocator: alloc, Services: func(string) int { return 0 }, Now: func() time.Time { return now }})
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(NewCollector(r))
-	shown := func() (heard float64, series int) {
+	gather := func() (timestamp float64, series int) {
 		t.Helper()
 		families, err := registry.Gather()
 		if err != nil {
@@ -52,10 +52,10 @@ func TestWhenAnAgentWasHeard(t *testing.T) {
 				if m.Label[0].GetValue() != "web" {
 					t.Errorf("got labels %v, want tenant web", m.Label)
 				}
-				heard, series = m.Gauge.GetValue(), series+1
+				timestamp, series = m.Gauge.GetValue(), series+1
 			}
 		}
-		return heard, series
+		return timestamp, series
 	}
 	do := func(err error) {
 		t.Helper()
@@ -72,15 +72,15 @@ func TestWhenAnAgentWasHeard(t *testing.T) {
 		return c.Update(t.Context(), l)
 	}
 	remove := func() error {
-		is := web("")
-		if err := c.Get(t.Context(), client.ObjectKeyFromObject(is), is); err != nil {
+		current := web("")
+		if err := c.Get(t.Context(), client.ObjectKeyFromObject(current), current); err != nil {
 			return err
 		}
-		is.Finalizers = nil // Force the deletion.
-		if err := c.Update(t.Context(), is); err != nil {
+		current.Finalizers = nil // Force the deletion.
+		if err := c.Update(t.Context(), current); err != nil {
 			return err
 		}
-		return c.Delete(t.Context(), is)
+		return c.Delete(t.Context(), current)
 	}
 	for _, step := range []struct {
 		what   string
@@ -103,8 +103,8 @@ func TestWhenAnAgentWasHeard(t *testing.T) {
 		do(step.change())
 		_, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: types.NamespacedName{Name: "web"}})
 		do(err)
-		if heard, series := shown(); heard != step.heard || series != step.series {
-			t.Errorf("%s: got %v in %d series, want %v in %d", step.what, heard, series, step.heard, step.series)
+		if timestamp, series := gather(); timestamp != step.heard || series != step.series {
+			t.Errorf("%s: got %v in %d series, want %v in %d", step.what, timestamp, series, step.heard, step.series)
 		}
 		now = now.Add(10 * time.Second)
 	}

@@ -11,7 +11,7 @@ const (
 	// Finalizer blocks the deletion of a Tenant until its resources are released.
 	Finalizer = "fairlead.dev/tenant"
 	// annotationCreatedBy marks a namespace that the manager created and will delete with its Tenant.
-	annotationMade = "fairlead.dev/created-by"
+	annotationCreatedBy = "fairlead.dev/created-by"
 	// AgentRole is the ClusterRole that is bound to each agent in its Tenant's namespace. It is
 	// installed with the manager.
 	AgentRole = "fairlead-agent"
@@ -23,11 +23,11 @@ func labelsOf(t *v1alpha1.Tenant) map[string]string {
 
 func namespaceOf(t *v1alpha1.Tenant) *corev1.Namespace {
 	return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
-		Name: t.NamespaceName(), Labels: labelsOf(t), Annotations: map[string]string{annotationMade: "fairlead-manager"},
+		Name: t.NamespaceName(), Labels: labelsOf(t), Annotations: map[string]string{annotationCreatedBy: "fairlead-manager"},
 	}}
 }
 
-func clusterName(t *v1alpha1.Tenant) string { return "fairlead-tenant-" + t.Name }
+func clusterRoleName(t *v1alpha1.Tenant) string { return "fairlead-tenant-" + t.Name }
 
 func serviceAccount(t *v1alpha1.Tenant) *corev1.ServiceAccount {
 	return &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{
@@ -52,7 +52,7 @@ func roleBinding(t *v1alpha1.Tenant) *rbacv1.RoleBinding {
 func clusterRole(t *v1alpha1.Tenant) *rbacv1.ClusterRole {
 	read := []string{"get", "list", "watch"}
 	return &rbacv1.ClusterRole{
-		ObjectMeta: metav1.ObjectMeta{Name: clusterName(t), Labels: labelsOf(t)},
+		ObjectMeta: metav1.ObjectMeta{Name: clusterRoleName(t), Labels: labelsOf(t)},
 		Rules: []rbacv1.PolicyRule{
 			{APIGroups: []string{v1alpha1.GroupVersion.Group}, Resources: []string{"tenants"}, ResourceNames: []string{t.Name}, Verbs: read},
 			{APIGroups: []string{v1alpha1.GroupVersion.Group}, Resources: []string{"loadbalancerclasses"}, Verbs: read},
@@ -63,8 +63,8 @@ func clusterRole(t *v1alpha1.Tenant) *rbacv1.ClusterRole {
 
 func clusterRoleBinding(t *v1alpha1.Tenant) *rbacv1.ClusterRoleBinding {
 	return &rbacv1.ClusterRoleBinding{
-		ObjectMeta: metav1.ObjectMeta{Name: clusterName(t), Labels: labelsOf(t)},
+		ObjectMeta: metav1.ObjectMeta{Name: clusterRoleName(t), Labels: labelsOf(t)},
 		Subjects:   subjects(t),
-		RoleRef:    rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: clusterName(t)},
+		RoleRef:    rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: clusterRoleName(t)},
 	}
 }

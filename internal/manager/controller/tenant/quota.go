@@ -15,7 +15,7 @@ const (
 	// quotaName is the name of the ResourceQuota in a Tenant's namespace.
 	quotaName = "fairlead"
 	// quotaHeadroom allows for extra objects that are pending, empty or being deleted.
-	quotaRoom = 10
+	quotaHeadroom = 10
 
 	countLoadBalancers = "count/loadbalancers.cluster.x-k8s.io"
 	countTargetGroups  = "count/targetgroups.fairlead.dev"
@@ -26,12 +26,12 @@ const (
 // than the Tenant's own quota, so that excess LoadBalancers can be created and report QuotaExceeded
 // while they wait.
 func resourceQuota(t *v1alpha1.Tenant) *corev1.ResourceQuota {
-	hard := corev1.ResourceList{countLeases: count(quotaRoom)}
+	hard := corev1.ResourceList{countLeases: count(quotaHeadroom)}
 	if q := t.Spec.Quota; q != nil && q.LoadBalancers != nil {
-		hard[countLoadBalancers] = count(2*int64(*q.LoadBalancers) + quotaRoom)
+		hard[countLoadBalancers] = count(2*int64(*q.LoadBalancers) + quotaHeadroom)
 	}
 	if q := t.Spec.Quota; q != nil && q.Targets != nil {
-		hard[countTargetGroups] = count(int64(*q.Targets) + quotaRoom)
+		hard[countTargetGroups] = count(int64(*q.Targets) + quotaHeadroom)
 	}
 	return &corev1.ResourceQuota{
 		ObjectMeta: metav1.ObjectMeta{Namespace: t.NamespaceName(), Name: quotaName, Labels: labelsOf(t)},
@@ -41,7 +41,7 @@ func resourceQuota(t *v1alpha1.Tenant) *corev1.ResourceQuota {
 
 func count(n int64) resource.Quantity { return *resource.NewQuantity(n, resource.DecimalSI) }
 
-func (r *Reconciler) bound(ctx context.Context, t *v1alpha1.Tenant) error {
+func (r *Reconciler) ensureResourceQuota(ctx context.Context, t *v1alpha1.Tenant) error {
 	want := resourceQuota(t)
 	if err := ensure(ctx, r.Client, want, &corev1.ResourceQuota{}, func(have *corev1.ResourceQuota) bool {
 		return equality.Semantic.DeepEqual(have.Spec, want.Spec)

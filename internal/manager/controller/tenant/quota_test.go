@@ -34,14 +34,14 @@ func TestResourceQuotaLeavesRoomAboveTheTenantsQuota(t *testing.T) {
 	}
 }
 
-func TestTargetsBeyondTheQuotaAreTold(t *testing.T) {
+func TestExceededTargetQuotaSetsDegraded(t *testing.T) {
 	two := int32(2)
 	tn := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "prod-eu", Generation: 3}, Spec: v1alpha1.TenantSpec{Quota: &v1alpha1.TenantQuota{Targets: &two}}}
 	for _, step := range []struct {
 		targets int32
 		want    metav1.ConditionStatus // Empty if the condition must be absent.
 	}{{2, ""}, {3, metav1.ConditionTrue}, {2, metav1.ConditionFalse}, {9, metav1.ConditionTrue}} {
-		tn.Status = describe(facts{tenant: tn, owned: true, usage: v1alpha1.TenantUsage{Targets: step.targets}})
+		tn.Status = buildStatus(statusInputs{tenant: tn, owned: true, usage: v1alpha1.TenantUsage{Targets: step.targets}})
 		c := meta.FindStatusCondition(tn.Status.Conditions, clusterv1.ConditionDegraded)
 		switch {
 		case c == nil && step.want != "":

@@ -30,18 +30,18 @@ import (
 const (
 	// MinUsageInterval is the delay before changed usage is written, and the minimum time between
 	// such writes.
-	Pause = time.Second
+	MinUsageInterval = time.Second
 	// maxUsageInterval is the time between writes while the usage keeps changing.
-	pauseMost = 15 * time.Second
+	maxUsageInterval = 15 * time.Second
 )
 
 // Options configures a Reconciler.
 type Options struct {
 	Logger *slog.Logger
 	// Client reads from the cache, and Reader from the API server.
-	Client client.Client
-	Reader client.Reader
-	Keeper *allocator.Keeper
+	Client    client.Client
+	Reader    client.Reader
+	Allocator *allocator.Allocator
 	// Services returns the number of LoadBalancers in a namespace that use the Service backend.
 	Services func(namespace string) int
 	Now      func() time.Time
@@ -53,33 +53,33 @@ type Reconciler struct {
 	Queue *kube.Queue
 	// usageLimiter rate-limits updates of status.usage, which would otherwise cost one write per
 	// allocation.
-	pace *throttle.WriteLimiter
+	usageLimiter *throttle.WriteLimiter
 
 	mu     sync.Mutex
-	agents map[string]sightings // Keyed by Tenant name.
+	agents map[string]heartbeats // Keyed by Tenant name.
 }
 
 // heartbeats tracks a Tenant's agent, and any rejected agent from another cluster.
-type sightings struct {
-	tenant         types.UID
-	agent, refused sighting
+type heartbeats struct {
+	tenant          types.UID
+	agent, rejected heartbeat
 }
 
 // heartbeat is a value from a Lease and the local time at which it was first seen.
-type sighting struct {
-	word string
-	seen time.Time
+type heartbeat struct {
+	value string
+	seen  time.Time
 }
 
 // New returns a reconciler.
 func New(o Options) *Reconciler {
-	return &Reconciler{Options: o, Queue: &kube.Queue{}, pace: &throttle.WriteLimiter{From: Pause, UpTo: pauseMost}, agents: map[string]sightings{}}
+	return &Reconciler{Options: o, Queue: &kube.Queue{}, usageLimiter: &throttle.WriteLimiter{MinInterval: MinUsageInterval, MaxInterval: maxUsageInterval}, agents: map[string]heartbeats{}}
 }
 
 // NamespaceChanged schedules a usage update for the Tenant that owns a namespace.
 func (r *Reconciler) NamespaceChanged(ctx context.Context, namespace string) {
 	if t, err := kube.TenantOf(ctx, r.Client, namespace); err == nil && t != nil {
-		r.Queue.AddAfter("", t.Name, Pause)
+		r.Queue.AddAfter("", t.Name, MinUsageInterval)
 	}
 }
 
@@ -88,8 +88,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	t := &v1alpha1.Tenant{}
 	if err := r.Client.Get(ctx, req.NamespacedName, t); err != nil {
 		if apierrors.IsNotFound(err) {
-			r.pace.Forget(req.Name)
-			r.unhear(req.Name)
+			r.usageLimiter.Forget(req.Name)
+			r.forgetAgent(req.Name)
 		}
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
@@ -98,53 +98,53 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		return reconcile.Result{}, err
 	}
 	owned := namespace != nil && namespace.Labels[v1alpha1.LabelTenant] == t.Name
-	f := facts{tenant: t, owned: owned}
+	f := statusInputs{tenant: t, owned: owned}
 	if t.DeletionTimestamp != nil {
-		if f.holding, err = r.holding(ctx, t, namespace, owned); err != nil {
+		if f.blocking, err = r.deletionBlockers(ctx, t, namespace, owned); err != nil {
 			return reconcile.Result{}, err
 		}
-		if len(f.holding) == 0 {
+		if len(f.blocking) == 0 {
 			return reconcile.Result{}, r.delete(ctx, t, namespace, owned)
 		}
 	}
-	if err := kube.Guard(ctx, r.Client, t, Finalizer); err != nil {
+	if err := kube.AddFinalizer(ctx, r.Client, t, Finalizer); err != nil {
 		return reconcile.Result{}, err
 	}
 	switch {
 	case namespace == nil:
-		made := namespaceOf(t)
-		switch err := r.Client.Create(ctx, made, client.FieldOwner(kube.FieldManager)); {
+		created := namespaceOf(t)
+		switch err := r.Client.Create(ctx, created, client.FieldOwner(kube.FieldManager)); {
 		case apierrors.IsAlreadyExists(err):
-			return reconcile.Result{}, fmt.Errorf("creating namespace %s: not in the cache yet, will retry: %w", made.Name, err)
+			return reconcile.Result{}, fmt.Errorf("creating namespace %s: not in the cache yet, will retry: %w", created.Name, err)
 		case err != nil:
-			return reconcile.Result{}, fmt.Errorf("creating namespace %s: %w", made.Name, err)
+			return reconcile.Result{}, fmt.Errorf("creating namespace %s: %w", created.Name, err)
 		}
 		f.owned = true
-		r.Logger.Info("created namespace", "tenant", t.Name, "namespace", made.Name)
+		r.Logger.Info("created namespace", "tenant", t.Name, "namespace", created.Name)
 	case namespace.DeletionTimestamp != nil:
 		f.terminating = true
 	}
 	if f.owned && !f.terminating {
-		if err := r.identity(ctx, t); err != nil {
+		if err := r.ensureRBAC(ctx, t); err != nil {
 			return reconcile.Result{}, err
 		}
-		if err := r.bound(ctx, t); err != nil {
+		if err := r.ensureResourceQuota(ctx, t); err != nil {
 			return reconcile.Result{}, err
 		}
 	}
-	again, err := r.agent(ctx, t, &f)
+	requeueAfter, err := r.observeAgent(ctx, t, &f)
 	if err != nil {
 		return reconcile.Result{}, err
 	}
-	if err := r.usage(ctx, t, &f); err != nil {
+	if err := r.collectUsage(ctx, t, &f); err != nil {
 		return reconcile.Result{}, err
 	}
 	next := t.DeepCopy()
-	next.Status = describe(f)
-	if rest := r.pace.Rest(t.Name, r.Now()); rest > 0 && t.Status.Usage != nil {
+	next.Status = buildStatus(f)
+	if delay := r.usageLimiter.Delay(t.Name, r.Now()); delay > 0 && t.Status.Usage != nil {
 		next.Status.Usage = t.Status.Usage
 		if f.usage != *t.Status.Usage {
-			again = cmp.Or(min(again, rest), rest)
+			requeueAfter = cmp.Or(min(requeueAfter, delay), delay)
 		}
 	}
 	wrote, err := kube.PatchStatus(ctx, r.Client, t, next)
@@ -152,9 +152,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		return reconcile.Result{}, fmt.Errorf("tenant %s: %w", t.Name, err)
 	}
 	if wrote && (t.Status.Usage == nil || *next.Status.Usage != *t.Status.Usage) {
-		r.pace.Wrote(t.Name, r.Now())
+		r.usageLimiter.RecordWrite(t.Name, r.Now())
 	}
-	return reconcile.Result{RequeueAfter: again}, nil
+	return reconcile.Result{RequeueAfter: requeueAfter}, nil
 }
 
 // namespace returns the Tenant's namespace, or nil if it does not exist.
@@ -171,7 +171,7 @@ func (r *Reconciler) namespace(ctx context.Context, t *v1alpha1.Tenant) (*metav1
 }
 
 // ensureRBAC reconciles the agent's ServiceAccount, role and bindings.
-func (r *Reconciler) identity(ctx context.Context, t *v1alpha1.Tenant) error {
+func (r *Reconciler) ensureRBAC(ctx context.Context, t *v1alpha1.Tenant) error {
 	account := serviceAccount(t)
 	if err := ensure(ctx, r.Client, account, &corev1.ServiceAccount{}, func(have *corev1.ServiceAccount) bool { return true }, nil); err != nil {
 		return err
@@ -196,7 +196,7 @@ func (r *Reconciler) identity(ctx context.Context, t *v1alpha1.Tenant) error {
 
 // ensure creates want, or patches the existing object if it is out of date. The cache only holds
 // objects with the Tenant label.
-func ensure[T client.Object](ctx context.Context, c client.Client, want, have T, right func(T) bool, mend func(T)) error {
+func ensure[T client.Object](ctx context.Context, c client.Client, want, have T, isCurrent func(T) bool, update func(T)) error {
 	key := client.ObjectKeyFromObject(want)
 	switch err := c.Get(ctx, key, have); {
 	case apierrors.IsNotFound(err):
@@ -207,14 +207,14 @@ func ensure[T client.Object](ctx context.Context, c client.Client, want, have T,
 	case err != nil:
 		return fmt.Errorf("reading %T %s: %w", want, key, err)
 	}
-	if right(have) {
+	if isCurrent(have) {
 		return nil
 	}
 	old, ok := have.DeepCopyObject().(T)
 	if !ok {
 		return fmt.Errorf("copying %T %s", want, key)
 	}
-	mend(have)
+	update(have)
 	if err := c.Patch(ctx, have, client.MergeFrom(old), client.FieldOwner(kube.FieldManager)); err != nil {
 		return fmt.Errorf("patching %T %s: %w", want, key, err)
 	}
@@ -223,8 +223,8 @@ func ensure[T client.Object](ctx context.Context, c client.Client, want, have T,
 
 // collectUsage records in f the Tenant's quota usage and the LoadBalancers whose Service is
 // missing.
-func (r *Reconciler) usage(ctx context.Context, t *v1alpha1.Tenant, f *facts) error {
-	u := r.Keeper.UsageOf(t.NamespaceName())
+func (r *Reconciler) collectUsage(ctx context.Context, t *v1alpha1.Tenant, f *statusInputs) error {
+	u := r.Allocator.UsageOf(t.NamespaceName())
 	f.usage = v1alpha1.TenantUsage{LoadBalancers: int32(u.LoadBalancers + r.Services(t.NamespaceName())), Addresses: int32(u.Addresses), Ports: int32(u.Ports)}
 	groups := &v1alpha1.TargetGroupList{}
 	if err := r.Client.List(ctx, groups, client.InNamespace(t.NamespaceName()), client.UnsafeDisableDeepCopy); err != nil {
@@ -240,7 +240,7 @@ func (r *Reconciler) usage(ctx context.Context, t *v1alpha1.Tenant, f *facts) er
 		return fmt.Errorf("listing the LoadBalancers of Tenant %s: %w", t.Name, err)
 	}
 	for i := range list.Items {
-		if l := &list.Items[i]; l.DeletionTimestamp == nil && l.Annotations[v1alpha1.AnnotationHeldUntil] != "" {
+		if l := &list.Items[i]; l.DeletionTimestamp == nil && l.Annotations[v1alpha1.AnnotationRetainUntil] != "" {
 			f.missing = append(f.missing, l.Name)
 		}
 	}
@@ -250,7 +250,7 @@ func (r *Reconciler) usage(ctx context.Context, t *v1alpha1.Tenant, f *facts) er
 
 // deletionBlockers returns the sorted names of the LoadBalancers that block the Tenant's deletion.
 // A suspended Tenant has none.
-func (r *Reconciler) holding(ctx context.Context, t *v1alpha1.Tenant, namespace *metav1.PartialObjectMetadata, owned bool) ([]string, error) {
+func (r *Reconciler) deletionBlockers(ctx context.Context, t *v1alpha1.Tenant, namespace *metav1.PartialObjectMetadata, owned bool) ([]string, error) {
 	if !owned || namespace.DeletionTimestamp != nil || t.Spec.Suspend {
 		return nil, nil
 	}
@@ -292,10 +292,10 @@ func (r *Reconciler) delete(ctx context.Context, t *v1alpha1.Tenant, namespace *
 				}
 			}
 		}
-		if held := r.Keeper.UsageOf(namespace.Name).Addresses; len(list.Items) > 0 || held > 0 {
-			return r.deleting(ctx, t, len(list.Items), held)
+		if held := r.Allocator.UsageOf(namespace.Name).Addresses; len(list.Items) > 0 || held > 0 {
+			return r.reportDeleting(ctx, t, len(list.Items), held)
 		}
-		if namespace.Annotations[annotationMade] != "" {
+		if namespace.Annotations[annotationCreatedBy] != "" {
 			uid := namespace.UID
 			gone := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace.Name}}
 			if err := r.Client.Delete(ctx, gone, client.Preconditions{UID: &uid}); client.IgnoreNotFound(err) != nil {
@@ -309,18 +309,18 @@ func (r *Reconciler) delete(ctx context.Context, t *v1alpha1.Tenant, namespace *
 			}
 		}
 	}
-	if err := kube.LetGo(ctx, r.Client, t, Finalizer); err != nil {
+	if err := kube.RemoveFinalizer(ctx, r.Client, t, Finalizer); err != nil {
 		return err
 	}
-	r.unhear(t.Name)
+	r.forgetAgent(t.Name)
 	r.Logger.Info("cleaned up deleted Tenant", "tenant", t.Name)
 	return nil
 }
 
 // reportDeleting writes the number of remaining LoadBalancers and addresses to the Ready condition.
-func (r *Reconciler) deleting(ctx context.Context, t *v1alpha1.Tenant, loadBalancers, addresses int) error {
+func (r *Reconciler) reportDeleting(ctx context.Context, t *v1alpha1.Tenant, loadBalancers, addresses int) error {
 	next := t.DeepCopy()
-	next.Status = describeDeleting(t, loadBalancers, addresses)
+	next.Status = deletingStatus(t, loadBalancers, addresses)
 	if _, err := kube.PatchStatus(ctx, r.Client, t, next); err != nil {
 		return fmt.Errorf("tenant %s: %w", t.Name, err)
 	}
@@ -329,7 +329,7 @@ func (r *Reconciler) deleting(ctx context.Context, t *v1alpha1.Tenant, loadBalan
 
 // observeAgent records the state of the agent's Lease in f. It returns the time until the next
 // heartbeat expires, or 0 if all have expired.
-func (r *Reconciler) agent(ctx context.Context, t *v1alpha1.Tenant, f *facts) (time.Duration, error) {
+func (r *Reconciler) observeAgent(ctx context.Context, t *v1alpha1.Tenant, f *statusInputs) (time.Duration, error) {
 	lease, err := r.lease(ctx, t)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -343,35 +343,35 @@ func (r *Reconciler) agent(ctx context.Context, t *v1alpha1.Tenant, f *facts) (t
 	}
 	s := r.agents[t.Name]
 	if s.tenant != t.UID {
-		s = sightings{tenant: t.UID}
+		s = heartbeats{tenant: t.UID}
 	}
-	left := s.agent.left(renewal, r.Now())
-	f.lease, f.silent = lease, left <= 0
-	again := max(left, 0)
-	if word := lease.Annotations[v1alpha1.AnnotationRefused]; word != "" {
-		if left := s.refused.left(word, r.Now()); left > 0 {
-			f.refused, _, _ = strings.Cut(word, " ")
-			again = cmp.Or(min(again, left), left)
+	left := s.agent.observe(renewal, r.Now())
+	f.lease, f.leaseExpired = lease, left <= 0
+	requeueAfter := max(left, 0)
+	if value := lease.Annotations[v1alpha1.AnnotationRejectedCluster]; value != "" {
+		if left := s.rejected.observe(value, r.Now()); left > 0 {
+			f.rejectedCluster, _, _ = strings.Cut(value, " ")
+			requeueAfter = cmp.Or(min(requeueAfter, left), left)
 		}
 	}
 	r.agents[t.Name] = s
-	return again, nil
+	return requeueAfter, nil
 }
 
-func (r *Reconciler) unhear(tenant string) {
+func (r *Reconciler) forgetAgent(tenant string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.agents, tenant)
 }
 
 // observe records the current value and returns the time until the heartbeat expires.
-func (s *sighting) left(word string, now time.Time) time.Duration {
-	if s.seen.IsZero() || s.word != word {
-		*s = sighting{word, now}
+func (s *heartbeat) observe(value string, now time.Time) time.Duration {
+	if s.seen.IsZero() || s.value != value {
+		*s = heartbeat{value, now}
 	}
-	return silence - now.Sub(s.seen)
+	return agentLeaseTimeout - now.Sub(s.seen)
 }
 
 // agentLeaseTimeout is how long an agent stays connected without renewing its Lease. Agents renew
 // every minute.
-const silence = 150 * time.Second
+const agentLeaseTimeout = 150 * time.Second

@@ -28,19 +28,19 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 		}
 		return nil
 	}
-	inside := m.TenantsOf(client.Object.GetNamespace)
-	later := func(ctx context.Context, o client.Object) []reconcile.Request {
-		for _, req := range inside(ctx, o) {
-			r.Queue.AddAfter("", req.Name, Pause)
+	byNamespace := m.TenantsOf(client.Object.GetNamespace)
+	enqueueDelayed := func(ctx context.Context, o client.Object) []reconcile.Request {
+		for _, req := range byNamespace(ctx, o) {
+			r.Queue.AddAfter("", req.Name, MinUsageInterval)
 		}
 		return nil
 	}
 	return m.AddController(Name, r, 4,
 		m.Kind(&v1alpha1.Tenant{}, nil),
 		m.Kind(setup.Metadata(kube.NamespaceKind), m.TenantsOf(client.Object.GetName), setup.ContentChanged),
-		m.Kind(&coordinationv1.Lease{}, inside, setup.Named(v1alpha1.AgentLease)),
-		m.Kind(&v1alpha1.TargetGroup{}, later, setup.ContentChanged),
-		m.Kind(&clusterv1.LoadBalancer{}, later, setup.CreatedOrDeleted),
+		m.Kind(&coordinationv1.Lease{}, byNamespace, setup.Named(v1alpha1.AgentLease)),
+		m.Kind(&v1alpha1.TargetGroup{}, enqueueDelayed, setup.ContentChanged),
+		m.Kind(&clusterv1.LoadBalancer{}, enqueueDelayed, setup.CreatedOrDeleted),
 		m.Kind(&corev1.ServiceAccount{}, byLabel, setup.CreatedOrDeleted),
 		m.Kind(&corev1.ResourceQuota{}, byLabel, quotaSpecChanged),
 		m.Kind(&rbacv1.RoleBinding{}, byLabel), // RBAC objects have no generation to filter on.

@@ -20,21 +20,21 @@ import (
 )
 
 // statusInputs holds the inputs for a Tenant's status.
-type facts struct {
+type statusInputs struct {
 	tenant *v1alpha1.Tenant
 	// owned is true if the namespace belongs to the Tenant, and terminating if it is being deleted.
 	owned, terminating bool
 	// lease is the agent's Lease, or nil if no agent has connected.
-	lease  *coordinationv1.Lease
-	silent bool
+	lease        *coordinationv1.Lease
+	leaseExpired bool
 	// rejectedCluster is the UID of another cluster whose agent is trying to use this Tenant, if any.
-	refused string
-	usage   v1alpha1.TenantUsage
+	rejectedCluster string
+	usage           v1alpha1.TenantUsage
 	// missing lists the LoadBalancers whose Service disappeared without the agent observing its
 	// deletion.
 	missing []string
 	// blocking lists the LoadBalancers that block the Tenant's deletion.
-	holding []string
+	blocking []string
 }
 
 func (r *Reconciler) lease(ctx context.Context, t *v1alpha1.Tenant) (*coordinationv1.Lease, error) {
@@ -48,14 +48,14 @@ func (r *Reconciler) lease(ctx context.Context, t *v1alpha1.Tenant) (*coordinati
 	return l, nil
 }
 
-func describe(f facts) v1alpha1.TenantStatus {
+func buildStatus(f statusInputs) v1alpha1.TenantStatus {
 	s := *f.tenant.Status.DeepCopy()
 	s.Usage = &f.usage
-	held := ""
-	if len(f.holding) > 0 {
-		held = fmt.Sprintf("Deletion is blocked because the Tenant still has LoadBalancers: %s. Delete their Services in the tenant cluster, or set spec.suspend to true to delete all of these LoadBalancers immediately.", diag.List(f.holding, 3))
+	blockedMessage := ""
+	if len(f.blocking) > 0 {
+		blockedMessage = fmt.Sprintf("Deletion is blocked because the Tenant still has LoadBalancers: %s. Delete their Services in the tenant cluster, or set spec.suspend to true to delete all of these LoadBalancers immediately.", diag.List(f.blocking, 3))
 	}
-	kube.SayHeld(&s.Conditions, f.tenant.Generation, held)
+	kube.SetDeletionBlocked(&s.Conditions, f.tenant.Generation, blockedMessage)
 	set := conditions.Setter(&s.Conditions, f.tenant.Generation)
 	switch namespace := f.tenant.NamespaceName(); {
 	case f.terminating:
@@ -72,56 +72,56 @@ func describe(f facts) v1alpha1.TenantStatus {
 		}
 		if len(f.missing) > 0 {
 			notes = append(notes, fmt.Sprintf("The Services of these LoadBalancers are missing, but the agent did not observe their deletion: %s. Each keeps serving until the time in its %s annotation. Recreate the Service, or set an earlier time to delete the LoadBalancer sooner",
-				diag.List(f.missing, 3), v1alpha1.AnnotationHeldUntil))
+				diag.List(f.missing, 3), v1alpha1.AnnotationRetainUntil))
 		}
 		set(v1alpha1.ConditionReady, metav1.ConditionTrue, clusterv1.ReasonReady, strings.Join(notes, "; "))
 	}
 	if !f.owned {
 		return s
 	}
-	switch over := targetsOver(f.tenant, f.usage); {
+	switch over := targetQuotaMessage(f.tenant, f.usage); {
 	case over != "":
 		set(clusterv1.ConditionDegraded, metav1.ConditionTrue, clusterv1.ReasonQuotaExceeded, over)
 	case meta.FindStatusCondition(s.Conditions, clusterv1.ConditionDegraded) != nil:
 		set(clusterv1.ConditionDegraded, metav1.ConditionFalse, clusterv1.ReasonAsExpected, "")
 	}
-	s.ClusterUID = uidOf(f.tenant.Cluster())
+	s.ClusterUID = validUID(f.tenant.BoundClusterUID())
 	if f.lease == nil {
 		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonWaitingForAgent, "No agent has connected yet. Start one with the Tenant's kubeconfig.")
 		return s
 	}
-	cluster := uidOf(f.lease.Annotations[v1alpha1.AnnotationClusterUID])
-	if f.tenant.Cluster() == "" {
+	cluster := validUID(f.lease.Annotations[v1alpha1.AnnotationClusterUID])
+	if f.tenant.BoundClusterUID() == "" {
 		s.ClusterUID = cluster // Bind the Tenant to the first cluster that connects.
 	}
-	ours := cluster != "" && cluster == s.ClusterUID
-	if v := f.lease.Annotations[v1alpha1.AnnotationVersion]; ours && version.MatchString(v) {
+	isBoundCluster := cluster != "" && cluster == s.ClusterUID
+	if v := f.lease.Annotations[v1alpha1.AnnotationVersion]; isBoundCluster && versionPattern.MatchString(v) {
 		s.AgentVersion = v
 	}
-	other := uidOf(f.refused)
-	if other == "" && !ours && !f.silent {
+	other := validUID(f.rejectedCluster)
+	if other == "" && !isBoundCluster && !f.leaseExpired {
 		other = cluster
 	}
-	against := ""
+	mismatch := ""
 	if other != "" && other != s.ClusterUID {
 		bound := "cluster " + s.ClusterUID
 		if s.ClusterUID == "" {
 			bound = "no cluster because its annotation " + v1alpha1.AnnotationClusterUID + " is not a valid UID"
 		}
-		against = fmt.Sprintf("The agent of cluster %s was rejected: this Tenant is bound to %s. Create a separate Tenant for the new cluster or, if it replaces the old one, run: kubectl annotate tenant %s --overwrite %s=%s",
+		mismatch = fmt.Sprintf("The agent of cluster %s was rejected: this Tenant is bound to %s. Create a separate Tenant for the new cluster or, if it replaces the old one, run: kubectl annotate tenant %s --overwrite %s=%s",
 			other, bound, f.tenant.Name, v1alpha1.AnnotationClusterUID, other)
 	}
-	connected := ours && !f.silent
+	connected := isBoundCluster && !f.leaseExpired
 	switch {
-	case connected && against != "":
-		set(v1alpha1.ConditionAgentConnected, metav1.ConditionTrue, v1alpha1.ReasonClusterUIDMismatch, against)
+	case connected && mismatch != "":
+		set(v1alpha1.ConditionAgentConnected, metav1.ConditionTrue, v1alpha1.ReasonClusterUIDMismatch, mismatch)
 	case connected:
 		set(v1alpha1.ConditionAgentConnected, metav1.ConditionTrue, v1alpha1.ReasonAgentConnected, "")
-	case against != "":
-		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonClusterUIDMismatch, against)
+	case mismatch != "":
+		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonClusterUIDMismatch, mismatch)
 	case s.ClusterUID == "":
 		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonWaitingForAgent, fmt.Sprintf("The agent Lease has no valid cluster UID in its %s annotation. Start an agent with the Tenant's kubeconfig.", v1alpha1.AnnotationClusterUID))
-	case !ours:
+	case !isBoundCluster:
 		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonWaitingForAgent, fmt.Sprintf("The Tenant is bound to cluster %s, whose agent has not connected yet. Start it with the Tenant's kubeconfig.", s.ClusterUID))
 	default:
 		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonAgentLeaseExpired, "The agent's Lease has expired. Check the agent's logs. Existing load balancers keep working.")
@@ -132,20 +132,20 @@ func describe(f facts) v1alpha1.TenantStatus {
 // Tenants control the annotations on their agent's Lease. The values are validated because they
 // appear in the status, including in a command that operators are asked to run.
 var (
-	uid     = regexp.MustCompile(`^[0-9A-Za-z][0-9A-Za-z._-]{0,63}$`)
-	version = regexp.MustCompile(`^[0-9A-Za-z][0-9A-Za-z.+_~-]{0,62}$`)
+	uidPattern     = regexp.MustCompile(`^[0-9A-Za-z][0-9A-Za-z._-]{0,63}$`)
+	versionPattern = regexp.MustCompile(`^[0-9A-Za-z][0-9A-Za-z.+_~-]{0,62}$`)
 )
 
 // validUID returns its argument if it is a well-formed cluster UID, and "" otherwise.
-func uidOf(word string) string {
-	if !uid.MatchString(word) {
+func validUID(value string) string {
+	if !uidPattern.MatchString(value) {
 		return ""
 	}
-	return word
+	return value
 }
 
 // targetQuotaMessage returns a message if the Tenant exceeds its target quota, and "" otherwise.
-func targetsOver(t *v1alpha1.Tenant, u v1alpha1.TenantUsage) string {
+func targetQuotaMessage(t *v1alpha1.Tenant, u v1alpha1.TenantUsage) string {
 	q := t.Spec.Quota
 	if q == nil || q.Targets == nil || u.Targets <= *q.Targets {
 		return ""
@@ -153,9 +153,9 @@ func targetsOver(t *v1alpha1.Tenant, u v1alpha1.TenantUsage) string {
 	return fmt.Sprintf("The Tenant has %d targets, but its quota is %d. Targets that were already admitted keep working, and newer ones get no traffic (see the TargetGroups' status). Remove Nodes or targets, or raise spec.quota.targets.", u.Targets, *q.Targets)
 }
 
-func describeDeleting(t *v1alpha1.Tenant, loadBalancers, addresses int) v1alpha1.TenantStatus {
+func deletingStatus(t *v1alpha1.Tenant, loadBalancers, addresses int) v1alpha1.TenantStatus {
 	s := *t.Status.DeepCopy()
-	kube.SayHeld(&s.Conditions, t.Generation, "")
+	kube.SetDeletionBlocked(&s.Conditions, t.Generation, "")
 	conditions.Set(&s.Conditions, t.Generation, v1alpha1.ConditionReady, metav1.ConditionFalse, clusterv1.ReasonDeleting,
 		fmt.Sprintf("Waiting for %d LoadBalancers and %d addresses to be released. If this persists, check the AddressPools' conditions for a proxy that blocks the release.", loadBalancers, addresses))
 	return s

@@ -25,7 +25,7 @@ import (
 )
 
 // Constantly changing usage is written about every 15 seconds, and the final value is not lost.
-func TestUsageIsWrittenRarely(t *testing.T) {
+func TestUsageWritesAreRateLimited(t *testing.T) {
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{clientgoscheme.AddToScheme, clusterv1.AddToScheme, v1alpha1.AddToScheme} {
 		if err := add(scheme); err != nil {
@@ -39,8 +39,8 @@ func TestUsageIsWrittenRarely(t *testing.T) {
 			writes++
 			return c.SubResource(sub).Patch(ctx, o, p, opts...)
 		}}).Build()
-	keeper := allocator.New(allocator.Options{Logger: slog.New(slog.DiscardHandler), Client: c, Reader: c, Wake: func(ipam.Ref) {}, Changed: func(_, _ []string) {}})
-	r := New(Options{Logger: slog.New(slog.DiscardHandler), Client: c, Reader: c, Keeper: keeper, Services: func(string) int { return 0 }, Now: func() time.Time { return now }})
+	alloc := allocator.New(allocator.Options{Logger: slog.New(slog.DiscardHandler), Client: c, Reader: c, Enqueue: func(ipam.Ref) {}, UsageChanged: func(_, _ []string) {}})
+	r := New(Options{Logger: slog.New(slog.DiscardHandler), Client: c, Reader: c, Allocator: alloc, Services: func(string) int { return 0 }, Now: func() time.Time { return now }})
 	reconciled := func() time.Duration {
 		t.Helper()
 		result, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: types.NamespacedName{Name: "web"}})
@@ -50,28 +50,28 @@ func TestUsageIsWrittenRarely(t *testing.T) {
 		return result.RequeueAfter
 	}
 	a := netip.MustParseAddr("10.0.0.1")
-	again := reconciled()
+	requeueAfter := reconciled()
 	writes = 0
 	const seconds = 118
 	for range seconds {
 		a = a.Next()
-		keeper.Observe(&v1alpha1.Address{
+		alloc.Observe(&v1alpha1.Address{
 			ObjectMeta: metav1.ObjectMeta{Name: ipam.AddressName(a), UID: types.UID(a.String()), ResourceVersion: "1"},
-			Spec: v1alpha1.AddressSpec{Address: a.String(), Pool: "public", Phase: v1alpha1.AddressGranted,
+			Spec: v1alpha1.AddressSpec{Address: a.String(), Pool: "public", Phase: v1alpha1.AddressAllocated,
 				Holders: []v1alpha1.Holder{{Namespace: "web", Name: "lb-" + a.String(), Ports: []string{"TCP/80"}}}},
 		})
 		for range 5 { // Status writes trigger additional reconciles.
 			now = now.Add(200 * time.Millisecond)
-			again = reconciled()
+			requeueAfter = reconciled()
 		}
 	}
 	if writes > 12 {
 		t.Errorf("got %d writes in %d s, want at most 12", writes, seconds)
 	}
-	if again <= 0 || again > pauseMost {
-		t.Fatalf("got RequeueAfter %s, want a requeue within maxUsageInterval", again)
+	if requeueAfter <= 0 || requeueAfter > maxUsageInterval {
+		t.Fatalf("got RequeueAfter %s, want a requeue within maxUsageInterval", requeueAfter)
 	}
-	now = now.Add(again)
+	now = now.Add(requeueAfter)
 	reconciled()
 	got := &v1alpha1.Tenant{}
 	if err := c.Get(t.Context(), types.NamespacedName{Name: "web"}, got); err != nil {
@@ -83,7 +83,7 @@ func TestUsageIsWrittenRarely(t *testing.T) {
 }
 
 // Tenants control the Lease annotations, which appear in the status and in a suggested command.
-func TestAnAgentsWordsAreNoMoreThanWords(t *testing.T) {
+func TestLeaseAnnotationsAreValidated(t *testing.T) {
 	const good = "11111111-2222-3333-4444-555555555555"
 	long := strings.Repeat("x", 65)
 	for name, c := range map[string]struct {
@@ -104,10 +104,10 @@ func TestAnAgentsWordsAreNoMoreThanWords(t *testing.T) {
 			tn.Annotations = map[string]string{v1alpha1.AnnotationClusterUID: c.bound}
 		}
 		lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{v1alpha1.AnnotationClusterUID: c.uid, v1alpha1.AnnotationVersion: c.version}}}
-		s := describe(facts{tenant: tn, owned: true, lease: lease, refused: c.refused})
-		said := meta.FindStatusCondition(s.Conditions, v1alpha1.ConditionAgentConnected)
-		if s.ClusterUID != c.want || s.AgentVersion != c.agent || said.Reason != c.reason || strings.ContainsAny(said.Message, "$\x1b") || strings.Contains(said.Message, ";reboot") || strings.Contains(said.Message, long) {
-			t.Errorf("%s: %q, %q, %+v", name, s.ClusterUID, s.AgentVersion, said)
+		s := buildStatus(statusInputs{tenant: tn, owned: true, lease: lease, rejectedCluster: c.refused})
+		cond := meta.FindStatusCondition(s.Conditions, v1alpha1.ConditionAgentConnected)
+		if s.ClusterUID != c.want || s.AgentVersion != c.agent || cond.Reason != c.reason || strings.ContainsAny(cond.Message, "$\x1b") || strings.Contains(cond.Message, ";reboot") || strings.Contains(cond.Message, long) {
+			t.Errorf("%s: %q, %q, %+v", name, s.ClusterUID, s.AgentVersion, cond)
 		}
 	}
 }

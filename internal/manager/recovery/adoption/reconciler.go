@@ -22,15 +22,15 @@ import (
 )
 
 // FencedBy is the value that this controller writes to spec.fenced.by.
-const By = "fairlead-manager"
+const FencedBy = "fairlead-manager"
 
 // Options configures a Reconciler.
 type Options struct {
-	Logger *slog.Logger
-	Client client.Client
-	Keeper *allocator.Keeper
-	Fleet  *proxytracker.Fleet
-	Events kube.Recorder[*v1alpha1.Proxy]
+	Logger    *slog.Logger
+	Client    client.Client
+	Allocator *allocator.Allocator
+	Tracker   *proxytracker.Tracker
+	Events    kube.Recorder[*v1alpha1.Proxy]
 }
 
 // Reconciler processes all address claims in each reconcile, so its queue has a single key.
@@ -40,19 +40,19 @@ type Reconciler struct {
 
 	mu sync.Mutex
 	// warned holds the unadoptable claims that were already reported.
-	stuck map[string]struct{}
+	warned map[string]struct{}
 }
 
 // New returns a Reconciler that is subscribed to proxy changes.
 func New(o Options) *Reconciler {
-	r := &Reconciler{Options: o, Queue: &kube.Queue{}, stuck: map[string]struct{}{}}
-	o.Fleet.Subscribe(func(proxytracker.Change) { r.Look() })
+	r := &Reconciler{Options: o, Queue: &kube.Queue{}, warned: map[string]struct{}{}}
+	o.Tracker.Subscribe(func(proxytracker.Change) { r.Enqueue() })
 	return r
 }
 
 // Enqueue schedules a reconcile if a proxy is frozen or a claim conflict is unresolved.
-func (r *Reconciler) Look() {
-	if len(r.Fleet.Trouble().Frozen) > 0 || r.Keeper.Disputed() {
+func (r *Reconciler) Enqueue() {
+	if len(r.Tracker.OutOfSync().Frozen) > 0 || r.Allocator.HasConflicts() {
 		r.Queue.Add("", "all")
 	}
 }
@@ -60,42 +60,42 @@ func (r *Reconciler) Look() {
 // Reconcile adopts the claimed addresses and fences outdated proxies. A failure for one address
 // does not block the others.
 func (r *Reconciler) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
-	t := r.Fleet.Trouble()
-	claims, unheard := map[ipam.What][]ipam.Claim{}, map[string]struct{}{} // The set holds proxy pools.
-	for _, p := range t.Unseen {
-		unheard[p.Pool] = struct{}{}
+	t := r.Tracker.OutOfSync()
+	claims, pendingPools := map[ipam.Key][]ipam.Claim{}, map[string]struct{}{} // The set holds proxy pools.
+	for _, p := range t.Unverified {
+		pendingPools[p.Pool] = struct{}{}
 	}
 	for _, p := range t.Frozen {
 		// A frozen proxy writes its status, then its claims, and then renews its Lease. Its claims may
 		// be incomplete before that renewal.
-		if !p.Settled || p.Unheard() {
-			unheard[p.Pool] = struct{}{}
+		if !p.ReportsCurrent || p.Unverified() {
+			pendingPools[p.Pool] = struct{}{}
 		}
 		for _, c := range allocator.Claims(p) {
-			claims[c.What] = append(claims[c.What], c)
+			claims[c.Key] = append(claims[c.Key], c)
 		}
 	}
-	r.Keeper.Undisputed(claims)
-	proxies, stale, failed := r.Fleet.All(), map[string][]string{}, []error(nil)
-	for _, what := range slices.SortedFunc(maps.Keys(claims), func(a, b ipam.What) int { return strings.Compare(a.Name(), b.Name()) }) {
-		if slices.ContainsFunc(claims[what], func(c ipam.Claim) bool { _, waits := unheard[c.ProxyPool]; return waits }) {
+	r.Allocator.PruneConflicts(claims)
+	proxies, stale, failed := r.Tracker.All(), map[string][]string{}, []error(nil)
+	for _, key := range slices.SortedFunc(maps.Keys(claims), func(a, b ipam.Key) int { return strings.Compare(a.Name(), b.Name()) }) {
+		if slices.ContainsFunc(claims[key], func(c ipam.Claim) bool { _, waits := pendingPools[c.ProxyPool]; return waits }) {
 			continue // The pending proxy's next update triggers a reconcile.
 		}
-		d, err := r.Keeper.Adopt(ctx, what, claims[what], proxies)
+		d, err := r.Allocator.Adopt(ctx, key, claims[key], proxies)
 		if err != nil {
 			if failed = append(failed, err); ctx.Err() != nil {
-				return reconcile.Result{}, join(failed)
+				return reconcile.Result{}, joinErrors(failed)
 			}
 			continue
 		}
 		for _, p := range d.Stale {
-			stale[p] = append(stale[p], what.Name())
+			stale[p] = append(stale[p], key.Name())
 		}
 		switch {
 		case d.NoPool:
-			r.tellStuck(ctx, claims[what], "no AddressPool contains the address; create one that does")
+			r.warnUnadoptable(ctx, claims[key], "no AddressPool contains the address; create one that does")
 		case d.Full:
-			r.tellStuck(ctx, claims[what], fmt.Sprintf("%d LoadBalancers already share the address, which is the limit; delete one of them", ipam.MaxHolders))
+			r.warnUnadoptable(ctx, claims[key], fmt.Sprintf("%d LoadBalancers already share the address, which is the limit; delete one of them", ipam.MaxHolders))
 		}
 	}
 	for name, addresses := range stale {
@@ -103,16 +103,16 @@ func (r *Reconciler) Reconcile(ctx context.Context, _ reconcile.Request) (reconc
 			failed = append(failed, fmt.Errorf("fencing proxy %s: %w", name, err))
 		}
 	}
-	return reconcile.Result{}, join(failed)
+	return reconcile.Result{}, joinErrors(failed)
 }
 
-const told = 8
+const maxErrors = 8
 
 // joinErrors joins the first maxErrors errors and counts the rest, because there can be one for
 // every address.
-func join(failed []error) error {
-	if more := len(failed) - told; more > 0 {
-		failed = append(failed[:told:told], fmt.Errorf("and %d more", more))
+func joinErrors(failed []error) error {
+	if more := len(failed) - maxErrors; more > 0 {
+		failed = append(failed[:maxErrors:maxErrors], fmt.Errorf("and %d more", more))
 	}
 	return errors.Join(failed...)
 }
@@ -124,7 +124,7 @@ func (r *Reconciler) fence(ctx context.Context, name string, addresses []string)
 		return client.IgnoreNotFound(err)
 	}
 	reason := fmt.Sprintf("The proxy's configuration predates a hub restore or replacement, and other proxies now serve these addresses for different LoadBalancers: %s.", diag.List(addresses, 3))
-	wrote, err := kube.Fence(ctx, r.Client, p, v1alpha1.Fence{By: By, Reason: reason})
+	wrote, err := kube.Fence(ctx, r.Client, p, v1alpha1.Fence{By: FencedBy, Reason: reason})
 	if err != nil || !wrote {
 		return err
 	}
@@ -136,21 +136,21 @@ func (r *Reconciler) fence(ctx context.Context, name string, addresses []string)
 }
 
 // warnUnadoptable logs and emits an event, once per proxy, about an address that cannot be adopted.
-func (r *Reconciler) tellStuck(ctx context.Context, claims []ipam.Claim, why string) {
+func (r *Reconciler) warnUnadoptable(ctx context.Context, claims []ipam.Claim, cause string) {
 	for _, c := range claims {
-		key := c.Proxy + " " + c.What.Name()
+		key := c.Proxy + " " + c.Key.Name()
 		r.mu.Lock()
-		_, told := r.stuck[key]
-		r.stuck[key] = struct{}{}
+		_, warned := r.warned[key]
+		r.warned[key] = struct{}{}
 		r.mu.Unlock()
-		if told {
+		if warned {
 			continue
 		}
-		r.Logger.Warn("cannot restore the allocation of an address that a proxy serves", "proxy", c.Proxy, "address", c.What.Name(), "loadbalancer", c.Holder.Ref.String(), "reason", why)
+		r.Logger.Warn("cannot restore the allocation of an address that a proxy serves", "proxy", c.Proxy, "address", c.Key.Name(), "loadbalancer", c.Holder.Ref.String(), "reason", cause)
 		p := &v1alpha1.Proxy{}
 		if err := r.Client.Get(ctx, types.NamespacedName{Name: c.Proxy}, p); err == nil && r.Events != nil {
 			r.Events.Event(p, "Warning", v1alpha1.ReasonHubReplaced, fmt.Sprintf(
-				"The proxy serves %s for LoadBalancer %s, but the allocation cannot be restored: %s.", c.What, c.Holder.Ref, why))
+				"The proxy serves %s for LoadBalancer %s, but the allocation cannot be restored: %s.", c.Key, c.Holder.Ref, cause))
 		}
 	}
 }

@@ -30,33 +30,33 @@ func (e events) Event(p *v1alpha1.Proxy, _, _, message string) {
 	e[p.Name] = append(e[p.Name], message)
 }
 
-func TestARefusedAddressCostsNoOther(t *testing.T) {
+func TestFailedAddressDoesNotBlockOthers(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := v1alpha1.AddToScheme(scheme); err != nil {
 		t.Fatal(err)
 	}
-	const refused, missing, disputed, full = "192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.0"
-	here := func(name, pool, why string, thawed int64) *v1alpha1.Proxy {
+	const rejected, missing, disputed, full = "192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.0"
+	newProxy := func(name, pool, cause string, epoch int64) *v1alpha1.Proxy {
 		p := &v1alpha1.Proxy{
 			ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.ProxySpec{Pool: pool},
-			Status: v1alpha1.ProxyStatus{Boot: "b", Phase: v1alpha1.ProxyServing, Reports: "1", ThawedEpoch: thawed, Epoch: thawed},
+			Status: v1alpha1.ProxyStatus{InstanceID: "b", Phase: v1alpha1.ProxyServing, ReportResourceVersion: "1", ResyncedEpoch: epoch, Epoch: epoch},
 		}
-		if why != "" {
-			p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionTrue, Reason: why}}
+		if cause != "" {
+			p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionTrue, Reason: cause}}
 		} else {
 			p.Status.AppliedResourceVersions = v1alpha1.ResourceVersions{ack.Addresses: "999999"}
 		}
 		return p
 	}
 	proxies := []*v1alpha1.Proxy{
-		here("frozen", "core", v1alpha1.ReasonHubRestored, 0), here("stale", "edge", v1alpha1.ReasonHubRestored, 0),
-		here("one", "edge", "", 1), here("two", "edge", "", 1),
+		newProxy("frozen", "core", v1alpha1.ReasonHubRestored, 0), newProxy("stale", "edge", v1alpha1.ReasonHubRestored, 0),
+		newProxy("one", "edge", "", 1), newProxy("two", "edge", "", 1),
 	}
 	objects := []client.Object{&v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: disputed}, Spec: v1alpha1.AddressSpec{
-		Address: disputed, Pool: "public", ProxyPool: "edge", Phase: v1alpha1.AddressGranted,
+		Address: disputed, Pool: "public", ProxyPool: "edge", Phase: v1alpha1.AddressAllocated,
 		Holders: []v1alpha1.Holder{{Namespace: "t", Name: "now", Ports: []string{"TCP/80"}}},
 	}}}
-	crowd := v1alpha1.AddressSpec{Address: full, Pool: "public", ProxyPool: "core", Phase: v1alpha1.AddressGranted}
+	crowd := v1alpha1.AddressSpec{Address: full, Pool: "public", ProxyPool: "core", Phase: v1alpha1.AddressAllocated}
 	for i := range ipam.MaxHolders {
 		crowd.Holders = append(crowd.Holders, v1alpha1.Holder{Namespace: "t", Name: fmt.Sprint("lb-", i), Ports: []string{fmt.Sprint("TCP/", 1000+i)}})
 	}
@@ -66,55 +66,55 @@ func TestARefusedAddressCostsNoOther(t *testing.T) {
 	}
 	hub := fake.NewClientBuilder().WithScheme(scheme).WithObjects(objects...).WithInterceptorFuncs(interceptor.Funcs{
 		Create: func(ctx context.Context, c client.WithWatch, o client.Object, opts ...client.CreateOption) error {
-			if o.GetName() == refused {
-				return apierrors.NewInvalid(v1alpha1.GroupVersion.WithKind("Address").GroupKind(), refused, nil)
+			if o.GetName() == rejected {
+				return apierrors.NewInvalid(v1alpha1.GroupVersion.WithKind("Address").GroupKind(), rejected, nil)
 			}
 			return c.Create(ctx, o, opts...)
 		},
 	}).Build()
 
 	log := slog.New(slog.DiscardHandler)
-	known := proxytracker.New(proxytracker.Options{Logger: log, Now: time.Now})
-	keeper := allocator.New(allocator.Options{
-		Logger: log, Client: hub, Reader: hub, Settled: func(string, ack.Version) bool { return true }, Trouble: known.Trouble,
-		PoolsOf: func(string) []string { return []string{"public"} }, Wake: func(ipam.Ref) {}, Changed: func(_, _ []string) {},
+	tracker := proxytracker.New(proxytracker.Options{Logger: log, Now: time.Now})
+	alloc := allocator.New(allocator.Options{
+		Logger: log, Client: hub, Reader: hub, Applied: func(string, ack.Version) bool { return true }, OutOfSync: tracker.OutOfSync,
+		PoolsOf: func(string) []string { return []string{"public"} }, Enqueue: func(ipam.Ref) {}, UsageChanged: func(_, _ []string) {},
 	})
 	all, err := ipam.ParseRange("192.0.2.0/29")
 	if err != nil {
 		t.Fatal(err)
 	}
-	keeper.SetPools([]ipam.Pool{{Name: "public", Share: ipam.ShareNamespace, PerTenant: ipam.Unbounded, Ranges: []ipam.Range{all}}})
+	alloc.SetPools([]ipam.Pool{{Name: "public", SharingPolicy: ipam.SharingNamespace, MaxPerTenant: ipam.Unlimited, Ranges: []ipam.Range{all}}})
 	for _, name := range []string{disputed, full} {
 		held := &v1alpha1.Address{}
 		if err := hub.Get(t.Context(), client.ObjectKey{Name: name}, held); err != nil {
 			t.Fatal(err)
 		}
-		keeper.Observe(held)
+		alloc.Observe(held)
 	}
 	for i, p := range proxies {
-		known.SetProxy(p)
+		tracker.SetProxy(p)
 		lease := func(at int64) *coordinationv1.Lease {
 			renewed := metav1.NewMicroTime(time.Unix(at, 0))
-			return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: p.Name, Annotations: map[string]string{v1alpha1.AnnotationBoot: "b"}}, Spec: coordinationv1.LeaseSpec{RenewTime: &renewed}}
+			return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: p.Name, Annotations: map[string]string{v1alpha1.AnnotationInstanceID: "b"}}, Spec: coordinationv1.LeaseSpec{RenewTime: &renewed}}
 		}
-		known.ListLease(lease(int64(i)))
-		known.SetLease(lease(int64(i) + 100))
+		tracker.AddInitialLease(lease(int64(i)))
+		tracker.SetLease(lease(int64(i) + 100))
 	}
 	serves := func(proxy string, addresses ...string) {
-		r := &v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: proxy, ResourceVersion: "1"}, Boot: "b"}
+		r := &v1alpha1.ProxyReport{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: proxy, ResourceVersion: "1"}, InstanceID: "b"}
 		for _, a := range addresses {
-			r.Serves = append(r.Serves, v1alpha1.ServedAddress{Address: a, LoadBalancer: "before", Ports: []string{"TCP/80"}})
+			r.AddressClaims = append(r.AddressClaims, v1alpha1.AddressClaim{Address: a, LoadBalancer: "before", Ports: []string{"TCP/80"}})
 		}
-		if err := known.Reports().Add(r); err != nil {
+		if err := tracker.Reports().Add(r); err != nil {
 			t.Fatal(err)
 		}
 	}
-	serves("frozen", full, refused, missing)
+	serves("frozen", full, rejected, missing)
 	serves("stale", disputed)
 
-	said := events{}
-	r := New(Options{Logger: log, Client: hub, Keeper: keeper, Fleet: known, Events: said})
-	if _, err := r.Reconcile(t.Context(), reconcile.Request{}); err == nil || !strings.Contains(err.Error(), refused) {
+	recorded := events{}
+	r := New(Options{Logger: log, Client: hub, Allocator: alloc, Tracker: tracker, Events: recorded})
+	if _, err := r.Reconcile(t.Context(), reconcile.Request{}); err == nil || !strings.Contains(err.Error(), rejected) {
 		t.Errorf("got error %v, want it to name the rejected address", err)
 	}
 	if err := hub.Get(t.Context(), client.ObjectKey{Name: missing}, &v1alpha1.Address{}); err != nil {
@@ -124,20 +124,20 @@ func TestARefusedAddressCostsNoOther(t *testing.T) {
 	if err := hub.Get(t.Context(), client.ObjectKey{Name: "stale"}, p); err != nil || p.Spec.Fenced == nil {
 		t.Errorf("outdated proxy was not fenced: %v", err)
 	}
-	if got := said["frozen"]; len(got) != 1 || !strings.Contains(got[0], full+" for LoadBalancer t/before, but the allocation cannot be restored: 64 LoadBalancers already share the address") {
+	if got := recorded["frozen"]; len(got) != 1 || !strings.Contains(got[0], full+" for LoadBalancer t/before, but the allocation cannot be restored: 64 LoadBalancers already share the address") {
 		t.Errorf("got events %q, want one about the holder limit", got)
 	}
 }
 
-func TestFewErrorsAreTold(t *testing.T) {
-	if join(nil) != nil {
+func TestJoinErrorsTruncates(t *testing.T) {
+	if joinErrors(nil) != nil {
 		t.Error("joinErrors(nil) returned an error")
 	}
-	failed := make([]error, told+5)
+	failed := make([]error, maxErrors+5)
 	for i := range failed {
 		failed[i] = context.DeadlineExceeded
 	}
-	if got := strings.Split(join(failed).Error(), "\n"); len(got) != told+1 || got[told] != "and 5 more" {
+	if got := strings.Split(joinErrors(failed).Error(), "\n"); len(got) != maxErrors+1 || got[maxErrors] != "and 5 more" {
 		t.Errorf("%q", got)
 	}
 }

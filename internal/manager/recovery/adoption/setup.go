@@ -12,10 +12,10 @@ import (
 // SetupWithManager adds the controller and its watches to m.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	// A change to an Address or a pool can resolve a claim or cause a conflict.
-	look := func(context.Context, client.Object) []reconcile.Request { r.Look(); return nil }
+	enqueue := func(context.Context, client.Object) []reconcile.Request { r.Enqueue(); return nil }
 	return m.AddController("adoption", r, 1,
-		m.Kind(&v1alpha1.Address{}, look, setup.ContentChanged),
-		m.Kind(&v1alpha1.AddressPool{}, look, setup.ContentChanged),
-		m.Barrier(r.Queue, func(context.Context) error { r.Look(); return nil }),
+		m.Kind(&v1alpha1.Address{}, enqueue, setup.ContentChanged),
+		m.Kind(&v1alpha1.AddressPool{}, enqueue, setup.ContentChanged),
+		m.Barrier(r.Queue, func(context.Context) error { r.Enqueue(); return nil }),
 	)
 }

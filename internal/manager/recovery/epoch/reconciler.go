@@ -21,25 +21,25 @@ import (
 
 const (
 	// ResyncTimeout is how long an agent has to rewrite its objects after a hub restore.
-	Wait = 24 * time.Hour
+	ResyncTimeout = 24 * time.Hour
 	// agentLeaseTimeout is how long an agent stays live without renewing its Lease. Agents renew
 	// every minute.
-	silence = 150 * time.Second
+	agentLeaseTimeout = 150 * time.Second
 	// checkInterval is the maximum time between checks of a deadline. It limits the effect of clock
 	// changes.
-	lookAgain = time.Hour
+	checkInterval = time.Hour
 	// annotationExtendedEpoch records the epoch in which a live agent's deadline was extended, so
 	// that this happens only once.
-	annotationHeldAgain = "fairlead.dev/retention-extended-epoch"
+	annotationExtendedEpoch = "fairlead.dev/retention-extended-epoch"
 )
 
 // Options configures a Reconciler.
 type Options struct {
-	Logger *slog.Logger
-	Client client.Client
-	Fleet  *proxytracker.Fleet
-	Events kube.Recorder[*v1alpha1.Tenant]
-	Now    func() time.Time
+	Logger  *slog.Logger
+	Client  client.Client
+	Tracker *proxytracker.Tracker
+	Events  kube.Recorder[*v1alpha1.Tenant]
+	Now     func() time.Time
 }
 
 // Reconciler reconciles the epochs of Tenants.
@@ -48,13 +48,13 @@ type Reconciler struct {
 	Queue *kube.Queue
 
 	mu     sync.Mutex
-	agents map[types.UID]sighting // Keyed by Tenant UID.
-	waits  waits
+	agents map[types.UID]heartbeat // Keyed by Tenant UID.
+	waits  waitTracker
 }
 
 // heartbeat records when this manager first saw an agent Lease's current renew time. renewed is
 // true if it saw a different one before.
-type sighting struct {
+type heartbeat struct {
 	renewal string
 	seen    time.Time
 	renewed bool
@@ -62,54 +62,54 @@ type sighting struct {
 
 // New returns a Reconciler that is subscribed to proxy changes.
 func New(o Options) *Reconciler {
-	r := &Reconciler{Options: o, Queue: &kube.Queue{}, agents: map[types.UID]sighting{}, waits: newWaits()}
-	o.Fleet.Subscribe(func(proxytracker.Change) { r.fleetChanged(context.Background()) })
+	r := &Reconciler{Options: o, Queue: &kube.Queue{}, agents: map[types.UID]heartbeat{}, waits: newWaitTracker()}
+	o.Tracker.Subscribe(func(proxytracker.Change) { r.proxiesChanged(context.Background()) })
 	return r
 }
 
 // proxiesChanged enqueues the outdated Tenants if any proxy reports HubChanged.
-func (r *Reconciler) fleetChanged(ctx context.Context) {
+func (r *Reconciler) proxiesChanged(ctx context.Context) {
 	changed := false
-	for _, p := range r.Fleet.All() {
-		changed = changed || p.HubChanged != "" && !p.Out
+	for _, p := range r.Tracker.All() {
+		changed = changed || p.HubChanged != "" && !p.OutOfService
 	}
 	if !changed {
 		return
 	}
-	for _, name := range r.Behind(ctx) {
+	for _, name := range r.OutdatedTenants(ctx) {
 		r.Queue.Add("", name)
 	}
 }
 
 // OutdatedTenants returns the names of the Tenants whose status.hubEpoch is below the current
 // epoch.
-func (r *Reconciler) Behind(ctx context.Context) []string {
-	tenants, _, present, err := r.present(ctx)
+func (r *Reconciler) OutdatedTenants(ctx context.Context) []string {
+	tenants, _, current, err := r.currentEpoch(ctx)
 	if err != nil {
 		r.Logger.Error("failed to list Tenants", "err", err)
 		return nil
 	}
 	var out []string
 	for i := range tenants {
-		if tenants[i].Status.HubEpoch < present {
+		if tenants[i].Status.HubEpoch < current {
 			out = append(out, tenants[i].Name)
 		}
 	}
 	return out
 }
 
-func (r *Reconciler) present(ctx context.Context) ([]v1alpha1.Tenant, []*ack.Proxy, int64, error) {
+func (r *Reconciler) currentEpoch(ctx context.Context) ([]v1alpha1.Tenant, []*ack.Proxy, int64, error) {
 	list := &v1alpha1.TenantList{}
 	if err := r.Client.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {
 		return nil, nil, 0, fmt.Errorf("listing tenants: %w", err)
 	}
-	var told []int64
+	var hubEpochs []int64
 	for i := range list.Items {
-		told = append(told, list.Items[i].Status.HubEpoch)
+		hubEpochs = append(hubEpochs, list.Items[i].Status.HubEpoch)
 	}
-	proxies := r.Fleet.All()
-	r.waits.see(proxies)
-	return list.Items, proxies, ack.PresentEpoch(told, proxies), nil
+	proxies := r.Tracker.All()
+	r.waits.observeProxies(proxies)
+	return list.Items, proxies, ack.CurrentEpoch(hubEpochs, proxies), nil
 }
 
 // Reconcile updates status.hubEpoch and status.agentEpoch of a Tenant.
@@ -118,26 +118,26 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err := r.Client.Get(ctx, req.NamespacedName, t); err != nil {
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
-	_, proxies, present, err := r.present(ctx)
+	_, proxies, current, err := r.currentEpoch(ctx)
 	if err != nil {
 		return reconcile.Result{}, err
 	}
-	agent, err := r.agent(ctx, t)
+	agent, err := r.observeAgent(ctx, t)
 	if err != nil {
 		return reconcile.Result{}, err
 	}
 	next := t.DeepCopy()
-	next.Status.HubEpoch = present
-	next.Status.AgentEpoch = ack.AgentEpoch(t.Status.AgentEpoch, present, agent.epoch)
-	again := time.Duration(0)
-	if waits := next.Status.AgentEpoch < present; waits && t.DeletionTimestamp == nil {
-		if again, err = r.wait(ctx, t, agent, next, proxies); err != nil {
+	next.Status.HubEpoch = current
+	next.Status.AgentEpoch = ack.AgentEpoch(t.Status.AgentEpoch, current, agent.epoch)
+	requeueAfter := time.Duration(0)
+	if waits := next.Status.AgentEpoch < current; waits && t.DeletionTimestamp == nil {
+		if requeueAfter, err = r.waitForAgent(ctx, t, agent, next, proxies); err != nil {
 			return reconcile.Result{}, err
 		}
 	} else {
-		r.waits.end(t.UID)
-		if t.Annotations[v1alpha1.AnnotationHeldUntil] != "" {
-			if err := r.hold(ctx, t, "", ""); err != nil {
+		r.waits.forget(t.UID)
+		if t.Annotations[v1alpha1.AnnotationRetainUntil] != "" {
+			if err := r.setDeadline(ctx, t, "", ""); err != nil {
 				return reconcile.Result{}, err
 			}
 		}
@@ -150,27 +150,27 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		return reconcile.Result{}, fmt.Errorf("updating the epochs of Tenant %s: %w", t.Name, err)
 	}
 	if wrote {
-		r.Logger.Info("updated Tenant epochs", "tenant", t.Name, "hub", present, "agent", next.Status.AgentEpoch)
+		r.Logger.Info("updated Tenant epochs", "tenant", t.Name, "hub", current, "agent", next.Status.AgentEpoch)
 	}
-	return reconcile.Result{RequeueAfter: again}, nil
+	return reconcile.Result{RequeueAfter: requeueAfter}, nil
 }
 
 // waitForAgent maintains the agent's resync deadline, and advances next.Status.AgentEpoch once it
 // has passed.
-func (r *Reconciler) wait(ctx context.Context, t *v1alpha1.Tenant, a agent, next *v1alpha1.Tenant, proxies []*ack.Proxy) (again time.Duration, err error) {
-	until, parseErr := time.Parse(time.RFC3339, t.Annotations[v1alpha1.AnnotationHeldUntil])
-	whole, epoch := r.Now().Add(Wait).UTC().Format(time.RFC3339), strconv.FormatInt(next.Status.HubEpoch, 10)
+func (r *Reconciler) waitForAgent(ctx context.Context, t *v1alpha1.Tenant, a agent, next *v1alpha1.Tenant, proxies []*ack.Proxy) (requeueAfter time.Duration, err error) {
+	until, parseErr := time.Parse(time.RFC3339, t.Annotations[v1alpha1.AnnotationRetainUntil])
+	newDeadline, epoch := r.Now().Add(ResyncTimeout).UTC().Format(time.RFC3339), strconv.FormatInt(next.Status.HubEpoch, 10)
 	raised := next.Status.HubEpoch > t.Status.HubEpoch
-	goesOn := r.waits.watch(t, a, raised, proxies)
+	keepDeadline := r.waits.observeTenant(t, a, raised, proxies)
 	switch left := until.Sub(r.Now()); {
-	case parseErr != nil, raised && left < Wait-time.Minute && !goesOn: // The deadline is missing or from an earlier epoch.
-		return lookAgain, r.hold(ctx, t, whole, "")
+	case parseErr != nil, raised && left < ResyncTimeout-time.Minute && !keepDeadline: // The deadline is missing or from an earlier epoch.
+		return checkInterval, r.setDeadline(ctx, t, newDeadline, "")
 	case left > 0:
-		return min(lookAgain, max(left, time.Second)), nil
+		return min(checkInterval, max(left, time.Second)), nil
 	case a.liveness == agentUnverified:
-		return silence - a.since, nil // Wait until the Lease is renewed or expires.
-	case a.liveness == agentLive && a.knows && t.Annotations[annotationHeldAgain] != epoch:
-		return lookAgain, r.hold(ctx, t, whole, epoch) // A live agent gets one extension.
+		return agentLeaseTimeout - a.since, nil // Wait until the Lease is renewed or expires.
+	case a.liveness == agentLive && a.hasEpoch && t.Annotations[annotationExtendedEpoch] != epoch:
+		return checkInterval, r.setDeadline(ctx, t, newDeadline, epoch) // A live agent gets one extension.
 	}
 	next.Status.AgentEpoch = next.Status.HubEpoch
 	r.Logger.Warn("timed out waiting for agent to resynchronize after hub restore", "tenant", t.Name, "epoch", next.Status.HubEpoch)
@@ -183,12 +183,12 @@ func (r *Reconciler) wait(ctx context.Context, t *v1alpha1.Tenant, a agent, next
 
 // setDeadline annotates the Tenant with the resync deadline and the epoch in which it was extended.
 // An empty value removes its annotation.
-func (r *Reconciler) hold(ctx context.Context, t *v1alpha1.Tenant, until, again string) error {
+func (r *Reconciler) setDeadline(ctx context.Context, t *v1alpha1.Tenant, until, extendedEpoch string) error {
 	next := t.DeepCopy()
 	if next.Annotations == nil {
 		next.Annotations = map[string]string{}
 	}
-	for name, value := range map[string]string{v1alpha1.AnnotationHeldUntil: until, annotationHeldAgain: again} {
+	for name, value := range map[string]string{v1alpha1.AnnotationRetainUntil: until, annotationExtendedEpoch: extendedEpoch} {
 		if next.Annotations[name] = value; value == "" {
 			delete(next.Annotations, name)
 		}
@@ -212,7 +212,7 @@ const (
 type agent struct {
 	epoch int64
 	// hasEpoch is true if the Lease has a valid epoch annotation.
-	knows    bool
+	hasEpoch bool
 	liveness liveness
 	// since is the time since this manager first saw the latest renewal.
 	since time.Duration
@@ -220,7 +220,7 @@ type agent struct {
 	renewal string
 }
 
-func (r *Reconciler) agent(ctx context.Context, t *v1alpha1.Tenant) (agent, error) {
+func (r *Reconciler) observeAgent(ctx context.Context, t *v1alpha1.Tenant) (agent, error) {
 	l := &coordinationv1.Lease{}
 	switch err := r.Client.Get(ctx, types.NamespacedName{Namespace: t.NamespaceName(), Name: v1alpha1.AgentLease}, l); {
 	case apierrors.IsNotFound(err):
@@ -235,7 +235,7 @@ func (r *Reconciler) agent(ctx context.Context, t *v1alpha1.Tenant) (agent, erro
 	if s := l.Annotations[v1alpha1.AnnotationEpoch]; s != "" {
 		epoch, err := strconv.ParseInt(s, 10, 64)
 		if err == nil {
-			a.epoch, a.knows = epoch, true
+			a.epoch, a.hasEpoch = epoch, true
 		} else {
 			r.Logger.Warn("ignoring invalid epoch in agent Lease", "tenant", t.Name, "err", err)
 		}
@@ -248,12 +248,12 @@ func (r *Reconciler) agent(ctx context.Context, t *v1alpha1.Tenant) (agent, erro
 	defer r.mu.Unlock()
 	s, ok := r.agents[t.UID]
 	if !ok || s.renewal != renewal {
-		s = sighting{renewal, r.Now(), ok}
+		s = heartbeat{renewal, r.Now(), ok}
 		r.agents[t.UID] = s
 	}
 	a.since, a.renewal = r.Now().Sub(s.seen), renewal
 	switch {
-	case a.since >= silence:
+	case a.since >= agentLeaseTimeout:
 		a.liveness = agentExpired
 	case s.renewed:
 		a.liveness = agentLive
@@ -266,5 +266,5 @@ func (r *Reconciler) Forget(t *v1alpha1.Tenant) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.agents, t.UID)
-	r.waits.end(t.UID)
+	r.waits.forget(t.UID)
 }

@@ -17,13 +17,13 @@ import (
 )
 
 // fixture is a fake hub with Tenant t and one proxy that detected a hub restore in epoch 4.
-type stage struct {
+type fixture struct {
 	*testing.T
 	*Reconciler
 	hub client.Client
 }
 
-func newStage(t *testing.T, tenant *v1alpha1.Tenant, more ...client.Object) *stage {
+func newFixture(t *testing.T, tenant *v1alpha1.Tenant, more ...client.Object) *fixture {
 	t.Helper()
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{v1alpha1.AddToScheme, coordinationv1.AddToScheme} {
@@ -35,30 +35,30 @@ func newStage(t *testing.T, tenant *v1alpha1.Tenant, more ...client.Object) *sta
 	hub := fake.NewClientBuilder().WithScheme(scheme).WithStatusSubresource(tenant).WithObjects(append(more, tenant)...).Build()
 	log := slog.New(slog.DiscardHandler)
 	proxies := proxytracker.New(proxytracker.Options{Logger: log, Now: time.Now})
-	r := New(Options{Logger: log, Client: hub, Fleet: proxies, Now: time.Now})
-	s := &stage{t, r, hub}
-	s.starts("p", 4)
+	r := New(Options{Logger: log, Client: hub, Tracker: proxies, Now: time.Now})
+	s := &fixture{t, r, hub}
+	s.startProxy("p", 4)
 	return s
 }
 
 // startProxy simulates a new proxy process that detects a hub restore in the given epoch.
-func (s *stage) starts(name string, epoch int64) {
-	s.Fleet.SetProxy(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.ProxySpec{Pool: "edge"}, Status: v1alpha1.ProxyStatus{
-		Boot: time.Now().String(), Phase: v1alpha1.ProxyServing, Epoch: epoch,
+func (s *fixture) startProxy(name string, epoch int64) {
+	s.Tracker.SetProxy(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.ProxySpec{Pool: "edge"}, Status: v1alpha1.ProxyStatus{
+		InstanceID: time.Now().String(), Phase: v1alpha1.ProxyServing, Epoch: epoch,
 		Conditions: []metav1.Condition{{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonHubRestored}},
 	}})
 }
 
-func (s *stage) renews(name string) {
+func (s *fixture) renewProxyLease(name string) {
 	lease := func(at time.Time) *coordinationv1.Lease {
 		return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: coordinationv1.LeaseSpec{RenewTime: &metav1.MicroTime{Time: at}}}
 	}
-	s.Fleet.ListLease(lease(time.Now()))
-	s.Fleet.SetLease(lease(time.Now().Add(time.Second)))
+	s.Tracker.AddInitialLease(lease(time.Now()))
+	s.Tracker.SetLease(lease(time.Now().Add(time.Second)))
 }
 
 // reconcileOnce runs one reconcile and returns the updated Tenant.
-func (s *stage) round() *v1alpha1.Tenant {
+func (s *fixture) reconcileOnce() *v1alpha1.Tenant {
 	s.Helper()
 	t := &v1alpha1.Tenant{}
 	key := client.ObjectKey{Name: "t"}
@@ -71,38 +71,38 @@ func (s *stage) round() *v1alpha1.Tenant {
 	return t
 }
 
-func (s *stage) says(t *v1alpha1.Tenant, hub, agent int64, left time.Duration) {
+func (s *fixture) expectEpochs(t *v1alpha1.Tenant, hub, agent int64, left time.Duration) {
 	s.Helper()
 	until := ""
 	if left != 0 {
-		until = at(left)
+		until = deadlineIn(left)
 	}
-	if is := t.Annotations[v1alpha1.AnnotationHeldUntil]; t.Status.HubEpoch != hub || t.Status.AgentEpoch != agent || is != until {
-		s.Fatalf("got hubEpoch %d, agentEpoch %d, deadline %q; want %d, %d, %q", t.Status.HubEpoch, t.Status.AgentEpoch, is, hub, agent, until)
+	if state := t.Annotations[v1alpha1.AnnotationRetainUntil]; t.Status.HubEpoch != hub || t.Status.AgentEpoch != agent || state != until {
+		s.Fatalf("got hubEpoch %d, agentEpoch %d, deadline %q; want %d, %d, %q", t.Status.HubEpoch, t.Status.AgentEpoch, state, hub, agent, until)
 	}
 }
 
-func at(left time.Duration) string { return time.Now().Add(left).UTC().Format(time.RFC3339) }
+func deadlineIn(left time.Duration) string { return time.Now().Add(left).UTC().Format(time.RFC3339) }
 
 // A backup taken during an earlier resync contains the deadline of that resync.
-func TestATimeFromBeforeTheRestoreIsNotCounted(t *testing.T) {
-	for name, left := range map[string]time.Duration{"expired": -100 * time.Hour, "about to expire": time.Minute, "no deadline": 0, "just set": Wait} {
+func TestRestoreResetsDeadline(t *testing.T) {
+	for name, left := range map[string]time.Duration{"expired": -100 * time.Hour, "about to expire": time.Minute, "no deadline": 0, "just set": ResyncTimeout} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				tenant := &v1alpha1.Tenant{Status: v1alpha1.TenantStatus{HubEpoch: 4, AgentEpoch: 3}}
 				if left != 0 {
-					tenant.Annotations = map[string]string{v1alpha1.AnnotationHeldUntil: at(left)}
+					tenant.Annotations = map[string]string{v1alpha1.AnnotationRetainUntil: deadlineIn(left)}
 				}
-				s := newStage(t, tenant)
-				s.says(s.round(), 5, 3, Wait)
+				s := newFixture(t, tenant)
+				s.expectEpochs(s.reconcileOnce(), 5, 3, ResyncTimeout)
 				// Within the same epoch, the deadline applies.
-				time.Sleep(Wait - time.Second)
-				s.says(s.round(), 5, 3, time.Second)
+				time.Sleep(ResyncTimeout - time.Second)
+				s.expectEpochs(s.reconcileOnce(), 5, 3, time.Second)
 				time.Sleep(time.Second)
-				if is := s.round(); is.Status.AgentEpoch != 5 {
-					t.Errorf("agentEpoch did not advance after the deadline: %+v", is)
+				if state := s.reconcileOnce(); state.Status.AgentEpoch != 5 {
+					t.Errorf("agentEpoch did not advance after the deadline: %+v", state)
 				}
-				s.says(s.round(), 5, 5, 0)
+				s.expectEpochs(s.reconcileOnce(), 5, 5, 0)
 			})
 		})
 	}
@@ -110,15 +110,15 @@ func TestATimeFromBeforeTheRestoreIsNotCounted(t *testing.T) {
 
 // A live agent that never finishes its resync gets one extension, even across manager restarts. An
 // agent that reports no epoch gets none.
-func TestAnAgentThatNeverComesToAnEndIsGivenUp(t *testing.T) {
+func TestLiveAgentEventuallyTimesOut(t *testing.T) {
 	for name, c := range map[string]struct {
-		says string
-		want time.Duration
-	}{"with an epoch": {"4", 2 * Wait}, "without an epoch": {"", Wait}} {
+		epoch string
+		want  time.Duration
+	}{"with an epoch": {"4", 2 * ResyncTimeout}, "without an epoch": {"", ResyncTimeout}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: v1alpha1.AgentLease, Annotations: map[string]string{v1alpha1.AnnotationEpoch: c.says}}}
-				s := newStage(t, &v1alpha1.Tenant{Status: v1alpha1.TenantStatus{HubEpoch: 4, AgentEpoch: 4}}, lease)
+				lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: v1alpha1.AgentLease, Annotations: map[string]string{v1alpha1.AnnotationEpoch: c.epoch}}}
+				s := newFixture(t, &v1alpha1.Tenant{Status: v1alpha1.TenantStatus{HubEpoch: 4, AgentEpoch: 4}}, lease)
 				for began := time.Now(); ; time.Sleep(time.Minute) {
 					lease.Spec.RenewTime = &metav1.MicroTime{Time: time.Now()}
 					if err := s.hub.Update(t.Context(), lease); err != nil {
@@ -128,15 +128,15 @@ func TestAnAgentThatNeverComesToAnEndIsGivenUp(t *testing.T) {
 					if waited > 0 && waited%(5*time.Hour) == 0 {
 						s.Reconciler = New(s.Options) // Simulate a manager restart.
 					}
-					is := s.round()
-					if over := is.Status.AgentEpoch == 5; over && waited < c.want || !over && waited > c.want+10*time.Minute {
-						t.Fatalf("after %s: %+v %v", waited, is.Status, is.Annotations)
+					state := s.reconcileOnce()
+					if over := state.Status.AgentEpoch == 5; over && waited < c.want || !over && waited > c.want+10*time.Minute {
+						t.Fatalf("after %s: %+v %v", waited, state.Status, state.Annotations)
 					} else if over {
 						break
 					}
 				}
-				if is := s.round(); len(is.Annotations) > 0 {
-					t.Errorf("got annotations %v, want none", is.Annotations)
+				if state := s.reconcileOnce(); len(state.Annotations) > 0 {
+					t.Errorf("got annotations %v, want none", state.Annotations)
 				}
 			})
 		})

@@ -24,7 +24,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 		m.Kind(&v1alpha1.Tenant{}, func(ctx context.Context, o client.Object) []reconcile.Request {
 			out := []reconcile.Request{setup.Request("", o.GetName())}
 			if t, ok := o.(*v1alpha1.Tenant); ok && t.Status.HubEpoch > 0 {
-				for _, name := range r.Behind(ctx) {
+				for _, name := range r.OutdatedTenants(ctx) {
 					out = append(out, setup.Request("", name))
 				}
 			}
@@ -32,7 +32,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 		}),
 		m.Kind(&coordinationv1.Lease{}, m.TenantsOf(client.Object.GetNamespace), setup.Named(v1alpha1.AgentLease)),
 		m.Barrier(r.Queue, func(ctx context.Context) error {
-			for _, name := range r.Behind(ctx) {
+			for _, name := range r.OutdatedTenants(ctx) {
 				r.Queue.Add("", name)
 			}
 			return nil

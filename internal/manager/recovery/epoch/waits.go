@@ -11,9 +11,9 @@ import (
 // waitTracker distinguishes the restart of a frozen proxy from another hub restore. Both raise the
 // epoch, because the proxy cannot tell them apart. The manager can: a restore restarts it, which
 // clears this state.
-type waits struct {
+type waitTracker struct {
 	mu      sync.Mutex
-	tenants map[types.UID]watched
+	tenants map[types.UID]tenantWait
 	// proxies maps each proxy that reports HubChanged to the lowest epoch that it has reported to
 	// this manager.
 	proxies map[string]int64
@@ -21,23 +21,25 @@ type waits struct {
 
 // tenantWait holds a Tenant's resync deadline and the agent's Lease renew time when the deadline
 // was first seen. renewed is true if the agent has renewed since.
-type watched struct {
+type tenantWait struct {
 	until, renewal string
-	heard          bool
+	renewed        bool
 }
 
-func newWaits() waits { return waits{tenants: map[types.UID]watched{}, proxies: map[string]int64{}} }
+func newWaitTracker() waitTracker {
+	return waitTracker{tenants: map[types.UID]tenantWait{}, proxies: map[string]int64{}}
+}
 
 // observeProxies records the epochs of proxies that report HubChanged. It ignores a proxy until it
 // renews its Lease, because its status may come from a backup.
-func (w *waits) see(proxies []*ack.Proxy) {
+func (w *waitTracker) observeProxies(proxies []*ack.Proxy) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	next := map[string]int64{}
 	for _, p := range proxies {
 		epoch, seen := w.proxies[p.Name]
 		switch {
-		case p.HubChanged == "" || p.Out:
+		case p.HubChanged == "" || p.OutOfService:
 		case p.Live && p.Renewed && (!seen || p.Epoch < epoch):
 			next[p.Name] = p.Epoch
 		case seen:
@@ -49,12 +51,12 @@ func (w *waits) see(proxies []*ack.Proxy) {
 
 // restarted reports whether the epoch was raised only by proxies that already reported HubChanged
 // before hubEpoch, which means that they restarted. The caller must hold w.mu.
-func (w *waits) restarted(told int64, proxies []*ack.Proxy) (restarted bool) {
+func (w *waitTracker) restarted(hubEpoch int64, proxies []*ack.Proxy) (restarted bool) {
 	for _, p := range proxies {
-		if p.Out || p.HubChanged == "" || p.Epoch < told {
+		if p.OutOfService || p.HubChanged == "" || p.Epoch < hubEpoch {
 			continue
 		}
-		if epoch, seen := w.proxies[p.Name]; !seen || epoch >= told {
+		if epoch, seen := w.proxies[p.Name]; !seen || epoch >= hubEpoch {
 			return false
 		}
 		restarted = true
@@ -65,23 +67,23 @@ func (w *waits) restarted(told int64, proxies []*ack.Proxy) (restarted bool) {
 // observeTenant records a Tenant's deadline and reports whether it still applies in a raised epoch.
 // It does if only proxy restarts raised the epoch and the agent was down throughout, so that none
 // of its writes can have been lost.
-func (w *waits) watch(t *v1alpha1.Tenant, a agent, raised bool, proxies []*ack.Proxy) (goesOn bool) {
-	until := t.Annotations[v1alpha1.AnnotationHeldUntil]
+func (w *waitTracker) observeTenant(t *v1alpha1.Tenant, a agent, raised bool, proxies []*ack.Proxy) (keepDeadline bool) {
+	until := t.Annotations[v1alpha1.AnnotationRetainUntil]
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	is, ok := w.tenants[t.UID]
-	if !ok || is.until != until {
+	state, ok := w.tenants[t.UID]
+	if !ok || state.until != until {
 		if raised {
 			return false
 		}
-		is = watched{until: until, renewal: a.renewal}
+		state = tenantWait{until: until, renewal: a.renewal}
 	}
-	is.heard = is.heard || a.renewal != "" && a.renewal != is.renewal
-	w.tenants[t.UID] = is
-	return a.liveness == agentExpired && !is.heard && w.restarted(t.Status.HubEpoch, proxies)
+	state.renewed = state.renewed || a.renewal != "" && a.renewal != state.renewal
+	w.tenants[t.UID] = state
+	return a.liveness == agentExpired && !state.renewed && w.restarted(t.Status.HubEpoch, proxies)
 }
 
-func (w *waits) end(tenant types.UID) {
+func (w *waitTracker) forget(tenant types.UID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.tenants, tenant)

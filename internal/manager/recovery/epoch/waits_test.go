@@ -12,71 +12,71 @@ import (
 
 // Restarting a frozen proxy raises the epoch, but must not extend the deadline of an agent that has
 // been down throughout.
-func TestARestartProlongsNoWait(t *testing.T) {
-	manager := func(s *stage) { s.Reconciler = New(s.Options) }
-	renew := func(s *stage, l *coordinationv1.Lease) {
+func TestProxyRestartKeepsDeadline(t *testing.T) {
+	manager := func(s *fixture) { s.Reconciler = New(s.Options) }
+	renew := func(s *fixture, l *coordinationv1.Lease) {
 		l.Spec.RenewTime = &metav1.MicroTime{Time: time.Now()}
 		if err := s.hub.Update(s.Context(), l); err != nil {
 			s.Fatal(err)
 		}
 	}
 	for name, c := range map[string]struct {
-		agent, unheard bool                                // Whether the agent has a Lease, and whether the proxy never renews its own.
-		before         func(*stage, *coordinationv1.Lease) // Runs before the epoch is raised.
-		raises         func(*stage)
-		anew           bool
+		agent, unverified bool                                  // Whether the agent has a Lease, and whether the proxy never renews its own.
+		before            func(*fixture, *coordinationv1.Lease) // Runs before the epoch is raised.
+		raises            func(*fixture)
+		wantReset         bool
 	}{
 		"agent never connected":                {},
 		"agent Lease expired":                  {agent: true},
-		"new manager saw the deadline":         {before: func(s *stage, _ *coordinationv1.Lease) { manager(s) }},
-		"new manager did not see the deadline": {raises: func(s *stage) { manager(s); s.starts("p", 5) }, anew: true},
-		"agent renewed its Lease":              {agent: true, before: renew, anew: true},
-		"another proxy detects a restore":      {raises: func(s *stage) { s.starts("q", 5) }, anew: true},
-		"both proxies detect a restore":        {raises: func(s *stage) { s.starts("q", 5); s.starts("p", 5) }, anew: true},
-		"another proxy has an older epoch":     {raises: func(s *stage) { s.starts("q", 3); s.starts("p", 5) }},
-		"proxy status comes from a backup":     {unheard: true, anew: true},
+		"new manager saw the deadline":         {before: func(s *fixture, _ *coordinationv1.Lease) { manager(s) }},
+		"new manager did not see the deadline": {raises: func(s *fixture) { manager(s); s.startProxy("p", 5) }, wantReset: true},
+		"agent renewed its Lease":              {agent: true, before: renew, wantReset: true},
+		"another proxy detects a restore":      {raises: func(s *fixture) { s.startProxy("q", 5) }, wantReset: true},
+		"both proxies detect a restore":        {raises: func(s *fixture) { s.startProxy("q", 5); s.startProxy("p", 5) }, wantReset: true},
+		"another proxy has an older epoch":     {raises: func(s *fixture) { s.startProxy("q", 3); s.startProxy("p", 5) }},
+		"proxy status comes from a backup":     {unverified: true, wantReset: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "t", Name: v1alpha1.AgentLease}, Spec: coordinationv1.LeaseSpec{RenewTime: &metav1.MicroTime{Time: time.Now()}}}
-				s := newStage(t, &v1alpha1.Tenant{Status: v1alpha1.TenantStatus{HubEpoch: 4, AgentEpoch: 3}})
+				s := newFixture(t, &v1alpha1.Tenant{Status: v1alpha1.TenantStatus{HubEpoch: 4, AgentEpoch: 3}})
 				if c.agent {
 					if err := s.hub.Create(t.Context(), lease); err != nil {
 						t.Fatal(err)
 					}
 				}
-				if !c.unheard {
-					s.renews("p")
+				if !c.unverified {
+					s.renewProxyLease("p")
 				}
-				s.says(s.round(), 5, 3, Wait)
-				s.says(s.round(), 5, 3, Wait)
+				s.expectEpochs(s.reconcileOnce(), 5, 3, ResyncTimeout)
+				s.expectEpochs(s.reconcileOnce(), 5, 3, ResyncTimeout)
 				time.Sleep(time.Hour)
 				if c.before != nil {
 					c.before(s, lease)
 				}
-				s.says(s.round(), 5, 3, Wait-time.Hour)
+				s.expectEpochs(s.reconcileOnce(), 5, 3, ResyncTimeout-time.Hour)
 				time.Sleep(time.Hour)
-				s.says(s.round(), 5, 3, Wait-2*time.Hour)
+				s.expectEpochs(s.reconcileOnce(), 5, 3, ResyncTimeout-2*time.Hour)
 				if c.raises == nil {
-					c.raises = func(s *stage) { s.starts("p", 5) }
+					c.raises = func(s *fixture) { s.startProxy("p", 5) }
 				}
 				c.raises(s)
-				left := Wait - 2*time.Hour
-				if c.anew {
-					left = Wait
+				left := ResyncTimeout - 2*time.Hour
+				if c.wantReset {
+					left = ResyncTimeout
 				}
-				s.says(s.round(), 6, 3, left)
-				s.says(s.round(), 6, 3, left)
+				s.expectEpochs(s.reconcileOnce(), 6, 3, left)
+				s.expectEpochs(s.reconcileOnce(), 6, 3, left)
 				time.Sleep(time.Hour)
-				s.starts("p", 6) // A second restart does not extend the deadline either.
-				s.starts("q", 4)
-				if left -= time.Hour; c.unheard {
-					left = Wait
+				s.startProxy("p", 6) // A second restart does not extend the deadline either.
+				s.startProxy("q", 4)
+				if left -= time.Hour; c.unverified {
+					left = ResyncTimeout
 				}
-				s.says(s.round(), 7, 3, left)
+				s.expectEpochs(s.reconcileOnce(), 7, 3, left)
 				time.Sleep(left)
-				if is := s.round(); is.Status.AgentEpoch != 7 {
-					t.Errorf("agentEpoch did not advance after the deadline: %+v", is)
+				if state := s.reconcileOnce(); state.Status.AgentEpoch != 7 {
+					t.Errorf("agentEpoch did not advance after the deadline: %+v", state)
 				}
 			})
 		})

@@ -18,9 +18,9 @@ import (
 
 // Options configures a Reconciler.
 type Options struct {
-	Logger *slog.Logger
-	Client client.Client
-	Fleet  *proxytracker.Fleet
+	Logger  *slog.Logger
+	Client  client.Client
+	Tracker *proxytracker.Tracker
 }
 
 // Reconciler requests one Lease renewal from each Proxy in its queue.
@@ -28,34 +28,34 @@ type Reconciler struct {
 	Options
 	Queue *kube.Queue
 	// requestID is unique to this manager process, so that the annotation changes after a restart.
-	question string
+	requestID string
 }
 
 // New returns a Reconciler.
 func New(o Options) *Reconciler {
-	return &Reconciler{Options: o, Queue: &kube.Queue{}, question: string(uuid.NewUUID())}
+	return &Reconciler{Options: o, Queue: &kube.Queue{}, requestID: string(uuid.NewUUID())}
 }
 
 // EnqueueUnverified enqueues the live proxies that have not renewed their Lease since this manager
 // started. Proxies that register later need no request.
-func (r *Reconciler) Begin() {
-	for _, p := range r.Fleet.All() {
-		if unheard(p) {
+func (r *Reconciler) EnqueueUnverified() {
+	for _, p := range r.Tracker.All() {
+		if needsRenewal(p) {
 			r.Queue.Add("", p.Name)
 		}
 	}
 }
 
-func unheard(p *ack.Proxy) bool { return p.Unheard() && !p.Out }
+func needsRenewal(p *ack.Proxy) bool { return p.Unverified() && !p.OutOfService }
 
 // Reconcile requests a Lease renewal from a proxy, unless it has renewed meanwhile.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
-	if !slices.ContainsFunc(r.Fleet.All(), func(p *ack.Proxy) bool { return p.Name == req.Name && unheard(p) }) {
+	if !slices.ContainsFunc(r.Tracker.All(), func(p *ack.Proxy) bool { return p.Name == req.Name && needsRenewal(p) }) {
 		return reconcile.Result{}, nil
 	}
 	p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: req.Name}}
 	old := p.DeepCopy()
-	p.Annotations = map[string]string{v1alpha1.AnnotationAsked: r.question}
+	p.Annotations = map[string]string{v1alpha1.AnnotationRenewRequest: r.requestID}
 	if err := r.Client.Patch(ctx, p, client.MergeFrom(old), client.FieldOwner(kube.FieldManager)); client.IgnoreNotFound(err) != nil {
 		return reconcile.Result{}, fmt.Errorf("requesting a Lease renewal from proxy %s: %w", req.Name, err)
 	}

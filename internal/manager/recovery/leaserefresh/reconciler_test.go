@@ -17,7 +17,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-func TestOnlyWhoWasNotHeardOfIsAsked(t *testing.T) {
+func TestRenewalIsRequestedOnlyFromUnverifiedProxies(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := v1alpha1.AddToScheme(scheme); err != nil {
 		t.Fatal(err)
@@ -27,28 +27,28 @@ func TestOnlyWhoWasNotHeardOfIsAsked(t *testing.T) {
 	for _, name := range []string{"listed", "renewed", "fenced", "dead", "frozen"} {
 		p := &v1alpha1.Proxy{
 			ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{"theirs": "stays"}}, Spec: v1alpha1.ProxySpec{Pool: "edge"},
-			Status: v1alpha1.ProxyStatus{Boot: "b", Phase: v1alpha1.ProxyServing},
+			Status: v1alpha1.ProxyStatus{InstanceID: "b", Phase: v1alpha1.ProxyServing},
 		}
 		proxies[name], objects = p, append(objects, p)
 	}
 	proxies["fenced"].Spec.Fenced = &v1alpha1.Fence{By: "admin"}
 	proxies["frozen"].Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonHubRestored}}
 	patches := 0
-	hub := counting{fake.NewClientBuilder().WithScheme(scheme).WithObjects(objects...).Build(), &patches}
-	known := proxytracker.New(proxytracker.Options{Logger: slog.New(slog.DiscardHandler), Now: time.Now})
+	hub := countingClient{fake.NewClientBuilder().WithScheme(scheme).WithObjects(objects...).Build(), &patches}
+	tracker := proxytracker.New(proxytracker.Options{Logger: slog.New(slog.DiscardHandler), Now: time.Now})
 	lease := func(name string, at int64) *coordinationv1.Lease {
 		renewed := metav1.NewMicroTime(time.Unix(at, 0))
-		return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{v1alpha1.AnnotationBoot: "b"}}, Spec: coordinationv1.LeaseSpec{RenewTime: &renewed}}
+		return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{v1alpha1.AnnotationInstanceID: "b"}}, Spec: coordinationv1.LeaseSpec{RenewTime: &renewed}}
 	}
 	for name, p := range proxies {
-		known.SetProxy(p)
+		tracker.SetProxy(p)
 		if name != "dead" {
-			known.ListLease(lease(name, 1))
+			tracker.AddInitialLease(lease(name, 1))
 		}
 	}
-	known.SetLease(lease("renewed", 2))
+	tracker.SetLease(lease("renewed", 2))
 
-	asked := func(name string) string {
+	requestOf := func(name string) string {
 		p := &v1alpha1.Proxy{}
 		if err := hub.Get(t.Context(), client.ObjectKey{Name: name}, p); err != nil {
 			t.Fatal(err)
@@ -56,7 +56,7 @@ func TestOnlyWhoWasNotHeardOfIsAsked(t *testing.T) {
 		if p.Annotations["theirs"] != "stays" {
 			t.Errorf("annotations of %s are %v", name, p.Annotations)
 		}
-		return p.Annotations[v1alpha1.AnnotationAsked]
+		return p.Annotations[v1alpha1.AnnotationRenewRequest]
 	}
 	reconcileAll := func(r *Reconciler) {
 		for _, name := range []string{"deleted", "listed", "renewed", "fenced", "dead", "frozen"} {
@@ -65,33 +65,33 @@ func TestOnlyWhoWasNotHeardOfIsAsked(t *testing.T) {
 			}
 		}
 	}
-	o := Options{Logger: slog.New(slog.DiscardHandler), Client: hub, Fleet: known}
+	o := Options{Logger: slog.New(slog.DiscardHandler), Client: hub, Tracker: tracker}
 	reconcileAll(New(o))
-	first := asked("listed")
+	first := requestOf("listed")
 	for name := range proxies {
-		if got, want := asked(name) != "", name == "listed" || name == "frozen"; got != want {
+		if got, want := requestOf(name) != "", name == "listed" || name == "frozen"; got != want {
 			t.Errorf("%s: renewal requested = %v, want %v", name, got, want)
 		}
 	}
 	if first == "" || patches != 2 {
 		t.Errorf("got request ID %q and %d patches, want an ID and 2 patches", first, patches)
 	}
-	if reconcileAll(New(o)); asked("listed") == first {
+	if reconcileAll(New(o)); requestOf("listed") == first {
 		t.Error("new manager reused the previous request ID")
 	}
-	known.SetLease(lease("listed", 2))
+	tracker.SetLease(lease("listed", 2))
 	patches = 0
 	if reconcileAll(New(o)); patches != 1 {
 		t.Errorf("got %d patches, want 1 for the frozen proxy", patches)
 	}
 }
 
-type counting struct {
+type countingClient struct {
 	client.Client
 	patches *int
 }
 
-func (c counting) Patch(ctx context.Context, o client.Object, p client.Patch, opts ...client.PatchOption) error {
+func (c countingClient) Patch(ctx context.Context, o client.Object, p client.Patch, opts ...client.PatchOption) error {
 	*c.patches++
 	return c.Client.Patch(ctx, o, p, opts...)
 }

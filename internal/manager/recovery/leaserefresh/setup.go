@@ -11,5 +11,5 @@ const workers = 32
 
 // SetupWithManager adds the controller and its watches to m.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
-	return m.AddController("leaserefresh", r, workers, m.Barrier(r.Queue, func(context.Context) error { r.Begin(); return nil }))
+	return m.AddController("leaserefresh", r, workers, m.Barrier(r.Queue, func(context.Context) error { r.EnqueueUnverified(); return nil }))
 }

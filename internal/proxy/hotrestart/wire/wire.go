@@ -24,7 +24,7 @@ const (
 )
 
 // ErrWrongUser is returned when the peer is neither root nor the current user.
-var ErrForeign = errors.New("the process on the other end of the socket runs as a different user")
+var ErrWrongUser = errors.New("the process on the other end of the socket runs as a different user")
 
 // Conn is a connection. Send, Receive and Close may run concurrently with each other.
 type Conn struct {
@@ -44,8 +44,8 @@ type Listener struct{ l *net.UnixListener }
 // Listen creates the named socket in dir with mode 0600, replacing any existing one.
 func Listen(dir, name string) (*Listener, error) {
 	var out *Listener
-	err := within(dir, func(at string) error {
-		path := filepath.Join(at, name)
+	err := withShortPath(dir, func(shortDir string) error {
+		path := filepath.Join(shortDir, name)
 		if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
@@ -69,7 +69,7 @@ func Listen(dir, name string) (*Listener, error) {
 }
 
 // withShortPath calls f with a /proc alias for dir, because socket paths are limited to 107 bytes.
-func within(dir string, f func(at string) error) error {
+func withShortPath(dir string, f func(shortDir string) error) error {
 	d, err := os.Open(dir)
 	if err != nil {
 		return err
@@ -93,7 +93,7 @@ func (l *Listener) Accept() (*Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if own(c) == nil {
+		if checkPeerUser(c) == nil {
 			return &Conn{c: c}, nil
 		}
 		c.Close()
@@ -106,14 +106,14 @@ func (l *Listener) Close() error { return l.l.Close() }
 // Dial connects to the socket name in a directory.
 func Dial(ctx context.Context, dir, name string) (*Conn, error) {
 	var out *Conn
-	err := within(dir, func(at string) error {
+	err := withShortPath(dir, func(shortDir string) error {
 		var d net.Dialer
-		c, err := d.DialContext(ctx, "unix", filepath.Join(at, name))
+		c, err := d.DialContext(ctx, "unix", filepath.Join(shortDir, name))
 		if err != nil {
 			return err
 		}
 		u := c.(*net.UnixConn)
-		if err := own(u); err != nil {
+		if err := checkPeerUser(u); err != nil {
 			u.Close()
 			return err
 		}
@@ -126,7 +126,7 @@ func Dial(ctx context.Context, dir, name string) (*Conn, error) {
 	return out, nil
 }
 
-func own(c *net.UnixConn) error {
+func checkPeerUser(c *net.UnixConn) error {
 	raw, err := c.SyscallConn()
 	if err != nil {
 		return err
@@ -142,7 +142,7 @@ func own(c *net.UnixConn) error {
 		return failed
 	}
 	if peer.Uid != 0 && int(peer.Uid) != os.Geteuid() {
-		return fmt.Errorf("%w (UID %d); run this command as that user", ErrForeign, peer.Uid)
+		return fmt.Errorf("%w (UID %d); run this command as that user", ErrWrongUser, peer.Uid)
 	}
 	return nil
 }
@@ -169,11 +169,11 @@ func (c *Conn) Send(message any, files ...int) error {
 		return fmt.Errorf("encoding a message: %w", err)
 	}
 	b := append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)
-	var rights []byte
+	var oob []byte
 	if len(files) > 0 {
-		rights = unix.UnixRights(files...)
+		oob = unix.UnixRights(files...)
 	}
-	n, _, err := c.c.WriteMsgUnix(b, rights, nil)
+	n, _, err := c.c.WriteMsgUnix(b, oob, nil)
 	if err == nil && n < len(b) {
 		_, err = c.c.Write(b[n:])
 	}
@@ -214,12 +214,12 @@ func (c *Conn) Receive(message any, files func() int) ([]int, error) {
 
 // fill reads until there are n bytes.
 func (c *Conn) fill(n int) error {
-	rights := make([]byte, unix.CmsgSpace(MaxFiles*4))
+	oob := make([]byte, unix.CmsgSpace(MaxFiles*4))
 	buffer := make([]byte, 64<<10)
 	for len(c.in) < n {
-		got, oobn, _, _, err := c.c.ReadMsgUnix(buffer, rights)
+		got, oobn, _, _, err := c.c.ReadMsgUnix(buffer, oob)
 		if oobn > 0 {
-			if err := c.keep(rights[:oobn]); err != nil {
+			if err := c.storeFiles(oob[:oobn]); err != nil {
 				return err
 			}
 		}
@@ -235,8 +235,8 @@ func (c *Conn) fill(n int) error {
 }
 
 // storeFiles adds the descriptors in a control message to c.files.
-func (c *Conn) keep(rights []byte) error {
-	messages, err := unix.ParseSocketControlMessage(rights)
+func (c *Conn) storeFiles(oob []byte) error {
+	messages, err := unix.ParseSocketControlMessage(oob)
 	if err != nil {
 		return fmt.Errorf("receiving files: %w", err)
 	}

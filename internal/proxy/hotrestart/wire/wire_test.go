@@ -82,7 +82,7 @@ func TestMessagesAndTheirFilesArriveInOrder(t *testing.T) {
 	}
 }
 
-func TestSocketIsItsUsersOnly(t *testing.T) {
+func TestSocketPermissions(t *testing.T) {
 	dir := t.TempDir()
 	l, err := Listen(dir, "x.sock")
 	if err != nil {
@@ -95,7 +95,7 @@ func TestSocketIsItsUsersOnly(t *testing.T) {
 	}
 }
 
-func TestListeningTakesTheNameOver(t *testing.T) {
+func TestListenReplacesExistingSocket(t *testing.T) {
 	dir := t.TempDir()
 	first, err := Listen(dir, "x.sock")
 	if err != nil {
@@ -108,7 +108,7 @@ func TestListeningTakesTheNameOver(t *testing.T) {
 	}
 }
 
-func TestEndOfThePeerIsAnError(t *testing.T) {
+func TestReceiveFailsAfterPeerCloses(t *testing.T) {
 	a, b := pair(t, t.TempDir())
 	a.Close()
 	var m message
