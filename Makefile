@@ -9,7 +9,7 @@ help: ## Show this list
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 demo: build kube ## A hub, two tenant clusters and two proxies on this machine; ARGS=--check runs a short tour and exits
-	$(BIG) go build -o bin/fairlead-demo ./cmd/fairlead-demo
+	$(BIG) go build -ldflags=-s -o bin/fairlead-demo ./cmd/fairlead-demo
 	bin/fairlead-demo $(ARGS)
 
 test: build kube ## Unit and API server tests; needs no root
@@ -53,7 +53,7 @@ bench-dataplane: ## As root, with nft and haproxy: the data planes beside none, 
 
 build: ## bin/fairlead
 	@mkdir -p bin
-	$(BIG) go build -o bin/fairlead ./cmd/fairlead
+	$(BIG) go build -ldflags=-s -o bin/fairlead ./cmd/fairlead
 
 .PHONY: image cluster-images clusters
 IMAGE ?= fairlead:latest

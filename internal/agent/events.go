@@ -59,7 +59,7 @@ func newEvent(instance, clusterUID string, h syncer.Event) *eventsv1.Event {
 		h.About = v1.ObjectReference{APIVersion: "v1", Kind: "Namespace", Name: metav1.NamespaceSystem, UID: types.UID(clusterUID)}
 	}
 	if h.Name == "" {
-		h.Name = fmt.Sprintf("%s.%x", h.About.Name, time.Now().UnixNano())
+		h.Name = fmt.Sprintf("%s.%x", h.About.Name, time.Now().UnixNano()) //wallclock: only makes the name unique
 	}
 	e := &eventsv1.Event{
 		ObjectMeta:          metav1.ObjectMeta{Namespace: h.About.Namespace, Name: h.Name},

@@ -106,7 +106,7 @@ func (l *leaseRenewer) renew(ctx context.Context) (sessionErr, err error) {
 
 // checkLeaseRollback returns errHubRestored if the Lease in the hub lacks the last renewal.
 func (l *leaseRenewer) checkLeaseRollback(current *coordinationv1.Lease) error {
-	if !l.lastRenewal.IsZero() && (current == nil || current.Spec.RenewTime == nil || current.Spec.RenewTime.Before(&l.lastRenewal)) {
+	if !l.lastRenewal.IsZero() && (current == nil || current.Spec.RenewTime == nil || current.Spec.RenewTime.Before(&l.lastRenewal)) { //wallclock: this process wrote the time
 		return errHubRestored
 	}
 	return nil

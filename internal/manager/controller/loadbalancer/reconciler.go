@@ -139,7 +139,7 @@ func (r *Reconciler) writeStatus(ctx context.Context, in *backend.Request, statu
 		return nil
 	}
 	if !status.AlreadyProgrammed && meta.IsStatusConditionTrue(next.Status.Conditions, clusterv1.ConditionProgrammed) {
-		r.Metrics.programmed(r.Now().Sub(l.CreationTimestamp.Time))
+		r.Metrics.programmed(r.Now().Sub(l.CreationTimestamp.Time)) //wallclock: only feeds a metric
 	}
 	r.recordEvent(next, reason)
 	return nil
