@@ -21,7 +21,7 @@ const defaultPort = capicontract.DefaultAPIServerPort
 
 var clusterKind = schema.GroupKind{Group: clusterv1.GroupVersion.Group, Kind: "Cluster"}
 
-// referencedName returns the name in l's spec.validateInfrastructureRef if it refers to this provider's
+// referencedName returns the name in l's spec.infrastructureRef if it refers to this provider's
 // kind.
 func (r *reconciler) referencedName(l *clusterv1.LoadBalancer) (string, bool) {
 	ref := l.Spec.InfrastructureRef

@@ -39,7 +39,7 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          UnmanagedCluster is a placeholder for the spec.validateInfrastructureRef of a Cluster that needs no
+          UnmanagedCluster is a placeholder for the spec.infrastructureRef of a Cluster that needs no
           infrastructure. It is provisioned as soon as the Cluster has an endpoint.
         properties:
           apiVersion:

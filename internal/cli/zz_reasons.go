@@ -130,7 +130,7 @@ func reasonText(reason string) string {
 	case "ProviderObjectInvalid":
 		return "The API server rejected the provider object generated from the class's template; fix the template."
 	case "ProviderObjectNotFound":
-		return "The object in spec.validateInfrastructureRef does not exist in the LoadBalancer's namespace; create it, or fix the reference."
+		return "The object in spec.infrastructureRef does not exist in the LoadBalancer's namespace; create it, or fix the reference."
 	case "QuotaExceeded":
 		return "The tenant has reached its quota; reduce usage, or ask the hub administrator to raise the quota."
 	case "RangesOverlap":

@@ -27,7 +27,7 @@ const (
 	// ReasonPaused: reconciliation is paused; to resume, unpause the object named in the message.
 	ReasonPaused = "Paused"
 	// ReasonNoLoadBalancer: no LoadBalancer in the namespace refers to this object; reference it in a
-	// LoadBalancer's spec.validateInfrastructureRef.
+	// LoadBalancer's spec.infrastructureRef.
 	ReasonNoLoadBalancer = "NoLoadBalancer"
 	// ReasonMultipleLoadBalancers: several LoadBalancers refer to this object; use a separate object
 	// for each.

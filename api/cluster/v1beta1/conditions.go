@@ -165,7 +165,7 @@ const (
 	// ReasonProviderForbidden: the manager lacks RBAC permissions for the provider's resources; add a
 	// ClusterRole with the label fairlead.dev/aggregate-to-manager.
 	ReasonProviderForbidden = "ProviderForbidden"
-	// ReasonProviderObjectNotFound: the object in spec.validateInfrastructureRef does not exist in the
+	// ReasonProviderObjectNotFound: the object in spec.infrastructureRef does not exist in the
 	// LoadBalancer's namespace; create it, or fix the reference.
 	ReasonProviderObjectNotFound = "ProviderObjectNotFound"
 	// ReasonProviderObjectConflict: the provider object has another owner or was created manually;

@@ -38,7 +38,7 @@ const (
 	// ReasonReady indicates success.
 	ReasonReady = "Ready"
 	// ReasonWaitingForCluster: no Cluster owns this object; refer to it in a Cluster's
-	// spec.validateInfrastructureRef.
+	// spec.infrastructureRef.
 	ReasonWaitingForCluster = "WaitingForCluster"
 	// ReasonWaitingForEndpoint: the Cluster has no endpoint and its control plane provider supplies
 	// none; create a ClusterEndpoint, or set the Cluster's spec.controlPlaneEndpoint.
@@ -48,7 +48,7 @@ const (
 	ReasonNotPaused = "NotPaused"
 )
 
-// UnmanagedCluster is a placeholder for the spec.validateInfrastructureRef of a Cluster that needs no
+// UnmanagedCluster is a placeholder for the spec.infrastructureRef of a Cluster that needs no
 // infrastructure. It is provisioned as soon as the Cluster has an endpoint.
 //
 // +kubebuilder:object:root=true

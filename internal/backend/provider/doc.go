@@ -2,7 +2,7 @@
 // the infrastructure.cluster.x-k8s.io group whose controller manages one external load balancer.
 //
 // The backend clones the object from the class's infrastructureTemplate, or adopts the unowned
-// object named in spec.validateInfrastructureRef. It copies spec.endpoint to the object until the external
+// object named in spec.infrastructureRef. It copies spec.endpoint to the object until the external
 // load balancer exists. After that, the object's endpoint is copied to a LoadBalancer that has
 // none.
 //

@@ -49,7 +49,7 @@ func (r reference) isValid() bool {
 func recordedReference(l *clusterv1.LoadBalancer) (reference, bool) {
 	kind, name, ok := strings.Cut(l.Annotations[v1alpha1.AnnotationImplementedBy], "/")
 	r := reference{schema.ParseGroupKind(kind), name}
-	// Users can edit the annotation, so restrict it to the same kinds as spec.validateInfrastructureRef.
+	// Users can edit the annotation, so restrict it to the same kinds as spec.infrastructureRef.
 	return r, ok && r.isValid()
 }
 

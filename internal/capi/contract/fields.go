@@ -95,7 +95,7 @@ func APIServerPort(cluster *unstructured.Unstructured) int32 {
 }
 
 // InfrastructureProvisioned reports whether a Cluster's infrastructure is ready. It is true for a
-// Cluster without spec.validateInfrastructureRef.
+// Cluster without spec.infrastructureRef.
 func InfrastructureProvisioned(cluster *unstructured.Unstructured) bool {
 	ref, _, err := unstructured.NestedMap(cluster.Object, "spec", "infrastructureRef")
 	return err == nil && len(ref) == 0 ||

@@ -107,7 +107,7 @@ type Provider struct {
 	Exists bool
 }
 
-// InfraCluster describes the object that the Cluster's spec.validateInfrastructureRef refers to.
+// InfraCluster describes the object that the Cluster's spec.infrastructureRef refers to.
 type InfraCluster struct {
 	// Group and Kind select an entry of InfraRules.
 	Group, Kind, Name string

@@ -193,7 +193,7 @@ const (
 	// spec.controlPlaneRef.
 	ReasonWaitingForCluster = "WaitingForCluster"
 	// ReasonWaitingForInfrastructure: the Cluster's infrastructure is not provisioned; wait, or check
-	// the object in its spec.validateInfrastructureRef.
+	// the object in its spec.infrastructureRef.
 	ReasonWaitingForInfrastructure = "WaitingForInfrastructure"
 	// ReasonWaitingForEndpoint: the Cluster has no endpoint yet; create a ClusterEndpoint, or wait
 	// for the infrastructure provider to create one.

@@ -156,7 +156,7 @@ const (
 	// ReasonReady: all requested resources exist.
 	ReasonReady = "Ready"
 	// ReasonWaitingForCluster: no Cluster owns the object; reference it in a Cluster's
-	// spec.validateInfrastructureRef.
+	// spec.infrastructureRef.
 	ReasonWaitingForCluster = "WaitingForCluster"
 	// ReasonCloudFailed: a call to the cloud failed and will be retried; see the message for the
 	// error.
