@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Usage: [PART="name ..."] [RUN=pattern] hack/test.sh unit|e2e|long
-# Runs one test tier and prints its slowest packages. See docs/testing.md.
+# Runs one test tier and prints its slowest packages. See CONTRIBUTING.md.
 set -uo pipefail
 cd "$(dirname "$0")/.."
 export CGO_ENABLED=0
