@@ -1,4 +1,4 @@
-# A Service whose traffic goes directly to Pod IPs. See docs/pod-targets.md for the prerequisites.
+# A Service whose traffic goes directly to Pod IPs. See docs/guides/pod-targets.md for the prerequisites.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
