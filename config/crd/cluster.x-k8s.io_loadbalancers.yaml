@@ -287,7 +287,7 @@ spec:
                   rule: duration(self) >= duration('0s') && duration(self) <= duration('720h')
               infrastructureRef:
                 description: |-
-                  validateInfrastructureRef refers to the provider object that implements this LoadBalancer. It is
+                  infrastructureRef refers to the provider object that implements this LoadBalancer. It is
                   mutually exclusive with className.
                 properties:
                   apiGroup:
@@ -1086,7 +1086,7 @@ spec:
                   rule: duration(self) >= duration('0s') && duration(self) <= duration('720h')
               infrastructureRef:
                 description: |-
-                  validateInfrastructureRef refers to the provider object that implements this LoadBalancer. It is
+                  infrastructureRef refers to the provider object that implements this LoadBalancer. It is
                   mutually exclusive with className.
                 properties:
                   apiGroup:

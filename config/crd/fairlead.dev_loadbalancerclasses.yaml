@@ -179,7 +179,7 @@ spec:
                 properties:
                   infrastructureRef:
                     description: |-
-                      validateInfrastructureRef identifies the external load balancer. It is immutable, because the target
+                      infrastructureRef identifies the external load balancer. It is immutable, because the target
                       states that its controller reported would not apply to another load balancer.
                     properties:
                       apiGroup:

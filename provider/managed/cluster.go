@@ -57,7 +57,7 @@ func PauseMessage(o client.Object, cluster *Cluster) string {
 }
 
 // InfrastructureProvisioned reports whether the Cluster's infrastructure is provisioned. It returns
-// true if the Cluster has no validateInfrastructureRef.
+// true if the Cluster has no infrastructureRef.
 func (c *Cluster) InfrastructureProvisioned() bool {
 	return contract.InfrastructureProvisioned(c.object)
 }

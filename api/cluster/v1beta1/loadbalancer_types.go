@@ -301,7 +301,7 @@ type LoadBalancerSpec struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	ClassName string `json:"className,omitempty"`
-	// validateInfrastructureRef refers to the provider object that implements this LoadBalancer. It is
+	// infrastructureRef refers to the provider object that implements this LoadBalancer. It is
 	// mutually exclusive with className.
 	// +optional
 	InfrastructureRef *ObjectReference `json:"infrastructureRef,omitempty"`

@@ -69,7 +69,7 @@ type ClassService struct {
 
 // ClassHooksOnly coordinates draining of targets with an externally managed load balancer.
 type ClassHooksOnly struct {
-	// validateInfrastructureRef identifies the external load balancer. It is immutable, because the target
+	// infrastructureRef identifies the external load balancer. It is immutable, because the target
 	// states that its controller reported would not apply to another load balancer.
 	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="infrastructureRef is immutable: create another LoadBalancerClass and recreate the LoadBalancers with it"
 	InfrastructureRef clusterv1.ObjectReference `json:"infrastructureRef"`
