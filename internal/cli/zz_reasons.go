@@ -62,7 +62,7 @@ func reasonText(reason string) string {
 	case "HubRestored":
 		return "The hub was restored from a backup, so the proxy serves its last known configuration; no action is needed unless the message lists missing objects."
 	case "HubUnreachable":
-		return "The agent cannot reach the hub and keeps retrying; contact the platform team if this persists."
+		return "The agent cannot reach the hub and keeps retrying; contact the hub administrator if this persists."
 	case "InUse":
 		return "Deletion is blocked because the object is in use; see the message for the objects that use it."
 	case "Invalid":
@@ -108,9 +108,9 @@ func reasonText(reason string) string {
 	case "Pending":
 		return "An operation is in progress; see the message for details."
 	case "PoolExhausted":
-		return "The address pool has no free address; delete a LoadBalancer, or ask the hub operator to extend the pool. Allocation resumes automatically."
+		return "The address pool has no free address; delete a LoadBalancer, or ask the hub administrator to extend the pool. Allocation resumes automatically."
 	case "PoolNotAllowed":
-		return "The namespace is not allowed to use the address pool; ask the hub operator to update the pool's spec.allowedConsumers."
+		return "The namespace is not allowed to use the address pool; ask the hub administrator to update the pool's spec.allowedConsumers."
 	case "PoolNotFound":
 		return "The address pool does not exist; ask the hub administrator to create it or fix the class."
 	case "PortInUse":
@@ -138,7 +138,7 @@ func reasonText(reason string) string {
 	case "ReconciliationPaused":
 		return "Targets are not updated because the Cluster is paused or being moved, proxies are recovering from a hub restore, or all Machines or Nodes are missing; wait, or see the message. On the Mirrored condition, a conflicting manager runs in the management cluster; remove it."
 	case "RejectedByHub":
-		return "The hub's API server rejected a write from the agent; give the message to the platform team."
+		return "The hub's API server rejected a write from the agent; give the message to the hub administrator."
 	case "ReleaseBlocked":
 		return "A proxy has not confirmed that it stopped serving the address; see the message for the proxy and the fix."
 	case "Restoring":

@@ -83,10 +83,10 @@ const (
 	// ReasonNoAddress: the target has no usable address; wait for one to be assigned, or add one.
 	ReasonNoAddress = "NoAddress"
 	// ReasonTargetNotAllowed: the target's address is outside the Tenant's spec.targetCIDRs; ask the
-	// hub operator to add its range.
+	// hub administrator to add its range.
 	ReasonTargetNotAllowed = "TargetNotAllowed"
 	// ReasonQuotaExceeded: the Tenant's target quota is exceeded; remove other targets, or ask the
-	// hub operator to raise spec.quota.targets.
+	// hub administrator to raise spec.quota.targets.
 	ReasonQuotaExceeded = "QuotaExceeded"
 	// ReasonDuplicateAddress: another target already uses the same address; remove one of them.
 	ReasonDuplicateAddress = "DuplicateAddress"

@@ -81,7 +81,7 @@ func testCLI(t *testing.T, h *hub) {
 	if hub, err = cli.NewHub(unprivileged, scheme); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := hub.ReadAll(t.Context()); err == nil || !strings.Contains(err.Error(), "you may not list LoadBalancers") {
+	if _, err := hub.ReadAll(t.Context()); err == nil || !strings.Contains(err.Error(), "no permission to list LoadBalancers") {
 		t.Errorf("user without permissions: got %v, want a permission error", err)
 	}
 }

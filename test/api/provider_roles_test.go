@@ -36,7 +36,7 @@ func testProviderRoles(t *testing.T, h *hub) {
 	const providerRole = "fairlead-provider-operator"
 	users := map[string]client.Client{}
 	for name, binding := range map[string]client.Object{
-		"hub's operator":     &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: "test-provider-operators"}, RoleRef: role(providerRole)},
+		"hub administrator":  &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: "test-provider-operators"}, RoleRef: role(providerRole)},
 		"namespace operator": &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: mine, Name: "operators"}, RoleRef: role(providerRole)},
 		"tenant":             &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: mine, Name: "tenant"}, RoleRef: role("fairlead-tenant-admin")},
 		"Fairlead operator":  &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: "test-plain-operators"}, RoleRef: role("fairlead-operator")},
@@ -83,12 +83,12 @@ func testProviderRoles(t *testing.T, h *hub) {
 		{controlPlane, "FKSControlPlane", versioned}, {controlPlane, "FKSControlPlaneTemplate", template},
 	} {
 		poll.Eventually(t, time.Minute, kind.name+" permissions to be aggregated", func(ctx context.Context) error {
-			return users["hub's operator"].List(ctx, listOf(in(mine, kind.version, kind.name, nil)), client.InNamespace(theirs))
+			return users["hub administrator"].List(ctx, listOf(in(mine, kind.version, kind.name, nil)), client.InNamespace(theirs))
 		})
 		for identity, c := range users {
 			for namespace, allowed := range map[string]bool{
-				mine:   identity == "hub's operator" || identity == "namespace operator",
-				theirs: identity == "hub's operator",
+				mine:   identity == "hub administrator" || identity == "namespace operator",
+				theirs: identity == "hub administrator",
 			} {
 				o := in(namespace, kind.version, kind.name, kind.spec)
 				for _, do := range []struct {

@@ -69,7 +69,7 @@ const (
 	// operator to update the pool's spec.allowedConsumers.
 	ReasonPoolNotAllowed = "PoolNotAllowed"
 	// ReasonPoolExhausted: the address pool has no free address; delete a LoadBalancer, or ask the
-	// hub operator to extend the pool. Allocation resumes automatically.
+	// hub administrator to extend the pool. Allocation resumes automatically.
 	ReasonPoolExhausted = "PoolExhausted"
 	// ReasonFamilyNotInPool: no usable address pool has a range or proxy host in the requested IP
 	// family; remove the family, or ask the hub administrator to add a range or host.

@@ -1,6 +1,6 @@
 # Roles for users. None is bound by default.
 #
-# The first role is for hub operators. Bind it with a ClusterRoleBinding. Objects written by the manager
+# The first role is for hub administrators. Bind it with a ClusterRoleBinding. Objects written by the manager
 # and proxies are read-only, except to release an Address or to fence or delete a Proxy.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

@@ -16,10 +16,10 @@ import (
 // Reasons of conditions and events in the tenant cluster.
 const (
 	// ReasonRejectedByHub: the hub's API server rejected a write from the agent; give the message to the
-	// platform team.
+	// hub administrator.
 	ReasonRejectedByHub = "RejectedByHub"
-	// ReasonHubUnreachable: the agent cannot reach the hub and keeps retrying; contact the platform
-	// team if this persists.
+	// ReasonHubUnreachable: the agent cannot reach the hub and keeps retrying; contact the hub
+	// administrator if this persists.
 	ReasonHubUnreachable = "HubUnreachable"
 	// ReasonNodesMissing: most Nodes disappeared without an observed deletion; check whether the
 	// cluster was restored from a backup. They remain targets for 24 hours.

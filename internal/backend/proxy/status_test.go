@@ -84,7 +84,7 @@ func published(status metav1.ConditionStatus, reason string) func(*evaluation) {
 
 func TestDescribe(t *testing.T) {
 	onWait := func(f *evaluation) {
-		f.programmed = ack.Programmed{Waiting: []ack.Waiting{{Proxy: "edge-2", Reason: "has not applied it yet"}}}
+		f.programmed = ack.Programmed{Waiting: []ack.Waiting{{Proxy: "edge-2", Reason: "has not applied the change yet"}}}
 	}
 	for name, c := range map[string]struct {
 		evaluation evaluation
@@ -164,7 +164,7 @@ func TestWaitingMessageIsRateLimited(t *testing.T) {
 		return healthy(func(f *evaluation) {
 			f.programmed = ack.Programmed{}
 			for _, n := range names {
-				f.programmed.Waiting = append(f.programmed.Waiting, ack.Waiting{Proxy: n, Reason: "has not applied it yet"})
+				f.programmed.Waiting = append(f.programmed.Waiting, ack.Waiting{Proxy: n, Reason: "has not applied the change yet"})
 			}
 		})
 	}

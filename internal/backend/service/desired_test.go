@@ -196,7 +196,7 @@ func TestEndpoints(t *testing.T) {
 
 func TestNoActiveTargetsIncludesCause(t *testing.T) {
 	_, problem := endpointsOf(newDesired(group("nodes-0", target("127.0.0.1"))))
-	if problem == nil || problem.Reason != clusterv1.ReasonNoActiveTargets || !strings.Contains(problem.Message, "TargetGroup nodes-0: 127.0.0.1 of target") {
+	if problem == nil || problem.Reason != clusterv1.ReasonNoActiveTargets || !strings.Contains(problem.Message, "TargetGroup nodes-0: address 127.0.0.1 of target") {
 		t.Errorf("got problem %+v, want NoActiveTargets with the rejected address", problem)
 	}
 }

@@ -125,9 +125,9 @@ func TestObserve(t *testing.T) {
 		{"different UIDs", hub(func(g *v1alpha1.TargetGroup) { g.Spec.Targets[0].UID, g.Spec.Targets[1].UID = "8", "9" }), "", "no report", "waits"},
 		{"open connections", hub(reports("2", "draining", "Waiting for proxies: edge has open connections.")), "", "healthy", "waits"},
 		{"draining target has no status", hub(func(g *v1alpha1.TargetGroup) { g.Status.Targets = nil }), "", "healthy", "waits"},
-		{"health check failed", hub(reports("1", "unhealthy", "Found so by 1 of 1 proxies: edge: TCP.")), "", "unhealthy", "waits"},
+		{"health check failed", hub(reports("1", "unhealthy", "Unhealthy on 1 of 1 proxies: edge: TCP.")), "", "unhealthy", "waits"},
 		{"health check pending", hub(reports("1", "adding", "")), "", "pending", "waits"},
-		{"another hub", hub(nil), "the hub is another one", "healthy", "waits"},
+		{"another hub", hub(nil), "the hub was replaced", "healthy", "waits"},
 		{"copy of an older generation", hub(func(g *v1alpha1.TargetGroup) { g.Annotations[AnnotationOriginGeneration] = "3" }), "", "no report", "waits"},
 		{"copy of another TargetGroup", hub(func(g *v1alpha1.TargetGroup) { g.Annotations[v1alpha1.AnnotationOriginUID] = "x" }), "", "no report", "waits"},
 	} {
@@ -144,7 +144,7 @@ func TestObserve(t *testing.T) {
 				result = "waits"
 			case s.Healthy == 1 && s.Live == 1:
 				result = "healthy"
-			case s.Unhealthy == 1 && s.Live == 1 && strings.HasPrefix(s.UnhealthyReason, "found so"):
+			case s.Unhealthy == 1 && s.Live == 1 && strings.HasPrefix(s.UnhealthyReason, "unhealthy on"):
 				result = "unhealthy"
 			case s.Live == 1:
 				result = "pending"

@@ -82,7 +82,7 @@ func TestCircuitBreakerLimitsHubRequests(t *testing.T) {
 	hangs.Store(false)
 	now = now.Add(breakerCooldown)
 	round("", clusters)
-	round("hasn't got it", clusters)
+	round("has not been synced", clusters)
 }
 
 func TestCircuitBreakerIgnoresCanceledRequest(t *testing.T) {

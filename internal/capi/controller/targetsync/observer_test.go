@@ -65,7 +65,7 @@ func TestDrainWaitsForFormerProxies(t *testing.T) {
 				state   v1alpha1.ReportedState
 				waits   string
 			}{
-				{"is behind", 6, v1alpha1.ReportedGone, "has not applied it yet"},
+				{"is behind", 6, v1alpha1.ReportedGone, "has not applied the change yet"},
 				{"has connections", 7, v1alpha1.ReportedDraining, "has open connections"},
 				{"has finished draining", 7, v1alpha1.ReportedGone, ""},
 			} {

@@ -52,13 +52,13 @@ func TestServiceBackendDrainUsesEndpointSlices(t *testing.T) {
 		says  string
 		again time.Duration
 	}{
-		{what: "still ready", slice: []discoveryv1.EndpointSlice{slice("api", "10.0.0.1", &yes)}, says: "EndpointSlice s has it ready"},
-		{what: "ready in an unmanaged slice", after: time.Hour, slice: []discoveryv1.EndpointSlice{slice("", "10.0.0.1", &yes)}, says: "EndpointSlice s has it ready"},
-		{what: "readiness unset", slice: []discoveryv1.EndpointSlice{slice("api", "10.0.0.1", nil)}, says: "EndpointSlice s has it ready"},
-		{what: "second address ready", slice: []discoveryv1.EndpointSlice{slice("api", "fd00:0::1", &yes)}, says: "EndpointSlice s has it ready"},
-		{what: "not ready", slice: []discoveryv1.EndpointSlice{slice("api", "10.0.0.1", &no), slice("api", "10.0.0.2", &yes)}, says: "have until 2026-01-01T01:01:00Z to end", again: time.Minute},
+		{what: "still ready", slice: []discoveryv1.EndpointSlice{slice("api", "10.0.0.1", &yes)}, says: "still ready in EndpointSlice s"},
+		{what: "ready in an unmanaged slice", after: time.Hour, slice: []discoveryv1.EndpointSlice{slice("", "10.0.0.1", &yes)}, says: "still ready in EndpointSlice s"},
+		{what: "readiness unset", slice: []discoveryv1.EndpointSlice{slice("api", "10.0.0.1", nil)}, says: "still ready in EndpointSlice s"},
+		{what: "second address ready", slice: []discoveryv1.EndpointSlice{slice("api", "fd00:0::1", &yes)}, says: "still ready in EndpointSlice s"},
+		{what: "not ready", slice: []discoveryv1.EndpointSlice{slice("api", "10.0.0.1", &no), slice("api", "10.0.0.2", &yes)}, says: "have until 2026-01-01T01:01:00Z to finish", again: time.Minute},
 		{what: "just before the timeout", after: 59 * time.Second, says: "have until 2026-01-01T01:01:00Z", again: time.Second},
-		{what: "ready again", slice: []discoveryv1.EndpointSlice{slice("", "10.0.0.1", &yes)}, says: "has it ready"},
+		{what: "ready again", slice: []discoveryv1.EndpointSlice{slice("", "10.0.0.1", &yes)}, says: "still ready in"},
 		{what: "not ready again", after: time.Second, says: "have until 2026-01-01T01:02:00Z", again: time.Minute},
 		{what: "timeout expired", after: time.Minute, gone: true},
 		{what: "serving again", state: v1alpha1.TargetServing, slice: []discoveryv1.EndpointSlice{slice("api", "10.0.0.1", &yes)}},
