@@ -93,7 +93,7 @@ func testFrozenPool(h *hub) {
 	two.catchUp()
 	h.waitFor(fresh, "AddressAllocated=False/HubChanged")
 	h.update(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: one.name}}, func(o client.Object) {
-		o.(*v1alpha1.Proxy).Spec.Fenced = &v1alpha1.Fence{By: "operator", Reason: "its host is gone"}
+		o.(*v1alpha1.Proxy).Spec.Fenced = &v1alpha1.Fence{By: "operator", Reason: "host failed"}
 	})
 	h.waitFor(fresh, "AddressAllocated=True")
 	h.WaitDeleted(h.t, web)

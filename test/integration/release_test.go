@@ -57,7 +57,7 @@ func testUnreachableProxy(h *hub) {
 	kubetest.Wait(h.t, h.API, address, "Releasing", checkReleasing)
 
 	h.update(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: two.name}}, func(o client.Object) {
-		o.(*v1alpha1.Proxy).Spec.Fenced = &v1alpha1.Fence{By: "operator", Reason: "its host is gone"}
+		o.(*v1alpha1.Proxy).Spec.Fenced = &v1alpha1.Fence{By: "operator", Reason: "host failed"}
 	})
 	h.waitFor(waiter, "AddressAllocated=True")
 	if addressOf(waiter) != address.Name {

@@ -13,7 +13,7 @@ import (
 )
 
 // tenantName names the only Tenant and its namespace. The other namespace belongs to the hub
-// operator.
+// administrator.
 const tenantName = "blue"
 
 // stepEpoch records the hub's epoch in the agent's Lease once uncached reads show that all objects

@@ -46,7 +46,7 @@ status:
   ports: [{port: 80, protocol: TCP}]
   conditions:
   - {type: Accepted, status: "True", reason: Accepted, message: "", observedGeneration: 1, lastTransitionTime: "2026-01-02T03:00:00Z"}
-  - {type: AddressAllocated, status: "True", reason: AddressAllocated, message: "192.0.2.1 of pool public", observedGeneration: 1, lastTransitionTime: "2026-01-02T03:00:00Z"}
+  - {type: AddressAllocated, status: "True", reason: AddressAllocated, message: "192.0.2.1 from pool public", observedGeneration: 1, lastTransitionTime: "2026-01-02T03:00:00Z"}
   - {type: Programmed, status: "True", reason: Programmed, message: "", observedGeneration: 1, lastTransitionTime: "2026-01-02T03:00:00Z"}
   - {type: Ready, status: "True", reason: Ready, message: "", observedGeneration: 1, lastTransitionTime: "2026-01-02T03:00:00Z"}
   - {type: Degraded, status: "False", reason: AsExpected, message: "", observedGeneration: 1, lastTransitionTime: "2026-01-02T03:00:00Z"}
