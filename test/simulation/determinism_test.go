@@ -1,0 +1,36 @@
+package simulation_test
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"fairlead.dev/fairlead/test/simulation"
+)
+
+// steps is the length of a schedule.
+const steps = 1200
+
+// run simulates one schedule on its own fake clock.
+func run(t *testing.T, o simulation.Options) (r simulation.Result) {
+	t.Helper()
+	o.Steps = steps
+	synctest.Test(t, func(*testing.T) { r = simulation.Run(o) })
+	return r
+}
+
+func TestSeedIsDeterministic(t *testing.T) {
+	var traces [2]string
+	for i := range traces {
+		run(t, simulation.Options{Seed: 12, Machines: true, Log: func(format string, args ...any) {
+			for _, a := range args {
+				if s, ok := a.(string); ok {
+					traces[i] += s
+				}
+			}
+			traces[i] += format
+		}})
+	}
+	if traces[0] != traces[1] || traces[0] == "" {
+		t.Error("two runs with the same seed produced different or empty traces")
+	}
+}
