@@ -36,7 +36,9 @@ const (
 type diagnoser struct {
 	o     Options
 	round int
-	pools map[dataplane.PoolRef]*poolDiagnosis
+	// config is the Config that pools reflects.
+	config *lb.Config
+	pools  map[dataplane.PoolRef]*poolDiagnosis
 	// observed are the last round's path faults. faults are those that the round before it had too.
 	observed, faults map[dataplane.PoolRef]dataplane.PathFault
 }
@@ -47,7 +49,7 @@ type poolDiagnosis struct {
 	group *lb.Group
 	// frontend is one of the pool's frontends, a TCP one if there is any.
 	frontend *lb.Frontend
-	// seen is the last round in which the pool existed; due is the round of its next test connection.
+	// seen is the last round in which track found the pool; due is that of its next test connection.
 	seen, due int
 	// suspect is the target whose last test connection failed. It is retried until it recovers or leaves.
 	suspect netip.Addr
@@ -99,6 +101,9 @@ func (d *diagnoser) run(config *lb.Config, now time.Time) map[lb.ObjectRef]lb.Pr
 	d.track(config)
 	d.checkTargets(config.Health, now)
 	d.checkPaths()
+	if !d.anyFailure() {
+		return nil
+	}
 	out := map[lb.ObjectRef]lb.Problem{}
 	for id, t := range config.Tenants {
 		for _, f := range slices.Backward(t.Frontends) {
@@ -121,9 +126,22 @@ func (d *diagnoser) run(config *lb.Config, now time.Time) map[lb.ObjectRef]lb.Pr
 	return out
 }
 
+func (d *diagnoser) anyFailure() bool {
+	for _, p := range d.pools {
+		if p.reason != "" {
+			return true
+		}
+	}
+	return len(d.faults) > 0
+}
+
 // track starts a round by updating d.pools to match the Config.
 func (d *diagnoser) track(config *lb.Config) {
 	d.round++
+	if config == d.config {
+		return
+	}
+	d.config = config
 	for id, t := range config.Tenants {
 		for _, f := range t.Frontends {
 			pool := t.Pools[f.Pool]
