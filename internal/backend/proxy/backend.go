@@ -159,23 +159,29 @@ func (b *Backend) evaluate(f *evaluation) {
 		return
 	}
 	b.joining.forget(ref)
-	var groups ack.Version
-	for i := range f.Groups {
-		groups = max(groups, b.Versions.Of(&f.Groups[i]))
-	}
-	need := ack.Vector{ack.LoadBalancers: b.Versions.Of(l), ack.Addresses: f.allocation.Version, ack.TargetGroups: groups}
-	if f.Class != nil {
-		need[ack.Classes] = b.Versions.Of(f.Class)
-	}
-	if f.Tenant != nil {
-		need[ack.Tenants] = b.Versions.Of(f.Tenant)
-	}
+	need := b.requiredVersions(f)
 	q := b.pending.expect(ref, expectation{l.UID, l.Generation, strings.Join(f.allocation.Addresses(), ","), f.pool, need, b.Now()})
 	proxies := b.Tracker.Pool(f.pool)
 	f.programmed = ack.EvaluateProgrammed(ref.Namespace, ref.Name, q.need, proxies)
 	f.hosts, _ = hostAddresses(l, f.allocation.Entries, q.need, proxies)
 	b.pending.setResult(ref, f.programmed)
 	f.splitUnpublishedProblems(q.need, proxies)
+}
+
+// requiredVersions returns the versions that a proxy must apply before the LoadBalancer is Programmed.
+func (b *Backend) requiredVersions(f *evaluation) ack.Vector {
+	var groups ack.Version
+	for i := range f.Groups {
+		groups = max(groups, b.Versions.Of(&f.Groups[i]))
+	}
+	need := ack.Vector{ack.LoadBalancers: b.Versions.Of(f.LoadBalancer), ack.Addresses: f.allocation.Version, ack.TargetGroups: groups}
+	if f.Class != nil {
+		need[ack.Classes] = b.Versions.Of(f.Class)
+	}
+	if f.Tenant != nil {
+		need[ack.Tenants] = b.Versions.Of(f.Tenant)
+	}
+	return need
 }
 
 // Release releases the addresses.
