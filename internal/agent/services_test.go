@@ -208,7 +208,7 @@ func TestValidationErrorIsReported(t *testing.T) {
 	w := newTestEnv(t)
 	count := w.countWrites()
 	w.create("web", annotate(v1alpha1.AnnotationAddresses, "192.0.2.1,192.0.2.2,192.0.2.3,192.0.2.4,192.0.2.5,192.0.2.6,192.0.2.7,192.0.2.8,192.0.2.9"))
-	if note := w.waitForReason("web", clusterv1.ReasonInvalid); !strings.Contains(note, "spec.addresses") {
+	if note := w.waitForReason("web", clusterv1.ReasonInvalid); !strings.Contains(note, v1alpha1.AnnotationAddresses) {
 		t.Errorf("unexpected event note %q", note)
 	}
 	tries := 0

@@ -184,7 +184,7 @@ func (c *chooser) checkMaxPerTenant(pool *poolState, newEntries int) *diag.Probl
 // quotaProblem returns the QuotaExceeded problem for one field of a Tenant's spec.quota.
 func quotaProblem(resource string, have, limit, releasing, moved, additional int) *diag.Problem {
 	return diag.Problemf(clusterv1.ReasonQuotaExceeded, "The tenant has %d %s%s and needs %d more, but its quota is %d. Delete an unused load balancer, or ask the hub administrator to raise the tenant's spec.quota.%s%s.",
-		have+moved, strings.ToLower(resource), describeInactive(releasing, moved), additional, limit, resource, movedFix(moved))
+		have+moved, strings.Replace(resource, "loadBalancers", "load balancers", 1), describeInactive(releasing, moved), additional, limit, resource, movedFix(moved))
 }
 
 // describeInactive returns a note for quota messages about allocations that count against the quota

@@ -240,6 +240,7 @@ func (r *adapter) report(ctx context.Context, s *v1.Service, l *clusterv1.LoadBa
 			v = PendingOutcome(l)
 		}
 	}
+	v.Message = r.reword(ctx, s, l, v)
 	condition, conditionChanged := nextCondition(s, v)
 	if !conditionChanged && equality.Semantic.DeepEqual(ingress, shown) || r.burst.ShouldDefer(key) {
 		return requeueAfter, nil

@@ -137,16 +137,8 @@ func PendingOutcome(l *clusterv1.LoadBalancer) Outcome {
 	return v
 }
 
-// serviceFields replaces LoadBalancer field paths with the Service settings that they come from.
-var serviceFields = strings.NewReplacer(
-	"spec.className", "spec.loadBalancerClass or annotation "+v1alpha1.AnnotationClass,
-	"spec.sourceRanges", "spec.loadBalancerSourceRanges",
-	"spec.sessionAffinityTimeout", "spec.sessionAffinityConfig",
-	"spec.proxyProtocol", "annotation "+v1alpha1.AnnotationProxyProtocol,
-	"spec.drainTimeout", "annotation "+v1alpha1.AnnotationDrainTimeout,
-)
-
-// serviceMessage rewords a LoadBalancer condition for the Service's owner, who cannot see the hub.
+// serviceMessage returns the message for a LoadBalancer condition. adapter.reword later replaces
+// its references to hub objects.
 func serviceMessage(c *metav1.Condition) string {
 	switch {
 	case c.Reason == clusterv1.ReasonNoProxies:
@@ -154,9 +146,9 @@ func serviceMessage(c *metav1.Condition) string {
 	case c.Reason == clusterv1.ReasonNoClass:
 		return "There is no default load balancer class; set the annotation " + v1alpha1.AnnotationClass + ", or ask the hub administrator to configure a default"
 	case c.Type == clusterv1.ConditionAccepted:
-		return "The load balancer configuration was rejected: " + serviceFields.Replace(c.Message)
+		return "The load balancer configuration was rejected: " + c.Message
 	}
-	return serviceFields.Replace(c.Message)
+	return c.Message
 }
 
 func (p Problem) text() string {

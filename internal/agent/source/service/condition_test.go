@@ -60,8 +60,6 @@ func TestEvaluate(t *testing.T) {
 			service.Outcome{Status: no, Reason: "NoProxies", Message: "No load balancer proxy is running for this Service; contact the hub administrator"}},
 		{"no class", web(), nil, hubLoadBalancer(withCondition(clusterv1.ConditionAccepted, no, clusterv1.ReasonNoClass, "set spec.className")),
 			service.Outcome{Status: no, Reason: "NoClass", Message: "There is no default load balancer class; set the annotation fairlead.dev/class, or ask the hub administrator to configure a default"}},
-		{"hub field is translated", web(), nil, hubLoadBalancer(withCondition(clusterv1.ConditionAccepted, no, clusterv1.ReasonNotSupported, "spec.proxyProtocol: unsupported")),
-			service.Outcome{Status: no, Reason: "NotSupported", Message: "The load balancer configuration was rejected: annotation fairlead.dev/proxy-protocol: unsupported"}},
 		{"rejected", web(), nil, hubLoadBalancer(withCondition(clusterv1.ConditionAccepted, no, clusterv1.ReasonClassNotFound, "name another"), withCondition(clusterv1.ConditionAddressAllocated, no, clusterv1.ReasonPending, "")),
 			service.Outcome{Status: no, Reason: "ClassNotFound", Message: "The load balancer configuration was rejected: name another"}},
 		{"no address", web(), nil, hubLoadBalancer(withCondition(clusterv1.ConditionAccepted, yes, "Accepted", ""), withCondition(clusterv1.ConditionAddressAllocated, no, clusterv1.ReasonPoolExhausted, "delete one")),
