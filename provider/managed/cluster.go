@@ -2,6 +2,7 @@ package managed
 
 import (
 	"context"
+	"fmt"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/capi/contract"
@@ -23,15 +24,23 @@ const (
 // ClusterKind is the group and kind of a Cluster API Cluster.
 var ClusterKind = schema.GroupKind{Group: clusterv1.GroupVersion.Group, Kind: "Cluster"}
 
-// Cluster is a read-only view of a v1beta1 or v1beta2 Cluster API Cluster.
+// Cluster is a read-only view of a Cluster API Cluster in the API server's preferred version.
 type Cluster struct{ object *unstructured.Unstructured }
 
 // OwnerCluster returns the Cluster that owns o. It returns nil if Cluster API has not set the owner
 // reference yet, or if no Cluster with the owner's UID exists. Pass an uncached reader, so that
 // stale data cannot trigger changes in the cloud.
 func OwnerCluster(ctx context.Context, reader client.Reader, mapper meta.RESTMapper, o client.Object) (*Cluster, error) {
-	u, err := contract.GetOwnerCluster(ctx, reader, mapper, o)
-	if u == nil {
+	ref := contract.OwnerClusterRef(o)
+	if ref == nil {
+		return nil, nil
+	}
+	// An undiscovered kind is an error: treating the Cluster as deleted would ignore its pause.
+	if _, err := mapper.RESTMapping(ClusterKind); err != nil {
+		return nil, fmt.Errorf("discovering the Cluster API: %w", err)
+	}
+	u, err := contract.Read(ctx, reader, mapper, ClusterKind, o.GetNamespace(), ref.Name)
+	if u == nil || u.GetUID() != ref.UID {
 		return nil, err
 	}
 	return &Cluster{u}, nil

@@ -57,6 +57,14 @@ func TestOwnerCluster(t *testing.T) {
 	}
 }
 
+func TestOwnerClusterFailsWithoutClusterKind(t *testing.T) {
+	o := newObject("o")
+	o.OwnerReferences = []metav1.OwnerReference{{APIVersion: "cluster.x-k8s.io/v1beta2", Kind: "Cluster", Name: "c"}}
+	if _, err := OwnerCluster(t.Context(), nil, meta.NewDefaultRESTMapper(nil), o); !meta.IsNoMatchError(err) {
+		t.Errorf("got error %v, want a no-match error", err)
+	}
+}
+
 func TestInfrastructureProvisioned(t *testing.T) {
 	ref := map[string]any{"infrastructureRef": map[string]any{"kind": "FKSCluster", "name": "c"}}
 	for name, tc := range map[string]struct {
