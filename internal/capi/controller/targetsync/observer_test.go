@@ -17,6 +17,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 )
 
 // After a class switches to another backend, its former proxies may still send traffic. A target is
@@ -89,5 +90,22 @@ func TestDrainWaitsForFormerProxies(t *testing.T) {
 				t.Errorf("%+v", s)
 			}
 		})
+	}
+}
+
+func TestPruneTargetsDropsOnlyRemovedTargets(t *testing.T) {
+	r := New(Options{Versions: kube.NewVersions()})
+	api, other := types.NamespacedName{Name: "api"}, types.NamespacedName{Name: "other"}
+	kept, removed := v1alpha1.Target{UID: "kept"}, v1alpha1.Target{UID: "removed"}
+	g := &v1alpha1.TargetGroup{
+		ObjectMeta: metav1.ObjectMeta{UID: "g", ResourceVersion: "7"},
+		Spec:       v1alpha1.TargetGroupSpec{Targets: []v1alpha1.Target{kept}},
+	}
+	r.targetEntry(api, g, &kept)
+	r.targetEntry(api, g, &removed)
+	r.targetEntry(other, g, &removed)
+	r.pruneTargets(api, map[int]*v1alpha1.TargetGroup{0: g})
+	if len(r.targets) != 2 || r.targets[targetKey{api, "g", "removed"}] != nil {
+		t.Errorf("records = %v, want all but the removed target of api", r.targets)
 	}
 }

@@ -208,6 +208,7 @@ func (r *Reconciler) observeGroups(ctx context.Context, from client.Reader, l *c
 	if err != nil {
 		return nil, nil, err
 	}
+	r.pruneTargets(lbKey, all)
 	last := -1
 	for number := range all {
 		last = max(last, number)
@@ -251,6 +252,23 @@ func (r *Reconciler) targetEntry(lbKey types.NamespacedName, g *v1alpha1.TargetG
 	p.content, p.lastGeneration = content, g.Generation
 	r.targets[k] = p
 	return &p.TargetEntry
+}
+
+// pruneTargets drops the records of a LoadBalancer's targets that are no longer in its groups.
+func (r *Reconciler) pruneTargets(lbKey types.NamespacedName, groups map[int]*v1alpha1.TargetGroup) {
+	current := map[targetKey]bool{}
+	for _, g := range groups {
+		for i := range g.Spec.Targets {
+			current[targetKey{lbKey, string(g.UID), g.Spec.Targets[i].UID}] = true
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for k := range r.targets {
+		if k.lb == lbKey && !current[k] {
+			delete(r.targets, k)
+		}
+	}
 }
 
 // updateWaitTimes starts and stops the timers of targets that are being removed. It returns a
