@@ -71,6 +71,18 @@ func TestAgentCleanup(t *testing.T) {
 	}
 }
 
+func TestAgentCleanupRemovesFinalizersWithoutMachineCRD(t *testing.T) {
+	l := mirroredLoadBalancer("api", nil)
+	h := drainHub(t, nil, l)
+	if got, err := h.Cleanup(t.Context(), CleanupOptions{Agent: true}, func(CleanupLine) {}); err != nil || got.State != CleanupDone {
+		t.Fatalf("got %+v, error %v", got, err)
+	}
+	after := &clusterv1.LoadBalancer{}
+	if err := h.client.Get(t.Context(), client.ObjectKeyFromObject(l), after); err != nil || hasAgentMetadata(after) {
+		t.Errorf("finalizers %v, annotations %v, error %v", after.Finalizers, after.Annotations, err)
+	}
+}
+
 func TestCheckManagementCluster(t *testing.T) {
 	for name, c := range map[string]struct {
 		management ManagementFacts

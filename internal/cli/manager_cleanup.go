@@ -74,7 +74,7 @@ func (h *Hub) Cleanup(ctx context.Context, o CleanupOptions, onProgress func(Cle
 	if err != nil {
 		return out, err
 	}
-	if kind.Empty() && len(found) == 0 && warning == "" {
+	if !o.Agent && kind.Empty() && len(found) == 0 && warning == "" {
 		out.State, out.Message, out.Fix = CleanupDone, "nothing to clean up: the Machine CRD is not installed and no Node has Fairlead metadata", ""
 		return out, nil
 	}
