@@ -19,7 +19,6 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 	"sigs.k8s.io/controller-runtime/pkg/controller"
 )
 
@@ -148,6 +147,5 @@ func UsesGroup(l *clusterv1.LoadBalancer, g metav1.Object) bool {
 	if slices.ContainsFunc(l.Status.Targets, func(t clusterv1.TargetStatus) bool { return t.Name == g.GetName() }) {
 		return true
 	}
-	s, err := translate.Selector(l)
-	return err == nil && s.Matches(labels.Set(g.GetLabels()))
+	return translate.Selects(l, g)
 }

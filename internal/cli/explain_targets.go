@@ -210,16 +210,17 @@ func failsOpen(s *lb.Snapshot) bool {
 }
 
 type evaluatedTarget struct {
-	id      targetID
-	name    string
-	address string
-	state   State
-	text    string
-	since   *metav1.Time
+	id       targetID
+	name     string
+	address  string
+	state    State
+	text     string
+	since    *metav1.Time
+	draining bool
 }
 
 func anyDraining(ms []evaluatedTarget) bool {
-	return slices.ContainsFunc(ms, func(m evaluatedTarget) bool { return strings.HasPrefix(m.text, "draining") })
+	return slices.ContainsFunc(ms, func(m evaluatedTarget) bool { return m.draining })
 }
 
 // evaluateTargets returns the state of each target in s, based on the live proxies' results for the
@@ -232,7 +233,7 @@ func evaluateTargets(o *Objects, l *clusterv1.LoadBalancer, s *lb.Snapshot) []ev
 	for _, m := range snapshotTargets(s) {
 		j := evaluatedTarget{id: targetID{l.Namespace, m.GroupUID, m.UID}, name: m.Name, address: m.Address.String(), state: OK, text: "active", since: inactiveSince(o, l.Namespace, &m)}
 		if m.Draining {
-			j.state, j.text = Waiting, "draining"
+			j.state, j.text, j.draining = Waiting, "draining", true
 		}
 		var details []string
 		for _, v := range proxies {

@@ -174,7 +174,7 @@ func (k *Backend) clusterOf(ctx context.Context, l *clusterv1.LoadBalancer) (c *
 	case c == nil:
 	case contract.IsPaused(c):
 		pauseReason = fmt.Sprintf("Cluster %s is paused", c.GetName())
-	case hasAnnotation(c, clusterv1.MoveAnnotation):
+	case contract.IsMoving(c):
 		pauseReason = fmt.Sprintf("Cluster %s is being moved to another hub", c.GetName())
 	}
 	return c, pauseReason, nil

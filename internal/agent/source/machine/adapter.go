@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/capi/contract"
 	"fairlead.dev/fairlead/internal/capi/management"
 	"fairlead.dev/fairlead/internal/diag"
 	"github.com/prometheus/client_golang/prometheus"
@@ -102,7 +103,7 @@ func (r *adapter) Watches() []syncer.Watch {
 		syncer.WatchKind(syncer.Tenant, func(_ context.Context, e syncer.WatchEvent[*v1alpha1.TargetGroup]) []syncer.Key {
 			if key := client.ObjectKeyFromObject(e.Object); e.Type == syncer.Created {
 				r.deletedGroups.Forget(key)
-			} else if e.Type == syncer.Deleted && !isMoving(e.Object) {
+			} else if e.Type == syncer.Deleted && !contract.IsMoving(e.Object) {
 				r.deletedGroups.Add(key)
 			}
 			if of, _, ok := management.ParseLocalGroup(e.Object); ok {
@@ -120,20 +121,13 @@ func (r *adapter) Watches() []syncer.Watch {
 	}
 }
 
-// isMoving reports whether an object is moving to another management cluster, whose agent takes
-// over the hub objects.
-func isMoving(o metav1.Object) bool {
-	_, ok := o.GetAnnotations()[clusterv1.MoveAnnotation]
-	return ok
-}
-
 func owns(key syncer.Key, o metav1.Object) bool {
 	origin, ok := management.Origin(o)
 	return ok && origin == key
 }
 
 func (*adapter) Observe(e syncer.WatchEvent[*clusterv1.LoadBalancer]) bool {
-	return e.Type == syncer.Deleted && !isMoving(e.Object)
+	return e.Type == syncer.Deleted && !contract.IsMoving(e.Object)
 }
 
 func (*adapter) Decide(l, _ *clusterv1.LoadBalancer) syncer.Action {
@@ -142,8 +136,8 @@ func (*adapter) Decide(l, _ *clusterv1.LoadBalancer) syncer.Action {
 		return syncer.Sync
 	case !controllerutil.ContainsFinalizer(l, clusterv1.MirrorFinalizer):
 		return syncer.Skip
-	case isMoving(l):
-		return syncer.Detach
+	case contract.IsMoving(l):
+		return syncer.Detach // The agent of the other management cluster takes over the hub objects.
 	}
 	return syncer.Release
 }
