@@ -10,6 +10,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/translate"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/client-go/util/retry"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -22,7 +23,7 @@ func (h *Hub) removeAgentFinalizers(ctx context.Context, out *Cleanup) error {
 	if err == nil && o.isForbidden("loadbalancers") {
 		err = errors.New("no permission to list LoadBalancers in all namespaces; use an administrator's kubeconfig for the management cluster")
 	}
-	if err != nil {
+	if err != nil && !meta.IsNoMatchError(err) { // Without the CRD, there are no LoadBalancers.
 		return err
 	}
 	freed := 0
