@@ -103,7 +103,7 @@ type changeKey struct {
 // newLoop returns a loop that starts from the checkpoint g, which may be nil.
 func (p *Proxy) newLoop(r *report.Reporter, g *checkpoint.Checkpoint, role role) *loop {
 	o := p.o
-	l := &loop{o: o, log: o.Logger, inbox: p.inbox, self: p.self, reporter: r, ready: &p.ready, builder: o.NewBuilder(), index: report.NewIndex(o.Pool, o.Addresses), changes: map[changeKey]watch.Change{}, restartState: newRestartState()}
+	l := &loop{source: sourceNone, o: o, log: o.Logger, inbox: p.inbox, self: p.self, reporter: r, ready: &p.ready, builder: o.NewBuilder(), index: report.NewIndex(o.Pool, o.Addresses), changes: map[changeKey]watch.Change{}, restartState: newRestartState()}
 	l.role = role
 	var saved watch.Objects
 	if g != nil {

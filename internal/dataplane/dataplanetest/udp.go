@@ -60,12 +60,9 @@ func udpScenarios() []scenario {
 				w.waitUntil("m1 is unhealthy", func() bool { return p.healthStatus(s.pool.Check, m(1)) == lb.Unhealthy })
 				moved := 0
 				for c, before := range flows {
-					replier := before
+					replier, _ := w.waitForReply(c)
 					if before == "m1" { // m1 is unhealthy, so this flow must move.
-						replier, _ = w.waitForReply(c)
 						moved++
-					} else {
-						replier, _ = w.waitForReply(c)
 					}
 					if (before == "m1") == (replier == before) {
 						w.Errorf("flow on %s is now on %s, want exactly the flows on m1 to move", before, replier)
