@@ -22,7 +22,7 @@ type desiredTarget struct {
 	overQuota bool
 	// missing explains why the target has no usable address.
 	missing *diag.Problem
-	// setDrainTimeout limits how long open connections may continue during a drain. Zero means no limit.
+	// drainTimeout limits how long open connections may continue during a drain. Zero means no limit.
 	drainTimeout time.Duration
 }
 
@@ -40,7 +40,7 @@ type planInput struct {
 	stopped map[string]time.Time
 	now     time.Time
 	settle  time.Duration
-	// setDrainTimeout applies to registered targets that are not in any TargetGroup.
+	// drainTimeout applies to registered targets that are not in any TargetGroup.
 	drainTimeout time.Duration
 }
 

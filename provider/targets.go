@@ -24,7 +24,7 @@ type selection struct {
 	targets []desiredTarget
 	// groups identifies the selected TargetGroups and their generations.
 	groups []contract.ObservedTargetGroup
-	// setDrainTimeout is the default for targets that do not set their own.
+	// drainTimeout is the default for targets that do not set their own.
 	drainTimeout time.Duration
 }
 
@@ -105,7 +105,7 @@ func addressOf(t *v1alpha1.Target, families []clusterv1.IPFamily) string {
 	return ""
 }
 
-// setDrainTimeout returns the drain timeout from l or its class. Zero means no limit. A missing or
+// drainTimeout returns the drain timeout from l or its class. Zero means no limit. A missing or
 // forbidden class is ignored so that it does not block target updates.
 func (r *reconciler) drainTimeout(ctx context.Context, l *clusterv1.LoadBalancer) (time.Duration, error) {
 	if l.Spec.DrainTimeout != nil {

@@ -45,7 +45,7 @@ func readHeader(t *testing.T, b []byte) (client, front netip.AddrPort) {
 	return netip.AddrPortFrom(a, binary.BigEndian.Uint16(ports)), netip.AddrPortFrom(c, binary.BigEndian.Uint16(ports[2:]))
 }
 
-// Whoever the client is, and wherever it connected: a member reads just that.
+// Every header must parse back to the client and destination addresses.
 func FuzzProxyHeader(f *testing.F) {
 	for _, v := range []bool{false, true} {
 		f.Add(v, []byte{192, 0, 2, 1}, uint16(1234), []byte{192, 0, 2, 2}, uint16(80), "")

@@ -24,7 +24,7 @@
 // # Problems
 //
 // Invalid or unsupported input becomes an lb.Problem. If ignoring a field would be unsafe or break
-// traffic, as with setSourceRanges or proxyProtocol, the LoadBalancer or port is rejected. Otherwise,
+// traffic, as with sourceRanges or proxyProtocol, the LoadBalancer or port is rejected. Otherwise,
 // as with timeouts, the field is ignored and the LoadBalancer is degraded. An invalid target
 // affects only itself. Each Backend adds its own rules.
 //

@@ -30,7 +30,7 @@ const (
 	managerMetrics = "127.0.0.1:9400"
 )
 
-// setHooks changes the LoadBalancer's machineHooks and setDrainTimeout, and waits until every Machine
+// setHooks changes the LoadBalancer's machineHooks and drainTimeout, and waits until every Machine
 // has the hook. It returns a function that restores the defaults.
 func (c *cluster) setHooks(kind clusterv1.HookType, wait time.Duration, onMaxWait clusterv1.OnMaxWait, drain time.Duration) (restore func()) {
 	c.t.Helper()

@@ -44,7 +44,7 @@ type dataPlane struct {
 	// machines is a format string for the Machine subnet that takes the variant's number. If it is
 	// empty, a loopback subnet is used.
 	machines string
-	// setDrainTimeout overrides defaultDrainTimeout if it is not zero.
+	// drainTimeout overrides defaultDrainTimeout if it is not zero.
 	drainTimeout time.Duration
 }
 

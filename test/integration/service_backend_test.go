@@ -53,7 +53,7 @@ func testServiceNameConflict(h *hub) {
 	v6.Spec.IPFamilies = []clusterv1.IPFamily{clusterv1.IPv6}
 	h.Create(h.t, v6)
 	h.waitFor(v6, "AddressAllocated=False/ServiceRejected", "Ready=False/ServiceRejected")
-	// A ClusterIP Service cannot enforce setSourceRanges, so the LoadBalancer is rejected.
+	// A ClusterIP Service cannot enforce sourceRanges, so the LoadBalancer is rejected.
 	closed := h.newLoadBalancer("closed", 80)
 	closed.Spec.SourceRanges = []string{"198.51.100.0/24"}
 	h.Create(h.t, closed)

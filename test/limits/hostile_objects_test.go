@@ -28,8 +28,8 @@ import (
 // testHostileAddressRequests checks that requests for unavailable addresses are rejected without
 // revealing which tenant holds them.
 func testHostileAddressRequests(t *testing.T, s *hostileFixture) {
-	theirs := loadBalancer("quiet", "wished", s.alpha)
-	theirs.Spec.ClassName, theirs.Spec.Addresses = "wishes", []string{s.Address(200).String()}
+	theirs := loadBalancer("quiet", "requestable", s.alpha)
+	theirs.Spec.ClassName, theirs.Spec.Addresses = "requests", []string{s.Address(200).String()}
 	s.Create(s.t, theirs)
 	s.waitForServing(theirs)
 	allocated, accepted := clusterv1.ConditionAddressAllocated, clusterv1.ConditionAccepted
@@ -41,19 +41,19 @@ func testHostileAddressRequests(t *testing.T, s *hostileFixture) {
 		condition, reason string
 		says              []string
 	}{
-		{name: "another-tenants", class: "wishes", addresses: []string{s.Address(200).String()}, condition: allocated, reason: clusterv1.ReasonAddressInUse, says: []string{s.Address(200).String()}},
+		{name: "another-tenants", class: "requests", addresses: []string{s.Address(200).String()}, condition: allocated, reason: clusterv1.ReasonAddressInUse, says: []string{s.Address(200).String()}},
 		{name: "not-requestable", class: class, addresses: []string{s.Address(150).String()}, condition: allocated, reason: clusterv1.ReasonAddressNotRequestable, says: []string{pool}},
 		{name: "web-address", class: class, addresses: []string{s.webAt.Addr().String()}, condition: allocated, reason: clusterv1.ReasonAddressNotRequestable},
-		{name: "no-pools", class: "wishes", addresses: []string{"8.8.8.8"}, condition: allocated, reason: clusterv1.ReasonAddressNotInPool, says: []string{"8.8.8.8"}},
-		{name: "the-hubs", class: "wishes", addresses: []string{s.Address(1).String()}, condition: allocated, reason: clusterv1.ReasonAddressNotInPool},
-		{name: "anything", class: "wishes", addresses: []string{"0.0.0.0"}, condition: allocated, reason: clusterv1.ReasonAddressNotInPool},
-		{name: "multicast", class: "wishes", addresses: []string{"224.0.0.1"}, condition: allocated, reason: clusterv1.ReasonAddressNotInPool},
-		{name: "other-family", class: "wishes", addresses: []string{"2001:db8::1"}, condition: allocated, reason: clusterv1.ReasonAddressNotInPool},
+		{name: "no-pools", class: "requests", addresses: []string{"8.8.8.8"}, condition: allocated, reason: clusterv1.ReasonAddressNotInPool, says: []string{"8.8.8.8"}},
+		{name: "the-hubs", class: "requests", addresses: []string{s.Address(1).String()}, condition: allocated, reason: clusterv1.ReasonAddressNotInPool},
+		{name: "anything", class: "requests", addresses: []string{"0.0.0.0"}, condition: allocated, reason: clusterv1.ReasonAddressNotInPool},
+		{name: "multicast", class: "requests", addresses: []string{"224.0.0.1"}, condition: allocated, reason: clusterv1.ReasonAddressNotInPool},
+		{name: "other-family", class: "requests", addresses: []string{"2001:db8::1"}, condition: allocated, reason: clusterv1.ReasonAddressNotInPool},
 		{name: "other-class", class: class, addresses: []string{s.Address(201).String()}, condition: allocated, reason: clusterv1.ReasonAddressNotInPool},
-		{name: "gold-pool", class: "wishes", pools: []string{"private"}, condition: allocated, reason: clusterv1.ReasonPoolNotAllowed, says: []string{"private"}},
-		{name: "gold-address", class: "wishes", pools: []string{"private"}, addresses: []string{s.Address(210).String()}, condition: allocated, reason: clusterv1.ReasonPoolNotAllowed},
-		{name: "no-pool", class: "wishes", pools: []string{"nowhere"}, condition: allocated, reason: clusterv1.ReasonPoolNotFound, says: []string{"nowhere"}},
-		{name: "no-ipv6", class: "wishes", families: []clusterv1.IPFamily{clusterv1.IPv6}, condition: allocated, reason: clusterv1.ReasonFamilyNotInPool},
+		{name: "gold-pool", class: "requests", pools: []string{"private"}, condition: allocated, reason: clusterv1.ReasonPoolNotAllowed, says: []string{"private"}},
+		{name: "gold-address", class: "requests", pools: []string{"private"}, addresses: []string{s.Address(210).String()}, condition: allocated, reason: clusterv1.ReasonPoolNotAllowed},
+		{name: "no-pool", class: "requests", pools: []string{"nowhere"}, condition: allocated, reason: clusterv1.ReasonPoolNotFound, says: []string{"nowhere"}},
+		{name: "no-ipv6", class: "requests", families: []clusterv1.IPFamily{clusterv1.IPv6}, condition: allocated, reason: clusterv1.ReasonFamilyNotInPool},
 		{name: "closed-class", class: "closed", condition: accepted, reason: clusterv1.ReasonClassNotAllowed, says: []string{`"closed"`, "ask the hub administrator"}},
 		{name: "unknown-class", class: "unknown", condition: accepted, reason: clusterv1.ReasonClassNotAllowed, says: []string{`"unknown"`}}, // Must not reveal whether the class exists.
 	}
@@ -73,7 +73,7 @@ func testHostileAddressRequests(t *testing.T, s *hostileFixture) {
 	// The API server rejects malformed and non-canonical addresses.
 	for _, a := range []string{"::ffff:" + s.Address(201).String(), s.Address(201).String() + "/32", "fe80::1%lo", "localhost", " " + s.Address(201).String(), "127.1"} {
 		l := loadBalancer("mallory", "odd", s.alpha)
-		l.Spec.ClassName, l.Spec.Addresses = "wishes", []string{a}
+		l.Spec.ClassName, l.Spec.Addresses = "requests", []string{a}
 		if err := s.mallory.Create(t.Context(), l); !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), "spec.addresses") || !strings.Contains(err.Error(), "such as 192.0.2.7") {
 			t.Errorf("requesting %q: got %v, want a validation error", a, err)
 		}
@@ -93,7 +93,7 @@ func testHostileRBAC(t *testing.T, s *hostileFixture) {
 		loadBalancer("quiet", "trojan", s.alpha), kubetest.NodeTargets("quiet", s.alpha.Addr()),
 		&v1alpha1.Address{ObjectMeta: in("", "192.0.2.1"), Spec: v1alpha1.AddressSpec{Address: "192.0.2.1", Pool: pool, Phase: v1alpha1.AddressAllocated}},
 		&v1alpha1.AddressPool{ObjectMeta: in("", "mine"), Spec: v1alpha1.AddressPoolSpec{Ranges: []string{"192.0.2.0/24"}}},
-		proxyClass("mine", "wished"), tenant("mine", nil),
+		proxyClass("mine", "requestable"), tenant("mine", nil),
 		&v1alpha1.Proxy{ObjectMeta: in("", "mine"), Spec: v1alpha1.ProxySpec{Pool: "edge"}},
 		&v1alpha1.ProxyReport{ObjectMeta: in("mallory", "edge-1"), InstanceID: "b"},
 		&coordinationv1.Lease{ObjectMeta: in(v1alpha1.SystemNamespace, "edge-1")},

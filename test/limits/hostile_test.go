@@ -42,15 +42,15 @@ type hostileFixture struct {
 func TestHostileTenant(t *testing.T) {
 	h := startHub(t, testkit.Options{Name: "hub", Audit: true})
 	mallory, quiet, wide := tenant("mallory", nil), tenant("quiet", nil), tenant("wide", nil)
-	mallory.Spec.TargetCIDRs, mallory.Spec.Classes = []string{"127.0.0.1/32", "127.0.0.2/32"}, []string{class, "wishes"}
+	mallory.Spec.TargetCIDRs, mallory.Spec.Classes = []string{"127.0.0.1/32", "127.0.0.2/32"}, []string{class, "requests"}
 	wide.Spec.TargetCIDRs = []string{"0.0.0.0/0", "::/0"}
 	h.createDefaults(mallory, quiet, wide)
 	s := &hostileFixture{hub: h, managerLog: filepath.Join(t.TempDir(), "manager.log")}
 	s.alpha, s.beta = startTargetPair(t)
-	s.requestable = &v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: "wished"}, Spec: v1alpha1.AddressPoolSpec{Requestable: true, Ranges: []string{h.Address(200).String() + "-" + h.Address(209).String()}}}
+	s.requestable = &v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: "requestable"}, Spec: v1alpha1.AddressPoolSpec{Requestable: true, Ranges: []string{h.Address(200).String() + "-" + h.Address(209).String()}}}
 	s.private = &v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: "private"}, Spec: v1alpha1.AddressPoolSpec{
 		Requestable: true, Ranges: []string{h.Address(210).String() + "-" + h.Address(219).String()}, AllowedConsumers: &v1alpha1.AllowedConsumers{Tenants: &metav1.LabelSelector{MatchLabels: map[string]string{"tier": "gold"}}}}}
-	h.Create(h.t, s.requestable, s.private, proxyClass("wishes", "wished"), proxyClass("closed", "wished"))
+	h.Create(h.t, s.requestable, s.private, proxyClass("requests", "requestable"), proxyClass("closed", "requestable"))
 	startSupervised(t, testkit.Command{Name: "manager", Path: fairleadBinary, Log: s.managerLog, Args: []string{"manager", "--kubeconfig=" + h.managerKubeconfig(), "--metrics-address="}})
 	startSupervised(t, h.proxyCommand("edge-1", h.ProxyKubeconfig(h.t, "edge-1"), t.TempDir()))
 	s.mallory = kubetest.Client(h.t, h.ConfigFor(h.t, "mallory", v1alpha1.AgentServiceAccount))

@@ -370,7 +370,7 @@ type LoadBalancerSpec struct {
 	// +kubebuilder:validation:XValidation:rule="self.size() < 2 || self[0] != self[1]",message="ipFamilies must not contain duplicates"
 	// +listType=atomic
 	IPFamilies []IPFamily `json:"ipFamilies,omitempty"`
-	// setSourceRanges restricts clients to these CIDRs. If it is empty, all clients are allowed.
+	// sourceRanges restricts clients to these CIDRs. If it is empty, all clients are allowed.
 	// +optional
 	// +kubebuilder:validation:MaxItems=256
 	// +kubebuilder:validation:items:MaxLength=49
@@ -396,8 +396,8 @@ type LoadBalancerSpec struct {
 	// +optional
 	// +kubebuilder:validation:Enum="";V1;V2
 	ProxyProtocol string `json:"proxyProtocol,omitempty"`
-	// setDrainTimeout is how long connections to a removed target stay open. 0s means no limit. Defaults
-	// to the class's setDrainTimeout.
+	// drainTimeout is how long connections to a removed target stay open. 0s means no limit. Defaults
+	// to the class's drainTimeout.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('720h')",message="drainTimeout must be a duration between 0s and 720h, such as 5m"
 	// +kubebuilder:validation:Type=string

@@ -78,7 +78,7 @@ type ClassHooksOnly struct {
 // ClassDefaults holds values for fields that a LoadBalancer omits. They are never copied into its
 // spec.
 type ClassDefaults struct {
-	// setDrainTimeout is how long connections to a removed target stay open. Defaults to 5m.
+	// drainTimeout is how long connections to a removed target stay open. Defaults to 5m.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('720h')",message="drainTimeout must be a duration between 0s and 720h, such as 5m"
 	// +kubebuilder:validation:Type=string

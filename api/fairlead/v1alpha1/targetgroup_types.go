@@ -17,7 +17,7 @@ const (
 	// TargetServing means that the target gets new connections while it is healthy.
 	TargetServing TargetState = "Serving"
 	// TargetDraining means that the target gets no new connections. Existing ones stay open for up to
-	// setDrainTimeout.
+	// drainTimeout.
 	TargetDraining TargetState = "Draining"
 )
 
@@ -55,8 +55,8 @@ type Target struct {
 	// state is the desired state of the target. Defaults to Serving.
 	// +optional
 	State TargetState `json:"state,omitempty"`
-	// setDrainTimeout is how long each proxy keeps connections open once the target is draining. 0s
-	// means no limit. Defaults to the LoadBalancer's setDrainTimeout, then the class's.
+	// drainTimeout is how long each proxy keeps connections open once the target is draining. 0s
+	// means no limit. Defaults to the LoadBalancer's drainTimeout, then the class's.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('720h')",message="drainTimeout must be a duration between 0s and 720h, such as 5m"
 	// +kubebuilder:validation:Type=string

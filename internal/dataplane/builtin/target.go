@@ -37,7 +37,7 @@ type target struct {
 
 	mu sync.Mutex
 	// draining is true if the target accepts no new connections. Open connections are aborted
-	// setDrainTimeout after drainStart.
+	// drainTimeout after drainStart.
 	draining     bool
 	drainStart   time.Time
 	drainTimeout time.Duration

@@ -24,7 +24,7 @@ type drainingTarget struct {
 	tenant lb.TenantID
 	target lb.TargetKey
 	since  time.Time
-	// setDrainTimeout is the target's own drain timeout, or lb.DrainUnset to use that of the pool.
+	// drainTimeout is the target's own drain timeout, or lb.DrainUnset to use that of the pool.
 	drainTimeout time.Duration
 	// removed is true if the target is no longer in the configuration.
 	removed bool
@@ -43,7 +43,7 @@ type drainingRoute struct {
 	drainingRouteKey
 	id    lb.FrontendID
 	since time.Time
-	// setDrainTimeout limits how long the connections stay open. Zero means no limit.
+	// drainTimeout limits how long the connections stay open. Zero means no limit.
 	drainTimeout time.Duration
 	assign       bool
 	connCount

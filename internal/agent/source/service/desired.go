@@ -45,7 +45,7 @@ type Desired struct {
 	Pods []v1alpha1.Target
 }
 
-// maxDrain is the longest setDrainTimeout that the hub accepts.
+// maxDrain is the longest drainTimeout that the hub accepts.
 const maxDrain = 720 * time.Hour
 
 // Build returns the desired LoadBalancer for a Service with node port targets. existing is the
