@@ -18,6 +18,18 @@ func run(t *testing.T, o simulation.Options) (r simulation.Result) {
 	return r
 }
 
+// The long tier runs hundreds of schedules. These few catch a broken protocol on every change.
+func TestInvariantsHoldInFirstSchedules(t *testing.T) {
+	for seed := range uint64(3) {
+		for _, o := range []simulation.Options{{}, {HubChanges: true}, {Machines: true, Checks: true}} {
+			o.Seed = seed + 1
+			if r := run(t, o); r.Violation != "" {
+				t.Errorf("%+v: %s", o, r.Violation)
+			}
+		}
+	}
+}
+
 func TestSeedIsDeterministic(t *testing.T) {
 	var traces [2]string
 	for i := range traces {
