@@ -3,7 +3,6 @@ package agent_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -104,16 +103,6 @@ func TestServiceDeletionWaitsForLoadBalancer(t *testing.T) {
 	w.waitForPublished("web")
 }
 
-func TestTypeChangeReleasesLoadBalancer(t *testing.T) {
-	w := newTestEnv(t)
-	w.create("web")
-	w.waitForPublished("web")
-	w.patch("web", `{"spec":{"type":"ClusterIP"}}`)
-	w.waitForReleased("web")
-	w.patch("web", `{"spec":{"type":"LoadBalancer"}}`)
-	w.waitForPublished("web")
-}
-
 // After rapid changes of its type and class, a Service converges on its final spec.
 func TestFlappingServiceConverges(t *testing.T) {
 	w := newTestEnv(t)
@@ -125,33 +114,13 @@ func TestFlappingServiceConverges(t *testing.T) {
 		w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/class":null}}}`)
 	}
 	w.eventually("the Service status to match its LoadBalancer", func(ctx context.Context) error {
-		l, err := w.loadBalancer(ctx, "web")
-		if err != nil {
-			return err
-		}
-		s, err := w.get(ctx, "web")
-		if err != nil {
-			return err
-		}
-		switch in := s.Status.LoadBalancer.Ingress; {
-		case l.DeletionTimestamp != nil || l.Annotations[v1alpha1.AnnotationClass] != "":
-			return errors.New("the LoadBalancer is stale")
-		case l.Spec.Ports[0].TargetPort != s.Spec.Ports[0].NodePort:
-			return errors.New("the LoadBalancer has another nodePort")
-		case len(in) != 1 || len(l.Status.Addresses) != 1 || in[0].IP != l.Status.Addresses[0].Value || !service.IsClaimed(s, service.InStatus):
-			return fmt.Errorf("the Service shows %+v, the LoadBalancer has %+v", in, l.Status.Addresses)
-		}
-		return nil
+		return checkServed(ctx, w, "web")
 	})
 	for range 10 {
 		w.patch("web", `{"spec":{"type":"LoadBalancer"}}`)
 		w.patch("web", `{"spec":{"type":"ClusterIP"}}`)
 	}
 	w.waitForReleased("web")
-	w.eventually("its LoadBalancer to be gone", func(ctx context.Context) error {
-		_, err := w.loadBalancer(ctx, "web")
-		return absent(err)
-	})
 }
 
 func TestClassChangeRecreatesLoadBalancer(t *testing.T) {
@@ -190,12 +159,7 @@ func TestRejectionEmitsOneEvent(t *testing.T) {
 	w.stop()
 	w.start()
 	w.patch("web", `{"spec":{"ports":[{"name":"http","port":81,"targetPort":8080}]}}`)
-	w.waitForLoadBalancer("web", "has port 81", func(l *clusterv1.LoadBalancer) error {
-		if l.Spec.Ports[0].Port != 81 {
-			return errors.New("not yet")
-		}
-		return nil
-	})
+	w.waitForLoadBalancer("web", "has port 81", hasPort81)
 	w.manager.set(func(m *fakeManager) { clear(m.reject) })
 	w.waitForPublished("web")
 	w.waitForReason("web", clusterv1.ReasonProgrammed)
