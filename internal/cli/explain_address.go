@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -310,7 +311,7 @@ func claimEvidence(v *ack.Proxy, a netip.Addr) []Evidence {
 			out = append(out, Evidence{State: Broken, Text: fmt.Sprintf("%s serves the address for %s/%s without a matching allocation; fence the proxy if this is unintended", v.Name, namespace, s.LoadBalancer)})
 		}
 	}
-	for _, namespace := range sortedNamespaces(v.Reports) {
+	for _, namespace := range slices.Sorted(maps.Keys(v.Reports)) {
 		for _, s := range v.Reports[namespace].AddressClaims {
 			add(namespace, s)
 		}

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -131,7 +132,7 @@ func appliedStage(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Stage {
 func portsStage(v *ack.Proxy) Stage {
 	r := Stage{Name: "ports", State: OK}
 	rejected, without, failing := 0, 0, 0
-	for _, namespace := range sortedNamespaces(v.Reports) {
+	for _, namespace := range slices.Sorted(maps.Keys(v.Reports)) {
 		report := v.Reports[namespace]
 		for i := range report.Rejected {
 			f := &report.Rejected[i]
@@ -175,7 +176,7 @@ func proxyTargetsStage(o *Objects, v *ack.Proxy) Stage {
 	r := Stage{Name: "targets", State: OK, Message: "no unhealthy targets"}
 	others := slices.DeleteFunc(proxyViews(o, v.Pool), func(x *ack.Proxy) bool { return x.Name == v.Name || !x.Live || x.OutOfService || !x.Reported })
 	all, alone := map[targetID]bool{}, map[targetID]bool{}
-	for _, namespace := range sortedNamespaces(v.Reports) {
+	for _, namespace := range slices.Sorted(maps.Keys(v.Reports)) {
 		report := v.Reports[namespace]
 		for i := range report.Targets {
 			m := &report.Targets[i]
@@ -243,15 +244,6 @@ func releasesStage(o *Objects, v *ack.Proxy) Stage {
 	}
 	r.Evidence = truncateEvidence(r.Evidence)
 	return r
-}
-
-func sortedNamespaces(reports map[string]*v1alpha1.ProxyReport) []string {
-	var out []string
-	for n := range reports {
-		out = append(out, n)
-	}
-	slices.Sort(out)
-	return out
 }
 
 // maxEvidence is the maximum number of findings listed per stage.

@@ -25,6 +25,7 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/report"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/translate"
+	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/traffic"
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -210,13 +211,7 @@ func (l testLogWriter) Write(b []byte) (int, error) {
 
 func (s *hostFixture) waitFor(what string, ok func() bool) {
 	s.t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(20 * time.Second); !ok(); <-tick.C {
-		if time.Now().After(deadline) {
-			s.t.Fatalf("timed out waiting for: %s", what)
-		}
-	}
+	poll.True(s.t, 20*time.Second, what, ok)
 }
 
 // waitActive waits until the Proxy status has p's instance ID and phase Serving.

@@ -20,10 +20,5 @@ func sortedKeys[V any](m map[types.NamespacedName]V) []types.NamespacedName {
 }
 
 func sortedNames[V any](m map[string]V) []string {
-	out := make([]string, 0, len(m))
-	for k := range m {
-		out = append(out, k)
-	}
-	slices.Sort(out)
-	return out
+	return slices.Sorted(maps.Keys(m))
 }

@@ -7,11 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"net/netip"
 	"os"
 	"regexp"
-	"slices"
 	"sync"
 )
 
@@ -61,7 +59,6 @@ type Resource struct {
 type Cloud struct {
 	options Options
 	mu      sync.Mutex
-	fault   func(call string) error
 	state   state
 	servers map[string]*server
 }
@@ -106,24 +103,8 @@ func New(o Options) (*Cloud, error) {
 	return c, nil
 }
 
-// SetFault installs a fault injection hook. Each API method calls f with its own name, such as
-// "EnsureControlPlane", and fails if f returns an error. A nil f removes the hook.
-func (c *Cloud) SetFault(f func(call string) error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.fault = f
-}
-
-// begin runs the fault hook and locks c.mu. If it returns an error, c.mu is not locked.
-func (c *Cloud) begin(ctx context.Context, call string) error {
-	c.mu.Lock()
-	f := c.fault
-	c.mu.Unlock()
-	if f != nil {
-		if err := f(call); err != nil {
-			return err
-		}
-	}
+// begin locks c.mu, or returns an error if ctx has ended.
+func (c *Cloud) begin(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -145,7 +126,7 @@ func (c *Cloud) find(id, owner string) *record {
 
 // ControlPlane returns the control plane with the given ID or owner, or ErrNotFound.
 func (c *Cloud) ControlPlane(ctx context.Context, id, owner string) (ControlPlane, error) {
-	if err := c.begin(ctx, "ControlPlane"); err != nil {
+	if err := c.begin(ctx); err != nil {
 		return ControlPlane{}, err
 	}
 	defer c.mu.Unlock()
@@ -165,7 +146,7 @@ var versionPattern = regexp.MustCompile(`^v[0-9]+\.[0-9]+\.[0-9]+$`)
 // EnsureControlPlane creates a control plane if the owner has none, and updates its version. The
 // listen address never changes after creation.
 func (c *Cloud) EnsureControlPlane(ctx context.Context, id, owner string, s Spec) (ControlPlane, error) {
-	if err := c.begin(ctx, "EnsureControlPlane"); err != nil {
+	if err := c.begin(ctx); err != nil {
 		return ControlPlane{}, err
 	}
 	defer c.mu.Unlock()
@@ -249,7 +230,7 @@ func (c *Cloud) freeAddress() (netip.Addr, error) {
 
 // DeleteControlPlane stops and deletes a control plane. It returns ErrNotFound if there is none.
 func (c *Cloud) DeleteControlPlane(ctx context.Context, id, owner string) error {
-	if err := c.begin(ctx, "DeleteControlPlane"); err != nil {
+	if err := c.begin(ctx); err != nil {
 		return err
 	}
 	defer c.mu.Unlock()
@@ -267,7 +248,7 @@ func (c *Cloud) DeleteControlPlane(ctx context.Context, id, owner string) error 
 
 // EnsureResource creates a resource, such as a bastion host, if the owner has none.
 func (c *Cloud) EnsureResource(ctx context.Context, id, owner string) (Resource, error) {
-	if err := c.begin(ctx, "EnsureResource"); err != nil {
+	if err := c.begin(ctx); err != nil {
 		return Resource{}, err
 	}
 	defer c.mu.Unlock()
@@ -301,7 +282,7 @@ func (c *Cloud) findResource(id, owner string) *Resource {
 
 // DeleteResource deletes a resource. It returns ErrNotFound if there is none.
 func (c *Cloud) DeleteResource(ctx context.Context, id, owner string) error {
-	if err := c.begin(ctx, "DeleteResource"); err != nil {
+	if err := c.begin(ctx); err != nil {
 		return err
 	}
 	defer c.mu.Unlock()
@@ -311,21 +292,6 @@ func (c *Cloud) DeleteResource(ctx context.Context, id, owner string) error {
 	}
 	delete(c.state.Resources, p.ID)
 	return c.save()
-}
-
-// IDs returns the sorted IDs of all control planes and resources. Tests use it to detect leaks.
-func (c *Cloud) IDs() []string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.Sorted(func(yield func(string) bool) {
-		for _, m := range []func(func(string) bool){maps.Keys(c.state.ControlPlanes), maps.Keys(c.state.Resources)} {
-			for id := range m {
-				if !yield(id) {
-					return
-				}
-			}
-		}
-	})
 }
 
 // save writes the state file. The caller must hold c.mu.

@@ -5,6 +5,7 @@ package nftables_test
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/netip"
 	"testing"
 
@@ -42,9 +43,7 @@ func fleetBy(n, nodes, perTenant int) *lb.Config {
 func withDrainingTarget(p *lb.Config) *lb.Config {
 	next := *p
 	next.Tenants = map[lb.TenantID]*lb.Snapshot{}
-	for t, s := range p.Tenants {
-		next.Tenants[t] = s
-	}
+	maps.Copy(next.Tenants, p.Tenants)
 	s := *p.Tenants["tenant-0"]
 	g := *s.Groups["nodes"]
 	g.Targets = append([]lb.Target(nil), g.Targets...)
@@ -58,9 +57,7 @@ func withDrainingTarget(p *lb.Config) *lb.Config {
 func withoutFirstFrontend(p *lb.Config) *lb.Config {
 	next := *p
 	next.Tenants = map[lb.TenantID]*lb.Snapshot{}
-	for t, s := range p.Tenants {
-		next.Tenants[t] = s
-	}
+	maps.Copy(next.Tenants, p.Tenants)
 	s := *p.Tenants["tenant-0"]
 	replaced := s.Frontends[0].ID
 	s.Frontends = s.Frontends[1:]

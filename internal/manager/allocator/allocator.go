@@ -4,6 +4,7 @@ import (
 	"context"
 	"hash/fnv"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -118,7 +119,7 @@ func New(o Options) *Allocator {
 // unlockAndNotify retries queued requests if needed, releases k.mu, and then runs the callbacks.
 func (k *Allocator) unlockAndNotify() {
 	k.retryWaiters()
-	enqueued, pools, namespaces := k.toEnqueue, keys(k.changedPools), keys(k.changedNS)
+	enqueued, pools, namespaces := k.toEnqueue, slices.Collect(maps.Keys(k.changedPools)), slices.Collect(maps.Keys(k.changedNS))
 	k.toEnqueue = nil
 	clear(k.changedPools)
 	clear(k.changedNS)
@@ -129,14 +130,6 @@ func (k *Allocator) unlockAndNotify() {
 	if len(pools)+len(namespaces) > 0 {
 		k.UsageChanged(pools, namespaces)
 	}
-}
-
-func keys(m map[string]struct{}) []string {
-	out := make([]string, 0, len(m))
-	for k := range m {
-		out = append(out, k)
-	}
-	return out
 }
 
 // put stores an entry in the index and marks the affected pools and namespaces as changed.
@@ -333,11 +326,7 @@ func (k *Allocator) Get(name string) (Address, bool) {
 func (k *Allocator) Names() []string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	out := make([]string, 0, len(k.objects))
-	for name := range k.objects {
-		out = append(out, name)
-	}
-	return out
+	return slices.Collect(maps.Keys(k.objects))
 }
 
 // Releasing returns the Addresses of a proxy pool that are being released.

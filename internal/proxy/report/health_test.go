@@ -2,6 +2,7 @@ package report
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
@@ -50,9 +51,7 @@ func TestOnlyAffectedTenantsAreReevaluated(t *testing.T) {
 	}
 	evaluated := func(next *lb.Config) []lb.TenantID {
 		before := map[lb.TenantID]*tenantHealth{}
-		for id, h := range x.tenants {
-			before[id] = h
-		}
+		maps.Copy(before, x.tenants)
 		x.build(&State{Config: next}, now, true)
 		var out []lb.TenantID
 		for id, h := range x.tenants {
@@ -72,9 +71,7 @@ func TestOnlyAffectedTenantsAreReevaluated(t *testing.T) {
 	}
 	next := *p
 	next.Health = lb.Health{ownCheck(tenants - 1): {targetAddr(tenants - 1): lb.Healthy}}
-	for c, v := range p.Health {
-		next.Health[c] = v
-	}
+	maps.Copy(next.Health, p.Health)
 	if got := evaluated(&next); !slices.Equal(got, last) {
 		t.Errorf("with a new result: evaluated %v, want the last tenant", got)
 	}
@@ -90,12 +87,8 @@ func TestIncrementalHealthMatchesFullEvaluation(t *testing.T) {
 	p := checkedTenants(tenants, true)
 	for step := range 2000 {
 		next := &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{}, Health: lb.Health{}}
-		for id, s := range p.Tenants {
-			next.Tenants[id] = s
-		}
-		for c, v := range p.Health {
-			next.Health[c] = v
-		}
+		maps.Copy(next.Tenants, p.Tenants)
+		maps.Copy(next.Health, p.Health)
 		i := r.IntN(tenants)
 		switch check := []lb.Check{ownCheck(i), sharedCheck}[r.IntN(2)]; r.IntN(3) {
 		case 0:
@@ -104,9 +97,7 @@ func TestIncrementalHealthMatchesFullEvaluation(t *testing.T) {
 			next.Tenants[checkedTenant(i)] = checked(i, r.IntN(2) == 0)
 		default:
 			statuses := lb.HealthStatuses{}
-			for a, v := range next.Health[check] {
-				statuses[a] = v
-			}
+			maps.Copy(statuses, next.Health[check])
 			// Never go back to Unchecked, because the Config does not record since when.
 			statuses[targetAddr(i)] = []lb.HealthStatus{lb.Healthy, lb.Unhealthy}[r.IntN(2)]
 			next.Health[check] = statuses

@@ -214,11 +214,7 @@ func setOrDelete[T any](m map[watch.Key]*T, k watch.Key, o *T) bool {
 }
 
 func sorted[T any](m map[watch.Key]*T) []*T {
-	keys := make([]watch.Key, 0, len(m))
-	for k := range m {
-		keys = append(keys, k)
-	}
-	slices.SortFunc(keys, compareKeys)
+	keys := slices.SortedFunc(maps.Keys(m), compareKeys)
 	out := make([]*T, len(keys))
 	for i, k := range keys {
 		out[i] = m[k]

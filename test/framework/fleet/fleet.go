@@ -135,9 +135,6 @@ func (p *Proxy) Partition() { p.relay.PauseTraffic() }
 // Reconnect restores the proxy's connectivity to the hub.
 func (p *Proxy) Reconnect() { p.relay.ResumeTraffic() }
 
-// OldProcesses returns the processes that hot restarts have replaced.
-func (p *Proxy) OldProcesses() []*testkit.Process { return p.oldProcesses }
-
 // BindAddress returns the address at which this proxy serves an allocated address.
 func (p *Proxy) BindAddress(a netip.Addr) netip.Addr { return p.bindAddress(a) }
 

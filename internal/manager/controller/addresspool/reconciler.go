@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -77,12 +78,7 @@ func (r *Reconciler) pools() []ipam.Pool {
 func (r *Reconciler) Names() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var out []string
-	for name := range r.known {
-		out = append(out, name)
-	}
-	slices.Sort(out)
-	return out
+	return slices.Sorted(maps.Keys(r.known))
 }
 
 // Changed schedules a status update for a pool.
