@@ -149,8 +149,8 @@ spec:
                 type: string
               drainTimeout:
                 description: |-
-                  setDrainTimeout is how long connections to a removed target stay open. 0s means no limit. Defaults
-                  to the class's setDrainTimeout.
+                  drainTimeout is how long connections to a removed target stay open. 0s means no limit. Defaults
+                  to the class's drainTimeout.
                 maxLength: 32
                 type: string
                 x-kubernetes-validations:
@@ -559,8 +559,8 @@ spec:
                     24h, such as 3h
                   rule: duration(self) >= duration('1s') && duration(self) <= duration('24h')
               sourceRanges:
-                description: setSourceRanges restricts clients to these CIDRs. If
-                  it is empty, all clients are allowed.
+                description: sourceRanges restricts clients to these CIDRs. If it
+                  is empty, all clients are allowed.
                 items:
                   maxLength: 49
                   type: string
@@ -948,8 +948,8 @@ spec:
                 type: string
               drainTimeout:
                 description: |-
-                  setDrainTimeout is how long connections to a removed target stay open. 0s means no limit. Defaults
-                  to the class's setDrainTimeout.
+                  drainTimeout is how long connections to a removed target stay open. 0s means no limit. Defaults
+                  to the class's drainTimeout.
                 maxLength: 32
                 type: string
                 x-kubernetes-validations:
@@ -1358,8 +1358,8 @@ spec:
                     24h, such as 3h
                   rule: duration(self) >= duration('1s') && duration(self) <= duration('24h')
               sourceRanges:
-                description: setSourceRanges restricts clients to these CIDRs. If
-                  it is empty, all clients are allowed.
+                description: sourceRanges restricts clients to these CIDRs. If it
+                  is empty, all clients are allowed.
                 items:
                   maxLength: 49
                   type: string

@@ -77,7 +77,7 @@ spec:
                   spec.
                 properties:
                   drainTimeout:
-                    description: setDrainTimeout is how long connections to a removed
+                    description: drainTimeout is how long connections to a removed
                       target stay open. Defaults to 5m.
                     maxLength: 32
                     type: string

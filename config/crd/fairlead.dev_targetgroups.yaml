@@ -158,8 +158,8 @@ spec:
                       x-kubernetes-list-type: atomic
                     drainTimeout:
                       description: |-
-                        setDrainTimeout is how long each proxy keeps connections open once the target is draining. 0s
-                        means no limit. Defaults to the LoadBalancer's setDrainTimeout, then the class's.
+                        drainTimeout is how long each proxy keeps connections open once the target is draining. 0s
+                        means no limit. Defaults to the LoadBalancer's drainTimeout, then the class's.
                       maxLength: 32
                       type: string
                       x-kubernetes-validations:
