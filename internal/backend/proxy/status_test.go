@@ -215,7 +215,7 @@ func TestPendingKeepsVersionsAndDetectsChanges(t *testing.T) {
 	q := expectation{uid: "u", generation: 1, addresses: "192.0.2.7", pool: "edge", need: ack.Vector{ack.TargetGroups: 5}}
 	p.expect(r, q)
 	later := q
-	later.need[ack.TargetGroups] = 9
+	later.need = ack.Vector{ack.TargetGroups: 9}
 	if got := p.expect(r, later); got.need[ack.TargetGroups] != 5 {
 		t.Errorf("got TargetGroup version %d, want the original 5", got.need[ack.TargetGroups])
 	}

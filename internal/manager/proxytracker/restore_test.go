@@ -33,7 +33,7 @@ func TestLeaseFromBeforeRestoreIsIgnored(t *testing.T) {
 		t.Errorf("%+v", outOfSync)
 	}
 	back := changed.DeepCopy()
-	back.Status.Sequence, back.Status.AppliedResourceVersions[ack.Addresses], back.Status.Conditions[0].Status = 6, "7", metav1.ConditionFalse
+	back.Status.Sequence, back.Status.AppliedResourceVersions, back.Status.Conditions[0].Status = 6, map[string]string{ack.Addresses: "7"}, metav1.ConditionFalse
 	f.SetProxy(back)
 	if p := onlyProxy(t, f); p.Applied[ack.Addresses] != 7 || p.Frozen() || !f.OutOfSync().None() {
 		t.Errorf("got %+v, want a resynchronized proxy at version 7", p)
