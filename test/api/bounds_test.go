@@ -30,7 +30,8 @@ type violation struct {
 // absent represents an omitted field.
 type absent struct{}
 
-// violations returns an invalid value for each constraint of s. good is a valid value.
+// violations returns one invalid value for each constraint of the schema s. good is a value that s
+// accepts.
 func violations(s *apiextensionsv1.JSONSchemaProps, good any) []violation {
 	var out []violation
 	add := func(name string, value any, wantErr string) { out = append(out, violation{name, value, wantErr}) }
@@ -169,8 +170,8 @@ func checkViolationError(err error, u *unstructured.Unstructured, path string, v
 	return nil
 }
 
-// dryRunWrite updates the status of existing if path is a status field, and creates fresh
-// otherwise.
+// dryRunWrite validates a write without storing it. If path is a status field, it updates the
+// status of the object in existing. Otherwise it creates the object in fresh.
 func dryRunWrite(t *testing.T, r dynamic.ResourceInterface, existing, fresh map[string]any, path string) (*unstructured.Unstructured, error) {
 	if strings.HasPrefix(path, ".status") {
 		return r.UpdateStatus(t.Context(), &unstructured.Unstructured{Object: existing}, metav1.UpdateOptions{DryRun: []string{metav1.DryRunAll}})

@@ -14,7 +14,8 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 )
 
-// testCLI checks that status and explain list all kinds, paginate and report missing permissions.
+// testCLI checks that `fairlead status` and `fairlead explain` can list every kind, read all pages
+// of a long list, and report missing permissions.
 func testCLI(t *testing.T, h *hub) {
 	namespace := h.namespace(t)
 	for _, u := range fullObjects(t) {

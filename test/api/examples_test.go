@@ -38,8 +38,8 @@ func testExamples(t *testing.T, h *hub) {
 	}
 }
 
-// testProposalFields checks that the API server stores the versions and fields that the upstream
-// proposals define.
+// testProposalFields checks that the CRDs support the API versions and fields of the Cluster API
+// design proposals that Fairlead implements.
 func testProposalFields(t *testing.T, h *hub) {
 	for _, want := range parseAll(t, read(t, "testdata/proposal-fields.yaml")) {
 		for method, create := range createMethods {
@@ -89,7 +89,7 @@ func equalYAML(t *testing.T, got, want any) {
 	}
 }
 
-// testNulls checks that null values, which the proposals use, are treated as unset.
+// testNulls checks that fields set to null in a manifest are treated as unset.
 func testNulls(t *testing.T, h *hub) {
 	for _, version := range []string{"v1alpha4", "v1beta1"} {
 		for name, spec := range map[string]string{

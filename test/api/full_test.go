@@ -163,7 +163,6 @@ func (h *hub) createWithStatus(t *testing.T, namespace string, u *unstructured.U
 	return updated
 }
 
-// typed decodes u as Go clients do.
 func typed(t *testing.T, u *unstructured.Unstructured) runtime.Object {
 	t.Helper()
 	obj, err := decode(u)

@@ -82,7 +82,7 @@ func TestAcceptedValuesDecode(t *testing.T) {
 	t.Logf("tried %d writes, %d were accepted", tried.Load(), accepted.Load())
 }
 
-// tryWrite writes u with another value at path, as a dry run: the object, or its status.
+// tryWrite sets the field at path to value in a copy of the object, and submits it as a dry run.
 func tryWrite(ctx context.Context, r dynamic.ResourceInterface, created, u *unstructured.Unstructured, path string, value any) (*unstructured.Unstructured, error) {
 	if strings.HasPrefix(path, ".status") {
 		changed := &unstructured.Unstructured{Object: with(created.Object, path, value)}
@@ -93,7 +93,7 @@ func tryWrite(ctx context.Context, r dynamic.ResourceInterface, created, u *unst
 	return r.Create(ctx, changed, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 }
 
-// containers returns the paths of all leaves and their ancestors, excluding apiVersion, kind and
+// containers returns the path of every field in tree, at any depth, except apiVersion, kind and
 // metadata.
 func containers(tree map[string]any) map[string]bool {
 	out := map[string]bool{}

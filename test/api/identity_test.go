@@ -19,11 +19,12 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// notFencedYet is part of the error for removing a fence before the proxy acknowledges it.
+// notFencedYet is part of the error for clearing a Proxy's spec.fenced, which orders the proxy to
+// stop serving, before the proxy has seen that order.
 const notFencedYet = "has not acknowledged the fence"
 
-// testProxyIdentities checks that a proxy, as a ServiceAccount or a user, can write only objects
-// with its name.
+// testProxyIdentities checks that a proxy's credentials let it write its own objects, such as its
+// Proxy and Lease, but not those of other proxies.
 func testProxyIdentities(t *testing.T, h *hub) {
 	kubetest.Must(t, rbac.InstallHub(t.Context(), h.config))
 	ns := "identities"

@@ -16,7 +16,7 @@ type invalidSpec struct {
 	wantErr    []string
 }
 
-const long = "a123456789012345678901234567890123456789012345678901234567890123" // 64
+const long = "a123456789012345678901234567890123456789012345678901234567890123" // 64 characters
 
 func invalidSpecs() []invalidSpec {
 	lb := func(spec string, wantErr ...string) invalidSpec {
@@ -258,7 +258,8 @@ func repeat(n int, f func(i int) any) []any {
 	return out
 }
 
-// testSizeLimits checks the list limits that keep a tenant from filling shared caches.
+// testSizeLimits checks that the API server rejects overlong lists, which would use memory in every
+// manager and proxy.
 func testSizeLimits(t *testing.T, h *hub) {
 	namespace := h.namespace(t)
 	ip := func(i int) any { return fmt.Sprintf("10.%d.%d.%d", i>>16, i>>8&255, i&255) }
@@ -292,7 +293,8 @@ func testSizeLimits(t *testing.T, h *hub) {
 	}
 }
 
-// The largest list with the costliest rule stays within CEL's budget at run time.
+// testCostliestPorts checks that validating the longest allowed spec.ports stays within the API
+// server's CEL cost budget.
 func testCostliestPorts(t *testing.T, h *hub) {
 	u := kubetest.Parse(t, "apiVersion: cluster.x-k8s.io/v1beta1\nkind: LoadBalancer\nmetadata: {name: x}")
 	u.Object["spec"] = map[string]any{"ports": repeat(100, func(i int) any {

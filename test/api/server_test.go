@@ -89,7 +89,6 @@ func (h *hub) resource(t *testing.T, u *unstructured.Unstructured, namespace str
 	return h.raw.Resource(m.Resource).Namespace(namespace)
 }
 
-// get reads an object with the typed client.
 func (h *hub) get(t *testing.T, namespace, name string, into client.Object) {
 	t.Helper()
 	kubetest.Must(t, h.API.Get(t.Context(), client.ObjectKey{Namespace: namespace, Name: name}, into))

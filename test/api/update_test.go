@@ -142,7 +142,8 @@ func isTypeError(err error) bool {
 
 type write = func(context.Context, dynamic.ResourceInterface) error
 
-// writes returns one function per write method that sets a field of u or its subresource.
+// writes returns functions that each set the same field of u with a different kind of request, such
+// as update or patch.
 func writes(u *unstructured.Unstructured, field []string, value any, sub []string) map[string]write {
 	changed := u.DeepCopy()
 	if err := unstructured.SetNestedField(changed.Object, value, field...); err != nil {

@@ -154,7 +154,7 @@ func testUserRoles(t *testing.T, h *hub) {
 		for identity, allowed := range map[string]bool{"operator": x.operator, "tenant": x.tenant} {
 			c := map[string]client.Client{"operator": operator, "tenant": tenant}[identity]
 			if identity == "operator" && !allowed && x.tenant {
-				continue // The operator is also allowed, but the operation can succeed only once.
+				continue // Skip the operator, because this operation cannot be repeated by a second user.
 			}
 			switch err := x.do(c); {
 			case allowed && err != nil:

@@ -1,8 +1,8 @@
 // Package cluster tests Fairlead on real Kubernetes clusters, with kubeadm, kubelet, containerd and
 // kube-proxy. Fairlead runs as Pods, from the image of `make image` and the manifests in config/.
 //
-// Tests use only a Provider, kubeconfigs and Hosts. Namespaces is the Provider that needs no
-// container engine; one for kind would implement Host with `docker exec`.
+// Tests create clusters through the Provider interface. Its implementation, Namespaces, runs each
+// node in Linux namespaces and needs no container engine.
 package cluster
 
 import (
@@ -14,24 +14,24 @@ import (
 	"strings"
 )
 
-// EchoImage runs `testpod serve`. Every node has it, and the image fairlead:latest.
+// EchoImage is the image of the test server, `testpod serve`. It is preloaded on every node.
 const EchoImage = "test.invalid/echo:1"
 
-// Provider creates clusters on one network segment.
+// Provider creates test clusters whose nodes all share one subnet.
 type Provider interface {
 	// Create starts a cluster with kubeadm's default taints and labels. It may be called concurrently.
 	Create(ctx context.Context, name string, nodes int) (*Cluster, error)
-	// Client returns a host on the segment that has kubectl and belongs to no cluster.
+	// Client returns the host from which tests send traffic and run kubectl. It is not a node.
 	Client() Host
 	// Close removes all clusters.
 	Close() error
 }
 
-// Host is a node or the client.
+// Host is a machine in the test network: a cluster node, or the client that sends traffic.
 type Host interface {
 	// Name returns the host name, which is also the name of its Node.
 	Name() string
-	// IP returns the address on the shared segment.
+	// IP returns the host's address in the subnet that all hosts share.
 	IP() netip.Addr
 	// Command returns a command that runs on the host as root.
 	Command(ctx context.Context, args ...string) *exec.Cmd

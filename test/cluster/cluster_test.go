@@ -45,7 +45,8 @@ func TestSingleNode(t *testing.T) {
 	}
 }
 
-// TestHostPortsStayOpen serves a Service on the control plane node's own address.
+// TestHostPortsStayOpen checks that a Service that uses a node's own address does not block the
+// node's other ports.
 func TestHostPortsStayOpen(t *testing.T) {
 	hub, _ := setup(t)
 	node := hub.Nodes[0]
@@ -87,7 +88,7 @@ func TestPodTargets(t *testing.T) {
 		}
 		defer held.Close()
 		tenant.restart("default", "deployment/web")
-		// The held connections keep the old Pods running, so only draining moves the requests.
+		// The old Pods keep running while they have open connections, but must get no new ones.
 		tenant.eventually("terminating Pods get no new connections", func() error {
 			for range 50 {
 				if answer, err := way.Request(t.Context(), "/"); err != nil || strings.Contains(oldPods, answer.Pod) {
@@ -96,7 +97,7 @@ func TestPodTargets(t *testing.T) {
 			}
 			return nil
 		})
-		tenant.measure(way, 0, 0, func() {}) // Outlast the preStop hook.
+		tenant.measure(way, 0, 0, func() {}) // Keep sending until the preStop hooks have finished.
 		if lost := held.Lost(); len(lost) > 0 {
 			t.Errorf("connections to terminating Pods were lost: %v", lost)
 		}
@@ -122,7 +123,7 @@ func TestHubAndTenant(t *testing.T) {
 		t.Error(problem)
 	}
 
-	// Control: the same measurement must detect an outage of half a second.
+	// Block traffic for half a second to prove that the measurement can detect an outage.
 	report = tenant.measure(way, 0, 0, func() {
 		hub.on(hub.Nodes[0], "iptables -I FORWARD -j REJECT -p tcp --syn --reject-with tcp-reset; sleep 0.5; iptables -D FORWARD 1")
 	})
@@ -131,7 +132,8 @@ func TestHubAndTenant(t *testing.T) {
 	}
 }
 
-// TestDiagnostics breaks a working Service, checks each place that must show the fix, and applies it.
+// TestDiagnostics breaks a working Service, checks that Fairlead tells the user how to fix it, and
+// applies that fix.
 func TestDiagnostics(t *testing.T) {
 	hub, tenant := setup(t)
 	way := tenant.expose("broken", "")
@@ -148,7 +150,7 @@ func TestDiagnostics(t *testing.T) {
 		{"ForwardingBlocked", "iptables -I " + accept, hub.Nodes[0], "iptables -P FORWARD DROP", "iptables -I " + accept},
 	} {
 		condition := func() string {
-			way.Request(t.Context(), "/") // Forwarding faults show only under traffic.
+			way.Request(t.Context(), "/") // The proxy only notices a forwarding problem when it gets traffic.
 			return tenant.kubectl("get service broken -o jsonpath='{.status.conditions}'")
 		}
 		tenant.on(c.host, c.fault)

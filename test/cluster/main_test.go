@@ -139,8 +139,8 @@ func (e env) eventually(what string, check func() error) {
 	poll.Every(e.t, 500*time.Millisecond, timeout, what, func(context.Context) error { return check() })
 }
 
-// expose creates a Service for the Deployment "web" on TCP and UDP port 20001, with further fields
-// of spec, and waits until it answers the client.
+// expose creates a Service for the Deployment "web" on TCP and UDP port 20001, and waits until it
+// responds. spec holds additional fields for the Service's spec.
 func (e env) expose(name, spec string) traffic.Route {
 	e.t.Helper()
 	e.kubectl(`apply -f - <<END
@@ -166,7 +166,8 @@ END`, name, spec)
 	return way
 }
 
-// awaitAnswers waits until kube-proxy, which Programmed does not cover, has caught up on all nodes.
+// awaitAnswers waits until requests succeed. Fairlead can report a Service as programmed before
+// kube-proxy has opened its node ports.
 func (e env) awaitAnswers(way traffic.Route) {
 	e.t.Helper()
 	e.eventually(way.Name+" answers", func() error { return e.request(way) })

@@ -21,10 +21,12 @@ import (
 //go:embed kubeadm.yaml
 var kubeadmConfig string
 
-// Namespaces is a Provider whose nodes are sets of Linux namespaces (see node.sh). It needs root.
+// Namespaces is a Provider that runs each node in its own Linux namespaces (see node.sh). It needs
+// root.
 //
-// The segment is 10.77.0.0/24 and has no route out. The client is 10.77.0.2. Node i of cluster n,
-// both from 1 to 9, is 10.77.0.ni and has the Pods 10.20n.i.0/24.
+// All hosts share the isolated subnet 10.77.0.0/24, where the client is 10.77.0.2. Clusters and
+// nodes are numbered from 1 to 9. For example, node 3 of cluster 1 has the address 10.77.0.13 and
+// the Pod CIDR 10.201.3.0/24.
 type Namespaces struct {
 	root, dir, version string
 	client             *host
@@ -36,8 +38,8 @@ type Namespaces struct {
 	clusters int
 }
 
-// NewNamespaces creates the segment and the client. The repository at root must contain the output
-// of `make cluster-images`.
+// NewNamespaces creates the test network and the client host. root is the repository's directory,
+// in which `make cluster-images` must have been run.
 func NewNamespaces(root string) (*Namespaces, error) {
 	version, err := os.ReadFile(filepath.Join(root, "bin/cluster/version"))
 	if err != nil {
@@ -155,7 +157,7 @@ type host struct {
 	ip            netip.Addr
 	ns            *netns.Namespace
 	env           []string
-	// pid is the node's init process. It and stop are set by boot.
+	// pid is the PID of the node's init process. pid and stop are set when the node starts.
 	pid  string
 	stop func() error
 }

@@ -9,8 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// TestChecksDetectSwappedNodes is the negative control. With the addresses of the two hollow nodes
-// swapped, checks must fail for a Service that behaves differently on each node.
+// TestChecksDetectSwappedNodes proves that this package's checks can fail. It swaps the addresses
+// of the two simulated nodes, and expects failures for a Service that behaves differently on each.
 func TestChecksDetectSwappedNodes(t *testing.T) {
 	s := startFixture(t, newNetwork(t), true)
 	same := scenario{name: "same behavior on both nodes", spec: corev1.ServiceSpec{Ports: singlePort(30001)},

@@ -2,8 +2,8 @@
 
 package differential_test
 
-// Known differences between hollow nodes and kube-proxy. Keep them in sync with
-// hack/kube/hollow/doc.go.
+// These are the known ways in which simulated ("hollow") nodes differ from kube-proxy. Keep them in
+// sync with hack/kube/hollow/doc.go.
 const (
 	diffRemoteEndpoints  = "with externalTrafficPolicy Local and only remote endpoints, kube-proxy drops packets; a hollow node refuses the connection, because dropping requires root"
 	diffClosedTargetPort = "if the target port is closed, the connection is refused with kube-proxy; a hollow node accepts it before looking up the Pod"

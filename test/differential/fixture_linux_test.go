@@ -43,7 +43,7 @@ var podNodes = map[string]int{"a1": 1, "a2": 1, "b1": 2, "b2": 2}
 // zones lists the zones of node-1 and node-2.
 var zones = []string{"east", "west"}
 
-// fixture is a cluster whose Services are served by hollow nodes and, optionally, by kube-proxy.
+// fixture is a cluster whose Services are served by simulated nodes and, optionally, by kube-proxy.
 type fixture struct {
 	t testing.TB
 	*kubetest.Cluster
@@ -52,8 +52,8 @@ type fixture struct {
 	hollow       *netns.Namespace
 }
 
-// startFixture starts a cluster with hollow nodes as its first environment. If swapped is true, the
-// two nodes get each other's addresses.
+// startFixture starts a cluster with two simulated nodes. If swapped is true, they get each other's
+// addresses.
 func startFixture(t testing.TB, n *network, swapped bool) *fixture {
 	t.Helper()
 	ctrllog.SetLogger(logr.Discard()) // controller-runtime prints a stack trace if no logger is set.
@@ -114,8 +114,8 @@ func (s *fixture) startPods() {
 	}
 }
 
-// addKubeProxyEnvironment adds an environment in which each node runs kube-proxy and the Pods
-// listen in network namespaces. It returns the kube-proxy processes.
+// addKubeProxyEnvironment creates a second copy of the nodes and Pods that uses the real
+// kube-proxy, for comparison with the simulated nodes. It returns the kube-proxy processes.
 func (s *fixture) addKubeProxyEnvironment(n *network) []*testkit.Process {
 	s.t.Helper()
 	c := n.addHost("client", clientHost)

@@ -47,7 +47,7 @@ func startCluster(t testing.TB, name string) *cluster {
 	return &cluster{t: t, Cluster: kubetest.StartCluster(t, o)}
 }
 
-// registerNode creates a ready Node for the host with the given number, as its kubelet would.
+// registerNode creates a ready Node. number is the last part of its IP addresses.
 func (c *cluster) registerNode(name string, number int) {
 	c.t.Helper()
 	c.Ensure(c.t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}, Status: corev1.NodeStatus{

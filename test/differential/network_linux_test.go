@@ -14,7 +14,7 @@ import (
 )
 
 // podCIDRs contain all Pod addresses. Node n, starting at 1, uses 10.244.n.0/24 and
-// fd00:10:244:n::/64, the same ranges as a hollow node.
+// fd00:10:244:n::/64.
 var podCIDRs = []netip.Prefix{netip.MustParsePrefix("10.244.0.0/16"), netip.MustParsePrefix("fd00:10:244::/48")}
 
 // network is a set of hosts on one bridge. Host number n has the addresses 10.20.0.n and
@@ -43,7 +43,7 @@ func (n *network) mustSucceed() {
 	}
 }
 
-// addHost creates a host that has the addresses of the given host numbers.
+// addHost creates a host with the addresses 10.20.0.n and fd00:20::n for each n in numbers.
 func (n *network) addHost(name string, numbers ...int) *netns.Namespace {
 	ns := n.Namespace(name)
 	n.fabric.Link(name, ns, "eth0")

@@ -15,7 +15,8 @@ import (
 	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
-// realPod is a server in a network namespace that responds in the same format as a hollow Pod.
+// realPod is a test server behind the real kube-proxy. It responds in the same format as a
+// simulated Pod.
 type realPod struct {
 	identity testkit.Response
 }

@@ -20,8 +20,8 @@ import (
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
-// environment is a client's view of a network in which either hollow nodes or kube-proxy serve the
-// Services.
+// environment is one of the two networks being compared: one has simulated nodes, and the other
+// runs kube-proxy.
 type environment struct {
 	name   string
 	client *netns.Namespace

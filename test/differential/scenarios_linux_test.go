@@ -22,7 +22,7 @@ type scenario struct {
 	steps []step
 }
 
-// step is a change to a Service or its endpoints, followed by checks in every environment.
+// step is a change to a Service or its endpoints, and the checks to run afterwards.
 type step struct {
 	// endpoints replaces the Service's endpoints unless it is nil. See fixture.endpointSlice for the
 	// format.
@@ -40,8 +40,8 @@ type check struct {
 	want string
 	// ipv6 selects the node's IPv6 address.
 	ipv6 bool
-	// wantHollow, if set, overrides want for hollow nodes. reason is the known difference that
-	// explains it.
+	// wantHollow, if set, replaces want for simulated nodes. reason explains why they differ from
+	// kube-proxy.
 	wantHollow string
 	reason     string
 }
@@ -56,7 +56,8 @@ func healthAt(node, port int, want string) check {
 	return check{node: node, port: port, probe: probeHealth, want: want}
 }
 
-// exceptHollow returns a copy of the check that expects a different result from hollow nodes.
+// exceptHollow returns a copy of the check that expects a different result from simulated nodes
+// than from kube-proxy.
 func (q check) exceptHollow(hollow, reason string) check {
 	q.wantHollow, q.reason = hollow, reason
 	return q
@@ -216,7 +217,6 @@ func probeAffinityExpiry(ctx context.Context, w *environment, to netip.AddrPort)
 	return first
 }
 
-// run creates the scenario's Service and runs its steps against every environment.
 func (s *fixture) run(t *testing.T, e scenario) {
 	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "default", GenerateName: "example-"}, Spec: e.spec}
 	service.Spec.Type = corev1.ServiceTypeLoadBalancer

@@ -30,7 +30,8 @@ const (
 	heldConnections = 8
 )
 
-// services is the fixture for testing the Service backend with real kube-proxies and MetalLB.
+// services is the fixture for testing classes that forward traffic with a Kubernetes Service in the
+// hub instead of Fairlead's proxies.
 type services struct {
 	t           *testing.T
 	hub, tenant *cluster
@@ -41,7 +42,8 @@ type services struct {
 // tenantService is a Service under test, together with its addresses and clients.
 type tenantService struct {
 	*corev1.Service // in the tenant's cluster
-	// clients are the namespaces that can reach the Service. Background traffic comes from the first.
+	// clients are the network namespaces that can reach the Service. The first also sends continuous
+	// traffic.
 	clients   []*netns.Namespace
 	prefixes  []netip.Prefix // expected address range for each IP family
 	addresses []netip.AddrPort
@@ -114,8 +116,8 @@ func podAddress(node, family int) netip.Addr {
 	return netip.MustParseAddr([]string{fmt.Sprintf("10.244.%d.1", node), fmt.Sprintf("fd00:10:244:%d::1", node)}[family])
 }
 
-// addHubPod creates a Pod namespace behind the hub's node and adds return routes on the tenant's
-// nodes.
+// addHubPod creates a network namespace that acts as a Pod on the hub's node, and adds routes to it
+// on the tenant's nodes.
 func (n *network) addHubPod(gateway *netns.Namespace, machines []machine) *netns.Namespace {
 	n.t.Helper()
 	pod := n.Namespace("hub-pod")
@@ -336,8 +338,8 @@ func (s *services) measure(description string, event func(*traffic.Generator)) [
 	return reports
 }
 
-// partitionNode is the negative control. It temporarily disconnects a node without updating its
-// Node object, and expects requests to fail during that time only.
+// partitionNode proves that the test can detect failed requests. It briefly disconnects a node, and
+// expects requests to fail during that time only.
 func (s *services) partitionNode(n *network, node string) {
 	s.t.Helper()
 	var from, to time.Time

@@ -30,7 +30,7 @@ func (p *page) Write(b []byte) (int, error) {
 	return p.text.Write(b)
 }
 
-// has searches the output after the previous match.
+// has returns an error unless the demo has printed the text since the last successful call.
 func (p *page) has(what string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -43,7 +43,7 @@ func (p *page) has(what string) error {
 	return nil
 }
 
-// TestKeys presses each key and checks the output. test/survival checks the effect on traffic.
+// TestKeys presses each key of the interactive demo and checks what it prints.
 func TestKeys(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()

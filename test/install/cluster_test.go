@@ -36,8 +36,8 @@ func start(t *testing.T, name string) *cluster {
 	return &cluster{kubetest.StartCluster(t, testkit.Options{Name: name, PodSecurity: true, PriorityAndFairness: true})}
 }
 
-// apply applies objects in order with server-side apply, then repeats that as a dry run. The test
-// fails if an object is invalid or its generation changes.
+// apply applies objects in order with server-side apply. The test fails if an object is invalid, or
+// if applying it again would change its generation.
 func (c *cluster) apply(t *testing.T, objects []*unstructured.Unstructured) {
 	t.Helper()
 	for _, o := range objects {

@@ -31,8 +31,8 @@ type localContainer struct {
 	log       string
 }
 
-// runContainer runs a Pod's only container as a local process that listens on at. replace holds
-// old, new pairs to substitute in the arguments.
+// runContainer runs a Pod's only container as a local process that listens on the given address.
+// replace lists substitutions for the container's arguments, as in strings.NewReplacer.
 func runContainer(t *testing.T, name string, p corev1.PodTemplateSpec, at netip.Addr, env []string, replace ...string) *localContainer {
 	t.Helper()
 	if len(p.Spec.Containers) != 1 {

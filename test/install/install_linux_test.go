@@ -79,8 +79,8 @@ func TestInstall(t *testing.T) {
 		p.probe(t)
 	}
 
-	// The agent does not measure propagation for Services that exist at startup. Wait for a condition
-	// on a throwaway Service, which shows that the leader has started.
+	// The agent's propagation latency metric ignores Services that existed before it started. Wait
+	// until the agent has handled a throwaway Service, so that the next one is measured.
 	tenant.create(t, `{apiVersion: v1, kind: Service, metadata: {name: first, namespace: default}, spec: {type: LoadBalancer, loadBalancerClass: fairlead.dev/nowhere, ports: [{port: 8080}]}}`)
 	tenant.waitForService(t, "first", checkHasConditions)
 

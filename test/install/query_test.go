@@ -66,8 +66,8 @@ func labelsIn(matchers string) []string {
 // scrapeLabels are the labels that config/prometheus/scrape.yaml adds to every metric.
 var scrapeLabels = []string{"job", "instance", "namespace", "pod", "node"}
 
-// check returns an error if the query uses a metric or label that the labels function does not
-// know.
+// check returns an error if the query uses a metric or label that does not exist. labels looks up a
+// metric's label names.
 func (q query) check(labels func(sample string) (map[string]bool, bool)) error {
 	all := map[string]bool{}
 	for name, matched := range q.samples {

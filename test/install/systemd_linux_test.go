@@ -81,7 +81,8 @@ func testUnit(t *testing.T, hub *cluster) {
 	open := dialEcho(t, ns, hostIP+":80")
 	open.roundTrip(t, "before")
 
-	// Hot restart into the next version. The old process exits when its last connection closes.
+	// Start the next version, which takes over from the running proxy. The old process exits when its
+	// last connection closes.
 	second := host.start(t, u, "1.5")
 	poll.Eventually(t, waitTimeout, "the new process to be ready and serve metrics", func(ctx context.Context) error {
 		if now := proxyStartTime(ctx, t, ns); now == 0 || now == since {
@@ -116,8 +117,8 @@ func testUnit(t *testing.T, hub *cluster) {
 		return err
 	})
 
-	// Assigning addresses to the host requires CAP_NET_ADMIN. The port status must report that it is
-	// missing.
+	// This LoadBalancer needs the proxy to add an address to the host, but the unit lacks
+	// CAP_NET_ADMIN. The LoadBalancer's port status must say so.
 	hub.create(t, `{apiVersion: cluster.x-k8s.io/v1beta1, kind: LoadBalancer, metadata: {name: put, namespace: metal}, spec: {role: Workload, className: put, selector: {matchLabels: {app: web}}, ports: [{name: http, port: 443, targetPort: 8080}]}}`)
 	hub.waitForLoadBalancer(t, "put", func(l *clusterv1.LoadBalancer) error {
 		if p := l.Status.Ports; len(p) != 1 || !strings.Contains(p[0].Message, "CAP_NET_ADMIN") {

@@ -15,8 +15,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// testAllocation checks that programming a LoadBalancer and releasing its address both wait for
-// every live proxy.
+// testAllocation checks that a LoadBalancer becomes Programmed, and its address is freed after
+// deletion, only once every running proxy has applied the change.
 func testAllocation(h *hub) {
 	h.startManager(app.LeaderElection{})
 	h.setup("192.0.2.0/30")
@@ -45,7 +45,8 @@ func testAllocation(h *hub) {
 		h.t.Errorf("both LoadBalancers have address %s", a)
 	}
 
-	// After deletion, the Address stays in Releasing until both proxies confirm.
+	// The Address must stay in phase Releasing until both proxies report that they no longer serve
+	// it.
 	address := h.address(l)
 	h.Delete(h.t, l)
 	h.WaitDeleted(h.t, l)
@@ -80,8 +81,8 @@ func testAllocation(h *hub) {
 	h.waitFor(second, "Programmed=True")
 }
 
-// testProxyMembership checks that starting and dead proxies do not block programming while another
-// proxy serves, and that losing proxies does not reset Programmed.
+// testProxyMembership checks that a LoadBalancer becomes Programmed without waiting for proxies
+// that are starting or dead, and stays Programmed when proxies are lost.
 func testProxyMembership(h *hub) {
 	h.startManager(app.LeaderElection{})
 	h.setup("192.0.2.8/30")

@@ -152,7 +152,8 @@ func TestExternalControlPlanes(t *testing.T) {
 	kubetest.Must(t, outside.StartAPIServer(t.Context()))
 	h.waitForControlPlane(x, "Available=True", true)
 
-	// A kubeconfig for a different cluster is rejected until spec.clusterUID confirms it.
+	// A kubeconfig that points to a different cluster is rejected until spec.clusterUID is set to
+	// that cluster's UID.
 	first := x.Status.ClusterUID
 	h.update(secret, func(o client.Object) { o.(*corev1.Secret).Data["value"] = toHub })
 	h.waitForControlPlane(x, "Available=False/ClusterUIDMismatch", true)

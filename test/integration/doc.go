@@ -1,3 +1,3 @@
-// Package integration tests the manager against a real API server, with the RBAC rules that it is
-// installed with. The tests need bin/kube and run in the unit tier.
+// Package integration tests the manager against a real API server, with its production RBAC rules.
+// The tests need the binaries in bin/kube.
 package integration

@@ -14,8 +14,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// infraClusterCRD returns the trimmed provider CRD that hack/infraclusters generated, or a
-// schemaless CRD if there is none.
+// infraClusterCRD returns a CRD for a Cluster API infrastructure kind, such as AWSCluster. If
+// hack/infraclusters generated none for the kind, the CRD accepts any fields.
 func (h *hub) infraClusterCRD(group, kind string) *unstructured.Unstructured {
 	h.t.Helper()
 	name := fmt.Sprintf("%s_%ss.yaml", group, strings.ToLower(kind))
@@ -61,7 +61,7 @@ func (h *hub) waitForInfraSynced(e *clusterv1.ClusterEndpoint, want string) (mes
 }
 
 // testEndpointMisconfiguration checks that ClusterEndpoints report configuration errors and recover
-// without a manager restart. It returns the expected number of writes to each Cluster.
+// without a manager restart. It returns how often the manager should have patched each Cluster.
 func (h *hub) testEndpointMisconfiguration() map[string]int {
 	h.t.Helper()
 	const group, kind = "infrastructure.cluster.x-k8s.io", "AWSCluster"

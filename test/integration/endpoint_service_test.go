@@ -47,13 +47,13 @@ func (o *hostedCluster) setIngressIP(address string) {
 	})
 }
 
-// createKubeconfig creates the Cluster's kubeconfig Secret, which marks the endpoint as in use.
+// createKubeconfig creates the Cluster's kubeconfig Secret. Once it exists, Fairlead assumes that
+// clients depend on the Cluster's current endpoint.
 func (o *hostedCluster) createKubeconfig() {
 	o.t.Helper()
 	o.Create(o.t, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: o.name, Name: o.cluster.GetName() + "-kubeconfig"}})
 }
 
-// expectSurfaced waits for the Surfaced condition and checks that its message contains all texts.
 func (o *hostedCluster) expectSurfaced(want string, texts ...string) {
 	o.t.Helper()
 	message := o.waitForSurfaced(o.endpoint, want)
@@ -64,8 +64,8 @@ func (o *hostedCluster) expectSurfaced(want string, texts ...string) {
 	}
 }
 
-// createForbiddenHostedCluster revokes the manager's permission to get Services, creates a
-// hostedCluster and waits for the Forbidden reason.
+// createForbiddenHostedCluster creates a ClusterEndpoint that refers to a Service that the manager
+// may not read, and waits until it reports Forbidden.
 func (h *hub) createForbiddenHostedCluster() *hostedCluster {
 	h.t.Helper()
 	h.update(&rbacv1.ClusterRole{ObjectMeta: metav1.ObjectMeta{Name: "fairlead-manager"}}, func(o client.Object) {
@@ -95,7 +95,8 @@ func (o *hostedCluster) testServiceEndpoint() map[string]int {
 	return map[string]int{"hosted": 1}
 }
 
-// testHostedControlPlane checks that the agent resolves spec.serviceRef when the hub is remote.
+// testHostedControlPlane checks that the management cluster's agent takes a Cluster's endpoint from
+// the Service named in the ClusterEndpoint's spec.serviceRef.
 func (m *managementFixture) testHostedControlPlane() {
 	m.t.Helper()
 	o := m.createHostedCluster("hosted", corev1.ServiceTypeLoadBalancer)

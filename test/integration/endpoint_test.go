@@ -51,8 +51,8 @@ func (h *hub) waitForEndpoint(c *unstructured.Unstructured, want string) {
 	})
 }
 
-// waitForSurfaced waits until the Surfaced condition of the current generation matches want
-// ("Status/Reason") and returns its message.
+// waitForSurfaced waits until the Surfaced condition, which reports whether e was copied to its
+// Cluster, matches want ("Status/Reason"). It returns the message.
 func (h *hub) waitForSurfaced(e *clusterv1.ClusterEndpoint, want string) string {
 	h.t.Helper()
 	message := ""
@@ -69,8 +69,8 @@ func (h *hub) waitForSurfaced(e *clusterv1.ClusterEndpoint, want string) string 
 	return message
 }
 
-// TestClusterEndpoints checks that ClusterEndpoints are copied to Clusters as specified by the
-// Cluster API proposal for flexible managed endpoints.
+// TestClusterEndpoints checks that the manager copies a ClusterEndpoint's host and port to its
+// Cluster's spec.controlPlaneEndpoint.
 func TestClusterEndpoints(t *testing.T) {
 	t.Parallel()
 	h := newHub(t)
@@ -113,9 +113,9 @@ func TestClusterEndpoints(t *testing.T) {
 		return nil
 	})
 
-	// A user's ClusterEndpoint takes precedence and replaces the generated one. Until the Cluster API
-	// roles are installed, the manager cannot check for a kubeconfig and assumes that the old
-	// endpoint is in use.
+	// A user's ClusterEndpoint replaces the generated one, but the manager changes the Cluster's
+	// endpoint only if no kubeconfig Secret depends on it. It cannot check that until its Cluster API
+	// roles are installed.
 	own := h.newEndpoint("own", "legacy", "api.example.com", 6443)
 	h.Create(h.t, own)
 	h.waitForSurfaced(own, "False/EndpointConflict")
@@ -148,7 +148,7 @@ func TestClusterEndpoints(t *testing.T) {
 	h.Create(h.t, again)
 	dead := h.newEndpoint("again", "again", "", 0)
 	h.waitForSurfaced(dead, "True/Surfaced")
-	// Orphan deletion is unreliable until the garbage collector has discovered the CRDs.
+	// Remove the owner reference so that the ClusterEndpoint outlives its Cluster.
 	h.update(dead, func(o client.Object) { o.SetOwnerReferences(nil) })
 	h.Delete(t, again)
 	h.waitForSurfaced(dead, "False/ClusterNotFound")

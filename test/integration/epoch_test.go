@@ -14,9 +14,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// testEpochs checks that every Tenant's hub epoch increases when a proxy reports a hub restore. The
-// agent epoch follows when the agent's Lease confirms a resync, or when the retention period
-// expires.
+// testEpochs checks the two counters (epochs) with which a Tenant tracks hub restores. The hub's
+// counter increases when a proxy detects a restore. The agent's counter catches up when the agent
+// has synced its objects again, or after a timeout.
 func testEpochs(h *hub) {
 	h.startManager(app.LeaderElection{})
 	h.setup("192.0.2.192/30")
@@ -24,7 +24,7 @@ func testEpochs(h *hub) {
 	h.Create(h.t, other)
 	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
 	p := h.startFakeProxy("1")
-	p.epoch = 41 // other scenarios' proxies raise epochs too
+	p.epoch = 41 // above the hub restore count that other scenarios reach
 	p.catchUp()
 	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: v1alpha1.AgentLease, Annotations: map[string]string{v1alpha1.AnnotationClusterUID: "c"}}}
 	renew := func(epoch string) {
@@ -59,7 +59,7 @@ func testEpochs(h *hub) {
 	h.Create(h.t, late)
 	kubetest.Wait(h.t, h.API, late, "hub epoch updated", is(42, 0))
 
-	h.update(lease, func(client.Object) { renew("43") }) // an epoch that this hub never issued
+	h.update(lease, func(client.Object) { renew("43") }) // higher than the hub's own count of restores
 	h.update(lease, func(client.Object) { renew("42") })
 	kubetest.Wait(h.t, h.API, tenant, "resync confirmed", is(42, 42))
 	kubetest.Wait(h.t, h.API, tenant, "retention cleared", func(t *v1alpha1.Tenant) error {
@@ -85,7 +85,6 @@ func testEpochs(h *hub) {
 		return fmt.Errorf("no match among %d events", len(list.Items))
 	})
 
-	// A second restore increases the epoch again.
 	p.epoch, p.hubChangedReason = 42, ""
 	p.catchUp()
 	p.hubChangedReason = v1alpha1.ReasonHubRestored

@@ -19,7 +19,6 @@ import (
 // logTailLines is the number of manager log lines that are printed on failure.
 const logTailLines = 250
 
-// tail returns the last lines of the log.
 func (l *logBuffer) tail(lines int) string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -70,7 +69,6 @@ func (h *hub) dumpObjects(ctx context.Context) (string, error) {
 	return text.String(), nil
 }
 
-// inScenario reports whether o belongs to this scenario.
 func (h *hub) inScenario(o client.Object) bool {
 	if a, ok := o.(*v1alpha1.Address); ok && (a.Spec.Pool == h.name || a.Spec.ProxyPool == h.name) {
 		return true

@@ -26,15 +26,16 @@ type fakeProxy struct {
 	*hub
 	name            string
 	instanceID      string
-	rejected        map[string][]v1alpha1.FrontendProblem // by namespace
-	unhealthy       []v1alpha1.ReportedTarget             // in the scenario's namespace
+	rejected        map[string][]v1alpha1.FrontendProblem // ports to report as failed, by namespace
+	unhealthy       []v1alpha1.ReportedTarget             // targets to report as unhealthy
 	addressConns    int64                                 // connections still open on addresses that are being released
 	targetConns     map[string]int64                      // open connections to draining targets, by "target" or "group/target"
 	extraNamespaces []string                              // other namespaces whose targets are reported
 
-	// hubChangedReason, if set, makes the proxy report HubChanged and no applied resource versions.
+	// hubChangedReason, if set, makes the proxy report that the hub was restored or replaced, and
+	// that it has stopped applying changes.
 	hubChangedReason string
-	claims           []v1alpha1.AddressClaim // in the scenario's namespace
+	claims           []v1alpha1.AddressClaim // addresses that the proxy still serves after a hub restore
 	epoch            int64
 
 	renewing sync.Mutex
@@ -250,8 +251,8 @@ func (s *fakeProxy) apply(ctx context.Context) error {
 	return s.API.Status().Update(ctx, p)
 }
 
-// isAllocated reports whether the claimed address and ports are allocated to the claim's
-// LoadBalancer.
+// isAllocated reports whether the Address objects assign the address and ports in served to the
+// LoadBalancer for which the proxy serves them.
 func isAllocated(addresses []v1alpha1.Address, namespace string, served v1alpha1.AddressClaim) bool {
 	for _, a := range addresses {
 		if a.Name != served.Address || a.Spec.Phase == v1alpha1.AddressReleasing {

@@ -102,8 +102,8 @@ func testFrozenPool(h *hub) {
 	h.waitForPoolCondition("Degraded=False")
 }
 
-// testClaimConflict checks that conflicting address claims are reported and that a proxy with an
-// outdated claim is fenced.
+// testClaimConflict simulates proxies that disagree, after a hub restore, about which LoadBalancer
+// owns an address. The manager must report the conflict and take an outdated proxy out of service.
 func testClaimConflict(h *hub) {
 	h.startManager(app.LeaderElection{})
 	h.setup("192.0.2.176/30")
@@ -116,8 +116,8 @@ func testClaimConflict(h *hub) {
 	two.catchUp()
 	h.waitForPoolCondition("Degraded=True/AddressClaimConflict", one.name, two.name, "192.0.2.177", "spec.fenced")
 
-	// Once the claim for y is withdrawn, x gets the address. A proxy from an older epoch that then
-	// claims it for y is fenced.
+	// Once no proxy serves the address for y, x gets it. If a proxy with an older configuration then
+	// serves it for y, the manager must take that proxy out of service (spec.fenced).
 	two.claims = nil
 	two.catchUp()
 	address := &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.177"}}

@@ -9,7 +9,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// waitForHolders waits until the named Address is allocated to the given holders.
 func (h *hub) waitForHolders(name, want string) {
 	h.t.Helper()
 	kubetest.Wait(h.t, h.API, &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: name}}, want, func(a *v1alpha1.Address) error {

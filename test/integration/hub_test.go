@@ -25,8 +25,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// waitTimeout allows for a busy machine and for the 30 seconds that a new leader may wait for
-// proxies.
+// waitTimeout allows for a busy machine and for a newly elected manager, which waits up to 30
+// seconds to hear from the proxies.
 const waitTimeout = 90 * time.Second
 
 // hub is a scenario's handle on an API server with Fairlead's CRDs and roles.
@@ -37,7 +37,8 @@ type hub struct {
 	log logBuffer
 	// name is the name of the scenario and of its class, address pool, Tenant and proxy pool.
 	name string
-	// proxyLease overrides the Lease timeout of the managers that start later.
+	// proxyLease, if set, is how long a proxy can go without renewing its Lease before the manager
+	// considers it unreachable. Set it before starting the manager.
 	proxyLease time.Duration
 }
 
@@ -121,7 +122,6 @@ func TestScenarios(t *testing.T) {
 	}
 }
 
-// checkManagerRBAC calls checkRBAC for the manager.
 func (h *hub) checkManagerRBAC(clusterRole string) {
 	h.t.Helper()
 	h.checkRBAC("manager", clusterRole)
@@ -285,9 +285,9 @@ func (h *hub) address(l *clusterv1.LoadBalancer) *v1alpha1.Address {
 	return &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: addressOf(l)}}
 }
 
-// expire ends the retention period of an orphaned Address and waits for its release to start. It
-// also ends the Tenant's retention period, because other scenarios increase the hub epoch and no
-// agent runs here to confirm it.
+// expire makes the manager release an Address whose LoadBalancer is missing, instead of keeping it
+// for a day. A hub restore in another scenario would also make the manager keep it until the
+// Tenant's agent resyncs. No agent runs here, so expire ends that wait too.
 func (h *hub) expire(a *v1alpha1.Address) {
 	h.t.Helper()
 	poll.Eventually(h.t, waitTimeout, "Address "+a.Name+" to start releasing", func(ctx context.Context) error {

@@ -40,7 +40,7 @@ func testManagerRestart(h *hub) {
 	p.catchUp()
 	before := h.recordWrites()
 	h.startManager(app.LeaderElection{})
-	h.waitFor(meanwhile, "AddressAllocated=False/Pending") // the proxy might still report a hub restore
+	h.waitFor(meanwhile, "AddressAllocated=False/Pending") // a new manager allocates nothing until it hears from the proxy
 	kubetest.Wait(h.t, h.API, address, "still Releasing before the proxy renews its Lease", checkReleasing)
 	p.renew()
 	h.waitFor(meanwhile, "AddressAllocated=True")
@@ -114,7 +114,7 @@ func testLeaderFailover(h *hub) {
 	h.Delete(h.t, one)
 	h.WaitDeleted(h.t, one)
 	p.catchUp()
-	h.WaitDeleted(h.t, address) // no delay, because the new leader saw the renewal as a standby
+	h.WaitDeleted(h.t, address) // immediate, because the new leader already knows that the proxy is alive
 	if addressOf(two) == address.Name {
 		h.t.Errorf("both LoadBalancers had address %s", address.Name)
 	}

@@ -28,8 +28,8 @@ func (h *hub) cliClient() *cli.Hub {
 	return out
 }
 
-// runExplain runs the equivalent of "fairlead explain loadbalancer". It returns the stages as
-// name=state pairs and the full output. If withHub is true, it also queries the hub.
+// runExplain runs the equivalent of "fairlead explain loadbalancer". It returns the result of each
+// diagnostic step as name=state, and the full output. If withHub is true, it also queries the hub.
 func (m *managementFixture) runExplain(withHub bool) (served bool, stages, text string) {
 	m.t.Helper()
 	testCtx, key, here := m.t.Context(), management.Key(m.lb), m.cliClient()
@@ -72,8 +72,8 @@ func (m *managementFixture) testExplain() {
 	}
 }
 
-// testAgentCleanup checks that "fairlead agent cleanup" removes hooks and finalizers only after the
-// agent has stopped, and that a new agent restores the hooks.
+// testAgentCleanup checks that "fairlead agent cleanup" removes Machine deletion hooks and
+// finalizers only after the agent has stopped, and that a new agent restores the hooks.
 func (m *managementFixture) testAgentCleanup(stop func()) {
 	m.t.Helper()
 	testCtx, here := m.t.Context(), m.cliClient()

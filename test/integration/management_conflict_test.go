@@ -14,8 +14,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// testManagerConflict checks that the agent pauses, and reports it, while a manager holds the
-// leader Lease in the management cluster.
+// testManagerConflict checks that the agent pauses and reports a conflict while a Fairlead manager
+// runs in the same cluster, because both would reconcile the same objects.
 func (m *managementFixture) testManagerConflict() {
 	m.t.Helper()
 	who, renewed := "manager-1", metav1.NewMicroTime(time.Now().Add(time.Hour)) // clock skew must not matter

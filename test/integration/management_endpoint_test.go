@@ -30,9 +30,9 @@ func (m *managementFixture) testEndpointPublished() {
 	}
 }
 
-// createClusterDuringOutage creates a Cluster with the class annotation while the hub is down, and
-// checks that it gets a LoadBalancer but no endpoint. It also checks that an existing Cluster's
-// endpoint is restored after being cleared.
+// createClusterDuringOutage creates a Cluster that requests a LoadBalancer while the hub is down.
+// It must get the LoadBalancer object but no endpoint. An existing Cluster whose endpoint is
+// cleared must get it back.
 func (m *managementFixture) createClusterDuringOutage() (late *unstructured.Unstructured) {
 	m.t.Helper()
 	late = m.newCluster("late", nil)
@@ -83,8 +83,8 @@ func (m *managementFixture) checkClusterAfterOutage(late *unstructured.Unstructu
 	})
 }
 
-// testClusterctlMove checks that a LoadBalancer deleted by clusterctl move is retained in the hub,
-// that its Machines keep their hooks, and that it gets the same address when recreated.
+// testClusterctlMove deletes a LoadBalancer as `clusterctl move` would. Its copy in the hub and its
+// Machine deletion hooks must remain, and it must get the same address when recreated.
 func (m *managementFixture) testClusterctlMove() {
 	m.t.Helper()
 	address := addressOf(m.lb)

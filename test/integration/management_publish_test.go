@@ -102,8 +102,8 @@ func (m *managementFixture) testAddressChangeBeforePublish() {
 	m.deleteCluster(c, l)
 }
 
-// createPausedCluster creates a paused Cluster whose LoadBalancer is programmed but not yet
-// published.
+// createPausedCluster creates a Cluster with a working LoadBalancer. The Cluster is paused, so its
+// control plane endpoint stays unset.
 func (m *managementFixture) createPausedCluster() (*unstructured.Unstructured, *clusterv1.LoadBalancer) {
 	m.t.Helper()
 	c, l := m.newClusterWithLoadBalancer("served", "")
@@ -126,8 +126,8 @@ func (m *managementFixture) waitForPublishPending(l *clusterv1.LoadBalancer, why
 	})
 }
 
-// checkUnpublishedDuringOutage unpauses the Cluster while the hub is down and checks that the agent
-// does not publish an endpoint from a status that it cannot verify.
+// checkUnpublishedDuringOutage unpauses the Cluster while the hub is down. The agent must not set
+// the Cluster's endpoint, because it cannot check that the LoadBalancer's address is still current.
 func (m *managementFixture) checkUnpublishedDuringOutage(c *unstructured.Unstructured, l *clusterv1.LoadBalancer) {
 	m.t.Helper()
 	m.update(c, func(o client.Object) { o.SetAnnotations(nil) })

@@ -29,7 +29,7 @@ import (
 // managementFixture is a management cluster whose LoadBalancers are served by a remote hub.
 type managementFixture struct {
 	*targetFixture
-	// remote is the hub. Its name is that of the management cluster's Tenant.
+	// remote is the hub. remote.name is the name of the management cluster's Tenant.
 	remote *hub
 }
 
@@ -106,8 +106,8 @@ func (m *managementFixture) listHubObjects(ctx ctx) ([]clusterv1.LoadBalancer, [
 	return balancers.Items, groups.Items, err
 }
 
-// testRollout checks that a replaced Machine keeps its hook until the proxy has drained it, even
-// across an agent failover.
+// testRollout checks that a Machine's deletion is blocked until the proxy has drained it, even if
+// another agent takes over meanwhile.
 func (m *managementFixture) testRollout(stop func()) (next func()) {
 	old := m.createMachine("a1", "prod")
 	m.createMachine("a2", "prod")
@@ -158,8 +158,8 @@ func (m *managementFixture) testHubAnnotation() {
 	})
 }
 
-// testHubOutage checks that no target counts as drained while the hub is down. A hook is removed
-// only when maxWait expires or the hub returns and confirms the drain.
+// testHubOutage checks that Machine deletion stays blocked while the hub is down, until
+// spec.machineHooks.maxWait expires or the hub returns and confirms the drain.
 func (m *managementFixture) testHubOutage() {
 	testCtx := m.t.Context()
 	web := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: m.name, Name: "web"}, Spec: clusterv1.LoadBalancerSpec{

@@ -48,8 +48,8 @@ func testMovedAddress(h *hub) {
 		}
 		return nil
 	})
-	// Moved addresses count toward the quota, so that a tenant cannot exhaust the pool with repeated
-	// moves.
+	// An address that stays reserved after `clusterctl move` counts toward the tenant's quota.
+	// Otherwise repeated moves could exhaust the pool.
 	one := int32(1)
 	h.update(&v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, func(o client.Object) {
 		o.(*v1alpha1.Tenant).Spec.Quota = &v1alpha1.TenantQuota{Addresses: &one}

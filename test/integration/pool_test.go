@@ -92,8 +92,8 @@ func testRangeRemoval(h *hub) {
 	})
 }
 
-// testReleasePolicy checks that with unreachableProxyPolicy Release, releasing an address waits
-// only for live proxies.
+// testReleasePolicy checks that a pool with unreachableProxyPolicy Release frees an address as soon
+// as all reachable proxies have stopped serving it.
 func testReleasePolicy(h *hub) {
 	h.startManager(app.LeaderElection{})
 	h.setup("203.0.113.116/32")
@@ -122,7 +122,7 @@ func testReleasePolicy(h *hub) {
 	one.catchUp()
 	h.waitFor(next, "Programmed=True")
 
-	// With the policy already set, the release still waits for the live proxy.
+	// The next address is not freed until the reachable proxy stops serving it.
 	h.Delete(h.t, next)
 	h.WaitDeleted(h.t, next)
 	third := h.createLoadBalancer("third", 80)
@@ -133,7 +133,7 @@ func testReleasePolicy(h *hub) {
 	one.catchUp()
 	h.waitFor(third, "Programmed=True")
 
-	// Once the unreachable proxy reconnects, releases wait for it again.
+	// After the proxy reconnects, freeing an address needs its confirmation again.
 	h.setUnreachableProxyPolicy(pool, "Retain")
 	h.waitForPool(pool, "Degraded=False")
 	h.Delete(h.t, third)

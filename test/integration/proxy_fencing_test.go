@@ -22,8 +22,8 @@ func newUnstructured(version, kind, namespace, name string, fields map[string]an
 	return u
 }
 
-// testProxyFencing checks that a proxy is fenced only if its Lease has expired and its Machine no
-// longer exists.
+// testProxyFencing checks that the manager marks a proxy as out of service (spec.fenced) only if
+// its Lease has expired and the Machine that hosted it is gone.
 func testProxyFencing(h *hub) {
 	h.proxyLease = 10 * renewInterval
 	h.startManager(app.LeaderElection{})
@@ -58,7 +58,8 @@ func testProxyFencing(h *hub) {
 		}
 		return nil
 	}
-	// Proxies are reconciled in order, so the first two have been evaluated once the last is fenced.
+	// Proxies are reconciled in order. Once the last has spec.fenced set, the manager has also
+	// handled the first two.
 	px := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: gone.name}}
 	poll.Eventually(h.t, waitTimeout, "a proxy without its Machine to be fenced", func(ctx ctx) error {
 		touch(there)

@@ -20,8 +20,8 @@ import (
 
 var externalEndpoint = map[string]any{"host": "test.example.com", "port": int64(443)}
 
-// publishCase is a scenario from the Cluster API load balancer proposal. All its objects are named
-// id.
+// publishCase is a test case for setting a Cluster's control plane endpoint. All its objects have
+// the name in id.
 type publishCase struct {
 	name, id string
 	// endpoint is the Cluster's initial endpoint, if any.
@@ -79,7 +79,6 @@ func (f *targetFixture) newClusterLoadBalancer(id, cluster string, spec clusterv
 	return &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: f.name, Name: id}, Spec: spec}
 }
 
-// createCase creates the objects of p, starting with those that the manager does not watch.
 func (f *targetFixture) createCase(p publishCase) {
 	f.t.Helper()
 	named := map[string]string{lifecycle.NameAnnotation: p.id}
@@ -159,8 +158,8 @@ func (f *targetFixture) waitForDescription(id, want string) {
 	})
 }
 
-// testPublishing checks that control plane LoadBalancers publish their endpoints to Clusters. It
-// restarts the manager, and returns the expected number of writes to each Cluster.
+// testPublishing checks that a LoadBalancer's address becomes its Cluster's control plane endpoint.
+// It restarts the manager, and returns how often each Cluster should have been patched.
 func (h *hub) testPublishing(stop func()) map[string]int {
 	h.t.Helper()
 	of := &hub{Cluster: h.Cluster, t: h.t, name: "publishing"}
@@ -181,7 +180,7 @@ func (h *hub) testPublishing(stop func()) map[string]int {
 		f.createCase(p)
 		writes[p.id] = p.writes
 	}
-	// The endpoint is not published until the LoadBalancer is programmed.
+	// The Cluster must not get an endpoint until the proxy serves the LoadBalancer.
 	kubetest.Wait(of.t, of.API, f.newClusterLoadBalancer("managed", "managed", clusterv1.LoadBalancerSpec{}), "EndpointPublished to be Pending", func(l *clusterv1.LoadBalancer) error {
 		c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished)
 		if addressOf(l) == "" || c == nil || c.Reason != clusterv1.ReasonPending || !strings.Contains(c.Message, "not programmed yet") {
@@ -238,7 +237,8 @@ func (f *targetFixture) testEndpointConflicts() {
 	f.waitForDescription("external", "Cluster moved.example.com:443, ClusterEndpoint moved.example.com:443 from Cluster of Cluster, ControlPlane test.example.com:443 EndpointConflict")
 }
 
-// testMultipleLoadBalancers checks that only the LoadBalancer named by the Cluster is published.
+// testMultipleLoadBalancers checks that a Cluster with several LoadBalancers gets its endpoint from
+// the one that it names.
 func (f *targetFixture) testMultipleLoadBalancers() {
 	f.t.Helper()
 	inside, workers := f.newClusterLoadBalancer("inside", "managed", clusterv1.LoadBalancerSpec{Role: clusterv1.RoleControlPlane}), f.newClusterLoadBalancer("workers", "managed", clusterv1.LoadBalancerSpec{})
@@ -302,9 +302,9 @@ func (f *targetFixture) testRestartAndDeletion(stop func(), writes map[string]in
 	})
 }
 
-// testClassAnnotation checks that a Cluster with only the class annotation gets a LoadBalancer and
-// an endpoint before it has Machines. If deleted, the LoadBalancer is recreated with the same
-// address.
+// testClassAnnotation checks that annotating a Cluster with a LoadBalancerClass gives it a
+// LoadBalancer and an endpoint before it has Machines. If deleted, the LoadBalancer is recreated
+// with the same address.
 func (f *targetFixture) testClassAnnotation(writes map[string]int) {
 	f.t.Helper()
 	c := f.newCluster("opted-in", nil)
@@ -312,8 +312,8 @@ func (f *targetFixture) testClassAnnotation(writes map[string]int) {
 	f.Create(f.t, c)
 	writes["opted-in"] = 1
 	l, e := f.newClusterLoadBalancer("opted-in-api", "opted-in", clusterv1.LoadBalancerSpec{}), f.newEndpoint("opted-in", "opted-in", "", 0)
-	// published waits until a LoadBalancer with a different UID is published, and returns its
-	// address.
+	// published waits until a LoadBalancer other than the one with the given UID provides the
+	// Cluster's endpoint, and returns its address.
 	published := func(not types.UID) string {
 		f.t.Helper()
 		f.eventually("the endpoint to be published", func(ctx ctx) error {

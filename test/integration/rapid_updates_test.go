@@ -10,9 +10,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// testRapidUpdates checks that rate limiting does not lose the last of many rapid changes. The rate
-// itself depends on the speed of the machine, so only the unit tests of throttle.FairQueue check
-// it, on a fake clock.
+// testRapidUpdates checks that the manager's rate limiting does not lose the last of many rapid
+// changes.
 func testRapidUpdates(h *hub) {
 	const changes = 60
 	h.startManager(app.LeaderElection{})

@@ -23,8 +23,8 @@ func (h *hub) update(o client.Object, f func(client.Object)) {
 	kubetest.Update(h.t, h.API, o, f)
 }
 
-// testUnreachableProxy checks that an unreachable proxy blocks the release of an address until it
-// is fenced, and that the pool names the proxy.
+// testUnreachableProxy checks that an address is not freed while an unreachable proxy may still
+// serve it, until an operator declares that proxy stopped with spec.fenced.
 func testUnreachableProxy(h *hub) {
 	h.startManager(app.LeaderElection{})
 	h.setup("192.0.2.40/32")
@@ -65,7 +65,7 @@ func testUnreachableProxy(h *hub) {
 	}
 	kubetest.Wait(h.t, h.API, pool, "no longer degraded", func(p *v1alpha1.AddressPool) error { return checkCondition(p.Status.Conditions, "Degraded=False") })
 
-	// Open connections also block the release.
+	// An address is also not freed while it has open connections.
 	one.catchUp()
 	h.waitFor(waiter, "Programmed=True")
 	one.addressConns = 2
@@ -100,7 +100,7 @@ func testPendingOrder(h *hub) {
 	h.waitFor(old, "AddressAllocated=True")
 	h.waitFor(young, "AddressAllocated=False/PoolExhausted")
 
-	// A new leader keeps the order.
+	// Creation order must still decide after a manager restart.
 	older := h.createNewerLoadBalancer(young, "b-third")
 	h.waitFor(older, "AddressAllocated=False/PoolExhausted")
 	h.Delete(h.t, old)

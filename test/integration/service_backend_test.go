@@ -13,8 +13,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// testServiceNameConflict checks that the Service backend neither modifies nor adds endpoints to an
-// existing Service with the same name.
+// testServiceNameConflict checks that when the manager needs to create a Service for a
+// LoadBalancer, it leaves an unrelated Service of the same name alone.
 func testServiceNameConflict(h *hub) {
 	h.startManager(app.LeaderElection{})
 	h.Create(h.t, h.newServiceClass("ClusterIP"))
@@ -112,8 +112,8 @@ func testBackendSwitch(h *hub) {
 	h.waitForEndpointSlices("web")
 }
 
-// testServiceQuota checks that LoadBalancers of the Service and proxy backends count toward the
-// same quota.
+// testServiceQuota checks that a Tenant's quota counts all its LoadBalancers, whether proxies or
+// Services in the hub serve them.
 func testServiceQuota(h *hub) {
 	h.startManager(app.LeaderElection{})
 	h.setupQuota("192.0.2.228/30", 2)

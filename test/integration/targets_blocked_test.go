@@ -16,8 +16,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// testTargetGroupNameConflict checks that a TargetGroup name conflict is reported and does not
-// prevent hook removal after maxWait.
+// testTargetGroupNameConflict takes the name of the TargetGroup that the manager needs to create.
+// The manager must report that, and still let a Machine's deletion proceed after maxWait.
 func testTargetGroupNameConflict(f *targetFixture) {
 	f.waitForStates()
 	f.Delete(f.t, f.lb)
@@ -95,8 +95,8 @@ func testWithoutClusterName(f *targetFixture) {
 	f.waitForSynced("True/AsExpected")
 }
 
-// testSyncBlocked checks that targets are not synced if the class is missing or a manually created
-// TargetGroup is labeled for the LoadBalancer.
+// testSyncBlocked checks that the manager does not add Machines as targets if the LoadBalancer's
+// class is missing, or if a user has already created a TargetGroup for it.
 func testSyncBlocked(f *targetFixture) {
 	other := &targetFixture{hub: f.hub, proxy: f.proxy, lb: &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: f.name, Name: "other"}, Spec: *f.lb.Spec.DeepCopy()}}
 	other.lb.Spec.ClassName = "nonexistent"
@@ -115,8 +115,8 @@ func testSyncBlocked(f *targetFixture) {
 	f.waitForSynced("True/AsExpected")
 }
 
-// testMachineRBACRevoked checks that the manager leaves targets and hooks unchanged while it cannot
-// read Machines, and resumes afterwards.
+// testMachineRBACRevoked checks that the manager leaves targets and Machine deletion hooks
+// unchanged while it cannot read Machines, and resumes afterwards.
 func testMachineRBACRevoked(f *targetFixture) {
 	m := f.createMachine("a1", "prod")
 	f.createMachine("a2", "prod")

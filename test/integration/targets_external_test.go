@@ -16,8 +16,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// reportState acts as the external controller: it waits for the desired state on the Machine and
-// then sets the observed state annotation.
+// reportState simulates the controller of a third-party load balancer. It waits until the manager
+// requests a target state in a Machine annotation, and replies in another annotation.
 func (f *targetFixture) reportState(m *unstructured.Unstructured, wanted v1alpha1.TargetState, answer string) {
 	f.t.Helper()
 	poll.Eventually(f.t, waitTimeout, fmt.Sprintf("desired state %s on Machine %s", wanted, m.GetName()), func(ctx ctx) error {
@@ -34,8 +34,8 @@ func (f *targetFixture) reportState(m *unstructured.Unstructured, wanted v1alpha
 	})
 }
 
-// waitForDesiredState waits until the Machine has the desired state and its previous observed state
-// is cleared.
+// waitForDesiredState waits until the Machine's annotations request the given state from the
+// third-party load balancer, and no longer contain its previous reply.
 func (f *targetFixture) waitForDesiredState(m *unstructured.Unstructured, wanted v1alpha1.TargetState) {
 	f.t.Helper()
 	f.eventually(fmt.Sprintf("desired state %q on Machine %s", wanted, m.GetName()), func(ctx ctx) error {
@@ -49,8 +49,9 @@ func (f *targetFixture) waitForDesiredState(m *unstructured.Unstructured, wanted
 	})
 }
 
-// testExternalBackend checks that hooks and target states follow the reports of an externally
-// managed load balancer. Outdated reports are ignored, and maxWait limits the wait for a report.
+// testExternalBackend tests a hooksOnly class, where a third-party load balancer reports each
+// Machine's state in an annotation. A Machine's deletion must wait for a current report, or until
+// maxWait expires.
 func testExternalBackend(h *hub, restart func(meanwhile func())) {
 	hooks := v1alpha1.LoadBalancerClassSpec{HooksOnly: &v1alpha1.ClassHooksOnly{InfrastructureRef: clusterv1.ObjectReference{APIGroup: "example.com", Kind: "F5Pool", Name: "by-hand"}}}
 	class := &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: h.name}, Spec: hooks}
@@ -89,8 +90,8 @@ func testExternalBackend(h *hub, restart func(meanwhile func())) {
 	f.finalize(one)
 	f.waitForGroupTargets("a2=Serving")
 
-	// A "Gone" report does not count if it was about an earlier Machine with the same name or an
-	// earlier drain, if it was withdrawn, or if no drain was requested.
+	// The load balancer reports "Gone" when it has removed a Machine. The manager must ignore a
+	// report that is unrequested, withdrawn, or left over from an earlier drain or Machine.
 	third := f.createMachine("a1", "prod")
 	f.waitForStates("a1=adding", "a2=active")
 	f.reportState(third, v1alpha1.TargetServing, "Healthy")
@@ -110,7 +111,8 @@ func testExternalBackend(h *hub, restart func(meanwhile func())) {
 	f.waitForDesiredState(third, v1alpha1.TargetDraining)
 	f.waitForDraining(third, "Gone yet")
 
-	// Without a report, the hook is removed when maxWait expires or the LoadBalancer is deleted.
+	// If the load balancer never replies, the Machine's deletion proceeds when maxWait expires or the
+	// LoadBalancer is deleted.
 	f.update(f.lb, func(o client.Object) {
 		o.(*clusterv1.LoadBalancer).Spec.MachineHooks = &clusterv1.MachineHooks{MaxWait: &metav1.Duration{}}
 	})

@@ -28,8 +28,8 @@ func (f *targetFixture) setHookType(by clusterv1.HookType) {
 	})
 }
 
-// testHookTypes checks that Machines get the configured hook type, and are still drained when hooks
-// are disabled.
+// testHookTypes checks that Machines get the configured Cluster API deletion hook (pre-drain or
+// pre-terminate), and are still drained when hooks are disabled.
 func testHookTypes(f *targetFixture) {
 	one, two := f.createMachine("a1", "prod"), f.createMachine("a2", "prod")
 	f.waitForStates("a1=active", "a2=active")
@@ -75,8 +75,8 @@ func testHookTypes(f *targetFixture) {
 	f.waitForGroupTargets("a3=Serving")
 }
 
-// testControlPlaneDeletion checks that hooks are removed without waiting for a drain when the
-// control plane object is being deleted.
+// testControlPlaneDeletion checks that Machine deletion does not wait for a drain when the whole
+// control plane is being deleted.
 func testControlPlaneDeletion(f *targetFixture) {
 	c := f.newCluster("prod", nil)
 	f.update(c, func(o client.Object) {

@@ -11,8 +11,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// testNodesWithServiceBackend checks that the Service backend routes to ready Nodes and keeps a
-// removed Node as a terminating endpoint until the drain timeout.
+// testNodesWithServiceBackend checks that the Service that the manager creates for a LoadBalancer
+// routes to ready Nodes, and keeps a removed Node as a terminating endpoint until the drain
+// timeout.
 func testNodesWithServiceBackend(h *hub) {
 	f := &targetFixture{hub: h, lb: h.newNodeLoadBalancer(h.name)}
 	f.lb.Spec.DrainTimeout = &metav1.Duration{Duration: time.Hour}

@@ -197,7 +197,7 @@ func testNodeCleanup(f *targetFixture, other *clusterv1.LoadBalancer, nodes ...*
 }
 
 // testTargetKindSwitch switches a LoadBalancer from Machines to Nodes and back. The old targets
-// serve until a new one is active, and are then drained and lose their hooks.
+// must serve until a new one is active, and then be drained.
 func testTargetKindSwitch(f *targetFixture) {
 	m := f.createMachine("a1", "prod")
 	f.waitForStates("a1=active")

@@ -13,8 +13,7 @@ import (
 )
 
 // testLoadBalancerReplacement replaces a control plane LoadBalancer with another that selects the
-// same Machines. Each has its own hook on a Machine, and deleting one LoadBalancer must leave the
-// other's hooks in place.
+// same Machines. Each adds its own deletion hook to the Machines, and must remove only that one.
 func testLoadBalancerReplacement(f *targetFixture) {
 	m, other := f.createMachine("a1", "prod"), f.createMachine("a2", "prod")
 	f.waitForStates("a1=active", "a2=active")
@@ -79,8 +78,8 @@ func (f *targetFixture) waitForMachineStatus(m *unstructured.Unstructured, want 
 	})
 }
 
-// waitForHookOwners waits until the Machine has hooks for exactly the given LoadBalancers, out of
-// api and next.
+// waitForHookOwners waits until exactly the given LoadBalancers ("api", "next" or both) have a
+// deletion hook on the Machine.
 func (f *targetFixture) waitForHookOwners(m *unstructured.Unstructured, want ...string) {
 	f.t.Helper()
 	f.eventually(fmt.Sprintf("Machine %s to have hooks for %v", m.GetName(), want), func(ctx ctx) error {

@@ -45,8 +45,8 @@ func (f *targetFixture) setDrainTimeout(d time.Duration) {
 	})
 }
 
-// waitForDraining waits until the Machine is draining with a message that contains want, and checks
-// that it still has its hook. It returns the message.
+// waitForDraining waits until the Machine is draining with a message that contains want, and
+// returns the message. The Machine must still have its deletion hook.
 func (f *targetFixture) waitForDraining(m *unstructured.Unstructured, want string) (message string) {
 	f.t.Helper()
 	f.eventually(m.GetName()+" to drain, "+want, func(ctx ctx) error {
@@ -82,9 +82,9 @@ func (f *targetFixture) annotate(m *unstructured.Unstructured, key, value string
 	})
 }
 
-// testMachinesWithServiceBackend checks that, with the Service backend, a deleted Machine keeps its
-// hook until it is not ready in any EndpointSlice and the drain timeout has passed, even across a
-// manager restart.
+// testMachinesWithServiceBackend tests a LoadBalancer that is implemented by a Service. A Machine's
+// deletion must wait until no EndpointSlice lists it as ready and the drain timeout has passed,
+// even across a manager restart.
 func testMachinesWithServiceBackend(h *hub, restart func(meanwhile func())) {
 	hour := func(l *clusterv1.LoadBalancer) { l.Spec.DrainTimeout = &metav1.Duration{Duration: time.Hour} }
 	f := h.newFixtureForClass(h.newServiceClass("LoadBalancer"), hour)
@@ -98,7 +98,7 @@ func testMachinesWithServiceBackend(h *hub, restart func(meanwhile func())) {
 	f.waitForEndpointSlices("api", "10.0.0.1 serving terminating", "10.0.0.2 ready serving")
 	before := f.waitForDraining(one, "the target gets no new connections")
 	seen := time.Now().Unix()
-	restart(func() { // the deadline in the message only changes after a full second
+	restart(func() { // stay down long enough that a reset drain deadline would differ
 		poll.Eventually(f.t, waitTimeout, "the next second", func(ctx) error {
 			if time.Now().Unix() == seen {
 				return errors.New("still the same second")
@@ -154,8 +154,8 @@ func testMachinesWithServiceBackend(h *hub, restart func(meanwhile func())) {
 	f.waitForEndpointSlices("api")
 }
 
-// testMachineReadiness checks that the Service backend derives endpoint readiness from the
-// Machines' APIServerPodHealthy condition.
+// testMachineReadiness checks that a Machine's APIServerPodHealthy condition decides whether it is
+// ready in the EndpointSlices that the manager writes.
 func testMachineReadiness(h *hub) {
 	f := h.newFixtureForClass(h.newServiceClass("ClusterIP"))
 	one := f.createMachine("a1", "prod")

@@ -249,7 +249,7 @@ func (f *targetFixture) finalize(m *unstructured.Unstructured) {
 }
 
 // waitForDeletionBlocked waits until a deleted Machine is draining open connections, and checks
-// that it still has its hook.
+// that Fairlead's hook still blocks the deletion.
 func (f *targetFixture) waitForDeletionBlocked(m *unstructured.Unstructured) {
 	f.t.Helper()
 	f.eventually("Machine "+m.GetName()+" to wait for the proxy", func(ctx ctx) error {
@@ -294,8 +294,8 @@ func (f *targetFixture) waitForSynced(want string) {
 	f.waitForConditions(clusterv1.ConditionTargetsSynced + "=" + want)
 }
 
-// testRollout replaces three control plane Machines one at a time. Each keeps its hook until the
-// proxy reports no open connections. The manager restarts during the second drain.
+// testRollout replaces three control plane Machines one at a time. Each deletion must wait until
+// the proxy reports no open connections. The manager restarts during the second drain.
 func testRollout(f *targetFixture, restart func(meanwhile func())) {
 	one := f.newMachine("a1", "prod")
 	f.Create(f.t, one)
@@ -357,8 +357,8 @@ func testRollout(f *targetFixture, restart func(meanwhile func())) {
 	}
 }
 
-// testPausedCluster checks that targets and hooks do not change while the Cluster is paused, even
-// if Machines are deleted.
+// testPausedCluster checks that targets and Machine deletion hooks do not change while the Cluster
+// is paused, even if Machines are deleted.
 func testPausedCluster(f *targetFixture) {
 	m, lost := f.createMachine("a1", "prod"), f.createMachine("a2", "prod")
 	f.waitForStates("a1=active", "a2=active")
@@ -392,8 +392,8 @@ func testPausedCluster(f *targetFixture) {
 	f.waitForConditions("Degraded=True/NoTargets")
 }
 
-// testLoadBalancerDeletion checks that deleting a LoadBalancer removes its hooks even if
-// connections are open.
+// testLoadBalancerDeletion checks that deleting a LoadBalancer removes its deletion hooks from the
+// Machines, even if connections are open.
 func testLoadBalancerDeletion(f *targetFixture) {
 	m, other := f.createMachine("a1", "prod"), f.createMachine("a2", "prod")
 	f.waitForStates("a1=active", "a2=active")
@@ -416,8 +416,8 @@ func testLoadBalancerDeletion(f *targetFixture) {
 	}
 }
 
-// testHookRemovedManually checks that a manually removed hook is restored unless the Machine is
-// being deleted. Such a Machine is still drained.
+// testHookRemovedManually checks that the manager restores a deletion hook that a user removes,
+// unless the Machine is being deleted. Such a Machine is still drained.
 func testHookRemovedManually(f *targetFixture) {
 	m := f.createMachine("a1", "prod")
 	f.createMachine("a2", "prod")
@@ -508,7 +508,8 @@ func testMachineSelectors(f *targetFixture) {
 	f.waitForStates("a1=active", "a4=active")
 }
 
-// testMaxWait checks that the Release policy removes the hook when maxWait expires.
+// testMaxWait checks that a LoadBalancer can let a Machine's deletion proceed after
+// spec.machineHooks.maxWait, even though the drain has not finished.
 func testMaxWait(f *targetFixture) {
 	m := f.createMachine("a1", "prod")
 	f.createMachine("a2", "prod")
@@ -521,8 +522,8 @@ func testMaxWait(f *targetFixture) {
 	f.waitForGroupTargets("a1=Draining", "a2=Serving")
 }
 
-// testClusterDeletion checks that hooks are removed without waiting for a drain when the Cluster is
-// being deleted.
+// testClusterDeletion checks that Machine deletion does not wait for a drain when the whole Cluster
+// is being deleted.
 func testClusterDeletion(f *targetFixture) {
 	m := f.createMachine("a1", "prod")
 	f.waitForStates("a1=active")

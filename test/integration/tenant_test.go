@@ -87,8 +87,8 @@ func testTenantLifecycle(h *hub) {
 	h.WaitDeleted(h.t, &rbacv1.ClusterRole{ObjectMeta: metav1.ObjectMeta{Name: "fairlead-tenant-" + h.name}})
 }
 
-// testClusterBinding checks that a Tenant stays bound to its first cluster until an operator
-// rebinds it.
+// testClusterBinding checks that a Tenant accepts only the first cluster whose agent connects,
+// until an operator assigns it another.
 func (h *hub) testClusterBinding(tn *v1alpha1.Tenant, lease *coordinationv1.Lease) {
 	h.t.Helper()
 	both := func(t *v1alpha1.Tenant) error {
@@ -109,7 +109,7 @@ func (h *hub) testClusterBinding(tn *v1alpha1.Tenant, lease *coordinationv1.Leas
 	kubetest.Wait(h.t, h.API, tn, "second cluster rejected", func(t *v1alpha1.Tenant) error {
 		return errors.Join(checkCondition(t.Status.Conditions, "AgentConnected=True/ClusterUIDMismatch"), both(t))
 	})
-	// Simulate an agent that takes over the Lease without checking the binding.
+	// Simulate an agent in a different cluster that takes over the Tenant's Lease.
 	h.update(lease, func(o client.Object) { o.GetAnnotations()[v1alpha1.AnnotationClusterUID] = "cluster-b" })
 	kubetest.Wait(h.t, h.API, tn, "other cluster", func(t *v1alpha1.Tenant) error {
 		return errors.Join(checkCondition(t.Status.Conditions, "AgentConnected=False/ClusterUIDMismatch"), both(t))

@@ -28,7 +28,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// checkpointWriteFailed is the message that a proxy logs when it cannot write its checkpoint.
+// checkpointWriteFailed is logged by a proxy that cannot save its configuration to disk.
 const checkpointWriteFailed = "failed to write checkpoint; status reporting is paused"
 
 // smallDisk mounts a file system of 128 KiB. It needs root.
@@ -62,9 +62,9 @@ func fill(t *testing.T, dir string) (ballast string) {
 	}
 }
 
-// TestFullDisk checks that a proxy with a full disk keeps applying changes but does not confirm
-// address releases, which a restart from its stale checkpoint would undo. The proxy must log the
-// error once and recover when space is available.
+// TestFullDisk checks that a proxy that cannot save its configuration keeps applying changes, logs
+// one error, and recovers when space is available. Meanwhile it must not report an address as
+// unused, because after a restart it would load the old file and serve the address again.
 func TestFullDisk(t *testing.T) {
 	h := startHubWithManager(t)
 	dir, log := smallDisk(t), filepath.Join(t.TempDir(), "edge-1.log")
@@ -87,7 +87,7 @@ func TestFullDisk(t *testing.T) {
 		h.waitForServing(l)
 		added++
 	}
-	// A few more objects may fit into the checkpoint's last page.
+	// Add objects until the proxy's saved configuration outgrows the disk space that it already has.
 	for countCheckpointErrors(t, log) == 0 {
 		if more(); added > 30 {
 			t.Fatal("the proxy logged no checkpoint error although the disk is full")
@@ -101,7 +101,7 @@ func TestFullDisk(t *testing.T) {
 		}
 		return h.checkReleasing(ctx, at)
 	})
-	// The address must stay Releasing while the proxy retries the write.
+	// The address must not be freed while the proxy cannot save its configuration.
 	for end := time.Now().Add(6 * time.Second); time.Now().Before(end); {
 		kubetest.Must(t, h.checkReleasing(t.Context(), at))
 	}
@@ -123,8 +123,8 @@ func TestFullDisk(t *testing.T) {
 		t.Errorf("got %v checkpoint write failures, want at least 2", n)
 	}
 
-	// After a crash, the proxy must start and apply changes despite the full disk. It still must not
-	// confirm the release.
+	// After a crash, the proxy must start and apply changes despite the full disk. The deleted
+	// LoadBalancer's address still must not be freed.
 	kubetest.Must(t, proxy.Kill())
 	more()
 	if err := h.checkReleasing(t.Context(), at); err != nil {
@@ -168,7 +168,6 @@ func (h *hub) waitForProgrammed(l *clusterv1.LoadBalancer) {
 	})
 }
 
-// checkReleasing returns an error unless the Address is in phase Releasing.
 func (h *hub) checkReleasing(ctx context.Context, at netip.AddrPort) error {
 	a := &v1alpha1.Address{}
 	if err := h.API.Get(ctx, client.ObjectKey{Name: at.Addr().String()}, a); err != nil {

@@ -86,9 +86,9 @@ func (s *fairnessFixture) checkDuringFlood(name string, baseline time.Duration, 
 	}
 }
 
-// checkSharedQueueIsSlower is the control experiment: a flood must delay other tenants if they
-// share one queue. Deleting Fairlead's FlowSchemas would not show this, because the default
-// FlowSchema also queues each ServiceAccount separately.
+// checkSharedQueueIsSlower proves that per-tenant API Priority and Fairness queues matter: with one
+// shared queue, a flood of writes must delay other tenants. Just deleting Fairlead's FlowSchemas
+// would not show this, because the default also queues each ServiceAccount separately.
 func (s *fairnessFixture) checkSharedQueueIsSlower() {
 	s.t.Helper()
 	stop := s.flood(150, s.smallWrite)

@@ -114,8 +114,8 @@ func testHostileTargets(t *testing.T, s *hostileFixture) {
 	}
 }
 
-// notResolved marks DNS names. No condition is expected, because it could reveal what the name
-// resolves to.
+// notResolved is the expected condition reason for a target with a DNS name. It is empty because a
+// reason could reveal to the tenant what the name resolves to.
 const notResolved = ""
 
 func (s *hostileFixture) deleteAndWait(l *clusterv1.LoadBalancer) {

@@ -98,7 +98,8 @@ func (s *fairnessFixture) checkObjectQuota() {
 	}
 }
 
-// hugeGroup returns the largest valid TargetGroup without DNS names, with more extra targets.
+// hugeGroup returns a TargetGroup with the maximum number of targets. If more is positive, it
+// exceeds the limit by that many.
 func hugeGroup(n, more int) *v1alpha1.TargetGroup {
 	g := &v1alpha1.TargetGroup{}
 	g.Namespace, g.Name = "loud", "noise-"+strconv.Itoa(n%20)

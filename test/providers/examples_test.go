@@ -89,7 +89,8 @@ func (h *hub) createExample(t *testing.T, namespace, file string) []*unstructure
 	return h.createManifest(t, namespace, readFile(t, examplesDir+file))
 }
 
-// createAnnotatedCluster creates my-cluster with the annotation that the examples ask for.
+// createAnnotatedCluster creates the Cluster "my-cluster" with an annotation that names the
+// example's LoadBalancer.
 func (h *hub) createAnnotatedCluster(t *testing.T, namespace string) *unstructured.Unstructured {
 	t.Helper()
 	cluster := newCluster(namespace)
@@ -104,7 +105,6 @@ func exampleLoadBalancer(namespace string) *clusterv1.LoadBalancer {
 	return &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: exampleName}}
 }
 
-// findKind returns the first object of the given kind.
 func findKind(t *testing.T, kind string, all []*unstructured.Unstructured) *unstructured.Unstructured {
 	t.Helper()
 	at := slices.IndexFunc(all, func(u *unstructured.Unstructured) bool { return u.GetKind() == kind })
@@ -297,8 +297,8 @@ func (h *hub) waitForReachable(t *testing.T, at clusterv1.Endpoint, hosts ...byt
 	})
 }
 
-// testMachineLifecycle checks that the disabled annotation disables a Machine until it is removed
-// again, and that a deleted Machine is removed from the targets and loses its hook.
+// testMachineLifecycle disables a Machine with an annotation and enables it again. It also checks
+// that a deleted Machine leaves the targets and loses its deletion hook.
 func testMachineLifecycle(t *testing.T, h *hub, l *clusterv1.LoadBalancer, machines []*unstructured.Unstructured) {
 	a, b := machines[0], machines[1]
 	waitForState := func(m *unstructured.Unstructured, state string) {

@@ -22,8 +22,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// fksFixture is a namespace with a Cluster and its FKS objects. The test simulates the Cluster API
-// controllers.
+// fksFixture holds the objects of one Cluster that uses FKS, the example managed Kubernetes
+// provider. The test simulates the Cluster API controllers.
 type fksFixture struct {
 	*hub
 	t       *testing.T
@@ -88,8 +88,8 @@ func (w *fksFixture) waitForReason(reason string) {
 	}
 }
 
-// waitForAvailable waits until the control plane is ready under both the v1beta1 and v1beta2
-// contracts.
+// waitForAvailable waits until the control plane reports readiness in the status fields of both
+// Cluster API v1beta1 and v1beta2.
 func (w *fksFixture) waitForAvailable() {
 	w.t.Helper()
 	kubetest.Wait(w.t, w.API, w.plane, "to be available", func(o *controlplane.FKSControlPlane) error {

@@ -28,7 +28,7 @@ import (
 
 const targetPort = 9000
 
-// fooFixture is a FooLoadBalancer in its own namespace, with echo servers as targets.
+// fooFixture is a load balancer of the example provider, Foo, with echo servers as targets.
 type fooFixture struct {
 	*hub
 	t        *testing.T
@@ -39,9 +39,9 @@ type fooFixture struct {
 	machines map[string]net.Listener
 }
 
-// newFooFixture creates a load balancer on the hub's nth address and waits until its targets are
-// active. control is the URL of the cloud's settings API, and delay is how long target changes
-// take.
+// newFooFixture creates a load balancer and waits until its targets are active. n and machines are
+// the last octets of their IP addresses. control is the URL of the simulated cloud's settings API,
+// and delay is how long that cloud takes to change a target.
 func (h *hub) newFooFixture(t *testing.T, control, name string, n byte, delay time.Duration, machines ...byte) *fooFixture {
 	t.Helper()
 	h.Create(t, kubetest.Namespace(name))
@@ -67,7 +67,7 @@ func (h *hub) newFooFixture(t *testing.T, control, name string, n byte, delay ti
 	return f
 }
 
-// set sets the cloud's delay and faults.
+// set configures the latency and injected failures of the simulated cloud API.
 func (f *fooFixture) set(s balancer.Settings) {
 	f.t.Helper()
 	b, err := json.Marshal(s)
@@ -89,7 +89,7 @@ func (f *fooFixture) set(s balancer.Settings) {
 	f.t.Fatalf("setting the cloud to %s: %v", b, last)
 }
 
-// add starts an echo server on the hub's nth address and adds it to the local copy of the
+// add starts an echo server on the test address that ends in n, and adds it to the in-memory
 // TargetGroup.
 func (f *fooFixture) add(n byte) {
 	f.t.Helper()
@@ -98,7 +98,6 @@ func (f *fooFixture) add(n byte) {
 	f.group.Spec.Targets = append(f.group.Spec.Targets, v1alpha1.Target{Name: a, UID: a, Addresses: []string{a}})
 }
 
-// updateGroup applies mutate to the local targets and writes them to the TargetGroup.
 func (f *fooFixture) updateGroup(mutate func(*v1alpha1.TargetGroup)) {
 	f.t.Helper()
 	targets := f.group.Spec.Targets
@@ -108,7 +107,7 @@ func (f *fooFixture) updateGroup(mutate func(*v1alpha1.TargetGroup)) {
 	})
 }
 
-// drain sets the target on the hub's nth address to Draining.
+// drain starts draining the target whose IP address ends in n.
 func (f *fooFixture) drain(n byte) {
 	f.t.Helper()
 	f.updateGroup(func(g *v1alpha1.TargetGroup) {
@@ -120,8 +119,8 @@ func (f *fooFixture) drain(n byte) {
 	})
 }
 
-// waitForState waits until the provider reports the given state for the target on the hub's nth
-// address.
+// waitForState waits until the provider reports the given state for the target whose IP address
+// ends in n.
 func (f *fooFixture) waitForState(n byte, want string) {
 	f.t.Helper()
 	machine := f.Address(n).String()

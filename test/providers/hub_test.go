@@ -31,7 +31,7 @@ const waitTimeout = 2 * time.Minute
 // providers.
 type hub struct {
 	*kubetest.Cluster
-	// foo and fks are kubeconfigs of the examples' ServiceAccounts.
+	// foo and fks are the kubeconfigs of the two example providers.
 	foo, fks string
 	manager  *testkit.Process
 }
@@ -84,8 +84,8 @@ func (h *hub) startManager(t *testing.T) {
 	}})
 }
 
-// startFooProvider starts the Foo cloud and its controller as separate processes. It returns the
-// URL of the cloud's settings API and the controller.
+// startFooProvider starts the example provider's controller and the simulated cloud that it
+// manages. It returns the URL of the cloud's settings API and the controller process.
 func (h *hub) startFooProvider(t *testing.T) (control string, controller *testkit.Process) {
 	t.Helper()
 	file := kubetest.Build(t, "examples/foo-provider")

@@ -23,8 +23,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// newMachine creates a control plane Machine with the hub's nth address and the Cluster API
-// finalizer.
+// newMachine creates a control plane Machine with the Cluster API finalizer and an IP address that
+// ends in n.
 func (h *hub) newMachine(t *testing.T, namespace, cluster, name string, n byte) *unstructured.Unstructured {
 	t.Helper()
 	m := &unstructured.Unstructured{Object: map[string]any{"spec": map[string]any{
@@ -48,9 +48,9 @@ func (h *hub) newMachine(t *testing.T, namespace, cluster, name string, n byte) 
 	return m
 }
 
-// testMachineHooks checks that a Cluster gets the provider's endpoint, and that a deleted Machine
-// keeps its hook until the provider reports it as removed. No connection may fail, even if the
-// manager and the provider restart.
+// testMachineHooks checks that a Cluster gets the provider's endpoint, and that a Machine's
+// deletion waits until the provider has removed it from the load balancer. No connection may fail,
+// even if the manager and the provider restart.
 func testMachineHooks(t *testing.T, h *hub, control string, controller *testkit.Process) {
 	const name = "behind"
 	h.Create(t, kubetest.Namespace(name))

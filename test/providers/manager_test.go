@@ -54,7 +54,6 @@ func fooLB(namespace, name string) *api.FooLoadBalancer {
 	return &api.FooLoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}}
 }
 
-// newCluster returns a Cluster named prod.
 func newCluster(namespace string) *unstructured.Unstructured {
 	c := &unstructured.Unstructured{Object: map[string]any{"spec": map[string]any{
 		"controlPlaneRef": map[string]any{"apiGroup": "controlplane.cluster.x-k8s.io", "kind": "X", "name": "x"},

@@ -35,8 +35,8 @@ var allowedWrites = map[string][]string{
 	},
 }
 
-// optionalWrites are permissions that the tests may leave unused. They are needed only for repeated
-// events, or after a move or restore.
+// optionalWrites are permissions that the tests may leave unused. Providers need them only for
+// repeated events, or after `clusterctl move` or a restore from backup.
 var optionalWrites = map[string]bool{"patch events.k8s.io/events": true, "patch /secrets": true, "patch cluster.x-k8s.io/clusterendpoints": true}
 
 // testRBAC compares each provider's write permissions on all resources with allowedWrites, and

@@ -18,15 +18,15 @@ import (
 const (
 	// rate is the minimum number of requests per second to each Service during a measurement.
 	rate = 200
-	// hijackedConns is the number of long-lived connections to each Service.
+	// heldConns is the number of long-lived connections to each Service.
 	heldConns = 50
 	// waitTimeout is a generous limit for polling, not a latency requirement.
 	waitTimeout  = time.Minute
 	pollInterval = 50 * time.Millisecond
 	// unreachableAfter is slightly longer than the manager takes to consider a proxy unreachable.
 	unreachableAfter = 35 * time.Second
-	// hangDetectionTime covers two health checks 2 s apart with a 1 s timeout each, up to 2 s before
-	// the first check, and jitter.
+	// hangDetectionTime is how long a proxy may take to mark an unresponsive node unhealthy: up to 2
+	// s until the first health check, two checks 2 s apart with 1 s timeouts, and jitter.
 	hangDetectionTime = 8 * time.Second
 )
 
@@ -38,7 +38,7 @@ func scaled(short, full time.Duration) time.Duration {
 	return short
 }
 
-// fixture is a fleet in which each tenant has a Service named web.
+// fixture is a running hub with proxies and tenant clusters. Each tenant has a Service named web.
 type fixture struct {
 	*fleet.Fleet
 	binary string

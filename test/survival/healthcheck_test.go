@@ -19,13 +19,13 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// tcpFallbackTimeout bounds the wait for the agent to switch to TCP health checks. The agent first
-// probes the nodes three times over 20 s.
+// tcpFallbackTimeout is how long the agent may take to notice that nodes have no kube-proxy health
+// port, and switch to TCP health checks. It probes three times over 20 s.
 const tcpFallbackTimeout = time.Minute
 
-// nodesWithoutKubeProxy replaces a tenant's nodes with nodes that have no kube-proxy health port.
-// The proxies must fail open until the agent switches to TCP checks on the node port. After that, a
-// node whose port closes must become unhealthy.
+// nodesWithoutKubeProxy replaces a tenant's nodes with nodes that have no kube-proxy health port,
+// so all health checks fail. The proxies must keep forwarding until the agent switches to TCP
+// checks on the node port. After that, a node whose port closes must become unhealthy.
 func nodesWithoutKubeProxy(t *testing.T, w *fixture) {
 	tenant := w.Tenants[0]
 	web := &v1.Service{}

@@ -15,9 +15,9 @@ import (
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 
-// hubRestored restores the hub from an etcd snapshot, with and without a revision bump. The
-// snapshot lacks one Service and assigns another address to its previous holder. The proxies must
-// keep serving both addresses, and the manager must recover the current allocations.
+// hubRestored restores the hub from an etcd snapshot, with and without a revision bump. Since the
+// snapshot, one address was allocated and another went to a different Service. Both must keep
+// working, and the manager must recover their current owners.
 func hubRestored(t *testing.T, w *fixture) {
 	for _, bump := range []int{0, 5000} {
 		h := w.contendForAddress(t)
@@ -49,7 +49,8 @@ func hubRestored(t *testing.T, w *fixture) {
 	}
 }
 
-// epoch returns the highest hub recovery epoch that any proxy has adopted.
+// epoch returns the highest value, among all proxies, of the counter that increases with each
+// recovery from a hub restore.
 func (w *fixture) epoch(t *testing.T) int64 {
 	t.Helper()
 	epoch, err := w.Epoch(t.Context())
@@ -57,7 +58,6 @@ func (w *fixture) epoch(t *testing.T) int64 {
 	return epoch
 }
 
-// waitForResync calls Fleet.WaitForResync with a timeout.
 func (w *fixture) waitForResync(t *testing.T, epoch int64, reason string, invariant func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*waitTimeout)

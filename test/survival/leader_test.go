@@ -142,14 +142,15 @@ func (w *fixture) startStandbyManager(t *testing.T) *testkit.Process {
 	return p
 }
 
-// allocationHistory records every holder of the addresses in the contended pool.
+// allocationHistory records which LoadBalancers each address of the test's small pool was allocated
+// to.
 type allocationHistory struct {
 	w     *fixture
 	watch watch.Interface
 	done  chan struct{}
 
 	mu         sync.Mutex
-	holders    map[string][]string // Each address's holders as namespace/name, oldest first.
+	holders    map[string][]string // Each address's LoadBalancers as namespace/name, oldest first.
 	violations []string
 }
 
@@ -173,8 +174,8 @@ func watchAllocations(t *testing.T, w *fixture) *allocationHistory {
 	return b
 }
 
-// record checks a watch event for violations. An allocated Address must have exactly one holder,
-// and must enter Releasing before it is deleted or changes holders.
+// record adds a watch event to the history. It checks that an allocated Address belongs to exactly
+// one LoadBalancer, and enters phase Releasing before it is deleted or reassigned.
 func (b *allocationHistory) record(a *v1alpha1.Address, event watch.EventType, phase map[string]v1alpha1.AddressPhase) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -204,7 +205,7 @@ func (b *allocationHistory) record(a *v1alpha1.Address, event watch.EventType, p
 	}
 }
 
-// churn recreates Services until addresses have changed holders the given number of times.
+// churn recreates Services until addresses have been reassigned the given number of times.
 func (b *allocationHistory) churn(t *testing.T, passed int) {
 	t.Helper()
 	round := 0
@@ -229,7 +230,6 @@ func (b *allocationHistory) churn(t *testing.T, passed int) {
 	})
 }
 
-// lastHolders returns the most recent holder of each address.
 func (b *allocationHistory) lastHolders() map[string]string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -240,7 +240,8 @@ func (b *allocationHistory) lastHolders() map[string]string {
 	return out
 }
 
-// count returns the number of allocations and how many of them changed an address's holder.
+// count returns the number of allocations, and how many of them gave an address to a different
+// LoadBalancer.
 func (b *allocationHistory) count() (allocations, passed int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -262,8 +263,8 @@ func (b *allocationHistory) close() (allocations, passed int) {
 	return b.count()
 }
 
-// verify waits until each contended address appears on exactly one Service and reaches that
-// tenant's Pods. It then reports any recorded violations.
+// verify waits until each address of the pool appears on exactly one Service and reaches that
+// tenant's Pods. It then reports any invalid allocations that the watch saw.
 func (b *allocationHistory) verify(t *testing.T) {
 	t.Helper()
 	poll.Eventually(t, 2*waitTimeout, "each contended address to belong to one Service", func(ctx context.Context) error {

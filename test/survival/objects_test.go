@@ -111,7 +111,7 @@ func waitForResponses(t *testing.T, tenant *fleet.Tenant, a netip.Addr, proxies 
 	poll.Eventually(t, waitTimeout, fmt.Sprintf("%s to reach the Pods of %s", a, tenant.Name()), func(ctx context.Context) error { return checkResponds(ctx, tenant, a, proxies...) })
 }
 
-// checkInvalid returns an error unless every proxy refuses connections to the address.
+// checkRefused returns an error unless every proxy refuses connections to the address.
 func checkRefused(ctx context.Context, a netip.Addr, proxies ...entryPoint) error {
 	for _, f := range proxies {
 		route := f.Route(a, webPort)
@@ -160,13 +160,12 @@ func (w *fixture) waitForTargetState(t *testing.T, tenant *fleet.Tenant, node, s
 	})
 }
 
-// fence sets a Proxy's spec.fenced, or clears it if reason is empty.
+// fence takes a proxy out of service by setting spec.fenced. An empty reason clears the field.
 func (w *fixture) fence(t *testing.T, proxy, reason string) {
 	t.Helper()
 	kubetest.Must(t, w.tryFence(t, proxy, reason))
 }
 
-// tryFence is like fence but returns the error.
 func (w *fixture) tryFence(t *testing.T, proxy, reason string) error {
 	patch := `{"spec":{"fenced":null}}`
 	if reason != "" {
@@ -191,7 +190,6 @@ func (w *fixture) waitForProxyReason(t *testing.T, proxy, reason string) {
 	})
 }
 
-// checkProgrammed returns an error unless all LoadBalancers are Programmed.
 func (w *fixture) checkProgrammed(ctx context.Context) error {
 	list := &clusterv1.LoadBalancerList{}
 	if err := w.Hub.API.List(ctx, list); err != nil {

@@ -20,9 +20,9 @@ import (
 
 const excluded = "node.kubernetes.io/exclude-from-external-load-balancers"
 
-// staleCheckpoint kills a proxy, removes a target and releases an address. The proxy restarts
-// without access to the hub and serves its stale checkpoint, so the address must not be
-// reallocated. Once the proxy reconnects, it must drop both, which completes the release.
+// staleCheckpoint removes a target and an address while a proxy is down, then restarts the proxy
+// without access to the hub. It still serves both from its saved configuration, so the address must
+// not be reused until the proxy reconnects and catches up.
 func staleCheckpoint(t *testing.T, w *fixture) {
 	x := w.startExtraProxy(t, "edge-4", 85)
 	w.waitForProxyReason(t, x.name, "Serving")
@@ -71,9 +71,9 @@ func (w *fixture) connectAttempts(t *testing.T, x *extraProxy, tenant *fleet.Ten
 	return n
 }
 
-// fencedProxy fences a dead proxy so that an address can move to another tenant. When the proxy
-// restarts with its stale checkpoint, no request may reach the previous tenant, even after the
-// fence is removed. Removing the fence must fail until the proxy has acknowledged it.
+// fencedProxy marks a dead proxy as out of service (spec.fenced), so that an address it served can
+// go to another tenant. When the proxy restarts with its old configuration, no request may reach
+// the previous tenant. Clearing spec.fenced must fail until the proxy has seen it.
 func fencedProxy(t *testing.T, w *fixture) {
 	x := w.startExtraProxy(t, "edge-5", 86)
 	w.waitForProxyReason(t, x.name, "Serving")

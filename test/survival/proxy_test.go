@@ -81,8 +81,8 @@ func (w *fixture) startExtraProxy(t *testing.T, name string, block byte) *extraP
 	return x
 }
 
-// waitForCheckpoint waits until the proxy's checkpoint contains the address, which can take a
-// second.
+// waitForCheckpoint waits until the configuration that the proxy saves to disk contains the
+// address.
 func (x *extraProxy) waitForCheckpoint(t *testing.T, a netip.Addr) {
 	t.Helper()
 	poll.Eventually(t, waitTimeout, "the checkpoint of "+x.name+" to contain "+a.String(), func(context.Context) error {

@@ -44,8 +44,8 @@ func (w *fixture) waitForReallocation(t *testing.T, h contention, proxies ...ent
 	kubetest.Must(t, checkResponds(t.Context(), h.waiter, h.address, proxies...))
 }
 
-// checkWhileUnreachable checks that an unreachable proxy blocks target drains and address releases,
-// but not new Services.
+// checkWhileUnreachable checks that no drain finishes and no address is freed while a proxy is
+// unreachable, but that new Services still work.
 func (w *fixture) checkWhileUnreachable(t *testing.T, h contention, node, proxy string, others ...entryPoint) {
 	t.Helper()
 	annotateNode(t, h.holder, node, clusterv1.DisabledAnnotation, "")
@@ -74,7 +74,6 @@ func (w *fixture) cleanUpContention(t *testing.T, h contention, node string) {
 	w.releaseAddress(t, h)
 }
 
-// releaseAddress deletes both Services and waits until the Address is deleted.
 func (w *fixture) releaseAddress(t *testing.T, h contention) {
 	t.Helper()
 	deleteService(t, h.holder, "scarce")
@@ -82,13 +81,13 @@ func (w *fixture) releaseAddress(t *testing.T, h contention) {
 	poll.Eventually(t, waitTimeout, h.address.String()+" to be free", func(ctx context.Context) error { return checkNotFound(w.GetAddress(ctx, h.address)) })
 }
 
-// stoppedProxy pauses a proxy with SIGSTOP while its kernel keeps forwarding. Fencing the proxy
-// must unblock drains and releases. After it resumes, it must serve nothing until the fence is
-// removed.
+// stoppedProxy pauses a proxy with SIGSTOP while its nftables rules keep forwarding. Once it is
+// marked as out of service (spec.fenced), drains and address releases must stop waiting for it.
+// After it resumes, it must serve nothing until spec.fenced is cleared.
 func stoppedProxy(t *testing.T, w *fixture) {
 	stopped, running := w.Proxies[1], entryPoint(w.Proxies[0])
 	h, node := w.contendForAddress(t), w.Tenants[0].Nodes()[1].Name
-	// Keep no connections open to the first tenant, because they would block the drain.
+	// Keep no connections open to the first tenant, because the test drains one of its nodes.
 	w.expectNoDisruption(t, w.allProxies(), [2]int{0, heldConns}, func() {
 		kubetest.Must(t, stopped.Process.Pause())
 		w.checkWhileUnreachable(t, h, node, stopped.Name, running)

@@ -20,7 +20,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// detectionTime covers two failed health checks 2 s apart, the wait for the first one, and jitter.
+// detectionTime is how long a proxy may take to mark a crashed node unhealthy. It needs two failed
+// health checks, which run every 2 s with jitter.
 const detectionTime = 6 * time.Second
 
 func TestEachDataplane(t *testing.T) {
@@ -158,7 +159,8 @@ func proxyDisconnected(t *testing.T, w *fixture) {
 	w.cleanUpContention(t, h, node)
 }
 
-// hubReplaced checks that an empty hub recovers every allocation without interrupting traffic.
+// hubReplaced replaces the hub with an empty cluster. Every Service must keep its address, and
+// traffic must not be interrupted.
 func hubReplaced(t *testing.T, w *fixture) {
 	tenant := w.Tenants[0]
 	createService(t, tenant, "recent", "")

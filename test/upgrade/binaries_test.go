@@ -14,13 +14,14 @@ import (
 	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
-// fromEnv names a commit to upgrade from instead of the baseline.
+// fromEnv is the environment variable that overrides the commit to upgrade from.
 const fromEnv = "FAIRLEAD_UPGRADE_FROM"
 
 // sourceDirs lists the directories that are compared to decide whether two versions differ.
 var sourceDirs = []string{"api", "cmd", "internal", "config"}
 
-// buildBinaries builds the baseline commit and the working tree.
+// buildBinaries builds the old version from an earlier commit and the new one from the working
+// tree.
 func buildBinaries(t *testing.T) (commit, before, now string) {
 	t.Helper()
 	root, err := testkit.ModuleRoot()
@@ -41,7 +42,7 @@ func buildBinaries(t *testing.T) (commit, before, now string) {
 	return commit, before, kubetest.Build(t, "cmd/fairlead")
 }
 
-// candidates returns the commits to try as the baseline, newest first.
+// candidates returns the commits that the test may upgrade from, newest first.
 func candidates(t *testing.T) []string {
 	t.Helper()
 	if commit := os.Getenv(fromEnv); commit != "" {

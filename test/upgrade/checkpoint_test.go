@@ -15,8 +15,8 @@ import (
 	"fairlead.dev/fairlead/test/framework/kubetest"
 )
 
-// testCheckpoints checks that each version can serve from the other's checkpoint while the hub is
-// down.
+// testCheckpoints checks that, while the hub is down, each proxy version can start from the
+// configuration that the other version saved to disk.
 func (s *fixture) testCheckpoints(ctx context.Context) {
 	s.t.Helper()
 	p, route := s.Proxies[1], s.Proxies[1].Route(s.web, webPort)
@@ -39,8 +39,8 @@ func (s *fixture) testCheckpoints(ctx context.Context) {
 	}
 }
 
-// waitForCheckpoint waits until a process with a different instance ID has rewritten the
-// checkpoint.
+// waitForCheckpoint waits until the restarted proxy has saved its configuration to disk. instanceID
+// identifies the previous process.
 func (s *fixture) waitForCheckpoint(ctx context.Context, p *fleet.Proxy, instanceID string) error {
 	return s.poll(ctx, "the checkpoint of "+p.Name+" to be rewritten", func(context.Context) error {
 		f, err := os.Open(filepath.Join(s.Dir, p.Name, p.Name+".checkpoint"))

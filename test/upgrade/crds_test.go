@@ -17,8 +17,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/yaml"
 )
 
-// installOld applies the baseline's CRDs and RBAC roles. It does not delete objects added since
-// then.
+// installOld applies the old version's CRDs and RBAC roles. It does not delete objects that only
+// the new version has.
 func (s *fixture) installOld(ctx context.Context) error {
 	root, err := testkit.ModuleRoot()
 	if err != nil {

@@ -17,8 +17,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// testDecommission decommissions a proxy twice: while it is stopped and blocks an address release,
-// and while it is serving.
+// testDecommission runs `fairlead proxy decommission` twice: for a stopped proxy that keeps an
+// address from being freed, and for a proxy that is serving traffic.
 func (s *fixture) testDecommission() {
 	s.t.Helper()
 	ctx, p := s.t.Context(), s.Proxies[1]

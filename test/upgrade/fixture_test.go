@@ -28,14 +28,14 @@ const (
 	// waitTimeout allows for a leader election, which can take 30 s.
 	waitTimeout  = 90 * time.Second
 	pollInterval = 50 * time.Millisecond
-	// rate and hijackedConns are the requests per second and the number of long-lived connections.
+	// rate and heldConns are the requests per second and the number of long-lived connections.
 	rate      = 300
 	heldConns = 500
 	// minRequests is the number of requests needed for a meaningful result.
 	minRequests = 10_000
 )
 
-// fixture is a fleet with one tenant, which has a Service named web.
+// fixture is a running hub with proxies and one tenant, which has a Service named web.
 type fixture struct {
 	*fleet.Fleet
 	t                    *testing.T
@@ -45,9 +45,9 @@ type fixture struct {
 	commit               string
 	oldBinary, newBinary string
 	services             int
-	// hasPortPools is true while the port pools exist.
+	// hasPortPools is true while the AddressPools that allocate individual ports exist.
 	hasPortPools bool
-	// inconclusive explains why traffic to the port pools missed the required rate, or is empty.
+	// inconclusive, if not empty, describes a measurement that sent too few requests to be trusted.
 	inconclusive string
 }
 
@@ -171,7 +171,7 @@ func (s *fixture) checkServiceLifecycle(ctx context.Context) error {
 	return nil
 }
 
-// checkInvalid returns an error unless the proxy refuses connections to the address.
+// checkRefused returns an error unless the proxy refuses connections to the address.
 func (s *fixture) checkRefused(ctx context.Context, p *fleet.Proxy, a netip.Addr) error {
 	route := p.Route(a, webPort)
 	if _, err := route.Request(ctx, "/"); traffic.KindOf(err) != traffic.FailureRefused {
@@ -211,7 +211,8 @@ func (s *fixture) getProxy(ctx context.Context, p *fleet.Proxy) (*v1alpha1.Proxy
 	return o, s.Hub.API.Get(ctx, client.ObjectKey{Name: p.Name}, o)
 }
 
-// waitForNewInstance waits until the Proxy is Serving with a different instance ID.
+// waitForNewInstance waits until the restarted proxy reports Serving. instanceID identifies the
+// previous process.
 func (s *fixture) waitForNewInstance(ctx context.Context, p *fleet.Proxy, instanceID string) error {
 	return s.poll(ctx, "the next process of "+p.Name+" to serve", func(ctx context.Context) error {
 		o, err := s.getProxy(ctx, p)

@@ -59,15 +59,16 @@ func (s *fixture) createPools(ctx context.Context) error {
 	return nil
 }
 
-// sharedAddress returns the only address of the by-port pool.
+// sharedAddress returns the address that Services in the pool "by-port" share, each on its own
+// port.
 func (s *fixture) sharedAddress() netip.Addr {
 	a := s.Network.PoolRange().Addr().As4()
 	a[3] = 210
 	return netip.AddrFrom4(a)
 }
 
-// withPools creates the port pools, checks traffic to one Service in each while do runs, and
-// deletes them.
+// withPools runs do while checking traffic to Services in temporary AddressPools that allocate
+// individual ports.
 func (s *fixture) withPools(ctx context.Context, do func(context.Context) error) error {
 	if err := s.createPools(ctx); err != nil {
 		return err
@@ -107,7 +108,6 @@ func classOf(p portPool) string {
 	return fmt.Sprintf(`{"kind": "LoadBalancerClass", "metadata": {"name": %q}, "spec": {"proxy": {"pool": %q}, "addressPools": [%q]}}`, p.name, fleet.ProxyPool, p.name)
 }
 
-// deletePools deletes the port pools with their Services and classes.
 func (s *fixture) deletePools(ctx context.Context) error {
 	for _, p := range pools {
 		if err := s.deleteService(ctx, "web-"+p.name); err != nil {
@@ -156,8 +156,8 @@ func (s *fixture) waitForPortRelease(ctx context.Context, port string) error {
 	})
 }
 
-// waitForPortService waits until a Service in a port pool has its addresses and responds through
-// each proxy. It returns the routes to the Service.
+// waitForPortService waits until a Service in pool p responds through each proxy, and returns the
+// routes to it.
 func (s *fixture) waitForPortService(ctx context.Context, p portPool, name string, port uint16) (routes []traffic.Route, err error) {
 	want := []string{}
 	for _, proxy := range s.Proxies {
@@ -196,7 +196,8 @@ func (s *fixture) waitForPortService(ctx context.Context, p portPool, name strin
 	})
 }
 
-// checkPortLifecycle creates, checks and deletes a second Service in each port pool.
+// checkPortLifecycle creates, checks and deletes a Service in each AddressPool that allocates
+// individual ports.
 func (s *fixture) checkPortLifecycle(ctx context.Context) error {
 	for _, p := range pools {
 		s.services++

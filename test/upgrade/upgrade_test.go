@@ -41,11 +41,10 @@ func TestSequenceCoversAllCombinations(t *testing.T) {
 	}
 }
 
-// TestUpgradeBuiltin upgrades CRDs and RBAC roles first, and keeps them when components roll back.
+// TestUpgradeBuiltin upgrades and rolls back each component while proxies forward in user space.
 func TestUpgradeBuiltin(t *testing.T) { upgrade(t, "builtin") }
 
-// TestUpgradeNftables is like TestUpgradeBuiltin, but stops and starts proxies instead of hot
-// restarting them.
+// TestUpgradeNftables upgrades and rolls back each component while proxies forward with nftables.
 func TestUpgradeNftables(t *testing.T) { upgrade(t, "nftables") }
 
 func upgrade(t *testing.T, dataplane string) {
@@ -137,8 +136,8 @@ func (s *fixture) change(ctx context.Context, p component, binary string) error 
 	return nil
 }
 
-// changeProxy switches a proxy's binary, with a hot restart for builtin and a plain restart for
-// nftables.
+// changeProxy switches a proxy to another binary. A user-space proxy passes its sockets to the new
+// process, while an nftables proxy is stopped and started.
 func (s *fixture) changeProxy(ctx context.Context, p *fleet.Proxy, binary string) error {
 	o, err := s.getProxy(ctx, p)
 	if err != nil {
@@ -155,8 +154,8 @@ func (s *fixture) changeProxy(ctx context.Context, p *fleet.Proxy, binary string
 	return s.waitForNewInstance(ctx, p, o.Status.InstanceID)
 }
 
-// testDisruptionIsDetected checks that the measurement detects a disruptive restart. It restarts a
-// builtin proxy without a hot restart, or deletes an nftables proxy's rules.
+// testDisruptionIsDetected breaks traffic on purpose to prove that the test would notice. It stops
+// and starts a user-space proxy, or deletes an nftables proxy's rules.
 func (s *fixture) testDisruptionIsDetected() {
 	s.t.Helper()
 	p := s.Proxies[1]
