@@ -69,7 +69,6 @@ func startHub(t *testing.T) *hub {
 // cleanupContext returns a context for cleanup functions, which run after t.Context is canceled.
 func cleanupContext(t *testing.T) context.Context { return context.WithoutCancel(t.Context()) }
 
-// namespace creates a namespace and returns its name.
 func (h *hub) namespace(t *testing.T) string {
 	t.Helper()
 	n := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "test-"}}
@@ -94,7 +93,6 @@ func (h *hub) get(t *testing.T, namespace, name string, into client.Object) {
 	kubetest.Must(t, h.API.Get(t.Context(), client.ObjectKey{Namespace: namespace, Name: name}, into))
 }
 
-// parseAll parses a multi-document YAML string.
 func parseAll(t *testing.T, text string) []*unstructured.Unstructured {
 	t.Helper()
 	var out []*unstructured.Unstructured

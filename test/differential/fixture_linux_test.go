@@ -137,7 +137,6 @@ func (s *fixture) addKubeProxyEnvironment(n *network) []*testkit.Process {
 	return all
 }
 
-// startKubeProxy runs kube-proxy for a node until the test ends.
 func startKubeProxy(t testing.TB, c *testkit.ControlPlane, k testkit.KubeProxy) *testkit.Process {
 	t.Helper()
 	p, err := c.StartKubeProxy(t.Context(), k)

@@ -35,7 +35,6 @@ func newNetwork(t testing.TB) *network {
 	return n
 }
 
-// mustSucceed fails the test if any earlier operation on the network failed.
 func (n *network) mustSucceed() {
 	n.t.Helper()
 	if err := n.Err(); err != nil {

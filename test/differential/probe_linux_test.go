@@ -132,7 +132,6 @@ func formatResponse(body []byte, format func(testkit.Response) string) string {
 	return format(a)
 }
 
-// httpGet sends a GET request on a new connection.
 func (w *environment) httpGet(ctx context.Context, url string) (int, http.Header, string, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

@@ -77,7 +77,6 @@ func singlePort(nodePort int) []corev1.ServicePort {
 	return []corev1.ServicePort{tcpPort(80, httpPort, nodePort)}
 }
 
-// localSpec returns a Service spec with externalTrafficPolicy Local.
 func localSpec(nodePort, healthPort int) corev1.ServiceSpec {
 	return corev1.ServiceSpec{ExternalTrafficPolicy: corev1.ServiceExternalTrafficPolicyLocal, HealthCheckNodePort: int32(healthPort), Ports: singlePort(nodePort)}
 }
@@ -96,7 +95,6 @@ const (
 	timeout  = "(timeout)"
 )
 
-// onBothNodes returns the same check for node-1 and node-2.
 func onBothNodes(f func(node, port int, want string) check, port int, want string) []check {
 	return []check{f(1, port, want), f(2, port, want)}
 }

@@ -168,7 +168,6 @@ func familyOf(p netip.Prefix) discoveryv1.AddressType {
 	return discoveryv1.AddressTypeIPv6
 }
 
-// waitForAddresses waits until every Service has its expected addresses.
 func (s *services) waitForAddresses() {
 	s.t.Helper()
 	for _, f := range s.all {

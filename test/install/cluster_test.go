@@ -70,7 +70,6 @@ func (c *cluster) get(t *testing.T, o *unstructured.Unstructured) *unstructured.
 	return u
 }
 
-// create creates an object from a YAML manifest.
 func (c *cluster) create(t *testing.T, text string) {
 	t.Helper()
 	c.Create(t, kubetest.Parse(t, text))

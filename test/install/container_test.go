@@ -150,7 +150,6 @@ func httpGet(ctx context.Context, url, token string) (code int, body []byte, err
 	return res.StatusCode, body, err
 }
 
-// token returns the bearer token in a kubeconfig file.
 func token(t *testing.T, kubeconfig string) string {
 	t.Helper()
 	return kubetest.Config(t, kubeconfig).BearerToken

@@ -95,7 +95,6 @@ func (e exposition) labels(sample string) (map[string]bool, bool) {
 	return labels, f != nil
 }
 
-// metric holds the metadata of a metric family.
 type metric struct {
 	labels    []string
 	help      string

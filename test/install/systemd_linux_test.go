@@ -229,7 +229,6 @@ func proxyStartTime(ctx context.Context, t *testing.T, ns *netns.Namespace) floa
 	return exported.value("process_start_time_seconds", nil)
 }
 
-// serveEcho starts a TCP echo server in a network namespace.
 func serveEcho(t *testing.T, ns *netns.Namespace, address string) {
 	t.Helper()
 	l, err := ns.Listen("tcp", address)
@@ -251,7 +250,6 @@ func serveEcho(t *testing.T, ns *netns.Namespace, address string) {
 	}()
 }
 
-// echo is a connection to the echo server.
 type echo struct{ net.Conn }
 
 func dialEcho(t *testing.T, ns *netns.Namespace, address string) echo {

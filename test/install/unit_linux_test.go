@@ -109,7 +109,6 @@ func (h *plainHost) start(t *testing.T, u unit, instance string) *testkit.Proces
 	return h.run(t, u, words...)
 }
 
-// uid returns the numeric ID of the unit's user.
 func (h *plainHost) uid(t *testing.T, u unit) int {
 	t.Helper()
 	id, ok := map[string]int{"": 0, "fairlead": h.user}[u["User"]]

@@ -27,7 +27,6 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// kubeconfigSecret returns the kubeconfig Secret of a Cluster.
 func (h *hub) kubeconfigSecret(cluster string, kubeconfig []byte) *corev1.Secret {
 	return &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: cluster + "-kubeconfig", Labels: map[string]string{clusterv1.ClusterNameLabel: cluster}},
@@ -43,7 +42,6 @@ func ownedBy(name string, by *unstructured.Unstructured) metav1.ObjectMeta {
 	}
 }
 
-// createExternalCluster creates a Cluster with an ExternalControlPlane.
 func (h *hub) createExternalCluster(name string) (*unstructured.Unstructured, *controlplanev1.ExternalControlPlane) {
 	h.t.Helper()
 	c := h.newCluster(name, nil)

@@ -12,8 +12,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// checkDeletionBlocked returns an error unless DeletionBlocked is true and its message contains the
-// given text.
 func checkDeletionBlocked(conditions []metav1.Condition, words string) error {
 	if err := checkCondition(conditions, "DeletionBlocked=True/InUse"); err != nil {
 		return err

@@ -31,7 +31,6 @@ func (h *hub) infraClusterCRD(group, kind string) *unstructured.Unstructured {
 	return u
 }
 
-// schemalessCRD returns a CRD that accepts any fields.
 func schemalessCRD(group, version, kind string) *unstructured.Unstructured {
 	plural := strings.ToLower(kind) + "s"
 	return newUnstructured("apiextensions.k8s.io/v1", "CustomResourceDefinition", "", plural+"."+group, map[string]any{

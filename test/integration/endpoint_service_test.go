@@ -22,7 +22,6 @@ type hostedCluster struct {
 	service  *corev1.Service
 }
 
-// createHostedCluster creates a hostedCluster with a two-port Service of the given type.
 func (h *hub) createHostedCluster(name string, kind corev1.ServiceType) *hostedCluster {
 	h.t.Helper()
 	port := intstr.FromString("api")
@@ -35,7 +34,6 @@ func (h *hub) createHostedCluster(name string, kind corev1.ServiceType) *hostedC
 	return out
 }
 
-// setIngressIP sets the load balancer address in the Service's status.
 func (o *hostedCluster) setIngressIP(address string) {
 	o.t.Helper()
 	poll.Eventually(o.t, waitTimeout, "Service "+o.service.Name+" to be at "+address, func(ctx ctx) error {

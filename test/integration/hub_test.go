@@ -231,7 +231,6 @@ func (h *hub) setup(ranges ...string) {
 	h.Create(h.t, h.newTargetGroup("10.0.0.1"))
 }
 
-// createTenant creates the Tenant and waits for its namespace.
 func (h *hub) createTenant(change ...func(*v1alpha1.Tenant)) *v1alpha1.Tenant {
 	h.t.Helper()
 	tn := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{"10.0.0.0/8"}}}

@@ -123,7 +123,6 @@ func (m *managementFixture) testClusterctlMove() {
 	m.waitForEndpoint(m.newCluster("prod", nil), address+":6443")
 }
 
-// checkNotFound returns nil only if err is a NotFound error.
 func checkNotFound(err error) error {
 	switch {
 	case apierrors.IsNotFound(err):

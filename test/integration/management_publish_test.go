@@ -43,7 +43,6 @@ func (m *managementFixture) waitForProgrammed(l *clusterv1.LoadBalancer, address
 	})
 }
 
-// deleteCluster deletes a Cluster and its LoadBalancer and waits for the LoadBalancer to disappear.
 func (m *managementFixture) deleteCluster(c *unstructured.Unstructured, l *clusterv1.LoadBalancer) {
 	m.t.Helper()
 	m.Delete(m.t, c)
@@ -114,7 +113,6 @@ func (m *managementFixture) createPausedCluster() (*unstructured.Unstructured, *
 	return c, l
 }
 
-// waitForPublishPending waits until EndpointPublished is Pending with a message that contains why.
 func (m *managementFixture) waitForPublishPending(l *clusterv1.LoadBalancer, why string) {
 	m.t.Helper()
 	kubetest.Wait(m.t, m.API, l, "endpoint pending with message: "+why, func(l *clusterv1.LoadBalancer) error {
@@ -142,7 +140,6 @@ func (m *managementFixture) checkUnpublishedDuringOutage(c *unstructured.Unstruc
 	}
 }
 
-// checkPublishedAfterOutage checks that the Cluster gets its endpoint once the hub is back.
 func (m *managementFixture) checkPublishedAfterOutage(c *unstructured.Unstructured, l *clusterv1.LoadBalancer) {
 	m.t.Helper()
 	m.eventually("LoadBalancer "+l.Name+" to be published", func(ctx ctx) error {

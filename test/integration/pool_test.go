@@ -157,7 +157,6 @@ func (h *hub) setUnreachableProxyPolicy(pool *v1alpha1.AddressPool, what v1alpha
 	h.update(pool, func(o client.Object) { o.(*v1alpha1.AddressPool).Spec.UnreachableProxyPolicy = what })
 }
 
-// waitForPool waits until the pool has the condition for its current generation.
 func (h *hub) waitForPool(pool *v1alpha1.AddressPool, want string) {
 	h.t.Helper()
 	kubetest.Wait(h.t, h.API, pool, want, func(p *v1alpha1.AddressPool) error {

@@ -94,7 +94,6 @@ func (h *hub) runProxy(name string, own ...netip.Addr) (stop func()) {
 	})
 }
 
-// waitForAddresses waits until l's status lists exactly the given addresses.
 func (h *hub) waitForAddresses(l *clusterv1.LoadBalancer, want ...netip.Addr) {
 	h.t.Helper()
 	kubetest.Wait(h.t, h.API, l, fmt.Sprintf("addresses %v", want), func(l *clusterv1.LoadBalancer) error {
@@ -109,7 +108,6 @@ func (h *hub) waitForAddresses(l *clusterv1.LoadBalancer, want ...netip.Addr) {
 	})
 }
 
-// startGreeter calls startGreeterAt with a free loopback port.
 func (h *hub) startGreeter() netip.AddrPort {
 	h.t.Helper()
 	at, err := h.startGreeterAt("127.0.0.1:0")
@@ -164,7 +162,6 @@ func (h *hub) dial(a netip.Addr, port uint16) net.Conn {
 	return c
 }
 
-// ping sends a line and checks the reply.
 func ping(c net.Conn) error {
 	if err := c.SetDeadline(time.Now().Add(5 * time.Second)); err != nil {
 		return err

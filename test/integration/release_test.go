@@ -153,8 +153,6 @@ func testForeignFinalizer(h *hub) {
 	h.WaitDeleted(h.t, l)
 }
 
-// createNewerLoadBalancer creates a LoadBalancer with a later creation timestamp than the given
-// one.
 func (h *hub) createNewerLoadBalancer(than *clusterv1.LoadBalancer, name string) *clusterv1.LoadBalancer {
 	h.t.Helper()
 	var l *clusterv1.LoadBalancer

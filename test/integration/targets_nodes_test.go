@@ -42,7 +42,6 @@ func (h *hub) newNodeLoadBalancer(namespace string) *clusterv1.LoadBalancer {
 	}
 }
 
-// createNode creates a ready Node with an address.
 func (f *targetFixture) createNode(name string) *corev1.Node {
 	f.t.Helper()
 	f.lastOctet++
@@ -64,7 +63,6 @@ func (f *targetFixture) updateNode(n *corev1.Node, change func(*corev1.Node)) {
 	f.update(n, func(o client.Object) { change(o.(*corev1.Node)) })
 }
 
-// waitForNodeStatus waits until the Node's status annotation equals want.
 func (f *targetFixture) waitForNodeStatus(n *corev1.Node, want string) {
 	f.t.Helper()
 	f.eventually(fmt.Sprintf("Node %s to have status annotation %q", n.Name, want), func(ctx ctx) error {

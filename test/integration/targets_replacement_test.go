@@ -66,7 +66,6 @@ func testLoadBalancerReplacement(f *targetFixture) {
 	f.waitForStates("a2=active")
 }
 
-// waitForMachineStatus waits until the Machine's status annotation equals want.
 func (f *targetFixture) waitForMachineStatus(m *unstructured.Unstructured, want string) {
 	f.t.Helper()
 	f.eventually(fmt.Sprintf("Machine %s to have status annotation %s", m.GetName(), want), func(ctx ctx) error {

@@ -268,8 +268,6 @@ func (f *targetFixture) waitForDeletionBlocked(m *unstructured.Unstructured) {
 	}
 }
 
-// waitForConditions waits until the LoadBalancer has the given conditions for its current
-// generation.
 func (f *targetFixture) waitForConditions(wants ...string) {
 	f.t.Helper()
 	f.eventually(strings.Join(wants, ", "), func(ctx ctx) error {

@@ -112,7 +112,6 @@ func (h *hub) listenDualStack(start func(at string) (netip.AddrPort, error)) uin
 	return port
 }
 
-// startUDPEcho starts a UDP echo server that runs until the test ends.
 func (h *hub) startUDPEcho(at string) (netip.AddrPort, error) {
 	c, err := net.ListenPacket("udp", at)
 	if err != nil {
@@ -144,7 +143,6 @@ func (h *hub) startUDPEcho(at string) (netip.AddrPort, error) {
 	return c.LocalAddr().(*net.UDPAddr).AddrPort(), nil
 }
 
-// waitForEcho waits until a datagram sent to the address and port is echoed.
 func (h *hub) waitForEcho(a netip.Addr, port uint16) {
 	h.t.Helper()
 	poll.Eventually(h.t, waitTimeout, fmt.Sprintf("an echo at %s:%d", a, port), func(ctx context.Context) error {

@@ -133,7 +133,6 @@ func (h *hub) waitForConvergence(own *hub, at netip.AddrPort) {
 	})
 }
 
-// addressPhases returns the phase of each Address by name.
 func (h *hub) addressPhases() map[string]v1alpha1.AddressPhase {
 	h.t.Helper()
 	all := &v1alpha1.AddressList{}
@@ -152,7 +151,6 @@ func service(n int) *corev1.Service {
 	}
 }
 
-// waitForIngress waits until the nth Service has an ingress address.
 func (h *hub) waitForIngress(n int) {
 	h.t.Helper()
 	poll.Eventually(h.t, waitTimeout, fmt.Sprintf("Service %d to have an address", n), func(ctx context.Context) error {

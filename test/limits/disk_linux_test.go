@@ -184,7 +184,6 @@ func countCheckpointErrors(t *testing.T, log string) int {
 	return count(t, log, checkpointWriteFailed)
 }
 
-// count returns the number of occurrences of text in a log file.
 func count(t *testing.T, log, text string) int {
 	t.Helper()
 	b, err := os.ReadFile(log)

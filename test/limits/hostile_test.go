@@ -189,7 +189,6 @@ func (s *hostileFixture) waitForRejection(l *clusterv1.LoadBalancer, kind, reaso
 	})
 }
 
-// allocatedAddresses returns the addresses that are allocated to a LoadBalancer.
 func (s *hostileFixture) allocatedAddresses(ctx context.Context, namespace, name string) ([]string, error) {
 	all := &v1alpha1.AddressList{}
 	if err := s.API.List(ctx, all); err != nil {
@@ -206,7 +205,6 @@ func (s *hostileFixture) allocatedAddresses(ctx context.Context, namespace, name
 	return out, nil
 }
 
-// readGreeting connects to an address and returns the target's greeting.
 func readGreeting(ctx context.Context, at netip.AddrPort) (string, error) {
 	d := net.Dialer{Timeout: 5 * time.Second}
 	c, err := d.DialContext(ctx, "tcp", at.String())

@@ -139,7 +139,6 @@ func endpointOf(u *unstructured.Unstructured, field string) (clusterv1.Endpoint,
 	return clusterv1.Endpoint{Host: host, Port: int32(port)}, nil
 }
 
-// waitForEndpoint waits until spec.<field> equals want.
 func (h *hub) waitForEndpoint(t *testing.T, u *unstructured.Unstructured, field string, want clusterv1.Endpoint) {
 	t.Helper()
 	kubetest.Wait(t, h.API, u, fmt.Sprintf("to have %s %s:%d", field, want.Host, want.Port), func(u *unstructured.Unstructured) error {

@@ -34,7 +34,6 @@ func fooTemplate(name string) *api.FooLoadBalancerTemplate {
 	return o
 }
 
-// newLoadBalancer returns a LoadBalancer that selects the test's TargetGroups, customized by spec.
 func newLoadBalancer(namespace, name string, spec func(*clusterv1.LoadBalancerSpec)) *clusterv1.LoadBalancer {
 	l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}, Spec: clusterv1.LoadBalancerSpec{
 		Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"scenario": namespace}},

@@ -69,7 +69,6 @@ func hubOutage(t *testing.T, w *fixture) {
 	deleteService(t, tenant, "early")
 }
 
-// checkReady returns an error unless the proxy's readiness probe succeeds.
 func checkReady(ctx context.Context, p *fleet.Proxy) error {
 	h := hostOf(p.Process)
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: h.dial}}

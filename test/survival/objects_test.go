@@ -174,7 +174,6 @@ func (w *fixture) tryFence(t *testing.T, proxy, reason string) error {
 	return w.Hub.API.Patch(t.Context(), &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: proxy}}, client.RawPatch(types.MergePatchType, []byte(patch)))
 }
 
-// waitForProxyReason waits until a Proxy's Ready condition has the given reason.
 func (w *fixture) waitForProxyReason(t *testing.T, proxy, reason string) {
 	t.Helper()
 	poll.Eventually(t, waitTimeout, proxy+" to be "+reason, func(ctx context.Context) error {

@@ -94,7 +94,6 @@ func (x *extraProxy) waitForCheckpoint(t *testing.T, a netip.Addr) {
 	})
 }
 
-// hubAddress returns an address in the hub's subnet.
 func (w *fixture) hubAddress(host byte) netip.Addr {
 	b := w.Hub.Subnet().Addr().As4()
 	b[3] = host

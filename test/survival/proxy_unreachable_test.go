@@ -65,7 +65,6 @@ func (w *fixture) checkWhileUnreachable(t *testing.T, h contention, node, proxy 
 	kubetest.Must(t, w.checkReserved(t.Context(), h))
 }
 
-// cleanUpContention undoes the changes of contendForAddress and checkWhileUnreachable.
 func (w *fixture) cleanUpContention(t *testing.T, h contention, node string) {
 	t.Helper()
 	deleteService(t, h.waiter, "meanwhile")

@@ -11,7 +11,6 @@ import (
 	"fairlead.dev/fairlead/test/framework/kubetest"
 )
 
-// startRelay starts a TCP relay that is closed when the test ends.
 func startRelay(t *testing.T, at, to netip.AddrPort) *fleet.Relay {
 	t.Helper()
 	l, err := net.Listen("tcp", at.String())

@@ -61,7 +61,6 @@ func tenantOf(t *fleet.Tenant) *v1alpha1.Tenant {
 	return &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: t.Name()}}
 }
 
-// checkTenantReason returns an error unless a Tenant's condition has the given reason.
 func (w *fixture) checkTenantReason(ctx context.Context, tenant *fleet.Tenant, condition, reason string) error {
 	o := tenantOf(tenant)
 	if err := w.Hub.API.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil {

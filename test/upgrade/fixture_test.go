@@ -102,7 +102,6 @@ func (s *fixture) mustWaitForService(ctx context.Context, name string) netip.Add
 	return a
 }
 
-// createService creates another Service that selects the web Pods.
 func (s *fixture) createService(ctx context.Context) (name string, err error) {
 	s.services++
 	name = fmt.Sprintf("more-%d", s.services)
