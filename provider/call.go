@@ -41,7 +41,7 @@ type callGuard struct {
 	mu      sync.Mutex
 	// overdue maps an object to the method that is still running past its timeout.
 	overdue map[types.UID]string
-	// requeue is called when an overdue call finally returns.
+	// requeue is called when a Provider method returns after its timeout.
 	requeue func(Object)
 }
 
@@ -89,7 +89,7 @@ func call[T any](ctx context.Context, c *callGuard, o Object, method string, f f
 	c.overdue[o.GetUID()] = method
 	c.mu.Unlock()
 	select {
-	case r := <-done: // The call may have finished before it was marked overdue, so clear the mark here.
+	case r := <-done: // The call returned just as it timed out, so it must not stay in c.overdue.
 		c.mu.Lock()
 		delete(c.overdue, o.GetUID())
 		c.mu.Unlock()
@@ -99,7 +99,8 @@ func call[T any](ctx context.Context, c *callGuard, o Object, method string, f f
 	return none, &timeoutError{method, c.timeout}
 }
 
-// finish records that the call for o has returned, and requeues o if the call was overdue.
+// finish records that the Provider call for o has returned, and requeues o if the call had timed
+// out.
 func (c *callGuard) finish(o Object) {
 	c.mu.Lock()
 	_, wasLate := c.overdue[o.GetUID()]

@@ -13,7 +13,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// uidObject is an Object that has only a UID.
 type uidObject struct{ *unstructured.Unstructured }
 
 func (uidObject) Contract() (*contract.Spec, *contract.Status) { return nil, nil }

@@ -166,8 +166,8 @@ type savedCredentialRef struct {
 	Namespace                    string `json:"namespace"`
 }
 
-// saveCredentialRef records an inherited credential reference in an annotation on o. It removes the
-// annotation if the credentials are not inherited.
+// saveCredentialRef records on o which credentials it inherited from the InfraCluster, for use
+// after the InfraCluster is deleted. It removes the annotation if o inherits none.
 func saveCredentialRef(o Object, c Credentials) {
 	spec, _ := o.Contract()
 	all := maps.Clone(o.GetAnnotations())

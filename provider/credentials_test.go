@@ -26,7 +26,6 @@ import (
 
 const infraGroup = "infrastructure.cluster.x-k8s.io"
 
-// specObject is an Object that has a contract spec but no status.
 type specObject struct {
 	*unstructured.Unstructured
 	spec contract.Spec
@@ -233,8 +232,8 @@ func TestCredentialFieldsOfInfraClusters(t *testing.T) {
 	}
 }
 
-// If reading the control plane object is forbidden, the role must be reported as unknown instead of
-// defaulting to a workload.
+// If RBAC forbids reading the Cluster's control plane object, isControlPlane must report a problem
+// rather than just return false.
 func TestIsControlPlane(t *testing.T) {
 	plane := newUnstructured(infraGroup, "v1", "DockerCluster", nil) // Any kind can act as the control plane.
 	plane.SetAnnotations(map[string]string{"loadbalancer.cluster.x-k8s.io/name": "lb"})

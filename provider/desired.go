@@ -14,8 +14,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/controller/controllerutil"
 )
 
-// prepare builds the desired state and writes the finalizer and the endpoint to the provider
-// object. If it returns a Problem, the caller must not call the provider.
+// prepare builds the argument for Provider.Ensure, and writes the finalizer and spec.endpoint to
+// the provider's custom resource. If it returns a Problem, the caller must not call the provider.
 func (p *scope) prepare(ctx context.Context, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured) (Desired, *diag.Problem, error) {
 	spec, _ := p.o.Contract()
 	if problem, err := p.checkID(ctx, spec); problem != nil || err != nil {
@@ -79,8 +79,8 @@ func (p *scope) ref(c Credentials) (Ref, error) {
 	return Ref{ID: spec.ID, Owner: string(p.o.GetUID()), Object: o, Credentials: c}, err
 }
 
-// checkID returns a Problem if spec.id changed after creation or another object manages the same
-// ID.
+// checkID returns a Problem if spec.id no longer names the external load balancer that this object
+// created, or if another object manages that load balancer.
 func (p *scope) checkID(ctx context.Context, spec *contract.Spec) (*diag.Problem, error) {
 	createdID := p.o.GetAnnotations()[contract.CreatedIDAnnotation]
 	if createdID != "" && spec.ID != "" && createdID != spec.ID {
@@ -101,8 +101,8 @@ func (p *scope) checkID(ctx context.Context, spec *contract.Spec) (*diag.Problem
 	return nil, nil
 }
 
-// takesPrecedence reports whether a wins over b when both claim the same ID. An object with the
-// finalizer wins, then the older object, then the lower UID.
+// takesPrecedence reports whether a rather than b manages the external load balancer that both name
+// in spec.id. An object with the finalizer wins, then the older one, then the lower UID.
 func takesPrecedence(a, b Object) bool {
 	if has := controllerutil.ContainsFinalizer(a, contract.Finalizer); has != controllerutil.ContainsFinalizer(b, contract.Finalizer) {
 		return has

@@ -3,15 +3,13 @@
 // package contract (the provider object) and an implementation of [Provider].
 //
 // [Setup] adds a controller that drives the Provider. The controller:
-//   - creates the load balancer only after any user-specified endpoint has reached the provider
-//     object;
+//   - creates the load balancer at the host and port that the user specified, if any;
 //   - drains targets, and reports them as removed only after Describe confirms it;
-//   - removes targets that were added directly at the provider;
-//   - never deletes an adopted load balancer;
-//   - makes no changes while an object is paused or being moved to another hub;
-//   - keeps unknown targets while the list of desired targets is incomplete;
+//   - removes targets that were added outside Fairlead, once it knows all desired targets;
+//   - never deletes a load balancer that it did not create;
+//   - makes no changes while an object is paused, or during "clusterctl move";
 //   - retries errors with exponential backoff, unless they are [Terminal];
-//   - confines a panicking or hanging call to the affected object.
+//   - keeps reconciling other objects if a Provider method panics or hangs.
 //
 // The controller reads LoadBalancers, TargetGroups, Tenants and Clusters. It writes only provider
 // objects and Events. Package providertest has the conformance suite for providers.

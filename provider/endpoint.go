@@ -10,8 +10,8 @@ import (
 	"fairlead.dev/fairlead/provider/contract"
 )
 
-// endpointSources holds the endpoints set on the Cluster, the LoadBalancer and the provider object.
-// Any of them may be empty.
+// endpointSources holds the three places where a user can set a load balancer's host and port: the
+// Cluster, the LoadBalancer and the provider's custom resource. Any of them may be empty.
 type endpointSources struct {
 	cluster, loadBalancer, object clusterv1.Endpoint
 	// controlPlane is true for a control plane load balancer. Otherwise the Cluster's endpoint is
@@ -21,7 +21,6 @@ type endpointSources struct {
 	exists bool
 }
 
-// endpointDecision is the result of resolveEndpoint.
 type endpointDecision struct {
 	// wait, if set, explains why the load balancer cannot be created yet.
 	wait *diag.Problem
@@ -35,9 +34,10 @@ type endpointDecision struct {
 	endpointMismatch *diag.Problem
 }
 
-// resolveEndpoint decides which endpoint to use. It delays creation until the Cluster's endpoint
-// has propagated to the LoadBalancer, whose endpoint overrides that of the provider object. Once
-// the load balancer exists, its endpoint is fixed, because certificates and kubeconfigs contain it.
+// resolveEndpoint decides which host and port to request from the provider. An endpoint is copied
+// from the Cluster to the LoadBalancer and then to the provider's custom resource, and creation
+// waits for that. Afterwards the endpoint is fixed, because certificates and kubeconfigs contain
+// it.
 func resolveEndpoint(s endpointSources) endpointDecision {
 	cluster := clusterv1.Endpoint{}
 	if s.controlPlane {

@@ -11,8 +11,7 @@ import (
 func TestResolveEndpoint(t *testing.T) {
 	a, b := clusterv1.Endpoint{Host: "a.example", Port: 443}, clusterv1.Endpoint{Host: "192.0.2.7", Port: 6443}
 	for name, tc := range map[string]struct {
-		sources endpointSources
-		// These are the expected reasons of the two Problems in the decision.
+		sources                endpointSources
 		wait, endpointMismatch string
 		push                   bool
 		endpoint               clusterv1.Endpoint

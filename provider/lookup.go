@@ -82,9 +82,9 @@ func (r *reconciler) isControlPlane(ctx context.Context, l *clusterv1.LoadBalanc
 	return lifecycle.RoleOf(l, lifecycle.ControlPlaneLoadBalancerName(cluster.GetName(), cluster.GetAnnotations(), annotations)) == clusterv1.RoleControlPlane, nil, nil
 }
 
-// pauseMessage returns why reconciliation is paused, or "" if it is not. Moving a Cluster to
-// another hub counts as a pause: the move clears annotations and deletes the objects here, but the
-// new hub still needs the load balancer.
+// pauseMessage returns why reconciliation is paused, or "" if it is not. "clusterctl move" counts
+// as a pause: it deletes the objects here after copying them to another management cluster, and
+// that must not delete the external load balancer.
 func pauseMessage(o Object, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured) string {
 	if l == nil {
 		return capicontract.PauseMessage(cluster, o)

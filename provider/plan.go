@@ -14,8 +14,7 @@ import (
 // desiredTarget is a target from a selected TargetGroup.
 type desiredTarget struct {
 	Target
-	// disabled is true if the target drains because of the disabled annotation rather than for
-	// removal.
+	// disabled is true if a user took the target out of service with an annotation.
 	disabled bool
 	// overQuota is true if the target exceeds the Tenant's quota. It is not added, but stays if
 	// already registered.
@@ -26,17 +25,16 @@ type desiredTarget struct {
 	drainTimeout time.Duration
 }
 
-// planInput is the input to plan.
 type planInput struct {
 	targets []desiredTarget
-	// complete is false if targets may be missing entries. In that case, unlisted targets stay
-	// registered.
+	// complete is true if all desired targets are known. Only then may other targets be removed from
+	// the external load balancer.
 	complete   bool
 	registered []TargetState
 	// before is the previous value of status.targets.
 	before []clusterv1.TargetStatus
-	// stopped maps an address to the time when this process first saw it draining or deregistered.
-	// plan updates the map.
+	// stopped records, by address, when the provider first reported a target as draining or gone.
+	// plan updates the map and measures drain times from it.
 	stopped map[string]time.Time
 	now     time.Time
 	settle  time.Duration
@@ -48,7 +46,7 @@ type planInput struct {
 type targetPlan struct {
 	want    []Target
 	targets []clusterv1.TargetStatus
-	// unexpected lists addresses that were added directly at the provider.
+	// unexpected lists targets that someone added to the load balancer outside Fairlead.
 	unexpected []string
 	// inProgress is true if some target has not reached its desired state.
 	inProgress bool
@@ -75,7 +73,7 @@ func plan(s planInput) targetPlan {
 		status := clusterv1.TargetStatus{Name: t.Name, Address: t.Address}
 		switch {
 		case t.Address == "":
-			complete = false // An unknown registered address could belong to this target.
+			complete = false // This target may be registered under an address we do not know, so keep unknown ones.
 			status.State = contract.StateWaiting
 			if t.missing != nil {
 				status.Reason, status.Message = t.missing.Reason, t.missing.Message
@@ -90,7 +88,7 @@ func plan(s planInput) targetPlan {
 			known[t.Address] = true
 			status.State, status.Reason = contract.StateWaiting, contract.ReasonQuotaExceeded
 			status.Message = "The Tenant's target quota is exceeded. Remove other targets, or ask the hub administrator to raise spec.quota.targets."
-			if m, present := registered[t.Address]; present { // Let the drain finish.
+			if m, present := registered[t.Address]; present { // The target is already draining; let it finish.
 				left := p.drain(s, t.Target, m, present, t.drainTimeout, contract.StateRemoving, contract.StateRemoved)
 				status.State = left.State
 			}
@@ -119,8 +117,8 @@ func plan(s planInput) targetPlan {
 	return p
 }
 
-// removeUnlisted drains addresses that are registered or in the previous status, but not in any
-// TargetGroup.
+// removeUnlisted drains and removes the load balancer's targets that no TargetGroup lists. It
+// leaves them unchanged unless complete is true, which means that all desired targets are known.
 func (p *targetPlan) removeUnlisted(s planInput, registered map[string]TargetState, known map[string]bool, complete bool) {
 	names := map[string]string{}
 	for _, t := range s.before {
@@ -137,7 +135,7 @@ func (p *targetPlan) removeUnlisted(s planInput, registered map[string]TargetSta
 	for _, a := range slices.Sorted(maps.Keys(left)) {
 		m, present := registered[a]
 		if !complete {
-			if present { // Keep the target registered in its current state.
+			if present { // The target may still be wanted, so leave it unchanged.
 				p.want = append(p.want, Target{Name: left[a], Address: a, Weight: 1, Draining: m.Health == TargetDraining})
 			}
 			continue
@@ -158,7 +156,8 @@ func (p *targetPlan) removeUnlisted(s planInput, registered map[string]TargetSta
 	}
 }
 
-// drain advances the removal of a target and returns its status.
+// drain plans the next step in removing a target from the external load balancer. The returned
+// status has pendingState until the target is gone, and then finalState.
 func (p *targetPlan) drain(s planInput, m Target, observed TargetState, present bool, drainTimeout time.Duration, pendingState, finalState string) clusterv1.TargetStatus {
 	status := clusterv1.TargetStatus{Name: m.Name, Address: m.Address, State: pendingState}
 	m.Draining = true
@@ -170,7 +169,7 @@ func (p *targetPlan) drain(s planInput, m Target, observed TargetState, present 
 	if !present && slices.ContainsFunc(s.before, func(b clusterv1.TargetStatus) bool {
 		return b.Name == m.Name && b.Address == m.Address && b.State == finalState
 	}) {
-		status.State = finalState // Trust the previous status, which survives controller restarts.
+		status.State = finalState // An earlier reconcile already finished this drain.
 		return status
 	}
 	since, seen := s.stopped[m.Address]

@@ -30,7 +30,6 @@ func (w *fakeLoadBalancer) describe(counts bool) []TargetState {
 	return out
 }
 
-// apply applies the pending change for address a.
 func (w *fakeLoadBalancer) apply(a string) {
 	i := slices.IndexFunc(w.desired, func(m Target) bool { return m.Address == a })
 	switch {
@@ -44,9 +43,9 @@ func (w *fakeLoadBalancer) apply(a string) {
 	}
 }
 
-// For any order of events, a target must not be reported as removed or disabled while it is
-// registered or within the settle time. Open connections must survive until the drain timeout, and
-// the registered targets must converge to the desired ones.
+// For any order of events, a target must not be reported as removed or disabled while the load
+// balancer can still send it connections. Open connections must survive until the drain timeout,
+// and the load balancer must end up with the desired targets.
 func TestPlanRemovesTargetsOnlyAfterDrain(t *testing.T) {
 	const settle, drain = 10 * time.Second, time.Minute
 	rapid.Check(t, func(t *rapid.T) {

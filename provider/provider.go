@@ -46,8 +46,8 @@ type Provider interface {
 type Ref struct {
 	// ID is the identifier assigned by the provider. It is empty if not yet known.
 	ID string `json:"id,omitempty"`
-	// Owner is the UID of the provider object. It changes when the object moves to another hub, so ID
-	// takes precedence.
+	// Owner is the UID of the provider's custom resource. Use it to find the load balancer only if ID
+	// is empty, because "clusterctl move" changes UIDs.
 	Owner string `json:"owner"`
 	// Object is a copy of the provider object, for access to provider-specific fields.
 	Object Object `json:"-"`
@@ -97,12 +97,12 @@ type State struct {
 	// Pending explains why the load balancer cannot accept traffic yet. It is empty once it can.
 	Pending string        `json:"pending,omitempty"`
 	Targets []TargetState `json:"targets,omitempty"`
-	// Drift has one sentence for each setting, other than targets, that changed since the last
-	// Ensure.
+	// Drift describes settings, other than targets, that were changed outside Fairlead since the last
+	// Ensure, one sentence each.
 	Drift []string `json:"drift,omitempty"`
 }
 
-// TargetState is the observed state of a registered target, which Fairlead may not have added.
+// TargetState is the observed state of a target of the external load balancer, whoever added it.
 type TargetState struct {
 	Address string       `json:"address"`
 	Health  TargetHealth `json:"health"`
@@ -118,7 +118,7 @@ const (
 	TargetAdding    TargetHealth = "Adding"    // Registration is in progress.
 	TargetActive    TargetHealth = "Active"    // The target receives new connections.
 	TargetUnhealthy TargetHealth = "Unhealthy" // The target fails its health check and gets no new connections.
-	TargetDraining  TargetHealth = "Draining"  // New connections stop within Options.Settle.
+	TargetDraining  TargetHealth = "Draining"  // The target gets no new connections, after a delay of at most Options.Settle.
 )
 
 // ErrNotFound indicates that a load balancer is known not to exist.

@@ -46,11 +46,10 @@ type reconciler struct {
 // calls and longer drains.
 type record struct {
 	// ensured and targets are the serialized arguments of the last successful Ensure and SetTargets
-	// calls.
+	// calls. They are used to skip redundant calls.
 	ensured, targets string
 	stopped          map[string]time.Time
-	// failed describes the last update, if it failed.
-	failed failedUpdate
+	failed           failedUpdate
 	// failures counts consecutive failed reconciles, and idlePolls counts consecutive polls without a
 	// status change.
 	failures, idlePolls int
@@ -60,8 +59,8 @@ type record struct {
 	resolves bool
 }
 
-// failedUpdate tracks the backoff of a failed Ensure call, so that frequent target changes do not
-// cause early retries. key identifies the desired state that failed.
+// failedUpdate records when to retry a failed Provider.Ensure call, so that reconciles caused by
+// target changes do not bypass the backoff. key identifies the desired state that failed.
 type failedUpdate struct {
 	key     string
 	problem *diag.Problem
@@ -182,8 +181,8 @@ func (p *scope) requeueAfter(u requeueMode, changed bool) time.Duration {
 	return p.Resync
 }
 
-// run performs the reconcile. It returns Kubernetes API errors, and records provider errors in the
-// report.
+// run performs the reconcile. It returns Kubernetes API errors. Errors from the provider are
+// reported in the object's status instead.
 func (p *scope) run(ctx context.Context) (requeueMode, error) {
 	all, err := p.loadBalancers(ctx, p.o)
 	if err != nil {
@@ -333,7 +332,8 @@ func (p *scope) syncTargets(ctx context.Context, l *clusterv1.LoadBalancer, ref 
 	return requeueResync, nil
 }
 
-// delete deletes the external load balancer, unless it was adopted, and then removes the finalizer.
+// delete deletes the external load balancer if this controller created it, and then removes the
+// finalizer.
 func (p *scope) delete(ctx context.Context, cluster *unstructured.Unstructured) (requeueMode, error) {
 	if !controllerutil.ContainsFinalizer(p.o, contract.Finalizer) {
 		return requeueNever, nil

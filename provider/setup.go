@@ -52,14 +52,15 @@ type Options struct {
 	InfraClusters []InfraCluster
 	// Timeout limits each Provider call. It defaults to 30 seconds.
 	Timeout time.Duration
-	// Poll is the initial polling interval while a change is in progress. The interval grows while
-	// nothing changes. It defaults to 1 second.
+	// Poll is how often Provider.Describe is called while a change is in progress. It defaults to 1
+	// second, and grows while the state stays the same.
 	Poll time.Duration
 	// Resync is the interval between periodic reconciles. It defaults to 1 minute.
 	Resync time.Duration
 	// Concurrent is the maximum number of concurrent reconciles. It defaults to 16.
 	Concurrent int
-	// Resolver is used for the DNSResolvable condition. It defaults to net.DefaultResolver.
+	// Resolver checks that the load balancer's DNS name (spec.endpoint.host) resolves, which the
+	// DNSResolvable condition reports. It defaults to net.DefaultResolver.
 	Resolver Resolver
 }
 

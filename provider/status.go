@@ -38,10 +38,11 @@ type report struct {
 	// exists and absent are both false if it is unknown whether the load balancer exists.
 	exists, absent bool
 	state          *State
-	// endpointMismatch and rejected explain why the spec was not applied. Targets are still synced.
+	// endpointMismatch and rejected explain why the external load balancer could not be updated to
+	// match the spec. Neither stops target updates.
 	endpointMismatch, rejected *diag.Problem
 	planned                    *targetPlan
-	// groups lists the TargetGroups that the plan was computed from.
+	// groups lists the TargetGroups that this reconcile read.
 	groups                     []contract.ObservedTargetGroup
 	resolves                   *bool
 	targetKind, targetSelector string
@@ -49,7 +50,7 @@ type report struct {
 	finalized bool
 }
 
-// fail records a problem that persists until the configuration changes.
+// fail records a configuration error for the object's status. It does not schedule an early retry.
 func (r *report) fail(reason, message string) requeueMode {
 	r.problem = &diag.Problem{Reason: reason, Message: message}
 	return requeueResync
@@ -150,7 +151,7 @@ func (p *scope) writeStatus(ctx context.Context) (bool, error) {
 	return true, nil
 }
 
-// fill writes the report into a status.
+// fill copies the results of the reconcile into s.
 func (r *report) fill(s *contract.Status, endpoint clusterv1.Endpoint, generation int64) {
 	if r.targetKind != "" {
 		s.TargetKind, s.TargetSelector = r.targetKind, r.targetSelector
@@ -187,7 +188,7 @@ func (r *report) fill(s *contract.Status, endpoint clusterv1.Endpoint, generatio
 	}
 	mismatch := r.mismatch()
 	switch {
-	case r.problem != nil && !r.exists: // The load balancer was not observed, so keep the previous condition.
+	case r.problem != nil && !r.exists: // The load balancer's state is unknown after the error, so keep the previous condition.
 	case mismatch != nil:
 		set(contract.ConditionMatchesConfig, metav1.ConditionFalse, mismatch.Reason, mismatch.Message)
 	case r.state != nil:

@@ -14,8 +14,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 )
 
-// A provider error must not mark a ready load balancer as not ready just because the cached object
-// predates its creation.
+// A reconcile that starts from a stale cached object and then fails must not overwrite a newer
+// Ready=True status.
 func TestWriteStatusRejectsStaleObject(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := api.AddToScheme(scheme); err != nil {

@@ -47,7 +47,7 @@ func (r *reconciler) selectTargets(ctx context.Context, l *clusterv1.LoadBalance
 		return selection{}, err
 	}
 	out := selection{drainTimeout: drainTimeout}
-	groups := slices.Collect(policy.Items(all.Items)) // The quota covers the whole namespace.
+	groups := slices.Collect(policy.Items(all.Items)) // Unselected TargetGroups also count toward the Tenant's quota.
 	admits, admission := translate.TargetFilter(tenant), translate.Admit(groups, tenant)
 	slices.SortFunc(groups, func(a, b *v1alpha1.TargetGroup) int { return cmp.Compare(a.Name, b.Name) })
 	var overQuota []desiredTarget
@@ -105,8 +105,8 @@ func addressOf(t *v1alpha1.Target, families []clusterv1.IPFamily) string {
 	return ""
 }
 
-// drainTimeout returns the drain timeout from l or its class. Zero means no limit. A missing or
-// forbidden class is ignored so that it does not block target updates.
+// drainTimeout returns the drain timeout from l or its LoadBalancerClass. Zero means no limit. A
+// class that is missing or that RBAC hides is ignored, so that targets can still be updated.
 func (r *reconciler) drainTimeout(ctx context.Context, l *clusterv1.LoadBalancer) (time.Duration, error) {
 	if l.Spec.DrainTimeout != nil {
 		return translate.DrainTimeout(l, nil), nil

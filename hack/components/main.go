@@ -27,7 +27,7 @@ import (
 const (
 	// provider is Fairlead's clusterctl provider label and its directory in a local repository.
 	provider = "addon-fairlead"
-	// imageVariable is substituted by clusterctl. Fairlead has no default image registry.
+	// imageVariable is a placeholder that clusterctl replaces with the image that the user specifies.
 	imageVariable = "${FAIRLEAD_IMAGE}"
 
 	managerFile  = "config/manager/manager.yaml"

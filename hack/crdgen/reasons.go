@@ -36,7 +36,7 @@ func reasonFiles() []string {
 	}
 }
 
-// reason is a condition reason and its comment, without the name before the colon.
+// reason is a condition reason and the explanation from its doc comment.
 type reason struct{ name, text string }
 
 // reasons returns the constants that have a comment of the form "ReasonX: text". Reasons without
@@ -84,7 +84,8 @@ func reasonOf(v *ast.ValueSpec) (reason, bool, error) {
 	return reason{name, strings.ToUpper(text[:1]) + text[1:]}, true, err
 }
 
-// generateReasons adds the CLI's lookup function and the reference page to files.
+// generateReasons adds two files that explain each condition reason: Go code for "fairlead
+// explain", and a documentation page.
 func generateReasons(files map[string][]byte) error {
 	all, err := reasons()
 	if err != nil {

@@ -54,8 +54,8 @@ func generateAPIReference(files map[string][]byte) error {
 	return nil
 }
 
-// writeFields writes a table row for each field below parent. It records the objects that it
-// expands in seen, by field path, and expands each of them only once.
+// writeFields writes a Markdown table row for each field below parent. seen holds the object
+// schemas already documented, by field path, so that their fields are not repeated.
 func writeFields(w *bytes.Buffer, prefix string, parent *apiextensionsv1.JSONSchemaProps, seen map[string]*apiextensionsv1.JSONSchemaProps) {
 	for _, name := range slices.Sorted(maps.Keys(parent.Properties)) {
 		field := parent.Properties[name]

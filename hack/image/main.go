@@ -86,7 +86,7 @@ func run() error {
 func caLayer() ([]byte, error) {
 	var roots []byte
 	for root := range bundle.Roots() {
-		if root.Constraint == nil { // A PEM file cannot express partial distrust.
+		if root.Constraint == nil { // Skip CAs that Mozilla trusts only with restrictions, which PEM cannot express.
 			roots = append(roots, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate})...)
 		}
 	}

@@ -96,7 +96,7 @@ func (s source) read(ctx context.Context, name string) (map[string]any, error) {
 func (s source) fields() []string {
 	all := []string{
 		"spec.controlPlaneEndpoint.host", "spec.controlPlaneEndpoint.port",
-		// The provider SDK reads one of these credential references, depending on the kind.
+		// Each infrastructure provider refers to its credentials with one of these fields.
 		"spec.identityRef.apiVersion", "spec.identityRef.kind", "spec.identityRef.name", "spec.identityRef.namespace",
 		"spec.credentialsRef.name", "spec.credentialsRef.namespace",
 	}

@@ -18,8 +18,8 @@ import (
 // measure durations with time.Time, which is monotonic, and must not compare timestamps in API
 // objects with the local clock.
 
-// exempt lists the folders that only display times or support tests. To exempt a single line, end
-// it with "//wallclock:" and a reason.
+// exempt lists the folders that may use the wall clock, because they only display times or support
+// tests. To exempt a single line, end it with "//wallclock:" and a reason.
 var exempt = []string{"internal/cli", "internal/demo", "internal/dataplane/dataplanetest"}
 
 // timestampFields are API fields that are set from another machine's clock.
@@ -62,7 +62,6 @@ func checkClock(out io.Writer, root string) error {
 	return err
 }
 
-// clockViolation is an unsafe use of the wall clock.
 type clockViolation struct {
 	line int
 	// subject names the time.Time method or the timestamp fields involved.

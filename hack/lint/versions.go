@@ -11,10 +11,9 @@ import (
 	"strings"
 )
 
-// sharedDependencies maps the repository's other go.mod files to the module path prefixes whose
-// versions must match the main module, so that builds share the compile cache. A nil list means all
-// dependencies. MetalLB and Cluster API need older Kubernetes libraries, so they share only
-// baseDependencies.
+// sharedDependencies lists, for each nested go.mod, the dependencies (by path prefix; nil means
+// all) that must have the same version as in the main module, so that they are compiled only once.
+// MetalLB and Cluster API need older Kubernetes libraries, so they share only baseDependencies.
 var sharedDependencies = map[string][]string{
 	"api/go.mod":             nil,
 	"hack/kube/go.mod":       nil,

@@ -52,9 +52,9 @@ const (
 	// ReasonNotSupported: the provider does not support a requested feature; remove the field, or use
 	// another provider.
 	ReasonNotSupported = "NotSupported"
-	// ReasonRoleUnknown: the provider cannot read the Cluster's control plane object to determine the
-	// LoadBalancer's role; grant the permission named in the message, or set the LoadBalancer's
-	// spec.role.
+	// ReasonRoleUnknown: the provider lacks the permission to find out whether the LoadBalancer
+	// serves a Cluster's control plane; grant the permission named in the message, or set the
+	// LoadBalancer's spec.role.
 	ReasonRoleUnknown = "RoleUnknown"
 	// ReasonCredentialsNotFound: the credentials, or the reference to them, are missing or
 	// unreadable; see the message for the fix.
@@ -98,8 +98,8 @@ const (
 	ReasonNotResolvable = "NotResolvable"
 	// ReasonDeleting: the external load balancer is being deleted.
 	ReasonDeleting = "Deleting"
-	// ReasonRetained: the external load balancer was not deleted because it was adopted; delete it
-	// manually if it is no longer needed.
+	// ReasonRetained: the external load balancer was not deleted because Fairlead did not create it;
+	// delete it manually if it is no longer needed.
 	ReasonRetained = "Retained"
 	// ReasonCreated, ReasonRecreated and ReasonDeleted are used in informational events.
 	ReasonCreated   = "Created"
@@ -131,8 +131,8 @@ const (
 const (
 	// Finalizer blocks the deletion of a provider object until its external load balancer is deleted.
 	Finalizer = "provider.fairlead.dev/external-resources"
-	// CreatedIDAnnotation holds the ID of the load balancer that the controller created. If it is
-	// absent, the load balancer in spec.id was adopted.
+	// CreatedIDAnnotation holds the ID of the external load balancer that the controller created.
+	// Without it, the controller treats the load balancer as pre-existing and never deletes it.
 	CreatedIDAnnotation = "provider.fairlead.dev/created-id"
 	// CredentialsAnnotation holds, as JSON, the credential reference last inherited from the
 	// InfraCluster. It lets the controller manage and delete the load balancer in the same account

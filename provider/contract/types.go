@@ -65,8 +65,8 @@ type Status struct {
 	// +kubebuilder:validation:items:MaxLength=253
 	// +listType=atomic
 	ActiveTargets []string `json:"activeTargets,omitempty"`
-	// observed identifies the objects that this status was computed from. A target's removal is
-	// confirmed only if the current generation of its TargetGroup is listed here.
+	// observed lists the TargetGroup generations that this status reflects. Check it before
+	// concluding from status.targets that a target has been removed.
 	// +optional
 	Observed *Observed `json:"observed,omitempty"`
 	// +optional

@@ -16,7 +16,7 @@ import (
 const (
 	// PausedAnnotation pauses the reconciliation of a Cluster or one of its objects.
 	PausedAnnotation = clusterv1.PausedAnnotation
-	// MoveAnnotation marks an object that is being deleted only because it moved to another
+	// MoveAnnotation marks an object that "clusterctl move" deletes after copying it to another
 	// management cluster.
 	MoveAnnotation = clusterv1.MoveAnnotation
 )
@@ -35,7 +35,7 @@ func OwnerCluster(ctx context.Context, reader client.Reader, mapper meta.RESTMap
 	if ref == nil {
 		return nil, nil
 	}
-	// An undiscovered kind is an error: treating the Cluster as deleted would ignore its pause.
+	// Fail if API discovery lacks the Cluster kind. Otherwise a paused Cluster would look deleted.
 	if _, err := mapper.RESTMapping(ClusterKind); err != nil {
 		return nil, fmt.Errorf("discovering the Cluster API: %w", err)
 	}

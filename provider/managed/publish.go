@@ -15,8 +15,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/apiutil"
 )
 
-// NameConflictError reports that a ClusterEndpoint with the required name exists but does not
-// belong to the publishing object. Retrying does not help.
+// NameConflictError reports that Publish cannot create a ClusterEndpoint because an unrelated one
+// has the same name. Retrying does not help.
 type NameConflictError struct{ Namespace, Name string }
 
 func (t *NameConflictError) Error() string {
@@ -38,7 +38,7 @@ func Publish(ctx context.Context, c client.Client, owner client.Object, cluster 
 		return fmt.Errorf("determining the kind of the ClusterEndpoint's owner: %w", err)
 	}
 	ref := metav1.NewControllerRef(owner, gvk)
-	ref.BlockOwnerDeletion = nil // Setting it requires permission to update the owner's finalizers.
+	ref.BlockOwnerDeletion = nil // BlockOwnerDeletion would require permission to update the owner's finalizers.
 	desired := &clusterv1.ClusterEndpoint{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: owner.GetNamespace(), Name: EndpointName(gvk.Kind, owner.GetName()),

@@ -20,17 +20,14 @@ type faultInjector struct {
 type ownerState struct {
 	calls map[string]int
 	fault fault
-	// dropResult turns the next successful Ensure into an error. droppedID records the ID that it
-	// returned.
+	// dropResult simulates a lost response: the next successful Ensure returns an error. droppedID is
+	// the load balancer ID from that lost response.
 	dropResult bool
 	droppedID  string
 	// open makes Describe report one open connection for each draining target.
-	open bool
-	// lastEnsure is the argument of the latest Ensure call.
-	lastEnsure provider.Desired
-	// firstEnsure is the argument of the first Ensure call.
-	firstEnsure *provider.Desired
-	// deleteCredentials holds the credentials of the latest Delete call.
+	open              bool
+	lastEnsure        provider.Desired
+	firstEnsure       *provider.Desired
 	deleteCredentials provider.Credentials
 }
 
@@ -41,14 +38,13 @@ func (f *faultInjector) stateFor(name string) *ownerState {
 	return f.owners[name]
 }
 
-// set installs a fault for the named owner. A nil fault clears it.
+// set injects a fault into the Provider calls whose Ref.Owner is name. A nil fault clears it.
 func (f *faultInjector) set(name string, inject fault) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.stateFor(name).fault = inject
 }
 
-// withOwner calls fn with the state of the named owner while holding the lock.
 func (f *faultInjector) withOwner(name string, fn func(*ownerState)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

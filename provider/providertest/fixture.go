@@ -75,7 +75,7 @@ func (p *fixture) newObjects(name string, e *clusterv1.Endpoint) (provider.Objec
 			InfrastructureRef: &clusterv1.ObjectReference{APIGroup: gvk.Group, Kind: gvk.Kind, Name: name},
 			Selector:          &metav1.LabelSelector{MatchLabels: map[string]string{"scenario": name}},
 			Ports:             []clusterv1.Port{{Port: port, TargetPort: p.TargetPort, Protocol: clusterv1.ProtocolTCP}},
-			DrainTimeout:      &metav1.Duration{Duration: 2 * time.Second}, // Needed by providers that do not count connections.
+			DrainTimeout:      &metav1.Duration{Duration: 2 * time.Second}, // Ends drains for providers that cannot count open connections.
 		},
 	}
 }

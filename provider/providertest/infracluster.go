@@ -138,9 +138,9 @@ func forceReconcile(p *fixture, o provider.Object) {
 	p.waitFor(o, "Degraded=True/CredentialsNotFound")
 }
 
-// testRoleUnknown covers a control plane object that the controller cannot read. The Cluster's
-// endpoint might apply to the LoadBalancer, so creation must wait. Existing load balancers still
-// get target updates.
+// testRoleUnknown denies the controller the permission to find out whether a LoadBalancer serves
+// the control plane. It must then create no load balancer, because the endpoint could be wrong, but
+// keep updating the targets of existing ones.
 func testRoleUnknown(p *fixture) {
 	if !p.restricted() {
 		p.t.Skip("requires a Suite.ControllerConfig with restricted permissions")

@@ -26,7 +26,8 @@ func webhookOptions(t *testing.T, url, token string, settle time.Duration) provi
 	return provider.Options{Kind: &api.FooLoadBalancer{}, Provider: c, Settle: settle, Timeout: 5 * time.Second}
 }
 
-// webhookScenarios lists the scenarios that depend on the provider's responses.
+// webhookScenarios lists the conformance tests that are worth repeating over HTTP, because they
+// depend on what the provider returns.
 var webhookScenarios = []string{
 	"chooses an endpoint if none is set",
 	"retains an adopted load balancer",

@@ -19,8 +19,8 @@ var (
 
 // changeSample holds the measurements of one configuration change.
 type changeSample struct {
-	// Effect is the time from the start of lb.Diff until a probe connection has observed the change.
-	// Probes run every few hundred microseconds. Apply and Diff are the durations of those calls.
+	// Effect is how long a configuration change took to become visible to a client. It includes Diff,
+	// the time to compute the change. Apply is the time that the data plane took to apply it.
 	Effect time.Duration `json:"effect"`
 	Apply  time.Duration `json:"apply"`
 	Diff   time.Duration `json:"diff"`
@@ -36,8 +36,8 @@ type changeCase struct {
 	Plane     string `json:"plane"`
 	Frontends int    `json:"frontends"`
 	Targets   int    `json:"targets"`
-	// Load is the duration of the first Apply. LoadEffect is the time until Apply has returned and
-	// the last frontend responds.
+	// Load is how long the data plane took to apply the initial configuration. LoadEffect also
+	// includes the time until the last configured port responds.
 	Load       time.Duration `json:"load"`
 	LoadEffect time.Duration `json:"loadEffect"`
 	LoadCPU    time.Duration `json:"loadCPU"`
@@ -139,8 +139,8 @@ func (s *testbed) load(ctx context.Context) (applyResult, watchResult, error) {
 	return a, seen, err
 }
 
-// applyAndProbe runs an operation in the data plane process and waits until the prober observes its
-// effect.
+// applyAndProbe changes the data plane's configuration and waits until a test connection sees the
+// change.
 func (s *testbed) applyAndProbe(ctx context.Context, w watchParams, op string, params any) (applyResult, watchResult, error) {
 	var a applyResult
 	var seen watchResult

@@ -16,8 +16,8 @@ const (
 	portsPerAddress = 100
 )
 
-// configSpec describes a configuration for one tenant. Each frontend has its own target pool and
-// all pools share one group of nodes, like Services of type LoadBalancer that use node ports.
+// configSpec describes the data plane configuration to benchmark. Each frontend (a load-balanced
+// address and port) forwards to a node port on the same set of nodes.
 type configSpec struct {
 	Frontends int
 	Targets   []netip.Addr
@@ -30,10 +30,8 @@ type configSpec struct {
 	PreserveSourceIP bool
 }
 
-// last returns the address and port of the last frontend.
 func (s *configSpec) last() netip.AddrPort { return s.socket(s.Frontends - 1) }
 
-// socket returns the address and port of frontend i.
 func (s *configSpec) socket(i int) netip.AddrPort {
 	a := s.Service.As4()
 	a[3] += byte(i / portsPerAddress)
@@ -69,7 +67,7 @@ func (s *configSpec) group() *lb.Group {
 	return g
 }
 
-// add appends a frontend. Callers must add names and sockets in ascending order.
+// add appends a frontend. Callers must add frontends in ascending order of name and address.
 func (s *configSpec) add(p *lb.Config, snap *lb.Snapshot, name string, at netip.AddrPort, targetPort uint16) {
 	pool := &lb.Pool{
 		ID: lb.PoolID(name), Group: nodes, Port: targetPort, Check: lb.Check{Kind: lb.CheckNone},

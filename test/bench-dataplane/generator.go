@@ -69,7 +69,6 @@ func generatorOps() ops {
 	})}
 }
 
-// loop holds the state of one load generator thread.
 type loop struct {
 	loadParams
 	nextTarget int
@@ -87,7 +86,6 @@ type loop struct {
 	latency [200_001]uint32
 }
 
-// clientConn is one connection of the load generator.
 type clientConn struct {
 	// index is the position in loop.conns. It identifies the connection in epoll events.
 	index  int32

@@ -38,7 +38,6 @@ type options struct {
 	flows          int
 }
 
-// bench holds the state of one benchmark run.
 type bench struct {
 	options
 	cpus    []int
@@ -78,7 +77,7 @@ func main() {
 	}
 }
 
-// shorten applies the -quick defaults to the flags that the user did not set.
+// shorten makes the benchmark faster for -quick, by lowering the flags that the user did not set.
 func (o *options) shorten() {
 	set := map[string]bool{}
 	flag.Visit(func(f *flag.Flag) { set[f.Name] = true })

@@ -124,8 +124,7 @@ type balancer struct {
 	*host
 	// client is the client's address, as seen by this host.
 	client netip.Addr
-	// service is the address of the measured frontend. Further frontends use this and the following
-	// addresses.
+	// service is the first load-balanced address, which receives the benchmark's traffic.
 	service netip.Addr
 }
 

@@ -54,7 +54,6 @@ type changeParams struct {
 	Target netip.Addr
 }
 
-// change is a kind of configuration change.
 type change string
 
 const (
@@ -64,7 +63,8 @@ const (
 	frontendRemoved change = "frontend removed"
 )
 
-// applyResult holds the cost and outcome of one Apply. Start is the monotonic time before lb.Diff.
+// applyResult holds the cost and outcome of one configuration change. Start is the monotonic time
+// at which the change began.
 type applyResult struct {
 	Start int64
 	// Diff and Apply are wall-clock durations. CPU and DiffCPU are the calling thread's CPU time in
@@ -107,8 +107,8 @@ func planeOps() ops {
 type plane struct {
 	dataplane.Dataplane
 	spec    configSpec
-	base    *lb.Config // without the extra frontend
-	initial *lb.Config // the initial configuration
+	base    *lb.Config // the configuration without the frontend that the benchmark adds and removes
+	initial *lb.Config
 	current *lb.Config
 }
 

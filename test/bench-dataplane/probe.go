@@ -32,7 +32,7 @@ const (
 
 var errProbeTimeout = errors.New("probe timed out")
 
-// watchParams describes the change that the prober waits for.
+// watchParams describes how test connections can tell that a configuration change has taken effect.
 type watchParams struct {
 	From   netip.Addr
 	To     netip.AddrPort
@@ -45,10 +45,10 @@ type watchParams struct {
 
 // watchResult records when a change took effect.
 type watchResult struct {
-	// Last is the start time of the last probe that saw the old state. First is the end time of the
-	// first probe that saw the new state.
+	// The change took effect between Last, when the last connection with the old behavior began, and
+	// First, when the first one with the new behavior ended.
 	Last, First int64
-	// Relapses counts the probes after First that saw the old state.
+	// Relapses counts later connections that still saw the old configuration.
 	Relapses int
 }
 
@@ -73,8 +73,8 @@ func probeOps() ops {
 type prober struct {
 	result chan watchResult
 	failed chan error
-	// next selects the source port for frontend probes. used counts the entries of watchParams.Ports
-	// that the current watch has used.
+	// next and used choose the source port of the next test connection. used indexes
+	// watchParams.Ports, and next applies if that list is empty.
 	next uint16
 	used int
 }
@@ -189,7 +189,6 @@ func (p *prober) probe(w watchParams) (bool, error) {
 	return identity == w.Target, nil
 }
 
-// onlyTimeout returns err if it is a probe timeout, and nil otherwise.
 func onlyTimeout(err error) error {
 	if errors.Is(err, errProbeTimeout) {
 		return err

@@ -65,7 +65,6 @@ type server struct {
 	buf       [16 << 10]byte
 }
 
-// serverConn is an accepted connection.
 type serverConn struct {
 	fd       int
 	identity bool

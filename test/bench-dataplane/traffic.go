@@ -19,8 +19,8 @@ const (
 	haproxy = "haproxy"
 )
 
-// variants lists the compared setups in measurement order. Each round runs through the list forward
-// and backward, so the last two, which need the most precise comparison, run closest together.
+// variants lists the load balancers to compare, in measurement order. nftablesPlane and handwritten
+// differ least, so they run back to back, under the most similar machine load.
 var variants = []string{direct, haproxy, builtinPlane, nftablesPlane, handwritten}
 
 // workload is a traffic pattern and the metric that is reported for it.
@@ -40,8 +40,8 @@ var workloads = []workload{
 
 func perSecond(r loadResult) float64 { return float64(r.Requests) / r.Seconds }
 
-// roundResult summarizes one round's samples for one variant and workload. It uses medians so that
-// a brief spike of background load does not distort the round.
+// roundResult summarizes one round of samples for one load balancer and workload. It uses medians
+// so that a brief spike of background load does not distort the result.
 type roundResult struct {
 	Value float64 `json:"value"`
 	// P50 and P99 are request latencies in microseconds, including the handshake of new connections.
@@ -51,7 +51,7 @@ type roundResult struct {
 	Failure string `json:"failure,omitempty"`
 }
 
-// rounds holds the results of one workload, indexed by variant and then by round.
+// rounds holds the repeated measurements of one workload, by load balancer name.
 type rounds map[string][]roundResult
 
 func (r rounds) values(variant string) []float64 {
@@ -62,7 +62,6 @@ func (r rounds) values(variant string) []float64 {
 	return out
 }
 
-// traffic holds the state of the traffic measurement.
 type traffic struct {
 	*bench
 	generator *helper
@@ -115,7 +114,7 @@ func (b *bench) measureTraffic(ctx context.Context) (err error) {
 		}
 		stops = append(stops, stop)
 	}
-	// Warm up every variant before the first round.
+	// Warm up every load balancer before measuring.
 	for _, name := range variants {
 		for _, m := range workloads {
 			if _, err := t.runLoad(ctx, name, m, b.sampleDuration); err != nil {
@@ -134,8 +133,8 @@ func (b *bench) measureTraffic(ctx context.Context) (err error) {
 	return nil
 }
 
-// startVariant sets up the variant that the host is named after, and returns a function that stops
-// it.
+// startVariant starts one of the compared load balancers on the host lb, whose name selects which
+// one.
 func (t *traffic) startVariant(ctx context.Context, net *network, lb *balancer, addresses []netip.Addr) (stop func(), err error) {
 	switch lb.Name() {
 	case direct:
@@ -208,7 +207,7 @@ func (t *traffic) startHAProxy(ctx context.Context, lb *balancer, targets []neti
 	return stop, nil
 }
 
-// runLoad sends a workload through a variant for the duration d.
+// runLoad sends a workload through the named load balancer for the duration d.
 func (t *traffic) runLoad(ctx context.Context, variant string, m workload, d time.Duration) (loadResult, error) {
 	var r loadResult
 	var err error
@@ -228,8 +227,8 @@ func (t *traffic) runLoad(ctx context.Context, variant string, m workload, d tim
 	return r, nil
 }
 
-// runRound samples all variants in alternating forward and reverse order, so that drift in the
-// machine's speed favors none of them. The last two variants swap places every two passes.
+// runRound measures all load balancers in alternating forward and reverse order, so that drift in
+// the machine's speed favors none of them. The last two also swap places every two passes.
 func (t *traffic) runRound(ctx context.Context, round int) error {
 	for _, m := range workloads {
 		samples := map[string][]loadResult{}
@@ -266,7 +265,6 @@ func (t *traffic) runRound(ctx context.Context, round int) error {
 	return nil
 }
 
-// summarize combines the samples of one round.
 func summarize(m workload, samples []loadResult) roundResult {
 	var s roundResult
 	var values []float64

@@ -31,7 +31,8 @@ const (
 	waitTimeout = 3 * time.Minute
 	// maxWritesPerChange bounds the API writes caused by a single change of a node or Service.
 	maxWritesPerChange = 10
-	// maxBurstCPUPercent bounds the share of a burst's CPU time that Fairlead's processes use.
+	// maxBurstCPUPercent limits Fairlead's share of the CPU time used when many Services are created
+	// at once.
 	maxBurstCPUPercent = 25
 )
 
@@ -43,7 +44,7 @@ type bench struct {
 	events  *events
 	// failures make the run fail after all measurements are done.
 	failures []error
-	// serviceCount is the number of Services that measureBurst and fill have left in the cluster.
+	// serviceCount is the number of Services that earlier measurements have left in the cluster.
 	serviceCount int
 }
 
@@ -53,7 +54,7 @@ func newBench(ctx context.Context, f *fleet.Fleet, o options) (*bench, error) {
 		ObjectMeta: metav1.ObjectMeta{Name: "bench"},
 		Spec:       v1alpha1.AddressPoolSpec{Ranges: []string{f.Network.LargeRange().String()}, SharingPolicy: v1alpha1.SharingNone},
 	}
-	if o.scale { // Hollow tenants use the second half of the range.
+	if o.scale { // Leave the second half of the address range to the simulated tenants.
 		first, _ := splitPrefix(f.Network.LargeRange())
 		pool.Spec.Ranges = []string{first.String()}
 	}

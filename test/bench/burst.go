@@ -12,8 +12,8 @@ import (
 	"fairlead.dev/fairlead/test/framework/traffic"
 )
 
-// measureBursts measures two bursts: one from a single client that creates Services sequentially,
-// as kubectl does, and one from parallel clients, which is CPU-bound.
+// measureBursts measures creating many Services at once: from a single client, as kubectl does, and
+// from parallel clients.
 func (b *bench) measureBursts(ctx context.Context) error {
 	for _, clients := range []int{1, concurrency} {
 		if err := b.measureBurst(ctx, clients); err != nil {
@@ -23,8 +23,8 @@ func (b *bench) measureBursts(ctx context.Context) error {
 	return nil
 }
 
-// measureBurst creates a burst of Services and waits until all are reachable through every proxy.
-// It measures the baseline before and after the burst for comparison.
+// measureBurst creates many Services and waits until all are reachable through every proxy. For
+// comparison, it also times the creation of Services that Fairlead ignores.
 func (b *bench) measureBurst(ctx context.Context, clients int) error {
 	n, name := b.options.burst, fmt.Sprintf("burst of %d Services, %d clients", b.options.burst, clients)
 	if clients == 1 {

@@ -162,7 +162,6 @@ func (e *events) countProgrammed() int {
 	return len(e.programmed)
 }
 
-// get returns the observation for a milestone, creating a pending one if necessary.
 func (e *events) get(w milestone, service string) *observation {
 	e.mu.Lock()
 	defer e.mu.Unlock()

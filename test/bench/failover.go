@@ -47,7 +47,7 @@ func checkFailoverPrerequisites() error {
 	return nil
 }
 
-// measureFailovers measures a node failure with each data plane, using a new fleet each time.
+// measureFailovers measures a node failure with each data plane, in a fresh Fairlead installation.
 func (b *bench) measureFailovers(ctx context.Context) error {
 	for _, plane := range []string{"builtin", "nftables"} {
 		if err := b.measureFailover(ctx, plane); err != nil {

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// floodSamples is the number of Services created with a flood, and again without one.
+	// floodSamples is the number of Services timed while another tenant floods the hub with writes.
 	floodSamples = 15
-	// floodedObjects is the number of LoadBalancers that the flood patches repeatedly.
+	// floodedObjects is the number of LoadBalancers that the misbehaving tenant patches repeatedly.
 	floodedObjects = 20
 )
 

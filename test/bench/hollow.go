@@ -26,15 +26,15 @@ import (
 const (
 	hollowClass = "hollow"
 	hollowNodes = 3
-	// healthPort is kube-proxy's health check port. Using it results in one health check per node,
-	// regardless of the number of LoadBalancers.
+	// healthPort is kube-proxy's health check port. All simulated LoadBalancers use it, so that the
+	// proxies check each node only once.
 	healthPort = 10256
-	// hollowPort is the frontend port of every hollow tenant's LoadBalancers, which all have
-	// different addresses. No process on this machine may listen on it with a wildcard address.
+	// hollowPort is the port of all LoadBalancers of the simulated tenants. No process on this
+	// machine may listen on it with a wildcard address.
 	hollowPort = 20000
-	// hollowNodePort is the first node port of each hollow tenant. It is outside the real tenant's range.
-	hollowNodePort = 21000
-	// progressInterval is how often fill logs its progress.
+	// hollowNodePort is the first node port of each simulated tenant. The real tenant cluster uses
+	// other ports.
+	hollowNodePort   = 21000
 	progressInterval = 15 * time.Second
 )
 
@@ -69,7 +69,7 @@ func (b *bench) newHollow(ctx context.Context) (*hollow, error) {
 	}
 	for _, o := range []client.Object{pool, class} {
 		if err := b.Hub.API.Create(ctx, o); err != nil {
-			return nil, fmt.Errorf("creating the AddressPool and LoadBalancerClass for hollow tenants: %w", err)
+			return nil, fmt.Errorf("creating the AddressPool and LoadBalancerClass for simulated tenants: %w", err)
 		}
 	}
 	for i := range b.options.tenants {
@@ -80,7 +80,7 @@ func (b *bench) newHollow(ctx context.Context) (*hollow, error) {
 		}
 		h.tenants = append(h.tenants, t)
 	}
-	// Proxies report node ports that refuse connections. One wildcard listener per port serves all nodes.
+	// Listen on the simulated nodes' node ports, or the proxies would report them as unreachable.
 	for i := range b.options.loadBalancers/b.options.tenants + 1 {
 		if err := h.serve(netip.AddrPortFrom(netip.IPv4Unspecified(), uint16(hollowNodePort+i))); err != nil {
 			h.close()
@@ -151,7 +151,6 @@ func (h *hollow) createTenant(ctx context.Context, i int) (*hollowTenant, error)
 	})
 }
 
-// firstNodeAddress returns the address of the real tenant's first node.
 func (h *hollow) firstNodeAddress() netip.Addr { return h.bench.tenant.Nodes()[0].Address }
 
 func (h *hollow) serve(a netip.AddrPort) error {

@@ -34,7 +34,7 @@ const (
 	unprivilegedParts = "bursts,single,node"
 	parts             = unprivilegedParts + ",death"
 	scaleParts        = "more,rest,restarts,nodes,flood"
-	// scalePart is the only top-level part that runs with -scale.
+	// scalePart names the measurement that -scale runs in place of all others.
 	scalePart = "scale"
 )
 
@@ -47,7 +47,7 @@ type options struct {
 	inPlace int
 	singles int
 	scale   bool
-	// The number of hollow tenants, and the total number of their LoadBalancers.
+	// The number of simulated tenants, and the total number of their LoadBalancers.
 	tenants, loadBalancers int
 	idlePeriod             time.Duration
 }
@@ -65,7 +65,7 @@ func main() {
 	flag.StringVar(&o.kube, "kube", "", "path of the kube binary (default: $FAIRLEAD_KUBE, else bin/kube)")
 	flag.StringVar(&o.parts, "parts", "", "comma-separated measurements to run; death (node failure) requires root and nft (default "+parts+", or "+scaleParts+" with -scale)")
 	flag.IntVar(&o.burst, "burst", 300, "number of Services to create in each burst")
-	flag.IntVar(&o.inPlace, "in-place", 1000, "number of Services that exist before the single and node measurements")
+	flag.IntVar(&o.inPlace, "in-place", 1000, "number of Services to create before measuring a new Service or a Node update")
 	flag.IntVar(&o.singles, "singles", 50, "number of times to measure the creation of a single Service")
 	flag.BoolVar(&o.scale, "scale", false, "measure a hub with many simulated tenants instead of one tenant")
 	flag.IntVar(&o.tenants, "tenants", 50, "number of simulated tenants with -scale (at most 100)")

@@ -15,15 +15,15 @@ import (
 )
 
 const (
-	// manyNodes is the number of Nodes added to the real tenant. They have no kubelets, so Kubernetes
-	// marks them as not ready after 50s.
+	// manyNodes is the number of Nodes added to the tenant cluster. They have no kubelets, so
+	// Kubernetes marks them as not ready after 50s.
 	manyNodes = 1000
 	// maxGroupSize bounds the targets per TargetGroup, which keeps the write for a node update small.
 	maxGroupSize = 100
 )
 
-// measureManyNodes adds manyNodes Nodes to the real tenant and counts the writes caused by updating
-// one of them. The tenant has no Services during the measurement.
+// measureManyNodes adds many Nodes to a tenant cluster without Services, and counts the API writes
+// caused by updating one Node.
 func (b *bench) measureManyNodes(ctx context.Context) error {
 	if err := b.deleteAll(ctx, []string{"held"}); err != nil {
 		return err
@@ -101,7 +101,7 @@ func (b *bench) measureManyNodes(ctx context.Context) error {
 	}
 	groups := w.withPrefix("patch targetgroups ") + w.withPrefix("update targetgroups ") + w.withPrefix("create targetgroups ") + w.withPrefix("delete targetgroups ")
 	if groups == 0 {
-		return fmt.Errorf("invalid measurement: node excluded, but no TargetGroup was written")
+		return fmt.Errorf("invalid measurement: excluding a Node from load balancing did not update any TargetGroup")
 	}
 	b.add(fmt.Sprintf("one of %d nodes excluded: TargetGroup writes", manyNodes), "", float64(groups), 1, w.formatPer(1))
 	return nil

@@ -26,7 +26,7 @@ func (b *bench) add(name, unit string, measured, bound float64, details string) 
 // record prints a result immediately, so that a later failure does not lose it.
 func (b *bench) record(f result) {
 	if !f.Pass {
-		b.failures = append(b.failures, fmt.Errorf("bound exceeded: %s", f.Name))
+		b.failures = append(b.failures, fmt.Errorf("benchmark result exceeds its limit: %s", f.Name))
 	}
 	if b.options.output != "json" {
 		fmt.Println(f)

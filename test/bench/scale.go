@@ -23,17 +23,18 @@ const (
 	maxMemory       = 300 << 20 // bytes, for the manager and for each proxy
 	maxIdleCPU      = 0.05      // cores, for the manager, agent and proxies combined
 	openConnections = 500
-	// maxCPUGrowth bounds the CPU time of a change in a large fleet, relative to a small fleet.
+	// maxCPUGrowth is how many times more CPU a change may use on a full hub than on a nearly empty
+	// one.
 	maxCPUGrowth = 1.5
-	// scaleSamples is the number of Services created at each fleet size. It is large enough to
-	// average out occasional garbage collections.
+	// scaleSamples is the number of Services timed per measurement, enough to average out garbage
+	// collections.
 	scaleSamples = 20
 	// idleSamplePeriod is how long idle CPU usage is sampled, in order to subtract it from the cost
 	// of a change.
 	idleSamplePeriod = 20 * time.Second
 )
 
-// measureScale fills the hub with hollow tenants and runs the measurements selected by -parts.
+// measureScale fills the hub with simulated tenants and runs the measurements selected by -parts.
 func (b *bench) measureScale(ctx context.Context) error {
 	h, err := b.newHollow(ctx)
 	if err != nil {
@@ -63,8 +64,8 @@ func (b *bench) measureScale(ctx context.Context) error {
 	return nil
 }
 
-// measureSizes fills the hub to a small size and then to its full size, and measures the cost of
-// adding a Service at each size.
+// measureSizes measures the cost of adding a Service, first with few LoadBalancers in the hub and
+// then with many.
 func (h *hollow) measureSizes(ctx context.Context) error {
 	var fills []*fillResult
 	var costs []time.Duration
@@ -107,8 +108,8 @@ func (h *hollow) measureSizes(ctx context.Context) error {
 	return nil
 }
 
-// addFill records the cost of a call to fill. The first element of before, if any, determines the
-// bounds.
+// addFill reports the cost of growing the hub to size LoadBalancers. The cost per LoadBalancer must
+// stay close to that of the first batch, before[0], if there is one.
 func (b *bench) addFill(size int, f *fillResult, before []*fillResult) {
 	name := fmt.Sprintf("%d tenants, from %d to %d LoadBalancers", b.options.tenants, size-f.count, size)
 	b.add(name+": time until all are programmed", "s", f.elapsed.Seconds(), 0, fmt.Sprintf("simulated tenants without API servers; CPU seconds: %s", f.used))
@@ -232,7 +233,8 @@ func (b *bench) sampleCPUUsage(ctx context.Context, d time.Duration) (float64, e
 	return (b.fairleadCPUTime() - before).Seconds() / time.Since(start).Seconds(), nil
 }
 
-// instanceID returns the instance ID of a proxy, or an error if the proxy is not serving.
+// instanceID returns an ID that changes whenever the proxy restarts. It fails if the proxy is not
+// serving.
 func (b *bench) instanceID(ctx context.Context, name string) (string, error) {
 	o := &v1alpha1.Proxy{}
 	if err := b.Hub.API.Get(ctx, client.ObjectKey{Name: name}, o); err != nil {
@@ -244,8 +246,8 @@ func (b *bench) instanceID(ctx context.Context, name string) (string, error) {
 	return o.Status.InstanceID, nil
 }
 
-// measureRestarts measures a hot restart of one proxy with open connections, and a cold start of
-// the other proxy.
+// measureRestarts times two proxy restarts: a hot restart, which must keep connections open, and a
+// plain stop and start.
 func (h *hollow) measureRestarts(ctx context.Context) error {
 	if _, err := h.createAndWait(ctx, []string{"held"}, 1); err != nil {
 		return err
@@ -273,7 +275,7 @@ func (h *hollow) measureRestarts(ctx context.Context) error {
 	err = poll.Until(ctx, 20*time.Millisecond, proxy.Name+" to complete its hot restart", func(ctx context.Context) error {
 		now, err := h.instanceID(ctx, proxy.Name)
 		if err == nil && now == before {
-			err = fmt.Errorf("instance ID is still %s", now)
+			err = fmt.Errorf("the proxy has not restarted yet: its instance ID is still %s", now)
 		}
 		return err
 	})

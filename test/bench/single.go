@@ -101,7 +101,7 @@ func (b *bench) measureSingle(ctx context.Context, name string) (singleResult, e
 	if err := b.deleteAll(ctx, []string{name}); err != nil {
 		return singleResult{}, err
 	}
-	// Counts in status fields are updated with a delay. Wait for those writes so that they are not
-	// attributed to the next Service.
+	// The deletion causes delayed status updates. Wait for them, so that they do not count as API
+	// writes of the next Service.
 	return singleResult{answered.Sub(start), p.at.Sub(start), w}, b.settle(ctx, 1200*time.Millisecond)
 }

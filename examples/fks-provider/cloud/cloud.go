@@ -54,8 +54,8 @@ type Resource struct {
 	Endpoint  netip.AddrPort
 }
 
-// Cloud is the simulated cloud. Its methods are idempotent and safe for concurrent use. They look
-// objects up by ID, or by owner if the ID is empty.
+// Cloud is the simulated cloud. Its methods are idempotent and safe for concurrent use. If the ID
+// is empty, they find a resource by its owner, a key that the caller chose at creation.
 type Cloud struct {
 	options Options
 	mu      sync.Mutex

@@ -15,7 +15,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// clusterReconciler reconciles FKSClusters.
 type clusterReconciler struct{ base }
 
 // Reconcile syncs the cloud resources of an FKSCluster and updates its status.
@@ -74,7 +73,7 @@ func (r *clusterReconciler) sync(ctx context.Context, o *infrastructure.FKSClust
 		report(metav1.ConditionFalse, infrastructure.ReasonCloudFailed, err.Error()+"; retrying.")
 		return err
 	}
-	if endpoint != nil { // Otherwise the control plane creates and publishes the endpoint.
+	if endpoint != nil { // If the FKSCluster requests no endpoint, the FKSControlPlane publishes one.
 		e := clusterv1.Endpoint{Host: endpoint.Endpoint.Addr().String(), Port: int32(endpoint.Endpoint.Port())}
 		err := managed.Publish(ctx, r.client, o, cluster.Name(), e)
 		var conflict *managed.NameConflictError

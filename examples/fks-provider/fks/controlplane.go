@@ -16,7 +16,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// controlPlaneReconciler reconciles FKSControlPlanes.
 type controlPlaneReconciler struct{ base }
 
 // Reconcile syncs an FKSControlPlane to the cloud and updates its status.
@@ -62,7 +61,7 @@ func (r *controlPlaneReconciler) sync(ctx context.Context, o *controlplane.FKSCo
 		return nil
 	}
 	clusterEndpoint, has := cluster.Endpoint()
-	if o.Spec.ID == "" { // These prerequisites apply only to creation.
+	if o.Spec.ID == "" { // Wait for the Cluster only if the control plane does not exist yet.
 		switch {
 		case !cluster.InfrastructureProvisioned():
 			report(metav1.ConditionFalse, controlplane.ReasonWaitingForInfrastructure, fmt.Sprintf("Waiting for the infrastructure of Cluster %s to be provisioned.", cluster.Name()))
@@ -92,7 +91,6 @@ func (r *controlPlaneReconciler) sync(ctx context.Context, o *controlplane.FKSCo
 	return r.publish(ctx, o, cluster, plane, clusterEndpoint)
 }
 
-// cloudSpec converts an FKSControlPlane to the cloud's representation.
 func cloudSpec(o *controlplane.FKSControlPlane, clusterEndpoint clusterv1.Endpoint) cloud.Spec {
 	s := cloud.Spec{Version: o.Spec.Version}
 	at := o.Spec.Address
@@ -107,7 +105,7 @@ func cloudSpec(o *controlplane.FKSControlPlane, clusterEndpoint clusterv1.Endpoi
 	}
 	if a, err := netip.ParseAddr(at.Host); err == nil {
 		s.Endpoint = netip.AddrPortFrom(a, uint16(at.Port))
-	} else { // A DNS name is an alias for the address that the cloud allocates.
+	} else { // The host is a DNS name, so the cloud chooses the IP address.
 		s.Names = append(s.Names, at.Host)
 	}
 	return s

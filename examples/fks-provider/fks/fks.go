@@ -70,7 +70,6 @@ func Setup(mgr manager.Manager, o Options) error {
 	)
 }
 
-// base holds the options and clients that both controllers share.
 type base struct {
 	Options
 	client client.Client
@@ -91,7 +90,7 @@ func (h base) mapCluster(list client.ObjectList) handler.MapFunc {
 			return nil
 		}
 		if err := h.client.List(ctx, all, client.InNamespace(c.GetNamespace())); err != nil {
-			return nil // The next resync covers the missed event.
+			return nil // The objects are also reconciled periodically.
 		}
 		var out []reconcile.Request
 		if err := meta.EachListItem(all, func(x runtime.Object) error {

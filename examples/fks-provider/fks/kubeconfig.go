@@ -54,7 +54,7 @@ func (r *controlPlaneReconciler) ensureKubeconfig(ctx context.Context, o *contro
 	}
 	s.Labels[clusterv1.ClusterNameLabel] = cluster
 	ref := metav1.NewControllerRef(o, controlplane.GroupVersion.WithKind("FKSControlPlane"))
-	ref.BlockOwnerDeletion = nil // Setting it requires permission to update the owner's finalizers.
+	ref.BlockOwnerDeletion = nil // BlockOwnerDeletion would require permission to update the owner's finalizers.
 	s.OwnerReferences = []metav1.OwnerReference{*ref}
 	s.Data = map[string][]byte{kubeconfigKey: text}
 	if exists {

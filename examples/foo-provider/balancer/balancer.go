@@ -46,7 +46,7 @@ type Target struct {
 // TargetInfo is the current state of a target.
 type TargetInfo struct {
 	Address string
-	// Applied is false while a new target waits for the apply delay.
+	// Applied is false until a newly added target takes effect; see Options.ApplyDelay.
 	Applied, Draining, Healthy bool
 	Connections                int64
 }
@@ -67,7 +67,7 @@ type Cloud struct {
 	mu      sync.Mutex
 	delay   time.Duration
 	faults  map[string]Fault
-	// changed is closed and replaced by SetFaults to wake hanging calls.
+	// changed is closed and replaced by SetFaults to wake the calls that FaultHang blocks.
 	changed chan struct{}
 	all     map[string]*loadBalancer
 	number  int
@@ -81,7 +81,7 @@ func New(o Options) *Cloud {
 	return &Cloud{options: o, delay: o.ApplyDelay, all: map[string]*loadBalancer{}, changed: make(chan struct{})}
 }
 
-// SetApplyDelay sets the delay for subsequent target changes.
+// SetApplyDelay sets how long later SetTargets calls need to take effect.
 func (c *Cloud) SetApplyDelay(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -181,7 +181,8 @@ func (c *Cloud) bind(l *loadBalancer, s Spec) error {
 	return fmt.Errorf("no free address in %s: %w", c.options.Addresses, last)
 }
 
-// SetTargets replaces the targets of a load balancer after the apply delay.
+// SetTargets replaces the targets of a load balancer. The change takes effect after
+// Options.ApplyDelay.
 func (c *Cloud) SetTargets(id string, targets []Target) error {
 	f, err := c.injectFault("SetTargets")
 	if err != nil {

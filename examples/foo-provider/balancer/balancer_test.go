@@ -36,7 +36,6 @@ func startBackend(t *testing.T, address, name string, port uint16) uint16 {
 	return netip.MustParseAddrPort(l.Addr().String()).Port()
 }
 
-// eventually polls until f returns nil.
 func eventually(t *testing.T, what string, f func() error) {
 	t.Helper()
 	deadline := time.Now().Add(30 * time.Second)
@@ -65,7 +64,6 @@ func connect(i Info) (string, net.Conn, error) {
 	return string(b), c, nil
 }
 
-// freePort returns a port that is currently unused.
 func freePort(t *testing.T, address string) uint16 {
 	t.Helper()
 	l, err := net.Listen("tcp", net.JoinHostPort(address, "0"))
@@ -126,7 +124,7 @@ func TestLoadBalancerForwardsAndDrains(t *testing.T) {
 	if _, err := open["b"].Read(make([]byte, 1)); err == nil {
 		t.Error("connection to b is still open after b was removed")
 	}
-	spec.MaxConnections = 1 // The open connection to a uses up the limit.
+	spec.MaxConnections = 1 // The connection that is already open uses up the limit.
 	if _, err := c.Ensure(i.ID, "", spec); err != nil {
 		t.Fatal(err)
 	}

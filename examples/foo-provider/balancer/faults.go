@@ -21,8 +21,8 @@ const (
 	FaultFail Fault = "fails"
 	// FaultHang blocks the call until the fault is cleared.
 	FaultHang Fault = "hangs"
-	// FaultPartial makes the call fail after doing some or all of its work. SetTargets applies every
-	// other change.
+	// FaultPartial makes the call fail after doing some or all of its work. For example, SetTargets
+	// applies half of the changes.
 	FaultPartial Fault = "halves"
 	// FaultIgnore makes the call succeed without doing anything. Get returns ErrNotFound.
 	FaultIgnore Fault = "forgets"
@@ -78,7 +78,8 @@ func (c *Cloud) injectFault(call string) (Fault, error) {
 	}
 }
 
-// partialUpdate returns the targets that result from applying only every other requested change.
+// partialUpdate simulates a half-finished SetTargets call: it returns the target list with every
+// second change skipped.
 func (l *loadBalancer) partialUpdate(targets []Target) []Target {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -112,7 +113,7 @@ func (l *loadBalancer) partialUpdate(targets []Target) []Target {
 
 // Settings is the request and response body of the fault injection API.
 type Settings struct {
-	// ApplyDelay is a Go duration, such as 5s.
+	// ApplyDelay is how long the simulated cloud takes to apply a change of targets, such as "5s".
 	ApplyDelay string           `json:"applyDelay"`
 	Faults     map[string]Fault `json:"faults,omitempty"`
 }

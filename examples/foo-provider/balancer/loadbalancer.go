@@ -26,7 +26,7 @@ type loadBalancer struct {
 	mu        sync.Mutex
 	spec      Spec
 	listeners map[Port]net.Listener
-	// desired is applied to targets when applyTimer fires.
+	// desired is the latest requested target list. It takes effect when applyTimer fires.
 	desired    []Target
 	applyTimer *time.Timer
 	targets    map[string]*targetState
@@ -88,7 +88,6 @@ func (l *loadBalancer) accept(from net.Listener, p Port) {
 	}
 }
 
-// serve proxies one connection.
 func (l *loadBalancer) serve(client net.Conn, p Port) {
 	defer client.Close()
 	l.mu.Lock()
@@ -252,7 +251,6 @@ func (l *loadBalancer) check() {
 	}
 }
 
-// info returns a snapshot of the load balancer's state.
 func (l *loadBalancer) info() Info {
 	l.mu.Lock()
 	defer l.mu.Unlock()

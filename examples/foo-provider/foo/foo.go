@@ -59,7 +59,8 @@ func (p *Provider) SetTargets(_ context.Context, ref provider.Ref, targets []pro
 	return translate(p.Cloud.SetTargets(ref.ID, all))
 }
 
-// Delete deletes a load balancer immediately, so the next call returns provider.ErrNotFound.
+// Delete deletes a load balancer. It returns provider.ErrNotFound if the load balancer is already
+// gone.
 func (p *Provider) Delete(_ context.Context, ref provider.Ref) error {
 	return translate(p.Cloud.Delete(ref.ID, ref.Owner))
 }

@@ -37,7 +37,7 @@ type node struct {
 	check chan struct{} // triggers an immediate heartbeat; capacity 1
 }
 
-// Node returns the cached Node object, or nil if there is none. ProxyHealthServer calls it.
+// Node returns the cached Node object, or nil, for kube-proxy's health server.
 func (n *node) Node() *v1.Node {
 	obj, err := n.lister.Get(n.spec.Name)
 	if err != nil {
@@ -106,7 +106,6 @@ func (n *node) tryRegister(ctx context.Context, podCIDRs []string) error {
 	return n.renewLease(ctx)
 }
 
-// observe handles a change to the Node object.
 func (n *node) observe(obj *v1.Node, alive bool) {
 	if n.alive.Swap(alive) != alive {
 		n.log.Info("node state changed", "alive", alive)

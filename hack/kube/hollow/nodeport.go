@@ -14,7 +14,8 @@ import (
 	"k8s.io/kubernetes/pkg/proxy"
 )
 
-// nodePort is a socket and the endpoints that its connections or datagrams go to.
+// nodePort simulates one node port of a Service: a listening socket and the endpoints it forwards
+// to.
 type nodePort struct {
 	number uint16
 	socket interface {
@@ -99,7 +100,7 @@ func (s tcpSocket) Close() error {
 		return err
 	}
 	controlErr := raw.Control(func(fd uintptr) {
-		// No SYN matches a listener that is bound to a nonexistent interface.
+		// Binding the listener to a nonexistent interface makes the kernel refuse new connections.
 		err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_BINDTOIFINDEX, math.MaxInt32)
 		for i := 0; err == nil && i < 1000; i++ {
 			time.Sleep(time.Millisecond) // also lets handshakes in progress finish

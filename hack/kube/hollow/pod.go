@@ -39,7 +39,7 @@ type pod struct {
 	server   *http.Server
 	hijacked *hijackedConns
 
-	terminateOnce sync.Once     // ensures that termination starts only once
+	terminateOnce sync.Once
 	killed        chan struct{} // closed by kill
 	killOnce      sync.Once
 	terminated    chan struct{} // closed when termination has finished
@@ -159,7 +159,7 @@ func (p *pod) kill() {
 	})
 }
 
-// handoff is a net.Listener whose connections were accepted elsewhere.
+// handoff is a simulated Pod's net.Listener. It yields connections that a node port has accepted.
 type handoff struct {
 	conns  chan net.Conn
 	closed chan struct{}

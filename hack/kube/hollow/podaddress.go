@@ -14,7 +14,7 @@ func podCIDRs(index, families int) []string {
 	return []string{fmt.Sprintf("10.244.%d.0/24", index), netip.PrefixFrom(podAddress6(index, 0), 64).String()}[:families]
 }
 
-// podAddress6 returns the IPv6 counterpart of the Pod IP 10.244.index.last.
+// podAddress6 returns the IPv6 address of the Pod whose IPv4 address is 10.244.<index>.<last>.
 func podAddress6(index int, last byte) netip.Addr {
 	return netip.AddrFrom16([16]byte{0xfd, 0, 0, 0x10, 0x02, 0x44, 0, byte(index), 15: last})
 }

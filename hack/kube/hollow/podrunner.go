@@ -35,7 +35,6 @@ type podRunner struct {
 	byIP   map[string]*pod
 }
 
-// podNode is the podRunner's state for one node.
 type podNode struct {
 	name      string
 	index     int
@@ -160,7 +159,7 @@ func (r *podRunner) reconcile(ctx context.Context, key types.NamespacedName) err
 	}
 	node := r.nodes[obj.Spec.NodeName]
 	if node == nil {
-		return nil // The Pod was recreated and is not bound to a hollow node.
+		return nil // The Pod was recreated and is not bound to a simulated node.
 	}
 	r.mu.RLock()
 	alive := node.alive

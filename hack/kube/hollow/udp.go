@@ -12,7 +12,7 @@ import (
 const (
 	// flowIdleTimeout matches conntrack's default timeout for established UDP flows.
 	flowIdleTimeout = 2 * time.Minute
-	// minSweepFlows is the minimum number of flows at which expired flows are removed.
+	// minSweepFlows is the size that the UDP flow table must reach before expired flows are removed.
 	minSweepFlows = 1024
 )
 

@@ -152,7 +152,8 @@ func startCluster(ctx context.Context, o testkit.Options) (*Cluster, error) {
 	return c, nil
 }
 
-// Example reads an example manifest and rewrites its addresses to lie in this network.
+// Example reads an example manifest and replaces its placeholder IP addresses with those of the
+// test network.
 func (w *Network) Example(name string) ([]*unstructured.Unstructured, error) {
 	text, err := fs.ReadFile(examples.Manifests, name)
 	if err != nil {

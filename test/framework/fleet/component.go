@@ -60,7 +60,6 @@ func (p *Component) disableRestart() {
 // Start resumes supervision.
 func (p *Component) DisableRestart() { p.disableRestart() }
 
-// enableRestart resumes supervision after disableRestart.
 func (p *Component) enableRestart() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -106,7 +105,6 @@ func (p *Component) watch(w *watcher, done <-chan struct{}) {
 	}
 }
 
-// isActive reports whether w is still the component's watcher.
 func (p *Component) isActive(w *watcher) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -46,8 +46,8 @@ type Options struct {
 	// Namespaces runs the nodes, each proxy and each proxy's clients in separate dual-stack network
 	// namespaces, which requires root. By default, everything uses loopback addresses.
 	Namespaces bool
-	// HostAddresses starts each proxy with --address, for AddressPools that use proxyHosts. See
-	// Proxy.HostRoute.
+	// HostAddresses lets each proxy serve load balancers on its host's own IP address (--address).
+	// See Proxy.HostRoute.
 	HostAddresses bool
 	// Tenants is the number of tenant clusters. The maximum is two.
 	Tenants int
@@ -102,10 +102,10 @@ type Proxy struct {
 	relay       *Relay       // connects the proxy to the hub
 	host        testkit.Host // the proxy's network namespace, or nil for the host network
 	dial        traffic.Dial // dials from the clients' network namespace; nil for the host network
-	// ownsSockets is true if the proxy process carries the connections itself and so needs a hot
-	// restart to keep them.
+	// ownsSockets is true if the proxy forwards in user space, so that stopping its process would
+	// close client connections.
 	ownsSockets bool
-	// oldProcesses were replaced by hot restarts. Each runs until its last connection closes.
+	// oldProcesses were replaced by HotRestart. Each runs until its last connection closes.
 	oldProcesses []*testkit.Process
 }
 
@@ -135,10 +135,12 @@ func (p *Proxy) Partition() { p.relay.PauseTraffic() }
 // Reconnect restores the proxy's connectivity to the hub.
 func (p *Proxy) Reconnect() { p.relay.ResumeTraffic() }
 
-// BindAddress returns the address at which this proxy serves an allocated address.
+// BindAddress returns the IP that this proxy listens on for load balancer address a. It can differ
+// from a, because two proxies on one host cannot bind the same address.
 func (p *Proxy) BindAddress(a netip.Addr) netip.Addr { return p.bindAddress(a) }
 
-// Route returns the clients' route to an allocated address through this proxy.
+// Route returns the address and dialer that a test client needs to reach a load balancer through
+// this proxy.
 func (p *Proxy) Route(a netip.Addr, port uint16) traffic.Route {
 	return traffic.Route{Name: p.Name, Address: netip.AddrPortFrom(p.BindAddress(a), port), Dial: p.dial}
 }

@@ -24,8 +24,8 @@ func (f *Fleet) CheckAllocated(ctx context.Context, t *Tenant, a netip.Addr) err
 	return f.checkAddress(ctx, t, a, v1alpha1.AddressAllocated)
 }
 
-// CheckReleasing returns an error unless the address is in phase Releasing with this tenant as its
-// only holder.
+// CheckReleasing returns an error unless the address is being released and is still reserved for
+// this tenant only.
 func (f *Fleet) CheckReleasing(ctx context.Context, t *Tenant, a netip.Addr) error {
 	return f.checkAddress(ctx, t, a, v1alpha1.AddressReleasing)
 }
@@ -36,7 +36,7 @@ func (f *Fleet) checkAddress(ctx context.Context, t *Tenant, a netip.Addr, phase
 		return err
 	}
 	if o.Spec.Phase != phase || len(o.Spec.Holders) != 1 || o.Spec.Holders[0].Namespace != t.Name() {
-		return fmt.Errorf("address %s is %s with holders %v, want %s with one holder in namespace %s", a, o.Spec.Phase, o.Spec.Holders, phase, t.Name())
+		return fmt.Errorf("address %s is %s and assigned to %v, want %s and assigned to one LoadBalancer in namespace %s", a, o.Spec.Phase, o.Spec.Holders, phase, t.Name())
 	}
 	return nil
 }
@@ -85,8 +85,8 @@ func (f *Fleet) CheckTarget(ctx context.Context, t *Tenant, node, state, message
 	return err
 }
 
-// WaitingMessage returns the status message of a target whose removal the given proxy has not yet
-// applied.
+// WaitingMessage returns the status message that a draining target has until the given proxy
+// confirms the drain.
 func WaitingMessage(proxy string) string {
 	return "Waiting for proxies: " + proxy + " has not applied the change yet."
 }
@@ -106,7 +106,8 @@ func (f *Fleet) CheckReleaseBlocked(ctx context.Context, pool, proxy string) err
 	return nil
 }
 
-// Epoch returns the highest status.epoch of all Proxies.
+// Epoch returns the highest status.epoch of all Proxies. This counter increases when Fairlead
+// recovers from a restored or replaced hub.
 func (f *Fleet) Epoch(ctx context.Context) (int64, error) {
 	list, epoch := &v1alpha1.ProxyList{}, int64(0)
 	err := f.Hub.API.List(ctx, list)
@@ -116,9 +117,9 @@ func (f *Fleet) Epoch(ctx context.Context) (int64, error) {
 	return epoch, err
 }
 
-// WaitForResync waits until every proxy has reported HubChanged with the given reason and has then
-// resynchronized in a later epoch than the given one. It calls invariant on every poll and fails if
-// that returns an error.
+// WaitForResync waits for the proxies to recover from a restored or replaced hub. Each must report
+// the HubChanged condition with the given reason, and then a status.epoch (recovery counter) above
+// epoch. WaitForResync calls invariant on every poll and fails if that returns an error.
 func (f *Fleet) WaitForResync(ctx context.Context, epoch int64, reason string, invariant func(context.Context) error) error {
 	frozen := map[string]bool{}
 	ticker := time.NewTicker(50 * time.Millisecond)
@@ -144,8 +145,8 @@ func (f *Fleet) WaitForResync(ctx context.Context, epoch int64, reason string, i
 	}
 }
 
-// resyncBlocker returns the reason why a proxy has not resynchronized yet, or "" if it has. It adds
-// the proxy to frozen once it reports HubChanged.
+// resyncBlocker returns why a proxy has not yet recovered from a restored or replaced hub, or "" if
+// it has. frozen collects the proxies that have noticed the restore or replacement.
 func (f *Fleet) resyncBlocker(ctx context.Context, p *Proxy, epoch int64, reason string, frozen map[string]bool) string {
 	o := &v1alpha1.Proxy{}
 	if err := f.Hub.API.Get(ctx, client.ObjectKey{Name: p.Name}, o); err != nil {
@@ -155,11 +156,11 @@ func (f *Fleet) resyncBlocker(ctx context.Context, p *Proxy, epoch int64, reason
 	switch {
 	case c != nil && c.Status == metav1.ConditionTrue && c.Reason == reason:
 		frozen[p.Name] = true
-		return fmt.Sprintf("%s is frozen: %s", p.Name, c.Message)
+		return fmt.Sprintf("%s still serves its last configuration because the hub was restored or replaced: %s", p.Name, c.Message)
 	case !frozen[p.Name]:
-		return fmt.Sprintf("%s has not reported the hub change; its HubChanged condition is %v", p.Name, c)
+		return fmt.Sprintf("%s has not noticed that the hub was restored or replaced; its HubChanged condition is %v", p.Name, c)
 	case o.Status.Epoch <= epoch:
-		return fmt.Sprintf("%s is still in epoch %d", p.Name, o.Status.Epoch)
+		return fmt.Sprintf("%s has not resynchronized with the restored or replaced hub: status.epoch is still %d", p.Name, o.Status.Epoch)
 	}
 	return ""
 }

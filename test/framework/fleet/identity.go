@@ -46,7 +46,6 @@ func (f *Fleet) createProxyAccount(ctx context.Context, number int) error {
 	return nil
 }
 
-// kubeconfig returns the path that writeKubeconfig uses for a ServiceAccount.
 func (f *Fleet) kubeconfig(id identity) string {
 	return filepath.Join(f.Dir, fmt.Sprintf("hub-%s-%s.kubeconfig", id.Namespace, id.Name))
 }

@@ -35,8 +35,9 @@ func (f *Fleet) installHub(ctx context.Context) error {
 	return rbac.InstallHub(ctx, f.Hub.RESTConfig())
 }
 
-// Reinstall sets up a wiped hub as Start did, and restarts every component with a new token. It
-// does not restore LoadBalancers or Addresses; Fairlead must recover those itself.
+// Reinstall installs Fairlead again after the hub's etcd was erased, and restarts every component
+// with a new token. It does not restore LoadBalancers or Addresses; Fairlead must recover those
+// itself.
 func (f *Fleet) Reinstall(ctx context.Context) error {
 	if err := f.installHub(ctx); err != nil {
 		return err

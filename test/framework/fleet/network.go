@@ -39,8 +39,8 @@ const (
 	claimPort   = 6442
 )
 
-// claimNetwork reserves the first loopback network that no other fleet uses. The reservation is a
-// listening socket, so the kernel releases it when this process exits.
+// claimNetwork reserves loopback address ranges that no other test or demo uses. The reservation is
+// a listening socket, so the kernel releases it when this process exits.
 func claimNetwork() (*Network, error) {
 	for n := range maxNetworks {
 		w := &Network{number: n}
@@ -61,7 +61,6 @@ func (w *Network) release() {
 	_ = w.claim.Close()
 }
 
-// firstOctet returns the first byte of the network's IPv4 addresses.
 func (w *Network) firstOctet() byte {
 	if w.topology != nil {
 		return 10
@@ -101,15 +100,16 @@ func (w *Network) LargeRange() netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom4([4]byte{w.firstOctet(), byte(192 + w.number/2*2), byte(w.number % 2 * 128), 0}), 17)
 }
 
-// translate returns the address at which proxy edge-2 binds an allocated address. On loopback, the
-// two proxies cannot bind the same one.
+// translate returns the IP that the second proxy listens on for load balancer address a. On
+// loopback, the first proxy already uses a itself.
 func (w *Network) translate(a netip.Addr) netip.Addr {
 	b := a.As4()
 	b[1]++
 	return netip.AddrFrom4(b)
 }
 
-// bindAs returns the --bind-as flags that make edge-2 map addresses as translate does.
+// bindAs returns the flags that make the second proxy listen on other loopback addresses than the
+// first.
 func (w *Network) bindAs() []string {
 	flags := []string{}
 	for _, p := range []netip.Prefix{w.PoolRange(), w.LargeRange()} {

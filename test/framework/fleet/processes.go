@@ -144,8 +144,8 @@ func (f *Fleet) startProxy(ctx context.Context, number int, bindAddress func(net
 	return nil
 }
 
-// relayToHub starts the relay between a proxy and the hub. If the proxy has a network namespace,
-// the relay listens there on the API server's address.
+// relayToHub starts a TCP forwarder between a proxy and the hub, which tests can pause to simulate
+// a partition. In a proxy's network namespace, it listens on the API server's address.
 func (f *Fleet) relayToHub(number int) (*Relay, error) {
 	if w := f.Network.topology; w != nil {
 		return w.relayToProxy(number, f.Hub.APIServerAddress())

@@ -64,8 +64,8 @@ func (f *Fleet) ReplaceTenant(ctx context.Context, t *Tenant, beforeRestore func
 	})
 }
 
-// rejoinTenant connects a replacement cluster as an administrator would. It installs the agent's
-// RBAC objects, binds the Tenant to the new cluster UID and starts the agent.
+// rejoinTenant connects a rebuilt tenant cluster to the hub. It installs the agent's RBAC objects,
+// records the new cluster's UID in the Tenant and starts the agent.
 func (f *Fleet) rejoinTenant(ctx context.Context, t *Tenant) error {
 	if err := rbac.InstallTenant(ctx, t.RESTConfig()); err != nil {
 		return err

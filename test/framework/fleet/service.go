@@ -68,10 +68,10 @@ func (f *Fleet) WaitForService(ctx context.Context, t *Tenant, name string) (s *
 			return err
 		}
 		if len(s.Status.LoadBalancer.Ingress) < len(s.Spec.IPFamilies) {
-			return fmt.Errorf("an address is missing; conditions: %v", s.Status.Conditions)
+			return fmt.Errorf("the Service does not have an address for each IP family yet; conditions: %v", s.Status.Conditions)
 		}
 		if s.Spec.ExternalTrafficPolicy == v1.ServiceExternalTrafficPolicyLocal {
-			return nil // Nodes without a Pod never respond.
+			return nil // With externalTrafficPolicy Local, node ports do not respond on nodes without a Pod.
 		}
 		for _, node := range t.Nodes() {
 			for _, port := range s.Spec.Ports {

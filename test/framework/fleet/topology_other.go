@@ -11,18 +11,20 @@ import (
 )
 
 // topology is empty on this platform, because network namespaces require Linux.
-type world struct{}
+type topology struct{}
 
-func newWorld(int) (*Network, error) { return nil, errors.New("network namespaces need Linux") }
-
-func (*world) close()                     {}
-func (*world) nodesHost() testkit.Host    { return nil }
-func (*world) proxyHost(int) testkit.Host { return nil }
-func (*world) dialProxy(int) traffic.Dial { return nil }
-func (*world) clientsPath(int) string     { return "" }
-func (*world) relayToNodes(netip.AddrPort) (*Relay, error) {
+func newNamespacedNetwork(int) (*Network, error) {
 	return nil, errors.New("network namespaces need Linux")
 }
-func (*world) relayToProxy(int, netip.AddrPort) (*Relay, error) {
+
+func (*topology) close()                     {}
+func (*topology) nodesHost() testkit.Host    { return nil }
+func (*topology) proxyHost(int) testkit.Host { return nil }
+func (*topology) dialProxy(int) traffic.Dial { return nil }
+func (*topology) clientsPath(int) string     { return "" }
+func (*topology) relayToNodes(netip.AddrPort) (*Relay, error) {
+	return nil, errors.New("network namespaces need Linux")
+}
+func (*topology) relayToProxy(int, netip.AddrPort) (*Relay, error) {
 	return nil, errors.New("network namespaces need Linux")
 }

@@ -16,7 +16,8 @@ import (
 	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
-// starting serializes starts. They are CPU-bound, so parallel starts only time out together.
+// starting lets only one control plane start at a time. Startup is CPU-bound, so parallel starts
+// could all time out.
 var starting sync.Mutex
 
 // Start starts a control plane that runs until the test ends. If the test fails, it prints the tail
@@ -140,8 +141,8 @@ func Supervise(t testing.TB, p *testkit.Process) (stop func()) {
 	})
 }
 
-// StartFleet starts a fleet that runs until the test ends. If the test fails, the fleet's logs and
-// a dump of its objects stay on disk.
+// StartFleet runs a complete Fairlead installation until the test ends. If the test fails, its logs
+// and a dump of its objects stay on disk.
 func StartFleet(t testing.TB, o fleet.Options) *fleet.Fleet {
 	t.Helper()
 	o.Logf = func(format string, args ...any) { fmt.Fprintf(t.Output(), format+"\n", args...) }

@@ -46,7 +46,6 @@ func newAuthority() (*authority, error) {
 	return &authority{cert: cert, key: key, pem: encode("CERTIFICATE", der)}, nil
 }
 
-// server issues the API server's certificate.
 func (a *authority) server(address netip.Addr) (keyPair, error) {
 	t := template(pkix.Name{CommonName: "kube-apiserver"})
 	t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
@@ -55,7 +54,6 @@ func (a *authority) server(address netip.Addr) (keyPair, error) {
 	return a.issue(t)
 }
 
-// client issues a user's certificate.
 func (a *authority) client(user string, groups []string) (keyPair, error) {
 	t := template(pkix.Name{CommonName: user, Organization: groups})
 	t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}

@@ -12,7 +12,6 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// clusterAPI is the module whose CRDs are used.
 const clusterAPI = "sigs.k8s.io/cluster-api@v1.14.2"
 
 // crdDir is the directory of CRDs within each Cluster API component.

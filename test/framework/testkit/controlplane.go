@@ -17,8 +17,8 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 )
 
-// startAttempts allows for retries, because another process can bind a port after it was found to
-// be free.
+// startAttempts is how often to try starting a control plane. Another process can take a port
+// between the check that it is free and its use.
 const startAttempts = 3
 
 // ControlPlane is a running etcd, API server and set of controllers. It is safe for concurrent use.
@@ -37,7 +37,7 @@ type ControlPlane struct {
 	etcd        *Process
 	apiServer   *Process
 	controllers *Process
-	hollow      *Process // nil before StartNodes
+	hollow      *Process // runs the simulated nodes; nil before StartNodes
 	nodes       []NodeSpec
 }
 

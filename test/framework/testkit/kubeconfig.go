@@ -12,7 +12,6 @@ import (
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 )
 
-// tokenValidity is the lifetime of ServiceAccount tokens.
 const tokenValidity = 24 * time.Hour
 
 const mastersGroup = "system:masters"

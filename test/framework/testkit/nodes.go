@@ -19,7 +19,7 @@ const (
 	kubeProxyPort       = 10256
 )
 
-// Response is the JSON body that a hollow Pod returns for every HTTP request. GET /hold returns
+// Response is the JSON body that a simulated Pod returns for every HTTP request. GET /hold returns
 // status 101 and one Response line, and then echoes data until either side closes. GET
 // /stream?every=100ms returns one Response line per interval.
 type Response struct {
@@ -36,7 +36,7 @@ type Response struct {
 	Path   string `json:"path"`
 }
 
-// StartNodes starts hollow nodes and waits until all are Ready. It can be called only once per
+// StartNodes starts simulated nodes and waits until all are Ready. It can be called only once per
 // control plane.
 func (c *ControlPlane) StartNodes(ctx context.Context, specs []NodeSpec) (*Process, error) {
 	c.mu.Lock()
@@ -147,7 +147,7 @@ func (c *ControlPlane) ReviveNode(ctx context.Context, name string) error {
 	return c.annotateNode(ctx, name, nil)
 }
 
-// annotateNode sets a Node's state annotation, or removes it if state is nil.
+// annotateNode sets the annotation that makes a simulated Node fail, or removes it if state is nil.
 func (c *ControlPlane) annotateNode(ctx context.Context, name string, state any) error {
 	patch := map[string]any{"metadata": map[string]any{"annotations": map[string]any{nodeStateAnnotation: state}}}
 	if err := c.call(ctx, http.MethodPatch, "/api/v1/nodes/"+name, patch, nil); err != nil {

@@ -11,7 +11,7 @@ const readyTimeout = 3 * time.Minute
 
 // Options configures a control plane. The zero value is valid.
 type Options struct {
-	// Name appears in file names, logs and the responses of hollow Pods. It defaults to "kube".
+	// Name appears in file names, logs and the responses of simulated Pods. It defaults to "kube".
 	Name string
 	// Dir is the directory for data, keys, logs and kubeconfigs. It must be empty or not exist, and
 	// is never removed. It defaults to a temporary directory that Stop removes.
@@ -40,7 +40,7 @@ type Options struct {
 	ControllerFlags []string
 }
 
-// NodeSpec describes a hollow (simulated) node.
+// NodeSpec describes a simulated node.
 type NodeSpec struct {
 	Name string
 	// Address is an unused loopback address or an address of Options.NodesHost. By default, nodes are

@@ -3,4 +3,4 @@
 package testkit
 
 // checkStopped assumes that SIGSTOP has taken effect, because this platform has no /proc to check.
-func stopped(int) error { return nil }
+func checkStopped(int) error { return nil }

@@ -54,7 +54,7 @@ func tryClaim(p netip.Prefix) (*subnet, error) {
 		return nil, fmt.Errorf("subnet %s: %w (%w)", p, errSubnetInUse, err)
 	}
 	s.claim = l
-	// Unrelated programs ignore the reservation, so also check that the ports are free.
+	// Programs other than these tests may use the subnet, so also check that the ports are free.
 	for _, port := range []uint16{apiServerPort, etcdPort, etcdPeerPort} {
 		l, err := net.Listen("tcp4", netip.AddrPortFrom(s.host(1), port).String())
 		if err != nil {
@@ -68,7 +68,6 @@ func tryClaim(p netip.Prefix) (*subnet, error) {
 
 func (s *subnet) release() { _ = s.claim.Close() }
 
-// host returns the nth address of the subnet.
 func (s *subnet) host(n byte) netip.Addr {
 	a := s.prefix.Addr().As4()
 	a[3] = n

@@ -29,7 +29,8 @@ func newTempDir(root, name string) (*tempDir, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Lock the file before giving it its final name, so that sweep never sees it unlocked.
+	// Lock the file before giving it its final name, or another test process could delete the
+	// directory as abandoned.
 	early := filepath.Join(path, lockName+".new")
 	lock, err := os.Create(early)
 	if err != nil {

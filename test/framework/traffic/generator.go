@@ -94,7 +94,7 @@ type Count struct {
 	Sent, Failed   int64
 }
 
-// Counts returns the counts so far, for a live view.
+// Counts returns the numbers of sent and failed requests so far.
 func (g *Generator) Counts() []Count {
 	counts := []Count{}
 	for _, st := range g.snapshot() {

@@ -9,17 +9,16 @@ import (
 	"time"
 )
 
-// maxPause is the longest the generator can go without sending before a measurement is
-// inconclusive.
+// maxPause is the longest allowed gap between requests. A longer gap could hide an outage.
 const maxPause = time.Second
 
 // Report summarizes the traffic to one Service during a measurement window.
 type Report struct {
 	Service string
-	// Start and Duration define the window.
+	// Start and Duration give the period that the report covers.
 	Start    time.Time
 	Duration time.Duration
-	// Rate is the minimum number of requests per second for a conclusive measurement.
+	// Rate is the required number of requests per second. A lower rate could miss a short outage.
 	Rate int
 	// Sent counts all requests, and Failed counts those without a valid response.
 	Sent, Failed int
@@ -56,8 +55,8 @@ func (r *Report) PerSecond() float64 {
 	return float64(r.Sent) / r.Duration.Seconds()
 }
 
-// CheckRate returns "" if enough requests were sent for a conclusive measurement. Otherwise it
-// describes the shortfall.
+// CheckRate returns a message if too few requests were sent to detect a short outage, and ""
+// otherwise.
 func (r *Report) CheckRate() string {
 	switch {
 	case r.PerSecond() < float64(r.Rate):

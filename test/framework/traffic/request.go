@@ -61,7 +61,6 @@ func Request(ctx context.Context, to netip.AddrPort, path string) (Response, err
 	return request(ctx, defaultDial, to, path)
 }
 
-// defaultDial dials from the host network.
 func defaultDial(ctx context.Context, network, address string) (net.Conn, error) {
 	var d net.Dialer
 	return d.DialContext(ctx, network, address)
@@ -126,7 +125,7 @@ func parse(body []byte) (Response, error) {
 		return a, &failureError{FailureInvalidResponse, fmt.Errorf("%w in %.80q", err, body)}
 	}
 	if a.Pod == "" || a.Cluster == "" {
-		return a, &failureError{FailureInvalidResponse, fmt.Errorf("no Pod or cluster in %.80q", body)}
+		return a, &failureError{FailureInvalidResponse, fmt.Errorf("the response does not name the Pod and cluster that served it: %.80q", body)}
 	}
 	return a, nil
 }

@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// Before and After are how long Measure records traffic before an event starts and after it
-// returns.
+// Measure records traffic from Before ahead of the disruption under test until After past its end.
 const (
 	Before = 2 * time.Second
 	After  = 5 * time.Second
 )
 
-// Measure records traffic around an event. It opens the long-lived connections, waits for Before,
-// calls event and waits for After. event should return once the system has recovered.
+// Measure records traffic around a disruption, such as a proxy restart. It opens the long-lived
+// connections, waits for Before, calls event and waits for After. event causes the disruption and
+// should return once the system has recovered.
 //
 // Measure returns one Report per Service, in the order in which they were added. Traffic failures
 // appear only in the Reports. The error comes from event, from ctx or from opening the connections.

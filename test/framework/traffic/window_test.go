@@ -16,7 +16,6 @@ func threeBackends(t *testing.T) []*backend {
 	}
 }
 
-// measure returns the Report for the traffic to s around event.
 func measure(t *testing.T, s Service, event func()) Report {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())

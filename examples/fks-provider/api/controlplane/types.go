@@ -206,8 +206,8 @@ const (
 	// ReasonKubeconfigConflict: the Cluster's kubeconfig Secret is not owned by this control plane;
 	// delete it so that the provider can recreate it.
 	ReasonKubeconfigConflict = "KubeconfigConflict"
-	// ReasonEndpointNameConflict: a ClusterEndpoint with the required name exists and is not owned by
-	// this object; delete it.
+	// ReasonEndpointNameConflict: the endpoint cannot be published because an unrelated
+	// ClusterEndpoint has the same name; delete that ClusterEndpoint.
 	ReasonEndpointNameConflict = "EndpointNameConflict"
 	// ReasonDeleting: the control plane is being deleted.
 	ReasonDeleting = "Deleting"

@@ -161,8 +161,8 @@ const (
 	// ReasonCloudFailed: a call to the cloud failed and will be retried; see the message for the
 	// error.
 	ReasonCloudFailed = "CloudFailed"
-	// ReasonEndpointNameConflict: a ClusterEndpoint with the required name exists and is not owned by
-	// this object; delete it.
+	// ReasonEndpointNameConflict: the endpoint cannot be published because an unrelated
+	// ClusterEndpoint has the same name; delete that ClusterEndpoint.
 	ReasonEndpointNameConflict = "EndpointNameConflict"
 	// ReasonDeleting: the cloud resources are being deleted.
 	ReasonDeleting = "Deleting"
