@@ -99,7 +99,7 @@ func TestRejections(t *testing.T) {
 	}
 }
 
-// Port problems must stay visible after a manager restart or a hub change.
+// Port problems must stay visible after a manager restart or a hub restore.
 func TestProblemsSurviveRestartAndHubChange(t *testing.T) {
 	rejected := report(v1alpha1.ProxyReport{Rejected: []v1alpha1.FrontendProblem{{LoadBalancer: "web", Port: 80, Problem: v1alpha1.Problem{Reason: "PortInUse"}}}})
 	for _, change := range []func(*Proxy){unverified, frozen, resynced} {

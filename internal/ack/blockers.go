@@ -11,10 +11,10 @@ import (
 // While there are any, allocating or releasing an address is unsafe.
 type Blockers struct {
 	// Unverified lists the live proxies that have not renewed their Lease since this manager started.
-	// They may be about to report a hub change.
+	// Their status cannot be trusted yet, because it may come from a backup.
 	Unverified []*Proxy
-	// Frozen lists the proxies, live or not, that still serve their configuration from before a hub
-	// change.
+	// Frozen lists the proxies, live or not, that keep serving their last configuration because the
+	// hub was restored or replaced.
 	Frozen []*Proxy
 	// NoneReported is true if no proxy has reported a status. This matters only during a hub restore.
 	NoneReported bool
@@ -47,7 +47,8 @@ func (p *Proxy) Unverified() bool { return p.Live && !p.Renewed }
 // or replaced, and ignores the current Address objects.
 func (p *Proxy) Frozen() bool { return p.HubChanged != "" && p.Applied[Addresses] == 0 }
 
-// FrozenMessage returns a condition message that names the frozen proxies and the fix.
+// FrozenMessage returns a condition message about proxies that keep serving their last
+// configuration after a hub restore.
 func FrozenMessage(frozen []*Proxy) string {
 	var live, expired []string
 	for _, p := range frozen {

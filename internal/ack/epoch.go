@@ -1,8 +1,8 @@
 package ack
 
 // CurrentEpoch returns the hub's epoch, a counter that increases when the hub is restored or
-// replaced. It is the highest epoch recorded on any Tenant, raised if necessary to exceed the epoch
-// of every proxy that reports a hub change.
+// replaced. It is the highest value in any Tenant's status. If a proxy detects a new restore, the
+// result is one more than that proxy's epoch.
 func CurrentEpoch(tenantEpochs []int64, proxies []*Proxy) int64 {
 	current := int64(0)
 	for _, e := range tenantEpochs {
@@ -17,8 +17,9 @@ func CurrentEpoch(tenantEpochs []int64, proxies []*Proxy) int64 {
 	return raised
 }
 
-// AgentEpoch returns the latest epoch in which a tenant's agent has rewritten all its objects. It
-// ignores a Lease whose epoch is ahead of the hub's, because that epoch belongs to another hub.
+// AgentEpoch returns the number (epoch) of the last hub restore after which an agent rewrote all
+// its objects. The agent reports it in its Lease. A number above the hub's own comes from another
+// hub and is ignored.
 func AgentEpoch(known, hub, lease int64) int64 {
 	if lease > hub {
 		return known

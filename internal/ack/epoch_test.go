@@ -39,8 +39,7 @@ func TestEpochs(t *testing.T) {
 	}
 }
 
-// Once the Tenants record the new epoch, the same proxies must not raise it again. It must exceed
-// the epoch of every proxy that detected the hub change.
+// One hub restore must increment the restore counter (epoch) only once.
 func TestEpochIsRaisedOnce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var proxies []*Proxy

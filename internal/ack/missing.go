@@ -17,9 +17,9 @@ type Missing struct {
 	Until time.Time
 }
 
-// EvaluateMissing updates the record with the holders that are missing now and reports whether the
-// retention period has expired. A newly missing holder restarts the period. Otherwise the recorded
-// deadline, which an operator may have edited, is kept.
+// EvaluateMissing decides how long to keep an Address whose LoadBalancers (holders) are missing,
+// and reports whether that time has passed. A newly missing LoadBalancer restarts the period.
+// Otherwise the recorded deadline is kept.
 func EvaluateMissing(recorded Missing, holders []string, now time.Time) (next Missing, expired bool) {
 	if len(holders) == 0 {
 		return Missing{}, false

@@ -16,7 +16,7 @@ import (
 type Lease struct {
 	instanceID string
 	applied    Vector
-	// sequence identifies the Proxy status that applied extends.
+	// sequence is the status.sequence of the Proxy when the Lease was written.
 	sequence int64
 }
 
@@ -76,10 +76,10 @@ func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 	switch l := o.Lease; l.instanceID {
 	case "":
 	case p.Status.InstanceID:
-		// If the Lease refers to a newer status, that status may report a hub change.
+		// Ignore the renewal until the Proxy status written before it has arrived too.
 		v.Renewed = v.Renewed && l.sequence <= p.Status.Sequence
-		// The Lease only extends the status that it refers to. A newer status may come with
-		// unseen reports, and the versions of an older one may belong to a different hub.
+		// Use the Lease's versions only with the matching Proxy status. Otherwise they could be ahead
+		// of the reports received so far, or date from before a hub restore.
 		if p.Status.Sequence == l.sequence || l.sequence == 0 && v.HubChanged == "" {
 			v.Applied = v.Applied.Max(l.applied)
 		}
@@ -92,8 +92,8 @@ func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 		case r.InstanceID == p.Status.InstanceID:
 			v.Reports[namespace] = r
 		case v.Reported:
-			// A serving process replaces the reports of earlier processes. Either that write
-			// failed, or the report is from a newer process whose status has not arrived.
+			// Another process of this proxy wrote the report, so the current state of the namespace is
+			// unknown.
 			v.UnconfirmedNamespaces = append(slices.Clip(v.UnconfirmedNamespaces), namespace)
 		}
 	}

@@ -20,7 +20,8 @@ type Proxy struct {
 	// Renewed is true if the Lease was renewed after the observer started, and the Proxy status that
 	// the Lease refers to has been observed too.
 	Renewed bool
-	// OutOfService is true if the proxy is fenced or decommissioned.
+	// OutOfService is true if the proxy is known to serve no traffic: it has spec.fenced set or is
+	// decommissioned.
 	OutOfService bool
 	// OnMachine is true if the Proxy has spec.machineRef.
 	OnMachine bool
@@ -35,10 +36,10 @@ type Proxy struct {
 	// ReportsCurrent is true if Reports includes the latest ProxyReports that the proxy wrote.
 	ReportsCurrent bool
 	// HubChanged is the condition reason if the proxy detected a restored or replaced hub, and empty
-	// otherwise. Applied then refers to the new hub, and is empty while the proxy is frozen.
+	// otherwise. Applied is then empty until the proxy starts using the new hub's objects.
 	HubChanged string
-	// Epoch is the hub epoch that the proxy last adopted. ResyncedEpoch is the epoch in which it last
-	// resynchronized after a hub change, or 0 if it never has.
+	// Epoch is the proxy's copy of the hub's restore counter. ResyncedEpoch is the counter's value
+	// when the proxy last recovered from a restore, or 0 if it never has.
 	Epoch, ResyncedEpoch int64
 	// UnconfirmedNamespaces lists the namespaces whose ProxyReport the proxy failed to write.
 	UnconfirmedNamespaces []string

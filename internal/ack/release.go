@@ -11,8 +11,8 @@ type Release struct {
 	Name, UID string
 	// Version is the resource version at which the Address entered the Releasing phase.
 	Version Version
-	// Namespaces lists the holders' namespaces in which a ProxyReport must confirm the release. If it
-	// is empty, the proxy's applied resource version is sufficient.
+	// Namespaces lists the namespaces of the LoadBalancers that used the address. A ProxyReport in
+	// each must confirm the release. If it is empty, proxies only need to have applied Version.
 	Namespaces []string
 	// IgnoreUnreachable skips proxies whose Lease has expired (unreachableProxyPolicy: Release).
 	IgnoreUnreachable bool
@@ -49,7 +49,6 @@ func (p *Proxy) pendingReleaseReason(a Release) string {
 		if reason := p.staleReason(namespace); reason != "" {
 			return reason
 		}
-		// An explicit entry is valid even if the report is truncated.
 		state := v1alpha1.ReportedState("")
 		var open int64
 		if r := p.Reports[namespace]; r != nil {
@@ -123,8 +122,8 @@ func (p *Proxy) pendingRemovalReason(m Removal) string {
 	return ""
 }
 
-// unreportedReason explains the wait for a proxy that has not reported. A proxy that never
-// contacted the hub may still be serving from its checkpoint, so only an operator can rule it out.
+// unreportedReason describes a proxy that has not reported a status. One that never contacted the
+// hub may still serve a configuration saved on disk, so an administrator must act.
 func (p *Proxy) unreportedReason() string {
 	if p.InstanceID == "" {
 		return "has never connected to this hub (start it, or fence or delete its Proxy object)"

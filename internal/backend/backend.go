@@ -26,7 +26,8 @@ import (
 // one of Ensure, Release, Delete and Forget runs at a time for a given LoadBalancer.
 type Backend interface {
 	Type() translate.BackendType
-	// Claim reports whether the backend stays responsible for a LoadBalancer that no longer selects it.
+	// Claim reports whether the backend still has resources for a LoadBalancer whose class was
+	// deleted or changed to another backend.
 	Claim(*Request) Claim
 	// Ensure creates or updates the resources of a LoadBalancer. It is also called for invalid
 	// LoadBalancers, which keep their addresses. It may patch Request.LoadBalancer in place.
@@ -55,7 +56,8 @@ type Primer interface {
 	Prime([]*Request)
 }
 
-// Claim is the responsibility that a backend keeps for a LoadBalancer that no longer selects it.
+// Claim says what a backend still does for a LoadBalancer whose class was deleted or changed to
+// another backend.
 type Claim int
 
 const (
@@ -63,14 +65,15 @@ const (
 	ClaimNone Claim = iota
 	// ClaimResources keeps the LoadBalancer, and thus its address, while its class is missing.
 	ClaimResources
-	// ClaimTargets also keeps reporting the target status until Release completes.
+	// ClaimTargets is like ClaimResources, and the backend also reports the state of the targets
+	// until Backend.Release completes.
 	ClaimTargets
 )
 
 // Wait describes an unfinished Release or Delete. The zero value means that there is nothing to wait for.
 type Wait struct {
-	// Reason and Message block the next step if Reason is set. During deletion they appear in the
-	// Ready condition.
+	// Reason and Message say why the cleanup is unfinished. If Reason is set, the controller waits
+	// before it removes its finalizer or starts another backend.
 	Reason, Message string
 	// RequeueAfter is zero if a watch reports progress.
 	RequeueAfter time.Duration
@@ -101,7 +104,8 @@ type Request struct {
 // Selection summarizes the targets that a LoadBalancer selects.
 type Selection struct {
 	Selector, TargetKind string
-	// Resolved is the kind from which the TargetGroups are generated, or empty if they are selected directly.
+	// Resolved is the kind of the targets if the LoadBalancer selects Machines or Nodes. It is empty
+	// if the LoadBalancer selects TargetGroups.
 	Resolved lifecycle.Kind
 	// Groups are sorted by name and shared with the cache.
 	Groups []v1alpha1.TargetGroup
@@ -122,8 +126,8 @@ func (r *Request) Rejected() bool {
 	return rejected
 }
 
-// Registry lists the backends in the order in which they are released. The first is the default:
-// it handles the LoadBalancers that no other backend accepts.
+// Registry lists the backends in cleanup order. The first is the default: it handles the
+// LoadBalancers that no other backend accepts.
 type Registry []Backend
 
 // For returns the backend that implements a LoadBalancer.

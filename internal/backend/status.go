@@ -20,8 +20,8 @@ type Status struct {
 	Allocated, Programmed Outcome
 	// Ports is the result of Request.PortStatuses.
 	Ports []clusterv1.PortStatus
-	// AddressProblem and Degraded set the Degraded condition. AddressProblem takes precedence over
-	// problems with Machines and Nodes, and Degraded does not.
+	// AddressProblem and Degraded are causes for the Degraded condition. It shows the first of:
+	// AddressProblem, a problem with the selected Machines or Nodes, Degraded.
 	AddressProblem, Degraded *diag.Problem
 	// Ignored lists the settings that the backend could not apply, and traffic failures.
 	Ignored []ack.Problem
@@ -89,7 +89,7 @@ func FailedPorts(ports []clusterv1.PortStatus) []clusterv1.PortStatus {
 // ResourceState is the state of a Kubernetes object to which a backend delegates a LoadBalancer.
 type ResourceState struct {
 	Addresses []clusterv1.LoadBalancerAddress
-	// AddressSource names the source of the addresses. Messages append it to the address list.
+	// AddressSource follows the addresses in messages, as in " from the backing Service in the hub".
 	AddressSource string
 	// Reason and Message are set while the object is not ready.
 	Reason, Message string

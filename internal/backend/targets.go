@@ -35,9 +35,11 @@ type TargetObserver interface {
 
 // ObserverState applies to all targets of a LoadBalancer.
 type ObserverState struct {
-	// Paused, if set, is why the observations are unreliable, so that no target may change.
+	// Paused, if set, explains why the backend's reports cannot be trusted now. The caller must then
+	// leave all targets as they are.
 	Paused string
-	// CleanupBlocked, if set, is why the hooks of a deleted LoadBalancer must stay on its Machines.
+	// CleanupBlocked, if set, explains why a deleted LoadBalancer cannot yet remove the annotations
+	// (Cluster API hooks) that delay the deletion of its Machines.
 	CleanupBlocked string
 	// ProxyPool is the pool whose reports must trigger a reconcile.
 	ProxyPool string
@@ -51,7 +53,8 @@ type TargetEntry struct {
 	// Version and Generation refer to the TargetGroup.
 	Version    ack.Version
 	Generation int64
-	// IdleSince is set by observers that time a drain themselves.
+	// IdleSince is when the target stopped getting new connections. Backends that cannot count
+	// connections measure the drain timeout from it.
 	IdleSince time.Time
 }
 
@@ -69,8 +72,8 @@ func (r Registry) Targets(req TargetRequest) (_ TargetObserver, known bool) {
 	return &withProxies{current: r[i].Targets(req), proxies: r[0].Targets(TargetRequest{LoadBalancer: req.LoadBalancer})}, true
 }
 
-// withProxies also waits for the proxies, which may still have connections to a target if the class
-// used them before.
+// withProxies reports a target as drained only if both the current backend and the proxies agree.
+// Proxies may still have connections from before the class changed its backend.
 type withProxies struct {
 	current, proxies TargetObserver
 	waiting          bool

@@ -4,39 +4,42 @@ import (
 	"slices"
 )
 
-// Peers describes the proxies that do not claim an address but may be serving it.
+// Peers is used when a proxy reports, after a hub restore, that it serves an address differently
+// than the hub records. It describes the other proxies that may serve that address.
 type Peers struct {
 	// Confirming lists the proxies that serve the address as its Address object specifies and are in
 	// sync with the hub.
 	Confirming []string
-	// Overruled reports whether the Confirming proxies take precedence over the given claimant.
+	// Overruled reports whether to believe the Confirming proxies rather than the named proxy, which
+	// contradicts the Address object.
 	Overruled func(proxy string) bool
 	// Unverified lists the proxies that have served from this hub but whose applied state is
 	// currently unknown. They may be serving the address as its Address object specifies.
 	Unverified []string
-	// PriorClaimants lists the proxies from whose claims the Address object was adopted earlier,
-	// except fenced and decommissioned ones.
+	// PriorClaimants lists the proxies still in service from whose reports the Address object was
+	// rebuilt earlier.
 	PriorClaimants []string
 }
 
-// Adoption is the result of [Allocations.Adopt].
+// Adoption is the decision on how to rebuild one Address object after a hub restore.
 type Adoption struct {
 	// Step is the write to perform. Its action is Keep if no write is needed.
 	Step
-	// Stale lists the claimants that were overruled by proxies that agree with the Address object.
+	// Stale lists the proxies whose reports are outdated, because other proxies confirm the Address
+	// object.
 	Stale []string
 	// Conflicting lists proxies that contradict each other when it is unclear which one is right. The
-	// address is not adopted.
+	// Address is left unchanged.
 	Conflicting []string
-	// NoPool is true if the address cannot be adopted because no address pool contains it.
+	// NoPool is true if no address pool contains the address, so it cannot be recorded.
 	NoPool bool
-	// Full is true if the address cannot be adopted because it would exceed MaxHolders.
+	// Full is true if more than MaxHolders LoadBalancers would share the address.
 	Full bool
 }
 
 // Adopt decides how to update an Address object to match what the proxies still serve after a hub
-// restore or replacement. The proxies' claims win unless proxies contradict each other. claims must
-// contain all claims for the key. Adopt does not modify the allocations.
+// restore or replacement. claims must hold every proxy's report for the address. The reports
+// override the object unless proxies contradict each other. Adopt does not modify the allocations.
 func (l *Allocations) Adopt(w Key, claims []Claim, peers Peers) Adoption {
 	e, held := l.Get(w.Name())
 	keep := Adoption{Step: Step{Keep, e}}
@@ -65,7 +68,7 @@ func (l *Allocations) Adopt(w Key, claims []Claim, peers Peers) Adoption {
 	contested := held && (e.ProxyPool != claims[0].ProxyPool || !slices.EqualFunc(left, e.Holders, equalHolders) || replaced && e.Phase != Moved)
 	switch {
 	case !contested && e.Phase == Moved:
-		return keep // Proxies serve a Moved address like an allocated one.
+		return keep
 	case !contested:
 	case e.Phase == Allocated && len(peers.Confirming) > 0:
 		for _, p := range claimants(claims) {
@@ -103,8 +106,8 @@ func (l *Allocations) conflictsInGranularity(w Key) bool {
 	return whole
 }
 
-// mergeClaims adds the claimed ports to the holders. If a holder would exceed MaxPorts, the claimed
-// ports replace its previous ones and the second result is true.
+// mergeClaims adds the ports that proxies report serving to each LoadBalancer's recorded ports. If
+// the total would exceed MaxPorts, only the reported ports are kept and replaced is true.
 func mergeClaims(left []Holder, claims []Claim) (holders []Holder, replaced bool) {
 	e := Entry{Holders: left}
 	for ref, ports := range claimedPorts(claims) {
@@ -118,7 +121,7 @@ func mergeClaims(left []Holder, claims []Claim) (holders []Holder, replaced bool
 	return e.Holders, replaced
 }
 
-// claimedPorts returns the union of the ports that the proxies claim for each holder.
+// claimedPorts returns the ports that any proxy serves for each LoadBalancer.
 func claimedPorts(claims []Claim) map[Ref][]Port {
 	out := map[Ref][]Port{}
 	for _, c := range claims {
@@ -134,9 +137,8 @@ func (l *Allocations) isRestoring(pool string) bool {
 	return p != nil && p.Restoring
 }
 
-// remainingHolders returns the holders of e without the ports that are claimed for other
-// LoadBalancers. It omits holders that lose all ports or cannot share the address with those
-// LoadBalancers.
+// remainingHolders returns the LoadBalancers recorded in e, minus the ports that proxies report
+// serving for others. It omits those left with no port or not allowed to share the address.
 func (l *Allocations) remainingHolders(e Entry, claims []Claim) []Holder {
 	share := SharingNamespace
 	if p := l.pools[e.Pool]; p != nil {
@@ -165,8 +167,8 @@ func (l *Allocations) remainingHolders(e Entry, claims []Claim) []Holder {
 
 func equalHolders(a, b Holder) bool { return a.Ref == b.Ref && slices.Equal(a.Ports, b.Ports) }
 
-// conflictingProxies returns proxies whose claims cannot all be true, or nil if the claims are
-// consistent. Claims that add up to more than MaxPorts for one holder also conflict.
+// conflictingProxies returns the proxies whose reports about an address contradict each other or
+// add up to more than MaxPorts for one LoadBalancer.
 func conflictingProxies(claims []Claim) []string {
 	for i, a := range claims {
 		for _, b := range claims[:i] {
@@ -191,7 +193,6 @@ func claimants(claims []Claim) []string {
 	return sortedUnion(out, nil)
 }
 
-// sortedUnion returns the distinct elements of a and b in ascending order.
 func sortedUnion(a, b []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }

@@ -24,8 +24,8 @@ func newEntry(holder string, phase Phase, ports ...int32) Entry {
 	return Entry{Name: claimedAddress.String(), Address: claimedAddress, Pool: "public", ProxyPool: "edge", Phase: phase, Holders: []Holder{c.Holder}}
 }
 
-// Restored Address objects may be outdated, so proxies that agree with them cannot overrule a
-// claim.
+// Address objects from a backup may be outdated, so a proxy that agrees with them must not win over
+// one that disagrees.
 func TestAdoptOverrulesNoClaimWhileRestoring(t *testing.T) {
 	for _, restoring := range []bool{false, true} {
 		l := New()
@@ -105,8 +105,8 @@ func TestAdopt(t *testing.T) {
 	}
 }
 
-// If the recorded and claimed ports together exceed MaxPorts, the claimed ports replace the
-// recorded ones, unless another proxy may still serve those.
+// If the ports in the Address and those that a proxy serves together exceed MaxPorts, only the
+// served ports are kept, unless another proxy may still serve the rest.
 func TestAdoptReplacesPortsAboveLimit(t *testing.T) {
 	from := func(first, n int32) (out []int32) {
 		for i := range n {
@@ -156,8 +156,8 @@ func TestAdoptReplacesPortsAboveLimit(t *testing.T) {
 	}
 }
 
-// After any successful adoption, no port has two holders, every claim is satisfied, and adopting
-// again changes nothing.
+// After an Address is rebuilt from proxy reports, it has every reported port, no port belongs to
+// two LoadBalancers, and a second run changes nothing.
 func TestAdoptConverges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		ports := func() []int32 {

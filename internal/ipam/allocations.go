@@ -66,15 +66,16 @@ type Usage struct {
 	moved  movedUsage
 }
 
-// movedUsage counts allocations that moved to another hub and remain reserved in this one. They are
-// not reported as usage but count against quotas, so that a tenant cannot evade its quota by moving
-// LoadBalancers. Each entry counts as one LoadBalancer because names can be reused.
+// movedUsage counts allocations that stay reserved for LoadBalancers that were migrated to another
+// hub. They count against quotas, so that a tenant cannot get more addresses by migrating. Each
+// entry counts as one LoadBalancer because names can be reused.
 type movedUsage struct {
 	entries, addresses, ports int
 	perPool                   map[string]int
 }
 
-// portCounts counts the per-port entries on one address. all includes releasing but not moved.
+// portCounts counts the allocated ports of one address. all includes ports being released, but not
+// those reserved for LoadBalancers that moved to another hub.
 type portCounts struct{ all, releasing, moved int }
 
 // New returns an empty index.
@@ -269,8 +270,6 @@ func (u *Usage) countAddress(e Entry, sign int) {
 	u.moved.addresses += is.onlyMoved() - was.onlyMoved()
 }
 
-// onlyMoved returns 1 if the address has ports and all of them moved to another hub, and 0
-// otherwise.
 func (p portCounts) onlyMoved() int {
 	if p.all > 0 {
 		return 0
@@ -278,7 +277,6 @@ func (p portCounts) onlyMoved() int {
 	return min(p.moved, 1)
 }
 
-// onlyReleasing returns 1 if all held ports of the address are being released, and 0 otherwise.
 func (p portCounts) onlyReleasing() int {
 	if p.all > 0 && p.all == p.releasing {
 		return 1

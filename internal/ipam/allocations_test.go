@@ -62,7 +62,6 @@ func decide(l *Allocations, n Request) singleDecision {
 	return out
 }
 
-// apply records a decision in l.
 func apply(l *Allocations, d singleDecision) singleDecision {
 	if d.Action == Create || d.Action == Update {
 		l.Set(d.Entry)

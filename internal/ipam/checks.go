@@ -62,7 +62,7 @@ func familyFix(f Family) string {
 	return fmt.Sprintf("Remove %s from ipFamilies, or ask the hub administrator to add addresses of that family.", f)
 }
 
-// tryShare tries to add the LoadBalancer to the existing holders of e.
+// tryShare tries to let the LoadBalancer share e with the LoadBalancers that already use it.
 func (c *chooser) tryShare(pool *poolState, e Entry) ([]Step, *diag.Problem) {
 	foreign := slices.ContainsFunc(e.Holders, func(h Holder) bool { return h.Namespace != c.Namespace })
 	holder := "another tenant"
@@ -113,8 +113,8 @@ func (c *chooser) checkApplied(pool *poolState, e Entry) *diag.Problem {
 	return diag.Problemf(clusterv1.ReasonPending, "Waiting for the proxies to apply a recent change to the shared address %s.", e.Address)
 }
 
-// checkPorts returns a problem if another holder of e uses one of the ports, or if the given number
-// of additional ports would exceed the tenant's quota.
+// checkPorts returns a problem if another LoadBalancer uses one of the ports on e, or if the
+// additional ports would exceed the tenant's quota.
 func (c *chooser) checkPorts(e Entry, ports []Port, additional int) *diag.Problem {
 	for _, h := range e.Holders {
 		if h.Ref == c.Ref {

@@ -9,8 +9,8 @@ import (
 	"fairlead.dev/fairlead/internal/diag"
 )
 
-// MaxHolders and MaxPorts are the Address API's limits on the holders of an address and on the
-// ports of each holder.
+// MaxHolders is how many LoadBalancers can share an Address, and MaxPorts is how many ports each
+// can use on it.
 const (
 	MaxHolders = 64
 	MaxPorts   = 100
@@ -27,7 +27,7 @@ type chooser struct {
 	portsHeld                  int // number of distinct ports across all of the LoadBalancer's addresses
 
 	family Family // the family that is being decided
-	// newIPAllocator and newEntries (by pool) count what this decision has allocated so far.
+	// newAddresses and newEntries (by pool) count what this decision has allocated so far.
 	newAddresses  int
 	newEntries    map[string]int
 	releasedPorts map[string]int // number of ports that this decision releases, by pool
@@ -117,7 +117,6 @@ func (c *chooser) satisfies(requested []netip.Addr, e Entry) bool {
 	})
 }
 
-// describeAddress formats the address of e for a message.
 func (c *chooser) describeAddress(e Entry) string {
 	if e.IsHostPort() {
 		return "the addresses of the proxy hosts"
@@ -155,12 +154,12 @@ func (c *chooser) checkProxies(e Entry) *diag.Problem {
 		e.ProxyPool, c.ProxyPool, e.Key())
 }
 
-// portsOn returns the ports that the LoadBalancer gets on an address it already holds, and a
-// problem if it does not get all requested ports. Ports of other holders are skipped. If the quota
-// is exceeded, it keeps only those current ports that it still requests.
+// portsOn returns the ports that the LoadBalancer gets on an address it already has, and a problem
+// if any is missing. Ports that other LoadBalancers use are skipped. If the quota is exceeded, no
+// port is added.
 func (c *chooser) portsOn(e Entry, has []Port) ([]Port, *diag.Problem) {
 	if p := c.checkFrozen(e.Pool); p != nil && len(intersect(has, c.Ports)) < len(has) {
-		return has, p // Frozen proxies may still serve the removed ports and would claim them back.
+		return has, p // After a hub restore, proxies may still serve the removed ports, so keep them.
 	}
 	problem := c.checkPorts(e, c.Ports, 0)
 	ports := c.Ports
@@ -261,8 +260,8 @@ func (c *chooser) tryAddress(want netip.Addr) ([]Step, *diag.Problem) {
 	return c.create(pool, want), nil
 }
 
-// tryReclaim gives a Releasing entry back to its last holder if the pool still contains it. For a
-// per-port entry, it allocates all requested ports on the same address. It returns nil on failure.
+// tryReclaim gives an address that is being released back to the LoadBalancer that last used it, if
+// the pool still contains it. It returns nil on failure.
 func (c *chooser) tryReclaim(e Entry) []Step {
 	pool := c.pools[e.Pool]
 	if len(e.Holders) != 1 || e.ProxyPool != c.ProxyPool || pool == nil || !slices.Contains(c.Pools, e.Pool) || pool.Unusable != "" || !pool.Allows(c.Owner) || !pool.contains(e) || c.lostHostFamily(e) {

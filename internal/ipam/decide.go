@@ -111,10 +111,9 @@ func (l *Allocations) Decide(n Request, applied func(Entry) bool) Decision {
 	return c.withProblem(d)
 }
 
-// partitionFamilies splits the families of a request that prefers dual-stack. A family is gone if
-// the LoadBalancer holds only host ports in it, no proxy host has that family anymore, and no
-// specific address is requested. Those ports are excluded from the per-tenant limit because they
-// are released once the other family is allocated.
+// partitionFamilies finds the IP families that a PreferDualStack LoadBalancer should give up
+// (gone), because it uses proxy host addresses and no host has that family anymore. Its ports in
+// those families are about to be released, so they do not count against the per-tenant limit.
 func (c *chooser) partitionFamilies(families []Family) (present, gone []Family) {
 	if c.RequireAllFamilies || len(families) < 2 {
 		return families, nil

@@ -11,7 +11,6 @@ import (
 	"pgregory.net/rapid"
 )
 
-// withFamilies returns a function that sets the IP families of a request.
 func withFamilies(required bool, families ...Family) func(*Request) {
 	return func(n *Request) { n.Families, n.RequireAllFamilies = families, required }
 }
@@ -38,7 +37,7 @@ func addressesOf(d Decision) string {
 func TestFamilies(t *testing.T) {
 	const v4, v6 = "192.0.2.0/31", "fd00::/126"
 	for name, c := range map[string]struct {
-		pools   [][]string // ranges of public, then of second
+		pools   [][]string // address ranges of the pools "public" and "second"
 		needs   func(*Request)
 		quota   int
 		want    string

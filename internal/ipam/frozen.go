@@ -6,8 +6,8 @@ import (
 	"fairlead.dev/fairlead/internal/diag"
 )
 
-// SetFrozen replaces the set of frozen pools, each with the problem to report. Decide neither
-// allocates nor releases addresses or ports in a frozen pool.
+// SetFrozen sets the pools in which allocation and release are paused, for example after a hub
+// restore, each with the problem to report.
 func (l *Allocations) SetFrozen(pools map[string]diag.Problem) { l.frozen = pools }
 
 // PoolsServedBy returns the address pools that have entries served by the proxy pool.
@@ -75,7 +75,7 @@ type Claim struct {
 	Holder           Holder
 }
 
-// checkFrozen returns a problem if the pool is frozen.
+// checkFrozen returns a problem if allocation and release are paused in the pool.
 func (l *Allocations) checkFrozen(pool string) *diag.Problem {
 	if f, frozen := l.frozen[pool]; frozen {
 		return new(f)
@@ -83,8 +83,8 @@ func (l *Allocations) checkFrozen(pool string) *diag.Problem {
 	return nil
 }
 
-// releasable returns surplus, or nil if the LoadBalancer has an entry in a pool that is frozen or
-// being restored. In that case the surplus entries may be the ones that carry traffic.
+// releasable returns the unneeded entries that may be released now. It returns none while the hub
+// may be recovering from a restore, because they could be the ones that carry traffic.
 func (c *chooser) releasable(surplus []Entry) []Entry {
 	for _, e := range c.allAllocated {
 		if p := c.pools[e.Pool]; c.checkFrozen(e.Pool) != nil || p != nil && p.Restoring {

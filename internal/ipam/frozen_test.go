@@ -65,7 +65,8 @@ func TestFrozenPoolKeepsSurplus(t *testing.T) {
 	}
 }
 
-// No request adds a holder or a port to a frozen pool, or releases one of its entries.
+// While a pool is paused (frozen) after a hub restore, no request may allocate or release anything
+// in it.
 func TestFrozenPoolInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := New()

@@ -50,14 +50,13 @@ func allocatedAddresses(l *Allocations, r Ref) (out []netip.Addr) {
 	return out
 }
 
-// portsOf returns the ports that are allocated to r.
 func (q *queue) portsOf(r Ref) []Port {
 	return portsOf(r, slices.DeleteFunc(q.HeldBy(r), func(e Entry) bool { return e.Phase != Allocated }))
 }
 
-// This test runs random operations against each type of pool. A port never has two holders, an
-// unchanged request keeps its address, identical requests are served oldest first, and every
-// pending request succeeds once the other holders are gone.
+// This test runs random operations against each type of pool. No port belongs to two LoadBalancers,
+// an unchanged request keeps its address, and waiting requests succeed, oldest first, as addresses
+// are freed.
 func TestInvariantsForAllPoolTypes(t *testing.T) {
 	pools := map[string]func() Pool{
 		"whole": func() Pool {
@@ -134,7 +133,7 @@ func checkPoolInvariants(t *rapid.T, p Pool) {
 		"again": func(*rapid.T) {
 			if r, ok := some(q.requests); ok && !q.waiting[r] {
 				before, had := allocatedAddresses(q.Allocations, r), intersect(q.portsOf(r), q.requests[r].Ports)
-				// A LoadBalancer may move only if it holds none of its requested ports.
+				// A LoadBalancer may change its address only if it has none of its requested ports there.
 				if d := allocateAll(q.Allocations, q.requests[r]); d.IsPending() || len(had) > 0 && !slices.Equal(before, allocatedAddresses(q.Allocations, r)) {
 					t.Fatalf("%s moved although its request did not change: %+v", r, d)
 				}
@@ -168,7 +167,7 @@ func checkPoolInvariants(t *rapid.T, p Pool) {
 			settle()
 		},
 	})
-	// Release all holders repeatedly. Every pending request must eventually succeed.
+	// Keep releasing all addresses. Every pending request must eventually succeed.
 	for len(q.waiting) > 0 {
 		before := len(q.requests)
 		for _, e := range q.All() {
@@ -198,7 +197,6 @@ func (q *queue) releaseAll(r Ref) {
 	delete(q.waiting, r)
 }
 
-// check verifies the allocation invariants.
 func (q *queue) check(t *rapid.T, p Pool) {
 	type socket struct {
 		a netip.Addr

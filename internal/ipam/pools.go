@@ -105,7 +105,8 @@ func (l *Allocations) SetPools(pools []Pool) {
 // Counts summarizes the state of a pool.
 type Counts struct {
 	// Free, Allocated and Releasing count addresses, or ports in a per-port pool. Releasing includes
-	// Moved entries. A port number is free only if no protocol uses it.
+	// those reserved for LoadBalancers that moved to another hub. A port number is free only if no
+	// protocol uses it.
 	Free, Allocated, Releasing int64
 	// OutOfRange counts the entries that are no longer within the pool's address or host port ranges.
 	OutOfRange int64

@@ -13,8 +13,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// When a range is removed from a pool, holders keep their addresses and can still change ports. The
-// addresses count as out of range and are not given to other LoadBalancers.
+// When a range is removed from a pool, LoadBalancers keep their addresses and can still change
+// ports. The addresses count as out of range and are not reused.
 func TestAllocationSurvivesRangeRemoval(t *testing.T) {
 	at := netip.MustParseAddr("192.0.2.0")
 	specific := func(name string, port int32) Request {
@@ -136,9 +136,8 @@ func TestRangeMovesToAnotherPool(t *testing.T) {
 	}
 }
 
-// Ranges move randomly between two pools while addresses are allocated and released. Holders must
-// keep their addresses, new addresses must be within their pool, and the counters must match those
-// of a rebuilt index.
+// Ranges move randomly between two pools. LoadBalancers must keep their addresses, new addresses
+// must be within their pool, and the counters must stay correct.
 func TestPoolChangeInvariants(t *testing.T) {
 	for name, byPort := range map[string]bool{"whole": false, "by port": true} {
 		t.Run(name, func(t *testing.T) { rapid.Check(t, func(t *rapid.T) { checkPoolChanges(t, byPort) }) })

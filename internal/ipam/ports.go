@@ -46,8 +46,8 @@ func (l *Allocations) hostsHaveFamily(proxyPool string, f Family) bool {
 	return len(l.hosts[proxyPool]) == 0 || slices.ContainsFunc(l.hosts[proxyPool], f.Has)
 }
 
-// lostHostFamily reports whether e is a host port in an IP family that no active or inactive host
-// has.
+// lostHostFamily reports whether e is a port on the proxy hosts in an IP family that none of them
+// has anymore.
 func (l *Allocations) lostHostFamily(e Entry) bool {
 	f := FamilyOf(e.Address)
 	return e.IsHostPort() && !l.hostsHaveFamily(e.ProxyPool, f) && !slices.ContainsFunc(l.inactiveHosts[e.ProxyPool], f.Has)
@@ -281,7 +281,7 @@ func (c *chooser) available(pool *poolState, at netip.Addr, p Port) bool {
 	return mine && (e.Phase == Allocated || e.Phase == Releasing && e.ProxyPool == c.ProxyPool && e.Pool == pool.Name)
 }
 
-// describeHolder formats the holder of e for a message without revealing another tenant's names.
+// describeHolder names the LoadBalancer that uses e, unless it belongs to another tenant.
 func (c *chooser) describeHolder(e Entry) string {
 	for _, h := range e.Holders {
 		if h.Namespace == c.Namespace {
@@ -308,7 +308,7 @@ func (c *chooser) keepPorts(kept Entry, allocated []Entry) ([]Step, *diag.Proble
 		}
 	}
 	if p := c.checkFrozen(kept.Pool); p != nil && len(steps) < len(all) {
-		return all, p // Frozen proxies may still serve the removed ports.
+		return all, p // After a hub restore, proxies may still serve the removed ports, so keep them.
 	}
 	problem := c.checkProxies(kept)
 	before := c.releasedPorts[kept.Pool]

@@ -153,7 +153,7 @@ func TestPortsStayOnTheirAddress(t *testing.T) {
 	if names(d) != "192.0.2.1.tcp.80 192.0.2.1.tcp.82" || d.Reason != clusterv1.ReasonPortInUse || !strings.Contains(d.Message, "TCP/83 of 192.0.2.1") {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	// The LoadBalancer moves if none of its ports is available on its current address.
+	// The LoadBalancer gets a new address if none of its ports is available on the current one.
 	if d := allocateAll(l, newRequest("b", "x", 83)); names(d) != "192.0.2.0.tcp.83" || len(d.Surplus) != 2 {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
@@ -404,8 +404,7 @@ func TestFrozenPoolKeepsPorts(t *testing.T) {
 	if got := l.Adopt(Key{Address: netip.MustParseAddr("192.0.2.3"), Port: Port{"TCP", 80}}, []Claim{{Proxy: "p", ProxyPool: "edge", Key: Key{Address: netip.MustParseAddr("192.0.2.3"), Port: Port{"TCP", 80}}, Holder: Holder{Ref{"b", "z"}, []Port{{"TCP", 80}}}}}, Peers{}); got.Action != Create || got.Entry.Name != "192.0.2.3.tcp.80" || !slices.Equal(got.Entry.Holders[0].Ports, []Port{{"TCP", 80}}) {
 		t.Fatalf("%+v", got)
 	}
-	// A claim for a whole address that is allocated by port is a conflict that an administrator must
-	// resolve.
+	// A proxy reports serving a whole address, but the hub allocates it by port. That is a conflict.
 	if got := l.Adopt(Key{Address: netip.MustParseAddr("192.0.2.0")}, []Claim{{Proxy: "p", ProxyPool: "edge", Key: Key{Address: netip.MustParseAddr("192.0.2.0")}, Holder: Holder{Ref{"b", "z"}, []Port{{"TCP", 99}}}}}, Peers{}); got.Action != Keep || len(got.Conflicting) != 1 {
 		t.Fatalf("%+v", got)
 	}

@@ -53,7 +53,7 @@ func TestMovedAddressesCountAgainstQuota(t *testing.T) {
 			if u := l.UsageOf("a"); u.Addresses != 0 || u.Ports != 0 || u.LoadBalancers != 0 {
 				t.Fatalf("usage = %+v, want moved entries to be excluded", u)
 			}
-			// Deleting a moved Address frees quota.
+			// Deleting one of the reserved Addresses frees quota.
 			l.Delete(l.All()[0].Name)
 			if d := allocateAll(l, n); d.IsPending() {
 				t.Fatalf("unexpected decision: %+v", d)
@@ -136,7 +136,7 @@ func TestPortsCanChangeAtTenantLimit(t *testing.T) {
 	if d = allocateAll(l, newRequest("a", "x", 84, 92)); names(d) != "192.0.2.1.tcp.84 192.0.2.1.tcp.92" || len(d.Surplus) != 2 {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	// A restoring pool releases no ports, so there is no room for replacements.
+	// During a hub restore the old ports are not released, so new ones exceed the limit.
 	p.Restoring = true
 	l.SetPools([]Pool{p})
 	for range 3 {

@@ -56,7 +56,6 @@ func (a *rangeAllocator) index(addr netip.Addr) int {
 	return slices.IndexFunc(a.ranges, func(r Range) bool { return r.Contains(addr) })
 }
 
-// free returns the number of unused addresses.
 func (a *rangeAllocator) free() int64 { return a.size - a.held }
 
 // lowestFree returns the lowest address for which held returns false, or false if there is none.
@@ -80,7 +79,6 @@ func (a *rangeAllocator) lowestFree(held func(netip.Addr) bool) (netip.Addr, boo
 	return netip.Addr{}, false
 }
 
-// markUsed records that one more address is in use.
 func (a *rangeAllocator) markUsed() { a.held++ }
 
 // markFree records that addr, which is in range i, is free again.

@@ -81,7 +81,7 @@ type Pool struct {
 	// Created resolves overlaps: an address that is in several pools belongs to the oldest.
 	Created time.Time
 	Ranges  []Range
-	// ByPort is true if the pool allocates individual ports. All of its consumers then share its
+	// ByPort is true if the pool allocates individual ports, so that LoadBalancers share its
 	// addresses.
 	ByPort bool
 	// Hosts, if set, is the name of a proxy pool. Instead of using Ranges, the pool allocates each
@@ -97,8 +97,8 @@ type Pool struct {
 	MaxPerTenant int
 	// Requestable allows Tenants to request specific addresses.
 	Requestable bool
-	// Restoring suspends automatic allocation. Specific addresses can be requested meanwhile, even if
-	// Requestable is false.
+	// Restoring pauses automatic allocation during a hub restore. Specific addresses can be requested
+	// meanwhile, even if Requestable is false.
 	Restoring bool
 	// IgnoreUnreachable assumes that proxies with an expired Lease have stopped serving.
 	IgnoreUnreachable bool
@@ -146,7 +146,7 @@ type Entry struct {
 	// Port is set if the entry allocates a single port, and zero if it allocates the whole address.
 	Port            Port
 	Pool, ProxyPool string
-	// Holders is sorted by namespace and name.
+	// Holders lists the LoadBalancers that use the address, sorted by namespace and name.
 	Holders []Holder
 	Phase   Phase
 	// Created is zero until the Address object exists. A LoadBalancer with too many entries keeps the
@@ -169,7 +169,7 @@ func (e *Entry) ByPort() bool { return e.Port != Port{} }
 // IsHostPort reports whether the entry allocates a port on all hosts of a proxy pool.
 func (e *Entry) IsHostPort() bool { return e.Address.IsUnspecified() }
 
-// Holder looks up a LoadBalancer among the entry's holders.
+// Holder returns the ports that LoadBalancer r uses on the address, or false if r does not use it.
 func (e *Entry) Holder(r Ref) (Holder, bool) {
 	for _, h := range e.Holders {
 		if h.Ref == r {
@@ -187,7 +187,7 @@ func (e Entry) With(r Ref, ports []Port) Entry {
 	return e
 }
 
-// Without returns a copy of e without the holder r.
+// Without returns a copy of e without the LoadBalancer r.
 func (e Entry) Without(r Ref) Entry {
 	kept := make([]Holder, 0, len(e.Holders)+1)
 	for _, h := range e.Holders {

@@ -117,8 +117,8 @@ func (s *state) addEventHandlers(ctx context.Context) error {
 	return nil
 }
 
-// withRollbackDetection passes each update to the write fence before h, so that the fence can
-// detect a decreasing resource version.
+// withRollbackDetection wraps h to block the manager's writes if an object's resource version
+// decreases, which means that the hub was restored from a backup.
 func (s *state) withRollbackDetection(h toolscache.ResourceEventHandler) toolscache.ResourceEventHandler {
 	if s.WriteFence == nil {
 		return h

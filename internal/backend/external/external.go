@@ -1,5 +1,6 @@
-// Package external is the backend of hooksOnly classes. Another system manages the load balancer and
-// reports the state of each Machine in an annotation.
+// Package external is the backend for classes with spec.hooksOnly. Another system runs the load
+// balancer, and Fairlead only delays a Machine's deletion until that system annotates it as
+// drained.
 package external
 
 import (

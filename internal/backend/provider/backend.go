@@ -29,7 +29,8 @@ var _ backend.Watcher = (*Backend)(nil)
 // Type implements backend.Backend.
 func (k *Backend) Type() translate.BackendType { return translate.BackendProvider }
 
-// Claim ignores the annotation in Tenant namespaces, where a tenant could forge it.
+// Claim implements backend.Backend, based on the annotation that names the LoadBalancer's provider
+// object. It ignores Tenant namespaces, where a tenant could forge that annotation.
 func (k *Backend) Claim(req *backend.Request) backend.Claim {
 	if req.Tenant == nil && HasObject(req.LoadBalancer) {
 		return backend.ClaimTargets
@@ -50,7 +51,8 @@ func (k *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Sta
 	return status, err
 }
 
-// Release detaches the provider object without blocking the new backend.
+// Release cleans up the provider object after the LoadBalancer switched to another backend, which
+// does not have to wait for it.
 func (k *Backend) Release(ctx context.Context, req *backend.Request) (backend.Wait, error) {
 	if k.Claim(req) == backend.ClaimNone {
 		return backend.Wait{}, nil
@@ -83,7 +85,8 @@ func (k *Backend) Watch(m *setup.Manager, c controller.Controller) error {
 	return k.WatchTargets(m, c, func(*clusterv1.LoadBalancer) bool { return true })
 }
 
-// WatchTargets registers c for the watch that starts when a kind is first used.
+// WatchTargets makes c watch provider objects. The watch for each kind starts when a LoadBalancer
+// first uses that kind.
 func (k *Backend) WatchTargets(m *setup.Manager, c controller.Controller, match func(*clusterv1.LoadBalancer) bool) error {
 	k.watches = append(k.watches, func(kind client.Object) error {
 		return c.Watch(m.Kind(kind, func(ctx context.Context, o client.Object) []reconcile.Request {

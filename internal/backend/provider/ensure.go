@@ -128,8 +128,8 @@ func (k *Backend) observe(ctx context.Context, l *clusterv1.LoadBalancer, have r
 	return out, nil
 }
 
-// observeBlocked returns the state of the current provider object, which keeps serving, with the
-// reason and message of t.
+// observeBlocked reports the problem t together with the addresses of the current provider object,
+// which keeps serving.
 func (k *Backend) observeBlocked(ctx context.Context, l *clusterv1.LoadBalancer, have reference, has bool, t *blocker) (State, error) {
 	out, err := k.observe(ctx, l, have, has, "")
 	if err != nil || out.Syncing {
@@ -232,7 +232,6 @@ func (k *Backend) ownershipConflict(l *clusterv1.LoadBalancer, ref reference, te
 	return nil
 }
 
-// create creates the provider object from the class's template.
 func (k *Backend) create(ctx context.Context, l *clusterv1.LoadBalancer, ref reference, kind schema.GroupVersionKind, template *clusterv1.ObjectReference) (*unstructured.Unstructured, *blocker, error) {
 	if template == nil {
 		return nil, objectNotFound(l, ref), nil
@@ -318,8 +317,8 @@ func stringMap(m map[string]any) map[string]string {
 	return out
 }
 
-// syncObject makes l the owner of o, and sets the endpoint of o unless the external load balancer
-// already exists. If that has a different endpoint, mismatch describes the difference.
+// syncObject makes l the owner of the provider object o and copies l's endpoint to it. An existing
+// external load balancer keeps its endpoint, and mismatch describes any difference.
 func (k *Backend) syncObject(ctx context.Context, l *clusterv1.LoadBalancer, ref reference, o *unstructured.Unstructured) (mismatch string, t *blocker, err error) {
 	next := o.DeepCopy()
 	if by, uid, _ := owner(o); by == "" || uid != l.UID {

@@ -23,7 +23,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 )
 
-// readyObject returns a ready FooLoadBalancer with the given address.
 func readyObject(name, address string) *unstructured.Unstructured {
 	o := object(1, map[string]any{"endpoint": endpointAt(address)}, map[string]any{
 		"endpoint": endpointAt(address), "conditions": []any{newCondition("LBExists", "True", "AsExpected", 1), newCondition("Ready", "True", "AsExpected", 1)},
@@ -64,7 +63,6 @@ func newTestBackend(t *testing.T, forbidden string, objects ...client.Object) *B
 	})
 }
 
-// loadBalancerFor returns a LoadBalancer that references the named FooLoadBalancer.
 func loadBalancerFor(to string) *clusterv1.LoadBalancer {
 	l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "1"}}
 	setReference(l, to)

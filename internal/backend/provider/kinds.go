@@ -131,7 +131,6 @@ func (k *Backend) pruneFailedWatches() {
 	})
 }
 
-// preferredVersion returns the API server's preferred version of a kind.
 func (k *Backend) preferredVersion(ref schema.GroupKind) (schema.GroupVersionKind, *blocker, error) {
 	m, err := k.RESTMapper.RESTMapping(ref)
 	switch {

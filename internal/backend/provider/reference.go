@@ -21,7 +21,6 @@ type reference struct {
 
 func (r reference) String() string { return r.GroupKind.String() + "/" + r.Name }
 
-// describe formats the reference for messages.
 func (r reference) describe(namespace string) string { return r.Kind + " " + namespace + "/" + r.Name }
 
 // desiredReference returns the provider object that l should use, and the template to create it

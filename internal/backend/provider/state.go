@@ -76,7 +76,6 @@ func conditions(o *unstructured.Unstructured) map[string]metav1.Condition {
 
 var reasonPattern = regexp.MustCompile(`^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$`)
 
-// validReason returns the reason of c, or a default if it would fail metav1.Condition validation.
 func validReason(c metav1.Condition) string {
 	switch {
 	case len(c.Reason) <= 256 && reasonPattern.MatchString(c.Reason):
@@ -93,7 +92,6 @@ func exists(o *unstructured.Unstructured) bool {
 	return err == nil && id != "" || conditions(o)[contract.ConditionExists].Status == metav1.ConditionTrue
 }
 
-// state converts the status of a provider object to a State.
 func (k *Backend) state(ref reference, o *unstructured.Unstructured) State {
 	name, all := ref.describe(o.GetNamespace()), conditions(o)
 	out := State{Endpoint: endpointOf(o.Object, "spec")}
@@ -168,7 +166,6 @@ func (k *Backend) checkObserved(ref reference, o *unstructured.Unstructured, rea
 	return fmt.Sprintf("has observedGeneration %d but generation %d; check that the provider's controller is running", ready.ObservedGeneration, o.GetGeneration()), 0
 }
 
-// forget stops tracking the generation of a provider object.
 func (k *Backend) forget(namespace string, ref reference) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

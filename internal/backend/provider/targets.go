@@ -24,7 +24,7 @@ func (k *Backend) Targets(req backend.TargetRequest) backend.TargetObserver {
 	return &targetObserver{loadBalancer: req.LoadBalancer, class: req.Class, readTargets: k.ReadTargets}
 }
 
-// State polls, because the kind may not be watched yet.
+// State asks the caller to poll, because the provider's kind may not be watched yet.
 func (*targetObserver) State() backend.ObserverState {
 	return backend.ObserverState{RequeueAfter: backend.TargetPollInterval}
 }

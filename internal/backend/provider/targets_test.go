@@ -100,7 +100,6 @@ func TestProviderKeepsLoadBalancerUntilReleased(t *testing.T) {
 	}
 }
 
-// defaultBackend stands for the proxy backend. Its observer is nil.
 type defaultBackend struct{ backend.Backend }
 
 func (defaultBackend) Type() translate.BackendType                          { return translate.BackendProxy }

@@ -39,7 +39,7 @@ func (b *Backend) allocate(ctx context.Context, f *evaluation) error {
 	f.allocation = allocation
 	for _, e := range allocation.Entries {
 		if a, ok := b.Allocator.Get(e.Name); ok && allocator.IsOrphaned(a.Object) {
-			b.Addresses.Add("", e.Name) // The LoadBalancer exists again, so clear the orphan annotations.
+			b.Addresses.Add("", e.Name) // Let the Address controller notice that the LoadBalancer exists again.
 		}
 	}
 	switch {

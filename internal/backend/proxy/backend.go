@@ -58,8 +58,8 @@ type Options struct {
 type Backend struct {
 	Options
 	hosts hosts
-	// pending tracks LoadBalancers that are not programmed yet. joining tracks programmed ones that
-	// wait for a new proxy host.
+	// pending tracks LoadBalancers that are not Programmed yet. joining tracks Programmed ones that
+	// will get a new proxy's host address once that proxy serves them.
 	pending, joining *pending
 	// deferrer postpones status writes during a burst of allocations.
 	deferrer *throttle.Deferrer[ipam.Ref]
@@ -111,7 +111,8 @@ func (b *Backend) Prime(reqs []*backend.Request) {
 // Type implements backend.Backend.
 func (b *Backend) Type() translate.BackendType { return translate.BackendProxy }
 
-// Claim always returns ClaimNone, because the default backend gets all unclaimed LoadBalancers.
+// Claim implements backend.Backend. It returns ClaimNone because this backend is already the
+// fallback for LoadBalancers without a class.
 func (b *Backend) Claim(*backend.Request) backend.Claim { return backend.ClaimNone }
 
 // Ensure allocates addresses and reports whether the proxies serve them.
@@ -184,7 +185,7 @@ func (b *Backend) requiredVersions(f *evaluation) ack.Vector {
 	return need
 }
 
-// Release releases the addresses.
+// Release frees the addresses of a LoadBalancer that switched to another backend.
 func (b *Backend) Release(ctx context.Context, req *backend.Request) (backend.Wait, error) {
 	if wait := b.frozen(req.Ref()); wait.Reason != "" {
 		return wait, nil
@@ -193,7 +194,8 @@ func (b *Backend) Release(ctx context.Context, req *backend.Request) (backend.Wa
 	return backend.Wait{}, b.Allocator.Release(ctx, req.Ref())
 }
 
-// Delete releases the addresses, or hands them over if the LoadBalancer is moving to another hub.
+// Delete releases the LoadBalancer's addresses. If it is being moved to another hub, they are still
+// in use and stay reserved.
 func (b *Backend) Delete(ctx context.Context, req *backend.Request) (backend.Wait, error) {
 	ref := req.Ref()
 	if wait := b.frozen(ref); wait.Reason != "" {
@@ -213,8 +215,8 @@ func (b *Backend) Delete(ctx context.Context, req *backend.Request) (backend.Wai
 	return backend.Wait{}, b.Allocator.Release(ctx, ref)
 }
 
-// frozen blocks a release while proxies serve their last known configuration after a hub restore.
-// They resynchronize only when the allocations match the addresses that they serve.
+// frozen makes a release wait while proxies keep serving their last configuration after a hub
+// restore. They cannot recover until every address that they serve has an Address object.
 func (b *Backend) frozen(ref ipam.Ref) backend.Wait {
 	for _, e := range b.Allocator.HeldBy(ref) {
 		if frozen := b.Allocator.FrozenBy(e.Pool); e.Phase == ipam.Allocated && len(frozen) > 0 {

@@ -25,8 +25,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// If the write that adopts an address for a missing LoadBalancer times out, Forget must check the
-// API server and keep the address only if the write took effect.
+// If a write that restores the Address of a missing LoadBalancer times out, Forget must keep the
+// address only if the write reached the API server.
 func TestForgetKeepsAdoptedAddress(t *testing.T) {
 	const name = "192.0.2.1"
 	before, missing := ipam.Ref{Namespace: "t", Name: "before"}, ipam.Ref{Namespace: "t", Name: "missing"}

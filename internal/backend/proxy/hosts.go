@@ -75,10 +75,9 @@ func (b *Backend) syncHosts() {
 	}
 }
 
-// hostAddresses returns the proxy host addresses to publish in the status of l. A host is added
-// once its proxy has applied the versions in need and serves as many ports as the others. It stays
-// published even if the proxy becomes unreachable or a better one joins. awaited is true if a live
-// proxy on an unpublished host has not reported on l yet.
+// hostAddresses returns the proxy host addresses to list in the status of l. A host is added once
+// its proxy has applied l and serves as many ports as the others. It stays listed even if the proxy
+// becomes unreachable. awaited is true if another live proxy may still be added.
 func hostAddresses(l *clusterv1.LoadBalancer, held []ipam.Entry, need ack.Vector, proxies []*ack.Proxy) (out []clusterv1.LoadBalancerAddress, awaited bool) {
 	coverage := map[ipam.Family]*hostCoverage{}
 	for _, e := range held {
@@ -119,8 +118,8 @@ type hostCoverage struct {
 	minPorts int
 }
 
-// newHostCoverage determines which hosts may be published. A host must serve every port that any
-// other host serves. If no host does, one port is enough.
+// newHostCoverage determines which proxy hosts may be listed in the status of l. A host must serve
+// every port that any other host serves. If no host does, one port is enough.
 func newHostCoverage(l *clusterv1.LoadBalancer, held []ipam.Entry, family ipam.Family, need ack.Vector, proxies []*ack.Proxy) *hostCoverage {
 	var ports []ipam.Port
 	for _, e := range held {
@@ -139,7 +138,7 @@ func newHostCoverage(l *clusterv1.LoadBalancer, held []ipam.Entry, family ipam.F
 		case known:
 			w.ports[p.Name] = served
 		case p.Live && publishesAny(l, p.Addresses):
-			assumeComplete = true // Assume that a published host without a current report still serves all ports.
+			assumeComplete = true // No current report, but the host is in the status, so assume that it serves all ports.
 		default:
 			continue
 		}
@@ -155,14 +154,12 @@ func newHostCoverage(l *clusterv1.LoadBalancer, held []ipam.Entry, family ipam.F
 	return w
 }
 
-// rejectsPort reports whether any of the problems applies to port.
 func rejectsPort(problems []ack.Problem, port ipam.Port) bool {
 	return slices.ContainsFunc(problems, func(x ack.Problem) bool {
 		return x.Port == 0 || x.Port == port.Number && x.Protocol == port.Protocol
 	})
 }
 
-// publishesAny reports whether the status of l lists any of the addresses.
 func publishesAny(l *clusterv1.LoadBalancer, addresses []netip.Addr) bool {
 	return slices.ContainsFunc(l.Status.Addresses, func(a clusterv1.LoadBalancerAddress) bool {
 		return slices.ContainsFunc(addresses, func(addr netip.Addr) bool { return addr.String() == a.Value })
@@ -202,9 +199,9 @@ func (b *Backend) keepProgrammed(l *clusterv1.LoadBalancer, f *evaluation) bool 
 	return true
 }
 
-// splitUnpublishedProblems moves the problems of unpublished hosts out of f.programmed, because no
-// client connects to those hosts. It also records whether any published host serves a port. It only
-// applies to LoadBalancers that use host ports exclusively.
+// splitUnpublishedProblems sets aside the problems of proxy hosts that are not in the
+// LoadBalancer's status, because no client connects to them. It applies only if all addresses are
+// host addresses.
 func (f *evaluation) splitUnpublishedProblems(need ack.Vector, proxies []*ack.Proxy) {
 	published := slices.DeleteFunc(slices.Clone(proxies), func(p *ack.Proxy) bool {
 		return !slices.ContainsFunc(f.hosts, func(h clusterv1.LoadBalancerAddress) bool {
@@ -225,7 +222,6 @@ func (f *evaluation) splitUnpublishedProblems(need ack.Vector, proxies []*ack.Pr
 	})
 }
 
-// dequeue stops tracking the proxies' progress for a LoadBalancer.
 func (b *Backend) stopWaiting(ref ipam.Ref) {
 	b.pending.forget(ref)
 	b.joining.forget(ref)

@@ -150,7 +150,7 @@ func TestHostThatRejectsPortIsNotPublished(t *testing.T) {
 	s.setProxy("b", "192.0.2.21", "9", nil)
 	s.expectStatus(yes, "192.0.2.20", "192.0.2.21")
 	s.expectDegraded(clusterv1.ReasonAsExpected, "")
-	s.setProxy("a", "192.0.2.20", "9", nil, 20001) // A published host stays published.
+	s.setProxy("a", "192.0.2.20", "9", nil, 20001) // A host stays in the status even if it later rejects a port.
 	s.expectStatus(yes, "192.0.2.20", "192.0.2.21")
 	const somewhere = "Every port is unavailable on at least one proxy: TCP/20001 PortInUse (It is in use)."
 	s.expectDegraded(clusterv1.ReasonNotServed, somewhere)
@@ -195,7 +195,7 @@ func TestHostThatRejectsPortIsNotPublished(t *testing.T) {
 	if s.notify() {
 		t.Error("LoadBalancer was enqueued although nothing changed")
 	}
-	s.Tracker.DeleteLease("a") // An unreachable host must not keep a working one unpublished.
+	s.Tracker.DeleteLease("a")
 	if !s.notify() {
 		t.Error("LoadBalancer was not enqueued when the restarting proxy became unreachable")
 	}
@@ -252,7 +252,7 @@ func TestNewHostIsPublishedWhenReportCompletes(t *testing.T) {
 			s.setProxy("a", "192.0.2.20", "9", nil)
 			s.expectStatus(yes, "192.0.2.20")
 			s.setProxy("b", "192.0.2.21", "9", nil)
-			s.notify() // Consume the proxy's one transition to serving.
+			s.notify()
 			short(s)
 			s.notify()
 			s.expectStatus(yes, "192.0.2.20")

@@ -23,7 +23,7 @@ func TestWatchedKindsAreTranslatedAndRequired(t *testing.T) {
 		}
 		object := r.New()
 		if r == watch.Addresses {
-			object = address // The Builder does not store an empty Address.
+			object = address
 		}
 		builder := translate.New(options)
 		builder.Set(object)

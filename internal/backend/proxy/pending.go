@@ -42,10 +42,9 @@ func newPending() *pending {
 	return &pending{byPool: map[string]map[ipam.Ref]*pendingEntry{}, pools: map[ipam.Ref]string{}}
 }
 
-// expect registers an expectation and returns the one in effect. An unchanged LoadBalancer keeps
-// its original start time and versions, so that frequent TargetGroup updates cannot prolong the
-// wait. Only the Address version advances, because the Address may have gained ports or been
-// recreated.
+// expect records the resource versions that proxies must apply for a LoadBalancer, and returns
+// those in effect. If the LoadBalancer is unchanged, only the Address version is updated. Otherwise
+// frequent TargetGroup updates could keep it from ever becoming Programmed.
 func (p *pending) expect(r ipam.Ref, q expectation) expectation {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -74,7 +73,6 @@ func (p *pending) setResult(r ipam.Ref, a ack.Programmed) {
 	}
 }
 
-// markReported records that the WaitingForProxies status was written.
 func (p *pending) markReported(r ipam.Ref, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -131,7 +131,6 @@ func withPortError(problems []ack.Problem, port clusterv1.PortStatus) clusterv1.
 	return port
 }
 
-// allocatedMessage lists the allocated addresses and their pools.
 func allocatedMessage(g allocator.Result) string {
 	var out []string
 	for _, e := range g.Entries {

@@ -74,7 +74,6 @@ func withAllocatedPorts(ports ...int32) func(*evaluation) {
 	}
 }
 
-// published sets the EndpointPublished condition.
 func published(status metav1.ConditionStatus, reason string) func(*evaluation) {
 	return func(f *evaluation) {
 		f.LoadBalancer.Spec.Role = clusterv1.RoleControlPlane

@@ -22,7 +22,7 @@ type targetObserver struct {
 // Targets implements backend.Backend.
 func (b *Backend) Targets(req backend.TargetRequest) backend.TargetObserver {
 	if req.Class == nil || req.Class.Spec.Proxy == nil {
-		return &targetObserver{all: b.Tracker.All(), proxiesFor: b.ProxiesFor} // Any pool may have served it.
+		return &targetObserver{all: b.Tracker.All(), proxiesFor: b.ProxiesFor} // Any proxy pool may have served the LoadBalancer.
 	}
 	pool := req.Class.Spec.Proxy.Pool
 	return &targetObserver{pool: pool, all: b.Tracker.Pool(pool), proxiesFor: b.ProxiesFor}
@@ -47,8 +47,8 @@ func (p *targetObserver) cleanupBlocked() string {
 	case len(t.Frozen) > 0:
 		return ack.FrozenMessage(t.Frozen)
 	case len(t.Unverified) > 0:
-		// The proxy's next update may report that the hub was restored. The wait ends when its Lease is
-		// renewed or expires.
+		// Until the proxy renews its Lease, its status may come from a backup and hide open
+		// connections. Wait for the Lease to be renewed or to expire.
 		return fmt.Sprintf("proxy %s has not renewed its Lease since this manager started", t.Unverified[0].Name)
 	}
 	return ""
@@ -65,7 +65,7 @@ func (p *targetObserver) Observe(ctx context.Context, g *v1alpha1.TargetGroup, e
 	}
 	return func(at int) lifecycle.TargetObservation {
 		s := seen(at)
-		if s.Drained { // No proxy confirmed this. After a move, proxies may still use the previous hub.
+		if s.Drained { // Drained only because there is no proxy to ask, which proves nothing.
 			s.Drained, s.Observer, s.WaitReason = false, "pool "+p.pool, "no proxy is registered with this hub, and proxies that use a previous hub may still send traffic to the target"
 		}
 		return s

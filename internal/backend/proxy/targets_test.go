@@ -11,7 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// If a pool has no proxies in this hub, proxies that use a previous hub may still send traffic.
+// After a move to a new hub, proxies may still be connected to the old one. An empty proxy pool
+// therefore does not prove that a target is drained.
 func TestEmptyProxyPoolDoesNotConfirmDrain(t *testing.T) {
 	g := &v1alpha1.TargetGroup{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api-targets-0", UID: "g", Generation: 7, ResourceVersion: "7"},

@@ -97,7 +97,6 @@ func (w *Desired) endpoint(m lb.Target) discoveryv1.Endpoint {
 	return e
 }
 
-// slice returns an EndpointSlice without endpoints.
 func (w *Desired) slice(s *corev1.Service, group string, kind discoveryv1.AddressType) *discoveryv1.EndpointSlice {
 	yes := true
 	out := &discoveryv1.EndpointSlice{

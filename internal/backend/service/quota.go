@@ -82,7 +82,7 @@ func (s *Backend) admit(ref ipam.Ref, w Desired) *blocker {
 	return nil
 }
 
-// dequeue clears a LoadBalancer's pending quota request and name conflict.
+// stopWaiting forgets that a LoadBalancer was waiting for quota or for its Service name to be free.
 func (s *Backend) stopWaiting(ref ipam.Ref) {
 	s.mu.Lock()
 	_, waited := s.waiting[ref]

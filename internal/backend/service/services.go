@@ -46,8 +46,8 @@ type Options struct {
 	// QuotaUsed returns the number of LoadBalancers in a namespace that have an address from an
 	// AddressPool.
 	QuotaUsed func(namespace string) int
-	// Enqueue enqueues a LoadBalancer. QuotaFreed enqueues those in a namespace that wait for the
-	// allocator.
+	// Enqueue enqueues a LoadBalancer. QuotaFreed tells the address allocator, which shares the
+	// Tenant's quota, to retry a namespace.
 	Enqueue    func(ipam.Ref)
 	QuotaFreed func(namespace string)
 	Now        func() time.Time
@@ -175,7 +175,6 @@ func (s *Backend) mayBeUncached(ref ipam.Ref) bool {
 	return taken || owned
 }
 
-// ensureService creates or updates the Service.
 func (s *Backend) ensureService(ctx context.Context, ref ipam.Ref, w Desired, have *corev1.Service) (*corev1.Service, *blocker, error) {
 	if have == nil {
 		return s.create(ctx, ref, w)

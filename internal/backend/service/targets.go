@@ -48,8 +48,8 @@ func (s *Backend) Targets(req backend.TargetRequest) backend.TargetObserver {
 	return e
 }
 
-// effectiveDrainTimeout returns the drain timeout of l, or the Machine hooks' maxWait if the
-// timeout is unlimited.
+// effectiveDrainTimeout returns the drain timeout of l. If that is unlimited, it returns the
+// longest time that a Machine's deletion may be delayed.
 func effectiveDrainTimeout(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) time.Duration {
 	if d := translate.DrainTimeout(l, class); d > 0 {
 		return d

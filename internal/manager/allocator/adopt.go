@@ -12,13 +12,13 @@ import (
 	"fairlead.dev/fairlead/internal/ipam"
 )
 
-// annotationAdopted holds the comma-separated names of the proxies from whose claims an Address was
-// adopted.
+// annotationAdopted lists, comma-separated, the proxies from whose reports an Address was rebuilt
+// after a hub restore.
 const annotationAdopted = "fairlead.dev/adopted-from"
 
 // Adopt creates or updates an Address to match what the proxies still serve after a hub restore or
-// replacement. claims must contain all claims for the key. The result is either persisted or
-// explains why the address was not adopted.
+// replacement. claims must hold every proxy's report for the address. If the Address cannot be
+// changed, the result says why.
 func (k *Allocator) Adopt(ctx context.Context, key ipam.Key, claims []ipam.Claim, proxies []*ack.Proxy) (ipam.Adoption, error) {
 	name := key.Name()
 	for range maxAttempts {
@@ -47,7 +47,8 @@ func (k *Allocator) Adopt(ctx context.Context, key ipam.Key, claims []ipam.Claim
 	return ipam.Adoption{}, fmt.Errorf("adopting address %s: %w", name, errTooManyConflicts)
 }
 
-// peers classifies the proxies that do not claim the named Address. The caller must hold k.mu.
+// peers classifies the proxies that report no disagreement with the named Address. The caller must
+// hold k.mu.
 func (k *Allocator) peers(name string, claims []ipam.Claim, proxies []*ack.Proxy) ipam.Peers {
 	var out ipam.Peers
 	r := k.objects[name]
@@ -56,7 +57,7 @@ func (k *Allocator) peers(name string, claims []ipam.Claim, proxies []*ack.Proxy
 	}
 	earlier := strings.Split(r.object.Annotations[annotationAdopted], ",")
 	byName := map[string]*ack.Proxy{}
-	var resynced []int64 // the epoch in which each confirming proxy last resynchronized
+	var resynced []int64 // the hub's restore counter when each confirming proxy last recovered
 	for _, p := range proxies {
 		byName[p.Name] = p
 		if p.OutOfService || slices.ContainsFunc(claims, func(c ipam.Claim) bool { return c.Proxy == p.Name }) {
@@ -78,10 +79,9 @@ func (k *Allocator) peers(name string, claims []ipam.Claim, proxies []*ack.Proxy
 	for _, c := range claims {
 		claimants[c.Proxy] = struct{}{}
 	}
-	// A proxy that joined after the hub changed only mirrors the Address objects, so it is no
-	// evidence against a claim. A peer counts only if it resynchronized after a hub change, and
-	// either did so in a later epoch than the claimant's or the claimant comes from a different hub.
-	// Such peers must outnumber the claimants.
+	// A proxy that contradicts the Address loses only to a majority of proxies that have recovered
+	// from a hub restore. They must have done so after it last synced, unless it comes from another
+	// hub. Newly added proxies do not count, because they only repeat what the Address says.
 	out.Overruled = func(proxy string) bool {
 		p := byName[proxy]
 		if p == nil {
@@ -98,7 +98,6 @@ func (k *Allocator) peers(name string, claims []ipam.Claim, proxies []*ack.Proxy
 	return out
 }
 
-// setAdoptedFrom records the claiming proxies in an annotation on a.
 func setAdoptedFrom(a *v1alpha1.Address, claims []ipam.Claim) {
 	names := map[string]struct{}{}
 	for _, c := range claims {
@@ -110,7 +109,8 @@ func setAdoptedFrom(a *v1alpha1.Address, claims []ipam.Claim) {
 	a.Annotations[annotationAdopted] = strings.Join(slices.Sorted(maps.Keys(names)), ",")
 }
 
-// updateConflict records or clears the claim conflict for an Address. The caller must hold k.mu.
+// updateConflict records whether proxies disagree about who uses an Address. The caller must hold
+// k.mu.
 func (k *Allocator) updateConflict(name string, d ipam.Adoption) {
 	before := k.conflicts[name]
 	if slices.Equal(before.Proxies, d.Conflicting) {
@@ -126,7 +126,6 @@ func (k *Allocator) updateConflict(name string, d ipam.Adoption) {
 	k.conflicts[name] = ClaimConflict{name, d.Conflicting}
 }
 
-// poolOf returns the pool that the named Address belongs to.
 func (k *Allocator) poolOf(name string) (string, bool) {
 	w, err := ipam.ParseName(name)
 	if err != nil {
@@ -141,7 +140,7 @@ type ClaimConflict struct {
 	Proxies []string
 }
 
-// PruneConflicts clears the conflicts for addresses that are no longer claimed.
+// PruneConflicts forgets disagreements between proxies about addresses that they no longer report.
 func (k *Allocator) PruneConflicts(claimed map[ipam.Key][]ipam.Claim) {
 	k.mu.Lock()
 	for name := range k.conflicts {
@@ -152,14 +151,15 @@ func (k *Allocator) PruneConflicts(claimed map[ipam.Key][]ipam.Claim) {
 	k.unlockAndNotify()
 }
 
-// HasConflicts reports whether any Address has conflicting claims.
+// HasConflicts reports whether proxies serve any address for conflicting LoadBalancers.
 func (k *Allocator) HasConflicts() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return len(k.conflicts) > 0
 }
 
-// Conflicts returns the claim conflicts in an AddressPool, sorted by Address name.
+// Conflicts returns the addresses in a pool that proxies serve for conflicting LoadBalancers,
+// sorted by name.
 func (k *Allocator) Conflicts(pool string) []ClaimConflict {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -10,8 +10,8 @@ import (
 	"fairlead.dev/fairlead/internal/ipam"
 )
 
-// An address must not be reassigned while another proxy may still serve it for the current holder,
-// even if that proxy cannot confirm it.
+// An address must not be reassigned while a proxy in an unknown state may still serve it for its
+// current LoadBalancer.
 func TestAdoptWaitsForUnverifiedPeer(t *testing.T) {
 	for name, c := range map[string]struct {
 		change   func(*ack.Proxy)
@@ -57,20 +57,20 @@ func TestAdoptWaitsForUnverifiedPeer(t *testing.T) {
 	}
 }
 
-// Only proxies that resynchronized after the hub changed can overrule a claim. Proxies that joined
-// later cannot, regardless of their epoch.
+// When proxies disagree about an address after a hub restore, those added after the restore get no
+// vote.
 func TestNewProxiesCannotOverruleClaim(t *testing.T) {
 	for _, c := range []struct {
 		reason                   string
-		claimantEpoch, peerEpoch int64 // epochs of the claimant and of its peers
-		resyncedPeers            int   // number of peers that resynchronized
+		claimantEpoch, peerEpoch int64
+		resyncedPeers            int
 		stale                    bool
 	}{
 		{v1alpha1.ReasonHubReplaced, 0, 0, 0, false},
 		{v1alpha1.ReasonHubReplaced, 3, 0, 0, false},
 		{v1alpha1.ReasonHubReplaced, 3, 1, 0, false},
-		{v1alpha1.ReasonHubReplaced, 3, 1, 1, false}, // One peer does not outnumber one claimant.
-		{v1alpha1.ReasonHubReplaced, 3, 1, 2, true},  // Two peers overrule a claimant from another hub.
+		{v1alpha1.ReasonHubReplaced, 3, 1, 1, false}, // One against one is no majority.
+		{v1alpha1.ReasonHubReplaced, 3, 1, 2, true},  // Two proxies outvote one from another hub.
 		{v1alpha1.ReasonHubRestored, 0, 0, 0, false},
 		{v1alpha1.ReasonHubRestored, 0, 1, 0, false},
 		{v1alpha1.ReasonHubRestored, 0, 1, 1, false},

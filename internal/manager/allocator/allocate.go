@@ -76,7 +76,7 @@ func (k *Allocator) Allocate(ctx context.Context, n ipam.Request) (Result, error
 				written = false
 			}
 			if _, ok := k.unwritten[s.Entry.Name]; ok && !slices.Contains(pending, s.Entry.Name) {
-				pending = append(pending, s.Entry.Name) // Another holder of this address has a pending write.
+				pending = append(pending, s.Entry.Name) // Another LoadBalancer on this address has a pending write.
 			}
 		}
 		k.unlockAndNotify()
@@ -137,9 +137,9 @@ func (k *Allocator) Release(ctx context.Context, ref ipam.Ref) error {
 	return nil
 }
 
-// Move sets the unshared Addresses of a LoadBalancer to phase Moved and returns their names. They
-// are now used by another hub and stay reserved in this one until an administrator deletes them. If
-// the error is nil, the change is persisted.
+// Move handles a LoadBalancer that was migrated to another hub and keeps its addresses there. It
+// sets the unshared Addresses to phase Moved, which reserves them until an administrator deletes
+// them, and returns their names.
 func (k *Allocator) Move(ctx context.Context, ref ipam.Ref) (moved []string, err error) {
 	for range maxAttempts {
 		k.mu.Lock()
@@ -169,8 +169,8 @@ func (k *Allocator) Move(ctx context.Context, ref ipam.Ref) (moved []string, err
 	return nil, fmt.Errorf("moving the addresses of %s: %w", ref, errTooManyConflicts)
 }
 
-// RemoveHolder removes a LoadBalancer from a shared Address. If it is the only holder, the Address
-// enters phase Releasing instead.
+// RemoveHolder removes a LoadBalancer from a shared Address. If no other LoadBalancer uses it, the
+// Address enters phase Releasing instead.
 func (k *Allocator) RemoveHolder(ctx context.Context, name string, ref ipam.Ref) error {
 	for range maxAttempts {
 		k.mu.Lock()

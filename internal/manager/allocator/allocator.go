@@ -37,8 +37,8 @@ type Options struct {
 	// Applied reports whether every proxy in the pool that may be serving has applied all Addresses
 	// up to the given resource version.
 	Applied func(proxyPool string, addresses ack.Version) bool
-	// OutOfSync returns the proxies that may be serving addresses that the Address objects do not
-	// record. If it is nil, pools are never frozen.
+	// OutOfSync returns the proxies that may serve addresses of which the hub has no record, as after
+	// a restore. Allocation pauses in their pools. It may be nil.
 	OutOfSync func() *ack.Blockers
 	// PoolsOf returns the AddressPools of the classes that use a proxy pool.
 	PoolsOf func(proxyPool string) []string
@@ -56,10 +56,10 @@ type Allocator struct {
 	mu              sync.Mutex
 	allocations     *ipam.Allocations
 	objects         map[string]*record
-	transient       map[string]*record      // the few objects that are releasing or orphaned
+	transient       map[string]*record      // Addresses that are being released or whose LoadBalancer is missing
 	tombstones      map[types.UID]struct{}  // deleted objects whose late watch events must be ignored
 	unwritten       map[string]refSet       // entries with changes that are not yet persisted
-	adopted         map[string][]ipam.Claim // claims behind the adoptions that are not yet persisted
+	adopted         map[string][]ipam.Claim // proxy reports from which Addresses are being rebuilt
 	conflicts       map[string]ClaimConflict
 	claimCache      claimCache
 	waiters         map[ipam.Ref]waiter
@@ -73,7 +73,6 @@ type Allocator struct {
 	stripes [64]sync.Mutex // serialize the writes to each Address
 }
 
-// refSet is a set of LoadBalancers.
 type refSet map[ipam.Ref]struct{}
 
 // markUnwritten records that an entry has a pending write on behalf of a LoadBalancer.
@@ -238,7 +237,7 @@ func (k *Allocator) HostPortHolders(proxyPool string) []ipam.Ref {
 }
 
 // ProxiesChanged retries the queued requests if any of them is waiting for proxies. Call it when a
-// proxy reports progress or a hub change.
+// proxy's status changes.
 func (k *Allocator) ProxiesChanged() {
 	k.mu.Lock()
 	k.dirty = k.dirty || k.awaitingProxies
@@ -343,8 +342,8 @@ func (k *Allocator) ReleasingInPool(pool string) []Address {
 	})
 }
 
-// filter returns the releasing or orphaned Addresses that match keep. It runs on every proxy status
-// update, so its cost must not grow with the number of allocated Addresses.
+// filter searches only the Addresses that are being released or whose LoadBalancer is missing. It
+// runs on every proxy status update, so it must not scan all Addresses.
 func (k *Allocator) filter(keep func(*v1alpha1.Address) bool) []Address {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -6,8 +6,8 @@ import (
 	"fairlead.dev/fairlead/internal/ipam"
 )
 
-// Claims returns the address claims in all of a proxy's reports. Malformed claims are skipped, so
-// they are never adopted and the proxy stays frozen.
+// Claims returns the addresses that a proxy reports serving without a matching Address object, as
+// happens after a hub restore. It skips malformed entries.
 func Claims(p *ack.Proxy) []ipam.Claim {
 	var out []ipam.Claim
 	for namespace, r := range p.Reports {
@@ -16,7 +16,6 @@ func Claims(p *ack.Proxy) []ipam.Claim {
 	return out
 }
 
-// claimsIn returns the address claims in one ProxyReport.
 func claimsIn(p *ack.Proxy, namespace string, r *v1alpha1.ProxyReport) []ipam.Claim {
 	var out []ipam.Claim
 	add := func(namespace string, s v1alpha1.AddressClaim) {

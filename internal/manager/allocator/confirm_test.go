@@ -6,7 +6,7 @@ import (
 	"fairlead.dev/fairlead/internal/ipam"
 )
 
-// Reloading an address for its previous holder must not discard the next holder's reservation,
+// Cleaning up after an address's previous LoadBalancer must not discard the next one's reservation,
 // which is not yet in the API server.
 func TestConfirmKeepsOtherReservation(t *testing.T) {
 	k := newAllocator(t, newStore(1, 0), ignore, "192.0.2.1/32")

@@ -49,7 +49,7 @@ func TestFilterSkipsAllocatedAddresses(t *testing.T) {
 	see(3, v1alpha1.AddressAllocated, "prod/web-3")
 	see(4, v1alpha1.AddressReleasing, "")
 	see(5, v1alpha1.AddressAllocated, "prod/web-5")
-	see(4, v1alpha1.AddressAllocated, "") // The holder reclaimed the address.
+	see(4, v1alpha1.AddressAllocated, "")
 	see(5, v1alpha1.AddressAllocated, "")
 	k.Forget(gone)
 	if n := scanned(); n != 2 {

@@ -19,7 +19,8 @@ func (k *Allocator) Frozen(pool string) (diag.Problem, bool) {
 	return f, ok
 }
 
-// FrozenBy returns the frozen proxies that suspend allocation in an AddressPool.
+// FrozenBy returns the proxies that block allocation in an AddressPool because they still serve
+// their configuration from before a hub restore.
 func (k *Allocator) FrozenBy(pool string) []*ack.Proxy {
 	if k.OutOfSync == nil {
 		return nil
@@ -36,7 +37,7 @@ func (k *Allocator) PoolsServedBy(proxyPool string) []string {
 	return k.allocations.PoolsServedBy(proxyPool)
 }
 
-// updateFrozen passes the current set of frozen pools to the index. The caller must hold k.mu.
+// updateFrozen recomputes the pools in which allocation is paused. The caller must hold k.mu.
 func (k *Allocator) updateFrozen() {
 	f := k.frozen()
 	k.awaitingProxies = k.awaitingProxies || len(f) > 0
@@ -68,7 +69,7 @@ func (k *Allocator) frozen() map[string]diag.Problem {
 }
 
 // proxiesByPool groups proxies by the AddressPools that they may serve, according to the classes,
-// the Address objects and the proxies' own claims.
+// the Address objects and the proxies' reports.
 func (k *Allocator) proxiesByPool(proxies []*ack.Proxy) map[string][]*ack.Proxy {
 	out := map[string][]*ack.Proxy{}
 	for _, p := range proxies {
@@ -83,10 +84,9 @@ func (k *Allocator) proxiesByPool(proxies []*ack.Proxy) map[string][]*ack.Proxy 
 	return out
 }
 
-// claimCache caches, by proxy name, the AddressPools that contain the proxy's claimed addresses.
-// Without it, every allocation during a freeze would parse all reports. Proxy snapshots and reports
-// are immutable, so they are compared by pointer. The cache must be cleared when pool ranges
-// change.
+// claimCache maps a proxy name to the AddressPools of the addresses that it reports after a hub
+// restore, so that not every allocation parses all reports. Reports are immutable and compared by
+// pointer. The cache must be cleared when pool ranges change.
 type claimCache map[string]*cachedClaims
 
 type cachedClaims struct {
@@ -95,7 +95,7 @@ type cachedClaims struct {
 	pools    []string
 }
 
-// pools returns the sorted names of the AddressPools that contain p's claims.
+// pools returns the sorted names of the AddressPools that contain the addresses that p reports.
 func (c claimCache) pools(p *ack.Proxy, poolOf func(ipam.Key) (string, bool)) []string {
 	old := c[p.Name]
 	if old != nil && old.snapshot == p {
@@ -126,7 +126,7 @@ func (c claimCache) pools(p *ack.Proxy, poolOf func(ipam.Key) (string, bool)) []
 	return next.pools
 }
 
-// prune evicts the proxies that no longer freeze any pool.
+// prune evicts the proxies that no longer block allocation.
 func (c claimCache) prune(t *ack.Blockers) {
 	maps.DeleteFunc(c, func(name string, _ *cachedClaims) bool {
 		is := func(p *ack.Proxy) bool { return p.Name == name }

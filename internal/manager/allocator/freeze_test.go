@@ -12,8 +12,8 @@ import (
 	"fairlead.dev/fairlead/internal/ipam"
 )
 
-// A waiting LoadBalancer is not reconciled when the set of frozen proxies changes, only when the
-// pool unfreezes.
+// While proxies block allocation after a hub restore, a waiting LoadBalancer is reconciled only
+// when the last of them recovers.
 func TestWaitersAreEnqueuedOnlyWhenPoolUnfreezes(t *testing.T) {
 	enqueued := 0
 	k := newAllocator(t, newStore(1, 0), func(ipam.Ref) { enqueued++ }, "192.0.2.0/32")
@@ -78,8 +78,8 @@ func TestRestoringPoolWaitsForFirstProxyReport(t *testing.T) {
 	}
 }
 
-// newFrozenAllocator returns an Allocator with a frozen proxy that claims the given number of
-// addresses in 198.51.0.0/16, each in its own namespace.
+// newFrozenAllocator simulates a restored hub in which a proxy still serves the given number of
+// unrecorded addresses, each in its own namespace.
 func newFrozenAllocator(t *testing.T, claims int) (*Allocator, *ack.Blockers) {
 	k := newAllocator(t, newStore(1, 0), ignore, "192.0.2.0/32")
 	setRanges(t, k, map[string]string{"public": "192.0.2.0/32", "claimed": "198.51.0.0/16"})
@@ -163,8 +163,8 @@ func TestClaimCacheInvalidation(t *testing.T) {
 	}
 }
 
-// Claims for namespaces that do not exist in the hub are accepted only from the report in the
-// system namespace.
+// A proxy cannot write a report in a namespace that a restore removed. It lists that namespace's
+// addresses in its report in the system namespace, and no other report may do so.
 func TestClaimsForMissingNamespaces(t *testing.T) {
 	r := &v1alpha1.ProxyReport{OrphanedAddressClaims: []v1alpha1.OrphanedAddressClaim{{Namespace: "lab", AddressClaim: claimsOf("192.0.2.0").AddressClaims[0]}}}
 	p := &ack.Proxy{Name: "p", Pool: "edge", Reports: map[string]*v1alpha1.ProxyReport{"tenant": r}}

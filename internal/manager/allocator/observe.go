@@ -66,7 +66,7 @@ func (k *Allocator) syncEntry(a *v1alpha1.Address) {
 		}
 		return
 	}
-	// The object differs from the in-memory entry, so reconcile its old and new holders.
+	// The object differs from the in-memory entry, so reconcile the LoadBalancers listed in either.
 	k.put(e)
 	k.dirty = true
 	for _, h := range slices.Concat(before.Holders, e.Holders) {
@@ -86,7 +86,7 @@ func (k *Allocator) Forget(a *v1alpha1.Address) {
 	k.unlockAndNotify()
 }
 
-// removeObject forgets a deleted Address and marks its holders for reconciliation.
+// removeObject forgets a deleted Address and enqueues the LoadBalancers that used it.
 func (k *Allocator) removeObject(name string) {
 	e, _ := k.allocations.Get(name)
 	delete(k.objects, name)

@@ -11,12 +11,12 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 )
 
-// annotationMissing lists the holders of an Address whose LoadBalancers no longer exist, as
-// comma-separated namespace/name pairs.
+// annotationMissing lists the LoadBalancers of an Address that no longer exist, as comma-separated
+// namespace/name pairs.
 const annotationMissing = "fairlead.dev/missing-holders"
 
-// MissingHolders parses the missing holders and the retention deadline from an Address's
-// annotations. It ignores an invalid deadline.
+// MissingHolders reads from an Address's annotations which of its LoadBalancers are missing and
+// until when it is kept for them. It ignores an invalid time.
 func MissingHolders(a *v1alpha1.Address) ack.Missing {
 	var out ack.Missing
 	if s := a.Annotations[annotationMissing]; s != "" {
@@ -47,7 +47,6 @@ func (k *Allocator) SetMissingHolders(ctx context.Context, a *v1alpha1.Address, 
 	return k.annotate(ctx, a, map[string]string{annotationMissing: strings.Join(m.Holders, ","), v1alpha1.AnnotationRetainUntil: until})
 }
 
-// clearHolderAnnotations removes the annotations that apply only to the current holders.
 func clearHolderAnnotations(a *v1alpha1.Address) {
 	delete(a.Annotations, annotationMissing)
 	delete(a.Annotations, v1alpha1.AnnotationRetainUntil)
@@ -100,7 +99,8 @@ func (k *Allocator) ReleasingOrOrphaned() []Address {
 	return k.filter(func(*v1alpha1.Address) bool { return true })
 }
 
-// OrphanedInNamespace returns the orphaned Addresses that have a holder in the namespace.
+// OrphanedInNamespace returns the Addresses used by a namespace that are retained for missing
+// LoadBalancers.
 func (k *Allocator) OrphanedInNamespace(namespace string) []Address {
 	return k.filter(func(a *v1alpha1.Address) bool {
 		if !IsOrphaned(a) {

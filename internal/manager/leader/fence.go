@@ -45,12 +45,12 @@ type WriteFence struct {
 	mu          sync.Mutex
 	seen        leaseVersion
 	renewed     time.Time // when the last successful renewal was sent, or zero if not leading
-	listWatches int       // number of lists and watches so far
+	listWatches int       // number of list and watch requests so far
 	changed     error
 	onChange    func(error)
 
 	verifyMu sync.Mutex
-	verified int    // value of listWatches at the last verification
+	verified int    // value of listWatches when the hub was last checked for a restore
 	uid      string // UID of the hub's kube-system namespace
 }
 
@@ -69,8 +69,8 @@ func (r leaseVersion) compare(o leaseVersion) int {
 // New returns a WriteFence.
 func New(o Options) *WriteFence { return &WriteFence{Options: o, onChange: func(error) {}} }
 
-// OnChange registers f to be called once when a hub change is detected. The error wraps
-// ErrHubChanged.
+// OnChange registers f to be called once if the hub turns out to be restored or replaced. The error
+// wraps ErrHubChanged.
 func (g *WriteFence) OnChange(f func(error)) {
 	g.mu.Lock()
 	g.onChange = f
@@ -81,7 +81,8 @@ func (g *WriteFence) OnChange(f func(error)) {
 	}
 }
 
-// markChanged records a hub change and returns the error of the first one that was detected.
+// markChanged records that the hub was restored or replaced. It returns the error from its first
+// call.
 func (g *WriteFence) markChanged(format string, args ...any) error {
 	g.mu.Lock()
 	first, onChange := g.changed == nil, g.onChange
@@ -113,16 +114,16 @@ func (g *WriteFence) RecordListOrWatch() {
 	g.mu.Unlock()
 }
 
-// ObserveUpdate inspects an informer update and records a hub change if the resource version
-// decreased. This detects restores that the Lease does not reveal, such as two restores in a row
-// while there was no leader.
+// ObserveUpdate blocks further writes if an object's resource version decreased, which means that
+// the hub was restored. The leader election Lease alone does not reveal every restore.
 func (g *WriteFence) ObserveUpdate(before, now client.Object) {
 	if order, err := resourceversion.CompareResourceVersion(now.GetResourceVersion(), before.GetResourceVersion()); err == nil && order < 0 {
 		g.RecordRollback(fmt.Sprintf("%T %s", now, client.ObjectKeyFromObject(now)), before.GetResourceVersion(), now.GetResourceVersion())
 	}
 }
 
-// RecordRollback records a hub change because the resource version of an object or list decreased.
+// RecordRollback blocks further writes because a resource version decreased, which means that the
+// hub was restored from a backup.
 func (g *WriteFence) RecordRollback(resource, before, now string) {
 	_ = g.markChanged("the resource version of %s decreased from %s to %s", resource, before, now) // The next Check returns the error.
 }

@@ -16,7 +16,6 @@ import (
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 )
 
-// lease is a fake leader election lock.
 type lease struct {
 	record *resourcelock.LeaderElectionRecord
 	fails  error
@@ -189,7 +188,7 @@ func TestCheckVerifiesHubOnceAfterWatches(t *testing.T) {
 	}
 }
 
-// A standby manager also has caches. It detects a restore by comparing against its baseline.
+// A standby manager also has caches, so it too must detect a hub restore.
 func TestStandbyDetectsHubChange(t *testing.T) {
 	old := func() *fixture {
 		s := newFixture()

@@ -2,7 +2,8 @@ package leader
 
 import "net/http"
 
-// Transport wraps next so that g learns of each list and watch response before the caller reads it.
+// Transport wraps next so that every list or watch makes g check for a hub restore before the next
+// write.
 func Transport(g *WriteFence, next http.RoundTripper) http.RoundTripper {
 	return &notifyingTransport{g, next}
 }

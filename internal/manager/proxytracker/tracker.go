@@ -45,10 +45,9 @@ type Options struct {
 
 // Tracker holds the current state of all proxies. It is safe for concurrent use.
 type Tracker struct {
-	log   *slog.Logger
-	now   func() time.Time
-	lease func(ctx context.Context, name string) (*coordinationv1.Lease, error)
-	// onRollback is never nil.
+	log        *slog.Logger
+	now        func() time.Time
+	lease      func(ctx context.Context, name string) (*coordinationv1.Lease, error)
 	onRollback func(resource, before, now string)
 
 	mu            sync.Mutex

@@ -78,8 +78,8 @@ func TestReportsAreCompleteUpToTheVersionDelivered(t *testing.T) {
 	}
 }
 
-// After an undetected restore, the Tracker would assume that it has reports that are not written
-// yet.
+// A list with a lower resource version than before means that the hub was restored, which the
+// Tracker must report.
 func TestOlderReportListSignalsRollback(t *testing.T) {
 	var rollbacks []string
 	f := New(Options{Logger: slog.New(slog.DiscardHandler), Now: time.Now, OnRollback: func(_, before, now string) { rollbacks = append(rollbacks, before+" "+now) }})
@@ -212,7 +212,7 @@ func TestLeaseExpiresOnlyAfterLiveRead(t *testing.T) {
 		go f.runLeaseExpiry(ctx)
 		after := func(d time.Duration, live bool, wantReads int) {
 			t.Helper()
-			time.Sleep(d) // This advances the synctest clock.
+			time.Sleep(d)
 			synctest.Wait()
 			if p := onlyProxy(t, f); p.Live != live || reads != wantReads {
 				t.Errorf("got live = %v after %d reads, want %v after %d", p.Live, reads, live, wantReads)

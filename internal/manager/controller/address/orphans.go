@@ -20,12 +20,12 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// orphanCheckInterval is the maximum time between checks of an orphaned Address. It limits the
-// effect of clock changes.
+// orphanCheckInterval is the maximum time between checks of an Address whose LoadBalancer is
+// missing. It limits the effect of clock changes.
 const orphanCheckInterval = time.Hour
 
-// agentCheckInterval is how often an expired orphan is checked while its Tenant's agent has not
-// resynchronized.
+// agentCheckInterval is how often to check whether an agent has recreated its LoadBalancers after a
+// hub restore, so that unused Addresses can be released.
 const agentCheckInterval = time.Minute
 
 // reconcileOrphan retains an Address for its missing LoadBalancers until they are recreated or the
@@ -48,8 +48,8 @@ func (r *Reconciler) reconcileOrphan(ctx context.Context, a *v1alpha1.Address) (
 			return reconcile.Result{}, err
 		}
 		if releaseNow {
-			// A frozen proxy still claims the address, so it would be adopted again at once. Keep it as
-			// an orphan, which is reconciled when the pool is no longer frozen.
+			// After a hub restore, Addresses are recreated from what the proxies serve, which would undo
+			// a release. Keep the Address until the proxies have recovered.
 			paused, err := r.isReleasePaused(ctx, a)
 			if err != nil {
 				return reconcile.Result{}, err
@@ -131,9 +131,9 @@ func (r *Reconciler) isTerminating(ctx context.Context, namespace string) (bool,
 	return t != nil && t.DeletionTimestamp != nil, err
 }
 
-// isAgentResyncPending reports whether a holder's agent has not yet recreated its LoadBalancers
-// after a hub restore. An expired retention deadline may then come from the backup and must be
-// ignored.
+// isAgentResyncPending reports whether an agent may still recreate one of the LoadBalancers after a
+// hub restore. Their Address must then be kept even past its deadline, which may come from the
+// backup.
 func (r *Reconciler) isAgentResyncPending(ctx context.Context, holders []ipam.Ref) (bool, error) {
 	for _, h := range holders {
 		t, err := kube.TenantOf(ctx, r.Client, h.Namespace)

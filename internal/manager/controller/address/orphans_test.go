@@ -70,7 +70,6 @@ func (s *fixture) address() *v1alpha1.Address {
 	return a
 }
 
-// reconcileOnce runs one reconcile and returns the updated Address.
 func (s *fixture) reconcileOnce() *v1alpha1.Address {
 	s.Helper()
 	if _, err := s.Reconcile(s.Context(), reconcile.Request{NamespacedName: client.ObjectKey{Name: testAddress}}); err != nil {
@@ -86,7 +85,6 @@ func poolsOf(proxyPool string) []string {
 	return nil
 }
 
-// queue starts the reconciler's work queue and returns it.
 func (s *fixture) queue() workqueue.TypedRateLimitingInterface[reconcile.Request] {
 	s.Helper()
 	q := workqueue.NewTypedRateLimitingQueue(workqueue.DefaultTypedControllerRateLimiter[reconcile.Request]())
@@ -96,7 +94,8 @@ func (s *fixture) queue() workqueue.TypedRateLimitingInterface[reconcile.Request
 	return q
 }
 
-// Releasing an address that a frozen proxy claims would cause a loop of adoption and release.
+// After a hub restore, an Address that a proxy still serves must not be released, or it would be
+// recreated and released in a loop.
 func TestFrozenProxyBlocksReleaseForDeletedTenant(t *testing.T) {
 	gone := metav1.Now()
 	s := newFixture(t, &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{DeletionTimestamp: &gone, Finalizers: []string{"f"}}}, &v1alpha1.Address{})
@@ -120,7 +119,8 @@ func TestFrozenProxyBlocksReleaseForDeletedTenant(t *testing.T) {
 	}
 }
 
-// A retention deadline restored from a backup must not apply until the agent has resynchronized.
+// After a hub restore, an unused Address is kept past its deadline until the agent has had a chance
+// to recreate its LoadBalancer.
 func TestExpiredRetentionWaitsForAgentResync(t *testing.T) {
 	for _, c := range []struct {
 		hub, agent int64

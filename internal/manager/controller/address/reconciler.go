@@ -41,7 +41,7 @@ type Reconciler struct {
 
 	mu          sync.Mutex
 	releasedAt  map[types.UID]time.Time // When all proxies had confirmed the release of each Address.
-	frozenPools map[string]struct{}     // AddressPools in which a freeze blocked a release.
+	frozenPools map[string]struct{}     // AddressPools in which a release waits for proxies to recover.
 }
 
 // New returns a Reconciler that is subscribed to proxy changes.
@@ -72,8 +72,8 @@ func (r *Reconciler) proxiesChanged(c proxytracker.Change) {
 	}
 }
 
-// takeUnfrozenPools removes the pools that are no longer frozen from r.frozenPools and returns
-// them.
+// takeUnfrozenPools returns the pools in which releases were paused and can now resume, and stops
+// tracking them.
 func (r *Reconciler) takeUnfrozenPools() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -102,8 +102,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return reconcile.Result{}, nil
 }
 
-// release deletes the Address once all proxies have stopped serving it and its quarantine has
-// passed.
+// release deletes the Address once all proxies have stopped serving it and the pool's delay before
+// reuse (quarantine) has passed.
 func (r *Reconciler) release(ctx context.Context, a allocator.Address) (reconcile.Result, error) {
 	waiting, err := r.pendingProxies(ctx, a)
 	if err != nil {
@@ -129,16 +129,16 @@ func (r *Reconciler) release(ctx context.Context, a allocator.Address) (reconcil
 	return reconcile.Result{}, nil
 }
 
-// isReleasePaused reports whether the Address's pool is frozen or being restored. The Address is
-// enqueued again when that ends.
+// isReleasePaused reports whether the Address must be kept because the hub may be recovering from a
+// restore. The Address is enqueued again when that ends.
 func (r *Reconciler) isReleasePaused(ctx context.Context, a *v1alpha1.Address) (bool, error) {
 	if why, frozen := r.Allocator.Frozen(a.Spec.Pool); frozen {
 		r.mu.Lock()
 		r.frozenPools[a.Spec.Pool] = struct{}{}
 		r.mu.Unlock()
-		// Check again, in case the freeze ended before the pool was recorded above.
+		// Check again, in case releases resumed before the pool was recorded above.
 		if _, frozen = r.Allocator.Frozen(a.Spec.Pool); frozen {
-			r.Logger.Debug("cannot release address while its pool is frozen", "address", a.Name, "pool", a.Spec.Pool, "reason", why.Message)
+			r.Logger.Debug("postponing address release until the proxies are in sync with the hub", "address", a.Name, "pool", a.Spec.Pool, "reason", why.Message)
 			return true, nil
 		}
 	}

@@ -40,7 +40,8 @@ type Reconciler struct {
 	mu    sync.Mutex
 	known map[string]*v1alpha1.AddressPool
 
-	// frozen is true if any proxy was frozen at the last call to ProxiesChanged.
+	// frozen is true if, at the last call to ProxiesChanged, a proxy still served its configuration
+	// from before a hub restore.
 	frozen atomic.Bool
 }
 
@@ -84,8 +85,8 @@ func (r *Reconciler) Names() []string {
 // Changed schedules a status update for a pool.
 func (r *Reconciler) Changed(pool string) { r.Queue.AddAfter("", pool, StatusInterval) }
 
-// ProxiesChanged schedules a status update for the pools with releasing addresses. While any proxy
-// is frozen, and once afterward, it does so for all pools.
+// ProxiesChanged schedules a status update for the pools with addresses being released. While
+// proxies recover from a hub restore, and once afterward, it does so for all pools.
 func (r *Reconciler) ProxiesChanged(c proxytracker.Change) {
 	if frozen := len(r.Tracker.OutOfSync().Frozen) > 0; r.frozen.Swap(frozen) || frozen {
 		for _, name := range r.Names() {

@@ -106,7 +106,6 @@ func accepted(class *v1alpha1.LoadBalancerClass, missing []string) metav1.Condit
 	return c
 }
 
-// ignoredFieldsMessage describes the fields of a class that its backend ignores, or returns "".
 func ignoredFieldsMessage(class *v1alpha1.LoadBalancerClass) string {
 	var out []string
 	for _, p := range translate.ValidateClass(class) {

@@ -1,5 +1,5 @@
-// Package loadbalancer reconciles LoadBalancers. It validates each one, chooses its backend, releases
-// the other backends and writes the status once.
+// Package loadbalancer reconciles LoadBalancers. It validates each one, passes it to the backend
+// that its class selects, and writes its status.
 //
 // Changes to existing LoadBalancers are processed one at a time in each namespace, so that one
 // tenant cannot delay the others.

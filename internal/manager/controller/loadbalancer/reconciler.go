@@ -92,7 +92,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return r.ensure(ctx, in)
 }
 
-// ensure runs the LoadBalancer's backend. It releases the others first, because a class can change its type.
+// ensure runs the LoadBalancer's backend. The other backends first free their resources for it, in
+// case its class used one of them before.
 func (r *Reconciler) ensure(ctx context.Context, in *backend.Request) (reconcile.Result, error) {
 	l, chosen := in.LoadBalancer, r.Backends.For(in)
 	for _, b := range r.Backends {
@@ -182,7 +183,7 @@ func (r *Reconciler) recordEvent(l *clusterv1.LoadBalancer, reason string) {
 	if c.Status == metav1.ConditionTrue {
 		kind, message = "Normal", fmt.Sprintf("The load balancer is serving on %s.", backend.JoinAddresses(l.Status.Addresses))
 		if len(l.Status.Addresses) == 0 {
-			message = "The load balancer is managed externally."
+			message = "Another system manages this load balancer. Fairlead only delays the deletion of Machines until they are drained."
 		}
 	}
 	r.Events.Event(l, kind, reason, message)
@@ -191,7 +192,6 @@ func (r *Reconciler) recordEvent(l *clusterv1.LoadBalancer, reason string) {
 // specVersion returns a key that changes whenever the spec of l changes or l is recreated.
 func specVersion(l *clusterv1.LoadBalancer) string { return fmt.Sprint(l.UID, "/", l.Generation) }
 
-// forget drops the in-memory state of a deleted LoadBalancer.
 func (r *Reconciler) forget(ref ipam.Ref) {
 	r.Metrics.forget(ref)
 	r.fairQueue.Forget(ref.Namespace, ref)

@@ -6,6 +6,6 @@
 //   - This manager has seen its Lease, and the Lease has expired.
 //   - The API server serves Machines and confirms that this one does not exist.
 //   - Another proxy in its pool is live and has not detected a hub restore.
-//   - No proxy in its pool is frozen.
+//   - No proxy in its pool still serves a configuration from before a hub restore.
 //   - No AddressPool that its pool serves has spec.restoring set.
 package proxyfencing

@@ -72,7 +72,8 @@ func New(o Options) *Reconciler {
 	return r
 }
 
-// Reconcile fences one proxy if its Machine is gone.
+// Reconcile sets spec.fenced on a Proxy whose Machine is gone, so that the manager stops waiting
+// for it.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	p := &v1alpha1.Proxy{}
 	if err := r.Client.Get(ctx, req.NamespacedName, p); err != nil {
@@ -101,9 +102,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return reconcile.Result{}, nil
 }
 
-// mayFence reports whether the named proxy is unreachable while its pool is otherwise working. If
-// the whole pool is unreachable or has detected a hub restore, the Machine was more likely lost in
-// the restore than deleted.
+// mayFence reports whether the named proxy is unreachable while the rest of its pool works. Only
+// then does a missing Machine prove that the proxy is gone. Otherwise a hub restore may have lost
+// the Machine object.
 func mayFence(name string, pool []*ack.Proxy) bool {
 	unreachable, hasHealthyPeer := false, false
 	for _, v := range pool {

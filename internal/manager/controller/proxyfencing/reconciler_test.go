@@ -53,7 +53,6 @@ func TestMayFence(t *testing.T) {
 	}
 }
 
-// classOf returns a class spec with the given proxy pool and AddressPool.
 func classOf(proxies, addresses string) *v1alpha1.LoadBalancerClassSpec {
 	return &v1alpha1.LoadBalancerClassSpec{AddressPools: []string{addresses}, Proxy: &v1alpha1.ClassProxy{Pool: proxies}}
 }

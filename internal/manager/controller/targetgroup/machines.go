@@ -72,8 +72,8 @@ func generatedTargetState(f statusInputs, t *v1alpha1.Target, address string) (s
 	return adding, "No live proxy has applied and health checked the target yet."
 }
 
-// delegatedTo returns the name of a generated group's LoadBalancer if its backend does not use
-// proxies, and "" otherwise.
+// delegatedTo returns the name of the LoadBalancer for which g was generated, if something other
+// than the proxies serves it. Otherwise it returns "".
 func (r *Reconciler) delegatedTo(ctx context.Context, g *v1alpha1.TargetGroup) (string, error) {
 	if !isGenerated(g) {
 		return "", nil

@@ -31,9 +31,10 @@ type Reconciler struct {
 	Now      func() time.Time
 
 	mu sync.Mutex
-	// targetVersions is keyed by group UID and then target UID. It only covers generated groups.
+	// targetVersions is keyed by group UID and then target UID. It only covers groups of Machines or
+	// Nodes.
 	targetVersions map[types.UID]map[string]targetVersion
-	// waiting holds the generated groups that wait for proxies.
+	// waiting holds the groups of Machines or Nodes with targets that are being added or drained.
 	waiting map[types.NamespacedName]struct{}
 }
 

@@ -173,7 +173,6 @@ func targetStatus(f statusInputs, i int) v1alpha1.TargetStatus {
 	return m
 }
 
-// entries returns the entries for t in the proxy's report.
 func entries(p *ack.Proxy, g *v1alpha1.TargetGroup, t *v1alpha1.Target) []v1alpha1.ReportedTarget {
 	r := p.Reports[g.Namespace]
 	if r == nil {

@@ -59,7 +59,8 @@ type Reconciler struct {
 	agents map[string]heartbeats // Keyed by Tenant name.
 }
 
-// heartbeats tracks a Tenant's agent, and any rejected agent from another cluster.
+// heartbeats tracks when a Tenant's agent was last seen, and when an agent from the wrong cluster
+// last tried to use the Tenant.
 type heartbeats struct {
 	tenant          types.UID
 	agent, rejected heartbeat

@@ -33,13 +33,14 @@ type Options struct {
 	Events    kube.Recorder[*v1alpha1.Proxy]
 }
 
-// Reconciler processes all address claims in each reconcile, so its queue has a single key.
+// Reconciler rebuilds Address objects from proxy reports. Each reconcile handles all addresses, so
+// its queue has a single key.
 type Reconciler struct {
 	Options
 	Queue *kube.Queue
 
 	mu sync.Mutex
-	// warned holds the unadoptable claims that were already reported.
+	// warned prevents repeated warnings about an Address that cannot be rebuilt.
 	warned map[string]struct{}
 }
 
@@ -50,24 +51,25 @@ func New(o Options) *Reconciler {
 	return r
 }
 
-// Enqueue schedules a reconcile if a proxy is frozen or a claim conflict is unresolved.
+// Enqueue schedules a reconcile if a proxy has not recovered from a hub restore, or proxies
+// disagree about an address.
 func (r *Reconciler) Enqueue() {
 	if len(r.Tracker.OutOfSync().Frozen) > 0 || r.Allocator.HasConflicts() {
 		r.Queue.Add("", "all")
 	}
 }
 
-// Reconcile adopts the claimed addresses and fences outdated proxies. A failure for one address
-// does not block the others.
+// Reconcile writes an Address for each address that the proxies still serve, and takes outdated
+// proxies out of service. A failure for one address does not block the others.
 func (r *Reconciler) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
 	t := r.Tracker.OutOfSync()
-	claims, pendingPools := map[ipam.Key][]ipam.Claim{}, map[string]struct{}{} // The set holds proxy pools.
+	claims, pendingPools := map[ipam.Key][]ipam.Claim{}, map[string]struct{}{}
 	for _, p := range t.Unverified {
 		pendingPools[p.Pool] = struct{}{}
 	}
 	for _, p := range t.Frozen {
-		// A frozen proxy writes its status, then its claims, and then renews its Lease. Its claims may
-		// be incomplete before that renewal.
+		// After a hub restore, a proxy reports its addresses and then renews its Lease. Until that
+		// renewal, the list may be incomplete.
 		if !p.ReportsCurrent || p.Unverified() {
 			pendingPools[p.Pool] = struct{}{}
 		}
@@ -117,7 +119,8 @@ func joinErrors(failed []error) error {
 	return errors.Join(failed...)
 }
 
-// fence fences a proxy that serves addresses that now belong to other LoadBalancers.
+// fence takes a proxy out of service (spec.fenced) because its addresses now belong to other
+// LoadBalancers.
 func (r *Reconciler) fence(ctx context.Context, name string, addresses []string) error {
 	p := &v1alpha1.Proxy{}
 	if err := r.Client.Get(ctx, types.NamespacedName{Name: name}, p); err != nil {
@@ -135,7 +138,8 @@ func (r *Reconciler) fence(ctx context.Context, name string, addresses []string)
 	return nil
 }
 
-// warnUnadoptable logs and emits an event, once per proxy, about an address that cannot be adopted.
+// warnUnadoptable warns, once per proxy, that the Address for an address it serves cannot be
+// rebuilt.
 func (r *Reconciler) warnUnadoptable(ctx context.Context, claims []ipam.Claim, cause string) {
 	for _, c := range claims {
 		key := c.Proxy + " " + c.Key.Name()

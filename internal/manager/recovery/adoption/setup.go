@@ -11,7 +11,7 @@ import (
 
 // SetupWithManager adds the controller and its watches to m.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
-	// A change to an Address or a pool can resolve a claim or cause a conflict.
+	// Any change to an Address or a pool can affect which Addresses need rebuilding.
 	enqueue := func(context.Context, client.Object) []reconcile.Request { r.Enqueue(); return nil }
 	return m.AddController("adoption", r, 1,
 		m.Kind(&v1alpha1.Address{}, enqueue, setup.ContentChanged),

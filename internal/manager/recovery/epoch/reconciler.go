@@ -28,8 +28,8 @@ const (
 	// checkInterval is the maximum time between checks of a deadline. It limits the effect of clock
 	// changes.
 	checkInterval = time.Hour
-	// annotationExtendedEpoch records the epoch in which a live agent's deadline was extended, so
-	// that this happens only once.
+	// annotationExtendedEpoch records the hub restore for which a running agent was given more time
+	// to rewrite its objects, so that this happens only once.
 	annotationExtendedEpoch = "fairlead.dev/retention-extended-epoch"
 )
 
@@ -42,7 +42,8 @@ type Options struct {
 	Now     func() time.Time
 }
 
-// Reconciler reconciles the epochs of Tenants.
+// Reconciler asks each Tenant's agent to rewrite its objects after a hub restore, and records when
+// it has.
 type Reconciler struct {
 	Options
 	Queue *kube.Queue
@@ -67,7 +68,6 @@ func New(o Options) *Reconciler {
 	return r
 }
 
-// proxiesChanged enqueues the outdated Tenants if any proxy reports HubChanged.
 func (r *Reconciler) proxiesChanged(ctx context.Context) {
 	changed := false
 	for _, p := range r.Tracker.All() {
@@ -81,8 +81,8 @@ func (r *Reconciler) proxiesChanged(ctx context.Context) {
 	}
 }
 
-// OutdatedTenants returns the names of the Tenants whose status.hubEpoch is below the current
-// epoch.
+// OutdatedTenants returns the names of the Tenants whose status does not reflect the latest hub
+// restore.
 func (r *Reconciler) OutdatedTenants(ctx context.Context) []string {
 	tenants, _, current, err := r.currentEpoch(ctx)
 	if err != nil {
@@ -112,7 +112,8 @@ func (r *Reconciler) currentEpoch(ctx context.Context) ([]v1alpha1.Tenant, []*ac
 	return list.Items, proxies, ack.CurrentEpoch(hubEpochs, proxies), nil
 }
 
-// Reconcile updates status.hubEpoch and status.agentEpoch of a Tenant.
+// Reconcile records in a Tenant's status the number of the latest hub restore (hubEpoch) and of the
+// latest that its agent has recovered from (agentEpoch).
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	t := &v1alpha1.Tenant{}
 	if err := r.Client.Get(ctx, req.NamespacedName, t); err != nil {
@@ -142,7 +143,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 			}
 		}
 	}
-	// Patch only the two epochs. The tenant controller owns the rest of the status.
+	// Patch only these two fields. The tenant controller owns the rest of the status.
 	old := next.DeepCopy()
 	old.Status.HubEpoch, old.Status.AgentEpoch = t.Status.HubEpoch, t.Status.AgentEpoch
 	wrote, err := kube.PatchStatus(ctx, r.Client, old, next)
@@ -150,20 +151,20 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		return reconcile.Result{}, fmt.Errorf("updating the epochs of Tenant %s: %w", t.Name, err)
 	}
 	if wrote {
-		r.Logger.Info("updated Tenant epochs", "tenant", t.Name, "hub", current, "agent", next.Status.AgentEpoch)
+		r.Logger.Info("updated the hub restore counters in Tenant status", "tenant", t.Name, "hub", current, "agent", next.Status.AgentEpoch)
 	}
 	return reconcile.Result{RequeueAfter: requeueAfter}, nil
 }
 
-// waitForAgent maintains the agent's resync deadline, and advances next.Status.AgentEpoch once it
-// has passed.
+// waitForAgent gives the agent a deadline to rewrite its objects after a hub restore. Once it has
+// passed, next is updated as if the agent had finished.
 func (r *Reconciler) waitForAgent(ctx context.Context, t *v1alpha1.Tenant, a agent, next *v1alpha1.Tenant, proxies []*ack.Proxy) (requeueAfter time.Duration, err error) {
 	until, parseErr := time.Parse(time.RFC3339, t.Annotations[v1alpha1.AnnotationRetainUntil])
 	newDeadline, epoch := r.Now().Add(ResyncTimeout).UTC().Format(time.RFC3339), strconv.FormatInt(next.Status.HubEpoch, 10)
 	raised := next.Status.HubEpoch > t.Status.HubEpoch
 	keepDeadline := r.waits.observeTenant(t, a, raised, proxies)
 	switch left := until.Sub(r.Now()); {
-	case parseErr != nil, raised && left < ResyncTimeout-time.Minute && !keepDeadline: // The deadline is missing or from an earlier epoch.
+	case parseErr != nil, raised && left < ResyncTimeout-time.Minute && !keepDeadline: // The deadline is missing or from an earlier restore.
 		return checkInterval, r.setDeadline(ctx, t, newDeadline, "")
 	case left > 0:
 		return min(checkInterval, max(left, time.Second)), nil
@@ -181,8 +182,8 @@ func (r *Reconciler) waitForAgent(ctx context.Context, t *v1alpha1.Tenant, a age
 	return 0, nil
 }
 
-// setDeadline annotates the Tenant with the resync deadline and the epoch in which it was extended.
-// An empty value removes its annotation.
+// setDeadline annotates the Tenant with the time by which its agent must rewrite its objects. An
+// empty argument removes its annotation.
 func (r *Reconciler) setDeadline(ctx context.Context, t *v1alpha1.Tenant, until, extendedEpoch string) error {
 	next := t.DeepCopy()
 	if next.Annotations == nil {
@@ -211,7 +212,7 @@ const (
 // agent is the state of a Tenant's agent, derived from its Lease.
 type agent struct {
 	epoch int64
-	// hasEpoch is true if the Lease has a valid epoch annotation.
+	// hasEpoch is true if the Lease says which hub restore the agent last recovered from.
 	hasEpoch bool
 	liveness liveness
 	// since is the time since this manager first saw the latest renewal.
@@ -237,7 +238,7 @@ func (r *Reconciler) observeAgent(ctx context.Context, t *v1alpha1.Tenant) (agen
 		if err == nil {
 			a.epoch, a.hasEpoch = epoch, true
 		} else {
-			r.Logger.Warn("ignoring invalid epoch in agent Lease", "tenant", t.Name, "err", err)
+			r.Logger.Warn("ignoring invalid hub restore counter (epoch) in agent Lease", "tenant", t.Name, "err", err)
 		}
 	}
 	renewal := ""

@@ -16,7 +16,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// fixture is a fake hub with Tenant t and one proxy that detected a hub restore in epoch 4.
+// fixture is a fake hub with one Tenant and one proxy that detected a hub restore.
 type fixture struct {
 	*testing.T
 	*Reconciler
@@ -41,7 +41,8 @@ func newFixture(t *testing.T, tenant *v1alpha1.Tenant, more ...client.Object) *f
 	return s
 }
 
-// startProxy simulates a new proxy process that detects a hub restore in the given epoch.
+// startProxy simulates a new proxy process that detects a hub restore. epoch is its count of
+// earlier restores.
 func (s *fixture) startProxy(name string, epoch int64) {
 	s.Tracker.SetProxy(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.ProxySpec{Pool: "edge"}, Status: v1alpha1.ProxyStatus{
 		InstanceID: time.Now().String(), Phase: v1alpha1.ProxyServing, Epoch: epoch,
@@ -57,7 +58,6 @@ func (s *fixture) renewProxyLease(name string) {
 	s.Tracker.SetLease(lease(time.Now().Add(time.Second)))
 }
 
-// reconcileOnce runs one reconcile and returns the updated Tenant.
 func (s *fixture) reconcileOnce() *v1alpha1.Tenant {
 	s.Helper()
 	t := &v1alpha1.Tenant{}
@@ -84,7 +84,7 @@ func (s *fixture) expectEpochs(t *v1alpha1.Tenant, hub, agent int64, left time.D
 
 func deadlineIn(left time.Duration) string { return time.Now().Add(left).UTC().Format(time.RFC3339) }
 
-// A backup taken during an earlier resync contains the deadline of that resync.
+// A backup may contain an agent's deadline from an earlier restore. The agent must get a new one.
 func TestRestoreResetsDeadline(t *testing.T) {
 	for name, left := range map[string]time.Duration{"expired": -100 * time.Hour, "about to expire": time.Minute, "no deadline": 0, "just set": ResyncTimeout} {
 		t.Run(name, func(t *testing.T) {
@@ -95,7 +95,7 @@ func TestRestoreResetsDeadline(t *testing.T) {
 				}
 				s := newFixture(t, tenant)
 				s.expectEpochs(s.reconcileOnce(), 5, 3, ResyncTimeout)
-				// Within the same epoch, the deadline applies.
+				// Without another restore, the deadline stays.
 				time.Sleep(ResyncTimeout - time.Second)
 				s.expectEpochs(s.reconcileOnce(), 5, 3, time.Second)
 				time.Sleep(time.Second)
@@ -108,8 +108,8 @@ func TestRestoreResetsDeadline(t *testing.T) {
 	}
 }
 
-// A live agent that never finishes its resync gets one extension, even across manager restarts. An
-// agent that reports no epoch gets none.
+// A running agent that never finishes rewriting its objects gets one deadline extension, even
+// across manager restarts. An agent that does not report its progress gets none.
 func TestLiveAgentEventuallyTimesOut(t *testing.T) {
 	for name, c := range map[string]struct {
 		epoch string

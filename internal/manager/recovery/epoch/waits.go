@@ -8,14 +8,14 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// waitTracker distinguishes the restart of a frozen proxy from another hub restore. Both raise the
-// epoch, because the proxy cannot tell them apart. The manager can: a restore restarts it, which
-// clears this state.
+// waitTracker keeps proxy restarts from extending an agent's deadline after a hub restore. A proxy
+// that restarts during recovery reports the same restore as a new one. A real second restore would
+// also restart the manager and clear this state.
 type waitTracker struct {
 	mu      sync.Mutex
 	tenants map[types.UID]tenantWait
-	// proxies maps each proxy that reports HubChanged to the lowest epoch that it has reported to
-	// this manager.
+	// proxies maps each proxy that detected a hub restore to the lowest restore counter (epoch) that
+	// it has reported.
 	proxies map[string]int64
 }
 
@@ -30,7 +30,7 @@ func newWaitTracker() waitTracker {
 	return waitTracker{tenants: map[types.UID]tenantWait{}, proxies: map[string]int64{}}
 }
 
-// observeProxies records the epochs of proxies that report HubChanged. It ignores a proxy until it
+// observeProxies remembers which proxies have detected a hub restore. It ignores a proxy until it
 // renews its Lease, because its status may come from a backup.
 func (w *waitTracker) observeProxies(proxies []*ack.Proxy) {
 	w.mu.Lock()
@@ -49,8 +49,8 @@ func (w *waitTracker) observeProxies(proxies []*ack.Proxy) {
 	w.proxies = next
 }
 
-// restarted reports whether the epoch was raised only by proxies that already reported HubChanged
-// before hubEpoch, which means that they restarted. The caller must hold w.mu.
+// restarted reports whether an apparently new hub restore is only the previous one, reported again
+// by proxies that restarted. The caller must hold w.mu.
 func (w *waitTracker) restarted(hubEpoch int64, proxies []*ack.Proxy) (restarted bool) {
 	for _, p := range proxies {
 		if p.OutOfService || p.HubChanged == "" || p.Epoch < hubEpoch {
@@ -64,9 +64,9 @@ func (w *waitTracker) restarted(hubEpoch int64, proxies []*ack.Proxy) (restarted
 	return restarted
 }
 
-// observeTenant records a Tenant's deadline and reports whether it still applies in a raised epoch.
-// It does if only proxy restarts raised the epoch and the agent was down throughout, so that none
-// of its writes can have been lost.
+// observeTenant records the deadline for a Tenant's agent to rewrite its objects. keepDeadline is
+// true if a newly reported hub restore was only a proxy restart, and the agent has been down the
+// whole time.
 func (w *waitTracker) observeTenant(t *v1alpha1.Tenant, a agent, raised bool, proxies []*ack.Proxy) (keepDeadline bool) {
 	until := t.Annotations[v1alpha1.AnnotationRetainUntil]
 	w.mu.Lock()

@@ -10,8 +10,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Restarting a frozen proxy raises the epoch, but must not extend the deadline of an agent that has
-// been down throughout.
+// A proxy that restarts during recovery reports the hub restore again. That must not give more time
+// to an agent that has been down throughout.
 func TestProxyRestartKeepsDeadline(t *testing.T) {
 	manager := func(s *fixture) { s.Reconciler = New(s.Options) }
 	renew := func(s *fixture, l *coordinationv1.Lease) {
@@ -21,8 +21,8 @@ func TestProxyRestartKeepsDeadline(t *testing.T) {
 		}
 	}
 	for name, c := range map[string]struct {
-		agent, unverified bool                                  // Whether the agent has a Lease, and whether the proxy never renews its own.
-		before            func(*fixture, *coordinationv1.Lease) // Runs before the epoch is raised.
+		agent, unverified bool // Whether the agent has a Lease, and whether the proxy never renews its own.
+		before            func(*fixture, *coordinationv1.Lease)
 		raises            func(*fixture)
 		wantReset         bool
 	}{
