@@ -44,10 +44,10 @@ stop the old process and then start the new one.`,
 	f.StringVar(&o.Dataplane, "dataplane", "builtin", "data plane that forwards traffic: "+strings.Join(app.Dataplanes(), ", "))
 	f.StringSliceVar(&o.BindAs, "bind-as", nil, "FROM=TO pairs of CIDRs for hosts behind NAT: serve each address in FROM on the matching address in TO (builtin only)")
 	f.IntVar(&o.ConnectAttempts, "connect-attempts", 0, "maximum number of targets to try per connection; 0 means 3 (builtin only)")
-	f.StringVar(&o.StateDir, "state-dir", "", "directory for this proxy's checkpoint and hot restart socket; required for hot restarts and for starting while the hub is unreachable")
+	f.StringVar(&o.StateDir, "state-dir", "", "directory in which the proxy saves its configuration; required to restart without dropping connections, and to start while the hub is unreachable")
 	addMetricsFlags(c, &o.Metrics)
-	f.DurationVar(&o.HandoverTimeout, "handover-timeout", 0, "how long the old process drains connections after a hot restart; 0 means no limit")
-	f.DurationVar(&o.ShutdownTimeout, "shutdown-timeout", 10*time.Second, "how long to drain connections after SIGTERM, except in a hot restart")
+	f.DurationVar(&o.HandoverTimeout, "handover-timeout", 0, "how long this process drains connections after a new proxy process takes over its sockets; 0 means no limit")
+	f.DurationVar(&o.ShutdownTimeout, "shutdown-timeout", 10*time.Second, "how long to drain connections after SIGTERM, unless a new proxy process has taken over")
 	c.AddCommand(newDecommissionCommand(log), newProxyCleanupCommand(log))
 	return c
 }

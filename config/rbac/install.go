@@ -107,7 +107,7 @@ func install(ctx context.Context, cfg *rest.Config, dir string) error {
 	}
 	for _, o := range objects {
 		gvk := o.GroupVersionKind()
-		// All of these kinds have regular plurals.
+		// Guessing works, because all of these kinds have regular plurals.
 		gvr, _ := meta.UnsafeGuessKindToResource(gvk)
 		var r dynamic.ResourceInterface = client.Resource(gvr)
 		if ns := o.GetNamespace(); ns != "" {

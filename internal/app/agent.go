@@ -43,12 +43,13 @@ type AgentOptions struct {
 	// Tenant is the name of the Tenant object in the hub. It defaults to HubNamespace.
 	Tenant string
 	Filter service.Filter
-	// Management mirrors LoadBalancers that target Cluster API Machines to the hub and keeps their
-	// targets in sync.
+	// Management is for a Cluster API management cluster that is not the hub. The agent then also
+	// copies LoadBalancers that target Machines to the hub.
 	Management bool
 	// PollInterval shortens the polling of the Cluster API controllers in tests. Zero keeps the defaults.
 	PollInterval time.Duration
-	// Metrics configures the metrics endpoint. The tenant cluster authorizes its clients.
+	// Metrics configures the metrics endpoint. The tenant cluster's API server checks scrapers'
+	// tokens.
 	Metrics MetricsOptions
 	// HealthAddress is an optional listen address that serves only /healthz and /readyz.
 	HealthAddress  string

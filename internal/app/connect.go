@@ -75,8 +75,8 @@ func (r *connector) WaitReason() string {
 	return ""
 }
 
-// connect calls create once the hub is reachable. It retries a failure if the hub has become
-// unreachable again, or returns an API error within startupGracePeriod.
+// connect calls create once the hub is reachable. If create fails because the hub is down again or
+// still starting, connect retries.
 func (r *connector) connect(ctx context.Context, create func() (*instance, error)) (*instance, error) {
 	start := time.Now()
 	for {

@@ -15,5 +15,5 @@ func ServeDebug(address string, log *slog.Logger) {
 	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-	serveWithRetry(func() (func(), error) { return serveHTTP(address, nil, mux, log) }, log) // never stopped
+	serveWithRetry(func() (func(), error) { return serveHTTP(address, nil, mux, log) }, log) // The server runs until the process exits.
 }

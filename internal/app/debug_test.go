@@ -12,7 +12,7 @@ import (
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 
-// After a hot restart, the old process holds the address until its last connection closes.
+// During a proxy upgrade, the old process holds the pprof address until it exits.
 func TestProfilesAreServedOnceTheAddressIsFree(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -39,7 +39,7 @@ func (e *LeaderElection) applyTo(o *manager.Options, lock resourcelock.Interface
 type instance struct {
 	manager.Manager
 	metrics prometheus.Gatherer
-	fence   *leader.WriteFence // nil if writes are not fenced
+	fence   *leader.WriteFence // Blocks writes after leadership is lost or the hub is restored. It is nil in the agent.
 	// started is true once the caches have synced. leaderSynced is true once the additional state
 	// that only the leader needs is loaded.
 	started, leaderSynced atomic.Bool
@@ -89,13 +89,13 @@ func (unelectedRunnable) NeedLeaderElection() bool { return false }
 // restartDelay prevents a busy loop when restarts keep failing.
 const restartDelay = time.Second
 
-// supervisor replaces the controller-runtime manager when it loses leadership, typically during an
-// API server outage. The new manager starts with empty state but the same identity, so it does not
-// have to wait for the Lease to expire. Errors before the first election are fatal.
+// supervisor starts a new controller-runtime manager when the current one loses leadership, so that
+// the process survives an API server outage. The new one reuses the leader election identity and
+// need not wait for the Lease to expire. Errors before the first election are fatal.
 type supervisor struct {
 	Logger *slog.Logger
-	// Metrics configures the metrics endpoint, and API is the server that authorizes its clients.
-	// HealthAddress optionally serves the health endpoints on their own.
+	// Metrics configures the metrics endpoint. API is the API server that checks scrapers' tokens.
+	// HealthAddress is an optional listen address for only /healthz and /readyz.
 	Metrics       MetricsOptions
 	API           *rest.Config
 	HealthAddress string

@@ -134,8 +134,8 @@ func newManager(ctx context.Context, cfg *rest.Config, o ManagerOptions, leading
 	return l, nil
 }
 
-// hubUID returns the UID of the hub's kube-system namespace. It fails if the hub's resource versions
-// are not integers, which prevents the manager from starting and from writing.
+// hubUID returns the UID of the hub's kube-system namespace. It fails if the hub's resource
+// versions are not integers, because the manager must be able to compare them.
 func hubUID(ctx context.Context, hub client.Reader) (string, error) {
 	n := &metav1.PartialObjectMetadata{}
 	n.SetGroupVersionKind(kube.NamespaceKind)
@@ -190,9 +190,8 @@ func trimNode(in any) (any, error) {
 	return in, nil
 }
 
-// trimTargetGroup drops all annotations except the disabled marker from cached TargetGroups,
-// because tenants control their size. This is safe because the manager writes only the status and
-// individual fields.
+// trimTargetGroup drops all annotations except DisabledAnnotation from cached TargetGroups, so that
+// tenants cannot fill the manager's memory. The manager never writes back a whole cached object.
 func trimTargetGroup(in any) (any, error) {
 	out, err := cache.TransformStripManagedFields()(in)
 	if g, ok := out.(*v1alpha1.TargetGroup); ok && len(g.Annotations) > 0 {

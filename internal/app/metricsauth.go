@@ -55,9 +55,9 @@ const (
 	reviewBurst      = 10
 )
 
-// requireAuthorization serves next only to clients whose bearer token may access the URL, according
-// to the API server. It replaces controller-runtime's metrics filter, which links k8s.io/apiserver,
-// gRPC and CEL, and so prevents the linker from removing unused methods.
+// requireAuthorization serves next only to clients whose bearer token may get /metrics, according
+// to the API server. controller-runtime has such a filter, but its dependencies make the binary
+// much larger.
 func requireAuthorization(next http.Handler, api *rest.Config, log *slog.Logger) (http.Handler, error) {
 	api = rest.CopyConfig(api)
 	api.UserAgent += "/metrics-review"

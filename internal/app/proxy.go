@@ -35,7 +35,7 @@ type ProxyOptions struct {
 	BindAs              []string
 	ConnectAttempts     int
 	StateDir            string
-	// Metrics configures the metrics endpoint. The hub authorizes its clients.
+	// Metrics configures the metrics endpoint. The hub's API server checks scrapers' tokens.
 	Metrics         MetricsOptions
 	ShutdownTimeout time.Duration
 	HandoverTimeout time.Duration
@@ -104,8 +104,8 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 			return ""
 		},
 		StateDir: o.StateDir, ShutdownTimeout: o.ShutdownTimeout, HandoverTimeout: o.HandoverTimeout,
-		// During a hot restart, only one process can bind the metrics address. Retry in the background
-		// so that traffic is not delayed.
+		// The proxy process that this one replaces may still hold the metrics address. Retry in the
+		// background so that traffic is not delayed.
 		OnActive: func() {
 			stop = serveWithRetry(func() (func(), error) {
 				return serveMetrics(o.Metrics, cfg, healthMux(p.Ready, "no configuration has been applied yet"), registry, log)

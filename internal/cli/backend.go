@@ -21,8 +21,8 @@ func (o *Objects) describeBackend(l *clusterv1.LoadBalancer) translate.BackendDe
 	return translate.BackendOf(l, class).Describe(l, class)
 }
 
-// findDelegatedOwner returns the LoadBalancer that got address a from its backend instead of an
-// AddressPool, or nil if there is none.
+// findDelegatedOwner returns the LoadBalancer that got address a from outside Fairlead, for example
+// from a provider, or nil if there is none.
 func findDelegatedOwner(o *Objects, a netip.Addr) *clusterv1.LoadBalancer {
 	for _, l := range o.LoadBalancers {
 		if o.backendOf(l).Delegated && slices.ContainsFunc(l.Status.Addresses, func(x clusterv1.LoadBalancerAddress) bool { return sameAddress(x.Value, a) }) {
@@ -32,8 +32,8 @@ func findDelegatedOwner(o *Objects, a netip.Addr) *clusterv1.LoadBalancer {
 	return nil
 }
 
-// readinessStage counts the ready targets of a LoadBalancer that is backed by a Service in the hub.
-// That backend runs no health checks and relies on the readiness that agents report.
+// readinessStage counts the ready targets of a LoadBalancer that is implemented by a Service in the
+// hub. No proxy checks these targets, so it uses their ready field.
 func readinessStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 	r := Stage{Name: "targets", State: OK}
 	good, all := 0, 0
@@ -56,7 +56,7 @@ func readinessStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 			}
 		}
 	}
-	r.Message = fmt.Sprintf("%d of %d are ready according to their cluster (no health checks)", good, all)
+	r.Message = fmt.Sprintf("%d of %d targets are ready according to their cluster (this class runs no health checks)", good, all)
 	switch {
 	case all == 0:
 		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoTargets, "the selector matches no TargetGroup with targets"

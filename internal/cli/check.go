@@ -14,7 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Check areas, in output order. Each area depends on the previous ones.
+// Sections of the check command's output, in order.
 const (
 	areaHub      = "hub"
 	areaCRDs     = "crds"
@@ -68,12 +68,13 @@ func (r *Report) checkServer(area, object string, s Server) {
 		c.Message += " is untested"
 		c.Fix = fmt.Sprintf("Upgrade the cluster to Kubernetes 1.%d or later.", oldestTestedMinor)
 	case len(s.ResourceVersions) > 0:
-		c.Message += "; resource versions are ordered integers"
+		c.Message += "; resource versions are ordered integers, as Fairlead requires"
 	}
 	r.add(c)
 }
 
-// installCommand returns the command that installs the manifests of an area.
+// installCommand returns the kubectl command to suggest when an object in the given output section
+// is missing.
 func installCommand(area string) string {
 	switch area {
 	case areaCRDs:
@@ -86,8 +87,8 @@ func installCommand(area string) string {
 	return "kubectl apply -k config/rbac/hub"
 }
 
-// checkInstalled adds a check for each manifest that has a problem, and one summary per area for
-// the rest.
+// checkInstalled reports each missing or modified CRD or RBAC object, and a count of the correct
+// ones.
 func (r *Report) checkInstalled(all []Installed) {
 	var areas []string
 	for _, i := range all {
@@ -119,7 +120,7 @@ func (r *Report) checkInstalled(all []Installed) {
 			r.add(c)
 		}
 		if len(unserved) > 0 {
-			r.add(Check{Area: area, Object: diag.List(unserved, maxListedNames), State: Warning, Message: "the API server does not serve these kinds; without API Priority and Fairness, a busy tenant can slow down others",
+			r.add(Check{Area: area, Object: diag.List(unserved, maxListedNames), State: Warning, Message: "the API server has API Priority and Fairness disabled, so a busy tenant can slow down others",
 				Fix: "Start the API server with --enable-priority-and-fairness, then run: " + installCommand(area)})
 		}
 		if good > 0 {
@@ -225,7 +226,7 @@ func (r *Report) checkProxy(f *Facts, v *ack.Proxy) Check {
 	stage := processStage(f.Objects, p, v)
 	c := Check{Area: areaProxies, Object: "Proxy " + v.Name, State: stage.State, Message: stage.Message, Since: stage.Since, Fix: stage.Fix}
 	if v.OutOfService {
-		// The proxy was fenced or decommissioned on purpose.
+		// An operator took the proxy out of service, so this is not a failure.
 		c.State, c.Fix = Skipped, ""
 	}
 	if c.State.isFailing() && c.Fix == "" {
@@ -237,7 +238,7 @@ func (r *Report) checkProxy(f *Facts, v *ack.Proxy) Check {
 	case hub.State != OK:
 		c.State, c.Message, c.Since, c.Fix = hub.State, hub.Message, hub.Since, "fairlead explain proxy "+v.Name
 	case len(p.Status.UnconfirmedNamespaces) > 0:
-		c.State, c.Message = Warning, fmt.Sprintf("cannot write ProxyReports in these namespaces: %s", diag.List(p.Status.UnconfirmedNamespaces, maxListedNames))
+		c.State, c.Message = Warning, fmt.Sprintf("the proxy cannot report problems, because it failed to write ProxyReports in these namespaces: %s", diag.List(p.Status.UnconfirmedNamespaces, maxListedNames))
 		c.Fix = "Check the proxy's logs. To restore the ClusterRole fairlead-proxy, run: kubectl apply -k config/rbac/hub"
 	case lease != nil && lease.Spec.RenewTime != nil && lease.Spec.RenewTime.Sub(f.Now) > maxClockSkew:
 		c.State = Warning
@@ -292,13 +293,13 @@ func (r *Report) checkTenantCluster(f *Facts) {
 	switch {
 	case i < 0 || x.UID == "":
 	case f.Tenants[i].Status.ClusterUID == "":
-		r.add(Check{Area: areaTenant, Object: "Tenant " + x.Tenant, State: Waiting, Message: "not bound to a cluster yet", Fix: "Start the agent. The Tenant is bound to the first cluster that connects."})
+		r.add(Check{Area: areaTenant, Object: "Tenant " + x.Tenant, State: Waiting, Message: "no cluster has connected as this Tenant yet", Fix: "Start the agent. The Tenant is bound to the first cluster that connects."})
 	case f.Tenants[i].Status.ClusterUID != x.UID:
 		r.add(Check{Area: areaTenant, Object: "Tenant " + x.Tenant, State: Broken,
-			Message: fmt.Sprintf("bound to cluster %s, but this cluster's UID is %s", f.Tenants[i].Status.ClusterUID, x.UID),
+			Message: fmt.Sprintf("wrong cluster: the Tenant is bound to cluster %s, but this cluster's UID is %s", f.Tenants[i].Status.ClusterUID, x.UID),
 			Fix:     fmt.Sprintf("Check --tenant-kubeconfig. If the cluster was replaced, run: kubectl annotate tenant %s --overwrite %s=%s", x.Tenant, v1alpha1.AnnotationClusterUID, x.UID)})
 	default:
-		r.add(Check{Area: areaTenant, Object: "Tenant " + x.Tenant, State: OK, Message: "bound to this cluster"})
+		r.add(Check{Area: areaTenant, Object: "Tenant " + x.Tenant, State: OK, Message: "the Tenant is bound to this cluster"})
 	}
 	r.checkInstalled(x.Installed)
 	r.checkPermissions(x.Permissions)
@@ -310,7 +311,7 @@ func (r *Report) checkTenantCluster(f *Facts) {
 // checkManagement checks the prerequisites of an agent that runs with --management.
 func (r *Report) checkManagement(x *ClusterFacts) {
 	m := x.Management
-	cluster := Check{Area: areaManagement, Object: "cluster", State: OK, Message: "separate from the hub"}
+	cluster := Check{Area: areaManagement, Object: "cluster", State: OK, Message: "this cluster is separate from the hub, as --management requires"}
 	switch {
 	case m.HubUID == "" || x.UID == "":
 		cluster.State, cluster.Message, cluster.Fix = Skipped, "cannot verify that this cluster is not the hub: no permission to get namespace kube-system", "Use kubeconfigs that can get namespace kube-system in both clusters."

@@ -45,7 +45,8 @@ func (h *Hub) Check(ctx context.Context, version string) (*Facts, error) {
 	a := &inspector{h.config, h.client}
 	f := &Facts{Version: version}
 	var err error
-	// Check connectivity and CRDs first, because they would cause confusing errors below.
+	// Check connectivity and CRDs first. If either is broken, later requests fail with confusing
+	// errors.
 	if f.Server, err = a.serverVersion(); err != nil {
 		return nil, err
 	}
@@ -87,8 +88,8 @@ func (h *Hub) Check(ctx context.Context, version string) (*Facts, error) {
 	return f, err
 }
 
-// sampleResourceVersions returns resource versions whose order is known without a write: that of a
-// LoadBalancer if one exists, that of the list that contains it, and that of a later list.
+// sampleResourceVersions returns a few resource versions, oldest first, so that the check command
+// can verify that the hub's versions are increasing integers.
 func (h *Hub) sampleResourceVersions(ctx context.Context) ([]string, error) {
 	var versions []string
 	for i := range 2 {
@@ -244,7 +245,7 @@ func (a *inspector) compareManifests(ctx context.Context, area string, objects [
 	err = runParallel(len(objects), func(i int) error {
 		o := objects[i]
 		out[i] = Installed{Area: area, Kind: o.GetKind(), Name: strings.TrimPrefix(o.GetNamespace()+"/"+o.GetName(), "/")}
-		// All of these kinds have regular plurals.
+		// Guessing works, because all of these kinds have regular plurals.
 		gvr, _ := meta.UnsafeGuessKindToResource(o.GroupVersionKind())
 		var r dynamic.ResourceInterface = c.Resource(gvr)
 		if ns := o.GetNamespace(); ns != "" {

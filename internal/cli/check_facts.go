@@ -6,7 +6,7 @@ import "time"
 type Facts struct {
 	*Objects
 	Server Server
-	// Installed holds the state of each embedded manifest in the hub.
+	// Installed records whether each of Fairlead's CRDs and RBAC objects is installed in the hub.
 	Installed   []Installed
 	Permissions []Permissions
 	// AgentLeases is keyed by hub namespace. It is nil if listing Leases is forbidden.
@@ -47,7 +47,8 @@ type ManagementFacts struct {
 type Server struct {
 	Version      string
 	Major, Minor int
-	// ResourceVersions are samples from one resource, oldest first. Only the hub is sampled.
+	// ResourceVersions are samples, oldest first, for verifying that the hub's versions are
+	// increasing integers.
 	ResourceVersions []string
 }
 
@@ -58,9 +59,9 @@ type AgentLease struct {
 	RejectedCluster string
 }
 
-// Installed is the installation state of one embedded manifest.
+// Installed records whether one of Fairlead's CRDs or RBAC objects is installed in a cluster.
 type Installed struct {
-	// Area is the check area in which the object is reported.
+	// Area is the section of the check command's output, such as "crds".
 	Area, Kind, Name string
 	State            InstalledState
 }
@@ -71,8 +72,8 @@ type InstalledState string
 const (
 	// InstalledSame means that the object matches the manifest.
 	InstalledSame InstalledState = "Same"
-	// InstalledPresent means that the object exists, but the dry-run apply to compare it is
-	// forbidden.
+	// InstalledPresent means that the object exists, but the user lacks permission for the dry-run
+	// apply that compares it with the manifest.
 	InstalledPresent InstalledState = "Present"
 	// InstalledDifferent means that the object differs from the manifest.
 	InstalledDifferent InstalledState = "Different"

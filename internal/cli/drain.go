@@ -181,7 +181,7 @@ func drainBlocker(o *Objects, p targetRef) (text, fix string) {
 		if m.Message != "" {
 			text += "; " + strings.TrimSuffix(m.Message, ".")
 		}
-		return text, "Wait for the drain timeout, or close the client connections. If a proxy is permanently down, fence it; see fairlead explain proxy NAME"
+		return text, "Wait for the drain timeout, or close the client connections. If a proxy is permanently down, set spec.fenced on its Proxy so that the drain stops waiting for it."
 	}
 	if text := o.machineDrainBlocker(p); text != "" {
 		return text, explainHint(g)

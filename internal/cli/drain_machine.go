@@ -147,7 +147,7 @@ func (o *Objects) withRelatedTargets(refs []targetRef) []targetRef {
 	return out
 }
 
-// describePaused returns a message for each target whose Machine is paused or being moved.
+// describePaused returns a message for each target whose Machine is paused or in a clusterctl move.
 func (o *Objects) describePaused(refs []targetRef) []string {
 	var out []string
 	for _, p := range refs {
@@ -160,8 +160,8 @@ func (o *Objects) describePaused(refs []targetRef) []string {
 	return out
 }
 
-// machineDrainBlocker returns a progress message until the manager marks the target's Machine or
-// Node as disabled or removed, and "" afterward.
+// machineDrainBlocker returns a progress message, or "" once the manager has recorded on the
+// target's Machine or Node that it is drained.
 func (o *Objects) machineDrainBlocker(p targetRef) string {
 	m := o.machine(p)
 	of := generatedFrom(p.group)
@@ -218,7 +218,7 @@ func (h *Hub) disableMachine(ctx context.Context, kind schema.GroupVersionKind, 
 			return true, nil
 		}
 		if !undo && m.GetDeletionTimestamp() == nil && isReportedDisabled(m, p.group) {
-			last = errors.New("the manager has not yet observed that an earlier drain was undone; check it with fairlead status")
+			last = errors.New("cannot start a new drain until the manager notices that an earlier drain was undone; check the manager with fairlead status")
 			return false, nil
 		}
 		last = patchDisabled(ctx, h.client, m, undo, m.GetResourceVersion())
@@ -251,8 +251,8 @@ func (h *Hub) disableMachine(ctx context.Context, kind schema.GroupVersionKind, 
 	return blocker, err
 }
 
-// isReportedDisabled reports whether the status annotation of m is disabling or disabled for the
-// LoadBalancer of g.
+// isReportedDisabled reports whether the manager has marked Machine or Node m as draining or
+// drained for the LoadBalancer that uses g.
 func isReportedDisabled(m *unstructured.Unstructured, g *v1alpha1.TargetGroup) bool {
 	of := generatedFrom(g)
 	switch of.StateIn(m.GetAnnotations(), of.Key(g.Namespace, g.Labels[v1alpha1.LabelLoadBalancerName])) {
@@ -262,7 +262,6 @@ func isReportedDisabled(m *unstructured.Unstructured, g *v1alpha1.TargetGroup) b
 	return false
 }
 
-// explainHint suggests the explain command for the LoadBalancer of a generated group.
 func explainHint(g *v1alpha1.TargetGroup) string {
 	return fmt.Sprintf("For details, run: fairlead explain loadbalancer %s -n %s", g.Labels[v1alpha1.LabelLoadBalancerName], g.Namespace)
 }

@@ -120,7 +120,6 @@ func TestDrainAnnotatesMachines(t *testing.T) {
 	}
 }
 
-// A drain that the manager would revert or ignore fails during planning, with a suggested fix.
 func TestDrainRejectsMissingOrPausedMachines(t *testing.T) {
 	group := groupOfMachines("api", "m1")
 	one := Targets{Namespace: "clusters", Group: group.Name, Target: "m1"}

@@ -77,7 +77,7 @@ func drainLine(o *Objects, l *clusterv1.LoadBalancer, draining map[targetID]bool
 	if s := snapshotOf(o, l); s != nil {
 		for _, p := range s.Pools {
 			line.DrainTimeout = p.DrainTimeout.String()
-			break // All target pools of a LoadBalancer have the same drain timeout.
+			break // All ports of a LoadBalancer have the same drain timeout.
 		}
 	}
 	return line
@@ -182,7 +182,7 @@ func (d *Drain) RejectIfUnsafe() bool {
 		d.Fix = "Add targets or fix the unhealthy ones first. To drain anyway and let new connections fail, use --force."
 	}
 	if len(d.pausedMachines) > 0 {
-		reason = append(reason, "the manager does not drain Machines that are paused or being moved: "+diag.List(d.pausedMachines, maxListedNames))
+		reason = append(reason, "the manager does not drain Machines that are paused or being moved to another management cluster: "+diag.List(d.pausedMachines, maxListedNames))
 		if len(withoutTargets) == 0 {
 			d.Fix = "Unpause the Machines or finish the move first, or use --force to drain them when they resume."
 		}

@@ -60,9 +60,9 @@ func patchDisabled(ctx context.Context, c client.Client, o client.Object, undo b
 	return c.Patch(ctx, o, client.RawPatch(types.MergePatchType, body), client.FieldOwner(drainFieldManager))
 }
 
-// DrainTargets starts draining targets, or stops if undo is true. It annotates Machines and Nodes,
-// and updates other targets in the TargetGroup's spec. The new generation distinguishes this
-// drain's status from a previous one's. If a target stays drained after an undo, blocker says why.
+// DrainTargets starts draining targets, or stops if undo is true. It sets their state in the
+// TargetGroup's spec, or uses the disabled annotation if a controller owns that spec. If a target
+// stays drained after an undo, blocker says why.
 func (h *Hub) DrainTargets(ctx context.Context, t Targets, undo bool) (blocker string, err error) {
 	key := types.NamespacedName{Namespace: t.Namespace, Name: t.Group}
 	mirror := false
@@ -115,8 +115,8 @@ func (t Targets) setState(refs []targetRef, undo bool) (changed bool) {
 
 const pollInterval = 200 * time.Millisecond
 
-// disableGroup annotates a TargetGroup whose spec the agent owns. Annotations do not change the
-// generation, so it first waits for the manager to clear the status of any previous drain.
+// disableGroup drains a whole TargetGroup by annotating it. It first waits for the manager to clear
+// the status of any earlier drain, which would make this drain look finished.
 func (h *Hub) disableGroup(ctx context.Context, key types.NamespacedName, undo bool) error {
 	var last error
 	err := wait.PollUntilContextCancel(ctx, pollInterval, true, func(ctx context.Context) (bool, error) {
@@ -125,7 +125,7 @@ func (h *Hub) disableGroup(ctx context.Context, key types.NamespacedName, undo b
 			return false, err
 		}
 		if !undo && hasStaleDrainStatus(g) {
-			last = errors.New("the manager has not yet observed that an earlier drain was undone; check it with fairlead status")
+			last = errors.New("cannot start a new drain until the manager notices that an earlier drain was undone; check the manager with fairlead status")
 			return false, nil
 		}
 		last = patchDisabled(ctx, h.client, g, undo, g.ResourceVersion)

@@ -61,7 +61,7 @@ func ExplainLoadBalancer(o *Objects, key types.NamespacedName, hub *RemoteHub) E
 		e.Stages = append(e.Stages, Stage{Name: "accepted", State: Broken, Message: "there is no LoadBalancer " + key.String(), Fix: "List LoadBalancers with: kubectl get lb -A"})
 	} else {
 		l := o.LoadBalancers[i]
-		if origin, ok := service.Origin(l); ok { // The agent records events on the Service instead.
+		if origin, ok := service.Origin(l); ok { // A Service's LoadBalancer has no events in the hub, so there are none to miss.
 			e.Subject += ", created for Service " + origin.String()
 		} else if slices.Contains(o.EventsForbidden, kindLoadBalancer) {
 			e.EventsForbidden = append(e.EventsForbidden, kindLoadBalancer+" "+key.String())
@@ -108,11 +108,11 @@ func serviceStage(o *Objects, key types.NamespacedName) Stage {
 	s := findService(o, key)
 	switch {
 	case o.Services == nil:
-		r.State, r.Message = Skipped, "skipped; requires --tenant-kubeconfig"
+		r.State, r.Message = Skipped, "the Service was not inspected; pass --tenant-kubeconfig to read it from the tenant cluster"
 	case s == nil:
 		r.Message, r.Fix = "the tenant cluster has no Service "+key.String(), "Create the Service, or check its name with: kubectl get services -A"
 	case s.DeletionTimestamp != nil:
-		r.Reason, r.Message, r.Since = clusterv1.ReasonDeleting, "deletion is in progress", s.DeletionTimestamp
+		r.Reason, r.Message, r.Since = clusterv1.ReasonDeleting, "the Service is being deleted", s.DeletionTimestamp
 	default:
 		filter := service.Filter{ClassPrefix: "fairlead.dev", Unclassed: true}
 		class, ours := filter.Class(s)
@@ -121,7 +121,7 @@ func serviceStage(o *Objects, key types.NamespacedName) Stage {
 			r.Message, r.Fix = "the Service has type NodePort and is not annotated to be exposed", "Set the annotation "+v1alpha1.AnnotationExposeNodePort+" to \"true\", or spec.type to LoadBalancer."
 			return r
 		case !ours && s.Spec.Type != corev1.ServiceTypeLoadBalancer:
-			r.Message, r.Fix = fmt.Sprintf("the Service has type %s", s.Spec.Type), "Set spec.type to LoadBalancer."
+			r.Message, r.Fix = fmt.Sprintf("the Service has type %s, so it gets no load balancer", s.Spec.Type), "Set spec.type to LoadBalancer."
 			return r
 		case !ours:
 			r.State = Warning
@@ -145,7 +145,7 @@ func tenantStage(o *Objects, namespace string) Stage {
 		r.State, r.Message = Skipped, "no permission to list Tenants"
 		return r
 	case t == nil:
-		r.Message = fmt.Sprintf("none: namespace %s does not belong to a Tenant", namespace)
+		r.Message = fmt.Sprintf("namespace %s does not belong to a Tenant, so there is no Tenant to check", namespace)
 		return r
 	case t.Spec.Suspend:
 		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonSuspended, fmt.Sprintf("Tenant %s is suspended, so its load balancers are not served", t.Name)
@@ -191,7 +191,7 @@ func noLoadBalancerStage(o *Objects, namespace string, key types.NamespacedName)
 	return r
 }
 
-// loadBalancerStages returns the stages that depend only on hub objects.
+// loadBalancerStages checks the spec, class, address, proxies and targets of l, in that order.
 func loadBalancerStages(o *Objects, l *clusterv1.LoadBalancer) []Stage {
 	accepted := acceptedStage(o, l)
 	stages := []Stage{accepted}
@@ -296,7 +296,7 @@ func allocatedAddresses(o *Objects, l *clusterv1.LoadBalancer) map[string]bool {
 	for _, a := range o.Addresses {
 		if a.Spec.Phase == v1alpha1.AddressAllocated && slices.ContainsFunc(a.Spec.Holders, func(h v1alpha1.Holder) bool { return h.Namespace == l.Namespace && h.Name == l.Name }) {
 			allocated[a.Spec.Address] = true
-			for _, shown := range l.Status.Addresses { // An allocation from a proxyHosts pool covers every proxy host's address.
+			for _, shown := range l.Status.Addresses { // A port that is allocated on the proxy hosts' own IPs has one Address object for all hosts.
 				if at, err := netip.ParseAddr(shown.Value); err == nil && shown.Pool == a.Spec.Pool && o.coversHostAddress(a, at) {
 					allocated[shown.Value] = true
 				}
@@ -322,7 +322,7 @@ func poolEvidence(o *Objects, l *clusterv1.LoadBalancer) []Evidence {
 			continue
 		}
 		s := o.Pools[i].Status
-		out = append(out, Evidence{State: stateIf(s.Free == 0, Broken), Text: fmt.Sprintf("pool %s: %d free, %d allocated, %d being released", name, s.Free, s.Allocated, s.Releasing)})
+		out = append(out, Evidence{State: stateIf(s.Free == 0, Broken), Text: fmt.Sprintf("address pool %s: %d free, %d allocated, %d being released", name, s.Free, s.Allocated, s.Releasing)})
 		for _, a := range o.Addresses {
 			if a.Spec.Pool == name && a.Spec.Phase == v1alpha1.AddressReleasing {
 				out = append(out, Evidence{State: Waiting, Text: fmt.Sprintf("%s is being released%s", describeAllocation(a), describeReleaseBlockers(o, a)), Since: a.Spec.ReleasingSince})
@@ -376,7 +376,7 @@ func publishedStage(o *Objects, namespace string, key types.NamespacedName, l *c
 	switch c := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed); {
 	case len(missing) == 0:
 		r.State, r.Message = OK, fmt.Sprintf("the Service's %s shows %s", where, strings.Join(want, ", "))
-		// Pods that the agent excluded from the targets are reported only in the Service's condition.
+		// The hub does not know about Pods that the agent skipped, so show the Service's condition.
 		if c != nil && c.Reason != clusterv1.ReasonProgrammed && service.PodSet(&l.Spec) != "" {
 			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: c.Reason + ": " + c.Message})
 		}

@@ -40,7 +40,7 @@ func ExplainAddress(o *Objects, a netip.Addr) Explanation {
 	entry := o.allocationFor(a)
 	if l := findDelegatedOwner(o, a); entry == nil && l != nil {
 		by := o.describeBackend(l).Owner
-		e.Stages = append(e.Stages, Stage{Name: "assigned", State: OK, Message: "to LoadBalancer " + l.Namespace + "/" + l.Name + " by " + by + ", not from an AddressPool"}, programmedStage(o, l))
+		e.Stages = append(e.Stages, Stage{Name: "assigned", State: OK, Message: "the address was assigned to LoadBalancer " + l.Namespace + "/" + l.Name + " by " + by + ", not from an AddressPool"}, programmedStage(o, l))
 		e.conclude()
 		return e
 	}
@@ -57,8 +57,8 @@ func ExplainAddress(o *Objects, a netip.Addr) Explanation {
 	return e
 }
 
-// allocationFor returns the Address object for a, or nil. If a is allocated per port, it merges the
-// objects that share a phase, preferring Allocated.
+// allocationFor returns the Address object for a, or nil. If each port of a has its own Address
+// object, it combines them into one, preferring those in phase Allocated.
 func (o *Objects) allocationFor(a netip.Addr) *v1alpha1.Address {
 	var found []*v1alpha1.Address
 	for _, x := range o.Addresses {
@@ -94,8 +94,8 @@ func (o *Objects) allocationFor(a netip.Addr) *v1alpha1.Address {
 	return all
 }
 
-// coversHostAddress reports whether x is a proxyHosts allocation and a is the address of one of
-// those hosts.
+// coversHostAddress reports whether x allocates a port on the proxy hosts' own IP addresses, and a
+// is one of those addresses.
 func (o *Objects) coversHostAddress(x *v1alpha1.Address, a netip.Addr) bool {
 	at, err := netip.ParseAddr(x.Spec.Address)
 	return err == nil && at.IsUnspecified() && at.Is4() == a.Is4() && o.isHostAddress(x.Spec.ProxyPool, a)
@@ -174,7 +174,7 @@ func poolStage(o *Objects, a netip.Addr) Stage {
 		return r
 	}
 	p := slices.MinFunc(pools, policy.CompareAge[*v1alpha1.AddressPool])
-	r.State, r.Reason, r.Message = OK, "", fmt.Sprintf("%s: %d free, %d allocated, %d being released", p.Name, p.Status.Free, p.Status.Allocated, p.Status.Releasing)
+	r.State, r.Reason, r.Message = OK, "", fmt.Sprintf("the address is in pool %s: %d free, %d allocated, %d being released", p.Name, p.Status.Free, p.Status.Allocated, p.Status.Releasing)
 	if c := currentCondition(p.Status.Conditions, v1alpha1.ConditionReady, p.Generation); c != nil && c.Status != "True" {
 		// This is only a warning, because allocated addresses keep working.
 		r.State, r.Reason, r.Since = Warning, c.Reason, &c.LastTransitionTime
@@ -199,22 +199,22 @@ func allocationStage(o *Objects, a netip.Addr, entry *v1alpha1.Address) Stage {
 	}
 	switch {
 	case entry == nil:
-		r.Message = "not allocated"
+		r.Message = "the address is not allocated to any LoadBalancer"
 		r.Fix = "To request the address, set spec.addresses on a LoadBalancer, or annotate a Service with " + v1alpha1.AnnotationAddresses + ": " + a.String()
 		if len(r.Evidence) > 0 {
-			r.Fix = "Recreate the LoadBalancer in this hub to keep the address. Otherwise, set spec.fenced on the Proxy."
+			r.Fix = "Recreate the LoadBalancer in this hub to keep the address. Otherwise, stop the proxy from serving by setting spec.fenced on its Proxy."
 		}
 	case entry.Spec.Phase == v1alpha1.AddressReleasing:
 		r.State, r.Reason, r.Since = Waiting, clusterv1.ReasonPending, entry.Spec.ReleasingSince
-		r.Message = "being released by " + holderNames(entry) + describeReleaseBlockers(o, entry)
+		r.Message = "the address is being released by " + holderNames(entry) + describeReleaseBlockers(o, entry)
 		if describeReleaseBlockers(o, entry) != "" {
-			r.Fix = "Restore the listed proxies. If one is permanently down, fence or delete its Proxy to complete the release."
+			r.Fix = "Bring the listed proxies back. If one is permanently down, delete its Proxy or set spec.fenced on it, so that the address can be reused."
 		}
 	case entry.Spec.Phase == v1alpha1.AddressMoved:
-		r.Message = "moved to another hub with " + holderNames(entry)
+		r.Message = "the address stays reserved for a LoadBalancer that was migrated to another hub: " + holderNames(entry)
 		r.Fix = "When the other hub no longer serves the address, run: kubectl delete address " + entry.Name
 	default:
-		r.State, r.Message = OK, "allocated to "+holderNames(entry)
+		r.State, r.Message = OK, "the address is allocated to "+holderNames(entry)
 		if until, ok := retainedUntil(entry); ok {
 			r.State, r.Reason = Warning, v1alpha1.ReasonHolderMissing
 			r.Message += fmt.Sprintf(", which no longer exists; the address is retained until %s. Recreate the LoadBalancer, or release the address sooner by editing the annotation %s on Address %s", until, v1alpha1.AnnotationRetainUntil, entry.Name)
@@ -280,15 +280,15 @@ func servingStage(o *Objects, a netip.Addr, entry *v1alpha1.Address) Stage {
 	case serving == 0:
 		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoProxies, "proxy pool "+entry.Spec.ProxyPool+" has no live proxy"
 	case slices.ContainsFunc(r.Evidence, func(e Evidence) bool { return e.State == Broken || e.State == Warning }):
-		r.State, r.Message = Warning, onProxies(serving)+" in pool "+entry.Spec.ProxyPool
+		r.State, r.Message = Warning, "the address is served "+onProxies(serving)+" in pool "+entry.Spec.ProxyPool
 	default:
-		r.Message = onProxies(serving) + " in pool " + entry.Spec.ProxyPool
+		r.Message = "the address is served " + onProxies(serving) + " in pool " + entry.Spec.ProxyPool
 	}
 	return r
 }
 
-// conflictEvidence lists the ports of an address that a proxy rejected, and the proxy's conflicting
-// claims to the address.
+// conflictEvidence lists the ports of address a that proxy v rejected or serves for the wrong
+// LoadBalancer.
 func conflictEvidence(v *ack.Proxy, a netip.Addr, entry *v1alpha1.Address) []Evidence {
 	out := claimEvidence(v, a)
 	for namespace, report := range v.Reports {
@@ -302,13 +302,13 @@ func conflictEvidence(v *ack.Proxy, a netip.Addr, entry *v1alpha1.Address) []Evi
 	return out
 }
 
-// claimEvidence lists the LoadBalancers for which a proxy serves a without a matching allocation.
-// Proxies report claims for deleted namespaces in fairlead-system.
+// claimEvidence lists the LoadBalancers for which proxy v still serves address a although the hub
+// has no record of that allocation, for example after a restore.
 func claimEvidence(v *ack.Proxy, a netip.Addr) []Evidence {
 	var out []Evidence
 	add := func(namespace string, s v1alpha1.AddressClaim) {
 		if is, err := ipam.ParseName(s.Address); err == nil && (is.Address == a || is.Hosts == v.Pool && is.Address.Is4() == a.Is4() && slices.Contains(v.Addresses, a)) {
-			out = append(out, Evidence{State: Broken, Text: fmt.Sprintf("%s serves the address for %s/%s without a matching allocation; fence the proxy if this is unintended", v.Name, namespace, s.LoadBalancer)})
+			out = append(out, Evidence{State: Broken, Text: fmt.Sprintf("proxy %s serves the address for %s/%s, but the hub has no record of that allocation; to stop the proxy, set spec.fenced on its Proxy", v.Name, namespace, s.LoadBalancer)})
 		}
 	}
 	for _, namespace := range slices.Sorted(maps.Keys(v.Reports)) {

@@ -71,7 +71,7 @@ func checksStage(o *Objects, g *v1alpha1.TargetGroup, i int) Stage {
 	}
 	pools := proxyPoolsFor(o, g)
 	if len(pools) == 0 {
-		r.State, r.Message = Skipped, "not checked, because no proxy serves a LoadBalancer that selects this target"
+		r.State, r.Message = Skipped, "the target is not health checked, because no proxy serves a LoadBalancer that selects it"
 		return r
 	}
 	unhealthy := map[string]bool{}
@@ -102,23 +102,23 @@ func checksStage(o *Objects, g *v1alpha1.TargetGroup, i int) Stage {
 	case live == 0:
 		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoProxies, "there is no live proxy to run health checks"
 	case len(unhealthy) == 0:
-		r.Message = fmt.Sprintf("healthy on %s", count(live, "live proxy"))
+		r.Message = fmt.Sprintf("the Node passes health checks from %s", count(live, "live proxy"))
 	case len(at) > 0:
 		r.State, r.Reason = Warning, v1alpha1.ReasonTargetsUnhealthy
 		r.Message = fmt.Sprintf("health checks fail only on the port of %s", diag.List(at, maxListedNames))
 	case len(unhealthy) < live:
 		r.State, r.Reason = Warning, v1alpha1.ReasonTargetsUnhealthy
-		r.Message = fmt.Sprintf("unhealthy on %d of %d proxies; check the network between those proxies and the Node", len(unhealthy), live)
+		r.Message = fmt.Sprintf("the Node fails health checks from %d of %d proxies; check the network between those proxies and the Node", len(unhealthy), live)
 	default:
 		r.State, r.Reason = Broken, v1alpha1.ReasonTargetsUnhealthy
-		r.Message = fmt.Sprintf("unhealthy on all live proxies (%d)", live)
+		r.Message = fmt.Sprintf("the Node fails health checks from all live proxies (%d)", live)
 		r.Fix = "Connect to the health check port from a proxy host. If the connection is refused, check that kube-proxy is running on the Node. If it times out, check the firewall and that the Node is up."
 	}
 	return r
 }
 
-// partialFailures returns the LoadBalancers on whose ports target i fails the fallback TCP health
-// check. It returns nil if g does not use the fallback or the target fails on all ports.
+// partialFailures returns the LoadBalancers whose node port fails its health check on target i. It
+// returns nil if all ports fail, or if g is not checked per node port.
 func partialFailures(o *Objects, g *v1alpha1.TargetGroup, i int) []string {
 	if g.TCPFallbackReason() == "" {
 		return nil

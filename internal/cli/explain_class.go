@@ -7,13 +7,13 @@ import (
 	"fairlead.dev/fairlead/internal/translate"
 )
 
-// classStage reports the LoadBalancerClass and backend of l.
+// classStage reports the LoadBalancerClass of l and how the class implements load balancers.
 func classStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 	r := Stage{Name: "class", State: OK}
 	name, class := o.classOf(l)
 	switch summary := o.describeBackend(l).Class; {
-	case translate.BackendOf(l, nil).Type != translate.BackendUnknown: // This backend needs no class.
-		r.State, r.Message = Skipped, "none: "+summary
+	case translate.BackendOf(l, nil).Type != translate.BackendUnknown: // spec.infrastructureRef replaces the class.
+		r.State, r.Message = Skipped, "the LoadBalancer needs no class: "+summary
 	case class == nil && o.isForbidden("loadbalancerclasses"):
 		r.State, r.Message = Skipped, name+" (no permission to list LoadBalancerClasses)"
 	case name == "":

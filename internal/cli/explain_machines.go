@@ -29,7 +29,7 @@ func machinesStages(l *clusterv1.LoadBalancer) []Stage {
 			all++
 		}
 	}
-	active := fmt.Sprintf("%d of %d active", len(l.Status.ActiveTargets), all)
+	active := fmt.Sprintf("%d of %d active targets", len(l.Status.ActiveTargets), all)
 	if r.State == OK {
 		r.Reason, r.Message, r.Since = "", active, nil
 	} else {

@@ -17,15 +17,15 @@ type RemoteHub struct {
 	Namespace string
 }
 
-// isMirrored reports whether an agent mirrors l to a remote hub.
+// isMirrored reports whether l is in a management cluster whose agent copies it to a separate hub.
 func isMirrored(l *clusterv1.LoadBalancer) bool {
 	return slices.Contains(l.Finalizers, clusterv1.MirrorFinalizer) || meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionMirrored) != nil
 }
 
-// mirroredStages diagnoses a mirrored LoadBalancer. If hub is nil, it uses only the conditions that
-// the agent copied from the hub.
+// mirroredStages diagnoses a LoadBalancer that an agent copies to a separate hub. If hub is nil, it
+// uses only the conditions of l.
 func mirroredStages(l *clusterv1.LoadBalancer, hub *RemoteHub) []Stage {
-	out := []Stage{conditionStage(l, "mirrored", clusterv1.ConditionMirrored, "", "not synced to the hub yet; check that the agent runs with --management")}
+	out := []Stage{conditionStage(l, "mirrored", clusterv1.ConditionMirrored, "", "the LoadBalancer is not synced to the hub yet; check that the agent runs with --management")}
 	if out[0].State == OK && hub == nil {
 		out[0].Message += " Use --hub-kubeconfig to also inspect the hub."
 	}
@@ -35,12 +35,12 @@ func mirroredStages(l *clusterv1.LoadBalancer, hub *RemoteHub) []Stage {
 		for _, r := range []struct{ name, kind string }{
 			{"accepted", clusterv1.ConditionAccepted}, {"address", clusterv1.ConditionAddressAllocated}, {"programmed", clusterv1.ConditionProgrammed},
 		} {
-			out = append(out, conditionStage(l, r.name, r.kind, "reported by the hub", "the hub has not reported status for this generation yet"))
+			out = append(out, conditionStage(l, r.name, r.kind, "the hub reports success", "the hub has not reported status for this generation yet"))
 		}
 	}
 	out = append(out, machinesStages(l)...)
 	if meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished) != nil {
-		r := conditionStage(l, "endpoint", clusterv1.ConditionEndpointPublished, "published to the Cluster", "the agent has not reconciled the Cluster's endpoint yet")
+		r := conditionStage(l, "endpoint", clusterv1.ConditionEndpointPublished, "the Cluster uses this LoadBalancer as its control plane endpoint", "the agent has not reconciled the Cluster's endpoint yet")
 		if r.State.isFailing() {
 			r.State = Warning // The load balancer itself still works.
 		}
@@ -62,7 +62,7 @@ func conditionStage(l *clusterv1.LoadBalancer, name, kind, okMessage, pendingMes
 	return r
 }
 
-// hubStages diagnoses the hub's copy of a mirrored LoadBalancer.
+// hubStages diagnoses the hub's copy of a management cluster's LoadBalancer.
 func hubStages(hub *RemoteHub, of types.NamespacedName) []Stage {
 	out := []Stage{tenantStage(hub.Objects, hub.Namespace)}
 	for _, l := range hub.LoadBalancers {
@@ -71,7 +71,7 @@ func hubStages(hub *RemoteHub, of types.NamespacedName) []Stage {
 		}
 	}
 	return append(out, Stage{
-		Name: "accepted", State: Broken, Message: fmt.Sprintf("the hub has no LoadBalancer in namespace %s that mirrors this one", hub.Namespace),
+		Name: "accepted", State: Broken, Message: fmt.Sprintf("the hub has no LoadBalancer in namespace %s for this one; the agent should have created a copy there", hub.Namespace),
 		Fix: "Check that --hub-kubeconfig and --hub-namespace match the agent's flags, then check the Mirrored condition.",
 	})
 }

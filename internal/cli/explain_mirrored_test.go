@@ -20,8 +20,8 @@ func setCondition(l *clusterv1.LoadBalancer, kind, reason, message string, yes b
 	meta.SetStatusCondition(&l.Status.Conditions, c)
 }
 
-// A mirrored LoadBalancer is explained from its conditions, or from the hub's objects if they are
-// available.
+// A LoadBalancer in a management cluster is explained from its conditions, or from its copy in the
+// hub if that is available.
 func TestExplainMirroredLoadBalancer(t *testing.T) {
 	fresh := func() *clusterv1.LoadBalancer {
 		l := mirroredLoadBalancer("api", nil)

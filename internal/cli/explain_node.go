@@ -51,7 +51,7 @@ func findNode(o *Objects, name string) *corev1.Node {
 }
 
 // findTarget returns the group and index of the named target, or a nil group if there is none. It
-// prefers groups that mirror Nodes.
+// prefers the agent's groups of Nodes.
 func findTarget(o *Objects, namespace, name string) (*v1alpha1.TargetGroup, int) {
 	var found *v1alpha1.TargetGroup
 	at := -1
@@ -80,7 +80,7 @@ func nodeStage(o *Objects, name string, n *corev1.Node) Stage {
 	r := Stage{Name: "node", State: Broken}
 	switch {
 	case o.Nodes == nil:
-		r.State, r.Message = Skipped, "skipped; requires --tenant-kubeconfig"
+		r.State, r.Message = Skipped, "the Node was not inspected; pass --tenant-kubeconfig to read it from the tenant cluster"
 		return r
 	case n == nil:
 		r.Message, r.Fix = "the tenant cluster has no Node "+name, "List Nodes with: kubectl get nodes"
@@ -95,7 +95,7 @@ func nodeStage(o *Objects, name string, n *corev1.Node) Stage {
 		}
 		return r
 	}
-	r.State, r.Message = OK, "addresses "+strings.Join(t.Addresses, ", ")
+	r.State, r.Message = OK, "the Node has addresses "+strings.Join(t.Addresses, ", ")
 	if t.Zone != "" {
 		r.Message += ", zone " + t.Zone
 	}
@@ -125,7 +125,7 @@ func targetStage(o *Objects, namespace, name string, n *corev1.Node, g *v1alpha1
 		return r
 	}
 	t := &g.Spec.Targets[i]
-	r.State, r.Message = OK, fmt.Sprintf("in TargetGroup %s/%s, %s", g.Namespace, g.Name, strings.Join(t.Addresses, ", "))
+	r.State, r.Message = OK, fmt.Sprintf("the Node is in TargetGroup %s/%s with address %s", g.Namespace, g.Name, strings.Join(t.Addresses, ", "))
 	if p, rejected := targetProblem(g, i, o.tenantOf(namespace), o.admission(namespace)); rejected && !o.isForbidden("tenants") {
 		r.State, r.Reason, r.Message = Broken, p.Reason, p.Field+": "+p.Message
 		return r
@@ -144,7 +144,7 @@ func targetStage(o *Objects, namespace, name string, n *corev1.Node, g *v1alpha1
 	}
 	if until, ok := retainedUntil(g); ok && r.State == OK {
 		r.State, r.Reason = Warning, syncer.ReasonNodesMissing
-		r.Message += fmt.Sprintf("; most of the cluster's Nodes are missing and are retained as targets until %s", until)
+		r.Message += fmt.Sprintf("; most of the cluster's Nodes disappeared, possibly by accident, so they are retained as targets until %s", until)
 	}
 	return r
 }

@@ -85,23 +85,24 @@ func processStage(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Stage {
 	return r
 }
 
-// hubStage checks that the proxy is neither frozen nor synced with a different hub.
+// hubStage reports a problem if the proxy is recovering from a hub restore or last synced with a
+// different hub.
 func hubStage(o *Objects, p *v1alpha1.Proxy) Stage {
-	r := Stage{Name: "hub", State: OK, Message: "synced with this hub"}
+	r := Stage{Name: "hub", State: OK, Message: "the proxy is synced with this hub"}
 	if c := frozenCondition(p); c != nil {
-		r.State, r.Reason, r.Message, r.Since = Waiting, c.Reason, fmt.Sprintf("frozen in epoch %d and serving its last known configuration: %s", p.Status.Epoch, c.Message), &c.LastTransitionTime
+		r.State, r.Reason, r.Message, r.Since = Waiting, c.Reason, "the proxy keeps its last configuration because the hub may have been restored or replaced: "+c.Message, &c.LastTransitionTime
 		return r
 	}
 	if o.HubUID != "" && p.Status.HubUID != "" && o.HubUID != p.Status.HubUID {
-		r.State, r.Message = Warning, fmt.Sprintf("the proxy last reported hub UID %s, but this hub's UID is %s", p.Status.HubUID, o.HubUID)
+		r.State, r.Message = Warning, fmt.Sprintf("the proxy last synced with a different hub (UID %s); this hub's UID is %s", p.Status.HubUID, o.HubUID)
 	}
 	return r
 }
 
 // appliedStage compares the proxy's applied resource versions with the hub's objects.
 func appliedStage(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Stage {
-	r := Stage{Name: "applied", State: OK, Message: fmt.Sprintf("%s; resource versions: LoadBalancers %d, TargetGroups %d, Addresses %d",
-		count(int(p.Status.Frontends), "frontend"), v.Applied[ack.LoadBalancers], v.Applied[ack.TargetGroups], v.Applied[ack.Addresses])}
+	r := Stage{Name: "applied", State: OK, Message: fmt.Sprintf("the proxy serves %s and has applied changes up to these resource versions: LoadBalancers %d, TargetGroups %d, Addresses %d",
+		count(int(p.Status.Frontends), "port"), v.Applied[ack.LoadBalancers], v.Applied[ack.TargetGroups], v.Applied[ack.Addresses])}
 	newer := 0
 	behind := func(o metav1.Object, applied ack.Version) {
 		if version, err := ack.ParseVersion(o.GetResourceVersion()); err == nil && version > applied {
@@ -119,11 +120,11 @@ func appliedStage(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Stage {
 	}
 	if newer > 0 {
 		r.State = Warning
-		r.Message += fmt.Sprintf("; changes to %s are not acknowledged yet (an idle proxy reports every 10s)", count(newer, "object"))
+		r.Message += fmt.Sprintf("; the proxy has not confirmed newer changes to %s yet, which can take 10s", count(newer, "object"))
 	}
 	if len(p.Status.UnconfirmedNamespaces) > 0 {
 		r.State = Warning
-		r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("cannot write ProxyReports in %s (%s), so changes there are unconfirmed", count(len(p.Status.UnconfirmedNamespaces), "namespace"), diag.List(p.Status.UnconfirmedNamespaces, maxListedNames))})
+		r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("the proxy cannot write ProxyReports in %s (%s), so it is unknown whether it applied changes there", count(len(p.Status.UnconfirmedNamespaces), "namespace"), diag.List(p.Status.UnconfirmedNamespaces, maxListedNames))})
 	}
 	return r
 }
@@ -145,26 +146,26 @@ func portsStage(v *ack.Proxy) Stage {
 			if clusterv1.IsTrafficFailure(f.Problem.Reason) {
 				failing++
 				r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("%s/%s: %s: %s", namespace, f.LoadBalancer, f.Problem.Reason, f.Problem.Message)})
-				if f.Problem.Reason == clusterv1.ReasonForwardingBlocked { // The other failures are not this host's fault.
+				if f.Problem.Reason == clusterv1.ReasonForwardingBlocked { // Only a blocking firewall is the proxy host's fault.
 					r.State, r.Reason = Broken, cmp.Or(r.Reason, f.Problem.Reason)
 				}
 				continue
 			}
 			without++
-			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("serves %s of %s/%s without %s: %s: %s", portName(f), namespace, f.LoadBalancer, cmp.Or(f.Problem.Field, "a requested feature"), f.Problem.Reason, f.Problem.Message)})
+			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("the proxy serves %s of %s/%s but ignores %s: %s: %s", portName(f), namespace, f.LoadBalancer, cmp.Or(f.Problem.Field, "a requested feature"), f.Problem.Reason, f.Problem.Message)})
 		}
 		if report.Truncated {
-			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: "the ProxyReport in namespace " + namespace + " is truncated, so changes there are unconfirmed"})
+			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: "the ProxyReport in namespace " + namespace + " is truncated, so some problems may not be shown"})
 		}
 	}
 	r.Message = "all ports are served"
 	switch {
 	case rejected > 0:
-		r.State, r.Message = Broken, fmt.Sprintf("%d rejected, %d degraded", rejected, without)
+		r.State, r.Message = Broken, fmt.Sprintf("the proxy does not serve all ports: %d rejected, %d served with unsupported settings ignored", rejected, without)
 	case failing > 0:
 		r.State, r.Message = worse(r.State, Warning), "connections fail for "+count(failing, "LoadBalancer")
 	case len(r.Evidence) > 0:
-		r.State, r.Message = Warning, fmt.Sprintf("0 rejected, %d degraded", without)
+		r.State, r.Message = Warning, fmt.Sprintf("the proxy rejected no ports, but ignores unsupported settings on %d", without)
 	}
 	r.Evidence = truncateEvidence(r.Evidence)
 	return r
@@ -194,7 +195,7 @@ func proxyTargetsStage(o *Objects, v *ack.Proxy) Stage {
 		}
 	}
 	if len(all) > 0 {
-		r.State, r.Reason, r.Message = Warning, v1alpha1.ReasonTargetsUnhealthy, fmt.Sprintf("%d unhealthy, %d of them only on this proxy", len(all), len(alone))
+		r.State, r.Reason, r.Message = Warning, v1alpha1.ReasonTargetsUnhealthy, fmt.Sprintf("targets fail their health check: %d in total, %d of them only from this proxy", len(all), len(alone))
 	}
 	r.Evidence = truncateEvidence(r.Evidence)
 	return r
@@ -225,9 +226,10 @@ func failsGroupCheck(o *Objects, namespace string, m *v1alpha1.ReportedTarget) b
 	return i < 0 || translate.AppliesToTargetGroup(o.TargetGroups[i].Spec.HealthCheck, m.Check)
 }
 
-// releasesStage lists the addresses whose release the proxy has not confirmed.
+// releasesStage lists the addresses that cannot be reused until proxy v confirms that it stopped
+// serving them.
 func releasesStage(o *Objects, v *ack.Proxy) Stage {
-	r := Stage{Name: "releases", State: OK, Message: "no pending address releases"}
+	r := Stage{Name: "releases", State: OK, Message: "the proxy does not block the reuse of any address"}
 	if o.isForbidden("addresses") {
 		return Stage{Name: "releases", State: Skipped, Message: "no permission to list Addresses"}
 	}
@@ -237,9 +239,9 @@ func releasesStage(o *Objects, v *ack.Proxy) Stage {
 		}
 	}
 	if n := len(r.Evidence); n > 0 {
-		r.State, r.Reason, r.Message = Warning, clusterv1.ReasonReleaseBlocked, fmt.Sprintf("%d addresses cannot be reallocated until this proxy confirms their release", n)
+		r.State, r.Reason, r.Message = Warning, clusterv1.ReasonReleaseBlocked, fmt.Sprintf("%d addresses cannot be reused until this proxy confirms that it stopped serving them", n)
 		if n == 1 {
-			r.Message = "1 address cannot be reallocated until this proxy confirms its release"
+			r.Message = "1 address cannot be reused until this proxy confirms that it stopped serving it"
 		}
 	}
 	r.Evidence = truncateEvidence(r.Evidence)

@@ -23,8 +23,7 @@ func (o *Objects) canEvaluateTargets() bool {
 	return !o.AnyForbidden("loadbalancerclasses", "addresses", "tenants", "proxies", "leases", "proxyreports")
 }
 
-// targetsStage reports which targets of l receive connections, using the same translation as the
-// proxies.
+// targetsStage reports which targets of l receive connections.
 func targetsStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 	r := Stage{Name: "targets", State: Skipped}
 	switch o.backendOf(l).Health {
@@ -44,7 +43,7 @@ func targetsStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 	if s == nil || len(s.Frontends) == 0 {
 		return r
 	}
-	// The snapshot covers every TargetGroup of the namespace, including those of other Services.
+	// s.Problems covers the whole namespace, so drop those of TargetGroups that l does not select.
 	unrelated := map[string]bool{}
 	for _, g := range o.TargetGroups {
 		if g.Namespace == l.Namespace {
@@ -71,7 +70,7 @@ func targetsStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 			usable++
 		}
 	}
-	r.State, r.Message = OK, fmt.Sprintf("%d of %d receive connections, checked by %s", usable, len(evaluated), strings.Join(healthCheckNames(s), ", "))
+	r.State, r.Message = OK, fmt.Sprintf("%d of %d targets receive connections; health check: %s", usable, len(evaluated), strings.Join(healthCheckNames(s), ", "))
 	switch {
 	case usable == 0 && anyDraining(evaluated):
 		r.State, r.Reason = Broken, v1alpha1.ReasonTargetsUnhealthy
@@ -115,7 +114,7 @@ func groupStatusStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: strings.TrimSpace(fmt.Sprintf("%s %s: %s", t.Name, t.State, t.Message)), Since: t.Since})
 		}
 	}
-	r.Message = fmt.Sprintf("%d of %d are active according to TargetGroup status", active, all)
+	r.Message = fmt.Sprintf("%d of %d targets are active according to TargetGroup status", active, all)
 	r.Evidence = append(r.Evidence, tcpFallbackEvidence(o, l)...)
 	switch {
 	case all == 0:
@@ -123,15 +122,15 @@ func groupStatusStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 	case active == 0 && unknown == 0:
 		r.State, r.Reason = Broken, v1alpha1.ReasonTargetsUnhealthy
 	case active == 0:
-		r.State, r.Message = Warning, fmt.Sprintf("%d of %d fail the health check of this or another Service; no permission to read per-Service results", unknown, all)
+		r.State, r.Message = Warning, fmt.Sprintf("%d of %d targets fail a health check, possibly another Service's; you lack permission to read per-Service results", unknown, all)
 	case active < all:
 		r.State = Warning
 	}
 	return r
 }
 
-// mayBeHealthy reports whether a target with status unhealthy could still be healthy for some
-// LoadBalancers. The TCP fallback checks each LoadBalancer's port, and one failure sets the status.
+// mayBeHealthy reports whether an unhealthy target could still work for some LoadBalancers. When
+// each node port is checked separately, one failing port marks the whole target as unhealthy.
 func mayBeHealthy(g *v1alpha1.TargetGroup, m *v1alpha1.TargetStatus) bool {
 	return g.TCPFallbackReason() != "" && m.State == stateUnhealthy
 }
@@ -273,7 +272,7 @@ func evaluateTargets(o *Objects, l *clusterv1.LoadBalancer, s *lb.Snapshot) []ev
 // evaluateDNSTarget returns the state of a target with a DNS name, which each proxy resolves
 // independently.
 func evaluateDNSTarget(proxies []*ack.Proxy, namespace string, a lb.UnresolvedTarget, checks []string) evaluatedTarget {
-	j := evaluatedTarget{id: targetID{namespace, a.GroupUID, a.UID}, name: a.Target, address: a.Name, state: OK, text: "active (resolved by each proxy)"}
+	j := evaluatedTarget{id: targetID{namespace, a.GroupUID, a.UID}, name: a.Target, address: a.Name, state: OK, text: "active (each proxy resolves the target's DNS name)"}
 	var details []string
 	for _, v := range proxies {
 		report := v.Reports[namespace]
@@ -324,7 +323,7 @@ func targetEvidence(ms []evaluatedTarget) []Evidence {
 		out = append(out, Evidence{State: m.state, Text: fmt.Sprintf("%s %s %s", m.name, m.address, m.text), Since: m.since})
 	}
 	if active > maxListedTargets {
-		out = append(out, Evidence{State: OK, Text: fmt.Sprintf("%d more are active", active-maxListedTargets)})
+		out = append(out, Evidence{State: OK, Text: fmt.Sprintf("%d more targets are active", active-maxListedTargets)})
 	}
 	return out
 }

@@ -160,7 +160,8 @@ func (h *Hub) readNamespaced(ctx context.Context, o *Objects, opts ...client.Lis
 // to explain them.
 func (h *Hub) ReadNamespace(ctx context.Context, namespace string) (*Objects, error) {
 	o := &Objects{}
-	// Try ProxyReports in all namespaces first, because any of them can block an address release.
+	// Read ProxyReports in all namespaces if allowed. They explain why another tenant's former
+	// address is not free yet.
 	if err := h.readCommon(ctx, o); err != nil {
 		return nil, err
 	}

@@ -103,7 +103,7 @@ func testDrainNode(t *testing.T, s *testEnv) {
 	if out, code := s.run(t, s.tenantArgs("drain", "node", node, "--timeout", "5s")...); code != 1 || !marked() || !strings.Contains(out, "… Not drained yet") {
 		t.Fatalf("%d\n%s", code, out)
 	}
-	s.eventually(t, s.tenantArgs("explain", "node", node), 1, "… edge-1 has ", " open connection", "edge-2 has finished draining", "--undo", "waiting at drain")
+	s.eventually(t, s.tenantArgs("explain", "node", node), 1, "… edge-1 has ", " open connection", "edge-2 has finished draining", "--undo", "waiting at the drain step")
 	c := exec.CommandContext(t.Context(), s.plugin, s.tenantArgs("drain", "node", node)...)
 	c.Stderr = os.Stderr
 	pipe, err := c.StdoutPipe()
@@ -161,14 +161,14 @@ func testDrainTarget(t *testing.T, s *testEnv) {
 		t.Fatal(err)
 	}
 	in := []string{"-n", s.tenant.Name()}
-	s.eventually(t, append(s.hubArgs("explain", "loadbalancer", "db"), in...), 0, "3 of 3 receive connections")
+	s.eventually(t, append(s.hubArgs("explain", "loadbalancer", "db"), in...), 0, "3 of 3 targets receive connections")
 	if out, code := s.run(t, append(s.hubArgs("drain", "target", "databases", "db-2", "--dry-run"), in...)...); code != 0 || !strings.Contains(out, "33%") {
 		t.Errorf("%d\n%s", code, out)
 	}
 	if out, code := s.run(t, append(s.hubArgs("drain", "target", "databases", "db-2"), in...)...); code != 0 || !strings.Contains(out, "✓ Drained") {
 		t.Fatalf("%d\n%s", code, out)
 	}
-	s.eventually(t, append(s.hubArgs("explain", "loadbalancer", "db"), in...), 0, "2 of 3 receive connections", "edge-1 has finished draining; edge-2 has finished draining")
+	s.eventually(t, append(s.hubArgs("explain", "loadbalancer", "db"), in...), 0, "2 of 3 targets receive connections", "edge-1 has finished draining; edge-2 has finished draining")
 	state := func() (v1alpha1.TargetState, bool) {
 		g := &v1alpha1.TargetGroup{}
 		if err := s.Hub.API.Get(t.Context(), types.NamespacedName{Namespace: s.tenant.Name(), Name: "databases"}, g); err != nil {

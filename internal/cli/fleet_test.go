@@ -34,11 +34,12 @@ import (
 // waitTimeout is a generous limit for polling, not a latency requirement.
 const waitTimeout = time.Minute
 
-// testEnv is a running fleet with the CLI installed as a kubectl plugin.
+// testEnv is a running hub, tenants and proxies, with the CLI installed as a kubectl plugin.
 type testEnv struct {
 	*fleet.Fleet
 	plugin, completion string
-	// tenant is the tenant under test. It must never see the Service of other.
+	// tenant is the tenant under test. other is a second tenant, whose Service must stay hidden from
+	// the first.
 	tenant, other *fleet.Tenant
 }
 
@@ -156,7 +157,7 @@ func decodeOutput[T any](t *testing.T, out string) T {
 }
 
 func testCheckHealthy(t *testing.T, s *testEnv) {
-	s.eventually(t, s.tenantArgs("check"), 0, "Checks passed with 1 warning", "resource versions are ordered integers", "Proxy edge-1: live", "Tenant "+s.other.Name()+": agent connected", "bound to this cluster", "no failed health checks (2 live proxies, 3 targets)")
+	s.eventually(t, s.tenantArgs("check"), 0, "Checks passed with 1 warning", "resource versions are ordered integers", "Proxy edge-1: live", "Tenant "+s.other.Name()+": agent connected", "the Tenant is bound to this cluster", "no failed health checks (2 live proxies, 3 targets)")
 	out, _ := s.run(t, s.tenantArgs("check", "-o", "json")...)
 	r := decodeOutput[cli.Report](t, out)
 	lease := &coordinationv1.Lease{}
@@ -187,7 +188,7 @@ func testCheckHealthy(t *testing.T, s *testEnv) {
 	s.eventually(t, args, 1, "bound to cluster", "Check --tenant-kubeconfig", "\n1 of ", " checks failed.")
 	// --management fails for the tenant cluster, which lacks the CRDs and roles, and for the hub,
 	// which already runs a manager.
-	s.eventually(t, s.tenantArgs("check", "--management"), 1, "separate from the hub", "Cluster, Machine: these Cluster API CRDs are not installed", "ClusterRole fairlead-management-endpoints: not found", "clusterendpoints.cluster.x-k8s.io: not found", "config/rbac/management")
+	s.eventually(t, s.tenantArgs("check", "--management"), 1, "this cluster is separate from the hub, as --management requires", "Cluster, Machine: these Cluster API CRDs are not installed", "ClusterRole fairlead-management-endpoints: not found", "clusterendpoints.cluster.x-k8s.io: not found", "config/rbac/management")
 	args = append(s.hubArgs("check"), "--management", "--tenant", s.tenant.Name(), "--tenant-kubeconfig", s.Hub.Kubeconfig())
 	s.eventually(t, args, 1, "this cluster is the hub", "is the leader (Lease renewed", "Run the agent without --management.")
 }
@@ -202,7 +203,7 @@ func testExplainHealthy(t *testing.T, s *testEnv) {
 		{s.tenantArgs("explain", "service", "web"), "Service", []string{"Served."}},
 		{s.tenantArgs("explain", "node", node), "Node", []string{"addresses " + s.tenant.Nodes()[0].Address.String(), "Service default/web", "Receiving new connections."}},
 		{s.hubArgs("explain", "address", address), "Address", []string{"allocated to " + s.tenant.Name() + "/web-", "edge-2: live", "Served."}},
-		{s.hubArgs("explain", "proxy", "edge-1"), "Proxy", []string{"data plane builtin", "synced with this hub", "Serving the current configuration."}},
+		{s.hubArgs("explain", "proxy", "edge-1"), "Proxy", []string{"data plane builtin", "the proxy is synced with this hub", "Serving the current configuration."}},
 	} {
 		s.eventually(t, query.args, 0, query.wantText...)
 		for _, form := range []string{"json", "yaml"} {

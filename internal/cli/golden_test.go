@@ -288,7 +288,6 @@ func TestCheck(t *testing.T) {
 	})
 }
 
-// checkExplanation checks the invariants of every explanation.
 func checkExplanation(t *testing.T, e Explanation) {
 	t.Helper()
 	fixes := 0

@@ -34,7 +34,8 @@ type CleanupOptions struct {
 	// Agent cleans up after an agent that ran with --management instead of a manager. It also removes
 	// the LoadBalancers' finalizers once all Machines are clean.
 	Agent bool
-	// IncludePaused also cleans up Machines if they or their Cluster are paused or being moved.
+	// IncludePaused also cleans up Machines if they or their Cluster are paused or in a clusterctl
+	// move.
 	IncludePaused bool
 }
 
@@ -106,7 +107,7 @@ func (h *Hub) Cleanup(ctx context.Context, o CleanupOptions, onProgress func(Cle
 		onProgress(*m.line)
 	}
 	switch {
-	case out.State == CleanupRejected: // A dry run lists the objects but still reports the rejection.
+	case out.State == CleanupRejected: // This is a dry run that found a running manager or agent. Keep that result.
 	case o.DryRun:
 		out.State = CleanupPlanned
 	case len(left) > 0:
@@ -121,7 +122,6 @@ func (h *Hub) Cleanup(ctx context.Context, o CleanupOptions, onProgress func(Cle
 	return out, nil
 }
 
-// component returns the name of the component that wrote the metadata.
 func (o *CleanupOptions) component() string {
 	if o.Agent {
 		return "agent"
@@ -142,7 +142,7 @@ func (h *Hub) verifyCleanup(ctx context.Context, kind schema.GroupVersionKind, o
 		out.Message += "; " + warning
 	}
 	if len(again) > 0 {
-		out.State, out.Message = CleanupIncomplete, fmt.Sprintf("the metadata on %s was restored, so %s %s is still running", again[0].line, article(by), by)
+		out.State, out.Message = CleanupIncomplete, fmt.Sprintf("Fairlead's annotations or labels reappeared on %s, so %s %s is still running", again[0].line, article(by), by)
 		out.Fix = fmt.Sprintf("Stop all %ss and run the command again.", by)
 	}
 	return nil
@@ -262,8 +262,8 @@ func ownsNameLabel(m *unstructured.Unstructured) bool {
 	return ours
 }
 
-// pauseReason returns a reason if a Machine or its Cluster is paused or being moved, and ""
-// otherwise. It stores the result for each Cluster in cache.
+// pauseReason returns a reason if a Machine or its Cluster is paused or in a clusterctl move, and
+// "" otherwise. It stores the result for each Cluster in cache.
 func (h *Hub) pauseReason(ctx context.Context, u *unstructured.Unstructured, cache map[types.NamespacedName]string) (string, error) {
 	m := machines.Read(u)
 	if reason := m.PauseReason(); reason != "" {

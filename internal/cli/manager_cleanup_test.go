@@ -133,7 +133,6 @@ func TestManagerCleanup(t *testing.T) {
 	}
 }
 
-// The name label is removed only if Fairlead is its only field manager.
 func TestManagedKeysRespectsLabelOwnership(t *testing.T) {
 	for name, c := range map[string]struct {
 		by    []string

@@ -34,8 +34,8 @@ type Objects struct {
 	Services []*corev1.Service
 	// Nodes is nil if the tenant cluster was not queried.
 	Nodes []*corev1.Node
-	// Machines holds the Machines or hub Nodes that ReadMachines loaded. pauseReasons records why any
-	// of those to be drained are paused.
+	// Machines holds the Machines or hub Nodes that ReadMachines loaded. pauseReasons maps the UID of
+	// a paused Machine to the reason.
 	Machines     []*unstructured.Unstructured
 	pauseReasons map[types.UID]string
 	// Events holds the events of the Service and LoadBalancer being explained.
@@ -60,7 +60,7 @@ func (o *Objects) tenantOf(namespace string) *v1alpha1.Tenant {
 	return policy.TenantOf(namespace, slices.Values(o.Tenants))
 }
 
-// admission applies the Tenant's target quota to the loaded TargetGroups of a namespace.
+// admission determines which targets in a namespace fit within the Tenant's quota.
 func (o *Objects) admission(namespace string) translate.Admission {
 	groups := slices.DeleteFunc(slices.Clone(o.TargetGroups), func(g *v1alpha1.TargetGroup) bool { return g.Namespace != namespace })
 	return translate.Admit(groups, o.tenantOf(namespace))

@@ -237,8 +237,8 @@ type Drain struct {
 	Fix     string `json:"fix,omitempty"`
 	// tracked identifies the targets that were selected when the drain was planned.
 	tracked []trackedTarget
-	// sourceKind is the kind from which the targets are generated, if any. pausedMachines describes
-	// the Machines that cannot be drained now.
+	// sourceKind is Machine or Node if the manager generates the targets from those objects.
+	// pausedMachines has a message for each Machine that is paused and so cannot be drained.
 	sourceKind     rules.Kind
 	pausedMachines []string
 }

@@ -201,7 +201,7 @@ func (v *Overview) addAddresses(o *Objects) {
 			continue
 		}
 		if blockers := describeReleaseBlockers(o, a); blockers != "" {
-			v.add(Problem{State: Warning, Object: "Address " + a.Name, Reason: clusterv1.ReasonReleaseBlocked, Message: "the release is delayed" + blockers, Since: a.Spec.ReleasingSince})
+			v.add(Problem{State: Warning, Object: "Address " + a.Name, Reason: clusterv1.ReasonReleaseBlocked, Message: "the address cannot be reused yet" + blockers, Since: a.Spec.ReleasingSince})
 		}
 	}
 }

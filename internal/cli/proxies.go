@@ -17,8 +17,8 @@ const (
 	leaseTimeout = ack.LeaseTimeout
 )
 
-// proxyViews returns the acknowledgement state of the proxies in a pool, sorted by name. An empty
-// pool selects all proxies.
+// proxyViews returns the liveness, applied versions and reports of each proxy in a pool, sorted by
+// name. An empty pool selects all proxies.
 func proxyViews(o *Objects, pool string) []*ack.Proxy {
 	var out []*ack.Proxy
 	for _, p := range o.Proxies {
@@ -36,7 +36,7 @@ func proxyView(o *Objects, p *v1alpha1.Proxy) *ack.Proxy {
 	// The CLI reads ProxyReports after Proxies, so the reports are current.
 	observed := ack.Observation{Live: ok && ago < leaseTimeout, Renewed: true, ReportsCurrent: true, Reports: map[string]*v1alpha1.ProxyReport{}}
 	if lease != nil {
-		observed.Lease, _ = ack.ParseLease(lease.Annotations) // An invalid Lease acknowledges nothing.
+		observed.Lease, _ = ack.ParseLease(lease.Annotations) // If the annotations are invalid, only the Proxy's status is used.
 	}
 	for _, r := range o.Reports {
 		if r.Name == p.Name {
@@ -53,16 +53,16 @@ func proxyState(o *Objects, v *ack.Proxy) (State, string, *metav1.Time) {
 	ago, renewed := o.leaseAge(lease)
 	switch {
 	case p.Spec.Fenced != nil:
-		return Skipped, fmt.Sprintf("fenced by %s: %s", p.Spec.Fenced.By, p.Spec.Fenced.Reason), nil
+		return Skipped, fmt.Sprintf("taken out of service (spec.fenced) by %s: %s", p.Spec.Fenced.By, p.Spec.Fenced.Reason), nil
 	case p.Status.Phase == v1alpha1.ProxyDecommissioned:
 		return Skipped, "decommissioned", nil
 	case !renewed:
-		return Broken, "unreachable: Lease never renewed", nil
+		return Broken, "unreachable: the proxy has never renewed its Lease", nil
 	case !v.Live:
 		return Broken, fmt.Sprintf("unreachable: Lease last renewed %s ago", formatDuration(ago)), &metav1.Time{Time: lease.Spec.RenewTime.Time}
 	case frozenCondition(p) != nil:
 		c := frozenCondition(p)
-		return Warning, fmt.Sprintf("frozen in epoch %d: %s: %s", p.Status.Epoch, c.Reason, c.Message), &c.LastTransitionTime
+		return Warning, fmt.Sprintf("serving its last configuration until the hub has recovered: %s: %s", c.Reason, c.Message), &c.LastTransitionTime
 	case !v.Reported && isDecommissioning(p):
 		return Waiting, "decommissioning: draining open connections", nil
 	case !v.Reported:
@@ -74,8 +74,8 @@ func proxyState(o *Objects, v *ack.Proxy) (State, string, *metav1.Time) {
 	return OK, fmt.Sprintf("live (Lease renewed %s ago)", formatDuration(ago)), nil
 }
 
-// frozenCondition returns the HubChanged condition if it is true, and nil otherwise. After a hub
-// restore or replacement, a frozen proxy serves its last known configuration.
+// frozenCondition returns the HubChanged condition if the proxy is keeping its last configuration
+// because the hub was restored or replaced, and nil otherwise.
 func frozenCondition(p *v1alpha1.Proxy) *metav1.Condition {
 	if c := currentCondition(p.Status.Conditions, v1alpha1.ConditionHubChanged, 0); c != nil && c.Status == metav1.ConditionTrue {
 		return c
@@ -134,11 +134,11 @@ func programmedStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 	}
 	switch {
 	case r.State == OK && serving == 0:
-		// Programmed stays true when proxies fail later, so override it with their current state.
+		// The Programmed condition stays true even if all proxies go down later.
 		r.State, r.Reason, r.Message, r.Since = Broken, clusterv1.ReasonNoProxies, "the LoadBalancer was programmed, but no live proxy serves it now", nil
 	case r.State == OK && unreachable > 0:
 		r.State, r.Reason, r.Since = Warning, "", nil
-		r.Message = fmt.Sprintf("%s, %d unreachable", onProxies(serving), unreachable)
+		r.Message = fmt.Sprintf("%s; unreachable proxies: %d", onProxies(serving), unreachable)
 	case r.State == OK:
 		r.Message = onProxies(serving)
 	}
@@ -181,9 +181,9 @@ func proxyEvidence(o *Objects, l *clusterv1.LoadBalancer, v *ack.Proxy, programm
 	}
 	version, err := ack.ParseVersion(l.ResourceVersion)
 	if err == nil && v.Applied[ack.LoadBalancers] >= version {
-		return Evidence{State: OK, Text: fmt.Sprintf("%s: applied resource version %d, the LoadBalancer is at %d", v.Name, v.Applied[ack.LoadBalancers], version)}
+		return Evidence{State: OK, Text: fmt.Sprintf("%s: up to date: the proxy has applied resource version %d, which includes the LoadBalancer's latest change (%d)", v.Name, v.Applied[ack.LoadBalancers], version)}
 	}
-	return Evidence{State: Waiting, Text: fmt.Sprintf("%s: applied resource version %d, the LoadBalancer is at %s", v.Name, v.Applied[ack.LoadBalancers], l.ResourceVersion)}
+	return Evidence{State: Waiting, Text: fmt.Sprintf("%s: not up to date: the proxy has applied resource version %d, but the LoadBalancer's latest change is %s", v.Name, v.Applied[ack.LoadBalancers], l.ResourceVersion)}
 }
 
 // describeReleaseBlockers returns a message suffix that names the proxies blocking the release of
@@ -204,11 +204,11 @@ func describeReleaseBlockers(o *Objects, a *v1alpha1.Address) string {
 	return ", waiting for proxies: " + ack.FormatWaiting(waiting)
 }
 
-// releaseBlockers returns the proxies that have not confirmed the release of an address. The CLI
-// does not read Namespaces, so it expects a report in the namespace of every holder.
+// releaseBlockers returns the proxies that have not confirmed that they stopped serving a. It
+// assumes that the namespaces of the address's LoadBalancers still exist.
 func releaseBlockers(o *Objects, a *v1alpha1.Address, proxies ...*ack.Proxy) []ack.Waiting {
 	release := ack.Release{Name: a.Name, UID: string(a.UID)}
-	release.Version, _ = ack.ParseVersion(a.ResourceVersion) // Without a version, the reports decide.
+	release.Version, _ = ack.ParseVersion(a.ResourceVersion) // If parsing fails, only the ProxyReports are checked.
 	release.IgnoreUnreachable = slices.ContainsFunc(o.Pools, func(p *v1alpha1.AddressPool) bool {
 		return p.Name == a.Spec.Pool && p.Spec.UnreachableProxyPolicy == kube.UnreachableProxyRelease
 	})

@@ -28,9 +28,10 @@ func TestProxyStateDecommissioning(t *testing.T) {
 	}
 }
 
-// A frozen proxy keeps serving, so it is reported as a warning with the reason.
+// After a hub restore, a proxy keeps serving its last configuration, so its state is only a
+// warning.
 func TestProxyStateFrozen(t *testing.T) {
-	for value, wantText := range map[metav1.ConditionStatus]string{metav1.ConditionTrue: "frozen in epoch 3: HubRestored: restored from backup", metav1.ConditionFalse: "live"} {
+	for value, wantText := range map[metav1.ConditionStatus]string{metav1.ConditionTrue: "serving its last configuration until the hub has recovered: HubRestored: restored from backup", metav1.ConditionFalse: "live"} {
 		now := time.Now()
 		renewed := metav1.NewMicroTime(now)
 		p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "edge-1"}, Status: v1alpha1.ProxyStatus{

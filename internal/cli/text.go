@@ -78,11 +78,11 @@ func (e *Explanation) WriteText(w io.Writer) error {
 	case first == nil:
 		p.line("%s.", words.ok)
 	case first.Name == connectStage:
-		p.line("Programmed, but not reachable from this host.")
+		p.line("The load balancer is configured, but not reachable from this host.")
 	case first.State == Waiting:
-		p.line("%s: waiting at %s.", words.waiting, first.Name)
+		p.line("%s: waiting at the %s step.", words.waiting, first.Name)
 	default:
-		p.line("%s: broken at %s.", words.broken, first.Name)
+		p.line("%s: the %s step failed.", words.broken, first.Name)
 	}
 	return p.err
 }

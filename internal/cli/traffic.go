@@ -28,9 +28,10 @@ const (
 	closeWait = 500 * time.Millisecond
 )
 
-var errClosedEarly = errors.New("accepted, then closed without data")
+var errClosedEarly = errors.New("the connection was accepted, then closed without data")
 
-// withTrafficFailure adds the traffic failure in l's Degraded condition, if any, to the stage about its targets.
+// withTrafficFailure returns the targets stage, amended if the Degraded condition of l says that
+// connections fail.
 func withTrafficFailure(targets Stage, l *clusterv1.LoadBalancer) []Stage {
 	if targets.Reason == clusterv1.ReasonNoTargets && translate.ForService(l) {
 		targets.Message, targets.Fix, _ = strings.Cut(translate.NoTargets(l), ". ")
@@ -89,7 +90,7 @@ func (e *Explanation) Connect(ctx context.Context, o *Objects, namespace string,
 	}
 	switch i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); {
 	case len(errs) == 0:
-		r.State, r.Message = Skipped, "not tried: the Service has no TCP port"
+		r.State, r.Message = Skipped, "no test connection was made, because the Service has no TCP port"
 	case i >= 0:
 		r.State, r.Reason, r.Message = Broken, "ConnectionFailed", fmt.Sprintf("cannot connect from this host (%s)", host)
 		r.Fix = connectFix(l, e.Connections[i].Address, errs[i])

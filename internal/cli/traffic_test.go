@@ -9,7 +9,7 @@ import (
 )
 
 func TestConnectSetsServed(t *testing.T) {
-	const unreachable = "Programmed, but not reachable from this host.\n"
+	const unreachable = "The load balancer is configured, but not reachable from this host.\n"
 	for name, c := range map[string]struct {
 		server func(net.Listener)
 		want   []string

@@ -33,8 +33,8 @@ type Options struct {
 	Keys io.Reader
 }
 
-// withFleet starts a fleet, calls run and cleans up. onCrash, if set, is called when a process
-// exits unexpectedly.
+// withFleet starts the clusters and proxies, calls run and cleans up. onCrash, if set, is called
+// when a process exits unexpectedly.
 func withFleet(ctx context.Context, o Options, out *screen, onCrash func(string), run func(*fleet.Fleet) error) error {
 	start := time.Now()
 	f, err := fleet.Start(ctx, fleet.Options{

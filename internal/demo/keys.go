@@ -32,7 +32,7 @@ type keyHandler struct {
 	out *screen
 
 	nodeStopped, nodeDrained, hubStopped, proxyDisconnected bool
-	// replacingHub is true while the hub's objects are incomplete.
+	// replacingHub is true until a new, empty hub has recovered all LoadBalancers.
 	replacingHub atomic.Bool
 }
 
@@ -91,7 +91,7 @@ func (k *keyHandler) handle(ctx context.Context, key byte) error {
 			return k.toggle(&k.proxyDisconnected, nil, "Reconnected edge-2.")
 		}
 		proxy.Partition()
-		return k.toggle(&k.proxyDisconnected, nil, "Disconnected edge-2. It keeps forwarding traffic, so no address is reused until it reconnects.")
+		return k.toggle(&k.proxyDisconnected, nil, "Disconnected proxy edge-2 from the hub. It may still serve deleted Services, so their addresses are not reused until it reconnects.")
 	case 'r':
 		if k.hubStopped || k.proxyDisconnected {
 			return errors.New("start the hub (h) and reconnect the proxy (p) first")

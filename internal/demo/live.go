@@ -23,8 +23,8 @@ const (
 	maxStreams = 16
 )
 
-// Run starts the fleet with an example Service per tenant and shows live traffic until ctx is
-// canceled.
+// Run starts the clusters and proxies with an example Service per tenant, and shows live traffic
+// until ctx is canceled.
 func Run(ctx context.Context, o Options) error {
 	out := &screen{out: o.Out, terminal: o.Terminal}
 	return withFleet(ctx, o, out, nil, func(f *fleet.Fleet) error {
@@ -93,7 +93,7 @@ func (s servicePort) String() string { return fmt.Sprintf("%s/%s:%d", s.tenant, 
 // stream is the traffic to one port.
 type stream struct {
 	remove func()
-	before map[string]traffic.Count // By proxy, at the previous refresh.
+	before map[string]traffic.Count // Request counts per proxy at the previous screen refresh.
 }
 
 func (v *view) run(ctx context.Context) {
@@ -116,7 +116,8 @@ func (v *view) run(ctx context.Context) {
 	}
 }
 
-// refresh reads the hub, starts and stops streams, and returns the table rows.
+// refresh reads the LoadBalancers from the hub, sends test traffic to the ready ones, and returns
+// the table rows.
 func (v *view) refresh(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 800*time.Millisecond)
 	defer cancel()
@@ -186,7 +187,8 @@ func portProblem(b *clusterv1.LoadBalancer, port int32) string {
 	return ""
 }
 
-// traffic returns the request statistics of a port. It starts a stream if there is none.
+// traffic returns the request statistics of a port. The first call starts sending requests to the
+// port.
 func (v *view) traffic(key servicePort, counts []traffic.Count) string {
 	l := v.streams[key]
 	if l == nil && len(v.streams) >= maxStreams {

@@ -83,8 +83,8 @@ type ClusterEndpointStatus struct {
 const (
 	// ConditionSurfaced is true if the Cluster's spec.controlPlaneEndpoint has this host and port.
 	ConditionSurfaced = "Surfaced"
-	// ConditionInfraClusterSynced is true if the endpoint was copied to an InfraCluster that requires
-	// it. It is set only on the primary ClusterEndpoint.
+	// ConditionInfraClusterSynced is true if the endpoint was copied to the Cluster's infrastructure
+	// object, for providers that need it there. It is set only on the primary ClusterEndpoint.
 	ConditionInfraClusterSynced = "InfraClusterSynced"
 
 	// ReasonSurfaced indicates success.

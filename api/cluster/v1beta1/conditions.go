@@ -20,7 +20,7 @@ const (
 	// only for a Cluster's control plane LoadBalancer.
 	ConditionEndpointPublished = "EndpointPublished"
 	// ConditionMirrored is true if the hub's copy of the LoadBalancer is up to date. It is set only
-	// in a management cluster whose agent mirrors LoadBalancers to the hub.
+	// in a management cluster that is not the hub, whose agent copies LoadBalancers to the hub.
 	ConditionMirrored = "Mirrored"
 	// ConditionExists is true if the load balancer exists at the provider. This condition and the
 	// next two are copied from the provider object.
@@ -128,9 +128,9 @@ const (
 	// ReasonDeleting: the LoadBalancer is being deleted and is no longer served; recreate it if that
 	// was a mistake.
 	ReasonDeleting = "Deleting"
-	// ReasonHubChanged: the hub was restored or replaced, so proxies serve their last known
-	// configuration and allocation is paused until their addresses are recorded again; wait, or check
-	// the proxies in the message.
+	// ReasonHubChanged: the hub was restored or replaced and may not know which addresses are in use,
+	// so allocation is paused until the proxies report them; wait, or check the proxies in the
+	// message.
 	ReasonHubChanged = "HubChanged"
 	// ReasonNoActiveTargets: no target accepts new connections; check the targets of the selected
 	// TargetGroups.
@@ -154,10 +154,9 @@ const (
 	// ReasonWriteFailed: updating a Machine, Node or TargetGroup failed and is being retried, without
 	// affecting other targets; see the error in the message.
 	ReasonWriteFailed = "WriteFailed"
-	// ReasonReconciliationPaused: targets are not updated because the Cluster is paused or being
-	// moved, proxies are recovering from a hub restore, or all Machines or Nodes are missing; wait,
-	// or see the message. On the Mirrored condition, a conflicting manager runs in the management
-	// cluster; remove it.
+	// ReasonReconciliationPaused: target updates are paused, for example because the Cluster is
+	// paused or the hub was just restored; see the message for the cause. If it names a manager that
+	// conflicts with the agent, uninstall that manager.
 	ReasonReconciliationPaused = "ReconciliationPaused"
 	// ReasonProviderNotInstalled: the CRD of the provider object or its template is not installed in
 	// the hub; install the provider, or fix the kind.
@@ -213,10 +212,11 @@ func IsTrafficFailure(reason string) bool {
 }
 
 const (
-	// Finalizer blocks the deletion of a LoadBalancer until the release of its addresses has started.
+	// Finalizer keeps a deleted LoadBalancer until the manager has started to return its addresses to
+	// their pool.
 	Finalizer = "fairlead.dev/address"
-	// TargetCleanupFinalizer blocks the deletion of a LoadBalancer until its hooks and state
-	// annotations are removed from all Machines and Nodes, and its TargetGroups are deleted.
+	// TargetCleanupFinalizer keeps a deleted LoadBalancer until Fairlead has removed the annotations
+	// that it put on Machines and Nodes, and deleted the generated TargetGroups.
 	TargetCleanupFinalizer = "fairlead.dev/target-cleanup"
 	// MirrorFinalizer blocks the deletion of a LoadBalancer in a management cluster until its copy in
 	// the hub is deleted.
@@ -231,8 +231,8 @@ const (
 	ClassAnnotation = "loadbalancer.cluster.x-k8s.io/class"
 )
 
-// Cluster API annotations. PausedAnnotation stops reconciliation of an object. MoveAnnotation means
-// that the object is being deleted only because it moved to another cluster. Values are ignored.
+// Cluster API annotations. PausedAnnotation stops reconciliation of an object. clusterctl move sets
+// MoveAnnotation before it deletes an object that it has copied to another cluster.
 const (
 	PausedAnnotation = "cluster.x-k8s.io/paused"
 	MoveAnnotation   = "clusterctl.cluster.x-k8s.io/delete-for-move"

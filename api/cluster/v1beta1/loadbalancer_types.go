@@ -144,9 +144,8 @@ const (
 	HealthCheckNone  HealthCheckType = "None"
 )
 
-// HealthCheck configures how targets are probed. A LoadBalancer's check takes precedence over the
-// TargetGroup's, and that over the class's. Checks are not merged: omitted fields use their
-// defaults.
+// HealthCheck configures how targets are probed. Fairlead uses the first check that is set: the
+// LoadBalancer's, the TargetGroup's or the class's. Checks are not merged.
 //
 // +kubebuilder:validation:XValidation:rule="!has(self.path) || self.type in ['HTTP', 'HTTPS']",message="path requires type HTTP or HTTPS",fieldPath=".path"
 // +kubebuilder:validation:XValidation:rule="!has(self.additionalStatusCodes) || self.type in ['HTTP', 'HTTPS']",message="additionalStatusCodes requires type HTTP or HTTPS",fieldPath=".additionalStatusCodes"
@@ -202,8 +201,8 @@ type HealthCheck struct {
 type HookType string
 
 const (
-	// HookPreDrain blocks deletion before the Node is drained. On every Kubernetes version, this
-	// precedes the Machine's removal from etcd.
+	// HookPreDrain pauses a Machine's deletion before its Node is drained, and so before a control
+	// plane Machine leaves etcd.
 	HookPreDrain HookType = "PreDrain"
 	// HookPreTerminate blocks deletion after the Node is drained and before its infrastructure is
 	// deleted.

@@ -4,8 +4,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// ProxyHostsSource allocates ports on the proxy hosts' existing addresses. Each port is allocated
-// on all hosts at once.
+// ProxyHostsSource serves LoadBalancers on the proxy hosts' own IP addresses. The pool allocates
+// ports instead of addresses, and each port is reserved on all hosts.
 type ProxyHostsSource struct {
 	// pool selects the Proxies that have this spec.pool and list host addresses in spec.addresses. It
 	// is immutable.
@@ -98,18 +98,19 @@ type AddressPoolSpec struct {
 	// requestable allows tenants to request specific addresses. Defaults to false.
 	// +optional
 	Requestable bool `json:"requestable,omitempty"`
-	// quarantine is how long an address stays unavailable after all proxies confirm its release.
-	// Defaults to 0s.
+	// quarantine is how long a released address cannot be reused after all proxies have stopped
+	// serving it. Defaults to 0s.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('720h')",message="quarantine must be a duration between 0s and 720h, such as 1m"
 	// +kubebuilder:validation:Type=string
 	// +kubebuilder:validation:MaxLength=32
 	Quarantine *metav1.Duration `json:"quarantine,omitempty"`
-	// unreachableProxyPolicy selects whether releasing an address waits for unreachable proxies to
-	// confirm (Retain) or ignores them (Release). Defaults to Retain.
+	// unreachableProxyPolicy selects whether a released address stays reserved (Retain) or can be
+	// reused (Release) while an unreachable proxy may still serve it. Defaults to Retain.
 	// +optional
 	UnreachableProxyPolicy UnreachableProxyPolicy `json:"unreachableProxyPolicy,omitempty"`
-	// restoring pauses dynamic allocation while the hub is being rebuilt.
+	// restoring stops the manager from picking free addresses. Set it while you rebuild the hub, when
+	// addresses that look free may still be in use.
 	// +optional
 	Restoring bool `json:"restoring,omitempty"`
 }
@@ -177,13 +178,13 @@ type AddressPoolList struct {
 type AddressPhase string
 
 const (
-	// AddressAllocated means that proxies serve the holders' ports on the address.
+	// AddressAllocated means that the LoadBalancers in spec.holders use the address.
 	AddressAllocated AddressPhase = "Allocated"
-	// AddressReleasing means that proxies must stop serving the address. The same holder can reclaim
-	// it immediately. Other LoadBalancers must wait until every proxy reports it as Gone.
+	// AddressReleasing means that proxies must stop serving the address. Until all of them have, only
+	// the LoadBalancer that had the address can get it again.
 	AddressReleasing AddressPhase = "Releasing"
-	// AddressMoved means that the holder moved to another hub. The address stays reserved until an
-	// operator deletes the Address.
+	// AddressMoved means that clusterctl move took the LoadBalancer to another hub, which may still
+	// use the address. It stays reserved until an operator deletes the Address.
 	AddressMoved AddressPhase = "Moved"
 )
 
@@ -197,7 +198,7 @@ type Holder struct {
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=63
 	Name string `json:"name"`
-	// ports lists the ports that the holder uses, such as TCP/80.
+	// ports lists the ports that the LoadBalancer uses, such as TCP/80.
 	// +optional
 	// +kubebuilder:validation:MaxItems=100
 	// +kubebuilder:validation:items:Pattern=`^(TCP|UDP|SCTP)/[0-9]{1,5}$`

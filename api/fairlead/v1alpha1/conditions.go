@@ -13,8 +13,8 @@ const (
 	// ConditionDeletionBlocked is true if a LoadBalancerClass, AddressPool or Tenant is being deleted
 	// but is still in use. The object keeps working in the meantime.
 	ConditionDeletionBlocked = "DeletionBlocked"
-	// ConditionHubChanged is true if a Proxy has frozen its configuration because the hub may have
-	// been restored or replaced.
+	// ConditionHubChanged is true while a proxy keeps its last configuration because the hub may have
+	// been restored or replaced, and so may have outdated objects.
 	ConditionHubChanged = "HubChanged"
 )
 
@@ -53,7 +53,7 @@ const (
 	// last known configuration; point it back, or create the objects in the message in the new hub.
 	ReasonHubReplaced = "HubReplaced"
 	// ReasonAddressClaimConflict: after a hub restore or replacement, proxies serve the same address
-	// for different LoadBalancers; fence the outdated proxy.
+	// for different LoadBalancers; stop the outdated proxy by setting spec.fenced on its Proxy.
 	ReasonAddressClaimConflict = "AddressClaimConflict"
 	// ReasonRestoring: dynamic allocation and release are paused for the pool; set spec.restoring to
 	// false once all proxies and agents have reconnected.

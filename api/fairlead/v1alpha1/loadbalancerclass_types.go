@@ -67,7 +67,8 @@ type ClassService struct {
 	Labels map[string]string `json:"labels,omitempty"`
 }
 
-// ClassHooksOnly coordinates draining of targets with an externally managed load balancer.
+// ClassHooksOnly is for load balancers that another controller manages. Fairlead only delays a
+// Machine's deletion until that controller has drained the Machine.
 type ClassHooksOnly struct {
 	// infrastructureRef identifies the external load balancer. It is immutable, because the target
 	// states that its controller reported would not apply to another load balancer.

@@ -17,8 +17,8 @@ type Fence struct {
 
 // ProxySpec defines a proxy's pool and location.
 type ProxySpec struct {
-	// pool is the proxy pool. Proxies in a pool serve the same addresses. It is immutable, so
-	// creating the Proxy binds its credentials to the pool.
+	// pool names a group of proxies that serve the same addresses. It is immutable, so a proxy cannot
+	// use its credentials to join another pool.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=63
 	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="pool is immutable: delete the Proxy, then start it with the other pool"
@@ -33,8 +33,8 @@ type ProxySpec struct {
 	// +kubebuilder:validation:items:MaxLength=45
 	// +listType=atomic
 	Addresses []string `json:"addresses,omitempty"`
-	// machineRef is the Machine that the proxy runs on. The manager fences the proxy when the Machine
-	// no longer exists.
+	// machineRef is the Machine that the proxy runs on. When the Machine is gone, the manager marks
+	// the proxy as down by setting spec.fenced.
 	// +optional
 	MachineRef *MachineReference `json:"machineRef,omitempty"`
 	// fenced declares that the proxy is down or must stop serving. It is set by an operator, or by
@@ -83,14 +83,13 @@ type ProxyStatus struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
 	HubUID string `json:"hubUID,omitempty"`
-	// epoch is the latest hub epoch that the proxy adopted. The epoch increases when the hub is
-	// restored or replaced.
+	// epoch is a counter that increases each time the hub is restored or replaced. This is the latest
+	// value that the proxy has accepted.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	Epoch int64 `json:"epoch,omitempty"`
-	// resyncedEpoch is the epoch in which the proxy last resynchronized after a hub restore or
-	// replacement, or 0 if it never has. It distinguishes proxies that predate the restore from new
-	// ones.
+	// resyncedEpoch is the value of epoch when this proxy last recovered from a hub restore or
+	// replacement. It is 0 if the proxy has never been through one.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	ResyncedEpoch int64 `json:"resyncedEpoch,omitempty"`
@@ -109,13 +108,13 @@ type ProxyStatus struct {
 	// +optional
 	// +kubebuilder:validation:MaxProperties=32
 	AppliedResourceVersions ResourceVersions `json:"appliedResourceVersions,omitempty"`
-	// reportResourceVersion is the highest resource version of the ProxyReports that this instance
-	// wrote.
+	// reportResourceVersion is the resource version of the last ProxyReport that this proxy process
+	// wrote. Readers use it to tell whether their cached reports are up to date.
 	// +optional
 	// +kubebuilder:validation:MaxLength=64
 	ReportResourceVersion string `json:"reportResourceVersion,omitempty"`
-	// unconfirmedNamespaces lists the namespaces whose ProxyReport could not be written.
-	// appliedResourceVersions does not cover them.
+	// unconfirmedNamespaces lists the namespaces in which the proxy failed to write its ProxyReport.
+	// Changes there may have failed unreported, so they do not count as applied.
 	// +optional
 	// +kubebuilder:validation:MaxItems=1000
 	// +kubebuilder:validation:items:MaxLength=63
@@ -243,7 +242,7 @@ type ReportedTarget struct {
 	OpenConnections int64 `json:"openConnections,omitempty"`
 }
 
-// ReportedAddress is an address of this namespace that is being released.
+// ReportedAddress is a proxy's progress in draining an address that is being returned to its pool.
 type ReportedAddress struct {
 	// name is the name of the Address.
 	// +kubebuilder:validation:MaxLength=253
@@ -277,7 +276,8 @@ type AddressClaim struct {
 	Ports []string `json:"ports,omitempty"`
 }
 
-// OrphanedAddressClaim is an AddressClaim for a namespace that is missing from the hub.
+// OrphanedAddressClaim is an address that a proxy still serves for a LoadBalancer whose namespace
+// is missing from the restored or replaced hub.
 type OrphanedAddressClaim struct {
 	// namespace is the missing namespace.
 	// +kubebuilder:validation:MaxLength=63
@@ -285,8 +285,9 @@ type OrphanedAddressClaim struct {
 	AddressClaim `json:",inline"`
 }
 
-// ProxyReport lists a proxy's exceptions for one namespace, such as rejected ports and unhealthy or
-// draining targets. It is named after the Proxy and exists only while there is something to report.
+// ProxyReport lists one proxy's problems and drains in one namespace, such as rejected ports and
+// unhealthy targets. It is named after the Proxy and exists only while there is something to
+// report.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:storageversion
@@ -307,8 +308,8 @@ type ProxyReport struct {
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
 	Rejected []FrontendProblem `json:"rejected,omitempty"`
-	// degraded lists LoadBalancers that are programmed but degraded: the data plane ignores the field
-	// that the problem names, or traffic does not reach the targets. Entries beyond the limit are omitted.
+	// degraded lists LoadBalancers that the proxy serves with a problem: it ignores an unsupported
+	// field, or traffic does not reach the targets. Entries beyond the limit are omitted.
 	// +optional
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
@@ -323,20 +324,20 @@ type ProxyReport struct {
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
 	Addresses []ReportedAddress `json:"addresses,omitempty"`
-	// addressClaims lists addresses that the proxy serves without a matching allocation after a hub
-	// restore or replacement.
+	// addressClaims lists addresses that the proxy still serves but that a restored or replaced hub
+	// has no record of, so that the manager can record them again.
 	// +optional
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
 	AddressClaims []AddressClaim `json:"addressClaims,omitempty"`
-	// orphanedAddressClaims lists the address claims for namespaces that are missing from the hub. It
-	// is set only in the fairlead-system namespace.
+	// orphanedAddressClaims is like addressClaims, for LoadBalancers whose namespace is missing from
+	// the hub. It is set only in the fairlead-system namespace.
 	// +optional
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
 	OrphanedAddressClaims []OrphanedAddressClaim `json:"orphanedAddressClaims,omitempty"`
-	// truncated is true if entries were omitted because of size limits. The manager does not accept a
-	// truncated report as an acknowledgment.
+	// truncated is true if entries were omitted because of size limits. A failure could be among
+	// them, so the manager does not treat changes in this namespace as applied.
 	// +optional
 	Truncated bool `json:"truncated,omitempty"`
 }

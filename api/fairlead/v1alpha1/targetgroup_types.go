@@ -48,8 +48,8 @@ type Target struct {
 	// +kubebuilder:validation:Minimum=0
 	// +kubebuilder:validation:Maximum=256
 	Weight *int32 `json:"weight,omitempty"`
-	// ready is the readiness reported by the target's cluster. It is used by backends that run no
-	// health checks. Defaults to true.
+	// ready is the readiness reported by the target's cluster. It is used only if the load balancer
+	// runs no health checks of its own. Defaults to true.
 	// +optional
 	Ready *bool `json:"ready,omitempty"`
 	// state is the desired state of the target. Defaults to Serving.
@@ -178,8 +178,8 @@ func (g *TargetGroup) HasServingTarget() bool {
 	return false
 }
 
-// TCPFallbackReason returns why the agent fell back to TCP health checks on node ports, or "" if it
-// did not.
+// TCPFallbackReason returns why the group's Nodes are health checked on their TCP node ports
+// instead of kube-proxy's health endpoint, or "" if they are not.
 func (g *TargetGroup) TCPFallbackReason() string {
 	if c := g.Spec.HealthCheck; c == nil || c.Type != clusterv1.HealthCheckTCP || c.Port != 0 {
 		return ""

@@ -4,7 +4,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Exposure maps the values of the kubelb.expose annotation to LoadBalancerClass names.
+// Exposure selects a LoadBalancerClass for Services that have the annotation kubelb.expose, whose
+// value is extern or intern.
 type Exposure struct {
 	// extern is the class for Services that request external exposure.
 	// +optional
@@ -131,7 +132,8 @@ type TenantStatus struct {
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	HubEpoch int64 `json:"hubEpoch,omitempty"`
-	// agentEpoch is the latest hubEpoch in which the agent resynchronized all of its objects.
+	// agentEpoch equals hubEpoch once the agent has synced all of its objects again after a hub
+	// restore or replacement.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	AgentEpoch int64 `json:"agentEpoch,omitempty"`

@@ -20,7 +20,8 @@ const (
 	// LabelTargets identifies the source of an agent's TargetGroup. The value is "nodes" for the
 	// cluster's Nodes, or the LoadBalancer's name if the target is another load balancer.
 	LabelTargets = "fairlead.dev/targets"
-	// LabelPods identifies the set of TargetGroups with the Pods of one Service and its target ports.
+	// LabelPods marks TargetGroups of Pods. Groups for the same Service and target ports have the
+	// same value.
 	LabelPods = "fairlead.dev/pods"
 	// LabelLoadBalancerName names the LoadBalancer that a TargetGroup, Service or EndpointSlice was
 	// generated for.
@@ -76,14 +77,14 @@ const (
 	AnnotationPublishedAddresses = "fairlead.dev/published-addresses"
 	// AnnotationAppliedResourceVersions on a proxy's Lease repeats Proxy.status.appliedResourceVersions, as JSON, at each renewal.
 	AnnotationAppliedResourceVersions = "fairlead.dev/applied-resource-versions"
-	// AnnotationSequence on a proxy's Lease is the Proxy's status.sequence at renewal. Readers must
-	// ignore the Lease's resource versions until they have seen that status, or they could miss
-	// reported failures.
+	// AnnotationSequence on a proxy's Lease is the Proxy's status.sequence when the Lease was
+	// renewed. A reader whose cached Proxy is older could miss a failure, so it must ignore
+	// AnnotationAppliedResourceVersions.
 	AnnotationSequence = "fairlead.dev/sequence"
 	// AnnotationInstanceID on a proxy's Lease identifies the process that renews it.
 	AnnotationInstanceID = "fairlead.dev/instance-id"
-	// AnnotationRenewRequest on a Proxy asks it to renew its Lease immediately. A manager sets a
-	// unique value if it has seen no renewal since it started.
+	// AnnotationRenewRequest on a Proxy asks the proxy to renew its Lease now. A newly started
+	// manager sets a unique value to find out quickly whether the proxy is alive.
 	AnnotationRenewRequest = "fairlead.dev/renew-request"
 	// AnnotationLoadBalancer on a tenant's Service names its LoadBalancer in the hub. The agent adds
 	// and removes it together with the finalizer.
@@ -93,18 +94,17 @@ const (
 	// AnnotationClusterUID on an agent's Lease is the UID of its cluster's kube-system namespace. An
 	// operator can set it on a Tenant to override status.clusterUID.
 	AnnotationClusterUID = "fairlead.dev/cluster-uid"
-	// AnnotationRejectedCluster is set on the agent Lease by an agent whose cluster the Tenant is not
-	// bound to. Such an agent writes nothing else. The value is its cluster UID and the time of its
-	// last attempt, separated by a space.
+	// AnnotationRejectedCluster on an agent's Lease records that an agent in the wrong cluster tried
+	// to use this Tenant. The value is that cluster's UID and the time, separated by a space.
 	AnnotationRejectedCluster = "fairlead.dev/rejected-cluster"
-	// AnnotationEpoch on an agent's Lease is the latest hub epoch in which the agent resynchronized
-	// all of its objects.
+	// AnnotationEpoch on an agent's Lease confirms that the agent has synced all of its objects again
+	// after a hub restore or replacement. The value is the Tenant's status.hubEpoch at that time.
 	AnnotationEpoch = "fairlead.dev/epoch"
 	// AnnotationRetainUntil is the RFC 3339 time at which an Address with a missing LoadBalancer is
 	// released. An operator can set an earlier time.
 	AnnotationRetainUntil = "fairlead.dev/retain-until"
-	// AnnotationTCPHealthCheckFallback on a TargetGroup of Nodes explains why the agent fell back to
-	// TCP health checks on node ports.
+	// AnnotationTCPHealthCheckFallback on a TargetGroup explains why its Nodes are health checked on
+	// their TCP node ports instead of kube-proxy's health endpoint.
 	AnnotationTCPHealthCheckFallback = "fairlead.dev/tcp-health-check-fallback"
 )
 

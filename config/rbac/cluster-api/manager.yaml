@@ -5,7 +5,7 @@ kind: ClusterRole
 metadata:
   name: fairlead-cluster-api
 rules:
-# Read spec.controlPlaneEndpoint to find the owner of a generated ClusterEndpoint.
+# Read spec.controlPlaneEndpoint to find out which object supplied a Cluster's endpoint.
 - apiGroups: [controlplane.cluster.x-k8s.io, infrastructure.cluster.x-k8s.io]
   resources: ["*"]
   verbs: [get]

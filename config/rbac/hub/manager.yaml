@@ -25,7 +25,7 @@ rules:
 - apiGroups: [fairlead.dev]
   resources: [targetgroups, proxyreports]
   verbs: [get, list, watch]
-# Fence proxies and request Lease renewals.
+# Mark proxies as down (spec.fenced), and ask them to renew their Leases.
 - apiGroups: [fairlead.dev]
   resources: [proxies]
   verbs: [get, list, watch, patch]

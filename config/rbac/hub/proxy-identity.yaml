@@ -1,5 +1,5 @@
 # Restricts each proxy to writing objects with its name, so that it cannot acknowledge changes or
-# releases for another proxy. A proxy also cannot remove its fence.
+# releases for another proxy. A proxy also cannot remove spec.fenced, which takes it out of service.
 #
 # The proxy name is that of its ServiceAccount in fairlead-proxies. With client certificates or OIDC,
 # the user is fairlead:proxy:NAME in the group fairlead:proxies. The fairlead-proxy role is bound to the

@@ -1,7 +1,7 @@
 # Roles for users. None is bound by default.
 #
 # The first role is for hub administrators. Bind it with a ClusterRoleBinding. Objects written by the manager
-# and proxies are read-only, except to release an Address or to fence or delete a Proxy.
+# and proxies are read-only, except to release an Address or take a Proxy out of service.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

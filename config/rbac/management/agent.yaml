@@ -5,7 +5,7 @@ kind: ClusterRole
 metadata:
   name: fairlead-management
 rules:
-# Mirror LoadBalancers to the hub and copy their status back.
+# Copy LoadBalancers to the hub, and their status back.
 - apiGroups: [cluster.x-k8s.io]
   resources: [loadbalancers]
   verbs: [get, list, watch, patch]
@@ -16,7 +16,7 @@ rules:
 - apiGroups: [cluster.x-k8s.io]
   resources: [machines]
   verbs: [get, list, watch, patch]
-# Manage the generated TargetGroups that are mirrored to the hub.
+# Manage the generated TargetGroups that the agent copies to the hub.
 - apiGroups: [fairlead.dev]
   resources: [targetgroups]
   verbs: [get, list, watch, create, patch, delete]

@@ -21,7 +21,7 @@ rules:
 - apiGroups: [cluster.x-k8s.io]
   resources: [loadbalancers]
   verbs: [create]
-# Read spec.controlPlaneEndpoint to find the owner of a generated ClusterEndpoint.
+# Read spec.controlPlaneEndpoint to find out which object supplied a Cluster's endpoint.
 - apiGroups: [controlplane.cluster.x-k8s.io, infrastructure.cluster.x-k8s.io]
   resources: ["*"]
   verbs: [get]

@@ -60,6 +60,6 @@ Exit codes:
 	f := c.Flags()
 	f.BoolVar(&cleanup.DryRun, "dry-run", false, "print what would be removed without changing anything")
 	f.BoolVar(&cleanup.Force, "force", false, "skip the check for a running manager")
-	f.BoolVar(&cleanup.IncludePaused, "include-paused", false, "also clean up Machines if they or their Cluster are paused or being moved")
+	f.BoolVar(&cleanup.IncludePaused, "include-paused", false, "also clean up Machines if they or their Cluster are paused or in a clusterctl move")
 	return withUsageExitCode(c)
 }
