@@ -13,13 +13,13 @@ type Dataplane interface {
 	// Name returns the name of the data plane as used in flags, reports and metrics.
 	Name() string
 
-	// Check returns the settings that this data plane does not support. The result depends only on
-	// the argument. The caller omits rejected ports from the Config that it passes to Apply.
+	// Check returns the settings in one tenant's configuration that this data plane does not support.
+	// The result depends only on the argument. The caller does not pass rejected ports to Apply.
 	Check(*lb.Snapshot) []lb.Problem
 
-	// Recover compares lastGood with the state of the host without changing that state. It is called
-	// once, before the first Apply.
-	Recover(ctx context.Context, lastGood *lb.Config) (Drift, error)
+	// Recover compares the host's state with checkpoint, the configuration that the previous proxy
+	// process saved. It changes nothing on the host. It is called once, before the first Apply.
+	Recover(ctx context.Context, checkpoint *lb.Config) (Drift, error)
 
 	// Apply returns once new connections are routed according to next. changes must be
 	// lb.Diff(previous, next), where previous is the Config of the last successful Apply.
@@ -37,19 +37,19 @@ type Dataplane interface {
 	Observe() Observation
 
 	// Close closes the listeners and then waits for open connections until ctx is done. A data plane
-	// that outlives its process only releases the resources of this process and keeps forwarding
-	// traffic.
+	// that forwards in the kernel, such as nftables, keeps forwarding after Close.
 	Close(ctx context.Context) error
 }
 
-// Drift describes how the state of the host differs from the last known Config.
+// Drift describes how the host differs from the configuration that the previous proxy process
+// saved.
 type Drift struct {
 	// Missing counts frontends that are configured but not running. Unexpected counts frontends that
 	// are running but not configured.
 	Missing, Unexpected int
 }
 
-// Result is how an Apply took effect.
+// Result describes how Dataplane.Apply put a new configuration into effect.
 type Result string
 
 const (
@@ -57,7 +57,7 @@ const (
 	None Result = "None"
 	// Hot means that the change was applied in place without affecting open connections.
 	Hot Result = "Hot"
-	// Reload means that a new process or worker took over.
+	// Reload means that the data plane started a new process or worker to apply the change.
 	Reload Result = "Reload"
 )
 
@@ -72,16 +72,17 @@ type Outcome struct {
 
 // Observation lists the targets and frontends that are still draining.
 type Observation struct {
-	// Draining counts the open connections of draining and removed targets. A target that is marked
-	// Draining in the applied Config and is not listed here has finished draining.
+	// Draining counts the open connections of draining and removed targets. A draining target that is
+	// not listed has no connections left.
 	Draining map[lb.TenantID]map[lb.TargetKey]int64
-	// Closing counts the open connections of frontends that were removed from the Config. A removed
-	// frontend that is not listed here is fully closed.
+	// Closing counts the open connections of removed frontends (load balancer ports). A removed
+	// frontend that is not listed has no connections left.
 	Closing map[lb.FrontendID]int64
 }
 
-// PathMonitor is implemented by data planes that forward packets. Their traffic can be lost on
-// paths that the proxy's own connections, such as health checks, never take.
+// PathMonitor is implemented by data planes that forward packets in the kernel. A firewall or a
+// wrong route can drop forwarded packets while health checks still pass, so these data planes watch
+// the client traffic itself.
 type PathMonitor interface {
 	// PathFaults returns the pools whose latest client connections were lost. One goroutine calls
 	// it, concurrently with the other methods.

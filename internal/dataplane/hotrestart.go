@@ -2,9 +2,8 @@ package dataplane
 
 import "fairlead.dev/fairlead/internal/lb"
 
-// HotRestarter is implemented by data planes whose sockets belong to the proxy process and must be
-// passed to the new process during a hot restart. Data planes that outlive the process do not need
-// it.
+// HotRestarter is implemented by data planes that own sockets. In a hot restart, the old proxy
+// process passes these sockets to its replacement, so that no traffic is lost:
 //
 //	old process                   new process
 //	Listeners ─── sockets ──────▶ Inherit, Apply (both processes accept)
@@ -34,8 +33,9 @@ type HotRestarter interface {
 	// Inherit takes the listening sockets of the old process. It must be called before the first
 	// Apply, which reuses them instead of opening new ones.
 	Inherit([]SocketFile)
-	// Adopt takes over the flows returned by Suspend and starts reading datagrams. It must be called
-	// after the first Apply. It closes any sockets that the Config does not use.
+	// Adopt takes over the UDP flows that Suspend returned in the old process and starts reading
+	// datagrams. It must be called after the first Apply, and closes the inherited sockets that Apply
+	// did not need.
 	Adopt([]SocketFile)
 	// SetPredecessorConnections records the connections that are still open in the old process, so
 	// that Observe includes them. The zero value means that none are left.

@@ -20,12 +20,12 @@ import (
 const DefaultConcurrency = 1024
 
 const (
-	// After Suspect, a target that refuses connections becomes Unhealthy within suspectWindow. Its
-	// rechecks are at most maxRecheckInterval apart.
+	// After a client connection fails (see Suspect), the target is checked repeatedly, at most
+	// maxRecheckInterval apart. If it refuses connections, it becomes Unhealthy within suspectWindow.
 	suspectWindow      = 200 * time.Millisecond
 	maxRecheckInterval = 50 * time.Millisecond
-	// initialCooldown is the minimum delay before Suspect rechecks a target that just passed a
-	// recheck. It doubles with each false alarm.
+	// initialCooldown rate-limits the extra checks that failed client connections trigger. It is the
+	// delay after the target passes such a check, and doubles each time it passes again.
 	initialCooldown = 100 * time.Millisecond
 	// batchWindow is how early a check may start in order to share a timer wakeup with other checks.
 	batchWindow = 50 * time.Millisecond
@@ -80,8 +80,8 @@ type state struct {
 	// queue, or -1 while the check runs.
 	next  time.Time
 	index int
-	// generation identifies the last SetProbes call that included this probe, and owner is the tenant
-	// that the call charged it to. address is its entry in the limiter.
+	// generation identifies the last SetProbes call that included this probe. The probe counts
+	// against the concurrency limits of tenant owner and of address.
 	generation      uint64
 	owner           lb.TenantID
 	address         *address
@@ -89,8 +89,8 @@ type state struct {
 	// passed and failed count consecutive results.
 	passed, failed int
 	started        time.Time
-	// suspect enables fast retries after a failure. recheck requests another check after the running
-	// one.
+	// suspect is true if the probe is new or a client connection to its target failed. Failed checks
+	// are then retried quickly. recheck requests another check after the running one.
 	suspect, recheck bool
 	cooldown         time.Duration
 	removed          bool
@@ -374,9 +374,9 @@ func (s *state) nextDelay(err error, status lb.HealthStatus, took time.Duration)
 	return interval
 }
 
-// allowedLead returns how early the check may start: at most limit and 5% of its interval. Rechecks
-// of a suspected target never start early, so that one brief glitch cannot cause consecutive
-// failures.
+// allowedLead returns how early the check may start so that it can be batched with others: at most
+// limit and 5% of its interval. Quick retries never start early, because one brief glitch could
+// then fail several in a row.
 func (s *state) allowedLead(limit time.Duration) time.Duration {
 	if s.suspect {
 		return 0

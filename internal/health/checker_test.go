@@ -55,7 +55,6 @@ func (w *fakeNetwork) probe(p lb.Probe) error {
 	return nil
 }
 
-// maxInFlight returns the peak number of concurrent checks.
 func (w *fakeNetwork) maxInFlight() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -105,7 +104,6 @@ func set(probes ...lb.Probe) map[lb.Probe]struct{} {
 	return out
 }
 
-// singleTenant assigns all probes to one tenant.
 func singleTenant(probes ...lb.Probe) map[lb.TenantID]map[lb.Probe]struct{} {
 	return map[lb.TenantID]map[lb.Probe]struct{}{"shop": set(probes...)}
 }

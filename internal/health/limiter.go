@@ -10,15 +10,16 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// limiter bounds concurrent checks using dynamic thresholds, as shared-buffer network switches do.
-// A check may start if the running checks of its address, of its tenant and of the whole Checker
-// add up to less than the limit. Otherwise it is queued.
+// limiter bounds concurrent health checks so that no tenant or target address can starve the
+// others. A check starts if the following holds for the running checks, and is queued otherwise:
 //
-// One tenant can therefore use at most half of the slots and one address a third. These shares
-// shrink as more tenants become busy, which leaves slots for idle tenants.
+//	checks of its address + checks of its tenant + all checks < limit
 //
-// A free slot goes to the tenant and address with the fewest running checks. Ties go to the least
-// recently served.
+// A tenant's checks count twice in this sum, so it can use at most half of the limit. An address
+// can use at most a third.
+//
+// Queued checks of the least busy tenant and address start first. Ties go to the least recently
+// served.
 type limiter struct {
 	limit   int
 	metrics *metrics
@@ -46,8 +47,9 @@ type tenant struct {
 	delayed prometheus.Counter
 }
 
-// address is the limiter's state for one target address of a tenant. It exists while it has probes
-// or running checks, so a tenant cannot bypass the limit by replacing its probes.
+// address is the limiter's state for one target address of a tenant. It is kept until its running
+// checks finish, even if its probes are removed. Otherwise a tenant could reset the count by
+// replacing its probes.
 type address struct {
 	addr            netip.Addr
 	tenant          *tenant
@@ -84,7 +86,6 @@ func (p *limiter) next() *state {
 	return p.waiting[0].waiting[0].waiting[0]
 }
 
-// addressFor returns the state for a tenant's address, creating it if needed.
 func (p *limiter) addressFor(id lb.TenantID, addr netip.Addr) *address {
 	t := p.tenants[id]
 	if t == nil {
@@ -99,7 +100,7 @@ func (p *limiter) addressFor(id lb.TenantID, addr netip.Addr) *address {
 	return a
 }
 
-// register charges the probe s to the address a.
+// register makes probe s count against the concurrency limit of a.
 func (p *limiter) register(s *state, a *address) {
 	s.address = a
 	a.probes++
@@ -112,7 +113,8 @@ func (p *limiter) unregister(s *state) {
 	p.prune(s.address)
 }
 
-// move charges a probe, and its running or queued check, to another tenant's address entry.
+// move makes probe s, including a running or queued check, count against another tenant's
+// concurrency limit.
 func (p *limiter) move(s *state, to *address) {
 	from, queued := s.address, s.queued
 	p.dequeue(s)

@@ -43,8 +43,8 @@ func expectTimelyDetection(t *testing.T, c *Checker, w *fakeNetwork, p lb.Probe)
 	expectStatus(t, c, p, lb.Healthy)
 }
 
-// The low concurrency limit keeps the number of goroutines small. One round of the flooding
-// tenants' checks takes more than ten intervals.
+// Some tenants have so many unresponsive targets that checking them all takes more than ten
+// intervals. Another tenant's checks must still run on time.
 func TestTimeoutsDoNotDelayOtherTenants(t *testing.T) {
 	for _, c := range []struct{ floods, addresses, ports int }{
 		{1, 40, 25},
@@ -107,7 +107,7 @@ func TestTimeoutsDoNotDelayOtherAddresses(t *testing.T) {
 
 func TestConcurrencyIsBounded(t *testing.T) {
 	for name, c := range map[string]struct{ tenants, addresses, ports, wantMin, wantMax int }{
-		"one address":  {1, 1, 100, 4, 4}, // Each check counts three times, and 3*3 < 10 admits a fourth.
+		"one address":  {1, 1, 100, 4, 4}, // A running check counts for its address, its tenant and the total, so four exceed the limit of 10.
 		"one tenant":   {1, 100, 1, 5, 5},
 		"two tenants":  {2, 50, 1, 7, 8}, // The peak depends on the start order.
 		"many tenants": {100, 1, 1, 10, 10},
@@ -163,7 +163,8 @@ func TestSharedProbeIsChargedToSmallerTenant(t *testing.T) {
 	})
 }
 
-// A tenant must not gain slots by replacing probes whose checks are still running.
+// A tenant must not exceed its concurrency limit by replacing probes whose checks are still
+// running.
 func TestProbeChurnDoesNotBypassLimit(t *testing.T) {
 	withChecker(t, Options{Concurrency: 32}, func(t *testing.T, k *Checker, w *fakeNetwork) {
 		w.unresponsive = inFlood

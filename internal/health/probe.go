@@ -22,7 +22,6 @@ import (
 // CheckOnce runs a probe once without a Checker. It returns nil if the check passes.
 func CheckOnce(p lb.Probe) error { return runProbe(p) }
 
-// runProbe runs one health check and returns nil if it passes.
 func runProbe(p lb.Probe) error {
 	deadline := time.Now().Add(p.Check.Timeout)
 	address := netip.AddrPortFrom(p.Address, p.Check.Port)
@@ -71,8 +70,8 @@ func probeConn(conn net.Conn, address string, c lb.Check, deadline time.Time) er
 	return err
 }
 
-// lenientConnectTimeout caps the connect timeout of a Lenient check, so that it detects a dead
-// target as quickly as a TCP check even if its response timeout is long.
+// lenientConnectTimeout caps the connect timeout of checks that set lb.Check.Lenient. Such a check
+// may wait long for an HTTP response, but must still detect an unreachable target quickly.
 const lenientConnectTimeout = time.Second
 
 var errTimedOut = errors.New("timed out")

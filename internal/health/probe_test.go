@@ -190,7 +190,6 @@ func TestLenientCheckConnectTimeout(t *testing.T) {
 	}
 }
 
-// echo starts a TCP echo server and returns its address.
 func echo(t *testing.T) net.Addr {
 	ln, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {

@@ -6,10 +6,11 @@ import (
 	"time"
 )
 
-// TenantID is the hub namespace that a Snapshot was built from.
+// TenantID identifies a tenant by the name of its namespace in the hub.
 type TenantID string
 
-// GroupID identifies a Group within its tenant. It is derived from the selector and IP family.
+// GroupID identifies a Group within its tenant. It is derived from a LoadBalancer's TargetGroup
+// selector and the IP family.
 type GroupID string
 
 // PoolID identifies a Pool within its tenant.
@@ -60,8 +61,9 @@ type Check struct {
 	// AdditionalStatusCodes is a sorted, comma-separated list of HTTP status codes that pass in
 	// addition to 200-399.
 	AdditionalStatusCodes string
-	// Lenient makes the check pass if the target accepts the connection within a second, unless it
-	// then times out or returns an HTTP status of 500 or above.
+	// Lenient makes an HTTP or HTTPS check tolerate errors such as a rejected TLS handshake or a 403.
+	// The check fails only if connecting fails or takes over a second, the response times out, or the
+	// status is 500 or above.
 	Lenient bool
 	// ProxyProtocol is the version of the PROXY header that the check sends, or 0 for none. The
 	// header carries no client address (UNKNOWN or LOCAL).
@@ -295,20 +297,21 @@ type Snapshot struct {
 	Frontends []*Frontend
 	Pools     map[PoolID]*Pool
 	Groups    map[GroupID]*Group
-	// Problems lists validation errors in the API objects, sorted by object, field and reason. Any
-	// reader of the objects finds the same errors, so the proxy need not report them.
+	// Problems lists validation errors in the API objects, sorted by object, field and reason. The
+	// proxy does not report them to the hub, because the manager finds the same errors itself.
 	Problems []Problem
-	// Rejected lists objects that this proxy does not serve, or serves only in their last valid
-	// version, for reasons local to the proxy. The proxy must report them. The order is the same as
-	// in Problems.
+	// Rejected lists problems that only this proxy can detect, and that it must therefore report to
+	// the hub. The affected objects are not served, or keep their last valid configuration. The list
+	// is sorted like Problems.
 	Rejected []Problem
-	// Unresolved lists the non-draining DNS targets that are not fully usable, sorted by TargetGroup,
-	// then UID. The proxy must report them.
+	// Unresolved lists the targets whose DNS name resolves to no address or to unusable ones. The
+	// proxy reports them to the hub. The list omits draining targets and is sorted by TargetGroup,
+	// then UID.
 	Unresolved []UnresolvedTarget
 }
 
-// Config is the complete configuration of a proxy. If two frontends request the same socket, the
-// address allocation decides which one gets it. The other is listed in its tenant's
+// Config is the complete configuration of a proxy. If two LoadBalancers request the same address
+// and port, the one that the manager allocated it to is served. The other is listed in its tenant's
 // Snapshot.Rejected.
 type Config struct {
 	Tenants map[TenantID]*Snapshot

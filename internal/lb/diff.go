@@ -9,8 +9,8 @@ import (
 )
 
 // Diff returns the changes from old to next. A nil Config is treated as empty. Values shared by
-// pointer are skipped, so the cost is proportional to the size of the change. Problems are not
-// compared.
+// pointer are skipped, so the cost is proportional to the size of the change. Diff ignores
+// diagnostics such as Snapshot.Problems.
 func Diff(old, next *Config) Changes {
 	var c Changes
 	if old == next {
@@ -33,7 +33,6 @@ func Diff(old, next *Config) Changes {
 			c.addSnapshot(id, o, nil)
 		}
 	}
-	// Within a tenant, frontends are in order already.
 	slices.SortStableFunc(c.Frontends, func(a, b FrontendChange) int { return a.ID.Compare(b.ID) })
 	slices.SortFunc(c.Pools, func(a, b PoolChange) int {
 		return cmp.Or(strings.Compare(string(a.Tenant), string(b.Tenant)), strings.Compare(string(a.ID), string(b.ID)))
@@ -241,8 +240,8 @@ func order(old, next int, compare func() int) int {
 	return compare()
 }
 
-// ApplyTo returns a copy of old with the changes applied. Like Diff, it does not handle Problems.
-// It does not modify old.
+// ApplyTo returns a copy of old with the changes applied. Diagnostics such as Snapshot.Problems are
+// not updated.
 func (c *Changes) ApplyTo(old *Config) *Config {
 	next := &Config{Tenants: map[TenantID]*Snapshot{}}
 	if old != nil {

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Placement determines how many proxies of a proxy pool serve an address.
+// Placement determines whether all proxies serve an address, or only one at a time.
 type Placement string
 
 const (

@@ -64,7 +64,6 @@ func newRanking(targets []Target, order []permutation) *ranking {
 	return r
 }
 
-// score returns the target's rendezvous hash for a slot.
 func (m ranked) score(slot uint64) uint64 { return mix(m.seed + slot*0x9e3779b97f4a7c15) }
 
 // best returns the index of the highest-ranked target for a slot.
@@ -129,10 +128,10 @@ func cost(x uint64) uint64 {
 		x = 1
 	}
 	n := bits.LeadingZeros64(x)
-	x <<= n // in [2^63, 2^64): 1.0 to 2.0
+	x <<= n // Normalize x to a fixed-point number between 1.0 and 2.0.
 	var fraction uint64
 	for range 32 {
-		hi, _ := bits.Mul64(x, x) // 2.62 fixed point
+		hi, _ := bits.Mul64(x, x) // hi is x squared, with 62 fractional bits.
 		fraction <<= 1
 		if hi>>63 != 0 {
 			fraction |= 1

@@ -32,16 +32,16 @@ type Table struct {
 	unslotted []int32
 	// targets is the number of targets passed to NewTable.
 	targets int
-	// ranking is set only for HashClientIP tables.
+	// ranking gives the order in which to retry targets. It is set only for HashClientIP tables.
 	ranking *ranking
 }
 
 // NewTable builds a Maglev table that distributes size slots among the targets by weight. Targets
 // with weight 0 get no slots, unless all have weight 0, in which case they share equally.
 //
-// Adding or removing a target moves its own slots and at most 4% of the others with 100 slots per
-// target, or 2% with 1,000. Prime sizes work best. Build time is proportional to size: about 2 ms
-// for 65,537 slots.
+// Adding or removing a target also reassigns a few slots between the other targets: at most 4% of
+// the table if it has 100 slots per target, or 2% if it has 1,000. Prime sizes work best. Build
+// time is proportional to size: about 2 ms for 65,537 slots.
 func NewTable(targets []Target, size int) *Table {
 	t := &Table{targets: len(targets)}
 	order := newPermutations(targets)

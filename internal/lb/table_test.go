@@ -11,7 +11,6 @@ import (
 	"pgregory.net/rapid"
 )
 
-// tableTargets returns n targets, where target i has weight(i).
 func tableTargets(n int, weight func(i int) int) []Target {
 	out := make([]Target, n)
 	for i := range out {
@@ -106,8 +105,8 @@ func TestOrderStops(t *testing.T) {
 	}
 }
 
-// Removing a target may move its own slots and at most 4% of all slots with 100 slots per target,
-// or 2% with 1,000. Callers rely on this bound.
+// Removing a target must reassign few slots of the other targets: at most 4% of the table if it has
+// 100 slots per target, or 2% if it has 1,000.
 func TestTargetRemovalMovesFewSlots(t *testing.T) {
 	for name, weight := range map[string]func(int) int{
 		"equal":            equalWeight,
@@ -183,7 +182,8 @@ func TestWeightsAreRespected(t *testing.T) {
 			if total > 0 {
 				want = float64(size) * float64(w) / float64(total)
 			}
-			// Rounding can shift one slot per low-weight target, at the expense of a high-weight target.
+			// Each target's share can be rounded by one slot, and all these errors can add up on one
+			// target.
 			if math.Abs(float64(slots[i])-want) > 1+float64(len(weights)) {
 				t.Fatalf("target %d with weight %d has %d of %d slots, want %.1f", i, w, slots[i], size, want)
 			}

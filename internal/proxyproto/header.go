@@ -30,7 +30,7 @@ func Header(version int, client, front netip.AddrPort) []byte {
 		if !v4 {
 			family = "TCP6"
 		}
-		return fmt.Appendf(nil, "PROXY %s %s %s %d %d\r\n", family, bare(client.Addr(), v4), bare(front.Addr(), v4), client.Port(), front.Port())
+		return fmt.Appendf(nil, "PROXY %s %s %s %d %d\r\n", family, headerAddr(client.Addr(), v4), headerAddr(front.Addr(), v4), client.Port(), front.Port())
 	}
 	b := append(make([]byte, 0, 52), signature...)
 	b = append(b, 0x21) // version 2, a proxied connection
@@ -39,14 +39,15 @@ func Header(version int, client, front netip.AddrPort) []byte {
 	} else {
 		b = append(b, 0x21, 0, 36)
 	}
-	b = append(b, bare(client.Addr(), v4).AsSlice()...)
-	b = append(b, bare(front.Addr(), v4).AsSlice()...)
+	b = append(b, headerAddr(client.Addr(), v4).AsSlice()...)
+	b = append(b, headerAddr(front.Addr(), v4).AsSlice()...)
 	b = binary.BigEndian.AppendUint16(b, client.Port())
 	return binary.BigEndian.AppendUint16(b, front.Port())
 }
 
-// bare is an address as a header holds it: without zone, and all of one family.
-func bare(a netip.Addr, v4 bool) netip.Addr {
+// headerAddr returns a unchanged if v4 is true, and otherwise as an IPv6 address without a zone. Both
+// addresses in a header must have the same IP family.
+func headerAddr(a netip.Addr, v4 bool) netip.Addr {
 	if v4 {
 		return a
 	}

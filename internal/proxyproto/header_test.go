@@ -10,22 +10,22 @@ import (
 	"testing"
 )
 
-// readHeader reads a header as a member would, by the protocol's specification and not by our code.
+// readHeader parses a PROXY protocol header. It shares no code with the encoder under test.
 func readHeader(t *testing.T, b []byte) (client, front netip.AddrPort) {
 	if text, ok := strings.CutPrefix(string(b), "PROXY "); ok {
 		line, rest, _ := strings.Cut(text, "\r\n")
 		words := strings.Split(line, " ")
 		if rest != "" || len(words) != 5 || len(b) > 107 {
-			t.Fatalf("header %q", b)
+			t.Fatalf("malformed version 1 header %q", b)
 		}
 		read := func(address, port string) netip.AddrPort {
 			a, err := netip.ParseAddr(address)
 			if err != nil || a.Is4() != (words[0] == "TCP4") || a.Is6() != (words[0] == "TCP6") || a.Zone() != "" {
-				t.Fatalf("%q names the address %q, %v", b, address, err)
+				t.Fatalf("header %q has invalid address %q: %v", b, address, err)
 			}
 			n, err := strconv.ParseUint(port, 10, 16)
 			if err != nil || strconv.FormatUint(n, 10) != port {
-				t.Fatalf("%q names the port %q, %v", b, port, err)
+				t.Fatalf("header %q has invalid port %q: %v", b, port, err)
 			}
 			return netip.AddrPortFrom(a, uint16(n))
 		}
@@ -33,11 +33,11 @@ func readHeader(t *testing.T, b []byte) (client, front netip.AddrPort) {
 	}
 	body, ok := bytes.CutPrefix(b, []byte("\x0d\x0a\x0d\x0a\x00\x0d\x0a\x51\x55\x49\x54\x0a\x21"))
 	if !ok || len(body) < 3 || len(body) != 3+int(binary.BigEndian.Uint16(body[1:])) {
-		t.Fatalf("header % x", b)
+		t.Fatalf("malformed version 2 header % x", b)
 	}
 	size := map[byte]int{0x11: 4, 0x21: 16}[body[0]]
 	if size == 0 || len(body) != 3+2*size+4 {
-		t.Fatalf("header % x", b)
+		t.Fatalf("malformed version 2 header % x", b)
 	}
 	a, _ := netip.AddrFromSlice(body[3:][:size])
 	c, _ := netip.AddrFromSlice(body[3+size:][:size])
@@ -71,14 +71,14 @@ func FuzzProxyHeader(f *testing.F) {
 		}
 		from, to := netip.AddrPortFrom(c, clientPort), netip.AddrPortFrom(a, frontPort)
 		gotFrom, gotTo := readHeader(t, Header(version, from, to))
-		if plainly(gotFrom) != plainly(from) || plainly(gotTo) != plainly(to) {
-			t.Fatalf("a member reads %s to %s, and it is %s to %s", gotFrom, gotTo, from, to)
+		if normalize(gotFrom) != normalize(from) || normalize(gotTo) != normalize(to) {
+			t.Fatalf("got source %s and destination %s, want %s and %s", gotFrom, gotTo, from, to)
 		}
 	})
 }
 
-// plainly is without zone, and IPv4 where it is that.
-func plainly(a netip.AddrPort) netip.AddrPort {
+// normalize removes the IPv6 zone and converts an IPv4-mapped address to IPv4.
+func normalize(a netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(a.Addr().WithZone("").Unmap(), a.Port())
 }
 

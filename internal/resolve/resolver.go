@@ -86,7 +86,8 @@ type Resolver struct {
 	overLimit map[string]error
 	// addresses caches the result of Addresses. It is set to nil when it becomes stale.
 	addresses map[string][]netip.Addr
-	// cached holds the entries of the cache file that SetNames has not requested yet.
+	// cached holds the addresses loaded from the cache file. An entry is used and removed when its
+	// name is first passed to SetNames.
 	cached map[string][]netip.Addr
 	// savePending is true while a write of the cache file is scheduled.
 	savePending bool
@@ -198,7 +199,8 @@ func (r *Resolver) track(name string, tenant lb.TenantID) {
 	go r.poll(ctx, name, s)
 }
 
-// ownersOf assigns each name to a tenant. A shared name goes to the tenant with the fewest names.
+// ownersOf returns the tenant whose limits each DNS name counts against. For a name that several
+// tenants use, it is the tenant with the fewest names.
 func ownersOf(names map[lb.TenantID][]string) map[string]lb.TenantID {
 	out := map[string]lb.TenantID{}
 	for tenant, tenantNames := range names {

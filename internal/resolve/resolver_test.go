@@ -18,7 +18,6 @@ import (
 
 var errUnreachable = errors.New("DNS server is unreachable")
 
-// fakeDNS simulates a DNS server.
 type fakeDNS struct {
 	latency time.Duration
 	// hangs makes lookups of unknown names time out.
@@ -78,7 +77,6 @@ func (z *fakeDNS) count(name string) int {
 	return z.calls[name]
 }
 
-// singleTenant assigns all names to one tenant.
 func singleTenant(names ...string) map[lb.TenantID][]string {
 	return map[lb.TenantID][]string{"shop": names}
 }

@@ -79,7 +79,7 @@ func (d *Dataplane) applyGroups(changes []lb.GroupChange) (stale map[*table]stru
 	return stale, startDrain
 }
 
-// markStaleByHealth adds the tables that are affected by the health changes to stale.
+// markStaleByHealth adds to stale each lookup table that contains a target whose health changed.
 func (d *Dataplane) markStaleByHealth(changes []lb.HealthChange, stale map[*table]struct{}) {
 	addresses := map[lb.Check]map[netip.Addr]struct{}{}
 	for _, c := range changes {
@@ -99,8 +99,8 @@ func (d *Dataplane) markStaleByHealth(changes []lb.HealthChange, stale map[*tabl
 	}
 }
 
-// setPool creates or updates a pool. If the group or port changed, it replaces the pool and its
-// frontends.
+// setPool creates or updates a target pool. If the pool's target group or port changed, setPool
+// recreates the pool and its frontends, so that connections to the old targets drain.
 func (d *Dataplane) setPool(c lb.PoolChange) {
 	key := poolKey{c.Tenant, c.ID}
 	old := d.pools[key]
@@ -138,7 +138,7 @@ func (d *Dataplane) dropPool(key poolKey) {
 	p := d.pools[key]
 	switch {
 	case p == nil:
-	case len(p.frontends) > 0: // The Config is inconsistent. Keep an empty pool for the frontends that still refer to it.
+	case len(p.frontends) > 0: // Frontends still refer to the removed pool, so keep an empty one for them.
 		d.setPool(lb.PoolChange{Tenant: key.tenant, ID: key.id, New: &lb.Pool{ID: key.id}})
 	default:
 		delete(d.pools, key)
@@ -146,7 +146,7 @@ func (d *Dataplane) dropPool(key poolKey) {
 	}
 }
 
-// pruneGroups deletes groups that were removed from the Config and have no connections left.
+// pruneGroups deletes the target groups that are no longer configured and have no connections left.
 func (d *Dataplane) pruneGroups() {
 	for key := range d.removedGroups {
 		g := d.groups[key]
@@ -168,7 +168,7 @@ func (d *Dataplane) pruneGroups() {
 func (d *Dataplane) setFrontend(next *lb.Frontend) {
 	old, key := d.frontends[next.ID], poolKey{next.ID.Tenant, next.Pool}
 	p := d.pools[key]
-	if p == nil { // The Config is inconsistent. Use an empty pool, which rejects all clients.
+	if p == nil { // The frontend refers to a missing pool. Use an empty one, which rejects all clients.
 		p = d.newPool(key, &lb.Pool{ID: next.Pool})
 	}
 	switch {

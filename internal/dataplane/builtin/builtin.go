@@ -43,14 +43,15 @@ type Dataplane struct {
 	// mu guards the fields below. It is never taken on the connection path.
 	mu     sync.Mutex
 	closed bool
-	// inherited holds the unclaimed sockets of the old process. inheriting is true between Inherit
-	// and Adopt, while UDP reads are paused. yielded is true once a new process has taken over the
-	// sockets.
+	// These fields track a hot restart, in which an old proxy process passes its sockets to a new
+	// one. In the new process, inherited holds the received sockets that are not in use yet, and
+	// inheriting pauses UDP reads until Adopt. In the old process, yielded is true after the
+	// transfer.
 	inherited           map[bindKey]int
 	inheriting, yielded bool
 	health              lb.Health
 	groups              map[groupKey]*group
-	// removedGroups are no longer in the Config but may still have open connections.
+	// removedGroups holds target groups that are no longer configured but may have open connections.
 	removedGroups map[groupKey]struct{}
 	targets       map[targetKey]*sharedTarget
 	tables        map[lb.TableKey]*table
@@ -58,7 +59,7 @@ type Dataplane struct {
 	pools         map[poolKey]*pool
 	frontends     map[lb.FrontendID]*frontend
 	listeners     map[lb.Socket]*listener
-	// drainingUDP holds sockets that are no longer in the Config but still have flows.
+	// drainingUDP holds sockets that are no longer configured but still have UDP flows.
 	drainingUDP map[lb.Socket]*udpSocket
 	// unbound are the listeners that could not be opened yet.
 	unbound map[*listener]lb.Problem
@@ -98,18 +99,18 @@ func New(o Options) *Dataplane {
 // Name implements dataplane.Dataplane.
 func (*Dataplane) Name() string { return Name }
 
-// Recover implements dataplane.Dataplane. It reports every frontend as missing, because listeners
-// do not outlive their process. Host addresses do, so it records them for the next Apply to clean
-// up.
-func (d *Dataplane) Recover(_ context.Context, lastGood *lb.Config) (dataplane.Drift, error) {
+// Recover implements dataplane.Dataplane. It reports every frontend as missing, because sockets
+// close with their process. IP addresses that the previous process added to the host do remain, so
+// Recover records them, and the next Apply removes the unused ones.
+func (d *Dataplane) Recover(_ context.Context, checkpoint *lb.Config) (dataplane.Drift, error) {
 	var drift dataplane.Drift
-	if lastGood == nil {
+	if checkpoint == nil {
 		return drift, nil
 	}
-	for _, l := range lastGood.Listeners {
+	for _, l := range checkpoint.Listeners {
 		drift.Missing += len(l.Frontends)
 	}
-	for _, t := range lastGood.Tenants {
+	for _, t := range checkpoint.Tenants {
 		for _, f := range t.Frontends {
 			if f.AssignAddress {
 				d.hostAddresses.markRecovered(d.opts.bindAddress(f.ID.Address))

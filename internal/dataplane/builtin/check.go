@@ -15,8 +15,8 @@ const (
 	reasonAddressNotLocal  = "AddressNotLocal"
 )
 
-// Check implements dataplane.Dataplane. It returns at most one Problem per frontend: the first
-// unsupported setting that prevents serving it, or else a setting that is ignored.
+// Check implements dataplane.Dataplane. It returns at most one Problem per frontend. A setting that
+// prevents serving the frontend takes priority over one that is merely ignored.
 func (*Dataplane) Check(s *lb.Snapshot) []lb.Problem {
 	var out []lb.Problem
 	for _, f := range s.Frontends {

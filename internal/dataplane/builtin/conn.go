@@ -11,11 +11,9 @@ import (
 
 // conn is a client's TCP connection and, once dialed, the upstream connection to its target.
 type conn struct {
-	client *sock
-	from   netip.AddrPort
-	front  *frontend
-	// frontendLink and targetLink are the entries in the session lists of the frontend and the
-	// target.
+	client                   *sock
+	from                     netip.AddrPort
+	front                    *frontend
 	frontendLink, targetLink link
 	// lastActive is the time of the last transfer. It is updated only if an idle timeout is set.
 	lastActive atomic.Int64
@@ -38,7 +36,7 @@ func (d *Dataplane) serve(l *listener, fd int, from netip.AddrPort) {
 	c.frontendLink.session, c.targetLink.session = c, c
 	for c.front = l.front.Load(); c.front == nil || !c.front.admit(&c.frontendLink); {
 		next := l.front.Load()
-		if next == c.front { // The frontend was retired without a replacement.
+		if next == c.front { // The frontend was removed after the connection was accepted.
 			client.reset()
 			return
 		}

@@ -32,19 +32,18 @@ const (
 	notAllowed    = "not_allowed"
 )
 
-// declined means that the target is draining or the session was aborted. It does not count as a
-// dial attempt.
+// declined is the dial result if the target is draining or the client's connection was aborted. It
+// does not count against Options.ConnectAttempts.
 const declined = ""
 
-// dialer is a session that can connect to a target.
+// dialer is a client's TCP connection or UDP flow that needs a target.
 type dialer interface {
 	session
-	// dial registers the session with m and connects to it. The session stays registered only if the
-	// result is connected.
+	// dial connects to target m. On success, the session counts as one of m's open connections.
 	dial(d *Dataplane, m *target, to netip.AddrPort) (result string)
 }
 
-// attempts tracks the remaining dial attempts of a session and the targets it has tried.
+// attempts tracks the dial attempts left for one client and the targets already tried.
 type attempts struct {
 	left  int
 	tried []*target
@@ -82,8 +81,8 @@ func (d *Dataplane) connect(c dialer, from netip.AddrPort, p *pool) *target {
 	}
 }
 
-// tryTargets dials the targets in table order until one succeeds. Targets that failed recently are
-// tried last.
+// tryTargets dials targets in the order given by the client's hash until one succeeds. Targets that
+// failed recently are tried last.
 func (d *Dataplane) tryTargets(c dialer, from netip.AddrPort, p *poolConfig, s *tableState, a *attempts) *target {
 	var penalized []*target
 	for i := range s.table.Order(p.Hash.Sum(from)) {
@@ -144,8 +143,9 @@ const (
 	// A reset within earlyResetWindow of the dial suggests that the target accepts connections but
 	// cannot serve them.
 	earlyResetWindow = time.Second
-	// earlyResetThreshold is the number of consecutive early resets after which a target is penalized
-	// even though the clients sent data, which may have caused the resets.
+	// earlyResetThreshold is the number of consecutive early resets after which a target is tried
+	// last. It applies only if the client sent data, because a bad request can also cause a reset.
+	// Otherwise one reset is enough.
 	earlyResetThreshold = 3
 )
 
@@ -169,8 +169,8 @@ func (d *Dataplane) recordEarlyReset(m *target, c *conn, clientSentData bool, af
 	}
 }
 
-// recordDialResult classifies a dial error. If the target is at fault, it penalizes the target and
-// notifies the health checker.
+// recordDialResult converts a dial error to a metric label. If the target is at fault, it notifies
+// the health checker and makes new clients try that target last for a while.
 func (d *Dataplane) recordDialResult(address netip.AddrPort, err error) string {
 	switch {
 	case err == nil:

@@ -11,7 +11,6 @@ import (
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 
-// tcpService returns a TCP service with two running targets.
 func tcpService(t *testing.T) (web service, m1, m2 *backend) {
 	port := freePort(t, "127.0.1.1", "127.0.1.2", "127.0.0.1")
 	m1, m2 = listen(t, "m1", addrPort("127.0.1.1", port)), listen(t, "m2", addrPort("127.0.1.2", port))

@@ -7,15 +7,15 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// drainTracker tracks the draining targets and retired frontends that still have open connections.
+// drainTracker tracks the draining targets and removed frontends that still have open connections.
 type drainTracker struct {
 	changed chan struct{}
 
 	mu        sync.Mutex
 	targets   map[*target]struct{}
 	frontends map[*frontend]struct{}
-	// served holds the frontend IDs in the Config. A retired frontend with one of these IDs was
-	// replaced, so it is not reported as closing.
+	// served holds the IDs of the configured frontends. A draining frontend with one of these IDs was
+	// replaced rather than removed, so Observe does not report it.
 	served map[lb.FrontendID]struct{}
 }
 

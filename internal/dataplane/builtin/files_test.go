@@ -10,7 +10,6 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// counter returns the value of a counter or gauge.
 func counter(t testing.TB, c prometheus.Metric) float64 {
 	t.Helper()
 	var m dto.Metric

@@ -17,12 +17,10 @@ import (
 // flow is the UDP traffic between one client address and port and one frontend. Each flow has its
 // own connected socket to the target, which ties replies and ICMP errors to the client.
 type flow struct {
-	client netip.AddrPort
-	socket *udpSocket
-	front  *frontend
-	target *target
-	// frontendLink and targetLink are the entries in the session lists of the frontend and the
-	// target.
+	client                   netip.AddrPort
+	socket                   *udpSocket
+	front                    *frontend
+	target                   *target
 	frontendLink, targetLink link
 
 	upstream *os.File
@@ -32,8 +30,8 @@ type flow struct {
 	closed     atomic.Bool
 	mu         sync.Mutex // guards upstream until it is set
 
-	// config, pool and state are the versions that the flow was last validated against. Only the
-	// listener's receive goroutine accesses them.
+	// config, pool and state are the settings that isFlowValid last checked this flow against. It
+	// skips the check until they change. Only the listener's receive goroutine accesses them.
 	config *frontendConfig
 	pool   *poolConfig
 	state  *tableState
@@ -146,8 +144,8 @@ func (d *Dataplane) isFlowValid(f *flow, front *frontend) bool {
 	return true
 }
 
-// keepsFlows reports whether existing flows can stay on m. They can if m is still in the group,
-// even while draining, and either is not unhealthy or the pool is failing open.
+// keepsFlows reports whether existing UDP flows can stay on target m. Flows stay on a draining
+// target. They leave a removed target, and leave an unhealthy one unless the pool is failing open.
 func (s *tableState) keepsFlows(m *target, check lb.Check) bool {
 	for i, current := range s.view.targets {
 		if current != m {
@@ -174,7 +172,7 @@ func (d *Dataplane) failFlow(f *flow, err error) {
 	config := f.front.config.Load().pool.config.Load()
 	address := netip.AddrPortFrom(f.target.shared.key.Address, config.Port)
 	result := d.recordDialResult(address, err)
-	if result == refused { // Use the longer penalty, because each retry may lose a client's datagram.
+	if result == refused { // Avoid this target for longer than with TCP, because each failed attempt loses a datagram.
 		d.penalties.add(address, unreachablePenalty)
 	}
 	f.target.shared.metrics.connects[result].Inc()

@@ -72,7 +72,6 @@ type idleSampler struct {
 	seen  int
 }
 
-// sample adds f to the sample and reports whether the sample is complete.
 func (q *idleSampler) sample(f *flow) bool {
 	if f.closed.Load() {
 		return false

@@ -9,7 +9,7 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// frontend tracks the connections of one lb.Frontend to one group and port.
+// frontend is the runtime state of one load balancer port. It tracks the port's open connections.
 type frontend struct {
 	id      lb.FrontendID
 	config  atomic.Pointer[frontendConfig]
@@ -17,12 +17,13 @@ type frontend struct {
 	metrics *loadBalancerMetrics
 	open    atomic.Int64
 
-	// releaseAddress drops the frontend's reference to its host address.
+	// releaseAddress lets the frontend's IP address be removed from the host if no other frontend
+	// uses it.
 	releaseAddress func()
 
 	mu      sync.Mutex
 	retired bool
-	// assigned is true while the frontend holds a reference to its host address.
+	// assigned is true while this frontend keeps its IP address on the host.
 	assigned bool
 	sessions sessionList
 	timer    *time.Timer
@@ -33,7 +34,6 @@ type frontendConfig struct {
 	pool *pool
 }
 
-// allows reports whether client is within the allowed source ranges.
 func (c *frontendConfig) allows(client netip.Addr) bool {
 	if len(c.Sources) == 0 {
 		return true
@@ -59,7 +59,8 @@ func (d *Dataplane) newFrontend(f *lb.Frontend, p *pool) *frontend {
 	return n
 }
 
-// admit registers a session. It returns false if the frontend is retired.
+// admit registers a new connection or UDP flow. It returns false if the frontend was removed or
+// replaced.
 func (f *frontend) admit(t *link) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -71,7 +72,6 @@ func (f *frontend) admit(t *link) bool {
 	return true
 }
 
-// remove unregisters a session.
 func (f *frontend) remove(t *link) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -86,8 +86,8 @@ func (f *frontend) remove(t *link) {
 	f.tracker.notify()
 }
 
-// retire stops admitting sessions and aborts the open ones after timeout. A zero timeout means no
-// limit.
+// retire makes the frontend reject new connections, and aborts the open ones after timeout. A zero
+// timeout means no limit.
 func (f *frontend) retire(timeout time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

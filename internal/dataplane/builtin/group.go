@@ -50,9 +50,9 @@ func (d *Dataplane) group(k groupKey) *group {
 	return g
 }
 
-// setGroup sets the targets of g, or removes them all if next is nil. Active targets accept
-// connections immediately. After publishing the new tables, the caller must call startDrain to
-// drain the others.
+// setGroup sets the targets of g, or removes them all if next is nil. It returns a function that
+// starts the drain of removed and draining targets. The caller must rebuild the lookup tables
+// first, so that new connections already go to other targets.
 func (d *Dataplane) setGroup(g *group, next *lb.Group) (startDrain func()) {
 	if next == nil {
 		next = &lb.Group{ID: g.id}

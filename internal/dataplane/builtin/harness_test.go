@@ -38,7 +38,6 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// plane is a data plane under test and its current Config.
 type plane struct {
 	testing.TB
 	*Dataplane
@@ -65,7 +64,8 @@ func start(t testing.TB, o Options) *plane {
 	return p
 }
 
-// suspected returns the number of Suspect calls for a, or for all addresses if a is the zero value.
+// suspected returns how many connection failures the data plane reported for address a, or for all
+// addresses if a is the zero value.
 func (p *plane) suspected(a netip.Addr) (n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -77,7 +77,6 @@ func (p *plane) suspected(a netip.Addr) (n int) {
 	return n
 }
 
-// apply replaces the configuration with the given services.
 func (p *plane) apply(services ...service) dataplane.Outcome {
 	p.Helper()
 	return p.applyWith(nil, services...)
@@ -95,7 +94,8 @@ func (p *plane) applyWith(h lb.Health, services ...service) dataplane.Outcome {
 	return out
 }
 
-// service describes one frontend and its pool. It gets its own group unless group is set.
+// service describes one load balancer port and its targets. Services with the same group share
+// their targets.
 type service struct {
 	tenant  lb.TenantID
 	name    string
@@ -280,7 +280,6 @@ func mustConnect(t testing.TB, addr netip.AddrPort) *client {
 	return c
 }
 
-// checkEcho returns an error if the connection no longer echoes data.
 func (c *client) checkEcho() error {
 	if _, err := io.WriteString(c, "hello\n"); err != nil {
 		return err

@@ -23,9 +23,10 @@ type hostAddresses struct {
 	owned map[netip.Addr]bool
 	// host caches the host's addresses during one Apply. It is nil until they are listed.
 	host map[netip.Addr]bool
-	// recovered holds the addresses in the Config of the previous process.
+	// recovered holds the addresses that the previous proxy process was configured to add.
 	recovered map[netip.Addr]bool
-	// yielded is true once a new process has taken over the addresses in a hot restart.
+	// yielded is true once a new proxy process has taken over. This process then removes no
+	// addresses.
 	yielded bool
 }
 
@@ -99,7 +100,8 @@ func (a *hostAddresses) markRecovered(addr netip.Addr) {
 	a.recovered[addr] = true
 }
 
-// prune removes recovered addresses that no frontend uses and clears the host address cache.
+// prune removes the addresses that the previous proxy process added and that no frontend uses now.
+// It also clears the cached list of host addresses.
 func (a *hostAddresses) prune() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -145,7 +147,8 @@ func (a *hostAddresses) yield() {
 	a.yielded = true
 }
 
-// assign acquires or releases the host address of f to match its AssignAddress setting.
+// assign records whether f needs its IP address on this host, according to its AssignAddress
+// setting.
 func (d *Dataplane) assign(f *frontend) {
 	want := f.config.Load().AssignAddress
 	f.mu.Lock()

@@ -23,7 +23,8 @@ type bindKey struct {
 	Address  netip.AddrPort `json:"address"`
 }
 
-// flowState describes a UDP flow to the new process. It accompanies the flow's upstream socket.
+// flowState describes a UDP flow during a hot restart. The old proxy process sends it to the new
+// one together with the flow's socket.
 type flowState struct {
 	Client   netip.AddrPort `json:"client"`
 	Frontend lb.FrontendID  `json:"frontend"`
@@ -158,7 +159,6 @@ func (d *Dataplane) OpenConnections() dataplane.OpenConnections {
 	return out
 }
 
-// counts returns the open connections of this process by target and by frontend.
 func (d *Dataplane) counts() (map[targetKey]int64, map[lb.FrontendID]int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -205,7 +205,8 @@ func (d *Dataplane) Inherit(files []dataplane.SocketFile) {
 	}
 }
 
-// takeInherited claims the inherited socket for s. It returns nil if there is none.
+// takeInherited returns the socket for s that the previous proxy process passed on, or nil if there
+// is none. The caller takes ownership.
 func (d *Dataplane) takeInherited(s lb.Socket) *os.File {
 	b := d.bindKeyFor(s)
 	fd, ok := d.inherited[b]
@@ -220,7 +221,7 @@ func (d *Dataplane) takeInherited(s lb.Socket) *os.File {
 func (d *Dataplane) Adopt(files []dataplane.SocketFile) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for b, fd := range d.inherited { // Close the sockets that the first Apply did not claim.
+	for b, fd := range d.inherited { // Close the old process's sockets that this process does not need.
 		unix.Close(fd)
 		delete(d.inherited, b)
 	}
@@ -272,8 +273,8 @@ func (d *Dataplane) SetPredecessorConnections(o dataplane.OpenConnections) {
 	d.tracker.notify()
 }
 
-// addPredecessorConnections adds to o the old process's connections whose target or frontend is
-// draining or removed.
+// addPredecessorConnections adds to o the draining connections that are still open in the old proxy
+// process after a hot restart. Without them, a drain would appear complete too early.
 func (d *Dataplane) addPredecessorConnections(o *dataplane.Observation) {
 	r := d.predecessor.Load()
 	if r == nil || r.Empty() {

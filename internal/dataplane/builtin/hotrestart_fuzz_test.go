@@ -35,7 +35,6 @@ func inheritable(t testing.TB, kind byte) int {
 	return fd
 }
 
-// openFiles returns the number of open file descriptors in this process.
 func openFiles(t testing.TB) int {
 	all, err := os.ReadDir("/proc/self/fd")
 	if err != nil {

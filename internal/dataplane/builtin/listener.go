@@ -25,7 +25,7 @@ const (
 	acceptBatchSize = 64
 )
 
-// listener is a listening socket. It stays open for as long as it is in the Config.
+// listener is a listening socket. It stays open while its address and port are configured.
 type listener struct {
 	socket lb.Socket
 	front  atomic.Pointer[frontend]
@@ -62,7 +62,6 @@ func (d *Dataplane) open(l *listener) error {
 	return d.listen(l, f)
 }
 
-// acceptor is a listening socket.
 type acceptor struct {
 	*os.File
 	raw syscall.RawConn
@@ -117,8 +116,7 @@ func setListenerOptions(_, _ string, raw syscall.RawConn) error {
 	return failed
 }
 
-// close stops accepting clients. Existing UDP flows continue. The caller is responsible for
-// retiring the frontend.
+// close stops accepting new clients. Open connections and UDP flows continue.
 func (l *listener) close() {
 	select {
 	case <-l.closed:
@@ -178,7 +176,6 @@ func (d *Dataplane) accept(l *listener, ln *acceptor) {
 	}
 }
 
-// bindProblem converts a failure to open a frontend's socket into a Problem.
 func (o *Options) bindProblem(id lb.FrontendID, err error) lb.Problem {
 	bind := o.bindAddress(id.Address)
 	addr := netip.AddrPortFrom(bind, id.Port).String()

@@ -7,8 +7,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// metrics holds the data plane's metrics. A series is deleted once its object has been removed and
-// has no open connections.
+// metrics holds the data plane's metrics. The series of a removed target or LoadBalancer are
+// deleted after its last connection closes.
 type metrics struct {
 	connects        *prometheus.CounterVec
 	accepted        *prometheus.CounterVec

@@ -13,7 +13,7 @@ import (
 const (
 	DefaultConnectAttempts = 3
 	DefaultConnectTimeout  = time.Second
-	// DefaultTableSize provides about 100 slots per target for 40 targets.
+	// DefaultTableSize gives each of 40 targets about 100 slots in the consistent-hashing table.
 	DefaultTableSize = 4093
 )
 
@@ -28,8 +28,8 @@ type Options struct {
 	ConnectAttempts int
 	// ConnectTimeout is the timeout of each connection attempt.
 	ConnectTimeout time.Duration
-	// TableSize is the number of slots in a lookup table. It must be the same on all proxies of a
-	// proxy pool.
+	// TableSize is the number of slots in each consistent-hashing table. Proxies that serve the same
+	// addresses need the same size to choose the same target for a client.
 	TableSize int
 	// MaxFlows limits the total number of UDP flows. One frontend may use a quarter of the limit and
 	// one tenant half. It defaults to DefaultMaxFlows or a quarter of the open file limit, whichever

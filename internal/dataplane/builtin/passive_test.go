@@ -16,8 +16,8 @@ func TestEarlyResetPenalizesTarget(t *testing.T) {
 		clientSends          bool
 		minFailed, maxFailed int
 	}{
-		// A reset that arrives during the dial counts as a refused connection and is retried
-		// transparently.
+		// No failure is required here: if the reset arrives while the proxy is still dialing, the proxy
+		// retries on another target.
 		{"before the client sends data", false, 0, 3},
 		{"after the client sends data", true, 1, 3 * earlyResetThreshold},
 	} {

@@ -8,16 +8,17 @@ import (
 )
 
 const (
-	// refusedPenalty and unreachablePenalty are how long a target is tried last after a failed dial.
-	// They cover the time until health checks detect the failure. Timeouts take longer to detect and
-	// delay clients, so their penalty is longer.
+	// refusedPenalty and unreachablePenalty are how long new clients avoid a target after a failed
+	// dial, which gives health checks time to detect the failure. An unreachable target is avoided
+	// for longer, because each attempt on it waits for a timeout.
 	refusedPenalty     = time.Second
 	unreachablePenalty = 5 * time.Second
 	// maxPenalties bounds memory use. When it is reached, all penalties are cleared.
 	maxPenalties = 10_000
 )
 
-// penalties tracks recently failed target addresses. Port 0 matches all ports.
+// penalties tracks the targets that failed recently and are therefore tried last. An entry with
+// port 0 applies to all ports of its address.
 type penalties struct {
 	nonEmpty atomic.Bool
 	mu       sync.RWMutex
@@ -37,7 +38,7 @@ func (p *penalties) add(a netip.AddrPort, d time.Duration) {
 	p.nonEmpty.Store(true)
 }
 
-// has reports whether a is penalized. It takes no lock when there are no penalties.
+// has reports whether target a failed recently. It takes no lock if no target did.
 func (p *penalties) has(a netip.AddrPort) bool {
 	if !p.nonEmpty.Load() {
 		return false

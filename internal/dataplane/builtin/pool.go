@@ -25,7 +25,7 @@ type poolConfig struct {
 	table *table
 }
 
-// table is a lookup table that is refreshed when its targets or their health change.
+// table maps client hashes to targets. It is rebuilt when the targets or their health change.
 type table struct {
 	key   lb.TableKey
 	group *group

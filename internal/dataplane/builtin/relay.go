@@ -58,16 +58,16 @@ func (p *pump) forward(c *conn, e *relayState) {
 	p.readErr, p.writeErr = p.run()
 	switch {
 	case p.writeErr != nil:
-		// The other direction may still hold a final response. Both sockets are reset after it
-		// finishes.
+		// Do not abort yet: the other direction may still be delivering a final response. relay resets
+		// both sockets afterward.
 		e.broken.Store(true)
 	case p.readErr != nil:
 		e.broken.Store(true)
 		c.abort()
 	case p.from.isClosed() && !e.halfClosed.Load():
-		// This EOF is really a reset. The kernel reports a reset only once, and a write in the other
-		// direction consumed it. After a real EOF, the socket would be fully closed only if the relay
-		// had already half-closed it.
+		// The read returned EOF, but the socket is fully closed although the proxy never shut down its
+		// own side. The peer must have sent a reset. The kernel reports a reset only once, and it did
+		// so to a concurrent write.
 		e.broken.Store(true)
 		c.abort()
 	case e.broken.Load():
@@ -85,9 +85,8 @@ type pump struct {
 	from, to   *sock
 	lastActive *atomic.Int64
 	// onFirstRead, if not nil, is called when the first bytes arrive. received is true from then on.
-	onFirstRead func()
-	received    bool
-	// readErr and writeErr are the results of run.
+	onFirstRead       func()
+	received          bool
 	readErr, writeErr error
 }
 

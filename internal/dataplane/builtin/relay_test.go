@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tcpPair returns both ends of a loopback connection.
 func tcpPair(t *testing.T) (ours, theirs *net.TCPConn) {
 	t.Helper()
 	l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(netip.MustParseAddrPort("127.0.0.1:0")))

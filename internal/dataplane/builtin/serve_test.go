@@ -26,7 +26,8 @@ func TestRefusedConnectRetriesNextTarget(t *testing.T) {
 		}
 		c.Close()
 	}
-	// The penalty allows one attempt per second, and the test takes a few seconds at most.
+	// After a failed dial, the proxy avoids the target for a second. The test takes only a few
+	// seconds.
 	if n := p.suspected(netip.MustParseAddr("127.0.1.1")); n < 1 || n > 10 {
 		t.Errorf("got %d attempts on the failed target for 100 clients, want 1 to 10", n)
 	}
@@ -37,7 +38,7 @@ func TestClientIsResetWhenAllTargetsFail(t *testing.T) {
 	p := start(t, Options{})
 	addr := addrPort("127.0.0.1", freePort(t, "127.0.0.1"))
 	p.apply(service{name: "web", address: addr, port: port, targets: []lb.Target{targetAt("m1", "127.0.1.1"), targetAt("m2", "127.0.1.2")}})
-	for range 3 { // Penalized targets are still tried as a last resort.
+	for range 3 { // Targets that failed recently are still tried as a last resort.
 		if _, err := connect(addr); !errors.Is(err, syscall.ECONNRESET) {
 			t.Fatalf("got %v, want a reset", err)
 		}

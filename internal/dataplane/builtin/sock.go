@@ -140,7 +140,6 @@ func isConnectPending(err error) bool {
 	return err == unix.EINPROGRESS || err == unix.EALREADY || err == unix.EINTR
 }
 
-// setTCPOptions enables TCP_NODELAY and keepalives.
 func setTCPOptions(fd int) error {
 	return errors.Join(
 		unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1),

@@ -13,8 +13,8 @@ type targetKey struct {
 	key    lb.TargetKey
 }
 
-// sharedTarget holds the state of a target that is shared by all of a tenant's groups that contain
-// it.
+// sharedTarget is the state that exists once per target, even if several target groups contain that
+// target.
 type sharedTarget struct {
 	targetKey
 	metrics *targetMetrics
@@ -24,8 +24,7 @@ type sharedTarget struct {
 	refs int
 }
 
-// target is the runtime state of an lb.Target in one group. It tracks connections from all pools of
-// that group.
+// target tracks the open connections and drain state of one target within one target group.
 type target struct {
 	shared  *sharedTarget
 	tracker *drainTracker
@@ -69,7 +68,6 @@ func (m *target) adopt(t *link) {
 	}
 }
 
-// remove unregisters a session.
 func (m *target) remove(t *link) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -43,7 +43,7 @@ type udpSocket struct {
 	// paused asks the receive goroutine to stop reading, and idle confirms that it has stopped. Both
 	// are signaled through cond.
 	paused, idle bool
-	// stopped is true once a new process has taken over reading from the socket.
+	// stopped is true once a new proxy process reads from the socket instead of this one.
 	stopped bool
 	cond    *sync.Cond
 }
@@ -123,7 +123,6 @@ func (u *udpSocket) pause() {
 	}
 }
 
-// resume undoes pause.
 func (u *udpSocket) resume() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -155,7 +154,6 @@ func (u *udpSocket) waitWhilePaused() bool {
 	return !u.stopped
 }
 
-// listener returns the listener that currently owns the socket.
 func (u *udpSocket) listener() *listener {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -277,7 +275,6 @@ func (d *Dataplane) newFlow(u *udpSocket, client netip.AddrPort, front *frontend
 	return f
 }
 
-// startFlow registers f and starts relaying its replies.
 func (d *Dataplane) startFlow(f *flow) {
 	f.socket.mu.Lock()
 	f.socket.flows[f.client] = f

@@ -100,7 +100,6 @@ func (a udpClient) mustQuery(t testing.TB) string {
 // noReplyTimeout is how long to wait before concluding that no reply will arrive over loopback.
 const noReplyTimeout = 100 * time.Millisecond
 
-// udpService returns a UDP service with two running targets.
 func udpService(t testing.TB) (s service, m1, m2 *echo) {
 	port := freeUDPPort(t, "127.0.1.1", "127.0.1.2", "127.0.0.1")
 	m1, m2 = listenUDP(t, "m1", addrPort("127.0.1.1", port)), listenUDP(t, "m2", addrPort("127.0.1.2", port))

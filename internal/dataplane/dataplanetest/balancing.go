@@ -125,8 +125,7 @@ func targetsByClient(w *testEnv, to netip.AddrPort, n int) []string {
 	return out
 }
 
-// expectAffinity checks that the clients of the removed target have moved and all other clients
-// have not.
+// expectAffinity checks that a client changed its target only if that target was removed.
 func expectAffinity(w *testEnv, when string, before, current []string, removed string) {
 	w.Helper()
 	moved := 0

@@ -101,7 +101,7 @@ func randomTargets(random *rand.Rand) []lb.Target {
 		switch kind := random.IntN(5); {
 		case n == always:
 			out = append(out, m(n))
-		case kind == 0: // The target is removed.
+		case kind == 0: // Leave this target out.
 		case kind == 1:
 			out = append(out, draining(m(n)))
 		default:

@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// conn is a client connection that has received the target's greeting.
+// conn is a client connection that has read the target's greeting, a line with the target's name.
 type conn struct {
 	*net.TCPConn
 	in *bufio.Reader
@@ -110,7 +110,6 @@ func (w *testEnv) dialTarget(to netip.AddrPort, n int) *conn {
 	return nil
 }
 
-// echo sends a line and verifies that the target returns it.
 func (c *conn) echo() error {
 	if _, err := io.WriteString(c, "ping\n"); err != nil {
 		return err

@@ -98,7 +98,6 @@ func (s service) id() lb.FrontendID {
 	}
 }
 
-// buildConfig returns the data plane configuration for the services.
 func buildConfig(services ...service) *lb.Config {
 	p := &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{}}
 	for _, s := range services {
@@ -117,7 +116,6 @@ func buildConfig(services ...service) *lb.Config {
 	return p
 }
 
-// rebuildListeners sorts the frontends and derives the listeners from them.
 func rebuildListeners(p *lb.Config) {
 	p.Listeners = nil
 	for _, s := range p.Tenants {
@@ -137,7 +135,6 @@ func compareIDs(a, b lb.FrontendID) int {
 		strings.Compare(string(a.Protocol), string(b.Protocol)), cmp.Compare(a.Port, b.Port))
 }
 
-// isAffectedBy reports whether problem p refers to the service.
 func (s service) isAffectedBy(p lb.Problem) bool {
 	id, o := s.id(), p.Object
 	return o.Kind == lb.KindLoadBalancer && o.Namespace == string(id.Tenant) && o.Name == id.LoadBalancer &&

@@ -14,7 +14,6 @@ import (
 
 var update = flag.Bool("update", false, "regenerate the feature table from the test results")
 
-// factories returns all data planes under test.
 func factories() []dataplanetest.Factory {
 	return []dataplanetest.Factory{
 		{

@@ -41,8 +41,8 @@ const (
 	// The client can use any address in these ranges as its source.
 	manyClients, manyClients6 = "10.2.0.0/16", "fd02::/64"
 	vips, vips6               = "10.80.0.0/24", "fd80::/64"
-	// assignedVIP is the index of the VIP that the data plane must add to the host itself. In Local
-	// mode, all lower indexes are preconfigured.
+	// assignedVIP is the last octet of the load balancer address that the data plane must add to the
+	// host itself. For data planes that need local addresses, the test adds all lower ones.
 	assignedVIP = 9
 )
 
@@ -72,7 +72,6 @@ func newTestEnv(t *testing.T, f Factory) *testEnv {
 	return w
 }
 
-// addHost adds a load balancer host.
 func (w *testEnv) addHost() *host {
 	w.Helper()
 	n := len(w.hosts) + 1

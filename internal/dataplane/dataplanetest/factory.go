@@ -17,9 +17,9 @@ type Factory struct {
 	New func(Options) (dataplane.Dataplane, error)
 	// Addresses specifies how load balancer addresses must be set up on the host.
 	Addresses AddressMode
-	// Limits maps the names of unsupported scenarios to a reason for the feature table. It is for
-	// limitations that Check cannot report because no API field requests the behavior. The suite runs
-	// the scenario's fallback instead.
+	// Limits lists the scenarios that the data plane cannot pass by design, such as surviving a
+	// crash, each with a reason for the documentation. The suite runs a weaker test for them.
+	// Unsupported API fields do not belong here, because Dataplane.Check reports them.
 	Limits map[string]string
 }
 

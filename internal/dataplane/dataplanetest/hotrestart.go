@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// This file performs a hot restart in the same steps as the proxy, except that it transfers file
-// descriptors with pidfd_getfd.
+// This file passes sockets from an old data plane process to a new one (a hot restart). It follows
+// the same steps as the proxy, but transfers file descriptors with pidfd_getfd.
 
 // Files lists the files passed on in a hot restart. The descriptor numbers are valid in process
 // PID.

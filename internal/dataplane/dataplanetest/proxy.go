@@ -120,7 +120,6 @@ func (p *proxy) healthStatus(c lb.Check, m lb.Target) lb.HealthStatus {
 	return out.Status(c, m.Address)
 }
 
-// close shuts down the data plane gracefully.
 func (p *proxy) close(timeout time.Duration) {
 	p.w.Helper()
 	p.invoke("Close", CloseArgs{timeout}, &Empty{})

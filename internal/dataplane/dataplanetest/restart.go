@@ -122,7 +122,7 @@ func testUpgrade(w *testEnv, p *proxy) {
 		}
 		return nil
 	})
-	// A target drains in all of the tenant's services at once.
+	// Mark m1 as draining in every service that contains it, as the proxy would.
 	drains := []service{httpService(draining(m(1)), m(2)), longLivedService(draining(m(1))), dns(m(2), m(3))}
 	p.apply(drains...)
 	hotRestart := p.supportsHotRestart()

@@ -18,12 +18,13 @@ type scenario struct {
 	description string
 	// targets is the number of targets to start. They are numbered from 1.
 	targets int
-	// requires returns services that use every feature the scenario needs. They are passed to Check.
+	// requires returns services that use every feature the scenario needs. If Dataplane.Check reports
+	// a problem with them, the scenario counts as unsupported.
 	requires func() []service
 	// run executes the scenario on a data plane that starts with an empty configuration.
 	run func(w *testEnv, p *proxy)
-	// fallback replaces run if Factory.Limits lists the scenario. If it is nil, the scenario must not
-	// be listed.
+	// fallback is a weaker test for data planes that declare this scenario unsupported in
+	// Factory.Limits. If it is nil, no data plane may do so.
 	fallback func(w *testEnv, p *proxy)
 }
 
@@ -90,8 +91,9 @@ func (fl scenario) runOn(t *testing.T, f Factory) result {
 	return result{}
 }
 
-// verifyUnsupported checks that the problems from Check are complete and that other load balancers
-// still work. It returns the problems' messages.
+// verifyUnsupported runs in place of a scenario that the data plane does not support. It checks
+// that each problem has a field, reason and message, and that other load balancers still work. It
+// returns the messages.
 func (fl scenario) verifyUnsupported(w *testEnv, p *proxy, problems []lb.Problem) string {
 	w.Helper()
 	needs := fl.requires()

@@ -70,7 +70,6 @@ type targetHost struct {
 	running sync.WaitGroup
 }
 
-// addTarget creates and starts target n.
 func (w *testEnv) addTarget(n int) *targetHost {
 	w.Helper()
 	m := &targetHost{w: w, name: fmt.Sprintf("m%d", n), n: n, conns: map[net.Conn]struct{}{}}
@@ -102,7 +101,6 @@ func (m *targetHost) setGateway(h *host) {
 	m.w.must(m.w.net.Err())
 }
 
-// run starts the servers.
 func (m *targetHost) run() {
 	m.w.Helper()
 	m.serve(echoPort, m.greet)

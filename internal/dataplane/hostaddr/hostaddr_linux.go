@@ -13,8 +13,9 @@ import (
 )
 
 const (
-	// The attribute ifaProto records which program added an address, and protoFairlead is Fairlead's
-	// value for it. The attribute ifaMetric stores the Owner.
+	// ifaProto is the netlink attribute that records which program added an address, and
+	// protoFairlead is Fairlead's value for it. ifaMetric, the address's route metric, is reused to
+	// store the Owner.
 	ifaProto      = 11
 	protoFairlead = 0xfa
 	ifaMetric     = unix.IFA_RT_PRIORITY

@@ -13,8 +13,9 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// maxRejections limits how many objects rejected by the kernel one Apply call skips individually.
-// Beyond the limit, Apply skips all changes of the tenants that had a rejection.
+// maxRejections limits the retries in one Apply call. Each time the kernel rejects an object, Apply
+// retries without it. At the limit, Apply drops all pending changes of the tenants that own the
+// rejected objects.
 const maxRejections = 50
 
 // Recover implements dataplane.Dataplane. It reads the table that a previous process left in the
@@ -196,8 +197,8 @@ func (d *Dataplane) retryRejected() {
 	}
 }
 
-// replacedState holds the routes and slots that a commit replaced or removed. Open connections may
-// still depend on them.
+// replacedState holds the forwarding entries that an nftables transaction replaced or removed.
+// Connections that used them may need to be drained.
 type replacedState struct {
 	routes map[*socket]*route
 	slots  []replacedSlots
@@ -213,8 +214,8 @@ func (d *Dataplane) commitAll(next *lb.Config) (replacedState, error) {
 	rejectedTenants := map[lb.TenantID]bool{}
 	for n := range maxRejections + len(next.Tenants) + 1 {
 		if err := d.preloadSlotTables(); err != nil {
-			// The main transaction below includes these slot tables and reports the error.
-			d.log.Info("failed to preload target maps; retrying in the main nftables transaction", "err", err)
+			// Continue: the transaction below writes the same elements and returns any error.
+			d.log.Info("failed to write nftables target maps in batches; retrying in a single transaction", "err", err)
 		}
 		c := d.buildChange()
 		if c.empty() {
@@ -253,8 +254,8 @@ func (d *Dataplane) commitAll(next *lb.Config) (replacedState, error) {
 	return replacedState{}, fmt.Errorf("updating nftables table inet %s: the kernel rejected more than %d objects", d.layout.table, maxRejections)
 }
 
-// slotTableBatchSize limits the new slot tables per transaction, because the kernel briefly holds
-// two copies of a transaction in memory.
+// slotTableBatchSize limits how many new slot tables (maps from client hash to target) one
+// transaction adds. The kernel briefly holds two copies of a transaction in memory.
 const slotTableBatchSize = 500
 
 // preloadSlotTables commits new slot tables in batches if there are too many for one transaction.
@@ -302,8 +303,8 @@ func rejectionMessage(r *rejectedError) string {
 	return fmt.Sprintf("the kernel on the proxy host rejected the nftables update: %v; contact the load balancer administrator", errors.Unwrap(r.err))
 }
 
-// revertRejected discards the pending change to o and reports the affected frontends as rejected.
-// It returns o's tenant, or false if o has no change that can be discarded.
+// revertRejected discards the pending change to o, which the kernel rejected, and records a problem
+// for the affected frontends. It returns o's tenant, or false if o has no such change.
 func (d *Dataplane) revertRejected(o owner, message string) (lb.TenantID, bool) {
 	switch s, g := o.socket, o.slotTable; {
 	case s != nil && s.want != nil:
@@ -341,7 +342,7 @@ func (d *Dataplane) revertTenants(tenants map[lb.TenantID]bool, message string) 
 	}
 }
 
-// equal reports whether both routes produce the same set elements.
+// equal reports whether both routes produce the same nftables set elements.
 func (r *route) equal(have *route) bool {
 	return have != nil && r.inFrontends == have.inFrontends && r.inRestrictedFrontends == have.inRestrictedFrontends && r.mark == have.mark && r.hasPort == have.hasPort && r.port == have.port &&
 		r.restricted == have.restricted && r.comment == have.comment && slices.Equal(r.sources, have.sources)
@@ -353,7 +354,7 @@ func (d *Dataplane) revertSocket(s *socket) {
 	d.updateSocketRefs(s)
 }
 
-// buildChange collects the updates for all dirty objects into one transaction.
+// buildChange collects all pending updates into one nftables transaction.
 func (d *Dataplane) buildChange() *change {
 	c := newChange(d.layout)
 	c.createTable, c.deleteTable = d.createTable, d.replaceTable

@@ -46,9 +46,9 @@ func (l *layout) regularChains(w *ruleWriter) []chain {
 		invalid.rules = append(invalid.rules,
 			f.destinationIn(f.assigned, &expr.Verdict{Kind: expr.VerdictDrop}),
 			join(destinationIsLocal(expr.CmpOpNeq), f.destinationIn(f.vips, &expr.Verdict{Kind: expr.VerdictDrop})),
-			// If the address belongs to the host, drop invalid packets only for load balancer ports. The
-			// rule tests membership by setting the port from the map, because maps have no plain
-			// membership test before Linux 6.5.
+			// If the address is the host's own, drop invalid packets only on load balancer ports. Before
+			// Linux 6.5, a rule cannot simply test whether a map has a key. This rule instead rewrites
+			// the port from the map, which succeeds only if the key exists.
 			join(isTCP(), f.match(), f.loadFrontendKey(), f.setDestinationPort(), verdict(expr.VerdictDrop)),
 			f.sourceIn(f.targetAddrs, &expr.Verdict{Kind: expr.VerdictDrop}))
 	}
@@ -68,8 +68,8 @@ func isMidStream() []expr.Any {
 // most new connections.
 func (f *family) unrestrictedRule() []expr.Any { return f.markBy(f.frontends) }
 
-// markBy returns a rule that looks up the frontend in map s, stores its mark in the connection, and
-// continues with target selection.
+// markBy returns a rule that looks up the packet's destination in map s and stores the result as
+// the conntrack mark. The next chain uses that mark to select a target.
 func (f *family) markBy(s *set) []expr.Any {
 	return join(f.match(), f.loadFrontendKey(), []expr.Any{
 		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: s.name},
@@ -77,8 +77,8 @@ func (f *family) markBy(s *set) []expr.Any {
 	})
 }
 
-// vipChain handles connections to a load balancer address that matched no unrestricted frontend. It
-// enforces source ranges and rejects unallocated ports.
+// vipChain handles connections to a load balancer address whose port is not open to all clients. It
+// enforces the port's source ranges, or rejects the connection if no load balancer uses the port.
 func (l *layout) vipChain(w *ruleWriter, f *family) chain {
 	others := w.protocols()
 	others.Invert = true
@@ -92,11 +92,12 @@ func (l *layout) vipChain(w *ruleWriter, f *family) chain {
 	}
 	c.rules = append(c.rules,
 		f.markBy(f.restrictedFrontends),
-		// The port is not allocated. An address that Fairlead added must not expose the host's servers.
+		// No load balancer uses this port. If Fairlead added the address to the host, reject the
+		// connection so that it cannot reach host services such as SSH.
 		f.destinationIn(f.assigned, goTo(chainNoTarget)),
-		// Forwarding the packet would loop it back to the router. Packets that do not match are left
-		// alone: they are addressed to the host itself, or sent by this host to an address that may be
-		// another host's.
+		// Also reject incoming packets if the address is only routed to this host, because forwarding
+		// would send them back to the router in a loop. Traffic to the host's own addresses, and
+		// traffic that the host sends, is left alone.
 		join([]expr.Any{&expr.Meta{Key: expr.MetaKeyIIF, Register: 1}, unequal(u32le(0)...)},
 			destinationIsLocal(expr.CmpOpNeq), []expr.Any{goTo(chainNoTarget)}))
 	return c
@@ -123,9 +124,9 @@ func (l *layout) selectTargetChain(w *ruleWriter, f *family) chain {
 	}}
 }
 
-// terminateRules reset a terminated connection. They answer a packet from the client with a reset,
-// and rewrite a packet from the target into a reset for the client. Once the client has been reset,
-// they answer the target with a reset too.
+// terminateRules returns the rules that end a connection whose drain timeout has expired. A packet
+// from the client is answered with a TCP reset. A packet from the target is rewritten into a reset
+// for the client or, if the client already got one, answered with a reset.
 func terminateRules() [][]expr.Any {
 	setClientReset := setMarkBits(markClientReset, markClientReset)
 	return [][]expr.Any{
@@ -173,7 +174,8 @@ func (l *layout) baseChains(w *ruleWriter) []chain {
 		prerouting.rules = append(prerouting.rules, join(f.sourceIn(f.targetAddrs, nil), isMidStream(),
 			[]expr.Any{l4proto(1), transport(9, 0, 2), lookup(l.targetPorts), &expr.Verdict{Kind: expr.VerdictDrop}}))
 	}
-	// This runs after kube-proxy's chain, which must clear the packet mark that it set.
+	// Priority 101 runs after kube-proxy's postrouting chain, so that kube-proxy can still clear its
+	// own packet mark.
 	postrouting := chain{name: "postrouting", kind: "nat", hook: unix.NF_INET_POST_ROUTING, priority: 101, rules: [][]expr.Any{
 		join(markBits(markMask|markPreserveSource, markBase|markPreserveSource, expr.CmpOpNeq), []expr.Any{goTo(chainSourceNAT)}),
 	}}
@@ -186,7 +188,8 @@ func (l *layout) baseChains(w *ruleWriter) []chain {
 	for _, f := range l.families() {
 		postrouting.rules = append(postrouting.rules, f.sourceIn(f.vips, &expr.Masq{}))
 	}
-	// Exempt the prober's packets from connection tracking.
+	// Disable connection tracking for the packets that this process sends to wake up idle connections
+	// (see prober).
 	probe := chain{name: "probe", kind: "filter", hook: unix.NF_INET_LOCAL_OUT, priority: -300, rules: [][]expr.Any{
 		{&expr.Meta{Key: expr.MetaKeyMARK, Register: 1}, equal(u32le(probeMark)...), &expr.Notrack{}},
 	}}

@@ -8,7 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// owner is the object that a set element belongs to. At most one field is set.
+// owner is the object that an nftables set element was generated from. It is used to trace a kernel
+// error to a tenant. At most one field is set.
 type owner struct {
 	socket    *socket
 	slotTable *slotTable

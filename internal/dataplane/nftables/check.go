@@ -45,7 +45,7 @@ func validateFrontend(f *lb.Frontend, p *lb.Pool) string {
 	case id.Port == 0:
 		return "port 0 is invalid"
 	case p == nil:
-		return "the port has no target pool"
+		return "the port refers to a list of targets that does not exist"
 	case p.Port == 0:
 		return "target port 0 is invalid"
 	}

@@ -31,7 +31,8 @@ type drainingTarget struct {
 	connCount
 }
 
-// drainingRouteKey identifies a route by its frontend socket, target group and target port.
+// drainingRouteKey identifies a route: the forwarding of one load balancer port to a target group
+// and target port.
 type drainingRouteKey struct {
 	socket lb.Socket
 	tag    tag
@@ -65,7 +66,6 @@ func (t *connCount) record(open int64) {
 	}
 }
 
-// stateDrained reports whether enough consecutive scans have found no connections.
 func (t *connCount) isDrained() bool { return t.emptyScans >= requiredEmptyScans }
 
 // reported returns the connection count to publish. It returns 1 before the first scan, so that the
@@ -80,7 +80,7 @@ func (t *connCount) reported() int64 {
 // flush identifies an unhealthy or removed target whose UDP, SCTP and unanswered TCP conntrack
 // entries must be deleted.
 type flush struct {
-	// mark limits the flush to one slot table. Zero selects all slot tables of the target group.
+	// mark, if not zero, limits the flush to connections with this conntrack mark.
 	mark    mark
 	tag     tag
 	address netip.Addr
@@ -94,10 +94,12 @@ type drainState struct {
 	// fullScan is true until a scan has covered all of Fairlead's connections, including those left
 	// by a previous process.
 	fullScan bool
-	// inherited holds the previous process's load balancer addresses until the full scan completes.
-	// The value is true if that process added the address to the host.
+	// inherited holds the load balancer addresses of the previous proxy process. They are kept until
+	// a conntrack scan shows which still have connections. The value is true if that process added
+	// the address to the host.
 	inherited map[netip.Addr]bool
-	// terminated lists recently terminated connections. Only the background goroutine accesses it.
+	// terminated lists the connections recently reset after a drain timeout. Only the background
+	// goroutine accesses it.
 	terminated []terminatedFlow
 }
 
@@ -105,8 +107,8 @@ func newDrainState() drainState {
 	return drainState{drainingTargets: map[drainingTargetKey]*drainingTarget{}, drainingRoutes: map[drainingRouteKey]*drainingRoute{}, flushes: map[flush]int{}, inherited: map[netip.Addr]bool{}}
 }
 
-// retainInherited keeps all addresses found in the kernel until a full conntrack scan shows which
-// ones still have connections.
+// retainInherited keeps the load balancer addresses of the previous proxy process until a full
+// conntrack scan shows which ones still have connections.
 func (d *Dataplane) retainInherited() {
 	d.releaseInherited()
 	for a, v := range d.vips {
@@ -125,13 +127,13 @@ func (d *Dataplane) releaseInherited() {
 	clear(d.drains.inherited)
 }
 
-// replacedSlots holds the contents of a slot table before a commit.
 type replacedSlots struct {
 	slotTable *slotTable
 	slots     []netip.Addr
 }
 
-// updateDrains starts and cancels drains after a commit, and schedules a conntrack scan.
+// updateDrains starts and cancels drains after an nftables update, and schedules a conntrack scan
+// to count their connections.
 func (d *Dataplane) updateDrains(changes *lb.Changes, replaced replacedState) {
 	now := time.Now()
 	for _, c := range changes.Groups {
@@ -188,8 +190,8 @@ func (d *Dataplane) updateTargetDrain(now time.Time, tenant lb.TenantID, t tag, 
 	}
 }
 
-// startRouteDrain starts draining the old route of s, unless the new route has the same target
-// group and port.
+// startRouteDrain starts draining the connections of load balancer port s if the port was removed
+// or now forwards to another target group or target port.
 func (d *Dataplane) startRouteDrain(now time.Time, s *socket, old *route) {
 	if s.have != nil && s.have.tag == old.tag && s.have.port == old.port {
 		return
@@ -202,7 +204,7 @@ func (d *Dataplane) startRouteDrain(now time.Time, s *socket, old *route) {
 	d.refVIP(s.key.Address, 1, boolToInt(old.assign))
 }
 
-// cancelRouteDrain stops draining a route that s uses again.
+// cancelRouteDrain cancels a drain if load balancer port s forwards to its earlier targets again.
 func (d *Dataplane) cancelRouteDrain(s *socket) {
 	if s.have == nil {
 		return
@@ -274,7 +276,7 @@ func (d *Dataplane) publish() {
 		o.Closing[c.id] += open
 	}
 	for a := range d.drains.inherited {
-		if v := d.vips[a]; v != nil && v.refs == 1 { // No frontend or draining route reports this address as in use.
+		if v := d.vips[a]; v != nil && v.refs == 1 { // The address is left over from the previous process and may have connections, so report it as in use.
 			o.Closing[lb.FrontendID{Address: a}]++
 		}
 	}

@@ -8,7 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Compare immediately runs the full drift check, which normally runs at most once a minute.
+// Compare checks the nftables table for external changes and repairs them. Outside tests, this
+// happens at most once a minute.
 func (d *Dataplane) Compare() error {
 	d.mu.Lock()
 	commits := d.drift.commits

@@ -89,7 +89,6 @@ func (l *lockedWriter) Write(b []byte) (int, error) {
 	return l.to.Write(b)
 }
 
-// start creates a data plane in the host's namespace.
 func (w *testEnv) start() {
 	w.t.Helper()
 	w.startIn(w.host)
@@ -132,7 +131,6 @@ func (w *testEnv) apply(p *lb.Config) dataplane.Outcome {
 	return o
 }
 
-// run runs a command in ns and returns its output.
 func (w *testEnv) run(ns *netns.Namespace, name string, args ...string) string {
 	cmd := exec.Command(name, args...)
 	var out bytes.Buffer
@@ -207,7 +205,6 @@ func (w *testEnv) serveUDP(port int, targets ...int) {
 	}
 }
 
-// session is a client's connection.
 type session struct {
 	net.Conn
 	target, seenSource string
@@ -255,7 +252,6 @@ func (w *testEnv) mustDial(from, to string) *session {
 	return s
 }
 
-// echo sends a message and verifies that the server returns it.
 func (s *session) echo() error {
 	s.SetDeadline(time.Now().Add(2 * time.Second))
 	if _, err := s.Write([]byte("ping")); err != nil {
@@ -337,7 +333,6 @@ func newTarget(n int, six bool, edit ...func(*lb.Target)) lb.Target {
 	return m
 }
 
-// group adds a target group to a tenant.
 func (b *configBuilder) group(t lb.TenantID, id lb.GroupID, targets ...lb.Target) *configBuilder {
 	b.tenant(t).Groups[id] = &lb.Group{ID: id, Targets: targets}
 	return b
@@ -362,7 +357,6 @@ func (b *configBuilder) frontend(t lb.TenantID, name string, proto lb.Protocol, 
 	return b
 }
 
-// health sets the targets' results for health check c.
 func (b *configBuilder) health(c lb.Check, v lb.HealthStatuses) *configBuilder {
 	if b.p.Health == nil {
 		b.p.Health = lb.Health{}

@@ -155,8 +155,8 @@ func TestKernelRejectionAffectsOneFrontend(t *testing.T) {
 	}
 }
 
-// A tenant that exceeds maxRejections must not affect other tenants. The test limits the table to
-// two frontends with source ranges.
+// Many kernel rejections for one tenant must not affect other tenants. To cause them, the test
+// limits the set of ports with source ranges to two elements.
 func TestRejectionLimitAffectsOneTenant(t *testing.T) {
 	w := newTestEnv(t)
 	w.serve(8080, 11)

@@ -69,7 +69,7 @@ func TestProxiesChooseSameTarget(t *testing.T) {
 	for i := range seen {
 		w := newTestEnv(t)
 		w.serve(8080, 11, 12, 13)
-		if i == 1 { // Make the second proxy allocate different marks.
+		if i == 1 { // Apply an unrelated configuration first, so that the two proxies have different histories.
 			w.apply(newConfigBuilder().group("zeta", "nodes", newTarget(15, false)).pool("zeta", "web", "nodes", 1).frontend("zeta", "web", lb.TCP, "198.18.0.9:1", "web").build())
 		}
 		w.apply(p)

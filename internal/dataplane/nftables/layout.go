@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// slots is the size of a slot table. All proxies must use the same size and hashSeed to choose
-	// the same targets.
+	// slots is the number of hash buckets that clients are spread over. All proxies must use the same
+	// slots and hashSeed to choose the same target for a client.
 	slots    = 256
 	hashSeed = 0x5eed
 )
@@ -37,7 +37,7 @@ type family struct {
 	// assigned is the subset of vips that Fairlead itself added to the host.
 	assigned    *set
 	targetAddrs *set
-	// restrictedFrontends maps frontends with source ranges to their marks. The rules consult it
+	// restrictedFrontends is like frontends, but for ports with source ranges. The rules consult it
 	// after checking the client's address.
 	restrictedFrontends *set
 	restricted          *set
@@ -83,7 +83,8 @@ type set struct {
 	counter         bool
 	userdata        []byte
 	id              uint32
-	// timeout is the lifetime of elements in a set that rules fill; 0 for other sets.
+	// timeout is the lifetime of elements that the packet rules add. It is 0 if elements do not
+	// expire.
 	timeout time.Duration
 }
 
@@ -93,9 +94,9 @@ func (s *set) isMap() bool { return s.dataLen > 0 }
 type layout struct {
 	table  string
 	v4, v6 *family
-	// targetPorts holds the protocol and port of targets whose pool preserves source IPs. The key
-	// includes the protocol because the kernel would store a port-only set as a bitmap, whose updates
-	// walk all elements.
+	// targetPorts holds the target ports of load balancers that preserve client IPs. The key also
+	// includes the protocol, because the kernel stores a port-only set as a bitmap, which is slow to
+	// update.
 	targetPorts *set
 	marks       *set
 	sets        []*set
@@ -155,12 +156,12 @@ func (l *layout) newFamily(f family) *family {
 	return &f
 }
 
-// frontends returns the maps from frontends to marks. Their elements have connection counters.
+// frontends returns the nftables maps that have one element, with a connection counter, per load
+// balancer port.
 func (l *layout) frontends() []*set {
 	return []*set{l.v4.frontends, l.v4.restrictedFrontends, l.v6.frontends, l.v6.restrictedFrontends}
 }
 
-// familyOf returns the IP family of a.
 func (l *layout) familyOf(a netip.Addr) *family {
 	if a.Is4() {
 		return l.v4

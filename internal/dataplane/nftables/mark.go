@@ -1,7 +1,7 @@
 package nftables
 
 // mark is a conntrack mark (ct mark). It identifies a connection as Fairlead's, and holds flags and
-// the ID of the slot table that chose the target:
+// the ID of the slot table (the map from client hash to target) that routed the connection:
 //
 //	bits 31-24  0x1b (markBase)
 //	bit  23     markTerminated
@@ -11,7 +11,7 @@ package nftables
 //	bit  19     markDelegated
 //	bits 18-0   slot table ID
 //
-// Map keys omit the bits in markState.
+// Marks stored in nftables maps omit the per-connection bits in markState.
 type mark uint32
 
 const (
@@ -25,24 +25,24 @@ const (
 	markPreserveSource mark = 1 << 21
 	// markHashClientIP selects the target by the client's address only, without its port.
 	markHashClientIP mark = 1 << 20
-	// markDelegated means that the target is a port of this host and kube-proxy translated the
-	// connection.
+	// markDelegated means that the target is a node port on this host, so kube-proxy performs the
+	// DNAT.
 	markDelegated mark = 1 << 19
-	// markState covers the bits that differ between connections that use the same slot table.
+	// markState covers the flags that are set on individual connections.
 	markState = markTerminated | markClientReset | markDelegated
 	// markIDs is the exclusive upper bound of slot table IDs.
 	markIDs mark = 1 << 19
 )
 
-// withoutState clears the per-connection bits, which leaves the mark of the slot table.
+// withoutState returns m without the flags that are set on individual connections.
 func (m mark) withoutState() mark { return m &^ markState }
 
 func (m mark) isFairlead() bool { return m&markMask == markBase }
 
 func (m mark) isTerminated() bool { return m&markTerminated != 0 }
 
-// markAllocator allocates marks for slot tables. It cycles through all IDs before reusing one,
-// because old connections may still carry a freed mark.
+// markAllocator allocates conntrack marks. It cycles through all IDs before reusing one, because
+// old connections may still carry a freed mark.
 type markAllocator struct {
 	used map[mark]bool
 	next mark

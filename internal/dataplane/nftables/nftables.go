@@ -45,8 +45,8 @@ type Dataplane struct {
 	// started is true once the kernel's state has been read. stale is true if the desired state must
 	// be rebuilt from the whole configuration.
 	started, stale bool
-	// createTable is true if the next commit must create the table. replaceTable is true if it must
-	// first delete a table with a different layout.
+	// createTable is true if the next transaction must create the nftables table. replaceTable is
+	// true if it must first delete a table from another Fairlead version.
 	createTable, replaceTable bool
 
 	// config is the last applied configuration.
@@ -86,7 +86,7 @@ type dirty struct {
 	vips        map[*address]struct{}
 	targetAddrs map[*address]struct{}
 	targetPorts map[*targetPort]struct{}
-	// slots holds the slot tables whose desired contents must be recomputed.
+	// slots holds the hash-to-target maps that must be recomputed.
 	slots map[*slotTable]struct{}
 }
 

@@ -24,8 +24,8 @@ type Options struct {
 	Namespace string
 	// Table is the name of the inet table to manage. The data plane modifies no other table.
 	Table string
-	// OrphanTimeout is the drain timeout for connections inherited from a previous process whose
-	// configured timeout is unknown.
+	// OrphanTimeout is the drain timeout for connections whose load balancer was removed before this
+	// process started, so that its configured timeout is unknown.
 	OrphanTimeout time.Duration
 }
 

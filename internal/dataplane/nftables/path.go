@@ -11,17 +11,17 @@ import (
 )
 
 const (
-	// pathTimeout is how long the kernel remembers a mark's last packet, and therefore how long a
-	// fault is reported after clients have stopped trying.
+	// pathTimeout is how long the kernel remembers a connection attempt. A forwarding failure is
+	// therefore reported for this long after the last client tried to connect.
 	pathTimeout = 10 * time.Minute
-	// pathLag is how long connection attempts may continue after the last success before a fault is
-	// reported.
+	// A forwarding failure is reported if the last connection attempt came at least pathLag after the
+	// last successful one.
 	pathLag = 5 * time.Second
 )
 
-// pathCheck detects lost connections without interpreting other tables' rules. The kernel refreshes
-// a connection's mark in one set at each attempt and in another at each success, so the elements'
-// expiration times show whether attempts continued after the last success.
+// pathCheck detects that client connections are being lost, for example to a firewall. Rules record
+// the time of the last connection attempt in one nftables set, and the time of the last success in
+// another. Attempts long after the last success indicate a fault.
 type pathCheck struct {
 	fault                dataplane.PathFault
 	attempted, succeeded *set
@@ -34,7 +34,8 @@ func (l *layout) newPathCheck(name string, fault dataplane.PathFault) pathCheck 
 	return pathCheck{fault, marks("_attempted"), marks("_succeeded")}
 }
 
-// pathChains run before and after all other forward chains, including those of iptables-legacy.
+// pathChains returns two chains that run before and after all other forward chains, including those
+// of iptables-legacy. A packet that reaches only the first was dropped by the host's firewall.
 func (l *layout) pathChains() []chain {
 	isNew := []expr.Any{&expr.Ct{Key: expr.CtKeySTATE, Register: 1}, masked(u32le(expr.CtStateBitNEW), u32le(0)), unequal(0, 0, 0, 0)}
 	isReply := []expr.Any{&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, equal(1)}
@@ -56,7 +57,8 @@ func (l *layout) pathChains() []chain {
 
 var _ dataplane.PathMonitor = (*Dataplane)(nil)
 
-// PathFaults implements dataplane.PathMonitor. Pools that share a mark share the result.
+// PathFaults implements dataplane.PathMonitor. Faults are detected per conntrack mark, so pools
+// with the same targets and balancing settings get the same result.
 func (d *Dataplane) PathFaults() (map[dataplane.PoolRef]dataplane.PathFault, error) {
 	faults := map[mark]dataplane.PathFault{}
 	for _, c := range []pathCheck{d.layout.reply, d.layout.forward} {

@@ -47,7 +47,7 @@ func TestPathFaultAppearsAndClears(t *testing.T) {
 			expect(nil)
 
 			c.cause(w)
-			time.Sleep(5 * time.Second) // The last success must be this old.
+			time.Sleep(5 * time.Second) // A fault is reported only 5 seconds after the last successful connection.
 			if _, err := w.dial(w.client, "", vip); err == nil {
 				t.Fatal("the connection succeeded")
 			}

@@ -162,8 +162,8 @@ func (d *Dataplane) refTargetAddr(a netip.Addr, n int) {
 	d.dirty.targetAddrs[m] = struct{}{}
 }
 
-// refVIP adjusts the two reference counts of a load balancer address. One keeps the address in the
-// table, and the other keeps it on the host.
+// refVIP adds to the two reference counts of load balancer address a. refs keeps the address in the
+// nftables table, and hostRefs keeps it on the host's loopback interface.
 func (d *Dataplane) refVIP(a netip.Addr, refs, hostRefs int) {
 	v := d.vips[a]
 	if v == nil {
@@ -182,8 +182,9 @@ func boolToInt(yes bool) int {
 	return 0
 }
 
-// updateSocketRefs makes s hold a reference to its address while s is desired or still in the
-// kernel. This prevents the address from being released before the socket starts draining.
+// updateSocketRefs makes load balancer port s hold a reference to its IP address while the port is
+// configured or still in the kernel. Otherwise the address of a removed port could be deleted
+// before its connections start draining.
 func (d *Dataplane) updateSocketRefs(s *socket) {
 	served := s.have != nil && s.have.isActive()
 	refs := boolToInt(s.want != nil || served)
@@ -194,7 +195,8 @@ func (d *Dataplane) updateSocketRefs(s *socket) {
 	}
 }
 
-// invalidateByHealth marks the slot tables affected by health changes for recomputation.
+// invalidateByHealth schedules a rebuild of each hash-to-target map that contains a target whose
+// health changed.
 func (d *Dataplane) invalidateByHealth(changes []lb.HealthChange) {
 	for _, c := range changes {
 		for s := range d.byCheck[c.Probe.Check] {
@@ -270,7 +272,8 @@ func (d *Dataplane) releaseSlotTable(s *slotTable, o *pool) {
 		s.pool = other.p
 		return
 	}
-	// No pool uses the slot table anymore. Its mark stays allocated until its connections close.
+	// This was the last pool that used s. The conntrack mark of s stays allocated until its
+	// connections close.
 	delete(d.slotTables, s.key)
 	delete(d.byCheck[s.key.Check], s)
 	if len(d.byCheck[s.key.Check]) == 0 {
@@ -285,8 +288,8 @@ func (d *Dataplane) releaseSlotTable(s *slotTable, o *pool) {
 	d.dirty.slotTables[s] = struct{}{}
 }
 
-// ensureSlotTable returns the slot table for key. It reuses an active or draining one if possible,
-// and otherwise creates one. It returns nil if no mark is available.
+// ensureSlotTable returns the hash-to-target map for key, and creates it if necessary. Each map
+// needs its own conntrack mark, so the result is nil if all marks are in use.
 func (d *Dataplane) ensureSlotTable(key slotTableKey) *slotTable {
 	if s := d.slotTables[key]; s != nil {
 		return s
@@ -373,7 +376,6 @@ func (d *Dataplane) socket(key lb.Socket) *socket {
 	return s
 }
 
-// planSocket recomputes the desired route of a socket.
 func (d *Dataplane) planSocket(at lb.Socket) {
 	s := d.socket(at)
 	s.want = d.route(s)
@@ -399,7 +401,7 @@ func (d *Dataplane) route(s *socket) *route {
 		return nil
 	}
 	if f.pool.slotTable == nil {
-		d.reject(f.f.ID, reasonPending, "the proxy has reached its limit of distinct target sets; remove unused load balancers")
+		d.reject(f.f.ID, reasonPending, "the proxy cannot serve more load balancers because it has run out of conntrack marks; remove unused load balancers")
 		return nil
 	}
 	delete(d.rejected, f.f.ID)
@@ -419,7 +421,7 @@ func (d *Dataplane) route(s *socket) *route {
 func (d *Dataplane) reject(id lb.FrontendID, reason, message string) {
 	p := problem(id, "", reason, message)
 	if d.rejected[id] != p {
-		d.log.Info("rejected frontend configuration", "tenant", id.Tenant, "loadbalancer", id.LoadBalancer, "socket", id.Socket().String(), "reason", reason, "message", message)
+		d.log.Info("cannot serve load balancer port", "tenant", id.Tenant, "loadbalancer", id.LoadBalancer, "socket", id.Socket().String(), "reason", reason, "message", message)
 	}
 	d.rejected[id] = p
 }

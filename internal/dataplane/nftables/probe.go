@@ -12,9 +12,9 @@ import (
 // probeMark is the packet mark that exempts probes from connection tracking.
 const probeMark = 0x1bfa17ed
 
-// prober makes both ends of a terminated TCP connection notice immediately, even if they are idle.
-// It sends a segment with an invalid sequence number. The peer responds with an ACK, which triggers
-// the table's reset rules.
+// prober wakes up idle TCP connections whose drain timeout has expired. The nftables rules can
+// reset a connection only in response to a packet. To provoke one, prober sends a segment with an
+// invalid sequence number, which the peer answers with an ACK.
 type prober struct{ fd4, fd6 int }
 
 func newProber() (*prober, error) {

@@ -16,7 +16,8 @@ import (
 
 // kernelState holds the contents of the table as read from the kernel.
 type kernelState struct {
-	// exists is true if the table exists, and current is true if it has the expected layout version.
+	// exists is true if the table exists. current is true if it has the sets and rules that this
+	// Fairlead version creates.
 	exists, current             bool
 	sockets                     map[lb.Socket]*kernelSocket
 	slotTables                  map[mark]*kernelSlotTable
@@ -25,9 +26,8 @@ type kernelState struct {
 }
 
 type kernelSocket struct {
-	mark mark
-	port uint16
-	// inFrontends and inRestrictedFrontends record which maps contain the socket.
+	mark                               mark
+	port                               uint16
 	inFrontends, inRestrictedFrontends bool
 	hasPort, restricted                bool
 	sources                            []sourceKeys
@@ -106,8 +106,8 @@ func (l *layout) readOnce(c *nl.Conn) (*kernelState, error) {
 	if !r.exists {
 		return r, nil
 	}
-	// If the table has a different layout, read only the marks and addresses, which open connections
-	// may still use.
+	// A table from another Fairlead version is going to be replaced. Read only its conntrack marks
+	// and addresses, which open connections may still use.
 	sets := l.sets
 	if !r.current {
 		sets = []*set{l.marks, l.v4.vips, l.v6.vips}

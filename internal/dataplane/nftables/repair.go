@@ -110,9 +110,9 @@ func (d *Dataplane) checkDrift(now time.Time) {
 // canCheckDrift reports whether a configuration has been applied and the cached state is valid.
 func (d *Dataplane) canCheckDrift() bool { return !d.closed && d.config != nil && !d.stale }
 
-// compare reads the whole table and repairs it if it differs from the cached state. The read is
-// slow and runs without the lock, so its result is discarded if the commit count no longer equals
-// commits.
+// compare reads the whole nftables table and repairs it if another program changed it. The read is
+// slow and runs without the lock. commits is this process's transaction count before the read; if
+// the count has changed, the read is outdated and is discarded.
 func (d *Dataplane) compare(commits int) error {
 	r, err := d.layout.readOnce(d.reads)
 	if err != nil {

@@ -61,7 +61,7 @@ func TestRestartAppliesOnlyDifferences(t *testing.T) {
 	if _, err := w.dial(w.client, "", vip); err == nil {
 		t.Error("removed frontend still accepts connections")
 	}
-	// The new process identifies the removed frontend by its element comment.
+	// The new process learns the removed LoadBalancer's name from a comment in the nftables table.
 	w.eventually("the old connection is counted", func() bool { return w.dp.Observe().Closing[webID()] == 1 })
 	if err := s.echo(); err != nil {
 		t.Error(err)
@@ -142,8 +142,8 @@ func (w *testEnv) monitor() (stop func() string) {
 	}
 }
 
-// An upgrade that changes the layout replaces the table, but must keep established connections and
-// their marks.
+// An upgrade that changes the rules replaces the nftables table. Established connections must
+// survive and still be counted.
 func TestOldLayoutIsReplaced(t *testing.T) {
 	w := newTestEnv(t)
 	w.serve(8080, 11, 12)
@@ -202,7 +202,7 @@ func TestDeletedTableIsRecreated(t *testing.T) {
 	if err := s.echo(); err != nil {
 		t.Error(err)
 	}
-	w.load("flush ruleset") // This time, Apply runs before the drift check notices.
+	w.load("flush ruleset") // This time, Apply runs before the periodic check notices the missing table.
 	w.apply(simple(newTarget(12, false)))
 	if got := w.distribution("", vip, 5); got["10.2.0.12"] != 5 {
 		t.Errorf("connections per target = %v, want all on 10.2.0.12", got)

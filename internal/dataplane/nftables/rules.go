@@ -24,8 +24,8 @@ const (
 	objectCounter       = 1
 )
 
-// commentPrefix starts the comment that identifies a table as Fairlead's. The layout version
-// follows it.
+// commentPrefix starts the comment that identifies an nftables table as Fairlead's. A hash of the
+// table's rules and set definitions follows it.
 const commentPrefix = "fairlead data plane, layout "
 
 // encodeComment encodes s as user data that nft displays as a comment on a table or element.
@@ -140,7 +140,6 @@ type chain struct {
 	rules    [][]expr.Any
 }
 
-// ruleWriter writes chains and rules to a batch.
 type ruleWriter struct {
 	b      *nl.Batch
 	table  string

@@ -12,20 +12,23 @@ import (
 )
 
 const (
-	// settleDelay is how long a scan waits after a commit for in-flight packets to be processed.
+	// settleDelay is the delay between an nftables update and the next conntrack scan, so that the
+	// scan includes connections that were just being set up.
 	settleDelay = 20 * time.Millisecond
 	// The interval between conntrack scans backs off from minScanInterval to maxScanInterval while
 	// the connection counts do not change.
 	minScanInterval = 250 * time.Millisecond
 	maxScanInterval = 2 * time.Second
-	// idleScanInterval applies when the only remaining work is to free unused marks.
+	// idleScanInterval is the scan interval when nothing is draining, but old connections still carry
+	// conntrack marks that are waiting to be freed.
 	idleScanInterval = 30 * time.Second
-	// The pause after a scan is at least scanPauseFactor times its CPU time, which limits scans to
-	// about 3% of a core. flushPauseFactor applies while flows to a failed target await a flush.
+	// The pause after a conntrack scan is at least scanPauseFactor times the scan's CPU time, which
+	// limits scans to about 3% of a core. The lower flushPauseFactor applies while the entries of a
+	// failed target still have to be deleted.
 	scanPauseFactor  = 30
 	flushPauseFactor = 3
-	// reprobeDelay is the delay before a target is probed again. Linux answers invalid segments at
-	// most every 500 ms.
+	// reprobeDelay is the delay between the two invalid TCP segments that are sent to a target to
+	// trigger the reset of an idle connection. Linux answers such segments at most every 500 ms.
 	reprobeDelay = 600 * time.Millisecond
 	// terminatedRetention is how long a terminated connection stays in conntrack, so that both ends
 	// receive a reset.
@@ -37,13 +40,13 @@ const (
 
 // terminatedFlow is a terminated connection whose conntrack entry has not been deleted yet.
 type terminatedFlow struct {
-	flow flow
-	at   time.Time
-	// reprobed is true once the second probe has been sent to the target.
+	flow     flow
+	at       time.Time
 	reprobed bool
 }
 
-// watch runs conntrack scans and drift checks until the data plane is closed.
+// watch counts draining connections and repairs external changes to the nftables table, until the
+// data plane is closed.
 func (d *Dataplane) watch() {
 	runtime.LockOSThread() // CPU time is measured per thread.
 	defer runtime.UnlockOSThread()
@@ -104,8 +107,9 @@ func latest(a, b time.Time) time.Time {
 	return b
 }
 
-// pauseFactor returns the minimum pause before the next scan, as a multiple of the last scan's CPU
-// time. The pause is shorter while flows to a failed target await a flush.
+// pauseFactor returns the minimum pause before the next conntrack scan, as a multiple of the last
+// scan's CPU time. The pause is shorter while the entries of a failed target still have to be
+// deleted.
 func (d *Dataplane) pauseFactor() time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -126,8 +130,8 @@ func threadCPUTime() time.Duration {
 
 // scanResult determines when the next conntrack scan runs.
 type scanResult struct {
-	// active is true while a drain or flush is in progress. marksInUse is true if connections still
-	// carry the mark of an unused slot table.
+	// active is true while connections are draining or conntrack entries have to be deleted.
+	// marksInUse is true if connections still carry a conntrack mark that is no longer configured.
 	active, marksInUse, changed bool
 	// timedOut is true if the scan stopped before it had terminated all expired connections.
 	timedOut bool
@@ -147,7 +151,7 @@ type scan struct {
 	now             time.Time
 	fullScan        bool
 	incompleteDump  bool // The dump may have skipped entries.
-	partial         bool // Entries were skipped, or terminations remain.
+	partial         bool // The scan skipped entries or ran out of time.
 	result          scanResult
 	drainingTargets map[drainingTargetKey]int64
 	drainingRoutes  map[drainingRouteKey]int64
@@ -155,7 +159,7 @@ type scan struct {
 	flushes         map[flush]bool
 	toTerminate     []flow
 	toDelete        []flow
-	// local is built when the scan first finds a connection that kube-proxy translated.
+	// local is nil until the scan finds a connection to a node port on this host.
 	local *localTargets
 }
 
@@ -275,7 +279,8 @@ func (s *scan) drainTimeoutOf(at lb.Socket, c *drainingRoute) time.Duration {
 	return s.d.o.OrphanTimeout
 }
 
-// drainingRouteOf returns the draining route that f uses, or nil if its route is still active.
+// drainingRouteOf returns the drain that covers connection f if f's load balancer port was removed
+// or now forwards elsewhere. Otherwise it returns nil.
 func (s *scan) drainingRouteOf(at lb.Socket, sp *slotTable, f *flow) *drainingRoute {
 	k := drainingRouteKey{at, sp.tag, f.target.Port()}
 	c := s.d.drains.drainingRoutes[k]
@@ -300,7 +305,7 @@ func (s *scan) drainingTargetOf(at lb.Socket, sp *slotTable, f *flow) *drainingT
 	if l != nil || !s.fullScan {
 		return l
 	}
-	if sp.group == nil { // The group is unused, so its connections are tracked by route.
+	if sp.group == nil { // The whole target group was removed, so drainingRouteOf tracks this connection.
 		return nil
 	}
 	if _, ok := sp.group.addresses[f.target.Addr()]; ok {
@@ -321,7 +326,7 @@ func (s *scan) checkDeadline(f *flow, since time.Time, drain time.Duration) {
 		return
 	}
 	if n := len(s.toTerminate); n > 0 && s.toTerminate[n-1].client == f.client && s.toTerminate[n-1].vip == f.vip && s.toTerminate[n-1].protocol == f.protocol {
-		return // The flow is already queued because its route's timeout expired too.
+		return // f is already queued. This happens if its port and its target are both draining.
 	}
 	s.toTerminate = append(s.toTerminate, f.clone())
 }
@@ -387,7 +392,7 @@ func (s *scan) finish() scanResult {
 	}
 	for f, n := range l.flushes {
 		if !s.flushes[f] || s.partial {
-			continue // The flush was requested during this scan, or the scan was incomplete.
+			continue // This scan may have missed some of the target's entries, so it does not count.
 		}
 		if l.flushes[f] = n + 1; n+1 >= 2 {
 			delete(l.flushes, f)
@@ -459,8 +464,9 @@ func (s *scan) record(t *connCount, open int64) {
 	t.record(open)
 }
 
-// expireTerminated probes recently terminated connections again and deletes their conntrack entries
-// after terminatedRetention. It needs no lock, because only the background goroutine uses the list.
+// expireTerminated follows up on connections that were reset after a drain timeout. It prompts each
+// target once more, so that it gets a reset too, and deletes the conntrack entry after
+// terminatedRetention. Only the background goroutine uses the list, so no lock is needed.
 func (s *scan) expireTerminated(end time.Time) {
 	l := &s.d.drains
 	for _, f := range s.toTerminate {
@@ -493,7 +499,8 @@ func (s *scan) expireTerminated(end time.Time) {
 	l.terminated = kept
 }
 
-// collectGarbage removes the marks and addresses whose last connections have closed.
+// collectGarbage removes conntrack marks and addresses that are no longer configured from the
+// nftables table, once their last connections have closed.
 func (d *Dataplane) collectGarbage() {
 	if d.stale || len(d.dirty.slotTables)+len(d.dirty.vips) == 0 {
 		return

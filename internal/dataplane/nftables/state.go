@@ -31,7 +31,6 @@ func digest(parts ...string) string {
 	return hex.EncodeToString(h[:8])
 }
 
-// group is a target group, with an index of its addresses and the slot tables built from it.
 type group struct {
 	key        groupKey
 	tag        tag
@@ -40,7 +39,8 @@ type group struct {
 	slotTables map[*slotTable]struct{}
 }
 
-// slotTableKey identifies a slot table. Pools with equal keys share one.
+// slotTableKey identifies a slot table, the map from client hash to target. Pools with equal keys
+// share one.
 type slotTableKey struct {
 	lb.TableKey
 	preserveSource bool
@@ -59,12 +59,11 @@ func (k slotTableKey) bits() (m mark) {
 	return m
 }
 
-// comment returns the element comment that identifies a slot table after a restart: the tenant, the
-// group's tag and a hash of the key.
+// comment returns a label for k that is stored in the kernel as an nftables comment. A restarted
+// proxy uses the label to recognize and reuse existing hash-to-target maps.
 //
-// The result must be stable across versions. Otherwise an upgraded process does not recognize its
-// marks and rebuilds every slot table. A field added to the key must therefore affect the hash only
-// when it is set.
+// The label must be stable across versions, or an upgrade rebuilds every map. A new field of the
+// key must therefore affect the hash only when it is set.
 func (k slotTableKey) comment() string {
 	text := fmt.Sprintf("%v", k) // values only, so that renaming a field has no effect
 	return fmt.Sprintf("%s %s %s", k.Tenant, k.groupKey().tag(), digest(text))
@@ -77,8 +76,8 @@ func commentTag(note string) tag {
 	return ""
 }
 
-// slotTable maps hash slots to target addresses in the kernel. Every connection that it routes
-// carries its mark.
+// slotTable is a consistent-hashing table in the kernel that maps client hashes to target
+// addresses. The connections that it routes get mark as their conntrack mark.
 type slotTable struct {
 	mark    mark
 	comment string
@@ -129,8 +128,9 @@ type route struct {
 	mark mark
 	tag  tag
 	port uint16
-	// inFrontends is true for a route that allows all clients, and inRestrictedFrontends for one with
-	// source ranges. A route read from a modified table can have both flags or neither.
+	// inFrontends is true if the route is in the nftables map for ports that allow all clients, and
+	// inRestrictedFrontends if it is in the map for ports with source ranges. Exactly one is true
+	// unless another program modified the table.
 	inFrontends, inRestrictedFrontends bool
 	hasPort, restricted                bool
 	sources                            []sourceKeys
@@ -148,7 +148,8 @@ type socket struct {
 	// owner is the socket's frontend, or the zero value if it has none.
 	owner      lb.FrontendID
 	want, have *route
-	// refs and hostRefs are the references that the socket holds on its address.
+	// refs and hostRefs are this socket's contribution, 0 or 1, to the reference counts of its
+	// address.
 	refs, hostRefs int
 }
 
@@ -159,8 +160,8 @@ type address struct {
 	// positive.
 	refs, hostRefs int
 	have           bool
-	// wantAssigned and haveAssigned are the address's desired and actual membership in the assigned4
-	// or assigned6 set.
+	// wantAssigned and haveAssigned record whether the address should be, and is, in the nftables set
+	// of addresses that Fairlead added to the host.
 	wantAssigned, haveAssigned bool
 }
 
@@ -171,8 +172,8 @@ type targetPort struct {
 	have bool
 }
 
-// commentLimit is the maximum length of an nft comment. It fits two 63-character names and a slash.
-// A truncated comment would identify the wrong LoadBalancer after a restart.
+// commentLimit is the maximum length of an nftables comment. "namespace/name" always fits, which
+// matters because a restarted proxy reads the comment to identify the LoadBalancer.
 const commentLimit = 127
 
 func frontendComment(id lb.FrontendID) string {
@@ -227,7 +228,6 @@ func (s *slotTable) slotsOf(h lb.Health) []netip.Addr {
 	return out
 }
 
-// appendDiff adds the updates to c that bring the slot table to its desired state.
 func (s *slotTable) appendDiff(c *change, l *layout) {
 	o := owner{slotTable: s}
 	listed := len(s.pools) > 0 || s.emptyScans < requiredEmptyScans
@@ -258,7 +258,6 @@ func slotAt(s []netip.Addr, i int) netip.Addr {
 	return netip.Addr{}
 }
 
-// appendDiff adds the updates to c that bring the socket to its desired state.
 func (s *socket) appendDiff(c *change, l *layout) {
 	f, o, key := l.familyOf(s.key.Address), owner{socket: s}, frontendKey(s.key)
 	want, have := s.want, s.have
@@ -317,12 +316,10 @@ func (s *socket) appendDiff(c *change, l *layout) {
 	}
 }
 
-// appendDiff updates c so that the port is in its set only while it has references.
 func (t *targetPort) appendDiff(c *change, l *layout) {
 	c.update(l.targetPorts, targetPortKey(t.port), t.have, t.refs > 0)
 }
 
-// appendDiff updates c so that the address is in s only while it has references.
 func (a *address) appendDiff(c *change, s *set) {
 	c.update(s, a.addr.AsSlice(), a.have, a.refs > 0)
 }

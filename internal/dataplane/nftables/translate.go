@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Chain priorities around dstnat (-100), which kube-proxy uses in iptables and nftables mode.
-// See "Targets on this host" in the package comment.
+// These priorities run a chain just before or after kube-proxy's DNAT chains, which have priority
+// -100 in both iptables and nftables mode.
 const (
 	beforeKubeProxy = -101
 	afterKubeProxy  = -99
@@ -21,19 +21,21 @@ const (
 	ctKeyDstIP6 = 22
 )
 
-// translateChain receives a first packet that already has the target's address, and sets its port.
-// It has a rule per protocol because nft restores "th dport set" without a checksum update.
+// translateChain returns the chain that rewrites the destination port of a new connection to the
+// target port. It has one rule per protocol, because a protocol-independent rule loses its checksum
+// update when the ruleset is saved and reloaded with nft.
 func (f *family) translateChain() chain {
 	key := []expr.Any{f.originalDestination(), l4proto(f.registers.proto), transport(f.registers.port, 2, 2)}
 	c := chain{name: f.translate}
 	for _, p := range ipProtocols {
 		c.rules = append(c.rules, join(isProtocol(p), key, f.setDestinationPort(), []expr.Any{goTo("dnat" + f.suffix)}))
 	}
-	c.rules = append(c.rules, verdict(expr.VerdictDrop)) // The frontend was removed between the lookups.
+	c.rules = append(c.rules, verdict(expr.VerdictDrop)) // No rule matched, so the port was removed while the packet was being processed.
 	return c
 }
 
-// dnatChain binds the connection to the packet's destination, or offers a local one to kube-proxy.
+// dnatChain returns the chain that applies DNAT to the selected target. It skips a target on this
+// host, because a connection gets only one DNAT and kube-proxy may need it for a node port.
 func (f *family) dnatChain(w *ruleWriter) chain {
 	return chain{name: "dnat" + f.suffix, rules: [][]expr.Any{
 		join(destinationIsLocal(expr.CmpOpEq), setMarkBits(markDelegated, markDelegated), verdict(expr.VerdictAccept)),
@@ -41,7 +43,8 @@ func (f *family) dnatChain(w *ruleWriter) chain {
 	}}
 }
 
-// localChain translates the connections to a local target that kube-proxy did not take.
+// localChain returns a chain that runs after kube-proxy's. It applies DNAT to connections whose
+// target is on this host but is not a node port.
 func (l *layout) localChain(w *ruleWriter, name string, hook uint32) chain {
 	return chain{name: name, kind: "nat", hook: hook, priority: afterKubeProxy, rules: [][]expr.Any{
 		join(markBits(markMask|markDelegated, markBase|markDelegated, expr.CmpOpNeq), verdict(expr.VerdictAccept)),
@@ -51,7 +54,8 @@ func (l *layout) localChain(w *ruleWriter, name string, hook uint32) chain {
 	}}
 }
 
-// dnat translates the whole connection to the current destination of its first packet.
+// dnat returns a rule that applies DNAT to the address and port that earlier rules wrote into the
+// packet, so that the rest of the connection goes there too.
 func (f *family) dnat(w *ruleWriter) []expr.Any {
 	return join(w.isSupportedProtocol(), f.match(), []expr.Any{
 		network(1, f.daddr, f.addrLen), transport(2, 2, 2),
@@ -82,7 +86,8 @@ func (f *family) setDestinationAddress() expr.Any {
 	return e
 }
 
-// setDestinationPort writes the target port of the frontend in register 1 to the packet.
+// setDestinationPort looks up the load balancer address, protocol and port in register 1, and
+// writes the matching target port to the packet.
 func (f *family) setDestinationPort() []expr.Any {
 	return []expr.Any{
 		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: f.ports.name},
@@ -107,7 +112,8 @@ func writePayload(base, offset, length uint32) rawExpr {
 type localTargets struct {
 	// addresses lists the host's addresses, except those that Fairlead added.
 	addresses []netip.Addr
-	// ports maps a removed route, with port 0 in the key, to its target port.
+	// ports holds the former target port of each draining load balancer port. The key's port field is
+	// always 0.
 	ports map[drainingRouteKey]uint16
 }
 
