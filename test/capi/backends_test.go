@@ -18,10 +18,10 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
-// applyDelay is how long the Foo cloud takes to apply a target change.
+// applyDelay is how long the example provider's simulated cloud takes to add or remove a target.
 const applyDelay = 5 * time.Second
 
-// foo uses a class that creates FooLoadBalancers from a template.
+// foo is the data plane of the example provider in examples/foo-provider.
 var foo = dataPlane{name: "foo", classSpec: func(h *hub, class string) v1alpha1.LoadBalancerClassSpec {
 	t := &unstructured.Unstructured{Object: map[string]any{"spec": map[string]any{"template": map[string]any{"spec": map[string]any{}}}}}
 	t.SetGroupVersionKind(api.GroupVersion.WithKind("FooLoadBalancerTemplate"))
@@ -33,7 +33,7 @@ var foo = dataPlane{name: "foo", classSpec: func(h *hub, class string) v1alpha1.
 	}}
 }}
 
-// fooCloud is the address of the Foo cloud API.
+// fooCloud is the API address of the example provider's simulated cloud.
 const fooCloud = "127.0.0.1:9500"
 
 // startFooCloud starts the simulated cloud that all foo-provider controllers share.

@@ -207,6 +207,8 @@ func (c *fakeCloud) reconcileMachine(ctx context.Context, m *capiv1.Machine) err
 			return err
 		}
 	}
+	// A Machine can look ready before APIServerProvisioned is set, so start its server earlier, at
+	// NodeProvisioned. Only the first Machine must wait for the shared in-memory API server.
 	if f != nil || !hasCondition(dev, "APIServerProvisioned") && (len(c.apiServers) == 0 || !hasCondition(dev, "NodeProvisioned")) {
 		return nil
 	}
@@ -235,10 +237,6 @@ func (c *fakeCloud) setAddress(ctx context.Context, dev *unstructured.Unstructur
 }
 
 // hasCondition reports whether a condition of the DevMachine is True.
-//
-// The in-memory provider marks the API server Pod ready before it sets APIServerProvisioned. For
-// every Machine but the first, the shared backend is already running, so the caller starts the fake
-// API server earlier, at NodeProvisioned.
 func hasCondition(dev *unstructured.Unstructured, condition string) bool {
 	conditions, _, _ := unstructured.NestedSlice(dev.Object, "status", "conditions")
 	for _, c := range conditions {

@@ -93,8 +93,8 @@ func (c *cluster) forTest(t testing.TB) *cluster {
 	return &same
 }
 
-// publish waits until the Cluster has its endpoint and then unpauses the DevCluster. With
-// manualTargets, it first creates the ClusterEndpoint.
+// publish waits until the Cluster has the load balancer's endpoint. Only then does it unpause the
+// DevCluster, which would otherwise supply its own endpoint.
 func (c *cluster) publish() {
 	c.t.Helper()
 	if c.targetMode == manualTargets {

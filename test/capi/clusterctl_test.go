@@ -159,7 +159,6 @@ func command(t *testing.T, name string, args ...string) {
 	}
 }
 
-// releaseDir returns the repository directory for version.
 func (c *clusterctl) releaseDir(version string) string {
 	return filepath.Join(c.repository, "addon-fairlead", version)
 }

@@ -24,7 +24,8 @@ import (
 )
 
 const (
-	// shortWait is the maxWait for scenarios that let it expire.
+	// shortWait is how long a Machine's deletion may be blocked in the scenarios that test this
+	// timeout.
 	shortWait = 5 * time.Second
 	// managerMetrics is the manager's metrics address.
 	managerMetrics = "127.0.0.1:9400"

@@ -31,8 +31,8 @@ const (
 	waitTimeout = 2 * time.Minute
 )
 
-// dataPlane is a load balancer implementation under test. A proxy data plane has one proxy, and its
-// proxy pool, class and AddressPool share its name. See backends_test.go for those without a proxy.
+// dataPlane is a load balancer implementation under test: a Fairlead proxy, a provider or
+// kube-proxy.
 type dataPlane struct {
 	name string
 	// addresses is the CIDR for tenant load balancers.
@@ -41,8 +41,8 @@ type dataPlane struct {
 	// classSpec returns the spec of the named class and creates any objects it needs. It is nil for
 	// proxy data planes.
 	classSpec func(h *hub, class string) v1alpha1.LoadBalancerClassSpec
-	// machines is a format string for the Machine subnet that takes the variant's number. If it is
-	// empty, a loopback subnet is used.
+	// machines is the subnet for Machine addresses, with %d for a number that is unique to each test
+	// Cluster. If it is empty, a loopback subnet is used.
 	machines string
 	// drainTimeout overrides defaultDrainTimeout if it is not zero.
 	drainTimeout time.Duration
@@ -54,8 +54,7 @@ var dataPlanes = []dataPlane{
 	{name: "nftables", addresses: "127.78.1.0/24", args: []string{"--metrics-address=127.0.0.1:9402"}},
 }
 
-// hub is a management cluster that runs Cluster API, the Fairlead manager and one proxy per data
-// plane.
+// hub is a management cluster that runs Cluster API, the Fairlead manager and the proxies.
 type hub struct {
 	*kubetest.Cluster
 	t     testing.TB

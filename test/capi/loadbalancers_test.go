@@ -19,8 +19,8 @@ import (
 // defaultDrainTimeout limits how long an open watch delays the deletion of its Machine.
 const defaultDrainTimeout = 2 * time.Second
 
-// hookedLoadBalancer returns a control plane LoadBalancer with PreDrain hooks, whose class is named
-// after the namespace. Its maxWait exceeds the test timeouts, so a stuck hook fails the test.
+// hookedLoadBalancer returns a control plane LoadBalancer that blocks each Machine's deletion until
+// it is drained. Its maxWait exceeds the test timeouts, so a stuck drain fails the test.
 func hookedLoadBalancer(namespace string) *clusterv1.LoadBalancer {
 	return &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: clusterName},

@@ -25,8 +25,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// testManagedControlPlanes provisions Clusters with fks-provider: one for each scenario of the
-// managed Kubernetes proposal, and one from the example ClusterClass, which has no InfraCluster.
+// testManagedControlPlanes provisions Clusters with fks-provider, an example of a managed
+// Kubernetes service, both with and without an InfraCluster.
 func testManagedControlPlanes(h *hub) {
 	const namespace = "managed"
 	kubetest.Must(h.t, testkit.Create(h.t.Context(), h.RESTConfig(), fksconfig.Manifests))

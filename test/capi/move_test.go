@@ -38,7 +38,7 @@ type moveFixture struct {
 type balancer struct {
 	*clusterv1.LoadBalancer
 	at      netip.AddrPort
-	cloudID string // ID in the Foo cloud; empty for other backends
+	cloudID string // ID in the example provider's cloud; empty for proxies
 	traffic *trafficClient
 }
 
@@ -189,8 +189,9 @@ func (c *moveFixture) waitForTraffic() {
 	}
 }
 
-// checkMoved restores Machine status on the new hub and switches the proxy to it. It checks that
-// addresses and cloud resources are unchanged and that no request or watch was interrupted.
+// checkMoved runs after clusterctl move. It sets the Machines' status, which is not moved, and
+// points the proxy at the new hub. Addresses and cloud resources must be unchanged, and no request
+// may fail.
 func (c *moveFixture) checkMoved(from, to *hub) {
 	c.t.Helper()
 	c.waitForTraffic()
@@ -199,7 +200,7 @@ func (c *moveFixture) checkMoved(from, to *hub) {
 		kubetest.WaitSlow(c.t, to.API, there, waitTimeout, "to have moved", func(*capiv1.Machine) error { return nil })
 		to.setMachineStatus(there, m.Status)
 	}
-	// The proxy applies the targets of the new hub, so it must not switch before they are complete.
+	// Wait until the new hub lists all targets, or the proxy would drop some when it connects.
 	poll.Eventually(c.t, waitTimeout, "the new hub to have all targets", func(ctx context.Context) error {
 		var groups v1alpha1.TargetGroupList
 		if err := to.API.List(ctx, &groups, client.MatchingLabels{v1alpha1.LabelLoadBalancerName: c.balancers[0].Name}); err != nil {

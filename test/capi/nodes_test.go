@@ -89,7 +89,7 @@ func testNodeTargets(h *hub) {
 	}
 	disable(`"maintenance"`)
 	has("node-b", "node-c")
-	for _, b := range balancers { // The server may stop once both report the Node as disabled.
+	for _, b := range balancers { // Both LoadBalancers must finish draining the Node first.
 		h.waitForNodeState(node, b.LoadBalancer, lifecycle.Disabled)
 	}
 	apiServers["node-a"].crash()

@@ -26,15 +26,15 @@ const (
 	// requestBatch is the number of requests sent between steps. The first batch must succeed, to
 	// rule out problems with the test host.
 	requestBatch = 50
-	// maxOutage is how much traffic, measured in sending time, an unplanned API server failure may
-	// lose. See withSlack.
+	// maxOutage is how long requests may fail after an API server crashes or hangs.
 	maxOutage = 2 * time.Second
 	// maxPublishDelay limits the time from programming a LoadBalancer to publishing its endpoint. It
 	// is enforced only with -all.
 	maxPublishDelay = time.Second
 )
 
-// variant is a combination of data plane and target mode. Each variant gets its own Cluster.
+// variant is a load balancer setup under test: a data plane, with or without Machine deletion
+// hooks. Each variant gets its own Cluster.
 type variant struct {
 	number int // starts at 1; selects the subnets
 	plane  dataPlane
@@ -95,8 +95,8 @@ func (w variant) start(h *hub) *cluster {
 // scenario is a disruption of a control plane that starts and ends with three replicas.
 type scenario struct {
 	name string
-	// runsOn names the variant to use by default, or is allVariants. If it is empty, the scenario
-	// runs only with -all.
+	// runsOn names the setup that runs the scenario by default, such as "builtin/hooks", or is
+	// allVariants. If it is empty, the scenario runs only with the -all flag.
 	runsOn string
 	run    func(*cluster, *trafficClient)
 	// only, if not nil, restricts the scenario to the variants that support it.
@@ -124,8 +124,8 @@ func variantNamed(name string) func(variant) bool {
 	return func(w variant) bool { return w.String() == name }
 }
 
-// scenarios affect only one control plane, so variants run them in parallel. The first scenario
-// must lose requests without hooks.
+// scenarios disrupt only one Cluster, so several Clusters can run them in parallel. The first one
+// must lose requests if deletion hooks are off, to show that the hooks matter.
 var scenarios = []scenario{
 	{name: "rolling upgrade", runsOn: allVariants, run: upgradeControlPlane},
 	{name: "scaled from 3 to 1 to 3", runsOn: "builtin/hooks", run: func(c *cluster, _ *trafficClient) { c.scale(1); c.scale(3) }},

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// table collects request loss by scenario and variant.
+// table collects the number of lost requests in each scenario for the test log.
 type table struct{ lines, endpoints chan string }
 
 func newTable() *table { return &table{make(chan string, 100), make(chan string, 100)} }
@@ -20,7 +20,6 @@ func (t *table) add(w variant, s scenario, l trafficStats) {
 		l.lostTime().Round(100*time.Millisecond), l.longest.Round(time.Millisecond))
 }
 
-// addPublishDelay records how long the variant's endpoint took to be published.
 func (t *table) addPublishDelay(w variant, c *cluster) {
 	if w.targetMode != manualTargets {
 		t.endpoints <- fmt.Sprintf("%s\t%s\n", w, c.publishDelay.Round(time.Millisecond))

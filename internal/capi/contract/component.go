@@ -1,6 +1,6 @@
 package contract
 
-// Component describes the program that runs the Cluster API controllers, for use in messages.
+// Component names the manager or the agent in error messages about missing RBAC permissions.
 type Component struct {
 	Name string
 	// RBACDir is the directory that contains the component's RBAC manifests.
@@ -10,5 +10,5 @@ type Component struct {
 // Manager describes the manager, which reconciles Clusters in the hub.
 func Manager() Component { return Component{"the manager", "config/rbac/cluster-api"} }
 
-// Agent describes the agent, which reconciles Clusters in a management cluster with a remote hub.
+// Agent describes the agent, which reconciles Clusters if the management cluster is not the hub.
 func Agent() Component { return Component{"the agent", "config/rbac/management"} }

@@ -19,7 +19,7 @@ func IsMoving(o metav1.Object) bool {
 	return ok
 }
 
-// IsDeletingOrMoving reports whether the object is being deleted or moved.
+// IsDeletingOrMoving reports whether the object is being deleted, or moved by clusterctl move.
 func IsDeletingOrMoving(o metav1.Object) bool { return o.GetDeletionTimestamp() != nil || IsMoving(o) }
 
 // HasPausedAnnotation reports whether the object has Cluster API's paused annotation.
@@ -103,8 +103,8 @@ func InfrastructureProvisioned(cluster *unstructured.Unstructured) bool {
 		isTrue(cluster, "status", "infrastructureReady") // v1beta1
 }
 
-// IsExternallyManaged reports whether a service outside Cluster API runs the control plane, which
-// may be nil. Such a control plane provides its own endpoint after the infrastructure is provisioned.
+// IsExternallyManaged reports whether a service outside Cluster API, such as EKS, runs the control
+// plane. It returns false if controlPlane is nil.
 func IsExternallyManaged(controlPlane *unstructured.Unstructured) bool {
 	return controlPlane != nil && isTrue(controlPlane, "status", "externalManagedControlPlane")
 }

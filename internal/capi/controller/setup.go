@@ -41,7 +41,7 @@ type Options struct {
 	Controllers []string
 	Metrics     prometheus.Registerer
 	Versions    *kube.Versions
-	// The proxy tracker and the backends are only set in the hub.
+	// ProxyTracker and Backends report the status of targets. They are nil when running in the agent.
 	ProxyTracker *proxytracker.Tracker
 	Backends     backend.Registry
 }

@@ -49,8 +49,8 @@ type Generated struct {
 
 // Plan lists the writes that the controller must perform. A zero HostPort means no write.
 type Plan struct {
-	// Generated is the desired generated ClusterEndpoint, or nil if none should exist. It must be
-	// written before the Cluster.
+	// Generated is the ClusterEndpoint in which the controller records the Cluster's endpoint, or nil
+	// if none should exist. It must be written before the Cluster.
 	Generated *Generated
 	// Primary is the name of the user-created ClusterEndpoint that is in effect.
 	Primary string
@@ -66,8 +66,8 @@ type Plan struct {
 	LoadBalancer HostPort
 	// Provider is the provider object's new spec.endpoint.
 	Provider HostPort
-	// ProviderMayStart is true if no endpoint remains to be copied to the provider object, so the
-	// provider may create external resources.
+	// ProviderMayStart is true if the provider may create the external load balancer. It is false
+	// until a user-specified endpoint has been copied to the provider's object.
 	ProviderMayStart bool
 	// WaitReason explains why the endpoint cannot be published yet, or is empty.
 	WaitReason string
@@ -136,7 +136,7 @@ func (f *Input) desired(p *Plan, primary *ClusterEndpoint) HostPort {
 	gen, l := f.generated(), f.LoadBalancer
 	if primary != nil && primary.ServiceProblem != nil {
 		p.Problems = append(p.Problems, *primary.ServiceProblem)
-		p.WaitReason = fmt.Sprintf("waiting for the Service of ClusterEndpoint %s, which takes precedence, to provide a host and port", primary.Name)
+		p.WaitReason = fmt.Sprintf("waiting for the Service referenced by ClusterEndpoint %s to provide the Cluster's API server host and port", primary.Name)
 	}
 	switch {
 	case primary != nil && primary.ServiceProblem == nil:
@@ -146,7 +146,7 @@ func (f *Input) desired(p *Plan, primary *ClusterEndpoint) HostPort {
 	case primary == nil && len(f.explicit()) > 1:
 		return HostPort{} // Wait for the user to choose a primary.
 	case gen != nil && gen.IsComplete() && f.wasPublished(gen):
-		p.Restores = true // Replacing the Cluster object cleared its endpoint.
+		p.Restores = true // The Cluster lost its endpoint, for example through kubectl replace.
 		return gen.HostPort
 	case l == nil, primary != nil:
 		return HostPort{}
@@ -193,8 +193,8 @@ func mismatchClause(h HostPort) string {
 	return ""
 }
 
-// generate plans a ClusterEndpoint that mirrors the Cluster's endpoint. It is needed while no
-// user-created ClusterEndpoint provides a host and port.
+// generate plans a ClusterEndpoint that records the Cluster's endpoint, so that the endpoint can be
+// put back if it is cleared. It is not needed if a user's ClusterEndpoint provides a host and port.
 func (f *Input) generate(p *Plan, value HostPort) {
 	if !value.IsComplete() {
 		return
@@ -210,15 +210,15 @@ func (f *Input) generate(p *Plan, value HostPort) {
 	}
 }
 
-// source returns the object that supplied an endpoint. It prefers the recorded source, because all
-// objects have the same endpoint once it has been propagated.
+// source returns the kind of object that originally supplied an endpoint. It prefers the answer
+// recorded on the ClusterEndpoint, because the endpoint is later copied to the other objects.
 func (f *Input) source(value HostPort) Source {
 	gen := f.generated()
 	switch {
 	case gen != nil && gen.Equivalent(value) && gen.Source != "":
 		return gen.Source
 	case !f.Cluster.IsComplete(), f.LoadBalancer != nil && f.LoadBalancer.Allocated.Equivalent(value):
-		return FromLoadBalancer // This is the only possible source if the Cluster has no endpoint.
+		return FromLoadBalancer
 	case f.InfraCluster != nil && f.InfraCluster.Endpoint.Equivalent(value):
 		return FromInfraCluster
 	case f.ControlPlane.Equivalent(value):
@@ -267,13 +267,13 @@ func (f *Input) pushToProvider(p *Plan) {
 func (f *Input) pushToInfraCluster(p *Plan, value HostPort, explicit bool) {
 	i := f.InfraCluster
 	if i == nil || !value.IsComplete() || !explicit && f.LoadBalancer == nil {
-		return // Fairlead does not provide an endpoint for this InfraCluster.
+		return // Without a LoadBalancer or a user's ClusterEndpoint, there is no endpoint to copy.
 	}
 	rule := InfraRuleFor(i.Group, i.Kind)
 	missing := rule.MissingSettings(i.Spec)
 	switch {
 	case rule.Policy == PolicySelfManaged:
-		p.addProblemFor(FromInfraCluster, ReasonInfraManagesEndpoint, "%s %s always creates its own load balancer and endpoint: use %s as an additional endpoint, or use another infrastructure provider", i.Kind, i.Name, value)
+		p.addProblemFor(FromInfraCluster, ReasonInfraManagesEndpoint, "%s %s always creates its own load balancer and endpoint: use Fairlead's endpoint %s only in addition to that one, or use another infrastructure provider", i.Kind, i.Name, value)
 	case rule.Policy != PolicyPropagate || i.Endpoint.Equivalent(value):
 	case len(missing) > 0:
 		p.addProblemFor(FromInfraCluster, ReasonInfraManagesEndpoint, "%s %s creates its own control plane endpoint: set %s", i.Kind, i.Name, strings.Join(missing, ", "))

@@ -85,7 +85,8 @@ func TestPrecedence(t *testing.T) {
 	}
 }
 
-// The recorded source does not change after the endpoint is copied to other objects.
+// The ClusterEndpoint must still name the LoadBalancer as its source after the endpoint was copied
+// to the InfraCluster.
 func TestGeneratedEndpointKeepsSource(t *testing.T) {
 	f, _ := converge(t, Input{LoadBalancer: lb(up), InfraCluster: &InfraCluster{Group: infrastructure, Kind: "Metal3Cluster", Name: "my-cluster"}})
 	f.LoadBalancer = nil

@@ -15,9 +15,9 @@
 //     provider object until the external load balancer exists.
 //   - A user-created ClusterEndpoint takes precedence over the InfraCluster. A single one is always
 //     primary. If there are several, exactly one must set spec.primary.
-//   - Until a user creates a ClusterEndpoint, a generated one mirrors the Cluster. Its owner is the
+//   - Until a user creates a ClusterEndpoint, the controller generates one. Its owner is the
 //     object that supplied the endpoint.
-//   - The endpoint is published as soon as the frontend exists, before any target is healthy,
+//   - The endpoint is published as soon as the load balancer listens, before any target is healthy,
 //     because the first control plane Machine waits for it.
 //   - Once a kubeconfig or Machine uses the endpoint, a user must accept any change with an
 //     annotation. The endpoint is embedded in certificates, kubeconfigs and kubelet configuration.

@@ -90,9 +90,10 @@ type LoadBalancer struct {
 	Alternates []HostPort
 	// Allocated is the address and port assigned to the LoadBalancer. It is empty until allocation.
 	Allocated HostPort
-	// Programmed is true if the frontend exists, even if it has no targets.
+	// Programmed is true if the load balancer is listening, even if it has no targets.
 	Programmed bool
-	// UnverifiedReason explains why Programmed may be stale. It is empty if Programmed is current.
+	// UnverifiedReason is set if the agent could not confirm with the hub that Programmed is still
+	// true.
 	UnverifiedReason string
 	// Provider is the provider object that implements the LoadBalancer, or nil if a LoadBalancerClass
 	// does.
@@ -118,8 +119,8 @@ type InfraCluster struct {
 
 // Input is the observed state of all objects that affect a Cluster's endpoint.
 type Input struct {
-	// PauseReason is set while the Cluster is paused, being deleted or being moved. It prevents all
-	// writes.
+	// PauseReason is set while the Cluster is paused or being deleted, and during clusterctl move. It
+	// prevents all writes.
 	PauseReason string
 	// Cluster is the Cluster's spec.controlPlaneEndpoint.
 	Cluster HostPort
@@ -148,7 +149,6 @@ func (f *Input) explicit() []ClusterEndpoint {
 	return out
 }
 
-// generated returns the generated ClusterEndpoint, or nil if there is none.
 func (f *Input) generated() *ClusterEndpoint {
 	for i := range f.Endpoints {
 		if e := &f.Endpoints[i]; e.Generated {
@@ -158,16 +158,16 @@ func (f *Input) generated() *ClusterEndpoint {
 	return nil
 }
 
-// wasPublished reports whether the Cluster ever had the generated endpoint. For an endpoint from a
-// LoadBalancer, the controller writes the ClusterEndpoint, the Cluster and the LoadBalancer in that
-// order. The ClusterEndpoint alone is therefore no evidence: the Cluster write may have failed.
+// wasPublished reports whether the host and port of gen were ever written to the Cluster. The
+// existence of gen does not prove that: the controller creates gen first, and the Cluster update
+// may then have failed.
 func (f *Input) wasPublished(gen *ClusterEndpoint) bool {
 	l := f.LoadBalancer
 	return gen.Source != FromLoadBalancer || gen.Published || f.MayHaveKubeconfig || l != nil && (l.Spec.Equivalent(gen.HostPort) || slices.ContainsFunc(l.Alternates, gen.Equivalent))
 }
 
-// NeedsKubeconfigCheck reports whether the Cluster has no endpoint and only a kubeconfig Secret
-// could show that it once had the generated one.
+// NeedsKubeconfigCheck reports whether the caller must look up the Cluster's kubeconfig Secret and
+// set MayHaveKubeconfig. The Secret shows that a Cluster without an endpoint used to have one.
 func (f *Input) NeedsKubeconfigCheck() bool {
 	gen := f.generated()
 	return f.PauseReason == "" && !f.Cluster.IsComplete() && gen != nil && !f.wasPublished(gen)

@@ -13,8 +13,8 @@ const (
 	PolicyIgnore Policy = "Leave"
 	// PolicyPropagate is for kinds that are not provisioned until the endpoint is written to them.
 	PolicyPropagate Policy = "Tell"
-	// PolicyNeverWrite is for kinds that would treat the endpoint as their own and modify other
-	// objects.
+	// PolicyNeverWrite is for kinds whose provider would rewrite the kubeconfig Secret if it were
+	// given an endpoint.
 	PolicyNeverWrite Policy = "Never"
 	// PolicySelfManaged is for kinds that always create their own endpoint.
 	PolicySelfManaged Policy = "Competes"

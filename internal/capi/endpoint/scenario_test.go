@@ -119,7 +119,8 @@ func TestClusterScenarios(t *testing.T) {
 		f, p = converge(t, Input{LoadBalancer: lb(allocated)})
 		assertEqual(t, "the Cluster", f.Cluster, HostPort{})
 		assertEqual(t, "wait reason", p.WaitReason, "LoadBalancer my-cluster-control-plane-lb is not programmed yet")
-		// The endpoint is published as soon as the frontend exists, before any target is healthy.
+		// The Cluster gets the endpoint once the LoadBalancer is programmed, even without healthy
+		// targets.
 		f, p = converge(t, Input{LoadBalancer: lb(up)})
 		assertEqual(t, "the Cluster", f.Cluster, vip)
 		assertEqual(t, "the LoadBalancer", f.LoadBalancer.Spec, vip)

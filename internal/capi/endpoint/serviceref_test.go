@@ -5,9 +5,8 @@ import (
 	"testing"
 )
 
-// A ClusterEndpoint keeps its precedence while its Service provides no host and port. Meanwhile,
-// the Cluster keeps its endpoint, and a generated ClusterEndpoint records it so that it can be
-// restored.
+// While the Service of a user's ClusterEndpoint has no address, the Cluster keeps the endpoint it
+// has and does not fall back to a LoadBalancer's.
 func TestUnresolvedServiceReference(t *testing.T) {
 	pending := &Problem{Reason: "ServicePending", Message: "it has no address yet: wait"}
 	unresolved := func(primary bool) ClusterEndpoint {

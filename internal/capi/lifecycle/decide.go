@@ -53,9 +53,11 @@ const (
 	ReasonUpdating = "Updating"
 	// ReasonScalingDown: the cluster autoscaler is about to delete the target's Node.
 	ReasonScalingDown = "ScalingDown"
-	// ReasonMaxWaitExceeded: maxWait elapsed before all proxies had drained the target.
+	// ReasonMaxWaitExceeded: the Machine's deletion was allowed to proceed because
+	// spec.machineHooks.maxWait elapsed before all proxies had drained it.
 	ReasonMaxWaitExceeded = "MaxWaitExceeded"
-	// ReasonFrozen: changes to the target are suspended. The message gives the cause.
+	// ReasonFrozen: the target is left unchanged, for example because its Machine or Cluster is
+	// paused. The message gives the cause.
 	ReasonFrozen = "Frozen"
 )
 
@@ -77,8 +79,8 @@ const Absent v1alpha1.TargetState = ""
 
 // LoadBalancer holds the settings and state that apply to all targets of a LoadBalancer.
 type LoadBalancer struct {
-	// FrozenReason, if set, suspends all changes to targets. For example, the Cluster is paused or
-	// being moved, or the proxies have not resynchronized after a hub restore.
+	// FrozenReason, if not empty, stops all changes to the targets and says why, for example "the
+	// Cluster is paused".
 	FrozenReason string
 	// Deleting is true if the LoadBalancer is being deleted.
 	Deleting bool
@@ -89,8 +91,8 @@ type LoadBalancer struct {
 	HooksEnabled bool
 	// MaxWait limits how long a hook blocks the deletion of a draining Machine.
 	MaxWait time.Duration
-	// ReleaseOnMaxWait removes the hook after MaxWait. If false, the hook stays until the target is
-	// drained.
+	// ReleaseOnMaxWait lets a Machine's deletion proceed after MaxWait. If false, the deletion stays
+	// blocked until the Machine is drained.
 	ReleaseOnMaxWait bool
 }
 
@@ -105,12 +107,11 @@ type Target struct {
 	// Deleting is true if the object has a deletion timestamp.
 	Deleting bool
 	// MachineUnhealthy is true if the Machine failed its MachineHealthCheck. It may still serve
-	// traffic, for example if only the kubelet died, so this alone does not remove the hook. See
-	// failureConfirmed.
+	// traffic and need draining, for example if only the kubelet died.
 	MachineUnhealthy bool
 	// Disabled is true if a user has set the disabled annotation.
 	Disabled bool
-	// Cause is the inferred reason to drain the target, if any.
+	// Cause is set if the target should drain for an in-place update or an autoscaler scale-down.
 	Cause Cause
 	// HasAddress is true if the object has a usable address.
 	HasAddress bool
@@ -125,13 +126,13 @@ type Target struct {
 	Observation TargetObservation
 	// PreviousState is the last recorded lifecycle state.
 	PreviousState State
-	// Waited is the time since removal began, as adjusted by EffectiveWait.
+	// Waited is how long the target has been waiting to be removed. It is compared with MaxWait.
 	Waited time.Duration
 }
 
 // Decision holds a target's lifecycle state and the changes to apply to it.
 type Decision struct {
-	// State is empty if the target is frozen and has no previous state.
+	// State is empty for a new target whose Machine or Cluster is paused.
 	State           State
 	Reason, Message string
 	// DesiredGroupState is the state to write to the TargetGroup.
@@ -144,9 +145,9 @@ type Decision struct {
 	Hook bool
 }
 
-// EffectiveWait returns how much of the time since a target's removal began counts toward MaxWait.
-// No time counts while the target is paused or frozen. At most half of MaxWait counts while it is
-// serving, which reserves the other half for draining.
+// EffectiveWait returns how much of elapsed counts toward MaxWait, the limit on blocking a
+// Machine's deletion. No time counts while changes to the target are paused. At most half of
+// MaxWait counts while the target is serving, which leaves the other half for draining.
 func EffectiveWait(l LoadBalancer, elapsed time.Duration, paused, serves bool) time.Duration {
 	switch {
 	case paused || l.FrozenReason != "":
@@ -197,14 +198,15 @@ func (m *Target) isActive() bool {
 	return m.GroupState == v1alpha1.TargetServing && m.Observation.Healthy > 0
 }
 
-// stateDrained reports whether all proxies have confirmed the drain, or the target never received
+// isDrained reports whether all proxies have confirmed the drain, or the target never received
 // traffic.
 func (m *Target) isDrained(l LoadBalancer) bool {
 	return m.GroupState == v1alpha1.TargetDraining && m.Observation.Drained || m.GroupState == Absent && !m.wasListed() && !m.mayBeListed(l)
 }
 
-// mayBeListed reports whether the target could be in a TargetGroup update that is not in the cache
-// yet. Without hooks, nothing on the Machine records that it was added.
+// mayBeListed reports whether the target may have just been added to a TargetGroup without the
+// cache showing it. With deletion hooks enabled, the Machine's hook would reveal that, because it
+// is added first.
 func (m *Target) mayBeListed(l LoadBalancer) bool {
 	return !l.HooksEnabled && m.HasAddress && (m.PreviousState == "" || m.PreviousState == Waiting)
 }
@@ -237,8 +239,8 @@ func decide(l LoadBalancer, m *Target, s targetCounts) Decision {
 	}
 	d.Hook = m.needsHook(l, &d)
 	if d.DesiredGroupState == v1alpha1.TargetServing && m.GroupState != d.DesiredGroupState && l.HooksEnabled && !m.HasHook {
-		// Add the hook first. A Machine with neither a hook nor a TargetGroup entry is assumed to have
-		// never received traffic.
+		// Add the deletion hook before sending traffic, so that the Machine cannot be deleted
+		// undrained.
 		d.DesiredGroupState, d.Reason, d.Message = m.GroupState, ReasonWaitingForHook, "the target will be added once its Machine has the deletion hook"
 	}
 	return d
@@ -260,7 +262,7 @@ func (m *Target) decideRemoval(l LoadBalancer, s targetCounts) Decision {
 	}
 	d := m.drain(l, Removing, Removed)
 	if d.State == Removed && !m.Selected && !m.HasHook && m.PreviousState == Removed {
-		d.DesiredGroupState = Absent // Dropping the entry before Removed is recorded would make drain add it again.
+		d.DesiredGroupState = Absent // The Machine is already annotated as removed, so its entry can go.
 	}
 	return d
 }
@@ -300,8 +302,8 @@ func (c Cause) text() string {
 	return "its Machine is being updated in place"
 }
 
-// drain returns the state during while the target may still have traffic, and the state after once
-// it is drained.
+// drain decides to drain the target. The resulting State is the argument "during" while the target
+// may still have traffic, and the argument "after" once it has none.
 func (m *Target) drain(l LoadBalancer, during, after State) Decision {
 	switch {
 	case m.isDrained(l):
@@ -365,8 +367,8 @@ func (m *Target) serve() Decision {
 	return d
 }
 
-// needsHook reports whether the Machine should have the deletion hook. If MaxWait releases the
-// hook, needsHook also updates the reason and message of d.
+// needsHook reports whether the Machine should have the hook that blocks its deletion. If the
+// answer is no because MaxWait has elapsed, it says so in d.
 func (m *Target) needsHook(l LoadBalancer, d *Decision) bool {
 	switch {
 	case !l.HooksEnabled, l.Deleting, l.ClusterDeleting:

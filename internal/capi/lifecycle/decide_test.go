@@ -50,7 +50,6 @@ func seen(s TargetObservation) func(*Target) { return func(m *Target) { m.Observ
 func was(s State) func(*Target)              { return func(m *Target) { m.PreviousState = s } }
 func waited(d time.Duration) func(*Target)   { return func(m *Target) { m.Waited = d } }
 
-// other returns a slice with one additional target, built by activeTarget.
 func other(change ...func(*Target)) []Target { return []Target{activeTarget(change...)} }
 
 func TestDecide(t *testing.T) {
@@ -130,7 +129,7 @@ func TestDecide(t *testing.T) {
 		"deleted with a hook but unlisted":                  {hooked, activeTarget(deleting, unlisted, was("")), other(), Removing, ReasonDraining, draining, true},
 		"deleted with a hook, unlisted and without address": {hooked, activeTarget(deleting, unlisted, addressless, was(Waiting)), other(), Removing, ReasonDraining, draining, true},
 
-		// Conditions that release the hook before the drain completes.
+		// Cases in which a Machine's deletion may or may not proceed before the drain completes.
 		"release hook: the LoadBalancer is deleted":                     {with(func(l *LoadBalancer) { l.Deleting = true }), activeTarget(), other(), Removing, ReasonDraining, draining, false},
 		"release hook: Cluster or control plane is deleted":             {with(func(l *LoadBalancer) { l.ClusterDeleting = true }), activeTarget(deleting), other(fresh), Removing, ReasonDraining, draining, false},
 		"release hook: hooks are switched off":                          {hookless, activeTarget(deleting, was(Removing), drainingWith(open)), other(), Removing, ReasonDraining, draining, false},
@@ -175,7 +174,7 @@ func TestDecide(t *testing.T) {
 		"scaled down: the last active one stays":   {hookless, activeTarget(tainted, unhooked), nil, Active, ReasonLastActiveTarget, serving, false},
 		"scaled down: then its Machine is deleted": {hooked, activeTarget(tainted, deleting, was(Removing), drainingWith(open)), nil, Removing, ReasonDraining, draining, true},
 
-		// A frozen LoadBalancer does not change its targets.
+		// Targets do not change while the Cluster is paused.
 		"frozen: a deletion": {with(func(l *LoadBalancer) { l.FrozenReason = "paused" }), activeTarget(deleting, was(Removing), drainingWith(gone)), nil, Removing, ReasonFrozen, draining, true},
 		"frozen: a new one":  {with(func(l *LoadBalancer) { l.FrozenReason = "paused" }), activeTarget(fresh), nil, "", ReasonFrozen, Absent, false},
 	} {

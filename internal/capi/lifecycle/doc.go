@@ -4,9 +4,8 @@
 //	Machine, Node ─▶ Selector, Addresses ─┬─▶ Target ─▶ Decide ─┬─▶ Place ─▶ TargetGroups
 //	proxy reports ─▶ Observe ─────────────┘                     └─▶ Annotate ─▶ Machine, Node
 //
-// It performs no I/O and reads no clock. States describe the observed data plane, not the desired
-// one. Safety depends on current observations, so losing a recorded state only affects the state
-// that is reported next.
+// It performs no I/O and reads no clock. A state describes what the proxies report, not what was
+// requested.
 //
 //	State      Meaning                                    TargetGroup entry
 //	waiting    no address yet                             none
@@ -20,13 +19,13 @@
 //	removed    drained and safe to delete                 Draining while selected, then none
 //
 // State names follow the Cluster API load balancer proposal where it defines them. If several cases
-// apply, the order of precedence is: frozen, removal, disabled, no address, in-place update or
+// apply, the order of precedence is: paused, removal, disabled, no address, in-place update or
 // scale-down.
 //
 // # The last active target
 //
 // A user action (disabling, deleting or deselecting) drains even the last active target. An
-// inferred cause (an in-place update or the autoscaler's taint) drains a target only while another
+// automatic one (an in-place update or the autoscaler's taint) drains a target only while another
 // one remains active. If the last active target is deleted while a replacement is starting, it
 // keeps serving for up to half of maxWait. The other half is reserved for draining.
 //

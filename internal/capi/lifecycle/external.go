@@ -59,9 +59,9 @@ func setDesiredState(annotations map[string]string, loadBalancer string, desired
 	}
 }
 
-// ObserveAnnotations builds an observation from the state that an external controller, named by
-// observer, reported on a Machine. It ignores the report unless the desired state annotation
-// matches draining, which is the target's current state in its TargetGroup.
+// ObserveAnnotations returns the health or drain status that an external load balancer controller
+// wrote to a Machine's annotations. observer names that controller in messages. draining says
+// whether the target should be draining; a status that answers the opposite request is ignored.
 func ObserveAnnotations(annotations map[string]string, loadBalancer, observer string, draining bool) TargetObservation {
 	s := TargetObservation{Observer: observer}
 	desired := DesiredStateIn(annotations, loadBalancer)

@@ -13,7 +13,6 @@ import (
 
 const desiredKey, observedKey = DesiredStatePrefix + "api", ObservedStatePrefix + "api"
 
-// An observed state is ignored unless it corresponds to the current desired state.
 func TestObserveAnnotations(t *testing.T) {
 	for name, c := range map[string]struct {
 		have     map[string]string

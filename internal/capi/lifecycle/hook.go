@@ -52,13 +52,12 @@ func HasHook(annotations map[string]string, loadBalancer string) bool {
 	return drain || terminate
 }
 
-// Annotate returns a copy of a Machine's annotations with the state, desired state and hook that d
-// specifies for a LoadBalancer. A zero Decision removes them. A Machine that is being deleted keeps
-// its existing hook type.
+// Annotate returns a copy of a Machine's annotations, updated with the target state and deletion
+// hook that d specifies for a LoadBalancer. A zero Decision removes them. A Machine that is being
+// deleted keeps its existing hook type.
 //
-// Annotations from other writers are preserved. That includes a NameAnnotation that does not match
-// the recorded states, such as one propagated from the control plane object. StatusAnnotation then
-// uses the name=state form.
+// Annotations from other writers are preserved, including a NameAnnotation that Cluster API copied
+// from the control plane object.
 func Annotate(annotations map[string]string, loadBalancer string, d Decision, t clusterv1.HookType, deleting bool) map[string]string {
 	out := maps.Clone(annotations)
 	if out == nil {

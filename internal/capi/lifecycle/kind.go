@@ -55,8 +55,8 @@ func (k Kind) ParseKey(key, namespace string) (lbNamespace, name string, ok bool
 	return lbNamespace, name, ok && lbNamespace != "" && name != ""
 }
 
-// Annotate is like the Annotate function, but changes only StatusAnnotation on Nodes, always using
-// the key=state form.
+// Annotate returns a copy of a Machine's or Node's annotations, updated with d for the LoadBalancer
+// that key identifies. On Nodes, only StatusAnnotation changes.
 func (k Kind) Annotate(annotations map[string]string, key string, d Decision, t clusterv1.HookType, deleting bool) map[string]string {
 	if k != Nodes {
 		return Annotate(annotations, key, d, t, deleting)
@@ -102,7 +102,7 @@ func (k Kind) HasHook(annotations map[string]string, key string) bool {
 	return k != Nodes && HasHook(annotations, key)
 }
 
-// Strip is like the Strip function, but also supports Nodes.
+// Strip returns a copy of a Machine's or Node's annotations without those that Fairlead wrote.
 func (k Kind) Strip(annotations map[string]string) map[string]string {
 	if k != Nodes {
 		return Strip(annotations)
@@ -114,14 +114,14 @@ func (k Kind) Strip(annotations map[string]string) map[string]string {
 	return out
 }
 
-// Selector is like the Selector function, but also supports Nodes, which require a non-empty
-// spec.selector. Callers must additionally filter Nodes with Excluded.
+// Selector returns the label selector for a LoadBalancer's Machines or Nodes. Nodes require a
+// non-empty spec.selector, and callers must also filter them with Excluded.
 func (k Kind) Selector(l *clusterv1.LoadBalancer) (labels.Selector, error) {
 	if k != Nodes {
 		return Selector(l)
 	}
 	if l.Spec.ClusterName != "" {
-		return labels.Nothing(), fmt.Errorf("spec.clusterName: cannot select the Nodes of Cluster %s, only Nodes of the local cluster; remove the field, or use targets of kind Machine", l.Spec.ClusterName)
+		return labels.Nothing(), fmt.Errorf("spec.clusterName: cannot select the Nodes of Cluster %s, only Nodes of the hub; remove the field, or use targets of kind Machine", l.Spec.ClusterName)
 	}
 	s := l.Spec.Selector
 	if s == nil || len(s.MatchLabels)+len(s.MatchExpressions) == 0 {

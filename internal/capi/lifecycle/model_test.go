@@ -29,7 +29,7 @@ type machine struct {
 	exists bool
 	// groupStale is true if a failed write left the TargetGroup entry out of date.
 	groupStale bool
-	// statusStale is true if a state update was skipped or lost.
+	// statusStale is true if the simulated manager failed to record the Machine's latest state.
 	statusStale bool
 	// conns and applied are indexed by proxy.
 	conns   []int
@@ -64,7 +64,7 @@ func (w *model) addViolation(format string, args ...any) {
 	w.violations = append(w.violations, fmt.Sprintf(format, args...))
 }
 
-// mayHaveTraffic reports whether any unfenced proxy routes to the Machine or has open connections
+// mayHaveTraffic reports whether any in-service proxy routes to the Machine or has open connections
 // to it.
 func (w *model) mayHaveTraffic(m *machine) bool {
 	for i, p := range w.proxies {
@@ -104,7 +104,7 @@ func (w *model) decide() []Decision {
 			w.addViolation("%s is %s while a proxy may send to it", m.Name, d.State)
 		}
 		if w.l.FrozenReason != "" && (d.DesiredGroupState != m.GroupState || d.Hook != m.HasHook) {
-			w.addViolation("%s changed while the LoadBalancer is frozen", m.Name)
+			w.addViolation("%s changed while target changes are paused", m.Name)
 		}
 		if d.DesiredGroupState == serving && m.GroupState != serving && (m.Deleting || w.l.HooksEnabled && !m.HasHook) {
 			w.addViolation("%s begins to serve, deleting %v, hook %v", m.Name, m.Deleting, m.HasHook)

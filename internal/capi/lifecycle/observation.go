@@ -9,14 +9,14 @@ import (
 	"fairlead.dev/fairlead/internal/ack"
 )
 
-// TargetObservation summarizes the reported health or drain progress of a target in its current
-// TargetGroup state. It comes from the proxies or from a single observer, such as a provider.
+// TargetObservation summarizes the health or drain progress of a target, as reported by the proxies
+// or by another source, such as a provider.
 type TargetObservation struct {
-	// Observer names the single observer in messages, and is empty for proxies. A single observer
-	// counts as one live proxy once it has reported on the target.
+	// Observer names the source of the report in messages, such as a provider or "the hub". It is
+	// empty if the proxies reported. The counts below treat such a source as one proxy.
 	Observer string
-	// Live is the number of live proxies that are not frozen. Healthy and Unhealthy count their
-	// health check results. The remaining proxies have no result yet.
+	// Live is the number of running proxies that accept configuration from the hub. Healthy and
+	// Unhealthy count their health check results. The rest have no result yet.
 	Live, Healthy, Unhealthy int
 	// UnhealthyReason is the message of the first proxy that reports the target as unhealthy.
 	UnhealthyReason string

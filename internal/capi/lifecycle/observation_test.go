@@ -50,7 +50,7 @@ func TestObserve(t *testing.T) {
 		"report write failed":         {query, []*ack.Proxy{plain(func(p *ack.Proxy) { p.UnconfirmedNamespaces = []string{"ns"} })}, 1, 0, 0},
 		"report truncated":            {query, []*ack.Proxy{plain(func(p *ack.Proxy) { p.Reports["ns"] = &v1alpha1.ProxyReport{Truncated: true} })}, 1, 0, 0},
 		"lease expired":               {query, []*ack.Proxy{plain(expired)}, 0, 0, 0},
-		"is fenced":                   {query, []*ack.Proxy{plain(func(p *ack.Proxy) { p.OutOfService = true })}, 0, 0, 0},
+		"out of service":              {query, []*ack.Proxy{plain(func(p *ack.Proxy) { p.OutOfService = true })}, 0, 0, 0},
 		"starts":                      {query, []*ack.Proxy{plain(func(p *ack.Proxy) { p.Reported = false })}, 0, 0, 0},
 		"frozen after a hub restore":  {query, []*ack.Proxy{plain(func(p *ack.Proxy) { p.HubChanged, p.Applied[ack.Addresses] = "HubRestored", 0 })}, 0, 0, 0},
 		"target without an address":   {nowhere, []*ack.Proxy{plain()}, 1, 0, 0},

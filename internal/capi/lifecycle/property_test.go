@@ -12,11 +12,11 @@ import (
 // These invariants must hold for any sequence of events and manager crashes:
 //
 //   - No target is reported as removed while it may have traffic.
-//   - No hook is released early, except in the documented cases.
+//   - No Machine loses its deletion hook while it has traffic, unless mayReleaseEarly allows it.
 //   - No Machine starts serving before it has the hook.
-//   - An inferred cause never drains the last active target.
+//   - An in-place update never drains the last active target.
 //
-// Once all proxies respond or are fenced, every removal must complete and writes must stop.
+// Once all proxies respond or are out of service, every removal must complete and writes must stop.
 func TestInvariantsUnderRandomEvents(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := LoadBalancer{
@@ -73,7 +73,7 @@ func (w *model) event(t *rapid.T) string {
 	case "dead", "remediated":
 		m.MachineUnhealthy = m.exists
 		m.Deleting = m.Deleting || kind == "remediated"
-	case "dropped": // A user removes the TargetGroup entry, unless it is the only remaining record of traffic.
+	case "dropped": // A user deletes the TargetGroup entry, unless the manager could not detect that.
 		if was := m.GroupState; was != Absent {
 			if m.GroupState = Absent; w.mayHaveTraffic(m) && !m.HasHook && slices.Contains([]State{"", Waiting, Removed, Disabled}, m.PreviousState) {
 				m.GroupState = was
@@ -153,8 +153,8 @@ func (w *model) settle() {
 	}
 }
 
-// An unreachable proxy blocks Machine deletion until maxWait with the Release policy, and until the
-// proxy is fenced with the Block policy.
+// An unreachable proxy cannot confirm a drain, so it blocks Machine deletion. With onMaxWait:
+// Release, that lasts until maxWait. With Block, it lasts until the proxy is marked out of service.
 func TestMaxWaitPolicyWithUnreachableProxy(t *testing.T) {
 	for _, release := range []bool{true, false} {
 		l := hooked
@@ -189,7 +189,7 @@ func TestMaxWaitPolicyWithUnreachableProxy(t *testing.T) {
 		}
 		w.fence(1)
 		if round(5); m.exists {
-			t.Errorf("release %v: Machine still exists after the proxy was fenced", release)
+			t.Errorf("release %v: Machine still exists after the proxy was marked out of service", release)
 		}
 		if len(w.violations) > 0 {
 			t.Error(w.violations)

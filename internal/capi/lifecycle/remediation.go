@@ -10,8 +10,9 @@ import (
 // health check result. It matches how long a proxy may go without a heartbeat.
 const maxHealthReportWait = 30 * time.Second
 
-// healthReportTimeout caps maxHealthReportWait at half of MaxWait, because EffectiveWait never
-// exceeds that for a serving target.
+// healthReportTimeout returns how long the deletion of an unhealthy Machine waits for a health
+// check result. It is at most MaxWait/2, because Target.Waited stops there while a target is
+// serving.
 func (l *LoadBalancer) healthReportTimeout() time.Duration {
 	return min(maxHealthReportWait, l.MaxWait/2)
 }

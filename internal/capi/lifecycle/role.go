@@ -61,8 +61,8 @@ func DefaultLoadBalancerName(cluster string) string {
 	return strings.TrimRight(cluster[:maxName-len(suffix)-len(short)], "-.") + short + suffix
 }
 
-// RoleOf returns a LoadBalancer's effective role. named is the result of
-// ControlPlaneLoadBalancerName for its Cluster.
+// RoleOf returns spec.role if it is set. Otherwise the role is ControlPlane if named, the
+// LoadBalancer that the Cluster's annotations select, is l, and Workload if not.
 func RoleOf(l *clusterv1.LoadBalancer, named string) clusterv1.Role {
 	switch {
 	case l.Spec.Role != "":
@@ -91,8 +91,8 @@ func Selector(l *clusterv1.LoadBalancer) (labels.Selector, error) {
 	return labels.SelectorFromSet(labels.Set{ClusterNameLabel: name, NameLabel: l.Name}), nil
 }
 
-// NeedsLabel reports whether a control plane Machine needs NameLabel so that the default selector
-// matches it. If another field manager set a different value, the API server detects the conflict.
+// NeedsLabel reports whether a control plane Machine must be labeled with its LoadBalancer's name,
+// so that the LoadBalancer's default selector matches it.
 func NeedsLabel(machine labels.Set, deleting bool, cluster, named string) bool {
 	_, controlPlane := machine[ControlPlaneLabel]
 	return named != "" && controlPlane && !deleting && machine[ClusterNameLabel] == cluster && machine[NameLabel] != named

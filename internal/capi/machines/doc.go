@@ -6,5 +6,5 @@
 //	Cluster, LoadBalancer ──┘              └─▶ LoadBalancer.status.targets
 //
 // A target that appears in neither Plan.Targets nor Plan.Groups has been fully removed. While the
-// LoadBalancer is frozen, the plan keeps all TargetGroup entries, even those without a Machine.
+// Cluster is paused, the plan keeps all TargetGroup entries, even those without a Machine.
 package machines

@@ -19,7 +19,7 @@ type Machine struct {
 	// Unhealthy is true if the HealthCheckSucceeded condition is false, because of Node conditions or
 	// a remediation request. The Machine may still be serving traffic.
 	Unhealthy bool
-	// Cause is the inferred reason to drain the target, if any.
+	// Cause is set if the target should drain for an in-place update or an autoscaler scale-down.
 	Cause lifecycle.Cause
 	// Ready is the status of the APIServerPodHealthy condition if there is one, and otherwise the
 	// Node's readiness. It is "True", "False", "Unknown", or "" if neither is reported.

@@ -53,9 +53,9 @@ func (f *Input) machineUIDs() map[string]bool {
 // stays reports whether a Machine is selected and is not being deleted.
 func (f *Input) stays(m *Machine) bool { return !m.Deleting && f.Selects(m) }
 
-// AllMissingMessage returns a message if there are serving targets but all Machines have
-// disappeared, and "" otherwise. The caller should then leave the targets unchanged. A normal
-// deletion would have drained them first, so the Machines are probably about to be restored.
+// AllMissingMessage returns a message if targets are serving but all of their Machines have
+// disappeared, and "" otherwise. The caller should then keep the targets. Machines that are deleted
+// normally are drained first, so these were probably lost and may be restored from a backup.
 func AllMissingMessage(f Input) string {
 	exists := f.machineUIDs()
 	var missing []string
@@ -74,12 +74,12 @@ func AllMissingMessage(f Input) string {
 	return fmt.Sprintf("keeping the current targets because all of their %ss are missing (for example, %s): restore or replace them, or delete TargetGroup %s to remove the targets", f.KindName(), missing[0], GroupName(l.Name, 0))
 }
 
-// orphanedTargets returns the entries to keep although their Machine no longer exists, for example
-// after a forced deletion or during a restore from backup.
+// orphanedTargets returns the TargetGroup entries to keep although their Machine no longer exists,
+// for example after a forced deletion.
 //
-// An orphan keeps serving while other Machines exist but none is healthy, or while a new Machine
-// with the same name waits for its hook. It then drains. It is dropped when the drain completes,
-// maxWait elapses, the Cluster is deleted, or a Machine with the same name replaces it.
+// Such an entry keeps serving while other Machines exist but none is healthy, or while a Machine
+// with the same name is about to replace it. Otherwise it drains. It is dropped when it is drained
+// or replaced, maxWait elapses, or the Cluster is deleted.
 func (p *Plan) orphanedTargets(f Input) []lifecycle.Resolved {
 	exists := f.machineUIDs()
 	anyHealthy, anyRemaining := false, false
@@ -111,8 +111,8 @@ func (p *Plan) orphanedTargets(f Input) []lifecycle.Resolved {
 	return out
 }
 
-// WasTarget reports whether the Machine's last recorded state shows a target that was not being
-// removed.
+// WasTarget reports whether the Machine's annotations show it as a target of the LoadBalancer that
+// is not being removed.
 func (f *Input) WasTarget(m *Machine) bool {
 	switch f.Kind.StateIn(m.Annotations, f.Key()) {
 	case "", lifecycle.Removing, lifecycle.Removed:

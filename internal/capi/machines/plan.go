@@ -22,9 +22,11 @@ type Group struct {
 	Object *v1alpha1.TargetGroup
 	// Proxies are the proxies that may send traffic to the group's targets, sorted by name.
 	Proxies []*ack.Proxy
-	// Since returns the resource version at which a target's current entry was first observed.
+	// Since returns the TargetGroup resource version in which a target last changed. Proxies must
+	// have applied that version for their reports to count.
 	Since func(*v1alpha1.Target) ack.Version
-	// Observer, if set, is used instead of Proxies to observe the target at an index.
+	// Observer, if set, supplies the health or drain status of Object.Spec.Targets[index]. Proxies is
+	// then ignored.
 	Observer func(index int) lifecycle.TargetObservation
 }
 

@@ -249,8 +249,8 @@ func TestRead(t *testing.T) {
 	}
 }
 
-// The desired and observed state annotations remain until the target's removal from the TargetGroup
-// has been written.
+// The Machine annotations in which an external load balancer confirms a drain must stay until the
+// target has left the TargetGroup.
 func TestDesiredStateIsKeptWhileTargetIsListed(t *testing.T) {
 	f := newInput(activeMachine("1"))
 	f.ExternallyManaged, f.Selects = true, func(*Machine) bool { return false }

@@ -15,8 +15,8 @@ func Key(l *clusterv1.LoadBalancer) types.NamespacedName {
 	return types.NamespacedName{Namespace: l.Namespace, Name: l.Name}
 }
 
-// ShouldMirror reports whether the agent mirrors a LoadBalancer to the hub, which it does if the
-// targets are Machines.
+// ShouldMirror reports whether the agent copies a LoadBalancer from the management cluster to the
+// hub, which it does if the targets are Machines.
 func ShouldMirror(l *clusterv1.LoadBalancer) bool {
 	return translate.TargetsMachines(l)
 }
@@ -27,8 +27,8 @@ type Desired struct {
 	Spec        clusterv1.LoadBalancerSpec
 }
 
-// NewDesired returns the desired hub copy of l. backup is the existing copy, or nil. The result
-// selects TargetGroups and omits the fields that refer to the Cluster and its Machines.
+// NewDesired returns what the copy of l in the hub should contain. hubCopy is the existing copy, or
+// nil. The hub cannot see Clusters or Machines, so the copy selects TargetGroups instead.
 func NewDesired(l, hubCopy *clusterv1.LoadBalancer) Desired {
 	key := Key(l)
 	s := l.Spec.DeepCopy()
@@ -57,10 +57,9 @@ func healthCheck(s *clusterv1.LoadBalancerSpec) *clusterv1.HealthCheck {
 	return translate.Readyz()
 }
 
-// requestedAddresses returns the addresses to request from the hub. spec.addresses takes
-// precedence. Otherwise, an existing request is kept unless the hub rejected it. If the hub has no
-// copy, the addresses in the local status are requested, so that a rebuilt hub allocates the same
-// ones.
+// requestedAddresses returns spec.addresses for the copy of l in the hub. If l specifies none, the
+// copy keeps its value unless the hub rejected it. If the copy is missing, it requests the
+// addresses in l's status, so that a rebuilt hub allocates the same ones.
 func requestedAddresses(l, hubCopy *clusterv1.LoadBalancer) []string {
 	var out []string
 	switch {
@@ -78,7 +77,7 @@ func requestedAddresses(l, hubCopy *clusterv1.LoadBalancer) []string {
 	return out
 }
 
-// Matches reports whether backup exists and has the desired state.
+// Matches reports whether the LoadBalancer in the hub exists and has the desired state.
 func (w *Desired) Matches(hubCopy *clusterv1.LoadBalancer) bool {
 	return syncer.Matches(hubCopy, syncer.LoadBalancer("", w.Annotations, w.Spec))
 }

@@ -1,6 +1,5 @@
-// Package management computes how the agent mirrors LoadBalancers with Machine targets from a
-// Cluster API management cluster to a remote hub. The targetsync controller generates TargetGroups
-// in the management cluster, and the agent mirrors those too.
+// Package management supports Cluster API management clusters that are not the hub. It computes how
+// the agent copies their LoadBalancers and TargetGroups to the hub, and the status back.
 //
 //	management cluster                          Tenant namespace in the hub
 //	LoadBalancer ────────── NewDesired ───────▶ LoadBalancer <name>-<hash>
@@ -8,9 +7,9 @@
 //	LoadBalancer.status ◀── Status ──────────── LoadBalancer.status
 //	targetsync ◀─────────── Observe ─────────── TargetGroup.status
 //
-// A Machine's deletion hook is released based on the TargetGroup status in the hub, which tenants
-// cannot write. That status is trusted only if it is current and the hub's entry matches the local
-// one. A replacement hub is not trusted until its proxies serve the LoadBalancer.
+// A Machine's deletion is blocked until the hub reports it as drained. That report only counts if
+// the hub's TargetGroup is up to date. If the hub was replaced, its reports only count once its
+// proxies serve the LoadBalancer.
 //
 // The functions perform no I/O and do not modify their arguments.
 package management

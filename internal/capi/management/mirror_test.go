@@ -24,8 +24,6 @@ func api() *clusterv1.LoadBalancer {
 	return l
 }
 
-// Hub names map back to their origin and cannot be mistaken for names generated for Services or by
-// the targetsync controller.
 func TestHubNames(t *testing.T) {
 	key := types.NamespacedName{Namespace: "clusters", Name: "api"}
 	lb := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Name: Name(key), Annotations: map[string]string{v1alpha1.AnnotationOrigin: OriginOf(key)}}}
@@ -51,7 +49,8 @@ func TestHubNames(t *testing.T) {
 	}
 }
 
-// The hub's copy passes validation in a Tenant namespace and selects the mirrored TargetGroups.
+// The LoadBalancer that the agent creates in the hub must be valid in a Tenant namespace and select
+// the agent's TargetGroups.
 func TestDesiredLoadBalancerIsValidInHub(t *testing.T) {
 	l := api()
 	if !ShouldMirror(l) {
@@ -110,8 +109,8 @@ func TestControlPlaneDefaultsToReadyzCheck(t *testing.T) {
 	}
 }
 
-// If the hub loses a LoadBalancer, the agent requests the previous addresses. Otherwise, it adds no
-// request.
+// If the hub loses a LoadBalancer, the agent recreates it with a request for the previous
+// addresses.
 func TestRequestedAddresses(t *testing.T) {
 	l := api()
 	l.Status.Addresses = []clusterv1.LoadBalancerAddress{{Type: clusterv1.AddressTypeIP, Value: "192.0.2.7"}, {Type: clusterv1.AddressTypeHostname, Value: "x.example"}}
@@ -134,7 +133,8 @@ func TestRequestedAddresses(t *testing.T) {
 	}
 }
 
-// Stale conditions from the hub must not be attributed to the current local generation.
+// A condition copied from the hub must not get the current observedGeneration if it describes an
+// older spec.
 func TestStatusObservedGeneration(t *testing.T) {
 	l := api()
 	l.Status.Conditions = []metav1.Condition{{Type: clusterv1.ConditionTargetsSynced, Status: metav1.ConditionTrue, Reason: "AsExpected", ObservedGeneration: 4}}

@@ -17,8 +17,8 @@ const originKind = "LoadBalancer/"
 // FromMachine is the value of v1alpha1.LabelGeneratedFrom on TargetGroups of Machines.
 const FromMachine = "Machine"
 
-// Name returns the name of a LoadBalancer's copy in the hub. It is stable across restores and does
-// not collide with names generated for Services.
+// Name returns the name of a LoadBalancer's copy in the hub. It depends only on key and does not
+// collide with names generated for Services.
 func Name(key types.NamespacedName) string {
 	return service.Name(types.NamespacedName{Namespace: originKind + key.Namespace, Name: key.Name})
 }
@@ -37,13 +37,12 @@ func GroupNumber(hubName, group string) (int, bool) {
 	return n, ok && err == nil && n >= 0 && GroupName(hubName, n) == group
 }
 
-// OriginOf returns the value of the origin annotation for hub objects mirrored from a local
-// LoadBalancer.
+// OriginOf returns the annotation value that links objects in the hub to the management cluster's
+// LoadBalancer that they were copied from.
 func OriginOf(key types.NamespacedName) string { return originKind + key.Namespace + "/" + key.Name }
 
-// Origin returns the local LoadBalancer that a hub LoadBalancer or TargetGroup was mirrored from.
-// It returns false if the origin annotation names no LoadBalancer or does not match the object's
-// name.
+// Origin returns the management cluster's LoadBalancer that an object in the hub was copied from.
+// It returns false if the origin annotation is missing or does not match the object's name.
 func Origin(o metav1.Object) (types.NamespacedName, bool) {
 	rest, ok := strings.CutPrefix(o.GetAnnotations()[v1alpha1.AnnotationOrigin], originKind)
 	namespace, name, slash := strings.Cut(rest, "/")
@@ -55,8 +54,8 @@ func Origin(o metav1.Object) (types.NamespacedName, bool) {
 	return key, isGroup || o.GetName() == Name(key)
 }
 
-// ParseLocalGroup returns the LoadBalancer and group number of a local TargetGroup that was
-// generated from Machines. It returns false for other TargetGroups.
+// ParseLocalGroup returns the LoadBalancer and the number n of a TargetGroup <lb>-targets-<n> in
+// the management cluster. It returns false unless the group was generated from Machines.
 func ParseLocalGroup(g *v1alpha1.TargetGroup) (key types.NamespacedName, number int, ok bool) {
 	name, number, ok := machines.ParseGroupName(g.Name)
 	if !ok || g.Labels[v1alpha1.LabelGeneratedFrom] != FromMachine || g.Labels[v1alpha1.LabelLoadBalancerName] != name {

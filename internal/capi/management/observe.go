@@ -40,13 +40,12 @@ func drained(g *v1alpha1.TargetGroup, uid string) bool {
 	return statusIsCurrent(g) && m != nil && m.State == stateDrained
 }
 
-// Observe returns the health or drain progress that the hub reports for the target at an index of
-// local. hub is the copy of local, or nil. A non-empty unverified explains why the hub's drain
-// confirmations cannot be trusted.
+// Observe returns the health or drain progress that the hub reports for a target. local is the
+// TargetGroup in the management cluster, and hub is its copy in the hub, or nil. If unverified is
+// not empty, it is given as the reason to keep waiting even if the hub reports a completed drain.
 //
-// since is the local generation in which the target last changed. Copies of older generations are
-// ignored, because a stale cache could show an earlier drain of a target that has served again
-// since.
+// since is the generation of local in which the target last changed. Older copies are ignored,
+// because they could show a serving target as drained.
 func Observe(local *v1alpha1.TargetGroup, index int, hub *v1alpha1.TargetGroup, since int64, unverified string) lifecycle.TargetObservation {
 	s := lifecycle.TargetObservation{Observer: ObserverName}
 	t := &local.Spec.Targets[index]

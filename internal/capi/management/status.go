@@ -16,9 +16,9 @@ var mirroredConditions = []string{
 	clusterv1.ConditionAccepted, clusterv1.ConditionAddressAllocated, clusterv1.ConditionProgrammed, clusterv1.ConditionReady, clusterv1.ConditionDegraded,
 }
 
-// Status returns the status of l merged with that of backup, which may be nil. inSync is true if
-// backup matches the current spec of l. Stale conditions are copied too, but get an older
-// observedGeneration. hubLocation describes backup in the Mirrored condition.
+// Status returns the status of l with the addresses and conditions of its copy in the hub, which
+// may be nil. inSync says whether the copy has the current spec of l; if not, the conditions get an
+// older observedGeneration. hubLocation names the copy in a condition message.
 func Status(l, hubCopy *clusterv1.LoadBalancer, inSync bool, hubLocation string, problem *diag.Problem) clusterv1.LoadBalancerStatus {
 	s := *l.Status.DeepCopy()
 	s.TargetKind = "Machine." + clusterv1.GroupVersion.Group
@@ -34,7 +34,7 @@ func Status(l, hubCopy *clusterv1.LoadBalancer, inSync bool, hubLocation string,
 			}
 			next := metav1.Condition{Type: kind, Status: c.Status, Reason: c.Reason, Message: c.Message}
 			if p := translate.EndpointPublishFailure(l); kind == clusterv1.ConditionReady && c.Status == metav1.ConditionTrue && p != nil {
-				next.Status, next.Reason, next.Message = metav1.ConditionFalse, p.Reason, p.Message // The hub cannot see the Cluster's endpoint.
+				next.Status, next.Reason, next.Message = metav1.ConditionFalse, p.Reason, p.Message // The hub does not know that setting the Cluster's endpoint failed.
 			}
 			switch old := meta.FindStatusCondition(l.Status.Conditions, kind); {
 			case inSync && c.ObservedGeneration == hubCopy.Generation:
@@ -56,8 +56,8 @@ func Status(l, hubCopy *clusterv1.LoadBalancer, inSync bool, hubLocation string,
 	return s
 }
 
-// PausedConditions returns the conditions of l with Mirrored set to false because the agent is
-// paused.
+// PausedConditions returns the conditions of l, with the Mirrored condition reporting why the agent
+// has stopped syncing l to the hub.
 func PausedConditions(l *clusterv1.LoadBalancer, why string) []metav1.Condition {
 	s := *l.Status.DeepCopy()
 	conditions.Set(&s.Conditions, l.Generation, clusterv1.ConditionMirrored, metav1.ConditionFalse, clusterv1.ReasonReconciliationPaused, diag.Sentence(why))
@@ -65,8 +65,8 @@ func PausedConditions(l *clusterv1.LoadBalancer, why string) []metav1.Condition 
 }
 
 // UnverifiedReason returns why the addresses in the status of l may be stale, or "" if the hub
-// confirms them. backup must be freshly read from the hub with the given UID, because an endpoint
-// cannot be withdrawn once it is published to a Cluster.
+// still serves them. hubCopy must not come from a cache, because the caller will make the address a
+// Cluster's permanent endpoint. hubUID identifies the hub that it was read from.
 func UnverifiedReason(l, hubCopy *clusterv1.LoadBalancer, hubUID string) string {
 	want := NewDesired(l, hubCopy)
 	switch {
@@ -75,7 +75,7 @@ func UnverifiedReason(l, hubCopy *clusterv1.LoadBalancer, hubUID string) string 
 	case hubUID != "" && l.Annotations[clusterv1.HubUIDAnnotation] != hubUID:
 		return "the hub was replaced, and the new hub does not serve the LoadBalancer yet"
 	case !IsProgrammed(hubCopy), !equality.Semantic.DeepEqual(l.Status.Addresses, hubCopy.Status.Addresses):
-		return "the hub does not serve the LoadBalancer at the addresses in its status"
+		return "the hub does not serve the LoadBalancer at the addresses listed in status.addresses"
 	}
 	return ""
 }

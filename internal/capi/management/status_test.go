@@ -20,7 +20,7 @@ func inHub(l *clusterv1.LoadBalancer) *clusterv1.LoadBalancer {
 	return hubCopy
 }
 
-// A published endpoint cannot be withdrawn, so the hub must first confirm that it serves the
+// A Cluster's endpoint is hard to change later, so the hub must first confirm that it serves the
 // address.
 func TestUnverifiedReason(t *testing.T) {
 	l := api()

@@ -11,11 +11,11 @@ import (
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 )
 
-// AnnotationOriginGeneration records on a hub TargetGroup the generation of the local TargetGroup
-// that it was copied from.
+// AnnotationOriginGeneration is set on a TargetGroup's copy in the hub. It holds the generation of
+// the original in the management cluster.
 const AnnotationOriginGeneration = "fairlead.dev/origin-generation"
 
-// Pair is a local TargetGroup and its copy in the hub.
+// Pair is a TargetGroup in the management cluster (Local) and its copy in the hub (Hub).
 type Pair struct {
 	// Local and Hub are nil if the object does not exist.
 	Local, Hub *v1alpha1.TargetGroup
@@ -24,7 +24,8 @@ type Pair struct {
 	Now     time.Time
 }
 
-// HubAnnotations returns the annotations that link the hub's copy to Local, which must not be nil.
+// HubAnnotations returns the annotations that link the hub's copy to the original, p.Local, which
+// must not be nil.
 func (p *Pair) HubAnnotations(origin string) map[string]string {
 	return map[string]string{
 		v1alpha1.AnnotationOrigin: origin, v1alpha1.AnnotationOriginUID: string(p.Local.UID),
@@ -32,14 +33,15 @@ func (p *Pair) HubAnnotations(origin string) map[string]string {
 	}
 }
 
-// mirrors reports whether Hub was copied from Local at the given generation or later.
+// mirrors reports whether the hub's copy reflects at least the given generation of the original
+// TargetGroup.
 func (p *Pair) mirrors(generation int64) bool {
 	g, err := strconv.ParseInt(p.Hub.Annotations[AnnotationOriginGeneration], 10, 64)
 	return err == nil && p.Hub.Annotations[v1alpha1.AnnotationOriginUID] == string(p.Local.UID) && g >= generation
 }
 
-// localIsCurrent reports whether Local is the object that Hub was copied from and is at least as
-// new. If so, targets that are missing from Local were removed deliberately.
+// localIsCurrent reports whether the management cluster's TargetGroup is the one that was copied to
+// the hub, and is at least as new. If not, it may be from an old backup and lack live targets.
 func (p *Pair) localIsCurrent() bool {
 	if p.Hub == nil {
 		return true
@@ -51,13 +53,12 @@ func (p *Pair) localIsCurrent() bool {
 	return err == nil && p.Hub.Annotations[v1alpha1.AnnotationOriginUID] == string(p.Local.UID) && p.Local.Generation >= g
 }
 
-// DesiredTargets returns the targets for the hub's TargetGroup, and the time until which some of
-// them are retained, or zero if none is.
+// DesiredTargets returns the targets for a TargetGroup's copy in the hub. They include all targets
+// of the original in the management cluster.
 //
-// The result includes all local targets. A target that exists only in the hub is drained and then
-// dropped. If the local TargetGroup was replaced or rolled back, for example by a restore, the
-// removal may be unintended, so the target first keeps serving for a day. A local target with the
-// same name replaces it immediately.
+// A target that exists only in the hub is drained and then dropped, or replaced at once by one with
+// the same name. If the original may come from an old backup, such a target could still be needed,
+// so it first keeps serving for a day. until is the end of that day, or zero.
 func DesiredTargets(p Pair) (targets []v1alpha1.Target, until time.Time) {
 	uids, names := map[string]bool{}, map[string]bool{}
 	if p.Local != nil {
@@ -99,8 +100,8 @@ func DesiredTargets(p Pair) (targets []v1alpha1.Target, until time.Time) {
 	return targets, until
 }
 
-// CanDeleteHub reports whether the hub's TargetGroup can be deleted because Local is gone and no
-// targets remain.
+// CanDeleteHub reports whether the hub's copy of a TargetGroup can be deleted because the original
+// is gone and no targets remain.
 func (p *Pair) CanDeleteHub(targets []v1alpha1.Target) bool {
 	return p.Local == nil && p.Hub != nil && p.Hub.DeletionTimestamp == nil && len(targets) == 0
 }

@@ -20,7 +20,8 @@ type ClusterInfo struct {
 	// ControlPlaneErr is the error from reading the control plane object, if any. An unreadable
 	// object is treated as not being deleted.
 	ControlPlaneErr error
-	// LoadBalancerName is the control plane LoadBalancer that the annotations select, if any.
+	// LoadBalancerName names the LoadBalancer for the Cluster's API servers. It comes from
+	// annotations on the Cluster or its control plane object, and may be empty.
 	LoadBalancerName string
 }
 

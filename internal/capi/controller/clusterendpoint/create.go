@@ -56,9 +56,9 @@ func (r *Reconciler) ensureLoadBalancer(ctx context.Context, c *unstructured.Uns
 	return nil
 }
 
-// desiredLoadBalancer returns the LoadBalancer for a Cluster's control plane. mirrored is the
-// endpoint that an earlier LoadBalancer provided. If it is an IP address that the Cluster still
-// uses, the new LoadBalancer requests it so that existing clients keep working.
+// desiredLoadBalancer returns the LoadBalancer for a Cluster's control plane. If the Cluster still
+// uses the IP address of a deleted LoadBalancer, the new one requests that address so that clients
+// keep working. The last argument is the deleted LoadBalancer's endpoint.
 func desiredLoadBalancer(c *unstructured.Unstructured, name, class string, mirrored rules.HostPort) *clusterv1.LoadBalancer {
 	port := contract.APIServerPort(c)
 	l := &clusterv1.LoadBalancer{
@@ -81,8 +81,8 @@ func desiredLoadBalancer(c *unstructured.Unstructured, name, class string, mirro
 	return l
 }
 
-// endpointFromLoadBalancer returns the generated endpoint that came from a LoadBalancer, or the
-// zero value. That LoadBalancer may no longer exist.
+// endpointFromLoadBalancer returns the host and port that this controller once copied from a
+// LoadBalancer into a ClusterEndpoint, or the zero value. That LoadBalancer may no longer exist.
 func endpointFromLoadBalancer(all []clusterv1.ClusterEndpoint) rules.HostPort {
 	for i := range all {
 		if e := endpointInput(&all[i]); e.Generated && e.Source == rules.FromLoadBalancer {

@@ -101,7 +101,7 @@ func (r *Reconciler) syncGenerated(ctx context.Context, c *unstructured.Unstruct
 		e.Spec.Host, e.Spec.Port, e.Spec.ServiceRef = plan.Generated.Host, plan.Generated.Port, nil
 		owned := slices.ContainsFunc(e.OwnerReferences, func(o metav1.OwnerReference) bool { return o.UID == owner.UID })
 		if plan.Generated.Source == rules.FromLoadBalancer && plan.WaitReason == "" && !owned {
-			e.OwnerReferences = []metav1.OwnerReference{owner} // Deleting the previous LoadBalancer must not garbage collect it.
+			e.OwnerReferences = []metav1.OwnerReference{owner} // Switch owners, so that this object survives the previous LoadBalancer.
 		}
 		if !equality.Semantic.DeepEqual(old, e) {
 			if err := r.Client.Patch(ctx, e, client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager)); err != nil {

@@ -12,16 +12,16 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// pollInterval is the requeue delay while waiting for unwatched objects: an InfraCluster, or the
-// kubeconfig Secret and Machines that block an endpoint change.
+// pollInterval is the requeue delay while waiting for changes to objects that are not watched:
+// InfraClusters, kubeconfig Secrets and Machines.
 const pollInterval = 15 * time.Second
 
-// hubRetryInterval is the requeue delay after a remote hub could not confirm a LoadBalancer's
-// status. A status update from the hub usually triggers a reconcile sooner.
+// hubRetryInterval is how soon the agent retries after it failed to confirm a LoadBalancer's
+// address with the hub.
 const hubRetryInterval = 5 * time.Second
 
-// infraSyncedCondition returns the InfraClusterSynced condition and a requeue delay. The condition
-// is nil if there is no endpoint yet or the InfraCluster's kind does not need it.
+// infraSyncedCondition returns the condition that says whether the Cluster's endpoint was copied to
+// its InfraCluster, and a requeue delay. The condition is nil if nothing needs to be copied.
 func (r *Reconciler) infraSyncedCondition(infra contract.Reference, current rules.HostPort, p rules.Plan) (*metav1.Condition, time.Duration) {
 	push := rules.InfraRuleFor(infra.Kind.Group, infra.Kind.Kind)
 	if !current.IsComplete() || push.Policy != rules.PolicyPropagate && push.Policy != rules.PolicySelfManaged {

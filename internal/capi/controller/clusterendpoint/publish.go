@@ -22,8 +22,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// namePollInterval is the requeue delay for a Cluster that has LoadBalancers without a role. Its
-// control plane object, which is not watched, may later select one by annotation.
+// namePollInterval is how often to check whether a Cluster's control plane object, which is not
+// watched, has been annotated with the name of a LoadBalancer.
 const namePollInterval = time.Minute
 
 // loadBalancerSet holds the LoadBalancers that are relevant to a Cluster's endpoint.
@@ -33,8 +33,8 @@ type loadBalancerSet struct {
 	// former lists LoadBalancers that no longer serve the control plane but still have the
 	// EndpointPublished condition.
 	former []*clusterv1.LoadBalancer
-	// primary provides the Cluster's endpoint. If it is nil, problem explains why, unless there are
-	// no candidates.
+	// primary is the LoadBalancer that provides the Cluster's endpoint. If none of controlPlane could
+	// be chosen, primary is nil and problem says why.
 	primary *clusterv1.LoadBalancer
 	problem *rules.Problem
 	// conflict is a message that is set if the LoadBalancer named by the Cluster belongs to another
@@ -42,7 +42,8 @@ type loadBalancerSet struct {
 	conflict string
 	// exists is true if the LoadBalancer named by the Cluster exists.
 	exists bool
-	// roleUnknown is true if a LoadBalancer has no role and the Cluster does not name any.
+	// roleUnknown is true if a LoadBalancer has no spec.role and the Cluster has not yet named its
+	// control plane LoadBalancer.
 	roleUnknown bool
 	// rejection explains why no LoadBalancer in this namespace may publish an endpoint, or is empty.
 	rejection string
@@ -105,8 +106,6 @@ func (r *Reconciler) listLoadBalancers(ctx context.Context, cluster types.Namesp
 	return out, nil
 }
 
-// primaryInput converts the primary LoadBalancer for the endpoint rules. It returns nil if there is
-// none.
 func (f *loadBalancerSet) primaryInput() *rules.LoadBalancer {
 	if f.primary == nil {
 		return nil
@@ -115,7 +114,6 @@ func (f *loadBalancerSet) primaryInput() *rules.LoadBalancer {
 	return &out
 }
 
-// loadBalancerInput extracts the fields of a LoadBalancer that the endpoint rules need.
 func loadBalancerInput(l *clusterv1.LoadBalancer) rules.LoadBalancer {
 	out := rules.LoadBalancer{Name: l.Name, Spec: hostPort(l.Spec.Endpoint)}
 	for i := range l.Spec.AlternateEndpoints {
@@ -137,9 +135,9 @@ func hostPort(e *clusterv1.Endpoint) rules.HostPort {
 	return rules.HostPort{Host: e.Host, Port: e.Port}
 }
 
-// verifyPrimary rereads the primary LoadBalancer from the API server and returns a conflict error
-// if the cached copy is stale. An endpoint cannot be withdrawn from a Cluster, so a stale address
-// must never be published.
+// verifyPrimary rereads the LoadBalancer that provides the Cluster's endpoint and returns a
+// conflict error if the cached copy is stale. A wrong endpoint would end up in certificates and
+// kubeconfigs.
 func (r *Reconciler) verifyPrimary(ctx context.Context, f *loadBalancerSet) error {
 	l := &clusterv1.LoadBalancer{}
 	err := r.Reader.Get(ctx, client.ObjectKeyFromObject(f.primary), l)
@@ -156,8 +154,8 @@ func sameEndpointState(a, b rules.LoadBalancer) bool {
 	return a.Programmed == b.Programmed && a.Spec == b.Spec && a.Allocated == b.Allocated
 }
 
-// updateLoadBalancers sets spec.role on the control plane LoadBalancers, because proxies do not
-// read Clusters. If h is complete, it also becomes spec.endpoint of the primary.
+// updateLoadBalancers sets spec.role to ControlPlane, because proxies do not read Clusters and
+// cannot infer the role. If h has a host and a port, it also sets spec.endpoint of f.primary to h.
 func (r *Reconciler) updateLoadBalancers(ctx context.Context, f *loadBalancerSet, h rules.HostPort) error {
 	for _, l := range f.controlPlane {
 		old := l.DeepCopy()
@@ -176,8 +174,8 @@ func (r *Reconciler) updateLoadBalancers(ctx context.Context, f *loadBalancerSet
 	return nil
 }
 
-// updateLoadBalancerStatus sets the EndpointPublished condition on control plane LoadBalancers and
-// removes it from former ones.
+// updateLoadBalancerStatus sets the EndpointPublished condition on the LoadBalancers that serve the
+// control plane and removes it from those that no longer do.
 func (r *Reconciler) updateLoadBalancerStatus(ctx context.Context, f *loadBalancerSet, conditionFor func(*clusterv1.LoadBalancer) metav1.Condition) error {
 	for _, l := range f.controlPlane {
 		next := l.DeepCopy()

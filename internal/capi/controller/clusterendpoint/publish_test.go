@@ -140,7 +140,6 @@ const (
 	lbPrefix = lbName + " ControlPlane "
 )
 
-// This test covers edge cases. The integration tests run the main scenarios against an API server.
 func TestPublishEndpoint(t *testing.T) {
 	plane := role(clusterv1.RoleControlPlane)
 	deleted := func(l *clusterv1.LoadBalancer) {

@@ -42,8 +42,8 @@ type Options struct {
 // RemoteHub gives access to a hub outside the management cluster. It must be safe for concurrent
 // use.
 type RemoteHub interface {
-	// VerifyStatus checks with the hub that the local status of l is current. It returns why that
-	// could not be confirmed, or "" on success.
+	// VerifyStatus checks that the status of l, which the agent copied from the hub, is still
+	// current. It returns "" if so, and an explanation otherwise.
 	VerifyStatus(ctx context.Context, l *clusterv1.LoadBalancer) string
 }
 
@@ -58,7 +58,8 @@ type Reconciler struct {
 	clustersByLB map[types.NamespacedName]map[string]bool
 	// lastEvent holds the message of each Cluster's latest event.
 	lastEvent map[types.NamespacedName]string
-	// lastResolved holds each Cluster's resolved Service references from its last reconcile.
+	// lastResolved holds the latest result of looking up the Services that each Cluster's
+	// ClusterEndpoints refer to.
 	lastResolved map[types.NamespacedName]serviceEndpoints
 }
 
@@ -121,7 +122,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	for i := range all {
 		facts.Endpoints = append(facts.Endpoints, resolved.endpointInput(&all[i]))
 	}
-	// An invalid annotation is ignored. The condition keeps showing the value to set.
+	// With this annotation, a user approves replacing an endpoint that is in use. An invalid value is
+	// ignored.
 	if h, err := rules.Parse(c.GetAnnotations()[clusterv1.AcceptEndpointAnnotation]); err == nil {
 		facts.Accepted = h
 	}
@@ -172,7 +174,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	}
 	switch {
 	case hasConflict(plan):
-		requeue = pollInterval // The kubeconfig Secret and Machines that block the change are not watched.
+		requeue = pollInterval // Poll until no kubeconfig Secret or Machine uses the old endpoint.
 	case unverified:
 		requeue = hubRetryInterval
 	case requeue == 0 && lbs.roleUnknown:
@@ -211,8 +213,6 @@ func hasConflict(p rules.Plan) bool {
 	return slices.ContainsFunc(p.Problems, func(x rules.Problem) bool { return x.Reason == rules.ReasonEndpointConflict && x.Source == "" })
 }
 
-// generatedFrom returns the source of the planned generated ClusterEndpoint, or "" if none is
-// planned.
 func generatedFrom(p rules.Plan) rules.Source {
 	if p.Generated == nil {
 		return ""
@@ -247,7 +247,8 @@ func isSurfaced(e *clusterv1.ClusterEndpoint) bool {
 	return c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration == e.Generation
 }
 
-// surfacedCondition returns the Surfaced condition of e, given the Cluster's current endpoint.
+// surfacedCondition returns the Surfaced condition, which says whether the Cluster uses the host
+// and port of e as its endpoint.
 func surfacedCondition(e *clusterv1.ClusterEndpoint, resolved serviceEndpoints, current rules.HostPort, p rules.Plan) metav1.Condition {
 	input := resolved.endpointInput(e)
 	out := metav1.Condition{Type: clusterv1.ConditionSurfaced, Status: metav1.ConditionFalse}

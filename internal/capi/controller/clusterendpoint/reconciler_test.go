@@ -131,7 +131,7 @@ func TestEndpointInUseIsNotReplaced(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			// A conflict needs polling, because neither Secrets nor RBAC changes are watched.
+			// A Secret that blocks the endpoint change is not watched, so the reconciler must poll.
 			if (result.RequeueAfter > 0) != (c.reason == clusterv1.ReasonEndpointConflict) {
 				t.Errorf("unexpected RequeueAfter %s", result.RequeueAfter)
 			}
@@ -228,8 +228,8 @@ func TestSingleGeneratedEndpoint(t *testing.T) {
 	}
 }
 
-// A cleared endpoint is restored from the generated ClusterEndpoint only if the Cluster's UID
-// matches. A Cluster with a new UID but the same endpoint, as after a restore, adopts the object.
+// A Cluster that is recreated with the same name must not inherit the old Cluster's endpoint from a
+// leftover ClusterEndpoint. If the endpoints already match, the new Cluster adopts that object.
 func TestRecreatedClusterIgnoresStaleEndpoint(t *testing.T) {
 	infra := refersTo("infrastructureRef", infrastructure, "Metal3Cluster")
 	pausedNow := func(c *unstructured.Unstructured) {

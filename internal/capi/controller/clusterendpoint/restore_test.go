@@ -40,7 +40,6 @@ func clearEndpoint(c *unstructured.Unstructured) {
 	unstructured.RemoveNestedField(c.Object, "spec", "controlPlaneEndpoint")
 }
 
-// clearGeneratedStatus clears the status of the generated ClusterEndpoint.
 func clearGeneratedStatus(t *testing.T, cl client.Client) {
 	t.Helper()
 	e := endpointAt(key.Name, key.Name, "")
@@ -53,13 +52,12 @@ func clearGeneratedStatus(t *testing.T, cl client.Client) {
 	}
 }
 
-// kubeconfig returns the test Cluster's kubeconfig Secret.
 func kubeconfig() client.Object {
 	return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: key.Namespace, Name: key.Name + "-kubeconfig"}}
 }
 
-// An endpoint that the Cluster once had is restored even if the LoadBalancer's address has changed.
-// If it was never written to the Cluster, the new address is used instead.
+// The Cluster's endpoint is empty and the LoadBalancer's address has changed. A Cluster that used
+// the old address must get it back. One that never did must get the new address.
 func TestOnlyPublishedEndpointIsRestored(t *testing.T) {
 	front := client.ObjectKey{Namespace: key.Namespace, Name: lbName}
 	for name, c := range map[string]struct {

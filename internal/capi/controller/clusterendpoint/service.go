@@ -18,9 +18,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// Referenced Services are polled because not all of them are watched. A Service with a problem is
-// polled after a quarter of the problem's age, within the retry bounds. Other Services are polled
-// every serviceResyncInterval.
+// The Services that ClusterEndpoints refer to are polled, because not all Services are watched.
+// While a Service has no usable address, the interval grows from minServiceRetry to
+// maxServiceRetry. Otherwise it is serviceResyncInterval.
 const (
 	minServiceRetry       = 5 * time.Second
 	maxServiceRetry       = 30 * time.Second
@@ -86,8 +86,7 @@ func (r *Reconciler) recordResolved(cluster types.NamespacedName, all serviceEnd
 	}
 }
 
-// endpointInput converts e for the endpoint rules, using the address of its Service if it refers to
-// one.
+// endpointInput returns e with the host and port of its Service filled in, if it refers to one.
 func (s serviceEndpoints) endpointInput(e *clusterv1.ClusterEndpoint) rules.ClusterEndpoint {
 	out := endpointInput(e)
 	if at, ok := s[e.Name]; ok {

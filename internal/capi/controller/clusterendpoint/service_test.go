@@ -123,8 +123,6 @@ func TestResolveService(t *testing.T) {
 	}
 }
 
-// endpointStatus returns the Surfaced condition and the resolved address of the test
-// ClusterEndpoint.
 func endpointStatus(t *testing.T, cl client.Client) (metav1.Condition, string) {
 	t.Helper()
 	e := &clusterv1.ClusterEndpoint{}

@@ -35,7 +35,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 		m.Kind(&corev1.Service{}, r.MapService, ServiceChanged),
 	}
 	watchClusters := func(cluster client.Object) error { return c.Watch(m.Kind(cluster, nil, setup.ContentChanged)) }
-	if r.RemoteHub != nil { // A management cluster may lack the ClusterEndpoint CRD too.
+	if r.RemoteHub != nil { // Outside the hub, the ClusterEndpoint CRD may not be installed yet.
 		return clusterwatch.WhenServed(m, r.Component, func(cluster client.Object) error {
 			return errors.Join(setup.Watch(c, sources...), watchClusters(cluster))
 		}, r.ReportUnavailable, clusterv1.GroupVersion.WithKind("ClusterEndpoint"))

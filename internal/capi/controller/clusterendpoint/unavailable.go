@@ -17,7 +17,7 @@ import (
 
 // ReportUnavailable sets EndpointPublished to Unknown on control plane LoadBalancers while this
 // controller cannot run, for example without RBAC permissions. A True condition is kept, because
-// the Cluster still has the endpoint. Annotations on control plane objects are not considered.
+// the Cluster still has the endpoint.
 func (r *Reconciler) ReportUnavailable(ctx context.Context, reason, message string) error {
 	list := &clusterv1.LoadBalancerList{}
 	if err := r.Client.List(ctx, list); err != nil {

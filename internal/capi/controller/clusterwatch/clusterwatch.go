@@ -23,9 +23,9 @@ import (
 // discoveryInterval is how often to check whether the Cluster API CRDs have been installed.
 const discoveryInterval = 30 * time.Second
 
-// WhenServed calls f with a metadata-only Cluster object once the CRDs for Clusters and for kinds
-// are installed. In the agent, it also waits for permission to watch them. Until then it
-// periodically calls reportUnavailable, if not nil, with the cause.
+// WhenServed calls f once the Cluster CRD and the CRDs for kinds are installed. f receives an empty
+// Cluster object to start a watch with. The agent also waits for RBAC permission to watch. While
+// waiting, WhenServed periodically passes the cause to reportUnavailable, which may be nil.
 func WhenServed(m *setup.Manager, component contract.Component, f func(cluster client.Object) error, reportUnavailable func(ctx context.Context, reason, message string) error, kinds ...schema.GroupVersionKind) error {
 	served := func(ctx context.Context) (schema.GroupVersionKind, error) {
 		for _, k := range kinds {

@@ -36,8 +36,8 @@ const (
 
 // ProbeResult is the outcome of probing a control plane.
 type ProbeResult struct {
-	// Reason and Message are used for the Available condition. The same cause always gives the same
-	// message.
+	// Reason and Message explain the result in the ExternalControlPlane's Available condition.
+	// Message must not vary between probes, or each probe would cause a status update.
 	Reason, Message string
 	// Version and ClusterUID identify the server. Version is empty if it is not a semantic version.
 	Version, ClusterUID string
@@ -59,7 +59,7 @@ func probeAPIServer(ctx context.Context, cfg *rest.Config) ProbeResult {
 	if err != nil {
 		return failure(controlplanev1.ReasonKubeconfigInvalid, "cannot parse the kubeconfig's certificates or key: replace them with valid PEM data")
 	}
-	defer connections.CloseIdleConnections() // The client's method has no effect, because the auth wrappers do not forward it.
+	defer connections.CloseIdleConnections() // client.CloseIdleConnections would do nothing, because client-go wraps the transport.
 	var info struct {
 		GitVersion string `json:"gitVersion"`
 	}

@@ -45,10 +45,9 @@ type prober struct {
 	running sync.WaitGroup
 }
 
-// probeState is the state of one control plane.
 type probeState struct {
 	subject     probeSubject
-	result      *ProbeResult // The last accepted result, or nil.
+	result      *ProbeResult // The result to report. It is nil until there is one.
 	retriesLeft int          // The number of transient failures that will still be ignored.
 	due         time.Time
 	cancel      context.CancelFunc // Cancels the running probe. It is nil between probes.
@@ -58,9 +57,9 @@ func newProber(enqueue func(types.NamespacedName)) *prober {
 	return &prober{enqueue: enqueue, states: map[types.NamespacedName]*probeState{}}
 }
 
-// poll starts a probe if one is due. It returns the last accepted result, or nil, and the time
-// until the next probe, or 0 while one is running. available is the object's current Available
-// condition, so that the failure threshold also applies after a restart.
+// poll starts a probe if one is due. It returns the latest result, or nil, and the time until the
+// next probe, or 0 while one is running. available is the object's Available condition; if true, a
+// single failed probe right after a process restart is ignored.
 func (r *prober) poll(key types.NamespacedName, subj probeSubject, available bool, p probeFunc) (*ProbeResult, time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -89,7 +88,7 @@ func (r *prober) poll(key types.NamespacedName, subj probeSubject, available boo
 	return x.result, 0
 }
 
-// finish records a probe's result, unless its state was dropped while it ran.
+// finish records a probe's result, unless probing was stopped or restarted in the meantime.
 func (r *prober) finish(key types.NamespacedName, x *probeState, got *ProbeResult) {
 	r.mu.Lock()
 	if r.states[key] != x || r.stopped {
@@ -102,7 +101,8 @@ func (r *prober) finish(key types.NamespacedName, x *probeState, got *ProbeResul
 	r.enqueue(key)
 }
 
-// record applies the failure threshold to a result and returns the delay until the next probe.
+// record stores a result and returns the delay until the next probe. It ignores a transient failure
+// while retries are left.
 func (x *probeState) record(got *ProbeResult) time.Duration {
 	switch {
 	case got == nil:

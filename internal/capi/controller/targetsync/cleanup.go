@@ -29,18 +29,19 @@ import (
 )
 
 // finalize cleans up after a LoadBalancer that is being deleted or no longer targets Machines or
-// Nodes. It removes the hooks, annotations and TargetGroups, and then the finalizer. During
-// clusterctl move it skips the cleanup, because the destination cluster takes over.
+// Nodes. It removes the Machine deletion hooks, annotations and TargetGroups, and then the
+// finalizer. During clusterctl move it skips the cleanup, because the destination cluster takes
+// over.
 func (r *Reconciler) finalize(ctx context.Context, l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) (reconcile.Result, error) {
 	lbKey := client.ObjectKeyFromObject(l)
 	next := l.DeepCopy()
 	meta.RemoveStatusCondition(&next.Status.Conditions, clusterv1.ConditionTargetsSynced)
 	requeue := reconcile.Result{}
 	if !contract.IsMoving(l) {
-		observer, _ := r.observer(l, class, nil) // If the backend is unknown, all proxies are consulted.
+		observer, _ := r.observer(l, class, nil) // Without a usable class, the observer falls back to the reports of all proxies.
 		blocker, err := r.cleanup(ctx, lbKey, translate.KindOf(l), observer)
 		if apierrors.IsForbidden(err) {
-			blocker, err = fmt.Sprintf("%s lacks permission to update or delete them: apply %s (%v)", r.component().Name, r.rbacPath(translate.KindOf(l)), err), nil
+			blocker, err = fmt.Sprintf("%s lacks permission to update the targets or delete the TargetGroups: apply %s (%v)", r.component().Name, r.rbacPath(translate.KindOf(l)), err), nil
 		}
 		if err != nil {
 			return reconcile.Result{}, err
@@ -81,7 +82,7 @@ func (r *Reconciler) cleanupMissing(ctx context.Context, lbKey types.NamespacedN
 	if reason := r.possibleRestoreReason(); reason != "" && r.recentlyMissing(lbKey) {
 		blocker = reason
 	} else {
-		observer, _ := r.observer(&clusterv1.LoadBalancer{}, nil, nil) // Its backend is no longer known.
+		observer, _ := r.observer(&clusterv1.LoadBalancer{}, nil, nil) // The deleted LoadBalancer's class is unknown, so use the default observer.
 		blocker, err = r.cleanup(ctx, lbKey, "", observer)
 	}
 	if err == nil && blocker != "" {
@@ -95,10 +96,10 @@ func (r *Reconciler) cleanupMissing(ctx context.Context, lbKey types.NamespacedN
 // or "".
 func (r *Reconciler) possibleRestoreReason() string {
 	if r.RemoteHub != nil {
-		return "the LoadBalancer is missing, but a restore of this cluster may be in progress"
+		return "the LoadBalancer is missing, but may reappear if this cluster is being restored from a backup"
 	}
 	if t := ack.FindBlockers(r.ProxyTracker.All()); t.NoneReported {
-		return "no proxy has reported yet, so a restore of the hub may be in progress"
+		return "no proxy has reported yet, so the hub may still be restoring the missing LoadBalancer from a backup"
 	}
 	return ""
 }
@@ -115,8 +116,8 @@ func (r *Reconciler) recentlyMissing(lbKey types.NamespacedName) bool {
 	return now.Sub(r.missingSince[lbKey]) < machines.DefaultMaxWait
 }
 
-// annotatedKinds returns the kinds, other than except, that have a cached object with a hook or
-// state annotation for the LoadBalancer.
+// annotatedKinds returns the kinds (Machine, Node) whose objects still have annotations for the
+// LoadBalancer. It skips the kind except.
 func (r *Reconciler) annotatedKinds(ctx context.Context, lbKey types.NamespacedName, except rules.Kind) (out []rules.Kind, _ error) {
 	for _, kind := range rules.Kinds() {
 		if kind == except || r.watched(kind).Empty() {
@@ -175,9 +176,10 @@ func (r *Reconciler) cleanup(ctx context.Context, lbKey types.NamespacedName, ki
 	return "", nil
 }
 
-// cleanupPreviousKinds removes the LoadBalancer's annotations from objects of a previous target
-// kind once they have left the TargetGroups. A deleted Machine that is still serving is released
-// after half of MaxWait, like the last active target. v must come from uncached reads.
+// cleanupPreviousKinds handles a change of spec.targetKind, such as from Machine to Node. It
+// removes the LoadBalancer's annotations from the old targets once they have left the TargetGroups.
+// If a deleted Machine still gets traffic, its deletion hook is removed after half of MaxWait. v
+// must come from uncached reads.
 func (r *Reconciler) cleanupPreviousKinds(ctx context.Context, v *snapshot, kinds []rules.Kind) error {
 	if v.Shared.FrozenReason != "" {
 		return nil

@@ -23,8 +23,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// onProxyChange enqueues LoadBalancers whose targets have new reports, that are waiting for a
-// proxy, or whose set of live proxies has changed.
+// onProxyChange enqueues the LoadBalancers that are affected when a proxy reports new target
+// status, starts or stops.
 func (r *Reconciler) onProxyChange(c proxytracker.Change) {
 	for g := range c.TargetGroups {
 		if name, _, ok := machines.ParseGroupName(g.Name); ok {

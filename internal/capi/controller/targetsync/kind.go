@@ -25,8 +25,8 @@ const NodeRBACPath = "config/rbac/nodes"
 type watchState struct {
 	// gvk is the watched version. It is empty if the kind is not watched.
 	gvk schema.GroupVersionKind
-	// discovered is true after the first attempt to watch the kind. Its LoadBalancers are not
-	// reconciled before that.
+	// discovered is true after the first attempt to watch the kind. Until then, LoadBalancers that
+	// target the kind are not reconciled.
 	discovered bool
 }
 
@@ -40,8 +40,8 @@ func (r *Reconciler) SetUnwatched(kind rules.Kind) bool {
 	return r.setWatchState(kind, schema.GroupVersionKind{})
 }
 
-// SetDiscoveryFailed marks a kind as unwatched if its first discovery failed, and reports whether
-// it did. Later failures keep the previous state.
+// SetDiscoveryFailed records that checking a kind's CRD and RBAC permissions failed. If no earlier
+// check has a result, it marks the kind as unwatched and returns true.
 func (r *Reconciler) SetDiscoveryFailed(kind rules.Kind) bool {
 	return r.awaitsDiscovery(kind) && r.SetUnwatched(kind)
 }
@@ -54,7 +54,8 @@ func (r *Reconciler) setWatchState(kind rules.Kind, gvk schema.GroupVersionKind)
 	return !was.discovered || was.gvk != gvk
 }
 
-// awaitsDiscovery reports whether discovery has yet to run for a kind, and requests it if so.
+// awaitsDiscovery reports whether it is still unknown if a kind can be watched. If so, it requests
+// a check.
 func (r *Reconciler) awaitsDiscovery(kind rules.Kind) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -68,7 +69,8 @@ func (r *Reconciler) awaitsDiscovery(kind rules.Kind) bool {
 	return true
 }
 
-// DiscoveryRequests returns a channel that is signaled when a reconcile is waiting for discovery.
+// DiscoveryRequests returns a channel that is signaled when a reconcile needs to know whether
+// Machines or Nodes can be watched.
 func (r *Reconciler) DiscoveryRequests() <-chan struct{} { return r.discoveryRequests }
 
 func (r *Reconciler) watched(kind rules.Kind) schema.GroupVersionKind {
@@ -77,7 +79,6 @@ func (r *Reconciler) watched(kind rules.Kind) schema.GroupVersionKind {
 	return r.watches[kind].gvk
 }
 
-// unwatchedProblem returns the problem to report for a kind that cannot be watched.
 func (r *Reconciler) unwatchedProblem(kind rules.Kind) *diag.Problem {
 	if kind == rules.Nodes {
 		return diag.Problemf(clusterv1.ReasonForbidden, "%s lacks permission to read Nodes: apply %s", r.component().Name, r.rbacPath(kind))
@@ -125,8 +126,7 @@ func (r *Reconciler) list(ctx context.Context, from client.Reader, kind rules.Ki
 	return out, nil
 }
 
-// reannotate replaces the annotations in read with those in want, and keeps all other annotations
-// of o.
+// reannotate sets the annotations in want on o, and deletes those that are in read but not in want.
 func reannotate(o client.Object, read, want map[string]string) {
 	out := maps.Clone(o.GetAnnotations())
 	if out == nil {

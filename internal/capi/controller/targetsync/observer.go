@@ -10,7 +10,8 @@ import (
 	"fairlead.dev/fairlead/internal/diag"
 )
 
-// observer returns the source of a LoadBalancer's target status, and a problem if its backend is unknown.
+// observer returns the source of health and drain status for a LoadBalancer's targets. It also
+// returns a problem if the class is missing or cannot report that status.
 func (r *Reconciler) observer(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, annotations func(uid string) (map[string]string, bool)) (backend.TargetObserver, *diag.Problem) {
 	if r.RemoteHub != nil {
 		return remoteObserver{r.RemoteHub}, nil
@@ -20,7 +21,7 @@ func (r *Reconciler) observer(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBal
 	case known:
 		return o, nil
 	case class != nil:
-		return o, diag.Problemf(clusterv1.ReasonNotSupported, "LoadBalancerClass %q has no proxy, Service or template backend to report target status: use a class that has one", class.Name)
+		return o, diag.Problemf(clusterv1.ReasonNotSupported, "LoadBalancerClass %q cannot report target status: use a class with a proxy, Service or template backend", class.Name)
 	case l.Spec.ClassName == "":
 		return o, &diag.Problem{Reason: clusterv1.ReasonNoClass, Message: "cannot determine target status without a LoadBalancerClass: set spec.className"}
 	}
@@ -30,13 +31,14 @@ func (r *Reconciler) observer(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBal
 // RemoteHub provides target status from a hub outside the management cluster. It must be safe for
 // concurrent use and must enqueue LoadBalancers when their status changes.
 type RemoteHub interface {
-	// ObserveTargets returns a function that gives the hub's status for the target at an index of g.
-	// since returns the generation in which a target last changed. Older status is ignored.
+	// ObserveTargets returns a function that looks up the status that the hub reports for
+	// g.Spec.Targets[at]. since must return the generation of g in which a target last changed, so
+	// that status from before that change can be ignored.
 	ObserveTargets(ctx context.Context, g *v1alpha1.TargetGroup, since func(*v1alpha1.Target) int64) (func(at int) rules.TargetObservation, error)
 }
 
-// remoteObserver adapts a RemoteHub to backend.TargetObserver. An unreachable hub does not pause
-// reconciliation; it only provides no new status.
+// remoteObserver reads target status from a hub in another cluster. While that hub is unreachable,
+// reconciliation continues without new status.
 type remoteObserver struct{ hub RemoteHub }
 
 func (e remoteObserver) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entered func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) rules.TargetObservation, error) {

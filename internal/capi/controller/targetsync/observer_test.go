@@ -20,8 +20,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// After a class switches to another backend, its former proxies may still send traffic. A target is
-// only drained once they confirm it too.
+// A class that switches from proxies to another backend, such as a provider, may still have traffic
+// on the proxies. A target only counts as drained once the proxies confirm it too.
 func TestDrainWaitsForFormerProxies(t *testing.T) {
 	g := &v1alpha1.TargetGroup{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api-targets-0", UID: "g", Generation: 7, ResourceVersion: "7"},
@@ -79,8 +79,7 @@ func TestDrainWaitsForFormerProxies(t *testing.T) {
 			if name != "external" {
 				return
 			}
-			// The current backend must also confirm the drain, and the message lists everything that is
-			// pending.
+			// The external load balancer must confirm the drain as well as the proxies.
 			annotations = wants
 			if s, _ := observe(); s.Drained || !strings.Contains(s.WaitReason, "Gone yet") {
 				t.Errorf("%+v", s)

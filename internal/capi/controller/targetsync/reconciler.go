@@ -28,7 +28,8 @@ import (
 )
 
 const (
-	// ReportDelay batches proxy reports by delaying the reconcile that they trigger.
+	// ReportDelay is how long to wait before reconciling after a proxy reports target status, so that
+	// one reconcile handles several reports.
 	ReportDelay = 500 * time.Millisecond
 	// pollInterval is the requeue delay after a rejected write or while waiting for an unwatched
 	// object.
@@ -51,7 +52,8 @@ type Options struct {
 	Client        client.Client
 	Cache, Reader client.Reader
 	Clusters      ClusterReader
-	// RemoteHub replaces the proxy tracker and Backends if the hub is another cluster.
+	// RemoteHub reports target status if the hub is another cluster. Otherwise ProxyTracker and
+	// Backends do.
 	RemoteHub    RemoteHub
 	ProxyTracker *proxytracker.Tracker
 	Backends     backend.Registry
@@ -76,7 +78,7 @@ type Reconciler struct {
 	// missingSince records when a LoadBalancer with leftover hooks or TargetGroups was first found
 	// missing.
 	missingSince map[types.NamespacedName]time.Time
-	// pools holds the last proxyFingerprint of each proxy pool.
+	// pools holds the last seen names and liveness of the proxies in each pool, to detect changes.
 	pools             map[string]string
 	discoveryRequests chan struct{}
 }
@@ -85,7 +87,7 @@ type Reconciler struct {
 type trackedLoadBalancer struct {
 	// pool is the proxy pool that serves the LoadBalancer.
 	pool string
-	// waiting is true if a target is waiting for a proxy report.
+	// waiting is true if the proxies have yet to confirm that a target was added or removed.
 	waiting bool
 }
 
@@ -109,7 +111,7 @@ func New(o Options) *Reconciler {
 // Reconcile syncs the targets of one LoadBalancer.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	if r.awaitsDiscovery(rules.Machines) {
-		return reconcile.Result{}, nil // All LoadBalancers are enqueued after discovery.
+		return reconcile.Result{}, nil // Every LoadBalancer is enqueued once it is known whether Machines can be watched.
 	}
 	l := &clusterv1.LoadBalancer{}
 	switch err := r.Client.Get(ctx, req.NamespacedName, l); {
@@ -132,7 +134,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		}
 		return r.finalize(ctx, l, class)
 	}
-	if (translate.BackendOf(l, class).Type != translate.BackendUnknown || r.RemoteHub != nil) && !r.watched(kind).Empty() { // Otherwise nothing is written, so no finalizer is needed.
+	if (translate.BackendOf(l, class).Type != translate.BackendUnknown || r.RemoteHub != nil) && !r.watched(kind).Empty() { // The finalizer is only needed if targets can be synced.
 		if err := kube.AddFinalizer(ctx, r.Client, l, clusterv1.TargetCleanupFinalizer); err != nil {
 			return reconcile.Result{}, err
 		}
@@ -189,7 +191,6 @@ func (r *Reconciler) classifyWriteError(kind rules.Kind, err error) (*diag.Probl
 	return out, errors.Join(transient...)
 }
 
-// component returns the component that runs this controller.
 func (r *Reconciler) component() contract.Component {
 	if r.RemoteHub != nil {
 		return contract.Agent()
@@ -271,7 +272,7 @@ func (r *Reconciler) track(lbKey types.NamespacedName, v *snapshot, plan *machin
 			within(v.Shared.MaxWait/2 - m.Observed.Waited)
 			within(v.Shared.MaxWait - m.Observed.Waited)
 			if v.Kind == rules.Machines {
-				within(pollInterval) // The Cluster's control plane object is not watched.
+				within(pollInterval) // Poll to notice if the control plane object is deleted; it is not watched.
 			}
 		}
 	}

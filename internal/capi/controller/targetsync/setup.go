@@ -38,7 +38,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 			return !ok || Manages(l)
 		})),
 		m.Kind(&v1alpha1.TargetGroup{}, MapTargetGroup, predicate.Funcs{DeleteFunc: func(e event.DeleteEvent) bool {
-			if r.RemoteHub != nil { // In the hub, the manager maintains the versions.
+			if r.RemoteHub != nil { // The manager does this cleanup elsewhere, but the agent does not.
 				r.Versions.Forget(e.Object)
 			}
 			return true

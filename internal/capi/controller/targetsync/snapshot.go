@@ -34,8 +34,9 @@ type snapshot struct {
 	labelMachines bool
 }
 
-// readers are the sources of Machines or Nodes and of TargetGroups. Both must be uncached before a
-// write: a stale TargetGroup could show a serving target as drained, and its hook would be removed.
+// readers holds the clients for listing Machines or Nodes and for listing TargetGroups. Use
+// uncached clients before a write: stale data could show a serving Machine as drained and allow its
+// deletion.
 type readers struct{ machines, groups client.Reader }
 
 // pause blocks all target changes in this reconcile. Only the first reason is reported.
@@ -128,7 +129,8 @@ func (r *Reconciler) selectMachines(ctx context.Context, v *snapshot) (err error
 	}
 	switch {
 	case invalid != nil && (cluster != "" || placed == 0):
-		// Keep the existing targets, but still drain and release Machines that are being deleted.
+		// The spec is invalid. Keep the existing targets, but still drain Machines that are being
+		// deleted.
 		v.problem = cmp.Or(v.problem, &diag.Problem{Reason: clusterv1.ReasonInvalid, Message: invalid.Error()})
 		v.Selects = func(m *machines.Machine) bool {
 			return cluster != "" && m.Cluster() == cluster && v.WasTarget(m)
@@ -166,8 +168,8 @@ func (r *Reconciler) selectMachines(ctx context.Context, v *snapshot) (err error
 	return nil
 }
 
-// hasUnlabeledMachines reports whether any Machine still needs the label that the default selector
-// matches.
+// hasUnlabeledMachines reports whether a control plane Machine has yet to be labeled with the
+// LoadBalancer's name.
 func (v *snapshot) hasUnlabeledMachines() bool {
 	return v.Shared.FrozenReason == "" && slices.ContainsFunc(v.Machines, v.needsLabel)
 }
@@ -237,8 +239,8 @@ type targetRecord struct {
 	lastGeneration int64
 }
 
-// targetEntry returns the TargetGroup version in which t was first seen with its current state and
-// addresses. Changes to other targets do not advance it, so reports about t remain valid.
+// targetEntry returns the version of g in which the state or addresses of t last changed. A proxy's
+// report about t is only valid if the proxy has applied at least that version.
 func (r *Reconciler) targetEntry(lbKey types.NamespacedName, g *v1alpha1.TargetGroup, t *v1alpha1.Target) *backend.TargetEntry {
 	version := r.Versions.Of(g)
 	content := string(t.State) + " " + strings.Join(t.Addresses, ",")
@@ -247,7 +249,7 @@ func (r *Reconciler) targetEntry(lbKey types.NamespacedName, g *v1alpha1.TargetG
 	k := targetKey{lbKey, string(g.UID), t.UID}
 	p, ok := r.targets[k]
 	if !ok || p.content != content || p.Version > version || g.Generation > p.lastGeneration+1 {
-		p = &targetRecord{TargetEntry: backend.TargetEntry{Version: version, Generation: g.Generation}} // A skipped generation also resets the entry, because it may hide a change.
+		p = &targetRecord{TargetEntry: backend.TargetEntry{Version: version, Generation: g.Generation}} // t changed, or may have changed in a generation that was never seen.
 	}
 	p.content, p.lastGeneration = content, g.Generation
 	r.targets[k] = p
@@ -293,7 +295,7 @@ func (r *Reconciler) updateWaitTimes(lbKey types.NamespacedName, v *snapshot) fu
 			continue
 		}
 		if !m.Deleting && !v.Kind.HasHook(m.Annotations, v.Key()) {
-			continue // Without a hook, the Machine has nothing to wait for.
+			continue // The Machine is not selected and has no deletion hook to time out.
 		}
 		leaves(m.UID, m.PauseReason() != "")
 	}

@@ -51,8 +51,8 @@ func (oneCluster) GetClusterInfo(context.Context, types.NamespacedName) (cluster
 	return clusterendpoint.ClusterInfo{Found: true}, nil
 }
 
-// A drained target starts serving again, and its Machine is deleted before the cache sees the new
-// TargetGroup. The old drain report must not cause the hook to be removed.
+// A drained target starts serving again, and its Machine is deleted while the cache still shows it
+// as drained. The hook that blocks the Machine's deletion must stay.
 func TestStaleCacheDoesNotRemoveHook(t *testing.T) {
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{clusterv1.AddToScheme, v1alpha1.AddToScheme} {

@@ -16,10 +16,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// applyPlan adds hooks, updates TargetGroups and then removes hooks, so it is safe to interrupt. It
-// continues after errors and returns them joined. That is safe because no write depends on another
-// in the same plan: only Machines that already had a hook are added as targets, and hook removals
-// are based on the state before this reconcile.
+// applyPlan adds deletion hooks to Machines, updates TargetGroups and then removes hooks. If it is
+// interrupted, every Machine that gets traffic still has a hook. It continues after errors, because
+// no write depends on another in the same plan.
 func (r *Reconciler) applyPlan(ctx context.Context, v *snapshot, plan *machines.Plan) error {
 	if v.Shared.FrozenReason != "" {
 		return nil
@@ -118,7 +117,7 @@ func (r *Reconciler) syncTargetGroups(ctx context.Context, v *snapshot, plan *ma
 			continue
 		}
 		next.Spec.Targets = targets
-		// An update would erase annotations, because the cache strips them.
+		// Use Patch: cached TargetGroups have no annotations, so Update would erase them.
 		if err := r.Client.Patch(ctx, next, client.MergeFromWithOptions(g, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager)); err != nil {
 			failed = append(failed, fmt.Errorf("writing TargetGroup %s/%s: %w", g.Namespace, g.Name, err))
 		}
@@ -171,7 +170,7 @@ func (r *Reconciler) alreadyExistsError(ctx context.Context, g *v1alpha1.TargetG
 		return fmt.Errorf("reading TargetGroup %s/%s: %w", g.Namespace, g.Name, err)
 	}
 	if isGenerated(other) {
-		return apierrors.NewConflict(v1alpha1.GroupVersion.WithResource("targetgroups").GroupResource(), g.Name, errors.New("it was created concurrently"))
+		return apierrors.NewConflict(v1alpha1.GroupVersion.WithResource("targetgroups").GroupResource(), g.Name, errors.New("the TargetGroup was created concurrently"))
 	}
 	return fmt.Errorf("TargetGroup %s/%s uses a name that is reserved for the group generated from %ss: recreate it with another name", g.Namespace, g.Name, g.Labels[v1alpha1.LabelGeneratedFrom])
 }
