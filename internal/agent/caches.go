@@ -86,10 +86,10 @@ func tenantCache() cache.Options {
 		DefaultUnsafeDisableDeepCopy: &disableDeepCopy,
 		ByObject: map[client.Object]cache.ByObject{
 			&v1.Node{}: {Transform: node.Trim},
-			// In a management cluster, the Machine controllers modify the objects that they read.
-			&clusterv1.LoadBalancer{}: {UnsafeDisableDeepCopy: new(bool)},
-			&v1alpha1.TargetGroup{}:   {UnsafeDisableDeepCopy: new(bool)},
-			// The Cluster controllers also modify the objects that they read.
+			// Controllers in a management cluster modify these kinds after reading them, so they need
+			// copies.
+			&clusterv1.LoadBalancer{}:              {UnsafeDisableDeepCopy: new(bool)},
+			&v1alpha1.TargetGroup{}:                {UnsafeDisableDeepCopy: new(bool)},
 			&clusterv1.ClusterEndpoint{}:           {UnsafeDisableDeepCopy: new(bool)},
 			&controlplanev1.ExternalControlPlane{}: {UnsafeDisableDeepCopy: new(bool)},
 			&infrav1.UnmanagedCluster{}:            {UnsafeDisableDeepCopy: new(bool)},
@@ -116,7 +116,6 @@ func defaultsCache(tenant string) cache.Options {
 	}
 }
 
-// informers is the subset of cache.Cache that waitForCaches uses.
 type informers interface {
 	// GetInformer blocks until the kind has synced or ctx is done.
 	GetInformer(ctx context.Context, of client.Object, opts ...cache.InformerGetOption) (cache.Informer, error)

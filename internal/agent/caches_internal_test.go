@@ -14,7 +14,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/apiutil"
 )
 
-// fakeInformers records the requested kinds and returns a fixed error.
 type fakeInformers struct {
 	err       error
 	requested []string

@@ -48,8 +48,7 @@ func TestCleanupWithoutHub(t *testing.T) {
 	w.patch("foreign", `{"metadata":{"finalizers":null}}`)
 }
 
-// Cleanup keeps the cloud controller's finalizer and status with any filter, even if it runs
-// repeatedly.
+// Cleanup must not remove a finalizer or address that a cloud controller put on a Service.
 func TestCleanupKeepsCloudFields(t *testing.T) {
 	w := newCloudEnv(t)
 	clouds := func(s *v1.Service) { s.Finalizers = []string{service.Finalizer} }

@@ -28,10 +28,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// waitTimeout is a generous limit that covers a Lease renewal. It is not a latency requirement.
+// waitTimeout must exceed the interval at which the agent renews its Lease.
 const waitTimeout = 2 * time.Minute
 
-// plane is a control plane with an admin client.
 type plane struct {
 	*testkit.ControlPlane
 	api client.WithWatch
@@ -157,7 +156,6 @@ func (w *testEnv) createTenant() {
 	w.updateTenant(func(t *v1alpha1.Tenant) { t.Status.ClusterUID = string(system.UID) })
 }
 
-// updateTenant applies change to the Tenant, including its status.
 func (w *testEnv) updateTenant(change func(*v1alpha1.Tenant)) {
 	w.Helper()
 	t := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: w.hubNamespace}}

@@ -22,11 +22,10 @@ type defaults struct {
 	hub    cache.Cache
 	tenant string
 	synced atomic.Bool
-	// changed is called when the Tenant's cluster binding or hub epoch changes.
+	// changed is called when the Tenant is bound to another cluster or reports a hub restore.
 	changed func()
 	// lastTargetType holds the Tenant's v1alpha1.TargetType once it is known.
-	lastTargetType atomic.Value
-	// targetTypeChanged buffers one notification.
+	lastTargetType    atomic.Value
 	targetTypeChanged chan event.GenericEvent
 }
 
@@ -48,7 +47,6 @@ func (d *defaults) Start(ctx context.Context) error {
 	return d.hub.Start(ctx)
 }
 
-// observe records the Tenant's target type.
 func (d *defaults) observe(obj any) {
 	t, ok := obj.(*v1alpha1.Tenant)
 	if !ok {
@@ -72,7 +70,6 @@ func (d *defaults) TargetType() v1alpha1.TargetType {
 // TargetTypeChanged signals a change of TargetType.
 func (d *defaults) TargetTypeChanged() <-chan event.GenericEvent { return d.targetTypeChanged }
 
-// update handles an update of the Tenant.
 func (d *defaults) update(old, next any) {
 	d.observe(next)
 	before, ok := old.(*v1alpha1.Tenant)

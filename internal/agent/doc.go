@@ -6,7 +6,7 @@
 //	Nodes, EndpointSlices ────▶ TargetGroups
 //	UID of kube-system ───────▶ Lease fairlead-agent
 //
-// In a Cluster API management cluster, it also mirrors LoadBalancers that target Machines.
+// In a Cluster API management cluster, it also copies LoadBalancers that target Machines to the hub.
 //
 // Each package under source provides a syncer.Source, and newSources lists them. This package sets
 // up their caches and controllers, and tracks the identity of the hub. The agent minimizes writes:

@@ -53,7 +53,6 @@ func (r *recorder) emit(h syncer.Event) {
 	}
 }
 
-// newEvent converts h to an API object.
 func newEvent(instance, clusterUID string, h syncer.Event) *eventsv1.Event {
 	if h.About == (v1.ObjectReference{}) {
 		h.About = v1.ObjectReference{APIVersion: "v1", Kind: "Namespace", Name: metav1.NamespaceSystem, UID: types.UID(clusterUID)}

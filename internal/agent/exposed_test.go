@@ -20,8 +20,6 @@ func exposed(s *v1.Service) {
 	s.Annotations[v1alpha1.AnnotationExposeNodePort] = "true"
 }
 
-// waitForAddressAnnotation waits for the published-addresses annotation and returns its first
-// address.
 func (w *testEnv) waitForAddressAnnotation(name string) string {
 	w.Helper()
 	s := w.waitForService(name, "has the published-addresses annotation", func(s *v1.Service) error {

@@ -61,7 +61,6 @@ func (m *fakeManager) set(change func(*fakeManager)) {
 	}
 }
 
-// listAndWatch reconciles LoadBalancers until the watch ends or set is called.
 func (m *fakeManager) listAndWatch(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()

@@ -35,7 +35,7 @@ func TestRapidTypeChangesConverge(t *testing.T) {
 		for k, name := range names {
 			w.patch(name, fmt.Sprintf(`{"spec":{"type":%q}}`, types[(i+1+k)%len(types)]))
 		}
-		// This Service alternates between two exposed types, so it keeps its address.
+		// Both types, LoadBalancer and annotated NodePort, need a load balancer, so the address stays.
 		w.patch("stays", fmt.Sprintf(`{"spec":{"type":%q}}`, types[2*(i%2)]))
 	}
 	w.waitForService("loadbalancer", "is published only in its status", func(s *v1.Service) error {
@@ -70,8 +70,6 @@ func TestRapidTypeChangesConverge(t *testing.T) {
 	}
 }
 
-// checkLoadBalancer returns an error unless the Service's LoadBalancer has the given address and
-// the current node port.
 func (w *testEnv) checkLoadBalancer(s *v1.Service, address string) error {
 	l, err := w.loadBalancer(w.Context(), s.Name)
 	switch {

@@ -29,7 +29,6 @@ func newCloudEnv(t *testing.T) *testEnv {
 
 func fronted(s *v1.Service) { s.Annotations[v1alpha1.AnnotationExposeLoadBalancer] = "true" }
 
-// setCloudIngress sets a Service's ingress status, as a cloud controller would.
 func (w *testEnv) setCloudIngress(name, ingress string) {
 	w.Helper()
 	p := client.RawPatch(types.MergePatchType, []byte(`{"status":{"loadBalancer":{"ingress":`+ingress+`}}}`))
@@ -87,7 +86,7 @@ func TestExposeCloudLoadBalancer(t *testing.T) {
 	if l.Spec.Ports[0].TargetPort != 80 || l.Spec.Selector.MatchLabels[v1alpha1.LabelTargets] != l.Name {
 		t.Errorf("LoadBalancer %+v", l.Spec)
 	}
-	// The agent follows the cloud's address when it changes to a hostname.
+	// The target changes when the cloud load balancer switches from an IP to a hostname.
 	w.setCloudIngress("web", `[{"hostname":"lb-1.example.com"}]`)
 	w.waitForBackend("web", "lb-1.example.com")
 	// The agent reverts manual changes to the TargetGroup.
@@ -102,7 +101,7 @@ func TestExposeCloudLoadBalancer(t *testing.T) {
 	if in := now.Status.LoadBalancer.Ingress; len(in) != 1 || in[0].Hostname != "lb-1.example.com" || !slices.Contains(now.Finalizers, service.Finalizer) || now.UID != s.UID {
 		t.Errorf("the cloud controller's fields were modified: %+v, %q", in, now.Finalizers)
 	}
-	// The agent observes the removal of the address, so it does not retain the target.
+	// When the cloud controller removes its address, the running agent removes the target at once.
 	w.setCloudIngress("web", `null`)
 	w.waitForBackend("web")
 	w.waitForService("web", "reports NoBackend", func(s *v1.Service) error {
@@ -201,8 +200,8 @@ func (w *testEnv) flushAgent(name string) {
 	w.waitForDeleted(name)
 }
 
-// Releasing a Service whose hub name was in conflict keeps the cloud controller's finalizer and
-// status.
+// If an unrelated hub object has the name that a Service needs, opting the Service out of Fairlead
+// must still leave the cloud controller's finalizer and status in place.
 func TestNameConflictKeepsCloudFields(t *testing.T) {
 	w := newCloudEnv(t)
 	theirs := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: w.lbKey("web").Name}}
@@ -223,8 +222,8 @@ func TestNameConflictKeepsCloudFields(t *testing.T) {
 	w.patch("web", `{"metadata":{"finalizers":null}}`)
 }
 
-// The agent retains an address that disappeared while it was down, because the Service may have
-// been restored from a backup.
+// If the cloud load balancer's address disappears from a Service while the agent is down, it stays
+// a target. The Service may only have lost its status in a restore from backup.
 func TestMissingBackendIsRetained(t *testing.T) {
 	w := newCloudEnv(t)
 	w.create("web", fronted)

@@ -63,7 +63,6 @@ func (w *testEnv) loadBalancer(ctx context.Context, name string) (*clusterv1.Loa
 	return l, w.hub.api.Get(ctx, w.lbKey(name), l)
 }
 
-// waitForPublished waits for an address in a Service's status.
 func (w *testEnv) waitForPublished(name string) *v1.Service {
 	w.Helper()
 	return w.waitForService(name, "is published", func(s *v1.Service) error {

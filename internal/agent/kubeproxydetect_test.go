@@ -25,7 +25,6 @@ func (w *testEnv) waitForHealthCheck(kind clusterv1.HealthCheckType, port int32,
 	return w.waitForHealthCheckWithin(waitTimeout, kind, port, targets)
 }
 
-// waitForHealthCheckWithin is like waitForHealthCheck with a custom timeout.
 func (w *testEnv) waitForHealthCheckWithin(limit time.Duration, kind clusterv1.HealthCheckType, port int32, targets int) (g *v1alpha1.TargetGroup) {
 	w.Helper()
 	poll.Eventually(w, limit, fmt.Sprintf("%d nodes to be checked by %s:%d", targets, kind, port), func(ctx context.Context) error {
@@ -77,7 +76,7 @@ func TestTCPCheckFallbackWithoutKubeProxy(t *testing.T) {
 		t.Errorf("got %d TargetGroup writes, want 1", groups)
 	}
 
-	// The fallback survives new Nodes, an agent restart and manual edits of the TargetGroup.
+	// TCP health checks stay in use after a new Node, an agent restart and edits of the TargetGroup.
 	w.setNodeHealth("3/3", "[]")
 	w.addNode("n3", "127.97.32.3")
 	w.waitForHealthCheck(clusterv1.HealthCheckTCP, 0, 3)

@@ -25,9 +25,9 @@ const (
 	leaseRetry  = 5 * time.Second
 )
 
-// leaseRenewer renews the agent's Lease in the hub. Before each renewal it checks that neither
-// cluster was replaced and that the hub was not restored. If the check fails, it ends the Session,
-// and the agent restarts with fresh caches.
+// leaseRenewer renews the agent's Lease in the hub. Before each renewal it checks whether either
+// cluster was replaced or the hub was restored from a backup. If so, the agent restarts, because
+// its caches are no longer valid.
 type leaseRenewer struct {
 	registrar *Registrar
 	session   *Session
@@ -42,7 +42,7 @@ type leaseRenewer struct {
 	lastRenewal metav1.MicroTime
 }
 
-// Start renews the Lease until ctx is done or the Session becomes invalid.
+// Start renews the Lease until ctx is done. It returns an error if the agent must restart.
 func (l *leaseRenewer) Start(ctx context.Context) error {
 	for {
 		wait := leasePeriod
@@ -65,7 +65,6 @@ func (l *leaseRenewer) Start(ctx context.Context) error {
 	}
 }
 
-// renewNow requests an immediate renewal without blocking.
 func (l *leaseRenewer) renewNow() {
 	select {
 	case l.trigger <- struct{}{}:
@@ -73,8 +72,8 @@ func (l *leaseRenewer) renewNow() {
 	}
 }
 
-// renew validates the Session and renews the Lease. sessionErr ends the Session, whereas err can be
-// retried.
+// renew renews the Lease. sessionErr means that the agent must restart, for example because the hub
+// was restored from a backup. err is a failure that can be retried.
 func (l *leaseRenewer) renew(ctx context.Context) (sessionErr, err error) {
 	s, err := l.registrar.readIdentity(ctx)
 	if err != nil && s.clusterUID != "" {
@@ -104,7 +103,8 @@ func (l *leaseRenewer) renew(ctx context.Context) (sessionErr, err error) {
 	return nil, nil
 }
 
-// checkLeaseRollback returns errHubRestored if the Lease in the hub lacks the last renewal.
+// checkLeaseRollback returns errHubRestored if the Lease in the hub is older than this agent's last
+// renewal, which indicates a restore from backup.
 func (l *leaseRenewer) checkLeaseRollback(current *coordinationv1.Lease) error {
 	if !l.lastRenewal.IsZero() && (current == nil || current.Spec.RenewTime == nil || current.Spec.RenewTime.Before(&l.lastRenewal)) { //wallclock: this process wrote the time
 		return errHubRestored
@@ -112,9 +112,9 @@ func (l *leaseRenewer) checkLeaseRollback(current *coordinationv1.Lease) error {
 	return nil
 }
 
-// checkObjectRollback returns errHubRestored if a recently cached object is missing or older in the
-// hub. It compares individual objects because a restored hub's latest resource version may already
-// exceed the cached one. A concurrent deletion causes a harmless restart.
+// checkObjectRollback detects a restore of the hub from a backup: it returns errHubRestored if an
+// object in the agent's cache is missing or older in the hub. A concurrent deletion looks the same,
+// and only causes a harmless restart of the agent.
 func (l *leaseRenewer) checkObjectRollback(ctx context.Context) (sessionErr, err error) {
 	known, err := l.newest(ctx)
 	if err != nil {
@@ -153,7 +153,8 @@ func (c *Registrar) getLease(ctx context.Context) (*coordinationv1.Lease, error)
 	return l, nil
 }
 
-// leaseEpoch returns the epoch recorded on a Lease, or 0 if there is none.
+// leaseEpoch returns the last hub epoch for which the agent resynced its objects, or 0. The epoch
+// is a counter that increases when the hub is restored or replaced.
 func leaseEpoch(l *coordinationv1.Lease) int64 {
 	n, err := strconv.ParseInt(l.Annotations[v1alpha1.AnnotationEpoch], 10, 64)
 	if err != nil {
@@ -181,8 +182,8 @@ func renewLease(ctx context.Context, hub client.Client, namespace, instance, clu
 	return now, nil
 }
 
-// recordRejectedCluster annotates the Lease to show that a second cluster tried to use the Tenant.
-// It does not change the Lease holder.
+// recordRejectedCluster annotates the agent's Lease to tell the hub administrator that a second
+// cluster tried to use the same Tenant.
 func recordRejectedCluster(ctx context.Context, hub client.Client, namespace, clusterUID string) error {
 	ctx, cancel := context.WithTimeout(ctx, leaseRetry)
 	defer cancel()

@@ -122,7 +122,6 @@ func TestAgentStartsBeforeHub(t *testing.T) {
 	w.waitForReadyz(http.StatusOK)
 }
 
-// waitForReadyz waits until the agent's /readyz returns the given status code.
 func (w *testEnv) waitForReadyz(want int) {
 	w.Helper()
 	w.eventually(fmt.Sprintf("/readyz to answer %d", want), func(ctx context.Context) error {

@@ -75,7 +75,8 @@ func TestPodTargetLifecycle(t *testing.T) {
 	}
 	w.must(w.tenant.api.Create(t.Context(), slice))
 
-	// Switching writes the targets first. The restart guarantees that the agent has seen the slice.
+	// When the Service switches to Pod targets, the agent writes the TargetGroups before the
+	// LoadBalancer. Restarting the agent ensures that it has seen the EndpointSlice.
 	w.stop()
 	w.updateTenant(func(tenant *v1alpha1.Tenant) { tenant.Spec.TargetType = v1alpha1.TargetTypePod })
 	w.start()
@@ -93,7 +94,8 @@ func TestPodTargetLifecycle(t *testing.T) {
 	waitForPort(nodePort)
 	waitForGroups()
 
-	// Rejected Pods are reported. The Service stays on node ports and can still be restricted.
+	// If the hub rejects the Pod targets, the Service reports it and stays on node ports. Changes to
+	// its source ranges must still apply.
 	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/target-type":"Pod"}}}`)
 	setAccepted(waitForGroups(100), metav1.ConditionFalse, clusterv1.ReasonTargetNotAllowed)
 	w.waitForReason("web", clusterv1.ReasonTargetNotAllowed)

@@ -19,16 +19,15 @@ import (
 )
 
 const (
-	// These constants bound the backoff while the agent waits for its Tenant to be bound to this
-	// cluster.
+	// These constants limit the delay between attempts to register this cluster with the hub.
 	initialRegisterBackoff = 50 * time.Millisecond
 	maxRegisterBackoff     = 5 * time.Second
 	// responseTTL is how long a successful response is reused while other requests are retried.
 	responseTTL = 10 * time.Second
 )
 
-// Registrar verifies that the Tenant is bound to the agent's cluster before the agent syncs any
-// object. It reads directly from the API servers and is safe for concurrent use.
+// Registrar keeps two clusters from sharing a Tenant. Before the agent syncs anything, it checks
+// that the Tenant is bound to this cluster's UID. It is safe for concurrent use.
 type Registrar struct {
 	tenant, hub                     client.Client
 	namespace, tenantName, instance string
@@ -109,9 +108,9 @@ func (c *Registrar) tryRegister(ctx context.Context, l *identityLookup, requeste
 	return nil, l.responses > before
 }
 
-// requestBinding writes this cluster's UID to the agent's Lease, at most once per leasePeriod, and
-// reports whether it did. requested holds the time of the last request, keyed by the UID that the
-// Tenant was bound to.
+// requestBinding asks the manager to bind the Tenant to this cluster by writing the cluster's UID
+// to the agent's Lease. It reports whether it wrote. requested holds the times of earlier writes,
+// to limit them to one per leasePeriod.
 func (c *Registrar) requestBinding(ctx context.Context, s identity, requested map[string]time.Time) (sent bool) {
 	if s.boundUID == "" {
 		c.setWaitReason(ctx, fmt.Sprintf("waiting for the manager in the hub to bind Tenant %s to this cluster (UID %s)", c.tenantName, s.clusterUID))
@@ -168,14 +167,13 @@ type identity struct {
 	epoch      int64  // increases when the hub is restored or replaced
 }
 
-// identityLookup collects the responses that make up an identity across retries.
+// identityLookup caches the cluster UIDs and the Tenant, so that a retry repeats only failed reads.
 type identityLookup struct {
 	clusterUID, hubUID cachedResponse[string]
 	tenant             cachedResponse[*v1alpha1.Tenant]
 	responses          int // total number of successful responses
 }
 
-// cachedResponse is an API response and the time when it was received.
 type cachedResponse[T any] struct {
 	value T
 	at    time.Time
@@ -197,12 +195,12 @@ func (a *cachedResponse[T]) get(l *identityLookup, read func() (T, error)) error
 	return nil
 }
 
-// readIdentity reads the current identity from both API servers.
 func (c *Registrar) readIdentity(ctx context.Context) (identity, error) {
 	return c.resumeLookup(ctx, &identityLookup{})
 }
 
-// resumeLookup reads the values that l lacks. On error, it also returns the values read so far.
+// resumeLookup reads the cluster UIDs and the Tenant, unless l has them cached. On error, it also
+// returns the values read so far.
 func (c *Registrar) resumeLookup(ctx context.Context, l *identityLookup) (identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaseRetry)
 	defer cancel()
@@ -239,7 +237,8 @@ func clusterUID(ctx context.Context, of client.Reader) (string, error) {
 	return string(ns.UID), nil
 }
 
-// newSession returns a Session for s, and restores the last synced epoch from the agent's Lease.
+// newSession returns a Session for s. It reads from the agent's Lease which hub restore was last
+// handled, so that a restarted agent does not resync again.
 func (c *Registrar) newSession(ctx context.Context, s identity) (*Session, error) {
 	l, err := c.getLease(ctx)
 	if err != nil {
@@ -252,24 +251,25 @@ func (c *Registrar) newSession(ctx context.Context, s identity) (*Session, error
 	return b, nil
 }
 
-// Session holds the cluster UIDs and the hub epoch for one run of the agent. If any of them
-// changes, the caches may be invalid and the agent must start a new Session.
+// Session records which tenant cluster and hub the agent is connected to. If either is replaced, or
+// the hub is restored from a backup, the agent must start a new Session with fresh caches.
 type Session struct {
 	identity
-	// syncedEpoch is the last hub epoch for which the agent has written all objects.
+	// syncedEpoch is lower than epoch after a hub restore, until the agent has rewritten its objects.
 	syncedEpoch atomic.Int64
 }
 
-// These errors end a Session.
+// These errors make the agent drop its caches and register with the hub again.
 var (
 	errTenantRebound   = errors.New("the Tenant is bound to another cluster")
 	errClusterReplaced = errors.New("the tenant cluster was replaced: its UID changed")
 	errHubReplaced     = errors.New("the hub was replaced: its UID changed")
-	errNewEpoch        = errors.New("the hub started a new epoch after it was restored or replaced")
+	errNewEpoch        = errors.New("the manager reported that the hub was restored or replaced")
 	errHubRestored     = errors.New("the hub appears to have been restored from a backup")
 )
 
-// validate returns an error if the current identity no longer matches the Session.
+// validate returns an error if the clusters or the Tenant's binding changed since the Session
+// began.
 func (b *Session) validate(now identity) error {
 	switch {
 	case now.clusterUID != b.clusterUID:

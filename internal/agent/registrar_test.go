@@ -17,7 +17,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// waitForLease waits for a Lease in the hub whose annotations pass the check, and returns them.
 func (w *testEnv) waitForLease(name string, right func(map[string]string) error) (annotations map[string]string) {
 	w.Helper()
 	w.eventually("Lease "+name, func(ctx context.Context) error {
@@ -49,7 +48,7 @@ func TestAgentWaitsForTenantBinding(t *testing.T) {
 	w.create("web")
 	count := w.countWrites()
 	w.start()
-	// The agent requests the binding through its Lease.
+	// The agent asks to use the Tenant by writing its cluster's UID to its Lease.
 	if annotations := w.waitForLease(v1alpha1.AgentLease, anyLease); annotations[v1alpha1.AnnotationClusterUID] != ours {
 		t.Fatalf("got Lease annotations %v, want cluster UID %s", annotations, ours)
 	}
@@ -78,7 +77,7 @@ func TestAgentPausesWhenTenantIsRebound(t *testing.T) {
 	w.patch("web", port81)
 	w.create("later")
 	w.addNode("n1", "10.0.0.1")
-	w.updateTenant(func(t *v1alpha1.Tenant) { t.Annotations = nil }) // the binding in the status applies again
+	w.updateTenant(func(t *v1alpha1.Tenant) { t.Annotations = nil }) // gives the Tenant back to this cluster
 	w.waitForPublished("later")
 	w.waitForLoadBalancer("web", "has port 81", hasPort81)
 	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving")

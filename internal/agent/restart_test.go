@@ -48,7 +48,6 @@ func (c *writeBudget) allow(w *testEnv, name string, n int) {
 	c.n[name] = n
 }
 
-// reset removes all limits.
 func (c *writeBudget) reset() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -62,7 +61,6 @@ func (c *writeBudget) isBlocked(name string) bool {
 	return c.blocked[name]
 }
 
-// take charges a write to its Service's budget and reports whether it is allowed.
 func (c *writeBudget) take(path string, body []byte) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -111,7 +109,6 @@ type event struct {
 	end func(ctx context.Context, w *testEnv, name string) error
 }
 
-// newAddressPrefix is the prefix of the addresses that the "address" event allocates.
 const newAddressPrefix = "198.51.200."
 
 var events = map[string]event{
@@ -251,7 +248,6 @@ func checkServed(ctx context.Context, w *testEnv, name string) error {
 	return nil
 }
 
-// checkServedAtNewAddress is like checkServed, but also requires an address with newAddressPrefix.
 func checkServedAtNewAddress(ctx context.Context, w *testEnv, name string) error {
 	s, err := w.get(ctx, name)
 	if err != nil {

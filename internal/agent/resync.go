@@ -18,9 +18,8 @@ const (
 	maxResyncInterval = time.Minute
 )
 
-// resyncer rewrites the tenant's objects after the hub is restored or replaced, bypassing the hub
-// cache. It then records the hub's epoch, which tells the hub that this tenant's objects are
-// complete.
+// resyncer rewrites the tenant's objects in the hub after the hub is restored or replaced. When it
+// is done, the agent reports this to the manager through its Lease.
 type resyncer struct {
 	sources   []syncer.Source
 	registrar *Registrar
@@ -57,7 +56,7 @@ func (e *resyncer) Start(ctx context.Context) error {
 	return nil
 }
 
-// resync resyncs every source once, and reports whether the hub was already complete.
+// resync makes one pass over all sources, and reports whether nothing had to be written.
 func (e *resyncer) resync(ctx context.Context) (bool, error) {
 	groups := &v1alpha1.TargetGroupList{}
 	if err := e.registrar.hub.List(ctx, groups, client.InNamespace(e.registrar.namespace)); err != nil {

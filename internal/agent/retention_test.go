@@ -18,14 +18,14 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// forceDelete removes a Service's finalizers and deletes it.
 func (w *testEnv) forceDelete(name string) {
 	w.Helper()
 	w.patch(name, `{"metadata":{"finalizers":null}}`)
 	w.delete(name)
 }
 
-// waitForRetained waits until a LoadBalancer has a retention deadline about 24 hours away.
+// waitForRetained waits until the agent has scheduled a LoadBalancer for deletion in about 24
+// hours.
 func (w *testEnv) waitForRetained(name string) *clusterv1.LoadBalancer {
 	w.Helper()
 	return w.waitForLoadBalancer(name, "is retained", func(l *clusterv1.LoadBalancer) error {
@@ -40,7 +40,7 @@ func (w *testEnv) waitForRetained(name string) *clusterv1.LoadBalancer {
 	})
 }
 
-// setRetainUntil overrides an object's retention deadline, as an administrator would.
+// setRetainUntil changes how long the agent keeps a hub object whose Service or Nodes are missing.
 func (w *testEnv) setRetainUntil(o client.Object, at time.Time) {
 	w.Helper()
 	p := `{"metadata":{"annotations":{"fairlead.dev/retain-until":"` + at.UTC().Format(time.RFC3339) + `"}}}`
@@ -121,7 +121,8 @@ func TestMissingNodesAreRetained(t *testing.T) {
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: "nodes-0"}}
 	w.setRetainUntil(g, time.Now())
 	w.waitForGroup("nodes-0")
-	// The expired deadline must be removed, so that the next retention lasts the full period.
+	// The agent must remove the expired deadline, so that Nodes that go missing later are kept for
+	// the full 24 hours.
 	lasts := func(what string, least, limit time.Duration) {
 		t.Helper()
 		w.eventually(what, func(ctx context.Context) error {

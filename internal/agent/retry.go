@@ -12,9 +12,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// Failed keys are retried with exponential backoff. The cap grows from maxFastRetryDelay to
-// maxRetryDelay with the number of failing keys, aiming at retryRate retries per second in total. A
-// few keys therefore recover quickly after an outage.
+// Failed reconciles are retried with exponential backoff. The longest delay is maxFastRetryDelay
+// while few objects fail. With more failures it grows toward maxRetryDelay, to keep the total near
+// retryRate retries per second.
 const (
 	initialRetryDelay = 20 * time.Millisecond
 	maxRetryDelay     = 5 * time.Second

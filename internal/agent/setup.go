@@ -42,7 +42,7 @@ type Options struct {
 	Scheme   *runtime.Scheme
 	Logger   *slog.Logger
 	// SetupMachines adds the controllers for Cluster API Machines. Set it only in a management
-	// cluster with a remote hub. If it is nil, LoadBalancers are not mirrored to the hub.
+	// cluster that is not the hub. If it is nil, the agent syncs only Services and their targets.
 	SetupMachines machine.SetupFunc
 	// Metrics is the registry for the agent's metrics.
 	Metrics prometheus.Registerer
@@ -72,8 +72,9 @@ func NewManager(o Options, m manager.Options) (manager.Manager, error) {
 	return mgr, nil
 }
 
-// Setup adds the agent's controllers to mgr, which stops with an error when the Session becomes
-// invalid. The leader can call waitForSync to block until the caches of both clusters have synced.
+// Setup adds the agent's controllers to mgr. mgr later stops with an error if the agent must
+// register again, for example after a hub restore. The leader can call waitForSync to block until
+// the caches of both clusters have synced.
 func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSync func(context.Context) error, err error) {
 	m := syncer.NewMetrics(o.TenantName)
 	l := &leaseRenewer{registrar: c, session: b, trigger: make(chan struct{}, 1), log: o.Logger, metrics: m}
@@ -124,8 +125,8 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 	return func(ctx context.Context) error { return waitForCaches(ctx, mgr.GetCache(), hub.GetCache(), sources) }, nil
 }
 
-// newSources is the registry of sources. They resync in this order after a hub restore: shared
-// targets first, then control planes.
+// newSources returns one source for each kind of object that the agent syncs. After a hub restore
+// they resync in this order: Nodes, LoadBalancers for Machines, then Services.
 func newSources(mgr manager.Manager, o Options, env *syncer.Env) ([]syncer.Source, error) {
 	sources := []syncer.Source{node.NewSource(env)}
 	if o.SetupMachines != nil {

@@ -93,9 +93,8 @@ func Handler[T client.Object](set, forget func(T)) toolscache.ResourceEventHandl
 	}
 }
 
-// Versions tracks the resource version at which each object's current content was first observed.
-// Unlike the object's own resource version, it does not advance on status updates. It is safe for
-// concurrent use.
+// Versions tracks the resource version at which each object's spec, labels or deletion state last
+// changed, ignoring status updates. It is safe for concurrent use.
 type Versions struct {
 	mu   sync.Mutex
 	seen map[types.UID]observation

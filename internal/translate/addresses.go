@@ -60,9 +60,9 @@ func parseHostname(s string) (string, bool) {
 	return s, len(validation.IsDNS1123Subdomain(s)) == 0 && strings.ContainsFunc(last, func(r rune) bool { return r < '0' || r > '9' })
 }
 
-// filterAllowed returns the target's addresses that r allows, and reports the others. It does not
-// report an address if r has no range of that family and the target's other address is allowed,
-// which is normal for a dual-stack cluster with a single-stack hub.
+// filterAllowed returns the target's addresses that the Tenant's CIDRs allow, and records a problem
+// for the others. A dual-stack target's second address is dropped silently if the Tenant has no
+// CIDR of that IP family.
 func (f *validator) filterAllowed(i int, t *v1alpha1.Target, addrs []netip.Addr, r allowlist) []netip.Addr {
 	var out, disallowed []netip.Addr
 	for _, a := range addrs {
@@ -86,9 +86,9 @@ func (f *validator) filterAllowed(i int, t *v1alpha1.Target, addrs []netip.Addr,
 // maxAddressesPerName keeps a tenant from bypassing the target quota with a DNS name.
 const maxAddressesPerName = 64
 
-// filterResolved returns the usable addresses of a DNS name, and counts those that are disallowed
-// or exceed maxAddressesPerName. It returns only counts so that tenants cannot use the proxy to
-// look up private names. IP families without a range are handled as in filterAllowed.
+// filterResolved returns the usable addresses of a DNS name. Addresses that are disallowed or
+// exceed maxAddressesPerName are only counted, because showing them would let tenants look up
+// private names through the proxy.
 func filterResolved(known []netip.Addr, r allowlist) (used []netip.Addr, disallowed, overLimit int) {
 	foreign := 0
 	for _, a := range known {

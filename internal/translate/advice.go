@@ -13,7 +13,7 @@ type targetSource int
 const (
 	fromTargetGroups targetSource = iota
 	fromNodes
-	// fromEndpoints is a Service with its own targets: Pods, or another load balancer's address.
+	// fromEndpoints means that the targets are a Service's Pods or another load balancer's addresses.
 	fromEndpoints
 )
 
@@ -44,7 +44,8 @@ func NoTargets(l *clusterv1.LoadBalancer) string {
 		"Add a target, label a TargetGroup, or correct spec.selector."
 }
 
-// TrafficFix returns the fix for a traffic failure of l that a proxy reported with this reason.
+// TrafficFix returns advice for the user when a proxy reports that traffic cannot reach the targets
+// of l.
 func TrafficFix(l *clusterv1.LoadBalancer, reason string) string {
 	switch source := targetSourceOf(l); {
 	case reason == clusterv1.ReasonForwardingBlocked:

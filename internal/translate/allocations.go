@@ -12,7 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// holder names a LoadBalancer.
+// holder identifies a LoadBalancer that uses an Address.
 type holder struct{ namespace, name string }
 
 // allocation is a parsed Address that is allocated to this proxy's pool.
@@ -26,12 +26,12 @@ type allocation struct {
 type holderSockets struct {
 	holder
 	sockets []lb.Socket
-	// coversHostAddress is true if the sockets use the proxy host's addresses. If those are unknown, the sockets
-	// have the unspecified address.
+	// onHost is true if the ports are served on the proxy host's own IP addresses. If the proxy has
+	// none configured, the sockets have the address 0.0.0.0 or ::.
 	onHost bool
 }
 
-// claim records that an Address lists a socket for a LoadBalancer.
+// claim records that an Address assigns an IP, protocol and port to a LoadBalancer.
 type claim struct {
 	allocation *allocation
 	index      int
@@ -45,7 +45,7 @@ type allocationIndex struct {
 	byName    map[string]*allocation
 	// byHolder holds the sorted names of the Addresses that list each LoadBalancer.
 	byHolder map[holder][]string
-	// claims holds the claims on each socket, with the winner first.
+	// claims lists the LoadBalancers that each socket is assigned to. Only the first one is served.
 	claims map[lb.Socket][]claim
 }
 
@@ -81,9 +81,8 @@ func parseAllocation(a *v1alpha1.Address, pool string, hostAddrs []netip.Addr) *
 	return l
 }
 
-// listenAddresses expands the unspecified address, which stands for all proxy hosts, to this host's
-// addresses of the same family. If the host has none at all, it returns a unchanged, and the port
-// is rejected later.
+// listenAddresses returns the IPs to listen on for a. 0.0.0.0 and :: stand for this host's own
+// addresses of that family. If hostAddrs is empty, a is returned unchanged.
 func listenAddresses(a netip.Addr, hostAddrs []netip.Addr) []netip.Addr {
 	if !a.IsUnspecified() || len(hostAddrs) == 0 {
 		return []netip.Addr{a}
@@ -97,8 +96,8 @@ func listenAddresses(a netip.Addr, hostAddrs []netip.Addr) []netip.Addr {
 	return out
 }
 
-// ServedAt returns where this host may have served an Address: whole IP addresses or, if the
-// Address allocates a single port, the sockets of that port.
+// ServedAt returns what an Address object covers on this proxy host: whole IP addresses or, if it
+// allocates a single port, the sockets of that port.
 func ServedAt(a *v1alpha1.Address, hostAddrs []netip.Addr) (whole []netip.Addr, sockets []lb.Socket) {
 	addr, err := netip.ParseAddr(a.Spec.Address)
 	if err != nil {
@@ -115,8 +114,8 @@ func ServedAt(a *v1alpha1.Address, hostAddrs []netip.Addr) (whole []netip.Addr, 
 	return nil, sockets
 }
 
-// AllocatedOnHost reports whether an Address is allocated to the proxy pool on one of the given
-// host addresses or on all proxy hosts.
+// AllocatedOnHost reports whether a is allocated to the given proxy pool and uses one of this
+// host's own IP addresses.
 func AllocatedOnHost(a *v1alpha1.Address, pool string, hostAddrs []netip.Addr) bool {
 	if len(hostAddrs) == 0 || a.DeletionTimestamp != nil || a.Spec.ProxyPool != pool ||
 		a.Spec.Phase != v1alpha1.AddressAllocated && a.Spec.Phase != v1alpha1.AddressMoved {
@@ -145,7 +144,7 @@ func FrontendsOf(a *v1alpha1.Address, hostAddrs []netip.Addr) []lb.FrontendID {
 	return out
 }
 
-// parsePort reads a holder's port, such as TCP/80.
+// parsePort parses a string such as TCP/80.
 func parsePort(s string) (lb.Protocol, uint16, bool) {
 	p, n, ok := strings.Cut(s, "/")
 	port, err := strconv.ParseUint(n, 10, 16)
@@ -217,7 +216,8 @@ func (g *allocationIndex) add(l *allocation, touched map[holder]bool) {
 	}
 }
 
-// compareClaims orders claims by precedence: older Address, then name, then position of the holder.
+// compareClaims decides which LoadBalancer gets a contested socket. It orders by the Address's age,
+// then its name, then the position in spec.holders.
 func compareClaims(a, b claim) int {
 	return cmp.Or(
 		cmp.Compare(a.allocation.created, b.allocation.created),
@@ -226,8 +226,8 @@ func compareClaims(a, b claim) int {
 	)
 }
 
-// socketsOf returns the sorted, unique sockets allocated to a LoadBalancer, including those that it
-// loses in a conflict.
+// socketsOf returns the sorted, unique sockets allocated to a LoadBalancer. won is false for a
+// socket on which another LoadBalancer takes precedence.
 func (g *allocationIndex) socketsOf(h holder) []allocatedSocket {
 	var out []allocatedSocket
 	for _, name := range g.byHolder[h] {
@@ -247,6 +247,6 @@ func (g *allocationIndex) socketsOf(h holder) []allocatedSocket {
 type allocatedSocket struct {
 	socket lb.Socket
 	won    bool
-	// coversHostAddress is true if the address belongs to the proxy's host.
+	// onHost is true if the address belongs to the proxy's host.
 	onHost bool
 }

@@ -31,7 +31,8 @@ const (
 	HealthFromReadiness
 	// HealthFromAnnotations means that an external controller annotates each Machine.
 	HealthFromAnnotations
-	// HealthFromResource means that the status of the backend's own resource lists the targets.
+	// HealthFromResource means that a provider reports target health in the status of its own
+	// resource.
 	HealthFromResource
 )
 
@@ -60,7 +61,7 @@ type BackendDescription struct {
 	Class string
 	// Programmed explains what the Programmed condition guarantees.
 	Programmed string
-	// Owner names the system that assigns the addresses of a delegated backend.
+	// Owner names the system that assigns the addresses, if Fairlead does not.
 	Owner string
 }
 
@@ -92,7 +93,7 @@ func proxyBackend(t BackendType) Backend {
 	return Backend{
 		Type: t, validateClass: (*validator).validateProxyClass, validate: (*validator).validateForProxy,
 		Describe: func(_ *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) BackendDescription {
-			d := BackendDescription{Programmed: "applied by every proxy that was live at the time"}
+			d := BackendDescription{Programmed: "every proxy that was running at the time applied the configuration"}
 			if class != nil && class.Spec.Proxy != nil {
 				d.Class = fmt.Sprintf("proxy pool %s, address pools %s", class.Spec.Proxy.Pool, strings.Join(class.Spec.AddressPools, ", "))
 			}
@@ -101,7 +102,6 @@ func proxyBackend(t BackendType) Backend {
 	}
 }
 
-// validateProxyClass validates spec.proxy of a class.
 func (f *validator) validateProxyClass(class *v1alpha1.LoadBalancerClass) {
 	switch p := class.Spec.Proxy; {
 	case p == nil:

@@ -195,7 +195,6 @@ func (b *Builder) Config() *lb.Config {
 	return b.config
 }
 
-// syncNamespace rebuilds the dirty parts of a namespace.
 func (b *Builder) syncNamespace(n *namespace) {
 	var d delta
 	n.admit(b.names)

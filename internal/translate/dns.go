@@ -74,7 +74,7 @@ func (n *namespace) unresolvedTargets() []lb.UnresolvedTarget {
 	return out
 }
 
-// selects reports whether any selection that passes filter matches the TargetGroup.
+// selects reports whether g matches any LoadBalancer selector for which filter returns true.
 func (n *namespace) selects(g *targetGroup, filter func(*targetSelection) bool) bool {
 	any := func(cs map[string]*targetSelection) bool {
 		for _, c := range cs {

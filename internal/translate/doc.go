@@ -18,8 +18,8 @@
 //   - The LoadBalancer is not being deleted.
 //   - Its class exists, names this proxy's pool and is allowed for its Tenant.
 //   - Validation rejects neither the LoadBalancer nor the port.
-//   - An Address allocated to this proxy's pool lists the LoadBalancer as a holder of the port. In
-//     a conflict, the older Address wins, and then the first holder.
+//   - An Address for this proxy's pool assigns the port to the LoadBalancer. In a conflict, the
+//     older Address wins, and then the first entry in its spec.holders.
 //
 // # Problems
 //

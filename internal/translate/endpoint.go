@@ -6,9 +6,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// EndpointPublishFailure returns the EndpointPublished condition of a control plane LoadBalancer
-// whose endpoint should be set on its Cluster but is not. Otherwise it returns nil, including when
-// the status is unknown, for example because RBAC permissions are missing.
+// EndpointPublishFailure returns the EndpointPublished condition of l if it says that setting the
+// Cluster's control plane endpoint failed. Otherwise, including for an Unknown condition, it
+// returns nil.
 func EndpointPublishFailure(l *clusterv1.LoadBalancer) *metav1.Condition {
 	c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished)
 	switch {

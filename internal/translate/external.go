@@ -15,14 +15,13 @@ func externalBackend() Backend {
 			ref := class.Spec.HooksOnly.InfrastructureRef
 			return BackendDescription{
 				Class:      fmt.Sprintf("%s %s, externally managed", ref.Kind, ref.Name),
-				Programmed: "not verified, because the load balancer is externally managed",
+				Programmed: "Fairlead cannot verify the configuration of an externally managed load balancer",
 				Owner:      "the external load balancer",
 			}
 		},
 	}
 }
 
-// validateExternalClass validates a class with spec.hooksOnly.
 func (f *validator) validateExternalClass(class *v1alpha1.LoadBalancerClass) {
 	if len(class.Spec.AddressPools) > 0 {
 		f.degrade("spec.addressPools", clusterv1.ReasonNotSupported, "the external load balancer assigns its own address; remove addressPools")

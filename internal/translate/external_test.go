@@ -8,7 +8,8 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// An externally managed load balancer supports only Machine hooks, and proxies ignore it.
+// A class for an externally managed load balancer accepts only Machine targets and no traffic
+// settings.
 func TestValidateExternalBackend(t *testing.T) {
 	type spec = clusterv1.LoadBalancerSpec
 	for name, c := range map[string]struct {

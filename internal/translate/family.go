@@ -15,7 +15,6 @@ const (
 	families
 )
 
-// byFamily holds one value for each family.
 type byFamily[T any] [families]T
 
 func familyOf(a netip.Addr) family {

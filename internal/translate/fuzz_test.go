@@ -42,7 +42,6 @@ func decodeFuzzInput(text []byte) hub {
 
 func kindOf(o metav1.Object) string { return reflect.TypeOf(o).Elem().Name() }
 
-// encodeFuzzInput is the inverse of decodeFuzzInput.
 func encodeFuzzInput(f testing.TB, h hub) []byte {
 	var out []byte
 	for _, k := range slices.Sorted(maps.Keys(h)) {

@@ -20,8 +20,7 @@ const (
 	// readyzTimeout matches the timeout of the API server's own etcd check. A server that responds
 	// more slowly gets no traffic while the others are healthy.
 	readyzTimeout = 2 * time.Second
-	// readyzInterval detects a hung API server within 6 seconds. With three servers, clients then
-	// lose at most 2 seconds' worth of requests.
+	// readyzInterval is short enough to detect a hung API server within 6 seconds.
 	readyzInterval = 1500 * time.Millisecond
 )
 
@@ -67,7 +66,6 @@ func isValidPath(p string) bool {
 	return p[0] == '/' && len(p) <= 1024 && !strings.ContainsFunc(p, func(r rune) bool { return r <= ' ' || r >= 0x7f })
 }
 
-// validOrNil returns c if it is valid, and nil otherwise.
 func validOrNil(c *clusterv1.HealthCheck) *clusterv1.HealthCheck {
 	if c == nil {
 		return nil
@@ -114,8 +112,8 @@ func Readyz() *clusterv1.HealthCheck {
 	}
 }
 
-// readyz returns the variant of Readyz that proxies use. It is lenient because the user did not
-// request it, and the port may belong to a control plane component that does not speak HTTP.
+// readyz returns the proxies' default health check for control plane Machines. It sets Lenient,
+// because the port may belong to a component other than the API server that does not speak HTTP.
 func readyz(port uint16) lb.Check {
 	c := toCheck(Readyz(), port)
 	c.AdditionalStatusCodes, c.Lenient = "", true // Lenient already accepts these status codes.
@@ -138,9 +136,9 @@ func ProviderHealthCheck(l *clusterv1.LoadBalancer, class *clusterv1.HealthCheck
 	return nil
 }
 
-// AppliesToTargetGroup reports whether the result of the reported check belongs in the status of a
-// TargetGroup with health check c. A check that is specific to one LoadBalancer does not: a Node
-// without a Pod of one Service is still healthy for the others. If c is nil, all results apply.
+// AppliesToTargetGroup reports whether a proxy's health check result belongs in the status of a
+// TargetGroup. reported names the check that ran, and must match the group's own check c, if any.
+// For example, a Node that fails one Service's check is still healthy for other Services.
 func AppliesToTargetGroup(c *clusterv1.HealthCheck, reported string) bool {
 	c = validOrNil(c)
 	kind, where, isProbe := strings.Cut(reported, ":")

@@ -69,8 +69,8 @@ func TestControlPlaneDefaultsToReadyz(t *testing.T) {
 	}
 }
 
-// If one of three API servers hangs, clients must lose at most 2 seconds' worth of requests. A
-// server that waits 2 seconds for etcd must not count as hung.
+// A hung API server, one of three, fails a third of all requests until it is detected. That must
+// cost no more than a 2-second outage. A server that waits 2 seconds for etcd is not hung.
 func TestReadyzDetectsHungAPIServer(t *testing.T) {
 	c := readyz(6443)
 	latest := 11*c.Interval/10 + time.Duration(c.Fall)*c.Timeout // Jitter adds up to 10% to the interval.

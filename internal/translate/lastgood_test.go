@@ -66,7 +66,7 @@ func TestRejectedFrontendKeepsLastGoodConfig(t *testing.T) {
 		t.Fatalf("%+v", s.Rejected)
 	}
 
-	// The last good configuration still receives target updates.
+	// The frontend keeps its old selector, but still follows changes to the selected targets.
 	moved := objects[2].(*v1alpha1.TargetGroup).DeepCopy()
 	moved.Spec.Targets[0].Addresses = []string{"10.0.0.9"}
 	b.Set(moved)
@@ -75,7 +75,8 @@ func TestRejectedFrontendKeepsLastGoodConfig(t *testing.T) {
 		t.Fatalf("%+v", g)
 	}
 
-	// Removing the frontend also removes its last good configuration.
+	// Each of these changes must stop the traffic instead of falling back to the previous
+	// configuration.
 	for name, withdraw := range map[string]metav1.Object{
 		"release":    &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.7"}, Spec: v1alpha1.AddressSpec{Address: "192.0.2.7", ProxyPool: "edge", Phase: v1alpha1.AddressReleasing}},
 		"suspension": &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "shop"}, Spec: v1alpha1.TenantSpec{Suspend: true}},
@@ -95,7 +96,8 @@ func TestRejectedFrontendKeepsLastGoodConfig(t *testing.T) {
 		}
 	}
 
-	// Once the spec is fixed, it takes effect and the retained selection is dropped.
+	// Once the spec is fixed, the new selector takes effect and the old one is dropped from the
+	// cache.
 	fixed := bad.DeepCopy()
 	fixed.Spec.IdleTimeout = nil
 	b.Set(fixed)

@@ -38,14 +38,15 @@ type selectionSummary struct {
 type outputs struct {
 	// frontends is sorted by ID.
 	frontends []*lb.Frontend
-	// pools holds the frontends' target pools without duplicates. families marks their IP families.
+	// pools holds the targets and forwarding settings that the frontends refer to, without
+	// duplicates.
 	pools              []*lb.Pool
 	families           byFamily[bool]
 	problems, rejected []lb.Problem
 }
 
-// belongsToPool reports whether the proxy pool handles l. If the class is missing or has no
-// backend, the pool is unknown, so every pool does.
+// belongsToPool reports whether the proxies in the named pool are responsible for l. If the class
+// is missing or has no backend, it returns true for every pool.
 func belongsToPool(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, pool string) bool {
 	if l.DeletionTimestamp != nil || BackendOf(l, class).Delegated {
 		return false
@@ -93,7 +94,7 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 				x.reject(fmt.Sprintf("spec.ports[%d]", i), clusterv1.ReasonPortInUse, "%s is in use by another load balancer; use a different port or address", g.socket)
 				continue
 			case sources.blocksAll(family):
-				continue // Validate reports this if spec.ipFamilies includes the family.
+				continue // The source ranges allow no client of this IP family.
 			}
 			if pools[family] == nil {
 				pools[family] = in.pool(p, family)
@@ -112,7 +113,6 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 	return out
 }
 
-// frontend returns the Frontend for a port on one allocated socket.
 func (in *inputs) frontend(p clusterv1.Port, g allocatedSocket, pool lb.PoolID, sources []netip.Prefix) *lb.Frontend {
 	l := in.object
 	version, _ := proxyProtocol(l)
@@ -142,7 +142,7 @@ func defaultsOf(class *v1alpha1.LoadBalancerClass) v1alpha1.ClassDefaults {
 	return *class.Spec.Defaults
 }
 
-// pool returns the target pool for a port and an IP family.
+// pool returns the targets and forwarding settings for a port and an IP family.
 func (in *inputs) pool(p clusterv1.Port, f family) *lb.Pool {
 	l := in.object
 	out := &lb.Pool{

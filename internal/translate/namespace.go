@@ -25,19 +25,20 @@ type namespace struct {
 	admissionStale bool
 	// groupsByLabel indexes TargetGroups by each of their labels, as key=value.
 	groupsByLabel map[string]map[string]*targetGroup
-	// selections is keyed by selector. selectionsByLabel indexes them by their indexLabel.
+	// selections caches the targets of each LoadBalancer selector. selectionsByLabel indexes the same
+	// entries by one label that the selector requires.
 	selections        map[string]*targetSelection
 	selectionsByLabel map[string]map[string]*targetSelection
 
-	// The LoadBalancers and selections that must be recomputed.
+	// The LoadBalancers and selectors whose cached results are out of date.
 	dirty           map[string]bool
 	dirtySelections map[string]*targetSelection
 
-	// base is the desired configuration, and snapshot is the result of applying the data plane's
-	// check to it. Each is nil if empty.
+	// base is the desired configuration. snapshot is the one to serve: it leaves out the changes that
+	// the data plane does not support. Each is nil if empty.
 	base     *lb.Snapshot
 	snapshot *lb.Snapshot
-	// retained holds the selections that snapshot uses while it differs from base.
+	// retained holds the selectors that are still in use while the data plane rejects an update.
 	retained map[string]*targetSelection
 	// problemsChanged is true if a TargetGroup's problems changed since base was built.
 	problemsChanged bool
@@ -173,7 +174,7 @@ func problemsOf(g *targetGroup) []lb.Problem {
 	return g.problems
 }
 
-// markSelectionsDirty marks the selections that match the given TargetGroup labels.
+// markSelectionsDirty invalidates the cached targets of every selector that matches the labels l.
 func (n *namespace) markSelectionsDirty(l map[string]string) {
 	touch := func(cs map[string]*targetSelection) {
 		for key, c := range cs {
@@ -200,7 +201,7 @@ func (n *namespace) candidates(c *targetSelection) []*targetGroup {
 	return slices.Collect(maps.Values(from))
 }
 
-// selectionFor returns the selection for a selector, creating it if necessary.
+// selectionFor returns the cached targets of a selector, computing them on first use.
 func (n *namespace) selectionFor(s labels.Selector) *targetSelection {
 	key := selectionKey(s)
 	if c := n.selections[key]; c != nil {
@@ -213,7 +214,7 @@ func (n *namespace) selectionFor(s labels.Selector) *targetSelection {
 	return c
 }
 
-// dropIfUnused removes a selection that has no users and is not retained.
+// dropIfUnused removes a selector's cached targets once nothing uses them.
 func (n *namespace) dropIfUnused(c *targetSelection) {
 	if len(c.users) == 0 && !c.retained {
 		delete(n.selections, c.key)

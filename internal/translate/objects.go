@@ -24,7 +24,7 @@ type Objects struct {
 type Options struct {
 	// ProxyPool is the proxy's pool. LoadBalancers and Addresses of other pools are ignored.
 	ProxyPool string
-	// Addresses are the host's IP addresses. Ports from a proxyHosts address pool are served on them.
+	// Addresses are the proxy host's own IPs. They are used for AddressPools that set proxyHosts.
 	Addresses []netip.Addr
 	// Zone is the proxy's topology zone. If it is empty, no zone is preferred.
 	Zone string

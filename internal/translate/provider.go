@@ -63,7 +63,6 @@ func (f *validator) validateInfrastructureRef(l *clusterv1.LoadBalancer, tenant 
 	}
 }
 
-// validateProviderClass validates a class with spec.infrastructureTemplate.
 func (f *validator) validateProviderClass(class *v1alpha1.LoadBalancerClass) {
 	switch t := class.Spec.InfrastructureTemplate; {
 	case t.APIGroup != ProviderGroup:

@@ -63,9 +63,9 @@ func Admit(groups []*v1alpha1.TargetGroup, tenant *v1alpha1.Tenant) Admission {
 	return a
 }
 
-// previouslyAdmitted returns the keys in a group's status.withinQuota. If the status counts targets
-// but has no quota information, all targets count as admitted. Such a status comes from an older
-// manager, or from before the namespace had a Tenant.
+// previouslyAdmitted returns the targets that already fit in the quota according to
+// status.withinQuota. If the status was written without quota fields, for example before the
+// namespace had a Tenant, it returns all targets.
 func previouslyAdmitted(g *v1alpha1.TargetGroup) map[string]bool {
 	s := &g.Status
 	listed := make(map[string]bool, len(s.WithinQuota))
@@ -91,8 +91,8 @@ func CountTargets(groups []*v1alpha1.TargetGroup) int {
 	return len(seen)
 }
 
-// AdmittedKeys returns the sorted, unique keys of a group's admitted targets, for
-// status.withinQuota.
+// AdmittedKeys returns the value of status.withinQuota: the sorted keys of the targets in g that
+// fit in the Tenant's quota.
 func (a Admission) AdmittedKeys(g *v1alpha1.TargetGroup) []string {
 	var out []string
 	for i := range g.Spec.Targets {
@@ -120,13 +120,12 @@ func (a Admission) Excludes(g *v1alpha1.TargetGroup, i int) bool {
 	return len(a.overQuota) > 0 && a.overQuota[quotaKey(&g.Spec.Targets[i])]
 }
 
-// equal reports whether a and o exclude the same targets with the same message, which quotes the
-// limit.
+// equal reports whether a and o exclude the same targets. If any are excluded, the limits must
+// match too, because the error message includes the limit.
 func (a Admission) equal(o Admission) bool {
 	return maps.Equal(a.overQuota, o.overQuota) && (a.limit == o.limit || len(a.overQuota) == 0)
 }
 
-// differsFor reports whether a and o produce different targets or messages for a group.
 func (a Admission) differsFor(o Admission, g *v1alpha1.TargetGroup) bool {
 	for i := range g.Spec.Targets {
 		if previous, is := a.Excludes(g, i), o.Excludes(g, i); previous != is || is && a.limit != o.limit {

@@ -178,7 +178,6 @@ func parseName(t *testing.T, line string) metav1.Object {
 	return o
 }
 
-// formatConfig renders a Config and its changes as text.
 func formatConfig(p *lb.Config, c lb.Changes) string {
 	var b strings.Builder
 	for _, id := range slices.Sorted(maps.Keys(p.Tenants)) {

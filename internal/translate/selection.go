@@ -19,9 +19,9 @@ type targetSelection struct {
 	indexLabel string
 	// users holds the names of the LoadBalancers with this selector.
 	users map[string]bool
-	// served counts, per IP family, the users that have a target pool.
+	// served counts, per IP family, the LoadBalancers that send traffic to these targets.
 	served byFamily[int]
-	// retained is true while a last good configuration may depend on this selection.
+	// retained keeps this entry cached for frontends that still serve their previous configuration.
 	retained bool
 
 	groups byFamily[*lb.Group]
@@ -29,13 +29,12 @@ type targetSelection struct {
 	empty  bool
 }
 
-// summary returns the part of the selection that affects the translation of a LoadBalancer.
 func (c *targetSelection) summary() *selectionSummary {
 	return &selectionSummary{key: c.key, check: c.check, empty: c.empty}
 }
 
-// resolve recomputes the selection from candidate groups, which need not all match. It reports
-// whether the targets changed and whether the summary changed.
+// resolve recomputes the targets from the groups that match the selector. groupChanged is true if
+// the targets changed. summaryChanged is true if c.check or c.empty changed.
 func (c *targetSelection) resolve(groups []*targetGroup) (groupChanged, summaryChanged bool) {
 	groups = slices.DeleteFunc(groups, func(g *targetGroup) bool { return !c.selector.Matches(labels.Set(g.object.Labels)) })
 	slices.SortFunc(groups, func(a, b *targetGroup) int { return strings.Compare(a.object.Name, b.object.Name) })

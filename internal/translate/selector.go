@@ -21,17 +21,16 @@ const (
 	kindNode        = string(lifecycle.Nodes)
 )
 
-// ResolvedKind returns the kind, Machine or Node, from which the manager generates the TargetGroups
-// of l. kind is empty if l selects TargetGroups directly or may not use its target kind. In the
-// latter case, why holds the cause and the fix. class and tenant may be nil.
+// ResolvedKind returns whether l targets Machines or Nodes, or "" if it selects TargetGroups
+// directly. If l is not allowed to use its target kind, kind is "" and why explains it. class and
+// tenant may be nil.
 func ResolvedKind(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) (kind lifecycle.Kind, why string) {
 	kind = lifecycle.KindOf(targetKind(l))
 	switch {
 	case kind == "":
 		return "", ""
 	case tenant != nil:
-		// Otherwise a tenant could block Machine deletion, annotate the hub's Nodes, and learn about
-		// both.
+		// A tenant must not be able to see or modify the hub's Machines and Nodes.
 		return "", fmt.Sprintf("%s targets are not allowed in a Tenant's namespace; select TargetGroups, or use a namespace without a Tenant", kind)
 	case class == nil:
 	case BackendOfClass(class).Type == BackendUnknown:

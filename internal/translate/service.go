@@ -29,7 +29,6 @@ func serviceBackend() Backend {
 	}
 }
 
-// validateServiceClass validates a class with spec.service.
 func (f *validator) validateServiceClass(class *v1alpha1.LoadBalancerClass) {
 	s := class.Spec.Service
 	if s.Type == typeClusterIP && s.LoadBalancerClass != "" {

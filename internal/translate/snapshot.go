@@ -13,7 +13,7 @@ type delta struct {
 	// frontends is sorted by LoadBalancer name.
 	frontends []frontendDelta
 	pools     []poolDelta
-	// groups holds the selections whose targets or users changed.
+	// groups holds the selectors whose targets or LoadBalancers changed.
 	groups   []*targetSelection
 	problems bool
 }
@@ -25,7 +25,8 @@ type frontendDelta struct {
 
 type poolDelta struct{ old, next []*lb.Pool }
 
-// move updates the reference counts when a LoadBalancer changes its selection or its IP families.
+// move updates the reference counts of cached targets when a LoadBalancer changes its selector or
+// IP families.
 func (d *delta) move(n *namespace, from, to *targetSelection, name string, had, has byFamily[bool]) {
 	if from == to && had == has {
 		return
@@ -51,7 +52,7 @@ func (d *delta) move(n *namespace, from, to *targetSelection, name string, had, 
 	}
 }
 
-// rebuild applies d to n.base, copying only the parts that change.
+// rebuild applies d to the namespace's desired configuration, copying only the parts that change.
 func (n *namespace) rebuild(d delta) {
 	old := n.base
 	if old == nil {
@@ -117,8 +118,8 @@ func spliceFrontends(old []*lb.Frontend, ds []frontendDelta) []*lb.Frontend {
 	return append(out, old...)
 }
 
-// patchGroups returns a copy of old with the changed selections updated and the unused ones
-// removed. It returns nil if nothing changed.
+// patchGroups returns a copy of old with the current targets of each changed selector. It drops
+// groups that no LoadBalancer uses, and returns nil if nothing changed.
 func patchGroups(old map[lb.GroupID]*lb.Group, changed []*targetSelection) map[lb.GroupID]*lb.Group {
 	var out map[lb.GroupID]*lb.Group
 	for _, c := range changed {

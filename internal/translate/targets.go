@@ -92,12 +92,12 @@ func embeddedIPv4(a netip.Addr) netip.Addr {
 	return netip.Addr{}
 }
 
-// contains reports whether a is in one of the CIDRs, without the rule for sensitive addresses.
+// contains reports whether a is in one of the CIDRs. Unlike allows, it does not exclude loopback,
+// link-local and cloud metadata addresses.
 func (r allowlist) contains(a netip.Addr) bool {
 	return slices.ContainsFunc(r.prefixes, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// hasFamily reports whether any CIDR belongs to the IP family.
 func (r allowlist) hasFamily(f family) bool {
 	return slices.ContainsFunc(r.prefixes, func(p netip.Prefix) bool { return familyOf(p.Addr()) == f })
 }
@@ -139,7 +139,7 @@ func equalCheck(a, b *clusterv1.HealthCheck) bool {
 }
 
 // ValidateTargetGroup returns the problems of a TargetGroup. Each affects only one target or field.
-// tenant may be nil, and a is the result of Admit.
+// tenant may be nil. a lists the targets that exceed the Tenant's quota.
 func ValidateTargetGroup(g *v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, a Admission) []lb.Problem {
 	if g == nil {
 		return nil

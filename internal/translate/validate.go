@@ -68,7 +68,7 @@ func (f *validator) validateClassRef(l *clusterv1.LoadBalancer, class *v1alpha1.
 	}
 	for _, p := range ValidateClass(class) {
 		if p.Effect == lb.Rejected {
-			f.reject("spec.className", p.Reason, "class %q: %s: %s", name, p.Field, p.Message)
+			f.reject("spec.className", p.Reason, "load balancer class %q cannot be used: %s: %s", name, p.Field, p.Message)
 		}
 	}
 	if tenant != nil && BackendOfClass(class).OperatorOnly {
@@ -94,7 +94,7 @@ func ValidateClass(class *v1alpha1.LoadBalancerClass) []lb.Problem {
 // validateCriticalFields checks the fields whose errors reject the whole LoadBalancer.
 func (f *validator) validateCriticalFields(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) {
 	s := &l.Spec
-	if len(Ports(l)) == 0 && !BackendOf(l, class).ManagesEndpoint { // Such a backend can default the ports.
+	if len(Ports(l)) == 0 && !BackendOf(l, class).ManagesEndpoint { // A provider can choose default ports.
 		f.reject("spec.ports", clusterv1.ReasonNoPorts, "no ports are defined; add at least one")
 	}
 	f.validateSourceRanges(l)
@@ -117,7 +117,7 @@ func (f *validator) validateOptionalFields(l *clusterv1.LoadBalancer) {
 	f.validateHealthCheck("spec.healthCheck", s.HealthCheck)
 }
 
-// validateEndpoint reports endpoints that will not be published to a Cluster.
+// validateEndpoint records a problem for control plane endpoint settings that will have no effect.
 func (f *validator) validateEndpoint(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) {
 	s := &l.Spec
 	if s.Role == clusterv1.RoleControlPlane {

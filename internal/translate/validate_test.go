@@ -30,13 +30,11 @@ func validClass() *v1alpha1.LoadBalancerClass {
 	}
 }
 
-// withServiceBackend switches a class to the Service backend.
 func withServiceBackend(c *v1alpha1.LoadBalancerClass) *v1alpha1.LoadBalancerClass {
 	c.Spec.Proxy, c.Spec.Service = nil, &v1alpha1.ClassService{Type: "LoadBalancer"}
 	return c
 }
 
-// withTemplate returns a function that switches a class to the provider backend.
 func withTemplate(group, kind string) func(*v1alpha1.LoadBalancerClass) *v1alpha1.LoadBalancerClass {
 	return func(c *v1alpha1.LoadBalancerClass) *v1alpha1.LoadBalancerClass {
 		c.Spec.Proxy, c.Spec.InfrastructureTemplate = nil, &clusterv1.ObjectReference{APIGroup: group, Kind: kind, Name: "small"}

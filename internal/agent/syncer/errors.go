@@ -27,13 +27,14 @@ const (
 )
 
 const (
-	// RejectedRetry is the retry interval for a problem that needs an operator.
+	// RejectedRetry is the retry interval for a problem that an administrator must fix.
 	RejectedRetry = 30 * time.Second
-	// ErrorRetry is the retry interval for other error responses, once the user has seen them.
+	// ErrorRetry is the retry interval when the hub keeps returning an unexpected error, such as a
+	// webhook failure.
 	ErrorRetry = 5 * time.Second
 )
 
-// nameConflictError means that a hub object with the desired name has another origin.
+// nameConflictError means that an unrelated hub object already has the name that the agent needs.
 type nameConflictError objectID
 
 func (e nameConflictError) Error() string {

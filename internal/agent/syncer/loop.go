@@ -19,7 +19,8 @@ const (
 	// workers is high because a worker spends nearly all its time waiting for an API server.
 	workers       = 64
 	resyncWorkers = 16
-	// hubTimeout leaves part of ReconcileTimeout to report that the hub does not respond.
+	// hubTimeout limits writes to the hub. It is shorter than ReconcileTimeout, to leave time to
+	// report a failure.
 	hubTimeout = 7 * time.Second
 )
 
@@ -30,49 +31,55 @@ type Action int
 const (
 	Skip    Action = iota // do nothing
 	Sync                  // apply the hub objects and report the result
-	Release               // delete the primary object, then its dependencies, then the finalizer
+	Release               // delete the hub objects, then remove the finalizer
 	Detach                // remove the finalizer and keep the hub objects
-	Prune                 // delete leftover dependencies
+	Prune                 // delete leftover TargetGroups from the hub
 )
 
 // ReportFunc writes a result to the tenant object's status, and returns a requeue delay or 0.
 type ReportFunc func(context.Context, Result) (time.Duration, error)
 
-// Adapter maps a tenant object of type T to a set of hub objects. The primary one has type H, and
-// the others are not deleted with the tenant object until it is gone. In all methods, current is
-// the hub object with the primary's name. It may be nil or have another origin.
+// Adapter maps a tenant object of type T, such as a Service, to hub objects: one primary object of
+// type H, such as a LoadBalancer, and its dependencies, such as TargetGroups. In all methods,
+// current is the hub object with the primary object's name. It may be nil or belong to something
+// else.
 type Adapter[T, H Object] interface {
-	// HubName returns the name of the primary object. Origin is its inverse.
+	// HubName returns the name in the hub for a tenant object. Origin is its inverse.
 	HubName(Key) string
 	Origin(metav1.Object) (Key, bool)
 	// NewLists returns empty lists of T and H.
 	NewLists() (tenant, hub client.ObjectList)
-	// Watches returns the inputs other than T and H.
+	// Watches returns additional watches. The Loop already watches T and H.
 	Watches() []Watch
-	// Observe sees each event before it is enqueued, and reports whether it is a deliberate deletion.
+	// Observe is called for each watch event. It reports whether the object was deleted on purpose,
+	// rather than lost in a restore or moved to another cluster.
 	Observe(WatchEvent[T]) (deleted bool)
 
-	// Prepare runs first in each reconcile. A nonzero delay postpones the rest.
+	// Prepare runs first in each reconcile. A nonzero delay ends the reconcile and requeues obj.
 	Prepare(ctx context.Context, obj T, current H) (time.Duration, error)
-	// Decide must not have side effects.
+	// Decide returns what to do with obj. It must not have side effects.
 	Decide(obj T, current H) Action
-	// Desired returns the hub objects. During a resync, snapshot is set and replaces the hub cache.
+	// Desired returns the hub objects that obj needs. After a hub restore, snapshot is non-nil and
+	// must be read instead of the hub cache.
 	Desired(ctx context.Context, obj T, current H, snapshot *Snapshot) (Objects, ReportFunc, error)
-	// Dependencies returns the existing hub objects other than the primary one.
+	// Dependencies returns a tenant object's existing supporting objects in the hub, such as
+	// TargetGroups.
 	Dependencies(context.Context, Key) ([]client.Object, error)
 
-	// AddFinalizer runs in parallel with the writes to the hub.
+	// AddFinalizer adds the agent's finalizer to obj. It runs in parallel with the writes to the hub.
 	AddFinalizer(ctx context.Context, obj T, current H) error
-	// ClearStatus runs in parallel with the deletion of the primary object.
+	// ClearStatus removes the status that the agent wrote. It runs in parallel with the deletion in
+	// the hub.
 	ClearStatus(context.Context, T) error
 	RemoveFinalizer(context.Context, T) error
 	// Forget drops the state kept for an object that no longer exists.
 	Forget(Key)
-	// RetentionEvent returns the event that announces the first retained orphan.
+	// RetentionEvent returns the warning that a tenant object has disappeared and that its hub
+	// objects are kept until the given time.
 	RetentionEvent(key Key, until time.Time) Event
 }
 
-// Loop is the Source for an Adapter.
+// Loop is a reconciler that creates, updates and deletes the hub objects that an Adapter computes.
 type Loop[T, H Object] struct {
 	name    string
 	env     *Env
@@ -80,8 +87,8 @@ type Loop[T, H Object] struct {
 	adapter Adapter[T, H]
 
 	deleted        Deletions[Key]
-	failing        Timers // since a hub write first failed
-	rejected       Timers // since a reachable hub first rejected it
+	failing        Timers // how long hub writes have been failing
+	rejected       Timers // how long the hub has been reachable but rejecting writes
 	retentionEvent sync.Once
 }
 
@@ -171,7 +178,8 @@ func (l *Loop[T, H]) sync(ctx context.Context, key Key, obj T, current H) (time.
 	if err != nil {
 		return 0, err
 	}
-	// An object that is deleted before it has the finalizer leaves an orphan, which is collected.
+	// It is safe to add the finalizer in parallel. If obj is deleted first, collectOrphan cleans up
+	// the hub.
 	var finalizerErr error
 	var wg sync.WaitGroup
 	wg.Go(func() { finalizerErr = l.adapter.AddFinalizer(ctx, obj, current) })
@@ -201,8 +209,8 @@ func (l *Loop[T, H]) sync(ctx context.Context, key Key, obj T, current H) (time.
 	return Soonest(res.RequeueAfter, wait), errors.Join(err, reportErr)
 }
 
-// recordFailure returns how long writes have been failing. For a rejection, a preceding outage
-// does not count.
+// recordFailure returns how long hub writes for key have been failing. If the hub rejected the
+// write, earlier time during which it was unreachable does not count.
 func (l *Loop[T, H]) recordFailure(key Key, err error) time.Duration {
 	failing := l.failing.Start(key)
 	if !isUnreachable(err) {
@@ -253,8 +261,8 @@ func (l *Loop[T, H]) deleteDependencies(ctx context.Context, key Key) error {
 	return l.writer.delete(ctx, objects...)
 }
 
-// collectOrphan deletes a primary object whose tenant object is gone: at once if the deletion was
-// observed, and otherwise after the retention period.
+// collectOrphan deletes a hub object whose tenant object is gone. If the agent did not see the
+// deletion, it first waits for RetentionPeriod, because the object may have been lost in a restore.
 func (l *Loop[T, H]) collectOrphan(ctx context.Context, key Key, current H) (time.Duration, error) {
 	if current.GetDeletionTimestamp() != nil || !l.owns(key, current) {
 		return 0, nil
@@ -268,7 +276,7 @@ func (l *Loop[T, H]) collectOrphan(ctx context.Context, key Key, current H) (tim
 	log := l.env.Log.With("source", l.name, "key", key, "name", current.GetName())
 	switch {
 	case keep == "":
-		log.Info("deleting orphaned hub object")
+		log.Info("deleting hub object because its source in the tenant cluster no longer exists")
 		return 0, l.writer.delete(ctx, current)
 	case until.IsZero():
 		log.Debug("keeping hub object", "reason", keep)
@@ -279,14 +287,14 @@ func (l *Loop[T, H]) collectOrphan(ctx context.Context, key Key, current H) (tim
 		if err := l.writer.setRetention(ctx, current, &deadline); err != nil {
 			return 0, err
 		}
-		log.Warn("retaining orphaned hub object because no deletion was observed", "until", deadline)
+		log.Warn("keeping hub object for now because its source in the tenant cluster disappeared without an observed deletion", "until", deadline)
 		l.retentionEvent.Do(func() { l.env.Emit(l.adapter.RetentionEvent(key, until)) })
 	}
 	return min(time.Until(until), RetentionPollInterval), nil
 }
 
-// collectDependencies deletes the remaining hub objects once the API servers confirm that both
-// the tenant object and the primary object are gone.
+// collectDependencies deletes leftover TargetGroups after uncached reads confirm that the tenant
+// object and its LoadBalancer are both gone.
 func (l *Loop[T, H]) collectDependencies(ctx context.Context, key Key) error {
 	objects, err := l.adapter.Dependencies(ctx, key)
 	if err != nil || len(objects) == 0 {
@@ -301,7 +309,8 @@ func (l *Loop[T, H]) collectDependencies(ctx context.Context, key Key) error {
 	return l.writer.delete(ctx, objects...)
 }
 
-// Resync implements Source. It skips hub objects that are terminating or have another origin.
+// Resync rewrites missing and outdated objects after a hub restore. It skips hub objects that are
+// terminating or belong to something else.
 func (l *Loop[T, H]) Resync(ctx context.Context, snapshot *Snapshot) (bool, error) {
 	tenantList, hubList := l.adapter.NewLists()
 	primaries, err := List[H](ctx, l.env.HubLive, hubList, client.InNamespace(l.env.Namespace))

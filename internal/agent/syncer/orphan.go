@@ -18,7 +18,7 @@ type OrphanState struct {
 	Absent bool
 	// Deleted is true if a watch observed the deletion of the Service.
 	Deleted bool
-	// RetainUntil is the LoadBalancer's retention deadline in RFC 3339 format. An invalid value
+	// RetainUntil is when the LoadBalancer is due to be deleted, in RFC 3339 format. An invalid value
 	// counts as unset.
 	RetainUntil string
 	Now         time.Time

@@ -1,8 +1,8 @@
 // Package syncer copies objects from a tenant cluster to the hub.
 //
-// The agent runs a list of Sources. Most are a Loop around an Adapter: the adapter computes the
-// hub objects for one tenant object, and the loop applies, retains and deletes them. All sources
-// write to the hub through a Writer.
+// Each kind of object, such as Services, has a Source. To add one, implement an Adapter, which
+// computes the hub objects for one tenant object, and pass it to NewLoop, which writes and deletes
+// them.
 package syncer
 
 import (
@@ -31,7 +31,8 @@ const (
 	ReportDelay = 15 * time.Second
 	// DeletionPollInterval is the requeue delay while a hub object is terminating.
 	DeletionPollInterval = 5 * time.Second
-	// RetentionPollInterval is the longest requeue delay while an orphan is retained.
+	// RetentionPollInterval is how often the agent rechecks a hub object whose tenant object is
+	// missing.
 	RetentionPollInterval = 10 * time.Minute
 )
 
@@ -48,8 +49,8 @@ type Object interface {
 type Source interface {
 	// Controllers returns the controllers to run.
 	Controllers() []Controller
-	// Resync writes the objects that are missing or outdated after a hub restore. It reports
-	// whether the snapshot was already complete, apart from permanently rejected objects.
+	// Resync writes the objects that are missing or outdated after a hub restore. done is true if
+	// there was nothing to write, apart from objects that the hub permanently rejects.
 	Resync(ctx context.Context, hub *Snapshot) (done bool, err error)
 }
 
@@ -78,7 +79,7 @@ type Defaults interface {
 	Class() string
 	Proxied(class string) (yes, known bool)
 	TargetType() v1alpha1.TargetType
-	// TargetTypeChanged supports a single receiver.
+	// TargetTypeChanged signals a change of TargetType. Only one goroutine may receive from it.
 	TargetTypeChanged() <-chan event.GenericEvent
 }
 
@@ -96,7 +97,8 @@ type Event struct {
 type Snapshot struct {
 	Groups []v1alpha1.TargetGroup
 	ByName map[string]*v1alpha1.TargetGroup
-	// ByOrigin is keyed by the origin annotation.
+	// ByOrigin is keyed by the tenant object that the groups were created for, such as
+	// Service/default/web.
 	ByOrigin map[string][]v1alpha1.TargetGroup
 }
 

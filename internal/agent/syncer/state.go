@@ -26,7 +26,8 @@ func (e *Expectations[K, V]) Expect(key K, value V, version string) {
 	e.writes.Store(key, &expectation[V]{value, version, time.Now()})
 }
 
-// Pending returns the last write and how long to wait for it, if cached is nil or older.
+// Pending reports whether the last write for key has yet to reach the cache. If so, it returns the
+// written value and how much longer to wait. cached is the cached object, or nil.
 func (e *Expectations[K, V]) Pending(key K, cached client.Object) (value V, wait time.Duration, ok bool) {
 	stored, ok := e.writes.Load(key)
 	if !ok {
@@ -68,11 +69,12 @@ func (t *Timers) Stop(key Key) (time.Duration, bool) {
 	return 0, false
 }
 
-// deletionTTL must exceed the time that the deleted object's hub objects need to reach the cache.
+// deletionTTL is how long the agent remembers that it saw an object being deleted. It must exceed
+// the lag of the hub cache.
 const deletionTTL = 10 * time.Minute
 
-// Deletions records observed deletions, to tell them from objects that a restore has lost. The
-// zero value is ready for concurrent use.
+// Deletions remembers which objects the agent saw being deleted. Other missing objects may have
+// been lost in a restore from backup. The zero value is ready for concurrent use.
 type Deletions[K comparable] struct {
 	mu     sync.Mutex
 	at     map[K]time.Time

@@ -110,8 +110,8 @@ func WatchKind[T Object](in Cluster, handle func(context.Context, WatchEvent[T])
 	return Watch{Cluster: in, Object: obj, Source: func(c cache.Cache) source.Source { return source.Kind[T](c, obj, funcs) }}
 }
 
-// WatchWritten is WatchKind for hub objects that w writes. It lets w recreate a deleted object
-// without waiting for the cache to show the previous write.
+// WatchWritten is like WatchKind, for hub objects that w writes. It also tells w about deletions,
+// so that w can recreate a deleted object immediately.
 func WatchWritten[T Object](w *Writer, handle func(WatchEvent[T]) []Key) Watch {
 	return WatchKind(Hub, func(_ context.Context, e WatchEvent[T]) []Key {
 		if e.Gone() {
@@ -126,8 +126,8 @@ func WatchSource(s source.Source) Watch {
 	return Watch{Source: func(cache.Cache) source.Source { return s }}
 }
 
-// Index indexes a kind by its owner's namespace/name. An index starts an informer, so it is added
-// only when the controller starts in the leader.
+// Index adds a cache index that finds objects by their owner's namespace/name. Adding an index
+// starts an informer, so Index returns a Watch, which runs only in the leader.
 func Index(in Cluster, kind client.Object, field string, owner OwnerFunc) Watch {
 	return Watch{Cluster: in, Source: func(c cache.Cache) source.Source {
 		return source.Func(func(ctx context.Context, _ queue) error {
@@ -159,7 +159,8 @@ func (t *Trigger) Watch(initial ...Key) Watch {
 	}))
 }
 
-// Enqueue adds a key. It does nothing before the controller starts and reconciles all keys.
+// Enqueue requests a reconcile of key. Calls before the controller starts are dropped, because it
+// reconciles all objects at startup.
 func (t *Trigger) Enqueue(key Key) {
 	if q := t.queue.Load(); q != nil {
 		(*q).Add(reconcile.Request{NamespacedName: key})

@@ -31,7 +31,8 @@ type Change struct {
 	Serial bool
 	// Locked makes the write fail if the object no longer matches Current.
 	Locked bool
-	// Frequent changes are not logged and do not keep a resync from finishing.
+	// Frequent marks routine changes, such as Pod updates. They are not logged and do not set
+	// Result.Changed.
 	Frequent bool
 	// BeforeWrite and AfterWrite are optional. AfterWrite runs only on success.
 	BeforeWrite, AfterWrite func()
@@ -39,11 +40,12 @@ type Change struct {
 
 // Objects is the set of hub objects for one tenant object. Every field is optional.
 type Objects struct {
-	// Dependencies are written first, so that the primary object finds them.
+	// Dependencies, such as TargetGroups, are written before Primary, which refers to them.
 	Dependencies []Change
-	// Primary is written if all dependencies succeed, and Fallback if one fails.
+	// Primary is the main object, such as a LoadBalancer. If a dependency cannot be written, Fallback
+	// is written instead.
 	Primary, Fallback *Change
-	// Obsolete objects are deleted once the cache shows all the others as desired.
+	// Obsolete objects are deleted after all other writes have reached the cache.
 	Obsolete []client.Object
 	// RequeueAfter is when to compute the set again, even if no watch fires.
 	RequeueAfter time.Duration
@@ -51,7 +53,7 @@ type Objects struct {
 
 // Result is the outcome of applying Objects.
 type Result struct {
-	// InSync is true if the primary object was already as desired.
+	// InSync is true if Objects.Primary needed no write.
 	InSync bool
 	// DependencyFailed is true if a dependency could not be written.
 	DependencyFailed bool
@@ -86,8 +88,8 @@ type Writer struct {
 // NewWriter returns a Writer for the tenant's hub namespace.
 func NewWriter(env *Env) *Writer { return &Writer{env: env} }
 
-// Pending returns the last write to the named object and how long to wait for it. It returns nil
-// and 0 if current, which may be nil, is up to date.
+// Pending returns the object that w last wrote under name, and how long to wait for it to reach the
+// cache. It returns nil and 0 if the cached object, current, is up to date. current may be nil.
 func Pending[T Object](w *Writer, name string, current T) (T, time.Duration) {
 	last, wait, _ := w.written.Pending(objectID{kindOf(current), name}, current)
 	obj, _ := last.(T)
@@ -113,8 +115,9 @@ func (w *Writer) Apply(ctx context.Context, set Objects) (Result, error) {
 			expired = append(expired, c.Current)
 		}
 	}
-	// Server-side apply keeps a deadline that an operator has edited. Remove it only after all
-	// groups are written, or the remaining targets would be retained again.
+	// Remove the retain-until annotation explicitly, because server-side apply keeps it if an
+	// administrator has edited it. Do this after all TargetGroups are written. Otherwise, leftover
+	// targets of missing Nodes would get a new deadline.
 	err := errors.Join(errs...)
 	for _, obj := range expired {
 		if err == nil {
@@ -148,7 +151,8 @@ func (w *Writer) apply(ctx context.Context, c Change) (wrote bool, wait time.Dur
 	if origin := c.Desired.GetAnnotations()[v1alpha1.AnnotationOrigin]; origin != "" && exists(c.Current) && c.Current.GetAnnotations()[v1alpha1.AnnotationOrigin] != origin {
 		return false, 0, nameConflictError(id)
 	}
-	// A TargetGroup's retention deadline is part of its desired state. Other deadlines are set by the Loop.
+	// Compare the retain-until annotation only for TargetGroups. On LoadBalancers, Loop patches it
+	// separately.
 	_, isGroup := c.Desired.(*v1alpha1.TargetGroup)
 	switch last, wait, pending := w.written.Pending(id, c.Current); {
 	case pending && (c.Serial || Matches(last, c.Desired)):
@@ -227,7 +231,8 @@ func (w *Writer) delete(ctx context.Context, objects ...client.Object) error {
 	return errors.Join(errs...)
 }
 
-// setRetention sets an object's retention deadline, or removes it if until is nil.
+// setRetention sets the retain-until annotation, which delays the cleanup of a hub object whose
+// tenant object is missing. A nil until removes the annotation.
 func (w *Writer) setRetention(ctx context.Context, obj client.Object, until *string) error {
 	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"uid": obj.GetUID(), "annotations": map[string]any{v1alpha1.AnnotationRetainUntil: until}}})
 	if err != nil {
@@ -246,7 +251,8 @@ func (w *Writer) record(verb string, id objectID, err error) error {
 	return nil
 }
 
-// Matches reports whether obj has the desired spec and metadata, ignoring the retention deadline.
+// Matches reports whether obj has the desired spec and metadata, ignoring the retain-until
+// annotation.
 func Matches(obj, desired client.Object) bool {
 	includes := func(have, want map[string]string) bool {
 		for k, v := range want {

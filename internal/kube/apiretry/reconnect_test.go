@@ -14,7 +14,6 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// get lists Pods with the given query through the reconnecting transport.
 func get(ctx context.Context, t *testing.T, address, query string) (*http.Response, error) {
 	t.Helper()
 	client, err := rest.HTTPClientFor(WithReconnect(&rest.Config{Host: "http://" + address}))
@@ -32,7 +31,6 @@ func get(ctx context.Context, t *testing.T, address, query string) (*http.Respon
 	return res, err
 }
 
-// closedAddress returns a loopback address without a listener.
 func closedAddress(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -27,7 +27,8 @@ type Manager struct {
 	Watcher client.WithWatch
 	// Component is the source of events.
 	Component string
-	// WaitReady, if set, blocks until the in-memory state that is built from the caches is complete.
+	// WaitReady, if set, delays controllers that use Barrier until state derived from the caches is
+	// loaded.
 	WaitReady func(context.Context) error
 	// SyncTimeout limits the wait for caches and WaitReady. Zero keeps the manager's setting.
 	SyncTimeout time.Duration
@@ -65,8 +66,9 @@ func Watch(c controller.Controller, sources ...source.Source) error {
 	return nil
 }
 
-// Barrier returns a source that connects queue to a controller and holds back its workers until all
-// caches and in-memory state are complete. begin, if set, runs before the workers start.
+// Barrier returns a source that keeps a controller's workers from starting until the caches have
+// synced and m.WaitReady has returned. It then calls begin, if set. Requests added to queue go to
+// that controller.
 func (m *Manager) Barrier(queue *kube.Queue, begin func(context.Context) error) source.SyncingSource {
 	return barrier{queue, m, begin}
 }
@@ -110,8 +112,8 @@ func (m *Manager) Pausable(r reconcile.Reconciler, skipped func(types.Namespaced
 	})
 }
 
-// Polling shortens the polling requeues of r to m.Poll. It leaves requeues of more than a minute
-// unchanged, so that a missing watch still fails a test.
+// Polling speeds up tests by capping the RequeueAfter of r at m.Poll. Delays over a minute are
+// unchanged, so that fast polling does not hide a missing watch.
 func (m *Manager) Polling(r reconcile.Reconciler) reconcile.Reconciler {
 	return reconcile.Func(func(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 		result, err := r.Reconcile(ctx, req)
@@ -127,7 +129,6 @@ func Recorder[T client.Object](m *Manager, action string) kube.Recorder[T] {
 	return typedRecorder[T]{m.GetEventRecorder(m.Component), action}
 }
 
-// typedRecorder records events with a fixed action for objects of one type.
 type typedRecorder[T client.Object] struct {
 	events.EventRecorder
 	action string

@@ -84,7 +84,7 @@ func (m *Manager) LoadBalancers(ctx context.Context, namespace string, match fun
 	return out
 }
 
-// TenantsOf maps an object to the Tenants of the namespace that the given function returns.
+// TenantsOf returns a map function that enqueues the Tenants whose hub namespace is namespace(o).
 func (m *Manager) TenantsOf(namespace func(client.Object) string) func(context.Context, client.Object) []reconcile.Request {
 	return func(ctx context.Context, o client.Object) []reconcile.Request {
 		list := &v1alpha1.TenantList{}
@@ -99,7 +99,8 @@ func (m *Manager) TenantsOf(namespace func(client.Object) string) func(context.C
 	}
 }
 
-// CanWatch returns an error if a kind cannot be listed and watched. An informer would retry forever.
+// CanWatch returns an error if a kind cannot be listed and watched. Call it before starting an
+// informer, which would retry forever instead of failing.
 func (m *Manager) CanWatch(ctx context.Context, kind schema.GroupVersionKind) error {
 	list := &metav1.PartialObjectMetadataList{}
 	list.SetGroupVersionKind(kind.GroupVersion().WithKind(kind.Kind + "List"))

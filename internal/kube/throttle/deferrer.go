@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// A burst is burstSize urgent writes within burstWindow.
+	// Low-priority writes are postponed after burstSize urgent writes within burstWindow.
 	burstSize   = 8
 	burstWindow = 500 * time.Millisecond
 	// maxDeferral is the longest time that a write is deferred.
@@ -29,26 +29,26 @@ type Deferrer[K comparable] struct {
 	pollScheduled bool
 }
 
-// recentWrites is a ring buffer with the times of a lane's latest urgent writes.
+// recentWrites is a ring buffer with the times of the latest urgent writes.
 type recentWrites struct {
 	at     [burstSize]time.Time
 	oldest int
 }
 
-// deferral records when a key was deferred. Once it has been enqueued again, the key is not
-// deferred for the rest of the burst.
+// deferral records since when a key's writes have been postponed. This happens at most once per
+// burst.
 type deferral struct {
 	since    time.Time
 	enqueued bool
 }
 
-// NewDeferrer returns a Deferrer. lane maps a key to its lane. enqueue is called once for each
-// deferred key when its deferral ends.
+// NewDeferrer returns a Deferrer. lane returns a key's group, such as its tenant. enqueue is called
+// when a key's postponed writes may proceed.
 func NewDeferrer[K comparable](lane func(K) string, enqueue func(K)) *Deferrer[K] {
 	return &Deferrer[K]{lane: lane, enqueue: enqueue, lanes: map[string]*recentWrites{}, deferred: map[K]deferral{}}
 }
 
-// RecordUrgent records a write for k that traffic depends on.
+// RecordUrgent records a write for k that affects traffic, such as creating a LoadBalancer.
 func (w *Deferrer[K]) RecordUrgent(k K) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -82,7 +82,8 @@ func (w *Deferrer[K]) ShouldDefer(k K) bool {
 	return !h.enqueued
 }
 
-// inBurst reports whether k's lane is in a burst. The caller must hold w.mu.
+// inBurst reports whether k's group had burstSize urgent writes within burstWindow. The caller must
+// hold w.mu.
 func (w *Deferrer[K]) inBurst(k K, now time.Time) bool {
 	r := w.lanes[w.lane(k)]
 	return r != nil && now.Sub(r.at[r.oldest]) < burstWindow

@@ -11,7 +11,6 @@ import (
 	"fairlead.dev/fairlead/internal/kube/throttle"
 )
 
-// fixture wraps a Deferrer and records when it enqueues each key.
 type fixture struct {
 	*throttle.Deferrer[string]
 	began    time.Time

@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// After processing a change, a lane pauses for cooldownFactor times the processing time, up to
-	// maxCooldown.
+	// After one of a tenant's changes is processed, its next change waits cooldownFactor times the
+	// processing time, up to maxCooldown.
 	cooldownFactor = 3
 	maxCooldown    = 2 * time.Second
 	// RequeueAfter is how long a caller should wait before calling TryAcquire again if its key is not
@@ -41,9 +41,9 @@ func NewFairQueue[K comparable](enqueue func(K)) *FairQueue[K] {
 	return &FairQueue[K]{enqueue: enqueue, processed: map[K]string{}, lanes: map[string]*lane[K]{}}
 }
 
-// TryAcquire acquires the named lane to process a change to key. The caller must call release when
-// it is done. If the lane is busy, TryAcquire returns nil and the key is enqueued later. New keys
-// and keys with unchanged content never wait.
+// TryAcquire asks for a turn to process key in the named group, typically a tenant. On success, the
+// caller must call release when done. Otherwise release is nil, and key is enqueued later. content
+// identifies the object's state: new and unchanged objects never wait.
 func (t *FairQueue[K]) TryAcquire(name string, key K, content string) (release func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -72,7 +72,6 @@ func (t *FairQueue[K]) TryAcquire(name string, key K, content string) (release f
 	return func() { t.release(l, now) }
 }
 
-// release frees the lane and starts its cooldown.
 func (t *FairQueue[K]) release(l *lane[K], began time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -82,7 +81,6 @@ func (t *FairQueue[K]) release(l *lane[K], began time.Time) {
 	time.AfterFunc(delay, func() { t.enqueueNext(l) })
 }
 
-// enqueueNext enqueues the first waiting key if the lane is available.
 func (t *FairQueue[K]) enqueueNext(l *lane[K]) {
 	t.mu.Lock()
 	if l.busy || len(l.waiting) == 0 || time.Now().Before(l.availableAt) {
@@ -94,15 +92,15 @@ func (t *FairQueue[K]) enqueueNext(l *lane[K]) {
 	t.enqueue(next)
 }
 
-// MarkProcessed records content that the caller wrote itself, so that it does not count as a
-// change.
+// MarkProcessed records the caller's own update of an object, so that TryAcquire does not throttle
+// the reconcile that the update triggers.
 func (t *FairQueue[K]) MarkProcessed(key K, content string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.processed[key] = content
 }
 
-// Forget removes a deleted key from the named lane.
+// Forget drops the state of a deleted key. name is the same as for TryAcquire.
 func (t *FairQueue[K]) Forget(name string, key K) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

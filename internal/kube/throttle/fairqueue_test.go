@@ -8,7 +8,6 @@ import (
 	"time"
 )
 
-// queueFixture wraps a FairQueue and records the keys that it enqueues.
 type queueFixture struct {
 	queue    *FairQueue[string]
 	enqueued []string
@@ -20,7 +19,7 @@ func newQueueFixture() *queueFixture {
 	return c
 }
 
-// process holds the lane for the given duration. It returns false if the lane is unavailable.
+// process simulates a reconcile of the given duration. It returns false if the key has to wait.
 func (c *queueFixture) process(lane, key, content string, duration time.Duration) bool {
 	release := c.queue.TryAcquire(lane, key, content)
 	if release == nil {
@@ -67,14 +66,13 @@ func TestFairQueueSerializesLane(t *testing.T) {
 				t.Fatalf("%s was enqueued but could not acquire the lane", key)
 			}
 		}
-		// Four changes are separated by three cooldowns.
 		if took := time.Since(began); took != 4*duration+3*cooldownFactor*duration {
 			t.Errorf("four changes of %s each took an unexpected total of %s", duration, took)
 		}
 	})
 }
 
-// A key that never retries blocks the lane only briefly, and a deleted key does not block it at
+// A waiting key that never retries delays the keys behind it only briefly, and a deleted key not at
 // all.
 func TestFairQueueSkipsAbsentKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -1,5 +1,5 @@
-// Package machine is the agent's source for LoadBalancers that target Cluster API Machines in a
-// management cluster. The pure decisions are in package management.
+// Package machine copies LoadBalancers that target Cluster API Machines from a management cluster
+// to the hub, and copies their status back. Package management computes the desired objects.
 package machine
 
 import (
@@ -27,15 +27,16 @@ import (
 
 var errIsHub = errors.New("this cluster is the hub, so the manager already handles its Machines; run the agent without --management")
 
-// adapter implements syncer.Adapter and Hub. It wraps its loop to pause it while a manager runs
-// in the management cluster.
+// adapter syncs a management cluster's LoadBalancers to the hub. It pauses while a Fairlead manager
+// runs in the same cluster, because both would reconcile the same Machines.
 type adapter struct {
 	*syncer.Env
 	*syncer.Loop[*clusterv1.LoadBalancer, *clusterv1.LoadBalancer]
 	writer  *syncer.Writer
 	trigger syncer.Trigger
 	proxied func(class string) (yes, known bool)
-	// enqueueMachines notifies the Machine controllers of a change in the hub.
+	// enqueueMachines notifies the Machine controllers that a LoadBalancer's objects in the hub
+	// changed.
 	enqueueMachines func(syncer.Key)
 	breaker         *circuitBreaker
 	managers        *managerDetector
@@ -113,7 +114,7 @@ func (r *adapter) Watches() []syncer.Watch {
 		}),
 		syncer.WatchKind(syncer.Hub, func(_ context.Context, e syncer.WatchEvent[*clusterv1.LoadBalancer]) []syncer.Key {
 			notify(e.Owners(management.Origin))
-			return nil // the loop has its own watch
+			return nil // syncer.Loop already enqueues the LoadBalancer
 		}),
 		syncer.WatchWritten(r.writer, func(e syncer.WatchEvent[*v1alpha1.TargetGroup]) []syncer.Key {
 			return notify(e.Owners(management.Origin))
@@ -137,12 +138,13 @@ func (*adapter) Decide(l, _ *clusterv1.LoadBalancer) syncer.Action {
 	case !controllerutil.ContainsFinalizer(l, clusterv1.MirrorFinalizer):
 		return syncer.Skip
 	case contract.IsMoving(l):
-		return syncer.Detach // The agent of the other management cluster takes over the hub objects.
+		return syncer.Detach // After clusterctl move, the agent in the destination cluster takes over the hub objects.
 	}
 	return syncer.Release
 }
 
-// Prepare records the finalizer, the class and the hub's identity before the first hub write.
+// Prepare sets the finalizer, the default class and the hub's UID on l before l is copied to the
+// hub.
 func (r *adapter) Prepare(ctx context.Context, l, have *clusterv1.LoadBalancer) (time.Duration, error) {
 	if r.Decide(l, have) != syncer.Sync {
 		return 0, nil
@@ -166,7 +168,7 @@ func (r *adapter) Desired(ctx context.Context, l, have *clusterv1.LoadBalancer, 
 	var problem *diag.Problem
 	report = func(ctx context.Context, res syncer.Result) (time.Duration, error) {
 		if res.Problem != nil {
-			// The hub's status still applies if only a TargetGroup failed.
+			// If only a TargetGroup write failed, the status of the hub's LoadBalancer is still valid.
 			problem, res.InSync = res.Problem, want.Matches(have)
 			if problem.Reason == clusterv1.ReasonNameConflict {
 				problem.Message += "; rename this LoadBalancer, or ask the hub administrator to delete the conflicting object"
@@ -210,7 +212,8 @@ func (r *adapter) Desired(ctx context.Context, l, have *clusterv1.LoadBalancer, 
 // AddFinalizer does nothing, because Prepare has added the finalizer.
 func (*adapter) AddFinalizer(_ context.Context, _, _ *clusterv1.LoadBalancer) error { return nil }
 
-// ClearStatus does nothing: a released LoadBalancer keeps its last status.
+// ClearStatus does nothing: a LoadBalancer keeps its last status when its copy in the hub is
+// deleted.
 func (*adapter) ClearStatus(context.Context, *clusterv1.LoadBalancer) error { return nil }
 
 func (r *adapter) RemoveFinalizer(ctx context.Context, l *clusterv1.LoadBalancer) error {
@@ -234,7 +237,6 @@ func (r *adapter) isServed(l, have *clusterv1.LoadBalancer) bool {
 	return want.Matches(have) && management.IsProgrammed(have)
 }
 
-// updateStatus patches the status if it changed.
 func (r *adapter) updateStatus(ctx context.Context, l, next *clusterv1.LoadBalancer) error {
 	if equality.Semantic.DeepEqual(l.Status, next.Status) {
 		return nil

@@ -41,7 +41,8 @@ func TestNewSourceRejectsHubCluster(t *testing.T) {
 	}
 }
 
-// Moving a LoadBalancer to another management cluster must not delete it from the hub.
+// When clusterctl move deletes a LoadBalancer from the old management cluster, its copy must stay
+// in the hub.
 func TestMoveIsNotDeletion(t *testing.T) {
 	for name, c := range map[string]struct {
 		annotations map[string]string

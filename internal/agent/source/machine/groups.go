@@ -74,22 +74,23 @@ func (r *adapter) groups(ctx context.Context, of syncer.Key, snapshot *syncer.Sn
 			Deleted: r.deletedGroups.Has(syncer.Key{Namespace: of.Namespace, Name: machines.GroupName(of.Name, n)}),
 		}
 		targets, until := management.DesiredTargets(p)
-		// The lock keeps a former leader from restoring a target that the new leader has drained.
+		// Optimistic locking keeps a former leader from undoing a drain that the new leader started.
 		change := syncer.Change{Current: p.Hub, Serial: true, Locked: true}
-		// A locked write keeps other annotations, so retained targets keep their origin's UID and generation.
+		// Annotations that are not listed here keep their current values in the hub.
 		annotations := map[string]string{v1alpha1.AnnotationOrigin: management.OriginOf(of)}
 		if !until.IsZero() {
 			annotations[v1alpha1.AnnotationRetainUntil] = until.UTC().Format(time.RFC3339)
 			set.RequeueAfter = syncer.Soonest(set.RequeueAfter, min(time.Until(until), syncer.RetentionPollInterval))
 			if p.Hub.Annotations[v1alpha1.AnnotationRetainUntil] == "" {
 				change.AfterWrite = func() {
-					r.Log.Warn("retaining missing targets because no removal was observed", "loadbalancer", of, "targetgroup", p.Hub.Name, "until", until)
+					r.Log.Warn("keeping targets in the hub that disappeared from the management cluster without an observed deletion", "loadbalancer", of, "targetgroup", p.Hub.Name, "until", until)
 				}
 			}
 		} else if p.Local != nil {
 			annotations = p.HubAnnotations(management.OriginOf(of))
 		}
-		// Never delete a group with another origin. The writer reports it as a name conflict.
+		// Never delete a TargetGroup that belongs to another object. Trying to write it reports a name
+		// conflict instead.
 		if !p.CanDeleteHub(targets) || !owns(of, p.Hub) {
 			change.Desired = syncer.TargetGroup(management.GroupName(name, n), management.Labels(name), annotations, v1alpha1.TargetGroupSpec{Targets: targets})
 		}

@@ -18,19 +18,19 @@ import (
 // Hub gives the controllers in a management cluster access to the state of the remote hub. It is
 // safe for concurrent use.
 type Hub interface {
-	// VerifyStatus verifies the status of l against the hub. It returns the reason why the status may be
-	// stale, or "" if it is current.
+	// VerifyStatus compares l with its copy in the hub. It returns why the status of l may be stale,
+	// or "" if it is current.
 	VerifyStatus(ctx context.Context, l *clusterv1.LoadBalancer) string
 	// PauseReason returns the reason why writes to the management cluster are paused, or "" if they are
 	// not.
 	PauseReason() string
-	// ObserveTargets returns a function that looks up the hub's state of each target in g by index. since
-	// returns the generation of g in which a target last changed.
+	// ObserveTargets returns a function that reports the hub's view of g.Spec.Targets[at], such as
+	// whether it is drained. since must return the generation of g in which a target last changed.
 	ObserveTargets(ctx context.Context, g *v1alpha1.TargetGroup, since func(*v1alpha1.Target) int64) (func(at int) lifecycle.TargetObservation, error)
 }
 
-// SetupFunc adds the Machine and Cluster controllers to mgr. It returns a function that enqueues a
-// LoadBalancer in them.
+// SetupFunc adds the Machine and Cluster controllers to mgr. Calling wake makes those controllers
+// reconcile a LoadBalancer.
 type SetupFunc func(mgr manager.Manager, hub Hub) (wake func(types.NamespacedName), err error)
 
 // hubReadTimeout limits a read from the hub's API server, or from a cache that has not synced yet.

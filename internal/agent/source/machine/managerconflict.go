@@ -128,7 +128,6 @@ func (b *managerDetector) pauseReason() (reason string, known bool) {
 	return "", true
 }
 
-// pausedGauge returns 1 while a manager is active, and 0 otherwise.
 func (b *managerDetector) pausedGauge() float64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -138,8 +137,8 @@ func (b *managerDetector) pausedGauge() float64 {
 	return 0
 }
 
-// reportPaused sets the pause reason, once known, in a LoadBalancer's conditions and changes
-// nothing else. Resync still repopulates a restored hub while the agent is paused.
+// reportPaused explains in a LoadBalancer's conditions that the agent has stopped syncing it
+// because a Fairlead manager runs in the same cluster.
 func (r *adapter) reportPaused(ctx context.Context, of types.NamespacedName, reason string, known bool) (reconcile.Result, error) {
 	if !known {
 		return reconcile.Result{RequeueAfter: managerPollInterval / 5}, nil

@@ -22,7 +22,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// leaseReader returns a fixed Lease or error.
 type leaseReader struct {
 	client.Reader
 	lease *coordinationv1.Lease
@@ -80,7 +79,8 @@ func TestManagerDetectorFollowsLease(t *testing.T) {
 	}
 }
 
-// While a manager is active, the agent sets the paused condition once and does not contact the hub.
+// While a Fairlead manager runs in the management cluster, the agent only reports that it is
+// paused.
 func TestActiveManagerPausesMirroring(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := clusterv1.AddToScheme(scheme); err != nil {

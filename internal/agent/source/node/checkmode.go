@@ -18,10 +18,10 @@ const (
 	ByPort CheckMode = "Port"
 )
 
-// noKubeProxy explains the ByPort mode to users.
 const noKubeProxy = "no Node listens on kube-proxy's health port 10256, so health checks connect to each TCP node port instead; UDP and SCTP ports are not checked"
 
-// check returns the health check for the mode. A check without a port uses the traffic port.
+// check returns the health check for the mode. A check without a port probes each Service's node
+// port.
 func (w CheckMode) check() *clusterv1.HealthCheck {
 	if w == ByPort {
 		return &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}
@@ -29,8 +29,7 @@ func (w CheckMode) check() *clusterv1.HealthCheck {
 	return &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Port: HealthPort, Path: HealthPath}
 }
 
-// Reason returns the value of the tcp-health-check-fallback annotation, or "" if the mode needs
-// none.
+// Reason explains to users why Nodes get TCP health checks. It returns "" if kube-proxy is checked.
 func (w CheckMode) Reason() string {
 	if w == ByPort {
 		return noKubeProxy
@@ -38,8 +37,8 @@ func (w CheckMode) Reason() string {
 	return ""
 }
 
-// CheckModeOf returns the mode of the Node TargetGroup with the lowest index. The default is
-// ByHealthz.
+// CheckModeOf returns the health check mode that is recorded on the first Node TargetGroup,
+// normally nodes-0. The default is ByHealthz.
 func CheckModeOf(groups []*v1alpha1.TargetGroup) CheckMode {
 	first, lowest := ByHealthz, -1
 	for _, g := range groups {
@@ -69,9 +68,9 @@ const (
 	Healthy
 )
 
-// ProbeAddresses returns the addresses of the non-draining Nodes to probe. It skips NotReady and
-// missing Nodes unless there are no others, because a dead Node never responds and would block a
-// mode change.
+// ProbeAddresses returns the addresses of the Nodes to probe for kube-proxy. It skips draining
+// Nodes. NotReady and missing Nodes are used only if there are no others, because they probably
+// cannot respond.
 func ProbeAddresses(groups []*v1alpha1.TargetGroup, retained func(uid string) bool) []string {
 	var preferred, others []string
 	for _, g := range groups {
@@ -93,16 +92,17 @@ func ProbeAddresses(groups []*v1alpha1.TargetGroup, retained func(uid string) bo
 	return others
 }
 
-// The mode changes after SwitchThreshold consecutive probe rounds favor a change. These rounds are
-// ConfirmInterval apart. Otherwise, rounds are ProbeInterval apart.
+// The agent probes the Nodes for kube-proxy every ProbeInterval. If the result calls for another
+// health check mode, it probes every ConfirmInterval, and switches after SwitchThreshold such
+// results in a row.
 const (
 	SwitchThreshold = 3
 	ConfirmInterval = 10 * time.Second
 	ProbeInterval   = 30 * time.Second
 )
 
-// ModeSelector chooses the CheckMode from consecutive rounds of probes. The zero value is ready to
-// use.
+// ModeSelector switches between kube-proxy and TCP health checks only after several consecutive
+// rounds of probes agree. The zero value is ready to use.
 type ModeSelector struct {
 	agreed int       // consecutive rounds that favored a change
 	next   time.Time // earliest start of the next round
@@ -114,16 +114,17 @@ func (c *ModeSelector) Wait(now time.Time) time.Duration { return max(0, c.next.
 // Reset discards the results of earlier rounds, but keeps the time of the next round.
 func (c *ModeSelector) Reset() { c.agreed = 0 }
 
-// ShouldSwitch reports whether the probe results favor changing the mode. Switching to ByPort
-// requires that all Nodes refuse the connection. Switching back requires that most responding Nodes
-// are healthy. settled is true if the outstanding probes cannot affect the outcome.
+// ShouldSwitch reports whether probes of kube-proxy call for the other health check mode. Switching
+// to TCP checks requires that all Nodes refuse the connection. Switching back requires that most
+// responding Nodes are healthy. settled is true if further results cannot change the answer.
 func ShouldSwitch(current CheckMode, nodes int, results []ProbeResult) (change, settled bool) {
 	count := map[ProbeResult]int{}
 	for _, a := range results {
 		count[a]++
 	}
 	if current == ByPort {
-		// Count only Nodes that responded, so that dead Nodes cannot prevent switching back.
+		// Ignore Nodes that did not respond, so that dead Nodes cannot block the return to kube-proxy
+		// checks.
 		healthy, responded, rest := count[Healthy], len(results)-count[NoResponse], nodes-len(results)
 		return 2*healthy > responded, rest == 0 || 2*healthy > responded+rest || 2*(healthy+rest) <= responded+rest
 	}

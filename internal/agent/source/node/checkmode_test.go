@@ -41,7 +41,7 @@ func TestShouldSwitch(t *testing.T) {
 		{node.ByPort, 4, "wwrr", false},
 		{node.ByPort, 3, "ww", true},
 		{node.ByPort, 3, "w.w", true},
-		{node.ByPort, 2, "w.", true}, // a dead Node must not prevent switching back
+		{node.ByPort, 2, "w.", true}, // a dead Node must not block the return to kube-proxy checks
 		{node.ByPort, 2, "w", true},
 		{node.ByPort, 3, "w.r", false},
 		{node.ByPort, 3, "w.s", false},
@@ -81,7 +81,7 @@ func TestProbeAddresses(t *testing.T) {
 	}
 }
 
-// An outcome that is settled early must equal the outcome for all results.
+// Once ShouldSwitch reports settled, further probe results must not change its answer.
 func TestSettledOutcomeIsFinal(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		current := rapid.SampledFrom([]node.CheckMode{node.ByHealthz, node.ByPort}).Draw(t, "present")

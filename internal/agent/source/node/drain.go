@@ -43,10 +43,13 @@ func ScaleDownTaintOf(n *v1.Node, before ScaleDownTaint, now time.Time) ScaleDow
 	return d
 }
 
-// LimitScaleDownDrain returns a copy of targets in which Nodes that were tainted for longer than
-// MaxScaleDownDrain serve again. If no ready Node would serve, ready tainted Nodes also serve, and
-// if no Node would serve, all tainted Nodes do. scalingDown is keyed by Node UID. requeueAfter is
-// the time until the next taint expires, or 0.
+// LimitScaleDownDrain returns a copy of targets in which some Nodes serve despite the cluster
+// autoscaler's taint:
+//   - Nodes that have been tainted for longer than MaxScaleDownDrain
+//   - ready Nodes, if no other ready Node would serve
+//   - all tainted Nodes, if no Node would serve
+//
+// scalingDown is keyed by Node UID. requeueAfter is the time until the next taint expires, or 0.
 func LimitScaleDownDrain(targets []v1alpha1.Target, scalingDown map[string]ScaleDownTaint, now time.Time) (result []v1alpha1.Target, requeueAfter time.Duration) {
 	result = slices.Clone(targets)
 	for i := range result {
@@ -71,7 +74,7 @@ func LimitScaleDownDrain(targets []v1alpha1.Target, scalingDown map[string]Scale
 	return result, requeueAfter
 }
 
-// SameScaleDownTaint reports whether ScaleDownTaintOf treats two versions of a Node the same.
+// SameScaleDownTaint reports whether the cluster autoscaler's taint has the same effect on a and b.
 func SameScaleDownTaint(a, b *v1.Node) bool {
 	ever := time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC) // later than any taint's timestamp
 	x, y := ScaleDownTaintOf(a, ScaleDownTaint{}, ever), ScaleDownTaintOf(b, ScaleDownTaint{}, ever)

@@ -64,7 +64,8 @@ func (r *kubeProxyDetector) Reconcile(ctx context.Context, _ reconcile.Request) 
 	return reconcile.Result{RequeueAfter: r.selector.Wait(now)}, nil
 }
 
-// probeAll probes Nodes until the outcome is certain, and reports whether it favors a mode change.
+// probeAll probes kube-proxy on the Nodes and reports whether the results call for the other health
+// check mode. It stops as soon as the answer is certain.
 func (r *kubeProxyDetector) probeAll(ctx context.Context, current CheckMode, groups []*v1alpha1.TargetGroup) bool {
 	addresses := ProbeAddresses(groups, r.nodes.isRetained)
 	ctx, cancel := context.WithTimeout(ctx, probeRoundTimeout)
@@ -142,7 +143,6 @@ func newHealthProbe() func(ctx context.Context, address string) ProbeResult {
 	}
 }
 
-// groupsOf returns the Node TargetGroups in list.
 func groupsOf(list *v1alpha1.TargetGroupList) (groups []*v1alpha1.TargetGroup) {
 	for i := range list.Items {
 		if isGroup(&list.Items[i]) {

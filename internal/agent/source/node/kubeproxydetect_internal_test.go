@@ -194,7 +194,7 @@ func TestFallbackEndsWithHealthyMajority(t *testing.T) {
 	})
 }
 
-// A kube-proxy that flaps faster than the confirmation rounds does not change the mode.
+// A kube-proxy that goes up and down every 15 seconds must not change the health check mode.
 func TestCheckModeDoesNotFlap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newDetectorFixture(t, "unhealthy")

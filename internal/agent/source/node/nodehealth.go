@@ -22,7 +22,6 @@ type healthReporter struct {
 	eventName    string    // name of the warning event, once emitted
 }
 
-// Reconcile evaluates the health of all Node TargetGroups.
 func (r *healthReporter) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
 	list := &v1alpha1.TargetGroupList{}
 	if err := r.Hub.List(ctx, list, client.InNamespace(r.Namespace)); err != nil {
@@ -30,7 +29,8 @@ func (r *healthReporter) Reconcile(ctx context.Context, _ reconcile.Request) (re
 	}
 	groups := groupsOf(list)
 	if CheckModeOf(groups) == ByPort {
-		// A failing node port may only mean that one Service has no Pods.
+		// Do not warn when health checks use node ports: a failure may only mean that one Service has
+		// no Pods.
 		r.resolve("The earlier warning about unhealthy Nodes no longer applies because health checks now use node ports instead of kube-proxy (" + v1alpha1.ReasonTCPHealthCheckFallback + ")")
 		return reconcile.Result{}, nil
 	}

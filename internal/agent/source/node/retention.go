@@ -19,7 +19,7 @@ type RetentionInput struct {
 	Nodes []v1.Node
 	// Deleted reports whether a watch observed the deletion of a Node.
 	Deleted func(uid string) bool
-	// Until is the current retention deadline, or zero if no target is retained.
+	// Until is when the targets of missing Nodes will be removed, or zero if none are being kept.
 	Until time.Time
 	Now   time.Time
 }

@@ -33,12 +33,10 @@ type nodes struct {
 	mode CheckMode
 	// retained holds the UIDs of targets that are kept although their Nodes are missing.
 	retained map[string]bool
-	// enqueue triggers a reconcile.
-	enqueue func()
+	enqueue  func()
 }
 
-// NewSource returns the source for Nodes. All Nodes share one set of TargetGroups and have no
-// finalizer or status, so it uses a syncer.Writer without a syncer.Loop.
+// NewSource returns the controllers that sync the tenant's Nodes to TargetGroups in the hub.
 func NewSource(env *syncer.Env) syncer.Source {
 	r := &nodes{Env: env, writer: syncer.NewWriter(env)}
 	r.enqueue = func() { r.trigger.Enqueue(nodesKey) }
@@ -81,7 +79,6 @@ func (r *nodes) checkMode(groups []*v1alpha1.TargetGroup) CheckMode {
 	return r.checkModeLocked(groups)
 }
 
-// checkModeLocked is like checkMode, but the caller must hold r.mu.
 func (r *nodes) checkModeLocked(groups []*v1alpha1.TargetGroup) CheckMode {
 	if r.mode == "" {
 		r.mode = CheckModeOf(groups)
@@ -208,8 +205,8 @@ func (r *nodes) targets(all *v1.NodeList) (targets []v1alpha1.Target, requeueAft
 	return LimitScaleDownDrain(targets, scalingDown, now)
 }
 
-// retainTargets returns the targets to keep although their Nodes are missing, and the annotation
-// that stores the deadline on the first group.
+// retainTargets returns the targets to keep although their Nodes are missing. annotations belongs
+// on the first TargetGroup and records until when they are kept.
 func (r *nodes) retainTargets(have map[int][]v1alpha1.Target, first *v1alpha1.TargetGroup, all *v1.NodeList) (retained []v1alpha1.Target, annotations map[string]string, requeueAfter time.Duration) {
 	m := RetentionInput{Nodes: all.Items, Deleted: r.deleted.Has, Now: time.Now()}
 	for _, index := range slices.Sorted(maps.Keys(have)) {

@@ -24,8 +24,7 @@ func newEnv(hub client.Client) (*syncer.Env, chan syncer.Event) {
 	}, events
 }
 
-// Anyone with write access to the namespace can create a group with a huge index, so the work must
-// not grow with it.
+// A TargetGroup named nodes-2000000000 must not make the agent iterate over two billion indices.
 func TestIndicesWithHugeIndex(t *testing.T) {
 	have := map[int][]v1alpha1.Target{0: nil, 2_000_000_000: nil}
 	got := slices.Sorted(maps.Keys(indices(have, 6)))
@@ -34,8 +33,8 @@ func TestIndicesWithHugeIndex(t *testing.T) {
 	}
 }
 
-// The cause and start of a drain determine when it ends, so changing either must trigger a
-// reconcile.
+// A drain caused by the autoscaler's taint expires, but one caused by the annotation does not. So
+// changing either must trigger a reconcile, even if the Node keeps draining.
 func TestSameTargetDetectsDrainChanges(t *testing.T) {
 	at := func(disabled bool, taints ...v1.Taint) *v1.Node {
 		n := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n", Annotations: map[string]string{}}, Spec: v1.NodeSpec{Taints: taints}}

@@ -32,7 +32,7 @@ type adapter struct {
 	patches     syncer.Expectations[syncer.Key, struct{}]
 	waiting     syncer.Timers // time spent waiting for an address
 	propagation *propagation
-	// addressRemoved holds the keys of Services whose external address was observed being removed.
+	// addressRemoved holds the Services whose status.loadBalancer the agent saw being cleared.
 	addressRemoved sync.Map
 }
 
@@ -130,7 +130,7 @@ func (r *adapter) Desired(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 			return 0, nil // the hub's status is about an address that is no longer requested
 		case p != nil:
 			if res.DependencyFailed {
-				// Drop problems about the unwritten TargetGroup, because they would hide the write error.
+				// The TargetGroup could not be written. Report that error instead of the missing targets.
 				want.Problems = slices.DeleteFunc(want.Problems, func(p Problem) bool { return p.Reason == ReasonNoBackend || p.Reason == ReasonBackendMissing })
 			}
 			if p.Reason == ReasonNameConflict {
@@ -152,11 +152,12 @@ func (r *adapter) AddFinalizer(ctx context.Context, s *v1.Service, l *clusterv1.
 	return r.patch(ctx, s, "finalizer", claimPatch(s, at))
 }
 
-// clearsStatusLast reports whether the status must outlive the agent's annotation, because only
-// the status shows that the shared finalizer belongs to another controller.
+// clearsStatusLast reports whether cleanup must remove the agent's finalizer and annotation before
+// the status. This is the case if another controller may also serve s: a retry needs the status to
+// tell that the standard load balancer finalizer belongs to that controller.
 func (r *adapter) clearsStatusLast(s *v1.Service) bool {
 	if _, ours := r.filter.Class(s); ours && s.DeletionTimestamp == nil {
-		return false // a class change keeps the annotation
+		return false // the Service is only changing its class
 	}
 	finalizer := r.filter.OwnedFinalizer(s)
 	return finalizer == "" && HasOwnerAnnotation(s) || finalizer == OwnFinalizer && HasSharedFinalizer(s)
@@ -212,8 +213,8 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 	return want, nil
 }
 
-// finishPropagation records the propagation latency if the change was programmed, and discards the
-// measurement if it failed.
+// finishPropagation records how long a Service change took to reach the proxies. Failed changes are
+// not recorded.
 func (r *adapter) finishPropagation(s *v1.Service, v Outcome) {
 	switch v.Status {
 	case metav1.ConditionTrue:
@@ -280,7 +281,6 @@ func nextCondition(s *v1.Service, v Outcome) (*metav1.Condition, bool) {
 	return &next, true
 }
 
-// emit queues an event on the Service that describes v.
 func (r *adapter) emit(s *v1.Service, v Outcome) {
 	h := syncer.Event{
 		About:   v1.ObjectReference{APIVersion: "v1", Kind: "Service", Namespace: s.Namespace, Name: s.Name, UID: s.UID},

@@ -20,9 +20,9 @@ var foreignAddressAnnotations = []string{
 	"lbipam.cilium.io/ips", "io.cilium/lb-ipam-ips",
 }
 
-// setAddresses sets the addresses that the Service requests. If it requests none, a new
-// LoadBalancer requests the Service's published address, which clients may still use. That implicit
-// request is dropped if the hub rejects it.
+// setAddresses sets the addresses that the Service requests. If it requests none but already has an
+// address, a new LoadBalancer asks for that one, because clients may still use it. If the hub
+// cannot allocate that address, any address is accepted.
 func (w *Desired) setAddresses(s *v1.Service, at PublishMode, existing *clusterv1.LoadBalancer) {
 	named, field := requestedAddresses(s, at, changesAddress(s, at, existing))
 	for _, text := range named {
@@ -49,8 +49,8 @@ func (w *Desired) setAddresses(s *v1.Service, at PublishMode, existing *clusterv
 }
 
 // requestedAddresses returns the addresses that s requests and the field that they come from.
-// Annotations of other implementations are ignored if they would change the current address, or if
-// another load balancer also serves s.
+// MetalLB, kube-vip and Cilium annotations are ignored if they would change the current address, or
+// if another load balancer also serves s.
 func requestedAddresses(s *v1.Service, at PublishMode, moves func(address string) bool) (addresses []string, field string) {
 	if addresses = splitList(s.Annotations[v1alpha1.AnnotationAddresses]); len(addresses) > 0 {
 		return addresses, "metadata.annotations[" + v1alpha1.AnnotationAddresses + "]"
@@ -87,7 +87,6 @@ func changesAddress(s *v1.Service, at PublishMode, existing *clusterv1.LoadBalan
 	}
 }
 
-// hasFamily reports whether a belongs to a requested IP family.
 func (w *Desired) hasFamily(a netip.Addr) bool {
 	family := clusterv1.IPv6
 	if a.Unmap().Is4() {

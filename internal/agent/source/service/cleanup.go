@@ -14,12 +14,11 @@ import (
 )
 
 // Cleanup removes the agent's finalizers, annotations, condition and addresses from all Services,
-// and returns the number of Services changed. It does not contact the hub, so it works after the
-// Tenant is deleted. It is safe to call again after an error.
+// and returns the number of Services changed. It does not contact the hub, and is safe to retry.
 //
-// f may differ from the agent's filter. The shared finalizer and status addresses are removed only
-// from Services with the owner annotation or a Fairlead class. If f.Unclassed is set, they are also
-// removed from terminating Services without a class.
+// Cloud controllers also use status.loadBalancer and the standard finalizer. Cleanup removes those
+// only from Services with the agent's annotation or a Fairlead class and, if f.Unclassed is set,
+// from terminating Services without a class.
 func Cleanup(ctx context.Context, tenant client.Client, f Filter, log *slog.Logger) (cleaned int, err error) {
 	list := &v1.ServiceList{}
 	if err := tenant.List(ctx, list); err != nil {
@@ -42,8 +41,8 @@ func Cleanup(ctx context.Context, tenant client.Client, f Filter, log *slog.Logg
 	return cleaned, errors.Join(errs...)
 }
 
-// finalizerToRemove returns the finalizer to remove from s, or "". A non-terminating Service
-// without a class or owner annotation keeps its finalizer, which may belong to a cloud controller.
+// finalizerToRemove returns the finalizer to remove from s, or "". It leaves the standard finalizer
+// on a live Service that shows no sign of Fairlead, because a cloud controller may have added it.
 func finalizerToRemove(s *v1.Service, f Filter) string {
 	finalizer := f.OwnedFinalizer(s)
 	if finalizer == Finalizer && !HasOwnerAnnotation(s) && s.Spec.LoadBalancerClass == nil && s.DeletionTimestamp == nil {
@@ -52,9 +51,9 @@ func finalizerToRemove(s *v1.Service, f Filter) string {
 	return finalizer
 }
 
-// cleanupService clears the status first, because removing the finalizer may delete the Service. If
-// the agent owns no finalizer, the order is reversed, because a retry needs the status to recognize
-// that.
+// cleanupService clears the status first, because removing the finalizer may delete the Service.
+// With no finalizer to remove, it clears the status last. Otherwise a retry could mistake another
+// controller's finalizer for the agent's.
 func cleanupService(ctx context.Context, tenant client.Client, s *v1.Service, finalizer string) error {
 	status, err := rawPatch(clearStatusPatch(s, OwnsIngress(s, finalizer)))
 	if err != nil {

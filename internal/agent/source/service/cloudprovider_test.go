@@ -34,7 +34,6 @@ type controllerResult struct {
 	ip     string // requested address
 }
 
-// claimedNodePort returns an exposed NodePort Service with the agent's finalizer and annotation.
 func claimedNodePort() *v1.Service {
 	return web(exposed("true"), withOwnFinalizer, annotated(v1alpha1.AnnotationLoadBalancer, "web-x"))
 }

@@ -137,8 +137,7 @@ func PendingOutcome(l *clusterv1.LoadBalancer) Outcome {
 	return v
 }
 
-// serviceMessage returns the message for a LoadBalancer condition. adapter.reword later replaces
-// its references to hub objects.
+// serviceMessage returns the message to show on a Service for a condition of its LoadBalancer.
 func serviceMessage(c *metav1.Condition) string {
 	switch {
 	case c.Reason == clusterv1.ReasonNoProxies:
@@ -188,7 +187,6 @@ func allPortsRejected(s *v1.Service, problems []Problem) bool {
 	return n > 0 && n == len(s.Spec.Ports)
 }
 
-// portProblems returns the problem of each failing port, in the order of spec.ports.
 func portProblems(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) []Problem {
 	var out []Problem
 	for _, p := range s.Spec.Ports {

@@ -117,7 +117,8 @@ func TestIngress(t *testing.T) {
 	}
 }
 
-// The annotation follows the same ordering and replacement rules as status.loadBalancer.
+// The published-addresses annotation keeps its addresses, in order, until the proxies serve new
+// ones.
 func TestPublishedInTheAnnotation(t *testing.T) {
 	shown := annotated(v1alpha1.AnnotationPublishedAddresses, "192.0.2.7,2001:db8::7")
 	waiting := withCondition(clusterv1.ConditionProgrammed, no, clusterv1.ReasonWaitingForProxies, "")

@@ -18,8 +18,8 @@ const (
 	// Finalizer is the standard finalizer that all Service controllers share. The agent uses it if
 	// Fairlead is the Service's only load balancer.
 	Finalizer = helpers.LoadBalancerCleanupFinalizer
-	// OwnFinalizer is used for NodePort Services and Services that have another load balancer,
-	// because a cloud controller adds or removes the shared finalizer on those.
+	// OwnFinalizer replaces the standard finalizer on NodePort Services and on Services that have
+	// another load balancer. On those, a cloud controller may add or remove the standard one.
 	OwnFinalizer = "fairlead.dev/loadbalancer"
 )
 
@@ -29,8 +29,8 @@ type Filter struct {
 	ClassPrefix string
 	// Unclassed also selects Services without spec.loadBalancerClass.
 	Unclassed bool
-	// ExposeLoadBalancers also selects Services that another load balancer serves, unless they opt
-	// out.
+	// ExposeLoadBalancers puts Fairlead in front of Services that another load balancer serves,
+	// unless they opt out.
 	ExposeLoadBalancers bool
 }
 
@@ -84,8 +84,9 @@ func classAnnotation(s *v1.Service) string {
 	return strings.TrimSpace(s.Annotations[v1alpha1.AnnotationClass])
 }
 
-// exposedClass evaluates the value of an expose annotation. An invalid value also selects the
-// Service, so that the agent can report the error on it.
+// exposedClass interprets the expose-nodeport or expose-loadbalancer annotation, which opts a
+// Service in to Fairlead. An invalid value also opts in, so that the agent can report the error on
+// the Service.
 func (f Filter) exposedClass(s *v1.Service, text string) (class string, ours bool) {
 	yes, named := parseExpose(text)
 	switch {
@@ -97,8 +98,8 @@ func (f Filter) exposedClass(s *v1.Service, text string) (class string, ours boo
 	return classAnnotation(s), true
 }
 
-// parseExpose parses an expose annotation as a boolean or a class name. It returns nil and "" if
-// the value is invalid.
+// parseExpose parses the expose-nodeport or expose-loadbalancer annotation as a boolean or a class
+// name. It returns nil and "" if the value is invalid.
 func parseExpose(text string) (yes *bool, class string) {
 	text = strings.TrimSpace(text)
 	if strings.Contains(text, "/") {
@@ -170,14 +171,16 @@ func (p PublishMode) finalizer() string {
 // to another controller.
 func HasSharedFinalizer(s *v1.Service) bool { return helpers.HasLBFinalizer(s) }
 
-// IsClaimed reports whether s has the owner annotation and needs no finalizer changes.
+// IsClaimed reports whether the agent has already added its annotation and the right finalizer to
+// s.
 func IsClaimed(s *v1.Service, at PublishMode) bool {
 	add, remove := FinalizerChanges(s, at)
 	return add == "" && remove == "" && s.Annotations[v1alpha1.AnnotationLoadBalancer] == Name(Key(s))
 }
 
-// FinalizerChanges returns the finalizer that s lacks, and the one left over from a previous
-// publish mode. Either may be empty. The shared finalizer is removed only if the agent added it.
+// FinalizerChanges returns the finalizers to add to and remove from s. Either may be empty. A
+// Service needs Finalizer if its address is published in the status, and OwnFinalizer if it is
+// published in an annotation. Another controller's finalizer is never removed.
 func FinalizerChanges(s *v1.Service, at PublishMode) (add, remove string) {
 	if !slices.Contains(s.Finalizers, at.finalizer()) {
 		add = at.finalizer()
@@ -192,9 +195,9 @@ func FinalizerChanges(s *v1.Service, at PublishMode) (add, remove string) {
 	return add, remove
 }
 
-// ownFinalizerRemoved reports whether OwnFinalizer was manually removed from a Service that has
-// another load balancer, judging by the agent's annotations and condition. If so, the shared
-// finalizer belongs to the other controller.
+// ownFinalizerRemoved reports whether a user removed the agent's finalizer from a Service that
+// another load balancer also serves. The agent must then not mistake that load balancer's finalizer
+// for its own.
 func ownFinalizerRemoved(s *v1.Service) bool {
 	if s.Spec.Type != v1.ServiceTypeLoadBalancer || slices.Contains(s.Finalizers, OwnFinalizer) || !HasOwnerAnnotation(s) {
 		return false
@@ -206,9 +209,8 @@ func ownFinalizerRemoved(s *v1.Service) bool {
 	return c != nil && (c.Reason == ReasonNoBackend || c.Reason == ReasonBackendMissing)
 }
 
-// OwnedFinalizer returns the finalizer on s that belongs to the agent, or "" if none is known to.
-// Removing a shared finalizer that belongs to another controller would leak that controller's load
-// balancer.
+// OwnedFinalizer returns the finalizer that the agent may remove from s, or "". Cloud controllers
+// also use the standard finalizer, and removing theirs would leak a cloud load balancer.
 func (f Filter) OwnedFinalizer(s *v1.Service) string {
 	if slices.Contains(s.Finalizers, OwnFinalizer) {
 		return OwnFinalizer

@@ -126,7 +126,6 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// A Service gets the finalizer for its publish mode and keeps other controllers' finalizers.
 func TestFinalizerChanges(t *testing.T) {
 	mark, published := annotated(v1alpha1.AnnotationLoadBalancer, "web-x"), annotated(v1alpha1.AnnotationPublishedAddresses, "192.0.2.7")
 	for _, c := range []struct {
@@ -153,7 +152,8 @@ func TestFinalizerChanges(t *testing.T) {
 	}
 }
 
-// Without evidence that the agent added the shared finalizer, it belongs to another controller.
+// Cloud controllers use the same standard finalizer, so the agent may remove it only if it added
+// it.
 func TestOwnedFinalizer(t *testing.T) {
 	mark := annotated(v1alpha1.AnnotationLoadBalancer, "web-x")
 	filter := service.Filter{ClassPrefix: "fairlead.dev", Unclassed: true}

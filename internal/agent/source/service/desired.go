@@ -93,7 +93,6 @@ func newDesired(s *v1.Service, class, targets string) *Desired {
 	return w
 }
 
-// setOptions sets the options that do not depend on the target type.
 func (w *Desired) setOptions(s *v1.Service) {
 	w.setAffinity(s)
 	w.setDrainTimeout(s)
@@ -142,7 +141,8 @@ func (w *Desired) setPorts(s *v1.Service) {
 }
 
 // setHealthCheck configures the check for externalTrafficPolicy Local, which passes only on Nodes
-// with a local endpoint. It disables fail-open because other Nodes would drop the traffic.
+// that run a Pod of the Service. Failing Nodes get no traffic even if all fail, because they would
+// drop it.
 func (w *Desired) setHealthCheck(s *v1.Service) {
 	closed := false
 	if path, port := helpers.GetServiceHealthCheckPathPort(s); port != 0 {
@@ -163,7 +163,6 @@ func (w *Desired) setHealthCheck(s *v1.Service) {
 	w.reject("spec.externalTrafficPolicy", "Local on a NodePort Service requires a TCP port, which is used to detect the Nodes that run its Pods; use Cluster, or set spec.type to LoadBalancer")
 }
 
-// validateExpose rejects the Service if the given expose annotation is invalid.
 func (w *Desired) validateExpose(s *v1.Service, annotation string) {
 	text := s.Annotations[annotation]
 	if yes, class := parseExpose(text); yes == nil && class == "" {

@@ -23,9 +23,9 @@ const (
 	uidSize = 16
 )
 
-// BuildFronting returns a LoadBalancer that forwards to the Service's other load balancer, on the
-// Service ports. It ignores the settings meant for that load balancer: node ports, health checks,
-// and address requests other than Fairlead's annotation.
+// BuildFronting returns a LoadBalancer that forwards to another load balancer, such as a cloud's,
+// that already serves s. It ignores the settings meant for that one: node ports, health checks, and
+// address requests other than Fairlead's annotation.
 func BuildFronting(s *v1.Service, class string, existing *clusterv1.LoadBalancer) Desired {
 	w := newDesired(s, class, Name(Key(s)))
 	w.Fronts = true
@@ -41,7 +41,8 @@ func BuildFronting(s *v1.Service, class string, existing *clusterv1.LoadBalancer
 	return *w
 }
 
-// BackendLabels returns the TargetGroup labels that a LoadBalancer from BuildFronting selects.
+// BackendLabels returns the labels of the TargetGroup that lists the addresses in
+// s.Status.LoadBalancer.
 func BackendLabels(s *v1.Service) map[string]string {
 	return map[string]string{v1alpha1.LabelTargets: Name(Key(s))}
 }
@@ -78,7 +79,7 @@ func BackendTargets(s *v1.Service, l *clusterv1.LoadBalancer) []v1alpha1.Target 
 	return out
 }
 
-// BackendSpec returns a TargetGroup spec with a TCP health check on the traffic ports.
+// BackendSpec returns a TargetGroup spec with a TCP health check on each target port.
 func BackendSpec(targets []v1alpha1.Target) v1alpha1.TargetGroupSpec {
 	return v1alpha1.TargetGroupSpec{HealthCheck: &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}, Targets: targets}
 }
@@ -89,16 +90,15 @@ type RetentionInput struct {
 	Have, Backend []v1alpha1.Target
 	// RemovalObserved is true if a watch observed the removal of the Service's address.
 	RemovalObserved bool
-	// RetainUntil is the TargetGroup's retention deadline in RFC 3339 format. An invalid value counts
-	// as unset.
+	// RetainUntil is when the agent stops forwarding to an address that disappeared from the Service,
+	// in RFC 3339 format. An invalid value counts as unset.
 	RetainUntil string
 	Now         time.Time
 }
 
-// RetainBackend returns the desired targets, and a deadline if it retains the previous ones.
-//
-// An empty status does not prove that the other load balancer is gone. A Service that is restored
-// from a backup has no status until its controller reconciles it.
+// RetainBackend returns the targets for a Service whose traffic Fairlead forwards to another load
+// balancer. If that load balancer's address disappeared unobserved, the previous targets stay until
+// the returned time, because the Service may only have lost its status in a restore from backup.
 func RetainBackend(e RetentionInput) (targets []v1alpha1.Target, until time.Time) {
 	if len(e.Backend) > 0 || len(e.Have) == 0 || e.RemovalObserved {
 		return e.Backend, until
@@ -113,7 +113,8 @@ func RetainBackend(e RetentionInput) (targets []v1alpha1.Target, until time.Time
 	return e.Have, until
 }
 
-// BackendProblem returns the problem to report for a result of RetainBackend, or nil.
+// BackendProblem returns the problem to report if the load balancer that Fairlead forwards to has
+// no address, or nil. targets and until come from RetainBackend.
 func BackendProblem(backend, targets []v1alpha1.Target, until time.Time) *Problem {
 	switch {
 	case len(backend) > 0:

@@ -79,7 +79,8 @@ func nameTargets(message, kind string) string {
 	return strings.ReplaceAll(message, `target "`, kind+` "`)
 }
 
-// serviceFieldPrefix converts a match of fieldPrefix to the corresponding setting of s, if any.
+// serviceFieldPrefix replaces a LoadBalancer field in a message, such as "spec.sourceRanges: ",
+// with the Service setting that it comes from.
 func serviceFieldPrefix(s *v1.Service, prefix string) string {
 	path := fieldPrefix.FindStringSubmatch(prefix)
 	field, known := serviceFields[path[1]]
@@ -87,7 +88,7 @@ func serviceFieldPrefix(s *v1.Service, prefix string) string {
 	case path[1] == "spec.addresses":
 		_, field = requestedAddresses(s, InStatus, func(string) bool { return false })
 	case path[1] == "spec.ports" && path[2] != "":
-		return "" // port indexes differ if the agent left out a port
+		return "" // the LoadBalancer's port indexes may differ from the Service's
 	case !known:
 		return prefix
 	case field == "":

@@ -37,13 +37,14 @@ func (r *adapter) servicesForSlice(ctx context.Context, e syncer.WatchEvent[*dis
 		if r.Tenant.Get(ctx, key, s) != nil {
 			return true
 		}
-		// Skip a Service that uses node ports regardless of its existing LoadBalancer.
+		// EndpointSlice changes do not affect a Service that is certain to use node ports.
 		t, problems := TargetType(s, tenantType, nil)
 		return t == v1alpha1.TargetTypeNodePort && tenantType != "" && len(problems) == 0
 	})
 }
 
-// servicesForGroup ignores status updates, except for Pod TargetGroups.
+// servicesForGroup returns the Services to reconcile when a TargetGroup changes. Status updates
+// count only for TargetGroups of Pods.
 func servicesForGroup(e syncer.WatchEvent[*v1alpha1.TargetGroup]) []syncer.Key {
 	keys := e.Owners(PodGroupOwner)
 	if old, g := e.Old, e.Object; old == nil || old.Generation != g.Generation || !maps.Equal(old.Annotations, g.Annotations) || !maps.Equal(old.Labels, g.Labels) {
@@ -121,7 +122,7 @@ func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 	set.Primary = r.loadBalancer(key, *want, l)
 	if snapshot != nil {
 		if want.Fronts {
-			set.Fallback = set.Primary // restore the address even if the group is rejected
+			set.Fallback = set.Primary // after a hub restore, recreate the LoadBalancer even if its TargetGroup is rejected
 		}
 		return set, nil
 	}
@@ -144,7 +145,8 @@ func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 			return set, nil
 		}
 	}
-	// The previous Pod targets stay until every live proxy has switched.
+	// Delete the old Pod TargetGroups only after all proxies have applied the LoadBalancer's new
+	// selector.
 	for i := range pods {
 		if pods[i].Labels[v1alpha1.LabelPods] != podSet && l != nil && PodSet(&l.Spec) == podSet && Programmed(l) {
 			set.Obsolete = append(set.Obsolete, &pods[i])
@@ -178,7 +180,8 @@ func (r *adapter) trackAddressRemoval(before, after *v1.Service) {
 	}
 }
 
-// backendGroup returns the TargetGroup with the addresses of the Service's other load balancer.
+// backendGroup returns the TargetGroup for forwarding to another load balancer that already serves
+// s.
 func (r *adapter) backendGroup(s *v1.Service, l *clusterv1.LoadBalancer, g *v1alpha1.TargetGroup, want *Desired) (set syncer.Objects) {
 	key := Key(s)
 	e := RetentionInput{Backend: BackendTargets(s, l), Now: time.Now()}
@@ -202,7 +205,7 @@ func (r *adapter) backendGroup(s *v1.Service, l *clusterv1.LoadBalancer, g *v1al
 	return set
 }
 
-// inPodSet returns the groups of one set by index.
+// inPodSet returns the TargetGroups named set-0, set-1 and so on, keyed by that number.
 func inPodSet(groups []v1alpha1.TargetGroup, set string) map[int]*v1alpha1.TargetGroup {
 	out := map[int]*v1alpha1.TargetGroup{}
 	for i := range groups {
@@ -214,7 +217,8 @@ func inPodSet(groups []v1alpha1.TargetGroup, set string) map[int]*v1alpha1.Targe
 	return out
 }
 
-// podsAccepted reports whether the hub has accepted the desired Pod set, and adds rejections to want.
+// podsAccepted reports whether the manager has accepted the Pod TargetGroups that want selects. It
+// adds any rejections to want.Problems.
 func podsAccepted(groups []v1alpha1.TargetGroup, want *Desired) bool {
 	set, accepted := PodSet(&want.Spec), true
 	for _, g := range groups {
@@ -252,7 +256,7 @@ func (r *adapter) podGroups(key syncer.Key, want *Desired, have map[int]*v1alpha
 		_, pending := syncer.Pending(r.writer, g.Name, g)
 		wait = max(wait, pending)
 	}
-	// A group that was just created has the lowest free index.
+	// Also wait for a new TargetGroup that is not cached yet. It would have the lowest unused index.
 	free := 0
 	for have[free] != nil {
 		free++

@@ -41,7 +41,8 @@ func (r *adapter) applyBackend(ctx context.Context, s *v1.Service, g *v1alpha1.T
 	return res.Changed, err
 }
 
-// The agent remembers an observed address removal for the whole of a hub outage.
+// If the agent sees a Service lose its cloud address during a long hub outage, it must still remove
+// that target when the hub is back.
 func TestAddressRemovalSurvivesOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		errUnreachable := errors.New("unreachable")
@@ -89,8 +90,8 @@ func TestAddressRemovalSurvivesOutage(t *testing.T) {
 	})
 }
 
-// The agent must remember an observed address removal even if the stale cache shows an empty
-// TargetGroup.
+// If the agent sees a Service lose its cloud address, it must remove that target, even if the write
+// that added the target reaches the cache only later.
 func TestAddressRemovalSurvivesStaleCache(t *testing.T) {
 	b, hub := newAdapter(t)
 	var wrote []v1alpha1.TargetGroup
@@ -148,8 +149,6 @@ func TestAddressRemovalIsCleared(t *testing.T) {
 	}
 }
 
-// serviceWithAddress returns a Service with the given resource version and optional ingress
-// address.
 func serviceWithAddress(version, address string) *v1.Service {
 	s := at(version)
 	s.Namespace, s.Name, s.UID = key.Namespace, key.Name, "u"

@@ -16,8 +16,8 @@ import (
 
 // Each patch includes the Service's UID, so that it cannot apply to a recreated Service.
 
-// claimPatch adds the finalizer and owner annotation, and removes the finalizer of a previous
-// publish mode.
+// claimPatch marks s as managed by the agent, with a finalizer and an annotation. It also removes a
+// finalizer that the agent no longer needs.
 func claimPatch(s *v1.Service, at PublishMode) map[string]any {
 	meta := map[string]any{
 		"uid":         s.UID,
@@ -33,7 +33,7 @@ func claimPatch(s *v1.Service, at PublishMode) map[string]any {
 	return map[string]any{"metadata": meta}
 }
 
-// releasePatch removes the owner annotation and the given finalizer, which may be empty.
+// releasePatch removes the agent's annotation and the given finalizer, which may be empty.
 func releasePatch(s *v1.Service, finalizer string) map[string]any {
 	meta := map[string]any{"uid": s.UID, "annotations": map[string]any{v1alpha1.AnnotationLoadBalancer: nil}}
 	if finalizer != "" {

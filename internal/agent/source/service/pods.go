@@ -45,7 +45,8 @@ func TargetType(s *v1.Service, tenant v1alpha1.TargetType, existing *clusterv1.L
 	return chosen, problems
 }
 
-// PodSet returns the v1alpha1.LabelPods value that spec selects, or "" if its targets are not Pods.
+// PodSet returns the label value by which spec selects TargetGroups of Pods, or "" if its targets
+// are not Pods.
 func PodSet(spec *clusterv1.LoadBalancerSpec) string {
 	if spec.Selector == nil {
 		return ""
@@ -105,7 +106,8 @@ func BuildForPods(s *v1.Service, class string, existing *clusterv1.LoadBalancer,
 	return *w
 }
 
-// KeepTargets makes w use the targets and target ports of l. New ports wait for the new targets.
+// KeepTargets makes w keep the targets and target ports of l, for use until new TargetGroups are
+// ready. Ports that l does not have are left out.
 func (w *Desired) KeepTargets(l *clusterv1.LoadBalancer) {
 	kept := slices.DeleteFunc(slices.Clone(l.Spec.Ports), func(old clusterv1.Port) bool {
 		return !slices.ContainsFunc(w.Spec.Ports, func(p clusterv1.Port) bool { return p.Port == old.Port && p.Protocol == old.Protocol })
@@ -115,8 +117,9 @@ func (w *Desired) KeepTargets(l *clusterv1.LoadBalancer) {
 	}
 }
 
-// followRenamedPorts returns the slices with the port names of s. After a rename, they have the
-// old name until their controller catches up. served are the ports of the existing LoadBalancer.
+// followRenamedPorts returns a copy of the EndpointSlices with the current port names of s.
+// EndpointSlices briefly keep the old name after a Service port is renamed. served lists the ports
+// of the existing LoadBalancer.
 func followRenamedPorts(s *v1.Service, served []clusterv1.Port, from []discoveryv1.EndpointSlice) []discoveryv1.EndpointSlice {
 	from = slices.Clone(from)
 	for i := range from {
@@ -150,7 +153,7 @@ type Pods struct {
 // ResolvePods converts the EndpointSlices of s to targets. Ready Pods serve and terminating Pods
 // drain. Without ready Pods, terminating Pods that still serve are used, as in kube-proxy.
 //
-// A LoadBalancer port has one target port, so the port numbers of the most usable Pods win.
+// A LoadBalancer port has only one target port. If the Pods disagree, the most common ports win.
 func ResolvePods(s *v1.Service, from []discoveryv1.EndpointSlice) Pods {
 	all := mergeEndpoints(readEndpoints(s, from))
 	best := endpointStopping

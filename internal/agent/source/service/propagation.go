@@ -54,7 +54,6 @@ func (p *propagation) start(key types.NamespacedName, event, version string) {
 	p.changes[key] = c
 }
 
-// markWritten records that the change was written to the hub.
 func (p *propagation) markWritten(key types.NamespacedName) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
