@@ -8,8 +8,8 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// servedObjectChanged reports whether a pending change affects a LoadBalancer that p serves. The
-// manager waits for the new generation to be acknowledged, even if the Config is the same.
+// servedObjectChanged reports whether a pending change affects a LoadBalancer in p. The manager
+// waits for the proxy to report such a change as applied, even if it has no effect on traffic.
 func (l *loop) servedObjectChanged(p *lb.Config) bool {
 	for _, c := range l.changes {
 		if c.Resource != watch.LoadBalancers {

@@ -19,13 +19,11 @@ func node1() v1alpha1.Target {
 	return v1alpha1.Target{Name: "node-1", UID: "u-1", Addresses: []string{"10.0.0.1"}}
 }
 
-// restartWithNewChecker starts a new process whose checker has no results.
 func (w *fixture) restartWithNewChecker(dir string) {
 	w.checker = &fakeChecker{changed: make(chan struct{}, 1)}
 	w.restart(dir)
 }
 
-// expectHealth checks a target's status in the applied Config.
 func (w *fixture) expectHealth(address string, want lb.HealthStatus) {
 	w.t.Helper()
 	w.dp.mu.Lock()

@@ -102,8 +102,7 @@ func TestUnwritableCheckpointBlocksAcknowledgement(t *testing.T) {
 	})
 }
 
-// A proxy that was fenced while stopped must not serve its checkpoint, however long the initial
-// sync takes.
+// If spec.fenced was set while the proxy was stopped, it must not serve its saved configuration.
 func TestFenceAppliesBeforeInitialSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()

@@ -39,12 +39,12 @@ const (
 // purger is implemented by data planes that leave state on the host after the process exits.
 type purger interface{ Purge() error }
 
-// decommissionRequest is an accepted request to decommission the proxy.
 type decommissionRequest struct {
 	conn    *wire.Conn
 	message hotrestart.Message
 	unlock  func()
-	// drainErr is set if an older process may still have open connections.
+	// drainErr is set if the process from before the last hot restart may still have open
+	// connections.
 	drainErr error
 }
 
@@ -127,8 +127,8 @@ func (p *Proxy) stopOldProcess(ctx context.Context, g *decommissionRequest) {
 	}
 }
 
-// waitForDecommission runs in a replaced process. It calls abort if the new process forwards a
-// decommission request.
+// waitForDecommission runs in the old process after a hot restart. It calls abort if the new
+// process forwards a decommission request.
 func (p *Proxy) waitForDecommission(ctx context.Context, c *wire.Conn, abort func()) {
 	for ctx.Err() == nil {
 		m, files, err := hotrestart.Receive(c)
@@ -148,8 +148,8 @@ func (p *Proxy) waitForDecommission(ctx context.Context, c *wire.Conn, abort fun
 	}
 }
 
-// finishDecommission clears the data plane, updates the Proxy status and replies to the client. The
-// loop and the writers must have stopped.
+// finishDecommission clears the data plane, updates the Proxy status and replies to the client. All
+// other goroutines that write to the data plane or the hub must have stopped.
 func (p *Proxy) finishDecommission(ctx context.Context, g *decommissionRequest) error {
 	defer g.conn.Close()
 	defer g.unlock()

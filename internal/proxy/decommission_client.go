@@ -122,7 +122,6 @@ func (o *DecommissionOptions) request(ctx context.Context, c *wire.Conn) error {
 	}
 }
 
-// decommissionStopped decommissions a proxy that is not running.
 func (o *DecommissionOptions) decommissionStopped(ctx context.Context) error {
 	g := o.readCheckpoint()
 	w := report.Departure{Hub: o.Hub, Name: o.Name, HubUID: "", Logger: o.Logger}

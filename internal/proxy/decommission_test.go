@@ -49,7 +49,6 @@ func (s *hostFixture) decommission(timeout time.Duration, change func(*Decommiss
 
 func forced(o *DecommissionOptions) { o.Force = true }
 
-// phaseAndReason returns the Proxy's phase and the reason of its Ready condition.
 func (s *hostFixture) phaseAndReason() (phase v1alpha1.ProxyPhase, reason string) {
 	s.hub.mu.Lock()
 	defer s.hub.mu.Unlock()
@@ -374,7 +373,7 @@ func TestDecommissionRejectsDifferentHub(t *testing.T) {
 	}
 }
 
-// A frozen proxy is registered with the replacement hub, so it is decommissioned there.
+// After the hub is replaced, the proxy registers with the new hub and is decommissioned there.
 func TestDecommissionAfterHubReplacement(t *testing.T) {
 	s, p := startServing(t)
 	s.hub.replace("another")

@@ -23,7 +23,8 @@ const (
 	// failureGrace is how long targets must fail before that is reported. It covers the time that
 	// kube-proxy and Pods normally need after a Service is created or rolled out.
 	failureGrace = 20 * time.Second
-	// connectRounds is the number of rounds between test connections to a pool that works.
+	// connectRounds is the number of diagnoseIntervals between test connections to a working target
+	// pool.
 	connectRounds  = 2
 	connectTimeout = 2 * time.Second
 	// connectsPerRound bounds the test connections. Working and failing pools each have this budget,
@@ -36,10 +37,11 @@ const (
 type diagnoser struct {
 	o     Options
 	round int
-	// config is the Config that pools reflects.
+	// config is the configuration that the pools map was last built from.
 	config *lb.Config
 	pools  map[dataplane.PoolRef]*poolDiagnosis
-	// observed are the last round's path faults. faults are those that the round before it had too.
+	// observed holds the forwarding problems that the data plane reported in the last round. faults
+	// holds those that it reported twice in a row.
 	observed, faults map[dataplane.PoolRef]dataplane.PathFault
 }
 
@@ -49,11 +51,13 @@ type poolDiagnosis struct {
 	group *lb.Group
 	// frontend is one of the pool's frontends, a TCP one if there is any.
 	frontend *lb.Frontend
-	// seen is the last round in which track found the pool; due is that of its next test connection.
+	// seen is the last round in which the pool was configured. due is the round of its next test
+	// connection.
 	seen, due int
 	// suspect is the target whose last test connection failed. It is retried until it recovers or leaves.
 	suspect netip.Addr
-	// reason and message describe the failure that was observed from first to last. An empty reason means none.
+	// reason and message describe the current failure, if any. first and last are when it was
+	// observed.
 	reason, message string
 	first, last     time.Time
 }
@@ -65,7 +69,6 @@ func (p *poolDiagnosis) fail(now time.Time, reason, message string) {
 	p.reason, p.message, p.last = reason, message, now
 }
 
-// diagnose periodically diagnoses the applied Config and reports the results, until ctx is done.
 func (l *loop) diagnose(ctx context.Context) {
 	d := diagnoser{o: l.o, pools: map[dataplane.PoolRef]*poolDiagnosis{}}
 	tick := time.NewTicker(diagnoseInterval)
@@ -135,7 +138,7 @@ func (d *diagnoser) anyFailure() bool {
 	return len(d.faults) > 0
 }
 
-// track starts a round by updating d.pools to match the Config.
+// track starts a round by updating d.pools to match config.
 func (d *diagnoser) track(config *lb.Config) {
 	d.round++
 	if config == d.config {
@@ -162,22 +165,24 @@ func (d *diagnoser) track(config *lb.Config) {
 	maps.DeleteFunc(d.pools, func(_ dataplane.PoolRef, p *poolDiagnosis) bool { return p.seen != d.round })
 }
 
-// checkPaths updates d.faults. A fault in a single round may be a handshake in progress.
+// checkPaths records the forwarding problems that the data plane reports twice in a row. A single
+// report may be just a TCP handshake in progress.
 func (d *diagnoser) checkPaths() {
 	monitor, ok := d.o.Dataplane.(dataplane.PathMonitor)
 	if !ok {
 		return
 	}
 	observed, err := monitor.PathFaults()
-	if err != nil { // A concurrent change of the rules interrupts the read.
-		d.o.Logger.Debug("failed to read path faults", "err", err)
+	if err != nil { // This can happen when the firewall rules change during the read.
+		d.o.Logger.Debug("failed to check the data plane for dropped or unanswered connections", "err", err)
 		return
 	}
 	maps.DeleteFunc(d.observed, func(ref dataplane.PoolRef, fault dataplane.PathFault) bool { return observed[ref] != fault })
 	d.faults, d.observed = d.observed, observed
 }
 
-// checkTargets evaluates the health of every pool, and connects to those that have waited longest.
+// checkTargets flags pools without a healthy target, and opens test connections to the least
+// recently tested pools.
 func (d *diagnoser) checkTargets(health lb.Health, now time.Time) {
 	var working, failing []*poolDiagnosis
 	for _, p := range d.pools {
@@ -185,13 +190,13 @@ func (d *diagnoser) checkTargets(health lb.Health, now time.Time) {
 		serving := func(m lb.Target) bool { return !m.Draining }
 		healthy := func(m lb.Target) bool { return serving(m) && health.Status(check, m.Address) != lb.Unhealthy }
 		switch first := slices.IndexFunc(p.group.Targets, serving); {
-		case first < 0: // The manager reports this without delay.
+		case first < 0: // The pool has no targets, which the manager already reports.
 			p.reason = ""
 		case !slices.ContainsFunc(p.group.Targets, healthy):
 			m := p.group.Targets[first]
 			p.fail(now, clusterv1.ReasonNoHealthyTargets, fmt.Sprintf("finds that every target fails the health check %s, for example %s (%s)", check, m.Name, m.Address))
 		case p.frontend.ID.Protocol != lb.TCP, check.Kind == lb.CheckNone, check.Port == p.pool.Port:
-			p.reason = "" // A test connection is impossible, unwanted or redundant.
+			p.reason = "" // Skip the test connection: the port is not TCP, checks are off, or the health check already uses this port.
 		case p.reason != "":
 			failing = append(failing, p)
 		case p.due <= d.round:
@@ -209,7 +214,7 @@ func (d *diagnoser) checkTargets(health lb.Health, now time.Time) {
 	wg.Wait()
 }
 
-// connect opens a test connection to the traffic port of the pool's suspect, or else of a random target.
+// connect opens a test connection to the target that failed last time, or else to a random one.
 func (d *diagnoser) connect(p *poolDiagnosis, health lb.Health, now time.Time) {
 	targets := lb.Eligible(p.group, p.pool, health)
 	if len(targets) == 0 {
@@ -223,11 +228,12 @@ func (d *diagnoser) connect(p *poolDiagnosis, health lb.Health, now time.Time) {
 	check := lb.Check{Kind: lb.CheckTCP, Port: p.pool.Port, Timeout: connectTimeout, ProxyProtocol: p.frontend.ProxyProtocol}
 	err := d.o.Probe(lb.Probe{Check: check, Address: m.Address})
 	switch {
-	// Targets that see client addresses may admit the clients and drop the proxy's own connections.
+	// With source IP preservation, a target's firewall may allow clients but drop the proxy's own IP,
+	// so only a refused connection counts as a failure.
 	case err == nil, p.pool.PreserveSourceIP && !errors.Is(err, syscall.ECONNREFUSED):
 		p.reason, p.suspect = "", netip.Addr{}
 	case p.reason == clusterv1.ReasonTargetsUnreachable && p.suspect == m.Address:
-		p.last = now // Keep the message: errors that alternate must not cause writes.
+		p.last = now // Keep the first message, so that varying error texts do not cause API writes.
 	default:
 		p.suspect = m.Address
 		p.fail(now, clusterv1.ReasonTargetsUnreachable, fmt.Sprintf("cannot connect to %s at %s (%v), although that target passes its health check",

@@ -37,7 +37,6 @@ func startWithFullDisk(t *testing.T, dir string, f testObjects) (w *fixture, old
 	return w, old, undo
 }
 
-// holdsLease reports whether the current process has written the Lease.
 func (w *fixture) holdsLease() bool {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()
@@ -45,8 +44,8 @@ func (w *fixture) holdsLease() bool {
 	return l != nil && l.Annotations[v1alpha1.AnnotationInstanceID] == w.proxy.InstanceID()
 }
 
-// With a full disk, the proxy still reports its addresses to a changed hub, and stays frozen across
-// a restart.
+// With a full disk, the proxy still tells a restored or replaced hub which addresses it serves, and
+// keeps serving them across a restart.
 func TestFullDiskReportsHubChange(t *testing.T) {
 	for reason, change := range map[string]func(h *fakeHub, old hubBackup){
 		v1alpha1.ReasonHubRestored: (*fakeHub).restore,
@@ -105,8 +104,8 @@ func TestFullDiskReportsHubChange(t *testing.T) {
 	}
 }
 
-// The checkpoint is missing a deletion, so the next process must not claim an address that was
-// reallocated.
+// The disk is full, so a deleted LoadBalancer stays in the checkpoint. After a restart, the proxy
+// must stop serving its address, which now belongs to another LoadBalancer.
 func TestStaleCheckpointDropsReallocatedAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()
@@ -134,7 +133,8 @@ func TestStaleCheckpointDropsReallocatedAddress(t *testing.T) {
 	})
 }
 
-// Finishing the resync would acknowledge changes, which requires a writable checkpoint.
+// After the hub is replaced, the proxy cannot report that it has recovered until it can save the
+// new state to disk.
 func TestFullDiskBlocksResync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()
@@ -162,8 +162,8 @@ func TestFullDiskBlocksResync(t *testing.T) {
 	})
 }
 
-// Writing to a changed hub before the change is on disk would hide the change from the next
-// process.
+// The proxy must not write to a replacement hub until it has recorded the replacement on disk.
+// Otherwise, it might not notice the replacement after a restart.
 func TestNoWritesToChangedHubWithoutMarker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()
@@ -190,7 +190,6 @@ func TestNoWritesToChangedHubWithoutMarker(t *testing.T) {
 	})
 }
 
-// Back on its original hub, the proxy registers but acknowledges nothing.
 func TestFullDiskReturnsToOriginalHub(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()

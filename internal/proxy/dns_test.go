@@ -17,12 +17,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// dnsTarget returns a target that has only a DNS name.
 func dnsTarget(state v1alpha1.TargetState) v1alpha1.Target {
 	return v1alpha1.Target{Name: "elb", UID: "u-elb", Addresses: []string{"elb.example.com"}, State: state}
 }
 
-// expectTargets checks the applied target addresses in namespace shop.
 func (w *fixture) expectTargets(want ...string) {
 	w.t.Helper()
 	w.dp.mu.Lock()
@@ -156,7 +154,6 @@ func TestDegradationIsReportedOncePerLoadBalancer(t *testing.T) {
 	})
 }
 
-// A target with several addresses is Gone only when none of them has connections.
 func TestTargetIsGoneAfterAllAddressesDrain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t, "")

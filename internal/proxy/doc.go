@@ -7,7 +7,7 @@
 // The loop is one goroutine. Each reconcile takes all pending changes, builds one configuration and
 // applies it. The reporter is another goroutine, so a slow hub never delays an Apply.
 //
-// Every change goes through the same order: apply, persist, report exceptions, acknowledge.
+// Every change goes through the same order: apply, save to disk, report problems, report as applied.
 // The manager relies on that order when it reuses an address or releases a target.
 //
 // Until it has listed every kind and registered, a proxy serves its checkpoint or nothing.

@@ -14,7 +14,6 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// startWithRejectedPort returns a proxy that has reported the only port of shop/web as rejected.
 func startWithRejectedPort(t *testing.T) *fixture {
 	w := newFixture(t, "")
 	w.dp.reject[lb.Socket{Address: netip.MustParseAddr("192.0.2.1"), Protocol: lb.TCP, Port: 80}] = "PortInUse"

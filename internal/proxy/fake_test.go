@@ -158,7 +158,6 @@ func (c *fakeChecker) SetProbes(p map[lb.TenantID]map[lb.Probe]struct{}) {
 func (c *fakeChecker) Statuses() lb.Health      { c.mu.Lock(); defer c.mu.Unlock(); return c.statuses }
 func (c *fakeChecker) Changed() <-chan struct{} { return c.changed }
 
-// setAll sets the status of every probe.
 func (c *fakeChecker) setAll(v lb.HealthStatus) {
 	c.mu.Lock()
 	next := lb.Health{}
@@ -200,7 +199,6 @@ func (n *fakeResolver) Addresses() map[string][]netip.Addr {
 func (n *fakeResolver) Changed() <-chan struct{} { return n.changed }
 func (n *fakeResolver) Err(name string) error    { n.mu.Lock(); defer n.mu.Unlock(); return n.errs[name] }
 
-// setResult sets the addresses and the lookup error of a name.
 func (n *fakeResolver) setResult(name string, err error, addresses ...string) {
 	n.mu.Lock()
 	n.addresses, n.errs = maps.Clone(n.addresses), maps.Clone(n.errs)
@@ -230,7 +228,6 @@ type fixture struct {
 	hostAddresses []netip.Addr
 }
 
-// fakeSource delivers no events.
 type fakeSource struct{}
 
 func (fakeSource) Watch(ctx context.Context, _ *watch.Inbox, _ *watch.Self) { <-ctx.Done() }
@@ -294,7 +291,6 @@ func (w *fixture) list(objects ...watch.Object) {
 	}
 }
 
-// set delivers an add or update event.
 func (w *fixture) set(o watch.Object) {
 	o = o.DeepCopyObject().(watch.Object)
 	o.SetResourceVersion(w.next())
@@ -305,7 +301,6 @@ func (w *fixture) delete(o watch.Object) {
 	w.proxy.inbox.Delete(watch.ResourceOf(o), watch.KeyOf(o), w.next())
 }
 
-// status returns the Proxy status that is stored in the hub.
 func (w *fixture) status() v1alpha1.ProxyStatus {
 	w.hub.mu.Lock()
 	defer w.hub.mu.Unlock()

@@ -53,13 +53,12 @@ type fakeHub struct {
 	statuses   int
 	journal    *journal
 	self       *watch.Self
-	// others belong to additional processes with the same proxy name.
+	// others receive the watch events for additional processes with the same proxy name.
 	others []*watch.Self
 	// crashAfterStatus makes the hub apply the next status update and become unreachable before it
 	// responds.
 	crashAfterStatus bool
-	// onUID is called on every call to UID.
-	onUID func()
+	onUID            func()
 	// onStatus is called once, between applying a status update and responding.
 	onStatus func()
 	// onReport is called during each write of a report.
@@ -119,7 +118,6 @@ func (h *fakeHub) UID(context.Context) (out string, err error) {
 	})
 }
 
-// hubBackup is a snapshot of a fakeHub.
 type hubBackup struct {
 	version int
 	proxies map[string]*v1alpha1.Proxy
@@ -172,7 +170,6 @@ func (h *fakeHub) GetProxy(ctx context.Context, name string) (out *v1alpha1.Prox
 	})
 }
 
-// notify calls f for every watching process.
 func (h *fakeHub) notify(f func(*watch.Self)) {
 	f(h.self)
 	for _, o := range h.others {
@@ -289,7 +286,6 @@ func (h *fakeHub) dropReport(k watch.Key) {
 	h.notify(func(o *watch.Self) { o.DeleteReport(k.Namespace, version) })
 }
 
-// injectedError returns the configured error for report writes in the namespace, if any.
 func (h *fakeHub) injectedError(namespace string) error {
 	h.mu.Lock()
 	how := h.faults[namespace]

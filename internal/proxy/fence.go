@@ -10,16 +10,15 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// fenceReadTimeout limits how long startup waits for a reachable hub to return spec.fenced before
-// the proxy serves its checkpoint.
+// fenceReadTimeout limits how long a starting proxy waits for a slow hub to say whether it was
+// taken out of service (spec.fenced). After that, it serves the configuration saved on disk.
 const fenceReadTimeout = 10 * time.Second
 
 const fenceRetryDelay = 50 * time.Millisecond
 
-// startFenceCheck reads this Proxy from the hub, and returns a channel that is closed when the wait
-// is over. A proxy that was fenced while stopped must not serve its checkpoint, because its
-// addresses may have been reallocated. If no connection succeeds within initialSyncTimeout, the
-// wait ends early.
+// startFenceCheck asks the hub whether this proxy was taken out of service (spec.fenced) while it
+// was stopped, in which case its saved addresses may now belong to others. The returned channel is
+// closed when the hub answers, is unreachable for initialSyncTimeout, or exceeds fenceReadTimeout.
 func (l *loop) startFenceCheck(ctx context.Context) <-chan struct{} {
 	answered, done := make(chan struct{}), make(chan struct{})
 	var reached atomic.Bool

@@ -11,9 +11,10 @@ import (
 	"fairlead.dev/fairlead/internal/translate"
 )
 
-// These tests check that a hub restore or replacement does not lift a fence prematurely.
+// These tests check that a proxy that is out of service (spec.fenced) does not resume serving its
+// old addresses when the hub is restored or replaced.
 
-// expectIdleFor fails the test if the proxy serves or claims any address during d.
+// expectIdleFor fails the test if the proxy serves an address, or reports that it does, during d.
 func (w *fixture) expectIdleFor(d time.Duration) {
 	w.t.Helper()
 	for range d / time.Millisecond {
@@ -50,7 +51,7 @@ func TestFenceSurvivesHubReplacement(t *testing.T) {
 		}
 		w.proxy.inbox.Replace(watch.Addresses, nil, w.next())
 		w.expectIdleFor(time.Second)
-		// The new hub has no fence, so the proxy serves its objects.
+		// spec.fenced is not set in the new hub, so the proxy serves that hub's LoadBalancers.
 		w.set(f.web)
 		w.set(f.webAddr)
 		w.set(f.class)
@@ -85,7 +86,7 @@ func TestFenceSurvivesHubRestore(t *testing.T) {
 		w.hub.mu.Unlock()
 		w.proxy.inbox.Lost(watch.SelfProxy)
 		w.expectIdleFor(time.Second)
-		// The lists arrive before the proxy can register.
+		// The proxy receives the restored hub's objects while it still cannot write its status.
 		w.list(f.all()...)
 		w.expectIdleFor(time.Second)
 		w.hub.mu.Lock()
@@ -101,8 +102,8 @@ func TestFenceSurvivesHubRestore(t *testing.T) {
 	})
 }
 
-// A fenced proxy claims no addresses, even if the new hub's lists arrive in the same update as the
-// hub change.
+// A proxy with spec.fenced set has no traffic to protect, so it accepts a replacement hub's objects
+// immediately.
 func TestFencedProxyDoesNotFreeze(t *testing.T) {
 	f := newTestObjects()
 	in := watch.NewInbox(func(watch.Resource, string) {})
@@ -174,7 +175,8 @@ func TestUnverifiedHubCannotLiftFence(t *testing.T) {
 	}
 }
 
-// The proxy remembers a fence even if Apply kept failing until after the hub changed.
+// The data plane fails while spec.fenced is set. The proxy must still stop serving later, although
+// the hub has been replaced by then.
 func TestUnappliedFenceSurvivesHubChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()

@@ -76,7 +76,7 @@ func TestFenceReadTimesOut(t *testing.T) {
 	})
 }
 
-// The fence takes effect even if the hub is read-only, so that the proxy cannot register.
+// spec.fenced stops traffic even if the proxy cannot write to the hub.
 func TestFenceAppliesWithoutRegistration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()

@@ -43,7 +43,7 @@ func (w *fixture) breakWatches() {
 	}
 }
 
-// openProxyWatch opens the watch of the Proxy. Other watches open with their lists.
+// openProxyWatch simulates the start of the watch on this proxy's own Proxy object.
 func (w *fixture) openProxyWatch() {
 	w.proxy.inbox.Opened(watch.SelfProxy)
 	w.hub.mu.Lock()
@@ -64,8 +64,8 @@ func (w *fixture) hubChanged() metav1.Condition {
 	return metav1.Condition{}
 }
 
-// expectFrozen checks that HubChanged is True with the given reason and that no versions are
-// acknowledged.
+// expectFrozen checks that the Proxy status reports a hub restore or replacement, and no applied
+// resource versions.
 func (w *fixture) expectFrozen(reason string) {
 	w.t.Helper()
 	st, c := w.status(), w.hubChanged()
@@ -82,7 +82,7 @@ func (w *fixture) expectResynced(epoch int64) {
 	}
 }
 
-// claims returns the address claims in a namespace's ProxyReport.
+// claims returns the addresses that the proxy reports as served but not allocated in the hub.
 func (w *fixture) claims(namespace string) (out []string) {
 	r := w.report(namespace)
 	if r == nil {

@@ -12,8 +12,8 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// Claims from a missing namespace are reported in fairlead-system, so that they do not block
-// recovery.
+// If a restored hub lacks a namespace, the proxy reports the addresses that it serves for that
+// namespace in fairlead-system instead.
 func TestMissingNamespaceClaimsAreReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()
@@ -57,8 +57,8 @@ func TestMissingNamespaceClaimsAreReported(t *testing.T) {
 	})
 }
 
-// A failed write triggers a relist of the reports. That must not drop orphaned claims or retry the
-// missing namespace.
+// Namespace lab is terminating, so its addresses are reported in fairlead-system. Write failures in
+// another namespace must not remove that report or cause retries in lab.
 func TestFailedWriteKeepsOrphanedClaims(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()
@@ -101,7 +101,8 @@ func TestClaimsMoveToRecreatedNamespace(t *testing.T) {
 	})
 }
 
-// A Tenant resyncs once its Addresses are restored, even if another Tenant's cannot be.
+// After a hub restore, a tenant's changes apply again once its own Addresses are back, regardless
+// of other tenants.
 func TestTenantsResyncIndependently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()
@@ -128,7 +129,8 @@ func TestTenantsResyncIndependently(t *testing.T) {
 		advance(time.Second)
 		w.expectTargets("10.0.0.3")
 
-		// If a restored allocation is removed again, the proxy keeps serving it and claims it again.
+		// If the hub releases the address during recovery, the proxy keeps serving it and reports it as
+		// unallocated.
 		w.set(proxytest.WithPhase(f.webAddr, v1alpha1.AddressReleasing))
 		w.delete(f.web)
 		advance(time.Second)
@@ -136,7 +138,8 @@ func TestTenantsResyncIndependently(t *testing.T) {
 		w.expectListeners(allSockets...)
 		w.set(f.webAddr)
 		w.set(f.web)
-		// A new namespace waits until all served addresses are allocated.
+		// A new namespace is not served until the hub has an Address for everything that the proxy
+		// already serves.
 		fresh, freshAt := proxytest.LoadBalancer("fresh", "web", "192.0.2.4")
 		w.set(fresh)
 		w.set(freshAt)

@@ -38,8 +38,8 @@ func TestRestoredHubFreezesConfig(t *testing.T) {
 		w.expectFrozen(v1alpha1.ReasonHubRestored)
 		w.set(f.apiAddr)
 		advance(time.Second)
-		// All Addresses match. The proxy retains the LoadBalancer in ops, which has no Tenant, and
-		// waits for the agents of lab and shop.
+		// All Addresses are back. Namespaces lab and shop still wait for their agents to resync; ops
+		// has no agent.
 		if st := w.status(); !slices.Equal(st.UnconfirmedNamespaces, []string{"lab", "shop"}) || len(st.AppliedResourceVersions) == 0 || w.hubChanged().Status != metav1.ConditionTrue {
 			t.Fatalf("unexpected status after all Addresses were restored: %+v", st)
 		}
@@ -300,7 +300,7 @@ func TestFenceEndsFreeze(t *testing.T) {
 	})
 }
 
-// A new process detects the hub change from the identity in its checkpoint.
+// A restarted proxy detects a hub restore by comparing the hub with the state saved on disk.
 func TestStartsFrozenAfterHubChange(t *testing.T) {
 	for name, again := range map[string]bool{"restored while stopped": false, "frozen before": true} {
 		t.Run(name, func(t *testing.T) {
@@ -348,7 +348,7 @@ func TestStartsFrozenAfterHubChange(t *testing.T) {
 				advance(time.Second)
 				w.stop()
 
-				// After the resync, another restart does not freeze.
+				// Recovery is complete, so another restart must not report HubChanged.
 				w.restart(dir)
 				w.openProxyWatch()
 				advance(time.Second)
@@ -388,8 +388,8 @@ func TestSecondRestoreRestartsResync(t *testing.T) {
 	})
 }
 
-// A second restore may lose the agents' writes from the first recovery, so the proxy waits for a
-// newer epoch. A process that starts frozen does the same, because it cannot rule out a second
+// A second hub restore can undo what the agents rewrote after the first, so the proxy waits for the
+// agents to resync again. It also waits if it restarts during recovery, since it may have missed a
 // restore.
 func TestEpochSeenWhileFrozenIsNotReused(t *testing.T) {
 	for name, again := range map[string]bool{"changed again": false, "restarted": true} {
@@ -439,8 +439,8 @@ func TestEpochSeenWhileFrozenIsNotReused(t *testing.T) {
 	}
 }
 
-// If the Proxy was deleted while its process was stopped, its addresses may have been reallocated,
-// so it drops those. A process that kept running keeps claiming them.
+// The Proxy object is deleted and one of its addresses is reallocated. A proxy that was stopped at
+// the time gives up the address. One that kept running assumes a hub restore and keeps it.
 func TestRestartWithDeletedProxyDropsReallocatedAddresses(t *testing.T) {
 	for name, ran := range map[string]bool{"stopped": false, "stopped twice": false, "ran": true} {
 		t.Run(name, func(t *testing.T) {
@@ -498,7 +498,8 @@ func TestRestartWithDeletedProxyDropsReallocatedAddresses(t *testing.T) {
 	}
 }
 
-// A renewed Lease makes the manager trust the status, so the status must show HubChanged first.
+// A restored hub has an outdated Proxy status, which the manager would trust once the Lease is
+// renewed. The proxy must therefore set HubChanged first.
 func TestHubChangedIsSetBeforeLeaseRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()
@@ -580,7 +581,7 @@ func TestNoWritesToUnverifiedHub(t *testing.T) {
 		w.breakWatches()
 		w.openProxyWatch()
 		for _, o := range f.all() {
-			w.set(o) // These watches were verified when they opened.
+			w.set(o)
 		}
 		advance(10 * time.Minute)
 		w.expectListeners(allSockets...)
@@ -597,7 +598,7 @@ func TestNoWritesToUnverifiedHub(t *testing.T) {
 	})
 }
 
-// The response to a status update can arrive after the hub has changed.
+// A response from the old hub can arrive after the proxy has switched to its replacement.
 func TestLateResponseIsIgnoredAfterHubChange(t *testing.T) {
 	in := watch.NewInbox(func(watch.Resource, string) {})
 	in.RecordWrite(0, "one", "px", 5)

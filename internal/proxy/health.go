@@ -11,9 +11,8 @@ import (
 
 // presumedUnhealthy returns the probes in next that count as unhealthy until their first result:
 //
-//   - If a pool's health check changes, unhealthy targets stay unhealthy. If one probe replaces
-//     several, all of them must have failed, because a working node refuses the ports of Services
-//     without Pods.
+//   - If a pool's health check changes, unhealthy targets stay unhealthy. If one check replaces
+//     several, the target must have failed all of them: one closed port does not mean a dead node.
 //   - A new target starts unhealthy if its pool has a healthy one, because a host may have an
 //     address long before it serves.
 func presumedUnhealthy(running, next *lb.Config) lb.Health {
@@ -73,7 +72,6 @@ func forEachNewTarget(previous, next *lb.Group, found lb.HealthStatuses, yield f
 
 func isCheckEnabled(c lb.Check) bool { return c.Kind != lb.CheckNone && c.Kind != "" }
 
-// presumeHealth records the probes in next that count as unhealthy until their first result.
 func (l *loop) presumeHealth(next *lb.Config) {
 	for check, entries := range presumedUnhealthy(l.applied, next) {
 		for a := range entries {
@@ -85,7 +83,6 @@ func (l *loop) presumeHealth(next *lb.Config) {
 	}
 }
 
-// prunePresumedHealth drops the presumed status of probes that no tenant uses any more.
 func (l *loop) prunePresumedHealth(wanted map[lb.TenantID]map[lb.Probe]struct{}) {
 	for check, entries := range l.presumedHealth {
 		for a := range entries {
@@ -105,8 +102,8 @@ func (l *loop) prunePresumedHealth(wanted map[lb.TenantID]map[lb.Probe]struct{})
 // inheritedHealthTTL is how long the previous process's health results substitute for missing ones.
 const inheritedHealthTTL = 30 * time.Second
 
-// currentHealth returns the checker's results. Probes without a result fall back to their presumed
-// status, and then to the previous process's result.
+// currentHealth returns the health check results. A check that has not run yet takes its status
+// from presumedUnhealthy or, failing that, from before the restart.
 func (l *loop) currentHealth() lb.Health {
 	if time.Now().After(l.inheritedUntil) {
 		l.inheritedHealth = nil

@@ -38,7 +38,6 @@ func checkedBy(port int32, kind clusterv1.HealthCheckType) *clusterv1.HealthChec
 	return &clusterv1.HealthCheck{Type: kind, Port: port}
 }
 
-// setStatus sets the result of the named check.
 func (c *fakeChecker) setStatus(check string, v lb.HealthStatus) {
 	c.mu.Lock()
 	next := lb.Health{}
@@ -60,7 +59,6 @@ func (c *fakeChecker) setStatus(check string, v lb.HealthStatus) {
 	}
 }
 
-// forget removes the results of the named check.
 func (c *fakeChecker) forget(check string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -98,7 +96,7 @@ func TestUnhealthyStatusSurvivesCheckChange(t *testing.T) {
 
 		by(checkedBy(0, clusterv1.HealthCheckTCP))
 		w.expectStatuses("TCP:8080 Unhealthy, TCP:9090 Unhealthy")
-		advance(time.Hour) // The presumed status does not expire.
+		advance(time.Hour) // The target stays unhealthy until the new check has a result.
 		w.expectStatuses("TCP:8080 Unhealthy, TCP:9090 Unhealthy")
 		w.checker.setStatus("TCP:9090", lb.Healthy)
 		advance(time.Millisecond)
@@ -146,7 +144,7 @@ func TestUnhealthyStatusSurvivesPortChange(t *testing.T) {
 		w.hub.disconnect()
 		w.restartWithNewChecker(dir)
 		advance(time.Second)
-		w.expectStatuses("TCP:9090 Unhealthy") // The presumed status survives a restart.
+		w.expectStatuses("TCP:9090 Unhealthy") // The target stays unhealthy across a restart.
 
 		w.hub.reconnect()
 		w.list(l, a, proxytest.Class(), g)
@@ -209,7 +207,7 @@ func TestNewTargetWaitsForFirstCheck(t *testing.T) {
 		w.checker.setAll(lb.Healthy)
 		advance(time.Millisecond)
 		addTarget("10.0.0.3")
-		advance(time.Hour) // The presumed status does not expire.
+		advance(time.Hour) // The new target stays unhealthy until its first check.
 		if got := w.healthOf("10.0.0.3"); got != "TCP:8080 Unhealthy" {
 			t.Error(got)
 		}

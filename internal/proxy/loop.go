@@ -19,25 +19,25 @@ import (
 )
 
 const (
-	// initialSyncTimeout is how long the proxy waits for the initial lists before it serves the
-	// checkpoint.
+	// initialSyncTimeout is how long a starting proxy waits for the hub's objects before it serves
+	// the configuration saved on disk.
 	initialSyncTimeout = 500 * time.Millisecond
-	// Rejected ports are retried with backoff in this range, because they may have become free.
+	// Ports that the data plane could not open are retried with backoff in this range.
 	minRejectedBackoff = time.Second
 	maxRejectedBackoff = 10 * time.Second
-	// A failed Apply is retried with backoff in this range. A changed Config waits only for the
-	// minimum.
+	// A failed data plane update is retried with backoff in this range. A new configuration waits
+	// only for the minimum.
 	minApplyBackoff = 100 * time.Millisecond
 	maxApplyBackoff = 5 * time.Second
 )
 
-// source is where the loop takes its configuration from. It only advances.
+// source is where the loop takes its configuration from. It never returns to an earlier value.
 type source int
 
 const (
 	// sourceNone serves nothing while the proxy waits briefly for the hub.
 	sourceNone source = iota
-	// sourceCheckpoint serves the checkpoint, if there is one.
+	// sourceCheckpoint serves the configuration saved on disk, if any.
 	sourceCheckpoint
 	// sourceHub starts once every kind has been listed and the proxy has registered.
 	sourceHub
@@ -64,11 +64,12 @@ type loop struct {
 	dnsNames map[lb.TenantID][]string
 
 	source source
-	// syncDeadline ends sourceNone. It is zero once it has passed.
+	// syncDeadline is when startup stops waiting for the hub. It is zero once it has passed.
 	syncDeadline time.Time
-	// fenceUnknown blocks the checkpoint while the hub is asked whether this proxy is fenced.
+	// fenceUnknown is true at startup until spec.fenced is read. The saved configuration is not
+	// served until then.
 	fenceUnknown bool
-	// built caches the Config for the hub's objects. It is nil after a change.
+	// built caches the configuration built from the hub's objects. It is nil after a change.
 	built    *lb.Config
 	versions watch.Versions
 	// changes holds the latest unapplied change of each object. since is when the oldest arrived.
@@ -79,8 +80,8 @@ type loop struct {
 	base    *lb.Config
 	applied *lb.Config
 	state   *report.State
-	// fenced is the fence in effect, if any. unverified is true if the hub's identity was unverified
-	// in the last reconcile.
+	// fenced is the spec.fenced value in effect; while it is set, the proxy serves nothing.
+	// unverified is true until the proxy has checked that the hub was not restored or replaced.
 	fenced     *v1alpha1.Fence
 	unverified bool
 
@@ -94,7 +95,6 @@ type loop struct {
 	attempted  time.Time  // the time of the last failed Apply
 }
 
-// changeKey identifies the object of a Change.
 type changeKey struct {
 	resource watch.Resource
 	key      watch.Key
@@ -135,7 +135,6 @@ func (l *loop) buildConfig(b Builder) *lb.Config {
 	return b.Config()
 }
 
-// onDNSChange invalidates the Config after a DNS result changes.
 func (l *loop) onDNSChange() {
 	l.built, l.healthDirty = nil, true
 	if l.source != sourceHub && l.checkpointConfig != nil {
@@ -143,7 +142,6 @@ func (l *loop) onDNSChange() {
 	}
 }
 
-// start inspects the data plane and schedules the first reconcile.
 func (l *loop) start(ctx context.Context) error {
 	drift, err := l.o.Dataplane.Recover(ctx, l.checkpointConfig)
 	if err != nil {
@@ -200,7 +198,7 @@ func (l *loop) reconcile(ctx context.Context) {
 	if wake.Due(l.syncDeadline) {
 		l.source, l.syncDeadline = max(l.source, sourceCheckpoint), time.Time{}
 	}
-	self := l.self.State() // Read before the inbox, so that a hub change that cleared the fence is seen too.
+	self := l.self.State() // Read this first: if a hub restore cleared spec.fenced, processInbox must see that restore too.
 	l.processInbox(self)
 	self.Fence = l.effectiveFence(self, !l.store.InSync())
 	base := l.desiredConfig(self)
@@ -272,9 +270,9 @@ func (l *loop) reconcile(ctx context.Context) {
 	l.submit(p)
 }
 
-// effectiveFence returns the fence to enforce. A new fence takes effect immediately. It is lifted
-// only when the hub is verified and its objects are in sync, because the store may otherwise still
-// hold addresses that were reallocated.
+// effectiveFence returns the spec.fenced value to enforce. Setting the field stops traffic
+// immediately. Clearing it takes effect only once the proxy is in sync with the hub, so that it
+// does not resume serving addresses that were reallocated in the meantime.
 func (l *loop) effectiveFence(self watch.SelfState, outOfSync bool) *v1alpha1.Fence {
 	if self.Fence != nil || !outOfSync && self.Known && !l.unverified {
 		l.fenced = self.Fence
@@ -315,7 +313,6 @@ func (l *loop) processInbox(self watch.SelfState) {
 	}
 }
 
-// recordChange passes a change to the builder and the report index.
 func (l *loop) recordChange(c watch.Change) {
 	if c.Object != nil {
 		l.builder.Set(c.Object)
@@ -332,7 +329,7 @@ func (l *loop) recordChange(c watch.Change) {
 // yet.
 func (l *loop) desiredConfig(self watch.SelfState) *lb.Config {
 	switch {
-	case self.Fence != nil: // A fence overrides the checkpoint, even before the initial sync.
+	case self.Fence != nil: // spec.fenced stops all traffic, even before the initial sync.
 		if l.state == nil || l.state.Fence == nil {
 			if !self.Decommissioning {
 				l.log.Error("proxy is fenced (spec.fenced is set) and serves no traffic", "by", self.Fence.By, "reason", self.Fence.Reason)

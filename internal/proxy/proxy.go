@@ -29,7 +29,7 @@ type Builder interface {
 	Set(metav1.Object)
 	// Delete removes the object with the same type, namespace and name.
 	Delete(metav1.Object)
-	// SetLastGood records the Config that is currently applied.
+	// SetLastGood records the configuration that the data plane currently serves.
 	SetLastGood(*lb.Config)
 	// Config returns the configuration without health results. It returns the same pointer if nothing
 	// changed.
@@ -113,7 +113,7 @@ type Environment struct {
 	Disk       checkpoint.FS
 	// Jitter randomizes delays, like backoff.Jitter.
 	Jitter func(d time.Duration, low, high float64) time.Duration
-	// Go starts the write of one ProxyReport.
+	// Go runs a ProxyReport write, normally in a new goroutine.
 	Go func(func())
 }
 
@@ -186,7 +186,7 @@ func newInstanceID() string {
 // InstanceID returns the ID of this process, which differs on every start.
 func (p *Proxy) InstanceID() string { return p.instanceID }
 
-// Ready reports whether a Config has been applied.
+// Ready reports whether the data plane has applied its first configuration.
 func (p *Proxy) Ready() bool { return p.ready.Load() }
 
 // readSavedHealth returns the probes that were failing in the previous process, if known.

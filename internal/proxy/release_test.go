@@ -18,8 +18,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// A host's IP can also be allocated from a range. Host port listeners on that IP must not block its
-// release.
+// 192.0.2.20 is both an allocated address and the proxy host's own IP. Another LoadBalancer's host
+// port on that IP must not block the release of the address.
 func TestHostPortsDoNotBlockAddressRelease(t *testing.T) {
 	hostIP := netip.MustParseAddr("192.0.2.20")
 	for name, ports := range map[string][]int32{
@@ -57,7 +57,7 @@ func TestHostPortsDoNotBlockAddressRelease(t *testing.T) {
 	}
 }
 
-// Releases beyond MaxEntries are reported in batches, without marking the report as truncated.
+// If more Addresses are being released than fit in a ProxyReport, they are reported in batches.
 func TestManyReleasesAreReportedInBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t, "")

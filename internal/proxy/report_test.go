@@ -86,7 +86,8 @@ func TestDrainingTargetsAreReportedUntilRemoved(t *testing.T) {
 			t.Errorf("status %+v does not cover the report", st)
 		}
 
-		// Connection counts are written at most every five seconds, but Gone is written immediately.
+		// Changed connection counts are reported at most every five seconds, but a finished drain
+		// immediately.
 		w.dp.observe(dataplane.Observation{Draining: map[lb.TenantID]map[lb.TargetKey]int64{"shop": {targetKey(2): 3}}})
 		advance(time.Second)
 		w.expectReport("shop", "n2 Draining 4")
@@ -98,7 +99,7 @@ func TestDrainingTargetsAreReportedUntilRemoved(t *testing.T) {
 		advance(time.Minute)
 		w.expectReport("shop", "n2 Gone 0")
 
-		// The report is first emptied by an update, which has a resource version, and deleted later.
+		// After the target is removed, the ProxyReport is emptied first and deleted later.
 		version := w.status().ReportResourceVersion
 		tg.Spec.Targets, tg.Generation = tg.Spec.Targets[:1], 3
 		w.set(tg)
@@ -251,7 +252,8 @@ func TestNewInstanceDeletesOldReports(t *testing.T) {
 	})
 }
 
-// Merging a LoadBalancer's many failing checks must not hide the result of the TargetGroup's check.
+// A target's many per-port checks are merged into one report entry. The TargetGroup's own check
+// must keep a separate entry.
 func TestMergedFailuresKeepTargetGroupCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t, "")

@@ -29,8 +29,8 @@ type restartState struct {
 	// calls carries functions that the loop runs between reconciles.
 	calls chan func()
 	role  role
-	// inheritedHealth comes from the previous process, and presumedHealth from presumedUnhealthy.
-	// Both apply only to probes that have no result yet.
+	// These fields stand in for health checks that have not run yet. inheritedHealth holds results
+	// from before the restart, and presumedHealth covers new targets and changed checks.
 	inheritedHealth, presumedHealth lb.Health
 	inheritedUntil                  time.Time
 }
@@ -76,7 +76,6 @@ func (l *loop) markReplaced() {
 	l.o.Checker.SetProbes(nil)
 }
 
-// submit passes p to the reporter, unless this process has been replaced.
 func (l *loop) submit(p report.Update) {
 	if l.role != replaced {
 		l.reporter.Submit(p)

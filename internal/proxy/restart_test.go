@@ -190,7 +190,6 @@ func (h *fakeHub) watch(self *watch.Self) {
 	}
 }
 
-// list delivers the initial lists to p.
 func (s *hostFixture) list(p *process, version int) {
 	by := map[watch.Resource][]watch.Object{}
 	for _, o := range s.objects {
@@ -214,7 +213,6 @@ func (s *hostFixture) waitFor(what string, ok func() bool) {
 	poll.True(s.t, 20*time.Second, what, ok)
 }
 
-// waitActive waits until the Proxy status has p's instance ID and phase Serving.
 func (s *hostFixture) waitActive(p *process) {
 	s.t.Helper()
 	s.waitFor("the process to report", func() bool {
@@ -540,14 +538,12 @@ func TestOldProcessResumesWhenNewProcessHangs(t *testing.T) {
 	s.waitActive(s.start(nil))
 }
 
-// sinceRenewal returns the time since the Lease was last renewed.
 func (h *fakeHub) sinceRenewal() time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return time.Since(h.leases[watch.Key{Namespace: v1alpha1.SystemNamespace, Name: "edge-1"}].Spec.RenewTime.Time)
 }
 
-// hangingDataplane blocks in Apply until its channel is closed.
 type hangingDataplane struct {
 	*builtin.Dataplane
 	until chan struct{}
@@ -599,7 +595,6 @@ func TestNewProcessServesWhenOldProcessCrashes(t *testing.T) {
 	s.waitFor("datagrams are answered", func() bool { return a.sent.Load()-a.lost.Load() > 10 })
 }
 
-// failingDataplane returns an error from Recover.
 type failingDataplane struct{ *builtin.Dataplane }
 
 func (failingDataplane) Recover(context.Context, *lb.Config) (d dataplane.Drift, err error) {

@@ -144,8 +144,8 @@ func TestRetainedObjectsSurviveRestart(t *testing.T) {
 	})
 }
 
-// The older of two Tenants wins a namespace, so a retained Tenant must be dropped when a new one is
-// created.
+// The proxy keeps using a deleted Tenant while its namespace has addresses. A new Tenant for that
+// namespace must replace it, although the older Tenant normally wins.
 func TestNewTenantReplacesRetainedOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")

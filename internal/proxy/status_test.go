@@ -197,7 +197,6 @@ func simulateFullDisk(t *testing.T, dir string) (undo func()) {
 	}
 }
 
-// ready returns the Proxy's Ready condition.
 func (w *fixture) ready() metav1.Condition {
 	st := w.status()
 	if c := meta.FindStatusCondition(st.Conditions, v1alpha1.ConditionReady); c != nil {

@@ -96,8 +96,9 @@ func TestReportsResumeAfterHubHang(t *testing.T) {
 	})
 }
 
-// A rejected port cannot be reported in a terminating namespace. The namespace must stay
-// unconfirmed, or the port would appear to be served.
+// A ProxyReport cannot be created in a terminating namespace, so the proxy cannot report a failed
+// port there. It must list the namespace in status.unconfirmedNamespaces, or the port would look
+// served.
 func TestRejectionInTerminatingNamespaceIsUnconfirmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t, "")

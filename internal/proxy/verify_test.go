@@ -25,7 +25,8 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// After an outage, the watches reopen one by one and each requests a verification.
+// After an outage, each watch that reconnects triggers a check for a hub restore. These checks
+// succeed, so they must not back off.
 func TestSuccessiveVerificationsDoNotBackOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t, "")

@@ -28,12 +28,13 @@ type agent struct {
 	nodesCreated int
 	// lastAddress holds the address in each Service's status. A recreated LoadBalancer requests it.
 	lastAddress map[string]string
-	// tenant is the agent's Tenant, or nil. ackedEpoch is the hub epoch recorded in its Lease.
+	// tenant is the agent's Tenant, or nil. ackedEpoch is the last resync request (status.hubEpoch)
+	// that the agent completed.
 	tenant     *v1alpha1.Tenant
 	ackedEpoch int64
-	// relisted is the last hub epoch for which the agent relisted all resources.
+	// relisted is the last status.hubEpoch for which the agent relisted all resources.
 	relisted int64
-	// hub and incarnation identify the hub at the last check. The next check is due at nextCheck.
+	// hub and incarnation are the hub's UID and restore count when checkHub last ran.
 	hub         string
 	incarnation int
 	nextCheck   time.Time

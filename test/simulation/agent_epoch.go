@@ -16,8 +16,9 @@ import (
 // administrator.
 const tenantName = "blue"
 
-// stepEpoch records the hub's epoch in the agent's Lease once uncached reads show that all objects
-// are in sync. It returns false if there was nothing to do.
+// stepEpoch confirms the resync that the manager requests after a hub restore: once all objects are
+// rewritten, it copies status.hubEpoch to the agent's Lease. It returns false if there was nothing
+// to do.
 func (a *agent) stepEpoch() bool {
 	if a.tenant == nil || a.tenant.Status.HubEpoch <= a.ackedEpoch {
 		return false
@@ -80,7 +81,7 @@ func (a *agent) checkHub() {
 	a.incarnation = a.w.incarnation
 }
 
-// leaseEpoch returns the epoch in the agent's Lease in the current hub, or 0 if there is none.
+// leaseEpoch returns the number of the last resync that the agent confirmed in its Lease, or 0.
 func (a *agent) leaseEpoch() int64 {
 	l, ok := a.w.server.objects[leases][types.NamespacedName{Namespace: a.namespace, Name: v1alpha1.AgentLease}].(*coordinationv1.Lease)
 	if !ok {
@@ -93,8 +94,8 @@ func (a *agent) leaseEpoch() int64 {
 	return n
 }
 
-// relistOnNewEpoch relists all resources if the hub has started a new epoch, and reports whether it
-// did.
+// relistOnNewEpoch relists all resources if the manager has requested a resync, and reports whether
+// it did.
 func (a *agent) relistOnNewEpoch() bool {
 	if a.tenant == nil || a.tenant.Status.HubEpoch <= max(a.ackedEpoch, a.relisted) {
 		return false

@@ -35,7 +35,6 @@ func (a *agent) addNode() {
 	}
 }
 
-// renumber changes a node's address.
 func (a *agent) renumber() {
 	for _, name := range sortedNames(a.nodes) {
 		if a.w.n(2) == 0 {

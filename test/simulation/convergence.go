@@ -84,7 +84,7 @@ func (w *World) unfinished() string {
 func (w *World) allPortsRejected(l *clusterv1.LoadBalancer) bool {
 	for _, p := range l.Spec.Ports {
 		if !slices.ContainsFunc(w.hosts[:], func(h *host) bool { return h.up && !h.fenced && h.busyPorts[uint16(p.Port)] }) {
-			// Another holder of a shared address may have the port.
+			// Another LoadBalancer on the same address may have the port.
 			if !slices.ContainsFunc(l.Status.Ports, func(s clusterv1.PortStatus) bool { return s.Port == p.Port && s.Error != "" }) {
 				return false
 			}

@@ -2,15 +2,15 @@
 // fake clock. A seed determines a schedule: a reproducible sequence of actions and faults. The
 // simulation checks invariants after every step.
 //
-// Managers run the production allocator, proxy tracker, reconcilers and write fence. Proxies run
-// the production loop, verifier, reporter, checkpoint and Lease code through a proxy.Stepper. The
+// Managers run the production allocator, proxy tracker, reconcilers and leader checks. Proxies run
+// the production reconcile, recovery and reporting code through a proxy.Stepper. The
 // API server, leader election, agents, Cluster API, the human operator, and each proxy's data plane,
 // health checks and disk are simulated.
 //
 // # Faults
 //
 // Watches lag and break, requests time out or arrive late, processes crash, and managers stall
-// between their leadership check and a write. Without hub changes, one schedule in eight may also
+// between their leadership check and a write. Without HubChanges, one schedule in eight may also
 // start two proxies with the same name.
 //
 // Options.HubChanges restores the hub from backups or replaces it with an empty one, sometimes
@@ -28,13 +28,13 @@
 //   - When a LoadBalancer becomes Programmed, every live proxy serves it, except for ports that have
 //     an error in its status.
 //   - An Address is not deleted while a proxy serves it or has open connections on it.
-//   - A port never has two holders, and is not allocated while a proxy serves it for another
+//   - A port never has two owners, and is not allocated while a proxy serves it for another
 //     namespace.
 //   - A drained target has no open connections and gets no new ones.
-//   - A frontend that is Programmed and still desired survives a hub change, even across proxy
+//   - A frontend that is Programmed and still desired survives a hub restore, even across proxy
 //     restarts.
 //   - A proxy acknowledges only resource versions that it received from the current hub. After a hub
-//     change, it updates its status before it renews its Lease.
+//     restore, it updates its status before it renews its Lease.
 //   - A manager does not start a write while another is the leader, and does not update or delete an
 //     Address without a resource version precondition.
 //
@@ -48,7 +48,8 @@
 //   - A Machine is not drained for an in-place update unless another Machine can serve.
 //   - The last active Machine is not drained in the first half of maxWait while its replacement starts.
 //   - Targets are kept while all Machines of their LoadBalancer are missing.
-//   - A manager that knows of a frozen proxy writes neither Machines nor their TargetGroups.
+//   - A manager writes neither Machines nor their TargetGroups while it knows that a proxy is
+//     recovering from a hub restore.
 //   - An unhealthy Machine gets new connections only if all are unhealthy and the LoadBalancer fails
 //     open.
 //   - A Machine's state does not contradict the health that all live proxies report.
@@ -61,8 +62,8 @@
 //
 // The checks allow the following by design:
 //
-//   - Until it resyncs after a hub change, a proxy may serve an address that is unallocated, or that
-//     the backup allocates to another holder.
+//   - Until it resyncs after a hub restore, a proxy may serve an address that is unallocated, or that
+//     the backup allocates to another LoadBalancer.
 //   - The manager need not wait for a proxy that it has not observed yet.
 //   - A proxy may apply removals that it received from the previous hub, and may drop the frontends
 //     of a namespace that is terminating in the backup.
@@ -86,7 +87,7 @@
 //
 //   - A Lease names the status that its resource versions belong to.
 //   - A ProxyReport whose write succeeded without a response is covered by the next status.
-//   - An agent verifies its objects with uncached reads before it acknowledges an epoch.
+//   - An agent verifies its objects with uncached reads before it confirms a resync.
 //   - A proxy reads the hub's identity before it registers.
 //   - A manager uses uncached reads before it allocates or releases an address.
 //   - Listing a Lease does not count as a renewal.

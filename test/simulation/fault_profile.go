@@ -2,7 +2,7 @@ package simulation
 
 import "time"
 
-// faultProfile sets the fault rates of one schedule. The rates vary by seed because some bugs only
+// faultProfile sets the fault rates of one run. The rates vary by seed because some bugs only
 // appear after a quiet period or during a long-lasting fault.
 type faultProfile struct {
 	// fault makes one in this many requests fail. Zero disables request failures.
@@ -74,7 +74,6 @@ func (w *World) stallOdds() int {
 	return 60
 }
 
-// stressReports toggles the rejection of ProxyReports if Stress.RejectedReports is set.
 func (w *World) stressReports() {
 	if w.Stress.RejectedReports && !w.interleaving && w.n(30) == 0 {
 		ns := namespaces[w.n(len(namespaces))]
@@ -101,7 +100,6 @@ func (w *World) applyStress() {
 	}
 }
 
-// stressNamespaces deletes random namespaces if Stress.NamespaceDeletions is set.
 func (w *World) stressNamespaces() {
 	for _, ns := range namespaces {
 		if w.Stress.NamespaceDeletions {

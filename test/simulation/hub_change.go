@@ -15,23 +15,22 @@ import (
 
 // change records the state at the moment when the hub was last restored or replaced.
 type change struct {
-	// backupHolders holds the holders of each Address in the restored backup.
+	// backupHolders lists the LoadBalancers that use each Address in the restored backup.
 	backupHolders map[string][]v1alpha1.Holder
-	// exempt holds the hosts that may conflict with new allocations: they were unreachable or
-	// unregistered, and the operator did not set spec.restoring on the pool.
+	// exempt holds the hosts whose addresses the manager may reallocate without a violation: it could
+	// not hear from them, and the operator did not pause allocation with spec.restoring.
 	exempt map[*host]bool
 	// known holds the instance IDs of proxies whose latest status is in the backup. These proxies
 	// need not detect the restore.
 	known map[string]bool
-	// mixed holds the instance IDs of proxies that had not yet written a status to the previous hub.
-	// They may combine lists from both hubs without noticing.
+	// mixed holds the instance IDs of proxies that had not registered yet. They cannot detect the
+	// switch, and may combine objects from both hubs.
 	mixed map[string]bool
 	// untracked holds the hosts that were unreachable during the change or have no Proxy in the new
 	// hub. The manager cannot know which targets they use.
 	untracked map[*host]bool
 }
 
-// clone returns a snapshot of the server.
 func (s *server) clone() *server {
 	c := *s
 	for k := range s.objects {
@@ -42,7 +41,6 @@ func (s *server) clone() *server {
 	return &c
 }
 
-// backup is a snapshot of the hub.
 type backup struct {
 	*server
 	created time.Time
@@ -70,7 +68,7 @@ func (c backup) undetectableBy(h *host) bool {
 	heard, seq := int64(0), int64(0)
 	if h.up {
 		if h.lastStatus != nil {
-			seq = h.lastStatus.Status.Sequence // Later writes got no response.
+			seq = h.lastStatus.Status.Sequence // Count only the status updates that the proxy knows to have succeeded.
 		}
 		for _, k := range h.link.kinds {
 			heard = max(heard, h.link.at[k])

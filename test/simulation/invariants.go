@@ -123,14 +123,14 @@ func (w *World) mustAcknowledge(h *host) bool {
 	return w.writer != nil && w.proxyView.serving[h.name] && w.proxyView.leases[h.name] >= w.returned[h.name]
 }
 
-// follows reports whether h takes its configuration from the current hub. It may still serve an
-// older configuration in frozen namespaces, but must report those.
+// follows reports whether h takes its configuration from the current hub, apart from namespaces
+// that still wait for their agent after a restore.
 func (w *World) follows(h *host) bool {
 	f := h.proxy.Applied().Frozen
 	return h.syncedHub == w.incarnation || h.verifiedHub == w.incarnation && f != nil && f.Phase == recovery.ResyncingNamespaces && h.link.syncedWith(w.incarnation)
 }
 
-// checkHolders verifies that no port of an Address has two holders.
+// checkHolders verifies that no port of an Address is allocated to two LoadBalancers.
 func (w *World) checkHolders(a *v1alpha1.Address) {
 	seen := map[string]string{}
 	for _, h := range a.Spec.Holders {
@@ -178,7 +178,7 @@ func (w *World) checkServed() {
 		for _, c := range h.plane.closing() {
 			f := c.frontend
 			if !w.server.namespaceActive(string(f.Tenant)) {
-				h.plane.exempt[c] = true // The namespace can no longer hold a ProxyReport.
+				h.plane.exempt[c] = true // The proxy cannot report connections in a deleted namespace, so do not check them.
 			}
 			if h.plane.exempt[c] || w.mayConflict(h, "", nil, "") {
 				continue
@@ -190,8 +190,8 @@ func (w *World) checkServed() {
 	}
 }
 
-// portReleasedUnseen recognizes a known limitation: after a hub change, a LoadBalancer released one
-// port of a shared address, before the host had registered with the new hub.
+// portReleasedUnseen recognizes a known limitation: after a hub restore or replacement, the manager
+// can reuse a port that h still serves if the port was released before h registered again.
 func (w *World) portReleasedUnseen(h *host, a *v1alpha1.Address, f lb.FrontendID) bool {
 	if w.change == nil || h.syncedHub == w.incarnation || !w.change.untracked[h] {
 		return false

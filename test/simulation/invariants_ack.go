@@ -24,7 +24,6 @@ func (w *World) hostOf(name, instanceID string) *host {
 	return w.hosts[i]
 }
 
-// checkStatus checks the resource versions that a Proxy status acknowledges.
 func (w *World) checkStatus(px *v1alpha1.Proxy) {
 	if h := w.hostOf(px.Name, px.Status.InstanceID); h != nil {
 		h.reportedHub = w.incarnation
@@ -89,7 +88,8 @@ func (w *World) hasLatestStatus(h *host) bool {
 	return px != nil && h.lastStatus != nil && px.UID == h.lastStatus.UID && px.Status.InstanceID == h.instanceID && px.Status.Sequence >= h.lastStatus.Status.Sequence
 }
 
-// checkPersisted verifies that a power failure cannot bring back an address that a proxy reports as gone.
+// checkPersisted verifies that an address that a proxy reports as released cannot be served again
+// after a power failure.
 func (w *World) checkPersisted(h *host, r *v1alpha1.ProxyReport) {
 	for _, a := range r.Addresses {
 		uses := func(f lb.FrontendID) bool { return ipam.AddressName(f.Address) == a.Name }

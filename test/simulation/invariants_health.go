@@ -67,8 +67,8 @@ func (w *World) healthView(m *manager, name string, l *clusterv1.LoadBalancer, b
 				continue
 			}
 			serves[t.UID] = true
-			// Require proxies to have applied the latest version of the TargetGroup. This is stricter
-			// than the manager, so a target that is healthy here is healthy there too.
+			// Count only proxies that have applied the latest TargetGroup. This is stricter than the
+			// manager's rule, so the manager must agree that the target is healthy.
 			observation := lifecycle.Observe(lifecycle.TargetQuery{Removal: ack.Removal{
 				Namespace: g.Namespace, GroupUID: string(g.UID), TargetUID: t.UID, Address: t.PrimaryAddress(), Version: ack.Version(max(0, versionOf(g))),
 			}}, proxies)

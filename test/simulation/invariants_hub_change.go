@@ -19,8 +19,8 @@ func (h *host) missingFromCheckpoint(f lb.FrontendID) bool {
 	return (!h.up || !h.proxy.Applied().FromHub) && !h.disk.serves(f)
 }
 
-// protectFrontends records the frontends of h that must survive a hub change: those that are
-// desired, allocated and Programmed.
+// protectFrontends records the frontends that h must keep serving through a hub restore or
+// replacement: those that are desired, allocated and Programmed.
 func (w *World) protectFrontends(h *host) {
 	if !h.on || h.fenced || !h.hadCheckpoint && h.syncedHub != w.incarnation {
 		return
@@ -66,7 +66,7 @@ func (w *World) unprotect(namespace, name string) {
 	}
 }
 
-// checkProtected verifies that h still serves the frontends that must survive a hub change.
+// checkProtected verifies that a hub restore or replacement has not made h drop a working frontend.
 func (w *World) checkProtected(h *host) {
 	for c := range h.protected {
 		if !h.plane.has(c.frontend) {
@@ -76,8 +76,8 @@ func (w *World) checkProtected(h *host) {
 	}
 }
 
-// unprotectRemoved allows h to drop frontends that the previous hub had removed. The proxy may
-// apply such events before it detects the hub change.
+// unprotectRemoved allows h to drop frontends that were deleted before the hub was restored or
+// replaced, because h may process those deletions late.
 func (h *host) unprotectRemoved(before, next *report.State) {
 	known := h.verifiedHub
 	if before.Generation != next.Generation {
@@ -100,8 +100,8 @@ func (s *server) isRemoved(f lb.FrontendID) bool {
 		!slices.ContainsFunc(l.Spec.Ports, func(p clusterv1.Port) bool { return p.Port == int32(f.Port) })
 }
 
-// unprotectTerminating allows hosts to drop frontends in a terminating namespace. Kubernetes
-// resumes a namespace deletion that was in progress when the backup was taken.
+// unprotectTerminating allows hosts to drop frontends in a terminating namespace, including one
+// that was already terminating in a restored backup.
 func (w *World) unprotectTerminating(old, now client.Object) {
 	switch o := old.(type) {
 	case *clusterv1.LoadBalancer:
@@ -131,8 +131,9 @@ func (w *World) exemptNamespace(namespace string) {
 	}
 }
 
-// mayConflict reports whether h may serve a port of Address a without a matching allocation,
-// because h has not yet resynced after a hub change. holder is the port's current holder, or nil.
+// mayConflict reports whether h may serve a port of Address a that is not allocated to it, because
+// h is still recovering from a hub restore. holder is the LoadBalancer that has the port now, or
+// nil.
 func (w *World) mayConflict(h *host, a string, holder *v1alpha1.Holder, port string) bool {
 	if w.change == nil || h.syncedHub == w.incarnation {
 		return false
@@ -140,7 +141,7 @@ func (w *World) mayConflict(h *host, a string, holder *v1alpha1.Holder, port str
 	if holder == nil || w.change.exempt[h] {
 		return true
 	}
-	// The holder in the backup may keep the port, but it must not be allocated to a new holder.
+	// Tolerate a conflict that came from the backup, but not one from a new allocation.
 	return slices.ContainsFunc(w.change.backupHolders[a], func(c v1alpha1.Holder) bool {
 		return c.Namespace == holder.Namespace && c.Name == holder.Name && slices.Contains(c.Ports, port)
 	})

@@ -13,7 +13,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// machineState tracks the Machines behind LoadBalancers.
 type machineState struct {
 	// hookTypes holds the type of Machine deletion hook that each LoadBalancer uses.
 	hookTypes map[string]clusterv1.HookType
@@ -36,7 +35,7 @@ type machineState struct {
 	clusterDeletedAt int
 	// toRestore holds the Machines of a replaced hub that the operator has yet to recreate.
 	toRestore []*unstructured.Unstructured
-	// origin is the targetsync reconcile that issued the current write, or nil.
+	// origin describes the Machine reconcile that issued the current API write, or is nil.
 	origin *reconcileSnapshot
 }
 
@@ -65,7 +64,6 @@ func (m *manager) withOrigin(write func() (client.Object, error)) func() (client
 	}
 }
 
-// checkMachine checks the invariants on a write to a Machine.
 func (w *World) checkMachine(old, now client.Object) {
 	next, _ := now.(*unstructured.Unstructured)
 	if next == nil {

@@ -7,12 +7,12 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// snapshotReconcile records the state at the start of a targetsync reconcile.
 func (w *World) snapshotReconcile(m *manager, name string, l *clusterv1.LoadBalancer) *reconcileSnapshot {
 	return &reconcileSnapshot{healthView: w.healthView(m, name, l, nil), name: name, lb: l, writes: w.server.writes, m: m, frozen: m.frozenProxy(), orphaned: w.isOrphaned(name), found: m.healthyMachines(name)}
 }
 
-// frozenProxy returns the name of a proxy that m knows to be frozen after a hub change, or "".
+// frozenProxy returns a proxy that m knows to be still recovering from a hub restore or
+// replacement, or "".
 func (m *manager) frozenProxy() string {
 	for _, name := range sortedNames(m.proxyView.frozen) {
 		if m.proxyView.frozen[name] {
@@ -22,8 +22,8 @@ func (m *manager) frozenProxy() string {
 	return ""
 }
 
-// checkNoWriteWhileFrozen verifies that a reconcile does not write if its manager knew of a frozen
-// proxy when the reconcile started, and still does.
+// checkNoWriteWhileFrozen verifies that a manager leaves Machines and their TargetGroups alone
+// while it knows that a proxy is recovering from a hub restore or replacement.
 func (w *World) checkNoWriteWhileFrozen(what string) {
 	if by := w.origin; by != nil && by.frozen != "" && by.m.frozenProxy() != "" {
 		w.failf("%s wrote %s while proxy %s is frozen after a hub change", by.m.name, what, by.frozen)
@@ -60,7 +60,6 @@ func (w *World) selectsAny() bool {
 	return false
 }
 
-// anyMachineExists reports whether the Machine of any target in g exists.
 func (w *World) anyMachineExists(g *v1alpha1.TargetGroup) bool {
 	for _, t := range g.Spec.Targets {
 		if w.machine(types.UID(t.UID)) != nil {

@@ -33,7 +33,7 @@ func (m *manager) healthyMachines(name string) map[string]targetRef {
 }
 
 // seesHealthy reports whether m knows of a live proxy that finds the target healthy. It returns
-// false after a hub change, when reports may be stale.
+// false after a hub restore or replacement, when reports may be stale.
 func (m *manager) seesHealthy(x targetRef) bool {
 	if m.w.change != nil {
 		return false
@@ -58,8 +58,8 @@ func (w *World) invalidateHealth(name string) {
 	}
 }
 
-// healthyThroughout reports whether a live proxy found the Machine healthy both at the start of the
-// writing reconcile and now. That overrides a failed MachineHealthCheck.
+// healthyThroughout reports whether a proxy found the Machine healthy both when the current
+// reconcile began and now. The manager must then drain it, even if its MachineHealthCheck failed.
 func (w *World) healthyThroughout(uid string) bool {
 	x, was := w.origin.found[uid]
 	return was && w.origin.m.seesHealthy(x)

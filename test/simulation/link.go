@@ -24,8 +24,7 @@ type watchObserver interface {
 	lost(k kind)
 }
 
-// hubIdentifier is a sink that must identify the hub first. It receives nothing until identifyHub
-// returns true.
+// hubIdentifier is a sink that receives no events until it has read the hub's UID.
 type hubIdentifier interface{ identifyHub() bool }
 
 // link is one process's connection to the API server.
@@ -39,7 +38,7 @@ type link struct {
 	at    [kinds]int64
 	up    [kinds]bool
 	have  [kinds]bool
-	// hub holds the hub incarnation in which each watch was opened.
+	// hub holds the number of hub restores and replacements at the time when each watch opened.
 	hub [kinds]int
 	// late holds the time until which each watch delivers nothing.
 	late [kinds]time.Time
@@ -63,7 +62,8 @@ func (l *link) closeWatch(k kind) {
 // relist makes all watches start over with a list.
 func (l *link) relist() { l.up, l.have = [kinds]bool{}, [kinds]bool{} }
 
-// syncedWith reports whether all watches were opened on the given incarnation of the hub.
+// syncedWith reports whether all watches were opened after exactly that many hub restores and
+// replacements.
 func (l *link) syncedWith(incarnation int) bool {
 	for _, k := range l.kinds {
 		if !l.have[k] || l.hub[k] != incarnation {

@@ -57,8 +57,6 @@ func (w *World) editAsOperator(o client.Object, change func(*unstructured.Unstru
 	w.must(w.server.update(next))
 }
 
-// toggleAnnotation returns an edit that adds the annotation if it is absent and removes it
-// otherwise.
 func toggleAnnotation(key string) func(*unstructured.Unstructured) {
 	return func(o *unstructured.Unstructured) {
 		a := o.GetAnnotations()
@@ -73,7 +71,6 @@ func toggleAnnotation(key string) func(*unstructured.Unstructured) {
 	}
 }
 
-// ensureCluster creates the Cluster if it is missing.
 func (w *World) ensureCluster() {
 	if w.Machines && w.server.namespaceActive(operatorName) && w.server.objects[clusterKind][clusterKey] == nil {
 		w.must(w.server.create(newObject(clusterGVK, clusterName, nil)))
@@ -101,7 +98,6 @@ func (w *World) addMachine(limit int) {
 	}
 }
 
-// assignAddress gives a Machine a new address.
 func (w *World) assignAddress(o *unstructured.Unstructured) {
 	w.addressed++
 	a := fmt.Sprintf("10.1.%d.%d", w.addressed/200, 1+w.addressed%200)

@@ -9,8 +9,8 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
-// resetMachineState adjusts the tracked Machine state to the next hub, in which Cluster API
-// evaluates all hooks again.
+// resetMachineState updates the expectations about Machines when the hub is restored or replaced by
+// next.
 func (w *World) resetMachineState(next *server) {
 	if !w.Machines {
 		return
@@ -32,7 +32,7 @@ func (w *World) resetMachineState(next *server) {
 		}
 		for _, name := range controlNames {
 			if p := (pair{name, string(m.GetUID())}); !lifecycle.HasHook(m.GetAnnotations(), name) {
-				w.unhooked[p] = true // The Machine is exempt until the manager adds the hook.
+				w.unhooked[p] = true // The backup has no deletion hook on this Machine, so do not require one yet.
 			}
 		}
 	}
@@ -82,8 +82,8 @@ func (w *World) restoreMachine() {
 	w.trace("Machine %s is restored", m.GetName())
 }
 
-// untracked reports whether h is exempt from the checks on Machine traffic: it was unreachable or
-// unregistered during a hub change and has not resynced.
+// untracked reports whether the manager cannot know which Machines h uses: h was unreachable or
+// unregistered when the hub was restored or replaced, and has not caught up.
 func (w *World) untracked(h *host) bool {
 	return w.change != nil && h.syncedHub != w.incarnation && w.change.untracked[h]
 }

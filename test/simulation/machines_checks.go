@@ -19,7 +19,6 @@ func (w *World) bootServer(address string) {
 	}
 }
 
-// drawChecks picks a random health check and failOpen setting.
 func (w *World) drawChecks(s *clusterv1.LoadBalancerSpec) {
 	if !w.Checks {
 		return
@@ -91,8 +90,8 @@ func (w *World) fails(m *unstructured.Unstructured, l *clusterv1.LoadBalancer) b
 	return w.Checks && w.down[addressOf(m)] && (l.Spec.HealthCheck == nil || l.Spec.HealthCheck.Type != clusterv1.HealthCheckNone)
 }
 
-// flapMachines implements Stress.Flapping. It re-enables a Machine as soon as it is disabled, and
-// disables it again while a proxy's report about the previous drain is stale.
+// flapMachines disables and re-enables Machines in quick succession, to test that the manager does
+// not mistake the report of an earlier drain for the current one.
 func (w *World) flapMachines() {
 	if !w.Stress.Flapping || w.interleaving {
 		return
@@ -109,8 +108,8 @@ func (w *World) flapMachines() {
 	}
 }
 
-// hasStaleReport reports whether a host sends traffic to a Machine that its ProxyReport lists as
-// gone.
+// hasStaleReport reports whether a host sends traffic to a Machine that its ProxyReport still lists
+// as drained.
 func (w *World) hasStaleReport(name, uid string) bool {
 	return slices.ContainsFunc(w.hosts[:], func(h *host) bool {
 		r, _ := w.server.objects[reports][types.NamespacedName{Namespace: operatorName, Name: h.name}].(*v1alpha1.ProxyReport)

@@ -61,7 +61,6 @@ func unfinalized(o *unstructured.Unstructured) *unstructured.Unstructured {
 	return o
 }
 
-// machine returns the Machine with the given UID, or nil.
 func (w *World) machine(uid types.UID) *unstructured.Unstructured {
 	for _, o := range w.server.objects[machineKind] {
 		if o.GetUID() == uid {

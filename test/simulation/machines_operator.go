@@ -14,7 +14,6 @@ import (
 // proxy is unreachable.
 var maxWaits = []time.Duration{20 * time.Second, 2 * time.Minute}
 
-// drawHookTypes picks a random Machine hook type for each LoadBalancer.
 func (w *World) drawHookTypes() {
 	w.hookTypes = map[string]clusterv1.HookType{}
 	for _, name := range controlNames {
@@ -162,7 +161,7 @@ func (w *World) unblockMachines() {
 	}
 	switch {
 	case w.orphaned():
-		w.addMachine(maxMachines + 1) // Hooks may block all other Machines until this one exists.
+		w.addMachine(maxMachines + 1) // Exceed the limit, because the other Machines may be stuck in deletion until a new one exists.
 	case !stays:
 		w.addMachine(maxMachines)
 	}
@@ -176,7 +175,6 @@ func paused(o interface{ GetAnnotations() map[string]string }) bool {
 	return is
 }
 
-// warmUpMachines creates the initial Machines and their LoadBalancers.
 func (w *World) warmUpMachines() {
 	if !w.Machines {
 		return

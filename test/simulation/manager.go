@@ -120,8 +120,7 @@ func newManager(w *World, name string) *manager {
 	return m
 }
 
-// settled reports whether all proxies of a pool have applied Addresses up to version v. It mirrors
-// the production wiring.
+// settled reports whether all proxies of a pool have applied Addresses up to resource version v.
 func (m *manager) settled(pool string, v ack.Version) bool {
 	if m.w.hasBug(PortReusedEarly) {
 		return true
@@ -134,7 +133,8 @@ func (m *manager) settled(pool string, v ack.Version) bool {
 	return true
 }
 
-// wentBack notifies the write fence that a resource version has decreased.
+// wentBack handles a decreasing resource version, which reveals a hub restore and must stop the
+// manager's writes.
 func (m *manager) wentBack(what, before, now string) {
 	if !m.w.hasBug(OldCaches) {
 		m.guard.RecordRollback(what, before, now)

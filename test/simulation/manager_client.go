@@ -22,7 +22,6 @@ type cacheClient struct {
 	m             *manager
 }
 
-// copyInto deep-copies from into to.
 func copyInto(to, from client.Object) error {
 	switch to := to.(type) {
 	case *clusterv1.LoadBalancer:

@@ -29,8 +29,8 @@ var electionKey = types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name
 
 // candidate is a manager's leader election state.
 type candidate struct {
-	// guard is the production write fence, which every write must pass. It is also used as lock,
-	// unless an injected bug bypasses it.
+	// guard blocks writes after a loss of leadership or a hub restore. It also serves as the election
+	// lock, unless an injected bug bypasses it.
 	guard *leader.WriteFence
 	lock  resourcelock.Interface
 	// hubIdentified is true once the manager has read the hub's identity. Its caches stay empty until
@@ -126,8 +126,8 @@ func (m *manager) mayWrite(ctx context.Context) error {
 	return m.guard.Check(ctx)
 }
 
-// elect acquires or renews the leader Lease when that is due. It restarts the manager if it has
-// missed the renew deadline or detected a hub change.
+// elect acquires or renews the leader Lease when that is due. It restarts a manager that has missed
+// the renew deadline or detected a hub restore or replacement.
 func (m *manager) elect() {
 	now := time.Now()
 	switch {

@@ -11,7 +11,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// opened makes the write fence verify the hub before the next write, because a watch has resumed.
+// opened is called when a watch resumes. The manager must then check for a hub restore before its
+// next write.
 func (m *manager) opened(kind) { m.guard.RecordListOrWatch() }
 
 func (m *manager) lost(kind) {}

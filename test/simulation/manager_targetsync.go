@@ -76,7 +76,7 @@ func forgetOpen(p *ack.Proxy, namespace string) *ack.Proxy {
 	return &forged
 }
 
-// reconcileSnapshot is the state at the start of a targetsync reconcile.
+// reconcileSnapshot is the state when a manager starts to reconcile a LoadBalancer's Machines.
 type reconcileSnapshot struct {
 	// lb is the cached LoadBalancer, or nil.
 	lb *clusterv1.LoadBalancer
@@ -85,7 +85,7 @@ type reconcileSnapshot struct {
 	m      *manager
 	// name is the name of the LoadBalancer.
 	name string
-	// frozen names a proxy that the manager knew to be frozen after a hub change, or is empty.
+	// frozen names a proxy that the manager knew to be recovering from a hub restore, or is empty.
 	frozen string
 	healthView
 	// orphaned is true if the LoadBalancer had serving targets but no Machines.
@@ -188,7 +188,6 @@ func (r *liveReader) List(_ context.Context, list client.ObjectList, opts ...cli
 	return err
 }
 
-// kindOfUnstructured returns the kind of a Cluster API object.
 func kindOfUnstructured(o *unstructured.Unstructured) kind {
 	if o.GetKind() == machineGVK.Kind {
 		return machineKind

@@ -23,8 +23,8 @@ func (w *World) fence(h *host) {
 	w.trace("%s is fenced", h.name)
 }
 
-// runOperator performs the manual recovery steps. It clears spec.restoring, reapplies fences that a
-// restore has lost, unfences idle proxies, and releases addresses that are retained for deleted
+// runOperator performs an administrator's steps after a hub restore. It clears spec.restoring, sets
+// spec.fenced on dead proxies and clears it on idle ones, and releases the addresses of deleted
 // Services.
 func (w *World) runOperator() {
 	if w.restoring && w.pendingResync() == "" {
@@ -61,7 +61,8 @@ func (w *World) runOperator() {
 	}
 }
 
-// frozen reports whether any proxy still serves its configuration from before a hub change.
+// frozen reports whether any proxy still serves its configuration from before a hub restore or
+// replacement.
 func (w *World) frozen() bool {
 	return slices.ContainsFunc(w.hosts[:], func(h *host) bool {
 		px := w.proxyOf(h)
@@ -69,8 +70,9 @@ func (w *World) frozen() bool {
 	})
 }
 
-// resolveClaimConflict handles conflicting address claims by fencing the proxies that have already
-// resynced, so that the configuration from before the hub change wins.
+// resolveClaimConflict acts when proxies disagree about who owns an address after a hub restore. It
+// takes those that follow the restored hub out of service, so that the owner from before the
+// restore wins.
 func (w *World) resolveClaimConflict() {
 	if !w.faultsOff || !slices.ContainsFunc(w.mgrs[:], func(m *manager) bool { return m.leads && m.allocator.HasConflicts() }) {
 		return
@@ -85,7 +87,8 @@ func (w *World) resolveClaimConflict() {
 	}
 }
 
-// holdersWanted reports whether a holder of a is a missing LoadBalancer whose Service still exists.
+// holdersWanted reports whether a is allocated to a missing LoadBalancer whose Service still
+// exists.
 func (w *World) holdersWanted(a *v1alpha1.Address) bool {
 	return slices.ContainsFunc(a.Spec.Holders, func(h v1alpha1.Holder) bool {
 		return slices.ContainsFunc(w.agents, func(g *agent) bool {
@@ -95,8 +98,8 @@ func (w *World) holdersWanted(a *v1alpha1.Address) bool {
 	})
 }
 
-// pendingResync describes a proxy that has not resynced since the hub changed, or returns "" if all
-// have.
+// pendingResync describes a proxy that is still recovering from a hub restore or replacement, or
+// returns "".
 func (w *World) pendingResync() string {
 	for _, h := range w.hosts {
 		if h.fenced || !h.started {

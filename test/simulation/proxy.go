@@ -39,8 +39,8 @@ type host struct {
 	duplicated bool
 	// busyPorts holds the ports that other programs on the host use.
 	busyPorts map[uint16]bool
-	// protected holds the frontends that must survive a hub change. syncedHub is the last hub
-	// incarnation that the proxy has fully synced with.
+	// protected holds the frontends that must survive a hub restore or replacement. syncedHub is the
+	// number of such events that the proxy has caught up with.
 	protected map[conn]bool
 	syncedHub int
 	// unreachable holds the target addresses that this host cannot reach.
@@ -56,10 +56,10 @@ type process struct {
 	link       *link
 	proxy      *proxy.Stepper
 	instanceID string
-	// verifiedHub is the hub incarnation that the proxy last verified or started in. previousHub is
-	// its previous value.
+	// verifiedHub is the hub's restore count (World.incarnation) when the proxy started or last
+	// checked the hub's identity. previousHub is its previous value.
 	verifiedHub, previousHub int
-	// reportedHub is the last hub incarnation known to have this process's latest status, or -1.
+	// reportedHub is the hub's restore count when it last had this process's latest status, or -1.
 	reportedHub int
 	// since is the server's resource version when the process started.
 	since int64
@@ -69,7 +69,8 @@ type process struct {
 	built map[types.NamespacedName]generation
 	// applied holds the watch positions at the end of the last reconcile.
 	applied [kinds]int64
-	// deferred is a Config whose Apply returned early (AckBeforeApply).
+	// deferred is a configuration that the injected bug AckBeforeApply has reported as applied too
+	// early.
 	deferred *lb.Config
 	// lastStatus is the response to the last successful status update.
 	lastStatus *v1alpha1.Proxy
@@ -97,7 +98,6 @@ func newHost(w *World, i int) *host {
 	return h
 }
 
-// start starts a new proxy process.
 func (h *host) start() { h.startAfter(nil) }
 
 // startAfter starts a process that takes over from old in a hot restart, unless old is nil.
@@ -168,8 +168,8 @@ func (h *host) lag() {
 	}
 }
 
-// step runs one step of a component, unless the process is down or the component is already in a
-// step: other events are interleaved with its requests.
+// step runs one step of a proxy component. It does nothing if the proxy is down, or if the
+// component is still waiting for an API request from an earlier step.
 func (h *host) step(c component, step func(context.Context) bool) bool {
 	if !h.up || h.fenced || h.busy[c] {
 		return false
@@ -179,7 +179,7 @@ func (h *host) step(c component, step func(context.Context) bool) bool {
 	return step(context.Background())
 }
 
-// reconcile advances the loop, and records what the invariants need to know about the result.
+// reconcile runs the proxy's reconcile loop once, and records the result for the invariant checks.
 func (h *host) reconcile() bool {
 	return h.step(loopComponent, func(ctx context.Context) bool {
 		if h.deferred != nil {
@@ -224,7 +224,7 @@ func (h *host) afterReconcile(before, after *report.State, previous *lb.Config) 
 	h.unprotectRemoved(before, after)
 }
 
-// report advances the verifier or, if that is idle, the reporter.
+// report lets the proxy check for a hub restore if that is due, and otherwise write its status.
 func (h *host) report() bool {
 	return h.step(verifierComponent, h.verify) || h.up && h.step(reporterComponent, h.proxy.Reporter.Step)
 }
@@ -246,7 +246,7 @@ func (h *host) verify(ctx context.Context) bool {
 	return true
 }
 
-// renew advances the Lease.
+// renew renews the proxy's Lease if that is due.
 func (h *host) renew() {
 	h.step(leaseComponent, func(ctx context.Context) bool {
 		h.proxy.Lease.Step(ctx)
@@ -285,8 +285,8 @@ func (b recordingBuilder) Config() *lb.Config {
 	return b.Builder.Config()
 }
 
-// exemptUnsaved exempts connections from the checks if their frontend is not in the checkpoint.
-// After a hub change, the new process cannot know about them.
+// exemptUnsaved stops checking connections whose frontend was never saved to disk. If the hub has
+// lost it too, a restarted proxy cannot know about them.
 func (h *host) exemptUnsaved() {
 	for c := range h.plane.conns {
 		if !h.disk.serves(c.frontend) {
@@ -308,7 +308,6 @@ func (h *host) traffic() {
 	}
 }
 
-// markVerified records that the proxy has verified the identity of the current hub.
 func (h *host) markVerified() {
 	if h.verifiedHub != h.w.incarnation {
 		h.previousHub, h.verifiedHub = h.verifiedHub, h.w.incarnation

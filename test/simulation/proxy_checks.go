@@ -22,7 +22,7 @@ func poolOf(config *lb.Config, f lb.FrontendID) (*lb.Pool, *lb.Group) {
 	return nil, nil
 }
 
-// hostChecker implements proxy.Checker. The schedule decides when each probe runs.
+// hostChecker implements proxy.Checker. The simulation decides when each probe runs.
 type hostChecker struct{ *host }
 
 func (c hostChecker) Changed() <-chan struct{} { return c.healthChanged }
@@ -56,7 +56,6 @@ func (h *host) check() bool {
 	return h.probe(all[h.w.n(len(all))])
 }
 
-// checkAll runs every health check once.
 func (h *host) checkAll() {
 	if !h.w.Checks || !h.up {
 		return

@@ -117,7 +117,7 @@ func (f *openFile) Sync() error {
 
 func (f *openFile) Close() error { return nil }
 
-// unreadableDisk injects CheckpointUnreadable.
+// unreadableDisk fails every read, so that a restarted proxy cannot load its checkpoint.
 type unreadableDisk struct{ checkpoint.FS }
 
 func (unreadableDisk) ReadFile(string) ([]byte, error) { return nil, fs.ErrPermission }

@@ -6,12 +6,11 @@ import (
 
 // Running two proxies under one name is unsafe, because either can confirm an address release for
 // both. The simulation therefore stops checking those two. It still checks the other proxies, that
-// no port has two holders, and that the system converges once the duplicate stops.
+// no port is allocated twice, and that the system converges once the duplicate stops.
 
-// allowsDuplicate reports whether this schedule may start a proxy with a duplicate name.
+// allowsDuplicate reports whether this run may start a proxy with a duplicate name.
 func (w *World) allowsDuplicate() bool { return !w.HubChanges && w.Seed%8 == 7 }
 
-// toggleDuplicate starts or stops a proxy with a duplicate name.
 func (w *World) toggleDuplicate() {
 	first, second := w.hosts[0], w.hosts[hosts-1]
 	switch {

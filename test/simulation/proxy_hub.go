@@ -22,7 +22,8 @@ func watchedKinds() (out []kind) {
 	return out
 }
 
-// watchOf returns the Inbox's name for a watch. The Inbox does not track the ProxyReport watch.
+// watchOf converts a simulated kind to the proxy's watch.Resource. It returns false for
+// ProxyReports.
 func watchOf(k kind) (watch.Resource, bool) {
 	if k == proxies {
 		return watch.SelfProxy, true
@@ -102,7 +103,7 @@ func (h *host) lost(k kind) {
 // hubClient implements watch.Hub over a host's link. It injects bugs by altering requests.
 type hubClient struct{ *host }
 
-// response returns a copy of an object that the server shares.
+// response copies a stored object, so that the caller may modify it.
 func response[T client.Object](o client.Object, err error) (out T, _ error) {
 	if err != nil {
 		return out, err
@@ -199,7 +200,7 @@ func (c hubClient) UpdateProxyStatus(_ context.Context, px *v1alpha1.Proxy) (*v1
 	if err != nil {
 		return nil, err
 	}
-	px.Status.DeepCopyInto(&out.Status) // The proxy must not notice an injected bug.
+	px.Status.DeepCopyInto(&out.Status) // Return the status that the proxy sent, to hide the changes made above.
 	if c.lastStatus == nil {
 		c.markVerified()
 	}

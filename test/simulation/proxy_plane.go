@@ -149,7 +149,6 @@ func (p *plane) targetActive(c conn) bool {
 	return p.serves(c.frontend.Tenant, c.target)
 }
 
-// groupOf returns a frontend's target group, or nil.
 func (p *plane) groupOf(f lb.FrontendID) *lb.Group {
 	_, g := poolOf(p.config, f)
 	return g
@@ -226,7 +225,8 @@ func (hostDataplane) Recover(context.Context, *lb.Config) (dataplane.Drift, erro
 }
 
 func (d hostDataplane) Apply(_ context.Context, next *lb.Config, _ lb.Changes) (dataplane.Outcome, error) {
-	// The reporter runs concurrently with Apply, and must not acknowledge next yet.
+	// Sometimes write the status in the middle of Apply, to check that next is not reported as
+	// applied too early.
 	if w := d.w; !w.interleaving && w.n(2) == 0 {
 		w.interleaving = true
 		d.step(reporterComponent, d.proxy.Reporter.Step)

@@ -218,7 +218,6 @@ func (s *server) update(o client.Object) (client.Object, error) {
 	return s.put(o), nil
 }
 
-// admit simulates admission control for a write.
 func (s *server) admit(k kind, namespace string) error {
 	if k == reports && s.rejectReports[namespace] {
 		return apierrors.NewForbidden(k.resource(), namespace, errors.New("denied by an admission policy"))

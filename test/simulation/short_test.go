@@ -7,10 +7,9 @@ import (
 	"fairlead.dev/fairlead/test/simulation"
 )
 
-// steps is the length of a schedule.
+// steps is the number of random actions in each run.
 const steps = 1200
 
-// run simulates one schedule on its own fake clock.
 func run(t *testing.T, o simulation.Options) (r simulation.Result) {
 	t.Helper()
 	o.Steps = steps
@@ -18,7 +17,7 @@ func run(t *testing.T, o simulation.Options) (r simulation.Result) {
 	return r
 }
 
-// The long tier runs hundreds of schedules. These few catch a broken protocol on every change.
+// This is a quick check with a few seeds. `make test-long` runs hundreds.
 func TestInvariantsHoldInFirstSchedules(t *testing.T) {
 	for seed := range uint64(3) {
 		for _, o := range []simulation.Options{{}, {HubChanges: true}, {Machines: true, Checks: true}} {

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// schedules is the default number of schedules per test. FAIRLEAD_SIM_SCHEDULES overrides it.
+	// schedules is the default number of seeds per test. FAIRLEAD_SIM_SCHEDULES overrides it.
 	schedules = 500
 	// The default numbers of schedules for tests with Machines, without and with health checks.
 	machineSchedules, healthCheckSchedules = 150, 100
@@ -24,7 +24,6 @@ const (
 	maxSeedsPerBug = 600
 )
 
-// envUint returns the value of an environment variable, or fallback if it is not set.
 func envUint(t *testing.T, name string, fallback uint64) uint64 {
 	t.Helper()
 	s := os.Getenv(name)
@@ -76,7 +75,6 @@ func TestMachineInvariantsHoldWithHealthChecks(t *testing.T) {
 	}
 }
 
-// summary accumulates the results of all schedules.
 type summary struct {
 	sync.Mutex
 	simulation.Result

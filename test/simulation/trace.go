@@ -13,7 +13,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// traceWrite logs a write to the API server.
 func (w *World) traceWrite(k kind, old, now client.Object) {
 	if w.Log == nil {
 		return

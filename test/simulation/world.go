@@ -44,8 +44,8 @@ type Result struct {
 	Violation string
 	// These counters let tests verify that a run exercised the system.
 	Programmed, Freed, Drained, Steps int
-	// Changed counts hub restores and replacements, Resynced the frozen proxies that recovered, and
-	// Kept the frontends that had to survive a hub change.
+	// Changed counts hub restores and replacements, Resynced the proxies that recovered from one, and
+	// Kept the frontends that had to survive one.
 	Changed, Resynced, Kept int
 	// Duplicates counts the proxies started with a duplicate name.
 	Duplicates int
@@ -89,7 +89,7 @@ type World struct {
 	// expired.
 	returned map[string]int64
 	writer   *manager
-	// proxyView is writer's view of the proxies at the start of its reconcile.
+	// proxyView is what the currently reconciling manager knew about the proxies when it began.
 	proxyView proxyView
 	result    Result
 }
@@ -110,8 +110,8 @@ func (w *World) failf(format string, args ...any) {
 	}
 }
 
-// Run simulates one schedule. It needs a fake clock, so each call must be in its own synctest
-// bubble.
+// Run simulates the sequence of actions and faults that o.Seed determines. Each call must be in its
+// own synctest bubble.
 func Run(o Options) Result {
 	w := &World{Options: o, random: rand.New(rand.NewPCG(o.Seed, 5)), server: newServer(), renewed: map[string]time.Time{}, returned: map[string]int64{}}
 	w.server.observe = w.observe

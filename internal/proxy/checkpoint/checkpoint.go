@@ -55,8 +55,8 @@ type Writer struct {
 	objects       watch.Objects
 	identityState identityState
 	resumed       bool
-	// dirty is true if objects has unwritten changes. markerBlank is true if the marker file exists
-	// and is blank. Otherwise, marked is the identity that this process wrote to it.
+	// dirty is true if objects has unwritten changes. markerBlank and marked cache the content of the
+	// marker file (see marker.go).
 	dirty, markerBlank bool
 	marked             watch.HubIdentity
 	// savedHealth is the last list of failing probes that this process saved, or nil.
@@ -71,9 +71,9 @@ type identityState int
 
 const (
 	identitySaved identityState = iota
-	// identityChanged needs a write.
 	identityChanged
-	// freezeChanged needs a synced write, because the proxy became frozen or resynchronized.
+	// freezeChanged means that recovery from a hub restore or replacement began or ended, which
+	// requires an fsync.
 	freezeChanged
 )
 
@@ -97,10 +97,11 @@ func (f *Writer) Resume(g *Checkpoint) {
 // Resumed reports whether the Writer continues another process's checkpoint.
 func (f *Writer) Resumed() bool { return f.resumed }
 
-// Frozen reports whether the hub identity that was last set is frozen.
+// Frozen reports whether, as of the last SetIdentity, the proxy is recovering from a hub restore or
+// replacement.
 func (f *Writer) Frozen() bool { return f.identity.Frozen != "" }
 
-// FreezeSaved reports whether the checkpoint on disk agrees with Frozen.
+// FreezeSaved reports whether the latest start or end of a hub recovery has been written to disk.
 func (f *Writer) FreezeSaved() bool { return f.identityState != freezeChanged }
 
 // SetIdentity sets the hub identity that later writes record.

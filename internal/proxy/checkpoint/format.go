@@ -28,11 +28,12 @@ type record struct {
 	// Data is a commit or an object.
 	Data    json.RawMessage `json:"data,omitempty"`
 	Deleted *watch.Key      `json:"deleted,omitempty"`
-	// Checksum is set on commits. It covers the preceding lines of the batch, followed by Data.
+	// Checksum is set on the record that ends a batch. It covers the batch's earlier lines, followed
+	// by Data.
 	Checksum uint32 `json:"crc32,omitempty"`
 }
 
-// commit states which hub, and which of its versions, the preceding records reflect.
+// commit ends a batch. It records the hub and the resource versions that the batch came from.
 type commit struct {
 	Versions v1alpha1.ResourceVersions `json:"versions"`
 	Hub      watch.HubIdentity         `json:"hub"`
@@ -97,7 +98,7 @@ func parse(b []byte) (*Checkpoint, error) {
 	for line := range bytes.Lines(rest[:bytes.LastIndexByte(rest, '\n')+1]) {
 		var r record
 		if err := json.Unmarshal(line, &r); err != nil || r.Kind != commitKind {
-			sum.Write(line) // The checksum tells damage from a record in a newer format.
+			sum.Write(line) // A line that does not parse may be in a newer format. If it is corrupt, the checksum fails.
 			batch = append(batch, r)
 			continue
 		}

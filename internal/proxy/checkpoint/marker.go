@@ -12,10 +12,10 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// The marker is a preallocated file that is overwritten in place, which works on a full disk. It is
-// either blank or holds a HubIdentity that overrides the checkpoint's. A proxy must record a hub
-// restore before it writes to that hub, because those writes would hide the restore from the next
-// process.
+// A proxy detects a hub restore by finding an outdated Proxy status. Updating the status destroys
+// that evidence, so the proxy must first record the restore on disk. The marker file makes this
+// possible on a full disk: it is preallocated and overwritten in place. Unless blank, it overrides
+// the checkpoint's HubIdentity.
 
 // markerSize is one file system block. The content fits in the first sector, which is written
 // atomically.
@@ -24,9 +24,9 @@ const markerSize = 4096
 // MarkerPath returns the path of a proxy's marker file.
 func MarkerPath(dir, proxy string) string { return filepath.Join(dir, proxy+".marker") }
 
-// WriteMarker durably saves the hub identity when the checkpoint cannot be written. If the
-// checkpoint is missing changes, the identity is flagged as stale. It does nothing if neither file
-// exists.
+// WriteMarker saves the hub identity to a preallocated file, for when the disk is too full to write
+// the checkpoint. It also records whether the checkpoint is out of date. It does nothing if neither
+// file exists.
 func (f *Writer) WriteMarker() error {
 	m := f.identity
 	m.Stale = m.Stale || f.dirty

@@ -75,8 +75,6 @@ func FuzzMarkerAndHealth(f *testing.F) {
 	})
 }
 
-// A marker overrides the checkpoint's identity until the next write, and is removed with the
-// checkpoint.
 func TestMarker(t *testing.T) {
 	dir := t.TempDir()
 	f := NewWriter(OS{}, dir, Header{Proxy: "edge-1"})

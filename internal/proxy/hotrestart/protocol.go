@@ -32,8 +32,8 @@ const ProtocolVersion = 3
 const (
 	// StepTimeout is the default deadline for sending or receiving a message.
 	StepTimeout = 10 * time.Second
-	// HandoverTimeout limits how long the old process pauses, including the new process's first
-	// Apply. It is short enough that the Lease does not expire during the pause.
+	// HandoverTimeout limits how long the old process pauses while the new one loads its
+	// configuration. It is short enough that the proxy's Lease does not expire.
 	HandoverTimeout = 15 * time.Second
 	// RetryDelay is the minimum time between a failed hot restart and the next attempt.
 	RetryDelay = time.Second

@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// openFiles returns the number of open file descriptors in this process.
 func openFiles(t testing.TB) int {
 	all, err := os.ReadDir("/proc/self/fd")
 	if err != nil {

@@ -20,7 +20,7 @@ import (
 type OldProcess struct {
 	Conn *wire.Conn
 	dp   dataplane.HotRestarter
-	// snapshot is the StepListenersDone message.
+	// snapshot is the message in which the old process described its state.
 	snapshot Message
 	// draining holds the connection counts if the old process was already shutting down. No sockets
 	// are transferred in that case.
@@ -82,8 +82,8 @@ func (b *OldProcess) inherit(p *Process) error {
 	return fmt.Errorf("rejected by the running process: %s", last.Reason)
 }
 
-// finish receives the UDP flows and the lock, if any, after the first Apply. do runs a function
-// between two Applies, and returns false if the loop has stopped.
+// finish receives the UDP flows and the state directory lock from the old process. do runs a
+// function while no data plane update is in progress, and returns false if the proxy is stopping.
 func (b *OldProcess) finish(do func(func()) bool) (open *dataplane.OpenConnections, lockFile *os.File, err error) {
 	b.Conn.SetDeadline(time.Now().Add(StepTimeout))
 	if err := b.Conn.Send(Message{Step: StepReady}); err != nil {
@@ -99,7 +99,7 @@ func (b *OldProcess) finish(do func(func()) bool) (open *dataplane.OpenConnectio
 	}
 	if !do(func() { b.dp.Adopt(flows) }) {
 		closeSockets(flows)
-		return nil, nil, errors.New("stopped")
+		return nil, nil, errors.New("this process stopped during the hot restart")
 	}
 	if err := b.Conn.Send(Message{Step: stepServing}); err != nil {
 		return nil, nil, err
@@ -175,8 +175,9 @@ func (p *Process) Start(ctx context.Context) (old *OldProcess, lockFile *os.File
 	}
 }
 
-// TakeOver completes a hot restart and returns the lock. applied is closed once the checkpoint is
-// applied, and is nil if there is no checkpoint. do runs a function between two Applies.
+// TakeOver completes a hot restart and returns the state directory lock. applied is closed once
+// this process serves the saved configuration, and is nil if there is none. do runs a function
+// while no data plane update is in progress.
 func (p *Process) TakeOver(ctx context.Context, old *OldProcess, applied <-chan struct{}, do func(context.Context, func()) bool) (*os.File, error) {
 	open := old.draining
 	var lockFile *os.File

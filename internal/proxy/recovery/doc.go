@@ -1,6 +1,7 @@
 // Package recovery keeps traffic flowing when the hub loses data.
 //
-// The Verifier detects a restored or replaced hub. The Store holds the objects that the configuration
-// is built from. After such a change it freezes them, and then resynchronizes them in the order that
-// Phase describes.
+// The Verifier detects that the hub was restored from a backup or replaced. The Store then keeps
+// serving the last known objects (it is "frozen"), and switches to the hub's objects as the manager
+// and agents rebuild them (it "resyncs"). The manager numbers these recoveries; the number is the
+// "epoch".
 package recovery

@@ -10,8 +10,8 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// Phase is the progress of a Store towards the hub's state. Each watch generation starts in
-// Listing. The two resync phases occur only after the hub was restored or replaced.
+// Phase is how far a Store has caught up with the hub. The two Resyncing phases occur only after
+// the hub was restored or replaced.
 type Phase int
 
 const (
@@ -19,29 +19,29 @@ const (
 	Idle Phase = iota
 	// Listing means that at least one kind has not been listed.
 	Listing
-	// ResyncingAddresses means that the proxy serves addresses that the hub has not allocated.
-	// The proxy acknowledges nothing.
+	// ResyncingAddresses means that the proxy waits for the manager to recreate the Address objects
+	// for addresses that it still serves.
 	ResyncingAddresses
-	// ResyncingNamespaces means that all addresses match, but some namespaces wait for their agent.
+	// ResyncingNamespaces means that all Addresses are back, but some agents have yet to rewrite
+	// their objects.
 	ResyncingNamespaces
 	// InSync means that the Store follows the hub.
 	InSync
 )
 
-// resyncState tracks the hub's objects that are not yet in effect.
+// resyncState tracks the hub's objects that the proxy does not use yet.
 //
 // At startup, all objects wait until every kind is listed. After a hub restore or replacement, the
-// effective objects are frozen and then resynchronize as follows:
+// proxy keeps its old objects and switches to the hub's version of:
 //
-//   - An Address resyncs when the hub allocates it to exactly the LoadBalancers that the proxy
-//     serves on it.
-//   - A Tenant's namespace resyncs after its Addresses, once its agent has rewritten everything in
-//     a newer epoch or it has no allocations left. Other namespaces resync with their Addresses.
-//   - A Tenant resyncs with its namespace, and a class with the last namespace that uses it,
-//     because a backup may forbid something that has been allowed since.
+//   - an Address, once it is allocated to exactly the LoadBalancers that the proxy serves on it;
+//   - a namespace, once its Addresses match and its agent, if any, has rewritten its objects, or
+//     once it has no addresses left;
+//   - a Tenant or class, once all namespaces that use it have switched, because a backup may forbid
+//     something that has been allowed since.
 //
-// Until the hub has allocated every served address, the proxy acknowledges nothing and serves no
-// new addresses or namespaces.
+// Until the hub has allocated every served address, the proxy reports no changes as applied and
+// serves no new addresses or namespaces.
 type resyncState struct {
 	phase      Phase
 	generation int
@@ -49,8 +49,8 @@ type resyncState struct {
 	observed watch.Objects
 	// frozen describes the hub restore or replacement, or is nil if there was none.
 	frozen *watch.HubChange
-	// pending and resynced are the namespaces before and after their resync. Both are nil while
-	// listing.
+	// pending namespaces still use their objects from before the hub restore; resynced ones use the
+	// hub's. Both maps are nil while listing.
 	pending, resynced map[string]bool
 	allocationDiff
 	// state is the snapshot that Frozen returns. It is replaced on every change.
@@ -73,16 +73,17 @@ func (p *Store) InSync() bool { return p.phase == InSync }
 // Frozen describes the resync in progress, or returns nil if there is none.
 func (p *Store) Frozen() *Frozen { return p.state }
 
-// Generation returns the watch generation of the last update.
+// Generation returns the number of hub restores and replacements that this process has handled.
 func (p *Store) Generation() int { return p.generation }
 
-// Epoch returns the last hub epoch that the Store adopted.
+// Epoch returns the hub's recovery counter (Tenant status.hubEpoch) as last accepted by the Store.
 func (p *Store) Epoch() int64 { return p.epoch }
 
-// ResyncedEpoch returns the epoch of the last resync, or 0 if there was none.
+// ResyncedEpoch returns the hub's recovery counter from when this proxy last recovered from a
+// restore or replacement, or 0.
 func (p *Store) ResyncedEpoch() int64 { return p.resyncedEpoch }
 
-// Apply processes an update and returns the resulting changes to the effective objects.
+// Apply processes watch events and returns the changes that the proxy should now serve.
 func (p *Store) Apply(d watch.Update) []watch.Change {
 	var out []watch.Change
 	if d.Generation != p.generation || p.phase == Idle {
@@ -91,7 +92,7 @@ func (p *Store) Apply(d watch.Update) []watch.Change {
 		}
 		p.resyncState = resyncState{phase: Listing, generation: d.Generation, observed: watch.NewObjects(), frozen: d.Frozen}
 		for r := range p.retained {
-			clear(p.retained[r]) // The resync decides again which objects to retain.
+			clear(p.retained[r]) // Which deleted objects to keep serving is decided again after the relist.
 		}
 		p.resyncedEpoch = d.ResyncedEpoch
 		p.updateState(false)
@@ -118,7 +119,8 @@ func (p *Store) Apply(d watch.Update) []watch.Change {
 	return append(out, p.resync(d.Changes)...)
 }
 
-// Versions returns v if the proxy may acknowledge those versions, and empty versions otherwise.
+// Versions returns v if the proxy may report those resource versions as applied, and empty versions
+// otherwise.
 func (p *Store) Versions(v watch.Versions) watch.Versions {
 	if p.phase < ResyncingNamespaces {
 		return watch.Versions{}
@@ -126,7 +128,7 @@ func (p *Store) Versions(v watch.Versions) watch.Versions {
 	return v
 }
 
-// finishResync puts all observed objects into effect.
+// finishResync switches to the hub's version of every object.
 func (p *Store) finishResync() []watch.Change {
 	all := p.differences(func(watch.Resource, watch.Key) bool { return true })
 	resynced := p.frozen != nil
@@ -138,13 +140,13 @@ func (p *Store) finishResync() []watch.Change {
 	return out
 }
 
-// Unfreeze makes the Store accept the hub's objects as soon as they are listed. It is for fenced
-// proxies, which have no traffic to protect.
+// Unfreeze stops preserving the configuration from before a hub restore. It is for proxies that are
+// out of service (spec.fenced) and so have no traffic to protect.
 func (p *Store) Unfreeze() {
 	p.frozen, p.state, p.resyncedEpoch = nil, nil, 0
 }
 
-// differences returns the changes from the effective to the observed objects that match the filter.
+// differences returns the changes that turn the objects in use into the hub's, limited by filter.
 func (p *Store) differences(filter func(watch.Resource, watch.Key) bool) []watch.Change {
 	var out []watch.Change
 	for r := range watch.NumResources {
@@ -163,7 +165,6 @@ func (p *Store) differences(filter func(watch.Resource, watch.Key) bool) []watch
 	return out
 }
 
-// updateState replaces p.state if it is out of date.
 func (p *Store) updateState(claimsChanged bool) {
 	if p.frozen == nil {
 		p.state = nil
@@ -180,8 +181,8 @@ func (p *Store) updateState(claimsChanged bool) {
 	}
 }
 
-// BlocksAcknowledgement reports whether the proxy must not confirm releases or drains, because its
-// objects predate the hub change. f may be nil.
+// BlocksAcknowledgement reports whether the proxy must not confirm address releases or drains,
+// because it still serves objects from before a hub restore or replacement. f may be nil.
 func (f *Frozen) BlocksAcknowledgement() bool { return f != nil && f.Phase < ResyncingNamespaces }
 
 // Describe returns the message of the HubChanged condition. missing lists the namespaces that do

@@ -10,16 +10,16 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// allocationDiff tracks, per Address, how the served allocations differ from the hub's. A claim is
-// a served allocation that the hub lacks. An Address stays frozen while it differs.
+// allocationDiff tracks how the addresses that the proxy serves differ from those allocated in a
+// restored hub. A claim is an address that is served but not allocated.
 type allocationDiff struct {
-	// These maps index the claims by Address and by namespace.
 	claimsByAddress   map[watch.Key][]string
 	claimsByNamespace map[string]map[watch.Key][]v1alpha1.AddressClaim
 	// claims is an immutable, sorted copy of claimsByNamespace for reporting.
 	claims map[string][]v1alpha1.AddressClaim
-	// extra lists the namespaces to which the hub allocates more of an Address than the proxy serves.
-	// extraCount counts them. These allocations wait, because another proxy may still claim them.
+	// extra lists, by Address, the namespaces with allocations that this proxy does not serve;
+	// extraCount counts them. They are not applied yet, because another proxy may serve the address
+	// for someone else.
 	extra      map[watch.Key][]string
 	extraCount map[string]int
 }
@@ -39,14 +39,15 @@ func (p *Store) canResync(r watch.Resource, k watch.Key) bool {
 	return false
 }
 
-// isTenantPending reports whether the Tenant's namespace has yet to resync. o may be nil.
+// isTenantPending reports whether the Tenant's namespace still uses its objects from before the hub
+// restore. o may be nil.
 func (p *Store) isTenantPending(o watch.Object) bool {
 	t, _ := o.(*v1alpha1.Tenant)
 	return t != nil && p.pending[t.NamespaceName()]
 }
 
-// isClassPending reports whether a served LoadBalancer uses the class in a namespace that has yet
-// to resync.
+// isClassPending reports whether the class is used in a namespace that has not yet recovered from
+// the hub restore.
 func (p *Store) isClassPending(class string) bool {
 	for k := range p.allocated {
 		if l, ok := p.effective[watch.LoadBalancers][k].(*clusterv1.LoadBalancer); ok && p.pending[k.Namespace] && l.Spec.ClassName == class {
@@ -56,7 +57,8 @@ func (p *Store) isClassPending(class string) bool {
 	return false
 }
 
-// resync puts every eligible observed object into effect. changes are the latest watch events.
+// resync switches to the restored hub's version of each object for which that is now safe. changes
+// are the latest watch events.
 func (p *Store) resync(changes []watch.Change) (out []watch.Change) {
 	touched := map[string]bool{}
 	if p.phase == Listing {
@@ -104,7 +106,7 @@ func (p *Store) resync(changes []watch.Change) (out []watch.Change) {
 		out = append(out, p.advance(p.differences(p.canResync), touched)...)
 	}
 	if p.phase == ResyncingAddresses && len(p.claimsByAddress) == 0 {
-		p.phase = ResyncingNamespaces // New namespaces and extra allocations take effect now.
+		p.phase = ResyncingNamespaces // Every served address is allocated again, so new namespaces and addresses can be served.
 		p.extra, p.extraCount = nil, nil
 		out = append(out, p.advance(p.differences(p.canResync), touched)...)
 	}
@@ -116,8 +118,8 @@ func (p *Store) resync(changes []watch.Change) (out []watch.Change) {
 	return out
 }
 
-// canResyncNamespace reports whether a namespace without claims may resync, given both versions of
-// its Tenant.
+// canResyncNamespace reports whether a namespace may switch to the restored hub's objects. observed
+// is its Tenant in the hub, and effective is the Tenant that the proxy uses.
 func (p *Store) canResyncNamespace(namespace string, observed, effective *v1alpha1.Tenant) bool {
 	switch {
 	case p.allocatedIn[namespace] == 0 && p.extraCount[namespace] == 0: // There is no traffic to protect.
@@ -128,7 +130,8 @@ func (p *Store) canResyncNamespace(namespace string, observed, effective *v1alph
 	return effective == nil // A namespace without a Tenant has no agent to wait for.
 }
 
-// advance applies changes, and then resyncs Addresses whose last claiming LoadBalancer was deleted.
+// advance applies changes. If they delete the last LoadBalancer served on an Address, it also
+// accepts the hub's version of that Address.
 func (p *Store) advance(changes []watch.Change, touched map[string]bool) (out []watch.Change) {
 	for len(changes) > 0 {
 		done := p.applyChanges(changes)
@@ -170,8 +173,8 @@ func (p *Store) compareAll(keys func(func(watch.Key) bool), touched map[string]b
 	return out
 }
 
-// compare recomputes the allocationDiff of one Address. It adds namespaces with affected claims to
-// touched.
+// compare records how the proxy's copy of an Address differs from the hub's. It adds the namespaces
+// whose ProxyReport may change to touched.
 func (p *Store) compare(k watch.Key, touched map[string]bool) {
 	for _, ns := range p.claimsByAddress[k] {
 		touched[ns] = true
@@ -206,14 +209,13 @@ func (p *Store) compare(k watch.Key, touched map[string]bool) {
 	}
 }
 
-// isAllocated reports whether holders contains h with all of its ports.
+// isAllocated reports whether holders lists the same LoadBalancer as h, with all of h's ports.
 func isAllocated(holders []v1alpha1.Holder, h v1alpha1.Holder) bool {
 	return slices.ContainsFunc(holders, func(g v1alpha1.Holder) bool {
 		return g.Namespace == h.Namespace && g.Name == h.Name && covers(g.Ports, h.Ports)
 	})
 }
 
-// updateClaims rebuilds p.claims for the touched namespaces.
 func (p *Store) updateClaims(touched map[string]bool) {
 	if len(touched) == 0 {
 		return
@@ -233,7 +235,7 @@ func (p *Store) updateClaims(touched map[string]bool) {
 	p.claims = next
 }
 
-// reallocated returns changes for the Addresses that the hub allocates to a different holder or
+// reallocated returns changes for the Addresses that the hub has given to another LoadBalancer or
 // proxy pool.
 func (p *Store) reallocated(keys []watch.Key) (out []watch.Change) {
 	for _, k := range keys {

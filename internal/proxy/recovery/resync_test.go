@@ -12,7 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// While frozen, the cost of an Address event must not depend on the Addresses in other namespaces.
+// During recovery from a hub restore, the cost of an Address event must not grow with the Addresses
+// in other namespaces.
 func TestFrozenUpdateIsIncremental(t *testing.T) {
 	cost := func(served int) uint64 {
 		one, oneAt := proxytest.LoadBalancer("small", "web", "192.0.2.1")
@@ -114,7 +115,8 @@ func TestUnservedAddressIsNotClaimed(t *testing.T) {
 	}
 }
 
-// A stale proxy drops an Address that moved to another proxy pool, even if the holder is the same.
+// A proxy with an outdated checkpoint stops serving an Address that now belongs to another proxy
+// pool.
 func TestStaleProxyDropsAddressOfOtherPool(t *testing.T) {
 	web, webAddr := proxytest.LoadBalancer("ops", "web", "192.0.2.1")
 	others := webAddr.DeepCopy()
@@ -149,8 +151,8 @@ func TestClassIsRetainedForEmptyClassName(t *testing.T) {
 	}
 }
 
-// A backup may contain allocations that have since moved to another pool or holder. The proxy must
-// not start serving them while addresses are still resyncing.
+// A restored backup may contain allocations that are long obsolete. The proxy must not start
+// serving them during recovery.
 func TestFrozenProxyServesNothingNew(t *testing.T) {
 	web, webAddr := proxytest.LoadBalancer("shop", "web", "192.0.2.8")
 	_, old := proxytest.LoadBalancer("shop", "web", "192.0.2.7")
@@ -193,7 +195,8 @@ func TestFrozenProxyServesNothingNew(t *testing.T) {
 	}
 }
 
-// A namespace whose only allocation is not yet served still waits for its agent.
+// The restored hub has an address for shop that the proxy does not serve yet. The namespace must
+// still wait for its agent to resync.
 func TestNamespaceWithExtraAllocationWaitsForAgent(t *testing.T) {
 	web, webAddr := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 	other, otherAddr := proxytest.LoadBalancer("ops", "own", "192.0.2.9")
@@ -211,7 +214,8 @@ func TestNamespaceWithExtraAllocationWaitsForAgent(t *testing.T) {
 	}
 }
 
-// Restrictions from a backup must not affect namespaces that are still frozen.
+// A Tenant or class from a backup must not affect a namespace until that namespace's agent has
+// resynced.
 func TestTenantAndClassResyncWithTheirNamespaces(t *testing.T) {
 	web, webAddr := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 	api, apiAddr := proxytest.LoadBalancer("lab", "api", "192.0.2.2")
@@ -250,8 +254,6 @@ func TestTenantAndClassResyncWithTheirNamespaces(t *testing.T) {
 		t.Errorf("after both namespaces resynced: pool = %s, want core", pool())
 	}
 }
-
-// Memory use must not grow with the number of events while the initial sync is incomplete.
 
 func TestPendingEventsAreCoalesced(t *testing.T) {
 	in, p, changes := watch.NewInbox(func(watch.Resource, string) {}), storeWith(), 0

@@ -9,13 +9,13 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// Store holds the effective objects, from which the configuration is built. They match the hub's,
-// except for objects that are retained after an unexpected deletion or frozen after a hub restore.
-// A Store is not safe for concurrent use.
+// Store holds the objects that the proxy's configuration is built from. They match the hub's,
+// except that the Store keeps objects that were deleted while in use or lost in a hub restore. It
+// is not safe for concurrent use.
 type Store struct {
 	pool      string
 	effective watch.Objects
-	// retained marks the effective objects that no longer exist in the hub.
+	// retained marks the objects that are still in use but no longer exist in the hub.
 	retained [watch.NumResources]map[watch.Key]bool
 	// These maps count this proxy pool's allocated Addresses by LoadBalancer and by namespace.
 	allocated     map[watch.Key]int
@@ -46,7 +46,7 @@ func (p *Store) setEffective(c watch.Change) {
 	p.effective.Apply(c)
 }
 
-// count adds n to the allocation counts of the Address's holders.
+// count adds n to the address count of each LoadBalancer and namespace that uses Address o.
 func (p *Store) count(o watch.Object, n int) {
 	for _, h := range holdersInPool(o, p.pool) {
 		k := watch.Key{Namespace: h.Namespace, Name: h.Name}
@@ -59,8 +59,8 @@ func (p *Store) count(o watch.Object, n int) {
 	}
 }
 
-// holdersInPool returns the holders of an Address if it is allocated in the proxy pool. o may be
-// nil.
+// holdersInPool returns the LoadBalancers that use Address o, if it is allocated in the proxy pool.
+// o may be nil.
 func holdersInPool(o watch.Object, pool string) []v1alpha1.Holder {
 	a, _ := o.(*v1alpha1.Address)
 	if a == nil || a.DeletionTimestamp != nil || a.Spec.ProxyPool != pool ||
@@ -70,7 +70,7 @@ func holdersInPool(o watch.Object, pool string) []v1alpha1.Holder {
 	return a.Spec.Holders
 }
 
-// applyChanges applies the hub's changes, except for deletions of objects that must be retained. It
+// applyChanges applies the hub's changes, except deletions of objects that still carry traffic. It
 // returns the changes that took effect.
 func (p *Store) applyChanges(changes []watch.Change) []watch.Change {
 	var out []watch.Change
@@ -112,7 +112,7 @@ func (p *Store) shouldRetain(r watch.Resource, k watch.Key) bool {
 				return true
 			}
 		}
-	case watch.RetainWhileTenantInUse: // A namespace without a Tenant would be less restricted.
+	case watch.RetainWhileTenantInUse: // Dropping the Tenant would lift its restrictions, such as targetCIDRs.
 		t := p.effective[r][k].(*v1alpha1.Tenant)
 		return p.allocatedIn[t.NamespaceName()] > 0 && !p.hasTenant(t.NamespaceName())
 	}
@@ -129,7 +129,6 @@ func (p *Store) hasTenant(namespace string) bool {
 	return false
 }
 
-// hasRetainedLoadBalancer reports whether any LoadBalancer in the namespace is retained.
 func (p *Store) hasRetainedLoadBalancer(namespace string) bool {
 	for k := range p.retained[watch.LoadBalancers] {
 		if k.Namespace == namespace {
@@ -139,7 +138,6 @@ func (p *Store) hasRetainedLoadBalancer(namespace string) bool {
 	return false
 }
 
-// tenantsByNamespace returns the Tenants by their namespace.
 func tenantsByNamespace(o *watch.Objects) map[string]*v1alpha1.Tenant {
 	out := make(map[string]*v1alpha1.Tenant, len(o[watch.Tenants]))
 	for _, x := range o[watch.Tenants] {
@@ -151,7 +149,6 @@ func tenantsByNamespace(o *watch.Objects) map[string]*v1alpha1.Tenant {
 	return out
 }
 
-// highestEpoch returns the highest status.hubEpoch of any Tenant.
 func highestEpoch(o *watch.Objects) (n int64) {
 	for _, x := range o[watch.Tenants] {
 		n = max(n, x.(*v1alpha1.Tenant).Status.HubEpoch)

@@ -18,7 +18,8 @@ const (
 	MaxVerifyDelay = 2 * time.Second
 )
 
-// Verifier reads the hub's identity whenever the Inbox needs it verified.
+// Verifier checks whether the hub was restored from a backup or replaced, for example after a watch
+// reconnects.
 type Verifier struct {
 	Name   string
 	Hub    watch.Hub
@@ -61,13 +62,13 @@ func (v *Verifier) Step(ctx context.Context) bool {
 	switch a, err := watch.ReadHub(ctx, v.Hub, v.Name); {
 	case err == nil:
 		resolved := v.Inbox.FinishVerification(q, a)
-		generation, _ := v.Inbox.Generation() // No other goroutine starts a generation.
+		generation, _ := v.Inbox.Generation() // Only this goroutine changes the value, so it cannot be stale.
 		v.Self.ObserveFence(generation, a.Proxy)
 		if v.lastErr = nil; v.Inbox.Verified() {
 			return true
 		}
 		if resolved {
-			v.failures = 0 // A new request arrived during the read.
+			v.failures = 0 // This check succeeded, but another was requested meanwhile.
 		}
 	case errors.Is(err, ack.ErrUnorderedVersions) && !errors.Is(v.lastErr, ack.ErrUnorderedVersions):
 		v.lastErr = err

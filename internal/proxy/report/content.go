@@ -27,7 +27,7 @@ type content struct {
 	Targets   []v1alpha1.ReportedTarget
 	Addresses []v1alpha1.ReportedAddress
 	Claims    []v1alpha1.AddressClaim
-	// OrphanedClaims are the address claims of namespaces that do not exist in the hub.
+	// OrphanedClaims are addresses that the proxy serves for namespaces that a restored hub lacks.
 	OrphanedClaims []v1alpha1.OrphanedAddressClaim
 	Truncated      bool
 }
@@ -36,7 +36,7 @@ func (c *content) empty() bool {
 	return len(c.Rejected)+len(c.Degraded)+len(c.Targets)+len(c.Addresses)+len(c.Claims)+len(c.OrphanedClaims) == 0 && !c.Truncated
 }
 
-// hasGone reports whether any target or address is Gone, which allows the manager to release it.
+// hasGone reports whether any target or address is reported as fully drained.
 func (c *content) hasGone() bool {
 	return slices.ContainsFunc(c.Targets, func(m v1alpha1.ReportedTarget) bool { return m.State == v1alpha1.ReportedGone }) ||
 		slices.ContainsFunc(c.Addresses, func(a v1alpha1.ReportedAddress) bool { return a.State == v1alpha1.ReportedGone })
@@ -51,7 +51,7 @@ const (
 	diffCounts
 	// diffHealth means that the health of targets changed.
 	diffHealth
-	// diffUrgent means that the manager may be waiting for the change.
+	// diffUrgent means a change that the manager may be waiting for, such as a finished drain.
 	diffUrgent
 )
 
@@ -133,7 +133,6 @@ func (x *contentBuilder) build(s *State, now time.Time, healthChanged bool) (map
 	return out, nextRun
 }
 
-// finish sorts the lists and truncates them to MaxEntries.
 func (c *content) finish() {
 	slices.SortFunc(c.Rejected, compareFrontends)
 	c.Rejected = slices.Compact(c.Rejected)
@@ -210,7 +209,7 @@ func addProblems(s *State, in func(string) *content) {
 func addPartlyUsedNames(t *lb.Snapshot, add func(lb.Problem)) {
 	for _, a := range t.Unresolved {
 		if a.Used == 0 {
-			continue // It is reported as an unhealthy target instead.
+			continue // A name with no usable address is reported as an unhealthy target instead.
 		}
 		p := lb.Problem{Field: "spec.selector", Effect: lb.Degraded, Reason: clusterv1.ReasonTargetNotAllowed}
 		if a.Disallowed > 0 {
@@ -261,7 +260,7 @@ func addDraining(s *State, in func(string) *content) {
 			switch {
 			case !any:
 				add(primary, v1alpha1.ReportedGone, 0)
-			case !listed: // The manager looks up the target by this address only.
+			case !listed: // The manager looks up a target by its primary address, so always include that.
 				add(primary, v1alpha1.ReportedDraining, 0)
 			}
 		}

@@ -147,7 +147,7 @@ func (x *contentBuilder) unresolved(t *lb.Snapshot) []v1alpha1.ReportedTarget {
 		message := ""
 		switch {
 		case a.Used > 0:
-			continue // It is reported on the LoadBalancers instead.
+			continue // A partly usable name is reported as a LoadBalancer problem instead.
 		case a.Disallowed > 0:
 			message = "all addresses of this DNS name are outside the Tenant's spec.targetCIDRs; ask the hub administrator to allow their range"
 		case x.names == nil:

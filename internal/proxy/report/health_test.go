@@ -98,7 +98,7 @@ func TestIncrementalHealthMatchesFullEvaluation(t *testing.T) {
 		default:
 			statuses := lb.HealthStatuses{}
 			maps.Copy(statuses, next.Health[check])
-			// Never go back to Unchecked, because the Config does not record since when.
+			// Avoid Unchecked: how it is reported depends on history, which a fresh builder lacks.
 			statuses[targetAddr(i)] = []lb.HealthStatus{lb.Healthy, lb.Unhealthy}[r.IntN(2)]
 			next.Health[check] = statuses
 		}

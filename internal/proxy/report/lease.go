@@ -24,12 +24,13 @@ const (
 	LeaseDuration = 30 * time.Second
 	// MinRenewInterval rate-limits the renewals that managers request.
 	MinRenewInterval = time.Second
-	// renewalsPerCount is the number of renewals between two counts of the hub's Proxies.
+	// renewalsPerCount is how often, in Lease renewals, the proxy counts all Proxies to adjust its
+	// status update rate.
 	renewalsPerCount = 6
 )
 
 // errUnverified blocks writes while the hub may have been restored or replaced.
-var errUnverified = errors.New("the hub's identity is not verified yet")
+var errUnverified = errors.New("still checking whether the hub was restored or replaced")
 
 // Lease renews the proxy's Lease after registration, periodically and when a manager requests it.
 // Each renewal carries the applied resource versions, so an idle proxy needs no status updates.
@@ -47,7 +48,7 @@ type Lease struct {
 	attempts, failures int
 }
 
-// NewLease returns a Lease that publishes the versions that r has acknowledged.
+// NewLease returns a Lease that publishes the applied resource versions from r.
 func NewLease(r *Reporter) *Lease {
 	return &Lease{o: r.o, instanceID: r.instanceID, log: r.log, r: r, next: time.Now()}
 }
@@ -64,8 +65,8 @@ func (l *Lease) Run(ctx context.Context) {
 	}
 }
 
-// due returns the time of the next attempt. That is earlier than scheduled if the hub has been
-// verified since the last attempt, or if a manager requests a renewal.
+// due returns when to renew the Lease next. That is earlier than scheduled if a manager requests
+// it, or if the last attempt was blocked by a hub identity check that has since passed.
 func (l *Lease) due() time.Time {
 	switch unverified := errors.Is(l.err, errUnverified); {
 	case l.r.registeredGeneration.Load() == unregistered:
@@ -109,7 +110,7 @@ func (l *Lease) Step(ctx context.Context) {
 	l.next = l.attempted.Add(pause)
 }
 
-// canRenew reports whether the hub is verified and this process is registered with it.
+// canRenew reports whether this process is registered and no check for a hub restore is pending.
 func (l *Lease) canRenew() bool {
 	generation, _ := l.r.inbox.Generation()
 	return l.r.inbox.Verified() && l.r.registeredGeneration.Load() == int64(generation)

@@ -11,8 +11,8 @@ import (
 	"fairlead.dev/fairlead/internal/translate"
 )
 
-// addReleasing reports each Releasing Address in its holders' namespaces, oldest first. An Address
-// is Gone when it has no listeners or connections. For a single-port Address, only that port
+// addReleasing reports each Address that is being released, in the namespaces that used it. Its
+// state is Gone once it has no listeners or connections. For a single-port Address, only that port
 // counts.
 func addReleasing(s *State, in func(string) *content) {
 	if len(s.Releasing) == 0 {
@@ -81,8 +81,8 @@ func (s *State) forEachFrontend(from lb.Socket, match func(lb.Socket) bool, visi
 	}
 }
 
-// hostAllocations indexes the allocations on this host's IPs. Such an IP can be allocated both from
-// a range and through a host port Address.
+// hostAllocations finds the Addresses that use this host's own IPs. Two can overlap: one for the
+// whole IP, and one for a port on every proxy host.
 type hostAllocations struct {
 	served     *State
 	byFrontend map[lb.FrontendID][]*v1alpha1.Address
@@ -114,8 +114,8 @@ func isHolder(a *v1alpha1.Address, f lb.FrontendID) bool {
 	})
 }
 
-// truncateAddresses limits and sorts the addresses, preferring Gone and then older ones. It does
-// not set Truncated, because an omitted Address only delays its own release.
+// truncateAddresses keeps at most MaxEntries addresses, preferring fully drained and then older
+// ones. It does not set Truncated, because omitting an Address only delays its release.
 func (c *content) truncateAddresses() {
 	if len(c.Addresses) > MaxEntries {
 		slices.SortStableFunc(c.Addresses, func(a, b v1alpha1.ReportedAddress) int { return cmp.Compare(priority(a.State), priority(b.State)) })

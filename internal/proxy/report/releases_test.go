@@ -12,8 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// A single-port Address is Gone even if other ports on its IP are served. For a host port, only
-// this host's IPs count.
+// An Address for a single port can be released while other ports on the same IP are served.
 func TestPortsAreReleasedIndependently(t *testing.T) {
 	at, own := netip.MustParseAddr("192.0.2.7"), netip.MustParseAddr("192.0.2.20")
 	frontend := func(a netip.Addr, port uint16) lb.FrontendID {
@@ -52,8 +51,8 @@ func TestPortsAreReleasedIndependently(t *testing.T) {
 	}
 }
 
-// Listeners and connections block the release of the Address that they use, even if they belong to
-// a former holder. They never block another Address.
+// Listeners and connections block the release of only the Address that they use, whichever
+// LoadBalancer they belong to.
 func TestReleaseBlockers(t *testing.T) {
 	own := netip.MustParseAddr("192.0.2.20")
 	_, x := proxytest.LoadBalancer("shop", "web", "192.0.2.20")

@@ -32,7 +32,8 @@ const (
 	lazyStatusDelay = 500 * time.Millisecond
 )
 
-// unregistered is the registered watch generation of a process that has never registered.
+// unregistered is the value of Reporter.registeredGeneration before the proxy first registers with
+// the hub.
 const unregistered = -1
 
 // Options configures a Reporter.
@@ -74,8 +75,8 @@ type Reporter struct {
 	unsaved      []watch.Change
 	unsavedSince time.Time
 	removal      bool
-	// checkpointErr is the current checkpoint error. markerErrGeneration is the watch generation in
-	// which a marker error was last logged, or -1.
+	// checkpointErr is the current checkpoint error. markerErrGeneration limits the logging of marker
+	// file errors to once per hub restore.
 	checkpointErr       error
 	markerErrGeneration int
 
@@ -83,8 +84,8 @@ type Reporter struct {
 	state       *State
 	healthDirty bool
 
-	// hubUID is empty until this process registers in the current watch generation.
-	// registeredGeneration shares that generation with the Lease goroutine.
+	// hubUID is empty until this process registers. generation counts hub restores and replacements,
+	// each of which needs a new registration. registeredGeneration is its value at the last one.
 	hubUID               string
 	generation           int
 	registeredGeneration atomic.Int64
@@ -95,8 +96,7 @@ type Reporter struct {
 	// writers tracks the goroutines that write ProxyReports.
 	writers sync.WaitGroup
 
-	// published holds the versions that the Lease may advertise, because their ProxyReports and
-	// status are written.
+	// published holds the resource versions that the next Lease renewal reports as applied.
 	published atomic.Pointer[published]
 	// interval is the minimum time between status updates, in nanoseconds. The Lease goroutine sets
 	// it.
@@ -232,40 +232,40 @@ func (r *Reporter) sync(ctx context.Context, now time.Time) (nextRun time.Time, 
 	return nextRun, errors.Join(r.checkpointErr, err)
 }
 
-// canWriteHub reports whether the Reporter may write to the hub. While the checkpoint is
-// unwritable, that is allowed only after a hub change. A frozen proxy must first record the change
-// in the marker file, which canWriteHub attempts.
+// canWriteHub reports whether the Reporter may write to the hub. Normally that requires a writable
+// checkpoint. After a hub restore or replacement, it is enough to record that event in the
+// preallocated marker file, which canWriteHub attempts.
 func (r *Reporter) canWriteHub(generation int) (allowed bool, markerErr error) {
 	switch {
 	case r.checkpointErr == nil:
 		return true, nil
 	case r.state != nil && r.state.Fence != nil:
-		return false, nil // A fenced proxy must delete its checkpoint first.
+		return false, nil // Do not report being out of service while a restart could still serve the checkpoint.
 	case !r.file.Frozen():
 		return generation != r.generation, nil
 	}
 	err := r.file.WriteMarker()
 	if err != nil && r.markerErrGeneration != generation {
 		r.markerErrGeneration = generation
-		r.log.Error("cannot report to the restored or replaced hub because the checkpoint and its marker are unwritable; free disk space in the state directory", "err", err)
+		r.log.Error("cannot report to the restored or replaced hub because the proxy cannot save its state to disk; free disk space in the state directory", "err", err)
 	}
 	return err == nil, err
 }
 
-// acknowledgesNothing reports whether the next status would have no applied resource versions, so
-// that it cannot cause a release.
+// acknowledgesNothing reports whether the next status would have no applied resource versions. Such
+// a status cannot make the manager release an address or target.
 func (r *Reporter) acknowledgesNothing() bool {
 	return r.state == nil || r.state.Generation != r.generation || r.state.Frozen.BlocksAcknowledgement()
 }
 
-// syncHub registers the proxy if needed, and writes the ProxyReports and the status. The hub
-// identity of this watch generation must already be on disk.
+// syncHub registers the proxy if needed, and writes the ProxyReports and the status. Any hub
+// restore or replacement must already be recorded on disk.
 func (r *Reporter) syncHub(ctx context.Context, now time.Time, generation int) (nextRun time.Time, err error) {
 	if !r.inbox.Verified() {
-		return nextRun, nil // The Reporter is woken when verification finishes.
+		return nextRun, nil // A check for a hub restore is pending, and wakes the Reporter when done.
 	}
 	if next, _ := r.inbox.Generation(); next != generation {
-		return now, nil // The hub changed again, which must be saved first.
+		return now, nil // The hub was just restored or replaced. Record that on disk first.
 	}
 	r.checkExternalChanges(now)
 	if generation != r.generation {
@@ -296,8 +296,8 @@ func (r *Reporter) syncHub(ctx context.Context, now time.Time, generation int) (
 	return wake.Earlier(nextRun, due), err
 }
 
-// syncCheckpoint updates the checkpoint. Removals are synced immediately, because they are about to
-// be acknowledged.
+// syncCheckpoint saves the applied objects to disk. Deletions are fsynced immediately, so that a
+// restart cannot bring back something that was reported as removed.
 func (r *Reporter) syncCheckpoint(now time.Time) (nextRun time.Time, err error) {
 	if r.file == nil {
 		return time.Time{}, nil
@@ -346,7 +346,6 @@ func (r *Reporter) syncCheckpoint(now time.Time) (nextRun time.Time, err error) 
 	return time.Time{}, nil
 }
 
-// logCheckpointError returns err, and logs it if it is the first failure in a row.
 func (r *Reporter) logCheckpointError(err error) error {
 	if err != nil && r.failures == 0 {
 		r.log.Error("failed to write checkpoint; status reporting is paused", "err", err)
@@ -354,7 +353,7 @@ func (r *Reporter) logCheckpointError(err error) error {
 	return err
 }
 
-// resetRegistration discards the state that belongs to the previous watch generation.
+// resetRegistration makes the proxy register again after a hub restore or replacement.
 func (r *Reporter) resetRegistration(generation int) {
 	r.generation, r.hubUID, r.status.object = generation, "", nil
 	r.status.duplicateID, r.status.registered = "", time.Time{}

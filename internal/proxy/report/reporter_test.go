@@ -57,7 +57,7 @@ func TestEpochMatchesReportedState(t *testing.T) {
 	}
 }
 
-// The hub changes between the checkpoint write and the first write to the hub.
+// The hub is replaced between the checkpoint write and the proxy's registration.
 func TestHubChangeIsSavedBeforeRegistration(t *testing.T) {
 	hub, dir := &emptyHub{}, t.TempDir()
 	r := testReporter(hub, checkpoint.NewWriter(checkpoint.OS{}, dir, checkpoint.Header{Proxy: "edge-1"}))
@@ -75,7 +75,7 @@ func TestHubChangeIsSavedBeforeRegistration(t *testing.T) {
 	if _, err := r.syncHub(context.Background(), time.Now(), 0); err != nil || hub.registered {
 		t.Errorf("registered: %v, %v", hub.registered, err)
 	}
-	// A registration for the previous watch generation must fail too.
+	// A direct registration must fail too, until the replacement is recorded on disk.
 	if err := r.register(context.Background()); err == nil || hub.registered {
 		t.Errorf("registered: %v, %v", hub.registered, err)
 	}

@@ -19,8 +19,8 @@ const (
 	// counts.
 	healthInterval = time.Second
 	countsInterval = 5 * time.Second
-	// emptyReportTTL is how long an emptied report is kept before it is deleted. Gone entries are
-	// cleared with an update, because a deletion has no resource version for readers to wait for.
+	// emptyReportTTL is how long an empty ProxyReport is kept before it is deleted. Emptying it first
+	// yields a resource version that the manager can wait for, which a deletion would not.
 	emptyReportTTL = 10 * time.Second
 	// absentRetryDelay is the time between write attempts in a missing or terminating namespace.
 	absentRetryDelay = 30 * time.Second
@@ -48,9 +48,9 @@ type reports struct {
 	semaphores [2]chan struct{}
 	// version is the highest resource version of a ProxyReport that this process wrote.
 	version string
-	// statusStale is true if the Proxy status does not include version yet.
+	// statusStale is true if status.reportResourceVersion is behind the version field.
 	statusStale bool
-	// statusUrgent is true if the manager may be waiting for one of those writes.
+	// statusUrgent is true if the manager may be waiting for that status update.
 	statusUrgent bool
 	// needsRelist is true if the cache may differ from the hub.
 	needsRelist bool
@@ -69,8 +69,7 @@ type report struct {
 	object  *v1alpha1.ProxyReport
 	content content
 	written time.Time
-	// absent is the time of the next attempt if the namespace is missing or terminating. Until then,
-	// the content counts as written unless it has rejected or degraded entries.
+	// absent is when to retry the write if the namespace is missing or terminating.
 	absent time.Time
 	// modifiedExternally is true if another client made the last change.
 	modifiedExternally bool
@@ -99,7 +98,8 @@ func newReports(o Options, instanceID string) reports {
 func (s *reports) unconfirmedNamespaces(extra []string) []string {
 	all := append(slices.Collect(maps.Keys(s.failing)), extra...)
 	for ns, r := range s.current {
-		// If the namespace is recreated, the missing report would make rejected ports look served.
+		// The ProxyReport could not be created, and the manager would take its absence to mean that all
+		// ports work.
 		if r.object == nil && len(r.content.Rejected)+len(r.content.Degraded) > 0 {
 			all = append(all, ns)
 		}
@@ -122,7 +122,7 @@ func (r *Reporter) writeReports(ctx context.Context, now time.Time) (nextRun tim
 	s.applyEvents(r.self.TakeReports())
 	state := r.state
 	if state.Fence != nil || state.Generation != r.generation {
-		state = &State{Config: state.Config} // The other fields are invalid while fenced or after a hub change.
+		state = &State{Config: state.Config} // Drain progress is invalid while spec.fenced is set or just after a hub restore.
 	}
 	want, wantAgain := s.builder.build(state, now, r.healthDirty)
 	r.healthDirty = false
@@ -154,9 +154,9 @@ func (s *reports) isNamespaceAbsent(ns string) bool {
 	return s.current[ns] != nil && s.current[ns].object == nil
 }
 
-// addOrphanedClaims copies the address claims of absent namespaces to the report in
-// fairlead-system, which always exists. Claims beyond MaxEntries follow once the manager has
-// restored the earlier ones.
+// addOrphanedClaims handles namespaces that a restored hub lacks: it reports the addresses served
+// for them in fairlead-system, so that the manager can allocate them again. It adds at most
+// MaxEntries at a time.
 func addOrphanedClaims(want map[string]*content, absent func(namespace string) bool) {
 	var out []v1alpha1.OrphanedAddressClaim
 	for ns, c := range want {
@@ -197,7 +197,6 @@ func (s *reports) namespaces(want map[string]*content) []string {
 	return slices.Sorted(maps.Keys(all))
 }
 
-// forget drops a namespace's failures.
 func (s *reports) forget(ns string) {
 	delete(s.failing, ns)
 	delete(s.missed, ns)

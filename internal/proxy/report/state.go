@@ -23,8 +23,8 @@ type State struct {
 	Versions watch.Versions
 	// FromHub is true if Config was built after the initial sync, not from the checkpoint.
 	FromHub bool
-	// Frozen is non-nil during a resync after a hub restore or replacement. Generation is the watch
-	// generation that Versions belong to.
+	// Frozen is non-nil while the proxy recovers from a hub restore or replacement. Generation counts
+	// those events.
 	Frozen     *recovery.Frozen
 	Generation int
 	Epoch      int64
@@ -34,7 +34,7 @@ type State struct {
 	Config          *lb.Config
 	// Rejected lists the ports that the data plane could not apply.
 	Rejected []lb.Problem
-	// Failures are the latest results of the diagnoser.
+	// Failures lists the LoadBalancers that are configured but cannot carry traffic.
 	Failures map[lb.ObjectRef]lb.Problem
 	// Observation holds the data plane's connection counts after the Apply.
 	Observation dataplane.Observation
@@ -59,14 +59,15 @@ func (s *State) frontends() int {
 	return max(n-len(s.Rejected), 0)
 }
 
-// Index tracks the TargetGroups and Addresses that ProxyReports need in addition to the Config.
+// Index tracks the objects that ProxyReports describe, such as draining TargetGroups and Addresses
+// that are being released.
 type Index struct {
 	pool            string
 	draining        map[watch.Key]*v1alpha1.TargetGroup
 	releasing       map[watch.Key]*v1alpha1.Address
 	hostAddresses   []netip.Addr
 	hostAllocations map[watch.Key]*v1alpha1.Address
-	// States share these lists, so they are replaced, never modified.
+	// These slices are shared with State snapshots, so they are replaced, never modified.
 	drainingList  []*v1alpha1.TargetGroup
 	releasingList []*v1alpha1.Address
 	// hostAllocationList is rebuilt lazily, because it can have thousands of entries.
@@ -96,7 +97,8 @@ func NewIndex(pool string, hostAddresses []netip.Addr) *Index {
 	return &Index{pool: pool, hostAddresses: hostAddresses, draining: map[watch.Key]*v1alpha1.TargetGroup{}, releasing: map[watch.Key]*v1alpha1.Address{}, hostAllocations: map[watch.Key]*v1alpha1.Address{}, checks: map[string]map[string]*clusterv1.HealthCheck{}, dirty: map[string]bool{}}
 }
 
-// Describe adds the indexed objects to a State whose Frozen field is already set.
+// Describe adds the health checks, draining TargetGroups and releasing Addresses to s. The caller
+// must set s.Frozen first.
 func (w *Index) Describe(s *State) {
 	s.Checks = w.groupChecks()
 	if !s.Frozen.BlocksAcknowledgement() {
@@ -105,7 +107,6 @@ func (w *Index) Describe(s *State) {
 	}
 }
 
-// setCheck records a TargetGroup's health check, or removes it if c is nil.
 func (w *Index) setCheck(k watch.Key, c *clusterv1.HealthCheck) {
 	in := w.checks[k.Namespace]
 	switch {

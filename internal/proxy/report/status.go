@@ -57,8 +57,8 @@ const (
 type status struct {
 	// object is the latest version that was read or written.
 	object *v1alpha1.Proxy
-	// An urgent update is due at written plus pause. A lazy update is due lazyStatusDelay after
-	// lazySince.
+	// If urgent is set, the next status update is due pause after the last write. Otherwise, it is
+	// due lazyStatusDelay after lazySince.
 	urgent    bool
 	lazySince time.Time
 	written   time.Time
@@ -105,7 +105,7 @@ func (r *Reporter) register(ctx context.Context) error {
 		return fmt.Errorf("reading the hub's UID: %w", err)
 	}
 	px, err := r.o.Hub.GetProxy(ctx, r.o.Name)
-	// Check the hub's identity again, because it may have changed since it was verified.
+	// The hub may have been restored or replaced since the last check.
 	if written := r.status.object != nil; (err == nil || apierrors.IsNotFound(err)) && !r.inbox.Matches(r.generation, newHubState(uid, px, err), written) {
 		return fmt.Errorf("registering proxy %s: %w", r.o.Name, errUnverified)
 	}
@@ -146,7 +146,6 @@ func (r *Reporter) register(ctx context.Context) error {
 	return nil
 }
 
-// matchesSpec reports whether the Proxy's spec matches the options.
 func (o *Options) matchesSpec(px *v1alpha1.Proxy) bool {
 	return px.Spec.Pool == o.Pool && px.Spec.Zone == o.Zone && slices.Equal(px.Spec.Addresses, o.addressStrings())
 }
@@ -172,7 +171,6 @@ func (r *Reporter) checkExternalChanges(now time.Time) {
 	}
 }
 
-// observeProxy handles a newer version of the Proxy.
 func (r *Reporter) observeProxy(px *v1alpha1.Proxy, now time.Time) {
 	s := &r.status
 	before := s.object
@@ -242,7 +240,7 @@ func (r *Reporter) writeStatus(ctx context.Context, now time.Time) (nextRun time
 		switch {
 		case err == nil:
 			if !r.inbox.RecordWrite(r.generation, r.hubUID, px.UID, px.Status.Sequence) {
-				return now, nil // The hub changed during the write.
+				return now, nil // The hub was restored or replaced during the write.
 			}
 			s.object, s.urgent, s.lazySince = px, false, time.Time{}
 			s.recordWrite(time.Now(), time.Duration(r.interval.Load()))
@@ -317,19 +315,20 @@ func (r *Reporter) desiredStatus() v1alpha1.ProxyStatus {
 		Conditions:              slices.Clone(r.status.object.Status.Conditions),
 	}
 	if r.state.Generation != r.generation {
-		st.AppliedResourceVersions = nil // The versions predate the hub change.
+		st.AppliedResourceVersions = nil // The versions are from before the hub was restored or replaced.
 	}
 	if len(st.UnconfirmedNamespaces) > maxUnconfirmed {
-		// The status cannot list all unconfirmed namespaces, so acknowledge nothing.
+		// Too many namespaces are out of date to list them all, so report nothing as applied.
 		st.UnconfirmedNamespaces, st.AppliedResourceVersions = st.UnconfirmedNamespaces[:maxUnconfirmed], nil
 	}
 	switch {
 	case r.state.Decommissioning:
-		// In phase Starting, the proxy does not delay new LoadBalancers but still blocks releases.
+		// The manager does not wait for a Starting proxy to serve new LoadBalancers, but does wait for
+		// it before reusing an address.
 		st.Phase, st.AppliedResourceVersions = v1alpha1.ProxyStarting, nil
 		setReady(&st, metav1.ConditionFalse, ReasonDecommissioning, "the proxy is being decommissioned; it accepts no new connections and is draining the open ones")
 	case r.state.Fence != nil:
-		// Applied versions would wrongly imply that the proxy serves those objects.
+		// The proxy serves nothing, so it must not report any resource version as applied.
 		st.AppliedResourceVersions = nil
 		setReady(&st, metav1.ConditionFalse, ReasonFenced, fmt.Sprintf("fenced by %s (%s); the proxy serves no traffic until spec.fenced is removed", r.state.Fence.By, r.state.Fence.Reason))
 	case r.checkpointErr != nil:
@@ -351,7 +350,7 @@ func (r *Reporter) servingMessage() string {
 	case r.state == nil:
 		return "the proxy has not applied a configuration yet"
 	case r.state.Fence != nil:
-		return "the proxy is fenced and serves no traffic"
+		return "the proxy serves no traffic because spec.fenced is set"
 	case r.inbox.Frozen() != nil:
 		return "the proxy is serving its last known configuration (see the HubChanged condition)"
 	case !r.state.FromHub:
@@ -360,16 +359,17 @@ func (r *Reporter) servingMessage() string {
 	return "the proxy is serving the hub's current configuration"
 }
 
-// epoch returns the value for status.epoch.
+// epoch returns status.epoch, the number of the last hub recovery that this proxy has caught up
+// with.
 func (r *Reporter) epoch() int64 {
 	if r.state != nil && r.state.Generation == r.generation {
-		return r.state.Epoch // The manager needs the epoch and HubChanged to come from the same State.
+		return r.state.Epoch // Use the same snapshot as the HubChanged condition, because the manager reads both together.
 	}
 	return r.inbox.Identity().Epoch
 }
 
-// frozenNamespaces returns the namespaces in which the proxy still serves its configuration from
-// before the hub change.
+// frozenNamespaces returns the namespaces that still use their configuration from before a hub
+// restore or replacement.
 func (r *Reporter) frozenNamespaces() []string {
 	if r.state.Frozen == nil {
 		return nil
@@ -377,8 +377,8 @@ func (r *Reporter) frozenNamespaces() []string {
 	return append(r.missingNamespaces(r.state.Frozen), r.state.Frozen.Namespaces...)
 }
 
-// missingNamespaces returns the sorted namespaces that have address claims but are missing or
-// terminating in the hub.
+// missingNamespaces returns the sorted namespaces that the proxy serves but that are missing or
+// terminating in the restored hub.
 func (r *Reporter) missingNamespaces(f *recovery.Frozen) (out []string) {
 	for ns := range f.Claims {
 		if r.reports.isNamespaceAbsent(ns) {
@@ -389,8 +389,8 @@ func (r *Reporter) missingNamespaces(f *recovery.Frozen) (out []string) {
 	return out
 }
 
-// setHubChanged updates the HubChanged condition. The condition is omitted if the hub has never
-// changed.
+// setHubChanged updates the HubChanged condition, which is omitted if the hub was never restored or
+// replaced.
 func (r *Reporter) setHubChanged(st *v1alpha1.ProxyStatus) {
 	c := metav1.Condition{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonAsExpected, Message: "the proxy has resynchronized with the hub"}
 	switch now := r.inbox.Frozen(); {
@@ -418,7 +418,6 @@ func sameConditions(a, b []metav1.Condition) bool {
 	})
 }
 
-// setCheckpointFailed sets Ready to False with the checkpoint error.
 func (r *Reporter) setCheckpointFailed(st *v1alpha1.ProxyStatus) {
 	blocked := "acknowledge changes or address releases"
 	if r.inbox.Frozen() != nil {
@@ -428,12 +427,12 @@ func (r *Reporter) setCheckpointFailed(st *v1alpha1.ProxyStatus) {
 		"%s, but cannot %s until it can write its checkpoint: %v; free disk space or fix this error", r.servingMessage(), blocked, r.checkpointErr))
 }
 
-// reportCheckpointFailure writes the checkpoint error to the Ready condition without acknowledging
-// anything new.
+// reportCheckpointFailure writes the checkpoint error to the Ready condition, and leaves the
+// applied resource versions unchanged.
 func (r *Reporter) reportCheckpointFailure(ctx context.Context, generation int) error {
 	s := &r.status
 	if r.hubUID == "" || generation != r.generation || !r.inbox.Verified() {
-		return nil // This process has no status in this hub to correct.
+		return nil // This process has not registered with the current hub yet.
 	}
 	r.checkExternalChanges(time.Now())
 	if r.hubUID == "" || r.isProxyDeleted() || s.isBackingOff(time.Now()) {
@@ -452,7 +451,7 @@ func (r *Reporter) reportCheckpointFailure(ctx context.Context, generation int) 
 		return r.statusFailed(err)
 	}
 	if !r.inbox.RecordWrite(generation, r.hubUID, px.UID, px.Status.Sequence) {
-		return nil // The hub changed during the write.
+		return nil // The hub was restored or replaced during the write.
 	}
 	s.object = px
 	versions := px.Status.AppliedResourceVersions

@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	// writeWaitTimeout is how long the status update waits for a ProxyReport write. After that, the
-	// namespace is listed as unconfirmed until the write completes.
+	// writeWaitTimeout is how long a Proxy status update waits for a ProxyReport write. After that,
+	// the status lists the namespace as out of date.
 	writeWaitTimeout = 2 * time.Second
-	// maxMissedWrites is how many consecutive connectivity errors a namespace may have, while other
-	// requests succeed, before it is listed as unconfirmed.
+	// maxMissedWrites is how many ProxyReport writes in a row may fail to connect, while the hub is
+	// otherwise reachable, before the Proxy status lists the namespace as out of date.
 	maxMissedWrites = 2
 )
 
@@ -31,13 +31,11 @@ type task struct {
 	current    *report
 	diff       difference
 	generation int
-	// These fields hold the result of writeReport.
-	object *v1alpha1.ProxyReport
-	absent bool
-	err    error
+	object     *v1alpha1.ProxyReport
+	absent     bool
+	err        error
 }
 
-// resultQueue collects completed tasks.
 type resultQueue struct {
 	mu    sync.Mutex
 	tasks []*task
@@ -181,12 +179,11 @@ func (s *reports) newObject(t *task, old *v1alpha1.ProxyReport) *v1alpha1.ProxyR
 	return out
 }
 
-// recordResults updates the cache and the backoff from completed writes.
 func (r *Reporter) recordResults(tasks []*task, now time.Time) {
 	s := &r.reports
 	for _, t := range tasks {
 		delete(s.inFlight, t.namespace)
-		if t.generation != r.generation { // The write began before a hub change, so its effect is unknown.
+		if t.generation != r.generation { // The hub was restored or replaced during the write, so its effect is unknown.
 			s.needsRelist = true
 			continue
 		}
@@ -219,7 +216,7 @@ func (r *Reporter) recordResults(tasks []*task, now time.Time) {
 	}
 }
 
-// markFailing lists a namespace as unconfirmed until its report is written.
+// markFailing adds a namespace to status.unconfirmedNamespaces until its ProxyReport is written.
 func (r *Reporter) markFailing(ns string, cause error) *retryState {
 	h := r.reports.failing[ns]
 	if h == nil {

@@ -42,7 +42,7 @@ type Source interface {
 	// Watch delivers the watched kinds to in, and this proxy's Proxy and ProxyReports to self, until
 	// ctx is done. Lists must be consistent, and each kind's events ordered. Watch calls in.Opened
 	// before a watch's first event and in.Lost when it ends, and then reconnects. It relists
-	// everything in each new watch generation.
+	// everything after a hub restore or replacement (see Inbox.Generation).
 	Watch(ctx context.Context, in *Inbox, self *Self)
 }
 

@@ -14,17 +14,20 @@ type HubIdentity struct {
 	// none is known.
 	HubUID   string    `json:"hubUID,omitempty"`
 	ProxyUID types.UID `json:"proxyUID,omitempty"`
-	// Sequence is the highest status.sequence that the proxy has written.
+	// Sequence is the highest status.sequence that the proxy has written. A lower value in the hub
+	// reveals a restore.
 	Sequence int64 `json:"sequence,omitempty"`
-	// Epoch is the last hub epoch that the proxy adopted.
+	// Epoch is the last accepted Tenant status.hubEpoch, a counter that the manager increments to
+	// make agents resync after a hub restore.
 	Epoch int64 `json:"epoch,omitempty"`
-	// ResyncedEpoch is the epoch of the last resync after a hub change, or 0 if there was none.
+	// ResyncedEpoch is the value of Epoch when this proxy last recovered from a hub restore, or 0.
 	ResyncedEpoch int64 `json:"resyncedEpoch,omitempty"`
-	// ObservedEpoch is the highest epoch that was seen while frozen and is not yet adopted.
+	// ObservedEpoch is the highest status.hubEpoch seen during the recovery in progress.
 	ObservedEpoch int64 `json:"observedEpoch,omitempty"`
-	// Frozen is the reason of the HubChanged condition during a resync, and empty otherwise.
+	// Frozen is HubRestored or HubReplaced while the proxy recovers from that event, and empty
+	// otherwise.
 	Frozen string `json:"frozen,omitempty"`
-	// Stale persists HubChange.Stale.
+	// Stale is true if the checkpoint, rather than the hub, may be out of date.
 	Stale bool `json:"stale,omitempty"`
 	// Restored is set once a restore is detected, so that later writes cannot make the hub look
 	// intact.
@@ -33,8 +36,8 @@ type HubIdentity struct {
 	Versions Versions `json:"-"`
 }
 
-// skipObservedEpoch makes the resync wait for an epoch after ObservedEpoch, because another restore
-// may have lost the agents' writes.
+// skipObservedEpoch makes the proxy wait for the agents to resync once more, because a second hub
+// restore may have undone their last resync.
 func (m *HubIdentity) skipObservedEpoch() {
 	m.Epoch, m.ObservedEpoch = max(m.Epoch, m.ObservedEpoch), 0
 }

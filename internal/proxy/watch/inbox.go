@@ -9,15 +9,15 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/wake"
 )
 
-// Inbox buffers watch events until the loop takes them. Lists, and events from a newly opened
-// watch, are held back until the hub's identity is verified (see verify.go). It is safe for
+// Inbox buffers watch events for the reconcile loop. After a list or a reconnect, it holds them
+// back until the proxy has checked that the hub was not restored or replaced. It is safe for
 // concurrent use.
 type Inbox struct {
 	mu       sync.Mutex
 	known    [NumResources]map[Key]Object
 	versions Versions
 	pending  []Change
-	// earlier holds changes from the previous watch generation that Take has not returned.
+	// earlier holds changes from before a hub restore or replacement that Take has not returned.
 	earlier []Change
 	since   time.Time
 	changed chan struct{}
@@ -41,7 +41,7 @@ type Update struct {
 	Versions Versions
 	// Since is when the first of Changes arrived.
 	Since time.Time
-	// Complete is true once every kind has been listed in this watch generation.
+	// Complete is true once every kind has been listed from the current hub.
 	Complete bool
 	// Generation is incremented when the hub is restored or replaced. Changes belong to this
 	// generation, and Earlier holds those left over from the previous one.
@@ -49,9 +49,10 @@ type Update struct {
 	Earlier    []Change
 	// Frozen describes the hub restore or replacement, or is nil if there is none.
 	Frozen *HubChange
-	// Epoch and ResyncedEpoch are copied from the HubIdentity.
+	// Epoch and ResyncedEpoch identify the hub recoveries that the proxy has caught up with; see
+	// HubIdentity.
 	Epoch, ResyncedEpoch int64
-	// Verified is the result of Inbox.Verified.
+	// Verified is false while a check for a hub restore or replacement is pending.
 	Verified bool
 }
 
@@ -183,7 +184,8 @@ func (in *Inbox) forget(r Resource, k Key) {
 	in.add(Change{r, k, nil})
 }
 
-// store adapts the Inbox to one kind's reflector. It drops events after its watch generation ends.
+// store adapts the Inbox to one kind's reflector. It drops all events once the hub has been
+// restored or replaced.
 type store struct {
 	in         *Inbox
 	resource   Resource

@@ -14,7 +14,8 @@ import (
 // Resource identifies a watched kind. It is an index into the kinds table.
 type Resource int
 
-// Changes are processed in this order, so a kind must follow those that its Retention depends on.
+// Changes are processed in this order, because whether a deleted object is still in use depends on
+// the kinds before it.
 const (
 	Addresses Resource = iota
 	LoadBalancers
@@ -57,7 +58,8 @@ const (
 	RetainNever Retention = iota
 	// RetainWhileAllocated keeps the object while an Address is allocated to it.
 	RetainWhileAllocated
-	// RetainWithLoadBalancers keeps the object while a LoadBalancer in its namespace is retained.
+	// RetainWithLoadBalancers keeps the object while a deleted LoadBalancer in its namespace is still
+	// served.
 	RetainWithLoadBalancers
 	// RetainWhileClassInUse keeps a class while a LoadBalancer with an address may use it.
 	RetainWhileClassInUse
@@ -71,24 +73,24 @@ type ResyncScope int
 const (
 	// ResyncByAddress waits until the hub's allocation matches the one that the proxy serves.
 	ResyncByAddress ResyncScope = iota
-	// ResyncByNamespace waits for the object's namespace.
+	// ResyncByNamespace waits until the agent has rewritten the objects in the namespace.
 	ResyncByNamespace
-	// ResyncByClass waits for every namespace that uses the class.
+	// ResyncByClass waits until every namespace that uses the class has recovered.
 	ResyncByClass
-	// ResyncByTenant waits for the Tenant's namespace.
+	// ResyncByTenant waits until the Tenant's namespace has recovered.
 	ResyncByTenant
 )
 
-// String returns the plural resource name, which is also the key in version vectors.
+// String returns the plural resource name, which is also the key in status.appliedResourceVersions.
 func (r Resource) String() string { return kinds[r].name }
 
 // New returns an empty object of the kind.
 func (r Resource) New() Object { return kinds[r].object.DeepCopyObject().(Object) }
 
-// Retention returns the kind's retention policy.
+// Retention returns how long deleted objects of this kind stay in use.
 func (r Resource) Retention() Retention { return kinds[r].retention }
 
-// ResyncScope returns the kind's resync scope.
+// ResyncScope returns when objects of this kind follow the hub again after a restore.
 func (r Resource) ResyncScope() ResyncScope { return kinds[r].resync }
 
 // ParseResource returns the watched kind with the given plural name.
@@ -106,7 +108,7 @@ func trimAddress(Object) {}
 
 func trimLoadBalancer(o Object) {
 	if IsMoving(o) {
-		o.SetDeletionTimestamp(nil) // Keep serving it until its clients use the new hub's address.
+		o.SetDeletionTimestamp(nil) // The LoadBalancer is being migrated to another hub. Keep serving it until clients have switched.
 	}
 	o.(*clusterv1.LoadBalancer).Status = clusterv1.LoadBalancerStatus{}
 }

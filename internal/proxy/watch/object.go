@@ -80,7 +80,7 @@ func isEquivalent(a, b Object) bool {
 func quotaStatus(g *v1alpha1.TargetGroup) v1alpha1.TargetGroupStatus {
 	s := v1alpha1.TargetGroupStatus{WithinQuota: g.Status.WithinQuota, OverQuota: g.Status.OverQuota}
 	if len(s.WithinQuota) == 0 && s.OverQuota == 0 {
-		s.TargetCount = min(g.Status.TargetCount, 1) // translate.Admit only checks for zero.
+		s.TargetCount = min(g.Status.TargetCount, 1) // Only zero versus nonzero matters, so avoid rebuilds for other changes.
 	}
 	return s
 }

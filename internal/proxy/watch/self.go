@@ -21,13 +21,13 @@ type Self struct {
 	listed          bool
 	registered      bool
 	decommissioning bool
-	// These channels are signaled when the Proxy or the verification state of the hub changes.
+	// These channels are signaled when the Proxy changes or a check of the hub's identity finishes.
 	WakeLoop     chan struct{}
 	WakeReporter chan struct{}
 	WakeLease    chan struct{}
 }
 
-// NewSelf returns a Self that is reset whenever in detects that the hub has changed.
+// NewSelf returns a Self that is cleared whenever the Inbox detects a hub restore or replacement.
 func NewSelf(in *Inbox) *Self {
 	o := &Self{inbox: in, WakeLoop: make(chan struct{}, 1), WakeReporter: make(chan struct{}, 1), WakeLease: make(chan struct{}, 1)}
 	in.onVerified, in.onNewGeneration = o.wake, o.reset
@@ -40,7 +40,7 @@ func (o *Self) wake() {
 	wake.Signal(o.WakeLease)
 }
 
-// reset clears the cache at the start of a new watch generation.
+// reset clears the cache after a hub restore or replacement.
 func (o *Self) reset() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -49,8 +49,8 @@ func (o *Self) reset() {
 	o.wake()
 }
 
-// ifGeneration runs f under the lock if the watch generation is still current. Resource versions
-// from different generations are not comparable.
+// ifGeneration runs f under the lock, unless the hub was restored or replaced since the caller read
+// generation. Resource versions are not comparable across such an event.
 func (o *Self) ifGeneration(generation int, f func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -59,8 +59,8 @@ func (o *Self) ifGeneration(generation int, f func()) {
 	}
 }
 
-// ObserveFence records px, which may be nil, if it is fenced. It returns false if the watch
-// generation has ended.
+// ObserveFence caches px, which may be nil, if its spec.fenced is set. It returns false if the hub
+// was restored or replaced since the caller read generation.
 func (o *Self) ObserveFence(generation int, px *v1alpha1.Proxy) (same bool) {
 	o.ifGeneration(generation, func() {
 		same = true
@@ -94,12 +94,14 @@ func (o *Self) set(px *v1alpha1.Proxy, version string) {
 	o.wake()
 }
 
-// Updated records the result of a write that began in the given watch generation.
+// Updated caches the Proxy that a write returned, unless the hub was restored or replaced
+// meanwhile.
 func (o *Self) Updated(generation int, px *v1alpha1.Proxy) {
 	o.ifGeneration(generation, func() { o.set(px, px.ResourceVersion) })
 }
 
-// ProxyStore returns the store for a reflector of this Proxy in the given watch generation.
+// ProxyStore returns the store for a reflector of this Proxy. It is valid until the next hub
+// restore or replacement.
 func (o *Self) ProxyStore(generation int) cache.ReflectorStore { return proxyStore{o, generation} }
 
 // SetRegistered records the Proxy after this process has written its instance ID to it.
@@ -111,7 +113,7 @@ func (o *Self) SetRegistered(generation int, px *v1alpha1.Proxy) {
 	})
 }
 
-// SelfState is a snapshot of Self.
+// SelfState says whether this proxy is registered and allowed to serve traffic.
 type SelfState struct {
 	// Known is true once the Proxy has been read and this process has registered.
 	Known bool
@@ -120,7 +122,7 @@ type SelfState struct {
 	Decommissioning bool
 }
 
-// State returns the current registration and fence state.
+// State returns whether this proxy is registered and allowed to serve traffic.
 func (o *Self) State() SelfState {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -134,7 +136,7 @@ func (o *Self) State() SelfState {
 	return s
 }
 
-// Decommission makes this process stop serving, as if it were fenced.
+// Decommission makes this process stop serving, as if spec.fenced were set.
 func (o *Self) Decommission() {
 	o.mu.Lock()
 	o.decommissioning = true
@@ -188,7 +190,7 @@ func (s proxyStore) Delete(o any) error {
 }
 
 func (s proxyStore) Replace(list []any, version string) error {
-	s.self.inbox.ifGeneration(s.generation, s.self.inbox.requestVerificationLocked) // Verify the hub before acting on a missing Proxy.
+	s.self.inbox.ifGeneration(s.generation, s.self.inbox.requestVerificationLocked) // If the list lacks the Proxy, the hub may have been restored.
 	if len(list) == 0 {
 		s.self.ifGeneration(s.generation, func() { s.self.set(nil, version) })
 		return nil

@@ -7,32 +7,33 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// An object that is missing from a list counts as deleted only if the hub was not restored or
-// replaced. Every list, and every watch that opens or ends, therefore requests a verification,
-// which reads the hub's UID and this Proxy.
+// An object that is missing from a list may have been deleted, or lost in a hub restore or
+// replacement. To tell these apart, every list and every watch that opens or ends triggers a
+// verification: the proxy reads the hub's UID and its own Proxy, and compares them with the last
+// known values.
 //
-// If they match the known identity, the buffered events are released. Otherwise, a new watch
-// generation starts and every kind is listed again while the proxy keeps serving. Until the reads
-// succeed, events stay buffered and the proxy does not write to the hub.
+// If they match, the buffered events are released. Otherwise, every kind is listed again while the
+// proxy keeps serving. Until the reads succeed, the proxy does not write to the hub.
 
 // SelfProxy identifies the watch of this Proxy in calls to Opened and Lost.
 const SelfProxy = NumResources
 
 // verifyState is the part of an Inbox that tracks the hub's identity.
 type verifyState struct {
-	// identity describes the hub that the served configuration came from. While frozen is set,
+	// identity describes the hub that the served configuration came from. During recovery,
 	// newIdentity describes the restored or replacement hub.
 	identity, newIdentity HubIdentity
 	frozen                *HubChange
 	generation            int
 	generationDone        chan struct{}
-	// requested numbers the verification requests. verified is the number of the last completed one.
+	// requested counts the requests to check the hub's identity. The check is pending until verified
+	// catches up.
 	requested, verified int
 	unverified          chan struct{}
 	// fromCheckpoint is true from a cold start with a checkpoint until the first verification.
 	fromCheckpoint bool
-	// opened is the number of the request that each watch made when it opened. connected is true
-	// until the watch ends.
+	// opened holds the value of requested when each watch opened. connected is true until the watch
+	// ends.
 	opened    [NumResources + 1]int
 	connected [NumResources + 1]bool
 	// unlisted marks the kinds whose events are dropped until their next list.
@@ -58,7 +59,6 @@ type batch struct {
 
 func (b *batch) empty() bool { return b.version == "" && b.objects == nil }
 
-// merge adds a later batch to b.
 func (b *batch) merge(next batch) {
 	if next.isList || b.empty() {
 		*b = next
@@ -100,7 +100,8 @@ func (in *Inbox) Lost(r Resource) {
 	in.requestVerificationLocked()
 }
 
-// RequestVerification marks the hub as unverified after an unexpected response.
+// RequestVerification triggers a check for a hub restore or replacement. Writes pause until it
+// completes.
 func (in *Inbox) RequestVerification() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -132,16 +133,17 @@ func (in *Inbox) HubUID() string {
 	return in.currentIdentity().HubUID
 }
 
-// Verified reports whether no verification is pending, so that the proxy may write to the hub.
+// Verified reports whether the proxy may write to the hub, because no check for a restore or
+// replacement is pending.
 func (in *Inbox) Verified() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.verified == in.requested
 }
 
-// Matches reports whether a live read matches the known hub in the given watch generation. A
-// mismatch requests verification. If watched is true, a lower status.sequence is accepted, because
-// the Proxy was read before and a user may have cleared its status.
+// Matches reports whether a shows no sign of a hub restore or replacement, and otherwise triggers a
+// full check. If watched is true, a lower status.sequence is accepted, because a user may have
+// cleared the status.
 func (in *Inbox) Matches(generation int, a HubState, watched bool) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -159,7 +161,7 @@ func (in *Inbox) Matches(generation int, a HubState, watched bool) bool {
 	return false
 }
 
-// Unverified is signaled when the hub needs to be verified.
+// Unverified is signaled when the proxy must check whether the hub was restored or replaced.
 func (in *Inbox) Unverified() <-chan struct{} { return in.unverified }
 
 // Verification captures the expected hub identity at the start of a verification.
@@ -169,8 +171,8 @@ type Verification struct {
 	watched               bool
 }
 
-// BeginVerification must be called before reading the hub's state. It returns false if no
-// verification is pending.
+// BeginVerification starts a check for a hub restore or replacement. Call it before reading from
+// the hub. It returns false if no check is needed.
 func (in *Inbox) BeginVerification() (Verification, bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -178,8 +180,8 @@ func (in *Inbox) BeginVerification() (Verification, bool) {
 	return Verification{in.requested, in.generation, *in.currentIdentity(), watched}, in.verified < in.requested
 }
 
-// FinishVerification compares the hub's state with q. It returns false if the result is
-// inconclusive.
+// FinishVerification detects a hub restore or replacement by comparing the actual state a with the
+// expected state q. It returns false if the check must be repeated.
 func (in *Inbox) FinishVerification(q Verification, a HubState) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -224,8 +226,8 @@ func (in *Inbox) knownVersions() Versions {
 	return out
 }
 
-// startGeneration starts a watch generation after a hub change, which relists every kind. The lock
-// must be held.
+// startGeneration discards the cached objects after a hub restore or replacement, and makes all
+// watches relist. The lock must be held.
 func (in *Inbox) startGeneration(change *HubChange, a HubState) {
 	previous := in.frozen
 	if previous == nil {
@@ -269,13 +271,13 @@ func (in *Inbox) RestoreIdentity(m HubIdentity, hotRestart bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.identity, in.fromCheckpoint = m, !hotRestart
-	in.identity.Frozen, in.identity.Stale = "", false // in.frozen holds these values instead.
+	in.identity.Frozen, in.identity.Stale = "", false
 	if m.Frozen != "" {
 		in.frozen = &HubChange{m.Frozen, "the hub was restored or replaced before this process started", m.Stale}
-		in.identity.skipObservedEpoch() // The hub may have changed again while the proxy was stopped.
+		in.identity.skipObservedEpoch() // The hub may have been restored again while the proxy was stopped.
 		return
 	}
-	in.requestVerificationLocked() // The hub may have changed while the proxy was stopped.
+	in.requestVerificationLocked() // The hub may have been restored or replaced while the proxy was stopped.
 }
 
 // Identity returns the identity to save in the checkpoint: that of the hub whose configuration is
@@ -291,22 +293,23 @@ func (in *Inbox) Identity() HubIdentity {
 	return m
 }
 
-// Frozen returns the hub change that the proxy is recovering from, or nil.
+// Frozen returns the hub restore or replacement that the proxy is recovering from, or nil.
 func (in *Inbox) Frozen() *HubChange {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.frozen
 }
 
-// Generation returns the watch generation, which counts hub changes, and a channel that is closed
-// when it ends. Watchers must then relist.
+// Generation returns the number of hub restores and replacements so far, and a channel that is
+// closed at the next one. Watchers must then relist.
 func (in *Inbox) Generation() (n int, ends <-chan struct{}) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.generation, in.generationDone
 }
 
-// ifGeneration runs f under the lock if the watch generation is still current.
+// ifGeneration runs f under the lock, unless the hub was restored or replaced since the caller read
+// generation.
 func (in *Inbox) ifGeneration(generation int, f func()) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -315,8 +318,8 @@ func (in *Inbox) ifGeneration(generation int, f func()) {
 	}
 }
 
-// RecordWrite records a successful Proxy status update. It returns false if the watch generation
-// has ended or hubUID is unexpected.
+// RecordWrite remembers a successful Proxy status update, so that a restore to an older status can
+// be detected. It returns false if the hub was restored or replaced meanwhile.
 func (in *Inbox) RecordWrite(generation int, hubUID string, proxyUID types.UID, seq int64) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -360,8 +363,8 @@ func (in *Inbox) selfDeletedLocked() {
 	}
 }
 
-// Adopt records that the proxy is in sync with the current hub. It does nothing if the watch
-// generation has ended.
+// Adopt records that the proxy is in sync with the hub, which ends any recovery. It does nothing if
+// the hub was restored or replaced since the caller read generation.
 func (in *Inbox) Adopt(generation int, epoch, resyncedEpoch int64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -378,7 +381,7 @@ func (in *Inbox) Adopt(generation int, epoch, resyncedEpoch int64) {
 // deliver applies a batch, or buffers it until the hub is verified. The lock must be held.
 func (in *Inbox) deliver(r Resource, b batch) {
 	switch {
-	case in.unlisted[r]: // Drop events from the previous generation's watch.
+	case in.unlisted[r]: // The event is from a watch that predates the hub restore or replacement.
 	case in.opened[r] > in.verified:
 		in.waiting[r].merge(b)
 	default:

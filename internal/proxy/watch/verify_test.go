@@ -25,14 +25,12 @@ func syncedInbox(t *testing.T) *Inbox {
 	return in
 }
 
-// hubOne returns the state of hub "one" with the given status.sequence.
 func hubOne(seq int64) HubState {
 	px := &v1alpha1.Proxy{}
 	px.UID, px.Status.Sequence = "px", seq
 	return HubState{HubUID: "one", Proxy: px}
 }
 
-// verify completes the pending verification with a.
 func verify(in *Inbox, a HubState) {
 	q, _ := in.BeginVerification()
 	in.FinishVerification(q, a)
@@ -57,8 +55,8 @@ func TestFirstHubNeedsNoVerification(t *testing.T) {
 	}
 }
 
-// A lower status.sequence is accepted only if the Proxy was being watched, since a user may have
-// cleared the status.
+// A lower status.sequence normally reveals a hub restore. If the Proxy was being watched, it only
+// means that a user cleared the status.
 func TestMatchesClearedStatus(t *testing.T) {
 	in := syncedInbox(t)
 	if !in.Matches(0, hubOne(0), true) || !in.Verified() {
@@ -133,7 +131,6 @@ func TestDifferentProxyUIDIsRestore(t *testing.T) {
 	}
 }
 
-// Registration uses Matches, because a write to a changed hub would hide the change.
 func TestMatchesDetectsHubChanges(t *testing.T) {
 	px := func(uid types.UID, seq int64) *v1alpha1.Proxy {
 		return &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{UID: uid}, Status: v1alpha1.ProxyStatus{Sequence: seq}}

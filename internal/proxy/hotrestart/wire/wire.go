@@ -234,7 +234,6 @@ func (c *Conn) fill(n int) error {
 	return nil
 }
 
-// storeFiles adds the descriptors in a control message to c.files.
 func (c *Conn) storeFiles(oob []byte) error {
 	messages, err := unix.ParseSocketControlMessage(oob)
 	if err != nil {
