@@ -17,7 +17,7 @@ import (
 // prepare builds the argument for Provider.Ensure, and writes the finalizer and spec.endpoint to
 // the provider's custom resource. If it returns a Problem, the caller must not call the provider.
 func (p *scope) prepare(ctx context.Context, l *clusterv1.LoadBalancer, cluster *unstructured.Unstructured) (Desired, *diag.Problem, error) {
-	spec, _ := p.o.Contract()
+	spec, _ := p.object.Contract()
 	if problem, err := p.checkID(ctx, spec); problem != nil || err != nil {
 		return Desired{}, problem, err
 	}
@@ -39,7 +39,7 @@ func (p *scope) prepare(ctx context.Context, l *clusterv1.LoadBalancer, cluster 
 		return Desired{}, nil, err
 	}
 	w := Desired{
-		Name: p.o.GetNamespace() + "/" + p.o.GetName(), Endpoint: decision.endpoint, Ports: effectivePorts(l, controlPlane, decision.endpoint),
+		Name: p.object.GetNamespace() + "/" + p.object.GetName(), Endpoint: decision.endpoint, Ports: effectivePorts(l, controlPlane, decision.endpoint),
 		HealthCheck: check, SourceRanges: l.Spec.SourceRanges, ProxyProtocol: l.Spec.ProxyProtocol,
 		ClientAffinity: l.Spec.SessionAffinity == clusterv1.SessionAffinityClientIP,
 	}
@@ -52,15 +52,15 @@ func (p *scope) prepare(ctx context.Context, l *clusterv1.LoadBalancer, cluster 
 		p.rejected = problem
 	}
 	var problem *diag.Problem
-	if w.Credentials, problem, err = p.credentials(ctx, p.o, cluster); problem != nil || err != nil {
+	if w.Credentials, problem, err = p.credentials(ctx, p.object, cluster); problem != nil || err != nil {
 		return Desired{}, problem, err
 	}
-	createdID := p.o.GetAnnotations()[contract.CreatedIDAnnotation]
+	createdID := p.object.GetAnnotations()[contract.CreatedIDAnnotation]
 	if err := p.patch(ctx, func(o Object) {
 		spec, _ := o.Contract()
 		controllerutil.AddFinalizer(o, contract.Finalizer)
-		if decision.push != nil {
-			spec.Endpoint = decision.push
+		if decision.endpointToWrite != nil {
+			spec.Endpoint = decision.endpointToWrite
 		}
 		if spec.ID == "" {
 			spec.ID = createdID // Restore the ID if the object was reapplied without it.
@@ -74,15 +74,15 @@ func (p *scope) prepare(ctx context.Context, l *clusterv1.LoadBalancer, cluster 
 }
 
 func (p *scope) ref(c Credentials) (Ref, error) {
-	o, err := copyOf(p.o)
-	spec, _ := p.o.Contract()
-	return Ref{ID: spec.ID, Owner: string(p.o.GetUID()), Object: o, Credentials: c}, err
+	o, err := copyOf(p.object)
+	spec, _ := p.object.Contract()
+	return Ref{ID: spec.ID, Owner: string(p.object.GetUID()), Object: o, Credentials: c}, err
 }
 
 // checkID returns a Problem if spec.id no longer names the external load balancer that this object
 // created, or if another object manages that load balancer.
 func (p *scope) checkID(ctx context.Context, spec *contract.Spec) (*diag.Problem, error) {
-	createdID := p.o.GetAnnotations()[contract.CreatedIDAnnotation]
+	createdID := p.object.GetAnnotations()[contract.CreatedIDAnnotation]
 	if createdID != "" && spec.ID != "" && createdID != spec.ID {
 		return diag.Problemf(contract.ReasonIDChanged, "spec.id was changed to %s, but this object created load balancer %s. Revert spec.id, and use a new object to adopt another load balancer.", spec.ID, createdID), nil
 	}
@@ -94,7 +94,7 @@ func (p *scope) checkID(ctx context.Context, spec *contract.Spec) (*diag.Problem
 		return nil, err
 	}
 	for _, x := range same {
-		if x.GetUID() != p.o.GetUID() && takesPrecedence(x, p.o) {
+		if x.GetUID() != p.object.GetUID() && takesPrecedence(x, p.object) {
 			return diag.Problemf(contract.ReasonIDInUse, "spec.id: load balancer %s is already managed by %s/%s. Remove spec.id from one of the two objects.", spec.ID, x.GetNamespace(), x.GetName()), nil
 		}
 	}
@@ -117,19 +117,19 @@ func takesPrecedence(a, b Object) bool {
 // patch applies change to the object's metadata and spec with an optimistic lock. It skips no-op
 // writes.
 func (p *scope) patch(ctx context.Context, change func(Object)) error {
-	next, err := copyOf(p.o)
+	next, err := copyOf(p.object)
 	if err != nil {
 		return err
 	}
 	change(next)
-	patch := client.MergeFromWithOptions(p.o, client.MergeFromWithOptimisticLock{})
-	if same, err := equalObjects(p.o, next); same || err != nil {
+	patch := client.MergeFromWithOptions(p.object, client.MergeFromWithOptimisticLock{})
+	if same, err := equalObjects(p.object, next); same || err != nil {
 		return err
 	}
 	if err := p.client.Patch(ctx, next, patch); err != nil {
 		return fmt.Errorf("patching the provider object: %w", err)
 	}
-	p.o = next
+	p.object = next
 	return nil
 }
 

@@ -26,7 +26,7 @@ type endpointDecision struct {
 	wait *diag.Problem
 	// push, if set, must be written to the provider object's spec.endpoint before calling the
 	// provider.
-	push *clusterv1.Endpoint
+	endpointToWrite *clusterv1.Endpoint
 	// endpoint is the endpoint to request. If it is empty, the provider chooses one.
 	endpoint clusterv1.Endpoint
 	// endpointMismatch is set if the existing load balancer keeps an endpoint other than the
@@ -58,7 +58,7 @@ func resolveEndpoint(s endpointSources) endpointDecision {
 		return endpointDecision{endpoint: s.object, endpointMismatch: diag.Problemf(contract.ReasonEndpointMismatch, "The LoadBalancer's spec.endpoint is %s, but the external load balancer already uses %s. Revert spec.endpoint, or delete this object to replace the load balancer.", formatEndpoint(s.loadBalancer), formatEndpoint(s.object))}
 	}
 	push := s.loadBalancer
-	return endpointDecision{push: &push, endpoint: push}
+	return endpointDecision{endpointToWrite: &push, endpoint: push}
 }
 
 // isSet reports whether e has both a host and a port. Manifests may leave either one null.

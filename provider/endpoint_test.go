@@ -40,8 +40,8 @@ func TestResolveEndpoint(t *testing.T) {
 			if r := reasonOf(got.endpointMismatch); r != tc.endpointMismatch {
 				t.Errorf("endpointMismatch = %q, want %q", r, tc.endpointMismatch)
 			}
-			if (got.push != nil) != tc.push || tc.push && *got.push != tc.endpoint {
-				t.Errorf("unexpected push: %v", got.push)
+			if (got.endpointToWrite != nil) != tc.push || tc.push && *got.endpointToWrite != tc.endpoint {
+				t.Errorf("unexpected push: %v", got.endpointToWrite)
 			}
 			if got.endpoint != tc.endpoint {
 				t.Errorf("endpoint = %v, want %v", got.endpoint, tc.endpoint)

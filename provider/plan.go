@@ -31,8 +31,8 @@ type planInput struct {
 	// the external load balancer.
 	complete   bool
 	registered []TargetState
-	// before is the previous value of status.targets.
-	before []clusterv1.TargetStatus
+	// previousStatus is the previous value of status.targets.
+	previousStatus []clusterv1.TargetStatus
 	// stopped records, by address, when the provider first reported a target as draining or gone.
 	// plan updates the map and measures drain times from it.
 	stopped map[string]time.Time
@@ -121,7 +121,7 @@ func plan(s planInput) targetPlan {
 // leaves them unchanged unless complete is true, which means that all desired targets are known.
 func (p *targetPlan) removeUnlisted(s planInput, registered map[string]TargetState, known map[string]bool, complete bool) {
 	names := map[string]string{}
-	for _, t := range s.before {
+	for _, t := range s.previousStatus {
 		if t.Address != "" && !known[t.Address] {
 			names[t.Address] = t.Name
 		}
@@ -166,7 +166,7 @@ func (p *targetPlan) drain(s planInput, m Target, observed TargetState, present 
 		p.want, p.inProgress = append(p.want, m), true
 		return status
 	}
-	if !present && slices.ContainsFunc(s.before, func(b clusterv1.TargetStatus) bool {
+	if !present && slices.ContainsFunc(s.previousStatus, func(b clusterv1.TargetStatus) bool {
 		return b.Name == m.Name && b.Address == m.Address && b.State == finalState
 	}) {
 		status.State = finalState // An earlier reconcile already finished this drain.

@@ -65,7 +65,7 @@ func TestPlanRemovesTargetsOnlyAfterDrain(t *testing.T) {
 				}
 			}
 			seen := w.describe(counts)
-			p := plan(planInput{targets: list, complete: true, registered: seen, before: before, stopped: stopped, now: now, settle: settle, drainTimeout: drain})
+			p := plan(planInput{targets: list, complete: true, registered: seen, previousStatus: before, stopped: stopped, now: now, settle: settle, drainTimeout: drain})
 			for _, s := range p.targets {
 				if s.State != contract.StateRemoved && s.State != contract.StateDisabled {
 					continue
@@ -169,7 +169,7 @@ func TestPlan(t *testing.T) {
 			states: []string{"a=active", "10.0.0.9=removing"}, want: []string{"10.0.0.1", "-10.0.0.9"}, unexpected: []string{"10.0.0.9"},
 		},
 		"former target is not unexpected": {
-			input: planInput{complete: true, before: []clusterv1.TargetStatus{{Name: "b", Address: "10.0.0.9", State: contract.StateActive}},
+			input: planInput{complete: true, previousStatus: []clusterv1.TargetStatus{{Name: "b", Address: "10.0.0.9", State: contract.StateActive}},
 				registered: []TargetState{{Address: "10.0.0.9", Health: TargetActive}}},
 			states: []string{"b=removing"}, want: []string{"-10.0.0.9"},
 		},
@@ -183,7 +183,7 @@ func TestPlan(t *testing.T) {
 		},
 		"removed state survives a restart": {
 			input: planInput{complete: true, settle: time.Hour, targets: []desiredTarget{leaving("a", "10.0.0.1")},
-				before: []clusterv1.TargetStatus{{Name: "a", Address: "10.0.0.1", State: contract.StateRemoved}}},
+				previousStatus: []clusterv1.TargetStatus{{Name: "a", Address: "10.0.0.1", State: contract.StateRemoved}}},
 			states: []string{"a=removed"},
 		},
 		"over-quota target is not added and does not block removals": {

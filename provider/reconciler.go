@@ -120,8 +120,8 @@ func copyOf(o Object) (Object, error) {
 // scope holds the state of a single reconcile.
 type scope struct {
 	*reconciler
-	o   Object
-	rec *record
+	object Object
+	rec    *record
 	report
 }
 
@@ -138,7 +138,7 @@ func (r *reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	} else if err != nil {
 		return reconcile.Result{}, fmt.Errorf("reading the provider object: %w", err)
 	}
-	p := &scope{reconciler: r, o: o, rec: r.record(req.NamespacedName, o.GetUID())}
+	p := &scope{reconciler: r, object: o, rec: r.record(req.NamespacedName, o.GetUID())}
 	after, err := p.run(ctx)
 	wrote := false
 	if err == nil {
@@ -184,7 +184,7 @@ func (p *scope) requeueAfter(u requeueMode, changed bool) time.Duration {
 // run performs the reconcile. It returns Kubernetes API errors. Errors from the provider are
 // reported in the object's status instead.
 func (p *scope) run(ctx context.Context) (requeueMode, error) {
-	all, err := p.loadBalancers(ctx, p.o)
+	all, err := p.loadBalancers(ctx, p.object)
 	if err != nil {
 		return requeueNever, err
 	}
@@ -192,14 +192,14 @@ func (p *scope) run(ctx context.Context) (requeueMode, error) {
 	if len(all) == 1 {
 		l = all[0]
 	}
-	cluster, err := p.cluster(ctx, p.o, l)
+	cluster, err := p.cluster(ctx, p.object, l)
 	if err != nil {
 		return requeueNever, err
 	}
-	if p.paused = pauseMessage(p.o, l, cluster); p.paused != "" {
+	if p.paused = pauseMessage(p.object, l, cluster); p.paused != "" {
 		return requeueResync, nil
 	}
-	if p.o.GetDeletionTimestamp() != nil {
+	if p.object.GetDeletionTimestamp() != nil {
 		return p.delete(ctx, cluster)
 	}
 	switch {
@@ -228,9 +228,9 @@ func (p *scope) run(ctx context.Context) (requeueMode, error) {
 // ensure creates or updates the load balancer and records its ID. If an update fails, it still
 // returns the current state so that targets can be synced. A nil state ends the reconcile.
 func (p *scope) ensure(ctx context.Context, w Desired) (*State, requeueMode, error) {
-	state, err := call(ctx, p.calls, p.o, "Describe", func(ctx context.Context) (State, error) { return p.Provider.Describe(ctx, w.Ref) })
+	state, err := call(ctx, p.calls, p.object, "Describe", func(ctx context.Context) (State, error) { return p.Provider.Describe(ctx, w.Ref) })
 	found := err == nil
-	createdID := p.o.GetAnnotations()[contract.CreatedIDAnnotation]
+	createdID := p.object.GetAnnotations()[contract.CreatedIDAnnotation]
 	switch {
 	case err != nil && !errors.Is(err, ErrNotFound):
 		return nil, p.handleProviderError(ctx, err), nil
@@ -250,14 +250,14 @@ func (p *scope) ensure(ctx context.Context, w Desired) (*State, requeueMode, err
 	if err != nil {
 		return nil, requeueNever, fmt.Errorf("encoding the desired state: %w", err)
 	}
-	key := fmt.Sprintf("%s of generation %d", text, p.o.GetGeneration())
+	key := fmt.Sprintf("%s of generation %d", text, p.object.GetGeneration())
 	u := requeueNever
 	switch failed := &p.rec.failed; {
 	case found && (p.rejected != nil || len(state.Drift) == 0 && p.rec.ensured == key):
 	case found && failed.key == key && time.Now().Before(failed.retryAt):
 		p.problem, u = failed.problem, failed.mode
 	default:
-		changed, err := call(ctx, p.calls, p.o, "Ensure", func(ctx context.Context) (State, error) { return p.Provider.Ensure(ctx, w) })
+		changed, err := call(ctx, p.calls, p.object, "Ensure", func(ctx context.Context) (State, error) { return p.Provider.Ensure(ctx, w) })
 		switch {
 		case err == nil:
 			state, p.rec.ensured, *failed = changed, key, failedUpdate{}
@@ -279,7 +279,7 @@ func (p *scope) ensure(ctx context.Context, w Desired) (*State, requeueMode, err
 		}
 		p.event(corev1.EventTypeNormal, reason, "Ensure", "Created external load balancer %s.", state.ID)
 	}
-	spec, _ := p.o.Contract()
+	spec, _ := p.object.Contract()
 	ours := spec.ID == "" || createdID != ""
 	return &state, u, p.patch(ctx, func(o Object) {
 		spec, _ := o.Contract()
@@ -298,7 +298,7 @@ func (p *scope) ensure(ctx context.Context, w Desired) (*State, requeueMode, err
 
 // syncTargets updates the registered targets to match the selected TargetGroups.
 func (p *scope) syncTargets(ctx context.Context, l *clusterv1.LoadBalancer, ref Ref, state State) (requeueMode, error) {
-	spec, status := p.o.Contract()
+	spec, status := p.object.Contract()
 	p.checkDNS(ctx, endpointOrZero(spec.Endpoint))
 	selected, err := p.selectTargets(ctx, l)
 	if err != nil {
@@ -306,7 +306,7 @@ func (p *scope) syncTargets(ctx context.Context, l *clusterv1.LoadBalancer, ref 
 	}
 	ref.ID = state.ID
 	pl := plan(planInput{
-		targets: selected.targets, complete: len(selected.groups) > 0, registered: state.Targets, before: status.Targets, stopped: p.rec.stopped,
+		targets: selected.targets, complete: len(selected.groups) > 0, registered: state.Targets, previousStatus: status.Targets, stopped: p.rec.stopped,
 		now: time.Now(), settle: p.Settle, drainTimeout: selected.drainTimeout,
 	})
 	p.groups, p.planned = selected.groups, &pl
@@ -318,7 +318,7 @@ func (p *scope) syncTargets(ctx context.Context, l *clusterv1.LoadBalancer, ref 
 		return requeueNever, fmt.Errorf("encoding targets: %w", err)
 	}
 	if key := string(text); targetsDiffer(pl.want, state.Targets) || p.rec.targets != key {
-		if _, err := call(ctx, p.calls, p.o, "SetTargets", func(ctx context.Context) (struct{}, error) {
+		if _, err := call(ctx, p.calls, p.object, "SetTargets", func(ctx context.Context) (struct{}, error) {
 			return struct{}{}, p.Provider.SetTargets(ctx, ref, pl.want)
 		}); err != nil {
 			return p.handleProviderError(ctx, err), nil
@@ -335,16 +335,16 @@ func (p *scope) syncTargets(ctx context.Context, l *clusterv1.LoadBalancer, ref 
 // delete deletes the external load balancer if this controller created it, and then removes the
 // finalizer.
 func (p *scope) delete(ctx context.Context, cluster *unstructured.Unstructured) (requeueMode, error) {
-	if !controllerutil.ContainsFinalizer(p.o, contract.Finalizer) {
+	if !controllerutil.ContainsFinalizer(p.object, contract.Finalizer) {
 		return requeueNever, nil
 	}
-	spec, _ := p.o.Contract()
-	createdID := p.o.GetAnnotations()[contract.CreatedIDAnnotation]
+	spec, _ := p.object.Contract()
+	createdID := p.object.GetAnnotations()[contract.CreatedIDAnnotation]
 	if spec.ID != "" && createdID == "" {
 		p.event(corev1.EventTypeNormal, contract.ReasonRetained, "Delete", "External load balancer %s was not deleted because it was adopted through spec.id.", spec.ID)
 		return requeueNever, p.removeFinalizer(ctx)
 	}
-	credentials, missing, err := p.credentials(ctx, p.o, cluster)
+	credentials, missing, err := p.credentials(ctx, p.object, cluster)
 	if err != nil {
 		return requeueNever, err
 	}
@@ -357,7 +357,7 @@ func (p *scope) delete(ctx context.Context, cluster *unstructured.Unstructured) 
 		return requeueNever, err
 	}
 	ref.ID = createdID
-	_, err = call(ctx, p.calls, p.o, "Delete", func(ctx context.Context) (struct{}, error) {
+	_, err = call(ctx, p.calls, p.object, "Delete", func(ctx context.Context) (struct{}, error) {
 		return struct{}{}, p.Provider.Delete(ctx, ref)
 	})
 	switch {

@@ -60,7 +60,7 @@ func (r *report) fail(reason, message string) requeueMode {
 func (p *scope) handleProviderError(ctx context.Context, err error) requeueMode {
 	var s *timeoutError
 	var x *panicError
-	log := p.log.WithValues("namespace", p.o.GetNamespace(), "name", p.o.GetName())
+	log := p.log.WithValues("namespace", p.object.GetNamespace(), "name", p.object.GetName())
 	u := requeueBackoff
 	reason, advice := contract.ReasonProviderError, "retrying"
 	switch {
@@ -82,7 +82,7 @@ func (p *scope) handleProviderError(ctx context.Context, err error) requeueMode 
 }
 
 func (p *scope) event(kind, reason, action, format string, args ...any) {
-	p.events.Eventf(p.o, nil, kind, reason, action, format, args...)
+	p.events.Eventf(p.object, nil, kind, reason, action, format, args...)
 }
 
 // describeTargets computes status.targetKind and status.targetSelector.
@@ -131,17 +131,17 @@ func (p *scope) writeStatus(ctx context.Context) (bool, error) {
 	if p.finalized {
 		return false, nil
 	}
-	next, err := copyOf(p.o)
+	next, err := copyOf(p.object)
 	if err != nil {
 		return false, err
 	}
 	spec, status := next.Contract()
 	p.fill(status, endpointOrZero(spec.Endpoint), next.GetGeneration())
-	_, old := p.o.Contract()
+	_, old := p.object.Contract()
 	if equality.Semantic.DeepEqual(old, status) {
 		return false, nil
 	}
-	err = p.client.Status().Patch(ctx, next, client.MergeFromWithOptions(p.o, client.MergeFromWithOptimisticLock{}))
+	err = p.client.Status().Patch(ctx, next, client.MergeFromWithOptions(p.object, client.MergeFromWithOptimisticLock{}))
 	if apierrors.IsNotFound(err) {
 		return false, nil
 	}

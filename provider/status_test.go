@@ -33,7 +33,7 @@ func TestWriteStatusRejectsStaleObject(t *testing.T) {
 	if err := c.Status().Update(t.Context(), now); err != nil {
 		t.Fatal(err)
 	}
-	p := &scope{reconciler: &reconciler{client: c}, o: old}
+	p := &scope{reconciler: &reconciler{client: c}, object: old}
 	p.problem = &diag.Problem{Reason: contract.ReasonProviderError, Message: "503"}
 	if _, err := p.writeStatus(t.Context()); !apierrors.IsConflict(err) {
 		t.Errorf("writeStatus() = %v, want a conflict", err)

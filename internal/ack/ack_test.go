@@ -127,8 +127,8 @@ func TestFindBlockers(t *testing.T) {
 		t.Errorf("%+v", none)
 	}
 	for name, c := range map[string]struct {
-		proxies []*Proxy
-		mute    bool
+		proxies      []*Proxy
+		noneReported bool
 	}{
 		"none":                    {nil, true},
 		"registered":              {[]*Proxy{{Name: "a"}}, true},
@@ -136,7 +136,7 @@ func TestFindBlockers(t *testing.T) {
 		"fenced before reporting": {[]*Proxy{{Name: "a", OutOfService: true}}, false},
 		"decommissioned":          {[]*Proxy{serving("a", outOfService)}, false},
 	} {
-		if got := FindBlockers(c.proxies); got.NoneReported != c.mute || !got.None() {
+		if got := FindBlockers(c.proxies); got.NoneReported != c.noneReported || !got.None() {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}

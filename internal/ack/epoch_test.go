@@ -12,23 +12,23 @@ func TestEpochs(t *testing.T) {
 	}
 	adopted := func(epoch int64) func(*Proxy) { return func(p *Proxy) { p.Epoch = epoch } }
 	for name, c := range map[string]struct {
-		told    []int64
-		proxies []*Proxy
-		want    int64
+		tenantEpochs []int64
+		proxies      []*Proxy
+		want         int64
 	}{
-		"no hub change":                         {told: []int64{0, 0}, proxies: []*Proxy{serving("a")}},
-		"the hub changed":                       {told: []int64{0, 0}, proxies: []*Proxy{serving("a", changed(0)), serving("b", changed(0))}, want: 1},
-		"published but not adopted":             {told: []int64{0, 1}, proxies: []*Proxy{serving("a", changed(0))}, want: 1},
-		"adopted":                               {told: []int64{1, 1}, proxies: []*Proxy{serving("a", adopted(1))}, want: 1},
-		"second hub change":                     {told: []int64{1, 1}, proxies: []*Proxy{serving("a", changed(1))}, want: 2},
-		"restored from an older epoch":          {told: []int64{0, 0}, proxies: []*Proxy{serving("a", changed(4))}, want: 5},
-		"lagging proxy is ignored":              {told: []int64{3}, proxies: []*Proxy{serving("a", adopted(3)), serving("b", changed(1))}, want: 3},
-		"unreachable proxy counts":              {told: []int64{0}, proxies: []*Proxy{serving("a", changed(0), unreachable)}, want: 1},
-		"fenced proxy is ignored":               {told: []int64{0}, proxies: []*Proxy{serving("a", changed(0), outOfService)}},
+		"no hub change":                         {tenantEpochs: []int64{0, 0}, proxies: []*Proxy{serving("a")}},
+		"the hub changed":                       {tenantEpochs: []int64{0, 0}, proxies: []*Proxy{serving("a", changed(0)), serving("b", changed(0))}, want: 1},
+		"published but not adopted":             {tenantEpochs: []int64{0, 1}, proxies: []*Proxy{serving("a", changed(0))}, want: 1},
+		"adopted":                               {tenantEpochs: []int64{1, 1}, proxies: []*Proxy{serving("a", adopted(1))}, want: 1},
+		"second hub change":                     {tenantEpochs: []int64{1, 1}, proxies: []*Proxy{serving("a", changed(1))}, want: 2},
+		"restored from an older epoch":          {tenantEpochs: []int64{0, 0}, proxies: []*Proxy{serving("a", changed(4))}, want: 5},
+		"lagging proxy is ignored":              {tenantEpochs: []int64{3}, proxies: []*Proxy{serving("a", adopted(3)), serving("b", changed(1))}, want: 3},
+		"unreachable proxy counts":              {tenantEpochs: []int64{0}, proxies: []*Proxy{serving("a", changed(0), unreachable)}, want: 1},
+		"fenced proxy is ignored":               {tenantEpochs: []int64{0}, proxies: []*Proxy{serving("a", changed(0), outOfService)}},
 		"no Tenant yet":                         {proxies: []*Proxy{serving("a", changed(2))}, want: 3},
-		"proxy without a hub change is ignored": {told: []int64{0}, proxies: []*Proxy{serving("a", adopted(7))}},
+		"proxy without a hub change is ignored": {tenantEpochs: []int64{0}, proxies: []*Proxy{serving("a", adopted(7))}},
 	} {
-		if got := CurrentEpoch(c.told, c.proxies); got != c.want {
+		if got := CurrentEpoch(c.tenantEpochs, c.proxies); got != c.want {
 			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}
 	}

@@ -17,7 +17,7 @@ import (
 // Services whose type changes ten times per second converge on the final type with a bounded number
 // of writes.
 func TestRapidTypeChangesConverge(t *testing.T) {
-	const changes, interval, mostForOne = 30, 100 * time.Millisecond, 6
+	const changes, interval, maxWritesPerChange = 30, 100 * time.Millisecond, 6
 	w := newTestEnv(t)
 	types := []v1.ServiceType{v1.ServiceTypeLoadBalancer, v1.ServiceTypeClusterIP, v1.ServiceTypeNodePort}
 	asks := func(s *v1.Service) { s.Annotations[v1alpha1.AnnotationExposeNodePort] = "true" }
@@ -56,7 +56,7 @@ func TestRapidTypeChangesConverge(t *testing.T) {
 			t.Errorf("got address %s, want %s", got, address)
 		}
 	}
-	if got := count.writes(); len(got) > 4*changes*mostForOne {
+	if got := count.writes(); len(got) > 4*changes*maxWritesPerChange {
 		t.Errorf("%d changes cost %d writes:%s", 4*changes, len(got), formatWrites(got))
 	} else {
 		t.Logf("%d changes cost %d writes", 4*changes, len(got))

@@ -133,12 +133,12 @@ func (w *testEnv) waitForReadyz(want int) {
 		if err != nil {
 			return err
 		}
-		said, err := io.ReadAll(res.Body)
+		body, err := io.ReadAll(res.Body)
 		if err := errors.Join(err, res.Body.Close()); err != nil {
 			return err
 		}
 		if res.StatusCode != want {
-			return fmt.Errorf("%d %s", res.StatusCode, said)
+			return fmt.Errorf("%d %s", res.StatusCode, body)
 		}
 		return nil
 	})

@@ -55,8 +55,8 @@ func TestRegisterToleratesFlakyHub(t *testing.T) {
 	for seed := range uint64(50) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				luck, requested := rand.New(rand.NewPCG(seed, 1)), 0
-				c := newFlakyRegistrar(t, func(client.Object) bool { return luck.IntN(3) == 0 }, &requested)
+				rng, requested := rand.New(rand.NewPCG(seed, 1)), 0
+				c := newFlakyRegistrar(t, func(client.Object) bool { return rng.IntN(3) == 0 }, &requested)
 				began := time.Now()
 				b, err := c.Register(t.Context())
 				if err != nil || b.clusterUID != "ours" || b.hubUID != "hub" || b.epoch != 3 || c.WaitReason() != "" {

@@ -156,7 +156,7 @@ func TestRestartBetweenAnyTwoWrites(t *testing.T) {
 				events[which].do(w, name)
 			}
 		}
-		uncut := map[string]int{}
+		uninterrupted := map[string]int{}
 		for _, which := range which {
 			for n := range limit + 1 {
 				name := fmt.Sprintf("%s-%d-service", which, n)
@@ -167,10 +167,10 @@ func TestRestartBetweenAnyTwoWrites(t *testing.T) {
 					return events[which].end(ctx, w, name)
 				})
 				if !c.isBlocked(name) {
-					uncut[which]++
+					uninterrupted[which]++
 				}
 			}
-			if t.Logf("%s: %d of %d Services converged without interruption", which, uncut[which], limit+1); uncut[which] > limit {
+			if t.Logf("%s: %d of %d Services converged without interruption", which, uninterrupted[which], limit+1); uninterrupted[which] > limit {
 				t.Errorf("%s: no Service was interrupted", which)
 			}
 		}
@@ -178,7 +178,7 @@ func TestRestartBetweenAnyTwoWrites(t *testing.T) {
 		c.reset()
 		w.start()
 		for name, which := range all {
-			if _, begun := uncut[which]; !begun {
+			if _, begun := uninterrupted[which]; !begun {
 				continue
 			}
 			w.eventually(name+" to converge", func(ctx context.Context) error { return events[which].end(ctx, w, name) })

@@ -52,9 +52,9 @@ func newConnector(cfg *rest.Config, log *slog.Logger) (*connector, error) {
 // transientError returns err if it is a connection or server error, and nil otherwise. Certificate
 // errors and 4xx responses do not mean that the hub is down.
 func transientError(err error) error {
-	var wrong *tls.CertificateVerificationError
+	var certErr *tls.CertificateVerificationError
 	var answer apierrors.APIStatus
-	if errors.As(err, &wrong) || errors.As(err, &answer) && answer.Status().Code < http.StatusInternalServerError {
+	if errors.As(err, &certErr) || errors.As(err, &answer) && answer.Status().Code < http.StatusInternalServerError {
 		return nil
 	}
 	return err

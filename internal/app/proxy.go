@@ -164,12 +164,12 @@ func parseHostAddresses(given []string, log *slog.Logger) []netip.Addr {
 }
 
 func checkProxyName(name string) error {
-	wrong := validation.IsDNS1123Subdomain(name)
+	problems := validation.IsDNS1123Subdomain(name)
 	if len(name) > 63 {
-		wrong = []string{"must have at most 63 characters"}
+		problems = []string{"must have at most 63 characters"}
 	}
-	if len(wrong) > 0 {
-		return fmt.Errorf("--name %q: %s", name, strings.Join(wrong, "; "))
+	if len(problems) > 0 {
+		return fmt.Errorf("--name %q: %s", name, strings.Join(problems, "; "))
 	}
 	return nil
 }

@@ -262,7 +262,7 @@ func (a *inspector) compareManifests(ctx context.Context, area string, objects [
 }
 
 func compareManifest(ctx context.Context, r dynamic.ResourceInterface, o *unstructured.Unstructured, manager string) (InstalledState, error) {
-	there, err := r.Get(ctx, o.GetName(), metav1.GetOptions{})
+	existing, err := r.Get(ctx, o.GetName(), metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err) && apierrors.HasStatusCause(err, metav1.CauseTypeUnexpectedServerResponse):
 		return InstalledUnserved, nil // A plain 404 without a Status body means that the kind is not served.
@@ -280,7 +280,7 @@ func compareManifest(ctx context.Context, r dynamic.ResourceInterface, o *unstru
 	case err != nil:
 		return "", err
 	}
-	if !equality.Semantic.DeepEqual(comparableFields(there), comparableFields(applied)) {
+	if !equality.Semantic.DeepEqual(comparableFields(existing), comparableFields(applied)) {
 		return InstalledDifferent, nil
 	}
 	return InstalledSame, nil

@@ -57,7 +57,7 @@ func (h *Hub) Names(ctx context.Context, resource, namespace string) ([]string, 
 			switch {
 			case resource == NamesOfTargetGroups:
 				out = append(out, g.Name)
-			case resource == NamesOfTargets+g.Name, resource == NamesOfNodes && mirrorsNodes(g):
+			case resource == NamesOfTargets+g.Name, resource == NamesOfNodes && isAgentNodeGroup(g):
 				for i := range g.Spec.Targets {
 					out = append(out, g.Spec.Targets[i].Name)
 				}

@@ -71,7 +71,7 @@ func (m trackedTarget) find(o *Objects) (targetRef, bool) {
 func (t Targets) find(o *Objects) ([]targetRef, error) {
 	if t.Node != "" {
 		g, i := findTarget(o, t.Namespace, t.Node)
-		if g == nil || !mirrorsNodes(g) {
+		if g == nil || !isAgentNodeGroup(g) {
 			return nil, fmt.Errorf("%w Node %s: not found in the agent's TargetGroups in hub namespace %s; run fairlead explain node %s", ErrCannotDrain, t.Node, t.Namespace, t.Node)
 		}
 		return []targetRef{{g, i}}, nil
@@ -88,7 +88,7 @@ func (t Targets) find(o *Objects) ([]targetRef, error) {
 		}
 		return out, nil
 	}
-	if mirrorsNodes(g) {
+	if isAgentNodeGroup(g) {
 		return nil, fmt.Errorf("%w %s: the agent manages this TargetGroup and would revert the change; use fairlead drain node %s", ErrCannotDrain, t, t.Target)
 	}
 	i := slices.IndexFunc(g.Spec.Targets, func(x v1alpha1.Target) bool { return x.Name == t.Target })

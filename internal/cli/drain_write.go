@@ -77,7 +77,7 @@ func (h *Hub) DrainTargets(ctx context.Context, t Targets, undo bool) (blocker s
 			generated = refs
 			return nil
 		}
-		if mirror = mirrorsNodes(g); err != nil || mirror || !t.setState(refs, undo) {
+		if mirror = isAgentNodeGroup(g); err != nil || mirror || !t.setState(refs, undo) {
 			return err
 		}
 		return h.client.Update(ctx, g, client.FieldOwner(drainFieldManager))

@@ -26,8 +26,8 @@ func ExplainService(o *Objects, namespace string, key types.NamespacedName) Expl
 		e.Subject += " of Tenant " + t.Name
 	}
 	s := serviceStage(o, key)
-	if is := findService(o, key); is != nil {
-		e.addEvents(eventsOf(o, kindService, is))
+	if svc := findService(o, key); svc != nil {
+		e.addEvents(eventsOf(o, kindService, svc))
 		if slices.Contains(o.EventsForbidden, kindService) {
 			e.EventsForbidden = append(e.EventsForbidden, kindService+" "+key.String())
 		}

@@ -60,7 +60,7 @@ func findTarget(o *Objects, namespace, name string) (*v1alpha1.TargetGroup, int)
 		if g.Namespace != namespace || i < 0 {
 			continue
 		}
-		if mirrorsNodes(g) {
+		if isAgentNodeGroup(g) {
 			return g, i
 		}
 		if found == nil {
@@ -70,8 +70,8 @@ func findTarget(o *Objects, namespace, name string) (*v1alpha1.TargetGroup, int)
 	return found, at
 }
 
-// mirrorsNodes reports whether an agent generates g from its cluster's Nodes.
-func mirrorsNodes(g *v1alpha1.TargetGroup) bool {
+// isAgentNodeGroup reports whether an agent generates g from its cluster's Nodes.
+func isAgentNodeGroup(g *v1alpha1.TargetGroup) bool {
 	return g.Labels[v1alpha1.LabelTargets] == v1alpha1.TargetsNodes
 }
 
@@ -130,7 +130,7 @@ func targetStage(o *Objects, namespace, name string, n *corev1.Node, g *v1alpha1
 		r.State, r.Reason, r.Message = Broken, p.Reason, p.Field+": "+p.Message
 		return r
 	}
-	if n != nil && mirrorsNodes(g) {
+	if n != nil && isAgentNodeGroup(g) {
 		desired, reason := node.Target(n)
 		switch {
 		case reason != "":
@@ -159,7 +159,7 @@ func drainStage(o *Objects, n *corev1.Node, g *v1alpha1.TargetGroup, i int) Stag
 		r.Fix = fmt.Sprintf("To undo the drain, run: fairlead drain target %s -n %s --undo", g.Name, g.Namespace)
 	case g.DeletionTimestamp != nil:
 		r.Message, r.Fix = fmt.Sprintf("TargetGroup %s/%s is being deleted", g.Namespace, g.Name), "No action is needed if the deletion is intended."
-	case !mirrorsNodes(g):
+	case !isAgentNodeGroup(g):
 		r.Message = "the TargetGroup sets the target's state to Draining"
 		r.Fix = fmt.Sprintf("To undo the drain, run: fairlead drain target %s %s -n %s --undo", g.Name, g.Spec.Targets[i].Name, g.Namespace)
 	default:

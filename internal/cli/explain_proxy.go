@@ -79,7 +79,7 @@ func processStage(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Stage {
 			r.Reason, r.Message = c.Reason, c.Message
 		}
 		r.Fix = cmp.Or(Fix(r.Reason), "Check the proxy's logs.")
-	case frozenCondition(p) != nil:
+	case hubChangedCondition(p) != nil:
 		r.State, r.Message, r.Since = OK, "live", nil
 	}
 	return r
@@ -89,7 +89,7 @@ func processStage(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Stage {
 // different hub.
 func hubStage(o *Objects, p *v1alpha1.Proxy) Stage {
 	r := Stage{Name: "hub", State: OK, Message: "the proxy is synced with this hub"}
-	if c := frozenCondition(p); c != nil {
+	if c := hubChangedCondition(p); c != nil {
 		r.State, r.Reason, r.Message, r.Since = Waiting, c.Reason, "the proxy keeps its last configuration because the hub may have been restored or replaced: "+c.Message, &c.LastTransitionTime
 		return r
 	}
@@ -132,7 +132,7 @@ func appliedStage(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Stage {
 // portsStage lists the ports that the proxy reports as rejected or degraded.
 func portsStage(v *ack.Proxy) Stage {
 	r := Stage{Name: "ports", State: OK}
-	rejected, without, failing := 0, 0, 0
+	rejected, degraded, failing := 0, 0, 0
 	for _, namespace := range slices.Sorted(maps.Keys(v.Reports)) {
 		report := v.Reports[namespace]
 		for i := range report.Rejected {
@@ -151,7 +151,7 @@ func portsStage(v *ack.Proxy) Stage {
 				}
 				continue
 			}
-			without++
+			degraded++
 			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("the proxy serves %s of %s/%s but ignores %s: %s: %s", portName(f), namespace, f.LoadBalancer, cmp.Or(f.Problem.Field, "a requested feature"), f.Problem.Reason, f.Problem.Message)})
 		}
 		if report.Truncated {
@@ -161,11 +161,11 @@ func portsStage(v *ack.Proxy) Stage {
 	r.Message = "all ports are served"
 	switch {
 	case rejected > 0:
-		r.State, r.Message = Broken, fmt.Sprintf("the proxy does not serve all ports: %d rejected, %d served with unsupported settings ignored", rejected, without)
+		r.State, r.Message = Broken, fmt.Sprintf("the proxy does not serve all ports: %d rejected, %d served with unsupported settings ignored", rejected, degraded)
 	case failing > 0:
 		r.State, r.Message = worse(r.State, Warning), "connections fail for "+count(failing, "LoadBalancer")
 	case len(r.Evidence) > 0:
-		r.State, r.Message = Warning, fmt.Sprintf("the proxy rejected no ports, but ignores unsupported settings on %d", without)
+		r.State, r.Message = Warning, fmt.Sprintf("the proxy rejected no ports, but ignores unsupported settings on %d", degraded)
 	}
 	r.Evidence = truncateEvidence(r.Evidence)
 	return r

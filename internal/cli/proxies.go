@@ -60,8 +60,8 @@ func proxyState(o *Objects, v *ack.Proxy) (State, string, *metav1.Time) {
 		return Broken, "unreachable: the proxy has never renewed its Lease", nil
 	case !v.Live:
 		return Broken, fmt.Sprintf("unreachable: Lease last renewed %s ago", formatDuration(ago)), &metav1.Time{Time: lease.Spec.RenewTime.Time}
-	case frozenCondition(p) != nil:
-		c := frozenCondition(p)
+	case hubChangedCondition(p) != nil:
+		c := hubChangedCondition(p)
 		return Warning, fmt.Sprintf("serving its last configuration until the hub has recovered: %s: %s", c.Reason, c.Message), &c.LastTransitionTime
 	case !v.Reported && isDecommissioning(p):
 		return Waiting, "decommissioning: draining open connections", nil
@@ -74,9 +74,9 @@ func proxyState(o *Objects, v *ack.Proxy) (State, string, *metav1.Time) {
 	return OK, fmt.Sprintf("live (Lease renewed %s ago)", formatDuration(ago)), nil
 }
 
-// frozenCondition returns the HubChanged condition if the proxy is keeping its last configuration
+// hubChangedCondition returns the HubChanged condition if the proxy is keeping its last configuration
 // because the hub was restored or replaced, and nil otherwise.
-func frozenCondition(p *v1alpha1.Proxy) *metav1.Condition {
+func hubChangedCondition(p *v1alpha1.Proxy) *metav1.Condition {
 	if c := currentCondition(p.Status.Conditions, v1alpha1.ConditionHubChanged, 0); c != nil && c.Status == metav1.ConditionTrue {
 		return c
 	}

@@ -56,7 +56,7 @@ func TestAcceptedValuesDecode(t *testing.T) {
 			all, ctx := errgroup.WithContext(t.Context())
 			all.SetLimit(8)
 			good := leaves(u.Object)
-			for _, path := range slices.Sorted(maps.Keys(containers(u.Object))) {
+			for _, path := range slices.Sorted(maps.Keys(fieldPaths(u.Object))) {
 				for _, value := range hostileValues(good[path]) {
 					all.Go(func() error {
 						tried.Add(1)
@@ -93,9 +93,9 @@ func tryWrite(ctx context.Context, r dynamic.ResourceInterface, created, u *unst
 	return r.Create(ctx, changed, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 }
 
-// containers returns the path of every field in tree, at any depth, except apiVersion, kind and
+// fieldPaths returns the path of every field in tree, at any depth, except apiVersion, kind and
 // metadata.
-func containers(tree map[string]any) map[string]bool {
+func fieldPaths(tree map[string]any) map[string]bool {
 	out := map[string]bool{}
 	for path := range leaves(tree) {
 		if path == ".apiVersion" || path == ".kind" {

@@ -83,9 +83,9 @@ func (b *bench) measureFailover(ctx context.Context, plane string) (err error) {
 		return err
 	}
 	for _, p := range f.Proxies {
-		way := p.Route(address, port)
+		route := p.Route(address, port)
 		err := poll.Until(waiting, 50*time.Millisecond, p.Name+" to respond", func(ctx context.Context) error {
-			_, err := way.Request(ctx, "/")
+			_, err := route.Request(ctx, "/")
 			return err
 		})
 		if err != nil {
@@ -165,7 +165,7 @@ func (l *failedNodeHits) lastTime() time.Time {
 
 // probe starts a request every probeInterval until ctx is done, without waiting for earlier
 // responses.
-func (l *failedNodeHits) probe(ctx context.Context, way traffic.Route) {
+func (l *failedNodeHits) probe(ctx context.Context, route traffic.Route) {
 	var all sync.WaitGroup
 	defer all.Wait()
 	tick := time.NewTicker(probeInterval)
@@ -180,7 +180,7 @@ func (l *failedNodeHits) probe(ctx context.Context, way traffic.Route) {
 			requestCtx, cancel := context.WithTimeout(ctx, probeTimeout)
 			defer cancel()
 			start := time.Now()
-			_, err := way.Request(requestCtx, "/")
+			_, err := route.Request(requestCtx, "/")
 			if ctx.Err() != nil || err == nil && time.Since(start) < slowThreshold {
 				return
 			}

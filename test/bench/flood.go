@@ -22,7 +22,7 @@ const (
 
 // measureFlood measures how long a new Service takes to become reachable while another tenant
 // floods the hub with LoadBalancer updates.
-func (h *hollow) measureFlood(ctx context.Context) error {
+func (h *tenantSimulator) measureFlood(ctx context.Context) error {
 	baseline, baselineSteps, err := h.sampleLatency(ctx, "alone")
 	if err != nil {
 		return err
@@ -47,7 +47,7 @@ func (h *hollow) measureFlood(ctx context.Context) error {
 
 // sampleLatency returns the median time until a new Service is reachable, and a description of the
 // median times of the intermediate steps.
-func (h *hollow) sampleLatency(ctx context.Context, prefix string) (_ time.Duration, steps string, _ error) {
+func (h *tenantSimulator) sampleLatency(ctx context.Context, prefix string) (_ time.Duration, steps string, _ error) {
 	var took, synced, allocated []time.Duration
 	for i := range floodSamples {
 		name := fmt.Sprintf("%s-%02d", prefix, i)
@@ -77,7 +77,7 @@ func (h *hollow) sampleLatency(ctx context.Context, prefix string) (_ time.Durat
 
 // flood patches the first tenant's LoadBalancers as fast as possible until stop is called. stop
 // returns the number of successful writes.
-func (h *hollow) flood(ctx context.Context) (stop func() int64) {
+func (h *tenantSimulator) flood(ctx context.Context) (stop func() int64) {
 	ctx, cancel := context.WithCancel(ctx)
 	var all sync.WaitGroup
 	var accepted atomic.Int64
@@ -88,7 +88,7 @@ func (h *hollow) flood(ctx context.Context) (stop func() int64) {
 				original := t.loadBalancer(n % min(floodedObjects, t.created))
 				l := &clusterv1.LoadBalancer{}
 				l.Namespace, l.Name = original.Namespace, original.Name
-				patch := fmt.Sprintf(`{"spec":{"ports":[{"name":"http","port":%d,"protocol":"TCP","targetPort":80}]}}`, hollowPort+n%1000)
+				patch := fmt.Sprintf(`{"spec":{"ports":[{"name":"http","port":%d,"protocol":"TCP","targetPort":80}]}}`, simulatedPort+n%1000)
 				if t.hub.Patch(ctx, l, client.RawPatch(types.MergePatchType, []byte(patch))) == nil {
 					accepted.Add(1)
 				}

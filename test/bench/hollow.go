@@ -29,32 +29,32 @@ const (
 	// healthPort is kube-proxy's health check port. All simulated LoadBalancers use it, so that the
 	// proxies check each node only once.
 	healthPort = 10256
-	// hollowPort is the port of all LoadBalancers of the simulated tenants. No process on this
+	// simulatedPort is the port of all LoadBalancers of the simulated tenants. No process on this
 	// machine may listen on it with a wildcard address.
-	hollowPort = 20000
-	// hollowNodePort is the first node port of each simulated tenant. The real tenant cluster uses
+	simulatedPort = 20000
+	// simulatedNodePort is the first node port of each simulated tenant. The real tenant cluster uses
 	// other ports.
-	hollowNodePort   = 21000
-	progressInterval = 15 * time.Second
+	simulatedNodePort = 21000
+	progressInterval  = 15 * time.Second
 )
 
-// hollow simulates tenants that have no cluster. It writes the objects that their agents would
+// tenantSimulator simulates tenants that have no cluster. It writes the objects that their agents would
 // write, using the agents' ServiceAccounts, and responds to the health checks of their nodes.
-type hollow struct {
+type tenantSimulator struct {
 	*bench
-	tenants []*hollowTenant
+	tenants []*simulatedTenant
 	servers []*http.Server
 	created int
 }
 
-type hollowTenant struct {
+type simulatedTenant struct {
 	name    string
 	hub     client.Client
 	created int
 }
 
-func (b *bench) newHollow(ctx context.Context) (*hollow, error) {
-	h := &hollow{bench: b}
+func (b *bench) newHollow(ctx context.Context) (*tenantSimulator, error) {
+	h := &tenantSimulator{bench: b}
 	class := &v1alpha1.LoadBalancerClass{
 		ObjectMeta: metav1.ObjectMeta{Name: hollowClass},
 		Spec: v1alpha1.LoadBalancerClassSpec{
@@ -82,7 +82,7 @@ func (b *bench) newHollow(ctx context.Context) (*hollow, error) {
 	}
 	// Listen on the simulated nodes' node ports, or the proxies would report them as unreachable.
 	for i := range b.options.loadBalancers/b.options.tenants + 1 {
-		if err := h.serve(netip.AddrPortFrom(netip.IPv4Unspecified(), uint16(hollowNodePort+i))); err != nil {
+		if err := h.serve(netip.AddrPortFrom(netip.IPv4Unspecified(), uint16(simulatedNodePort+i))); err != nil {
 			h.close()
 			return nil, err
 		}
@@ -90,7 +90,7 @@ func (b *bench) newHollow(ctx context.Context) (*hollow, error) {
 	return h, nil
 }
 
-func (h *hollow) close() {
+func (h *tenantSimulator) close() {
 	for _, s := range h.servers {
 		s.Close()
 	}
@@ -106,8 +106,8 @@ func splitPrefix(p netip.Prefix) (first, second netip.Prefix) {
 
 // createTenant creates the Tenant and node TargetGroup of tenant i, and starts a health check
 // server for each of its nodes.
-func (h *hollow) createTenant(ctx context.Context, i int) (*hollowTenant, error) {
-	t := &hollowTenant{name: fmt.Sprintf("hollow-%02d", i)}
+func (h *tenantSimulator) createTenant(ctx context.Context, i int) (*simulatedTenant, error) {
+	t := &simulatedTenant{name: fmt.Sprintf("hollow-%02d", i)}
 	// Avoid the addresses of the real tenants' nodes, whose third octet is 1 or 2.
 	nodes := netip.PrefixFrom(h.firstNodeAddress().Prev(), 24).Masked().Addr().As4()
 	nodes[2] = byte(100 + i)
@@ -151,9 +151,9 @@ func (h *hollow) createTenant(ctx context.Context, i int) (*hollowTenant, error)
 	})
 }
 
-func (h *hollow) firstNodeAddress() netip.Addr { return h.bench.tenant.Nodes()[0].Address }
+func (h *tenantSimulator) firstNodeAddress() netip.Addr { return h.bench.tenant.Nodes()[0].Address }
 
-func (h *hollow) serve(a netip.AddrPort) error {
+func (h *tenantSimulator) serve(a netip.AddrPort) error {
 	l, err := net.Listen("tcp", a.String())
 	if err != nil {
 		return err
@@ -165,12 +165,12 @@ func (h *hollow) serve(a netip.AddrPort) error {
 }
 
 // loadBalancer returns the LoadBalancer that an agent would create for the tenant's i-th Service.
-func (t *hollowTenant) loadBalancer(i int) *clusterv1.LoadBalancer {
+func (t *simulatedTenant) loadBalancer(i int) *clusterv1.LoadBalancer {
 	s := &v1.Service{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: fmt.Sprintf("web-%03d", i), UID: types.UID(fmt.Sprintf("%s-%d", t.name, i))},
 		Spec: v1.ServiceSpec{
 			Type: v1.ServiceTypeLoadBalancer, IPFamilies: []v1.IPFamily{v1.IPv4Protocol},
-			Ports: []v1.ServicePort{{Name: "http", Protocol: v1.ProtocolTCP, Port: hollowPort, NodePort: int32(hollowNodePort + i)}},
+			Ports: []v1.ServicePort{{Name: "http", Protocol: v1.ProtocolTCP, Port: simulatedPort, NodePort: int32(simulatedNodePort + i)}},
 		},
 	}
 	w := agentservice.Build(s, hollowClass, nil)
@@ -197,7 +197,7 @@ func (f *fillResult) cpuPerLoadBalancer(processes ...string) (sum time.Duration)
 }
 
 // fill creates LoadBalancers until there are size in total and waits until all are programmed.
-func (h *hollow) fill(ctx context.Context, size int) (*fillResult, error) {
+func (h *tenantSimulator) fill(ctx context.Context, size int) (*fillResult, error) {
 	from, err := h.auditOffsets()
 	if err != nil {
 		return nil, err
@@ -237,9 +237,9 @@ func (h *hollow) fill(ctx context.Context, size int) (*fillResult, error) {
 }
 
 // create creates LoadBalancers, spread evenly over the tenants, until there are size in total.
-func (h *hollow) create(ctx context.Context, size int) error {
+func (h *tenantSimulator) create(ctx context.Context, size int) error {
 	type job struct {
-		t *hollowTenant
+		t *simulatedTenant
 		i int
 	}
 	work := make(chan job)
@@ -266,9 +266,9 @@ func (h *hollow) create(ctx context.Context, size int) error {
 
 // sampleFrontends returns the address and port of the newest LoadBalancer of the first, middle and
 // last tenant.
-func (h *hollow) sampleFrontends(ctx context.Context) ([]netip.AddrPort, error) {
+func (h *tenantSimulator) sampleFrontends(ctx context.Context) ([]netip.AddrPort, error) {
 	var out []netip.AddrPort
-	for _, t := range []*hollowTenant{h.tenants[0], h.tenants[len(h.tenants)/2], h.tenants[len(h.tenants)-1]} {
+	for _, t := range []*simulatedTenant{h.tenants[0], h.tenants[len(h.tenants)/2], h.tenants[len(h.tenants)-1]} {
 		o := t.loadBalancer(t.created - 1)
 		if err := h.Hub.API.Get(ctx, client.ObjectKeyFromObject(o), o); err != nil {
 			return nil, err

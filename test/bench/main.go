@@ -149,8 +149,8 @@ func run(ctx context.Context, o options) (err error) {
 			return fmt.Errorf("%s: %w", part.description, err)
 		}
 	}
-	if deaths := f.TakeCrashes(); len(deaths) > 0 {
-		return fmt.Errorf("processes exited unexpectedly: %v", deaths)
+	if crashes := f.TakeCrashes(); len(crashes) > 0 {
+		return fmt.Errorf("processes exited unexpectedly: %v", crashes)
 	}
 	return errors.Join(b.failures...)
 }

@@ -66,7 +66,7 @@ func (b *bench) measureScale(ctx context.Context) error {
 
 // measureSizes measures the cost of adding a Service, first with few LoadBalancers in the hub and
 // then with many.
-func (h *hollow) measureSizes(ctx context.Context) error {
+func (h *tenantSimulator) measureSizes(ctx context.Context) error {
 	var fills []*fillResult
 	var costs []time.Duration
 	var written []writes
@@ -248,7 +248,7 @@ func (b *bench) instanceID(ctx context.Context, name string) (string, error) {
 
 // measureRestarts times two proxy restarts: a hot restart, which must keep connections open, and a
 // plain stop and start.
-func (h *hollow) measureRestarts(ctx context.Context) error {
+func (h *tenantSimulator) measureRestarts(ctx context.Context) error {
 	if _, err := h.createAndWait(ctx, []string{"held"}, 1); err != nil {
 		return err
 	}

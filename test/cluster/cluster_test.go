@@ -33,11 +33,11 @@ func TestSingleNode(t *testing.T) {
 				if iptables-save -t nat | grep default/local >/dev/null; then echo iptables; fi
 				if nft list table ip kube-proxy | grep default/local >/dev/null; then echo nftables; fi)]"`), "["+mode+"]")
 		})
-		for _, way := range ways {
-			hub.awaitAnswers(way) // The restart interrupted the health checks.
+		for _, route := range ways {
+			hub.waitForResponses(route) // The restart interrupted the health checks.
 			for _, from := range []cluster.Host{client, node} {
-				way.Dial = from.Dial
-				if err := hub.request(way); err != nil {
+				route.Dial = from.Dial
+				if err := hub.request(route); err != nil {
 					t.Errorf("kube-proxy mode %s, from %s: %v", mode, from.Name(), err)
 				}
 			}
@@ -52,9 +52,9 @@ func TestHostPortsStayOpen(t *testing.T) {
 	node := hub.Nodes[0]
 	hub.kubectl("apply -f examples/proxy-hosts.yaml")
 	t.Cleanup(func() { hub.kubectl("delete -f examples/proxy-hosts.yaml --wait=false") })
-	way := hub.expose("on-host", "loadBalancerClass: fairlead.dev/proxy-hosts")
-	if way.Address.Addr() != node.IP() {
-		t.Fatalf("the Service has address %s, want %s", way.Address, node.IP())
+	route := hub.expose("on-host", "loadBalancerClass: fairlead.dev/proxy-hosts")
+	if route.Address.Addr() != node.IP() {
+		t.Fatalf("the Service has address %s, want %s", route.Address, node.IP())
 	}
 	nodePort := hub.kubectl("get service on-host -o jsonpath='{.spec.ports[0].nodePort}'")
 	for _, port := range []string{"6443", "10250", "10256", "9443", nodePort} {
@@ -71,18 +71,18 @@ func TestHostPortsStayOpen(t *testing.T) {
 // TestPodTargets switches a live Service to Pod targets and then replaces all its Pods.
 func TestPodTargets(t *testing.T) {
 	hub, tenant := setup(t)
-	way := tenant.expose("direct", "")
+	route := tenant.expose("direct", "")
 	oldPods := tenant.kubectl("get pods -l app=web -o name")
-	report := tenant.measure(way, 0, 500, func() {
+	report := tenant.measure(route, 0, 500, func() {
 		tenant.kubectl("annotate service direct fairlead.dev/target-type=Pod")
 		tenant.eventually("requests bypass kube-proxy", func() error {
-			answer, err := way.Request(t.Context(), "/")
+			answer, err := route.Request(t.Context(), "/")
 			if err != nil {
 				return err
 			}
 			return contains("the source address", answer.Client, hub.Nodes[0].IP().String()+":")
 		})
-		held, err := traffic.Hold(t.Context(), traffic.Service{Routes: []traffic.Route{way}, Held: 8})
+		held, err := traffic.Hold(t.Context(), traffic.Service{Routes: []traffic.Route{route}, Held: 8})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -91,13 +91,13 @@ func TestPodTargets(t *testing.T) {
 		// The old Pods keep running while they have open connections, but must get no new ones.
 		tenant.eventually("terminating Pods get no new connections", func() error {
 			for range 50 {
-				if answer, err := way.Request(t.Context(), "/"); err != nil || strings.Contains(oldPods, answer.Pod) {
+				if answer, err := route.Request(t.Context(), "/"); err != nil || strings.Contains(oldPods, answer.Pod) {
 					return fmt.Errorf("answer from %q, error %v", answer.Pod, err)
 				}
 			}
 			return nil
 		})
-		tenant.measure(way, 0, 0, func() {}) // Keep sending until the preStop hooks have finished.
+		tenant.measure(route, 0, 0, func() {}) // Keep sending until the preStop hooks have finished.
 		if lost := held.Lost(); len(lost) > 0 {
 			t.Errorf("connections to terminating Pods were lost: %v", lost)
 		}
@@ -112,8 +112,8 @@ func TestPodTargets(t *testing.T) {
 // TestHubAndTenant restarts every Fairlead component under traffic to a separate tenant cluster.
 func TestHubAndTenant(t *testing.T) {
 	hub, tenant := setup(t)
-	way := tenant.expose("web", "")
-	report := tenant.measure(way, 8, 2000, func() {
+	route := tenant.expose("web", "")
+	report := tenant.measure(route, 8, 2000, func() {
 		hub.restart("fairlead-hosts", "daemonset/fairlead-proxy")
 		hub.restart("fairlead-system", "deployment/fairlead-manager")
 		tenant.restart("fairlead-system", "deployment/fairlead-agent")
@@ -124,7 +124,7 @@ func TestHubAndTenant(t *testing.T) {
 	}
 
 	// Block traffic for half a second to prove that the measurement can detect an outage.
-	report = tenant.measure(way, 0, 0, func() {
+	report = tenant.measure(route, 0, 0, func() {
 		hub.on(hub.Nodes[0], "iptables -I FORWARD -j REJECT -p tcp --syn --reject-with tcp-reset; sleep 0.5; iptables -D FORWARD 1")
 	})
 	if report.Failed == 0 {
@@ -136,7 +136,7 @@ func TestHubAndTenant(t *testing.T) {
 // applies that fix.
 func TestDiagnostics(t *testing.T) {
 	hub, tenant := setup(t)
-	way := tenant.expose("broken", "")
+	route := tenant.expose("broken", "")
 	label := "kubectl --kubeconfig " + tenant.Kubeconfig + " label node --all " + excludeLabel
 	drop := "POSTROUTING -t mangle -p tcp --dport 30000:32767 -j DROP"
 	accept := "FORWARD -m connmark --mark 0x1b000000/0xff000000 -j ACCEPT"
@@ -150,7 +150,7 @@ func TestDiagnostics(t *testing.T) {
 		{"ForwardingBlocked", "iptables -I " + accept, hub.Nodes[0], "iptables -P FORWARD DROP", "iptables -I " + accept},
 	} {
 		condition := func() string {
-			way.Request(t.Context(), "/") // The proxy only notices a forwarding problem when it gets traffic.
+			route.Request(t.Context(), "/") // The proxy only notices a forwarding problem when it gets traffic.
 			return tenant.kubectl("get service broken -o jsonpath='{.status.conditions}'")
 		}
 		tenant.on(c.host, c.fault)
@@ -169,7 +169,7 @@ func TestDiagnostics(t *testing.T) {
 		}
 		tenant.on(c.host, c.fix)
 		tenant.eventually(c.reason+" is cleared", func() error { return contains("the condition", condition(), `"status":"True"`) })
-		tenant.awaitAnswers(way)
+		tenant.waitForResponses(route)
 	}
 	hub.on(hub.Nodes[0], "iptables -P FORWARD ACCEPT; iptables -D "+accept)
 

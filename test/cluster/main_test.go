@@ -161,31 +161,31 @@ END`, name, spec)
 	})
 	e.kubectl("wait service/%s --for=condition=fairlead.dev/Programmed --timeout=2m", name)
 	ip := e.kubectl("get service %s -o jsonpath='{.status.loadBalancer.ingress[0].ip}'", name)
-	way := traffic.Route{Name: name, Address: netip.AddrPortFrom(netip.MustParseAddr(ip), 20001), Dial: client.Dial}
-	e.awaitAnswers(way)
-	return way
+	route := traffic.Route{Name: name, Address: netip.AddrPortFrom(netip.MustParseAddr(ip), 20001), Dial: client.Dial}
+	e.waitForResponses(route)
+	return route
 }
 
-// awaitAnswers waits until requests succeed. Fairlead can report a Service as programmed before
+// waitForResponses waits until requests succeed. Fairlead can report a Service as programmed before
 // kube-proxy has opened its node ports.
-func (e env) awaitAnswers(way traffic.Route) {
+func (e env) waitForResponses(route traffic.Route) {
 	e.t.Helper()
-	e.eventually(way.Name+" answers", func() error { return e.request(way) })
+	e.eventually(route.Name+" answers", func() error { return e.request(route) })
 }
 
 // request sends 30 requests each over TCP and UDP, on new connections, and returns the first error.
-func (e env) request(way traffic.Route) error {
+func (e env) request(route traffic.Route) error {
 	for i := range 30 {
-		if _, err := way.Request(e.t.Context(), "/"); err != nil {
-			return fmt.Errorf("TCP request %d to %s: %w", i, way.Name, err)
+		if _, err := route.Request(e.t.Context(), "/"); err != nil {
+			return fmt.Errorf("TCP request %d to %s: %w", i, route.Name, err)
 		}
-		flow, err := way.OpenFlow(e.t.Context())
+		flow, err := route.OpenFlow(e.t.Context())
 		if err == nil {
 			_, err = flow.Request(e.t.Context(), "ping")
 			flow.Close()
 		}
 		if err != nil {
-			return fmt.Errorf("UDP request %d to %s: %w", i, way.Name, err)
+			return fmt.Errorf("UDP request %d to %s: %w", i, route.Name, err)
 		}
 	}
 	return nil
@@ -193,11 +193,11 @@ func (e env) request(way traffic.Route) error {
 
 // measure sends 100 requests per second and holds connections open while action runs. It continues
 // until it has sent at least minRequests.
-func (e env) measure(way traffic.Route, held, minRequests int, action func()) traffic.Report {
+func (e env) measure(route traffic.Route, held, minRequests int, action func()) traffic.Report {
 	e.t.Helper()
 	g := traffic.NewGenerator()
 	defer g.Stop()
-	g.Add(e.t.Context(), traffic.Service{Name: way.Name, Routes: []traffic.Route{way}, Rate: 100, Held: held})
+	g.Add(e.t.Context(), traffic.Service{Name: route.Name, Routes: []traffic.Route{route}, Rate: 100, Held: held})
 	reports, err := g.Measure(e.t.Context(), func(context.Context) error {
 		before := g.Counts()[0].Sent
 		action()

@@ -17,21 +17,21 @@ import (
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 
-// page records the demo's output.
-type page struct {
+// outputBuffer records the demo's output.
+type outputBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 	read int
 }
 
-func (p *page) Write(b []byte) (int, error) {
+func (p *outputBuffer) Write(b []byte) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.text.Write(b)
 }
 
 // has returns an error unless the demo has printed the text since the last successful call.
-func (p *page) has(what string) error {
+func (p *outputBuffer) has(what string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	rest := p.text.String()[p.read:]
@@ -49,7 +49,7 @@ func TestKeys(t *testing.T) {
 	defer cancel()
 	keys, press := io.Pipe()
 	defer press.Close()
-	out := &page{}
+	out := &outputBuffer{}
 	running, stop := context.WithCancel(ctx)
 	ended := make(chan error, 1)
 	binary := kubetest.Build(t, "cmd/fairlead")

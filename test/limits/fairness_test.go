@@ -35,10 +35,10 @@ const (
 // fairnessFixture is a hub with a manager, a proxy, a noisy tenant and a quiet tenant.
 type fairnessFixture struct {
 	*hub
-	manager, proxy *testkit.Process
-	loud           string // Kubeconfig of the noisy tenant's agent.
-	quiet          client.Client
-	web            *clusterv1.LoadBalancer // Belongs to the quiet tenant.
+	manager, proxy  *testkit.Process
+	noisyKubeconfig string // Kubeconfig of the noisy tenant's agent.
+	quiet           client.Client
+	web             *clusterv1.LoadBalancer // Belongs to the quiet tenant.
 }
 
 func TestNoisyTenantIsolation(t *testing.T) {
@@ -49,7 +49,7 @@ func TestNoisyTenantIsolation(t *testing.T) {
 	h.waitForQuotaController()
 	h.createDefaults(tenant("loud", &v1alpha1.TenantQuota{LoadBalancers: ptr.To[int32](20), Targets: ptr.To[int32](20)}), tenant("quiet", nil))
 	s := &fairnessFixture{hub: h, manager: h.startManager(h.managerKubeconfig()), proxy: kubetest.StartProcess(t, h.proxyCommand("edge-1", h.ProxyKubeconfig(h.t, "edge-1"), t.TempDir()))}
-	s.loud = h.KubeconfigFor(h.t, "loud", v1alpha1.AgentServiceAccount)
+	s.noisyKubeconfig = h.KubeconfigFor(h.t, "loud", v1alpha1.AgentServiceAccount)
 	s.quiet = kubetest.Client(h.t, h.ConfigFor(h.t, "quiet", v1alpha1.AgentServiceAccount))
 	target := startTarget(t)
 	s.web = loadBalancer("quiet", "web", target)
@@ -128,7 +128,7 @@ func (s *fairnessFixture) flood(clients int, patch func(n int) (client.Object, s
 	var all sync.WaitGroup
 	var accepted atomic.Int64
 	for i := range clients {
-		c := kubetest.Client(s.t, kubetest.Config(s.t, s.loud)) // Each client has its own connection.
+		c := kubetest.Client(s.t, kubetest.Config(s.t, s.noisyKubeconfig)) // Each client has its own connection.
 		all.Go(func() {
 			for n := i; ctx.Err() == nil; n += clients {
 				o, text := patch(n)

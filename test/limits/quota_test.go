@@ -63,7 +63,7 @@ func (s *fairnessFixture) checkObjectQuota() {
 		return nil
 	})
 	target := startTarget(s.t)
-	c := kubetest.Client(s.t, kubetest.Config(s.t, s.loud))
+	c := kubetest.Client(s.t, kubetest.Config(s.t, s.noisyKubeconfig))
 	for _, what := range []struct {
 		tried, most int64
 		make        func(i int) client.Object
@@ -117,7 +117,7 @@ func hugeGroup(n, more int) *v1alpha1.TargetGroup {
 // checkSizeLimits checks that the API server rejects oversized TargetGroups.
 func (s *fairnessFixture) checkSizeLimits() {
 	s.t.Helper()
-	c := kubetest.Client(s.t, kubetest.Config(s.t, s.loud))
+	c := kubetest.Client(s.t, kubetest.Config(s.t, s.noisyKubeconfig))
 	notes, body := hugeGroup(0, 0), hugeGroup(0, 0)
 	notes.Annotations["more"] = strings.Repeat("x", 20<<10)
 	body.Labels = map[string]string{"x": strings.Repeat("x", 4<<20)}

@@ -65,23 +65,23 @@ func (c backup) undetectableBy(h *host) bool {
 	if !h.started || px == nil {
 		return false
 	}
-	heard, seq := int64(0), int64(0)
+	received, seq := int64(0), int64(0)
 	if h.up {
 		if h.lastStatus != nil {
 			seq = h.lastStatus.Status.Sequence // Count only the status updates that the proxy knows to have succeeded.
 		}
 		for _, k := range h.link.kinds {
-			heard = max(heard, h.link.at[k])
+			received = max(received, h.link.at[k])
 		}
-	} else if good := h.disk.checkpoint(); good != nil {
-		seq = good.Hub.Sequence
-		for _, v := range good.Versions {
+	} else if saved := h.disk.checkpoint(); saved != nil {
+		seq = saved.Hub.Sequence
+		for _, v := range saved.Versions {
 			if n, err := strconv.ParseInt(v, 10, 64); err == nil {
-				heard = max(heard, n)
+				received = max(received, n)
 			}
 		}
 	}
-	return heard > c.version && px.Status.Sequence >= seq
+	return received > c.version && px.Status.Sequence >= seq
 }
 
 // restore restores the hub from a backup, unless a proxy could not detect that.
@@ -182,7 +182,7 @@ func (w *World) notifyPoolChange() {
 		m.allocator.SetPools(w.pools())
 		m.adoption.Enqueue()
 		for _, key := range sortedKeys(m.cache[addresses]) {
-			m.adQueue.Add(reconcile.Request{NamespacedName: key})
+			m.addressQueue.Add(reconcile.Request{NamespacedName: key})
 		}
 	}
 }

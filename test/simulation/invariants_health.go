@@ -79,17 +79,17 @@ func (w *World) healthView(m *manager, name string, l *clusterv1.LoadBalancer, b
 	if c := w.server.objects[clusterKind][clusterKey]; l == nil || l.DeletionTimestamp != nil || c == nil || c.GetDeletionTimestamp() != nil {
 		return s // All Machines are being removed.
 	}
-	comes, other := false, false
+	replacementPending, other := false, false
 	for _, o := range w.machines() {
 		if uid := string(o.GetUID()); !w.removalRequested(o) && conditionOf(o, "Updating") != "True" {
-			comes = comes || !serves[uid] || s.unhealthy[uid]
+			replacementPending = replacementPending || !serves[uid] || s.unhealthy[uid]
 			other = other || serves[uid] && !s.unhealthy[uid]
 		}
 	}
 	for _, o := range w.machines() {
 		uid := string(o.GetUID())
-		since, known := w.leaves[o.GetUID()]
-		if s.healthy[uid] && comes && !other && o.GetDeletionTimestamp() != nil && !disabled(o) && o.GetLabels()[poolLabel] != "" && known && time.Since(since.requested) < machines.HookPolicy(lifecycle.Machines, l).MaxWait/2 {
+		since, known := w.removals[o.GetUID()]
+		if s.healthy[uid] && replacementPending && !other && o.GetDeletionTimestamp() != nil && !disabled(o) && o.GetLabels()[poolLabel] != "" && known && time.Since(since.requested) < machines.HookPolicy(lifecycle.Machines, l).MaxWait/2 {
 			s.lastActive[uid] = true
 		}
 	}

@@ -111,8 +111,8 @@ func (w *World) unprotectTerminating(old, now client.Object) {
 	case *v1alpha1.Address:
 		next, _ := now.(*v1alpha1.Address)
 		for _, h := range o.Spec.Holders {
-			goes := next == nil || next.Spec.Phase != v1alpha1.AddressAllocated || !slices.ContainsFunc(next.Spec.Holders, func(n v1alpha1.Holder) bool { return n.Namespace == h.Namespace && n.Name == h.Name })
-			if goes && !w.server.namespaceActive(h.Namespace) {
+			released := next == nil || next.Spec.Phase != v1alpha1.AddressAllocated || !slices.ContainsFunc(next.Spec.Holders, func(n v1alpha1.Holder) bool { return n.Namespace == h.Namespace && n.Name == h.Name })
+			if released && !w.server.namespaceActive(h.Namespace) {
 				w.unprotect(h.Namespace, h.Name)
 			}
 		}

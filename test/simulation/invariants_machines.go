@@ -25,8 +25,8 @@ type machineState struct {
 	// released holds the Machines that are confirmed drained and must get no traffic. unhooked holds
 	// those whose hook was removed, for example manually or after a timeout.
 	released, unhooked map[pair]bool
-	// leaves records when each Machine's removal was requested.
-	leaves map[types.UID]removal
+	// removals records when each Machine's removal was requested.
+	removals map[types.UID]removal
 	// removalRequestedAt holds the server's write count at the last time that each Machine was known
 	// to be deleted, disabled or deselected.
 	removalRequestedAt map[types.UID]int
@@ -46,7 +46,7 @@ type pair struct{ loadBalancer, uid string }
 type removal struct{ requested, canceled time.Time }
 
 func newMachineState() machineState {
-	return machineState{down: map[string]bool{}, nodeDrained: map[types.UID]bool{}, released: map[pair]bool{}, unhooked: map[pair]bool{}, leaves: map[types.UID]removal{}, removalRequestedAt: map[types.UID]int{}}
+	return machineState{down: map[string]bool{}, nodeDrained: map[types.UID]bool{}, released: map[pair]bool{}, unhooked: map[pair]bool{}, removals: map[types.UID]removal{}, removalRequestedAt: map[types.UID]int{}}
 }
 
 // withOrigin wraps write so that World.origin names the reconcile that issued it, even if the write
@@ -112,15 +112,15 @@ func (w *World) checkMachine(old, now client.Object) {
 // than a minute, because the manager may not have observed them.
 func (w *World) trackRemoval(m *unstructured.Unstructured) {
 	uid := m.GetUID()
-	since, known := w.leaves[uid]
+	since, known := w.removals[uid]
 	switch leaves := m.GetDeletionTimestamp() != nil || m.GetLabels()[poolLabel] == ""; {
 	case !leaves && known && since.canceled.IsZero():
 		since.canceled = time.Now()
-		w.leaves[uid] = since
+		w.removals[uid] = since
 	case leaves && known && time.Since(since.canceled) < time.Minute:
-		w.leaves[uid] = removal{requested: since.requested}
+		w.removals[uid] = removal{requested: since.requested}
 	case leaves && (!known || !since.canceled.IsZero()):
-		w.leaves[uid] = removal{requested: time.Now()}
+		w.removals[uid] = removal{requested: time.Now()}
 	}
 }
 
@@ -138,7 +138,7 @@ func (w *World) mayForceUnhook(m *unstructured.Unstructured, name string) bool {
 		return true
 	}
 	shared := machines.HookPolicy(lifecycle.Machines, l)
-	since, known := w.leaves[m.GetUID()]
+	since, known := w.removals[m.GetUID()]
 	return known && time.Since(since.requested) >= shared.MaxWait && (shared.ReleaseOnMaxWait || m.GetLabels()[poolLabel] == "") && !w.hasServingTarget(name, string(m.GetUID()))
 }
 

@@ -8,7 +8,7 @@ import (
 )
 
 func (w *World) snapshotReconcile(m *manager, name string, l *clusterv1.LoadBalancer) *reconcileSnapshot {
-	return &reconcileSnapshot{healthView: w.healthView(m, name, l, nil), name: name, lb: l, writes: w.server.writes, m: m, frozen: m.frozenProxy(), orphaned: w.isOrphaned(name), found: m.healthyMachines(name)}
+	return &reconcileSnapshot{healthView: w.healthView(m, name, l, nil), name: name, lb: l, writes: w.server.writes, m: m, frozen: m.frozenProxy(), orphaned: w.isOrphaned(name), healthyTargets: m.healthyMachines(name)}
 }
 
 // frozenProxy returns a proxy that m knows to be still recovering from a hub restore or

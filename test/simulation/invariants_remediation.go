@@ -53,7 +53,7 @@ func (m *manager) seesHealthy(x targetRef) bool {
 func (w *World) invalidateHealth(name string) {
 	for _, m := range w.mgrs {
 		if d := m.snapshot; d != nil && d != w.origin && d.name == name {
-			d.found = nil
+			d.healthyTargets = nil
 		}
 	}
 }
@@ -61,6 +61,6 @@ func (w *World) invalidateHealth(name string) {
 // healthyThroughout reports whether a proxy found the Machine healthy both when the current
 // reconcile began and now. The manager must then drain it, even if its MachineHealthCheck failed.
 func (w *World) healthyThroughout(uid string) bool {
-	x, was := w.origin.found[uid]
+	x, was := w.origin.healthyTargets[uid]
 	return was && w.origin.m.seesHealthy(x)
 }

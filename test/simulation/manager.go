@@ -50,24 +50,24 @@ type manager struct {
 
 	proxyView proxyView
 
-	tracker      *proxytracker.Tracker
-	allocator    *allocator.Allocator
-	versions     *kube.Versions
-	lbs          *loadbalancer.Reconciler
-	addrs        *address.Reconciler
-	groups       *targetgroup.Reconciler
-	adoption     *adoption.Reconciler
-	epochs       *epoch.Reconciler
-	leaseRefresh *leaserefresh.Reconciler
-	targetSync   *targetsync.Reconciler // nil unless Options.Machines is set
-	lbQueue      *queue
-	adQueue      *queue
-	tgQueue      *queue
-	apQueue      *queue
-	epQueue      *queue
-	asQueue      *queue
-	mbQueue      *queue
-	snapshot     *reconcileSnapshot // nil outside a targetsync reconcile
+	tracker           *proxytracker.Tracker
+	allocator         *allocator.Allocator
+	versions          *kube.Versions
+	lbs               *loadbalancer.Reconciler
+	addrs             *address.Reconciler
+	groups            *targetgroup.Reconciler
+	adoption          *adoption.Reconciler
+	epochs            *epoch.Reconciler
+	leaseRefresh      *leaserefresh.Reconciler
+	targetSync        *targetsync.Reconciler // nil unless Options.Machines is set
+	lbQueue           *queue
+	addressQueue      *queue
+	tgQueue           *queue
+	adoptionQueue     *queue
+	epochQueue        *queue
+	leaseRefreshQueue *queue
+	targetSyncQueue   *queue
+	snapshot          *reconcileSnapshot // nil outside a targetsync reconcile
 }
 
 // proxyView is the state of each proxy as a manager's event handlers have observed it. leases holds
@@ -84,7 +84,7 @@ func (h proxyView) clone() proxyView {
 }
 
 func newManager(w *World, name string) *manager {
-	m := &manager{proxyView: proxyView{map[string]bool{}, map[string]bool{}, map[string]bool{}, map[string]int64{}}, w: w, name: name, versions: kube.NewVersions(), lbQueue: newQueue(), adQueue: newQueue(), tgQueue: newQueue(), apQueue: newQueue(), epQueue: newQueue(), asQueue: newQueue()}
+	m := &manager{proxyView: proxyView{map[string]bool{}, map[string]bool{}, map[string]bool{}, map[string]int64{}}, w: w, name: name, versions: kube.NewVersions(), lbQueue: newQueue(), addressQueue: newQueue(), tgQueue: newQueue(), adoptionQueue: newQueue(), epochQueue: newQueue(), leaseRefreshQueue: newQueue()}
 	m.link = newLink(w, m, loadBalancers, targetGroups, addresses, classes, tenants, proxies, reports, leases, namespaceKind)
 	for k := range m.cache {
 		m.cache[k] = map[types.NamespacedName]client.Object{}
@@ -93,9 +93,9 @@ func newManager(w *World, name string) *manager {
 	m.guard.OnChange(func(err error) { m.exitErr = err })
 	quiet := slog.New(slog.DiscardHandler)
 	cached, live := leader.Client(&cacheClient{m: m}, m.mayWrite), &liveReader{m: m}
-	m.tracker = proxytracker.New(proxytracker.Options{Logger: quiet, Now: time.Now, Lease: m.readLease, OnRollback: m.wentBack})
+	m.tracker = proxytracker.New(proxytracker.Options{Logger: quiet, Now: time.Now, Lease: m.readLease, OnRollback: m.recordRollback})
 	m.allocator = allocator.New(allocator.Options{
-		Logger: quiet, Client: cached, Reader: live, Applied: m.settled, OutOfSync: m.trouble, PoolsOf: func(string) []string { return []string{poolName} },
+		Logger: quiet, Client: cached, Reader: live, Applied: m.addressesApplied, OutOfSync: m.outOfSync, PoolsOf: func(string) []string { return []string{poolName} },
 		Enqueue: func(r ipam.Ref) { m.lbs.Enqueue(r) }, UsageChanged: func([]string, []string) {},
 	})
 	m.allocator.SetPools(w.pools())
@@ -120,8 +120,8 @@ func newManager(w *World, name string) *manager {
 	return m
 }
 
-// settled reports whether all proxies of a pool have applied Addresses up to resource version v.
-func (m *manager) settled(pool string, v ack.Version) bool {
+// addressesApplied reports whether all proxies of a pool have applied Addresses up to resource version v.
+func (m *manager) addressesApplied(pool string, v ack.Version) bool {
 	if m.w.hasBug(PortReusedEarly) {
 		return true
 	}
@@ -133,15 +133,15 @@ func (m *manager) settled(pool string, v ack.Version) bool {
 	return true
 }
 
-// wentBack handles a decreasing resource version, which reveals a hub restore and must stop the
+// recordRollback handles a decreasing resource version, which reveals a hub restore and must stop the
 // manager's writes.
-func (m *manager) wentBack(what, before, now string) {
+func (m *manager) recordRollback(what, before, now string) {
 	if !m.w.hasBug(OldCaches) {
 		m.guard.RecordRollback(what, before, now)
 	}
 }
 
-func (m *manager) trouble() *ack.Blockers {
+func (m *manager) outOfSync() *ack.Blockers {
 	if m.w.hasBug(AllocateWhileFrozen) {
 		return &ack.Blockers{}
 	}
@@ -176,20 +176,20 @@ func (m *manager) start() {
 	m.started = true
 	ctx := context.Background()
 	_ = m.lbs.Queue.Start(ctx, m.lbQueue)
-	_ = m.addrs.Queue.Start(ctx, m.adQueue)
+	_ = m.addrs.Queue.Start(ctx, m.addressQueue)
 	_ = m.groups.Queue.Start(ctx, m.tgQueue)
-	_ = m.adoption.Queue.Start(ctx, m.apQueue)
-	_ = m.epochs.Queue.Start(ctx, m.epQueue)
-	_ = m.leaseRefresh.Queue.Start(ctx, m.asQueue)
+	_ = m.adoption.Queue.Start(ctx, m.adoptionQueue)
+	_ = m.epochs.Queue.Start(ctx, m.epochQueue)
+	_ = m.leaseRefresh.Queue.Start(ctx, m.leaseRefreshQueue)
 	if m.targetSync != nil {
-		_ = m.targetSync.Queue.Start(ctx, m.mbQueue)
+		_ = m.targetSync.Queue.Start(ctx, m.targetSyncQueue)
 		if err := m.targetSync.EnqueueAll(ctx); err != nil {
 			panic(err) // The call only reads the cache, which cannot fail.
 		}
 	}
 	m.leaseRefresh.EnqueueUnverified()
 	for _, key := range sortedKeys(m.cache[tenants]) {
-		m.epQueue.Add(reconcile.Request{NamespacedName: key})
+		m.epochQueue.Add(reconcile.Request{NamespacedName: key})
 	}
 	m.adoption.Enqueue()
 	_ = m.lbs.Prime(ctx)
@@ -197,7 +197,7 @@ func (m *manager) start() {
 		m.lbQueue.Add(reconcile.Request{NamespacedName: key})
 	}
 	for _, key := range sortedKeys(m.cache[addresses]) {
-		m.adQueue.Add(reconcile.Request{NamespacedName: key})
+		m.addressQueue.Add(reconcile.Request{NamespacedName: key})
 	}
 }
 

@@ -168,7 +168,7 @@ func (m *manager) acquire(now time.Time) bool {
 	if mine() && valid() {
 		next.AcquireTime, next.LeaderTransitions = m.observed.AcquireTime, m.observed.LeaderTransitions
 		if m.lock.Update(ctx, next) == nil {
-			m.see(next, now)
+			m.observeRecord(next, now)
 			return true
 		}
 	}
@@ -179,13 +179,13 @@ func (m *manager) acquire(now time.Time) bool {
 		if m.lock.Create(ctx, next) != nil {
 			return false
 		}
-		m.see(next, now)
+		m.observeRecord(next, now)
 		return true
 	case err != nil:
 		return false
 	}
 	if !bytes.Equal(m.raw, raw) {
-		m.see(*have, now)
+		m.observeRecord(*have, now)
 		m.raw = raw
 	}
 	if have.HolderIdentity != "" && valid() && !mine() {
@@ -198,11 +198,11 @@ func (m *manager) acquire(now time.Time) bool {
 	if m.lock.Update(ctx, next) != nil {
 		return false
 	}
-	m.see(next, now)
+	m.observeRecord(next, now)
 	return true
 }
 
-func (m *manager) see(r resourcelock.LeaderElectionRecord, now time.Time) {
+func (m *manager) observeRecord(r resourcelock.LeaderElectionRecord, now time.Time) {
 	m.observed, m.since = r, now
 }
 

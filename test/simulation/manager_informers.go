@@ -112,11 +112,11 @@ func (m *manager) set(k kind, o client.Object, first bool) {
 				}
 			}
 		case *v1alpha1.Tenant:
-			m.epQueue.Add(reconcile.Request{NamespacedName: key})
+			m.epochQueue.Add(reconcile.Request{NamespacedName: key})
 		case *v1alpha1.Address:
 			m.allocator.Observe(o)
 			m.adoption.Enqueue()
-			m.adQueue.Add(reconcile.Request{NamespacedName: key})
+			m.addressQueue.Add(reconcile.Request{NamespacedName: key})
 		case *v1alpha1.Proxy:
 			m.tracker.SetProxy(m.withBugs(o))
 			m.proxyView.known[o.Name] = true
@@ -127,7 +127,7 @@ func (m *manager) set(k kind, o client.Object, first bool) {
 			case o.Name == electionLease:
 				return
 			case o.Namespace != v1alpha1.SystemNamespace: // This is an agent's Lease.
-				m.epQueue.Add(reconcile.Request{NamespacedName: types.NamespacedName{Name: o.Namespace}})
+				m.epochQueue.Add(reconcile.Request{NamespacedName: types.NamespacedName{Name: o.Namespace}})
 				return
 			}
 			m.proxyView.leases[o.Name] = versionOf(o)
@@ -172,7 +172,7 @@ func (m *manager) forget(k kind, o client.Object) {
 			m.allocator.Forget(o)
 			m.adoption.Enqueue()
 			m.addrs.Forget(o)
-			m.adQueue.Add(reconcile.Request{NamespacedName: key})
+			m.addressQueue.Add(reconcile.Request{NamespacedName: key})
 		case *v1alpha1.Proxy:
 			m.tracker.DeleteProxy(o)
 			delete(m.proxyView.frozen, o.Name)

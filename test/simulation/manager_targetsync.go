@@ -29,7 +29,7 @@ func (m *manager) setUpTargetSync(cached client.Client, live client.Reader) {
 	served := meta.NewDefaultRESTMapper(nil)
 	served.Add(machineGVK, meta.RESTScopeNamespace)
 	served.Add(clusterGVK, meta.RESTScopeNamespace)
-	m.mbQueue = newQueue()
+	m.targetSyncQueue = newQueue()
 	m.targetSync = targetsync.New(targetsync.Options{
 		Logger: quiet, Client: cached, Cache: machineCache{m: m}, Reader: live,
 		Clusters:     clusterendpoint.New(clusterendpoint.Options{Logger: quiet, Client: cached, Reader: live, Mapper: served}),
@@ -90,8 +90,8 @@ type reconcileSnapshot struct {
 	healthView
 	// orphaned is true if the LoadBalancer had serving targets but no Machines.
 	orphaned bool
-	// found holds the Machines that at least one live proxy reported as healthy.
-	found map[string]targetRef
+	// healthyTargets holds the Machines that at least one live proxy reported as healthy.
+	healthyTargets map[string]targetRef
 }
 
 // workTargetSync reconciles the Machines of one queued LoadBalancer, and reports whether it did.
@@ -99,7 +99,7 @@ func (m *manager) workTargetSync() bool {
 	if m.targetSync == nil {
 		return false
 	}
-	return m.work(m.mbQueue, reconcile.Func(func(ctx context.Context, r reconcile.Request) (reconcile.Result, error) {
+	return m.work(m.targetSyncQueue, reconcile.Func(func(ctx context.Context, r reconcile.Request) (reconcile.Result, error) {
 		l, _ := m.cache[loadBalancers][r.NamespacedName].(*clusterv1.LoadBalancer)
 		m.snapshot = m.w.snapshotReconcile(m, r.Name, l)
 		defer func() { m.snapshot = nil }()
@@ -115,13 +115,13 @@ func (m *manager) enqueueTargetSync(k kind, before, o client.Object) {
 	ctx := context.Background()
 	wake := func(rs []reconcile.Request) {
 		for _, r := range rs {
-			m.mbQueue.Add(r)
+			m.targetSyncQueue.Add(r)
 		}
 	}
 	switch k {
 	case loadBalancers:
 		if targetsync.Manages(o.(*clusterv1.LoadBalancer)) {
-			m.mbQueue.Add(reconcile.Request{NamespacedName: keyOf(o)})
+			m.targetSyncQueue.Add(reconcile.Request{NamespacedName: keyOf(o)})
 		}
 	case targetGroups:
 		wake(targetsync.MapTargetGroup(ctx, o))
@@ -135,7 +135,7 @@ func (m *manager) enqueueTargetSync(k kind, before, o client.Object) {
 	case classes:
 		for _, key := range sortedKeys(m.cache[loadBalancers]) {
 			if targetsync.Manages(m.cache[loadBalancers][key].(*clusterv1.LoadBalancer)) {
-				m.mbQueue.Add(reconcile.Request{NamespacedName: key})
+				m.targetSyncQueue.Add(reconcile.Request{NamespacedName: key})
 			}
 		}
 	}

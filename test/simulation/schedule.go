@@ -117,12 +117,12 @@ func (w *World) work(m *manager) {
 	case 0, 1:
 		m.work(m.lbQueue, m.lbs)
 	case 2, 3:
-		m.work(m.adQueue, m.addrs)
+		m.work(m.addressQueue, m.addrs)
 	default:
-		if w.n(3) == 0 && m.work(m.epQueue, m.epochs) || w.n(2) == 0 && m.work(m.asQueue, m.leaseRefresh) {
+		if w.n(3) == 0 && m.work(m.epochQueue, m.epochs) || w.n(2) == 0 && m.work(m.leaseRefreshQueue, m.leaseRefresh) {
 			break
 		}
-		if w.n(2) == 0 || w.hasBug(NothingAdopted) || !m.work(m.apQueue, m.adoption) {
+		if w.n(2) == 0 || w.hasBug(NothingAdopted) || !m.work(m.adoptionQueue, m.adoption) {
 			m.work(m.tgQueue, m.groups)
 		}
 	}

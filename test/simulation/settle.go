@@ -90,7 +90,7 @@ func (w *World) round(d time.Duration) (idle bool) {
 			m.start()
 			m.trackProxies()
 			w.writer, w.proxyView = m, m.proxyView
-			for n := 0; n < 50 && (m.work(m.lbQueue, m.lbs) || m.work(m.adQueue, m.addrs) || m.work(m.tgQueue, m.groups) || m.work(m.epQueue, m.epochs) || m.work(m.asQueue, m.leaseRefresh) || !w.hasBug(NothingAdopted) && m.work(m.apQueue, m.adoption) || m.workTargetSync()); n++ {
+			for n := 0; n < 50 && (m.work(m.lbQueue, m.lbs) || m.work(m.addressQueue, m.addrs) || m.work(m.tgQueue, m.groups) || m.work(m.epochQueue, m.epochs) || m.work(m.leaseRefreshQueue, m.leaseRefresh) || !w.hasBug(NothingAdopted) && m.work(m.adoptionQueue, m.adoption) || m.workTargetSync()); n++ {
 				busy = true
 			}
 			w.writer = nil

@@ -69,13 +69,13 @@ func runScenarios(t *testing.T, options fleet.Options, scenarios []scenario) {
 		w.inconclusive = true
 		for try := 1; w.inconclusive; try++ {
 			w.inconclusive = false
-			passed := t.Run(s.name, func(t *testing.T) {
+			reassignments := t.Run(s.name, func(t *testing.T) {
 				s.run(t, w)
 				if crashes := w.TakeCrashes(); !s.expectsCrashes && len(crashes) > 0 {
 					t.Errorf("unexpected crashes: %s", strings.Join(crashes, "; "))
 				}
 			})
-			if !passed {
+			if !reassignments {
 				t.Fatalf("%s failed; not running the remaining scenarios, which share its fleet", s.name)
 			}
 			if w.inconclusive && (s.once || try == maxAttempts) {

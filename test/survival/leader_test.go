@@ -206,10 +206,10 @@ func (b *allocationHistory) record(a *v1alpha1.Address, event watch.EventType, p
 }
 
 // churn recreates Services until addresses have been reassigned the given number of times.
-func (b *allocationHistory) churn(t *testing.T, passed int) {
+func (b *allocationHistory) churn(t *testing.T, reassignments int) {
 	t.Helper()
 	round := 0
-	poll.Eventually(t, 2*waitTimeout, fmt.Sprintf("%d address reassignments", passed), func(context.Context) error {
+	poll.Eventually(t, 2*waitTimeout, fmt.Sprintf("%d address reassignments", reassignments), func(context.Context) error {
 		before := b.lastHolders()
 		b.w.churn(t, round, func() {
 			// A timeout is expected if none of the deleted Services had an address.
@@ -223,7 +223,7 @@ func (b *allocationHistory) churn(t *testing.T, passed int) {
 			})
 		})
 		round++
-		if _, n := b.count(); n < passed {
+		if _, n := b.count(); n < reassignments {
 			return fmt.Errorf("got %d reassignments", n)
 		}
 		return nil
@@ -242,22 +242,22 @@ func (b *allocationHistory) lastHolders() map[string]string {
 
 // count returns the number of allocations, and how many of them gave an address to a different
 // LoadBalancer.
-func (b *allocationHistory) count() (allocations, passed int) {
+func (b *allocationHistory) count() (allocations, reassignments int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, holders := range b.holders {
 		allocations += len(holders)
 		for i, h := range holders {
 			if i > 0 && h != holders[i-1] {
-				passed++
+				reassignments++
 			}
 		}
 	}
-	return allocations, passed
+	return allocations, reassignments
 }
 
 // close stops the watch and returns the final counts.
-func (b *allocationHistory) close() (allocations, passed int) {
+func (b *allocationHistory) close() (allocations, reassignments int) {
 	b.watch.Stop()
 	<-b.done
 	return b.count()

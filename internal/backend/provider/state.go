@@ -48,8 +48,8 @@ func blockedState(t *blocker) State {
 	return State{ResourceState: backend.ResourceState{Reason: t.reason, Message: t.message, RequeueAfter: t.requeueAfter}}
 }
 
-// mirroredConditions returns the condition types that are copied to the LoadBalancer.
-func mirroredConditions() []string {
+// copiedConditions returns the condition types that are copied to the LoadBalancer.
+func copiedConditions() []string {
 	return []string{contract.ConditionExists, contract.ConditionMatchesConfig, contract.ConditionDNSResolvable}
 }
 
@@ -96,7 +96,7 @@ func (k *Backend) state(ref reference, o *unstructured.Unstructured) State {
 	name, all := ref.describe(o.GetNamespace()), conditions(o)
 	out := State{Endpoint: endpointOf(o.Object, "spec")}
 	out.AddressSource = " from " + name
-	for _, kind := range mirroredConditions() {
+	for _, kind := range copiedConditions() {
 		if c, ok := all[kind]; ok {
 			c.Reason = validReason(c)
 			out.Conditions = append(out.Conditions, c)

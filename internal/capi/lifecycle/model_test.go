@@ -256,7 +256,7 @@ func (w *model) closeConnections(i int) {
 	}
 }
 
-func (w *model) fence(i int) {
+func (w *model) markOutOfService(i int) {
 	next := *w.proxies[i].status
 	next.OutOfService = true
 	w.proxies[i].status = &next

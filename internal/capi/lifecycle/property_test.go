@@ -97,7 +97,7 @@ func (w *model) event(t *rapid.T) string {
 		w.proxies[i].unreachable = kind == "unreachable"
 	case "fence":
 		if w.proxies[i].unreachable {
-			w.fence(i)
+			w.markOutOfService(i)
 		}
 	case "lost": // clusterctl move drops the status but keeps hooks, which are annotations.
 		if w.l.HooksEnabled && m.GroupState != Absent {
@@ -120,7 +120,7 @@ func (w *model) settle() {
 	w.l.FrozenReason, w.rejectGroupWrites = "", false
 	for i, p := range w.proxies {
 		if p.unreachable {
-			w.fence(i)
+			w.markOutOfService(i)
 		}
 	}
 	writes := 0
@@ -187,7 +187,7 @@ func TestMaxWaitPolicyWithUnreachableProxy(t *testing.T) {
 		if round(5); m.exists == release {
 			t.Fatalf("release %v: Machine exists after maxWait = %v, want %v", release, m.exists, !release)
 		}
-		w.fence(1)
+		w.markOutOfService(1)
 		if round(5); m.exists {
 			t.Errorf("release %v: Machine still exists after the proxy was marked out of service", release)
 		}

@@ -54,7 +54,7 @@ func Observe(local *v1alpha1.TargetGroup, index int, hub *v1alpha1.TargetGroup, 
 		return s
 	}
 	i := slices.IndexFunc(hub.Spec.Targets, func(h v1alpha1.Target) bool { return h.UID == t.UID && slices.Equal(h.Addresses, t.Addresses) })
-	if p := (Pair{Local: local, Hub: hub}); i < 0 || hub.IsDraining(i) != local.IsDraining(index) || !p.mirrors(since) {
+	if p := (Pair{Local: local, Hub: hub}); i < 0 || hub.IsDraining(i) != local.IsDraining(index) || !p.hubHasGeneration(since) {
 		s.WaitReason = "the latest change to the target has not been synced to the hub yet"
 		return s
 	}

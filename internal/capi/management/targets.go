@@ -33,9 +33,9 @@ func (p *Pair) HubAnnotations(origin string) map[string]string {
 	}
 }
 
-// mirrors reports whether the hub's copy reflects at least the given generation of the original
+// hubHasGeneration reports whether the hub's copy reflects at least the given generation of the original
 // TargetGroup.
-func (p *Pair) mirrors(generation int64) bool {
+func (p *Pair) hubHasGeneration(generation int64) bool {
 	g, err := strconv.ParseInt(p.Hub.Annotations[AnnotationOriginGeneration], 10, 64)
 	return err == nil && p.Hub.Annotations[v1alpha1.AnnotationOriginUID] == string(p.Local.UID) && g >= generation
 }

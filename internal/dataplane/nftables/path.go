@@ -40,7 +40,7 @@ func (l *layout) pathChains() []chain {
 	isNew := []expr.Any{&expr.Ct{Key: expr.CtKeySTATE, Register: 1}, masked(u32le(expr.CtStateBitNEW), u32le(0)), unequal(0, 0, 0, 0)}
 	isReply := []expr.Any{&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, equal(1)}
 	ours := markBits(markMask, markBase, expr.CmpOpEq)
-	keepsClient := markBits(markMask|markPreserveSource, markBase|markPreserveSource, expr.CmpOpEq)
+	preservesSource := markBits(markMask|markPreserveSource, markBase|markPreserveSource, expr.CmpOpEq)
 	record := func(s *set) []expr.Any {
 		return []expr.Any{&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, &expr.Dynset{SrcRegKey: 1, SetName: s.name, Operation: unix.NFT_DYNSET_OP_UPDATE}}
 	}
@@ -49,8 +49,8 @@ func (l *layout) pathChains() []chain {
 			join(isNew, ours, record(l.forward.attempted)),
 		}},
 		{name: "forward_last", kind: "filter", hook: unix.NF_INET_FORWARD, priority: math.MaxInt16, rules: [][]expr.Any{
-			join(isNew, ours, record(l.forward.succeeded), keepsClient, isInitialSYN(), record(l.reply.attempted)),
-			join(keepsClient, isReply, tcpFlags(flagSyn|flagRst, 0, expr.CmpOpNeq), record(l.reply.succeeded)),
+			join(isNew, ours, record(l.forward.succeeded), preservesSource, isInitialSYN(), record(l.reply.attempted)),
+			join(preservesSource, isReply, tcpFlags(flagSyn|flagRst, 0, expr.CmpOpNeq), record(l.reply.succeeded)),
 		}},
 	}
 }

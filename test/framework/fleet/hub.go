@@ -121,7 +121,7 @@ func (f *Fleet) Epoch(ctx context.Context) (int64, error) {
 // the HubChanged condition with the given reason, and then a status.epoch (recovery counter) above
 // epoch. WaitForResync calls invariant on every poll and fails if that returns an error.
 func (f *Fleet) WaitForResync(ctx context.Context, epoch int64, reason string, invariant func(context.Context) error) error {
-	frozen := map[string]bool{}
+	sawHubChanged := map[string]bool{}
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
 	for {
@@ -130,7 +130,7 @@ func (f *Fleet) WaitForResync(ctx context.Context, epoch int64, reason string, i
 		}
 		blocker := ""
 		for _, p := range f.Proxies {
-			if problem := f.resyncBlocker(ctx, p, epoch, reason, frozen); problem != "" {
+			if problem := f.resyncBlocker(ctx, p, epoch, reason, sawHubChanged); problem != "" {
 				blocker = problem
 			}
 		}
@@ -147,7 +147,7 @@ func (f *Fleet) WaitForResync(ctx context.Context, epoch int64, reason string, i
 
 // resyncBlocker returns why a proxy has not yet recovered from a restored or replaced hub, or "" if
 // it has. frozen collects the proxies that have noticed the restore or replacement.
-func (f *Fleet) resyncBlocker(ctx context.Context, p *Proxy, epoch int64, reason string, frozen map[string]bool) string {
+func (f *Fleet) resyncBlocker(ctx context.Context, p *Proxy, epoch int64, reason string, sawHubChanged map[string]bool) string {
 	o := &v1alpha1.Proxy{}
 	if err := f.Hub.API.Get(ctx, client.ObjectKey{Name: p.Name}, o); err != nil {
 		return err.Error()
@@ -155,9 +155,9 @@ func (f *Fleet) resyncBlocker(ctx context.Context, p *Proxy, epoch int64, reason
 	c := meta.FindStatusCondition(o.Status.Conditions, v1alpha1.ConditionHubChanged)
 	switch {
 	case c != nil && c.Status == metav1.ConditionTrue && c.Reason == reason:
-		frozen[p.Name] = true
+		sawHubChanged[p.Name] = true
 		return fmt.Sprintf("%s still serves its last configuration because the hub was restored or replaced: %s", p.Name, c.Message)
-	case !frozen[p.Name]:
+	case !sawHubChanged[p.Name]:
 		return fmt.Sprintf("%s has not noticed that the hub was restored or replaced; its HubChanged condition is %v", p.Name, c)
 	case o.Status.Epoch <= epoch:
 		return fmt.Sprintf("%s has not resynchronized with the restored or replaced hub: status.epoch is still %d", p.Name, o.Status.Epoch)

@@ -68,7 +68,7 @@ func (b *managerDetector) poll(ctx context.Context) (changed bool) {
 	err := b.tenant.Get(readCtx, types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: v1alpha1.ManagerLease}, l)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	was, looked := b.leader, b.polled
+	was, wasPolled := b.leader, b.polled
 	switch {
 	case apierrors.IsNotFound(err):
 		b.liveness.Forget(v1alpha1.ManagerLease)
@@ -91,7 +91,7 @@ func (b *managerDetector) poll(ctx context.Context) (changed bool) {
 	case b.leader == "" && was != "":
 		b.log.Info("resuming reconciliation because the conflicting Fairlead manager has stopped", "manager", was)
 	}
-	return b.leader != was || !looked
+	return b.leader != was || !wasPolled
 }
 
 // activeLeader returns the holder of l, or "" if the Lease is released or expired.

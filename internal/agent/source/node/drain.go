@@ -53,11 +53,11 @@ func ScaleDownTaintOf(n *v1.Node, before ScaleDownTaint, now time.Time) ScaleDow
 func LimitScaleDownDrain(targets []v1alpha1.Target, scalingDown map[string]ScaleDownTaint, now time.Time) (result []v1alpha1.Target, requeueAfter time.Duration) {
 	result = slices.Clone(targets)
 	for i := range result {
-		d, is := scalingDown[result[i].UID]
-		if lasts := now.Sub(d.Since); is && lasts >= MaxScaleDownDrain {
+		d, tainted := scalingDown[result[i].UID]
+		if age := now.Sub(d.Since); tainted && age >= MaxScaleDownDrain {
 			result[i].State = v1alpha1.TargetServing
-		} else if is && (requeueAfter == 0 || MaxScaleDownDrain-lasts < requeueAfter) {
-			requeueAfter = MaxScaleDownDrain - lasts
+		} else if tainted && (requeueAfter == 0 || MaxScaleDownDrain-age < requeueAfter) {
+			requeueAfter = MaxScaleDownDrain - age
 		}
 	}
 	ready := func(t v1alpha1.Target) bool { return t.Ready == nil || *t.Ready }
@@ -66,7 +66,7 @@ func LimitScaleDownDrain(targets []v1alpha1.Target, scalingDown map[string]Scale
 			break
 		}
 		for i := range result {
-			if _, is := scalingDown[result[i].UID]; is && counts(result[i]) {
+			if _, tainted := scalingDown[result[i].UID]; tainted && counts(result[i]) {
 				result[i].State = v1alpha1.TargetServing
 			}
 		}
@@ -76,7 +76,7 @@ func LimitScaleDownDrain(targets []v1alpha1.Target, scalingDown map[string]Scale
 
 // SameScaleDownTaint reports whether the cluster autoscaler's taint has the same effect on a and b.
 func SameScaleDownTaint(a, b *v1.Node) bool {
-	ever := time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC) // later than any taint's timestamp
-	x, y := ScaleDownTaintOf(a, ScaleDownTaint{}, ever), ScaleDownTaintOf(b, ScaleDownTaint{}, ever)
+	farFuture := time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC) // later than any taint's timestamp
+	x, y := ScaleDownTaintOf(a, ScaleDownTaint{}, farFuture), ScaleDownTaintOf(b, ScaleDownTaint{}, farFuture)
 	return x.Since.Equal(y.Since) && x.Value == y.Value
 }

@@ -59,7 +59,7 @@ func cleanupService(ctx context.Context, tenant client.Client, s *v1.Service, fi
 	if err != nil {
 		return err
 	}
-	hold, err := rawPatch(releasePatch(s, finalizer))
+	release, err := rawPatch(releasePatch(s, finalizer))
 	if err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func cleanupService(ctx context.Context, tenant client.Client, s *v1.Service, fi
 		func() error {
 			return tenant.Status().Patch(ctx, s.DeepCopy(), status, client.FieldOwner(syncer.FieldManager))
 		},
-		func() error { return tenant.Patch(ctx, s.DeepCopy(), hold, client.FieldOwner(syncer.FieldManager)) },
+		func() error { return tenant.Patch(ctx, s.DeepCopy(), release, client.FieldOwner(syncer.FieldManager)) },
 	}
 	if finalizer == "" {
 		slices.Reverse(writes)

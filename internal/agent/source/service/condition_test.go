@@ -144,8 +144,8 @@ func TestPublishedInTheAnnotation(t *testing.T) {
 			t.Errorf("%s: %+v, want %s", c.name, got, c.want)
 		}
 		c.s.Annotations[v1alpha1.AnnotationPublishedAddresses] = service.FormatAddresses(got)
-		if requeueAfter := service.PublishedIngress(c.s, service.InAnnotation); !equality.Semantic.DeepEqual(requeueAfter, got) {
-			t.Errorf("%s: wrote %+v, read back %+v", c.name, got, requeueAfter)
+		if readBack := service.PublishedIngress(c.s, service.InAnnotation); !equality.Semantic.DeepEqual(readBack, got) {
+			t.Errorf("%s: wrote %+v, read back %+v", c.name, got, readBack)
 		}
 	}
 }

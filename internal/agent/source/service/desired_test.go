@@ -124,8 +124,8 @@ func TestBuild(t *testing.T) {
 			if !slices.Equal(problems, c.problems) {
 				t.Errorf("problems %q, want %q", problems, c.problems)
 			}
-			requeueAfter := hubLoadBalancer(func(l *clusterv1.LoadBalancer) { l.Spec, l.Annotations = got.Spec, got.Annotations })
-			if next := service.Build(c.s, c.class, requeueAfter); !syncer.Matches(requeueAfter, next.LoadBalancer("", requeueAfter, "")) || service.ClassChanged(c.class, requeueAfter) {
+			existing := hubLoadBalancer(func(l *clusterv1.LoadBalancer) { l.Spec, l.Annotations = got.Spec, got.Annotations })
+			if next := service.Build(c.s, c.class, existing); !syncer.Matches(existing, next.LoadBalancer("", existing, "")) || service.ClassChanged(c.class, existing) {
 				t.Errorf("second Build differs from the first: %+v", next)
 			}
 		})
@@ -135,7 +135,7 @@ func TestBuild(t *testing.T) {
 func TestBuildRequestsPublishedAddress(t *testing.T) {
 	s := web(func(s *v1.Service) { s.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "192.0.2.7"}} })
 	wants := func(l *clusterv1.LoadBalancer) []string { return service.Build(s, "", l).Spec.Addresses }
-	wishing := func(l *clusterv1.LoadBalancer) { l.Spec.Addresses = []string{"192.0.2.7"} }
+	requesting := func(l *clusterv1.LoadBalancer) { l.Spec.Addresses = []string{"192.0.2.7"} }
 	refusing := func(l *clusterv1.LoadBalancer) {
 		l.Status.Conditions = []metav1.Condition{{Type: clusterv1.ConditionAddressAllocated, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonAddressInUse, ObservedGeneration: 1}}
 	}
@@ -145,14 +145,14 @@ func TestBuildRequestsPublishedAddress(t *testing.T) {
 	if got := wants(hubLoadBalancer()); got != nil {
 		t.Errorf("LoadBalancer exists: got %q, want no request", got)
 	}
-	if got := wants(hubLoadBalancer(wishing)); !slices.Equal(got, []string{"192.0.2.7"}) {
+	if got := wants(hubLoadBalancer(requesting)); !slices.Equal(got, []string{"192.0.2.7"}) {
 		t.Errorf("request pending: got %q, want the published address", got)
 	}
-	refused := hubLoadBalancer(wishing, refusing)
+	refused := hubLoadBalancer(requesting, refusing)
 	if got := wants(refused); got != nil || !service.AddressRequestDropped(service.Build(s, "", refused), refused) {
 		t.Errorf("request rejected: got %q, want it dropped", got)
 	}
-	named := hubLoadBalancer(wishing, refusing)
+	named := hubLoadBalancer(requesting, refusing)
 	s.Spec.LoadBalancerIP = "192.0.2.7"
 	if got := wants(named); !slices.Equal(got, []string{"192.0.2.7"}) || service.AddressRequestDropped(service.Build(s, "", named), named) {
 		t.Errorf("explicit request rejected: got %q, want it kept", got)

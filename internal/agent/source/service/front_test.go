@@ -132,8 +132,8 @@ func TestBackendTargets(t *testing.T) {
 		t.Errorf("%d targets", len(got))
 	}
 	// A recreated Service gets new target UIDs, even for the same address.
-	reborn := web(withIngress(ip("10.9.0.1")), func(s *v1.Service) { s.UID = "u-2" })
-	if service.BackendTargets(reborn, nil)[0].UID == service.BackendTargets(web(withIngress(ip("10.9.0.1"))), nil)[0].UID {
+	recreated := web(withIngress(ip("10.9.0.1")), func(s *v1.Service) { s.UID = "u-2" })
+	if service.BackendTargets(recreated, nil)[0].UID == service.BackendTargets(web(withIngress(ip("10.9.0.1"))), nil)[0].UID {
 		t.Error("recreated Service has the same target UID")
 	}
 }
@@ -161,16 +161,16 @@ func TestRetainBackend(t *testing.T) {
 	} {
 		c.e.Now = now
 		got, until := service.RetainBackend(c.e)
-		finalizer := time.Duration(0)
+		retainedFor := time.Duration(0)
 		if !until.IsZero() {
-			finalizer = until.Sub(now)
+			retainedFor = until.Sub(now)
 		}
 		reason := ""
 		if p := service.BackendProblem(c.e.Backend, got, until); p != nil {
 			reason = p.Reason
 		}
-		if !equality.Semantic.DeepEqual(got, c.want) || finalizer != c.held || reason != c.says {
-			t.Errorf("%s: got %+v, retained for %s, reason %q", c.name, got, finalizer, reason)
+		if !equality.Semantic.DeepEqual(got, c.want) || retainedFor != c.held || reason != c.says {
+			t.Errorf("%s: got %+v, retained for %s, reason %q", c.name, got, retainedFor, reason)
 		}
 	}
 }

@@ -29,7 +29,7 @@ const (
 // ensureLoadBalancer creates the LoadBalancer that a Cluster requests with the class annotation. It
 // never updates or deletes one, even if the annotation is removed, because only a user should
 // remove a control plane's address.
-func (r *Reconciler) ensureLoadBalancer(ctx context.Context, c *unstructured.Unstructured, named string, f *loadBalancerSet, mirrored rules.HostPort) error {
+func (r *Reconciler) ensureLoadBalancer(ctx context.Context, c *unstructured.Unstructured, named string, f *loadBalancerSet, previousEndpoint rules.HostPort) error {
 	class := c.GetAnnotations()[clusterv1.ClassAnnotation]
 	if class == "" {
 		return nil
@@ -47,7 +47,7 @@ func (r *Reconciler) ensureLoadBalancer(ctx context.Context, c *unstructured.Uns
 		}
 		return nil
 	}
-	l := desiredLoadBalancer(c, named, class, mirrored)
+	l := desiredLoadBalancer(c, named, class, previousEndpoint)
 	if err := r.Client.Create(ctx, l, client.FieldOwner(kube.FieldManager)); err != nil {
 		return fmt.Errorf("creating LoadBalancer %s/%s for Cluster %s: %w", l.Namespace, l.Name, c.GetName(), err)
 	}
@@ -59,7 +59,7 @@ func (r *Reconciler) ensureLoadBalancer(ctx context.Context, c *unstructured.Uns
 // desiredLoadBalancer returns the LoadBalancer for a Cluster's control plane. If the Cluster still
 // uses the IP address of a deleted LoadBalancer, the new one requests that address so that clients
 // keep working. The last argument is the deleted LoadBalancer's endpoint.
-func desiredLoadBalancer(c *unstructured.Unstructured, name, class string, mirrored rules.HostPort) *clusterv1.LoadBalancer {
+func desiredLoadBalancer(c *unstructured.Unstructured, name, class string, previousEndpoint rules.HostPort) *clusterv1.LoadBalancer {
 	port := contract.APIServerPort(c)
 	l := &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{
@@ -74,7 +74,7 @@ func desiredLoadBalancer(c *unstructured.Unstructured, name, class string, mirro
 	}
 	if h := contract.Endpoint(c); h.IsComplete() {
 		l.Spec.Endpoint, l.Spec.Ports[0].Port = &clusterv1.Endpoint{Host: h.Host, Port: h.Port}, h.Port
-		if a, err := netip.ParseAddr(h.Host); err == nil && mirrored.Equivalent(h) {
+		if a, err := netip.ParseAddr(h.Host); err == nil && previousEndpoint.Equivalent(h) {
 			l.Spec.Addresses = []string{a.Unmap().String()}
 		}
 	}

@@ -38,8 +38,8 @@ func TestClassAnnotationCreatesLoadBalancer(t *testing.T) {
 	listens := func(c *unstructured.Unstructured) {
 		c.Object["spec"].(map[string]any)["clusterNetwork"] = map[string]any{"apiServerPort": int64(8443)}
 	}
-	mirror := endpointAt(key.Name, key.Name, "192.0.2.9")
-	mirror.Annotations = map[string]string{clusterv1.GeneratedFromAnnotation: "LoadBalancer", clusterv1.GeneratedForAnnotation: "cluster-uid"}
+	generatedEndpoint := endpointAt(key.Name, key.Name, "192.0.2.9")
+	generatedEndpoint.Annotations = map[string]string{clusterv1.GeneratedFromAnnotation: "LoadBalancer", clusterv1.GeneratedForAnnotation: "cluster-uid"}
 	for name, c := range map[string]struct {
 		objects []client.Object
 		want    string // Formatted as name, class, port→targetPort, endpoint and addresses.
@@ -53,7 +53,7 @@ func TestClassAnnotationCreatesLoadBalancer(t *testing.T) {
 			[]client.Object{clusterWith("192.0.2.9", 6443, withClass("edge"))}, "my-cluster-api edge 6443→6443 192.0.2.9:6443 []", EventCreated,
 		},
 		"previous address is requested again": {
-			[]client.Object{clusterWith("192.0.2.9", 6443, withClass("edge")), mirror}, "my-cluster-api edge 6443→6443 192.0.2.9:6443 [192.0.2.9]", EventCreated,
+			[]client.Object{clusterWith("192.0.2.9", 6443, withClass("edge")), generatedEndpoint}, "my-cluster-api edge 6443→6443 192.0.2.9:6443 [192.0.2.9]", EventCreated,
 		},
 		"paused Cluster": {[]client.Object{clusterWith("", 0, withClass("edge", clusterv1.PausedAnnotation, ""))}, "", ""},
 		"Tenant namespace": {

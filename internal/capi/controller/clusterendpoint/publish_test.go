@@ -96,8 +96,8 @@ func summarize(t *testing.T, hub client.Client) []string {
 	}
 	out := []string{"Cluster " + short(contract.Endpoint(c))}
 	all := &clusterv1.ClusterEndpointList{}
-	fronts := &clusterv1.LoadBalancerList{}
-	for _, list := range []client.ObjectList{all, fronts} {
+	lbList := &clusterv1.LoadBalancerList{}
+	for _, list := range []client.ObjectList{all, lbList} {
 		if err := hub.List(t.Context(), list); err != nil {
 			t.Fatal(err)
 		}
@@ -114,8 +114,8 @@ func summarize(t *testing.T, hub client.Client) []string {
 		}
 		out = append(out, text)
 	}
-	for i := range fronts.Items {
-		l := &fronts.Items[i]
+	for i := range lbList.Items {
+		l := &lbList.Items[i]
 		text := fmt.Sprintf("%s %s %s", l.Name, l.Spec.Role, short(hostPort(l.Spec.Endpoint)))
 		if cond := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionEndpointPublished); cond != nil {
 			text += " " + cond.Reason
@@ -249,8 +249,8 @@ func TestEndpointSurvivesLoadBalancerDeletion(t *testing.T) {
 	l := newLoadBalancer(lbName, programmed)
 	r, hub := newTestReconciler(t, interceptor.Funcs{}, clusterWith("", 0, withLBName), l)
 	settle(t, r)
-	mirror := endpointAt(key.Name, key.Name, "")
-	for _, o := range []client.Object{l, mirror} { // Simulate garbage collection.
+	generatedEndpoint := endpointAt(key.Name, key.Name, "")
+	for _, o := range []client.Object{l, generatedEndpoint} { // Simulate garbage collection.
 		if err := hub.Delete(t.Context(), o); err != nil {
 			t.Fatal(err)
 		}

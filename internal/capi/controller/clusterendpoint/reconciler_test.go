@@ -251,13 +251,13 @@ func TestRecreatedClusterIgnoresStaleEndpoint(t *testing.T) {
 		"new UID, paused":                {clusterWith("", 0, pausedNow), "uid-before", "", "old.example.com uid-before InfraCluster before Pending"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			mirror := endpointAt(key.Name, key.Name, "old.example.com")
-			mirror.Annotations = map[string]string{clusterv1.GeneratedFromAnnotation: "InfraCluster"}
-			mirror.OwnerReferences = []metav1.OwnerReference{{APIVersion: infrastructure + "/v1beta1", Kind: "Metal3Cluster", Name: "mine", UID: "before"}}
+			generatedEndpoint := endpointAt(key.Name, key.Name, "old.example.com")
+			generatedEndpoint.Annotations = map[string]string{clusterv1.GeneratedFromAnnotation: "InfraCluster"}
+			generatedEndpoint.OwnerReferences = []metav1.OwnerReference{{APIVersion: infrastructure + "/v1beta1", Kind: "Metal3Cluster", Name: "mine", UID: "before"}}
 			if c.noted != "" {
-				mirror.Annotations[clusterv1.GeneratedForAnnotation] = c.noted
+				generatedEndpoint.Annotations[clusterv1.GeneratedForAnnotation] = c.noted
 			}
-			r, hub := newTestReconciler(t, interceptor.Funcs{}, c.cluster, mirror, metal("old.example.com"))
+			r, hub := newTestReconciler(t, interceptor.Funcs{}, c.cluster, generatedEndpoint, metal("old.example.com"))
 			for range 2 {
 				if _, err := r.Reconcile(t.Context(), reconcile.Request{NamespacedName: key}); err != nil {
 					t.Fatal(err)

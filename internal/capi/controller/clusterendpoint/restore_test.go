@@ -59,7 +59,7 @@ func kubeconfig() client.Object {
 // The Cluster's endpoint is empty and the LoadBalancer's address has changed. A Cluster that used
 // the old address must get it back. One that never did must get the new address.
 func TestOnlyPublishedEndpointIsRestored(t *testing.T) {
-	front := client.ObjectKey{Namespace: key.Namespace, Name: lbName}
+	lbRef := client.ObjectKey{Namespace: key.Namespace, Name: lbName}
 	for name, c := range map[string]struct {
 		// patchFails makes the first patch of the Cluster fail.
 		patchFails bool
@@ -80,7 +80,7 @@ func TestOnlyPublishedEndpointIsRestored(t *testing.T) {
 		}, "192.0.2.8"},
 		"never written, temporarily not programmed": {true, func(t *testing.T, r *Reconciler, cl client.Client) {
 			l := newLoadBalancer(lbName)
-			if err := cl.Get(t.Context(), front, l); err != nil {
+			if err := cl.Get(t.Context(), lbRef, l); err != nil {
 				t.Fatal(err)
 			}
 			l.Status = clusterv1.LoadBalancerStatus{}
@@ -102,7 +102,7 @@ func TestOnlyPublishedEndpointIsRestored(t *testing.T) {
 		}, "192.0.2.7"},
 		"written, then crash before the status update": {false, func(t *testing.T, _ *Reconciler, cl client.Client) {
 			clearGeneratedStatus(t, cl)
-			update(t, cl, newLoadBalancer(lbName), front, func(l *clusterv1.LoadBalancer) { l.Spec.Endpoint = nil })
+			update(t, cl, newLoadBalancer(lbName), lbRef, func(l *clusterv1.LoadBalancer) { l.Spec.Endpoint = nil })
 			if err := cl.Create(t.Context(), kubeconfig()); err != nil {
 				t.Fatal(err)
 			}
@@ -129,7 +129,7 @@ func TestOnlyPublishedEndpointIsRestored(t *testing.T) {
 					update(t, cl, clusterWith("", 0), key, clearEndpoint)
 				}
 				l := newLoadBalancer(lbName)
-				if err := cl.Get(t.Context(), front, l); err != nil {
+				if err := cl.Get(t.Context(), lbRef, l); err != nil {
 					t.Fatal(err)
 				}
 				l.Status.Addresses = nil

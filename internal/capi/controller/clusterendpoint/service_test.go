@@ -140,13 +140,13 @@ func endpointStatus(t *testing.T, cl client.Client) (metav1.Condition, string) {
 // use.
 func TestEndpointTracksService(t *testing.T) {
 	allowed := true
-	s, front := service(corev1.ServiceTypeLoadBalancer, 6443), newLoadBalancer(lbName, programmed)
+	s, lbRef := service(corev1.ServiceTypeLoadBalancer, 6443), newLoadBalancer(lbName, programmed)
 	r, cl := newTestReconciler(t, interceptor.Funcs{Get: func(ctx context.Context, c client.WithWatch, k client.ObjectKey, o client.Object, opts ...client.GetOption) error {
 		if _, ok := o.(*corev1.Service); ok && !allowed {
 			return apierrors.NewForbidden(schema.GroupResource{Resource: "services"}, k.Name, errors.New("no"))
 		}
 		return c.Get(ctx, k, o, opts...)
-	}}, clusterWith("", 0, withLBName), byService(nil), front)
+	}}, clusterWith("", 0, withLBName), byService(nil), lbRef)
 	step := func(name, cluster, surfaced, at string, wantText ...string) {
 		t.Helper()
 		requeue := settle(t, r).RequeueAfter

@@ -9,7 +9,7 @@ import (
 
 // For any response, the result's fields have a bounded length, and an available result has a
 // cluster UID.
-func FuzzAnswers(f *testing.F) {
+func FuzzProbeResponses(f *testing.F) {
 	for _, text := range [][2]string{
 		{`{"gitVersion": "v1.37.0"}`, `{"metadata": {"uid": "its-uid"}}`}, {`{"gitVersion": "<script>"}`, `{"metadata": {"uid": ""}}`},
 		{`{"gitVersion": 7}`, `{"metadata": {"uid": "x"}}`}, {`null`, `null`}, {`{}`, `{"metadata": {"uid": "x", "creationTimestamp": "never"}}`}, {``, `[]`},

@@ -59,8 +59,8 @@ func (r *Reconciler) readSnapshot(ctx context.Context, l *clusterv1.LoadBalancer
 		return nil, false
 	})
 	if r.watched(kind).Empty() {
-		unread := r.unwatchedProblem(kind)
-		v.pause(unread.Reason, unread.Message)
+		unwatched := r.unwatchedProblem(kind)
+		v.pause(unwatched.Reason, unwatched.Message)
 	} else {
 		objects, err := r.list(ctx, from.machines, kind, l.Namespace)
 		if err != nil {
@@ -117,12 +117,12 @@ func (v *snapshot) selectNodes() {
 // their Cluster.
 func (r *Reconciler) selectMachines(ctx context.Context, v *snapshot) (err error) {
 	l := v.LoadBalancer
-	noted, placed := v.RecordedCluster()
+	recordedCluster, placed := v.RecordedCluster()
 	selector, invalid := rules.Selector(l)
 	if err := validateTargetKind(l); err != nil {
 		selector, invalid = labels.Nothing(), err
 	}
-	cluster, foreign, wrong := machines.ResolveCluster(l, selector, v.Machines, noted)
+	cluster, foreign, ambiguity := machines.ResolveCluster(l, selector, v.Machines, recordedCluster)
 	v.Cluster = cluster
 	v.Selects = func(m *machines.Machine) bool {
 		return cluster != "" && m.Cluster() == cluster && selector.Matches(labels.Set(m.Labels))
@@ -137,8 +137,8 @@ func (r *Reconciler) selectMachines(ctx context.Context, v *snapshot) (err error
 		}
 	case invalid != nil:
 		v.pause(clusterv1.ReasonInvalid, invalid.Error())
-	case wrong != "":
-		v.pause(clusterv1.ReasonMachineClusterMismatch, wrong)
+	case ambiguity != "":
+		v.pause(clusterv1.ReasonMachineClusterMismatch, ambiguity)
 	case cluster == "" && placed > 0:
 		v.pause(clusterv1.ReasonReconciliationPaused, "cannot determine the Cluster of the existing targets because the selector matches none of their Machines: set spec.clusterName")
 	}
@@ -281,7 +281,7 @@ func (r *Reconciler) updateWaitTimes(lbKey types.NamespacedName, v *snapshot) fu
 	now := r.Now()
 	serves := v.ServingUIDs()
 	out := map[string]time.Duration{}
-	leaves := func(uid string, still bool) {
+	trackRemoval := func(uid string, still bool) {
 		k := removalKey{lbKey, uid}
 		if _, known := r.removingSince[k]; !known {
 			r.removingSince[k] = now
@@ -297,11 +297,11 @@ func (r *Reconciler) updateWaitTimes(lbKey types.NamespacedName, v *snapshot) fu
 		if !m.Deleting && !v.Kind.HasHook(m.Annotations, v.Key()) {
 			continue // The Machine is not selected and has no deletion hook to time out.
 		}
-		leaves(m.UID, m.PauseReason() != "")
+		trackRemoval(m.UID, m.PauseReason() != "")
 	}
 	v.ForEachTarget(func(g *machines.Group, at int) {
 		if t := &g.Object.Spec.Targets[at]; v.objects[t.UID] == nil {
-			leaves(t.UID, false) // The target's Machine no longer exists.
+			trackRemoval(t.UID, false) // The target's Machine no longer exists.
 		}
 	})
 	for k := range r.removingSince {

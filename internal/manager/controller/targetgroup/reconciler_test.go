@@ -25,7 +25,7 @@ func TestMissingAgentBlocksOnlyItsNamespace(t *testing.T) {
 	const noStatus = "unsaid"
 	for name, c := range map[string]struct {
 		state   v1alpha1.TargetState
-		through string
+		applied string
 		held    []string
 		asked   bool
 	}{
@@ -39,10 +39,10 @@ func TestMissingAgentBlocksOnlyItsNamespace(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			proxies := proxytracker.New(proxytracker.Options{Now: time.Now})
 			p := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "p"}, Spec: v1alpha1.ProxySpec{Pool: "edge"}, Status: v1alpha1.ProxyStatus{
-				InstanceID: "b", Phase: v1alpha1.ProxyServing, UnconfirmedNamespaces: c.held, AppliedResourceVersions: v1alpha1.ResourceVersions{ack.Addresses: c.through},
+				InstanceID: "b", Phase: v1alpha1.ProxyServing, UnconfirmedNamespaces: c.held, AppliedResourceVersions: v1alpha1.ResourceVersions{ack.Addresses: c.applied},
 				Conditions: []metav1.Condition{{Type: v1alpha1.ConditionHubChanged, Status: metav1.ConditionTrue, Reason: v1alpha1.ReasonHubRestored}},
 			}}
-			if c.through == noStatus { // The proxy has registered but not written its status.
+			if c.applied == noStatus { // The proxy has registered but not written its status.
 				p.Status = v1alpha1.ProxyStatus{}
 			}
 			proxies.SetProxy(p)
