@@ -11,9 +11,10 @@ const OrphanRetention = 24 * time.Hour
 
 // Missing records the LoadBalancers that hold an Address but do not exist in the hub.
 type Missing struct {
-	// Holders lists the LoadBalancers as namespace/name.
+	// Holders lists the missing LoadBalancers as namespace/name.
 	Holders []string
-	// Until is the end of the retention period. It is wall-clock time because operators can edit it.
+	// Until is when the Address stops being reserved for the missing LoadBalancers. It is wall-clock
+	// time because operators can edit it.
 	Until time.Time
 }
 

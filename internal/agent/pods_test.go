@@ -84,7 +84,7 @@ func TestPodTargetLifecycle(t *testing.T) {
 	waitForPort(8080)
 	expectHubWrites("targetgroups", "targetgroups", "loadbalancers")
 
-	// A Pod change costs one write.
+	// A change to one Pod causes exactly one write to the hub.
 	slice.Endpoints[0].Conditions.Ready = ptr.To(false)
 	w.must(w.tenant.api.Update(t.Context(), slice))
 	waitForGroups(99, 1)

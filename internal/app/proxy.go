@@ -99,7 +99,7 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 			case d.Err != nil:
 				return d.Err.Error()
 			case d.Checked.IsZero():
-				return "previously unhealthy; waiting for the first result of this health check"
+				return "the target was last known to be unhealthy and has not been checked again yet"
 			}
 			return ""
 		},

@@ -32,8 +32,8 @@ func rejectionOfAllPorts(problems []lb.Problem, ports []clusterv1.Port) (lb.Prob
 	return last, len(ports) > 0
 }
 
-// These limits keep the status within its schema, however long the selector is and however many
-// TargetGroups it matches.
+// These limits keep the selector and the target list in the status within the CRD's maximum
+// lengths.
 const (
 	maxSelector = 4000
 	maxTargets  = 1000
@@ -153,7 +153,7 @@ func trafficFailure(req *Request, b Status) *diag.Problem {
 	switch forService := translate.ForService(req.LoadBalancer); {
 	case req.Resolved != "":
 		if targetSyncProblem(req.Resolved, &req.LoadBalancer.Status).Reason != "" {
-			return nil // The status of the Machines or Nodes is more specific.
+			return nil // The caller reports the target sync problem, which is more specific.
 		}
 	case req.Unusable != nil && forService && req.Unusable.Reason == clusterv1.ReasonTargetNotAllowed:
 		return &diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: "the addresses of the Service's Nodes or Pods are outside the ranges allowed for this cluster, so connections are refused. " +
@@ -183,7 +183,7 @@ func targetSyncProblem(kind lifecycle.Kind, s *clusterv1.LoadBalancerStatus) dia
 	case c.Status != metav1.ConditionTrue:
 		return diag.Problem{Reason: c.Reason, Message: c.Message}
 	case len(s.Targets) == 0:
-		return diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: fmt.Sprintf("no %s matches the selector, so connections are refused; add the labels or fix the selector", kind)}
+		return diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: fmt.Sprintf("no %s matches the selector, so connections are refused; label the intended targets, or correct the selector", kind)}
 	case len(s.ActiveTargets) == 0:
 		return diag.Problem{Reason: clusterv1.ReasonNoActiveTargets, Message: "no target accepts new connections; see status.targets for the reasons"}
 	}

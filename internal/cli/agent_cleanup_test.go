@@ -27,7 +27,8 @@ func mirroredLoadBalancer(name string, change func(*clusterv1.LoadBalancer)) *cl
 	return l
 }
 
-// The cleanup removes the LoadBalancers' finalizers only after all Machines are clean.
+// The cleanup removes the LoadBalancers' finalizers only after it has removed the deletion hooks
+// from all Machines.
 func TestAgentCleanup(t *testing.T) {
 	machine := clusterAPIObject("Machine", "m1", withHook(nil))
 	paused := clusterAPIObject("Machine", "m2", withHook(map[string]string{clusterv1.PausedAnnotation: ""}))

@@ -238,7 +238,7 @@ func (r *Report) checkProxy(f *Facts, v *ack.Proxy) Check {
 	case hub.State != OK:
 		c.State, c.Message, c.Since, c.Fix = hub.State, hub.Message, hub.Since, "fairlead explain proxy "+v.Name
 	case len(p.Status.UnconfirmedNamespaces) > 0:
-		c.State, c.Message = Warning, fmt.Sprintf("the proxy cannot report problems, because it failed to write ProxyReports in these namespaces: %s", diag.List(p.Status.UnconfirmedNamespaces, maxListedNames))
+		c.State, c.Message = Warning, fmt.Sprintf("problems on this proxy may go unreported, because it failed to write ProxyReports in these namespaces: %s", diag.List(p.Status.UnconfirmedNamespaces, maxListedNames))
 		c.Fix = "Check the proxy's logs. To restore the ClusterRole fairlead-proxy, run: kubectl apply -k config/rbac/hub"
 	case lease != nil && lease.Spec.RenewTime != nil && lease.Spec.RenewTime.Sub(f.Now) > maxClockSkew:
 		c.State = Warning

@@ -65,7 +65,7 @@ func Decommission(ctx context.Context, o DecommissionOptions) error {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
 		lock, err := hotrestart.Lock(ctx, o.StateDir, o.Name, hotrestart.LockTimeout)
 		if errors.Is(err, hotrestart.ErrLocked) {
-			return fmt.Errorf("%w, but it does not accept decommission requests; stop it and rerun this command", err)
+			return fmt.Errorf("%w, but it does not accept decommission requests; stop that process and rerun this command", err)
 		}
 		if err != nil {
 			return err
@@ -125,7 +125,7 @@ func (o *DecommissionOptions) request(ctx context.Context, c *wire.Conn) error {
 func (o *DecommissionOptions) decommissionStopped(ctx context.Context) error {
 	g := o.readCheckpoint()
 	w := report.Departure{Hub: o.Hub, Name: o.Name, HubUID: "", Logger: o.Logger}
-	if g != nil && g.Hub.Frozen == "" { // After a hub restore or replacement, the saved UID may be outdated.
+	if g != nil && g.Hub.Frozen == "" { // Trust the checkpoint's hub UID only if the proxy was not recovering from a hub restore or replacement.
 		w.HubUID = g.Identity().HubUID
 	}
 	if err := w.Check(ctx); err != nil && !o.Force {
@@ -179,9 +179,9 @@ func (o *DecommissionOptions) readCheckpoint() *checkpoint.Checkpoint {
 	return g
 }
 
-// checkNotRunning fails if another process renews the proxy's Lease, because its addresses must not
-// be reused then. The check is skipped if the last process to update the status also wrote the
-// local checkpoint, since that process is known to have exited.
+// checkNotRunning fails if the proxy's Lease is still being renewed, because the addresses of a
+// running proxy must not be reused. The check is skipped if the Proxy status and the local
+// checkpoint have the same instance ID: the proxy then last ran on this host, where it has exited.
 func (o *DecommissionOptions) checkNotRunning(ctx context.Context, g *checkpoint.Checkpoint) error {
 	px, err := o.Hub.GetProxy(ctx, o.Name)
 	if err != nil && !watch.IsProxyNotFound(err, o.Name) && !o.Force {

@@ -74,7 +74,7 @@ func TestTrafficFailureIsReportedOnlyWhileItPersists(t *testing.T) {
 						t.Fatalf("reported %q, want %q", got, want)
 					}
 				}
-				for range 2 { // A recovery restarts the grace period.
+				for range 2 { // The second round checks that the delay before reporting applies again after the problem clears.
 					set(c.verdict, c.reject, c.fault)
 					expect(c.tolerated, "")
 					expect(2*diagnoseInterval, reason)

@@ -95,7 +95,7 @@ func TestRelistDetectsDeletedReport(t *testing.T) {
 		advance(100 * time.Millisecond)
 		w.expectRejected("missing in a list")
 
-		// A list from before the last write is ignored.
+		// The proxy ignores a list of ProxyReports that is older than its own last write.
 		advance(5 * time.Second)
 		before := w.report("shop").ResourceVersion
 		w.modifyHub(func(h *fakeHub) { h.self.ReplaceReports(nil, "1001") })

@@ -38,11 +38,11 @@ type fakeHub struct {
 	readOnly  bool
 	// noCRDs simulates a hub without the Proxy CRD.
 	noCRDs bool
-	// latency delays the response of GetProxy, but not its connection.
+	// latency is the time between GetProxy connecting and receiving its response.
 	latency time.Duration
 	forbid  map[string]bool
-	// terminating marks namespaces that are being deleted. terminatingWrites counts the writes that
-	// they rejected.
+	// terminating marks namespaces that are being deleted. terminatingWrites counts the rejected
+	// writes to those namespaces.
 	terminating       map[string]bool
 	terminatingWrites int
 	// faults selects how report writes fail in each namespace, and faultCount counts those failures.

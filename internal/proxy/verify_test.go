@@ -43,7 +43,7 @@ func TestSuccessiveVerificationsDoNotBackOff(t *testing.T) {
 		w.hub.unreachable = false
 		w.hub.onUID = func() {
 			if n++; n < requests {
-				w.proxy.inbox.RequestVerification() // This request arrives during the read.
+				w.proxy.inbox.RequestVerification() // Request another check while the proxy is reading the hub's UID.
 			}
 		}
 		w.hub.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 // configuration, or is omitted if it is new.
 func (n *namespace) applyDataplaneCheck(opts Options) {
 	if n.snapshot == n.base {
-		return // base has not changed since it was checked
+		return // The data plane has already accepted this configuration.
 	}
 	var found []lb.Problem
 	if n.base != nil && opts.Check != nil {

@@ -38,9 +38,10 @@ type namespace struct {
 	// the data plane does not support. Each is nil if empty.
 	base     *lb.Snapshot
 	snapshot *lb.Snapshot
-	// retained holds the selectors that are still in use while the data plane rejects an update.
+	// retained holds the old selectors of LoadBalancers whose update the data plane rejected. Their
+	// targets still receive traffic.
 	retained map[string]*targetSelection
-	// problemsChanged is true if a TargetGroup's problems changed since base was built.
+	// problemsChanged is true if a TargetGroup's validation problems changed since the last rebuild.
 	problemsChanged bool
 	// neededNames holds the sorted, unique DNS names in the selected TargetGroups.
 	neededNames []string
@@ -112,7 +113,7 @@ func (n *namespace) setTargetGroup(name string, g *v1alpha1.TargetGroup, names m
 	return n.putTargetGroup(name, next) || n.admissionStale
 }
 
-// admit reapplies the Tenant's target quota if the previous result is stale.
+// admit recomputes which targets fit in the Tenant's quota, if the previous result is stale.
 func (n *namespace) admit(names map[string][]netip.Addr) {
 	if !n.admissionStale {
 		return
@@ -189,7 +190,8 @@ func (n *namespace) markSelectionsDirty(l map[string]string) {
 	}
 }
 
-// candidates returns a new slice with a superset of the TargetGroups that c matches.
+// candidates returns a new slice of the TargetGroups that may match selector c. The caller must
+// still check their labels.
 func (n *namespace) candidates(c *targetSelection) []*targetGroup {
 	from := n.targetGroups
 	switch {

@@ -45,7 +45,7 @@ func tenantWithQuota(n int32) *v1alpha1.Tenant {
 	return t
 }
 
-// Targets over the quota get no traffic, unless status.withinQuota shows that they fit earlier.
+// Targets over the quota get no traffic, unless status.withinQuota already lists them.
 func TestTargetsOverQuotaAreExcluded(t *testing.T) {
 	type groups = []*v1alpha1.TargetGroup
 	for _, c := range []struct {
@@ -142,7 +142,7 @@ func TestAdmitInvariants(t *testing.T) {
 				t.Fatalf("previously admitted target %s is excluded", key)
 			}
 		}
-		for _, g := range groups { // Admit must return the same result after it is saved in the status.
+		for _, g := range groups { // Saving the result in the status must not change the next result.
 			g.Status.WithinQuota, g.Status.OverQuota = a.AdmittedKeys(g), int32(a.CountOverQuota(g))
 		}
 		slices.Reverse(groups)

@@ -139,7 +139,7 @@ func equalCheck(a, b *clusterv1.HealthCheck) bool {
 }
 
 // ValidateTargetGroup returns the problems of a TargetGroup. Each affects only one target or field.
-// tenant may be nil. a lists the targets that exceed the Tenant's quota.
+// The Admission identifies the targets that exceed the Tenant's quota. The tenant may be nil.
 func ValidateTargetGroup(g *v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, a Admission) []lb.Problem {
 	if g == nil {
 		return nil

@@ -35,9 +35,10 @@ func OwnerCluster(ctx context.Context, reader client.Reader, mapper meta.RESTMap
 	if ref == nil {
 		return nil, nil
 	}
-	// Fail if API discovery lacks the Cluster kind. Otherwise a paused Cluster would look deleted.
+	// Fail if API discovery lacks the Cluster kind. Otherwise the Cluster would be reported as
+	// missing, and the caller could not see that it is paused.
 	if _, err := mapper.RESTMapping(ClusterKind); err != nil {
-		return nil, fmt.Errorf("discovering the Cluster API: %w", err)
+		return nil, fmt.Errorf("looking up the Cluster kind in API discovery: %w", err)
 	}
 	u, err := contract.Read(ctx, reader, mapper, ClusterKind, o.GetNamespace(), ref.Name)
 	if u == nil || u.GetUID() != ref.UID {

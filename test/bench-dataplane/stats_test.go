@@ -7,7 +7,8 @@ import (
 )
 
 func TestMedianConfidenceInterval(t *testing.T) {
-	// The expected ranks come from standard tables, such as the 4th and 12th of 15 values.
+	// The expected bounds come from standard statistical tables. For example, the interval for 15
+	// sorted values runs from the 4th to the 12th.
 	for _, c := range []struct {
 		n         int
 		low, high float64

@@ -108,8 +108,8 @@ func (h *tenantSimulator) measureSizes(ctx context.Context) error {
 	return nil
 }
 
-// addFill reports the cost of growing the hub to size LoadBalancers. The cost per LoadBalancer must
-// stay close to that of the first batch, before[0], if there is one.
+// addFill reports the cost of creating a batch of LoadBalancers that brings their total to size.
+// The cost per LoadBalancer must stay close to that of the first batch, before[0], if there is one.
 func (b *bench) addFill(size int, f *fillResult, before []*fillResult) {
 	name := fmt.Sprintf("%d tenants, from %d to %d LoadBalancers", b.options.tenants, size-f.count, size)
 	b.add(name+": time until all are programmed", "s", f.elapsed.Seconds(), 0, fmt.Sprintf("simulated tenants without API servers; CPU seconds: %s", f.used))

@@ -119,8 +119,8 @@ func (w *World) unprotectTerminating(old, now client.Object) {
 	}
 }
 
-// exemptNamespace exempts the open connections of a deleted namespace from the checks. Proxies do
-// not report them, even if the namespace is recreated before their frontend closes.
+// exemptNamespace excludes the open connections of a deleted namespace from the invariant checks.
+// Proxies do not report these connections, even if the namespace is recreated while they are open.
 func (w *World) exemptNamespace(namespace string) {
 	for _, h := range w.hosts {
 		for c := range h.plane.conns {
@@ -141,7 +141,7 @@ func (w *World) mayConflict(h *host, a string, holder *v1alpha1.Holder, port str
 	if holder == nil || w.change.exempt[h] {
 		return true
 	}
-	// Tolerate a conflict that came from the backup, but not one from a new allocation.
+	// Another LoadBalancer may hold the port only if it already did in the backup.
 	return slices.ContainsFunc(w.change.backupHolders[a], func(c v1alpha1.Holder) bool {
 		return c.Namespace == holder.Namespace && c.Name == holder.Name && slices.Contains(c.Ports, port)
 	})

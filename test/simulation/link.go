@@ -24,7 +24,7 @@ type watchObserver interface {
 	lost(k kind)
 }
 
-// hubIdentifier is a sink that receives no events until it has read the hub's UID.
+// hubIdentifier is a watch consumer that must read the hub's UID before it receives events.
 type hubIdentifier interface{ identifyHub() bool }
 
 // link is one process's connection to the API server.
@@ -38,7 +38,8 @@ type link struct {
 	at    [kinds]int64
 	up    [kinds]bool
 	have  [kinds]bool
-	// hub holds the number of hub restores and replacements at the time when each watch opened.
+	// hub holds, for each watch, how often the hub had been restored or replaced when the watch
+	// opened.
 	hub [kinds]int
 	// late holds the time until which each watch delivers nothing.
 	late [kinds]time.Time
@@ -62,8 +63,8 @@ func (l *link) closeWatch(k kind) {
 // relist makes all watches start over with a list.
 func (l *link) relist() { l.up, l.have = [kinds]bool{}, [kinds]bool{} }
 
-// syncedWith reports whether all watches were opened after exactly that many hub restores and
-// replacements.
+// syncedWith reports whether all watches have synced with the given incarnation of the hub. Each
+// restore or replacement starts a new incarnation.
 func (l *link) syncedWith(incarnation int) bool {
 	for _, k := range l.kinds {
 		if !l.have[k] || l.hub[k] != incarnation {

@@ -199,7 +199,7 @@ func (l *Loop[T, H]) sync(ctx context.Context, key Key, obj T, current H) (time.
 		}
 		res.Problem, res.RequeueAfter = &problem, retry
 		if retry > 0 {
-			err = nil // retry at that interval instead of with backoff
+			err = nil // requeue after the retry delay; returning an error would use backoff
 		}
 	}
 	if finalizerErr != nil {
@@ -310,7 +310,7 @@ func (l *Loop[T, H]) collectDependencies(ctx context.Context, key Key) error {
 }
 
 // Resync rewrites missing and outdated objects after a hub restore. It skips hub objects that are
-// terminating or belong to something else.
+// terminating or were not created for the tenant object being synced.
 func (l *Loop[T, H]) Resync(ctx context.Context, snapshot *Snapshot) (bool, error) {
 	tenantList, hubList := l.adapter.NewLists()
 	primaries, err := List[H](ctx, l.env.HubLive, hubList, client.InNamespace(l.env.Namespace))

@@ -44,7 +44,8 @@ func (r reference) isValid() bool {
 	return r.Group == translate.ProviderGroup && r.Kind != "" && r.Name != ""
 }
 
-// recordedReference returns the provider object recorded in the annotation on l, if any.
+// recordedReference returns the provider object named in the AnnotationImplementedBy annotation of
+// l, if any.
 func recordedReference(l *clusterv1.LoadBalancer) (reference, bool) {
 	kind, name, ok := strings.Cut(l.Annotations[v1alpha1.AnnotationImplementedBy], "/")
 	r := reference{schema.ParseGroupKind(kind), name}
@@ -52,7 +53,7 @@ func recordedReference(l *clusterv1.LoadBalancer) (reference, bool) {
 	return r, ok && r.isValid()
 }
 
-// HasObject reports whether a provider object is recorded for l.
+// HasObject reports whether the AnnotationImplementedBy annotation of l names a provider object.
 func HasObject(l *clusterv1.LoadBalancer) bool {
 	_, has := recordedReference(l)
 	return has

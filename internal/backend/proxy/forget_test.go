@@ -25,8 +25,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// If a write that restores the Address of a missing LoadBalancer times out, Forget must keep the
-// address only if the write reached the API server.
+// The manager tries to reserve an address for a missing LoadBalancer that a proxy still serves, and
+// the write times out. Forget must keep the address only if the write reached the API server.
 func TestForgetKeepsAdoptedAddress(t *testing.T) {
 	const name = "192.0.2.1"
 	before, missing := ipam.Ref{Namespace: "t", Name: "before"}, ipam.Ref{Namespace: "t", Name: "missing"}

@@ -45,8 +45,8 @@ func (s *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Sta
 	return state.Status(req), err
 }
 
-// Release deletes the Service after the LoadBalancer switched to another backend, which does not
-// have to wait for it.
+// Release deletes the Service after the LoadBalancer switched to another backend. The new backend
+// can start before the deletion completes.
 func (s *Backend) Release(ctx context.Context, req *backend.Request) (backend.Wait, error) {
 	_, err := s.release(ctx, req.Ref())
 	return backend.Wait{}, err

@@ -31,8 +31,8 @@ func ServiceOf(o client.Object) []string {
 	return []string{o.GetLabels()[discoveryv1.LabelServiceName]}
 }
 
-// retryInterval is how often the backend retries after a name conflict or a rejected request, which
-// no watch covers.
+// retryInterval is how often the backend retries after a name conflict or a rejected request. No
+// watch event signals that such a problem is resolved.
 const retryInterval = 15 * time.Second
 
 // Options configures a Backend.
@@ -46,8 +46,8 @@ type Options struct {
 	// QuotaUsed returns the number of LoadBalancers in a namespace that have an address from an
 	// AddressPool.
 	QuotaUsed func(namespace string) int
-	// Enqueue enqueues a LoadBalancer. QuotaFreed tells the address allocator, which shares the
-	// Tenant's quota, to retry a namespace.
+	// Enqueue enqueues a LoadBalancer. QuotaFreed tells the address allocator to retry the
+	// LoadBalancers in a namespace that are waiting for the Tenant's quota.
 	Enqueue    func(ipam.Ref)
 	QuotaFreed func(namespace string)
 	Now        func() time.Time
@@ -131,8 +131,9 @@ type blocker struct {
 	nameConflict bool
 }
 
-// blockedState returns the state of a LoadBalancer that t blocks. On a name conflict it deletes the
-// EndpointSlices, which would otherwise attach to the unrelated Service.
+// blockedState returns the state to report when the Service cannot be reconciled for the reason in
+// t. On a name conflict it deletes the EndpointSlices, which would otherwise attach to the
+// unrelated Service.
 func (s *Backend) blockedState(ctx context.Context, ref ipam.Ref, have *corev1.Service, t *blocker, err error) (backend.ResourceState, error) {
 	if err != nil {
 		return backend.ResourceState{}, err
@@ -183,7 +184,7 @@ func (s *Backend) ensureService(ctx context.Context, ref ipam.Ref, w Desired, ha
 	case !isOwnedBy(have, ref.Name):
 		return have, s.nameConflict(ref, have), nil
 	case metav1.GetControllerOf(have).UID != w.LoadBalancer.UID && have.DeletionTimestamp == nil:
-		if err := s.remove(ctx, have); err != nil { // It belongs to a deleted LoadBalancer with the same name.
+		if err := s.remove(ctx, have); err != nil { // The Service belongs to a deleted LoadBalancer with the same name.
 			return nil, nil, err
 		}
 		fallthrough
@@ -228,7 +229,7 @@ func (s *Backend) create(ctx context.Context, ref ipam.Ref, w Desired) (*corev1.
 	}
 	t, err := classifyError(err, "creating", next)
 	if t != nil {
-		s.forget(ref) // Only a rejection guarantees that the Service was not created.
+		s.forget(ref) // The API server rejected the Service. After other errors, it may have been created.
 	}
 	return nil, t, err
 }
@@ -239,7 +240,7 @@ func (s *Backend) nameConflict(ref ipam.Ref, have *corev1.Service) *blocker {
 	s.mu.Unlock()
 	return &blocker{
 		reason: clusterv1.ReasonNameConflict, requeueAfter: retryInterval, nameConflict: true,
-		message: fmt.Sprintf("an unrelated Service %s/%s already exists in the hub; use another name, or ask the hub administrator to rename that Service", have.Namespace, have.Name),
+		message: fmt.Sprintf("an unrelated Service %s/%s already exists in the hub; use another name for your load balancer, or ask the hub administrator to rename the unrelated Service", have.Namespace, have.Name),
 	}
 }
 

@@ -8,14 +8,15 @@ import (
 
 // Values of Problem.Reason.
 const (
-	// ReasonEndpointConflict: two objects specify different endpoints for a Cluster, which keeps its
-	// current one. Make them match, or set the Cluster annotation fairlead.dev/accept-endpoint.
+	// ReasonEndpointConflict: two objects specify different endpoints for a Cluster, so the Cluster
+	// keeps its current endpoint. Make the endpoints match, or set the Cluster annotation
+	// fairlead.dev/accept-endpoint.
 	ReasonEndpointConflict = "EndpointConflict"
 	// ReasonNoPrimary: the Cluster has several ClusterEndpoints but no single primary. Set
 	// spec.primary on exactly one.
 	ReasonNoPrimary = "NoPrimary"
 	// ReasonNotPrimary: the Cluster gets its endpoint from another object. No action is needed unless
-	// it should use this one.
+	// the Cluster should use this object's endpoint.
 	ReasonNotPrimary = "NotPrimary"
 	// ReasonEndpointIncomplete: the endpoint has only a host or only a port. Set both or neither.
 	ReasonEndpointIncomplete = "EndpointIncomplete"
@@ -28,7 +29,7 @@ const (
 	// the LoadBalancer's. Make them match.
 	ReasonLBMatchesConfig = "LBMatchesConfig"
 	// ReasonLegacyEndpoint: the endpoint comes from the InfraCluster, which is the legacy mechanism.
-	// Create a ClusterEndpoint for it.
+	// Create a ClusterEndpoint with the same host and port.
 	ReasonLegacyEndpoint = "LegacyEndpoint"
 )
 
@@ -144,7 +145,7 @@ func (f *Input) desired(p *Plan, primary *ClusterEndpoint) HostPort {
 	case f.Cluster.IsComplete():
 		return f.Cluster
 	case primary == nil && len(f.explicit()) > 1:
-		return HostPort{} // Wait for the user to choose a primary.
+		return HostPort{} // Wait for the user to set spec.primary on one ClusterEndpoint.
 	case gen != nil && gen.IsComplete() && f.wasPublished(gen):
 		p.Restores = true // The Cluster lost its endpoint, for example through kubectl replace.
 		return gen.HostPort
@@ -210,8 +211,9 @@ func (f *Input) generate(p *Plan, value HostPort) {
 	}
 }
 
-// source returns the kind of object that originally supplied an endpoint. It prefers the answer
-// recorded on the ClusterEndpoint, because the endpoint is later copied to the other objects.
+// source returns the kind of object that originally supplied an endpoint. It prefers the source
+// recorded on the generated ClusterEndpoint: once the endpoint is copied to the other objects,
+// comparing their values no longer identifies the original.
 func (f *Input) source(value HostPort) Source {
 	gen := f.generated()
 	switch {
@@ -236,7 +238,7 @@ func (f *Input) pushToLoadBalancer(p *Plan, value HostPort) {
 	case l.Spec.IsEmpty() || value.completes(l.Spec):
 		p.LoadBalancer = value
 	default:
-		p.addProblemFor(FromLoadBalancer, ReasonEndpointConflict, "the Cluster's endpoint is %s, but LoadBalancer %s has spec.endpoint %s: make them match, or move that value to spec.alternateEndpoints", value, l.Name, l.Spec)
+		p.addProblemFor(FromLoadBalancer, ReasonEndpointConflict, "the Cluster's endpoint is %s, but LoadBalancer %s has spec.endpoint %s: make them match, or add the Cluster's endpoint to the LoadBalancer's spec.alternateEndpoints", value, l.Name, l.Spec)
 	}
 }
 
@@ -262,8 +264,8 @@ func (f *Input) pushToProvider(p *Plan) {
 	}
 }
 
-// pushToInfraCluster copies the endpoint to an InfraCluster that would otherwise wait forever or
-// create its own.
+// pushToInfraCluster copies the endpoint to an InfraCluster whose provider would otherwise wait
+// forever for an endpoint or create its own.
 func (f *Input) pushToInfraCluster(p *Plan, value HostPort, explicit bool) {
 	i := f.InfraCluster
 	if i == nil || !value.IsComplete() || !explicit && f.LoadBalancer == nil {
@@ -273,13 +275,13 @@ func (f *Input) pushToInfraCluster(p *Plan, value HostPort, explicit bool) {
 	missing := rule.MissingSettings(i.Spec)
 	switch {
 	case rule.Policy == PolicySelfManaged:
-		p.addProblemFor(FromInfraCluster, ReasonInfraManagesEndpoint, "%s %s always creates its own load balancer and endpoint: use Fairlead's endpoint %s only in addition to that one, or use another infrastructure provider", i.Kind, i.Name, value)
+		p.addProblemFor(FromInfraCluster, ReasonInfraManagesEndpoint, "%s %s always creates its own load balancer and endpoint, which Fairlead cannot replace: use %s only as an additional endpoint, or use another infrastructure provider", i.Kind, i.Name, value)
 	case rule.Policy != PolicyPropagate || i.Endpoint.Equivalent(value):
 	case len(missing) > 0:
 		p.addProblemFor(FromInfraCluster, ReasonInfraManagesEndpoint, "%s %s creates its own control plane endpoint: set %s", i.Kind, i.Name, strings.Join(missing, ", "))
 	case i.Endpoint.IsComplete():
 		p.addProblemFor(FromInfraCluster, ReasonInfraEndpointMismatch, "the Cluster's endpoint is %s, but %s %s has %s: set the same spec.controlPlaneEndpoint on both", value, i.Kind, i.Name, i.Endpoint)
-	case p.Cluster.IsEmpty(): // Update the Cluster first, or Cluster API copies the InfraCluster's endpoint to it.
+	case p.Cluster.IsEmpty(): // Only once the Cluster is up to date. Otherwise Cluster API would set the Cluster's endpoint itself.
 		p.InfraCluster = value
 	}
 }

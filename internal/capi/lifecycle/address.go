@@ -17,9 +17,9 @@ func DefaultAddressTypes() []string {
 }
 
 // Addresses selects a target's addresses: at most one IP address per family, or one DNS name if
-// there is no usable IP address. Candidates are ranked by types and then by position. The optional
-// exclude function matches the load balancer's addresses, which a node also lists while it hosts
-// them.
+// there is no usable IP address. Candidates are ranked by the order of their type in types, and
+// then by position. The optional exclude function filters out load balancer addresses, which can
+// appear in the status of a node that runs a proxy.
 //
 // Parsing is lenient: prefix lengths and brackets are ignored, and an IP address is accepted under
 // any address type. Link-local, zoned, multicast and unspecified addresses are never used. Loopback

@@ -73,7 +73,7 @@ func (w *model) event(t *rapid.T) string {
 	case "dead", "remediated":
 		m.MachineUnhealthy = m.exists
 		m.Deleting = m.Deleting || kind == "remediated"
-	case "dropped": // A user deletes the TargetGroup entry, unless the manager could not detect that.
+	case "dropped": // A user deletes the TargetGroup entry. Skipped if no hook or status would show that the Machine may have traffic.
 		if was := m.GroupState; was != Absent {
 			if m.GroupState = Absent; w.mayHaveTraffic(m) && !m.HasHook && slices.Contains([]State{"", Waiting, Removed, Disabled}, m.PreviousState) {
 				m.GroupState = was
@@ -153,8 +153,9 @@ func (w *model) settle() {
 	}
 }
 
-// An unreachable proxy cannot confirm a drain, so it blocks Machine deletion. With onMaxWait:
-// Release, that lasts until maxWait. With Block, it lasts until the proxy is marked out of service.
+// An unreachable proxy cannot confirm a drain, so it blocks Machine deletion. If onMaxWait is
+// Release, deletion continues after maxWait. If it is Block, deletion waits until the proxy is
+// marked out of service.
 func TestMaxWaitPolicyWithUnreachableProxy(t *testing.T) {
 	for _, release := range []bool{true, false} {
 		l := hooked

@@ -61,8 +61,8 @@ func DefaultLoadBalancerName(cluster string) string {
 	return strings.TrimRight(cluster[:maxName-len(suffix)-len(short)], "-.") + short + suffix
 }
 
-// RoleOf returns spec.role if it is set. Otherwise the role is ControlPlane if named, the
-// LoadBalancer that the Cluster's annotations select, is l, and Workload if not.
+// RoleOf returns spec.role if it is set. Otherwise it returns ControlPlane if l.Name equals named,
+// and Workload if not. The named argument is the name of the Cluster's control plane LoadBalancer.
 func RoleOf(l *clusterv1.LoadBalancer, named string) clusterv1.Role {
 	switch {
 	case l.Spec.Role != "":

@@ -13,7 +13,8 @@ const (
 	// for longer, because each attempt on it waits for a timeout.
 	refusedPenalty     = time.Second
 	unreachablePenalty = 5 * time.Second
-	// maxPenalties bounds memory use. When it is reached, all penalties are cleared.
+	// maxPenalties limits how many recently failed targets are tracked. At the limit, all are
+	// forgotten.
 	maxPenalties = 10_000
 )
 

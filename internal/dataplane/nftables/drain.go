@@ -175,7 +175,7 @@ func (d *Dataplane) updateTargetDrain(now time.Time, tenant lb.TenantID, t tag, 
 	default:
 		d.drains.flushes[flush{tag: t, address: m.Key.Address}] = 0
 		if g != nil {
-			if _, ok := g.addresses[m.Key.Address]; ok { // Another target has the same address, so their connections are indistinguishable.
+			if _, ok := g.addresses[m.Key.Address]; ok { // Do not drain: conntrack cannot tell this target from another one with the same address.
 				return
 			}
 		}
@@ -204,7 +204,8 @@ func (d *Dataplane) startRouteDrain(now time.Time, s *socket, old *route) {
 	d.refVIP(s.key.Address, 1, boolToInt(old.assign))
 }
 
-// cancelRouteDrain cancels a drain if load balancer port s forwards to its earlier targets again.
+// cancelRouteDrain stops draining the connections from load balancer port s to a target group and
+// target port, if s forwards there again.
 func (d *Dataplane) cancelRouteDrain(s *socket) {
 	if s.have == nil {
 		return

@@ -12,8 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// These queries run on every proxy status update, so they must not scan ordinary allocated
-// Addresses.
+// The allocator searches its Addresses on every proxy status update, so the search must skip those
+// that are allocated and need no action.
 func TestFilterSkipsAllocatedAddresses(t *testing.T) {
 	k := New(Options{Logger: slog.New(slog.DiscardHandler), Enqueue: func(ipam.Ref) {}, UsageChanged: func(_, _ []string) {}})
 	version := 0

@@ -43,7 +43,7 @@ func TestAllocateCompletesAfterNoopUpdate(t *testing.T) {
 		t.Fatal("Release() succeeded during the outage, want an error")
 	}
 	s.unreachable = false
-	// The stored Address is still allocated, so reclaiming it is a no-op update.
+	// The release never reached the API server, so allocating the address again is a no-op update.
 	g, err := k.Allocate(t.Context(), n)
 	if err != nil || len(g.Entries) != 1 || g.Entries[0].Phase != ipam.Allocated {
 		t.Errorf("%+v, %v", g, err)
@@ -58,7 +58,7 @@ func TestObserveAdvancesVersionForSameContent(t *testing.T) {
 	}
 	before, _ := k.Get("192.0.2.0")
 	back := before.Object.DeepCopy()
-	back.ResourceVersion = "9" // Simulate a missed change to Releasing and back.
+	back.ResourceVersion = "9" // As if the watch missed a phase change to Releasing and back to Allocated.
 	k.Observe(back)
 	if after, _ := k.Get("192.0.2.0"); after.Version != 9 || before.Version == 9 {
 		t.Errorf("got version %d (previously %d), want it to advance to 9", after.Version, before.Version)

@@ -25,8 +25,8 @@ var ErrNotLeading = errors.New("the leader election Lease was not renewed in tim
 type Options struct {
 	// Lock is the leader election lock, or nil if leader election is disabled.
 	Lock resourcelock.Interface
-	// ReadLock is a second lock on the same Lease, used only for reading. A lock bases its updates on
-	// its last read, so only the leader elector may read through Lock.
+	// ReadLock is a second client for the same Lease, used only for reading. Reading through Lock
+	// would change the resource version that the leader elector uses for its next update.
 	ReadLock resourcelock.Interface
 	// RenewDeadline is how long writes are allowed after a Lease renewal.
 	RenewDeadline time.Duration
@@ -81,8 +81,8 @@ func (g *WriteFence) OnChange(f func(error)) {
 	}
 }
 
-// markChanged records that the hub was restored or replaced. It returns the error from its first
-// call.
+// markChanged records that the hub was restored or replaced, and returns an error that wraps
+// ErrHubChanged. Later calls return the same error.
 func (g *WriteFence) markChanged(format string, args ...any) error {
 	g.mu.Lock()
 	first, onChange := g.changed == nil, g.onChange
@@ -142,8 +142,8 @@ func (g *WriteFence) Check(ctx context.Context) error {
 	return g.verifyHub(ctx, listWatches)
 }
 
-// verifyHub checks that the hub was not restored or replaced, unless an earlier check already
-// covered the given number of lists and watches.
+// verifyHub checks that the hub was not restored or replaced. listWatches counts the list and watch
+// requests so far. The check is skipped if there has been no such request since the last check.
 func (g *WriteFence) verifyHub(ctx context.Context, listWatches int) error {
 	g.verifyMu.Lock()
 	defer g.verifyMu.Unlock()
@@ -181,8 +181,8 @@ func (g *WriteFence) observeLease(l *resourcelock.LeaderElectionRecord) {
 	}
 }
 
-// Get reads the Lease. It returns ErrHubChanged if the Lease has disappeared or is older than
-// before.
+// Get reads the Lease. It returns ErrHubChanged if the Lease has disappeared or is older than a
+// version that this manager has already seen.
 func (g *WriteFence) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
 	return g.read(ctx, g.Lock)
 }
@@ -202,7 +202,7 @@ func (g *WriteFence) read(ctx context.Context, lock resourcelock.Interface) (*re
 		return nil, nil, err
 	}
 	if r := (leaseVersion{true, l.LeaderTransitions, l.RenewTime.Time.Truncate(time.Microsecond)}); before.exists && r.compare(before) < 0 {
-		return nil, nil, g.markChanged("the leader election Lease went back from renew time %s (term %d) to %s (term %d)",
+		return nil, nil, g.markChanged("the renew time of the leader election Lease moved backward from %s (term %d) to %s (term %d)",
 			before.renewal.UTC().Format(time.RFC3339), before.transitions, r.renewal.UTC().Format(time.RFC3339), r.transitions)
 	}
 	g.observeLease(l)

@@ -25,8 +25,8 @@ type Store struct {
 	resyncState
 }
 
-// NewStore returns a Store with the objects from a checkpoint, which may be empty. The hub's
-// objects take effect only after every kind is listed.
+// NewStore returns a Store with the objects from a checkpoint, which may be empty. The Store uses
+// them until the proxy has listed every kind from the hub.
 func NewStore(pool string, saved watch.Objects) *Store {
 	p := &Store{pool: pool, effective: watch.NewObjects(), allocated: map[watch.Key]int{}, allocatedIn: map[string]int{}}
 	for r := range p.retained {
@@ -86,7 +86,7 @@ func (p *Store) applyChanges(changes []watch.Change) []watch.Change {
 			case c.Object != nil:
 				apply(c)
 			case p.effective[r][c.Key] != nil:
-				p.retained[r][c.Key] = true // The loop below decides, once all deletions are known.
+				p.retained[r][c.Key] = true // The loop below decides whether to keep the deleted object.
 			}
 		}
 		for k := range p.retained[r] {

@@ -24,8 +24,8 @@ const (
 	ReasonStarting = "Starting"
 	// ReasonServing: the proxy is serving traffic; no action is needed.
 	ReasonServing = "Serving"
-	// ReasonFenced: the proxy serves no traffic because spec.fenced is set; remove the field when it
-	// may serve again.
+	// ReasonFenced: the proxy serves no traffic because spec.fenced is set; remove the field to
+	// return the proxy to service.
 	ReasonFenced = "Fenced"
 	// ReasonDecommissioning: the proxy is being decommissioned and accepts no new connections; wait for the
 	// open ones to close.
@@ -35,16 +35,17 @@ const (
 	// ReasonApplyFailed: the data plane cannot apply the new configuration and keeps the previous
 	// one; check the message and the proxy's logs.
 	ReasonApplyFailed = "ApplyFailed"
-	// ReasonCheckpointWriteFailed: the proxy cannot write its checkpoint, so it acknowledges no changes or
-	// releases; free disk space or fix the error in the message.
+	// ReasonCheckpointWriteFailed: the proxy cannot save its configuration to disk, so drains and
+	// address releases are blocked; free disk space or fix the error in the message.
 	ReasonCheckpointWriteFailed = "CheckpointWriteFailed"
 	// ReasonDuplicateName: two processes use the same proxy name; give each a unique --name.
 	ReasonDuplicateName = "DuplicateName"
 )
 
 const (
-	// When two processes share a name, each backs off in this range before it overwrites the other's
-	// status. The conflict ends when the other has not written for duplicateTimeout.
+	// When two processes use the same proxy name, each waits between minDuplicateBackoff and
+	// maxDuplicateBackoff before it overwrites the other's status. The conflict ends when the other
+	// has not written for duplicateTimeout.
 	minDuplicateBackoff = 10 * time.Second
 	maxDuplicateBackoff = time.Minute
 	duplicateTimeout    = 2 * time.Minute
@@ -55,10 +56,10 @@ const (
 
 // status caches the Proxy object and schedules its status updates.
 type status struct {
-	// object is the latest version that was read or written.
+	// object is the Proxy as it was last read or written.
 	object *v1alpha1.Proxy
-	// If urgent is set, the next status update is due pause after the last write. Otherwise, it is
-	// due lazyStatusDelay after lazySince.
+	// The next status update is due at written+pause if urgent is set, and at
+	// lazySince+lazyStatusDelay otherwise.
 	urgent    bool
 	lazySince time.Time
 	written   time.Time
@@ -87,8 +88,8 @@ func (s *status) lazy(now time.Time) {
 	}
 }
 
-// recordWrite sets the delay before the next update. It starts at interval and doubles while
-// updates are frequent.
+// recordWrite sets the delay before the next status update. The delay starts at interval and
+// doubles while updates are frequent.
 func (s *status) recordWrite(now time.Time, interval time.Duration) {
 	if now.Sub(s.written) < 2*s.pause {
 		s.pause = max(interval, min(2*s.pause, MaxStatusInterval))
@@ -224,7 +225,8 @@ func (r *Reporter) writeStatus(ctx context.Context, now time.Time) (nextRun time
 	}
 	switch {
 	case !s.urgent && s.lazySince.IsZero():
-		// Only resource versions changed. The next Lease renewal publishes them.
+		// Only the applied resource versions changed. The next Lease renewal reports them, so no status
+		// update is needed.
 		r.publish(next.AppliedResourceVersions)
 		return r.duplicateExpiry(), nil
 	case due.After(now):
@@ -318,13 +320,14 @@ func (r *Reporter) desiredStatus() v1alpha1.ProxyStatus {
 		st.AppliedResourceVersions = nil // The versions are from before the hub was restored or replaced.
 	}
 	if len(st.UnconfirmedNamespaces) > maxUnconfirmed {
-		// Too many namespaces are out of date to list them all, so report nothing as applied.
+		// The list must be truncated. Clear the applied resource versions, or the omitted namespaces
+		// would appear up to date.
 		st.UnconfirmedNamespaces, st.AppliedResourceVersions = st.UnconfirmedNamespaces[:maxUnconfirmed], nil
 	}
 	switch {
 	case r.state.Decommissioning:
-		// The manager does not wait for a Starting proxy to serve new LoadBalancers, but does wait for
-		// it before reusing an address.
+		// In phase Starting, this proxy does not delay new LoadBalancers, but the manager still waits
+		// for it before reusing an address.
 		st.Phase, st.AppliedResourceVersions = v1alpha1.ProxyStarting, nil
 		setReady(&st, metav1.ConditionFalse, ReasonDecommissioning, "the proxy is being decommissioned; it accepts no new connections and is draining the open ones")
 	case r.state.Fence != nil:
@@ -359,11 +362,11 @@ func (r *Reporter) servingMessage() string {
 	return "the proxy is serving the hub's current configuration"
 }
 
-// epoch returns status.epoch, the number of the last hub recovery that this proxy has caught up
-// with.
+// epoch returns the value for status.epoch, a counter that identifies the last hub restore or
+// replacement that this proxy has caught up with.
 func (r *Reporter) epoch() int64 {
 	if r.state != nil && r.state.Generation == r.generation {
-		return r.state.Epoch // Use the same snapshot as the HubChanged condition, because the manager reads both together.
+		return r.state.Epoch // Must be consistent with the HubChanged condition, because the manager reads both together.
 	}
 	return r.inbox.Identity().Epoch
 }

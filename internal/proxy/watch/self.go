@@ -59,8 +59,8 @@ func (o *Self) ifGeneration(generation int, f func()) {
 	}
 }
 
-// ObserveFence caches px, which may be nil, if its spec.fenced is set. It returns false if the hub
-// was restored or replaced since the caller read generation.
+// ObserveFence caches the Proxy px only if it is non-nil and has spec.fenced set. It returns false
+// if the hub was restored or replaced since the caller read generation.
 func (o *Self) ObserveFence(generation int, px *v1alpha1.Proxy) (same bool) {
 	o.ifGeneration(generation, func() {
 		same = true
@@ -84,7 +84,7 @@ func (o *Self) Set(px *v1alpha1.Proxy, version string) {
 	o.set(px, version)
 }
 
-// set is called with the lock held.
+// set is like Set, but the caller must hold o.mu.
 func (o *Self) set(px *v1alpha1.Proxy, version string) {
 	o.listed = true
 	if version != "" && !Newer(version, o.version) {
@@ -118,7 +118,7 @@ type SelfState struct {
 	// Known is true once the Proxy has been read and this process has registered.
 	Known bool
 	Fence *v1alpha1.Fence
-	// Decommissioning is true after Decommission. Fence is then always set.
+	// Decommissioning is true once Decommission has been called. It implies that Fence is not nil.
 	Decommissioning bool
 }
 

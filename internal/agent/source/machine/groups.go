@@ -29,8 +29,8 @@ func (r *adapter) localGroups(ctx context.Context, of types.NamespacedName) (map
 	return out, nil
 }
 
-// hubGroups returns the hub's TargetGroups that are named after a LoadBalancer, by number. It
-// reads the cache if snapshot is nil.
+// hubGroups returns the hub's copies of a LoadBalancer's TargetGroups, keyed by the index in their
+// names. It reads them from snapshot, or from the cache if snapshot is nil.
 func (r *adapter) hubGroups(ctx context.Context, of syncer.Key, snapshot *syncer.Snapshot) (map[int]*v1alpha1.TargetGroup, error) {
 	name, list := management.Name(of), &v1alpha1.TargetGroupList{}
 	if snapshot != nil {
@@ -89,8 +89,8 @@ func (r *adapter) groups(ctx context.Context, of syncer.Key, snapshot *syncer.Sn
 		} else if p.Local != nil {
 			annotations = p.HubAnnotations(management.OriginOf(of))
 		}
-		// Never delete a TargetGroup that belongs to another object. Trying to write it reports a name
-		// conflict instead.
+		// Never delete a TargetGroup that belongs to another object. Request an update instead, which
+		// fails with a name conflict that the user can see.
 		if !p.CanDeleteHub(targets) || !owns(of, p.Hub) {
 			change.Desired = syncer.TargetGroup(management.GroupName(name, n), management.Labels(name), annotations, v1alpha1.TargetGroupSpec{Targets: targets})
 		}

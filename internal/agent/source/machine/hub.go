@@ -25,7 +25,8 @@ type Hub interface {
 	// not.
 	PauseReason() string
 	// ObserveTargets returns a function that reports the hub's view of g.Spec.Targets[at], such as
-	// whether it is drained. since must return the generation of g in which a target last changed.
+	// whether it is drained. The since callback must return the generation of g in which a target
+	// last changed.
 	ObserveTargets(ctx context.Context, g *v1alpha1.TargetGroup, since func(*v1alpha1.Target) int64) (func(at int) lifecycle.TargetObservation, error)
 }
 
@@ -54,7 +55,8 @@ func (r *adapter) unverifiedReason(l, have *clusterv1.LoadBalancer) string {
 // VerifyStatus implements Hub. It bypasses the cache, which is stale if the hub is unreachable or was
 // replaced.
 func (r *adapter) VerifyStatus(ctx context.Context, l *clusterv1.LoadBalancer) string {
-	// The message omits the error because each change to the condition triggers another reconcile.
+	// This message goes into a condition. It omits the error text, which can vary, because each
+	// change to the condition triggers another reconcile.
 	const unreachable = "the hub is unreachable and the agent is retrying; see the LoadBalancer's Mirrored condition for the cause"
 	if !r.breaker.allow() {
 		return unreachable

@@ -37,7 +37,8 @@ type kubeProxyDetector struct {
 	selector ModeSelector
 }
 
-// Reconcile runs a probe round if one is due, and updates the check mode.
+// Reconcile probes kube-proxy on the Nodes if that is due, and chooses between kube-proxy and TCP
+// health checks.
 func (r *kubeProxyDetector) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
 	list := &v1alpha1.TargetGroupList{}
 	if err := r.Hub.List(ctx, list, client.InNamespace(r.Namespace)); err != nil {
@@ -64,8 +65,8 @@ func (r *kubeProxyDetector) Reconcile(ctx context.Context, _ reconcile.Request) 
 	return reconcile.Result{RequeueAfter: r.selector.Wait(now)}, nil
 }
 
-// probeAll probes kube-proxy on the Nodes and reports whether the results call for the other health
-// check mode. It stops as soon as the answer is certain.
+// probeAll probes kube-proxy on the Nodes and reports whether to switch between kube-proxy and TCP
+// health checks. It stops as soon as the remaining probes cannot change the answer.
 func (r *kubeProxyDetector) probeAll(ctx context.Context, current CheckMode, groups []*v1alpha1.TargetGroup) bool {
 	addresses := ProbeAddresses(groups, r.nodes.isRetained)
 	ctx, cancel := context.WithTimeout(ctx, probeRoundTimeout)

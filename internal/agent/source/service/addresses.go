@@ -95,7 +95,8 @@ func (w *Desired) hasFamily(a netip.Addr) bool {
 	return len(w.Spec.IPFamilies) == 0 || slices.Contains(w.Spec.IPFamilies, family)
 }
 
-// AddressRequestDropped reports whether want withdraws an address request that the hub rejected.
+// AddressRequestDropped reports whether the existing LoadBalancer requests an address that the hub
+// rejected, and the desired spec no longer requests any.
 func AddressRequestDropped(want Desired, existing *clusterv1.LoadBalancer) bool {
 	return existing != nil && len(want.Spec.Addresses) == 0 && len(existing.Spec.Addresses) > 0 && AddressRequestRejected(existing)
 }

@@ -136,8 +136,8 @@ func endpointStatus(t *testing.T, cl client.Client) (metav1.Condition, string) {
 	return *c, rules.HostPort{Host: e.Status.Host, Port: e.Status.Port}.String()
 }
 
-// The status reflects every change to the Service, but the Cluster keeps an endpoint that is in
-// use.
+// The ClusterEndpoint's status follows every change to the Service, but the Cluster's endpoint does
+// not change once clients use it.
 func TestEndpointTracksService(t *testing.T) {
 	allowed := true
 	s, lbRef := service(corev1.ServiceTypeLoadBalancer, 6443), newLoadBalancer(lbName, programmed)

@@ -57,9 +57,11 @@ func newProber(enqueue func(types.NamespacedName)) *prober {
 	return &prober{enqueue: enqueue, states: map[types.NamespacedName]*probeState{}}
 }
 
-// poll starts a probe if one is due. It returns the latest result, or nil, and the time until the
-// next probe, or 0 while one is running. available is the object's Available condition; if true, a
-// single failed probe right after a process restart is ignored.
+// poll starts a probe if one is due. It returns the latest result (nil if there is none) and the
+// time until the next probe (0 while one is running).
+//
+// available is the object's current Available condition. If it is true, poll ignores one transient
+// failure even without an earlier result, as after a process restart.
 func (r *prober) poll(key types.NamespacedName, subj probeSubject, available bool, p probeFunc) (*ProbeResult, time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

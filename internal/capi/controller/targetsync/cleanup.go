@@ -38,7 +38,7 @@ func (r *Reconciler) finalize(ctx context.Context, l *clusterv1.LoadBalancer, cl
 	meta.RemoveStatusCondition(&next.Status.Conditions, clusterv1.ConditionTargetsSynced)
 	requeue := reconcile.Result{}
 	if !contract.IsMoving(l) {
-		observer, _ := r.observer(l, class, nil) // Without a usable class, the observer falls back to the reports of all proxies.
+		observer, _ := r.observer(l, class, nil) // If the class is missing or invalid, consult the reports of all proxies.
 		blocker, err := r.cleanup(ctx, lbKey, translate.KindOf(l), observer)
 		if apierrors.IsForbidden(err) {
 			blocker, err = fmt.Sprintf("%s lacks permission to update the targets or delete the TargetGroups: apply %s (%v)", r.component().Name, r.rbacPath(translate.KindOf(l)), err), nil
@@ -99,7 +99,7 @@ func (r *Reconciler) possibleRestoreReason() string {
 		return "the LoadBalancer is missing, but may reappear if this cluster is being restored from a backup"
 	}
 	if t := ack.FindBlockers(r.ProxyTracker.All()); t.NoneReported {
-		return "no proxy has reported yet, so the hub may still be restoring the missing LoadBalancer from a backup"
+		return "the LoadBalancer is missing and no proxy has reported yet, so a restore of the hub from a backup may be in progress"
 	}
 	return ""
 }
@@ -117,7 +117,7 @@ func (r *Reconciler) recentlyMissing(lbKey types.NamespacedName) bool {
 }
 
 // annotatedKinds returns the kinds (Machine, Node) whose objects still have annotations for the
-// LoadBalancer. It skips the kind except.
+// LoadBalancer. The kind passed as except is not checked.
 func (r *Reconciler) annotatedKinds(ctx context.Context, lbKey types.NamespacedName, except rules.Kind) (out []rules.Kind, _ error) {
 	for _, kind := range rules.Kinds() {
 		if kind == except || r.watched(kind).Empty() {
@@ -178,8 +178,9 @@ func (r *Reconciler) cleanup(ctx context.Context, lbKey types.NamespacedName, ki
 
 // cleanupPreviousKinds handles a change of spec.targetKind, such as from Machine to Node. It
 // removes the LoadBalancer's annotations from the old targets once they have left the TargetGroups.
-// If a deleted Machine still gets traffic, its deletion hook is removed after half of MaxWait. v
-// must come from uncached reads.
+// If a deleted Machine still gets traffic, its deletion hook is removed after half of MaxWait.
+//
+// The snapshot v must come from uncached reads.
 func (r *Reconciler) cleanupPreviousKinds(ctx context.Context, v *snapshot, kinds []rules.Kind) error {
 	if v.Shared.FrozenReason != "" {
 		return nil
@@ -244,8 +245,8 @@ func (r *Reconciler) removeAnnotations(ctx context.Context, lbKey types.Namespac
 	return diag.List(paused, 3), nil
 }
 
-// pauseReason returns why an object must not be modified now, or "". It caches Cluster lookups in
-// found.
+// pauseReason returns why a Machine must not be modified now, or "" if it may be. The found map
+// caches Cluster lookups between calls.
 func (r *Reconciler) pauseReason(ctx context.Context, namespace string, kind rules.Kind, m *object, found map[string]clusterendpoint.ClusterInfo) (string, error) {
 	if kind == rules.Nodes {
 		return "", nil

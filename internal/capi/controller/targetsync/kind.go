@@ -126,7 +126,8 @@ func (r *Reconciler) list(ctx context.Context, from client.Reader, kind rules.Ki
 	return out, nil
 }
 
-// reannotate sets the annotations in want on o, and deletes those that are in read but not in want.
+// reannotate updates the annotations of o. It sets all entries of the want map, and deletes the
+// keys that appear only in the read map.
 func reannotate(o client.Object, read, want map[string]string) {
 	out := maps.Clone(o.GetAnnotations())
 	if out == nil {

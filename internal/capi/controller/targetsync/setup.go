@@ -38,7 +38,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 			return !ok || Manages(l)
 		})),
 		m.Kind(&v1alpha1.TargetGroup{}, MapTargetGroup, predicate.Funcs{DeleteFunc: func(e event.DeleteEvent) bool {
-			if r.RemoteHub != nil { // The manager does this cleanup elsewhere, but the agent does not.
+			if r.RemoteHub != nil { // Only needed in the agent. In the manager, the targetgroup controller calls Forget.
 				r.Versions.Forget(e.Object)
 			}
 			return true
@@ -127,7 +127,7 @@ func (f *kindWatcher) handleDiscovery(kind rules.Kind, gvk schema.GroupVersionKi
 		return f.reconciler.SetUnwatched(kind), nil
 	case err != nil:
 		if !wasFailing { // Log only the first of consecutive failures.
-			f.Logger.Error("failed to check whether the target kind can be watched", "kind", string(kind), "err", err)
+			f.Logger.Error("failed to check the CRD and RBAC permissions needed to watch Machines or Nodes", "kind", string(kind), "err", err)
 		}
 		return f.reconciler.SetDiscoveryFailed(kind), nil
 	}

@@ -57,7 +57,8 @@ func classOf(proxies, addresses string) *v1alpha1.LoadBalancerClassSpec {
 	return &v1alpha1.LoadBalancerClassSpec{AddressPools: []string{addresses}, Proxy: &v1alpha1.ClassProxy{Pool: proxies}}
 }
 
-// A partially restored hub can have Proxies but no Machines yet.
+// A missing Machine is not enough to mark its proxy as out of service, because a partially restored
+// hub can have Proxies but no Machines yet.
 func TestMissingMachineAloneDoesNotFenceProxy(t *testing.T) {
 	for name, c := range map[string]struct {
 		hasLease, poolRestoring, machine, fenced bool

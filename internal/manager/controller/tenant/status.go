@@ -22,7 +22,8 @@ import (
 // statusInputs holds the inputs for a Tenant's status.
 type statusInputs struct {
 	tenant *v1alpha1.Tenant
-	// owned is true if the namespace belongs to the Tenant, and terminating if it is being deleted.
+	// owned is true if the namespace belongs to the Tenant. terminating is true if the namespace is
+	// being deleted.
 	owned, terminating bool
 	// lease is the agent's Lease, or nil if no agent has connected.
 	lease        *coordinationv1.Lease
@@ -122,7 +123,7 @@ func buildStatus(f statusInputs) v1alpha1.TenantStatus {
 	case s.ClusterUID == "":
 		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonWaitingForAgent, fmt.Sprintf("The agent Lease has no valid cluster UID in its %s annotation. Start an agent with the Tenant's kubeconfig.", v1alpha1.AnnotationClusterUID))
 	case !isBoundCluster:
-		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonWaitingForAgent, fmt.Sprintf("The Tenant is bound to cluster %s, whose agent has not connected yet. Start it with the Tenant's kubeconfig.", s.ClusterUID))
+		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonWaitingForAgent, fmt.Sprintf("The Tenant is bound to cluster %s, whose agent has not connected yet. Start the agent with the Tenant's kubeconfig.", s.ClusterUID))
 	default:
 		set(v1alpha1.ConditionAgentConnected, metav1.ConditionFalse, v1alpha1.ReasonAgentLeaseExpired, "The agent's Lease has expired. Check the agent's logs. Existing load balancers keep working.")
 	}
