@@ -115,14 +115,14 @@ func TestMissingNodesAreRetained(t *testing.T) {
 	w.waitForClusterEvent(syncer.ReasonNodesMissing)
 	w.addNode("n1", "10.0.0.11") // a new Node with the same name
 	w.waitForGroup("nodes-0", "n1/10.0.0.11/Serving", "n2/10.0.0.2/Serving", "n3/10.0.0.3/Serving")
-	// An observed deletion removes the target immediately.
+	// If the agent sees a Node being deleted, it removes the target immediately.
 	w.must(w.tenant.api.Delete(t.Context(), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}))
 	w.waitForGroup("nodes-0", "n2/10.0.0.2/Serving", "n3/10.0.0.3/Serving")
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: "nodes-0"}}
 	w.setRetainUntil(g, time.Now())
 	w.waitForGroup("nodes-0")
-	// The agent must remove the expired deadline, so that Nodes that go missing later are kept for
-	// the full 24 hours.
+	// The agent must remove the expired retain-until annotation, so that Nodes that go missing later
+	// remain targets for the full 24 hours.
 	lasts := func(what string, least, limit time.Duration) {
 		t.Helper()
 		w.eventually(what, func(ctx context.Context) error {

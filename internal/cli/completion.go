@@ -19,7 +19,7 @@ const (
 	NamesOfAddresses     = "addresses"
 	NamesOfProxies       = "proxies"
 	NamesOfTargetGroups  = "targetgroups"
-	// NamesOfTargets is a prefix. Append the name of a TargetGroup.
+	// NamesOfTargets, followed by the name of a TargetGroup, selects that group's target names.
 	NamesOfTargets = "targets/"
 )
 

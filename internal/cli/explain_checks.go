@@ -105,7 +105,7 @@ func checksStage(o *Objects, g *v1alpha1.TargetGroup, i int) Stage {
 		r.Message = fmt.Sprintf("the Node passes health checks from %s", count(live, "live proxy"))
 	case len(at) > 0:
 		r.State, r.Reason = Warning, v1alpha1.ReasonTargetsUnhealthy
-		r.Message = fmt.Sprintf("health checks fail only on the port of %s", diag.List(at, maxListedNames))
+		r.Message = fmt.Sprintf("the Node fails health checks only on the node port of %s", diag.List(at, maxListedNames))
 	case len(unhealthy) < live:
 		r.State, r.Reason = Warning, v1alpha1.ReasonTargetsUnhealthy
 		r.Message = fmt.Sprintf("the Node fails health checks from %d of %d proxies; check the network between those proxies and the Node", len(unhealthy), live)

@@ -11,8 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 )
 
-// machinesStages returns a stage for the Machines or Nodes that l targets, or nil for other target
-// kinds.
+// machinesStages returns the section of the explain output that covers l's Machine or Node targets,
+// or nil for other target kinds.
 func machinesStages(l *clusterv1.LoadBalancer) []Stage {
 	c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionTargetsSynced)
 	if c == nil {
@@ -29,7 +29,7 @@ func machinesStages(l *clusterv1.LoadBalancer) []Stage {
 			all++
 		}
 	}
-	active := fmt.Sprintf("%d of %d active targets", len(l.Status.ActiveTargets), all)
+	active := fmt.Sprintf("%d of %d targets active", len(l.Status.ActiveTargets), all)
 	if r.State == OK {
 		r.Reason, r.Message, r.Since = "", active, nil
 	} else {

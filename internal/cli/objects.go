@@ -19,7 +19,7 @@ import (
 
 // Objects holds the objects that a command read from the hub and, optionally, a tenant cluster.
 type Objects struct {
-	// Now is the hub's time.
+	// Now is the current time by the hub's clock.
 	Now           time.Time
 	LoadBalancers []*clusterv1.LoadBalancer
 	TargetGroups  []*v1alpha1.TargetGroup

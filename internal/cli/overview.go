@@ -192,7 +192,8 @@ func (v *Overview) addTargetGroups(o *Objects) {
 	}
 }
 
-// slowReleaseThreshold is how long an address release may take before status reports it.
+// slowReleaseThreshold is how long an address release may take before `fairlead status` warns about
+// it.
 const slowReleaseThreshold = leaseTimeout
 
 func (v *Overview) addAddresses(o *Objects) {

@@ -84,12 +84,12 @@ type Observation struct {
 // wrong route can drop forwarded packets while health checks still pass, so these data planes watch
 // the client traffic itself.
 type PathMonitor interface {
-	// PathFaults returns the pools whose latest client connections were lost. One goroutine calls
-	// it, concurrently with the other methods.
+	// PathFaults returns the target pools whose most recent client connections were dropped or got no
+	// reply. One goroutine calls it, concurrently with the other methods.
 	PathFaults() (map[PoolRef]PathFault, error)
 }
 
-// PoolRef identifies a target pool across tenants.
+// PoolRef identifies a target pool by its tenant and ID.
 type PoolRef struct {
 	Tenant lb.TenantID
 	Pool   lb.PoolID

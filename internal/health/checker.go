@@ -24,8 +24,8 @@ const (
 	// maxRecheckInterval apart. If it refuses connections, it becomes Unhealthy within suspectWindow.
 	suspectWindow      = 200 * time.Millisecond
 	maxRecheckInterval = 50 * time.Millisecond
-	// initialCooldown rate-limits the extra checks that failed client connections trigger. It is the
-	// delay after the target passes such a check, and doubles each time it passes again.
+	// A failed client connection triggers an extra health check. If the target passes, further extra
+	// checks are held off for initialCooldown, which doubles with each further pass.
 	initialCooldown = 100 * time.Millisecond
 	// batchWindow is how early a check may start in order to share a timer wakeup with other checks.
 	batchWindow = 50 * time.Millisecond
@@ -80,8 +80,8 @@ type state struct {
 	// queue, or -1 while the check runs.
 	next  time.Time
 	index int
-	// generation identifies the last SetProbes call that included this probe. The probe counts
-	// against the concurrency limits of tenant owner and of address.
+	// generation identifies the last SetProbes call that included this probe. Concurrent checks are
+	// limited per tenant and per IP address; owner and address say which limits apply.
 	generation      uint64
 	owner           lb.TenantID
 	address         *address
@@ -130,7 +130,7 @@ func newChecker(o Options, probe func(lb.Probe) error) *Checker {
 
 // SetProbes replaces the set of probes. Existing probes keep their state and schedule, and new
 // probes run immediately. Probes of kind CheckNone are ignored. A probe that several tenants share
-// runs once and counts against the tenant with the fewest probes.
+// runs once, under the concurrency limit of the tenant with the fewest probes.
 func (c *Checker) SetProbes(probes map[lb.TenantID]map[lb.Probe]struct{}) {
 	now := time.Now()
 	c.mu.Lock()

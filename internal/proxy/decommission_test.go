@@ -288,7 +288,7 @@ func TestDecommissionFailsWhileLeaseIsRenewed(t *testing.T) {
 	}
 }
 
-// A drain timeout of 0 means no timeout, so it is capped too.
+// A drain timeout of 0 means unlimited, so decommissioning must shorten it like any long timeout.
 func TestCapDrainTimeouts(t *testing.T) {
 	p := &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{"red": {Pools: map[lb.PoolID]*lb.Pool{}}}}
 	for i, drain := range []time.Duration{0, time.Second, time.Hour} {

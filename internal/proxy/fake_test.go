@@ -23,8 +23,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// fakeDataplane carries no traffic. It verifies that each diff leads to the next Config, and can
-// inject failures.
+// fakeDataplane carries no traffic. It verifies that the changes passed to Apply turn the previous
+// Config into the new one, and can inject failures.
 type fakeDataplane struct {
 	fault   dataplane.PathFault
 	t       *testing.T

@@ -31,7 +31,8 @@ const (
 	maxApplyBackoff = 5 * time.Second
 )
 
-// source is where the loop takes its configuration from. It never returns to an earlier value.
+// source is where the loop takes its configuration from. The loop only moves forward through the
+// values below.
 type source int
 
 const (
@@ -39,7 +40,8 @@ const (
 	sourceNone source = iota
 	// sourceCheckpoint serves the configuration saved on disk, if any.
 	sourceCheckpoint
-	// sourceHub starts once every kind has been listed and the proxy has registered.
+	// sourceHub serves the hub's objects, once every kind has been listed and the proxy has
+	// registered.
 	sourceHub
 )
 
@@ -60,7 +62,7 @@ type loop struct {
 	// longer needed.
 	checkpointBuilder Builder
 	checkpointConfig  *lb.Config
-	// dnsNames are the target names that are being resolved.
+	// dnsNames holds the DNS names of targets that are being resolved.
 	dnsNames map[lb.TenantID][]string
 
 	source source
@@ -76,7 +78,7 @@ type loop struct {
 	changes map[changeKey]watch.Change
 	since   time.Time
 
-	// base and applied are the last applied Config, without and with health results.
+	// applied is the last applied Config. base is the same Config without health check results.
 	base    *lb.Config
 	applied *lb.Config
 	state   *report.State
@@ -91,7 +93,7 @@ type loop struct {
 	retryAt    time.Time
 	failures   int
 	rejections int
-	failed     *lb.Config // the Config of the last failed Apply, without health
+	failed     *lb.Config // the Config of the last failed Apply, without health check results
 	attempted  time.Time  // the time of the last failed Apply
 }
 
@@ -147,7 +149,7 @@ func (l *loop) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	l.log.Info("inspected existing data plane state", "missing", drift.Missing, "unexpected", drift.Unexpected)
+	l.log.Info("compared the ports served on this host with the saved configuration", "missing", drift.Missing, "unexpected", drift.Unexpected)
 	l.syncDeadline = time.Now().Add(initialSyncTimeout)
 	wake.Signal(l.self.WakeLoop)
 	return nil
@@ -198,7 +200,7 @@ func (l *loop) reconcile(ctx context.Context) {
 	if wake.Due(l.syncDeadline) {
 		l.source, l.syncDeadline = max(l.source, sourceCheckpoint), time.Time{}
 	}
-	self := l.self.State() // Read this first: if a hub restore cleared spec.fenced, processInbox must see that restore too.
+	self := l.self.State() // Read before processInbox, so that spec.fenced is never seen cleared by a hub restore that is not yet detected.
 	l.processInbox(self)
 	self.Fence = l.effectiveFence(self, !l.store.InSync())
 	base := l.desiredConfig(self)
@@ -280,7 +282,8 @@ func (l *loop) effectiveFence(self watch.SelfState, outOfSync bool) *v1alpha1.Fe
 	return l.fenced
 }
 
-// processInbox passes pending watch events through the store to the builder.
+// processInbox updates the object store and the configuration builder with the pending watch
+// events.
 func (l *loop) processInbox(self watch.SelfState) {
 	d := l.inbox.Take()
 	l.unverified = !d.Verified
@@ -403,7 +406,7 @@ func (l *loop) apply(ctx context.Context, next *lb.Config, changes lb.Changes, s
 		l.retryAt, l.rejections = time.Time{}, 0
 	case l.state == nil || !slices.Equal(l.state.Rejected, outcome.Rejected):
 		l.retryAt, l.rejections = now.Add(l.retryDelay(minRejectedBackoff, maxRejectedBackoff, 0)), 0
-	case !now.Before(l.retryAt): // The scheduled retry was rejected again.
+	case !now.Before(l.retryAt): // The data plane rejected ports again on the scheduled retry.
 		l.rejections++
 		l.retryAt = now.Add(l.retryDelay(minRejectedBackoff, maxRejectedBackoff, l.rejections))
 	}

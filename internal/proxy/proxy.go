@@ -126,10 +126,11 @@ type Proxy struct {
 	verifier   *recovery.Verifier
 	process    *hotrestart.Process
 	ready      atomic.Bool
-	// shutdownListener accepts new processes that start while this one shuts down.
+	// shutdownListener accepts hot restart connections from new proxy processes while this one shuts
+	// down.
 	shutdownListener *hotrestart.Listener
-	// oldProcess is the process that this one replaced, and newProcess is the connection to its own
-	// replacement. skipDrain is set when the replacement forwards a decommission request.
+	// In a hot restart, oldProcess is this process's predecessor, and newProcess is the connection to
+	// its successor. skipDrain is set when the successor forwards a decommission request.
 	oldProcess      *hotrestart.OldProcess
 	newProcess      *wire.Conn
 	decommissioning *decommissionRequest

@@ -199,8 +199,8 @@ func (p *Proxy) drainAfterRestart(ctx context.Context, c *wire.Conn, dp dataplan
 	}
 }
 
-// close shuts down the data plane. A process that starts in the meantime receives the counts of
-// open connections.
+// close shuts down the data plane. If a new proxy process starts during the shutdown, close tells
+// it how many connections are still open.
 func (p *Proxy) close(ctx context.Context) error {
 	log := p.o.Logger
 	log.Info("stopping proxy", "proxy", p.o.Name)

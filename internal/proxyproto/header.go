@@ -45,8 +45,8 @@ func Header(version int, client, front netip.AddrPort) []byte {
 	return binary.BigEndian.AppendUint16(b, front.Port())
 }
 
-// headerAddr returns a unchanged if v4 is true, and otherwise as an IPv6 address without a zone. Both
-// addresses in a header must have the same IP family.
+// headerAddr converts the address to IPv6 without a zone, unless v4 is true. Both addresses in a
+// header must have the same IP family.
 func headerAddr(a netip.Addr, v4 bool) netip.Addr {
 	if v4 {
 		return a

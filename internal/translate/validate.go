@@ -122,7 +122,7 @@ func (f *validator) validateEndpoint(l *clusterv1.LoadBalancer, class *v1alpha1.
 	s := &l.Spec
 	if s.Role == clusterv1.RoleControlPlane {
 		if tenant != nil {
-			f.degrade("spec.role", clusterv1.ReasonNotSupported, "control plane endpoints are not published in a Tenant's namespace; create the LoadBalancer and its Cluster in a namespace without a Tenant, or set the Cluster's endpoint manually")
+			f.degrade("spec.role", clusterv1.ReasonNotSupported, "Fairlead does not set the control plane endpoint of a Cluster in a Tenant's namespace; create the LoadBalancer and its Cluster in a namespace without a Tenant, or set the Cluster's endpoint manually")
 		}
 		return
 	}

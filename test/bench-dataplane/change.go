@@ -252,7 +252,8 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// durations returns one field of every sample of the given kinds.
+// durations returns one measurement, selected by field, from every sample of the given kinds of
+// change.
 func (c *changeCase) durations(field func(changeSample) time.Duration, kinds ...change) []time.Duration {
 	var out []time.Duration
 	for _, k := range kinds {

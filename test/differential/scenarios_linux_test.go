@@ -40,8 +40,8 @@ type check struct {
 	want string
 	// ipv6 selects the node's IPv6 address.
 	ipv6 bool
-	// wantHollow, if set, replaces want for simulated nodes. reason explains why they differ from
-	// kube-proxy.
+	// wantHollow, if set, is the result expected from simulated nodes instead of want. reason
+	// explains why they differ from kube-proxy.
 	wantHollow string
 	reason     string
 }

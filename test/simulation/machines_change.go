@@ -28,7 +28,7 @@ func (w *World) resetMachineState(next *server) {
 		m := o.(*unstructured.Unstructured)
 		w.trackRemoval(m)
 		if a := addressOf(m); w.Checks && a != "" && w.machine(m.GetUID()) == nil {
-			w.down[a] = true // The server was destroyed after the backup.
+			w.down[a] = true // The backup contains the Machine, but its host has since been destroyed.
 		}
 		for _, name := range controlNames {
 			if p := (pair{name, string(m.GetUID())}); !lifecycle.HasHook(m.GetAnnotations(), name) {
@@ -82,8 +82,9 @@ func (w *World) restoreMachine() {
 	w.trace("Machine %s is restored", m.GetName())
 }
 
-// untracked reports whether the manager cannot know which Machines h uses: h was unreachable or
-// unregistered when the hub was restored or replaced, and has not caught up.
+// untracked reports whether the manager cannot know which Machines proxy host h sends traffic to.
+// That is so if h was unreachable or unregistered when the hub was restored or replaced, and has
+// not resynced since.
 func (w *World) untracked(h *host) bool {
 	return w.change != nil && h.syncedHub != w.incarnation && w.change.untracked[h]
 }

@@ -44,8 +44,8 @@ type Result struct {
 	Violation string
 	// These counters let tests verify that a run exercised the system.
 	Programmed, Freed, Drained, Steps int
-	// Changed counts hub restores and replacements, Resynced the proxies that recovered from one, and
-	// Kept the frontends that had to survive one.
+	// Changed counts hub restores and replacements. Resynced counts the proxies that recovered from
+	// such an event, and Kept counts the load balancer ports that had to keep serving through one.
 	Changed, Resynced, Kept int
 	// Duplicates counts the proxies started with a duplicate name.
 	Duplicates int
@@ -70,7 +70,7 @@ type World struct {
 	// incarnation counts the restores and replacements of the hub.
 	incarnation int
 	change      *change
-	// past holds the final state of each earlier hub, indexed by incarnation.
+	// past holds the hub's state just before each restore or replacement, oldest first.
 	past []*server
 	// backups holds the hub's backups, oldest first.
 	backups []backup

@@ -80,14 +80,14 @@ type AddressPoolSpec struct {
 	Ranges []string `json:"ranges,omitempty"`
 	// +optional
 	ProxyHosts *ProxyHostsSource `json:"proxyHosts,omitempty"`
-	// granularity is the unit of allocation. Defaults to Address, or to Port with proxyHosts. It is
-	// immutable.
+	// granularity is the unit of allocation. Defaults to Port if proxyHosts is set, and to Address
+	// otherwise. It is immutable.
 	// +optional
 	Granularity Granularity `json:"granularity,omitempty"`
 	// +optional
 	AllowedConsumers *AllowedConsumers `json:"allowedConsumers,omitempty"`
 	// sharingPolicy controls which LoadBalancers can share an address on different ports. Defaults to
-	// Namespace, or to Any with Port granularity.
+	// Any if granularity is Port, and to Namespace otherwise.
 	// +optional
 	SharingPolicy SharingPolicy `json:"sharingPolicy,omitempty"`
 	// maxPerTenant limits the addresses (or ports, with Port granularity) allocated to each Tenant.
@@ -115,9 +115,9 @@ type AddressPoolSpec struct {
 	Restoring bool `json:"restoring,omitempty"`
 }
 
-// AddressPoolStatus counts a pool's addresses, or its ports with Port granularity. A port is free
-// if it is not allocated for any protocol. Ports are counted per address for ranges, and once for
-// all proxyHosts.
+// AddressPoolStatus counts a pool's addresses, or its ports if spec.granularity is Port. A port is
+// free if it is not allocated for any protocol. With spec.ranges, each port counts once per
+// address. With spec.proxyHosts, it counts once, regardless of the number of hosts.
 type AddressPoolStatus struct {
 	// free is the number of addresses or ports that are available.
 	// +optional

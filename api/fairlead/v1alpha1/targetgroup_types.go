@@ -116,8 +116,9 @@ type TargetGroupStatus struct {
 	// targetCount is the number of targets in the spec when the manager last updated this status.
 	// +optional
 	TargetCount int32 `json:"targetCount,omitempty"`
-	// withinQuota lists the targets admitted under the Tenant's quota.targets, as UID/addresses. They
-	// keep receiving traffic when new targets exceed the quota. It is set only in Tenant namespaces.
+	// withinQuota lists the targets that fit within the Tenant's quota.targets, each in the form
+	// "UID/addresses". They keep receiving traffic when new targets exceed the quota. It is set only
+	// in Tenant namespaces.
 	// +optional
 	// +kubebuilder:validation:MaxItems=100
 	// +kubebuilder:validation:items:MaxLength=400

@@ -21,8 +21,8 @@ const (
 	// ReasonHubUnreachable: the agent cannot reach the hub and keeps retrying; contact the hub
 	// administrator if this persists.
 	ReasonHubUnreachable = "HubUnreachable"
-	// ReasonNodesMissing: most Nodes disappeared without an observed deletion; check whether the
-	// cluster was restored from a backup. They remain targets for 24 hours.
+	// ReasonNodesMissing: most Nodes disappeared, but the agent did not see them being deleted; check
+	// whether the cluster was restored from a backup. The missing Nodes remain targets for 24 hours.
 	ReasonNodesMissing = "NodesMissing"
 )
 
@@ -68,8 +68,9 @@ func isUnreachable(err error) bool {
 }
 
 // hubProblem converts a failed hub write to a problem for the user and a retry interval, where 0
-// means normal backoff. visible is false while the failure may be transient. For example, a
-// restarted API server briefly returns Forbidden for every request.
+// means normal backoff. visible is false if the user should not be told yet, because the failure
+// may be transient. For example, a restarted API server briefly returns Forbidden for every
+// request.
 func hubProblem(err error, failing time.Duration) (p diag.Problem, retry time.Duration, visible bool) {
 	retry = RejectedRetry
 	switch {

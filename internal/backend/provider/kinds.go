@@ -43,8 +43,8 @@ type Backend struct {
 	// unobserved tracks the objects whose provider has not observed their current generation, keyed
 	// by kind, namespace and name.
 	unobserved map[string]unobservedGeneration
-	// watches add a watch for a new provider kind to each controller. They are set before the manager
-	// starts.
+	// watches holds one function per controller, which makes that controller watch a new provider
+	// kind. It is set before the manager starts.
 	watches []func(client.Object) error
 }
 
@@ -63,8 +63,8 @@ func New(o Options) *Backend {
 type kindWatch struct {
 	busy sync.Mutex // Held while the watch is being started.
 	kind schema.GroupVersionKind
-	// blocker caches the last failure until retryAt, so that not every LoadBalancer repeats the
-	// request.
+	// blocker caches the last failure to start the watch until retryAt, so that each LoadBalancer of
+	// this kind does not try again.
 	blocker *blocker
 	retryAt time.Time
 }
@@ -119,8 +119,9 @@ func (k *Backend) ensureWatch(ctx context.Context, ref schema.GroupKind) (schema
 	return f.kind, t, nil
 }
 
-// pruneFailedWatches removes expired failures. Users can reference arbitrary kinds, so the map
-// would otherwise grow without bound. The caller must hold k.mu.
+// pruneFailedWatches forgets the kinds whose watch failed to start and whose retry time has passed.
+// Users can reference arbitrary kinds, so the map would otherwise grow without bound. The caller
+// must hold k.mu.
 func (k *Backend) pruneFailedWatches() {
 	maps.DeleteFunc(k.kinds, func(_ schema.GroupKind, f *kindWatch) bool {
 		if !f.busy.TryLock() {
@@ -143,7 +144,7 @@ func (k *Backend) preferredVersion(ref schema.GroupKind) (schema.GroupVersionKin
 }
 
 func notInstalled(ref schema.GroupKind) *blocker {
-	return newBlocker(clusterv1.ReasonProviderNotInstalled, "the CRD for %s is not installed in the hub; install its provider or fix the kind", ref)
+	return newBlocker(clusterv1.ReasonProviderNotInstalled, "the CRD for %s is not installed in the hub; install the provider, or correct the kind that the LoadBalancer or its class references", ref)
 }
 
 // classifyError converts a Forbidden, Invalid or BadRequest error to a blocker for the status. It
@@ -155,7 +156,7 @@ func classifyError(err error, verb, subject string) (*blocker, error) {
 	case apierrors.IsForbidden(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause):
 		return newBlocker(clusterv1.ReasonProviderForbidden, "%s %s: the manager lacks RBAC permission; install the provider's ClusterRole with the label fairlead.dev/aggregate-to-manager (%v)", verb, subject, err), nil
 	case apierrors.IsInvalid(err), apierrors.IsBadRequest(err):
-		return newBlocker(clusterv1.ReasonProviderObjectInvalid, "%s %s: the API server rejected the request; fix the template or the object: %v", verb, subject, err), nil
+		return newBlocker(clusterv1.ReasonProviderObjectInvalid, "%s %s: the API server rejected the request; correct the provider object or its template: %v", verb, subject, err), nil
 	}
 	return nil, fmt.Errorf("%s %s: %w", verb, subject, err)
 }

@@ -65,8 +65,8 @@ func (p *targetObserver) Observe(ctx context.Context, g *v1alpha1.TargetGroup, e
 	}
 	return func(at int) lifecycle.TargetObservation {
 		s := seen(at)
-		if s.Drained { // Drained only because there is no proxy to ask, which proves nothing.
-			s.Drained, s.Observer, s.WaitReason = false, "pool "+p.pool, "no proxy is registered with this hub, and proxies that use a previous hub may still send traffic to the target"
+		if s.Drained { // The target only looks drained, because no proxy is there to report its connections.
+			s.Drained, s.Observer, s.WaitReason = false, "pool "+p.pool, "no proxy is registered with this hub; if the hub was replaced, proxies of the old hub may still send traffic to the target"
 		}
 		return s
 	}, nil

@@ -66,7 +66,7 @@ const (
 type Cause string
 
 const (
-	// NoCause means that there is no inferred reason to drain the target.
+	// NoCause means that neither an in-place update nor a scale-down requires a drain.
 	NoCause Cause = ""
 	// InPlaceUpdate means that the Machine's Updating condition is true.
 	InPlaceUpdate Cause = "InPlaceUpdate"
@@ -205,8 +205,8 @@ func (m *Target) isDrained(l LoadBalancer) bool {
 }
 
 // mayBeListed reports whether the target may have just been added to a TargetGroup without the
-// cache showing it. With deletion hooks enabled, the Machine's hook would reveal that, because it
-// is added first.
+// cache showing it. It is false if deletion hooks are enabled: the hook is added before the target,
+// so wasListed covers that case.
 func (m *Target) mayBeListed(l LoadBalancer) bool {
 	return !l.HooksEnabled && m.HasAddress && (m.PreviousState == "" || m.PreviousState == Waiting)
 }
@@ -241,7 +241,7 @@ func decide(l LoadBalancer, m *Target, s targetCounts) Decision {
 	if d.DesiredGroupState == v1alpha1.TargetServing && m.GroupState != d.DesiredGroupState && l.HooksEnabled && !m.HasHook {
 		// Add the deletion hook before sending traffic, so that the Machine cannot be deleted
 		// undrained.
-		d.DesiredGroupState, d.Reason, d.Message = m.GroupState, ReasonWaitingForHook, "the target will be added once its Machine has the deletion hook"
+		d.DesiredGroupState, d.Reason, d.Message = m.GroupState, ReasonWaitingForHook, "the target will be added once its Machine has the hook that delays deletion until connections are drained"
 	}
 	return d
 }
@@ -262,13 +262,13 @@ func (m *Target) decideRemoval(l LoadBalancer, s targetCounts) Decision {
 	}
 	d := m.drain(l, Removing, Removed)
 	if d.State == Removed && !m.Selected && !m.HasHook && m.PreviousState == Removed {
-		d.DesiredGroupState = Absent // The Machine is already annotated as removed, so its entry can go.
+		d.DesiredGroupState = Absent // The Machine is already annotated as removed, so drop it from the TargetGroup.
 	}
 	return d
 }
 
-// decideInferredDrain drains a target for an update or scale-down, unless no other target is
-// active.
+// decideInferredDrain drains a target whose Machine is being updated in place or whose Node is
+// being scaled down, unless no other target is active.
 func (m *Target) decideInferredDrain(l LoadBalancer, s targetCounts) Decision {
 	if s.active == 0 {
 		d := m.serve()
@@ -309,7 +309,7 @@ func (m *Target) drain(l LoadBalancer, during, after State) Decision {
 	case m.isDrained(l):
 		return Decision{State: after, DesiredGroupState: m.GroupState}
 	case m.GroupState == Absent:
-		// Proxies only confirm drains of listed targets, so add the missing entry.
+		// Proxies report drain progress only for targets in a TargetGroup, so add this target to one.
 		return Decision{State: during, DesiredGroupState: v1alpha1.TargetDraining, Reason: ReasonDraining, Message: "adding the target to its TargetGroup as Draining so that proxies can confirm that it has no connections"}
 	}
 	d := Decision{State: during, DesiredGroupState: v1alpha1.TargetDraining, Reason: ReasonDraining, Message: "the target is starting to drain and will receive no new connections"}
@@ -367,8 +367,8 @@ func (m *Target) serve() Decision {
 	return d
 }
 
-// needsHook reports whether the Machine should have the hook that blocks its deletion. If the
-// answer is no because MaxWait has elapsed, it says so in d.
+// needsHook reports whether the Machine should have the hook that blocks its deletion. If the hook
+// is dropped because MaxWait has elapsed, needsHook records that as the reason in d.
 func (m *Target) needsHook(l LoadBalancer, d *Decision) bool {
 	switch {
 	case !l.HooksEnabled, l.Deleting, l.ClusterDeleting:

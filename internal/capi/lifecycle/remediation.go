@@ -11,8 +11,8 @@ import (
 const maxHealthReportWait = 30 * time.Second
 
 // healthReportTimeout returns how long the deletion of an unhealthy Machine waits for a health
-// check result. It is at most MaxWait/2, because Target.Waited stops there while a target is
-// serving.
+// check result. It is at most MaxWait/2: Target.Waited is capped at that value while a target is
+// serving, so a longer timeout would never expire.
 func (l *LoadBalancer) healthReportTimeout() time.Duration {
 	return min(maxHealthReportWait, l.MaxWait/2)
 }

@@ -61,7 +61,8 @@ func (f *Input) KindName() string { return string(cmp.Or(f.Kind, lifecycle.Machi
 // Key returns the identifier of the LoadBalancer in annotations.
 func (f *Input) Key() string { return f.Kind.Key(f.LoadBalancer.Namespace, f.LoadBalancer.Name) }
 
-// Target is a current or former target and the decision for it.
+// Target is a Machine or Node that is or was behind the LoadBalancer, with the changes planned for
+// it.
 type Target struct {
 	Machine *Machine
 	Kind    lifecycle.Kind
@@ -84,7 +85,7 @@ func (m *Target) Annotations(l *clusterv1.LoadBalancer) map[string]string {
 	return m.Kind.Annotate(m.Machine.Annotations, m.Kind.Key(l.Namespace, l.Name), d, HookType(l), m.Observed.Deleting)
 }
 
-// InTransition reports whether the target is waiting for a proxy report to change its state.
+// InTransition reports whether the target's next state change depends on a report from a proxy.
 func (m *Target) InTransition() bool {
 	switch m.State {
 	case lifecycle.Adding, lifecycle.Unhealthy, lifecycle.Removing, lifecycle.Disabling, lifecycle.Updating:
@@ -97,7 +98,7 @@ func (m *Target) InTransition() bool {
 type Plan struct {
 	// Targets is sorted by name.
 	Targets []Target
-	// Groups holds the entries of each TargetGroup, indexed by group number.
+	// Groups holds the targets of each TargetGroup, indexed by the number in the TargetGroup's name.
 	Groups [][]v1alpha1.Target
 	// HasOrphans is true if Groups contains a target whose Machine no longer exists.
 	HasOrphans bool
@@ -214,8 +215,9 @@ func NewPlan(f Input) Plan {
 		if x := &out.Targets[i]; x.Machine.PauseReason() != "" {
 			x.DesiredExternalState = lifecycle.DesiredStateIn(x.Machine.Annotations, l.Name)
 		} else if f.ExternallyManaged {
-			// Keep the Draining annotation until the TargetGroup entry is gone. Removing it earlier would
-			// also remove the external controller's drain confirmation.
+			// Keep the Machine's desired state annotation at Draining until the target has left the
+			// TargetGroup. Removing the annotation earlier would also remove the one in which the
+			// external load balancer controller confirms the drain.
 			if x.DesiredExternalState = x.DesiredGroupState; x.DesiredGroupState == lifecycle.Absent && x.Observed.GroupState == v1alpha1.TargetDraining {
 				x.DesiredExternalState = x.Observed.GroupState
 			}

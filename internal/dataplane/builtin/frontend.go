@@ -105,8 +105,8 @@ func (f *frontend) retire(timeout time.Duration) {
 	}
 }
 
-// cleanupLocked releases the resources of a retired frontend after its last connection. The caller
-// must hold f.mu.
+// cleanupLocked releases the resources of a removed frontend once its last connection has closed.
+// The caller must hold f.mu.
 func (f *frontend) cleanupLocked() {
 	if f.timer != nil {
 		f.timer.Stop()

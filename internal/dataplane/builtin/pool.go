@@ -12,7 +12,8 @@ type poolKey struct {
 	id     lb.PoolID
 }
 
-// pool is the runtime state of an lb.Pool. If the group or port changes, the pool is replaced.
+// pool is the runtime state of an lb.Pool. It is replaced if its target group or target port
+// changes.
 type pool struct {
 	poolKey
 	config atomic.Pointer[poolConfig]
@@ -34,7 +35,8 @@ type table struct {
 	refs int
 }
 
-// tableState is one version of a table. It is built on first use.
+// tableState maps client hashes to targets for one set of targets and health results. The map is
+// built on first use.
 type tableState struct {
 	view   *groupView
 	pool   *lb.Pool
@@ -52,7 +54,7 @@ func (s *tableState) ensureBuilt() *tableState {
 		s.table = s.pool.Hash.NewTable(eligible, s.size)
 		s.targets = make([]*target, len(eligible))
 		next := 0
-		for i := range eligible { // eligible has the same order as the group.
+		for i := range eligible { // A single pass suffices, because eligible is in the same order as s.view.Targets.
 			for s.view.Targets[next].Key() != eligible[i].Key() {
 				next++
 			}

@@ -17,7 +17,8 @@ type mark uint32
 const (
 	markBase mark = 0x1b000000
 	markMask mark = 0xff000000
-	// markTerminated makes the rules reset each side of the connection on its next packet.
+	// markTerminated makes the nftables rules answer the next packet from the client or the target
+	// with a reset.
 	markTerminated mark = 1 << 23
 	// markClientReset means that a reset has been sent to the client.
 	markClientReset mark = 1 << 22

@@ -135,7 +135,7 @@ func (d *Dataplane) dropGroup(g *group) {
 	}
 }
 
-// countServing adds n to d.serving for each target in g that is not draining.
+// countServing adds n to the reference count in d.serving of each target in g that is not draining.
 func (d *Dataplane) countServing(g *group, n int) {
 	for i := range g.g.Targets {
 		m := &g.g.Targets[i]
@@ -229,8 +229,8 @@ func (d *Dataplane) planPool(key poolKey, p *lb.Pool) {
 	}
 }
 
-// updateTargetPortRef releases o's reference to its target port, and takes a new one if p preserves
-// source IPs. p is nil if the pool was removed.
+// updateTargetPortRef updates the reference counts of target ports when pool o gets configuration
+// p, which is nil if the pool was removed. Only pools that preserve source IPs hold a reference.
 func (d *Dataplane) updateTargetPortRef(o *pool, p *lb.Pool) {
 	if o.targetPort != nil {
 		o.targetPort.refs--
@@ -272,8 +272,8 @@ func (d *Dataplane) releaseSlotTable(s *slotTable, o *pool) {
 		s.pool = other.p
 		return
 	}
-	// This was the last pool that used s. The conntrack mark of s stays allocated until its
-	// connections close.
+	// No pool uses this slot table any more. Its conntrack mark stays allocated until the connections
+	// that carry the mark close.
 	delete(d.slotTables, s.key)
 	delete(d.byCheck[s.key.Check], s)
 	if len(d.byCheck[s.key.Check]) == 0 {

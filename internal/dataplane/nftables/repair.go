@@ -131,7 +131,8 @@ func (d *Dataplane) compare(commits int) error {
 	return d.restore()
 }
 
-// matches reports whether r equals the cached kernel state.
+// matches reports whether r, as read from the kernel, is what this process expects the nftables
+// table to contain.
 func (d *Dataplane) matches(r *kernelState) bool {
 	same := len(r.vips) == countAll(d.vips, func(a *address) bool { return a.have && r.vips[a.addr] }, func(a *address) bool { return a.have }) &&
 		len(r.assigned) == countAll(d.vips, func(a *address) bool { return a.haveAssigned && r.assigned[a.addr] }, func(a *address) bool { return a.haveAssigned }) &&
@@ -177,7 +178,8 @@ func countAll[K comparable, V any](all map[K]V, found, expected func(V) bool) (n
 	return n
 }
 
-// matches reports whether the kernel's elements for a socket equal route r.
+// matches reports whether s, the nftables set and map elements of one load balancer port,
+// implements route r.
 func (r *route) matches(s *kernelSocket) bool {
 	if s == nil || s.mark != r.mark || s.port != r.port || s.inFrontends != r.inFrontends || s.inRestrictedFrontends != r.inRestrictedFrontends || s.hasPort != r.hasPort ||
 		s.restricted != r.restricted || s.comment != r.comment || len(s.sources) != len(r.sources) {
@@ -212,7 +214,7 @@ func (d *Dataplane) checkGeneration(now time.Time) (full bool, err error) {
 	return d.drift.changed && now.Sub(d.drift.lastRead) >= fullReadInterval, nil
 }
 
-// restore reloads the table from the kernel and reapplies the last configuration.
+// restore rereads the nftables table from the kernel and reapplies the last configuration.
 func (d *Dataplane) restore() error {
 	d.drift.lastRead, d.drift.changed, d.drift.repairPending = time.Now(), false, true
 	if err := d.reload(); err != nil {

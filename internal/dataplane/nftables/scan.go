@@ -27,8 +27,9 @@ const (
 	// failed target still have to be deleted.
 	scanPauseFactor  = 30
 	flushPauseFactor = 3
-	// reprobeDelay is the delay between the two invalid TCP segments that are sent to a target to
-	// trigger the reset of an idle connection. Linux answers such segments at most every 500 ms.
+	// To reset an idle connection, the data plane provokes a packet from the target by sending it an
+	// invalid TCP segment, twice. reprobeDelay is the time between the two, because Linux answers
+	// such segments at most every 500 ms.
 	reprobeDelay = 600 * time.Millisecond
 	// terminatedRetention is how long a terminated connection stays in conntrack, so that both ends
 	// receive a reset.
@@ -131,7 +132,7 @@ func threadCPUTime() time.Duration {
 // scanResult determines when the next conntrack scan runs.
 type scanResult struct {
 	// active is true while connections are draining or conntrack entries have to be deleted.
-	// marksInUse is true if connections still carry a conntrack mark that is no longer configured.
+	// marksInUse is true if open connections still carry the conntrack mark of a removed pool.
 	active, marksInUse, changed bool
 	// timedOut is true if the scan stopped before it had terminated all expired connections.
 	timedOut bool
@@ -159,7 +160,8 @@ type scan struct {
 	flushes         map[flush]bool
 	toTerminate     []flow
 	toDelete        []flow
-	// local is nil until the scan finds a connection to a node port on this host.
+	// local resolves the targets of connections to node ports on this host. It is nil until the scan
+	// finds such a connection.
 	local *localTargets
 }
 
@@ -212,8 +214,8 @@ func (s *scan) prepare() (m, mask mark, needed bool) {
 		if !needed {
 			m, needed = k, true
 		}
-		// A dump takes only one filter, so ignore the bits in which the marks differ. Extra matches are
-		// harmless.
+		// The kernel filters a conntrack dump by a single mark and mask, so mask out the bits in which
+		// the wanted marks differ. Extra matches are harmless.
 		mask &^= m ^ k
 	}
 	return m & mask, mask, needed
@@ -244,8 +246,8 @@ func (s *scan) visit(f *flow) {
 		f.target = s.delegatedTarget(f, sp)
 	}
 	if f.protocol != unix.IPPROTO_TCP || f.state <= tcpSynSent {
-		// Without an established TCP connection, deleting the entry moves the flow to another target on
-		// its next packet.
+		// This is not an established TCP connection, so deleting its conntrack entry sends the next
+		// packet to another target.
 		a := f.target.Addr()
 		flushed := s.flushes[flush{tag: sp.tag, address: a}] || s.flushes[flush{mark: m, tag: sp.tag, address: a}]
 		if flushed && !slices.Contains(sp.have, a) { // Keep the flows of a target that has recovered.
@@ -279,8 +281,8 @@ func (s *scan) drainTimeoutOf(at lb.Socket, c *drainingRoute) time.Duration {
 	return s.d.o.OrphanTimeout
 }
 
-// drainingRouteOf returns the drain that covers connection f if f's load balancer port was removed
-// or now forwards elsewhere. Otherwise it returns nil.
+// drainingRouteOf returns the drain state for connection f if its load balancer port was removed or
+// now forwards to other targets. Otherwise it returns nil.
 func (s *scan) drainingRouteOf(at lb.Socket, sp *slotTable, f *flow) *drainingRoute {
 	k := drainingRouteKey{at, sp.tag, f.target.Port()}
 	c := s.d.drains.drainingRoutes[k]
@@ -392,7 +394,7 @@ func (s *scan) finish() scanResult {
 	}
 	for f, n := range l.flushes {
 		if !s.flushes[f] || s.partial {
-			continue // This scan may have missed some of the target's entries, so it does not count.
+			continue // This scan may have missed conntrack entries of the failed target, so keep the flush pending.
 		}
 		if l.flushes[f] = n + 1; n+1 >= 2 {
 			delete(l.flushes, f)
@@ -454,8 +456,8 @@ func (s *scan) updateDrainCounts() {
 	}
 }
 
-// record stores a connection count. It ignores a count of zero if the dump may have skipped
-// entries.
+// record stores a connection count. It ignores a count of zero if the conntrack dump may have
+// skipped entries.
 func (s *scan) record(t *connCount, open int64) {
 	if s.incompleteDump && open == 0 {
 		return
@@ -464,9 +466,10 @@ func (s *scan) record(t *connCount, open int64) {
 	t.record(open)
 }
 
-// expireTerminated follows up on connections that were reset after a drain timeout. It prompts each
-// target once more, so that it gets a reset too, and deletes the conntrack entry after
-// terminatedRetention. Only the background goroutine uses the list, so no lock is needed.
+// expireTerminated finishes terminating TCP connections whose drain timeout expired. After
+// reprobeDelay it sends each target a TCP segment, so that the target's reply is answered with a
+// reset. After terminatedRetention it deletes the conntrack entry. Only the background goroutine
+// uses drains.terminated, so no lock is needed.
 func (s *scan) expireTerminated(end time.Time) {
 	l := &s.d.drains
 	for _, f := range s.toTerminate {

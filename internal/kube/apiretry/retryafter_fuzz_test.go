@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// The requested delay is honored up to maxRetryAfter, for any status and header value.
+// A Retry-After delay is honored up to maxRetryAfter, for any status and header value.
 func FuzzRetryAfter(f *testing.F) {
 	for _, s := range []string{"", "1", "0", "-1", "60", "61", "65536", "9999999999", "18446744073709551616", "1e3", " 5", "+5", "Wed, 21 Oct 2015 07:28:00 GMT"} {
 		f.Add(429, s)

@@ -25,7 +25,7 @@ type FairQueue[K comparable] struct {
 	enqueue func(K)
 
 	mu        sync.Mutex
-	processed map[K]string // last processed content of each key
+	processed map[K]string // fingerprint of each object when it was last processed
 	lanes     map[string]*lane[K]
 }
 
@@ -43,7 +43,7 @@ func NewFairQueue[K comparable](enqueue func(K)) *FairQueue[K] {
 
 // TryAcquire asks for a turn to process key in the named group, typically a tenant. On success, the
 // caller must call release when done. Otherwise release is nil, and key is enqueued later. content
-// identifies the object's state: new and unchanged objects never wait.
+// is a fingerprint of the object. A key never waits if it is new or its content is unchanged.
 func (t *FairQueue[K]) TryAcquire(name string, key K, content string) (release func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -100,7 +100,7 @@ func (t *FairQueue[K]) MarkProcessed(key K, content string) {
 	t.processed[key] = content
 }
 
-// Forget drops the state of a deleted key. name is the same as for TryAcquire.
+// Forget drops the state of a deleted key in the named group, typically a tenant.
 func (t *FairQueue[K]) Forget(name string, key K) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -18,7 +18,7 @@ import (
 type Result struct {
 	// Entries lists the persisted allocations, starting with the primary family.
 	Entries []ipam.Entry
-	// Version is the highest resource version among their Address objects.
+	// Version is the highest resource version among the Address objects of Entries.
 	Version ack.Version
 	// MissingFamily is true if the LoadBalancer has an address but lacks a required IP family.
 	MissingFamily bool
@@ -89,7 +89,7 @@ func (k *Allocator) Allocate(ctx context.Context, n ipam.Request) (Result, error
 			fresh = fresh || wrote && slices.ContainsFunc(d.Steps, func(s ipam.Step) bool { return s.Entry.Name == name })
 		}
 		if len(pending) > 0 {
-			continue // Decide again in case a write conflicted.
+			continue // A write may have conflicted, so choose the addresses again.
 		}
 		for _, e := range d.Surplus {
 			if err := k.RemoveHolder(ctx, e.Name, n.Ref); err != nil {
@@ -243,14 +243,14 @@ func (k *Allocator) write(ctx context.Context, name string) (bool, error) {
 		k.mu.Lock()
 		k.observe(written)
 		if r := k.objects[name]; r != nil && r.object.ResourceVersion == written.ResourceVersion {
-			k.syncEntry(r.object) // observe skips no-op updates, which keep their resource version.
+			k.syncEntry(r.object) // Clear the pending write here, because observe ignores an update that left the resource version unchanged.
 		}
 		k.unlockAndNotify()
 		return true, nil
 	case apierrors.IsAlreadyExists(err), apierrors.IsConflict(err), apierrors.IsNotFound(err):
 		return false, k.refresh(ctx, name)
 	case apierrors.IsInvalid(err):
-		// Retrying an invalid object cannot succeed, so drop the reservation.
+		// Retrying an invalid object cannot succeed, so discard the in-memory allocation.
 		if refreshErr := k.refresh(ctx, name); refreshErr != nil {
 			return false, refreshErr
 		}
@@ -275,8 +275,9 @@ func (k *Allocator) PersistedAddresses(ctx context.Context, ref ipam.Ref) ([]str
 	return out, nil
 }
 
-// confirm reloads an Address if it still has a pending write and ref still holds it. The second
-// check protects another LoadBalancer's reservation if the address was freed in the meantime.
+// confirm reloads an Address from the API server if it has a pending write and is still allocated
+// to LoadBalancer ref. If the address has gone to another LoadBalancer, reloading would discard
+// that LoadBalancer's unwritten allocation.
 func (k *Allocator) confirm(ctx context.Context, name string, ref ipam.Ref) error {
 	lock := k.stripe(name)
 	lock.Lock()
@@ -304,7 +305,7 @@ func (k *Allocator) refresh(ctx context.Context, name string) error {
 		delete(k.tombstones, a.UID) // The object still exists.
 		k.observe(a)
 		if r := k.objects[name]; r != nil {
-			k.syncEntry(r.object) // Discard any pending reservation.
+			k.syncEntry(r.object) // Discard any allocation that exists only in memory.
 		}
 	}
 	k.unlockAndNotify()

@@ -42,8 +42,8 @@ func TestWaitersAreEnqueuedOnlyWhenPoolUnfreezes(t *testing.T) {
 	}
 }
 
-// Until a proxy has reported to an empty hub, a requested address may still be serving another
-// LoadBalancer.
+// After the hub is rebuilt, a requested address is not allocated until a proxy has reported what it
+// serves, because another LoadBalancer may still use the address.
 func TestRestoringPoolWaitsForFirstProxyReport(t *testing.T) {
 	enqueued := 0
 	k := newAllocator(t, newStore(1, 0), func(ipam.Ref) { enqueued++ }, "192.0.2.0/31")
@@ -163,8 +163,9 @@ func TestClaimCacheInvalidation(t *testing.T) {
 	}
 }
 
-// A proxy cannot write a report in a namespace that a restore removed. It lists that namespace's
-// addresses in its report in the system namespace, and no other report may do so.
+// If a hub restore removed a namespace, a proxy lists the addresses that it serves for that
+// namespace in its ProxyReport in the system namespace. ProxyReports elsewhere may list only their
+// own namespace's addresses.
 func TestClaimsForMissingNamespaces(t *testing.T) {
 	r := &v1alpha1.ProxyReport{OrphanedAddressClaims: []v1alpha1.OrphanedAddressClaim{{Namespace: "lab", AddressClaim: claimsOf("192.0.2.0").AddressClaims[0]}}}
 	p := &ack.Proxy{Name: "p", Pool: "edge", Reports: map[string]*v1alpha1.ProxyReport{"tenant": r}}

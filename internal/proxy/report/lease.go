@@ -24,8 +24,8 @@ const (
 	LeaseDuration = 30 * time.Second
 	// MinRenewInterval rate-limits the renewals that managers request.
 	MinRenewInterval = time.Second
-	// renewalsPerCount is how often, in Lease renewals, the proxy counts all Proxies to adjust its
-	// status update rate.
+	// renewalsPerCount is the number of Lease renewals after which the proxy recounts the hub's
+	// Proxies. The more there are, the less often it updates its status.
 	renewalsPerCount = 6
 )
 
@@ -33,7 +33,8 @@ const (
 var errUnverified = errors.New("still checking whether the hub was restored or replaced")
 
 // Lease renews the proxy's Lease after registration, periodically and when a manager requests it.
-// Each renewal carries the applied resource versions, so an idle proxy needs no status updates.
+// Each renewal records the resource versions of the hub objects that the proxy has applied, so an
+// idle proxy needs no status updates.
 type Lease struct {
 	o          Options
 	instanceID string
@@ -48,7 +49,8 @@ type Lease struct {
 	attempts, failures int
 }
 
-// NewLease returns a Lease that publishes the applied resource versions from r.
+// NewLease returns a Lease that publishes which resource versions the proxy has applied, according
+// to r.
 func NewLease(r *Reporter) *Lease {
 	return &Lease{o: r.o, instanceID: r.instanceID, log: r.log, r: r, next: time.Now()}
 }
@@ -66,7 +68,8 @@ func (l *Lease) Run(ctx context.Context) {
 }
 
 // due returns when to renew the Lease next. That is earlier than scheduled if a manager requests
-// it, or if the last attempt was blocked by a hub identity check that has since passed.
+// it, or if the last attempt had to wait for a check for a hub restore and that check has now
+// passed.
 func (l *Lease) due() time.Time {
 	switch unverified := errors.Is(l.err, errUnverified); {
 	case l.r.registeredGeneration.Load() == unregistered:

@@ -59,9 +59,9 @@ func (l *resultQueue) take() []*task {
 	return tasks
 }
 
-// runWrites starts the writes and waits up to writeWaitTimeout, except for namespaces that are
-// already failing. reached is true if the hub has responded in this iteration. It fails if the hub
-// seems unreachable.
+// runWrites starts the ProxyReport writes and waits for them for up to writeWaitTimeout. It does
+// not wait for namespaces whose writes are already failing. reached says whether the caller has
+// just had a response from the hub. runWrites returns an error if the hub seems unreachable.
 func (r *Reporter) runWrites(ctx context.Context, tasks []*task, reached bool) error {
 	s := &r.reports
 	waiting := map[*task]struct{}{}
@@ -107,8 +107,9 @@ func (r *Reporter) runWrites(ctx context.Context, tasks []*task, reached bool) e
 	return r.handleUnreachable(failed, reached)
 }
 
-// handleUnreachable processes writes that failed with connectivity errors. Repeated errors while
-// the hub is reachable are attributed to the namespace. Other errors are returned.
+// handleUnreachable processes ProxyReport writes that failed with connectivity errors. If one
+// namespace's writes keep failing although the hub is reachable, it marks only that namespace as
+// failing. Otherwise it returns the error.
 func (r *Reporter) handleUnreachable(failed []*task, reached bool) (err error) {
 	s := &r.reports
 	for _, t := range failed {
@@ -222,7 +223,7 @@ func (r *Reporter) markFailing(ns string, cause error) *retryState {
 	if h == nil {
 		h = &retryState{}
 		r.reports.failing[ns] = h
-		r.log.Error("failed to write ProxyReport; changes in this namespace are not acknowledged until a retry succeeds", "namespace", ns, "err", cause)
+		r.log.Error("failed to write ProxyReport; until a retry succeeds, the manager cannot tell that this proxy has applied changes in this namespace", "namespace", ns, "err", cause)
 	}
 	return h
 }

@@ -27,10 +27,11 @@ type HubIdentity struct {
 	// Frozen is HubRestored or HubReplaced while the proxy recovers from that event, and empty
 	// otherwise.
 	Frozen string `json:"frozen,omitempty"`
-	// Stale is true if the checkpoint, rather than the hub, may be out of date.
+	// Stale is true if the configuration saved on disk may be older than the hub's. See
+	// HubChange.Stale.
 	Stale bool `json:"stale,omitempty"`
-	// Restored is set once a restore is detected, so that later writes cannot make the hub look
-	// intact.
+	// Restored records that a hub restore was detected, because later writes to the hub can erase the
+	// evidence.
 	Restored bool `json:"restored,omitempty"`
 	// Versions are the latest known resource versions. The checkpoint stores them separately.
 	Versions Versions `json:"-"`
@@ -56,13 +57,14 @@ type HubChange struct {
 	Reason string
 	// Message describes the evidence for the change.
 	Message string
-	// Stale is true if the checkpoint, rather than the hub, may be out of date: the process started
-	// from it and found its Proxy deleted. The proxy then drops addresses that the hub has
-	// reallocated.
+	// Stale is true if the proxy started from the configuration saved on disk and found its Proxy
+	// object deleted. The saved configuration may then be older than the hub's, so the proxy stops
+	// serving addresses that the hub has reallocated.
 	Stale bool
 }
 
-// detectChange returns how a differs from the known hub, or nil if it matches.
+// detectChange compares the hub's current state with m. It returns nil unless the hub was restored
+// or replaced.
 func (m HubIdentity) detectChange(a HubState) *HubChange {
 	restored := func(format string, args ...any) *HubChange {
 		return &HubChange{Reason: v1alpha1.ReasonHubRestored, Message: fmt.Sprintf(format, args...)}
@@ -81,12 +83,13 @@ func (m HubIdentity) detectChange(a HubState) *HubChange {
 	case a.Proxy.UID != m.ProxyUID:
 		return restored("this Proxy has UID %s instead of %s, which suggests that the hub was restored", a.Proxy.UID, m.ProxyUID)
 	case a.Proxy.Status.Sequence < m.Sequence:
-		return restored("status.sequence went back to %d from %d, which suggests that the hub was restored", a.Proxy.Status.Sequence, m.Sequence)
+		return restored("this Proxy's update counter (status.sequence) went back to %d from %d, which suggests that the hub was restored", a.Proxy.Status.Sequence, m.Sequence)
 	}
 	return nil
 }
 
-// detectRollback returns a HubChange if a consistent list is older than the known resource version.
+// detectRollback reports a hub restore if version, from a consistent list of r, is older than a
+// resource version that the proxy has already seen.
 func (m HubIdentity) detectRollback(r Resource, version string) *HubChange {
 	if !Newer(m.Versions[r], version) {
 		return nil

@@ -9,7 +9,8 @@ import (
 
 // ReportEvents holds the watch events for this proxy's ProxyReports since the last TakeReports.
 type ReportEvents struct {
-	// Listed, if not nil, is a full list at Version. It precedes the events in Changed.
+	// Listed, if not nil, holds all of this proxy's ProxyReports at resource version Version. The
+	// events in Changed happened later.
 	Listed  map[string]ReportEvent
 	Version string
 	// Changed holds the latest event for each namespace.

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Measure records traffic from Before ahead of the disruption under test until After past its end.
+// Before and After are how long Measure records traffic before and after the disruption under test.
 const (
 	Before = 2 * time.Second
 	After  = 5 * time.Second

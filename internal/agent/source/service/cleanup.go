@@ -51,9 +51,10 @@ func finalizerToRemove(s *v1.Service, f Filter) string {
 	return finalizer
 }
 
-// cleanupService clears the status first, because removing the finalizer may delete the Service.
-// With no finalizer to remove, it clears the status last. Otherwise a retry could mistake another
-// controller's finalizer for the agent's.
+// cleanupService removes the agent's status and metadata from s. The status goes first, because
+// removing the finalizer may delete the Service. If there is no finalizer to remove, the order is
+// reversed, so that a retry after a partial failure cannot mistake another controller's finalizer
+// for the agent's.
 func cleanupService(ctx context.Context, tenant client.Client, s *v1.Service, finalizer string) error {
 	status, err := rawPatch(clearStatusPatch(s, OwnsIngress(s, finalizer)))
 	if err != nil {

@@ -15,7 +15,8 @@ import (
 // current spec. Its reasons are defined below and in package clusterv1.
 const ConditionProgrammed = "fairlead.dev/Programmed"
 
-// Reasons in addition to those in package clusterv1. Each comment gives the cause and the fix.
+// Reasons that the agent reports in addition to those in package clusterv1. Each comment gives the
+// cause and the fix.
 const (
 	// ReasonNoNodePort: a Service port has no nodePort; set one, or enable
 	// spec.allocateLoadBalancerNodePorts.
@@ -31,11 +32,13 @@ const (
 	// ReasonBackendMissing: the address in the Service's status.loadBalancer disappeared; check the
 	// cluster's load balancer controller. Fairlead forwards to the last known address for 24 hours.
 	ReasonBackendMissing = "BackendMissing"
-	// ReasonServicesMissing: Services disappeared without an observed deletion; recreate the ones you
-	// need. The remaining load balancers are deleted after 24 hours.
+	// ReasonServicesMissing: Services disappeared, but the agent did not see them being deleted;
+	// recreate the ones you need. The load balancers of Services that are still missing after 24
+	// hours are deleted.
 	ReasonServicesMissing = "ServicesMissing"
-	// ReasonLoadBalancersMissing: LoadBalancers disappeared from a management cluster without an
-	// observed deletion; recreate the ones you need. The hub stops serving the rest after 24 hours.
+	// ReasonLoadBalancersMissing: LoadBalancers disappeared from a management cluster, but the agent
+	// did not see them being deleted; recreate the ones you need. The hub stops serving those that
+	// are still missing after 24 hours.
 	ReasonLoadBalancersMissing = "LoadBalancersMissing"
 )
 

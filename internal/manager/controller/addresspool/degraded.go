@@ -74,5 +74,5 @@ func orphanedMessage(orphaned []allocator.Address) string {
 		names = append(names, fmt.Sprintf("%s for %s", a.Object.Name, diag.List(allocator.MissingHolders(a.Object).Holders, 3)))
 	}
 	slices.Sort(names)
-	return fmt.Sprintf("Addresses are retained for missing LoadBalancers: %s. Recreate the LoadBalancers, or set the annotation %s on an Address to an earlier time to release it sooner.", diag.List(names, 3), v1alpha1.AnnotationRetainUntil)
+	return fmt.Sprintf("Addresses are retained for missing LoadBalancers: %s. Recreate the LoadBalancers. To release an Address sooner instead, set an earlier time in its annotation %s.", diag.List(names, 3), v1alpha1.AnnotationRetainUntil)
 }

@@ -80,7 +80,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
 	if p.Spec.MachineRef == nil || r.Tracker.LastSeen(p.Name).IsZero() || !mayFence(p.Name, r.Tracker.Pool(p.Spec.Pool)) {
-		return reconcile.Result{}, nil // The proxy tracker enqueues the Proxy when this changes.
+		return reconcile.Result{}, nil // The tracker enqueues the Proxy again when the state of its pool changes.
 	}
 	requeue := reconcile.Result{RequeueAfter: pollInterval}
 	if restoring, err := r.isRestoring(ctx, p.Spec.Pool); err != nil || restoring {
@@ -95,16 +95,16 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err != nil || !wrote {
 		return reconcile.Result{}, err
 	}
-	r.Logger.Warn("fenced proxy because its Machine no longer exists", "proxy", p.Name, "machine", p.Spec.MachineRef.Name)
+	r.Logger.Warn("set spec.fenced on an unreachable Proxy because its Machine no longer exists", "proxy", p.Name, "machine", p.Spec.MachineRef.Name)
 	if r.Events != nil {
 		r.Events.Event(p, "Warning", kube.EventFenced, reason)
 	}
 	return reconcile.Result{}, nil
 }
 
-// mayFence reports whether the named proxy is unreachable while the rest of its pool works. Only
-// then does a missing Machine prove that the proxy is gone. Otherwise a hub restore may have lost
-// the Machine object.
+// mayFence reports whether the named proxy is unreachable while the rest of its pool works
+// normally. If the other proxies are affected too, the hub may have been restored from a backup,
+// and a missing Machine object would not prove that the proxy's host is gone.
 func mayFence(name string, pool []*ack.Proxy) bool {
 	unreachable, hasHealthyPeer := false, false
 	for _, v := range pool {
@@ -122,8 +122,8 @@ func mayFence(name string, pool []*ack.Proxy) bool {
 }
 
 // isRestoring reports whether an AddressPool that the proxy pool serves has spec.restoring set, in
-// which case Machines may not be restored yet. If no class uses the proxy pool, classes may be
-// missing too, so every AddressPool counts.
+// which case Machines may not be restored yet. If no LoadBalancerClass refers to the proxy pool,
+// the classes may not be restored either, so it checks all AddressPools.
 func (r *Reconciler) isRestoring(ctx context.Context, proxyPool string) (bool, error) {
 	pools, classes := &v1alpha1.AddressPoolList{}, &v1alpha1.LoadBalancerClassList{}
 	if err := r.Client.List(ctx, pools, client.UnsafeDisableDeepCopy); err != nil {

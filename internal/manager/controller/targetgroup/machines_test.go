@@ -56,7 +56,8 @@ func TestDelegatedGroupNeverReportsDrained(t *testing.T) {
 	}
 }
 
-// A target keeps its version when other targets change, unless the controller missed a generation.
+// The resource version recorded for a target's last change is unaffected by changes to other
+// targets, unless the controller missed a generation of the TargetGroup.
 func TestTargetVersionsAreIndependent(t *testing.T) {
 	r := &Reconciler{Versions: kube.NewVersions()}
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{UID: "g", Generation: 1, ResourceVersion: "5"}}

@@ -68,7 +68,7 @@ func buildStatus(f statusInputs) v1alpha1.TargetGroupStatus {
 	set := conditions.Setter(&s.Conditions, f.group.Generation)
 	active := len(f.group.Spec.Targets) - len(s.Targets)
 	if problems := translate.ValidateTargetGroup(f.group, f.tenant, f.admission); len(problems) > 0 {
-		// Proxies do not report on rejected targets, which must not count as active.
+		// Do not count rejected targets as active just because no proxy reports a problem with them.
 		active = min(active, translate.CountUsableTargets(f.group, f.tenant, f.admission))
 		var lines []string
 		for _, p := range problems {

@@ -11,7 +11,8 @@ import (
 
 // SetupWithManager adds the controller and its watches to m.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
-	// Any change to an Address or a pool can affect which Addresses need rebuilding.
+	// Any change to an Address or AddressPool can affect which Addresses must be recreated after a
+	// hub restore.
 	enqueue := func(context.Context, client.Object) []reconcile.Request { r.Enqueue(); return nil }
 	return m.AddController("adoption", r, 1,
 		m.Kind(&v1alpha1.Address{}, enqueue, setup.ContentChanged),

@@ -27,7 +27,8 @@ type Options struct {
 type Reconciler struct {
 	Options
 	Queue *kube.Queue
-	// requestID is unique to this manager process, so that the annotation changes after a restart.
+	// requestID is the value of the Proxy annotation that requests a Lease renewal. It is unique to
+	// this manager process, so that each restart makes a new request.
 	requestID string
 }
 
