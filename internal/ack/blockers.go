@@ -39,8 +39,8 @@ func FindBlockers(proxies []*Proxy) Blockers {
 // None reports whether no proxy blocks address allocation.
 func (t *Blockers) None() bool { return len(t.Unverified)+len(t.Frozen) == 0 }
 
-// Unverified reports whether the proxy counts as live but has not renewed its Lease since this
-// manager started, so that its status may be stale.
+// Unverified reports whether the proxy's Lease has not expired, but has not been renewed since this
+// manager started. The status of such a proxy may be stale.
 func (p *Proxy) Unverified() bool { return p.Live && !p.Renewed }
 
 // Frozen reports whether the proxy still serves its configuration from before the hub was restored

@@ -24,8 +24,8 @@ func NewLiveness() *Liveness {
 	return &Liveness{Timeout: LeaseTimeout, leases: map[string]*leaseState{}}
 }
 
-// ObserveInitial records a Lease from the initial list. The Lease is live for a full Timeout, but
-// Renewed returns false until it changes.
+// ObserveInitial records a Lease that already existed at startup. The Lease counts as live for a
+// full Timeout, but Renewed returns false until its renewTime changes.
 func (l *Liveness) ObserveInitial(name, renewal string, now time.Time) {
 	if l.leases[name] == nil {
 		l.leases[name] = &leaseState{renewal: renewal, seen: now}

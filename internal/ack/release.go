@@ -11,8 +11,9 @@ type Release struct {
 	Name, UID string
 	// Version is the resource version at which the Address entered the Releasing phase.
 	Version Version
-	// Namespaces lists the namespaces of the LoadBalancers that used the address. A ProxyReport in
-	// each must confirm the release. If it is empty, proxies only need to have applied Version.
+	// Namespaces lists the namespaces of the LoadBalancers that used the address. Each proxy must
+	// confirm the release in its ProxyReport in each of them. If the list is empty, proxies only need
+	// to have applied Version.
 	Namespaces []string
 	// IgnoreUnreachable skips proxies whose Lease has expired (unreachableProxyPolicy: Release).
 	IgnoreUnreachable bool
@@ -43,7 +44,7 @@ func (p *Proxy) pendingReleaseReason(a Release) string {
 	case p.Unverified():
 		return "has not renewed its Lease since the manager started"
 	case p.Applied[Addresses] < a.Version:
-		return "has not applied the release yet"
+		return "has not applied the address release yet"
 	}
 	for _, namespace := range a.Namespaces {
 		if reason := p.staleReason(namespace); reason != "" {
@@ -61,7 +62,7 @@ func (p *Proxy) pendingReleaseReason(a Release) string {
 		case open > 0:
 			return "has open connections"
 		default:
-			return "has not confirmed the removal yet"
+			return "has not confirmed that it stopped serving the address"
 		}
 	}
 	return ""
@@ -71,7 +72,8 @@ func (p *Proxy) pendingReleaseReason(a Release) string {
 type Removal struct {
 	Namespace                    string
 	GroupUID, TargetUID, Address string
-	// Version is the resource version of the TargetGroup that first drains or omits the target.
+	// Version is the first resource version of the TargetGroup in which the target is draining or
+	// absent.
 	Version Version
 }
 
@@ -117,7 +119,7 @@ func (p *Proxy) pendingRemovalReason(m Removal) string {
 		}
 	}
 	if !gone {
-		return "has not confirmed the removal yet"
+		return "has not confirmed the target's removal yet"
 	}
 	return ""
 }

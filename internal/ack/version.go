@@ -28,9 +28,9 @@ func ParseVersion(s string) (Version, error) {
 // cannot determine whether a proxy has applied a change.
 var ErrUnorderedVersions = errors.New("the hub's API server must use ordered integers as resource versions")
 
-// CheckVersions returns an error that wraps ErrUnorderedVersions unless the versions, of one
-// resource and oldest first, are integers that never decrease. Kubernetes guarantees this from
-// 1.35 on. Earlier releases behave the same way when they store objects in etcd.
+// CheckVersions returns an error that wraps ErrUnorderedVersions unless the versions are integers
+// that never decrease. Pass versions of one resource type, oldest first. Kubernetes guarantees this
+// ordering from 1.35 on. Earlier releases behave the same way when they store objects in etcd.
 func CheckVersions(versions ...string) error {
 	var previous Version
 	for _, s := range versions {

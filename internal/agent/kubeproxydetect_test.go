@@ -105,7 +105,7 @@ func TestTCPCheckFallbackWithoutKubeProxy(t *testing.T) {
 			}
 		})
 	}
-	w.waitForHealthCheckWithin(2*waitTimeout, clusterv1.HealthCheckHTTP, 10256, 4) // switching back takes up to 50s
+	w.waitForHealthCheckWithin(2*waitTimeout, clusterv1.HealthCheckHTTP, 10256, 4) // returning to HTTP checks takes up to 50s
 	w.eventually("the recovery event", func(ctx context.Context) error {
 		list := &eventsv1.EventList{}
 		if err := w.tenant.api.List(ctx, list, client.InNamespace(metav1.NamespaceDefault)); err != nil {

@@ -135,7 +135,7 @@ func TestRestartBetweenAnyTwoWrites(t *testing.T) {
 	w.stop()
 	w.agentHub, w.agentTenant = c.wrap(w.agentHub), c.wrap(w.agentTenant)
 	w.start()
-	all := map[string]string{} // name to event
+	all := map[string]string{} // lifecycle event by Service name
 	prepare := func(which string) {
 		for n := range limit + 1 {
 			name := fmt.Sprintf("%s-%d-service", which, n)
@@ -145,7 +145,8 @@ func TestRestartBetweenAnyTwoWrites(t *testing.T) {
 			}
 		}
 	}
-	// interrupt triggers the events with limited write budgets, then restarts the agent.
+	// interrupt triggers each event on several Services, blocks the agent after a different number of
+	// writes for each, and then restarts the agent.
 	interrupt := func(which ...string) {
 		for _, which := range which {
 			for n := range limit + 1 {

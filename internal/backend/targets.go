@@ -28,7 +28,7 @@ type TargetRequest struct {
 // TargetObserver reports whether a backend sends traffic to the targets of one LoadBalancer. It must
 // not report a target as gone based on missing, stale or ambiguous information.
 type TargetObserver interface {
-	// Observe returns the status of the targets in g by index.
+	// Observe returns a function that gives the status of the target at an index of g.Spec.Targets.
 	Observe(ctx context.Context, g *v1alpha1.TargetGroup, entryOf func(*v1alpha1.Target) *TargetEntry) (func(at int) lifecycle.TargetObservation, error)
 	State() ObserverState
 }
@@ -41,16 +41,19 @@ type ObserverState struct {
 	// CleanupBlocked, if set, explains why a deleted LoadBalancer cannot yet remove the annotations
 	// (Cluster API hooks) that delay the deletion of its Machines.
 	CleanupBlocked string
-	// ProxyPool is the pool whose reports must trigger a reconcile.
+	// ProxyPool names a pool of proxies. The caller must reconcile the LoadBalancer when their
+	// reports change.
 	ProxyPool string
-	// RequeueAfter is valid after Observe. It is zero if a watch reports changes.
+	// RequeueAfter is how long to wait before calling Observe again. Observe sets it. It is zero if a
+	// watch makes polling unnecessary.
 	RequeueAfter time.Duration
 }
 
-// TargetEntry records when a target got its current state and addresses. Older reports do not apply
-// to the target. The caller keeps the entry between reconciles and resets it when the target changes.
+// TargetEntry records when a target's state or addresses last changed, so that backend reports from
+// before that change can be ignored. The caller keeps the entry between reconciles and resets it
+// when the target changes.
 type TargetEntry struct {
-	// Version and Generation refer to the TargetGroup.
+	// Version and Generation are the TargetGroup's resource version and generation as of that change.
 	Version    ack.Version
 	Generation int64
 	// IdleSince is when the target stopped getting new connections. Backends that cannot count

@@ -10,7 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// RemoteHub holds the objects read from the hub of a separate management cluster.
+// RemoteHub holds the objects read from the hub when the hub and the management cluster are
+// different clusters.
 type RemoteHub struct {
 	*Objects
 	// Namespace is the management cluster's namespace in the hub.
@@ -71,7 +72,7 @@ func hubStages(hub *RemoteHub, of types.NamespacedName) []Stage {
 		}
 	}
 	return append(out, Stage{
-		Name: "accepted", State: Broken, Message: fmt.Sprintf("the hub has no LoadBalancer in namespace %s for this one; the agent should have created a copy there", hub.Namespace),
+		Name: "accepted", State: Broken, Message: fmt.Sprintf("the agent should have copied this LoadBalancer to hub namespace %s, but no copy exists there", hub.Namespace),
 		Fix: "Check that --hub-kubeconfig and --hub-namespace match the agent's flags, then check the Mirrored condition.",
 	})
 }

@@ -54,7 +54,7 @@ func TestExplainMirroredLoadBalancer(t *testing.T) {
 			setCondition(l, clusterv1.ConditionEndpointPublished, clusterv1.ReasonEndpointConflict, "Two.", false)
 		}, nil, true, "mirrored=ok accepted=ok address=ok programmed=ok endpoint=warning", "Two."},
 		"rejected in the hub":  {nil, &RemoteHub{Namespace: "mgmt", Objects: &Objects{LoadBalancers: []*clusterv1.LoadBalancer{inHub}}}, false, "mirrored=ok tenant=ok accepted=broken", "There is no class edge."},
-		"missing from the hub": {nil, &RemoteHub{Namespace: "other", Objects: &Objects{LoadBalancers: []*clusterv1.LoadBalancer{inHub}}}, false, "mirrored=ok tenant=ok accepted=broken", "the hub has no LoadBalancer in namespace other"},
+		"missing from the hub": {nil, &RemoteHub{Namespace: "other", Objects: &Objects{LoadBalancers: []*clusterv1.LoadBalancer{inHub}}}, false, "mirrored=ok tenant=ok accepted=broken", "hub namespace other, but no copy exists"},
 	} {
 		l := fresh()
 		if c.change != nil {

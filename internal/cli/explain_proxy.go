@@ -146,7 +146,7 @@ func portsStage(v *ack.Proxy) Stage {
 			if clusterv1.IsTrafficFailure(f.Problem.Reason) {
 				failing++
 				r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("%s/%s: %s: %s", namespace, f.LoadBalancer, f.Problem.Reason, f.Problem.Message)})
-				if f.Problem.Reason == clusterv1.ReasonForwardingBlocked { // Only a blocking firewall is the proxy host's fault.
+				if f.Problem.Reason == clusterv1.ReasonForwardingBlocked { // Other traffic failures are only warnings, because their cause is not on the proxy's host.
 					r.State, r.Reason = Broken, cmp.Or(r.Reason, f.Problem.Reason)
 				}
 				continue
@@ -165,7 +165,7 @@ func portsStage(v *ack.Proxy) Stage {
 	case failing > 0:
 		r.State, r.Message = worse(r.State, Warning), "connections fail for "+count(failing, "LoadBalancer")
 	case len(r.Evidence) > 0:
-		r.State, r.Message = Warning, fmt.Sprintf("the proxy rejected no ports, but ignores unsupported settings on %d", degraded)
+		r.State, r.Message = Warning, "the proxy rejected no ports, but ignores unsupported settings on "+count(degraded, "port")
 	}
 	r.Evidence = truncateEvidence(r.Evidence)
 	return r
@@ -195,7 +195,7 @@ func proxyTargetsStage(o *Objects, v *ack.Proxy) Stage {
 		}
 	}
 	if len(all) > 0 {
-		r.State, r.Reason, r.Message = Warning, v1alpha1.ReasonTargetsUnhealthy, fmt.Sprintf("targets fail their health check: %d in total, %d of them only from this proxy", len(all), len(alone))
+		r.State, r.Reason, r.Message = Warning, v1alpha1.ReasonTargetsUnhealthy, fmt.Sprintf("unhealthy targets: %d, including %d that the other proxies consider healthy", len(all), len(alone))
 	}
 	r.Evidence = truncateEvidence(r.Evidence)
 	return r

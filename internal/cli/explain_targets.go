@@ -122,7 +122,7 @@ func groupStatusStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 	case active == 0 && unknown == 0:
 		r.State, r.Reason = Broken, v1alpha1.ReasonTargetsUnhealthy
 	case active == 0:
-		r.State, r.Message = Warning, fmt.Sprintf("%d of %d targets fail a health check, possibly another Service's; you lack permission to read per-Service results", unknown, all)
+		r.State, r.Message = Warning, fmt.Sprintf("%d of %d targets fail a health check on at least one node port; this Service may be unaffected, but you lack permission to read per-Service results", unknown, all)
 	case active < all:
 		r.State = Warning
 	}

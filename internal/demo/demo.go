@@ -17,7 +17,8 @@ import (
 type Options struct {
 	// Binary is the path of the fairlead binary.
 	Binary string
-	// KubeBinary is the path of the kube binary. It defaults to $FAIRLEAD_KUBE or bin/kube.
+	// KubeBinary is the path of the Kubernetes control plane binary built from hack/kube. It defaults
+	// to $FAIRLEAD_KUBE or bin/kube.
 	KubeBinary string
 	// Dataplane defaults to builtin. Other data planes run in network namespaces and need root.
 	Dataplane string

@@ -58,7 +58,7 @@ func (t *tour) reachPods(ctx context.Context, tenant *fleet.Tenant, replicas int
 			responded[response.Pod] = true
 			pods := tenant.Pods.Running("web")
 			if len(pods) != replicas || slices.ContainsFunc(pods, func(pod string) bool { return !responded[pod] }) {
-				return fmt.Errorf("running: %v, responded: %v", pods, responded)
+				return fmt.Errorf("running Pods: %v, Pods that responded: %v", pods, responded)
 			}
 			return nil
 		})
@@ -104,7 +104,7 @@ func waitForReason(ctx context.Context, tenant *fleet.Tenant, name, reason strin
 		events := &v1.EventList{}
 		err = tenant.API.List(ctx, events, client.MatchingFields{"involvedObject.name": name, "reason": reason})
 		if err == nil && len(events.Items) == 0 {
-			return errors.New("no event has this reason")
+			return fmt.Errorf("the Service has no event with reason %s", reason)
 		}
 		return err
 	})

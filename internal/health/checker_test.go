@@ -169,7 +169,7 @@ func TestSingleFailureKeepsTargetHealthy(t *testing.T) {
 	})
 }
 
-// The time that a check spends waiting for its timeout counts toward the interval until the retry.
+// The interval between checks is measured from the start of a check, even if that check times out.
 func TestTimeoutCountsTowardInterval(t *testing.T) {
 	for _, timeout := range []time.Duration{time.Second, 3 * time.Second} {
 		withChecker(t, Options{}, func(t *testing.T, c *Checker, w *fakeNetwork) {
@@ -226,7 +226,7 @@ func TestSuspectDuringCheckTriggersRecheck(t *testing.T) {
 		w.latency = 100 * time.Millisecond
 		c.SetProbes(singleTenant(p1))
 		advance(50 * time.Millisecond)
-		c.Suspect(a1) // The running check may predate the failure.
+		c.Suspect(a1) // Report a failure during a check. That check may miss it, so another must follow.
 		advance(60 * time.Millisecond)
 		expectStatus(t, c, p1, lb.Healthy)
 		w.set(a1, true)

@@ -24,8 +24,8 @@ func newEntry(holder string, phase Phase, ports ...int32) Entry {
 	return Entry{Name: claimedAddress.String(), Address: claimedAddress, Pool: "public", ProxyPool: "edge", Phase: phase, Holders: []Holder{c.Holder}}
 }
 
-// Address objects from a backup may be outdated, so a proxy that agrees with them must not win over
-// one that disagrees.
+// During a hub restore, two proxies may disagree about who holds an address. The Address object
+// must not settle the conflict, because it comes from a backup and may be outdated.
 func TestAdoptOverrulesNoClaimWhileRestoring(t *testing.T) {
 	for _, restoring := range []bool{false, true} {
 		l := New()

@@ -8,7 +8,7 @@ import (
 	"fairlead.dev/fairlead/internal/diag"
 )
 
-// Action is the operation to perform on an entry.
+// Action is the operation to perform on an Entry, the in-memory form of an Address object.
 type Action string
 
 const (
@@ -20,7 +20,7 @@ const (
 	Update Action = "Change"
 )
 
-// Step is the desired state of one entry and the action that produces it.
+// Step is the desired state of one Address and the action needed to reach that state.
 type Step struct {
 	Action Action
 	Entry  Entry
@@ -28,11 +28,11 @@ type Step struct {
 
 // Decision is the result of [Allocations.Decide].
 type Decision struct {
-	// Steps has one step per address, or per port in a per-port pool, starting with the primary
-	// family. It is empty if the LoadBalancer must wait.
+	// Steps has one step per address, or one per port if the pool allocates individual ports. The
+	// primary IP family comes first. Steps is empty if the LoadBalancer must wait for an address.
 	Steps []Step
-	// Surplus lists the entries that the LoadBalancer no longer needs. The caller releases them after
-	// writing Steps.
+	// Surplus lists the Addresses that the LoadBalancer no longer needs. The caller releases them
+	// after applying Steps.
 	Surplus []Entry
 	// MissingFamily is true if the LoadBalancer has an address but lacks a required IP family.
 	MissingFamily bool
@@ -88,9 +88,9 @@ func (l *Allocations) Decide(n Request, applied func(Entry) bool) Decision {
 	for _, f := range append(families, gone...) {
 		if slices.Contains(gone, f) {
 			if len(d.Steps) > 0 {
-				continue // The proxy hosts lost this family, and the other family is sufficient.
+				continue // No proxy host has this IP family anymore, and the LoadBalancer has an address in the other one.
 			}
-			clear(c.releasedPorts) // There is no replacement, so the old ports are not released.
+			clear(c.releasedPorts) // The other IP family has no address to offer, so the LoadBalancer keeps its ports in this one.
 		}
 		s, p := c.chooseFamily(f)
 		switch {
@@ -111,9 +111,10 @@ func (l *Allocations) Decide(n Request, applied func(Entry) bool) Decision {
 	return c.withProblem(d)
 }
 
-// partitionFamilies finds the IP families that a PreferDualStack LoadBalancer should give up
-// (gone), because it uses proxy host addresses and no host has that family anymore. Its ports in
-// those families are about to be released, so they do not count against the per-tenant limit.
+// partitionFamilies splits families into those to keep and those to give up. A PreferDualStack
+// LoadBalancer that uses proxy host addresses gives up an IP family once no host has an address in
+// it. Its ports in that family are about to be released, so they do not count against the
+// per-tenant limit.
 func (c *chooser) partitionFamilies(families []Family) (present, gone []Family) {
 	if c.RequireAllFamilies || len(families) < 2 {
 		return families, nil

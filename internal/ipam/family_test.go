@@ -128,7 +128,7 @@ func TestFamiliesChange(t *testing.T) {
 		{withFamilies(false, IPv4), "192.0.2.0", ""},
 		{withFamilies(true, IPv4, IPv6), "192.0.2.0 fd00::", ""},
 		{withFamilies(false, IPv6), "fd00::", "192.0.2.0"},
-		{withFamilies(false, IPv6, IPv4), "fd00:: 192.0.2.0", ""}, // The releasing address is reclaimed immediately.
+		{withFamilies(false, IPv6, IPv4), "fd00:: 192.0.2.0", ""}, // The LoadBalancer immediately gets back the IPv4 address that it was releasing.
 		{withFamilies(false, AnyFamily), "fd00::", "192.0.2.0"},
 	} {
 		c.change(&n)

@@ -205,7 +205,8 @@ func (w *fixture) ready() metav1.Condition {
 	return metav1.Condition{}
 }
 
-// The process registers, and reports the checkpoint error, before its first Apply.
+// On a full disk, the proxy registers with the hub and reports the checkpoint error before it first
+// configures the data plane.
 func TestStartsWithFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()

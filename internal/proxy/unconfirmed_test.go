@@ -58,8 +58,8 @@ func TestFailingNamespaceDoesNotBlockOthers(t *testing.T) {
 	}
 }
 
-// A hub outage is not attributed to any namespace, so reporting resumes without per-namespace
-// backoff.
+// A hub outage must not trigger per-namespace backoff, which would delay ProxyReports after the hub
+// returns.
 func TestReportsResumeAfterHubOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t, "")

@@ -49,18 +49,18 @@ func NoTargets(l *clusterv1.LoadBalancer) string {
 func TrafficFix(l *clusterv1.LoadBalancer, reason string) string {
 	switch source := targetSourceOf(l); {
 	case reason == clusterv1.ReasonForwardingBlocked:
-		return "The hub administrator must accept forwarded connections on that host, for example with `iptables -I FORWARD -m connmark --mark 0x1b000000/0xff000000 -j ACCEPT`, " +
+		return "The hub administrator must allow forwarded connections in the proxy host's firewall, for example with `iptables -I FORWARD -m connmark --mark 0x1b000000/0xff000000 -j ACCEPT`, " +
 			"or with `ct mark and 0xff000000 == 0x1b000000 accept` in the nftables forward chain."
 	case reason == clusterv1.ReasonNoReturnPath:
 		return "With sourceIP: Preserve, targets must route replies through the proxy. Add that route, or use a class with sourceIP: Masquerade."
 	case source == fromTargetGroups:
 		return "Check that the targets are running and that no firewall blocks the proxy."
 	case source == fromEndpoints:
-		return "Check that the Service's Pods listen on its targetPort, that the proxy has a route to that address, and that no NetworkPolicy or firewall blocks it."
+		return "Check that the Service's Pods listen on its targetPort, that the proxy has a route to the target addresses, and that no NetworkPolicy or firewall blocks the proxy."
 	case reason == clusterv1.ReasonTargetsUnreachable:
 		return "Check that the Service has ready Pods that listen on its targetPort, and that no firewall or NetworkPolicy blocks the node port."
 	case l.Spec.HealthCheck != nil:
-		return "With externalTrafficPolicy: Local, only Nodes with a ready Pod of the Service pass. Check the Pods, and that no firewall blocks the health check port."
+		return "With externalTrafficPolicy: Local, only Nodes with a ready Pod of the Service pass the health check. Check the Pods, and that no firewall blocks the health check port."
 	}
 	return "Check that the Nodes and kube-proxy are running, that the Service has ready Pods, and that no firewall blocks the health check port."
 }

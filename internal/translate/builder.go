@@ -91,8 +91,8 @@ func nilIf[T any](deleted bool, o *T) *T {
 	return o
 }
 
-// namespace returns the state of a namespace. If there is none, it creates it, or returns nil for a
-// deletion.
+// namespace returns the state of the named namespace. If there is none, namespace creates the
+// state, or returns nil if deleted is true.
 func (b *Builder) namespace(name string, deleted bool) *namespace {
 	n := b.namespaces[name]
 	if n == nil && !deleted {
@@ -153,8 +153,8 @@ func equalInputs(a, b *clusterv1.LoadBalancer) bool {
 	return (a.DeletionTimestamp == nil) == (b.DeletionTimestamp == nil) && reflect.DeepEqual(a.Spec, b.Spec)
 }
 
-// SetLastGood records the configuration in use. Frontends that the data plane rejects fall back to
-// it.
+// SetLastGood records the configuration in use. If the data plane rejects a change to a frontend,
+// the frontend keeps its settings from p.
 func (b *Builder) SetLastGood(p *lb.Config) {
 	b.opts.LastGood = p
 	for name, n := range b.namespaces {

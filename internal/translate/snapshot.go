@@ -13,7 +13,8 @@ type delta struct {
 	// frontends is sorted by LoadBalancer name.
 	frontends []frontendDelta
 	pools     []poolDelta
-	// groups holds the selectors whose targets or LoadBalancers changed.
+	// groups holds the target selectors that now match different targets or are used by different
+	// LoadBalancers.
 	groups   []*targetSelection
 	problems bool
 }
@@ -100,7 +101,7 @@ func (n *namespace) rebuild(d delta) {
 	}
 }
 
-// spliceFrontends replaces the frontends of some LoadBalancers.
+// spliceFrontends returns a copy of old in which each LoadBalancer in ds has its new frontends.
 func spliceFrontends(old []*lb.Frontend, ds []frontendDelta) []*lb.Frontend {
 	more := 0
 	for _, d := range ds {

@@ -25,7 +25,7 @@ func definitions(t *testing.T) []apiextensionsv1.CustomResourceDefinition {
 	return out
 }
 
-// eachSchema calls f with the path of each schema of each version.
+// eachSchema calls f for every nested schema in every version of every CRD.
 func eachSchema(t *testing.T, f func(path string, s *apiextensionsv1.JSONSchemaProps)) {
 	t.Helper()
 	for _, d := range definitions(t) {

@@ -107,7 +107,7 @@ type helperResponse struct {
 	Result json.RawMessage `json:"result,omitempty"`
 }
 
-// ops maps the operation names of a role to their handlers.
+// ops maps the names of the operations that a helper process supports to their handlers.
 type ops map[string]func(json.RawMessage) (any, error)
 
 // op adapts a typed function to a handler that takes JSON parameters.

@@ -27,7 +27,7 @@ import (
 type localContainer struct {
 	name      string
 	container corev1.Container
-	at        netip.Addr // Replaces the Pod IP.
+	at        netip.Addr // The local address that stands in for the Pod IP.
 	log       string
 }
 

@@ -122,7 +122,7 @@ func testReleasePolicy(h *hub) {
 	one.catchUp()
 	h.waitFor(next, "Programmed=True")
 
-	// The next address is not freed until the reachable proxy stops serving it.
+	// The reachable proxy must still stop serving an address before the address is freed.
 	h.Delete(h.t, next)
 	h.WaitDeleted(h.t, next)
 	third := h.createLoadBalancer("third", 80)

@@ -20,8 +20,8 @@ import (
 
 var externalEndpoint = map[string]any{"host": "test.example.com", "port": int64(443)}
 
-// publishCase is a test case for setting a Cluster's control plane endpoint. All its objects have
-// the name in id.
+// publishCase is a test case for setting a Cluster's control plane endpoint. id is the name of
+// every object that the case creates.
 type publishCase struct {
 	name, id string
 	// endpoint is the Cluster's initial endpoint, if any.

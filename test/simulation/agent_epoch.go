@@ -12,8 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// tenantName names the only Tenant and its namespace. The other namespace belongs to the hub
-// administrator.
+// tenantName names the only Tenant and its namespace. The simulation's second namespace has no
+// Tenant and belongs to the hub administrator.
 const tenantName = "blue"
 
 // stepEpoch confirms the resync that the manager requests after a hub restore: once all objects are
@@ -74,7 +74,7 @@ func (a *agent) checkHub() {
 	case a.hub != uid:
 		a.hub, a.ackedEpoch, a.relisted = uid, 0, 0
 		a.link.relist()
-	case a.incarnation != a.w.incarnation: // The hub was restored. Continue from the restored Lease, like a new agent.
+	case a.incarnation != a.w.incarnation: // The hub was restored. Reread the last confirmed resync from the Lease, as a new agent would.
 		a.ackedEpoch = a.leaseEpoch()
 		a.link.relist()
 	}

@@ -17,8 +17,9 @@ const (
 
 // Labels.
 const (
-	// LabelTargets identifies the source of an agent's TargetGroup. The value is "nodes" for the
-	// cluster's Nodes, or the LoadBalancer's name if the target is another load balancer.
+	// LabelTargets says what kind of targets a TargetGroup created by an agent contains. The value is
+	// "nodes" for the cluster's Nodes. If the targets are the addresses of a Service's existing load
+	// balancer, the value is the name of the LoadBalancer in front of them.
 	LabelTargets = "fairlead.dev/targets"
 	// LabelPods marks TargetGroups of Pods. Groups for the same Service and target ports have the
 	// same value.
@@ -78,8 +79,8 @@ const (
 	// AnnotationAppliedResourceVersions on a proxy's Lease repeats Proxy.status.appliedResourceVersions, as JSON, at each renewal.
 	AnnotationAppliedResourceVersions = "fairlead.dev/applied-resource-versions"
 	// AnnotationSequence on a proxy's Lease is the Proxy's status.sequence when the Lease was
-	// renewed. A reader whose cached Proxy is older could miss a failure, so it must ignore
-	// AnnotationAppliedResourceVersions.
+	// renewed. If a cached Proxy has a lower sequence, it may lack a newly reported failure, so the
+	// reader must ignore AnnotationAppliedResourceVersions until its cache catches up.
 	AnnotationSequence = "fairlead.dev/sequence"
 	// AnnotationInstanceID on a proxy's Lease identifies the process that renews it.
 	AnnotationInstanceID = "fairlead.dev/instance-id"
@@ -89,7 +90,8 @@ const (
 	// AnnotationLoadBalancer on a tenant's Service names its LoadBalancer in the hub. The agent adds
 	// and removes it together with the finalizer.
 	AnnotationLoadBalancer = "fairlead.dev/loadbalancer"
-	// AnnotationVersion on the Lease of an agent, or of the leading manager, is its version.
+	// AnnotationVersion on a Lease is the Fairlead version of the agent or manager that holds the
+	// Lease.
 	AnnotationVersion = "fairlead.dev/version"
 	// AnnotationClusterUID on an agent's Lease is the UID of its cluster's kube-system namespace. An
 	// operator can set it on a Tenant to override status.clusterUID.
@@ -117,5 +119,5 @@ const AgentLease = "fairlead-agent"
 // ManagerLease is the name of the Lease in the system namespace that the leading manager holds.
 const ManagerLease = "fairlead-manager"
 
-// AgentServiceAccount is the name of an agent's identity in its Tenant's namespace.
+// AgentServiceAccount is the name of an agent's ServiceAccount in its Tenant's namespace.
 const AgentServiceAccount = "fairlead-agent"

@@ -12,8 +12,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// release deletes the provider object of a deleted LoadBalancer, even if the object was adopted. It
-// returns a progress message, or "" once the object is gone.
+// release deletes the provider object of a deleted LoadBalancer, even if a user created the object.
+// It returns a progress message, or "" once the object is gone.
 func (k *Backend) release(ctx context.Context, l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) (progress string, err error) {
 	ref, has := recordedReference(l)
 	if !has {
@@ -24,7 +24,7 @@ func (k *Backend) release(ctx context.Context, l *clusterv1.LoadBalancer, class 
 	}
 	t, err := k.remove(ctx, l, ref)
 	switch {
-	case err != nil || t == nil, !has && t.reason == clusterv1.ReasonProviderForbidden: // With no recorded object and no access, nothing was created.
+	case err != nil || t == nil, !has && t.reason == clusterv1.ReasonProviderForbidden: // If l records no provider object and RBAC denies access to the kind, the manager cannot have created one.
 		return "", err
 	}
 	return t.message, nil
@@ -52,8 +52,9 @@ func (k *Backend) detach(ctx context.Context, l *clusterv1.LoadBalancer) (progre
 	return "", k.recordReference(ctx, l, "")
 }
 
-// disown deletes a provider object that was cloned from a template. An adopted object only loses
-// its owner reference and keeps working. The blocker is nil when done.
+// disown deletes the provider object of l if the manager created it from a template. An object that
+// a user created only loses its owner reference and keeps working. disown returns a nil blocker
+// once it has finished.
 func (k *Backend) disown(ctx context.Context, l *clusterv1.LoadBalancer, ref reference) (*blocker, error) {
 	o, t, err := k.getOwned(ctx, l, ref)
 	if err != nil || t != nil || o == nil {
@@ -88,7 +89,8 @@ func (k *Backend) getOwned(ctx context.Context, l *clusterv1.LoadBalancer, ref r
 	return o, nil, nil
 }
 
-// remove deletes the provider object of l. It returns a blocker until the object is gone.
+// remove deletes the provider object of l. Until the object is gone, it returns a blocker that says
+// what the deletion is waiting for.
 func (k *Backend) remove(ctx context.Context, l *clusterv1.LoadBalancer, ref reference) (*blocker, error) {
 	o, t, err := k.getOwned(ctx, l, ref)
 	if err != nil || t != nil || o == nil {

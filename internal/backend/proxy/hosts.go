@@ -114,12 +114,14 @@ func hostAddresses(l *clusterv1.LoadBalancer, held []ipam.Entry, need ack.Vector
 type hostCoverage struct {
 	// ports maps a proxy name to the ports that the proxy is known to serve.
 	ports map[string][]ipam.Port
-	// minPorts is the number of ports that a host must serve to be published.
+	// minPorts is the number of ports that a host must serve to be listed in the LoadBalancer's
+	// status.
 	minPorts int
 }
 
-// newHostCoverage determines which proxy hosts may be listed in the status of l. A host must serve
-// every port that any other host serves. If no host does, one port is enough.
+// newHostCoverage determines which proxy hosts may be listed in the status of l. A host qualifies
+// if it serves every port that any other host serves. If no host qualifies, every host that serves
+// at least one port may be listed.
 func newHostCoverage(l *clusterv1.LoadBalancer, held []ipam.Entry, family ipam.Family, need ack.Vector, proxies []*ack.Proxy) *hostCoverage {
 	var ports []ipam.Port
 	for _, e := range held {
@@ -180,7 +182,7 @@ func (b *Backend) keepProgrammed(l *clusterv1.LoadBalancer, f *evaluation) bool 
 	ref := ipam.Ref{Namespace: l.Namespace, Name: l.Name}
 	need := ack.Vector{ack.LoadBalancers: b.Versions.Of(l), ack.Addresses: f.allocation.Version}
 	onHosts := slices.ContainsFunc(f.allocation.Entries, func(e ipam.Entry) bool { return e.IsHostPort() })
-	if onHosts { // Register before reading the proxies, so that no change is missed.
+	if onHosts { // Subscribe to proxy changes before reading their state, so that none is missed.
 		need = b.joining.expect(ref, expectation{l.UID, l.Generation, strings.Join(f.allocation.Addresses(), ","), f.pool, need, b.Now()}).need
 	}
 	proxies := b.Tracker.Pool(f.pool)
@@ -199,9 +201,9 @@ func (b *Backend) keepProgrammed(l *clusterv1.LoadBalancer, f *evaluation) bool 
 	return true
 }
 
-// splitUnpublishedProblems sets aside the problems of proxy hosts that are not in the
-// LoadBalancer's status, because no client connects to them. It applies only if all addresses are
-// host addresses.
+// splitUnpublishedProblems moves a problem to f.unpublishedProblems if its proxy's host is not
+// listed in the LoadBalancer's status, because no client connects to that host. It does nothing
+// unless the LoadBalancer uses only the proxy hosts' own addresses.
 func (f *evaluation) splitUnpublishedProblems(need ack.Vector, proxies []*ack.Proxy) {
 	published := slices.DeleteFunc(slices.Clone(proxies), func(p *ack.Proxy) bool {
 		return !slices.ContainsFunc(f.hosts, func(h clusterv1.LoadBalancerAddress) bool {
@@ -237,8 +239,9 @@ func (f *evaluation) missingRequiredFamily() ipam.Family {
 	return missing
 }
 
-// missingFamily returns the first IP family that has allocated host ports but no published host, or
-// "". served reports whether the LoadBalancer has any usable address.
+// missingFamily returns the first IP family in which the LoadBalancer has ports allocated on proxy
+// hosts but no host address to list in its status, or "". served reports whether the LoadBalancer
+// has any usable address.
 func (f *evaluation) missingFamily() (missing ipam.Family, served bool) {
 	for _, e := range f.allocation.Entries {
 		family := ipam.FamilyOf(e.Address)

@@ -53,8 +53,8 @@ func (s *Backend) count(namespace string) int {
 	return n
 }
 
-// admit counts the LoadBalancer against the Tenant's quota, or returns a blocker if the quota is
-// exhausted. Older LoadBalancers are admitted first.
+// admit counts the LoadBalancer against the Tenant's quota, or returns the reason to wait if the
+// quota is exhausted. Older LoadBalancers are admitted first.
 func (s *Backend) admit(ref ipam.Ref, w Desired) *blocker {
 	allocated := s.QuotaUsed(ref.Namespace)
 	s.mu.Lock()

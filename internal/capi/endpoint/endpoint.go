@@ -48,7 +48,8 @@ func sameHost(a, b string) bool {
 	return strings.EqualFold(strings.TrimSuffix(a, "."), strings.TrimSuffix(b, "."))
 }
 
-// completes reports whether h is complete, o is not, and the fields that o sets match h.
+// completes reports whether h has both a host and a port, o lacks at least one of them, and the
+// fields that o does set match h.
 func (h HostPort) completes(o HostPort) bool {
 	return h.IsComplete() && !o.IsComplete() && (o.Host == "" || sameHost(h.Host, o.Host)) && (o.Port == 0 || o.Port == h.Port)
 }
@@ -75,7 +76,8 @@ type ClusterEndpoint struct {
 	ServiceProblem *Problem
 	// Primary is the value of spec.primary.
 	Primary bool
-	// Generated is true if the controller created the object from the endpoint of Source.
+	// Generated is true if the controller created this ClusterEndpoint. Source then identifies the
+	// object that supplied its host and port.
 	Generated bool
 	Source    Source
 	// Published is true if this endpoint has been observed on the Cluster.
@@ -110,7 +112,7 @@ type Provider struct {
 
 // InfraCluster describes the object that the Cluster's spec.infrastructureRef refers to.
 type InfraCluster struct {
-	// Group and Kind select an entry of InfraRules.
+	// Group and Kind determine which provider-specific rule in InfraRules applies.
 	Group, Kind, Name string
 	Endpoint          HostPort
 	// Spec is the object's unstructured spec.
@@ -158,9 +160,9 @@ func (f *Input) generated() *ClusterEndpoint {
 	return nil
 }
 
-// wasPublished reports whether the host and port of gen were ever written to the Cluster. The
-// existence of gen does not prove that: the controller creates gen first, and the Cluster update
-// may then have failed.
+// wasPublished reports whether the host and port of the generated ClusterEndpoint gen were ever
+// written to the Cluster. The controller creates gen before it updates the Cluster, so gen can
+// exist although that update failed.
 func (f *Input) wasPublished(gen *ClusterEndpoint) bool {
 	l := f.LoadBalancer
 	return gen.Source != FromLoadBalancer || gen.Published || f.MayHaveKubeconfig || l != nil && (l.Spec.Equivalent(gen.HostPort) || slices.ContainsFunc(l.Alternates, gen.Equivalent))

@@ -61,7 +61,8 @@ func setDesiredState(annotations map[string]string, loadBalancer string, desired
 
 // ObserveAnnotations returns the health or drain status that an external load balancer controller
 // wrote to a Machine's annotations. observer names that controller in messages. draining says
-// whether the target should be draining; a status that answers the opposite request is ignored.
+// whether the target should be draining. The status is ignored unless the Machine's desired state
+// annotation agrees with draining.
 func ObserveAnnotations(annotations map[string]string, loadBalancer, observer string, draining bool) TargetObservation {
 	s := TargetObservation{Observer: observer}
 	desired := DesiredStateIn(annotations, loadBalancer)

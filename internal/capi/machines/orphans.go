@@ -71,7 +71,7 @@ func AllMissingMessage(f Input) string {
 		return ""
 	}
 	l := f.LoadBalancer
-	return fmt.Sprintf("keeping the current targets because all of their %ss are missing (for example, %s): restore or replace them, or delete TargetGroup %s to remove the targets", f.KindName(), missing[0], GroupName(l.Name, 0))
+	return fmt.Sprintf("keeping the current targets because all of their %ss are missing (for example, %s): restore or replace the missing objects, or delete TargetGroup %s to remove the targets", f.KindName(), missing[0], GroupName(l.Name, 0))
 }
 
 // orphanedTargets returns the TargetGroup entries to keep although their Machine no longer exists,
@@ -111,8 +111,8 @@ func (p *Plan) orphanedTargets(f Input) []lifecycle.Resolved {
 	return out
 }
 
-// WasTarget reports whether the Machine's annotations show it as a target of the LoadBalancer that
-// is not being removed.
+// WasTarget reports whether, according to its annotations, the Machine is a target of the
+// LoadBalancer and its removal has not started.
 func (f *Input) WasTarget(m *Machine) bool {
 	switch f.Kind.StateIn(m.Annotations, f.Key()) {
 	case "", lifecycle.Removing, lifecycle.Removed:

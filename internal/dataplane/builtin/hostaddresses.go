@@ -82,7 +82,7 @@ func (a *hostAddresses) ensure(addr netip.Addr) error {
 		if owned {
 			a.owned[addr] = true // A previous proxy process added it.
 		}
-		return nil // An address that another program added is never removed.
+		return nil // The address is already present. If another program added it, the proxy never removes it.
 	}
 	if err := a.owner.Add(addr); err != nil {
 		return err
@@ -92,8 +92,8 @@ func (a *hostAddresses) ensure(addr netip.Addr) error {
 	return nil
 }
 
-// markRecovered records an address of the previous process, so that prune can remove it if it is no
-// longer used.
+// markRecovered records that the previous proxy process was configured to add addr to this host, so
+// that prune can remove addr if it is no longer used.
 func (a *hostAddresses) markRecovered(addr netip.Addr) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

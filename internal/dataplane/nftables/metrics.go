@@ -127,7 +127,7 @@ func (m *metrics) collectFrontends(out chan<- prometheus.Metric, served map[lb.S
 				return
 			}
 			c := m.seen[id]
-			if mark := markOf(e.value); e.packets < c.kernel || set != c.set || mark != c.mark { // The element was replaced.
+			if mark := markOf(e.value); e.packets < c.kernel || set != c.set || mark != c.mark { // The nftables map element was replaced, which reset its counter.
 				c.before += c.kernel
 				c.set, c.mark = set, mark
 			}

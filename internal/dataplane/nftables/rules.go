@@ -280,7 +280,7 @@ func destinationIsLocal(op expr.CmpOp) []expr.Any {
 	}
 }
 
-// setMarkBits replaces the bits of mask in the connection's mark.
+// setMarkBits sets the bits of the conntrack mark that mask selects to value.
 func setMarkBits(mask, value mark) []expr.Any {
 	return []expr.Any{
 		&expr.Ct{Key: expr.CtKeyMARK, Register: 1},
@@ -291,7 +291,7 @@ func setMarkBits(mask, value mark) []expr.Any {
 
 func verdict(kind expr.VerdictKind) []expr.Any { return []expr.Any{&expr.Verdict{Kind: kind}} }
 
-// markBits compares the bits of mask in the connection's mark.
+// markBits compares value with the bits of the conntrack mark that mask selects.
 func markBits(mask, value mark, op expr.CmpOp) []expr.Any {
 	return []expr.Any{
 		&expr.Ct{Key: expr.CtKeyMARK, Register: 1},

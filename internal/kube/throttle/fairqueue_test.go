@@ -72,8 +72,8 @@ func TestFairQueueSerializesLane(t *testing.T) {
 	})
 }
 
-// A waiting key that never retries delays the keys behind it only briefly, and a deleted key not at
-// all.
+// A queued key that never retries delays the keys behind it only briefly. A deleted key does not
+// delay them.
 func TestFairQueueSkipsAbsentKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newQueueFixture()

@@ -56,7 +56,7 @@ type Writer struct {
 	identityState identityState
 	resumed       bool
 	// dirty is true if objects has unwritten changes. markerBlank and marked cache the content of the
-	// marker file (see marker.go).
+	// marker file, which stores the hub identity when the disk is too full for a checkpoint.
 	dirty, markerBlank bool
 	marked             watch.HubIdentity
 	// savedHealth is the last list of failing probes that this process saved, or nil.
@@ -132,7 +132,7 @@ func (f *Writer) SaveIdentity() error {
 	return f.Write(nil, f.versions, Buffered)
 }
 
-// Close closes the file. The next write replaces it.
+// Close closes the checkpoint file. A later Write rewrites the whole file.
 func (f *Writer) Close() {
 	if f.out != nil {
 		f.out.Close()
@@ -221,7 +221,8 @@ func (f *Writer) rewrite(versions watch.Versions) (err error) {
 	return nil
 }
 
-// Remove deletes the checkpoint and its companion files, so that a restart cannot serve it.
+// Remove deletes the checkpoint, the saved hub identity and the saved health check results, so that
+// a restarted proxy cannot serve the old configuration.
 func (f *Writer) Remove() error {
 	f.Close()
 	if err := f.disk.Remove(f.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -239,8 +240,8 @@ func (f *Writer) Remove() error {
 	return nil
 }
 
-// Read loads a proxy's checkpoint and marker from dir. The error wraps fs.ErrNotExist if there is
-// no checkpoint.
+// Read loads a proxy's checkpoint from dir, including any hub identity saved by WriteMarker. The
+// error wraps fs.ErrNotExist if there is no checkpoint.
 func Read(disk FS, dir, proxy string) (*Checkpoint, error) {
 	path := filepath.Join(dir, proxy+".checkpoint")
 	b, err := disk.ReadFile(path)

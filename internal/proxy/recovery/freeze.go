@@ -22,10 +22,10 @@ const (
 	// ResyncingAddresses means that the proxy waits for the manager to recreate the Address objects
 	// for addresses that it still serves.
 	ResyncingAddresses
-	// ResyncingNamespaces means that all Addresses are back, but some agents have yet to rewrite
-	// their objects.
+	// ResyncingNamespaces means that all Address objects have been recreated, but some agents have
+	// not yet synced their objects to the hub again.
 	ResyncingNamespaces
-	// InSync means that the Store follows the hub.
+	// InSync means that the Store has caught up and applies the hub's changes as they arrive.
 	InSync
 )
 
@@ -45,12 +45,14 @@ const (
 type resyncState struct {
 	phase      Phase
 	generation int
-	// observed holds the hub's objects until the phase is InSync.
+	// observed holds the objects read from the hub, which the proxy may not serve yet. It is used
+	// only until the phase is InSync.
 	observed watch.Objects
 	// frozen describes the hub restore or replacement, or is nil if there was none.
 	frozen *watch.HubChange
-	// pending namespaces still use their objects from before the hub restore; resynced ones use the
-	// hub's. Both maps are nil while listing.
+	// pending holds the namespaces that the proxy still serves as they were before the hub restore.
+	// resynced holds those that it serves from the hub's current objects. Both maps are nil in the
+	// Listing phase.
 	pending, resynced map[string]bool
 	allocationDiff
 	// state is the snapshot that Frozen returns. It is replaced on every change.
@@ -67,7 +69,7 @@ type Frozen struct {
 	Namespaces []string
 }
 
-// InSync reports whether the Store follows the hub.
+// InSync reports whether the Store has caught up and applies the hub's changes as they arrive.
 func (p *Store) InSync() bool { return p.phase == InSync }
 
 // Frozen describes the resync in progress, or returns nil if there is none.
@@ -79,8 +81,8 @@ func (p *Store) Generation() int { return p.generation }
 // Epoch returns the hub's recovery counter (Tenant status.hubEpoch) as last accepted by the Store.
 func (p *Store) Epoch() int64 { return p.epoch }
 
-// ResyncedEpoch returns the hub's recovery counter from when this proxy last recovered from a
-// restore or replacement, or 0.
+// ResyncedEpoch returns the value of Tenant status.hubEpoch when this proxy last recovered from a
+// hub restore or replacement, or 0.
 func (p *Store) ResyncedEpoch() int64 { return p.resyncedEpoch }
 
 // Apply processes watch events and returns the changes that the proxy should now serve.
@@ -92,7 +94,7 @@ func (p *Store) Apply(d watch.Update) []watch.Change {
 		}
 		p.resyncState = resyncState{phase: Listing, generation: d.Generation, observed: watch.NewObjects(), frozen: d.Frozen}
 		for r := range p.retained {
-			clear(p.retained[r]) // Which deleted objects to keep serving is decided again after the relist.
+			clear(p.retained[r]) // The set of objects that are served but missing from the hub is rebuilt after the relist.
 		}
 		p.resyncedEpoch = d.ResyncedEpoch
 		p.updateState(false)
@@ -119,8 +121,9 @@ func (p *Store) Apply(d watch.Update) []watch.Change {
 	return append(out, p.resync(d.Changes)...)
 }
 
-// Versions returns v if the proxy may report those resource versions as applied, and empty versions
-// otherwise.
+// Versions returns the resource versions to report as applied. It returns empty versions until
+// every kind is listed and, after a hub restore, all Addresses are recreated. After that it returns
+// v.
 func (p *Store) Versions(v watch.Versions) watch.Versions {
 	if p.phase < ResyncingNamespaces {
 		return watch.Versions{}
@@ -146,7 +149,8 @@ func (p *Store) Unfreeze() {
 	p.frozen, p.state, p.resyncedEpoch = nil, nil, 0
 }
 
-// differences returns the changes that turn the objects in use into the hub's, limited by filter.
+// differences returns the changes needed to make the served objects match those in the hub. It
+// considers only objects that filter accepts.
 func (p *Store) differences(filter func(watch.Resource, watch.Key) bool) []watch.Change {
 	var out []watch.Change
 	for r := range watch.NumResources {
@@ -190,7 +194,7 @@ func (f *Frozen) BlocksAcknowledgement() bool { return f != nil && f.Phase < Res
 func (f *Frozen) Describe(missing []string) string {
 	message := f.Message + "; the proxy is serving its last known configuration "
 	if f.Stale {
-		message += "(except reallocated addresses) "
+		message += "(except for addresses that the hub has since reallocated) "
 	}
 	switch f.Phase {
 	case Idle, Listing:

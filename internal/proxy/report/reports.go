@@ -42,15 +42,19 @@ type reports struct {
 	// inFlight holds the running writes, and completed holds the results that are not yet processed.
 	inFlight  map[string]*task
 	completed *resultQueue
-	// missed counts a namespace's consecutive connectivity errors while other requests succeeded.
+	// missed counts, per namespace, the consecutive writes that failed with a connectivity error even
+	// though other requests reached the hub.
 	missed map[string]int
-	// semaphores limit the writes to working (0) and failing (1) namespaces.
+	// semaphores limit concurrent writes. Index 1 is for namespaces whose writes are failing, and
+	// index 0 for all others.
 	semaphores [2]chan struct{}
 	// version is the highest resource version of a ProxyReport that this process wrote.
 	version string
-	// statusStale is true if status.reportResourceVersion is behind the version field.
+	// statusStale is true if version has not been written to the Proxy's status.reportResourceVersion
+	// yet.
 	statusStale bool
-	// statusUrgent is true if the manager may be waiting for that status update.
+	// statusUrgent is true if the manager may be waiting for status.reportResourceVersion to be
+	// updated.
 	statusUrgent bool
 	// needsRelist is true if the cache may differ from the hub.
 	needsRelist bool
@@ -154,9 +158,9 @@ func (s *reports) isNamespaceAbsent(ns string) bool {
 	return s.current[ns] != nil && s.current[ns].object == nil
 }
 
-// addOrphanedClaims handles namespaces that a restored hub lacks: it reports the addresses served
-// for them in fairlead-system, so that the manager can allocate them again. It adds at most
-// MaxEntries at a time.
+// addOrphanedClaims finds the addresses that the proxy serves for namespaces that are missing from
+// a restored hub. It adds up to MaxEntries of them to the ProxyReport in fairlead-system, so that
+// the manager can allocate them again.
 func addOrphanedClaims(want map[string]*content, absent func(namespace string) bool) {
 	var out []v1alpha1.OrphanedAddressClaim
 	for ns, c := range want {

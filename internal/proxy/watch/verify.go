@@ -26,22 +26,23 @@ type verifyState struct {
 	frozen                *HubChange
 	generation            int
 	generationDone        chan struct{}
-	// requested counts the requests to check the hub's identity. The check is pending until verified
-	// catches up.
+	// requested counts the requests to check the hub's identity, and verified counts those that are
+	// complete. A check is pending while they differ.
 	requested, verified int
 	unverified          chan struct{}
-	// fromCheckpoint is true from a cold start with a checkpoint until the first verification.
+	// fromCheckpoint is true if the proxy started from a checkpoint, other than in a hot restart, and
+	// has not checked the hub's identity yet.
 	fromCheckpoint bool
-	// opened holds the value of requested when each watch opened. connected is true until the watch
-	// ends.
+	// opened holds, for each watch, the number of the hub identity check that was requested when the
+	// watch opened. connected is true until the watch ends.
 	opened    [NumResources + 1]int
 	connected [NumResources + 1]bool
 	// unlisted marks the kinds whose events are dropped until their next list.
 	unlisted [NumResources]bool
-	// waiting buffers each kind's events until the hub is verified.
+	// waiting buffers each kind's events while a check for a hub restore or replacement is pending.
 	waiting [NumResources]batch
-	// onVerified is called after each verification, preceded by onNewGeneration if the hub changed.
-	// Both run with the lock held.
+	// onVerified is called after each check of the hub's identity. If the hub was restored or
+	// replaced, onNewGeneration is called first. Both run with the lock held.
 	onVerified, onNewGeneration func()
 }
 
@@ -79,8 +80,8 @@ func (b *batch) merge(next batch) {
 	}
 }
 
-// Opened must be called when a watch opens, before its first event. r may be SelfProxy. Replace
-// implies Opened.
+// Opened must be called when a watch opens, before its first event, unless the watch starts with a
+// call to Replace. r may be SelfProxy.
 func (in *Inbox) Opened(r Resource) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -108,7 +109,8 @@ func (in *Inbox) RequestVerification() {
 	in.requestVerificationLocked()
 }
 
-// requestVerificationLocked succeeds immediately if there is no known hub to compare with.
+// requestVerificationLocked requests a check for a hub restore or replacement. The check passes
+// immediately if the proxy has no earlier hub identity to compare with.
 func (in *Inbox) requestVerificationLocked() {
 	in.requested++
 	if in.currentIdentity().HubUID == "" {
@@ -141,9 +143,9 @@ func (in *Inbox) Verified() bool {
 	return in.verified == in.requested
 }
 
-// Matches reports whether a shows no sign of a hub restore or replacement, and otherwise triggers a
-// full check. If watched is true, a lower status.sequence is accepted, because a user may have
-// cleared the status.
+// Matches reports whether the given hub state shows no sign of a restore or replacement. If it
+// finds a sign, it triggers a full check. If watched is true, a decrease of the Proxy's
+// status.sequence does not count as a sign, because a user may have cleared the status.
 func (in *Inbox) Matches(generation int, a HubState, watched bool) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -164,7 +166,7 @@ func (in *Inbox) Matches(generation int, a HubState, watched bool) bool {
 // Unverified is signaled when the proxy must check whether the hub was restored or replaced.
 func (in *Inbox) Unverified() <-chan struct{} { return in.unverified }
 
-// Verification captures the expected hub identity at the start of a verification.
+// Verification holds the expected hub identity during a check for a hub restore or replacement.
 type Verification struct {
 	requested, generation int
 	identity              HubIdentity
@@ -190,7 +192,7 @@ func (in *Inbox) FinishVerification(q Verification, a HubState) bool {
 	}
 	change := q.identity.detectChange(a)
 	if change != nil && q.watched && a.HubUID == q.identity.HubUID && (a.Proxy == nil || a.Proxy.UID != q.identity.ProxyUID) {
-		return false // The Proxy was just deleted. Wait for its watch to confirm that or to fail.
+		return false // The Proxy object seems to have just been deleted. Wait until its watch reports the deletion or fails.
 	}
 	for r := Resource(0); r < NumResources && change == nil; r++ {
 		if b := in.waiting[r]; b.isList && in.opened[r] <= q.requested {
@@ -280,8 +282,8 @@ func (in *Inbox) RestoreIdentity(m HubIdentity, hotRestart bool) {
 	in.requestVerificationLocked() // The hub may have been restored or replaced while the proxy was stopped.
 }
 
-// Identity returns the identity to save in the checkpoint: that of the hub whose configuration is
-// served.
+// Identity returns the identity of the hub that the served configuration came from, for saving in
+// the checkpoint.
 func (in *Inbox) Identity() HubIdentity {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -378,7 +380,8 @@ func (in *Inbox) Adopt(generation int, epoch, resyncedEpoch int64) {
 	in.identity.Epoch, in.identity.ResyncedEpoch = epoch, resyncedEpoch
 }
 
-// deliver applies a batch, or buffers it until the hub is verified. The lock must be held.
+// deliver applies a batch, or buffers it while a check for a hub restore or replacement is pending.
+// The lock must be held.
 func (in *Inbox) deliver(r Resource, b batch) {
 	switch {
 	case in.unlisted[r]: // The event is from a watch that predates the hub restore or replacement.

@@ -86,7 +86,8 @@ func StartProcess(t testing.TB, c testkit.Command) *testkit.Process {
 	return p
 }
 
-// Build returns the path of an up-to-date program of this module. See testkit.Build.
+// Build compiles the command in pkg if needed and returns the path of the binary. See
+// testkit.Build.
 func Build(t testing.TB, pkg string) string {
 	t.Helper()
 	path, err := testkit.Build(t.Context(), pkg)

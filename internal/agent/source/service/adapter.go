@@ -82,7 +82,8 @@ func (r *adapter) Observe(e syncer.WatchEvent[*v1.Service]) bool {
 	return e.Type == syncer.Deleted
 }
 
-// Prepare waits until the cache reflects the last patch and any terminating LoadBalancer is gone.
+// Prepare delays the sync of s until the cache reflects the agent's last patch of s, and until l is
+// gone if it is being deleted.
 func (r *adapter) Prepare(_ context.Context, s *v1.Service, l *clusterv1.LoadBalancer) (time.Duration, error) {
 	if _, wait, ok := r.patches.Pending(Key(s), s); ok {
 		return wait, nil
@@ -152,9 +153,10 @@ func (r *adapter) AddFinalizer(ctx context.Context, s *v1.Service, l *clusterv1.
 	return r.patch(ctx, s, "finalizer", claimPatch(s, at))
 }
 
-// clearsStatusLast reports whether cleanup must remove the agent's finalizer and annotation before
-// the status. This is the case if another controller may also serve s: a retry needs the status to
-// tell that the standard load balancer finalizer belongs to that controller.
+// clearsStatusLast reports whether cleanup must remove the agent's finalizer and annotation from s
+// before clearing its status. This order is needed if another controller may also serve s. If the
+// status were cleared first, a retried cleanup could mistake that controller's load balancer
+// finalizer for the agent's own.
 func (r *adapter) clearsStatusLast(s *v1.Service) bool {
 	if _, ours := r.filter.Class(s); ours && s.DeletionTimestamp == nil {
 		return false // the Service is only changing its class

@@ -88,7 +88,7 @@ func (r *Reconciler) listLoadBalancers(ctx context.Context, cluster types.Namesp
 			return nil, err
 		}
 	}
-	if tenant != nil { // A tenant can write LoadBalancers here and could redirect the Cluster's clients.
+	if tenant != nil { // A tenant can write LoadBalancers in this namespace, and could use one to redirect the Cluster's API traffic.
 		out.rejection = fmt.Sprintf("control plane endpoints are not published in the namespace of Tenant %s: create the LoadBalancer and its Cluster in a namespace that does not belong to a Tenant", tenant.Name)
 		return out, nil
 	}

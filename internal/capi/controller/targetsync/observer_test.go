@@ -79,7 +79,7 @@ func TestDrainWaitsForFormerProxies(t *testing.T) {
 			if name != "external" {
 				return
 			}
-			// The external load balancer must confirm the drain as well as the proxies.
+			// Both the external load balancer and the proxies must confirm the drain.
 			annotations = wants
 			if s, _ := observe(); s.Drained || !strings.Contains(s.WaitReason, "Gone yet") {
 				t.Errorf("%+v", s)

@@ -131,9 +131,9 @@ func (r *Reconciler) isTerminating(ctx context.Context, namespace string) (bool,
 	return t != nil && t.DeletionTimestamp != nil, err
 }
 
-// isAgentResyncPending reports whether an agent may still recreate one of the LoadBalancers after a
-// hub restore. Their Address must then be kept even past its deadline, which may come from the
-// backup.
+// isAgentResyncPending reports whether an agent may still recreate one of the given LoadBalancers
+// after a hub restore. If so, their Address must be kept even after its retention deadline, because
+// the deadline may be an old value from the backup.
 func (r *Reconciler) isAgentResyncPending(ctx context.Context, holders []ipam.Ref) (bool, error) {
 	for _, h := range holders {
 		t, err := kube.TenantOf(ctx, r.Client, h.Namespace)

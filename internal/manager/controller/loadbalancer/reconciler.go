@@ -75,7 +75,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	}
 	done := r.fairQueue.TryAcquire(ref.Namespace, ref, specVersion(l))
 	if done == nil {
-		return reconcile.Result{RequeueAfter: throttle.RequeueAfter}, nil // The fair queue may enqueue it sooner.
+		return reconcile.Result{RequeueAfter: throttle.RequeueAfter}, nil // fairQueue enqueues the LoadBalancer sooner if its turn comes.
 	}
 	defer done()
 	in, err := r.inputs(ctx, l)
@@ -92,8 +92,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return r.ensure(ctx, in)
 }
 
-// ensure runs the LoadBalancer's backend. The other backends first free their resources for it, in
-// case its class used one of them before.
+// ensure runs the LoadBalancer's backend. The class may have used a different backend before, so
+// the other backends first free any resources that they hold for the LoadBalancer.
 func (r *Reconciler) ensure(ctx context.Context, in *backend.Request) (reconcile.Result, error) {
 	l, chosen := in.LoadBalancer, r.Backends.For(in)
 	for _, b := range r.Backends {
@@ -112,7 +112,7 @@ func (r *Reconciler) ensure(ctx context.Context, in *backend.Request) (reconcile
 	if err != nil {
 		return reconcile.Result{}, err
 	}
-	if l.Generation != generation { // The backend's own change to the spec is not throttled.
+	if l.Generation != generation { // The backend changed the spec. Exempt that change from throttling.
 		r.fairQueue.MarkProcessed(in.Ref(), specVersion(l))
 	}
 	return reconcile.Result{RequeueAfter: status.RequeueAfter}, r.writeStatus(ctx, in, status)

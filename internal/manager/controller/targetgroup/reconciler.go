@@ -38,8 +38,8 @@ type Reconciler struct {
 	waiting map[types.NamespacedName]struct{}
 }
 
-// ProxiesChanged schedules a status update for the groups whose reports changed and those that wait
-// for proxies.
+// ProxiesChanged schedules a status update for the TargetGroups whose proxy reports changed, and
+// for those waiting for proxies to add or drain a target.
 func (r *Reconciler) ProxiesChanged(c proxytracker.Change) {
 	for key := range c.TargetGroups {
 		r.Queue.AddAfter(key.Namespace, key.Name, StatusDelay)

@@ -10,8 +10,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// A proxy that restarts during recovery reports the hub restore again. That must not give more time
-// to an agent that has been down throughout.
+// A proxy that restarts while recovering from a hub restore reports the restore again. That must
+// not extend the resync deadline of an agent that has been down the whole time.
 func TestProxyRestartKeepsDeadline(t *testing.T) {
 	manager := func(s *fixture) { s.Reconciler = New(s.Options) }
 	renew := func(s *fixture, l *coordinationv1.Lease) {
@@ -21,7 +21,7 @@ func TestProxyRestartKeepsDeadline(t *testing.T) {
 		}
 	}
 	for name, c := range map[string]struct {
-		agent, unverified bool // Whether the agent has a Lease, and whether the proxy never renews its own.
+		agent, unverified bool // agent: the agent has a Lease. unverified: the proxy never renews its Lease.
 		before            func(*fixture, *coordinationv1.Lease)
 		raises            func(*fixture)
 		wantReset         bool
