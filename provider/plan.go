@@ -27,8 +27,8 @@ type desiredTarget struct {
 
 type planInput struct {
 	targets []desiredTarget
-	// complete is true if all desired targets are known. Only then may other targets be removed from
-	// the external load balancer.
+	// complete is true if all desired targets are known. Otherwise, a registered target must not be
+	// removed just because it is not listed.
 	complete   bool
 	registered []TargetState
 	// previousStatus is the previous value of status.targets.
@@ -73,7 +73,7 @@ func plan(s planInput) targetPlan {
 		status := clusterv1.TargetStatus{Name: t.Name, Address: t.Address}
 		switch {
 		case t.Address == "":
-			complete = false // This target may be registered under an address we do not know, so keep unknown ones.
+			complete = false // Any unrecognized address at the provider could be this target's, so remove none of them.
 			status.State = contract.StateWaiting
 			if t.missing != nil {
 				status.Reason, status.Message = t.missing.Reason, t.missing.Message
@@ -184,7 +184,7 @@ func (p *targetPlan) drain(s planInput, m Target, observed TargetState, present 
 		return status
 	}
 	p.inProgress = true
-	status.Reason, status.Message = contract.ReasonWaitingForDrain, "Waiting for the drain to take full effect and for open connections to close."
+	status.Reason, status.Message = contract.ReasonWaitingForDrain, "Waiting for the load balancer to stop sending new connections to the target, and for open connections to close."
 	ended := observed.Connections != nil && *observed.Connections == 0 || drainTimeout > 0 && passed >= drainTimeout || observed.Connections == nil && drainTimeout == 0
 	if present && !(settled && ended) {
 		p.want = append(p.want, m)

@@ -55,8 +55,8 @@ type Ref struct {
 	Credentials Credentials `json:"-"`
 }
 
-// Desired is the desired state of a load balancer. Optional features are set only if they are
-// enabled in Options.Supports.
+// Desired is the desired state of a load balancer. Fields for optional features are set only if the
+// provider declares support for them in Options.Supports.
 type Desired struct {
 	Ref
 	// Name is the namespace/name of the provider object, for display.

@@ -24,8 +24,8 @@ const (
 
 	maxSelector = 64
 	maxLabel    = 63
-	maxKey      = 317  // prefix/name
-	maxValue    = 4096 // of an annotation
+	maxKey      = 317  // length of a label or annotation key, including its prefix
+	maxValue    = 4096 // length of an annotation value
 )
 
 // patch adds the validation and API versions that controller-gen cannot generate to a CRD.

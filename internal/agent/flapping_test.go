@@ -35,7 +35,8 @@ func TestRapidTypeChangesConverge(t *testing.T) {
 		for k, name := range names {
 			w.patch(name, fmt.Sprintf(`{"spec":{"type":%q}}`, types[(i+1+k)%len(types)]))
 		}
-		// Both types, LoadBalancer and annotated NodePort, need a load balancer, so the address stays.
+		// This Service alternates between two types that both need a load balancer, so it must keep its
+		// address.
 		w.patch("stays", fmt.Sprintf(`{"spec":{"type":%q}}`, types[2*(i%2)]))
 	}
 	w.waitForService("loadbalancer", "is published only in its status", func(s *v1.Service) error {

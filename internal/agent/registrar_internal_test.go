@@ -21,8 +21,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 )
 
-// newFlakyRegistrar returns a Registrar for a bound Tenant. Hub reads fail unless answers returns
-// true, and are counted in requested.
+// newFlakyRegistrar returns a Registrar whose Tenant is already bound to this cluster. Each hub
+// read increments *requested, and fails unless answers returns true.
 func newFlakyRegistrar(t *testing.T, answers func(client.Object) bool, requested *int) *Registrar {
 	t.Helper()
 	scheme := runtime.NewScheme()

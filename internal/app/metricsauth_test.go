@@ -158,7 +158,7 @@ func TestWrongMetricsOptions(t *testing.T) {
 	}
 }
 
-// writePair writes a new certificate and its key as the files tls.crt and tls.key, and returns it.
+// writePair writes a new certificate and key to tls.crt and tls.key, and returns the certificate.
 func writePair(t *testing.T, dir string) []byte {
 	t.Helper()
 	pem, key, err := cert.GenerateSelfSignedCertKey("localhost", nil, nil)

@@ -47,8 +47,8 @@ type ManagementFacts struct {
 type Server struct {
 	Version      string
 	Major, Minor int
-	// ResourceVersions are samples, oldest first, for verifying that the hub's versions are
-	// increasing integers.
+	// ResourceVersions holds resource versions read from the server, oldest first. Fairlead requires
+	// them to be increasing integers.
 	ResourceVersions []string
 }
 

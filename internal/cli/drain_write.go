@@ -21,7 +21,8 @@ import (
 
 const drainFieldManager = "fairlead-drain"
 
-// disabledValue is informational. Only the presence of the disabled annotation matters.
+// disabledValue is the value of the annotation that drains an object. Controllers ignore the value
+// and check only that the annotation exists.
 const disabledValue = "drained"
 
 var errForbidden = errors.New("use the hub kubeconfig of an administrator or of the tenant")

@@ -57,8 +57,8 @@ func ExplainAddress(o *Objects, a netip.Addr) Explanation {
 	return e
 }
 
-// allocationFor returns the Address object for a, or nil. If each port of a has its own Address
-// object, it combines them into one, preferring those in phase Allocated.
+// allocationFor returns the Address object for an IP address, or nil. If each port has its own
+// Address object, it combines them into one, preferring those in phase Allocated.
 func (o *Objects) allocationFor(a netip.Addr) *v1alpha1.Address {
 	var found []*v1alpha1.Address
 	for _, x := range o.Addresses {
@@ -94,8 +94,8 @@ func (o *Objects) allocationFor(a netip.Addr) *v1alpha1.Address {
 	return all
 }
 
-// coversHostAddress reports whether x allocates a port on the proxy hosts' own IP addresses, and a
-// is one of those addresses.
+// coversHostAddress reports whether x allocates a port on all hosts of a proxy pool, and one of
+// those hosts has the given IP address.
 func (o *Objects) coversHostAddress(x *v1alpha1.Address, a netip.Addr) bool {
 	at, err := netip.ParseAddr(x.Spec.Address)
 	return err == nil && at.IsUnspecified() && at.Is4() == a.Is4() && o.isHostAddress(x.Spec.ProxyPool, a)
@@ -121,7 +121,8 @@ func sameAddress(s string, a netip.Addr) bool {
 	return err == nil && x.Unmap() == a
 }
 
-// ownerStage finds the LoadBalancer that has or requests a, for users who cannot list Addresses.
+// ownerStage finds the LoadBalancer that has or requests the address, for users who cannot list
+// Address objects.
 func ownerStage(o *Objects, a netip.Addr) Stage {
 	r := Stage{Name: "owner", State: Broken, Message: "no LoadBalancer that you can read has or requests this address"}
 	r.Fix = "List your LoadBalancers with: kubectl get lb"
@@ -156,7 +157,7 @@ func requestsAddress(l *clusterv1.LoadBalancer, a netip.Addr) bool {
 	return slices.ContainsFunc(l.Spec.Addresses, func(s string) bool { return sameAddress(s, a) })
 }
 
-// poolStage reports the AddressPool that contains a.
+// poolStage reports which AddressPool contains the address.
 func poolStage(o *Objects, a netip.Addr) Stage {
 	r := Stage{Name: "pool", State: Broken, Reason: clusterv1.ReasonAddressNotInPool}
 	if o.isForbidden("addresspools") {
@@ -189,7 +190,7 @@ func poolStage(o *Objects, a netip.Addr) Stage {
 	return r
 }
 
-// allocationStage reports the allocation state of a. entry is nil if a has no Address object.
+// allocationStage reports whether the address is allocated. entry is its Address object, or nil.
 func allocationStage(o *Objects, a netip.Addr, entry *v1alpha1.Address) Stage {
 	r := Stage{Name: "allocation", State: Broken}
 	if entry == nil || entry.Spec.Phase != v1alpha1.AddressAllocated {
@@ -202,13 +203,13 @@ func allocationStage(o *Objects, a netip.Addr, entry *v1alpha1.Address) Stage {
 		r.Message = "the address is not allocated to any LoadBalancer"
 		r.Fix = "To request the address, set spec.addresses on a LoadBalancer, or annotate a Service with " + v1alpha1.AnnotationAddresses + ": " + a.String()
 		if len(r.Evidence) > 0 {
-			r.Fix = "Recreate the LoadBalancer in this hub to keep the address. Otherwise, stop the proxy from serving by setting spec.fenced on its Proxy."
+			r.Fix = "To keep the address, recreate its LoadBalancer in this hub. Otherwise, take the listed proxy out of service by setting spec.fenced on its Proxy object."
 		}
 	case entry.Spec.Phase == v1alpha1.AddressReleasing:
 		r.State, r.Reason, r.Since = Waiting, clusterv1.ReasonPending, entry.Spec.ReleasingSince
 		r.Message = "the address is being released by " + holderNames(entry) + describeReleaseBlockers(o, entry)
 		if describeReleaseBlockers(o, entry) != "" {
-			r.Fix = "Bring the listed proxies back. If one is permanently down, delete its Proxy or set spec.fenced on it, so that the address can be reused."
+			r.Fix = "Restart or reconnect the listed proxies. If one is permanently down, delete its Proxy object or set spec.fenced on it, so that the address can be reused."
 		}
 	case entry.Spec.Phase == v1alpha1.AddressMoved:
 		r.Message = "the address stays reserved for a LoadBalancer that was migrated to another hub: " + holderNames(entry)
@@ -325,7 +326,8 @@ func claimEvidence(v *ack.Proxy, a netip.Addr) []Evidence {
 	return out
 }
 
-// requestsStage lists the LoadBalancers that are waiting for a. It returns false if there are none.
+// requestsStage lists the LoadBalancers that are waiting for the address. It returns false if there
+// are none.
 func requestsStage(o *Objects, a netip.Addr) (Stage, bool) {
 	r := Stage{Name: "requests", State: Warning}
 	for _, l := range o.LoadBalancers {

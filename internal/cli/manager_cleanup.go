@@ -31,8 +31,8 @@ type CleanupOptions struct {
 	DryRun bool
 	// Force skips the check for a running manager or agent.
 	Force bool
-	// Agent cleans up after an agent that ran with --management instead of a manager. It also removes
-	// the LoadBalancers' finalizers once all Machines are clean.
+	// Agent removes the metadata left by an agent that ran with --management, rather than that left
+	// by a manager. Once all Machines are clean, the LoadBalancers' finalizers are removed too.
 	Agent bool
 	// IncludePaused also cleans up Machines if they or their Cluster are paused or in a clusterctl
 	// move.
@@ -129,8 +129,8 @@ func (o *CleanupOptions) component() string {
 	return "manager"
 }
 
-// verifyCleanup lists the objects again to detect a running manager or agent that restored its
-// metadata.
+// verifyCleanup checks that Fairlead's annotations and labels have not reappeared, which would mean
+// that a manager or agent is still running.
 func (h *Hub) verifyCleanup(ctx context.Context, kind schema.GroupVersionKind, o CleanupOptions, out *Cleanup) error {
 	again, warning, err := h.listAllCleanupItems(ctx, kind, o.Agent)
 	if err != nil {
@@ -236,8 +236,8 @@ func managedKeys(of lifecycle.Kind, m *unstructured.Unstructured) []string {
 // labelKeyPrefix distinguishes label keys from annotation keys in the output.
 const labelKeyPrefix = "label "
 
-// ownsNameLabel reports whether Fairlead is the only field manager of the Machine's LoadBalancer
-// name label.
+// ownsNameLabel reports whether Fairlead is the only field manager of the Machine's
+// loadbalancer.cluster.x-k8s.io/name label.
 func ownsNameLabel(m *unstructured.Unstructured) bool {
 	if _, has := m.GetLabels()[lifecycle.NameLabel]; !has {
 		return false

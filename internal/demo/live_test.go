@@ -11,7 +11,8 @@ func TestViewLimitsStreams(t *testing.T) {
 	for port := range uint16(maxStreams) {
 		v.streams[servicePort{port: port}] = &stream{}
 	}
-	// The view has no generator, so starting another stream would panic.
+	// The view is at its limit of traffic streams. Starting another would panic, because the traffic
+	// generator is nil.
 	if row := v.traffic(servicePort{port: 999}, nil); !strings.Contains(row, "to only") || len(v.streams) != maxStreams {
 		t.Errorf("got row %q and %d streams", row, len(v.streams))
 	}

@@ -4,8 +4,8 @@ import (
 	"slices"
 )
 
-// Peers is used when a proxy reports, after a hub restore, that it serves an address differently
-// than the hub records. It describes the other proxies that may serve that address.
+// Peers describes the other proxies that may serve an address. Adopt consults it when, after a hub
+// restore, one proxy's report contradicts the Address object.
 type Peers struct {
 	// Confirming lists the proxies that serve the address as its Address object specifies and are in
 	// sync with the hub.
@@ -13,11 +13,11 @@ type Peers struct {
 	// Overruled reports whether to believe the Confirming proxies rather than the named proxy, which
 	// contradicts the Address object.
 	Overruled func(proxy string) bool
-	// Unverified lists the proxies that have served from this hub but whose applied state is
-	// currently unknown. They may be serving the address as its Address object specifies.
+	// Unverified lists the proxies that have been configured by this hub but whose current
+	// configuration is unknown. They may be serving the address as its Address object specifies.
 	Unverified []string
-	// PriorClaimants lists the proxies still in service from whose reports the Address object was
-	// rebuilt earlier.
+	// PriorClaimants lists the proxies whose earlier reports were used to rebuild the Address object.
+	// It omits those that are out of service.
 	PriorClaimants []string
 }
 
@@ -25,8 +25,8 @@ type Peers struct {
 type Adoption struct {
 	// Step is the write to perform. Its action is Keep if no write is needed.
 	Step
-	// Stale lists the proxies whose reports are outdated, because other proxies confirm the Address
-	// object.
+	// Stale lists the proxies that are considered outdated: they contradict the Address object, while
+	// other proxies agree with it.
 	Stale []string
 	// Conflicting lists proxies that contradict each other when it is unclear which one is right. The
 	// Address is left unchanged.
@@ -137,8 +137,9 @@ func (l *Allocations) isRestoring(pool string) bool {
 	return p != nil && p.Restoring
 }
 
-// remainingHolders returns the LoadBalancers recorded in e, minus the ports that proxies report
-// serving for others. It omits those left with no port or not allowed to share the address.
+// remainingHolders returns the LoadBalancers that keep their share of e after a hub restore. Each
+// loses the ports that proxies serve for another LoadBalancer. It is dropped if it has no port left
+// or may not share the address.
 func (l *Allocations) remainingHolders(e Entry, claims []Claim) []Holder {
 	share := SharingNamespace
 	if p := l.pools[e.Pool]; p != nil {

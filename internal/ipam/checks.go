@@ -55,7 +55,7 @@ func checkRestoring(pool *poolState) *diag.Problem {
 	if !pool.Restoring {
 		return nil
 	}
-	return diag.Problemf(clusterv1.ReasonPending, "Address pool %s is not allocating new addresses while Fairlead is being restored. Wait, or explicitly request the previous address.", pool.Name)
+	return diag.Problemf(clusterv1.ReasonPending, "Address pool %s is not allocating new addresses while Fairlead is being restored. Wait for the restore to finish. If the load balancer had an address before, you can request it explicitly.", pool.Name)
 }
 
 func familyFix(f Family) string {
@@ -79,7 +79,7 @@ func (c *chooser) tryShare(pool *poolState, e Entry) ([]Step, *diag.Problem) {
 	case len(e.Holders) >= MaxHolders:
 		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is already shared by the maximum of %d load balancers. Request another address.", e.Address, len(e.Holders))
 	case e.ProxyPool != c.ProxyPool:
-		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is in use by a load balancer whose class uses different proxies. Request another address, or use the same class.", e.Address)
+		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is in use by a load balancer whose class uses different proxies. Request another address, or use that load balancer's class.", e.Address)
 	case pool.SharingPolicy == SharingNone || pool.SharingPolicy != SharingAny && foreign:
 		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is held by %s, and address pool %s does not allow sharing it. Request another address, or remove the request.", e.Address, holder, pool.Name)
 	}
@@ -139,8 +139,8 @@ func (c *chooser) checkPorts(e Entry, ports []Port, additional int) *diag.Proble
 // new pool entries. An entry is a whole address or, in a per-port pool, one port.
 type usageDelta struct{ addresses, entries int }
 
-// checkQuota returns a problem if m, added to what this decision has already allocated, would
-// exceed the tenant's quota or the pool's per-tenant limit.
+// checkQuota returns a problem if the additional usage m would exceed the tenant's quota or the
+// pool's per-tenant limit. It also counts what was already chosen for the current request.
 func (c *chooser) checkQuota(pool *poolState, m usageDelta) *diag.Problem {
 	u, q := c.usageOf(c.Namespace), c.Owner.Quota
 	newLoadBalancer := 1
@@ -163,9 +163,9 @@ func (c *chooser) checkQuota(pool *poolState, m usageDelta) *diag.Problem {
 	return c.checkMaxPerTenant(pool, m.entries)
 }
 
-// checkMaxPerTenant returns a problem if the new entries would exceed the pool's per-tenant limit.
-// It ignores ports that this decision releases, so that a tenant at the limit can change ports.
-// Later decisions count those ports until they are freed.
+// checkMaxPerTenant returns a problem if newEntries more addresses or ports would exceed the pool's
+// per-tenant limit. It ignores ports that the current request gives up, so that a tenant at the
+// limit can change ports. Those ports count against later requests until they are freed.
 func (c *chooser) checkMaxPerTenant(pool *poolState, newEntries int) *diag.Problem {
 	u, resource, releasing := c.usageOf(c.Namespace), "addresses", 0
 	held, moved := u.PerPool[pool.Name], u.moved.perPool[pool.Name]
@@ -205,7 +205,7 @@ func movedFix(moved int) string {
 	if moved == 0 {
 		return ""
 	}
-	return " or to delete the Addresses that moved once they are unused"
+	return " or to delete the Addresses that moved once the other hub no longer uses them"
 }
 
 func joinOrNone(names []string) string {

@@ -27,8 +27,9 @@ func hostsPool(ports string) Pool {
 	return Pool{Name: "public", Created: time.Unix(1, 0), ByPort: true, SharingPolicy: SharingAny, MaxPerTenant: Unlimited, Hosts: "edge", HostPorts: r}
 }
 
-// allocateAll mimics the manager's allocator: it applies decisions until no writes remain and then
-// releases the surplus. The returned steps show the actions that were applied.
+// allocateAll mimics the manager's allocator: it calls Decide and applies the result until nothing
+// changes, then releases the allocations that the LoadBalancer no longer needs. The returned steps
+// show the actions that were applied.
 func allocateAll(l *Allocations, n Request) Decision {
 	d, wrote := l.Decide(n, nil), map[string]Action{}
 	for tries := 0; !d.IsUnchanged() && !d.IsPending(); tries++ {
@@ -157,7 +158,7 @@ func TestPortsStayOnTheirAddress(t *testing.T) {
 	if d := allocateAll(l, newRequest("b", "x", 83)); names(d) != "192.0.2.0.tcp.83" || len(d.Surplus) != 2 {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	// A recreated LoadBalancer reclaims its releasing ports.
+	// A recreated LoadBalancer gets its old ports back while they are still being released.
 	for _, e := range l.HeldBy(Ref{"b", "x"}) {
 		e.Phase = Releasing
 		l.Set(e)
@@ -256,8 +257,9 @@ func TestHostPorts(t *testing.T) {
 	}
 }
 
-// Ports that were allocated before any host was known move to the hosts' IP family if the
-// LoadBalancer accepts any family.
+// A port on the proxy hosts can be allocated before their IP family is known. If the hosts turn out
+// to have the other family, the port is reallocated in it, provided that the LoadBalancer accepts
+// either family.
 func TestHostPortsMoveToHostFamily(t *testing.T) {
 	v4, v6 := netip.MustParseAddr("192.0.2.200"), netip.MustParseAddr("2001:db8::200")
 	only := func(a netip.Addr) map[string][]netip.Addr { return map[string][]netip.Addr{"edge": {a}} }
@@ -302,8 +304,8 @@ func TestHostPortsMoveToHostFamily(t *testing.T) {
 	}
 }
 
-// A LoadBalancer that prefers dual-stack releases a family when the hosts lose it, and gets it back
-// when they regain it.
+// A PreferDualStack LoadBalancer releases its port in an IP family when no proxy host has an
+// address of that family, and allocates the port again when one does.
 func TestPreferDualStackFollowsHostFamilies(t *testing.T) {
 	v4, v6 := netip.MustParseAddr("192.0.2.200"), netip.MustParseAddr("2001:db8::200")
 	edge := func(all ...netip.Addr) map[string][]netip.Addr { return map[string][]netip.Addr{"edge": all} }
@@ -322,10 +324,10 @@ func TestPreferDualStackFollowsHostFamilies(t *testing.T) {
 		{false, edge(v4), edge(v6), four + " " + six},
 		{true, edge(v4), nil, four + " " + six},
 		{false, edge(v4), nil, four},
-		{false, edge(v4), nil, four}, // The releasing IPv6 port is not reclaimed.
+		{false, edge(v4), nil, four}, // The IPv6 port, which is being released, is not allocated again.
 		{false, edge(v4, v6), nil, four + " " + six},
 		{false, edge(v6), nil, six},
-		{false, edge(v4), nil, four}, // IPv4 replaces the only family that was allocated.
+		{false, edge(v4), nil, four}, // The hosts switch from only IPv6 to only IPv4.
 	} {
 		withFamilies(c.required, IPv4, IPv6)(&web)
 		l.SetHosts(c.hosts, c.away)

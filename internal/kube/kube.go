@@ -108,8 +108,8 @@ type observation struct {
 // NewVersions returns an empty Versions.
 func NewVersions() *Versions { return &Versions{seen: map[types.UID]observation{}} }
 
-// Of returns the resource version at which o's generation, labels and deletion state were first
-// observed. It returns 0 if the resource version cannot be parsed.
+// Of returns the earliest resource version at which o was seen with its current generation, labels
+// and deletion state. It returns 0 if the resource version cannot be parsed.
 func (v *Versions) Of(o client.Object) ack.Version {
 	version, err := ack.ParseVersion(o.GetResourceVersion())
 	if err != nil {

@@ -329,7 +329,8 @@ func HealthWithUnhealthy(probes []Probe) Health {
 	return h
 }
 
-// SetUnhealthy marks a probe as Unhealthy. h must not be shared yet.
+// SetUnhealthy marks a probe as Unhealthy. It modifies h, so call it before passing h to other
+// code.
 func (h Health) SetUnhealthy(p Probe) {
 	if h[p.Check] == nil {
 		h[p.Check] = HealthStatuses{}

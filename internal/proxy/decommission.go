@@ -141,7 +141,7 @@ func (p *Proxy) waitForDecommission(ctx context.Context, c *wire.Conn, abort fun
 		case err != nil && !errors.Is(err, os.ErrDeadlineExceeded):
 			return
 		}
-		select { // Sends share this connection's deadline, so a read timeout is harmless.
+		select { // Retry after a read timeout, which comes from a deadline that was set for sending.
 		case <-ctx.Done():
 		case <-time.After(hotrestart.PollInterval):
 		}

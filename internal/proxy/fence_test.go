@@ -54,7 +54,8 @@ func TestCheckpointWaitsForFenceFromSlowHub(t *testing.T) {
 	}
 }
 
-// If the hub accepts connections but never responds, the proxy eventually serves its checkpoint.
+// If the hub accepts connections but never responds, the proxy eventually serves the configuration
+// that it saved to disk.
 func TestFenceReadTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()

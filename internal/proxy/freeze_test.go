@@ -66,7 +66,7 @@ func TestRestoredHubFreezesConfig(t *testing.T) {
 			}
 		}
 		w.dp.mu.Unlock()
-		// The other Tenant is still missing, and its LoadBalancer keeps working.
+		// Tenant lab is still missing from the hub, but its LoadBalancer keeps working.
 		advance(time.Hour)
 		w.expectListeners(allSockets...)
 		w.set(f.api)
@@ -81,7 +81,8 @@ func TestRestoredHubFreezesConfig(t *testing.T) {
 	})
 }
 
-// The hub UID and the resource versions look normal, so only status.sequence reveals the restore.
+// After this hub restore, the hub's UID and resource versions look normal. The only sign is that
+// the write counter in the Proxy's status.sequence has decreased.
 func TestDetectsRestoreWithBumpedRevisions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()
@@ -112,7 +113,8 @@ func TestDetectsRestoreWithBumpedRevisions(t *testing.T) {
 	})
 }
 
-// The proxy learns of its last status update only from the watch, because the response is lost.
+// The response to the proxy's last status update is lost, so only the watch shows that the update
+// succeeded. The proxy must still detect a hub restore that undoes the update.
 func TestDetectsRestoreAfterLostResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()
@@ -142,8 +144,8 @@ func TestDetectsRestoreAfterLostResponse(t *testing.T) {
 	})
 }
 
-// The status has not changed since the backup, so only the lists' resource versions reveal the
-// restore.
+// The Proxy's status has not changed since the backup. The only sign of the hub restore is that
+// lists return lower resource versions than before.
 func TestDetectsRestoreFromOlderList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()
@@ -498,8 +500,9 @@ func TestRestartWithDeletedProxyDropsReallocatedAddresses(t *testing.T) {
 	}
 }
 
-// A restored hub has an outdated Proxy status, which the manager would trust once the Lease is
-// renewed. The proxy must therefore set HubChanged first.
+// A restored hub has an outdated Proxy status, which the manager would trust once the proxy renews
+// its Lease. The proxy must therefore report the restore in the HubChanged condition before it
+// renews.
 func TestHubChangedIsSetBeforeLeaseRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()
@@ -614,8 +617,8 @@ func TestLateResponseIsIgnoredAfterHubChange(t *testing.T) {
 	}
 }
 
-// While the Proxy's watch is connected, a read that returns NotFound may simply be ahead of the
-// delete event.
+// A missing Proxy object can mean a deletion or a hub restore. While its watch is connected, the
+// proxy must wait for a delete event instead of assuming a restore.
 func TestVerificationWaitsForDeleteEvent(t *testing.T) {
 	in := watch.NewInbox(func(watch.Resource, string) {})
 	in.RecordWrite(0, "one", "px", 5)

@@ -41,7 +41,7 @@ func (f *validator) validateForExternal(l *clusterv1.LoadBalancer, class *v1alph
 		}
 		f.reject("spec.targetKind", clusterv1.ReasonNotSupported, "%s", why)
 	}
-	const unsafe = "%s %s is externally managed, and this field cannot be safely ignored; configure it on the external load balancer and remove it here"
+	const unsafe = "%s %s is externally managed, so Fairlead cannot apply this field, and ignoring it would be unsafe; configure it on the external load balancer and remove it here"
 	if len(s.SourceRanges) > 0 {
 		f.reject("spec.sourceRanges", clusterv1.ReasonNotSupported, unsafe, ref.Kind, ref.Name)
 	}

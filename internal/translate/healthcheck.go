@@ -137,8 +137,8 @@ func ProviderHealthCheck(l *clusterv1.LoadBalancer, class *clusterv1.HealthCheck
 }
 
 // AppliesToTargetGroup reports whether a proxy's health check result belongs in the status of a
-// TargetGroup. reported names the check that ran, and must match the group's own check c, if any.
-// For example, a Node that fails one Service's check is still healthy for other Services.
+// TargetGroup. If the group has its own check c, only results of that check do, because a Node that
+// fails one Service's check is still healthy for other Services. reported names the check that ran.
 func AppliesToTargetGroup(c *clusterv1.HealthCheck, reported string) bool {
 	c = validOrNil(c)
 	kind, where, isProbe := strings.Cut(reported, ":")

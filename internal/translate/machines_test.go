@@ -10,8 +10,8 @@ import (
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 )
 
-// Machine targets are resolved only in namespaces without a Tenant. Otherwise validation reports
-// the ignored fields.
+// A LoadBalancer can select Machines only if no Tenant owns its namespace. In a Tenant's namespace,
+// validation reports that the Machine fields are ignored.
 func TestMachines(t *testing.T) {
 	for name, c := range map[string]struct {
 		lb     func(*clusterv1.LoadBalancerSpec)

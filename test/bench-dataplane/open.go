@@ -90,7 +90,8 @@ func (b *bench) measureOpen(ctx context.Context) error {
 	return nil
 }
 
-// sampleCPUPercent returns a helper's CPU usage over the duration d, as a percentage of one core.
+// sampleCPUPercent returns a child process's CPU usage over the duration d, as a percentage of one
+// core.
 func (b *bench) sampleCPUPercent(ctx context.Context, p *helper, d time.Duration) (float64, error) {
 	var before, after usage
 	if err := p.call(ctx, "usage", false, &before); err != nil {

@@ -85,7 +85,8 @@ type usage struct {
 	Draining map[netip.Addr]int64
 }
 
-// planeOps returns the operations of a helper that runs a data plane.
+// planeOps returns the operations that the benchmark can call in the child process that runs a data
+// plane.
 func planeOps() ops {
 	p := &plane{}
 	return ops{

@@ -100,7 +100,7 @@ func testPendingOrder(h *hub) {
 	h.waitFor(old, "AddressAllocated=True")
 	h.waitFor(young, "AddressAllocated=False/PoolExhausted")
 
-	// Creation order must still decide after a manager restart.
+	// The oldest pending LoadBalancer must still be served first after a manager restart.
 	older := h.createNewerLoadBalancer(young, "b-third")
 	h.waitFor(older, "AddressAllocated=False/PoolExhausted")
 	h.Delete(h.t, old)

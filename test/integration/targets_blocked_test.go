@@ -16,8 +16,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// testTargetGroupNameConflict takes the name of the TargetGroup that the manager needs to create.
-// The manager must report that, and still let a Machine's deletion proceed after maxWait.
+// testTargetGroupNameConflict creates a TargetGroup with the name that the manager needs for its
+// own. The manager must report the conflict, and still let a Machine's deletion proceed after
+// maxWait.
 func testTargetGroupNameConflict(f *targetFixture) {
 	f.waitForStates()
 	f.Delete(f.t, f.lb)
@@ -131,7 +132,7 @@ func testMachineRBACRevoked(f *targetFixture) {
 	f.update(f.lb, func(o client.Object) {
 		o.(*clusterv1.LoadBalancer).Spec.IdleTimeout = &metav1.Duration{Duration: 1 << 36}
 	})
-	f.waitForSynced("False/NotInstalled") // wait for the new generation
+	f.waitForSynced("False/NotInstalled") // wait until the manager has reconciled this update
 	if still, err := f.hasHook(f.t.Context(), m); err != nil || !still {
 		f.t.Errorf("Machine %s has no hook: %v, %v", m.GetName(), m.GetAnnotations(), err)
 	}

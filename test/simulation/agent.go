@@ -32,7 +32,8 @@ type agent struct {
 	// that the agent completed.
 	tenant     *v1alpha1.Tenant
 	ackedEpoch int64
-	// relisted is the last status.hubEpoch for which the agent relisted all resources.
+	// relisted is the last resync request (the Tenant's status.hubEpoch) for which the agent relisted
+	// all resources.
 	relisted int64
 	// hub and incarnation are the hub's UID and restore count when checkHub last ran.
 	hub         string

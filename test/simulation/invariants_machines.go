@@ -16,7 +16,7 @@ import (
 type machineState struct {
 	// hookTypes holds the type of Machine deletion hook that each LoadBalancer uses.
 	hookTypes map[string]clusterv1.HookType
-	// nodeDrained holds the Machines whose Node Cluster API has drained.
+	// nodeDrained holds the Machines for which Cluster API has finished the Node drain.
 	nodeDrained map[types.UID]bool
 	// addressed counts the addresses assigned to Machines.
 	addressed int
@@ -27,11 +27,11 @@ type machineState struct {
 	released, unhooked map[pair]bool
 	// removals records when each Machine's removal was requested.
 	removals map[types.UID]removal
-	// removalRequestedAt holds the server's write count at the last time that each Machine was known
-	// to be deleted, disabled or deselected.
+	// removalRequestedAt records when each Machine was last known to be deleted, disabled or
+	// deselected. Time is measured as the number of API writes so far.
 	removalRequestedAt map[types.UID]int
-	// clusterDeletedAt is the server's write count at the last time that the Cluster was terminating
-	// or missing.
+	// clusterDeletedAt records when the Cluster was last terminating or missing, as the number of API
+	// writes so far.
 	clusterDeletedAt int
 	// toRestore holds the Machines of a replaced hub that the operator has yet to recreate.
 	toRestore []*unstructured.Unstructured
@@ -108,8 +108,8 @@ func (w *World) checkMachine(old, now client.Object) {
 	}
 }
 
-// trackRemoval records when a Machine was deleted or deselected. It ignores cancellations shorter
-// than a minute, because the manager may not have observed them.
+// trackRemoval records when a Machine was deleted or deselected. If the Machine is selected again
+// for less than a minute, the original time stays, because the manager may not have noticed.
 func (w *World) trackRemoval(m *unstructured.Unstructured) {
 	uid := m.GetUID()
 	since, known := w.removals[uid]
@@ -124,7 +124,8 @@ func (w *World) trackRemoval(m *unstructured.Unstructured) {
 	}
 }
 
-// mayForceUnhook reports whether the manager may remove a hook while proxies still use the Machine.
+// mayForceUnhook reports whether the manager may remove a Machine's deletion hook while proxies
+// still use the Machine.
 func (w *World) mayForceUnhook(m *unstructured.Unstructured, name string) bool {
 	l := w.origin.lb
 	if l == nil || l.DeletionTimestamp != nil {

@@ -10,7 +10,7 @@ const RetentionPeriod = 24 * time.Hour
 
 // OrphanState describes a LoadBalancer whose Service is not in the cache.
 type OrphanState struct {
-	// Owned is true if an agent created the LoadBalancer for that Service.
+	// Owned is true if an agent created the LoadBalancer for the missing Service.
 	Owned bool
 	// Listed is true if the Service cache has synced.
 	Listed bool

@@ -15,7 +15,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/source"
 )
 
-// Cluster names one of the two clusters. It is also a metric label value.
+// Cluster is either the hub or the tenant cluster. It is also a metric label value.
 type Cluster string
 
 // The clusters that the agent connects to.
@@ -39,7 +39,7 @@ type Watch struct {
 	Cluster Cluster
 	// Object is the watched kind, if any. The agent is not ready until it is cached.
 	Object client.Object
-	// Source is called with the cache of Cluster.
+	// Source creates the event source from the watched cluster's cache.
 	Source func(cache.Cache) source.Source
 }
 
@@ -64,7 +64,8 @@ type WatchEvent[T Object] struct {
 // Gone reports whether the object no longer exists.
 func (e WatchEvent[T]) Gone() bool { return e.Type == Deleted || e.Type == Missing }
 
-// OwnerFunc returns the tenant object that an object belongs to, if any.
+// OwnerFunc maps an object to its owner in the tenant cluster, if any, such as a LoadBalancer to
+// its Service.
 type OwnerFunc func(metav1.Object) (Key, bool)
 
 // Owners returns the object's owners before and after the change.
@@ -148,7 +149,8 @@ func Index(in Cluster, kind client.Object, field string, owner OwnerFunc) Watch 
 // Trigger enqueues keys from outside a watch. It is safe for concurrent use.
 type Trigger struct{ queue atomic.Pointer[queue] }
 
-// Watch connects t to a controller, which starts with the initial keys.
+// Watch returns a controller input that enqueues the initial keys at startup, and then the keys
+// passed to Enqueue.
 func (t *Trigger) Watch(initial ...Key) Watch {
 	return WatchSource(source.Func(func(_ context.Context, q queue) error {
 		t.queue.Store(&q)

@@ -128,8 +128,8 @@ func (k *Backend) observe(ctx context.Context, l *clusterv1.LoadBalancer, have r
 	return out, nil
 }
 
-// observeBlocked reports the problem t together with the addresses of the current provider object,
-// which keeps serving.
+// observeBlocked returns the state of the current provider object, which keeps serving, with the
+// reason and message replaced by those of t.
 func (k *Backend) observeBlocked(ctx context.Context, l *clusterv1.LoadBalancer, have reference, has bool, t *blocker) (State, error) {
 	out, err := k.observe(ctx, l, have, has, "")
 	if err != nil || out.Syncing {
@@ -139,13 +139,13 @@ func (k *Backend) observeBlocked(ctx context.Context, l *clusterv1.LoadBalancer,
 	return out, nil
 }
 
-// pendingDrain returns a blocker if a target is still draining from the provider object, or nil. A
-// replacement object could not report when that drain completes.
+// pendingDrain returns a reason not to replace the provider object while a target is draining, or
+// nil. A new provider object could not report when that drain completes.
 func pendingDrain(l *clusterv1.LoadBalancer, ref reference) *blocker {
 	for _, t := range l.Status.Targets {
 		switch lifecycle.State(t.State) {
 		case lifecycle.Removing, lifecycle.Disabling, lifecycle.Updating:
-			return newBlocker(clusterv1.ReasonWaitingForProvider, "target %s is %s in %s, which cannot be replaced until the target has drained", t.Name, t.State, ref.describe(l.Namespace))
+			return newBlocker(clusterv1.ReasonWaitingForProvider, "target %s is in state %s; %s cannot be replaced until the target has drained", t.Name, t.State, ref.describe(l.Namespace))
 		}
 	}
 	return nil
@@ -227,7 +227,7 @@ func (k *Backend) ownershipConflict(l *clusterv1.LoadBalancer, ref reference, te
 	case by != "" && by != l.Name:
 		return newBlocker(clusterv1.ReasonProviderObjectConflict, "%s is already owned by LoadBalancer %s; reference an object that has no owner", ref.describe(l.Namespace), by)
 	case by == "" && template != nil && !hasAnnotation(o, v1alpha1.AnnotationClonedFromTemplate):
-		return newBlocker(clusterv1.ReasonProviderObjectConflict, "%s already exists and was not created for this LoadBalancer; rename one of them, or adopt the object through spec.infrastructureRef of a LoadBalancer without a class", ref.describe(l.Namespace))
+		return newBlocker(clusterv1.ReasonProviderObjectConflict, "%s already exists and was not created for this LoadBalancer; give the LoadBalancer another name, or adopt the object through spec.infrastructureRef of a LoadBalancer without a class", ref.describe(l.Namespace))
 	}
 	return nil
 }
@@ -317,8 +317,9 @@ func stringMap(m map[string]any) map[string]string {
 	return out
 }
 
-// syncObject makes l the owner of the provider object o and copies l's endpoint to it. An existing
-// external load balancer keeps its endpoint, and mismatch describes any difference.
+// syncObject makes l the owner of the provider object o and copies l's endpoint to o. If the
+// external load balancer already exists, its endpoint is not changed, and mismatch describes how it
+// differs from l's.
 func (k *Backend) syncObject(ctx context.Context, l *clusterv1.LoadBalancer, ref reference, o *unstructured.Unstructured) (mismatch string, t *blocker, err error) {
 	next := o.DeepCopy()
 	if by, uid, _ := owner(o); by == "" || uid != l.UID {

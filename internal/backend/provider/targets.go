@@ -24,7 +24,8 @@ func (k *Backend) Targets(req backend.TargetRequest) backend.TargetObserver {
 	return &targetObserver{loadBalancer: req.LoadBalancer, class: req.Class, readTargets: k.ReadTargets}
 }
 
-// State asks the caller to poll, because the provider's kind may not be watched yet.
+// State implements backend.TargetObserver. It requests polling, because the manager may not be
+// watching the provider's custom resources yet.
 func (*targetObserver) State() backend.ObserverState {
 	return backend.ObserverState{RequeueAfter: backend.TargetPollInterval}
 }

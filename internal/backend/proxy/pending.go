@@ -42,9 +42,9 @@ func newPending() *pending {
 	return &pending{byPool: map[string]map[ipam.Ref]*pendingEntry{}, pools: map[ipam.Ref]string{}}
 }
 
-// expect records the resource versions that proxies must apply for a LoadBalancer, and returns
-// those in effect. If the LoadBalancer is unchanged, only the Address version is updated. Otherwise
-// frequent TargetGroup updates could keep it from ever becoming Programmed.
+// expect records and returns the resource versions that proxies must apply before a LoadBalancer
+// becomes Programmed. While the LoadBalancer is unchanged, later calls raise only the required
+// Address version, so that frequent TargetGroup updates cannot prolong the wait forever.
 func (p *pending) expect(r ipam.Ref, q expectation) expectation {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -64,7 +64,8 @@ func (p *pending) expect(r ipam.Ref, q expectation) expectation {
 	return q
 }
 
-// setResult records the result that the latest reconcile used.
+// setResult records the proxies' progress in applying a LoadBalancer, as seen by its latest
+// reconcile.
 func (p *pending) setResult(r ipam.Ref, a ack.Programmed) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -81,8 +82,8 @@ func (p *pending) markReported(r ipam.Ref, now time.Time) {
 	}
 }
 
-// statusDelay returns how long to postpone the next WaitingForProxies status, and whether one was
-// already written.
+// statusDelay returns how long to wait before writing WaitingForProxies to the LoadBalancer's
+// status, and whether that reason was written before.
 func (p *pending) statusDelay(r ipam.Ref, now time.Time) (delay time.Duration, reported bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -110,8 +111,8 @@ func (p *pending) drop(r ipam.Ref) {
 	}
 }
 
-// changed evaluates the LoadBalancers that wait for a proxy pool, and returns those whose result
-// has changed since their last reconcile.
+// changed returns the pending LoadBalancers that need another reconcile, because the pool's
+// progress in applying them differs from what setResult recorded.
 func (p *pending) changed(pool string, proxies []*ack.Proxy) []ipam.Ref {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -131,7 +132,8 @@ func (p *pending) count() int {
 }
 
 // isAlreadyProgrammed reports whether the current generation of l is Programmed and its status
-// lists the allocated addresses. Host addresses of an optional IP family may be missing.
+// lists the allocated addresses. If l uses the proxy hosts' own addresses, the status may omit an
+// IP family that l does not require.
 func isAlreadyProgrammed(l *clusterv1.LoadBalancer, g allocator.Result) bool {
 	published := func(e ipam.Entry) bool {
 		return slices.ContainsFunc(l.Status.Addresses, func(a clusterv1.LoadBalancerAddress) bool {

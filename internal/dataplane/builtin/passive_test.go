@@ -16,8 +16,8 @@ func TestEarlyResetPenalizesTarget(t *testing.T) {
 		clientSends          bool
 		minFailed, maxFailed int
 	}{
-		// No failure is required here: if the reset arrives while the proxy is still dialing, the proxy
-		// retries on another target.
+		// The minimum is 0 failed connections, because the proxy tries another target if the reset
+		// arrives while it is still dialing.
 		{"before the client sends data", false, 0, 3},
 		{"after the client sends data", true, 1, 3 * earlyResetThreshold},
 	} {

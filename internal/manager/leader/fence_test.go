@@ -233,8 +233,8 @@ func TestStandbyDetectsHubChange(t *testing.T) {
 	}
 }
 
-// If two backups are restored in a row while there is no leader, the Lease can move forward
-// although resource versions decrease.
+// If the hub is restored twice while there is no leader, the leader election Lease can look newer
+// than before. Only its lower resource version then reveals the restore.
 func TestDecreasingResourceVersionIsHubChange(t *testing.T) {
 	at := func(version string) *coordinationv1.Lease {
 		return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "l", ResourceVersion: version}}

@@ -101,7 +101,8 @@ func (f *Tracker) advance(version string) {
 	before := f.reportVersion
 	f.reportVersion = v
 	for _, p := range f.proxies {
-		// Only proxies whose latest report has just arrived are affected.
+		// A Proxy's status names the resource version of its latest report. Re-evaluate its pool if the
+		// watch has just reached that version.
 		if written, err := ack.ParseVersion(p.Status.ReportResourceVersion); err == nil && written > before && written <= v {
 			f.invalidate(p.Spec.Pool)
 		}

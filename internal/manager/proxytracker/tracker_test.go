@@ -66,7 +66,7 @@ func TestReportsAreCompleteUpToTheVersionDelivered(t *testing.T) {
 		{func() error { return store.Bookmark("19") }, false, 1},
 		{func() error { return store.Update(reportAt("20", "b")) }, true, 1},
 		{func() error { return store.Delete(reportAt("25", "b")) }, true, 0},
-		{func() error { return store.Add(reportAt("26", "older")) }, true, 0}, // A report from another instance is ignored.
+		{func() error { return store.Add(reportAt("26", "older")) }, true, 0}, // A report from an earlier process of the proxy is ignored.
 		{func() error { return store.Replace([]any{reportAt("30", "b")}, "31") }, true, 1},
 	} {
 		if err := step.do(); err != nil {
@@ -219,7 +219,7 @@ func TestLeaseExpiresOnlyAfterLiveRead(t *testing.T) {
 			}
 		}
 		after(29*time.Second, true, 0)
-		after(2*time.Second, true, 1) // The read fails, so the proxy stays live.
+		after(2*time.Second, true, 1) // The Lease looks expired, but the read to confirm that fails, so the proxy stays live.
 		failure, answer = nil, leaseOf("b", "", 2)
 		after(31*time.Second, true, 2) // The read finds a renewal that the watch has not delivered.
 		after(31*time.Second, false, 3)

@@ -14,7 +14,8 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// FuzzMarkerAndHealth checks that any accepted marker or health file round-trips.
+// FuzzMarkerAndHealth checks that the files that store the hub's identity (the marker) and health
+// check results round-trip whenever they can be parsed.
 func FuzzMarkerAndHealth(f *testing.F) {
 	dir := f.TempDir()
 	written := NewWriter(OS{}, dir, Header{Proxy: "edge-1"})
@@ -49,7 +50,7 @@ func FuzzMarkerAndHealth(f *testing.F) {
 				t.Fatal(err)
 			}
 			file.identity = *mark
-			if err := file.WriteMarker(); err == nil { // It fails if the identity exceeds the marker's size.
+			if err := file.WriteMarker(); err == nil { // The write fails if the hub identity does not fit into the fixed-size file.
 				again, err := readMarker(OS{}, dir, "edge-1")
 				if err != nil || again == nil && *mark != (watch.HubIdentity{}) || again != nil && *again != *mark {
 					t.Fatalf("read %+v, then %+v, %v", mark, again, err)
@@ -110,7 +111,7 @@ func TestMarker(t *testing.T) {
 	f.SetIdentity(same)
 	write()
 	holds(same)
-	// The first write of a new process also clears the marker.
+	// A new process's first checkpoint also supersedes the hub identity in the marker file.
 	f.SetIdentity(changed)
 	mark()
 	f = NewWriter(OS{}, dir, Header{Proxy: "edge-1"})

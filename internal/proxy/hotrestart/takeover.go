@@ -48,7 +48,7 @@ func (p *Process) connect(ctx context.Context, dp dataplane.HotRestarter) (*OldP
 	old := &OldProcess{Conn: c, dp: dp, Done: make(chan struct{})}
 	if err := old.inherit(p); err != nil {
 		c.Close()
-		// The running process drops waiting connections after it hands over to another process.
+		// The old process closes this connection if another new process took over from it first.
 		if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
 			return nil, errNoOldProcess
 		}
@@ -141,8 +141,8 @@ func (p *Process) lock(ctx context.Context, timeout time.Duration) (*os.File, er
 	return nil, nil
 }
 
-// Start begins a hot restart if another process is running, and otherwise acquires the lock. In a
-// hot restart, TakeOver returns the lock later.
+// Start begins a hot restart if another process of this proxy is running, and otherwise locks the
+// state directory. In a hot restart, lockFile is nil and TakeOver returns it later.
 func (p *Process) Start(ctx context.Context) (old *OldProcess, lockFile *os.File, err error) {
 	if p.StateDir == "" {
 		return nil, nil, nil
@@ -165,7 +165,7 @@ func (p *Process) Start(ctx context.Context) (old *OldProcess, lockFile *os.File
 			return nil, lockFile, nil
 		}
 		if !errors.Is(err, ErrLocked) || !errors.Is(connectErr, errNoOldProcess) || time.Now().After(until) {
-			return nil, nil, fmt.Errorf("%w; stop it or use a different --name (%w)", err, connectErr)
+			return nil, nil, fmt.Errorf("%w; stop that process or use a different --name (%w)", err, connectErr)
 		}
 		select { // The process that holds the lock is starting or exiting.
 		case <-ctx.Done():
@@ -185,12 +185,12 @@ func (p *Process) TakeOver(ctx context.Context, old *OldProcess, applied <-chan 
 	if open == nil {
 		if old.snapshot.Serving {
 			if applied == nil {
-				return nil, errors.New("hot restart: the old process's checkpoint is missing or unusable")
+				return nil, errors.New("hot restart: the old process's checkpoint (its saved configuration) is missing or unusable")
 			}
 			select {
 			case <-applied:
 			case <-time.After(HandoverTimeout):
-				return nil, fmt.Errorf("hot restart: the checkpoint was not applied within %v", HandoverTimeout)
+				return nil, fmt.Errorf("hot restart: the new process did not apply the saved configuration within %v", HandoverTimeout)
 			case <-ctx.Done():
 				return nil, context.Cause(ctx)
 			}
@@ -201,7 +201,7 @@ func (p *Process) TakeOver(ctx context.Context, old *OldProcess, applied <-chan 
 		open = &dataplane.OpenConnections{}
 	}
 	old.dp.SetPredecessorConnections(*open)
-	if lockFile == nil { // If the exchange was interrupted, the lock decides which process serves.
+	if lockFile == nil { // The old process did not pass on the state directory lock, so acquire it before continuing.
 		var err error
 		if lockFile, err = p.lock(ctx, LockTimeout); err != nil {
 			return nil, errors.Join(err, finishErr)
@@ -210,7 +210,7 @@ func (p *Process) TakeOver(ctx context.Context, old *OldProcess, applied <-chan 
 	if finishErr != nil {
 		p.Logger.Error("the old process exited during the hot restart", "err", finishErr)
 		open = nil
-		do(ctx, func() { old.dp.Adopt(nil) }) // Unblock the UDP sockets that are waiting for flows.
+		do(ctx, func() { old.dp.Adopt(nil) }) // UDP reads are paused until the old process's flows arrive. Resume without them.
 	}
 	p.Logger.Info("hot restart completed")
 	go old.trackConnections(open)

@@ -34,7 +34,7 @@ type Verifier struct {
 	retryAt  time.Time
 }
 
-// Run verifies the hub on demand until ctx is done.
+// Run checks for a hub restore or replacement whenever the Inbox requests it, until ctx is done.
 func (v *Verifier) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		if v.Step(ctx) {
@@ -48,7 +48,7 @@ func (v *Verifier) Run(ctx context.Context) {
 	}
 }
 
-// Step makes one attempt if one is due, and reports whether it did.
+// Step checks once for a hub restore or replacement if a check is due, and reports whether it did.
 func (v *Verifier) Step(ctx context.Context) bool {
 	if time.Now().Before(v.retryAt) {
 		return false
@@ -72,10 +72,10 @@ func (v *Verifier) Step(ctx context.Context) bool {
 		}
 	case errors.Is(err, ack.ErrUnorderedVersions) && !errors.Is(v.lastErr, ack.ErrUnorderedVersions):
 		v.lastErr = err
-		v.Logger.Error("unsupported hub; keeping the last known configuration", "err", err)
+		v.Logger.Error("the hub's API server is not supported; keeping the last known configuration", "err", err)
 	default:
 		if v.lastErr = err; v.failures == 0 && ctx.Err() == nil {
-			v.Logger.Warn("failed to verify the hub's identity; keeping the last known configuration", "err", err)
+			v.Logger.Warn("failed to check whether the hub was restored or replaced; keeping the last known configuration", "err", err)
 		}
 	}
 	v.retryAt = time.Now().Add(v.Jitter(backoff.Exponential(MinVerifyDelay, MaxVerifyDelay, v.failures), 0.75, 1))

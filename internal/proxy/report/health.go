@@ -22,8 +22,8 @@ type tenantHealth struct {
 	unchecked map[lb.Probe]time.Time
 }
 
-// health adds the targets that are unhealthy or overdue for their first check. It recomputes only
-// the affected tenants, so that a change stays cheap in large fleets.
+// health adds to the proxy's reports the targets that are unhealthy or overdue for their first
+// check. It recomputes only the tenants that a change affects.
 func (x *contentBuilder) health(s *State, now time.Time, changed bool, in func(string) *content) (nextRun time.Time) {
 	for id := range x.tenants {
 		if s.Config.Tenants[id] == nil {
@@ -60,8 +60,8 @@ func changedChecks(old, next lb.Health) map[lb.Check]struct{} {
 	return out
 }
 
-// hasMessages reports whether the tenant may have probe or DNS errors, whose text can change
-// without a status change.
+// hasMessages reports whether the tenant's report may contain health check or DNS error messages.
+// Their text can change even if no target's health does.
 func (h *tenantHealth) hasMessages() bool { return len(h.entries)+len(h.snapshot.Unresolved) > 0 }
 
 func (h *tenantHealth) usesAny(checks map[lb.Check]struct{}) bool {

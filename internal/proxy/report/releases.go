@@ -11,9 +11,9 @@ import (
 	"fairlead.dev/fairlead/internal/translate"
 )
 
-// addReleasing reports each Address that is being released, in the namespaces that used it. Its
-// state is Gone once it has no listeners or connections. For a single-port Address, only that port
-// counts.
+// addReleasing adds each Address that is being released to the reports for the namespaces that used
+// it. The reported state is Gone once this proxy has no listeners or connections on it. For a
+// single-port Address, only that port counts.
 func addReleasing(s *State, in func(string) *content) {
 	if len(s.Releasing) == 0 {
 		return
@@ -81,15 +81,16 @@ func (s *State) forEachFrontend(from lb.Socket, match func(lb.Socket) bool, visi
 	}
 }
 
-// hostAllocations finds the Addresses that use this host's own IPs. Two can overlap: one for the
-// whole IP, and one for a port on every proxy host.
+// hostAllocations finds the Address objects that allocate this host's own IPs. Two objects can
+// cover the same frontend: one that allocates the whole IP, and one that allocates a port on every
+// proxy host.
 type hostAllocations struct {
 	served     *State
 	byFrontend map[lb.FrontendID][]*v1alpha1.Address
 }
 
-// belongsToOther reports whether f is served through an Address other than a, and so does not block
-// the release of a.
+// belongsToOther reports whether a different Address object covers frontend f. If so, the given
+// Address can be released while f keeps serving.
 func (o *hostAllocations) belongsToOther(f lb.FrontendID, a *v1alpha1.Address) bool {
 	if !slices.Contains(o.served.HostAddresses, f.Address) {
 		return false
@@ -103,7 +104,7 @@ func (o *hostAllocations) belongsToOther(f lb.FrontendID, a *v1alpha1.Address) b
 		}
 	}
 	return slices.ContainsFunc(o.byFrontend[f], func(x *v1alpha1.Address) bool {
-		// If the LoadBalancer is releasing both Addresses, the frontend blocks both.
+		// If the LoadBalancer is releasing both Addresses, neither can be freed until f is gone.
 		return x.Name != a.Name && (x.Spec.Phase != v1alpha1.AddressReleasing || !isHolder(a, f))
 	})
 }
@@ -115,7 +116,8 @@ func isHolder(a *v1alpha1.Address, f lb.FrontendID) bool {
 }
 
 // truncateAddresses keeps at most MaxEntries addresses, preferring fully drained and then older
-// ones. It does not set Truncated, because omitting an Address only delays its release.
+// ones. It does not mark the report as truncated, because omitting an Address only delays its
+// release.
 func (c *content) truncateAddresses() {
 	if len(c.Addresses) > MaxEntries {
 		slices.SortStableFunc(c.Addresses, func(a, b v1alpha1.ReportedAddress) int { return cmp.Compare(priority(a.State), priority(b.State)) })

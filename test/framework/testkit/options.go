@@ -18,7 +18,8 @@ type Options struct {
 	Dir string
 	// Subnet is a /24 within 127.0.0.0/8. It defaults to a random free one. See ControlPlane.Subnet.
 	Subnet netip.Prefix
-	// KubeBinary is the path of the kube binary; see KubeBinary for the default.
+	// KubeBinary is the path of the program that runs the Kubernetes components. It defaults to
+	// $FAIRLEAD_KUBE, and then to bin/kube.
 	KubeBinary string
 	// NodesHost is the network namespace for the nodes, which must be able to reach the API server's
 	// address. Nil selects the host network.

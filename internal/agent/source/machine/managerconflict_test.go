@@ -79,8 +79,8 @@ func TestManagerDetectorFollowsLease(t *testing.T) {
 	}
 }
 
-// While a Fairlead manager runs in the management cluster, the agent only reports that it is
-// paused.
+// While a Fairlead manager runs in the management cluster, the agent must not sync LoadBalancers to
+// the hub. It only reports that syncing is paused.
 func TestActiveManagerPausesMirroring(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := clusterv1.AddToScheme(scheme); err != nil {

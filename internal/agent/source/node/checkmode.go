@@ -108,10 +108,11 @@ type ModeSelector struct {
 	next   time.Time // earliest start of the next round
 }
 
-// Wait returns the time until the next round, or 0 if it is due.
+// Wait returns the time until the Nodes should be probed again, or 0 if that is already due.
 func (c *ModeSelector) Wait(now time.Time) time.Duration { return max(0, c.next.Sub(now)) }
 
-// Reset discards the results of earlier rounds, but keeps the time of the next round.
+// Reset discards earlier kube-proxy probe results. It does not change when the Nodes are probed
+// next.
 func (c *ModeSelector) Reset() { c.agreed = 0 }
 
 // ShouldSwitch reports whether probes of kube-proxy call for the other health check mode. Switching

@@ -33,8 +33,9 @@ func TestIndicesWithHugeIndex(t *testing.T) {
 	}
 }
 
-// A drain caused by the autoscaler's taint expires, but one caused by the annotation does not. So
-// changing either must trigger a reconcile, even if the Node keeps draining.
+// A Node's drain expires if the autoscaler's taint caused it, but not if the disabled annotation
+// did. A change to the taint or the annotation must therefore trigger a reconcile, even if the Node
+// keeps draining.
 func TestSameTargetDetectsDrainChanges(t *testing.T) {
 	at := func(disabled bool, taints ...v1.Taint) *v1.Node {
 		n := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n", Annotations: map[string]string{}}, Spec: v1.NodeSpec{Taints: taints}}

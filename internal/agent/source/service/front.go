@@ -24,8 +24,9 @@ const (
 )
 
 // BuildFronting returns a LoadBalancer that forwards to another load balancer, such as a cloud's,
-// that already serves s. It ignores the settings meant for that one: node ports, health checks, and
-// address requests other than Fairlead's annotation.
+// that already serves s. It ignores the Service's node ports, health checks and requested
+// addresses, which configure the other load balancer. Only Fairlead's annotation can request an
+// address.
 func BuildFronting(s *v1.Service, class string, existing *clusterv1.LoadBalancer) Desired {
 	w := newDesired(s, class, Name(Key(s)))
 	w.Fronts = true
@@ -97,8 +98,9 @@ type RetentionInput struct {
 }
 
 // RetainBackend returns the targets for a Service whose traffic Fairlead forwards to another load
-// balancer. If that load balancer's address disappeared unobserved, the previous targets stay until
-// the returned time, because the Service may only have lost its status in a restore from backup.
+// balancer. If that load balancer's address is gone but no watch event showed its removal, the
+// Service may only have lost its status in a restore from backup. The previous targets then stay
+// until the returned time.
 func RetainBackend(e RetentionInput) (targets []v1alpha1.Target, until time.Time) {
 	if len(e.Backend) > 0 || len(e.Have) == 0 || e.RemovalObserved {
 		return e.Backend, until
@@ -121,7 +123,7 @@ func BackendProblem(backend, targets []v1alpha1.Target, until time.Time) *Proble
 		return nil
 	case len(targets) > 0:
 		return &Problem{Field: "status.loadBalancer", Reason: ReasonBackendMissing, External: true,
-			Message: fmt.Sprintf("the address disappeared, for example after a restore; Fairlead keeps forwarding to %s until %s or until a new address appears. Check this cluster's load balancer controller", targets[0].Name, until.UTC().Format(time.RFC3339))}
+			Message: fmt.Sprintf("the Service lost the address of its own load balancer, for example after a restore; Fairlead keeps forwarding to %s until %s or until a new address appears. Check this cluster's load balancer controller", targets[0].Name, until.UTC().Format(time.RFC3339))}
 	}
 	return &Problem{Field: "status.loadBalancer", Reason: ReasonNoBackend, Fatal: true, External: true, Quiet: true,
 		Message: "the Service has no address yet for Fairlead to forward traffic to; check this cluster's load balancer controller"}

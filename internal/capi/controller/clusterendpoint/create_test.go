@@ -14,8 +14,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 )
 
-// eventLog records event reasons. It also records messages without a final period, to fail the
-// test.
+// eventLog records event reasons. If a message lacks a final period, eventLog records the message
+// too, so that the comparison with the expected reasons fails.
 type eventLog []string
 
 func (h *eventLog) Event(_ *unstructured.Unstructured, _, reason, message string) {

@@ -30,7 +30,7 @@ const (
 // serviceEndpoint is the result of resolving a ClusterEndpoint's spec.serviceRef.
 type serviceEndpoint struct {
 	rules.HostPort
-	// note describes the address in the condition message.
+	// note is a sentence for the condition message that says which Service the address comes from.
 	note string
 	// problem explains why the Service has no usable address, or is nil.
 	problem *rules.Problem
@@ -68,8 +68,8 @@ func (r *Reconciler) resolveServices(ctx context.Context, cluster types.Namespac
 	return out, nil
 }
 
-// recordResolved stores the results for the next reconcile. Entries whose problem is unchanged keep
-// their previous timestamp.
+// recordResolved stores a Cluster's resolved Service references for the next reconcile. If a
+// Service has the same problem as before, its since field keeps the earlier time.
 func (r *Reconciler) recordResolved(cluster types.NamespacedName, all serviceEndpoints) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -21,7 +21,8 @@ import (
 )
 
 const (
-	// probeTimeout applies once to reading the kubeconfig Secret and once to all requests of a probe.
+	// probeTimeout limits reading the kubeconfig Secret. It also limits the total time of a probe's
+	// requests.
 	probeTimeout = 5 * time.Second
 	// maxResponseBytes limits a response body. It is enough for a namespace with large annotations.
 	maxResponseBytes = 1 << 20

@@ -28,7 +28,7 @@ type Options struct {
 	Reader    client.Reader
 	Allocator *allocator.Allocator
 	Tracker   *proxytracker.Tracker
-	// Enqueue enqueues a LoadBalancer.
+	// Enqueue requests a reconcile of a LoadBalancer.
 	Enqueue func(ipam.Ref)
 	Events  kube.Recorder[*v1alpha1.Address]
 	Now     func() time.Time

@@ -55,8 +55,8 @@ func (r *Reconciler) updateTargetVersions(g *v1alpha1.TargetGroup) map[string]ac
 	return out
 }
 
-// generatedTargetState returns the state of a serving Machine or Node. The state is empty, meaning
-// active, once any live proxy has applied the target and finds it healthy.
+// generatedTargetState returns the status of a Machine or Node target that is not draining. Once
+// any live proxy has added the target and finds it healthy, the state is "", which means active.
 func generatedTargetState(f statusInputs, t *v1alpha1.Target, address string) (state, message string) {
 	observation := rules.Observe(rules.TargetQuery{Removal: ack.Removal{
 		Namespace: f.group.Namespace, GroupUID: string(f.group.UID), TargetUID: t.UID, Address: address, Version: f.targetVersions[t.UID],
@@ -67,13 +67,13 @@ func generatedTargetState(f statusInputs, t *v1alpha1.Target, address string) (s
 	case observation.Unhealthy > 0:
 		return unhealthy, diag.Message(fmt.Sprintf("The health check fails on %d of %d live proxies: %s.", observation.Unhealthy, observation.Live, strings.TrimSuffix(observation.UnhealthyReason, ".")))
 	case observation.Live == 0:
-		return adding, "No live proxy has reported on the target."
+		return adding, "No running proxy has reported the target's health yet."
 	}
-	return adding, "No live proxy has applied and health checked the target yet."
+	return adding, "No running proxy has added the target and completed its first health check yet."
 }
 
-// delegatedTo returns the name of the LoadBalancer for which g was generated, if something other
-// than the proxies serves it. Otherwise it returns "".
+// delegatedTo returns the name of the LoadBalancer for which g was generated. It returns "" if g
+// was not generated, or if Fairlead's proxies serve that LoadBalancer.
 func (r *Reconciler) delegatedTo(ctx context.Context, g *v1alpha1.TargetGroup) (string, error) {
 	if !isGenerated(g) {
 		return "", nil

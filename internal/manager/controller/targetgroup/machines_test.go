@@ -24,7 +24,7 @@ func TestMachineIsActiveIfHealthyOnAnyProxy(t *testing.T) {
 		proxies     []*ack.Proxy
 		state, says string
 	}{
-		"no proxy":             {nil, adding, "No live proxy"},
+		"no proxy":             {nil, adding, "No running proxy"},
 		"not applied":          {[]*ack.Proxy{proxy("p", 6)}, adding, "yet"},
 		"not checked":          {[]*ack.Proxy{proxy("p", 7, v1alpha1.ReportedUnchecked)}, adding, "yet"},
 		"applied and healthy":  {[]*ack.Proxy{proxy("p", 7)}, "", ""},

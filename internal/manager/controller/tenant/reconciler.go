@@ -28,10 +28,10 @@ import (
 )
 
 const (
-	// MinUsageInterval is the delay before changed usage is written, and the minimum time between
-	// such writes.
+	// MinUsageInterval is the delay before a change is written to a Tenant's status.usage, and the
+	// minimum time between such writes.
 	MinUsageInterval = time.Second
-	// maxUsageInterval is the time between writes while the usage keeps changing.
+	// maxUsageInterval is the time between writes of status.usage while it keeps changing.
 	maxUsageInterval = 15 * time.Second
 )
 
@@ -195,8 +195,8 @@ func (r *Reconciler) ensureRBAC(ctx context.Context, t *v1alpha1.Tenant) error {
 	}, func(have *rbacv1.ClusterRoleBinding) { have.Subjects = clusterBinding.Subjects })
 }
 
-// ensure creates want, or patches the existing object if it is out of date. The cache only holds
-// objects with the Tenant label.
+// ensure creates want, or patches the existing object if it is out of date. want must have the
+// Tenant label, because the cache omits objects without it.
 func ensure[T client.Object](ctx context.Context, c client.Client, want, have T, isCurrent func(T) bool, update func(T)) error {
 	key := client.ObjectKeyFromObject(want)
 	switch err := c.Get(ctx, key, have); {
@@ -328,8 +328,8 @@ func (r *Reconciler) reportDeleting(ctx context.Context, t *v1alpha1.Tenant, loa
 	return nil
 }
 
-// observeAgent records the state of the agent's Lease in f. It returns the time until the next
-// heartbeat expires, or 0 if all have expired.
+// observeAgent records the state of the agent's Lease in f. It returns the time until an agent
+// would count as disconnected, or 0 if no timeout is pending.
 func (r *Reconciler) observeAgent(ctx context.Context, t *v1alpha1.Tenant, f *statusInputs) (time.Duration, error) {
 	lease, err := r.lease(ctx, t)
 	r.mu.Lock()
@@ -373,6 +373,6 @@ func (s *heartbeat) observe(value string, now time.Time) time.Duration {
 	return agentLeaseTimeout - now.Sub(s.seen)
 }
 
-// agentLeaseTimeout is how long an agent stays connected without renewing its Lease. Agents renew
-// every minute.
+// agentLeaseTimeout is how long after its last Lease renewal an agent still counts as connected.
+// Agents renew every minute.
 const agentLeaseTimeout = 150 * time.Second
