@@ -85,7 +85,7 @@ func workloads(t *testing.T, file string) []appsv1.DaemonSet {
 	t.Helper()
 	var all []appsv1.DaemonSet
 	for _, document := range strings.Split(string(read(t, file)), "\n---\n") {
-		w := appsv1.DaemonSet{} // A Deployment also decodes into this type.
+		w := appsv1.DaemonSet{} // A Deployment decodes into a DaemonSet too.
 		if err := yaml.Unmarshal([]byte(document), &w); err != nil {
 			t.Fatalf("%s: %v", file, err)
 		}

@@ -29,7 +29,8 @@ const FieldManager = "fairlead-rbac"
 // fairnessGroup is the API Priority and Fairness group, which can be disabled.
 const fairnessGroup = "flowcontrol.apiserver.k8s.io"
 
-// Hub returns the hub's objects, in an order in which they can be applied. The caller may change them.
+// Hub returns the RBAC manifests for the hub, in an order in which they can be applied. The caller
+// may modify them.
 func Hub() ([]*unstructured.Unstructured, error) { return read("hub") }
 
 // ClusterAPI returns the additional objects for a hub that runs Cluster API.
@@ -42,7 +43,7 @@ func Nodes() ([]*unstructured.Unstructured, error) { return read("nodes") }
 // [Tenant].
 func Management() ([]*unstructured.Unstructured, error) { return read("management") }
 
-// Tenant returns the objects for a tenant cluster.
+// Tenant returns the RBAC manifests for a tenant cluster.
 func Tenant() ([]*unstructured.Unstructured, error) { return read("tenant") }
 
 func read(dir string) ([]*unstructured.Unstructured, error) {

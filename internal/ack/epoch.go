@@ -17,9 +17,9 @@ func CurrentEpoch(tenantEpochs []int64, proxies []*Proxy) int64 {
 	return raised
 }
 
-// AgentEpoch returns the number (epoch) of the last hub restore after which an agent rewrote all
-// its objects. The agent reports it in its Lease. A number above the hub's own comes from another
-// hub and is ignored.
+// AgentEpoch returns the hub's restore counter (epoch) as of the last time an agent rewrote all its
+// objects. known is the previous result, and lease is the value in the agent's Lease. If lease
+// exceeds hub, the current counter, it comes from another hub and is ignored.
 func AgentEpoch(known, hub, lease int64) int64 {
 	if lease > hub {
 		return known

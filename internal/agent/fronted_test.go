@@ -115,7 +115,7 @@ func TestExposeCloudLoadBalancer(t *testing.T) {
 	}
 	w.setCloudIngress("web", `[{"ip":"10.9.0.2"}]`)
 	w.waitForBackend("web", "10.9.0.2")
-	// Removing the annotation keeps the cloud controller's finalizer and status.
+	// When the Service opts out of Fairlead, the cloud controller's finalizer and status must remain.
 	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/expose-loadbalancer":null}}}`)
 	w.waitForLBDeleted("web")
 	w.waitForBackendDeleted("web")
@@ -222,8 +222,8 @@ func TestNameConflictKeepsCloudFields(t *testing.T) {
 	w.patch("web", `{"metadata":{"finalizers":null}}`)
 }
 
-// If the cloud load balancer's address disappears from a Service while the agent is down, it stays
-// a target. The Service may only have lost its status in a restore from backup.
+// If the cloud load balancer's address disappears from a Service while the agent is down, the
+// address remains a target, because a restore from backup may have cleared the Service's status.
 func TestMissingBackendIsRetained(t *testing.T) {
 	w := newCloudEnv(t)
 	w.create("web", fronted)

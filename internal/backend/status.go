@@ -20,10 +20,12 @@ type Status struct {
 	Allocated, Programmed Outcome
 	// Ports is the result of Request.PortStatuses.
 	Ports []clusterv1.PortStatus
-	// AddressProblem and Degraded are causes for the Degraded condition. It shows the first of:
-	// AddressProblem, a problem with the selected Machines or Nodes, Degraded.
+	// AddressProblem and Degraded both set the Degraded condition, which shows only one cause.
+	// AddressProblem has the highest priority, then a problem with the selected Machines or Nodes,
+	// and then Degraded.
 	AddressProblem, Degraded *diag.Problem
-	// Ignored lists the settings that the backend could not apply, and traffic failures.
+	// Ignored lists the settings that the backend could not apply, and any failures to forward
+	// traffic to the targets.
 	Ignored []ack.Problem
 	// ReportsNoTargets is true if the backend itself reports when no target is serving.
 	ReportsNoTargets bool
@@ -54,18 +56,18 @@ func Met(reason, message string) Outcome { return Outcome{true, reason, message}
 // Unmet returns the outcome of a false condition.
 func Unmet(reason, message string) Outcome { return Outcome{false, reason, message} }
 
-// AwaitingAddress is the Programmed outcome of a LoadBalancer without an address.
+// AwaitingAddress returns the Programmed condition of a LoadBalancer that has no address yet.
 func AwaitingAddress() Outcome {
 	return Unmet(clusterv1.ReasonPending, "no traffic is served until an address is allocated")
 }
 
-// NoPortServed is the Programmed outcome when every port has failed.
+// NoPortServed returns the Programmed condition of a LoadBalancer whose ports have all failed.
 func NoPortServed(ports []clusterv1.PortStatus) Outcome {
 	return Unmet(clusterv1.ReasonNotServed, "no port is served: "+PortErrors(ports))
 }
 
-// PortStatuses returns the status of every port. check, if set, adds the backend's error to a port
-// that passed validation.
+// PortStatuses returns the status of every port. If check is not nil, it is called for each valid
+// port so that the backend can add its own error.
 func (r *Request) PortStatuses(check func(clusterv1.PortStatus) clusterv1.PortStatus) []clusterv1.PortStatus {
 	var out []clusterv1.PortStatus
 	for _, p := range translate.Ports(r.LoadBalancer) {
@@ -89,7 +91,8 @@ func FailedPorts(ports []clusterv1.PortStatus) []clusterv1.PortStatus {
 // ResourceState is the state of a Kubernetes object to which a backend delegates a LoadBalancer.
 type ResourceState struct {
 	Addresses []clusterv1.LoadBalancerAddress
-	// AddressSource follows the addresses in messages, as in " from the backing Service in the hub".
+	// AddressSource is a message suffix that says where the addresses come from, such as " from the
+	// backing Service in the hub".
 	AddressSource string
 	// Reason and Message are set while the object is not ready.
 	Reason, Message string

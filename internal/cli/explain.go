@@ -61,7 +61,7 @@ func ExplainLoadBalancer(o *Objects, key types.NamespacedName, hub *RemoteHub) E
 		e.Stages = append(e.Stages, Stage{Name: "accepted", State: Broken, Message: "there is no LoadBalancer " + key.String(), Fix: "List LoadBalancers with: kubectl get lb -A"})
 	} else {
 		l := o.LoadBalancers[i]
-		if origin, ok := service.Origin(l); ok { // A Service's LoadBalancer has no events in the hub, so there are none to miss.
+		if origin, ok := service.Origin(l); ok { // This LoadBalancer has no events in the hub, so do not warn if events are unreadable.
 			e.Subject += ", created for Service " + origin.String()
 		} else if slices.Contains(o.EventsForbidden, kindLoadBalancer) {
 			e.EventsForbidden = append(e.EventsForbidden, kindLoadBalancer+" "+key.String())
@@ -332,7 +332,8 @@ func poolEvidence(o *Objects, l *clusterv1.LoadBalancer) []Evidence {
 	return out
 }
 
-// describeAllocation returns the IP address of a, including the port if a allocates a single port.
+// describeAllocation formats an Address object as an IP address, followed by the port if the object
+// allocates a single port.
 func describeAllocation(a *v1alpha1.Address) string {
 	if w, err := ipam.ParseName(a.Name); err == nil && w.Port != (ipam.Port{}) {
 		return w.String()
@@ -376,7 +377,7 @@ func publishedStage(o *Objects, namespace string, key types.NamespacedName, l *c
 	switch c := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed); {
 	case len(missing) == 0:
 		r.State, r.Message = OK, fmt.Sprintf("the Service's %s shows %s", where, strings.Join(want, ", "))
-		// The hub does not know about Pods that the agent skipped, so show the Service's condition.
+		// Only the Service's condition mentions Pods that the agent did not sync to the hub.
 		if c != nil && c.Reason != clusterv1.ReasonProgrammed && service.PodSet(&l.Spec) != "" {
 			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: c.Reason + ": " + c.Message})
 		}

@@ -46,16 +46,17 @@ func (l *Allocations) hostsHaveFamily(proxyPool string, f Family) bool {
 	return len(l.hosts[proxyPool]) == 0 || slices.ContainsFunc(l.hosts[proxyPool], f.Has)
 }
 
-// lostHostFamily reports whether e is a port on the proxy hosts in an IP family that none of them
-// has anymore.
+// lostHostFamily reports whether e allocates a port on the proxy hosts' own addresses, and no host
+// has an address in the IP family of e anymore.
 func (l *Allocations) lostHostFamily(e Entry) bool {
 	f := FamilyOf(e.Address)
 	return e.IsHostPort() && !l.hostsHaveFamily(e.ProxyPool, f) && !slices.ContainsFunc(l.inactiveHosts[e.ProxyPool], f.Has)
 }
 
-// switchHostFamily reallocates the host ports of a LoadBalancer that accepts any family if no host
-// has their current family. This happens if the ports were allocated before any host was known, or
-// if the hosts were replaced. It returns nil if the ports stay where they are.
+// switchHostFamily moves a LoadBalancer's ports on the proxy hosts from IPv4 to IPv6, or the
+// reverse. It does so if the LoadBalancer accepts either family and no host has an address in the
+// current one, for example because the hosts were replaced or were unknown at allocation. It
+// returns nil if the ports do not move.
 func (c *chooser) switchHostFamily(allocated []Entry) []Step {
 	pool := allocated[0].Pool
 	if c.family != AnyFamily || slices.ContainsFunc(allocated, func(e Entry) bool {
@@ -64,7 +65,7 @@ func (c *chooser) switchHostFamily(allocated []Entry) []Step {
 		return nil
 	}
 	c.releasedPorts[pool] += len(allocated)
-	s, _ := c.allocateNew() // On failure, the proxies already report that no host serves the ports.
+	s, _ := c.allocateNew() // Ignore a failure: the status already says that no host serves the ports.
 	c.releasedPorts[pool] -= len(allocated)
 	return s
 }
@@ -78,8 +79,8 @@ func (c *chooser) withoutReplaced(allocated []Entry) []Entry {
 	return slices.DeleteFunc(slices.Clone(allocated), c.lostHostFamily)
 }
 
-// poolOfHost returns the first of the request's pools that has want as a proxy host address, or
-// nil.
+// poolOfHost returns the first requested address pool that uses the proxy hosts' own addresses and
+// includes want, or nil.
 func (c *chooser) poolOfHost(want netip.Addr) *poolState {
 	for _, name := range c.Pools {
 		if p := c.pools[name]; p != nil && p.Hosts == c.ProxyPool && p.Hosts != "" && slices.Contains(c.hosts[p.Hosts], want) {
@@ -148,8 +149,8 @@ func (c *chooser) firstAvailable(pool *poolState) (netip.Addr, bool) {
 	return netip.Addr{}, false
 }
 
-// portExhausted reports whether other LoadBalancers hold p on every address of a. It uses counters
-// to avoid scanning the addresses.
+// portExhausted reports whether other LoadBalancers use port p on every address in the allocator's
+// ranges. It uses counters to avoid scanning the addresses.
 func (c *chooser) portExhausted(pool *poolState, a *rangeAllocator, p Port) bool {
 	f := FamilyOf(a.ranges[0].First)
 	others := pool.addressesPerPort[familyPort{f, p}]
@@ -291,9 +292,10 @@ func (c *chooser) describeHolder(e Entry) string {
 	return "another tenant"
 }
 
-// keepPorts handles a LoadBalancer that already has per-port entries. It keeps the ports that are
-// still requested and adds the available new ones on the same address. It moves to another address
-// only if no requested port is available on the current one.
+// keepPorts updates the allocation of a LoadBalancer that already has individual ports on an
+// address. It keeps the ports that are still requested and adds the new ones that are available
+// there. It moves the LoadBalancer to another address only if none of the requested ports is
+// available.
 func (c *chooser) keepPorts(kept Entry, allocated []Entry) ([]Step, *diag.Problem) {
 	pool := c.pools[kept.Pool]
 	steps, all := []Step(nil), []Step(nil)
@@ -330,12 +332,12 @@ func (c *chooser) keepPorts(kept Entry, allocated []Entry) ([]Step, *diag.Proble
 			return s, nil
 		}
 	}
-	c.releasedPorts[kept.Pool] = before // No ports are released after all.
+	c.releasedPorts[kept.Pool] = before // The LoadBalancer keeps its old ports, so they still count against the quota.
 	return all, problem
 }
 
-// addPorts returns steps for the newly requested ports that are available on the address of kept,
-// and a problem if some are not.
+// addPorts returns the steps that allocate newly requested ports on the LoadBalancer's current
+// address, kept.Address. It also returns a problem if some of them are unavailable.
 func (c *chooser) addPorts(pool *poolState, kept Entry, has map[Port]bool) (got []Step, problem *diag.Problem) {
 	if pool == nil {
 		return nil, diag.Problemf(clusterv1.ReasonPoolNotFound, "Address pool %s no longer exists. Recreate the load balancer, or ask the hub administrator to restore the pool.", kept.Pool)

@@ -88,7 +88,8 @@ func TestPortsReuseAddressAtQuota(t *testing.T) {
 	if d := allocateAll(l, one("z", 443)); !d.IsPending() || d.Reason != clusterv1.ReasonPortInUse {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	// If the port is free only on an additional address, the quota is reported.
+	// If the port is free only on an address that the namespace does not use yet, the request exceeds
+	// the address quota.
 	l.Delete("192.0.2.1.tcp.443")
 	if d := allocateAll(l, one("z", 443)); !d.IsPending() || d.Reason != clusterv1.ReasonQuotaExceeded || !strings.Contains(d.Message, "quota.addresses") {
 		t.Fatalf("unexpected decision: %+v", d)
@@ -189,7 +190,7 @@ func TestPortConflictIsCheapInLargePool(t *testing.T) {
 	if d.Reason != clusterv1.ReasonPortInUse {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	// A LoadBalancer does not conflict with its own releasing port.
+	// A LoadBalancer can reclaim its own port while the port is still being released.
 	n.Ports = []Port{{"TCP", 443}}
 	l.Set(Entry{Name: "10.0.0.7.tcp.443", Address: netip.MustParseAddr("10.0.0.7"), Port: n.Ports[0], Pool: "public", ProxyPool: "edge", Phase: Releasing, Holders: []Holder{{n.Ref, n.Ports}}})
 	if d := l.Decide(n, nil); names(d) != "10.0.0.7.tcp.443" {

@@ -34,8 +34,8 @@ func hashAddr(seed uint64, a netip.Addr) uint64 {
 	return mix(seed ^ binary.BigEndian.Uint64(b[8:]))
 }
 
-// FlowHash hashes a client's address and port. An IPv4 address and its
-// IPv6-mapped form are the same.
+// FlowHash hashes a client's address and port. An IPv4 address and its IPv4-mapped IPv6 form have
+// the same hash.
 func FlowHash(c netip.AddrPort) uint64 {
 	return mix(hashAddr(fnvOffset, c.Addr()) + uint64(c.Port()))
 }

@@ -86,8 +86,8 @@ func TestDrainingTargetsAreReportedUntilRemoved(t *testing.T) {
 			t.Errorf("status %+v does not cover the report", st)
 		}
 
-		// Changed connection counts are reported at most every five seconds, but a finished drain
-		// immediately.
+		// A change in the connection count is reported at most every five seconds. The end of a drain
+		// is reported immediately.
 		w.dp.observe(dataplane.Observation{Draining: map[lb.TenantID]map[lb.TargetKey]int64{"shop": {targetKey(2): 3}}})
 		advance(time.Second)
 		w.expectReport("shop", "n2 Draining 4")
@@ -252,8 +252,8 @@ func TestNewInstanceDeletesOldReports(t *testing.T) {
 	})
 }
 
-// A target's many per-port checks are merged into one report entry. The TargetGroup's own check
-// must keep a separate entry.
+// If a target fails health checks on many ports, the ProxyReport merges them into one entry. The
+// health check that the TargetGroup defines must keep its own entry.
 func TestMergedFailuresKeepTargetGroupCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t, "")

@@ -8,8 +8,8 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// limiter bounds concurrent lookups, in total and per tenant. A free slot goes to the waiting
-// tenant with the fewest running lookups, so names that time out delay only their own tenant.
+// limiter bounds concurrent DNS lookups, in total and per tenant. The tenant with the fewest
+// running lookups goes next, so one tenant's slow lookups do not delay other tenants.
 type limiter struct {
 	max, maxPerTenant int
 

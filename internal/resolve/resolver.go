@@ -98,7 +98,7 @@ type state struct {
 	stop context.CancelFunc
 	// tenant is the tenant whose limits the name counts against.
 	tenant lb.TenantID
-	// seen is when each address was last in an answer.
+	// seen records when each address last appeared in a DNS answer.
 	seen      map[netip.Addr]time.Time
 	addresses []netip.Addr
 	err       error

@@ -123,7 +123,7 @@ func TestRejectedNewFrontendIsOmitted(t *testing.T) {
 	}
 }
 
-// A data plane may reject one address of a port and serve the other.
+// If a port has two addresses and the data plane rejects one, the other must still be served.
 func TestRejectedAddressDoesNotAffectOthers(t *testing.T) {
 	_, objects := shopObjects()
 	six := objects[4].(*v1alpha1.Address).DeepCopy()

@@ -139,8 +139,8 @@ func forceReconcile(p *fixture, o provider.Object) {
 }
 
 // testRoleUnknown denies the controller the permission to find out whether a LoadBalancer serves
-// the control plane. It must then create no load balancer, because the endpoint could be wrong, but
-// keep updating the targets of existing ones.
+// the control plane. The controller must not create load balancers, because the endpoint could be
+// wrong. It must keep updating the targets of existing ones.
 func testRoleUnknown(p *fixture) {
 	if !p.restricted() {
 		p.t.Skip("requires a Suite.ControllerConfig with restricted permissions")

@@ -43,7 +43,8 @@ type Suite struct {
 	Options provider.Options
 	// AddToScheme adds the provider's kind.
 	AddToScheme func(*runtime.Scheme) error
-	// New returns a valid provider object with no name and no contract fields set.
+	// New returns a valid provider object. It must leave the name and the fields from package
+	// contract unset.
 	New func() provider.Object
 	// Endpoint returns an endpoint that the provider can serve. Each call must return a different
 	// one.

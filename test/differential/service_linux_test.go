@@ -212,8 +212,8 @@ func (f *tenantService) endpointSlices(nodes ...int) (out []*discoveryv1.Endpoin
 	return out
 }
 
-// waitForEndpoints waits until the hub has the given endpoints for every Service and IP family.
-// Each endpoint is a node name followed by its true conditions.
+// waitForEndpoints waits until the hub has the given endpoints for every Service and IP family. An
+// endpoint has the form "node-1 ready serving".
 func (s *services) waitForEndpoints(want ...string) {
 	s.t.Helper()
 	families := 0

@@ -119,8 +119,8 @@ func testServiceBackend(h *hub) {
 	h.setIngress(s, corev1.LoadBalancerIngress{IP: "203.0.113.7"})
 	h.waitFor(l, "Ready=True", "Degraded=True/TargetNotAllowed")
 
-	// Endpoint conditions follow the targets: one unready, then the other draining, then all
-	// disabled.
+	// The endpoints' conditions must reflect each change: one target becomes unready, the other
+	// starts draining, and finally all are disabled.
 	h.update(group, func(o client.Object) {
 		g := o.(*v1alpha1.TargetGroup)
 		no := false

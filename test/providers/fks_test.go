@@ -248,7 +248,7 @@ func testInfraEndpoint(t *testing.T, h *hub, _ *testkit.Process) {
 	w := h.newFKSFixture(t, "scenario-3", &infrastructure.FKSClusterSpec{Endpoint: &infrastructure.Resource{}}, controlplane.FKSControlPlaneSpec{EndpointFrom: controlplane.FromCluster})
 	w.adopt(w.plane)
 	w.waitForReason(controlplane.ReasonWaitingForInfrastructure)
-	w.markProvisioned() // Set early, before an endpoint exists.
+	w.markProvisioned() // Mark the infrastructure as provisioned before it has an endpoint.
 	w.waitForReason(controlplane.ReasonWaitingForEndpoint)
 	w.adopt(w.infra)
 	w.waitForProvisioned()

@@ -5,7 +5,7 @@ import "time"
 // faultProfile sets the fault rates of one run. The rates vary by seed because some bugs only
 // appear after a quiet period or during a long-lasting fault.
 type faultProfile struct {
-	// fault makes one in this many requests fail. Zero disables request failures.
+	// fault makes each request fail with probability 1/fault. Zero disables request failures.
 	fault int
 	// users and chaos are the numbers of user changes and injected faults per 1,000 actions.
 	users, chaos int
@@ -46,7 +46,7 @@ type Stress struct {
 	Restores bool
 	// Failures makes one in three requests fail.
 	Failures bool
-	// Restarts restarts proxies repeatedly, often with one delayed watch.
+	// Restarts makes proxies restart repeatedly, and often delays one of their watches.
 	Restarts bool
 	// Flapping disables and re-enables Machines repeatedly.
 	Flapping bool

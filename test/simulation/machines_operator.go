@@ -10,8 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
-// maxWaits are the maxWait values to choose from. Only the shorter one tends to expire while a
-// proxy is unreachable.
+// maxWaits lists the possible limits on how long a hook blocks a Machine's deletion. Only the
+// shorter one is likely to expire while a proxy is unreachable.
 var maxWaits = []time.Duration{20 * time.Second, 2 * time.Minute}
 
 func (w *World) drawHookTypes() {

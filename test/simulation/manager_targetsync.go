@@ -80,7 +80,7 @@ func forgetOpen(p *ack.Proxy, namespace string) *ack.Proxy {
 type reconcileSnapshot struct {
 	// lb is the cached LoadBalancer, or nil.
 	lb *clusterv1.LoadBalancer
-	// writes is the server's write count.
+	// writes is the number of writes that the simulated API server had handled.
 	writes int
 	m      *manager
 	// name is the name of the LoadBalancer.

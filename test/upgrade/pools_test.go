@@ -139,8 +139,8 @@ func (s *fixture) deletePools(ctx context.Context) error {
 	return nil
 }
 
-// waitForPortRelease waits until no per-port Address has a name that ends in port. An empty string
-// matches all ports.
+// waitForPortRelease waits until the Address objects that allocate the given TCP port are deleted.
+// An empty port matches all ports.
 func (s *fixture) waitForPortRelease(ctx context.Context, port string) error {
 	return s.poll(ctx, "per-port Addresses to be deleted", func(ctx context.Context) error {
 		list := &v1alpha1.AddressList{}

@@ -114,7 +114,8 @@ type ProxyStatus struct {
 	// +kubebuilder:validation:MaxLength=64
 	ReportResourceVersion string `json:"reportResourceVersion,omitempty"`
 	// unconfirmedNamespaces lists the namespaces in which the proxy failed to write its ProxyReport.
-	// Changes there may have failed unreported, so they do not count as applied.
+	// Because the proxy cannot report errors there, the manager does not treat changes in these
+	// namespaces as applied.
 	// +optional
 	// +kubebuilder:validation:MaxItems=1000
 	// +kubebuilder:validation:items:MaxLength=63

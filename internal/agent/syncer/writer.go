@@ -27,7 +27,7 @@ import (
 type Change struct {
 	// Desired is nil to delete the object. Current is nil if the hub does not have it.
 	Desired, Current client.Object
-	// Serial postpones the change until the cache shows the previous write.
+	// Serial postpones this change until the previous write to the same object has reached the cache.
 	Serial bool
 	// Locked makes the write fail if the object no longer matches Current.
 	Locked bool
@@ -38,7 +38,8 @@ type Change struct {
 	BeforeWrite, AfterWrite func()
 }
 
-// Objects is the set of hub objects for one tenant object. Every field is optional.
+// Objects holds the changes in the hub that one object in the tenant cluster, such as a Service,
+// requires. Every field is optional.
 type Objects struct {
 	// Dependencies, such as TargetGroups, are written before Primary, which refers to them.
 	Dependencies []Change
@@ -47,7 +48,7 @@ type Objects struct {
 	Primary, Fallback *Change
 	// Obsolete objects are deleted after all other writes have reached the cache.
 	Obsolete []client.Object
-	// RequeueAfter is when to compute the set again, even if no watch fires.
+	// RequeueAfter is the delay before the next reconcile if no watch event arrives.
 	RequeueAfter time.Duration
 }
 
@@ -60,16 +61,16 @@ type Result struct {
 	// Changed is true if an object was written, or an earlier write is not visible yet.
 	Changed      bool
 	RequeueAfter time.Duration
-	// Problem is set by a Loop if the user should see a failed write.
+	// Problem describes a failed write that should be shown to the user. Loop sets it.
 	Problem *diag.Problem
 }
 
-// LoadBalancer returns a desired LoadBalancer.
+// LoadBalancer builds a LoadBalancer with Fairlead's finalizer, for use as Change.Desired.
 func LoadBalancer(name string, annotations map[string]string, spec clusterv1.LoadBalancerSpec) *clusterv1.LoadBalancer {
 	return &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: annotations, Finalizers: []string{clusterv1.Finalizer}}, Spec: spec}
 }
 
-// TargetGroup returns a desired TargetGroup.
+// TargetGroup builds a TargetGroup for use as Change.Desired.
 func TargetGroup(name string, labels, annotations map[string]string, spec v1alpha1.TargetGroupSpec) *v1alpha1.TargetGroup {
 	return &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels, Annotations: annotations}, Spec: spec}
 }
@@ -115,9 +116,10 @@ func (w *Writer) Apply(ctx context.Context, set Objects) (Result, error) {
 			expired = append(expired, c.Current)
 		}
 	}
-	// Remove the retain-until annotation explicitly, because server-side apply keeps it if an
-	// administrator has edited it. Do this after all TargetGroups are written. Otherwise, leftover
-	// targets of missing Nodes would get a new deadline.
+	// The retain-until annotation is the deadline for removing the targets of missing Nodes. Remove
+	// it with a patch, because server-side apply keeps it if an administrator has edited it. Wait
+	// until all TargetGroups are written, or targets that failed to be removed would get a new
+	// deadline.
 	err := errors.Join(errs...)
 	for _, obj := range expired {
 		if err == nil {

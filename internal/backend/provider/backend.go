@@ -21,7 +21,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// releasePollInterval is how often an unfinished release is checked.
+// releasePollInterval is how often to check whether the cleanup of a provider object has finished.
 const releasePollInterval = 10 * time.Second
 
 var _ backend.Watcher = (*Backend)(nil)
@@ -29,8 +29,8 @@ var _ backend.Watcher = (*Backend)(nil)
 // Type implements backend.Backend.
 func (k *Backend) Type() translate.BackendType { return translate.BackendProvider }
 
-// Claim implements backend.Backend, based on the annotation that names the LoadBalancer's provider
-// object. It ignores Tenant namespaces, where a tenant could forge that annotation.
+// Claim implements backend.Backend. It claims a LoadBalancer that is annotated with the name of a
+// provider object, except in Tenant namespaces, where a tenant could forge the annotation.
 func (k *Backend) Claim(req *backend.Request) backend.Claim {
 	if req.Tenant == nil && HasObject(req.LoadBalancer) {
 		return backend.ClaimTargets
@@ -51,8 +51,8 @@ func (k *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Sta
 	return status, err
 }
 
-// Release cleans up the provider object after the LoadBalancer switched to another backend, which
-// does not have to wait for it.
+// Release cleans up the provider object after the LoadBalancer switched to another backend. The new
+// backend can start before the cleanup finishes.
 func (k *Backend) Release(ctx context.Context, req *backend.Request) (backend.Wait, error) {
 	if k.Claim(req) == backend.ClaimNone {
 		return backend.Wait{}, nil
@@ -77,7 +77,7 @@ func (k *Backend) Delete(ctx context.Context, req *backend.Request) (backend.Wai
 	return backend.Deleting(progress, releasePollInterval), err
 }
 
-// Forget leaves the provider object to the garbage collector.
+// Forget does nothing, because Kubernetes garbage collection deletes the provider object.
 func (k *Backend) Forget(context.Context, ipam.Ref) error { return nil }
 
 // Watch implements backend.Watcher.

@@ -25,12 +25,14 @@ type State struct {
 	Endpoint clusterv1.Endpoint
 	// Conditions are the provider contract conditions to copy to the LoadBalancer.
 	Conditions []metav1.Condition
-	// Syncing is true until the kind's cache has synced. The LoadBalancer keeps its status meanwhile.
+	// Syncing is true until the informer for the provider's kind has synced. Until then, the
+	// LoadBalancer's status is left unchanged.
 	Syncing bool
 }
 
-// unreadableState returns the state to report when the provider kind cannot be read. A LoadBalancer
-// that already had an object keeps its addresses, because the external load balancer still runs.
+// unreadableState returns the state to report when the provider's custom resources cannot be read.
+// If the LoadBalancer already had a provider object, it keeps its addresses, because the external
+// load balancer still runs.
 func unreadableState(t *blocker, l *clusterv1.LoadBalancer, had bool) State {
 	out := blockedState(t)
 	if t == nil || !had {

@@ -143,10 +143,10 @@ func TestHostThatRejectsPortIsNotPublished(t *testing.T) {
 	s.expectStatus(yes, "192.0.2.20")
 	s.setProxy("b", "192.0.2.21", "9", nil, 20001)
 	s.expectStatus(yes, "192.0.2.20")
-	s.expectDegraded(clusterv1.ReasonPortInUse, "Some proxy hosts are omitted from the addresses because they cannot serve these ports: TCP/20001 PortInUse (It is in use).")
+	s.expectDegraded(clusterv1.ReasonPortInUse, "The addresses of some proxy hosts are not published because those hosts cannot serve these ports: TCP/20001 PortInUse (It is in use).")
 	s.lb.Generation++ // Editing the LoadBalancer does not change the result.
 	s.expectStatus(yes, "192.0.2.20")
-	s.expectDegraded(clusterv1.ReasonPortInUse, "Some proxy hosts are omitted from the addresses because they cannot serve these ports: TCP/20001 PortInUse (It is in use).")
+	s.expectDegraded(clusterv1.ReasonPortInUse, "The addresses of some proxy hosts are not published because those hosts cannot serve these ports: TCP/20001 PortInUse (It is in use).")
 	s.setProxy("b", "192.0.2.21", "9", nil)
 	s.expectStatus(yes, "192.0.2.20", "192.0.2.21")
 	s.expectDegraded(clusterv1.ReasonAsExpected, "")

@@ -23,10 +23,11 @@ type evaluation struct {
 	allocation allocator.Result
 	pool       string                          // The proxy pool.
 	hosts      []clusterv1.LoadBalancerAddress // The proxy host addresses that serve the LoadBalancer.
-	// alreadyProgrammed is true if this generation was programmed on these addresses before.
+	// alreadyProgrammed is true if the proxies have already served this generation of the
+	// LoadBalancer on the same addresses.
 	alreadyProgrammed   bool
 	programmed          ack.Programmed
-	unpublishedProblems []ack.Problem // Problems of proxies that are not in hosts.
+	unpublishedProblems []ack.Problem // Problems of the proxies whose host addresses are not published.
 	anyHostServes       bool          // At least one of the hosts serves a port.
 	waitingMessage      string        // The WaitingForProxies message to keep, or empty to build a new one.
 }
@@ -63,7 +64,7 @@ func (f evaluation) addressProblem() *diag.Problem {
 	case missing != "":
 		return &diag.Problem{Reason: clusterv1.ReasonFamilyNotInPool, Message: f.missingFamilyMessage(missing)}
 	case len(unpublished) > 0:
-		return &diag.Problem{Reason: unpublished[0].Error, Message: "some proxy hosts are omitted from the addresses because they cannot serve these ports: " + backend.PortErrors(unpublished)}
+		return &diag.Problem{Reason: unpublished[0].Error, Message: "the addresses of some proxy hosts are not published because those hosts cannot serve these ports: " + backend.PortErrors(unpublished)}
 	}
 	return nil
 }

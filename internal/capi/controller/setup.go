@@ -37,7 +37,7 @@ type RemoteHub interface {
 
 // Options configures the controllers.
 type Options struct {
-	// Controllers lists the controllers to run. Other names are ignored.
+	// Controllers lists the controllers to run. Entries that are not in Names are ignored.
 	Controllers []string
 	Metrics     prometheus.Registerer
 	Versions    *kube.Versions

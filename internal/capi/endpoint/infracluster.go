@@ -48,7 +48,7 @@ func InfraRules() []InfraRule {
 		{Group: infrastructure, Kind: "HetznerCluster", Policy: PolicyPropagate, Settings: []Setting{{"spec.controlPlaneLoadBalancer.enabled", "false", "true"}}},
 		{Group: infrastructure, Kind: "Metal3Cluster", Policy: PolicyPropagate},
 		// The fields that disable OpenStack's load balancer differ in each API version, so they are not
-		// checked. If it creates an endpoint, Decide reports the mismatch.
+		// checked. If the OpenStack provider creates its own endpoint, Decide reports the mismatch.
 		{Group: infrastructure, Kind: "OpenStackCluster", Policy: PolicyPropagate},
 		{Group: infrastructure, Kind: "ProxmoxCluster", Policy: PolicyPropagate, Settings: []Setting{{"spec.externalManagedControlPlane", "true", "false"}}},
 		// These kinds are provisioned without an endpoint.
@@ -58,7 +58,7 @@ func InfraRules() []InfraRule {
 		{Group: "vmware.infrastructure.cluster.x-k8s.io", Kind: "VSphereCluster", Policy: PolicyIgnore},
 		{Group: infrastructure, Kind: "TinkerbellCluster", Policy: PolicyIgnore},
 		{Group: infrastructure, Kind: "MicrovmCluster", Policy: PolicyIgnore},
-		// These providers would rewrite the kubeconfig Secret.
+		// If given an endpoint, the next two kinds would rewrite the kubeconfig Secret.
 		{Group: infrastructure, Kind: "DevCluster", Policy: PolicyNeverWrite},
 		{Group: infrastructure, Kind: "DockerCluster", Policy: PolicyNeverWrite},
 		{Group: infrastructure, Kind: "GCPCluster", Policy: PolicySelfManaged},

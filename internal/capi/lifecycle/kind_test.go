@@ -10,7 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// Each LoadBalancer records its state on a Node under namespace/name and changes nothing else.
+// A Node's status annotation has one entry per LoadBalancer, keyed by namespace/name. Updating one
+// entry must change nothing else.
 func TestNodeAnnotations(t *testing.T) {
 	const a, b = "blue/api", "green/api"
 	mark := func(status string) map[string]string { return map[string]string{StatusAnnotation: status} }

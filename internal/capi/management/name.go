@@ -29,8 +29,8 @@ func GroupName(hubName string, number int) string {
 	return fmt.Sprintf("%s-machines-%d", hubName, number)
 }
 
-// GroupNumber returns the number in a name built by GroupName, or false if the name does not belong
-// to hubName.
+// GroupNumber is the inverse of GroupName. It returns false if group is not the name of a
+// TargetGroup of the LoadBalancer hubName.
 func GroupNumber(hubName, group string) (int, bool) {
 	rest, ok := strings.CutPrefix(group, hubName+"-machines-")
 	n, err := strconv.Atoi(rest)

@@ -183,9 +183,9 @@ func (d *Dataplane) setFrontend(next *lb.Frontend) {
 	}
 }
 
-// replace moves a frontend to pool p. If p has the same group and port as the old pool, open
-// connections are unaffected. Otherwise a new frontend takes over the listener and the old one
-// drains.
+// replace moves a frontend to target pool p. If p has the same target group and port as the old
+// pool, open connections are unaffected. Otherwise a new frontend takes over the listener, and the
+// old frontend drains.
 func (d *Dataplane) replace(old *frontend, next *lb.Frontend, p *pool) {
 	previous, current := old.config.Load().pool, p.config.Load()
 	if c := previous.config.Load(); c.Group == current.Group && c.Port == current.Port {

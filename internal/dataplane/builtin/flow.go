@@ -144,8 +144,9 @@ func (d *Dataplane) isFlowValid(f *flow, front *frontend) bool {
 	return true
 }
 
-// keepsFlows reports whether existing UDP flows can stay on target m. Flows stay on a draining
-// target. They leave a removed target, and leave an unhealthy one unless the pool is failing open.
+// keepsFlows reports whether existing UDP flows can stay on target m. They stay on a draining
+// target, but not on a removed one. They stay on an unhealthy target only if the pool fails open
+// because all its targets are unhealthy.
 func (s *tableState) keepsFlows(m *target, check lb.Check) bool {
 	for i, current := range s.view.targets {
 		if current != m {

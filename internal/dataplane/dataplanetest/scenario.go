@@ -23,8 +23,8 @@ type scenario struct {
 	requires func() []service
 	// run executes the scenario on a data plane that starts with an empty configuration.
 	run func(w *testEnv, p *proxy)
-	// fallback is a weaker test for data planes that declare this scenario unsupported in
-	// Factory.Limits. If it is nil, no data plane may do so.
+	// fallback is a weaker test that runs instead if a data plane lists this scenario in
+	// Factory.Limits. A scenario without a fallback must not be listed there.
 	fallback func(w *testEnv, p *proxy)
 }
 
@@ -33,8 +33,8 @@ func scenarios() []scenario {
 	return slices.Concat(servingScenarios(), streamScenarios(), udpScenarios(), sctpScenarios(), balancingScenarios(), drainScenarios(), healthScenarios(), churnScenarios(), restartScenarios(), tenantScenarios(), modelScenarios())
 }
 
-// Run runs every scenario on every data plane and verifies that page matches the results. The
-// package's TestMain must call Main.
+// Run runs every scenario on every data plane and verifies that the feature table in the
+// documentation page matches the results. The package's TestMain must call Main.
 func Run(t *testing.T, factories []Factory, page Page) {
 	all := scenarios()
 	results := map[string]map[string]result{}

@@ -98,7 +98,8 @@ func TestCleanupKeepsForeignAddresses(t *testing.T) {
 	}
 }
 
-// The problem must name the sysctl, and the frontend must work once the sysctl is set.
+// If IP forwarding is disabled, the reported problem must name the sysctl. The frontend must work
+// once the sysctl is set.
 func TestDisabledForwardingIsReported(t *testing.T) {
 	w := newTestEnv(t)
 	w.serve(8080, 11)
@@ -155,8 +156,8 @@ func TestKernelRejectionAffectsOneFrontend(t *testing.T) {
 	}
 }
 
-// Many kernel rejections for one tenant must not affect other tenants. To cause them, the test
-// limits the set of ports with source ranges to two elements.
+// If the kernel rejects many frontends of one tenant, other tenants must be unaffected. The test
+// provokes this by allowing only two elements in the nftables set of ports that have source ranges.
 func TestRejectionLimitAffectsOneTenant(t *testing.T) {
 	w := newTestEnv(t)
 	w.serve(8080, 11)

@@ -45,7 +45,8 @@ fairlead_nftables_rejected_packets_total{reason="unknown_connection"} 0
 fairlead_nftables_rejected_packets_total{reason="denied"} 0
 fairlead_nftables_rejected_packets_total{reason="no_target"} 1
 `, "fairlead_nftables_rejected_packets_total")
-	// Changing the hash replaces the map element, which resets its kernel counter.
+	// Changing the hash algorithm replaces the frontend's nftables map element, which resets its
+	// counter.
 	w.apply(dualStack(lb.TCP, byClient, 11))
 	w.distribution("", vip, 1)
 	expect(`

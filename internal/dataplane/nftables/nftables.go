@@ -64,7 +64,7 @@ type Dataplane struct {
 	vips        map[netip.Addr]*address
 	targetAddrs map[netip.Addr]*address
 	targetPorts map[uint16]*targetPort
-	// serving counts, for each target, the groups in which it is not draining.
+	// serving counts, for each target, the target groups that contain it and are not draining it.
 	serving map[tenantTarget]int
 	marks   *markAllocator
 	dirty   dirty

@@ -228,7 +228,8 @@ func TestApplyRepairsModifiedTable(t *testing.T) {
 	}
 }
 
-// The periodic comparison must repair external changes that cause no transaction to fail.
+// The periodic drift check must repair external changes to the nftables table, even if they never
+// cause an update to fail.
 func TestDriftCheckRepairsModifiedTable(t *testing.T) {
 	w := newTestEnv(t)
 	w.serve(8080, 11, 12)

@@ -20,8 +20,8 @@ type groupKey struct {
 	id     lb.GroupID
 }
 
-// tag is a short hash that identifies a target group in element comments, where the full name would
-// not fit.
+// tag is a short hash of a target group's name. It is used in nftables comments, where the full
+// name would not fit.
 type tag string
 
 func (k groupKey) tag() tag { return tag(digest(string(k.tenant), string(k.id))) }
@@ -48,7 +48,8 @@ type slotTableKey struct {
 
 func (k slotTableKey) groupKey() groupKey { return groupKey{k.Tenant, k.Group} }
 
-// bits returns the mark flags for the key's source IP and hash settings.
+// bits returns the conntrack mark bits that encode the source IP preservation and hash settings of
+// k.
 func (k slotTableKey) bits() (m mark) {
 	if k.preserveSource {
 		m |= markPreserveSource
@@ -65,7 +66,7 @@ func (k slotTableKey) bits() (m mark) {
 // The label must be stable across versions, or an upgrade rebuilds every map. A new field of the
 // key must therefore affect the hash only when it is set.
 func (k slotTableKey) comment() string {
-	text := fmt.Sprintf("%v", k) // values only, so that renaming a field has no effect
+	text := fmt.Sprintf("%v", k) // %v omits field names, so renaming a field does not change the hash.
 	return fmt.Sprintf("%s %s %s", k.Tenant, k.groupKey().tag(), digest(text))
 }
 
@@ -82,16 +83,17 @@ type slotTable struct {
 	mark    mark
 	comment string
 	tag     tag
-	// key and group are unset for a slot table inherited from a previous process until a pool uses
-	// it.
+	// key and group are unset if a previous proxy process left this table in the kernel and no target
+	// pool uses it yet.
 	key   slotTableKey
 	group *group
-	// pool is any one of pools. They all have the same balancing settings.
+	// pools holds the target pools that share this table. They all have the same balancing settings,
+	// so pool is the configuration of any one of them.
 	pool  *lb.Pool
 	pools map[*pool]struct{}
 
 	want, have []netip.Addr
-	// listed is true if the kernel's "marks" set contains the mark.
+	// listed is true if this table's conntrack mark is in the nftables set "marks".
 	listed bool
 	// emptyScans counts consecutive conntrack scans that found no connections after the last pool
 	// stopped using the slot table.
@@ -160,8 +162,8 @@ type address struct {
 	// positive.
 	refs, hostRefs int
 	have           bool
-	// wantAssigned and haveAssigned record whether the address should be, and is, in the nftables set
-	// of addresses that Fairlead added to the host.
+	// An nftables set records the addresses that Fairlead added to the host. wantAssigned is true if
+	// this address belongs in that set, and haveAssigned if it is there now.
 	wantAssigned, haveAssigned bool
 }
 

@@ -47,8 +47,8 @@ func (k *Allocator) Adopt(ctx context.Context, key ipam.Key, claims []ipam.Claim
 	return ipam.Adoption{}, fmt.Errorf("adopting address %s: %w", name, errTooManyConflicts)
 }
 
-// peers classifies the proxies that report no disagreement with the named Address. The caller must
-// hold k.mu.
+// peers considers the proxies that have not disputed the named Address, and determines which of
+// them are known to serve it as the hub specifies. The caller must hold k.mu.
 func (k *Allocator) peers(name string, claims []ipam.Claim, proxies []*ack.Proxy) ipam.Peers {
 	var out ipam.Peers
 	r := k.objects[name]
@@ -57,7 +57,7 @@ func (k *Allocator) peers(name string, claims []ipam.Claim, proxies []*ack.Proxy
 	}
 	earlier := strings.Split(r.object.Annotations[annotationAdopted], ",")
 	byName := map[string]*ack.Proxy{}
-	var resynced []int64 // the hub's restore counter when each confirming proxy last recovered
+	var resynced []int64 // for each proxy in out.Confirming, the number of the last hub restore that it recovered from
 	for _, p := range proxies {
 		byName[p.Name] = p
 		if p.OutOfService || slices.ContainsFunc(claims, func(c ipam.Claim) bool { return c.Proxy == p.Name }) {
@@ -79,9 +79,10 @@ func (k *Allocator) peers(name string, claims []ipam.Claim, proxies []*ack.Proxy
 	for _, c := range claims {
 		claimants[c.Proxy] = struct{}{}
 	}
-	// A proxy that contradicts the Address loses only to a majority of proxies that have recovered
-	// from a hub restore. They must have done so after it last synced, unless it comes from another
-	// hub. Newly added proxies do not count, because they only repeat what the Address says.
+	// A proxy that disputes the Address is overruled if the confirming proxies outnumber the
+	// disputing ones. A confirming proxy counts only if it has recovered from a hub restore that the
+	// disputing proxy missed, or from any restore if the disputing proxy comes from another hub.
+	// Newly added proxies do not count, because they only repeat what the Address says.
 	out.Overruled = func(proxy string) bool {
 		p := byName[proxy]
 		if p == nil {
@@ -140,7 +141,7 @@ type ClaimConflict struct {
 	Proxies []string
 }
 
-// PruneConflicts forgets disagreements between proxies about addresses that they no longer report.
+// PruneConflicts deletes the recorded conflict of each address that no proxy claims anymore.
 func (k *Allocator) PruneConflicts(claimed map[ipam.Key][]ipam.Claim) {
 	k.mu.Lock()
 	for name := range k.conflicts {
@@ -151,15 +152,15 @@ func (k *Allocator) PruneConflicts(claimed map[ipam.Key][]ipam.Claim) {
 	k.unlockAndNotify()
 }
 
-// HasConflicts reports whether proxies serve any address for conflicting LoadBalancers.
+// HasConflicts reports whether proxies disagree about which LoadBalancer uses any address.
 func (k *Allocator) HasConflicts() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return len(k.conflicts) > 0
 }
 
-// Conflicts returns the addresses in a pool that proxies serve for conflicting LoadBalancers,
-// sorted by name.
+// Conflicts returns the addresses in a pool that different proxies serve for different
+// LoadBalancers, sorted by name.
 func (k *Allocator) Conflicts(pool string) []ClaimConflict {
 	k.mu.Lock()
 	defer k.mu.Unlock()

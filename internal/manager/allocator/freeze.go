@@ -84,9 +84,9 @@ func (k *Allocator) proxiesByPool(proxies []*ack.Proxy) map[string][]*ack.Proxy 
 	return out
 }
 
-// claimCache maps a proxy name to the AddressPools of the addresses that it reports after a hub
-// restore, so that not every allocation parses all reports. Reports are immutable and compared by
-// pointer. The cache must be cleared when pool ranges change.
+// claimCache caches, by proxy name, the AddressPools in which the proxy reports serving addresses
+// after a hub restore. It avoids parsing all ProxyReports for every allocation. Reports are
+// immutable and compared by pointer. The cache must be cleared when pool ranges change.
 type claimCache map[string]*cachedClaims
 
 type cachedClaims struct {

@@ -17,14 +17,15 @@ type allocationDiff struct {
 	claimsByNamespace map[string]map[watch.Key][]v1alpha1.AddressClaim
 	// claims is an immutable, sorted copy of claimsByNamespace for reporting.
 	claims map[string][]v1alpha1.AddressClaim
-	// extra lists, by Address, the namespaces with allocations that this proxy does not serve;
-	// extraCount counts them. They are not applied yet, because another proxy may serve the address
-	// for someone else.
+	// extra maps an Address to the namespaces to which the hub allocates it, but for which this proxy
+	// does not serve it. extraCount counts these entries per namespace. The proxy does not apply them
+	// yet, because another proxy may serve the address for a different LoadBalancer.
 	extra      map[watch.Key][]string
 	extraCount map[string]int
 }
 
-// canResync reports whether the hub's version of an object may take effect.
+// canResync reports whether the proxy may replace its copy of an object with the restored hub's
+// version.
 func (p *Store) canResync(r watch.Resource, k watch.Key) bool {
 	switch r.ResyncScope() {
 	case watch.ResyncByAddress:
@@ -57,8 +58,8 @@ func (p *Store) isClassPending(class string) bool {
 	return false
 }
 
-// resync switches to the restored hub's version of each object for which that is now safe. changes
-// are the latest watch events.
+// resync replaces the proxy's copies of objects with the restored hub's versions, as far as that is
+// safe now. changes are the latest watch events.
 func (p *Store) resync(changes []watch.Change) (out []watch.Change) {
 	touched := map[string]bool{}
 	if p.phase == Listing {
@@ -106,7 +107,7 @@ func (p *Store) resync(changes []watch.Change) (out []watch.Change) {
 		out = append(out, p.advance(p.differences(p.canResync), touched)...)
 	}
 	if p.phase == ResyncingAddresses && len(p.claimsByAddress) == 0 {
-		p.phase = ResyncingNamespaces // Every served address is allocated again, so new namespaces and addresses can be served.
+		p.phase = ResyncingNamespaces // The hub has a record of every served address again, so the proxy can accept new ones.
 		p.extra, p.extraCount = nil, nil
 		out = append(out, p.advance(p.differences(p.canResync), touched)...)
 	}
@@ -130,8 +131,8 @@ func (p *Store) canResyncNamespace(namespace string, observed, effective *v1alph
 	return effective == nil // A namespace without a Tenant has no agent to wait for.
 }
 
-// advance applies changes. If they delete the last LoadBalancer served on an Address, it also
-// accepts the hub's version of that Address.
+// advance applies changes. If they delete the last LoadBalancer that uses an Address, advance also
+// replaces the proxy's copy of that Address with the hub's.
 func (p *Store) advance(changes []watch.Change, touched map[string]bool) (out []watch.Change) {
 	for len(changes) > 0 {
 		done := p.applyChanges(changes)
@@ -160,8 +161,9 @@ func addressesIn(changes []watch.Change) func(func(watch.Key) bool) {
 	}
 }
 
-// compareAll calls compare for each Address. If the checkpoint may be stale, it first accepts the
-// Addresses that the hub has reallocated, and returns those changes.
+// compareAll calls compare for each Address. If the state that the proxy loaded from disk may be
+// older than the hub's, compareAll first applies the Addresses that the hub has reallocated, and
+// returns those changes.
 func (p *Store) compareAll(keys func(func(watch.Key) bool), touched map[string]bool) (out []watch.Change) {
 	all := slices.Collect(keys)
 	if p.frozen.Stale {
@@ -173,8 +175,8 @@ func (p *Store) compareAll(keys func(func(watch.Key) bool), touched map[string]b
 	return out
 }
 
-// compare records how the proxy's copy of an Address differs from the hub's. It adds the namespaces
-// whose ProxyReport may change to touched.
+// compare records how the proxy's copy of an Address differs from the hub's. It sets touched for
+// each namespace whose ProxyReport may need an update.
 func (p *Store) compare(k watch.Key, touched map[string]bool) {
 	for _, ns := range p.claimsByAddress[k] {
 		touched[ns] = true

@@ -98,7 +98,8 @@ func TestIncrementalHealthMatchesFullEvaluation(t *testing.T) {
 		default:
 			statuses := lb.HealthStatuses{}
 			maps.Copy(statuses, next.Health[check])
-			// Avoid Unchecked: how it is reported depends on history, which a fresh builder lacks.
+			// Do not use Unchecked. Its report depends on earlier updates, so a report built from scratch
+			// would differ.
 			statuses[targetAddr(i)] = []lb.HealthStatus{lb.Healthy, lb.Unhealthy}[r.IntN(2)]
 			next.Health[check] = statuses
 		}

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// checkpointDelay is how long changes that remove nothing may wait to be written to the
-	// checkpoint.
+	// checkpointDelay is the maximum delay before a change is saved to disk. Removals are saved
+	// immediately.
 	checkpointDelay = time.Second
 	// minStatusInterval is the minimum time between urgent status updates. Under continuous change,
 	// the interval doubles up to MaxStatusInterval.
@@ -45,7 +45,7 @@ type Options struct {
 	Hub watch.Hub
 	// Explain returns why a probe fails. It may be nil.
 	Explain func(lb.Probe) string
-	// Names is nil if the proxy does not resolve DNS names.
+	// Names provides DNS lookup errors. It is nil if the proxy does not resolve DNS names.
 	Names   NameErrors
 	Logger  *slog.Logger
 	Metrics *Metrics
@@ -58,8 +58,8 @@ type Options struct {
 // NameErrors returns the error from the last lookup of a DNS name, if any.
 type NameErrors interface{ Err(name string) error }
 
-// Reporter records the applied state in the checkpoint, the ProxyReports and the Proxy status, in
-// that order. It runs in a single goroutine.
+// Reporter records the configuration that the proxy has applied: first in the checkpoint file on
+// disk, then in the ProxyReports, and then in the Proxy status. It runs in a single goroutine.
 type Reporter struct {
 	o          Options
 	instanceID string
@@ -70,13 +70,14 @@ type Reporter struct {
 
 	// file is nil if the proxy keeps no checkpoint.
 	file *checkpoint.Writer
-	// unsaved holds the changes that are not yet in the checkpoint. removal forces an immediate
-	// write.
+	// unsaved holds the changes that are not yet in the checkpoint file. If removal is true, they
+	// must be written immediately.
 	unsaved      []watch.Change
 	unsavedSince time.Time
 	removal      bool
-	// checkpointErr is the current checkpoint error. markerErrGeneration limits the logging of marker
-	// file errors to once per hub restore.
+	// checkpointErr is the error from the last attempt to save the checkpoint file.
+	// markerErrGeneration ensures that a failure to record a hub restore on disk is logged only once
+	// per restore.
 	checkpointErr       error
 	markerErrGeneration int
 
@@ -84,8 +85,9 @@ type Reporter struct {
 	state       *State
 	healthDirty bool
 
-	// hubUID is empty until this process registers. generation counts hub restores and replacements,
-	// each of which needs a new registration. registeredGeneration is its value at the last one.
+	// hubUID is empty until this process registers with the hub. generation counts hub restores and
+	// replacements, after each of which the process must register again. registeredGeneration is the
+	// generation in which it last registered.
 	hubUID               string
 	generation           int
 	registeredGeneration atomic.Int64
@@ -101,11 +103,12 @@ type Reporter struct {
 	// interval is the minimum time between status updates, in nanoseconds. The Lease goroutine sets
 	// it.
 	interval atomic.Int64
-	// due is when the reporter runs next without a signal.
+	// due is when the Reporter runs next, unless an event wakes it earlier.
 	due time.Time
 }
 
-// published pairs applied resource versions with the status.sequence that they belong to.
+// published holds the resource versions that the proxy has applied, and the status.sequence of the
+// corresponding Proxy status update.
 type published struct {
 	versions v1alpha1.ResourceVersions
 	seq      int64
@@ -120,7 +123,8 @@ func New(o Options, instanceID string, inbox *watch.Inbox, self *watch.Self, fil
 	return r
 }
 
-// Submit queues the result of an Apply. It never blocks, and may be called from any goroutine.
+// Submit queues the result of a data plane update for reporting. It never blocks, and may be called
+// from any goroutine.
 func (r *Reporter) Submit(p Update) { r.updates.put(p) }
 
 // Run reports until ctx is done, and then flushes the checkpoint. It may be called again afterwards.
@@ -232,15 +236,15 @@ func (r *Reporter) sync(ctx context.Context, now time.Time) (nextRun time.Time, 
 	return nextRun, errors.Join(r.checkpointErr, err)
 }
 
-// canWriteHub reports whether the Reporter may write to the hub. Normally that requires a writable
-// checkpoint. After a hub restore or replacement, it is enough to record that event in the
-// preallocated marker file, which canWriteHub attempts.
+// canWriteHub reports whether the Reporter may write to the hub. Normally the checkpoint file must
+// have been saved first. If saving fails after a hub restore or replacement, canWriteHub tries to
+// record just that event in a small preallocated file, and allows writes if that succeeds.
 func (r *Reporter) canWriteHub(generation int) (allowed bool, markerErr error) {
 	switch {
 	case r.checkpointErr == nil:
 		return true, nil
 	case r.state != nil && r.state.Fence != nil:
-		return false, nil // Do not report being out of service while a restart could still serve the checkpoint.
+		return false, nil // Do not report that the proxy stopped serving: after a restart, it would serve the configuration still on disk.
 	case !r.file.Frozen():
 		return generation != r.generation, nil
 	}
@@ -262,7 +266,7 @@ func (r *Reporter) acknowledgesNothing() bool {
 // restore or replacement must already be recorded on disk.
 func (r *Reporter) syncHub(ctx context.Context, now time.Time, generation int) (nextRun time.Time, err error) {
 	if !r.inbox.Verified() {
-		return nextRun, nil // A check for a hub restore is pending, and wakes the Reporter when done.
+		return nextRun, nil // The Reporter runs again once the proxy has checked whether the hub was restored.
 	}
 	if next, _ := r.inbox.Generation(); next != generation {
 		return now, nil // The hub was just restored or replaced. Record that on disk first.

@@ -49,8 +49,8 @@ type Update struct {
 	Earlier    []Change
 	// Frozen describes the hub restore or replacement, or is nil if there is none.
 	Frozen *HubChange
-	// Epoch and ResyncedEpoch identify the hub recoveries that the proxy has caught up with; see
-	// HubIdentity.
+	// Epoch is the latest value of the hub's restore counter that the proxy has accepted.
+	// ResyncedEpoch is the value at the time that the proxy last recovered from a restore.
 	Epoch, ResyncedEpoch int64
 	// Verified is false while a check for a hub restore or replacement is pending.
 	Verified bool
@@ -74,7 +74,7 @@ func (in *Inbox) Take() Update {
 	return d
 }
 
-// add is called with the lock held.
+// add queues a change for Take. The caller must hold in.mu.
 func (in *Inbox) add(c Change) {
 	if in.since.IsZero() {
 		in.since = time.Now()
@@ -82,7 +82,8 @@ func (in *Inbox) add(c Change) {
 	in.pending = append(in.pending, c)
 }
 
-// advance is called with the lock held.
+// advance records version as the latest resource version of r, if it is newer. The caller must hold
+// in.mu.
 func (in *Inbox) advance(r Resource, version string) {
 	if Newer(version, in.versions[r]) {
 		in.versions[r] = version
@@ -113,7 +114,7 @@ func (in *Inbox) Replace(r Resource, objects []Object, version string) {
 	in.replace(r, b)
 }
 
-// replace is called with the lock held.
+// replace implements Replace. The caller must hold in.mu.
 func (in *Inbox) replace(r Resource, b batch) {
 	in.events(r, "list")
 	in.unlisted[r] = false
@@ -128,7 +129,7 @@ func (in *Inbox) Bookmark(r Resource, version string) {
 	in.bookmark(r, version)
 }
 
-// bookmark is called with the lock held.
+// bookmark implements Bookmark. The caller must hold in.mu.
 func (in *Inbox) bookmark(r Resource, version string) {
 	in.events(r, "bookmark")
 	in.deliver(r, batch{version: version})

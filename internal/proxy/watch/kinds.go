@@ -14,8 +14,8 @@ import (
 // Resource identifies a watched kind. It is an index into the kinds table.
 type Resource int
 
-// Changes are processed in this order, because whether a deleted object is still in use depends on
-// the kinds before it.
+// The watched kinds, in the order in which their changes are processed. Whether the proxy keeps
+// using a deleted object depends on objects of the kinds listed earlier.
 const (
 	Addresses Resource = iota
 	LoadBalancers
@@ -27,9 +27,9 @@ const (
 // NumResources is the number of watched kinds.
 const NumResources = Resource(len(kinds))
 
-// kinds lists the kinds that the configuration is built from. Watches, acknowledgements, the
-// checkpoint and hub recovery are all derived from this table. The rows are unkeyed so that a
-// missing column does not compile.
+// kinds lists the kinds that the configuration is built from. It determines what the proxy watches,
+// reports as applied, saves to disk and resyncs after a hub restore. The struct literals are
+// unkeyed so that omitting a field is a compile error.
 var kinds = [...]kind{
 	Addresses:     {ack.Addresses, v1alpha1.GroupVersion, &v1alpha1.Address{}, &v1alpha1.AddressList{}, trimAddress, RetainNever, ResyncByAddress},
 	LoadBalancers: {ack.LoadBalancers, clusterv1.GroupVersion, &clusterv1.LoadBalancer{}, &clusterv1.LoadBalancerList{}, trimLoadBalancer, RetainWhileAllocated, ResyncByNamespace},
@@ -63,11 +63,13 @@ const (
 	RetainWithLoadBalancers
 	// RetainWhileClassInUse keeps a class while a LoadBalancer with an address may use it.
 	RetainWhileClassInUse
-	// RetainWhileTenantInUse keeps a Tenant while its namespace has addresses and no other Tenant.
+	// RetainWhileTenantInUse keeps a deleted Tenant while addresses are allocated in its namespace,
+	// unless another Tenant takes over the namespace.
 	RetainWhileTenantInUse
 )
 
-// ResyncScope determines when an object follows the hub again after a restore or replacement.
+// ResyncScope determines what the proxy waits for, after a hub restore or replacement, before it
+// replaces its copy of an object with the hub's version.
 type ResyncScope int
 
 const (
@@ -75,9 +77,10 @@ const (
 	ResyncByAddress ResyncScope = iota
 	// ResyncByNamespace waits until the agent has rewritten the objects in the namespace.
 	ResyncByNamespace
-	// ResyncByClass waits until every namespace that uses the class has recovered.
+	// ResyncByClass waits until every namespace that uses the class has switched to the hub's
+	// objects.
 	ResyncByClass
-	// ResyncByTenant waits until the Tenant's namespace has recovered.
+	// ResyncByTenant waits until the Tenant's namespace has switched to the hub's objects.
 	ResyncByTenant
 )
 
@@ -90,7 +93,8 @@ func (r Resource) New() Object { return kinds[r].object.DeepCopyObject().(Object
 // Retention returns how long deleted objects of this kind stay in use.
 func (r Resource) Retention() Retention { return kinds[r].retention }
 
-// ResyncScope returns when objects of this kind follow the hub again after a restore.
+// ResyncScope returns what the proxy waits for before it accepts objects of this kind from a
+// restored hub.
 func (r Resource) ResyncScope() ResyncScope { return kinds[r].resync }
 
 // ParseResource returns the watched kind with the given plural name.

@@ -43,7 +43,8 @@ type adapter struct {
 	deletedGroups   syncer.Deletions[syncer.Key]
 }
 
-// NewSource returns the source for a management cluster, and adds its Machine controllers to mgr.
+// NewSource returns the syncer.Source that copies a management cluster's LoadBalancers to the hub.
+// It also adds the Machine controllers to mgr.
 func NewSource(env *syncer.Env, mgr manager.Manager, setup SetupFunc) (syncer.Source, error) {
 	if env.HubUID == env.ClusterUID {
 		return nil, errIsHub
@@ -56,7 +57,7 @@ func NewSource(env *syncer.Env, mgr manager.Manager, setup SetupFunc) (syncer.So
 	r.managers.changed = func(ctx context.Context) {
 		all, err := syncer.List[*clusterv1.LoadBalancer](ctx, r.Tenant, &clusterv1.LoadBalancerList{}, client.UnsafeDisableDeepCopy)
 		if err != nil {
-			r.Log.Error("failed to enqueue LoadBalancers after pausing or resuming", "err", err)
+			r.Log.Error("failed to enqueue LoadBalancers after the agent paused or resumed reconciling Machines", "err", err)
 		}
 		for key := range all {
 			r.trigger.Enqueue(key)
@@ -190,7 +191,7 @@ func (r *adapter) Desired(ctx context.Context, l, have *clusterv1.LoadBalancer, 
 		problem = &diag.Problem{Reason: clusterv1.ReasonDeleting, Message: "the copy of this LoadBalancer in the hub is being deleted and will then be recreated"}
 		set.RequeueAfter = syncer.DeletionPollInterval
 	case known && !proxied && l.Spec.ClassName != "":
-		problem = &diag.Problem{Reason: clusterv1.ReasonNotSupported, Message: fmt.Sprintf("LoadBalancerClass %q in the hub does not use Fairlead proxies, so draining of Machines cannot be confirmed; recreate the LoadBalancer with a class that does", l.Spec.ClassName)}
+		problem = &diag.Problem{Reason: clusterv1.ReasonNotSupported, Message: fmt.Sprintf("LoadBalancerClass %q in the hub does not use Fairlead proxies, so draining of Machines cannot be confirmed; recreate the LoadBalancer with a class that sets spec.proxy", l.Spec.ClassName)}
 		set.RequeueAfter = syncer.RejectedRetry
 	}
 	if problem != nil {
@@ -201,7 +202,7 @@ func (r *adapter) Desired(ctx context.Context, l, have *clusterv1.LoadBalancer, 
 	case l.Spec.ClassName == "":
 		problem = &diag.Problem{Reason: clusterv1.ReasonNoClass, Message: "spec.className is empty and the hub has no default class for this Tenant; set spec.className"}
 		set.RequeueAfter = syncer.RejectedRetry
-	case classChanged: // the class is immutable, so delete and recreate
+	case classChanged: // The class is immutable, so delete and recreate the hub's LoadBalancer.
 		set.Primary, set.RequeueAfter = &syncer.Change{Current: have}, syncer.DeletionPollInterval
 	default:
 		set.Primary = &syncer.Change{Desired: syncer.LoadBalancer(management.Name(of), want.Annotations, want.Spec), Current: have, Serial: true}

@@ -98,8 +98,8 @@ func TestSettledOutcomeIsFinal(t *testing.T) {
 	})
 }
 
-// In rounds, y favors a mode change and n does not. want has the mode after each round: h for
-// ByHealthz, p for ByPort.
+// Each character of rounds is one round of probes: y if the results favor changing the health check
+// mode, and n if not. want has the mode after each round: h for ByHealthz, p for ByPort.
 func TestModeSelector(t *testing.T) {
 	for _, c := range []struct{ rounds, want string }{
 		{"yyy", "hhp"},
@@ -139,7 +139,7 @@ func TestModeSelector(t *testing.T) {
 	}
 }
 
-// A restarted agent recovers the check mode from the TargetGroups.
+// A restarted agent reads from the existing TargetGroups how Nodes are health checked.
 func TestCheckModeOf(t *testing.T) {
 	group := func(index int, mode node.CheckMode) *v1alpha1.TargetGroup {
 		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Name: node.GroupName(index)}, Spec: node.AssignGroups(nil, nil, mode)[0]}

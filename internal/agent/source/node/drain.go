@@ -43,11 +43,11 @@ func ScaleDownTaintOf(n *v1.Node, before ScaleDownTaint, now time.Time) ScaleDow
 	return d
 }
 
-// LimitScaleDownDrain returns a copy of targets in which some Nodes serve despite the cluster
-// autoscaler's taint:
+// LimitScaleDownDrain returns a copy of targets in which these Nodes keep receiving traffic,
+// although the cluster autoscaler has tainted them for deletion:
 //   - Nodes that have been tainted for longer than MaxScaleDownDrain
-//   - ready Nodes, if no other ready Node would serve
-//   - all tainted Nodes, if no Node would serve
+//   - ready Nodes, if no other ready Node would receive traffic
+//   - all tainted Nodes, if no Node would receive traffic
 //
 // scalingDown is keyed by Node UID. requeueAfter is the time until the next taint expires, or 0.
 func LimitScaleDownDrain(targets []v1alpha1.Target, scalingDown map[string]ScaleDownTaint, now time.Time) (result []v1alpha1.Target, requeueAfter time.Duration) {

@@ -51,8 +51,9 @@ func TestTargetType(t *testing.T) {
 
 type endpointSlices = []discoveryv1.EndpointSlice
 
-// endpointSlice takes the ports http and dns (0 omits one), and endpoints as "POD IP CONDITION...".
-// The Pod "-" has no targetRef and no conditions.
+// endpointSlice builds an EndpointSlice with ports named http and dns. A port number of 0 omits
+// that port. Each endpoint has the form "POD IP CONDITION...". If POD is "-", the endpoint has no
+// targetRef and no conditions.
 func endpointSlice(http, dns int32, endpoints ...string) discoveryv1.EndpointSlice {
 	out := discoveryv1.EndpointSlice{AddressType: discoveryv1.AddressTypeIPv4}
 	out.Ports = slices.DeleteFunc([]discoveryv1.EndpointPort{

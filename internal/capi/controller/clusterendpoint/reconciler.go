@@ -52,8 +52,8 @@ type Reconciler struct {
 	Options
 
 	mu sync.Mutex
-	// lbByCluster maps a Cluster to the LoadBalancer that it names. clustersByLB is the reverse
-	// index.
+	// lbByCluster maps a Cluster to the name of the LoadBalancer that the Cluster refers to.
+	// clustersByLB is the reverse index.
 	lbByCluster  map[types.NamespacedName]string
 	clustersByLB map[types.NamespacedName]map[string]bool
 	// lastEvent holds the message of each Cluster's latest event.

@@ -131,7 +131,8 @@ func TestEndpointInUseIsNotReplaced(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			// A Secret that blocks the endpoint change is not watched, so the reconciler must poll.
+			// An existing kubeconfig Secret blocks the endpoint change. Secrets are not watched, so the
+			// reconciler must poll.
 			if (result.RequeueAfter > 0) != (c.reason == clusterv1.ReasonEndpointConflict) {
 				t.Errorf("unexpected RequeueAfter %s", result.RequeueAfter)
 			}

@@ -30,8 +30,8 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 			return nil
 		}, setup.ContentChanged),
 		m.Kind(&clusterv1.LoadBalancer{}, r.MapLoadBalancer, LoadBalancerChanged),
-		// The agent caches all Services, but the manager only caches those that it created for
-		// LoadBalancers. The others are polled.
+		// This watch sees every Service in the agent, but in the manager it sees only the Services
+		// created for LoadBalancers. The manager polls other Services.
 		m.Kind(&corev1.Service{}, r.MapService, ServiceChanged),
 	}
 	watchClusters := func(cluster client.Object) error { return c.Watch(m.Kind(cluster, nil, setup.ContentChanged)) }

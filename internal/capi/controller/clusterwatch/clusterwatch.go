@@ -24,8 +24,9 @@ import (
 const discoveryInterval = 30 * time.Second
 
 // WhenServed calls f once the Cluster CRD and the CRDs for kinds are installed. f receives an empty
-// Cluster object to start a watch with. The agent also waits for RBAC permission to watch. While
-// waiting, WhenServed periodically passes the cause to reportUnavailable, which may be nil.
+// Cluster object to start a watch with. In the agent, WhenServed also waits for RBAC permission to
+// watch these kinds. It periodically passes the reason for waiting to reportUnavailable, which may
+// be nil.
 func WhenServed(m *setup.Manager, component contract.Component, f func(cluster client.Object) error, reportUnavailable func(ctx context.Context, reason, message string) error, kinds ...schema.GroupVersionKind) error {
 	served := func(ctx context.Context) (schema.GroupVersionKind, error) {
 		for _, k := range kinds {
@@ -63,7 +64,7 @@ func WhenServed(m *setup.Manager, component contract.Component, f func(cluster c
 			}
 			if reason, message := unavailableReason(component, err); reportUnavailable != nil && reason != "" {
 				if err := reportUnavailable(ctx, reason, message); err != nil && ctx.Err() == nil {
-					m.Logger.Error("failed to report in LoadBalancer status that endpoints cannot be published", "reason", message, "err", err)
+					m.Logger.Error("failed to update LoadBalancer status to explain why control plane endpoints cannot be published", "reason", message, "err", err)
 				}
 			}
 			select {

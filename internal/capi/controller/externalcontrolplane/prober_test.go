@@ -63,8 +63,8 @@ func (x *proberFixture) count(name string) int {
 	return n
 }
 
-// expectAfter advances time by d and checks the reason of the accepted result. An empty want means
-// no result.
+// expectAfter advances time by d and checks the reason that the prober reports for the named
+// control plane. An empty want expects no result.
 func (x *proberFixture) expectAfter(d time.Duration, name, want string) {
 	x.t.Helper()
 	time.Sleep(d) // This uses synctest's fake clock.

@@ -47,8 +47,8 @@ type ClusterReader interface {
 // Options configures a Reconciler.
 type Options struct {
 	Logger *slog.Logger
-	// Client reads Fairlead's kinds from the cache, and Cache reads Machines and Nodes from it.
-	// Reader reads directly from the API server.
+	// Client and Cache both read from informer caches: Client for Fairlead's kinds, and Cache for
+	// Machines and Nodes. Reader reads directly from the API server.
 	Client        client.Client
 	Cache, Reader client.Reader
 	Clusters      ClusterReader
@@ -75,15 +75,16 @@ type Reconciler struct {
 	// removingSince records when each target started to wait for removal.
 	removingSince map[removalKey]time.Time
 	targets       map[targetKey]*targetRecord
-	// missingSince records when a LoadBalancer with leftover hooks or TargetGroups was first found
-	// missing.
+	// missingSince records when the controller first noticed that a LoadBalancer is gone although its
+	// Machine deletion hooks or TargetGroups remain.
 	missingSince map[types.NamespacedName]time.Time
 	// pools holds the last seen names and liveness of the proxies in each pool, to detect changes.
 	pools             map[string]string
 	discoveryRequests chan struct{}
 }
 
-// trackedLoadBalancer determines which proxy changes enqueue a LoadBalancer.
+// trackedLoadBalancer holds what is needed to decide whether to reconcile a LoadBalancer when a
+// proxy changes.
 type trackedLoadBalancer struct {
 	// pool is the proxy pool that serves the LoadBalancer.
 	pool string
@@ -111,7 +112,7 @@ func New(o Options) *Reconciler {
 // Reconcile syncs the targets of one LoadBalancer.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	if r.awaitsDiscovery(rules.Machines) {
-		return reconcile.Result{}, nil // Every LoadBalancer is enqueued once it is known whether Machines can be watched.
+		return reconcile.Result{}, nil // All LoadBalancers are enqueued again when discovery of the Machine API finishes.
 	}
 	l := &clusterv1.LoadBalancer{}
 	switch err := r.Client.Get(ctx, req.NamespacedName, l); {
@@ -183,7 +184,7 @@ func (r *Reconciler) classifyWriteError(kind rules.Kind, err error) (*diag.Probl
 		case apierrors.IsConflict(e), errors.Is(e, context.Canceled):
 			transient = append(transient, e)
 		case apierrors.IsForbidden(e) && (out == nil || out.Reason != clusterv1.ReasonForbidden):
-			out = diag.Problemf(clusterv1.ReasonForbidden, "%s was denied a write needed to sync %s targets: apply %s, or check quotas and admission policies (%v)", r.component().Name, kind, r.rbacPath(kind), e)
+			out = diag.Problemf(clusterv1.ReasonForbidden, "%s cannot sync %s targets because the API server denied a write: apply %s, or check quotas and admission policies (%v)", r.component().Name, kind, r.rbacPath(kind), e)
 		case out == nil:
 			out = diag.Problemf(clusterv1.ReasonWriteFailed, "failed to update some targets, will retry: %v", e)
 		}

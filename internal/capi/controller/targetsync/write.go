@@ -172,7 +172,7 @@ func (r *Reconciler) alreadyExistsError(ctx context.Context, g *v1alpha1.TargetG
 	if isGenerated(other) {
 		return apierrors.NewConflict(v1alpha1.GroupVersion.WithResource("targetgroups").GroupResource(), g.Name, errors.New("the TargetGroup was created concurrently"))
 	}
-	return fmt.Errorf("TargetGroup %s/%s uses a name that is reserved for the group generated from %ss: recreate it with another name", g.Namespace, g.Name, g.Labels[v1alpha1.LabelGeneratedFrom])
+	return fmt.Errorf("the name of TargetGroup %s/%s is reserved for a group that Fairlead generates from %ss: recreate your TargetGroup with another name", g.Namespace, g.Name, g.Labels[v1alpha1.LabelGeneratedFrom])
 }
 
 // deleteGroup deletes a TargetGroup unless it has changed since it was read.

@@ -149,7 +149,7 @@ func ready(p *v1alpha1.AddressPool, counts ipam.Counts) metav1.Condition {
 		c.Reason, c.Message = clusterv1.ReasonNotSupported, diag.Capitalize(why)
 	case counts.NoHosts:
 		c.Reason = clusterv1.ReasonNoProxies
-		c.Message = fmt.Sprintf("No proxy in pool %s has a host address. Start one with --address. Ports can still be allocated.", p.Spec.ProxyHosts.Pool)
+		c.Message = fmt.Sprintf("No proxy in pool %s has a host address, so ports can be allocated but are not served. Start a proxy with --address.", p.Spec.ProxyHosts.Pool)
 	case len(counts.Overlaps) > 0:
 		c.Reason = v1alpha1.ReasonRangesOverlap
 		c.Message = fmt.Sprintf("The ranges overlap with older AddressPools, which take precedence: %s. Remove the overlap from spec.ranges.", strings.Join(counts.Overlaps, ", "))
@@ -170,7 +170,8 @@ func outOfRangeMessage(n int64) string {
 	return fmt.Sprintf("%d allocations are outside the pool's current ranges. They are kept until their LoadBalancers are deleted and will not be reused.", n)
 }
 
-// blockingProxies returns the unreachable proxies that block a release in p, sorted by name.
+// blockingProxies returns the unreachable proxies that prevent an address from returning to pool p,
+// sorted by name.
 func (r *Reconciler) blockingProxies(ctx context.Context, p *v1alpha1.AddressPool) ([]ack.Waiting, error) {
 	var out []ack.Waiting
 	for _, a := range r.Allocator.ReleasingInPool(p.Name) {

@@ -8,9 +8,10 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// waitTracker keeps proxy restarts from extending an agent's deadline after a hub restore. A proxy
-// that restarts during recovery reports the same restore as a new one. A real second restore would
-// also restart the manager and clear this state.
+// waitTracker keeps proxy restarts from extending the time that agents have to rewrite their
+// objects after a hub restore. A proxy that restarts during recovery reports the same restore
+// again, as if it were new. A real second restore is not missed, because it restarts the manager
+// and so clears this state.
 type waitTracker struct {
 	mu      sync.Mutex
 	tenants map[types.UID]tenantWait
@@ -19,8 +20,9 @@ type waitTracker struct {
 	proxies map[string]int64
 }
 
-// tenantWait holds a Tenant's resync deadline and the agent's Lease renew time when the deadline
-// was first seen. renewed is true if the agent has renewed since.
+// tenantWait tracks the wait for one agent to rewrite its objects after a hub restore. until is the
+// deadline. renewal is the renewTime of the agent's Lease when the wait began, and renewed is true
+// if it has changed since.
 type tenantWait struct {
 	until, renewal string
 	renewed        bool

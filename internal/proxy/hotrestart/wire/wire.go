@@ -26,7 +26,8 @@ const (
 // ErrWrongUser is returned when the peer is neither root nor the current user.
 var ErrWrongUser = errors.New("the process on the other end of the socket runs as a different user")
 
-// Conn is a connection. Send, Receive and Close may run concurrently with each other.
+// Conn exchanges JSON messages and file descriptors over a Unix socket. Send, Receive and Close may
+// run concurrently with each other.
 type Conn struct {
 	c *net.UnixConn
 	// in buffers bytes that have not been decoded yet.
@@ -53,7 +54,8 @@ func Listen(dir, name string) (*Listener, error) {
 		if err != nil {
 			return err
 		}
-		// By the time of Close, the /proc path is invalid and a new process may have reused the name.
+		// Do not remove the socket file on Close: by then the /proc path is invalid, and a new process
+		// may be listening under the same name.
 		l.SetUnlinkOnClose(false)
 		if err := os.Chmod(path, 0o600); err != nil {
 			l.Close()
@@ -103,7 +105,7 @@ func (l *Listener) Accept() (*Conn, error) {
 // Close stops listening. It does not remove the socket file.
 func (l *Listener) Close() error { return l.l.Close() }
 
-// Dial connects to the socket name in a directory.
+// Dial connects to the Unix socket with the given name in dir.
 func Dial(ctx context.Context, dir, name string) (*Conn, error) {
 	var out *Conn
 	err := withShortPath(dir, func(shortDir string) error {
@@ -212,7 +214,7 @@ func (c *Conn) Receive(message any, files func() int) ([]int, error) {
 	return out, nil
 }
 
-// fill reads until there are n bytes.
+// fill reads from the socket until c.in holds at least n bytes.
 func (c *Conn) fill(n int) error {
 	oob := make([]byte, unix.CmsgSpace(MaxFiles*4))
 	buffer := make([]byte, 64<<10)
