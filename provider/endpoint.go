@@ -24,8 +24,8 @@ type endpointSources struct {
 type endpointDecision struct {
 	// wait, if set, explains why the load balancer cannot be created yet.
 	wait *diag.Problem
-	// push, if set, must be written to the provider object's spec.endpoint before calling the
-	// provider.
+	// endpointToWrite, if set, must be written to spec.endpoint of the provider's custom resource
+	// before calling the provider.
 	endpointToWrite *clusterv1.Endpoint
 	// endpoint is the endpoint to request. If it is empty, the provider chooses one.
 	endpoint clusterv1.Endpoint
@@ -35,9 +35,9 @@ type endpointDecision struct {
 }
 
 // resolveEndpoint decides which host and port to request from the provider. An endpoint is copied
-// from the Cluster to the LoadBalancer and then to the provider's custom resource, and creation
-// waits for that. Afterwards the endpoint is fixed, because certificates and kubeconfigs contain
-// it.
+// from the Cluster to the LoadBalancer and then to the provider's custom resource. The load
+// balancer is created only after that. From then on the endpoint is fixed, because certificates and
+// kubeconfigs contain it.
 func resolveEndpoint(s endpointSources) endpointDecision {
 	cluster := clusterv1.Endpoint{}
 	if s.controlPlane {

@@ -82,7 +82,7 @@ func (r *reconciler) buildTarget(l *clusterv1.LoadBalancer, g *v1alpha1.TargetGr
 	case err == nil && !admits(ip):
 		t.missing = diag.Problemf(contract.ReasonTargetNotAllowed, "Address %s is outside the Tenant's spec.targetCIDRs. Ask the hub administrator to add its range.", ip)
 	case err != nil && !r.Supports.Names:
-		t.missing = diag.Problemf(contract.ReasonNotSupported, "The target has only the DNS name %s, but this provider requires an IP address. Add one to the target.", t.Address)
+		t.missing = diag.Problemf(contract.ReasonNotSupported, "The target has only the DNS name %s, but this provider requires an IP address. Add an IP address to the target.", t.Address)
 	}
 	if t.missing != nil {
 		t.Address = ""

@@ -12,7 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Lease is the progress that a proxy publishes in the annotations of its Lease.
+// Lease holds the annotations of a proxy's Lease, which say what resource versions the proxy has
+// applied.
 type Lease struct {
 	instanceID string
 	applied    Vector
@@ -20,8 +21,8 @@ type Lease struct {
 	sequence int64
 }
 
-// ParseLease parses the annotations of a proxy's Lease. After an error the result is still
-// usable, but acknowledges nothing.
+// ParseLease parses the annotations of a proxy's Lease. After an error the result is still usable,
+// but lists no applied resource versions.
 func ParseLease(annotations map[string]string) (Lease, error) {
 	l := Lease{instanceID: annotations[v1alpha1.AnnotationInstanceID]}
 	if s := annotations[v1alpha1.AnnotationSequence]; s != "" {
@@ -45,7 +46,7 @@ type Observation struct {
 	Lease Lease
 	// Live is true if the Lease has not expired.
 	Live bool
-	// Renewed is true if the Lease was renewed after the observer started.
+	// Renewed is true if the proxy has renewed its Lease since this process started watching it.
 	Renewed bool
 	// Reports are the proxy's ProxyReports by namespace.
 	Reports map[string]*v1alpha1.ProxyReport
@@ -76,10 +77,12 @@ func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 	switch l := o.Lease; l.instanceID {
 	case "":
 	case p.Status.InstanceID:
-		// Ignore the renewal until the Proxy status written before it has arrived too.
+		// Ignore a Lease renewal until the watch has also delivered the Proxy status that the proxy
+		// wrote before renewing.
 		v.Renewed = v.Renewed && l.sequence <= p.Status.Sequence
-		// Use the Lease's versions only with the matching Proxy status. Otherwise they could be ahead
-		// of the reports received so far, or date from before a hub restore.
+		// Trust the applied resource versions in the Lease only if the Lease refers to this Proxy
+		// status. Otherwise they could be newer than the ProxyReports received so far, or date from
+		// before a hub restore.
 		if p.Status.Sequence == l.sequence || l.sequence == 0 && v.HubChanged == "" {
 			v.Applied = v.Applied.Max(l.applied)
 		}

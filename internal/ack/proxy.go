@@ -17,8 +17,8 @@ type Proxy struct {
 	InstanceID string
 	// Live is true if a Lease renewal was observed within LeaseTimeout.
 	Live bool
-	// Renewed is true if the Lease was renewed after the observer started, and the Proxy status that
-	// the Lease refers to has been observed too.
+	// Renewed is true if the proxy has renewed its Lease since this process started watching it, and
+	// the Proxy status written before that renewal has arrived too.
 	Renewed bool
 	// OutOfService is true if the proxy is known to serve no traffic: it has spec.fenced set or is
 	// decommissioned.
@@ -27,8 +27,8 @@ type Proxy struct {
 	OnMachine bool
 	// Reported is true if the process that renews the Lease has applied its first full configuration.
 	Reported bool
-	// Restarting is true if Reported is false only because different processes wrote the Lease and
-	// the status. One of the two is stale and will be updated shortly.
+	// Restarting is true if the Lease and the Proxy status come from different runs of the proxy, and
+	// only that keeps Reported false. The older of the two will be updated shortly.
 	Restarting bool
 	// Applied holds the resource versions that the proxy has applied, apart from the failures listed
 	// in Reports.
@@ -36,15 +36,16 @@ type Proxy struct {
 	// ReportsCurrent is true if Reports includes the latest ProxyReports that the proxy wrote.
 	ReportsCurrent bool
 	// HubChanged is the condition reason if the proxy detected a restored or replaced hub, and empty
-	// otherwise. Applied is then empty until the proxy starts using the new hub's objects.
+	// otherwise. After such a change, Applied is empty until the proxy starts using the new hub's
+	// objects.
 	HubChanged string
 	// Epoch is the proxy's copy of the hub's restore counter. ResyncedEpoch is the counter's value
 	// when the proxy last recovered from a restore, or 0 if it never has.
 	Epoch, ResyncedEpoch int64
 	// UnconfirmedNamespaces lists the namespaces whose ProxyReport the proxy failed to write.
 	UnconfirmedNamespaces []string
-	// Reports holds the ProxyReports of the current process by namespace. A namespace with nothing to
-	// report has no entry.
+	// Reports holds the ProxyReports that the proxy has written since it last started, by namespace.
+	// A namespace with nothing to report has no entry.
 	Reports map[string]*v1alpha1.ProxyReport
 }
 
@@ -61,9 +62,9 @@ type Problem struct {
 
 // Programmed describes which proxies have applied the current version of a LoadBalancer.
 type Programmed struct {
-	// Serving lists the proxies that have applied it, with or without problems.
+	// Serving lists the proxies that have applied the LoadBalancer, with or without problems.
 	Serving []string
-	// Waiting lists the live proxies that have not acknowledged it.
+	// Waiting lists the live proxies that have not confirmed applying the LoadBalancer.
 	Waiting []Waiting
 	// Starting lists the live proxies that have not applied any configuration. They do not block
 	// Done.
@@ -76,15 +77,14 @@ type Programmed struct {
 	Degraded []Problem
 }
 
-// Waiting names a proxy whose acknowledgement is outstanding, and the reason.
+// Waiting names a proxy that has not yet confirmed a change, and the reason.
 type Waiting struct {
 	Proxy, Reason string
 	// Unreachable is true if the proxy's Lease has expired.
 	Unreachable bool
 }
 
-// Done reports whether at least one proxy serves the LoadBalancer and no acknowledgement is
-// outstanding.
+// Done reports whether at least one proxy serves the LoadBalancer and p.Waiting is empty.
 func (p *Programmed) Done() bool { return len(p.Waiting) == 0 && len(p.Serving) > 0 }
 
 // Equal reports whether p and o have the same contents.
@@ -93,8 +93,8 @@ func (p *Programmed) Equal(o *Programmed) bool {
 		slices.Equal(p.Unreachable, o.Unreachable) && slices.Equal(p.Problems, o.Problems) && slices.Equal(p.Degraded, o.Degraded)
 }
 
-// EvaluateProgrammed determines which proxies have applied a LoadBalancer at the resource versions
-// in need. proxies must belong to one pool and be sorted by name.
+// EvaluateProgrammed determines which proxies have applied a LoadBalancer at the required resource
+// versions (need). proxies must belong to one pool and be sorted by name.
 func EvaluateProgrammed(namespace, name string, need Vector, proxies []*Proxy) Programmed {
 	var out Programmed
 	for _, p := range proxies {
@@ -122,7 +122,7 @@ func EvaluateProgrammed(namespace, name string, need Vector, proxies []*Proxy) P
 }
 
 // Rejections returns the parts of a LoadBalancer that the proxy rejects. known is false unless the
-// proxy is live and has acknowledged the resource versions in need.
+// proxy is live and has applied the required resource versions (need).
 func (p *Proxy) Rejections(namespace, name string, need Vector) (rejected []Problem, known bool) {
 	if p.OutOfService || !p.Live || p.Restarting || !p.Reported || p.pendingReason(namespace, need) != "" {
 		return nil, false
@@ -133,21 +133,22 @@ func (p *Proxy) Rejections(namespace, name string, need Vector) (rejected []Prob
 	return rejected, true
 }
 
-// addProblems adds the problems that a proxy reports for a LoadBalancer, if its report covers the
-// resource versions in need.
+// addProblems adds the problems that a proxy reports for a LoadBalancer, if the proxy has applied
+// the required resource versions (need).
 func (p *Programmed) addProblems(proxy *Proxy, namespace, name string, need Vector) {
 	r := proxy.Reports[namespace]
 	if r != nil && proxy.incompleteReason(namespace, need) == "" {
 		p.Problems = appendProblems(p.Problems, r.Rejected, name)
 	}
-	// A traffic failure must stay visible while the report is truncated or a newer one is in flight.
+	// Keep showing traffic failures even if the ProxyReport is truncated or a newer one has yet to
+	// arrive.
 	if r != nil && proxy.Applied.Reaches(need) {
 		p.Degraded = appendProblems(p.Degraded, r.Degraded, name)
 	}
 }
 
-// pendingReason explains why the proxy has not acknowledged the versions in need for a namespace.
-// It returns "" if it has.
+// pendingReason explains why the proxy has not confirmed applying the required resource versions
+// (need) in a namespace. It returns "" if the proxy has confirmed them.
 func (p *Proxy) pendingReason(namespace string, need Vector) string {
 	switch {
 	case p.Frozen():
@@ -158,8 +159,8 @@ func (p *Proxy) pendingReason(namespace string, need Vector) string {
 	return p.incompleteReason(namespace, need)
 }
 
-// incompleteReason explains why the proxy's report for a namespace does not fully cover the
-// versions in need. It returns "" if it does.
+// incompleteReason returns why the ProxyReport for a namespace may be missing problems at the
+// required resource versions (need), or "" if the report is complete.
 func (p *Proxy) incompleteReason(namespace string, need Vector) string {
 	if reason := p.staleReason(namespace); reason != "" {
 		return reason
@@ -178,7 +179,7 @@ func (p *Proxy) incompleteReason(namespace string, need Vector) string {
 func (p *Proxy) staleReason(namespace string) string {
 	switch {
 	case slices.Contains(p.UnconfirmedNamespaces, namespace):
-		return "failed to write its report for this namespace"
+		return "failed to write its ProxyReport for this namespace"
 	case !p.ReportsCurrent:
 		return "has written reports that the manager has not received yet"
 	}

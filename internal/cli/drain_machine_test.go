@@ -82,7 +82,8 @@ func annotationsOf(t *testing.T, h *Hub, name string) map[string]string {
 
 var clusterAPIKinds = []string{"Machine", "Cluster"}
 
-// Draining a generated target annotates its Machine and leaves the TargetGroup unchanged.
+// Draining a target that was generated from a Machine annotates the Machine and leaves the
+// TargetGroup unchanged.
 func TestDrainAnnotatesMachines(t *testing.T) {
 	group := groupOfMachines("api", "m1", "m2")
 	h := drainHub(t, clusterAPIKinds, group, groupOfMachines("apps", "m1"), clusterAPIObject("Cluster", "prod", nil), machineNamed("m1", lifecycle.Active, nil), machineNamed("m2", lifecycle.Active, nil))

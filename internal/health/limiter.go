@@ -67,7 +67,8 @@ func (t *tenant) before(o *tenant) bool {
 	return cmp.Or(cmp.Compare(t.minLoad(), o.minLoad()), cmp.Compare(t.lastStart, o.lastStart)) < 0
 }
 
-// minLoad returns the running checks of the tenant plus those of its least busy queued address.
+// minLoad returns the tenant's number of running checks, plus the lowest number running for any of
+// its addresses that have a queued check.
 func (t *tenant) minLoad() int { return t.running + t.waiting[0].running }
 
 func (a *address) heapIndex() *int { return &a.index }
@@ -100,13 +101,13 @@ func (p *limiter) addressFor(id lb.TenantID, addr netip.Addr) *address {
 	return a
 }
 
-// register makes probe s count against the concurrency limit of a.
+// register makes probe s count against the concurrency limit of address a.
 func (p *limiter) register(s *state, a *address) {
 	s.address = a
 	a.probes++
 }
 
-// unregister removes a probe. If its check is running, the check keeps its slot until it finishes.
+// unregister removes a probe. A running check counts toward the limit until it finishes.
 func (p *limiter) unregister(s *state) {
 	p.dequeue(s)
 	s.address.probes--
@@ -130,7 +131,7 @@ func (p *limiter) move(s *state, to *address) {
 	}
 }
 
-// enqueue queues a due check until a slot is free.
+// enqueue queues a due check until the concurrency limit allows it to start.
 func (p *limiter) enqueue(s *state) {
 	s.queued = true
 	heap.Push(&s.address.waiting, s)
@@ -148,7 +149,7 @@ func (p *limiter) dequeue(s *state) {
 	p.reorder(s.address)
 }
 
-// acquire takes a slot for s, which it holds until release is called.
+// acquire counts the check of s as running until release is called.
 func (p *limiter) acquire(s *state, now time.Time) {
 	if s.queued && now.Sub(s.next) > s.Check.Interval {
 		s.address.tenant.delayed.Inc()

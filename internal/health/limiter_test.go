@@ -107,7 +107,7 @@ func TestTimeoutsDoNotDelayOtherAddresses(t *testing.T) {
 
 func TestConcurrencyIsBounded(t *testing.T) {
 	for name, c := range map[string]struct{ tenants, addresses, ports, wantMin, wantMax int }{
-		"one address":  {1, 1, 100, 4, 4}, // A running check counts for its address, its tenant and the total, so four exceed the limit of 10.
+		"one address":  {1, 1, 100, 4, 4}, // Each check counts three times (address, tenant, total), so four reach the limit of 10.
 		"one tenant":   {1, 100, 1, 5, 5},
 		"two tenants":  {2, 50, 1, 7, 8}, // The peak depends on the start order.
 		"many tenants": {100, 1, 1, 10, 10},

@@ -13,7 +13,8 @@ type Key struct {
 	// Address is the IP address. If Hosts is set, it is 0.0.0.0 or :: and stands for all host
 	// addresses of that family.
 	Address netip.Addr
-	// Hosts is the name of the proxy pool for a host port, and empty otherwise.
+	// Hosts is the name of a proxy pool if the key is a port on all of that pool's hosts. Otherwise
+	// it is empty.
 	Hosts string
 	// Port is zero for a whole address.
 	Port Port
@@ -25,7 +26,8 @@ const (
 	HostsIPv6 = "::"
 )
 
-// hostsPrefix starts the Address names of host ports. It cannot collide with an encoded IP address.
+// hostsPrefix is the name prefix of Addresses that allocate a port on the proxy hosts. No name
+// derived from an IP address starts with it.
 const hostsPrefix = "hosts-"
 
 // Name returns the name of the key's Address object, such as 192.0.2.7, fd00-0-0-0-0-0-0-7,

@@ -84,8 +84,8 @@ type Pool struct {
 	// ByPort is true if the pool allocates individual ports, so that LoadBalancers share its
 	// addresses.
 	ByPort bool
-	// Hosts, if set, is the name of a proxy pool. Instead of using Ranges, the pool allocates each
-	// port on all host addresses of those proxies.
+	// Hosts, if set, is the name of a proxy pool. The address pool then ignores Ranges, and allocates
+	// ports on the IP addresses of those proxies' hosts.
 	Hosts string
 	// HostPorts is the range of ports to allocate from if Hosts is set.
 	HostPorts PortRange
@@ -149,8 +149,8 @@ type Entry struct {
 	// Holders lists the LoadBalancers that use the address, sorted by namespace and name.
 	Holders []Holder
 	Phase   Phase
-	// Created is zero until the Address object exists. A LoadBalancer with too many entries keeps the
-	// oldest.
+	// Created is zero until the Address object exists. If a LoadBalancer has more Addresses than it
+	// needs, it keeps the oldest.
 	Created time.Time
 }
 

@@ -162,8 +162,8 @@ func TestFullDiskBlocksResync(t *testing.T) {
 	})
 }
 
-// The proxy must not write to a replacement hub until it has recorded the replacement on disk.
-// Otherwise, it might not notice the replacement after a restart.
+// If the hub was replaced by another cluster, the proxy must record that on disk before it writes
+// to the new hub. Otherwise, it might not notice the replacement after a restart.
 func TestNoWritesToChangedHubWithoutMarker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()

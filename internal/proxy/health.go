@@ -49,8 +49,8 @@ func presumedUnhealthy(running, next *lb.Config) lb.Health {
 	return out
 }
 
-// forEachNewTarget calls yield for each unchecked target that next adds, but only if an existing
-// target is healthy.
+// forEachNewTarget calls yield for each target that is in next but not in previous and has no
+// health check result. It does nothing unless an existing target is healthy.
 func forEachNewTarget(previous, next *lb.Group, found lb.HealthStatuses, yield func(netip.Addr)) {
 	if previous == nil || previous == next {
 		return
@@ -114,7 +114,8 @@ func (l *loop) currentHealth() lb.Health {
 	return h
 }
 
-// overlay fills the gaps in current from fallback. missing holds the fallback entries that it used.
+// overlay returns current, with the result from fallback for each check that has none. missing
+// holds the fallback results that it used.
 func overlay(current, fallback lb.Health) (h, missing lb.Health) {
 	for check, entries := range fallback {
 		for a, v := range entries {

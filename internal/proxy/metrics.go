@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Metrics holds the metrics of the loop and the reporter.
+// Metrics holds the proxy's metrics for applying configuration and reporting status.
 type Metrics struct {
 	events    *prometheus.CounterVec
 	applies   *prometheus.CounterVec

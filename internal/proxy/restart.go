@@ -9,13 +9,14 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/report"
 )
 
-// role is the part that a process plays in hot restarts.
+// role is a process's part in a hot restart, in which a new proxy process takes over the sockets of
+// the old one.
 type role int
 
 const (
 	// coldStarted means that no other process was running at startup.
 	coldStarted role = iota
-	// hotStarted means that this process takes over, or took over, from another.
+	// hotStarted means that this process was started to take over from a running one.
 	hotStarted
 	// replaced means that a newer process has taken over. The loop keeps applying changes for the
 	// connections that are still open, but runs no health checks and reports nothing.

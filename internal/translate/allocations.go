@@ -81,8 +81,8 @@ func parseAllocation(a *v1alpha1.Address, pool string, hostAddrs []netip.Addr) *
 	return l
 }
 
-// listenAddresses returns the IPs to listen on for a. 0.0.0.0 and :: stand for this host's own
-// addresses of that family. If hostAddrs is empty, a is returned unchanged.
+// listenAddresses returns the IPs to listen on for address a. It expands 0.0.0.0 or :: to this
+// host's own addresses of that family, unless hostAddrs is empty.
 func listenAddresses(a netip.Addr, hostAddrs []netip.Addr) []netip.Addr {
 	if !a.IsUnspecified() || len(hostAddrs) == 0 {
 		return []netip.Addr{a}
@@ -96,8 +96,8 @@ func listenAddresses(a netip.Addr, hostAddrs []netip.Addr) []netip.Addr {
 	return out
 }
 
-// ServedAt returns what an Address object covers on this proxy host: whole IP addresses or, if it
-// allocates a single port, the sockets of that port.
+// ServedAt returns the IP addresses that an Address object allocates on this proxy host. If it
+// allocates only one port, ServedAt returns that port's sockets instead.
 func ServedAt(a *v1alpha1.Address, hostAddrs []netip.Addr) (whole []netip.Addr, sockets []lb.Socket) {
 	addr, err := netip.ParseAddr(a.Spec.Address)
 	if err != nil {
@@ -216,8 +216,8 @@ func (g *allocationIndex) add(l *allocation, touched map[holder]bool) {
 	}
 }
 
-// compareClaims decides which LoadBalancer gets a contested socket. It orders by the Address's age,
-// then its name, then the position in spec.holders.
+// compareClaims decides which LoadBalancer gets a socket that is assigned to several. It orders by
+// the Address's age, then its name, then the position in spec.holders.
 func compareClaims(a, b claim) int {
 	return cmp.Or(
 		cmp.Compare(a.allocation.created, b.allocation.created),
@@ -226,8 +226,8 @@ func compareClaims(a, b claim) int {
 	)
 }
 
-// socketsOf returns the sorted, unique sockets allocated to a LoadBalancer. won is false for a
-// socket on which another LoadBalancer takes precedence.
+// socketsOf returns the sorted, unique sockets allocated to a LoadBalancer. A socket's won field is
+// false if another LoadBalancer also has the socket and takes precedence.
 func (g *allocationIndex) socketsOf(h holder) []allocatedSocket {
 	var out []allocatedSocket
 	for _, name := range g.byHolder[h] {

@@ -41,7 +41,7 @@ func (f *validator) validateServiceClass(class *v1alpha1.LoadBalancerClass) {
 		f.reject(errs[0].Field, clusterv1.ReasonInvalid, "invalid Service annotation (%s); correct or remove it", errs[0].ErrorBody())
 	}
 	if len(class.Spec.AddressPools) > 0 {
-		f.degrade("spec.addressPools", clusterv1.ReasonNotSupported, "the hub's Service implementation assigns the addresses; remove addressPools, and configure that implementation directly or through spec.service.annotations")
+		f.degrade("spec.addressPools", clusterv1.ReasonNotSupported, "this class creates Services in the hub, which get their addresses from outside Fairlead; remove addressPools, and configure the hub's own load balancer directly or through spec.service.annotations")
 	}
 	if defaultsOf(class).HealthCheck != nil {
 		f.degrade("spec.defaults.healthCheck", clusterv1.ReasonNotSupported, "the Service backend does not run health checks; remove the health check")
@@ -67,7 +67,7 @@ func (f *validator) validateForService(l *clusterv1.LoadBalancer, of *v1alpha1.L
 	if s.IdleTimeout != nil && s.IdleTimeout.Duration != 0 {
 		f.degrade("spec.idleTimeout", clusterv1.ReasonNotSupported, "this load balancer class ignores the idle timeout; remove it")
 	}
-	// For Machine and Node targets, the drain timeout still delays their removal.
+	// Do not warn for Machine and Node targets, because the drain timeout still delays their removal.
 	if kind, _ := ResolvedKind(l, of, tenant); s.DrainTimeout != nil && s.DrainTimeout.Duration != 0 && kind == "" {
 		f.degrade("spec.drainTimeout", clusterv1.ReasonNotSupported, "this load balancer class ignores the drain timeout and leaves connections open; remove the timeout")
 	}
@@ -84,9 +84,9 @@ type Endpoints struct {
 	Problems []lb.Problem
 }
 
-// EndpointsOf returns the allowed targets of a TargetGroup. It also omits DNS names and loopback
-// and link-local addresses, any of which would invalidate a whole EndpointSlice. tenant may be nil,
-// and a is the result of Admit.
+// EndpointsOf returns the targets of a TargetGroup that the tenant is allowed to use. It omits DNS
+// names and loopback and link-local addresses, any of which would invalidate a whole EndpointSlice.
+// tenant may be nil, and a is the result of Admit.
 func EndpointsOf(g *v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, a Admission) Endpoints {
 	read := parseTargetGroup(g, allowlistFor(tenant), a, nil)
 	f := &validator{object: lb.ObjectRef{Kind: lb.KindTargetGroup, Namespace: g.Namespace, Name: g.Name}, problems: slices.Clone(read.problems)}

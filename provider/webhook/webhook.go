@@ -168,7 +168,7 @@ func parseResponse(resp *http.Response, text []byte) (response, error) {
 	case resp.StatusCode == http.StatusOK && a.Error == nil:
 		return a, nil
 	case resp.StatusCode == http.StatusOK:
-		return response{}, fmt.Errorf("status %s with an error: %s", resp.Status, a.Error.Message)
+		return response{}, fmt.Errorf("the response has status %s but contains an error: %s", resp.Status, a.Error.Message)
 	case a.Error.Kind == kindNotFound:
 		return response{}, fmt.Errorf("%s: %w", a.Error.Message, provider.ErrNotFound)
 	case a.Error.Kind == kindRejected:

@@ -147,7 +147,7 @@ func testEveryBound(t *testing.T, h *hub) {
 	t.Logf("tried %d values of %d fields", tried.Load(), len(done))
 }
 
-// matches reports whether a value that should violate the schema's pattern matches it.
+// matches reports whether v was meant to violate the schema's pattern but happens to match it.
 func matches(s *apiextensionsv1.JSONSchemaProps, v violation) bool {
 	text, ok := v.value.(string)
 	return ok && v.wantErr == s.Pattern && regexp.MustCompile(s.Pattern).MatchString(text)
@@ -170,8 +170,8 @@ func checkViolationError(err error, u *unstructured.Unstructured, path string, v
 	return nil
 }
 
-// dryRunWrite validates a write without storing it. If path is a status field, it updates the
-// status of the object in existing. Otherwise it creates the object in fresh.
+// dryRunWrite validates a write without storing it. If path is a status field, it sends existing as
+// a status update. Otherwise it sends fresh as a new object.
 func dryRunWrite(t *testing.T, r dynamic.ResourceInterface, existing, fresh map[string]any, path string) (*unstructured.Unstructured, error) {
 	if strings.HasPrefix(path, ".status") {
 		return r.UpdateStatus(t.Context(), &unstructured.Unstructured{Object: existing}, metav1.UpdateOptions{DryRun: []string{metav1.DryRunAll}})

@@ -60,7 +60,7 @@ func serverOps() ops {
 type server struct {
 	poll      int
 	big       int
-	listeners map[int32]bool // by file descriptor; true for identity listeners
+	listeners map[int32]bool // by file descriptor; true if the listener replies with its own IP address
 	conns     map[int32]*serverConn
 	buf       [16 << 10]byte
 }

@@ -207,8 +207,9 @@ func (c *fakeCloud) reconcileMachine(ctx context.Context, m *capiv1.Machine) err
 			return err
 		}
 	}
-	// A Machine can look ready before APIServerProvisioned is set, so start its server earlier, at
-	// NodeProvisioned. Only the first Machine must wait for the shared in-memory API server.
+	// A Machine can look ready before its DevMachine has the APIServerProvisioned condition, so start
+	// the fake API server as soon as NodeProvisioned is true. Only the first Machine must wait for
+	// APIServerProvisioned, because the shared in-memory API server is not running before then.
 	if f != nil || !hasCondition(dev, "APIServerProvisioned") && (len(c.apiServers) == 0 || !hasCondition(dev, "NodeProvisioned")) {
 		return nil
 	}

@@ -251,8 +251,8 @@ func (s *fakeProxy) apply(ctx context.Context) error {
 	return s.API.Status().Update(ctx, p)
 }
 
-// isAllocated reports whether the Address objects assign the address and ports in served to the
-// LoadBalancer for which the proxy serves them.
+// isAllocated reports whether the Address objects agree with served about which LoadBalancer holds
+// an address and its ports.
 func isAllocated(addresses []v1alpha1.Address, namespace string, served v1alpha1.AddressClaim) bool {
 	for _, a := range addresses {
 		if a.Name != served.Address || a.Spec.Phase == v1alpha1.AddressReleasing {

@@ -285,8 +285,8 @@ func (h *hub) address(l *clusterv1.LoadBalancer) *v1alpha1.Address {
 }
 
 // expire makes the manager release an Address whose LoadBalancer is missing, instead of keeping it
-// for a day. A hub restore in another scenario would also make the manager keep it until the
-// Tenant's agent resyncs. No agent runs here, so expire ends that wait too.
+// for a day. It sets the retain-until annotation on the Tenant too: if another scenario restored
+// the hub, the manager would otherwise wait for the Tenant's agent, which is not running.
 func (h *hub) expire(a *v1alpha1.Address) {
 	h.t.Helper()
 	poll.Eventually(h.t, waitTimeout, "Address "+a.Name+" to start releasing", func(ctx context.Context) error {

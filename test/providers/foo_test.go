@@ -39,9 +39,9 @@ type fooFixture struct {
 	machines map[string]net.Listener
 }
 
-// newFooFixture creates a load balancer and waits until its targets are active. n and machines are
-// the last octets of their IP addresses. control is the URL of the simulated cloud's settings API,
-// and delay is how long that cloud takes to change a target.
+// newFooFixture creates a load balancer and waits until its targets are active. n is the last octet
+// of its IP address, and machines holds those of the targets. control is the URL of the simulated
+// cloud's settings API, and delay is how long that cloud takes to change a target.
 func (h *hub) newFooFixture(t *testing.T, control, name string, n byte, delay time.Duration, machines ...byte) *fooFixture {
 	t.Helper()
 	h.Create(t, kubetest.Namespace(name))

@@ -8,8 +8,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// openTo counts a host's open connections to a target. An empty loadBalancer matches all. It skips
-// connections on addresses that the namespace no longer holds, because no report covers them.
+// openTo counts a host's open connections to a target, through any LoadBalancer if loadBalancer is
+// empty. It skips connections on addresses that the namespace no longer holds, because proxies do
+// not report them.
 func (w *World) openTo(h *host, namespace, loadBalancer, uid string) (n int64) {
 	for c, open := range h.plane.conns {
 		if string(c.frontend.Tenant) != namespace || c.target.UID != uid || loadBalancer != "" && c.frontend.LoadBalancer != loadBalancer {

@@ -44,8 +44,9 @@ type healthView struct {
 	lastActive map[string]bool
 }
 
-// healthView returns m's view of the named LoadBalancer, of which l is m's cached copy. If before
-// is not nil, it is used in place of the TargetGroup that is being written.
+// healthView returns the health of a LoadBalancer's targets as manager m sees it. l is m's cached
+// copy of the LoadBalancer. If before is not nil, it replaces the stored version of the same
+// TargetGroup.
 func (w *World) healthView(m *manager, name string, l *clusterv1.LoadBalancer, before *v1alpha1.TargetGroup) healthView {
 	s := healthView{map[string]bool{}, map[string]bool{}, map[string]bool{}}
 	if !w.Checks {
@@ -67,8 +68,8 @@ func (w *World) healthView(m *manager, name string, l *clusterv1.LoadBalancer, b
 				continue
 			}
 			serves[t.UID] = true
-			// Count only proxies that have applied the latest TargetGroup. This is stricter than the
-			// manager's rule, so the manager must agree that the target is healthy.
+			// Count only proxies that have applied the latest TargetGroup. The manager is less strict, so
+			// a target that is healthy here is also healthy for the manager.
 			observation := lifecycle.Observe(lifecycle.TargetQuery{Removal: ack.Removal{
 				Namespace: g.Namespace, GroupUID: string(g.UID), TargetUID: t.UID, Address: t.PrimaryAddress(), Version: ack.Version(max(0, versionOf(g))),
 			}}, proxies)

@@ -23,9 +23,9 @@ func (w *World) fence(h *host) {
 	w.trace("%s is fenced", h.name)
 }
 
-// runOperator performs an administrator's steps after a hub restore. It clears spec.restoring, sets
-// spec.fenced on dead proxies and clears it on idle ones, and releases the addresses of deleted
-// Services.
+// runOperator performs an administrator's steps after a hub restore. It clears the AddressPool's
+// spec.restoring, sets spec.fenced on dead proxies, clears it on running proxies that serve
+// nothing, and releases the addresses of deleted Services.
 func (w *World) runOperator() {
 	if w.restoring && w.pendingResync() == "" {
 		w.restoring = false
@@ -71,8 +71,8 @@ func (w *World) frozen() bool {
 }
 
 // resolveClaimConflict acts when proxies disagree about who owns an address after a hub restore. It
-// takes those that follow the restored hub out of service, so that the owner from before the
-// restore wins.
+// stops the proxies that use the restored hub's configuration, so that the owner from before the
+// restore keeps the address.
 func (w *World) resolveClaimConflict() {
 	if !w.faultsOff || !slices.ContainsFunc(w.mgrs[:], func(m *manager) bool { return m.leads && m.allocator.HasConflicts() }) {
 		return
@@ -133,7 +133,7 @@ func (w *World) createInitialObjects() {
 	w.ensureCluster()
 }
 
-// maybeDeleteNamespace deletes a namespace and its Services in one of three calls.
+// maybeDeleteNamespace deletes a namespace and its Services with probability 1/3.
 func (w *World) maybeDeleteNamespace(namespace string) {
 	if !w.server.namespaceActive(namespace) || w.n(3) > 0 {
 		return

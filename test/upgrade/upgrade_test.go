@@ -21,8 +21,8 @@ const (
 	proxies component = "proxies"
 )
 
-// maxAttempts limits how often the sequence runs if the machine is too busy to reach the request
-// rate.
+// maxAttempts limits how often the test repeats the upgrades if the machine is too busy to reach
+// the request rate.
 const maxAttempts = 3
 
 // sequence lists which component switches versions at each step. It visits all eight combinations

@@ -6,9 +6,9 @@ import (
 
 // ExternalControlPlaneSpec identifies an externally managed control plane.
 type ExternalControlPlaneSpec struct {
-	// controlPlaneEndpoint is copied to a Cluster without an endpoint once the control plane is
-	// reachable. Omit it if the Cluster has an endpoint or a ClusterEndpoint. Fairlead itself always
-	// connects to the server in the kubeconfig.
+	// controlPlaneEndpoint is copied to the Cluster once the control plane is reachable, unless the
+	// Cluster already has an endpoint. Omit it if the Cluster has an endpoint or a ClusterEndpoint.
+	// Fairlead itself always connects to the server in the kubeconfig.
 	// +optional
 	ControlPlaneEndpoint *APIEndpoint `json:"controlPlaneEndpoint,omitempty"`
 	// clusterUID is the expected UID of the cluster's kube-system namespace. Defaults to the UID seen
@@ -92,8 +92,8 @@ const (
 	// ReasonNotReady: the server responds but is not a healthy API server; wait, or check the control
 	// plane.
 	ReasonNotReady = "NotReady"
-	// ReasonClusterUIDMismatch: the kubeconfig now points to a different cluster; fix it, or set
-	// spec.clusterUID to accept that cluster.
+	// ReasonClusterUIDMismatch: the kubeconfig now points to a different cluster; fix the kubeconfig,
+	// or set spec.clusterUID to accept that cluster.
 	ReasonClusterUIDMismatch = "ClusterUIDMismatch"
 	// ReasonPaused and ReasonNotPaused are the reasons of the Paused condition.
 	ReasonPaused    = "Paused"

@@ -14,7 +14,7 @@ const (
 	// but is still in use. The object keeps working in the meantime.
 	ConditionDeletionBlocked = "DeletionBlocked"
 	// ConditionHubChanged is true while a proxy keeps its last configuration because the hub may have
-	// been restored or replaced, and so may have outdated objects.
+	// been restored or replaced. The objects in such a hub may be outdated.
 	ConditionHubChanged = "HubChanged"
 )
 
@@ -50,7 +50,7 @@ const (
 	// configuration; no action is needed unless the message lists missing objects.
 	ReasonHubRestored = "HubRestored"
 	// ReasonHubReplaced: the hub's URL now points to a different cluster, so the proxy serves its
-	// last known configuration; point it back, or create the objects in the message in the new hub.
+	// last known configuration; point the URL back, or create the missing objects in the new hub.
 	ReasonHubReplaced = "HubReplaced"
 	// ReasonAddressClaimConflict: after a hub restore or replacement, proxies serve the same address
 	// for different LoadBalancers; stop the outdated proxy by setting spec.fenced on its Proxy.

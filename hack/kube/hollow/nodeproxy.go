@@ -153,7 +153,7 @@ func (p *nodeProxy) sync() bool {
 		p.serving, p.nodeLabels = alive, labels
 	}
 
-	// Close before opening: a port number may have moved to another Service.
+	// Close ports before opening new ones, because a port number may have moved to another Service.
 	open := map[proxy.ServicePortName]portPlan{}
 	for name := range p.dirty {
 		plan, wanted := p.plan(name)

@@ -31,12 +31,12 @@ const (
 	ReportDelay = 15 * time.Second
 	// DeletionPollInterval is the requeue delay while a hub object is terminating.
 	DeletionPollInterval = 5 * time.Second
-	// RetentionPollInterval is how often the agent rechecks a hub object whose tenant object is
-	// missing.
+	// RetentionPollInterval is how often the agent rechecks a hub object whose source, such as a
+	// Service, is missing from the tenant cluster.
 	RetentionPollInterval = 10 * time.Minute
 )
 
-// Key identifies a tenant object.
+// Key identifies an object in the tenant cluster.
 type Key = types.NamespacedName
 
 // Object is a pointer to an API type. Nil stands for an object that does not exist.
@@ -62,7 +62,8 @@ type Env struct {
 	TenantLive, HubLive client.Reader
 	// Namespace is the tenant's namespace in the hub.
 	Namespace string
-	// ClusterUID and HubUID identify the clusters. HubUID is empty if the agent may not read it.
+	// ClusterUID and HubUID identify the tenant cluster and the hub. HubUID is empty if the agent
+	// lacks permission to read it.
 	ClusterUID, HubUID string
 	Defaults           Defaults
 	// Emit records an event in the tenant cluster without blocking.
@@ -85,7 +86,7 @@ type Defaults interface {
 
 // Event describes a Kubernetes event.
 type Event struct {
-	// About is the subject. The zero value stands for the whole cluster.
+	// About is the object that the event refers to. The zero value stands for the whole cluster.
 	About v1.ObjectReference
 	// Name deduplicates the event across agents and restarts. If empty, a unique name is used.
 	Name         string

@@ -42,11 +42,10 @@ func (e *Expectations[K, V]) Pending(key K, cached client.Object) (value V, wait
 	return last.value, wait, true
 }
 
-// Forget drops the last write.
+// Forget stops waiting for the last write of key to reach the cache.
 func (e *Expectations[K, V]) Forget(key K) { e.writes.Delete(key) }
 
-// Older reports whether resource version a precedes b. It returns false for invalid versions, which
-// causes at most one extra write.
+// Older reports whether resource version a precedes b. It returns false if either is invalid.
 func Older(a, b string) bool {
 	c, err := resourceversion.CompareResourceVersion(a, b)
 	return err == nil && c < 0

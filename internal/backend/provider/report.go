@@ -10,9 +10,9 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// TargetReport is the target status that a provider object reports.
+// TargetReport holds the target status that a provider writes to its custom resource.
 type TargetReport struct {
-	// Name identifies the provider object in messages.
+	// Name identifies the provider's custom resource in messages.
 	Name   string
 	Status contract.Status
 }

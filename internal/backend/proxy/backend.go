@@ -45,7 +45,8 @@ type Options struct {
 	Tracker   *proxytracker.Tracker
 	Versions  *kube.Versions
 	Metrics   *Metrics
-	// Queue and Addresses belong to the LoadBalancer and Address controllers.
+	// Queue is the work queue of the LoadBalancer controller, and Addresses is that of the Address
+	// controller.
 	Queue, Addresses *kube.Queue
 	// QuotaUsed returns how many LoadBalancers of other backends count against a namespace's quota.
 	QuotaUsed func(namespace string) int
@@ -59,7 +60,7 @@ type Backend struct {
 	Options
 	hosts hosts
 	// pending tracks LoadBalancers that are not Programmed yet. joining tracks Programmed ones that
-	// will get a new proxy's host address once that proxy serves them.
+	// wait for a new proxy to serve them before they publish the address of its host.
 	pending, joining *pending
 	// deferrer postpones status writes during a burst of allocations.
 	deferrer *throttle.Deferrer[ipam.Ref]
@@ -96,7 +97,8 @@ func (b *Backend) proxiesChanged(c proxytracker.Change) {
 	}
 }
 
-// Prime queues the LoadBalancers without an address, so that a new leader serves the oldest first.
+// Prime queues the LoadBalancers that have no address, so that a newly elected manager allocates to
+// the oldest first.
 func (b *Backend) Prime(reqs []*backend.Request) {
 	b.syncHosts()
 	var needs []ipam.Request
@@ -111,8 +113,8 @@ func (b *Backend) Prime(reqs []*backend.Request) {
 // Type implements backend.Backend.
 func (b *Backend) Type() translate.BackendType { return translate.BackendProxy }
 
-// Claim implements backend.Backend. It returns ClaimNone because this backend is already the
-// fallback for LoadBalancers without a class.
+// Claim implements backend.Backend. This backend never needs to claim a LoadBalancer, because it
+// gets those without a class by default.
 func (b *Backend) Claim(*backend.Request) backend.Claim { return backend.ClaimNone }
 
 // Ensure allocates addresses and reports whether the proxies serve them.
@@ -135,7 +137,7 @@ func (b *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Sta
 	}
 	s := f.status()
 	s.RequeueAfter = requeue
-	// Allocation failures need attention, so they are never postponed.
+	// Never postpone the status write if allocation failed, because the user may need to act.
 	s.Postpone = func() bool { return len(f.allocation.Entries) > 0 && b.deferrer.ShouldDefer(ref) }
 	s.Written = func() {
 		if !f.alreadyProgrammed && s.Programmed.OK {
@@ -194,8 +196,8 @@ func (b *Backend) Release(ctx context.Context, req *backend.Request) (backend.Wa
 	return backend.Wait{}, b.Allocator.Release(ctx, req.Ref())
 }
 
-// Delete releases the LoadBalancer's addresses. If it is being moved to another hub, they are still
-// in use and stay reserved.
+// Delete releases the LoadBalancer's addresses. If the LoadBalancer is moving to another hub, its
+// addresses are still in use and stay reserved.
 func (b *Backend) Delete(ctx context.Context, req *backend.Request) (backend.Wait, error) {
 	ref := req.Ref()
 	if wait := b.frozen(ref); wait.Reason != "" {
@@ -215,8 +217,9 @@ func (b *Backend) Delete(ctx context.Context, req *backend.Request) (backend.Wai
 	return backend.Wait{}, b.Allocator.Release(ctx, ref)
 }
 
-// frozen makes a release wait while proxies keep serving their last configuration after a hub
-// restore. They cannot recover until every address that they serve has an Address object.
+// frozen returns a reason to delay releasing ref's addresses if proxies still serve their
+// configuration from before a hub restore. Those proxies cannot recover until every address that
+// they serve has an Address object.
 func (b *Backend) frozen(ref ipam.Ref) backend.Wait {
 	for _, e := range b.Allocator.HeldBy(ref) {
 		if frozen := b.Allocator.FrozenBy(e.Pool); e.Phase == ipam.Allocated && len(frozen) > 0 {
@@ -226,7 +229,8 @@ func (b *Backend) frozen(ref ipam.Ref) backend.Wait {
 	return backend.Wait{}
 }
 
-// Forget passes the addresses to the Address controller, which decides how long to retain them.
+// Forget passes the addresses of a LoadBalancer that no longer exists to the Address controller,
+// which decides how long to retain them.
 func (b *Backend) Forget(ctx context.Context, ref ipam.Ref) error {
 	b.stopWaiting(ref)
 	b.Allocator.RemoveWaiter(ref)

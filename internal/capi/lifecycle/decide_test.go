@@ -199,8 +199,8 @@ func TestMessageNamesPendingProxies(t *testing.T) {
 	}
 }
 
-// No time counts toward maxWait while a target is paused, and at most half of maxWait while it is
-// serving.
+// maxWait limits how long a Machine's deletion is blocked. Time spent paused does not count toward
+// it, and time spent serving uses up at most half of it.
 func TestEffectiveWait(t *testing.T) {
 	for _, c := range []struct {
 		passed         time.Duration

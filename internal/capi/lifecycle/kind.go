@@ -55,8 +55,8 @@ func (k Kind) ParseKey(key, namespace string) (lbNamespace, name string, ok bool
 	return lbNamespace, name, ok && lbNamespace != "" && name != ""
 }
 
-// Annotate returns a copy of a Machine's or Node's annotations, updated with d for the LoadBalancer
-// that key identifies. On Nodes, only StatusAnnotation changes.
+// Annotate returns a copy of a Machine's or Node's annotations that records decision d. key
+// identifies the LoadBalancer that d applies to. On Nodes, only StatusAnnotation changes.
 func (k Kind) Annotate(annotations map[string]string, key string, d Decision, t clusterv1.HookType, deleting bool) map[string]string {
 	if k != Nodes {
 		return Annotate(annotations, key, d, t, deleting)
@@ -80,7 +80,8 @@ func (k Kind) Annotate(annotations map[string]string, key string, d Decision, t 
 	return out
 }
 
-// StateIn returns the state that annotations record for a LoadBalancer, or "" if there is none.
+// StateIn returns the state of a Machine or Node as a target of the LoadBalancer that key
+// identifies, or "" if its annotations record none.
 func (k Kind) StateIn(annotations map[string]string, key string) State {
 	if k != Nodes {
 		return StateIn(annotations, key)

@@ -126,7 +126,7 @@ func (w *model) decide() []Decision {
 // of writes that a full reconciliation needs.
 func (w *model) step(writes int) int {
 	decisions := w.decide()
-	served := map[*machine]bool{} // the state before this step's writes
+	served := map[*machine]bool{} // whether each Machine was serving before this step
 	for _, m := range w.machines {
 		served[m] = m.GroupState == serving
 	}

@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// Strip returns a copy of annotations without the states, desired states, hooks and names that
-// Annotate wrote for any LoadBalancer. It keeps annotations from other writers, including their
-// hooks, the disabled annotation and a NameAnnotation propagated from the control plane object.
+// Strip returns a copy of a Machine's annotations without those that Annotate wrote for any
+// LoadBalancer. It keeps annotations from other writers, including their hooks, the disabled
+// annotation and a NameAnnotation propagated from the control plane object.
 func Strip(annotations map[string]string) map[string]string {
 	out := annotations
 	for name := range statesIn(annotations) {

@@ -57,9 +57,9 @@ func healthCheck(s *clusterv1.LoadBalancerSpec) *clusterv1.HealthCheck {
 	return translate.Readyz()
 }
 
-// requestedAddresses returns spec.addresses for the copy of l in the hub. If l specifies none, the
-// copy keeps its value unless the hub rejected it. If the copy is missing, it requests the
-// addresses in l's status, so that a rebuilt hub allocates the same ones.
+// requestedAddresses returns spec.addresses for the copy of l in the hub. If l requests no
+// addresses, an existing copy keeps its own request unless the hub rejected it. A new copy requests
+// the addresses in l's status, so that a rebuilt hub allocates the same ones.
 func requestedAddresses(l, hubCopy *clusterv1.LoadBalancer) []string {
 	var out []string
 	switch {

@@ -91,7 +91,7 @@ func TestDesiredTargets(t *testing.T) {
 	}
 }
 
-// The target status from the hub only counts if the hub's copy of the TargetGroup is up to date.
+// Target status from the hub is ignored unless the hub's copy of the TargetGroup is up to date.
 func TestObserve(t *testing.T) {
 	local := group("", 4, "a/1 b/2!")
 	hub := func(change func(*v1alpha1.TargetGroup)) *v1alpha1.TargetGroup {

@@ -68,7 +68,8 @@ func tenantScenarios() []scenario {
 	}
 }
 
-// neighbor returns another tenant's service on the same address as web.
+// neighbor returns a second tenant's service, which shares its IP address with the service that
+// web() returns.
 func neighbor(targets ...lb.Target) service {
 	s := web(targets...)
 	s.tenant, s.name, s.addr = "neighbor", "web", vip(1, 81)

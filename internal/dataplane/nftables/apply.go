@@ -258,9 +258,9 @@ func (d *Dataplane) commitAll(next *lb.Config) (replacedState, error) {
 // transaction adds. The kernel briefly holds two copies of a transaction in memory.
 const slotTableBatchSize = 500
 
-// preloadSlotTables commits new slot tables in batches if there are too many for one transaction.
-// This does not affect traffic, because no frontend refers to them yet. It does nothing if the
-// whole nftables table is being replaced, which must be atomic.
+// preloadSlotTables commits new slot tables (maps from client hash to target) in batches if there
+// are too many for one transaction. This does not affect traffic, because no frontend refers to
+// them yet. It does nothing if the whole nftables table is being replaced, which must be atomic.
 func (d *Dataplane) preloadSlotTables() error {
 	if d.replaceTable || len(d.dirty.slotTables) <= slotTableBatchSize {
 		return nil
@@ -442,7 +442,7 @@ func (d *Dataplane) checkHost() error {
 		return err
 	}
 	if !d.started && v[loose] == "0" {
-		d.log.Warn("TCP connections without a conntrack entry will time out instead of being reset; set the sysctl to 1", "sysctl", loose)
+		d.log.Warn("TCP connections without a conntrack entry will time out instead of being reset; to fix this, set the named sysctl to 1", "sysctl", loose)
 	}
 	d.forwardingDisabled = map[*family]string{}
 	for f, name := range map[*family]string{d.layout.v4: forwarding4, d.layout.v6: forwarding6} {

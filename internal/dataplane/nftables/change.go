@@ -58,7 +58,8 @@ func (c *change) addRange(s *set, o owner, first, last []byte) {
 	c.numAdds++
 }
 
-// update adds or removes a key if its desired membership differs from the actual one.
+// update adds key to set s or removes it. have says whether s contains the key, and want whether it
+// should.
 func (c *change) update(s *set, key []byte, have, want bool) {
 	switch {
 	case want && !have:
@@ -75,8 +76,8 @@ type elementPosition struct {
 	owner           owner
 }
 
-// rejectedError means that the kernel rejected a change. If the kernel identified an element, owner
-// is that element's owner.
+// rejectedError means that the kernel rejected a change. If the kernel named a set element as the
+// cause, owner is the object that the element was generated from.
 type rejectedError struct {
 	owner owner
 	err   error

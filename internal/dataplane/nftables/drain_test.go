@@ -97,7 +97,8 @@ func TestDrainTimeoutTerminatesConnections(t *testing.T) {
 	}
 }
 
-// The client only reads, so the rules must rewrite a packet from the target into a reset.
+// The client sends no packets that could be answered with a TCP reset, so the rules must turn a
+// packet from the target into one.
 func TestTerminationResetsReadOnlyClient(t *testing.T) {
 	w := newTestEnv(t)
 	l, err := w.targets.Listen("tcp", "10.2.0.11:8080")
@@ -162,7 +163,7 @@ func TestRemovedFrontendKeepsConnections(t *testing.T) {
 // hasElements reports whether the table contains any set elements.
 func (w *testEnv) hasElements() bool {
 	out := w.run(w.host, "nft", "list", "table", "inet", "fairlead")
-	out, _, _ = strings.Cut(out, "set forward_attempted") // Elements of the remaining sets expire.
+	out, _, _ = strings.Cut(out, "set forward_attempted") // Ignore this set and those after it, whose elements expire on their own.
 	return slotLists.MatchString(out) || elementLists.MatchString(out)
 }
 

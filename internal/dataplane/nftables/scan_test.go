@@ -9,8 +9,8 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// A count of zero means that a drain is complete, so it must not be reported before the first scan
-// or after an interrupted scan.
+// A connection count of zero means that a drain is complete, so it must not be reported before the
+// first conntrack scan or after an interrupted one.
 func TestZeroCountRequiresCompleteScan(t *testing.T) {
 	now := time.Now()
 	targetID := lb.TargetKey{UID: "m", Address: netip.MustParseAddr("192.0.2.1")}

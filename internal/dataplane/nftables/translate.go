@@ -34,8 +34,9 @@ func (f *family) translateChain() chain {
 	return c
 }
 
-// dnatChain returns the chain that applies DNAT to the selected target. It skips a target on this
-// host, because a connection gets only one DNAT and kube-proxy may need it for a node port.
+// dnatChain returns the chain that applies DNAT to the selected target. It skips targets on this
+// host: a connection can be translated only once, and kube-proxy must do that if the target is a
+// node port.
 func (f *family) dnatChain(w *ruleWriter) chain {
 	return chain{name: "dnat" + f.suffix, rules: [][]expr.Any{
 		join(destinationIsLocal(expr.CmpOpEq), setMarkBits(markDelegated, markDelegated), verdict(expr.VerdictAccept)),
@@ -107,13 +108,12 @@ func writePayload(base, offset, length uint32) rawExpr {
 	return rawExpr{name: "payload", attrs: a}
 }
 
-// localTargets caches the data that a conntrack scan needs to find the target of a connection that
-// kube-proxy translated.
+// localTargets caches data for delegatedTarget during one conntrack scan.
 type localTargets struct {
 	// addresses lists the host's addresses, except those that Fairlead added.
 	addresses []netip.Addr
-	// ports holds the former target port of each draining load balancer port. The key's port field is
-	// always 0.
+	// ports holds the target port that draining connections use, for each load balancer port. The
+	// port field of the map key is always 0.
 	ports map[drainingRouteKey]uint16
 }
 

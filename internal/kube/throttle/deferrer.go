@@ -35,8 +35,8 @@ type recentWrites struct {
 	oldest int
 }
 
-// deferral records since when a key's writes have been postponed. This happens at most once per
-// burst.
+// deferral records when the Deferrer began to postpone a key's writes. Each key is postponed at
+// most once per burst.
 type deferral struct {
 	since    time.Time
 	enqueued bool

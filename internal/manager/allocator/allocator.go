@@ -37,8 +37,8 @@ type Options struct {
 	// Applied reports whether every proxy in the pool that may be serving has applied all Addresses
 	// up to the given resource version.
 	Applied func(proxyPool string, addresses ack.Version) bool
-	// OutOfSync returns the proxies that may serve addresses of which the hub has no record, as after
-	// a restore. Allocation pauses in their pools. It may be nil.
+	// OutOfSync returns the proxies that may be serving addresses unknown to the hub, for example
+	// after a restore. Allocation pauses in the AddressPools that they serve. OutOfSync may be nil.
 	OutOfSync func() *ack.Blockers
 	// PoolsOf returns the AddressPools of the classes that use a proxy pool.
 	PoolsOf func(proxyPool string) []string
@@ -58,8 +58,8 @@ type Allocator struct {
 	objects         map[string]*record
 	transient       map[string]*record      // Addresses that are being released or whose LoadBalancer is missing
 	tombstones      map[types.UID]struct{}  // deleted objects whose late watch events must be ignored
-	unwritten       map[string]refSet       // entries with changes that are not yet persisted
-	adopted         map[string][]ipam.Claim // proxy reports from which Addresses are being rebuilt
+	unwritten       map[string]refSet       // Addresses with changes that are not yet written to the API server
+	adopted         map[string][]ipam.Claim // what proxies report serving, used to recreate lost Addresses
 	conflicts       map[string]ClaimConflict
 	claimCache      claimCache
 	waiters         map[ipam.Ref]waiter
@@ -75,7 +75,7 @@ type Allocator struct {
 
 type refSet map[ipam.Ref]struct{}
 
-// markUnwritten records that an entry has a pending write on behalf of a LoadBalancer.
+// markUnwritten records that the named Address still has to be written for LoadBalancer r.
 func (k *Allocator) markUnwritten(name string, r ipam.Ref) {
 	if k.unwritten[name] == nil {
 		k.unwritten[name] = refSet{}
@@ -83,7 +83,7 @@ func (k *Allocator) markUnwritten(name string, r ipam.Ref) {
 	k.unwritten[name][r] = struct{}{}
 }
 
-// unwrittenFor returns the names of the entries that have a pending or failed write for a
+// unwrittenFor returns the names of the Addresses that have a pending or failed write for a
 // LoadBalancer.
 func (k *Allocator) unwrittenFor(r ipam.Ref) []string {
 	var out []string
@@ -143,7 +143,7 @@ func (k *Allocator) put(e ipam.Entry) {
 	k.dirty = k.dirty || had
 }
 
-// drop removes an entry and its pending writes.
+// drop removes an Address from memory and discards its pending writes.
 func (k *Allocator) drop(name string) {
 	if e, ok := k.allocations.Get(name); ok {
 		k.markChanged(e)
@@ -195,7 +195,7 @@ func (k *Allocator) retryWaiters() {
 	}
 }
 
-// reserve applies a decision in memory and marks the changed entries as unwritten.
+// reserve applies an allocation decision in memory and records which Addresses need to be written.
 func (k *Allocator) reserve(d ipam.Decision, r ipam.Ref) {
 	for _, s := range d.Steps {
 		if s.Action != ipam.Keep {
@@ -218,7 +218,7 @@ func (k *Allocator) SetPools(pools []ipam.Pool) {
 }
 
 // SetHosts replaces the proxy host addresses, keyed by proxy pool. inactiveHosts holds the
-// addresses of fenced and decommissioned proxies.
+// addresses of proxies that have spec.fenced set or are decommissioned.
 func (k *Allocator) SetHosts(hosts, inactiveHosts map[string][]netip.Addr) {
 	k.mu.Lock()
 	k.allocations.SetHosts(hosts, inactiveHosts)
@@ -356,8 +356,8 @@ func (k *Allocator) filter(keep func(*v1alpha1.Address) bool) []Address {
 	return out
 }
 
-// HeldBy returns the entries of a LoadBalancer in any phase, including reservations that are not
-// yet persisted.
+// HeldBy returns a LoadBalancer's Addresses in any phase, including those not yet written to the
+// API server.
 func (k *Allocator) HeldBy(r ipam.Ref) []ipam.Entry {
 	k.mu.Lock()
 	defer k.mu.Unlock()

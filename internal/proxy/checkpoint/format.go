@@ -25,7 +25,7 @@ const commitKind = "commit"
 type record struct {
 	// Kind is commitKind or the name of a watched resource.
 	Kind string `json:"kind"`
-	// Data is a commit or an object.
+	// Data is a Kubernetes object, or a commit struct if the record ends a batch.
 	Data    json.RawMessage `json:"data,omitempty"`
 	Deleted *watch.Key      `json:"deleted,omitempty"`
 	// Checksum is set on the record that ends a batch. It covers the batch's earlier lines, followed
@@ -85,8 +85,8 @@ func encodeBatch(w io.Writer, changes iter.Seq[watch.Change], versions watch.Ver
 	return size, err
 }
 
-// parse replays the committed batches. It ignores an incomplete last batch, which was
-// never synced. A damaged batch that has a commit invalidates the whole checkpoint.
+// parse decodes a checkpoint file by applying its batches of changes in order. It ignores an
+// incomplete last batch, which was never synced to disk. It fails if a complete batch is corrupt.
 func parse(b []byte) (*Checkpoint, error) {
 	g := &Checkpoint{Objects: watch.NewObjects()}
 	header, rest, _ := bytes.Cut(b, []byte("\n"))

@@ -32,7 +32,7 @@ func TestKindsAreConsistentAndPermitted(t *testing.T) {
 	}
 	for r := range NumResources {
 		k := kinds[r]
-		k.trim(r.New()) // Panics if the row names another kind's function.
+		k.trim(r.New()) // Panics if k.trim was written for another kind.
 		name := reflect.TypeOf(k.object).Elem().Name()
 		plural, _ := meta.UnsafeGuessKindToResource(k.groupVersion.WithKind(name))
 		if plural.Resource != k.name || reflect.TypeOf(k.list).Elem().Name() != name+"List" {
@@ -48,8 +48,8 @@ func TestKindsAreConsistentAndPermitted(t *testing.T) {
 	}
 }
 
-// Only the quota fields of a TargetGroup's status are kept, so frequent health updates cause no
-// rebuild.
+// The proxy keeps only the quota fields of a TargetGroup's status, so that frequent health updates
+// do not rebuild its configuration.
 func TestTrimKeepsOnlyQuotaStatus(t *testing.T) {
 	type status = v1alpha1.TargetGroupStatus
 	group := func(s status) *v1alpha1.TargetGroup {

@@ -146,7 +146,7 @@ func (f *Fleet) WaitForResync(ctx context.Context, epoch int64, reason string, i
 }
 
 // resyncBlocker returns why a proxy has not yet recovered from a restored or replaced hub, or "" if
-// it has. frozen collects the proxies that have noticed the restore or replacement.
+// it has. sawHubChanged collects the proxies that have noticed the restore or replacement.
 func (f *Fleet) resyncBlocker(ctx context.Context, p *Proxy, epoch int64, reason string, sawHubChanged map[string]bool) string {
 	o := &v1alpha1.Proxy{}
 	if err := f.Hub.API.Get(ctx, client.ObjectKey{Name: p.Name}, o); err != nil {

@@ -18,15 +18,16 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// managerPollInterval is how often the agent reads the manager's Lease and requeues paused
-// LoadBalancers.
+// managerPollInterval is how often the agent checks for a conflicting Fairlead manager, and
+// requeues the LoadBalancers that are paused because of one.
 const managerPollInterval = 5 * time.Second
 
-// managerDetector detects a Fairlead manager in the management cluster. It would reconcile the same
-// Machines and Clusters, so the agent pauses its --management controllers while one is active.
+// managerDetector detects a Fairlead manager in the management cluster. A manager would reconcile
+// the same Machines and Clusters as the agent, so the agent pauses its --management controllers
+// while one is active.
 //
 // Lease expiry is measured on the local clock, except that the first read trusts the Lease's
-// renewTime. It is safe for concurrent use.
+// renewTime. A managerDetector is safe for concurrent use.
 type managerDetector struct {
 	tenant client.Reader // uncached
 	// changed is called after the first poll and whenever the active manager changes.

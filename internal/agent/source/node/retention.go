@@ -7,8 +7,8 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-// RetentionPeriod is how long targets are kept after their Nodes disappear without an observed
-// deletion.
+// RetentionPeriod is how long targets are kept if their Nodes are missing but the agent did not see
+// them being deleted.
 const RetentionPeriod = 24 * time.Hour
 
 // RetentionInput is the input of RetainedTargets.

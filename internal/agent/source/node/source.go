@@ -29,7 +29,8 @@ type nodes struct {
 	mu sync.Mutex // guards the fields below, and serializes writes
 	// scalingDown holds the Nodes that the cluster autoscaler is about to delete, by UID.
 	scalingDown map[string]ScaleDownTaint
-	// mode is the health check mode. It is empty until it is read from the existing TargetGroups.
+	// mode selects how proxies check the health of Nodes. It is empty until it is read from the
+	// existing TargetGroups.
 	mode CheckMode
 	// retained holds the UIDs of targets that are kept although their Nodes are missing.
 	retained map[string]bool
@@ -172,7 +173,8 @@ func (r *nodes) apply(ctx context.Context, list *v1alpha1.TargetGroupList) (sync
 	return r.writer.Apply(ctx, set)
 }
 
-// indices returns the indices of existing groups and of groups that may have a pending write.
+// indices returns the numbers n of the TargetGroups nodes-<n> that exist or may have just been
+// created.
 func indices(have map[int][]v1alpha1.Target, targets int) map[int]struct{} {
 	out := map[int]struct{}{}
 	for index := range targets/2 + 1 { // a generous upper bound on the number of groups
@@ -205,15 +207,16 @@ func (r *nodes) targets(all *v1.NodeList) (targets []v1alpha1.Target, requeueAft
 	return LimitScaleDownDrain(targets, scalingDown, now)
 }
 
-// retainTargets returns the targets to keep although their Nodes are missing. annotations belongs
-// on the first TargetGroup and records until when they are kept.
+// retainTargets returns the targets to keep although their Nodes are missing. The returned
+// annotations record the deadline, and the caller sets them on the first TargetGroup.
 func (r *nodes) retainTargets(have map[int][]v1alpha1.Target, first *v1alpha1.TargetGroup, all *v1.NodeList) (retained []v1alpha1.Target, annotations map[string]string, requeueAfter time.Duration) {
 	m := RetentionInput{Nodes: all.Items, Deleted: r.deleted.Has, Now: time.Now()}
 	for _, index := range slices.Sorted(maps.Keys(have)) {
 		m.Have = append(m.Have, have[index]...)
 	}
 	if first != nil {
-		// A missing or invalid deadline means that retention has not started.
+		// If the annotation is missing or invalid, Until stays zero: no targets of missing Nodes are
+		// being kept yet.
 		m.Until, _ = time.Parse(time.RFC3339, first.Annotations[v1alpha1.AnnotationRetainUntil])
 	}
 	retained, until := RetainedTargets(m)
@@ -222,9 +225,9 @@ func (r *nodes) retainTargets(have map[int][]v1alpha1.Target, first *v1alpha1.Ta
 	}
 	text := until.UTC().Format(time.RFC3339)
 	if m.Until.IsZero() {
-		r.Log.Warn("retaining targets because most Nodes disappeared without an observed deletion", "nodes", len(retained), "until", text)
+		r.Log.Warn("keeping targets because most Nodes are missing and the agent did not see them being deleted", "nodes", len(retained), "until", text)
 		r.Emit(syncer.Event{Name: fmt.Sprintf("fairlead-agent.nodes.%x", until.Unix()), Warning: true, Reason: syncer.ReasonNodesMissing,
-			Note: fmt.Sprintf("Most Nodes (%d) disappeared without an observed deletion, for example after a restore. They remain load balancer targets until %s. To remove them sooner, ask the hub administrator to set an earlier time in annotation %s of TargetGroup %s in the hub",
+			Note: fmt.Sprintf("Most Nodes (%d) are missing, but the agent did not see them being deleted; the cluster may have been restored from a backup. They remain load balancer targets until %s. To remove them sooner, ask the hub administrator to set an earlier time in annotation %s of TargetGroup %s in the hub",
 				len(retained), text, v1alpha1.AnnotationRetainUntil, GroupName(0))})
 	}
 	return retained, map[string]string{v1alpha1.AnnotationRetainUntil: text}, min(time.Until(until), syncer.RetentionPollInterval)

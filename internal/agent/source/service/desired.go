@@ -39,7 +39,8 @@ type Desired struct {
 	Annotations map[string]string
 	Spec        clusterv1.LoadBalancerSpec
 	Problems    []Problem
-	// Fronts is true if the targets are another load balancer's addresses; see BackendTargets.
+	// Fronts is true if Fairlead forwards to another load balancer that already serves the Service;
+	// see BackendTargets.
 	Fronts bool
 	// Pods are the targets if Spec selects Pods; see BuildForPods.
 	Pods []v1alpha1.Target
@@ -72,8 +73,8 @@ func (w *Desired) complete(s *v1.Service, existing *clusterv1.LoadBalancer) {
 	}
 }
 
-// newDesired returns the settings common to all target types. targets is the TargetGroup label
-// value to select.
+// newDesired returns the settings common to all target types. The LoadBalancer selects the
+// TargetGroups whose LabelTargets label equals targets.
 func newDesired(s *v1.Service, class, targets string) *Desired {
 	w := &Desired{
 		Annotations: map[string]string{
@@ -160,7 +161,7 @@ func (w *Desired) setHealthCheck(s *v1.Service) {
 			return
 		}
 	}
-	w.reject("spec.externalTrafficPolicy", "Local on a NodePort Service requires a TCP port, which is used to detect the Nodes that run its Pods; use Cluster, or set spec.type to LoadBalancer")
+	w.reject("spec.externalTrafficPolicy", "a NodePort Service with policy Local needs a TCP port, which health checks use to find the Nodes that run its Pods; set the policy to Cluster, or set spec.type to LoadBalancer")
 }
 
 func (w *Desired) validateExpose(s *v1.Service, annotation string) {
@@ -229,8 +230,8 @@ func ClassChanged(class string, l *clusterv1.LoadBalancer) bool {
 	return l != nil && l.Annotations[v1alpha1.AnnotationClass] != class
 }
 
-// LoadBalancer returns the desired hub object. If the Service names no class, it keeps the class
-// of existing, or uses defaultClass.
+// LoadBalancer returns the desired hub object. If the Service names no class, an existing
+// LoadBalancer keeps its class and a new one gets defaultClass.
 func (w Desired) LoadBalancer(name string, existing *clusterv1.LoadBalancer, defaultClass string) *clusterv1.LoadBalancer {
 	w.Spec.ClassName = cmp.Or(w.Spec.ClassName, deref(existing).Spec.ClassName, defaultClass)
 	return syncer.LoadBalancer(name, w.Annotations, w.Spec)

@@ -43,8 +43,8 @@ func (r *adapter) servicesForSlice(ctx context.Context, e syncer.WatchEvent[*dis
 	})
 }
 
-// servicesForGroup returns the Services to reconcile when a TargetGroup changes. Status updates
-// count only for TargetGroups of Pods.
+// servicesForGroup returns the Services to reconcile when a TargetGroup changes. It ignores
+// status-only updates unless the TargetGroup contains Pods.
 func servicesForGroup(e syncer.WatchEvent[*v1alpha1.TargetGroup]) []syncer.Key {
 	keys := e.Owners(PodGroupOwner)
 	if old, g := e.Old, e.Object; old == nil || old.Generation != g.Generation || !maps.Equal(old.Annotations, g.Annotations) || !maps.Equal(old.Labels, g.Labels) {
@@ -64,8 +64,9 @@ func (r *adapter) allServices(ctx context.Context, _ client.Object) (requests []
 	return requests
 }
 
-// groups returns the TargetGroup that has the LoadBalancer's name, if any, and the Service's Pod
-// TargetGroups, sorted by name. It reads the cache if snapshot is nil.
+// groups returns a Service's TargetGroups. backend, if not nil, points to another load balancer
+// that serves the Service. pods contain its Pods and are sorted by name. It reads the cache if
+// snapshot is nil.
 func (r *adapter) groups(ctx context.Context, key syncer.Key, snapshot *syncer.Snapshot) (backend *v1alpha1.TargetGroup, pods []v1alpha1.TargetGroup, err error) {
 	if snapshot != nil {
 		return snapshot.ByName[Name(key)], snapshot.ByOrigin[OriginOf(key)], nil
@@ -102,7 +103,8 @@ func (r *adapter) Dependencies(ctx context.Context, key syncer.Key) (objects []c
 	return objects, err
 }
 
-// objects returns the hub objects of a Service, and adds problems with its targets to want.
+// objects returns the hub objects of a Service. It records any problems with the Service's targets
+// in want.Problems.
 func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, want *Desired, snapshot *syncer.Snapshot) (set syncer.Objects, err error) {
 	key, podSet := Key(s), PodSet(&want.Spec)
 	backend, pods, err := r.groups(ctx, key, snapshot)
@@ -139,7 +141,8 @@ func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 				set.Primary = set.Fallback
 			}
 		}
-		// Changes are batched until the cache shows the previous write.
+		// Postpone TargetGroup writes until the previous one reaches the cache. This batches Pod
+		// changes.
 		if podWait > 0 {
 			set.Dependencies, set.RequeueAfter = nil, podWait
 			return set, nil

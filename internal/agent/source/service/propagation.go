@@ -13,8 +13,8 @@ import (
 )
 
 // propagation measures the time from observing a Service change to observing that the proxies
-// applied it. Changes made while the agent was down are not measured. Overlapping changes count
-// once, from the first. It is safe for concurrent use.
+// applied it. Changes made while the agent was down are not measured. Overlapping changes to a
+// Service yield one measurement, which starts at the first change. It is safe for concurrent use.
 type propagation struct {
 	observe func(event string, took time.Duration)
 

@@ -55,8 +55,8 @@ func (r *Reconciler) pruneStale(ctx context.Context, c *unstructured.Unstructure
 	return out, nil
 }
 
-// adopt assigns a generated ClusterEndpoint to Cluster c and to owner. It keeps the annotation that
-// records the endpoint's source.
+// adopt marks a generated ClusterEndpoint as belonging to Cluster c and sets its owner reference.
+// It keeps the annotation that records the endpoint's source.
 func (r *Reconciler) adopt(ctx context.Context, c *unstructured.Unstructured, owner metav1.OwnerReference, e *clusterv1.ClusterEndpoint) error {
 	old := e.DeepCopy()
 	e.Annotations[clusterv1.GeneratedForAnnotation] = string(c.GetUID())
@@ -101,7 +101,7 @@ func (r *Reconciler) syncGenerated(ctx context.Context, c *unstructured.Unstruct
 		e.Spec.Host, e.Spec.Port, e.Spec.ServiceRef = plan.Generated.Host, plan.Generated.Port, nil
 		owned := slices.ContainsFunc(e.OwnerReferences, func(o metav1.OwnerReference) bool { return o.UID == owner.UID })
 		if plan.Generated.Source == rules.FromLoadBalancer && plan.WaitReason == "" && !owned {
-			e.OwnerReferences = []metav1.OwnerReference{owner} // Switch owners, so that this object survives the previous LoadBalancer.
+			e.OwnerReferences = []metav1.OwnerReference{owner} // Switch owners, so that deleting the previous LoadBalancer does not garbage collect e.
 		}
 		if !equality.Semantic.DeepEqual(old, e) {
 			if err := r.Client.Patch(ctx, e, client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager)); err != nil {

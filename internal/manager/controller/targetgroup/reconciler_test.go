@@ -13,8 +13,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 )
 
-// After a hub restore, a proxy of another pool delays a drain only until it has resynchronized the
-// group's namespace.
+// After a hub restore, a drain also waits for proxies in other pools, but only until they are in
+// sync with the hub for the TargetGroup's namespace.
 func TestMissingAgentBlocksOnlyItsNamespace(t *testing.T) {
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{clusterv1.AddToScheme, v1alpha1.AddToScheme} {
