@@ -113,7 +113,7 @@ func (r *reconciler) inheritedCredentials(ctx context.Context, o Object, cluster
 		case last.Ref != nil || cluster == nil || o.GetDeletionTimestamp() != nil:
 			return last, "the annotation " + contract.CredentialsAnnotation, nil, nil
 		}
-		return missing("Cannot determine credentials: %s, referenced by Cluster %s, does not exist. Create it, or set spec.credentialRef.", ref, cluster.GetName())
+		return missing("Cannot determine credentials: %s, referenced by Cluster %s, does not exist. Create the missing object, or set spec.credentialRef.", ref, cluster.GetName())
 	}
 	name := cmp.Or(r.InfraClusters[n].CredentialField, "credentialRef")
 	field := fmt.Sprintf("spec.%s of %s", name, ref)

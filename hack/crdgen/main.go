@@ -113,7 +113,8 @@ func command(name string, args ...string) error {
 	return nil
 }
 
-// collect reads the files in the directory from and stores them under their destination in dir.
+// collect reads each file in the directory from, and adds its content to the map under the key
+// dir/NAME.
 func collect(into map[string][]byte, from, dir string) error {
 	entries, err := os.ReadDir(from)
 	if err != nil {

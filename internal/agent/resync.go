@@ -28,7 +28,7 @@ type resyncer struct {
 	log       *slog.Logger
 }
 
-// Start repeats the resync until a pass finds nothing to write.
+// Start rewrites the tenant's objects in the hub, repeating until all of them are up to date.
 func (e *resyncer) Start(ctx context.Context) error {
 	began, pause := time.Now(), resyncInterval
 	for e.session.syncedEpoch.Load() < e.session.epoch {
@@ -56,7 +56,8 @@ func (e *resyncer) Start(ctx context.Context) error {
 	return nil
 }
 
-// resync makes one pass over all sources, and reports whether nothing had to be written.
+// resync rewrites the tenant's outdated objects in the hub once. It returns true if all were
+// already up to date.
 func (e *resyncer) resync(ctx context.Context) (bool, error) {
 	groups := &v1alpha1.TargetGroupList{}
 	if err := e.registrar.hub.List(ctx, groups, client.InNamespace(e.registrar.namespace)); err != nil {

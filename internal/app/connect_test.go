@@ -62,7 +62,8 @@ func TestConnectWaitsForHub(t *testing.T) {
 	}
 }
 
-// A failure is retried if the hub has become unreachable, and returned otherwise.
+// A failed connection setup is retried only if the hub has become unreachable. Other errors are
+// returned.
 func TestConnectRetriesAfterOutage(t *testing.T) {
 	broken, there, calls := errors.New("broken"), true, 0
 	r := &connector{log: slog.New(slog.DiscardHandler), probe: func(context.Context) error {

@@ -16,8 +16,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 )
 
-// Tenants can create thousands of TargetGroups with large annotations. The cache must keep only the
-// key of the disabled annotation.
+// Tenants can create thousands of TargetGroups with large annotations. To save memory, the cache
+// must drop all annotations except DisabledAnnotation, and drop that annotation's value.
 func TestManagerCacheDropsTargetGroupAnnotations(t *testing.T) {
 	much := strings.Repeat("x", 100_000)
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{

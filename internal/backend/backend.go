@@ -32,14 +32,16 @@ type Backend interface {
 	// Ensure creates or updates the resources of a LoadBalancer. It is also called for invalid
 	// LoadBalancers, which keep their addresses. It may patch Request.LoadBalancer in place.
 	Ensure(context.Context, *Request) (Status, error)
-	// Release frees the resources of a LoadBalancer that another backend implements. It runs in every
-	// reconcile, so it must be cheap when there is nothing to free.
+	// Release frees any resources that this backend still has for a LoadBalancer that now uses
+	// another backend. It runs in every reconcile, so it must be cheap when there is nothing to free.
 	Release(context.Context, *Request) (Wait, error)
-	// Delete frees the resources of a LoadBalancer that is being deleted, whichever backend it selects.
+	// Delete frees this backend's resources for a LoadBalancer that is being deleted. It is called
+	// even if the LoadBalancer now uses another backend.
 	Delete(context.Context, *Request) (Wait, error)
 	// Forget cleans up after a LoadBalancer that is missing from the cache.
 	Forget(context.Context, ipam.Ref) error
-	// Targets returns an observer that is valid for one reconcile.
+	// Targets returns an observer of the targets' health and drain progress. Use it for only one
+	// reconcile.
 	Targets(TargetRequest) TargetObserver
 }
 
@@ -61,9 +63,10 @@ type Primer interface {
 type Claim int
 
 const (
-	// ClaimNone leaves the LoadBalancer to other backends.
+	// ClaimNone means that the backend is no longer responsible for the LoadBalancer.
 	ClaimNone Claim = iota
-	// ClaimResources keeps the LoadBalancer, and thus its address, while its class is missing.
+	// ClaimResources means that the backend stays responsible for the LoadBalancer while the class is
+	// missing, so that the LoadBalancer keeps its address.
 	ClaimResources
 	// ClaimTargets is like ClaimResources, and the backend also reports the state of the targets
 	// until Backend.Release completes.
@@ -75,11 +78,13 @@ type Wait struct {
 	// Reason and Message say why the cleanup is unfinished. If Reason is set, the controller waits
 	// before it removes its finalizer or starts another backend.
 	Reason, Message string
-	// RequeueAfter is zero if a watch reports progress.
+	// RequeueAfter is the delay until the next check. It is zero if a watch event will trigger that
+	// check.
 	RequeueAfter time.Duration
 }
 
-// Deleting blocks deletion with the given message, unless the message is empty.
+// Deleting returns a Wait that delays a LoadBalancer's deletion, or the zero Wait if message is
+// empty.
 func Deleting(message string, requeueAfter time.Duration) Wait {
 	if message == "" {
 		return Wait{}
@@ -92,7 +97,7 @@ type Request struct {
 	LoadBalancer *clusterv1.LoadBalancer
 	// Class is nil if it does not exist or the LoadBalancer needs none.
 	Class *v1alpha1.LoadBalancerClass
-	// Tenant is nil in a namespace of the hub administrator.
+	// Tenant owns the LoadBalancer's namespace. It is nil if the namespace belongs to no Tenant.
 	Tenant          *v1alpha1.Tenant
 	NamespaceLabels map[string]string
 	// Problems is the result of translate.Validate.

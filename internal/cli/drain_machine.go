@@ -30,7 +30,7 @@ func generatedFrom(g *v1alpha1.TargetGroup) rules.Kind {
 // Nodes it reloads o from all namespaces, because LoadBalancers in any namespace can use a Node.
 func (h *Hub) ReadMachines(ctx context.Context, o *Objects, t Targets) error {
 	refs, err := t.find(o)
-	if err != nil || len(refs) == 0 || generatedFrom(refs[0].group) == "" { // All targets are in the same group.
+	if err != nil || len(refs) == 0 || generatedFrom(refs[0].group) == "" { // All targets are in one TargetGroup, so checking the first is enough.
 		return err
 	}
 	of := generatedFrom(refs[0].group)

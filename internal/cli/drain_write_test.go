@@ -77,8 +77,8 @@ func TestDrainUpdatesGroupSpec(t *testing.T) {
 	}
 }
 
-// The agent owns the spec of its groups, so the drain uses an annotation. It must first wait for
-// the status of a previous drain to clear.
+// The agent would revert spec changes to its TargetGroups, so the drain command sets an annotation.
+// The command must first wait for the status of a previous drain to clear.
 func TestDrainOfAgentGroupWaitsForStaleStatus(t *testing.T) {
 	g := databases()
 	g.Labels = map[string]string{v1alpha1.LabelTargets: v1alpha1.TargetsNodes}

@@ -18,7 +18,7 @@ func retainedStage(o *Objects, l *clusterv1.LoadBalancer) (Stage, bool) {
 	r := Stage{Name: "retained", State: Warning}
 	if until, ok := retainedUntil(l); ok {
 		r.Reason = service.ReasonServicesMissing
-		r.Message = fmt.Sprintf("the Service disappeared unexpectedly; its load balancer is retained until %s. Recreate the Service, or set an earlier time in the annotation %s on LoadBalancer %s/%s",
+		r.Message = fmt.Sprintf("the Service disappeared unexpectedly; its load balancer is retained until %s. Recreate the Service. To delete the load balancer sooner, set an earlier time in the annotation %s on LoadBalancer %s/%s",
 			until, v1alpha1.AnnotationRetainUntil, l.Namespace, l.Name)
 	}
 	for _, g := range translate.SelectedGroups(l, o.TargetGroups) {
@@ -26,7 +26,7 @@ func retainedStage(o *Objects, l *clusterv1.LoadBalancer) (Stage, bool) {
 		if !ok {
 			continue
 		}
-		text := fmt.Sprintf("most Nodes disappeared unexpectedly; they are retained as targets until %s. Restore the Nodes, or set an earlier time in the annotation %s on TargetGroup %s/%s",
+		text := fmt.Sprintf("most Nodes disappeared unexpectedly; they are retained as targets until %s. Restore the Nodes. To remove the targets sooner, set an earlier time in the annotation %s on TargetGroup %s/%s",
 			until, v1alpha1.AnnotationRetainUntil, g.Namespace, g.Name)
 		if r.Reason == "" {
 			r.Reason, r.Message = syncer.ReasonNodesMissing, text

@@ -204,9 +204,9 @@ const (
 	CleanupPlanned CleanupState = "Planned"
 	// CleanupRejected means that nothing was changed because a manager or agent is running.
 	CleanupRejected CleanupState = "Rejected"
-	// CleanupIncomplete means that some metadata remains.
+	// CleanupIncomplete means that some of Fairlead's annotations or labels remain.
 	CleanupIncomplete CleanupState = "Incomplete"
-	// CleanupDone means that all metadata was removed.
+	// CleanupDone means that all of Fairlead's annotations and labels were removed.
 	CleanupDone CleanupState = "Done"
 )
 
@@ -279,7 +279,7 @@ type DrainLine struct {
 	Name      string `json:"name"`
 	// Origin is the namespace/name of the LoadBalancer's Service, if it has one.
 	Origin string `json:"origin,omitempty"`
-	// Before and After count the targets that receive new connections.
+	// Before and After count the targets that receive new connections before and after the drain.
 	Before int `json:"before"`
 	After  int `json:"after"`
 	// ShiftedPercent is the share of new connections that move to other targets.

@@ -208,7 +208,7 @@ func describeReleaseBlockers(o *Objects, a *v1alpha1.Address) string {
 // assumes that the namespaces of the address's LoadBalancers still exist.
 func releaseBlockers(o *Objects, a *v1alpha1.Address, proxies ...*ack.Proxy) []ack.Waiting {
 	release := ack.Release{Name: a.Name, UID: string(a.UID)}
-	release.Version, _ = ack.ParseVersion(a.ResourceVersion) // If parsing fails, only the ProxyReports are checked.
+	release.Version, _ = ack.ParseVersion(a.ResourceVersion) // Without a valid version, only a ProxyReport can confirm the release.
 	release.IgnoreUnreachable = slices.ContainsFunc(o.Pools, func(p *v1alpha1.AddressPool) bool {
 		return p.Name == a.Spec.Pool && p.Spec.UnreachableProxyPolicy == kube.UnreachableProxyRelease
 	})

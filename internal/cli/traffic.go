@@ -30,8 +30,9 @@ const (
 
 var errClosedEarly = errors.New("the connection was accepted, then closed without data")
 
-// withTrafficFailure returns the targets stage, amended if the Degraded condition of l says that
-// connections fail.
+// withTrafficFailure returns the explanation's stage about targets. If the Degraded condition of l
+// says that connections fail, it reports that in a second stage, or in the first if that is already
+// broken.
 func withTrafficFailure(targets Stage, l *clusterv1.LoadBalancer) []Stage {
 	if targets.Reason == clusterv1.ReasonNoTargets && translate.ForService(l) {
 		targets.Message, targets.Fix, _ = strings.Cut(translate.NoTargets(l), ". ")

@@ -19,7 +19,8 @@ import (
 const (
 	// requestRate is the number of requests per second that the live view sends to each port.
 	requestRate = 40
-	// maxStreams limits the ports that receive requests, so that the view cannot overload the machine.
+	// maxStreams limits how many ports get test traffic, so that the demo cannot overload the
+	// machine.
 	maxStreams = 16
 )
 

@@ -43,7 +43,7 @@ func newRequest(namespace, name string, ports ...int32) Request {
 	return n
 }
 
-// wait is the action of a decision without steps.
+// wait is the Action that these tests use when Decide allocates nothing.
 const wait Action = ""
 
 // singleDecision is a Decision reduced to its first step.

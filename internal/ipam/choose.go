@@ -26,8 +26,9 @@ type chooser struct {
 	allAllocated, allReleasing []Entry
 	portsHeld                  int // number of distinct ports across all of the LoadBalancer's addresses
 
-	family Family // the family that is being decided
-	// newAddresses and newEntries (by pool) count what this decision has allocated so far.
+	family Family // the IP family for which an address is being chosen
+	// newAddresses counts the IP addresses that this Decide call has allocated so far. newEntries
+	// counts its new Address objects, by pool.
 	newAddresses  int
 	newEntries    map[string]int
 	releasedPorts map[string]int // number of ports that this decision releases, by pool
@@ -45,9 +46,9 @@ func (c *chooser) addUsage(pool string, m usageDelta) {
 	c.newEntries[pool] += m.entries
 }
 
-// chooseFamily chooses the address for one IP family. It returns one step, or one step per port in
-// a per-port pool. If there are no steps, the problem explains why the LoadBalancer must wait.
-// Otherwise a non-nil problem describes the unsatisfied part of the request.
+// chooseFamily chooses the address for one IP family. It returns one Step, or one per port if the
+// pool allocates individual ports. Without Steps, the problem explains why the LoadBalancer must
+// wait. With Steps, a non-nil problem describes the unsatisfied part of the request.
 func (c *chooser) chooseFamily(f Family) ([]Step, *diag.Problem) {
 	c.family = f
 	var allocated []Entry
@@ -231,7 +232,7 @@ func (c *chooser) tryAddress(want netip.Addr) ([]Step, *diag.Problem) {
 	}
 	pool, _, _ := c.poolAt(want)
 	if hosts := c.poolOfHost(want); pool == nil && hosts != nil {
-		return c.allocatePorts(hosts, true) // Host ports are always allocated on all hosts at once.
+		return c.allocatePorts(hosts, true) // Requesting one proxy host's IP allocates the ports on all hosts.
 	}
 	if pool == nil || !slices.Contains(c.Pools, pool.Name) {
 		return nil, diag.Problemf(clusterv1.ReasonAddressNotInPool, "The requested address %s is not in any address pool available to this load balancer (%s). Request another address, or remove the request.", want, joinOrNone(c.Pools))
@@ -240,7 +241,7 @@ func (c *chooser) tryAddress(want netip.Addr) ([]Step, *diag.Problem) {
 		return nil, p
 	}
 	if c.Owner.Tenant != "" && !pool.Requestable && !pool.Restoring {
-		return nil, diag.Problemf(clusterv1.ReasonAddressNotRequestable, "Address pool %s does not allow requesting a specific address. Remove the request for %s, or ask the hub administrator to set requestable on the pool.", pool.Name, want)
+		return nil, diag.Problemf(clusterv1.ReasonAddressNotRequestable, "Address pool %s does not allow requesting a specific address. Remove the request for %s, or ask the hub administrator to set the pool's requestable field to true.", pool.Name, want)
 	}
 	if pool.ByPort {
 		return c.portsAt(pool, want)
@@ -260,8 +261,8 @@ func (c *chooser) tryAddress(want netip.Addr) ([]Step, *diag.Problem) {
 	return c.create(pool, want), nil
 }
 
-// tryReclaim gives an address that is being released back to the LoadBalancer that last used it, if
-// the pool still contains it. It returns nil on failure.
+// tryReclaim cancels the release of an address, so that the LoadBalancer that last used it gets it
+// again. It returns nil if that is not possible, for example because the address has left the pool.
 func (c *chooser) tryReclaim(e Entry) []Step {
 	pool := c.pools[e.Pool]
 	if len(e.Holders) != 1 || e.ProxyPool != c.ProxyPool || pool == nil || !slices.Contains(c.Pools, e.Pool) || pool.Unusable != "" || !pool.Allows(c.Owner) || !pool.contains(e) || c.lostHostFamily(e) {
@@ -282,7 +283,7 @@ func (c *chooser) tryReclaim(e Entry) []Step {
 	}
 	ports := c.Ports
 	if had := intersect(e.Holders[0].Ports, ports); len(had) < len(ports) && (c.checkApplied(pool, e) != nil || c.checkFrozen(pool.Name) != nil) {
-		ports = had // A later decision adds the new ports.
+		ports = had // Restore only the previous ports. A later Decide call adds the new ones.
 	}
 	e = e.With(c.Ref, ports)
 	e.Phase = Allocated
@@ -322,7 +323,7 @@ func (c *chooser) allocateNew() ([]Step, *diag.Problem) {
 	}
 	switch {
 	case best.Reason == clusterv1.ReasonPoolNotAllowed && c.Owner.Tenant == "":
-		best = diag.Problemf(clusterv1.ReasonNamespaceNotAdmitted, "Namespace %s does not belong to a Tenant, and none of the class's address pools (%s) allows it. Ask the hub administrator to set allowedConsumers.namespaceSelector on a pool.", c.Namespace, joinOrNone(c.Pools))
+		best = diag.Problemf(clusterv1.ReasonNamespaceNotAdmitted, "Namespace %s does not belong to a Tenant, and none of the class's address pools (%s) allows this namespace. Ask the hub administrator to set allowedConsumers.namespaceSelector on a pool.", c.Namespace, joinOrNone(c.Pools))
 	case best.Reason == clusterv1.ReasonFamilyNotInPool && len(c.Pools) > 1:
 		best = diag.Problemf(clusterv1.ReasonFamilyNotInPool, "None of the address pools %s has %s addresses. %s", joinOrNone(c.Pools), c.family, familyFix(c.family))
 	}

@@ -108,7 +108,8 @@ type Counts struct {
 	// those reserved for LoadBalancers that moved to another hub. A port number is free only if no
 	// protocol uses it.
 	Free, Allocated, Releasing int64
-	// OutOfRange counts the entries that are no longer within the pool's address or host port ranges.
+	// OutOfRange counts the allocated addresses and ports that are no longer within the pool's
+	// ranges.
 	OutOfRange int64
 	// NoHosts is true if the pool uses proxy host addresses and none is known.
 	NoHosts bool

@@ -27,7 +27,7 @@ func TestServesCheckpointWhileHubIsUnreachable(t *testing.T) {
 		w.set(l2)
 		w.set(a2)
 		advance(100 * time.Millisecond)
-		w.stop() // Stopping flushes the pending addition.
+		w.stop() // Stopping saves the second LoadBalancer to disk.
 		if !w.dp.closed {
 			t.Error("data plane was not closed")
 		}
@@ -39,7 +39,7 @@ func TestServesCheckpointWhileHubIsUnreachable(t *testing.T) {
 		advance(200 * time.Millisecond)
 		w.expectListeners("192.0.2.1:80/TCP", "192.0.2.2:80/TCP")
 
-		// The hub's objects replace the checkpoint only after every kind is listed.
+		// The proxy serves its saved configuration until it has listed every kind from the hub.
 		w.hub.reconnect()
 		w.proxy.inbox.Replace(watch.LoadBalancers, []watch.Object{l2.DeepCopy()}, w.next())
 		advance(5 * time.Second)
@@ -102,7 +102,8 @@ func TestUnwritableCheckpointBlocksAcknowledgement(t *testing.T) {
 	})
 }
 
-// If spec.fenced was set while the proxy was stopped, it must not serve its saved configuration.
+// A proxy that was taken out of service (spec.fenced) while stopped must not serve its saved
+// configuration when it starts.
 func TestFenceAppliesBeforeInitialSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()

@@ -102,8 +102,8 @@ func TestFenceSurvivesHubRestore(t *testing.T) {
 	})
 }
 
-// A proxy with spec.fenced set has no traffic to protect, so it accepts a replacement hub's objects
-// immediately.
+// A proxy that is out of service (spec.fenced) has no traffic to protect, so it accepts a
+// replacement hub's objects immediately.
 func TestFencedProxyDoesNotFreeze(t *testing.T) {
 	f := newTestObjects()
 	in := watch.NewInbox(func(watch.Resource, string) {})
@@ -175,8 +175,8 @@ func TestUnverifiedHubCannotLiftFence(t *testing.T) {
 	}
 }
 
-// The data plane fails while spec.fenced is set. The proxy must still stop serving later, although
-// the hub has been replaced by then.
+// A data plane error keeps the proxy from going out of service (spec.fenced). The proxy must still
+// stop serving later, even though the hub has been replaced by then.
 func TestUnappliedFenceSurvivesHubChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()

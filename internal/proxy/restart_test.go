@@ -144,7 +144,7 @@ func (s *hostFixture) start(change func(*Options)) *process {
 	return p
 }
 
-// startUnsynced starts a process without delivering the initial lists.
+// startUnsynced starts a proxy process that has not yet received any objects from the hub.
 func (s *hostFixture) startUnsynced(change func(*Options)) *process {
 	s.t.Helper()
 	dp := builtin.New(builtin.Options{BindAs: []builtin.Translation{{From: netip.MustParsePrefix("192.0.2.0/24"), To: netip.MustParsePrefix("127.84.0.0/24")}}})
@@ -400,7 +400,8 @@ func (h *fakeHub) instanceID() string {
 	return h.proxies["edge-1"].Status.InstanceID
 }
 
-// Neither process reaches the hub, so both serve the checkpoint.
+// Neither the old nor the new process can reach the hub, so both serve the configuration saved on
+// disk.
 func TestHotRestartWithoutHub(t *testing.T) {
 	s := newHostFixture(t)
 	p := s.start(nil)

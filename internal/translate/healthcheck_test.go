@@ -69,8 +69,9 @@ func TestControlPlaneDefaultsToReadyz(t *testing.T) {
 	}
 }
 
-// A hung API server, one of three, fails a third of all requests until it is detected. That must
-// cost no more than a 2-second outage. A server that waits 2 seconds for etcd is not hung.
+// If one of three API servers hangs, a third of all requests fail until the health check notices.
+// No more requests may fail than in a full 2-second outage. The check must still tolerate a server
+// that takes 2 seconds to respond.
 func TestReadyzDetectsHungAPIServer(t *testing.T) {
 	c := readyz(6443)
 	latest := 11*c.Interval/10 + time.Duration(c.Fall)*c.Timeout // Jitter adds up to 10% to the interval.

@@ -19,8 +19,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// notFencedYet is part of the error for clearing a Proxy's spec.fenced, which orders the proxy to
-// stop serving, before the proxy has seen that order.
+// notFencedYet is part of the error returned if a Proxy's spec.fenced (an order to stop serving) is
+// cleared before the proxy has acknowledged it.
 const notFencedYet = "has not acknowledged the fence"
 
 // testProxyIdentities checks that a proxy's credentials let it write its own objects, such as its

@@ -228,7 +228,8 @@ func (t *traffic) runLoad(ctx context.Context, variant string, m workload, d tim
 }
 
 // runRound measures all load balancers in alternating forward and reverse order, so that drift in
-// the machine's speed favors none of them. The last two also swap places every two passes.
+// the machine's speed favors none of them. The last two entries of variants also swap places every
+// two passes.
 func (t *traffic) runRound(ctx context.Context, round int) error {
 	for _, m := range workloads {
 		samples := map[string][]loadResult{}

@@ -116,8 +116,9 @@ func testClaimConflict(h *hub) {
 	two.catchUp()
 	h.waitForPoolCondition("Degraded=True/AddressClaimConflict", one.name, two.name, "192.0.2.177", "spec.fenced")
 
-	// Once no proxy serves the address for y, x gets it. If a proxy with an older configuration then
-	// serves it for y, the manager must take that proxy out of service (spec.fenced).
+	// Proxy two stops claiming the address for LoadBalancer y, so the manager allocates it to
+	// LoadBalancer x. If an outdated proxy later claims the address for y, the manager must take that
+	// proxy out of service (spec.fenced).
 	two.claims = nil
 	two.catchUp()
 	address := &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.177"}}

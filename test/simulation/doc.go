@@ -85,12 +85,13 @@
 // The tests inject each Bug and require a violation. The following rules have no Bug, because
 // breaking them caused no violation in 120 to 500 schedules:
 //
-//   - A Lease names the status that its resource versions belong to.
-//   - A ProxyReport whose write succeeded without a response is covered by the next status.
+//   - A proxy's Lease identifies the Proxy status update to which its resource versions apply.
+//   - If the response to a ProxyReport write is lost, the next Proxy status accounts for that write.
 //   - An agent verifies its objects with uncached reads before it confirms a resync.
 //   - A proxy reads the hub's identity before it registers.
 //   - A manager uses uncached reads before it allocates or releases an address.
-//   - Listing a Lease does not count as a renewal.
+//   - A manager does not treat a Lease as renewed just because it appears in a list response.
 //   - A manager exits if resource versions in its caches decrease.
-//   - A namespace is unconfirmed while the report of its rejected objects cannot be written.
+//   - A proxy confirms no changes in a namespace while it cannot report the objects that it
+//     rejected there.
 package simulation

@@ -40,7 +40,7 @@ type host struct {
 	// busyPorts holds the ports that other programs on the host use.
 	busyPorts map[uint16]bool
 	// protected holds the frontends that must survive a hub restore or replacement. syncedHub is the
-	// number of such events that the proxy has caught up with.
+	// number of restores and replacements as of the proxy's last full sync with the hub.
 	protected map[conn]bool
 	syncedHub int
 	// unreachable holds the target addresses that this host cannot reach.
@@ -59,7 +59,8 @@ type process struct {
 	// verifiedHub is the hub's restore count (World.incarnation) when the proxy started or last
 	// checked the hub's identity. previousHub is its previous value.
 	verifiedHub, previousHub int
-	// reportedHub is the hub's restore count when it last had this process's latest status, or -1.
+	// reportedHub is the number of hub restores (World.incarnation) at the last time when the hub was
+	// known to store this process's latest status. It starts at -1.
 	reportedHub int
 	// since is the server's resource version when the process started.
 	since int64
@@ -67,7 +68,8 @@ type process struct {
 	busy [components]bool
 	// built holds the LoadBalancer generations in the last Config that was built.
 	built map[types.NamespacedName]generation
-	// applied holds the watch positions at the end of the last reconcile.
+	// applied holds, for each kind, how far the proxy had read its watch when the last reconcile
+	// ended.
 	applied [kinds]int64
 	// deferred is a configuration that the injected bug AckBeforeApply has reported as applied too
 	// early.
@@ -215,7 +217,8 @@ func (h *host) afterReconcile(before, after *report.State, previous *lb.Config) 
 	if in := h.proxy.Inbox; listed && in.Verified() && in.Frozen() == nil && h.link.syncedWith(w.incarnation) {
 		h.syncedHub = w.incarnation
 	}
-	// The proxy does not report connections of frontends that the previous hub removed.
+	// If a frontend was removed before the hub was restored or replaced, the proxy does not report
+	// its remaining connections, so do not check them.
 	if w.change != nil && (h.verifiedHub != w.incarnation || before.Generation != after.Generation && !listed) {
 		for _, c := range h.plane.closing() {
 			h.plane.exempt[c] = true
@@ -285,8 +288,9 @@ func (b recordingBuilder) Config() *lb.Config {
 	return b.Builder.Config()
 }
 
-// exemptUnsaved stops checking connections whose frontend was never saved to disk. If the hub has
-// lost it too, a restarted proxy cannot know about them.
+// exemptUnsaved excludes connections from the invariant checks if their frontend was never saved to
+// disk. If the hub has also lost that frontend, a restarted proxy cannot know about the
+// connections.
 func (h *host) exemptUnsaved() {
 	for c := range h.plane.conns {
 		if !h.disk.serves(c.frontend) {

@@ -141,7 +141,7 @@ func (p *plane) observe() dataplane.Observation {
 }
 
 // targetActive reports whether c's target is configured and not draining. If c's frontend no longer
-// lists the target, any group of the tenant counts.
+// lists the target, it looks for the target in all of the tenant's groups.
 func (p *plane) targetActive(c conn) bool {
 	if g := p.groupOf(c.frontend); g != nil && p.has(c.frontend) && slices.ContainsFunc(g.Targets, func(m lb.Target) bool { return m.Key() == c.target }) {
 		return slices.ContainsFunc(g.Targets, func(m lb.Target) bool { return m.Key() == c.target && !m.Draining })
@@ -212,7 +212,7 @@ func (p *plane) traffic(n func(int) int) bool {
 	return false
 }
 
-// hostDataplane implements dataplane.Dataplane on a host's plane.
+// hostDataplane adapts a host's simulated data plane to dataplane.Dataplane.
 type hostDataplane struct{ *host }
 
 func (hostDataplane) Name() string                    { return "simulated" }

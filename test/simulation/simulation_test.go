@@ -16,11 +16,12 @@ import (
 const (
 	// schedules is the default number of seeds per test. FAIRLEAD_SIM_SCHEDULES overrides it.
 	schedules = 500
-	// The default numbers of schedules for tests with Machines, without and with health checks.
+	// The default numbers of seeds for tests with Machines, and for those that also simulate health
+	// checks.
 	machineSchedules, healthCheckSchedules = 150, 100
-	// shards is the number of schedules that run in parallel.
+	// shards is the number of simulations that run in parallel.
 	shards = 4
-	// maxSeedsPerBug is the number of schedules within which an injected bug must be detected.
+	// maxSeedsPerBug is the number of simulation runs within which an injected bug must be detected.
 	maxSeedsPerBug = 600
 )
 

@@ -46,10 +46,10 @@ const (
 	ReasonExternallyManaged = "ExternallyManaged"
 	// ReasonPending: an operation is in progress; see the message for details.
 	ReasonPending = "Pending"
-	// ReasonInvalid: a field has an invalid value; fix the field in the message.
+	// ReasonInvalid: a field has an invalid value; fix the field that the message names.
 	ReasonInvalid = "Invalid"
-	// ReasonNotSupported: the class does not support a field or port; remove it, or use a class that
-	// supports it.
+	// ReasonNotSupported: the class does not support a field or port; remove that field or port, or
+	// use a class that supports it.
 	ReasonNotSupported = "NotSupported"
 	// ReasonNoPorts: the LoadBalancer has no ports; add one.
 	ReasonNoPorts = "NoPorts"
@@ -93,19 +93,21 @@ const (
 	// permission to bind it; use a port in the allowed range or above 1023, or give the proxy
 	// CAP_NET_BIND_SERVICE.
 	ReasonPortNotPermitted = "PortNotPermitted"
-	// ReasonAddressNotLocal: the address is not assigned to the proxy host; assign it, or start the
-	// proxy with --bind-as (--address for proxyHosts pools).
+	// ReasonAddressNotLocal: the address is not assigned to the proxy host; add it to a network
+	// interface, or map it to a local address with the proxy's --bind-as flag. If the address pool
+	// uses spec.proxyHosts, pass the host's IP to the proxy with --address.
 	ReasonAddressNotLocal = "AddressNotLocal"
 	// ReasonPartiallyServed: some ports are not served; see status.ports for the cause and fix.
 	ReasonPartiallyServed = "PartiallyServed"
-	// ReasonNotServed: no port is served, either at all or in a required IP family; see status.ports
-	// or the message for the cause and fix.
+	// ReasonNotServed: no port is served, or a required IP family has no served port; see
+	// status.ports or the message for the cause and fix.
 	ReasonNotServed = "NotServed"
 	// ReasonNoTargets: there is no target, so connections are refused; add a Node or a ready Pod, or label a TargetGroup to match the selector.
 	ReasonNoTargets = "NoTargets"
 	// ReasonNoHealthyTargets: every target fails a proxy's health check; check the targets, and firewalls between them and the proxy.
 	ReasonNoHealthyTargets = "NoHealthyTargets"
-	// ReasonTargetsUnreachable: a target passes its health check but refuses or drops connections; check the Pods, and firewalls on the port in the message.
+	// ReasonTargetsUnreachable: a target passes its health check but refuses or drops connections;
+	// check the Pods, and check that firewalls allow the port that the message names.
 	ReasonTargetsUnreachable = "TargetsUnreachable"
 	// ReasonForwardingBlocked: the firewall of a proxy host drops forwarded connections; accept them in its forward chain.
 	ReasonForwardingBlocked = "ForwardingBlocked"
@@ -118,7 +120,7 @@ const (
 	// ReasonNoProxies: the class's proxy pool has no running proxy; start one.
 	ReasonNoProxies = "NoProxies"
 	// ReasonWaitingForProxies: some proxies have not acknowledged the configuration yet; wait, or
-	// check the proxies in the message.
+	// check the proxies that the message names.
 	ReasonWaitingForProxies = "WaitingForProxies"
 	// ReasonSuspended: the Tenant is suspended; ask the hub administrator to resume it.
 	ReasonSuspended = "Suspended"
@@ -129,17 +131,17 @@ const (
 	// was a mistake.
 	ReasonDeleting = "Deleting"
 	// ReasonHubChanged: the hub was restored or replaced and may not know which addresses are in use,
-	// so allocation is paused until the proxies report them; wait, or check the proxies in the
-	// message.
+	// so allocation is paused until the proxies report them; wait, or check the proxies that the
+	// message names.
 	ReasonHubChanged = "HubChanged"
 	// ReasonNoActiveTargets: no target accepts new connections; check the targets of the selected
 	// TargetGroups.
 	ReasonNoActiveTargets = "NoActiveTargets"
-	// ReasonWaitingForService: the backing Service in the hub is not ready yet; wait, or check that
-	// Service's events.
+	// ReasonWaitingForService: the Service that implements this LoadBalancer in the hub is not ready
+	// yet; wait, or check that Service's events.
 	ReasonWaitingForService = "WaitingForService"
-	// ReasonServiceRejected: the hub's API server rejected the backing Service; fix the error in the
-	// message, or use another class.
+	// ReasonServiceRejected: the hub's API server rejected the Service that implements this
+	// LoadBalancer; fix the error in the message, or use another class.
 	ReasonServiceRejected = "ServiceRejected"
 	// ReasonNameConflict: another object in the hub has the name that the LoadBalancer needs; rename
 	// one of them.
@@ -149,14 +151,14 @@ const (
 	// endpoints).
 	ReasonNotInstalled = "NotInstalled"
 	// ReasonForbidden: the manager, or a management cluster's agent, lacks an RBAC permission; apply
-	// the manifest in the message.
+	// the manifest that the message names.
 	ReasonForbidden = "Forbidden"
 	// ReasonWriteFailed: updating a Machine, Node or TargetGroup failed and is being retried, without
 	// affecting other targets; see the error in the message.
 	ReasonWriteFailed = "WriteFailed"
 	// ReasonReconciliationPaused: target updates are paused, for example because the Cluster is
-	// paused or the hub was just restored; see the message for the cause. If it names a manager that
-	// conflicts with the agent, uninstall that manager.
+	// paused or the hub was just restored; see the message for the cause. If a Fairlead manager and
+	// agent both manage this cluster's Machines, uninstall the manager from this cluster.
 	ReasonReconciliationPaused = "ReconciliationPaused"
 	// ReasonProviderNotInstalled: the CRD of the provider object or its template is not installed in
 	// the hub; install the provider, or fix the kind.
@@ -167,8 +169,9 @@ const (
 	// ReasonProviderObjectNotFound: the object in spec.infrastructureRef does not exist in the
 	// LoadBalancer's namespace; create it, or fix the reference.
 	ReasonProviderObjectNotFound = "ProviderObjectNotFound"
-	// ReasonProviderObjectConflict: the provider object has another owner or was created manually;
-	// refer to an unused object, or rename one of the two.
+	// ReasonProviderObjectConflict: the provider's object for this LoadBalancer has another owner or
+	// was created manually; set spec.infrastructureRef to an object without an owner, or rename the
+	// object or the LoadBalancer.
 	ReasonProviderObjectConflict = "ProviderObjectConflict"
 	// ReasonProviderObjectInvalid: the API server rejected the provider object generated from the
 	// class's template; fix the template.
@@ -194,7 +197,8 @@ const (
 	// ReasonPublished indicates that the Cluster and the LoadBalancer have the same endpoint.
 	ReasonPublished = "Published"
 	// ReasonEndpointAddressNotAssigned: the published endpoint is not one of the LoadBalancer's
-	// addresses; request it in spec.addresses, or forward its traffic to the LoadBalancer.
+	// addresses; request the endpoint's IP in spec.addresses, or forward traffic from that IP to the
+	// LoadBalancer.
 	ReasonEndpointAddressNotAssigned = "EndpointAddressNotAssigned"
 	// ReasonReleaseBlocked: a proxy has not confirmed that it stopped serving the address; see the
 	// message for the proxy and the fix.

@@ -15,7 +15,8 @@ import (
 	"fairlead.dev/fairlead/internal/translate"
 )
 
-// Backend creates no resources.
+// Backend implements backend.Backend for load balancers that another system runs. It creates no
+// resources.
 type Backend struct{}
 
 // Type implements backend.Backend.
@@ -57,7 +58,8 @@ func (Backend) Targets(req backend.TargetRequest) backend.TargetObserver {
 	return &observer{TargetRequest: req, source: fmt.Sprintf("the controller of %s %s", ref.Kind, ref.Name)}
 }
 
-// observer reads the annotations of Machines. A draining target whose Machine no longer exists is gone.
+// observer reads each target's state from its Machine's annotations. A draining target counts as
+// drained if its Machine no longer exists.
 type observer struct {
 	backend.TargetRequest
 	source string

@@ -22,7 +22,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// fixture is a Backend with a real proxy tracker and one LoadBalancer on host ports of pool edge.
+// fixture is a Backend with a real proxy tracker and one LoadBalancer, which is served on the
+// hosts' own addresses in the proxy pool "edge".
 type fixture struct {
 	*testing.T
 	*Backend
@@ -135,7 +136,8 @@ func (s *fixture) expectDegraded(reason, message string) {
 	}
 }
 
-// Publishing a host that cannot serve a port would make some client connections fail.
+// The LoadBalancer's status must omit a proxy host that cannot serve a port, or some client
+// connections would fail.
 func TestHostThatRejectsPortIsNotPublished(t *testing.T) {
 	const yes = clusterv1.ReasonProgrammed
 	s := newFixture(t, 20001)
@@ -173,13 +175,14 @@ func TestHostThatRejectsPortIsNotPublished(t *testing.T) {
 	s.setProxy("b", "192.0.2.21", "9", nil, 20002)
 	s.expectStatus(yes, "192.0.2.20", "192.0.2.21") // Host b serves the same ports as a.
 	s.setProxy("c", "192.0.2.22", "9", nil, 20001)
-	s.expectStatus(yes, "192.0.2.20", "192.0.2.21", "192.0.2.22") // No host serves both ports.
+	s.expectStatus(yes, "192.0.2.20", "192.0.2.21", "192.0.2.22") // No host serves both ports, so the status lists them all.
 	s.setProxy("d", "192.0.2.23", "9", nil)
 	s.setProxy("e", "192.0.2.24", "9", nil, 20001)
 	s.setProxy("f", "192.0.2.25", "9", nil, 0)
 	s.expectStatus(yes, "192.0.2.20", "192.0.2.21", "192.0.2.22", "192.0.2.23")
 
-	// While a host that served all ports restarts, a host with fewer ports is not published.
+	// While a proxy that served all ports restarts, the status must not add a host that serves only
+	// some.
 	s = newFixture(t, 20001, 20002)
 	s.setProxy("a", "192.0.2.20", "9", nil)
 	s.expectStatus(yes, "192.0.2.20")
@@ -217,7 +220,7 @@ func TestHostIsPublishedAfterProxyApplies(t *testing.T) {
 	s.setProxy("a", "192.0.2.20", "9", nil)
 	s.expectStatus(yes, "192.0.2.20")
 	s.notify()
-	s.setProxy("b", "192.0.2.21", "4", nil) // Version 4 predates the LoadBalancer.
+	s.setProxy("b", "192.0.2.21", "4", nil) // Proxy b has applied only resource version 4, which predates the LoadBalancer.
 	if !s.notify() {
 		t.Error("LoadBalancer was not enqueued when a host joined")
 	}
@@ -290,7 +293,7 @@ func TestMissingOptionalFamilyOnlyDegrades(t *testing.T) {
 		s.setProxy("a", "192.0.2.20", "9", nil)
 		return s
 	}
-	s := dual(clusterv1.PreferDualStack) // Both families were allocated before any host was known.
+	s := dual(clusterv1.PreferDualStack) // The ports were allocated for IPv4 and IPv6 before any proxy registered.
 	s.expectStatus(yes, "192.0.2.20")
 	s.expectDegraded(clusterv1.ReasonFamilyNotInPool, six)
 	s.setProxy("b", "2001:db8::20", "9", nil)

@@ -13,8 +13,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// classifyError converts an Invalid or Forbidden error to a blocker for the status. It returns
-// other errors so that they are retried.
+// classifyError converts an Invalid or Forbidden error to a reason and message for the
+// LoadBalancer's status. It returns other errors so that they are retried.
 func classifyError(err error, verb string, o client.Object) (*blocker, error) {
 	if apierrors.IsInvalid(err) || apierrors.IsForbidden(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
 		return &blocker{reason: clusterv1.ReasonServiceRejected, requeueAfter: retryInterval, message: fmt.Sprintf("%s %s/%s: the hub's API server rejected the request: %v", verb, o.GetNamespace(), o.GetName(), err)}, nil

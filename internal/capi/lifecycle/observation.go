@@ -12,11 +12,13 @@ import (
 // TargetObservation summarizes the health or drain progress of a target, as reported by the proxies
 // or by another source, such as a provider.
 type TargetObservation struct {
-	// Observer names the source of the report in messages, such as a provider or "the hub". It is
-	// empty if the proxies reported. The counts below treat such a source as one proxy.
+	// Observer names who reported on the target, such as a provider or "the hub", for use in
+	// messages. It is empty if the proxies reported. Live, Healthy and Unhealthy count an Observer as
+	// one proxy.
 	Observer string
 	// Live is the number of running proxies that accept configuration from the hub. Healthy and
-	// Unhealthy count their health check results. The rest have no result yet.
+	// Unhealthy count those whose health check of the target passes and fails. The other live proxies
+	// have no result yet.
 	Live, Healthy, Unhealthy int
 	// UnhealthyReason is the message of the first proxy that reports the target as unhealthy.
 	UnhealthyReason string

@@ -222,7 +222,7 @@ func TestMachineSelectorAndRole(t *testing.T) {
 		{map[string]string{NameAnnotation: "another"}, map[string]string{NameAnnotation: "my-cluster-control-plane-lb"}, "", clusterv1.RoleWorkload},
 		{map[string]string{NameAnnotation: "my-cluster-control-plane-lb"}, nil, clusterv1.RoleWorkload, clusterv1.RoleWorkload},
 		{nil, nil, clusterv1.RoleControlPlane, clusterv1.RoleControlPlane},
-		{map[string]string{clusterv1.ClassAnnotation: "edge"}, nil, "", clusterv1.RoleWorkload}, // The class annotation implies the name prod-api.
+		{map[string]string{clusterv1.ClassAnnotation: "edge"}, nil, "", clusterv1.RoleWorkload}, // With this annotation, the control plane uses another LoadBalancer, "prod-api".
 	} {
 		if got := RoleOf(lb(func(s *clusterv1.LoadBalancerSpec) { s.Role = c.spec }), ControlPlaneLoadBalancerName("prod", c.cluster, c.controlPlane)); got != c.want {
 			t.Errorf("%+v: %s", c, got)

@@ -149,7 +149,8 @@ const (
 	earlyResetThreshold = 3
 )
 
-// clearResets clears the count of early resets. It is called when the target sends data.
+// clearResets zeroes the count of connections that the target reset without responding. It is
+// called when the target sends data.
 func (m *target) clearResets() {
 	if m.resets.Load() != 0 {
 		m.resets.Store(0)
@@ -180,7 +181,7 @@ func (d *Dataplane) recordDialResult(address netip.AddrPort, err error) string {
 			d.log.Error("failed to connect to target: this host is out of file descriptors, memory or ephemeral ports", "target", address.String(), "err", err)
 		})
 		return noResources
-	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, syscall.ECONNRESET): // Only this port is affected.
+	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, syscall.ECONNRESET): // The target's other ports may still work.
 		d.penalties.add(address, refusedPenalty)
 		d.opts.Suspect(address.Addr())
 		return refused

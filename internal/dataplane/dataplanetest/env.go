@@ -42,7 +42,8 @@ const (
 	manyClients, manyClients6 = "10.2.0.0/16", "fd02::/64"
 	vips, vips6               = "10.80.0.0/24", "fd80::/64"
 	// assignedVIP is the last octet of the load balancer address that the data plane must add to the
-	// host itself. For data planes that need local addresses, the test adds all lower ones.
+	// host itself. If the data plane needs local addresses, the test adds those with a lower last
+	// octet.
 	assignedVIP = 9
 )
 

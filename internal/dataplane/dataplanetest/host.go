@@ -101,7 +101,7 @@ type ApplyReply struct {
 // ObserveReply is the result of Observe.
 type ObserveReply struct {
 	Observation dataplane.Observation
-	// Changes counts the signals received from Changed.
+	// Changes counts the notifications from the data plane's Changed channel.
 	Changes int
 }
 

@@ -31,7 +31,7 @@ type Owner uint32
 func OwnerOf(name string) Owner {
 	h := fnv.New32a()
 	h.Write([]byte(name))
-	return Owner(max(h.Sum32(), 1)) // The kernel does not store a metric of 0.
+	return Owner(max(h.Sum32(), 1)) // An Owner is stored as a route metric, and the kernel omits a metric of 0.
 }
 
 // List returns the addresses of all interfaces. The map value is true if o added the address.

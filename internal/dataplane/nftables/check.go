@@ -39,7 +39,7 @@ func (*Dataplane) Check(s *lb.Snapshot) []lb.Problem {
 func validateFrontend(f *lb.Frontend, p *lb.Pool) string {
 	switch id := f.ID; {
 	case !id.Address.IsValid() || id.Address.Is4In6() || id.Address.Zone() != "":
-		return fmt.Sprintf("%s is not a plain IPv4 or IPv6 address", id.Address)
+		return fmt.Sprintf("%s is not a valid IP address, is IPv4-mapped, or has an IPv6 zone", id.Address)
 	case protocolNumber(id.Protocol) == 0:
 		return fmt.Sprintf("protocol %q is not TCP, UDP or SCTP", id.Protocol)
 	case id.Port == 0:

@@ -25,7 +25,7 @@ type Manager struct {
 	Client client.Client
 	// Watcher lists and watches without the cache.
 	Watcher client.WithWatch
-	// Component is the source of events.
+	// Component is the controller name that appears in Kubernetes events.
 	Component string
 	// WaitReady, if set, delays controllers that use Barrier until state derived from the caches is
 	// loaded.

@@ -57,8 +57,8 @@ func TestAdoptWaitsForUnverifiedPeer(t *testing.T) {
 	}
 }
 
-// When proxies disagree about an address after a hub restore, those added after the restore get no
-// vote.
+// When proxies disagree about who owns an address after a hub restore, the majority wins. Proxies
+// that were added after the restore do not count.
 func TestNewProxiesCannotOverruleClaim(t *testing.T) {
 	for _, c := range []struct {
 		reason                   string
@@ -69,7 +69,7 @@ func TestNewProxiesCannotOverruleClaim(t *testing.T) {
 		{v1alpha1.ReasonHubReplaced, 0, 0, 0, false},
 		{v1alpha1.ReasonHubReplaced, 3, 0, 0, false},
 		{v1alpha1.ReasonHubReplaced, 3, 1, 0, false},
-		{v1alpha1.ReasonHubReplaced, 3, 1, 1, false}, // One against one is no majority.
+		{v1alpha1.ReasonHubReplaced, 3, 1, 1, false}, // One proxy cannot outvote another.
 		{v1alpha1.ReasonHubReplaced, 3, 1, 2, true},  // Two proxies outvote one from another hub.
 		{v1alpha1.ReasonHubRestored, 0, 0, 0, false},
 		{v1alpha1.ReasonHubRestored, 0, 1, 0, false},

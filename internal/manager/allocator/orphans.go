@@ -15,8 +15,8 @@ import (
 // namespace/name pairs.
 const annotationMissing = "fairlead.dev/missing-holders"
 
-// MissingHolders reads from an Address's annotations which of its LoadBalancers are missing and
-// until when it is kept for them. It ignores an invalid time.
+// MissingHolders returns which of an Address's LoadBalancers no longer exist, and until when the
+// address stays reserved for them. It reads both from annotations, and ignores an invalid time.
 func MissingHolders(a *v1alpha1.Address) ack.Missing {
 	var out ack.Missing
 	if s := a.Annotations[annotationMissing]; s != "" {

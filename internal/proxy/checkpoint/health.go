@@ -12,8 +12,9 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// The health file lists the failing probes. Unchecked targets receive traffic, so without this file
-// a restart would send connections to dead nodes. It is best effort and is never synced.
+// The health file lists the failing health checks. A proxy sends traffic to targets that it has not
+// checked yet, so without this file it would use dead nodes after a restart. The file is written
+// without fsync.
 
 // HealthPath returns the path of a proxy's health file.
 func HealthPath(dir, proxy string) string { return filepath.Join(dir, proxy+".unhealthy") }
@@ -32,7 +33,7 @@ func (f *Writer) SaveHealth(h lb.Health) error {
 		err = replaceFile(f.disk, path, b, Buffered)
 	}
 	if errors.Is(err, fs.ErrNotExist) && len(probes) == 0 {
-		return nil // The first checkpoint write creates the directory.
+		return nil // The state directory does not exist yet, and there is nothing to save.
 	}
 	if err != nil {
 		return fmt.Errorf("saving health check results: %w", err)

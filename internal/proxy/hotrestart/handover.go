@@ -76,7 +76,7 @@ func (p *Process) Handshake(ctx context.Context, c *wire.Conn, rejectDecommissio
 			return hello, nil
 		}
 	case hello.Step != StepHello:
-		return hello, fmt.Errorf("got message %q, want %q", hello.Step, StepHello)
+		return hello, fmt.Errorf("unexpected hot restart message %q, want %q", hello.Step, StepHello)
 	case !supported:
 		reason = "the data plane does not support hot restarts; stop the running process first"
 	case hello.Version != ProtocolVersion:
@@ -94,21 +94,21 @@ func (p *Process) Handshake(ctx context.Context, c *wire.Conn, rejectDecommissio
 	return hello, fmt.Errorf("rejected %s request: %s", hello.Step, reason)
 }
 
-// Snapshot is the state of the old process while its loop and reporter are paused.
+// Snapshot is the state of the old process after it has paused reconciling and status reporting.
 type Snapshot struct {
-	// Persisted is true if the checkpoint is current.
+	// Persisted is true if the current configuration is saved on disk.
 	Persisted bool
-	// Serving is true if the new process must apply the checkpoint before it takes over.
+	// Serving is true if the new process must apply the saved configuration before it takes over.
 	Serving   bool
 	Unhealthy []lb.Probe
 }
 
-// HandOver passes the listeners and UDP flows to the new process within HandoverTimeout. The loop
-// and the reporter must be paused. After an error, the caller can resume serving.
+// HandOver passes the listeners and UDP flows to the new process within HandoverTimeout. The caller
+// must first pause reconciling and status reporting. After an error, the caller can resume serving.
 func (p *Process) HandOver(c *wire.Conn, dp dataplane.HotRestarter, s Snapshot) error {
 	if !s.Persisted {
-		c.Send(Message{Step: StepRejected, Reason: "the running process cannot write its checkpoint"})
-		return fmt.Errorf("cannot write the checkpoint for the new process")
+		c.Send(Message{Step: StepRejected, Reason: "the running process cannot save its configuration (checkpoint) in --state-dir"})
+		return fmt.Errorf("cannot save the configuration (checkpoint) in --state-dir for the new process")
 	}
 	listeners := dp.Listeners()
 	c.SetDeadline(time.Now().Add(HandoverTimeout))

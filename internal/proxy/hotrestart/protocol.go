@@ -39,7 +39,7 @@ const (
 	RetryDelay = time.Second
 	// PollInterval is how often open connections are counted.
 	PollInterval = 200 * time.Millisecond
-	// LockTimeout is how long to wait for another process to release the lock.
+	// LockTimeout is how long to wait for another process to unlock the state directory.
 	LockTimeout = 5 * time.Second
 )
 
@@ -83,7 +83,8 @@ type Message struct {
 	Reason string `json:"reason,omitempty"`
 	// Files describes each attached file descriptor: a listener, a UDP flow or the lock.
 	Files []string `json:"files,omitempty"`
-	// Serving and Unhealthy carry the old process's Snapshot in StepListenersDone.
+	// Serving and Unhealthy are copies of the Snapshot fields. They are set in StepListenersDone
+	// messages.
 	Serving   bool       `json:"serving,omitempty"`
 	Unhealthy []lb.Probe `json:"unhealthy,omitempty"`
 	// Open holds the old process's connection counts in StepComplete and StepConnections.
@@ -121,7 +122,7 @@ func expectFiles(c *wire.Conn, want Step) (Message, []int, error) {
 	m, files, err := Receive(c)
 	if err == nil && m.Step != want {
 		CloseFiles(files)
-		return m, nil, fmt.Errorf("got message %q (%s), want %q", m.Step, m.Reason, want)
+		return m, nil, fmt.Errorf("unexpected hot restart message %q (%s), want %q", m.Step, m.Reason, want)
 	}
 	return m, files, err
 }

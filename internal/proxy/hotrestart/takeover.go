@@ -95,7 +95,7 @@ func (b *OldProcess) finish(do func(func()) bool) (open *dataplane.OpenConnectio
 	}
 	if last.Step != stepFlowsDone {
 		closeSockets(flows)
-		return nil, nil, fmt.Errorf("got message %q (%s), want %q", last.Step, last.Reason, stepFlowsDone)
+		return nil, nil, fmt.Errorf("unexpected hot restart message %q (%s), want %q", last.Step, last.Reason, stepFlowsDone)
 	}
 	if !do(func() { b.dp.Adopt(flows) }) {
 		closeSockets(flows)

@@ -7,13 +7,14 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// Update carries the loop's latest State, and the changes that led to it, to the Reporter.
+// Update passes the latest State, and the changes that led to it, from the proxy's reconcile loop
+// to the Reporter.
 type Update struct {
 	State *State
 	// Changes are the object changes to write to the checkpoint.
 	Changes []watch.Change
-	// Removal is true if something is no longer served. The checkpoint is then synced before
-	// reporting, so that a restart cannot bring it back.
+	// Removal is true if the proxy stopped serving something. The Reporter then flushes the
+	// configuration to disk before it tells the hub, so that a restart cannot undo the removal.
 	Removal bool
 	// Urgent requests a prompt status update because the served configuration changed. Lazy requests
 	// one that can be delayed.
@@ -31,7 +32,7 @@ func (p *Update) merge(q Update) {
 	p.Health = p.Health || q.Health
 }
 
-// queue merges Updates until the Reporter takes them, so that the loop never blocks.
+// queue merges Updates until the Reporter takes them, so that the reconcile loop never blocks.
 type queue struct {
 	mu      sync.Mutex
 	pending *Update

@@ -57,7 +57,8 @@ func TestEpochMatchesReportedState(t *testing.T) {
 	}
 }
 
-// The hub is replaced between the checkpoint write and the proxy's registration.
+// The hub is replaced after the proxy has saved its state to disk, but before it creates its Proxy
+// object.
 func TestHubChangeIsSavedBeforeRegistration(t *testing.T) {
 	hub, dir := &emptyHub{}, t.TempDir()
 	r := testReporter(hub, checkpoint.NewWriter(checkpoint.OS{}, dir, checkpoint.Header{Proxy: "edge-1"}))
@@ -75,7 +76,7 @@ func TestHubChangeIsSavedBeforeRegistration(t *testing.T) {
 	if _, err := r.syncHub(context.Background(), time.Now(), 0); err != nil || hub.registered {
 		t.Errorf("registered: %v, %v", hub.registered, err)
 	}
-	// A direct registration must fail too, until the replacement is recorded on disk.
+	// Calling register directly must also fail until the hub replacement is recorded on disk.
 	if err := r.register(context.Background()); err == nil || hub.registered {
 		t.Errorf("registered: %v, %v", hub.registered, err)
 	}

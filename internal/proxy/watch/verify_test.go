@@ -55,8 +55,8 @@ func TestFirstHubNeedsNoVerification(t *testing.T) {
 	}
 }
 
-// A lower status.sequence normally reveals a hub restore. If the Proxy was being watched, it only
-// means that a user cleared the status.
+// A decrease in a Proxy's status.sequence normally reveals a hub restore. If the watch was never
+// interrupted, the decrease only means that a user cleared the status.
 func TestMatchesClearedStatus(t *testing.T) {
 	in := syncedInbox(t)
 	if !in.Matches(0, hubOne(0), true) || !in.Verified() {
@@ -168,8 +168,8 @@ func TestFrozenCheckpointUnfreezesOnOriginalHub(t *testing.T) {
 	}
 }
 
-// A restored hub still counts as restored after status.sequence catches up, the proxy restarts, and
-// it briefly connects to another hub.
+// Once a proxy has detected a hub restore, it must remember it, even if status.sequence returns to
+// its old value, the proxy restarts, and the proxy briefly connects to another hub.
 func TestRestoreIsRemembered(t *testing.T) {
 	in := NewInbox(func(Resource, string) {})
 	connectTo := func(a HubState) {

@@ -194,7 +194,8 @@ func TestFallbackEndsWithHealthyMajority(t *testing.T) {
 	})
 }
 
-// A kube-proxy that goes up and down every 15 seconds must not change the health check mode.
+// A kube-proxy that goes up and down every 15 seconds must not make the agent switch the Nodes'
+// health check type.
 func TestCheckModeDoesNotFlap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newDetectorFixture(t, "unhealthy")

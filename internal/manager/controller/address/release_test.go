@@ -51,7 +51,7 @@ func TestReleaseIsRetriedAfterError(t *testing.T) {
 		t.Errorf("unexpected Address %s was enqueued", key.Name)
 	}
 	queue.Done(key)
-	// Without the error, the Address waits for the proxy's next report.
+	// If there is no error, a report that does not confirm the release must not enqueue the Address.
 	s.Client = s.hub
 	setProxy("b")
 	if n := queue.Len(); n != 0 {

@@ -28,8 +28,8 @@ const (
 	// checkInterval is the maximum time between checks of a deadline. It limits the effect of clock
 	// changes.
 	checkInterval = time.Hour
-	// annotationExtendedEpoch records the hub restore for which a running agent was given more time
-	// to rewrite its objects, so that this happens only once.
+	// annotationExtendedEpoch holds the number of the hub restore after which the Tenant's agent got
+	// extra time to rewrite its objects. It prevents a second extension for the same restore.
 	annotationExtendedEpoch = "fairlead.dev/retention-extended-epoch"
 )
 
@@ -53,8 +53,8 @@ type Reconciler struct {
 	waits  waitTracker
 }
 
-// heartbeat records when this manager first saw an agent Lease's current renew time. renewed is
-// true if it saw a different one before.
+// heartbeat records when this manager first saw an agent Lease's current renewTime. renewed is true
+// if the manager has seen renewTime change.
 type heartbeat struct {
 	renewal string
 	seen    time.Time
@@ -112,8 +112,8 @@ func (r *Reconciler) currentEpoch(ctx context.Context) ([]v1alpha1.Tenant, []*ac
 	return list.Items, proxies, ack.CurrentEpoch(hubEpochs, proxies), nil
 }
 
-// Reconcile records in a Tenant's status the number of the latest hub restore (hubEpoch) and of the
-// latest that its agent has recovered from (agentEpoch).
+// Reconcile updates two counters in a Tenant's status. hubEpoch counts hub restores, and agentEpoch
+// catches up with it once the agent has rewritten its objects.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	t := &v1alpha1.Tenant{}
 	if err := r.Client.Get(ctx, req.NamespacedName, t); err != nil {
@@ -148,7 +148,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	old.Status.HubEpoch, old.Status.AgentEpoch = t.Status.HubEpoch, t.Status.AgentEpoch
 	wrote, err := kube.PatchStatus(ctx, r.Client, old, next)
 	if err != nil {
-		return reconcile.Result{}, fmt.Errorf("updating the epochs of Tenant %s: %w", t.Name, err)
+		return reconcile.Result{}, fmt.Errorf("updating status.hubEpoch and status.agentEpoch of Tenant %s: %w", t.Name, err)
 	}
 	if wrote {
 		r.Logger.Info("updated the hub restore counters in Tenant status", "tenant", t.Name, "hub", current, "agent", next.Status.AgentEpoch)
@@ -156,8 +156,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return reconcile.Result{RequeueAfter: requeueAfter}, nil
 }
 
-// waitForAgent gives the agent a deadline to rewrite its objects after a hub restore. Once it has
-// passed, next is updated as if the agent had finished.
+// waitForAgent gives the agent a deadline to rewrite its objects after a hub restore. After the
+// deadline, it updates the status of next as if the agent had finished.
 func (r *Reconciler) waitForAgent(ctx context.Context, t *v1alpha1.Tenant, a agent, next *v1alpha1.Tenant, proxies []*ack.Proxy) (requeueAfter time.Duration, err error) {
 	until, parseErr := time.Parse(time.RFC3339, t.Annotations[v1alpha1.AnnotationRetainUntil])
 	newDeadline, epoch := r.Now().Add(ResyncTimeout).UTC().Format(time.RFC3339), strconv.FormatInt(next.Status.HubEpoch, 10)
@@ -171,7 +171,7 @@ func (r *Reconciler) waitForAgent(ctx context.Context, t *v1alpha1.Tenant, a age
 	case a.liveness == agentUnverified:
 		return agentLeaseTimeout - a.since, nil // Wait until the Lease is renewed or expires.
 	case a.liveness == agentLive && a.hasEpoch && t.Annotations[annotationExtendedEpoch] != epoch:
-		return checkInterval, r.setDeadline(ctx, t, newDeadline, epoch) // A live agent gets one extension.
+		return checkInterval, r.setDeadline(ctx, t, newDeadline, epoch) // Extend the deadline once if the agent is running.
 	}
 	next.Status.AgentEpoch = next.Status.HubEpoch
 	r.Logger.Warn("timed out waiting for agent to resynchronize after hub restore", "tenant", t.Name, "epoch", next.Status.HubEpoch)
@@ -182,8 +182,8 @@ func (r *Reconciler) waitForAgent(ctx context.Context, t *v1alpha1.Tenant, a age
 	return 0, nil
 }
 
-// setDeadline annotates the Tenant with the time by which its agent must rewrite its objects. An
-// empty argument removes its annotation.
+// setDeadline annotates the Tenant with the time by which its agent must rewrite its objects. If
+// until or extendedEpoch is empty, the corresponding annotation is removed.
 func (r *Reconciler) setDeadline(ctx context.Context, t *v1alpha1.Tenant, until, extendedEpoch string) error {
 	next := t.DeepCopy()
 	if next.Annotations == nil {
@@ -204,7 +204,7 @@ func (r *Reconciler) setDeadline(ctx context.Context, t *v1alpha1.Tenant, until,
 type liveness int
 
 const (
-	agentUnverified liveness = iota // The Lease has neither been renewed nor expired yet.
+	agentUnverified liveness = iota // This manager has not yet seen the Lease renewed or expired.
 	agentLive                       // The Lease was renewed recently.
 	agentExpired                    // The Lease expired, is missing or belongs to another cluster.
 )
@@ -238,7 +238,7 @@ func (r *Reconciler) observeAgent(ctx context.Context, t *v1alpha1.Tenant) (agen
 		if err == nil {
 			a.epoch, a.hasEpoch = epoch, true
 		} else {
-			r.Logger.Warn("ignoring invalid hub restore counter (epoch) in agent Lease", "tenant", t.Name, "err", err)
+			r.Logger.Warn("cannot tell whether the agent has resynchronized after a hub restore: its Lease has an invalid epoch annotation", "tenant", t.Name, "err", err)
 		}
 	}
 	renewal := ""

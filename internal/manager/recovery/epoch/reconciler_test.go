@@ -84,7 +84,8 @@ func (s *fixture) expectEpochs(t *v1alpha1.Tenant, hub, agent int64, left time.D
 
 func deadlineIn(left time.Duration) string { return time.Now().Add(left).UTC().Format(time.RFC3339) }
 
-// A backup may contain an agent's deadline from an earlier restore. The agent must get a new one.
+// A hub backup may contain the agent's resync deadline from an earlier restore. Restoring that
+// backup must start a new deadline.
 func TestRestoreResetsDeadline(t *testing.T) {
 	for name, left := range map[string]time.Duration{"expired": -100 * time.Hour, "about to expire": time.Minute, "no deadline": 0, "just set": ResyncTimeout} {
 		t.Run(name, func(t *testing.T) {
