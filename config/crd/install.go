@@ -23,7 +23,7 @@ var files embed.FS
 
 var definitions = schema.GroupVersionResource{Group: "apiextensions.k8s.io", Version: "v1", Resource: "customresourcedefinitions"}
 
-// FieldManager is the name under which Install applies.
+// FieldManager is the field manager that Install uses for server-side apply.
 const FieldManager = "fairlead-crd"
 
 // All returns the CustomResourceDefinitions, in the order of their file names.
@@ -127,7 +127,7 @@ func checkEstablished(c *unstructured.Unstructured) error {
 	return errors.New("CRD is not established yet")
 }
 
-// Mapper returns the resource of each served kind, for clients without discovery.
+// Mapper returns a RESTMapper for Fairlead's CRDs that works without API discovery.
 func Mapper() (meta.RESTMapper, error) {
 	crds, err := All()
 	if err != nil {

@@ -83,7 +83,8 @@ func TestProgrammed(t *testing.T) {
 	}
 }
 
-// A proxy's rejections are known only when it has acknowledged the LoadBalancer.
+// The ports that a proxy rejected count only after the proxy confirms that it has applied the
+// LoadBalancer.
 func TestRejections(t *testing.T) {
 	rejected := report(v1alpha1.ProxyReport{Rejected: []v1alpha1.FrontendProblem{{LoadBalancer: "web", Port: 80}, {LoadBalancer: "other", Port: 81}}})
 	truncated := report(v1alpha1.ProxyReport{Truncated: true})
@@ -224,7 +225,8 @@ func TestRemoved(t *testing.T) {
 	}
 }
 
-// A proxy that never ran blocks indefinitely, so the message must include the fix.
+// The manager waits indefinitely for a proxy that never ran, so the message must say how to end the
+// wait.
 func TestPendingReasonForProxyThatNeverRan(t *testing.T) {
 	starting := serving("b", starting)
 	for want, p := range map[string]*Proxy{"has not reported yet": starting, "has never connected to this hub (start it, or fence or delete its Proxy object)": {Name: "b", Pool: "edge"}} {

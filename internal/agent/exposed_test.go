@@ -90,8 +90,8 @@ func TestExposeNodePortService(t *testing.T) {
 	}
 }
 
-// A Service keeps its LoadBalancer and address when it changes between LoadBalancer and exposed
-// NodePort.
+// A Service keeps its address and its LoadBalancer in the hub when its type changes between
+// LoadBalancer and NodePort, if it has the expose-nodeport annotation.
 func TestTypeChangeKeepsAddress(t *testing.T) {
 	w := newTestEnv(t)
 	w.create("web", func(s *v1.Service) { s.Annotations[v1alpha1.AnnotationExposeNodePort] = "true" })

@@ -82,8 +82,8 @@ func TestPromptRetryAfterLongOutage(t *testing.T) {
 	})
 }
 
-// A hub that hangs must leave enough of the reconcile timeout to report HubUnreachable on the
-// Service.
+// A request to a hanging hub must time out before the reconcile does, so that the agent can still
+// report HubUnreachable on the Service.
 func TestHangingHubIsReportedUnreachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, patches := newServiceReconciler(t, slog.New(slog.DiscardHandler), func(ctx context.Context) error {
@@ -126,7 +126,7 @@ func TestHubErrorIsReported(t *testing.T) {
 	})
 }
 
-// A failure is logged when a key starts failing and when the reason changes.
+// A reconcile error is logged only when an object first fails and when the reason changes.
 func TestFailureIsLoggedOnce(t *testing.T) {
 	log, fails := &strings.Builder{}, error(nil)
 	r := newRetryingReconciler(reconcile.Func(func(context.Context, reconcile.Request) (reconcile.Result, error) {

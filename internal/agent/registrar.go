@@ -22,7 +22,8 @@ const (
 	// These constants limit the delay between attempts to register this cluster with the hub.
 	initialRegisterBackoff = 50 * time.Millisecond
 	maxRegisterBackoff     = 5 * time.Second
-	// responseTTL is how long a successful response is reused while other requests are retried.
+	// responseTTL is how long registration caches the Tenant and the cluster UIDs, so that a retry
+	// repeats only the reads that failed.
 	responseTTL = 10 * time.Second
 )
 
@@ -136,7 +137,7 @@ func (c *Registrar) requestBinding(ctx context.Context, s identity, requested ma
 
 // reportMismatch emits an event in the tenant cluster when the Tenant is bound to another cluster.
 func (c *Registrar) reportMismatch(ctx context.Context, s identity) {
-	why := fmt.Sprintf("The agent is not syncing because Tenant %s is bound to cluster %s, but this cluster's UID is %s. Use a separate Tenant for this cluster. If it replaces the other cluster, "+
+	why := fmt.Sprintf("The agent is not syncing because Tenant %s is bound to cluster %s, but this cluster's UID is %s. Use a separate Tenant for this cluster. If this cluster replaces the other one, "+
 		"ask the hub administrator to run this in the hub: kubectl annotate tenant %s --overwrite %s=%s", c.tenantName, s.boundUID, s.clusterUID, c.tenantName, v1alpha1.AnnotationClusterUID, s.clusterUID)
 	if !c.setWaitReason(ctx, why) {
 		return
@@ -237,8 +238,8 @@ func clusterUID(ctx context.Context, of client.Reader) (string, error) {
 	return string(ns.UID), nil
 }
 
-// newSession returns a Session for s. It reads from the agent's Lease which hub restore was last
-// handled, so that a restarted agent does not resync again.
+// newSession returns a Session for s. The agent's Lease records the last hub restore that the agent
+// handled, so a restarted agent does not rewrite its objects again.
 func (c *Registrar) newSession(ctx context.Context, s identity) (*Session, error) {
 	l, err := c.getLease(ctx)
 	if err != nil {
@@ -255,7 +256,8 @@ func (c *Registrar) newSession(ctx context.Context, s identity) (*Session, error
 // the hub is restored from a backup, the agent must start a new Session with fresh caches.
 type Session struct {
 	identity
-	// syncedEpoch is lower than epoch after a hub restore, until the agent has rewritten its objects.
+	// syncedEpoch is the number of the last hub restore or replacement after which the agent finished
+	// rewriting its objects.
 	syncedEpoch atomic.Int64
 }
 

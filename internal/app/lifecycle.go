@@ -101,7 +101,7 @@ type supervisor struct {
 	HealthAddress string
 	// New creates the next instance. It is never called while an instance is running.
 	New func(context.Context) (*instance, error)
-	// WaitReason, if not nil, returns the reason why New is blocked, or "".
+	// WaitReason, if not nil, explains what a running call to New is waiting for, or returns "".
 	WaitReason func() string
 
 	current atomic.Pointer[instance]

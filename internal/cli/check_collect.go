@@ -40,7 +40,7 @@ type inspector struct {
 	client client.Client
 }
 
-// Check collects the facts about the hub for Diagnose.
+// Check reads the hub state that Diagnose evaluates.
 func (h *Hub) Check(ctx context.Context, version string) (*Facts, error) {
 	a := &inspector{h.config, h.client}
 	f := &Facts{Version: version}
@@ -122,7 +122,7 @@ func (h *Hub) agentLeases(ctx context.Context) (map[string]AgentLease, error) {
 	return out, nil
 }
 
-// Check collects the facts about the named Tenant's cluster for Diagnose.
+// Check reads the state of the named Tenant's cluster that Diagnose evaluates.
 func (t *Tenant) Check(ctx context.Context, tenant string) (*ClusterFacts, error) {
 	a := &inspector{t.config, t.client}
 	f := &ClusterFacts{Tenant: tenant}

@@ -184,7 +184,7 @@ func (d *Drain) RejectIfUnsafe() bool {
 	if len(d.pausedMachines) > 0 {
 		reason = append(reason, "the manager does not drain Machines that are paused or being moved to another management cluster: "+diag.List(d.pausedMachines, maxListedNames))
 		if len(withoutTargets) == 0 {
-			d.Fix = "Unpause the Machines or finish the move first, or use --force to drain them when they resume."
+			d.Fix = "Unpause the Machines or finish the move first. With --force, the drain starts once the Machines are unpaused."
 		}
 	}
 	if len(reason) == 0 {

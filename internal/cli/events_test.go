@@ -17,8 +17,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 )
 
-// The output notes that events are forbidden, except for a Service's LoadBalancer, which has no
-// events in the hub.
+// The explain command says so if it has no permission to list events. It omits that note for a
+// LoadBalancer created from a Service, which has no events in the hub.
 func TestExplainReportsForbiddenEvents(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := eventsv1.AddToScheme(scheme); err != nil {

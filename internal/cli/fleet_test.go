@@ -167,7 +167,7 @@ func testCheckHealthy(t *testing.T, s *testEnv) {
 	areas := map[string]int{}
 	for _, c := range r.Checks {
 		areas[c.Area]++
-		// The fleet's API servers run without priority and fairness.
+		// The test API servers run without API Priority and Fairness, so that warning is expected.
 		if c.State != cli.OK && !(c.State == cli.Warning && strings.HasPrefix(c.Object, "PriorityLevelConfiguration")) {
 			t.Errorf("%+v", c)
 		}
@@ -267,7 +267,7 @@ func testTenantIsolation(t *testing.T, s *testEnv) {
 			if code != query.code {
 				t.Errorf("%v: exit code %d\n%s", args, code, out)
 			}
-			// The output may repeat names from the arguments.
+			// A name that the user passed as an argument is not a leak, so ignore it in the output.
 			redacted := out
 			for _, a := range args {
 				if a == privateService || a == s.other.Name() {
@@ -316,7 +316,8 @@ func testCheckPermissions(t *testing.T, s *testEnv) {
 	s.eventually(t, s.hubArgs("check"), 0, "Checks passed with 1 warning")
 }
 
-// testTrafficFailures uses the other tenant, whose Service has had no Pods since the start.
+// testTrafficFailures checks how a Service that cannot carry traffic is reported. It uses the
+// second tenant's Service, which starts without Pods.
 func testTrafficFailures(t *testing.T, s *testEnv) {
 	explain := s.hubArgs("explain", "service", privateService, "--tenant", s.other.Name(), "--tenant-kubeconfig", s.other.Kubeconfig())
 	expect := func(status metav1.ConditionStatus, reason, fix string) {

@@ -142,7 +142,7 @@ func TestLenientCheckFallsBackToTCP(t *testing.T) {
 	}
 }
 
-// A lenient check times out if the target reads the request but never responds.
+// Even with Check.Lenient, a check times out if the target reads the request but never responds.
 func TestLenientCheckResponseTimeout(t *testing.T) {
 	certSource := httptest.NewTLSServer(http.NotFoundHandler())
 	certSource.Close()

@@ -13,10 +13,11 @@ import (
 // concurrent use.
 type Allocations struct {
 	entries map[string]Entry
-	// byAddress and byPort hold the names of whole-address and per-port entries.
+	// byAddress and byPort hold the names of the Address objects that allocate a whole IP address or
+	// a single port, respectively.
 	byAddress     map[netip.Addr]string
 	byPort        map[Key]string
-	portEntries   map[netip.Addr]int // number of per-port entries on each address
+	portEntries   map[netip.Addr]int // number of individually allocated ports on each address
 	byHolder      map[Ref]map[string]struct{}
 	usage         map[string]*Usage
 	pools         map[string]*poolState
@@ -42,8 +43,7 @@ type addressPort struct {
 	number  int32
 }
 
-// familyPort is the key for counting how many of a pool's addresses in one family have a port
-// allocated.
+// familyPort is an IP family and a port, such as IPv4 and TCP/80.
 type familyPort struct {
 	Family
 	Port
@@ -54,14 +54,15 @@ type Usage struct {
 	// LoadBalancers counts the LoadBalancers that have an allocated address, and Ports counts their
 	// ports. A port counts once even if its LoadBalancer has several addresses.
 	LoadBalancers, Ports int
-	// Addresses counts the addresses held as a whole or by port, including those being released.
-	// Proxy host addresses do not count.
+	// Addresses counts the IP addresses that the namespace uses, even if only for one port, including
+	// those being released. The proxy hosts' own addresses do not count.
 	Addresses int
 	// Releasing is the number of Addresses that are being released.
 	Releasing int
-	// PerPool counts the entries in each pool: addresses, or ports in a per-port pool.
+	// PerPool counts the allocations in each pool. An allocation is an IP address, or a single port
+	// if the pool allocates ports individually.
 	PerPool map[string]int
-	// byPort counts the per-port entries on each address.
+	// byPort counts the individually allocated ports of each address.
 	byPort map[netip.Addr]portCounts
 	moved  movedUsage
 }
@@ -92,7 +93,8 @@ func (l *Allocations) Get(name string) (Entry, bool) {
 	return e, ok
 }
 
-// At returns the whole-address entry for a. It ignores per-port entries.
+// At returns the entry that allocates the whole IP address a. It ignores allocations of single
+// ports.
 func (l *Allocations) At(a netip.Addr) (Entry, bool) { return l.Get(l.byAddress[a.Unmap()]) }
 
 // HeldBy returns the entries of a LoadBalancer in any phase, oldest first.
@@ -241,8 +243,9 @@ func (l *Allocations) count(e Entry, sign int) {
 	}
 }
 
-// countAddress adds or removes the address of e, depending on sign. An address with per-port
-// entries counts once, and counts as releasing only if all of those entries are.
+// countAddress adds the IP address of e to the usage if sign is 1, and subtracts it if sign is -1.
+// An address with individually allocated ports counts once, and counts as releasing only if all of
+// those ports are being released.
 func (u *Usage) countAddress(e Entry, sign int) {
 	delta := portCounts{all: sign}
 	switch e.Phase {

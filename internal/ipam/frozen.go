@@ -6,11 +6,12 @@ import (
 	"fairlead.dev/fairlead/internal/diag"
 )
 
-// SetFrozen sets the pools in which allocation and release are paused, for example after a hub
-// restore, each with the problem to report.
+// SetFrozen pauses allocation and release in the given pools, for example after a hub restore, and
+// resumes them in all others. Each map value explains the pause to users.
 func (l *Allocations) SetFrozen(pools map[string]diag.Problem) { l.frozen = pools }
 
-// PoolsServedBy returns the address pools that have entries served by the proxy pool.
+// PoolsServedBy returns the AddressPools that have an allocated address which the given pool of
+// proxies serves.
 func (l *Allocations) PoolsServedBy(proxyPool string) []string {
 	var out []string
 	for name, p := range l.pools {
@@ -21,7 +22,7 @@ func (l *Allocations) PoolsServedBy(proxyPool string) []string {
 	return out
 }
 
-// RestoringPools returns the names of the pools that are being restored.
+// RestoringPools returns the names of the AddressPools that have spec.restoring set.
 func (l *Allocations) RestoringPools() []string {
 	var out []string
 	for name, p := range l.pools {
@@ -32,8 +33,9 @@ func (l *Allocations) RestoringPools() []string {
 	return out
 }
 
-// PoolOf returns the name of the pool whose ranges contain w. For a host port, it returns the
-// alphabetically first pool for those hosts, preferring pools whose port range contains the port.
+// PoolOf returns the name of the AddressPool whose ranges contain w. If w is a port on the proxy
+// hosts' own addresses, several pools can match. PoolOf then prefers those whose port range
+// contains the port, and returns the first by name.
 func (l *Allocations) PoolOf(w Key) (string, bool) {
 	if w.Hosts == "" {
 		p, _, _ := l.poolAt(w.Address)
@@ -83,8 +85,9 @@ func (l *Allocations) checkFrozen(pool string) *diag.Problem {
 	return nil
 }
 
-// releasable returns the unneeded entries that may be released now. It returns none while the hub
-// may be recovering from a restore, because they could be the ones that carry traffic.
+// releasable returns those of a LoadBalancer's surplus addresses that may be released now. It
+// returns none while the hub may be recovering from a restore, because an address that looks
+// unneeded may still carry traffic.
 func (c *chooser) releasable(surplus []Entry) []Entry {
 	for _, e := range c.allAllocated {
 		if p := c.pools[e.Pool]; c.checkFrozen(e.Pool) != nil || p != nil && p.Restoring {

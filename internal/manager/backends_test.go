@@ -16,9 +16,10 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/manager"
 )
 
-// Every pointer field of a class except Defaults selects a backend.
+// Every pointer field of LoadBalancerClassSpec except Defaults must select a backend that the
+// manager has registered.
 func TestEveryBackendFieldIsClassifiedAndRegistered(t *testing.T) {
-	mgr, err := manager.New(&rest.Config{Host: "127.0.0.1:1"}, manager.Options{}) // It is never started.
+	mgr, err := manager.New(&rest.Config{Host: "127.0.0.1:1"}, manager.Options{}) // The manager is never started, so the address is not used.
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,12 +23,13 @@ const (
 	// failureGrace is how long targets must fail before that is reported. It covers the time that
 	// kube-proxy and Pods normally need after a Service is created or rolled out.
 	failureGrace = 20 * time.Second
-	// connectRounds is the number of diagnoseIntervals between test connections to a working target
-	// pool.
+	// connectRounds is how often a working target pool gets a test connection, as a multiple of
+	// diagnoseInterval.
 	connectRounds  = 2
 	connectTimeout = 2 * time.Second
-	// connectsPerRound bounds the test connections. Working and failing pools each have this budget,
-	// so that one tenant's failures do not delay the detection of another's.
+	// connectsPerRound limits the test connections per diagnoseInterval. The limit applies separately
+	// to working and failing target pools, so that one tenant's failures do not delay the detection
+	// of another's.
 	connectsPerRound = 100
 )
 
@@ -45,7 +46,8 @@ type diagnoser struct {
 	observed, faults map[dataplane.PoolRef]dataplane.PathFault
 }
 
-// poolDiagnosis is the state of one target pool between rounds.
+// poolDiagnosis is what the diagnoser remembers about one target pool between its periodic runs,
+// called rounds.
 type poolDiagnosis struct {
 	pool  *lb.Pool
 	group *lb.Group
@@ -54,10 +56,11 @@ type poolDiagnosis struct {
 	// seen is the last round in which the pool was configured. due is the round of its next test
 	// connection.
 	seen, due int
-	// suspect is the target whose last test connection failed. It is retried until it recovers or leaves.
+	// suspect is the target whose last test connection failed. It is tested again until it recovers
+	// or is removed.
 	suspect netip.Addr
-	// reason and message describe the current failure, if any. first and last are when it was
-	// observed.
+	// reason and message describe the current failure, if any. first and last are the earliest and
+	// latest times at which the failure was seen.
 	reason, message string
 	first, last     time.Time
 }
@@ -99,7 +102,7 @@ func (l *loop) diagnose(ctx context.Context) {
 	}
 }
 
-// run performs one round and returns the first failure of each LoadBalancer that has one.
+// run checks the LoadBalancers once and returns one problem for each that cannot carry traffic.
 func (d *diagnoser) run(config *lb.Config, now time.Time) map[lb.ObjectRef]lb.Problem {
 	d.track(config)
 	d.checkTargets(config.Health, now)
@@ -138,7 +141,7 @@ func (d *diagnoser) anyFailure() bool {
 	return len(d.faults) > 0
 }
 
-// track starts a round by updating d.pools to match config.
+// track increments the round counter and updates d.pools to match config.
 func (d *diagnoser) track(config *lb.Config) {
 	d.round++
 	if config == d.config {
@@ -194,7 +197,7 @@ func (d *diagnoser) checkTargets(health lb.Health, now time.Time) {
 			p.reason = ""
 		case !slices.ContainsFunc(p.group.Targets, healthy):
 			m := p.group.Targets[first]
-			p.fail(now, clusterv1.ReasonNoHealthyTargets, fmt.Sprintf("finds that every target fails the health check %s, for example %s (%s)", check, m.Name, m.Address))
+			p.fail(now, clusterv1.ReasonNoHealthyTargets, fmt.Sprintf("has no healthy target: every target fails the health check %s, for example %s (%s)", check, m.Name, m.Address))
 		case p.frontend.ID.Protocol != lb.TCP, check.Kind == lb.CheckNone, check.Port == p.pool.Port:
 			p.reason = "" // Skip the test connection: the port is not TCP, checks are off, or the health check already uses this port.
 		case p.reason != "":

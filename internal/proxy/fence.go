@@ -45,7 +45,7 @@ func (l *loop) startFenceCheck(ctx context.Context) <-chan struct{} {
 		if !reached.Load() {
 			return
 		}
-		l.log.Warn("hub is responding slowly; waiting to read the Proxy's spec.fenced before serving the checkpoint", "timeout", fenceReadTimeout)
+		l.log.Warn("hub is responding slowly; waiting to learn whether this proxy was taken out of service (spec.fenced) before serving the saved configuration", "timeout", fenceReadTimeout)
 		select {
 		case <-answered:
 		case <-ctx.Done():

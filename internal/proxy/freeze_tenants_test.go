@@ -57,8 +57,9 @@ func TestMissingNamespaceClaimsAreReported(t *testing.T) {
 	})
 }
 
-// Namespace lab is terminating, so its addresses are reported in fairlead-system. Write failures in
-// another namespace must not remove that report or cause retries in lab.
+// Namespace lab is terminating, so the proxy lists lab's addresses in its ProxyReport in
+// fairlead-system. A failed write in a third namespace must not make the proxy delete that report
+// or try to write to lab again.
 func TestFailedWriteKeepsOrphanedClaims(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()
@@ -101,8 +102,8 @@ func TestClaimsMoveToRecreatedNamespace(t *testing.T) {
 	})
 }
 
-// After a hub restore, a tenant's changes apply again once its own Addresses are back, regardless
-// of other tenants.
+// After a hub restore, the proxy resumes applying a tenant's changes once that tenant's Address
+// objects are recreated. It does not wait for other tenants.
 func TestTenantsResyncIndependently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()

@@ -145,7 +145,8 @@ func TestRetainedObjectsSurviveRestart(t *testing.T) {
 }
 
 // The proxy keeps using a deleted Tenant while its namespace has addresses. A new Tenant for that
-// namespace must replace it, although the older Tenant normally wins.
+// namespace must replace the deleted one, although the proxy normally uses the oldest Tenant of a
+// namespace.
 func TestNewTenantReplacesRetainedOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")

@@ -29,7 +29,8 @@ const (
 	HealthFromProxies HealthSource = iota
 	// HealthFromReadiness means that the ready field of each target replaces a health check.
 	HealthFromReadiness
-	// HealthFromAnnotations means that an external controller annotates each Machine.
+	// HealthFromAnnotations means that an external controller reports target health in an annotation
+	// on each Machine.
 	HealthFromAnnotations
 	// HealthFromResource means that a provider reports target health in the status of its own
 	// resource.
@@ -45,7 +46,8 @@ type Backend struct {
 	Delegated bool
 	// OperatorOnly is true if the backend is not available in Tenant namespaces.
 	OperatorOnly bool
-	// ManagesEndpoint is true if the backend honors spec.endpoint and can default the ports.
+	// ManagesEndpoint is true if the backend honors spec.endpoint and can choose ports when
+	// spec.ports is empty.
 	ManagesEndpoint bool
 	Health          HealthSource
 	// Describe returns the text that the CLI prints about the backend.
@@ -65,7 +67,8 @@ type BackendDescription struct {
 	Owner string
 }
 
-// BackendOf returns the backend that a LoadBalancer selects. class is nil if it does not exist.
+// BackendOf returns the backend that implements a LoadBalancer. Pass a nil class if the
+// LoadBalancerClass does not exist.
 func BackendOf(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) Backend {
 	if l.Spec.InfrastructureRef != nil {
 		return providerBackend()
@@ -93,7 +96,7 @@ func proxyBackend(t BackendType) Backend {
 	return Backend{
 		Type: t, validateClass: (*validator).validateProxyClass, validate: (*validator).validateForProxy,
 		Describe: func(_ *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) BackendDescription {
-			d := BackendDescription{Programmed: "every proxy that was running at the time applied the configuration"}
+			d := BackendDescription{Programmed: "the configuration was applied by every proxy that was running when the LoadBalancer became Programmed"}
 			if class != nil && class.Spec.Proxy != nil {
 				d.Class = fmt.Sprintf("proxy pool %s, address pools %s", class.Spec.Proxy.Pool, strings.Join(class.Spec.AddressPools, ", "))
 			}

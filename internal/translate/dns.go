@@ -27,8 +27,8 @@ func (b *Builder) Names() map[lb.TenantID][]string {
 	return b.neededNames
 }
 
-// SetNames replaces all DNS results. A missing name is unresolved. The caller must not modify the
-// map afterwards.
+// SetNames replaces the resolved addresses of all DNS names. A name that is not in the map counts
+// as unresolved. The caller must not modify the map afterwards.
 func (b *Builder) SetNames(names map[string][]netip.Addr) {
 	old := b.names
 	b.names = names
@@ -61,8 +61,8 @@ func (n *namespace) syncNames() bool {
 	return true
 }
 
-// unresolvedTargets returns the sorted targets with DNS problems in the TargetGroups that receive
-// traffic.
+// unresolvedTargets returns the targets whose DNS names have problems, sorted. It skips
+// TargetGroups that receive no traffic.
 func (n *namespace) unresolvedTargets() []lb.UnresolvedTarget {
 	var out []lb.UnresolvedTarget
 	for _, g := range n.dnsGroups {

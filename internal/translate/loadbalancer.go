@@ -21,7 +21,7 @@ type inputs struct {
 	sockets []allocatedSocket
 	// zone is the proxy's topology zone.
 	zone string
-	// selected is nil if the LoadBalancer is rejected.
+	// selected describes the selected TargetGroups. It is nil if the LoadBalancer is rejected.
 	selected *selectionSummary
 }
 
@@ -29,7 +29,8 @@ type inputs struct {
 type selectionSummary struct {
 	// key is the canonical form of the selector.
 	key string
-	// check is the health check of the first TargetGroup, by name, that has one.
+	// check is the health check set on the selected TargetGroups. If several set one, the first group
+	// by name wins.
 	check *clusterv1.HealthCheck
 	empty bool
 }
@@ -70,7 +71,7 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 
 	if l.Spec.TrafficDistribution == clusterv1.PreferSameZone && in.zone == "" {
 		own := &validator{object: f.object}
-		own.degrade("spec.trafficDistribution", clusterv1.ReasonNotSupported, "a proxy has no zone configured, so it sends traffic to all zones; ask the hub administrator to start it with --zone")
+		own.degrade("spec.trafficDistribution", clusterv1.ReasonNotSupported, "a proxy has no zone configured, so it sends traffic to all zones; ask the hub administrator to start the proxy with --zone")
 		out.rejected = own.problems
 	}
 
@@ -88,7 +89,7 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 			family := familyOf(g.socket.Address)
 			switch {
 			case g.socket.Address.IsUnspecified():
-				x.reject(fmt.Sprintf("spec.ports[%d]", i), clusterv1.ReasonAddressNotLocal, "a proxy has no host address configured; ask the hub administrator to start it with --address")
+				x.reject(fmt.Sprintf("spec.ports[%d]", i), clusterv1.ReasonAddressNotLocal, "a proxy has no host address configured; ask the hub administrator to start the proxy with --address")
 				continue
 			case !g.won:
 				x.reject(fmt.Sprintf("spec.ports[%d]", i), clusterv1.ReasonPortInUse, "%s is in use by another load balancer; use a different port or address", g.socket)
@@ -134,7 +135,7 @@ func DrainTimeout(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) 
 	return firstDuration(defaultDrainTimeout, l.Spec.DrainTimeout, defaultsOf(class).DrainTimeout)
 }
 
-// defaultsOf returns the defaults of a class, which may be nil.
+// defaultsOf returns class.Spec.Defaults, or the zero value if the class or its defaults are nil.
 func defaultsOf(class *v1alpha1.LoadBalancerClass) v1alpha1.ClassDefaults {
 	if class == nil || class.Spec.Defaults == nil {
 		return v1alpha1.ClassDefaults{}

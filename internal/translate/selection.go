@@ -15,7 +15,8 @@ import (
 type targetSelection struct {
 	key      string
 	selector labels.Selector
-	// indexLabel is a key=value label that the selector requires, or "".
+	// indexLabel is a key=value label that every matching TargetGroup must have, or "". It is used to
+	// look up candidate groups without scanning them all.
 	indexLabel string
 	// users holds the names of the LoadBalancers with this selector.
 	users map[string]bool

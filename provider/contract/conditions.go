@@ -38,14 +38,14 @@ const (
 	// ReasonEndpointConflict: the Cluster and its LoadBalancer have different endpoints; set both to
 	// the same value.
 	ReasonEndpointConflict = "EndpointConflict"
-	// ReasonEndpointMismatch: the LoadBalancer's spec.endpoint differs from that of the existing load
-	// balancer; revert it, or recreate the provider object.
+	// ReasonEndpointMismatch: the LoadBalancer's spec.endpoint differs from the endpoint of the
+	// external load balancer; revert spec.endpoint, or recreate the provider object.
 	ReasonEndpointMismatch = "EndpointMismatch"
-	// ReasonNotFound: the load balancer in spec.id does not exist; correct the ID, or remove it to
-	// create a new load balancer.
+	// ReasonNotFound: the load balancer in spec.id does not exist; correct spec.id, or clear the
+	// field to create a new load balancer.
 	ReasonNotFound = "NotFound"
-	// ReasonIDInUse: another object already manages the load balancer in spec.id; remove the ID from
-	// one of them.
+	// ReasonIDInUse: another provider object already manages the load balancer in spec.id; remove
+	// spec.id from one of the two objects.
 	ReasonIDInUse = "IDInUse"
 	// ReasonIDChanged: spec.id was changed after the load balancer was created; revert it.
 	ReasonIDChanged = "IDChanged"

@@ -37,18 +37,19 @@ type watchParams struct {
 	From   netip.Addr
 	To     netip.AddrPort
 	Target netip.Addr
-	// Ports are client ports that hash to Target. If Ports is set, Want is whether connections from
-	// them should reach Target. Otherwise Want is whether To should respond at all.
+	// Ports are client ports whose connections the load balancer hashes to Target. Want is the
+	// expected result after the change: whether connections from Ports reach Target or, if Ports is
+	// empty, whether To responds at all.
 	Ports []uint16
 	Want  bool
 }
 
 // watchResult records when a change took effect.
 type watchResult struct {
-	// The change took effect between Last, when the last connection with the old behavior began, and
-	// First, when the first one with the new behavior ended.
+	// Last is the start time of the last connection that saw the old configuration. First is the end
+	// time of the first connection that saw the new one.
 	Last, First int64
-	// Relapses counts later connections that still saw the old configuration.
+	// Relapses counts the connections after First that still saw the old configuration.
 	Relapses int
 }
 
@@ -59,8 +60,8 @@ type flowsParams struct {
 	Count  int
 }
 
-// probeOps returns the operations of a client that opens connections to detect when a change takes
-// effect.
+// probeOps returns the commands of the probe client, which opens test connections to detect when a
+// configuration change takes effect.
 func probeOps() ops {
 	p := &prober{}
 	return ops{

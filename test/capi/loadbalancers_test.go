@@ -16,7 +16,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// defaultDrainTimeout limits how long an open watch delays the deletion of its Machine.
+// defaultDrainTimeout limits how long a client's open watch delays the deletion of the Machine that
+// serves it.
 const defaultDrainTimeout = 2 * time.Second
 
 // hookedLoadBalancer returns a control plane LoadBalancer that blocks each Machine's deletion until

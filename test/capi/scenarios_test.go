@@ -49,7 +49,8 @@ const (
 	withHooks targetMode = iota
 	// withoutHooks drains a deleted Machine but does not block its deletion.
 	withoutHooks
-	// manualTargets makes the test write the TargetGroup and remove a Machine only after it is gone.
+	// manualTargets makes the test maintain the TargetGroup itself. A Machine stays a target until
+	// the Machine object is gone.
 	manualTargets
 )
 
@@ -300,8 +301,8 @@ func restartHub(c *cluster, v *trafficClient) {
 	c.waitForReplacement(m, 3)
 }
 
-// waitForFailover waits until the load balancer detects a failed Machine. Failures are ignored up
-// to one batch of requests after that.
+// waitForFailover waits until the load balancer detects a failed Machine. It ignores request
+// failures until then, and for requestBatch more requests.
 func (c *cluster) waitForFailover(v *trafficClient, machine string) {
 	c.t.Helper()
 	if c.targetMode != manualTargets {

@@ -49,7 +49,7 @@ func testManagerRestart(h *hub) {
 	}
 	p.catchUp()
 	h.waitFor(meanwhile, "Programmed=True")
-	if addressOf(meanwhile) != address.Name { // otherwise the address was already released and reused
+	if addressOf(meanwhile) != address.Name { // The old Address must be deleted, unless the new LoadBalancer has reused it.
 		h.WaitDeleted(h.t, address)
 	}
 	for _, w := range before() {
@@ -65,7 +65,7 @@ func testLeaseRefresh(h *hub) {
 	stop := h.startManager(app.LeaderElection{})
 	h.setup("192.0.2.208/30")
 	p := h.startFakeProxy("1")
-	p.stopRenewing() // renew only on request
+	p.stopRenewing() // The proxy now renews its Lease only when the manager asks.
 	p.catchUp()
 	stop()
 	meanwhile := h.createLoadBalancer("meanwhile", 80)
@@ -114,7 +114,7 @@ func testLeaderFailover(h *hub) {
 	h.Delete(h.t, one)
 	h.WaitDeleted(h.t, one)
 	p.catchUp()
-	h.WaitDeleted(h.t, address) // immediate, because the new leader already knows that the proxy is alive
+	h.WaitDeleted(h.t, address) // The new leader saw the Lease renewal as a standby, so it need not wait for another.
 	if addressOf(two) == address.Name {
 		h.t.Errorf("both LoadBalancers had address %s", address.Name)
 	}

@@ -245,7 +245,7 @@ func testNodeRBACRevoked(f *targetFixture) {
 	f.update(f.lb, func(o client.Object) {
 		o.(*clusterv1.LoadBalancer).Spec.IdleTimeout = &metav1.Duration{Duration: 1 << 36}
 	})
-	f.waitForSynced("False/Forbidden") // wait for the new generation
+	f.waitForSynced("False/Forbidden") // wait until the status reflects the updated spec
 	f.waitForGroupTargets("r1=Serving", "r2=Serving")
 	f.Create(f.t, &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: b.Name, Labels: maps.Clone(b.Labels)}, RoleRef: b.RoleRef, Subjects: b.Subjects})
 	f.waitForSynced("True/AsExpected")

@@ -17,17 +17,18 @@ import (
 type change struct {
 	// backupHolders lists the LoadBalancers that use each Address in the restored backup.
 	backupHolders map[string][]v1alpha1.Holder
-	// exempt holds the hosts whose addresses the manager may reallocate without a violation: it could
-	// not hear from them, and the operator did not pause allocation with spec.restoring.
+	// exempt holds the proxy hosts whose addresses the manager may reallocate without failing the
+	// test. These hosts were unreachable, and the operator did not pause allocation with
+	// spec.restoring.
 	exempt map[*host]bool
 	// known holds the instance IDs of proxies whose latest status is in the backup. These proxies
 	// need not detect the restore.
 	known map[string]bool
 	// mixed holds the instance IDs of proxies that had not registered yet. They cannot detect the
-	// switch, and may combine objects from both hubs.
+	// restore or replacement, and may combine objects from the old and the new hub.
 	mixed map[string]bool
-	// untracked holds the hosts that were unreachable during the change or have no Proxy in the new
-	// hub. The manager cannot know which targets they use.
+	// untracked holds the proxy hosts that were unreachable during the restore or replacement, or
+	// have no Proxy in the new hub. The manager cannot know which targets they use.
 	untracked map[*host]bool
 }
 
@@ -84,7 +85,8 @@ func (c backup) undetectableBy(h *host) bool {
 	return received > c.version && px.Status.Sequence >= seq
 }
 
-// restore restores the hub from a backup, unless a proxy could not detect that.
+// restore restores the hub from a backup. It does nothing if any proxy would be unable to detect
+// the restore.
 func (w *World) restore(c backup) {
 	if slices.ContainsFunc(w.hosts[:], c.undetectableBy) {
 		return
@@ -124,7 +126,7 @@ func (w *World) switchHub(next *server) {
 		w.protectFrontends(h)
 		for _, c := range h.plane.sorted() {
 			if h.missingFromCheckpoint(c.frontend) || !h.plane.has(c.frontend) {
-				h.plane.exempt[c] = true // The new hub gets no report about connections of removed frontends.
+				h.plane.exempt[c] = true // Do not check this connection: its frontend is gone, so the new hub never learns of it.
 			}
 		}
 	}
@@ -170,7 +172,7 @@ func (w *World) switchHub(next *server) {
 	}
 	for _, a := range w.agents {
 		if a.namespace != tenantName {
-			a.link.relist() // This agent models the operator, who knows about the change.
+			a.link.relist() // This agent stands in for a human operator, who knows that the hub was restored or replaced.
 		}
 	}
 }

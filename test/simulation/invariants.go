@@ -110,7 +110,7 @@ func (w *World) checkProgrammed(l *clusterv1.LoadBalancer) {
 
 // mustAcknowledge reports whether the Programmed condition must wait for h, that is, whether h is
 // live and has completed its initial sync. A proxy that joins, restarts or reconnects counts only
-// once the writing manager has observed that.
+// once the manager that sets the condition has seen it do so.
 func (w *World) mustAcknowledge(h *host) bool {
 	o := w.server.objects[proxies][types.NamespacedName{Name: h.name}]
 	if !h.up || h.fenced || h.duplicated || o == nil || !w.follows(h) || o.(*v1alpha1.Proxy).Spec.Fenced != nil || time.Since(w.renewed[h.name]) >= ack.LeaseTimeout {
@@ -190,8 +190,9 @@ func (w *World) checkServed() {
 	}
 }
 
-// portReleasedUnseen recognizes a known limitation: after a hub restore or replacement, the manager
-// can reuse a port that h still serves if the port was released before h registered again.
+// portReleasedUnseen detects a known limitation. After a hub restore or replacement, the manager
+// does not know what h serves until h registers again. If a port is released before then, the
+// manager can reallocate it while h still serves it.
 func (w *World) portReleasedUnseen(h *host, a *v1alpha1.Address, f lb.FrontendID) bool {
 	if w.change == nil || h.syncedHub == w.incarnation || !w.change.untracked[h] {
 		return false

@@ -13,7 +13,7 @@ import (
 )
 
 // hostOf returns the host that runs the proxy with the given name and instance ID. It returns nil
-// if that process has exited or its name was duplicated.
+// if that process has exited or another proxy was started with the same name.
 func (w *World) hostOf(name, instanceID string) *host {
 	i := slices.IndexFunc(w.hosts[:], func(h *host) bool {
 		return h != nil && h.name == name && h.up && h.instanceID == instanceID && !h.duplicated
@@ -75,7 +75,7 @@ func (w *World) checkAcknowledged(h *host, t v1alpha1.ResourceVersions) {
 func (w *World) checkWriter(m *manager) {
 	l, _ := w.server.objects[leases][electionKey].(*coordinationv1.Lease)
 	if w.change != nil || l == nil || l.Spec.HolderIdentity == nil {
-		return // A restored Lease may name a former leader.
+		return // After a hub restore, the leader election Lease may name a former leader.
 	}
 	if by := *l.Spec.HolderIdentity; by != "" && by != m.lock.Identity() {
 		w.failf("%s started a write while %s is the leader", m.name, by)

@@ -100,7 +100,8 @@ func (h *host) lost(k kind) {
 	}
 }
 
-// hubClient implements watch.Hub over a host's link. It injects bugs by altering requests.
+// hubClient implements watch.Hub over a proxy host's simulated connection to the hub. It can alter
+// requests to simulate bugs in the proxy.
 type hubClient struct{ *host }
 
 // response copies a stored object, so that the caller may modify it.

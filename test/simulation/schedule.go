@@ -22,7 +22,7 @@ func (w *World) sleep(d time.Duration) {
 	synctest.Wait()
 	for i := range w.mgrs {
 		if w.Stress.Stalls && !w.faultsOff && w.n(2) == 0 {
-			continue // The manager may act before its timers fire.
+			continue // Simulate a stalled manager that keeps working before it notices that its leadership expired.
 		}
 		w.mgrs[i].elect()
 	}
@@ -99,7 +99,8 @@ func (w *World) act() {
 	}
 }
 
-// pump advances a random subset of a link's watches.
+// pump delivers pending events on a random subset of the watches of a simulated API server
+// connection.
 func (w *World) pump(l *link) {
 	all := w.n(3) == 0
 	for i, k := range l.kinds {

@@ -15,9 +15,9 @@ import (
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 
-// hubRestored restores the hub from an etcd snapshot, with and without a revision bump. Since the
-// snapshot, one address was allocated and another went to a different Service. Both must keep
-// working, and the manager must recover their current owners.
+// hubRestored restores the hub from an etcd snapshot, with and without bumping the etcd revision.
+// After the snapshot is taken, one address is newly allocated and another moves to a different
+// Service. Both addresses must keep working, and the manager must recover their current owners.
 func hubRestored(t *testing.T, w *fixture) {
 	for _, bump := range []int{0, 5000} {
 		h := w.contendForAddress(t)
@@ -49,8 +49,8 @@ func hubRestored(t *testing.T, w *fixture) {
 	}
 }
 
-// epoch returns the highest value, among all proxies, of the counter that increases with each
-// recovery from a hub restore.
+// epoch returns the number of the latest hub recovery that any proxy reports. The number increases
+// with each restore.
 func (w *fixture) epoch(t *testing.T) int64 {
 	t.Helper()
 	epoch, err := w.Epoch(t.Context())

@@ -56,8 +56,8 @@ func tenantRestored(t *testing.T, w *fixture) {
 	waitForRefused(t, a, w.allProxies()...)
 }
 
-// secondCluster starts an agent with one tenant's credentials in another cluster. The agent must
-// not change the tenant's objects, and the Tenant must report the mismatch.
+// secondCluster runs an agent in one cluster with the credentials of another cluster's Tenant. The
+// agent must not change that Tenant's objects, and the Tenant must report the cluster UID mismatch.
 func secondCluster(t *testing.T, w *fixture) {
 	tenant, other := w.Tenants[0], w.Tenants[1]
 	hub, err := w.Hub.ServiceAccountKubeconfig(t.Context(), tenant.Name(), v1alpha1.AgentServiceAccount)

@@ -87,7 +87,7 @@ const (
 	// object, for providers that need it there. It is set only on the primary ClusterEndpoint.
 	ConditionInfraClusterSynced = "InfraClusterSynced"
 
-	// ReasonSurfaced indicates success.
+	// ReasonSurfaced: the Cluster's spec.controlPlaneEndpoint has this host and port.
 	ReasonSurfaced = "Surfaced"
 	// ReasonNotPrimary: another ClusterEndpoint is the Cluster's primary; no action is needed unless
 	// the Cluster should use this one.
@@ -98,16 +98,18 @@ const (
 	// ReasonEndpointConflict: the Cluster already uses a different endpoint; make them match, or
 	// accept this one with the fairlead.dev/accept-endpoint annotation on the Cluster.
 	ReasonEndpointConflict = "EndpointConflict"
-	// ReasonEndpointIncomplete: the Cluster's spec.controlPlaneEndpoint has only a host or only a
-	// port, which differs from this endpoint; set both or neither.
+	// ReasonEndpointIncomplete: only the host or only the port is set in the Cluster's
+	// spec.controlPlaneEndpoint, and that value differs from this ClusterEndpoint; set both fields on
+	// the Cluster, or clear both.
 	ReasonEndpointIncomplete = "EndpointIncomplete"
 	// ReasonLegacyEndpoint: the endpoint comes from the InfraCluster's spec.controlPlaneEndpoint,
 	// which is deprecated; create a ClusterEndpoint, or have the provider create one.
 	ReasonLegacyEndpoint = "LegacyEndpoint"
-	// ReasonInfraManagesEndpoint: the InfraCluster provisions its own endpoint; disable that with the
-	// field in the message.
+	// ReasonInfraManagesEndpoint: the InfraCluster provisions its own endpoint; disable that by
+	// setting the InfraCluster field that the condition's message names.
 	ReasonInfraManagesEndpoint = "InfraManagesEndpoint"
-	// ReasonInfraEndpointMismatch: the InfraCluster has a different endpoint; make them match.
+	// ReasonInfraEndpointMismatch: the InfraCluster and this ClusterEndpoint have different
+	// endpoints; set both to the same host and port.
 	ReasonInfraEndpointMismatch = "InfraEndpointMismatch"
 	// ReasonInfraNotFound: the InfraCluster that needs the endpoint is missing or cannot be read;
 	// create it, or wait.
@@ -138,8 +140,8 @@ const (
 	// GeneratedForAnnotation holds the UID of the Cluster that a ClusterEndpoint was generated for,
 	// so that a later Cluster with the same name does not inherit the endpoint.
 	GeneratedForAnnotation = "fairlead.dev/generated-for"
-	// AcceptEndpointAnnotation on a Cluster allows the given host:port to replace an endpoint that is
-	// in use.
+	// AcceptEndpointAnnotation on a Cluster lets Fairlead change spec.controlPlaneEndpoint even
+	// though a kubeconfig or Machine already uses it. The value is the new host:port.
 	AcceptEndpointAnnotation = "fairlead.dev/accept-endpoint"
 )
 

@@ -106,7 +106,7 @@ func (s tcpSocket) Close() error {
 			time.Sleep(time.Millisecond) // also lets handshakes in progress finish
 			var info *unix.TCPInfo
 			info, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
-			if err == nil && info.Unacked == 0 { // the length of a listener's accept queue
+			if err == nil && info.Unacked == 0 { // For a listening socket, Unacked is the length of the accept queue.
 				return
 			}
 		}

@@ -82,8 +82,9 @@ func (k *Backend) owner(t *testing.T, name string) string {
 	return OwnerOf(o)
 }
 
-// The current object must stay in use until its replacement is usable and no target is draining.
-// The replacement never had the draining target and would report it as removed too early.
+// When a LoadBalancer switches to another provider object, the old object must stay in use until
+// the new one is usable and no target is draining. The new object never had the draining target and
+// would report it as removed too early.
 func TestSwitchProviderObject(t *testing.T) {
 	l := loadBalancerFor("a")
 	taken := readyObject("taken", "192.0.2.3")
@@ -141,7 +142,8 @@ func TestPausedOrRejectedLoadBalancerGetsNoEndpoint(t *testing.T) {
 	}
 }
 
-// An invalid reference must not block the deletion of a LoadBalancer that never had an object.
+// An invalid spec.infrastructureRef must not block the deletion of a LoadBalancer that never had a
+// provider object.
 func TestReleaseWithoutObject(t *testing.T) {
 	for name, ref := range map[string]clusterv1.ObjectReference{
 		"wrong group":    {Kind: "Secret", Name: "x"},

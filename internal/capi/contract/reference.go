@@ -57,7 +57,7 @@ func ReferenceOf(cluster *unstructured.Unstructured, field string) (Reference, b
 		return s
 	}
 	ref := Reference{Kind: schema.GroupKind{Group: get("apiGroup"), Kind: get("kind")}, Name: get("name")}
-	if v := get("apiVersion"); v != "" { // v1beta1
+	if v := get("apiVersion"); v != "" { // Cluster API v1beta1 uses apiVersion instead of apiGroup.
 		ref.Kind.Group = schema.FromAPIVersionAndKind(v, ref.Kind.Kind).Group
 	}
 	return ref, ref.Name != ""

@@ -81,8 +81,8 @@ func checkFieldType(t *testing.T, v apiextensions.CustomResourceDefinitionVersio
 	}
 }
 
-// checkSetting verifies that the CRD allows a setting's required value and has the expected
-// default.
+// checkSetting checks an InfraCluster field that Fairlead needs set to a specific value: the CRD
+// must allow that value and have the expected default.
 func checkSetting(t *testing.T, v apiextensions.CustomResourceDefinitionVersion, n endpoint.Setting) {
 	t.Helper()
 	props, ok := schemaAt(v, n.Field)

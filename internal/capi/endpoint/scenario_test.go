@@ -132,7 +132,8 @@ func TestClusterScenarios(t *testing.T) {
 // These are the two LoadBalancer scenarios of the Cluster API load balancer proposal.
 func TestLoadBalancerScenarios(t *testing.T) {
 	t.Run("externally managed endpoint", func(t *testing.T) {
-		// The provider must not start before it has the user's endpoint.
+		// The provider must not create the load balancer until the Cluster's endpoint is copied to the
+		// provider object.
 		f := Input{Cluster: test, LoadBalancer: lb(provided)}
 		p := Decide(f)
 		assertEqual(t, "ProviderMayStart", p.ProviderMayStart, false)
@@ -140,7 +141,8 @@ func TestLoadBalancerScenarios(t *testing.T) {
 		f, p = converge(t, f)
 		assertEqual(t, "ProviderMayStart", p.ProviderMayStart, true)
 		assertEqual(t, "the provider object", f.LoadBalancer.Provider.Spec, test)
-		// The LoadBalancer overrides the provider object until the external load balancer exists.
+		// The LoadBalancer's endpoint overwrites the provider object's endpoint only until the external
+		// load balancer exists.
 		f.LoadBalancer.Provider = &Provider{Spec: elb}
 		f, _ = converge(t, f)
 		assertEqual(t, "the provider object", f.LoadBalancer.Provider.Spec, test)

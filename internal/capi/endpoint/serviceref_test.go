@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// While the Service of a user's ClusterEndpoint has no address, the Cluster keeps the endpoint it
-// has and does not fall back to a LoadBalancer's.
+// If a ClusterEndpoint refers to a Service that has no address yet, the Cluster keeps its current
+// endpoint. It does not switch to a LoadBalancer's endpoint.
 func TestUnresolvedServiceReference(t *testing.T) {
 	pending := &Problem{Reason: "ServicePending", Message: "it has no address yet: wait"}
 	unresolved := func(primary bool) ClusterEndpoint {

@@ -9,7 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// inHub returns a programmed and ready hub copy of l.
+// inHub returns the copy of l that the agent creates in the hub, marked as Programmed and Ready.
 func inHub(l *clusterv1.LoadBalancer) *clusterv1.LoadBalancer {
 	w := NewDesired(l, nil)
 	hubCopy := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Generation: 9, Annotations: w.Annotations, Finalizers: []string{clusterv1.Finalizer}}, Spec: w.Spec}
@@ -20,8 +20,8 @@ func inHub(l *clusterv1.LoadBalancer) *clusterv1.LoadBalancer {
 	return hubCopy
 }
 
-// A Cluster's endpoint is hard to change later, so the hub must first confirm that it serves the
-// address.
+// A Cluster's endpoint is hard to change later, so the agent sets it only after the hub confirms
+// that it serves the address.
 func TestUnverifiedReason(t *testing.T) {
 	l := api()
 	l.Annotations = map[string]string{clusterv1.HubUIDAnnotation: "hub"}

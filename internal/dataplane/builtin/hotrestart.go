@@ -120,7 +120,7 @@ func (d *Dataplane) Yield() {
 	d.yielded = true
 	d.hostAddresses.yield()
 	for s, l := range d.listeners {
-		l.close() // Keep l.front for TCP connections that were just accepted.
+		l.close() // l.front stays set, because TCP connections that were just accepted still need it.
 		if l.udp != nil {
 			l.front.Store(nil)
 			for _, f := range l.udp.all() {

@@ -38,7 +38,7 @@ type udpSocket struct {
 	flows map[netip.AddrPort]*flow
 	// live counts the flows that may still send replies from this socket.
 	live     int
-	draining bool // the listener was removed, and the last flow closes the socket
+	draining bool // the listener was removed, so close the socket when its last flow ends
 	closed   bool
 	// paused asks the receive goroutine to stop reading, and idle confirms that it has stopped. Both
 	// are signaled through cond.
@@ -66,8 +66,8 @@ func (u *udpSocket) drain() {
 	u.closeIfDrained()
 }
 
-// reuse cancels a drain and attaches the socket to l. It returns false if the socket is already
-// closed.
+// reuse gives the socket of a removed listener to the new listener l, so that it stays open after
+// its last flow ends. It returns false if the socket is already closed.
 func (u *udpSocket) reuse(l *listener) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -17,8 +17,8 @@ func (d *Dataplane) Compare() error {
 	return d.compare(commits)
 }
 
-// TerminateAfterClose simulates a scan that has n connections queued when the data plane closes. It
-// returns how many of them the scan terminates.
+// TerminateAfterClose simulates closing the data plane while a conntrack scan still has n
+// connections to terminate. It returns how many of them the scan terminates.
 func (d *Dataplane) TerminateAfterClose(n int) int {
 	s := &scan{d: d, now: time.Now(), toTerminate: make([]flow, n)}
 	for i := range s.toTerminate {

@@ -91,7 +91,8 @@ func TestTableMatchesGolden(t *testing.T) {
 	}
 }
 
-// reload loads a listing into a new network namespace and verifies that nft lists it unchanged.
+// reload loads the output of `nft list` into a new network namespace and verifies that nft prints
+// the same table there.
 func (w *testEnv) reload(listed string) {
 	w.t.Helper()
 	file := filepath.Join(w.t.TempDir(), "listed.nft")
@@ -111,7 +112,8 @@ func (w *testEnv) reload(listed string) {
 	}
 }
 
-// unordered normalizes a listing so that comparisons ignore the order of elements.
+// unordered normalizes the output of `nft list` so that comparisons ignore the order of set
+// elements.
 func unordered(s string) string {
 	counts := map[string]int{}
 	for _, word := range regexp.MustCompile(`[^\s,{}=]+( [.:] [^\s,{}]+)*`).FindAllString(s, -1) {

@@ -34,7 +34,7 @@ type family struct {
 	frontends, ports *set
 	slots            *set
 	vips             *set
-	// assigned is the subset of vips that Fairlead itself added to the host.
+	// assigned holds the load balancer addresses that Fairlead itself added to the host.
 	assigned    *set
 	targetAddrs *set
 	// restrictedFrontends is like frontends, but for ports with source ranges. The rules consult it
@@ -79,7 +79,7 @@ type set struct {
 	keyType, keyLen uint32
 	dataType        uint32
 	dataLen         uint32
-	interval        []uint32 // lengths of the fields of a concatenation of ranges
+	interval        []uint32 // field lengths of the key, for sets that match ranges on several fields
 	counter         bool
 	userdata        []byte
 	id              uint32

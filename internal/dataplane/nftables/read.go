@@ -62,7 +62,8 @@ func (r *kernelState) slotTable(m mark) *kernelSlotTable {
 	return out
 }
 
-// errForeign means that another program's table has the configured name.
+// errForeign means that another program created an nftables table with the name that the proxy is
+// configured to use.
 var errForeign = errors.New("was not created by Fairlead; delete it or use another table name")
 
 // read returns a consistent snapshot of the table. It retries if the table changes during the read.

@@ -283,8 +283,8 @@ func TestLateEventsForDeletedAddressAreIgnored(t *testing.T) {
 	}
 }
 
-// A host port that was allocated before any host was known moves to the hosts' IP family exactly
-// once.
+// A port on the proxy hosts can be allocated before their IP family is known. If the family turns
+// out to differ, the port must be reallocated exactly once.
 func TestHostPortsMoveOnce(t *testing.T) {
 	s := newStore(1, 0)
 	k := newAllocator(t, s, ignore)

@@ -39,8 +39,8 @@ func (k *Allocator) observe(a *v1alpha1.Address) {
 	} else if IsOrphaned(a) {
 		k.changedPools[a.Spec.Pool] = struct{}{}
 	}
-	// Record the new version even if the content is the same. Addresses have no status, so the object
-	// must have changed and changed back.
+	// Record the new resource version even if the spec looks unchanged. Addresses have no status
+	// updates, so a new version means that the object was modified in between.
 	k.objects[a.Name] = &record{a, version}
 	if a.Spec.Phase == v1alpha1.AddressReleasing || IsOrphaned(a) {
 		k.transient[a.Name] = k.objects[a.Name]
@@ -66,7 +66,8 @@ func (k *Allocator) syncEntry(a *v1alpha1.Address) {
 		}
 		return
 	}
-	// The object differs from the in-memory entry, so reconcile the LoadBalancers listed in either.
+	// The Address differs from its in-memory copy. Reconcile both its previous and its current
+	// LoadBalancers.
 	k.put(e)
 	k.dirty = true
 	for _, h := range slices.Concat(before.Holders, e.Holders) {

@@ -87,7 +87,7 @@ func New(o Options) *Tracker {
 // the Runner starts.
 func (f *Tracker) Subscribe(fn func(Change)) { f.subs = append(f.subs, fn) }
 
-// Pool returns the proxies of a pool sorted by name. The slice is shared.
+// Pool returns the proxies of a pool sorted by name. The caller must not modify the slice.
 func (f *Tracker) Pool(pool string) []*ack.Proxy {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -160,7 +160,8 @@ func (f *Tracker) view(p *v1alpha1.Proxy) *ack.Proxy {
 	})
 }
 
-// invalidate drops a pool's cached views and schedules a notification. The caller must hold f.mu.
+// invalidate drops the cached state of a pool's proxies and schedules a call to the subscribers.
+// The caller must hold f.mu.
 func (f *Tracker) invalidate(pool string) {
 	delete(f.views, pool)
 	f.outOfSync = nil
@@ -190,8 +191,9 @@ func (f *Tracker) SetProxy(p *v1alpha1.Proxy) {
 	f.invalidate(p.Spec.Pool)
 }
 
-// markReportedChanged marks every object in a proxy's reports as changed, for when the reports
-// become valid or invalid. The caller must hold f.mu.
+// markReportedChanged adds every LoadBalancer and TargetGroup in a proxy's ProxyReports to the next
+// Change. This is needed when the reports start or stop counting, for example after the proxy
+// restarts. The caller must hold f.mu.
 func (f *Tracker) markReportedChanged(proxy string) {
 	for namespace, r := range f.reports[proxy] {
 		for _, x := range slices.Concat(r.Rejected, r.Degraded) {
@@ -246,7 +248,7 @@ func (f *Tracker) SetLease(l *coordinationv1.Lease) {
 	}
 	parsed, err := ack.ParseLease(l.Annotations)
 	if err != nil {
-		f.log.Warn("ignoring the applied resource versions in an invalid proxy Lease", "proxy", l.Name, "err", err)
+		f.log.Warn("proxy Lease has invalid annotations, so it cannot confirm which changes the proxy has applied", "proxy", l.Name, "err", err)
 	}
 	before, known := f.leases[l.Name]
 	changed := !known || !reflect.DeepEqual(parsed, before) || wasRenewed != f.liveness.Renewed(l.Name) || !wasLive

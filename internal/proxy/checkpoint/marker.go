@@ -21,12 +21,13 @@ import (
 // atomically.
 const markerSize = 4096
 
-// MarkerPath returns the path of a proxy's marker file.
+// MarkerPath returns the path of the file in which a proxy records a hub restore if its disk is
+// full.
 func MarkerPath(dir, proxy string) string { return filepath.Join(dir, proxy+".marker") }
 
-// WriteMarker saves the hub identity to a preallocated file, for when the disk is too full to write
-// the checkpoint. It also records whether the checkpoint is out of date. It does nothing if neither
-// file exists.
+// WriteMarker records in the preallocated marker file which hub the proxy follows, and whether the
+// checkpoint is out of date. It works even if the disk is too full to write the checkpoint. It does
+// nothing if neither the marker file nor the checkpoint exists.
 func (f *Writer) WriteMarker() error {
 	m := f.identity
 	m.Stale = m.Stale || f.dirty
@@ -50,7 +51,8 @@ func (f *Writer) WriteMarker() error {
 	return nil
 }
 
-// clearMarker blanks the marker, creating it if needed. The checkpoint must already be synced.
+// clearMarker fills the marker file with spaces, so that it no longer overrides the checkpoint's
+// hub identity. It creates the file if needed. The checkpoint must already be flushed to disk.
 func (f *Writer) clearMarker() error {
 	if f.markerBlank {
 		return nil
@@ -68,7 +70,7 @@ func (f *Writer) clearMarker() error {
 
 var errMarkerSize = errors.New("marker file has an unexpected size")
 
-// overwriteMarker writes text to the existing marker without allocating disk space.
+// overwriteMarker overwrites the marker file in place, which works even on a full disk.
 func (f *Writer) overwriteMarker(text []byte) (err error) {
 	path := MarkerPath(filepath.Dir(f.path), f.header.Proxy)
 	out, err := f.disk.OpenFile(path, os.O_WRONLY)
@@ -81,7 +83,7 @@ func (f *Writer) overwriteMarker(text []byte) (err error) {
 	} else if size != markerSize || len(text) > markerSize {
 		return errMarkerSize
 	}
-	f.markerBlank, f.marked = false, watch.HubIdentity{} // The content is unknown until the write completes.
+	f.markerBlank, f.marked = false, watch.HubIdentity{} // Forget the cached file content, in case the write fails partway.
 	if _, err := out.Write(padded(text)); err != nil {
 		return err
 	}
@@ -105,7 +107,8 @@ func (f *Writer) removeMarker() error {
 	return err
 }
 
-// readMarker returns nil if the marker is blank or does not exist.
+// readMarker returns the hub identity that WriteMarker saved, or nil if the file is blank or
+// missing.
 func readMarker(disk FS, dir, proxy string) (*watch.HubIdentity, error) {
 	path := MarkerPath(dir, proxy)
 	b, err := disk.ReadFile(path)

@@ -40,8 +40,8 @@ func TargetGroup(namespace string, targets ...v1alpha1.Target) *v1alpha1.TargetG
 	}
 }
 
-// Tenant returns a Tenant whose status says which hub recovery the manager has started (hub) and
-// which one its agent has completed (agent).
+// Tenant returns a Tenant with recovery counters in its status. hub is the number of the latest hub
+// restore, and agent is the number of the last one that the agent has recovered from.
 func Tenant(name string, hub, agent int64) *v1alpha1.Tenant {
 	return &v1alpha1.Tenant{
 		ObjectMeta: metav1.ObjectMeta{Name: name, UID: "t", Generation: 1},

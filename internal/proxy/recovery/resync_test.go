@@ -140,7 +140,8 @@ func TestEarlierChangesApplyBeforeFreeze(t *testing.T) {
 	}
 }
 
-// A LoadBalancer without a class name may be using any class.
+// The proxy must keep a deleted class while a LoadBalancer has no class name, because that
+// LoadBalancer may be using it.
 func TestClassIsRetainedForEmptyClassName(t *testing.T) {
 	web, webAddr := proxytest.LoadBalancer("ops", "web", "192.0.2.1")
 	web.Spec.ClassName = ""
@@ -186,7 +187,7 @@ func TestFrozenProxyServesNothingNew(t *testing.T) {
 			}
 			p.Apply(restoredUpdate(web, webAddr, c.observed))
 			expectClaims("192.0.2.9")
-			p.Apply(restoredUpdate(c.observed)) // An incremental event must not apply it either.
+			p.Apply(restoredUpdate(c.observed)) // The Address must also be ignored when it arrives in a later watch event.
 			expectClaims("192.0.2.9")
 			if p.Apply(restoredUpdate(other, otherAddr)); !p.InSync() || p.effective[watch.Addresses][watch.KeyOf(c.observed)] != watch.Object(c.observed) {
 				t.Errorf("Store is not in sync after all Addresses were restored: %+v", p.state)
@@ -195,8 +196,8 @@ func TestFrozenProxyServesNothingNew(t *testing.T) {
 	}
 }
 
-// The restored hub has an address for shop that the proxy does not serve yet. The namespace must
-// still wait for its agent to resync.
+// The restored hub has an Address in namespace shop that the proxy does not serve yet. The proxy
+// must still keep its old configuration for shop until the agent has rewritten its objects.
 func TestNamespaceWithExtraAllocationWaitsForAgent(t *testing.T) {
 	web, webAddr := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 	other, otherAddr := proxytest.LoadBalancer("ops", "own", "192.0.2.9")
@@ -214,8 +215,8 @@ func TestNamespaceWithExtraAllocationWaitsForAgent(t *testing.T) {
 	}
 }
 
-// A Tenant or class from a backup must not affect a namespace until that namespace's agent has
-// resynced.
+// After a hub restore, the proxy must not apply a restored Tenant or class to a namespace until
+// that namespace's agent has rewritten its objects.
 func TestTenantAndClassResyncWithTheirNamespaces(t *testing.T) {
 	web, webAddr := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 	api, apiAddr := proxytest.LoadBalancer("lab", "api", "192.0.2.2")

@@ -15,8 +15,8 @@ import (
 const (
 	// MaxEntries is the maximum length of each list in a ProxyReport.
 	MaxEntries = 500
-	// UncheckedGracePeriod is how long a target may wait for its first health check before it is
-	// reported.
+	// UncheckedGracePeriod is how long a target may wait for its first health check before the
+	// ProxyReport lists the target as unchecked.
 	UncheckedGracePeriod = 2 * time.Second
 )
 
@@ -27,7 +27,8 @@ type content struct {
 	Targets   []v1alpha1.ReportedTarget
 	Addresses []v1alpha1.ReportedAddress
 	Claims    []v1alpha1.AddressClaim
-	// OrphanedClaims are addresses that the proxy serves for namespaces that a restored hub lacks.
+	// OrphanedClaims are addresses that the proxy still serves although their namespace is missing
+	// from the restored hub.
 	OrphanedClaims []v1alpha1.OrphanedAddressClaim
 	Truncated      bool
 }
@@ -98,7 +99,7 @@ type contentBuilder struct {
 	// names is nil if the proxy does not resolve DNS names.
 	names   NameErrors
 	tenants map[lb.TenantID]*tenantHealth
-	// lastHealth holds the health results from the previous call.
+	// lastHealth holds the health results from the previous call to build.
 	lastHealth lb.Health
 }
 
@@ -204,8 +205,8 @@ func addProblems(s *State, in func(string) *content) {
 	}
 }
 
-// addPartlyUsedNames adds a problem to each LoadBalancer that ignores some addresses of a target's
-// DNS name.
+// addPartlyUsedNames reports a problem on each LoadBalancer with a target whose DNS name resolves
+// to both usable and ignored addresses.
 func addPartlyUsedNames(t *lb.Snapshot, add func(lb.Problem)) {
 	for _, a := range t.Unresolved {
 		if a.Used == 0 {

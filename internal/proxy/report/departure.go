@@ -63,7 +63,7 @@ func (w Departure) Publish(ctx context.Context, forced bool) error {
 			return nil
 		}
 		if retriable := apierrors.IsConflict(err) || isUnreachable(err); !retriable || time.Now().After(until) {
-			err = fmt.Errorf("%w, although it has stopped serving: %w; rerun this command when the hub is reachable, or fence or delete Proxy %s", ErrHubUnreachable, err, w.Name)
+			err = fmt.Errorf("%w, although the proxy has stopped serving: %w; rerun this command when the hub is reachable, or fence or delete Proxy %s", ErrHubUnreachable, err, w.Name)
 			if forced {
 				w.Logger.Warn("proxy decommissioned, but its status in the hub was not updated", "err", err)
 				return nil

@@ -16,15 +16,15 @@ import (
 	"fairlead.dev/fairlead/internal/translate"
 )
 
-// State is an immutable snapshot of the proxy after an Apply.
+// State is an immutable snapshot of the proxy after it applied a configuration to the data plane.
 type State struct {
 	// Versions are the resource versions that Config reflects. They are empty until the hub's objects
 	// are applied.
 	Versions watch.Versions
-	// FromHub is true if Config was built after the initial sync, not from the checkpoint.
+	// FromHub is true if Config was built from the hub's objects, not from the copy saved on disk.
 	FromHub bool
 	// Frozen is non-nil while the proxy recovers from a hub restore or replacement. Generation counts
-	// those events.
+	// the restores and replacements that the proxy has detected.
 	Frozen     *recovery.Frozen
 	Generation int
 	Epoch      int64
@@ -36,7 +36,7 @@ type State struct {
 	Rejected []lb.Problem
 	// Failures lists the LoadBalancers that are configured but cannot carry traffic.
 	Failures map[lb.ObjectRef]lb.Problem
-	// Observation holds the data plane's connection counts after the Apply.
+	// Observation holds the data plane's connection counts after Config was applied.
 	Observation dataplane.Observation
 	// Checks holds the health checks that are set on TargetGroups.
 	Checks groupChecks
@@ -46,7 +46,8 @@ type State struct {
 	// Addresses that are allocated on HostAddresses, the IPs of this host.
 	Releasing, HostAllocations []*v1alpha1.Address
 	HostAddresses              []netip.Addr
-	// ApplyError is the error from the last Apply. If it is set, Config is the last successful one.
+	// ApplyError is set if the data plane failed to apply the latest configuration. Config is then
+	// the last configuration that it applied successfully.
 	ApplyError error
 }
 
@@ -124,7 +125,8 @@ func (w *Index) setCheck(k watch.Key, c *clusterv1.HealthCheck) {
 	w.dirty[k.Namespace] = true
 }
 
-// groupChecks returns a snapshot of the checks. Unchanged namespaces keep their pointers.
+// groupChecks returns a snapshot of the TargetGroups' health checks. It reuses the previous
+// snapshot's entries for unchanged namespaces, so callers can compare pointers.
 func (w *Index) groupChecks() groupChecks {
 	if len(w.dirty) == 0 {
 		return w.checksList

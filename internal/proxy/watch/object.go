@@ -65,7 +65,8 @@ func strip(r Resource, o Object) {
 	kinds[r].trim(o)
 }
 
-// isEquivalent reports whether two stripped objects produce the same configuration.
+// isEquivalent reports whether two objects produce the same proxy configuration. Both must have
+// been passed to strip.
 func isEquivalent(a, b Object) bool {
 	return a.GetUID() == b.GetUID() &&
 		a.GetGeneration() == b.GetGeneration() &&
@@ -80,7 +81,7 @@ func isEquivalent(a, b Object) bool {
 func quotaStatus(g *v1alpha1.TargetGroup) v1alpha1.TargetGroupStatus {
 	s := v1alpha1.TargetGroupStatus{WithinQuota: g.Status.WithinQuota, OverQuota: g.Status.OverQuota}
 	if len(s.WithinQuota) == 0 && s.OverQuota == 0 {
-		s.TargetCount = min(g.Status.TargetCount, 1) // Only zero versus nonzero matters, so avoid rebuilds for other changes.
+		s.TargetCount = min(g.Status.TargetCount, 1) // Cap the count at 1, so that other count changes do not rebuild the configuration.
 	}
 	return s
 }

@@ -18,7 +18,8 @@ import (
 	ctrllog "sigs.k8s.io/controller-runtime/pkg/log"
 )
 
-// parentEnv makes the test binary start a child process and then wait to be killed.
+// parentEnv names an environment variable. If it is set, the test binary starts a child process and
+// waits to be killed.
 const parentEnv = "TESTKIT_RUN_AS_PARENT"
 
 func TestMain(m *testing.M) {
@@ -131,7 +132,8 @@ func logLines(p *Process, want int) error {
 	return nil
 }
 
-// The child is paused, so it cannot notice the parent's death and exit by itself.
+// A child process must die when its parent is killed. The test pauses the child, so that it cannot
+// exit on its own.
 func TestChildDiesWithAKilledParent(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {

@@ -40,7 +40,7 @@ type Route struct {
 	// Name identifies the route in reports. It is usually the proxy's name.
 	Name    string
 	Address netip.AddrPort
-	// Dial, if set, overrides Service.Dial.
+	// Dial, if set, opens this route's connections instead of Service.Dial.
 	Dial Dial
 }
 

@@ -204,7 +204,7 @@ const (
 	// ReasonPending: the control plane is still starting.
 	ReasonPending = "Pending"
 	// ReasonKubeconfigConflict: the Cluster's kubeconfig Secret is not owned by this control plane;
-	// delete it so that the provider can recreate it.
+	// delete the Secret so that the provider can recreate it.
 	ReasonKubeconfigConflict = "KubeconfigConflict"
 	// ReasonEndpointNameConflict: the endpoint cannot be published because an unrelated
 	// ClusterEndpoint has the same name; delete that ClusterEndpoint.

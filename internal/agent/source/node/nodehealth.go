@@ -63,7 +63,8 @@ func (r *healthReporter) resolve(note string) {
 	r.failingSince, r.eventName = time.Time{}, ""
 }
 
-// healthChanged reports whether an event may change whether all Nodes fail their health check.
+// healthChanged reports whether a TargetGroup event can start or end the warning that all Nodes are
+// unhealthy.
 func healthChanged(e groupEvent) bool {
 	failing := func(g *v1alpha1.TargetGroup) bool {
 		why, _ := AllUnhealthy([]*v1alpha1.TargetGroup{g})

@@ -171,8 +171,8 @@ func (p PublishMode) finalizer() string {
 // to another controller.
 func HasSharedFinalizer(s *v1.Service) bool { return helpers.HasLBFinalizer(s) }
 
-// IsClaimed reports whether the agent has already added its annotation and the right finalizer to
-// s.
+// IsClaimed reports whether s already has the annotation that names its LoadBalancer, and the
+// finalizer that the PublishMode requires.
 func IsClaimed(s *v1.Service, at PublishMode) bool {
 	add, remove := FinalizerChanges(s, at)
 	return add == "" && remove == "" && s.Annotations[v1alpha1.AnnotationLoadBalancer] == Name(Key(s))

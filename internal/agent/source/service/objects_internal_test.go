@@ -41,8 +41,9 @@ func (r *adapter) applyBackend(ctx context.Context, s *v1.Service, g *v1alpha1.T
 	return res.Changed, err
 }
 
-// If the agent sees a Service lose its cloud address during a long hub outage, it must still remove
-// that target when the hub is back.
+// Fairlead forwards this Service's traffic to a cloud load balancer. If the Service loses that load
+// balancer's address during a long hub outage, the agent must remove the address from the
+// TargetGroup when the hub is back.
 func TestAddressRemovalSurvivesOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		errUnreachable := errors.New("unreachable")
@@ -90,8 +91,8 @@ func TestAddressRemovalSurvivesOutage(t *testing.T) {
 	})
 }
 
-// If the agent sees a Service lose its cloud address, it must remove that target, even if the write
-// that added the target reaches the cache only later.
+// When a Service loses its cloud load balancer's address, the agent must remove the address from
+// the TargetGroup, even if the cache does not show it there yet.
 func TestAddressRemovalSurvivesStaleCache(t *testing.T) {
 	b, hub := newAdapter(t)
 	var wrote []v1alpha1.TargetGroup

@@ -17,8 +17,9 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// TargetType returns the target type of s. tenant is the Tenant's default, or empty if it is not
-// known yet. An unknown default or an invalid annotation never switches an existing LoadBalancer.
+// TargetType returns whether traffic for s goes to node ports or to Pods. tenant is the Tenant's
+// default, or empty if it is not known yet. An existing LoadBalancer keeps its target type if the
+// default is needed but unknown, or if the Service's annotation is invalid.
 func TargetType(s *v1.Service, tenant v1alpha1.TargetType, existing *clusterv1.LoadBalancer) (v1alpha1.TargetType, []Problem) {
 	inUse := cmp.Or(tenant, v1alpha1.TargetTypeNodePort)
 	if existing != nil {
@@ -35,7 +36,7 @@ func TargetType(s *v1.Service, tenant v1alpha1.TargetType, existing *clusterv1.L
 		chosen = cmp.Or(tenant, inUse)
 	default:
 		problems = []Problem{{Field: "metadata.annotations[" + v1alpha1.AnnotationTargetType + "]", Reason: clusterv1.ReasonInvalid,
-			Message: fmt.Sprintf("unknown target type %q, so the type is unchanged; use Pod or NodePort", chosen)}}
+			Message: fmt.Sprintf("ignoring unknown target type %q; use Pod or NodePort", chosen)}}
 		chosen = inUse
 	}
 	hasNodePort := slices.ContainsFunc(s.Spec.Ports, func(p v1.ServicePort) bool { return p.NodePort != 0 })
@@ -91,8 +92,9 @@ func BuildForPods(s *v1.Service, class string, existing *clusterv1.LoadBalancer,
 		}
 		w.Spec.Ports = append(w.Spec.Ports, port)
 	}
-	// A changed target port gets new TargetGroups, so that one write switches port and Pods
-	// together. Otherwise the selector stays, because changing it drains open connections.
+	// When a target port changes, select new TargetGroups, so that one LoadBalancer update switches
+	// both the port and the Pods. Otherwise keep the selector, because changing it drains open
+	// connections.
 	if set == "" {
 		prefix := fmt.Sprintf("%.40s-pods", s.Name) // leaves room for the hash and a group index
 		set = Name(types.NamespacedName{Namespace: fmt.Sprint(Key(s), pods.Ports), Name: prefix})
@@ -144,7 +146,7 @@ func followRenamedPorts(s *v1.Service, served []clusterv1.Port, from []discovery
 type Pods struct {
 	// Ports has the target port for each port of the Service, or 0 if it is unresolved.
 	Ports []int32
-	// Targets listen on all resolved ports. They are sorted by name.
+	// Targets are the Pods that listen on every nonzero port in Ports, sorted by name.
 	Targets []v1alpha1.Target
 	// Mismatched is true if a usable Pod was left out because it listens on other ports.
 	Mismatched bool
@@ -224,7 +226,7 @@ func readEndpoints(s *v1.Service, from []discoveryv1.EndpointSlice) []endpoint {
 			case ptr.Deref(e.Conditions.Serving, true):
 				state = endpointTerminating
 			}
-			ip, err := netip.ParseAddr(e.Addresses[0]) // further addresses have no defined meaning
+			ip, err := netip.ParseAddr(e.Addresses[0]) // Kubernetes defines only the first address of an endpoint.
 			if err != nil {
 				continue
 			}
@@ -273,7 +275,7 @@ func targetPorts(s *v1.Service, ports []discoveryv1.EndpointPort) []int32 {
 	out := make([]int32, len(s.Spec.Ports))
 	for i, p := range s.Spec.Ports {
 		if len(s.Spec.Selector) > 0 {
-			out[i] = p.TargetPort.IntVal // EndpointSlices lag behind a new or renamed port
+			out[i] = p.TargetPort.IntVal // Default to the Service's value, because EndpointSlices may not have the port yet.
 		}
 		for _, q := range ports {
 			if deref(q.Name) == p.Name && ptr.Deref(q.Protocol, v1.ProtocolTCP) == cmp.Or(p.Protocol, v1.ProtocolTCP) {

@@ -21,8 +21,8 @@ const (
 	EventCreated = "LoadBalancerCreated"
 	// EventNotCreated: the LoadBalancer could not be created; the event message gives the cause.
 	EventNotCreated = "LoadBalancerNotCreated"
-	// EventClassMismatch: the existing LoadBalancer has a different class than the annotation; delete
-	// it to have it recreated with the annotated class.
+	// EventClassMismatch: the existing LoadBalancer has a different class than the Cluster's
+	// annotation requests; delete the LoadBalancer to have it recreated with the requested class.
 	EventClassMismatch = "LoadBalancerClassMismatch"
 )
 

@@ -60,8 +60,8 @@ func Manages(l *clusterv1.LoadBalancer) bool {
 	return translate.KindOf(l) != "" || controllerutil.ContainsFinalizer(l, clusterv1.TargetCleanupFinalizer)
 }
 
-// MapMachine returns requests for the LoadBalancers that may select a Machine and for those in its
-// annotations, even if they no longer exist.
+// MapMachine returns requests for the LoadBalancers that may select a Machine, and for those named
+// in the Machine's annotations, including deleted ones.
 func (r *Reconciler) MapMachine(ctx context.Context, o client.Object) []reconcile.Request {
 	return append(r.inCluster(ctx, o.GetNamespace(), o.GetLabels()[rules.ClusterNameLabel]), annotationRequests(rules.Machines, o)...)
 }
@@ -123,8 +123,8 @@ func (r *Reconciler) matchingRequests(ctx context.Context, namespace string, mat
 	return out
 }
 
-// MapTargetGroup returns a request for the LoadBalancer that a TargetGroup's label or name refers
-// to.
+// MapTargetGroup returns a request for the LoadBalancer that a TargetGroup was generated for, based
+// on the group's label or, failing that, its name.
 func MapTargetGroup(_ context.Context, o client.Object) []reconcile.Request {
 	if name := o.GetLabels()[v1alpha1.LabelLoadBalancerName]; name != "" {
 		return []reconcile.Request{request(o.GetNamespace(), name)}

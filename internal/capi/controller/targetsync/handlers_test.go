@@ -48,8 +48,8 @@ func TestNodeChanged(t *testing.T) {
 	}
 }
 
-// A Node enqueues the LoadBalancers that select it in any namespace, and those in its annotations
-// even if they do not exist.
+// A Node event enqueues the LoadBalancers in all namespaces that select the Node, and those named
+// in the Node's annotations, including deleted ones.
 func TestMapNode(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := clusterv1.AddToScheme(scheme); err != nil {

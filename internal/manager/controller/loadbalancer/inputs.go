@@ -33,7 +33,7 @@ func (r *Reconciler) inputs(ctx context.Context, l *clusterv1.LoadBalancer) (*ba
 		return nil, fmt.Errorf("reading namespace %s: %w", l.Namespace, err)
 	}
 	in.NamespaceLabels = namespace.Labels
-	if translate.BackendOf(l, nil).Type != translate.BackendUnknown { // The LoadBalancer selects its backend without a class.
+	if translate.BackendOf(l, nil).Type != translate.BackendUnknown { // A LoadBalancer with spec.infrastructureRef needs no class.
 		return in, nil
 	}
 	name := l.Spec.ClassName
@@ -131,8 +131,8 @@ func (r *Reconciler) selected(ctx context.Context, l *clusterv1.LoadBalancer) ([
 	return list.Items, nil
 }
 
-// Prime shows the existing LoadBalancers to the backends before the first reconcile, so that the
-// oldest get addresses first. The caches must be synced.
+// Prime passes the existing LoadBalancers to the backends before the first reconcile, so that the
+// oldest LoadBalancers get addresses first. The caches must be synced.
 func (r *Reconciler) Prime(ctx context.Context) error {
 	list := &clusterv1.LoadBalancerList{}
 	if err := r.Client.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {

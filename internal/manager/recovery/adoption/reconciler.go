@@ -81,7 +81,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, _ reconcile.Request) (reconc
 	proxies, stale, failed := r.Tracker.All(), map[string][]string{}, []error(nil)
 	for _, key := range slices.SortedFunc(maps.Keys(claims), func(a, b ipam.Key) int { return strings.Compare(a.Name(), b.Name()) }) {
 		if slices.ContainsFunc(claims[key], func(c ipam.Claim) bool { _, waits := pendingPools[c.ProxyPool]; return waits }) {
-			continue // The pending proxy's next update triggers a reconcile.
+			continue // A proxy in this pool has not finished reporting. Its next update triggers another reconcile.
 		}
 		d, err := r.Allocator.Adopt(ctx, key, claims[key], proxies)
 		if err != nil {
@@ -95,7 +95,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, _ reconcile.Request) (reconc
 		}
 		switch {
 		case d.NoPool:
-			r.warnUnadoptable(ctx, claims[key], "no AddressPool contains the address; create one that does")
+			r.warnUnadoptable(ctx, claims[key], "no AddressPool contains the address; add the address to an AddressPool")
 		case d.Full:
 			r.warnUnadoptable(ctx, claims[key], fmt.Sprintf("%d LoadBalancers already share the address, which is the limit; delete one of them", ipam.MaxHolders))
 		}
@@ -138,8 +138,8 @@ func (r *Reconciler) fence(ctx context.Context, name string, addresses []string)
 	return nil
 }
 
-// warnUnadoptable warns, once per proxy, that the Address for an address it serves cannot be
-// rebuilt.
+// warnUnadoptable warns that the manager cannot recreate the Address object for an IP address that
+// proxies still serve. It warns once per proxy and address.
 func (r *Reconciler) warnUnadoptable(ctx context.Context, claims []ipam.Claim, cause string) {
 	for _, c := range claims {
 		key := c.Proxy + " " + c.Key.Name()
