@@ -75,9 +75,9 @@ spec:
                 type: string
               controlPlaneEndpoint:
                 description: |-
-                  controlPlaneEndpoint is copied to a Cluster without an endpoint once the control plane is
-                  reachable. Omit it if the Cluster has an endpoint or a ClusterEndpoint. Fairlead itself always
-                  connects to the server in the kubeconfig.
+                  controlPlaneEndpoint is copied to the Cluster once the control plane is reachable, unless the
+                  Cluster already has an endpoint. Omit it if the Cluster has an endpoint or a ClusterEndpoint.
+                  Fairlead itself always connects to the server in the kubeconfig.
                 properties:
                   host:
                     description: host is a DNS name or an IP address.

@@ -97,8 +97,8 @@ spec:
                       minLength: 1
                       type: string
                     ports:
-                      description: ports lists the ports that the holder uses, such
-                        as TCP/80.
+                      description: ports lists the ports that the LoadBalancer uses,
+                        such as TCP/80.
                       items:
                         maxLength: 10
                         pattern: ^(TCP|UDP|SCTP)/[0-9]{1,5}$

@@ -212,8 +212,8 @@ spec:
                 type: object
               granularity:
                 description: |-
-                  granularity is the unit of allocation. Defaults to Address, or to Port with proxyHosts. It is
-                  immutable.
+                  granularity is the unit of allocation. Defaults to Port if proxyHosts is set, and to Address
+                  otherwise. It is immutable.
                 enum:
                 - Address
                 - Port
@@ -228,8 +228,8 @@ spec:
                 type: integer
               proxyHosts:
                 description: |-
-                  ProxyHostsSource allocates ports on the proxy hosts' existing addresses. Each port is allocated
-                  on all hosts at once.
+                  ProxyHostsSource serves LoadBalancers on the proxy hosts' own IP addresses. The pool allocates
+                  ports instead of addresses, and each port is reserved on all hosts.
                 properties:
                   pool:
                     description: |-
@@ -261,8 +261,8 @@ spec:
                 type: object
               quarantine:
                 description: |-
-                  quarantine is how long an address stays unavailable after all proxies confirm its release.
-                  Defaults to 0s.
+                  quarantine is how long a released address cannot be reused after all proxies have stopped
+                  serving it. Defaults to 0s.
                 maxLength: 32
                 type: string
                 x-kubernetes-validations:
@@ -290,13 +290,14 @@ spec:
                   Defaults to false.
                 type: boolean
               restoring:
-                description: restoring pauses dynamic allocation while the hub is
-                  being rebuilt.
+                description: |-
+                  restoring stops the manager from picking free addresses. Set it while you rebuild the hub, when
+                  addresses that look free may still be in use.
                 type: boolean
               sharingPolicy:
                 description: |-
                   sharingPolicy controls which LoadBalancers can share an address on different ports. Defaults to
-                  Namespace, or to Any with Port granularity.
+                  Any if granularity is Port, and to Namespace otherwise.
                 enum:
                 - None
                 - Namespace
@@ -304,8 +305,8 @@ spec:
                 type: string
               unreachableProxyPolicy:
                 description: |-
-                  unreachableProxyPolicy selects whether releasing an address waits for unreachable proxies to
-                  confirm (Retain) or ignores them (Release). Defaults to Retain.
+                  unreachableProxyPolicy selects whether a released address stays reserved (Retain) or can be
+                  reused (Release) while an unreachable proxy may still serve it. Defaults to Retain.
                 enum:
                 - Retain
                 - Release
@@ -331,9 +332,9 @@ spec:
                 : ''Address'')'
           status:
             description: |-
-              AddressPoolStatus counts a pool's addresses, or its ports with Port granularity. A port is free
-              if it is not allocated for any protocol. Ports are counted per address for ranges, and once for
-              all proxyHosts.
+              AddressPoolStatus counts a pool's addresses, or its ports if spec.granularity is Port. A port is
+              free if it is not allocated for any protocol. With spec.ranges, each port counts once per
+              address. With spec.proxyHosts, it counts once, regardless of the number of hosts.
             properties:
               allocated:
                 description: allocated is the number of addresses or ports that are

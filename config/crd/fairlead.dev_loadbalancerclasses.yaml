@@ -88,9 +88,8 @@ spec:
                         duration('720h')
                   healthCheck:
                     description: |-
-                      HealthCheck configures how targets are probed. A LoadBalancer's check takes precedence over the
-                      TargetGroup's, and that over the class's. Checks are not merged: omitted fields use their
-                      defaults.
+                      HealthCheck configures how targets are probed. Fairlead uses the first check that is set: the
+                      LoadBalancer's, the TargetGroup's or the class's. Checks are not merged.
                     properties:
                       additionalStatusCodes:
                         description: additionalStatusCodes lists HTTP status codes
@@ -174,8 +173,9 @@ spec:
                         ''HTTPS'']'
                 type: object
               hooksOnly:
-                description: ClassHooksOnly coordinates draining of targets with an
-                  externally managed load balancer.
+                description: |-
+                  ClassHooksOnly is for load balancers that another controller manages. Fairlead only delays a
+                  Machine's deletion until that controller has drained the Machine.
                 properties:
                   infrastructureRef:
                     description: |-

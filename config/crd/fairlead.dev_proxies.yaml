@@ -93,8 +93,8 @@ spec:
                 type: object
               machineRef:
                 description: |-
-                  machineRef is the Machine that the proxy runs on. The manager fences the proxy when the Machine
-                  no longer exists.
+                  machineRef is the Machine that the proxy runs on. When the Machine is gone, the manager marks
+                  the proxy as down by setting spec.fenced.
                 properties:
                   name:
                     description: name is the name of the Machine.
@@ -110,8 +110,8 @@ spec:
                 type: object
               pool:
                 description: |-
-                  pool is the proxy pool. Proxies in a pool serve the same addresses. It is immutable, so
-                  creating the Proxy binds its credentials to the pool.
+                  pool names a group of proxies that serve the same addresses. It is immutable, so a proxy cannot
+                  use its credentials to join another pool.
                 maxLength: 63
                 minLength: 1
                 type: string
@@ -213,8 +213,8 @@ spec:
                 type: string
               epoch:
                 description: |-
-                  epoch is the latest hub epoch that the proxy adopted. The epoch increases when the hub is
-                  restored or replaced.
+                  epoch is a counter that increases each time the hub is restored or replaced. This is the latest
+                  value that the proxy has accepted.
                 format: int64
                 maximum: 9007199254740991
                 minimum: 0
@@ -244,15 +244,14 @@ spec:
                 type: string
               reportResourceVersion:
                 description: |-
-                  reportResourceVersion is the highest resource version of the ProxyReports that this instance
-                  wrote.
+                  reportResourceVersion is the resource version of the last ProxyReport that this proxy process
+                  wrote. Readers use it to tell whether their cached reports are up to date.
                 maxLength: 64
                 type: string
               resyncedEpoch:
                 description: |-
-                  resyncedEpoch is the epoch in which the proxy last resynchronized after a hub restore or
-                  replacement, or 0 if it never has. It distinguishes proxies that predate the restore from new
-                  ones.
+                  resyncedEpoch is the value of epoch when this proxy last recovered from a hub restore or
+                  replacement. It is 0 if the proxy has never been through one.
                 format: int64
                 maximum: 9007199254740991
                 minimum: 0
@@ -265,8 +264,9 @@ spec:
                 type: integer
               unconfirmedNamespaces:
                 description: |-
-                  unconfirmedNamespaces lists the namespaces whose ProxyReport could not be written.
-                  appliedResourceVersions does not cover them.
+                  unconfirmedNamespaces lists the namespaces in which the proxy failed to write its ProxyReport.
+                  Because the proxy cannot report errors there, the manager does not treat changes in these
+                  namespaces as applied.
                 items:
                   maxLength: 63
                   type: string

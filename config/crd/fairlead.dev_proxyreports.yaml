@@ -32,13 +32,14 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          ProxyReport lists a proxy's exceptions for one namespace, such as rejected ports and unhealthy or
-          draining targets. It is named after the Proxy and exists only while there is something to report.
+          ProxyReport lists one proxy's problems and drains in one namespace, such as rejected ports and
+          unhealthy targets. It is named after the Proxy and exists only while there is something to
+          report.
         properties:
           addressClaims:
             description: |-
-              addressClaims lists addresses that the proxy serves without a matching allocation after a hub
-              restore or replacement.
+              addressClaims lists addresses that the proxy still serves but that a restored or replaced hub
+              has no record of, so that the manager can record them again.
             items:
               description: |-
                 AddressClaim is an address that a proxy still serves for a LoadBalancer although the restored or
@@ -72,8 +73,8 @@ spec:
           addresses:
             description: addresses lists the addresses that are being released.
             items:
-              description: ReportedAddress is an address of this namespace that is
-                being released.
+              description: ReportedAddress is a proxy's progress in draining an address
+                that is being returned to its pool.
               properties:
                 name:
                   description: name is the name of the Address.
@@ -117,8 +118,8 @@ spec:
             type: string
           degraded:
             description: |-
-              degraded lists LoadBalancers that are programmed but degraded: the data plane ignores the field
-              that the problem names, or traffic does not reach the targets. Entries beyond the limit are omitted.
+              degraded lists LoadBalancers that the proxy serves with a problem: it ignores an unsupported
+              field, or traffic does not reach the targets. Entries beyond the limit are omitted.
             items:
               description: |-
                 FrontendProblem identifies a LoadBalancer port that a proxy rejected or cannot serve as
@@ -186,11 +187,12 @@ spec:
             type: object
           orphanedAddressClaims:
             description: |-
-              orphanedAddressClaims lists the address claims for namespaces that are missing from the hub. It
-              is set only in the fairlead-system namespace.
+              orphanedAddressClaims is like addressClaims, for LoadBalancers whose namespace is missing from
+              the hub. It is set only in the fairlead-system namespace.
             items:
-              description: OrphanedAddressClaim is an AddressClaim for a namespace
-                that is missing from the hub.
+              description: |-
+                OrphanedAddressClaim is an address that a proxy still serves for a LoadBalancer whose namespace
+                is missing from the restored or replaced hub.
               properties:
                 address:
                   description: address is the name of the Address object, which may
@@ -340,8 +342,8 @@ spec:
             x-kubernetes-list-type: atomic
           truncated:
             description: |-
-              truncated is true if entries were omitted because of size limits. The manager does not accept a
-              truncated report as an acknowledgment.
+              truncated is true if entries were omitted because of size limits. A failure could be among
+              them, so the manager does not treat changes in this namespace as applied.
             type: boolean
         required:
         - instanceID

@@ -174,8 +174,8 @@ spec:
                       type: string
                     ready:
                       description: |-
-                        ready is the readiness reported by the target's cluster. It is used by backends that run no
-                        health checks. Defaults to true.
+                        ready is the readiness reported by the target's cluster. It is used only if the load balancer
+                        runs no health checks of its own. Defaults to true.
                       type: boolean
                     state:
                       description: state is the desired state of the target. Defaults
@@ -353,8 +353,9 @@ spec:
                 x-kubernetes-list-type: map
               withinQuota:
                 description: |-
-                  withinQuota lists the targets admitted under the Tenant's quota.targets, as UID/addresses. They
-                  keep receiving traffic when new targets exceed the quota. It is set only in Tenant namespaces.
+                  withinQuota lists the targets that fit within the Tenant's quota.targets, each in the form
+                  "UID/addresses". They keep receiving traffic when new targets exceed the quota. It is set only
+                  in Tenant namespaces.
                 items:
                   maxLength: 400
                   type: string

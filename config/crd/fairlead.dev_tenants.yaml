@@ -84,8 +84,9 @@ spec:
                 maxLength: 253
                 type: string
               exposure:
-                description: Exposure maps the values of the kubelb.expose annotation
-                  to LoadBalancerClass names.
+                description: |-
+                  Exposure selects a LoadBalancerClass for Services that have the annotation kubelb.expose, whose
+                  value is extern or intern.
                 properties:
                   extern:
                     description: extern is the class for Services that request external
@@ -175,8 +176,9 @@ spec:
             description: TenantStatus is the observed state of a tenant cluster.
             properties:
               agentEpoch:
-                description: agentEpoch is the latest hubEpoch in which the agent
-                  resynchronized all of its objects.
+                description: |-
+                  agentEpoch equals hubEpoch once the agent has synced all of its objects again after a hub
+                  restore or replacement.
                 format: int64
                 maximum: 9007199254740991
                 minimum: 0

@@ -6,13 +6,13 @@ package cli
 func reasonText(reason string) string {
 	switch reason {
 	case "AddressClaimConflict":
-		return "After a hub restore or replacement, proxies serve the same address for different LoadBalancers; fence the outdated proxy."
+		return "After a hub restore or replacement, proxies serve the same address for different LoadBalancers; stop the outdated proxy by setting spec.fenced on its Proxy."
 	case "AddressInUse":
 		return "The requested address is already allocated; request another address, or remove the request."
 	case "AddressNotInPool":
 		return "The requested address is outside the address pools that the LoadBalancer can use; request another address, or remove the request."
 	case "AddressNotLocal":
-		return "The address is not assigned to the proxy host; assign it, or start the proxy with --bind-as (--address for proxyHosts pools)."
+		return "The address is not assigned to the proxy host; add it to a network interface, or map it to a local address with the proxy's --bind-as flag. If the address pool uses spec.proxyHosts, pass the host's IP to the proxy with --address."
 	case "AddressNotRequestable":
 		return "The address pool does not allow requests for specific addresses; remove the requested address."
 	case "AgentConnected":
@@ -24,7 +24,7 @@ func reasonText(reason string) string {
 	case "BackendMissing":
 		return "The address in the Service's status.loadBalancer disappeared; check the cluster's load balancer controller. Fairlead forwards to the last known address for 24 hours."
 	case "CheckpointWriteFailed":
-		return "The proxy cannot write its checkpoint, so it acknowledges no changes or releases; free disk space or fix the error in the message."
+		return "The proxy cannot save its configuration to disk, so drains and address releases are blocked; free disk space or fix the error in the message."
 	case "ClassNotAllowed":
 		return "The tenant is not allowed to use the class; use another class, or ask the hub administrator for access."
 	case "ClassNotFound":
@@ -40,7 +40,7 @@ func reasonText(reason string) string {
 	case "DuplicateName":
 		return "Two processes use the same proxy name; give each a unique --name."
 	case "EndpointAddressNotAssigned":
-		return "The published endpoint is not one of the LoadBalancer's addresses; request it in spec.addresses, or forward its traffic to the LoadBalancer."
+		return "The published endpoint is not one of the LoadBalancer's addresses; request the endpoint's IP in spec.addresses, or forward traffic from that IP to the LoadBalancer."
 	case "EndpointMismatch":
 		return "The provider's load balancer has an endpoint other than spec.endpoint; update spec.endpoint, or recreate the load balancer."
 	case "ExternallyManaged":
@@ -48,17 +48,17 @@ func reasonText(reason string) string {
 	case "FamilyNotInPool":
 		return "No usable address pool has a range or proxy host in the requested IP family; remove the family, or ask the hub administrator to add a range or host."
 	case "Fenced":
-		return "The proxy serves no traffic because spec.fenced is set; remove the field when it may serve again."
+		return "The proxy serves no traffic because spec.fenced is set; remove the field to return the proxy to service."
 	case "Forbidden":
-		return "The manager, or a management cluster's agent, lacks an RBAC permission; apply the manifest in the message."
+		return "The manager, or a management cluster's agent, lacks an RBAC permission; apply the manifest that the message names."
 	case "ForwardingBlocked":
 		return "The firewall of a proxy host drops forwarded connections; accept them in its forward chain."
 	case "HolderMissing":
 		return "An Address is allocated to a missing LoadBalancer and is retained for a day; recreate the LoadBalancer, or set the Address's fairlead.dev/retain-until annotation to an earlier time."
 	case "HubChanged":
-		return "The hub was restored or replaced, so proxies serve their last known configuration and allocation is paused until their addresses are recorded again; wait, or check the proxies in the message."
+		return "The hub was restored or replaced and may not know which addresses are in use, so allocation is paused until the proxies report them; wait, or check the proxies that the message names."
 	case "HubReplaced":
-		return "The hub's URL now points to a different cluster, so the proxy serves its last known configuration; point it back, or create the objects in the message in the new hub."
+		return "The hub's URL now points to a different cluster, so the proxy serves its last known configuration; point the URL back, or create the missing objects in the new hub."
 	case "HubRestored":
 		return "The hub was restored from a backup, so the proxy serves its last known configuration; no action is needed unless the message lists missing objects."
 	case "HubUnreachable":
@@ -66,9 +66,9 @@ func reasonText(reason string) string {
 	case "InUse":
 		return "Deletion is blocked because the object is in use; see the message for the objects that use it."
 	case "Invalid":
-		return "A field has an invalid value; fix the field in the message."
+		return "A field has an invalid value; fix the field that the message names."
 	case "LoadBalancersMissing":
-		return "LoadBalancers disappeared from a management cluster without an observed deletion; recreate the ones you need. The hub stops serving the rest after 24 hours."
+		return "LoadBalancers disappeared from a management cluster, but the agent did not see them being deleted; recreate the ones you need. The hub stops serving those that are still missing after 24 hours."
 	case "MachineClusterMismatch":
 		return "The selector matches Machines of another Cluster, which get no traffic; fix the selector or spec.clusterName."
 	case "NameConflict":
@@ -96,13 +96,13 @@ func reasonText(reason string) string {
 	case "NoTargets":
 		return "There is no target, so connections are refused; add a Node or a ready Pod, or label a TargetGroup to match the selector."
 	case "NodesMissing":
-		return "Most Nodes disappeared without an observed deletion; check whether the cluster was restored from a backup. They remain targets for 24 hours."
+		return "Most Nodes disappeared, but the agent did not see them being deleted; check whether the cluster was restored from a backup. The missing Nodes remain targets for 24 hours."
 	case "NotInstalled":
 		return "The Machine, Cluster or ClusterEndpoint API is missing or not readable; install Cluster API, and apply config/rbac/cluster-api (for Machines) or config/crd (for endpoints)."
 	case "NotServed":
-		return "No port is served, either at all or in a required IP family; see status.ports or the message for the cause and fix."
+		return "No port is served, or a required IP family has no served port; see status.ports or the message for the cause and fix."
 	case "NotSupported":
-		return "The class does not support a field or port; remove it, or use a class that supports it."
+		return "The class does not support a field or port; remove that field or port, or use a class that supports it."
 	case "PartiallyServed":
 		return "Some ports are not served; see status.ports for the cause and fix."
 	case "Pending":
@@ -126,7 +126,7 @@ func reasonText(reason string) string {
 	case "ProviderNotReady":
 		return "The provider reports that the load balancer is not ready; see the message for the cause."
 	case "ProviderObjectConflict":
-		return "The provider object has another owner or was created manually; refer to an unused object, or rename one of the two."
+		return "The provider's object for this LoadBalancer has another owner or was created manually; set spec.infrastructureRef to an object without an owner, or rename the object or the LoadBalancer."
 	case "ProviderObjectInvalid":
 		return "The API server rejected the provider object generated from the class's template; fix the template."
 	case "ProviderObjectNotFound":
@@ -136,7 +136,7 @@ func reasonText(reason string) string {
 	case "RangesOverlap":
 		return "The pool overlaps an older pool, so it allocates no new addresses from the overlap; change the ranges of either pool."
 	case "ReconciliationPaused":
-		return "Targets are not updated because the Cluster is paused or being moved, proxies are recovering from a hub restore, or all Machines or Nodes are missing; wait, or see the message. On the Mirrored condition, a conflicting manager runs in the management cluster; remove it."
+		return "Target updates are paused, for example because the Cluster is paused or the hub was just restored; see the message for the cause. If a Fairlead manager and agent both manage this cluster's Machines, uninstall the manager from this cluster."
 	case "RejectedByHub":
 		return "The hub's API server rejected a write from the agent; give the message to the hub administrator."
 	case "ReleaseBlocked":
@@ -144,9 +144,9 @@ func reasonText(reason string) string {
 	case "Restoring":
 		return "Dynamic allocation and release are paused for the pool; set spec.restoring to false once all proxies and agents have reconnected."
 	case "ServiceRejected":
-		return "The hub's API server rejected the backing Service; fix the error in the message, or use another class."
+		return "The hub's API server rejected the Service that implements this LoadBalancer; fix the error in the message, or use another class."
 	case "ServicesMissing":
-		return "Services disappeared without an observed deletion; recreate the ones you need. The remaining load balancers are deleted after 24 hours."
+		return "Services disappeared, but the agent did not see them being deleted; recreate the ones you need. The load balancers of Services that are still missing after 24 hours are deleted."
 	case "Serving":
 		return "The proxy is serving traffic; no action is needed."
 	case "Starting":
@@ -162,7 +162,7 @@ func reasonText(reason string) string {
 	case "TargetsUnhealthy":
 		return "Some targets fail their health check; check the targets in status.targets, or fix the health check."
 	case "TargetsUnreachable":
-		return "A target passes its health check but refuses or drops connections; check the Pods, and firewalls on the port in the message."
+		return "A target passes its health check but refuses or drops connections; check the Pods, and check that firewalls allow the port that the message names."
 	case "TemplateNotFound":
 		return "The class's template does not exist; ask the hub administrator to create it in the fairlead-system namespace."
 	case "WaitingForAgent":
@@ -170,9 +170,9 @@ func reasonText(reason string) string {
 	case "WaitingForProvider":
 		return "The provider has not reported status for the current spec yet; wait, or check the provider's controller."
 	case "WaitingForProxies":
-		return "Some proxies have not acknowledged the configuration yet; wait, or check the proxies in the message."
+		return "Some proxies have not acknowledged the configuration yet; wait, or check the proxies that the message names."
 	case "WaitingForService":
-		return "The backing Service in the hub is not ready yet; wait, or check that Service's events."
+		return "The Service that implements this LoadBalancer in the hub is not ready yet; wait, or check that Service's events."
 	case "WriteFailed":
 		return "Updating a Machine, Node or TargetGroup failed and is being retried, without affecting other targets; see the error in the message."
 	}

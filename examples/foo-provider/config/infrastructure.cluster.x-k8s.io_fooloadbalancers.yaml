@@ -244,8 +244,8 @@ spec:
                     == 0 || isIP(self.host) || !format.dns1123Subdomain().validate(self.host.lowerAscii()).hasValue()'
               observed:
                 description: |-
-                  observed identifies the objects that this status was computed from. A target's removal is
-                  confirmed only if the current generation of its TargetGroup is listed here.
+                  observed lists the TargetGroup generations that this status reflects. Check it before
+                  concluding from status.targets that a target has been removed.
                 properties:
                   targetGroups:
                     description: targetGroups lists the selected TargetGroups.
@@ -554,8 +554,8 @@ spec:
                     == 0 || isIP(self.host) || !format.dns1123Subdomain().validate(self.host.lowerAscii()).hasValue()'
               observed:
                 description: |-
-                  observed identifies the objects that this status was computed from. A target's removal is
-                  confirmed only if the current generation of its TargetGroup is listed here.
+                  observed lists the TargetGroup generations that this status reflects. Check it before
+                  concluding from status.targets that a target has been removed.
                 properties:
                   targetGroups:
                     description: targetGroups lists the selected TargetGroups.
