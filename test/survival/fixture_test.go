@@ -187,7 +187,8 @@ func (w *fixture) checkOutage(t *testing.T, r *traffic.Report, from, to time.Tim
 	if !w.isConclusive(t, r) {
 		return
 	}
-	if problem := r.CheckOutage(from, to); problem != "" {
+	// A request that started just before the fault can still be in flight when it begins.
+	if problem := r.CheckOutage(from.Add(-time.Second), to); problem != "" {
 		t.Error(problem)
 	}
 }
