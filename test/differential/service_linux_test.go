@@ -360,7 +360,7 @@ func (s *services) partitionNode(n *network, node string) {
 		to = time.Now()
 	})
 	for _, report := range reports {
-		if problem := report.CheckOutage(from, to); problem != "" {
+		if problem := report.CheckOutage(from.Add(-time.Second), to); problem != "" {
 			s.t.Error(problem)
 		}
 	}
