@@ -68,7 +68,7 @@ func (r *reconciler) credentials(ctx context.Context, o Object, cluster *unstruc
 	}
 	name := out.Ref.Name
 	if out.Namespace != o.GetNamespace() {
-		return Credentials{}, diag.Problemf(contract.ReasonCredentialsNotFound, "%s refers to Secret %s in namespace %s, but the Secret must be in namespace %s. Move it, or set spec.credentialRef.", field, name, out.Namespace, o.GetNamespace()), nil
+		return Credentials{}, diag.Problemf(contract.ReasonCredentialsNotFound, "%s refers to Secret %s in namespace %s, but the Secret must be in namespace %s. Move the Secret, or set spec.credentialRef.", field, name, out.Namespace, o.GetNamespace()), nil
 	}
 	s := &corev1.Secret{}
 	err := r.live.Get(ctx, types.NamespacedName{Namespace: out.Namespace, Name: name}, s)
@@ -126,8 +126,8 @@ func (r *reconciler) inheritedCredentials(ctx context.Context, o Object, cluster
 
 // parseCredentialRef parses a credential reference in an InfraCluster's spec. Ref is nil if the
 // field is unset. Infrastructure providers use different formats, so only the name is required. The
-// kind defaults to Secret. The namespace, and the group of other kinds, default to those of the
-// InfraCluster.
+// kind defaults to Secret, and the namespace to the InfraCluster's namespace. For kinds other than
+// Secret, the API group defaults to the InfraCluster's group.
 func parseCredentialRef(infra *unstructured.Unstructured, field string) (Credentials, error) {
 	x, found, err := unstructured.NestedFieldNoCopy(infra.Object, "spec", field)
 	if err != nil || !found || x == nil {

@@ -125,8 +125,8 @@ type scope struct {
 	report
 }
 
-// Reconcile syncs a provider object to its external load balancer. It calls each Provider method
-// and writes the status at most once.
+// Reconcile makes the external load balancer match the provider's custom resource. It calls each
+// Provider method at most once, and writes the status at most once.
 func (r *reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	o, err := copyOf(r.Kind)
 	if err != nil {
@@ -159,7 +159,7 @@ type requeueMode int
 const (
 	requeueNever   requeueMode = iota // Do not requeue.
 	requeueResync                     // Requeue after Options.Resync.
-	requeuePoll                       // Requeue soon, and slow down while nothing changes.
+	requeuePoll                       // Requeue soon, at intervals that grow while the status is unchanged.
 	requeueBackoff                    // Requeue with exponential backoff.
 )
 
@@ -236,7 +236,7 @@ func (p *scope) ensure(ctx context.Context, w Desired) (*State, requeueMode, err
 		return nil, p.handleProviderError(ctx, err), nil
 	case !found && w.ID != "" && createdID == "":
 		p.absent = true
-		return nil, p.fail(contract.ReasonNotFound, fmt.Sprintf("spec.id: load balancer %s does not exist at the provider. Correct the ID, or remove it to create a new load balancer.", w.ID)), nil
+		return nil, p.fail(contract.ReasonNotFound, fmt.Sprintf("spec.id: load balancer %s does not exist at the provider. Correct the ID, or unset spec.id to create a new load balancer.", w.ID)), nil
 	case !found && p.rejected != nil:
 		p.absent, p.problem = true, p.rejected
 		return nil, requeueResync, nil
@@ -296,7 +296,8 @@ func (p *scope) ensure(ctx context.Context, w Desired) (*State, requeueMode, err
 	})
 }
 
-// syncTargets updates the registered targets to match the selected TargetGroups.
+// syncTargets updates the external load balancer's targets to match the TargetGroups that l
+// selects.
 func (p *scope) syncTargets(ctx context.Context, l *clusterv1.LoadBalancer, ref Ref, state State) (requeueMode, error) {
 	spec, status := p.object.Contract()
 	p.checkDNS(ctx, endpointOrZero(spec.Endpoint))

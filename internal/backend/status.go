@@ -18,7 +18,7 @@ import (
 type Status struct {
 	Addresses             []clusterv1.LoadBalancerAddress
 	Allocated, Programmed Outcome
-	// Ports is the result of Request.PortStatuses.
+	// Ports holds the status of each port of the LoadBalancer. Build it with Request.PortStatuses.
 	Ports []clusterv1.PortStatus
 	// AddressProblem and Degraded both set the Degraded condition, which shows only one cause.
 	// AddressProblem has the highest priority, then a problem with the selected Machines or Nodes,
@@ -29,13 +29,15 @@ type Status struct {
 	Ignored []ack.Problem
 	// ReportsNoTargets is true if the backend itself reports when no target is serving.
 	ReportsNoTargets bool
-	// Conditions are the provider contract conditions to copy to the LoadBalancer.
+	// Conditions are the conditions that a provider reports on its custom resource and that are
+	// copied to the LoadBalancer.
 	Conditions []metav1.Condition
 	// AlreadyProgrammed excludes the LoadBalancer from the time-to-programmed metric.
 	AlreadyProgrammed bool
 
 	RequeueAfter time.Duration
-	// Unchanged leaves the LoadBalancer's status as it is. Only RequeueAfter is used.
+	// Unchanged, if true, leaves the LoadBalancer's status as it is. All other fields except
+	// RequeueAfter are then ignored.
 	Unchanged bool
 	// Postpone, if set, is called before a changed status is written. If it returns true, the write
 	// is skipped and the backend must enqueue the LoadBalancer later.
@@ -50,10 +52,10 @@ type Outcome struct {
 	Reason, Message string
 }
 
-// Met returns the outcome of a true condition.
+// Met returns an Outcome that sets a condition to True.
 func Met(reason, message string) Outcome { return Outcome{true, reason, message} }
 
-// Unmet returns the outcome of a false condition.
+// Unmet returns an Outcome that sets a condition to False.
 func Unmet(reason, message string) Outcome { return Outcome{false, reason, message} }
 
 // AwaitingAddress returns the Programmed condition of a LoadBalancer that has no address yet.
@@ -88,21 +90,23 @@ func FailedPorts(ports []clusterv1.PortStatus) []clusterv1.PortStatus {
 	return slices.DeleteFunc(slices.Clone(ports), func(p clusterv1.PortStatus) bool { return p.Error == "" })
 }
 
-// ResourceState is the state of a Kubernetes object to which a backend delegates a LoadBalancer.
+// ResourceState is the state of the Kubernetes object that implements a LoadBalancer, such as a
+// Service in the hub or a provider's custom resource.
 type ResourceState struct {
 	Addresses []clusterv1.LoadBalancerAddress
 	// AddressSource is a message suffix that says where the addresses come from, such as " from the
 	// backing Service in the hub".
 	AddressSource string
-	// Reason and Message are set while the object is not ready.
+	// Reason and Message explain why the backing object, such as a Service, is not ready. They are
+	// empty if it is ready.
 	Reason, Message string
-	// Ports lists the ports that the object cannot serve.
+	// Ports lists the LoadBalancer ports for which the backing object reports an error.
 	Ports        []clusterv1.PortStatus
 	Degraded     *diag.Problem
 	RequeueAfter time.Duration
 }
 
-// Port returns the status of a failed port, or false if the object reports no error for it.
+// Port returns the status of the given port if the port has failed. Otherwise it returns false.
 func (s *ResourceState) Port(number int32, protocol clusterv1.Protocol) (clusterv1.PortStatus, bool) {
 	i := slices.IndexFunc(s.Ports, func(p clusterv1.PortStatus) bool { return p.Port == number && p.Protocol == protocol })
 	if i < 0 {
@@ -111,7 +115,7 @@ func (s *ResourceState) Port(number int32, protocol clusterv1.Protocol) (cluster
 	return s.Ports[i], true
 }
 
-// Status converts the state to the result of Backend.Ensure.
+// Status converts s to the Status that Backend.Ensure returns.
 func (s *ResourceState) Status(req *Request) Status {
 	out := Status{Addresses: s.Addresses, Degraded: s.Degraded, ReportsNoTargets: true, RequeueAfter: s.RequeueAfter}
 	out.Ports = req.PortStatuses(func(p clusterv1.PortStatus) clusterv1.PortStatus {

@@ -25,7 +25,7 @@ const drainFieldManager = "fairlead-drain"
 // and check only that the annotation exists.
 const disabledValue = "drained"
 
-var errForbidden = errors.New("use the hub kubeconfig of an administrator or of the tenant")
+var errForbidden = errors.New("use a hub administrator's kubeconfig or the tenant's hub kubeconfig")
 
 // DrainNode starts draining a Node in the tenant cluster, or stops if undo is true. If the Node
 // keeps draining after an undo, blocker says why.
@@ -188,7 +188,7 @@ func (d *Drain) Wait(ctx context.Context, hub *Hub, t Targets, interval time.Dur
 		case errors.Is(err, errForbidden):
 			return err
 		default:
-			// The drain continues without the CLI, so keep polling.
+			// A failed query does not stop the drain, so keep polling.
 			d.Message = "failed to query the hub: " + err.Error()
 		}
 		if d.State == DrainDrained || d.State == DrainUnknown {

@@ -56,7 +56,7 @@ func (d *clockTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := d.next.RoundTrip(r)
 	if err == nil {
 		if at, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
-			// The header is truncated to seconds, so ignore small differences.
+			// The Date header has a resolution of one second, so ignore small clock differences.
 			if ahead := time.Until(at); ahead > time.Second || ahead < -2*time.Second {
 				d.clock.ahead.Store(int64(ahead))
 			}
@@ -150,7 +150,7 @@ func (h *Hub) readNamespaced(ctx context.Context, o *Objects, opts ...client.Lis
 		return err
 	}
 	if o.isForbidden("loadbalancers") {
-		return errors.New("no permission to list LoadBalancers; use a hub administrator's kubeconfig, or a tenant's with --hub-namespace")
+		return errors.New("no permission to list LoadBalancers; use a hub administrator's kubeconfig, or use a tenant's hub kubeconfig and set --hub-namespace")
 	}
 	o.TargetGroups, err = list(ctx, h, o, "targetgroups", &v1alpha1.TargetGroupList{}, func(l *v1alpha1.TargetGroupList) []v1alpha1.TargetGroup { return l.Items }, opts...)
 	return err
@@ -160,8 +160,8 @@ func (h *Hub) readNamespaced(ctx context.Context, o *Objects, opts ...client.Lis
 // to explain them.
 func (h *Hub) ReadNamespace(ctx context.Context, namespace string) (*Objects, error) {
 	o := &Objects{}
-	// Read ProxyReports in all namespaces if allowed. They explain why another tenant's former
-	// address is not free yet.
+	// Read ProxyReports in all namespaces if allowed. If a LoadBalancer waits for an address that
+	// another tenant released, that tenant's reports show why the address is not free yet.
 	if err := h.readCommon(ctx, o); err != nil {
 		return nil, err
 	}
@@ -193,8 +193,8 @@ func (h *Hub) TenantNamespace(ctx context.Context, name string) (string, error) 
 	case err == nil:
 		return t.NamespaceName(), nil
 	case apierrors.IsForbidden(err):
-		// Tenant credentials cannot read Tenants. Assume the default namespace, which is the Tenant's
-		// name.
+		// A tenant's credentials cannot read Tenant objects. Assume that the namespace has the same
+		// name as the Tenant, which is the default.
 		return name, nil
 	case apierrors.IsNotFound(err):
 		return "", fmt.Errorf("there is no Tenant %s; list Tenants with kubectl get tenants", name)

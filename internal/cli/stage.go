@@ -21,7 +21,8 @@ func worse(a, b State) State {
 	return a
 }
 
-// conclude sets e.Served and keeps a suggested fix only on the first failing stage.
+// conclude sets e.Served to true if no stage of the explanation is failing. If several are failing,
+// only the first one keeps its suggested fix.
 func (e *Explanation) conclude() {
 	e.Served = true
 	for i := range e.Stages {

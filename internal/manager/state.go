@@ -38,7 +38,7 @@ type state struct {
 	services  *service.Backend
 	synced    []func() bool
 
-	// These controllers are notified when the state changes.
+	// These controllers are notified when the manager's in-memory state changes.
 	loadBalancers *kube.Queue
 	addresses     *address.Reconciler
 	pools         *addresspool.Reconciler
@@ -80,7 +80,8 @@ func newState(m *setup.Manager, o Options) *state {
 
 func (s *state) logger(name string) *slog.Logger { return s.Logger.With("controller", name) }
 
-// addEventHandlers connects the informers to the in-memory state.
+// addEventHandlers registers the informer handlers that keep the manager's in-memory state up to
+// date.
 func (s *state) addEventHandlers(ctx context.Context) error {
 	observe := func(o client.Object) { s.versions.Of(o) }
 	for _, m := range []struct {
@@ -168,8 +169,8 @@ func (s *state) readLease(ctx context.Context, name string) (*coordinationv1.Lea
 	return l, s.mgr.GetAPIReader().Get(ctx, types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: name}, l)
 }
 
-// addressesApplied reports whether every proxy in a pool has applied the Addresses up to the given
-// resource version. It ignores fenced and decommissioned proxies.
+// addressesApplied reports whether every proxy in a pool has applied all changes to Address objects
+// up to the given resource version. It ignores proxies that were taken out of service.
 func (s *state) addressesApplied(proxyPool string, addresses ack.Version) bool {
 	for _, p := range s.tracker.Pool(proxyPool) {
 		if !p.OutOfService && (!p.Reported || p.Applied[ack.Addresses] < addresses) {

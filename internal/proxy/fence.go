@@ -10,8 +10,9 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// fenceReadTimeout limits how long a starting proxy waits for a slow hub to say whether it was
-// taken out of service (spec.fenced). After that, it serves the configuration saved on disk.
+// fenceReadTimeout limits how long a starting proxy waits to learn from the hub whether the proxy
+// was taken out of service (spec.fenced). After that, the proxy serves the configuration saved on
+// disk.
 const fenceReadTimeout = 10 * time.Second
 
 const fenceRetryDelay = 50 * time.Millisecond
@@ -54,8 +55,9 @@ func (l *loop) startFenceCheck(ctx context.Context) <-chan struct{} {
 	return done
 }
 
-// readFence reads spec.fenced into l.self and reports whether it succeeded. It sets reached as soon
-// as it connects to the hub.
+// readFence asks the hub whether this proxy was taken out of service (spec.fenced) and stores the
+// answer in l.self. It reports whether the request succeeded, and sets reached as soon as it
+// connects to the hub.
 func (l *loop) readFence(ctx context.Context, reached *atomic.Bool) bool {
 	generation, _ := l.inbox.Generation()
 	px, err := l.o.Hub.GetProxy(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{

@@ -9,12 +9,14 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// presumedUnhealthy returns the probes in next that count as unhealthy until their first result:
+// presumedUnhealthy returns the targets in the next configuration that count as unhealthy until
+// their first health check result:
 //
 //   - If a pool's health check changes, unhealthy targets stay unhealthy. If one check replaces
-//     several, the target must have failed all of them: one closed port does not mean a dead node.
-//   - A new target starts unhealthy if its pool has a healthy one, because a host may have an
-//     address long before it serves.
+//     several, a target stays unhealthy only if it failed all of them, because one closed port does
+//     not mean that a node is down.
+//   - A new target starts unhealthy if its pool has another healthy target, because a host may have
+//     an address long before it serves.
 func presumedUnhealthy(running, next *lb.Config) lb.Health {
 	if running == nil {
 		return nil
@@ -99,11 +101,13 @@ func (l *loop) prunePresumedHealth(wanted map[lb.TenantID]map[lb.Probe]struct{})
 	}
 }
 
-// inheritedHealthTTL is how long the previous process's health results substitute for missing ones.
+// inheritedHealthTTL is how long after a restart the proxy uses the previous process's results for
+// health checks that have not run yet.
 const inheritedHealthTTL = 30 * time.Second
 
-// currentHealth returns the health check results. A check that has not run yet takes its status
-// from presumedUnhealthy or, failing that, from before the restart.
+// currentHealth returns the health check results. A target that has not been checked yet is
+// unhealthy if presumedUnhealthy listed it. Otherwise it keeps its result from before the proxy
+// restarted, if any.
 func (l *loop) currentHealth() lb.Health {
 	if time.Now().After(l.inheritedUntil) {
 		l.inheritedHealth = nil
@@ -114,8 +118,8 @@ func (l *loop) currentHealth() lb.Health {
 	return h
 }
 
-// overlay returns current, with the result from fallback for each check that has none. missing
-// holds the fallback results that it used.
+// overlay merges two sets of health check results into h, preferring current over fallback. missing
+// holds the results that came from fallback.
 func overlay(current, fallback lb.Health) (h, missing lb.Health) {
 	for check, entries := range fallback {
 		for a, v := range entries {

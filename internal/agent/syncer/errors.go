@@ -41,7 +41,8 @@ func (e nameConflictError) Error() string {
 	return fmt.Sprintf("an unrelated %s named %s already exists in the hub", e.kind, e.name)
 }
 
-// IgnorePermanent returns nil if retrying cannot fix any of the errors in err.
+// IgnorePermanent returns nil if every error in err is permanent, meaning that a retry cannot fix
+// it. Otherwise it returns err.
 func IgnorePermanent(err error) error {
 	if all, ok := err.(interface{ Unwrap() []error }); ok {
 		if !slices.ContainsFunc(all.Unwrap(), func(err error) bool { return IgnorePermanent(err) != nil }) {

@@ -93,7 +93,7 @@ func OwnerOf(o client.Object) string {
 	return name
 }
 
-// RefersTo reports whether l references o in its spec or annotation.
+// RefersTo reports whether l references o in spec.infrastructureRef or in AnnotationImplementedBy.
 func RefersTo(l *clusterv1.LoadBalancer, o client.Object) bool {
 	ref := reference{o.GetObjectKind().GroupVersionKind().GroupKind(), o.GetName()}
 	have, ok := recordedReference(l)

@@ -17,8 +17,8 @@ type TargetReport struct {
 	Status contract.Status
 }
 
-// ReadTargets returns the target status from the provider object of l. If the object is missing or
-// unreadable, it returns nil and an explanation.
+// ReadTargets returns the status of l's targets, as the provider reports it in its custom resource.
+// If that resource is missing or unreadable, ReadTargets returns nil and an explanation.
 func (k *Backend) ReadTargets(ctx context.Context, l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) (out *TargetReport, explanation string, err error) {
 	ref, has := recordedReference(l)
 	if !has {

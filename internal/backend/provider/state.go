@@ -18,12 +18,14 @@ import (
 // LoadBalancer reports the delay.
 const observeTimeout = 30 * time.Second
 
-// State is the observed state of a provider object.
+// State is the observed state of the custom resource through which a provider manages a load
+// balancer.
 type State struct {
 	backend.ResourceState
-	// Endpoint is the object's spec.endpoint, or empty if it is not set.
+	// Endpoint is the spec.endpoint of the provider's custom resource, or empty if it is not set.
 	Endpoint clusterv1.Endpoint
-	// Conditions are the provider contract conditions to copy to the LoadBalancer.
+	// Conditions are the conditions that the provider reports on its custom resource and that are
+	// copied to the LoadBalancer.
 	Conditions []metav1.Condition
 	// Syncing is true until the informer for the provider's kind has synced. Until then, the
 	// LoadBalancer's status is left unchanged.
@@ -88,7 +90,8 @@ func validReason(c metav1.Condition) string {
 	return clusterv1.ReasonProviderNotReady
 }
 
-// exists reports whether the external load balancer may already exist.
+// exists reports whether provider object o may already have an external load balancer: either
+// spec.id is set or the provider reports that one exists.
 func exists(o *unstructured.Unstructured) bool {
 	id, _, err := unstructured.NestedString(o.Object, "spec", "id")
 	return err == nil && id != "" || conditions(o)[contract.ConditionExists].Status == metav1.ConditionTrue

@@ -37,7 +37,8 @@ func (r Reference) Writable() bool {
 	return r.Object != nil && !HasPausedAnnotation(r.Object) && r.Object.GetDeletionTimestamp() == nil
 }
 
-// InfraCluster returns the object as an InfraCluster, or nil if it was not found.
+// InfraCluster returns the referenced object as a Cluster API infrastructure cluster, or nil if it
+// was not found.
 func (r Reference) InfraCluster() *endpoint.InfraCluster {
 	if r.Object == nil {
 		return nil
@@ -63,7 +64,8 @@ func ReferenceOf(cluster *unstructured.Unstructured, field string) (Reference, b
 	return ref, ref.Name != ""
 }
 
-// Resolve parses a reference like ReferenceOf and reads the object.
+// Resolve parses a reference in a Cluster's spec, as ReferenceOf does, and reads the referenced
+// object.
 func Resolve(ctx context.Context, reader client.Reader, mapper meta.RESTMapper, cluster *unstructured.Unstructured, field string) (Reference, error) {
 	ref, ok := ReferenceOf(cluster, field)
 	if !ok {

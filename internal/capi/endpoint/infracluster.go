@@ -5,18 +5,22 @@ import (
 	"strings"
 )
 
-// Policy determines whether the Cluster's endpoint is written to an InfraCluster.
+// Policy determines whether Fairlead copies a Cluster's control plane endpoint to its InfraCluster,
+// such as an AWSCluster.
 type Policy string
 
 const (
-	// PolicyIgnore is for kinds that need no endpoint or read it from the Cluster.
+	// PolicyIgnore is for InfraCluster kinds that need no control plane endpoint, or that read it
+	// from the Cluster.
 	PolicyIgnore Policy = "Leave"
-	// PolicyPropagate is for kinds that are not provisioned until the endpoint is written to them.
+	// PolicyPropagate is for InfraCluster kinds that become ready only after Fairlead sets their
+	// control plane endpoint.
 	PolicyPropagate Policy = "Tell"
-	// PolicyNeverWrite is for kinds whose provider would rewrite the kubeconfig Secret if it were
-	// given an endpoint.
+	// PolicyNeverWrite is for InfraCluster kinds whose control plane endpoint must not be set,
+	// because their provider would then rewrite the kubeconfig Secret.
 	PolicyNeverWrite Policy = "Never"
-	// PolicySelfManaged is for kinds that always create their own endpoint.
+	// PolicySelfManaged is for InfraCluster kinds that always create their own control plane
+	// endpoint.
 	PolicySelfManaged Policy = "Competes"
 )
 
@@ -32,15 +36,17 @@ type Setting struct {
 type InfraRule struct {
 	Group, Kind string
 	Policy      Policy
-	// Settings must all have their required values before the endpoint is written.
+	// Settings lists the fields that must have their required values before Fairlead writes the
+	// control plane endpoint to the InfraCluster.
 	Settings []Setting
 }
 
-// infrastructure is the API group of most infrastructure providers.
+// infrastructure is the API group of most Cluster API infrastructure providers.
 const infrastructure = "infrastructure.cluster.x-k8s.io"
 
-// InfraRules returns the rules for all known InfraCluster kinds. They reflect the providers' source
-// code as of August 2026. Tests check them against the CRDs that hack/infraclusters can download.
+// InfraRules returns, for each known InfraCluster kind, whether Fairlead writes the control plane
+// endpoint to it and which settings it needs. The rules reflect the providers' source code as of
+// August 2026. Tests check them against the CRDs that hack/infraclusters can download.
 func InfraRules() []InfraRule {
 	return []InfraRule{
 		{Group: infrastructure, Kind: "AWSCluster", Policy: PolicyPropagate, Settings: []Setting{{"spec.controlPlaneLoadBalancer.loadBalancerType", "disabled", "classic"}}},
@@ -51,21 +57,23 @@ func InfraRules() []InfraRule {
 		// checked. If the OpenStack provider creates its own endpoint, Decide reports the mismatch.
 		{Group: infrastructure, Kind: "OpenStackCluster", Policy: PolicyPropagate},
 		{Group: infrastructure, Kind: "ProxmoxCluster", Policy: PolicyPropagate, Settings: []Setting{{"spec.externalManagedControlPlane", "true", "false"}}},
-		// These kinds are provisioned without an endpoint.
+		// These kinds become ready even if their control plane endpoint is not set.
 		{Group: infrastructure, Kind: "NutanixCluster", Policy: PolicyIgnore},
 		{Group: infrastructure, Kind: "VSphereCluster", Policy: PolicyIgnore},
 		// These kinds read the endpoint from the Cluster.
 		{Group: "vmware.infrastructure.cluster.x-k8s.io", Kind: "VSphereCluster", Policy: PolicyIgnore},
 		{Group: infrastructure, Kind: "TinkerbellCluster", Policy: PolicyIgnore},
 		{Group: infrastructure, Kind: "MicrovmCluster", Policy: PolicyIgnore},
-		// If given an endpoint, the next two kinds would rewrite the kubeconfig Secret.
+		// The providers of the next two kinds would rewrite the kubeconfig Secret if Fairlead set their
+		// control plane endpoint.
 		{Group: infrastructure, Kind: "DevCluster", Policy: PolicyNeverWrite},
 		{Group: infrastructure, Kind: "DockerCluster", Policy: PolicyNeverWrite},
 		{Group: infrastructure, Kind: "GCPCluster", Policy: PolicySelfManaged},
 	}
 }
 
-// InfraRuleFor returns the rule for a kind. Unknown kinds get PolicyIgnore.
+// InfraRuleFor returns how to handle the control plane endpoint of an InfraCluster kind. Unknown
+// kinds get PolicyIgnore.
 func InfraRuleFor(group, kind string) InfraRule {
 	for _, p := range InfraRules() {
 		if p.Group == group && p.Kind == kind {

@@ -13,10 +13,12 @@ const MaxTargets = 100
 // Resolved is the desired TargetGroup entry for a Machine or Node.
 type Resolved struct {
 	Name, UID, Zone string
-	// Addresses are the usable addresses in order of preference. If there are none, the entry keeps
-	// its old ones, so that traffic continues when a provider briefly clears a Machine's addresses.
+	// Addresses are the usable addresses in order of preference. If there are none, the target keeps
+	// its previous addresses, so that traffic continues when a provider briefly clears a Machine's
+	// addresses.
 	Addresses []string
-	// State is the desired state of the entry. Absent removes it.
+	// State is the desired state of the target. The value Absent removes the target from its
+	// TargetGroup.
 	State v1alpha1.TargetState
 	// Ready is false if the target is known not to be ready, and nil otherwise.
 	Ready *bool

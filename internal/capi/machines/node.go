@@ -12,8 +12,9 @@ import (
 // maxZone is the maximum length of a target's zone.
 const maxZone = 63
 
-// ReadNode converts a Node to a Machine. It drops all annotations except Fairlead's "status" and
-// "disabled" annotations. A Node whose Ready condition is Unknown or missing counts as not ready.
+// ReadNode converts a Node to this package's Machine type, so that the same code handles both. It
+// drops all annotations except Fairlead's "status" and "disabled" annotations. A Node whose Ready
+// condition is Unknown or missing counts as not ready.
 func ReadNode(n *corev1.Node) Machine {
 	m := Machine{
 		Name: n.Name, UID: string(n.UID), Labels: n.Labels, Annotations: maps.Clone(n.Annotations), Deleting: n.DeletionTimestamp != nil, Ready: "False",

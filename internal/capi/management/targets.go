@@ -19,13 +19,13 @@ const AnnotationOriginGeneration = "fairlead.dev/origin-generation"
 type Pair struct {
 	// Local and Hub are nil if the object does not exist.
 	Local, Hub *v1alpha1.TargetGroup
-	// Deleted is true if the agent received a delete event for Local.
+	// Deleted is true if the agent received a delete event for the management cluster's TargetGroup.
 	Deleted bool
 	Now     time.Time
 }
 
-// HubAnnotations returns the annotations that link the hub's copy to the original, p.Local, which
-// must not be nil.
+// HubAnnotations returns the annotations that link a TargetGroup in the hub to p.Local, its
+// original in the management cluster. p.Local must not be nil.
 func (p *Pair) HubAnnotations(origin string) map[string]string {
 	return map[string]string{
 		v1alpha1.AnnotationOrigin: origin, v1alpha1.AnnotationOriginUID: string(p.Local.UID),
@@ -56,9 +56,12 @@ func (p *Pair) localIsCurrent() bool {
 // DesiredTargets returns the targets for a TargetGroup's copy in the hub. They include all targets
 // of the original in the management cluster.
 //
-// A target that exists only in the hub is drained and then dropped, or replaced at once by one with
-// the same name. If the original may come from an old backup, such a target could still be needed,
-// so it first keeps serving for a day. until is the end of that day, or zero.
+// A target that exists only in the hub is drained and then dropped. If the original has a new
+// target with the same name, the new one replaces it immediately.
+//
+// An original that was restored from an old backup can lack targets that are still needed. If a
+// restore is suspected, hub-only targets therefore keep serving for 24 hours before they are
+// drained. until is the end of that period, or zero.
 func DesiredTargets(p Pair) (targets []v1alpha1.Target, until time.Time) {
 	uids, names := map[string]bool{}, map[string]bool{}
 	if p.Local != nil {

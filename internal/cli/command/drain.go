@@ -194,7 +194,8 @@ func (o *drainFlags) run(cmd *cobra.Command, prepare func(context.Context, *cli.
 	return exitStatus(done, o.print(cmd, d, d.WriteText))
 }
 
-// waitForDrain waits for the drain to finish. With text output, it prints each change in progress.
+// waitForDrain waits for the drain to finish. With text output, it prints a line whenever the
+// drain's progress changes.
 func (o *drainFlags) waitForDrain(ctx context.Context, cmd *cobra.Command, hub *cli.Hub, t cli.Targets, d *cli.Drain) error {
 	start := time.Now()
 	return d.Wait(ctx, hub, t, drainPollInterval, func(d *cli.Drain) {

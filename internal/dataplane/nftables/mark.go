@@ -31,7 +31,8 @@ const (
 	markDelegated mark = 1 << 19
 	// markState covers the flags that are set on individual connections.
 	markState = markTerminated | markClientReset | markDelegated
-	// markIDs is the exclusive upper bound of slot table IDs.
+	// markIDs is the exclusive upper bound of the ID in the low bits of a mark. The ID identifies the
+	// hash table that chose the connection's target.
 	markIDs mark = 1 << 19
 )
 

@@ -57,8 +57,9 @@ func (l *layout) pathChains() []chain {
 
 var _ dataplane.PathMonitor = (*Dataplane)(nil)
 
-// PathFaults implements dataplane.PathMonitor. Faults are detected per conntrack mark, so pools
-// with the same targets and balancing settings get the same result.
+// PathFaults returns the target pools whose connections are being lost, for example to a firewall.
+// It implements dataplane.PathMonitor. Faults are detected per conntrack mark, so pools with the
+// same targets and balancing settings get the same result.
 func (d *Dataplane) PathFaults() (map[dataplane.PoolRef]dataplane.PathFault, error) {
 	faults := map[mark]dataplane.PathFault{}
 	for _, c := range []pathCheck{d.layout.reply, d.layout.forward} {

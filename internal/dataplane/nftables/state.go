@@ -39,8 +39,8 @@ type group struct {
 	slotTables map[*slotTable]struct{}
 }
 
-// slotTableKey identifies a slot table, the map from client hash to target. Pools with equal keys
-// share one.
+// slotTableKey identifies a slot table, the map from client hash to target. Target pools with equal
+// keys share a table.
 type slotTableKey struct {
 	lb.TableKey
 	preserveSource bool
@@ -147,19 +147,20 @@ func (r *route) isActive() bool { return r.inFrontends || r.inRestrictedFrontend
 // socket holds the desired and actual route for an address, protocol and port.
 type socket struct {
 	key lb.Socket
-	// owner is the socket's frontend, or the zero value if it has none.
+	// owner identifies the LoadBalancer port that uses this socket. It is the zero value if the
+	// socket is unused.
 	owner      lb.FrontendID
 	want, have *route
-	// refs and hostRefs are this socket's contribution, 0 or 1, to the reference counts of its
-	// address.
+	// refs and hostRefs are 1 if this socket is counted in address.refs and address.hostRefs
+	// respectively, and 0 otherwise.
 	refs, hostRefs int
 }
 
 // address is a reference-counted load balancer address (VIP) or target address.
 type address struct {
 	addr netip.Addr
-	// The address stays in its nftables set while refs is positive, and on the host while hostRefs is
-	// positive.
+	// refs counts the uses that need the address in its nftables set, and hostRefs counts those that
+	// need it assigned to a host interface.
 	refs, hostRefs int
 	have           bool
 	// An nftables set records the addresses that Fairlead added to the host. wantAssigned is true if
@@ -188,8 +189,8 @@ func idOf(comment string, s lb.Socket) lb.FrontendID {
 	return lb.FrontendID{Tenant: lb.TenantID(tenant), LoadBalancer: name, Address: s.Address, Protocol: s.Protocol, Port: s.Port}
 }
 
-// sourcesOf converts prefixes to set intervals for s. It skips prefixes of the other IP family and
-// prefixes contained in another one.
+// sourcesOf converts the allowed client prefixes of s to nftables set intervals. It skips a prefix
+// if its IP family differs from that of s, or if another prefix contains it.
 func sourcesOf(s lb.Socket, prefixes []netip.Prefix) []sourceKeys {
 	matching := make([]netip.Prefix, 0, len(prefixes))
 	for _, p := range prefixes {

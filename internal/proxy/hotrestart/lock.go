@@ -13,8 +13,8 @@ import (
 // ErrLocked is returned when another process holds the lock.
 var ErrLocked = errors.New("another proxy process is running with the same name and state directory")
 
-// Lock acquires the exclusive right to write the proxy's checkpoint and status. The lock is
-// released when the returned file is closed or the process exits.
+// Lock acquires the exclusive right to write the proxy's saved configuration and its status. The
+// lock is released when the returned file is closed or the process exits.
 func Lock(ctx context.Context, dir, proxy string, timeout time.Duration) (*os.File, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("creating the state directory: %w", err)

@@ -18,8 +18,8 @@ import (
 
 // State is an immutable snapshot of the proxy after it applied a configuration to the data plane.
 type State struct {
-	// Versions are the resource versions that Config reflects. They are empty until the hub's objects
-	// are applied.
+	// Versions are the resource versions of the hub objects from which Config was built. They are
+	// empty until the proxy has applied a configuration from the hub.
 	Versions watch.Versions
 	// FromHub is true if Config was built from the hub's objects, not from the copy saved on disk.
 	FromHub bool
@@ -51,7 +51,8 @@ type State struct {
 	ApplyError error
 }
 
-// frontends returns the number of frontends that the data plane accepted.
+// frontends returns the number of frontends (combinations of address, protocol and port) that the
+// data plane accepted.
 func (s *State) frontends() int {
 	n := 0
 	for _, t := range s.Config.Tenants {
@@ -75,7 +76,8 @@ type Index struct {
 	hostAllocationList   []*v1alpha1.Address
 	hostAllocationsDirty bool
 	checks               map[string]map[string]*clusterv1.HealthCheck
-	// checksList is the last snapshot of checks. dirty marks the namespaces that changed since.
+	// checksList is the last snapshot of the TargetGroups' health checks. dirty marks the namespaces
+	// that have changed since it was taken.
 	checksList groupChecks
 	dirty      map[string]bool
 }
@@ -87,8 +89,8 @@ type namespaceChecks struct {
 	byName map[string]*clusterv1.HealthCheck
 }
 
-// isGroupCheck reports whether check belongs to the named TargetGroup, as opposed to a LoadBalancer
-// that overrides it. c may be nil.
+// isGroupCheck reports whether check is the named TargetGroup's own health check, rather than an
+// override set on a LoadBalancer. c may be nil.
 func (c *namespaceChecks) isGroupCheck(name, check string) bool {
 	return c == nil || translate.AppliesToTargetGroup(c.byName[name], check)
 }
@@ -148,7 +150,7 @@ func (w *Index) groupChecks() groupChecks {
 	return next
 }
 
-// Apply updates the index with a change.
+// Apply updates the index after a hub object is created, updated or deleted.
 func (w *Index) Apply(c watch.Change) {
 	switch c.Resource {
 	case watch.TargetGroups:
@@ -176,8 +178,8 @@ func (w *Index) Apply(c watch.Change) {
 	}
 }
 
-// updateHostAllocation indexes a if it is allocated on one of this host's IPs. a is nil after a
-// deletion.
+// updateHostAllocation tracks the Address if it allocates one of this host's IPs, and forgets it
+// otherwise. A nil Address means that the object was deleted.
 func (w *Index) updateHostAllocation(k watch.Key, a *v1alpha1.Address) {
 	if a != nil && !translate.AllocatedOnHost(a, w.pool, w.hostAddresses) {
 		a = nil

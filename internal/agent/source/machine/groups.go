@@ -14,7 +14,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// localGroups returns a LoadBalancer's Machine TargetGroups in the management cluster, by index.
+// localGroups returns the TargetGroups in the management cluster that list a LoadBalancer's
+// Machines, keyed by the index in their names.
 func (r *adapter) localGroups(ctx context.Context, of types.NamespacedName) (map[int]*v1alpha1.TargetGroup, error) {
 	list := &v1alpha1.TargetGroupList{}
 	if err := r.Tenant.List(ctx, list, client.InNamespace(of.Namespace), client.MatchingLabels{v1alpha1.LabelLoadBalancerName: of.Name}); err != nil {
@@ -83,14 +84,14 @@ func (r *adapter) groups(ctx context.Context, of syncer.Key, snapshot *syncer.Sn
 			set.RequeueAfter = syncer.Soonest(set.RequeueAfter, min(time.Until(until), syncer.RetentionPollInterval))
 			if p.Hub.Annotations[v1alpha1.AnnotationRetainUntil] == "" {
 				change.AfterWrite = func() {
-					r.Log.Warn("keeping targets in the hub that disappeared from the management cluster without an observed deletion", "loadbalancer", of, "targetgroup", p.Hub.Name, "until", until)
+					r.Log.Warn("targets are missing from the management cluster, but the agent did not see them being deleted; keeping them in the hub for now", "loadbalancer", of, "targetgroup", p.Hub.Name, "until", until)
 				}
 			}
 		} else if p.Local != nil {
 			annotations = p.HubAnnotations(management.OriginOf(of))
 		}
-		// Never delete a TargetGroup that belongs to another object. Request an update instead, which
-		// fails with a name conflict that the user can see.
+		// Never delete a hub TargetGroup that was not created for this LoadBalancer. Request an update
+		// instead, which fails with a name conflict that the user can see.
 		if !p.CanDeleteHub(targets) || !owns(of, p.Hub) {
 			change.Desired = syncer.TargetGroup(management.GroupName(name, n), management.Labels(name), annotations, v1alpha1.TargetGroupSpec{Targets: targets})
 		}

@@ -29,7 +29,8 @@ func (w CheckMode) check() *clusterv1.HealthCheck {
 	return &clusterv1.HealthCheck{Type: clusterv1.HealthCheckHTTP, Port: HealthPort, Path: HealthPath}
 }
 
-// Reason explains to users why Nodes get TCP health checks. It returns "" if kube-proxy is checked.
+// Reason explains to users why Nodes get TCP health checks. It returns "" if the health checks use
+// kube-proxy's health endpoint instead.
 func (w CheckMode) Reason() string {
 	if w == ByPort {
 		return noKubeProxy
@@ -62,9 +63,9 @@ const (
 	NoResponse ProbeResult = iota
 	// ConnectionRefused means that no process listens on the port.
 	ConnectionRefused
-	// Unhealthy means that the endpoint returned an error status.
+	// Unhealthy means that kube-proxy's health endpoint returned an error status.
 	Unhealthy
-	// Healthy means that the endpoint returned a 2xx or 3xx status.
+	// Healthy means that kube-proxy's health endpoint returned a 2xx or 3xx status.
 	Healthy
 )
 
@@ -104,8 +105,8 @@ const (
 // ModeSelector switches between kube-proxy and TCP health checks only after several consecutive
 // rounds of probes agree. The zero value is ready to use.
 type ModeSelector struct {
-	agreed int       // consecutive rounds that favored a change
-	next   time.Time // earliest start of the next round
+	agreed int       // consecutive rounds of probes that favored the other mode
+	next   time.Time // earliest time to probe the Nodes again
 }
 
 // Wait returns the time until the Nodes should be probed again, or 0 if that is already due.
@@ -115,9 +116,10 @@ func (c *ModeSelector) Wait(now time.Time) time.Duration { return max(0, c.next.
 // next.
 func (c *ModeSelector) Reset() { c.agreed = 0 }
 
-// ShouldSwitch reports whether probes of kube-proxy call for the other health check mode. Switching
-// to TCP checks requires that all Nodes refuse the connection. Switching back requires that most
-// responding Nodes are healthy. settled is true if further results cannot change the answer.
+// ShouldSwitch reports whether to switch between checking kube-proxy's health endpoint and checking
+// TCP node ports, given the results of probing kube-proxy. Switching to TCP checks requires that
+// all Nodes refuse the connection. Switching back requires that most responding Nodes are healthy.
+// settled is true if further results cannot change the answer.
 func ShouldSwitch(current CheckMode, nodes int, results []ProbeResult) (change, settled bool) {
 	count := map[ProbeResult]int{}
 	for _, a := range results {
@@ -133,7 +135,8 @@ func ShouldSwitch(current CheckMode, nodes int, results []ProbeResult) (change, 
 	return nodes > 0 && refused == nodes, refused < len(results) || refused >= nodes
 }
 
-// Record records the outcome of a probe round and returns the mode to use.
+// Record notes whether the latest round of kube-proxy probes called for a different health check
+// mode, and returns the mode to use.
 func (c *ModeSelector) Record(current CheckMode, change bool, now time.Time) CheckMode {
 	if !change {
 		c.agreed, c.next = 0, now.Add(ProbeInterval)

@@ -23,7 +23,8 @@ const (
 // GroupName returns the name of the Node TargetGroup with the given index.
 func GroupName(index int) string { return fmt.Sprintf("%s%d", namePrefix, index) }
 
-// Index is the inverse of GroupName. It returns false for any other name.
+// Index returns the number in a TargetGroup name that GroupName produced. It returns false for any
+// other name.
 func Index(name string) (int, bool) {
 	text, ok := strings.CutPrefix(name, namePrefix)
 	i, err := strconv.Atoi(text)

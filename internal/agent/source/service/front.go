@@ -87,7 +87,8 @@ func BackendSpec(targets []v1alpha1.Target) v1alpha1.TargetGroupSpec {
 
 // RetentionInput is the input of RetainBackend.
 type RetentionInput struct {
-	// Have lists the targets in the hub, and Backend those in the Service's status.
+	// Have lists the targets that are currently stored in the hub. Backend lists the targets built
+	// from the addresses in the Service's status.
 	Have, Backend []v1alpha1.Target
 	// RemovalObserved is true if a watch observed the removal of the Service's address.
 	RemovalObserved bool
@@ -123,7 +124,7 @@ func BackendProblem(backend, targets []v1alpha1.Target, until time.Time) *Proble
 		return nil
 	case len(targets) > 0:
 		return &Problem{Field: "status.loadBalancer", Reason: ReasonBackendMissing, External: true,
-			Message: fmt.Sprintf("the Service lost the address of its own load balancer, for example after a restore; Fairlead keeps forwarding to %s until %s or until a new address appears. Check this cluster's load balancer controller", targets[0].Name, until.UTC().Format(time.RFC3339))}
+			Message: fmt.Sprintf("the address that this cluster's load balancer controller gave the Service is gone, for example after a restore from backup; Fairlead keeps forwarding to %s until %s or until a new address appears. Check this cluster's load balancer controller", targets[0].Name, until.UTC().Format(time.RFC3339))}
 	}
 	return &Problem{Field: "status.loadBalancer", Reason: ReasonNoBackend, Fatal: true, External: true, Quiet: true,
 		Message: "the Service has no address yet for Fairlead to forward traffic to; check this cluster's load balancer controller"}

@@ -78,13 +78,13 @@ func BuildForPods(s *v1.Service, class string, existing *clusterv1.LoadBalancer,
 		protocol := cmp.Or(p.Protocol, v1.ProtocolTCP)
 		if pods.Ports[i] == 0 && len(pods.Targets) > 0 {
 			w.Problems = append(w.Problems, Problem{Port: p.Port, Protocol: protocol, Reason: ReasonTargetPortMismatch,
-				Message: fmt.Sprintf("not all Pods expose target port %s; add it to every Pod, or move the port to a separate Service", p.TargetPort.String())})
+				Message: fmt.Sprintf("not all Pods expose target port %s; add it to every Pod, or move this Service port to a separate Service", p.TargetPort.String())})
 			continue
 		}
 		port := clusterv1.Port{Name: p.Name, Protocol: clusterv1.Protocol(protocol), Port: p.Port, TargetPort: pods.Ports[i]}
 		for _, old := range before.Ports {
 			if set != "" && old.Port == port.Port && old.Protocol == port.Protocol {
-				port.TargetPort = cmp.Or(port.TargetPort, old.TargetPort) // keep the previous port while there are no Pods to resolve it
+				port.TargetPort = cmp.Or(port.TargetPort, old.TargetPort) // a named target port cannot be resolved without Pods, so keep the previous number
 				if port.TargetPort != old.TargetPort {
 					set = ""
 				}
@@ -108,8 +108,8 @@ func BuildForPods(s *v1.Service, class string, existing *clusterv1.LoadBalancer,
 	return *w
 }
 
-// KeepTargets makes w keep the targets and target ports of l, for use until new TargetGroups are
-// ready. Ports that l does not have are left out.
+// KeepTargets copies the target selector and target ports of the existing LoadBalancer l into w,
+// for use until new TargetGroups are ready. It removes from w any port that l does not have.
 func (w *Desired) KeepTargets(l *clusterv1.LoadBalancer) {
 	kept := slices.DeleteFunc(slices.Clone(l.Spec.Ports), func(old clusterv1.Port) bool {
 		return !slices.ContainsFunc(w.Spec.Ports, func(p clusterv1.Port) bool { return p.Port == old.Port && p.Protocol == old.Protocol })
@@ -148,7 +148,8 @@ type Pods struct {
 	Ports []int32
 	// Targets are the Pods that listen on every nonzero port in Ports, sorted by name.
 	Targets []v1alpha1.Target
-	// Mismatched is true if a usable Pod was left out because it listens on other ports.
+	// Mismatched is true if an otherwise usable Pod is missing from Targets because its ports differ
+	// from Ports.
 	Mismatched bool
 }
 
@@ -206,7 +207,8 @@ type endpoint struct {
 
 // readEndpoints returns the ready and terminating endpoints, each with one address.
 func readEndpoints(s *v1.Service, from []discoveryv1.EndpointSlice) []endpoint {
-	// Limits of v1alpha1.Target, which a manually written EndpointSlice can exceed.
+	// These are the maximum field lengths of v1alpha1.Target. A manually written EndpointSlice can
+	// exceed them.
 	const maxTargetName, maxUID, maxZone = 253, 64, 63
 	var out []endpoint
 	for _, slice := range from {
@@ -226,7 +228,7 @@ func readEndpoints(s *v1.Service, from []discoveryv1.EndpointSlice) []endpoint {
 			case ptr.Deref(e.Conditions.Serving, true):
 				state = endpointTerminating
 			}
-			ip, err := netip.ParseAddr(e.Addresses[0]) // Kubernetes defines only the first address of an endpoint.
+			ip, err := netip.ParseAddr(e.Addresses[0]) // Kubernetes gives no meaning to addresses after the first.
 			if err != nil {
 				continue
 			}
@@ -244,7 +246,8 @@ func readEndpoints(s *v1.Service, from []discoveryv1.EndpointSlice) []endpoint {
 }
 
 // mergeEndpoints returns one endpoint per Pod, sorted by name. If two Pods share a name or an
-// address, the one in the better state wins. The result does not depend on the input order.
+// address, it prefers a ready Pod, and then one that is terminating but still serving. The result
+// does not depend on the input order.
 func mergeEndpoints(all []endpoint) []*endpoint {
 	slices.SortFunc(all, func(a, b endpoint) int {
 		return cmp.Or(cmp.Compare(a.state, b.state), cmp.Compare(a.target.UID, b.target.UID), cmp.Compare(a.target.Name, b.target.Name),
@@ -270,7 +273,8 @@ func mergeEndpoints(all []endpoint) []*endpoint {
 	return slices.SortedFunc(maps.Values(byName), func(a, b *endpoint) int { return cmp.Compare(a.target.Name, b.target.Name) })
 }
 
-// targetPorts resolves each port of s against the ports of an EndpointSlice.
+// targetPorts returns the target port number for each port of s, given the ports of an
+// EndpointSlice.
 func targetPorts(s *v1.Service, ports []discoveryv1.EndpointPort) []int32 {
 	out := make([]int32, len(s.Spec.Ports))
 	for i, p := range s.Spec.Ports {

@@ -30,8 +30,9 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 			return nil
 		}, setup.ContentChanged),
 		m.Kind(&clusterv1.LoadBalancer{}, r.MapLoadBalancer, LoadBalancerChanged),
-		// This watch sees every Service in the agent, but in the manager it sees only the Services
-		// created for LoadBalancers. The manager polls other Services.
+		// When this controller runs in the agent, the watch covers all Services. When it runs in the
+		// manager, the watch covers only the Services created for LoadBalancers, and the rest are
+		// polled.
 		m.Kind(&corev1.Service{}, r.MapService, ServiceChanged),
 	}
 	watchClusters := func(cluster client.Object) error { return c.Watch(m.Kind(cluster, nil, setup.ContentChanged)) }

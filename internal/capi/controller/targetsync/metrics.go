@@ -55,8 +55,8 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// countTargets counts targets by state. It also returns the number of deletions that a hook blocks,
-// and the age of the oldest.
+// countTargets counts targets by state. It also returns the number of Machine deletions that a
+// LoadBalancer's deletion hook blocks, and the age of the oldest such deletion.
 func countTargets(kind rules.Kind, objects []object, now time.Time) (states map[rules.State]int, blocked int, oldest time.Duration) {
 	states = map[rules.State]int{}
 	for i := range objects {

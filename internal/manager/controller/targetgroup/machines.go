@@ -43,7 +43,7 @@ func (r *Reconciler) updateTargetVersions(g *v1alpha1.TargetGroup) map[string]ac
 		content := fmt.Sprint(g.IsDraining(i), t.Addresses)
 		p, ok := r.targetVersions[g.UID][t.UID]
 		if !ok || p.content != content || p.version > version || g.Generation > p.generation+1 {
-			p.version = version // The target changed, or may have in a generation that was missed.
+			p.version = version // The target changed, or a change may have been missed.
 		}
 		p.content, p.generation = content, g.Generation
 		next[t.UID], out[t.UID] = p, p.version
@@ -69,11 +69,11 @@ func generatedTargetState(f statusInputs, t *v1alpha1.Target, address string) (s
 	case observation.Live == 0:
 		return adding, "No running proxy has reported the target's health yet."
 	}
-	return adding, "No running proxy has added the target and completed its first health check yet."
+	return adding, "The target has not been health checked by any running proxy yet."
 }
 
-// delegatedTo returns the name of the LoadBalancer for which g was generated. It returns "" if g
-// was not generated, or if Fairlead's proxies serve that LoadBalancer.
+// delegatedTo returns the name of the LoadBalancer whose Machines or Nodes g lists, if a backend
+// other than Fairlead's proxies serves that LoadBalancer. Otherwise it returns "".
 func (r *Reconciler) delegatedTo(ctx context.Context, g *v1alpha1.TargetGroup) (string, error) {
 	if !isGenerated(g) {
 		return "", nil
@@ -110,8 +110,8 @@ func delegatedTargetState(f statusInputs, i int) (state, message string) {
 	return "", ""
 }
 
-// trackWaiting records whether a generated group has targets that are being added or drained. Such
-// a group is reconciled on every proxy change.
+// trackWaiting records whether g has Machine or Node targets that are being added or drained. Such
+// a TargetGroup is reconciled whenever the state of any proxy changes.
 func (r *Reconciler) trackWaiting(g *v1alpha1.TargetGroup, s *v1alpha1.TargetGroupStatus) {
 	key := types.NamespacedName{Namespace: g.Namespace, Name: g.Name}
 	waits := isGenerated(g) && slices.ContainsFunc(s.Targets, func(m v1alpha1.TargetStatus) bool { return m.State == adding || m.State == draining })
