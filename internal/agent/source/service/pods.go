@@ -109,7 +109,8 @@ func BuildForPods(s *v1.Service, class string, existing *clusterv1.LoadBalancer,
 }
 
 // KeepTargets copies the target selector and target ports of the existing LoadBalancer l into w,
-// for use until new TargetGroups are ready. It removes from w any port that l does not have.
+// for use until new TargetGroups are ready. Only ports that both have are kept. If they share no
+// port, w is unchanged.
 func (w *Desired) KeepTargets(l *clusterv1.LoadBalancer) {
 	kept := slices.DeleteFunc(slices.Clone(l.Spec.Ports), func(old clusterv1.Port) bool {
 		return !slices.ContainsFunc(w.Spec.Ports, func(p clusterv1.Port) bool { return p.Port == old.Port && p.Protocol == old.Protocol })
