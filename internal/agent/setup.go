@@ -73,8 +73,8 @@ func NewManager(o Options, m manager.Options) (manager.Manager, error) {
 }
 
 // Setup adds the agent's controllers to mgr. mgr later stops with an error if the agent must
-// register again, for example after a hub restore. The leader can call waitForSync to block until
-// the caches of both clusters have synced.
+// register with the hub again, for example after a hub restore. After winning the leader election,
+// the caller can use waitForSync to block until the tenant cluster and hub caches have synced.
 func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSync func(context.Context) error, err error) {
 	m := syncer.NewMetrics(o.TenantName)
 	l := &leaseRenewer{registrar: c, session: b, trigger: make(chan struct{}, 1), log: o.Logger, metrics: m}
@@ -140,7 +140,7 @@ func newSources(mgr manager.Manager, o Options, env *syncer.Env) ([]syncer.Sourc
 }
 
 func addController(mgr manager.Manager, hub cluster.Cluster, spec syncer.Controller, log *slog.Logger) error {
-	skip := true // several agents may run in one process
+	skip := true // Skip the check for unique controller names, because several agents may run in one process.
 	c, err := controller.New(spec.Name, mgr, controller.Options{
 		Reconciler: newRetryingReconciler(spec.Reconciler, spec.Name, log), MaxConcurrentReconciles: spec.Workers, SkipNameValidation: &skip,
 	})

@@ -122,7 +122,7 @@ func (h *Hub) agentLeases(ctx context.Context) (map[string]AgentLease, error) {
 	return out, nil
 }
 
-// Check reads the state of the named Tenant's cluster that Diagnose evaluates.
+// Check collects the facts about a tenant cluster that Diagnose needs. tenant is the Tenant's name.
 func (t *Tenant) Check(ctx context.Context, tenant string) (*ClusterFacts, error) {
 	a := &inspector{t.config, t.client}
 	f := &ClusterFacts{Tenant: tenant}
@@ -148,7 +148,8 @@ func (t *Tenant) Check(ctx context.Context, tenant string) (*ClusterFacts, error
 	return f, err
 }
 
-// CheckManagement collects the additional facts about a cluster whose agent runs with --management.
+// CheckManagement collects the data that "fairlead check --management" needs about a Cluster API
+// management cluster.
 func (t *Tenant) CheckManagement(ctx context.Context, hub *Hub) (*ManagementFacts, error) {
 	a, f := &inspector{t.config, t.client}, &ManagementFacts{}
 	kube := &corev1.Namespace{}
@@ -245,7 +246,8 @@ func (a *inspector) compareManifests(ctx context.Context, area string, objects [
 	err = runParallel(len(objects), func(i int) error {
 		o := objects[i]
 		out[i] = Installed{Area: area, Kind: o.GetKind(), Name: strings.TrimPrefix(o.GetNamespace()+"/"+o.GetName(), "/")}
-		// Guessing works, because all of these kinds have regular plurals.
+		// Deriving the resource name from the kind is safe, because all of these kinds have regular
+		// plurals.
 		gvr, _ := meta.UnsafeGuessKindToResource(o.GroupVersionKind())
 		var r dynamic.ResourceInterface = c.Resource(gvr)
 		if ns := o.GetNamespace(); ns != "" {

@@ -19,7 +19,7 @@ const (
 	NamesOfAddresses     = "addresses"
 	NamesOfProxies       = "proxies"
 	NamesOfTargetGroups  = "targetgroups"
-	// NamesOfTargets, followed by the name of a TargetGroup, selects that group's target names.
+	// NamesOfTargets is a prefix: append a TargetGroup's name to complete the names of its targets.
 	NamesOfTargets = "targets/"
 )
 

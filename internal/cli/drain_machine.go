@@ -160,8 +160,8 @@ func (o *Objects) describePaused(refs []targetRef) []string {
 	return out
 }
 
-// machineDrainBlocker returns a progress message, or "" once the manager has recorded on the
-// target's Machine or Node that it is drained.
+// machineDrainBlocker returns a message that says what the drain of target p is waiting for, or ""
+// once the manager has marked the target's Machine or Node as drained.
 func (o *Objects) machineDrainBlocker(p targetRef) string {
 	m := o.machine(p)
 	of := generatedFrom(p.group)

@@ -96,8 +96,8 @@ func isEligible(o *Objects, g *v1alpha1.TargetGroup, i int) bool {
 }
 
 // healthPredicate returns a function that reports whether target i of g is healthy for l. It
-// prefers ProxyReports to TargetGroup status, which does not cover a LoadBalancer's own health
-// check. If health cannot be determined, unknownReason says why.
+// prefers ProxyReports to the TargetGroup's status, because that status omits the results of l's
+// spec.healthCheck. If health cannot be determined, unknownReason says why.
 func healthPredicate(o *Objects, l *clusterv1.LoadBalancer) (passes func(g *v1alpha1.TargetGroup, i int) bool, unknownReason string) {
 	switch o.backendOf(l).Health {
 	case translate.HealthFromReadiness:
@@ -175,7 +175,7 @@ func (d *Drain) RejectIfUnsafe() bool {
 	var reason []string
 	if len(unknown) > 0 {
 		reason = append(reason, fmt.Sprintf("cannot verify that %s has another healthy target: %s", diag.List(unknown, maxListedNames), unknownReason))
-		d.Fix = "Retry with a hub administrator's kubeconfig while a proxy is live, or use --force and risk failed connections."
+		d.Fix = "Make sure that a proxy is running, and retry with a hub administrator's kubeconfig. To drain anyway and risk failed connections, use --force."
 	}
 	if len(withoutTargets) > 0 {
 		reason = slices.Insert(reason, 0, "no healthy target would remain for "+diag.List(withoutTargets, maxListedNames))

@@ -56,7 +56,8 @@ func (s *Stepper) StepLoop(ctx context.Context) bool {
 	return pending
 }
 
-// Applied returns the state after the last Apply, or the zero State before the first.
+// Applied returns the proxy's state after the last data plane update, or the zero State if there
+// has been none.
 func (s *Stepper) Applied() report.State {
 	if s.loop.state == nil {
 		return report.State{}

@@ -40,9 +40,9 @@ const (
 type ReportFunc func(context.Context, Result) (time.Duration, error)
 
 // Adapter maps a tenant object of type T, such as a Service, to hub objects: one primary object of
-// type H, such as a LoadBalancer, and its dependencies, such as TargetGroups. In all methods,
-// current is the hub object with the primary object's name. It may be nil or belong to something
-// else.
+// type H, such as a LoadBalancer, and its dependencies, such as TargetGroups. In all methods, the
+// parameter current is the object found in the hub under the name that HubName returns. It may be
+// nil, or an unrelated object with the same name.
 type Adapter[T, H Object] interface {
 	// HubName returns the name in the hub for a tenant object. Origin is its inverse.
 	HubName(Key) string
@@ -68,8 +68,8 @@ type Adapter[T, H Object] interface {
 
 	// AddFinalizer adds the agent's finalizer to obj. It runs in parallel with the writes to the hub.
 	AddFinalizer(ctx context.Context, obj T, current H) error
-	// ClearStatus removes the status that the agent wrote. It runs in parallel with the deletion in
-	// the hub.
+	// ClearStatus removes the status that the agent wrote to the tenant object. It runs in parallel
+	// with the deletion of the hub objects.
 	ClearStatus(context.Context, T) error
 	RemoveFinalizer(context.Context, T) error
 	// Forget drops the state kept for an object that no longer exists.
@@ -164,7 +164,8 @@ func (l *Loop[T, H]) primary(ctx context.Context, from client.Reader, key Key) (
 	return Get[H](ctx, from, l.env.HubKey(l.adapter.HubName(key)))
 }
 
-// owns reports whether current exists and was created for key.
+// owns reports whether the hub object current exists and was created for the tenant object that key
+// identifies.
 func (l *Loop[T, H]) owns(key Key, current H) bool {
 	if !exists(current) {
 		return false
@@ -178,8 +179,8 @@ func (l *Loop[T, H]) sync(ctx context.Context, key Key, obj T, current H) (time.
 	if err != nil {
 		return 0, err
 	}
-	// It is safe to add the finalizer in parallel. If obj is deleted first, collectOrphan cleans up
-	// the hub.
+	// It is safe to add the finalizer in parallel with the hub writes. If obj is deleted before it
+	// has the finalizer, collectOrphan deletes its hub objects.
 	var finalizerErr error
 	var wg sync.WaitGroup
 	wg.Go(func() { finalizerErr = l.adapter.AddFinalizer(ctx, obj, current) })
@@ -209,8 +210,9 @@ func (l *Loop[T, H]) sync(ctx context.Context, key Key, obj T, current H) (time.
 	return Soonest(res.RequeueAfter, wait), errors.Join(err, reportErr)
 }
 
-// recordFailure returns how long hub writes for key have been failing. If the hub rejected the
-// write, earlier time during which it was unreachable does not count.
+// recordFailure records a failed hub write for key and returns how long such writes have been
+// failing. If err is a rejection by the hub, the result excludes any earlier time during which the
+// hub was unreachable.
 func (l *Loop[T, H]) recordFailure(key Key, err error) time.Duration {
 	failing := l.failing.Start(key)
 	if !isUnreachable(err) {
@@ -271,7 +273,7 @@ func (l *Loop[T, H]) collectOrphan(ctx context.Context, key Key, current H) (tim
 	if err != nil {
 		return 0, err
 	}
-	// Listed is true because a controller starts only after its caches have synced.
+	// Listed, which means that the cache has synced, is always true once a controller runs.
 	keep, until := EvaluateOrphan(OrphanState{Owned: true, Listed: true, Absent: !exists(obj), Deleted: l.deleted.Has(key), RetainUntil: retainedUntil(current), Now: time.Now()})
 	log := l.env.Log.With("source", l.name, "key", key, "name", current.GetName())
 	switch {
@@ -287,7 +289,7 @@ func (l *Loop[T, H]) collectOrphan(ctx context.Context, key Key, current H) (tim
 		if err := l.writer.setRetention(ctx, current, &deadline); err != nil {
 			return 0, err
 		}
-		log.Warn("keeping hub object for now because its source in the tenant cluster disappeared without an observed deletion", "until", deadline)
+		log.Warn("keeping hub object for now: its source is missing from the tenant cluster, but the agent did not see it being deleted, so it may have been lost in a restore", "until", deadline)
 		l.retentionEvent.Do(func() { l.env.Emit(l.adapter.RetentionEvent(key, until)) })
 	}
 	return min(time.Until(until), RetentionPollInterval), nil
@@ -309,8 +311,9 @@ func (l *Loop[T, H]) collectDependencies(ctx context.Context, key Key) error {
 	return l.writer.delete(ctx, objects...)
 }
 
-// Resync rewrites missing and outdated objects after a hub restore. It skips hub objects that are
-// terminating or were not created for the tenant object being synced.
+// Resync rewrites missing and outdated hub objects after the hub is restored from a backup, and
+// reports whether there was nothing left to write. It skips a hub object that is terminating, or
+// that has the expected name but was not created for the tenant object.
 func (l *Loop[T, H]) Resync(ctx context.Context, snapshot *Snapshot) (bool, error) {
 	tenantList, hubList := l.adapter.NewLists()
 	primaries, err := List[H](ctx, l.env.HubLive, hubList, client.InNamespace(l.env.Namespace))

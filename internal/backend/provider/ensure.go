@@ -21,9 +21,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// moveLabel makes clusterctl move a provider object even if no Cluster owns its LoadBalancer. An
-// object left in the source cluster would be garbage collected, which deletes the external load
-// balancer.
+// moveLabel makes "clusterctl move" include a provider object even if no Cluster owns its
+// LoadBalancer. An object left in the source cluster would be garbage collected, which deletes the
+// external load balancer.
 const moveLabel = "clusterctl.cluster.x-k8s.io/move"
 
 // ensure creates or adopts the provider object, sets its endpoint and returns its state. It changes
@@ -59,7 +59,7 @@ func (k *Backend) ensure(ctx context.Context, req *backend.Request) (State, erro
 		if t == nil && o == nil && template == nil {
 			t = objectNotFound(l, want)
 		}
-		if t == nil && has { // Release the previous object only if the new one is usable.
+		if t == nil && has { // Release the previous provider object only if its replacement is usable.
 			if t = pendingDrain(l, have); t == nil {
 				t, err = k.disown(ctx, l, have)
 			}
@@ -97,7 +97,7 @@ func (k *Backend) ensure(ctx context.Context, req *backend.Request) (State, erro
 		out.Reason, out.Message = clusterv1.ReasonEndpointMismatch, mismatch
 	}
 	if !contract.Endpoint(cluster).IsEmpty() && l.Spec.Role != clusterv1.RoleWorkload {
-		out.Endpoint = clusterv1.Endpoint{} // For a control plane, the Cluster's endpoint takes precedence.
+		out.Endpoint = clusterv1.Endpoint{} // The Cluster already has a control plane endpoint, so ignore the provider's.
 	}
 	return out, nil
 }
@@ -128,8 +128,8 @@ func (k *Backend) observe(ctx context.Context, l *clusterv1.LoadBalancer, have r
 	return out, nil
 }
 
-// observeBlocked returns the state of the current provider object, which keeps serving, with the
-// reason and message replaced by those of t.
+// observeBlocked is used when t prevents a switch to the desired provider object. It returns the
+// state of the current one, which keeps serving, but with the reason and message of t.
 func (k *Backend) observeBlocked(ctx context.Context, l *clusterv1.LoadBalancer, have reference, has bool, t *blocker) (State, error) {
 	out, err := k.observe(ctx, l, have, has, "")
 	if err != nil || out.Syncing {
@@ -227,7 +227,7 @@ func (k *Backend) ownershipConflict(l *clusterv1.LoadBalancer, ref reference, te
 	case by != "" && by != l.Name:
 		return newBlocker(clusterv1.ReasonProviderObjectConflict, "%s is already owned by LoadBalancer %s; reference an object that has no owner", ref.describe(l.Namespace), by)
 	case by == "" && template != nil && !hasAnnotation(o, v1alpha1.AnnotationClonedFromTemplate):
-		return newBlocker(clusterv1.ReasonProviderObjectConflict, "%s already exists and was not created for this LoadBalancer; give the LoadBalancer another name, or adopt the object through spec.infrastructureRef of a LoadBalancer without a class", ref.describe(l.Namespace))
+		return newBlocker(clusterv1.ReasonProviderObjectConflict, "%s already exists and was not created for this LoadBalancer; give the LoadBalancer another name. To use the existing object instead, create a LoadBalancer that has no class and names the object in spec.infrastructureRef", ref.describe(l.Namespace))
 	}
 	return nil
 }
@@ -317,9 +317,9 @@ func stringMap(m map[string]any) map[string]string {
 	return out
 }
 
-// syncObject makes l the owner of the provider object o and copies l's endpoint to o. If the
-// external load balancer already exists, its endpoint is not changed, and mismatch describes how it
-// differs from l's.
+// syncObject makes l the owner of the provider object o and copies l's endpoint to o. Once the
+// external load balancer exists, syncObject no longer changes o's endpoint, and describes any
+// difference between the two endpoints in mismatch.
 func (k *Backend) syncObject(ctx context.Context, l *clusterv1.LoadBalancer, ref reference, o *unstructured.Unstructured) (mismatch string, t *blocker, err error) {
 	next := o.DeepCopy()
 	if by, uid, _ := owner(o); by == "" || uid != l.UID {

@@ -80,7 +80,7 @@ type ClusterEndpoint struct {
 	// object that supplied its host and port.
 	Generated bool
 	Source    Source
-	// Published is true if this endpoint has been observed on the Cluster.
+	// Published is true if this endpoint has been seen in the Cluster's spec.controlPlaneEndpoint.
 	Published bool
 }
 
@@ -97,8 +97,8 @@ type LoadBalancer struct {
 	// UnverifiedReason is set if the agent could not confirm with the hub that Programmed is still
 	// true.
 	UnverifiedReason string
-	// Provider is the provider object that implements the LoadBalancer, or nil if a LoadBalancerClass
-	// does.
+	// Provider is the provider object that implements the LoadBalancer. It is nil if another backend,
+	// such as the proxies, serves the LoadBalancer.
 	Provider *Provider
 }
 
@@ -143,8 +143,8 @@ type Input struct {
 	Endpoints []ClusterEndpoint
 }
 
-// explicit returns the user-created ClusterEndpoints, sorted by name. It includes those that are
-// still waiting for their Service.
+// explicit returns the user-created ClusterEndpoints, sorted by name. It includes those that
+// reference a Service that does not provide a host and port yet.
 func (f *Input) explicit() []ClusterEndpoint {
 	out := slices.DeleteFunc(slices.Clone(f.Endpoints), func(e ClusterEndpoint) bool { return e.Generated || !e.IsComplete() && e.ServiceProblem == nil })
 	slices.SortFunc(out, func(a, b ClusterEndpoint) int { return strings.Compare(a.Name, b.Name) })

@@ -16,9 +16,10 @@ var mirroredConditions = []string{
 	clusterv1.ConditionAccepted, clusterv1.ConditionAddressAllocated, clusterv1.ConditionProgrammed, clusterv1.ConditionReady, clusterv1.ConditionDegraded,
 }
 
-// Status returns the status of l with the addresses and conditions of its copy in the hub, which
-// may be nil. inSync says whether the copy has the current spec of l; if not, the conditions get an
-// older observedGeneration. hubLocation names the copy in a condition message.
+// Status returns the status of l, updated with the addresses and conditions of hubCopy, l's copy in
+// the hub. hubCopy may be nil. inSync says whether hubCopy has the current spec of l; if not, the
+// conditions get an older observedGeneration. The Mirrored condition reports problem or, if that is
+// nil, that l was copied to hubLocation.
 func Status(l, hubCopy *clusterv1.LoadBalancer, inSync bool, hubLocation string, problem *diag.Problem) clusterv1.LoadBalancerStatus {
 	s := *l.Status.DeepCopy()
 	s.TargetKind = "Machine." + clusterv1.GroupVersion.Group
@@ -46,7 +47,7 @@ func Status(l, hubCopy *clusterv1.LoadBalancer, inSync bool, hubLocation string,
 		}
 	}
 	if problem == nil && !inSync {
-		return s // The write to the hub has not been observed yet.
+		return s // Leave the Mirrored condition unchanged until the hub's copy matches the spec.
 	}
 	m := metav1.Condition{Type: clusterv1.ConditionMirrored, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonAsExpected, Message: "Mirrored to " + hubLocation + ".", ObservedGeneration: l.Generation}
 	if problem != nil {
@@ -65,8 +66,8 @@ func PausedConditions(l *clusterv1.LoadBalancer, why string) []metav1.Condition 
 }
 
 // UnverifiedReason returns why the addresses in the status of l may be stale, or "" if the hub
-// still serves them. hubCopy must not come from a cache, because the caller will make the address a
-// Cluster's permanent endpoint. hubUID identifies the hub that it was read from.
+// still serves them. hubCopy is l's copy in the hub, and hubUID identifies that hub. hubCopy must
+// not come from a cache, because the caller will make the address a Cluster's permanent endpoint.
 func UnverifiedReason(l, hubCopy *clusterv1.LoadBalancer, hubUID string) string {
 	want := NewDesired(l, hubCopy)
 	switch {
@@ -80,8 +81,8 @@ func UnverifiedReason(l, hubCopy *clusterv1.LoadBalancer, hubUID string) string 
 	return ""
 }
 
-// IsReconciled reports whether the hub's manager has reconciled a LoadBalancer, and therefore knows
-// which proxies may send traffic to its targets.
+// IsReconciled reports whether the hub's manager has reconciled a LoadBalancer at least once. Only
+// then does the manager know which proxies may send traffic to the LoadBalancer's targets.
 func IsReconciled(hubCopy *clusterv1.LoadBalancer) bool {
 	return hubCopy != nil && meta.FindStatusCondition(hubCopy.Status.Conditions, clusterv1.ConditionAccepted) != nil
 }

@@ -25,7 +25,7 @@ type Options struct {
 	// Table is the name of the inet table to manage. The data plane modifies no other table.
 	Table string
 	// OrphanTimeout is the drain timeout for connections whose load balancer was removed before this
-	// process started, so that its configured timeout is unknown.
+	// process started. The timeout that was configured for such a load balancer is no longer known.
 	OrphanTimeout time.Duration
 }
 

@@ -8,7 +8,8 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// plan applies changes to the desired state and marks the affected objects as dirty.
+// plan updates the in-memory model of the nftables table with changes, and marks the parts that
+// must be written to the kernel.
 func (d *Dataplane) plan(changes *lb.Changes) {
 	for _, c := range changes.Groups {
 		d.planGroup(c)
@@ -135,7 +136,8 @@ func (d *Dataplane) dropGroup(g *group) {
 	}
 }
 
-// countServing adds n to the reference count in d.serving of each target in g that is not draining.
+// countServing adds n to the reference counts in d.serving for the targets of g, except draining
+// targets.
 func (d *Dataplane) countServing(g *group, n int) {
 	for i := range g.g.Targets {
 		m := &g.g.Targets[i]
@@ -182,9 +184,9 @@ func boolToInt(yes bool) int {
 	return 0
 }
 
-// updateSocketRefs makes load balancer port s hold a reference to its IP address while the port is
-// configured or still in the kernel. Otherwise the address of a removed port could be deleted
-// before its connections start draining.
+// updateSocketRefs updates the reference count of the IP address of load balancer port s. The port
+// counts as long as it is configured or still active in the kernel, so that the address of a
+// removed port is not deleted before the port's connections start draining.
 func (d *Dataplane) updateSocketRefs(s *socket) {
 	served := s.have != nil && s.have.isActive()
 	refs := boolToInt(s.want != nil || served)
@@ -195,8 +197,8 @@ func (d *Dataplane) updateSocketRefs(s *socket) {
 	}
 }
 
-// invalidateByHealth schedules a rebuild of each hash-to-target map that contains a target whose
-// health changed.
+// invalidateByHealth schedules a rebuild of each nftables load balancing map that contains a target
+// whose health changed.
 func (d *Dataplane) invalidateByHealth(changes []lb.HealthChange) {
 	for _, c := range changes {
 		for s := range d.byCheck[c.Probe.Check] {
@@ -229,8 +231,9 @@ func (d *Dataplane) planPool(key poolKey, p *lb.Pool) {
 	}
 }
 
-// updateTargetPortRef updates the reference counts of target ports when pool o gets configuration
-// p, which is nil if the pool was removed. Only pools that preserve source IPs hold a reference.
+// updateTargetPortRef updates the reference counts in d.targetPorts after pool o changes. p is the
+// pool's new configuration, or nil if the pool was removed. Only pools that preserve source IPs are
+// counted.
 func (d *Dataplane) updateTargetPortRef(o *pool, p *lb.Pool) {
 	if o.targetPort != nil {
 		o.targetPort.refs--
@@ -243,7 +246,8 @@ func (d *Dataplane) updateTargetPortRef(o *pool, p *lb.Pool) {
 	}
 }
 
-// touchTargetPort returns the entry for port, creating it if necessary, and marks it as dirty.
+// touchTargetPort returns d.targetPorts[port], creating it if necessary, and marks it to be synced
+// to the kernel.
 func (d *Dataplane) touchTargetPort(port uint16) *targetPort {
 	t := d.targetPorts[port]
 	if t == nil {
@@ -272,8 +276,8 @@ func (d *Dataplane) releaseSlotTable(s *slotTable, o *pool) {
 		s.pool = other.p
 		return
 	}
-	// No pool uses this slot table any more. Its conntrack mark stays allocated until the connections
-	// that carry the mark close.
+	// No pool uses this slot table (the map that picks a target for a new connection) any more. Its
+	// conntrack mark stays allocated until the connections that carry the mark close.
 	delete(d.slotTables, s.key)
 	delete(d.byCheck[s.key.Check], s)
 	if len(d.byCheck[s.key.Check]) == 0 {
@@ -288,8 +292,9 @@ func (d *Dataplane) releaseSlotTable(s *slotTable, o *pool) {
 	d.dirty.slotTables[s] = struct{}{}
 }
 
-// ensureSlotTable returns the hash-to-target map for key, and creates it if necessary. Each map
-// needs its own conntrack mark, so the result is nil if all marks are in use.
+// ensureSlotTable returns the slot table for key, and creates it if necessary. A slot table is the
+// map that picks a target for a new connection. Each needs its own conntrack mark, so the result is
+// nil if all marks are in use.
 func (d *Dataplane) ensureSlotTable(key slotTableKey) *slotTable {
 	if s := d.slotTables[key]; s != nil {
 		return s
@@ -361,7 +366,8 @@ func (d *Dataplane) planListener(c lb.ListenerChange) {
 	s := d.socket(c.Socket)
 	s.owner = lb.FrontendID{}
 	if c.New != nil && len(c.New.Frontends) > 0 {
-		// A socket currently has only one frontend. Any others are ignored.
+		// Only one frontend (load balancer port) per address, port and protocol is supported, so use
+		// the first.
 		s.owner = c.New.Frontends[0]
 	}
 	d.planSocket(c.Socket)

@@ -101,8 +101,9 @@ func (f *Tracker) advance(version string) {
 	before := f.reportVersion
 	f.reportVersion = v
 	for _, p := range f.proxies {
-		// A Proxy's status names the resource version of its latest report. Re-evaluate its pool if the
-		// watch has just reached that version.
+		// A Proxy's status holds the resource version of its latest ProxyReport. If the ProxyReport
+		// watch has just reached that version, the reports are now current, so re-evaluate the proxy's
+		// pool.
 		if written, err := ack.ParseVersion(p.Status.ReportResourceVersion); err == nil && written > before && written <= v {
 			f.invalidate(p.Spec.Pool)
 		}

@@ -58,7 +58,7 @@ type Tracker struct {
 	reports       map[string]map[string]*v1alpha1.ProxyReport // Keyed by proxy, then namespace.
 	reportVersion ack.Version
 	views         map[string][]*ack.Proxy // Keyed by pool and built on demand.
-	outOfSync     *ack.Blockers           // Built on demand.
+	outOfSync     *ack.Blockers           // Caches the result of OutOfSync.
 	change        Change
 	subs          []func(Change)
 
@@ -83,8 +83,8 @@ func New(o Options) *Tracker {
 	}
 }
 
-// Subscribe registers fn to be called for each change, never concurrently. It must be called before
-// the Runner starts.
+// Subscribe registers fn to be called for each Change. Calls to fn never overlap. Subscribe must be
+// called before the Runner starts.
 func (f *Tracker) Subscribe(fn func(Change)) { f.subs = append(f.subs, fn) }
 
 // Pool returns the proxies of a pool sorted by name. The caller must not modify the slice.
@@ -192,8 +192,8 @@ func (f *Tracker) SetProxy(p *v1alpha1.Proxy) {
 }
 
 // markReportedChanged adds every LoadBalancer and TargetGroup in a proxy's ProxyReports to the next
-// Change. This is needed when the reports start or stop counting, for example after the proxy
-// restarts. The caller must hold f.mu.
+// Change. Call it when the reports become valid or outdated without being modified, for example
+// because the proxy restarted. The caller must hold f.mu.
 func (f *Tracker) markReportedChanged(proxy string) {
 	for namespace, r := range f.reports[proxy] {
 		for _, x := range slices.Concat(r.Rejected, r.Degraded) {
@@ -216,7 +216,8 @@ func (f *Tracker) DeleteProxy(p *v1alpha1.Proxy) {
 	}
 }
 
-// AddInitialLease adds a Lease from the informer's initial list, which does not count as a renewal.
+// AddInitialLease adds a Lease from the informer's initial list. Unlike SetLease, it does not
+// assume that the proxy has just renewed the Lease.
 func (f *Tracker) AddInitialLease(l *coordinationv1.Lease) {
 	f.mu.Lock()
 	f.liveness.ObserveInitial(l.Name, renewal(l), f.now())
@@ -248,7 +249,7 @@ func (f *Tracker) SetLease(l *coordinationv1.Lease) {
 	}
 	parsed, err := ack.ParseLease(l.Annotations)
 	if err != nil {
-		f.log.Warn("proxy Lease has invalid annotations, so it cannot confirm which changes the proxy has applied", "proxy", l.Name, "err", err)
+		f.log.Warn("proxy Lease has invalid annotations, so the manager cannot tell which changes the proxy has applied", "proxy", l.Name, "err", err)
 	}
 	before, known := f.leases[l.Name]
 	changed := !known || !reflect.DeepEqual(parsed, before) || wasRenewed != f.liveness.Renewed(l.Name) || !wasLive

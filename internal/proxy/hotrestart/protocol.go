@@ -37,16 +37,18 @@ const (
 	HandoverTimeout = 15 * time.Second
 	// RetryDelay is the minimum time between a failed hot restart and the next attempt.
 	RetryDelay = time.Second
-	// PollInterval is how often open connections are counted.
+	// PollInterval is how often an exiting process checks whether its connections have closed.
 	PollInterval = 200 * time.Millisecond
 	// LockTimeout is how long to wait for another process to unlock the state directory.
 	LockTimeout = 5 * time.Second
 )
 
-// Process is this process's side of a hot restart, first as the new process and later as the old one.
+// Process performs hot restarts for the current process: it takes over from a predecessor at
+// startup, and later hands over to a successor.
 type Process struct {
 	Name, Pool, InstanceID string
-	// StateDir holds the lock and the socket. If it is empty, hot restarts are disabled.
+	// StateDir holds the lock file and the Unix socket for hot restarts. If it is empty, hot restarts
+	// are disabled.
 	StateDir  string
 	Dataplane dataplane.Dataplane
 	Logger    *slog.Logger
@@ -83,8 +85,8 @@ type Message struct {
 	Reason string `json:"reason,omitempty"`
 	// Files describes each attached file descriptor: a listener, a UDP flow or the lock.
 	Files []string `json:"files,omitempty"`
-	// Serving and Unhealthy are copies of the Snapshot fields. They are set in StepListenersDone
-	// messages.
+	// Serving is true if the new process must apply the saved configuration before it takes over.
+	// Unhealthy lists the failing health checks. Both are set in StepListenersDone messages.
 	Serving   bool       `json:"serving,omitempty"`
 	Unhealthy []lb.Probe `json:"unhealthy,omitempty"`
 	// Open holds the old process's connection counts in StepComplete and StepConnections.

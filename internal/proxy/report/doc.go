@@ -1,7 +1,8 @@
-// Package report publishes the state that a proxy has applied.
+// Package report tells the hub which configuration a proxy has applied.
 //
-// The Reporter writes the checkpoint, then the ProxyReports, then the Proxy status. Every change up to
-// status.appliedResourceVersions is therefore applied, except those listed in ProxyReports. If a
-// namespace's ProxyReport cannot be written, the status excludes that namespace. The Lease repeats the
-// versions, so an idle proxy makes no other writes.
+// The Reporter saves the configuration to disk (the checkpoint), then writes the ProxyReports, and
+// then the Proxy status. A reader of the status can therefore assume that every hub change up to
+// status.appliedResourceVersions is applied, unless a ProxyReport lists it as an exception. If a
+// ProxyReport cannot be written, its namespace is listed in status.unconfirmedNamespaces. Lease
+// renewals also carry the applied resource versions, so an idle proxy needs no other writes.
 package report

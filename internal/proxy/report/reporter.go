@@ -26,7 +26,8 @@ const (
 	// the interval doubles up to MaxStatusInterval.
 	minStatusInterval = 50 * time.Millisecond
 	MaxStatusInterval = 500 * time.Millisecond
-	// statusIntervalPerProxy limits a large fleet to about 100 status updates per second in total.
+	// statusIntervalPerProxy is multiplied by the number of proxies to get the minimum time between
+	// status updates. This limits all proxies together to about 100 updates per second.
 	statusIntervalPerProxy = 10 * time.Millisecond
 	// lazyStatusDelay is the delay of status updates that are not urgent.
 	lazyStatusDelay = 500 * time.Millisecond
@@ -68,10 +69,12 @@ type Reporter struct {
 	updates    *queue
 	inbox      *watch.Inbox
 
-	// file is nil if the proxy keeps no checkpoint.
+	// file writes the checkpoint, the on-disk copy of the configuration. It is nil if the proxy keeps
+	// none.
 	file *checkpoint.Writer
-	// unsaved holds the changes that are not yet in the checkpoint file. If removal is true, they
-	// must be written immediately.
+	// unsaved holds the configuration changes that are not yet in the checkpoint file. removal is
+	// true if they must be written immediately, because they remove something or the last write
+	// failed.
 	unsaved      []watch.Change
 	unsavedSince time.Time
 	removal      bool
@@ -98,7 +101,8 @@ type Reporter struct {
 	// writers tracks the goroutines that write ProxyReports.
 	writers sync.WaitGroup
 
-	// published holds the resource versions that the next Lease renewal reports as applied.
+	// published holds the resource versions of the hub changes that the proxy has applied. The next
+	// Lease renewal reports them to the manager.
 	published atomic.Pointer[published]
 	// interval is the minimum time between status updates, in nanoseconds. The Lease goroutine sets
 	// it.
@@ -127,7 +131,8 @@ func New(o Options, instanceID string, inbox *watch.Inbox, self *watch.Self, fil
 // from any goroutine.
 func (r *Reporter) Submit(p Update) { r.updates.put(p) }
 
-// Run reports until ctx is done, and then flushes the checkpoint. It may be called again afterwards.
+// Run reports the proxy's status to the hub until ctx is done, and then saves pending configuration
+// changes to disk. It may be called again afterwards.
 func (r *Reporter) Run(ctx context.Context) {
 	defer r.writers.Wait()
 	for ctx.Err() == nil {
@@ -152,7 +157,8 @@ func (r *Reporter) Step(ctx context.Context) bool {
 	return true
 }
 
-// Flush writes all submitted changes to the checkpoint and closes it. Persisted reports the result.
+// Flush writes all submitted configuration changes to the checkpoint file and closes the file. Call
+// Persisted afterwards to learn whether the write succeeded.
 func (r *Reporter) Flush() {
 	if p := r.updates.take(); p != nil {
 		r.take(p, time.Now())
@@ -163,14 +169,15 @@ func (r *Reporter) Flush() {
 	}
 }
 
-// Persisted reports, after Flush, whether the checkpoint contains everything that was applied.
+// Persisted reports whether the checkpoint file contains all the configuration that the proxy has
+// applied. Call it after Flush.
 func (r *Reporter) Persisted() bool {
 	s := r.state
 	return s == nil || !s.FromHub && s.Fence == nil || len(r.unsaved) == 0 && !r.removal && r.file.FreezeSaved()
 }
 
-// step performs the writes that are due. It returns the time of the next run, or zero if none is
-// scheduled.
+// step performs the checkpoint and hub writes that are due. It returns the time of the next run, or
+// zero if none is scheduled.
 func (r *Reporter) step(ctx context.Context) time.Time {
 	now := time.Now()
 	if p := r.updates.take(); p != nil {
@@ -216,7 +223,8 @@ func (r *Reporter) take(p *Update, now time.Time) {
 	}
 }
 
-// sync updates the checkpoint and then the hub.
+// sync saves the configuration to the checkpoint file, and then reports the proxy's status to the
+// hub.
 func (r *Reporter) sync(ctx context.Context, now time.Time) (nextRun time.Time, err error) {
 	generation, _ := r.inbox.Generation()
 	nextRun, r.checkpointErr = r.syncCheckpoint(now)
@@ -237,8 +245,9 @@ func (r *Reporter) sync(ctx context.Context, now time.Time) (nextRun time.Time, 
 }
 
 // canWriteHub reports whether the Reporter may write to the hub. Normally the checkpoint file must
-// have been saved first. If saving fails after a hub restore or replacement, canWriteHub tries to
-// record just that event in a small preallocated file, and allows writes if that succeeds.
+// have been saved first. If saving fails after the hub was restored or replaced, it is enough to
+// record the restore or replacement in a small preallocated marker file. markerErr is the error
+// from writing that file.
 func (r *Reporter) canWriteHub(generation int) (allowed bool, markerErr error) {
 	switch {
 	case r.checkpointErr == nil:
@@ -256,8 +265,9 @@ func (r *Reporter) canWriteHub(generation int) (allowed bool, markerErr error) {
 	return err == nil, err
 }
 
-// acknowledgesNothing reports whether the next status would have no applied resource versions. Such
-// a status cannot make the manager release an address or target.
+// acknowledgesNothing reports whether the next Proxy status would omit the resource versions that
+// confirm which hub changes the proxy has applied. Such a status cannot make the manager release an
+// address or target.
 func (r *Reporter) acknowledgesNothing() bool {
 	return r.state == nil || r.state.Generation != r.generation || r.state.Frozen.BlocksAcknowledgement()
 }
@@ -300,8 +310,9 @@ func (r *Reporter) syncHub(ctx context.Context, now time.Time, generation int) (
 	return wake.Earlier(nextRun, due), err
 }
 
-// syncCheckpoint saves the applied objects to disk. Deletions are fsynced immediately, so that a
-// restart cannot bring back something that was reported as removed.
+// syncCheckpoint saves the hub objects that the proxy has applied to disk. Deletions are fsynced
+// immediately, so that a restarted proxy cannot serve an address or target that it has reported as
+// removed.
 func (r *Reporter) syncCheckpoint(now time.Time) (nextRun time.Time, err error) {
 	if r.file == nil {
 		return time.Time{}, nil
@@ -317,7 +328,7 @@ func (r *Reporter) syncCheckpoint(now time.Time) (nextRun time.Time, err error) 
 		r.file.Stage(r.unsaved)
 		r.unsaved, r.removal = nil, false
 		if err := r.file.Remove(); err != nil {
-			r.log.Error("failed to remove checkpoint; status reporting is paused", "err", err)
+			r.log.Error("failed to remove the saved configuration from disk; the proxy reports no status to the hub until a retry succeeds", "err", err)
 			return time.Time{}, err
 		}
 		return time.Time{}, nil
@@ -337,7 +348,8 @@ func (r *Reporter) syncCheckpoint(now time.Time) (nextRun time.Time, err error) 
 	}
 	began := time.Now()
 	if err := r.file.Write(r.unsaved, r.state.Versions, durable); err != nil {
-		// The Writer keeps the changes and rewrites the whole file next time.
+		// r.file keeps the changes that it failed to save, and rewrites the whole file on the next
+		// attempt.
 		r.unsaved = nil
 		r.removal = true
 		if r.o.Metrics.recordCheckpoint(err, time.Since(began)); r.failures == 0 {

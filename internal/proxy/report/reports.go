@@ -27,8 +27,8 @@ const (
 	// Failed ProxyReport writes are retried with backoff in this range.
 	minWriteBackoff = 500 * time.Millisecond
 	maxWriteBackoff = time.Minute
-	// maxConcurrentWrites limits parallel ProxyReport writes. Failing namespaces have a separate
-	// limit of the same size.
+	// maxConcurrentWrites limits parallel ProxyReport writes. Retries in namespaces where a write has
+	// failed count against a separate limit of the same size.
 	maxConcurrentWrites = 8
 )
 
@@ -50,13 +50,13 @@ type reports struct {
 	semaphores [2]chan struct{}
 	// version is the highest resource version of a ProxyReport that this process wrote.
 	version string
-	// statusStale is true if version has not been written to the Proxy's status.reportResourceVersion
-	// yet.
+	// statusStale is true if the version field above has not yet been written to the Proxy's
+	// status.reportResourceVersion.
 	statusStale bool
 	// statusUrgent is true if the manager may be waiting for status.reportResourceVersion to be
 	// updated.
 	statusUrgent bool
-	// needsRelist is true if the cache may differ from the hub.
+	// needsRelist is true if the cached ProxyReports may differ from those in the hub.
 	needsRelist bool
 	builder     *contentBuilder
 }
@@ -75,7 +75,8 @@ type report struct {
 	written time.Time
 	// absent is when to retry the write if the namespace is missing or terminating.
 	absent time.Time
-	// modifiedExternally is true if another client made the last change.
+	// modifiedExternally is true if the ProxyReport was last changed by a client other than this
+	// process.
 	modifiedExternally bool
 }
 
@@ -98,7 +99,8 @@ func newReports(o Options, instanceID string) reports {
 	}
 }
 
-// unconfirmedNamespaces returns the sorted namespaces whose reports are out of date, plus extra.
+// unconfirmedNamespaces returns a sorted list of the namespaces in extra and those whose
+// ProxyReports are out of date.
 func (s *reports) unconfirmedNamespaces(extra []string) []string {
 	all := append(slices.Collect(maps.Keys(s.failing)), extra...)
 	for ns, r := range s.current {
@@ -126,7 +128,7 @@ func (r *Reporter) writeReports(ctx context.Context, now time.Time) (nextRun tim
 	s.applyEvents(r.self.TakeReports())
 	state := r.state
 	if state.Fence != nil || state.Generation != r.generation {
-		state = &State{Config: state.Config} // Drain progress is invalid while spec.fenced is set or just after a hub restore.
+		state = &State{Config: state.Config} // Report no drain progress while the proxy is out of service (spec.fenced) or just after a hub restore.
 	}
 	want, wantAgain := s.builder.build(state, now, r.healthDirty)
 	r.healthDirty = false
@@ -160,7 +162,7 @@ func (s *reports) isNamespaceAbsent(ns string) bool {
 
 // addOrphanedClaims finds the addresses that the proxy serves for namespaces that are missing from
 // a restored hub. It adds up to MaxEntries of them to the ProxyReport in fairlead-system, so that
-// the manager can allocate them again.
+// the manager knows that they are still in use.
 func addOrphanedClaims(want map[string]*content, absent func(namespace string) bool) {
 	var out []v1alpha1.OrphanedAddressClaim
 	for ns, c := range want {
@@ -206,7 +208,8 @@ func (s *reports) forget(ns string) {
 	delete(s.missed, ns)
 }
 
-// due returns the write to perform now in a namespace, or else the time at which one is due.
+// due returns a task if the ProxyReport in namespace ns must be written now. Otherwise it returns
+// the time of the next write, or zero if none is scheduled.
 func (s *reports) due(ns string, want *content, now time.Time) (*task, time.Time) {
 	if s.inFlight[ns] != nil {
 		return nil, time.Time{} // Wait for the running write.
@@ -225,7 +228,7 @@ func (s *reports) due(ns string, want *content, now time.Time) (*task, time.Time
 		delete(s.current, ns)
 		return nil, time.Time{}
 	case have.object != nil && have.object.InstanceID != s.instanceID:
-	case now.Before(have.absent) && have.content.diff(want) != diffUrgent: // Urgent changes skip the delay, since the namespace may have been recreated.
+	case now.Before(have.absent) && have.content.diff(want) != diffUrgent: // The namespace was missing, so wait before retrying. Urgent changes do not wait, because it may have been recreated.
 		return nil, have.absent
 	case have.object != nil && want.empty() && have.content.empty():
 		at = have.written.Add(emptyReportTTL)
@@ -254,8 +257,8 @@ func (s *reports) due(ns string, want *content, now time.Time) (*task, time.Time
 	return &task{namespace: ns, want: want, current: have, diff: have.content.diff(want)}, time.Time{}
 }
 
-// observeVersion records the resource version of a report from this process. This covers writes
-// that succeeded but whose response was lost.
+// observeVersion advances s.version to the resource version of o, if this process wrote o. This is
+// needed when a write succeeded but its response was lost.
 func (s *reports) observeVersion(o *v1alpha1.ProxyReport) {
 	if o.InstanceID == s.instanceID && watch.Newer(o.ResourceVersion, s.version) {
 		s.version, s.statusStale = o.ResourceVersion, true
@@ -288,8 +291,8 @@ func (r *Reporter) readReports(ctx context.Context) error {
 	return nil
 }
 
-// applyEvents merges watch events into the cache. Events for this process's writes have a known
-// version and are ignored.
+// applyEvents merges ProxyReport watch events into the cache. It ignores events caused by this
+// process's own writes, whose resource versions are already cached.
 func (s *reports) applyEvents(h watch.ReportEvents) {
 	if h.Listed != nil {
 		for ns := range s.current {

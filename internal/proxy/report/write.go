@@ -17,7 +17,7 @@ import (
 
 const (
 	// writeWaitTimeout is how long a Proxy status update waits for a ProxyReport write. After that,
-	// the status lists the namespace as out of date.
+	// the update goes ahead and lists the report's namespace in status.unconfirmedNamespaces.
 	writeWaitTimeout = 2 * time.Second
 	// maxMissedWrites is how many ProxyReport writes in a row may fail to connect, while the hub is
 	// otherwise reachable, before the Proxy status lists the namespace as out of date.

@@ -48,7 +48,7 @@ type Outcome struct {
 	Status  metav1.ConditionStatus
 	Reason  string
 	Message string
-	// Quiet suppresses the event for a transient state.
+	// Quiet is true if no event should be emitted, because the state is transient.
 	Quiet bool
 }
 
@@ -72,8 +72,8 @@ func newOutcome(status metav1.ConditionStatus, reason, message string) Outcome {
 	return Outcome{Status: status, Reason: reason, Message: Truncate(message)}
 }
 
-// Evaluate returns the Outcome for s. It returns the zero value for transient states, such as a
-// pending address allocation.
+// Evaluate returns the Outcome to report in the Service's Programmed condition. It returns the zero
+// value for transient states, such as a pending address allocation.
 func Evaluate(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) Outcome {
 	const yes, no = metav1.ConditionTrue, metav1.ConditionFalse
 	for _, p := range problems {

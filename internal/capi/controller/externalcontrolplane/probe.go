@@ -21,17 +21,20 @@ import (
 )
 
 const (
-	// probeTimeout limits reading the kubeconfig Secret. It also limits the total time of a probe's
-	// requests.
+	// probeTimeout is the timeout for reading the kubeconfig Secret and, separately, for all of a
+	// probe's requests together.
 	probeTimeout = 5 * time.Second
-	// maxResponseBytes limits a response body. It is enough for a namespace with large annotations.
+	// maxResponseBytes limits the size of a response body. It is enough for the kube-system Namespace
+	// object, which the probe reads, even with large annotations.
 	maxResponseBytes = 1 << 20
-	// maxVersionLength limits the version that is copied to the status.
+	// maxVersionLength limits the length of the Kubernetes version string that is copied to the
+	// status.
 	maxVersionLength = 256
 	// maxUIDLength and maxServerLength limit the cluster UID and server URL, which appear in the
 	// status.
 	maxUIDLength, maxServerLength = 128, 1024
-	// idleTimeout is a safeguard only, because each probe closes its connections.
+	// idleTimeout closes idle HTTP connections. It is only a safeguard, because each probe closes its
+	// own.
 	idleTimeout = time.Minute
 )
 
@@ -44,15 +47,15 @@ type ProbeResult struct {
 	Version, ClusterUID string
 }
 
-// available reports whether an API server responded. It does not check the cluster's identity.
+// available reports whether an API server responded, even if it belongs to an unexpected cluster.
 func (f ProbeResult) available() bool { return f.Reason == controlplanev1.ReasonAvailable }
 
 func failure(reason, format string, args ...any) ProbeResult {
 	return ProbeResult{Reason: reason, Message: fmt.Sprintf(format, args...)}
 }
 
-// probeAPIServer gets an API server's version and the UID of its kube-system namespace. The second
-// request also shows that the credentials and the server's storage work.
+// probeAPIServer gets an API server's version and the UID of its kube-system namespace. Reading the
+// namespace also shows that the credentials and the server's storage work.
 func probeAPIServer(ctx context.Context, cfg *rest.Config) ProbeResult {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -81,9 +84,9 @@ func probeAPIServer(ctx context.Context, cfg *rest.Config) ProbeResult {
 	return out
 }
 
-// clientFor returns a client that does not follow redirects. It also returns its dedicated
-// transport, so that the caller can close connections and abort pending dials. HTTP proxies are
-// only taken from this process's environment.
+// clientFor returns the API server's URL, a client that does not follow redirects, and the client's
+// dedicated transport, with which the caller can close connections and abort pending dials. HTTP
+// proxy settings come from this process's environment, never from the kubeconfig.
 func clientFor(cfg *rest.Config) (*url.URL, *http.Client, *http.Transport, error) {
 	server, err := url.Parse(cfg.Host)
 	if err != nil {
@@ -105,11 +108,12 @@ func clientFor(cfg *rest.Config) (*url.URL, *http.Client, *http.Transport, error
 	return server, client, connections, nil
 }
 
-// get decodes a JSON response into out. It returns nil on success.
+// get requests the URL and decodes the JSON response into out. It returns nil on success, or else a
+// ProbeResult that describes the failure.
 func get(ctx context.Context, client *http.Client, from *url.URL, out any) *ProbeResult {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, from.String(), nil)
 	if err != nil {
-		f := failure(controlplanev1.ReasonKubeconfigInvalid, "cluster.server must be https://host:port")
+		f := failure(controlplanev1.ReasonKubeconfigInvalid, "the kubeconfig's cluster.server must be https://host:port")
 		return &f
 	}
 	req.Header.Set("Accept", "application/json")

@@ -60,8 +60,9 @@ func newProber(enqueue func(types.NamespacedName)) *prober {
 // poll starts a probe if one is due. It returns the latest result (nil if there is none) and the
 // time until the next probe (0 while one is running).
 //
-// available is the object's current Available condition. If it is true, poll ignores one transient
-// failure even without an earlier result, as after a process restart.
+// available is the ExternalControlPlane's current Available condition. If it is true and the very
+// first probe fails transiently, poll ignores that failure, so that a controller restart does not
+// make the condition flap.
 func (r *prober) poll(key types.NamespacedName, subj probeSubject, available bool, p probeFunc) (*ProbeResult, time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -20,7 +20,7 @@ type problems struct {
 	conflicts []allocator.ClaimConflict
 	// frozen lists the proxies that may serve addresses of which the restored hub has no record.
 	frozen []*ack.Proxy
-	// blocked lists the unreachable proxies that block a release.
+	// blocked lists the unreachable proxies that prevent an address from being released.
 	blocked []string
 	// orphaned lists the addresses whose LoadBalancers are missing.
 	orphaned []allocator.Address
@@ -65,7 +65,7 @@ func conflictsMessage(conflicts []allocator.ClaimConflict) string {
 	for _, d := range conflicts {
 		names = append(names, fmt.Sprintf("%s (proxies %s)", d.Address, diag.List(d.Proxies, 3)))
 	}
-	return fmt.Sprintf("Since the hub was restored or replaced, proxies serve the same address for different LoadBalancers: %s. Compare addressClaims in their ProxyReports, and set spec.fenced on the outdated Proxy.", diag.List(names, 3))
+	return fmt.Sprintf("After a hub restore or replacement, proxies serve the same address for different LoadBalancers: %s. Compare addressClaims in their ProxyReports, and set spec.fenced on the outdated Proxy to take it out of service.", diag.List(names, 3))
 }
 
 func orphanedMessage(orphaned []allocator.Address) string {
@@ -74,5 +74,5 @@ func orphanedMessage(orphaned []allocator.Address) string {
 		names = append(names, fmt.Sprintf("%s for %s", a.Object.Name, diag.List(allocator.MissingHolders(a.Object).Holders, 3)))
 	}
 	slices.Sort(names)
-	return fmt.Sprintf("Addresses are retained for missing LoadBalancers: %s. Recreate the LoadBalancers. To release an Address sooner instead, set an earlier time in its annotation %s.", diag.List(names, 3), v1alpha1.AnnotationRetainUntil)
+	return fmt.Sprintf("Addresses are retained for missing LoadBalancers: %s. Recreate the LoadBalancers to keep their Addresses. To release an Address sooner, set an earlier time in its annotation %s.", diag.List(names, 3), v1alpha1.AnnotationRetainUntil)
 }
