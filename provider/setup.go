@@ -47,13 +47,14 @@ type Options struct {
 	// Settle is how long a target may still receive new connections after the provider reports it as
 	// draining or removed.
 	Settle time.Duration
-	// InfraClusters lists the infrastructure cluster kinds to inherit credentials from when an object
-	// has no spec.credentialRef. The controller needs permission to get these kinds.
+	// InfraClusters lists kinds of Cluster API infrastructure clusters. A provider object without
+	// spec.credentialRef inherits the credentials of its infrastructure cluster, if that has one of
+	// these kinds. The controller needs permission to get them.
 	InfraClusters []InfraCluster
 	// Timeout limits each Provider call. It defaults to 30 seconds.
 	Timeout time.Duration
-	// Poll is how often Provider.Describe is called while a change is in progress. It defaults to 1
-	// second, and grows while the state stays the same.
+	// Poll is the initial interval between calls to Provider.Describe while the load balancer is
+	// changing. It defaults to 1 second. The interval grows while the reported state stays the same.
 	Poll time.Duration
 	// Resync is the interval between periodic reconciles. It defaults to 1 minute.
 	Resync time.Duration
@@ -229,7 +230,7 @@ func (r *reconciler) listObjects(ctx context.Context, opts ...client.ListOption)
 	}
 	items, err := meta.ExtractList(list)
 	if err != nil {
-		return nil, fmt.Errorf("reading the list of kind %s: %w", r.kind.Kind, err)
+		return nil, fmt.Errorf("extracting the items of the %s list: %w", r.kind.Kind, err)
 	}
 	var out []Object
 	for _, i := range items {

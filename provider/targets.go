@@ -90,8 +90,8 @@ func (r *reconciler) buildTarget(l *clusterv1.LoadBalancer, g *v1alpha1.TargetGr
 	return t
 }
 
-// addressOf returns the address of t in the first IP family, or its primary address if families is
-// empty.
+// addressOf returns the address of t in the IP family families[0], or the primary address of t if
+// families is empty.
 func addressOf(t *v1alpha1.Target, families []clusterv1.IPFamily) string {
 	if len(families) == 0 {
 		return t.PrimaryAddress()
@@ -105,8 +105,9 @@ func addressOf(t *v1alpha1.Target, families []clusterv1.IPFamily) string {
 	return ""
 }
 
-// drainTimeout returns the drain timeout from l or its LoadBalancerClass. Zero means no limit. A
-// class that is missing or that RBAC hides is ignored, so that targets can still be updated.
+// drainTimeout returns the drain timeout from l or its LoadBalancerClass. Zero means no limit. If
+// the class is missing or the controller may not read it, the class is ignored, so that targets can
+// still be updated.
 func (r *reconciler) drainTimeout(ctx context.Context, l *clusterv1.LoadBalancer) (time.Duration, error) {
 	if l.Spec.DrainTimeout != nil {
 		return translate.DrainTimeout(l, nil), nil
@@ -134,8 +135,9 @@ func (r *reconciler) classDefaults(ctx context.Context, l *clusterv1.LoadBalance
 	return *c.Spec.Defaults, true, nil
 }
 
-// healthCheck returns the health check for l's targets. Defaults apply only if the provider
-// supports custom health checks and the controller is allowed to read the class.
+// healthCheck returns the health check for l's targets. If l specifies none, it returns the default
+// check, but only if the provider supports custom health checks and the controller may read the
+// LoadBalancerClass.
 func (r *reconciler) healthCheck(ctx context.Context, l *clusterv1.LoadBalancer, controlPlane bool) (*clusterv1.HealthCheck, error) {
 	if l.Spec.HealthCheck != nil || !r.Supports.HealthCheck {
 		return l.Spec.HealthCheck, nil

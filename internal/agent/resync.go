@@ -56,8 +56,8 @@ func (e *resyncer) Start(ctx context.Context) error {
 	return nil
 }
 
-// resync rewrites the tenant's outdated objects in the hub once. It returns true if all were
-// already up to date.
+// resync makes one pass over the tenant's objects in the hub and rewrites the outdated ones. It
+// returns true if all were already up to date.
 func (e *resyncer) resync(ctx context.Context) (bool, error) {
 	groups := &v1alpha1.TargetGroupList{}
 	if err := e.registrar.hub.List(ctx, groups, client.InNamespace(e.registrar.namespace)); err != nil {

@@ -47,9 +47,10 @@ type Backend interface {
 
 // Watcher is a Backend that needs its own watches.
 type Watcher interface {
-	// Watch enqueues a LoadBalancer in c when the result of Ensure may have changed.
+	// Watch adds watches to c that enqueue a LoadBalancer when the result of Ensure may have changed.
 	Watch(m *setup.Manager, c controller.Controller) error
-	// WatchTargets enqueues a matching LoadBalancer in c when its target status may have changed.
+	// WatchTargets adds watches to c that enqueue a LoadBalancer when the health or drain progress of
+	// its targets may have changed. LoadBalancers for which match returns false are ignored.
 	WatchTargets(m *setup.Manager, c controller.Controller, match func(*clusterv1.LoadBalancer) bool) error
 }
 
@@ -68,8 +69,9 @@ const (
 	// ClaimResources means that the backend stays responsible for the LoadBalancer while the class is
 	// missing, so that the LoadBalancer keeps its address.
 	ClaimResources
-	// ClaimTargets is like ClaimResources, and the backend also reports the state of the targets
-	// until Backend.Release completes.
+	// ClaimTargets means that the backend stays responsible for the LoadBalancer while the class is
+	// missing, and also reports the targets' health and drain progress until Backend.Release
+	// completes.
 	ClaimTargets
 )
 
@@ -78,8 +80,8 @@ type Wait struct {
 	// Reason and Message say why the cleanup is unfinished. If Reason is set, the controller waits
 	// before it removes its finalizer or starts another backend.
 	Reason, Message string
-	// RequeueAfter is the delay until the next check. It is zero if a watch event will trigger that
-	// check.
+	// RequeueAfter is how long to wait before checking whether the cleanup has finished. It is zero
+	// if a watch event will trigger that check.
 	RequeueAfter time.Duration
 }
 
@@ -95,14 +97,16 @@ func Deleting(message string, requeueAfter time.Duration) Wait {
 // Request is a LoadBalancer and the objects that it depends on.
 type Request struct {
 	LoadBalancer *clusterv1.LoadBalancer
-	// Class is nil if it does not exist or the LoadBalancer needs none.
+	// Class is the LoadBalancer's class. It is nil if the class does not exist or the LoadBalancer
+	// needs none.
 	Class *v1alpha1.LoadBalancerClass
 	// Tenant owns the LoadBalancer's namespace. It is nil if the namespace belongs to no Tenant.
 	Tenant          *v1alpha1.Tenant
 	NamespaceLabels map[string]string
-	// Problems is the result of translate.Validate.
+	// Problems lists the LoadBalancer's validation errors, as returned by translate.Validate.
 	Problems []lb.Problem
-	// Selection is only set for Ensure and Release.
+	// Selection summarizes the LoadBalancer's targets. It is set only in calls to Backend.Ensure and
+	// Backend.Release.
 	Selection
 }
 
@@ -112,11 +116,13 @@ type Selection struct {
 	// Resolved is the kind of the targets if the LoadBalancer selects Machines or Nodes. It is empty
 	// if the LoadBalancer selects TargetGroups.
 	Resolved lifecycle.Kind
-	// Groups are sorted by name and shared with the cache.
+	// Groups holds the selected TargetGroups, sorted by name. They are shared with the cache and must
+	// not be modified.
 	Groups []v1alpha1.TargetGroup
 	// Empty is true if no group has a serving target.
 	Empty bool
-	// Unusable is set if every target is rejected.
+	// Unusable describes the problem if validation rejected every selected target. Otherwise it is
+	// nil.
 	Unusable *diag.Problem
 }
 
@@ -131,8 +137,8 @@ func (r *Request) Rejected() bool {
 	return rejected
 }
 
-// Registry lists the backends in cleanup order. The first is the default: it handles the
-// LoadBalancers that no other backend accepts.
+// Registry lists the backends in the order in which they free a LoadBalancer's resources. The first
+// backend is the default: it handles the LoadBalancers that no other backend accepts.
 type Registry []Backend
 
 // For returns the backend that implements a LoadBalancer.

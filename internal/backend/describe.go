@@ -75,14 +75,14 @@ func Describe(req *Request, b Status) clusterv1.LoadBalancerStatus {
 	case ok:
 		set(clusterv1.ConditionAddressAllocated, yes, reason, message)
 	case rejected:
-		set(clusterv1.ConditionAddressAllocated, no, clusterv1.ReasonPending, "no address is allocated until the configuration is accepted")
+		set(clusterv1.ConditionAddressAllocated, no, clusterv1.ReasonPending, "no address is allocated because the LoadBalancer's configuration was rejected")
 	default:
 		set(clusterv1.ConditionAddressAllocated, no, reason, message)
 		fail(reason, message)
 	}
 	switch {
 	case rejected:
-		set(clusterv1.ConditionProgrammed, no, clusterv1.ReasonPending, "no traffic is served until the configuration is accepted")
+		set(clusterv1.ConditionProgrammed, no, clusterv1.ReasonPending, "no traffic is served because the LoadBalancer's configuration was rejected")
 	case b.Programmed.OK:
 		set(clusterv1.ConditionProgrammed, yes, b.Programmed.Reason, b.Programmed.Message)
 	default:

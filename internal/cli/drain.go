@@ -150,7 +150,7 @@ func (d *Drain) UpdateProgress(o *Objects) {
 		}
 	}
 	if len(lost) > 0 {
-		messages = append(messages, diag.List(lost, maxListedNames)+": removed from the hub, so open connections are no longer reported")
+		messages = append(messages, diag.List(lost, maxListedNames)+": removed from the TargetGroup in the hub, so open connections are no longer reported")
 	}
 	switch {
 	case d.State == DrainDraining:

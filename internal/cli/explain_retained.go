@@ -12,8 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// retainedStage warns if the Service or Nodes of l vanished, for example in a cluster restore, and
-// the agent is keeping l or its targets in case they return. Otherwise it returns false.
+// retainedStage returns a warning and true if the agent is keeping l or its targets although the
+// Service or Nodes vanished, for example because the tenant cluster was restored from a backup.
 func retainedStage(o *Objects, l *clusterv1.LoadBalancer) (Stage, bool) {
 	r := Stage{Name: "retained", State: Warning}
 	if until, ok := retainedUntil(l); ok {

@@ -30,9 +30,8 @@ const (
 
 var errClosedEarly = errors.New("the connection was accepted, then closed without data")
 
-// withTrafficFailure returns the explanation's stage about targets. If the Degraded condition of l
-// says that connections fail, it reports that in a second stage, or in the first if that is already
-// broken.
+// withTrafficFailure returns the targets stage, followed by a "traffic" stage if the Degraded
+// condition of l says that connections fail. If both stages are broken, they are merged into one.
 func withTrafficFailure(targets Stage, l *clusterv1.LoadBalancer) []Stage {
 	if targets.Reason == clusterv1.ReasonNoTargets && translate.ForService(l) {
 		targets.Message, targets.Fix, _ = strings.Cut(translate.NoTargets(l), ". ")
@@ -103,7 +102,8 @@ func (e *Explanation) Connect(ctx context.Context, o *Objects, namespace string,
 // try connects to c.Address and sets c.Source. It sends no data.
 func (c *Connection) try(ctx context.Context) error {
 	dialer := net.Dialer{Timeout: connectTimeout}
-	// Connecting a UDP socket sends nothing, and yields the source address even if TCP fails.
+	// Find this host's source address by connecting a UDP socket. This sends no packets, and works
+	// even if the TCP connection below fails.
 	if conn, err := dialer.DialContext(ctx, "udp", c.Address); err == nil {
 		c.Source, _, _ = net.SplitHostPort(conn.LocalAddr().String())
 		conn.Close()

@@ -31,7 +31,7 @@ const (
 // DecommissionOptions configures Decommission. StateDir, Force and Dataplane are optional.
 type DecommissionOptions struct {
 	Name string
-	// StateDir is the proxy's state directory. If it is empty, the proxy must not be running.
+	// StateDir is the proxy's state directory. It may be omitted only if the proxy is not running.
 	StateDir string
 	// Timeout is how long open connections may drain before they are closed.
 	Timeout time.Duration
@@ -167,7 +167,8 @@ func (o *DecommissionOptions) chooseDataplane(ctx context.Context) error {
 	return nil
 }
 
-// readCheckpoint returns nil if the checkpoint is missing or unreadable.
+// readCheckpoint returns the state that the proxy saved in its state directory, or nil if the file
+// is missing or unreadable.
 func (o *DecommissionOptions) readCheckpoint() *checkpoint.Checkpoint {
 	if o.StateDir == "" {
 		return nil
@@ -188,7 +189,7 @@ func (o *DecommissionOptions) checkNotRunning(ctx context.Context, g *checkpoint
 		return fmt.Errorf("reading Proxy %s: %w", o.Name, err)
 	}
 	if err != nil || px.Status.Phase == v1alpha1.ProxyDecommissioned || g != nil && g.InstanceID == px.Status.InstanceID {
-		return nil // The Proxy is missing or known to be stopped, or Force overrides a read error.
+		return nil // It is safe to continue: the Proxy does not exist, its process is known to have stopped, or Force is set and the hub cannot be read.
 	}
 	o.Logger.Info("watching the Lease to verify that the proxy is not running on another host", "proxy", o.Name)
 	tick := time.NewTicker(leasePollInterval)
@@ -222,7 +223,7 @@ func (o *DecommissionOptions) clearDataplane(ctx context.Context, g *checkpoint.
 		return err
 	}
 	closed, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	cancel() // This process has no connections for Close to wait for.
+	cancel() // Cancel now so that Close does not wait for connections; this process has none.
 	defer dp.Close(closed)
 	var running *lb.Config
 	if g != nil {
@@ -241,7 +242,7 @@ func (o *DecommissionOptions) clearDataplane(ctx context.Context, g *checkpoint.
 	if _, inProcess := dp.(dataplane.HotRestarter); !inProcess && running != nil {
 		last = capDrainTimeouts(running, o.Timeout)
 		if _, err := dp.Apply(ctx, last, lb.Diff(nil, last)); err != nil {
-			return fmt.Errorf("shortening drain timeouts: %w", err)
+			return fmt.Errorf("limiting the drain timeouts to the decommission timeout: %w", err)
 		}
 	}
 	none := &lb.Config{}

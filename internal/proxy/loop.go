@@ -25,23 +25,24 @@ const (
 	// Ports that the data plane could not open are retried with backoff in this range.
 	minRejectedBackoff = time.Second
 	maxRejectedBackoff = 10 * time.Second
-	// A failed data plane update is retried with backoff in this range. A new configuration waits
-	// only for the minimum.
+	// A failed data plane update is retried with a backoff between these limits. If the configuration
+	// has changed since the failure, the delay is only minApplyBackoff.
 	minApplyBackoff = 100 * time.Millisecond
 	maxApplyBackoff = 5 * time.Second
 )
 
-// source is where the loop takes its configuration from. The loop only moves forward through the
-// values below.
+// source is where the loop takes its configuration from. The loop switches sources in the order of
+// the constants below, and never switches back.
 type source int
 
 const (
-	// sourceNone serves nothing while the proxy waits briefly for the hub.
+	// sourceNone means that the proxy has no configuration yet, while it waits briefly for the hub at
+	// startup.
 	sourceNone source = iota
-	// sourceCheckpoint serves the configuration saved on disk, if any.
+	// sourceCheckpoint means that the proxy serves the configuration saved on disk, if any.
 	sourceCheckpoint
-	// sourceHub serves the hub's objects, once every kind has been listed and the proxy has
-	// registered.
+	// sourceHub means that the configuration comes from the hub. The loop switches to it once every
+	// kind has been listed and the proxy has registered.
 	sourceHub
 )
 
@@ -58,20 +59,22 @@ type loop struct {
 	store   *recovery.Store
 	index   *report.Index
 	probes  probeTracker
-	// checkpointBuilder builds checkpointConfig. Each is nil if there is no checkpoint or it is no
-	// longer needed.
+	// checkpointConfig is the configuration restored from the checkpoint file, and checkpointBuilder
+	// builds it. Each is nil if there is no checkpoint, or once the loop no longer needs the field.
 	checkpointBuilder Builder
 	checkpointConfig  *lb.Config
 	// dnsNames holds the DNS names of targets that are being resolved.
 	dnsNames map[lb.TenantID][]string
 
 	source source
-	// syncDeadline is when startup stops waiting for the hub. It is zero once it has passed.
+	// syncDeadline is when a starting proxy stops waiting for the initial sync with the hub. The
+	// field is reset to zero after that time.
 	syncDeadline time.Time
-	// fenceUnknown is true at startup until spec.fenced is read. The saved configuration is not
-	// served until then.
+	// fenceUnknown is true at startup until the proxy has read its spec.fenced field, which takes it
+	// out of service. The saved configuration is not served until then.
 	fenceUnknown bool
-	// built caches the configuration built from the hub's objects. It is nil after a change.
+	// built caches the configuration built from the hub's objects. It is reset to nil when it needs
+	// to be rebuilt.
 	built    *lb.Config
 	versions watch.Versions
 	// changes holds the latest unapplied change of each object. since is when the oldest arrived.
@@ -89,7 +92,7 @@ type loop struct {
 
 	healthDirty, observeDirty bool
 	restartState
-	// retryAt is when a failed or partly rejected Apply is retried.
+	// retryAt is when to call Dataplane.Apply again after it failed or rejected some ports.
 	retryAt    time.Time
 	failures   int
 	rejections int
@@ -155,7 +158,8 @@ func (l *loop) start(ctx context.Context) error {
 	return nil
 }
 
-// run reconciles after every event until ctx is done. Stepper.StepLoop polls the same events.
+// run reconciles after every event until ctx is done. Keep the set of events in sync with
+// Stepper.StepLoop, the single-step version of this loop.
 func (l *loop) run(ctx context.Context) error {
 	if err := l.start(ctx); err != nil {
 		return err
@@ -192,7 +196,8 @@ func (l *loop) run(ctx context.Context) error {
 	}
 }
 
-// due returns when the loop reconciles next without an event.
+// due returns the time of the next scheduled reconcile: the initial sync deadline or the next
+// retry, whichever is earlier.
 func (l *loop) due() time.Time { return wake.Earlier(l.syncDeadline, l.retryAt) }
 
 // reconcile applies all pending changes and submits the result to the reporter.
@@ -200,7 +205,7 @@ func (l *loop) reconcile(ctx context.Context) {
 	if wake.Due(l.syncDeadline) {
 		l.source, l.syncDeadline = max(l.source, sourceCheckpoint), time.Time{}
 	}
-	self := l.self.State() // Read before processInbox, so that spec.fenced is never seen cleared by a hub restore that is not yet detected.
+	self := l.self.State() // Read the Proxy before processInbox checks for a hub restore. Otherwise, an undetected restore could clear spec.fenced and put this proxy back in service.
 	l.processInbox(self)
 	self.Fence = l.effectiveFence(self, !l.store.InSync())
 	base := l.desiredConfig(self)
@@ -335,7 +340,7 @@ func (l *loop) desiredConfig(self watch.SelfState) *lb.Config {
 	case self.Fence != nil: // spec.fenced stops all traffic, even before the initial sync.
 		if l.state == nil || l.state.Fence == nil {
 			if !self.Decommissioning {
-				l.log.Error("proxy is fenced (spec.fenced is set) and serves no traffic", "by", self.Fence.By, "reason", self.Fence.Reason)
+				l.log.Error("proxy serves no traffic because spec.fenced marks it as out of service", "by", self.Fence.By, "reason", self.Fence.Reason)
 			}
 			l.checkpointConfig = nil
 			return &lb.Config{}
@@ -347,9 +352,9 @@ func (l *loop) desiredConfig(self watch.SelfState) *lb.Config {
 		case l.role == hotStarted:
 			l.log.Info("serving the previous process's configuration")
 		case l.inbox.Frozen() != nil:
-			l.log.Warn("hub was restored or replaced; serving the configuration from the checkpoint")
+			l.log.Warn("hub was restored or replaced; serving the configuration from the checkpoint file")
 		default:
-			l.log.Warn("hub is unreachable; serving the configuration from the checkpoint")
+			l.log.Warn("hub is unreachable; serving the configuration from the checkpoint file")
 		}
 		return l.checkpointConfig
 	case l.source != sourceHub:

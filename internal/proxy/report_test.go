@@ -282,15 +282,15 @@ func TestMergedFailuresKeepTargetGroupCheck(t *testing.T) {
 			}
 		}
 		w.list(proxytest.Class(), tg, l, a, other, otherAt)
-		checks("HTTP:1000/healthz: and 299 more checks", "TCP:10250: ")
+		checks("HTTP:1000/healthz: and 299 more health checks have the same result", "TCP:10250: ")
 		tg = tg.DeepCopy()
 		tg.Generation, tg.Spec.HealthCheck.Port = 2, 10251
 		w.set(tg)
-		checks("HTTP:1000/healthz: and 299 more checks", "TCP:10251: ")
+		checks("HTTP:1000/healthz: and 299 more health checks have the same result", "TCP:10251: ")
 		tg = tg.DeepCopy()
 		tg.Generation, tg.Spec.HealthCheck = 3, nil
 		w.set(tg)
-		checks("HTTP:1000/healthz: and 300 more checks")
+		checks("HTTP:1000/healthz: and 300 more health checks have the same result")
 	})
 }
 

@@ -92,7 +92,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 		case e := <-loopDone:
 			err = errors.Join(err, e)
 		case <-time.After(max(p.o.ShutdownTimeout, time.Second)):
-			return fmt.Errorf("%w; the data plane is not responding", err) // Close would block too.
+			return fmt.Errorf("%w; the data plane is not responding", err) // Skip closing the data plane, because that call would hang too.
 		}
 	}
 	stop()
@@ -106,8 +106,8 @@ func (p *Proxy) Run(ctx context.Context) error {
 	return err
 }
 
-// runActive reports to the hub until the loop exits, a new process takes over or the proxy is
-// decommissioned.
+// runActive reports the proxy's status to the hub until the reconcile loop exits, a new process
+// takes over or the proxy is decommissioned.
 func (p *Proxy) runActive(ctx context.Context, l *loop, lock *os.File, loopDone <-chan error) error {
 	unlock := func() {
 		if lock != nil {
@@ -195,7 +195,7 @@ func (p *Proxy) drainAfterRestart(ctx context.Context, c *wire.Conn, dp dataplan
 	defer abort()
 	go p.waitForDecommission(ctx, c, abort)
 	if !hotrestart.ReportOpen(ctx, c, dp) {
-		p.o.Logger.Info("closing remaining connections after hot restart: drain timed out or the process is stopping")
+		p.o.Logger.Info("closing the old process's remaining connections after a hot restart, because the drain timed out or the process is stopping")
 	}
 }
 

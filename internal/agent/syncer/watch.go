@@ -34,10 +34,11 @@ type Controller struct {
 	Watches    []Watch
 }
 
-// Watch is an input of a Controller.
+// Watch is a source of events that trigger a Controller's reconciles.
 type Watch struct {
 	Cluster Cluster
-	// Object is the watched kind, if any. The agent is not ready until it is cached.
+	// Object is an empty object of the watched kind, or nil. The agent is not ready until the cache
+	// for this kind has synced.
 	Object client.Object
 	// Source creates the event source from the watched cluster's cache.
 	Source func(cache.Cache) source.Source
@@ -52,7 +53,7 @@ const (
 	Created
 	Updated
 	Deleted // the deletion was observed
-	Missing // absent from a later list, for example after a restore
+	Missing // the object vanished without a delete event, for example after a restore from a backup
 )
 
 // WatchEvent is a change to a watched object. Old is set only for updates.
@@ -122,13 +123,14 @@ func WatchWritten[T Object](w *Writer, handle func(WatchEvent[T]) []Key) Watch {
 	})
 }
 
-// WatchSource adds an input that needs no cache.
+// WatchSource returns a Watch for an event source that needs no informer cache.
 func WatchSource(s source.Source) Watch {
 	return Watch{Source: func(cache.Cache) source.Source { return s }}
 }
 
 // Index adds a cache index that finds objects by their owner's namespace/name. Adding an index
-// starts an informer, so Index returns a Watch, which runs only in the leader.
+// starts an informer, which only the leader should do. Index therefore returns a Watch, because
+// Watches start only after leader election.
 func Index(in Cluster, kind client.Object, field string, owner OwnerFunc) Watch {
 	return Watch{Cluster: in, Source: func(c cache.Cache) source.Source {
 		return source.Func(func(ctx context.Context, _ queue) error {

@@ -22,7 +22,7 @@ type targetObserver struct {
 // Targets implements backend.Backend.
 func (b *Backend) Targets(req backend.TargetRequest) backend.TargetObserver {
 	if req.Class == nil || req.Class.Spec.Proxy == nil {
-		return &targetObserver{all: b.Tracker.All(), proxiesFor: b.ProxiesFor} // Any proxy pool may have served the LoadBalancer.
+		return &targetObserver{all: b.Tracker.All(), proxiesFor: b.ProxiesFor} // The class names no proxy pool, so consider the proxies of all pools.
 	}
 	pool := req.Class.Spec.Proxy.Pool
 	return &targetObserver{pool: pool, all: b.Tracker.Pool(pool), proxiesFor: b.ProxiesFor}

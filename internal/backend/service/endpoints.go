@@ -80,8 +80,8 @@ func (w *Desired) slicesForFamily(s *corev1.Service, kind discoveryv1.AddressTyp
 // usable reports whether a target accepts new connections.
 func usable(m lb.Target) bool { return m.Ready && !m.Draining && m.Weight > 0 }
 
-// endpoint converts a target to an endpoint. A draining target is terminating, and a target that is
-// not ready is not serving.
+// endpoint converts a target to an EndpointSlice endpoint. The terminating condition is true if the
+// target is draining, and the serving condition is true if the target is ready.
 func (w *Desired) endpoint(m lb.Target) discoveryv1.Endpoint {
 	ready, serving, terminating := usable(m), m.Ready, m.Draining
 	e := discoveryv1.Endpoint{

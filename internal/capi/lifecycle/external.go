@@ -10,12 +10,12 @@ import (
 // Fairlead communicates with the controller of an externally managed load balancer through two
 // Machine annotations. Each key is one of these prefixes followed by the LoadBalancer's name.
 const (
-	// DesiredStatePrefix is for the Machine's desired state, Serving or Draining. Only the manager
-	// writes this annotation.
+	// DesiredStatePrefix starts the key of the annotation that holds the Machine's desired state,
+	// Serving or Draining. Only the manager writes this annotation.
 	DesiredStatePrefix = "desired-state.fairlead.dev/"
-	// ObservedStatePrefix is for an ObservedState, optionally followed by a colon and a message. The
-	// external controller writes this annotation, and the manager removes it whenever the desired
-	// state changes.
+	// ObservedStatePrefix starts the key of the annotation that holds an ObservedState, optionally
+	// followed by a colon and a message. The external controller writes this annotation, and the
+	// manager removes it whenever the desired state changes.
 	ObservedStatePrefix = "observed-state.fairlead.dev/"
 )
 
@@ -24,30 +24,33 @@ const (
 type ObservedState string
 
 const (
-	// ObservedHealthy means that a Serving Machine receives traffic and passes its health check, if
-	// any.
+	// ObservedHealthy means that a Machine whose desired state is Serving receives traffic and passes
+	// its health check, if any.
 	ObservedHealthy ObservedState = "Healthy"
-	// ObservedUnhealthy means that a Serving Machine receives no traffic or fails its health check.
+	// ObservedUnhealthy means that a Machine whose desired state is Serving receives no traffic or
+	// fails its health check.
 	ObservedUnhealthy ObservedState = "Unhealthy"
-	// ObservedGone means that a Draining Machine receives no new connections and has none open.
+	// ObservedGone means that a Machine whose desired state is Draining receives no new connections
+	// and has none open.
 	ObservedGone ObservedState = "Gone"
 )
 
-// DesiredStateIn returns the desired state annotation for a LoadBalancer, or Absent if it is not
-// set.
+// DesiredStateIn returns a Machine's desired state in the named LoadBalancer, read from the
+// Machine's annotations. It returns Absent if the annotation is not set.
 func DesiredStateIn(annotations map[string]string, loadBalancer string) v1alpha1.TargetState {
 	return v1alpha1.TargetState(annotations[DesiredStatePrefix+loadBalancer])
 }
 
-// ObservedStateIn returns the state and message in the observed state annotation for a
-// LoadBalancer.
+// ObservedStateIn returns the state and message that the external controller of the named
+// LoadBalancer wrote to a Machine's annotations.
 func ObservedStateIn(annotations map[string]string, loadBalancer string) (ObservedState, string) {
 	state, text, _ := strings.Cut(annotations[ObservedStatePrefix+loadBalancer], ":")
 	return ObservedState(strings.TrimSpace(state)), strings.TrimSpace(text)
 }
 
-// setDesiredState sets the desired state annotation, or removes it for Absent. A change also
-// removes the observed state, which referred to the previous desired state.
+// setDesiredState sets the annotation that tells an external load balancer controller the desired
+// state of a Machine, or removes it if desired is Absent. If the state changes, the controller's
+// observed state annotation is stale and is removed too.
 func setDesiredState(annotations map[string]string, loadBalancer string, desired v1alpha1.TargetState) {
 	if DesiredStateIn(annotations, loadBalancer) == desired {
 		return
@@ -61,8 +64,8 @@ func setDesiredState(annotations map[string]string, loadBalancer string, desired
 
 // ObserveAnnotations returns the health or drain status that an external load balancer controller
 // wrote to a Machine's annotations. observer names that controller in messages. draining says
-// whether the target should be draining. The status is ignored unless the Machine's desired state
-// annotation agrees with draining.
+// whether the target should be draining. If the Machine's desired state annotation does not reflect
+// this yet, the controller's status is stale and is ignored.
 func ObserveAnnotations(annotations map[string]string, loadBalancer, observer string, draining bool) TargetObservation {
 	s := TargetObservation{Observer: observer}
 	desired := DesiredStateIn(annotations, loadBalancer)

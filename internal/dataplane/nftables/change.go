@@ -69,8 +69,8 @@ func (c *change) update(s *set, key []byte, have, want bool) {
 	}
 }
 
-// elementPosition locates an element in a batch, so that a kernel error can be traced to the
-// element's owner.
+// elementPosition locates an nftables set element in a netlink batch, so that a kernel error can be
+// traced to the object that the element was generated from.
 type elementPosition struct {
 	message, offset int
 	owner           owner

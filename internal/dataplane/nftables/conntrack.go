@@ -57,8 +57,8 @@ func (f *flow) socket() lb.Socket {
 // isClosed reports whether f is a closed TCP connection whose conntrack entry has not expired yet.
 func (f *flow) isClosed() bool { return f.protocol == unix.IPPROTO_TCP && f.state >= tcpTimeWait }
 
-// dumpFlows calls each for every conntrack entry whose mark, masked with mask, equals m. The flow
-// is valid only during the call.
+// dumpFlows calls the function each for every conntrack entry with mark&mask == m. The callback
+// must not retain the flow.
 func dumpFlows(c *nl.Conn, m, mask mark, each func(*flow)) error {
 	var a nl.Attrs
 	a.U32(ctaMark, uint32(m))

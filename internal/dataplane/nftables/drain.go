@@ -24,7 +24,7 @@ type drainingTarget struct {
 	tenant lb.TenantID
 	target lb.TargetKey
 	since  time.Time
-	// drainTimeout is the target's own drain timeout, or lb.DrainUnset to use that of the pool.
+	// drainTimeout is the target's own drain timeout, or lb.DrainUnset to use the load balancer's.
 	drainTimeout time.Duration
 	// removed is true if the target is no longer in the configuration.
 	removed bool
@@ -39,7 +39,8 @@ type drainingRouteKey struct {
 	port   uint16
 }
 
-// drainingRoute is a removed or replaced route that may still have open connections.
+// drainingRoute tracks the connections that remain open after a load balancer port was removed, or
+// switched to another target group or target port.
 type drainingRoute struct {
 	drainingRouteKey
 	id    lb.FrontendID
@@ -80,7 +81,7 @@ func (t *connCount) reported() int64 {
 // flush identifies an unhealthy or removed target whose UDP, SCTP and unanswered TCP conntrack
 // entries must be deleted.
 type flush struct {
-	// mark, if not zero, limits the flush to connections with this conntrack mark.
+	// mark, if not zero, restricts the deletion to conntrack entries with this mark.
 	mark    mark
 	tag     tag
 	address netip.Addr
@@ -119,7 +120,8 @@ func (d *Dataplane) retainInherited() {
 	}
 }
 
-// releaseInherited drops the address references that retainInherited took.
+// releaseInherited stops keeping the load balancer addresses of the previous proxy process. It
+// undoes retainInherited.
 func (d *Dataplane) releaseInherited() {
 	for a, assigned := range d.drains.inherited {
 		d.refVIP(a, -1, -boolToInt(assigned))
@@ -175,7 +177,7 @@ func (d *Dataplane) updateTargetDrain(now time.Time, tenant lb.TenantID, t tag, 
 	default:
 		d.drains.flushes[flush{tag: t, address: m.Key.Address}] = 0
 		if g != nil {
-			if _, ok := g.addresses[m.Key.Address]; ok { // Do not drain: conntrack cannot tell this target from another one with the same address.
+			if _, ok := g.addresses[m.Key.Address]; ok { // Skip the drain, because another target in the group has the same address and conntrack cannot tell their connections apart.
 				return
 			}
 		}
@@ -204,8 +206,8 @@ func (d *Dataplane) startRouteDrain(now time.Time, s *socket, old *route) {
 	d.refVIP(s.key.Address, 1, boolToInt(old.assign))
 }
 
-// cancelRouteDrain stops draining the connections from load balancer port s to a target group and
-// target port, if s forwards there again.
+// cancelRouteDrain cancels any drain of the connections from load balancer port s to its current
+// target group and target port. Such a drain exists if s was changed and then changed back.
 func (d *Dataplane) cancelRouteDrain(s *socket) {
 	if s.have == nil {
 		return
@@ -254,7 +256,8 @@ func (d *Dataplane) flushUnhealthy(changes *lb.Changes, replaced replacedState) 
 	}
 }
 
-// publish stores the latest connection counts for Observe and signals Changed if they differ.
+// publish stores the latest connection counts, which Observe returns. It signals the Changed
+// channel if they differ from the previous counts.
 func (d *Dataplane) publish() {
 	o := dataplane.Observation{Draining: map[lb.TenantID]map[lb.TargetKey]int64{}, Closing: map[lb.FrontendID]int64{}}
 	for _, l := range d.drains.drainingTargets {

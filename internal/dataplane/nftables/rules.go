@@ -54,7 +54,7 @@ const (
 	counterUnknownConnection = "unknown_connection"
 )
 
-// addTo adds the table to a batch, with its sets and rules, without elements.
+// addTo adds messages to b that create the nftables table, its rules and its empty sets.
 func (l *layout) addTo(b *nl.Batch, version string) {
 	var a nl.Attrs
 	a.String(unix.NFTA_TABLE_NAME, l.table)
@@ -179,7 +179,7 @@ func (w *ruleWriter) addRule(chain string, exprs []expr.Any) {
 
 // rawExpr is an expression with attributes that package expr cannot encode.
 type rawExpr struct {
-	expr.Any // always nil; the interface has unexported methods
+	expr.Any // always nil; embedded only to satisfy expr.Any, which has unexported methods
 	name     string
 	attrs    nl.Attrs
 }
@@ -272,7 +272,8 @@ func isProtocol(p byte) []expr.Any { return []expr.Any{l4proto(1), equal(p)} }
 
 func isTCP() []expr.Any { return isProtocol(unix.IPPROTO_TCP) }
 
-// destinationIsLocal tests whether the destination is (CmpOpEq) or is not an address of this host.
+// destinationIsLocal matches packets addressed to this host if op is CmpOpEq, and all other packets
+// if op is CmpOpNeq.
 func destinationIsLocal(op expr.CmpOp) []expr.Any {
 	return []expr.Any{
 		&expr.Fib{Register: 1, FlagDADDR: true, ResultADDRTYPE: true},
@@ -280,7 +281,7 @@ func destinationIsLocal(op expr.CmpOp) []expr.Any {
 	}
 }
 
-// setMarkBits sets the bits of the conntrack mark that mask selects to value.
+// setMarkBits writes value to the conntrack mark, changing only the bits in mask.
 func setMarkBits(mask, value mark) []expr.Any {
 	return []expr.Any{
 		&expr.Ct{Key: expr.CtKeyMARK, Register: 1},
@@ -291,7 +292,8 @@ func setMarkBits(mask, value mark) []expr.Any {
 
 func verdict(kind expr.VerdictKind) []expr.Any { return []expr.Any{&expr.Verdict{Kind: kind}} }
 
-// markBits compares value with the bits of the conntrack mark that mask selects.
+// markBits matches packets by comparing the masked conntrack mark with value, using the operator
+// op.
 func markBits(mask, value mark, op expr.CmpOp) []expr.Any {
 	return []expr.Any{
 		&expr.Ct{Key: expr.CtKeyMARK, Register: 1},
@@ -324,9 +326,9 @@ func (f *family) sourceIn(s *set, then expr.Any) []expr.Any {
 	return out
 }
 
-// selectTarget returns a rule that hashes the client's address to a slot and sends the packet to
-// that slot's target. If byFlow is true, the hash includes the client's port. The rule does not
-// match if the slot is empty.
+// selectTarget returns a rule that hashes the client's address to a slot in a lookup table of
+// targets, and sends the packet to the target in that slot. If byFlow is true, the hash includes
+// the client's port. The rule does not match if the slot is empty.
 func (f *family) selectTarget(protocols []expr.Any, byFlow bool) []expr.Any {
 	r, length := f.registers, uint32(f.addrLen)
 	load := []expr.Any{network(r.hashSource, f.saddr, f.addrLen)}

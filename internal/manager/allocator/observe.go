@@ -19,7 +19,8 @@ func (k *Allocator) Observe(a *v1alpha1.Address) {
 	k.unlockAndNotify()
 }
 
-// observe records a unless it is outdated. The caller must hold k.mu.
+// observe stores the Address in memory, unless the allocator has already seen a newer version or
+// its deletion. The caller must hold k.mu.
 func (k *Allocator) observe(a *v1alpha1.Address) {
 	if _, ok := k.tombstones[a.UID]; ok {
 		return
@@ -40,7 +41,7 @@ func (k *Allocator) observe(a *v1alpha1.Address) {
 		k.changedPools[a.Spec.Pool] = struct{}{}
 	}
 	// Record the new resource version even if the spec looks unchanged. Addresses have no status
-	// updates, so a new version means that the object was modified in between.
+	// updates, so the spec may have been changed and then changed back.
 	k.objects[a.Name] = &record{a, version}
 	if a.Spec.Phase == v1alpha1.AddressReleasing || IsOrphaned(a) {
 		k.transient[a.Name] = k.objects[a.Name]
@@ -50,7 +51,8 @@ func (k *Allocator) observe(a *v1alpha1.Address) {
 	k.syncEntry(a)
 }
 
-// syncEntry overwrites the in-memory entry with the object and discards pending writes.
+// syncEntry replaces the allocator's in-memory entry for an Address with the object's spec. It
+// discards any changes to the entry that have not been written to the API server.
 func (k *Allocator) syncEntry(a *v1alpha1.Address) {
 	e, err := toEntry(a)
 	if err != nil {
@@ -66,8 +68,8 @@ func (k *Allocator) syncEntry(a *v1alpha1.Address) {
 		}
 		return
 	}
-	// The Address differs from its in-memory copy. Reconcile both its previous and its current
-	// LoadBalancers.
+	// The Address differs from the allocator's in-memory copy. Reconcile the LoadBalancers that use
+	// the address in either version.
 	k.put(e)
 	k.dirty = true
 	for _, h := range slices.Concat(before.Holders, e.Holders) {
@@ -128,7 +130,8 @@ func toEntry(a *v1alpha1.Address) (ipam.Entry, error) {
 	return e, nil
 }
 
-// toSpec converts an entry to an AddressSpec. since is the existing releasingSince value, or nil.
+// toSpec converts an in-memory allocation to an AddressSpec. since is the Address's current
+// spec.releasingSince, or nil.
 func toSpec(e ipam.Entry, since *metav1.Time) v1alpha1.AddressSpec {
 	s := v1alpha1.AddressSpec{Address: e.Address.String(), Pool: e.Pool, ProxyPool: e.ProxyPool, Phase: v1alpha1.AddressPhase(e.Phase)}
 	for _, h := range e.Holders {

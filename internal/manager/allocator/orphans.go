@@ -33,8 +33,9 @@ func IsOrphaned(a *v1alpha1.Address) bool {
 	return a.Spec.Phase == v1alpha1.AddressAllocated && a.Annotations[annotationMissing] != ""
 }
 
-// SetMissingHolders stores m in the annotations of an Address and reports whether it updated the
-// object. a must be the version that the Allocator last observed.
+// SetMissingHolders annotates an Address with m, its LoadBalancers that no longer exist, and
+// reports whether it updated the object. The Address must be the version that the Allocator last
+// observed.
 func (k *Allocator) SetMissingHolders(ctx context.Context, a *v1alpha1.Address, m ack.Missing) (bool, error) {
 	until := ""
 	switch {
@@ -99,8 +100,8 @@ func (k *Allocator) ReleasingOrOrphaned() []Address {
 	return k.filter(func(*v1alpha1.Address) bool { return true })
 }
 
-// OrphanedInNamespace returns the Addresses used by a namespace that are retained for missing
-// LoadBalancers.
+// OrphanedInNamespace returns a namespace's Addresses that stay reserved for LoadBalancers that no
+// longer exist.
 func (k *Allocator) OrphanedInNamespace(namespace string) []Address {
 	return k.filter(func(a *v1alpha1.Address) bool {
 		if !IsOrphaned(a) {

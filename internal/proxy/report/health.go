@@ -16,14 +16,15 @@ type tenantHealth struct {
 	snapshot *lb.Snapshot
 	checks   *namespaceChecks
 	entries  []v1alpha1.ReportedTarget
-	// uses is the set of checks in the tenant's pools. unchecked records since when each probe has
-	// had no result.
+	// uses is the set of health checks that the tenant uses. unchecked holds the probes that have no
+	// result yet, and the time when each started waiting.
 	uses      map[lb.Check]struct{}
 	unchecked map[lb.Probe]time.Time
 }
 
-// health adds to the proxy's reports the targets that are unhealthy or overdue for their first
-// check. It recomputes only the tenants that a change affects.
+// health finds the targets that are unhealthy or overdue for their first health check, and adds
+// them to the proxy's reports. It reuses the previous result for tenants whose configuration and
+// health are unchanged.
 func (x *contentBuilder) health(s *State, now time.Time, changed bool, in func(string) *content) (nextRun time.Time) {
 	for id := range x.tenants {
 		if s.Config.Tenants[id] == nil {
@@ -139,15 +140,15 @@ func (x *contentBuilder) evaluateTenant(t *lb.Snapshot, checks *namespaceChecks,
 	return h
 }
 
-// unresolved returns entries for targets whose DNS name has no usable address. It skips pending
-// lookups.
+// unresolved returns report entries for targets whose DNS name has no usable address. It skips
+// names whose lookup has not finished.
 func (x *contentBuilder) unresolved(t *lb.Snapshot) []v1alpha1.ReportedTarget {
 	var out []v1alpha1.ReportedTarget
 	for _, a := range t.Unresolved {
 		message := ""
 		switch {
 		case a.Used > 0:
-			continue // A partly usable name is reported as a LoadBalancer problem instead.
+			continue // Some addresses of the DNS name are in use. Any problem with the others is reported on the LoadBalancer instead.
 		case a.Disallowed > 0:
 			message = "all addresses of this DNS name are outside the Tenant's spec.targetCIDRs; ask the hub administrator to allow their range"
 		case x.names == nil:
@@ -190,7 +191,7 @@ func mergeEntries(ms []v1alpha1.ReportedTarget, own *namespaceChecks) []v1alpha1
 	}
 	for k, n := range more {
 		m := &out[at[k]]
-		m.Message = truncate(strings.TrimPrefix(fmt.Sprintf("%s; and %d more checks", m.Message, n), "; "), 1024)
+		m.Message = truncate(strings.TrimPrefix(fmt.Sprintf("%s; and %d more health checks have the same result", m.Message, n), "; "), 1024)
 	}
 	return out
 }

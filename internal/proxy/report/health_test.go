@@ -138,7 +138,7 @@ func TestFailuresOfOneTargetAreMerged(t *testing.T) {
 	}
 	got, _ := x.build(&State{Config: &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{"shop": snapshot}, Health: health}}, time.Now(), true)
 	c := got["shop"]
-	if len(c.Targets) != 1 || c.Truncated || c.Targets[0].Message != "connection refused; and 999 more checks" {
+	if len(c.Targets) != 1 || c.Truncated || c.Targets[0].Message != "connection refused; and 999 more health checks have the same result" {
 		t.Errorf("targets = %+v, truncated = %v; want one merged entry", c.Targets, c.Truncated)
 	}
 }

@@ -17,8 +17,8 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// RequestTimeout limits every request except watches. Callers handle retries, because client-go
-// waits whole seconds between attempts.
+// RequestTimeout is the timeout for every hub request except watches. Callers retry failed requests
+// themselves, because client-go's retries wait whole seconds between attempts.
 const RequestTimeout = 5 * time.Second
 
 // Client implements Hub and Source for a Kubernetes API server.

@@ -34,8 +34,8 @@ func NewInbox(events func(Resource, string)) *Inbox {
 	return in
 }
 
-// Update holds the changes since the previous Take, and the resource versions up to which they are
-// complete.
+// Update holds the object changes since the previous call to Inbox.Take. Versions holds, for each
+// kind, the resource version up to which all changes have been received.
 type Update struct {
 	Changes  []Change
 	Versions Versions
@@ -43,14 +43,16 @@ type Update struct {
 	Since time.Time
 	// Complete is true once every kind has been listed from the current hub.
 	Complete bool
-	// Generation is incremented when the hub is restored or replaced. Changes belong to this
-	// generation, and Earlier holds those left over from the previous one.
+	// Generation is incremented when the hub is restored from a backup or replaced. Earlier holds the
+	// pending changes received before that happened, and Changes holds those received since.
 	Generation int
 	Earlier    []Change
-	// Frozen describes the hub restore or replacement, or is nil if there is none.
+	// Frozen is set while the proxy is recovering from a hub that was restored from a backup or
+	// replaced. It describes what happened to the hub.
 	Frozen *HubChange
-	// Epoch is the latest value of the hub's restore counter that the proxy has accepted.
-	// ResyncedEpoch is the value at the time that the proxy last recovered from a restore.
+	// Epoch is the latest hub epoch that the proxy has accepted. The epoch increases when the hub is
+	// restored from a backup. ResyncedEpoch is the epoch in which the proxy last finished recovering
+	// from such a restore.
 	Epoch, ResyncedEpoch int64
 	// Verified is false while a check for a hub restore or replacement is pending.
 	Verified bool
@@ -105,8 +107,8 @@ func (in *Inbox) Delete(r Resource, k Key, version string) {
 	in.deliver(r, batch{objects: map[Key]Object{k: nil}, version: version})
 }
 
-// Replace handles a consistent list. Objects that it omits count as deleted. The Inbox takes
-// ownership of the objects.
+// Replace handles the result of listing all objects of resource r. Known objects that are absent
+// from the list count as deleted. The Inbox takes ownership of the objects.
 func (in *Inbox) Replace(r Resource, objects []Object, version string) {
 	b := listBatch(r, objects, version)
 	in.mu.Lock()
@@ -150,7 +152,8 @@ func listBatch(r Resource, objects []Object, version string) batch {
 	return b
 }
 
-// applyBatch turns a batch into pending changes. The lock must be held.
+// applyBatch compares the objects in b with the known objects, and queues the differences for Take.
+// The caller must hold in.mu.
 func (in *Inbox) applyBatch(r Resource, b batch) {
 	for k, o := range b.objects {
 		old := in.known[r][k]
@@ -185,8 +188,8 @@ func (in *Inbox) forget(r Resource, k Key) {
 	in.add(Change{r, k, nil})
 }
 
-// store adapts the Inbox to one kind's reflector. It drops all events once the hub has been
-// restored or replaced.
+// store passes the events of one kind's reflector to the Inbox. It drops all events once the hub
+// has been restored from a backup or replaced.
 type store struct {
 	in         *Inbox
 	resource   Resource

@@ -55,7 +55,8 @@ func (r *healthReporter) Reconcile(ctx context.Context, _ reconcile.Request) (re
 	return reconcile.Result{}, nil
 }
 
-// resolve resets the state, and emits a recovery event if a warning was emitted.
+// resolve records that the Nodes are no longer all unhealthy. If a warning event was emitted, it
+// emits a recovery event with the given note.
 func (r *healthReporter) resolve(note string) {
 	if r.eventName != "" {
 		r.Emit(syncer.Event{Name: r.eventName + ".over", Reason: clusterv1.ReasonAsExpected, Note: note})

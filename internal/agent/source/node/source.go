@@ -24,9 +24,9 @@ type nodes struct {
 	*syncer.Env
 	writer  *syncer.Writer
 	trigger syncer.Trigger
-	deleted syncer.Deletions[string] // by UID
+	deleted syncer.Deletions[string] // UIDs of the Nodes whose deletion the agent observed
 
-	mu sync.Mutex // guards the fields below, and serializes writes
+	mu sync.Mutex // guards the fields below, and serializes writes to the TargetGroups
 	// scalingDown holds the Nodes that the cluster autoscaler is about to delete, by UID.
 	scalingDown map[string]ScaleDownTaint
 	// mode selects how proxies check the health of Nodes. It is empty until it is read from the
@@ -57,7 +57,8 @@ func (r *nodes) Controllers() []syncer.Controller {
 	health := []syncer.Watch{syncer.WatchKind(syncer.Hub, func(_ context.Context, e groupEvent) []syncer.Key { return enqueueIf(healthChanged(e)) })}
 	return []syncer.Controller{
 		{Name: "nodes", Reconciler: r, Workers: 1, Watches: []syncer.Watch{
-			// A cluster without Nodes also needs a group for its LoadBalancers to select.
+			// Reconcile once at startup, so that even a cluster without Nodes gets a TargetGroup for its
+			// LoadBalancers to select.
 			r.trigger.Watch(nodesKey),
 			syncer.WatchKind(syncer.Tenant, func(_ context.Context, e syncer.WatchEvent[*v1.Node]) []syncer.Key {
 				if e.Type == syncer.Deleted {
@@ -72,8 +73,8 @@ func (r *nodes) Controllers() []syncer.Controller {
 	}
 }
 
-// checkMode returns the health check mode. The first call reads it from groups, so that it survives
-// a restart.
+// checkMode returns how the Nodes are health checked. The first call reads the mode from the
+// existing TargetGroups, so that the mode survives an agent restart.
 func (r *nodes) checkMode(groups []*v1alpha1.TargetGroup) CheckMode {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -120,7 +121,8 @@ func (r *nodes) Resync(ctx context.Context, hub *syncer.Snapshot) (bool, error) 
 	return !res.Changed, syncer.IgnorePermanent(err)
 }
 
-// apply writes the TargetGroups that differ from those in list.
+// apply computes the desired TargetGroups from the tenant's Nodes and writes any changes to the
+// hub. list holds the existing TargetGroups.
 func (r *nodes) apply(ctx context.Context, list *v1alpha1.TargetGroupList) (syncer.Result, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -173,8 +175,8 @@ func (r *nodes) apply(ctx context.Context, list *v1alpha1.TargetGroupList) (sync
 	return r.writer.Apply(ctx, set)
 }
 
-// indices returns the numbers n of the TargetGroups nodes-<n> that exist or may have just been
-// created.
+// indices returns the numeric suffixes of all TargetGroups (nodes-0, nodes-1, ...) that may exist
+// in the hub, including new ones that are not in the cache yet.
 func indices(have map[int][]v1alpha1.Target, targets int) map[int]struct{} {
 	out := map[int]struct{}{}
 	for index := range targets/2 + 1 { // a generous upper bound on the number of groups
@@ -186,7 +188,8 @@ func indices(have map[int][]v1alpha1.Target, targets int) map[int]struct{} {
 	return out
 }
 
-// targets converts Nodes to targets, and returns the time until the next scale-down taint expires.
+// targets converts Nodes to targets. A Node with the cluster autoscaler's scale-down taint is
+// drained for at most MaxScaleDownDrain; requeueAfter is the time until the next such drain ends.
 // The caller must hold r.mu.
 func (r *nodes) targets(all *v1.NodeList) (targets []v1alpha1.Target, requeueAfter time.Duration) {
 	now := time.Now()
@@ -208,15 +211,16 @@ func (r *nodes) targets(all *v1.NodeList) (targets []v1alpha1.Target, requeueAft
 }
 
 // retainTargets returns the targets to keep although their Nodes are missing. The returned
-// annotations record the deadline, and the caller sets them on the first TargetGroup.
+// annotations record when these targets will be removed; the caller sets them on the first
+// TargetGroup.
 func (r *nodes) retainTargets(have map[int][]v1alpha1.Target, first *v1alpha1.TargetGroup, all *v1.NodeList) (retained []v1alpha1.Target, annotations map[string]string, requeueAfter time.Duration) {
 	m := RetentionInput{Nodes: all.Items, Deleted: r.deleted.Has, Now: time.Now()}
 	for _, index := range slices.Sorted(maps.Keys(have)) {
 		m.Have = append(m.Have, have[index]...)
 	}
 	if first != nil {
-		// If the annotation is missing or invalid, Until stays zero: no targets of missing Nodes are
-		// being kept yet.
+		// A missing or invalid annotation leaves Until zero, which means that the agent has not started
+		// to retain the targets of missing Nodes.
 		m.Until, _ = time.Parse(time.RFC3339, first.Annotations[v1alpha1.AnnotationRetainUntil])
 	}
 	retained, until := RetainedTargets(m)
@@ -233,7 +237,8 @@ func (r *nodes) retainTargets(have map[int][]v1alpha1.Target, first *v1alpha1.Ta
 	return retained, map[string]string{v1alpha1.AnnotationRetainUntil: text}, min(time.Until(until), syncer.RetentionPollInterval)
 }
 
-// sameTarget reports whether two versions of a Node produce the same target, as after a heartbeat.
+// sameTarget reports whether two versions of a Node produce the same target, for example because
+// only the heartbeat time changed.
 func sameTarget(a, b *v1.Node) bool {
 	x, whyX := Target(a)
 	y, whyY := Target(b)

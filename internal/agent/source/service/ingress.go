@@ -29,7 +29,8 @@ func PublishedIngress(s *v1.Service, at PublishMode) []v1.LoadBalancerIngress {
 	return out
 }
 
-// FormatAddresses returns the value of the published-addresses annotation.
+// FormatAddresses joins the IP addresses or hostnames in ingress with commas, for the Service's
+// published-addresses annotation.
 func FormatAddresses(ingress []v1.LoadBalancerIngress) string {
 	var out []string
 	for _, i := range ingress {
@@ -38,10 +39,11 @@ func FormatAddresses(ingress []v1.LoadBalancerIngress) string {
 	return strings.Join(out, ",")
 }
 
-// Ingress returns the addresses to publish on s. They appear once the LoadBalancer's current
-// generation is Programmed, and stay until others replace them. Published addresses keep their
-// order because clients may use the first. New ones follow in the order of spec.ipFamilies. With
-// InStatus, each entry also lists the ports and their errors.
+// Ingress returns the addresses to publish on s. Addresses are published once the LoadBalancer's
+// current generation is Programmed, and stay until new addresses replace them. Published addresses
+// keep their order because clients may use the first. New ones follow in the order of
+// spec.ipFamilies. If the publish mode is InStatus, each entry also lists the ports and their
+// errors.
 func Ingress(s *v1.Service, at PublishMode, problems []Problem, l *clusterv1.LoadBalancer) []v1.LoadBalancerIngress {
 	shown := PublishedIngress(s, at)
 	var out []v1.LoadBalancerIngress
@@ -75,8 +77,8 @@ func Ingress(s *v1.Service, at PublishMode, problems []Problem, l *clusterv1.Loa
 	return out
 }
 
-// ingressRank returns a sort key that puts published addresses first and orders the rest by IP
-// family.
+// ingressRank returns a sort key for i. Addresses that the Service already shows come first, and
+// the rest are ordered by IP family.
 func ingressRank(s *v1.Service, shown []v1.LoadBalancerIngress, i v1.LoadBalancerIngress) int {
 	if at := slices.IndexFunc(shown, func(x v1.LoadBalancerIngress) bool { return x.IP == i.IP && x.Hostname == i.Hostname }); at >= 0 {
 		return at

@@ -16,8 +16,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// indexLoadBalancer records which LoadBalancer a Cluster names, so that changes to it enqueue the
-// Cluster. An empty name removes the entry.
+// indexLoadBalancer records which LoadBalancer a Cluster refers to, so that a change to that
+// LoadBalancer enqueues the Cluster. An empty name removes the entry.
 func (r *Reconciler) indexLoadBalancer(cluster types.NamespacedName, named string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

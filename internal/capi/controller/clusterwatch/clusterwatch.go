@@ -76,8 +76,9 @@ func WhenServed(m *setup.Manager, component contract.Component, f func(cluster c
 	}))
 }
 
-// unavailableReason returns the condition reason and message for a failed discovery. A nil err
-// means that a CRD is missing. The results are empty for unexpected errors.
+// unavailableReason returns a condition reason and message that explain why Clusters cannot be
+// watched. A nil or NotFound err means that a CRD is missing. Both results are empty for unexpected
+// errors.
 func unavailableReason(component contract.Component, err error) (reason, message string) {
 	switch {
 	case err == nil, apierrors.IsNotFound(err):

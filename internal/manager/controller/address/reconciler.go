@@ -41,7 +41,7 @@ type Reconciler struct {
 
 	mu          sync.Mutex
 	releasedAt  map[types.UID]time.Time // When all proxies had confirmed the release of each Address.
-	frozenPools map[string]struct{}     // AddressPools in which a release waits for proxies to recover.
+	frozenPools map[string]struct{}     // AddressPools whose address releases are paused until the proxies are in sync with the hub.
 }
 
 // New returns a Reconciler that is subscribed to proxy changes.
@@ -62,7 +62,7 @@ func (r *Reconciler) proxiesChanged(c proxytracker.Change) {
 	for pool := range c.Pools {
 		for _, a := range r.Allocator.Releasing(pool) {
 			waiting, err := r.pendingProxies(context.Background(), a)
-			if err != nil || len(waiting) == 0 { // Reconcile retries and logs the error.
+			if err != nil || len(waiting) == 0 { // On error, enqueue the Address too, so that Reconcile repeats the check and logs any failure.
 				r.Queue.Add("", a.Object.Name)
 			}
 		}
@@ -72,8 +72,8 @@ func (r *Reconciler) proxiesChanged(c proxytracker.Change) {
 	}
 }
 
-// takeUnfrozenPools returns the pools in which releases were paused and can now resume, and stops
-// tracking them.
+// takeUnfrozenPools returns the address pools that can release addresses again after a pause for
+// hub recovery, and removes them from r.frozenPools.
 func (r *Reconciler) takeUnfrozenPools() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -129,8 +129,8 @@ func (r *Reconciler) release(ctx context.Context, a allocator.Address) (reconcil
 	return reconcile.Result{}, nil
 }
 
-// isReleasePaused reports whether the Address must be kept because the hub may be recovering from a
-// restore. The Address is enqueued again when that ends.
+// isReleasePaused reports whether the release of an Address must wait because the hub may have been
+// restored from a backup. The Address is enqueued again once the hub has recovered.
 func (r *Reconciler) isReleasePaused(ctx context.Context, a *v1alpha1.Address) (bool, error) {
 	if why, frozen := r.Allocator.Frozen(a.Spec.Pool); frozen {
 		r.mu.Lock()

@@ -75,7 +75,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	}
 	done := r.fairQueue.TryAcquire(ref.Namespace, ref, specVersion(l))
 	if done == nil {
-		return reconcile.Result{RequeueAfter: throttle.RequeueAfter}, nil // fairQueue enqueues the LoadBalancer sooner if its turn comes.
+		return reconcile.Result{RequeueAfter: throttle.RequeueAfter}, nil // The namespace is throttled. This requeue is a fallback: fairQueue enqueues the LoadBalancer when it may proceed.
 	}
 	defer done()
 	in, err := r.inputs(ctx, l)
