@@ -27,8 +27,8 @@ type desiredTarget struct {
 
 type planInput struct {
 	targets []desiredTarget
-	// complete is true if all desired targets are known. Otherwise, a registered target must not be
-	// removed just because it is not listed.
+	// complete is true if all desired targets are known. If it is false, targets that are registered
+	// with the provider must not be removed just because they are missing from the desired targets.
 	complete   bool
 	registered []TargetState
 	// previousStatus is the previous value of status.targets.
@@ -38,7 +38,8 @@ type planInput struct {
 	stopped map[string]time.Time
 	now     time.Time
 	settle  time.Duration
-	// drainTimeout applies to registered targets that are not in any TargetGroup.
+	// drainTimeout limits the drain of targets that are registered with the provider but are not in
+	// any TargetGroup.
 	drainTimeout time.Duration
 }
 
@@ -80,7 +81,7 @@ func plan(s planInput) targetPlan {
 			}
 		case !t.Draining && known[t.Address], t.Draining && serving[t.Address]:
 			status.State, status.Reason = contract.StateWaiting, contract.ReasonDuplicateAddress
-			status.Message = "Another target already uses this address. Remove one of them."
+			status.Message = "Another target already uses this address. Remove one of the two targets."
 			if t.Draining {
 				status.State = contract.StateRemoving
 			}
@@ -135,7 +136,7 @@ func (p *targetPlan) removeUnlisted(s planInput, registered map[string]TargetSta
 	for _, a := range slices.Sorted(maps.Keys(left)) {
 		m, present := registered[a]
 		if !complete {
-			if present { // The target may still be wanted, so leave it unchanged.
+			if present { // The address may belong to a desired target that is not known yet, so keep it registered.
 				p.want = append(p.want, Target{Name: left[a], Address: a, Weight: 1, Draining: m.Health == TargetDraining})
 			}
 			continue

@@ -15,9 +15,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/event"
 )
 
-// defaults provides the default class and target type for Services. The agent does not wait for
-// this cache at startup. Until it has synced, the agent leaves the class empty and the manager
-// fills it in.
+// defaults provides the default LoadBalancerClass and target type for Services, from a cache of hub
+// objects. The agent does not wait for the cache at startup. Until the cache has synced, the agent
+// creates LoadBalancers without a class, and the manager sets the default.
 type defaults struct {
 	hub    cache.Cache
 	tenant string

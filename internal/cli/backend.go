@@ -56,7 +56,7 @@ func readinessStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 			}
 		}
 	}
-	r.Message = fmt.Sprintf("%d of %d targets are ready according to their cluster (this class runs no health checks)", good, all)
+	r.Message = fmt.Sprintf("%d of %d targets are ready according to their cluster (this LoadBalancerClass runs no health checks)", good, all)
 	switch {
 	case all == 0:
 		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoTargets, "the selector matches no TargetGroup with targets"

@@ -65,7 +65,7 @@ func requirementsFromBindings(area string, objects []*unstructured.Unstructured)
 func agentRequirement(objects []*unstructured.Unstructured, t *v1alpha1.Tenant) requirement {
 	namespace := t.NamespaceName()
 	n := requirement{permissions: Permissions{Area: areaRoles, Identity: "ServiceAccount " + namespace + "/" + v1alpha1.AgentServiceAccount,
-		Fix: "The manager should have created the agent's RoleBinding. Run kubectl describe tenant " + t.Name + " to see why that failed."}}
+		Fix: "The manager should have created the agent's RoleBinding. Run kubectl describe tenant " + t.Name + " to see why the RoleBinding was not created."}}
 	n.user, n.groups = serviceAccount(namespace, v1alpha1.AgentServiceAccount)
 	n.attributes = expandRole(objects, "ClusterRole", agentRole, namespace)
 	return n

@@ -50,8 +50,9 @@ func findNode(o *Objects, name string) *corev1.Node {
 	return o.Nodes[i]
 }
 
-// findTarget returns the group and index of the named target, or a nil group if there is none. It
-// prefers the agent's groups of Nodes.
+// findTarget returns the TargetGroup and index of the named target, or a nil group if there is
+// none. If several TargetGroups contain the name, it prefers one that an agent generated from
+// Nodes.
 func findTarget(o *Objects, namespace, name string) (*v1alpha1.TargetGroup, int) {
 	var found *v1alpha1.TargetGroup
 	at := -1
@@ -144,7 +145,7 @@ func targetStage(o *Objects, namespace, name string, n *corev1.Node, g *v1alpha1
 	}
 	if until, ok := retainedUntil(g); ok && r.State == OK {
 		r.State, r.Reason = Warning, syncer.ReasonNodesMissing
-		r.Message += fmt.Sprintf("; most of the cluster's Nodes disappeared, possibly by accident, so they are retained as targets until %s", until)
+		r.Message += fmt.Sprintf("; most of the cluster's Nodes disappeared, possibly by accident, so the missing Nodes are retained as targets until %s", until)
 	}
 	return r
 }
@@ -165,7 +166,7 @@ func drainStage(o *Objects, n *corev1.Node, g *v1alpha1.TargetGroup, i int) Stag
 	default:
 		r.Fix = fmt.Sprintf("To undo the drain, run fairlead drain node %s --undo. This does not stop a drain that the cluster autoscaler started.", g.Spec.Targets[i].Name)
 		if n != nil {
-			r.Message = "the Node has the cluster autoscaler's taint"
+			r.Message = "the cluster autoscaler has tainted the Node for removal"
 			if _, disabled := n.Annotations[clusterv1.DisabledAnnotation]; disabled {
 				r.Message = "the Node has the annotation " + clusterv1.DisabledAnnotation
 			}

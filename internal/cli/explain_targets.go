@@ -122,7 +122,7 @@ func groupStatusStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 	case active == 0 && unknown == 0:
 		r.State, r.Reason = Broken, v1alpha1.ReasonTargetsUnhealthy
 	case active == 0:
-		r.State, r.Message = Warning, fmt.Sprintf("%d of %d targets fail a health check on at least one node port; this Service may be unaffected, but you lack permission to read per-Service results", unknown, all)
+		r.State, r.Message = Warning, fmt.Sprintf("%d of %d targets fail a health check on at least one node port; those ports may belong to other Services, but you lack permission to read per-Service results", unknown, all)
 	case active < all:
 		r.State = Warning
 	}
@@ -135,8 +135,8 @@ func mayBeHealthy(g *v1alpha1.TargetGroup, m *v1alpha1.TargetStatus) bool {
 	return g.TCPFallbackReason() != "" && m.State == stateUnhealthy
 }
 
-// tcpFallbackEvidence explains why the Nodes of l are checked over TCP instead of through
-// kube-proxy's health endpoint. It returns nil if they are not.
+// tcpFallbackEvidence explains why the proxies health check the Nodes of l over TCP instead of
+// through kube-proxy's health endpoint. It returns nil if l does not use this fallback.
 func tcpFallbackEvidence(o *Objects, l *clusterv1.LoadBalancer) []Evidence {
 	if l.Spec.HealthCheck != nil {
 		return nil
@@ -281,7 +281,7 @@ func evaluateDNSTarget(proxies []*ack.Proxy, namespace string, a lb.UnresolvedTa
 		}
 		for _, e := range report.Targets {
 			if e.GroupUID == a.GroupUID && e.TargetUID == a.UID && e.State == v1alpha1.ReportedUnhealthy && (e.Address == a.Name || slices.Contains(checks, e.Check)) {
-				details = append(details, strings.TrimSpace(fmt.Sprintf("%s %s %s %s", v.Name, e.Check, e.Address, e.Message)))
+				details = append(details, strings.TrimSpace(fmt.Sprintf("proxy %s, health check %s, address %s: %s", v.Name, e.Check, e.Address, e.Message)))
 			}
 		}
 	}

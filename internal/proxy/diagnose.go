@@ -23,7 +23,7 @@ const (
 	// failureGrace is how long targets must fail before that is reported. It covers the time that
 	// kube-proxy and Pods normally need after a Service is created or rolled out.
 	failureGrace = 20 * time.Second
-	// connectRounds is how often a working target pool gets a test connection, as a multiple of
+	// connectRounds is the time between test connections to a working target pool, as a multiple of
 	// diagnoseInterval.
 	connectRounds  = 2
 	connectTimeout = 2 * time.Second
@@ -33,8 +33,8 @@ const (
 	connectsPerRound = 100
 )
 
-// diagnoser finds LoadBalancers that are programmed but cannot carry traffic. Its results are only
-// reported: they never change where traffic goes.
+// diagnoser finds LoadBalancers that the data plane has applied but that cannot carry traffic. Its
+// results are only reported: they never change where traffic goes.
 type diagnoser struct {
 	o     Options
 	round int
@@ -51,10 +51,11 @@ type diagnoser struct {
 type poolDiagnosis struct {
 	pool  *lb.Pool
 	group *lb.Group
-	// frontend is one of the pool's frontends, a TCP one if there is any.
+	// frontend is one of the load balancer ports that forward to this target pool. TCP ports are
+	// preferred.
 	frontend *lb.Frontend
-	// seen is the last round in which the pool was configured. due is the round of its next test
-	// connection.
+	// seen and due are values of diagnoser.round. seen is when the target pool was last found in the
+	// configuration, and due is when to open the next test connection.
 	seen, due int
 	// suspect is the target whose last test connection failed. It is tested again until it recovers
 	// or is removed.
@@ -141,7 +142,7 @@ func (d *diagnoser) anyFailure() bool {
 	return len(d.faults) > 0
 }
 
-// track increments the round counter and updates d.pools to match config.
+// track starts a new round of diagnosis and updates d.pools to match the target pools in config.
 func (d *diagnoser) track(config *lb.Config) {
 	d.round++
 	if config == d.config {

@@ -10,7 +10,7 @@
 // Every change goes through the same order: apply, save to disk, report problems, report as applied.
 // The manager relies on that order when it reuses an address or releases a target.
 //
-// Until it has listed every kind and registered, a proxy serves its checkpoint or nothing.
-// A process that finds another one with the same name and state directory replaces it using package
-// hotrestart.
+// At startup, a proxy serves the configuration saved on disk (its checkpoint), if any, until it has
+// listed all objects from the hub and registered there. If a proxy with the same name and state
+// directory is already running, the new process takes over from it using package hotrestart.
 package proxy

@@ -29,8 +29,9 @@ var _ backend.Watcher = (*Backend)(nil)
 // Type implements backend.Backend.
 func (k *Backend) Type() translate.BackendType { return translate.BackendProvider }
 
-// Claim implements backend.Backend. It claims a LoadBalancer that is annotated with the name of a
-// provider object, except in Tenant namespaces, where a tenant could forge the annotation.
+// Claim implements backend.Backend. It reports that this backend is responsible for a LoadBalancer
+// that is annotated with the name of a provider object. It ignores the annotation in Tenant
+// namespaces, where a tenant could forge it.
 func (k *Backend) Claim(req *backend.Request) backend.Claim {
 	if req.Tenant == nil && HasObject(req.LoadBalancer) {
 		return backend.ClaimTargets
@@ -85,8 +86,8 @@ func (k *Backend) Watch(m *setup.Manager, c controller.Controller) error {
 	return k.WatchTargets(m, c, func(*clusterv1.LoadBalancer) bool { return true })
 }
 
-// WatchTargets makes c watch provider objects. The watch for each kind starts when a LoadBalancer
-// first uses that kind.
+// WatchTargets makes c watch provider objects, the custom resources in which providers report
+// target health. The watch for each kind starts when a LoadBalancer first uses that kind.
 func (k *Backend) WatchTargets(m *setup.Manager, c controller.Controller, match func(*clusterv1.LoadBalancer) bool) error {
 	k.watches = append(k.watches, func(kind client.Object) error {
 		return c.Watch(m.Kind(kind, func(ctx context.Context, o client.Object) []reconcile.Request {
@@ -120,7 +121,7 @@ func (k *Backend) copyEndpoint(ctx context.Context, l *clusterv1.LoadBalancer, e
 	err = k.Client.Patch(ctx, next, client.MergeFromWithOptions(l, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager))
 	switch {
 	case apierrors.IsInvalid(err):
-		return &diag.Problem{Reason: clusterv1.ReasonEndpointMismatch, Message: fmt.Sprintf("the provider object's endpoint is not valid for a LoadBalancer; set spec.endpoint manually: %v", err)}, nil
+		return &diag.Problem{Reason: clusterv1.ReasonEndpointMismatch, Message: fmt.Sprintf("cannot copy the endpoint that the provider reports to this LoadBalancer, because the endpoint is invalid; set spec.endpoint manually: %v", err)}, nil
 	case err != nil:
 		return nil, fmt.Errorf("setting the endpoint of LoadBalancer %s/%s: %w", l.Namespace, l.Name, err)
 	}

@@ -100,7 +100,8 @@ func hostAddresses(l *clusterv1.LoadBalancer, held []ipam.Entry, need ack.Vector
 			}
 		}
 	}
-	// Keep the order of the families, and sort within each for a deterministic status.
+	// Sort the addresses within each IP family, so that the status is deterministic. Do not reorder
+	// the families.
 	slices.SortStableFunc(out, func(a, b clusterv1.LoadBalancerAddress) int {
 		if a.Family != b.Family {
 			return 0
@@ -140,7 +141,7 @@ func newHostCoverage(l *clusterv1.LoadBalancer, held []ipam.Entry, family ipam.F
 		case known:
 			w.ports[p.Name] = served
 		case p.Live && publishesAny(l, p.Addresses):
-			assumeComplete = true // No current report, but the host is in the status, so assume that it serves all ports.
+			assumeComplete = true // The proxy has no current report, but its host is listed in the LoadBalancer's status, so assume that it serves all ports.
 		default:
 			continue
 		}
@@ -176,8 +177,9 @@ func (w *hostCoverage) known(proxy string) bool {
 // isPublishable reports whether clients may be sent to the proxy's host.
 func (w *hostCoverage) isPublishable(proxy string) bool { return len(w.ports[proxy]) >= w.minPorts }
 
-// keepProgrammed updates f for a LoadBalancer that is already programmed. It returns false if no
-// proxy host is left in an IP family that the LoadBalancer needs.
+// keepProgrammed refreshes the host addresses and proxy problems in f for a LoadBalancer that the
+// proxies already serve. It returns false if no proxy host is left in an IP family that the
+// LoadBalancer needs.
 func (b *Backend) keepProgrammed(l *clusterv1.LoadBalancer, f *evaluation) bool {
 	ref := ipam.Ref{Namespace: l.Namespace, Name: l.Name}
 	need := ack.Vector{ack.LoadBalancers: b.Versions.Of(l), ack.Addresses: f.allocation.Version}
@@ -201,9 +203,10 @@ func (b *Backend) keepProgrammed(l *clusterv1.LoadBalancer, f *evaluation) bool 
 	return true
 }
 
-// splitUnpublishedProblems moves a problem to f.unpublishedProblems if its proxy's host is not
-// listed in the LoadBalancer's status, because no client connects to that host. It does nothing
-// unless the LoadBalancer uses only the proxy hosts' own addresses.
+// splitUnpublishedProblems sets aside problems that cannot affect clients, by moving them to
+// f.unpublishedProblems. These come from proxies whose host address is not listed in the
+// LoadBalancer's status. It applies only to LoadBalancers that are served solely on the proxy
+// hosts' own addresses.
 func (f *evaluation) splitUnpublishedProblems(need ack.Vector, proxies []*ack.Proxy) {
 	published := slices.DeleteFunc(slices.Clone(proxies), func(p *ack.Proxy) bool {
 		return !slices.ContainsFunc(f.hosts, func(h clusterv1.LoadBalancerAddress) bool {
@@ -239,9 +242,9 @@ func (f *evaluation) missingRequiredFamily() ipam.Family {
 	return missing
 }
 
-// missingFamily returns the first IP family in which the LoadBalancer has ports allocated on proxy
-// hosts but no host address to list in its status, or "". served reports whether the LoadBalancer
-// has any usable address.
+// missingFamily finds an IP family that clients cannot use: the LoadBalancer should be served on
+// the proxy hosts' own addresses, but no host of that family is available. It returns "" if there
+// is no such family. served reports whether the LoadBalancer has any usable address.
 func (f *evaluation) missingFamily() (missing ipam.Family, served bool) {
 	for _, e := range f.allocation.Entries {
 		family := ipam.FamilyOf(e.Address)

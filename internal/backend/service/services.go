@@ -61,7 +61,8 @@ type Backend struct {
 	// owners holds the LoadBalancers for which a Service may exist, even if it is not in the cache
 	// yet.
 	owners map[ipam.Ref]struct{}
-	// conflicts holds the LoadBalancers whose name is used by an unrelated Service.
+	// conflicts holds the LoadBalancers whose backing Service cannot be created, because an unrelated
+	// Service has the same name.
 	conflicts map[ipam.Ref]struct{}
 	// waiting maps the LoadBalancers that wait for quota to their creation time.
 	waiting map[ipam.Ref]time.Time
@@ -229,7 +230,7 @@ func (s *Backend) create(ctx context.Context, ref ipam.Ref, w Desired) (*corev1.
 	}
 	t, err := classifyError(err, "creating", next)
 	if t != nil {
-		s.forget(ref) // The API server rejected the Service. After other errors, it may have been created.
+		s.forget(ref) // Release the quota reservation only if the API server rejected the Service. After any other error, the Service may exist.
 	}
 	return nil, t, err
 }

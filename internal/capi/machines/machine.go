@@ -16,8 +16,8 @@ type Machine struct {
 	Addresses           []lifecycle.Address
 	// Deleting is true if the object has a deletion timestamp.
 	Deleting bool
-	// Unhealthy is true if the HealthCheckSucceeded condition is false, because of Node conditions or
-	// a remediation request. The Machine may still be serving traffic.
+	// Unhealthy is true if the Machine has failed its MachineHealthCheck (the HealthCheckSucceeded
+	// condition is false). The Machine may still be serving traffic.
 	Unhealthy bool
 	// Cause is set if the target should drain for an in-place update or an autoscaler scale-down.
 	Cause lifecycle.Cause

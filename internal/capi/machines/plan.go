@@ -39,9 +39,11 @@ type Input struct {
 	Shared lifecycle.LoadBalancer
 	// Selects reports whether the LoadBalancer selects a Machine.
 	Selects func(*Machine) bool
-	// Machines holds all Machines in the namespace, or all Nodes.
+	// Machines holds the candidate targets: all Machines in the namespace or, if Kind is Nodes, all
+	// Nodes.
 	Machines []Machine
-	// Groups is indexed by the number in each TargetGroup's name.
+	// Groups holds the LoadBalancer's TargetGroups. Groups[n] is the one named
+	// "<LoadBalancer>-targets-<n>".
 	Groups []Group
 	// Cluster is the name of the Machines' Cluster, or "" if it is unknown.
 	Cluster string
@@ -58,7 +60,8 @@ type Input struct {
 // KindName returns "Machine" or "Node", for use in messages.
 func (f *Input) KindName() string { return string(cmp.Or(f.Kind, lifecycle.Machines)) }
 
-// Key returns the identifier of the LoadBalancer in annotations.
+// Key returns the string that identifies the LoadBalancer in the annotations of its Machines or
+// Nodes.
 func (f *Input) Key() string { return f.Kind.Key(f.LoadBalancer.Namespace, f.LoadBalancer.Name) }
 
 // Target is a Machine or Node that is or was behind the LoadBalancer, with the changes planned for
@@ -66,13 +69,13 @@ func (f *Input) Key() string { return f.Kind.Key(f.LoadBalancer.Namespace, f.Loa
 type Target struct {
 	Machine *Machine
 	Kind    lifecycle.Kind
-	// Observed is the state on which the decision is based.
+	// Observed is the target's current state, from which Decision was computed.
 	Observed lifecycle.Target
 	lifecycle.Decision
 	// Address is the address at which the target receives, or would receive, traffic.
 	Address string
-	// Detached is true if the target is fully removed and only its annotations remain to be cleaned
-	// up.
+	// Detached is true if the target is fully removed, and only Fairlead's annotations on the Machine
+	// or Node remain to be cleaned up.
 	Detached bool
 }
 
@@ -215,9 +218,9 @@ func NewPlan(f Input) Plan {
 		if x := &out.Targets[i]; x.Machine.PauseReason() != "" {
 			x.DesiredExternalState = lifecycle.DesiredStateIn(x.Machine.Annotations, l.Name)
 		} else if f.ExternallyManaged {
-			// Keep the Machine's desired state annotation at Draining until the target has left the
-			// TargetGroup. Removing the annotation earlier would also remove the one in which the
-			// external load balancer controller confirms the drain.
+			// An external load balancer controller learns of a drain from one Machine annotation and
+			// confirms it in another. The two are removed together, so keep requesting Draining until the
+			// target has left the TargetGroup. Otherwise the confirmation would be lost.
 			if x.DesiredExternalState = x.DesiredGroupState; x.DesiredGroupState == lifecycle.Absent && x.Observed.GroupState == v1alpha1.TargetDraining {
 				x.DesiredExternalState = x.Observed.GroupState
 			}
@@ -235,7 +238,7 @@ func NewPlan(f Input) Plan {
 			r.Ready = x.Machine.ready(places[x.Machine.UID])
 		}
 		if x.DesiredGroupState == v1alpha1.TargetServing && x.Machine.PauseReason() == "" {
-			r.Addresses = usable[x.Machine.UID] // Draining targets keep their old address, which proxy reports refer to.
+			r.Addresses = usable[x.Machine.UID] // Update only serving targets. A draining target keeps its old address, because proxies report drain progress for that address.
 		}
 		targets = append(targets, r)
 	}
@@ -245,7 +248,8 @@ func NewPlan(f Input) Plan {
 	return out
 }
 
-// Observe returns the reported health or drain progress of the target at an index.
+// Observe returns the reported health or drain progress of the target at the given index in the
+// TargetGroup's spec.targets.
 func (g *Group) Observe(index int) lifecycle.TargetObservation {
 	if g.Observer != nil {
 		return g.Observer(index)
@@ -259,8 +263,8 @@ func (g *Group) Observe(index int) lifecycle.TargetObservation {
 	}, g.Proxies)
 }
 
-// decide sets the decision of each target. A paused Machine is left unchanged, but its state still
-// affects the decisions for other targets.
+// decide computes the next state of each target. A paused Machine is left unchanged, but its state
+// still affects the decisions for other targets.
 func (p *Plan) decide(shared lifecycle.LoadBalancer) {
 	in := make([]lifecycle.Target, len(p.Targets))
 	for i := range p.Targets {

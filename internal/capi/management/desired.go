@@ -46,9 +46,10 @@ func NewDesired(l, hubCopy *clusterv1.LoadBalancer) Desired {
 	}
 }
 
-// healthCheck returns the health check for the hub's copy. A control plane defaults to /readyz
-// here, because the hub does not know that the targets are API servers and would use a TCP check.
-// The default does not apply with several ports, because the other servers may not support it.
+// healthCheck returns the health check for a LoadBalancer's copy in the hub. For a control plane
+// with one port, it defaults to /readyz, because the hub does not know that the targets are API
+// servers and would use a TCP check. With several ports there is no such default, because some
+// ports may not serve /readyz.
 func healthCheck(s *clusterv1.LoadBalancerSpec) *clusterv1.HealthCheck {
 	ports := translate.Ports(&clusterv1.LoadBalancer{Spec: *s})
 	if s.HealthCheck != nil || s.Role != clusterv1.RoleControlPlane || len(ports) != 1 || ports[0].Protocol == clusterv1.ProtocolUDP {
@@ -57,9 +58,10 @@ func healthCheck(s *clusterv1.LoadBalancerSpec) *clusterv1.HealthCheck {
 	return translate.Readyz()
 }
 
-// requestedAddresses returns spec.addresses for the copy of l in the hub. If l requests no
-// addresses, an existing copy keeps its own request unless the hub rejected it. A new copy requests
-// the addresses in l's status, so that a rebuilt hub allocates the same ones.
+// requestedAddresses returns spec.addresses for the copy of l in the hub. These are the addresses
+// that l requests, if any. Otherwise an existing copy keeps its spec.addresses unless the hub
+// rejected them, and a new copy requests the addresses in l's status, so that a rebuilt hub
+// allocates the same ones.
 func requestedAddresses(l, hubCopy *clusterv1.LoadBalancer) []string {
 	var out []string
 	switch {
@@ -82,8 +84,8 @@ func (w *Desired) Matches(hubCopy *clusterv1.LoadBalancer) bool {
 	return syncer.Matches(hubCopy, syncer.LoadBalancer("", w.Annotations, w.Spec))
 }
 
-// Labels returns the labels for a TargetGroup in the hub, including the one that its LoadBalancer
-// selects.
+// Labels returns the labels for a TargetGroup in the hub. They include the label by which the
+// LoadBalancer named hubName selects the TargetGroup.
 func Labels(hubName string) map[string]string {
 	return map[string]string{v1alpha1.LabelTargets: hubName, v1alpha1.LabelGeneratedFrom: FromMachine}
 }

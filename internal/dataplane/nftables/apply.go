@@ -187,7 +187,8 @@ func (d *Dataplane) Apply(ctx context.Context, next *lb.Config, changes lb.Chang
 	return out, nil
 }
 
-// retryRejected includes the previously rejected frontends in the next commit.
+// retryRejected adds the frontends that could not be applied earlier to the next nftables
+// transaction.
 func (d *Dataplane) retryRejected() {
 	for id := range d.rejected {
 		if f := d.frontends[id]; f != nil && f.pool != nil && f.pool.slotTable != nil {
@@ -202,7 +203,7 @@ func (d *Dataplane) retryRejected() {
 type replacedState struct {
 	routes map[*socket]*route
 	slots  []replacedSlots
-	// sockets lists all sockets that the commit updated.
+	// sockets lists the load balancer ports that the transaction updated.
 	sockets []*socket
 }
 
@@ -303,8 +304,9 @@ func rejectionMessage(r *rejectedError) string {
 	return fmt.Sprintf("the kernel on the proxy host rejected the nftables update: %v; contact the load balancer administrator", errors.Unwrap(r.err))
 }
 
-// revertRejected discards the pending change to o, which the kernel rejected, and records a problem
-// for the affected frontends. It returns o's tenant, or false if o has no such change.
+// revertRejected discards the pending change to o, a load balancer port or target map that the
+// kernel rejected, and records a problem for the affected frontends. It returns o's tenant, or
+// false if there is no change to discard.
 func (d *Dataplane) revertRejected(o owner, message string) (lb.TenantID, bool) {
 	switch s, g := o.socket, o.slotTable; {
 	case s != nil && s.want != nil:
@@ -348,7 +350,8 @@ func (r *route) equal(have *route) bool {
 		r.restricted == have.restricted && r.comment == have.comment && slices.Equal(r.sources, have.sources)
 }
 
-// revertSocket discards the pending change to s, so that it keeps its current route.
+// revertSocket discards the pending change to load balancer port s, which keeps forwarding as
+// before.
 func (d *Dataplane) revertSocket(s *socket) {
 	s.want = s.have
 	d.updateSocketRefs(s)
@@ -371,7 +374,7 @@ func (d *Dataplane) buildChange() *change {
 		if a.wantAssigned && !d.assigned.owned[a.addr] {
 			host, err := hostAddresses()
 			_, owned := host[a.addr]
-			a.wantAssigned = err == nil && !owned // syncHostAddresses reports the error.
+			a.wantAssigned = err == nil && !owned // syncHostAddresses reports a failure to list the host's addresses.
 		}
 		c.update(d.layout.familyOf(a.addr).assigned, a.addr.AsSlice(), a.haveAssigned, a.wantAssigned)
 	}

@@ -131,7 +131,8 @@ func (d *Dataplane) removeAllHostAddresses() error {
 	})
 }
 
-// rejectAddress rejects the frontends that need address a on the host.
+// rejectAddress reports err as a problem for each frontend that needs address a to be added to the
+// host.
 func (d *Dataplane) rejectAddress(a netip.Addr, err error) {
 	for id, f := range d.frontends {
 		if id.Address == a && f.f.AssignAddress {

@@ -37,12 +37,13 @@ type family struct {
 	// assigned holds the load balancer addresses that Fairlead itself added to the host.
 	assigned    *set
 	targetAddrs *set
-	// restrictedFrontends is like frontends, but for ports with source ranges. The rules consult it
-	// after checking the client's address.
+	// restrictedFrontends replaces the frontends map for load balancer ports that accept only certain
+	// client IP ranges. The rules consult it after checking the client's address.
 	restrictedFrontends *set
 	restricted          *set
 	// sources holds one set of allowed source ranges per IP protocol number. A single set with the
-	// protocol in its key would be simpler, but nft 1.0.6 cannot restore it on Linux 7.3.
+	// protocol in its key would be simpler, but nft 1.0.6 cannot load a saved ruleset with such a set
+	// on Linux 7.3.
 	sources                     map[byte]*set
 	registers                   registers
 	vip, selectChain, translate string // chain names
@@ -51,7 +52,7 @@ type family struct {
 // registers holds the register numbers that the nft command would choose. With other numbers, nft
 // cannot print the rules.
 type registers struct {
-	proto, port          uint32 // fields of a concatenated key that starts in register 1
+	proto, port          uint32 // registers for the protocol and port in a multi-field set key that starts in register 1
 	hashSource, hashPort uint32
 }
 
@@ -196,8 +197,8 @@ func protocolOf(n byte) lb.Protocol {
 	return ""
 }
 
-// Each field of a concatenated key is padded to a multiple of 4 bytes. Marks and slots use host
-// byte order, and all other fields use network byte order.
+// Each field of a multi-field set key is padded to a multiple of 4 bytes. Conntrack marks and hash
+// bucket numbers use host byte order, and all other fields use network byte order.
 
 func frontendKey(s lb.Socket) []byte {
 	k := append(make([]byte, 0, 40), s.Address.AsSlice()...)
@@ -226,7 +227,8 @@ func targetPortKey(p uint16) []byte {
 
 func portValue(p uint16) []byte { return binary.BigEndian.AppendUint16(nil, p) }
 
-// sourceRange returns the first and last key of the set interval that allows prefix p to reach s.
+// sourceRange returns the first and last key of the nftables set interval that allows clients in
+// prefix p to connect to s.
 func sourceRange(s lb.Socket, p netip.Prefix) (first, last []byte) {
 	first = slices.Concat(s.Address.AsSlice(), portValue(s.Port), []byte{0, 0}, p.Addr().AsSlice())
 	last = slices.Clone(first)
@@ -246,8 +248,9 @@ var (
 	userdataHost     = append([]byte{0, 4}, u32le(1)...)
 	userdataHostData = append([]byte{0, 4, 0, 0, 0, 0, 1, 4}, u32le(1)...)
 	userdataNetData  = append([]byte{0, 4, 0, 0, 0, 0, 1, 4}, u32le(2)...)
-	// These encode "typeof ct mark . numgen random mod 256 : ip daddr" and its IPv6 form. They use
-	// numgen because nft 1.0.6 cannot parse jhash here.
+	// These values hold the type information that `nft list` needs to print the target maps: "typeof
+	// ct mark . numgen random mod 256 : ip daddr" and its IPv6 form. The rules use jhash, but nft
+	// 1.0.6 cannot parse jhash in a type, so numgen stands in for it.
 	userdataSlots4 = userdataSlots(0x0c, 0x0c)
 	userdataSlots6 = userdataSlots(0x0d, 0x09)
 )

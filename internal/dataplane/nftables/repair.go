@@ -107,7 +107,8 @@ func (d *Dataplane) checkDrift(now time.Time) {
 	}
 }
 
-// canCheckDrift reports whether a configuration has been applied and the cached state is valid.
+// canCheckDrift reports whether the kernel's table can be checked for changes by other programs.
+// That requires an applied configuration and a valid in-memory copy of the table.
 func (d *Dataplane) canCheckDrift() bool { return !d.closed && d.config != nil && !d.stale }
 
 // compare reads the whole nftables table and repairs it if another program changed it. The read is
@@ -121,7 +122,7 @@ func (d *Dataplane) compare(commits int) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.canCheckDrift() || d.drift.commits != commits {
-		return nil // The next drift check retries.
+		return nil // Skip the comparison. The next periodic check reads the table again.
 	}
 	d.drift.lastRead, d.drift.changed = time.Now(), false
 	if r.current && d.matches(r) {
@@ -193,8 +194,9 @@ func (r *route) matches(s *kernelSocket) bool {
 	return true
 }
 
-// checkGeneration polls the ruleset generation and recreates the table if it was deleted. It
-// reports whether a full comparison of the table is due.
+// checkGeneration reads the kernel's counter of nftables ruleset changes, and recreates the table
+// if another program deleted it. It returns true if it is time to compare the whole table with its
+// expected content.
 func (d *Dataplane) checkGeneration(now time.Time) (full bool, err error) {
 	id, err := generation(d.tables)
 	if err != nil {

@@ -229,7 +229,7 @@ func (f *Writer) Remove() error {
 		return fmt.Errorf("removing checkpoint: %w", err)
 	}
 	if err := f.removeMarker(); err != nil {
-		return fmt.Errorf("removing checkpoint marker: %w", err)
+		return fmt.Errorf("removing the file that records hub restores: %w", err)
 	}
 	if err := f.removeHealth(); err != nil {
 		return fmt.Errorf("removing saved health check results: %w", err)

@@ -17,7 +17,7 @@ import (
 // fileFormat identifies the format in the header. Adding a record kind does not change it.
 const fileFormat = "fairlead-checkpoint/1"
 
-// commitKind is the kind of the record that ends a batch.
+// commitKind is the kind of the record that ends a batch of changes in the checkpoint file.
 const commitKind = "commit"
 
 // record is one line of JSON after the header. Readers skip kinds that they do not know, so a
@@ -33,7 +33,8 @@ type record struct {
 	Checksum uint32 `json:"crc32,omitempty"`
 }
 
-// commit ends a batch. It records the hub and the resource versions that the batch came from.
+// commit is the last record of a batch of changes. It identifies the hub and the resource versions
+// that the changes came from.
 type commit struct {
 	Versions v1alpha1.ResourceVersions `json:"versions"`
 	Hub      watch.HubIdentity         `json:"hub"`
@@ -52,7 +53,8 @@ func encode(out io.Writer, g *Checkpoint) (int, error) {
 	return size, w.Flush()
 }
 
-// encodeBatch writes the changes and a commit. It returns the number of bytes written.
+// encodeBatch writes one record per change, followed by the commit record that marks the batch as
+// complete. It returns the number of bytes written.
 func encodeBatch(w io.Writer, changes iter.Seq[watch.Change], versions watch.Versions, hub watch.HubIdentity) (size int, err error) {
 	sum := crc32.NewIEEE()
 	w = io.MultiWriter(w, sum)
@@ -104,18 +106,18 @@ func parse(b []byte) (*Checkpoint, error) {
 		}
 		batches++
 		if sum.Write(r.Data); sum.Sum32() != r.Checksum {
-			return nil, fmt.Errorf("batch %d: checksum mismatch", batches)
+			return nil, fmt.Errorf("batch %d of saved changes: checksum mismatch", batches)
 		}
 		for _, r := range append(batch, r) {
 			if err := g.replay(r); err != nil {
-				return nil, fmt.Errorf("batch %d: decoding %s: %w", batches, r.Kind, err)
+				return nil, fmt.Errorf("batch %d of saved changes: decoding %s: %w", batches, r.Kind, err)
 			}
 		}
 		batch = nil
 		sum.Reset()
 	}
 	if batches == 0 {
-		return nil, errors.New("checkpoint contains no complete batch")
+		return nil, errors.New("the checkpoint file is truncated: it contains no complete batch of saved changes")
 	}
 	return g, nil
 }

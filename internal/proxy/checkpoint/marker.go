@@ -17,17 +17,17 @@ import (
 // possible on a full disk: it is preallocated and overwritten in place. Unless blank, it overrides
 // the checkpoint's HubIdentity.
 
-// markerSize is one file system block. The content fits in the first sector, which is written
-// atomically.
+// markerSize is the size of the file that records hub restores: one file system block. The content
+// fits in the first disk sector, which is written atomically.
 const markerSize = 4096
 
 // MarkerPath returns the path of the file in which a proxy records a hub restore if its disk is
 // full.
 func MarkerPath(dir, proxy string) string { return filepath.Join(dir, proxy+".marker") }
 
-// WriteMarker records in the preallocated marker file which hub the proxy follows, and whether the
-// checkpoint is out of date. It works even if the disk is too full to write the checkpoint. It does
-// nothing if neither the marker file nor the checkpoint exists.
+// WriteMarker saves the identity of the current hub, and whether the checkpoint is out of date, in
+// a small preallocated file (the marker). It works even if the disk is too full to write the
+// checkpoint. It does nothing if neither file exists.
 func (f *Writer) WriteMarker() error {
 	m := f.identity
 	m.Stale = m.Stale || f.dirty
@@ -45,14 +45,14 @@ func (f *Writer) WriteMarker() error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("writing checkpoint marker: %w", err)
+		return fmt.Errorf("writing the file that records hub restores: %w", err)
 	}
 	f.marked = m
 	return nil
 }
 
-// clearMarker fills the marker file with spaces, so that it no longer overrides the checkpoint's
-// hub identity. It creates the file if needed. The checkpoint must already be flushed to disk.
+// clearMarker blanks the file that records hub restores, so that the hub identity in the checkpoint
+// applies again. It creates the file if needed. The checkpoint must already be flushed to disk.
 func (f *Writer) clearMarker() error {
 	if f.markerBlank {
 		return nil
@@ -62,15 +62,16 @@ func (f *Writer) clearMarker() error {
 		err = f.createMarker()
 	}
 	if err != nil {
-		return fmt.Errorf("writing checkpoint marker: %w", err)
+		return fmt.Errorf("writing the file that records hub restores: %w", err)
 	}
 	f.markerBlank, f.marked = true, watch.HubIdentity{}
 	return nil
 }
 
-var errMarkerSize = errors.New("marker file has an unexpected size")
+var errMarkerSize = errors.New("the file has an unexpected size")
 
-// overwriteMarker overwrites the marker file in place, which works even on a full disk.
+// overwriteMarker writes text to the file that records hub restores. It overwrites the file in
+// place, which works even on a full disk.
 func (f *Writer) overwriteMarker(text []byte) (err error) {
 	path := MarkerPath(filepath.Dir(f.path), f.header.Proxy)
 	out, err := f.disk.OpenFile(path, os.O_WRONLY)
@@ -107,8 +108,8 @@ func (f *Writer) removeMarker() error {
 	return err
 }
 
-// readMarker returns the hub identity that WriteMarker saved, or nil if the file is blank or
-// missing.
+// readMarker reads the file that records hub restores. It returns the hub identity saved there, or
+// nil if the file is blank or missing.
 func readMarker(disk FS, dir, proxy string) (*watch.HubIdentity, error) {
 	path := MarkerPath(dir, proxy)
 	b, err := disk.ReadFile(path)
@@ -116,14 +117,14 @@ func readMarker(disk FS, dir, proxy string) (*watch.HubIdentity, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("reading checkpoint marker: %w", err)
+		return nil, fmt.Errorf("reading the file that records hub restores: %w", err)
 	}
 	if len(bytes.TrimSpace(b)) == 0 {
 		return nil, nil
 	}
 	m := &watch.HubIdentity{}
 	if err := json.Unmarshal(b, m); err != nil {
-		return nil, fmt.Errorf("decoding checkpoint marker %s: %w", path, err)
+		return nil, fmt.Errorf("decoding %s, the file that records hub restores: %w", path, err)
 	}
 	return m, nil
 }

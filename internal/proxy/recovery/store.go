@@ -59,8 +59,8 @@ func (p *Store) count(o watch.Object, n int) {
 	}
 }
 
-// holdersInPool returns the LoadBalancers that use Address o, if it is allocated in the proxy pool.
-// o may be nil.
+// holdersInPool returns the LoadBalancers that use Address o. It returns nil if o is nil or is not
+// allocated in the given proxy pool.
 func holdersInPool(o watch.Object, pool string) []v1alpha1.Holder {
 	a, _ := o.(*v1alpha1.Address)
 	if a == nil || a.DeletionTimestamp != nil || a.Spec.ProxyPool != pool ||

@@ -11,9 +11,10 @@ import (
 	"fairlead.dev/fairlead/internal/translate"
 )
 
-// addReleasing adds each Address that is being released to the reports for the namespaces that used
-// it. The reported state is Gone once this proxy has no listeners or connections on it. For a
-// single-port Address, only that port counts.
+// addReleasing reports this proxy's drain progress for each Address that is being released, in the
+// ProxyReport of every namespace that used the Address. The state is Gone once the proxy has no
+// listeners or connections on the IP address, or on the port if the Address allocates only one
+// port.
 func addReleasing(s *State, in func(string) *content) {
 	if len(s.Releasing) == 0 {
 		return
@@ -70,8 +71,9 @@ func releasingSince(a *v1alpha1.Address) time.Time {
 	return a.Spec.ReleasingSince.Time
 }
 
-// forEachFrontend visits the frontends of the sorted listeners, starting at from and stopping at
-// the first socket that does not match.
+// forEachFrontend calls visit for each frontend in a range of the listeners, which are sorted by
+// socket. The range starts at the socket from and ends before the first socket for which match
+// returns false.
 func (s *State) forEachFrontend(from lb.Socket, match func(lb.Socket) bool, visit func(lb.FrontendID)) {
 	i, _ := slices.BinarySearchFunc(s.Config.Listeners, from, func(l lb.Listener, at lb.Socket) int { return l.Socket.Compare(at) })
 	for ; i < len(s.Config.Listeners) && match(s.Config.Listeners[i].Socket); i++ {
@@ -104,7 +106,8 @@ func (o *hostAllocations) belongsToOther(f lb.FrontendID, a *v1alpha1.Address) b
 		}
 	}
 	return slices.ContainsFunc(o.byFrontend[f], func(x *v1alpha1.Address) bool {
-		// If the LoadBalancer is releasing both Addresses, neither can be freed until f is gone.
+		// Ignore x if it is also being released and f's LoadBalancer used Address a. Otherwise both
+		// Addresses could be freed while frontend f still serves traffic.
 		return x.Name != a.Name && (x.Spec.Phase != v1alpha1.AddressReleasing || !isHolder(a, f))
 	})
 }

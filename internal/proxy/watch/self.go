@@ -21,7 +21,8 @@ type Self struct {
 	listed          bool
 	registered      bool
 	decommissioning bool
-	// These channels are signaled when the Proxy changes or a check of the hub's identity finishes.
+	// These channels are signaled when the Proxy changes, and after each check of whether the hub was
+	// restored or replaced.
 	WakeLoop     chan struct{}
 	WakeReporter chan struct{}
 	WakeLease    chan struct{}
@@ -59,8 +60,8 @@ func (o *Self) ifGeneration(generation int, f func()) {
 	}
 }
 
-// ObserveFence caches the Proxy px only if it is non-nil and has spec.fenced set. It returns false
-// if the hub was restored or replaced since the caller read generation.
+// ObserveFence caches px if its spec.fenced is set, which takes this proxy out of service. px may
+// be nil. It returns false if the hub was restored or replaced since the caller read generation.
 func (o *Self) ObserveFence(generation int, px *v1alpha1.Proxy) (same bool) {
 	o.ifGeneration(generation, func() {
 		same = true
@@ -104,7 +105,8 @@ func (o *Self) Updated(generation int, px *v1alpha1.Proxy) {
 // restore or replacement.
 func (o *Self) ProxyStore(generation int) cache.ReflectorStore { return proxyStore{o, generation} }
 
-// SetRegistered records the Proxy after this process has written its instance ID to it.
+// SetRegistered caches px and marks this process as registered. Call it after writing the process's
+// instance ID to the Proxy.
 func (o *Self) SetRegistered(generation int, px *v1alpha1.Proxy) {
 	o.ifGeneration(generation, func() {
 		o.registered = true
@@ -115,10 +117,11 @@ func (o *Self) SetRegistered(generation int, px *v1alpha1.Proxy) {
 
 // SelfState says whether this proxy is registered and allowed to serve traffic.
 type SelfState struct {
-	// Known is true once the Proxy has been read and this process has registered.
+	// Known is true once this process has read its Proxy object and written its instance ID there.
 	Known bool
 	Fence *v1alpha1.Fence
-	// Decommissioning is true once Decommission has been called. It implies that Fence is not nil.
+	// Decommissioning is true once Decommission has been called to take this proxy out of service.
+	// Fence is then never nil.
 	Decommissioning bool
 }
 
@@ -136,7 +139,8 @@ func (o *Self) State() SelfState {
 	return s
 }
 
-// Decommission makes this process stop serving, as if spec.fenced were set.
+// Decommission takes this proxy out of service: the process stops serving, as if the Proxy's
+// spec.fenced were set.
 func (o *Self) Decommission() {
 	o.mu.Lock()
 	o.decommissioning = true
@@ -144,7 +148,8 @@ func (o *Self) Decommission() {
 	o.wake()
 }
 
-// Latest returns the cached Proxy, if any, and whether it has been listed yet.
+// Latest returns the cached Proxy, or nil. listed is true once the initial list from the hub has
+// completed.
 func (o *Self) Latest() (px *v1alpha1.Proxy, listed bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -190,7 +195,7 @@ func (s proxyStore) Delete(o any) error {
 }
 
 func (s proxyStore) Replace(list []any, version string) error {
-	s.self.inbox.ifGeneration(s.generation, s.self.inbox.requestVerificationLocked) // If the list lacks the Proxy, the hub may have been restored.
+	s.self.inbox.ifGeneration(s.generation, s.self.inbox.requestVerificationLocked) // Check whether the hub was restored from a backup, which could explain a list without this Proxy.
 	if len(list) == 0 {
 		s.self.ifGeneration(s.generation, func() { s.self.set(nil, version) })
 		return nil

@@ -21,7 +21,7 @@ var NodeKind = corev1.SchemeGroupVersion.WithKind("Node")
 // NodeRBACPath is the directory of the manifests that give the manager access to Nodes.
 const NodeRBACPath = "config/rbac/nodes"
 
-// watchState records whether the objects of a target kind are cached.
+// watchState records whether the controller watches one kind of target: Machines or Nodes.
 type watchState struct {
 	// gvk is the watched version. It is empty if the kind is not watched.
 	gvk schema.GroupVersionKind
@@ -30,18 +30,21 @@ type watchState struct {
 	discovered bool
 }
 
-// SetWatched records that a kind is watched and cached as gvk. It reports whether that is a change.
+// SetWatched records that the given kind, Machines or Nodes, is watched with API version gvk. It
+// reports whether the recorded state changed.
 func (r *Reconciler) SetWatched(kind rules.Kind, gvk schema.GroupVersionKind) bool {
 	return r.setWatchState(kind, gvk)
 }
 
-// SetUnwatched records that a kind cannot be watched. It reports whether that is a change.
+// SetUnwatched records that the given kind, Machines or Nodes, cannot be watched. It reports
+// whether the recorded state changed.
 func (r *Reconciler) SetUnwatched(kind rules.Kind) bool {
 	return r.setWatchState(kind, schema.GroupVersionKind{})
 }
 
-// SetDiscoveryFailed records that checking a kind's CRD and RBAC permissions failed. If no earlier
-// check has a result, it marks the kind as unwatched and returns true.
+// SetDiscoveryFailed records a failure to check the CRD and RBAC permissions for Machines or Nodes.
+// If this was the first check, it marks the kind as not watched and returns true. Otherwise it
+// keeps the previous result and returns false.
 func (r *Reconciler) SetDiscoveryFailed(kind rules.Kind) bool {
 	return r.awaitsDiscovery(kind) && r.SetUnwatched(kind)
 }
@@ -54,8 +57,8 @@ func (r *Reconciler) setWatchState(kind rules.Kind, gvk schema.GroupVersionKind)
 	return !was.discovered || was.gvk != gvk
 }
 
-// awaitsDiscovery reports whether it is still unknown if a kind can be watched. If so, it requests
-// a check.
+// awaitsDiscovery returns true if nothing has checked yet whether the given kind, Machines or
+// Nodes, can be watched. In that case it requests the check through DiscoveryRequests.
 func (r *Reconciler) awaitsDiscovery(kind rules.Kind) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -126,8 +129,8 @@ func (r *Reconciler) list(ctx context.Context, from client.Reader, kind rules.Ki
 	return out, nil
 }
 
-// reannotate updates the annotations of o. It sets all entries of the want map, and deletes the
-// keys that appear only in the read map.
+// reannotate changes the annotations of o from read, their earlier value, to want. Annotations that
+// are in neither map are kept.
 func reannotate(o client.Object, read, want map[string]string) {
 	out := maps.Clone(o.GetAnnotations())
 	if out == nil {

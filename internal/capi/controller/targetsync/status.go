@@ -35,8 +35,8 @@ func (r *Reconciler) updateStatus(ctx context.Context, v *snapshot, plan *machin
 	return nil
 }
 
-// setTargetStatus fills in the targets of s. Targets whose state is the same as in before keep
-// their timestamp.
+// setTargetStatus fills in s.Targets from plan. before is the previous status; a target whose state
+// has not changed keeps its timestamp.
 func setTargetStatus(s, before *clusterv1.LoadBalancerStatus, plan *machines.Plan, now metav1.Time) {
 	old := map[string]clusterv1.TargetStatus{}
 	for _, t := range before.Targets {

@@ -66,7 +66,8 @@ type heartbeats struct {
 	agent, rejected heartbeat
 }
 
-// heartbeat is a value from a Lease and the local time at which it was first seen.
+// heartbeat holds a Lease value that changes whenever an agent checks in, and the local time at
+// which the manager first saw that value.
 type heartbeat struct {
 	value string
 	seen  time.Time
@@ -116,7 +117,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		created := namespaceOf(t)
 		switch err := r.Client.Create(ctx, created, client.FieldOwner(kube.FieldManager)); {
 		case apierrors.IsAlreadyExists(err):
-			return reconcile.Result{}, fmt.Errorf("creating namespace %s: not in the cache yet, will retry: %w", created.Name, err)
+			return reconcile.Result{}, fmt.Errorf("creating namespace %s: the namespace exists but is not in the manager's cache yet, will retry: %w", created.Name, err)
 		case err != nil:
 			return reconcile.Result{}, fmt.Errorf("creating namespace %s: %w", created.Name, err)
 		}

@@ -20,9 +20,9 @@ type waitTracker struct {
 	proxies map[string]int64
 }
 
-// tenantWait tracks the wait for one agent to rewrite its objects after a hub restore. until is the
-// deadline. renewal is the renewTime of the agent's Lease when the wait began, and renewed is true
-// if it has changed since.
+// tenantWait tracks the wait for one agent to sync its objects again after the hub is restored from
+// a backup. until is when the wait ends. renewal is the renewTime of the agent's Lease when the
+// wait began, and renewed is true if the agent has renewed the Lease since.
 type tenantWait struct {
 	until, renewal string
 	renewed        bool
@@ -32,8 +32,8 @@ func newWaitTracker() waitTracker {
 	return waitTracker{tenants: map[types.UID]tenantWait{}, proxies: map[string]int64{}}
 }
 
-// observeProxies remembers which proxies have detected a hub restore. It ignores a proxy until it
-// renews its Lease, because its status may come from a backup.
+// observeProxies remembers which proxies have detected a hub restore. A proxy that has not renewed
+// its Lease yet is ignored, because its Proxy status may come from the backup.
 func (w *waitTracker) observeProxies(proxies []*ack.Proxy) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -66,9 +66,10 @@ func (w *waitTracker) restarted(hubEpoch int64, proxies []*ack.Proxy) (restarted
 	return restarted
 }
 
-// observeTenant records the deadline for a Tenant's agent to rewrite its objects. keepDeadline is
-// true if a newly reported hub restore was only a proxy restart, and the agent has been down the
-// whole time.
+// observeTenant tracks whether a Tenant's agent has renewed its Lease since a hub restore. The
+// agent has until a deadline to sync its objects to the hub again. keepDeadline is true if that
+// deadline must not be extended: the agent has been down the whole time, and restarted proxies have
+// only reported the same restore again.
 func (w *waitTracker) observeTenant(t *v1alpha1.Tenant, a agent, raised bool, proxies []*ack.Proxy) (keepDeadline bool) {
 	until := t.Annotations[v1alpha1.AnnotationRetainUntil]
 	w.mu.Lock()

@@ -37,8 +37,8 @@ func New(o Options) *Reconciler {
 	return &Reconciler{Options: o, Queue: &kube.Queue{}, requestID: string(uuid.NewUUID())}
 }
 
-// EnqueueUnverified enqueues the live proxies that have not renewed their Lease since this manager
-// started. Proxies that register later need no request.
+// EnqueueUnverified queues a Lease renewal request for each live proxy that has not renewed its
+// Lease since this manager started. Proxies that register later write their Lease anyway.
 func (r *Reconciler) EnqueueUnverified() {
 	for _, p := range r.Tracker.All() {
 		if needsRenewal(p) {

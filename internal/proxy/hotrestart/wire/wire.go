@@ -168,7 +168,7 @@ func (c *Conn) Close() error {
 func (c *Conn) Send(message any, files ...int) error {
 	body, err := json.Marshal(message)
 	if err != nil {
-		return fmt.Errorf("encoding a message: %w", err)
+		return fmt.Errorf("encoding a hot restart message: %w", err)
 	}
 	b := append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)
 	var oob []byte
@@ -185,8 +185,8 @@ func (c *Conn) Send(message any, files ...int) error {
 	return nil
 }
 
-// Receive decodes the next message, then calls files to learn how many descriptors belong to it.
-// The caller must close the returned descriptors.
+// Receive decodes the next message and returns the file descriptors sent with it, which the caller
+// must close. It calls the files function after decoding to learn how many descriptors to expect.
 func (c *Conn) Receive(message any, files func() int) ([]int, error) {
 	if err := c.fill(4); err != nil {
 		return nil, err
@@ -201,7 +201,7 @@ func (c *Conn) Receive(message any, files func() int) ([]int, error) {
 	err := json.Unmarshal(c.in[4:4+size], message)
 	c.in = append([]byte(nil), c.in[4+size:]...)
 	if err != nil {
-		return nil, fmt.Errorf("decoding a message: %w", err)
+		return nil, fmt.Errorf("decoding a hot restart message: %w", err)
 	}
 	n := files()
 	c.mu.Lock()
