@@ -32,8 +32,9 @@ type Provider interface {
 	// Ensure creates or updates a load balancer, except for its targets, and returns its state. It
 	// may set State.Pending instead of waiting for provisioning.
 	//
-	// Ensure creates a load balancer only if ID is empty and none exists for Owner. The create
-	// request itself must tag it with Owner, so that a crash cannot leak it.
+	// Ensure creates a load balancer only if ID is empty and none is tagged with Owner. It must set
+	// that tag in the create request, not afterwards, so that the load balancer can still be found
+	// after a crash.
 	Ensure(ctx context.Context, desired Desired) (State, error)
 	// SetTargets replaces the targets of a load balancer. It need not wait for the change to take
 	// effect.
@@ -59,7 +60,7 @@ type Ref struct {
 // provider declares support for them in Options.Supports.
 type Desired struct {
 	Ref
-	// Name is the namespace/name of the provider object, for display.
+	// Name is the namespace/name of the provider's custom resource, for display.
 	Name string `json:"name"`
 	// Endpoint is the host and port that clients use. If the host is an IP address, the load balancer
 	// must listen on it. If it is empty or a DNS name, the provider chooses the address, and the user
@@ -94,7 +95,8 @@ type State struct {
 	ID string `json:"id"`
 	// Endpoint is the host and port that the load balancer listens on. It is empty if not yet known.
 	Endpoint clusterv1.Endpoint `json:"endpoint,omitzero"`
-	// Pending explains why the load balancer cannot accept traffic yet. It is empty once it can.
+	// Pending explains why the load balancer cannot accept traffic yet. It is empty once the load
+	// balancer is ready.
 	Pending string        `json:"pending,omitempty"`
 	Targets []TargetState `json:"targets,omitempty"`
 	// Drift describes settings, other than targets, that were changed outside Fairlead since the last
@@ -102,7 +104,8 @@ type State struct {
 	Drift []string `json:"drift,omitempty"`
 }
 
-// TargetState is the observed state of a target of the external load balancer, whoever added it.
+// TargetState is the observed state of a target of the external load balancer. The target may have
+// been added outside Fairlead.
 type TargetState struct {
 	Address string       `json:"address"`
 	Health  TargetHealth `json:"health"`
@@ -115,7 +118,7 @@ type TargetHealth string
 
 // Values of TargetHealth.
 const (
-	TargetAdding    TargetHealth = "Adding"    // Registration is in progress.
+	TargetAdding    TargetHealth = "Adding"    // The target is being added to the load balancer.
 	TargetActive    TargetHealth = "Active"    // The target receives new connections.
 	TargetUnhealthy TargetHealth = "Unhealthy" // The target fails its health check and gets no new connections.
 	TargetDraining  TargetHealth = "Draining"  // The target gets no new connections, after a delay of at most Options.Settle.

@@ -25,7 +25,8 @@ type ClusterFacts struct {
 	Server      Server
 	Installed   []Installed
 	Permissions []Permissions
-	// Management is nil unless check ran with --management.
+	// Management describes the Cluster API management cluster. It is nil unless `fairlead check` ran
+	// with --management.
 	Management *ManagementFacts
 }
 
@@ -47,8 +48,9 @@ type ManagementFacts struct {
 type Server struct {
 	Version      string
 	Major, Minor int
-	// ResourceVersions holds resource versions read from the server, oldest first. Fairlead requires
-	// them to be increasing integers.
+	// ResourceVersions holds sample resource versions from the API server, oldest first. They are
+	// used to check that the server's resource versions are increasing integers, as Fairlead
+	// requires.
 	ResourceVersions []string
 }
 

@@ -17,7 +17,7 @@ func (r *Report) checkNodes(f *Facts) {
 		r.add(Check{Area: areaNodes, Object: "targets", State: Skipped, Message: "no permission to read health check results", Fix: "Use a hub administrator's kubeconfig."})
 		return
 	}
-	all := map[checkScope]map[targetID]string{} // target names
+	all := map[checkScope]map[targetID]string{} // The values are target names.
 	pools := map[string]int{}                   // number of proxy pools per namespace
 	for _, g := range f.TargetGroups {
 		for _, pool := range proxyPoolsFor(f.Objects, g) {
@@ -46,14 +46,15 @@ func (r *Report) checkNodes(f *Facts) {
 	}
 }
 
-// checkScope identifies the targets in one namespace that one proxy pool checks.
+// checkScope identifies the targets in one namespace that one proxy pool health checks.
 type checkScope struct{ namespace, pool string }
 
 func (b checkScope) compare(o checkScope) int {
 	return cmp.Or(cmp.Compare(b.namespace, o.namespace), cmp.Compare(b.pool, o.pool))
 }
 
-// proxyPoolsFor returns the sorted names of the proxy pools that check the targets of g.
+// proxyPoolsFor returns the sorted names of the proxy pools that run health checks on the targets
+// of g.
 func proxyPoolsFor(o *Objects, g *v1alpha1.TargetGroup) []string {
 	var out []string
 	for _, l := range selectingLoadBalancers(o, g) {
@@ -71,7 +72,7 @@ func (r *Report) checkReachability(f *Facts, object string, by checkScope, targe
 	if len(proxies) == 0 {
 		return
 	}
-	unhealthy := map[string][]string{} // by proxy
+	unhealthy := map[string][]string{} // Keyed by proxy name.
 	for _, v := range proxies {
 		for id, name := range targets {
 			if reportsUnhealthy(f.Objects, v, id) {
@@ -87,7 +88,7 @@ func (r *Report) checkReachability(f *Facts, object string, by checkScope, targe
 	}
 	if len(bad) == len(proxies) && !slices.ContainsFunc(bad, func(v *ack.Proxy) bool { return !slices.Equal(unhealthy[v.Name], unhealthy[bad[0].Name]) }) {
 		names := unhealthy[bad[0].Name]
-		c := Check{Area: areaNodes, Object: object, State: Warning, Message: fmt.Sprintf("out of %s, these are unhealthy on all live proxies: %s", count(len(targets), "target"), diag.List(names, maxListedNames))}
+		c := Check{Area: areaNodes, Object: object, State: Warning, Message: fmt.Sprintf("all live proxies check %s and report these as unhealthy: %s", count(len(targets), "target"), diag.List(names, maxListedNames))}
 		c.Fix = "fairlead explain node " + names[0] + " --hub-namespace " + by.namespace
 		if len(names) == len(targets) {
 			c.State = Broken

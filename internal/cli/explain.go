@@ -61,7 +61,7 @@ func ExplainLoadBalancer(o *Objects, key types.NamespacedName, hub *RemoteHub) E
 		e.Stages = append(e.Stages, Stage{Name: "accepted", State: Broken, Message: "there is no LoadBalancer " + key.String(), Fix: "List LoadBalancers with: kubectl get lb -A"})
 	} else {
 		l := o.LoadBalancers[i]
-		if origin, ok := service.Origin(l); ok { // This LoadBalancer has no events in the hub, so do not warn if events are unreadable.
+		if origin, ok := service.Origin(l); ok { // The events for this LoadBalancer are recorded on its Service, so it does not matter whether the hub's events are readable.
 			e.Subject += ", created for Service " + origin.String()
 		} else if slices.Contains(o.EventsForbidden, kindLoadBalancer) {
 			e.EventsForbidden = append(e.EventsForbidden, kindLoadBalancer+" "+key.String())
@@ -118,14 +118,14 @@ func serviceStage(o *Objects, key types.NamespacedName) Stage {
 		class, ours := filter.Class(s)
 		switch {
 		case !ours && s.Spec.Type == corev1.ServiceTypeNodePort:
-			r.Message, r.Fix = "the Service has type NodePort and is not annotated to be exposed", "Set the annotation "+v1alpha1.AnnotationExposeNodePort+" to \"true\", or spec.type to LoadBalancer."
+			r.Message, r.Fix = "the Service has type NodePort, so it needs an annotation to get a load balancer", "Set the annotation "+v1alpha1.AnnotationExposeNodePort+" to \"true\", or spec.type to LoadBalancer."
 			return r
 		case !ours && s.Spec.Type != corev1.ServiceTypeLoadBalancer:
 			r.Message, r.Fix = fmt.Sprintf("the Service has type %s, so it gets no load balancer", s.Spec.Type), "Set spec.type to LoadBalancer."
 			return r
 		case !ours:
 			r.State = Warning
-			r.Message = fmt.Sprintf("spec.loadBalancerClass is %q; the agent ignores the Service unless its --class-prefix matches", *s.Spec.LoadBalancerClass)
+			r.Message = fmt.Sprintf("spec.loadBalancerClass is %q; the agent handles the Service only if the part before the slash equals the agent's --class-prefix", *s.Spec.LoadBalancerClass)
 			return r
 		}
 		r.State, r.Message = OK, fmt.Sprintf("type %s, %s", s.Spec.Type, count(len(s.Spec.Ports), "port"))
@@ -210,8 +210,8 @@ func loadBalancerStages(o *Objects, l *clusterv1.LoadBalancer) []Stage {
 	return append(stages, withTrafficFailure(targetsStage(o, l), l)...)
 }
 
-// acceptedStage reports the Accepted condition. If the condition is missing or stale, it validates
-// the spec itself.
+// acceptedStage reports the LoadBalancer's Accepted condition. If the condition is missing or
+// stale, the CLI validates the LoadBalancer's spec instead.
 func acceptedStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 	r := Stage{Name: "accepted", State: OK}
 	if l.DeletionTimestamp != nil {
@@ -285,7 +285,7 @@ func addressStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 	lost := slices.DeleteFunc(l.Status.DeepCopy().Addresses, func(a clusterv1.LoadBalancerAddress) bool { return allocated[a.Value] })
 	if len(lost) > 0 && !o.isForbidden("addresses") && !o.backendOf(l).Delegated {
 		r.State, r.Message, r.Since = Broken, r.Message+": status shows "+lost[0].Value+", but no Address object allocates it to this LoadBalancer", nil
-		r.Fix = "The manager repairs this automatically. If it persists, check the manager's logs."
+		r.Fix = "The manager corrects the mismatch between the status and the Address objects automatically. If the mismatch persists, check the manager's logs."
 	}
 	return r
 }
@@ -296,7 +296,7 @@ func allocatedAddresses(o *Objects, l *clusterv1.LoadBalancer) map[string]bool {
 	for _, a := range o.Addresses {
 		if a.Spec.Phase == v1alpha1.AddressAllocated && slices.ContainsFunc(a.Spec.Holders, func(h v1alpha1.Holder) bool { return h.Namespace == l.Namespace && h.Name == l.Name }) {
 			allocated[a.Spec.Address] = true
-			for _, shown := range l.Status.Addresses { // A port that is allocated on the proxy hosts' own IPs has one Address object for all hosts.
+			for _, shown := range l.Status.Addresses { // If the pool uses the proxy hosts' own IPs, one Address object allocates a port on all hosts, so it covers several addresses in the status.
 				if at, err := netip.ParseAddr(shown.Value); err == nil && shown.Pool == a.Spec.Pool && o.coversHostAddress(a, at) {
 					allocated[shown.Value] = true
 				}
@@ -377,7 +377,8 @@ func publishedStage(o *Objects, namespace string, key types.NamespacedName, l *c
 	switch c := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed); {
 	case len(missing) == 0:
 		r.State, r.Message = OK, fmt.Sprintf("the Service's %s shows %s", where, strings.Join(want, ", "))
-		// Only the Service's condition mentions Pods that the agent did not sync to the hub.
+		// If the agent could not sync some Pods to the hub, only the Service's condition says so. Show
+		// that condition as a warning.
 		if c != nil && c.Reason != clusterv1.ReasonProgrammed && service.PodSet(&l.Spec) != "" {
 			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: c.Reason + ": " + c.Message})
 		}

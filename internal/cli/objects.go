@@ -50,7 +50,7 @@ type Objects struct {
 
 func (o *Objects) isForbidden(resource string) bool { return slices.Contains(o.Forbidden, resource) }
 
-// AnyForbidden reports whether the user lacks permission to list any of the resources.
+// AnyForbidden reports whether the user lacks permission to list at least one of the resources.
 func (o *Objects) AnyForbidden(resources ...string) bool {
 	return slices.ContainsFunc(resources, o.isForbidden)
 }

@@ -175,7 +175,7 @@ func statusOf(conditions []metav1.Condition, kind string) string {
 }
 
 func (v *Overview) addTargetGroups(o *Objects) {
-	admitted := map[string]translate.Admission{} // by namespace
+	admitted := map[string]translate.Admission{} // Keyed by namespace.
 	for _, g := range o.TargetGroups {
 		admission, evaluated := admitted[g.Namespace]
 		if !evaluated {

@@ -26,11 +26,12 @@ import (
 //	◀─ decommissioned   after clearing the data plane and setting the final phase
 //
 // An accepted request cannot be canceled, and the client does not have to wait. If the process
-// crashes midway, the manager still waits for the proxy, and a restart serves normally.
+// crashes midway, the manager still treats the proxy as in service, and the proxy serves traffic
+// again when it restarts.
 
 const (
-	// oldProcessTimeout is how long the process that this one replaced may take to close its
-	// connections.
+	// oldProcessTimeout is how long decommissioning waits for the process from before the last hot
+	// restart to close its connections.
 	oldProcessTimeout = 10 * time.Second
 	// minDrainTimeout is used instead of a drain timeout of 0, which would mean no timeout.
 	minDrainTimeout = time.Millisecond
@@ -105,7 +106,8 @@ func (g *decommissionRequest) sendProgress(open int64) {
 	g.conn.Send(hotrestart.Message{Step: hotrestart.StepConnections, Count: open})
 }
 
-// stopOldProcess makes the process that this one replaced close its remaining connections.
+// stopOldProcess tells the previous proxy process, if it is still draining after a hot restart, to
+// close its remaining connections.
 func (p *Proxy) stopOldProcess(ctx context.Context, g *decommissionRequest) {
 	if p.oldProcess == nil {
 		return
@@ -121,7 +123,7 @@ func (p *Proxy) stopOldProcess(ctx context.Context, g *decommissionRequest) {
 	select {
 	case <-p.oldProcess.Done:
 	case <-time.After(oldProcessTimeout):
-		g.drainErr = errors.New("an older process of this proxy still has open connections; stop it and rerun this command")
+		g.drainErr = errors.New("an older process of this proxy still has open connections; stop that process and rerun this command")
 	case <-ctx.Done():
 		g.drainErr = errors.New("the proxy was stopped while an older process still had open connections; stop that process and rerun this command")
 	}
@@ -141,15 +143,16 @@ func (p *Proxy) waitForDecommission(ctx context.Context, c *wire.Conn, abort fun
 		case err != nil && !errors.Is(err, os.ErrDeadlineExceeded):
 			return
 		}
-		select { // Retry after a read timeout, which comes from a deadline that was set for sending.
+		select { // Retry after a read timeout. It is harmless: the deadline that is set on c for sending also applies to reads.
 		case <-ctx.Done():
 		case <-time.After(hotrestart.PollInterval):
 		}
 	}
 }
 
-// finishDecommission clears the data plane, updates the Proxy status and replies to the client. All
-// other goroutines that write to the data plane or the hub must have stopped.
+// finishDecommission clears the data plane, updates the Proxy status and replies to the command
+// that requested the decommissioning. All other goroutines that write to the data plane or the hub
+// must have stopped.
 func (p *Proxy) finishDecommission(ctx context.Context, g *decommissionRequest) error {
 	defer g.conn.Close()
 	defer g.unlock()
@@ -188,7 +191,8 @@ func (p *Proxy) departure() report.Departure {
 	return report.Departure{Hub: p.o.Hub, Name: p.o.Name, HubUID: p.inbox.HubUID(), Logger: p.o.Logger}
 }
 
-// countClosing returns the number of connections that are still open on removed frontends.
+// countClosing returns the number of connections that are still open on removed load balancer
+// ports.
 func countClosing(o dataplane.Observation) (n int64) {
 	for _, open := range o.Closing {
 		n += open
@@ -196,8 +200,8 @@ func countClosing(o dataplane.Observation) (n int64) {
 	return n
 }
 
-// capDrainTimeouts reapplies the configuration with drain timeouts of at most timeout. The loop
-// must be paused.
+// capDrainTimeouts reapplies the configuration with drain timeouts of at most timeout. The caller
+// must first pause the reconcile loop.
 func (l *loop) capDrainTimeouts(ctx context.Context, timeout time.Duration) {
 	if l.applied == nil {
 		return

@@ -1,9 +1,10 @@
 // Package proxy is the backend that allocates addresses from AddressPools and waits for Fairlead's
 // proxies to serve them.
 //
-// A LoadBalancer that waits for proxies is evaluated in memory whenever they report, and is
-// reconciled only when the result changes. The WaitingForProxies status is delayed and rate-limited,
-// so a new LoadBalancer normally costs one Address and one status write for any number of proxies.
+// Whenever a proxy reports progress, the backend checks in memory whether the proxies now serve
+// each waiting LoadBalancer, and reconciles it only if the result changed. The WaitingForProxies
+// status is delayed and rate-limited. A new LoadBalancer therefore normally takes two API writes,
+// one for its Address and one for its status, regardless of the number of proxies.
 package proxy
 
 import (
@@ -30,8 +31,8 @@ import (
 )
 
 const (
-	// waitingStatusDelay delays the first WaitingForProxies status, because proxies usually finish
-	// sooner.
+	// waitingStatusDelay is how long to wait before reporting WaitingForProxies. Proxies usually
+	// apply a change within this time, which saves a status write.
 	waitingStatusDelay = time.Second
 	// waitingStatusInterval is the minimum time between updates of the WaitingForProxies message.
 	waitingStatusInterval = 10 * time.Second
@@ -59,8 +60,9 @@ type Options struct {
 type Backend struct {
 	Options
 	hosts hosts
-	// pending tracks LoadBalancers that are not Programmed yet. joining tracks Programmed ones that
-	// wait for a new proxy to serve them before they publish the address of its host.
+	// pending tracks LoadBalancers that are not Programmed yet. joining tracks Programmed
+	// LoadBalancers that use the proxy hosts' own addresses and cannot publish a new host's address
+	// until its proxy serves them.
 	pending, joining *pending
 	// deferrer postpones status writes during a burst of allocations.
 	deferrer *throttle.Deferrer[ipam.Ref]
@@ -113,8 +115,8 @@ func (b *Backend) Prime(reqs []*backend.Request) {
 // Type implements backend.Backend.
 func (b *Backend) Type() translate.BackendType { return translate.BackendProxy }
 
-// Claim implements backend.Backend. This backend never needs to claim a LoadBalancer, because it
-// gets those without a class by default.
+// Claim implements backend.Backend. It always returns ClaimNone: a LoadBalancer whose class is
+// missing falls back to this backend anyway, so it keeps its address without a claim.
 func (b *Backend) Claim(*backend.Request) backend.Claim { return backend.ClaimNone }
 
 // Ensure allocates addresses and reports whether the proxies serve them.
@@ -171,7 +173,8 @@ func (b *Backend) evaluate(f *evaluation) {
 	f.splitUnpublishedProblems(q.need, proxies)
 }
 
-// requiredVersions returns the versions that a proxy must apply before the LoadBalancer is Programmed.
+// requiredVersions returns the resource versions that a proxy must have applied before the
+// LoadBalancer is Programmed.
 func (b *Backend) requiredVersions(f *evaluation) ack.Vector {
 	var groups ack.Version
 	for i := range f.Groups {
@@ -252,7 +255,8 @@ func (b *Backend) Watch(m *setup.Manager, c controller.Controller) error {
 	}, setup.LabelsChanged))
 }
 
-// WatchTargets adds no watch: the proxy tracker reports target changes.
+// WatchTargets does nothing, because the proxy tracker already notifies controllers when the status
+// of a target changes.
 func (b *Backend) WatchTargets(*setup.Manager, controller.Controller, func(*clusterv1.LoadBalancer) bool) error {
 	return nil
 }

@@ -26,7 +26,7 @@ func Choose(all []LoadBalancer, named string, cluster HostPort) (*LoadBalancer, 
 	case named != "":
 		return nil, &Problem{
 			Reason: ReasonNotPrimary, Source: FromLoadBalancer,
-			Message: fmt.Sprintf("the Cluster's control plane LoadBalancer %s does not exist or belongs to another Cluster: create it, or change the annotation loadbalancer.cluster.x-k8s.io/name", named),
+			Message: fmt.Sprintf("the Cluster's control plane LoadBalancer %s does not exist or belongs to another Cluster: create the LoadBalancer, or change the Cluster's annotation loadbalancer.cluster.x-k8s.io/name", named),
 		}
 	case len(all) == 1:
 		return &all[0], nil

@@ -11,10 +11,10 @@
 //   - The Cluster's endpoint is copied to a LoadBalancer that has none, and then to the provider
 //     object, before the provider creates anything. If the Cluster has no endpoint, it gets the
 //     LoadBalancer's.
-//   - A mismatch between Cluster and LoadBalancer is an error. The LoadBalancer overrides its
-//     provider object until the external load balancer exists.
-//   - A user-created ClusterEndpoint takes precedence over the InfraCluster. A single one is always
-//     primary. If there are several, exactly one must set spec.primary.
+//   - It is an error if the Cluster and the LoadBalancer have different endpoints. Until the
+//     external load balancer exists, the LoadBalancer's endpoint overwrites the provider object's.
+//   - A user-created ClusterEndpoint takes precedence over the InfraCluster. If a Cluster has
+//     several ClusterEndpoints, exactly one must set spec.primary, and the Cluster uses that one.
 //   - Until a user creates a ClusterEndpoint, the controller generates one. Its owner is the
 //     object that supplied the endpoint.
 //   - The endpoint is published as soon as the load balancer listens, before any target is healthy,

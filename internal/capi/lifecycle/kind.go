@@ -55,8 +55,9 @@ func (k Kind) ParseKey(key, namespace string) (lbNamespace, name string, ok bool
 	return lbNamespace, name, ok && lbNamespace != "" && name != ""
 }
 
-// Annotate returns a copy of a Machine's or Node's annotations that records decision d. key
-// identifies the LoadBalancer that d applies to. On Nodes, only StatusAnnotation changes.
+// Annotate returns a copy of a Machine's or Node's annotations, with the deletion hook and the
+// target status that d specifies for the LoadBalancer identified by key. Nodes have no deletion
+// hooks, so only StatusAnnotation changes on them.
 func (k Kind) Annotate(annotations map[string]string, key string, d Decision, t clusterv1.HookType, deleting bool) map[string]string {
 	if k != Nodes {
 		return Annotate(annotations, key, d, t, deleting)
@@ -89,8 +90,8 @@ func (k Kind) StateIn(annotations map[string]string, key string) State {
 	return parseStates(annotations[StatusAnnotation])[key]
 }
 
-// LoadBalancersIn returns the sorted, unique LoadBalancer keys in annotations. The LoadBalancers
-// may not exist.
+// LoadBalancersIn returns the sorted, unique keys (see Key) of the LoadBalancers that a Machine's
+// or Node's annotations mention. Some of those LoadBalancers might no longer exist.
 func (k Kind) LoadBalancersIn(annotations map[string]string) []string {
 	if k != Nodes {
 		return LoadBalancersIn(annotations)
@@ -122,7 +123,7 @@ func (k Kind) Selector(l *clusterv1.LoadBalancer) (labels.Selector, error) {
 		return Selector(l)
 	}
 	if l.Spec.ClusterName != "" {
-		return labels.Nothing(), fmt.Errorf("spec.clusterName: cannot select the Nodes of Cluster %s, only Nodes of the hub; remove the field, or use targets of kind Machine", l.Spec.ClusterName)
+		return labels.Nothing(), fmt.Errorf("spec.clusterName: Node targets must be Nodes of the hub, so they cannot come from Cluster %s; remove the field, or use targets of kind Machine", l.Spec.ClusterName)
 	}
 	s := l.Spec.Selector
 	if s == nil || len(s.MatchLabels)+len(s.MatchExpressions) == 0 {

@@ -61,8 +61,9 @@ func DefaultLoadBalancerName(cluster string) string {
 	return strings.TrimRight(cluster[:maxName-len(suffix)-len(short)], "-.") + short + suffix
 }
 
-// RoleOf returns spec.role if it is set. Otherwise it returns ControlPlane if l.Name equals named,
-// and Workload if not. The named argument is the name of the Cluster's control plane LoadBalancer.
+// RoleOf returns l's spec.role if it is set. The default is ControlPlane if l has the name that the
+// Cluster specifies for its control plane LoadBalancer (the argument named), and Workload
+// otherwise.
 func RoleOf(l *clusterv1.LoadBalancer, named string) clusterv1.Role {
 	switch {
 	case l.Spec.Role != "":

@@ -79,7 +79,7 @@ func AllMissingMessage(f Input) string {
 //
 // Such an entry keeps serving while other Machines exist but none is healthy, or while a Machine
 // with the same name is about to replace it. Otherwise it drains. It is dropped when it is drained
-// or replaced, maxWait elapses, or the Cluster is deleted.
+// or replaced, when the drain takes longer than maxWait, or when the Cluster is deleted.
 func (p *Plan) orphanedTargets(f Input) []lifecycle.Resolved {
 	exists := f.machineUIDs()
 	anyHealthy, anyRemaining := false, false

@@ -23,7 +23,7 @@ func reset() *expr.Reject {
 // regularChains returns the chains that have no hook and are only reached from other chains.
 func (l *layout) regularChains(w *ruleWriter) []chain {
 	out := []chain{
-		// Reject connections to an unallocated port or to a frontend without targets.
+		// Reject connections to a port that no load balancer uses or that has no targets.
 		{name: chainNoTarget, rules: [][]expr.Any{
 			join([]expr.Any{count(counterNoTarget)}, isTCP(), []expr.Any{reset()}),
 			{&expr.Reject{Type: unix.NFT_REJECT_ICMPX_UNREACH, Code: unix.NFT_REJECT_ICMPX_PORT_UNREACH}},
@@ -46,9 +46,10 @@ func (l *layout) regularChains(w *ruleWriter) []chain {
 		invalid.rules = append(invalid.rules,
 			f.destinationIn(f.assigned, &expr.Verdict{Kind: expr.VerdictDrop}),
 			join(destinationIsLocal(expr.CmpOpNeq), f.destinationIn(f.vips, &expr.Verdict{Kind: expr.VerdictDrop})),
-			// If the address is the host's own, drop invalid packets only on load balancer ports. Before
-			// Linux 6.5, a rule cannot simply test whether a map has a key. This rule instead rewrites
-			// the port from the map, which succeeds only if the key exists.
+			// If the destination is one of the host's own addresses, drop invalid packets only on load
+			// balancer ports. Before Linux 6.5, a rule cannot test whether a map has a key. As a
+			// workaround, this rule sets the destination port from the map of load balancer ports, which
+			// stops the rule if the packet's port is not in the map.
 			join(isTCP(), f.match(), f.loadFrontendKey(), f.setDestinationPort(), verdict(expr.VerdictDrop)),
 			f.sourceIn(f.targetAddrs, &expr.Verdict{Kind: expr.VerdictDrop}))
 	}
@@ -64,8 +65,8 @@ func isMidStream() []expr.Any {
 	return tcpFlags(flagFin|flagSyn|flagRst|flagAck, flagSyn, expr.CmpOpNeq)
 }
 
-// unrestrictedRule looks up frontends that have no source ranges. It comes first because it matches
-// most new connections.
+// unrestrictedRule returns the rule that matches connections to load balancer ports without source
+// ranges. The rule comes first in its chain because it matches most new connections.
 func (f *family) unrestrictedRule() []expr.Any { return f.markBy(f.frontends) }
 
 // markBy returns a rule that looks up the packet's destination in map s and stores the result as
@@ -156,7 +157,8 @@ func (l *layout) baseChains(w *ruleWriter) []chain {
 	}}
 	prerouting := chain{name: "prerouting", kind: "nat", hook: unix.NF_INET_PRE_ROUTING, priority: beforeKubeProxy}
 	output := chain{name: "output", kind: "nat", hook: unix.NF_INET_LOCAL_OUT, priority: beforeKubeProxy, rules: [][]expr.Any{
-		// Ignore the resets that the reject rules send to clients on this host.
+		// Let TCP resets pass unchanged. Fairlead's reject rules generate them for clients on this
+		// host.
 		join(tcpFlags(flagRst, flagRst, expr.CmpOpEq), []expr.Any{&expr.Verdict{Kind: expr.VerdictReturn}}),
 	}}
 	for _, find := range []func(*family) []expr.Any{
@@ -169,8 +171,8 @@ func (l *layout) baseChains(w *ruleWriter) []chain {
 		}
 	}
 	for _, f := range l.families() {
-		// After a failover from another proxy, drop the target's packets until a packet from the client
-		// has recreated the conntrack entry.
+		// When a connection fails over from another proxy, this host has no conntrack entry for it.
+		// Drop the target's packets until a packet from the client has created the entry.
 		prerouting.rules = append(prerouting.rules, join(f.sourceIn(f.targetAddrs, nil), isMidStream(),
 			[]expr.Any{l4proto(1), transport(9, 0, 2), lookup(l.targetPorts), &expr.Verdict{Kind: expr.VerdictDrop}}))
 	}
@@ -188,8 +190,8 @@ func (l *layout) baseChains(w *ruleWriter) []chain {
 	for _, f := range l.families() {
 		postrouting.rules = append(postrouting.rules, f.sourceIn(f.vips, &expr.Masq{}))
 	}
-	// Disable connection tracking for the packets that this process sends to wake up idle connections
-	// (see prober).
+	// Disable connection tracking for the packets that this process sends to provoke a reply on an
+	// idle connection that must be reset (see prober).
 	probe := chain{name: "probe", kind: "filter", hook: unix.NF_INET_LOCAL_OUT, priority: -300, rules: [][]expr.Any{
 		{&expr.Meta{Key: expr.MetaKeyMARK, Register: 1}, equal(u32le(probeMark)...), &expr.Notrack{}},
 	}}

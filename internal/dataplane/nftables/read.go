@@ -35,7 +35,7 @@ type kernelSocket struct {
 	accepts                            uint64
 }
 
-// sourceKeys holds the first and last set key of a source range.
+// sourceKeys holds the nftables set keys for the first and last address of an allowed source range.
 type sourceKeys struct{ first, last string }
 
 type kernelSlotTable struct {
@@ -204,7 +204,7 @@ func decodeCounter(v []byte) (n uint64) {
 	return n
 }
 
-// recorder returns a callback that stores the elements of s in r.
+// recorder returns a callback that stores in r each element that is read from the nftables set s.
 func (r *kernelState) recorder(l *layout, s *set) func(dumpedElement) {
 	if s == l.marks {
 		return func(e dumpedElement) {

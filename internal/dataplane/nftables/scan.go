@@ -19,16 +19,17 @@ const (
 	// the connection counts do not change.
 	minScanInterval = 250 * time.Millisecond
 	maxScanInterval = 2 * time.Second
-	// idleScanInterval is the scan interval when nothing is draining, but old connections still carry
-	// conntrack marks that are waiting to be freed.
+	// idleScanInterval is the interval between conntrack scans when nothing is draining, but open
+	// connections still carry marks that the configuration no longer uses. The scans detect when
+	// those marks can be reused.
 	idleScanInterval = 30 * time.Second
 	// The pause after a conntrack scan is at least scanPauseFactor times the scan's CPU time, which
 	// limits scans to about 3% of a core. The lower flushPauseFactor applies while the entries of a
 	// failed target still have to be deleted.
 	scanPauseFactor  = 30
 	flushPauseFactor = 3
-	// To reset an idle connection, the data plane provokes a packet from the target by sending it an
-	// invalid TCP segment, twice. reprobeDelay is the time between the two, because Linux answers
+	// reprobeDelay is the time between the two invalid TCP segments that the data plane sends to a
+	// target to terminate an idle connection. The target's replies trigger the resets. Linux answers
 	// such segments at most every 500 ms.
 	reprobeDelay = 600 * time.Millisecond
 	// terminatedRetention is how long a terminated connection stays in conntrack, so that both ends
@@ -46,8 +47,8 @@ type terminatedFlow struct {
 	reprobed bool
 }
 
-// watch counts draining connections and repairs external changes to the nftables table, until the
-// data plane is closed.
+// watch counts draining connections and reverts changes that other programs make to the nftables
+// table, until the data plane is closed.
 func (d *Dataplane) watch() {
 	runtime.LockOSThread() // CPU time is measured per thread.
 	defer runtime.UnlockOSThread()
@@ -109,8 +110,8 @@ func latest(a, b time.Time) time.Time {
 }
 
 // pauseFactor returns the minimum pause before the next conntrack scan, as a multiple of the last
-// scan's CPU time. The pause is shorter while the entries of a failed target still have to be
-// deleted.
+// scan's CPU time. The pause is shorter while the conntrack entries of a failed target still have
+// to be deleted.
 func (d *Dataplane) pauseFactor() time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -132,11 +133,13 @@ func threadCPUTime() time.Duration {
 // scanResult determines when the next conntrack scan runs.
 type scanResult struct {
 	// active is true while connections are draining or conntrack entries have to be deleted.
-	// marksInUse is true if open connections still carry the conntrack mark of a removed pool.
+	// marksInUse is true if open connections still carry a conntrack mark that the configuration no
+	// longer uses.
 	active, marksInUse, changed bool
 	// timedOut is true if the scan stopped before it had terminated all expired connections.
 	timedOut bool
-	// due is the earliest time at which a connection must be terminated, probed or deleted.
+	// due is the earliest time at which a drain timeout expires, or at which expireTerminated has
+	// work to do.
 	due time.Time
 }
 
@@ -151,7 +154,7 @@ type scan struct {
 	d               *Dataplane
 	now             time.Time
 	fullScan        bool
-	incompleteDump  bool // The dump may have skipped entries.
+	incompleteDump  bool // The kernel's listing of conntrack entries may have skipped some.
 	partial         bool // The scan skipped entries or ran out of time.
 	result          scanResult
 	drainingTargets map[drainingTargetKey]int64
@@ -160,13 +163,13 @@ type scan struct {
 	flushes         map[flush]bool
 	toTerminate     []flow
 	toDelete        []flow
-	// local resolves the targets of connections to node ports on this host. It is nil until the scan
-	// finds such a connection.
+	// local finds the target of a connection that was forwarded to a node port on this host. It is
+	// nil until the scan finds such a connection.
 	local *localTargets
 }
 
-// scan counts draining connections, terminates those past their drain timeout, and flushes flows to
-// failed targets.
+// scan counts draining connections, closes those past their drain timeout, and deletes the
+// conntrack entries that would keep sending UDP packets or TCP handshakes to failed targets.
 func (d *Dataplane) scan(now time.Time) scanResult {
 	s := &scan{d: d, now: now, drainingTargets: map[drainingTargetKey]int64{}, drainingRoutes: map[drainingRouteKey]int64{}, perMark: map[mark]int64{}, flushes: map[flush]bool{}}
 	m, mask, needed := s.prepare()
@@ -221,7 +224,9 @@ func (s *scan) prepare() (m, mask mark, needed bool) {
 	return m & mask, mask, needed
 }
 
-// visit counts one conntrack entry and queues it for termination or deletion if necessary.
+// visit counts the connection of one conntrack entry. If the connection's drain timeout has
+// expired, visit queues it to be closed. If its target has failed and it is not an established TCP
+// connection, visit queues the entry for deletion, so that the next packet goes to another target.
 func (s *scan) visit(f *flow) {
 	if !f.mark.isFairlead() || f.replySource == f.vip {
 		return
@@ -292,8 +297,8 @@ func (s *scan) drainingRouteOf(at lb.Socket, sp *slotTable, f *flow) *drainingRo
 	if socket := s.d.sockets[at]; socket != nil && socket.have != nil && socket.have.tag == sp.tag && socket.have.port == f.target.Port() {
 		return nil
 	}
-	// The connection belongs to an unknown frontend that a previous process removed. Track it so that
-	// its address is reported as in use.
+	// The connection uses a load balancer port that an earlier proxy process removed, so this process
+	// has no record of it. Track the connection so that its address is reported as in use.
 	assigned := s.d.assigned.owned[at.Address]
 	c = &drainingRoute{drainingRouteKey: k, id: idOf("", at), since: s.now, drainTimeout: s.d.o.OrphanTimeout, assign: assigned}
 	s.d.drains.drainingRoutes[k] = c
@@ -333,7 +338,8 @@ func (s *scan) checkDeadline(f *flow, since time.Time, drain time.Duration) {
 	s.toTerminate = append(s.toTerminate, f.clone())
 }
 
-// terminateQueued terminates or deletes the queued flows, for at most terminateTimeout.
+// terminateQueued resets the TCP connections in toTerminate and deletes the conntrack entries of
+// all other queued flows. It stops after terminateTimeout.
 func (s *scan) terminateQueued() {
 	end := time.Now().Add(terminateTimeout)
 	for i := range s.toTerminate {
@@ -364,8 +370,8 @@ func (s *scan) terminateQueued() {
 	s.expireTerminated(end)
 }
 
-// shouldStop reports whether the deadline has passed or the data plane is closing. The next scan
-// finds the remaining flows.
+// shouldStop reports whether the scan must stop terminating connections, because the time end has
+// passed or the data plane is closing. The next scan handles any that remain.
 func (s *scan) shouldStop(end time.Time) bool {
 	select {
 	case <-s.d.done:
@@ -394,7 +400,7 @@ func (s *scan) finish() scanResult {
 	}
 	for f, n := range l.flushes {
 		if !s.flushes[f] || s.partial {
-			continue // This scan may have missed conntrack entries of the failed target, so keep the flush pending.
+			continue // This scan may have missed conntrack entries of the failed target, so try to delete them again in the next scan.
 		}
 		if l.flushes[f] = n + 1; n+1 >= 2 {
 			delete(l.flushes, f)

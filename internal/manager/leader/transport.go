@@ -2,8 +2,9 @@ package leader
 
 import "net/http"
 
-// Transport wraps next so that every list or watch makes g check for a hub restore before the next
-// write.
+// Transport wraps next to notify g of every list or watch request. Such a request can mean a
+// reconnect to a hub that was restored from a backup, so g checks for a restore before it allows
+// the next write.
 func Transport(g *WriteFence, next http.RoundTripper) http.RoundTripper {
 	return &notifyingTransport{g, next}
 }
@@ -16,7 +17,8 @@ type notifyingTransport struct {
 // WrappedRoundTripper exposes the underlying transport to client-go.
 func (t *notifyingTransport) WrappedRoundTripper() http.RoundTripper { return t.next }
 
-// RoundTrip treats every GET request with query parameters as a list or watch.
+// RoundTrip sends the request and notifies the WriteFence if it was a list or watch. Every GET
+// request with query parameters counts as one.
 func (t *notifyingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	res, err := t.next.RoundTrip(r)
 	if err == nil && r.Method == http.MethodGet && r.URL.RawQuery != "" {

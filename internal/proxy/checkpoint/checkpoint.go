@@ -55,8 +55,9 @@ type Writer struct {
 	objects       watch.Objects
 	identityState identityState
 	resumed       bool
-	// dirty is true if objects has unwritten changes. markerBlank and marked cache the content of the
-	// marker file, which stores the hub identity when the disk is too full for a checkpoint.
+	// dirty is true if objects has unwritten changes. markerBlank is true if the marker file is known
+	// to be empty, and marked is the hub identity last written to it. The marker file stores the hub
+	// identity when the disk is too full for a checkpoint.
 	dirty, markerBlank bool
 	marked             watch.HubIdentity
 	// savedHealth is the last list of failing probes that this process saved, or nil.
@@ -101,7 +102,8 @@ func (f *Writer) Resumed() bool { return f.resumed }
 // replacement.
 func (f *Writer) Frozen() bool { return f.identity.Frozen != "" }
 
-// FreezeSaved reports whether the latest start or end of a hub recovery has been written to disk.
+// FreezeSaved reports whether the current value of HubIdentity.Frozen, which says whether the proxy
+// is recovering from a hub restore or replacement, has been written to disk.
 func (f *Writer) FreezeSaved() bool { return f.identityState != freezeChanged }
 
 // SetIdentity sets the hub identity that later writes record.
@@ -140,8 +142,8 @@ func (f *Writer) Close() {
 	}
 }
 
-// Write appends a batch of changes. With Synced, it returns once the batch is on disk. After an
-// error, the next call rewrites the whole file.
+// Write appends a batch of changes to the checkpoint. If durable is Synced, Write returns only once
+// the batch is on disk. After an error, the next call rewrites the whole file.
 func (f *Writer) Write(changes []watch.Change, versions watch.Versions, durable Durability) error {
 	f.Stage(changes)
 	f.versions, f.dirty = versions, f.dirty || len(changes) > 0

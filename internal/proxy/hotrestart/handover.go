@@ -19,11 +19,12 @@ type Listener struct {
 	done     chan struct{}
 }
 
-// Listen listens for new processes and decommission requests. It returns nil on failure.
+// Listen opens the Unix socket that receives hot restart and decommission requests. On failure, it
+// logs the error and returns nil.
 func (p *Process) Listen() *Listener {
 	l, err := wire.Listen(p.StateDir, SocketName(p.Name))
 	if err != nil {
-		p.Logger.Error("failed to listen on the hot restart socket; stop this process before starting a new one", "err", err)
+		p.Logger.Error("failed to listen on the hot restart socket, so hot restarts are unavailable; to restart the proxy, stop this process before starting a new one", "err", err)
 		return nil
 	}
 	s := &Listener{listener: l, arrived: make(chan *wire.Conn), done: make(chan struct{})}
@@ -164,8 +165,8 @@ func ReportOpen(ctx context.Context, c *wire.Conn, dp dataplane.HotRestarter) bo
 	}
 }
 
-// TransferLock completes the hot restart. It passes the lock's file descriptor to the new process,
-// so that no third process can acquire the lock in between.
+// TransferLock completes the hot restart. It passes the file descriptor of the state directory lock
+// to the new process, so that no third process can acquire the lock in between.
 func (p *Process) TransferLock(c *wire.Conn, dp dataplane.HotRestarter, lockFile *os.File) {
 	open := dp.OpenConnections()
 	m, files := Message{Step: StepComplete, Open: &open}, []int(nil)

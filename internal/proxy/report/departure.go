@@ -25,12 +25,13 @@ var ErrHubUnreachable = errors.New("cannot mark the proxy as decommissioned in t
 // Check returns an error if the hub is unreachable or is not the expected cluster.
 func (w Departure) Check(ctx context.Context) error {
 	if _, err := w.getProxy(ctx); err != nil {
-		return fmt.Errorf("%w, so nothing was changed: %w; restore access to the hub, or use --force and later fence or delete Proxy %s", ErrHubUnreachable, err, w.Name)
+		return fmt.Errorf("%w, so nothing was changed: %w; restore access to the hub, or use --force and later delete Proxy %s or mark it as out of service with spec.fenced", ErrHubUnreachable, err, w.Name)
 	}
 	return nil
 }
 
-// getProxy checks the hub's UID and returns the Proxy, or nil if it does not exist.
+// getProxy returns the Proxy, or nil if it does not exist. It returns an error if the hub's UID is
+// not the expected one.
 func (w Departure) getProxy(ctx context.Context) (*v1alpha1.Proxy, error) {
 	a, err := watch.ReadHub(ctx, w.Hub, w.Name)
 	if err == nil && w.HubUID != "" && a.HubUID != w.HubUID {
@@ -63,7 +64,7 @@ func (w Departure) Publish(ctx context.Context, forced bool) error {
 			return nil
 		}
 		if retriable := apierrors.IsConflict(err) || isUnreachable(err); !retriable || time.Now().After(until) {
-			err = fmt.Errorf("%w, although the proxy has stopped serving: %w; rerun this command when the hub is reachable, or fence or delete Proxy %s", ErrHubUnreachable, err, w.Name)
+			err = fmt.Errorf("%w, although the proxy has stopped serving: %w; rerun this command when the hub is reachable, or delete Proxy %s, or mark it as out of service with spec.fenced", ErrHubUnreachable, err, w.Name)
 			if forced {
 				w.Logger.Warn("proxy decommissioned, but its status in the hub was not updated", "err", err)
 				return nil

@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Metrics holds the metrics of the Reporter and the Lease.
+// Metrics holds the metrics for the proxy's writes to the hub and to its checkpoint file.
 type Metrics struct {
 	versions           *prometheus.GaugeVec
 	writes             *prometheus.CounterVec

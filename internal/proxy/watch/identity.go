@@ -17,12 +17,13 @@ type HubIdentity struct {
 	// Sequence is the highest status.sequence that the proxy has written. A lower value in the hub
 	// reveals a restore.
 	Sequence int64 `json:"sequence,omitempty"`
-	// Epoch is the last accepted Tenant status.hubEpoch, a counter that the manager increments to
-	// make agents resync after a hub restore.
+	// Epoch is the last value of a Tenant's status.hubEpoch that this proxy accepted. The manager
+	// increments that counter to make agents resync after a hub restore.
 	Epoch int64 `json:"epoch,omitempty"`
 	// ResyncedEpoch is the value of Epoch when this proxy last recovered from a hub restore, or 0.
 	ResyncedEpoch int64 `json:"resyncedEpoch,omitempty"`
-	// ObservedEpoch is the highest status.hubEpoch seen during the recovery in progress.
+	// ObservedEpoch is the highest Tenant status.hubEpoch seen during the current recovery from a hub
+	// restore.
 	ObservedEpoch int64 `json:"observedEpoch,omitempty"`
 	// Frozen is HubRestored or HubReplaced while the proxy recovers from that event, and empty
 	// otherwise.
@@ -33,12 +34,13 @@ type HubIdentity struct {
 	// Restored records that a hub restore was detected, because later writes to the hub can erase the
 	// evidence.
 	Restored bool `json:"restored,omitempty"`
-	// Versions are the latest known resource versions. The checkpoint stores them separately.
+	// Versions holds the latest known resource version of each watched kind. It is omitted from the
+	// JSON because the checkpoint stores the versions elsewhere.
 	Versions Versions `json:"-"`
 }
 
-// skipObservedEpoch makes the proxy wait for the agents to resync once more, because a second hub
-// restore may have undone their last resync.
+// skipObservedEpoch is called if the hub may have been restored again during a recovery. That restore may have
+// undone the agents' resync, so it makes the proxy wait for a resync with a higher epoch.
 func (m *HubIdentity) skipObservedEpoch() {
 	m.Epoch, m.ObservedEpoch = max(m.Epoch, m.ObservedEpoch), 0
 }
@@ -47,7 +49,7 @@ func (m *HubIdentity) skipObservedEpoch() {
 type HubState struct {
 	// HubUID is the UID of the kube-system namespace.
 	HubUID string
-	// Proxy is this proxy's object, or nil if it does not exist.
+	// Proxy is the Proxy object that represents this proxy in the hub, or nil if it does not exist.
 	Proxy *v1alpha1.Proxy
 }
 
@@ -55,7 +57,7 @@ type HubState struct {
 type HubChange struct {
 	// Reason is ReasonHubRestored or ReasonHubReplaced.
 	Reason string
-	// Message describes the evidence for the change.
+	// Message explains how the restore or replacement was detected.
 	Message string
 	// Stale is true if the proxy started from the configuration saved on disk and found its Proxy
 	// object deleted. The saved configuration may then be older than the hub's, so the proxy stops
@@ -75,15 +77,15 @@ func (m HubIdentity) detectChange(a HubState) *HubChange {
 	case a.HubUID != m.HubUID:
 		return &HubChange{Reason: v1alpha1.ReasonHubReplaced, Message: fmt.Sprintf("connected to a different hub: the UID of namespace kube-system is %s, expected %s", a.HubUID, m.HubUID)}
 	case m.Restored:
-		return restored("a restore of the hub was detected earlier")
+		return restored("this proxy detected earlier that the hub was restored from a backup")
 	case m.ProxyUID == "":
 		return nil
 	case a.Proxy == nil:
-		return restored("this Proxy disappeared from the hub, which suggests a restore from backup")
+		return restored("this Proxy disappeared from the hub, which suggests that the hub was restored from a backup")
 	case a.Proxy.UID != m.ProxyUID:
-		return restored("this Proxy has UID %s instead of %s, which suggests that the hub was restored", a.Proxy.UID, m.ProxyUID)
+		return restored("this Proxy has UID %s instead of %s, which suggests that the hub was restored from a backup", a.Proxy.UID, m.ProxyUID)
 	case a.Proxy.Status.Sequence < m.Sequence:
-		return restored("this Proxy's update counter (status.sequence) went back to %d from %d, which suggests that the hub was restored", a.Proxy.Status.Sequence, m.Sequence)
+		return restored("this Proxy's update counter (status.sequence) went back to %d from %d, which suggests that the hub was restored from a backup", a.Proxy.Status.Sequence, m.Sequence)
 	}
 	return nil
 }
@@ -94,5 +96,5 @@ func (m HubIdentity) detectRollback(r Resource, version string) *HubChange {
 	if !Newer(m.Versions[r], version) {
 		return nil
 	}
-	return &HubChange{Reason: v1alpha1.ReasonHubRestored, Message: fmt.Sprintf("the resource version of %s went back to %s from %s, which suggests that the hub was restored", r, version, m.Versions[r])}
+	return &HubChange{Reason: v1alpha1.ReasonHubRestored, Message: fmt.Sprintf("the resource version of %s went back to %s from %s, which suggests that the hub was restored from a backup", r, version, m.Versions[r])}
 }

@@ -14,8 +14,9 @@ import (
 // Resource identifies a watched kind. It is an index into the kinds table.
 type Resource int
 
-// The watched kinds, in the order in which their changes are processed. Whether the proxy keeps
-// using a deleted object depends on objects of the kinds listed earlier.
+// The watched kinds, in the order in which their changes are processed. The order matters: to
+// decide whether to keep using a deleted object, the proxy looks at objects of earlier kinds. For
+// example, it keeps a deleted LoadBalancer while an Address is allocated to it.
 const (
 	Addresses Resource = iota
 	LoadBalancers
@@ -43,8 +44,8 @@ type kind struct {
 	groupVersion schema.GroupVersion
 	object       Object
 	list         runtime.Object
-	// trim clears the fields that do not affect the configuration. A change to any status field
-	// that it keeps triggers a rebuild.
+	// trim clears the fields of an object that do not affect the proxy's configuration. If a
+	// remaining status field changes, the proxy rebuilds its configuration.
 	trim      func(Object)
 	retention Retention
 	resync    ResyncScope
@@ -61,7 +62,8 @@ const (
 	// RetainWithLoadBalancers keeps the object while a deleted LoadBalancer in its namespace is still
 	// served.
 	RetainWithLoadBalancers
-	// RetainWhileClassInUse keeps a class while a LoadBalancer with an address may use it.
+	// RetainWhileClassInUse keeps a deleted LoadBalancerClass while any LoadBalancer that has an
+	// address might still use the class.
 	RetainWhileClassInUse
 	// RetainWhileTenantInUse keeps a deleted Tenant while addresses are allocated in its namespace,
 	// unless another Tenant takes over the namespace.
@@ -73,14 +75,16 @@ const (
 type ResyncScope int
 
 const (
-	// ResyncByAddress waits until the hub's allocation matches the one that the proxy serves.
+	// ResyncByAddress waits until the restored hub allocates the address in the same way as the
+	// configuration that the proxy is serving.
 	ResyncByAddress ResyncScope = iota
 	// ResyncByNamespace waits until the agent has rewritten the objects in the namespace.
 	ResyncByNamespace
-	// ResyncByClass waits until every namespace that uses the class has switched to the hub's
-	// objects.
+	// ResyncByClass waits until the proxy has accepted the restored hub's objects in every namespace
+	// that uses the class.
 	ResyncByClass
-	// ResyncByTenant waits until the Tenant's namespace has switched to the hub's objects.
+	// ResyncByTenant waits until the proxy has accepted the restored hub's objects in the Tenant's
+	// namespace.
 	ResyncByTenant
 )
 

@@ -25,21 +25,22 @@ type ReportEvent struct {
 
 func NewReportEvent(r *v1alpha1.ProxyReport) ReportEvent { return ReportEvent{r, r.ResourceVersion} }
 
-// SetReport handles an add or update event. r must not be modified afterwards.
+// SetReport records that a ProxyReport was added or updated. r must not be modified afterwards.
 func (o *Self) SetReport(r *v1alpha1.ProxyReport) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.recordEvent(r.Namespace, NewReportEvent(r))
 }
 
-// DeleteReport handles a delete event with the given resource version.
+// DeleteReport records that this proxy's ProxyReport in namespace was deleted at the given resource
+// version.
 func (o *Self) DeleteReport(namespace, version string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.recordEvent(namespace, ReportEvent{nil, version})
 }
 
-// recordEvent is called with the lock held.
+// recordEvent stores h as the latest ProxyReport event in namespace. The caller must hold the lock.
 func (o *Self) recordEvent(namespace string, h ReportEvent) {
 	if o.reportEvents.Changed == nil {
 		o.reportEvents.Changed = map[string]ReportEvent{}
@@ -48,14 +49,16 @@ func (o *Self) recordEvent(namespace string, h ReportEvent) {
 	wake.Signal(o.WakeReporter)
 }
 
-// ReplaceReports handles a consistent list. Reports that it omits count as deleted.
+// ReplaceReports records the result of a consistent list of this proxy's ProxyReports. Reports that
+// are not in the list count as deleted.
 func (o *Self) ReplaceReports(all []*v1alpha1.ProxyReport, version string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.replaceReports(all, version)
 }
 
-// replaceReports is called with the lock held.
+// replaceReports replaces the buffered ProxyReport events with the result of a full list. The
+// caller must hold the lock.
 func (o *Self) replaceReports(all []*v1alpha1.ProxyReport, version string) {
 	listed := make(map[string]ReportEvent, len(all))
 	for _, r := range all {
@@ -74,7 +77,7 @@ func (o *Self) TakeReports() ReportEvents {
 	return h
 }
 
-// reportStore adapts Self to the reflector that watches this proxy's ProxyReports.
+// reportStore passes the events of the reflector that watches this proxy's ProxyReports to Self.
 type reportStore struct {
 	self       *Self
 	generation int

@@ -17,7 +17,7 @@ func AllUnhealthy(groups []*v1alpha1.TargetGroup) (why string, since time.Time) 
 	var failing []string
 	for _, g := range groups {
 		if len(g.Spec.Targets) > len(g.Status.Targets) {
-			return "", time.Time{} // the status omits healthy targets
+			return "", time.Time{} // The status omits healthy targets, so at least one target is healthy.
 		}
 		for _, t := range g.Status.Targets {
 			if t.State != unhealthy {

@@ -66,9 +66,9 @@ func requestedAddresses(s *v1.Service, at PublishMode, moves func(address string
 	return splitList(s.Spec.LoadBalancerIP), "spec.loadBalancerIP"
 }
 
-// changesAddress returns a function that reports whether requesting an address would change the
-// address of an already served Service. It compares with the LoadBalancer's spec, or with the
-// published addresses if the LoadBalancer is missing.
+// changesAddress returns a function that reports whether a requested address differs from those
+// that Fairlead already serves for the Service. The served addresses come from the LoadBalancer's
+// spec, or from the Service itself if the LoadBalancer is missing.
 func changesAddress(s *v1.Service, at PublishMode, existing *clusterv1.LoadBalancer) func(address string) bool {
 	var served []string
 	switch {

@@ -16,9 +16,9 @@ import (
 // Cleanup removes the agent's finalizers, annotations, condition and addresses from all Services,
 // and returns the number of Services changed. It does not contact the hub, and is safe to retry.
 //
-// Cloud controllers also use status.loadBalancer and the standard finalizer. Cleanup removes those
-// only from Services with the agent's annotation or a Fairlead class and, if f.Unclassed is set,
-// from terminating Services without a class.
+// Cloud controllers also use status.loadBalancer and the standard load balancer finalizer, so
+// Cleanup removes those only from Services that have the agent's annotation or a Fairlead class. If
+// f.Unclassed is set, it also removes them from terminating Services that have no class.
 func Cleanup(ctx context.Context, tenant client.Client, f Filter, log *slog.Logger) (cleaned int, err error) {
 	list := &v1.ServiceList{}
 	if err := tenant.List(ctx, list); err != nil {
@@ -41,8 +41,9 @@ func Cleanup(ctx context.Context, tenant client.Client, f Filter, log *slog.Logg
 	return cleaned, errors.Join(errs...)
 }
 
-// finalizerToRemove returns the finalizer to remove from s, or "". It leaves the standard finalizer
-// on a live Service that shows no sign of Fairlead, because a cloud controller may have added it.
+// finalizerToRemove returns the finalizer to remove from s, or "". The standard Kubernetes load
+// balancer finalizer may have been added by a cloud controller, so it is removed only if s has
+// Fairlead's owner annotation, has a loadBalancerClass, or is being deleted.
 func finalizerToRemove(s *v1.Service, f Filter) string {
 	finalizer := f.OwnedFinalizer(s)
 	if finalizer == Finalizer && !HasOwnerAnnotation(s) && s.Spec.LoadBalancerClass == nil && s.DeletionTimestamp == nil {
@@ -51,10 +52,10 @@ func finalizerToRemove(s *v1.Service, f Filter) string {
 	return finalizer
 }
 
-// cleanupService removes the agent's status and metadata from s. The status goes first, because
-// removing the finalizer may delete the Service. If there is no finalizer to remove, the order is
-// reversed, so that a retry after a partial failure cannot mistake another controller's finalizer
-// for the agent's.
+// cleanupService removes the agent's status and metadata from s. It clears the status first,
+// because removing the finalizer may delete the Service. If the agent has no finalizer on s, it
+// clears the metadata first. Otherwise a retry could find the agent's annotation without its
+// status, and mistake another controller's finalizer for the agent's.
 func cleanupService(ctx context.Context, tenant client.Client, s *v1.Service, finalizer string) error {
 	status, err := rawPatch(clearStatusPatch(s, OwnsIngress(s, finalizer)))
 	if err != nil {

@@ -16,8 +16,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// ServedKind returns the served version of a Cluster API kind. It is empty if the CRD is not
-// installed.
+// ServedKind returns the GroupVersionKind under which the API server serves a Cluster API kind, or
+// the zero value if the CRD is not installed.
 func (r *Reconciler) ServedKind(kind string) (schema.GroupVersionKind, error) {
 	return contract.ServedKind(r.Mapper, kind)
 }

@@ -43,7 +43,7 @@ func (r *Reconciler) ensureLoadBalancer(ctx context.Context, c *unstructured.Uns
 		return nil
 	case f.exists:
 		if l := f.primary; l != nil && l.Name == named && l.Spec.ClassName != "" && l.Spec.ClassName != class {
-			r.recordEvent(c, "Warning", EventClassMismatch, fmt.Sprintf("LoadBalancer %s has class %s, but the Cluster's annotation requests %s. The class is immutable: delete the LoadBalancer to have it recreated.", l.Name, l.Spec.ClassName, class))
+			r.recordEvent(c, "Warning", EventClassMismatch, fmt.Sprintf("LoadBalancer %s has class %s, but the Cluster's class annotation requests %s. The class is immutable: delete the LoadBalancer to have it recreated.", l.Name, l.Spec.ClassName, class))
 		}
 		return nil
 	}
@@ -92,7 +92,8 @@ func endpointFromLoadBalancer(all []clusterv1.ClusterEndpoint) rules.HostPort {
 	return rules.HostPort{}
 }
 
-// recordEvent emits an event on a Cluster unless it repeats the previous message.
+// recordEvent emits an event on a Cluster, unless the Cluster's previous event had the same
+// message.
 func (r *Reconciler) recordEvent(c *unstructured.Unstructured, kind, reason, message string) {
 	clusterKey := client.ObjectKeyFromObject(c)
 	r.mu.Lock()

@@ -110,9 +110,9 @@ func (s serviceEndpoints) requeueAfter(d time.Duration) time.Duration {
 	return d
 }
 
-// resolveService returns a Service's host and port. It prefers the Cluster's current endpoint, so
-// that reordered addresses change nothing, and otherwise takes the first host. A hostname comes
-// before its IP address, because kubeconfigs that use it survive an address change.
+// resolveService returns a Service's host and port. If the Service has several addresses, it picks
+// the one that the Cluster already uses, or else the first. Hostnames are preferred to their IP
+// addresses, because a kubeconfig with a hostname keeps working when the IP address changes.
 func resolveService(s *corev1.Service, ref *clusterv1.ServiceReference, currentEndpoint rules.HostPort) serviceEndpoint {
 	hosts, problem := hostsOf(s)
 	if problem != nil && problem.Reason != clusterv1.ReasonServicePending {
@@ -154,7 +154,7 @@ func hostsOf(s *corev1.Service) (out []string, problem *rules.Problem) {
 	case s.Spec.Type == corev1.ServiceTypeNodePort:
 		return nil, no(clusterv1.ReasonServiceNotSupported, "is of type NodePort and has no single external address: %s", fix)
 	case s.Spec.Type == corev1.ServiceTypeExternalName:
-		return nil, no(clusterv1.ReasonServiceNotSupported, "is an ExternalName alias for %s: set that as spec.host, set spec.port, and remove spec.serviceRef", s.Spec.ExternalName)
+		return nil, no(clusterv1.ReasonServiceNotSupported, "is an ExternalName alias for %s: set spec.host to that DNS name, set spec.port, and remove spec.serviceRef", s.Spec.ExternalName)
 	case s.Spec.ClusterIP == corev1.ClusterIPNone:
 		return nil, no(clusterv1.ReasonServiceNotSupported, "is headless and has no cluster IP: %s", fix)
 	case s.Spec.ClusterIP == "":

@@ -84,7 +84,7 @@ func TestResolveService(t *testing.T) {
 		"no cluster IP yet":              {service(inside, 6443), nil, "", clusterv1.ReasonServicePending, []string{"no cluster IP"}},
 		"headless":                       {with(service(inside, 6443), func(s *corev1.Service) { s.Spec.ClusterIP = corev1.ClusterIPNone }), nil, "", clusterv1.ReasonServiceNotSupported, []string{"headless", "type LoadBalancer"}},
 		"type NodePort":                  {with(service(corev1.ServiceTypeNodePort, 6443), func(s *corev1.Service) { s.Spec.ClusterIP = "10.96.0.7" }), nil, "", clusterv1.ReasonServiceNotSupported, []string{"NodePort", "type LoadBalancer", "spec.host"}},
-		"type ExternalName":              {with(service(corev1.ServiceTypeExternalName, 6443), func(s *corev1.Service) { s.Spec.ExternalName = "else.example.com" }), nil, "", clusterv1.ReasonServiceNotSupported, []string{"set that as spec.host", "else.example.com"}},
+		"type ExternalName":              {with(service(corev1.ServiceTypeExternalName, 6443), func(s *corev1.Service) { s.Spec.ExternalName = "else.example.com" }), nil, "", clusterv1.ReasonServiceNotSupported, []string{"set spec.host to that DNS name", "else.example.com"}},
 		"a port by name":                 {ingress(service(balanced, 6443, 443), "=192.0.2.7"), &named, "", "192.0.2.7:443", nil},
 		"a port by number":               {ingress(service(balanced, 443, 6443), "=192.0.2.7"), &numbered, "", "192.0.2.7:6443", nil},
 		"unknown port":                   {ingress(service(balanced, 443, 6443), "=192.0.2.7"), &none, "", clusterv1.ReasonServicePortNotFound, []string{"no TCP port 80", "p443 443, p6443 6443"}},

@@ -21,9 +21,9 @@ func (r *Reconciler) observer(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBal
 	case known:
 		return o, nil
 	case class != nil:
-		return o, diag.Problemf(clusterv1.ReasonNotSupported, "LoadBalancerClass %q cannot report target status: use a class with a proxy, Service or template backend", class.Name)
+		return o, diag.Problemf(clusterv1.ReasonNotSupported, "LoadBalancerClass %q cannot report whether targets are healthy or drained: use a class with a proxy, Service or template backend", class.Name)
 	case l.Spec.ClassName == "":
-		return o, &diag.Problem{Reason: clusterv1.ReasonNoClass, Message: "cannot determine target status without a LoadBalancerClass: set spec.className"}
+		return o, &diag.Problem{Reason: clusterv1.ReasonNoClass, Message: "cannot determine whether targets are healthy or drained, because the LoadBalancer has no class: set spec.className"}
 	}
 	return o, diag.Problemf(clusterv1.ReasonClassNotFound, "LoadBalancerClass %q not found: create it, or recreate the LoadBalancer with another class", l.Spec.ClassName)
 }

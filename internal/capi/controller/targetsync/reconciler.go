@@ -31,15 +31,15 @@ const (
 	// ReportDelay is how long to wait before reconciling after a proxy reports target status, so that
 	// one reconcile handles several reports.
 	ReportDelay = 500 * time.Millisecond
-	// pollInterval is the requeue delay after a rejected write or while waiting for an unwatched
-	// object.
+	// pollInterval is the requeue delay after the API server rejects a write, or while the controller
+	// waits for a change to an object that it does not watch.
 	pollInterval = 15 * time.Second
 )
 
 // ClusterReader reads Clusters directly from the API server.
 type ClusterReader interface {
-	// ServedKind returns the served version of a Cluster API kind. It is empty if the CRD is not
-	// installed.
+	// ServedKind returns the GroupVersionKind under which the API server serves a Cluster API kind,
+	// or the zero value if the CRD is not installed.
 	ServedKind(kind string) (schema.GroupVersionKind, error)
 	GetClusterInfo(ctx context.Context, key types.NamespacedName) (clusterendpoint.ClusterInfo, error)
 }
@@ -72,7 +72,7 @@ type Reconciler struct {
 	watches map[rules.Kind]watchState
 	// tracked holds the LoadBalancers whose targets are being synced.
 	tracked map[types.NamespacedName]trackedLoadBalancer
-	// removingSince records when each target started to wait for removal.
+	// removingSince records when the controller started to wait for each target to be removed.
 	removingSince map[removalKey]time.Time
 	targets       map[targetKey]*targetRecord
 	// missingSince records when the controller first noticed that a LoadBalancer is gone although its
@@ -199,8 +199,8 @@ func (r *Reconciler) component() contract.Component {
 	return contract.Manager()
 }
 
-// kindOf returns a LoadBalancer's class, or nil, and its target kind. The kind is empty if this
-// controller does not manage the targets.
+// kindOf returns a LoadBalancer's class and the kind of its targets. The class may be nil. The kind
+// is empty if this controller does not manage the targets.
 func (r *Reconciler) kindOf(ctx context.Context, l *clusterv1.LoadBalancer) (class *v1alpha1.LoadBalancerClass, kind rules.Kind, err error) {
 	if r.RemoteHub != nil { // Classes, Tenants and Node targets only exist in the hub.
 		if translate.TargetsMachines(l) {
@@ -228,8 +228,8 @@ func (r *Reconciler) kindOf(ctx context.Context, l *clusterv1.LoadBalancer) (cla
 	return class, kind, err
 }
 
-// previousKind returns the kind from which the existing TargetGroups were generated. It is used to
-// keep the targets while spec.targetKind is invalid.
+// previousKind returns the kind of object, Machine or Node, from which l's existing TargetGroups
+// were generated. The controller uses it to keep the targets while spec.targetKind is invalid.
 func (r *Reconciler) previousKind(ctx context.Context, l *clusterv1.LoadBalancer) (kind rules.Kind, err error) {
 	groups, _, err := r.listGenerated(ctx, r.Client, client.ObjectKeyFromObject(l))
 	for _, g := range groups {

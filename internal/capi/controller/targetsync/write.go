@@ -16,9 +16,10 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// applyPlan adds deletion hooks to Machines, updates TargetGroups and then removes hooks. If it is
-// interrupted, every Machine that gets traffic still has a hook. It continues after errors, because
-// no write depends on another in the same plan.
+// applyPlan adds deletion hooks to the Machines that need them, updates the TargetGroups, and then
+// removes the hooks that are no longer needed. In this order, every Machine that gets traffic has a
+// hook even if applyPlan is interrupted. It continues after errors, because no write depends on
+// another in the same plan.
 func (r *Reconciler) applyPlan(ctx context.Context, v *snapshot, plan *machines.Plan) error {
 	if v.Shared.FrozenReason != "" {
 		return nil
@@ -162,8 +163,8 @@ func (r *Reconciler) createGroup(ctx context.Context, v *snapshot, number int, t
 	return nil
 }
 
-// alreadyExistsError returns the error for a TargetGroup name that is in use. It is a retryable
-// conflict if this controller generated the existing object.
+// alreadyExistsError returns the error to report when a TargetGroup with g's name already exists.
+// If this controller generated that TargetGroup, the error is a conflict, which is retried.
 func (r *Reconciler) alreadyExistsError(ctx context.Context, g *v1alpha1.TargetGroup) error {
 	other := &v1alpha1.TargetGroup{}
 	if err := r.Reader.Get(ctx, client.ObjectKeyFromObject(g), other); err != nil {

@@ -20,8 +20,8 @@ import (
 // writes.
 const ManagedByAnnotation = "cluster.x-k8s.io/managed-by"
 
-// pollInterval is the requeue delay while waiting for the control plane object, which is not
-// watched.
+// pollInterval is the requeue delay while waiting for a change to the Cluster's control plane
+// object, such as a KubeadmControlPlane, which the controller does not watch.
 const pollInterval = 5 * time.Second
 
 // Options configures a Reconciler.

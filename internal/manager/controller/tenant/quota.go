@@ -14,7 +14,8 @@ import (
 const (
 	// quotaName is the name of the ResourceQuota in a Tenant's namespace.
 	quotaName = "fairlead"
-	// quotaHeadroom allows for extra objects that are pending, empty or being deleted.
+	// quotaHeadroom is added to the object counts in a Tenant's ResourceQuota, to leave room for
+	// objects that are pending, empty or being deleted.
 	quotaHeadroom = 10
 
 	countLoadBalancers = "count/loadbalancers.cluster.x-k8s.io"
