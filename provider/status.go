@@ -29,8 +29,8 @@ const dnsLookupInterval = 30 * time.Second
 // maxObserved is the maximum length of status.observed.targetGroups.
 const maxObserved = 1000
 
-// report collects the results of a reconcile. Unset fields leave the corresponding status
-// unchanged.
+// report collects the results of a reconcile. If a field is unset, the corresponding part of the
+// object's status is left unchanged.
 type report struct {
 	paused string
 	// problem explains why the reconcile could not complete.
@@ -50,7 +50,8 @@ type report struct {
 	finalized bool
 }
 
-// fail records a configuration error for the object's status. It does not schedule an early retry.
+// fail records a configuration error for the object's status. The returned mode retries only at the
+// next periodic resync.
 func (r *report) fail(reason, message string) requeueMode {
 	r.problem = &diag.Problem{Reason: reason, Message: message}
 	return requeueResync
@@ -67,14 +68,14 @@ func (p *scope) handleProviderError(ctx context.Context, err error) requeueMode 
 	case ctx.Err() != nil: // The controller is shutting down.
 		return requeueNever
 	case errors.As(err, &s):
-		reason, advice, u = contract.ReasonProviderTimeout, "waiting for the call to return", requeueResync
+		reason, advice, u = contract.ReasonProviderTimeout, "waiting for the provider call to return before retrying", requeueResync
 	case errors.Is(err, context.DeadlineExceeded):
 		reason = contract.ReasonProviderTimeout
 	case errors.As(err, &x):
 		reason = contract.ReasonProviderPanicked
 		log.Error(err, "provider panicked", "stack", string(x.stack))
 	case IsTerminal(err):
-		reason, advice, u = contract.ReasonProviderRejected, "retrying after the next change or resync", requeueResync
+		reason, advice, u = contract.ReasonProviderRejected, "retrying when this object, its LoadBalancer or its targets change, or at the next periodic resync", requeueResync
 	}
 	p.problem = diag.Problemf(reason, "%s; %s.", err, advice)
 	log.Info("provider call failed", "reason", reason, "error", err.Error())

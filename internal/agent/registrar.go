@@ -27,8 +27,9 @@ const (
 	responseTTL = 10 * time.Second
 )
 
-// Registrar keeps two clusters from sharing a Tenant. Before the agent syncs anything, it checks
-// that the Tenant is bound to this cluster's UID. It is safe for concurrent use.
+// Registrar keeps two clusters from sharing a Tenant. Before the agent syncs anything, the
+// Registrar checks that the Tenant is bound to this cluster's UID. A Registrar is safe for
+// concurrent use.
 type Registrar struct {
 	tenant, hub                     client.Client
 	namespace, tenantName, instance string
@@ -88,15 +89,16 @@ func (c *Registrar) Register(ctx context.Context) (*Session, error) {
 	}
 }
 
-// tryRegister makes one registration attempt, and returns a nil Session if it must be retried.
-// progressed reports whether a request succeeded, in which case the caller should retry soon.
+// tryRegister makes one attempt to register with the hub, and returns a nil Session if the caller
+// must try again. progressed is true if at least one API request succeeded, in which case the
+// caller should retry soon.
 func (c *Registrar) tryRegister(ctx context.Context, l *identityLookup, requested map[string]time.Time) (b *Session, progressed bool) {
 	before := l.responses
 	s, err := c.resumeLookup(ctx, l)
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
-		c.setWaitReason(ctx, fmt.Sprintf("waiting to read Tenant %s and the cluster UIDs: %v", c.tenantName, err))
+		c.setWaitReason(ctx, fmt.Sprintf("cannot read Tenant %s or the UIDs of this cluster and the hub yet: %v", c.tenantName, err))
 	case s.boundUID == s.clusterUID:
 		if b, err = c.newSession(ctx, s); err == nil {
 			return b, false
@@ -110,8 +112,8 @@ func (c *Registrar) tryRegister(ctx context.Context, l *identityLookup, requeste
 }
 
 // requestBinding asks the manager to bind the Tenant to this cluster by writing the cluster's UID
-// to the agent's Lease. It reports whether it wrote. requested holds the times of earlier writes,
-// to limit them to one per leasePeriod.
+// to the agent's Lease. It reports whether it wrote the Lease. requested holds the times of earlier
+// writes, so that the Lease is written at most once per leasePeriod.
 func (c *Registrar) requestBinding(ctx context.Context, s identity, requested map[string]time.Time) (sent bool) {
 	if s.boundUID == "" {
 		c.setWaitReason(ctx, fmt.Sprintf("waiting for the manager in the hub to bind Tenant %s to this cluster (UID %s)", c.tenantName, s.clusterUID))
@@ -150,8 +152,8 @@ func (c *Registrar) reportMismatch(ctx context.Context, s identity) {
 	}
 }
 
-// setWaitReason records why registration is blocked. If the reason changed, it logs it and returns
-// true.
+// setWaitReason records why registration is blocked. If the reason has changed, setWaitReason logs
+// the new reason and returns true.
 func (c *Registrar) setWaitReason(ctx context.Context, why string) (isNew bool) {
 	if old := c.waitReason.Swap(&why); old != nil && *old == why || ctx.Err() != nil {
 		return false
@@ -163,7 +165,7 @@ func (c *Registrar) setWaitReason(ctx context.Context, why string) (isNew bool) 
 // identity identifies the tenant cluster and the hub at one point in time.
 type identity struct {
 	clusterUID string // UID of the tenant cluster
-	hubUID     string // empty if the agent is forbidden to read it
+	hubUID     string // UID of the hub cluster, or empty if the agent lacks permission to read it
 	boundUID   string // UID of the cluster that the Tenant is bound to, or empty
 	epoch      int64  // increases when the hub is restored or replaced
 }
@@ -200,8 +202,8 @@ func (c *Registrar) readIdentity(ctx context.Context) (identity, error) {
 	return c.resumeLookup(ctx, &identityLookup{})
 }
 
-// resumeLookup reads the cluster UIDs and the Tenant, unless l has them cached. On error, it also
-// returns the values read so far.
+// resumeLookup reads the Tenant and the UIDs of the tenant cluster and the hub, skipping those that
+// are cached in l. On error, it also returns the values read so far.
 func (c *Registrar) resumeLookup(ctx context.Context, l *identityLookup) (identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaseRetry)
 	defer cancel()
@@ -238,8 +240,8 @@ func clusterUID(ctx context.Context, of client.Reader) (string, error) {
 	return string(ns.UID), nil
 }
 
-// newSession returns a Session for s. The agent's Lease records the last hub restore that the agent
-// handled, so a restarted agent does not rewrite its objects again.
+// newSession returns a Session for s. It reads from the agent's Lease which hub restore the agent
+// handled last, so that a restarted agent does not repeat the full resync for that restore.
 func (c *Registrar) newSession(ctx context.Context, s identity) (*Session, error) {
 	l, err := c.getLease(ctx)
 	if err != nil {
@@ -256,8 +258,8 @@ func (c *Registrar) newSession(ctx context.Context, s identity) (*Session, error
 // the hub is restored from a backup, the agent must start a new Session with fresh caches.
 type Session struct {
 	identity
-	// syncedEpoch is the number of the last hub restore or replacement after which the agent finished
-	// rewriting its objects.
+	// syncedEpoch is the latest value of the hub's recovery counter (Tenant status.hubEpoch) for
+	// which the agent has finished syncing all its objects to the hub again.
 	syncedEpoch atomic.Int64
 }
 
@@ -270,8 +272,8 @@ var (
 	errHubRestored     = errors.New("the hub appears to have been restored from a backup")
 )
 
-// validate returns an error if the clusters or the Tenant's binding changed since the Session
-// began.
+// validate returns an error if, since the Session began, the tenant cluster was replaced, the hub
+// was replaced or restored, or the Tenant was bound to another cluster.
 func (b *Session) validate(now identity) error {
 	switch {
 	case now.clusterUID != b.clusterUID:

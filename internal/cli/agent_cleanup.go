@@ -16,7 +16,7 @@ import (
 )
 
 // removeAgentFinalizers removes the agent's finalizers from all LoadBalancers that target Machines.
-// Without a hub, the finalizers would block deletion forever.
+// Once the cluster is disconnected from the hub, those finalizers would block deletion forever.
 func (h *Hub) removeAgentFinalizers(ctx context.Context, out *Cleanup) error {
 	all, o := &clusterv1.LoadBalancerList{}, &Objects{}
 	found, err := list(ctx, h, o, "loadbalancers", all, func(l *clusterv1.LoadBalancerList) []clusterv1.LoadBalancer { return l.Items })

@@ -177,7 +177,7 @@ func poolStage(o *Objects, a netip.Addr) Stage {
 	p := slices.MinFunc(pools, policy.CompareAge[*v1alpha1.AddressPool])
 	r.State, r.Reason, r.Message = OK, "", fmt.Sprintf("the address is in pool %s: %d free, %d allocated, %d being released", p.Name, p.Status.Free, p.Status.Allocated, p.Status.Releasing)
 	if c := currentCondition(p.Status.Conditions, v1alpha1.ConditionReady, p.Generation); c != nil && c.Status != "True" {
-		// This is only a warning, because allocated addresses keep working.
+		// An AddressPool that is not ready is only a warning, because allocated addresses keep working.
 		r.State, r.Reason, r.Since = Warning, c.Reason, &c.LastTransitionTime
 		r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: c.Message})
 	}
@@ -209,7 +209,7 @@ func allocationStage(o *Objects, a netip.Addr, entry *v1alpha1.Address) Stage {
 		r.State, r.Reason, r.Since = Waiting, clusterv1.ReasonPending, entry.Spec.ReleasingSince
 		r.Message = "the address is being released by " + holderNames(entry) + describeReleaseBlockers(o, entry)
 		if describeReleaseBlockers(o, entry) != "" {
-			r.Fix = "Restart or reconnect the listed proxies. If one is permanently down, delete its Proxy object or set spec.fenced on it, so that the address can be reused."
+			r.Fix = "Restart or reconnect the listed proxies. If a proxy is permanently down, delete its Proxy object or mark it as out of service with spec.fenced, so that the address can be reused."
 		}
 	case entry.Spec.Phase == v1alpha1.AddressMoved:
 		r.Message = "the address stays reserved for a LoadBalancer that was migrated to another hub: " + holderNames(entry)
@@ -295,7 +295,7 @@ func conflictEvidence(v *ack.Proxy, a netip.Addr, entry *v1alpha1.Address) []Evi
 	for namespace, report := range v.Reports {
 		for _, f := range report.Rejected {
 			if slices.ContainsFunc(entry.Spec.Holders, func(h v1alpha1.Holder) bool { return h.Namespace == namespace && h.Name == f.LoadBalancer }) {
-				out = append(out, Evidence{State: Broken, Text: fmt.Sprintf("%s rejected %s of %s/%s: %s: %s", v.Name, portName(&f), namespace, f.LoadBalancer, f.Problem.Reason, f.Problem.Message)})
+				out = append(out, Evidence{State: Broken, Text: fmt.Sprintf("proxy %s rejected %s of LoadBalancer %s/%s: %s: %s", v.Name, portName(&f), namespace, f.LoadBalancer, f.Problem.Reason, f.Problem.Message)})
 			}
 		}
 	}
@@ -309,7 +309,7 @@ func claimEvidence(v *ack.Proxy, a netip.Addr) []Evidence {
 	var out []Evidence
 	add := func(namespace string, s v1alpha1.AddressClaim) {
 		if is, err := ipam.ParseName(s.Address); err == nil && (is.Address == a || is.Hosts == v.Pool && is.Address.Is4() == a.Is4() && slices.Contains(v.Addresses, a)) {
-			out = append(out, Evidence{State: Broken, Text: fmt.Sprintf("proxy %s serves the address for %s/%s, but the hub has no record of that allocation; to stop the proxy, set spec.fenced on its Proxy", v.Name, namespace, s.LoadBalancer)})
+			out = append(out, Evidence{State: Broken, Text: fmt.Sprintf("proxy %s serves the address for %s/%s, but the hub has no record of that allocation; to take the proxy out of service, set spec.fenced on its Proxy object", v.Name, namespace, s.LoadBalancer)})
 		}
 	}
 	for _, namespace := range slices.Sorted(maps.Keys(v.Reports)) {

@@ -17,8 +17,8 @@ const (
 	leaseTimeout = ack.LeaseTimeout
 )
 
-// proxyViews returns the liveness, applied versions and reports of each proxy in a pool, sorted by
-// name. An empty pool selects all proxies.
+// proxyViews returns the liveness, applied resource versions and reports of each proxy in a pool,
+// sorted by name. If pool is "", it returns all proxies.
 func proxyViews(o *Objects, pool string) []*ack.Proxy {
 	var out []*ack.Proxy
 	for _, p := range o.Proxies {
@@ -33,7 +33,7 @@ func proxyViews(o *Objects, pool string) []*ack.Proxy {
 func proxyView(o *Objects, p *v1alpha1.Proxy) *ack.Proxy {
 	lease := o.lease(v1alpha1.SystemNamespace, p.Name)
 	ago, ok := o.leaseAge(lease)
-	// The CLI reads ProxyReports after Proxies, so the reports are current.
+	// The CLI reads ProxyReports after Proxies, so the reports are at least as recent as the Proxies.
 	observed := ack.Observation{Live: ok && ago < leaseTimeout, Renewed: true, ReportsCurrent: true, Reports: map[string]*v1alpha1.ProxyReport{}}
 	if lease != nil {
 		observed.Lease, _ = ack.ParseLease(lease.Annotations) // If the annotations are invalid, only the Proxy's status is used.
@@ -204,11 +204,12 @@ func describeReleaseBlockers(o *Objects, a *v1alpha1.Address) string {
 	return ", waiting for proxies: " + ack.FormatWaiting(waiting)
 }
 
-// releaseBlockers returns the proxies that have not confirmed that they stopped serving a. It
-// assumes that the namespaces of the address's LoadBalancers still exist.
+// releaseBlockers returns the proxies that have not confirmed that they stopped serving Address a.
+// It does not check whether the namespaces of the Address's LoadBalancers still exist, and treats
+// them all as existing.
 func releaseBlockers(o *Objects, a *v1alpha1.Address, proxies ...*ack.Proxy) []ack.Waiting {
 	release := ack.Release{Name: a.Name, UID: string(a.UID)}
-	release.Version, _ = ack.ParseVersion(a.ResourceVersion) // Without a valid version, only a ProxyReport can confirm the release.
+	release.Version, _ = ack.ParseVersion(a.ResourceVersion) // If the resource version is invalid, a proxy counts as having released the address only if its ProxyReport says so.
 	release.IgnoreUnreachable = slices.ContainsFunc(o.Pools, func(p *v1alpha1.AddressPool) bool {
 		return p.Name == a.Spec.Pool && p.Spec.UnreachableProxyPolicy == kube.UnreachableProxyRelease
 	})

@@ -25,13 +25,14 @@ const (
 
 // restartState is the part of the loop's state that hot restarts use.
 type restartState struct {
-	// first is closed after the first Apply.
+	// first is closed once the loop has applied its first configuration to the data plane.
 	first chan struct{}
 	// calls carries functions that the loop runs between reconciles.
 	calls chan func()
 	role  role
-	// These fields stand in for health checks that have not run yet. inheritedHealth holds results
-	// from before the restart, and presumedHealth covers new targets and changed checks.
+	// These fields provide the health of targets whose health checks have not run yet.
+	// inheritedHealth holds results from before the restart. presumedHealth holds the assumed health
+	// of new targets and of targets whose health check settings changed.
 	inheritedHealth, presumedHealth lb.Health
 	inheritedUntil                  time.Time
 }

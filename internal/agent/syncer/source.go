@@ -25,7 +25,7 @@ import (
 const (
 	// FieldManager is the field manager of the agent's writes.
 	FieldManager = "fairlead-agent"
-	// ReconcileTimeout limits one reconcile.
+	// ReconcileTimeout is the maximum duration of one reconcile.
 	ReconcileTimeout = 10 * time.Second
 	// ReportDelay is how long a transient problem must last before the user sees it.
 	ReportDelay = 15 * time.Second
@@ -75,12 +75,14 @@ type Env struct {
 // HubKey returns the key of an object in the tenant's hub namespace.
 func (e *Env) HubKey(name string) Key { return Key{Namespace: e.Namespace, Name: name} }
 
-// Defaults provides the hub's settings for this tenant. Values are empty until they are cached.
+// Defaults provides the hub's settings for this tenant. Its methods return zero values until the
+// agent has read the settings from the hub.
 type Defaults interface {
 	Class() string
 	Proxied(class string) (yes, known bool)
 	TargetType() v1alpha1.TargetType
-	// TargetTypeChanged signals a change of TargetType. Only one goroutine may receive from it.
+	// TargetTypeChanged returns a channel that receives an event when the result of TargetType
+	// changes. Only one goroutine may receive from the channel.
 	TargetTypeChanged() <-chan event.GenericEvent
 }
 
@@ -88,7 +90,8 @@ type Defaults interface {
 type Event struct {
 	// About is the object that the event refers to. The zero value stands for the whole cluster.
 	About v1.ObjectReference
-	// Name deduplicates the event across agents and restarts. If empty, a unique name is used.
+	// Name is the name of the Event object. A fixed name prevents duplicate events across agent
+	// replicas and restarts. If Name is empty, a unique name is generated.
 	Name         string
 	Warning      bool
 	Reason, Note string
@@ -103,7 +106,7 @@ type Snapshot struct {
 	ByOrigin map[string][]v1alpha1.TargetGroup
 }
 
-// NewSnapshot indexes groups.
+// NewSnapshot returns a Snapshot of groups, indexed by name and by origin.
 func NewSnapshot(groups []v1alpha1.TargetGroup) *Snapshot {
 	s := &Snapshot{Groups: groups, ByName: map[string]*v1alpha1.TargetGroup{}, ByOrigin: map[string][]v1alpha1.TargetGroup{}}
 	for i, g := range groups {
@@ -113,7 +116,7 @@ func NewSnapshot(groups []v1alpha1.TargetGroup) *Snapshot {
 	return s
 }
 
-// List returns the objects of one kind by key.
+// List lists the objects of one kind and returns them in a map keyed by namespace and name.
 func List[T Object](ctx context.Context, from client.Reader, list client.ObjectList, opts ...client.ListOption) (map[Key]T, error) {
 	if err := from.List(ctx, list, opts...); err != nil {
 		return nil, fmt.Errorf("listing %s objects: %w", kindOf(newObject[T]()), err)

@@ -63,8 +63,8 @@ func New(o Options) *Backend {
 type kindWatch struct {
 	busy sync.Mutex // Held while the watch is being started.
 	kind schema.GroupVersionKind
-	// blocker caches the last failure to start the watch until retryAt, so that each LoadBalancer of
-	// this kind does not try again.
+	// blocker is the last failure to start the watch. It is returned until retryAt, so that the
+	// LoadBalancers that use this provider kind do not each retry the watch.
 	blocker *blocker
 	retryAt time.Time
 }
@@ -73,7 +73,8 @@ type kindWatch struct {
 type blocker struct {
 	reason, message string
 	requeueAfter    time.Duration
-	// syncing is true if the reconcile only waits for the kind's initial cache sync.
+	// syncing is true if the reconcile is only waiting for the initial sync of the provider kind's
+	// cache.
 	syncing bool
 }
 
@@ -147,8 +148,9 @@ func notInstalled(ref schema.GroupKind) *blocker {
 	return newBlocker(clusterv1.ReasonProviderNotInstalled, "the CRD for %s is not installed in the hub; install the provider, or correct the kind that the LoadBalancer or its class references", ref)
 }
 
-// classifyError converts a Forbidden, Invalid or BadRequest error to a blocker for the status. It
-// returns other errors so that they are retried.
+// classifyError converts a Forbidden, Invalid or BadRequest error to a blocker, which is reported
+// in the LoadBalancer's status. Other errors are returned as errors, so that the reconcile is
+// retried.
 func classifyError(err error, verb, subject string) (*blocker, error) {
 	switch {
 	case err == nil:

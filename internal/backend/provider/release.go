@@ -30,8 +30,9 @@ func (k *Backend) release(ctx context.Context, l *clusterv1.LoadBalancer, class 
 	return t.message, nil
 }
 
-// detach releases the provider object of a LoadBalancer that now uses another backend. It returns a
-// progress message, or "" when done.
+// detach deletes the provider object of a LoadBalancer that now uses another backend. If a user
+// created the object, detach only removes its owner reference. It returns a progress message, or ""
+// when done.
 func (k *Backend) detach(ctx context.Context, l *clusterv1.LoadBalancer) (progress string, err error) {
 	ref, has := recordedReference(l)
 	if !has {
@@ -108,7 +109,7 @@ func (k *Backend) remove(ctx context.Context, l *clusterv1.LoadBalancer, ref ref
 		k.Logger.Info("deleted provider object", "loadbalancer", l.Namespace+"/"+l.Name, "kind", ref.Kind, "name", ref.Name)
 		return newBlocker(clusterv1.ReasonWaitingForProvider, "%s is being deleted", ref.describe(l.Namespace)), nil
 	}
-	return newBlocker(clusterv1.ReasonWaitingForProvider, "deletion of %s is waiting for finalizers %s; check its conditions and the provider's controller%s", ref.describe(l.Namespace), strings.Join(o.GetFinalizers(), ", "), conditionSuffix(o, "Degraded")), nil
+	return newBlocker(clusterv1.ReasonWaitingForProvider, "deletion of %s is waiting for finalizers %s; check the provider's controller and that object's conditions%s", ref.describe(l.Namespace), strings.Join(o.GetFinalizers(), ", "), conditionSuffix(o, "Degraded")), nil
 }
 
 // conditionSuffix formats a condition of o for the end of a message. It returns "" unless the

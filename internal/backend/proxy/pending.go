@@ -18,13 +18,14 @@ import (
 type expectation struct {
 	uid        types.UID
 	generation int64
-	addresses  string // Comma-separated.
+	addresses  string // The LoadBalancer's addresses, separated by commas.
 	pool       string // The proxy pool.
 	need       ack.Vector
 	since      time.Time
 }
 
-// pending tracks the LoadBalancers that wait for proxies. It is safe for concurrent use.
+// pending tracks the LoadBalancers that the proxies have not finished applying. It is safe for
+// concurrent use.
 type pending struct {
 	mu     sync.Mutex
 	byPool map[string]map[ipam.Ref]*pendingEntry
@@ -43,8 +44,9 @@ func newPending() *pending {
 }
 
 // expect records and returns the resource versions that proxies must apply before a LoadBalancer
-// becomes Programmed. While the LoadBalancer is unchanged, later calls raise only the required
-// Address version, so that frequent TargetGroup updates cannot prolong the wait forever.
+// becomes Programmed. While the LoadBalancer is unchanged, later calls update only the version
+// required for Address objects. Otherwise, frequent TargetGroup updates could keep the LoadBalancer
+// from ever becoming Programmed.
 func (p *pending) expect(r ipam.Ref, q expectation) expectation {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -111,8 +113,8 @@ func (p *pending) drop(r ipam.Ref) {
 	}
 }
 
-// changed returns the pending LoadBalancers that need another reconcile, because the pool's
-// progress in applying them differs from what setResult recorded.
+// changed returns the LoadBalancers that are waiting for the proxies in pool and need another
+// reconcile, because the proxies' progress has changed since setResult last recorded it.
 func (p *pending) changed(pool string, proxies []*ack.Proxy) []ipam.Ref {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -45,20 +45,22 @@ func (s *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Sta
 	return state.Status(req), err
 }
 
-// Release deletes the Service after the LoadBalancer switched to another backend. The new backend
-// can start before the deletion completes.
+// Release deletes the backing Service in the hub after the LoadBalancer switched to another
+// backend. The new backend can start before the deletion completes.
 func (s *Backend) Release(ctx context.Context, req *backend.Request) (backend.Wait, error) {
 	_, err := s.release(ctx, req.Ref())
 	return backend.Wait{}, err
 }
 
-// Delete deletes the Service and waits until it is gone.
+// Delete deletes the backing Service in the hub. The returned Wait blocks the LoadBalancer's
+// deletion until that Service is gone.
 func (s *Backend) Delete(ctx context.Context, req *backend.Request) (backend.Wait, error) {
 	left, err := s.release(ctx, req.Ref())
 	return backend.Deleting(left, 0), err
 }
 
-// Forget deletes the Service if the API server confirms that the LoadBalancer is gone.
+// Forget deletes a LoadBalancer's backing Service in the hub if the API server confirms that the
+// LoadBalancer is gone.
 func (s *Backend) Forget(ctx context.Context, ref ipam.Ref) error {
 	if !s.Has(ref) {
 		return nil

@@ -18,9 +18,9 @@ func (l *LoadBalancer) healthReportTimeout() time.Duration {
 }
 
 // failureConfirmed reports whether a Machine that failed its MachineHealthCheck can be deleted
-// without waiting for a drain. That requires that no proxy reports it healthy, and that either one
-// reports it unhealthy or the wait for a report has timed out. It is false for draining targets,
-// which are not health checked.
+// without waiting for a drain. No proxy may report the Machine as healthy. In addition, a proxy
+// must report it as unhealthy, or the wait for health reports must have timed out. The result is
+// false for draining targets, which are not health checked.
 func (m *Target) failureConfirmed(l LoadBalancer) bool {
 	return m.MachineUnhealthy && m.Deleting && m.GroupState == v1alpha1.TargetServing && m.Observation.Healthy == 0 && (m.Observation.Unhealthy > 0 || m.Waited >= l.healthReportTimeout())
 }

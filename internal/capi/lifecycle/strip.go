@@ -6,8 +6,8 @@ import (
 )
 
 // Strip returns a copy of a Machine's annotations without those that Annotate wrote for any
-// LoadBalancer. It keeps annotations from other writers, including their hooks, the disabled
-// annotation and a NameAnnotation propagated from the control plane object.
+// LoadBalancer. It keeps annotations that others wrote, such as other controllers' deletion hooks,
+// DisabledAnnotation, and a NameAnnotation propagated from the control plane object.
 func Strip(annotations map[string]string) map[string]string {
 	out := annotations
 	for name := range statesIn(annotations) {

@@ -34,8 +34,8 @@ func (*Dataplane) Check(s *lb.Snapshot) []lb.Problem {
 	return out
 }
 
-// validateFrontend returns the reason why f cannot be written to the table, or "" if it is valid.
-// Unsupported settings are handled earlier, by Check.
+// validateFrontend returns the reason why f cannot be written to the nftables table, or "" if f is
+// valid. Unsupported settings are handled earlier, by Check.
 func validateFrontend(f *lb.Frontend, p *lb.Pool) string {
 	switch id := f.ID; {
 	case !id.Address.IsValid() || id.Address.Is4In6() || id.Address.Zone() != "":

@@ -27,11 +27,12 @@ type metrics struct {
 	seen map[lb.FrontendID]frontendCounter
 }
 
-// frontendCounter keeps a total that stays monotonic when a map element is replaced and its kernel
-// counter restarts at zero.
+// frontendCounter is a frontend's total connection count. The total does not drop when the
+// frontend's nftables map element is replaced and the kernel's counter restarts at zero.
 type frontendCounter struct {
 	kernel, before uint64
-	// set and mark identify the map element. If either changes, the element was replaced.
+	// set and mark identify the frontend's nftables map element. If either changes, the element was
+	// replaced.
 	set  *set
 	mark mark
 }

@@ -68,8 +68,8 @@ func (k *Allocator) frozen() map[string]diag.Problem {
 	return out
 }
 
-// proxiesByPool groups proxies by the AddressPools that they may serve, according to the classes,
-// the Address objects and the proxies' reports.
+// proxiesByPool maps each AddressPool to the proxies that may serve its addresses, according to the
+// LoadBalancerClasses, the Address objects and the ProxyReports.
 func (k *Allocator) proxiesByPool(proxies []*ack.Proxy) map[string][]*ack.Proxy {
 	out := map[string][]*ack.Proxy{}
 	for _, p := range proxies {
@@ -126,7 +126,7 @@ func (c claimCache) pools(p *ack.Proxy, poolOf func(ipam.Key) (string, bool)) []
 	return next.pools
 }
 
-// prune evicts the proxies that no longer block allocation.
+// prune removes the cache entries of proxies that no longer block address allocation.
 func (c claimCache) prune(t *ack.Blockers) {
 	maps.DeleteFunc(c, func(name string, _ *cachedClaims) bool {
 		is := func(p *ack.Proxy) bool { return p.Name == name }

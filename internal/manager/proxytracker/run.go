@@ -45,13 +45,13 @@ func (r *Runner) WaitForSync(ctx context.Context) error {
 		select {
 		case <-c:
 		case <-ctx.Done():
-			return fmt.Errorf("waiting for proxies and their reports: %w", ctx.Err())
+			return fmt.Errorf("waiting for the initial lists of Proxies, Leases and ProxyReports: %w", ctx.Err())
 		}
 	}
 	return nil
 }
 
-// Start runs until ctx ends.
+// Start keeps the Tracker up to date until ctx is done.
 func (r *Runner) Start(ctx context.Context) error {
 	f := r.tracker
 	reflector := toolscache.NewReflectorWithOptions(reportList(r.source.Watcher), &v1alpha1.ProxyReport{}, reportStore{f}, toolscache.ReflectorOptions{Name: "proxyreports"})
@@ -178,7 +178,8 @@ func (f *Tracker) ExpireLeases(ctx context.Context) (nextCheck time.Duration) {
 		case apierrors.IsNotFound(err):
 			f.DeleteLease(name)
 		case err != nil:
-			// The proxy cannot renew its Lease while the API server is down, so extend the deadline.
+			// The proxy cannot renew its Lease while the API server is down, so postpone the Lease's
+			// expiry.
 			f.log.Info("failed to read overdue proxy Lease; assuming the proxy is live", "proxy", name, "err", err)
 			f.postpone(name)
 		default:

@@ -22,8 +22,8 @@ type OldProcess struct {
 	dp   dataplane.HotRestarter
 	// snapshot is the message in which the old process described its state.
 	snapshot Message
-	// draining holds the connection counts if the old process was already shutting down. No sockets
-	// are transferred in that case.
+	// draining holds the old process's connection counts if that process was already shutting down.
+	// No sockets are transferred in that case.
 	draining *dataplane.OpenConnections
 	// Done is closed when the old process has no connections left.
 	Done chan struct{}
@@ -34,7 +34,8 @@ func (b *OldProcess) Unhealthy() []lb.Probe { return b.snapshot.Unhealthy }
 
 var errNoOldProcess = errors.New("no process is listening on the hot restart socket")
 
-// connect requests the old process's listeners. It returns errNoOldProcess if none is running.
+// connect requests the old process's listeners. It returns errNoOldProcess if no old process is
+// running.
 func (p *Process) connect(ctx context.Context, dp dataplane.HotRestarter) (*OldProcess, error) {
 	dialCtx, cancel := context.WithTimeout(ctx, StepTimeout)
 	defer cancel()
@@ -58,7 +59,7 @@ func (p *Process) connect(ctx context.Context, dp dataplane.HotRestarter) (*OldP
 }
 
 func (b *OldProcess) inherit(p *Process) error {
-	b.Conn.SetDeadline(time.Now().Add(StepTimeout + 2*HandoverTimeout)) // The old process may be busy with an Apply or another hot restart.
+	b.Conn.SetDeadline(time.Now().Add(StepTimeout + 2*HandoverTimeout)) // The old process may be busy updating its data plane or handling another hot restart.
 	if err := b.Conn.Send(Message{
 		Step: StepHello, Version: ProtocolVersion, Proxy: p.Name, Pool: p.Pool, Dataplane: p.Dataplane.Name(), InstanceID: p.InstanceID,
 	}); err != nil {
@@ -79,11 +80,12 @@ func (b *OldProcess) inherit(p *Process) error {
 		return nil
 	}
 	closeSockets(sockets)
-	return fmt.Errorf("rejected by the running process: %s", last.Reason)
+	return fmt.Errorf("the running proxy process rejected the hot restart: %s", last.Reason)
 }
 
-// finish receives the UDP flows and the state directory lock from the old process. do runs a
-// function while no data plane update is in progress, and returns false if the proxy is stopping.
+// finish receives the UDP flows and the state directory lock from the old process. The do callback
+// must run its argument while no data plane update is in progress, or return false if the proxy is
+// stopping.
 func (b *OldProcess) finish(do func(func()) bool) (open *dataplane.OpenConnections, lockFile *os.File, err error) {
 	b.Conn.SetDeadline(time.Now().Add(StepTimeout))
 	if err := b.Conn.Send(Message{Step: StepReady}); err != nil {
@@ -130,8 +132,8 @@ func (b *OldProcess) trackConnections(open *dataplane.OpenConnections) {
 	}
 }
 
-// lock is like Lock, but only logs an error if the directory is unusable, so that the proxy can
-// still serve.
+// lock locks the state directory like Lock. If the directory is unusable, it logs the error and
+// returns nil, nil, so that the proxy can still serve traffic.
 func (p *Process) lock(ctx context.Context, timeout time.Duration) (*os.File, error) {
 	lockFile, err := Lock(ctx, p.StateDir, p.Name, timeout)
 	if err == nil || errors.Is(err, ErrLocked) || ctx.Err() != nil {
@@ -175,9 +177,10 @@ func (p *Process) Start(ctx context.Context) (old *OldProcess, lockFile *os.File
 	}
 }
 
-// TakeOver completes a hot restart and returns the state directory lock. applied is closed once
-// this process serves the saved configuration, and is nil if there is none. do runs a function
-// while no data plane update is in progress.
+// TakeOver completes a hot restart and returns the state directory lock. The applied channel must
+// be closed once this process serves the old process's saved configuration, or be nil if there is
+// no usable saved configuration. The do callback must run its argument while no data plane update
+// is in progress.
 func (p *Process) TakeOver(ctx context.Context, old *OldProcess, applied <-chan struct{}, do func(context.Context, func()) bool) (*os.File, error) {
 	open := old.draining
 	var lockFile *os.File

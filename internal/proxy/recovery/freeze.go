@@ -15,9 +15,9 @@ import (
 type Phase int
 
 const (
-	// Idle means that no update has arrived yet.
+	// Idle means that the Store has not received any update from the hub yet.
 	Idle Phase = iota
-	// Listing means that at least one kind has not been listed.
+	// Listing means that the proxy has not finished listing all kinds of objects from the hub.
 	Listing
 	// ResyncingAddresses means that the proxy waits for the manager to recreate the Address objects
 	// for addresses that it still serves.
@@ -45,8 +45,8 @@ const (
 type resyncState struct {
 	phase      Phase
 	generation int
-	// observed holds the objects read from the hub, which the proxy may not serve yet. It is used
-	// only until the phase is InSync.
+	// observed holds the objects read from the hub, including those that the proxy does not serve
+	// yet. It is unused once the phase is InSync.
 	observed watch.Objects
 	// frozen describes the hub restore or replacement, or is nil if there was none.
 	frozen *watch.HubChange
@@ -63,16 +63,19 @@ type resyncState struct {
 type Frozen struct {
 	watch.HubChange
 	Phase Phase
-	// Claims lists, by namespace, the served addresses that the hub has not allocated.
+	// Claims lists, by namespace, the addresses that the proxy serves but that are not allocated in
+	// the hub.
 	Claims map[string][]v1alpha1.AddressClaim
-	// Namespaces lists, in order, the namespaces that have not resynchronized yet.
+	// Namespaces is the sorted list of namespaces that the proxy still serves as they were before the
+	// hub restore or replacement.
 	Namespaces []string
 }
 
 // InSync reports whether the Store has caught up and applies the hub's changes as they arrive.
 func (p *Store) InSync() bool { return p.phase == InSync }
 
-// Frozen describes the resync in progress, or returns nil if there is none.
+// Frozen returns the progress of the resync after a hub restore or replacement, or nil if no resync
+// is in progress.
 func (p *Store) Frozen() *Frozen { return p.state }
 
 // Generation returns the number of hub restores and replacements that this process has handled.
@@ -121,9 +124,9 @@ func (p *Store) Apply(d watch.Update) []watch.Change {
 	return append(out, p.resync(d.Changes)...)
 }
 
-// Versions returns the resource versions to report as applied. It returns empty versions until
-// every kind is listed and, after a hub restore, all Addresses are recreated. After that it returns
-// v.
+// Versions returns the resource versions that the proxy reports as applied, which is normally v.
+// The result is empty until the proxy has listed every kind and, after a hub restore, until the
+// manager has recreated all Address objects.
 func (p *Store) Versions(v watch.Versions) watch.Versions {
 	if p.phase < ResyncingNamespaces {
 		return watch.Versions{}
@@ -131,7 +134,8 @@ func (p *Store) Versions(v watch.Versions) watch.Versions {
 	return v
 }
 
-// finishResync switches to the hub's version of every object.
+// finishResync replaces all of the proxy's copies of objects with the hub's versions, and returns
+// the changes.
 func (p *Store) finishResync() []watch.Change {
 	all := p.differences(func(watch.Resource, watch.Key) bool { return true })
 	resynced := p.frozen != nil
@@ -143,8 +147,9 @@ func (p *Store) finishResync() []watch.Change {
 	return out
 }
 
-// Unfreeze stops preserving the configuration from before a hub restore. It is for proxies that are
-// out of service (spec.fenced) and so have no traffic to protect.
+// Unfreeze lets the hub's objects replace the configuration that the proxy has kept from before a
+// hub restore. It is for proxies that are out of service (spec.fenced), where the change cannot
+// disrupt traffic.
 func (p *Store) Unfreeze() {
 	p.frozen, p.state, p.resyncedEpoch = nil, nil, 0
 }
@@ -206,11 +211,11 @@ func (f *Frozen) Describe(missing []string) string {
 			n += len(s)
 		}
 		first := f.Claims[all[0]][0]
-		message += fmt.Sprintf("because %d of its addresses, such as %s for %s/%s, are not allocated in the hub; this affects %d namespaces (%s)", n, first.Address, all[0], first.LoadBalancer, len(all), joinNames(all))
+		message += fmt.Sprintf("because %d of its addresses, such as %s for LoadBalancer %s/%s, are not allocated in the hub; this affects %d namespaces (%s)", n, first.Address, all[0], first.LoadBalancer, len(all), joinNames(all))
 		if len(missing) > 0 {
-			return message + fmt.Sprintf("; the manager will restore the allocations, but some namespaces are missing or terminating (%s): recreate them and their Tenants", joinNames(missing))
+			return message + fmt.Sprintf("; the manager will recreate the missing Address objects, but some namespaces are missing or terminating (%s): recreate those namespaces and their Tenants", joinNames(missing))
 		}
-		return message + "; the manager will restore the allocations"
+		return message + "; the manager will recreate the missing Address objects"
 	}
 	return message + fmt.Sprintf("in %d namespaces (%s) whose agents have not resynchronized; check that the agents are running and their Tenants exist", len(f.Namespaces), joinNames(f.Namespaces))
 }

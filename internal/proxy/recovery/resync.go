@@ -17,9 +17,9 @@ type allocationDiff struct {
 	claimsByNamespace map[string]map[watch.Key][]v1alpha1.AddressClaim
 	// claims is an immutable, sorted copy of claimsByNamespace for reporting.
 	claims map[string][]v1alpha1.AddressClaim
-	// extra maps an Address to the namespaces to which the hub allocates it, but for which this proxy
-	// does not serve it. extraCount counts these entries per namespace. The proxy does not apply them
-	// yet, because another proxy may serve the address for a different LoadBalancer.
+	// extra records allocations that exist in the hub but that this proxy does not serve, as a list
+	// of namespaces per Address. extraCount counts them per namespace. The proxy does not serve these
+	// allocations yet, because another proxy may serve the address for a different LoadBalancer.
 	extra      map[watch.Key][]string
 	extraCount map[string]int
 }
@@ -119,11 +119,12 @@ func (p *Store) resync(changes []watch.Change) (out []watch.Change) {
 	return out
 }
 
-// canResyncNamespace reports whether a namespace may switch to the restored hub's objects. observed
-// is its Tenant in the hub, and effective is the Tenant that the proxy uses.
+// canResyncNamespace reports whether the proxy may replace its copies of a namespace's objects with
+// the restored hub's versions. observed is the namespace's Tenant in the hub, and effective is the
+// proxy's copy of that Tenant.
 func (p *Store) canResyncNamespace(namespace string, observed, effective *v1alpha1.Tenant) bool {
 	switch {
-	case p.allocatedIn[namespace] == 0 && p.extraCount[namespace] == 0: // There is no traffic to protect.
+	case p.allocatedIn[namespace] == 0 && p.extraCount[namespace] == 0: // The namespace has no addresses, so a resync cannot disrupt traffic.
 		return true
 	case observed != nil:
 		return observed.Status.AgentEpoch > p.epoch
@@ -131,8 +132,9 @@ func (p *Store) canResyncNamespace(namespace string, observed, effective *v1alph
 	return effective == nil // A namespace without a Tenant has no agent to wait for.
 }
 
-// advance applies changes. If they delete the last LoadBalancer that uses an Address, advance also
-// replaces the proxy's copy of that Address with the hub's.
+// advance applies changes to the objects that the proxy serves. If a change deletes the last
+// LoadBalancer that uses an Address, advance also replaces the proxy's copy of that Address with
+// the hub's.
 func (p *Store) advance(changes []watch.Change, touched map[string]bool) (out []watch.Change) {
 	for len(changes) > 0 {
 		done := p.applyChanges(changes)
@@ -161,9 +163,9 @@ func addressesIn(changes []watch.Change) func(func(watch.Key) bool) {
 	}
 }
 
-// compareAll calls compare for each Address. If the state that the proxy loaded from disk may be
-// older than the hub's, compareAll first applies the Addresses that the hub has reallocated, and
-// returns those changes.
+// compareAll records, for each Address in keys, how the proxy's copy differs from the hub's. If the
+// state that the proxy loaded from disk may be older than the hub's, compareAll first applies the
+// Addresses that the hub has reallocated, and returns those changes.
 func (p *Store) compareAll(keys func(func(watch.Key) bool), touched map[string]bool) (out []watch.Change) {
 	all := slices.Collect(keys)
 	if p.frozen.Stale {
@@ -237,8 +239,8 @@ func (p *Store) updateClaims(touched map[string]bool) {
 	p.claims = next
 }
 
-// reallocated returns changes for the Addresses that the hub has given to another LoadBalancer or
-// proxy pool.
+// reallocated returns the changes that update the proxy's copies of Addresses that the hub has
+// since allocated to another LoadBalancer or proxy pool.
 func (p *Store) reallocated(keys []watch.Key) (out []watch.Change) {
 	for _, k := range keys {
 		o := p.effective[watch.Addresses][k]

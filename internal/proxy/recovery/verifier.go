@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// MinVerifyDelay and MaxVerifyDelay bound the backoff between verification attempts.
+	// MinVerifyDelay and MaxVerifyDelay bound the backoff between attempts to check whether the hub
+	// was restored or replaced.
 	MinVerifyDelay = 50 * time.Millisecond
 	MaxVerifyDelay = 2 * time.Second
 )
@@ -48,7 +49,8 @@ func (v *Verifier) Run(ctx context.Context) {
 	}
 }
 
-// Step checks once for a hub restore or replacement if a check is due, and reports whether it did.
+// Step checks whether the hub was restored or replaced, if such a check is due. It returns true if
+// it ran the check.
 func (v *Verifier) Step(ctx context.Context) bool {
 	if time.Now().Before(v.retryAt) {
 		return false
@@ -62,13 +64,13 @@ func (v *Verifier) Step(ctx context.Context) bool {
 	switch a, err := watch.ReadHub(ctx, v.Hub, v.Name); {
 	case err == nil:
 		resolved := v.Inbox.FinishVerification(q, a)
-		generation, _ := v.Inbox.Generation() // Only this goroutine changes the value, so it cannot be stale.
+		generation, _ := v.Inbox.Generation() // Only this goroutine changes the Inbox's generation, so the value cannot be stale.
 		v.Self.ObserveFence(generation, a.Proxy)
 		if v.lastErr = nil; v.Inbox.Verified() {
 			return true
 		}
 		if resolved {
-			v.failures = 0 // This check succeeded, but another was requested meanwhile.
+			v.failures = 0 // Reset the backoff: the hub is still unverified only because another check was requested.
 		}
 	case errors.Is(err, ack.ErrUnorderedVersions) && !errors.Is(v.lastErr, ack.ErrUnorderedVersions):
 		v.lastErr = err

@@ -34,7 +34,8 @@ type Hub interface {
 // reconcile a LoadBalancer.
 type SetupFunc func(mgr manager.Manager, hub Hub) (wake func(types.NamespacedName), err error)
 
-// hubReadTimeout limits a read from the hub's API server, or from a cache that has not synced yet.
+// hubReadTimeout is the timeout for a read from the hub's API server, or from a cache that has not
+// synced yet.
 const hubReadTimeout = 2 * time.Second
 
 // unverifiedReason returns why the hub cannot be trusted to confirm that a Machine is drained, or
@@ -44,10 +45,10 @@ func (r *adapter) unverifiedReason(l, have *clusterv1.LoadBalancer) string {
 		return "the manager in the hub has not reconciled the LoadBalancer yet"
 	}
 	if yes, _ := r.proxied(have.Spec.ClassName); !yes {
-		return fmt.Sprintf("LoadBalancerClass %q is unknown or does not use Fairlead proxies, so draining cannot be confirmed", have.Spec.ClassName)
+		return fmt.Sprintf("LoadBalancerClass %q is unknown or does not use Fairlead proxies, so the agent cannot confirm that Machines are drained", have.Spec.ClassName)
 	}
 	if recorded := l.Annotations[clusterv1.HubUIDAnnotation]; r.HubUID != "" && recorded != r.HubUID {
-		return "the hub was replaced, and its proxies do not serve this LoadBalancer yet"
+		return "the hub was replaced, and the new hub's proxies do not serve this LoadBalancer yet"
 	}
 	return ""
 }

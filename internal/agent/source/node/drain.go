@@ -24,9 +24,12 @@ type ScaleDownTaint struct {
 	Value string
 }
 
-// ScaleDownTaintOf returns the scale-down taint of n, given the previous result for that Node. It
-// returns the zero value if n is not tainted or is drained by annotation. Since is the earlier of
-// the taint's timestamp and its first observation. A changed value counts as a new taint.
+// ScaleDownTaintOf returns the taint with which the cluster autoscaler marked n for deletion.
+// before is the previous result for the same Node. The result is zero if n has no such taint, or is
+// already drained by DisabledAnnotation.
+//
+// The result's Since is the timestamp in the taint's value or the time when the taint was first
+// seen, whichever is earlier. A taint whose value changed counts as a new taint.
 func ScaleDownTaintOf(n *v1.Node, before ScaleDownTaint, now time.Time) ScaleDownTaint {
 	i := slices.IndexFunc(n.Spec.Taints, func(t v1.Taint) bool { return t.Key == lifecycle.ScaleDownTaint })
 	if _, disabled := n.Annotations[clusterv1.DisabledAnnotation]; disabled || i < 0 {
@@ -74,7 +77,8 @@ func LimitScaleDownDrain(targets []v1alpha1.Target, scalingDown map[string]Scale
 	return result, requeueAfter
 }
 
-// SameScaleDownTaint reports whether the cluster autoscaler's taint has the same effect on a and b.
+// SameScaleDownTaint reports whether ScaleDownTaintOf finds the same cluster autoscaler taint, or
+// none, on Nodes a and b.
 func SameScaleDownTaint(a, b *v1.Node) bool {
 	farFuture := time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC) // later than any taint's timestamp
 	x, y := ScaleDownTaintOf(a, ScaleDownTaint{}, farFuture), ScaleDownTaintOf(b, ScaleDownTaint{}, farFuture)

@@ -82,8 +82,9 @@ func (r *adapter) Observe(e syncer.WatchEvent[*v1.Service]) bool {
 	return e.Type == syncer.Deleted
 }
 
-// Prepare delays the sync of s until the cache reflects the agent's last patch of s, and until l is
-// gone if it is being deleted.
+// Prepare delays the sync of a Service until the cache reflects the agent's last patch of that
+// Service. If the Service's LoadBalancer l is being deleted, Prepare also delays the sync until l
+// is gone.
 func (r *adapter) Prepare(_ context.Context, s *v1.Service, l *clusterv1.LoadBalancer) (time.Duration, error) {
 	if _, wait, ok := r.patches.Pending(Key(s), s); ok {
 		return wait, nil
@@ -128,7 +129,7 @@ func (r *adapter) Desired(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 		p := res.Problem
 		switch {
 		case AddressRequestDropped(want, l) && (p == nil || p.Reason != syncer.ReasonHubUnreachable):
-			return 0, nil // the hub's status is about an address that is no longer requested
+			return 0, nil // Do not report the LoadBalancer's status: it describes an address that the Service no longer requests.
 		case p != nil:
 			if res.DependencyFailed {
 				// The TargetGroup could not be written. Report that error instead of the missing targets.
@@ -190,7 +191,7 @@ func (r *adapter) Forget(key syncer.Key) {
 
 func (*adapter) RetentionEvent(key syncer.Key, until time.Time) syncer.Event {
 	return syncer.Event{Name: fmt.Sprintf("fairlead-agent.held.%x", until.Unix()), Warning: true, Reason: ReasonServicesMissing,
-		Note: fmt.Sprintf("Service %s and possibly others disappeared without an observed deletion, for example after a restore. Their load balancers are kept until %s; the hub administrator can list them. "+
+		Note: fmt.Sprintf("Service %s and possibly others disappeared without an observed deletion, for example because this cluster was restored from a backup. Their load balancers are kept until %s; the hub administrator can list those load balancers. "+
 			"Recreate a Service to keep its address, or recreate and delete it to release the address now", key, until.UTC().Format(time.RFC3339))}
 }
 
@@ -266,7 +267,8 @@ func (r *adapter) report(ctx context.Context, s *v1.Service, l *clusterv1.LoadBa
 	return requeueAfter, nil
 }
 
-// nextCondition returns the condition for v, or nil and false if the Service needs no update.
+// nextCondition returns the Service's Programmed condition for outcome v. It returns nil and false
+// if v is empty or the Service already has that condition.
 func nextCondition(s *v1.Service, v Outcome) (*metav1.Condition, bool) {
 	if v == (Outcome{}) {
 		return nil, false

@@ -30,7 +30,8 @@ type Problem struct {
 	Fatal bool
 	// Quiet suppresses the event for a problem that may be transient.
 	Quiet bool
-	// External is true if the cause is not in the Service, so its ports are not marked as failed.
+	// External is true if the cause of the problem lies outside the Service. The Service's ports are
+	// then not marked as failed.
 	External bool
 }
 
@@ -101,8 +102,9 @@ func (w *Desired) setOptions(s *v1.Service) {
 	w.setProxyProtocol(s)
 }
 
-// setIPFamilies copies the Service's IP families, because the Nodes serve it only on those. A
-// single family results in SingleStack even if the Service prefers dual-stack.
+// setIPFamilies copies the Service's IP families to the LoadBalancer, because the Service's node
+// ports work only for those families. With one family, the LoadBalancer is SingleStack even if the
+// Service prefers dual-stack.
 func (w *Desired) setIPFamilies(s *v1.Service) {
 	for _, f := range s.Spec.IPFamilies {
 		w.Spec.IPFamilies = append(w.Spec.IPFamilies, clusterv1.IPFamily(f))
@@ -141,9 +143,9 @@ func (w *Desired) setPorts(s *v1.Service) {
 	}
 }
 
-// setHealthCheck configures the check for externalTrafficPolicy Local, which passes only on Nodes
-// that run a Pod of the Service. Failing Nodes get no traffic even if all fail, because they would
-// drop it.
+// setHealthCheck configures the health check for externalTrafficPolicy Local, which passes only on
+// Nodes that run a Pod of the Service. Nodes that fail the check would drop traffic, so they get
+// none even if every Node fails.
 func (w *Desired) setHealthCheck(s *v1.Service) {
 	closed := false
 	if path, port := helpers.GetServiceHealthCheckPathPort(s); port != 0 {
@@ -224,8 +226,8 @@ func (w *Desired) reject(field, message string) {
 	w.Problems = append(w.Problems, Problem{Field: field, Reason: clusterv1.ReasonInvalid, Message: message, Fatal: true})
 }
 
-// ClassChanged reports whether l was created for another class than the Service now names. The
-// class is immutable, so l must be deleted first.
+// ClassChanged reports whether the Service now names a different class than when its LoadBalancer l
+// was created. A LoadBalancer's class is immutable, so l must then be deleted and recreated.
 func ClassChanged(class string, l *clusterv1.LoadBalancer) bool {
 	return l != nil && l.Annotations[v1alpha1.AnnotationClass] != class
 }

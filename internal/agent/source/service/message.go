@@ -13,7 +13,8 @@ import (
 
 // These patterns match the parts of a message that refer to hub objects.
 var (
-	// fieldPrefix captures the top-level field and the rest of the path.
+	// fieldPrefix matches a field path in a message, such as "spec.ports[0].port: ". It captures the
+	// first two elements ("spec.ports") and the rest of the path.
 	fieldPrefix   = regexp.MustCompile(`\b((?:spec|metadata)\.\w+)([\w.\[\]]*): `)
 	groupMention  = regexp.MustCompile(`TargetGroup \S+: | \(target "[^"]*" in TargetGroup \S+\)`)
 	holderMention = regexp.MustCompile(`by LoadBalancer [a-z0-9.-]*[a-z0-9]`)
@@ -45,10 +46,11 @@ var serviceAdvice = strings.NewReplacer(
 	"Delete an unused load balancer", "Delete an unused Service",
 )
 
-// reword returns the message of v in terms of objects that the owner of s can see. l may be nil.
+// reword returns v.Message with references to hub objects replaced by objects that the owner of
+// Service s can see. l is the Service's LoadBalancer, or nil.
 func (r *adapter) reword(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, v Outcome) string {
 	if v.Message == "" || v.OK() || v.Reason == syncer.ReasonRejectedByHub || v.Reason == ReasonNameConflict {
-		return v.Message // the hub administrator needs the exact text of a failed write
+		return v.Message // Keep the hub's rejections verbatim, because the hub administrator needs their exact text.
 	}
 	message := groupMention.ReplaceAllString(v.Message, "")
 	if first, _, more := strings.Cut(message, "; spec.targets["); more {
@@ -74,7 +76,8 @@ func (r *adapter) reword(ctx context.Context, s *v1.Service, l *clusterv1.LoadBa
 	return Truncate(serviceAdvice.Replace(message))
 }
 
-// nameTargets replaces the word "target" before a quoted name with kind.
+// nameTargets rewrites each `target "name"` in message to use the target's kind, as in `Node
+// "name"`.
 func nameTargets(message, kind string) string {
 	return strings.ReplaceAll(message, `target "`, kind+` "`)
 }
@@ -88,7 +91,7 @@ func serviceFieldPrefix(s *v1.Service, prefix string) string {
 	case path[1] == "spec.addresses":
 		_, field = requestedAddresses(s, InStatus, func(string) bool { return false })
 	case path[1] == "spec.ports" && path[2] != "":
-		return "" // the LoadBalancer's port indexes may differ from the Service's
+		return "" // Omit the field, because the LoadBalancer's port indexes may differ from the Service's.
 	case !known:
 		return prefix
 	case field == "":

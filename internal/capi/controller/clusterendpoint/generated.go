@@ -29,9 +29,10 @@ func generatedOwner(from rules.Source, c *unstructured.Unstructured, infra, cont
 	return ownedBy(c)
 }
 
-// pruneStale deletes ClusterEndpoints that were generated for an earlier Cluster with the same name
-// and have not been garbage collected yet. One that matches the Cluster's current endpoint is
-// adopted instead, because restoring a Cluster changes its UID. It returns the remaining ones.
+// pruneStale deletes ClusterEndpoints that were generated for an earlier Cluster with the same
+// name, and returns the remaining ClusterEndpoints. If such a ClusterEndpoint matches the current
+// endpoint of c, pruneStale assigns it to c instead, because c may be the same Cluster restored
+// from a backup with a new UID.
 func (r *Reconciler) pruneStale(ctx context.Context, c *unstructured.Unstructured, infra, control contract.Reference, f *loadBalancerSet, all []clusterv1.ClusterEndpoint) ([]clusterv1.ClusterEndpoint, error) {
 	var out []clusterv1.ClusterEndpoint
 	for i := range all {

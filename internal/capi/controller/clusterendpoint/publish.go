@@ -33,8 +33,8 @@ type loadBalancerSet struct {
 	// former lists LoadBalancers that no longer serve the control plane but still have the
 	// EndpointPublished condition.
 	former []*clusterv1.LoadBalancer
-	// primary is the LoadBalancer that provides the Cluster's endpoint. If none of controlPlane could
-	// be chosen, primary is nil and problem says why.
+	// primary is the LoadBalancer that provides the Cluster's endpoint. If none of the control plane
+	// LoadBalancers could be chosen, primary is nil and problem says why.
 	primary *clusterv1.LoadBalancer
 	problem *rules.Problem
 	// conflict is a message that is set if the LoadBalancer named by the Cluster belongs to another
@@ -49,8 +49,9 @@ type loadBalancerSet struct {
 	rejection string
 }
 
-// listLoadBalancers classifies a Cluster's LoadBalancers, ignoring those being deleted. named is
-// the LoadBalancer that the Cluster's annotations select, if any.
+// listLoadBalancers lists a Cluster's LoadBalancers and determines which of them serve its control
+// plane, ignoring those being deleted. named is the LoadBalancer that the Cluster's annotations
+// select, if any.
 func (r *Reconciler) listLoadBalancers(ctx context.Context, cluster types.NamespacedName, named string, currentEndpoint rules.HostPort) (*loadBalancerSet, error) {
 	list := &clusterv1.LoadBalancerList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(cluster.Namespace), client.UnsafeDisableDeepCopy); err != nil {
@@ -154,8 +155,9 @@ func sameEndpointState(a, b rules.LoadBalancer) bool {
 	return a.Programmed == b.Programmed && a.Spec == b.Spec && a.Allocated == b.Allocated
 }
 
-// updateLoadBalancers sets spec.role to ControlPlane, because proxies do not read Clusters and
-// cannot infer the role. If h has a host and a port, it also sets spec.endpoint of f.primary to h.
+// updateLoadBalancers sets spec.role to ControlPlane on the Cluster's control plane LoadBalancers,
+// because proxies do not read Clusters and cannot infer the role. If h has a host and a port, it
+// also writes h to the primary LoadBalancer's spec.endpoint.
 func (r *Reconciler) updateLoadBalancers(ctx context.Context, f *loadBalancerSet, h rules.HostPort) error {
 	for _, l := range f.controlPlane {
 		old := l.DeepCopy()
@@ -215,10 +217,10 @@ func (f *loadBalancerSet) publishedCondition(l *clusterv1.LoadBalancer, current 
 	case f.primary == nil && f.problem != nil:
 		return no(f.problem.Reason, f.problem.Message)
 	case f.primary != l:
-		return no(clusterv1.ReasonNotPrimary, fmt.Sprintf("the Cluster uses the endpoint of LoadBalancer %s instead", f.primary.Name))
+		return no(clusterv1.ReasonNotPrimary, fmt.Sprintf("the Cluster uses the endpoint of LoadBalancer %s instead of this LoadBalancer's endpoint", f.primary.Name))
 	case current.IsComplete() && (fact.Spec.Equivalent(current) || slices.ContainsFunc(fact.Alternates, current.Equivalent)):
 		if isUnassignedIP(l, current.Host) {
-			return cond(metav1.ConditionTrue, clusterv1.ReasonEndpointAddressNotAssigned, fmt.Sprintf("The Cluster's endpoint is %s, but the LoadBalancer's address is %s: request the endpoint's address in spec.addresses, or forward its traffic to the LoadBalancer.", current, fact.Allocated.Host))
+			return cond(metav1.ConditionTrue, clusterv1.ReasonEndpointAddressNotAssigned, fmt.Sprintf("The Cluster's endpoint is %s, but the LoadBalancer's address is %s: request the endpoint's address in the LoadBalancer's spec.addresses, or forward traffic from the endpoint to the LoadBalancer.", current, fact.Allocated.Host))
 		}
 		return cond(metav1.ConditionTrue, clusterv1.ReasonPublished, "")
 	case at >= 0:
@@ -238,6 +240,6 @@ func isUnassignedIP(l *clusterv1.LoadBalancer, host string) bool {
 	}
 	return !slices.ContainsFunc(l.Status.Addresses, func(a clusterv1.LoadBalancerAddress) bool {
 		is, err := netip.ParseAddr(a.Value)
-		return err != nil || is.Unmap() == want.Unmap() // A hostname might resolve to the address.
+		return err != nil || is.Unmap() == want.Unmap() // Count a hostname as a match, because it might resolve to the IP address in host.
 	})
 }

@@ -28,7 +28,7 @@ type Options struct {
 	// Client reads from the cache. Reader reads directly from the API server.
 	Client client.Client
 	Reader client.Reader
-	// Mapper finds the served version of a kind.
+	// Mapper finds the API version in which the API server serves a kind.
 	Mapper meta.RESTMapper
 	// Component identifies this process in RBAC error messages. It defaults to the manager.
 	Component contract.Component
@@ -69,7 +69,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		return reconcile.Result{}, err
 	}
 	if contract.IsDeletingOrMoving(o) || cluster != nil && contract.IsDeletingOrMoving(cluster) {
-		r.prober.forget(req.NamespacedName) // There are no external resources to clean up.
+		r.prober.forget(req.NamespacedName)
 		return reconcile.Result{}, nil
 	}
 	next := o.DeepCopy()
@@ -116,12 +116,13 @@ func availableReason(o *controlplanev1.ExternalControlPlane) string {
 	return ""
 }
 
-// applyResult records a probe result in the status. The probed cluster must match spec.clusterUID
-// or, if that is empty, the first cluster that was reached.
+// applyResult records a probe result in the status. It records a failure if the probed cluster's
+// UID differs from spec.clusterUID or, if that field is empty, from the UID that an earlier probe
+// stored in status.clusterUID.
 func applyResult(o *controlplanev1.ExternalControlPlane, f ProbeResult) {
 	if expected := cmp.Or(o.Spec.ClusterUID, o.Status.ClusterUID); f.available() && expected != "" && f.ClusterUID != expected {
 		f = failure(controlplanev1.ReasonClusterUIDMismatch,
-			"The kubeconfig points to the cluster with UID %s instead of %s: correct the kubeconfig, or set spec.clusterUID to accept this cluster.", f.ClusterUID, expected)
+			"The kubeconfig points to the cluster with UID %s instead of %s: correct the kubeconfig or, if the cluster was replaced on purpose, set spec.clusterUID to the new UID.", f.ClusterUID, expected)
 	}
 	c := metav1.Condition{Type: controlplanev1.ConditionAvailable, Status: metav1.ConditionFalse, Reason: f.Reason, Message: f.Message}
 	if f.available() {
@@ -154,7 +155,7 @@ func (r *Reconciler) probe(ctx context.Context, namespace, cluster string) *Prob
 	case apierrors.IsNotFound(err):
 		out = failure(controlplanev1.ReasonKubeconfigMissing, "Secret %s not found in this namespace: create it with the kubeconfig in data.%s.", s.Name, kubeconfigKey)
 	case apierrors.IsForbidden(err):
-		out = failure(controlplanev1.ReasonKubeconfigForbidden, "Secret %s cannot be read because %s lacks permission: apply %s.", s.Name, r.Component.Name, r.Component.RBACDir)
+		out = failure(controlplanev1.ReasonKubeconfigForbidden, "Secret %s cannot be read because %s lacks permission: apply the RBAC manifests in %s.", s.Name, r.Component.Name, r.Component.RBACDir)
 	default:
 		r.Logger.Warn("failed to read the kubeconfig Secret of an external control plane", "secret", namespace+"/"+s.Name, "err", err)
 		return nil

@@ -60,8 +60,8 @@ func Manages(l *clusterv1.LoadBalancer) bool {
 	return translate.KindOf(l) != "" || controllerutil.ContainsFinalizer(l, clusterv1.TargetCleanupFinalizer)
 }
 
-// MapMachine returns requests for the LoadBalancers that may select a Machine, and for those named
-// in the Machine's annotations, including deleted ones.
+// MapMachine returns reconcile requests for the LoadBalancers that may select a Machine, and for
+// those named in the Machine's annotations, even if those LoadBalancers no longer exist.
 func (r *Reconciler) MapMachine(ctx context.Context, o client.Object) []reconcile.Request {
 	return append(r.inCluster(ctx, o.GetNamespace(), o.GetLabels()[rules.ClusterNameLabel]), annotationRequests(rules.Machines, o)...)
 }
@@ -77,7 +77,8 @@ func (r *Reconciler) MapNode(ctx context.Context, o client.Object) []reconcile.R
 	}), annotationRequests(rules.Nodes, o)...)
 }
 
-// annotationRequests returns requests for the LoadBalancers in an object's annotations.
+// annotationRequests returns reconcile requests for the LoadBalancers that an object's annotations
+// name.
 func annotationRequests(kind rules.Kind, o client.Object) []reconcile.Request {
 	var out []reconcile.Request
 	for _, key := range kind.LoadBalancersIn(o.GetAnnotations()) {

@@ -21,15 +21,15 @@ import (
 )
 
 // orphanCheckInterval is the maximum time between checks of an Address whose LoadBalancer is
-// missing. It limits the effect of clock changes.
+// missing, so that a jump of the system clock cannot delay the Address's release for long.
 const orphanCheckInterval = time.Hour
 
 // agentCheckInterval is how often to check whether an agent has recreated its LoadBalancers after a
 // hub restore, so that unused Addresses can be released.
 const agentCheckInterval = time.Minute
 
-// reconcileOrphan retains an Address for its missing LoadBalancers until they are recreated or the
-// retention period ends.
+// reconcileOrphan keeps an Address allocated to LoadBalancers that no longer exist, until they are
+// recreated or the retention period ends.
 func (r *Reconciler) reconcileOrphan(ctx context.Context, a *v1alpha1.Address) (reconcile.Result, error) {
 	var holders []string
 	var refs []ipam.Ref
@@ -48,8 +48,9 @@ func (r *Reconciler) reconcileOrphan(ctx context.Context, a *v1alpha1.Address) (
 			return reconcile.Result{}, err
 		}
 		if releaseNow {
-			// After a hub restore, Addresses are recreated from what the proxies serve, which would undo
-			// a release. Keep the Address until the proxies have recovered.
+			// After a hub restore, the manager recreates the Address objects for all addresses that
+			// proxies still serve, so a deleted Address would reappear. Keep the Address until the
+			// proxies have recovered.
 			paused, err := r.isReleasePaused(ctx, a)
 			if err != nil {
 				return reconcile.Result{}, err

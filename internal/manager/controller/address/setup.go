@@ -12,14 +12,16 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// workers is high because a reconcile mostly waits for the API server.
+// workers is the number of concurrent reconciles. It is high because a reconcile mostly waits for
+// the API server.
 const workers = 32
 
 // SetupWithManager adds the controller and its watches to m.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	return m.AddController("address", r, workers,
 		m.Kind(&v1alpha1.AddressPool{}, func(_ context.Context, o client.Object) []reconcile.Request {
-			// The pool's quarantine, unreachableProxyPolicy or restoring field may have changed.
+			// The pool's settings determine when its addresses are released, so recheck the Addresses
+			// that are waiting for release.
 			return requests(slices.Concat(r.Allocator.ReleasingInPool(o.GetName()), r.Allocator.OrphanedInPool(o.GetName())))
 		}, setup.ContentChanged),
 		// Release orphaned addresses as soon as their Tenant or namespace is being deleted.

@@ -21,7 +21,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// FencedBy is the value that this controller writes to spec.fenced.by.
+// FencedBy is the value of a Proxy's spec.fenced.by when this controller takes the proxy out of
+// service.
 const FencedBy = "fairlead-manager"
 
 // Options configures a Reconciler.
@@ -59,8 +60,9 @@ func (r *Reconciler) Enqueue() {
 	}
 }
 
-// Reconcile writes an Address for each address that the proxies still serve, and takes outdated
-// proxies out of service. A failure for one address does not block the others.
+// Reconcile recreates, after a hub restore, the Address object of each IP address that proxies
+// still serve. It also takes proxies with outdated configuration out of service. A failure for one
+// address does not block the others.
 func (r *Reconciler) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
 	t := r.Tracker.OutOfSync()
 	claims, pendingPools := map[ipam.Key][]ipam.Claim{}, map[string]struct{}{}
@@ -68,8 +70,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, _ reconcile.Request) (reconc
 		pendingPools[p.Pool] = struct{}{}
 	}
 	for _, p := range t.Frozen {
-		// After a hub restore, a proxy reports its addresses and then renews its Lease. Until that
-		// renewal, the list may be incomplete.
+		// After a hub restore, a proxy reports the addresses that it serves and then renews its Lease.
+		// Until that renewal, some addresses may be missing from its reports.
 		if !p.ReportsCurrent || p.Unverified() {
 			pendingPools[p.Pool] = struct{}{}
 		}
@@ -102,7 +104,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, _ reconcile.Request) (reconc
 	}
 	for name, addresses := range stale {
 		if err := r.fence(ctx, name, addresses); err != nil {
-			failed = append(failed, fmt.Errorf("fencing proxy %s: %w", name, err))
+			failed = append(failed, fmt.Errorf("marking proxy %s as out of service: %w", name, err))
 		}
 	}
 	return reconcile.Result{}, joinErrors(failed)
@@ -131,7 +133,7 @@ func (r *Reconciler) fence(ctx context.Context, name string, addresses []string)
 	if err != nil || !wrote {
 		return err
 	}
-	r.Logger.Warn("fenced proxy with outdated configuration", "proxy", name, "addresses", strings.Join(addresses, ","))
+	r.Logger.Warn("marked proxy as out of service (spec.fenced) because its configuration is outdated", "proxy", name, "addresses", strings.Join(addresses, ","))
 	if r.Events != nil {
 		r.Events.Event(p, "Warning", kube.EventFenced, reason)
 	}
@@ -154,7 +156,7 @@ func (r *Reconciler) warnUnadoptable(ctx context.Context, claims []ipam.Claim, c
 		p := &v1alpha1.Proxy{}
 		if err := r.Client.Get(ctx, types.NamespacedName{Name: c.Proxy}, p); err == nil && r.Events != nil {
 			r.Events.Event(p, "Warning", v1alpha1.ReasonHubReplaced, fmt.Sprintf(
-				"The proxy serves %s for LoadBalancer %s, but the allocation cannot be restored: %s.", c.Key, c.Holder.Ref, cause))
+				"The proxy serves %s for LoadBalancer %s, but the hub has no record of that allocation, and the allocation cannot be restored: %s.", c.Key, c.Holder.Ref, cause))
 		}
 	}
 }

@@ -124,7 +124,7 @@ func TestFailedAddressDoesNotBlockOthers(t *testing.T) {
 	if err := hub.Get(t.Context(), client.ObjectKey{Name: "stale"}, p); err != nil || p.Spec.Fenced == nil {
 		t.Errorf("outdated proxy was not fenced: %v", err)
 	}
-	if got := recorded["frozen"]; len(got) != 1 || !strings.Contains(got[0], full+" for LoadBalancer t/before, but the allocation cannot be restored: 64 LoadBalancers already share the address") {
+	if got := recorded["frozen"]; len(got) != 1 || !strings.Contains(got[0], full+" for LoadBalancer t/before, but the hub has no record of that allocation, and the allocation cannot be restored: 64 LoadBalancers already share the address") {
 		t.Errorf("got events %q, want one about the holder limit", got)
 	}
 }
