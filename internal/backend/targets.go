@@ -13,15 +13,17 @@ import (
 	"fairlead.dev/fairlead/internal/translate"
 )
 
-// TargetPollInterval is how often an observer checks state that no watch covers.
+// TargetPollInterval is how often to call TargetObserver.Observe if no watch reports changes to the
+// state of the targets.
 const TargetPollInterval = 15 * time.Second
 
-// TargetRequest identifies the LoadBalancer whose targets are observed.
+// TargetRequest is the input that a backend needs to create a TargetObserver for a LoadBalancer.
 type TargetRequest struct {
 	LoadBalancer *clusterv1.LoadBalancer
 	// Class is nil if it does not exist or the LoadBalancer needs none.
 	Class *v1alpha1.LoadBalancerClass
-	// Annotations returns the annotations of the Machine or Node with a UID, and whether it exists.
+	// Annotations looks up a Machine or Node by UID and returns its annotations. It returns false if
+	// there is no such object.
 	Annotations func(uid string) (map[string]string, bool)
 }
 
@@ -33,16 +35,17 @@ type TargetObserver interface {
 	State() ObserverState
 }
 
-// ObserverState applies to all targets of a LoadBalancer.
+// ObserverState holds the results of a TargetObserver that concern the whole LoadBalancer rather
+// than a single target.
 type ObserverState struct {
 	// Paused, if set, explains why the backend's reports cannot be trusted now. The caller must then
 	// leave all targets as they are.
 	Paused string
-	// CleanupBlocked, if set, explains why a deleted LoadBalancer cannot yet remove the annotations
-	// (Cluster API hooks) that delay the deletion of its Machines.
+	// CleanupBlocked, if set, explains why the caller must not yet remove its Cluster API deletion
+	// hooks from the Machines of a LoadBalancer that is being deleted.
 	CleanupBlocked string
-	// ProxyPool names a pool of proxies. The caller must reconcile the LoadBalancer when their
-	// reports change.
+	// ProxyPool names the pool of proxies that report on the targets, if any. The caller must
+	// reconcile the LoadBalancer when those reports change.
 	ProxyPool string
 	// RequeueAfter is how long to wait before calling Observe again. Observe sets it. It is zero if a
 	// watch makes polling unnecessary.
@@ -53,7 +56,8 @@ type ObserverState struct {
 // before that change can be ignored. The caller keeps the entry between reconciles and resets it
 // when the target changes.
 type TargetEntry struct {
-	// Version and Generation are the TargetGroup's resource version and generation as of that change.
+	// Version and Generation are the TargetGroup's resource version and generation when the target
+	// last changed.
 	Version    ack.Version
 	Generation int64
 	// IdleSince is when the target stopped getting new connections. Backends that cannot count
@@ -61,8 +65,8 @@ type TargetEntry struct {
 	IdleSince time.Time
 }
 
-// Targets returns the observer for a LoadBalancer. If its backend is unknown, Targets returns false
-// and the default backend's observer.
+// Targets returns the TargetObserver of the backend that implements req.LoadBalancer. If that
+// backend is unknown, it returns the default backend's observer and false.
 func (r Registry) Targets(req TargetRequest) (_ TargetObserver, known bool) {
 	i := slices.IndexFunc(r, func(b Backend) bool { return b.Claim(&Request{LoadBalancer: req.LoadBalancer}) == ClaimTargets })
 	if i < 0 {
@@ -75,8 +79,9 @@ func (r Registry) Targets(req TargetRequest) (_ TargetObserver, known bool) {
 	return &withProxies{current: r[i].Targets(req), proxies: r[0].Targets(TargetRequest{LoadBalancer: req.LoadBalancer})}, true
 }
 
-// withProxies reports a target as drained only if both the current backend and the proxies agree.
-// Proxies may still have connections from before the class changed its backend.
+// withProxies is the TargetObserver for a LoadBalancer whose backend is not Fairlead's proxies. It
+// reports a target as drained only if both that backend and the proxies do. The LoadBalancerClass
+// may have used the proxies earlier, so they may still have open connections.
 type withProxies struct {
 	current, proxies TargetObserver
 	waiting          bool

@@ -18,7 +18,7 @@ type targetReport struct {
 	entry *v1alpha1.ReportedTarget
 }
 
-// targetReports returns the live proxies' entries for target i of g, sorted by proxy name.
+// targetReports returns what each live proxy reports about target i of g, sorted by proxy name.
 func targetReports(o *Objects, g *v1alpha1.TargetGroup, i int) []targetReport {
 	var out []targetReport
 	for _, v := range proxyViews(o, "") {
@@ -60,7 +60,7 @@ func checksStage(o *Objects, g *v1alpha1.TargetGroup, i int) Stage {
 		case m == nil || m.State != stateUnhealthy:
 		case mayBeHealthy(g, m):
 			r.State, r.Reason, r.Since = Warning, v1alpha1.ReasonTargetsUnhealthy, since
-			r.Message = "health checks fail on at least one Service's port; no permission to read the results for other ports"
+			r.Message = "the target fails the health check on at least one Service's port; you do not have permission to read the results for its other ports"
 			if m.Message != "" {
 				r.Evidence = []Evidence{{State: Warning, Text: m.Message}}
 			}
@@ -89,7 +89,7 @@ func checksStage(o *Objects, g *v1alpha1.TargetGroup, i int) Stage {
 	}
 	if len(others) > 0 {
 		slices.Sort(others)
-		r.Evidence = append(r.Evidence, Evidence{State: OK, Text: "some per-Service health checks fail, which is expected if the Service has no Pod on this Node: " + diag.List(others, maxListedNames)})
+		r.Evidence = append(r.Evidence, Evidence{State: OK, Text: "the Node fails these Service-specific health checks, which is expected for a Service that has no Pod on the Node: " + diag.List(others, maxListedNames)})
 	}
 	live := 0
 	for _, v := range proxyViews(o, "") {
@@ -117,8 +117,9 @@ func checksStage(o *Objects, g *v1alpha1.TargetGroup, i int) Stage {
 	return r
 }
 
-// partialFailures returns the LoadBalancers whose node port fails its health check on target i. It
-// returns nil if all ports fail, or if g is not checked per node port.
+// partialFailures returns the names of the LoadBalancers whose node port fails its health check on
+// target i of g. It returns nil if every node port fails, or if the proxies do not health check
+// each node port separately for g.
 func partialFailures(o *Objects, g *v1alpha1.TargetGroup, i int) []string {
 	if g.TCPFallbackReason() == "" {
 		return nil

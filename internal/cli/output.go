@@ -53,10 +53,11 @@ type Explanation struct {
 	// Kind is Service, LoadBalancer, Node, Address or Proxy.
 	Kind    string `json:"kind"`
 	Subject string `json:"subject"`
-	// Served is true if no stage is broken or waiting.
+	// Served is true if none of the Stages has the state Broken or Waiting.
 	Served bool    `json:"served"`
 	Stages []Stage `json:"stages"`
-	// Connections are the test connections of `explain service`.
+	// Connections holds the results of the TCP connections that `fairlead explain service` opens to
+	// test the Service.
 	Connections []Connection `json:"connections,omitempty"`
 	// Events holds the latest events of the Service and LoadBalancer, oldest first.
 	Events []EventLine `json:"events,omitempty"`
@@ -186,7 +187,8 @@ type Check struct {
 	Since *metav1.Time `json:"since,omitempty"`
 }
 
-// Cleanup is the output of the manager cleanup command.
+// Cleanup is the output of `fairlead manager cleanup`, which removes Fairlead's annotations and
+// labels from Machines and Nodes.
 type Cleanup struct {
 	State CleanupState `json:"state"`
 	// Machines lists the Machines and Nodes that had Fairlead metadata. Nodes have no namespace.

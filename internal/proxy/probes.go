@@ -6,8 +6,9 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// probeTracker computes the probes that a Config needs: one for each health check and non-draining
-// target. It caches the probes of unchanged tenants.
+// probeTracker computes the probes that a Config needs. A probe is one health check of one target
+// address; draining targets are not probed. The result is cached for each tenant until the tenant's
+// configuration changes.
 type probeTracker struct {
 	tenants map[lb.TenantID]tenantProbes
 }

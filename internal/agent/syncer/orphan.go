@@ -4,8 +4,8 @@ import (
 	"time"
 )
 
-// RetentionPeriod is how long a LoadBalancer is kept after its Service disappears without an
-// observed deletion.
+// RetentionPeriod is how long the agent keeps a LoadBalancer whose Service is missing, if it did
+// not see the Service being deleted.
 const RetentionPeriod = 24 * time.Hour
 
 // OrphanState describes a LoadBalancer whose Service is not in the cache.
@@ -24,8 +24,9 @@ type OrphanState struct {
 	Now         time.Time
 }
 
-// EvaluateOrphan returns the reason to keep a LoadBalancer, or "" to delete it, and the retention
-// deadline if there is one.
+// EvaluateOrphan decides whether to delete a LoadBalancer whose Service is missing. keep is the
+// reason to keep it, or "" if it should be deleted now. until is the time at which to delete it, if
+// one is scheduled.
 //
 // A missing Service was not necessarily deleted. Its cluster may have been restored from an old or
 // partial backup.
@@ -47,5 +48,5 @@ func EvaluateOrphan(e OrphanState) (keep string, until time.Time) {
 	if !e.Now.Before(until) {
 		return "", time.Time{}
 	}
-	return "no deletion of the Service was observed", until
+	return "the Service is missing, but the agent did not see it being deleted", until
 }

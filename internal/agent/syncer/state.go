@@ -8,7 +8,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// CacheTimeout limits the wait for a cache to show a write. A restarted watch may never show it.
+// CacheTimeout is the longest time to wait for a write to appear in the informer cache. The limit
+// is needed because a watch that restarts can miss the write.
 const CacheTimeout = 10 * time.Second
 
 // Expectations tracks writes of a value V that may not have reached the cache yet. The zero value
@@ -51,7 +52,7 @@ func Older(a, b string) bool {
 	return err == nil && c < 0
 }
 
-// Timers measures how long a state has lasted per key. The zero value is ready for concurrent use.
+// Timers is a set of stopwatches, one for each Key. The zero value is ready for concurrent use.
 type Timers struct{ started sync.Map }
 
 // Start starts the timer unless it is running, and returns the elapsed time.

@@ -25,7 +25,8 @@ import (
 
 // Change is the desired state of one hub object, which must have a Spec field.
 type Change struct {
-	// Desired is nil to delete the object. Current is nil if the hub does not have it.
+	// Desired is the object to write, or nil to delete it. Current is the object as it is in the hub,
+	// or nil if it does not exist.
 	Desired, Current client.Object
 	// Serial postpones this change until the previous write to the same object has reached the cache.
 	Serial bool
@@ -79,8 +80,8 @@ type objectID struct{ kind, name string }
 
 func idOf(obj client.Object) objectID { return objectID{kindOf(obj), obj.GetName()} }
 
-// Writer writes the hub objects of one source. It does not repeat a write just because the cache
-// is behind. It is safe for concurrent use.
+// Writer creates, updates and deletes objects in the hub. It remembers its recent writes, so that a
+// stale cache does not make it repeat them. It is safe for concurrent use.
 type Writer struct {
 	env     *Env
 	written Expectations[objectID, client.Object]
@@ -97,7 +98,7 @@ func Pending[T Object](w *Writer, name string, current T) (T, time.Duration) {
 	return obj, wait
 }
 
-// Apply writes the objects that differ from the hub's.
+// Apply makes the changes in set, and skips objects that are already up to date in the hub.
 func (w *Writer) Apply(ctx context.Context, set Objects) (Result, error) {
 	var res Result
 	apply := func(c Change) (wrote, inSync bool, err error) {
@@ -116,10 +117,10 @@ func (w *Writer) Apply(ctx context.Context, set Objects) (Result, error) {
 			expired = append(expired, c.Current)
 		}
 	}
-	// The retain-until annotation is the deadline for removing the targets of missing Nodes. Remove
-	// it with a patch, because server-side apply keeps it if an administrator has edited it. Wait
-	// until all TargetGroups are written, or targets that failed to be removed would get a new
-	// deadline.
+	// Clear the retain-until annotation, which is the deadline for removing the targets of missing
+	// Nodes. This needs a patch, because server-side apply keeps an annotation that an administrator
+	// has edited. Do so only if all TargetGroups were written. Otherwise, targets left over from a
+	// failed write would get a new deadline.
 	err := errors.Join(errs...)
 	for _, obj := range expired {
 		if err == nil {
@@ -153,8 +154,8 @@ func (w *Writer) apply(ctx context.Context, c Change) (wrote bool, wait time.Dur
 	if origin := c.Desired.GetAnnotations()[v1alpha1.AnnotationOrigin]; origin != "" && exists(c.Current) && c.Current.GetAnnotations()[v1alpha1.AnnotationOrigin] != origin {
 		return false, 0, nameConflictError(id)
 	}
-	// Compare the retain-until annotation only for TargetGroups. On LoadBalancers, Loop patches it
-	// separately.
+	// A change to the retain-until annotation (the deadline for a delayed cleanup) causes a write
+	// only for TargetGroups. For LoadBalancers, Loop updates the annotation with a separate patch.
 	_, isGroup := c.Desired.(*v1alpha1.TargetGroup)
 	switch last, wait, pending := w.written.Pending(id, c.Current); {
 	case pending && (c.Serial || Matches(last, c.Desired)):
@@ -233,8 +234,9 @@ func (w *Writer) delete(ctx context.Context, objects ...client.Object) error {
 	return errors.Join(errs...)
 }
 
-// setRetention sets the retain-until annotation, which delays the cleanup of a hub object whose
-// tenant object is missing. A nil until removes the annotation.
+// setRetention sets the retain-until annotation on obj. The annotation delays cleanup in the hub
+// after a Service or other source object goes missing in the tenant cluster. A nil until removes
+// the annotation.
 func (w *Writer) setRetention(ctx context.Context, obj client.Object, until *string) error {
 	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"uid": obj.GetUID(), "annotations": map[string]any{v1alpha1.AnnotationRetainUntil: until}}})
 	if err != nil {
@@ -244,7 +246,8 @@ func (w *Writer) setRetention(ctx context.Context, obj client.Object, until *str
 	return client.IgnoreNotFound(w.record("annotating", idOf(obj), err))
 }
 
-// record counts a write and adds context to its error.
+// record counts a write to the hub in the metrics. It returns err, if any, prefixed with the verb
+// and the object's kind and name.
 func (w *Writer) record(verb string, id objectID, err error) error {
 	w.env.Metrics.RecordWrite(Hub, strings.ToLower(id.kind), err)
 	if err != nil {

@@ -12,7 +12,8 @@ import (
 	"fairlead.dev/fairlead/provider/contract"
 )
 
-// targetObserver reads the state of a LoadBalancer's targets from its provider object.
+// targetObserver reads the state of a LoadBalancer's targets from the status of the provider's
+// custom resource.
 type targetObserver struct {
 	loadBalancer *clusterv1.LoadBalancer
 	class        *v1alpha1.LoadBalancerClass
@@ -30,8 +31,8 @@ func (*targetObserver) State() backend.ObserverState {
 	return backend.ObserverState{RequeueAfter: backend.TargetPollInterval}
 }
 
-// Observe implements backend.TargetObserver. It uses a reported state only if the provider has
-// observed the target's latest change and both the name and the address match.
+// Observe implements backend.TargetObserver. It looks up each target in the provider's status by
+// name and address, and ignores a status that predates the target's latest change.
 func (o *targetObserver) Observe(ctx context.Context, g *v1alpha1.TargetGroup, entryOf func(*v1alpha1.Target) *backend.TargetEntry) (func(at int) lifecycle.TargetObservation, error) {
 	report, explanation, err := o.readTargets(ctx, o.loadBalancer, o.class)
 	if err != nil {

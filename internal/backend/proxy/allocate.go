@@ -16,8 +16,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// allocate allocates addresses for the LoadBalancer. A rejected LoadBalancer keeps its current
-// addresses but gets no new ones.
+// allocate allocates addresses for the LoadBalancer. If all its ports fail validation, the
+// LoadBalancer keeps its current addresses but gets no new ones.
 func (b *Backend) allocate(ctx context.Context, f *evaluation) error {
 	l, ref := f.LoadBalancer, f.Ref()
 	if f.Rejected() {
@@ -39,7 +39,7 @@ func (b *Backend) allocate(ctx context.Context, f *evaluation) error {
 	f.allocation = allocation
 	for _, e := range allocation.Entries {
 		if a, ok := b.Allocator.Get(e.Name); ok && allocator.IsOrphaned(a.Object) {
-			b.Addresses.Add("", e.Name) // Let the Address controller notice that the LoadBalancer exists again.
+			b.Addresses.Add("", e.Name) // The Address is marked as having no LoadBalancer. Enqueue it so that its controller removes the mark.
 		}
 	}
 	switch {
@@ -57,7 +57,7 @@ func (b *Backend) allocate(ctx context.Context, f *evaluation) error {
 // same ones after a move to another hub. It skips LoadBalancers that an agent manages or that
 // request other addresses.
 func (b *Backend) pinAddresses(ctx context.Context, l *clusterv1.LoadBalancer, allocation allocator.Result) error {
-	allocated := slices.DeleteFunc(allocation.Addresses(), func(a string) bool { return a == ipam.HostsIPv4 || a == ipam.HostsIPv6 }) // Proxy host addresses cannot be requested.
+	allocated := slices.DeleteFunc(allocation.Addresses(), func(a string) bool { return a == ipam.HostsIPv4 || a == ipam.HostsIPv6 }) // Omit the placeholders for the proxies' own addresses, which spec.addresses cannot request.
 	foreign := func(a string) bool { return !slices.Contains(allocated, a) }
 	if l.Annotations[v1alpha1.AnnotationOrigin] != "" || len(allocated) <= len(l.Spec.Addresses) || slices.ContainsFunc(l.Spec.Addresses, foreign) {
 		return nil
@@ -70,8 +70,8 @@ func (b *Backend) pinAddresses(ctx context.Context, l *clusterv1.LoadBalancer, a
 	return nil
 }
 
-// allocationRequest builds the allocator request for a LoadBalancer. It reduces the Tenant's quota
-// by the number of LoadBalancers that other backends implement.
+// allocationRequest builds the allocator request for a LoadBalancer. The allocator does not see
+// LoadBalancers that use other backends, so their number is subtracted from the Tenant's quota.
 func (b *Backend) allocationRequest(req *backend.Request) ipam.Request {
 	l, services := req.LoadBalancer, b.QuotaUsed(req.LoadBalancer.Namespace)
 	n := ipam.Request{

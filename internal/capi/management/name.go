@@ -14,11 +14,12 @@ import (
 
 const originKind = "LoadBalancer/"
 
-// FromMachine is the value of v1alpha1.LabelGeneratedFrom on TargetGroups of Machines.
+// FromMachine is the value of the v1alpha1.LabelGeneratedFrom label on TargetGroups that were
+// generated from Machines.
 const FromMachine = "Machine"
 
-// Name returns the name of a LoadBalancer's copy in the hub. It depends only on key and does not
-// collide with names generated for Services.
+// Name returns the name under which the agent copies the management cluster's LoadBalancer key to
+// the hub. The name is deterministic and does not collide with names generated for Services.
 func Name(key types.NamespacedName) string {
 	return service.Name(types.NamespacedName{Namespace: originKind + key.Namespace, Name: key.Name})
 }
@@ -54,8 +55,8 @@ func Origin(o metav1.Object) (types.NamespacedName, bool) {
 	return key, isGroup || o.GetName() == Name(key)
 }
 
-// ParseLocalGroup returns the LoadBalancer and the number n of a TargetGroup <lb>-targets-<n> in
-// the management cluster. It returns false unless the group was generated from Machines.
+// ParseLocalGroup splits the name of a TargetGroup in the management cluster, which has the form
+// <LoadBalancer>-targets-<number>. It returns false unless the group was generated from Machines.
 func ParseLocalGroup(g *v1alpha1.TargetGroup) (key types.NamespacedName, number int, ok bool) {
 	name, number, ok := machines.ParseGroupName(g.Name)
 	if !ok || g.Labels[v1alpha1.LabelGeneratedFrom] != FromMachine || g.Labels[v1alpha1.LabelLoadBalancerName] != name {

@@ -16,7 +16,8 @@ import (
 
 // Result is the outcome of [Allocator.Allocate].
 type Result struct {
-	// Entries lists the persisted allocations, starting with the primary family.
+	// Entries lists the allocations that are saved as Address objects. The LoadBalancer's first IP
+	// family comes first.
 	Entries []ipam.Entry
 	// Version is the highest resource version among the Address objects of Entries.
 	Version ack.Version
@@ -28,8 +29,8 @@ type Result struct {
 	Reason, Message string
 }
 
-// Addresses returns the distinct allocated addresses. 0.0.0.0 and :: stand for the proxy host
-// addresses.
+// Addresses returns the distinct allocated addresses. 0.0.0.0 and :: are placeholders that mean
+// that each proxy serves the LoadBalancer on its own host's address.
 func (g *Result) Addresses() []string {
 	out := make([]string, 0, len(g.Entries))
 	for _, e := range g.Entries {
@@ -104,8 +105,9 @@ func (k *Allocator) Allocate(ctx context.Context, n ipam.Request) (Result, error
 	return Result{}, fmt.Errorf("allocating an address for %s: %w", n.Ref, errTooManyConflicts)
 }
 
-// decide calls ipam to choose addresses. On an address that namespaces may share, new ports must
-// wait until all proxies have applied the latest version of the Address.
+// decide chooses addresses for request n. If several namespaces may share an address, it allocates
+// more ports on that address only after all proxies have applied the latest version of the Address
+// object.
 func (k *Allocator) decide(n ipam.Request) ipam.Decision {
 	return k.allocations.Decide(n, func(e ipam.Entry) bool {
 		_, pending := k.unwritten[e.Name] // Proxies cannot have applied a change that exists only in memory.
@@ -137,9 +139,9 @@ func (k *Allocator) Release(ctx context.Context, ref ipam.Ref) error {
 	return nil
 }
 
-// Move handles a LoadBalancer that was migrated to another hub and keeps its addresses there. It
-// sets the unshared Addresses to phase Moved, which reserves them until an administrator deletes
-// them, and returns their names.
+// Move reserves the addresses of a LoadBalancer that now uses them in another hub. It sets the
+// phase of each Address to Moved, unless another LoadBalancer shares it, and returns the names of
+// the moved Addresses. They stay reserved until an administrator deletes them.
 func (k *Allocator) Move(ctx context.Context, ref ipam.Ref) (moved []string, err error) {
 	for range maxAttempts {
 		k.mu.Lock()
@@ -166,11 +168,11 @@ func (k *Allocator) Move(ctx context.Context, ref ipam.Ref) (moved []string, err
 			}
 		}
 	}
-	return nil, fmt.Errorf("moving the addresses of %s: %w", ref, errTooManyConflicts)
+	return nil, fmt.Errorf("marking the addresses of LoadBalancer %s as moved to another hub: %w", ref, errTooManyConflicts)
 }
 
-// RemoveHolder removes a LoadBalancer from a shared Address. If no other LoadBalancer uses it, the
-// Address enters phase Releasing instead.
+// RemoveHolder ends LoadBalancer ref's use of the named Address. If other LoadBalancers share the
+// Address, it stays allocated to them. Otherwise, it enters phase Releasing.
 func (k *Allocator) RemoveHolder(ctx context.Context, name string, ref ipam.Ref) error {
 	for range maxAttempts {
 		k.mu.Lock()
@@ -275,9 +277,9 @@ func (k *Allocator) PersistedAddresses(ctx context.Context, ref ipam.Ref) ([]str
 	return out, nil
 }
 
-// confirm reloads an Address from the API server if it has a pending write and is still allocated
-// to LoadBalancer ref. If the address has gone to another LoadBalancer, reloading would discard
-// that LoadBalancer's unwritten allocation.
+// confirm replaces the in-memory state of an Address with the API server's, if it has unsaved
+// changes and belongs to LoadBalancer ref. It skips an Address that now belongs to another
+// LoadBalancer, whose unsaved allocation would otherwise be lost.
 func (k *Allocator) confirm(ctx context.Context, name string, ref ipam.Ref) error {
 	lock := k.stripe(name)
 	lock.Lock()

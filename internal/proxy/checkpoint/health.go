@@ -16,17 +16,18 @@ import (
 // checked yet, so without this file it would use dead nodes after a restart. The file is written
 // without fsync.
 
-// HealthPath returns the path of a proxy's health file.
+// HealthPath returns the path of the file in which a proxy saves its failing health checks.
 func HealthPath(dir, proxy string) string { return filepath.Join(dir, proxy+".unhealthy") }
 
-// SaveHealth writes the failing probes in h if they have changed.
+// SaveHealth saves the failing health checks in h to disk, unless they are the same as in the
+// previous call.
 func (f *Writer) SaveHealth(h lb.Health) error {
 	probes := h.Unhealthy()
 	slices.SortFunc(probes, compareProbes)
 	if f.savedHealth != nil && slices.Equal(*f.savedHealth, probes) {
 		return nil
 	}
-	f.savedHealth = &probes // A failed write is not retried until the next change.
+	f.savedHealth = &probes // A failed write is not retried until the set of failing health checks changes.
 	path := HealthPath(filepath.Dir(f.path), f.header.Proxy)
 	b, err := json.Marshal(probes)
 	if err == nil {

@@ -29,12 +29,14 @@ const (
 	renewalsPerCount = 6
 )
 
-// errUnverified blocks writes while the hub may have been restored or replaced.
+// errUnverified is returned instead of writing to the hub while the proxy is checking whether the
+// hub was restored from a backup or replaced.
 var errUnverified = errors.New("still checking whether the hub was restored or replaced")
 
-// Lease renews the proxy's Lease after registration, periodically and when a manager requests it.
-// Each renewal records the resource versions of the hub objects that the proxy has applied, so an
-// idle proxy needs no status updates.
+// Lease renews the Lease object that shows that the proxy is alive. Once the proxy has registered
+// with the hub, it renews periodically and whenever a manager asks. Each renewal also records the
+// resource versions of the hub objects that the proxy has applied, so an idle proxy does not need
+// to update its Proxy status.
 type Lease struct {
 	o          Options
 	instanceID string
@@ -67,9 +69,8 @@ func (l *Lease) Run(ctx context.Context) {
 	}
 }
 
-// due returns when to renew the Lease next. That is earlier than scheduled if a manager requests
-// it, or if the last attempt had to wait for a check for a hub restore and that check has now
-// passed.
+// due returns when to renew the Lease next. The renewal is brought forward if a manager has
+// requested one, or if the last attempt failed with errUnverified and writes are allowed again.
 func (l *Lease) due() time.Time {
 	switch unverified := errors.Is(l.err, errUnverified); {
 	case l.r.registeredGeneration.Load() == unregistered:
@@ -101,7 +102,7 @@ func (l *Lease) Step(ctx context.Context) {
 		l.failures = 0
 		if request != l.handledRequest {
 			l.handledRequest = request
-			pause = l.o.Jitter(pause, 0.5, 1) // All proxies receive the request at the same time.
+			pause = l.o.Jitter(pause, 0.5, 1) // All proxies get a manager's renewal request at once, so spread out their next renewals.
 		}
 		l.o.Metrics.write("written", "lease")
 		if l.attempts%renewalsPerCount == 0 {
@@ -136,7 +137,7 @@ func (l *Lease) renew(ctx context.Context) error {
 		seq = p.seq
 		b, err := json.Marshal(p.versions)
 		if err != nil {
-			return fmt.Errorf("encoding applied resource versions: %w", err)
+			return fmt.Errorf("encoding the resource versions that the proxy has applied: %w", err)
 		}
 		versions = string(b)
 	}

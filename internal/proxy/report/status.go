@@ -320,20 +320,21 @@ func (r *Reporter) desiredStatus() v1alpha1.ProxyStatus {
 		st.AppliedResourceVersions = nil // The versions are from before the hub was restored or replaced.
 	}
 	if len(st.UnconfirmedNamespaces) > maxUnconfirmed {
-		// The list must be truncated. Clear the applied resource versions, or the omitted namespaces
-		// would appear up to date.
+		// The list of namespaces where this proxy may be out of date is too long and must be truncated.
+		// Report no resource versions as applied, or the manager would treat the omitted namespaces as
+		// up to date.
 		st.UnconfirmedNamespaces, st.AppliedResourceVersions = st.UnconfirmedNamespaces[:maxUnconfirmed], nil
 	}
 	switch {
 	case r.state.Decommissioning:
-		// In phase Starting, this proxy does not delay new LoadBalancers, but the manager still waits
-		// for it before reusing an address.
+		// Report phase Starting so that new LoadBalancers can become ready without this proxy. The
+		// manager still waits for this proxy before it reuses an address.
 		st.Phase, st.AppliedResourceVersions = v1alpha1.ProxyStarting, nil
 		setReady(&st, metav1.ConditionFalse, ReasonDecommissioning, "the proxy is being decommissioned; it accepts no new connections and is draining the open ones")
 	case r.state.Fence != nil:
 		// The proxy serves nothing, so it must not report any resource version as applied.
 		st.AppliedResourceVersions = nil
-		setReady(&st, metav1.ConditionFalse, ReasonFenced, fmt.Sprintf("fenced by %s (%s); the proxy serves no traffic until spec.fenced is removed", r.state.Fence.By, r.state.Fence.Reason))
+		setReady(&st, metav1.ConditionFalse, ReasonFenced, fmt.Sprintf("taken out of service by %s (%s); the proxy serves no traffic until spec.fenced is removed", r.state.Fence.By, r.state.Fence.Reason))
 	case r.checkpointErr != nil:
 		r.setCheckpointFailed(&st)
 	case r.status.duplicateID != "":
@@ -357,7 +358,7 @@ func (r *Reporter) servingMessage() string {
 	case r.inbox.Frozen() != nil:
 		return "the proxy is serving its last known configuration (see the HubChanged condition)"
 	case !r.state.FromHub:
-		return "the proxy is serving the configuration from its checkpoint"
+		return "the proxy is serving the configuration from its checkpoint file"
 	}
 	return "the proxy is serving the hub's current configuration"
 }
@@ -366,7 +367,7 @@ func (r *Reporter) servingMessage() string {
 // replacement that this proxy has caught up with.
 func (r *Reporter) epoch() int64 {
 	if r.state != nil && r.state.Generation == r.generation {
-		return r.state.Epoch // Must be consistent with the HubChanged condition, because the manager reads both together.
+		return r.state.Epoch // Take the epoch from r.state, as setHubChanged does for its condition, so that the two agree.
 	}
 	return r.inbox.Identity().Epoch
 }
@@ -427,11 +428,11 @@ func (r *Reporter) setCheckpointFailed(st *v1alpha1.ProxyStatus) {
 		blocked = "acknowledge address releases"
 	}
 	setReady(st, metav1.ConditionFalse, ReasonCheckpointWriteFailed, fmt.Sprintf(
-		"%s, but cannot %s until it can write its checkpoint: %v; free disk space or fix this error", r.servingMessage(), blocked, r.checkpointErr))
+		"%s, but cannot %s until it can save its configuration to its checkpoint file: %v; free disk space or fix this error", r.servingMessage(), blocked, r.checkpointErr))
 }
 
-// reportCheckpointFailure writes the checkpoint error to the Ready condition, and leaves the
-// applied resource versions unchanged.
+// reportCheckpointFailure reports in the Proxy's Ready condition that the configuration cannot be
+// saved to disk. It does not change status.appliedResourceVersions.
 func (r *Reporter) reportCheckpointFailure(ctx context.Context, generation int) error {
 	s := &r.status
 	if r.hubUID == "" || generation != r.generation || !r.inbox.Verified() {

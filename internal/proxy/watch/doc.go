@@ -1,8 +1,9 @@
-// Package watch is the proxy's client for the hub. It collects the watched objects in an Inbox, and
-// the proxy's own Proxy and ProxyReports in a Self.
+// Package watch is the proxy's client for the hub. The Inbox type collects the watched objects. The
+// Self type tracks this proxy's own Proxy and ProxyReport objects.
 //
-// After a reconnect, the Inbox holds events back until it knows whether the hub was restored or
-// replaced. If so, it increments a counter, the generation, and every kind is listed again.
+// After a reconnect, the Inbox buffers events until it knows whether the hub was restored from a
+// backup or replaced. If it was, the Inbox increments a counter, the generation, and every kind is
+// listed again.
 //
 // To watch another kind, add a row to the table in kinds.go.
 package watch

@@ -15,10 +15,12 @@ import (
 // If they match, the buffered events are released. Otherwise, every kind is listed again while the
 // proxy keeps serving. Until the reads succeed, the proxy does not write to the hub.
 
-// SelfProxy identifies the watch of this Proxy in calls to Opened and Lost.
+// SelfProxy is the Resource to pass to Opened and Lost for the proxy's watch of its own Proxy
+// object.
 const SelfProxy = NumResources
 
-// verifyState is the part of an Inbox that tracks the hub's identity.
+// verifyState is the part of an Inbox that detects whether the hub was restored from a backup or
+// replaced by another cluster.
 type verifyState struct {
 	// identity describes the hub that the served configuration came from. During recovery,
 	// newIdentity describes the restored or replacement hub.
@@ -30,14 +32,15 @@ type verifyState struct {
 	// complete. A check is pending while they differ.
 	requested, verified int
 	unverified          chan struct{}
-	// fromCheckpoint is true if the proxy started from a checkpoint, other than in a hot restart, and
-	// has not checked the hub's identity yet.
+	// fromCheckpoint is true if the proxy loaded its configuration from disk and has not yet checked
+	// for a hub restore or replacement. It is false if this process took over from a running one.
 	fromCheckpoint bool
-	// opened holds, for each watch, the number of the hub identity check that was requested when the
-	// watch opened. connected is true until the watch ends.
+	// opened holds, for each watch, the value of requested just after the watch opened. The watch's
+	// events are buffered until verified reaches that value. connected is true until the watch ends.
 	opened    [NumResources + 1]int
 	connected [NumResources + 1]bool
-	// unlisted marks the kinds whose events are dropped until their next list.
+	// unlisted marks the kinds that have not been listed again since the hub was restored or
+	// replaced. Their watch events are dropped.
 	unlisted [NumResources]bool
 	// waiting buffers each kind's events while a check for a hub restore or replacement is pending.
 	waiting [NumResources]batch
@@ -80,8 +83,9 @@ func (b *batch) merge(next batch) {
 	}
 }
 
-// Opened must be called when a watch opens, before its first event, unless the watch starts with a
-// call to Replace. r may be SelfProxy.
+// Opened records that the watch of r has opened, and triggers a check for a hub restore or
+// replacement. Call it before the watch's first event, unless the watch starts by calling Replace.
+// r may be SelfProxy.
 func (in *Inbox) Opened(r Resource) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -93,7 +97,8 @@ func (in *Inbox) open(r Resource) {
 	in.opened[r], in.connected[r] = in.requested, true
 }
 
-// Lost must be called when a watch ends for any reason.
+// Lost records that the watch of r has ended, and triggers a check for a hub restore or
+// replacement. It must be called whenever a watch ends.
 func (in *Inbox) Lost(r Resource) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -135,17 +140,17 @@ func (in *Inbox) HubUID() string {
 	return in.currentIdentity().HubUID
 }
 
-// Verified reports whether the proxy may write to the hub, because no check for a restore or
-// replacement is pending.
+// Verified reports whether the proxy has finished checking for a hub restore or replacement. The
+// proxy must not write to the hub until it has.
 func (in *Inbox) Verified() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.verified == in.requested
 }
 
-// Matches reports whether the given hub state shows no sign of a restore or replacement. If it
-// finds a sign, it triggers a full check. If watched is true, a decrease of the Proxy's
-// status.sequence does not count as a sign, because a user may have cleared the status.
+// Matches reports whether a, which was just read from the hub, is consistent with what the proxy
+// last saw there. If not, it triggers a check for a hub restore or replacement. If watched is true,
+// it ignores a decrease of the Proxy's status.sequence, because a user may have cleared the status.
 func (in *Inbox) Matches(generation int, a HubState, watched bool) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -267,8 +272,9 @@ func (in *Inbox) startGeneration(change *HubChange, a HubState) {
 	wake.Signal(in.changed)
 }
 
-// RestoreIdentity loads the hub identity from a checkpoint. It must be called before any event.
-// hotRestart is true if the previous process is still serving that checkpoint.
+// RestoreIdentity sets the expected hub identity to m, which was saved on disk. Call it before the
+// first watch event. hotRestart is true if this process is taking over from a proxy process that is
+// still serving traffic.
 func (in *Inbox) RestoreIdentity(m HubIdentity, hotRestart bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -310,8 +316,8 @@ func (in *Inbox) Generation() (n int, ends <-chan struct{}) {
 	return in.generation, in.generationDone
 }
 
-// ifGeneration runs f under the lock, unless the hub was restored or replaced since the caller read
-// generation.
+// ifGeneration runs f with the lock held if generation is still current. The generation increases
+// each time the hub is restored from a backup or replaced.
 func (in *Inbox) ifGeneration(generation int, f func()) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -340,8 +346,9 @@ func (in *Inbox) RecordWrite(generation int, hubUID string, proxyUID types.UID, 
 	return true
 }
 
-// RecordRead records the status.sequence from a read of the Proxy. This covers writes whose
-// response was lost.
+// RecordRead remembers the status.sequence of a Proxy that was read from the hub, so that a lower
+// value later reveals a hub restore. RecordWrite alone would miss a status update whose response
+// was lost.
 func (in *Inbox) RecordRead(generation int, proxyUID types.UID, seq int64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -365,8 +372,9 @@ func (in *Inbox) selfDeletedLocked() {
 	}
 }
 
-// Adopt records that the proxy is in sync with the hub, which ends any recovery. It does nothing if
-// the hub was restored or replaced since the caller read generation.
+// Adopt records that the proxy now serves the connected hub's configuration, which ends any
+// recovery from a hub restore or replacement. It does nothing if generation is no longer the value
+// that Generation returns.
 func (in *Inbox) Adopt(generation int, epoch, resyncedEpoch int64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()

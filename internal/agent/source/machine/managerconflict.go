@@ -60,8 +60,8 @@ func (b *managerDetector) Start(ctx context.Context) error {
 	}
 }
 
-// poll reads the Lease and reports whether the state changed. A transient error keeps the previous
-// state.
+// poll reads the manager's Lease and reports whether the active manager changed or this is the
+// first result. After a transient error, it keeps the previous result.
 func (b *managerDetector) poll(ctx context.Context) (changed bool) {
 	readCtx, cancel := context.WithTimeout(ctx, managerPollInterval)
 	defer cancel()

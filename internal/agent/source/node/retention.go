@@ -24,12 +24,13 @@ type RetentionInput struct {
 	Now   time.Time
 }
 
-// RetainedTargets returns the targets to keep although their Nodes are missing, and the deadline.
+// RetainedTargets returns the targets to keep although their Nodes are missing, and the time at
+// which to remove them.
 //
-// A few Nodes may be deleted while the agent is down. If more than half are missing, the cluster
-// was more likely restored from a backup. Removing those targets could cause an outage, whereas a
-// stale target only fails its health check. A target is never retained if an existing Node has its
-// name or address.
+// It starts keeping targets only if more than half of the Nodes are missing, which suggests that
+// the cluster was restored from a backup. Removing those targets could cause an outage, whereas a
+// stale target only fails its health check. A target is never kept if an existing Node has its name
+// or address.
 func RetainedTargets(m RetentionInput) (retained []v1alpha1.Target, until time.Time) {
 	existing := map[string]bool{}
 	for i := range m.Nodes {

@@ -85,8 +85,10 @@ func (r *Reconciler) Names() []string {
 // Changed schedules a status update for a pool.
 func (r *Reconciler) Changed(pool string) { r.Queue.AddAfter("", pool, StatusInterval) }
 
-// ProxiesChanged schedules a status update for the pools with addresses being released. While
-// proxies recover from a hub restore, and once afterward, it does so for all pools.
+// ProxiesChanged is called when the state of proxies changes. It schedules a status update for the
+// AddressPools that are waiting for those proxies to release an address. It updates all
+// AddressPools while any proxy is recovering from a hub restore, and once more when the recovery
+// ends.
 func (r *Reconciler) ProxiesChanged(c proxytracker.Change) {
 	if frozen := len(r.Tracker.OutOfSync().Frozen) > 0; r.frozen.Swap(frozen) || frozen {
 		for _, name := range r.Names() {
@@ -131,7 +133,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	kube.SetDeletionBlocked(&next.Status.Conditions, p.Generation, blockedMessage)
 	wrote, err := kube.PatchStatus(ctx, r.Client, p, next)
 	if err != nil {
-		return reconcile.Result{}, fmt.Errorf("address pool %s: %w", p.Name, err)
+		return reconcile.Result{}, fmt.Errorf("updating AddressPool %s: %w", p.Name, err)
 	}
 	wasDegraded := meta.IsStatusConditionTrue(p.Status.Conditions, clusterv1.ConditionDegraded)
 	if c := meta.FindStatusCondition(next.Status.Conditions, clusterv1.ConditionDegraded); wrote && !wasDegraded && c.Status == metav1.ConditionTrue && r.Events != nil {
@@ -149,7 +151,7 @@ func ready(p *v1alpha1.AddressPool, counts ipam.Counts) metav1.Condition {
 		c.Reason, c.Message = clusterv1.ReasonNotSupported, diag.Capitalize(why)
 	case counts.NoHosts:
 		c.Reason = clusterv1.ReasonNoProxies
-		c.Message = fmt.Sprintf("No proxy in pool %s has a host address, so ports can be allocated but are not served. Start a proxy with --address.", p.Spec.ProxyHosts.Pool)
+		c.Message = fmt.Sprintf("This AddressPool allocates ports on the proxies' own IP addresses, but no proxy in pool %s has a host address, so the ports receive no traffic. Start a proxy with --address.", p.Spec.ProxyHosts.Pool)
 	case len(counts.Overlaps) > 0:
 		c.Reason = v1alpha1.ReasonRangesOverlap
 		c.Message = fmt.Sprintf("The ranges overlap with older AddressPools, which take precedence: %s. Remove the overlap from spec.ranges.", strings.Join(counts.Overlaps, ", "))

@@ -92,8 +92,9 @@ func (r *Reconciler) resolveTargets(ctx context.Context, in *backend.Request) er
 	return nil
 }
 
-// allTargetsRejected returns a problem if the groups have targets but all are invalid or over
-// quota. It does not validate accepted groups again, because many LoadBalancers can share a group.
+// allTargetsRejected returns a problem if the TargetGroups have targets but every target is invalid
+// or over quota. To avoid validating a shared TargetGroup once per LoadBalancer, it inspects
+// targets only if the group's Accepted condition is False.
 func allTargetsRejected(groups []v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, admit func() (translate.Admission, error)) (*diag.Problem, error) {
 	var first *diag.Problem
 	for i := range groups {

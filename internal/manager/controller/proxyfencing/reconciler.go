@@ -20,12 +20,12 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// FencedBy is the value that this controller writes to spec.fenced.by.
+// FencedBy identifies this controller in spec.fenced.by when it marks a Proxy as out of service.
 const FencedBy = "fairlead-manager"
 
-// machineKinds returns the supported versions of the Machine kind. They are explicit because the
-// RESTMapper repeats discovery only for a specific version, and Cluster API may be installed after
-// the manager starts.
+// machineKinds returns the supported versions of the Machine kind. Cluster API may be installed
+// after the manager starts, and the RESTMapper discovers such a new kind only if the lookup names a
+// version.
 func machineKinds() []schema.GroupVersionKind {
 	group := schema.GroupVersion{Group: "cluster.x-k8s.io"}
 	var out []schema.GroupVersionKind
@@ -46,12 +46,13 @@ type Options struct {
 	Reader     client.Reader
 	RESTMapper meta.RESTMapper
 	Tracker    *proxytracker.Tracker
-	// PoolsServedBy returns the AddressPools that have addresses allocated to a proxy pool.
+	// PoolsServedBy returns the names of the AddressPools that have an allocated address that the
+	// proxies in proxyPool serve.
 	PoolsServedBy func(proxyPool string) []string
 	Events        kube.Recorder[*v1alpha1.Proxy]
 }
 
-// Reconciler reconciles Proxies that have a Machine.
+// Reconciler marks Proxies as out of service when the Machine that they ran on has been deleted.
 type Reconciler struct {
 	Options
 	Queue *kube.Queue
@@ -72,8 +73,8 @@ func New(o Options) *Reconciler {
 	return r
 }
 
-// Reconcile sets spec.fenced on a Proxy whose Machine is gone, so that the manager stops waiting
-// for it.
+// Reconcile marks an unreachable Proxy as out of service (spec.fenced) if its Machine was deleted.
+// Drains and address releases then no longer wait for that proxy.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	p := &v1alpha1.Proxy{}
 	if err := r.Client.Get(ctx, req.NamespacedName, p); err != nil {
@@ -95,16 +96,17 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err != nil || !wrote {
 		return reconcile.Result{}, err
 	}
-	r.Logger.Warn("set spec.fenced on an unreachable Proxy because its Machine no longer exists", "proxy", p.Name, "machine", p.Spec.MachineRef.Name)
+	r.Logger.Warn("marked an unreachable Proxy as out of service (spec.fenced) because its Machine no longer exists", "proxy", p.Name, "machine", p.Spec.MachineRef.Name)
 	if r.Events != nil {
 		r.Events.Event(p, "Warning", kube.EventFenced, reason)
 	}
 	return reconcile.Result{}, nil
 }
 
-// mayFence reports whether the named proxy is unreachable while the rest of its pool works
-// normally. If the other proxies are affected too, the hub may have been restored from a backup,
-// and a missing Machine object would not prove that the proxy's host is gone.
+// mayFence reports whether the named proxy may be marked as out of service: it must be unreachable
+// while the rest of its pool works normally. If the other proxies have problems too, the hub may
+// have been restored from a backup, and a missing Machine object would not prove that the proxy's
+// host is gone.
 func mayFence(name string, pool []*ack.Proxy) bool {
 	unreachable, hasHealthyPeer := false, false
 	for _, v := range pool {
@@ -121,9 +123,10 @@ func mayFence(name string, pool []*ack.Proxy) bool {
 	return unreachable && hasHealthyPeer
 }
 
-// isRestoring reports whether an AddressPool that the proxy pool serves has spec.restoring set, in
-// which case Machines may not be restored yet. If no LoadBalancerClass refers to the proxy pool,
-// the classes may not be restored either, so it checks all AddressPools.
+// isRestoring reports whether the hub is still being restored from a backup, in which case a
+// missing Machine may yet reappear. It checks spec.restoring on the AddressPools that proxyPool
+// serves. If no LoadBalancerClass refers to proxyPool, those AddressPools cannot be determined, so
+// it checks all of them.
 func (r *Reconciler) isRestoring(ctx context.Context, proxyPool string) (bool, error) {
 	pools, classes := &v1alpha1.AddressPoolList{}, &v1alpha1.LoadBalancerClassList{}
 	if err := r.Client.List(ctx, pools, client.UnsafeDisableDeepCopy); err != nil {

@@ -7,7 +7,8 @@
 //	draining   A proxy has not confirmed its removal.
 //	drained    All proxies have confirmed its removal.
 //
-// Groups generated from Machines or Nodes use the same rule as their LoadBalancer: a target is
-// active once any live proxy has applied its latest change and finds it healthy. If the class does
-// not use proxies, only the LoadBalancer's status reports when a target is drained.
+// In a TargetGroup generated from Machines or Nodes, a target is active as soon as one live proxy
+// has applied the target's latest change and finds it healthy. This matches the LoadBalancer's
+// status. If the LoadBalancer uses a backend other than the proxies, only the LoadBalancer's status
+// reports when a target is drained.
 package targetgroup

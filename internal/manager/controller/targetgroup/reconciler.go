@@ -31,10 +31,12 @@ type Reconciler struct {
 	Now      func() time.Time
 
 	mu sync.Mutex
-	// targetVersions is keyed by group UID and then target UID. It only covers groups of Machines or
-	// Nodes.
+	// targetVersions records the TargetGroup version at which each target last changed, by
+	// TargetGroup UID and then target UID. It only covers TargetGroups that are generated from
+	// Machines or Nodes.
 	targetVersions map[types.UID]map[string]targetVersion
-	// waiting holds the groups of Machines or Nodes with targets that are being added or drained.
+	// waiting holds the TargetGroups that have a target being added or drained. It only covers
+	// TargetGroups that are generated from Machines or Nodes.
 	waiting map[types.NamespacedName]struct{}
 }
 
@@ -106,8 +108,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return reconcile.Result{}, nil
 }
 
-// admit applies the Tenant's target quota to a group's namespace, and enqueues the other groups
-// whose status.withinQuota is outdated.
+// admit computes which targets in key's namespace fit within the Tenant's quota. It also enqueues
+// the namespace's other TargetGroups if their status.withinQuota differs from the result.
 func (r *Reconciler) admit(ctx context.Context, key types.NamespacedName) (*v1alpha1.Tenant, translate.Admission, error) {
 	tenant, err := kube.TenantOf(ctx, r.Client, key.Namespace)
 	if err != nil {
@@ -130,10 +132,14 @@ func (r *Reconciler) Proxies(ctx context.Context, g *v1alpha1.TargetGroup) ([]*a
 	return r.proxies(ctx, g)
 }
 
-// proxies returns the proxies of every LoadBalancer that selects g, and those that report draining
-// connections to it. Connections can outlive their LoadBalancer, so during a drain it also includes
-// the proxies that serve any address of the namespace or may still use a configuration from before
-// a hub restore.
+// proxies returns the proxies that may have connections to the targets of g:
+//   - proxies that serve a LoadBalancer that selects g
+//   - proxies that report that they are draining a target of g
+//
+// Connections can outlive their LoadBalancer. So while a target is draining, the result also
+// includes:
+//   - proxies that serve any address allocated to g's namespace
+//   - proxies that may still use a configuration from before the hub was restored from a backup
 func (r *Reconciler) proxies(ctx context.Context, g *v1alpha1.TargetGroup) ([]*ack.Proxy, error) {
 	list := &clusterv1.LoadBalancerList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(g.Namespace), client.UnsafeDisableDeepCopy); err != nil {
@@ -174,8 +180,8 @@ func (r *Reconciler) proxies(ctx context.Context, g *v1alpha1.TargetGroup) ([]*a
 	}), nil
 }
 
-// addProxyPools adds the proxy pool of every Address that the namespace holds, in any phase, to
-// pools.
+// addProxyPools finds the Addresses that belong to LoadBalancers in namespace, in any phase, and
+// adds the names of their proxy pools to pools.
 func (r *Reconciler) addProxyPools(ctx context.Context, namespace string, pools map[string]struct{}) error {
 	list := &v1alpha1.AddressList{}
 	if err := r.Client.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {
@@ -199,9 +205,9 @@ func hasDrainingTarget(g *v1alpha1.TargetGroup) bool {
 	return false
 }
 
-// mayServeStaleConfig reports whether p may serve a configuration from before a hub restore in the
-// namespace of g. That cannot be ruled out for a proxy that has no status yet or has not renewed
-// its Lease since this manager started.
+// mayServeStaleConfig reports whether p's configuration for g's namespace may date from before the
+// hub was restored from a backup. To be safe, it also returns true if p has no status yet or has
+// not renewed its Lease since this manager started.
 func mayServeStaleConfig(p *ack.Proxy, g *v1alpha1.TargetGroup) bool {
 	return p.InstanceID == "" || p.Unverified() || p.Frozen() || p.HubChanged != "" && slices.Contains(p.UnconfirmedNamespaces, g.Namespace)
 }
