@@ -55,7 +55,7 @@ func resolveEndpoint(s endpointSources) endpointDecision {
 	case !isSet(s.loadBalancer) || sameEndpoint(s.loadBalancer, s.object):
 		return endpointDecision{endpoint: s.object}
 	case s.exists && isSet(s.object):
-		return endpointDecision{endpoint: s.object, endpointMismatch: diag.Problemf(contract.ReasonEndpointMismatch, "The LoadBalancer's spec.endpoint is %s, but the external load balancer already uses %s. Revert spec.endpoint, or delete this object to replace the load balancer.", formatEndpoint(s.loadBalancer), formatEndpoint(s.object))}
+		return endpointDecision{endpoint: s.object, endpointMismatch: diag.Problemf(contract.ReasonEndpointMismatch, "The LoadBalancer's spec.endpoint is %s, but the external load balancer already uses %s. Revert spec.endpoint, or delete this provider object to replace the external load balancer.", formatEndpoint(s.loadBalancer), formatEndpoint(s.object))}
 	}
 	push := s.loadBalancer
 	return endpointDecision{endpointToWrite: &push, endpoint: push}

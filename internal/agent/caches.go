@@ -86,8 +86,8 @@ func tenantCache() cache.Options {
 		DefaultUnsafeDisableDeepCopy: &disableDeepCopy,
 		ByObject: map[client.Object]cache.ByObject{
 			&v1.Node{}: {Transform: node.Trim},
-			// Controllers in a management cluster modify these kinds after reading them, so they need
-			// copies.
+			// Controllers in a management cluster modify objects of these kinds after reading them, so
+			// the cache must return deep copies.
 			&clusterv1.LoadBalancer{}:              {UnsafeDisableDeepCopy: new(bool)},
 			&v1alpha1.TargetGroup{}:                {UnsafeDisableDeepCopy: new(bool)},
 			&clusterv1.ClusterEndpoint{}:           {UnsafeDisableDeepCopy: new(bool)},

@@ -158,7 +158,7 @@ func (c *Registrar) getLease(ctx context.Context) (*coordinationv1.Lease, error)
 func leaseEpoch(l *coordinationv1.Lease) int64 {
 	n, err := strconv.ParseInt(l.Annotations[v1alpha1.AnnotationEpoch], 10, 64)
 	if err != nil {
-		return 0 // forces a full resync
+		return 0 // Epoch 0 makes the agent rewrite all its objects in the hub.
 	}
 	return n
 }

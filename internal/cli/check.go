@@ -73,8 +73,8 @@ func (r *Report) checkServer(area, object string, s Server) {
 	r.add(c)
 }
 
-// installCommand returns the kubectl command to suggest when an object in the given output section
-// is missing.
+// installCommand returns the kubectl command that installs missing objects. area is the section of
+// the "fairlead check" output that reports them.
 func installCommand(area string) string {
 	switch area {
 	case areaCRDs:
@@ -107,7 +107,7 @@ func (r *Report) checkInstalled(all []Installed) {
 			case i.State == InstalledMissing:
 				c.State, c.Message = Broken, "not found"
 			case i.State == InstalledDifferent:
-				c.State, c.Message = Warning, "differs from this version's manifest; it is from another version or was edited"
+				c.State, c.Message = Warning, "differs from this version's manifest; the object was edited, or was installed by another version of Fairlead"
 			case i.State == InstalledForbidden:
 				c.State, c.Message, c.Fix = Skipped, "no permission to read this object", "Use a cluster administrator's kubeconfig."
 			case i.State == InstalledUnserved:

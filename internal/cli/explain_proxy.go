@@ -70,7 +70,7 @@ func processStage(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Stage {
 	case p.Status.Phase == v1alpha1.ProxyDecommissioned:
 		r.State, r.Reason = Broken, "Decommissioned"
 	case !v.Live:
-		r.Fix = "Check that the proxy is running and can reach the hub. If its host is permanently down, set spec.fenced on the Proxy to unblock drains and address releases."
+		r.Fix = "Check that the proxy is running and can reach the hub. If its host is permanently down, set spec.fenced on the Proxy to mark it as out of service, so that drains and address releases stop waiting for it."
 	case state == Waiting:
 		r.Reason = clusterv1.ReasonPending
 		r.Fix = "Wait, or check the proxy's logs for progress."
@@ -120,7 +120,7 @@ func appliedStage(o *Objects, p *v1alpha1.Proxy, v *ack.Proxy) Stage {
 	}
 	if newer > 0 {
 		r.State = Warning
-		r.Message += fmt.Sprintf("; the proxy has not confirmed newer changes to %s yet, which can take 10s", count(newer, "object"))
+		r.Message += fmt.Sprintf("; the proxy has not confirmed newer changes to %s yet (confirmation can take 10s)", count(newer, "object"))
 	}
 	if len(p.Status.UnconfirmedNamespaces) > 0 {
 		r.State = Warning
@@ -139,20 +139,20 @@ func portsStage(v *ack.Proxy) Stage {
 			f := &report.Rejected[i]
 			rejected++
 			r.Reason = cmp.Or(r.Reason, f.Problem.Reason)
-			r.Evidence = append(r.Evidence, Evidence{State: Broken, Text: fmt.Sprintf("rejected %s of %s/%s: %s: %s", portName(f), namespace, f.LoadBalancer, f.Problem.Reason, f.Problem.Message)})
+			r.Evidence = append(r.Evidence, Evidence{State: Broken, Text: fmt.Sprintf("rejected %s of LoadBalancer %s/%s: %s: %s", portName(f), namespace, f.LoadBalancer, f.Problem.Reason, f.Problem.Message)})
 		}
 		for i := range report.Degraded {
 			f := &report.Degraded[i]
 			if clusterv1.IsTrafficFailure(f.Problem.Reason) {
 				failing++
 				r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("%s/%s: %s: %s", namespace, f.LoadBalancer, f.Problem.Reason, f.Problem.Message)})
-				if f.Problem.Reason == clusterv1.ReasonForwardingBlocked { // Other traffic failures are only warnings, because their cause is not on the proxy's host.
+				if f.Problem.Reason == clusterv1.ReasonForwardingBlocked { // Only this reason points to a fault on the proxy's host, so the other reasons remain warnings.
 					r.State, r.Reason = Broken, cmp.Or(r.Reason, f.Problem.Reason)
 				}
 				continue
 			}
 			degraded++
-			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("the proxy serves %s of %s/%s but ignores %s: %s: %s", portName(f), namespace, f.LoadBalancer, cmp.Or(f.Problem.Field, "a requested feature"), f.Problem.Reason, f.Problem.Message)})
+			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("the proxy serves %s of LoadBalancer %s/%s but ignores %s: %s: %s", portName(f), namespace, f.LoadBalancer, cmp.Or(f.Problem.Field, "a requested feature"), f.Problem.Reason, f.Problem.Message)})
 		}
 		if report.Truncated {
 			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: "the ProxyReport in namespace " + namespace + " is truncated, so some problems may not be shown"})
@@ -161,7 +161,7 @@ func portsStage(v *ack.Proxy) Stage {
 	r.Message = "all ports are served"
 	switch {
 	case rejected > 0:
-		r.State, r.Message = Broken, fmt.Sprintf("the proxy does not serve all ports: %d rejected, %d served with unsupported settings ignored", rejected, degraded)
+		r.State, r.Message = Broken, fmt.Sprintf("the proxy does not serve all ports: it rejected %d, and ignores unsupported settings on %d", rejected, degraded)
 	case failing > 0:
 		r.State, r.Message = worse(r.State, Warning), "connections fail for "+count(failing, "LoadBalancer")
 	case len(r.Evidence) > 0:

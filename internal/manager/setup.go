@@ -130,7 +130,7 @@ type controller interface {
 	SetupWithManager(*setup.Manager) error
 }
 
-// controllers groups the controllers by the name that enables them.
+// controllers returns the controllers, keyed by their name in the --controllers flag.
 func (s *state) controllers(backends backend.Registry) map[string][]controller {
 	m, fencing := s.mgr, setup.Recorder[*v1alpha1.Proxy](s.mgr, "Fence")
 	return map[string][]controller{

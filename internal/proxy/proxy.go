@@ -31,12 +31,13 @@ type Builder interface {
 	Delete(metav1.Object)
 	// SetLastGood records the configuration that the data plane currently serves.
 	SetLastGood(*lb.Config)
-	// Config returns the configuration without health results. It returns the same pointer if nothing
-	// changed.
+	// Config returns the data plane configuration, without health check results. It returns the same
+	// pointer as the previous call if nothing has changed.
 	Config() *lb.Config
 	// Names returns the DNS names of targets, by tenant. The result is immutable.
 	Names() map[lb.TenantID][]string
-	// SetNames sets the addresses of DNS names. Missing names are unresolved.
+	// SetNames sets the resolved addresses of the targets' DNS names. A name that is not in the map
+	// is treated as unresolved.
 	SetNames(map[string][]netip.Addr)
 }
 
@@ -56,7 +57,7 @@ type Resolver interface {
 type Checker interface {
 	// SetProbes replaces the probes to run, by tenant. The maps must not be modified afterwards.
 	SetProbes(map[lb.TenantID]map[lb.Probe]struct{})
-	// Statuses returns an immutable snapshot of the results.
+	// Statuses returns an immutable snapshot of the health check results.
 	Statuses() lb.Health
 	// Changed is signaled when the result of Statuses changes.
 	Changed() <-chan struct{}
@@ -81,22 +82,26 @@ type Options struct {
 	NewBuilder func() Builder
 	Dataplane  dataplane.Dataplane
 	Checker    Checker
-	// Probe runs one check immediately. If it is nil, traffic failures are not diagnosed.
+	// Probe runs one health check immediately, to find out why connections to a target fail. If it is
+	// nil, such failures are not diagnosed.
 	Probe func(lb.Probe) error
 	// Names resolves DNS names. If it is nil, targets without an IP address receive no traffic.
 	Names Resolver
 	// Explain returns a readable reason for a probe's failure, or "" if it is unknown.
 	Explain func(lb.Probe) string
 
-	// StateDir holds the checkpoint and the hot restart socket. If it is empty, both are disabled.
+	// StateDir is the directory for the saved configuration (checkpoint) and the hot restart socket.
+	// If it is empty, the proxy saves no configuration and cannot hot restart.
 	StateDir string
 	// ShutdownTimeout is how long connections may drain when the process stops.
 	ShutdownTimeout time.Duration
-	// HandoverTimeout is how long connections may drain after a hot restart. Zero means no limit.
+	// HandoverTimeout is how long the old process keeps serving its open connections after a new
+	// process takes over in a hot restart. Zero means no limit.
 	HandoverTimeout time.Duration
-	// OnActive is called once this is the proxy's only active process. OnReplaced is called during a
-	// hot restart, before the new process's OnActive. Use them for resources that only one process
-	// can hold. Either may be nil, and both should return quickly.
+	// OnActive is called when this process starts acting as the proxy, at startup or after a hot
+	// restart. OnReplaced is called when a new process takes over, before OnActive runs in that
+	// process. Use them to acquire and release resources that only one process can hold. Either may
+	// be nil, and both should return quickly.
 	OnActive   func()
 	OnReplaced func()
 
@@ -111,7 +116,7 @@ type Environment struct {
 	// InstanceID identifies this process. It must differ on every start.
 	InstanceID string
 	Disk       checkpoint.FS
-	// Jitter randomizes delays, like backoff.Jitter.
+	// Jitter returns d multiplied by a random factor between low and high.
 	Jitter func(d time.Duration, low, high float64) time.Duration
 	// Go runs a ProxyReport write, normally in a new goroutine.
 	Go func(func())
@@ -129,8 +134,10 @@ type Proxy struct {
 	// shutdownListener accepts hot restart connections from new proxy processes while this one shuts
 	// down.
 	shutdownListener *hotrestart.Listener
-	// In a hot restart, oldProcess is this process's predecessor, and newProcess is the connection to
-	// its successor. skipDrain is set when the successor forwards a decommission request.
+	// In a hot restart, oldProcess is the process that this one replaces, and newProcess is the
+	// connection to the process that replaces this one. skipDrain is set when the new process passes
+	// on a request to remove the proxy permanently, so that this process does not wait for open
+	// connections.
 	oldProcess      *hotrestart.OldProcess
 	newProcess      *wire.Conn
 	decommissioning *decommissionRequest
@@ -153,8 +160,9 @@ func newProxy(o Options, env Environment) *Proxy {
 	}
 }
 
-// load reads the state directory and returns the loop with its reporter. After a hot restart,
-// unhealthy lists the probes that were failing in the old process.
+// load reads the state directory and returns the proxy's reconcile loop, including its status
+// reporter. After a hot restart, unhealthy lists the health checks that were failing in the old
+// process.
 func (p *Proxy) load(role role, unhealthy []lb.Probe) *loop {
 	o := p.o
 	var writer *checkpoint.Writer
@@ -190,7 +198,8 @@ func (p *Proxy) InstanceID() string { return p.instanceID }
 // Ready reports whether the data plane has applied its first configuration.
 func (p *Proxy) Ready() bool { return p.ready.Load() }
 
-// readSavedHealth returns the probes that were failing in the previous process, if known.
+// readSavedHealth returns the health checks that were failing before the proxy restarted, or nil if
+// none were saved.
 func (p *Proxy) readSavedHealth() []lb.Probe {
 	if p.o.StateDir == "" {
 		return nil
@@ -202,7 +211,8 @@ func (p *Proxy) readSavedHealth() []lb.Probe {
 	return found
 }
 
-// readCheckpoint returns nil unless there is a valid checkpoint for this proxy and pool.
+// readCheckpoint returns the configuration saved on disk, or nil if it is missing, invalid, or
+// belongs to another proxy or pool.
 func (p *Proxy) readCheckpoint() *checkpoint.Checkpoint {
 	if p.o.StateDir == "" {
 		return nil
@@ -215,7 +225,7 @@ func (p *Proxy) readCheckpoint() *checkpoint.Checkpoint {
 		p.o.Logger.Error("ignoring unreadable checkpoint", "err", err)
 		return nil
 	case g.Proxy != p.o.Name || g.Pool != p.o.Pool:
-		p.o.Logger.Warn("ignoring checkpoint that belongs to another proxy or pool", "proxy", g.Proxy, "pool", g.Pool)
+		p.o.Logger.Warn("ignoring saved configuration (checkpoint) that belongs to another proxy or pool", "proxy", g.Proxy, "pool", g.Pool)
 		return nil
 	}
 	return g

@@ -27,9 +27,9 @@ type evaluation struct {
 	// LoadBalancer on the same addresses.
 	alreadyProgrammed   bool
 	programmed          ack.Programmed
-	unpublishedProblems []ack.Problem // Problems of the proxies whose host addresses are not published.
+	unpublishedProblems []ack.Problem // Problems reported by the proxies whose host addresses are left out of the LoadBalancer's status.
 	anyHostServes       bool          // At least one of the hosts serves a port.
-	waitingMessage      string        // The WaitingForProxies message to keep, or empty to build a new one.
+	waitingMessage      string        // The existing WaitingForProxies condition message to reuse, or empty to build a new one.
 }
 
 func (f evaluation) status() backend.Status {
@@ -121,7 +121,7 @@ func programmedOutcome(f evaluation, ports []clusterv1.PortStatus) backend.Outco
 	return backend.Met(clusterv1.ReasonProgrammed, "")
 }
 
-// withPortError returns port with the error of the first problem that applies to it.
+// withPortError returns port with its Error field set from the first problem that affects the port.
 func withPortError(problems []ack.Problem, port clusterv1.PortStatus) clusterv1.PortStatus {
 	for _, x := range problems {
 		if x.Port == 0 || x.Port == port.Port && x.Protocol == string(port.Protocol) {
@@ -146,14 +146,14 @@ func allocatedMessage(g allocator.Result) string {
 	return strings.Join(out, ", ")
 }
 
-// isWaitingForProxies reports whether the LoadBalancer has addresses and only waits for live
-// proxies to apply it.
+// isWaitingForProxies reports whether the LoadBalancer has its addresses, but some live proxies
+// have yet to apply its configuration.
 func isWaitingForProxies(f evaluation) bool {
 	return len(f.allocation.Entries) > 0 && !f.alreadyProgrammed && !f.programmed.Done() && len(f.programmed.Waiting)+len(f.programmed.Starting) > 0
 }
 
-// currentWaitingMessage returns the WaitingForProxies message of the current generation of l, or
-// "".
+// currentWaitingMessage returns the message of l's Programmed condition if the condition is up to
+// date and has the reason WaitingForProxies. Otherwise it returns "".
 func currentWaitingMessage(l *clusterv1.LoadBalancer) string {
 	c := meta.FindStatusCondition(l.Status.Conditions, clusterv1.ConditionProgrammed)
 	if c == nil || c.ObservedGeneration != l.Generation || c.Reason != clusterv1.ReasonWaitingForProxies {

@@ -22,7 +22,7 @@ type Desired struct {
 	Tenant *v1alpha1.Tenant
 	// Admission identifies the targets that exceed the Tenant's quota.
 	Admission translate.Admission
-	// Problems is the result of translate.Validate.
+	// Problems are the LoadBalancer's validation problems, as found by translate.Validate.
 	Problems []lb.Problem
 	// Groups are the selected TargetGroups. They must not be modified.
 	Groups []v1alpha1.TargetGroup

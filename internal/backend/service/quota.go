@@ -9,7 +9,8 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 )
 
-// Observe records a Service from the informer.
+// Observe records which LoadBalancer owns a Service that the informer has seen, so that it counts
+// toward the Tenant's quota.
 func (s *Backend) Observe(o *corev1.Service) {
 	if name := LoadBalancerOf(o); isOwnedBy(o, name) {
 		s.mu.Lock()
@@ -28,7 +29,7 @@ func (s *Backend) ObserveSlice(o *discoveryv1.EndpointSlice) {
 	}
 }
 
-// Has reports whether a Service may exist for a LoadBalancer.
+// Has reports whether this backend has created, or may have created, a Service for a LoadBalancer.
 func (s *Backend) Has(ref ipam.Ref) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -120,5 +121,6 @@ func (s *Backend) enqueueWaiting(namespace string) {
 	}
 }
 
-// NamespaceChanged must be called when the allocator's quota usage in a namespace may have changed.
+// NamespaceChanged enqueues the LoadBalancers in a namespace that are waiting for quota. Call it
+// whenever the namespace's quota usage in the address allocator may have changed.
 func (s *Backend) NamespaceChanged(namespace string) { s.enqueueWaiting(namespace) }

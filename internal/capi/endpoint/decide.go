@@ -9,8 +9,8 @@ import (
 // Values of Problem.Reason.
 const (
 	// ReasonEndpointConflict: two objects specify different endpoints for a Cluster, so the Cluster
-	// keeps its current endpoint. Make the endpoints match, or set the Cluster annotation
-	// fairlead.dev/accept-endpoint.
+	// keeps its current endpoint. Make the endpoints match or, to change the Cluster's endpoint, set
+	// the Cluster annotation fairlead.dev/accept-endpoint to the new one.
 	ReasonEndpointConflict = "EndpointConflict"
 	// ReasonNoPrimary: the Cluster has several ClusterEndpoints but no single primary. Set
 	// spec.primary on exactly one.
@@ -36,8 +36,8 @@ const (
 // Problem describes a misconfiguration. Its message gives the cause, followed by the fix.
 type Problem struct {
 	Reason, Message string
-	// Source is the object whose endpoint has the problem. It is empty for a Cluster or
-	// ClusterEndpoint.
+	// Source is the kind of object whose endpoint has the problem. It is empty if that object is the
+	// Cluster or a ClusterEndpoint.
 	Source Source
 }
 
@@ -119,7 +119,7 @@ func (f *Input) primary(p *Plan) *ClusterEndpoint {
 			for _, e := range all {
 				names = append(names, e.Name)
 			}
-			p.addProblem(ReasonNoPrimary, "%d of the ClusterEndpoints %s are marked as primary: set spec.primary on exactly one", len(marked), strings.Join(names, ", "))
+			p.addProblem(ReasonNoPrimary, "the Cluster has several ClusterEndpoints (%s), and %d of them are marked as primary: set spec.primary on exactly one", strings.Join(names, ", "), len(marked))
 			return nil
 		}
 		all = marked
@@ -165,8 +165,8 @@ func (f *Input) desired(p *Plan, primary *ClusterEndpoint) HostPort {
 	return HostPort{}
 }
 
-// publish plans to write the desired endpoint to the Cluster if that is allowed. It returns the
-// endpoint that the Cluster will have afterward.
+// publish plans to write the desired endpoint to the Cluster, unless it conflicts with an endpoint
+// that the Cluster must keep. It returns the endpoint that the Cluster will have afterward.
 func (f *Input) publish(p *Plan, desired HostPort, explicit bool) HostPort {
 	switch {
 	case !f.Cluster.IsComplete() && !f.Cluster.IsEmpty() && !desired.completes(f.Cluster):
@@ -183,7 +183,7 @@ func (f *Input) publish(p *Plan, desired HostPort, explicit bool) HostPort {
 		p.Cluster = desired
 		return desired
 	}
-	p.addProblem(ReasonEndpointConflict, "kubeconfigs and nodes already use the Cluster's endpoint %s, but ClusterEndpoint %s specifies %s: make them match, or set the Cluster annotation fairlead.dev/accept-endpoint to %s", f.Cluster, p.Primary, desired, desired)
+	p.addProblem(ReasonEndpointConflict, "kubeconfigs and nodes already use the Cluster's endpoint %s, but ClusterEndpoint %s specifies %s: correct the ClusterEndpoint or, to change the Cluster's endpoint, set the Cluster annotation fairlead.dev/accept-endpoint to %s", f.Cluster, p.Primary, desired, desired)
 	return f.Cluster
 }
 
@@ -195,7 +195,8 @@ func mismatchClause(h HostPort) string {
 }
 
 // generate plans a ClusterEndpoint that records the Cluster's endpoint, so that the endpoint can be
-// put back if it is cleared. It is not needed if a user's ClusterEndpoint provides a host and port.
+// restored if it is cleared from the Cluster. None is needed if a user-created ClusterEndpoint
+// provides a host and port.
 func (f *Input) generate(p *Plan, value HostPort) {
 	if !value.IsComplete() {
 		return
@@ -242,8 +243,8 @@ func (f *Input) pushToLoadBalancer(p *Plan, value HostPort) {
 	}
 }
 
-// pushToProvider copies the LoadBalancer's endpoint to the provider object. The provider may not
-// start until the copy is done.
+// pushToProvider plans copying the LoadBalancer's endpoint to the provider's custom resource. The
+// provider must not create its load balancer until the endpoint has been copied.
 func (f *Input) pushToProvider(p *Plan) {
 	l := f.LoadBalancer
 	if l == nil || l.Provider == nil {
@@ -278,10 +279,10 @@ func (f *Input) pushToInfraCluster(p *Plan, value HostPort, explicit bool) {
 		p.addProblemFor(FromInfraCluster, ReasonInfraManagesEndpoint, "%s %s always creates its own load balancer and endpoint, which Fairlead cannot replace: use %s only as an additional endpoint, or use another infrastructure provider", i.Kind, i.Name, value)
 	case rule.Policy != PolicyPropagate || i.Endpoint.Equivalent(value):
 	case len(missing) > 0:
-		p.addProblemFor(FromInfraCluster, ReasonInfraManagesEndpoint, "%s %s creates its own control plane endpoint: set %s", i.Kind, i.Name, strings.Join(missing, ", "))
+		p.addProblemFor(FromInfraCluster, ReasonInfraManagesEndpoint, "%s %s creates its own control plane endpoint: to use Fairlead's endpoint instead, set %s", i.Kind, i.Name, strings.Join(missing, ", "))
 	case i.Endpoint.IsComplete():
 		p.addProblemFor(FromInfraCluster, ReasonInfraEndpointMismatch, "the Cluster's endpoint is %s, but %s %s has %s: set the same spec.controlPlaneEndpoint on both", value, i.Kind, i.Name, i.Endpoint)
-	case p.Cluster.IsEmpty(): // Only once the Cluster is up to date. Otherwise Cluster API would set the Cluster's endpoint itself.
+	case p.Cluster.IsEmpty(): // Set the InfraCluster's endpoint only after the Cluster's. Otherwise Cluster API would copy it to the Cluster before Fairlead writes it.
 		p.InfraCluster = value
 	}
 }

@@ -32,7 +32,8 @@ func States() []State {
 const (
 	// ReasonNoAddress: the Machine or Node has no usable address. Check spec.addressTypes.
 	ReasonNoAddress = "NoAddress"
-	// ReasonWaitingForHook: the target will be added once its Machine has the deletion hook.
+	// ReasonWaitingForHook: the target will be added once its Machine has the hook that delays
+	// deletion until connections are drained.
 	ReasonWaitingForHook = "WaitingForHook"
 	// ReasonHealthCheckPending: no proxy has reported a health check result for the target yet.
 	ReasonHealthCheckPending = "HealthCheckPending"
@@ -54,15 +55,15 @@ const (
 	// ReasonScalingDown: the cluster autoscaler is about to delete the target's Node.
 	ReasonScalingDown = "ScalingDown"
 	// ReasonMaxWaitExceeded: the Machine's deletion was allowed to proceed because
-	// spec.machineHooks.maxWait elapsed before all proxies had drained it.
+	// spec.machineHooks.maxWait elapsed before all proxies had drained the Machine's connections.
 	ReasonMaxWaitExceeded = "MaxWaitExceeded"
 	// ReasonFrozen: the target is left unchanged, for example because its Machine or Cluster is
 	// paused. The message gives the cause.
 	ReasonFrozen = "Frozen"
 )
 
-// Cause is a reason to drain a target that is inferred from its Machine or Node, not requested by a
-// user.
+// Cause says why Fairlead drains a target without a user's request: its Machine is being updated in
+// place, or its Node is about to be removed by the autoscaler.
 type Cause string
 
 const (
@@ -122,7 +123,7 @@ type Target struct {
 
 	// GroupState is the target's current state in its TargetGroup.
 	GroupState v1alpha1.TargetState
-	// Observation summarizes the proxies' reports for the current GroupState.
+	// Observation summarizes what the proxies report about the target's health and drain progress.
 	Observation TargetObservation
 	// PreviousState is the last recorded lifecycle state.
 	PreviousState State
@@ -132,7 +133,8 @@ type Target struct {
 
 // Decision holds a target's lifecycle state and the changes to apply to it.
 type Decision struct {
-	// State is empty for a new target whose Machine or Cluster is paused.
+	// State is the target's new lifecycle state. It is empty for a new target whose Machine or
+	// Cluster is paused.
 	State           State
 	Reason, Message string
 	// DesiredGroupState is the state to write to the TargetGroup.
@@ -169,9 +171,10 @@ func Decide(l LoadBalancer, targets []Target) []Decision {
 	return out
 }
 
-// targetCounts counts the targets that have no reason to be drained.
+// targetCounts counts the targets that are staying in the load balancer, as opposed to being
+// drained.
 type targetCounts struct {
-	// Active targets accept connections now. Pending targets may do so later.
+	// active counts the targets that accept connections now, and pending those that may do so later.
 	active, pending int
 }
 
@@ -205,13 +208,14 @@ func (m *Target) isDrained(l LoadBalancer) bool {
 }
 
 // mayBeListed reports whether the target may have just been added to a TargetGroup without the
-// cache showing it. It is false if deletion hooks are enabled: the hook is added before the target,
-// so wasListed covers that case.
+// cache showing it. It returns false if deletion hooks are enabled, because the Machine is then
+// annotated before it is added to a TargetGroup, and wasListed detects that.
 func (m *Target) mayBeListed(l LoadBalancer) bool {
 	return !l.HooksEnabled && m.HasAddress && (m.PreviousState == "" || m.PreviousState == Waiting)
 }
 
-// wasListed reports whether the target may have been in a TargetGroup since it was last drained.
+// wasListed reports whether the target's previous state shows that it may have received traffic
+// through a TargetGroup and has not been drained since.
 func (m *Target) wasListed() bool {
 	switch m.PreviousState {
 	case "", Waiting, Removed, Disabled:
@@ -257,7 +261,7 @@ func (m *Target) decideRemoval(l LoadBalancer, s targetCounts) Decision {
 	if m.Deleting && !l.Deleting && !l.ClusterDeleting && m.isActive() && s.active == 0 && s.pending > 0 && m.Waited < l.MaxWait/2 {
 		return Decision{
 			State: Removing, DesiredGroupState: m.GroupState, Reason: ReasonLastActiveTarget,
-			Message: fmt.Sprintf("the last active target keeps serving for up to %s, until another target becomes active", l.MaxWait/2),
+			Message: fmt.Sprintf("this is the last active target, so it keeps serving until another target becomes active, for at most %s", l.MaxWait/2),
 		}
 	}
 	d := m.drain(l, Removing, Removed)
@@ -297,13 +301,13 @@ func (c Cause) reason() string {
 
 func (c Cause) text() string {
 	if c == ScaleDown {
-		return "its Node is about to be scaled down"
+		return "its Node is about to be removed by an autoscaler"
 	}
 	return "its Machine is being updated in place"
 }
 
-// drain decides to drain the target. The resulting State is the argument "during" while the target
-// may still have traffic, and the argument "after" once it has none.
+// drain returns a Decision that drains the target. The parameter during is the State to report
+// while the target may still have traffic, and after is the State to report once it has none.
 func (m *Target) drain(l LoadBalancer, during, after State) Decision {
 	switch {
 	case m.isDrained(l):

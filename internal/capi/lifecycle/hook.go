@@ -12,7 +12,7 @@ import (
 
 // Machine and Node annotations defined by the Cluster API load balancer proposal.
 const (
-	// NameAnnotation lists the LoadBalancers that have the object as a target.
+	// NameAnnotation on a Machine or Node lists the LoadBalancers that have it as a target.
 	NameAnnotation = "loadbalancer.cluster.x-k8s.io/name"
 	// StatusAnnotation holds the target's State. On Nodes, and on Machines with several
 	// LoadBalancers, it is a comma-separated list of name=state pairs.
@@ -108,8 +108,8 @@ func StateIn(annotations map[string]string, loadBalancer string) State {
 	return statesIn(annotations)[loadBalancer]
 }
 
-// LoadBalancersIn returns the sorted, unique LoadBalancer names in annotations. The LoadBalancers
-// may not exist.
+// LoadBalancersIn returns the sorted, unique names of the LoadBalancers that the annotations of a
+// Machine or Node refer to. The LoadBalancers might not exist.
 func LoadBalancersIn(annotations map[string]string) []string {
 	states := statesIn(annotations)
 	names := slices.AppendSeq(strings.Split(annotations[NameAnnotation], ","), maps.Keys(states))

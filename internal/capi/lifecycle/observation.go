@@ -12,13 +12,13 @@ import (
 // TargetObservation summarizes the health or drain progress of a target, as reported by the proxies
 // or by another source, such as a provider.
 type TargetObservation struct {
-	// Observer names who reported on the target, such as a provider or "the hub", for use in
-	// messages. It is empty if the proxies reported. Live, Healthy and Unhealthy count an Observer as
-	// one proxy.
+	// Observer names the source of the target's status, such as a provider or "the hub", for use in
+	// messages. It is empty if the status comes from the proxies. Otherwise, the source counts as a
+	// single proxy in Live, Healthy and Unhealthy.
 	Observer string
-	// Live is the number of running proxies that accept configuration from the hub. Healthy and
-	// Unhealthy count those whose health check of the target passes and fails. The other live proxies
-	// have no result yet.
+	// Live is the number of running proxies that accept configuration from the hub. Of these, Healthy
+	// counts the proxies that find the target healthy, and Unhealthy those that find it unhealthy.
+	// The rest have no health check result yet.
 	Live, Healthy, Unhealthy int
 	// UnhealthyReason is the message of the first proxy that reports the target as unhealthy.
 	UnhealthyReason string

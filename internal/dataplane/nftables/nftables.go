@@ -64,7 +64,8 @@ type Dataplane struct {
 	vips        map[netip.Addr]*address
 	targetAddrs map[netip.Addr]*address
 	targetPorts map[uint16]*targetPort
-	// serving counts, for each target, the target groups that contain it and are not draining it.
+	// serving maps each target to the number of target groups in which it is present and not
+	// draining.
 	serving map[tenantTarget]int
 	marks   *markAllocator
 	dirty   dirty

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// probeMark is the packet mark that exempts probes from connection tracking.
+// probeMark is the packet mark that exempts the packets sent by prober from connection tracking.
 const probeMark = 0x1bfa17ed
 
 // prober wakes up idle TCP connections whose drain timeout has expired. The nftables rules can

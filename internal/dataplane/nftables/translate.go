@@ -44,8 +44,9 @@ func (f *family) dnatChain(w *ruleWriter) chain {
 	}}
 }
 
-// localChain returns a chain that runs after kube-proxy's. It applies DNAT to connections whose
-// target is on this host but is not a node port.
+// localChain returns a NAT chain that runs after kube-proxy's chains. It applies DNAT to
+// connections to a target on this host, unless kube-proxy has already handled them as node port
+// traffic.
 func (l *layout) localChain(w *ruleWriter, name string, hook uint32) chain {
 	return chain{name: name, kind: "nat", hook: hook, priority: afterKubeProxy, rules: [][]expr.Any{
 		join(markBits(markMask|markDelegated, markBase|markDelegated, expr.CmpOpNeq), verdict(expr.VerdictAccept)),
@@ -56,7 +57,7 @@ func (l *layout) localChain(w *ruleWriter, name string, hook uint32) chain {
 }
 
 // dnat returns a rule that applies DNAT to the address and port that earlier rules wrote into the
-// packet, so that the rest of the connection goes there too.
+// first packet, so that the connection's later packets go to the same destination.
 func (f *family) dnat(w *ruleWriter) []expr.Any {
 	return join(w.isSupportedProtocol(), f.match(), []expr.Any{
 		network(1, f.daddr, f.addrLen), transport(2, 2, 2),
@@ -112,13 +113,14 @@ func writePayload(base, offset, length uint32) rawExpr {
 type localTargets struct {
 	// addresses lists the host's addresses, except those that Fairlead added.
 	addresses []netip.Addr
-	// ports holds the target port that draining connections use, for each load balancer port. The
-	// port field of the map key is always 0.
+	// ports maps each load balancer port to the target port that its draining connections use. The
+	// target port is the value, so drainingRouteKey.port is left 0 in the keys.
 	ports map[drainingRouteKey]uint16
 }
 
-// delegatedTarget returns the local node port that a flow was sent to. Conntrack only records the
-// Pod that kube-proxy chose, but draining applies to the node.
+// delegatedTarget returns the node address and node port of a connection that was handed to
+// kube-proxy on this host. Conntrack records only the Pod that kube-proxy chose, but drains are
+// tracked by node.
 func (s *scan) delegatedTarget(f *flow, sp *slotTable) netip.AddrPort {
 	d := s.d
 	if s.local == nil {

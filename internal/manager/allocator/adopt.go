@@ -12,8 +12,8 @@ import (
 	"fairlead.dev/fairlead/internal/ipam"
 )
 
-// annotationAdopted lists, comma-separated, the proxies from whose reports an Address was rebuilt
-// after a hub restore.
+// annotationAdopted marks an Address that was rebuilt from proxy reports after a hub restore. Its
+// value is a comma-separated list of the reporting proxies.
 const annotationAdopted = "fairlead.dev/adopted-from"
 
 // Adopt creates or updates an Address to match what the proxies still serve after a hub restore or
@@ -44,11 +44,12 @@ func (k *Allocator) Adopt(ctx context.Context, key ipam.Key, claims []ipam.Claim
 			return ipam.Adoption{}, err
 		}
 	}
-	return ipam.Adoption{}, fmt.Errorf("adopting address %s: %w", name, errTooManyConflicts)
+	return ipam.Adoption{}, fmt.Errorf("rebuilding Address %s from proxy reports: %w", name, errTooManyConflicts)
 }
 
-// peers considers the proxies that have not disputed the named Address, and determines which of
-// them are known to serve it as the hub specifies. The caller must hold k.mu.
+// peers classifies the proxies that have not reported a conflicting use of the named Address, by
+// whether they are known to serve the address as the Address object specifies. The caller must hold
+// k.mu.
 func (k *Allocator) peers(name string, claims []ipam.Claim, proxies []*ack.Proxy) ipam.Peers {
 	var out ipam.Peers
 	r := k.objects[name]
@@ -79,10 +80,10 @@ func (k *Allocator) peers(name string, claims []ipam.Claim, proxies []*ack.Proxy
 	for _, c := range claims {
 		claimants[c.Proxy] = struct{}{}
 	}
-	// A proxy that disputes the Address is overruled if the confirming proxies outnumber the
-	// disputing ones. A confirming proxy counts only if it has recovered from a hub restore that the
-	// disputing proxy missed, or from any restore if the disputing proxy comes from another hub.
-	// Newly added proxies do not count, because they only repeat what the Address says.
+	// A proxy whose report contradicts the Address is overruled if more proxies confirm the Address
+	// than contradict it. Only confirmations from proxies that have recovered from a hub restore
+	// count, because a newly added proxy merely repeats what the Address says. That restore must be
+	// one that the contradicting proxy missed, unless that proxy last synced with a different hub.
 	out.Overruled = func(proxy string) bool {
 		p := byName[proxy]
 		if p == nil {
@@ -110,8 +111,8 @@ func setAdoptedFrom(a *v1alpha1.Address, claims []ipam.Claim) {
 	a.Annotations[annotationAdopted] = strings.Join(slices.Sorted(maps.Keys(names)), ",")
 }
 
-// updateConflict records whether proxies disagree about who uses an Address. The caller must hold
-// k.mu.
+// updateConflict records whether proxies disagree about which LoadBalancer uses an Address. The
+// caller must hold k.mu.
 func (k *Allocator) updateConflict(name string, d ipam.Adoption) {
 	before := k.conflicts[name]
 	if slices.Equal(before.Proxies, d.Conflicting) {
@@ -141,7 +142,8 @@ type ClaimConflict struct {
 	Proxies []string
 }
 
-// PruneConflicts deletes the recorded conflict of each address that no proxy claims anymore.
+// PruneConflicts forgets that proxies disagreed about which LoadBalancer owns an address, once no
+// proxy reports serving that address. claimed holds the current reports.
 func (k *Allocator) PruneConflicts(claimed map[ipam.Key][]ipam.Claim) {
 	k.mu.Lock()
 	for name := range k.conflicts {

@@ -38,13 +38,14 @@ type Options struct {
 	// up to the given resource version.
 	Applied func(proxyPool string, addresses ack.Version) bool
 	// OutOfSync returns the proxies that may be serving addresses unknown to the hub, for example
-	// after a restore. Allocation pauses in the AddressPools that they serve. OutOfSync may be nil.
+	// after the hub is restored from a backup. Allocation pauses in the AddressPools that those
+	// proxies serve. OutOfSync may be nil.
 	OutOfSync func() *ack.Blockers
 	// PoolsOf returns the AddressPools of the classes that use a proxy pool.
 	PoolsOf func(proxyPool string) []string
 	// Enqueue is called for each LoadBalancer whose allocation has changed or may now change.
 	Enqueue func(ipam.Ref)
-	// UsageChanged is called with the pools and namespaces whose counts have changed.
+	// UsageChanged is called with the pools and namespaces whose number of allocations has changed.
 	UsageChanged func(pools, namespaces []string)
 }
 
@@ -115,7 +116,8 @@ func New(o Options) *Allocator {
 	}
 }
 
-// unlockAndNotify retries queued requests if needed, releases k.mu, and then runs the callbacks.
+// unlockAndNotify retries queued address requests if they might now succeed, releases k.mu, and
+// then reports the changed LoadBalancers, pools and namespaces to the callbacks in Options.
 func (k *Allocator) unlockAndNotify() {
 	k.retryWaiters()
 	enqueued, pools, namespaces := k.toEnqueue, slices.Collect(maps.Keys(k.changedPools)), slices.Collect(maps.Keys(k.changedNS))
@@ -218,7 +220,7 @@ func (k *Allocator) SetPools(pools []ipam.Pool) {
 }
 
 // SetHosts replaces the proxy host addresses, keyed by proxy pool. inactiveHosts holds the
-// addresses of proxies that have spec.fenced set or are decommissioned.
+// addresses of proxies that are marked as out of service (spec.fenced) or decommissioned.
 func (k *Allocator) SetHosts(hosts, inactiveHosts map[string][]netip.Addr) {
 	k.mu.Lock()
 	k.allocations.SetHosts(hosts, inactiveHosts)
@@ -265,8 +267,8 @@ func (k *Allocator) RemoveWaiter(r ipam.Ref) {
 	delete(k.partial, r)
 }
 
-// Waiting returns the LoadBalancers that are waiting for an address in a namespace, or in all
-// namespaces if it is empty.
+// Waiting returns the LoadBalancers that are waiting for an address. If namespace is not empty, it
+// returns only those in that namespace.
 func (k *Allocator) Waiting(namespace string) []ipam.Ref {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -342,8 +344,8 @@ func (k *Allocator) ReleasingInPool(pool string) []Address {
 	})
 }
 
-// filter searches only the Addresses that are being released or whose LoadBalancer is missing. It
-// runs on every proxy status update, so it must not scan all Addresses.
+// filter returns the Addresses for which keep is true, among those that are being released or whose
+// LoadBalancer is missing. It runs on every proxy status update, so it must not scan all Addresses.
 func (k *Allocator) filter(keep func(*v1alpha1.Address) bool) []Address {
 	k.mu.Lock()
 	defer k.mu.Unlock()

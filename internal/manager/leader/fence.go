@@ -36,9 +36,9 @@ type Options struct {
 	Now func() time.Time
 }
 
-// WriteFence wraps a leader election lock and tracks its reads and writes to decide whether the
-// manager may write. It is safe for concurrent use and must not be reused after the manager
-// restarts.
+// WriteFence blocks the manager's API writes if it may have lost leadership, or if the hub was
+// restored or replaced. It detects both by wrapping the leader election lock. It is safe for
+// concurrent use and must not be reused after the manager restarts.
 type WriteFence struct {
 	Options
 
@@ -97,8 +97,9 @@ func (g *WriteFence) markChanged(format string, args ...any) error {
 	return err
 }
 
-// RecordBaseline records the hub's identity and Lease for later comparison. Call it before filling
-// any cache. It is not an error if kube-system or the Lease does not exist yet.
+// RecordBaseline records the hub's UID and leader election Lease, so that a later restore or
+// replacement of the hub can be detected. Call it before filling any cache. It is not an error if
+// kube-system or the Lease does not exist yet.
 func (g *WriteFence) RecordBaseline(ctx context.Context) error {
 	if err := g.verifyHub(ctx, 0); err != nil && !apierrors.IsNotFound(err) {
 		return err
@@ -106,8 +107,8 @@ func (g *WriteFence) RecordBaseline(ctx context.Context) error {
 	return nil
 }
 
-// RecordListOrWatch makes the next Check verify the hub again, because the new list or watch may
-// have reached a restored hub.
+// RecordListOrWatch records that the manager sent a list or watch request. The response could come
+// from a restored or replaced hub, so the next call to Check tests for that again.
 func (g *WriteFence) RecordListOrWatch() {
 	g.mu.Lock()
 	g.listWatches++
@@ -202,7 +203,7 @@ func (g *WriteFence) read(ctx context.Context, lock resourcelock.Interface) (*re
 		return nil, nil, err
 	}
 	if r := (leaseVersion{true, l.LeaderTransitions, l.RenewTime.Time.Truncate(time.Microsecond)}); before.exists && r.compare(before) < 0 {
-		return nil, nil, g.markChanged("the renew time of the leader election Lease moved backward from %s (term %d) to %s (term %d)",
+		return nil, nil, g.markChanged("the renew time of the leader election Lease moved backward from %s (leaseTransitions %d) to %s (leaseTransitions %d)",
 			before.renewal.UTC().Format(time.RFC3339), before.transitions, r.renewal.UTC().Format(time.RFC3339), r.transitions)
 	}
 	g.observeLease(l)

@@ -107,8 +107,9 @@ func newContentBuilder(explain func(lb.Probe) string, names NameErrors) *content
 	return &contentBuilder{explain: explain, names: names, tenants: map[lb.TenantID]*tenantHealth{}}
 }
 
-// build returns the report content by namespace, and the time at which the next
-// UncheckedGracePeriod expires, if any. healthChanged is true if failure messages may have changed.
+// build returns the ProxyReport content by namespace, and the next time at which a target will
+// exceed UncheckedGracePeriod, if any. The caller sets healthChanged if the messages of failed
+// health checks may have changed.
 func (x *contentBuilder) build(s *State, now time.Time, healthChanged bool) (map[string]*content, time.Time) {
 	out := map[string]*content{}
 	in := func(ns string) *content {
@@ -139,8 +140,9 @@ func (c *content) finish() {
 	c.Rejected = slices.Compact(c.Rejected)
 	slices.SortFunc(c.Degraded, compareFrontends)
 	c.Degraded = slices.Compact(c.Degraded)
-	c.Degraded = c.Degraded[:min(len(c.Degraded), MaxEntries)] // These entries are informational, so Truncated is not set.
-	// Sort Gone and Draining targets first so that they survive truncation.
+	c.Degraded = c.Degraded[:min(len(c.Degraded), MaxEntries)] // Dropping Degraded entries does not set Truncated, because they are only informational.
+	// The list may be truncated, so put removed (Gone) and Draining targets first to keep them in the
+	// report.
 	slices.SortFunc(c.Targets, func(a, b v1alpha1.ReportedTarget) int {
 		return cmp.Or(cmp.Compare(priority(a.State), priority(b.State)), cmp.Compare(a.TargetGroup, b.TargetGroup), cmp.Compare(a.Target, b.Target), cmp.Compare(a.Address, b.Address), cmp.Compare(a.Check, b.Check), cmp.Compare(a.TargetUID, b.TargetUID), cmp.Compare(a.GroupUID, b.GroupUID))
 	})
@@ -188,7 +190,7 @@ func addProblems(s *State, in func(string) *content) {
 			c.Rejected = append(c.Rejected, f)
 			return
 		}
-		f.Port, f.Protocol = 0, "" // Report degradation once per LoadBalancer, not per port.
+		f.Port, f.Protocol = 0, "" // Report an ignored setting once per LoadBalancer, not once per port.
 		c.Degraded = append(c.Degraded, f)
 	}
 	for _, p := range s.Rejected {
@@ -205,8 +207,8 @@ func addProblems(s *State, in func(string) *content) {
 	}
 }
 
-// addPartlyUsedNames reports a problem on each LoadBalancer with a target whose DNS name resolves
-// to both usable and ignored addresses.
+// addPartlyUsedNames reports a problem on a LoadBalancer if the proxy uses only some of the
+// addresses that a target's DNS name resolves to.
 func addPartlyUsedNames(t *lb.Snapshot, add func(lb.Problem)) {
 	for _, a := range t.Unresolved {
 		if a.Used == 0 {

@@ -11,7 +11,7 @@ import (
 // to the Reporter.
 type Update struct {
 	State *State
-	// Changes are the object changes to write to the checkpoint.
+	// Changes are the changes to hub objects that must be saved to the checkpoint on disk.
 	Changes []watch.Change
 	// Removal is true if the proxy stopped serving something. The Reporter then flushes the
 	// configuration to disk before it tells the hub, so that a restart cannot undo the removal.
@@ -51,7 +51,7 @@ func (m *queue) put(p Update) {
 	wake.Signal(m.wake)
 }
 
-// take returns the merged Update, or nil if the queue is empty.
+// take empties the queue and returns all queued Updates merged into one, or nil if there were none.
 func (m *queue) take() *Update {
 	m.mu.Lock()
 	defer m.mu.Unlock()

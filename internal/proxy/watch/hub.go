@@ -39,10 +39,11 @@ type Hub interface {
 
 // Source watches the hub.
 type Source interface {
-	// Watch delivers the watched kinds to in, and this proxy's Proxy and ProxyReports to self, until
-	// ctx is done. Lists must be consistent, and each kind's events ordered. Watch calls in.Opened
-	// before a watch's first event and in.Lost when it ends, and then reconnects. It relists
-	// everything after a hub restore or replacement (see Inbox.Generation).
+	// Watch sends events for configuration objects to the Inbox, and events for this proxy's own
+	// Proxy and ProxyReports to Self, until ctx is done. Lists must be consistent, and the events of
+	// each kind must be in order. Watch calls Inbox.Opened before a watch's first event. When a watch
+	// ends, it calls Inbox.Lost and reconnects. It relists everything after the hub is restored or
+	// replaced (see Inbox.Generation).
 	Watch(ctx context.Context, in *Inbox, self *Self)
 }
 

@@ -17,7 +17,7 @@ type Object interface {
 	runtime.Object
 }
 
-// Key names an object within its resource.
+// Key identifies an object among those of the same kind.
 type Key struct {
 	Namespace string `json:"namespace,omitempty"`
 	Name      string `json:"name"`
@@ -46,8 +46,9 @@ func (v Versions) ByName() v1alpha1.ResourceVersions {
 	return out
 }
 
-// Newer reports whether resource version a is later than b, of the same resource. The empty
-// version precedes all others. Client.UID rejects a hub whose versions are not integers.
+// Newer reports whether resource version a is later than b. Both must belong to the same resource
+// type. The empty version precedes all others. Versions are known to be integers, because
+// Client.UID returns an error for any other hub.
 func Newer(a, b string) bool {
 	if b == "" {
 		return a != ""
@@ -58,7 +59,7 @@ func Newer(a, b string) bool {
 
 const lastApplied = "kubectl.kubernetes.io/last-applied-configuration"
 
-// strip clears the fields that do not affect the configuration. It modifies o in place.
+// strip clears the fields of o that do not affect the proxy's configuration.
 func strip(r Resource, o Object) {
 	o.SetManagedFields(nil)
 	delete(o.GetAnnotations(), lastApplied)
@@ -81,7 +82,7 @@ func isEquivalent(a, b Object) bool {
 func quotaStatus(g *v1alpha1.TargetGroup) v1alpha1.TargetGroupStatus {
 	s := v1alpha1.TargetGroupStatus{WithinQuota: g.Status.WithinQuota, OverQuota: g.Status.OverQuota}
 	if len(s.WithinQuota) == 0 && s.OverQuota == 0 {
-		s.TargetCount = min(g.Status.TargetCount, 1) // Cap the count at 1, so that other count changes do not rebuild the configuration.
+		s.TargetCount = min(g.Status.TargetCount, 1) // Record only whether there are any targets, so that a change in their number does not rebuild the configuration.
 	}
 	return s
 }

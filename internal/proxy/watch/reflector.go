@@ -16,8 +16,8 @@ import (
 	"k8s.io/utils/clock"
 )
 
-// reconnectBackoff doubles up to one second, with jitter so that proxies do not all reconnect
-// together.
+// reconnectBackoff returns a delay that doubles up to one second, with jitter so that proxies do
+// not all reconnect together.
 func reconnectBackoff() *wait.Backoff {
 	return &wait.Backoff{Duration: 50 * time.Millisecond, Factor: 2, Jitter: 1, Steps: 6, Cap: time.Second}
 }
@@ -77,7 +77,7 @@ type listWatch struct {
 	resource   string
 	fields     string
 	list       func() runtime.Object
-	// opened is called before the first event of each watch, lost when it has ended.
+	// opened is called before the first event of each watch. lost is called when the watch ends.
 	opened, lost func()
 }
 
@@ -104,7 +104,8 @@ func (l *listWatch) WatchWithContext(ctx context.Context, o metav1.ListOptions) 
 	return &notifyingWatch{w, l.lost, sync.Once{}}, nil
 }
 
-// notifyingWatch calls lost on Stop, which the reflector calls whenever a watch ends.
+// notifyingWatch is a watch whose Stop method also runs the lost callback. The reflector calls Stop
+// whenever a watch ends.
 type notifyingWatch struct {
 	watch.Interface
 	lost func()

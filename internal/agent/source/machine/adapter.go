@@ -228,8 +228,8 @@ func (*adapter) Forget(syncer.Key) {}
 
 func (*adapter) RetentionEvent(of syncer.Key, until time.Time) syncer.Event {
 	return syncer.Event{Name: fmt.Sprintf("fairlead-agent.mirrors.%x", until.Unix()), Warning: true, Reason: service.ReasonLoadBalancersMissing,
-		Note: fmt.Sprintf("LoadBalancer %s and possibly others disappeared without an observed deletion, for example after a restore. The hub keeps serving them until %s and lists them in the Tenant's Ready condition. "+
-			"Recreate a LoadBalancer to keep its address, or recreate and delete it to release the address now", of, until.UTC().Format(time.RFC3339))}
+		Note: fmt.Sprintf("LoadBalancer %s and possibly others are missing from this cluster, but the agent did not see them being deleted, which can happen after a restore from a backup. The hub keeps serving them until %s and lists them in the Tenant's Ready condition. "+
+			"Recreate a LoadBalancer to keep its address. To release the address now, recreate the LoadBalancer and then delete it", of, until.UTC().Format(time.RFC3339))}
 }
 
 // isServed reports whether the hub's copy of l is up to date and served by the proxies.

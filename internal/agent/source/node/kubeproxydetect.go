@@ -25,9 +25,9 @@ const (
 	maxConcurrentProbes = 16
 )
 
-// kubeProxyDetector probes the Nodes to find out whether they run kube-proxy. It probes while all
-// Nodes fail the kube-proxy health check, and while the TCP fallback is in use. It is not safe for
-// concurrent use.
+// kubeProxyDetector probes the Nodes to find out whether they run kube-proxy. It probes in two
+// cases: when all Nodes fail the kube-proxy health check, and when that check has already been
+// replaced by plain TCP checks. It is not safe for concurrent use.
 type kubeProxyDetector struct {
 	*syncer.Env
 	nodes *nodes
@@ -37,8 +37,8 @@ type kubeProxyDetector struct {
 	selector ModeSelector
 }
 
-// Reconcile probes kube-proxy on the Nodes if that is due, and chooses between kube-proxy and TCP
-// health checks.
+// Reconcile chooses whether Node health checks query kube-proxy or only open a TCP connection. If a
+// probe is due, it first probes the Nodes for kube-proxy.
 func (r *kubeProxyDetector) Reconcile(ctx context.Context, _ reconcile.Request) (reconcile.Result, error) {
 	list := &v1alpha1.TargetGroupList{}
 	if err := r.Hub.List(ctx, list, client.InNamespace(r.Namespace)); err != nil {

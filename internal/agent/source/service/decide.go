@@ -18,8 +18,9 @@ const (
 	// Finalizer is the standard finalizer that all Service controllers share. The agent uses it if
 	// Fairlead is the Service's only load balancer.
 	Finalizer = helpers.LoadBalancerCleanupFinalizer
-	// OwnFinalizer replaces the standard finalizer on NodePort Services and on Services that have
-	// another load balancer. On those, a cloud controller may add or remove the standard one.
+	// OwnFinalizer is used instead of the standard finalizer on NodePort Services and on Services
+	// that have another load balancer, because a cloud controller may add or remove the standard
+	// finalizer there.
 	OwnFinalizer = "fairlead.dev/loadbalancer"
 )
 
@@ -84,9 +85,9 @@ func classAnnotation(s *v1.Service) string {
 	return strings.TrimSpace(s.Annotations[v1alpha1.AnnotationClass])
 }
 
-// exposedClass interprets the expose-nodeport or expose-loadbalancer annotation, which opts a
-// Service in to Fairlead. An invalid value also opts in, so that the agent can report the error on
-// the Service.
+// exposedClass parses text, the value of the expose-nodeport or expose-loadbalancer annotation, and
+// returns the LoadBalancerClass and whether the agent manages s. The agent also manages a Service
+// with an invalid value, so that it can report the error on the Service.
 func (f Filter) exposedClass(s *v1.Service, text string) (class string, ours bool) {
 	yes, named := parseExpose(text)
 	switch {
@@ -146,9 +147,11 @@ func HasOwnerAnnotation(s *v1.Service) bool {
 type PublishMode string
 
 const (
-	// InStatus uses status.loadBalancer. It applies if Fairlead is the Service's only load balancer.
+	// InStatus publishes the addresses in the Service's status.loadBalancer. It applies if Fairlead
+	// is the Service's only load balancer.
 	InStatus PublishMode = "status"
-	// InAnnotation uses the annotation fairlead.dev/published-addresses.
+	// InAnnotation publishes the addresses in the Service annotation
+	// fairlead.dev/published-addresses.
 	InAnnotation PublishMode = "annotation"
 )
 

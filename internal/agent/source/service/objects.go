@@ -64,9 +64,9 @@ func (r *adapter) allServices(ctx context.Context, _ client.Object) (requests []
 	return requests
 }
 
-// groups returns a Service's TargetGroups. backend, if not nil, points to another load balancer
-// that serves the Service. pods contain its Pods and are sorted by name. It reads the cache if
-// snapshot is nil.
+// groups returns a Service's TargetGroups from snapshot, or from the cache if snapshot is nil. If
+// another load balancer also serves the Service, backend is the TargetGroup that forwards to it.
+// pods are the TargetGroups of the Service's Pods, sorted by name.
 func (r *adapter) groups(ctx context.Context, key syncer.Key, snapshot *syncer.Snapshot) (backend *v1alpha1.TargetGroup, pods []v1alpha1.TargetGroup, err error) {
 	if snapshot != nil {
 		return snapshot.ByName[Name(key)], snapshot.ByOrigin[OriginOf(key)], nil
@@ -84,8 +84,8 @@ func ownsGroup(key syncer.Key, g *v1alpha1.TargetGroup) bool {
 	return g != nil && g.Annotations[v1alpha1.AnnotationOrigin] == OriginOf(key)
 }
 
-// Dependencies implements syncer.Adapter. It may miss a Pod TargetGroup that is not cached yet, but
-// the Service is reconciled again when that group reaches the cache.
+// Dependencies returns the Service's TargetGroups. It may miss a Pod TargetGroup that is not cached
+// yet, but the Service is reconciled again when that group reaches the cache.
 func (r *adapter) Dependencies(ctx context.Context, key syncer.Key) (objects []client.Object, err error) {
 	backend, pods, err := r.groups(ctx, key, nil)
 	if err != nil {
@@ -130,8 +130,9 @@ func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 	}
 	if podSet != "" {
 		// To avoid an outage, an existing LoadBalancer switches to new Pod TargetGroups only after they
-		// appear in the cache. A switch from node ports also waits until the hub accepts them. Other
-		// changes, such as source ranges, are applied immediately.
+		// appear in the cache. If it currently forwards to node ports, it also waits until the manager
+		// has accepted those TargetGroups. Other changes, such as source ranges, are applied
+		// immediately.
 		set.Fallback = set.Primary
 		if l != nil && PodSet(&l.Spec) != podSet {
 			kept := *want
@@ -141,8 +142,8 @@ func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 				set.Primary = set.Fallback
 			}
 		}
-		// Postpone TargetGroup writes until the previous one reaches the cache. This batches Pod
-		// changes.
+		// Postpone TargetGroup writes until the previous write is visible in the cache. This batches
+		// Pod changes.
 		if podWait > 0 {
 			set.Dependencies, set.RequeueAfter = nil, podWait
 			return set, nil
@@ -208,7 +209,8 @@ func (r *adapter) backendGroup(s *v1.Service, l *clusterv1.LoadBalancer, g *v1al
 	return set
 }
 
-// inPodSet returns the TargetGroups named set-0, set-1 and so on, keyed by that number.
+// inPodSet returns the TargetGroups named "<set>-0", "<set>-1" and so on, keyed by the numeric
+// suffix.
 func inPodSet(groups []v1alpha1.TargetGroup, set string) map[int]*v1alpha1.TargetGroup {
 	out := map[int]*v1alpha1.TargetGroup{}
 	for i := range groups {
@@ -239,7 +241,8 @@ func podsAccepted(groups []v1alpha1.TargetGroup, want *Desired) bool {
 }
 
 // podGroups returns the desired Pod TargetGroups, and how long to wait for the cache to show
-// earlier writes. A Pod stays in its group, so a change to one Pod costs one write.
+// earlier writes. Pods never move between TargetGroups, so a change to one Pod updates only one
+// TargetGroup.
 func (r *adapter) podGroups(key syncer.Key, want *Desired, have map[int]*v1alpha1.TargetGroup) (changes []syncer.Change, wait time.Duration) {
 	set := PodSet(&want.Spec)
 	name := func(index int) string { return fmt.Sprintf("%s-%d", set, index) }
@@ -259,7 +262,8 @@ func (r *adapter) podGroups(key syncer.Key, want *Desired, have map[int]*v1alpha
 		_, pending := syncer.Pending(r.writer, g.Name, g)
 		wait = max(wait, pending)
 	}
-	// Also wait for a new TargetGroup that is not cached yet. It would have the lowest unused index.
+	// The agent may have just created a TargetGroup that is not cached yet, so wait for that write
+	// too. Its name would end in the lowest unused index.
 	free := 0
 	for have[free] != nil {
 		free++

@@ -42,8 +42,9 @@ func releasePatch(s *v1.Service, finalizer string) map[string]any {
 	return map[string]any{"metadata": meta}
 }
 
-// publishPatch sets the addresses and the condition in one patch. This works because the Service
-// status subresource also accepts annotations. A nil condition leaves the existing one unchanged.
+// publishPatch returns one patch that sets a Service's addresses and its Programmed condition. One
+// patch is enough even if the addresses go into an annotation, because the status subresource also
+// accepts annotations. A nil condition leaves the existing one unchanged.
 func publishPatch(s *v1.Service, at PublishMode, ingress []v1.LoadBalancerIngress, condition *metav1.Condition) map[string]any {
 	meta, status := map[string]any{"uid": s.UID}, map[string]any{}
 	_, annotated := s.Annotations[v1alpha1.AnnotationPublishedAddresses]

@@ -28,11 +28,12 @@ type change struct {
 	seen  time.Time
 	// version is the resource version of the latest change.
 	version string
-	// written is true if the change caused a write to the hub. Other changes are not measured.
+	// written is true if the Service change caused a write to the hub. The latency metric includes
+	// only such changes.
 	written bool
 }
 
-// Values of the metric's event label.
+// Values of the event label of the metric that measures how long Service changes take to apply.
 const (
 	eventCreated = "created"
 	eventChanged = "changed"
@@ -42,7 +43,7 @@ func newPropagation(observe func(event string, took time.Duration)) *propagation
 	return &propagation{observe: observe, changes: map[types.NamespacedName]change{}}
 }
 
-// start records a Service change at the given resource version.
+// start starts timing how long the proxies take to apply the given resource version of a Service.
 func (p *propagation) start(key types.NamespacedName, event, version string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -63,7 +64,8 @@ func (p *propagation) markWritten(key types.NamespacedName) {
 	}
 }
 
-// finish ends the measurement when the proxies have applied the given version of the Service.
+// finish records how long a change to the Service took to apply. It is called when the proxies have
+// applied the given version of the Service.
 func (p *propagation) finish(key types.NamespacedName, version string) {
 	p.mu.Lock()
 	c, known := p.changes[key]
@@ -78,7 +80,8 @@ func (p *propagation) finish(key types.NamespacedName, version string) {
 	}
 }
 
-// forget discards the measurement of a Service that was rejected or is no longer managed.
+// forget stops timing how long a Service's latest change takes to be applied. It is called when the
+// Service was rejected or is no longer managed.
 func (p *propagation) forget(key types.NamespacedName) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -40,8 +40,8 @@ func (r *Reconciler) GetClusterInfo(ctx context.Context, key types.NamespacedNam
 	return out, nil
 }
 
-// targetPauseReason returns why targets of the Cluster must not change now, or "". clusterctl move
-// pauses a Cluster and annotates it before deleting it from the source cluster.
+// targetPauseReason returns why the Cluster's load balancer targets must not change now: the
+// Cluster is paused, or clusterctl is moving it. Otherwise it returns "".
 func targetPauseReason(c *unstructured.Unstructured) string {
 	switch {
 	case contract.IsMoving(c):

@@ -33,7 +33,7 @@ func (r *Reconciler) infraSyncedCondition(infra contract.Reference, current rule
 	})
 	switch {
 	case infra.Object == nil:
-		out.Reason, out.Message = clusterv1.ReasonInfraNotFound, fmt.Sprintf("Cannot set the endpoint of %s %s because it does not exist or %s lacks permission to read it: create it, or apply %s.", infra.Kind.Kind, infra.Name, r.Component.Name, r.Component.RBACDir)
+		out.Reason, out.Message = clusterv1.ReasonInfraNotFound, fmt.Sprintf("Cannot set the endpoint of %s %s. If the object does not exist, create it. Otherwise, %s lacks permission to read it: apply the RBAC manifests in %s.", infra.Kind.Kind, infra.Name, r.Component.Name, r.Component.RBACDir)
 	case at >= 0:
 		out.Reason, out.Message = p.Problems[at].Reason, diag.Sentence(p.Problems[at].Message)
 		if push.Policy == rules.PolicySelfManaged {
@@ -43,7 +43,7 @@ func (r *Reconciler) infraSyncedCondition(infra contract.Reference, current rule
 		out.Status, out.Reason = metav1.ConditionTrue, clusterv1.ReasonAsExpected
 		return out, 0
 	default:
-		out.Reason, out.Message = clusterv1.ReasonPending, fmt.Sprintf("Waiting to set the endpoint of %s %s. If this persists, check whether it is paused.", infra.Kind.Kind, infra.Name)
+		out.Reason, out.Message = clusterv1.ReasonPending, fmt.Sprintf("Waiting to set the endpoint of %s %s. If this persists, check whether that object is paused.", infra.Kind.Kind, infra.Name)
 	}
 	return out, pollInterval
 }

@@ -82,7 +82,7 @@ func (r *Reconciler) cleanupMissing(ctx context.Context, lbKey types.NamespacedN
 	if reason := r.possibleRestoreReason(); reason != "" && r.recentlyMissing(lbKey) {
 		blocker = reason
 	} else {
-		observer, _ := r.observer(&clusterv1.LoadBalancer{}, nil, nil) // The deleted LoadBalancer's class is unknown, so use the default observer.
+		observer, _ := r.observer(&clusterv1.LoadBalancer{}, nil, nil) // The deleted LoadBalancer's class is unknown, so read drain progress from the default backend.
 		blocker, err = r.cleanup(ctx, lbKey, "", observer)
 	}
 	if err == nil && blocker != "" {
@@ -92,8 +92,8 @@ func (r *Reconciler) cleanupMissing(ctx context.Context, lbKey types.NamespacedN
 	return err
 }
 
-// possibleRestoreReason returns why a missing LoadBalancer might still be restored from a backup,
-// or "".
+// possibleRestoreReason explains why a restore from a backup may be in progress, in which case a
+// missing LoadBalancer could reappear. It returns "" if there is no sign of a restore.
 func (r *Reconciler) possibleRestoreReason() string {
 	if r.RemoteHub != nil {
 		return "the LoadBalancer is missing, but may reappear if this cluster is being restored from a backup"
@@ -199,8 +199,8 @@ func (r *Reconciler) cleanupPreviousKinds(ctx context.Context, v *snapshot, kind
 	return errors.Join(failed...)
 }
 
-// removeAnnotations removes a LoadBalancer's annotations from all objects of a kind, except those
-// for which keep returns true. The result explains why any had to be skipped, or is empty.
+// removeAnnotations removes a LoadBalancer's annotations from all Machines or Nodes, except those
+// for which keep returns true. If it has to skip other objects, it returns the reason.
 func (r *Reconciler) removeAnnotations(ctx context.Context, lbKey types.NamespacedName, kind rules.Kind, keep func(object) bool) (string, error) {
 	if r.watched(kind).Empty() {
 		if kind == rules.Machines {

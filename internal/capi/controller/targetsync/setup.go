@@ -38,7 +38,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 			return !ok || Manages(l)
 		})),
 		m.Kind(&v1alpha1.TargetGroup{}, MapTargetGroup, predicate.Funcs{DeleteFunc: func(e event.DeleteEvent) bool {
-			if r.RemoteHub != nil { // Only needed in the agent. In the manager, the targetgroup controller calls Forget.
+			if r.RemoteHub != nil { // The agent must forget the deleted TargetGroup here. In the manager, the targetgroup controller does that.
 				r.Versions.Forget(e.Object)
 			}
 			return true
@@ -104,8 +104,8 @@ type kindWatcher struct {
 	failing map[rules.Kind]bool
 }
 
-// discover starts the watches that have become possible. It reports whether the availability of
-// Machines or Nodes has changed.
+// discover starts watching Machines and Nodes once the required CRDs and RBAC permissions exist. It
+// reports whether either kind has become available or unavailable.
 func (f *kindWatcher) discover(ctx context.Context) (changed bool, _ error) {
 	machine, cluster, err := f.servedKinds(ctx)
 	changed, failed := f.handleDiscovery(rules.Machines, machine, err == nil && (machine.Empty() || cluster.Empty()), err, func() error { return f.watchMachines(ctx, machine, cluster) })
@@ -117,8 +117,9 @@ func (f *kindWatcher) discover(ctx context.Context) (changed bool, _ error) {
 	return changed || also, failed
 }
 
-// handleDiscovery starts the watch for a kind if possible and updates the reconciler. absent means
-// that the CRD is not installed.
+// handleDiscovery starts watching Machines or Nodes, unless the CRD is missing (absent) or the
+// check for the CRD and RBAC permissions failed (err). It tells the reconciler whether the kind is
+// watched, and reports whether that has changed.
 func (f *kindWatcher) handleDiscovery(kind rules.Kind, gvk schema.GroupVersionKind, absent bool, err error, startWatch func() error) (changed bool, _ error) {
 	wasFailing := f.failing[kind]
 	f.failing[kind] = err != nil && !apierrors.IsForbidden(err) && !apierrors.IsNotFound(err)
@@ -182,8 +183,8 @@ func (f *kindWatcher) servedKinds(ctx context.Context) (machine, cluster schema.
 	return machine, cluster, nil
 }
 
-// watchMachines starts the Machine and Cluster watches. They are never stopped: if permissions are
-// revoked, the informers retry until they are restored.
+// watchMachines starts the Machine and Cluster watches. The watches are never stopped: if RBAC
+// permissions are revoked, the informers retry until the permissions are restored.
 func (f *kindWatcher) watchMachines(ctx context.Context, machine, cluster schema.GroupVersionKind) error {
 	if f.started[machine] && f.started[cluster] {
 		return nil

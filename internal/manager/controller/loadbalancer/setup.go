@@ -53,8 +53,8 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 	return nil
 }
 
-// groupUsabilityChanged passes TargetGroup updates that change its labels, whether it has a serving
-// target, or which of its targets are rejected.
+// groupUsabilityChanged accepts a TargetGroup update if any of these changed: the labels, whether
+// any target is serving, or the set of rejected targets.
 var groupUsabilityChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 	before, ok := e.ObjectOld.(*v1alpha1.TargetGroup)
 	after, ok2 := e.ObjectNew.(*v1alpha1.TargetGroup)

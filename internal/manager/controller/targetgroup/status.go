@@ -32,7 +32,8 @@ type statusInputs struct {
 	// targetVersions maps each target's UID to the resource version at which it last changed. It is
 	// nil unless the group was generated from Machines or Nodes.
 	targetVersions map[string]ack.Version
-	// delegatedTo names the group's LoadBalancer if its backend does not use proxies.
+	// delegatedTo is the name of the LoadBalancer that uses this TargetGroup, if a backend other than
+	// the proxies serves that LoadBalancer.
 	delegatedTo string
 	// admission identifies the targets that exceed the Tenant's quota.
 	admission translate.Admission
@@ -68,7 +69,8 @@ func buildStatus(f statusInputs) v1alpha1.TargetGroupStatus {
 	set := conditions.Setter(&s.Conditions, f.group.Generation)
 	active := len(f.group.Spec.Targets) - len(s.Targets)
 	if problems := translate.ValidateTargetGroup(f.group, f.tenant, f.admission); len(problems) > 0 {
-		// Do not count rejected targets as active just because no proxy reports a problem with them.
+		// Proxies report no health problems for rejected targets, so exclude those from the active
+		// count explicitly.
 		active = min(active, translate.CountUsableTargets(f.group, f.tenant, f.admission))
 		var lines []string
 		for _, p := range problems {

@@ -25,11 +25,12 @@ const (
 	// agentLeaseTimeout is how long an agent stays live without renewing its Lease. Agents renew
 	// every minute.
 	agentLeaseTimeout = 150 * time.Second
-	// checkInterval is the maximum time between checks of a deadline. It limits the effect of clock
-	// changes.
+	// checkInterval is the maximum time between checks of whether an agent has exceeded
+	// ResyncTimeout. It limits the delay if the system clock jumps.
 	checkInterval = time.Hour
-	// annotationExtendedEpoch holds the number of the hub restore after which the Tenant's agent got
-	// extra time to rewrite its objects. It prevents a second extension for the same restore.
+	// annotationExtendedEpoch records that a Tenant's agent got extra time to rewrite its objects
+	// after a hub restore. The value is the restore's sequence number (epoch), so that the time is
+	// extended only once per restore.
 	annotationExtendedEpoch = "fairlead.dev/retention-extended-epoch"
 )
 
@@ -42,8 +43,8 @@ type Options struct {
 	Now     func() time.Time
 }
 
-// Reconciler asks each Tenant's agent to rewrite its objects after a hub restore, and records when
-// it has.
+// Reconciler asks each Tenant's agent to rewrite its objects after the hub is restored from a
+// backup, and records in the Tenant's status when the agent has finished.
 type Reconciler struct {
 	Options
 	Queue *kube.Queue
@@ -151,27 +152,27 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		return reconcile.Result{}, fmt.Errorf("updating status.hubEpoch and status.agentEpoch of Tenant %s: %w", t.Name, err)
 	}
 	if wrote {
-		r.Logger.Info("updated the hub restore counters in Tenant status", "tenant", t.Name, "hub", current, "agent", next.Status.AgentEpoch)
+		r.Logger.Info("updated the Tenant status fields that track whether its agent has resynchronized after a hub restore", "tenant", t.Name, "hub", current, "agent", next.Status.AgentEpoch)
 	}
 	return reconcile.Result{RequeueAfter: requeueAfter}, nil
 }
 
-// waitForAgent gives the agent a deadline to rewrite its objects after a hub restore. After the
-// deadline, it updates the status of next as if the agent had finished.
+// waitForAgent gives the agent a deadline to rewrite its objects after a hub restore. If the
+// deadline passes, it marks the agent as finished anyway in next, the updated copy of the Tenant.
 func (r *Reconciler) waitForAgent(ctx context.Context, t *v1alpha1.Tenant, a agent, next *v1alpha1.Tenant, proxies []*ack.Proxy) (requeueAfter time.Duration, err error) {
 	until, parseErr := time.Parse(time.RFC3339, t.Annotations[v1alpha1.AnnotationRetainUntil])
 	newDeadline, epoch := r.Now().Add(ResyncTimeout).UTC().Format(time.RFC3339), strconv.FormatInt(next.Status.HubEpoch, 10)
 	raised := next.Status.HubEpoch > t.Status.HubEpoch
 	keepDeadline := r.waits.observeTenant(t, a, raised, proxies)
 	switch left := until.Sub(r.Now()); {
-	case parseErr != nil, raised && left < ResyncTimeout-time.Minute && !keepDeadline: // The deadline is missing or from an earlier restore.
+	case parseErr != nil, raised && left < ResyncTimeout-time.Minute && !keepDeadline: // The agent's resync deadline is missing, or was set for an earlier hub restore.
 		return checkInterval, r.setDeadline(ctx, t, newDeadline, "")
 	case left > 0:
 		return min(checkInterval, max(left, time.Second)), nil
 	case a.liveness == agentUnverified:
 		return agentLeaseTimeout - a.since, nil // Wait until the Lease is renewed or expires.
 	case a.liveness == agentLive && a.hasEpoch && t.Annotations[annotationExtendedEpoch] != epoch:
-		return checkInterval, r.setDeadline(ctx, t, newDeadline, epoch) // Extend the deadline once if the agent is running.
+		return checkInterval, r.setDeadline(ctx, t, newDeadline, epoch) // The agent is running, so give it more time to rewrite its objects, once per hub restore.
 	}
 	next.Status.AgentEpoch = next.Status.HubEpoch
 	r.Logger.Warn("timed out waiting for agent to resynchronize after hub restore", "tenant", t.Name, "epoch", next.Status.HubEpoch)
@@ -182,8 +183,9 @@ func (r *Reconciler) waitForAgent(ctx context.Context, t *v1alpha1.Tenant, a age
 	return 0, nil
 }
 
-// setDeadline annotates the Tenant with the time by which its agent must rewrite its objects. If
-// until or extendedEpoch is empty, the corresponding annotation is removed.
+// setDeadline sets two Tenant annotations. until is the time by which the agent must rewrite its
+// objects after a hub restore. extendedEpoch identifies the restore for which that time was already
+// extended. An empty value removes the annotation.
 func (r *Reconciler) setDeadline(ctx context.Context, t *v1alpha1.Tenant, until, extendedEpoch string) error {
 	next := t.DeepCopy()
 	if next.Annotations == nil {
@@ -212,7 +214,8 @@ const (
 // agent is the state of a Tenant's agent, derived from its Lease.
 type agent struct {
 	epoch int64
-	// hasEpoch is true if the Lease says which hub restore the agent last recovered from.
+	// hasEpoch is true if the agent's Lease records the number of the last hub restore that the agent
+	// recovered from.
 	hasEpoch bool
 	liveness liveness
 	// since is the time since this manager first saw the latest renewal.
