@@ -63,7 +63,7 @@ func Fence(ctx context.Context, c client.Client, p *v1alpha1.Proxy, f v1alpha1.F
 	old := p.DeepCopy()
 	p.Spec.Fenced = &f
 	if err := c.Patch(ctx, p, client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{}), client.FieldOwner(FieldManager)); err != nil {
-		return false, fmt.Errorf("fencing proxy %s: %w", p.Name, err)
+		return false, fmt.Errorf("marking proxy %s as out of service: %w", p.Name, err)
 	}
 	return true, nil
 }

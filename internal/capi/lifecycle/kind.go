@@ -142,8 +142,8 @@ const ScaleDownTaint = "ToBeDeletedByClusterAutoscaler"
 // Excluded reports whether a Node has the exclude-from-external-load-balancers label with any value
 // other than false.
 func Excluded(labels map[string]string) bool {
-	value, labelled := labels[corev1.LabelNodeExcludeBalancers]
-	if !labelled {
+	value, labeled := labels[corev1.LabelNodeExcludeBalancers]
+	if !labeled {
 		return false
 	}
 	excluded, err := strconv.ParseBool(value)
