@@ -113,8 +113,8 @@ func command(name string, args ...string) error {
 	return nil
 }
 
-// collect reads each file in the directory from, and adds its content to the map under the key
-// dir/NAME.
+// collect reads the files in the source directory and stores the content of each in the map, under
+// the key dir/FILENAME.
 func collect(into map[string][]byte, from, dir string) error {
 	entries, err := os.ReadDir(from)
 	if err != nil {

@@ -101,7 +101,8 @@ func TestExposeCloudLoadBalancer(t *testing.T) {
 	if in := now.Status.LoadBalancer.Ingress; len(in) != 1 || in[0].Hostname != "lb-1.example.com" || !slices.Contains(now.Finalizers, service.Finalizer) || now.UID != s.UID {
 		t.Errorf("the cloud controller's fields were modified: %+v, %q", in, now.Finalizers)
 	}
-	// When the cloud controller removes its address, the running agent removes the target at once.
+	// When the cloud controller removes the Service's ingress IP, the agent removes the target for
+	// that IP.
 	w.setCloudIngress("web", `null`)
 	w.waitForBackend("web")
 	w.waitForService("web", "reports NoBackend", func(s *v1.Service) error {
@@ -200,8 +201,9 @@ func (w *testEnv) flushAgent(name string) {
 	w.waitForDeleted(name)
 }
 
-// If an unrelated hub object has the name that a Service needs, opting the Service out of Fairlead
-// must still leave the cloud controller's finalizer and status in place.
+// An unrelated LoadBalancer in the hub has the name that the agent would use for this Service. When
+// the Service stops using Fairlead, the agent must still leave the cloud controller's finalizer and
+// status in place.
 func TestNameConflictKeepsCloudFields(t *testing.T) {
 	w := newCloudEnv(t)
 	theirs := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: w.lbKey("web").Name}}

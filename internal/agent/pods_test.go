@@ -94,8 +94,8 @@ func TestPodTargetLifecycle(t *testing.T) {
 	waitForPort(nodePort)
 	waitForGroups()
 
-	// If the hub rejects the Pod targets, the Service reports it and stays on node ports. Changes to
-	// its source ranges must still apply.
+	// If the hub rejects the Pod targets, the Service reports the rejection and traffic still goes to
+	// its node ports. Changes to the Service's source ranges must still apply.
 	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/target-type":"Pod"}}}`)
 	setAccepted(waitForGroups(100), metav1.ConditionFalse, clusterv1.ReasonTargetNotAllowed)
 	w.waitForReason("web", clusterv1.ReasonTargetNotAllowed)

@@ -25,8 +25,9 @@ import (
 // errWriteBlocked simulates an agent that crashed before a write.
 var errWriteBlocked = errors.New("write budget for this Service is exhausted")
 
-// writeBudget limits the agent's writes per Service, across both clusters. The agent's state is per
-// Service, so one run can simulate a crash at a different write for each Service.
+// writeBudget simulates an agent crash by blocking a Service's writes, to both the hub and the
+// tenant cluster, after a limit. Each Service has its own limit, so one run covers many crash
+// points.
 type writeBudget struct {
 	mu      sync.Mutex
 	objects map[string][]string // object names by Service name
@@ -126,16 +127,16 @@ var events = map[string]event{
 	}, checkServedAtNewAddress},
 }
 
-// For each lifecycle event, this test simulates a crash before each write and checks that a
-// restarted agent reaches the expected state.
+// For each kind of change to a Service, this test simulates an agent crash before each write, and
+// checks that the restarted agent reaches the expected state.
 func TestRestartBetweenAnyTwoWrites(t *testing.T) {
-	const limit = 6 // crash points per event; one extra Service is never interrupted
+	const limit = 6 // the agent is interrupted after 0 to limit-1 writes; one extra Service is never interrupted
 	w := newTestEnv(t)
 	c := &writeBudget{objects: map[string][]string{}, n: map[string]int{}, blocked: map[string]bool{}}
 	w.stop()
 	w.agentHub, w.agentTenant = c.wrap(w.agentHub), c.wrap(w.agentTenant)
 	w.start()
-	all := map[string]string{} // lifecycle event by Service name
+	all := map[string]string{} // maps each Service name to the change that the test makes to that Service
 	prepare := func(which string) {
 		for n := range limit + 1 {
 			name := fmt.Sprintf("%s-%d-service", which, n)
@@ -145,8 +146,8 @@ func TestRestartBetweenAnyTwoWrites(t *testing.T) {
 			}
 		}
 	}
-	// interrupt triggers each event on several Services, blocks the agent after a different number of
-	// writes for each, and then restarts the agent.
+	// interrupt makes each named change to several Services, blocks the agent after a different
+	// number of writes for each Service, and then restarts the agent.
 	interrupt := func(which ...string) {
 		for _, which := range which {
 			for n := range limit + 1 {

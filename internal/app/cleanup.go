@@ -28,7 +28,7 @@ func CleanupDataplane(name string, log *slog.Logger) error {
 		return nil
 	}
 	if err := p.Purge(); err != nil {
-		return fmt.Errorf("data plane %q: %w", name, err)
+		return fmt.Errorf("cleaning up data plane %q: %w", name, err)
 	}
 	log.Info("removed data plane state from this host", "dataplane", name)
 	return nil

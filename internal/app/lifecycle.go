@@ -74,7 +74,8 @@ func newInstance(mgr manager.Manager, registry *prometheus.Registry, waitForSync
 	return l, nil
 }
 
-// ready reports whether the caches have synced and, on the leader, its state is loaded.
+// ready reports whether the caches have synced. The leader must also have loaded the state that
+// only it needs.
 func (l *instance) ready() bool { return l.started.Load() && (l.leaderSynced.Load() || !wasElected(l)) }
 
 // unelectedRunnable is a manager.Runnable that runs on every replica, not only on the leader.

@@ -20,8 +20,8 @@ func setCondition(l *clusterv1.LoadBalancer, kind, reason, message string, yes b
 	meta.SetStatusCondition(&l.Status.Conditions, c)
 }
 
-// A LoadBalancer in a management cluster is explained from its conditions, or from its copy in the
-// hub if that is available.
+// For a LoadBalancer in a Cluster API management cluster, the explain command uses the
+// LoadBalancer's copy in the hub if it can read it, and the original's conditions otherwise.
 func TestExplainMirroredLoadBalancer(t *testing.T) {
 	fresh := func() *clusterv1.LoadBalancer {
 		l := mirroredLoadBalancer("api", nil)

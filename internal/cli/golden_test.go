@@ -96,8 +96,9 @@ func documents(t *testing.T, text string) []*unstructured.Unstructured {
 	return out
 }
 
-// objects loads base.yaml and applies the "change" section, then the sections in later, as merge
-// patches. Objects match by kind, namespace and name. "delete: true" removes an object.
+// objects loads base.yaml and applies txtar sections to it as merge patches: first "change", then
+// the sections named in the arguments. Objects match by kind, namespace and name. "delete: true"
+// removes an object.
 func (s *scenario) objects(t *testing.T, later ...string) *Objects {
 	t.Helper()
 	base, err := os.ReadFile("testdata/base.yaml")
@@ -267,7 +268,8 @@ func TestDrain(t *testing.T) {
 	})
 }
 
-// The "facts" section sets the fields of Facts that do not come from objects.
+// The "facts" section of each txtar file sets the fields of Facts that are not derived from
+// Kubernetes objects.
 func TestCheck(t *testing.T) {
 	runScenarios(t, "check", func(t *testing.T, s *scenario) {
 		f := &Facts{Objects: s.objects(t), Version: "v1", Server: Server{Version: "v1.37.0", Major: 1, Minor: 37}}

@@ -37,7 +37,8 @@ func nodeOf(t *testing.T, h *Hub, name string) *corev1.Node {
 	return n
 }
 
-// Draining a hub Node annotates it and waits for the LoadBalancers in all namespaces.
+// Draining a hub Node annotates it, then waits until the LoadBalancers in every namespace have
+// drained it.
 func TestDrainOfNodes(t *testing.T) {
 	group := groupOfNodes("blue", "n1", "n2")
 	kube := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: metav1.NamespaceSystem}}
@@ -117,7 +118,7 @@ func TestCleanupRemovesNodeAnnotations(t *testing.T) {
 	if l, err := h.Cleanup(t.Context(), CleanupOptions{}, func(CleanupLine) {}); err != nil || l.State != CleanupDone || !strings.Contains(l.Message, "nothing to clean up") {
 		t.Errorf("%+v, %v", l, err)
 	}
-	// Agents never annotate Nodes, so an agent cleanup skips them.
+	// Agents never annotate Nodes, so cleaning up after an agent leaves Nodes unchanged.
 	h = drainHub(t, clusterAPIKinds, client.Object(nodeNamed("n1", "blue/api=active")))
 	if l, err := h.Cleanup(t.Context(), CleanupOptions{Agent: true}, func(CleanupLine) {}); err != nil || len(l.Machines) != 0 {
 		t.Errorf("%+v, %v", l, err)

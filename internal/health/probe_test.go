@@ -173,8 +173,8 @@ func TestLenientCheckResponseTimeout(t *testing.T) {
 	})
 }
 
-// A lenient check must detect a dead target as quickly as a TCP check, even with a long response
-// timeout.
+// An HTTP check that can fall back to TCP (a lenient check) must detect an unreachable target as
+// quickly as a TCP check, even with a long response timeout.
 func TestLenientCheckConnectTimeout(t *testing.T) {
 	for _, c := range []struct {
 		check lb.Check

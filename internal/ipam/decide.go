@@ -49,16 +49,16 @@ func (d *Decision) IsUnchanged() bool {
 	return len(d.Steps) > 0 && !slices.ContainsFunc(d.Steps, func(s Step) bool { return s.Action != Keep })
 }
 
-// Decide chooses the addresses for a request. It does not modify the allocations; the caller
-// applies the steps with Set.
+// Decide chooses the addresses for a request. It does not modify the allocations; the caller passes
+// each step of the Decision to Set.
 //
-// A LoadBalancer keeps its address unless it requests another address or family that is available.
-// If both families are required, it gets both or neither, so that two LoadBalancers cannot deadlock
-// by holding one each.
+// A LoadBalancer keeps its address unless it requests another address or IP family that is
+// available. If both families are required, it gets both or neither, so that two LoadBalancers
+// cannot deadlock by holding one each.
 //
-// For an address that tenants may share, applied reports whether all proxies have applied the
-// entry's latest version. No new port is allocated on it until they have. A nil function skips this
-// check.
+// Decide allocates a new port on an address that tenants may share only after all proxies have
+// applied the latest version of that address's Entry. The applied function reports whether they
+// have. If applied is nil, the check is skipped.
 func (l *Allocations) Decide(n Request, applied func(Entry) bool) Decision {
 	n.Ports = SortPorts(n.Ports)
 	c := &chooser{Allocations: l, Request: n, applied: applied, newEntries: map[string]int{}, releasedPorts: map[string]int{}}
@@ -88,9 +88,9 @@ func (l *Allocations) Decide(n Request, applied func(Entry) bool) Decision {
 	for _, f := range append(families, gone...) {
 		if slices.Contains(gone, f) {
 			if len(d.Steps) > 0 {
-				continue // No proxy host has this IP family anymore, and the LoadBalancer has an address in the other one.
+				continue // Skip this IP family: no proxy host has it anymore, and the LoadBalancer has an address in the other family.
 			}
-			clear(c.releasedPorts) // The other IP family has no address to offer, so the LoadBalancer keeps its ports in this one.
+			clear(c.releasedPorts) // The LoadBalancer got no address in the IP family that the hosts still have, so do not release its existing ports.
 		}
 		s, p := c.chooseFamily(f)
 		switch {
@@ -112,9 +112,9 @@ func (l *Allocations) Decide(n Request, applied func(Entry) bool) Decision {
 }
 
 // partitionFamilies splits families into those to keep and those to give up. A PreferDualStack
-// LoadBalancer that uses proxy host addresses gives up an IP family once no host has an address in
-// it. Its ports in that family are about to be released, so they do not count against the
-// per-tenant limit.
+// LoadBalancer that uses proxy host addresses gives up an IP family once no host has an address of
+// that family. The LoadBalancer's ports in that family are about to be released, so they do not
+// count against the per-tenant limit.
 func (c *chooser) partitionFamilies(families []Family) (present, gone []Family) {
 	if c.RequireAllFamilies || len(families) < 2 {
 		return families, nil

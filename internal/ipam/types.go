@@ -78,7 +78,8 @@ const (
 // Pool is a parsed AddressPool.
 type Pool struct {
 	Name string
-	// Created resolves overlaps: an address that is in several pools belongs to the oldest.
+	// Created is the pool's creation time. An address that is in several pools belongs to the oldest
+	// pool.
 	Created time.Time
 	Ranges  []Range
 	// ByPort is true if the pool allocates individual ports, so that LoadBalancers share its
@@ -89,11 +90,11 @@ type Pool struct {
 	Hosts string
 	// HostPorts is the range of ports to allocate from if Hosts is set.
 	HostPorts PortRange
-	// Tenants and Namespaces select the allowed consumers. If both are nil, all Tenants are allowed.
+	// Tenants and Namespaces select who may allocate from the pool. If both are nil, all Tenants may.
 	Tenants, Namespaces labels.Selector
 	SharingPolicy       SharingPolicy
-	// MaxPerTenant limits the addresses of one namespace, or its ports if ByPort is set. It may be
-	// Unlimited.
+	// MaxPerTenant limits how many addresses (or ports, if ByPort is set) one namespace may allocate
+	// from the pool. It may be Unlimited.
 	MaxPerTenant int
 	// Requestable allows Tenants to request specific addresses.
 	Requestable bool
@@ -140,8 +141,8 @@ type Holder struct {
 // modified.
 type Entry struct {
 	Name string
-	// Address is the IP address. 0.0.0.0 and :: stand for all host addresses of ProxyPool in that
-	// family.
+	// Address is the IP address. 0.0.0.0 stands for the IPv4 addresses of all hosts in ProxyPool, and
+	// :: for their IPv6 addresses.
 	Address netip.Addr
 	// Port is set if the entry allocates a single port, and zero if it allocates the whole address.
 	Port            Port
@@ -149,8 +150,8 @@ type Entry struct {
 	// Holders lists the LoadBalancers that use the address, sorted by namespace and name.
 	Holders []Holder
 	Phase   Phase
-	// Created is zero until the Address object exists. If a LoadBalancer has more Addresses than it
-	// needs, it keeps the oldest.
+	// Created is the creation time of the Address object, or zero if the object does not exist yet. A
+	// LoadBalancer that has more Addresses than it needs keeps the oldest.
 	Created time.Time
 }
 

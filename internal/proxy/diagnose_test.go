@@ -74,7 +74,7 @@ func TestTrafficFailureIsReportedOnlyWhileItPersists(t *testing.T) {
 						t.Fatalf("reported %q, want %q", got, want)
 					}
 				}
-				for range 2 { // The second round checks that the delay before reporting applies again after the problem clears.
+				for range 2 { // Run twice, to check that a problem that clears and recurs is again reported only after a delay.
 					set(c.verdict, c.reject, c.fault)
 					expect(c.tolerated, "")
 					expect(2*diagnoseInterval, reason)

@@ -175,8 +175,8 @@ func TestUnverifiedHubCannotLiftFence(t *testing.T) {
 	}
 }
 
-// A data plane error keeps the proxy from going out of service (spec.fenced). The proxy must still
-// stop serving later, even though the hub has been replaced by then.
+// A proxy is told to stop serving (spec.fenced), but a data plane error prevents that at first. The
+// proxy must retry and stop serving, even if the hub has been replaced in the meantime.
 func TestUnappliedFenceSurvivesHubChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()

@@ -144,9 +144,9 @@ func TestRetainedObjectsSurviveRestart(t *testing.T) {
 	})
 }
 
-// The proxy keeps using a deleted Tenant while its namespace has addresses. A new Tenant for that
-// namespace must replace the deleted one, although the proxy normally uses the oldest Tenant of a
-// namespace.
+// If several Tenants claim a namespace, the proxy normally uses the oldest. It also keeps using a
+// deleted Tenant while the namespace has addresses. Even so, a new Tenant must replace the deleted
+// one.
 func TestNewTenantReplacesRetainedOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
@@ -166,7 +166,7 @@ func TestNewTenantReplacesRetainedOne(t *testing.T) {
 		advance(time.Second)
 		w.expectTargets("172.16.0.1")
 
-		// If both Tenants disappear together, the older one still applies.
+		// If both Tenants are deleted at the same time, the proxy keeps using the older one.
 		w.set(first)
 		advance(time.Second)
 		w.expectTargets("10.0.0.1")

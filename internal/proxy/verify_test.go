@@ -25,8 +25,8 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// After an outage, each watch that reconnects triggers a check for a hub restore. These checks
-// succeed, so they must not back off.
+// After an outage, each watch that reconnects makes the proxy check whether the hub was restored
+// from a backup. The proxy must not back off between such checks if they succeed.
 func TestSuccessiveVerificationsDoNotBackOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t, "")

@@ -52,7 +52,8 @@ type Options struct {
 	Retention time.Duration
 	// Timeout limits each lookup.
 	Timeout time.Duration
-	// Concurrency limits the number of concurrent lookups. One tenant can use a quarter of it.
+	// Concurrency limits the number of concurrent lookups. Each tenant can use at most a quarter of
+	// the limit.
 	Concurrency int
 	// MaxNamesPerTenant limits the number of names resolved for one tenant.
 	MaxNamesPerTenant int
@@ -82,7 +83,8 @@ type Resolver struct {
 	mu     sync.Mutex
 	closed bool
 	names  map[string]*state
-	// overLimit holds an error for each name that is skipped because its tenant has too many.
+	// overLimit holds an error for each DNS name that is not resolved because its tenant exceeds
+	// MaxNamesPerTenant.
 	overLimit map[string]error
 	// addresses caches the result of Addresses. It is set to nil when it becomes stale.
 	addresses map[string][]netip.Addr
@@ -96,7 +98,7 @@ type Resolver struct {
 // state holds the lookup results for one name.
 type state struct {
 	stop context.CancelFunc
-	// tenant is the tenant whose limits the name counts against.
+	// tenant is the tenant that this DNS name is counted for when per-tenant limits are enforced.
 	tenant lb.TenantID
 	// seen records when each address last appeared in a DNS answer.
 	seen      map[netip.Addr]time.Time

@@ -33,8 +33,8 @@ func TestAppliesToTargetGroup(t *testing.T) {
 	}
 }
 
-// Nodes without kube-proxy use a TCP check with no port. It probes the target port for TCP, and is
-// skipped for other protocols.
+// A TCP health check without a port, as used for Nodes without kube-proxy, probes the target port
+// of a TCP frontend. Frontends with other protocols get no health check.
 func TestCheckDefaultsToTargetPort(t *testing.T) {
 	group := &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}
 	class := &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP}
@@ -70,8 +70,8 @@ func TestControlPlaneDefaultsToReadyz(t *testing.T) {
 }
 
 // If one of three API servers hangs, a third of all requests fail until the health check notices.
-// No more requests may fail than in a full 2-second outage. The check must still tolerate a server
-// that takes 2 seconds to respond.
+// It must notice within 6 seconds, which loses as many requests as a full 2-second outage. A server
+// that takes 2 seconds to respond must still pass the check.
 func TestReadyzDetectsHungAPIServer(t *testing.T) {
 	c := readyz(6443)
 	latest := 11*c.Interval/10 + time.Duration(c.Fall)*c.Timeout // Jitter adds up to 10% to the interval.

@@ -72,7 +72,8 @@ func (n *namespace) retain(keep map[string]*targetSelection) {
 	n.retained = keep
 }
 
-// rejectionsByName groups the problems that reject frontends by LoadBalancer name.
+// rejectionsByName returns the problems that cause a frontend to be rejected, keyed by LoadBalancer
+// name.
 func rejectionsByName(problems []lb.Problem) map[string][]lb.Problem {
 	var out map[string][]lb.Problem
 	for _, p := range problems {
@@ -132,7 +133,8 @@ func (n *namespace) selectionForPool(p *lb.Pool) (*targetSelection, family) {
 	return n.selectionFor(s), f
 }
 
-// reuseSnapshot returns nil if next is empty, old if it equals next, and next otherwise.
+// reuseSnapshot returns next, unless next is empty (it returns nil) or equal to old (it returns
+// old, so that the pointer stays the same).
 func reuseSnapshot(old, next *lb.Snapshot) *lb.Snapshot {
 	if len(next.Frontends)+len(next.Problems)+len(next.Rejected) == 0 {
 		return nil

@@ -78,7 +78,7 @@ func (f *validator) validateProviderClass(class *v1alpha1.LoadBalancerClass) {
 	}
 }
 
-// validateForProvider reports the fields that are not passed to a provider.
+// validateForProvider reports a problem if l sets fields that a provider backend ignores.
 func (f *validator) validateForProvider(l *clusterv1.LoadBalancer, _ *v1alpha1.LoadBalancerClass, _ *v1alpha1.Tenant) {
 	if len(l.Spec.AddressPools)+len(l.Spec.Addresses) > 0 {
 		f.degrade("spec.addresses", clusterv1.ReasonNotSupported, "the provider assigns the addresses; remove addresses and addressPools, and use spec.endpoint to request a specific address")

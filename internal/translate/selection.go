@@ -22,7 +22,8 @@ type targetSelection struct {
 	users map[string]bool
 	// served counts, per IP family, the LoadBalancers that send traffic to these targets.
 	served byFamily[int]
-	// retained keeps this entry cached for frontends that still serve their previous configuration.
+	// retained keeps this selection cached because a frontend whose latest configuration was rejected
+	// still uses it.
 	retained bool
 
 	groups byFamily[*lb.Group]

@@ -29,8 +29,8 @@ const (
 	// ReasonNoLoadBalancer: no LoadBalancer in the namespace refers to this object; reference it in a
 	// LoadBalancer's spec.infrastructureRef.
 	ReasonNoLoadBalancer = "NoLoadBalancer"
-	// ReasonMultipleLoadBalancers: several LoadBalancers refer to this object; use a separate object
-	// for each.
+	// ReasonMultipleLoadBalancers: several LoadBalancers refer to this provider object; create a
+	// separate provider object for each LoadBalancer.
 	ReasonMultipleLoadBalancers = "MultipleLoadBalancers"
 	// ReasonEndpointNotPropagated: the Cluster's endpoint has not been copied to the LoadBalancer
 	// yet; wait, or set the LoadBalancer's spec.endpoint.
@@ -72,8 +72,8 @@ const (
 	// ReasonProviderTimeout: a provider call timed out; check the cloud or appliance API that the
 	// provider uses.
 	ReasonProviderTimeout = "ProviderTimeout"
-	// ReasonNoTargetGroups: no TargetGroup is selected, so targets are left unchanged; correct the
-	// selector, or create a TargetGroup.
+	// ReasonNoTargetGroups: the LoadBalancer selects no TargetGroup, so the external load balancer
+	// keeps its current targets; correct the selector, or create a TargetGroup.
 	ReasonNoTargetGroups = "NoTargetGroups"
 	// ReasonNoActiveTargets: no target is receiving traffic; check status.targets.
 	ReasonNoActiveTargets = "NoActiveTargets"
@@ -83,15 +83,15 @@ const (
 	// ReasonNoAddress: the target has no usable address; wait for one to be assigned, or add one.
 	ReasonNoAddress = "NoAddress"
 	// ReasonTargetNotAllowed: the target's address is outside the Tenant's spec.targetCIDRs; ask the
-	// hub administrator to add its range.
+	// hub administrator to add a CIDR that contains the address.
 	ReasonTargetNotAllowed = "TargetNotAllowed"
 	// ReasonQuotaExceeded: the Tenant's target quota is exceeded; remove other targets, or ask the
 	// hub administrator to raise spec.quota.targets.
 	ReasonQuotaExceeded = "QuotaExceeded"
 	// ReasonDuplicateAddress: another target already uses the same address; remove one of them.
 	ReasonDuplicateAddress = "DuplicateAddress"
-	// ReasonWaitingForDrain: the target is draining; wait for the drain to take full effect and for
-	// open connections to close.
+	// ReasonWaitingForDrain: the target is draining; wait until it stops receiving new connections
+	// and its open connections close.
 	ReasonWaitingForDrain = "WaitingForDrain"
 	// ReasonNotResolvable: the provider cannot resolve the endpoint's host; create a DNS record for
 	// it.

@@ -61,7 +61,7 @@ type network struct {
 	// targets accept connections on port.
 	targets []string
 	port    int32
-	// first is the first endpoint. Later endpoints use consecutive addresses.
+	// first is the endpoint of the first load balancer. Later ones use the following IP addresses.
 	first netip.AddrPort
 }
 

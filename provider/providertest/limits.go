@@ -31,7 +31,7 @@ func testQuota(p *fixture) {
 		g.Spec.Targets = append(g.Spec.Targets, v1alpha1.Target{Name: "m2", UID: "uid-2", Addresses: []string{p.Targets[2]}})
 	})
 	p.waitForTargetReason(o, "m2", contract.StateWaiting, contract.ReasonQuotaExceeded)
-	p.waitForTarget(o, "m1", contract.StateActive) // Lowering the quota keeps registered targets.
+	p.waitForTarget(o, "m1", contract.StateActive) // Lowering the quota does not remove targets that are already registered.
 	two := int32(2)
 	update(p, tenant, func(t *v1alpha1.Tenant) { t.Spec.Quota.Targets = &two })
 	p.waitForTarget(o, "m2", contract.StateActive)

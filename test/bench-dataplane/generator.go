@@ -14,8 +14,8 @@ import (
 
 // loadParams configures one run of the load generator.
 type loadParams struct {
-	// Targets are used round-robin. They are the load balancer's address, or both backends for direct
-	// connections.
+	// Targets are the addresses to connect to, round-robin: the load balancer's address, or the
+	// addresses of both backends when measuring without a load balancer.
 	Targets []netip.AddrPort
 	Path    string
 	// Reconnect opens a connection for each request.

@@ -28,8 +28,8 @@ type serveParams struct {
 	// HTTP and Identity are the listen addresses. An Identity listener sends its own IP address and
 	// keeps the connection open until the client closes it.
 	HTTP, Identity []netip.AddrPort
-	// CPUs lists the CPUs to pin one thread each to. If it is empty, the server runs one unpinned
-	// thread.
+	// CPUs makes the server run one thread pinned to each listed CPU. If it is empty, the server runs
+	// one unpinned thread.
 	CPUs []int
 }
 
@@ -37,9 +37,9 @@ type serveParams struct {
 // load balancer dominates the measurement.
 //
 // Each CPU has a thread with its own listeners and epoll loop, which accepts the connections opened
-// on that CPU. Both CPUs are therefore equally loaded, whichever backend is selected. Giving each
-// backend its own CPU would penalize load balancers that hash, because a hash is never perfectly
-// even.
+// on that CPU. The CPUs are therefore equally loaded, whichever backend the load balancer selects.
+// Giving each backend its own CPU would penalize load balancers that select backends by hash,
+// because a hash is never perfectly even.
 func serverOps() ops {
 	return ops{"serve": op(func(p serveParams) (empty, error) {
 		cpus := p.CPUs

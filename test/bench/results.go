@@ -14,7 +14,7 @@ type result struct {
 	Measured float64 `json:"measured"`
 	Bound    float64 `json:"bound,omitempty"`
 	Unit     string  `json:"unit"`
-	// Details explains the bound or breaks down the value.
+	// Details explains how the result's limit was chosen, or what the measured value consists of.
 	Details string `json:"because,omitempty"`
 	Pass    bool   `json:"pass"`
 }

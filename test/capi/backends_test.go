@@ -53,9 +53,9 @@ func (h *hub) startFooProvider() {
 	}})
 }
 
-// service uses Services in the hub, implemented by a real kube-proxy. kube-proxy syncs at most once
-// per second and does not acknowledge changes, so the drain timeout must cover its delay on a busy
-// host.
+// service is the backend that uses Services in the hub, implemented by a real kube-proxy.
+// kube-proxy syncs at most once per second and does not report when it has, so the drain timeout
+// must be longer than kube-proxy's delay on a busy host.
 var service = dataPlane{
 	name: "service", machines: serviceMachineSubnet, drainTimeout: 10 * time.Second,
 	classSpec: func(*hub, string) v1alpha1.LoadBalancerClassSpec {

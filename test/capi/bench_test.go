@@ -159,8 +159,8 @@ func (s *endpointTimes) checkCount(n int) error {
 	return nil
 }
 
-// delays returns the sorted times from programming a LoadBalancer to publishing its endpoint. An
-// endpoint that was published first counts as zero.
+// delays returns, in ascending order, the time from programming each LoadBalancer to publishing its
+// endpoint. A negative delay counts as zero.
 func (s *endpointTimes) delays() []time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()

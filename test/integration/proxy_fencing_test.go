@@ -58,8 +58,8 @@ func testProxyFencing(h *hub) {
 		}
 		return nil
 	}
-	// Proxies are reconciled in order. Once the last has spec.fenced set, the manager has also
-	// handled the first two.
+	// The manager reconciles the three Proxies in order. Once it has marked the last one as out of
+	// service (spec.fenced), it has also reconciled the first two.
 	px := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: gone.name}}
 	poll.Eventually(h.t, waitTimeout, "a proxy without its Machine to be fenced", func(ctx ctx) error {
 		touch(there)

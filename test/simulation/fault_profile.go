@@ -33,10 +33,11 @@ func (w *World) drawFaultProfile() {
 
 // Stress makes selected rare events frequent.
 type Stress struct {
-	// Late is the plural name of a resource whose events reach managers late, or empty.
+	// Late, if set, is a resource name in plural form. Watch events for that resource reach the
+	// managers late.
 	Late string
-	// Stalls pauses managers between the leadership check and a write, and lets them resume before
-	// their election timers fire.
+	// Stalls pauses a manager after it has checked that it is the leader, but before it writes. The
+	// manager resumes before it can notice that it has lost leadership.
 	Stalls bool
 	// RejectedReports temporarily forbids ProxyReport writes in a namespace.
 	RejectedReports bool

@@ -31,8 +31,9 @@ func (w *World) checkStatus(px *v1alpha1.Proxy) {
 	}
 }
 
-// checkRenewal checks the resource versions that a Lease acknowledges. It also verifies that a
-// proxy that watches a restored hub updates its status before it renews its Lease.
+// checkRenewal verifies the resource versions that a proxy reports as applied in its Lease. It also
+// verifies that, after a hub restore, the proxy updates its Proxy status before it renews the
+// Lease.
 func (w *World) checkRenewal(l *coordinationv1.Lease) {
 	h := w.hostOf(l.Name, l.Annotations[v1alpha1.AnnotationInstanceID])
 	if h == nil || l.Namespace != v1alpha1.SystemNamespace {

@@ -131,9 +131,9 @@ func (w *World) exemptNamespace(namespace string) {
 	}
 }
 
-// mayConflict reports whether h may serve a port of Address a that is not allocated to it, because
-// h is still recovering from a hub restore. holder is the LoadBalancer that has the port now, or
-// nil.
+// mayConflict reports whether proxy host h is allowed to serve a port of Address a for the wrong
+// LoadBalancer, because h is still recovering from a hub restore. holder is the LoadBalancer that
+// the port is now allocated to, or nil.
 func (w *World) mayConflict(h *host, a string, holder *v1alpha1.Holder, port string) bool {
 	if w.change == nil || h.syncedHub == w.incarnation {
 		return false
@@ -141,7 +141,7 @@ func (w *World) mayConflict(h *host, a string, holder *v1alpha1.Holder, port str
 	if holder == nil || w.change.exempt[h] {
 		return true
 	}
-	// Another LoadBalancer may hold the port only if it already did in the backup.
+	// The conflict is tolerated only if the backup had already allocated the port to holder.
 	return slices.ContainsFunc(w.change.backupHolders[a], func(c v1alpha1.Holder) bool {
 		return c.Namespace == holder.Namespace && c.Name == holder.Name && slices.Contains(c.Ports, port)
 	})

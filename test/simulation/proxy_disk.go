@@ -25,8 +25,8 @@ type inode struct{ data, synced []byte }
 
 func newDisk(h *host) *disk { return &disk{h, map[string]*inode{}, map[string]*inode{}} }
 
-// losePower reverts the directory to its last sync. Each file keeps a random part of its unsynced
-// appends.
+// losePower simulates a power failure by reverting the directory to its last fsync. Each file keeps
+// a random part of the data appended since its own last fsync.
 func (d *disk) losePower() {
 	d.files = maps.Clone(d.synced)
 	keep := d.h.w.n(3) // Keep none, half or all of the unsynced data.

@@ -24,8 +24,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// healthChecksBlocked drops one proxy's health checks, so that all its targets look unhealthy. It
-// must keep forwarding to them, all LoadBalancers must stay Programmed, and new Services must work.
+// healthChecksBlocked drops one proxy's health checks, so that all its targets look unhealthy. The
+// proxy must keep forwarding to them, all LoadBalancers must stay Programmed, and new Services must
+// work.
 func healthChecksBlocked(t *testing.T, w *fixture) {
 	in := hostOf(w.Proxies[0].Process)
 	t.Cleanup(func() { _ = in.nft("delete table inet survival") }) // In case the test fails early.

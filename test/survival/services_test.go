@@ -125,8 +125,8 @@ func dualStackAndSourceIP(t *testing.T, w *fixture) {
 					kubetest.Must(t, err)
 					source := netip.MustParseAddrPort(conn.LocalAddr().String()).Addr()
 					kubetest.Must(t, conn.Close())
-					// Retry, because IPv6 node ports and those with externalTrafficPolicy Local may not be
-					// ready yet.
+					// Retry, because IPv6 node ports and the node ports of Services with
+					// externalTrafficPolicy Local may not be ready yet.
 					var response traffic.Response
 					poll.Eventually(t, waitTimeout, "a response", func(ctx context.Context) (err error) {
 						response, err = tenant.Request(ctx, route, port.Protocol, "echo")

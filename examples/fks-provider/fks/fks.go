@@ -82,7 +82,8 @@ func controllerOptions() controller.Options {
 	return controller.Options{MaxConcurrentReconciles: 8, RateLimiter: workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](500*time.Millisecond, 2*time.Minute)}
 }
 
-// mapCluster maps a Cluster to the objects of list's kind that it owns.
+// mapCluster returns a function that maps a Cluster to the objects that the Cluster owns. list
+// determines the kind of those objects.
 func (h base) mapCluster(list client.ObjectList) handler.MapFunc {
 	return func(ctx context.Context, c client.Object) []reconcile.Request {
 		all, ok := list.DeepCopyObject().(client.ObjectList)

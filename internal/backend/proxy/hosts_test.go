@@ -78,7 +78,7 @@ func (s *fixture) setProxy(name, address, applied string, change func(*v1alpha1.
 		change(p)
 	}
 	s.Tracker.SetProxy(p)
-	for range 2 { // The second update counts as a renewal.
+	for range 2 { // The tracker sees the second update as a Lease renewal.
 		now := metav1.NewMicroTime(time.Now())
 		s.Tracker.SetLease(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: coordinationv1.LeaseSpec{RenewTime: &now}})
 	}
@@ -156,7 +156,7 @@ func TestHostThatRejectsPortIsNotPublished(t *testing.T) {
 	s.expectStatus(yes, "192.0.2.20", "192.0.2.21")
 	const somewhere = "Every port is unavailable on at least one proxy: TCP/20001 PortInUse (It is in use)."
 	s.expectDegraded(clusterv1.ReasonNotServed, somewhere)
-	s.lb.Generation++ // One working host keeps an edited LoadBalancer Programmed.
+	s.lb.Generation++ // After an edit, the LoadBalancer stays Programmed as long as one host serves it.
 	s.expectStatus(yes, "192.0.2.20", "192.0.2.21")
 	s.expectDegraded(clusterv1.ReasonNotServed, somewhere)
 	if p := s.lb.Status.Ports; len(p) != 1 || p[0].Error != clusterv1.ReasonPortInUse {
@@ -171,18 +171,18 @@ func TestHostThatRejectsPortIsNotPublished(t *testing.T) {
 
 	s = newFixture(t, 20001, 20002)
 	s.setProxy("a", "192.0.2.20", "9", nil, 20002)
-	s.expectStatus(yes, "192.0.2.20") // The only host is published although one port fails.
+	s.expectStatus(yes, "192.0.2.20") // The status lists the only host, although that host cannot serve one of the ports.
 	s.setProxy("b", "192.0.2.21", "9", nil, 20002)
 	s.expectStatus(yes, "192.0.2.20", "192.0.2.21") // Host b serves the same ports as a.
 	s.setProxy("c", "192.0.2.22", "9", nil, 20001)
-	s.expectStatus(yes, "192.0.2.20", "192.0.2.21", "192.0.2.22") // No host serves both ports, so the status lists them all.
+	s.expectStatus(yes, "192.0.2.20", "192.0.2.21", "192.0.2.22") // No host serves both ports, so the status lists every host.
 	s.setProxy("d", "192.0.2.23", "9", nil)
 	s.setProxy("e", "192.0.2.24", "9", nil, 20001)
 	s.setProxy("f", "192.0.2.25", "9", nil, 0)
 	s.expectStatus(yes, "192.0.2.20", "192.0.2.21", "192.0.2.22", "192.0.2.23")
 
-	// While a proxy that served all ports restarts, the status must not add a host that serves only
-	// some.
+	// While the proxy that served all ports restarts, the status must not list another host that
+	// serves only some of the ports.
 	s = newFixture(t, 20001, 20002)
 	s.setProxy("a", "192.0.2.20", "9", nil)
 	s.expectStatus(yes, "192.0.2.20")
@@ -302,9 +302,9 @@ func TestMissingOptionalFamilyOnlyDegrades(t *testing.T) {
 	s.Tracker.DeleteProxy(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: "b"}})
 	s.expectStatus(yes, "192.0.2.20")
 	s.setProxy("c", "192.0.2.21", "4", nil)
-	s.expectStatus(yes, "192.0.2.20") // A lagging new proxy does not reset Programmed.
+	s.expectStatus(yes, "192.0.2.20") // The LoadBalancer stays Programmed although the new proxy has not applied it yet.
 	s.setProxy("c", "192.0.2.21", "9", nil)
-	s.expectStatus(yes, "192.0.2.20", "192.0.2.21") // New IPv4 hosts are still published.
+	s.expectStatus(yes, "192.0.2.20", "192.0.2.21")
 	s.expectDegraded(clusterv1.ReasonFamilyNotInPool, six)
 
 	s = dual(clusterv1.RequireDualStack)

@@ -8,9 +8,10 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 )
 
-// For any existing annotations, the LoadBalancer's state round-trips and all unrelated states and
-// annotations are preserved. The Machine ends up with only the requested hook, except that a
-// Machine being deleted keeps its hook type.
+// FuzzAnnotate checks that a LoadBalancer's target state can be written to a Machine's annotations
+// and read back without affecting other annotations. It also checks that only the requested
+// deletion hook is set, unless the Machine is being deleted, in which case the hook type must not
+// change.
 func FuzzAnnotate(f *testing.F) {
 	for _, a := range [][2]string{
 		{"", ""}, {"lb-a", "active"}, {"lb-b", "removing"}, {"lb-a,lb-b", "lb-a=removed,lb-b=active"}, {"kcp", ""}, {"kcp", "lb-a=active"},

@@ -28,10 +28,11 @@ type flow struct {
 	// lastActive is the time of the last datagram in either direction.
 	lastActive atomic.Int64
 	closed     atomic.Bool
-	mu         sync.Mutex // guards upstream until it is set
+	mu         sync.Mutex // guards the initial assignment of upstream
 
-	// config, pool and state are the settings that isFlowValid last checked this flow against. It
-	// skips the check until they change. Only the listener's receive goroutine accesses them.
+	// config, pool and state are the settings that isFlowValid last checked this flow against, so
+	// that it can skip the check until one of them changes. Only the listener's receive goroutine
+	// accesses them.
 	config *frontendConfig
 	pool   *poolConfig
 	state  *tableState

@@ -27,7 +27,7 @@ func TestServesTranslatedAddresses(t *testing.T) {
 	here.name, here.address = "here", web.address
 	p.apply(public, here)
 	mustConnect(t, addrPort("127.81.0.7", web.address.Port()))
-	mustConnect(t, web.address) // not translated
+	mustConnect(t, web.address)
 	if _, err := connect(public.address); !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("untranslated address: got %v, want connection refused", err)
 	}

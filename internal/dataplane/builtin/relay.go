@@ -66,14 +66,14 @@ func (p *pump) forward(c *conn, e *relayState) {
 		c.abort()
 	case p.from.isClosed() && !e.halfClosed.Load():
 		// The read returned EOF, but the socket is fully closed although the proxy never shut down its
-		// own side. The peer must have sent a reset. The kernel reports a reset only once, and it did
-		// so to a concurrent write.
+		// own side, so the peer must have sent a reset. The read did not see the reset because the
+		// kernel reports it only once, and a concurrent write already received the error.
 		e.broken.Store(true)
 		c.abort()
 	case e.broken.Load():
 		c.abort()
 	default:
-		if !e.halfClosed.Swap(true) { // After the second EOF, relay closes both sockets.
+		if !e.halfClosed.Swap(true) { // Forward only the first EOF. Once both directions have ended, relay closes both sockets.
 			p.to.CloseWrite()
 		}
 	}

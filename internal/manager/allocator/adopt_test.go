@@ -69,8 +69,8 @@ func TestNewProxiesCannotOverruleClaim(t *testing.T) {
 		{v1alpha1.ReasonHubReplaced, 0, 0, 0, false},
 		{v1alpha1.ReasonHubReplaced, 3, 0, 0, false},
 		{v1alpha1.ReasonHubReplaced, 3, 1, 0, false},
-		{v1alpha1.ReasonHubReplaced, 3, 1, 1, false}, // One proxy cannot outvote another.
-		{v1alpha1.ReasonHubReplaced, 3, 1, 2, true},  // Two proxies outvote one from another hub.
+		{v1alpha1.ReasonHubReplaced, 3, 1, 1, false},
+		{v1alpha1.ReasonHubReplaced, 3, 1, 2, true},
 		{v1alpha1.ReasonHubRestored, 0, 0, 0, false},
 		{v1alpha1.ReasonHubRestored, 0, 1, 0, false},
 		{v1alpha1.ReasonHubRestored, 0, 1, 1, false},

@@ -48,7 +48,6 @@ func newRequest(i int) ipam.Request {
 	}
 }
 
-// Concurrent allocations by two managers get distinct addresses and need one successful write each.
 func TestConcurrentAllocations(t *testing.T) {
 	s := newStore(1, 0)
 	one, two := newAllocator(t, s, ignore, "192.0.2.0/24"), newAllocator(t, s, ignore, "192.0.2.0/24")
@@ -68,8 +67,9 @@ func TestConcurrentAllocations(t *testing.T) {
 	}
 }
 
-// Two managers run concurrently while requests fail and responses are lost. Afterward, memory must
-// match the API server, each LoadBalancer must have one address, and no address may leak.
+// Two managers run concurrently while requests fail and responses are lost. Afterward, the
+// in-memory allocations must match the API server, each LoadBalancer must have one address, and no
+// address may leak.
 func TestAllocatorConvergesAfterFaults(t *testing.T) {
 	for seed := range uint64(50) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { faults(t, seed) })
@@ -283,8 +283,8 @@ func TestLateEventsForDeletedAddressAreIgnored(t *testing.T) {
 	}
 }
 
-// A port on the proxy hosts can be allocated before their IP family is known. If the family turns
-// out to differ, the port must be reallocated exactly once.
+// A port on the proxy hosts can be allocated before the hosts' IP family is known. If it was
+// allocated in the wrong family, it must be reallocated exactly once.
 func TestHostPortsMoveOnce(t *testing.T) {
 	s := newStore(1, 0)
 	k := newAllocator(t, s, ignore)

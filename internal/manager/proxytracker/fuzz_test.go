@@ -9,8 +9,8 @@ import (
 	"fairlead.dev/fairlead/internal/ack"
 )
 
-// FuzzLease checks that only a valid Lease can raise the applied resource versions in a proxy's
-// status, and that no Lease can lower them.
+// A proxy reports the resource versions that it has applied in both its status and its Lease.
+// FuzzLease checks that the Lease overrides the status only if it is valid and has newer versions.
 func FuzzLease(f *testing.F) {
 	for _, s := range [][3]string{
 		{"b", `{"addresses":"9"}`, ""}, {"b", `{"addresses":"9"}`, "7"}, {"b", `{"addresses":"9"}`, "8"}, {"b", `{"addresses":"9"}`, "x"}, {"c", `{"addresses":"9"}`, "7"},

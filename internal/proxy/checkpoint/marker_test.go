@@ -111,7 +111,6 @@ func TestMarker(t *testing.T) {
 	f.SetIdentity(same)
 	write()
 	holds(same)
-	// A new process's first checkpoint also supersedes the hub identity in the marker file.
 	f.SetIdentity(changed)
 	mark()
 	f = NewWriter(OS{}, dir, Header{Proxy: "edge-1"})

@@ -51,8 +51,8 @@ func TestPortsAreReleasedIndependently(t *testing.T) {
 	}
 }
 
-// Listeners and connections block the release of only the Address that they use, whichever
-// LoadBalancer they belong to.
+// An open listener or connection blocks the release of the Address that it uses, and of no other.
+// It does not matter which LoadBalancer it belongs to.
 func TestReleaseBlockers(t *testing.T) {
 	own := netip.MustParseAddr("192.0.2.20")
 	_, x := proxytest.LoadBalancer("shop", "web", "192.0.2.20")

@@ -48,8 +48,8 @@ func TestNodeChanged(t *testing.T) {
 	}
 }
 
-// A Node event enqueues the LoadBalancers in all namespaces that select the Node, and those named
-// in the Node's annotations, including deleted ones.
+// A Node event enqueues every LoadBalancer that selects the Node, in any namespace. It also
+// enqueues the LoadBalancers named in the Node's annotations, even if they no longer exist.
 func TestMapNode(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := clusterv1.AddToScheme(scheme); err != nil {

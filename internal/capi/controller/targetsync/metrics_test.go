@@ -18,7 +18,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 )
 
-// A Machine counts once per LoadBalancer. Only Fairlead's hooks count as blocking a deletion.
+// The metrics count a Machine once for each of its LoadBalancers. A Machine deletion counts as
+// blocked only if one of Fairlead's deletion hooks blocks it.
 func TestMachinesAreCountedByState(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	kind := schema.GroupVersionKind{Group: "cluster.x-k8s.io", Version: "v1beta2", Kind: "Machine"}

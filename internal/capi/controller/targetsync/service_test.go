@@ -18,8 +18,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// A target is drained once no EndpointSlice has listed it as ready for the whole drain timeout. The
-// timeout restarts if the target becomes ready or starts draining again.
+// A target is drained once it has been absent or not ready in all EndpointSlices for the whole
+// drain timeout. The timeout restarts if the target becomes ready, or if a new drain begins.
 func TestServiceBackendDrainUsesEndpointSlices(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	r := &Reconciler{Options: Options{Now: func() time.Time { return now }, Versions: kube.NewVersions()}, targets: map[targetKey]*targetRecord{}}

@@ -94,8 +94,9 @@ func (s *fixture) queue() workqueue.TypedRateLimitingInterface[reconcile.Request
 	return q
 }
 
-// After a hub restore, an Address that a proxy still serves must not be released, or it would be
-// recreated and released in a loop.
+// After the hub is restored from a backup, the manager must not release an Address that a proxy
+// still serves. Otherwise it would recreate the Address from the proxy's report and release it
+// again, in a loop.
 func TestFrozenProxyBlocksReleaseForDeletedTenant(t *testing.T) {
 	gone := metav1.Now()
 	s := newFixture(t, &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{DeletionTimestamp: &gone, Finalizers: []string{"f"}}}, &v1alpha1.Address{})
@@ -119,8 +120,9 @@ func TestFrozenProxyBlocksReleaseForDeletedTenant(t *testing.T) {
 	}
 }
 
-// After a hub restore, an unused Address is kept past its deadline until the agent has had a chance
-// to recreate its LoadBalancer.
+// After a hub restore, the manager keeps an Address whose LoadBalancer is missing until the agent
+// has had a chance to recreate the LoadBalancer, even if the Address's retention period has
+// expired.
 func TestExpiredRetentionWaitsForAgentResync(t *testing.T) {
 	for _, c := range []struct {
 		hub, agent int64

@@ -24,7 +24,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// Constantly changing usage is written about every 15 seconds, and the final value is not lost.
+// If a Tenant's resource usage changes constantly, the manager writes it to the Tenant's status
+// about every 15 seconds, and always writes the final value.
 func TestUsageWritesAreRateLimited(t *testing.T) {
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{clientgoscheme.AddToScheme, clusterv1.AddToScheme, v1alpha1.AddToScheme} {
@@ -82,7 +83,9 @@ func TestUsageWritesAreRateLimited(t *testing.T) {
 	}
 }
 
-// Tenants control the Lease annotations, which appear in the status and in a suggested command.
+// A tenant can write anything into its agent's Lease annotations. The manager must validate them,
+// because it copies them into the Tenant's status and into a command that it suggests to
+// administrators.
 func TestLeaseAnnotationsAreValidated(t *testing.T) {
 	const good = "11111111-2222-3333-4444-555555555555"
 	long := strings.Repeat("x", 65)

@@ -10,8 +10,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// A proxy that restarts while recovering from a hub restore reports the restore again. That must
-// not extend the resync deadline of an agent that has been down the whole time.
+// After the hub is restored from a backup, the manager waits a limited time for agents to resync. A
+// proxy that restarts and reports the same restore again must not extend that wait.
 func TestProxyRestartKeepsDeadline(t *testing.T) {
 	manager := func(s *fixture) { s.Reconciler = New(s.Options) }
 	renew := func(s *fixture, l *coordinationv1.Lease) {
@@ -68,7 +68,7 @@ func TestProxyRestartKeepsDeadline(t *testing.T) {
 				s.expectEpochs(s.reconcileOnce(), 6, 3, left)
 				s.expectEpochs(s.reconcileOnce(), 6, 3, left)
 				time.Sleep(time.Hour)
-				s.startProxy("p", 6) // A second restart does not extend the deadline either.
+				s.startProxy("p", 6) // The agent's resync deadline must also be unchanged after a second proxy restart.
 				s.startProxy("q", 4)
 				if left -= time.Hour; c.unverified {
 					left = ResyncTimeout
