@@ -46,7 +46,7 @@ func TestHealthCheck(t *testing.T) {
 		"class forbidden":                {controlPlane: true, class: "forbidden", can: Supports{HealthCheck: true}},
 		"explicit check overrides class": {controlPlane: true, class: "checks", own: own, can: Supports{HealthCheck: true}, want: own},
 		"unsupported, class default":     {controlPlane: true, class: "checks"},
-		"unsupported, explicit check":    {controlPlane: true, own: own, want: own}, // Supports.validate rejects it later.
+		"unsupported, explicit check":    {controlPlane: true, own: own, want: own}, // Supports.validate rejects the health check later.
 		"workload":                       {can: Supports{HealthCheck: true}},
 		"workload with class default":    {class: "checks", can: Supports{HealthCheck: true}, want: ofClass},
 	} {

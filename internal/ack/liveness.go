@@ -8,7 +8,8 @@ const LeaseTimeout = 30 * time.Second
 // Liveness tracks Lease renewals by the observer's clock, so clock skew does not matter. It is not
 // safe for concurrent use.
 type Liveness struct {
-	// Timeout is how long a renewal keeps a Lease live. The default is LeaseTimeout.
+	// Timeout is how long after its last observed renewal a Lease expires. The default is
+	// LeaseTimeout.
 	Timeout time.Duration
 	leases  map[string]*leaseState
 }
@@ -19,7 +20,7 @@ type leaseState struct {
 	renewed bool
 }
 
-// NewLiveness returns an empty Liveness with the default timeout.
+// NewLiveness returns a Liveness that uses LeaseTimeout and has not observed any Lease yet.
 func NewLiveness() *Liveness {
 	return &Liveness{Timeout: LeaseTimeout, leases: map[string]*leaseState{}}
 }
@@ -57,13 +58,13 @@ func (l *Liveness) Postpone(name string, now time.Time) {
 // Forget drops a Lease that was deleted.
 func (l *Liveness) Forget(name string) { delete(l.leases, name) }
 
-// Live reports whether a renewal was observed within Timeout.
+// Live reports whether a renewal of the named Lease was observed within the last Timeout.
 func (l *Liveness) Live(name string, now time.Time) bool {
 	s := l.leases[name]
 	return s != nil && now.Sub(s.seen) < l.Timeout
 }
 
-// Renewed reports whether a renewal was observed after the initial list.
+// Renewed reports whether the named Lease was renewed since the Leases were first listed.
 func (l *Liveness) Renewed(name string) bool {
 	s := l.leases[name]
 	return s != nil && s.renewed

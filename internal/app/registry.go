@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// DataplaneOptions holds the options of all data planes. Each uses a subset.
+// DataplaneOptions holds the options of all data planes. Each data plane uses only some of them.
 type DataplaneOptions struct {
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer

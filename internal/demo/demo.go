@@ -20,9 +20,10 @@ type Options struct {
 	// KubeBinary is the path of the Kubernetes control plane binary built from hack/kube. It defaults
 	// to $FAIRLEAD_KUBE or bin/kube.
 	KubeBinary string
-	// Dataplane defaults to builtin. Other data planes run in network namespaces and need root.
+	// Dataplane names the data plane that the proxies use. It defaults to builtin. Other data planes
+	// run in network namespaces and need root.
 	Dataplane string
-	// Dir is an empty directory for data, logs and kubeconfigs. It defaults to a temporary one.
+	// Dir is an empty directory for data, logs and kubeconfigs. It defaults to a temporary directory.
 	Dir string
 	// Keep retains the temporary directory. It is always retained after a failure.
 	Keep bool

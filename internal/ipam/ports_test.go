@@ -28,8 +28,8 @@ func hostsPool(ports string) Pool {
 }
 
 // allocateAll mimics the manager's allocator: it calls Decide and applies the result until nothing
-// changes, then releases the allocations that the LoadBalancer no longer needs. The returned steps
-// show the actions that were applied.
+// changes, then releases the allocations that the LoadBalancer no longer needs. It returns the
+// final Decision, with the actions applied along the way recorded in its Steps.
 func allocateAll(l *Allocations, n Request) Decision {
 	d, wrote := l.Decide(n, nil), map[string]Action{}
 	for tries := 0; !d.IsUnchanged() && !d.IsPending(); tries++ {
@@ -122,8 +122,8 @@ func TestPerPortAllocation(t *testing.T) {
 	if u := l.UsageOf("b"); u.Addresses != 2 || u.Ports != 3 || u.LoadBalancers != 2 || u.PerPool["public"] != 3 {
 		t.Fatalf("%+v", u)
 	}
-	// A released port becomes available once its own entry is deleted, regardless of other ports on
-	// the address.
+	// A released port becomes available as soon as its Address object is deleted, even if other ports
+	// of the same IP address are still allocated.
 	d = allocateAll(l, newRequest("a", "x", 80))
 	if names(d) != "192.0.2.0.tcp.80" || len(d.Surplus) != 1 || d.Surplus[0].Name != "192.0.2.0.tcp.443" {
 		t.Fatalf("unexpected decision: %+v", d)
@@ -257,9 +257,9 @@ func TestHostPorts(t *testing.T) {
 	}
 }
 
-// A port on the proxy hosts can be allocated before their IP family is known. If the hosts turn out
-// to have the other family, the port is reallocated in it, provided that the LoadBalancer accepts
-// either family.
+// A port on the proxy hosts can be allocated for IPv4 before the hosts' addresses are known. If the
+// hosts turn out to be IPv6-only, the port is reallocated for IPv6, provided that the LoadBalancer
+// accepts either IP family.
 func TestHostPortsMoveToHostFamily(t *testing.T) {
 	v4, v6 := netip.MustParseAddr("192.0.2.200"), netip.MustParseAddr("2001:db8::200")
 	only := func(a netip.Addr) map[string][]netip.Addr { return map[string][]netip.Addr{"edge": {a}} }
@@ -270,7 +270,7 @@ func TestHostPortsMoveToHostFamily(t *testing.T) {
 	web := newRequest("a", "web", 20001)
 	allocateAll(l, web)
 
-	l.SetHosts(nil, only(v4)) // The only host is inactive but may return.
+	l.SetHosts(nil, only(v4))
 	if d := allocateAll(l, web); !d.IsUnchanged() || names(d) != "hosts-edge.ipv4.tcp.20001" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
@@ -293,7 +293,7 @@ func TestHostPortsMoveToHostFamily(t *testing.T) {
 		t.Fatalf("after freeing the IPv4 port: got %+v, want no change", d)
 	}
 
-	// The port does not move if it is in use in the other family.
+	// When the hosts switch to IPv6, the LoadBalancer keeps its IPv4 port if the IPv6 port is taken.
 	l = New()
 	l.SetPools([]Pool{hostsPool("20000-20009")})
 	allocateAll(l, web)
@@ -341,7 +341,8 @@ func TestPreferDualStackFollowsHostFamilies(t *testing.T) {
 		}
 	}
 
-	// The LoadBalancer keeps its current family if the port is in use in the other one.
+	// The LoadBalancer keeps its current IP family if its port is already taken in the other IP
+	// family.
 	l = New()
 	l.SetPools([]Pool{hostsPool("20000-20009")})
 	l.SetHosts(edge(v6), nil)

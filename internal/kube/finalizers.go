@@ -50,12 +50,11 @@ func SetDeletionBlocked(conditions *[]metav1.Condition, generation int64, messag
 	})
 }
 
-// EventFenced is the event reason for fencing a proxy, which declares that it can no longer serve
-// traffic.
+// EventFenced is the reason of the event that is recorded when a proxy is marked as out of service.
 const EventFenced = "Fenced"
 
-// Fence sets spec.fenced, which declares that a proxy can no longer serve traffic, so that the
-// manager need not wait for it. It returns false if the field was already set.
+// Fence marks a proxy as out of service by setting spec.fenced. The manager then no longer waits
+// for that proxy to confirm changes. Fence returns false if the field was already set.
 func Fence(ctx context.Context, c client.Client, p *v1alpha1.Proxy, f v1alpha1.Fence) (bool, error) {
 	if p.Spec.Fenced != nil {
 		return false, nil

@@ -49,14 +49,14 @@ type FrontendChange struct {
 	Old, New *Frontend
 }
 
-// PoolChange describes an added, removed or updated pool.
+// PoolChange describes an added, removed or updated Pool of targets.
 type PoolChange struct {
 	Tenant   TenantID
 	ID       PoolID
 	Old, New *Pool
 }
 
-// GroupChange describes an added, removed or updated group and its changed targets.
+// GroupChange describes an added, removed or updated target group and its changed targets.
 type GroupChange struct {
 	Tenant   TenantID
 	ID       GroupID

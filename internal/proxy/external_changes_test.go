@@ -70,7 +70,8 @@ func TestModifiedReportIsReverted(t *testing.T) {
 		advance(100 * time.Millisecond)
 		w.expectRejected("changed")
 
-		// Repeated edits are reverted at most once per second.
+		// If another client keeps editing the object, the proxy reverts the edits at most once per
+		// second.
 		before := w.hub.version
 		for range 100 {
 			change()

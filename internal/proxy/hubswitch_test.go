@@ -14,8 +14,8 @@ import (
 // In these tests, writes reach a different hub while the watches stay connected to the original
 // one.
 
-// redirectWrites switches to a different hub that has a Proxy with the same name, without breaking
-// the watches.
+// redirectWrites sends the proxy's writes to a different hub that has a Proxy with the same name.
+// The proxy's watches stay connected to the original hub.
 func (w *fixture) redirectWrites() {
 	w.hub.replace("another")
 	w.hub.mu.Lock()
@@ -64,7 +64,8 @@ func TestReregistrationVerifiesHub(t *testing.T) {
 		px := w.hub.proxies["edge-1"].DeepCopy()
 		w.hub.mu.Unlock()
 		w.redirectWrites()
-		// The last event from the original hub clears the status, which triggers a new registration.
+		// A final watch event from the original hub clears the Proxy's status, which makes the proxy
+		// register again.
 		px.Status, px.ResourceVersion = v1alpha1.ProxyStatus{}, "2000"
 		w.proxy.self.Set(px, px.ResourceVersion)
 		advance(5 * time.Second)

@@ -21,9 +21,9 @@ func unknownNames(tenant string, n int) []string {
 	return out
 }
 
-// Known names resolve immediately and all others time out. The low name limit keeps the number of
-// goroutines small, because the race detector sometimes crashes when thousands start and exit at
-// once.
+// The fake DNS server resolves known names immediately and lets all other lookups time out. The
+// test limits the number of names, because the race detector sometimes crashes when thousands of
+// goroutines start and exit at once.
 func TestTimeoutsDoNotDelayOtherTenants(t *testing.T) {
 	for _, floods := range []int{1, 6} {
 		t.Run(fmt.Sprint(floods), func(t *testing.T) {

@@ -278,7 +278,7 @@ func drawCheck(t *rapid.T) func(*lb.Snapshot) []lb.Problem {
 	switch rapid.IntRange(0, 4).Draw(t, "data plane") {
 	case 0:
 		return nil
-	case 3: // Rejects IPv6 addresses only.
+	case 3: // Simulate a data plane that does not support IPv6 addresses.
 		return func(s *lb.Snapshot) []lb.Problem {
 			var out []lb.Problem
 			for _, f := range s.Frontends {
@@ -289,7 +289,7 @@ func drawCheck(t *rapid.T) func(*lb.Snapshot) []lb.Problem {
 			}
 			return out
 		}
-	case 4: // Ignores source IP preservation.
+	case 4: // Simulate a data plane that ignores the setting to preserve source IPs.
 		return func(s *lb.Snapshot) []lb.Problem {
 			var out []lb.Problem
 			for _, f := range s.Frontends {
@@ -299,7 +299,7 @@ func drawCheck(t *rapid.T) func(*lb.Snapshot) []lb.Problem {
 			}
 			return out
 		}
-	case 1: // Rejects idle timeouts.
+	case 1: // Simulate a data plane that does not support idle timeouts.
 		return func(s *lb.Snapshot) []lb.Problem {
 			var out []lb.Problem
 			for _, f := range s.Frontends {
@@ -310,7 +310,7 @@ func drawCheck(t *rapid.T) func(*lb.Snapshot) []lb.Problem {
 			return out
 		}
 	}
-	return func(s *lb.Snapshot) []lb.Problem { // Rejects LoadBalancers that exceed two frontends per tenant.
+	return func(s *lb.Snapshot) []lb.Problem { // Simulate a data plane that supports only two frontends per tenant.
 		var out []lb.Problem
 		for i, f := range s.Frontends {
 			if i >= 2 {

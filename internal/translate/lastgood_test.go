@@ -52,7 +52,8 @@ func TestRejectedFrontendKeepsLastGoodConfig(t *testing.T) {
 	good := b.Config()
 	b.SetLastGood(good)
 
-	// The rejected update also changes the selector. Neither change may take effect.
+	// This update sets an unsupported idle timeout and changes the selector. Neither change may take
+	// effect.
 	bad := l.DeepCopy()
 	bad.Spec.IdleTimeout = duration(time.Minute)
 	bad.Spec.Selector.MatchLabels["app"] = "db"
@@ -66,7 +67,8 @@ func TestRejectedFrontendKeepsLastGoodConfig(t *testing.T) {
 		t.Fatalf("%+v", s.Rejected)
 	}
 
-	// The frontend keeps its old selector, but still follows changes to the selected targets.
+	// Although its update was rejected, the frontend still follows changes to the targets that its
+	// last valid selector matches.
 	moved := objects[2].(*v1alpha1.TargetGroup).DeepCopy()
 	moved.Spec.Targets[0].Addresses = []string{"10.0.0.9"}
 	b.Set(moved)

@@ -20,7 +20,7 @@ import (
 type NameConflictError struct{ Namespace, Name string }
 
 func (t *NameConflictError) Error() string {
-	return fmt.Sprintf("ClusterEndpoint %s/%s exists but is not owned by this object; delete that ClusterEndpoint, or replace it with one that has another name", t.Namespace, t.Name)
+	return fmt.Sprintf("cannot publish the control plane endpoint because an unrelated ClusterEndpoint %s/%s already exists; delete that ClusterEndpoint to free the name", t.Namespace, t.Name)
 }
 
 // EndpointName returns the name of the ClusterEndpoint for an owner with the given kind and name.

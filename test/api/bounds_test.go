@@ -41,7 +41,7 @@ func violations(s *apiextensionsv1.JSONSchemaProps, good any) []violation {
 		add("a list", []any{"a"}, "must be of type string")
 	case "integer", "boolean":
 		add("a string", "five", "must be of type "+s.Type)
-		add("an object", map[string]any{}, "must be of type") // The API server names the format, such as int32.
+		add("an object", map[string]any{}, "must be of type") // Do not match the type name, because the error may name the format instead, such as int32.
 	case "object":
 		add("a string", "x", "must be of type object")
 	case "array":

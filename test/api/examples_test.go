@@ -29,7 +29,8 @@ func testExamples(t *testing.T, h *hub) {
 	for _, file := range files {
 		t.Run(file.Name(), func(t *testing.T) {
 			for _, u := range parseAll(t, read(t, "../../examples", file.Name())) {
-				// This API server is single-stack. test/survival covers these fields.
+				// Remove the dual-stack fields, because this API server is single-stack. test/survival
+				// covers them.
 				unstructured.RemoveNestedField(u.Object, "spec", "ipFamilyPolicy")
 				unstructured.RemoveNestedField(u.Object, "spec", "ipFamilies")
 				kubetest.Must(t, h.API.Create(t.Context(), u, client.DryRunAll, client.FieldValidation(metav1.FieldValidationStrict)))

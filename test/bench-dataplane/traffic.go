@@ -13,14 +13,15 @@ import (
 	"time"
 )
 
-// Names of the baselines without a load balancer and with HAProxy.
+// Names of the two baselines: direct connections without a load balancer, and HAProxy.
 const (
 	direct  = "direct"
 	haproxy = "haproxy"
 )
 
 // variants lists the load balancers to compare, in measurement order. nftablesPlane and handwritten
-// differ least, so they run back to back, under the most similar machine load.
+// perform most alike, so they run back to back to keep background load from distorting the
+// comparison.
 var variants = []string{direct, haproxy, builtinPlane, nftablesPlane, handwritten}
 
 // workload is a traffic pattern and the metric that is reported for it.
@@ -133,8 +134,8 @@ func (b *bench) measureTraffic(ctx context.Context) (err error) {
 	return nil
 }
 
-// startVariant starts one of the compared load balancers on the host lb, whose name selects which
-// one.
+// startVariant starts a load balancer on the host lb. The host's name determines which
+// implementation is started.
 func (t *traffic) startVariant(ctx context.Context, net *network, lb *balancer, addresses []netip.Addr) (stop func(), err error) {
 	switch lb.Name() {
 	case direct:
@@ -227,9 +228,8 @@ func (t *traffic) runLoad(ctx context.Context, variant string, m workload, d tim
 	return r, nil
 }
 
-// runRound measures all load balancers in alternating forward and reverse order, so that drift in
-// the machine's speed favors none of them. The last two entries of variants also swap places every
-// two passes.
+// runRound measures every load balancer several times. It varies their order between passes, so
+// that changes in the host's speed favor none of them.
 func (t *traffic) runRound(ctx context.Context, round int) error {
 	for _, m := range workloads {
 		samples := map[string][]loadResult{}

@@ -27,7 +27,7 @@ const machineHeader = "X-Member"
 type fakeAPIServer struct {
 	address netip.AddrPort
 	server  *http.Server
-	// ioGate is write-locked while the server hangs, which blocks all reads and writes.
+	// ioGate simulates a hung server: holding its write lock blocks all network reads and writes.
 	ioGate sync.RWMutex
 
 	mu       sync.Mutex
@@ -48,8 +48,8 @@ func startFakeAPIServer(machine string, address, backend netip.AddrPort, cert tl
 	forward := &httputil.ReverseProxy{
 		Rewrite:       func(r *httputil.ProxyRequest) { toBackend(r, backend.String()) },
 		FlushInterval: -1, // Flush watch events immediately.
-		// Port forwarding needs a connection upgrade, which HTTP/2 lacks. The backend's certificate
-		// does not cover the address used here.
+		// Use HTTP/1, because port forwarding needs a connection upgrade. Skip TLS verification,
+		// because the backend's certificate does not cover the address used here.
 		Transport: &http.Transport{Protocols: http1(), TLSClientConfig: &tls.Config{InsecureSkipVerify: true}},
 		ErrorLog:  log.New(io.Discard, "", 0),
 	}
@@ -82,8 +82,9 @@ func http1() *http.Protocols {
 func toBackend(r *httputil.ProxyRequest, backend string) {
 	r.SetURL(&url.URL{Scheme: "https", Host: backend})
 	r.Out.Host = backend
-	// The in-memory server ignores sendInitialEvents and omits objects older than resourceVersion, so
-	// a reconnecting client would see an empty cluster.
+	// Remove resourceVersion from watches that request initial events. The in-memory server ignores
+	// sendInitialEvents and omits objects older than resourceVersion, so a reconnecting client would
+	// otherwise see an empty cluster.
 	if q := r.Out.URL.Query(); q.Get("sendInitialEvents") == "true" {
 		q.Del("resourceVersion")
 		r.Out.URL.RawQuery = q.Encode()

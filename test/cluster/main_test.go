@@ -24,8 +24,9 @@ const (
 	timeout      = 3 * time.Minute
 )
 
-// All tests share two clusters. The hub has one node, which is also a tenant and the proxy host.
-// The separate tenant has two nodes. Tests run one at a time and undo their changes.
+// All tests share two clusters. The first has a single node and acts as the hub, a tenant and the
+// proxy host. The second is a tenant with two nodes. Tests run one at a time and undo their
+// changes.
 var (
 	client    cluster.Host
 	installed func() ([2]*cluster.Cluster, error)

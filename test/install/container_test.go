@@ -125,7 +125,7 @@ func (p *localContainer) checkNoRBACErrors(t *testing.T) {
 	output, err := os.ReadFile(p.log)
 	kubetest.Must(t, err)
 	for line := range strings.Lines(string(output)) {
-		if strings.Contains(line, "forbidden") || strings.Contains(line, `" cannot `) { // User "x" cannot list ...
+		if strings.Contains(line, "forbidden") || strings.Contains(line, `" cannot `) { // Matches RBAC errors such as `User "x" cannot list pods`.
 			t.Errorf("%s lacks an RBAC permission: %s", p.name, line)
 		}
 	}

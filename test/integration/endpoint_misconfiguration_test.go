@@ -79,7 +79,7 @@ func (h *hub) testEndpointMisconfiguration() map[string]int {
 	endpoints, infras := map[string]*clusterv1.ClusterEndpoint{}, map[string]*unstructured.Unstructured{}
 	for name, spec := range map[string]map[string]any{
 		"unknown":  {"controlPlaneLoadBalancer": map[string]any{"loadBalancerType": "disabled"}},
-		"competes": {"controlPlaneLoadBalancer": map[string]any{}}, // the CRD defaults to "classic"
+		"competes": {"controlPlaneLoadBalancer": map[string]any{}}, // The CRD defaults loadBalancerType to "classic".
 		"differs":  {"controlPlaneLoadBalancer": map[string]any{"loadBalancerType": "disabled"}, "controlPlaneEndpoint": map[string]any{"host": "else.example.com", "port": int64(443)}},
 	} {
 		cluster := h.newCluster(name, nil)

@@ -24,7 +24,7 @@ func testEpochs(h *hub) {
 	h.Create(h.t, other)
 	tenant := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
 	p := h.startFakeProxy("1")
-	p.epoch = 41 // above the hub restore count that other scenarios reach
+	p.epoch = 41 // The epoch counts hub restores. Use a higher count than any other scenario reaches.
 	p.catchUp()
 	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: v1alpha1.AgentLease, Annotations: map[string]string{v1alpha1.AnnotationClusterUID: "c"}}}
 	renew := func(epoch string) {
@@ -59,7 +59,7 @@ func testEpochs(h *hub) {
 	h.Create(h.t, late)
 	kubetest.Wait(h.t, h.API, late, "hub epoch updated", is(42, 0))
 
-	h.update(lease, func(client.Object) { renew("43") }) // higher than the hub's own count of restores
+	h.update(lease, func(client.Object) { renew("43") }) // The agent reports a higher epoch (number of hub restores) than the hub has recorded.
 	h.update(lease, func(client.Object) { renew("42") })
 	kubetest.Wait(h.t, h.API, tenant, "resync confirmed", is(42, 42))
 	kubetest.Wait(h.t, h.API, tenant, "retention cleared", func(t *v1alpha1.Tenant) error {

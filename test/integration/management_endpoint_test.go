@@ -31,8 +31,8 @@ func (m *managementFixture) testEndpointPublished() {
 }
 
 // createClusterDuringOutage creates a Cluster that requests a LoadBalancer while the hub is down.
-// It must get the LoadBalancer object but no endpoint. An existing Cluster whose endpoint is
-// cleared must get it back.
+// The new Cluster must get a LoadBalancer object but no endpoint. The function also clears the
+// endpoint of an existing Cluster and checks that the endpoint is restored.
 func (m *managementFixture) createClusterDuringOutage() (late *unstructured.Unstructured) {
 	m.t.Helper()
 	late = m.newCluster("late", nil)

@@ -41,7 +41,7 @@ func TestRestoredHub(t *testing.T) {
 
 	three := h.createLoadBalancer("three", 80)
 	h.waitFor(three, "AddressAllocated=False/Pending")
-	// Like a real proxy, report the restore before renewing the Lease.
+	// Like a real proxy, report that the hub was restored from a backup before renewing the Lease.
 	p.hubChangedReason, p.claims = v1alpha1.ReasonHubRestored, []v1alpha1.AddressClaim{addressClaim(had, "two", "TCP/80")}
 	p.catchUp()
 	p.renew()

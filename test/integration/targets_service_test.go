@@ -98,7 +98,7 @@ func testMachinesWithServiceBackend(h *hub, restart func(meanwhile func())) {
 	f.waitForEndpointSlices("api", "10.0.0.1 serving terminating", "10.0.0.2 ready serving")
 	before := f.waitForDraining(one, "the target gets no new connections")
 	seen := time.Now().Unix()
-	restart(func() { // Stay down long enough to detect whether the restart resets the drain deadline.
+	restart(func() { // Keep the manager down long enough to detect whether restarting it resets the drain deadline.
 		poll.Eventually(f.t, waitTimeout, "the next second", func(ctx) error {
 			if time.Now().Unix() == seen {
 				return errors.New("still the same second")
@@ -162,7 +162,7 @@ func testMachineReadiness(h *hub) {
 	f.waitForStates("a1=active") // a1 has no APIServerPodHealthy condition and counts as ready
 	f.setMachineCondition(one, "APIServerPodHealthy", "True")
 	two := f.createMachine("a2", "prod")
-	f.waitForStates("a1=active", "a2=active") // a2 has no such condition and counts as ready, although a1 has one
+	f.waitForStates("a1=active", "a2=active") // A Machine without the APIServerPodHealthy condition (a2) counts as ready.
 	f.setMachineCondition(two, "APIServerPodHealthy", "False")
 	f.waitForStates("a1=active", "a2=unhealthy")
 	f.waitForEndpointSlices("api", "10.0.0.1 ready serving", "10.0.0.2")

@@ -48,7 +48,7 @@ func (w *World) observe(k kind, old, now client.Object) {
 	case proxies:
 		px, ok := now.(*v1alpha1.Proxy)
 		if before, had := old.(*v1alpha1.Proxy); ok && (!had || !equality.Semantic.DeepEqual(before.Status, px.Status)) {
-			w.checkStatus(px) // Only status changes come from the proxy itself.
+			w.checkStatus(px) // Check only when the status changed, because other updates are not made by the proxy.
 		}
 	case targetGroups:
 		if g, ok := now.(*v1alpha1.TargetGroup); ok {
@@ -108,9 +108,10 @@ func (w *World) checkProgrammed(l *clusterv1.LoadBalancer) {
 	}
 }
 
-// mustAcknowledge reports whether the Programmed condition must wait for h, that is, whether h is
-// live and has completed its initial sync. A proxy that joins, restarts or reconnects counts only
-// once the manager that sets the condition has seen it do so.
+// mustAcknowledge reports whether the manager must wait for the proxy on h before it marks a
+// LoadBalancer as Programmed. This is the case if the proxy is live and has completed its initial
+// sync. After a proxy joins, restarts or reconnects, the result is false until the manager has
+// observed that event.
 func (w *World) mustAcknowledge(h *host) bool {
 	o := w.server.objects[proxies][types.NamespacedName{Name: h.name}]
 	if !h.up || h.fenced || h.duplicated || o == nil || !w.follows(h) || o.(*v1alpha1.Proxy).Spec.Fenced != nil || time.Since(w.renewed[h.name]) >= ack.LeaseTimeout {
@@ -123,8 +124,9 @@ func (w *World) mustAcknowledge(h *host) bool {
 	return w.writer != nil && w.proxyView.serving[h.name] && w.proxyView.leases[h.name] >= w.returned[h.name]
 }
 
-// follows reports whether h takes its configuration from the current hub, apart from namespaces
-// that still wait for their agent after a restore.
+// follows reports whether the proxy on h takes its configuration from the current hub. This
+// includes a proxy that, after a hub restore, keeps the old configuration of some namespaces until
+// their agents have resynchronized.
 func (w *World) follows(h *host) bool {
 	f := h.proxy.Applied().Frozen
 	return h.syncedHub == w.incarnation || h.verifiedHub == w.incarnation && f != nil && f.Phase == recovery.ResyncingNamespaces && h.link.syncedWith(w.incarnation)
@@ -143,8 +145,8 @@ func (w *World) checkHolders(a *v1alpha1.Address) {
 	}
 }
 
-// checkServed verifies that the frontends and connections of each host agree with the Address
-// objects.
+// checkServed verifies that the frontends and connections on each proxy host match the allocations
+// that the Address objects record.
 func (w *World) checkServed() {
 	w.checkMachineTraffic()
 	for _, h := range w.hosts {
@@ -190,9 +192,10 @@ func (w *World) checkServed() {
 	}
 }
 
-// portReleasedUnseen detects a known limitation. After a hub restore or replacement, the manager
-// does not know what h serves until h registers again. If a port is released before then, the
-// manager can reallocate it while h still serves it.
+// portReleasedUnseen reports whether a port conflict results from a known limitation: after the hub
+// is restored or replaced, the manager does not know which ports the proxy on host h serves until
+// that proxy registers again. A port that is released in the meantime can be reallocated while the
+// proxy still serves it.
 func (w *World) portReleasedUnseen(h *host, a *v1alpha1.Address, f lb.FrontendID) bool {
 	if w.change == nil || h.syncedHub == w.incarnation || !w.change.untracked[h] {
 		return false

@@ -43,8 +43,9 @@ func addressOf(m *unstructured.Unstructured) string {
 	return ""
 }
 
-// injectHealthFault stops or starts a Machine's server, toggles a host's route to it, or has a
-// MachineHealthCheck remediate the Machine.
+// injectHealthFault injects one of three faults: it stops or starts a Machine's server, cuts or
+// restores the route from a proxy host to the Machine, or has a MachineHealthCheck remediate the
+// Machine.
 func (w *World) injectHealthFault() {
 	all := w.machines()
 	if len(all) == 0 {
@@ -90,8 +91,8 @@ func (w *World) fails(m *unstructured.Unstructured, l *clusterv1.LoadBalancer) b
 	return w.Checks && w.down[addressOf(m)] && (l.Spec.HealthCheck == nil || l.Spec.HealthCheck.Type != clusterv1.HealthCheckNone)
 }
 
-// flapMachines disables and re-enables Machines in quick succession, to test that the manager does
-// not mistake the report of an earlier drain for the current one.
+// flapMachines disables and re-enables Machines in quick succession. The manager must not treat a
+// proxy's report about an earlier drain as proof that the current drain has finished.
 func (w *World) flapMachines() {
 	if !w.Stress.Flapping || w.interleaving {
 		return
@@ -108,8 +109,8 @@ func (w *World) flapMachines() {
 	}
 }
 
-// hasStaleReport reports whether a host sends traffic to a Machine that its ProxyReport still lists
-// as drained.
+// hasStaleReport reports whether a proxy sends traffic to a Machine although the proxy's
+// ProxyReport still lists the Machine as drained.
 func (w *World) hasStaleReport(name, uid string) bool {
 	return slices.ContainsFunc(w.hosts[:], func(h *host) bool {
 		r, _ := w.server.objects[reports][types.NamespacedName{Namespace: operatorName, Name: h.name}].(*v1alpha1.ProxyReport)

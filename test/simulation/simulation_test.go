@@ -38,8 +38,10 @@ func envUint(t *testing.T, name string, fallback uint64) uint64 {
 	return n
 }
 
-// FAIRLEAD_SIM_SEED=n runs one schedule and logs its trace. FAIRLEAD_SIM_BUG injects a bug.
-// FAIRLEAD_SIM_SCHEDULES=n runs n schedules, starting at seed FAIRLEAD_SIM_FROM.
+// Environment variables control this test:
+//   - FAIRLEAD_SIM_SEED=n runs the simulation with seed n and logs its trace.
+//   - FAIRLEAD_SIM_SCHEDULES=n runs n simulations, starting at seed FAIRLEAD_SIM_FROM.
+//   - FAIRLEAD_SIM_BUG injects a bug.
 
 func TestInvariantsHoldUnderFaults(t *testing.T) {
 	sum := runSchedules(t, simulation.Options{}, schedules)
@@ -100,7 +102,7 @@ func (s *summary) add(r simulation.Result) {
 	}
 }
 
-// enough reports whether so many schedules have failed that the test should stop.
+// enough reports whether so many simulation runs have failed that the test should stop.
 func (s *summary) enough() bool {
 	s.Lock()
 	defer s.Unlock()
@@ -140,8 +142,8 @@ func runSchedules(t *testing.T, o simulation.Options, schedules uint64) *summary
 	return sum
 }
 
-// injectedBugs lists every Bug with the options that expose it. If want is set, the violation must
-// contain it.
+// injectedBugs lists each deliberately injected Bug with the simulation options that expose it. If
+// want is set, the message of the resulting invariant violation must contain that text.
 var injectedBugs = []struct {
 	simulation.Options
 	want string

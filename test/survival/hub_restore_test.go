@@ -49,8 +49,8 @@ func hubRestored(t *testing.T, w *fixture) {
 	}
 }
 
-// epoch returns the number of the latest hub recovery that any proxy reports. The number increases
-// with each restore.
+// epoch returns the highest epoch that any proxy reports. The epoch increases each time the hub is
+// restored from a backup.
 func (w *fixture) epoch(t *testing.T) int64 {
 	t.Helper()
 	epoch, err := w.Epoch(t.Context())

@@ -7,8 +7,8 @@ import (
 // ProxyHostsSource serves LoadBalancers on the proxy hosts' own IP addresses. The pool allocates
 // ports instead of addresses, and each port is reserved on all hosts.
 type ProxyHostsSource struct {
-	// pool selects the Proxies that have this spec.pool and list host addresses in spec.addresses. It
-	// is immutable.
+	// pool is the name of the proxy pool whose host addresses are used. Each Proxy in that pool lists
+	// its host's addresses in spec.addresses. This field is immutable.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=63
 	// +kubebuilder:validation:XValidation:rule="self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')",message="pool must consist of lowercase letters, digits, hyphens and dots because it is used in Address names"
@@ -27,8 +27,8 @@ type ProxyHostsSource struct {
 type Granularity string
 
 const (
-	// GranularityAddress allocates whole addresses, which LoadBalancers can share as sharingPolicy
-	// allows.
+	// GranularityAddress allocates whole addresses. The pool's sharingPolicy determines whether
+	// LoadBalancers can share one.
 	GranularityAddress Granularity = "Address"
 	// GranularityPort allocates individual ports. All consumers of the pool share its addresses.
 	GranularityPort Granularity = "Port"
@@ -52,7 +52,8 @@ type UnreachableProxyPolicy string
 
 // AllowedConsumers selects the Tenants and namespaces that can use an address pool.
 type AllowedConsumers struct {
-	// tenants selects Tenants by label. If both selectors are unset, all Tenants are allowed.
+	// tenants selects Tenants by label. If neither tenants nor namespaceSelector is set, all Tenants
+	// are allowed.
 	// +optional
 	Tenants *metav1.LabelSelector `json:"tenants,omitempty"`
 	// namespaceSelector selects namespaces by label. It is the only way to allow a namespace that
@@ -183,8 +184,8 @@ const (
 	// AddressReleasing means that proxies must stop serving the address. Until all of them have, only
 	// the LoadBalancer that had the address can get it again.
 	AddressReleasing AddressPhase = "Releasing"
-	// AddressMoved means that clusterctl move took the LoadBalancer to another hub, which may still
-	// use the address. It stays reserved until an operator deletes the Address.
+	// AddressMoved means that `clusterctl move` moved the LoadBalancer to another hub, which may
+	// still use the address. The address stays reserved until an operator deletes the Address object.
 	AddressMoved AddressPhase = "Moved"
 )
 

@@ -3,7 +3,7 @@ package config
 
 import "embed"
 
-// Manifests holds *.yaml.
+// Manifests holds the provider's CRDs and RBAC manifests.
 //
 //go:embed *.yaml
 var Manifests embed.FS

@@ -81,7 +81,7 @@ func New(o Options) *Cloud {
 	return &Cloud{options: o, delay: o.ApplyDelay, all: map[string]*loadBalancer{}, changed: make(chan struct{})}
 }
 
-// SetApplyDelay sets how long later SetTargets calls need to take effect.
+// SetApplyDelay sets the delay before future SetTargets calls take effect.
 func (c *Cloud) SetApplyDelay(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -119,7 +119,8 @@ func (c *Cloud) Get(id, owner string) (Info, error) {
 	return l.info(), nil
 }
 
-// Ensure updates a load balancer to match s. It creates one if id is empty and the owner has none.
+// Ensure updates a load balancer to match s. If id is empty and owner has no load balancer yet,
+// Ensure creates one.
 func (c *Cloud) Ensure(id, owner string, s Spec) (Info, error) {
 	f, err := c.injectFault("Ensure")
 	if err != nil {

@@ -24,7 +24,7 @@ const (
 	// FaultPartial makes the call fail after doing some or all of its work. For example, SetTargets
 	// applies half of the changes.
 	FaultPartial Fault = "halves"
-	// FaultIgnore makes the call succeed without doing anything. Get returns ErrNotFound.
+	// FaultIgnore makes the call succeed without doing anything, except that Get returns ErrNotFound.
 	FaultIgnore Fault = "forgets"
 )
 
@@ -95,7 +95,7 @@ func (l *loadBalancer) partialUpdate(targets []Target) []Target {
 			continue
 		}
 		if changes++; changes%2 == 0 {
-			out = append(out, m) // Skip this change.
+			out = append(out, m)
 		} else if i >= 0 {
 			out = append(out, targets[i])
 		}

@@ -37,7 +37,7 @@ func (s *udpSocket) serve(n *nodePort) {
 		case errors.Is(err, net.ErrClosed):
 			return
 		case err != nil:
-			continue // An earlier reply could not be delivered.
+			continue // A read error only means that an earlier reply could not be delivered.
 		}
 		client = netip.AddrPortFrom(client.Addr().Unmap(), client.Port())
 		to := s.choose(n, client, time.Now())

@@ -60,7 +60,8 @@ func poolExhausted(f *evaluation) {
 	f.allocation = allocator.Result{Reason: clusterv1.ReasonPoolExhausted, Message: "The pool is empty: extend it."}
 }
 
-// withAllocatedPorts allocates the given ports and marks the others as in use.
+// withAllocatedPorts allocates only the given ports to the LoadBalancer, as if its other ports were
+// taken by another LoadBalancer.
 func withAllocatedPorts(ports ...int32) func(*evaluation) {
 	return func(f *evaluation) {
 		h := ipam.Holder{Ref: ipam.Ref{Namespace: "prod", Name: "web"}}

@@ -64,7 +64,8 @@ func (s *tableState) ensureBuilt() *tableState {
 	return s
 }
 
-// refresh publishes a new version of t from the current targets and health.
+// refresh atomically replaces the state of t with one based on the current targets and health check
+// results.
 func (d *Dataplane) refresh(t *table) {
 	t.state.Store(&tableState{
 		view:   t.group.view,
@@ -74,7 +75,8 @@ func (d *Dataplane) refresh(t *table) {
 	})
 }
 
-// table returns the table for p, creating it if needed, and increments its reference count.
+// table returns the hash table that selects targets for p, creating it if needed, and increments
+// its reference count.
 func (d *Dataplane) table(tenant lb.TenantID, p *lb.Pool) *table {
 	key := p.Key(tenant)
 	t := d.tables[key]

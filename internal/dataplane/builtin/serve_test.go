@@ -27,7 +27,7 @@ func TestRefusedConnectRetriesNextTarget(t *testing.T) {
 		c.Close()
 	}
 	// After a failed dial, the proxy avoids the target for a second. The test takes only a few
-	// seconds.
+	// seconds, so the target should see only a few attempts.
 	if n := p.suspected(netip.MustParseAddr("127.0.1.1")); n < 1 || n > 10 {
 		t.Errorf("got %d attempts on the failed target for 100 clients, want 1 to 10", n)
 	}
@@ -61,7 +61,8 @@ func TestResetIsPropagated(t *testing.T) {
 	}
 }
 
-// Large uploads use splice(2), whose errors do not identify the socket that was reset.
+// A connection reset must reach the other peer even during a large upload. Such uploads use
+// splice(2), whose errors do not say which of the two sockets was reset.
 func TestResetDuringSpliceIsPropagated(t *testing.T) {
 	p := start(t, Options{})
 	addr, port := addrPort("127.31.4.1", freePort(t, "127.31.4.1")), freePort(t, "127.31.4.2")

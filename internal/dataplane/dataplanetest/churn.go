@@ -125,7 +125,7 @@ func (w *testEnv) measureOnce(event func(context.Context) error) traffic.Report 
 	return reports[0]
 }
 
-// measure calls measureOnce, and repeats it if the machine was too overloaded to generate enough
+// measure calls measureOnce, and repeats it if the test host was too overloaded to generate enough
 // traffic.
 func (w *testEnv) measure(event func(context.Context) error) traffic.Report {
 	w.Helper()

@@ -41,9 +41,9 @@ const (
 	// The client can use any address in these ranges as its source.
 	manyClients, manyClients6 = "10.2.0.0/16", "fd02::/64"
 	vips, vips6               = "10.80.0.0/24", "fd80::/64"
-	// assignedVIP is the last octet of the load balancer address that the data plane must add to the
-	// host itself. If the data plane needs local addresses, the test adds those with a lower last
-	// octet.
+	// assignedVIP is the last octet of a load balancer address that the test setup does not assign to
+	// the host, so the data plane must assign it. The setup assigns the lower addresses if the data
+	// plane needs local addresses.
 	assignedVIP = 9
 )
 

@@ -23,8 +23,8 @@ type scenario struct {
 	requires func() []service
 	// run executes the scenario on a data plane that starts with an empty configuration.
 	run func(w *testEnv, p *proxy)
-	// fallback is a weaker test that runs instead if a data plane lists this scenario in
-	// Factory.Limits. A scenario without a fallback must not be listed there.
+	// fallback is a weaker test that replaces run for a data plane that declares this scenario
+	// unsupported in Factory.Limits. A scenario without a fallback must not appear in Factory.Limits.
 	fallback func(w *testEnv, p *proxy)
 }
 
@@ -64,7 +64,8 @@ func Run(t *testing.T, factories []Factory, page Page) {
 	page.check(t, factories, all, results)
 }
 
-// checkLimits fails the test if f.Limits has an invalid entry.
+// checkLimits fails the test unless each entry in f.Limits names an optional scenario and gives a
+// reason why the data plane does not support it.
 func checkLimits(t *testing.T, f Factory, all []scenario) {
 	for name, reason := range f.Limits {
 		i := slices.IndexFunc(all, func(fl scenario) bool { return fl.name == name })

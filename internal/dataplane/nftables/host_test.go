@@ -147,7 +147,6 @@ func TestKernelRejectionAffectsOneFrontend(t *testing.T) {
 	if served != 2 {
 		t.Errorf("got %d working frontends, want 2", served)
 	}
-	// After one frontend is removed, the other two fit.
 	if o := w.apply(p(all[1:]...)); len(o.Rejected) != 0 {
 		t.Errorf("rejected = %+v, want none", o.Rejected)
 	}

@@ -88,7 +88,8 @@ func TestUnallocatedPortsOfHostAddressStayOpen(t *testing.T) {
 	}
 }
 
-// The table "nodeports" stands in for kube-proxy. TestSingleNode in test/cluster uses the real one.
+// The nftables table "nodeports" simulates kube-proxy. TestSingleNode in test/cluster uses the real
+// kube-proxy.
 func TestTargetOnProxyHost(t *testing.T) {
 	for name, f := range families {
 		t.Run(name, func(t *testing.T) {
@@ -96,7 +97,8 @@ func TestTargetOnProxyHost(t *testing.T) {
 			w.serve(8080, 11)
 			w.serveUDP(8080, 11)
 			w.serveOnHost("6443")
-			// Packets arrive with full checksums, and only the target verifies them.
+			// Disable checksum offload on the client and checksum validation in conntrack, so that
+			// packets carry complete checksums and only the target verifies them.
 			w.run(w.client, "ethtool", "-K", "host", "tx", "off")
 			w.host.Sysctl("netfilter/nf_conntrack_checksum", "0")
 			w.load(`table inet nodeports { chain prerouting { type nat hook prerouting priority dstnat

@@ -29,7 +29,7 @@ type retryAfterTransport struct {
 	next http.RoundTripper
 
 	mu    sync.Mutex
-	until map[string]time.Time // by method and path
+	until map[string]time.Time // Earliest time to retry, keyed by HTTP method and path.
 }
 
 // WrappedRoundTripper exposes the underlying transport to client-go.
@@ -72,12 +72,12 @@ func (t *retryAfterTransport) block(key string, delay time.Duration) {
 	t.until[key] = now.Add(delay)
 }
 
-// retryAfter returns the delay that res requests, or 0.
+// retryAfter returns the delay in the Retry-After header of a 429 or 5xx response, or 0.
 func retryAfter(res *http.Response) time.Duration {
 	if res.StatusCode != http.StatusTooManyRequests && res.StatusCode < http.StatusInternalServerError {
 		return 0
 	}
-	seconds, err := strconv.ParseUint(res.Header.Get("Retry-After"), 10, 16) // API servers never send dates.
+	seconds, err := strconv.ParseUint(res.Header.Get("Retry-After"), 10, 16) // API servers always send Retry-After as seconds, never as a date.
 	if err != nil && !errors.Is(err, strconv.ErrRange) {
 		return 0
 	}

@@ -106,7 +106,7 @@ func TestDeferrerLimitsDeferral(t *testing.T) {
 		if at, ok := w.enqueuedAt("shop/a"); !ok || at < 3500*time.Millisecond || at > 3700*time.Millisecond {
 			t.Errorf("enqueued = %v after %s, want true after about 3.6s", ok, at)
 		}
-		// A key is deferred at most once per burst.
+		// A key's write is postponed at most once during a burst of urgent writes.
 		if w.ShouldDefer("shop/a") {
 			t.Error("key was deferred twice in one burst")
 		}

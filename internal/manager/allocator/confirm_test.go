@@ -6,8 +6,8 @@ import (
 	"fairlead.dev/fairlead/internal/ipam"
 )
 
-// Cleaning up after an address's previous LoadBalancer must not discard the next one's reservation,
-// which is not yet in the API server.
+// An address passes from one LoadBalancer to another. Cleaning up after the old LoadBalancer must
+// not discard the new LoadBalancer's reservation, which exists only in memory so far.
 func TestConfirmKeepsOtherReservation(t *testing.T) {
 	k := newAllocator(t, newStore(1, 0), ignore, "192.0.2.1/32")
 	old, first, second := newRequest(0), newRequest(1), newRequest(2)

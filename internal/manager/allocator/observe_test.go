@@ -43,7 +43,8 @@ func TestAllocateCompletesAfterNoopUpdate(t *testing.T) {
 		t.Fatal("Release() succeeded during the outage, want an error")
 	}
 	s.unreachable = false
-	// The release never reached the API server, so allocating the address again is a no-op update.
+	// The write that released the address never reached the API server, so allocating the address
+	// again leaves the stored object unchanged.
 	g, err := k.Allocate(t.Context(), n)
 	if err != nil || len(g.Entries) != 1 || g.Entries[0].Phase != ipam.Allocated {
 		t.Errorf("%+v, %v", g, err)

@@ -77,8 +77,8 @@ func (c *Cluster) Wipe(ctx context.Context) error {
 	return c.withoutSupervision(func() error { return c.ControlPlane.Wipe(ctx) })
 }
 
-// Recreate is like Wipe, but also restarts the nodes with the same names and addresses. It returns
-// when they are Ready.
+// Recreate restarts the cluster with an empty etcd, and restarts the nodes with the same names and
+// addresses. It returns when the nodes are Ready.
 func (c *Cluster) Recreate(ctx context.Context) error {
 	return c.withoutSupervision(func() error {
 		if err := c.nodes.Kill(); err != nil {

@@ -54,7 +54,8 @@ func (g *Generator) Measure(ctx context.Context, event func(context.Context) err
 	return reports, eventErr
 }
 
-// waitInFlight waits for the requests that started before to. Each finishes within Timeout.
+// waitInFlight waits for all requests whose start time is earlier than the argument to. Each
+// request finishes within Timeout.
 func waitInFlight(ctx context.Context, streams []*stream, to time.Duration) error {
 	for _, st := range streams {
 		for st.hasInFlight(to) {

@@ -37,7 +37,7 @@ func TestHealthEventNameSurvivesRestart(t *testing.T) {
 			if err != nil || first.RequeueAfter != syncer.ReportDelay || len(emitted) > 0 {
 				t.Fatalf("first reconcile: got %+v, %v, %d events; want only a requeue", first, err, len(emitted))
 			}
-			time.Sleep(first.RequeueAfter) // fake clock
+			time.Sleep(first.RequeueAfter)
 			for range 2 {
 				if _, err := r.Reconcile(t.Context(), reconcile.Request{}); err != nil {
 					t.Fatal(err)
@@ -74,7 +74,7 @@ func TestFallbackResolvesHealthWarning(t *testing.T) {
 			}
 		}
 		look(0)
-		time.Sleep(syncer.ReportDelay) // fake clock
+		time.Sleep(syncer.ReportDelay)
 		look(1)
 		if err := hub.Get(t.Context(), client.ObjectKeyFromObject(g), g); err != nil {
 			t.Fatal(err)

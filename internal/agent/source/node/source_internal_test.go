@@ -33,9 +33,9 @@ func TestIndicesWithHugeIndex(t *testing.T) {
 	}
 }
 
-// A Node's drain expires if the autoscaler's taint caused it, but not if the disabled annotation
-// did. A change to the taint or the annotation must therefore trigger a reconcile, even if the Node
-// keeps draining.
+// The drain of a Node expires if it was caused by the autoscaler's taint, but not if it was caused
+// by the annotation that disables the Node. A change to the taint or the annotation must therefore
+// trigger a reconcile, even if the Node keeps draining.
 func TestSameTargetDetectsDrainChanges(t *testing.T) {
 	at := func(disabled bool, taints ...v1.Taint) *v1.Node {
 		n := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n", Annotations: map[string]string{}}, Spec: v1.NodeSpec{Taints: taints}}

@@ -102,7 +102,7 @@ func TestDecide(t *testing.T) {
 		{"NodePort", filter, web(nodePort), nil, service.Ignore},
 		{"NodePort, exposed", onlyClassed, web(exposed("true")), nil, service.Serve},
 		{"NodePort, exposed with a class", onlyClassed, web(exposed("fairlead.dev/edge")), nil, service.Serve},
-		{"NodePort, invalid annotation", onlyClassed, web(exposed("yes")), nil, service.Serve}, // Build reports the error
+		{"NodePort, invalid annotation", onlyClassed, web(exposed("yes")), nil, service.Serve}, // service.Build reports the invalid annotation later.
 		{"NodePort, exposed with a foreign class", filter, web(exposed("example.com/edge")), nil, service.Ignore},
 		{"NodePort, not exposed", filter, web(exposed("false")), nil, service.Ignore},
 		{"NodePort, no longer exposed", filter, web(nodePort, withOwnFinalizer, mark), nil, service.Release},
@@ -152,8 +152,8 @@ func TestFinalizerChanges(t *testing.T) {
 	}
 }
 
-// Cloud controllers use the same standard finalizer, so the agent may remove it only if it added
-// it.
+// The agent may remove the standard load balancer finalizer from a Service only if the agent added
+// that finalizer, because cloud controllers use the same one.
 func TestOwnedFinalizer(t *testing.T) {
 	mark := annotated(v1alpha1.AnnotationLoadBalancer, "web-x")
 	filter := service.Filter{ClassPrefix: "fairlead.dev", Unclassed: true}

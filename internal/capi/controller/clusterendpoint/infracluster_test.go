@@ -92,7 +92,8 @@ func TestGeneratedEndpointIsOwnedBySource(t *testing.T) {
 	}
 }
 
-// The endpoint of a user's ClusterEndpoint is copied to InfraClusters whose provider needs it.
+// The host and port of a user-created ClusterEndpoint are copied to the InfraCluster if its
+// infrastructure provider requires them.
 func TestEndpointPropagatesToInfraCluster(t *testing.T) {
 	byVersion := func(c *unstructured.Unstructured) { // Cluster API v1beta1 uses apiVersion instead of apiGroup.
 		c.Object["spec"].(map[string]any)["infrastructureRef"] = map[string]any{"apiVersion": infrastructure + "/v1beta1", "kind": "Metal3Cluster", "name": "mine"}

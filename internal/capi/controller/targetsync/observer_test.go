@@ -20,8 +20,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// A class that switches from proxies to another backend, such as a provider, may still have traffic
-// on the proxies. A target only counts as drained once the proxies confirm it too.
+// After a LoadBalancerClass switches from the proxies to another backend, the proxies may still
+// carry traffic. A target therefore counts as drained only when both the new backend and the
+// proxies confirm the drain.
 func TestDrainWaitsForFormerProxies(t *testing.T) {
 	g := &v1alpha1.TargetGroup{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "api-targets-0", UID: "g", Generation: 7, ResourceVersion: "7"},

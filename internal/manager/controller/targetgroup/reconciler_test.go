@@ -13,8 +13,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 )
 
-// After a hub restore, a drain also waits for proxies in other pools, but only until they are in
-// sync with the hub for the TargetGroup's namespace.
+// After the hub is restored from a backup, a drain also waits for proxies in other proxy pools. It
+// stops waiting for them once they have resynchronized the TargetGroup's namespace.
 func TestMissingAgentBlocksOnlyItsNamespace(t *testing.T) {
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{clusterv1.AddToScheme, v1alpha1.AddToScheme} {

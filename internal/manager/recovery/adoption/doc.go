@@ -1,8 +1,10 @@
-// Package adoption rebuilds Address objects after the hub was restored or replaced.
+// Package adoption rebuilds Address objects after the hub was restored from a backup or replaced.
 //
-// Proxies then keep serving their last configuration and list its addresses in their ProxyReports.
-// For each of these claims, the controller writes the Address, takes an outdated proxy out of
-// service, or reports a conflict on the AddressPool.
+// In that situation, proxies keep serving their last configuration, and each proxy lists the
+// addresses that it serves in its ProxyReports. For each listed address, the controller writes the
+// Address object, takes the proxy out of service if its configuration is outdated, or reports a
+// conflict on the AddressPool.
 //
-// To avoid missing a conflict, it first waits for current reports from the proxies in the pool.
+// To avoid missing a conflict, the controller first waits for current reports from the proxies in
+// the pool.
 package adoption

@@ -20,17 +20,19 @@ import (
 )
 
 const (
-	// ResyncTimeout is how long an agent has to rewrite its objects after a hub restore.
+	// ResyncTimeout is how long the manager waits for an agent to resynchronize its objects after the
+	// hub is restored from a backup.
 	ResyncTimeout = 24 * time.Hour
-	// agentLeaseTimeout is how long an agent stays live without renewing its Lease. Agents renew
-	// every minute.
+	// agentLeaseTimeout is how long after its last Lease renewal an agent is considered down. Agents
+	// renew every minute.
 	agentLeaseTimeout = 150 * time.Second
 	// checkInterval is the maximum time between checks of whether an agent has exceeded
-	// ResyncTimeout. It limits the delay if the system clock jumps.
+	// ResyncTimeout. Periodic checks ensure that the timeout is noticed even if the system clock
+	// jumps.
 	checkInterval = time.Hour
-	// annotationExtendedEpoch records that a Tenant's agent got extra time to rewrite its objects
-	// after a hub restore. The value is the restore's sequence number (epoch), so that the time is
-	// extended only once per restore.
+	// annotationExtendedEpoch records that a Tenant's agent got extra time to resynchronize after the
+	// hub was restored from a backup. The value is the restore's sequence number (epoch), so that the
+	// deadline is extended only once per restore.
 	annotationExtendedEpoch = "fairlead.dev/retention-extended-epoch"
 )
 
@@ -43,8 +45,8 @@ type Options struct {
 	Now     func() time.Time
 }
 
-// Reconciler asks each Tenant's agent to rewrite its objects after the hub is restored from a
-// backup, and records in the Tenant's status when the agent has finished.
+// Reconciler asks each Tenant's agent to sync its objects to the hub again after the hub is
+// restored from a backup, and records in the Tenant's status when the agent has finished.
 type Reconciler struct {
 	Options
 	Queue *kube.Queue
@@ -113,8 +115,9 @@ func (r *Reconciler) currentEpoch(ctx context.Context) ([]v1alpha1.Tenant, []*ac
 	return list.Items, proxies, ack.CurrentEpoch(hubEpochs, proxies), nil
 }
 
-// Reconcile updates two counters in a Tenant's status. hubEpoch counts hub restores, and agentEpoch
-// catches up with it once the agent has rewritten its objects.
+// Reconcile updates two counters in a Tenant's status. hubEpoch increases when the hub is restored
+// from a backup. agentEpoch is set to the same value once the agent has synced its objects to the
+// hub again.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	t := &v1alpha1.Tenant{}
 	if err := r.Client.Get(ctx, req.NamespacedName, t); err != nil {
@@ -157,8 +160,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return reconcile.Result{RequeueAfter: requeueAfter}, nil
 }
 
-// waitForAgent gives the agent a deadline to rewrite its objects after a hub restore. If the
-// deadline passes, it marks the agent as finished anyway in next, the updated copy of the Tenant.
+// waitForAgent sets and enforces the deadline by which the agent must resynchronize after the hub
+// was restored from a backup. next is the copy of t whose status the caller writes. Once the
+// deadline has passed, waitForAgent gives up and marks the agent as resynchronized in next.
 func (r *Reconciler) waitForAgent(ctx context.Context, t *v1alpha1.Tenant, a agent, next *v1alpha1.Tenant, proxies []*ack.Proxy) (requeueAfter time.Duration, err error) {
 	until, parseErr := time.Parse(time.RFC3339, t.Annotations[v1alpha1.AnnotationRetainUntil])
 	newDeadline, epoch := r.Now().Add(ResyncTimeout).UTC().Format(time.RFC3339), strconv.FormatInt(next.Status.HubEpoch, 10)
@@ -172,7 +176,7 @@ func (r *Reconciler) waitForAgent(ctx context.Context, t *v1alpha1.Tenant, a age
 	case a.liveness == agentUnverified:
 		return agentLeaseTimeout - a.since, nil // Wait until the Lease is renewed or expires.
 	case a.liveness == agentLive && a.hasEpoch && t.Annotations[annotationExtendedEpoch] != epoch:
-		return checkInterval, r.setDeadline(ctx, t, newDeadline, epoch) // The agent is running, so give it more time to rewrite its objects, once per hub restore.
+		return checkInterval, r.setDeadline(ctx, t, newDeadline, epoch) // The agent is running, so extend its deadline for resynchronizing. This happens at most once per hub restore.
 	}
 	next.Status.AgentEpoch = next.Status.HubEpoch
 	r.Logger.Warn("timed out waiting for agent to resynchronize after hub restore", "tenant", t.Name, "epoch", next.Status.HubEpoch)
@@ -183,9 +187,9 @@ func (r *Reconciler) waitForAgent(ctx context.Context, t *v1alpha1.Tenant, a age
 	return 0, nil
 }
 
-// setDeadline sets two Tenant annotations. until is the time by which the agent must rewrite its
-// objects after a hub restore. extendedEpoch identifies the restore for which that time was already
-// extended. An empty value removes the annotation.
+// setDeadline records in Tenant annotations how long the agent has to resynchronize after the hub
+// was restored from a backup. until is the deadline. extendedEpoch identifies the restore whose
+// deadline has already been extended. An empty value removes the corresponding annotation.
 func (r *Reconciler) setDeadline(ctx context.Context, t *v1alpha1.Tenant, until, extendedEpoch string) error {
 	next := t.DeepCopy()
 	if next.Annotations == nil {
@@ -214,11 +218,11 @@ const (
 // agent is the state of a Tenant's agent, derived from its Lease.
 type agent struct {
 	epoch int64
-	// hasEpoch is true if the agent's Lease records the number of the last hub restore that the agent
-	// recovered from.
+	// hasEpoch is true if the agent's Lease contains an epoch: the sequence number of the latest hub
+	// restore after which the agent resynchronized.
 	hasEpoch bool
 	liveness liveness
-	// since is the time since this manager first saw the latest renewal.
+	// since is the time elapsed since this manager first saw the latest renewal of the agent's Lease.
 	since time.Duration
 	// renewal is the Lease's formatted renew time, or empty if it has none.
 	renewal string

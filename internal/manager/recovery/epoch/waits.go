@@ -8,10 +8,10 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// waitTracker keeps proxy restarts from extending the time that agents have to rewrite their
-// objects after a hub restore. A proxy that restarts during recovery reports the same restore
-// again, as if it were new. A real second restore is not missed, because it restarts the manager
-// and so clears this state.
+// waitTracker ensures that proxy restarts do not extend the deadline by which agents must
+// resynchronize after the hub is restored from a backup. A proxy that restarts during recovery
+// reports the same restore again, as if it were new. A real second restore is still detected,
+// because it restarts the manager, which clears the waitTracker.
 type waitTracker struct {
 	mu      sync.Mutex
 	tenants map[types.UID]tenantWait
@@ -66,10 +66,12 @@ func (w *waitTracker) restarted(hubEpoch int64, proxies []*ack.Proxy) (restarted
 	return restarted
 }
 
-// observeTenant tracks whether a Tenant's agent has renewed its Lease since a hub restore. The
-// agent has until a deadline to sync its objects to the hub again. keepDeadline is true if that
-// deadline must not be extended: the agent has been down the whole time, and restarted proxies have
-// only reported the same restore again.
+// observeTenant records whether a Tenant's agent has renewed its Lease since the hub was restored
+// from a backup.
+//
+// Each newly reported restore normally gives the agent a new deadline for resynchronizing.
+// observeTenant returns true if the existing deadline must stay instead, because the agent has been
+// down the whole time and restarted proxies are merely reporting the same restore again.
 func (w *waitTracker) observeTenant(t *v1alpha1.Tenant, a agent, raised bool, proxies []*ack.Proxy) (keepDeadline bool) {
 	until := t.Annotations[v1alpha1.AnnotationRetainUntil]
 	w.mu.Lock()
