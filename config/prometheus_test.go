@@ -50,7 +50,8 @@ func TestPrometheusScrapesOnlyFairleadNamespaces(t *testing.T) {
 	}
 }
 
-// Alerts must fire when a series is absent, and must match reasons that the API defines.
+// Alerts must also fire when a metric is missing, and may refer only to condition reasons that the
+// API defines.
 func TestAlertExpressions(t *testing.T) {
 	expressions, reasons := map[string]string{}, []string{
 		clusterv1.ReasonPending, clusterv1.ReasonNoProxies, clusterv1.ReasonWaitingForProxies, clusterv1.ReasonPartiallyServed, clusterv1.ReasonNotServed,

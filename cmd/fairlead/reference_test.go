@@ -33,8 +33,9 @@ func TestCLIReferenceIsUpToDate(t *testing.T) {
 	}
 }
 
-// writeCommand documents c and its subcommands. owners maps the table row of each flag to the first
-// command that has it. Later commands link there instead of repeating the row.
+// writeCommand documents c and its subcommands. A flag shared by several commands is documented
+// under the first one, and the others link to it. owners maps each flag's table row to that first
+// command.
 func writeCommand(w *strings.Builder, c *cobra.Command, owners map[string]string) {
 	help := cmp.Or(c.Long, c.Short)
 	if c.Runnable() {

@@ -28,7 +28,7 @@ const (
 	maxValue    = 4096 // length of an annotation value
 )
 
-// patch adds the validation and API versions that controller-gen cannot generate to a CRD.
+// patch adds to a CRD the validation rules and API versions that controller-gen cannot generate.
 func patch(b []byte) ([]byte, error) {
 	var crd apiextensionsv1.CustomResourceDefinition
 	if err := yaml.UnmarshalStrict(b, &crd); err != nil {
@@ -83,8 +83,8 @@ func eachSchema(s *apiextensionsv1.JSONSchemaProps, f func(*apiextensionsv1.JSON
 	}
 }
 
-// addLimits sets default limits on fields whose markers set none, so that the API server rejects
-// values that are very large or that Go cannot decode.
+// addLimits sets default limits on fields that have none from kubebuilder markers, so that the API
+// server rejects values that are very large or that Go cannot decode.
 func addLimits(s *apiextensionsv1.JSONSchemaProps) {
 	switch {
 	case isLabelSelector(s):

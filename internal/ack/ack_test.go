@@ -229,7 +229,7 @@ func TestRemoved(t *testing.T) {
 // wait.
 func TestPendingReasonForProxyThatNeverRan(t *testing.T) {
 	starting := serving("b", starting)
-	for want, p := range map[string]*Proxy{"has not reported yet": starting, "has never connected to this hub (start it, or fence or delete its Proxy object)": {Name: "b", Pool: "edge"}} {
+	for want, p := range map[string]*Proxy{"has not reported its status yet": starting, "has never connected to this hub (start the proxy, mark it as out of service with spec.fenced, or delete its Proxy object)": {Name: "b", Pool: "edge"}} {
 		released, removed := PendingRelease(Release{Name: "x", UID: "u"}, []*Proxy{p}), PendingRemoval(Removal{Namespace: "prod"}, []*Proxy{p})
 		if len(released) != 1 || released[0].Reason != want || len(removed) != 1 || removed[0].Reason != want {
 			t.Errorf("want %q: %+v, %+v", want, released, removed)

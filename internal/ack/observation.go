@@ -46,11 +46,12 @@ type Observation struct {
 	Lease Lease
 	// Live is true if the Lease has not expired.
 	Live bool
-	// Renewed is true if the proxy has renewed its Lease since this process started watching it.
+	// Renewed is true if the proxy has renewed its Lease since this manager started watching the
+	// Lease.
 	Renewed bool
 	// Reports are the proxy's ProxyReports by namespace.
 	Reports map[string]*v1alpha1.ProxyReport
-	// ReportsCurrent is true if Reports is at least as recent as the Proxy status.
+	// ReportsCurrent is true if the ProxyReports in Reports are no older than the Proxy's status.
 	ReportsCurrent bool
 }
 
@@ -80,14 +81,16 @@ func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 		// Ignore a Lease renewal until the watch has also delivered the Proxy status that the proxy
 		// wrote before renewing.
 		v.Renewed = v.Renewed && l.sequence <= p.Status.Sequence
-		// Trust the applied resource versions in the Lease only if the Lease refers to this Proxy
-		// status. Otherwise they could be newer than the ProxyReports received so far, or date from
-		// before a hub restore.
+		// Use the resource versions that the Lease lists as applied only if the Lease and the Proxy
+		// status have the same sequence number. Otherwise the versions could be newer than the
+		// ProxyReports received so far, or date from before a hub restore. A Lease without a sequence
+		// number is accepted unless the proxy reports a restored or replaced hub.
 		if p.Status.Sequence == l.sequence || l.sequence == 0 && v.HubChanged == "" {
 			v.Applied = v.Applied.Max(l.applied)
 		}
 	default:
-		// Different processes wrote the Lease and the status. Either one may be stale.
+		// Two different proxy processes wrote the Lease and the Proxy status, so either object may be
+		// stale.
 		v.Restarting, v.Reported, v.Renewed = v.Reported, false, false
 	}
 	for namespace, r := range o.Reports {
@@ -95,8 +98,8 @@ func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 		case r.InstanceID == p.Status.InstanceID:
 			v.Reports[namespace] = r
 		case v.Reported:
-			// Another process of this proxy wrote the report, so the current state of the namespace is
-			// unknown.
+			// A different process with this proxy's name wrote the ProxyReport, so it does not show what
+			// the current process serves in the namespace.
 			v.UnconfirmedNamespaces = append(slices.Clip(v.UnconfirmedNamespaces), namespace)
 		}
 	}

@@ -11,17 +11,17 @@ type Release struct {
 	Name, UID string
 	// Version is the resource version at which the Address entered the Releasing phase.
 	Version Version
-	// Namespaces lists the namespaces of the LoadBalancers that used the address. Each proxy must
-	// confirm the release in its ProxyReport in each of them. If the list is empty, proxies only need
-	// to have applied Version.
+	// Namespaces lists the namespaces of the LoadBalancers that used the address. A proxy has one
+	// ProxyReport per namespace, and must confirm the release in every listed namespace. If the list
+	// is empty, proxies only need to have applied the resource version in Version.
 	Namespaces []string
 	// IgnoreUnreachable skips proxies whose Lease has expired (unreachableProxyPolicy: Release).
 	IgnoreUnreachable bool
 }
 
 // PendingRelease returns the proxies that have not confirmed the release of an address, in the
-// given order. By default even an unreachable proxy must confirm, unless it is fenced or
-// decommissioned.
+// given order. By default even an unreachable proxy must confirm, unless it is marked as out of
+// service (spec.fenced) or decommissioned.
 func PendingRelease(a Release, proxies []*Proxy) []Waiting {
 	var out []Waiting
 	for _, p := range proxies {
@@ -124,11 +124,12 @@ func (p *Proxy) pendingRemovalReason(m Removal) string {
 	return ""
 }
 
-// unreportedReason describes a proxy that has not reported a status. One that never contacted the
-// hub may still serve a configuration saved on disk, so an administrator must act.
+// unreportedReason explains the wait for a proxy that has not reported its status. A proxy that
+// never contacted the hub may still serve a configuration saved on disk, so in that case the text
+// tells the administrator how to end the wait.
 func (p *Proxy) unreportedReason() string {
 	if p.InstanceID == "" {
-		return "has never connected to this hub (start it, or fence or delete its Proxy object)"
+		return "has never connected to this hub (start the proxy, mark it as out of service with spec.fenced, or delete its Proxy object)"
 	}
-	return "has not reported yet"
+	return "has not reported its status yet"
 }

@@ -46,7 +46,7 @@ func CheckVersions(versions ...string) error {
 	return nil
 }
 
-// Keys of a Vector.
+// Resource names under which a Vector stores resource versions.
 const (
 	LoadBalancers = "loadbalancers"
 	TargetGroups  = "targetgroups"
@@ -70,7 +70,8 @@ func ParseVector(versions v1alpha1.ResourceVersions) Vector {
 	return out
 }
 
-// Reaches reports whether v is at least need for every resource in need.
+// Reaches reports whether every resource version in need is matched or exceeded by the version of
+// the same resource in v.
 func (v Vector) Reaches(need Vector) bool {
 	for resource, version := range need {
 		if v[resource] < version {

@@ -110,7 +110,7 @@ func (m *fakeManager) reconcile(ctx context.Context, l *clusterv1.LoadBalancer) 
 		if !m.keepFinalizers && len(l.Finalizers) > 0 {
 			next := l.DeepCopy()
 			next.Finalizers = nil
-			_ = m.api.Patch(ctx, next, client.MergeFrom(l)) // retried after the next list
+			_ = m.api.Patch(ctx, next, client.MergeFrom(l))
 		}
 		return
 	}

@@ -55,7 +55,7 @@ func TestMissingServiceIsRetained(t *testing.T) {
 	for _, name := range []string{"seen", "back", "lost"} {
 		w.waitForReason(name, clusterv1.ReasonProgrammed)
 	}
-	// A forced deletion that the agent observes deletes the LoadBalancer immediately.
+	// If a Service is force-deleted while the agent runs, its LoadBalancer is deleted immediately.
 	w.forceDelete("seen")
 	w.waitForDeleted("seen")
 	w.stop()

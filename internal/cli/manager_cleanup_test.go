@@ -77,7 +77,7 @@ func TestManagerCleanup(t *testing.T) {
 		objects  []client.Object
 		options  CleanupOptions
 		state    CleanupState
-		want     string // the state of each Machine that had Fairlead metadata
+		want     string
 		wantText string
 	}{
 		"no objects":                       {nil, CleanupOptions{}, CleanupDone, "", "0 Machines"},

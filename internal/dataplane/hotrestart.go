@@ -46,8 +46,8 @@ type HotRestarter interface {
 // format of Metadata is private to the data plane.
 type SocketFile struct {
 	Metadata string
-	// FD stays owned by the data plane when Listeners or Suspend returns it. Inherit and Adopt take
-	// ownership of it.
+	// FD is the file descriptor. Callers of Listeners and Suspend must not close it, because the data
+	// plane still owns it. Inherit and Adopt take ownership of the descriptors passed to them.
 	FD int
 }
 

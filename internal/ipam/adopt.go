@@ -10,8 +10,8 @@ type Peers struct {
 	// Confirming lists the proxies that serve the address as its Address object specifies and are in
 	// sync with the hub.
 	Confirming []string
-	// Overruled reports whether to believe the Confirming proxies rather than the named proxy, which
-	// contradicts the Address object.
+	// Overruled is called for a proxy whose report contradicts the Address object. It returns true if
+	// that report should be ignored in favor of the proxies in Confirming.
 	Overruled func(proxy string) bool
 	// Unverified lists the proxies that have been configured by this hub but whose current
 	// configuration is unknown. They may be serving the address as its Address object specifies.
@@ -28,10 +28,11 @@ type Adoption struct {
 	// Stale lists the proxies that are considered outdated: they contradict the Address object, while
 	// other proxies agree with it.
 	Stale []string
-	// Conflicting lists proxies that contradict each other when it is unclear which one is right. The
-	// Address is left unchanged.
+	// Conflicting lists proxies that disagree about which LoadBalancer uses the address, when the
+	// manager cannot tell which proxy is right. The Address is left unchanged.
 	Conflicting []string
-	// NoPool is true if no address pool contains the address, so it cannot be recorded.
+	// NoPool is true if no address pool contains the address, so no Address object can be created for
+	// it.
 	NoPool bool
 	// Full is true if more than MaxHolders LoadBalancers would share the address.
 	Full bool
@@ -130,16 +131,16 @@ func claimedPorts(claims []Claim) map[Ref][]Port {
 	return out
 }
 
-// isRestoring reports whether a pool is being restored. Its Address objects may then be outdated,
-// so a proxy that agrees with them is not necessarily right.
+// isRestoring reports whether an AddressPool has spec.restoring set. Its Address objects may then
+// come from an outdated backup, so they cannot settle a disagreement between proxies.
 func (l *Allocations) isRestoring(pool string) bool {
 	p := l.pools[pool]
 	return p != nil && p.Restoring
 }
 
-// remainingHolders returns the LoadBalancers that keep their share of e after a hub restore. Each
-// loses the ports that proxies serve for another LoadBalancer. It is dropped if it has no port left
-// or may not share the address.
+// remainingHolders returns the LoadBalancers that may keep using the address e after a hub restore.
+// Each loses the ports that proxies serve for another LoadBalancer. A LoadBalancer is omitted if it
+// has no port left or the pool's sharing policy excludes it.
 func (l *Allocations) remainingHolders(e Entry, claims []Claim) []Holder {
 	share := SharingNamespace
 	if p := l.pools[e.Pool]; p != nil {
@@ -168,8 +169,8 @@ func (l *Allocations) remainingHolders(e Entry, claims []Claim) []Holder {
 
 func equalHolders(a, b Holder) bool { return a.Ref == b.Ref && slices.Equal(a.Ports, b.Ports) }
 
-// conflictingProxies returns the proxies whose reports about an address contradict each other or
-// add up to more than MaxPorts for one LoadBalancer.
+// conflictingProxies returns the proxies that disagree about how an address is used, or that
+// together report more than MaxPorts ports for one LoadBalancer.
 func conflictingProxies(claims []Claim) []string {
 	for i, a := range claims {
 		for _, b := range claims[:i] {

@@ -10,8 +10,8 @@ import (
 // resumes them in all others. Each map value explains the pause to users.
 func (l *Allocations) SetFrozen(pools map[string]diag.Problem) { l.frozen = pools }
 
-// PoolsServedBy returns the AddressPools that have an allocated address which the given pool of
-// proxies serves.
+// PoolsServedBy returns the names of the AddressPools that have at least one allocated address
+// served by the proxies in proxyPool.
 func (l *Allocations) PoolsServedBy(proxyPool string) []string {
 	var out []string
 	for name, p := range l.pools {
@@ -85,9 +85,9 @@ func (l *Allocations) checkFrozen(pool string) *diag.Problem {
 	return nil
 }
 
-// releasable returns those of a LoadBalancer's surplus addresses that may be released now. It
-// returns none while the hub may be recovering from a restore, because an address that looks
-// unneeded may still carry traffic.
+// releasable returns the addresses in surplus, which a LoadBalancer no longer needs, that may be
+// released now. It returns none while the hub may be recovering from a restore, because an address
+// that looks unneeded may still carry traffic.
 func (c *chooser) releasable(surplus []Entry) []Entry {
 	for _, e := range c.allAllocated {
 		if p := c.pools[e.Pool]; c.checkFrozen(e.Pool) != nil || p != nil && p.Restoring {

@@ -136,7 +136,8 @@ func freePort(t *testing.T, address string) uint16 {
 	return 0
 }
 
-// start starts the next process; change may be nil.
+// start starts a proxy process and sends it the hub's objects. change, if not nil, edits its
+// options.
 func (s *hostFixture) start(change func(*Options)) *process {
 	s.t.Helper()
 	p := s.startUnsynced(change)
@@ -426,7 +427,8 @@ func TestHotRestartWithoutHub(t *testing.T) {
 	}
 }
 
-// Only one of the processes that wait at the handover socket is accepted. The others must reconnect.
+// If several new proxy processes start a hot restart at once, the running process accepts only one.
+// The others must reconnect to the handover socket.
 func TestHandoverToProcessesThatStartTogether(t *testing.T) {
 	s := newHostFixture(t)
 	s.waitActive(s.start(nil))

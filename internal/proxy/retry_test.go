@@ -68,8 +68,8 @@ func TestUnrelatedChangesDoNotDelayPortRetry(t *testing.T) {
 	})
 }
 
-// While Apply fails, only a changed Config triggers an early retry, and those retries are
-// rate-limited.
+// While the data plane's Apply keeps failing, the proxy retries before the backoff expires only if
+// the configuration changes. Those retries are rate-limited too.
 func TestFailedApplyRetriesAreRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t, "")
@@ -96,7 +96,7 @@ func TestFailedApplyRetriesAreRateLimited(t *testing.T) {
 		before = applies()
 		l.Spec.Ports[0].TargetPort, l.Generation = 9091, 3
 		w.set(l)
-		advance(minApplyBackoff + 10*time.Millisecond) // The previous attempt may have just happened.
+		advance(minApplyBackoff + 10*time.Millisecond)
 		if n := applies() - before; n != 1 {
 			t.Errorf("got %d applies after the change, want 1", n)
 		}

@@ -26,8 +26,8 @@ func newLimiter(n int) *limiter {
 	return &limiter{max: n, maxPerTenant: max(n/4, 1), runningByTenant: map[lb.TenantID]int{}, waiting: map[lb.TenantID][]*waiter{}}
 }
 
-// acquire waits for a slot, which the caller must release by calling done. It returns false if ctx
-// is done first.
+// acquire waits until the concurrency limits allow the tenant another DNS lookup. The caller must
+// call done after the lookup. ok is false if ctx is done first.
 func (t *limiter) acquire(ctx context.Context, tenant lb.TenantID) (done func(), ok bool) {
 	w := &waiter{ready: make(chan struct{})}
 	t.mu.Lock()

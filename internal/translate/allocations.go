@@ -43,9 +43,10 @@ type allocationIndex struct {
 	pool      string
 	hostAddrs []netip.Addr
 	byName    map[string]*allocation
-	// byHolder holds the sorted names of the Addresses that list each LoadBalancer.
+	// byHolder maps each LoadBalancer to the sorted names of the Address objects allocated to it.
 	byHolder map[holder][]string
-	// claims lists the LoadBalancers that each socket is assigned to. Only the first one is served.
+	// claims maps each socket to the LoadBalancers that it is assigned to. If there are several, the
+	// proxy serves only the first.
 	claims map[lb.Socket][]claim
 }
 
@@ -53,7 +54,8 @@ func newAllocationIndex(pool string, hostAddrs []netip.Addr) *allocationIndex {
 	return &allocationIndex{pool: pool, hostAddrs: hostAddrs, byName: map[string]*allocation{}, byHolder: map[holder][]string{}, claims: map[lb.Socket][]claim{}}
 }
 
-// parseAllocation returns nil unless a is a valid Address that is allocated to the proxy pool.
+// parseAllocation converts an Address to an allocation. It returns nil if the Address is invalid,
+// is being deleted, or is not allocated to the given proxy pool.
 func parseAllocation(a *v1alpha1.Address, pool string, hostAddrs []netip.Addr) *allocation {
 	if a == nil || a.DeletionTimestamp != nil || a.Spec.ProxyPool != pool ||
 		a.Spec.Phase != v1alpha1.AddressAllocated && a.Spec.Phase != v1alpha1.AddressMoved {
@@ -96,8 +98,8 @@ func listenAddresses(a netip.Addr, hostAddrs []netip.Addr) []netip.Addr {
 	return out
 }
 
-// ServedAt returns the IP addresses that an Address object allocates on this proxy host. If it
-// allocates only one port, ServedAt returns that port's sockets instead.
+// ServedAt returns what an Address object reserves on this proxy host: entire IP addresses, or only
+// sockets if the Address allocates a single port.
 func ServedAt(a *v1alpha1.Address, hostAddrs []netip.Addr) (whole []netip.Addr, sockets []lb.Socket) {
 	addr, err := netip.ParseAddr(a.Spec.Address)
 	if err != nil {
@@ -125,7 +127,8 @@ func AllocatedOnHost(a *v1alpha1.Address, pool string, hostAddrs []netip.Addr) b
 	return err == nil && (addr.IsUnspecified() || slices.Contains(hostAddrs, addr.Unmap()))
 }
 
-// FrontendsOf returns the IDs of the frontends that an Address allocates on this host.
+// FrontendsOf returns the IDs of the frontends (IP address, protocol and port) that an Address
+// allows this proxy host to serve.
 func FrontendsOf(a *v1alpha1.Address, hostAddrs []netip.Addr) []lb.FrontendID {
 	addr, err := netip.ParseAddr(a.Spec.Address)
 	if err != nil {

@@ -41,7 +41,7 @@ type Suite struct {
 	// Options holds the provider's production options. To run faster, the suite overrides Resync and
 	// uses short defaults for Timeout and Poll.
 	Options provider.Options
-	// AddToScheme adds the provider's kind.
+	// AddToScheme registers the provider's API type with a scheme.
 	AddToScheme func(*runtime.Scheme) error
 	// New returns a valid provider object. It must leave the name and the fields from package
 	// contract unset.

@@ -184,13 +184,13 @@ func specOf(o provider.Object) (json.RawMessage, error) {
 	}
 	text, err := json.Marshal(o)
 	if err != nil {
-		return nil, fmt.Errorf("encoding the object: %w", err)
+		return nil, fmt.Errorf("encoding the provider object: %w", err)
 	}
 	var parts struct {
 		Spec json.RawMessage `json:"spec"`
 	}
 	if err := json.Unmarshal(text, &parts); err != nil {
-		return nil, fmt.Errorf("reading the object: %w", err)
+		return nil, fmt.Errorf("extracting the spec from the provider object: %w", err)
 	}
 	return parts.Spec, nil
 }

@@ -20,7 +20,7 @@ import (
 // change is a spec update and its expected error, which is empty if the update is allowed.
 type change struct{ name, kind, before, after, wantErr string }
 
-// changes returns updates of mutable and immutable fields.
+// changes returns test cases that update mutable and immutable fields.
 func changes() []change {
 	return []change{
 		{"class filled in", "cluster.x-k8s.io/v1beta1 LoadBalancer", `{}`, `{className: a}`, ""},

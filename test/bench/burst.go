@@ -97,9 +97,9 @@ func (b *bench) measureBaseline(ctx context.Context, prefix string, clients int)
 	return took, used, b.deleteAll(ctx, all)
 }
 
-// serveResult records when a Service, or the last of several, was created, became reachable through
-// every proxy, and got an address in its status. failed counts the requests that failed immediately
-// after the status update.
+// serveResult records when a Service was created, became reachable through every proxy, and got an
+// address in its status. For several Services, it holds the latest of each time. failed counts the
+// requests that failed immediately after the status update.
 type serveResult struct {
 	created, reachable, published time.Time
 	failed                        int

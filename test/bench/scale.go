@@ -23,14 +23,14 @@ const (
 	maxMemory       = 300 << 20 // bytes, for the manager and for each proxy
 	maxIdleCPU      = 0.05      // cores, for the manager, agent and proxies combined
 	openConnections = 500
-	// maxCPUGrowth is how many times more CPU a change may use on a full hub than on a nearly empty
-	// one.
+	// maxCPUGrowth limits the CPU time of adding a Service to a hub with many LoadBalancers, as a
+	// multiple of that time on a nearly empty hub.
 	maxCPUGrowth = 1.5
 	// scaleSamples is the number of Services timed per measurement, enough to average out garbage
 	// collections.
 	scaleSamples = 20
-	// idleSamplePeriod is how long idle CPU usage is sampled, in order to subtract it from the cost
-	// of a change.
+	// idleSamplePeriod is how long idle CPU usage is sampled. That baseline is subtracted from the
+	// CPU time measured for creating and deleting Services.
 	idleSamplePeriod = 20 * time.Second
 )
 

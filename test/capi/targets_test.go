@@ -16,7 +16,8 @@ import (
 )
 
 // waitForTargets waits until the cluster has n Machines and they are the LoadBalancer's only
-// targets, all active. They must have a deletion hook exactly if hooks are enabled.
+// targets, all active. Each Machine must have a deletion hook if hooks are enabled, and none
+// otherwise.
 func (c *cluster) waitForTargets(n int) {
 	c.t.Helper()
 	kubetest.WaitSlow(c.t, c.hub.API, c.loadBalancer, waitTimeout, fmt.Sprintf("%d targets", n), func(l *clusterv1.LoadBalancer) error {

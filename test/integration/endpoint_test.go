@@ -114,8 +114,8 @@ func TestClusterEndpoints(t *testing.T) {
 	})
 
 	// A user's ClusterEndpoint replaces the generated one, but the manager changes the Cluster's
-	// endpoint only if no kubeconfig Secret depends on it. It cannot check that until its Cluster API
-	// roles are installed.
+	// endpoint only if no kubeconfig Secret uses the old endpoint. The manager cannot read Secrets
+	// until its RBAC roles for Cluster API are installed.
 	own := h.newEndpoint("own", "legacy", "api.example.com", 6443)
 	h.Create(h.t, own)
 	h.waitForSurfaced(own, "False/EndpointConflict")

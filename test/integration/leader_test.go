@@ -102,7 +102,7 @@ func testLeaderFailover(h *hub) {
 	h.waitFor(one, "AddressAllocated=True")
 	p.catchUp()
 	h.waitFor(one, "Programmed=True")
-	p.renew() // the standby manager also observes this renewal
+	p.renew() // Both managers see this Lease renewal, so the proxy need not renew after the failover.
 
 	stopOne()
 	leader(first)
@@ -114,7 +114,7 @@ func testLeaderFailover(h *hub) {
 	h.Delete(h.t, one)
 	h.WaitDeleted(h.t, one)
 	p.catchUp()
-	h.WaitDeleted(h.t, address) // The new leader saw the Lease renewal as a standby, so it need not wait for another.
+	h.WaitDeleted(h.t, address)
 	if addressOf(two) == address.Name {
 		h.t.Errorf("both LoadBalancers had address %s", address.Name)
 	}
@@ -190,8 +190,8 @@ func testCreationBurst(h *hub) {
 		}
 	}
 	h.t.Logf("the manager wrote %v", sum)
-	// A LoadBalancer normally needs one write. On a busy machine, the manager also writes the pending
-	// status. Conflicts caused by a stale cache change nothing and are not counted.
+	// A LoadBalancer normally needs one status write. On a busy machine it needs two, because the
+	// manager first reports Pending. Writes rejected with a conflict are not counted.
 	for what, writes := range perObject {
 		taken := slices.DeleteFunc(slices.Clone(writes), func(status int) bool { return status == http.StatusConflict })
 		if strings.HasPrefix(what, "loadbalancers") && len(taken) > 2 {

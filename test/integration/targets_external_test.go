@@ -50,8 +50,8 @@ func (f *targetFixture) waitForDesiredState(m *unstructured.Unstructured, wanted
 }
 
 // testExternalBackend tests a hooksOnly class, where a third-party load balancer reports each
-// Machine's state in an annotation. A Machine's deletion must wait for a current report, or until
-// maxWait expires.
+// Machine's state in an annotation. A Machine's deletion must wait until that annotation confirms
+// the drain or maxWait expires.
 func testExternalBackend(h *hub, restart func(meanwhile func())) {
 	hooks := v1alpha1.LoadBalancerClassSpec{HooksOnly: &v1alpha1.ClassHooksOnly{InfrastructureRef: clusterv1.ObjectReference{APIGroup: "example.com", Kind: "F5Pool", Name: "by-hand"}}}
 	class := &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: h.name}, Spec: hooks}
@@ -90,8 +90,9 @@ func testExternalBackend(h *hub, restart func(meanwhile func())) {
 	f.finalize(one)
 	f.waitForGroupTargets("a2=Serving")
 
-	// The load balancer reports "Gone" when it has removed a Machine. The manager must ignore a
-	// report that is unrequested, withdrawn, or left over from an earlier drain or Machine.
+	// The third-party load balancer reports "Gone" when it has removed a Machine. The manager must
+	// ignore "Gone" if it requested no drain, if the load balancer has since reported another state,
+	// or if the report is for an earlier drain or an earlier Machine with the same name.
 	third := f.createMachine("a1", "prod")
 	f.waitForStates("a1=adding", "a2=active")
 	f.reportState(third, v1alpha1.TargetServing, "Healthy")

@@ -44,7 +44,7 @@ func TestTargetLifecycle(t *testing.T) {
 	}
 	shared.InstallClusterAPIKinds(t, "Cluster", "Machine")
 	shared.name = "rollout"
-	// Scenarios that restart the manager run first. The rest share the last manager.
+	// Scenarios that restart the manager run first, so that the others can share one manager.
 	restart := shared.restarter(shared.startManager(app.LeaderElection{}))
 	testRollout(shared.newMachineFixture("192.0.2.0/30"), restart)
 	t.Run("service-backend", func(t *testing.T) {

@@ -18,17 +18,18 @@ type change struct {
 	// backupHolders lists the LoadBalancers that use each Address in the restored backup.
 	backupHolders map[string][]v1alpha1.Holder
 	// exempt holds the proxy hosts whose addresses the manager may reallocate without failing the
-	// test. These hosts were unreachable, and the operator did not pause allocation with
-	// spec.restoring.
+	// test. These hosts were unreachable when the hub was restored or replaced, and the operator did
+	// not pause allocation with spec.restoring.
 	exempt map[*host]bool
-	// known holds the instance IDs of proxies whose latest status is in the backup. These proxies
-	// need not detect the restore.
+	// known holds the instance IDs of proxies whose latest status is in the backup from which the hub
+	// was restored. The test does not require these proxies to detect the restore.
 	known map[string]bool
-	// mixed holds the instance IDs of proxies that had not registered yet. They cannot detect the
-	// restore or replacement, and may combine objects from the old and the new hub.
+	// mixed holds the instance IDs of proxies that had not written their status when the hub was
+	// restored or replaced. They cannot detect that event, and may combine objects from the old and
+	// the new hub.
 	mixed map[string]bool
-	// untracked holds the proxy hosts that were unreachable during the restore or replacement, or
-	// have no Proxy in the new hub. The manager cannot know which targets they use.
+	// untracked holds the proxy hosts that were unreachable when the hub was restored or replaced, or
+	// that have no Proxy object afterwards. The manager cannot know which targets they use.
 	untracked map[*host]bool
 }
 
@@ -58,9 +59,10 @@ func (w *World) backUp() {
 	w.trace("the hub is backed up")
 }
 
-// undetectableBy reports whether h could miss a restore of this backup: h has received newer
-// events, but has not written a status since. Once resource versions catch up, the restored hub
-// looks unchanged. This is rare because proxies write their status within seconds of an event.
+// undetectableBy reports whether the proxy on h could fail to notice a restore of this backup. That
+// is possible if it has received events since the backup but has not written its status: once
+// resource versions catch up, the restored hub looks unchanged. This is rare because proxies write
+// their status within seconds of an event.
 func (c backup) undetectableBy(h *host) bool {
 	px, _ := c.objects[proxies][types.NamespacedName{Name: h.name}].(*v1alpha1.Proxy)
 	if !h.started || px == nil {
@@ -120,7 +122,8 @@ func (w *World) replace() {
 	w.planMachineRestore()
 }
 
-// switchHub makes next the hub, and records the state that later invariant checks need.
+// switchHub replaces the hub's API server with next, and records the state that later invariant
+// checks need.
 func (w *World) switchHub(next *server) {
 	for _, h := range w.hosts {
 		w.protectFrontends(h)

@@ -135,8 +135,7 @@ func (w *World) injectMachineFault(m *unstructured.Unstructured) {
 	}
 }
 
-// unblockMachines performs the manual steps that Machines need in order to converge after faults
-// stop.
+// unblockMachines acts as an operator who repairs stuck Machines after fault injection ends.
 func (w *World) unblockMachines() {
 	if !w.Machines || !w.faultsOff {
 		return

@@ -45,7 +45,7 @@ type host struct {
 	syncedHub int
 	// unreachable holds the target addresses that this host cannot reach.
 	unreachable map[netip.Addr]bool
-	// hadCheckpoint is true if the current process started with a checkpoint.
+	// hadCheckpoint is true if the proxy process found a saved configuration on disk at startup.
 	hadCheckpoint bool
 
 	process
@@ -59,20 +59,21 @@ type process struct {
 	// verifiedHub is the hub's restore count (World.incarnation) when the proxy started or last
 	// checked the hub's identity. previousHub is its previous value.
 	verifiedHub, previousHub int
-	// reportedHub is the number of hub restores (World.incarnation) at the last time when the hub was
-	// known to store this process's latest status. It starts at -1.
+	// reportedHub identifies the last hub known to store this process's latest status, by its restore
+	// count (World.incarnation). It is -1 if there is none.
 	reportedHub int
 	// since is the server's resource version when the process started.
 	since int64
 
 	busy [components]bool
-	// built holds the LoadBalancer generations in the last Config that was built.
+	// built holds the generation of each LoadBalancer in the proxy's most recently built
+	// configuration.
 	built map[types.NamespacedName]generation
 	// applied holds, for each kind, how far the proxy had read its watch when the last reconcile
 	// ended.
 	applied [kinds]int64
-	// deferred is a configuration that the injected bug AckBeforeApply has reported as applied too
-	// early.
+	// deferred is a configuration that the proxy has acknowledged but not applied yet. It is set only
+	// when the bug AckBeforeApply is injected.
 	deferred *lb.Config
 	// lastStatus is the response to the last successful status update.
 	lastStatus *v1alpha1.Proxy
@@ -102,7 +103,8 @@ func newHost(w *World, i int) *host {
 
 func (h *host) start() { h.startAfter(nil) }
 
-// startAfter starts a process that takes over from old in a hot restart, unless old is nil.
+// startAfter starts a proxy process. If old is not nil, the new process takes over from it in a hot
+// restart.
 func (h *host) startAfter(old *proxy.Stepper) {
 	h.on, h.up, h.started = true, true, true
 	instanceID := h.instanceID
@@ -145,7 +147,8 @@ func (h *host) startAfter(old *proxy.Stepper) {
 	}
 }
 
-// crash kills the proxy process. A power failure also loses unsynced data and a kernel data plane.
+// crash kills the proxy process. A power failure also loses unsynced disk writes and any forwarding
+// rules in the kernel.
 func (h *host) crash(powerFailure bool) {
 	h.up = false
 	if powerFailure {
@@ -163,7 +166,7 @@ func (h *host) crash(powerFailure bool) {
 	}
 }
 
-// lag randomly delays one watch of a new process.
+// lag randomly delays one of the API watches of a newly started proxy.
 func (h *host) lag() {
 	if k := h.link.kinds[h.w.n(len(h.link.kinds))]; h.w.n(2) == 0 {
 		h.link.late[k] = time.Now().Add(time.Duration(h.w.n(8)) * time.Second)

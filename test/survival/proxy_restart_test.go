@@ -21,8 +21,8 @@ import (
 const excluded = "node.kubernetes.io/exclude-from-external-load-balancers"
 
 // staleCheckpoint removes a target and an address while a proxy is down, then restarts the proxy
-// without access to the hub. It still serves both from its saved configuration, so the address must
-// not be reused until the proxy reconnects and catches up.
+// without access to the hub. The proxy's saved configuration still has the target and the address,
+// so the address must not be reused until the proxy reconnects and catches up.
 func staleCheckpoint(t *testing.T, w *fixture) {
 	x := w.startExtraProxy(t, "edge-4", 85)
 	w.waitForProxyReason(t, x.name, "Serving")
@@ -73,7 +73,8 @@ func (w *fixture) connectAttempts(t *testing.T, x *extraProxy, tenant *fleet.Ten
 
 // fencedProxy marks a dead proxy as out of service (spec.fenced), so that an address it served can
 // go to another tenant. When the proxy restarts with its old configuration, no request may reach
-// the previous tenant. Clearing spec.fenced must fail until the proxy has seen it.
+// the previous tenant. The API server must refuse to clear spec.fenced until the proxy has reported
+// that it is out of service.
 func fencedProxy(t *testing.T, w *fixture) {
 	x := w.startExtraProxy(t, "edge-5", 86)
 	w.waitForProxyReason(t, x.name, "Serving")

@@ -89,14 +89,15 @@ const (
 
 	// ReasonSurfaced: the Cluster's spec.controlPlaneEndpoint has this host and port.
 	ReasonSurfaced = "Surfaced"
-	// ReasonNotPrimary: another ClusterEndpoint is the Cluster's primary; no action is needed unless
-	// the Cluster should use this one.
+	// ReasonNotPrimary: the Cluster takes its endpoint from another ClusterEndpoint, its primary; no
+	// action is needed unless the Cluster should use this ClusterEndpoint.
 	ReasonNotPrimary = "NotPrimary"
 	// ReasonNoPrimary: the Cluster has several ClusterEndpoints and no unique primary; set
 	// spec.primary on exactly one.
 	ReasonNoPrimary = "NoPrimary"
-	// ReasonEndpointConflict: the Cluster already uses a different endpoint; make them match, or
-	// accept this one with the fairlead.dev/accept-endpoint annotation on the Cluster.
+	// ReasonEndpointConflict: the Cluster already uses a different endpoint; change the
+	// ClusterEndpoint to match, or switch the Cluster to the new host:port with its
+	// fairlead.dev/accept-endpoint annotation.
 	ReasonEndpointConflict = "EndpointConflict"
 	// ReasonEndpointIncomplete: only the host or only the port is set in the Cluster's
 	// spec.controlPlaneEndpoint, and that value differs from this ClusterEndpoint; set both fields on
@@ -111,8 +112,8 @@ const (
 	// ReasonInfraEndpointMismatch: the InfraCluster and this ClusterEndpoint have different
 	// endpoints; set both to the same host and port.
 	ReasonInfraEndpointMismatch = "InfraEndpointMismatch"
-	// ReasonInfraNotFound: the InfraCluster that needs the endpoint is missing or cannot be read;
-	// create it, or wait.
+	// ReasonInfraNotFound: the Cluster's infrastructure object (InfraCluster) is missing or cannot be
+	// read; create the InfraCluster, or wait for it to be created.
 	ReasonInfraNotFound = "InfraNotFound"
 	// ReasonClusterNotFound: the Cluster does not exist in this namespace; create it, or delete the
 	// ClusterEndpoint.
@@ -126,8 +127,8 @@ const (
 	// ReasonServicePortNotFound: the Service's TCP port is missing or ambiguous; select one in
 	// spec.serviceRef.port.
 	ReasonServicePortNotFound = "ServicePortNotFound"
-	// ReasonServiceNotSupported: this type of Service has no usable address; use type LoadBalancer,
-	// or set host and port.
+	// ReasonServiceNotSupported: this type of Service has no usable address; use a Service of type
+	// LoadBalancer, or set the ClusterEndpoint's spec.host and spec.port instead of spec.serviceRef.
 	ReasonServiceNotSupported = "ServiceNotSupported"
 )
 

@@ -16,8 +16,8 @@ const (
 	// ConditionTargetsSynced is true if status.targets and the generated TargetGroups match the
 	// selected Machines. It is set only for Machine targets.
 	ConditionTargetsSynced = "TargetsSynced"
-	// ConditionEndpointPublished is true if the Cluster has the LoadBalancer's endpoint. It is set
-	// only for a Cluster's control plane LoadBalancer.
+	// ConditionEndpointPublished is true if the Cluster's spec.controlPlaneEndpoint matches the
+	// LoadBalancer's endpoint. It is set only for a Cluster's control plane LoadBalancer.
 	ConditionEndpointPublished = "EndpointPublished"
 	// ConditionMirrored is true if the hub's copy of the LoadBalancer is up to date. It is set only
 	// in a management cluster that is not the hub, whose agent copies LoadBalancers to the hub.
@@ -32,8 +32,8 @@ const (
 	ConditionDNSResolvable = "DNSResolvable"
 )
 
-// Reasons used in LoadBalancer conditions, port errors, events and metrics. Comments with a colon
-// after the name are shown to users by fairlead explain.
+// Reasons used in LoadBalancer conditions, port errors, events and metrics. `fairlead explain`
+// shows users the doc comments below in which a colon follows the constant's name.
 const (
 	// ReasonAccepted and the next four reasons indicate success.
 	ReasonAccepted         = "Accepted"
@@ -71,8 +71,9 @@ const (
 	// ReasonPoolExhausted: the address pool has no free address; delete a LoadBalancer, or ask the
 	// hub administrator to extend the pool. Allocation resumes automatically.
 	ReasonPoolExhausted = "PoolExhausted"
-	// ReasonFamilyNotInPool: no usable address pool has a range or proxy host in the requested IP
-	// family; remove the family, or ask the hub administrator to add a range or host.
+	// ReasonFamilyNotInPool: none of the usable address pools has addresses in the requested IP
+	// family; stop requesting that family, or ask the hub administrator to add an address range or a
+	// proxy host in that family.
 	ReasonFamilyNotInPool = "FamilyNotInPool"
 	// ReasonQuotaExceeded: the tenant has reached its quota; reduce usage, or ask the hub administrator to
 	// raise the quota.
@@ -109,13 +110,15 @@ const (
 	// ReasonTargetsUnreachable: a target passes its health check but refuses or drops connections;
 	// check the Pods, and check that firewalls allow the port that the message names.
 	ReasonTargetsUnreachable = "TargetsUnreachable"
-	// ReasonForwardingBlocked: the firewall of a proxy host drops forwarded connections; accept them in its forward chain.
+	// ReasonForwardingBlocked: the firewall of a proxy host drops forwarded connections; allow these
+	// connections in the firewall's forward chain.
 	ReasonForwardingBlocked = "ForwardingBlocked"
-	// ReasonNoReturnPath: a proxy preserves client addresses and receives no replies; route replies
-	// through it, or set the class's sourceIP to Masquerade.
+	// ReasonNoReturnPath: a proxy preserves client addresses and receives no replies from the
+	// targets; route the targets' replies through the proxy, or set the class's sourceIP to
+	// Masquerade.
 	ReasonNoReturnPath = "NoReturnPath"
 	// ReasonTargetNotAllowed: a target is outside the Tenant's spec.targetCIDRs and gets no traffic;
-	// ask the hub administrator to add its range.
+	// ask the hub administrator to add a CIDR that contains the target's address.
 	ReasonTargetNotAllowed = "TargetNotAllowed"
 	// ReasonNoProxies: the class's proxy pool has no running proxy; start one.
 	ReasonNoProxies = "NoProxies"
@@ -189,7 +192,7 @@ const (
 	// the message for the cause.
 	ReasonProviderDegraded = "ProviderDegraded"
 	// ReasonEndpointMismatch: the provider's load balancer has an endpoint other than spec.endpoint;
-	// update spec.endpoint, or recreate the load balancer.
+	// update spec.endpoint, or recreate the provider's load balancer.
 	ReasonEndpointMismatch = "EndpointMismatch"
 	// ReasonMachineClusterMismatch: the selector matches Machines of another Cluster, which get no
 	// traffic; fix the selector or spec.clusterName.

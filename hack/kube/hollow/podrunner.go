@@ -28,7 +28,7 @@ type podRunner struct {
 	cluster string
 	log     *slog.Logger
 	queue   workqueue.TypedRateLimitingInterface[types.NamespacedName]
-	nodes   map[string]*podNode // The keys never change.
+	nodes   map[string]*podNode
 
 	mu     sync.RWMutex // guards the maps and podNode's fields
 	byName map[types.NamespacedName]*pod

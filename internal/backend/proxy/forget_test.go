@@ -26,7 +26,8 @@ import (
 )
 
 // The manager tries to reserve an address for a missing LoadBalancer that a proxy still serves, and
-// the write times out. Forget must keep the address only if the write reached the API server.
+// the write times out. Cleaning up after the LoadBalancer (Forget) must keep the reservation only
+// if the write reached the API server.
 func TestForgetKeepsAdoptedAddress(t *testing.T) {
 	const name = "192.0.2.1"
 	before, missing := ipam.Ref{Namespace: "t", Name: "before"}, ipam.Ref{Namespace: "t", Name: "missing"}

@@ -73,7 +73,7 @@ func (w *model) event(t *rapid.T) string {
 	case "dead", "remediated":
 		m.MachineUnhealthy = m.exists
 		m.Deleting = m.Deleting || kind == "remediated"
-	case "dropped": // A user deletes the TargetGroup entry. Skipped if no hook or status would show that the Machine may have traffic.
+	case "dropped": // A user deletes the Machine's entry from the TargetGroup.
 		if was := m.GroupState; was != Absent {
 			if m.GroupState = Absent; w.mayHaveTraffic(m) && !m.HasHook && slices.Contains([]State{"", Waiting, Removed, Disabled}, m.PreviousState) {
 				m.GroupState = was
@@ -81,7 +81,7 @@ func (w *model) event(t *rapid.T) string {
 				w.version++
 			}
 		}
-	case "unhooked": // A user removes the hook.
+	case "unhooked": // A user removes the Machine's deletion hook.
 		if !w.mayHaveTraffic(m) {
 			m.HasHook = false
 		}

@@ -119,8 +119,8 @@ func TestPlans(t *testing.T) {
 	}
 }
 
-// A draining target keeps its old address, and the load balancer's address is never used for a
-// target.
+// A draining target keeps its address when its Machine's address changes. The load balancer's own
+// address is never used for a target.
 func TestPlanAddresses(t *testing.T) {
 	f := newInput(activeMachine("1"), activeMachine("2", deleting))
 	f.Machines[0].Addresses = []lifecycle.Address{{Type: "InternalIP", Value: "192.0.2.1"}, {Type: "InternalIP", Value: "10.0.1.1/24"}}
@@ -132,7 +132,8 @@ func TestPlanAddresses(t *testing.T) {
 	}
 }
 
-// A group holds at most 100 targets, and targets do not move when another group has room.
+// A TargetGroup holds at most 100 targets. A target stays in its TargetGroup even if space becomes
+// available in another.
 func TestManyMachines(t *testing.T) {
 	f := newInput()
 	for i := range 101 {
@@ -155,7 +156,8 @@ func TestManyMachines(t *testing.T) {
 	}
 }
 
-// Once a deselected Machine is removed, its annotations are cleared and it drops out of the plan.
+// Once a Machine that no longer matches the selector has left the load balancer, the plan clears
+// its annotations and then ignores it.
 func TestRemovedMachineIsDetached(t *testing.T) {
 	f := newInput(activeMachine("1"))
 	f.Selects = func(*Machine) bool { return false }

@@ -19,11 +19,12 @@ type hostAddresses struct {
 
 	mu   sync.Mutex
 	refs map[netip.Addr]int
-	// owned holds the addresses that this process or a previous one added.
+	// owned holds the IP addresses that this proxy process or a previous one added to the host.
 	owned map[netip.Addr]bool
 	// host caches the host's addresses during one Apply. It is nil until they are listed.
 	host map[netip.Addr]bool
-	// recovered holds the addresses that the previous proxy process was configured to add.
+	// recovered holds the IP addresses that the previous proxy process was configured to add to the
+	// host.
 	recovered map[netip.Addr]bool
 	// yielded is true once a new proxy process has taken over. This process then removes no
 	// addresses.
@@ -40,7 +41,8 @@ func (a *hostAddresses) acquire(addr netip.Addr) {
 	a.refs[addr]++
 }
 
-// release drops a reference to an address and removes the address if it was the last one.
+// release decrements the reference count of addr, and removes addr from the host when the count
+// reaches zero.
 func (a *hostAddresses) release(addr netip.Addr) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -51,7 +53,8 @@ func (a *hostAddresses) release(addr netip.Addr) {
 	a.removeLocked(addr)
 }
 
-// removeLocked removes an owned address from the host. The caller must hold a.mu.
+// removeLocked removes addr from the host if the proxy added it and no newer proxy process has
+// taken over. The caller must hold a.mu.
 func (a *hostAddresses) removeLocked(addr netip.Addr) {
 	if !a.owned[addr] || a.yielded {
 		return
@@ -80,7 +83,7 @@ func (a *hostAddresses) ensure(addr netip.Addr) error {
 	}
 	if owned, exists := a.host[addr]; exists {
 		if owned {
-			a.owned[addr] = true // A previous proxy process added it.
+			a.owned[addr] = true // A previous proxy process added the address to the host.
 		}
 		return nil // The address is already present. If another program added it, the proxy never removes it.
 	}

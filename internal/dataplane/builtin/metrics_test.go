@@ -29,7 +29,7 @@ func TestSeriesAreDeletedAfterLastConnection(t *testing.T) {
 	connects := fmt.Sprintf("connect_attempts_total result=ok target=%s tenant=tenant 1", c.name)
 	want("with one connection", `accepted_connections_total loadbalancer=web tenant=tenant 1`, connects, "listeners 1", open+" 1")
 
-	p.apply() // The series must remain while the connection is open.
+	p.apply() // The frontend's metrics must still be exported while the connection is open.
 	poll.True(t, testTimeout, "the listener is closed", func() bool { return counter(t, p.metrics.listeners) == 0 })
 	want("without the frontend", `accepted_connections_total loadbalancer=web tenant=tenant 1`, connects, open+" 1")
 

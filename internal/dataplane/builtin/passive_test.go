@@ -8,8 +8,8 @@ import (
 	"fairlead.dev/fairlead/test/framework/poll"
 )
 
-// A target that accepts connections and immediately resets them must be tried last, whether or not
-// the client sent data first.
+// The proxy must prefer other targets to one that accepts connections and immediately resets them,
+// whether or not the client sent data first.
 func TestEarlyResetPenalizesTarget(t *testing.T) {
 	for _, test := range []struct {
 		name                 string

@@ -42,7 +42,7 @@ type model struct {
 	clients *int
 }
 
-// modelPort is a port that is omitted from the configuration while off is true.
+// modelPort is a load balancer port. Setting off removes it from the configuration.
 type modelPort struct {
 	service
 	off bool

@@ -97,8 +97,8 @@ func TestDrainTimeoutTerminatesConnections(t *testing.T) {
 	}
 }
 
-// The client sends no packets that could be answered with a TCP reset, so the rules must turn a
-// packet from the target into one.
+// Terminating a connection must also reset a client that only reads. Such a client sends nothing to
+// reply to, so the nftables rules must turn a packet from the target into a TCP reset.
 func TestTerminationResetsReadOnlyClient(t *testing.T) {
 	w := newTestEnv(t)
 	l, err := w.targets.Listen("tcp", "10.2.0.11:8080")
@@ -190,8 +190,8 @@ func TestTargetPortChangeDrainsOldConnections(t *testing.T) {
 	w.mustDial("", vip)
 }
 
-// Terminating a connection takes one netlink request, so a large drain could delay Close for a long
-// time.
+// Each terminated connection needs its own netlink request, so terminating many is slow. Close must
+// not wait for that to finish.
 func TestCloseInterruptsLargeDrain(t *testing.T) {
 	w := newTestEnv(t)
 	w.dp.Close(w.ctx)

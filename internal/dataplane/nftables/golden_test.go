@@ -19,7 +19,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite testdata")
 
-// slotLists matches the long element lists of the slots maps, which golden files omit.
+// slotLists matches the elements of the nftables maps slots4 and slots6, which are too long for
+// golden files.
 var slotLists = regexp.MustCompile(`(?s)(map slots[46] \{\n\t\ttypeof [^\n]*\n)\t\telements = \{.*?\}\n`)
 
 // elementLists matches element lists, which nft prints in random order.

@@ -12,8 +12,8 @@ import (
 	"fairlead.dev/fairlead/internal/ipam"
 )
 
-// While proxies block allocation after a hub restore, a waiting LoadBalancer is reconciled only
-// when the last of them recovers.
+// After a hub restore, allocation is paused until all proxies have recovered. A LoadBalancer that
+// needs an address must be requeued only when the last proxy recovers.
 func TestWaitersAreEnqueuedOnlyWhenPoolUnfreezes(t *testing.T) {
 	enqueued := 0
 	k := newAllocator(t, newStore(1, 0), func(ipam.Ref) { enqueued++ }, "192.0.2.0/32")
@@ -79,7 +79,7 @@ func TestRestoringPoolWaitsForFirstProxyReport(t *testing.T) {
 }
 
 // newFrozenAllocator simulates a restored hub in which a proxy still serves the given number of
-// unrecorded addresses, each in its own namespace.
+// addresses that have no Address object, each for a different namespace.
 func newFrozenAllocator(t *testing.T, claims int) (*Allocator, *ack.Blockers) {
 	k := newAllocator(t, newStore(1, 0), ignore, "192.0.2.0/32")
 	setRanges(t, k, map[string]string{"public": "192.0.2.0/32", "claimed": "198.51.0.0/16"})
@@ -163,9 +163,9 @@ func TestClaimCacheInvalidation(t *testing.T) {
 	}
 }
 
-// If a hub restore removed a namespace, a proxy lists the addresses that it serves for that
-// namespace in its ProxyReport in the system namespace. ProxyReports elsewhere may list only their
-// own namespace's addresses.
+// A proxy normally reports the addresses that it serves in a ProxyReport in their own namespace. If
+// a hub restore removed that namespace, it uses the system namespace instead. Only there may a
+// ProxyReport list the addresses of another namespace.
 func TestClaimsForMissingNamespaces(t *testing.T) {
 	r := &v1alpha1.ProxyReport{OrphanedAddressClaims: []v1alpha1.OrphanedAddressClaim{{Namespace: "lab", AddressClaim: claimsOf("192.0.2.0").AddressClaims[0]}}}
 	p := &ack.Proxy{Name: "p", Pool: "edge", Reports: map[string]*v1alpha1.ProxyReport{"tenant": r}}

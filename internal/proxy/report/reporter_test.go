@@ -94,7 +94,7 @@ func testReporter(hub watch.Hub, f *checkpoint.Writer) *Reporter {
 	return New(o, "instanceID", in, watch.NewSelf(in), f)
 }
 
-// emptyHub is a hub without objects that accepts a registration.
+// emptyHub is a fake hub that has no objects and lets a proxy register.
 type emptyHub struct {
 	watch.Hub
 	registered bool

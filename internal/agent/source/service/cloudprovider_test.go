@@ -65,7 +65,7 @@ func runCloudController(t *testing.T, services []*v1.Service, nodes []*v1.Node) 
 			defer close(stopped)
 			c.Run(ctx, 1, controllersmetrics.NewControllerManagerMetrics("test"))
 		}()
-		time.Sleep(time.Second) // fake clock
+		time.Sleep(time.Second)
 		synctest.Wait()
 		for _, s := range services {
 			now, err := api.CoreV1().Services(s.Namespace).Get(ctx, s.Name, metav1.GetOptions{})
