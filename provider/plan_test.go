@@ -91,7 +91,7 @@ func TestPlanRemovesTargetsOnlyAfterDrain(t *testing.T) {
 		}
 		for range 150 {
 			a := rapid.SampledFrom(addresses).Draw(t, "address")
-			switch rapid.IntRange(0, 9).Draw(t, "what") { // rapid favors small values.
+			switch rapid.IntRange(0, 9).Draw(t, "what") {
 			case 4:
 				targets[a] = desiredTarget{Target: Target{Name: "m-" + a, Address: a, Weight: 1}, drainTimeout: drain}
 			case 3:

@@ -63,7 +63,7 @@ func FrozenMessage(frozen []*Proxy) string {
 		out = append(out, fmt.Sprintf("The hub was restored or replaced, and these proxies are serving their last known configuration: %s. Address allocation and release are paused until their addresses are recorded in the hub.", diag.List(live, 3)))
 	}
 	if len(expired) > 0 {
-		out = append(out, fmt.Sprintf("The hub was restored or replaced, and these proxies are unreachable: %s. Reconnect each one or, if it has stopped serving, set spec.fenced on its Proxy object or delete the object.", diag.List(expired, 3)))
+		out = append(out, fmt.Sprintf("The hub was restored or replaced, and these proxies are unreachable: %s. Reconnect each proxy. If one has stopped serving, mark it as out of service by setting spec.fenced on its Proxy object, or delete the object.", diag.List(expired, 3)))
 	}
 	return strings.Join(out, " ")
 }

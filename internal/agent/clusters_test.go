@@ -28,7 +28,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// waitTimeout must exceed the interval at which the agent renews its Lease.
 const waitTimeout = 2 * time.Minute
 
 type plane struct {

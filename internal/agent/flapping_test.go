@@ -14,8 +14,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 )
 
-// Services whose type changes ten times per second converge on the final type with a bounded number
-// of writes.
+// If a Service's type changes ten times per second, the agent must converge on the final type and
+// make only a limited number of API writes per change.
 func TestRapidTypeChangesConverge(t *testing.T) {
 	const changes, interval, maxWritesPerChange = 30, 100 * time.Millisecond, 6
 	w := newTestEnv(t)

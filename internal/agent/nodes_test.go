@@ -69,7 +69,7 @@ func TestNodesAreTargets(t *testing.T) {
 	w.patchNode("n2", "", `{"spec":{"taints":[{"key":"ToBeDeletedByClusterAutoscaler","effect":"NoSchedule"}]}}`)
 	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining")
 	w.patchNode("n1", "", `{"metadata":{"labels":{"node.kubernetes.io/exclude-from-external-load-balancers":""}}}`)
-	w.waitForGroup("nodes-0", "n2/10.0.0.2/Serving") // the last Node serves despite the autoscaler's taint
+	w.waitForGroup("nodes-0", "n2/10.0.0.2/Serving") // The only remaining Node stays Serving despite the autoscaler's taint.
 	w.patchNode("n1", "", `{"metadata":{"labels":{"node.kubernetes.io/exclude-from-external-load-balancers":null},"annotations":{"loadbalancer.cluster.x-k8s.io/disabled":""}}}`)
 	w.waitForGroup("nodes-0", "n1/10.0.0.1/Draining", "n2/10.0.0.2/Serving")
 	w.must(w.tenant.api.Delete(t.Context(), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}))
@@ -95,7 +95,7 @@ func TestDrainFollowsTaintAndAnnotation(t *testing.T) {
 	w.patchNode("n2", "", `{"metadata":{"annotations":{"loadbalancer.cluster.x-k8s.io/disabled":null}}}`)
 	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
 	w.patchNode("n2", "", fmt.Sprintf(`{"spec":{"taints":[{"key":"ToBeDeletedByClusterAutoscaler","effect":"NoSchedule","value":"%d"}]}}`, time.Now().Unix()))
-	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining") // a new timestamp restarts the drain
+	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Draining") // A new timestamp in the taint restarts the drain.
 }
 
 func TestNodeHeartbeatsCauseNoWrites(t *testing.T) {

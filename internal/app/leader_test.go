@@ -33,7 +33,8 @@ func (l *fakeLeases) Update(_ context.Context, x *coordinationv1.Lease, _ metav1
 	return l.Create(context.Background(), x, metav1.CreateOptions{})
 }
 
-// The Lease records the version of its last writer and keeps other annotations.
+// The leader election Lease records the Fairlead version of its last writer in an annotation. Other
+// annotations are preserved.
 func TestLeaderLeaseRecordsVersion(t *testing.T) {
 	stored := &fakeLeases{}
 	lock := &resourcelock.LeaseLock{Client: versionedClient{stored}}

@@ -238,8 +238,8 @@ func testDrainRejected(t *testing.T, s *testEnv) {
 	}
 }
 
-// testDrainWithoutAgent checks that a drain reports a stopped agent and completes after it
-// restarts.
+// testDrainWithoutAgent checks that the drain command reports that the agent is stopped, and that
+// the drain completes after the agent restarts.
 func testDrainWithoutAgent(t *testing.T, s *testEnv) {
 	if err := s.tenant.Agent.Stop(t.Context()); err != nil {
 		t.Fatal(err)

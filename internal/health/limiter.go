@@ -32,7 +32,8 @@ type limiter struct {
 	sequence uint64
 }
 
-// tenant is the limiter's state for one tenant. It exists while the tenant has addresses.
+// tenant is the limiter's state for one tenant. It exists while the tenant has target addresses to
+// check.
 type tenant struct {
 	id        lb.TenantID
 	addresses map[netip.Addr]*address
@@ -48,8 +49,8 @@ type tenant struct {
 }
 
 // address is the limiter's state for one target address of a tenant. It is kept until its running
-// checks finish, even if its probes are removed. Otherwise a tenant could reset the count by
-// replacing its probes.
+// checks finish, even if its probes are removed. Otherwise a tenant could exceed its concurrency
+// limit by replacing its probes.
 type address struct {
 	addr            netip.Addr
 	tenant          *tenant
@@ -62,13 +63,14 @@ type address struct {
 
 func (t *tenant) heapIndex() *int { return &t.index }
 
-// before orders tenants by load. If the first tenant cannot start a check, no other tenant can.
+// before sorts the tenant with the lowest health check load first. If the concurrency limit
+// blocks the first tenant, it also blocks all others.
 func (t *tenant) before(o *tenant) bool {
 	return cmp.Or(cmp.Compare(t.minLoad(), o.minLoad()), cmp.Compare(t.lastStart, o.lastStart)) < 0
 }
 
-// minLoad returns the tenant's number of running checks, plus the lowest number running for any of
-// its addresses that have a queued check.
+// minLoad returns the number of running checks of the tenant plus that of its least busy address.
+// Only addresses with a queued check are considered.
 func (t *tenant) minLoad() int { return t.running + t.waiting[0].running }
 
 func (a *address) heapIndex() *int { return &a.index }
@@ -149,7 +151,7 @@ func (p *limiter) dequeue(s *state) {
 	p.reorder(s.address)
 }
 
-// acquire counts the check of s as running until release is called.
+// acquire counts probe s against the concurrency limit until release is called.
 func (p *limiter) acquire(s *state, now time.Time) {
 	if s.queued && now.Sub(s.next) > s.Check.Interval {
 		s.address.tenant.delayed.Inc()
@@ -173,14 +175,14 @@ func (p *limiter) addRunning(a *address, n int) {
 	p.reorder(a)
 }
 
-// reorder updates the queue positions of a and its tenant.
+// reorder updates the positions of address a and its tenant in the queues of waiting checks.
 func (p *limiter) reorder(a *address) {
 	updateHeap(&a.tenant.waiting, a, len(a.waiting) > 0)
 	updateHeap(&p.waiting, a.tenant, len(a.tenant.waiting) > 0)
 }
 
-// prune deletes a if it has no probes or running checks, and deletes its tenant if no address is
-// left.
+// prune deletes the state of address a if it has no probes or running checks. If that was the
+// tenant's last address, it also deletes the tenant's state.
 func (p *limiter) prune(a *address) {
 	if a.probes > 0 || a.running > 0 {
 		return

@@ -141,7 +141,7 @@ func TestSharedProbeIsChargedToSmallerTenant(t *testing.T) {
 		w.unresponsive = func(a netip.Addr) bool { return a == a1 || inFlood(a) }
 		id, probes := flood(0, 40, 25)
 		probes[p1] = struct{}{}
-		for port := range 50 { // Also flood the address of the shared probe.
+		for port := range 50 {
 			p := p1
 			p.Check.Port = uint16(port + 1000)
 			probes[p] = struct{}{}
@@ -244,8 +244,8 @@ func TestLimiterInvariants(t *testing.T) {
 	}
 }
 
-// checkInvariants checks that the limiter's counters match the probes and that no queued check
-// could start.
+// checkInvariants checks that the limiter's counters match the state of the probes, and that no
+// health check is queued when the limit would allow it to run.
 func checkInvariants(t *testing.T, k *Checker) {
 	t.Helper()
 	k.mu.Lock()

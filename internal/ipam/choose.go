@@ -47,8 +47,8 @@ func (c *chooser) addUsage(pool string, m usageDelta) {
 }
 
 // chooseFamily chooses the address for one IP family. It returns one Step, or one per port if the
-// pool allocates individual ports. Without Steps, the problem explains why the LoadBalancer must
-// wait. With Steps, a non-nil problem describes the unsatisfied part of the request.
+// pool allocates individual ports. If nothing can be allocated, it returns only a problem that says
+// why. If the request is partly satisfied, it returns both Steps and a problem.
 func (c *chooser) chooseFamily(f Family) ([]Step, *diag.Problem) {
 	c.family = f
 	var allocated []Entry
@@ -74,13 +74,13 @@ func (c *chooser) chooseFamily(f Family) ([]Step, *diag.Problem) {
 	return c.allocateNew()
 }
 
-// requested returns the requested addresses of the current family.
+// requested returns the requested addresses in the IP family that is being allocated.
 func (c *chooser) requested() []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(c.Addresses), func(a netip.Addr) bool { return !c.family.Has(a) })
 }
 
-// keepOrReplace handles a family in which the LoadBalancer already has an address. It keeps that
-// address unless a different one is requested and available.
+// keepOrReplace chooses the address for an IP family in which the LoadBalancer already has one. It
+// keeps that address unless a different one is requested and available.
 func (c *chooser) keepOrReplace(allocated []Entry) ([]Step, *diag.Problem) {
 	requested := c.requested()
 	kept := allocated[0]
@@ -125,7 +125,8 @@ func (c *chooser) describeAddress(e Entry) string {
 	return e.Address.String()
 }
 
-// keep retains the address of e and updates the LoadBalancer's ports on it.
+// keep returns the step that lets the LoadBalancer keep the address of entry e, with its ports
+// updated.
 func (c *chooser) keep(e Entry) (Step, *diag.Problem) {
 	s := Step{Keep, e}
 	if e.ByPort() {
@@ -151,13 +152,13 @@ func (c *chooser) checkProxies(e Entry) *diag.Problem {
 	if e.ProxyPool == c.ProxyPool {
 		return nil
 	}
-	return diag.Problemf(clusterv1.ReasonNotServed, "The load balancer class changed from proxy pool %s to %s after %s was allocated. Recreate the load balancer, or ask the hub administrator to revert the class.",
+	return diag.Problemf(clusterv1.ReasonNotServed, "The proxy pool of the load balancer class changed from %s to %s after the allocation of %s. Recreate the load balancer, or ask the hub administrator to revert the class.",
 		e.ProxyPool, c.ProxyPool, e.Key())
 }
 
-// portsOn returns the ports that the LoadBalancer gets on an address it already has, and a problem
-// if any is missing. Ports that other LoadBalancers use are skipped. If the quota is exceeded, no
-// port is added.
+// portsOn returns the ports to allocate to the LoadBalancer on an address that it already has. It
+// skips ports that other LoadBalancers use, and adds no ports if the quota is exceeded. If a
+// requested port cannot be allocated, the returned problem says why.
 func (c *chooser) portsOn(e Entry, has []Port) ([]Port, *diag.Problem) {
 	if p := c.checkFrozen(e.Pool); p != nil && len(intersect(has, c.Ports)) < len(has) {
 		return has, p // After a hub restore, proxies may still serve the removed ports, so keep them.
@@ -193,7 +194,7 @@ func intersect(a, b []Port) []Port {
 	return out
 }
 
-// portsOf returns the distinct ports that a LoadBalancer holds in the entries.
+// portsOf returns the distinct ports that the given entries allocate to LoadBalancer r.
 func portsOf(r Ref, entries []Entry) []Port {
 	var out []Port
 	for _, e := range entries {
@@ -206,8 +207,9 @@ func portsOf(r Ref, entries []Entry) []Port {
 	return SortPorts(out)
 }
 
-// tryRequested allocates the first available requested address, or returns the first problem. It
-// returns nil, nil if no address of the current family is requested.
+// tryRequested allocates the first requested address that is available. If none is, it returns the
+// reason why the first one was refused. It returns nil, nil if no address of the current IP family
+// is requested.
 func (c *chooser) tryRequested() ([]Step, *diag.Problem) {
 	var first *diag.Problem
 	for _, want := range c.requested() {
@@ -250,7 +252,7 @@ func (c *chooser) tryAddress(want netip.Addr) ([]Step, *diag.Problem) {
 		return c.tryShare(pool, e)
 	}
 	if c.isHeld(want) {
-		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "Other load balancers use ports of the requested address %s. Request another address, or remove the request.", want)
+		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is a shared address that other load balancers already use. Request another address, or remove the request.", want)
 	}
 	if p := c.checkQuota(pool, usageDelta{1, 1}); p != nil {
 		return nil, p

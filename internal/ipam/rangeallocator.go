@@ -11,7 +11,7 @@ import (
 // address before the cursor (rangeIndex, next) is either in use or in the freed heap. The cursor
 // and the heap only speed up the search and never affect its result.
 type rangeAllocator struct {
-	ranges   []Range      // in spec order, overlapping neither each other nor older pools
+	ranges   []Range      // the pool's ranges in spec order, without parts that overlap each other or an older pool
 	overlaps []ownedRange // overlapping ranges that belong to older pools
 	size     int64
 	held     int64 // number of addresses in ranges that are in use
@@ -58,7 +58,8 @@ func (a *rangeAllocator) index(addr netip.Addr) int {
 
 func (a *rangeAllocator) free() int64 { return a.size - a.held }
 
-// lowestFree returns the lowest address for which held returns false, or false if there is none.
+// lowestFree returns the lowest address that is not in use according to held. The boolean result is
+// false if all addresses are in use.
 func (a *rangeAllocator) lowestFree(held func(netip.Addr) bool) (netip.Addr, bool) {
 	for len(a.freed) > 0 {
 		if addr := a.freed[0].address; !held(addr) {

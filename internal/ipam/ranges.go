@@ -131,7 +131,7 @@ func ParsePortRange(s string) (PortRange, error) {
 	a, err := strconv.ParseUint(first, 10, 16)
 	b, other := strconv.ParseUint(last, 10, 16)
 	if !ok || err != nil || other != nil || a == 0 || b < a {
-		return PortRange{}, fmt.Errorf("ports %q: must be first-last with ports from 1 to 65535, such as 20000-29999", s)
+		return PortRange{}, fmt.Errorf("ports %q: must be a range of ports between 1 and 65535, such as 20000-29999", s)
 	}
 	return PortRange{int32(a), int32(b)}, nil
 }

@@ -182,8 +182,8 @@ func TestWeightsAreRespected(t *testing.T) {
 			if total > 0 {
 				want = float64(size) * float64(w) / float64(total)
 			}
-			// Each target's share can be rounded by one slot, and all these errors can add up on one
-			// target.
+			// Allow a rounding error of one slot per target. In the worst case, one target absorbs them
+			// all.
 			if math.Abs(float64(slots[i])-want) > 1+float64(len(weights)) {
 				t.Fatalf("target %d with weight %d has %d of %d slots, want %.1f", i, w, slots[i], size, want)
 			}

@@ -117,7 +117,7 @@ func (d *fakeDataplane) observe(o dataplane.Observation) {
 	}
 }
 
-// journal records the order of operations.
+// journal records calls to the test's fakes, so that tests can check their order.
 type journal struct {
 	mu      sync.Mutex
 	entries []string
@@ -280,7 +280,7 @@ func (w *fixture) restart(stateDir string) {
 
 func (w *fixture) next() string { w.version++; return strconv.Itoa(w.version) }
 
-// list delivers a full list of every kind, containing the given objects.
+// list sends the given objects to the proxy, as if it had just listed every watched kind.
 func (w *fixture) list(objects ...watch.Object) {
 	by := map[watch.Resource][]watch.Object{}
 	for _, o := range objects {

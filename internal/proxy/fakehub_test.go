@@ -53,7 +53,8 @@ type fakeHub struct {
 	statuses   int
 	journal    *journal
 	self       *watch.Self
-	// others receive the watch events for additional processes with the same proxy name.
+	// others holds additional proxy processes that run under the same name. They also receive the
+	// watch events.
 	others []*watch.Self
 	// crashAfterStatus makes the hub apply the next status update and become unreachable before it
 	// responds.

@@ -12,8 +12,8 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// If a restored hub lacks a namespace, the proxy reports the addresses that it serves for that
-// namespace in fairlead-system instead.
+// If a namespace is missing from the restored hub, the proxy cannot write a ProxyReport there. It
+// lists that namespace's addresses in its ProxyReport in fairlead-system instead.
 func TestMissingNamespaceClaimsAreReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()
@@ -130,8 +130,8 @@ func TestTenantsResyncIndependently(t *testing.T) {
 		advance(time.Second)
 		w.expectTargets("10.0.0.3")
 
-		// If the hub releases the address during recovery, the proxy keeps serving it and reports it as
-		// unallocated.
+		// If the hub releases the address while the proxy recovers from a hub restore, the proxy keeps
+		// serving the address and reports it as unallocated.
 		w.set(proxytest.WithPhase(f.webAddr, v1alpha1.AddressReleasing))
 		w.delete(f.web)
 		advance(time.Second)
@@ -139,8 +139,8 @@ func TestTenantsResyncIndependently(t *testing.T) {
 		w.expectListeners(allSockets...)
 		w.set(f.webAddr)
 		w.set(f.web)
-		// A new namespace is not served until the hub has an Address for everything that the proxy
-		// already serves.
+		// After a hub restore, the proxy does not serve a new namespace until the hub again has an
+		// Address object for every address that the proxy already serves.
 		fresh, freshAt := proxytest.LoadBalancer("fresh", "web", "192.0.2.4")
 		w.set(fresh)
 		w.set(freshAt)

@@ -100,7 +100,8 @@ func TestDetectsRestoreWithBumpedRevisions(t *testing.T) {
 		old.version += 1_000_000
 		w.hub.restore(old)
 		w.version += 1_000_000
-		// The watches resume without a relist and deliver spurious deletions.
+		// After the restore, the watches resume without a relist and report deletions that no user
+		// made.
 		for r := range watch.NumResources {
 			w.proxy.inbox.Opened(r)
 		}
@@ -390,9 +391,9 @@ func TestSecondRestoreRestartsResync(t *testing.T) {
 	})
 }
 
-// A second hub restore can undo what the agents rewrote after the first, so the proxy waits for the
-// agents to resync again. It also waits if it restarts during recovery, since it may have missed a
-// restore.
+// A second hub restore can discard the objects that the agents rewrote after the first restore, so
+// the proxy waits for the agents to resync again. A proxy that restarts during recovery also waits,
+// because it may have missed a second restore.
 func TestEpochSeenWhileFrozenIsNotReused(t *testing.T) {
 	for name, again := range map[string]bool{"changed again": false, "restarted": true} {
 		t.Run(name, func(t *testing.T) {
@@ -441,8 +442,9 @@ func TestEpochSeenWhileFrozenIsNotReused(t *testing.T) {
 	}
 }
 
-// The Proxy object is deleted and one of its addresses is reallocated. A proxy that was stopped at
-// the time gives up the address. One that kept running assumes a hub restore and keeps it.
+// The Proxy object is deleted, and an address that the proxy served goes to another LoadBalancer.
+// If the proxy was stopped at the time, it drops the old allocation when it restarts. If it was
+// running, it assumes that the hub was restored and keeps serving the old allocation.
 func TestRestartWithDeletedProxyDropsReallocatedAddresses(t *testing.T) {
 	for name, ran := range map[string]bool{"stopped": false, "stopped twice": false, "ran": true} {
 		t.Run(name, func(t *testing.T) {
@@ -617,8 +619,8 @@ func TestLateResponseIsIgnoredAfterHubChange(t *testing.T) {
 	}
 }
 
-// A missing Proxy object can mean a deletion or a hub restore. While its watch is connected, the
-// proxy must wait for a delete event instead of assuming a restore.
+// If the Proxy object is missing, either it was deleted or the hub was restored. While the watch is
+// connected, the proxy must wait for a delete event instead of assuming a restore.
 func TestVerificationWaitsForDeleteEvent(t *testing.T) {
 	in := watch.NewInbox(func(watch.Resource, string) {})
 	in.RecordWrite(0, "one", "px", 5)

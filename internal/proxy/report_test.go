@@ -252,8 +252,8 @@ func TestNewInstanceDeletesOldReports(t *testing.T) {
 	})
 }
 
-// If a target fails health checks on many ports, the ProxyReport merges them into one entry. The
-// health check that the TargetGroup defines must keep its own entry.
+// If a target fails health checks on many ports, the ProxyReport merges those failures into one
+// entry. A failure of the TargetGroup's own health check must stay a separate entry.
 func TestMergedFailuresKeepTargetGroupCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t, "")
@@ -313,7 +313,8 @@ func TestNamespaceIsConfirmedWhenReportIsNoLongerNeeded(t *testing.T) {
 	})
 }
 
-// An IPv4-mapped IPv6 address must match the connections to the plain IPv4 address.
+// A target with an IPv4-mapped IPv6 address must keep draining while connections to the plain IPv4
+// address are open.
 func TestMappedAddressDrainsUntilConnectionsClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t, "")

@@ -11,8 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// hostPortObjects returns a LoadBalancer with two ports, and the named Addresses that allocate them
-// on all proxy hosts.
+// hostPortObjects returns a LoadBalancer with two ports, and one Address per name. Each Address
+// allocates a port on all proxy hosts.
 func hostPortObjects(names ...string) Objects {
 	o := Objects{
 		Classes: []*v1alpha1.LoadBalancerClass{{

@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// namespace caches the objects of one namespace and their translation.
+// namespace caches the objects of one namespace and the proxy configuration built from them.
 type namespace struct {
 	name          string
 	tenant        *v1alpha1.Tenant
@@ -38,8 +38,8 @@ type namespace struct {
 	// the data plane does not support. Each is nil if empty.
 	base     *lb.Snapshot
 	snapshot *lb.Snapshot
-	// retained holds the old selectors of LoadBalancers whose update the data plane rejected. Their
-	// targets still receive traffic.
+	// retained holds the previous target selector of each LoadBalancer whose update the data plane
+	// rejected. The previously selected targets still receive traffic.
 	retained map[string]*targetSelection
 	// problemsChanged is true if a TargetGroup's validation problems changed since the last rebuild.
 	problemsChanged bool
@@ -66,8 +66,8 @@ func (n *namespace) empty() bool {
 	return len(n.loadBalancers)+len(n.targetGroups)+len(n.selections)+len(n.dirty)+len(n.dirtySelections) == 0 && n.base == nil && n.snapshot == nil
 }
 
-// setLoadBalancer updates a LoadBalancer, or removes it if l is nil. It reports whether a rebuild
-// is needed.
+// setLoadBalancer updates a LoadBalancer, or removes it if l is nil. It reports whether the
+// namespace's configuration must be rebuilt.
 func (n *namespace) setLoadBalancer(name string, l *clusterv1.LoadBalancer) bool {
 	old := n.loadBalancers[name]
 	switch {
@@ -88,7 +88,8 @@ func (n *namespace) setLoadBalancer(name string, l *clusterv1.LoadBalancer) bool
 	return true
 }
 
-// setTenant sets the namespace's Tenant, which may be nil. names holds the DNS results.
+// setTenant sets the namespace's Tenant, which may be nil. names maps the DNS names of targets to
+// their resolved addresses.
 func (n *namespace) setTenant(t *v1alpha1.Tenant, names map[string][]netip.Addr) {
 	previous := allowlistFor(n.tenant)
 	n.tenant, n.admissionStale = t, true
@@ -102,8 +103,8 @@ func (n *namespace) setTenant(t *v1alpha1.Tenant, names map[string][]netip.Addr)
 	}
 }
 
-// setTargetGroup updates a TargetGroup, or removes it if g is nil. It reports whether a rebuild is
-// needed.
+// setTargetGroup updates a TargetGroup, or removes it if g is nil. It reports whether the
+// namespace's configuration must be rebuilt.
 func (n *namespace) setTargetGroup(name string, g *v1alpha1.TargetGroup, names map[string][]netip.Addr) bool {
 	var next *targetGroup
 	if g != nil {

@@ -142,7 +142,7 @@ func TestAdmitInvariants(t *testing.T) {
 				t.Fatalf("previously admitted target %s is excluded", key)
 			}
 		}
-		for _, g := range groups { // Saving the result in the status must not change the next result.
+		for _, g := range groups { // Recording the admitted targets in the status must not change what Admit returns.
 			g.Status.WithinQuota, g.Status.OverQuota = a.AdmittedKeys(g), int32(a.CountOverQuota(g))
 		}
 		slices.Reverse(groups)

@@ -21,9 +21,9 @@ const (
 	kindNode        = string(lifecycle.Nodes)
 )
 
-// ResolvedKind returns whether l targets Machines or Nodes, or "" if it selects TargetGroups
-// directly. If l is not allowed to use its target kind, kind is "" and why explains it. class and
-// tenant may be nil.
+// ResolvedKind returns the target kind of l: Machines, Nodes, or "" if l selects TargetGroups
+// directly. If l may not use the kind that it requests, ResolvedKind returns "" and an explanation.
+// class and tenant may be nil.
 func ResolvedKind(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) (kind lifecycle.Kind, why string) {
 	kind = lifecycle.KindOf(targetKind(l))
 	switch {
@@ -34,7 +34,7 @@ func ResolvedKind(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, 
 		return "", fmt.Sprintf("%s targets are not allowed in a Tenant's namespace; select TargetGroups, or use a namespace without a Tenant", kind)
 	case class == nil:
 	case BackendOfClass(class).Type == BackendUnknown:
-		return "", fmt.Sprintf("%s targets require a class with proxy, service, infrastructureTemplate or hooksOnly; use such a class, or select TargetGroups", kind)
+		return "", fmt.Sprintf("%s targets require a class that sets spec.proxy, spec.service, spec.infrastructureTemplate or spec.hooksOnly; use such a class, or select TargetGroups", kind)
 	case BackendOfClass(class).Health == HealthFromAnnotations && kind == lifecycle.Nodes:
 		return "", "a hooksOnly class supports only Machine targets, not Nodes; use another class"
 	}
@@ -80,7 +80,8 @@ func Selector(l *clusterv1.LoadBalancer) (labels.Selector, error) {
 	s := l.Spec.Selector
 	empty := s == nil || len(s.MatchLabels)+len(s.MatchExpressions) == 0
 	if targetKind(l) != kindTargetGroup {
-		// Only validate spec.selector here. The manager applies it to Machines or Nodes.
+		// spec.selector selects Machines or Nodes in this case, not TargetGroups, so only check that it
+		// is valid.
 		if _, err := metav1.LabelSelectorAsSelector(s); err != nil {
 			return labels.Nothing(), err
 		}

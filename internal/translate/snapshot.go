@@ -119,8 +119,8 @@ func spliceFrontends(old []*lb.Frontend, ds []frontendDelta) []*lb.Frontend {
 	return append(out, old...)
 }
 
-// patchGroups returns a copy of old with the current targets of each changed selector. It drops
-// groups that no LoadBalancer uses, and returns nil if nothing changed.
+// patchGroups returns a copy of old in which the target groups of the changed selectors are up to
+// date. It drops groups that no LoadBalancer uses, and returns nil if nothing changed.
 func patchGroups(old map[lb.GroupID]*lb.Group, changed []*targetSelection) map[lb.GroupID]*lb.Group {
 	var out map[lb.GroupID]*lb.Group
 	for _, c := range changed {
@@ -147,7 +147,8 @@ func patchGroups(old map[lb.GroupID]*lb.Group, changed []*targetSelection) map[l
 	return out
 }
 
-// problems returns the sorted validation problems and proxy-specific problems of the namespace.
+// problems returns two sorted lists for the namespace: validation problems, and problems that are
+// specific to this proxy.
 func (n *namespace) problems() (problems, rejected []lb.Problem) {
 	for _, l := range n.loadBalancers {
 		problems = append(problems, l.problems...)

@@ -115,7 +115,8 @@ type targetGroup struct {
 	usableCount int
 	// names holds the sorted, unique DNS names of targets without an IP address.
 	names []string
-	// unresolved lists the targets whose DNS name has no usable address, or some unusable ones.
+	// unresolved lists the targets whose DNS name resolves to no usable address, or to a mix of
+	// usable and unusable addresses.
 	unresolved []lb.UnresolvedTarget
 	check      *clusterv1.HealthCheck
 	problems   []lb.Problem
@@ -153,8 +154,8 @@ func CountUsableTargets(g *v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, a Admi
 	return parseTargetGroup(g, allowlistFor(tenant), a, nil).usableCount
 }
 
-// parseTargetGroup validates a TargetGroup against the allowlist and the quota. names holds the DNS
-// results.
+// parseTargetGroup validates a TargetGroup against the Tenant's allowed CIDRs and target quota.
+// names maps the DNS names of targets to their resolved addresses.
 func parseTargetGroup(g *v1alpha1.TargetGroup, r allowlist, quota Admission, names map[string][]netip.Addr) *targetGroup {
 	f := &validator{object: lb.ObjectRef{Kind: lb.KindTargetGroup, Namespace: g.Namespace, Name: g.Name}}
 	f.validateHealthCheck("spec.healthCheck", g.Spec.HealthCheck)

@@ -24,9 +24,9 @@ func Ports(l *clusterv1.LoadBalancer) []clusterv1.Port {
 	return []clusterv1.Port{{Protocol: clusterv1.ProtocolTCP, Port: port, TargetPort: 6443}}
 }
 
-// Validate returns the sorted problems of a LoadBalancer that do not depend on Addresses or
-// TargetGroups. class is nil if it does not exist, and tenant is nil if the namespace has none. The
-// manager and the proxies all call Validate, so they agree on the result.
+// Validate returns the problems of a LoadBalancer, sorted. It does not check Addresses or
+// TargetGroups. class is nil if the class does not exist, and tenant is nil if the namespace has no
+// Tenant. The manager and the proxies all call Validate, so they agree on the result.
 func Validate(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) []lb.Problem {
 	if l == nil {
 		return nil
@@ -155,7 +155,7 @@ func (f *validator) validateTargetKind(l *clusterv1.LoadBalancer, class *v1alpha
 	}
 }
 
-// validatePorts rejects invalid ports individually.
+// validatePorts rejects each invalid port without affecting the LoadBalancer's other ports.
 func (f *validator) validatePorts(l *clusterv1.LoadBalancer) {
 	type key struct {
 		lb.Protocol

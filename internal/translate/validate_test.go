@@ -50,7 +50,7 @@ func TestValidate(t *testing.T) {
 		spec   = clusterv1.LoadBalancerSpec
 		tenant = v1alpha1.Tenant
 	)
-	// A problem rejects all ports, only the first one, or none.
+	// These values say which ports a validation problem causes to be rejected.
 	const all, first, none = "all", "first", "none"
 	for name, tt := range map[string]struct {
 		lb      func(*spec)

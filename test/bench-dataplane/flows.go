@@ -18,7 +18,8 @@ import (
 const (
 	// packetsPerBatch is small so that a spike of background load affects few packets.
 	packetsPerBatch = 200
-	// batchesPerFlush limits the number of batches between two flushes of the conntrack table.
+	// batchesPerFlush is the maximum number of packet batches sent between two flushes of the
+	// conntrack table.
 	batchesPerFlush = 25
 )
 
@@ -190,8 +191,8 @@ func (s *sender) sendBatch(p sendParams) (time.Duration, error) {
 	return cpuTime(unix.CLOCK_THREAD_CPUTIME_ID) - began, nil
 }
 
-// syn returns the SYN packet of flow n. Its source port and the offset of its source address are
-// derived from n.
+// syn returns the TCP SYN packet of flow n. It varies the source port and address with n, so that
+// the kernel sees distinct flows.
 func syn(from netip.Addr, to netip.AddrPort, n uint32) []byte {
 	const ports, clients = 50000, 200
 	source, dest := from.As4(), to.Addr().As4()

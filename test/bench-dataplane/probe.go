@@ -37,9 +37,9 @@ type watchParams struct {
 	From   netip.Addr
 	To     netip.AddrPort
 	Target netip.Addr
-	// Ports are client ports whose connections the load balancer hashes to Target. Want is the
-	// expected result after the change: whether connections from Ports reach Target or, if Ports is
-	// empty, whether To responds at all.
+	// Ports are client ports whose connections the load balancer hashes to Target. Want is true if
+	// connections from these ports should reach Target after the configuration change. If Ports is
+	// empty, Want says whether the address To should respond at all.
 	Ports []uint16
 	Want  bool
 }
@@ -49,7 +49,8 @@ type watchResult struct {
 	// Last is the start time of the last connection that saw the old configuration. First is the end
 	// time of the first connection that saw the new one.
 	Last, First int64
-	// Relapses counts the connections after First that still saw the old configuration.
+	// Relapses counts the connections that saw the old configuration after an earlier connection had
+	// seen the new one.
 	Relapses int
 }
 
@@ -74,8 +75,8 @@ func probeOps() ops {
 type prober struct {
 	result chan watchResult
 	failed chan error
-	// next and used choose the source port of the next test connection. used indexes
-	// watchParams.Ports, and next applies if that list is empty.
+	// These fields choose the source port of the next test connection. The field used is an index
+	// into watchParams.Ports. If that list is empty, the port is derived from the counter next.
 	next uint16
 	used int
 }
@@ -98,7 +99,8 @@ func (p *prober) findPorts(f flowsParams) ([]uint16, error) {
 	return out, nil
 }
 
-// watch verifies that the change has not taken effect yet and starts probing in the background.
+// watch starts opening test connections in the background to detect a configuration change. It
+// fails if the change has already taken effect.
 func (p *prober) watch(w watchParams) (empty, error) {
 	p.used = 0
 	before, err := p.probe(w)
@@ -143,8 +145,8 @@ func (p *prober) probeUntilChanged(w watchParams) (watchResult, error) {
 	return r, fmt.Errorf("the change did not take effect within %s", progressTimeout)
 }
 
-// countRelapses counts connections that see the old state after the change took effect. It does not
-// reuse client ports, because conntrack may still map them to their old target.
+// countRelapses counts the connections that still see the old configuration after a change took
+// effect. It does not reuse client ports, because conntrack may still map them to their old target.
 func (p *prober) countRelapses(w watchParams, n *int) error {
 	for range 32 {
 		if len(w.Ports) > 0 && p.used >= len(w.Ports) {
@@ -172,8 +174,8 @@ func (p *prober) await(empty) (watchResult, error) {
 	}
 }
 
-// probe opens one connection and reports whether it reached w.Target or, if w.Ports is empty, any
-// target.
+// probe opens one connection and reports whether it reached w.Target. If w.Ports is empty, reaching
+// any target counts.
 func (p *prober) probe(w watchParams) (bool, error) {
 	if len(w.Ports) == 0 {
 		// Use a new source port for each probe to avoid old conntrack entries.

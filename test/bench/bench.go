@@ -42,7 +42,7 @@ type bench struct {
 	options options
 	tenant  *fleet.Tenant
 	events  *events
-	// failures make the run fail after all measurements are done.
+	// failures collects errors that are reported only after all measurements are done.
 	failures []error
 	// serviceCount is the number of Services that earlier measurements have left in the cluster.
 	serviceCount int

@@ -28,14 +28,15 @@ const (
 	addressPublished    milestone = "the status address"
 )
 
-// observation records when a Service reached a milestone, and its address if it has one.
+// observation records when a Service reached a provisioning step, and the Service's address if it
+// has one.
 type observation struct {
 	done    chan struct{} // closed once the other fields are set
 	at      time.Time
 	address netip.Addr
 }
 
-// events records when each Service reaches each milestone.
+// events records when each Service reaches each provisioning step, called a milestone.
 type events struct {
 	stop context.CancelFunc
 
@@ -174,7 +175,7 @@ func (e *events) get(w milestone, service string) *observation {
 	return m
 }
 
-// set records a milestone unless it has already been recorded.
+// set records when a Service first reached provisioning step w. Later calls have no effect.
 func (e *events) set(w milestone, service string, at time.Time, a netip.Addr) {
 	m := e.get(w, service)
 	select {
@@ -191,7 +192,7 @@ func (e *events) forget(w milestone, service string) {
 	delete(e.observations, observationKey{w, service})
 }
 
-// await waits until a Service reaches a milestone.
+// await waits until the named Service reaches provisioning step w.
 func (e *events) await(ctx context.Context, w milestone, service string) (*observation, error) {
 	m := e.get(w, service)
 	select {

@@ -72,7 +72,8 @@ func (b *bench) writesSince(from offsets) (writes, offsets, error) {
 		}
 		end[i] = next
 		for _, l := range lines {
-			// Fairlead uses ServiceAccounts, whereas the Kubernetes components use client certificates.
+			// Count only Fairlead's writes. It uses ServiceAccounts, whereas the Kubernetes components
+			// use client certificates.
 			if !strings.HasPrefix(l.User, "system:serviceaccount:") || l.Resource == "leases" {
 				continue
 			}

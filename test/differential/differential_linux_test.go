@@ -17,8 +17,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// verify polls until the check passes against the simulated nodes and, if it runs, kube-proxy. It
-// returns an error after maxWait.
+// verify polls until check q passes against the simulated nodes, and also against kube-proxy if
+// kube-proxy is running. It returns an error after maxWait.
 func (s *fixture) verify(ctx context.Context, q check, maxWait time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()

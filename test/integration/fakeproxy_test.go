@@ -125,7 +125,7 @@ func (s *fakeProxy) expireLease() {
 	s.Delete(s.t, &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: s.name}})
 }
 
-// run syncs continuously until the test ends.
+// run makes the fake proxy keep applying the hub's configuration until the test ends.
 func (s *fakeProxy) run() { s.repeat(fastInterval, s.apply) }
 
 // repeat calls f periodically until the test ends or stop is called. The test fails only if the
@@ -159,7 +159,8 @@ func (s *fakeProxy) repeat(interval time.Duration, f func(context.Context) error
 	return stop
 }
 
-// catchUp syncs once, retrying on errors such as conflicts.
+// catchUp makes the fake proxy apply the hub's current configuration. It retries on errors such as
+// conflicts.
 func (s *fakeProxy) catchUp() {
 	s.t.Helper()
 	poll.Eventually(s.t, waitTimeout, "fake proxy "+s.name+" to apply", s.apply)
@@ -251,8 +252,8 @@ func (s *fakeProxy) apply(ctx context.Context) error {
 	return s.API.Status().Update(ctx, p)
 }
 
-// isAllocated reports whether the Address objects agree with served about which LoadBalancer holds
-// an address and its ports.
+// isAllocated reports whether an Address object allocates the claimed address and ports to the
+// LoadBalancer that the claim names.
 func isAllocated(addresses []v1alpha1.Address, namespace string, served v1alpha1.AddressClaim) bool {
 	for _, a := range addresses {
 		if a.Name != served.Address || a.Spec.Phase == v1alpha1.AddressReleasing {

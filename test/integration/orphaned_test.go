@@ -16,7 +16,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// checkRetained returns an error unless a is allocated and retained for about a day.
+// checkRetained returns an error unless the Address is allocated and its retain-until annotation is
+// about a day in the future.
 func checkRetained(a *v1alpha1.Address) error {
 	until, err := time.Parse(time.RFC3339, a.Annotations[v1alpha1.AnnotationRetainUntil])
 	if err != nil {
@@ -95,7 +96,7 @@ func testOrphanedAddress(h *hub) {
 		return fmt.Errorf("no match among %d events", len(list.Items))
 	})
 
-	// The recreated LoadBalancer gets the retained address.
+	// The recreated LoadBalancer gets its previous address back.
 	ghost := h.createLoadBalancer("ghost", 80)
 	h.waitFor(ghost, "AddressAllocated=True")
 	if addressOf(ghost) != stray.Name {
@@ -109,7 +110,7 @@ func testOrphanedAddress(h *hub) {
 		return checkCondition(p.Status.Conditions, "Degraded=False")
 	})
 
-	// An operator ends the retention period early.
+	// An operator can release an orphaned address before its retention period ends.
 	other := h.createOrphanedAddress("192.0.2.58", "other")
 	kubetest.Wait(h.t, h.API, other, "retained", checkRetained)
 	h.expire(other)
@@ -117,7 +118,7 @@ func testOrphanedAddress(h *hub) {
 	p.catchUp()
 	h.WaitDeleted(h.t, other)
 
-	// Deleting the Tenant releases its orphaned addresses.
+	// Deleting the Tenant releases its Addresses whose LoadBalancer is missing.
 	last := h.createOrphanedAddress("192.0.2.57", "last")
 	kubetest.Wait(h.t, h.API, last, "retained", checkRetained)
 	h.update(&v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}}, func(o client.Object) { o.(*v1alpha1.Tenant).Spec.Suspend = true })

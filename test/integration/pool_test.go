@@ -133,7 +133,8 @@ func testReleasePolicy(h *hub) {
 	one.catchUp()
 	h.waitFor(third, "Programmed=True")
 
-	// After the proxy reconnects, freeing an address needs its confirmation again.
+	// After the proxy reconnects, the manager again waits for it to stop serving an address before
+	// freeing that address.
 	h.setUnreachableProxyPolicy(pool, "Retain")
 	h.waitForPool(pool, "Degraded=False")
 	h.Delete(h.t, third)

@@ -16,8 +16,8 @@ import (
 // Tenant and belongs to the hub administrator.
 const tenantName = "blue"
 
-// stepEpoch confirms the resync that the manager requests after a hub restore: once all objects are
-// rewritten, it copies status.hubEpoch to the agent's Lease. It returns false if there was nothing
+// stepEpoch tells the manager that the agent has rewritten all its objects after a hub restore, by
+// copying the Tenant's status.hubEpoch to the agent's Lease. It returns false if there was nothing
 // to do.
 func (a *agent) stepEpoch() bool {
 	if a.tenant == nil || a.tenant.Status.HubEpoch <= a.ackedEpoch {
@@ -74,14 +74,15 @@ func (a *agent) checkHub() {
 	case a.hub != uid:
 		a.hub, a.ackedEpoch, a.relisted = uid, 0, 0
 		a.link.relist()
-	case a.incarnation != a.w.incarnation: // The hub was restored. Reread the last confirmed resync from the Lease, as a new agent would.
+	case a.incarnation != a.w.incarnation: // The hub was restored. Read the restore counter (epoch) from the Lease again, as a restarted agent would.
 		a.ackedEpoch = a.leaseEpoch()
 		a.link.relist()
 	}
 	a.incarnation = a.w.incarnation
 }
 
-// leaseEpoch returns the number of the last resync that the agent confirmed in its Lease, or 0.
+// leaseEpoch returns the hub restore counter (epoch) that the agent wrote to its Lease after its
+// last resync, or 0 if there is none.
 func (a *agent) leaseEpoch() int64 {
 	l, ok := a.w.server.objects[leases][types.NamespacedName{Namespace: a.namespace, Name: v1alpha1.AgentLease}].(*coordinationv1.Lease)
 	if !ok {
@@ -94,8 +95,8 @@ func (a *agent) leaseEpoch() int64 {
 	return n
 }
 
-// relistOnNewEpoch relists all resources if the manager has requested a resync, and reports whether
-// it did.
+// relistOnNewEpoch lists all resources again if the manager has requested a resync after a hub
+// restore. It returns true if it listed them.
 func (a *agent) relistOnNewEpoch() bool {
 	if a.tenant == nil || a.tenant.Status.HubEpoch <= max(a.ackedEpoch, a.relisted) {
 		return false

@@ -15,7 +15,7 @@ import (
 )
 
 // checkOpened verifies that a new connection goes to an unhealthy target only if all targets are
-// unhealthy and the LoadBalancer fails open.
+// unhealthy and the LoadBalancer is configured to keep forwarding in that case.
 func (w *World) checkOpened(h *host, c conn) {
 	pool, g := poolOf(h.plane.config, c.frontend)
 	if !w.Checks || pool == nil || g == nil || h.plane.health.Status(pool.Check, c.target.Address) != lb.Unhealthy {
@@ -45,8 +45,8 @@ type healthView struct {
 }
 
 // healthView returns the health of a LoadBalancer's targets as manager m sees it. l is m's cached
-// copy of the LoadBalancer. If before is not nil, it replaces the stored version of the same
-// TargetGroup.
+// copy of the LoadBalancer. The optional argument before is an earlier version of one TargetGroup,
+// to use instead of the stored version.
 func (w *World) healthView(m *manager, name string, l *clusterv1.LoadBalancer, before *v1alpha1.TargetGroup) healthView {
 	s := healthView{map[string]bool{}, map[string]bool{}, map[string]bool{}}
 	if !w.Checks {

@@ -4,9 +4,10 @@ import (
 	"fmt"
 )
 
-// Running two proxies under one name is unsafe, because either can confirm an address release for
-// both. The simulation therefore stops checking those two. It still checks the other proxies, that
-// no port is allocated twice, and that the system converges once the duplicate stops.
+// Running two proxies under one name is unsafe: one can report that it stopped serving an address
+// while the other still serves it. The simulation therefore skips its safety checks for both
+// proxies. It still checks the other proxies, that no port is allocated twice, and that the system
+// converges once the duplicate stops.
 
 // allowsDuplicate reports whether this run may start a proxy with a duplicate name.
 func (w *World) allowsDuplicate() bool { return !w.HubChanges && w.Seed%8 == 7 }

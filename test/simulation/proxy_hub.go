@@ -201,7 +201,7 @@ func (c hubClient) UpdateProxyStatus(_ context.Context, px *v1alpha1.Proxy) (*v1
 	if err != nil {
 		return nil, err
 	}
-	px.Status.DeepCopyInto(&out.Status) // Return the status that the proxy sent, to hide the changes made above.
+	px.Status.DeepCopyInto(&out.Status) // Return the status as sent, so that the proxy does not notice that the simulation altered it.
 	if c.lastStatus == nil {
 		c.markVerified()
 	}

@@ -7,10 +7,10 @@ import (
 
 // Fence declares that a proxy is down or must stop serving.
 type Fence struct {
-	// by identifies the user or component that fenced the proxy.
+	// by identifies the user or component that marked the proxy as out of service.
 	// +kubebuilder:validation:MaxLength=253
 	By string `json:"by"`
-	// reason explains why the proxy was fenced.
+	// reason explains why the proxy was marked as out of service.
 	// +kubebuilder:validation:MaxLength=1024
 	Reason string `json:"reason"`
 }
@@ -331,14 +331,16 @@ type ProxyReport struct {
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
 	AddressClaims []AddressClaim `json:"addressClaims,omitempty"`
-	// orphanedAddressClaims is like addressClaims, for LoadBalancers whose namespace is missing from
-	// the hub. It is set only in the fairlead-system namespace.
+	// orphanedAddressClaims lists the addresses that the proxy still serves, after a hub restore or
+	// replacement, for LoadBalancers whose namespace is missing from the hub. It is set only in the
+	// fairlead-system namespace.
 	// +optional
 	// +kubebuilder:validation:MaxItems=500
 	// +listType=atomic
 	OrphanedAddressClaims []OrphanedAddressClaim `json:"orphanedAddressClaims,omitempty"`
-	// truncated is true if entries were omitted because of size limits. A failure could be among
-	// them, so the manager does not treat changes in this namespace as applied.
+	// truncated is true if entries were omitted from this report because of size limits. An omitted
+	// entry could describe a failure, so the manager does not treat changes in this namespace as
+	// applied.
 	// +optional
 	Truncated bool `json:"truncated,omitempty"`
 }

@@ -75,8 +75,9 @@ type TenantSpec struct {
 	// +kubebuilder:validation:XValidation:rule="self.all(r, isCIDR(r))",message="targetCIDRs must be CIDRs, such as 10.1.0.0/16"
 	// +listType=atomic
 	TargetCIDRs []string `json:"targetCIDRs,omitempty"`
-	// targetType applies to Services without the fairlead.dev/target-type annotation. Pod requires
-	// Pod IPs that are routable from the proxies and within targetCIDRs. Defaults to NodePort.
+	// targetType is the default for Services without the fairlead.dev/target-type annotation. The
+	// value Pod requires Pod IPs that are routable from the proxies and within targetCIDRs. Defaults
+	// to NodePort.
 	// +optional
 	TargetType TargetType `json:"targetType,omitempty"`
 	// classes lists the LoadBalancerClasses that the Tenant can use. If it is empty, all are allowed.
@@ -186,7 +187,7 @@ func (t *Tenant) NamespaceName() string {
 }
 
 // BoundClusterUID returns the UID of the cluster that the Tenant is bound to, or "" if it is
-// unbound. The annotation overrides the status.
+// unbound. AnnotationClusterUID takes precedence over status.clusterUID.
 func (t *Tenant) BoundClusterUID() string {
 	if uid := t.Annotations[AnnotationClusterUID]; uid != "" {
 		return uid

@@ -100,7 +100,7 @@ func TestUDPFlowStaysWithItsEndpoint(t *testing.T) {
 	if got := w.send(c, "moved"); got != rest {
 		t.Errorf("after removing the flow's endpoint: got %s, want %s", got, rest)
 	}
-	w.want(30001, rest) // TCP uses the same port number.
+	w.want(30001, rest)
 	w.proxy.setNode(false, nil)
 	w.sync()
 	if got := w.send(c, "dead"); got != "refused" {

@@ -83,8 +83,8 @@ func (k *Backend) owner(t *testing.T, name string) string {
 }
 
 // When a LoadBalancer switches to another provider object, the old object must stay in use until
-// the new one is usable and no target is draining. The new object never had the draining target and
-// would report it as removed too early.
+// the new one is usable and all drains have finished. The new object does not know about draining
+// targets, so an earlier switch would report their drains as complete.
 func TestSwitchProviderObject(t *testing.T) {
 	l := loadBalancerFor("a")
 	taken := readyObject("taken", "192.0.2.3")

@@ -73,8 +73,8 @@ func TestDesiredService(t *testing.T) {
 		t.Errorf("applyTo is not idempotent: first %+v, then %+v", s, again)
 	}
 
-	// An update preserves other controllers' fields, removes keys that the class dropped, and
-	// restores Fairlead's label.
+	// Updating the Service preserves other controllers' fields, removes labels and annotations that
+	// the class no longer sets, and restores Fairlead's label.
 	s.Spec.Ports[0].NodePort, s.Spec.ClusterIP, s.Finalizers = 31000, "10.96.0.7", []string{"theirs"}
 	s.Annotations["theirs"], s.Spec.Selector = "x", map[string]string{"app": "theirs"}
 	delete(s.Labels, v1alpha1.LabelLoadBalancerName)

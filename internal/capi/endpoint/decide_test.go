@@ -23,7 +23,7 @@ func TestPrecedence(t *testing.T) {
 	for name, c := range map[string]struct {
 		facts         Input
 		cluster       HostPort
-		mirrored      HostPort // endpoint of the generated ClusterEndpoint, if any
+		mirrored      HostPort // endpoint of the ClusterEndpoint generated for the LoadBalancer, if any
 		infraEndpoint HostPort
 		problems      string
 	}{

@@ -122,8 +122,8 @@ func (w *model) decide() []Decision {
 	return out
 }
 
-// step runs one reconciliation that crashes after the given number of writes. It returns the number
-// of writes that a full reconciliation needs.
+// step runs one reconcile and simulates a crash after the given number of writes. It returns the
+// number of writes that a complete reconcile needs.
 func (w *model) step(writes int) int {
 	decisions := w.decide()
 	served := map[*machine]bool{} // whether each Machine was serving before this step
@@ -185,7 +185,8 @@ func (w *model) step(writes int) int {
 	return made
 }
 
-// mayReleaseEarly reports whether the hook may be removed while the Machine still has traffic.
+// mayReleaseEarly reports whether Fairlead may remove the hook that blocks a Machine's deletion
+// while the Machine still has traffic.
 func (w *model) mayReleaseEarly(m *machine, served bool) bool {
 	return !w.l.HooksEnabled || w.l.Deleting || w.l.ClusterDeleting || m.MachineUnhealthy && m.Deleting && served && m.Observation.Healthy == 0 ||
 		!served && m.Waited >= w.l.MaxWait && (m.Deleting && w.l.ReleaseOnMaxWait || !m.Selected)
@@ -196,7 +197,7 @@ func (w *model) mayReleaseEarly(m *machine, served bool) bool {
 func validTransition(from, to State) bool {
 	switch to {
 	case Active:
-		return from == Adding || from == Unhealthy || from == Active || from == Removing // The last active target keeps serving in Removing.
+		return from == Adding || from == Unhealthy || from == Active || from == Removing
 	case Unhealthy:
 		return from == Active
 	case Waiting:
@@ -247,7 +248,8 @@ func (w *model) report(i int) {
 	p.status = &next
 }
 
-// closeConnections closes the connections of proxy i to draining and unlisted Machines.
+// closeConnections closes the connections of proxy i to Machines that are draining or are no longer
+// targets.
 func (w *model) closeConnections(i int) {
 	for _, m := range w.machines {
 		if m.applied[i] != serving {

@@ -55,8 +55,8 @@ func TestUnverifiedReason(t *testing.T) {
 	}
 }
 
-// An endpoint conflict makes the LoadBalancer not ready, even though the hub, which cannot see the
-// Cluster, reports it as ready.
+// If the Cluster already has a different control plane endpoint, the LoadBalancer must not be
+// Ready. Its copy in the hub is Ready, because the hub cannot see the Cluster.
 func TestNotReadyWhileEndpointIsUnpublished(t *testing.T) {
 	l := api()
 	hubCopy := inHub(l)

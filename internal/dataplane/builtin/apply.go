@@ -11,8 +11,7 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// Apply implements dataplane.Dataplane. It creates and updates objects before it removes the ones
-// they replace.
+// Apply implements dataplane.Dataplane. It applies additions and updates before removals.
 func (d *Dataplane) Apply(ctx context.Context, next *lb.Config, changes lb.Changes) (dataplane.Outcome, error) {
 	if err := ctx.Err(); err != nil {
 		return dataplane.Outcome{}, err
@@ -99,8 +98,8 @@ func (d *Dataplane) markStaleByHealth(changes []lb.HealthChange, stale map[*tabl
 	}
 }
 
-// setPool creates or updates a target pool. If the pool's target group or port changed, setPool
-// recreates the pool and its frontends, so that connections to the old targets drain.
+// setPool creates or updates a target pool. If the pool now refers to a different target group or
+// port, setPool recreates the pool and its frontends, so that connections to the old targets drain.
 func (d *Dataplane) setPool(c lb.PoolChange) {
 	key := poolKey{c.Tenant, c.ID}
 	old := d.pools[key]

@@ -23,7 +23,7 @@ type frontend struct {
 
 	mu      sync.Mutex
 	retired bool
-	// assigned is true while this frontend keeps its IP address on the host.
+	// assigned is true while this frontend needs its IP address to stay configured on the proxy host.
 	assigned bool
 	sessions sessionList
 	timer    *time.Timer

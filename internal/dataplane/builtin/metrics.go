@@ -24,7 +24,7 @@ type metrics struct {
 	mu            sync.Mutex
 	targets       map[[2]string]*targetMetrics
 	loadBalancers map[[2]string]*loadBalancerMetrics
-	// tenants counts the entries of loadBalancers per tenant.
+	// tenants holds the number of LoadBalancers that have metrics, by tenant.
 	tenants map[string]int
 }
 
@@ -61,7 +61,7 @@ func (m *metrics) drop(tenant lb.TenantID, reason string) {
 	m.dropped.WithLabelValues(string(tenant), reason).Inc()
 }
 
-// targetMetrics are the series of one target name, shared by its addresses.
+// targetMetrics holds the time series of one target. All addresses of the target share them.
 type targetMetrics struct {
 	parent   *metrics
 	key      [2]string
@@ -122,8 +122,9 @@ func (m *metrics) loadBalancer(tenant lb.TenantID, name string) *loadBalancerMet
 	return l
 }
 
-// release drops a frontend's reference after its last connection. The last reference deletes the
-// LoadBalancer's series, and also the tenant's series if the tenant has no other LoadBalancer.
+// release is called when a removed frontend has no connections left. When no frontend uses these
+// metrics any more, it deletes the LoadBalancer's time series, and also the tenant's if the tenant
+// has no other LoadBalancer.
 func (l *loadBalancerMetrics) release() {
 	m := l.parent
 	m.mu.Lock()

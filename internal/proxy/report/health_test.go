@@ -13,8 +13,8 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// checkedTenants returns n tenants with one target and a unique check each. If shared is true, all
-// also use sharedCheck.
+// checkedTenants returns n tenants, each with one target and its own health check. If shared is
+// true, every tenant also uses sharedCheck.
 func checkedTenants(n int, shared bool) *lb.Config {
 	p := &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{}}
 	for i := range n {
@@ -46,7 +46,7 @@ func TestOnlyAffectedTenantsAreReevaluated(t *testing.T) {
 	x, now := newContentBuilder(nil, nil), time.Now()
 	p := checkedTenants(tenants, false)
 	p.Health = lb.Health{}
-	for i := range tenants - 1 { // The last tenant has no result yet.
+	for i := range tenants - 1 { // The last tenant has no health check result yet.
 		p.Health[ownCheck(i)] = lb.HealthStatuses{targetAddr(i): lb.Healthy}
 	}
 	evaluated := func(next *lb.Config) []lb.TenantID {
@@ -98,8 +98,8 @@ func TestIncrementalHealthMatchesFullEvaluation(t *testing.T) {
 		default:
 			statuses := lb.HealthStatuses{}
 			maps.Copy(statuses, next.Health[check])
-			// Do not use Unchecked. Its report depends on earlier updates, so a report built from scratch
-			// would differ.
+			// Leave out the Unchecked status. Whether an unchecked target is reported depends on earlier
+			// updates, so a report built from scratch would differ.
 			statuses[targetAddr(i)] = []lb.HealthStatus{lb.Healthy, lb.Unhealthy}[r.IntN(2)]
 			next.Health[check] = statuses
 		}

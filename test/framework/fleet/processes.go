@@ -16,14 +16,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Components serve metrics and profiles in the hub's loopback subnet, so that concurrent fleets do
-// not conflict. The Host constants are the last byte of each address.
+// Components serve metrics and profiles in the hub's loopback subnet, so that parallel tests do not
+// conflict. A constant such as managerHost is the last byte of that component's IP address.
 const (
 	metricsPort = 9400
 	debugPort   = 9401
 	managerHost = 200
-	agentHost   = 210 // plus the tenant's number
-	proxyHost   = 220 // plus the proxy's number
+	agentHost   = 210 // An agent's address ends in agentHost plus its tenant's number.
+	proxyHost   = 220 // A proxy's address ends in proxyHost plus the proxy's number.
 	relayPort   = 6443
 )
 

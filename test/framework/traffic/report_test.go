@@ -62,7 +62,7 @@ func TestReportCheck(t *testing.T) {
 func TestReportCheckOutage(t *testing.T) {
 	t.Parallel()
 	never := func(time.Duration) bool { return false }
-	// The window begins at 1 s; requests fail from 4 s to 6 s.
+	// The checked time range begins at 1 s. Requests fail from 4 s to 6 s.
 	broken := records(9*time.Second, 4*time.Millisecond, never)
 	for i := range broken {
 		if at := broken[i].start; at >= 4*time.Second && at < 6*time.Second {

@@ -20,8 +20,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// While the hub hangs, each worker times out at most once, and then one trial request is sent per
-// cooldown. Requests resume when the hub recovers.
+// While the hub is unresponsive, each worker waits for at most one request to time out. The circuit
+// breaker then allows one trial request per cooldown period until the hub recovers.
 func TestCircuitBreakerLimitsHubRequests(t *testing.T) {
 	var hangs atomic.Bool
 	var asked atomic.Int32

@@ -37,7 +37,7 @@ func (r *Reconciler) infraSyncedCondition(infra contract.Reference, current rule
 	case at >= 0:
 		out.Reason, out.Message = p.Problems[at].Reason, diag.Sentence(p.Problems[at].Message)
 		if push.Policy == rules.PolicySelfManaged {
-			return out, 0 // This kind always manages its own endpoint, so polling is pointless.
+			return out, 0 // This kind of InfraCluster always sets its own endpoint, so there is nothing to poll for.
 		}
 	case contract.Endpoint(infra.Object).Equivalent(current):
 		out.Status, out.Reason = metav1.ConditionTrue, clusterv1.ReasonAsExpected

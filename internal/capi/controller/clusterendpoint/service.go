@@ -54,7 +54,7 @@ func (r *Reconciler) resolveServices(ctx context.Context, cluster types.Namespac
 		s, resolved := &corev1.Service{}, serviceEndpoint{}
 		switch err := r.Reader.Get(ctx, types.NamespacedName{Namespace: e.Namespace, Name: ref.Name}, s); {
 		case apierrors.IsForbidden(err):
-			resolved.problem = &rules.Problem{Reason: clusterv1.ReasonForbidden, Message: fmt.Sprintf("%s lacks permission to read Service %s: apply %s", r.Component.Name, ref.Name, r.Component.RBACDir)}
+			resolved.problem = &rules.Problem{Reason: clusterv1.ReasonForbidden, Message: fmt.Sprintf("%s lacks permission to read Service %s: apply the RBAC manifests in %s", r.Component.Name, ref.Name, r.Component.RBACDir)}
 		case apierrors.IsNotFound(err):
 			resolved.problem = &rules.Problem{Reason: clusterv1.ReasonServiceNotFound, Message: fmt.Sprintf("Service %s not found in this namespace: create it, or correct spec.serviceRef", ref.Name)}
 		case err != nil:
@@ -69,7 +69,8 @@ func (r *Reconciler) resolveServices(ctx context.Context, cluster types.Namespac
 }
 
 // recordResolved stores a Cluster's resolved Service references for the next reconcile. If a
-// Service has the same problem as before, its since field keeps the earlier time.
+// Service has the same problem as before, it preserves the time at which the problem was first
+// seen.
 func (r *Reconciler) recordResolved(cluster types.NamespacedName, all serviceEndpoints) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -56,8 +56,9 @@ func TestDelegatedGroupNeverReportsDrained(t *testing.T) {
 	}
 }
 
-// The resource version recorded for a target's last change is unaffected by changes to other
-// targets, unless the controller missed a generation of the TargetGroup.
+// The controller records the resource version at which each target last changed. A change to one
+// target must not advance the versions of the others, unless the controller missed a generation of
+// the TargetGroup.
 func TestTargetVersionsAreIndependent(t *testing.T) {
 	r := &Reconciler{Versions: kube.NewVersions()}
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{UID: "g", Generation: 1, ResourceVersion: "5"}}

@@ -20,7 +20,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// The metric uses the manager's clock, and resets when a Tenant is recreated with the same name.
+// The agent heartbeat metric uses the manager's clock, not the agent's. It resets when a Tenant is
+// recreated with the same name.
 func TestAgentHeartbeatMetric(t *testing.T) {
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{clientgoscheme.AddToScheme, clusterv1.AddToScheme, v1alpha1.AddToScheme} {
