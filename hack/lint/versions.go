@@ -76,8 +76,8 @@ func requiredBy(file string) (versions, error) {
 	return out, nil
 }
 
-// mismatches returns a message for each module that ours and theirs require at different versions.
-// file is the go.mod that theirs was read from.
+// mismatches returns a message for each module whose version differs between the two sets of
+// requirements. The parameter file names the go.mod of the second set.
 func mismatches(ours, theirs versions, file string) []string {
 	var out []string
 	for _, path := range slices.Sorted(maps.Keys(ours)) {

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// OrphanRetention is how long an Address is retained after its LoadBalancer disappears. Normal
-// deletion releases the address, so this usually means that the hub was restored from a backup.
+// OrphanRetention is how long an Address is retained after its LoadBalancer disappears without
+// releasing it. That usually happens because the hub was restored from a backup.
 const OrphanRetention = 24 * time.Hour
 
 // Missing records the LoadBalancers that hold an Address but do not exist in the hub.
@@ -18,9 +18,9 @@ type Missing struct {
 	Until time.Time
 }
 
-// EvaluateMissing decides how long to keep an Address whose LoadBalancers (holders) are missing,
-// and reports whether that time has passed. A newly missing LoadBalancer restarts the period.
-// Otherwise the recorded deadline is kept.
+// EvaluateMissing returns the deadline for releasing an Address whose LoadBalancers (holders) no
+// longer exist, and reports whether it has passed. It keeps the recorded deadline unless another
+// LoadBalancer has gone missing, which restarts the retention period.
 func EvaluateMissing(recorded Missing, holders []string, now time.Time) (next Missing, expired bool) {
 	if len(holders) == 0 {
 		return Missing{}, false

@@ -17,27 +17,28 @@ type Proxy struct {
 	InstanceID string
 	// Live is true if a Lease renewal was observed within LeaseTimeout.
 	Live bool
-	// Renewed is true if the proxy has renewed its Lease since this process started watching it, and
-	// the Proxy status written before that renewal has arrived too.
+	// Renewed is true if the manager has seen the proxy renew its Lease since the manager started,
+	// and has also received the Proxy status that was written before that renewal.
 	Renewed bool
 	// OutOfService is true if the proxy is known to serve no traffic: it has spec.fenced set or is
 	// decommissioned.
 	OutOfService bool
 	// OnMachine is true if the Proxy has spec.machineRef.
 	OnMachine bool
-	// Reported is true if the process that renews the Lease has applied its first full configuration.
+	// Reported is true if the currently running proxy process has applied its first full
+	// configuration.
 	Reported bool
-	// Restarting is true if the Lease and the Proxy status come from different runs of the proxy, and
-	// only that keeps Reported false. The older of the two will be updated shortly.
+	// Restarting is true if Reported is false only because the proxy restarted: the new process has
+	// written either the Lease or the Proxy status, and its write to the other has not been seen yet.
 	Restarting bool
 	// Applied holds the resource versions that the proxy has applied, apart from the failures listed
 	// in Reports.
 	Applied Vector
 	// ReportsCurrent is true if Reports includes the latest ProxyReports that the proxy wrote.
 	ReportsCurrent bool
-	// HubChanged is the condition reason if the proxy detected a restored or replaced hub, and empty
-	// otherwise. After such a change, Applied is empty until the proxy starts using the new hub's
-	// objects.
+	// HubChanged is the reason of the Proxy's HubChanged condition if the proxy detected a restored
+	// or replaced hub, and empty otherwise. After such a change, Applied is empty until the proxy
+	// starts using the new hub's objects.
 	HubChanged string
 	// Epoch is the proxy's copy of the hub's restore counter. ResyncedEpoch is the counter's value
 	// when the proxy last recovered from a restore, or 0 if it never has.
@@ -66,14 +67,15 @@ type Programmed struct {
 	Serving []string
 	// Waiting lists the live proxies that have not confirmed applying the LoadBalancer.
 	Waiting []Waiting
-	// Starting lists the live proxies that have not applied any configuration. They do not block
-	// Done.
+	// Starting lists the live proxies that have not applied any configuration. The Done method
+	// ignores them.
 	Starting []string
-	// Unreachable lists the proxies whose Lease has expired. They do not block Done.
+	// Unreachable lists the proxies whose Lease has expired. The Done method ignores them.
 	Unreachable []string
-	// Problems lists the rejections that proxies report, without duplicates.
+	// Problems lists the parts of the LoadBalancer that proxies reject, without duplicates.
 	Problems []Problem
-	// Degraded lists the ignored fields and traffic failures that proxies report, without duplicates.
+	// Degraded lists, without duplicates, the LoadBalancer fields that proxies ignore and the traffic
+	// failures that they report.
 	Degraded []Problem
 }
 
@@ -84,7 +86,8 @@ type Waiting struct {
 	Unreachable bool
 }
 
-// Done reports whether at least one proxy serves the LoadBalancer and p.Waiting is empty.
+// Done reports whether at least one proxy serves the LoadBalancer and no proxy's confirmation is
+// pending.
 func (p *Programmed) Done() bool { return len(p.Waiting) == 0 && len(p.Serving) > 0 }
 
 // Equal reports whether p and o have the same contents.
@@ -121,8 +124,8 @@ func EvaluateProgrammed(namespace, name string, need Vector, proxies []*Proxy) P
 	return out
 }
 
-// Rejections returns the parts of a LoadBalancer that the proxy rejects. known is false unless the
-// proxy is live and has applied the required resource versions (need).
+// Rejections returns the parts of a LoadBalancer that the proxy rejects. The second result is true
+// only if the proxy is live and has applied the resource versions in need.
 func (p *Proxy) Rejections(namespace, name string, need Vector) (rejected []Problem, known bool) {
 	if p.OutOfService || !p.Live || p.Restarting || !p.Reported || p.pendingReason(namespace, need) != "" {
 		return nil, false
@@ -159,15 +162,16 @@ func (p *Proxy) pendingReason(namespace string, need Vector) string {
 	return p.incompleteReason(namespace, need)
 }
 
-// incompleteReason returns why the ProxyReport for a namespace may be missing problems at the
-// required resource versions (need), or "" if the report is complete.
+// incompleteReason explains why the proxy's ProxyReport for a namespace may not list every problem,
+// for example because the proxy has not applied the resource versions in need. It returns "" if the
+// report is complete.
 func (p *Proxy) incompleteReason(namespace string, need Vector) string {
 	if reason := p.staleReason(namespace); reason != "" {
 		return reason
 	}
 	switch r := p.Reports[namespace]; {
 	case r != nil && r.Truncated:
-		return "has too many problems in this namespace to report them all"
+		return "has too many problems in this namespace to list in its ProxyReport, so it cannot confirm the change"
 	case !p.Applied.Reaches(need):
 		return "has not applied the change yet"
 	}
@@ -181,7 +185,7 @@ func (p *Proxy) staleReason(namespace string) string {
 	case slices.Contains(p.UnconfirmedNamespaces, namespace):
 		return "failed to write its ProxyReport for this namespace"
 	case !p.ReportsCurrent:
-		return "has written reports that the manager has not received yet"
+		return "has written ProxyReports that the manager has not received yet"
 	}
 	return ""
 }
@@ -203,7 +207,8 @@ func appendProblems(have []Problem, reported []v1alpha1.FrontendProblem, name st
 	return have
 }
 
-// FormatWaiting formats up to three proxies with their reasons, and counts the rest.
+// FormatWaiting returns a message that names up to three proxies, says why each has not confirmed a
+// change, and gives the number of remaining proxies.
 func FormatWaiting(waiting []Waiting) string {
 	var names []string
 	for _, w := range waiting {

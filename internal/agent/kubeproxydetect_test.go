@@ -76,7 +76,8 @@ func TestTCPCheckFallbackWithoutKubeProxy(t *testing.T) {
 		t.Errorf("got %d TargetGroup writes, want 1", groups)
 	}
 
-	// TCP health checks stay in use after a new Node, an agent restart and edits of the TargetGroup.
+	// The agent keeps using TCP health checks after a Node is added, the agent restarts, or the
+	// TargetGroup is edited.
 	w.setNodeHealth("3/3", "[]")
 	w.addNode("n3", "127.97.32.3")
 	w.waitForHealthCheck(clusterv1.HealthCheckTCP, 0, 3)

@@ -19,8 +19,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// newServiceReconciler returns a Service reconciler whose hub writes return the result of apply.
-// patches collects the Service's status patches. Writes fail once their context is done.
+// newServiceReconciler returns a Service reconciler and a log of its patches to the Service's
+// status. Each hub write returns the result of apply. Writes fail once their context is done.
 func newServiceReconciler(t *testing.T, log *slog.Logger, apply func(context.Context) error) (r *retryingReconciler, patches *strings.Builder) {
 	t.Helper()
 	tenant, hub := newFakeClients(t, 0)

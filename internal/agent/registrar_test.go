@@ -77,7 +77,7 @@ func TestAgentPausesWhenTenantIsRebound(t *testing.T) {
 	w.patch("web", port81)
 	w.create("later")
 	w.addNode("n1", "10.0.0.1")
-	w.updateTenant(func(t *v1alpha1.Tenant) { t.Annotations = nil }) // gives the Tenant back to this cluster
+	w.updateTenant(func(t *v1alpha1.Tenant) { t.Annotations = nil }) // Bind the Tenant to this cluster again.
 	w.waitForPublished("later")
 	w.waitForLoadBalancer("web", "has port 81", hasPort81)
 	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving")

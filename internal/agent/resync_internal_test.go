@@ -24,7 +24,7 @@ import (
 )
 
 // newFakeClients returns a tenant cluster with one Service and an empty hub. The hub fails the
-// given number of writes, and then silently drops one.
+// given number of writes, and reports success for the next write without storing it.
 func newFakeClients(t *testing.T, fails int) (tenant, hub client.WithWatch) {
 	t.Helper()
 	scheme := runtime.NewScheme()

@@ -82,7 +82,7 @@ func TestLeaderIsReadyAfterSync(t *testing.T) {
 	})
 }
 
-// A failed sync stops the manager, but is not an error during shutdown.
+// A failed cache sync stops the manager with an error, unless the manager is already shutting down.
 func TestLeaderSyncFailure(t *testing.T) {
 	never := errors.New("no such kind")
 	mgr := &fakeManager{elected: make(chan struct{})}

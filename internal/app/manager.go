@@ -62,7 +62,7 @@ func RunManager(ctx context.Context, o ManagerOptions) error {
 	return RunManagerWith(ctx, cfg, o)
 }
 
-// RunManagerWith is RunManager with a client configuration.
+// RunManagerWith is like RunManager, but connects to the hub with cfg.
 func RunManagerWith(ctx context.Context, cfg *rest.Config, o ManagerOptions) error {
 	klog.SetSlogLogger(o.Logger)
 	ctrl.SetLogger(logr.FromSlogHandler(o.Logger.Handler()))
@@ -191,7 +191,8 @@ func trimNode(in any) (any, error) {
 }
 
 // trimTargetGroup drops all annotations except DisabledAnnotation from cached TargetGroups, so that
-// tenants cannot fill the manager's memory. The manager never writes back a whole cached object.
+// tenants cannot fill the manager's memory. The hub's copy keeps its annotations, because the
+// manager never writes back a whole cached object.
 func trimTargetGroup(in any) (any, error) {
 	out, err := cache.TransformStripManagedFields()(in)
 	if g, ok := out.(*v1alpha1.TargetGroup); ok && len(g.Annotations) > 0 {

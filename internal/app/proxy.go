@@ -104,8 +104,8 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 			return ""
 		},
 		StateDir: o.StateDir, ShutdownTimeout: o.ShutdownTimeout, HandoverTimeout: o.HandoverTimeout,
-		// The proxy process that this one replaces may still hold the metrics address. Retry in the
-		// background so that traffic is not delayed.
+		// During a hot restart, the old proxy process may still listen on the metrics address. Retry
+		// listening in the background, so that this process can serve traffic without waiting.
 		OnActive: func() {
 			stop = serveWithRetry(func() (func(), error) {
 				return serveMetrics(o.Metrics, cfg, healthMux(p.Ready, "no configuration has been applied yet"), registry, log)
@@ -113,7 +113,7 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 		},
 		OnReplaced: func() {
 			stop()
-			names.Close() // The old process only drains connections, so it no longer needs DNS.
+			names.Close() // After a hot restart, this process only drains connections and no longer needs DNS.
 		},
 		Logger: log, Metrics: proxy.NewMetrics(registry),
 	})
@@ -128,8 +128,8 @@ func (o *ProxyOptions) dnsCacheFile() string {
 	return filepath.Join(o.StateDir, o.Name+".names")
 }
 
-// validate checks the options that no other component validates. The name must be valid as both an
-// object name and a file name.
+// validate checks the options that no other component validates. The proxy name must be valid as
+// both an object name and a file name.
 func (o *ProxyOptions) validate() error {
 	if err := checkProxyName(o.Name); err != nil {
 		return err

@@ -19,7 +19,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 )
 
-// machineNamed returns a Machine that has the given state for the LoadBalancer "api".
+// machineNamed returns a Machine annotated with its state as a target of the LoadBalancer "api".
 func machineNamed(name string, state lifecycle.State, annotations map[string]string) *unstructured.Unstructured {
 	m := clusterAPIObject("Machine", name, lifecycle.Annotate(annotations, "api", lifecycle.Decision{State: state, Hook: true}, "", false))
 	m.SetUID(types.UID("uid-" + name))

@@ -28,8 +28,7 @@ func TestProxyStateDecommissioning(t *testing.T) {
 	}
 }
 
-// After a hub restore, a proxy keeps serving its last configuration, so its state is only a
-// warning.
+// A proxy that detected a hub restore still serves traffic, so the CLI shows only a warning for it.
 func TestProxyStateFrozen(t *testing.T) {
 	for value, wantText := range map[metav1.ConditionStatus]string{metav1.ConditionTrue: "serving its last configuration until the hub has recovered: HubRestored: restored from backup", metav1.ConditionFalse: "live"} {
 		now := time.Now()

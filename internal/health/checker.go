@@ -24,8 +24,8 @@ const (
 	// maxRecheckInterval apart. If it refuses connections, it becomes Unhealthy within suspectWindow.
 	suspectWindow      = 200 * time.Millisecond
 	maxRecheckInterval = 50 * time.Millisecond
-	// A failed client connection triggers an extra health check. If the target passes, further extra
-	// checks are held off for initialCooldown, which doubles with each further pass.
+	// initialCooldown is the initial minimum time between the extra health checks that failed client
+	// connections trigger. The time doubles for as long as the target keeps passing those checks.
 	initialCooldown = 100 * time.Millisecond
 	// batchWindow is how early a check may start in order to share a timer wakeup with other checks.
 	batchWindow = 50 * time.Millisecond
@@ -80,8 +80,8 @@ type state struct {
 	// queue, or -1 while the check runs.
 	next  time.Time
 	index int
-	// generation identifies the last SetProbes call that included this probe. Concurrent checks are
-	// limited per tenant and per IP address; owner and address say which limits apply.
+	// generation identifies the last SetProbes call that included this probe. The probe's checks
+	// count toward the concurrency limits of one tenant (owner) and one target IP (address).
 	generation      uint64
 	owner           lb.TenantID
 	address         *address
@@ -196,8 +196,8 @@ func (c *Checker) remove(s *state) {
 	}
 }
 
-// Suspect reports a failed connection to address and schedules an early check of all its probes. It
-// does not wait for the checks.
+// Suspect tells the Checker that a connection to the target at address failed. It schedules the
+// target's health checks early and does not wait for them.
 func (c *Checker) Suspect(address netip.Addr) {
 	now := time.Now()
 	c.mu.Lock()
@@ -211,7 +211,7 @@ func (c *Checker) Suspect(address netip.Addr) {
 		}
 		s.suspect = true
 		if s.running {
-			s.recheck = true // The running check may have started before the failure.
+			s.recheck = true // The running check may have started before the client connection failed.
 		}
 		if s.running || s.queued {
 			continue
@@ -374,9 +374,9 @@ func (s *state) nextDelay(err error, status lb.HealthStatus, took time.Duration)
 	return interval
 }
 
-// allowedLead returns how early the check may start so that it can be batched with others: at most
-// limit and 5% of its interval. Quick retries never start early, because one brief glitch could
-// then fail several in a row.
+// allowedLead returns how early the check may start so that it can be batched with others: the
+// smaller of limit and 5% of the check interval. It returns 0 for a target that is suspected to be
+// down, because one brief glitch could otherwise fail several consecutive retries.
 func (s *state) allowedLead(limit time.Duration) time.Duration {
 	if s.suspect {
 		return 0

@@ -21,7 +21,8 @@ type fakeTarget struct {
 func (m *fakeTarget) Write(b []byte) (int, error) { return m.request.Write(b) }
 func (m *fakeTarget) Read(b []byte) (int, error)  { return m.response.Read(b) }
 
-// FuzzAnswer checks that a response passes only if net/http also parses an accepted status from it.
+// FuzzAnswer checks that an HTTP health check passes only if net/http also parses the response and
+// finds a successful status code.
 func FuzzAnswer(f *testing.F) {
 	for _, response := range []string{
 		"", "HTTP/1.1 200 OK\r\n\r\n", "HTTP/1.0 302\n", "HTTP/1.1 404 Not Found\r\n\r\n", "HTTP/1.1 +200 OK\r\n\r\n", "HTTP/1.1  200 OK\r\n",

@@ -31,7 +31,7 @@ func TestMovedAddressesCountAgainstQuota(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l := New()
 			l.SetPools([]Pool{c.pool})
-			n := newRequest("a", "same", 80) // Every iteration reuses this name.
+			n := newRequest("a", "same", 80)
 			n.Owner.Quota = c.quota
 			var last Decision
 			for i := range 20 {
@@ -68,8 +68,8 @@ func TestMovedAddressesCountAgainstQuota(t *testing.T) {
 	}
 }
 
-// The first address with a free port would exceed the address quota, so the port must be allocated
-// on an address that the namespace already uses.
+// A namespace that has reached its address quota gets a new port on an address that it already
+// uses, even if the port is free on an earlier address in the pool.
 func TestPortsReuseAddressAtQuota(t *testing.T) {
 	l := New()
 	l.SetPools([]Pool{byPort(t, "192.0.2.1-192.0.2.2")})
@@ -106,7 +106,8 @@ func TestPortsCanChangeAtTenantLimit(t *testing.T) {
 	if names(d) != "192.0.2.0.tcp.81 192.0.2.0.tcp.90" || d.Reason != "" || len(d.Surplus) != 1 || d.Surplus[0].Name != "192.0.2.0.tcp.80" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	// The old port counts against the limit until it is freed, which blocks a second change.
+	// A replaced port counts against the quota until it is released, so a second port change is
+	// rejected.
 	d = allocateAll(l, newRequest("a", "x", 82, 90))
 	if d.Reason != clusterv1.ReasonQuotaExceeded || len(l.All()) > 4 {
 		t.Fatalf("unexpected decision: %+v", d)
@@ -124,7 +125,8 @@ func TestPortsCanChangeAtTenantLimit(t *testing.T) {
 			l.Delete(e.Name)
 		}
 	}
-	// Replace all ports, first on the same address and then by moving to another one.
+	// Replace all of the LoadBalancer's ports twice: first on the same address, then on a new
+	// address.
 	if d = allocateAll(l, newRequest("a", "x", 83, 91)); names(d) != "192.0.2.0.tcp.83 192.0.2.0.tcp.91" || len(d.Surplus) != 2 {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
@@ -137,7 +139,7 @@ func TestPortsCanChangeAtTenantLimit(t *testing.T) {
 	if d = allocateAll(l, newRequest("a", "x", 84, 92)); names(d) != "192.0.2.1.tcp.84 192.0.2.1.tcp.92" || len(d.Surplus) != 2 {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	// During a hub restore the old ports are not released, so new ones exceed the limit.
+	// During a hub restore, replaced ports are not released, so their replacements exceed the quota.
 	p.Restoring = true
 	l.SetPools([]Pool{p})
 	for range 3 {
@@ -175,8 +177,8 @@ func TestPortConflictIsCheapInLargePool(t *testing.T) {
 	if d.Reason != clusterv1.ReasonPortInUse || !strings.Contains(d.Message, "on each address of address pool public") {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	// Force a scan by freeing port 443 on an address whose port 80 is in use. The scan must not
-	// format a message for each address.
+	// Make the allocator scan the pool by freeing port 443 on an address whose port 80 is in use. The
+	// scan must not allocate an error message for each address that it rejects.
 	last := netip.MustParseAddr("10.0.15.255")
 	l.Delete(Key{Address: last, Port: Port{"TCP", 443}}.Name())
 	e := Entry{Address: last, Port: Port{"TCP", 80}, Pool: "public", ProxyPool: "edge", Phase: Allocated, Holders: []Holder{{Ref{"other", "x"}, []Port{{"TCP", 80}}}}}

@@ -101,8 +101,8 @@ func (w *fixture) expectClaims(namespace string, want ...string) {
 	}
 }
 
-// startWithRestoredHub returns a proxy that serves f, and whose hub was restored to a backup
-// without f.
+// startWithRestoredHub returns a proxy that serves the given objects, after its hub was restored
+// from a backup that lacks them.
 func startWithRestoredHub(t *testing.T, dir string, f testObjects) *fixture {
 	w := newFixture(t, dir)
 	w.openProxyWatch()

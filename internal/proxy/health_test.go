@@ -201,7 +201,7 @@ func TestNewTargetWaitsForFirstCheck(t *testing.T) {
 		w.list(l, a, proxytest.Class(), g)
 		advance(time.Second)
 		addTarget("10.0.0.2")
-		if got := w.healthOf("10.0.0.2"); got != "TCP:8080 Unchecked" { // No other target is healthy yet.
+		if got := w.healthOf("10.0.0.2"); got != "TCP:8080 Unchecked" {
 			t.Error(got)
 		}
 		w.checker.setAll(lb.Healthy)

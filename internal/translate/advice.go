@@ -30,7 +30,8 @@ func targetSourceOf(l *clusterv1.LoadBalancer) targetSource {
 // ForService reports whether an agent created l for a tenant's Service.
 func ForService(l *clusterv1.LoadBalancer) bool { return targetSourceOf(l) != fromTargetGroups }
 
-// NoTargets explains why l has no target and how to add one, in terms of objects that its owner can see.
+// NoTargets explains why l has no target and how to add one. The message mentions only objects that
+// the user can see, such as a tenant's Nodes and Pods.
 func NoTargets(l *clusterv1.LoadBalancer) string {
 	switch targetSourceOf(l) {
 	case fromNodes:
@@ -41,7 +42,7 @@ func NoTargets(l *clusterv1.LoadBalancer) string {
 		return "the Service has no ready Pod, so connections are refused. Check the Service's selector, the readiness of its Pods, and that they define its targetPort."
 	}
 	return "no TargetGroup that matches the selector has a serving target, so connections are refused. " +
-		"Add a target, label a TargetGroup, or correct spec.selector."
+		"Add a target, label another TargetGroup to match spec.selector, or correct the selector."
 }
 
 // TrafficFix returns advice for the user when a proxy reports that traffic cannot reach the targets

@@ -91,8 +91,8 @@ func nilIf[T any](deleted bool, o *T) *T {
 	return o
 }
 
-// namespace returns the state of the named namespace. If there is none, namespace creates the
-// state, or returns nil if deleted is true.
+// namespace returns the state of the named namespace, creating it if needed. If the caller is
+// handling a deleted object, missing state is not created and the result is nil.
 func (b *Builder) namespace(name string, deleted bool) *namespace {
 	n := b.namespaces[name]
 	if n == nil && !deleted {

@@ -61,8 +61,9 @@ func (n *namespace) syncNames() bool {
 	return true
 }
 
-// unresolvedTargets returns the targets whose DNS names have problems, sorted. It skips
-// TargetGroups that receive no traffic.
+// unresolvedTargets returns a sorted list of the targets whose DNS name has no usable address,
+// or has addresses that are disallowed or exceed the limit. It skips TargetGroups that receive no
+// traffic.
 func (n *namespace) unresolvedTargets() []lb.UnresolvedTarget {
 	var out []lb.UnresolvedTarget
 	for _, g := range n.dnsGroups {

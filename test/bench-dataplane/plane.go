@@ -67,8 +67,8 @@ const (
 // at which the change began.
 type applyResult struct {
 	Start int64
-	// Diff and Apply are wall-clock durations. CPU and DiffCPU are the calling thread's CPU time in
-	// Apply and lb.Diff, which excludes background work such as garbage collection.
+	// Diff and Apply are the wall-clock durations of lb.Diff and Apply. DiffCPU and CPU are the
+	// calling thread's CPU time in the same calls, which excludes background garbage collection.
 	Diff, Apply  time.Duration
 	CPU, DiffCPU time.Duration
 	Result       dataplane.Result

@@ -109,7 +109,8 @@ func TestPodTargets(t *testing.T) {
 	}
 }
 
-// TestHubAndTenant restarts every Fairlead component under traffic to a separate tenant cluster.
+// TestHubAndTenant restarts every Fairlead component while traffic flows to a tenant cluster that
+// is separate from the hub.
 func TestHubAndTenant(t *testing.T) {
 	hub, tenant := setup(t)
 	route := tenant.expose("web", "")

@@ -18,7 +18,7 @@ import (
 	utilyaml "k8s.io/apimachinery/pkg/util/yaml"
 )
 
-// TestMain sets the paths of the repository root and the two binaries.
+// These paths of the repository root and the two binaries are set by TestMain.
 var root, fairlead, kustomize string
 
 func TestMain(m *testing.M) {

@@ -100,7 +100,7 @@ func testPendingOrder(h *hub) {
 	h.waitFor(old, "AddressAllocated=True")
 	h.waitFor(young, "AddressAllocated=False/PoolExhausted")
 
-	// The oldest pending LoadBalancer must still be served first after a manager restart.
+	// After a manager restart, the oldest pending LoadBalancer must still get an address first.
 	older := h.createNewerLoadBalancer(young, "b-third")
 	h.waitFor(older, "AddressAllocated=False/PoolExhausted")
 	h.Delete(h.t, old)

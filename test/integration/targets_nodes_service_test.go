@@ -11,9 +11,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// testNodesWithServiceBackend checks that the Service that the manager creates for a LoadBalancer
-// routes to ready Nodes, and keeps a removed Node as a terminating endpoint until the drain
-// timeout.
+// testNodesWithServiceBackend tests a LoadBalancer that is implemented by a Service in the hub. The
+// Service must route to ready Nodes, and keep a removed Node as a terminating endpoint until the
+// drain timeout.
 func testNodesWithServiceBackend(h *hub) {
 	f := &targetFixture{hub: h, lb: h.newNodeLoadBalancer(h.name)}
 	f.lb.Spec.DrainTimeout = &metav1.Duration{Duration: time.Hour}

@@ -98,8 +98,7 @@ func (s *fairnessFixture) checkObjectQuota() {
 	}
 }
 
-// hugeGroup returns a TargetGroup with the maximum number of targets. If more is positive, it
-// exceeds the limit by that many.
+// hugeGroup returns a TargetGroup with the maximum of 100 targets, plus the number given in more.
 func hugeGroup(n, more int) *v1alpha1.TargetGroup {
 	g := &v1alpha1.TargetGroup{}
 	g.Namespace, g.Name = "loud", "noise-"+strconv.Itoa(n%20)

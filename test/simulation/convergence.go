@@ -79,8 +79,8 @@ func (w *World) unfinished() string {
 	return w.unfinishedMachines(live)
 }
 
-// allPortsRejected reports whether every port of l is rejected by a running host or has an error in
-// the status.
+// allPortsRejected reports whether every port of l is already in use on a running proxy host or has
+// an error in l's status.
 func (w *World) allPortsRejected(l *clusterv1.LoadBalancer) bool {
 	for _, p := range l.Spec.Ports {
 		if !slices.ContainsFunc(w.hosts[:], func(h *host) bool { return h.up && !h.fenced && h.busyPorts[uint16(p.Port)] }) {

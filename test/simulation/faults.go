@@ -111,8 +111,8 @@ func (w *World) injectFault() {
 	}
 }
 
-// changeHub backs up, restores or replaces the hub. A restore may happen before the recovery from
-// the previous change is complete.
+// changeHub backs up, restores or replaces the hub. It may restore the hub again while the system
+// is still recovering from an earlier restore or replacement.
 func (w *World) changeHub() {
 	w.runOperator()
 	switch {

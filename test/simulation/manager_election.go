@@ -100,8 +100,8 @@ func leaseOf(o any, err error) (*coordinationv1.Lease, error) {
 
 func (m *manager) stalled() bool { return time.Now().Before(m.paused) }
 
-// identifyHub reads the hub's identity once, with no faults or interleaved events, and reports
-// whether it is known.
+// identifyHub reads the hub's identity if the manager does not know it yet, and reports whether the
+// identity is now known. No faults or other actions are simulated during the read.
 func (m *manager) identifyHub() bool {
 	if !m.hubIdentified {
 		faultsOff := m.w.faultsOff

@@ -45,12 +45,12 @@ type Result struct {
 	// These counters let tests verify that a run exercised the system.
 	Programmed, Freed, Drained, Steps int
 	// Changed counts hub restores and replacements. Resynced counts the proxies that recovered from
-	// such an event, and Kept counts the load balancer ports that had to keep serving through one.
+	// them. Kept counts the load balancer ports that had to keep serving traffic during them.
 	Changed, Resynced, Kept int
 	// Duplicates counts the proxies started with a duplicate name.
 	Duplicates int
-	// Gone counts completed Machine deletions, and HooksRemoved the hooks removed after a confirmed
-	// drain.
+	// Gone counts completed Machine deletions. HooksRemoved counts the Machine deletion hooks that
+	// were removed after a confirmed drain.
 	Gone, HooksRemoved int
 }
 
@@ -76,8 +76,8 @@ type World struct {
 	backups []backup
 	// restoring is spec.restoring of the address pool.
 	restoring bool
-	// working counts the reconciles in progress. interleaving is true while other actions run in the
-	// middle of a request.
+	// working counts the reconciles in progress. interleaving is true while the simulation pauses an
+	// API request to run other actions.
 	working      int
 	interleaving bool
 
@@ -89,7 +89,7 @@ type World struct {
 	// expired.
 	returned map[string]int64
 	writer   *manager
-	// proxyView is what the currently reconciling manager knew about the proxies when it began.
+	// proxyView is what the manager knew about the proxies at the start of the current reconcile.
 	proxyView proxyView
 	result    Result
 }

@@ -86,7 +86,8 @@ func (w *fixture) createContenders(t *testing.T) {
 
 func contender(i int) string { return fmt.Sprintf("contender-%d", i) }
 
-// churn deletes a third of the competing Services, calls between, and recreates them.
+// churn deletes a third of the Services that compete for addresses, calls the given function, and
+// then recreates the Services.
 func (w *fixture) churn(t *testing.T, round int, between func()) {
 	t.Helper()
 	for _, tenant := range w.Tenants {
@@ -114,7 +115,8 @@ func leaderOf(t *testing.T, w *fixture) string {
 	return ptr.Deref(l.Spec.HolderIdentity, "")
 }
 
-// waitForLeader waits for a leader whose identity differs from other, and returns that identity.
+// waitForLeader waits until the leading manager's identity differs from the given one, and returns
+// the new identity.
 func waitForLeader(t *testing.T, w *fixture, other string) (name string) {
 	t.Helper()
 	poll.Eventually(t, waitTimeout, "a manager to lead", func(context.Context) error {

@@ -25,8 +25,8 @@ func (w *fixture) contendForAddress(t *testing.T) (h contention) {
 	return h
 }
 
-// checkReserved returns an error unless the address is still Releasing and the waiting Service is
-// pending.
+// checkReserved returns an error unless the contended Address is still in phase Releasing and the
+// Service of h.waiter has no address yet.
 func (w *fixture) checkReserved(ctx context.Context, h contention) error {
 	if got, err := h.waiter.ServiceAddress(ctx, "scarce"); err == nil {
 		return fmt.Errorf("%s got %s", h.waiter.Name(), got)
@@ -34,8 +34,8 @@ func (w *fixture) checkReserved(ctx context.Context, h contention) error {
 	return w.CheckReleasing(ctx, h.holder, h.address)
 }
 
-// waitForReallocation waits until the waiting Service gets the address, and checks that it
-// responds.
+// waitForReallocation waits until the contended address is allocated to the Service of h.waiter,
+// and checks that the Service responds there.
 func (w *fixture) waitForReallocation(t *testing.T, h contention, proxies ...entryPoint) {
 	t.Helper()
 	if got := waitForAddress(t, h.waiter, "scarce"); got != h.address {

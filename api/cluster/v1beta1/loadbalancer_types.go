@@ -4,7 +4,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Role is the purpose of a LoadBalancer. Only a ControlPlane LoadBalancer publishes an endpoint.
+// Role is the purpose of a LoadBalancer. Only a ControlPlane LoadBalancer provides the API server
+// endpoint of a Cluster.
 //
 // +kubebuilder:validation:Enum=ControlPlane;Workload
 type Role string
@@ -217,9 +218,9 @@ const (
 type OnMaxWait string
 
 const (
-	// OnMaxWaitRelease removes the hook even if proxies may still send traffic to the Machine.
+	// OnMaxWaitRelease lets the Machine's deletion proceed even if proxies may still send it traffic.
 	OnMaxWaitRelease OnMaxWait = "Release"
-	// OnMaxWaitBlock keeps the hook until all proxies stop sending traffic to the Machine.
+	// OnMaxWaitBlock keeps blocking the Machine's deletion until all proxies stop sending it traffic.
 	OnMaxWaitBlock OnMaxWait = "Block"
 )
 

@@ -81,7 +81,8 @@ const (
 	// ReasonKubeconfigForbidden: the manager lacks permission to read the kubeconfig Secret; apply
 	// config/rbac/cluster-api.
 	ReasonKubeconfigForbidden = "KubeconfigForbidden"
-	// ReasonKubeconfigInvalid: the kubeconfig in the Secret is invalid; fix the error in the message.
+	// ReasonKubeconfigInvalid: the kubeconfig in the Secret is invalid; fix the error that the
+	// message describes.
 	ReasonKubeconfigInvalid = "KubeconfigInvalid"
 	// ReasonUnreachable: the API server is unreachable; check the network and the server in the
 	// kubeconfig.

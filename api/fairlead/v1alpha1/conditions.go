@@ -53,7 +53,8 @@ const (
 	// last known configuration; point the URL back, or create the missing objects in the new hub.
 	ReasonHubReplaced = "HubReplaced"
 	// ReasonAddressClaimConflict: after a hub restore or replacement, proxies serve the same address
-	// for different LoadBalancers; stop the outdated proxy by setting spec.fenced on its Proxy.
+	// for different LoadBalancers; take the outdated proxy out of service by setting spec.fenced on
+	// its Proxy.
 	ReasonAddressClaimConflict = "AddressClaimConflict"
 	// ReasonRestoring: dynamic allocation and release are paused for the pool; set spec.restoring to
 	// false once all proxies and agents have reconnected.

@@ -77,7 +77,7 @@ type TargetGroupSpec struct {
 	Targets []Target `json:"targets,omitempty"`
 }
 
-// TargetStatus is the state of a target that is not fully active.
+// TargetStatus describes a target that is waiting, being added, unhealthy, draining or drained.
 type TargetStatus struct {
 	// name is the name of the target.
 	// +kubebuilder:validation:MaxLength=253
@@ -103,7 +103,7 @@ type TargetStatus struct {
 // TargetGroupStatus reports the state of the targets across all LoadBalancers that select the
 // group.
 type TargetGroupStatus struct {
-	// targets lists the targets that are not fully active.
+	// targets lists only the targets that are waiting, being added, unhealthy, draining or drained.
 	// +optional
 	// +kubebuilder:validation:MaxItems=100
 	// +listType=map

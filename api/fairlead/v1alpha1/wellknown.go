@@ -3,8 +3,8 @@ package v1alpha1
 // SystemNamespace is the hub namespace that holds the Leases of proxies and managers.
 const SystemNamespace = "fairlead-system"
 
-// Proxy identities. An admission policy restricts each identity to the Proxy, ProxyReports and
-// Lease with its name.
+// Proxy identities. An admission policy lets each proxy write only its own Proxy, ProxyReports and
+// Lease.
 const (
 	// ProxyNamespace is the hub namespace that holds one ServiceAccount per proxy, named after the
 	// proxy.
@@ -17,9 +17,9 @@ const (
 
 // Labels.
 const (
-	// LabelTargets says what kind of targets a TargetGroup created by an agent contains. The value is
-	// "nodes" for the cluster's Nodes. If the targets are the addresses of a Service's existing load
-	// balancer, the value is the name of the LoadBalancer in front of them.
+	// LabelTargets identifies the targets in a TargetGroup that an agent created. The value is
+	// "nodes" for the cluster's Nodes. If a Fairlead LoadBalancer forwards to a Service's existing
+	// load balancer, the value is the name of the Fairlead LoadBalancer.
 	LabelTargets = "fairlead.dev/targets"
 	// LabelPods marks TargetGroups of Pods. Groups for the same Service and target ports have the
 	// same value.
@@ -49,28 +49,32 @@ const (
 	// AnnotationImplementedBy on a LoadBalancer identifies the provider object that the manager
 	// created or adopted for it, as KIND.GROUP/NAME.
 	AnnotationImplementedBy = "fairlead.dev/implemented-by"
-	// AnnotationClonedFromTemplate names the template that the manager created a provider object
-	// from. Objects created by users do not have it.
+	// AnnotationClonedFromTemplate on a provider object names the template from which the manager
+	// created the object. Provider objects that users create do not have this annotation.
 	AnnotationClonedFromTemplate = "fairlead.dev/cloned-from-template"
-	// AnnotationDefaultClass marks the default LoadBalancerClass with the value "true".
+	// AnnotationDefaultClass, when set to "true" on a LoadBalancerClass, makes it the default class.
 	AnnotationDefaultClass = "fairlead.dev/is-default-class"
 	// AnnotationClass on a tenant's Service chooses its LoadBalancerClass where spec.loadBalancerClass is not set.
 	AnnotationClass = "fairlead.dev/class"
 	// AnnotationAddresses on a tenant's Service is a comma-separated list of requested addresses.
 	AnnotationAddresses = "fairlead.dev/addresses"
-	// AnnotationAddressPool on a tenant's Service chooses AddressPools, separated by commas.
+	// AnnotationAddressPool on a tenant's Service is a comma-separated list of the AddressPools to
+	// allocate from.
 	AnnotationAddressPool = "fairlead.dev/address-pool"
 	// AnnotationProxyProtocol on a tenant's Service is the PROXY protocol version for its targets, V1 or V2.
 	AnnotationProxyProtocol = "fairlead.dev/proxy-protocol"
 	// AnnotationTargetType on a tenant's Service overrides the Tenant's target type: Pod or NodePort.
 	AnnotationTargetType = "fairlead.dev/target-type"
-	// AnnotationDrainTimeout on a tenant's Service is its drain timeout.
+	// AnnotationDrainTimeout on a tenant's Service sets how long connections to a removed target stay
+	// open.
 	AnnotationDrainTimeout = "fairlead.dev/drain-timeout"
 	// AnnotationExposeNodePort requests a LoadBalancer for a NodePort Service. The value is "true" or
-	// a load balancer class, because NodePort Services cannot set spec.loadBalancerClass.
+	// a load balancer class. The class goes here because NodePort Services cannot set
+	// spec.loadBalancerClass.
 	AnnotationExposeNodePort = "fairlead.dev/expose-nodeport"
-	// AnnotationExposeLoadBalancer requests a LoadBalancer in front of a Service's existing load
-	// balancer. The value is "true", a load balancer class, or "false" to opt out.
+	// AnnotationExposeLoadBalancer on a Service that another load balancer already serves requests a
+	// Fairlead LoadBalancer in front of that load balancer. The value is "true", a load balancer
+	// class, or "false" to opt out.
 	AnnotationExposeLoadBalancer = "fairlead.dev/expose-loadbalancer"
 	// AnnotationPublishedAddresses is a comma-separated list of the addresses at which the hub serves
 	// a Service. The agent sets it if the Service cannot have status.loadBalancer or another
@@ -79,8 +83,9 @@ const (
 	// AnnotationAppliedResourceVersions on a proxy's Lease repeats Proxy.status.appliedResourceVersions, as JSON, at each renewal.
 	AnnotationAppliedResourceVersions = "fairlead.dev/applied-resource-versions"
 	// AnnotationSequence on a proxy's Lease is the Proxy's status.sequence when the Lease was
-	// renewed. If a cached Proxy has a lower sequence, it may lack a newly reported failure, so the
-	// reader must ignore AnnotationAppliedResourceVersions until its cache catches up.
+	// renewed. A cached Proxy with a lower sequence is stale and may lack a newly reported failure.
+	// Until the cache catches up, do not treat the Lease's AnnotationAppliedResourceVersions as proof
+	// that a change succeeded.
 	AnnotationSequence = "fairlead.dev/sequence"
 	// AnnotationInstanceID on a proxy's Lease identifies the process that renews it.
 	AnnotationInstanceID = "fairlead.dev/instance-id"
@@ -102,8 +107,8 @@ const (
 	// AnnotationEpoch on an agent's Lease confirms that the agent has synced all of its objects again
 	// after a hub restore or replacement. The value is the Tenant's status.hubEpoch at that time.
 	AnnotationEpoch = "fairlead.dev/epoch"
-	// AnnotationRetainUntil is the RFC 3339 time at which an Address with a missing LoadBalancer is
-	// released. An operator can set an earlier time.
+	// AnnotationRetainUntil is set on an Address whose LoadBalancer is missing. It holds the RFC 3339
+	// time at which the manager releases the Address. An operator can set an earlier time.
 	AnnotationRetainUntil = "fairlead.dev/retain-until"
 	// AnnotationTCPHealthCheckFallback on a TargetGroup explains why its Nodes are health checked on
 	// their TCP node ports instead of kube-proxy's health endpoint.

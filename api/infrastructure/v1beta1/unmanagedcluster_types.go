@@ -4,8 +4,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// UnmanagedClusterSpec is empty, because there is nothing to provision and the Cluster holds the
-// endpoint.
+// UnmanagedClusterSpec is empty, because there is nothing to provision and the control plane
+// endpoint is set on the Cluster.
 type UnmanagedClusterSpec struct{}
 
 // UnmanagedClusterStatus implements the Cluster API InfraCluster contract.
@@ -22,17 +22,18 @@ type UnmanagedClusterStatus struct {
 
 // Initialization reports the initial provisioning of the infrastructure.
 type Initialization struct {
-	// provisioned is true once the Cluster has an endpoint. As Cluster API requires, it is never
-	// reset.
+	// provisioned is true once the Cluster has a control plane endpoint. As Cluster API requires, it
+	// is never reset.
 	Provisioned bool `json:"provisioned"`
 }
 
 // Condition types and reasons of an UnmanagedCluster.
 const (
-	// ConditionReady is true if the Cluster has an endpoint. Cluster API mirrors it as
-	// InfrastructureReady.
+	// ConditionReady is true if the Cluster has a control plane endpoint. Cluster API mirrors the
+	// condition as InfrastructureReady.
 	ConditionReady = "Ready"
-	// ConditionPaused is true if the object or its Cluster is paused, which stops other updates.
+	// ConditionPaused is true if the object or its Cluster is paused. The rest of the status is not
+	// updated during a pause.
 	ConditionPaused = "Paused"
 
 	// ReasonReady indicates success.

@@ -2,7 +2,7 @@ package machines
 
 import "testing"
 
-// Targets reflect Machine readiness only if the backend performs no health checks.
+// A target's ready field follows its Machine's readiness only if the backend runs no health checks.
 func TestReadyTargets(t *testing.T) {
 	no := false
 	for name, c := range map[string]struct {

@@ -51,8 +51,8 @@ func (d *Dataplane) group(k groupKey) *group {
 }
 
 // setGroup sets the targets of g, or removes them all if next is nil. It returns a function that
-// starts the drain of removed and draining targets. The caller must rebuild the lookup tables
-// first, so that new connections already go to other targets.
+// starts the drain of removed and draining targets. Rebuild the lookup tables before calling that
+// function, so that new connections already go to other targets.
 func (d *Dataplane) setGroup(g *group, next *lb.Group) (startDrain func()) {
 	if next == nil {
 		next = &lb.Group{ID: g.id}

@@ -239,8 +239,9 @@ func (d *Dataplane) Adopt(files []dataplane.SocketFile) {
 	}
 }
 
-// adopt resumes a flow of the old process. It takes ownership of fd unless it returns false, which
-// means that the flow's frontend or target does not exist in this process.
+// adopt resumes a UDP flow inherited from the old proxy process in a hot restart, and takes
+// ownership of fd. If the flow's frontend or target no longer exists, it returns false and the
+// caller still owns fd.
 func (d *Dataplane) adopt(h flowState, fd int) bool {
 	front := d.frontends[h.Frontend]
 	l := d.listeners[h.Frontend.Socket()]

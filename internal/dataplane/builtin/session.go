@@ -45,7 +45,7 @@ func (l *sessionList) remove(t *link) {
 	l.n--
 }
 
-// all returns a copy of the list that the caller can use after releasing its lock.
+// all returns a copy of the list, which stays safe to use after the lock that guards l is released.
 func (l *sessionList) all() []session {
 	out := make([]session, 0, l.n)
 	for t := l.first; t != nil; t = t.next {

@@ -41,8 +41,8 @@ func closedAddress(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// serveAfter starts a server after d that responds with 403 to the given number of requests and
-// with 200 afterward. It returns the request counter.
+// serveAfter starts a server after the delay d and returns its request counter. The server rejects
+// the given number of requests with 403, and then responds with 200.
 func serveAfter(t *testing.T, address string, d time.Duration, rejections int32) *atomic.Int32 {
 	t.Helper()
 	requests := &atomic.Int32{}

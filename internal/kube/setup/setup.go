@@ -32,7 +32,8 @@ type Manager struct {
 	WaitReady func(context.Context) error
 	// SyncTimeout limits the wait for caches and WaitReady. Zero keeps the manager's setting.
 	SyncTimeout time.Duration
-	// Paused, if set, stops the reconcilers that are wrapped with Pausable while it returns true.
+	// Paused is optional. While it returns true, reconcilers that are wrapped with Pausable do not
+	// run.
 	Paused func() bool
 	// Poll shortens polling intervals in tests. Zero keeps the defaults.
 	Poll time.Duration
@@ -40,7 +41,7 @@ type Manager struct {
 
 // NewController adds a controller and returns it, so that the caller can add sources later.
 func (m *Manager) NewController(name string, r reconcile.Reconciler, workers int, sources ...source.Source) (controller.Controller, error) {
-	skip := true // One process may run several managers.
+	skip := true // Allow duplicate controller names, because one process may run several managers.
 	c, err := controller.New(name, m.Manager, controller.Options{
 		Reconciler: kube.RequeueOnConflict{Reconciler: r}, MaxConcurrentReconciles: workers, CacheSyncTimeout: m.SyncTimeout, SkipNameValidation: &skip,
 	})
@@ -67,8 +68,8 @@ func Watch(c controller.Controller, sources ...source.Source) error {
 }
 
 // Barrier returns a source that keeps a controller's workers from starting until the caches have
-// synced and m.WaitReady has returned. It then calls begin, if set. Requests added to queue go to
-// that controller.
+// synced and m.WaitReady has returned. The source then calls begin, if it is not nil. It also
+// forwards the requests in queue to the controller.
 func (m *Manager) Barrier(queue *kube.Queue, begin func(context.Context) error) source.SyncingSource {
 	return barrier{queue, m, begin}
 }
@@ -99,7 +100,8 @@ func (b barrier) WaitForSync(ctx context.Context) error {
 
 const pausedInterval = 5 * time.Second
 
-// Pausable skips r while the manager is paused. skipped, if set, is called for each skipped object.
+// Pausable wraps r so that it does not run while the manager is paused. If skipped is not nil, the
+// wrapper calls it for each object that was not reconciled.
 func (m *Manager) Pausable(r reconcile.Reconciler, skipped func(types.NamespacedName)) reconcile.Reconciler {
 	return reconcile.Func(func(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 		if m.Paused == nil || !m.Paused() {

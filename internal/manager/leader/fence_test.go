@@ -233,8 +233,8 @@ func TestStandbyDetectsHubChange(t *testing.T) {
 	}
 }
 
-// If the hub is restored twice while there is no leader, the leader election Lease can look newer
-// than before. Only its lower resource version then reveals the restore.
+// A decrease in the leader election Lease's resource version reveals a hub restore, even if the
+// Lease's contents look newer. That can happen after two restores with no leader in between.
 func TestDecreasingResourceVersionIsHubChange(t *testing.T) {
 	at := func(version string) *coordinationv1.Lease {
 		return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "l", ResourceVersion: version}}

@@ -168,8 +168,8 @@ func TestFrozenCheckpointUnfreezesOnOriginalHub(t *testing.T) {
 	}
 }
 
-// Once a proxy has detected a hub restore, it must remember it, even if status.sequence returns to
-// its old value, the proxy restarts, and the proxy briefly connects to another hub.
+// A proxy remembers a detected hub restore even after status.sequence returns to its old value, the
+// proxy restarts, and it briefly connects to another hub.
 func TestRestoreIsRemembered(t *testing.T) {
 	in := NewInbox(func(Resource, string) {})
 	connectTo := func(a HubState) {

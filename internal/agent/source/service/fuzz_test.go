@@ -14,7 +14,8 @@ import (
 )
 
 // For any annotation values, Build must be deterministic, produce well-formed fields, and never
-// drop a source range restriction. The hub validates list lengths.
+// drop a source range restriction. List lengths are not checked here, because the hub validates
+// them.
 func FuzzAnnotations(f *testing.F) {
 	for _, a := range [][7]string{
 		{},

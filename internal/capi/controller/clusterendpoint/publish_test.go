@@ -259,7 +259,8 @@ func TestEndpointSurvivesLoadBalancerDeletion(t *testing.T) {
 	checkSummary(t, hub, "Cluster 192.0.2.7:6443", "ClusterEndpoint 192.0.2.7:6443 from Cluster of Cluster")
 }
 
-// A LoadBalancer enqueues the Cluster that it belongs to and the Clusters that name it.
+// A change to a LoadBalancer enqueues its own Cluster and any Cluster that refers to the
+// LoadBalancer by name.
 func TestMapLoadBalancer(t *testing.T) {
 	writes := 0
 	count := interceptor.Funcs{Patch: func(ctx context.Context, c client.WithWatch, o client.Object, p client.Patch, opts ...client.PatchOption) error {
@@ -275,7 +276,7 @@ func TestMapLoadBalancer(t *testing.T) {
 			t.Errorf("LoadBalancer %s maps to unexpected requests %v", l.Name, got)
 		}
 	}
-	checkEnqueues(l, false) // The index is empty until the Cluster's first reconcile.
+	checkEnqueues(l, false)
 	settle(t, r)
 	before := writes
 	settle(t, r)

@@ -44,8 +44,8 @@ func (o *connTracker) set(c net.Conn, s http.ConnState) {
 	}
 }
 
-// waitClosed waits until all connections are closed. It times out before idleTimeout, to show that
-// the probe closed them.
+// waitClosed waits until all connections are closed. It gives up before idleTimeout, so it succeeds
+// only if the probe closed the connections itself.
 func (o *connTracker) waitClosed(t *testing.T, least int) {
 	t.Helper()
 	end := time.After(idleTimeout / 2)

@@ -23,7 +23,7 @@ func FuzzProbeResponses(f *testing.F) {
 		version, namespace []byte
 	)
 	cfg := server(f,
-		func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status); _, _ = w.Write(version) }, // Some status codes do not allow a body.
+		func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status); _, _ = w.Write(version) }, // Ignore write errors, because some status codes do not allow a body.
 		func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(namespace) })
 	f.Fuzz(func(t *testing.T, code uint16, first, second []byte) {
 		status, version, namespace = 200+int(code)%400, first, second

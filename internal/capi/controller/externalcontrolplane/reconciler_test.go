@@ -125,7 +125,7 @@ func TestKubeconfigSecretErrors(t *testing.T) {
 	for name, c := range map[string]struct {
 		hub      interceptor.Funcs
 		secret   *corev1.Secret
-		reason   string // Empty if no result is expected.
+		reason   string
 		wantText string
 	}{
 		"not found":       {interceptor.Funcs{}, secret("mine", nil), controlplanev1.ReasonKubeconfigMissing, "Secret mine-kubeconfig not found"},

@@ -86,7 +86,7 @@ func TestDrainWaitsForFormerProxies(t *testing.T) {
 				t.Errorf("%+v", s)
 			}
 			edge.ReportsCurrent = false
-			if s, _ := observe(); s.Drained || !strings.Contains(s.WaitReason, "Gone yet") || !strings.Contains(s.WaitReason, "edge-1 has written reports") {
+			if s, _ := observe(); s.Drained || !strings.Contains(s.WaitReason, "Gone yet") || !strings.Contains(s.WaitReason, "edge-1 has written ProxyReports") {
 				t.Errorf("%+v", s)
 			}
 		})

@@ -23,7 +23,7 @@ type Options struct {
 	Tracker *proxytracker.Tracker
 }
 
-// Reconciler requests one Lease renewal from each Proxy in its queue.
+// Reconciler asks each proxy in its queue to renew its Lease once.
 type Reconciler struct {
 	Options
 	Queue *kube.Queue
@@ -38,7 +38,8 @@ func New(o Options) *Reconciler {
 }
 
 // EnqueueUnverified queues a Lease renewal request for each live proxy that has not renewed its
-// Lease since this manager started. Proxies that register later write their Lease anyway.
+// Lease since this manager started. Proxies that register later need no request, because they write
+// their Lease at startup.
 func (r *Reconciler) EnqueueUnverified() {
 	for _, p := range r.Tracker.All() {
 		if needsRenewal(p) {
@@ -49,7 +50,7 @@ func (r *Reconciler) EnqueueUnverified() {
 
 func needsRenewal(p *ack.Proxy) bool { return p.Unverified() && !p.OutOfService }
 
-// Reconcile requests a Lease renewal from a proxy, unless it has renewed meanwhile.
+// Reconcile asks a proxy to renew its Lease, unless the proxy has done so since it was enqueued.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	if !slices.ContainsFunc(r.Tracker.All(), func(p *ack.Proxy) bool { return p.Name == req.Name && needsRenewal(p) }) {
 		return reconcile.Result{}, nil
