@@ -26,17 +26,19 @@ var files embed.FS
 // FieldManager is the name under which manifests are applied.
 const FieldManager = "fairlead-rbac"
 
-// fairnessGroup is the API Priority and Fairness group, which can be disabled.
+// fairnessGroup is the API group of API Priority and Fairness, which a cluster may not serve.
 const fairnessGroup = "flowcontrol.apiserver.k8s.io"
 
 // Hub returns the RBAC manifests for the hub, in an order in which they can be applied. The caller
 // may modify them.
 func Hub() ([]*unstructured.Unstructured, error) { return read("hub") }
 
-// ClusterAPI returns the additional objects for a hub that runs Cluster API.
+// ClusterAPI returns the RBAC manifests that a hub needs in addition to [Hub] if it runs Cluster
+// API.
 func ClusterAPI() ([]*unstructured.Unstructured, error) { return read("cluster-api") }
 
-// Nodes returns the additional objects for a hub whose Nodes are LoadBalancer targets.
+// Nodes returns the RBAC manifests that a hub needs in addition to [Hub] if its Nodes are
+// LoadBalancer targets.
 func Nodes() ([]*unstructured.Unstructured, error) { return read("nodes") }
 
 // Management returns the objects that a management cluster with a remote hub needs in addition to
@@ -108,7 +110,8 @@ func install(ctx context.Context, cfg *rest.Config, dir string) error {
 	}
 	for _, o := range objects {
 		gvk := o.GroupVersionKind()
-		// Guessing works, because all of these kinds have regular plurals.
+		// The resource name can be derived from the kind, because all of these kinds have regular
+		// plurals.
 		gvr, _ := meta.UnsafeGuessKindToResource(gvk)
 		var r dynamic.ResourceInterface = client.Resource(gvr)
 		if ns := o.GetNamespace(); ns != "" {

@@ -25,7 +25,8 @@ import (
 )
 
 const (
-	// provider is Fairlead's clusterctl provider label and its directory in a local repository.
+	// provider is Fairlead's provider name in clusterctl. It is used as a label value and as the
+	// directory name in a local repository.
 	provider = "addon-fairlead"
 	// imageVariable is a placeholder that clusterctl replaces with the image that the user specifies.
 	imageVariable = "${FAIRLEAD_IMAGE}"
@@ -122,10 +123,10 @@ func loadObjects() (addon, proxies []*unstructured.Unstructured, err error) {
 	return addon, proxies, nil
 }
 
-// isProxyObject reports whether an object belongs in proxies.yaml, outside clusterctl's control.
-// clusterctl supports only one Namespace per provider. It also deletes and recreates objects during
-// an upgrade, which would briefly remove the policy that keeps proxies from impersonating each
-// other.
+// isProxyObject reports whether an object belongs in proxies.yaml, which users apply with kubectl.
+// clusterctl cannot manage these objects: it supports only one Namespace per provider, and its
+// upgrades delete and recreate objects, which would briefly remove the admission policy that keeps
+// proxies from impersonating each other.
 func isProxyObject(o *unstructured.Unstructured) bool {
 	switch o.GetKind() {
 	case "Namespace":

@@ -20,7 +20,7 @@ func TestBurstWriteCount(t *testing.T) {
 	const services, creators = 200, 16
 	w := newTestEnv(t)
 	w.addNode("n1", "10.0.0.1")
-	w.addNode("n2", "10.0.0.2") // A second Node is needed because the autoscaler's taint never drains the last Node.
+	w.addNode("n2", "10.0.0.2") // A second Node is needed because the agent does not drain the last Node, even if the autoscaler taints it.
 	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
 	count := w.countWrites()
 	began := time.Now()
@@ -78,7 +78,8 @@ func TestBurstWriteCount(t *testing.T) {
 		sum += n
 		t.Logf("%d × %s", n, what)
 	}
-	// Allow a second status write per Service, because a slow run also reports Pending.
+	// Allow a second status write per Service, because the agent first reports Pending if allocation
+	// is slow.
 	if statuses := rest["patch services/status"]; sum-statuses > 3*services || statuses > 2*services {
 		t.Errorf("too many writes: got %d for %d Services", sum, services)
 	}

@@ -30,16 +30,16 @@ type MetricsOptions struct {
 	// served.
 	Address string
 	// Secure enables TLS and requires a bearer token with permission to get the non-resource URL
-	// /metrics. Successful reviews are cached for a minute. Reviews are rate limited, so a flood of
-	// invalid tokens can delay or fail valid requests. The health endpoints stay open because the
-	// kubelet sends no token.
+	// /metrics. The API server checks each token, and successful results are cached for a minute. The
+	// checks are rate limited, so a flood of invalid tokens can delay or fail valid requests. The
+	// health endpoints need no token, because the kubelet sends none.
 	Secure bool
 	// CertDir contains tls.crt and tls.key, which are reloaded when they change. It requires Secure.
 	// If it is empty, the process generates a self-signed certificate that is valid for a year.
 	CertDir string
 }
 
-// validate returns configuration errors that a retry cannot fix.
+// validate returns an error if the options are inconsistent.
 func (o MetricsOptions) validate() error {
 	if o.CertDir != "" && !o.Secure {
 		return errors.New("--metrics-cert-dir requires --metrics-secure")
@@ -55,9 +55,9 @@ const (
 	reviewBurst      = 10
 )
 
-// requireAuthorization serves next only to clients whose bearer token may get /metrics, according
-// to the API server. controller-runtime has such a filter, but its dependencies make the binary
-// much larger.
+// requireAuthorization wraps next so that it serves only clients whose bearer token the API server
+// authorizes to get /metrics. controller-runtime has such a filter, but its dependencies make the
+// binary much larger.
 func requireAuthorization(next http.Handler, api *rest.Config, log *slog.Logger) (http.Handler, error) {
 	api = rest.CopyConfig(api)
 	api.UserAgent += "/metrics-review"

@@ -188,7 +188,7 @@ func TestProxyServesReportsAndReleases(t *testing.T) {
 	held.Close()
 	poll.Eventually(t, waitTimeout, "the address to be reported as gone", released(v1alpha1.ReportedGone))
 
-	// A proxy stops serving while spec.fenced is set.
+	// A proxy stops serving while it is marked as out of service (spec.fenced).
 	fence := func(f *v1alpha1.Fence) {
 		poll.Eventually(t, waitTimeout, "the fence to be written", func(ctx context.Context) error {
 			px, err := h.proxy(ctx, "edge-1")

@@ -32,8 +32,8 @@ type Dataplane interface {
 	// coalesced.
 	Changed() <-chan struct{}
 
-	// Observe returns the current drain state. It is cheap. The result is a full snapshot, so a
-	// caller does not need to see every change.
+	// Observe returns the open connection counts of draining targets and removed frontends. It is
+	// cheap. The result is a full snapshot, so a caller does not need to see every change.
 	Observe() Observation
 
 	// Close closes the listeners and then waits for open connections until ctx is done. A data plane

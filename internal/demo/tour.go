@@ -99,7 +99,7 @@ func (t *tour) scalePods(ctx context.Context) (string, error) {
 
 func (t *tour) drainNode(ctx context.Context) (string, error) {
 	node := t.eu.Nodes()[2].Name
-	// Long-lived connections would keep the drain from completing.
+	// Open no long-lived connections, because they would keep the drain from completing.
 	result, err := t.underTraffic(ctx, 0, func(ctx context.Context) error {
 		if _, err := runCLI(ctx, t.Fleet, t.eu, "drain", "node", node, "--timeout=1m"); err != nil {
 			return err

@@ -24,8 +24,9 @@ func newEntry(holder string, phase Phase, ports ...int32) Entry {
 	return Entry{Name: claimedAddress.String(), Address: claimedAddress, Pool: "public", ProxyPool: "edge", Phase: phase, Holders: []Holder{c.Holder}}
 }
 
-// During a hub restore, two proxies may disagree about who holds an address. The Address object
-// must not settle the conflict, because it comes from a backup and may be outdated.
+// During a hub restore, two proxies may disagree about which LoadBalancer owns an address. The
+// allocator must not use the Address object to decide, because it comes from a backup and may be
+// outdated.
 func TestAdoptOverrulesNoClaimWhileRestoring(t *testing.T) {
 	for _, restoring := range []bool{false, true} {
 		l := New()
@@ -105,8 +106,9 @@ func TestAdopt(t *testing.T) {
 	}
 }
 
-// If the ports in the Address and those that a proxy serves together exceed MaxPorts, only the
-// served ports are kept, unless another proxy may still serve the rest.
+// Adoption merges the ports that a proxy serves into the Address. If the result would exceed
+// MaxPorts, it drops the ports that this proxy does not serve, unless another proxy may still serve
+// them.
 func TestAdoptReplacesPortsAboveLimit(t *testing.T) {
 	from := func(first, n int32) (out []int32) {
 		for i := range n {

@@ -46,7 +46,6 @@ func newRequest(namespace, name string, ports ...int32) Request {
 // wait is the Action that these tests use when Decide allocates nothing.
 const wait Action = ""
 
-// singleDecision is a Decision reduced to its first step.
 type singleDecision struct {
 	Step
 	Surplus         []Entry

@@ -17,7 +17,7 @@ func (c *chooser) checkPool(pool *poolState) *diag.Problem {
 	case pool.Hosts != "" && pool.Hosts != c.ProxyPool:
 		return diag.Problemf(clusterv1.ReasonNotSupported, "Address pool %s uses the host addresses of proxy pool %s, but the load balancer class uses proxy pool %s. Ask the hub administrator to remove the address pool from the class.", pool.Name, pool.Hosts, c.ProxyPool)
 	case !pool.Allows(c.Owner):
-		return diag.Problemf(clusterv1.ReasonPoolNotAllowed, "Address pool %s is not available to hub namespace %s. Ask the hub administrator to allow it in the pool's spec.allowedConsumers.", pool.Name, c.Namespace)
+		return diag.Problemf(clusterv1.ReasonPoolNotAllowed, "Address pool %s is not available to hub namespace %s. Ask the hub administrator to allow the namespace in the pool's spec.allowedConsumers.", pool.Name, c.Namespace)
 	}
 	return nil
 }
@@ -55,14 +55,15 @@ func checkRestoring(pool *poolState) *diag.Problem {
 	if !pool.Restoring {
 		return nil
 	}
-	return diag.Problemf(clusterv1.ReasonPending, "Address pool %s is not allocating new addresses while Fairlead is being restored. Wait for the restore to finish. If the load balancer had an address before, you can request it explicitly.", pool.Name)
+	return diag.Problemf(clusterv1.ReasonPending, "Address pool %s is not allocating new addresses while Fairlead is being restored from a backup. Wait for the restore to finish. If the load balancer had an address before, you can request it explicitly.", pool.Name)
 }
 
 func familyFix(f Family) string {
 	return fmt.Sprintf("Remove %s from ipFamilies, or ask the hub administrator to add addresses of that family.", f)
 }
 
-// tryShare tries to let the LoadBalancer share e with the LoadBalancers that already use it.
+// tryShare returns the steps that add the LoadBalancer to the already allocated address e, or a
+// problem if the address cannot be shared.
 func (c *chooser) tryShare(pool *poolState, e Entry) ([]Step, *diag.Problem) {
 	foreign := slices.ContainsFunc(e.Holders, func(h Holder) bool { return h.Namespace != c.Namespace })
 	holder := "another tenant"
@@ -75,7 +76,7 @@ func (c *chooser) tryShare(pool *poolState, e Entry) ([]Step, *diag.Problem) {
 	case e.Phase != Allocated:
 		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is still being released by %s. It will be allocated once all proxies have stopped serving it.", e.Address, holder)
 	case e.Pool != pool.Name:
-		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s cannot be shared because it was allocated from pool %s before its range moved to pool %s. Request another address, or wait until it is released.", e.Address, e.Pool, pool.Name)
+		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s cannot be shared: another load balancer got it from pool %s, but the address now belongs to pool %s. Request another address, or wait until this address is released.", e.Address, e.Pool, pool.Name)
 	case len(e.Holders) >= MaxHolders:
 		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is already shared by the maximum of %d load balancers. Request another address.", e.Address, len(e.Holders))
 	case e.ProxyPool != c.ProxyPool:
@@ -103,9 +104,9 @@ func (c *chooser) tryShare(pool *poolState, e Entry) ([]Step, *diag.Problem) {
 	return []Step{{Update, e.With(c.Ref, c.Ports)}}, nil
 }
 
-// checkApplied returns a problem if tenants may share e and some proxies have not applied its
-// latest version. Those proxies may still route a released port to its previous tenant, so no new
-// port can be allocated on e yet.
+// checkApplied returns a problem if the address e can be shared between tenants and some proxies
+// have not applied the latest version of its Address object. Those proxies may still route a
+// released port to its previous tenant, so no new port can be allocated on the address yet.
 func (c *chooser) checkApplied(pool *poolState, e Entry) *diag.Problem {
 	if pool == nil || pool.SharingPolicy != SharingAny || c.applied == nil || c.applied(e) {
 		return nil
@@ -113,8 +114,8 @@ func (c *chooser) checkApplied(pool *poolState, e Entry) *diag.Problem {
 	return diag.Problemf(clusterv1.ReasonPending, "Waiting for the proxies to apply a recent change to the shared address %s.", e.Address)
 }
 
-// checkPorts returns a problem if another LoadBalancer uses one of the ports on e, or if the
-// additional ports would exceed the tenant's quota.
+// checkPorts returns a problem if another LoadBalancer uses one of ports on the shared address e,
+// or if the additional ports would exceed the tenant's quota.
 func (c *chooser) checkPorts(e Entry, ports []Port, additional int) *diag.Problem {
 	for _, h := range e.Holders {
 		if h.Ref == c.Ref {
@@ -140,12 +141,13 @@ func (c *chooser) checkPorts(e Entry, ports []Port, additional int) *diag.Proble
 type usageDelta struct{ addresses, entries int }
 
 // checkQuota returns a problem if the additional usage m would exceed the tenant's quota or the
-// pool's per-tenant limit. It also counts what was already chosen for the current request.
+// pool's per-tenant limit. Addresses and ports that were chosen earlier in the same request count
+// as used.
 func (c *chooser) checkQuota(pool *poolState, m usageDelta) *diag.Problem {
 	u, q := c.usageOf(c.Namespace), c.Owner.Quota
 	newLoadBalancer := 1
 	if len(c.allAllocated) > 0 {
-		newLoadBalancer = 0 // A LoadBalancer that holds an address is already counted.
+		newLoadBalancer = 0 // A LoadBalancer that has an address already counts against the quota.
 	}
 	morePorts := len(c.Ports) - c.portsHeld
 	addresses := m.addresses
@@ -163,9 +165,10 @@ func (c *chooser) checkQuota(pool *poolState, m usageDelta) *diag.Problem {
 	return c.checkMaxPerTenant(pool, m.entries)
 }
 
-// checkMaxPerTenant returns a problem if newEntries more addresses or ports would exceed the pool's
-// per-tenant limit. It ignores ports that the current request gives up, so that a tenant at the
-// limit can change ports. Those ports count against later requests until they are freed.
+// checkMaxPerTenant returns a problem if allocating newEntries more addresses or ports would exceed
+// the pool's per-tenant limit. Ports that this request releases are not counted, so that a tenant
+// at the limit can replace one port with another. Later requests do count them until the release is
+// complete.
 func (c *chooser) checkMaxPerTenant(pool *poolState, newEntries int) *diag.Problem {
 	u, resource, releasing := c.usageOf(c.Namespace), "addresses", 0
 	held, moved := u.PerPool[pool.Name], u.moved.perPool[pool.Name]
@@ -205,7 +208,7 @@ func movedFix(moved int) string {
 	if moved == 0 {
 		return ""
 	}
-	return " or to delete the Addresses that moved once the other hub no longer uses them"
+	return ". The administrator can also free quota by deleting the Address objects of the moved load balancers, once the other hub no longer uses those addresses"
 }
 
 func joinOrNone(names []string) string {

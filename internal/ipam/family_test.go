@@ -89,7 +89,8 @@ func TestFamilies(t *testing.T) {
 	}
 }
 
-// Two LoadBalancers that require both families must not deadlock by holding one each.
+// Two dual-stack LoadBalancers must not deadlock, with one holding an IPv4 address and the
+// other the last IPv6 address.
 func TestRequiredFamiliesAreAllocatedTogether(t *testing.T) {
 	l := New()
 	l.SetPools([]Pool{pool(t, "public", 1, "192.0.2.0/31", "fd00::/128")})
@@ -205,7 +206,8 @@ func TestDualStackInvariants(t *testing.T) {
 				for _, s := range d.Steps {
 					f := FamilyOf(s.Entry.Address)
 					if seen[f] || len(n.Families) > 0 && !slices.Contains(n.Families, f) && !d.MissingFamily {
-						// A family that is no longer requested is kept only until its replacement is available.
+						// An address in an IP family that is no longer requested is kept only until an address
+						// in the new family is available.
 						if d.Reason == "" {
 							t.Fatalf("%v: %+v", n.Families, d)
 						}

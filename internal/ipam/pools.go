@@ -25,7 +25,7 @@ func (p *poolState) allocator(addr netip.Addr) *rangeAllocator {
 	return p.v6
 }
 
-// allocators returns the range allocators that match f, IPv4 first.
+// allocators returns the pool's address allocators for IP family f, IPv4 first.
 func (p *poolState) allocators(f Family) []*rangeAllocator {
 	switch f {
 	case IPv4:
@@ -111,7 +111,8 @@ type Counts struct {
 	// OutOfRange counts the allocated addresses and ports that are no longer within the pool's
 	// ranges.
 	OutOfRange int64
-	// NoHosts is true if the pool uses proxy host addresses and none is known.
+	// NoHosts is true if the pool uses the proxy hosts' own IP addresses but no such address is
+	// known.
 	NoHosts bool
 	// Overlaps lists the older pools that own part of this pool's ranges.
 	Overlaps []string

@@ -13,8 +13,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// When a range is removed from a pool, LoadBalancers keep their addresses and can still change
-// ports. The addresses count as out of range and are not reused.
+// When a range is removed from a pool, LoadBalancers keep their addresses in that range and can
+// still change ports. Those addresses count as out of range and are not reused.
 func TestAllocationSurvivesRangeRemoval(t *testing.T) {
 	at := netip.MustParseAddr("192.0.2.0")
 	specific := func(name string, port int32) Request {
@@ -101,8 +101,9 @@ func freeReleasing(l *Allocations) {
 	}
 }
 
-// When a range moves to another pool, allocated addresses stay with their original pool. The new
-// pool cannot share them and allocates them only after they are freed.
+// When an IP range moves to another pool, addresses that are already allocated stay in their
+// original pool. LoadBalancers of the new pool can neither share nor get such an address until it
+// is freed.
 func TestRangeMovesToAnotherPool(t *testing.T) {
 	l, at := New(), netip.MustParseAddr("192.0.2.0")
 	set := func(public, second string) {
@@ -123,7 +124,7 @@ func TestRangeMovesToAnotherPool(t *testing.T) {
 		t.Errorf("unexpected decision for another LoadBalancer: %+v", d)
 	}
 	other.Addresses = []netip.Addr{at}
-	if d := l.Decide(other, nil); !d.IsPending() || d.Reason != clusterv1.ReasonAddressInUse || !strings.Contains(d.Message, "before its range moved to pool second") {
+	if d := l.Decide(other, nil); !d.IsPending() || d.Reason != clusterv1.ReasonAddressInUse || !strings.Contains(d.Message, "now belongs to pool second") {
 		t.Errorf("request to share the address: got %+v, want AddressInUse", d)
 	}
 	releaseAll(l, Ref{"a", "x"})

@@ -27,7 +27,8 @@ func (l *Allocations) HostPools() []string {
 	return out
 }
 
-// HostPortHolders returns the distinct LoadBalancers that hold host ports in a proxy pool.
+// HostPortHolders returns each LoadBalancer that has a port allocated on the host IP addresses of a
+// proxy pool, without duplicates.
 func (l *Allocations) HostPortHolders(proxyPool string) []Ref {
 	seen := map[Ref]struct{}{}
 	for w, name := range l.byPort {
@@ -53,10 +54,10 @@ func (l *Allocations) lostHostFamily(e Entry) bool {
 	return e.IsHostPort() && !l.hostsHaveFamily(e.ProxyPool, f) && !slices.ContainsFunc(l.inactiveHosts[e.ProxyPool], f.Has)
 }
 
-// switchHostFamily moves a LoadBalancer's ports on the proxy hosts from IPv4 to IPv6, or the
-// reverse. It does so if the LoadBalancer accepts either family and no host has an address in the
-// current one, for example because the hosts were replaced or were unknown at allocation. It
-// returns nil if the ports do not move.
+// switchHostFamily handles a LoadBalancer that is served on the proxy hosts' own addresses and
+// accepts either IP family. If no host has an address in the allocated family, it returns the steps
+// that move the ports to the other family; otherwise it returns nil. The mismatch arises when hosts
+// are replaced, or were unknown when the ports were allocated.
 func (c *chooser) switchHostFamily(allocated []Entry) []Step {
 	pool := allocated[0].Pool
 	if c.family != AnyFamily || slices.ContainsFunc(allocated, func(e Entry) bool {
@@ -65,13 +66,13 @@ func (c *chooser) switchHostFamily(allocated []Entry) []Step {
 		return nil
 	}
 	c.releasedPorts[pool] += len(allocated)
-	s, _ := c.allocateNew() // Ignore a failure: the status already says that no host serves the ports.
+	s, _ := c.allocateNew() // Ignore allocation failures: the LoadBalancer's status already says that no proxy host serves its current ports.
 	c.releasedPorts[pool] -= len(allocated)
 	return s
 }
 
-// withoutReplaced filters out the host ports that switchHostFamily has replaced with ports of the
-// other family.
+// withoutReplaced returns allocated without obsolete host ports: those in an IP family that no
+// proxy host has anymore, once switchHostFamily has allocated replacements in the other family.
 func (c *chooser) withoutReplaced(allocated []Entry) []Entry {
 	if c.family != AnyFamily || !slices.ContainsFunc(allocated, func(e Entry) bool { return e.IsHostPort() && !c.lostHostFamily(e) }) {
 		return allocated
@@ -79,8 +80,8 @@ func (c *chooser) withoutReplaced(allocated []Entry) []Entry {
 	return slices.DeleteFunc(slices.Clone(allocated), c.lostHostFamily)
 }
 
-// poolOfHost returns the first requested address pool that uses the proxy hosts' own addresses and
-// includes want, or nil.
+// poolOfHost returns the first requested address pool that offers want as a proxy host's own IP
+// address, or nil.
 func (c *chooser) poolOfHost(want netip.Addr) *poolState {
 	for _, name := range c.Pools {
 		if p := c.pools[name]; p != nil && p.Hosts == c.ProxyPool && p.Hosts != "" && slices.Contains(c.hosts[p.Hosts], want) {
@@ -90,9 +91,9 @@ func (c *chooser) poolOfHost(want netip.Addr) *poolState {
 	return nil
 }
 
-// allocatePorts allocates all requested ports on the first address of the pool where they are all
-// available. explicit is true if the LoadBalancer requested a specific address, which is allowed
-// even while the pool is being restored.
+// allocatePorts allocates the requested ports on the first address of the pool where all of them
+// are available. explicit is true if the LoadBalancer requested a specific address. Such requests
+// are allowed even while the hub is being restored from a backup.
 func (c *chooser) allocatePorts(pool *poolState, explicit bool) ([]Step, *diag.Problem) {
 	if p := c.checkPool(pool); p != nil {
 		return nil, p
@@ -129,7 +130,7 @@ func (c *chooser) allocatePorts(pool *poolState, explicit bool) ([]Step, *diag.P
 	if len(ranges) == 1 && ranges[0].Size() == 1 {
 		return c.portsAt(pool, ranges[0].First)
 	}
-	return nil, diag.Problemf(clusterv1.ReasonPortInUse, "Other load balancers use %s on each address of address pool %s. Use other ports, or ask the hub administrator to extend the pool. Allocation is retried automatically.", portList(c.Ports), pool.Name)
+	return nil, diag.Problemf(clusterv1.ReasonPortInUse, "Other load balancers already use %s on every address in address pool %s. Use other ports, or ask the hub administrator to extend the pool. Allocation is retried automatically.", portList(c.Ports), pool.Name)
 }
 
 // firstAvailable returns the first address of the pool on which all requested ports are available.
@@ -282,7 +283,8 @@ func (c *chooser) available(pool *poolState, at netip.Addr, p Port) bool {
 	return mine && (e.Phase == Allocated || e.Phase == Releasing && e.ProxyPool == c.ProxyPool && e.Pool == pool.Name)
 }
 
-// describeHolder names the LoadBalancer that uses e, unless it belongs to another tenant.
+// describeHolder describes the owner of allocation e for a message. It does not reveal the names of
+// other tenants' LoadBalancers.
 func (c *chooser) describeHolder(e Entry) string {
 	for _, h := range e.Holders {
 		if h.Namespace == c.Namespace {

@@ -47,7 +47,7 @@ func TestMovedAddressesCountAgainstQuota(t *testing.T) {
 			if got := len(l.All()); !last.IsPending() || got != 3 {
 				t.Fatalf("got %d moved Addresses and decision %+v, want 3 and a pending decision", got, last)
 			}
-			if last.Reason != clusterv1.ReasonQuotaExceeded || !strings.Contains(last.Message, c.want) || !strings.Contains(last.Message, "Addresses that moved") {
+			if last.Reason != clusterv1.ReasonQuotaExceeded || !strings.Contains(last.Message, c.want) || !strings.Contains(last.Message, "Address objects of the moved load balancers") {
 				t.Fatalf("%s: %s", last.Reason, last.Message)
 			}
 			if u := l.UsageOf("a"); u.Addresses != 0 || u.Ports != 0 || u.LoadBalancers != 0 {
@@ -174,7 +174,7 @@ func TestPortConflictIsCheapInLargePool(t *testing.T) {
 	if allocs := testing.AllocsPerRun(10, func() { d = l.Decide(n, nil) }); allocs > 100 {
 		t.Errorf("Decide() made %v heap allocations, want at most 100", allocs)
 	}
-	if d.Reason != clusterv1.ReasonPortInUse || !strings.Contains(d.Message, "on each address of address pool public") {
+	if d.Reason != clusterv1.ReasonPortInUse || !strings.Contains(d.Message, "on every address in address pool public") {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
 	// Make the allocator scan the pool by freeing port 443 on an address whose port 80 is in use. The

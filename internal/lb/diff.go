@@ -87,7 +87,8 @@ func diffListeners(old, next []Listener) []ListenerChange {
 	if sameSlice(old, next) {
 		return nil
 	}
-	// Skip the common prefix and suffix, usually almost everything, with a cheap pointer comparison.
+	// Most listeners are usually unchanged, so first skip the common prefix and suffix with a cheap
+	// pointer comparison.
 	for len(old) > 0 && len(next) > 0 && old[0].isCopyOf(&next[0]) {
 		old, next = old[1:], next[1:]
 	}
@@ -213,7 +214,8 @@ func merge[T any](old, next []*T, compare func(a, b *T) int, visit func(o, n *T)
 	}
 }
 
-// mergeValues is merge for slices of values; visit gets pointers into them.
+// mergeValues walks two sorted slices together and calls visit with pointers to each pair of
+// matching elements. If an element is in only one slice, the other pointer is nil.
 func mergeValues[T any](old, next []T, compare func(a, b *T) int, visit func(o, n *T)) {
 	for len(old) > 0 || len(next) > 0 {
 		switch c := order(len(old), len(next), func() int { return compare(&old[0], &next[0]) }); {

@@ -68,20 +68,21 @@ func NewTable(targets []Target, size int) *Table {
 	return t
 }
 
-// permutation is the order in which one target claims slots, and its progress while a table is
-// built.
+// permutation holds the order in which one target tries the slots of the hash table, and the
+// target's current position in that order.
 type permutation struct {
 	index          int32
 	taken          int
 	weight         uint64
 	offset, stride uint64
-	// credit is the accumulated weight that the target has not yet spent on slots. Initial credits
-	// differ, so that low-weight targets do not all claim a slot in the same round.
+	// credit grows by the target's weight in each round of fill, and the target gets a slot whenever
+	// credit reaches the highest weight. Initial values differ, so that low-weight targets do not all
+	// get a slot in the same round.
 	credit uint64
 }
 
-// newPermutations returns an entry for each target that can get slots, sorted by key so that the
-// input order does not matter.
+// newPermutations returns a permutation for each target that is eligible for the hash table, sorted
+// by target key so that the input order does not matter.
 func newPermutations(targets []Target) []permutation {
 	hasWeights := slices.ContainsFunc(targets, func(m Target) bool { return m.Weight > 0 })
 	out := make([]permutation, 0, len(targets))
@@ -124,8 +125,9 @@ func gcd(a, b uint64) uint64 {
 	return a
 }
 
-// fill assigns slots in rounds. In each round, a target gains its weight in credit. Once it has
-// maxWeight credit, it spends that on the next free slot of its permutation.
+// fill assigns slots to targets in proportion to their weights. Each round adds a target's weight
+// to its credit counter. When the counter reaches maxWeight, the target takes the next free slot in
+// its permutation, and the counter drops by maxWeight.
 func fill(slots []int32, order []permutation, maxWeight uint64) {
 	size := uint64(len(slots))
 	for free := len(slots); ; {

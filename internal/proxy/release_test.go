@@ -18,8 +18,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// 192.0.2.20 is both an allocated address and the proxy host's own IP. Another LoadBalancer's host
-// port on that IP must not block the release of the address.
+// 192.0.2.20 is both an allocated address and the proxy host's own IP. Its release must not be
+// blocked by another LoadBalancer that is served on the host's IP.
 func TestHostPortsDoNotBlockAddressRelease(t *testing.T) {
 	hostIP := netip.MustParseAddr("192.0.2.20")
 	for name, ports := range map[string][]int32{

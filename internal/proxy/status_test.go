@@ -42,7 +42,7 @@ func TestStatusUpdatesBackOffUnderChurn(t *testing.T) {
 			one(2 + i)
 			advance(10 * time.Millisecond)
 		}
-		// Writes follow after 50, 100, 200 and 400 ms, and then every 500 ms.
+		// The interval between status writes doubles from 50 ms up to a limit of 500 ms.
 		if n := w.statuses() - before; n < 5 || n > 7 {
 			t.Errorf("got %d status writes in two seconds, want 5 to 7", n)
 		}
@@ -82,7 +82,8 @@ func TestDuplicateNameIsReportedWithBackoff(t *testing.T) {
 		defer w.stop()
 		w.list(proxytest.Class())
 		advance(time.Second)
-		// Simulate another process that overwrites the instance ID without any backoff.
+		// Simulate a second process with the same proxy name that keeps writing its own instance ID to
+		// the Proxy.
 		writes := w.statuses()
 		for range 60 {
 			w.hub.mu.Lock()

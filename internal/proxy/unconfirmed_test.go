@@ -33,7 +33,7 @@ func TestFailingNamespaceDoesNotBlockOthers(t *testing.T) {
 					t.Errorf("status = %+v, want namespace bad unconfirmed and applied version %s", st, last)
 				}
 
-				// Retries back off and do not block other namespaces either.
+				// Retries must back off and must not block updates in other namespaces.
 				calls := w.hub.faultCount
 				for i := range 100 {
 					good.Spec.Targets[0].Name, good.Generation = fmt.Sprint("n", i), int64(i+2)
@@ -117,7 +117,8 @@ func TestRejectionInTerminatingNamespaceIsUnconfirmed(t *testing.T) {
 		if st := w.status(); !slices.Equal(st.UnconfirmedNamespaces, []string{"shop"}) || st.AppliedResourceVersions[ack.LoadBalancers] == "" {
 			t.Errorf("status = %+v, want namespace shop unconfirmed", st)
 		}
-		// The write is retried early only if the content changes.
+		// The proxy does not retry the rejected ProxyReport write before its backoff ends, unless the
+		// report changes.
 		tried := w.hub.terminatingWrites
 		advance(20 * time.Second)
 		if n := w.hub.terminatingWrites - tried; n > 0 {

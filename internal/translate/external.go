@@ -31,8 +31,8 @@ func (f *validator) validateExternalClass(class *v1alpha1.LoadBalancerClass) {
 	}
 }
 
-// validateForExternal reports the fields that an externally managed load balancer cannot honor.
-// Fairlead passes only the Machines to it.
+// validateForExternal reports the LoadBalancer fields that an externally managed load balancer
+// cannot honor. Fairlead gives such a load balancer only the list of target Machines.
 func (f *validator) validateForExternal(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant) {
 	s, ref := &l.Spec, class.Spec.HooksOnly.InfrastructureRef
 	if kind, why := ResolvedKind(l, class, tenant); kind == "" {

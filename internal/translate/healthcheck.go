@@ -24,7 +24,8 @@ const (
 	readyzInterval = 1500 * time.Millisecond
 )
 
-// validateHealthCheck reports an invalid health check, which is then ignored entirely.
+// validateHealthCheck records a problem if c is invalid. An invalid health check is ignored
+// entirely.
 func (f *validator) validateHealthCheck(field string, c *clusterv1.HealthCheck) {
 	if c == nil {
 		return
@@ -61,7 +62,8 @@ func healthCheckError(c *clusterv1.HealthCheck) (field, fix string) {
 	return "", ""
 }
 
-// isValidPath prevents tenants from injecting HTTP headers or requests through the path.
+// isValidPath reports whether p is a safe HTTP health check path. It rejects spaces and control
+// characters so that tenants cannot inject headers or requests.
 func isValidPath(p string) bool {
 	return p[0] == '/' && len(p) <= 1024 && !strings.ContainsFunc(p, func(r rune) bool { return r <= ' ' || r >= 0x7f })
 }
@@ -102,8 +104,9 @@ func targetsAPIServers(l *clusterv1.LoadBalancer) bool {
 	return l.Spec.Role == clusterv1.RoleControlPlane && targetKind(l) == kindMachine
 }
 
-// Readyz returns the default health check for API servers. A server that denies anonymous requests,
-// lacks the path or throttles the request counts as healthy.
+// Readyz returns the default health check for API servers, an HTTPS request for /readyz. A server
+// also counts as healthy if it denies anonymous requests, does not serve /readyz or throttles the
+// request.
 func Readyz() *clusterv1.HealthCheck {
 	return &clusterv1.HealthCheck{
 		Type: clusterv1.HealthCheckHTTPS, Path: "/readyz", AdditionalStatusCodes: []int32{401, 403, 404, 429},
@@ -112,17 +115,17 @@ func Readyz() *clusterv1.HealthCheck {
 	}
 }
 
-// readyz returns the proxies' default health check for control plane Machines. It sets Lenient,
-// because the port may belong to a component other than the API server that does not speak HTTP.
+// readyz returns the proxies' default health check for control plane Machines. The port may belong
+// to a non-HTTP server instead of the API server, so the check sets Lenient to tolerate that.
 func readyz(port uint16) lb.Check {
 	c := toCheck(Readyz(), port)
 	c.AdditionalStatusCodes, c.Lenient = "", true // Lenient already accepts these status codes.
 	return c
 }
 
-// ProviderHealthCheck returns the single health check that a provider uses for all ports: that of
-// the LoadBalancer, that of the class, or Readyz for API servers. nil means a plain connection
-// check.
+// ProviderHealthCheck returns the single health check that a provider uses for all ports. It
+// prefers the LoadBalancer's check, then the class's check, and then Readyz if the targets are API
+// servers. A nil result means a plain connection check.
 func ProviderHealthCheck(l *clusterv1.LoadBalancer, class *clusterv1.HealthCheck) *clusterv1.HealthCheck {
 	tcp := !slices.ContainsFunc(l.Spec.Ports, func(p clusterv1.Port) bool { return protocol(p) != lb.TCP })
 	switch class = validOrNil(class); {
@@ -137,13 +140,14 @@ func ProviderHealthCheck(l *clusterv1.LoadBalancer, class *clusterv1.HealthCheck
 }
 
 // AppliesToTargetGroup reports whether a proxy's health check result belongs in the status of a
-// TargetGroup. If the group has its own check c, only results of that check do, because a Node that
-// fails one Service's check is still healthy for other Services. reported names the check that ran.
+// TargetGroup. c is the group's health check, and reported names the check that the proxy ran. If c
+// is set, results of other checks are excluded, because a Node that fails one Service's check is
+// still healthy for other Services.
 func AppliesToTargetGroup(c *clusterv1.HealthCheck, reported string) bool {
 	c = validOrNil(c)
 	kind, where, isProbe := strings.Cut(reported, ":")
 	if c == nil || !isProbe {
-		return true // This includes results that are not probes, such as DNS failures.
+		return true // Results that do not come from a probe, such as DNS lookup failures, always apply.
 	}
 	own := toCheck(c, 0)
 	path := strings.TrimLeft(where, "0123456789")

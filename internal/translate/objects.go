@@ -30,12 +30,13 @@ type Options struct {
 	Zone string
 	// Check returns the LoadBalancers and ports that the data plane does not support. It may be nil.
 	Check func(*lb.Snapshot) []lb.Problem
-	// LastGood is the last applied configuration. Frontends that Check rejects fall back to it.
+	// LastGood is the last applied configuration. If Check rejects a frontend, the frontend keeps its
+	// settings from LastGood.
 	LastGood *lb.Config
 }
 
-// Build translates all objects at once. The result does not depend on their order, and its Health
-// field is nil.
+// Build translates all objects into a proxy configuration in one step. The result does not depend
+// on their order, and its Health field is nil.
 func Build(o Objects, opts Options) *lb.Config {
 	return New(opts).setAll(o)
 }

@@ -45,8 +45,8 @@ func (f *validator) sorted() []lb.Problem {
 	return f.problems
 }
 
-// PortRejection returns the problem that rejects a port, if any. A rejection of the whole
-// LoadBalancer takes precedence.
+// PortRejection returns the problem that prevents port p from being served, if any. It prefers a
+// problem that affects the whole LoadBalancer to one that affects only p.
 func PortRejection(problems []lb.Problem, p clusterv1.Port) (lb.Problem, bool) {
 	if whole, ok := Rejection(problems); ok {
 		return whole, true

@@ -78,9 +78,9 @@ func (f *validator) validateForService(l *clusterv1.LoadBalancer, of *v1alpha1.L
 
 // Endpoints holds the targets of a TargetGroup that can be written to EndpointSlices.
 type Endpoints struct {
-	// IPv4 and IPv6 are sorted by key.
+	// IPv4 and IPv6 hold the targets of each IP family, sorted by target key.
 	IPv4, IPv6 []lb.Target
-	// Problems explains the omitted targets.
+	// Problems explains why targets were left out.
 	Problems []lb.Problem
 }
 

@@ -35,8 +35,8 @@ func OwnerCluster(ctx context.Context, reader client.Reader, mapper meta.RESTMap
 	if ref == nil {
 		return nil, nil
 	}
-	// Fail if API discovery lacks the Cluster kind. Otherwise the Cluster would be reported as
-	// missing, and the caller could not see that it is paused.
+	// Fail if API discovery lacks the Cluster kind. Otherwise a paused Cluster could be reported as
+	// missing, and the caller would ignore the pause.
 	if _, err := mapper.RESTMapping(ClusterKind); err != nil {
 		return nil, fmt.Errorf("looking up the Cluster kind in API discovery: %w", err)
 	}

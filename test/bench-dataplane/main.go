@@ -77,7 +77,7 @@ func main() {
 	}
 }
 
-// shorten makes the benchmark faster for -quick, by lowering the flags that the user did not set.
+// shorten implements -quick by using smaller values for the flags that the user did not set.
 func (o *options) shorten() {
 	set := map[string]bool{}
 	flag.Visit(func(f *flag.Flag) { set[f.Name] = true })
@@ -147,7 +147,7 @@ func pinToTwoCPUs() ([]int, error) {
 			cpus = append(cpus, cpu)
 		}
 	}
-	// Affinity is per thread. Set it on all existing threads, from which new threads inherit it.
+	// CPU affinity is per thread, so set it on all existing threads. New threads inherit it.
 	threads, err := os.ReadDir("/proc/self/task")
 	if err != nil {
 		return nil, err

@@ -7,8 +7,8 @@ import (
 )
 
 func TestMedianConfidenceInterval(t *testing.T) {
-	// The expected bounds come from standard statistical tables. For example, the interval for 15
-	// sorted values runs from the 4th to the 12th.
+	// The expected bounds come from standard statistical tables. For example, with 15 sorted values,
+	// the confidence interval of the median runs from the 4th value to the 12th.
 	for _, c := range []struct {
 		n         int
 		low, high float64

@@ -90,7 +90,7 @@ func (b *bench) measureSingle(ctx context.Context, name string) (singleResult, e
 	if err != nil {
 		return singleResult{}, err
 	}
-	// Wait for trailing writes, such as the Event.
+	// Wait for API writes that follow the status update, such as the Service's Event.
 	if err := b.settle(ctx, 300*time.Millisecond); err != nil {
 		return singleResult{}, err
 	}

@@ -40,8 +40,7 @@ const (
 )
 
 // TestClusterctl runs clusterctl init, upgrade, move and delete on Fairlead. The clusters have the
-// Cluster API core CRDs and the two cert-manager CRDs that init probes, but none of their
-// controllers.
+// Cluster API and cert-manager CRDs that clusterctl requires, but none of their controllers.
 func TestClusterctl(t *testing.T) {
 	c := newClusterctl(t)
 	from, to := startManagementCluster(t, "from"), startManagementCluster(t, "to")

@@ -160,8 +160,9 @@ func (h *hub) createTenant(name string, targets netip.Prefix, p dataPlane) {
 	kubetest.WaitSlow(h.t, h.API, tn, waitTimeout, "Ready", func(tn *v1alpha1.Tenant) error { return checkTrue(tn.Status.Conditions, "Ready") })
 }
 
-// createOperatorNamespace creates a namespace and a class of the same name for p. The namespace
-// belongs to no Tenant, because Machine hooks are not allowed in tenant namespaces.
+// createOperatorNamespace creates a namespace and a class of the same name for data plane p. The
+// namespace belongs to no Tenant, because Machine deletion hooks are not allowed in tenant
+// namespaces.
 func (h *hub) createOperatorNamespace(name, addresses string, p dataPlane) {
 	h.t.Helper()
 	h.Ensure(h.t, kubetest.Namespace(name))

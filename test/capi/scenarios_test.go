@@ -93,7 +93,7 @@ func (w variant) start(h *hub) *cluster {
 	return c
 }
 
-// scenario is a disruption of a control plane that starts and ends with three replicas.
+// scenario disrupts a control plane. The control plane has three replicas before and after.
 type scenario struct {
 	name string
 	// runsOn names the setup that runs the scenario by default, such as "builtin/hooks", or is
@@ -125,8 +125,9 @@ func variantNamed(name string) func(variant) bool {
 	return func(w variant) bool { return w.String() == name }
 }
 
-// scenarios disrupt only one Cluster, so several Clusters can run them in parallel. The first one
-// must lose requests if deletion hooks are off, to show that the hooks matter.
+// Each of these scenarios disrupts only one Cluster, so they can run on several Clusters in
+// parallel. The first scenario must lose requests if deletion hooks are off, to show that the hooks
+// matter.
 var scenarios = []scenario{
 	{name: "rolling upgrade", runsOn: allVariants, run: upgradeControlPlane},
 	{name: "scaled from 3 to 1 to 3", runsOn: "builtin/hooks", run: func(c *cluster, _ *trafficClient) { c.scale(1); c.scale(3) }},
@@ -275,8 +276,9 @@ func upgradeControlPlane(c *cluster, _ *trafficClient) {
 	}
 }
 
-// deleteWatchedMachine deletes a Machine that serves an open watch. With hooks, it returns once the
-// Machine is draining, while the watch still delays the deletion.
+// deleteWatchedMachine deletes the Machine whose API server serves the client's watch. With
+// deletion hooks, it returns as soon as the Machine starts draining; the open watch connection
+// keeps the drain from finishing.
 func (c *cluster) deleteWatchedMachine(v *trafficClient) *capiv1.Machine {
 	c.t.Helper()
 	m := c.machine(v.watchedMachine())
@@ -301,8 +303,8 @@ func restartHub(c *cluster, v *trafficClient) {
 	c.waitForReplacement(m, 3)
 }
 
-// waitForFailover waits until the load balancer detects a failed Machine. It ignores request
-// failures until then, and for requestBatch more requests.
+// waitForFailover waits until the load balancer detects a failed Machine. Requests may fail until
+// then, and so may the next requestBatch requests.
 func (c *cluster) waitForFailover(v *trafficClient, machine string) {
 	c.t.Helper()
 	if c.targetMode != manualTargets {

@@ -202,8 +202,8 @@ func procStatus(t *testing.T, p *testkit.Process, key string) string {
 	return ""
 }
 
-// proxyStartTime returns the start time of the proxy that serves metrics in ns, or 0 if none is
-// ready.
+// proxyStartTime returns the process start time from the metrics of the proxy in network namespace
+// ns, or 0 if no proxy is ready.
 func proxyStartTime(ctx context.Context, t *testing.T, ns *netns.Namespace) float64 {
 	t.Helper()
 	c := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {

@@ -132,7 +132,8 @@ func TestExternalControlPlanes(t *testing.T) {
 		t.Errorf("unexpected generated ClusterEndpoint: %+v", mirror)
 	}
 
-	// Available follows the state of the API server, but the control plane stays initialized.
+	// The Available condition follows the state of the API server, but the control plane stays
+	// initialized.
 	waitForMessage := func(want string) {
 		t.Helper()
 		kubetest.Wait(h.t, h.API, x, want, func(x *controlplanev1.ExternalControlPlane) error {

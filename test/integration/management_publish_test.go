@@ -17,8 +17,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// newClusterWithLoadBalancer returns a Cluster and its control plane LoadBalancer, which requests
-// address unless it is empty.
+// newClusterWithLoadBalancer returns a Cluster and its control plane LoadBalancer. If address is
+// not empty, the LoadBalancer requests it.
 func (m *managementFixture) newClusterWithLoadBalancer(name, address string) (*unstructured.Unstructured, *clusterv1.LoadBalancer) {
 	l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: m.name, Name: name}, Spec: clusterv1.LoadBalancerSpec{
 		Role: clusterv1.RoleControlPlane, ClassName: m.remote.name, ClusterName: name, Ports: []clusterv1.Port{{Port: 6443, TargetPort: 6443, Protocol: clusterv1.ProtocolTCP}},

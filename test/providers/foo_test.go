@@ -40,8 +40,8 @@ type fooFixture struct {
 }
 
 // newFooFixture creates a load balancer and waits until its targets are active. n is the last octet
-// of its IP address, and machines holds those of the targets. control is the URL of the simulated
-// cloud's settings API, and delay is how long that cloud takes to change a target.
+// of its IP address, and machines holds the last octet of each target's address. control is the URL
+// of the simulated cloud's settings API, and delay is how long that cloud takes to change a target.
 func (h *hub) newFooFixture(t *testing.T, control, name string, n byte, delay time.Duration, machines ...byte) *fooFixture {
 	t.Helper()
 	h.Create(t, kubetest.Namespace(name))

@@ -8,9 +8,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// openTo counts a host's open connections to a target, through any LoadBalancer if loadBalancer is
-// empty. It skips connections on addresses that the namespace no longer holds, because proxies do
-// not report them.
+// openTo counts a host's open connections to a target through loadBalancer, or through all
+// LoadBalancers if the name is empty. It skips connections on addresses that are no longer
+// allocated to the namespace, because proxies do not report them.
 func (w *World) openTo(h *host, namespace, loadBalancer, uid string) (n int64) {
 	for c, open := range h.plane.conns {
 		if string(c.frontend.Tenant) != namespace || c.target.UID != uid || loadBalancer != "" && c.frontend.LoadBalancer != loadBalancer {
@@ -24,7 +24,8 @@ func (w *World) openTo(h *host, namespace, loadBalancer, uid string) (n int64) {
 	return n
 }
 
-// checkDrained verifies that no host uses a target that the status has just marked as drained.
+// checkDrained verifies that no proxy host uses a target that the TargetGroup's status has just
+// marked as drained.
 func (w *World) checkDrained(before, g *v1alpha1.TargetGroup) {
 	for _, m := range g.Status.Targets {
 		if m.State != drained || !specHasTarget(g, m.UID, v1alpha1.TargetDraining) || before != nil && before.UID == g.UID && statusHasTarget(before, m.UID, drained) {

@@ -50,7 +50,7 @@ func (w *World) checkOrphanedTargets(name string, before, g *v1alpha1.TargetGrou
 	}
 }
 
-// selectsAny reports whether any Machine is selected and not being deleted.
+// selectsAny reports whether any Machine has poolLabel and is not being deleted.
 func (w *World) selectsAny() bool {
 	for _, o := range w.server.objects[machineKind] {
 		if m := o.(*unstructured.Unstructured); m.GetDeletionTimestamp() == nil && m.GetLabels()[poolLabel] != "" {
@@ -69,9 +69,9 @@ func (w *World) anyMachineExists(g *v1alpha1.TargetGroup) bool {
 	return false
 }
 
-// isOrphaned reports whether the named LoadBalancer has serving targets, although none of their
-// Machines exists and no other Machine is selected. The manager then changes nothing until a
-// Machine appears.
+// isOrphaned reports whether the named LoadBalancer still has serving targets but no Machines: the
+// targets' Machines are gone, and the selector matches no others. The manager leaves such targets
+// unchanged until a Machine appears.
 func (w *World) isOrphaned(name string) bool {
 	if l := w.server.objects[loadBalancers][controlKey(name)]; l == nil || l.GetDeletionTimestamp() != nil || w.selectsAny() {
 		return false

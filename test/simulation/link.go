@@ -17,7 +17,7 @@ type sink interface {
 	onBookmark(k kind, version string)
 }
 
-// watchObserver is a sink that tracks the state of its watches.
+// watchObserver is a watch consumer that is notified when its watches open and end.
 type watchObserver interface {
 	// opened is called when a watch resumes, and lost when a watch ends.
 	opened(k kind)
@@ -31,7 +31,7 @@ type hubIdentifier interface{ identifyHub() bool }
 type link struct {
 	w    *World
 	into sink
-	// cut blocks all requests and events.
+	// cut simulates a network partition, which blocks all requests and watch events.
 	cut bool
 	// kinds lists the watched resources.
 	kinds []kind
@@ -41,7 +41,7 @@ type link struct {
 	// hub holds, for each watch, how often the hub had been restored or replaced when the watch
 	// opened.
 	hub [kinds]int
-	// late holds the time until which each watch delivers nothing.
+	// late holds, for each watch, the time until which its events are delayed.
 	late [kinds]time.Time
 }
 

@@ -133,8 +133,8 @@ func (m *manager) addressesApplied(pool string, v ack.Version) bool {
 	return true
 }
 
-// recordRollback handles a decreasing resource version, which reveals a hub restore and must stop the
-// manager's writes.
+// recordRollback is called when a resource version decreases, which means that the hub was
+// restored. The manager must then stop writing.
 func (m *manager) recordRollback(what, before, now string) {
 	if !m.w.hasBug(OldCaches) {
 		m.guard.RecordRollback(what, before, now)
@@ -163,7 +163,7 @@ func (m *manager) readLease(_ context.Context, name string) (*coordinationv1.Lea
 	return o.(*coordinationv1.Lease).DeepCopy(), nil
 }
 
-// start starts the workers once m is the leader and has handled its initial lists.
+// start starts the workers once m is the leader and its watches have synced.
 func (m *manager) start() {
 	if m.started || !m.leads || !m.link.synced() {
 		return
@@ -210,7 +210,7 @@ func (m *manager) trackProxies() {
 	}
 }
 
-// work reconciles one key from q, and reports whether it did.
+// work reconciles one key from q. It returns false if nothing was reconciled.
 func (m *manager) work(q *queue, r reconcile.Reconciler) bool {
 	if !m.started || !m.leads || m.link.cut {
 		return false

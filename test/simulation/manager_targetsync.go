@@ -80,7 +80,7 @@ func forgetOpen(p *ack.Proxy, namespace string) *ack.Proxy {
 type reconcileSnapshot struct {
 	// lb is the cached LoadBalancer, or nil.
 	lb *clusterv1.LoadBalancer
-	// writes is the number of writes that the simulated API server had handled.
+	// writes is the simulated API server's write count at the time of this snapshot.
 	writes int
 	m      *manager
 	// name is the name of the LoadBalancer.
@@ -94,7 +94,8 @@ type reconcileSnapshot struct {
 	healthyTargets map[string]targetRef
 }
 
-// workTargetSync reconciles the Machines of one queued LoadBalancer, and reports whether it did.
+// workTargetSync reconciles the Machines of one queued LoadBalancer. It returns false if nothing
+// was reconciled.
 func (m *manager) workTargetSync() bool {
 	if m.targetSync == nil {
 		return false
@@ -195,7 +196,8 @@ func kindOfUnstructured(o *unstructured.Unstructured) kind {
 	return clusterKind
 }
 
-// ownerOf returns the name of the LoadBalancer from whose Machines g was generated, or "".
+// ownerOf returns the name of the LoadBalancer that g belongs to if g was generated from Machines,
+// and "" otherwise.
 func ownerOf(g *v1alpha1.TargetGroup) string {
 	if g.Labels[v1alpha1.LabelGeneratedFrom] != string(rules.Machines) {
 		return ""

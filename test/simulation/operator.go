@@ -23,9 +23,9 @@ func (w *World) fence(h *host) {
 	w.trace("%s is fenced", h.name)
 }
 
-// runOperator performs an administrator's steps after a hub restore. It clears the AddressPool's
-// spec.restoring, sets spec.fenced on dead proxies, clears it on running proxies that serve
-// nothing, and releases the addresses of deleted Services.
+// runOperator simulates an administrator after a hub restore. It clears the AddressPool's
+// spec.restoring, marks dead proxies as out of service (spec.fenced), removes that mark from
+// running proxies that serve nothing, and releases the addresses of deleted Services.
 func (w *World) runOperator() {
 	if w.restoring && w.pendingResync() == "" {
 		w.restoring = false

@@ -25,7 +25,7 @@ type plane struct {
 	served map[types.NamespacedName]generation
 	// health holds the health check results at the time when config was applied.
 	health lb.Health
-	// opened is the connection that the last call to traffic opened, or nil.
+	// opened is the connection that the traffic method opened in its last call, or nil.
 	opened *conn
 }
 
@@ -60,7 +60,7 @@ func (p *plane) rejects(f lb.FrontendID) bool {
 	})
 }
 
-// apply switches to next. Existing connections stay open.
+// apply replaces the configuration with next. Existing connections stay open.
 func (p *plane) apply(next *lb.Config, busyPorts map[uint16]bool) {
 	p.config, p.rejected = next, nil
 	for _, l := range next.Listeners {
@@ -154,7 +154,7 @@ func (p *plane) groupOf(f lb.FrontendID) *lb.Group {
 	return g
 }
 
-// serves reports whether any group of the tenant lists the target as not draining.
+// serves reports whether k is a non-draining target in any of the tenant's target groups.
 func (p *plane) serves(t lb.TenantID, k lb.TargetKey) bool {
 	s := p.config.Tenants[t]
 	if s == nil {
@@ -225,8 +225,8 @@ func (hostDataplane) Recover(context.Context, *lb.Config) (dataplane.Drift, erro
 }
 
 func (d hostDataplane) Apply(_ context.Context, next *lb.Config, _ lb.Changes) (dataplane.Outcome, error) {
-	// Sometimes write the status in the middle of Apply, to check that next is not reported as
-	// applied too early.
+	// Sometimes write the Proxy status in the middle of Apply, to check that the new configuration is
+	// not reported as applied too early.
 	if w := d.w; !w.interleaving && w.n(2) == 0 {
 		w.interleaving = true
 		d.step(reporterComponent, d.proxy.Reporter.Step)

@@ -32,7 +32,6 @@ type extraProxy struct {
 	block   byte
 	command testkit.Command
 	process *testkit.Process
-	// metrics is used only to scrape the proxy.
 	metrics *fleet.Proxy
 	state   string
 }

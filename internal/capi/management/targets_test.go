@@ -12,7 +12,7 @@ import (
 )
 
 // group builds a TargetGroup from space-separated name/uid pairs. A trailing "!" marks a target as
-// draining. The status reports the UIDs in drained as drained.
+// draining. The remaining arguments are the UIDs of the targets whose status is Drained.
 func group(uid string, generation int64, targets string, drained ...string) *v1alpha1.TargetGroup {
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{UID: "local", Generation: generation, Annotations: map[string]string{}}}
 	if uid != "" {

@@ -40,7 +40,7 @@ type Dataplane struct {
 	// running counts accept loops and connections.
 	running sync.WaitGroup
 
-	// mu guards the fields below. It is never taken on the connection path.
+	// mu guards the fields below. It is never locked to accept or forward a connection.
 	mu     sync.Mutex
 	closed bool
 	// These fields track a hot restart, in which an old proxy process passes its sockets to a new
@@ -124,7 +124,7 @@ func (d *Dataplane) Recover(_ context.Context, checkpoint *lb.Config) (dataplane
 func (d *Dataplane) Changed() <-chan struct{} { return d.tracker.changed }
 
 // Observe implements dataplane.Dataplane. Its cost is proportional to the number of draining
-// objects.
+// targets and frontends.
 func (d *Dataplane) Observe() dataplane.Observation {
 	o := d.tracker.observe()
 	d.addPredecessorConnections(&o)

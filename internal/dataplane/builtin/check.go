@@ -15,8 +15,9 @@ const (
 	reasonAddressNotLocal  = "AddressNotLocal"
 )
 
-// Check implements dataplane.Dataplane. It returns at most one Problem per frontend. A setting that
-// prevents serving the frontend takes priority over one that is merely ignored.
+// Check implements dataplane.Dataplane. It returns at most one Problem per frontend. If a frontend
+// has several unsupported settings, Check prefers one that prevents serving the frontend to one
+// that is only ignored.
 func (*Dataplane) Check(s *lb.Snapshot) []lb.Problem {
 	var out []lb.Problem
 	for _, f := range s.Frontends {

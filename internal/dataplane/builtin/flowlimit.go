@@ -94,7 +94,7 @@ func (d *Dataplane) flowsOf(t lb.TenantID) *tenantFlows {
 	return flows.(*tenantFlows)
 }
 
-// busiestTenant returns the flows of the tenant that has the most, or nil if there are no flows.
+// busiestTenant returns the UDP flows of the tenant with the most flows, or nil if there are none.
 func (d *Dataplane) busiestTenant() *tenantFlows {
 	var out *tenantFlows
 	maxFlows := int64(0)
@@ -107,8 +107,8 @@ func (d *Dataplane) busiestTenant() *tenantFlows {
 	return out
 }
 
-// ensureFlowCapacity reports whether a new flow can be created, and evicts an idle flow if
-// necessary. It evicts from the socket or tenant that is at its limit or, at the global limit, from
+// ensureFlowCapacity reports whether a new UDP flow can be created. If the socket or the tenant is
+// at its flow limit, it tries to evict one of their idle flows. At the global limit, it evicts from
 // the tenant with the most flows.
 func (d *Dataplane) ensureFlowCapacity(u *udpSocket, t lb.TenantID) bool {
 	u.mu.Lock()

@@ -59,8 +59,8 @@ func (u *tcpLoad) finish(t testing.TB, atLeast int64) {
 	u.finishAllowing(t, atLeast, 0)
 }
 
-// finishAllowing stops the load after atLeast requests and fails the test if more than allowed
-// failed.
+// finishAllowing stops the load once it has sent atLeast requests. It fails the test if the number
+// of failed requests exceeds allowed.
 func (u *tcpLoad) finishAllowing(t testing.TB, atLeast, allowed int64) {
 	t.Helper()
 	poll.True(t, testTimeout, "enough requests", func() bool { return u.requests.Load() >= atLeast })

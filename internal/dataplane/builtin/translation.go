@@ -39,7 +39,8 @@ func ParseTranslation(s string) (Translation, error) {
 
 func (t Translation) String() string { return t.From.String() + "=" + t.To.String() }
 
-// translate maps address into To. It returns false if address is not in From.
+// translate returns the address in the prefix t.To that has the same host bits as address. It
+// returns false if address is not in t.From.
 func (t Translation) translate(address netip.Addr) (netip.Addr, bool) {
 	if !t.From.IsValid() || !t.From.Contains(address) { // Contains is false for another IP family.
 		return address, false

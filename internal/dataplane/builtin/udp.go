@@ -66,8 +66,8 @@ func (u *udpSocket) drain() {
 	u.closeIfDrained()
 }
 
-// reuse gives the socket of a removed listener to the new listener l, so that it stays open after
-// its last flow ends. It returns false if the socket is already closed.
+// reuse gives the socket of a removed listener to the new listener l, which cancels the pending
+// close of the socket. It returns false if the socket is already closed.
 func (u *udpSocket) reuse(l *listener) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -133,7 +133,8 @@ func (u *udpSocket) resume() {
 	}
 }
 
-// stop permanently stops reading datagrams. Replies are still sent. The socket must be paused.
+// stop permanently stops reading client datagrams. Replies from targets are still forwarded. The
+// caller must call pause first.
 func (u *udpSocket) stop() {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -116,8 +116,7 @@ func TestDrainingAddressStaysInUseAfterRestart(t *testing.T) {
 	w.eventually("the address is reported as unused", func() bool { return open() == 0 })
 }
 
-// monitor runs `nft monitor`. The returned function returns the ruleset changes recorded since
-// then.
+// monitor starts `nft monitor`. Calling stop returns the ruleset changes that it recorded.
 func (w *testEnv) monitor() (stop func() string) {
 	w.t.Helper()
 	m := w.background(w.host, "nft", "monitor")
@@ -149,7 +148,7 @@ func TestOldLayoutIsReplaced(t *testing.T) {
 	w.serve(8080, 11, 12)
 	w.apply(simple(newTarget(11, false)))
 	s := w.mustDial("", vip)
-	// Simulate an older version's table, with the same marks and an obsolete chain.
+	// Simulate an older version's nftables table, which has an obsolete chain.
 	listed := w.run(w.host, "nft", "list", "table", "inet", "fairlead")
 	listed = layoutVersion.ReplaceAllString(listed, "layout 0123456789abcdef")
 	listed = strings.Replace(listed, "chain probe {", "chain obsolete {\n\t}\n\n\tchain probe {", 1)

@@ -17,7 +17,8 @@ const (
 	initialDelay = 50 * time.Millisecond
 	maxDelay     = time.Second
 	// startupGracePeriod is how long to retry error responses after an API server becomes reachable
-	// again. It starts listening before its authorizer has loaded the RBAC roles.
+	// again. An API server starts listening before it has loaded the RBAC roles, so it may reject
+	// valid requests at first.
 	startupGracePeriod = 5 * time.Second
 )
 

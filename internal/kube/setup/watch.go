@@ -27,7 +27,7 @@ var ContentChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool 
 		(e.ObjectOld.GetDeletionTimestamp() == nil) != (e.ObjectNew.GetDeletionTimestamp() == nil)
 }}
 
-// LabelsChanged ignores updates that do not affect label selectors.
+// LabelsChanged ignores updates unless the object's labels changed or the object was recreated.
 var LabelsChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 	return e.ObjectOld.GetUID() != e.ObjectNew.GetUID() || !maps.Equal(e.ObjectOld.GetLabels(), e.ObjectNew.GetLabels())
 }}
@@ -35,12 +35,13 @@ var LabelsChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 // CreatedOrDeleted ignores updates, unless the object was recreated.
 var CreatedOrDeleted = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool { return e.ObjectOld.GetUID() != e.ObjectNew.GetUID() }}
 
-// Named ignores objects with another name.
+// Named returns a predicate that accepts only objects with the given name.
 func Named(name string) predicate.Predicate {
 	return predicate.NewPredicateFuncs(func(o client.Object) bool { return o.GetName() == name })
 }
 
-// Kind returns a source for objects of one kind. If to is nil, it enqueues the object itself.
+// Kind returns a watch source for objects of one kind. The function to maps each object to
+// reconcile requests; if it is nil, the object itself is enqueued.
 func (m *Manager) Kind(kind client.Object, to handler.MapFunc, when ...predicate.Predicate) source.Source {
 	var h handler.EventHandler = &handler.EnqueueRequestForObject{}
 	if to != nil {
@@ -68,7 +69,8 @@ func Request(namespace, name string) reconcile.Request {
 	return reconcile.Request{NamespacedName: types.NamespacedName{Namespace: namespace, Name: name}}
 }
 
-// LoadBalancers returns requests for the matching LoadBalancers in a namespace, or in all if it is empty.
+// LoadBalancers returns reconcile requests for the matching LoadBalancers in namespace. An empty
+// namespace means all namespaces.
 func (m *Manager) LoadBalancers(ctx context.Context, namespace string, match func(*clusterv1.LoadBalancer) bool) []reconcile.Request {
 	list := &clusterv1.LoadBalancerList{}
 	if err := m.Client.List(ctx, list, client.InNamespace(namespace), client.UnsafeDisableDeepCopy); err != nil {
@@ -84,7 +86,8 @@ func (m *Manager) LoadBalancers(ctx context.Context, namespace string, match fun
 	return out
 }
 
-// TenantsOf returns a map function that enqueues the Tenants whose hub namespace is namespace(o).
+// TenantsOf returns a map function that calls namespace on each object and enqueues the Tenants
+// that own the resulting hub namespace.
 func (m *Manager) TenantsOf(namespace func(client.Object) string) func(context.Context, client.Object) []reconcile.Request {
 	return func(ctx context.Context, o client.Object) []reconcile.Request {
 		list := &v1alpha1.TenantList{}

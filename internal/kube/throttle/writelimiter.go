@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// WriteLimiter limits how often informational status is written for each key. While writes
-// continue, the interval between them doubles from MinInterval to MaxInterval. It resets after a
-// quiet period. It is safe for concurrent use.
+// WriteLimiter limits how often non-urgent status updates are written for each key. While writes
+// continue, the interval between them doubles from MinInterval to MaxInterval. The interval resets
+// after a period without writes. A WriteLimiter is safe for concurrent use.
 type WriteLimiter struct {
 	MinInterval, MaxInterval time.Duration
 
@@ -29,7 +29,8 @@ func (p *WriteLimiter) Delay(key string, now time.Time) time.Duration {
 	return k.written.Add(k.interval).Sub(now)
 }
 
-// RecordWrite records a write for key and adjusts its interval.
+// RecordWrite records a write for key and adjusts the minimum delay before the next write for that
+// key.
 func (p *WriteLimiter) RecordWrite(key string, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -46,7 +47,7 @@ func (p *WriteLimiter) RecordWrite(key string, now time.Time) {
 	p.byKey[key] = k
 }
 
-// Forget removes the state of a deleted key.
+// Forget discards the rate limiting state for key. Call it when the object is deleted.
 func (p *WriteLimiter) Forget(key string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

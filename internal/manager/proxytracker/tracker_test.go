@@ -78,8 +78,8 @@ func TestReportsAreCompleteUpToTheVersionDelivered(t *testing.T) {
 	}
 }
 
-// A list with a lower resource version than before means that the hub was restored, which the
-// Tracker must report.
+// The Tracker must report a hub restore if a list of ProxyReports has a lower resource version than
+// it has already seen.
 func TestOlderReportListSignalsRollback(t *testing.T) {
 	var rollbacks []string
 	f := New(Options{Logger: slog.New(slog.DiscardHandler), Now: time.Now, OnRollback: func(_, before, now string) { rollbacks = append(rollbacks, before+" "+now) }})
@@ -221,7 +221,7 @@ func TestLeaseExpiresOnlyAfterLiveRead(t *testing.T) {
 		after(29*time.Second, true, 0)
 		after(2*time.Second, true, 1) // The Lease looks expired, but the read to confirm that fails, so the proxy stays live.
 		failure, answer = nil, leaseOf("b", "", 2)
-		after(31*time.Second, true, 2) // The read finds a renewal that the watch has not delivered.
+		after(31*time.Second, true, 2) // Reading the Lease directly finds a renewal that the watch has not delivered.
 		after(31*time.Second, false, 3)
 		f.SetLease(leaseOf("b", "", 3))
 		after(0, true, 3)

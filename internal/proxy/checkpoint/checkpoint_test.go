@@ -36,7 +36,7 @@ func TestParseToleratesTruncationButNotCorruption(t *testing.T) {
 	if len(g.Objects[watch.LoadBalancers]) != 0 || len(g.Objects[watch.Addresses]) != 1 || g.Versions[watch.LoadBalancers] != "2" {
 		t.Errorf("read %+v", g)
 	}
-	// Wherever the file is truncated, the result must match one of the two batches.
+	// A file truncated at any offset must parse as the state after one of the two writes.
 	for n := len(whole) - 1; n > 0; n-- {
 		g, err := parse(whole[:n])
 		if err != nil {

@@ -100,8 +100,8 @@ func (w *Network) LargeRange() netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom4([4]byte{w.firstOctet(), byte(192 + w.number/2*2), byte(w.number % 2 * 128), 0}), 17)
 }
 
-// translate returns the IP that the second proxy listens on for load balancer address a. On
-// loopback, the first proxy already uses a itself.
+// translate maps a load balancer address to the IP that the second proxy listens on. Both proxies
+// share the loopback interface, so only the first can listen on the original address.
 func (w *Network) translate(a netip.Addr) netip.Addr {
 	b := a.As4()
 	b[1]++

@@ -36,7 +36,8 @@ func (r *leaseReader) Get(_ context.Context, _ client.ObjectKey, o client.Object
 	return nil
 }
 
-// A manager counts as active while it renews its Lease, regardless of clock skew.
+// The agent considers a manager active as long as the manager renews its Lease, even if their
+// clocks differ.
 func TestManagerDetectorFollowsLease(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	held := func(by string, at time.Time) *leaseReader {

@@ -9,8 +9,9 @@
 //   - the conditions of the LoadBalancers and ClusterEndpoints
 //
 // Only the metadata of Clusters is cached. Each reconcile reads its Cluster from the API server and
-// patches it with optimistic locking. Before it replaces an endpoint, it checks whether a
-// kubeconfig or Machine uses it, and assumes so if it may not read the kubeconfig Secret.
+// patches it with optimistic locking. Before replacing an endpoint, the controller checks whether a
+// kubeconfig or Machine uses that endpoint. If RBAC forbids reading the kubeconfig Secret, the
+// endpoint counts as in use.
 //
 // InfraClusters and control plane objects come in many kinds and are not watched. Cluster API
 // copies their endpoint to the Cluster's spec, which triggers a reconcile. InfraClusters that

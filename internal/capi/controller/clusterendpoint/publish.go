@@ -40,9 +40,9 @@ type loadBalancerSet struct {
 	// conflict is a message that is set if the LoadBalancer named by the Cluster belongs to another
 	// Cluster.
 	conflict string
-	// exists is true if the LoadBalancer named by the Cluster exists.
+	// exists is true if the LoadBalancer that the Cluster refers to exists.
 	exists bool
-	// roleUnknown is true if a LoadBalancer has no spec.role and the Cluster has not yet named its
+	// roleUnknown is true if a LoadBalancer has no spec.role and the Cluster does not yet refer to a
 	// control plane LoadBalancer.
 	roleUnknown bool
 	// rejection explains why no LoadBalancer in this namespace may publish an endpoint, or is empty.
@@ -137,8 +137,8 @@ func hostPort(e *clusterv1.Endpoint) rules.HostPort {
 }
 
 // verifyPrimary rereads the LoadBalancer that provides the Cluster's endpoint and returns a
-// conflict error if the cached copy is stale. A wrong endpoint would end up in certificates and
-// kubeconfigs.
+// conflict error if the cached copy is stale. This keeps an outdated endpoint from being published
+// and copied into certificates and kubeconfigs.
 func (r *Reconciler) verifyPrimary(ctx context.Context, f *loadBalancerSet) error {
 	l := &clusterv1.LoadBalancer{}
 	err := r.Reader.Get(ctx, client.ObjectKeyFromObject(f.primary), l)
@@ -220,7 +220,7 @@ func (f *loadBalancerSet) publishedCondition(l *clusterv1.LoadBalancer, current 
 		return no(clusterv1.ReasonNotPrimary, fmt.Sprintf("the Cluster uses the endpoint of LoadBalancer %s instead of this LoadBalancer's endpoint", f.primary.Name))
 	case current.IsComplete() && (fact.Spec.Equivalent(current) || slices.ContainsFunc(fact.Alternates, current.Equivalent)):
 		if isUnassignedIP(l, current.Host) {
-			return cond(metav1.ConditionTrue, clusterv1.ReasonEndpointAddressNotAssigned, fmt.Sprintf("The Cluster's endpoint is %s, but the LoadBalancer's address is %s: request the endpoint's address in the LoadBalancer's spec.addresses, or forward traffic from the endpoint to the LoadBalancer.", current, fact.Allocated.Host))
+			return cond(metav1.ConditionTrue, clusterv1.ReasonEndpointAddressNotAssigned, fmt.Sprintf("The Cluster's control plane endpoint is %s, but the LoadBalancer's address is %s: request the endpoint's IP address in the LoadBalancer's spec.addresses, or forward traffic from that IP address to the LoadBalancer.", current, fact.Allocated.Host))
 		}
 		return cond(metav1.ConditionTrue, clusterv1.ReasonPublished, "")
 	case at >= 0:
@@ -240,6 +240,6 @@ func isUnassignedIP(l *clusterv1.LoadBalancer, host string) bool {
 	}
 	return !slices.ContainsFunc(l.Status.Addresses, func(a clusterv1.LoadBalancerAddress) bool {
 		is, err := netip.ParseAddr(a.Value)
-		return err != nil || is.Unmap() == want.Unmap() // Count a hostname as a match, because it might resolve to the IP address in host.
+		return err != nil || is.Unmap() == want.Unmap() // Treat a DNS name in the LoadBalancer's status as a match, because it might resolve to the wanted IP address.
 	})
 }

@@ -29,13 +29,14 @@ type Options struct {
 	// Client reads from the cache. Reader reads directly from the API server.
 	Client client.Client
 	Reader client.Reader
-	// Mapper finds the served version of a kind.
+	// Mapper finds the API version in which the API server serves a kind.
 	Mapper meta.RESTMapper
 	// Events records events on Clusters. It may be nil.
 	Events kube.Recorder[*unstructured.Unstructured]
 	// Component identifies this process in RBAC error messages. It defaults to the manager.
 	Component contract.Component
-	// RemoteHub is nil if the controller runs in the hub.
+	// RemoteHub gives access to the hub from a separate management cluster. It is nil if the
+	// controller runs in the hub.
 	RemoteHub RemoteHub
 }
 
@@ -174,7 +175,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	}
 	switch {
 	case hasConflict(plan):
-		requeue = pollInterval // Poll until no kubeconfig Secret or Machine uses the old endpoint.
+		requeue = pollInterval // The Cluster's endpoint cannot change while a kubeconfig Secret or Machine uses it, so check again later.
 	case unverified:
 		requeue = hubRetryInterval
 	case requeue == 0 && lbs.roleUnknown:

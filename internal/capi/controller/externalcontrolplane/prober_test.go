@@ -12,8 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// proberFixture drives a prober as the controller does: it polls after each probe and after each
-// requeue delay.
+// proberFixture drives a prober as the controller does: it reads the result after each probe and
+// after each requeue delay.
 type proberFixture struct {
 	t         *testing.T
 	prober    *prober

@@ -14,8 +14,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
-// A proxy may not report again for a long time, so an error while evaluating its report must
-// enqueue the Address.
+// If evaluating a proxy's report fails, the Address must be enqueued for a retry, because the next
+// report may not arrive for a long time.
 func TestReleaseIsRetriedAfterError(t *testing.T) {
 	s := newFixture(t, &v1alpha1.Tenant{}, &v1alpha1.Address{})
 	a := s.address()
@@ -51,7 +51,8 @@ func TestReleaseIsRetriedAfterError(t *testing.T) {
 		t.Errorf("unexpected Address %s was enqueued", key.Name)
 	}
 	queue.Done(key)
-	// If there is no error, a report that does not confirm the release must not enqueue the Address.
+	// A proxy report that is evaluated successfully but does not confirm the release must not enqueue
+	// the Address.
 	s.Client = s.hub
 	setProxy("b")
 	if n := queue.Len(); n != 0 {

@@ -2,5 +2,6 @@
 // Lease renewal.
 //
 // The objects that a manager lists at startup may come from a backup, so it trusts a proxy's status
-// only after it has seen a renewal. Without the request, it would wait for the next regular one.
+// only after that proxy renews its Lease. Without the annotation, the manager would have to wait
+// for the next periodic renewal.
 package leaserefresh

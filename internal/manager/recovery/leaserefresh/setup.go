@@ -6,7 +6,8 @@ import (
 	"fairlead.dev/fairlead/internal/kube/setup"
 )
 
-// workers is high because a reconcile mostly waits for the API server.
+// workers is the number of concurrent reconciles. It is high because they mostly wait for the API
+// server.
 const workers = 32
 
 // SetupWithManager adds the controller and its watches to m.
