@@ -41,7 +41,7 @@ skipped unless you use --include-paused. If any Machine is skipped, no finalizer
 	f.StringVar(&o.Kubeconfig, "kubeconfig", "", "path to the tenant cluster's kubeconfig (default: $KUBECONFIG, ~/.kube/config or in-cluster config)")
 	f.StringVar(&o.Context, "context", "", "name of the kubeconfig context to use")
 	f.StringVar(&o.Filter.ClassPrefix, "class-prefix", app.DefaultClassPrefix, "spec.loadBalancerClass prefix (before the slash) of the Services that the agent handles")
-	f.BoolVar(&o.Filter.Unclassed, "default-controller", false, "also clean up terminating Services that have neither spec.loadBalancerClass nor the agent's annotation; use only if no other controller handles Services without a class")
+	f.BoolVar(&o.Filter.Unclassed, "default-controller", false, "also clean up terminating Services that have neither spec.loadBalancerClass nor the fairlead.dev/loadbalancer annotation; use only if no other controller handles Services without a class")
 	f.BoolVar(&management, "management", false, "also clean up Machines and their LoadBalancers; use if the agent ran with --management")
 	f.BoolVar(&cleanup.Force, "force", false, "with --management, clean up even if an agent or manager appears to be running")
 	f.BoolVar(&cleanup.IncludePaused, "include-paused", false, "with --management, also clean up Machines if they or their Cluster are paused or in a clusterctl move")

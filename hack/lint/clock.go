@@ -89,8 +89,8 @@ func findClockViolations(path string, text any) ([]clockViolation, error) {
 	return out, nil
 }
 
-// checkCall returns the offending method or fields and an explanation if a call depends on the wall
-// clock. Otherwise it returns empty strings.
+// checkCall checks whether a call depends on the wall clock. If so, it returns the offending method
+// or fields and an explanation. Otherwise it returns empty strings.
 func checkCall(call *ast.CallExpr) (subject, message string) {
 	f, ok := call.Fun.(*ast.SelectorExpr)
 	if !ok {

@@ -83,7 +83,7 @@ func TestProgrammed(t *testing.T) {
 	}
 }
 
-// The ports that a proxy rejected count only after the proxy confirms that it has applied the
+// A proxy's report of rejected ports is ignored until that proxy confirms that it has applied the
 // LoadBalancer.
 func TestRejections(t *testing.T) {
 	rejected := report(v1alpha1.ProxyReport{Rejected: []v1alpha1.FrontendProblem{{LoadBalancer: "web", Port: 80}, {LoadBalancer: "other", Port: 81}}})
@@ -100,7 +100,7 @@ func TestRejections(t *testing.T) {
 	}
 }
 
-// Port problems must stay visible after a manager restart or a hub restore.
+// A port that a proxy rejected must still be reported after a manager restart or a hub restore.
 func TestProblemsSurviveRestartAndHubChange(t *testing.T) {
 	rejected := report(v1alpha1.ProxyReport{Rejected: []v1alpha1.FrontendProblem{{LoadBalancer: "web", Port: 80, Problem: v1alpha1.Problem{Reason: "PortInUse"}}}})
 	for _, change := range []func(*Proxy){unverified, frozen, resynced} {
@@ -267,8 +267,8 @@ func TestLiveness(t *testing.T) {
 	}
 }
 
-// Adding a proxy that has not reported, or requiring a later version, must never turn a pending
-// change into an acknowledged one.
+// A change that still waits for the proxies' acknowledgement must keep waiting if a proxy that has
+// not reported joins, or if the required version increases.
 func TestAcknowledgementIsMonotonic(t *testing.T) {
 	proxy := rapid.Custom(func(t *rapid.T) *Proxy {
 		p := serving(rapid.StringMatching(`[a-z]{1,3}`).Draw(t, "name"))

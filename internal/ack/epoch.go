@@ -1,8 +1,8 @@
 package ack
 
 // CurrentEpoch returns the hub's epoch, a counter that increases when the hub is restored or
-// replaced. It is the highest value in any Tenant's status. If a proxy detects a new restore, the
-// result is one more than that proxy's epoch.
+// replaced. The result is normally the highest epoch in any Tenant's status. If a proxy has
+// detected a new restore, the result is at least that proxy's epoch plus one.
 func CurrentEpoch(tenantEpochs []int64, proxies []*Proxy) int64 {
 	current := int64(0)
 	for _, e := range tenantEpochs {
@@ -18,8 +18,8 @@ func CurrentEpoch(tenantEpochs []int64, proxies []*Proxy) int64 {
 }
 
 // AgentEpoch returns the hub's restore counter (epoch) as of the last time an agent rewrote all its
-// objects. known is the previous result, and lease is the value in the agent's Lease. If lease
-// exceeds hub, the current counter, it comes from another hub and is ignored.
+// objects. known is the previous result, hub is the current epoch, and lease is the epoch in the
+// agent's Lease. A Lease epoch above the current one must come from another hub, so it is ignored.
 func AgentEpoch(known, hub, lease int64) int64 {
 	if lease > hub {
 		return known

@@ -31,7 +31,7 @@ const (
 // outage.
 type connector struct {
 	host string
-	// probe returns nil if the hub responds, even with a client error.
+	// probe returns nil if the hub responds, even with an HTTP 4xx error.
 	probe  func(context.Context) error
 	log    *slog.Logger
 	reason atomic.Pointer[string]

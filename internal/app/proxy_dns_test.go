@@ -24,8 +24,8 @@ func (h *hub) createTargetGroup(t *testing.T, name string, addresses ...string) 
 	})
 }
 
-// createCustomLoadBalancer creates a LoadBalancer that selects the TargetGroup with the same name,
-// after applying mutate to its spec.
+// createCustomLoadBalancer creates a LoadBalancer that selects the TargetGroup with the same name.
+// mutate can change the LoadBalancer's spec first.
 func (h *hub) createCustomLoadBalancer(t *testing.T, name string, mutate func(*clusterv1.LoadBalancerSpec)) {
 	t.Helper()
 	l := &clusterv1.LoadBalancer{
@@ -63,7 +63,7 @@ func TestProxyResolvesTargetNames(t *testing.T) {
 	h.allocate(t, v4, map[string]string{"named": "TCP/8080"})
 	poll.Eventually(t, waitTimeout, "a response from the DNS target", func(context.Context) error { return checkEcho(netip.AddrPortFrom(v4, 8080)) })
 
-	// The proxy reports a name that does not resolve.
+	// The proxy reports a target whose DNS name does not resolve.
 	h.createTargetGroup(t, "lost", "lost.invalid")
 	h.createCustomLoadBalancer(t, "lost", func(s *clusterv1.LoadBalancerSpec) { s.Ports = []clusterv1.Port{in("TCP", 9090, 80)} })
 	h.allocate(t, h.Address(102), map[string]string{"lost": "TCP/9090"})

@@ -48,8 +48,8 @@ func databases() *v1alpha1.TargetGroup {
 	}
 }
 
-// Draining a user-managed group updates its spec, so that the generation changes. An undo also
-// removes a manually added disabled annotation.
+// Draining a user-managed TargetGroup updates its spec, so that its generation changes. Undoing the
+// drain also removes the "disabled" annotation if a user added it.
 func TestDrainUpdatesGroupSpec(t *testing.T) {
 	all := Targets{Namespace: "prod", Group: "databases"}
 	h := hubWithGroup(t, databases(), nil)
@@ -77,8 +77,8 @@ func TestDrainUpdatesGroupSpec(t *testing.T) {
 	}
 }
 
-// The agent would revert spec changes to its TargetGroups, so the drain command sets an annotation.
-// The command must first wait for the status of a previous drain to clear.
+// If a TargetGroup's status still shows an earlier drain, the drain command must wait for that
+// status to clear before it requests a new drain.
 func TestDrainOfAgentGroupWaitsForStaleStatus(t *testing.T) {
 	g := databases()
 	g.Labels = map[string]string{v1alpha1.LabelTargets: v1alpha1.TargetsNodes}

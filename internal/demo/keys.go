@@ -32,7 +32,8 @@ type keyHandler struct {
 	out *screen
 
 	nodeStopped, nodeDrained, hubStopped, proxyDisconnected bool
-	// replacingHub is true until a new, empty hub has recovered all LoadBalancers.
+	// replacingHub is true from the start of a hub replacement until the new hub has recovered all
+	// LoadBalancers.
 	replacingHub atomic.Bool
 }
 
@@ -94,14 +95,14 @@ func (k *keyHandler) handle(ctx context.Context, key byte) error {
 		return k.toggle(&k.proxyDisconnected, nil, "Disconnected proxy edge-2 from the hub. It may still serve deleted Services, so their addresses are not reused until it reconnects.")
 	case 'r':
 		if k.hubStopped || k.proxyDisconnected {
-			return errors.New("start the hub (h) and reconnect the proxy (p) first")
+			return errors.New("the hub must be running (key h) and the proxy must be connected (key p)")
 		}
 		return k.replaceHub(ctx)
 	case 'b':
 		if k.hubStopped {
-			return errors.New("start the hub (h) first")
+			return errors.New("the hub is stopped; press h to start it first")
 		}
-		k.out.printf("Replacing prod-us and restoring its backup ...")
+		k.out.printf("Replacing cluster prod-us with a new cluster restored from its backup ...")
 		if err := k.ReplaceTenant(ctx, k.Tenants[1], func() {}); err != nil {
 			return err
 		}
@@ -148,7 +149,7 @@ func (k *keyHandler) replaceHub(ctx context.Context) error {
 	err = waitFor(ctx, "the new hub to recover all addresses", func(ctx context.Context) error {
 		got, err := k.countAllocated(ctx)
 		if err == nil && got < want {
-			return fmt.Errorf("recovered %d of %d", got, want)
+			return fmt.Errorf("recovered %d of %d addresses", got, want)
 		}
 		return err
 	})

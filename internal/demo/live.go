@@ -91,7 +91,7 @@ type servicePort struct {
 
 func (s servicePort) String() string { return fmt.Sprintf("%s/%s:%d", s.tenant, s.service, s.port) }
 
-// stream is the traffic to one port.
+// stream is the test traffic that the demo sends to one Service port.
 type stream struct {
 	remove func()
 	before map[string]traffic.Count // Request counts per proxy at the previous screen refresh.
@@ -193,7 +193,7 @@ func portProblem(b *clusterv1.LoadBalancer, port int32) string {
 func (v *view) traffic(key servicePort, counts []traffic.Count) string {
 	l := v.streams[key]
 	if l == nil && len(v.streams) >= maxStreams {
-		return fmt.Sprintf("ready (the demo sends traffic to only %d ports)", maxStreams)
+		return fmt.Sprintf("ready, but idle: the demo sends traffic to at most %d ports", maxStreams)
 	}
 	if l == nil {
 		s := traffic.Service{Name: key.String(), Rate: requestRate, Routes: v.Routes(key.address, key.port)}
@@ -209,11 +209,11 @@ func (v *view) traffic(key servicePort, counts []traffic.Count) string {
 	return fmt.Sprintf("%-10d %s", sent, strings.Join(failed, "  "))
 }
 
-// prune stops the streams of ports that were removed or are no longer ready.
+// prune stops the test traffic to ports that were removed or are no longer ready.
 func (v *view) prune(seen map[servicePort]bool) {
 	for key, l := range v.streams {
 		if !seen[key] {
-			go l.remove() // Blocks until pending requests finish.
+			go l.remove() // Do not wait for pending requests to finish.
 			delete(v.streams, key)
 		}
 	}

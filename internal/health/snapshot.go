@@ -7,8 +7,8 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// snapshot holds an immutable lb.Health and the changes since it was last read, so that a batch of
-// changes needs only one copy.
+// snapshot holds an immutable lb.Health and the changes that are not yet in it. The changes are
+// merged on the next read, so the lb.Health is copied once per batch of changes.
 type snapshot struct {
 	health  lb.Health
 	pending map[lb.Check]map[netip.Addr]lb.HealthStatus

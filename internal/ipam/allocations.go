@@ -23,7 +23,7 @@ type Allocations struct {
 	pools         map[string]*poolState
 	frozen        map[string]diag.Problem
 	hosts         map[string][]netip.Addr // proxy host addresses, by proxy pool
-	inactiveHosts map[string][]netip.Addr // addresses of fenced or decommissioned hosts, by proxy pool
+	inactiveHosts map[string][]netip.Addr // addresses of proxy hosts that are out of service, by proxy pool
 }
 
 type poolState struct {
@@ -33,7 +33,7 @@ type poolState struct {
 	outOfRange           int64
 	portNumbers          map[addressPort]int // number of per-port entries, by address and port number
 	addressesPerPort     map[familyPort]int
-	servedBy             map[string]int // number of entries, by proxy pool
+	servedBy             map[string]int // number of allocations that each proxy pool serves
 	overlaps             []string
 }
 
@@ -69,17 +69,19 @@ type Usage struct {
 
 // movedUsage counts allocations that stay reserved for LoadBalancers that were migrated to another
 // hub. They count against quotas, so that a tenant cannot get more addresses by migrating. Each
-// entry counts as one LoadBalancer because names can be reused.
+// allocation counts as a separate LoadBalancer, because different LoadBalancers may have had the
+// same name.
 type movedUsage struct {
 	entries, addresses, ports int
 	perPool                   map[string]int
 }
 
-// portCounts counts the allocated ports of one address. all includes ports being released, but not
-// those reserved for LoadBalancers that moved to another hub.
+// portCounts counts the allocated ports of one address. The count "all" includes ports that are
+// being released. It excludes "moved", the ports reserved for LoadBalancers that moved to another
+// hub.
 type portCounts struct{ all, releasing, moved int }
 
-// New returns an empty index.
+// New returns an empty index of allocations.
 func New() *Allocations {
 	return &Allocations{
 		entries: map[string]Entry{}, byAddress: map[netip.Addr]string{}, byPort: map[Key]string{}, portEntries: map[netip.Addr]int{}, byHolder: map[Ref]map[string]struct{}{},
@@ -97,7 +99,7 @@ func (l *Allocations) Get(name string) (Entry, bool) {
 // ports.
 func (l *Allocations) At(a netip.Addr) (Entry, bool) { return l.Get(l.byAddress[a.Unmap()]) }
 
-// HeldBy returns the entries of a LoadBalancer in any phase, oldest first.
+// HeldBy returns the allocations of LoadBalancer r, oldest first, including those being released.
 func (l *Allocations) HeldBy(r Ref) []Entry {
 	names := l.byHolder[r]
 	if len(names) == 0 {
@@ -139,7 +141,7 @@ func (l *Allocations) UsageOf(namespace string) Usage {
 	return Usage{}
 }
 
-// Set adds or replaces an entry.
+// Set records the allocation e, replacing any entry with the same name.
 func (l *Allocations) Set(e Entry) {
 	if old, ok := l.entries[e.Name]; ok {
 		if old.Key() == e.Key() {
@@ -187,7 +189,7 @@ func (l *Allocations) Delete(name string) {
 	}
 }
 
-// isHeld reports whether the address or any of its ports has an entry.
+// isHeld reports whether an Address object exists for the IP address a or for any of its ports.
 func (l *Allocations) isHeld(a netip.Addr) bool {
 	_, whole := l.byAddress[a]
 	return whole || l.portEntries[a] > 0
@@ -287,7 +289,8 @@ func (p portCounts) onlyReleasing() int {
 	return 0
 }
 
-// holderUsage returns how much r contributes to Usage.LoadBalancers (0 or 1) and Usage.Ports.
+// holderUsage returns how much LoadBalancer r contributes to Usage.LoadBalancers (0 or 1) and
+// Usage.Ports.
 func (l *Allocations) holderUsage(r Ref) (served, ports int) {
 	var allocated []Entry
 	for name := range l.byHolder[r] {

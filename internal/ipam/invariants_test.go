@@ -133,8 +133,8 @@ func checkPoolInvariants(t *rapid.T, p Pool) {
 		"again": func(*rapid.T) {
 			if r, ok := some(q.requests); ok && !q.waiting[r] {
 				before, had := allocatedAddresses(q.Allocations, r), intersect(q.portsOf(r), q.requests[r].Ports)
-				// A LoadBalancer must keep its address if it already holds one of its requested ports on
-				// it.
+				// A LoadBalancer must not move away from an address on which it already has a requested
+				// port.
 				if d := allocateAll(q.Allocations, q.requests[r]); d.IsPending() || len(had) > 0 && !slices.Equal(before, allocatedAddresses(q.Allocations, r)) {
 					t.Fatalf("%s moved although its request did not change: %+v", r, d)
 				}

@@ -66,7 +66,7 @@ type Check struct {
 	// status is 500 or above.
 	Lenient bool
 	// ProxyProtocol is the version of the PROXY header that the check sends, or 0 for none. The
-	// header carries no client address (UNKNOWN or LOCAL).
+	// header carries no client address: it says UNKNOWN in version 1 and LOCAL in version 2.
 	ProxyProtocol int
 }
 
@@ -89,7 +89,7 @@ type Probe struct {
 type HealthStatus int
 
 const (
-	// Unchecked targets receive traffic.
+	// Unchecked means that there is no result yet. Unchecked targets receive traffic.
 	Unchecked HealthStatus = iota
 	Healthy
 	Unhealthy
@@ -122,8 +122,8 @@ func (h Health) Status(c Check, a netip.Addr) HealthStatus {
 // DrainUnset is the value of Target.DrainTimeout that selects the Pool's DrainTimeout.
 const DrainUnset time.Duration = -1
 
-// TargetKey identifies a target within its tenant. A recreated target has a new UID and inherits no
-// state.
+// TargetKey identifies a target within its tenant. It includes the UID, so a recreated target does
+// not inherit the state of the deleted one.
 type TargetKey struct {
 	UID     string
 	Address netip.Addr
@@ -160,8 +160,8 @@ type Group struct {
 	Targets []Target
 }
 
-// Pool combines a Group with a target port and balancing settings. One or more Frontends send
-// traffic to it.
+// Pool combines a Group of targets with a target port and balancing settings. Several Frontends can
+// share a Pool.
 type Pool struct {
 	ID    PoolID
 	Group GroupID
@@ -245,7 +245,7 @@ type ObjectRef struct {
 	// Port and Protocol select one port. Port 0 means the whole object.
 	Port     uint16
 	Protocol Protocol
-	// Address selects one of the LoadBalancer's addresses. The zero value means all of them.
+	// Address selects one of the LoadBalancer's addresses. The zero value selects all addresses.
 	Address netip.Addr
 }
 
@@ -276,18 +276,19 @@ type Problem struct {
 	Effect  Effect
 }
 
-// UnresolvedTarget is a target specified by DNS name that resolves to no usable address, or to some
-// addresses that cannot be used.
+// UnresolvedTarget is a target whose DNS name resolves to no IP address, or to at least one that
+// cannot be used.
 type UnresolvedTarget struct {
-	// TargetGroup and GroupUID identify the TargetGroup. UID and Target identify the target within
-	// it.
+	// TargetGroup and GroupUID are the TargetGroup's name and UID. Target and UID are the target's
+	// name and UID.
 	TargetGroup, GroupUID, UID, Target string
-	// Name is the DNS name.
+	// Name is the target's DNS name.
 	Name string
-	// Used counts the resolved addresses that are in use. If it is 0, the target gets no traffic.
+	// Used counts the IP addresses that the target's DNS name resolves to and that are in use. If it
+	// is 0, the target gets no traffic.
 	Used int
-	// Disallowed counts resolved addresses that are not permitted as targets. OverLimit counts those
-	// dropped because there are too many.
+	// Disallowed counts the IP addresses from DNS that are not permitted as targets. OverLimit counts
+	// those dropped because DNS returned too many.
 	Disallowed, OverLimit int
 }
 
@@ -304,15 +305,15 @@ type Snapshot struct {
 	// the hub. The affected objects are not served, or keep their last valid configuration. The list
 	// is sorted like Problems.
 	Rejected []Problem
-	// Unresolved lists the targets whose DNS name resolves to no address or to unusable ones. The
-	// proxy reports them to the hub. The list omits draining targets and is sorted by TargetGroup,
-	// then UID.
+	// Unresolved lists the targets whose DNS name resolves to no address or to unusable addresses.
+	// The proxy reports these targets to the hub. The list omits draining targets and is sorted by
+	// TargetGroup, then UID.
 	Unresolved []UnresolvedTarget
 }
 
 // Config is the complete configuration of a proxy. If two LoadBalancers request the same address
-// and port, the one that the manager allocated it to is served. The other is listed in its tenant's
-// Snapshot.Rejected.
+// and port, the proxy serves the LoadBalancer that holds the allocation. The other one is listed in
+// its tenant's Snapshot.Rejected.
 type Config struct {
 	Tenants map[TenantID]*Snapshot
 	// Listeners has one entry per socket, sorted by address, protocol and port.

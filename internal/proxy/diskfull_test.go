@@ -14,8 +14,8 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// startWithFullDisk returns a proxy that serves f and cannot write its checkpoint, a hub backup
-// from before f existed, and a function that frees the disk.
+// startWithFullDisk starts a proxy that serves the objects in f and cannot write its checkpoint
+// file. It also returns a hub backup without those objects, and a function that frees disk space.
 func startWithFullDisk(t *testing.T, dir string, f testObjects) (w *fixture, old hubBackup, undo func()) {
 	t.Helper()
 	w = newFixture(t, dir)
@@ -104,8 +104,8 @@ func TestFullDiskReportsHubChange(t *testing.T) {
 	}
 }
 
-// The disk is full, so a deleted LoadBalancer stays in the checkpoint. After a restart, the proxy
-// must stop serving its address, which now belongs to another LoadBalancer.
+// The disk is full, so a deleted LoadBalancer stays in the proxy's checkpoint file. Its address is
+// then reallocated. After a restart, the proxy must stop serving the deleted LoadBalancer.
 func TestStaleCheckpointDropsReallocatedAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()

@@ -77,7 +77,8 @@ func TestFenceReadTimesOut(t *testing.T) {
 	})
 }
 
-// spec.fenced stops traffic even if the proxy cannot write to the hub.
+// A proxy that is marked out of service (spec.fenced) stops forwarding traffic even if it cannot
+// write to the hub.
 func TestFenceAppliesWithoutRegistration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newTestObjects()

@@ -11,7 +11,7 @@ import (
 )
 
 // parseAddresses returns the target's first IP address of each family, IPv4 first. If the target
-// has no IP address, it returns its first DNS name.
+// has no IP address, name is the target's first DNS name.
 func (f *validator) parseAddresses(i int, t *v1alpha1.Target) (addrs []netip.Addr, name string) {
 	field := targetField(i, "addresses")
 	some := false
@@ -83,12 +83,13 @@ func (f *validator) filterAllowed(i int, t *v1alpha1.Target, addrs []netip.Addr,
 	return out
 }
 
-// maxAddressesPerName keeps a tenant from bypassing the target quota with a DNS name.
+// maxAddressesPerName limits how many IP addresses of one DNS name are used as targets, so that a
+// tenant cannot bypass its target quota.
 const maxAddressesPerName = 64
 
-// filterResolved returns the usable addresses of a DNS name. Addresses that are disallowed or
-// exceed maxAddressesPerName are only counted, because showing them would let tenants look up
-// private names through the proxy.
+// filterResolved returns the usable addresses among those that a DNS name resolves to. For
+// addresses that are disallowed or exceed maxAddressesPerName, it returns only counts, because
+// reporting the addresses would let tenants look up private names through the proxy.
 func filterResolved(known []netip.Addr, r allowlist) (used []netip.Addr, disallowed, overLimit int) {
 	foreign := 0
 	for _, a := range known {

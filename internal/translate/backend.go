@@ -37,8 +37,8 @@ const (
 	HealthFromResource
 )
 
-// Backend holds the capabilities and validation rules of a backend type. The manager, the proxy and
-// the CLI share it. The code that reconciles each type is under internal/backend.
+// Backend holds the capabilities and validation rules of a backend type, for use by the manager,
+// the proxy and the CLI. The code that reconciles each type is under internal/backend.
 type Backend struct {
 	Type BackendType
 	// Delegated is true if another system assigns the addresses and forwards the traffic, so that
@@ -61,7 +61,7 @@ type Backend struct {
 type BackendDescription struct {
 	// Class summarizes the backend's configuration.
 	Class string
-	// Programmed explains what the Programmed condition guarantees.
+	// Programmed tells users what the Programmed condition guarantees for this backend.
 	Programmed string
 	// Owner names the system that assigns the addresses, if Fairlead does not.
 	Owner string

@@ -13,7 +13,8 @@ type edit struct {
 	open bool
 }
 
-// appendEdits appends the sockets to open and close between two Snapshots of a namespace.
+// appendEdits appends the sockets that must be opened or closed when a namespace's configuration
+// changes from old to next.
 func appendEdits(to []edit, old, next *lb.Snapshot) []edit {
 	var o, n []*lb.Frontend
 	if old != nil {
@@ -48,13 +49,13 @@ func appendEdits(to []edit, old, next *lb.Snapshot) []edit {
 	return to
 }
 
-// applyEdits returns the listeners after the edits. A socket has at most one frontend, so closing
-// and opening the same socket moves it to another frontend.
+// applyEdits returns a listener list that reflects the edits, each of which opens or closes one
+// listener. If a socket is both closed and opened, it belongs to the frontend that opened it.
 func applyEdits(old []lb.Listener, edits []edit) []lb.Listener {
 	if len(edits) == 0 {
 		return old
 	}
-	// Sort opens after closes, because the last edit of a socket wins.
+	// The last edit of a socket wins, so put the edits that open it after those that close it.
 	slices.SortFunc(edits, func(a, b edit) int {
 		if c := a.id.Socket().Compare(b.id.Socket()); c != 0 {
 			return c

@@ -15,8 +15,8 @@ type sources byFamily[[]netip.Prefix]
 
 func (s sources) blocksAll(f family) bool { return s[f] != nil && len(s[f]) == 0 }
 
-// parseSources parses source ranges. If any are given, an IP family without a range allows no
-// clients.
+// parseSources parses a LoadBalancer's spec.sourceRanges. An empty list allows all clients. If the
+// list covers only one IP family, all clients of the other family are blocked.
 func parseSources(ranges []string) (sources, error) {
 	var out sources
 	if len(ranges) == 0 {

@@ -138,9 +138,9 @@ func forceReconcile(p *fixture, o provider.Object) {
 	p.waitFor(o, "Degraded=True/CredentialsNotFound")
 }
 
-// testRoleUnknown denies the controller the permission to find out whether a LoadBalancer serves
-// the control plane. The controller must not create load balancers, because the endpoint could be
-// wrong. It must keep updating the targets of existing ones.
+// testRoleUnknown denies the controller permission to find out whether a LoadBalancer serves the
+// control plane. The controller must keep updating the targets of existing load balancers. It must
+// not create new ones, because they could get the wrong endpoint.
 func testRoleUnknown(p *fixture) {
 	if !p.restricted() {
 		p.t.Skip("requires a Suite.ControllerConfig with restricted permissions")

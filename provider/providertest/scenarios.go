@@ -290,8 +290,8 @@ func testUnsupported(p *fixture) {
 	p.waitFor(o, "Ready=True")
 }
 
-// testRestart checks that a restart does not modify a healthy object. It runs last, so the objects
-// of the other scenarios still exist.
+// testRestart checks that restarting the controller does not modify a healthy provider object. It
+// runs last, so that the controller restarts with the other scenarios' objects present.
 func testRestart(p *fixture, g *environment) {
 	o, _, _ := p.createReady("restarted", p.Targets[0], p.Targets[1])
 	previous := o.GetResourceVersion()

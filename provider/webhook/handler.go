@@ -37,7 +37,7 @@ func (h *handler) describe(ctx context.Context, ref provider.Ref, _ request) (re
 
 func (h *handler) ensure(ctx context.Context, ref provider.Ref, r request) (response, error) {
 	if r.Desired == nil {
-		return response{}, provider.Terminal("the request has no desired state")
+		return response{}, provider.Terminal("the webhook request has no \"desired\" field")
 	}
 	w := *r.Desired
 	w.Ref = ref
@@ -83,16 +83,16 @@ func (h *handler) dispatch(ctx context.Context, body io.Reader, f func(context.C
 	}
 	ref := provider.Ref{ID: r.ID, Owner: r.Owner}
 	if ref.Owner == "" {
-		return response{}, provider.Terminal("the request has no owner")
+		return response{}, provider.Terminal("the webhook request has no \"owner\" field")
 	}
 	if h.newObject != nil {
 		ref.Object = h.newObject()
 		text, err := json.Marshal(map[string]any{"spec": r.Spec})
 		if err != nil {
-			return response{}, fmt.Errorf("encoding the spec: %w", err)
+			return response{}, fmt.Errorf("encoding the \"spec\" field of the webhook request: %w", err)
 		}
 		if err := json.Unmarshal(text, ref.Object); err != nil {
-			return response{}, provider.Terminal("reading the spec: %w", err)
+			return response{}, provider.Terminal("decoding the \"spec\" field of the webhook request: %w", err)
 		}
 	}
 	return f(ctx, ref, r)

@@ -20,8 +20,9 @@ import (
 	"k8s.io/client-go/dynamic"
 )
 
-// hostileValues returns wrongly typed and extreme JSON values that Go may fail to decode. If good
-// is a duration or time, it adds edge cases of that format.
+// hostileValues returns wrongly typed and extreme JSON values that Go may fail to decode. good is a
+// valid value of the field. If good is a duration or time, the result includes edge cases of that
+// format.
 func hostileValues(good any) []any {
 	out := []any{
 		nil, true, map[string]any{}, []any{}, []any{"x"},

@@ -20,14 +20,15 @@ var (
 // changeSample holds the measurements of one configuration change.
 type changeSample struct {
 	// Effect is how long a configuration change took to become visible to a client. It includes Diff,
-	// the time to compute the change. Apply is the time that the data plane took to apply it.
+	// the time to compute the change. Apply is how long the data plane took to apply the change.
 	Effect time.Duration `json:"effect"`
 	Apply  time.Duration `json:"apply"`
 	Diff   time.Duration `json:"diff"`
 	// CPU and DiffCPU are the thread's CPU time in Apply and lb.Diff.
 	CPU     time.Duration `json:"cpu"`
 	DiffCPU time.Duration `json:"diffCPU"`
-	// Relapses counts connections that used the old configuration after one had used the new one.
+	// Relapses counts connections that used the old configuration although an earlier connection had
+	// already used the new configuration.
 	Relapses int `json:"relapses"`
 }
 
@@ -85,7 +86,7 @@ func (s *testbed) close() {
 }
 
 // newTestbed starts a data plane without applying a configuration. servers is the number of server
-// processes per backend host, among which the host's targets are divided.
+// processes on each backend host. Each process serves a share of the host's targets.
 func newTestbed(ctx context.Context, plane string, frontends, targetCount, servers int) (_ *testbed, err error) {
 	s := &testbed{}
 	defer func() {
@@ -206,7 +207,8 @@ func (b *bench) measureCase(ctx context.Context, c *changeCase) error {
 	if c.Plane != nftablesPlane {
 		return nil
 	}
-	// Count netlink notifications in a separate pass, because a subscriber slows down changes.
+	// Count netlink notifications in a separate pass, because listening for them slows down nftables
+	// updates.
 	m, err := s.lb.monitor()
 	if err != nil {
 		return err
@@ -307,7 +309,8 @@ func (b *bench) changesTable(t *tabwriter.Writer) {
 	t.Flush()
 }
 
-// evaluateChanges summarizes the change measurements and compares them with their bounds.
+// evaluateChanges summarizes the measured cost of configuration changes and checks it against the
+// benchmark's thresholds.
 func (b *bench) evaluateChanges() {
 	for _, plane := range []string{nftablesPlane, builtinPlane} {
 		var worst, load time.Duration

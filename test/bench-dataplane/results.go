@@ -8,20 +8,21 @@ import (
 	"text/tabwriter"
 )
 
-// benchResult is a measured value and its bound.
+// benchResult is a measured value and the threshold that it must meet.
 type benchResult struct {
 	Name     string  `json:"name"`
 	Measured float64 `json:"measured"`
 	Unit     string  `json:"unit"`
-	// Operator is "≥" or "≤". It is empty if the result has no bound.
+	// Operator says how the result must compare with Bound: "≥" or "≤". It is empty for
+	// informational results.
 	Operator string  `json:"must,omitempty"`
 	Bound    float64 `json:"bound"`
-	// Details explains the bound or how the value was computed.
+	// Details explains how Bound was chosen or how Measured was computed.
 	Details string `json:"because,omitempty"`
 	Pass    bool   `json:"pass"`
 }
 
-// note records a result that has no bound.
+// note records an informational result, which has no pass or fail threshold.
 func (b *bench) note(name, unit string, measured float64, details string) {
 	b.results = append(b.results, benchResult{Name: name, Measured: measured, Unit: unit, Details: details, Pass: true})
 }
@@ -34,7 +35,7 @@ func (b *bench) atMost(name, unit string, measured, bound float64, details strin
 	b.results = append(b.results, benchResult{name, measured, unit, "≤", bound, details, measured <= bound})
 }
 
-// report prints all measurements. It returns an error if any result violates its bound.
+// report prints all measurements. It returns an error if any result misses its threshold.
 func (b *bench) report(w io.Writer, format string) error {
 	b.evaluateTraffic()
 	b.evaluateChanges()
@@ -122,7 +123,8 @@ func (b *bench) summaryTable(t *tabwriter.Writer) {
 	t.Flush()
 }
 
-// evaluateTraffic summarizes the traffic measurements and compares them with their bounds.
+// evaluateTraffic summarizes the traffic measurements and checks them against the benchmark's
+// thresholds.
 func (b *bench) evaluateTraffic() {
 	toHAProxy := []float64{0.6, 0.7, 0.9}
 	failed, requests := 0, ""

@@ -24,8 +24,8 @@ import (
 )
 
 const (
-	// shortWait is how long a Machine's deletion may be blocked in the scenarios that test this
-	// timeout.
+	// shortWait is the maxWait (the limit on blocking a Machine's deletion) in the scenarios that let
+	// it expire.
 	shortWait = 5 * time.Second
 	// managerMetrics is the manager's metrics address.
 	managerMetrics = "127.0.0.1:9400"
@@ -71,8 +71,9 @@ func (c *cluster) waitForBlockedDeletion(m *capiv1.Machine, reason string) {
 	})
 }
 
-// deleteWithPreTerminateHook checks that a PreTerminate hook lets the Node drain but keeps the
-// infrastructure until the proxies have drained the Machine.
+// deleteWithPreTerminateHook checks that with a PreTerminate hook, Cluster API drains the Node but
+// does not delete the Machine's infrastructure until the proxies have drained the Machine's
+// connections.
 func deleteWithPreTerminateHook(c *cluster, v *trafficClient) {
 	restore := c.setHooks(clusterv1.HookPreTerminate, 4*machineTimeout, clusterv1.OnMaxWaitRelease, 5*defaultDrainTimeout)
 	m := c.deleteWatchedMachine(v)
@@ -117,8 +118,8 @@ func blockAfterMaxWait(c *cluster, v *trafficClient) {
 	restore()
 }
 
-// releaseAfterMaxWait checks that with onMaxWait: Release, a Machine is deleted although the proxy
-// hangs. Requests may fail until the proxy recovers.
+// releaseAfterMaxWait checks that with onMaxWait: Release, a Machine is deleted even though a hung
+// proxy never confirms the drain. Requests may fail until the proxy recovers.
 func releaseAfterMaxWait(c *cluster, v *trafficClient) {
 	m, resume, restore := c.deleteWithHungProxy(v, clusterv1.OnMaxWaitRelease)
 	c.waitForDeletion(m)
@@ -148,7 +149,8 @@ func (c *cluster) testManagerCleanup() {
 	c.delete()
 }
 
-// gauge scrapes an address and returns the value of a metric without labels.
+// gauge scrapes the metrics endpoint at the given address and returns the value of an unlabeled
+// metric.
 func gauge(ctx context.Context, at, name string) (float64, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+at+"/metrics", nil)
 	if err != nil {

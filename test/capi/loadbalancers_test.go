@@ -21,7 +21,7 @@ import (
 const defaultDrainTimeout = 2 * time.Second
 
 // hookedLoadBalancer returns a control plane LoadBalancer that blocks each Machine's deletion until
-// it is drained. Its maxWait exceeds the test timeouts, so a stuck drain fails the test.
+// the Machine is drained. maxWait exceeds the test timeouts, so a stuck drain fails the test.
 func hookedLoadBalancer(namespace string) *clusterv1.LoadBalancer {
 	return &clusterv1.LoadBalancer{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: clusterName},
@@ -58,8 +58,8 @@ func manualLoadBalancer(namespace string, p dataPlane) *clusterv1.LoadBalancer {
 	}
 }
 
-// writeTargets mimics a controller without deletion hooks: it adds a Machine as a target once it
-// has an address, and removes it only after the Machine is gone.
+// writeTargets mimics a controller without deletion hooks. Each Machine is a target from the time
+// it has an address until its object is gone.
 func (h *hub) writeTargets(ctx context.Context, namespace string, machines []capiv1.Machine) error {
 	targets := []v1alpha1.Target{}
 	for _, m := range machines {

@@ -48,7 +48,7 @@ type trafficClient struct {
 	watched      map[string]int // open watches by Machine
 	failures     []failure
 	ignoreBefore time.Time      // requests started before this time may fail
-	ends         map[string]int // finished watches by outcome: "cut" or "ended"
+	ends         map[string]int // number of watches that were interrupted ("cut") or finished normally ("ended")
 }
 
 // failure is a failed request or a watch that could not be opened.
@@ -173,7 +173,8 @@ type trafficStats struct {
 	longest time.Duration
 }
 
-// lostTime returns the number of failed requests multiplied by the request interval.
+// lostTime estimates the total downtime as the number of failed requests times the request
+// interval.
 func (l trafficStats) lostTime() time.Duration { return time.Duration(l.failed) * *requestInterval }
 
 func (v *trafficClient) stats() trafficStats {

@@ -15,8 +15,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// testAllocation checks that a LoadBalancer becomes Programmed, and its address is freed after
-// deletion, only once every running proxy has applied the change.
+// testAllocation checks that a LoadBalancer becomes Programmed only after every running proxy
+// serves it. After the LoadBalancer is deleted, its address is freed only when no proxy serves it.
 func testAllocation(h *hub) {
 	h.startManager(app.LeaderElection{})
 	h.setup("192.0.2.0/30")
@@ -66,7 +66,8 @@ func testAllocation(h *hub) {
 		h.t.Errorf("recreated LoadBalancer has address %s, want %s", addressOf(second), address.Name)
 	}
 
-	// A new port is recorded in the Address, and the new generation is programmed.
+	// After a port is added, the Address object lists it and the LoadBalancer becomes Programmed
+	// again.
 	h.update(second, func(client.Object) {
 		second.Spec.Ports = append(second.Spec.Ports, clusterv1.Port{Port: 443, Protocol: clusterv1.ProtocolTCP})
 	})
@@ -107,8 +108,8 @@ func testProxyMembership(h *hub) {
 	h.waitFor(l, "Programmed=True", "Ready=True")
 }
 
-// testRejectedPort checks that a port that a proxy rejects does not affect other ports, and that
-// the error clears when the proxy stops reporting it.
+// testRejectedPort makes a proxy reject one port. The other ports must be unaffected, and the error
+// must clear when the proxy stops rejecting the port.
 func testRejectedPort(h *hub) {
 	h.startManager(app.LeaderElection{})
 	h.setup("192.0.2.16/30")

@@ -127,8 +127,8 @@ func (h *hub) checkManagerRBAC(clusterRole string) {
 	h.checkRBAC("manager", clusterRole)
 }
 
-// checkRBAC checks that no write of the ServiceAccount fairlead-<component> was denied and that it
-// used every write permission in clusterRole.
+// checkRBAC checks that the ServiceAccount fairlead-<component> was never denied a write, and used
+// every write permission in clusterRole.
 func (h *hub) checkRBAC(component, clusterRole string) {
 	h.t.Helper()
 	all, _, err := h.Writes(0)
@@ -153,7 +153,7 @@ func (h *hub) checkRBAC(component, clusterRole string) {
 					continue
 				}
 				what := verb + " " + resource
-				if !used[what] && (component == "manager" || what != "patch events") { // only repeated events are patched
+				if !used[what] && (component == "manager" || what != "patch events") { // The agent patches an Event only if it repeats, so that permission may be unused.
 					h.t.Errorf("the %s never used its permission to %s", component, what)
 				}
 			}
@@ -284,9 +284,11 @@ func (h *hub) address(l *clusterv1.LoadBalancer) *v1alpha1.Address {
 	return &v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: addressOf(l)}}
 }
 
-// expire makes the manager release an Address whose LoadBalancer is missing, instead of keeping it
-// for a day. It sets the retain-until annotation on the Tenant too: if another scenario restored
-// the hub, the manager would otherwise wait for the Tenant's agent, which is not running.
+// expire makes the manager release an Address whose LoadBalancer is missing, instead of keeping the
+// Address for a day.
+//
+// It also sets the Tenant's retain-until annotation. Otherwise, after another scenario restores the
+// hub, the manager would wait for the Tenant's agent, which is not running.
 func (h *hub) expire(a *v1alpha1.Address) {
 	h.t.Helper()
 	poll.Eventually(h.t, waitTimeout, "Address "+a.Name+" to start releasing", func(ctx context.Context) error {

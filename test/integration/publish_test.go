@@ -159,7 +159,7 @@ func (f *targetFixture) waitForDescription(id, want string) {
 }
 
 // testPublishing checks that a LoadBalancer's address becomes its Cluster's control plane endpoint.
-// It restarts the manager, and returns how often each Cluster should have been patched.
+// The test restarts the manager, and returns the expected number of patches to each Cluster.
 func (h *hub) testPublishing(stop func()) map[string]int {
 	h.t.Helper()
 	of := &hub{Cluster: h.Cluster, t: h.t, name: "publishing"}
@@ -238,7 +238,7 @@ func (f *targetFixture) testEndpointConflicts() {
 }
 
 // testMultipleLoadBalancers checks that a Cluster with several LoadBalancers gets its endpoint from
-// the one that it names.
+// the explicitly selected one.
 func (f *targetFixture) testMultipleLoadBalancers() {
 	f.t.Helper()
 	inside, workers := f.newClusterLoadBalancer("inside", "managed", clusterv1.LoadBalancerSpec{Role: clusterv1.RoleControlPlane}), f.newClusterLoadBalancer("workers", "managed", clusterv1.LoadBalancerSpec{})
@@ -302,9 +302,9 @@ func (f *targetFixture) testRestartAndDeletion(stop func(), writes map[string]in
 	})
 }
 
-// testClassAnnotation checks that annotating a Cluster with a LoadBalancerClass gives it a
-// LoadBalancer and an endpoint before it has Machines. If deleted, the LoadBalancer is recreated
-// with the same address.
+// testClassAnnotation checks that a Cluster annotated with a LoadBalancerClass gets a LoadBalancer
+// and an endpoint, even without Machines. If the LoadBalancer is deleted, the manager must recreate
+// it with the same address.
 func (f *targetFixture) testClassAnnotation(writes map[string]int) {
 	f.t.Helper()
 	c := f.newCluster("opted-in", nil)
@@ -312,8 +312,8 @@ func (f *targetFixture) testClassAnnotation(writes map[string]int) {
 	f.Create(f.t, c)
 	writes["opted-in"] = 1
 	l, e := f.newClusterLoadBalancer("opted-in-api", "opted-in", clusterv1.LoadBalancerSpec{}), f.newEndpoint("opted-in", "opted-in", "", 0)
-	// published waits until a LoadBalancer other than the one with the given UID provides the
-	// Cluster's endpoint, and returns its address.
+	// published waits until a LoadBalancer provides the Cluster's endpoint, and returns the address.
+	// It ignores the LoadBalancer with the given UID.
 	published := func(not types.UID) string {
 		f.t.Helper()
 		f.eventually("the endpoint to be published", func(ctx ctx) error {

@@ -16,9 +16,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// testTargetGroupNameConflict creates a TargetGroup with the name that the manager needs for its
-// own. The manager must report the conflict, and still let a Machine's deletion proceed after
-// maxWait.
+// testTargetGroupNameConflict occupies the name of a TargetGroup that the manager needs to create.
+// The manager must report the conflict, and still let a Machine's deletion proceed after maxWait.
 func testTargetGroupNameConflict(f *targetFixture) {
 	f.waitForStates()
 	f.Delete(f.t, f.lb)
@@ -46,8 +45,8 @@ func testTargetGroupNameConflict(f *targetFixture) {
 	f.waitForStates("a2=active")
 }
 
-// testWithoutClusterName checks that a LoadBalancer without clusterName keeps its targets when
-// their Cluster is paused and all Machines disappear, as in clusterctl move. The targets stay until
+// testWithoutClusterName pauses a Cluster and removes all its Machines, as clusterctl move does. A
+// LoadBalancer that selects those Machines without setting clusterName must keep its targets until
 // new Machines appear.
 func testWithoutClusterName(f *targetFixture) {
 	f.update(f.lb, func(o client.Object) {
@@ -96,8 +95,8 @@ func testWithoutClusterName(f *targetFixture) {
 	f.waitForSynced("True/AsExpected")
 }
 
-// testSyncBlocked checks that the manager does not add Machines as targets if the LoadBalancer's
-// class is missing, or if a user has already created a TargetGroup for it.
+// testSyncBlocked checks that the manager does not add Machines as targets of a LoadBalancer whose
+// class is missing, or that already has a user-created TargetGroup.
 func testSyncBlocked(f *targetFixture) {
 	other := &targetFixture{hub: f.hub, proxy: f.proxy, lb: &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: f.name, Name: "other"}, Spec: *f.lb.Spec.DeepCopy()}}
 	other.lb.Spec.ClassName = "nonexistent"

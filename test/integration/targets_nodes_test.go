@@ -93,8 +93,8 @@ func (f *targetFixture) waitForOpenConnections(name, state string) {
 	})
 }
 
-// testNodeTargets checks that Nodes are drained when they are disabled, deselected or excluded. Two
-// LoadBalancers with the same name in different namespaces select them.
+// testNodeTargets checks that Nodes are drained when they are disabled, deselected or excluded. The
+// Nodes are targets of two LoadBalancers that have the same name in different namespaces.
 func testNodeTargets(f *targetFixture) {
 	n1, n2, n3 := f.createNode("n1"), f.createNode("n2"), f.createNode("n3")
 	f.waitForSynced("False/Forbidden")
@@ -142,8 +142,8 @@ func testNodeTargets(f *targetFixture) {
 	testNodeCleanup(f, other, n1, n2, n3)
 }
 
-// testInvalidNodeSpec checks that an empty selector or a clusterName is invalid for Node targets
-// and leaves the targets unchanged.
+// testInvalidNodeSpec checks that a LoadBalancer with Node targets is invalid if it has an empty
+// selector or sets clusterName. Its existing targets must stay unchanged.
 func testInvalidNodeSpec(f *targetFixture) {
 	f.createNode("w1")
 	f.createNode("w2")

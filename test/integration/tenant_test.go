@@ -88,7 +88,7 @@ func testTenantLifecycle(h *hub) {
 }
 
 // testClusterBinding checks that a Tenant accepts only the first cluster whose agent connects,
-// until an operator assigns it another.
+// until an operator binds the Tenant to a different cluster.
 func (h *hub) testClusterBinding(tn *v1alpha1.Tenant, lease *coordinationv1.Lease) {
 	h.t.Helper()
 	both := func(t *v1alpha1.Tenant) error {
@@ -214,8 +214,8 @@ func (h *hub) testAgentPermissions() {
 	}
 }
 
-// testNamespaceConflict checks that a Tenant adopts an existing namespace only if it has the tenant
-// label, and does not delete it.
+// testNamespaceConflict checks that a Tenant adopts an existing namespace only if the namespace has
+// the tenant label, and that deleting the Tenant keeps an adopted namespace.
 func testNamespaceConflict(h *hub) {
 	h.startManager(app.LeaderElection{})
 	n := kubetest.Namespace(h.name)

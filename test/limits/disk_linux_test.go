@@ -62,9 +62,10 @@ func fill(t *testing.T, dir string) (ballast string) {
 	}
 }
 
-// TestFullDisk checks that a proxy that cannot save its configuration keeps applying changes, logs
-// one error, and recovers when space is available. Meanwhile it must not report an address as
-// unused, because after a restart it would load the old file and serve the address again.
+// TestFullDisk fills the disk on which a proxy saves its configuration. The proxy must keep
+// applying changes, log one error, and recover when space is available. Until then it must not
+// report an address as unused, because after a restart it would load the old file and serve the
+// address again.
 func TestFullDisk(t *testing.T) {
 	h := startHubWithManager(t)
 	dir, log := smallDisk(t), filepath.Join(t.TempDir(), "edge-1.log")
@@ -87,7 +88,7 @@ func TestFullDisk(t *testing.T) {
 		h.waitForServing(l)
 		added++
 	}
-	// Add objects until the proxy's saved configuration outgrows the disk space that it already has.
+	// Add LoadBalancers until the proxy's checkpoint file needs more space and cannot be written.
 	for countCheckpointErrors(t, log) == 0 {
 		if more(); added > 30 {
 			t.Fatal("the proxy logged no checkpoint error although the disk is full")

@@ -28,8 +28,8 @@ func (s *hostileFixture) withTarget(namespace, name string, addresses ...string)
 	return l, g
 }
 
-// testHostileTargets checks that proxies never connect to a disallowed target address in any
-// notation, and that the condition identifies the target.
+// testHostileTargets checks that proxies never connect to a disallowed target address, however the
+// address is written, and that a condition on the LoadBalancer names the target.
 func testHostileTargets(t *testing.T, s *hostileFixture) {
 	const notAllowed, invalid = clusterv1.ReasonTargetNotAllowed, clusterv1.ReasonInvalid
 	own, special := "add its range to the Tenant's spec.targetCIDRs", "add it to the Tenant's spec.targetCIDRs"
@@ -103,7 +103,8 @@ func testHostileTargets(t *testing.T, s *hostileFixture) {
 			return fmt.Errorf("%s: %+v", c.address, g.Status.Conditions)
 		})
 	}
-	// An allowed target works in IPv4-mapped notation, even next to a rejected target.
+	// An allowed address works in IPv4-mapped notation, but only if it is the target's first IPv4
+	// address.
 	mapped, g := s.withTarget("mallory", "mapped", "10.0.0.1", "::FFFF:127.0.0.1")
 	s.Create(s.t, g, mapped)
 	s.waitForRejection(mapped, clusterv1.ConditionDegraded, notAllowed, own) // Only the first address of each IP family is used.
@@ -114,8 +115,8 @@ func testHostileTargets(t *testing.T, s *hostileFixture) {
 	}
 }
 
-// notResolved is the expected condition reason for a target with a DNS name. It is empty because a
-// reason could reveal to the tenant what the name resolves to.
+// notResolved is the expected condition reason when a target is specified by DNS name. It is empty,
+// because any reason could tell the tenant which addresses the name resolves to.
 const notResolved = ""
 
 func (s *hostileFixture) deleteAndWait(l *clusterv1.LoadBalancer) {

@@ -32,8 +32,8 @@ type agent struct {
 	// that the agent completed.
 	tenant     *v1alpha1.Tenant
 	ackedEpoch int64
-	// relisted is the last resync request (the Tenant's status.hubEpoch) for which the agent relisted
-	// all resources.
+	// relisted is the value of the Tenant's status.hubEpoch when the agent last relisted all
+	// resources. The hub raises that value to request a resync.
 	relisted int64
 	// hub and incarnation are the hub's UID and restore count when checkHub last ran.
 	hub         string
@@ -90,7 +90,7 @@ func (a *agent) onBookmark(kind, string) {}
 func lbOf(o client.Object) *clusterv1.LoadBalancer { return o.(*clusterv1.LoadBalancer) }
 
 // matches reports whether l has the desired spec, comparing only the fields that the simulation
-// varies. If spec requests no address, l may request its previous one.
+// varies. It ignores l.Spec.Addresses if spec.Addresses is empty.
 func (a *agent) matches(l *clusterv1.LoadBalancer, spec clusterv1.LoadBalancerSpec) bool {
 	return equality.Semantic.DeepEqual(l.Spec.MachineHooks, spec.MachineHooks) && equality.Semantic.DeepEqual(l.Spec.HealthCheck, spec.HealthCheck) && equality.Semantic.DeepEqual(l.Spec.FailOpen, spec.FailOpen) && (len(spec.Addresses) == 0 || slices.Equal(l.Spec.Addresses, spec.Addresses)) &&
 		slices.EqualFunc(l.Spec.Ports, spec.Ports, func(x, y clusterv1.Port) bool { return x.Port == y.Port && x.TargetPort == y.TargetPort })
@@ -187,7 +187,6 @@ func (a *agent) step() bool {
 		if wanted || have.DeletionTimestamp != nil {
 			continue
 		}
-		// The simulated agent always observes the deletion of a Service.
 		if keep, _ := syncer.EvaluateOrphan(syncer.OrphanState{Owned: true, Listed: true, Absent: true, Deleted: true}); keep != "" {
 			continue
 		}

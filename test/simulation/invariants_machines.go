@@ -23,26 +23,28 @@ type machineState struct {
 	// down holds the addresses of Machines whose server is down.
 	down map[string]bool
 	// released holds the Machines that are confirmed drained and must get no traffic. unhooked holds
-	// those whose hook was removed, for example manually or after a timeout.
+	// the Machines whose deletion hook was removed, for example manually or after a timeout.
 	released, unhooked map[pair]bool
 	// removals records when each Machine's removal was requested.
 	removals map[types.UID]removal
 	// removalRequestedAt records when each Machine was last known to be deleted, disabled or
 	// deselected. Time is measured as the number of API writes so far.
 	removalRequestedAt map[types.UID]int
-	// clusterDeletedAt records when the Cluster was last terminating or missing, as the number of API
-	// writes so far.
+	// clusterDeletedAt is the last time that the Cluster was terminating or missing. Time is measured
+	// as the number of API writes so far.
 	clusterDeletedAt int
 	// toRestore holds the Machines of a replaced hub that the operator has yet to recreate.
 	toRestore []*unstructured.Unstructured
-	// origin describes the Machine reconcile that issued the current API write, or is nil.
+	// origin describes the Machine reconcile that issued the current API write. It is nil for other
+	// writes.
 	origin *reconcileSnapshot
 }
 
 // pair identifies a Machine as the target of one LoadBalancer.
 type pair struct{ loadBalancer, uid string }
 
-// removal records when a Machine's removal was requested and, unless zero, when it was canceled.
+// removal records when a Machine's removal was requested and canceled. canceled is zero while the
+// request stands.
 type removal struct{ requested, canceled time.Time }
 
 func newMachineState() machineState {
@@ -109,7 +111,8 @@ func (w *World) checkMachine(old, now client.Object) {
 }
 
 // trackRemoval records when a Machine was deleted or deselected. If the Machine is selected again
-// for less than a minute, the original time stays, because the manager may not have noticed.
+// and then removed within a minute, the first time is kept, because the manager may not have
+// noticed the interruption.
 func (w *World) trackRemoval(m *unstructured.Unstructured) {
 	uid := m.GetUID()
 	since, known := w.removals[uid]
@@ -158,7 +161,7 @@ func serving(g *v1alpha1.TargetGroup, uid string) bool {
 	return slices.ContainsFunc(g.Spec.Targets, func(t v1alpha1.Target) bool { return t.UID == uid && t.State != v1alpha1.TargetDraining })
 }
 
-// checkReleased verifies that no host has open connections to a Machine or sends it new ones.
+// checkReleased verifies that no proxy host has open connections to a Machine or opens new ones.
 func (w *World) checkReleased(p pair) {
 	for _, h := range w.hosts {
 		if !h.on || h.fenced || h.duplicated || w.untracked(h) {

@@ -8,14 +8,14 @@ import (
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 )
 
-// targetRef identifies a target by its index in a snapshot of its TargetGroup.
+// targetRef identifies a target by its index in one version of its TargetGroup.
 type targetRef struct {
 	group *v1alpha1.TargetGroup
 	at    int
 }
 
-// healthyMachines returns, by UID, the Machines of the named LoadBalancer that at least one live
-// proxy has reported to m as healthy.
+// healthyMachines returns the named LoadBalancer's Machines, by UID, that manager m considers
+// healthy because at least one live proxy reported so.
 func (m *manager) healthyMachines(name string) map[string]targetRef {
 	out := map[string]targetRef{}
 	for _, o := range m.w.server.list(targetGroups) {
@@ -32,8 +32,8 @@ func (m *manager) healthyMachines(name string) map[string]targetRef {
 	return out
 }
 
-// seesHealthy reports whether m knows of a live proxy that finds the target healthy. It returns
-// false after a hub restore or replacement, when reports may be stale.
+// seesHealthy reports whether manager m knows of a live proxy that finds the target healthy. It
+// returns false after a hub restore or replacement, when the proxies' reports may be stale.
 func (m *manager) seesHealthy(x targetRef) bool {
 	if m.w.change != nil {
 		return false
@@ -48,8 +48,9 @@ func (m *manager) seesHealthy(x targetRef) bool {
 	}}, all).Healthy > 0
 }
 
-// invalidateHealth is called when a TargetGroup of the named LoadBalancer is written. It discards
-// the health recorded for concurrent reconciles, which may now be stale.
+// invalidateHealth forgets which targets were healthy when other running reconciles of the named
+// LoadBalancer began. It is called after a write to one of that LoadBalancer's TargetGroups, which
+// can make that information stale.
 func (w *World) invalidateHealth(name string) {
 	for _, m := range w.mgrs {
 		if d := m.snapshot; d != nil && d != w.origin && d.name == name {
@@ -59,7 +60,8 @@ func (w *World) invalidateHealth(name string) {
 }
 
 // healthyThroughout reports whether a proxy found the Machine healthy both when the current
-// reconcile began and now. The manager must then drain it, even if its MachineHealthCheck failed.
+// reconcile began and now. The manager must drain such a Machine before allowing its deletion, even
+// if the Machine failed its MachineHealthCheck.
 func (w *World) healthyThroughout(uid string) bool {
 	x, was := w.origin.healthyTargets[uid]
 	return was && w.origin.m.seesHealthy(x)

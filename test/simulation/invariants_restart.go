@@ -11,8 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// checkDrops verifies that a proxy does not drop a frontend whose objects are unchanged since the
-// proxy started.
+// checkDrops verifies that a proxy keeps serving a frontend if its LoadBalancer and Address have
+// not changed since the proxy started.
 func (w *World) checkDrops(h *host, before, after *lb.Config) {
 	if h.duplicated {
 		return
@@ -32,8 +32,8 @@ func (w *World) checkDrops(h *host, before, after *lb.Config) {
 	}
 }
 
-// unchanged reports whether a frontend has been desired and allocated ever since the given resource
-// version.
+// unchanged reports whether a frontend's LoadBalancer spec and allocated Address have both stayed
+// the same since the given resource version.
 func (w *World) unchanged(f lb.FrontendID, since int64) bool {
 	l, _ := w.server.objects[loadBalancers][types.NamespacedName{Namespace: string(f.Tenant), Name: f.LoadBalancer}].(*clusterv1.LoadBalancer)
 	a, _ := w.server.objects[addresses][types.NamespacedName{Name: ipam.AddressName(f.Address)}].(*v1alpha1.Address)

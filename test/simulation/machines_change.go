@@ -9,8 +9,8 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
-// resetMachineState updates the expectations about Machines when the hub is restored or replaced by
-// next.
+// resetMachineState updates the expectations about Machines when the hub is restored or replaced.
+// next is the new API server.
 func (w *World) resetMachineState(next *server) {
 	if !w.Machines {
 		return
@@ -46,8 +46,8 @@ func (w *World) resetMachineState(next *server) {
 	}
 }
 
-// planMachineRestore picks the Machines of a replaced hub that the operator will recreate.
-// Sometimes it restores their TargetGroups first.
+// planMachineRestore picks the Machines that the simulated operator will recreate after the hub is
+// replaced. In some runs, it restores their TargetGroups before the Machines.
 func (w *World) planMachineRestore() {
 	if !w.Machines {
 		return

@@ -91,7 +91,8 @@ type server struct {
 	rejectReports map[string]bool
 	// writes counts the writes to all resources except Leases.
 	writes int
-	// observe is called for each change. now is nil for a deletion.
+	// observe is called for each change with the old and new object. The new one is nil for a
+	// deletion.
 	observe func(k kind, old, now client.Object)
 }
 
@@ -116,7 +117,7 @@ func (s *server) stamp(o client.Object) {
 	o.SetResourceVersion(strconv.FormatInt(s.version, 10))
 }
 
-// put stores o and takes ownership of it.
+// put stores o. The caller must not modify o afterwards.
 func (s *server) put(o client.Object) client.Object {
 	k := kindOf(o)
 	s.stamp(o)

@@ -30,7 +30,7 @@ const (
 	hangDetectionTime = 8 * time.Second
 )
 
-// scaled returns full if FAIRLEAD_SURVIVAL=full, and short otherwise.
+// scaled returns the full duration if FAIRLEAD_SURVIVAL is "full", and the short one otherwise.
 func scaled(short, full time.Duration) time.Duration {
 	if os.Getenv("FAIRLEAD_SURVIVAL") == "full" {
 		return full
@@ -99,7 +99,7 @@ type entryPoint interface {
 	Route(a netip.Addr, port uint16) traffic.Route
 }
 
-// allProxies returns the fleet's proxies followed by more.
+// allProxies returns the fleet's proxies, followed by the given ones.
 func (w *fixture) allProxies(more ...entryPoint) []entryPoint {
 	proxies := []entryPoint{}
 	for _, p := range w.Proxies {
@@ -187,7 +187,8 @@ func (w *fixture) checkOutage(t *testing.T, r *traffic.Report, from, to time.Tim
 	if !w.isConclusive(t, r) {
 		return
 	}
-	// A request that started just before the fault can still be in flight when it begins.
+	// Allow failures from one second earlier, because the fault also breaks requests that are in
+	// flight.
 	if problem := r.CheckOutage(from.Add(-time.Second), to); problem != "" {
 		t.Error(problem)
 	}

@@ -67,8 +67,8 @@ func (s *fixture) sharedAddress() netip.Addr {
 	return netip.AddrFrom4(a)
 }
 
-// withPools runs do while checking traffic to Services in temporary AddressPools that allocate
-// individual ports.
+// withPools creates temporary AddressPools that allocate individual ports. It then calls do while
+// it checks the traffic to Services in those pools.
 func (s *fixture) withPools(ctx context.Context, do func(context.Context) error) error {
 	if err := s.createPools(ctx); err != nil {
 		return err

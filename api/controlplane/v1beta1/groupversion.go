@@ -9,7 +9,7 @@ import (
 // GroupVersion is the API group and version of this package.
 var GroupVersion = schema.GroupVersion{Group: "controlplane.cluster.x-k8s.io", Version: "v1beta1"}
 
-// AddToScheme adds the kind of this package to a scheme.
+// AddToScheme registers ExternalControlPlane and its list type with a scheme.
 func AddToScheme(s *runtime.Scheme) error {
 	s.AddKnownTypes(GroupVersion, &ExternalControlPlane{}, &ExternalControlPlaneList{})
 	metav1.AddToGroupVersion(s, GroupVersion)

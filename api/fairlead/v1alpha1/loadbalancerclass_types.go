@@ -29,7 +29,8 @@ const (
 
 // ClassProxy implements LoadBalancers with Fairlead proxies.
 type ClassProxy struct {
-	// pool selects the Proxies that have this spec.pool.
+	// pool is the name of the proxy pool that serves this class. A Proxy joins a pool through its
+	// spec.pool.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=63
 	Pool string `json:"pool"`
@@ -37,8 +38,9 @@ type ClassProxy struct {
 	// (ActiveStandby). Defaults to ActiveActive.
 	// +optional
 	Placement Placement `json:"placement,omitempty"`
-	// assignAddresses makes a proxy add each address to its host for as long as it serves the
-	// address. Defaults to false, for addresses that are already configured.
+	// assignAddresses makes a proxy add each load balancer IP address to a network interface of its
+	// host while it serves that address. Defaults to false, which leaves the host's IP addresses
+	// unchanged.
 	// +optional
 	AssignAddresses bool `json:"assignAddresses,omitempty"`
 	// sourceIP selects whether targets see the client's address (Preserve) or the proxy's
@@ -57,11 +59,11 @@ type ClassService struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	LoadBalancerClass string `json:"loadBalancerClass,omitempty"`
-	// annotations are added to the generated objects.
+	// annotations are added to the generated Services.
 	// +optional
 	// +kubebuilder:validation:MaxProperties=64
 	Annotations map[string]string `json:"annotations,omitempty"`
-	// labels are added to the generated objects.
+	// labels are added to the generated Services.
 	// +optional
 	// +kubebuilder:validation:MaxProperties=64
 	Labels map[string]string `json:"labels,omitempty"`
@@ -70,14 +72,14 @@ type ClassService struct {
 // ClassHooksOnly is for load balancers that another controller manages. Fairlead only delays a
 // Machine's deletion until that controller has drained the Machine.
 type ClassHooksOnly struct {
-	// infrastructureRef identifies the external load balancer. It is immutable, because the target
-	// states that its controller reported would not apply to another load balancer.
+	// infrastructureRef identifies the external load balancer. This field is immutable, because
+	// target states reported for one load balancer are not valid for another.
 	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="infrastructureRef is immutable: create another LoadBalancerClass and recreate the LoadBalancers with it"
 	InfrastructureRef clusterv1.ObjectReference `json:"infrastructureRef"`
 }
 
-// ClassDefaults holds values for fields that a LoadBalancer omits. They are never copied into its
-// spec.
+// ClassDefaults holds default values for fields that a LoadBalancer omits. The defaults apply
+// without being written to the LoadBalancer's spec.
 type ClassDefaults struct {
 	// drainTimeout is how long connections to a removed target stay open. Defaults to 5m.
 	// +optional

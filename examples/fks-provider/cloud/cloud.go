@@ -54,8 +54,9 @@ type Resource struct {
 	Endpoint  netip.AddrPort
 }
 
-// Cloud is the simulated cloud. Its methods are idempotent and safe for concurrent use. If the ID
-// is empty, they find a resource by its owner, a key that the caller chose at creation.
+// Cloud is the simulated cloud. Its methods are idempotent and safe for concurrent use. They look
+// up a resource by their id argument or, if that is empty, by owner, a key that the caller chose
+// when it created the resource.
 type Cloud struct {
 	options Options
 	mu      sync.Mutex
@@ -143,8 +144,8 @@ func (c *Cloud) describe(r *record) ControlPlane {
 
 var versionPattern = regexp.MustCompile(`^v[0-9]+\.[0-9]+\.[0-9]+$`)
 
-// EnsureControlPlane creates a control plane if the owner has none, and updates its version. The
-// listen address never changes after creation.
+// EnsureControlPlane creates a control plane for owner, or updates the Kubernetes version of the
+// existing one. The listen address never changes after creation.
 func (c *Cloud) EnsureControlPlane(ctx context.Context, id, owner string, s Spec) (ControlPlane, error) {
 	if err := c.begin(ctx); err != nil {
 		return ControlPlane{}, err
@@ -246,7 +247,8 @@ func (c *Cloud) DeleteControlPlane(ctx context.Context, id, owner string) error 
 	return c.save()
 }
 
-// EnsureResource creates a resource, such as a bastion host, if the owner has none.
+// EnsureResource returns the resource, such as a bastion host, with the given ID or owner. If id is
+// empty and the owner has no resource, it creates one.
 func (c *Cloud) EnsureResource(ctx context.Context, id, owner string) (Resource, error) {
 	if err := c.begin(ctx); err != nil {
 		return Resource{}, err

@@ -13,7 +13,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// kindsWithoutCRD have no CRD in testdata because their providers' Go modules are unavailable.
+// kindsWithoutCRD lists the InfraCluster kinds that have no CRD in testdata, because their
+// providers' Go modules are unavailable.
 var kindsWithoutCRD = []string{"HetznerCluster", "Metal3Cluster", "MicrovmCluster", "NutanixCluster", "OpenStackCluster", "ProxmoxCluster", "TinkerbellCluster"}
 
 // Every InfraCluster field that Fairlead reads or writes must have the expected type in all served

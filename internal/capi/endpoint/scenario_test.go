@@ -95,17 +95,18 @@ func TestClusterScenarios(t *testing.T) {
 		assertEqual(t, "problems", reasons(p), []string(nil))
 	})
 	t.Run("externally managed endpoint", func(t *testing.T) {
-		// A LoadBalancer without an endpoint gets the Cluster's.
+		// A LoadBalancer without an endpoint gets the Cluster's endpoint.
 		f, p := converge(t, Input{Cluster: test, LoadBalancer: lb(up)})
 		assertEqual(t, "the LoadBalancer", f.LoadBalancer.Spec, test)
 		assertEqual(t, "the Cluster", f.Cluster, test)
 		assertEqual(t, "the ClusterEndpoint", *p.Generated, Generated{test, FromCluster})
-		// A different endpoint on the LoadBalancer is a conflict.
+		// It is a conflict if the LoadBalancer's endpoint differs from the Cluster's.
 		f, p = converge(t, Input{Cluster: test, LoadBalancer: lb(up, spec(elb))})
 		assertEqual(t, "problems", reasons(p), []string{ReasonEndpointConflict})
 		assertEqual(t, "the Cluster", f.Cluster, test)
 		assertEqual(t, "the LoadBalancer", f.LoadBalancer.Spec, elb)
-		// An equivalent endpoint or a matching alternate endpoint is not a conflict.
+		// The LoadBalancer does not conflict with the Cluster if it spells the same endpoint
+		// differently, or lists the Cluster's endpoint as an alternate.
 		_, p = converge(t, Input{Cluster: test, LoadBalancer: lb(up, spec(HostPort{"TEST.example.com.", 443}))})
 		assertEqual(t, "problems", reasons(p), []string(nil))
 		_, p = converge(t, Input{Cluster: test, LoadBalancer: lb(up, spec(elb), func(l *LoadBalancer) { l.Alternates = []HostPort{test} })})
@@ -129,7 +130,7 @@ func TestClusterScenarios(t *testing.T) {
 	})
 }
 
-// These are the two LoadBalancer scenarios of the Cluster API load balancer proposal.
+// These two scenarios come from the Cluster API load balancer proposal.
 func TestLoadBalancerScenarios(t *testing.T) {
 	t.Run("externally managed endpoint", func(t *testing.T) {
 		// The provider must not create the load balancer until the Cluster's endpoint is copied to the
@@ -141,8 +142,8 @@ func TestLoadBalancerScenarios(t *testing.T) {
 		f, p = converge(t, f)
 		assertEqual(t, "ProviderMayStart", p.ProviderMayStart, true)
 		assertEqual(t, "the provider object", f.LoadBalancer.Provider.Spec, test)
-		// The LoadBalancer's endpoint overwrites the provider object's endpoint only until the external
-		// load balancer exists.
+		// The controller overwrites the provider object's endpoint with the LoadBalancer's endpoint,
+		// but only before the external load balancer is created.
 		f.LoadBalancer.Provider = &Provider{Spec: elb}
 		f, _ = converge(t, f)
 		assertEqual(t, "the provider object", f.LoadBalancer.Provider.Spec, test)

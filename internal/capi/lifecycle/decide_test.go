@@ -15,7 +15,7 @@ const (
 )
 
 var (
-	// hooked has the default settings for Machine targets.
+	// hooked is a LoadBalancer with the default settings for Machine deletion hooks.
 	hooked     = LoadBalancer{HooksEnabled: true, MaxWait: 10 * time.Minute, ReleaseOnMaxWait: true}
 	allHealthy = TargetObservation{Live: 2, Healthy: 2}
 	gone       = TargetObservation{Drained: true}
@@ -129,7 +129,7 @@ func TestDecide(t *testing.T) {
 		"deleted with a hook but unlisted":                  {hooked, activeTarget(deleting, unlisted, was("")), other(), Removing, ReasonDraining, draining, true},
 		"deleted with a hook, unlisted and without address": {hooked, activeTarget(deleting, unlisted, addressless, was(Waiting)), other(), Removing, ReasonDraining, draining, true},
 
-		// Cases in which a Machine's deletion may or may not proceed before the drain completes.
+		// These cases test when a Machine's deletion may proceed before its drain completes.
 		"release hook: the LoadBalancer is deleted":                     {with(func(l *LoadBalancer) { l.Deleting = true }), activeTarget(), other(), Removing, ReasonDraining, draining, false},
 		"release hook: Cluster or control plane is deleted":             {with(func(l *LoadBalancer) { l.ClusterDeleting = true }), activeTarget(deleting), other(fresh), Removing, ReasonDraining, draining, false},
 		"release hook: hooks are switched off":                          {hookless, activeTarget(deleting, was(Removing), drainingWith(open)), other(), Removing, ReasonDraining, draining, false},
@@ -199,8 +199,9 @@ func TestMessageNamesPendingProxies(t *testing.T) {
 	}
 }
 
-// maxWait limits how long a Machine's deletion is blocked. Time spent paused does not count toward
-// it, and time spent serving uses up at most half of it.
+// maxWait limits how long a Machine's deletion is blocked. Time during which the Cluster is paused
+// does not count. Time during which the Machine still receives traffic counts for at most half of
+// maxWait.
 func TestEffectiveWait(t *testing.T) {
 	for _, c := range []struct {
 		passed         time.Duration

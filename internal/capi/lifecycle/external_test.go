@@ -46,8 +46,8 @@ func TestObserveAnnotations(t *testing.T) {
 	}
 }
 
-// Changing the desired state clears the observed state, but does not affect unrelated annotations
-// or those of other LoadBalancers.
+// Changing a Machine's desired-state annotation for one LoadBalancer clears the matching
+// observed-state annotation. All other annotations stay unchanged.
 func TestDesiredStateChangeClearsObservedState(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		have := map[string]string{"example.com/x": "y", ObservedStatePrefix + "internal": "Gone"}

@@ -7,7 +7,8 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 )
 
-// Strip removes the annotations of all LoadBalancers and keeps those from other writers.
+// Strip removes the annotations that Fairlead set on a Machine for any LoadBalancer, and keeps all
+// other annotations.
 func TestStrip(t *testing.T) {
 	ours := func(before map[string]string, names ...string) map[string]string {
 		for _, n := range names {

@@ -32,8 +32,8 @@ const (
 	notAllowed    = "not_allowed"
 )
 
-// declined is the dial result if the target is draining or the client's connection was aborted. It
-// does not count against Options.ConnectAttempts.
+// declined is the dial result if the target is draining or the client's connection was aborted. A
+// declined dial does not count toward the limit in Options.ConnectAttempts.
 const declined = ""
 
 // dialer is a client's TCP connection or UDP flow that needs a target.
@@ -58,8 +58,9 @@ func (a *attempts) has(m *target) bool {
 	return false
 }
 
-// connect selects a target for c and dials it. It returns nil if all attempts fail. Otherwise the
-// caller must remove c from the returned target when the session ends.
+// connect selects a target for client c and dials it. It returns nil if all attempts fail.
+// Otherwise the caller must remove c from the returned target's open connections when the client is
+// done.
 func (d *Dataplane) connect(c dialer, from netip.AddrPort, p *pool) *target {
 	var first [DefaultConnectAttempts]*target
 	a := attempts{left: d.opts.ConnectAttempts, tried: first[:0]}
@@ -70,7 +71,7 @@ func (d *Dataplane) connect(c dialer, from netip.AddrPort, p *pool) *target {
 			return m
 		}
 		if a.left > 0 && !c.isClosed() && (p.config.Load() != config || config.table.state.Load() != state) {
-			continue // The targets changed, so retry with the new table.
+			continue // The targets changed, so select one again.
 		}
 		reason := connectFailed
 		if len(state.targets) == 0 {
@@ -109,7 +110,7 @@ func (d *Dataplane) tryTargets(c dialer, from netip.AddrPort, p *poolConfig, s *
 	return nil
 }
 
-// dial makes one attempt to connect c to m and reports whether it succeeded.
+// dial makes one attempt to connect client c to target m and reports whether it succeeded.
 func (d *Dataplane) dial(c dialer, m *target, port uint16, a *attempts) bool {
 	if a.has(m) {
 		return false
@@ -140,12 +141,12 @@ func (d *Dataplane) dial(c dialer, m *target, port uint16, a *attempts) bool {
 }
 
 const (
-	// A reset within earlyResetWindow of the dial suggests that the target accepts connections but
-	// cannot serve them.
+	// If a target resets a connection within earlyResetWindow of the dial, it probably accepts
+	// connections but cannot serve them.
 	earlyResetWindow = time.Second
-	// earlyResetThreshold is the number of consecutive early resets after which a target is tried
-	// last. It applies only if the client sent data, because a bad request can also cause a reset.
-	// Otherwise one reset is enough.
+	// earlyResetThreshold is how many consecutive connections a target must reset without responding
+	// before new clients try that target last. The threshold allows for resets caused by bad
+	// requests. If the client has sent no data, one reset is enough.
 	earlyResetThreshold = 3
 )
 
@@ -181,7 +182,7 @@ func (d *Dataplane) recordDialResult(address netip.AddrPort, err error) string {
 			d.log.Error("failed to connect to target: this host is out of file descriptors, memory or ephemeral ports", "target", address.String(), "err", err)
 		})
 		return noResources
-	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, syscall.ECONNRESET): // The target's other ports may still work.
+	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, syscall.ECONNRESET): // Avoid only this port; the target's other ports may work.
 		d.penalties.add(address, refusedPenalty)
 		d.opts.Suspect(address.Addr())
 		return refused

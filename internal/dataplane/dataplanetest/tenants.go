@@ -77,7 +77,8 @@ func neighbor(targets ...lb.Target) service {
 }
 
 // testInvalidConfig applies invalid configurations for one tenant and checks that another tenant is
-// unaffected. Like the proxy, it omits frontends that Check rejects.
+// unaffected. As the real proxy does, it first removes the frontends that the data plane's Check
+// method rejects.
 func testInvalidConfig(w *testEnv, p *proxy) {
 	bad := map[string]func(*lb.Snapshot){
 		"no such protocol": func(s *lb.Snapshot) { s.Frontends[0].ID.Protocol = "QUIC" },

@@ -1,8 +1,9 @@
 // Package hostaddr adds and removes addresses on the host's loopback interface.
 //
-// Each address is labeled in the kernel: IFA_PROTO identifies Fairlead, and the metric, which has
-// no effect on a single-host address, identifies the Owner. A process can therefore recognize the
-// addresses that its predecessor added and leave all others alone.
+// The package marks each address with two kernel attributes. IFA_PROTO identifies Fairlead. The
+// route metric, which has no effect on a /32 or /128 address, identifies the Owner. After a
+// restart, a process can therefore recognize the addresses that it added and leave all others
+// alone.
 //
 // Changing addresses requires CAP_NET_ADMIN. Listing them requires no privileges.
 package hostaddr

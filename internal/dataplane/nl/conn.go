@@ -96,7 +96,7 @@ func (c *Conn) send(b []byte) error {
 	}
 }
 
-// receive passes messages to the callback until it returns true or an error.
+// receive passes netlink messages to the callback until the callback returns true or an error.
 func (c *Conn) receive(each func(message) (last bool, err error)) error {
 	for {
 		n, _, err := unix.Recvfrom(c.fd, c.in, unix.MSG_TRUNC)
@@ -192,9 +192,9 @@ func (c *Conn) Get(kind uint16, head []byte, attrs Attrs, headLen int, each func
 	})
 }
 
-// Dump requests a list and passes each entry's header (headLen bytes) and attributes to the
-// callback. Both are valid only during the call. If the callback fails, Dump discards the remaining
-// entries and returns that error. If the error is ErrInterrupted, entries may be missing.
+// Dump sends a netlink dump request and passes each entry's header (headLen bytes) and attributes
+// to the callback, which must not retain them. If the callback fails, Dump discards the remaining
+// entries and returns that error. If Dump returns ErrInterrupted, entries may be missing.
 func (c *Conn) Dump(kind uint16, head []byte, attrs Attrs, headLen int, each func(head []byte, attrs Attrs) error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -12,7 +12,7 @@ const (
 	burstWindow = 500 * time.Millisecond
 	// maxDeferral is the longest time that a write is deferred.
 	maxDeferral = 3 * time.Second
-	// pollInterval is how often the Deferrer checks whether a burst has ended.
+	// pollInterval is how often the Deferrer checks whether a burst of urgent writes has ended.
 	pollInterval = 100 * time.Millisecond
 )
 
@@ -35,8 +35,7 @@ type recentWrites struct {
 	oldest int
 }
 
-// deferral records when the Deferrer began to postpone a key's writes. Each key is postponed at
-// most once per burst.
+// deferral records when the Deferrer began to postpone a key's non-urgent writes.
 type deferral struct {
 	since    time.Time
 	enqueued bool
@@ -97,7 +96,8 @@ func (w *Deferrer[K]) schedulePoll() {
 	}
 }
 
-// poll enqueues the deferred keys whose burst has ended or that have waited for maxDeferral.
+// poll enqueues each deferred key once the burst of urgent writes in its group has ended, or the
+// key has waited for maxDeferral.
 func (w *Deferrer[K]) poll() {
 	var ready []K
 	w.mu.Lock()

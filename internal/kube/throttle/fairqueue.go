@@ -12,8 +12,7 @@ const (
 	// processing time, up to maxCooldown.
 	cooldownFactor = 3
 	maxCooldown    = 2 * time.Second
-	// RequeueAfter is how long a caller should wait before calling TryAcquire again if its key is not
-	// enqueued sooner.
+	// RequeueAfter is the longest time that a caller should wait before retrying a failed TryAcquire.
 	RequeueAfter = 2 * time.Second
 )
 
@@ -32,8 +31,8 @@ type FairQueue[K comparable] struct {
 // lane is a group of keys whose changes are processed one at a time.
 type lane[K comparable] struct {
 	busy        bool
-	availableAt time.Time // end of the cooldown
-	waiting     []K       // in arrival order
+	availableAt time.Time // earliest time at which the tenant's next change may be processed
+	waiting     []K       // keys that wait for their turn, in arrival order
 }
 
 // NewFairQueue returns an empty FairQueue. It calls enqueue when a waiting key should try again.
@@ -100,7 +99,8 @@ func (t *FairQueue[K]) MarkProcessed(key K, content string) {
 	t.processed[key] = content
 }
 
-// Forget drops the state of a deleted key in the named group, typically a tenant.
+// Forget drops the state of a key whose object was deleted. name is the key's group, typically a
+// tenant.
 func (t *FairQueue[K]) Forget(name string, key K) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -108,8 +108,8 @@ func (t *FairQueue[K]) Forget(name string, key K) {
 	t.removeWaiter(t.lanes[name], key)
 }
 
-// removeWaiter removes key from l, which may be nil, and enqueues the next key. The caller must
-// hold t.mu.
+// removeWaiter removes key from the waiting list of l, and enqueues the next waiting key. l may be
+// nil. The caller must hold t.mu.
 func (t *FairQueue[K]) removeWaiter(l *lane[K], key K) {
 	if l == nil {
 		return

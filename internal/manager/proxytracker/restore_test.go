@@ -9,8 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Resource versions in a Lease from before a hub restore are meaningless, even after the proxy has
-// resynchronized.
+// A proxy's Lease lists the resource versions that the proxy has applied. The manager must ignore a
+// list from before a hub restore, even after the proxy has resynced.
 func TestLeaseFromBeforeRestoreIsIgnored(t *testing.T) {
 	f := newTracker(nil)
 	px := proxyAt("", "5")

@@ -14,7 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// sampleCheckpoint returns a checkpoint file with two batches.
+// sampleCheckpoint returns the contents of a checkpoint file with two committed batches of records.
 func sampleCheckpoint(t testing.TB) []byte {
 	dir := t.TempDir()
 	f := NewWriter(OS{}, dir, Header{Proxy: "edge-1", Pool: "edge", HubUID: "h", ProxyUID: "p", InstanceID: "b"})

@@ -12,8 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// During recovery from a hub restore, the cost of an Address event must not grow with the Addresses
-// in other namespaces.
+// During recovery from a hub restore, the cost of an Address event must not grow with the number of
+// Addresses in other namespaces.
 func TestFrozenUpdateIsIncremental(t *testing.T) {
 	cost := func(served int) uint64 {
 		one, oneAt := proxytest.LoadBalancer("small", "web", "192.0.2.1")
@@ -140,8 +140,8 @@ func TestEarlierChangesApplyBeforeFreeze(t *testing.T) {
 	}
 }
 
-// The proxy must keep a deleted class while a LoadBalancer has no class name, because that
-// LoadBalancer may be using it.
+// The proxy must keep a deleted class while any LoadBalancer has an empty spec.className, because
+// that LoadBalancer may be using the class as its default.
 func TestClassIsRetainedForEmptyClassName(t *testing.T) {
 	web, webAddr := proxytest.LoadBalancer("ops", "web", "192.0.2.1")
 	web.Spec.ClassName = ""
@@ -196,8 +196,8 @@ func TestFrozenProxyServesNothingNew(t *testing.T) {
 	}
 }
 
-// The restored hub has an Address in namespace shop that the proxy does not serve yet. The proxy
-// must still keep its old configuration for shop until the agent has rewritten its objects.
+// The restored hub has an Address in namespace shop that the proxy does not serve yet. Even so, the
+// proxy must keep its old configuration for shop until the agent has resynced that namespace.
 func TestNamespaceWithExtraAllocationWaitsForAgent(t *testing.T) {
 	web, webAddr := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 	other, otherAddr := proxytest.LoadBalancer("ops", "own", "192.0.2.9")
@@ -215,8 +215,8 @@ func TestNamespaceWithExtraAllocationWaitsForAgent(t *testing.T) {
 	}
 }
 
-// After a hub restore, the proxy must not apply a restored Tenant or class to a namespace until
-// that namespace's agent has rewritten its objects.
+// After a hub restore, the proxy must keep using the previous Tenant and class for each namespace
+// until that namespace's agent has resynced.
 func TestTenantAndClassResyncWithTheirNamespaces(t *testing.T) {
 	web, webAddr := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
 	api, apiAddr := proxytest.LoadBalancer("lab", "api", "192.0.2.2")

@@ -38,8 +38,8 @@ type Options struct {
 	Binary string
 	// KubeBinary is the path of the kube binary. See testkit.KubeBinary for the default.
 	KubeBinary string
-	// Dir is the directory for data, logs and kubeconfigs. It must be empty or not exist, and is
-	// never removed. It defaults to a temporary directory.
+	// Dir is the directory for data, logs and kubeconfigs. If set, it must be empty or not exist, and
+	// is never removed. The default is a temporary directory, which Fleet.Remove deletes.
 	Dir string
 	// Dataplane is the proxies' data plane. It defaults to "builtin".
 	Dataplane string
@@ -347,7 +347,7 @@ func (f *Fleet) TakeCrashes() []string {
 	return d
 }
 
-// Stop kills all processes and releases the network. It keeps Dir; see Remove.
+// Stop kills all processes and releases the network. It does not delete Dir; call Remove for that.
 func (f *Fleet) Stop() error {
 	var errs []error
 	programs, relays := []*Component{f.Manager}, []*Relay{}

@@ -13,8 +13,8 @@ const readyTimeout = 3 * time.Minute
 type Options struct {
 	// Name appears in file names, logs and the responses of simulated Pods. It defaults to "kube".
 	Name string
-	// Dir is the directory for data, keys, logs and kubeconfigs. It must be empty or not exist, and
-	// is never removed. It defaults to a temporary directory that Stop removes.
+	// Dir is the directory for data, keys, logs and kubeconfigs. If set, it must be empty or not
+	// exist, and Stop keeps it. The default is a temporary directory, which Stop removes.
 	Dir string
 	// Subnet is a /24 within 127.0.0.0/8. It defaults to a random free one. See ControlPlane.Subnet.
 	Subnet netip.Prefix

@@ -69,7 +69,7 @@ func TestLostConnectionFails(t *testing.T) {
 	t.Parallel()
 	b := threeBackends(t)
 	edge := forward(t, b...)
-	// The distribution of connections over backends varies, so close them on all backends.
+	// Close the connections on all backends, because any backend may have some.
 	cut := 0
 	r := measure(t, Service{Name: "web", Routes: []Route{{Name: "edge-1", Address: edge}}, Rate: 200, Held: 6}, func() { cut = b[0].closeHeld() + b[1].closeHeld() + b[2].closeHeld() })
 	if cut != 6 || len(r.Lost) != cut || !strings.Contains(r.Check(), "6 of 6 long-lived connections were lost") {

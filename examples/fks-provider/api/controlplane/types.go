@@ -36,8 +36,9 @@ type FKSControlPlaneSpec struct {
 	// +kubebuilder:validation:Pattern=`^v[0-9]{1,4}\.[0-9]{1,4}\.[0-9]{1,4}$`
 	// +kubebuilder:validation:MaxLength=32
 	Version string `json:"version"`
-	// endpointFrom selects the source of the endpoint: Service (the default) lets the Foo Kubernetes
-	// Service create it, and Cluster uses the Cluster's endpoint. It is immutable.
+	// endpointFrom selects the source of the API server endpoint. With Service (the default), the Foo
+	// Kubernetes Service creates the endpoint. With Cluster, the control plane uses the Cluster's
+	// endpoint. This field is immutable.
 	// +optional
 	// +kubebuilder:default=Service
 	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="endpointFrom is immutable; create a new FKSControlPlane instead"

@@ -41,7 +41,7 @@ func TestShouldSwitch(t *testing.T) {
 		{node.ByPort, 4, "wwrr", false},
 		{node.ByPort, 3, "ww", true},
 		{node.ByPort, 3, "w.w", true},
-		{node.ByPort, 2, "w.", true}, // a dead Node must not block the return to kube-proxy checks
+		{node.ByPort, 2, "w.", true}, // one unresponsive Node must not prevent switching back to kube-proxy's /healthz
 		{node.ByPort, 2, "w", true},
 		{node.ByPort, 3, "w.r", false},
 		{node.ByPort, 3, "w.s", false},
@@ -69,7 +69,7 @@ func TestProbeAddresses(t *testing.T) {
 		{nil, ""},
 		{[][]v1alpha1.Target{{ready, dead, retained, drains, bare}, {silent}}, "10.0.0.1 10.0.0.2"},
 		{[][]v1alpha1.Target{{dead, drains}, {retained, ready}}, "10.0.0.1"},
-		{[][]v1alpha1.Target{{dead, drains, bare}, {retained}}, "10.0.0.3 10.0.0.4"}, // without ready Nodes, the others are probed
+		{[][]v1alpha1.Target{{dead, drains, bare}, {retained}}, "10.0.0.3 10.0.0.4"}, // if no Node is ready, unready and draining Nodes are probed
 	} {
 		var groups []*v1alpha1.TargetGroup
 		for _, targets := range c.groups {
@@ -81,7 +81,8 @@ func TestProbeAddresses(t *testing.T) {
 	}
 }
 
-// Once ShouldSwitch reports settled, further probe results must not change its answer.
+// Once ShouldSwitch reports that its decision is final, more probe results must not change that
+// decision.
 func TestSettledOutcomeIsFinal(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		current := rapid.SampledFrom([]node.CheckMode{node.ByHealthz, node.ByPort}).Draw(t, "present")
@@ -139,7 +140,7 @@ func TestModeSelector(t *testing.T) {
 	}
 }
 
-// A restarted agent reads from the existing TargetGroups how Nodes are health checked.
+// A restarted agent recovers the Node health check mode from the existing TargetGroups.
 func TestCheckModeOf(t *testing.T) {
 	group := func(index int, mode node.CheckMode) *v1alpha1.TargetGroup {
 		g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Name: node.GroupName(index)}, Spec: node.AssignGroups(nil, nil, mode)[0]}

@@ -92,7 +92,7 @@ func TestAddressRemovalSurvivesOutage(t *testing.T) {
 }
 
 // When a Service loses its cloud load balancer's address, the agent must remove the address from
-// the TargetGroup, even if the cache does not show it there yet.
+// the TargetGroup, even if the cached TargetGroup does not contain the address yet.
 func TestAddressRemovalSurvivesStaleCache(t *testing.T) {
 	b, hub := newAdapter(t)
 	var wrote []v1alpha1.TargetGroup
@@ -118,7 +118,7 @@ func TestAddressRemovalSurvivesStaleCache(t *testing.T) {
 	if did, err := b.applyBackend(t.Context(), bare, has); err != nil || did {
 		t.Fatalf("%v, wrote: %t", err, did)
 	}
-	// The cache now shows the earlier write that added the address.
+	// Simulate a stale cache, in which the TargetGroup still has the address.
 	has.Spec = BackendSpec(BackendTargets(full, nil))
 	if did, err := b.applyBackend(t.Context(), bare, has); err != nil || !did || len(wrote[0].Spec.Targets) > 0 {
 		t.Errorf("%v, wrote %+v", err, wrote)

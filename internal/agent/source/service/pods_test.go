@@ -114,7 +114,7 @@ func TestBuildForPods(t *testing.T) {
 		{"slice lags behind a new port", selecting, endpointSlices{endpointSlice(81, 0, a)},
 			"TCP/81, UDP/5353, a [10.0.0.1] Serving"},
 	} {
-		for range 2 { // in both orders
+		for range 2 { // The order of the EndpointSlices must not matter.
 			w := service.BuildForPods(c.s, "", nil, c.from)
 			var parts []string
 			for _, p := range w.Spec.Ports {

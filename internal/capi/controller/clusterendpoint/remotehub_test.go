@@ -22,8 +22,8 @@ func (h *fakeHub) VerifyStatus(context.Context, *clusterv1.LoadBalancer) string 
 	return h.reason
 }
 
-// A new endpoint is only published after the remote hub confirms it. Restoring a Cluster's previous
-// endpoint does not need the hub.
+// A LoadBalancer's address becomes the Cluster's endpoint only after the remote hub confirms that
+// address. Restoring the Cluster's previous endpoint needs no confirmation.
 func TestRemoteHubConfirmsNewEndpoint(t *testing.T) {
 	r, cl := newTestReconciler(t, interceptor.Funcs{}, clusterWith("", 0, withLBName), newLoadBalancer(lbName, programmed))
 	hub := &fakeHub{reason: "the hub is unreachable"}

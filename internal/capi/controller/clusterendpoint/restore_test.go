@@ -56,8 +56,9 @@ func kubeconfig() client.Object {
 	return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: key.Namespace, Name: key.Name + "-kubeconfig"}}
 }
 
-// The Cluster's endpoint is empty and the LoadBalancer's address has changed. A Cluster that used
-// the old address must get it back. One that never did must get the new address.
+// The Cluster's endpoint is empty and the LoadBalancer's address has changed. If the old address
+// was once the Cluster's endpoint, the controller must restore it. Otherwise it must use the new
+// address.
 func TestOnlyPublishedEndpointIsRestored(t *testing.T) {
 	lbRef := client.ObjectKey{Namespace: key.Namespace, Name: lbName}
 	for name, c := range map[string]struct {

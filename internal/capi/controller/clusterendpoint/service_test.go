@@ -205,8 +205,8 @@ func TestEndpointTracksService(t *testing.T) {
 	}
 }
 
-// If a user's ClusterEndpoint has the Cluster's name and its Service is missing, the generated
-// ClusterEndpoint gets a different name.
+// A user-created ClusterEndpoint already has the Cluster's name, but refers to a missing Service.
+// The controller must generate its own ClusterEndpoint under a different name.
 func TestGeneratedEndpointWithUnresolvedService(t *testing.T) {
 	e := byService(nil)
 	e.Name = key.Name

@@ -76,7 +76,8 @@ func (b *fixture) setQuota(n int32, group string) {
 	b.reconcileAll(group)
 }
 
-// setGroup creates or updates a group, or deletes it if there are no targets, and reconciles it.
+// setGroup creates or updates a TargetGroup, and then runs the reconciler. With no targets, it
+// deletes the group instead.
 func (b *fixture) setGroup(name string, targets ...string) {
 	b.Helper()
 	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: name}}
@@ -148,7 +149,7 @@ func TestStatusReportsTargetsOverQuota(t *testing.T) {
 	b.expectQuota("local", "n2 n3", "")
 	b.setGroup("more", "n5")
 	b.expectQuota("more", "", "n5")
-	b.setQuota(4, "more") // The free slot goes to the first group by name.
+	b.setQuota(4, "more") // The extra quota goes to the group whose name sorts first.
 	b.expectQuota("nodes-0", "n2 n3 n4", "n1")
 	b.expectQuota("more", "n5", "")
 	b.setGroup("more")

@@ -83,7 +83,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, _ reconcile.Request) (reconc
 	proxies, stale, failed := r.Tracker.All(), map[string][]string{}, []error(nil)
 	for _, key := range slices.SortedFunc(maps.Keys(claims), func(a, b ipam.Key) int { return strings.Compare(a.Name(), b.Name()) }) {
 		if slices.ContainsFunc(claims[key], func(c ipam.Claim) bool { _, waits := pendingPools[c.ProxyPool]; return waits }) {
-			continue // A proxy in this pool has not finished reporting. Its next update triggers another reconcile.
+			continue // Wait until every proxy in the pool has reported its addresses. A new report triggers another reconcile.
 		}
 		d, err := r.Allocator.Adopt(ctx, key, claims[key], proxies)
 		if err != nil {
@@ -128,7 +128,7 @@ func (r *Reconciler) fence(ctx context.Context, name string, addresses []string)
 	if err := r.Client.Get(ctx, types.NamespacedName{Name: name}, p); err != nil {
 		return client.IgnoreNotFound(err)
 	}
-	reason := fmt.Sprintf("The proxy's configuration predates a hub restore or replacement, and other proxies now serve these addresses for different LoadBalancers: %s.", diag.List(addresses, 3))
+	reason := fmt.Sprintf("The proxy still runs a configuration from before the hub was restored or replaced. Other proxies now serve some of its addresses for different LoadBalancers: %s.", diag.List(addresses, 3))
 	wrote, err := kube.Fence(ctx, r.Client, p, v1alpha1.Fence{By: FencedBy, Reason: reason})
 	if err != nil || !wrote {
 		return err

@@ -41,8 +41,8 @@ func newFixture(t *testing.T, tenant *v1alpha1.Tenant, more ...client.Object) *f
 	return s
 }
 
-// startProxy simulates a new proxy process that detects a hub restore. epoch is its count of
-// earlier restores.
+// startProxy simulates a new proxy process that detects a hub restore. epoch is the number of
+// earlier restores that the proxy reports.
 func (s *fixture) startProxy(name string, epoch int64) {
 	s.Tracker.SetProxy(&v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.ProxySpec{Pool: "edge"}, Status: v1alpha1.ProxyStatus{
 		InstanceID: time.Now().String(), Phase: v1alpha1.ProxyServing, Epoch: epoch,
@@ -84,8 +84,8 @@ func (s *fixture) expectEpochs(t *v1alpha1.Tenant, hub, agent int64, left time.D
 
 func deadlineIn(left time.Duration) string { return time.Now().Add(left).UTC().Format(time.RFC3339) }
 
-// A hub backup may contain the agent's resync deadline from an earlier restore. Restoring that
-// backup must start a new deadline.
+// After a hub restore, each agent has a deadline to resync its objects. If the backup contains such
+// a deadline from an earlier restore, the manager must set a new one.
 func TestRestoreResetsDeadline(t *testing.T) {
 	for name, left := range map[string]time.Duration{"expired": -100 * time.Hour, "about to expire": time.Minute, "no deadline": 0, "just set": ResyncTimeout} {
 		t.Run(name, func(t *testing.T) {
@@ -96,7 +96,7 @@ func TestRestoreResetsDeadline(t *testing.T) {
 				}
 				s := newFixture(t, tenant)
 				s.expectEpochs(s.reconcileOnce(), 5, 3, ResyncTimeout)
-				// Without another restore, the deadline stays.
+				// The resync deadline does not move unless the hub is restored again.
 				time.Sleep(ResyncTimeout - time.Second)
 				s.expectEpochs(s.reconcileOnce(), 5, 3, time.Second)
 				time.Sleep(time.Second)
@@ -109,8 +109,9 @@ func TestRestoreResetsDeadline(t *testing.T) {
 	}
 }
 
-// A running agent that never finishes rewriting its objects gets one deadline extension, even
-// across manager restarts. An agent that does not report its progress gets none.
+// After a hub restore, each agent has a deadline to resync its objects. A running agent that misses
+// it gets exactly one extension, even if the manager restarts. An agent that does not report its
+// progress gets no extension.
 func TestLiveAgentEventuallyTimesOut(t *testing.T) {
 	for name, c := range map[string]struct {
 		epoch string
