@@ -205,7 +205,7 @@ func TestMachineDrainProgress(t *testing.T) {
 		}, DrainDraining, "m1: 2 open connections"},
 		{func() { group.Status.Targets[0].State, group.Status.Targets[0].OpenConnections = stateDrained, 0 }, DrainDraining, "m1: waiting for the manager to confirm removal from LoadBalancer api"},
 		{func() { o.Machines[0] = machineNamed("m1", lifecycle.Disabled, nil) }, DrainDrained, "no proxy has open connections"},
-		{func() { o.Machines, group.Spec.Targets = o.Machines[1:], group.Spec.Targets[1:] }, DrainUnknown, "removed from the hub"},
+		{func() { o.Machines, group.Spec.Targets = o.Machines[1:], group.Spec.Targets[1:] }, DrainUnknown, "removed from the TargetGroup"},
 	} {
 		step.do()
 		if d.UpdateProgress(o); d.State != step.state || !strings.Contains(d.Message, step.wantText) || d.State == DrainDraining && d.Fix == "" {
