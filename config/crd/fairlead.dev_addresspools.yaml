@@ -142,8 +142,9 @@ spec:
                     type: object
                     x-kubernetes-map-type: atomic
                   tenants:
-                    description: tenants selects Tenants by label. If both selectors
-                      are unset, all Tenants are allowed.
+                    description: |-
+                      tenants selects Tenants by label. If neither tenants nor namespaceSelector is set, all Tenants
+                      are allowed.
                     properties:
                       matchExpressions:
                         description: matchExpressions is a list of label selector
@@ -233,8 +234,8 @@ spec:
                 properties:
                   pool:
                     description: |-
-                      pool selects the Proxies that have this spec.pool and list host addresses in spec.addresses. It
-                      is immutable.
+                      pool is the name of the proxy pool whose host addresses are used. Each Proxy in that pool lists
+                      its host's addresses in spec.addresses. This field is immutable.
                     maxLength: 63
                     minLength: 1
                     type: string

@@ -73,8 +73,8 @@ spec:
                 x-kubernetes-list-type: atomic
               defaults:
                 description: |-
-                  ClassDefaults holds values for fields that a LoadBalancer omits. They are never copied into its
-                  spec.
+                  ClassDefaults holds default values for fields that a LoadBalancer omits. The defaults apply
+                  without being written to the LoadBalancer's spec.
                 properties:
                   drainTimeout:
                     description: drainTimeout is how long connections to a removed
@@ -179,8 +179,8 @@ spec:
                 properties:
                   infrastructureRef:
                     description: |-
-                      infrastructureRef identifies the external load balancer. It is immutable, because the target
-                      states that its controller reported would not apply to another load balancer.
+                      infrastructureRef identifies the external load balancer. This field is immutable, because
+                      target states reported for one load balancer are not valid for another.
                     properties:
                       apiGroup:
                         description: apiGroup is the API group of the referenced kind.
@@ -235,8 +235,9 @@ spec:
                 properties:
                   assignAddresses:
                     description: |-
-                      assignAddresses makes a proxy add each address to its host for as long as it serves the
-                      address. Defaults to false, for addresses that are already configured.
+                      assignAddresses makes a proxy add each load balancer IP address to a network interface of its
+                      host while it serves that address. Defaults to false, which leaves the host's IP addresses
+                      unchanged.
                     type: boolean
                   placement:
                     description: |-
@@ -247,7 +248,9 @@ spec:
                     - ActiveStandby
                     type: string
                   pool:
-                    description: pool selects the Proxies that have this spec.pool.
+                    description: |-
+                      pool is the name of the proxy pool that serves this class. A Proxy joins a pool through its
+                      spec.pool.
                     maxLength: 63
                     minLength: 1
                     type: string
@@ -271,14 +274,14 @@ spec:
                     additionalProperties:
                       maxLength: 4096
                       type: string
-                    description: annotations are added to the generated objects.
+                    description: annotations are added to the generated Services.
                     maxProperties: 64
                     type: object
                   labels:
                     additionalProperties:
                       maxLength: 4096
                       type: string
-                    description: labels are added to the generated objects.
+                    description: labels are added to the generated Services.
                     maxProperties: 64
                     type: object
                   loadBalancerClass:

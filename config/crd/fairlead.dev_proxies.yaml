@@ -79,12 +79,13 @@ spec:
                   the manager when the proxy's Machine no longer exists.
                 properties:
                   by:
-                    description: by identifies the user or component that fenced the
-                      proxy.
+                    description: by identifies the user or component that marked the
+                      proxy as out of service.
                     maxLength: 253
                     type: string
                   reason:
-                    description: reason explains why the proxy was fenced.
+                    description: reason explains why the proxy was marked as out of
+                      service.
                     maxLength: 1024
                     type: string
                 required:

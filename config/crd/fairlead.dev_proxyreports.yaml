@@ -187,8 +187,9 @@ spec:
             type: object
           orphanedAddressClaims:
             description: |-
-              orphanedAddressClaims is like addressClaims, for LoadBalancers whose namespace is missing from
-              the hub. It is set only in the fairlead-system namespace.
+              orphanedAddressClaims lists the addresses that the proxy still serves, after a hub restore or
+              replacement, for LoadBalancers whose namespace is missing from the hub. It is set only in the
+              fairlead-system namespace.
             items:
               description: |-
                 OrphanedAddressClaim is an address that a proxy still serves for a LoadBalancer whose namespace
@@ -342,8 +343,9 @@ spec:
             x-kubernetes-list-type: atomic
           truncated:
             description: |-
-              truncated is true if entries were omitted because of size limits. A failure could be among
-              them, so the manager does not treat changes in this namespace as applied.
+              truncated is true if entries were omitted from this report because of size limits. An omitted
+              entry could describe a failure, so the manager does not treat changes in this namespace as
+              applied.
             type: boolean
         required:
         - instanceID

@@ -304,10 +304,11 @@ spec:
                 maxLength: 32
                 type: string
               targets:
-                description: targets lists the targets that are not fully active.
+                description: targets lists only the targets that are waiting, being
+                  added, unhealthy, draining or drained.
                 items:
-                  description: TargetStatus is the state of a target that is not fully
-                    active.
+                  description: TargetStatus describes a target that is waiting, being
+                    added, unhealthy, draining or drained.
                   properties:
                     message:
                       description: message gives details in human-readable form.

@@ -165,8 +165,9 @@ spec:
                   rule: self.all(r, isCIDR(r))
               targetType:
                 description: |-
-                  targetType applies to Services without the fairlead.dev/target-type annotation. Pod requires
-                  Pod IPs that are routable from the proxies and within targetCIDRs. Defaults to NodePort.
+                  targetType is the default for Services without the fairlead.dev/target-type annotation. The
+                  value Pod requires Pod IPs that are routable from the proxies and within targetCIDRs. Defaults
+                  to NodePort.
                 enum:
                 - NodePort
                 - Pod

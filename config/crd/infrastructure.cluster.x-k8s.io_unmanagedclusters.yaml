@@ -61,8 +61,8 @@ spec:
             type: object
           spec:
             description: |-
-              UnmanagedClusterSpec is empty, because there is nothing to provision and the Cluster holds the
-              endpoint.
+              UnmanagedClusterSpec is empty, because there is nothing to provision and the control plane
+              endpoint is set on the Cluster.
             type: object
           status:
             description: UnmanagedClusterStatus implements the Cluster API InfraCluster
@@ -140,8 +140,8 @@ spec:
                 properties:
                   provisioned:
                     description: |-
-                      provisioned is true once the Cluster has an endpoint. As Cluster API requires, it is never
-                      reset.
+                      provisioned is true once the Cluster has a control plane endpoint. As Cluster API requires, it
+                      is never reset.
                     type: boolean
                 required:
                 - provisioned

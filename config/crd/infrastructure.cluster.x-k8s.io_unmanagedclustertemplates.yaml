@@ -78,8 +78,8 @@ spec:
                     type: object
                   spec:
                     description: |-
-                      UnmanagedClusterSpec is empty, because there is nothing to provision and the Cluster holds the
-                      endpoint.
+                      UnmanagedClusterSpec is empty, because there is nothing to provision and the control plane
+                      endpoint is set on the Cluster.
                     type: object
                 type: object
             required:

@@ -6,7 +6,7 @@ package cli
 func reasonText(reason string) string {
 	switch reason {
 	case "AddressClaimConflict":
-		return "After a hub restore or replacement, proxies serve the same address for different LoadBalancers; stop the outdated proxy by setting spec.fenced on its Proxy."
+		return "After a hub restore or replacement, proxies serve the same address for different LoadBalancers; take the outdated proxy out of service by setting spec.fenced on its Proxy."
 	case "AddressInUse":
 		return "The requested address is already allocated; request another address, or remove the request."
 	case "AddressNotInPool":
@@ -42,17 +42,17 @@ func reasonText(reason string) string {
 	case "EndpointAddressNotAssigned":
 		return "The published endpoint is not one of the LoadBalancer's addresses; request the endpoint's IP in spec.addresses, or forward traffic from that IP to the LoadBalancer."
 	case "EndpointMismatch":
-		return "The provider's load balancer has an endpoint other than spec.endpoint; update spec.endpoint, or recreate the load balancer."
+		return "The provider's load balancer has an endpoint other than spec.endpoint; update spec.endpoint, or recreate the provider's load balancer."
 	case "ExternallyManaged":
 		return "An external controller manages the load balancer; check that controller for its address and status."
 	case "FamilyNotInPool":
-		return "No usable address pool has a range or proxy host in the requested IP family; remove the family, or ask the hub administrator to add a range or host."
+		return "None of the usable address pools has addresses in the requested IP family; stop requesting that family, or ask the hub administrator to add an address range or a proxy host in that family."
 	case "Fenced":
 		return "The proxy serves no traffic because spec.fenced is set; remove the field to return the proxy to service."
 	case "Forbidden":
 		return "The manager, or a management cluster's agent, lacks an RBAC permission; apply the manifest that the message names."
 	case "ForwardingBlocked":
-		return "The firewall of a proxy host drops forwarded connections; accept them in its forward chain."
+		return "The firewall of a proxy host drops forwarded connections; allow these connections in the firewall's forward chain."
 	case "HolderMissing":
 		return "An Address is allocated to a missing LoadBalancer and is retained for a day; recreate the LoadBalancer, or set the Address's fairlead.dev/retain-until annotation to an earlier time."
 	case "HubChanged":
@@ -92,7 +92,7 @@ func reasonText(reason string) string {
 	case "NoProxies":
 		return "The class's proxy pool has no running proxy; start one."
 	case "NoReturnPath":
-		return "A proxy preserves client addresses and receives no replies; route replies through it, or set the class's sourceIP to Masquerade."
+		return "A proxy preserves client addresses and receives no replies from the targets; route the targets' replies through the proxy, or set the class's sourceIP to Masquerade."
 	case "NoTargets":
 		return "There is no target, so connections are refused; add a Node or a ready Pod, or label a TargetGroup to match the selector."
 	case "NodesMissing":
@@ -156,7 +156,7 @@ func reasonText(reason string) string {
 	case "TCPHealthCheckFallback":
 		return "No Node has a kube-proxy health endpoint, so proxies probe each TCP node port instead; no action is needed unless kube-proxy should be running."
 	case "TargetNotAllowed":
-		return "A target is outside the Tenant's spec.targetCIDRs and gets no traffic; ask the hub administrator to add its range."
+		return "A target is outside the Tenant's spec.targetCIDRs and gets no traffic; ask the hub administrator to add a CIDR that contains the target's address."
 	case "TargetPortMismatch":
 		return "The Service's Pods do not all expose the same target ports; use the same port numbers in every Pod, or use NodePort targets."
 	case "TargetsUnhealthy":

@@ -13,10 +13,10 @@ func TestViewLimitsStreams(t *testing.T) {
 	}
 	// The view is at its limit of traffic streams. Starting another would panic, because the traffic
 	// generator is nil.
-	if row := v.traffic(servicePort{port: 999}, nil); !strings.Contains(row, "to only") || len(v.streams) != maxStreams {
+	if row := v.traffic(servicePort{port: 999}, nil); !strings.Contains(row, "to at most") || len(v.streams) != maxStreams {
 		t.Errorf("got row %q and %d streams", row, len(v.streams))
 	}
-	if row := v.traffic(servicePort{port: 1}, nil); strings.Contains(row, "to only") {
+	if row := v.traffic(servicePort{port: 1}, nil); strings.Contains(row, "to at most") {
 		t.Errorf("got row for an active stream: %q", row)
 	}
 }

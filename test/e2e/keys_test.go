@@ -72,8 +72,8 @@ func TestKeys(t *testing.T) {
 	await("Keys:")
 	await("edge-1 0 edge-2 0") // Wait for the line that shows the traffic through each proxy.
 	for _, x := range []struct{ key, want string }{
-		{"p", "Disconnected edge-2"},
-		{"r", "first"}, // The demo refuses this key while a proxy is disconnected.
+		{"p", "Disconnected proxy edge-2"},
+		{"r", "must be connected"}, // The demo refuses this key while a proxy is disconnected.
 		{"p", "Reconnected edge-2"},
 		{"n", "Stopped node-2"},
 		{"d", "Draining node-3"},

@@ -99,8 +99,9 @@ spec:
               endpointFrom:
                 default: Service
                 description: |-
-                  endpointFrom selects the source of the endpoint: Service (the default) lets the Foo Kubernetes
-                  Service create it, and Cluster uses the Cluster's endpoint. It is immutable.
+                  endpointFrom selects the source of the API server endpoint. With Service (the default), the Foo
+                  Kubernetes Service creates the endpoint. With Cluster, the control plane uses the Cluster's
+                  endpoint. This field is immutable.
                 enum:
                 - Service
                 - Cluster
