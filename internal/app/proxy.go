@@ -99,7 +99,7 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 			case d.Err != nil:
 				return d.Err.Error()
 			case d.Checked.IsZero():
-				return "the target was last known to be unhealthy and has not been checked again yet"
+				return "the target has not passed a health check yet"
 			}
 			return ""
 		},

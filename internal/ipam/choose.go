@@ -301,7 +301,7 @@ func (c *chooser) allocateNew() ([]Step, *diag.Problem) {
 	var best *diag.Problem
 	for _, name := range c.Pools {
 		pool := c.pools[name]
-		p := diag.Problemf(clusterv1.ReasonPoolNotFound, "Address pool %s does not exist. Ask the hub administrator to create it or fix the load balancer class.", name)
+		p := diag.Problemf(clusterv1.ReasonPoolNotFound, "Address pool %s does not exist. If you requested this pool, check its name. Otherwise, ask the hub administrator to create it.", name)
 		switch {
 		case pool != nil && pool.ByPort:
 			var s []Step
