@@ -171,7 +171,7 @@ func (p *Proxy) incompleteReason(namespace string, need Vector) string {
 	}
 	switch r := p.Reports[namespace]; {
 	case r != nil && r.Truncated:
-		return "has too many problems in this namespace to list in its ProxyReport, so it cannot confirm the change"
+		return "cannot confirm the change because its ProxyReport for this namespace is full (reduce the number of rejected ports or of unhealthy or draining targets)"
 	case !p.Applied.Reaches(need):
 		return "has not applied the change yet"
 	}

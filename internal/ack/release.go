@@ -124,9 +124,9 @@ func (p *Proxy) pendingRemovalReason(m Removal) string {
 	return ""
 }
 
-// unreportedReason explains the wait for a proxy that has not reported its status. A proxy that
-// never contacted the hub may still serve a configuration saved on disk, so in that case the text
-// tells the administrator how to end the wait.
+// unreportedReason returns the status message for a proxy that has not reported its status. A proxy
+// that never contacted the hub may still serve a configuration saved on disk, so it blocks drains
+// and address releases until an administrator acts.
 func (p *Proxy) unreportedReason() string {
 	if p.InstanceID == "" {
 		return "has never connected to this hub (start the proxy, mark it as out of service with spec.fenced, or delete its Proxy object)"

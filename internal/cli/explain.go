@@ -285,7 +285,7 @@ func addressStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 	lost := slices.DeleteFunc(l.Status.DeepCopy().Addresses, func(a clusterv1.LoadBalancerAddress) bool { return allocated[a.Value] })
 	if len(lost) > 0 && !o.isForbidden("addresses") && !o.backendOf(l).Delegated {
 		r.State, r.Message, r.Since = Broken, r.Message+": status shows "+lost[0].Value+", but no Address object allocates it to this LoadBalancer", nil
-		r.Fix = "The manager corrects the mismatch between the status and the Address objects automatically. If the mismatch persists, check the manager's logs."
+		r.Fix = "Wait for the manager to allocate an address and update the LoadBalancer's status to match. The address may change. If this persists, check the manager's logs."
 	}
 	return r
 }

@@ -67,10 +67,9 @@ type Usage struct {
 	moved  movedUsage
 }
 
-// movedUsage counts allocations that stay reserved for LoadBalancers that were migrated to another
-// hub. They count against quotas, so that a tenant cannot get more addresses by migrating. Each
-// allocation counts as a separate LoadBalancer, because different LoadBalancers may have had the
-// same name.
+// movedUsage counts the allocations that stay reserved for LoadBalancers that an administrator
+// moved to another hub, where they may still be in use. They count against quotas, each as one
+// LoadBalancer, so that a move does not give the tenant extra addresses.
 type movedUsage struct {
 	entries, addresses, ports int
 	perPool                   map[string]int

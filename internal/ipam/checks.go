@@ -190,16 +190,16 @@ func quotaProblem(resource string, have, limit, releasing, moved, additional int
 		have+moved, strings.Replace(resource, "loadBalancers", "load balancers", 1), describeInactive(releasing, moved), additional, limit, resource, movedFix(moved))
 }
 
-// describeInactive returns a note for quota messages about allocations that count against the quota
-// although the tenant no longer uses them, or "" if there are none.
+// describeInactive returns the part of a quota message that explains why unused allocations still
+// count against the quota, or "" if there are none.
 func describeInactive(releasing, moved int) string {
 	switch {
 	case releasing > 0 && moved > 0:
-		return fmt.Sprintf(" (%d of them being released, %d moved to another hub cluster)", releasing, moved)
+		return fmt.Sprintf(" (%d of them being released, %d still reserved for load balancers that an administrator moved to another hub cluster)", releasing, moved)
 	case releasing > 0:
 		return fmt.Sprintf(" (%d of them being released)", releasing)
 	case moved > 0:
-		return fmt.Sprintf(" (%d of them moved to another hub cluster)", moved)
+		return fmt.Sprintf(" (%d of them still reserved for load balancers that an administrator moved to another hub cluster)", moved)
 	}
 	return ""
 }

@@ -20,13 +20,13 @@ func TestMovedAddressesCountAgainstQuota(t *testing.T) {
 		quota Quota
 		want  string
 	}{
-		"loadBalancers":         {byAddress, Quota{3, Unlimited, Unlimited}, "The tenant has 3 load balancers (3 of them moved to another hub cluster) and needs 1 more, but its quota is 3"},
-		"addresses":             {byAddress, Quota{Unlimited, 3, Unlimited}, "The tenant has 3 addresses (3 of them moved to another hub cluster)"},
-		"ports":                 {byAddress, Quota{Unlimited, Unlimited, 3}, "The tenant has 3 ports (3 of them moved to another hub cluster)"},
-		"maxPerTenant":          {perTenant, NoQuota, "holds 3 addresses of pool public (3 of them moved to another hub cluster)"},
-		"loadBalancers by port": {ports, Quota{3, Unlimited, Unlimited}, "3 load balancers (3 of them moved"},
-		"ports by port":         {ports, Quota{Unlimited, Unlimited, 3}, "3 ports (3 of them moved"},
-		"maxPerTenant by port":  {portsPerTenant, NoQuota, "holds 3 ports of pool public (3 of them moved"},
+		"loadBalancers":         {byAddress, Quota{3, Unlimited, Unlimited}, "The tenant has 3 load balancers (3 of them still reserved for load balancers that an administrator moved to another hub cluster) and needs 1 more, but its quota is 3"},
+		"addresses":             {byAddress, Quota{Unlimited, 3, Unlimited}, "The tenant has 3 addresses (3 of them still reserved for load balancers that an administrator moved to another hub cluster)"},
+		"ports":                 {byAddress, Quota{Unlimited, Unlimited, 3}, "The tenant has 3 ports (3 of them still reserved for load balancers that an administrator moved to another hub cluster)"},
+		"maxPerTenant":          {perTenant, NoQuota, "holds 3 addresses of pool public (3 of them still reserved for load balancers that an administrator moved to another hub cluster)"},
+		"loadBalancers by port": {ports, Quota{3, Unlimited, Unlimited}, "3 load balancers (3 of them still reserved"},
+		"ports by port":         {ports, Quota{Unlimited, Unlimited, 3}, "3 ports (3 of them still reserved"},
+		"maxPerTenant by port":  {portsPerTenant, NoQuota, "holds 3 ports of pool public (3 of them still reserved"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := New()

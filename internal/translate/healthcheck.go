@@ -31,7 +31,7 @@ func (f *validator) validateHealthCheck(field string, c *clusterv1.HealthCheck) 
 		return
 	}
 	if part, fix := healthCheckError(c); fix != "" {
-		f.degrade(field+part, clusterv1.ReasonInvalid, "the health check is invalid, so the inherited or default check is used; %s", fix)
+		f.degrade(field+part, clusterv1.ReasonInvalid, "the health check is invalid, so targets are checked as if it were not set; %s", fix)
 	}
 }
 

@@ -22,13 +22,15 @@ type machineState struct {
 	addressed int
 	// down holds the addresses of Machines whose server is down.
 	down map[string]bool
-	// released holds the Machines that are confirmed drained and must get no traffic. unhooked holds
-	// the Machines whose deletion hook was removed, for example manually or after a timeout.
+	// released holds the Machines that the manager has marked as drained, which must get no traffic.
+	// unhooked holds the Machines whose deletion hook was removed, whether or not they were drained.
 	released, unhooked map[pair]bool
-	// removals records when each Machine's removal was requested.
+	// removals records the clock time at which each Machine was deleted or stopped matching the
+	// LoadBalancer's selector. It is used to check that the manager does not time out a drain early.
 	removals map[types.UID]removal
-	// removalRequestedAt records when each Machine was last known to be deleted, disabled or
-	// deselected. Time is measured as the number of API writes so far.
+	// removalRequestedAt holds the API server's write count when each Machine was last seen deleted,
+	// disabled or deselected. Unlike the clock times in removals, the count shows whether that was
+	// before or after a reconcile started.
 	removalRequestedAt map[types.UID]int
 	// clusterDeletedAt is the last time that the Cluster was terminating or missing. Time is measured
 	// as the number of API writes so far.

@@ -185,7 +185,7 @@ func (s *Backend) ensureService(ctx context.Context, ref ipam.Ref, w Desired, ha
 	case !isOwnedBy(have, ref.Name):
 		return have, s.nameConflict(ref, have), nil
 	case metav1.GetControllerOf(have).UID != w.LoadBalancer.UID && have.DeletionTimestamp == nil:
-		if err := s.remove(ctx, have); err != nil { // The Service belongs to a deleted LoadBalancer with the same name.
+		if err := s.remove(ctx, "Service", have); err != nil { // The Service belongs to a deleted LoadBalancer with the same name.
 			return nil, nil, err
 		}
 		fallthrough
@@ -200,7 +200,7 @@ func (s *Backend) ensureService(ctx context.Context, ref ipam.Ref, w Desired, ha
 		return have, nil, nil
 	}
 	if err := s.Client.Update(ctx, next, client.FieldOwner(kube.FieldManager)); err != nil {
-		t, err := classifyError(err, "updating", have)
+		t, err := classifyError(err, "updating Service", have)
 		return have, t, err
 	}
 	return next, nil, nil
@@ -228,7 +228,7 @@ func (s *Backend) create(ctx context.Context, ref ipam.Ref, w Desired) (*corev1.
 		s.forget(ref)
 		return have, s.nameConflict(ref, have), nil
 	}
-	t, err := classifyError(err, "creating", next)
+	t, err := classifyError(err, "creating Service", next)
 	if t != nil {
 		s.forget(ref) // Release the quota reservation only if the API server rejected the Service. After any other error, the Service may exist.
 	}
@@ -258,7 +258,7 @@ func (s *Backend) release(ctx context.Context, ref ipam.Ref) (progress string, e
 	}
 	if have != nil && isOwnedBy(have, ref.Name) {
 		if have.DeletionTimestamp == nil {
-			if err := s.remove(ctx, have); err != nil {
+			if err := s.remove(ctx, "Service", have); err != nil {
 				return "", err
 			}
 			s.Logger.Info("deleted Service", "loadbalancer", ref.String(), "service", have.Name)

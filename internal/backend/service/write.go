@@ -15,11 +15,11 @@ import (
 
 // classifyError converts an Invalid or Forbidden error to a reason and message for the
 // LoadBalancer's status. It returns other errors so that they are retried.
-func classifyError(err error, verb string, o client.Object) (*blocker, error) {
+func classifyError(err error, action string, o client.Object) (*blocker, error) {
 	if apierrors.IsInvalid(err) || apierrors.IsForbidden(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
-		return &blocker{reason: clusterv1.ReasonServiceRejected, requeueAfter: retryInterval, message: fmt.Sprintf("%s %s/%s: the hub's API server rejected the request: %v", verb, o.GetNamespace(), o.GetName(), err)}, nil
+		return &blocker{reason: clusterv1.ReasonServiceRejected, requeueAfter: retryInterval, message: fmt.Sprintf("%s %s/%s: the hub's API server rejected the request: %v", action, o.GetNamespace(), o.GetName(), err)}, nil
 	}
-	return nil, fmt.Errorf("%s %T %s/%s: %w", verb, o, o.GetNamespace(), o.GetName(), err)
+	return nil, fmt.Errorf("%s %s/%s: %w", action, o.GetNamespace(), o.GetName(), err)
 }
 
 // slicesOf returns the EndpointSlices that Fairlead manages for a Service, by name.
@@ -47,7 +47,7 @@ func (s *Backend) prune(ctx context.Context, svc *corev1.Service, keep []*discov
 		delete(have, k.Name)
 	}
 	for _, o := range have {
-		if err := s.remove(ctx, o); err != nil {
+		if err := s.remove(ctx, "EndpointSlice", o); err != nil {
 			return err
 		}
 	}
@@ -55,10 +55,10 @@ func (s *Backend) prune(ctx context.Context, svc *corev1.Service, keep []*discov
 }
 
 // remove deletes o with a UID precondition and ignores NotFound errors.
-func (s *Backend) remove(ctx context.Context, o client.Object) error {
+func (s *Backend) remove(ctx context.Context, kind string, o client.Object) error {
 	uid := o.GetUID()
 	if err := s.Client.Delete(ctx, o, client.Preconditions{UID: &uid}); client.IgnoreNotFound(err) != nil {
-		return fmt.Errorf("deleting %T %s/%s: %w", o, o.GetNamespace(), o.GetName(), err)
+		return fmt.Errorf("deleting %s %s/%s: %w", kind, o.GetNamespace(), o.GetName(), err)
 	}
 	return nil
 }
@@ -76,7 +76,7 @@ func (s *Backend) syncSlices(ctx context.Context, svc *corev1.Service, desired [
 				if apierrors.IsAlreadyExists(err) { // The cache is stale.
 					return nil, apierrors.NewConflict(discoveryv1.Resource("endpointslices"), want.Name, err)
 				}
-				return classifyError(err, "creating", want)
+				return classifyError(err, "creating EndpointSlice", want)
 			}
 			continue
 		}
@@ -86,7 +86,7 @@ func (s *Backend) syncSlices(ctx context.Context, svc *corev1.Service, desired [
 			continue
 		}
 		if err := s.Client.Update(ctx, next, client.FieldOwner(kube.FieldManager)); err != nil {
-			return classifyError(err, "updating", next)
+			return classifyError(err, "updating EndpointSlice", next)
 		}
 	}
 	return nil, s.prune(ctx, svc, desired)

@@ -217,7 +217,7 @@ func (f *Frozen) Describe(missing []string) string {
 		}
 		return message + "; the manager will recreate the missing Address objects"
 	}
-	return message + fmt.Sprintf("in %d namespaces (%s) whose agents have not resynchronized; check that the agents are running and their Tenants exist", len(f.Namespaces), joinNames(f.Namespaces))
+	return message + fmt.Sprintf("in %d namespaces (%s) until the tenant clusters' agents have synced their Services and Nodes to the hub again; if this persists, check that each of these namespaces has a Tenant object and that the tenant's agent is running", len(f.Namespaces), joinNames(f.Namespaces))
 }
 
 // joinNames joins up to five names and counts the rest.

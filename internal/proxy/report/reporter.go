@@ -79,8 +79,8 @@ type Reporter struct {
 	unsavedSince time.Time
 	removal      bool
 	// checkpointErr is the error from the last attempt to save the checkpoint file.
-	// markerErrGeneration ensures that a failure to record a hub restore on disk is logged only once
-	// per restore.
+	// markerErrGeneration identifies the last hub restore that could not be recorded on disk, so that
+	// this error is logged only once per restore.
 	checkpointErr       error
 	markerErrGeneration int
 
@@ -176,8 +176,8 @@ func (r *Reporter) Persisted() bool {
 	return s == nil || !s.FromHub && s.Fence == nil || len(r.unsaved) == 0 && !r.removal && r.file.FreezeSaved()
 }
 
-// step performs the checkpoint and hub writes that are due. It returns the time of the next run, or
-// zero if none is scheduled.
+// step saves pending configuration changes to disk and reports the proxy's status to the hub. It
+// returns when to call step again, or the zero time if no work is waiting.
 func (r *Reporter) step(ctx context.Context) time.Time {
 	now := time.Now()
 	if p := r.updates.take(); p != nil {
@@ -244,9 +244,9 @@ func (r *Reporter) sync(ctx context.Context, now time.Time) (nextRun time.Time, 
 	return nextRun, errors.Join(r.checkpointErr, err)
 }
 
-// canWriteHub reports whether the Reporter may write to the hub. Normally the checkpoint file must
-// have been saved first. If saving fails after the hub was restored or replaced, it is enough to
-// record the restore or replacement in a small preallocated marker file. markerErr is the error
+// canWriteHub reports whether the Reporter may write to the hub. The configuration must be saved to
+// disk first, so that a restart cannot undo a change that was reported. If saving fails after a hub
+// restore, it is enough to note the restore in a small preallocated file. markerErr is the error
 // from writing that file.
 func (r *Reporter) canWriteHub(generation int) (allowed bool, markerErr error) {
 	switch {

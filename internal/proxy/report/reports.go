@@ -19,8 +19,9 @@ const (
 	// counts.
 	healthInterval = time.Second
 	countsInterval = 5 * time.Second
-	// emptyReportTTL is how long an empty ProxyReport is kept before it is deleted. Emptying it first
-	// yields a resource version that the manager can wait for, which a deletion would not.
+	// emptyReportTTL is how long an empty ProxyReport is kept before it is deleted. The proxy empties
+	// the report first because an update, unlike a deletion, returns a resource version, which lets
+	// the manager check that its cache has the change.
 	emptyReportTTL = 10 * time.Second
 	// absentRetryDelay is the time between write attempts in a missing or terminating namespace.
 	absentRetryDelay = 30 * time.Second
@@ -99,10 +100,11 @@ func newReports(o Options, instanceID string) reports {
 	}
 }
 
-// unconfirmedNamespaces returns a sorted list of the namespaces in extra and those whose
-// ProxyReports are out of date.
-func (s *reports) unconfirmedNamespaces(extra []string) []string {
-	all := append(slices.Collect(maps.Keys(s.failing)), extra...)
+// unconfirmedNamespaces returns the sorted value for the Proxy's status.unconfirmedNamespaces: the
+// namespaces whose ProxyReport could not be written, plus those that are still recovering from a
+// hub restore.
+func (s *reports) unconfirmedNamespaces(recovering []string) []string {
+	all := append(slices.Collect(maps.Keys(s.failing)), recovering...)
 	for ns, r := range s.current {
 		// The ProxyReport could not be created, and the manager would take its absence to mean that all
 		// ports work.
@@ -212,7 +214,7 @@ func (s *reports) forget(ns string) {
 // the time of the next write, or zero if none is scheduled.
 func (s *reports) due(ns string, want *content, now time.Time) (*task, time.Time) {
 	if s.inFlight[ns] != nil {
-		return nil, time.Time{} // Wait for the running write.
+		return nil, time.Time{} // This ProxyReport is already being written.
 	}
 	if want == nil {
 		want = &content{}
@@ -291,8 +293,8 @@ func (r *Reporter) readReports(ctx context.Context) error {
 	return nil
 }
 
-// applyEvents merges ProxyReport watch events into the cache. It ignores events caused by this
-// process's own writes, whose resource versions are already cached.
+// applyEvents updates the cached ProxyReports (s.current) from watch events, so that the proxy
+// notices when another client edits or deletes one.
 func (s *reports) applyEvents(h watch.ReportEvents) {
 	if h.Listed != nil {
 		for ns := range s.current {
@@ -308,7 +310,7 @@ func (s *reports) applyEvents(h watch.ReportEvents) {
 	}
 	for ns, x := range s.events {
 		if s.inFlight[ns] != nil {
-			continue // Wait for the running write.
+			continue // The proxy is writing this ProxyReport, so keep the event until the write finishes.
 		}
 		delete(s.events, ns)
 		s.applyEvent(ns, x)

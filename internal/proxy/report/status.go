@@ -58,8 +58,8 @@ const (
 type status struct {
 	// object is the Proxy as it was last read or written.
 	object *v1alpha1.Proxy
-	// The next status update is due at written+pause if urgent is set, and at
-	// lazySince+lazyStatusDelay otherwise.
+	// urgent is true if the next status update is due as soon as pause has passed since the last one
+	// (written). Otherwise it is due lazyStatusDelay after the first unreported change (lazySince).
 	urgent    bool
 	lazySince time.Time
 	written   time.Time
