@@ -228,7 +228,7 @@ func TestHostPorts(t *testing.T) {
 	if d := allocateAll(l, specific); !d.IsUnchanged() || d.Reason != "" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	// Only the hosts' IP families are available.
+	// A pool of proxy host addresses offers IPv6 only if a proxy host has an IPv6 address.
 	both := newRequest("b", "both", 20003)
 	both.Families, both.RequireAllFamilies = []Family{IPv4, IPv6}, true
 	if d := allocateAll(l, both); !d.IsPending() || d.Reason != clusterv1.ReasonFamilyNotInPool {

@@ -125,7 +125,7 @@ func (p *Proxy) stopOldProcess(ctx context.Context, g *decommissionRequest) {
 	case <-time.After(oldProcessTimeout):
 		g.drainErr = errors.New("an older process of this proxy still has open connections; stop that process and rerun this command")
 	case <-ctx.Done():
-		g.drainErr = errors.New("the proxy was stopped while an older process still had open connections; stop that process and rerun this command")
+		g.drainErr = errors.New("decommissioning was interrupted while a process from before the last restart of this proxy still had open connections; stop that process and rerun this command")
 	}
 }
 

@@ -36,7 +36,7 @@ func ResolvedKind(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, 
 	case BackendOfClass(class).Type == BackendUnknown:
 		return "", fmt.Sprintf("%s targets require a class that sets spec.proxy, spec.service, spec.infrastructureTemplate or spec.hooksOnly; use such a class, or select TargetGroups", kind)
 	case BackendOfClass(class).Health == HealthFromAnnotations && kind == lifecycle.Nodes:
-		return "", "a hooksOnly class supports only Machine targets, not Nodes; use another class"
+		return "", "the class only delays the deletion of Machines (spec.hooksOnly) and cannot serve Node targets; use another class"
 	}
 	return kind, ""
 }

@@ -110,7 +110,7 @@ func TestSwitchProviderObject(t *testing.T) {
 	setReference(l, "b")
 	for _, state := range []lifecycle.State{lifecycle.Removing, lifecycle.Disabling, lifecycle.Updating} {
 		l.Status.Targets = []clusterv1.TargetStatus{{Name: "m-1", State: string(lifecycle.Active)}, {Name: "m-2", State: string(state)}}
-		ensure("target is draining", "192.0.2.1", clusterv1.ReasonWaitingForProvider, "target m-2 is "+string(state)+" in FooLoadBalancer shop/a")
+		ensure("target is draining", "192.0.2.1", clusterv1.ReasonWaitingForProvider, "target m-2 is in state "+string(state)+"; FooLoadBalancer shop/a")
 		if progress, err := k.detach(t.Context(), l); err != nil || !strings.Contains(progress, "target m-2 is") {
 			t.Errorf("detach() = %q, %v, want it to wait for target m-2", progress, err)
 		}

@@ -76,7 +76,7 @@ func UnverifiedReason(l, hubCopy *clusterv1.LoadBalancer, hubUID string) string 
 	case hubUID != "" && l.Annotations[clusterv1.HubUIDAnnotation] != hubUID:
 		return "the hub was replaced, and the new hub does not serve the LoadBalancer yet"
 	case !IsProgrammed(hubCopy), !equality.Semantic.DeepEqual(l.Status.Addresses, hubCopy.Status.Addresses):
-		return "the hub does not serve the LoadBalancer at the addresses listed in status.addresses"
+		return "the hub's copy of this LoadBalancer is not programmed yet, or has different addresses"
 	}
 	return ""
 }

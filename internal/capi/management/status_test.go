@@ -42,8 +42,8 @@ func TestUnverifiedReason(t *testing.T) {
 		"on another address": {func(h *clusterv1.LoadBalancer) *clusterv1.LoadBalancer {
 			h.Status.Addresses = []clusterv1.LoadBalancerAddress{{Type: clusterv1.AddressTypeIP, Value: "192.0.2.8"}}
 			return h
-		}, "hub", "does not serve the LoadBalancer at"},
-		"not programmed yet": {func(h *clusterv1.LoadBalancer) *clusterv1.LoadBalancer { h.Generation++; return h }, "hub", "does not serve the LoadBalancer at"},
+		}, "hub", "or has different addresses"},
+		"not programmed yet": {func(h *clusterv1.LoadBalancer) *clusterv1.LoadBalancer { h.Generation++; return h }, "hub", "or has different addresses"},
 	} {
 		hubCopy := inHub(l)
 		if c.have != nil {

@@ -139,7 +139,8 @@ func (k *Allocator) Release(ctx context.Context, ref ipam.Ref) error {
 	return nil
 }
 
-// Move reserves the addresses of a LoadBalancer that now uses them in another hub. It sets the
+// Move stops this hub from reallocating the addresses of a LoadBalancer that clusterctl has moved
+// to another hub, where the addresses are still in use. It sets the
 // phase of each Address to Moved, unless another LoadBalancer shares it, and returns the names of
 // the moved Addresses. They stay reserved until an administrator deletes them.
 func (k *Allocator) Move(ctx context.Context, ref ipam.Ref) (moved []string, err error) {
