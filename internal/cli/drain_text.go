@@ -16,7 +16,7 @@ func (d *Drain) WriteText(w io.Writer) error {
 	for _, l := range d.LoadBalancers {
 		lbs = append(lbs, []string{l.Namespace, l.Name, l.Origin, fmt.Sprint(l.Before), fmt.Sprint(l.After), fmt.Sprintf("%d%%", l.ShiftedPercent), formatDrainTimeout(l.DrainTimeout)})
 	}
-	p.table("TARGET ADDRESS STATE OPEN", targets)
+	p.table("TARGET ADDRESS STATE CONNECTIONS", targets)
 	p.table("NAMESPACE LOADBALANCER SERVICE TARGETS AFTER SHIFTED DRAIN-TIMEOUT", lbs)
 	p.line("")
 	switch d.State {

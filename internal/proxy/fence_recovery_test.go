@@ -175,7 +175,7 @@ func TestUnverifiedHubCannotLiftFence(t *testing.T) {
 	}
 }
 
-// A proxy is told to stop serving (spec.fenced), but a data plane error prevents that at first. The
+// A proxy is fenced (spec.fenced), but its data plane fails to remove the frontends at first. The
 // proxy must retry and stop serving, even if the hub has been replaced in the meantime.
 func TestUnappliedFenceSurvivesHubChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

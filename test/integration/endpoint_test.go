@@ -157,8 +157,8 @@ func TestClusterEndpoints(t *testing.T) {
 	h.WaitDeleted(h.t, dead)
 	h.waitForEndpoint(again, ":0")
 
-	// A paused Cluster is not updated. If it has several ClusterEndpoints, one must be marked as
-	// primary.
+	// A paused Cluster is not updated. A Cluster with several ClusterEndpoints gets no endpoint until
+	// one of them is marked as primary.
 	paused := h.newCluster("paused", nil)
 	paused.SetAnnotations(map[string]string{"cluster.x-k8s.io/paused": ""})
 	a, b := h.newEndpoint("a", "paused", "a.example.com", 6443), h.newEndpoint("b", "paused", "b.example.com", 6443)

@@ -18,7 +18,7 @@ import (
 // runs in the same cluster, because both would reconcile the same objects.
 func (m *managementFixture) testManagerConflict() {
 	m.t.Helper()
-	who, renewed := "manager-1", metav1.NewMicroTime(time.Now().Add(time.Hour)) // clock skew must not matter
+	who, renewed := "manager-1", metav1.NewMicroTime(time.Now().Add(time.Hour)) // the manager's clock is an hour ahead of the agent's
 	lease := &coordinationv1.Lease{
 		ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: v1alpha1.ManagerLease}, Spec: coordinationv1.LeaseSpec{HolderIdentity: &who, RenewTime: &renewed},
 	}

@@ -94,8 +94,8 @@ type reconcileSnapshot struct {
 	healthyTargets map[string]targetRef
 }
 
-// workTargetSync reconciles the Machines of one queued LoadBalancer. It returns false if nothing
-// was reconciled.
+// workTargetSync syncs the targets of one queued LoadBalancer with the Machines that it selects.
+// It returns false if nothing was reconciled.
 func (m *manager) workTargetSync() bool {
 	if m.targetSync == nil {
 		return false

@@ -230,7 +230,8 @@ func (h *host) afterReconcile(before, after *report.State, previous *lb.Config) 
 	h.unprotectRemoved(before, after)
 }
 
-// report lets the proxy check for a hub restore if that is due, and otherwise write its status.
+// report runs one step of the proxy's hub restore check or, if no check is due, of its status
+// reporter. It returns true if either ran.
 func (h *host) report() bool {
 	return h.step(verifierComponent, h.verify) || h.up && h.step(reporterComponent, h.proxy.Reporter.Step)
 }

@@ -17,8 +17,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// tenantRestored restores a tenant cluster from a snapshot that lacks a Service. Nobody deleted the
-// Service on purpose, so the hub must keep its LoadBalancer and address until it is recreated.
+// tenantRestored restores a tenant cluster from a snapshot that lacks a Service. The Service was not
+// deleted on purpose, so the hub must keep its LoadBalancer and address until it is recreated.
 func tenantRestored(t *testing.T, w *fixture) {
 	tenant := w.Tenants[0]
 	saved, err := tenant.SaveSnapshot()

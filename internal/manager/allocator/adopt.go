@@ -82,8 +82,9 @@ func (k *Allocator) peers(name string, claims []ipam.Claim, proxies []*ack.Proxy
 	}
 	// A proxy whose report contradicts the Address is overruled if more proxies confirm the Address
 	// than contradict it. Only confirmations from proxies that have recovered from a hub restore
-	// count, because a newly added proxy merely repeats what the Address says. That restore must be
-	// one that the contradicting proxy missed, unless that proxy last synced with a different hub.
+	// count, because a newly added proxy merely repeats what the Address says. A confirming proxy
+	// must also have seen a later restore (a higher epoch) than the contradicting one. Epochs of
+	// different hubs are not comparable, so after a hub replacement any restore counts.
 	out.Overruled = func(proxy string) bool {
 		p := byName[proxy]
 		if p == nil {

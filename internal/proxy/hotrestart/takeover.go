@@ -166,8 +166,11 @@ func (p *Process) Start(ctx context.Context) (old *OldProcess, lockFile *os.File
 			}
 			return nil, lockFile, nil
 		}
-		if !errors.Is(err, ErrLocked) || !errors.Is(connectErr, errNoOldProcess) || time.Now().After(until) {
-			return nil, nil, fmt.Errorf("%w; stop that process or use a different --name (%w)", err, connectErr)
+		if !errors.Is(err, ErrLocked) {
+			return nil, nil, err
+		}
+		if !errors.Is(connectErr, errNoOldProcess) || time.Now().After(until) {
+			return nil, nil, fmt.Errorf("%w, and the hot restart failed: %w; stop the running proxy or use a different --name", err, connectErr)
 		}
 		select { // The process that holds the lock is starting or exiting.
 		case <-ctx.Done():

@@ -64,7 +64,7 @@ func (w Departure) Publish(ctx context.Context, forced bool) error {
 			return nil
 		}
 		if retriable := apierrors.IsConflict(err) || isUnreachable(err); !retriable || time.Now().After(until) {
-			err = fmt.Errorf("%w, although the proxy has stopped serving: %w; rerun this command when the hub is reachable, or delete Proxy %s, or mark it as out of service with spec.fenced", ErrHubUnreachable, err, w.Name)
+			err = fmt.Errorf("the proxy has stopped serving but cannot update its status: %w: %w; when the hub is reachable, rerun this command or delete Proxy %s", ErrHubUnreachable, err, w.Name)
 			if forced {
 				w.Logger.Warn("proxy decommissioned, but its status in the hub was not updated", "err", err)
 				return nil

@@ -30,7 +30,7 @@ type stream struct {
 	mu            sync.Mutex
 	records       []record           // ordered by start time
 	finished      int                // All requests before this index have finished.
-	identityIndex map[Identity]int32 // index into identities, which keeps records small
+	identityIndex map[Identity]int32 // position in identities; records store it to save memory
 	identities    []Identity
 	errors        []string // distinct error messages
 	errorIndex    map[string]int32
