@@ -13,11 +13,12 @@ type Changes struct {
 	Pools     []PoolChange
 	Groups    []GroupChange
 	Health    []HealthChange
+	Limits    []LimitsChange
 }
 
 // Empty reports whether there are no changes.
 func (c *Changes) Empty() bool {
-	return len(c.Listeners)+len(c.Frontends)+len(c.Pools)+len(c.Groups)+len(c.Health) == 0
+	return len(c.Listeners)+len(c.Frontends)+len(c.Pools)+len(c.Groups)+len(c.Health)+len(c.Limits) == 0
 }
 
 // String returns the number of changes of each kind, or "" if there are none.
@@ -28,7 +29,7 @@ func (c *Changes) String() string {
 		kind string
 	}{
 		{len(c.Listeners), "listeners"}, {len(c.Frontends), "frontends"}, {len(c.Pools), "pools"},
-		{len(c.Groups), "groups"}, {len(c.Health), "health statuses"},
+		{len(c.Groups), "groups"}, {len(c.Health), "health statuses"}, {len(c.Limits), "tenant limits"},
 	} {
 		if part.n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", part.n, part.kind))
@@ -68,6 +69,12 @@ type GroupChange struct {
 type TargetChange struct {
 	Key      TargetKey
 	Old, New *Target
+}
+
+// LimitsChange describes a change in a tenant's limits. A missing tenant has zero Limits.
+type LimitsChange struct {
+	Tenant   TenantID
+	Old, New Limits
 }
 
 // HealthChange describes a change in the health status of a probe.

@@ -292,8 +292,16 @@ type UnresolvedTarget struct {
 	Disallowed, OverLimit int
 }
 
+// Limits bounds a tenant's use of one proxy. A zero field selects the proxy's default.
+type Limits struct {
+	// Connections limits open connections and UDP flows.
+	Connections           int
+	HealthChecksPerSecond int
+}
+
 // Snapshot is the configuration of one tenant.
 type Snapshot struct {
+	Limits Limits
 	// Frontends is sorted by LoadBalancer, address, protocol and port.
 	Frontends []*Frontend
 	Pools     map[PoolID]*Pool

@@ -40,6 +40,7 @@ func Diff(old, next *Config) Changes {
 	slices.SortFunc(c.Groups, func(a, b GroupChange) int {
 		return cmp.Or(strings.Compare(string(a.Tenant), string(b.Tenant)), strings.Compare(string(a.ID), string(b.ID)))
 	})
+	slices.SortFunc(c.Limits, func(a, b LimitsChange) int { return cmp.Compare(a.Tenant, b.Tenant) })
 	c.Health = diffHealth(old.Health, next.Health)
 	return c
 }
@@ -50,6 +51,9 @@ func (c *Changes) addSnapshot(id TenantID, old, next *Snapshot) {
 	}
 	if next == nil {
 		next = &Snapshot{}
+	}
+	if old.Limits != next.Limits {
+		c.Limits = append(c.Limits, LimitsChange{id, old.Limits, next.Limits})
 	}
 	c.Frontends = appendFrontends(c.Frontends, old.Frontends, next.Frontends)
 	diffMaps(old.Pools, next.Pools, func(pid PoolID, o, n *Pool) {
@@ -257,7 +261,7 @@ func (c *Changes) ApplyTo(old *Config) *Config {
 		if s == nil {
 			s = &Snapshot{Pools: map[PoolID]*Pool{}, Groups: map[GroupID]*Group{}}
 			if o := next.Tenants[id]; o != nil {
-				s.Frontends = slices.Clone(o.Frontends)
+				s.Limits, s.Frontends = o.Limits, slices.Clone(o.Frontends)
 				maps.Copy(s.Pools, o.Pools)
 				maps.Copy(s.Groups, o.Groups)
 			}
@@ -282,8 +286,11 @@ func (c *Changes) ApplyTo(old *Config) *Config {
 	for _, ch := range c.Groups {
 		set(snapshot(ch.Tenant).Groups, ch.ID, ch.New)
 	}
+	for _, ch := range c.Limits {
+		snapshot(ch.Tenant).Limits = ch.New
+	}
 	for id, s := range next.Tenants {
-		if len(s.Frontends)+len(s.Pools)+len(s.Groups) == 0 {
+		if len(s.Frontends)+len(s.Pools)+len(s.Groups) == 0 && s.Limits == (Limits{}) {
 			delete(next.Tenants, id)
 		}
 	}

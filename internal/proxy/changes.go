@@ -28,7 +28,7 @@ func (l *loop) servedObjectChanged(p *lb.Config) bool {
 
 // isStructural reports whether c contains anything other than health changes.
 func isStructural(c *lb.Changes) bool {
-	return len(c.Listeners)+len(c.Frontends)+len(c.Pools)+len(c.Groups) > 0
+	return len(c.Listeners)+len(c.Frontends)+len(c.Pools)+len(c.Groups)+len(c.Limits) > 0
 }
 
 // removesOrModifies reports whether c removes or modifies any existing part of the Config.

@@ -184,7 +184,7 @@ func drawTenant(t *rapid.T) *v1alpha1.Tenant {
 	x.CreationTimestamp = metav1.Unix(rapid.Int64Range(1, 2).Draw(t, "created"), 0)
 	x.Spec.TargetCIDRs = rapid.SliceOfN(rapid.SampledFrom([]string{"10.0.0.0/16", "127.0.0.0/8", "0.0.0.0/0", "fd00::/8", "::/0", "rubbish"}), 0, 3).Draw(t, "cidrs")
 	x.Spec.Classes = rapid.SampledFrom([][]string{nil, {"edge"}, {"other"}}).Draw(t, "classes")
-	x.Spec.Quota = rapid.SampledFrom([]*v1alpha1.TenantQuota{nil, nil, {}, {Targets: new(int32)}, {Targets: ptr.To[int32](1)}, {Targets: ptr.To[int32](3)}}).Draw(t, "quota")
+	x.Spec.Quota = rapid.SampledFrom([]*v1alpha1.TenantQuota{nil, nil, {}, {Targets: new(int32)}, {Targets: ptr.To[int32](1)}, {Targets: ptr.To[int32](3), Connections: ptr.To[int32](9)}}).Draw(t, "quota")
 	x.Spec.Suspend = rapid.IntRange(0, 5).Draw(t, "suspend?") == 0
 	return x
 }

@@ -139,7 +139,7 @@ func reuseSnapshot(old, next *lb.Snapshot) *lb.Snapshot {
 	if len(next.Frontends)+len(next.Problems)+len(next.Rejected) == 0 {
 		return nil
 	}
-	if old != nil && slices.Equal(old.Frontends, next.Frontends) && maps.Equal(old.Pools, next.Pools) && maps.Equal(old.Groups, next.Groups) &&
+	if old != nil && old.Limits == next.Limits && slices.Equal(old.Frontends, next.Frontends) && maps.Equal(old.Pools, next.Pools) && maps.Equal(old.Groups, next.Groups) &&
 		slices.Equal(old.Problems, next.Problems) && slices.Equal(old.Rejected, next.Rejected) && slices.Equal(old.Unresolved, next.Unresolved) {
 		return old
 	}

@@ -8,8 +8,23 @@ import (
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/policy"
 )
+
+// limitsOf returns the part of a Tenant's quota that applies to each proxy. t may be nil.
+func limitsOf(t *v1alpha1.Tenant) (l lb.Limits) {
+	if t == nil || t.Spec.Quota == nil {
+		return l
+	}
+	if n := t.Spec.Quota.Connections; n != nil {
+		l.Connections = int(*n)
+	}
+	if n := t.Spec.Quota.HealthChecksPerSecond; n != nil {
+		l.HealthChecksPerSecond = int(*n)
+	}
+	return l
+}
 
 // Admission records the targets of a namespace that exceed the Tenant's quota. The zero value
 // admits all targets.

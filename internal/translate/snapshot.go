@@ -77,7 +77,8 @@ func (n *namespace) rebuild(d delta) {
 			}
 		}
 	}
-	changed := len(d.frontends)+len(d.pools) > 0
+	next.Limits = limitsOf(n.tenant)
+	changed := len(d.frontends)+len(d.pools) > 0 || next.Limits != old.Limits
 	if g := patchGroups(old.Groups, d.groups); g != nil {
 		next.Groups, changed = g, true
 	}

@@ -17,7 +17,7 @@ type Exposure struct {
 	Intern string `json:"intern,omitempty"`
 }
 
-// TenantQuota limits a Tenant's resources. An unset field means no limit.
+// TenantQuota limits a Tenant's resources. An unset field means no limit, unless it has a default.
 type TenantQuota struct {
 	// loadBalancers is the maximum number of LoadBalancers.
 	// +optional
@@ -35,6 +35,16 @@ type TenantQuota struct {
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	Targets *int32 `json:"targets,omitempty"`
+	// connections is the maximum number of open connections and UDP flows on each proxy. Whether or
+	// not it is set, a Tenant can use at most 80% of the capacity that others leave free on a proxy.
+	// +optional
+	// +kubebuilder:validation:Minimum=1
+	Connections *int32 `json:"connections,omitempty"`
+	// healthChecksPerSecond is the maximum rate of health checks that each proxy sends to the Tenant's
+	// targets. If it is unset, the proxy's default applies.
+	// +optional
+	// +kubebuilder:validation:Minimum=1
+	HealthChecksPerSecond *int32 `json:"healthChecksPerSecond,omitempty"`
 }
 
 // TargetType selects where proxies send the traffic of a Service.

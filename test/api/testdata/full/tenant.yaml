@@ -10,7 +10,7 @@ spec:
   classes: [edge, internal]
   defaultClass: edge
   exposure: {extern: edge, intern: internal}
-  quota: {loadBalancers: 200, addresses: 20, ports: 500, targets: 2000}
+  quota: {loadBalancers: 200, addresses: 20, ports: 500, targets: 2000, connections: 50000, healthChecksPerSecond: 500}
   suspend: true
 status:
   clusterUID: u
