@@ -115,3 +115,34 @@ func TestPodTargetLifecycle(t *testing.T) {
 	w.waitForDeleted("web")
 	waitForGroups()
 }
+
+func TestLocalServiceFollowsEndpointSlices(t *testing.T) {
+	w := newTestEnv(t)
+	w.create("web")
+	w.patch("web", `{"spec":{"externalTrafficPolicy":"Local"}}`)
+	waitForNodes := func(want string) (generation int64) {
+		t.Helper()
+		w.waitForLoadBalancer("web", "lists the Nodes "+want, func(l *clusterv1.LoadBalancer) error {
+			if got := l.Annotations["fairlead.dev/ready-targets"]; got != want {
+				return fmt.Errorf("got %q", got)
+			}
+			generation = l.Generation
+			return nil
+		})
+		return generation
+	}
+	slice := &discoveryv1.EndpointSlice{
+		ObjectMeta:  metav1.ObjectMeta{Namespace: w.namespace, Name: "web", Labels: map[string]string{discoveryv1.LabelServiceName: "web"}},
+		AddressType: discoveryv1.AddressTypeIPv4,
+	}
+	for i, node := range []string{"node-3", "node-1", "node-3"} {
+		slice.Endpoints = append(slice.Endpoints, discoveryv1.Endpoint{Addresses: []string{fmt.Sprintf("10.244.0.%d", 1+i)}, NodeName: &node})
+	}
+	w.must(w.tenant.api.Create(t.Context(), slice))
+	before := waitForNodes("node-1,node-3")
+	slice.Endpoints[1].Conditions.Ready = ptr.To(false)
+	w.must(w.tenant.api.Update(t.Context(), slice))
+	if after := waitForNodes("node-3"); after != before {
+		t.Errorf("a Pod change raised the generation from %d to %d, which invalidates the conditions", before, after)
+	}
+}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/netip"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -332,4 +334,31 @@ func TestCloseEndsChecking(t *testing.T) {
 			t.Errorf("got check counts %v, want no checks after Close", w.calls)
 		}
 	})
+}
+
+func TestLocalErrorIsNotAFailedCheck(t *testing.T) {
+	for _, cause := range []error{syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.EADDRNOTAVAIL, syscall.EAGAIN, errTimedOut} {
+		t.Run(cause.Error(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var calls atomic.Int32
+				c := newChecker(Options{}, func(lb.Probe) error {
+					if calls.Add(1) == 1 {
+						return nil
+					}
+					if errors.Is(cause, errTimedOut) {
+						time.Sleep(3 * check.Timeout) // The proxy stalls.
+					}
+					return fmt.Errorf("connecting: %w", simplifyError(cause))
+				})
+				defer advance(time.Minute)
+				defer c.Close()
+				c.SetProbes(singleTenant(p1))
+				advance(time.Minute)
+				expectStatus(t, c, p1, lb.Healthy)
+				if n := calls.Load(); n < 10 || n > 35 {
+					t.Errorf("got %d checks in a minute, want 10 to 35", n)
+				}
+			})
+		})
+	}
 }

@@ -142,6 +142,7 @@ type fakeChecker struct {
 	mu       sync.Mutex
 	probes   []lb.Probe
 	statuses lb.Health
+	hints    []string
 	changed  chan struct{}
 }
 
@@ -157,6 +158,12 @@ func (c *fakeChecker) SetProbes(p map[lb.TenantID]map[lb.Probe]struct{}) {
 
 func (c *fakeChecker) Statuses() lb.Health      { c.mu.Lock(); defer c.mu.Unlock(); return c.statuses }
 func (c *fakeChecker) Changed() <-chan struct{} { return c.changed }
+
+func (c *fakeChecker) Hint(check lb.Check, ready, others []netip.Addr) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.hints = append(c.hints, fmt.Sprint(check, ready, others))
+}
 
 func (c *fakeChecker) setAll(v lb.HealthStatus) {
 	c.mu.Lock()

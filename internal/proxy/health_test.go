@@ -219,3 +219,23 @@ func TestNewTargetWaitsForFirstCheck(t *testing.T) {
 		}
 	})
 }
+
+func TestReadyTargetsReachTheChecker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newFixture(t, "")
+		defer w.stop()
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		w.list(l, a, proxytest.Class(), proxytest.TargetGroup("shop", node1(), v1alpha1.Target{Name: "new", UID: "new", Addresses: []string{"10.0.0.2"}}))
+		advance(time.Second)
+		l.Annotations = map[string]string{"fairlead.dev/ready-targets": "new,unknown"}
+		w.set(l)
+		advance(time.Millisecond)
+		w.checker.setAll(lb.Healthy) // Later results must not repeat the hint.
+		advance(time.Minute)
+		w.checker.mu.Lock()
+		defer w.checker.mu.Unlock()
+		if got, want := strings.Join(w.checker.hints, "; "), "TCP:8080 [10.0.0.2] [10.0.0.1]"; got != want {
+			t.Errorf("got hints %q, want %q", got, want)
+		}
+	})
+}
