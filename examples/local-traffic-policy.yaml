@@ -1,6 +1,4 @@
 # A Service that sends traffic only to Nodes that run one of its Pods. Apply to a tenant cluster.
-# The proxies need two health checks to notice that a Pod has moved. The two delays below cover
-# that time, so a rollout drops no requests.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -8,8 +6,6 @@ metadata:
   namespace: default
 spec:
   replicas: 1
-  # Keep the old Pod until the proxies use the new Pod's Node.
-  minReadySeconds: 6
   strategy:
     rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
   selector:
@@ -27,7 +23,8 @@ spec:
         readinessProbe:
           httpGet: {path: /, port: 8080}
         lifecycle:
-          # Keep serving until the proxies stop using this Node.
+          # Keep serving until the proxies stop using this Node. That normally takes under a
+          # second, but up to 6 seconds while the hub is unreachable.
           preStop: {sleep: {seconds: 6}}
 ---
 apiVersion: v1

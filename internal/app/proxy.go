@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/health"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/lb"
@@ -77,6 +78,11 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 	})
 	if err != nil {
 		return err
+	}
+	if _, inKernel := dp.(dataplane.PathMonitor); inKernel { // The kernel does not report failed connections.
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		go checker.RunHeartbeats(ctx)
 	}
 	var p *proxy.Proxy
 	stop := func() {}

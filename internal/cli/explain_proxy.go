@@ -151,6 +151,10 @@ func portsStage(v *ack.Proxy) Stage {
 				}
 				continue
 			}
+			if f.Problem.Reason == clusterv1.ReasonHealthChecksSlowed {
+				r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("%s/%s: %s: raise the Tenant's spec.quota.healthChecksPerSecond", namespace, f.LoadBalancer, f.Problem.Reason)})
+				continue
+			}
 			degraded++
 			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: fmt.Sprintf("the proxy serves %s of LoadBalancer %s/%s but ignores %s: %s: %s", portName(f), namespace, f.LoadBalancer, cmp.Or(f.Problem.Field, "a requested feature"), f.Problem.Reason, f.Problem.Message)})
 		}

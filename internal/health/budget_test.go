@@ -1,10 +1,12 @@
 package health
 
 import (
+	"net/netip"
 	"testing"
 	"time"
 
 	"fairlead.dev/fairlead/internal/lb"
+	"github.com/prometheus/client_golang/prometheus/testutil"
 )
 
 // A tenant asks for 20,000 checks per second, and may also keep replacing its probes.
@@ -38,4 +40,31 @@ func TestCheckRateIsLimitedPerTenant(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRateLimitSparesSharedNodeCheck(t *testing.T) {
+	withChecker(t, Options{}, func(t *testing.T, c *Checker, w *fakeNetwork) {
+		id, probes := flood(0, 5, 50)
+		shared := lb.Probe{Check: check, Address: netip.MustParseAddr("10.0.0.1")}
+		other := shared
+		shared.Check.Port, other.Check.Port = 1, 2
+		c.SetRateLimits(map[lb.TenantID]int{id: 10})
+		c.SetProbes(probesByTenant{id: probes})
+		advance(time.Minute)
+		if slowed := c.Slowed()[id]; len(slowed) != 49 || slowed[shared.Check] {
+			t.Errorf("got slowed checks %v, want all but the shared one", slowed)
+		}
+		if got := testutil.ToFloat64(c.metrics.demand); got != 12.5 {
+			t.Errorf("got demand %v, want 12.5", got)
+		}
+		expectTimelyDetection(t, c, w, shared)
+
+		c.SetRateLimits(nil)
+		c.SetProbes(probesByTenant{id: probes})
+		advance(2 * check.Interval)
+		expectTimelyDetection(t, c, w, other)
+		if slowed := c.Slowed(); len(slowed) != 0 {
+			t.Errorf("got slowed checks %v, want none", slowed)
+		}
+	})
 }

@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"container/heap"
+	"errors"
 	"log/slog"
 	"maps"
 	"net/netip"
@@ -29,6 +30,8 @@ const (
 	initialCooldown = 100 * time.Millisecond
 	// batchWindow is how early a check may start in order to share a timer wakeup with other checks.
 	batchWindow = 50 * time.Millisecond
+	// stallThreshold is how late a timeout must be noticed to conclude that this process stalled.
+	stallThreshold = 250 * time.Millisecond
 )
 
 // Options configures a Checker.
@@ -70,6 +73,9 @@ type Checker struct {
 	generation uint64 // incremented by each SetProbes call
 	timer      *time.Timer
 	statuses   snapshot
+	rateLimits map[lb.TenantID]int
+	budgets    map[lb.TenantID]*budget
+	slowed     map[lb.TenantID]map[lb.Check]bool
 }
 
 // state is the schedule and latest result of one probe.
@@ -85,6 +91,7 @@ type state struct {
 	generation      uint64
 	owner           lb.TenantID
 	address         *address
+	budget          *budget
 	queued, running bool
 	// passed and failed count consecutive results.
 	passed, failed int
@@ -93,8 +100,12 @@ type state struct {
 	// are then retried quickly. recheck requests another check after the running one.
 	suspect, recheck bool
 	cooldown         time.Duration
+	hint             hint
 	removed          bool
 }
+
+// idle reports whether s is in Checker.due.
+func (s *state) idle() bool { return !s.queued && !s.running }
 
 func (s *state) heapIndex() *int      { return &s.index }
 func (s *state) before(o *state) bool { return s.next.Before(o.next) }
@@ -122,6 +133,7 @@ func newChecker(o Options, probe func(lb.Probe) error) *Checker {
 		byTarget: map[netip.Addr]map[*state]struct{}{},
 		limiter:  limiter{limit: o.Concurrency, metrics: m, tenants: map[lb.TenantID]*tenant{}},
 		statuses: newSnapshot(),
+		budgets:  map[lb.TenantID]*budget{},
 	}
 	c.timer = time.AfterFunc(time.Hour, c.onTimer)
 	c.timer.Stop()
@@ -129,8 +141,8 @@ func newChecker(o Options, probe func(lb.Probe) error) *Checker {
 }
 
 // SetProbes replaces the set of probes. Existing probes keep their state and schedule, and new
-// probes run immediately. Probes of kind CheckNone are ignored. A probe that several tenants share
-// runs once, under the concurrency limit of the tenant with the fewest probes.
+// probes run as soon as the rate limit allows. Probes of kind CheckNone are ignored. A probe that
+// several tenants share runs once, under the limits of the tenant with the fewest probes.
 func (c *Checker) SetProbes(probes map[lb.TenantID]map[lb.Probe]struct{}) {
 	now := time.Now()
 	c.mu.Lock()
@@ -139,9 +151,11 @@ func (c *Checker) SetProbes(probes map[lb.TenantID]map[lb.Probe]struct{}) {
 		return
 	}
 	c.generation++
+	var added []*state
 	for _, id := range slices.SortedFunc(maps.Keys(probes), func(a, b lb.TenantID) int {
 		return cmp.Or(cmp.Compare(len(probes[b]), len(probes[a])), cmp.Compare(a, b))
 	}) {
+		b := c.resetBudget(id, now)
 		for p := range probes[id] {
 			if p.Check.Kind == lb.CheckNone || p.Check.Kind == "" {
 				continue
@@ -149,8 +163,9 @@ func (c *Checker) SetProbes(probes map[lb.TenantID]map[lb.Probe]struct{}) {
 			s := c.probes[p]
 			if s == nil {
 				s = c.add(p, id, now)
+				added = append(added, s)
 			}
-			s.generation, s.owner = c.generation, id
+			s.generation, s.owner, s.budget = c.generation, id, b
 		}
 	}
 	for _, s := range c.probes {
@@ -161,6 +176,7 @@ func (c *Checker) SetProbes(probes map[lb.TenantID]map[lb.Probe]struct{}) {
 			c.limiter.move(s, c.limiter.addressFor(s.owner, s.Address))
 		}
 	}
+	c.applyBudgets(added, now)
 	c.metrics.probes.Set(float64(len(c.probes)))
 	c.dispatch(now, 0)
 }
@@ -187,7 +203,7 @@ func (c *Checker) remove(s *state) {
 	if delete(t, s); len(t) == 0 {
 		delete(c.byTarget, s.Address)
 	}
-	if !s.queued && !s.running {
+	if s.idle() {
 		heap.Remove(&c.due, s.index)
 	}
 	c.limiter.unregister(s)
@@ -213,17 +229,11 @@ func (c *Checker) Suspect(address netip.Addr) {
 		if s.running {
 			s.recheck = true // The running check may have started before the client connection failed.
 		}
-		if s.running || s.queued {
-			continue
-		}
 		at := now
 		if earliest := s.started.Add(s.cooldown); earliest.After(at) {
 			at = earliest
 		}
-		if at.Before(s.next) {
-			s.next = at
-			heap.Fix(&c.due, s.index)
-		}
+		c.expedite(s, at, now)
 	}
 	c.dispatch(now, 0)
 }
@@ -324,25 +334,58 @@ func (c *Checker) check(s *state) {
 
 // recordResult updates the status of s and the time of its next check.
 func (c *Checker) recordResult(s *state, err error, now time.Time) {
+	took := now.Sub(s.started)
+	// Jitter spreads out probes that were added at the same time.
+	delay := backoff.Jitter(s.interval(), 0.9, 1.1)
+	if IsLocalError(err) || errors.Is(err, errTimedOut) && took > s.Check.Timeout+stallThreshold {
+		c.metrics.checks.WithLabelValues(string(s.Check.Kind), "inconclusive").Inc()
+		c.log.Debug("ignoring a health check that failed because of this host", "address", s.Address, "check", s.Check.String(), "err", err)
+		s.next = now.Add(delay)
+		return
+	}
 	c.metrics.count(s.Check.Kind, err)
 	s.Checked, s.Err = now, err
-	status := s.Status
 	if err == nil {
 		s.passed, s.failed = s.passed+1, 0
-		if s.Status == lb.Unchecked || s.passed >= s.Check.Rise {
-			status = lb.Healthy
-		}
 	} else {
 		s.passed, s.failed = 0, s.failed+1
-		if s.failed >= s.Check.Fall {
-			status = lb.Unhealthy
-		}
 	}
-	s.next = now.Add(s.nextDelay(err, status, now.Sub(s.started)))
+	c.setStatus(s, s.nextStatus(now), now)
+	if err != nil && s.Status != lb.Unhealthy {
+		delay = max(delay-took, min(delay, maxRecheckInterval)) // A timeout must not delay the retry.
+	}
+	if early, ok := s.earlyDelay(now); ok && s.budget.early.AllowN(now, 1) {
+		delay = early
+	}
+	s.next = now.Add(delay)
+}
+
+// nextStatus returns the status that follows from the latest results.
+func (s *state) nextStatus(now time.Time) lb.HealthStatus {
+	switch hinted := s.hint.active(now); {
+	case s.Err == nil:
+		if hinted || s.Status == lb.Unchecked || s.passed >= s.Check.Rise {
+			return lb.Healthy
+		}
+	case hinted && s.Status == lb.Healthy:
+		// kube-proxy still forwards to a terminating Pod, so keep its node until another one passes.
+		if s.hint.hasHealthySuccessor() {
+			return lb.Unhealthy
+		}
+	case s.failed >= s.Check.Fall:
+		return lb.Unhealthy
+	}
+	return s.Status
+}
+
+func (c *Checker) setStatus(s *state, status lb.HealthStatus, now time.Time) {
 	if status == s.Status {
 		return
 	}
-	c.log.Debug("health status changed", "address", s.Address, "check", s.Check.String(), "status", status, "previous", s.Status, "err", err)
+	c.log.Debug("health status changed", "address", s.Address, "check", s.Check.String(), "status", status, "previous", s.Status, "err", s.Err)
+	if status == lb.Healthy || s.Status == lb.Healthy {
+		s.hint = hint{}
+	}
 	s.Status, s.Since = status, now
 	c.statuses.set(s.Probe, status)
 	select {
@@ -351,27 +394,22 @@ func (c *Checker) recordResult(s *state, err error, now time.Time) {
 	}
 }
 
-// nextDelay returns the delay until the next check, given the result and duration of the last one.
-func (s *state) nextDelay(err error, status lb.HealthStatus, took time.Duration) time.Duration {
+// earlyDelay returns the delay until the next check, if that should not wait for the interval.
+func (s *state) earlyDelay(now time.Time) (time.Duration, bool) {
 	switch {
-	case err != nil && s.suspect && status != lb.Unhealthy:
+	case s.Err != nil && s.suspect && s.Status != lb.Unhealthy:
 		s.cooldown = 0
-		return min(maxRecheckInterval, suspectWindow/time.Duration(max(1, s.Check.Fall)))
-	case err == nil && s.suspect:
+		return min(maxRecheckInterval, suspectWindow/time.Duration(max(1, s.Check.Fall))), true
+	case s.Err == nil && s.suspect:
 		s.cooldown = min(max(2*s.cooldown, initialCooldown), s.Check.Interval)
 	default:
 		s.cooldown = 0
 	}
 	s.suspect = s.recheck
-	if s.recheck {
-		return s.cooldown
+	if s.hint.active(now) {
+		return hintInterval, true
 	}
-	// Jitter spreads out probes that were added at the same time.
-	interval := backoff.Jitter(s.Check.Interval, 0.9, 1.1)
-	if err != nil && status != lb.Unhealthy {
-		return max(interval-took, min(interval, maxRecheckInterval)) // Subtract the check's duration so that a timeout does not delay the retry.
-	}
-	return interval
+	return s.cooldown, s.recheck
 }
 
 // allowedLead returns how early the check may start so that it can be batched with others: the

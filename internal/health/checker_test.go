@@ -362,3 +362,32 @@ func TestLocalErrorIsNotAFailedCheck(t *testing.T) {
 		})
 	}
 }
+
+// A Pod moves from a1 to a2, where kube-proxy lags. Then it moves back without a hint.
+func TestHintSpeedsUpChecksWithoutOverridingThem(t *testing.T) {
+	withChecker(t, Options{}, func(t *testing.T, c *Checker, w *fakeNetwork) {
+		expect := func(after time.Duration, first, second lb.HealthStatus) {
+			t.Helper()
+			advance(after)
+			expectStatus(t, c, p1, first)
+			expectStatus(t, c, p2, second)
+		}
+		w.set(a2, true)
+		c.SetProbes(singleTenant(p1, p2))
+		advance(time.Minute)
+		w.set(a1, true)
+		c.Hint(check, []netip.Addr{a2}, []netip.Addr{a1})
+		expect(time.Second, lb.Healthy, lb.Unhealthy)
+		w.set(a2, false)
+		expect(2*hintInterval, lb.Unhealthy, lb.Healthy)
+
+		w.set(a1, false)
+		w.set(a2, true)
+		expect(5*time.Second, lb.Healthy, lb.Unhealthy)
+
+		c.Hint(check, []netip.Addr{a2}, []netip.Addr{a1}) // This hint is wrong.
+		expect(hintWindow+time.Second, lb.Healthy, lb.Unhealthy)
+		w.set(a1, true)
+		expect(5*time.Second, lb.Unhealthy, lb.Unhealthy)
+	})
+}

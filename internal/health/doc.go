@@ -13,6 +13,12 @@
 // connections is detected in about 100 ms regardless of the interval. False alarms cause
 // exponential backoff, up to the interval, so that clients cannot trigger a flood of checks.
 //
+// Hint speeds up the checks of targets that are expected to change, and RunHeartbeats detects dead
+// hosts between checks. A check that fails because of this host is ignored.
+//
+// Each tenant has a rate limit. Above it, the tenant's periodic checks run less often. Early checks
+// and heartbeats each have a separate allowance of the same size.
+//
 // Concurrency is limited globally, per tenant and per address, so one tenant's unresponsive targets
 // do not delay the checks of other tenants. Metrics report queued and delayed checks. Checks that
 // are due at nearly the same time start together, because waking the process costs as much as a

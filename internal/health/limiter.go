@@ -55,6 +55,8 @@ type address struct {
 	addr            netip.Addr
 	tenant          *tenant
 	probes, running int
+	// primary is the probe that has priority within the tenant's budget.
+	primary *state
 	// waiting holds the queued probes, ordered by due time.
 	waiting   indexedHeap[*state]
 	index     int

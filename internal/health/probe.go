@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -64,7 +65,7 @@ func probeConn(conn net.Conn, address string, c lb.Check, deadline time.Time) er
 		return nil
 	}
 	err := probeProtocol(conn, address, c)
-	if status := statusError(0); c.Lenient && !errors.Is(err, errTimedOut) && (!errors.As(err, &status) || status < 500) {
+	if status := statusError(0); c.Lenient && !IsLocalError(err) && !errors.Is(err, errTimedOut) && (!errors.As(err, &status) || status < 500) {
 		return nil
 	}
 	return err
@@ -137,11 +138,20 @@ func containsCode(list, code string) bool {
 	return false
 }
 
+// IsLocalError reports whether err means that this host lacks a resource, such as file descriptors
+// or ephemeral ports. Such an error says nothing about the target.
+func IsLocalError(err error) bool {
+	var errno syscall.Errno
+	return errors.As(err, &errno) && slices.Contains([]syscall.Errno{
+		syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.ENOSPC, syscall.EADDRNOTAVAIL, syscall.EADDRINUSE, syscall.EAGAIN,
+	}, errno)
+}
+
 // simplifyError strips the address and system call from err, because reports already identify the
 // target and the check.
 func simplifyError(err error) error {
 	var timeout net.Error
-	if errors.As(err, &timeout) && timeout.Timeout() {
+	if errors.As(err, &timeout) && timeout.Timeout() && !IsLocalError(err) {
 		return errTimedOut
 	}
 	var errno syscall.Errno

@@ -70,6 +70,19 @@ type Check struct {
 	ProxyProtocol int
 }
 
+// Default settings of a Check.
+const (
+	DefaultCheckInterval = 2 * time.Second
+	DefaultCheckTimeout  = time.Second
+	DefaultCheckRise     = 2
+	DefaultCheckFall     = 2
+)
+
+// HasDefaultTiming reports whether c has the default interval, timeout and thresholds.
+func (c Check) HasDefaultTiming() bool {
+	return c.Interval == DefaultCheckInterval && c.Timeout == DefaultCheckTimeout && c.Rise == DefaultCheckRise && c.Fall == DefaultCheckFall
+}
+
 // String returns the short form used in reports, such as HTTP:10256/healthz.
 func (c Check) String() string {
 	if c.Kind == CheckNone || c.Kind == "" {

@@ -16,14 +16,21 @@ func (l *loop) servedObjectChanged(p *lb.Config) bool {
 			continue
 		}
 		t := p.Tenants[lb.TenantID(c.Key.Namespace)]
-		if t == nil {
-			continue
-		}
-		if _, ok := slices.BinarySearchFunc(t.Frontends, c.Key.Name, func(f *lb.Frontend, name string) int { return strings.Compare(f.ID.LoadBalancer, name) }); ok {
+		if t != nil && len(frontendsOf(t, c.Key.Name)) > 0 {
 			return true
 		}
 	}
 	return false
+}
+
+// frontendsOf returns the frontends of the named LoadBalancer.
+func frontendsOf(t *lb.Snapshot, name string) []*lb.Frontend {
+	first, _ := slices.BinarySearchFunc(t.Frontends, name, func(f *lb.Frontend, name string) int { return strings.Compare(f.ID.LoadBalancer, name) })
+	end := first
+	for end < len(t.Frontends) && t.Frontends[end].ID.LoadBalancer == name {
+		end++
+	}
+	return t.Frontends[first:end]
 }
 
 // isStructural reports whether c contains anything other than health changes.

@@ -14,6 +14,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/health"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/report"
 )
@@ -92,6 +93,7 @@ func (l *loop) diagnose(ctx context.Context) {
 			continue
 		}
 		failures := d.run(config, time.Now())
+		failures = addSlowedChecks(failures, config, l.o.Checker.Slowed())
 		l.do(ctx, func() {
 			if !maps.Equal(failures, l.state.Failures) {
 				next := *l.state
@@ -130,6 +132,27 @@ func (d *diagnoser) run(config *lb.Config, now time.Time) map[lb.ObjectRef]lb.Pr
 			out[object] = lb.Problem{Object: object, Effect: lb.Degraded, Reason: reason, Message: "proxy " + d.o.Name + " " + message}
 		}
 	}
+	return out
+}
+
+// addSlowedChecks adds a problem for each LoadBalancer that uses a slowed health check and has no
+// other problem. problems may be nil.
+func addSlowedChecks(problems map[lb.ObjectRef]lb.Problem, config *lb.Config, slowed map[lb.TenantID]map[lb.Check]bool) map[lb.ObjectRef]lb.Problem {
+	out := map[lb.ObjectRef]lb.Problem{}
+	for id, checks := range slowed {
+		t := config.Tenants[id]
+		if t == nil {
+			continue
+		}
+		for _, f := range t.Frontends {
+			if pool := t.Pools[f.Pool]; pool != nil && checks[pool.Check] {
+				object := lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(id), Name: f.ID.LoadBalancer}
+				out[object] = lb.Problem{Object: object, Field: "spec.selector", Effect: lb.Degraded, Reason: clusterv1.ReasonHealthChecksSlowed,
+					Message: "failures take longer to detect because your load balancers together exceed their quota of health checks per second; ask the hub administrator to raise it"}
+			}
+		}
+	}
+	maps.Copy(out, problems)
 	return out
 }
 
@@ -187,12 +210,12 @@ func (d *diagnoser) checkPaths() {
 
 // checkTargets flags pools without a healthy target, and opens test connections to the least
 // recently tested pools.
-func (d *diagnoser) checkTargets(health lb.Health, now time.Time) {
+func (d *diagnoser) checkTargets(statuses lb.Health, now time.Time) {
 	var working, failing []*poolDiagnosis
 	for _, p := range d.pools {
 		check := p.pool.Check
 		serving := func(m lb.Target) bool { return !m.Draining }
-		healthy := func(m lb.Target) bool { return serving(m) && health.Status(check, m.Address) != lb.Unhealthy }
+		healthy := func(m lb.Target) bool { return serving(m) && statuses.Status(check, m.Address) != lb.Unhealthy }
 		switch first := slices.IndexFunc(p.group.Targets, serving); {
 		case first < 0: // The pool has no targets, which the manager already reports.
 			p.reason = ""
@@ -212,15 +235,15 @@ func (d *diagnoser) checkTargets(health lb.Health, now time.Time) {
 		slices.SortFunc(queue, func(a, b *poolDiagnosis) int { return a.due - b.due })
 		for _, p := range queue[:min(len(queue), connectsPerRound)] {
 			p.due = d.round + connectRounds
-			wg.Go(func() { d.connect(p, health, now) })
+			wg.Go(func() { d.connect(p, statuses, now) })
 		}
 	}
 	wg.Wait()
 }
 
 // connect opens a test connection to the target that failed last time, or else to a random one.
-func (d *diagnoser) connect(p *poolDiagnosis, health lb.Health, now time.Time) {
-	targets := lb.Eligible(p.group, p.pool, health)
+func (d *diagnoser) connect(p *poolDiagnosis, statuses lb.Health, now time.Time) {
+	targets := lb.Eligible(p.group, p.pool, statuses)
 	if len(targets) == 0 {
 		return
 	}
@@ -232,6 +255,7 @@ func (d *diagnoser) connect(p *poolDiagnosis, health lb.Health, now time.Time) {
 	check := lb.Check{Kind: lb.CheckTCP, Port: p.pool.Port, Timeout: connectTimeout, ProxyProtocol: p.frontend.ProxyProtocol}
 	err := d.o.Probe(lb.Probe{Check: check, Address: m.Address})
 	switch {
+	case health.IsLocalError(err):
 	// With source IP preservation, a target's firewall may allow clients but drop the proxy's own IP,
 	// so only a refused connection counts as a failure.
 	case err == nil, p.pool.PreserveSourceIP && !errors.Is(err, syscall.ECONNREFUSED):

@@ -112,3 +112,23 @@ func TestDiagnoserCoversAllPoolsWithinItsBudget(t *testing.T) {
 		t.Errorf("%d of %d LoadBalancers are reported", reported, pools)
 	}
 }
+
+func TestSlowedChecksAreReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := unstarted(t)
+		w.probe = func(lb.Probe) error { return syscall.EMFILE } // This is not the target's fault.
+		w.start("")
+		defer w.stop()
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		l.Spec.HealthCheck = checkedBy(10256, clusterv1.HealthCheckHTTP)
+		w.list(l, a, proxytest.Class(), proxytest.TargetGroup("shop", node1()))
+		advance(time.Second)
+		w.checker.mu.Lock()
+		w.checker.slowed = map[lb.TenantID]map[lb.Check]bool{"shop": {w.checker.probes[0].Check: true}}
+		w.checker.mu.Unlock()
+		advance(time.Minute)
+		if r := w.report("shop"); r == nil || len(r.Degraded) != 1 || r.Degraded[0].Problem.Reason != clusterv1.ReasonHealthChecksSlowed {
+			t.Errorf("got report %+v, want reason HealthChecksSlowed", r)
+		}
+	})
+}

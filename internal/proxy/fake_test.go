@@ -142,6 +142,7 @@ type fakeChecker struct {
 	mu       sync.Mutex
 	probes   []lb.Probe
 	statuses lb.Health
+	slowed   map[lb.TenantID]map[lb.Check]bool
 	hints    []string
 	changed  chan struct{}
 }
@@ -158,6 +159,14 @@ func (c *fakeChecker) SetProbes(p map[lb.TenantID]map[lb.Probe]struct{}) {
 
 func (c *fakeChecker) Statuses() lb.Health      { c.mu.Lock(); defer c.mu.Unlock(); return c.statuses }
 func (c *fakeChecker) Changed() <-chan struct{} { return c.changed }
+
+func (*fakeChecker) SetRateLimits(map[lb.TenantID]int) {}
+
+func (c *fakeChecker) Slowed() map[lb.TenantID]map[lb.Check]bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.slowed
+}
 
 func (c *fakeChecker) Hint(check lb.Check, ready, others []netip.Addr) {
 	c.mu.Lock()

@@ -4,9 +4,13 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/watch"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // presumedUnhealthy returns the targets in the next configuration that count as unhealthy until
@@ -146,4 +150,35 @@ func overlay(current, fallback lb.Health) (h, missing lb.Health) {
 		h[check] = all
 	}
 	return h, missing
+}
+
+// hintHealth passes the ready targets of each changed LoadBalancer to the health checker.
+func (l *loop) hintHealth() {
+	for _, c := range l.changes {
+		t := l.applied.Tenants[lb.TenantID(c.Key.Namespace)]
+		if c.Resource != watch.LoadBalancers || c.Object == nil || t == nil {
+			continue
+		}
+		list := c.Object.GetAnnotations()[v1alpha1.AnnotationReadyTargets]
+		if list == "" {
+			continue
+		}
+		names, done := sets.New(strings.Split(list, ",")...), map[groupCheck]bool{}
+		for _, f := range frontendsOf(t, c.Key.Name) {
+			pool := t.Pools[f.Pool]
+			if pool == nil || t.Groups[pool.Group] == nil || done[groupCheck{pool.Group, pool.Check}] {
+				continue
+			}
+			done[groupCheck{pool.Group, pool.Check}] = true
+			var ready, others []netip.Addr
+			for _, m := range t.Groups[pool.Group].Targets {
+				if names.Has(m.Name) {
+					ready = append(ready, m.Address)
+				} else {
+					others = append(others, m.Address)
+				}
+			}
+			l.o.Checker.Hint(pool.Check, ready, others)
+		}
+	}
 }

@@ -252,6 +252,7 @@ func (l *loop) reconcile(ctx context.Context) {
 		l.base, l.applied = base, &next
 		if all, distinct, changed := l.probes.update(&next); changed {
 			if l.role != replaced {
+				l.o.Checker.SetRateLimits(checkRateLimits(&next))
 				l.o.Checker.SetProbes(all)
 			}
 			l.prunePresumedHealth(all)
@@ -269,6 +270,7 @@ func (l *loop) reconcile(ctx context.Context) {
 	l.state, l.healthDirty, l.observeDirty = state, false, false
 	if l.source == sourceHub {
 		l.since = time.Time{}
+		l.hintHealth()
 		clear(l.changes)
 	}
 	if !l.ready.Swap(true) {

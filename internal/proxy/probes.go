@@ -36,7 +36,7 @@ func (p *probeTracker) update(config *lb.Config) (all map[lb.TenantID]map[lb.Pro
 			continue
 		}
 		now := tenantProbes{t, probesOf(t)}
-		changed = changed || !ok || !maps.Equal(old.probes, now.probes)
+		changed = changed || !ok || old.snapshot.Limits != t.Limits || !maps.Equal(old.probes, now.probes)
 		p.tenants[id] = now
 	}
 	if !changed {
@@ -51,12 +51,21 @@ func (p *probeTracker) update(config *lb.Config) (all map[lb.TenantID]map[lb.Pro
 	return all, len(seen), true
 }
 
+func checkRateLimits(config *lb.Config) map[lb.TenantID]int {
+	out := map[lb.TenantID]int{}
+	for id, t := range config.Tenants {
+		out[id] = t.Limits.HealthChecksPerSecond
+	}
+	return out
+}
+
+type groupCheck struct {
+	group lb.GroupID
+	check lb.Check
+}
+
 func probesOf(t *lb.Snapshot) map[lb.Probe]struct{} {
 	out := map[lb.Probe]struct{}{}
-	type groupCheck struct {
-		group lb.GroupID
-		check lb.Check
-	}
 	done := make(map[groupCheck]bool)
 	for _, pool := range t.Pools {
 		g := t.Groups[pool.Group]

@@ -57,6 +57,12 @@ type Resolver interface {
 type Checker interface {
 	// SetProbes replaces the probes to run, by tenant. The maps must not be modified afterwards.
 	SetProbes(map[lb.TenantID]map[lb.Probe]struct{})
+	// SetRateLimits sets each tenant's checks per second for the following calls to SetProbes.
+	SetRateLimits(map[lb.TenantID]int)
+	// Slowed returns an immutable snapshot of the checks that a rate limit slows down.
+	Slowed() map[lb.TenantID]map[lb.Check]bool
+	// Hint announces that check is about to pass on the ready addresses and fail on the others.
+	Hint(check lb.Check, ready, others []netip.Addr)
 	// Statuses returns an immutable snapshot of the health check results.
 	Statuses() lb.Health
 	// Changed is signaled when the result of Statuses changes.

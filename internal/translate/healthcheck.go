@@ -11,12 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Defaults for unset HealthCheck fields.
 const (
-	defaultInterval = 2 * time.Second
-	defaultTimeout  = time.Second
-	defaultRise     = 2
-	defaultFall     = 2
 	// readyzTimeout matches the timeout of the API server's own etcd check. A server that responds
 	// more slowly gets no traffic while the others are healthy.
 	readyzTimeout = 2 * time.Second
@@ -111,7 +106,7 @@ func Readyz() *clusterv1.HealthCheck {
 	return &clusterv1.HealthCheck{
 		Type: clusterv1.HealthCheckHTTPS, Path: "/readyz", AdditionalStatusCodes: []int32{401, 403, 404, 429},
 		Interval: &metav1.Duration{Duration: readyzInterval}, Timeout: &metav1.Duration{Duration: readyzTimeout},
-		HealthyThreshold: defaultRise, UnhealthyThreshold: defaultFall,
+		HealthyThreshold: lb.DefaultCheckRise, UnhealthyThreshold: lb.DefaultCheckFall,
 	}
 }
 
@@ -161,7 +156,7 @@ func toCheck(c *clusterv1.HealthCheck, port uint16) lb.Check {
 	}
 	out := lb.Check{
 		Kind: lb.CheckKind(c.Type), Port: port,
-		Interval: defaultInterval, Timeout: defaultTimeout, Rise: defaultRise, Fall: defaultFall,
+		Interval: lb.DefaultCheckInterval, Timeout: lb.DefaultCheckTimeout, Rise: lb.DefaultCheckRise, Fall: lb.DefaultCheckFall,
 	}
 	if c.Port > 0 {
 		out.Port = portNumber(c.Port)

@@ -26,9 +26,8 @@ const (
 	slowThreshold = 500 * time.Millisecond
 	// Failover is considered complete once no request has hit the failed node for quietPeriod.
 	quietPeriod = 4 * time.Second
-	// maxFailoverTime allows for two failed health checks with a 2s interval and a 1s timeout, plus
-	// 10% jitter and a small margin.
-	maxFailoverTime = 6 * time.Second
+	// maxFailoverTime bounds how long a dead node gets new connections with the default settings.
+	maxFailoverTime = 2 * time.Second
 )
 
 // checkFailoverPrerequisites returns an error if measureFailovers cannot run on this machine.
@@ -121,7 +120,7 @@ func (b *bench) measureFailover(ctx context.Context, plane string) (err error) {
 	if hits.lastTime().Before(failedAt) {
 		return errors.New("invalid measurement: no request hit the failed node")
 	}
-	b.add("node failure ("+plane+"): time until the node gets no new connections", "s", hits.lastTime().Sub(failedAt).Seconds(), maxFailoverTime.Seconds(), fmt.Sprintf("the bound allows for two health checks with a 2 s interval and a 1 s timeout; %d requests hit the node", hits.count))
+	b.add("node failure ("+plane+"): time until the node gets no new connections", "s", hits.lastTime().Sub(failedAt).Seconds(), maxFailoverTime.Seconds(), fmt.Sprintf("%d requests hit the node", hits.count))
 	return nil
 }
 

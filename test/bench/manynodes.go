@@ -25,7 +25,7 @@ const (
 // measureManyNodes adds many Nodes to a tenant cluster without Services, and counts the API writes
 // caused by updating one Node.
 func (b *bench) measureManyNodes(ctx context.Context) error {
-	if err := b.deleteAll(ctx, []string{"held"}); err != nil {
+	if err := b.deleteAll(ctx, []string{"held"}); client.IgnoreNotFound(err) != nil { // measureRestarts may have created it.
 		return err
 	}
 	first := b.tenant.Nodes()[0].Address.As4()

@@ -36,6 +36,9 @@ const (
 
 // measureScale fills the hub with simulated tenants and runs the measurements selected by -parts.
 func (b *bench) measureScale(ctx context.Context) error {
+	if b.options.parts == "nodes" { // This part does not need the simulated tenants.
+		return b.measureManyNodes(ctx)
+	}
 	h, err := b.newHollow(ctx)
 	if err != nil {
 		return err

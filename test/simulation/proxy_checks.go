@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"maps"
+	"net/netip"
 	"slices"
 
 	"fairlead.dev/fairlead/internal/lb"
@@ -26,6 +27,10 @@ func poolOf(config *lb.Config, f lb.FrontendID) (*lb.Pool, *lb.Group) {
 type hostChecker struct{ *host }
 
 func (c hostChecker) Changed() <-chan struct{} { return c.healthChanged }
+
+func (hostChecker) SetRateLimits(map[lb.TenantID]int)         {}
+func (hostChecker) Slowed() map[lb.TenantID]map[lb.Check]bool { return nil }
+func (hostChecker) Hint(lb.Check, []netip.Addr, []netip.Addr) {}
 
 func (c hostChecker) SetProbes(byTenant map[lb.TenantID]map[lb.Probe]struct{}) {
 	all := map[lb.Probe]struct{}{}

@@ -107,6 +107,9 @@ const (
 	ReasonNoTargets = "NoTargets"
 	// ReasonNoHealthyTargets: every target fails a proxy's health check; check the targets, and firewalls between them and the proxy.
 	ReasonNoHealthyTargets = "NoHealthyTargets"
+	// ReasonHealthChecksSlowed: the tenant needs more health checks per second than its quota allows,
+	// so they run less often; raise the Tenant's spec.quota.healthChecksPerSecond, or use fewer checks.
+	ReasonHealthChecksSlowed = "HealthChecksSlowed"
 	// ReasonTargetsUnreachable: a target passes its health check but refuses or drops connections;
 	// check the Pods, and check that firewalls allow the port that the message names.
 	ReasonTargetsUnreachable = "TargetsUnreachable"

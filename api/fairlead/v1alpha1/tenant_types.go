@@ -40,8 +40,8 @@ type TenantQuota struct {
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	Connections *int32 `json:"connections,omitempty"`
-	// healthChecksPerSecond is the maximum rate of health checks that each proxy sends to the Tenant's
-	// targets. If it is unset, the proxy's default applies.
+	// healthChecksPerSecond is the maximum rate of periodic health checks that each proxy sends to
+	// the Tenant's targets. Above it, checks run less often. Defaults to 1000.
 	// +optional
 	// +kubebuilder:validation:Minimum=1
 	HealthChecksPerSecond *int32 `json:"healthChecksPerSecond,omitempty"`

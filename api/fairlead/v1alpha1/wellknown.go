@@ -46,6 +46,11 @@ const (
 	AnnotationOrigin = "fairlead.dev/origin"
 	// AnnotationOriginUID is the UID of the object in AnnotationOrigin.
 	AnnotationOriginUID = "fairlead.dev/origin-uid"
+	// AnnotationReadyTargets on a LoadBalancer is a comma-separated list of the targets that are
+	// expected to pass its health check. When it changes, proxies check the affected targets
+	// immediately. An empty value has no effect. It is not part of the spec, so that Pod changes do
+	// not invalidate the LoadBalancer's conditions.
+	AnnotationReadyTargets = "fairlead.dev/ready-targets"
 	// AnnotationImplementedBy on a LoadBalancer identifies the provider object that the manager
 	// created or adopted for it, as KIND.GROUP/NAME.
 	AnnotationImplementedBy = "fairlead.dev/implemented-by"

@@ -34,7 +34,8 @@ type State struct {
 	Config          *lb.Config
 	// Rejected lists the ports that the data plane could not apply.
 	Rejected []lb.Problem
-	// Failures lists the LoadBalancers that are configured but cannot carry traffic.
+	// Failures lists the LoadBalancers that are configured but cannot carry traffic, or whose health
+	// checks are slowed.
 	Failures map[lb.ObjectRef]lb.Problem
 	// Observation holds the data plane's connection counts after Config was applied.
 	Observation dataplane.Observation

@@ -204,13 +204,20 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 	case r.filter.Fronts(s):
 		want = BuildFronting(s, asked, l)
 	case targetType == v1alpha1.TargetTypePod:
-		list := &discoveryv1.EndpointSliceList{}
-		if err := r.Tenant.List(ctx, list, client.MatchingFields{OwnerIndex: Key(s).String()}); err != nil {
-			return want, fmt.Errorf("listing EndpointSlices of Service %s: %w", Key(s), err)
+		from, err := r.endpointSlices(ctx, s)
+		if err != nil {
+			return want, err
 		}
-		want = BuildForPods(s, asked, l, list.Items)
+		want = BuildForPods(s, asked, l, from)
 	default:
 		want = Build(s, asked, l)
+		if isLocal(s) {
+			from, err := r.endpointSlices(ctx, s)
+			if err != nil {
+				return want, err
+			}
+			want.Annotations[v1alpha1.AnnotationReadyTargets] = readyNodes(from)
+		}
 	}
 	want.Problems = append(want.Problems, problems...)
 	return want, nil

@@ -37,9 +37,9 @@ func (r *adapter) servicesForSlice(ctx context.Context, e syncer.WatchEvent[*dis
 		if r.Tenant.Get(ctx, key, s) != nil {
 			return true
 		}
-		// EndpointSlice changes do not affect a Service that is certain to use node ports.
+		// EndpointSlice changes do not affect a Service that is certain to use every Node's ports.
 		t, problems := TargetType(s, tenantType, nil)
-		return t == v1alpha1.TargetTypeNodePort && tenantType != "" && len(problems) == 0
+		return t == v1alpha1.TargetTypeNodePort && tenantType != "" && len(problems) == 0 && !isLocal(s)
 	})
 }
 
@@ -165,8 +165,12 @@ func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 func (r *adapter) loadBalancer(key syncer.Key, want Desired, l *clusterv1.LoadBalancer) *syncer.Change {
 	name := Name(key)
 	last, _ := syncer.Pending(r.writer, name, l)
+	desired := want.LoadBalancer(name, l, r.Defaults.Class())
+	if onlyPodsMoved(l, desired) {
+		return &syncer.Change{Desired: desired, Current: l, Serial: true, Frequent: true} // Serial batches Pod changes.
+	}
 	return &syncer.Change{
-		Desired: want.LoadBalancer(name, l, r.Defaults.Class()), Current: l,
+		Desired: desired, Current: l,
 		Serial:      ClassChanged(want.Spec.ClassName, last),
 		BeforeWrite: func() { r.burst.RecordUrgent(key) },
 		AfterWrite:  func() { r.propagation.markWritten(key) },

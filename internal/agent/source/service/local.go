@@ -1,0 +1,54 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	v1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/utils/ptr"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// maxReadyNodes bounds the size of the write for a Pod change. Services on more Nodes rely on
+// periodic health checks.
+const maxReadyNodes = 100
+
+func isLocal(s *v1.Service) bool {
+	return s.Spec.ExternalTrafficPolicy == v1.ServiceExternalTrafficPolicyLocal
+}
+
+func (r *adapter) endpointSlices(ctx context.Context, s *v1.Service) ([]discoveryv1.EndpointSlice, error) {
+	list := &discoveryv1.EndpointSliceList{}
+	if err := r.Tenant.List(ctx, list, client.MatchingFields{OwnerIndex: Key(s).String()}); err != nil {
+		return nil, fmt.Errorf("listing EndpointSlices of Service %s: %w", Key(s), err)
+	}
+	return list.Items, nil
+}
+
+// readyNodes returns the value of v1alpha1.AnnotationReadyTargets for a Service's EndpointSlices.
+func readyNodes(from []discoveryv1.EndpointSlice) string {
+	nodes := sets.New[string]()
+	for _, slice := range from {
+		for _, e := range slice.Endpoints {
+			if e.NodeName != nil && ptr.Deref(e.Conditions.Ready, true) {
+				nodes.Insert(*e.NodeName)
+			}
+		}
+	}
+	if len(nodes) > maxReadyNodes {
+		return ""
+	}
+	return strings.Join(sets.List(nodes), ",")
+}
+
+// onlyPodsMoved reports whether the ready Nodes differ and the specs do not. current may be nil.
+func onlyPodsMoved(current, desired *clusterv1.LoadBalancer) bool {
+	const key = v1alpha1.AnnotationReadyTargets
+	return current != nil && current.Annotations[key] != desired.Annotations[key] && equality.Semantic.DeepEqual(current.Spec, desired.Spec)
+}

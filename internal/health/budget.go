@@ -1,0 +1,146 @@
+package health
+
+import (
+	"cmp"
+	"container/heap"
+	"time"
+
+	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/lb"
+	"golang.org/x/time/rate"
+)
+
+// defaultRate is the default limit on one tenant's periodic checks per second.
+const defaultRate = 1000
+
+// budget limits the rate of one tenant's checks.
+type budget struct {
+	limit int
+	// generation identifies the last SetProbes call that included the tenant.
+	generation uint64
+	// Each address has one primary probe: the one with the lowest port, which on a node is the
+	// kube-proxy check that Services share. Primary probes are entitled to half of the limit.
+	primary, secondary demand
+	// early limits the checks that run ahead of their interval, including each probe's first.
+	early *rate.Limiter
+}
+
+// demand describes a set of probes that share a part of a budget.
+type demand struct {
+	probes    int
+	perSecond float64
+	// minInterval keeps the probes within their share. It is zero if they need no more than that.
+	minInterval time.Duration
+}
+
+// fit limits d to the part of limit that other leaves unused, but at least half.
+func (d *demand) fit(limit float64, other demand) {
+	if share := max(limit/2, limit-other.perSecond); d.perSecond > share {
+		d.minInterval = time.Duration(float64(d.probes) / share * float64(time.Second))
+	}
+}
+
+func (s *state) demand() *demand {
+	if s.address.primary == s {
+		return &s.budget.primary
+	}
+	return &s.budget.secondary
+}
+
+// interval returns the time between periodic checks that the tenant's budget allows.
+func (s *state) interval() time.Duration { return max(s.Check.Interval, s.demand().minInterval) }
+
+func byPort(a, b *state) int {
+	if a.Check.Port != b.Check.Port {
+		return cmp.Compare(a.Check.Port, b.Check.Port)
+	}
+	return a.Check.Compare(b.Check)
+}
+
+// SetRateLimits sets the checks per second that each tenant may use, starting with the next call to
+// SetProbes. Zero selects the default. The map must not be modified afterwards.
+func (c *Checker) SetRateLimits(limits map[lb.TenantID]int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.rateLimits = limits
+}
+
+// Slowed returns an immutable snapshot of the checks that run less often than configured because of
+// their tenant's rate limit.
+func (c *Checker) Slowed() map[lb.TenantID]map[lb.Check]bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.slowed
+}
+
+// resetBudget returns the budget of a tenant, without any demand.
+func (c *Checker) resetBudget(id lb.TenantID, now time.Time) *budget {
+	limit := cmp.Or(c.rateLimits[id], defaultRate)
+	b := c.budgets[id]
+	if b == nil {
+		b = &budget{early: rate.NewLimiter(rate.Limit(limit), limit)}
+		c.budgets[id] = b
+	}
+	*b = budget{limit: limit, generation: c.generation, early: b.early}
+	b.early.SetLimitAt(now, rate.Limit(limit))
+	b.early.SetBurstAt(now, limit)
+	return b
+}
+
+// applyBudgets divides each budget among its tenant's probes, and schedules the added probes.
+func (c *Checker) applyBudgets(added []*state, now time.Time) {
+	for _, s := range c.probes {
+		if p := s.address.primary; p == nil || p.removed || p.address != s.address || byPort(s, p) < 0 {
+			s.address.primary = s
+		}
+	}
+	for _, s := range c.probes {
+		d := s.demand()
+		d.probes++
+		d.perSecond += 1 / s.Check.Interval.Seconds()
+	}
+	for id, b := range c.budgets {
+		if b.generation != c.generation {
+			c.metrics.demand.DeleteLabelValues(string(id))
+			// Otherwise a tenant could refill its budget by removing and adding all of its probes.
+			if b.early.TokensAt(now) >= float64(b.limit) {
+				delete(c.budgets, id)
+			}
+			continue
+		}
+		b.primary.fit(float64(b.limit), b.secondary)
+		b.secondary.fit(float64(b.limit), b.primary)
+		c.metrics.demand.WithLabelValues(string(id)).Set((b.primary.perSecond + b.secondary.perSecond) / float64(b.limit))
+	}
+	c.slowed = map[lb.TenantID]map[lb.Check]bool{}
+	for _, s := range c.probes {
+		interval := s.interval()
+		if interval > s.Check.Interval {
+			if c.slowed[s.owner] == nil {
+				c.slowed[s.owner] = map[lb.Check]bool{}
+			}
+			c.slowed[s.owner][s.Check] = true
+		}
+		if s.idle() && s.next.Sub(now) > 2*interval { // The probe was slowed more before.
+			c.reschedule(s, now.Add(backoff.Jitter(interval, 0, 1)))
+		}
+	}
+	for _, s := range added {
+		if b := s.budget; !b.early.AllowN(now, 1) {
+			spread := time.Duration(s.demand().probes) * time.Second / time.Duration(b.limit)
+			c.reschedule(s, now.Add(backoff.Jitter(spread, 0, 1)))
+		}
+	}
+}
+
+// expedite moves the next check of s forward to at, if the tenant's budget allows it.
+func (c *Checker) expedite(s *state, at, now time.Time) {
+	if s.idle() && at.Before(s.next) && s.budget.early.AllowN(now, 1) {
+		c.reschedule(s, at)
+	}
+}
+
+func (c *Checker) reschedule(s *state, at time.Time) {
+	s.next = at
+	heap.Fix(&c.due, s.index)
+}
