@@ -87,6 +87,21 @@ func drainScenarios() []scenario {
 			},
 		},
 		{
+			name: "DrainFormerAddress", description: "A drain counts the connections to a target's former address", targets: 2,
+			requires: func() []service { return []service{web(m(1)), openService()} },
+			run: func(w *testEnv, p *proxy) {
+				p.apply(web(m(1)), openService())
+				c := w.dial(vip(1, 80))
+				moved := draining(m(1))
+				moved.Address = m(2).Address
+				p.apply(web(moved), openService()) // The second group still serves the former address.
+				w.waitUntil("the connection is counted", func() bool { return p.draining(shop, m(1)) == 1 })
+				p.apply(web(), openService())
+				w.waitUntil("the target counts only as serving", func() bool { return p.draining(shop, m(1)) == 0 })
+				w.expectAlive("connection to the former address", c)
+			},
+		},
+		{
 			name: "RemovedFrontend", description: "A removed port keeps its connections until the drain timeout, and other ports are unaffected", targets: 2,
 			requires: func() []service { return []service{web(m(1), m(2)), openService()} },
 			run: func(w *testEnv, p *proxy) {

@@ -79,6 +79,23 @@ func servingScenarios() []scenario {
 			},
 		},
 		{
+			name: "SourcesNarrowed", description: "Narrowing sourceRanges closes the connections of excluded clients", targets: 1,
+			requires: func() []service { return restrictedServices("10.2.1.0/24")[:1] },
+			run: func(w *testEnv, p *proxy) {
+				s := web(m(1))
+				p.apply(s)
+				toOldPort := w.dialFrom(client(7), s.addr)
+				s.port = otherPort
+				p.apply(s)
+				excluded, allowed := w.dialFrom(client(7), s.addr), w.dialFrom(client(300), s.addr)
+				s.front.Sources = []netip.Prefix{netip.MustParsePrefix("10.2.1.0/24")}
+				p.apply(s)
+				w.waitClosed("the excluded client's connection is closed", excluded)
+				w.waitClosed("its draining connection is closed", toOldPort)
+				w.expectAlive("connection of an allowed client", allowed)
+			},
+		},
+		{
 			name: "Masquerade", description: "Targets see the proxy's address as the source by default", targets: 1,
 			requires: func() []service { return []service{web(m(1))} },
 			run: func(w *testEnv, p *proxy) {
@@ -190,6 +207,19 @@ func testAddressAssignment(w *testEnv, p *proxy) {
 	w.dial(vip(assignedVIP, 81)).abort()
 	p.apply()
 	w.waitUntil("the addresses are removed", func() bool { return has() == 0 })
+
+	// Turn assignment on for a port that is already open.
+	w.hosts[0].ns.Sysctl("ipv4/ip_nonlocal_bind", "1")
+	w.must(w.net.Err())
+	late := assignedServices()[0]
+	for want, assign := range []bool{false, true} {
+		late.front.AssignAddress = assign
+		p.apply(late)
+		if n := has(); n != want {
+			w.Fatalf("AssignAddress=%t: got %d addresses on the host, want %d", assign, n, want)
+		}
+	}
+
 	kept := assignedServices()
 	kept[0].addr = sourceAddr(w.hosts[0].frontAddress(), 8000)
 	p.apply(kept[0])

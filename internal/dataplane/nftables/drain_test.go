@@ -5,6 +5,7 @@ package nftables_test
 import (
 	"errors"
 	"io"
+	"net"
 	"strings"
 	"syscall"
 	"testing"
@@ -49,6 +50,16 @@ func TestDrainCountsConnections(t *testing.T) {
 	default:
 		t.Error("Changed() did not signal")
 	}
+}
+
+func TestDrainDoesNotWaitForUnansweredSYN(t *testing.T) {
+	w := newTestEnv(t)
+	w.apply(simple(newTarget(200, false))) // No host has this address.
+	if _, err := w.client.Dial(w.ctx, net.Dialer{Timeout: 200 * time.Millisecond}, "tcp", vip); err == nil {
+		t.Fatal("connected to a target that does not exist")
+	}
+	w.apply(simple(newTarget(200, false, draining(0))))
+	w.eventually("the target is drained", func() bool { return w.draining(200) == 0 })
 }
 
 func TestDrainTimeoutTerminatesConnections(t *testing.T) {
