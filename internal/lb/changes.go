@@ -8,17 +8,18 @@ import (
 // Changes is the sorted difference between two Configs. It lets a data plane apply updates
 // incrementally. In each change, Old is nil for an added object and New is nil for a removed one.
 type Changes struct {
-	Listeners []ListenerChange
-	Frontends []FrontendChange
-	Pools     []PoolChange
-	Groups    []GroupChange
-	Health    []HealthChange
-	Limits    []LimitsChange
+	Listeners   []ListenerChange
+	Frontends   []FrontendChange
+	Pools       []PoolChange
+	Groups      []GroupChange
+	Health      []HealthChange
+	Permissions []PermissionChange
+	Limits      []LimitsChange
 }
 
 // Empty reports whether there are no changes.
 func (c *Changes) Empty() bool {
-	return len(c.Listeners)+len(c.Frontends)+len(c.Pools)+len(c.Groups)+len(c.Health)+len(c.Limits) == 0
+	return len(c.Listeners)+len(c.Frontends)+len(c.Pools)+len(c.Groups)+len(c.Health)+len(c.Permissions)+len(c.Limits) == 0
 }
 
 // String returns the number of changes of each kind, or "" if there are none.
@@ -29,7 +30,7 @@ func (c *Changes) String() string {
 		kind string
 	}{
 		{len(c.Listeners), "listeners"}, {len(c.Frontends), "frontends"}, {len(c.Pools), "pools"},
-		{len(c.Groups), "groups"}, {len(c.Health), "health statuses"}, {len(c.Limits), "tenant limits"},
+		{len(c.Groups), "groups"}, {len(c.Health), "health statuses"}, {len(c.Permissions), "permissions"}, {len(c.Limits), "tenant limits"},
 	} {
 		if part.n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", part.n, part.kind))
@@ -75,6 +76,12 @@ type TargetChange struct {
 type LimitsChange struct {
 	Tenant   TenantID
 	Old, New Limits
+}
+
+// PermissionChange describes an added, removed or updated Permission.
+type PermissionChange struct {
+	Tenant   TenantID
+	Old, New *Permission
 }
 
 // HealthChange describes a change in the health status of a probe.

@@ -3,6 +3,8 @@ package lb
 import (
 	"fmt"
 	"net/netip"
+	"slices"
+	"strings"
 	"time"
 )
 
@@ -173,6 +175,12 @@ type Group struct {
 	Targets []Target
 }
 
+// HasUID reports whether the group has a target with the given UID, at any address.
+func (g *Group) HasUID(uid string) bool {
+	_, found := slices.BinarySearchFunc(g.Targets, uid, func(m Target, uid string) int { return strings.Compare(m.UID, uid) })
+	return found
+}
+
 // Pool combines a Group of targets with a target port and balancing settings. Several Frontends can
 // share a Pool.
 type Pool struct {
@@ -224,6 +232,8 @@ type Frontend struct {
 	// Name is the display name of the port.
 	Name string
 	Pool PoolID
+	// Class is the name of the LoadBalancer's class.
+	Class string
 	// Sources lists the allowed client ranges. If it is empty, all clients are allowed. The prefixes
 	// are masked, sorted, disjoint and of the frontend's IP family.
 	Sources []netip.Prefix
@@ -340,6 +350,8 @@ type Config struct {
 	// Listeners has one entry per socket, sorted by address, protocol and port.
 	Listeners []Listener
 	Health    Health
+	// Permissions also covers tenants without a Snapshot, whose connections may still be draining.
+	Permissions map[TenantID]*Permission
 }
 
 // HealthWithUnhealthy returns a Health in which exactly the given probes are Unhealthy.

@@ -41,6 +41,12 @@ func Diff(old, next *Config) Changes {
 		return cmp.Or(strings.Compare(string(a.Tenant), string(b.Tenant)), strings.Compare(string(a.ID), string(b.ID)))
 	})
 	slices.SortFunc(c.Limits, func(a, b LimitsChange) int { return cmp.Compare(a.Tenant, b.Tenant) })
+	diffMaps(old.Permissions, next.Permissions, func(id TenantID, o, n *Permission) {
+		if !o.Equal(n) {
+			c.Permissions = append(c.Permissions, PermissionChange{Tenant: id, Old: o, New: n})
+		}
+	})
+	slices.SortFunc(c.Permissions, func(a, b PermissionChange) int { return cmp.Compare(a.Tenant, b.Tenant) })
 	c.Health = diffHealth(old.Health, next.Health)
 	return c
 }
@@ -254,6 +260,13 @@ func (c *Changes) ApplyTo(old *Config) *Config {
 		maps.Copy(next.Tenants, old.Tenants)
 		next.Listeners = slices.Clone(old.Listeners)
 		next.Health = cloneHealth(old.Health)
+		next.Permissions = maps.Clone(old.Permissions)
+	}
+	for _, ch := range c.Permissions {
+		if next.Permissions == nil {
+			next.Permissions = map[TenantID]*Permission{}
+		}
+		set(next.Permissions, ch.Tenant, ch.New)
 	}
 	changed := map[TenantID]*Snapshot{}
 	snapshot := func(id TenantID) *Snapshot {

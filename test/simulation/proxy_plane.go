@@ -141,9 +141,9 @@ func (p *plane) observe() dataplane.Observation {
 }
 
 // targetActive reports whether c's target is configured and not draining. If c's frontend no longer
-// lists the target, it looks for the target in all of the tenant's groups.
+// lists the target's UID, it looks for the target in all of the tenant's groups.
 func (p *plane) targetActive(c conn) bool {
-	if g := p.groupOf(c.frontend); g != nil && p.has(c.frontend) && slices.ContainsFunc(g.Targets, func(m lb.Target) bool { return m.Key() == c.target }) {
+	if g := p.groupOf(c.frontend); g != nil && p.has(c.frontend) && g.HasUID(c.target.UID) {
 		return slices.ContainsFunc(g.Targets, func(m lb.Target) bool { return m.Key() == c.target && !m.Draining })
 	}
 	return p.serves(c.frontend.Tenant, c.target)

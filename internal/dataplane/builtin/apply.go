@@ -61,6 +61,7 @@ func (d *Dataplane) Apply(ctx context.Context, next *lb.Config, changes lb.Chang
 			d.removedGroups[groupKey{c.Tenant, c.ID}] = struct{}{}
 		}
 	}
+	d.abortForbidden(next, &changes)
 	d.pruneGroups()
 	d.hostAddresses.prune()
 	return d.outcome(changes, opened), nil
@@ -215,6 +216,9 @@ func (d *Dataplane) retire(f *frontend) {
 	p := f.config.Load().pool
 	delete(p.frontends, f)
 	f.retire(p.config.Load().DrainTimeout)
+	if f.id.Protocol == lb.UDP { // The next datagram of each client follows the new configuration.
+		f.abortAll()
+	}
 }
 
 func (d *Dataplane) closeListener(s lb.Socket) {
@@ -265,7 +269,7 @@ func (d *Dataplane) applyListeners(changes []lb.ListenerChange) (opened int) {
 				p = d.opts.assignProblem(f.id, err)
 			}
 		}
-		if err == nil {
+		if err == nil && l.ln == nil && l.udp == nil {
 			if err = d.open(l); err != nil {
 				p = d.opts.bindProblem(f.id, err)
 			}

@@ -61,7 +61,7 @@ type Dataplane struct {
 	listeners     map[lb.Socket]*listener
 	// drainingUDP holds sockets that are no longer configured but still have UDP flows.
 	drainingUDP map[lb.Socket]*udpSocket
-	// unbound are the listeners that could not be opened yet.
+	// unbound are the listeners that still have to be opened or have their address assigned.
 	unbound map[*listener]lb.Problem
 }
 

@@ -44,7 +44,7 @@ func (d *Dataplane) serve(l *listener, fd int, from netip.AddrPort) {
 	}
 	defer c.front.remove(&c.frontendLink)
 	config := c.front.config.Load()
-	if !config.allows(c.from.Addr()) {
+	if !config.AllowsClient(c.from.Addr()) {
 		d.metrics.reject(c.front.id.Tenant, notAllowed)
 		client.reset()
 		return
@@ -70,8 +70,9 @@ func unmapClient(a netip.AddrPort) netip.AddrPort {
 	return a
 }
 
-func (c *conn) isClosed() bool      { return c.closed.Load() }
-func (c *conn) frontend() *frontend { return c.front }
+func (c *conn) clientAddr() netip.Addr { return c.from.Addr() }
+func (c *conn) isClosed() bool         { return c.closed.Load() }
+func (c *conn) frontend() *frontend    { return c.front }
 
 // dial connects to a target and sends the PROXY protocol header if one is configured.
 func (c *conn) dial(d *Dataplane, m *target, to netip.AddrPort) (result string) {

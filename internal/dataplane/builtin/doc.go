@@ -32,8 +32,7 @@
 // forwards the replies.
 //
 // If its target is unhealthy, unreachable or removed, a flow moves on its next datagram. It stays
-// on a draining target until the drain ends. The socket of a removed frontend stays open for
-// existing flows until they become idle or DrainTimeout expires.
+// on a draining target until the drain ends. The flows of a retired frontend end at once.
 //
 // A datagram is dropped if it has no frontend or target, comes from outside Sources, or cannot be
 // sent without blocking. At the flow limit, a new flow evicts an idle one.

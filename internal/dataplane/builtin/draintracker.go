@@ -1,6 +1,8 @@
 package builtin
 
 import (
+	"maps"
+	"slices"
 	"sync"
 
 	"fairlead.dev/fairlead/internal/dataplane"
@@ -83,6 +85,12 @@ func (l *drainTracker) retired() []*frontend {
 		out = append(out, f)
 	}
 	return out
+}
+
+func (l *drainTracker) drainingTargets() []*target {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Collect(maps.Keys(l.targets))
 }
 
 func (l *drainTracker) observe() dataplane.Observation {

@@ -38,8 +38,9 @@ type flow struct {
 	state  *tableState
 }
 
-func (f *flow) isClosed() bool      { return f.closed.Load() }
-func (f *flow) frontend() *frontend { return f.front }
+func (f *flow) clientAddr() netip.Addr { return f.client.Addr() }
+func (f *flow) isClosed() bool         { return f.closed.Load() }
+func (f *flow) frontend() *frontend    { return f.front }
 
 // abort ends the flow. The client's next datagram starts a new one.
 func (f *flow) abort() {
@@ -122,13 +123,13 @@ func (d *Dataplane) isFlowValid(f *flow, front *frontend) bool {
 	case f.closed.Load():
 		return false
 	case front == nil:
-		return true // Existing flows continue while the frontend drains.
+		return true // Existing flows continue while the data plane shuts down.
 	case front.id != f.front.id:
 		return false // The socket now belongs to another LoadBalancer.
 	}
 	// Changes to the allowed source ranges also apply to existing flows.
 	if config := front.config.Load(); config != f.config {
-		if !config.allows(f.client.Addr()) {
+		if !config.AllowsClient(f.client.Addr()) {
 			return false
 		}
 		f.config = config

@@ -1,7 +1,6 @@
 package builtin
 
 import (
-	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,18 +31,6 @@ type frontend struct {
 type frontendConfig struct {
 	*lb.Frontend
 	pool *pool
-}
-
-func (c *frontendConfig) allows(client netip.Addr) bool {
-	if len(c.Sources) == 0 {
-		return true
-	}
-	for _, s := range c.Sources {
-		if s.Contains(client) {
-			return true
-		}
-	}
-	return false
 }
 
 func (d *Dataplane) newFrontend(f *lb.Frontend, p *pool) *frontend {
@@ -119,11 +106,4 @@ func (f *frontend) cleanupLocked() {
 	}
 }
 
-func (f *frontend) abortAll() {
-	f.mu.Lock()
-	sessions := f.sessions.all()
-	f.mu.Unlock()
-	for _, c := range sessions {
-		c.abort()
-	}
-}
+func (f *frontend) abortAll() { f.sessions.abortIf(&f.mu, anySession) }

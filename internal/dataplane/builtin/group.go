@@ -96,9 +96,10 @@ func (d *Dataplane) sweep(g *group, old *groupView) {
 		if _, ok := stay[m]; ok {
 			continue
 		}
+		m.removed.Store(!g.view.HasUID(k.UID))
 		if previous := oldSpecs[m]; previous != nil {
-			m.removed.Store(true)
 			m.drain(previous.DrainTimeout)
+			m.sessions.abortIf(&m.mu, isFlow)
 		}
 		if m.open.Load() == 0 {
 			delete(g.targets, k)

@@ -162,6 +162,9 @@ func (d *Dataplane) assign(f *frontend) {
 	f.assigned = want
 	if addr := d.opts.bindAddress(f.id.Address); want {
 		d.hostAddresses.acquire(addr)
+		if l := d.listeners[f.id.Socket()]; l != nil {
+			d.unbound[l] = lb.Problem{} // applyListeners adds the address.
+		}
 	} else {
 		d.hostAddresses.release(addr)
 	}

@@ -1,5 +1,10 @@
 package builtin
 
+import (
+	"net/netip"
+	"sync"
+)
+
 // session is a TCP connection or a UDP flow.
 type session interface {
 	// abort terminates the session immediately.
@@ -8,6 +13,14 @@ type session interface {
 	isClosed() bool
 	// frontend returns the frontend that accepted the session.
 	frontend() *frontend
+	clientAddr() netip.Addr
+}
+
+func anySession(session) bool { return true }
+
+func isFlow(c session) bool {
+	_, ok := c.(*flow)
+	return ok
 }
 
 // link is an element of a sessionList. It is stored inside the session, so tracking a session needs
@@ -43,6 +56,18 @@ func (l *sessionList) remove(t *link) {
 	}
 	t.prev, t.next = nil, nil
 	l.n--
+}
+
+// abortIf aborts the sessions that match. mu guards l, and the caller must not hold it.
+func (l *sessionList) abortIf(mu *sync.Mutex, match func(session) bool) {
+	mu.Lock()
+	sessions := l.all()
+	mu.Unlock()
+	for _, c := range sessions {
+		if match(c) {
+			c.abort()
+		}
+	}
 }
 
 // all returns a copy of the list, which stays safe to use after the lock that guards l is released.

@@ -29,7 +29,7 @@ type target struct {
 	shared  *sharedTarget
 	tracker *drainTracker
 	open    atomic.Int64
-	// removed is true if the target is no longer in the group.
+	// removed is true if the target is no longer in the group, not even at another address.
 	removed atomic.Bool
 	// resets counts consecutive connections that the target reset before sending data.
 	resets atomic.Int32

@@ -256,7 +256,7 @@ func (d *Dataplane) newFlow(u *udpSocket, client netip.AddrPort, front *frontend
 	f.config = f.front.config.Load()
 	reason := ""
 	switch {
-	case !f.config.allows(client.Addr()):
+	case !f.config.AllowsClient(client.Addr()):
 		reason = notAllowed
 	case !d.ensureFlowCapacity(u, f.front.id.Tenant):
 		reason = flowLimit

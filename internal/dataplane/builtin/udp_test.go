@@ -218,44 +218,19 @@ func TestOnlyIdleFlowsExpire(t *testing.T) {
 	poll.True(t, testTimeout, "the second flow ends once it is idle", func() bool { return p.openFlows() == 0 })
 }
 
-func TestFlowsSurviveFrontendRecreation(t *testing.T) {
+func TestRecreatedUDPFrontendServesImmediately(t *testing.T) {
 	s, _, _ := udpService(t)
 	p := start(t, Options{})
-	p.apply(s)
 	a := newUDPClient(t, s.address)
-	name := a.mustQuery(t)
-	id := p.config.Listeners[0].Frontends[0]
-	p.apply()
-	if n := p.Observe().Closing[id]; n != 1 {
-		t.Errorf("got %d closing flows, want 1", n)
-	}
-	if got := a.mustQuery(t); got != name {
-		t.Errorf("target changed from %s to %s", name, got)
-	}
-	if got := newUDPClient(t, s.address).query(noReplyTimeout); got != "" {
-		t.Errorf("new flow to a removed frontend got a reply from %s, want none", got)
-	}
-	p.apply(s)
-	if got := a.mustQuery(t); got != name {
-		t.Errorf("flow moved to %s after the frontend was recreated", got)
-	}
-	newUDPClient(t, s.address).mustQuery(t)
-
-	// When another tenant takes over the socket, existing clients must reach that tenant's targets.
-	other := s
-	other.tenant, other.name, other.targets = "other", "theirs", s.targets[:1]
-	if name == "m1" {
-		other.targets = s.targets[1:]
-	}
-	p.apply(other)
-	if got := a.mustQuery(t); got == name {
-		t.Errorf("datagram reached target %s of the socket's previous owner", got)
+	for range 20 {
+		p.apply(s)
+		a.mustQuery(t)
+		p.apply()
 	}
 }
 
-func TestDrainTimeoutClosesFlowsAndSocket(t *testing.T) {
+func TestRemovedFrontendClosesFlowsAndSocket(t *testing.T) {
 	s, _, _ := udpService(t)
-	s.pool.DrainTimeout = 50 * time.Millisecond
 	p := start(t, Options{})
 	p.apply(s)
 	newUDPClient(t, s.address).mustQuery(t)

@@ -1,6 +1,7 @@
 package dataplanetest
 
 import (
+	"encoding/gob"
 	"log/slog"
 	"net/netip"
 	"os"
@@ -47,6 +48,7 @@ const hostEnv = "FAIRLEAD_DATAPLANETEST_HOST"
 
 // Main must be called from TestMain in packages that use Run. It does not return.
 func Main(m *testing.M, factories []Factory) {
+	gob.Register(netip.Prefix{}) // Scenarios send it to the child process as an lb.AddressSet.
 	name := os.Getenv(hostEnv)
 	if name == "" {
 		os.Exit(m.Run())

@@ -35,6 +35,11 @@ func tenantScenarios() []scenario {
 			},
 		},
 		{
+			name: "PermissionWithdrawn", description: "Withdrawing a tenant's permission closes its connections, even draining ones", targets: 2,
+			requires: func() []service { return []service{web(m(1)), neighbor(m(2))} },
+			run:      testPermissionWithdrawn,
+		},
+		{
 			name: "InvalidConfig", description: "Invalid configuration affects only its own port", targets: 2,
 			requires: func() []service { return []service{web(m(1)), neighbor(m(2))} },
 			run:      testInvalidConfig,

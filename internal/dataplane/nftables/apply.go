@@ -32,6 +32,13 @@ func (d *Dataplane) Recover(_ context.Context, checkpoint *lb.Config) (dataplane
 	var drift dataplane.Drift
 	wanted := map[lb.Socket]bool{}
 	if checkpoint != nil {
+		for _, t := range checkpoint.Tenants {
+			for _, f := range t.Frontends {
+				if s := d.sockets[f.ID.Socket()]; s != nil && s.have != nil && s.have.id == f.ID {
+					s.have.class = f.Class // The table does not record the class.
+				}
+			}
+		}
 		for i := range checkpoint.Listeners {
 			l := &checkpoint.Listeners[i]
 			wanted[l.Socket] = true

@@ -18,6 +18,11 @@ const (
 	ctaMark       = 8
 	ctaZone       = 18
 	ctaMarkMask   = 21
+	ctaFilter     = 25
+
+	ctaFilterOrigFlags = 1
+	ctaFilterProtoNum  = 1 << 3
+	ctaProtoNum        = 1
 
 	ctaTupleIP    = 1
 	ctaTupleProto = 2
@@ -63,8 +68,24 @@ func dumpFlows(c *nl.Conn, m, mask mark, each func(*flow)) error {
 	var a nl.Attrs
 	a.U32(ctaMark, uint32(m))
 	a.U32(ctaMarkMask, uint32(mask))
+	return dumpFiltered(c, unix.AF_UNSPEC, a, each)
+}
+
+// dumpUDPFlows is like dumpFlows, but selects the UDP entries of one IP family. Linux before 5.8
+// ignores the protocol filter.
+func dumpUDPFlows(c *nl.Conn, family byte, each func(*flow)) error {
+	var protocol, original, flags, a nl.Attrs
+	protocol.U8(ctaProtoNum, unix.IPPROTO_UDP)
+	original.Bytes(ctaTupleProto|unix.NLA_F_NESTED, protocol)
+	flags.Bytes(ctaFilterOrigFlags, u32le(ctaFilterProtoNum))
+	a.Bytes(ctaTupleOrig|unix.NLA_F_NESTED, original)
+	a.Bytes(ctaFilter|unix.NLA_F_NESTED, flags)
+	return dumpFiltered(c, family, a, each)
+}
+
+func dumpFiltered(c *nl.Conn, family byte, filter nl.Attrs, each func(*flow)) error {
 	var f flow
-	return c.Dump(nl.Conntrack<<8|ctGet, nl.Header(unix.AF_UNSPEC, 0), a, nl.HeaderLen, func(head []byte, a nl.Attrs) error {
+	return c.Dump(nl.Conntrack<<8|ctGet, nl.Header(family, 0), filter, nl.HeaderLen, func(head []byte, a nl.Attrs) error {
 		f = flow{family: head[0]}
 		f.decode(a)
 		each(&f)

@@ -49,6 +49,10 @@
 // answer the client's next packet with a reset, or rewrite the target's next packet into a reset
 // for the client.
 //
+// The scan also terminates connections that are no longer permitted, and deletes the entries of UDP
+// flows that contradict the configuration. It runs only after changes that can affect existing
+// flows, and the kernel filters the entries by mark or protocol.
+//
 // A mid-stream TCP packet without a conntrack entry also gets a reset, unless the frontend
 // preserves source IPs.
 //

@@ -28,6 +28,8 @@ type drainingTarget struct {
 	drainTimeout time.Duration
 	// removed is true if the target is no longer in the configuration.
 	removed bool
+	// group is the group that a removed target was in.
+	group lb.GroupID
 	connCount
 }
 
@@ -44,6 +46,7 @@ type drainingRouteKey struct {
 type drainingRoute struct {
 	drainingRouteKey
 	id    lb.FrontendID
+	class string
 	since time.Time
 	// drainTimeout limits how long the connections stay open. Zero means no limit.
 	drainTimeout time.Duration
@@ -78,13 +81,16 @@ func (t *connCount) reported() int64 {
 	return t.open
 }
 
-// flush identifies an unhealthy or removed target whose UDP, SCTP and unanswered TCP conntrack
-// entries must be deleted.
+// flush requests a prompt scan for conntrack entries that contradict the configuration.
 type flush struct {
-	// mark, if not zero, restricts the deletion to conntrack entries with this mark.
-	mark    mark
-	tag     tag
+	// tag selects the entries of a target group.
+	tag tag
+	// address, if set, is an unhealthy or removed target whose UDP, SCTP and unanswered TCP entries
+	// must be deleted. mark, if not zero, restricts that to entries with this mark.
 	address netip.Addr
+	mark    mark
+	// opened, if set, is a newly served UDP port whose untranslated entries must be deleted.
+	opened lb.Socket
 }
 
 // drainState holds the targets and routes whose connections the conntrack scans track.
@@ -155,6 +161,7 @@ func (d *Dataplane) updateDrains(changes *lb.Changes, replaced replacedState) {
 		}
 	}
 	d.flushUnhealthy(changes, replaced)
+	d.flushChangedRoutes(replaced)
 	d.publish()
 	select {
 	case d.scanRequests <- struct{}{}:
@@ -182,6 +189,9 @@ func (d *Dataplane) updateTargetDrain(now time.Time, tenant lb.TenantID, t tag, 
 			}
 		}
 		l := &drainingTarget{tenant: tenant, target: m.Key, since: now, drainTimeout: lb.DrainUnset, removed: true}
+		if g != nil {
+			l.group = g.key.id
+		}
 		if m.Old.Draining {
 			l.drainTimeout = m.Old.DrainTimeout
 		}
@@ -202,7 +212,7 @@ func (d *Dataplane) startRouteDrain(now time.Time, s *socket, old *route) {
 	if d.drains.drainingRoutes[k] != nil {
 		return
 	}
-	d.drains.drainingRoutes[k] = &drainingRoute{drainingRouteKey: k, id: old.id, since: now, drainTimeout: old.drainTimeout, assign: old.assign}
+	d.drains.drainingRoutes[k] = &drainingRoute{drainingRouteKey: k, id: old.id, class: old.class, since: now, drainTimeout: old.drainTimeout, assign: old.assign}
 	d.refVIP(s.key.Address, 1, boolToInt(old.assign))
 }
 
@@ -256,13 +266,20 @@ func (d *Dataplane) flushUnhealthy(changes *lb.Changes, replaced replacedState) 
 	}
 }
 
+// servesElsewhere reports whether a target has left its group and serves in another. A target that
+// only changed its address has not left.
+func (d *Dataplane) servesElsewhere(l *drainingTarget) bool {
+	g := d.groups[groupKey{l.tenant, l.group}]
+	return l.removed && d.serving[tenantTarget{l.tenant, l.target}] > 0 && (g == nil || !g.g.HasUID(l.target.UID))
+}
+
 // publish stores the latest connection counts, which Observe returns. It signals the Changed
 // channel if they differ from the previous counts.
 func (d *Dataplane) publish() {
 	o := dataplane.Observation{Draining: map[lb.TenantID]map[lb.TargetKey]int64{}, Closing: map[lb.FrontendID]int64{}}
 	for _, l := range d.drains.drainingTargets {
 		open := l.reported()
-		if open == 0 || l.isDrained() || l.target.UID == "" || l.removed && d.serving[tenantTarget{l.tenant, l.target}] > 0 {
+		if open == 0 || l.isDrained() || l.target.UID == "" || d.servesElsewhere(l) {
 			continue
 		}
 		of := o.Draining[l.tenant]

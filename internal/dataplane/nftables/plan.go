@@ -412,7 +412,7 @@ func (d *Dataplane) route(s *socket) *route {
 	}
 	delete(d.rejected, f.f.ID)
 	r := &route{
-		id: f.f.ID, mark: f.pool.slotTable.mark, tag: f.pool.slotTable.tag, port: p.Port, hasPort: true,
+		id: f.f.ID, class: f.f.Class, mark: f.pool.slotTable.mark, tag: f.pool.slotTable.tag, port: p.Port, hasPort: true,
 		comment: frontendComment(f.f.ID), drainTimeout: p.DrainTimeout, assign: f.f.AssignAddress,
 	}
 	if len(f.f.Sources) == 0 {

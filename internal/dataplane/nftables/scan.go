@@ -38,6 +38,9 @@ const (
 	// terminateTimeout limits the time that one scan spends terminating connections, which takes one
 	// netlink request each. The next scan handles the rest.
 	terminateTimeout = time.Second
+	// handshakeTimeout is how long a drain waits for incomplete TCP handshakes. Conntrack would keep
+	// an unanswered SYN for two minutes.
+	handshakeTimeout = 3 * time.Second
 )
 
 // terminatedFlow is a terminated connection whose conntrack entry has not been deleted yet.
@@ -173,15 +176,18 @@ type scan struct {
 func (d *Dataplane) scan(now time.Time) scanResult {
 	s := &scan{d: d, now: now, drainingTargets: map[drainingTargetKey]int64{}, drainingRoutes: map[drainingRouteKey]int64{}, perMark: map[mark]int64{}, flushes: map[flush]bool{}}
 	m, mask, needed := s.prepare()
+	errs := []error{s.queueUntranslated()}
 	if needed {
-		err := dumpFlows(d.flows, m, mask, s.visit)
+		errs = append(errs, dumpFlows(d.flows, m, mask, s.visit))
+	}
+	for _, err := range errs {
 		if err != nil && !errors.Is(err, nl.ErrInterrupted) {
 			d.log.Warn("failed to list conntrack entries", "err", err)
 			return scanResult{active: true}
 		}
 		s.incompleteDump = s.incompleteDump || err != nil
-		s.partial = s.incompleteDump
 	}
+	s.partial = s.incompleteDump
 	s.terminateQueued()
 	return s.finish()
 }
@@ -193,9 +199,6 @@ func (s *scan) prepare() (m, mask mark, needed bool) {
 	defer s.d.mu.Unlock()
 	l := &s.d.drains
 	s.fullScan = l.fullScan
-	if s.fullScan {
-		return markBase, markMask, true
-	}
 	tags := map[tag]bool{}
 	for k, v := range l.drainingTargets {
 		if !v.isDrained() {
@@ -208,6 +211,9 @@ func (s *scan) prepare() (m, mask mark, needed bool) {
 	for f := range l.flushes {
 		s.flushes[f] = true
 		tags[f.tag] = true
+	}
+	if s.fullScan {
+		return markBase, markMask, true
 	}
 	mask = ^markState
 	for k, v := range s.d.byMark {
@@ -243,12 +249,20 @@ func (s *scan) visit(f *flow) {
 		return
 	}
 	sp := d.byMark[m]
+	udp := f.protocol == unix.IPPROTO_UDP
+	if sp == nil && udp { // The nftables table was deleted while no proxy ran.
+		s.toDelete = append(s.toDelete, f.clone())
+	}
 	if sp == nil || f.isClosed() {
 		return
 	}
 	s.perMark[m]++
 	if f.mark&markDelegated != 0 {
 		f.target = s.delegatedTarget(f, sp)
+	}
+	if udp && !d.stale && d.isMisrouted(f, sp) {
+		s.toDelete = append(s.toDelete, f.clone())
+		return
 	}
 	if f.protocol != unix.IPPROTO_TCP || f.state <= tcpSynSent {
 		// This is not an established TCP connection, so deleting its conntrack entry sends the next
@@ -262,6 +276,13 @@ func (s *scan) visit(f *flow) {
 	}
 	at := f.socket()
 	c, l := s.drainingRouteOf(at, sp, f), s.drainingTargetOf(at, sp, f)
+	if c != nil && s.isStalled(f, c.since) || l != nil && s.isStalled(f, l.since) {
+		s.toDelete = append(s.toDelete, f.clone()) // Otherwise the handshake could complete after the drain.
+		return
+	}
+	if !d.stale && d.isForbidden(f, sp, c, l) {
+		s.toTerminate = append(s.toTerminate, f.clone())
+	}
 	if c != nil {
 		s.drainingRoutes[c.drainingRouteKey]++
 		s.checkDeadline(f, c.since, c.drainTimeout)
@@ -274,6 +295,12 @@ func (s *scan) visit(f *flow) {
 		}
 		s.checkDeadline(f, l.since, drain)
 	}
+}
+
+// isStalled reports whether f is a TCP handshake that is still incomplete handshakeTimeout after
+// the start of a drain.
+func (s *scan) isStalled(f *flow, since time.Time) bool {
+	return f.protocol == unix.IPPROTO_TCP && f.state < tcpEstablished && s.now.Sub(since) >= handshakeTimeout
 }
 
 func (s *scan) drainTimeoutOf(at lb.Socket, c *drainingRoute) time.Duration {
@@ -353,7 +380,7 @@ func (s *scan) terminateQueued() {
 			continue
 		}
 		if err := f.terminate(s.d.flows); err != nil {
-			s.d.log.Warn("failed to terminate connection after its drain timeout", "client", f.client.String(), "err", err)
+			s.d.log.Warn("failed to terminate connection", "client", f.client.String(), "err", err)
 			continue
 		}
 		s.d.probes.probe(f.vip, f.client)

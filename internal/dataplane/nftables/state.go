@@ -126,10 +126,11 @@ type frontend struct {
 
 // route describes how connections to a socket are forwarded.
 type route struct {
-	id   lb.FrontendID
-	mark mark
-	tag  tag
-	port uint16
+	id    lb.FrontendID
+	class string
+	mark  mark
+	tag   tag
+	port  uint16
 	// inFrontends is true if the route is in the nftables map for ports that allow all clients, and
 	// inRestrictedFrontends if it is in the map for ports with source ranges. Exactly one is true
 	// unless another program modified the table.

@@ -141,7 +141,10 @@ func (s *scan) delegatedTarget(f *flow, sp *slotTable) netip.AddrPort {
 	}
 	port := s.local.ports[drainingRouteKey{f.socket(), sp.tag, 0}]
 	if socket := d.sockets[f.socket()]; socket != nil && socket.have != nil && socket.have.tag == sp.tag {
-		port = socket.have.port
+		// Just after a change of the node port, assume that a UDP flow uses the old one, so that it moves.
+		if port == 0 || f.protocol != unix.IPPROTO_UDP {
+			port = socket.have.port
+		}
 	}
 	for _, a := range s.local.addresses {
 		_, target := d.drains.drainingTargets[drainingTargetKey{sp.tag, a}]

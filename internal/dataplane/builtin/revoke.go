@@ -1,0 +1,44 @@
+package builtin
+
+import (
+	"slices"
+
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// abortForbidden ends the sessions that a tenant's Permission or a frontend's source ranges no
+// longer allow. Call it after applying changes, so that no such session can start afterwards.
+func (d *Dataplane) abortForbidden(next *lb.Config, changes *lb.Changes) {
+	tenants := map[lb.TenantID]bool{}
+	for _, c := range changes.Permissions {
+		tenants[c.Tenant] = true
+	}
+	for _, c := range changes.Frontends {
+		tenants[c.ID.Tenant] = true
+		if c.Old != nil && c.New != nil && !slices.Equal(c.Old.Sources, c.New.Sources) {
+			d.frontends[c.ID].abortExcluded(c.New)
+		}
+	}
+	if len(tenants) == 0 {
+		return
+	}
+	for _, f := range d.tracker.retired() {
+		switch current := d.frontends[f.id]; {
+		case !tenants[f.id.Tenant]:
+		case !next.Permissions[f.id.Tenant].AllowsFrontend(f.config.Load().Class, current == nil):
+			f.abortAll()
+		case current != nil:
+			f.abortExcluded(current.config.Load().Frontend)
+		}
+	}
+	for _, m := range d.tracker.drainingTargets() {
+		if t := m.shared.tenant; tenants[t] && !next.Permissions[t].AllowsTarget(m.shared.key.Address) {
+			m.sessions.abortIf(&m.mu, anySession)
+		}
+	}
+}
+
+// abortExcluded ends the sessions of clients outside the source ranges of config.
+func (f *frontend) abortExcluded(config *lb.Frontend) {
+	f.sessions.abortIf(&f.mu, func(c session) bool { return !config.AllowsClient(c.clientAddr()) })
+}
