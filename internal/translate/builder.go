@@ -24,6 +24,8 @@ type Builder struct {
 	// dirty holds the namespaces that the next call to Config must rebuild.
 	dirty  map[string]*namespace
 	config *lb.Config
+	// dirtyPermissions holds the namespaces whose lb.Permission may have changed.
+	dirtyPermissions map[string]bool
 	// names maps DNS names to their addresses. neededNames lists the names that each tenant's targets
 	// use.
 	names              map[string][]netip.Addr
@@ -36,7 +38,7 @@ func New(opts Options) *Builder {
 	return &Builder{
 		opts: opts, classes: map[string]*v1alpha1.LoadBalancerClass{}, tenants: map[string]*v1alpha1.Tenant{},
 		namespaces: map[string]*namespace{}, allocations: newAllocationIndex(opts.ProxyPool, opts.Addresses), dirty: map[string]*namespace{},
-		config: &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{}},
+		config: &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{}}, dirtyPermissions: map[string]bool{},
 	}
 }
 
@@ -134,6 +136,7 @@ func (b *Builder) setTenant(name string, t *v1alpha1.Tenant) {
 		if x == nil {
 			continue
 		}
+		b.dirtyPermissions[x.NamespaceName()] = true
 		n := b.namespaces[x.NamespaceName()]
 		if n == nil {
 			continue
@@ -189,8 +192,8 @@ func (b *Builder) Config() *lb.Config {
 		}
 	}
 	clear(b.dirty)
-	if changed {
-		b.config = &lb.Config{Tenants: tenants, Listeners: applyEdits(b.config.Listeners, edits)}
+	if permissions, differ := b.syncPermissions(); changed || differ {
+		b.config = &lb.Config{Tenants: tenants, Listeners: applyEdits(b.config.Listeners, edits), Permissions: permissions}
 	}
 	return b.config
 }
@@ -233,7 +236,7 @@ func (b *Builder) syncLoadBalancer(n *namespace, name string, d *delta) {
 		class := b.classes[l.object.Spec.ClassName]
 		if belongsToPool(l.object, class, b.opts.ProxyPool) {
 			problems := Validate(l.object, class, n.tenant)
-			in := inputs{object: l.object, class: class, zone: b.opts.Zone}
+			in := inputs{object: l.object, class: class, zone: b.opts.Zone, maxDrain: maxDrainTimeout(n.tenant)}
 			if _, rejected := Rejection(problems); !rejected {
 				if s, err := Selector(l.object); err == nil {
 					chosen = n.selectionFor(s)

@@ -21,6 +21,8 @@ type inputs struct {
 	sockets []allocatedSocket
 	// zone is the proxy's topology zone.
 	zone string
+	// maxDrain is the Tenant's limit on drain timeouts, or 0 for none.
+	maxDrain time.Duration
 	// selected describes the selected TargetGroups. It is nil if the LoadBalancer is rejected.
 	selected *selectionSummary
 }
@@ -122,7 +124,7 @@ func (in *inputs) frontend(p clusterv1.Port, g allocatedSocket, pool lb.PoolID, 
 			Tenant: lb.TenantID(l.Namespace), LoadBalancer: l.Name,
 			Address: g.socket.Address, Protocol: g.socket.Protocol, Port: g.socket.Port,
 		},
-		Name: p.Name, Pool: pool, Sources: sources,
+		Name: p.Name, Pool: pool, Class: in.class.Name, Sources: sources,
 		IdleTimeout:   firstDuration(0, l.Spec.IdleTimeout),
 		ProxyProtocol: version,
 		AssignAddress: in.class.Spec.Proxy.AssignAddresses && !g.onHost,
@@ -151,7 +153,7 @@ func (in *inputs) pool(p clusterv1.Port, f family) *lb.Pool {
 		Group: groupID(f, in.selected.key), Port: portNumber(p.Port), Hash: lb.HashFlow,
 		FailOpen:         l.Spec.FailOpen == nil || *l.Spec.FailOpen,
 		PreserveSourceIP: in.class.Spec.Proxy.SourceIP == v1alpha1.SourceIPPreserve,
-		DrainTimeout:     DrainTimeout(l, in.class),
+		DrainTimeout:     capDrain(DrainTimeout(l, in.class), in.maxDrain),
 	}
 	if p.TargetPort != 0 {
 		out.Port = portNumber(p.TargetPort)

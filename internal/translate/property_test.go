@@ -207,6 +207,9 @@ func checkIncrementalBuild(t *rapid.T) {
 		if x, y := flatten(p), flatten(want); !reflect.DeepEqual(x, y) {
 			t.Fatalf("incremental build: %+v\nfull build:        %+v", x, y)
 		}
+		if c := lb.Diff(p, want); len(c.Permissions) > 0 {
+			t.Fatalf("permissions differ from those of the full build: %+v", c.Permissions)
+		}
 		if c := lb.Diff(last, p); p != last && c.Empty() && reflect.DeepEqual(flatten(last), flatten(p)) {
 			t.Fatal("got a new Config with identical contents, want the same pointer")
 		}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -15,6 +16,8 @@ type allowlist struct {
 	// unrestricted is true for a namespace without a Tenant.
 	unrestricted bool
 	prefixes     []netip.Prefix
+	// maxDrain limits the drain timeouts of targets, unless it is 0.
+	maxDrain time.Duration
 }
 
 // allowlistFor returns the allowlist of a Tenant, skipping invalid CIDRs. A nil tenant is
@@ -23,7 +26,7 @@ func allowlistFor(tenant *v1alpha1.Tenant) allowlist {
 	if tenant == nil {
 		return allowlist{unrestricted: true}
 	}
-	var r allowlist
+	r := allowlist{maxDrain: maxDrainTimeout(tenant)}
 	for _, s := range tenant.Spec.TargetCIDRs {
 		if p, err := netip.ParsePrefix(s); err == nil {
 			r.prefixes = append(r.prefixes, p.Masked())
@@ -103,7 +106,7 @@ func (r allowlist) hasFamily(f family) bool {
 }
 
 func (r allowlist) equal(o allowlist) bool {
-	return r.unrestricted == o.unrestricted && slices.Equal(r.prefixes, o.prefixes)
+	return r.unrestricted == o.unrestricted && r.maxDrain == o.maxDrain && slices.Equal(r.prefixes, o.prefixes)
 }
 
 // targetGroup is a parsed TargetGroup. It is immutable.
@@ -172,7 +175,7 @@ func parseTargetGroup(g *v1alpha1.TargetGroup, r allowlist, quota Admission, nam
 			continue
 		}
 		m.TargetGroup, m.GroupUID = g.Name, string(g.UID)
-		m.Draining = g.IsDraining(i)
+		m.Draining, m.DrainTimeout = g.IsDraining(i), capDrain(m.DrainTimeout, r.maxDrain)
 		addrs, name := f.parseAddresses(i, t)
 		addresses := f.filterAllowed(i, t, addrs, r)
 		if name != "" {

@@ -105,7 +105,15 @@ type TenantSpec struct {
 	Exposure *Exposure `json:"exposure,omitempty"`
 	// +optional
 	Quota *TenantQuota `json:"quota,omitempty"`
-	// suspend stops serving the Tenant's traffic but keeps its objects and addresses.
+	// maxDrainTimeout limits every drain timeout of the Tenant on proxies. 0s means no limit.
+	// Defaults to 1h.
+	// +optional
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('720h')",message="maxDrainTimeout must be a duration between 0s and 720h, such as 1h"
+	// +kubebuilder:validation:Type=string
+	// +kubebuilder:validation:MaxLength=32
+	MaxDrainTimeout *metav1.Duration `json:"maxDrainTimeout,omitempty"`
+	// suspend stops serving the Tenant's traffic but keeps its objects and addresses. Proxies close
+	// its open connections.
 	// +optional
 	Suspend bool `json:"suspend,omitempty"`
 }

@@ -11,6 +11,7 @@ spec:
   defaultClass: edge
   exposure: {extern: edge, intern: internal}
   quota: {loadBalancers: 200, addresses: 20, ports: 500, targets: 2000, connections: 50000, healthChecksPerSecond: 500}
+  maxDrainTimeout: 2h0m0s
   suspend: true
 status:
   clusterUID: u
