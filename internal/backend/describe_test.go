@@ -36,3 +36,26 @@ func TestPortErrorsNamesPortOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestDescribeReportsServiceWithoutNodes(t *testing.T) {
+	for name, c := range map[string]struct {
+		targets []v1alpha1.Target
+		want    string
+	}{
+		"excluded":   {nil, "exclude-from-external-load-balancers"},
+		"family":     {[]v1alpha1.Target{{Addresses: []string{"10.0.0.1"}}}, "IPv6"},
+		"dual-stack": {[]v1alpha1.Target{{Addresses: []string{"10.0.0.1", "fd00::1"}}}, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := &clusterv1.LoadBalancer{}
+			l.Annotations = map[string]string{v1alpha1.AnnotationOrigin: "Service/default/web"}
+			l.Spec.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{v1alpha1.LabelTargets: v1alpha1.TargetsNodes}}
+			req := &Request{LoadBalancer: l, Class: &v1alpha1.LoadBalancerClass{Spec: v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{}}}}
+			req.Groups, req.Empty = []v1alpha1.TargetGroup{{Spec: v1alpha1.TargetGroupSpec{Targets: c.targets}}}, c.targets == nil
+			reason, message := degraded(req, Status{Addresses: []clusterv1.LoadBalancerAddress{{Value: "192.0.2.1", Family: clusterv1.IPv4}, {Value: "2001:db8::1", Family: clusterv1.IPv6}}})
+			if clusterv1.IsTrafficFailure(reason) != (c.want != "") || !strings.Contains(message, c.want) {
+				t.Errorf("got %s: %q, want %q", reason, message, c.want)
+			}
+		})
+	}
+}

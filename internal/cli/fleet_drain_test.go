@@ -122,7 +122,7 @@ func testDrainNode(t *testing.T, s *testEnv) {
 	if err := c.Wait(); err != nil || !strings.Contains(output, " open connection") || !strings.Contains(output, "✓ Drained: no proxy has open connections.") {
 		t.Fatalf("%v\n%s", err, output)
 	}
-	if out, code := s.run(t, s.tenantArgs("drain", "node", node, "--undo")...); code != 0 || !strings.Contains(out, "Drain canceled") || marked() {
+	if out, code := s.run(t, s.tenantArgs("drain", "node", node, "--undo")...); code != 0 || !strings.Contains(out, "Drain canceled") || strings.Contains(out, "drained") || marked() {
 		t.Errorf("%d\n%s", code, out)
 	}
 	s.eventually(t, s.tenantArgs("explain", "node", node), 0, "Receiving new connections.")
