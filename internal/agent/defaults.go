@@ -25,8 +25,8 @@ type defaults struct {
 	// changed is called when the Tenant is bound to another cluster or reports a hub restore.
 	changed func()
 	// lastTargetType holds the Tenant's v1alpha1.TargetType once it is known.
-	lastTargetType    atomic.Value
-	targetTypeChanged chan event.GenericEvent
+	lastTargetType  atomic.Value
+	settingsChanged chan event.GenericEvent
 }
 
 // Start fills the cache until ctx ends.
@@ -36,29 +36,51 @@ func (d *defaults) Start(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("watching classes: %w", err)
 		}
-		if _, tenants := kind.(*v1alpha1.Tenant); !tenants {
-			continue
-		}
 		if _, err := informer.AddEventHandler(toolscache.ResourceEventHandlerFuncs{AddFunc: d.observe, UpdateFunc: d.update}); err != nil {
-			return fmt.Errorf("watching the Tenant: %w", err)
+			return fmt.Errorf("watching %T: %w", kind, err)
 		}
 	}
-	go func() { d.synced.Store(d.hub.WaitForCacheSync(ctx)) }()
+	go func() {
+		d.synced.Store(d.hub.WaitForCacheSync(ctx))
+		d.notify()
+	}()
 	return d.hub.Start(ctx)
 }
 
 func (d *defaults) observe(obj any) {
-	t, ok := obj.(*v1alpha1.Tenant)
-	if !ok {
-		return
+	if t, ok := obj.(*v1alpha1.Tenant); ok {
+		d.lastTargetType.Store(cmp.Or(t.Spec.TargetType, v1alpha1.TargetTypeNodePort))
 	}
-	if next := cmp.Or(t.Spec.TargetType, v1alpha1.TargetTypeNodePort); next != d.TargetType() {
-		d.lastTargetType.Store(next)
-		select {
-		case d.targetTypeChanged <- event.GenericEvent{Object: t}:
-		default:
-		}
+	d.notify()
+}
+
+func (d *defaults) notify() {
+	select {
+	case d.settingsChanged <- event.GenericEvent{Object: &v1alpha1.Tenant{}}:
+	default:
 	}
+}
+
+// Synced reports whether the Tenant and the classes have been read from the hub.
+func (d *defaults) Synced() bool { return d.synced.Load() }
+
+// lookup reads a cached object into obj and reports whether it was found.
+func (d *defaults) lookup(name string, obj client.Object) bool {
+	return d.Synced() && d.hub.Get(context.Background(), types.NamespacedName{Name: name}, obj) == nil
+}
+
+// InternalClass returns the Tenant's internal class, or "" if it is unset or does not exist.
+func (d *defaults) InternalClass() string {
+	if t := (&v1alpha1.Tenant{}); d.lookup(d.tenant, t) && d.lookup(t.Spec.InternalClass, &v1alpha1.LoadBalancerClass{}) {
+		return t.Spec.InternalClass
+	}
+	return ""
+}
+
+// Masquerades reports whether a class uses proxies that replace client addresses with their own.
+func (d *defaults) Masquerades(class string) bool {
+	c := &v1alpha1.LoadBalancerClass{}
+	return d.lookup(class, c) && c.Spec.Proxy != nil && c.Spec.Proxy.SourceIP != v1alpha1.SourceIPPreserve
 }
 
 // TargetType returns the Tenant's target type, or "" if it is not known yet.
@@ -67,11 +89,13 @@ func (d *defaults) TargetType() v1alpha1.TargetType {
 	return t
 }
 
-// TargetTypeChanged signals a change of TargetType.
-func (d *defaults) TargetTypeChanged() <-chan event.GenericEvent { return d.targetTypeChanged }
+// SettingsChanged signals a change of the Tenant or a class.
+func (d *defaults) SettingsChanged() <-chan event.GenericEvent { return d.settingsChanged }
 
 func (d *defaults) update(old, next any) {
-	d.observe(next)
+	if a, b := old.(client.Object), next.(client.Object); a.GetGeneration() != b.GetGeneration() || a.GetUID() != b.GetUID() {
+		d.observe(next)
+	}
 	before, ok := old.(*v1alpha1.Tenant)
 	after, ok2 := next.(*v1alpha1.Tenant)
 	if ok && ok2 && (before.BoundClusterUID() != after.BoundClusterUID() || before.Status.HubEpoch != after.Status.HubEpoch) {
@@ -101,7 +125,7 @@ func (d *defaults) Class() string {
 // the cache.
 func (d *defaults) Proxied(class string) (yes, known bool) {
 	c := &v1alpha1.LoadBalancerClass{}
-	if !d.synced.Load() || d.hub.Get(context.Background(), types.NamespacedName{Name: class}, c) != nil {
+	if !d.lookup(class, c) {
 		return false, false
 	}
 	return c.Spec.Proxy != nil, true

@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/rest"
 	"sigs.k8s.io/controller-runtime/pkg/cache"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/cluster"
 	"sigs.k8s.io/controller-runtime/pkg/controller"
 	"sigs.k8s.io/controller-runtime/pkg/event"
@@ -99,13 +100,16 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 		return nil, fmt.Errorf("creating Tenant and LoadBalancerClass cache: %w", err)
 	}
 	l.newest = newestObjects(hub.GetCache(), o.HubNamespace)
-	d := &defaults{hub: defaultsHub, tenant: o.TenantName, changed: l.renewNow, targetTypeChanged: make(chan event.GenericEvent, 1)}
+	d := &defaults{hub: defaultsHub, tenant: o.TenantName, changed: l.renewNow, settingsChanged: make(chan event.GenericEvent, 1)}
 	events := newRecorder(mgr.GetClient(), o.Instance, b.clusterUID, o.Logger, m)
-	sources, err := newSources(mgr, o, &syncer.Env{
+	env := &syncer.Env{
 		Tenant: mgr.GetClient(), TenantLive: mgr.GetAPIReader(), Hub: hub.GetClient(), HubLive: hub.GetAPIReader(),
 		Namespace: o.HubNamespace, ClusterUID: b.clusterUID, HubUID: b.hubUID,
 		Defaults: d, Emit: events.emit, Log: o.Logger, Metrics: m,
-	})
+	}
+	env.Conflicts = syncer.NewConflictGuard(env)
+	env.Tenant = env.Conflicts
+	sources, err := newSources(managerWithClient{mgr, env.Tenant}, o, env)
 	if err != nil {
 		return nil, err
 	}
@@ -124,6 +128,14 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 	}
 	return func(ctx context.Context) error { return waitForCaches(ctx, mgr.GetCache(), hub.GetCache(), sources) }, nil
 }
+
+// managerWithClient makes the Cluster API controllers write through the same client as the sources.
+type managerWithClient struct {
+	manager.Manager
+	client client.Client
+}
+
+func (m managerWithClient) GetClient() client.Client { return m.client }
 
 // newSources returns one source for each kind of object that the agent syncs. After a hub restore
 // they resync in this order: Nodes, LoadBalancers for Machines, then Services.

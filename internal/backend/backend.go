@@ -124,6 +124,8 @@ type Selection struct {
 	// Unusable describes the problem if validation rejected every selected target. Otherwise it is
 	// nil.
 	Unusable *diag.Problem
+	// RejectedFamilies lists the IP families in which validation rejected every target address.
+	RejectedFamilies []clusterv1.IPFamily
 }
 
 // Ref returns the namespace and name of the LoadBalancer.

@@ -3,9 +3,11 @@ package backend
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/conditions"
@@ -164,6 +166,17 @@ func trafficFailure(req *Request, b Status) *diag.Problem {
 		return req.Unusable
 	case len(req.Groups) == 0, req.Empty && (forService || !b.ReportsNoTargets):
 		return &diag.Problem{Reason: clusterv1.ReasonNoTargets, Message: translate.NoTargets(req.LoadBalancer)}
+	case forService && req.Class != nil && req.Class.Spec.Proxy != nil: // Proxies do not translate between IP families.
+		for _, a := range b.Addresses {
+			if !slices.ContainsFunc(req.Groups, func(g v1alpha1.TargetGroup) bool { return translate.ServesFamily(&g, a.Family) }) {
+				return diag.Problemf(clusterv1.ReasonNoTargets, "none of the Service's Nodes or Pods has an %[1]s address, so connections to %[2]s are refused. "+
+					"Give them %[1]s addresses (for Nodes, with the kubelet's --node-ip), or remove %[1]s from spec.ipFamilies", a.Family, a.Value)
+			}
+			if slices.Contains(req.RejectedFamilies, a.Family) {
+				return diag.Problemf(clusterv1.ReasonNoTargets, "the %s addresses of the Service's Nodes or Pods are not allowed for this cluster, so connections to %s are refused. "+
+					"Ask the hub administrator to add their range to your cluster's allowed ranges (spec.targetCIDRs)", a.Family, a.Value)
+			}
+		}
 	}
 	for _, p := range b.Ignored {
 		if clusterv1.IsTrafficFailure(p.Reason) {

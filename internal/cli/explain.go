@@ -132,6 +132,9 @@ func serviceStage(o *Objects, key types.NamespacedName) Stage {
 		if class != "" {
 			r.Message += ", class " + class
 		}
+		if c := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed); c != nil && c.Status == metav1.ConditionTrue && c.Reason != clusterv1.ReasonProgrammed {
+			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: c.Reason + ": " + c.Message})
+		}
 	}
 	return r
 }
@@ -375,13 +378,10 @@ func publishedStage(o *Objects, namespace string, key types.NamespacedName, l *c
 		}
 	}
 	switch c := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed); {
+	case c != nil && c.Status == metav1.ConditionFalse && (len(missing) == 0 || c.Reason != clusterv1.ReasonPending):
+		r.fromCondition(c, Broken) // Only the agent knows about some failures, such as an update that the hub rejected.
 	case len(missing) == 0:
 		r.State, r.Message = OK, fmt.Sprintf("the Service's %s shows %s", where, strings.Join(want, ", "))
-		// If the agent could not sync some Pods to the hub, only the Service's condition says so. Show
-		// that condition as a warning.
-		if c != nil && c.Reason != clusterv1.ReasonProgrammed && service.PodSet(&l.Spec) != "" {
-			r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: c.Reason + ": " + c.Message})
-		}
 	default:
 		r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, fmt.Sprintf("the Service's %s does not show %s yet", where, strings.Join(missing, ", "))
 		if t := o.tenantOf(namespace); t != nil {

@@ -81,6 +81,12 @@ func targetsStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 	case usable == 0:
 		r.State, r.Reason = Broken, v1alpha1.ReasonTargetsUnhealthy
 		r.Message = "all targets fail their health check"
+	case translate.ForService(l) && l.Spec.HealthCheck != nil && !anyDraining(evaluated):
+		for i := range evaluated {
+			if m := &evaluated[i]; m.state == Broken {
+				m.state, m.text = Skipped, "gets no connections, which is normal with externalTrafficPolicy: Local if it has no ready Pod of this Service"
+			}
+		}
 	case usable < len(evaluated):
 		r.State = Warning
 		if slices.ContainsFunc(evaluated, func(m evaluatedTarget) bool { return m.state == Broken }) {

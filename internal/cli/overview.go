@@ -8,6 +8,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -98,6 +99,14 @@ func (v *Overview) addLoadBalancers(o *Objects) {
 		case l.DeletionTimestamp != nil:
 			v.Totals.Deleting++
 			line.State, line.Reason = Waiting, clusterv1.ReasonDeleting
+			if o.Now.Sub(l.DeletionTimestamp.Time) >= service.StuckDelay {
+				message := fmt.Sprintf("the deletion is waiting for the finalizers %v; check the controllers that own them", l.Finalizers)
+				if ready != nil && ready.Status != metav1.ConditionTrue {
+					message = ready.Message
+				}
+				line.State = Broken
+				v.add(Problem{State: Broken, Object: object, Reason: clusterv1.ReasonDeleting, Message: message, Since: l.DeletionTimestamp})
+			}
 		case ready == nil:
 			v.Totals.Waiting++
 			line.State, line.Reason = Waiting, clusterv1.ReasonPending

@@ -1,6 +1,8 @@
 package translate
 
 import (
+	"net/netip"
+	"slices"
 	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -43,6 +45,22 @@ func NoTargets(l *clusterv1.LoadBalancer) string {
 	}
 	return "no TargetGroup that matches the selector has a serving target, so connections are refused. " +
 		"Add a target, label another TargetGroup to match spec.selector, or correct the selector."
+}
+
+// MatchesFamily reports whether a target address is in an IP family. A DNS name matches both.
+func MatchesFamily(address string, f clusterv1.IPFamily) bool {
+	a, err := netip.ParseAddr(address)
+	return err != nil || a.Unmap().Is4() == (f == clusterv1.IPv4)
+}
+
+// ServesFamily reports whether g has a serving target with an address in an IP family.
+func ServesFamily(g *v1alpha1.TargetGroup, f clusterv1.IPFamily) bool {
+	for i := range g.Spec.Targets {
+		if !g.IsDraining(i) && slices.ContainsFunc(g.Spec.Targets[i].Addresses, func(a string) bool { return MatchesFamily(a, f) }) {
+			return true
+		}
+	}
+	return false
 }
 
 // TrafficFix returns advice for the user when a proxy reports that traffic cannot reach the targets

@@ -101,6 +101,12 @@ type TenantSpec struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	DefaultClass string `json:"defaultClass,omitempty"`
+	// internalClass applies to Services that request an internal load balancer with
+	// fairlead.dev/internal or a cloud's annotation. Without it, such Services are not served.
+	// Changing it does not affect Services that already use an internal class.
+	// +optional
+	// +kubebuilder:validation:MaxLength=253
+	InternalClass string `json:"internalClass,omitempty"`
 	// +optional
 	Exposure *Exposure `json:"exposure,omitempty"`
 	// +optional

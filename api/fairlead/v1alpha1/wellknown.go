@@ -61,6 +61,9 @@ const (
 	AnnotationDefaultClass = "fairlead.dev/is-default-class"
 	// AnnotationClass on a tenant's Service chooses its LoadBalancerClass where spec.loadBalancerClass is not set.
 	AnnotationClass = "fairlead.dev/class"
+	// AnnotationInternal set to "true" on a Service selects the Tenant's internalClass. The agent
+	// also sets it on the LoadBalancer of every internal Service.
+	AnnotationInternal = "fairlead.dev/internal"
 	// AnnotationAddresses on a tenant's Service is a comma-separated list of requested addresses.
 	AnnotationAddresses = "fairlead.dev/addresses"
 	// AnnotationAddressPool on a tenant's Service is a comma-separated list of the AddressPools to

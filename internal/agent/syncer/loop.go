@@ -203,11 +203,11 @@ func (l *Loop[T, H]) sync(ctx context.Context, key Key, obj T, current H) (time.
 			err = nil // requeue after the retry delay; returning an error would use backoff
 		}
 	}
-	if finalizerErr != nil {
+	if finalizerErr != nil && !errors.Is(finalizerErr, ErrContested) {
 		return 0, finalizerErr
 	}
 	wait, reportErr := report(ctx, res)
-	return Soonest(res.RequeueAfter, wait), errors.Join(err, reportErr)
+	return Soonest(res.RequeueAfter, wait), errors.Join(err, finalizerErr, reportErr)
 }
 
 // recordFailure records a failed hub write for key and returns how long such writes have been

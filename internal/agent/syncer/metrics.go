@@ -1,6 +1,8 @@
 package syncer
 
 import (
+	"errors"
+
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -48,6 +50,9 @@ func NewMetrics(tenant string) *Metrics {
 
 // RecordWrite counts a write to an API server.
 func (m *Metrics) RecordWrite(cluster Cluster, resource string, err error) {
+	if errors.Is(err, ErrContested) {
+		return // No request was sent.
+	}
 	result := "ok"
 	if err != nil {
 		result = "error"

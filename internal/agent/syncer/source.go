@@ -66,6 +66,8 @@ type Env struct {
 	// lacks permission to read it.
 	ClusterUID, HubUID string
 	Defaults           Defaults
+	// Conflicts is the client behind Tenant, or nil if competing writers are not detected.
+	Conflicts *ConflictGuard
 	// Emit records an event in the tenant cluster without blocking.
 	Emit    func(Event)
 	Log     *slog.Logger
@@ -78,12 +80,15 @@ func (e *Env) HubKey(name string) Key { return Key{Namespace: e.Namespace, Name:
 // Defaults provides the hub's settings for this tenant. Its methods return zero values until the
 // agent has read the settings from the hub.
 type Defaults interface {
+	Synced() bool
 	Class() string
+	InternalClass() string
+	Masquerades(class string) bool
 	Proxied(class string) (yes, known bool)
 	TargetType() v1alpha1.TargetType
-	// TargetTypeChanged returns a channel that receives an event when the result of TargetType
-	// changes. Only one goroutine may receive from the channel.
-	TargetTypeChanged() <-chan event.GenericEvent
+	// SettingsChanged returns a channel that receives an event when another method's result may
+	// have changed. Only one goroutine may receive from the channel.
+	SettingsChanged() <-chan event.GenericEvent
 }
 
 // Event describes a Kubernetes event.

@@ -172,6 +172,7 @@ func (o *drainFlags) run(cmd *cobra.Command, prepare func(context.Context, *cli.
 			return ExitError{2, err}
 		}
 		d.State, d.Message = cli.DrainUndone, "Drain canceled"
+		d.Targets, d.LoadBalancers = []cli.DrainTarget{}, []cli.DrainLine{} // The plan describes the state before the undo.
 		if blocker != "" {
 			d.Message += ", but " + blocker
 		}

@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -31,6 +32,9 @@ type adapter struct {
 	burst       *throttle.Deferrer[syncer.Key]
 	patches     syncer.Expectations[syncer.Key, struct{}]
 	waiting     syncer.Timers // time spent waiting for an address
+	pending     syncer.Timers // time spent in a transient state
+	podless     syncer.Timers // time spent without ready Pods
+	deleting    syncer.Timers // time spent deleting the LoadBalancer
 	propagation *propagation
 	// addressRemoved holds the Services whose status.loadBalancer the agent saw being cleared.
 	addressRemoved sync.Map
@@ -60,8 +64,9 @@ func (r *adapter) Watches() []syncer.Watch {
 		syncer.Index(syncer.Tenant, &discoveryv1.EndpointSlice{}, OwnerIndex, sliceOwner),
 		syncer.Index(syncer.Hub, &v1alpha1.TargetGroup{}, OwnerIndex, PodGroupOwner),
 		syncer.WatchKind(syncer.Tenant, r.servicesForSlice),
+		syncer.WatchKind(syncer.Tenant, servicesForReadiness),
 		syncer.WatchWritten(r.writer, servicesForGroup),
-		syncer.WatchSource(source.Channel(r.Defaults.TargetTypeChanged(), handler.EnqueueRequestsFromMapFunc(r.allServices))),
+		syncer.WatchSource(source.Channel(r.Defaults.SettingsChanged(), handler.EnqueueRequestsFromMapFunc(r.allServices))),
 	}
 }
 
@@ -71,13 +76,18 @@ func (r *adapter) Observe(e syncer.WatchEvent[*v1.Service]) bool {
 	switch {
 	case e.Gone():
 		r.addressRemoved.Delete(Key(s))
+		r.deleting.Stop(Key(s))
 	case e.Type == syncer.Created && ours:
+		r.Conflicts.Forget(s)
 		r.propagation.start(Key(s), eventCreated, s.ResourceVersion)
 	case e.Type == syncer.Updated:
 		if ours && changedByUser(e.Old, s) {
 			r.propagation.start(Key(s), eventChanged, s.ResourceVersion)
 		}
 		r.trackAddressRemoval(e.Old, s)
+		if e.Old.Spec.Type != s.Spec.Type {
+			r.Conflicts.Forget(s) // The API server clears the status when the type changes.
+		}
 	}
 	return e.Type == syncer.Deleted
 }
@@ -85,9 +95,14 @@ func (r *adapter) Observe(e syncer.WatchEvent[*v1.Service]) bool {
 // Prepare delays the sync of a Service until the cache reflects the agent's last patch of that
 // Service. If the Service's LoadBalancer l is being deleted, Prepare also delays the sync until l
 // is gone.
-func (r *adapter) Prepare(_ context.Context, s *v1.Service, l *clusterv1.LoadBalancer) (time.Duration, error) {
+func (r *adapter) Prepare(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer) (time.Duration, error) {
 	if _, wait, ok := r.patches.Pending(Key(s), s); ok {
 		return wait, nil
+	}
+	if patched, err := r.reportStuckDeletion(ctx, s, l); patched {
+		return syncer.DeletionPollInterval, nil
+	} else if err != nil { // The deletion must proceed even if it cannot be reported.
+		r.Log.Warn("failed to report that a load balancer's deletion is stuck", "service", Key(s), "err", err)
 	}
 	if Decide(r.filter, s, l) != Serve {
 		r.Forget(Key(s))
@@ -107,6 +122,10 @@ func (r *adapter) Decide(s *v1.Service, l *clusterv1.LoadBalancer) syncer.Action
 	switch action := Decide(r.filter, s, l); {
 	case action == Ignore:
 		return syncer.Prune
+	case action == Serve && r.filter.internalAnnotation(s) != "":
+		if _, replace := r.internalClass(l); replace && CreatedFrom(l, s) {
+			return syncer.Release
+		}
 	case action == Release, ClassChanged(class, l) && CreatedFrom(l, s):
 		return syncer.Release
 	}
@@ -125,6 +144,9 @@ func (r *adapter) Desired(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 		return syncer.Objects{}, nil, err
 	}
 	set, err := r.objects(ctx, s, l, &want, snapshot)
+	if l == nil && lacksInternalClass(want.Problems) {
+		set = syncer.Objects{}
+	}
 	return set, func(ctx context.Context, res syncer.Result) (time.Duration, error) {
 		p := res.Problem
 		switch {
@@ -167,6 +189,13 @@ func (r *adapter) clearsStatusLast(s *v1.Service) bool {
 }
 
 func (r *adapter) ClearStatus(ctx context.Context, s *v1.Service) error {
+	if shownCondition(s).Reason == clusterv1.ReasonDeleting {
+		return nil // The report of a stuck deletion stays until RemoveFinalizer.
+	}
+	return r.clearStatus(ctx, s)
+}
+
+func (r *adapter) clearStatus(ctx context.Context, s *v1.Service) error {
 	finalizer := r.filter.OwnedFinalizer(s)
 	remains := s.DeletionTimestamp == nil || slices.ContainsFunc(s.Finalizers, func(f string) bool { return f != finalizer })
 	if !remains || r.clearsStatusLast(s) {
@@ -176,6 +205,11 @@ func (r *adapter) ClearStatus(ctx context.Context, s *v1.Service) error {
 }
 
 func (r *adapter) RemoveFinalizer(ctx context.Context, s *v1.Service) error {
+	if shownCondition(s).Reason == clusterv1.ReasonDeleting {
+		if err := r.clearStatus(ctx, s); err != nil {
+			return err
+		}
+	}
 	finalizer := r.filter.OwnedFinalizer(s)
 	if err := r.patch(ctx, s, "finalizer", releasePatch(s, finalizer)); err != nil || !r.clearsStatusLast(s) {
 		return err
@@ -186,6 +220,8 @@ func (r *adapter) RemoveFinalizer(ctx context.Context, s *v1.Service) error {
 func (r *adapter) Forget(key syncer.Key) {
 	r.patches.Forget(key)
 	r.waiting.Stop(key)
+	r.pending.Stop(key)
+	r.podless.Stop(key)
 	r.propagation.forget(key)
 }
 
@@ -220,6 +256,17 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 		}
 	}
 	want.Problems = append(want.Problems, problems...)
+	if annotation := r.filter.internalAnnotation(s); annotation != "" {
+		if !r.Defaults.Synced() {
+			return want, errors.New("waiting to read the Tenant's internal class from the hub")
+		}
+		r.makeInternal(&want, annotation, l)
+	}
+	// After a restart, an existing warning stays until the class is known, so that it is not repeated.
+	if l != nil && (!r.Defaults.Synced() && shownCondition(s).Reason == ReasonSourceNAT || r.Defaults.Masquerades(l.Spec.ClassName)) {
+		want.Problems = append(want.Problems, want.sourceNATWarnings(s)...)
+	}
+	want.warnIgnored(s)
 	return want, nil
 }
 
@@ -251,7 +298,22 @@ func (r *adapter) report(ctx context.Context, s *v1.Service, l *clusterv1.LoadBa
 			v = PendingOutcome(l)
 		}
 	}
+	v, progressWait := r.checkProgress(s, l, v)
+	v, podWait, err := r.checkPods(ctx, s, l, v)
+	if err != nil {
+		return 0, err
+	}
+	requeueAfter = syncer.Soonest(requeueAfter, syncer.Soonest(progressWait, podWait))
 	v.Message = r.reword(ctx, s, l, v)
+	if message, inStatus := r.Conflicts.Conflict(s); message != "" {
+		// The conflict has its own event. A contested status may show clients the wrong address.
+		requeueAfter = syncer.Soonest(requeueAfter, syncer.ConflictTTL)
+		if inStatus {
+			v = Outcome{Status: metav1.ConditionFalse, Reason: syncer.ReasonFieldConflict, Message: message, Quiet: true}
+		} else if v.OK() {
+			v.Reason, v.Message, v.Quiet = syncer.ReasonFieldConflict, message, true
+		}
+	}
 	condition, conditionChanged := nextCondition(s, v)
 	if !conditionChanged && equality.Semantic.DeepEqual(ingress, shown) || r.burst.ShouldDefer(key) {
 		return requeueAfter, nil

@@ -26,6 +26,18 @@ const (
 	// ReasonNameConflict: the load balancer name generated for the Service is already in use; rename the
 	// Service or contact the hub administrator.
 	ReasonNameConflict = "NameConflict"
+	// ReasonNoReadyPods: the Service has no ready Pods; check its selector and the readiness of its
+	// Pods.
+	ReasonNoReadyPods = "NoReadyPods"
+	// ReasonNoInternalClass: the Service requests an internal load balancer, but the tenant has no
+	// internal class; ask the hub administrator to set the Tenant's spec.internalClass to an existing
+	// class.
+	ReasonNoInternalClass = "NoInternalClass"
+	// ReasonSettingIgnored: an annotation or field of the Service has no effect; correct or remove it.
+	ReasonSettingIgnored = "SettingIgnored"
+	// ReasonSourceNAT: the class hides client IPs, which the Service's session affinity or traffic
+	// policy relies on; use a class with sourceIP: Preserve, or the annotation that the message names.
+	ReasonSourceNAT = "SourceNAT"
 	// ReasonNoBackend: the Service has no address in status.loadBalancer for Fairlead to forward to;
 	// check the cluster's load balancer controller.
 	ReasonNoBackend = "NoBackend"
@@ -113,10 +125,14 @@ func Evaluate(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) Outc
 		if clusterv1.IsTrafficFailure(d.Reason) {
 			return newOutcome(no, d.Reason, serviceMessage(d))
 		}
-		return newOutcome(yes, d.Reason, serviceMessage(d))
+		problems = append([]Problem{{Reason: d.Reason, Message: serviceMessage(d)}}, problems...)
 	}
-	for _, p := range problems {
-		return newOutcome(yes, p.Reason, p.text())
+	if len(problems) > 0 {
+		message := problems[0].text()
+		for _, p := range problems[1:] {
+			message = strings.TrimSuffix(message, ".") + ". " + p.text()
+		}
+		return newOutcome(yes, problems[0].Reason, message)
 	}
 	var at []string
 	for _, a := range l.Status.Addresses {
@@ -125,7 +141,7 @@ func Evaluate(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) Outc
 	return newOutcome(yes, clusterv1.ReasonProgrammed, "Served at "+strings.Join(at, ", "))
 }
 
-// PendingOutcome explains why a Service still has no address after syncer.ReportDelay.
+// PendingOutcome explains why the hub has not applied the current spec of a Service yet.
 func PendingOutcome(l *clusterv1.LoadBalancer) Outcome {
 	v := newOutcome(metav1.ConditionFalse, clusterv1.ReasonPending, "The load balancer request has not been processed yet; ask the hub administrator to check that the Fairlead manager is running")
 	if l != nil {

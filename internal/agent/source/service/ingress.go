@@ -45,6 +45,9 @@ func FormatAddresses(ingress []v1.LoadBalancerIngress) string {
 // spec.ipFamilies. If the publish mode is InStatus, each entry also lists the ports and their
 // errors.
 func Ingress(s *v1.Service, at PublishMode, problems []Problem, l *clusterv1.LoadBalancer) []v1.LoadBalancerIngress {
+	if l != nil && lacksInternalClass(problems) {
+		return nil // The addresses of l may be public.
+	}
 	shown := PublishedIngress(s, at)
 	var out []v1.LoadBalancerIngress
 	if l != nil && l.DeletionTimestamp == nil {

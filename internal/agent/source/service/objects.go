@@ -56,7 +56,7 @@ func servicesForGroup(e syncer.WatchEvent[*v1alpha1.TargetGroup]) []syncer.Key {
 func (r *adapter) allServices(ctx context.Context, _ client.Object) (requests []reconcile.Request) {
 	list := &v1.ServiceList{}
 	if err := r.Tenant.List(ctx, list); err != nil && ctx.Err() == nil {
-		r.Log.Warn("failed to list Services after the Tenant's target type changed", "err", err)
+		r.Log.Warn("failed to list Services after the Tenant or a class changed", "err", err)
 	}
 	for i := range list.Items {
 		requests = append(requests, reconcile.Request{NamespacedName: Key(&list.Items[i])})

@@ -81,15 +81,40 @@ func (r *Reconciler) resolveTargets(ctx context.Context, in *backend.Request) er
 	if err != nil {
 		return err
 	}
-	if in.Unusable, err = allTargetsRejected(groups, in.Tenant, sync.OnceValues(func() (translate.Admission, error) {
+	admit := sync.OnceValues(func() (translate.Admission, error) {
 		_, a, err := kube.Admit(ctx, r.Client, l.Namespace, in.Tenant)
 		return a, err
-	})); err != nil {
+	})
+	if in.Unusable, err = allTargetsRejected(groups, in.Tenant, admit); err != nil {
 		return err
+	}
+	if slices.ContainsFunc(groups, func(g v1alpha1.TargetGroup) bool {
+		return meta.IsStatusConditionFalse(g.Status.Conditions, v1alpha1.ConditionAccepted)
+	}) {
+		for _, f := range l.Spec.IPFamilies {
+			if p, err := allTargetsRejected(onlyFamily(groups, f), in.Tenant, admit); err != nil {
+				return err
+			} else if p != nil {
+				in.RejectedFamilies = append(in.RejectedFamilies, f)
+			}
+		}
 	}
 	slices.SortFunc(groups, func(a, b v1alpha1.TargetGroup) int { return cmp.Compare(a.Name, b.Name) })
 	in.Groups, in.Empty = groups, !slices.ContainsFunc(groups, func(g v1alpha1.TargetGroup) bool { return g.HasServingTarget() })
 	return nil
+}
+
+// onlyFamily returns a copy of groups without the target addresses of other IP families.
+func onlyFamily(groups []v1alpha1.TargetGroup, f clusterv1.IPFamily) []v1alpha1.TargetGroup {
+	out := make([]v1alpha1.TargetGroup, len(groups))
+	for i := range groups {
+		groups[i].DeepCopyInto(&out[i])
+		for j := range out[i].Spec.Targets {
+			t := &out[i].Spec.Targets[j]
+			t.Addresses = slices.DeleteFunc(t.Addresses, func(a string) bool { return !translate.MatchesFamily(a, f) })
+		}
+	}
+	return out
 }
 
 // allTargetsRejected returns a problem if the TargetGroups have targets but every target is invalid

@@ -8,6 +8,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/backend"
 	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -54,12 +55,17 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 }
 
 // groupUsabilityChanged accepts a TargetGroup update if any of these changed: the labels, whether
-// any target is serving, or the set of rejected targets.
+// any target is serving in each IP family, or the set of rejected targets.
 var groupUsabilityChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 	before, ok := e.ObjectOld.(*v1alpha1.TargetGroup)
 	after, ok2 := e.ObjectNew.(*v1alpha1.TargetGroup)
 	if !ok || !ok2 || setup.LabelsChanged.Update(e) || before.HasServingTarget() != after.HasServingTarget() {
 		return true
+	}
+	for _, f := range []clusterv1.IPFamily{clusterv1.IPv4, clusterv1.IPv6} {
+		if translate.ServesFamily(before, f) != translate.ServesFamily(after, f) {
+			return true
+		}
 	}
 	accepted := func(g *v1alpha1.TargetGroup) metav1.Condition {
 		if c := meta.FindStatusCondition(g.Status.Conditions, v1alpha1.ConditionAccepted); c != nil {

@@ -9,6 +9,7 @@ spec:
   targetCIDRs: [10.1.0.0/16]
   classes: [edge, internal]
   defaultClass: edge
+  internalClass: edge
   exposure: {extern: edge, intern: internal}
   quota: {loadBalancers: 200, addresses: 20, ports: 500, targets: 2000, connections: 50000, healthChecksPerSecond: 500}
   maxDrainTimeout: 2h0m0s

@@ -1,0 +1,98 @@
+package service
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
+	v1 "k8s.io/api/core/v1"
+)
+
+// maxListedAnnotations limits a list of annotations, so that several warnings fit in one event.
+const maxListedAnnotations = 5
+
+// knownAnnotations are the Service annotations that Fairlead reads or writes, and those in which
+// other load balancers only record their state.
+var knownAnnotations = slices.Concat(foreignAddressAnnotations, []string{
+	v1alpha1.AnnotationAddresses,
+	v1alpha1.AnnotationAddressPool,
+	v1alpha1.AnnotationClass,
+	v1alpha1.AnnotationDrainTimeout,
+	v1alpha1.AnnotationExposeLoadBalancer,
+	v1alpha1.AnnotationExposeNodePort,
+	v1alpha1.AnnotationLoadBalancer,
+	v1alpha1.AnnotationProxyProtocol,
+	v1alpha1.AnnotationPublishedAddresses,
+	v1alpha1.AnnotationTargetType,
+	v1.AnnotationLoadBalancerSourceRangesKey,
+	"metallb.io/ip-allocated-from-pool", "metallb.universe.tf/ip-allocated-from-pool", "kube-vip.io/vipHost",
+	"cloud.google.com/neg", "cloud.google.com/neg-status", // GKE adds these by default.
+})
+
+// foreignAnnotationPrefixes match the annotations of other load balancers and clouds.
+var foreignAnnotationPrefixes = []string{
+	"service.beta.kubernetes.io/", "service.kubernetes.io/ibm-", "service.kubernetes.io/qcloud-",
+	"cloud.google.com/", "networking.gke.io/", "loadbalancer.openstack.org/", "load-balancer.hetzner.cloud/",
+	"oci.oraclecloud.com/", "oci-network-load-balancer.oraclecloud.com/", "kubernetes.io/elb.", "yandex.cloud/",
+	"metallb.io/", "metallb.universe.tf/", "kube-vip.io/", "lbipam.cilium.io/", "io.cilium/lb-ipam-",
+	"purelb.io/", "loxilb.io/", "kubelb.k8c.io/",
+}
+
+// addWarning reports a problem that does not stop traffic. The Service's condition stays True and
+// lists all warnings. An event is emitted only when that list changes.
+func (w *Desired) addWarning(field, reason, message string) {
+	w.Problems = append(w.Problems, Problem{Field: field, Reason: reason, Message: message})
+}
+
+// warnIgnored warns about the settings of s that have no effect. If another load balancer also
+// serves s, settings that may be meant for it are not reported.
+func (w *Desired) warnIgnored(s *v1.Service) {
+	var unknown, foreign []string
+	for _, key := range slices.Sorted(maps.Keys(s.Annotations)) {
+		switch _, scope := publicValues[key]; {
+		case scope, slices.Contains(knownAnnotations, key):
+		case strings.HasPrefix(strings.ToLower(key), v1alpha1.GroupVersion.Group+"/"):
+			unknown = append(unknown, key)
+		case slices.ContainsFunc(foreignAnnotationPrefixes, func(prefix string) bool { return strings.HasPrefix(key, prefix) }):
+			foreign = append(foreign, key)
+		}
+	}
+	if len(unknown) > 0 {
+		w.addWarning("", ReasonSettingIgnored, "Unknown annotations are ignored; check the spelling of "+diag.List(unknown, maxListedAnnotations))
+	}
+	if w.Fronts {
+		return
+	}
+	if len(foreign) > 0 {
+		w.addWarning("", ReasonSettingIgnored, "Annotations of other load balancers are ignored; remove them, or use Fairlead's equivalents: "+diag.List(foreign, maxListedAnnotations))
+	}
+	if len(s.Spec.ExternalIPs) > 0 {
+		w.addWarning("spec.externalIPs", ReasonSettingIgnored, "the load balancer ignores this field; to request an address, use the annotation "+v1alpha1.AnnotationAddresses)
+	}
+	if c, annotated := s.Spec.LoadBalancerClass, classAnnotation(s); c != nil && annotated != "" && !strings.HasSuffix(*c, "/"+annotated) {
+		w.addWarning("", ReasonSettingIgnored, "The annotation "+v1alpha1.AnnotationClass+" is ignored because spec.loadBalancerClass is set; remove the annotation")
+	}
+	if len(s.Spec.LoadBalancerSourceRanges) > 0 && s.Annotations[v1.AnnotationLoadBalancerSourceRangesKey] != "" {
+		w.addWarning("", ReasonSettingIgnored, "The annotation "+v1.AnnotationLoadBalancerSourceRangesKey+" is ignored because spec.loadBalancerSourceRanges is set; move its ranges to that field")
+	}
+}
+
+// sourceNATWarnings returns the warnings that apply to s if the proxies replace client addresses
+// with their own.
+func (w *Desired) sourceNATWarnings(s *v1.Service) (warnings []Problem) {
+	const otherClass = "ask the hub administrator for a class that preserves client IPs"
+	if w.Fronts {
+		return nil
+	}
+	if s.Spec.SessionAffinity == v1.ServiceAffinityClientIP && PodSet(&w.Spec) == "" {
+		warnings = append(warnings, Problem{Field: "spec.sessionAffinity", Reason: ReasonSourceNAT,
+			Message: "Nodes see the load balancer's IP instead of the client's, so a few Pods get all clients and a client can change Pods; set the annotation " + v1alpha1.AnnotationTargetType + " to Pod, or " + otherClass})
+	}
+	if s.Spec.ExternalTrafficPolicy == v1.ServiceExternalTrafficPolicyLocal && s.Annotations[v1alpha1.AnnotationProxyProtocol] == "" {
+		warnings = append(warnings, Problem{Field: "spec.externalTrafficPolicy", Reason: ReasonSourceNAT,
+			Message: "even with Local, Pods see the load balancer's IP instead of the client's; enable the PROXY protocol in the Pods and set the annotation " + v1alpha1.AnnotationProxyProtocol + ", or " + otherClass})
+	}
+	return warnings
+}
