@@ -18,7 +18,7 @@ unit() {
 e2e() {
   part cluster cluster-images test/cluster
   part dataplane "nft conntrack ethtool" internal/dataplane/{dataplanetest,nftables,builtin,hostaddr,nl} test/framework/netns
-  part demo "build kube" test/e2e
+  part demo "build kube nft" test/e2e
   part outage "build kube nft" test/survival
   part capi "build kube capi nft" test/capi
   race internal/{lb,health,dataplane/builtin} test/framework/traffic

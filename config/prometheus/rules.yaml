@@ -94,6 +94,12 @@ groups:
     annotations:
       summary: The conntrack table of proxy {{ $labels.instance }} is more than 80% full
       description: The kernel drops new connections when the table is full. Raise net.netfilter.nf_conntrack_max.
+  - alert: FairleadTenantConnectionLimitReached
+    expr: increase(fairlead_proxy_tenant_connections_rejected_total[5m]) > 0
+    for: 5m
+    annotations:
+      summary: Proxy {{ $labels.instance }} is refusing connections of tenant {{ $labels.tenant }}
+      description: The tenant is at its connection limit. If the traffic is legitimate, raise the Tenant's spec.quota.connections, or the host's LimitNOFILE (builtin) or net.netfilter.nf_conntrack_max (nftables).
   - alert: FairleadProxyAcceptErrors
     expr: increase(fairlead_proxy_accept_errors_total[10m]) > 0
     for: 5m

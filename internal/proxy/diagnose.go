@@ -32,6 +32,8 @@ const (
 	// to working and failing target pools, so that one tenant's failures do not delay the detection
 	// of another's.
 	connectsPerRound = 100
+	// limitHold is how long a tenant is reported as limited after its last refused connection.
+	limitHold = time.Minute
 )
 
 // diagnoser finds LoadBalancers that the data plane has applied but that cannot carry traffic. Its
@@ -45,6 +47,10 @@ type diagnoser struct {
 	// observed holds the forwarding problems that the data plane reported in the last round. faults
 	// holds those that it reported twice in a row.
 	observed, faults map[dataplane.PoolRef]dataplane.PathFault
+	// usage is the data plane's usage in the last round. limited holds the time at which each tenant
+	// recently had connections refused.
+	usage   map[lb.TenantID]dataplane.Usage
+	limited map[lb.TenantID]time.Time
 }
 
 // poolDiagnosis is what the diagnoser remembers about one target pool between its periodic runs,
@@ -110,6 +116,7 @@ func (d *diagnoser) run(config *lb.Config, now time.Time) map[lb.ObjectRef]lb.Pr
 	d.track(config)
 	d.checkTargets(config.Health, now)
 	d.checkPaths()
+	d.checkLimits(now)
 	if !d.anyFailure() {
 		return nil
 	}
@@ -125,6 +132,8 @@ func (d *diagnoser) run(config *lb.Config, now time.Time) map[lb.ObjectRef]lb.Pr
 				reason, message = p.reason, p.message
 			case d.faults[ref] == dataplane.NoReplies:
 				reason, message = clusterv1.ReasonNoReturnPath, "forwards connections to the targets but receives no replies"
+			case !d.limited[id].IsZero():
+				reason, message = clusterv1.ReasonConnectionLimitReached, "refuses new connections because this cluster's load balancers have reached their shared connection limit"
 			default:
 				continue
 			}
@@ -162,7 +171,7 @@ func (d *diagnoser) anyFailure() bool {
 			return true
 		}
 	}
-	return len(d.faults) > 0
+	return len(d.faults)+len(d.limited) > 0
 }
 
 // track starts a new round of diagnosis and updates d.pools to match the target pools in config.
@@ -190,6 +199,23 @@ func (d *diagnoser) track(config *lb.Config) {
 		}
 	}
 	maps.DeleteFunc(d.pools, func(_ dataplane.PoolRef, p *poolDiagnosis) bool { return p.seen != d.round })
+}
+
+// checkLimits records the tenants whose connections were refused since the last round.
+func (d *diagnoser) checkLimits(now time.Time) {
+	limiter, ok := d.o.Dataplane.(dataplane.Limiter)
+	if !ok {
+		return
+	}
+	usage, limited := limiter.Usage(), map[lb.TenantID]time.Time{}
+	for id, u := range usage {
+		if u.Rejected > d.usage[id].Rejected {
+			limited[id] = now
+		} else if at, ok := d.limited[id]; ok && now.Sub(at) < limitHold {
+			limited[id] = at
+		}
+	}
+	d.usage, d.limited = usage, limited
 }
 
 // checkPaths records the forwarding problems that the data plane reports twice in a row. A single

@@ -300,6 +300,7 @@ func (l *loop) processInbox(self watch.SelfState) {
 	}
 	previous := l.store.Frozen()
 	changes := l.store.Apply(d)
+	l.o.Metrics.recordRetained(l.store.Retained())
 	if previous != nil && l.store.Frozen() == nil {
 		l.log.Info("resynchronized with the hub", "epoch", l.store.Epoch())
 	}

@@ -18,6 +18,7 @@ type Metrics struct {
 	buildTime prometheus.Histogram
 	lagTime   prometheus.Histogram
 	size      *prometheus.GaugeVec
+	retained  *prometheus.GaugeVec
 	reporter  *report.Metrics
 }
 
@@ -43,9 +44,13 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 			Name: "fairlead_proxy_config_objects",
 			Help: "Number of objects in the applied configuration, by kind: tenants, listeners, frontends, pools, groups, targets, probes.",
 		}, []string{"kind"}),
+		retained: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "fairlead_proxy_retained_objects",
+			Help: "Number of LoadBalancers and TargetGroups that the proxy still uses although they are missing from the hub.",
+		}, []string{"tenant"}),
 		reporter: report.NewMetrics(r, short),
 	}
-	r.MustRegister(m.events, m.applies, m.applyTime, m.buildTime, m.lagTime, m.size)
+	r.MustRegister(m.events, m.applies, m.applyTime, m.buildTime, m.lagTime, m.size, m.retained)
 	return m
 }
 
@@ -63,6 +68,13 @@ func (m *Metrics) applied(o dataplane.Outcome, err error, d time.Duration) {
 	}
 	m.applies.WithLabelValues(result).Inc()
 	m.applyTime.Observe(d.Seconds())
+}
+
+func (m *Metrics) recordRetained(counts map[string]int) {
+	m.retained.Reset()
+	for tenant, n := range counts {
+		m.retained.WithLabelValues(tenant).Set(float64(n))
+	}
 }
 
 func (m *Metrics) recordConfig(p *lb.Config) {

@@ -85,7 +85,7 @@ func TestFailedApplyRetriesAreRateLimited(t *testing.T) {
 		before := applies()
 		for i := range 1000 {
 			o := l.DeepCopy()
-			o.Annotations = map[string]string{"n": fmt.Sprint(i)}
+			o.Labels = map[string]string{"n": fmt.Sprint(i)}
 			w.set(o)
 			w.checker.setAll([]lb.HealthStatus{lb.Healthy, lb.Unhealthy}[i%2])
 			advance(10 * time.Millisecond)

@@ -70,6 +70,8 @@ func TrafficFix(l *clusterv1.LoadBalancer, reason string) string {
 	case reason == clusterv1.ReasonForwardingBlocked:
 		return "The hub administrator must allow forwarded connections in the proxy host's firewall, for example with `iptables -I FORWARD -m connmark --mark 0x1b000000/0xff000000 -j ACCEPT`, " +
 			"or with `ct mark and 0xff000000 == 0x1b000000 accept` in the nftables forward chain."
+	case reason == clusterv1.ReasonConnectionLimitReached:
+		return "Close idle connections, or ask the hub administrator to raise the connection quota or add proxy capacity."
 	case reason == clusterv1.ReasonNoReturnPath:
 		return "With sourceIP: Preserve, targets must route replies through the proxy. Add that route, or use a class with sourceIP: Masquerade."
 	case source == fromTargetGroups:

@@ -28,6 +28,7 @@ type configSpec struct {
 	TargetPort uint16
 	// PreserveSourceIP is true if targets see the client's address.
 	PreserveSourceIP bool
+	Limits           lb.Limits
 }
 
 func (s *configSpec) last() netip.AddrPort { return s.socket(s.Frontends - 1) }
@@ -46,7 +47,7 @@ func (s *configSpec) extra() netip.AddrPort {
 }
 
 func (s *configSpec) config() *lb.Config {
-	snap := &lb.Snapshot{Pools: map[lb.PoolID]*lb.Pool{}, Groups: map[lb.GroupID]*lb.Group{nodes: s.group()}}
+	snap := &lb.Snapshot{Limits: s.Limits, Pools: map[lb.PoolID]*lb.Pool{}, Groups: map[lb.GroupID]*lb.Group{nodes: s.group()}}
 	p := &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{tenant: snap}}
 	for i := range s.Frontends {
 		port := s.TargetPort

@@ -34,11 +34,12 @@ const (
 func newDataplane(name string) (dataplane.Dataplane, error) {
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	metrics := prometheus.NewRegistry()
+	name, disable := strings.CutSuffix(strings.TrimSuffix(name, withQuota), withoutLimits)
 	switch name {
 	case nftablesPlane:
-		return nftables.New(nftables.Options{Logger: log, Registerer: metrics})
+		return nftables.New(nftables.Options{Logger: log, Registerer: metrics, DisableLimits: disable})
 	case builtinPlane:
-		return builtin.New(builtin.Options{Logger: log, Registerer: metrics}), nil
+		return builtin.New(builtin.Options{Logger: log, Registerer: metrics, DisableLimits: disable}), nil
 	}
 	return nil, fmt.Errorf("unknown data plane: %s", name)
 }

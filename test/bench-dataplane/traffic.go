@@ -71,7 +71,22 @@ type traffic struct {
 }
 
 // measureTraffic sends the same workloads through each load balancer variant in interleaved rounds.
-func (b *bench) measureTraffic(ctx context.Context) (err error) {
+func (b *bench) measureTraffic(ctx context.Context) error {
+	return b.withTraffic(ctx, variants, func(t *traffic) error {
+		for round := range b.rounds {
+			if err := t.runRound(ctx, round); err != nil {
+				return err
+			}
+		}
+		if b.profile != "" {
+			return t.writeProfiles(ctx)
+		}
+		return nil
+	})
+}
+
+// withTraffic starts and warms up the named load balancers, and calls measure.
+func (b *bench) withTraffic(ctx context.Context, names []string, measure func(*traffic) error) error {
 	t := &traffic{bench: b, targets: map[string][]netip.AddrPort{}, planes: map[string]*helper{}}
 	net, err := newNetwork()
 	if err != nil {
@@ -101,7 +116,7 @@ func (b *bench) measureTraffic(ctx context.Context) (err error) {
 		return err
 	}
 	stops = append(stops, t.generator.stop)
-	for _, name := range variants {
+	for _, name := range names {
 		lb, err := net.addBalancer(name)
 		if err != nil {
 			return err
@@ -116,22 +131,14 @@ func (b *bench) measureTraffic(ctx context.Context) (err error) {
 		stops = append(stops, stop)
 	}
 	// Warm up every load balancer before measuring.
-	for _, name := range variants {
+	for _, name := range names {
 		for _, m := range workloads {
 			if _, err := t.runLoad(ctx, name, m, b.sampleDuration); err != nil {
 				return err
 			}
 		}
 	}
-	for round := range b.rounds {
-		if err := t.runRound(ctx, round); err != nil {
-			return err
-		}
-	}
-	if b.profile != "" {
-		return t.writeProfiles(ctx)
-	}
-	return nil
+	return measure(t)
 }
 
 // startVariant starts a load balancer on the host lb. The host's name determines which
@@ -150,12 +157,15 @@ func (t *traffic) startVariant(ctx context.Context, net *network, lb *balancer, 
 		return nil, err
 	}
 	t.planes[lb.Name()] = p
-	s := configSpec{Frontends: t.frontends, Targets: addresses, Service: lb.service, TargetPort: httpPort, PreserveSourceIP: lb.Name() == nftablesPlane}
+	s := configSpec{Frontends: t.frontends, Targets: addresses, Service: lb.service, TargetPort: httpPort, PreserveSourceIP: strings.HasPrefix(lb.Name(), nftablesPlane)}
+	if strings.HasSuffix(lb.Name(), withQuota) {
+		s.Limits.Connections = benchQuota
+	}
 	err = errors.Join(err, p.call(ctx, "new", planeParams{lb.Name(), s}, nil))
 	if err == nil {
 		err = p.call(ctx, "load", empty{}, nil)
 	}
-	if err == nil && lb.Name() == nftablesPlane {
+	if err == nil && strings.HasPrefix(lb.Name(), nftablesPlane) {
 		err = lb.setSysctls(conntrackSysctls)
 	}
 	if err != nil {

@@ -120,6 +120,9 @@ const (
 	// targets; route the targets' replies through the proxy, or set the class's sourceIP to
 	// Masquerade.
 	ReasonNoReturnPath = "NoReturnPath"
+	// ReasonConnectionLimitReached: a proxy refuses new connections because the tenant is at its
+	// connection limit; close connections, or ask the hub administrator to raise the limit.
+	ReasonConnectionLimitReached = "ConnectionLimitReached"
 	// ReasonTargetNotAllowed: a target is outside the Tenant's spec.targetCIDRs and gets no traffic;
 	// ask the hub administrator to add a CIDR that contains the target's address.
 	ReasonTargetNotAllowed = "TargetNotAllowed"
@@ -215,7 +218,7 @@ const (
 // although the LoadBalancer is programmed.
 func IsTrafficFailure(reason string) bool {
 	switch reason {
-	case ReasonNoTargets, ReasonNoHealthyTargets, ReasonTargetsUnreachable, ReasonForwardingBlocked, ReasonNoReturnPath:
+	case ReasonNoTargets, ReasonNoHealthyTargets, ReasonTargetsUnreachable, ReasonForwardingBlocked, ReasonNoReturnPath, ReasonConnectionLimitReached:
 		return true
 	}
 	return false

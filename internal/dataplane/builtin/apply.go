@@ -22,6 +22,7 @@ func (d *Dataplane) Apply(ctx context.Context, next *lb.Config, changes lb.Chang
 		return dataplane.Outcome{}, errClosed
 	}
 	d.health = next.Health
+	d.limiter.apply(changes.Limits)
 	stale, startDrain := d.applyGroups(changes.Groups)
 	d.markStaleByHealth(changes.Health, stale)
 	for t := range stale {
@@ -270,7 +271,7 @@ func (d *Dataplane) applyListeners(changes []lb.ListenerChange) (opened int) {
 			}
 		}
 		if err == nil && l.ln == nil && l.udp == nil {
-			if err = d.open(l); err != nil {
+			if err = d.openWithinLimit(l, f.id.Tenant); err != nil {
 				p = d.opts.bindProblem(f.id, err)
 			}
 		}

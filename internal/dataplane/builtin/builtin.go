@@ -28,7 +28,8 @@ type Dataplane struct {
 	tracker         *drainTracker
 	hostAddresses   *hostAddresses
 	buffers         sync.Pool
-	pipes           pipes
+	pipes           *pipes
+	limiter         *limiter
 	datagramBuffers sync.Pool
 	// flows counts all UDP flows. tenantFlows maps each lb.TenantID to its *tenantFlows.
 	flows       atomic.Int64
@@ -82,7 +83,8 @@ func New(o Options) *Dataplane {
 		buffers:         sync.Pool{New: func() any { return new([bufferSize]byte) }},
 		datagramBuffers: sync.Pool{New: func() any { return new([datagramSize]byte) }},
 		inherited:       map[bindKey]int{},
-		pipes:           make(pipes, maxIdlePipes),
+		pipes:           newPipes(),
+		limiter:         &limiter{disabled: o.DisableLimits, tenants: map[lb.TenantID]tenantUsage{}},
 		groups:          map[groupKey]*group{},
 		drainingUDP:     map[lb.Socket]*udpSocket{},
 		removedGroups:   map[groupKey]struct{}{},

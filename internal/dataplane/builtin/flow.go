@@ -188,6 +188,7 @@ func (d *Dataplane) relayReplies(f *flow) {
 	defer func() {
 		f.abort()
 		f.socket.flowEnded()
+		d.limiter.release(f.front.id.Tenant, flowCost())
 		d.flows.Add(-1)
 		d.flowsOf(f.front.id.Tenant).remove(f)
 		f.front.metrics.flows.Dec()

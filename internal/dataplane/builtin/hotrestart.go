@@ -263,6 +263,7 @@ func (d *Dataplane) adopt(h flowState, fd int) bool {
 	}
 	f.raw = raw
 	m.adopt(&f.targetLink)
+	d.limiter.charge(front.id.Tenant, flowCost())
 	d.startFlow(f)
 	f.lastActive.Store(monotonicNow() - int64(max(h.Idle, 0)))
 	return true

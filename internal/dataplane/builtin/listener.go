@@ -33,6 +33,8 @@ type listener struct {
 	// Either ln (TCP) or udp is set once the socket is open. Both are guarded by Dataplane.mu.
 	ln  *acceptor
 	udp *udpSocket
+	// release stops counting the open socket toward its tenant's limit.
+	release func()
 }
 
 func newListener(s lb.Socket) *listener {
@@ -124,6 +126,9 @@ func (l *listener) close() {
 	default:
 	}
 	close(l.closed)
+	if l.release != nil {
+		l.release()
+	}
 	if l.ln != nil {
 		l.ln.Close()
 	}
@@ -144,8 +149,7 @@ func (d *Dataplane) accept(l *listener, ln *acceptor) {
 			client, from, failed = unix.Accept4(int(fd), unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC)
 			switch failed {
 			case nil:
-				d.running.Add(1)
-				go d.serve(l, client, addrPortOf(from))
+				d.serveWithinLimit(l, client, from)
 			case unix.EAGAIN:
 				return false
 			case unix.EINTR, unix.ECONNABORTED:
@@ -194,7 +198,7 @@ func (o *Options) bindProblem(id lb.FrontendID, err error) lb.Problem {
 			fmt.Sprintf("address %s is not configured on the proxy host; add it there, or start the proxy with --bind-as", bind))
 	case isResourceExhausted(err):
 		return problem(id, "spec.ports.port", reasonPending,
-			fmt.Sprintf("the proxy ran out of file descriptors or memory while opening %s and will retry; raise its open file limit", addr))
+			fmt.Sprintf("the proxy ran out of file descriptors or memory for this tenant while opening %s and will retry; raise its open file limit", addr))
 	}
 	return problem(id, "spec.ports.port", reasonPending,
 		fmt.Sprintf("the proxy failed to listen on %s and will retry: %v", addr, err))

@@ -35,6 +35,8 @@ type Options struct {
 	// one tenant half. It defaults to DefaultMaxFlows or a quarter of the open file limit, whichever
 	// is lower.
 	MaxFlows int
+	// DisableLimits turns off the per-tenant connection limits, so that benchmarks can measure their cost.
+	DisableLimits bool
 	// Suspect is called with the address of a target when a connection to it fails. It must not
 	// block.
 	Suspect func(netip.Addr)

@@ -1,6 +1,8 @@
 package builtin
 
 import (
+	"sync/atomic"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -14,43 +16,60 @@ const (
 // pipe is the kernel buffer for splicing between two sockets. An idle pipe is always empty.
 type pipe struct{ r, w int }
 
-// pipes is a pool of idle pipes.
-type pipes chan pipe
+// pipes is a pool of pipes. A slow reader holds one indefinitely, so pipes may use only half of the
+// reserved file descriptors. Further connections copy their data instead.
+type pipes struct {
+	idle      chan pipe
+	available atomic.Int64
+}
 
-func (p pipes) get() (pipe, error) {
+func newPipes() *pipes {
+	p := &pipes{idle: make(chan pipe, maxIdlePipes)}
+	_, reserved := fileBudget()
+	p.available.Store(int64(reserved / 4))
+	return p
+}
+
+func (p *pipes) get() (pipe, error) {
 	select {
-	case q := <-p:
+	case q := <-p.idle:
 		return q, nil
 	default:
 	}
+	if p.available.Add(-1) < 0 {
+		p.available.Add(1)
+		return pipe{}, unix.EMFILE
+	}
 	var fds [2]int
 	if err := unix.Pipe2(fds[:], unix.O_NONBLOCK|unix.O_CLOEXEC); err != nil {
+		p.available.Add(1)
 		return pipe{}, err
 	}
 	unix.FcntlInt(uintptr(fds[0]), unix.F_SETPIPE_SZ, pipeSize) // Best effort: a smaller pipe also works.
 	return pipe{fds[0], fds[1]}, nil
 }
 
-func (p pipes) put(q pipe) {
+func (p *pipes) put(q pipe) {
 	select {
-	case p <- q:
+	case p.idle <- q:
 	default:
-		q.close()
+		p.close(q)
 	}
 }
 
-func (p pipes) closeIdle() {
+func (p *pipes) closeIdle() {
 	for {
 		select {
-		case q := <-p:
-			q.close()
+		case q := <-p.idle:
+			p.close(q)
 		default:
 			return
 		}
 	}
 }
 
-func (q pipe) close() {
+func (p *pipes) close(q pipe) {
+	p.available.Add(1)
 	unix.Close(q.r)
 	unix.Close(q.w)
 }
@@ -106,7 +125,7 @@ func (p *pump) splice() (readErr, writeErr error) {
 				err = failed
 			}
 			if err != nil {
-				q.close() // The pipe still holds data, so it cannot be reused.
+				p.d.pipes.close(q) // The pipe still holds data, so it cannot be reused.
 				return nil, err
 			}
 			n -= m

@@ -258,10 +258,12 @@ func (d *Dataplane) newFlow(u *udpSocket, client netip.AddrPort, front *frontend
 	switch {
 	case !f.config.AllowsClient(client.Addr()):
 		reason = notAllowed
-	case !d.ensureFlowCapacity(u, f.front.id.Tenant):
+	case !d.ensureFlowCapacity(u, f.front.id.Tenant), !d.limiter.acquire(f.front.id.Tenant, flowCost()):
 		reason = flowLimit
 	default:
-		f.target = d.connect(f, client, f.config.pool)
+		if f.target = d.connect(f, client, f.config.pool); f.target == nil {
+			d.limiter.release(f.front.id.Tenant, flowCost())
+		}
 	}
 	if f.target == nil {
 		if reason != "" {

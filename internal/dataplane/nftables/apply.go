@@ -81,7 +81,10 @@ func (d *Dataplane) ensureStarted() error {
 	d.drains.fullScan = true
 	d.retainInherited()
 	d.started = true
-	d.watchOnce.Do(func() { d.watching.Go(d.watch) })
+	d.watchOnce.Do(func() {
+		d.watching.Go(d.watch)
+		d.watching.Go(d.enforceLimits)
+	})
 	return nil
 }
 

@@ -9,6 +9,7 @@ const (
 	flagFin, flagSyn, flagRst, flagAck = 0x01, 0x02, 0x04, 0x10
 
 	chainNoTarget          = "no_target"
+	chainOverLimit         = "over_limit"
 	chainDenied            = "denied"
 	chainUnknownConnection = "unknown_connection"
 	chainTerminate         = "terminate"
@@ -28,6 +29,7 @@ func (l *layout) regularChains(w *ruleWriter) []chain {
 			join([]expr.Any{count(counterNoTarget)}, isTCP(), []expr.Any{reset()}),
 			{&expr.Reject{Type: unix.NFT_REJECT_ICMPX_UNREACH, Code: unix.NFT_REJECT_ICMPX_PORT_UNREACH}},
 		}},
+		{name: chainOverLimit, rules: [][]expr.Any{join(isTCP(), []expr.Any{reset()}), verdict(expr.VerdictDrop)}},
 		{name: chainDenied, rules: [][]expr.Any{
 			{count(counterDenied), &expr.Verdict{Kind: expr.VerdictDrop}},
 		}},
@@ -109,20 +111,24 @@ func isInitialSYN() []expr.Any {
 	return tcpFlags(flagFin|flagSyn|flagRst|flagAck, flagSyn, expr.CmpOpEq)
 }
 
-// selectTargetChain chooses the target for a connection. The first rule is a fast path for new TCP
-// connections.
+// selectTargetChain chooses the target for a connection. After the check of the tenant's limit,
+// the first rule is a fast path for new TCP connections.
 //
 // A connection that fails over from another proxy can continue if the source IP is preserved,
 // because it hashes to the same target. A masqueraded connection would change its source address,
 // so it is reset.
 func (l *layout) selectTargetChain(w *ruleWriter, f *family) chain {
-	return chain{name: f.selectChain, rules: [][]expr.Any{
+	var limit [][]expr.Any
+	if !l.disableLimits {
+		limit = [][]expr.Any{{&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, lookup(l.limited), goTo(chainOverLimit)}}
+	}
+	return chain{name: f.selectChain, rules: append(limit, [][]expr.Any{
 		join(markBits(markHashClientIP, 0, expr.CmpOpEq), f.selectTarget(isInitialSYN(), true)),
 		join(markBits(markPreserveSource, 0, expr.CmpOpEq), isMidStream(), []expr.Any{goTo(chainUnknownConnection)}),
 		join(markBits(markHashClientIP, 0, expr.CmpOpEq), f.selectTarget(w.isSupportedProtocol(), true)),
 		f.selectTarget(w.isSupportedProtocol(), false),
 		{goTo(chainNoTarget)},
-	}}
+	}...)}
 }
 
 // terminateRules returns the rules that end a connection whose drain timeout has expired. A packet

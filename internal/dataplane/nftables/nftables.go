@@ -31,6 +31,9 @@ type Dataplane struct {
 	// nf_tables connection, so that long dumps do not delay updates.
 	tables, reads, flows *nl.Conn
 	probes               *prober
+	// counts and evictions are the limiter's netlink connections, and usage is its last result.
+	counts, evictions *nl.Conn
+	usage             atomic.Pointer[map[lb.TenantID]dataplane.Usage]
 
 	changed      chan struct{}
 	scanRequests chan struct{}
@@ -116,12 +119,13 @@ func New(o Options) (*Dataplane, error) {
 		marks: newMarkAllocator(), serving: map[tenantTarget]int{}, dirty: newDirty(), rejected: map[lb.FrontendID]lb.Problem{},
 		drains: newDrainState(), assigned: newHostAddressState(o.Table),
 	}
+	d.layout.disableLimits = o.DisableLimits
 	d.observation.Store(&dataplane.Observation{})
 	err = ns.do(func() (err error) {
 		for _, c := range []struct {
 			conn   **nl.Conn
 			family int
-		}{{&d.tables, unix.NETLINK_NETFILTER}, {&d.reads, unix.NETLINK_NETFILTER}, {&d.flows, unix.NETLINK_NETFILTER}} {
+		}{{&d.tables, unix.NETLINK_NETFILTER}, {&d.reads, unix.NETLINK_NETFILTER}, {&d.flows, unix.NETLINK_NETFILTER}, {&d.counts, unix.NETLINK_NETFILTER}, {&d.evictions, unix.NETLINK_NETFILTER}} {
 			if *c.conn, err = nl.Dial(c.family); err != nil {
 				return err
 			}
@@ -164,7 +168,7 @@ func (d *Dataplane) Close(context.Context) error {
 }
 
 func (d *Dataplane) release() {
-	for _, c := range []*nl.Conn{d.tables, d.reads, d.flows} {
+	for _, c := range []*nl.Conn{d.tables, d.reads, d.flows, d.counts, d.evictions} {
 		if c != nil {
 			c.Close()
 		}

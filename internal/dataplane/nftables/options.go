@@ -27,6 +27,11 @@ type Options struct {
 	// OrphanTimeout is the drain timeout for connections whose load balancer was removed before this
 	// process started. The timeout that was configured for such a load balancer is no longer known.
 	OrphanTimeout time.Duration
+	// ConntrackMax is the number of conntrack entries that tenants share. It defaults to
+	// net.netfilter.nf_conntrack_max.
+	ConntrackMax int
+	// DisableLimits turns off the per-tenant connection limits, so that benchmarks can measure their cost.
+	DisableLimits bool
 }
 
 func (o Options) withDefaults() Options {

@@ -95,6 +95,9 @@ func (p *Store) applyChanges(changes []watch.Change) []watch.Change {
 			}
 		}
 	}
+	for _, k := range p.excessGroups(changes) {
+		apply(watch.Change{Resource: watch.TargetGroups, Key: k})
+	}
 	return out
 }
 

@@ -3,6 +3,7 @@ package watch
 import (
 	"maps"
 	"reflect"
+	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -63,7 +64,29 @@ const lastApplied = "kubectl.kubernetes.io/last-applied-configuration"
 func strip(r Resource, o Object) {
 	o.SetManagedFields(nil)
 	delete(o.GetAnnotations(), lastApplied)
+	if o.GetNamespace() != "" { // Tenants write these objects.
+		o.SetAnnotations(usedAnnotations(r, o.GetAnnotations()))
+		o.SetFinalizers(nil)
+		o.SetOwnerReferences(nil)
+	}
 	kinds[r].trim(o)
+}
+
+// usedAnnotations returns the annotations of a LoadBalancer or TargetGroup that the proxy reads, cut
+// to a length that no valid value reaches.
+func usedAnnotations(r Resource, all map[string]string) (used map[string]string) {
+	if list := all[v1alpha1.AnnotationReadyTargets]; list != "" && r == LoadBalancers {
+		used = map[string]string{v1alpha1.AnnotationReadyTargets: list} // This list can be long, so it is not cut.
+	}
+	for _, key := range []string{clusterv1.MoveAnnotation, clusterv1.DisabledAnnotation, v1alpha1.AnnotationOrigin, v1alpha1.AnnotationTCPHealthCheckFallback} {
+		if value, ok := all[key]; ok {
+			if used == nil {
+				used = map[string]string{}
+			}
+			used[key] = strings.Clone(strings.ToValidUTF8(value[:min(len(value), 1024)], ""))
+		}
+	}
+	return used
 }
 
 // isEquivalent reports whether two objects produce the same proxy configuration. Both must have

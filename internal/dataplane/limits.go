@@ -1,0 +1,64 @@
+package dataplane
+
+import (
+	"fairlead.dev/fairlead/internal/lb"
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// TenantShare returns how much of a host resource one tenant may use: 80% of what others leave free.
+// A lone tenant can therefore use most of the host, and some always remains for the next one.
+func TenantShare(capacity, usedByOthers int) int { return max(capacity-usedByOthers, 0) * 4 / 5 }
+
+// ConnectionLimit returns a tenant's limit, given how many connections fit in its share of the host.
+func ConnectionLimit(l lb.Limits, share int) int {
+	if l.Connections > 0 {
+		return min(l.Connections, share)
+	}
+	return share
+}
+
+// Usage counts a tenant's connections, including UDP flows.
+type Usage struct {
+	Open, Limit int
+	// Rejected is the total number of connections that were refused because of Limit.
+	Rejected uint64
+}
+
+// Limiter is implemented by data planes that limit the connections of each tenant.
+type Limiter interface {
+	// Usage returns the usage of each tenant. It is safe for concurrent use. The caller must not
+	// modify the result.
+	Usage() map[lb.TenantID]Usage
+}
+
+type usageCollector struct {
+	limiter               Limiter
+	open, limit, rejected *prometheus.Desc
+}
+
+// NewUsageCollector returns a collector that exports the usage that l reports.
+func NewUsageCollector(l Limiter) prometheus.Collector {
+	describe := func(name, help string) *prometheus.Desc {
+		return prometheus.NewDesc("fairlead_proxy_tenant_"+name, help, []string{"tenant"}, nil)
+	}
+	return &usageCollector{
+		limiter:  l,
+		open:     describe("connections", "Open connections and UDP flows that count toward the tenant's limit."),
+		limit:    describe("connections_limit", "The tenant's connection limit: the lower of its quota and its current share of the host."),
+		rejected: describe("connections_rejected_total", "Connections and UDP flows refused because the tenant was at its limit."),
+	}
+}
+
+func (c *usageCollector) Describe(out chan<- *prometheus.Desc) {
+	out <- c.open
+	out <- c.limit
+	out <- c.rejected
+}
+
+func (c *usageCollector) Collect(out chan<- prometheus.Metric) {
+	for id, u := range c.limiter.Usage() {
+		out <- prometheus.MustNewConstMetric(c.open, prometheus.GaugeValue, float64(u.Open), string(id))
+		out <- prometheus.MustNewConstMetric(c.limit, prometheus.GaugeValue, float64(u.Limit), string(id))
+		out <- prometheus.MustNewConstMetric(c.rejected, prometheus.CounterValue, float64(u.Rejected), string(id))
+	}
+}

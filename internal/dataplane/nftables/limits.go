@@ -1,0 +1,215 @@
+package nftables
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"runtime"
+	"time"
+
+	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/nl"
+	"fairlead.dev/fairlead/internal/lb"
+	"golang.org/x/sys/unix"
+	"golang.org/x/time/rate"
+)
+
+const (
+	limitInterval = 250 * time.Millisecond
+	// limitTimeout is how long a tenant stays blocked if this process exits.
+	limitTimeout = 30 * time.Second
+	// usageInterval is the minimum time between counts that only update the metrics.
+	usageInterval = 15 * time.Second
+	// The pause after a count is a multiple of its CPU time. The factor depends on whether a tenant is
+	// at its limit, could be at its limit, or neither.
+	blockedPauseFactor, suspectPauseFactor, usagePauseFactor = 10, 50, 500
+)
+
+// limiter enforces the tenants' connection limits. Counting in the rules (ct count) would walk a
+// list for each new connection. Instead, the limiter polls the size of the conntrack table, counts
+// entries by mark when a tenant could be at its limit, and adds that tenant's marks to a set that
+// refuses new connections.
+type limiter struct {
+	d *Dataplane
+	// open holds each tenant's connections at the last count. used is their sum plus the entries of
+	// other programs.
+	open map[lb.TenantID]int
+	used int
+	// counted and took are the end and the CPU time of the last count. lowest is the smallest size of
+	// the table since then.
+	counted time.Time
+	took    time.Duration
+	lowest  int
+	// blocked holds the last counter value of each mark in the set. It is nil until the set is read.
+	blocked map[mark]uint64
+}
+
+var _ dataplane.Limiter = (*Dataplane)(nil)
+
+// Usage implements dataplane.Limiter. It returns the result of the last count.
+func (d *Dataplane) Usage() map[lb.TenantID]dataplane.Usage {
+	if u := d.usage.Load(); u != nil {
+		return *u
+	}
+	return nil
+}
+
+func (d *Dataplane) enforceLimits() {
+	if d.o.DisableLimits {
+		return
+	}
+	runtime.LockOSThread() // CPU time is measured per thread.
+	defer runtime.UnlockOSThread()
+	l, errorLog := limiter{d: d, counted: time.Now()}, rate.Sometimes{Interval: time.Minute}
+	tick := time.NewTicker(limitInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-d.done:
+			return
+		case <-tick.C:
+		}
+		// ENOENT means that another program deleted the table, which checkDrift repairs.
+		if err := l.step(); err != nil && !errors.Is(err, nl.ErrInterrupted) && !errors.Is(err, unix.ENOENT) {
+			errorLog.Do(func() { d.log.Warn("failed to enforce connection limits", "err", err) })
+		}
+	}
+}
+
+func (l *limiter) step() error {
+	d := l.d
+	d.mu.Lock()
+	config := d.config
+	d.mu.Unlock()
+	if config == nil {
+		return nil
+	}
+	entries, capacity, err := l.tableSize()
+	if err != nil {
+		return err
+	}
+	// No tenant can be at its share until the table is as full as a lone tenant could make it.
+	crowded := entries >= dataplane.TenantShare(capacity, 0)
+	suspect := crowded
+	for _, t := range config.Tenants {
+		suspect = suspect || entries >= dataplane.ConnectionLimit(t.Limits, capacity)
+	}
+	l.lowest = min(l.lowest, entries)
+	pause := max(usageInterval, usagePauseFactor*l.took)
+	switch {
+	case crowded && entries-l.lowest > max((capacity-entries)/4, capacity/100):
+		pause = 0 // The table is filling up.
+	case len(l.blocked) > 0:
+		pause = blockedPauseFactor * l.took
+	case suspect:
+		pause = suspectPauseFactor * l.took
+	}
+	if time.Since(l.counted) >= pause {
+		if err := l.count(capacity, crowded); err != nil {
+			return err
+		}
+	}
+	previous, usage, atLimit := d.Usage(), make(map[lb.TenantID]dataplane.Usage, len(config.Tenants)), map[lb.TenantID]bool{}
+	for id, t := range config.Tenants {
+		open := min(l.open[id], entries) // The count may be outdated.
+		// The lower bound keeps small tenants unblocked if another one overshoots its share.
+		share := max(dataplane.TenantShare(capacity, l.used-l.open[id]), capacity/100)
+		limit := dataplane.ConnectionLimit(t.Limits, share)
+		usage[id] = dataplane.Usage{Open: open, Limit: limit, Rejected: previous[id].Rejected}
+		if open >= limit {
+			atLimit[id] = true
+		}
+	}
+	if l.blocked == nil || len(l.blocked)+len(atLimit) > 0 {
+		err = l.block(atLimit, usage)
+	}
+	d.usage.Store(&usage)
+	return err
+}
+
+// tableSize returns the current and the maximum number of conntrack entries.
+func (l *limiter) tableSize() (entries, capacity int, err error) {
+	const ctGetStats, ctaEntries, ctaMaxEntries = 5, 1, 2
+	err = l.d.counts.Get(nl.Conntrack<<8|ctGetStats, nl.Header(unix.AF_UNSPEC, 0), nil, nl.HeaderLen, func(_ []byte, a nl.Attrs) {
+		for t, v := range a.All() {
+			switch t {
+			case ctaEntries:
+				entries = int(binary.BigEndian.Uint32(v))
+			case ctaMaxEntries:
+				capacity = int(binary.BigEndian.Uint32(v))
+			}
+		}
+	})
+	return entries, cmp.Or(l.d.o.ConntrackMax, capacity, math.MaxInt32), err
+}
+
+func (l *limiter) tenantsByMark() map[mark]lb.TenantID {
+	l.d.mu.Lock()
+	defer l.d.mu.Unlock()
+	out := make(map[mark]lb.TenantID, len(l.d.byMark))
+	for m, s := range l.d.byMark {
+		out[m] = s.key.Tenant
+	}
+	return out
+}
+
+// count counts each tenant's open connections. Closed connections do not count, but their entries
+// take up space, so in a crowded table a tenant keeps only enough of them to fill a twentieth.
+func (l *limiter) count(capacity int, crowded bool) error {
+	began := threadCPUTime()
+	defer func() { l.counted, l.took = time.Now(), threadCPUTime()-began }()
+	tenants, open, closed := l.tenantsByMark(), map[lb.TenantID]int{}, map[lb.TenantID]int{}
+	var allOpen, allClosed int
+	err := dumpFlows(l.d.counts, markBase, markMask, func(f *flow) {
+		switch id := tenants[f.mark.withoutState()]; {
+		case !f.isClosed():
+			open[id]++
+			allOpen++
+		case crowded && closed[id] >= capacity/20 && f.delete(l.d.evictions) == nil:
+		default:
+			closed[id]++
+			allClosed++
+		}
+	})
+	if err != nil && !errors.Is(err, nl.ErrInterrupted) {
+		return fmt.Errorf("listing conntrack entries: %w", err)
+	}
+	l.lowest, _, err = l.tableSize()
+	// Other programs count for at most half of the table, so that a flood of the host's own addresses
+	// does not block every tenant.
+	l.open, l.used = open, allOpen+min(max(l.lowest-allOpen-allClosed, 0), capacity/2)
+	return err
+}
+
+// block makes the set contain the marks of the given tenants, and adds the connections that the set
+// has refused to usage.
+func (l *limiter) block(atLimit map[lb.TenantID]bool, usage map[lb.TenantID]dataplane.Usage) error {
+	d, have := l.d, map[mark]dumpedElement{}
+	if err := d.layout.elements(d.counts, d.layout.limited, func(e dumpedElement) { have[markOf(e.key)] = e }); err != nil {
+		return fmt.Errorf("reading set %s: %w", d.layout.limited.name, err)
+	}
+	tenants, c, blocked := l.tenantsByMark(), newChange(d.layout), map[mark]uint64{}
+	for m, e := range have {
+		if u, ok := usage[tenants[m]]; ok {
+			u.Rejected += e.packets - min(l.blocked[m], e.packets)
+			usage[tenants[m]] = u
+		}
+		blocked[m] = e.packets
+		if !atLimit[tenants[m]] || e.expires < limitTimeout/2 {
+			c.delete(d.layout.limited, owner{}, markKey(m))
+			delete(have, m)
+		}
+	}
+	for m, id := range tenants {
+		if _, ok := have[m]; !ok && atLimit[id] {
+			c.add(d.layout.limited, owner{}, markKey(m), nil, "")
+			blocked[m] = 0
+		}
+	}
+	l.blocked = blocked
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.commit(c)
+}

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+)
+
+const (
+	// These suffixes of a data plane's name select a variant with a quota or without any limits.
+	withQuota     = "+quota"
+	withoutLimits = "-limits"
+	// benchQuota is above the number of open connections but below the number of conntrack entries, so
+	// the nftables data plane has to keep counting.
+	benchQuota = 10000
+
+	limitRounds  = 30
+	limitSamples = 8
+	limitSample  = 100 * time.Millisecond
+)
+
+// measureLimits compares each data plane's rate of new connections with and without tenant limits.
+// The limits do no work for the packets of open connections.
+func (b *bench) measureLimits(ctx context.Context) error {
+	for _, name := range []string{builtinPlane, nftablesPlane} {
+		err := b.withTraffic(ctx, []string{name + withQuota, name + withoutLimits}, func(t *traffic) error { return t.compareLimits(ctx, name) })
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *traffic) compareLimits(ctx context.Context, name string) error {
+	with, without, m := name+withQuota, name+withoutLimits, workloads[0]
+	var before, after usage
+	if err := t.planes[with].call(ctx, "usage", false, &before); err != nil {
+		return err
+	}
+	order, results, failed := []string{with, without}, rounds{}, 0
+	for range limitRounds {
+		samples := map[string][]loadResult{}
+		for range limitSamples {
+			for _, variant := range order {
+				r, err := t.runLoad(ctx, variant, m, limitSample)
+				if err != nil {
+					return err
+				}
+				samples[variant], failed = append(samples[variant], r), failed+r.Failed
+			}
+			slices.Reverse(order)
+		}
+		for variant, s := range samples {
+			results[variant] = append(results[variant], summarize(m, s))
+		}
+		slices.Reverse(order)
+	}
+	if err := t.planes[with].call(ctx, "usage", false, &after); err != nil {
+		return err
+	}
+	left := 1.0
+	if name == nftablesPlane {
+		// Counting runs in the background and slows both variants, so the ratio alone would hide it.
+		share := float64(after.CPU-before.CPU) / float64(after.At-before.At) / float64(len(t.cpus))
+		t.note("limits: CPU time that nftables spends counting", "%", 100*share, "of all CPUs; deducted from the ratio")
+		left -= share
+	}
+	x := intervalOf(ratios(results.values(with), results.values(without)))
+	t.atLeast("limits: new connections through "+name+", with relative to without", "", left*x.Median, 0.97,
+		fmt.Sprintf("median of %d interleaved rounds, %.1f%% confidence interval %.3f to %.3f", limitRounds, 100*x.Confidence, left*x.Low, left*x.High))
+	t.atMost("limits: failed requests through "+name, "", float64(failed), 0, "")
+	return nil
+}
