@@ -173,6 +173,7 @@ func invalidSpecs() []invalidSpec {
 		external(`{controlPlaneEndpoint: {host: "https://a.example", port: 6443}}`, "spec.controlPlaneEndpoint.host", "DNS name, such as api.example.com, or an IP address"),
 		external(`{controlPlaneEndpoint: {host: a.example}}`, "spec.controlPlaneEndpoint.port", "Required"),
 		external(`{clusterUID: ""}`, "spec.clusterUID", "at least 1"),
+		endpoint(`{cluster: team-b/b, host: a.example, port: 6443, type: apiserver}`, "spec.cluster", "same namespace"),
 		endpoint(`null`, "spec: Required value"),
 		endpoint(`{host: a.example, port: 6443, type: apiserver}`, "spec.cluster", "Required"),
 		endpoint(`{cluster: a, port: 6443, type: apiserver}`, "spec", "host and port must be set together: set both, or use serviceRef instead"),

@@ -52,6 +52,9 @@ func TestOnServer(t *testing.T) {
 		{"user roles", testUserRoles},
 		{"provider roles", testProviderRoles},
 		{"proxy identities", testProxyIdentities},
+		{"proxy fields", testProxyFields},
+		{"deletion protection", testDeletionProtection},
+		{"manager confinement", testManagerConfinement},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(t, h) })
 	}

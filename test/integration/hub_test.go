@@ -95,6 +95,7 @@ func TestScenarios(t *testing.T) {
 		"epochs":             testEpochs,
 		"fencing":            testProxyFencing,
 		"frozen":             testFrozenPool,
+		"foreign-proxy":      testForeignProxy,
 		"move":               testMovedAddress,
 		"claim-conflict":     testClaimConflict,
 		"restoring":          testRestoringPool,

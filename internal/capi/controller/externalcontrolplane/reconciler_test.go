@@ -215,3 +215,16 @@ func TestNoWritesInSteadyState(t *testing.T) {
 		t.Errorf("got %d writes, want 2", writes)
 	}
 }
+
+func TestProbeRefusesLocalServers(t *testing.T) {
+	r, _ := newTestReconciler(t, interceptor.Funcs{})
+	for _, host := range []string{"127.0.0.1", "localhost", "[::ffff:127.0.0.1]"} {
+		s := &corev1.Secret{
+			ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{clusterv1.ClusterNameLabel: "mine"}},
+			Data:       map[string][]byte{"value": []byte(strings.ReplaceAll(string(kubeconfig(t, nil)), "api.example.com:6443", host+":1"))},
+		}
+		if got := r.probeWithSecret(t.Context(), s, "mine"); !strings.Contains(got.Message, "--allow-local-control-planes") {
+			t.Errorf("host %q: got %+v, want the address to be refused", host, got)
+		}
+	}
+}

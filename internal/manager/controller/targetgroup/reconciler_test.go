@@ -53,6 +53,11 @@ func TestMissingAgentBlocksOnlyItsNamespace(t *testing.T) {
 			if err != nil || (len(got) == 1) != c.asked {
 				t.Errorf("got %d proxies, error %v, want included = %v", len(got), err, c.asked)
 			}
+			class := &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "c"}, Spec: v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: "core"}}}
+			r.Client = fake.NewClientBuilder().WithScheme(scheme).WithObjects(class).Build()
+			if got, err := r.proxies(t.Context(), g); err != nil || len(got) > 0 {
+				t.Errorf("got %d proxies, error %v, want none from a pool that no class uses", len(got), err)
+			}
 		})
 	}
 }

@@ -144,3 +144,9 @@ func TestLiveAgentEventuallyTimesOut(t *testing.T) {
 		})
 	}
 }
+
+func TestUnusedProxyPoolCannotRaiseEpoch(t *testing.T) {
+	class := &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "c"}, Spec: v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: "core"}}}
+	s := newFixture(t, &v1alpha1.Tenant{}, class)
+	s.expectEpochs(s.reconcileOnce(), 0, 0, 0)
+}
