@@ -38,5 +38,6 @@ manager, but new ones stay pending.`,
 	f.BoolVar(&o.LeaderElection.Enabled, "leader-elect", o.LeaderElection.Enabled, "enable leader election")
 	addLeaderElectionFlags(c, &o.LeaderElection)
 	f.StringSliceVar(&o.Controllers, "controllers", manager.ControllerNames(), "controllers to run: "+strings.Join(manager.ControllerNames(), ", "))
+	f.BoolVar(&o.AllowLocalControlPlanes, "allow-local-control-planes", false, "allow the kubeconfigs of ExternalControlPlanes to point to loopback and link-local addresses")
 	return c
 }

@@ -46,6 +46,8 @@ type AgentOptions struct {
 	// Management is for a Cluster API management cluster that is not the hub. The agent then also
 	// copies LoadBalancers that target Machines to the hub.
 	Management bool
+	// AllowLocalControlPlanes lets ExternalControlPlanes use loopback and link-local addresses.
+	AllowLocalControlPlanes bool
 	// PollInterval shortens the polling of the Cluster API controllers in tests. Zero keeps the defaults.
 	PollInterval time.Duration
 	// Metrics configures the metrics endpoint. The tenant cluster's API server checks scrapers'
@@ -141,7 +143,7 @@ func capiSetup(cluster *rest.Config, scheme *runtime.Scheme, metrics prometheus.
 			return nil, fmt.Errorf("creating the management cluster client: %w", err)
 		}
 		m := &setup.Manager{Manager: mgr, Logger: o.Logger, Client: mgr.GetClient(), Watcher: watcher, Component: "fairlead-agent", Poll: o.PollInterval}
-		return capicontroller.SetupRemote(m, hub, metrics)
+		return capicontroller.SetupRemote(m, hub, metrics, o.AllowLocalControlPlanes)
 	}
 }
 

@@ -51,6 +51,8 @@ type ManagerOptions struct {
 	Controllers []string
 	Intervals   hubmanager.Intervals
 	Logger      *slog.Logger
+	// AllowLocalControlPlanes lets ExternalControlPlanes use loopback and link-local addresses.
+	AllowLocalControlPlanes bool
 }
 
 // RunManager runs the manager until ctx is canceled.
@@ -122,7 +124,7 @@ func newManager(ctx context.Context, cfg *rest.Config, o ManagerOptions, leading
 		return nil, fmt.Errorf("creating the hub client: %w", err)
 	}
 	registry := prometheus.NewRegistry()
-	if err := hubmanager.Setup(ctx, mgr, hubmanager.Options{Logger: o.Logger, Controllers: o.Controllers, Watcher: watcher, Metrics: registry, WriteFence: fence, Intervals: o.Intervals}); err != nil {
+	if err := hubmanager.Setup(ctx, mgr, hubmanager.Options{Logger: o.Logger, Controllers: o.Controllers, Watcher: watcher, Metrics: registry, WriteFence: fence, Intervals: o.Intervals, AllowLocalControlPlanes: o.AllowLocalControlPlanes}); err != nil {
 		return nil, err
 	}
 	o.Logger.Info("starting manager", "controllers", o.Controllers, "leaderElection", o.LeaderElection.Enabled)

@@ -62,6 +62,8 @@ type Options struct {
 	// are allowed.
 	WriteFence *leader.WriteFence
 	Metrics    prometheus.Registerer
+	// AllowLocalControlPlanes lets ExternalControlPlanes use loopback and link-local addresses.
+	AllowLocalControlPlanes bool
 }
 
 // Setup adds the controllers to a manager.
@@ -106,7 +108,7 @@ func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 			}
 		}
 	}
-	return capicontroller.Setup(m, capicontroller.Options{Controllers: o.Controllers, Metrics: o.Metrics, Versions: s.versions, ProxyTracker: s.tracker, Backends: backends})
+	return capicontroller.Setup(m, capicontroller.Options{Controllers: o.Controllers, Metrics: o.Metrics, Versions: s.versions, ProxyTracker: s.tracker, Backends: backends, AllowLocalControlPlanes: o.AllowLocalControlPlanes})
 }
 
 // backends registers one backend for each translate.BackendType.

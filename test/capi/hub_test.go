@@ -115,7 +115,8 @@ func (h *hub) forTest(t testing.TB) *hub {
 func (h *hub) startFairlead(metrics string) {
 	h.t.Helper()
 	h.Install(h.t, crd.Install, rbac.InstallHub, rbac.InstallClusterAPI)
-	h.manager = kubetest.StartProcess(h.t, testkit.Command{Name: "manager", Path: h.program, Args: []string{"manager",
+	h.GrantKubeconfigAccess(h.t)
+	h.manager = kubetest.StartProcess(h.t, testkit.Command{Name: "manager", Path: h.program, Args: []string{"manager", "--allow-local-control-planes",
 		"--kubeconfig=" + h.KubeconfigFor(h.t, v1alpha1.SystemNamespace, "fairlead-manager"), "--metrics-address=" + metrics}})
 	h.stopManager = h.supervise(h.manager)
 }

@@ -60,7 +60,8 @@ func (h *hub) startAgent(tenant string, remote *hub) {
 	h.t.Helper()
 	ctx, cfg := h.t.Context(), h.RESTConfig()
 	kubetest.Must(h.t, errors.Join(crd.Install(ctx, cfg), rbac.InstallTenant(ctx, cfg), rbac.InstallManagement(ctx, cfg)))
-	h.manager = kubetest.StartProcess(h.t, testkit.Command{Name: "agent", Path: h.program, Args: []string{"agent", "--management",
+	h.GrantKubeconfigAccess(h.t)
+	h.manager = kubetest.StartProcess(h.t, testkit.Command{Name: "agent", Path: h.program, Args: []string{"agent", "--management", "--allow-local-control-planes",
 		"--kubeconfig=" + h.KubeconfigFor(h.t, v1alpha1.SystemNamespace, v1alpha1.AgentServiceAccount), "--tenant=" + tenant,
 		"--hub-kubeconfig=" + remote.KubeconfigFor(remote.t, tenant, v1alpha1.AgentServiceAccount)}})
 	h.stopManager = h.supervise(h.manager)

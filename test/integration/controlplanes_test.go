@@ -109,6 +109,7 @@ func TestExternalControlPlanes(t *testing.T) {
 	_, other := h.createExternalCluster("other")
 	h.waitForControlPlane(x, "Available=False/KubeconfigForbidden", false)
 	h.Install(t, rbac.InstallClusterAPI)
+	h.GrantKubeconfigAccess(t)
 	h.waitForControlPlane(x, "Available=False/KubeconfigMissing", false)
 	secret := h.kubeconfigSecret("mine", kubeconfig)
 	h.Create(h.t, secret)

@@ -122,6 +122,7 @@ func TestClusterEndpoints(t *testing.T) {
 	h.waitForEndpoint(legacy, "10.40.85.103:1234")
 	forbidden := h.createForbiddenHostedCluster()
 	h.Install(t, rbac.InstallClusterAPI)
+	h.GrantKubeconfigAccess(t)
 	h.waitForEndpoint(legacy, "api.example.com:6443")
 	h.waitForSurfaced(own, "True/Surfaced")
 	h.WaitDeleted(h.t, mirror)

@@ -178,7 +178,7 @@ func (h *hub) startManager(election app.LeaderElection) (stop func()) {
 	}
 	return kubetest.Run(h.t, "manager", func(ctx ctx) error {
 		return app.RunManagerWith(ctx, cfg, app.ManagerOptions{
-			Logger: slog.New(log), LeaderElection: election,
+			Logger: slog.New(log), LeaderElection: election, AllowLocalControlPlanes: true,
 			Intervals: manager.Intervals{Poll: time.Second, ProxyLease: h.proxyLease},
 		})
 	})

@@ -76,6 +76,7 @@ func TestManagementCluster(t *testing.T) {
 func newManagementCluster(t *testing.T) *hub {
 	t.Helper()
 	c := kubetest.StartCluster(t, testkit.Options{Name: "management", Audit: true}, crd.Install, rbac.InstallTenant, rbac.InstallManagement)
+	c.GrantKubeconfigAccess(t)
 	c.InstallClusterAPIKinds(t, "Cluster", "Machine")
 	return &hub{Cluster: c, t: t, name: "clusters"}
 }

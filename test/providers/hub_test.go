@@ -66,6 +66,7 @@ func newHub(t *testing.T) *hub {
 	t.Helper()
 	ctrl.SetLogger(logr.Discard())
 	h := &hub{Cluster: kubetest.StartHub(t, testkit.Options{Name: "hub", Audit: true}, rbac.InstallClusterAPI)}
+	h.GrantKubeconfigAccess(t)
 	scheme := h.API.Scheme()
 	kubetest.Must(t, errors.Join(api.AddToScheme(scheme), infrastructure.AddToScheme(scheme), controlplane.AddToScheme(scheme)))
 	h.InstallClusterAPIKinds(t, "Cluster", "Machine")

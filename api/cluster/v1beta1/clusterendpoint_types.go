@@ -25,6 +25,7 @@ type ClusterEndpointSpec struct {
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=63
 	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="cluster is immutable: delete the ClusterEndpoint, and create one for the other Cluster"
+	// +kubebuilder:validation:XValidation:rule="self.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')",message="cluster must be the name of a Cluster in the same namespace"
 	Cluster string `json:"cluster"`
 	// host is a DNS name or an IP address.
 	// +optional
@@ -53,6 +54,7 @@ type ServiceReference struct {
 	// name is the name of the Service.
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=63
+	// +kubebuilder:validation:XValidation:rule="self.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')",message="name must be the name of a Service in the same namespace"
 	Name string `json:"name"`
 	// port is the name or number of a TCP port of the Service. It can be omitted if there is only
 	// one.

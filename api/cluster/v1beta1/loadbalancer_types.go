@@ -295,6 +295,7 @@ type LoadBalancerSpec struct {
 	// selector's cluster.x-k8s.io/cluster-name label.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
+	// +kubebuilder:validation:XValidation:rule="self.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')",message="clusterName must be the name of a Cluster in the same namespace"
 	ClusterName string `json:"clusterName,omitempty"`
 	// className is the name of a LoadBalancerClass. If it is unset, the manager fills in the default
 	// class. It is immutable once set.

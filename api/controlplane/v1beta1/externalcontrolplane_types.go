@@ -78,8 +78,8 @@ const (
 	ReasonWaitingForCluster = "WaitingForCluster"
 	// ReasonKubeconfigMissing: the kubeconfig Secret does not exist; create it.
 	ReasonKubeconfigMissing = "KubeconfigMissing"
-	// ReasonKubeconfigForbidden: the manager lacks permission to read the kubeconfig Secret; apply
-	// config/rbac/cluster-api.
+	// ReasonKubeconfigForbidden: the manager lacks permission to read the kubeconfig Secret; bind
+	// the ClusterRole fairlead-kubeconfig-reader to it in the Cluster's namespace.
 	ReasonKubeconfigForbidden = "KubeconfigForbidden"
 	// ReasonKubeconfigInvalid: the kubeconfig in the Secret is invalid; fix the error that the
 	// message describes.

@@ -1,5 +1,4 @@
-# Additional manager permissions for a hub that runs Cluster API. They include reading Secrets, so apply
-# them only to such hubs.
+# Additional manager permissions for a hub that runs Cluster API.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -21,9 +20,15 @@ rules:
 - apiGroups: [""]
   resources: [services]
   verbs: [get]
-# Check whether a Cluster's kubeconfig Secret exists. Without this permission, every existing endpoint
-# counts as in use, and replacing it requires the fairlead.dev/accept-endpoint annotation. Secret data
-# is read only for ExternalControlPlanes, which cannot become available without it.
+---
+# Not bound by default. Bind it with a RoleBinding in each namespace that has ExternalControlPlanes,
+# which need their kubeconfig Secrets. Without it, a Cluster's existing endpoint always counts as in
+# use, and replacing it requires the fairlead.dev/accept-endpoint annotation.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: fairlead-kubeconfig-reader
+rules:
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get]

@@ -1,5 +1,5 @@
 # Manager permissions for ExternalControlPlanes and UnmanagedClusters. If the hub runs Cluster API, also
-# apply ../cluster-api for access to kubeconfig Secrets. Otherwise, this role is unused.
+# apply ../cluster-api and bind fairlead-kubeconfig-reader. Otherwise, this role is unused.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -1,4 +1,4 @@
-# The minimum permissions that the manager needs in the hub.
+# The minimum permissions that the manager needs in the hub. manager-policy.yaml restricts them further.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -56,3 +56,62 @@ metadata:
 spec:
   policyName: fairlead-proxy
   validationActions: [Deny]
+---
+# With an owner reference, a proxy could have the garbage collector delete its Proxy, and then register
+# again without its fence or in another pool. With a finalizer, it could block deletions. This policy
+# is separate so that status updates and Lease renewals do not evaluate it.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: fairlead-proxy-fields
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [fairlead.dev]
+      apiVersions: ["*"]
+      operations: [CREATE, UPDATE]
+      resources: [proxies, proxyreports]
+  matchConditions:
+  - name: by-a-proxy
+    expression: >-
+      request.userInfo.groups.exists(g, g in ['system:serviceaccounts:fairlead-proxies', 'fairlead:proxies'])
+  variables:
+  - name: allowed
+    expression: >-
+      has(object.metadata.annotations) && 'fairlead.dev/allowed-addresses' in object.metadata.annotations ?
+      string(object.metadata.annotations['fairlead.dev/allowed-addresses']) : '*'
+  - name: oldAllowed
+    expression: >-
+      has(oldObject.metadata.annotations) && 'fairlead.dev/allowed-addresses' in oldObject.metadata.annotations ?
+      string(oldObject.metadata.annotations['fairlead.dev/allowed-addresses']) : '*'
+  validations:
+  - expression: >-
+      request.operation == 'CREATE' ? !has(object.metadata.finalizers) && !has(object.metadata.ownerReferences) :
+      (!has(object.metadata.finalizers) || (has(oldObject.metadata.finalizers) && object.metadata.finalizers == oldObject.metadata.finalizers)) &&
+      (!has(object.metadata.ownerReferences) || (has(oldObject.metadata.ownerReferences) && object.metadata.ownerReferences == oldObject.metadata.ownerReferences))
+    message: >-
+      a proxy cannot set finalizers or owner references
+    reason: Forbidden
+  - expression: >-
+      request.resource.resource != 'proxies' || request.operation != 'UPDATE' ||
+      (object.spec.?machineRef == oldObject.spec.?machineRef && variables.allowed == variables.oldAllowed)
+    message: >-
+      only the hub administrator can change spec.machineRef or the annotation fairlead.dev/allowed-addresses
+    reason: Forbidden
+  - expression: >-
+      request.resource.resource != 'proxies' || request.operation != 'UPDATE' ||
+      variables.allowed == '*' || !has(object.spec.addresses) ||
+      object.spec.addresses.all(a, a in variables.allowed.replace(' ', '').split(','))
+    message: >-
+      spec.addresses has an address that is not in the Proxy's annotation fairlead.dev/allowed-addresses:
+      correct --address or the annotation
+    reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: fairlead-proxy-fields
+spec:
+  policyName: fairlead-proxy-fields
+  validationActions: [Deny]

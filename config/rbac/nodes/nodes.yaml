@@ -1,5 +1,5 @@
-# Additional manager permissions for LoadBalancers that target the hub's Nodes. Apply them only if
-# needed: patching Nodes allows control over Pod scheduling, and RBAC cannot restrict it to annotations.
+# Additional manager permissions for LoadBalancers that target the hub's Nodes.
+# ../hub/manager-policy.yaml restricts the patches to Fairlead's annotations.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -44,6 +44,8 @@ type Options struct {
 	// ProxyTracker and Backends report the status of targets. They are nil when running in the agent.
 	ProxyTracker *proxytracker.Tracker
 	Backends     backend.Registry
+	// AllowLocalControlPlanes lets ExternalControlPlanes use loopback and link-local addresses.
+	AllowLocalControlPlanes bool
 }
 
 // Setup adds the controllers to the hub's manager.
@@ -54,9 +56,9 @@ func Setup(m *setup.Manager, o Options) error {
 
 // SetupRemote adds all controllers to the agent of a management cluster. The agent calls enqueue
 // when the hub's status of a LoadBalancer changes.
-func SetupRemote(m *setup.Manager, hub RemoteHub, metrics prometheus.Registerer) (enqueue func(types.NamespacedName), err error) {
+func SetupRemote(m *setup.Manager, hub RemoteHub, metrics prometheus.Registerer, allowLocalControlPlanes bool) (enqueue func(types.NamespacedName), err error) {
 	m.Paused = func() bool { return hub.PauseReason() != "" }
-	queue, err := add(m, Options{Controllers: Names(), Metrics: metrics, Versions: kube.NewVersions()}, contract.Agent(), hub)
+	queue, err := add(m, Options{Controllers: Names(), Metrics: metrics, Versions: kube.NewVersions(), AllowLocalControlPlanes: allowLocalControlPlanes}, contract.Agent(), hub)
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +80,7 @@ func add(m *setup.Manager, o Options, component contract.Component, hub RemoteHu
 				Events: setup.Recorder[*unstructured.Unstructured](m, "Create"),
 			}).SetupWithManager(m)
 		case externalcontrolplane.Name:
-			err = externalcontrolplane.New(externalcontrolplane.Options{Logger: log, Client: m.Client, Reader: reader, Mapper: mapper, Component: component}).SetupWithManager(m)
+			err = externalcontrolplane.New(externalcontrolplane.Options{Logger: log, Client: m.Client, Reader: reader, Mapper: mapper, Component: component, AllowLocal: o.AllowLocalControlPlanes}).SetupWithManager(m)
 		case unmanagedcluster.Name:
 			err = unmanagedcluster.New(unmanagedcluster.Options{Client: m.Client, Reader: reader, Mapper: mapper}).SetupWithManager(m, component)
 		case targetsync.Name:

@@ -62,7 +62,6 @@ type Allocator struct {
 	unwritten       map[string]refSet       // Addresses with changes that are not yet written to the API server
 	adopted         map[string][]ipam.Claim // what proxies report serving, used to recreate lost Addresses
 	conflicts       map[string]ClaimConflict
-	claimCache      claimCache
 	waiters         map[ipam.Ref]waiter
 	partial         map[ipam.Ref]waiter // requests that have an address but are not fully satisfied
 	dirty           bool                // whether the queued requests need to be retried
@@ -112,7 +111,7 @@ func New(o Options) *Allocator {
 	return &Allocator{
 		Options: o, allocations: ipam.New(), objects: map[string]*record{}, transient: map[string]*record{}, tombstones: map[types.UID]struct{}{}, unwritten: map[string]refSet{},
 		waiters: map[ipam.Ref]waiter{}, partial: map[ipam.Ref]waiter{}, changedPools: map[string]struct{}{}, changedNS: map[string]struct{}{},
-		adopted: map[string][]ipam.Claim{}, conflicts: map[string]ClaimConflict{}, claimCache: claimCache{},
+		adopted: map[string][]ipam.Claim{}, conflicts: map[string]ClaimConflict{},
 	}
 }
 
@@ -211,7 +210,6 @@ func (k *Allocator) reserve(d ipam.Decision, r ipam.Ref) {
 func (k *Allocator) SetPools(pools []ipam.Pool) {
 	k.mu.Lock()
 	k.allocations.SetPools(pools)
-	clear(k.claimCache)
 	for _, p := range pools {
 		k.changedPools[p.Name] = struct{}{}
 	}

@@ -1,11 +1,9 @@
 package allocator
 
 import (
-	"maps"
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
-	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/ipam"
@@ -49,7 +47,6 @@ func (k *Allocator) frozen() map[string]diag.Problem {
 		return nil
 	}
 	t := k.OutOfSync()
-	k.claimCache.prune(t)
 	if t.None() && !t.NoneReported {
 		return nil
 	}
@@ -68,14 +65,11 @@ func (k *Allocator) frozen() map[string]diag.Problem {
 	return out
 }
 
-// proxiesByPool maps each AddressPool to the proxies that may serve its addresses, according to the
-// LoadBalancerClasses, the Address objects and the ProxyReports.
+// proxiesByPool maps each AddressPool to the proxies that may serve its addresses.
 func (k *Allocator) proxiesByPool(proxies []*ack.Proxy) map[string][]*ack.Proxy {
 	out := map[string][]*ack.Proxy{}
 	for _, p := range proxies {
-		pools := slices.Concat(k.PoolsOf(p.Pool), k.allocations.PoolsServedBy(p.Pool), k.claimCache.pools(p, k.allocations.PoolOf))
-		slices.Sort(pools)
-		for _, pool := range slices.Compact(pools) {
+		for _, pool := range k.poolsFor(p.Pool) {
 			if p.Live || !k.allocations.IgnoresUnreachable(pool) {
 				out[pool] = append(out[pool], p)
 			}
@@ -84,52 +78,29 @@ func (k *Allocator) proxiesByPool(proxies []*ack.Proxy) map[string][]*ack.Proxy 
 	return out
 }
 
-// claimCache caches, by proxy name, the AddressPools in which the proxy reports serving addresses
-// after a hub restore. It avoids parsing all ProxyReports for every allocation. Reports are
-// immutable and compared by pointer. The cache must be cleared when pool ranges change.
-type claimCache map[string]*cachedClaims
-
-type cachedClaims struct {
-	snapshot *ack.Proxy
-	reports  map[*v1alpha1.ProxyReport][]string
-	pools    []string
+// poolsFor returns the AddressPools whose addresses a proxy pool may serve, according to the
+// LoadBalancerClasses and the Address objects. It ignores ProxyReports, so that a proxy cannot
+// affect other pools. The caller must hold k.mu.
+func (k *Allocator) poolsFor(proxyPool string) []string {
+	pools := slices.Concat(k.PoolsOf(proxyPool), k.allocations.PoolsServedBy(proxyPool))
+	slices.Sort(pools)
+	return slices.Compact(pools)
 }
 
-// pools returns the sorted names of the AddressPools that contain the addresses that p reports.
-func (c claimCache) pools(p *ack.Proxy, poolOf func(ipam.Key) (string, bool)) []string {
-	old := c[p.Name]
-	if old != nil && old.snapshot == p {
-		return old.pools
+// IsForeign reports whether a proxy claims an address of an AddressPool that its proxy pool does
+// not serve.
+func (k *Allocator) IsForeign(c ipam.Claim) bool {
+	if c.Key.Hosts != "" {
+		return c.Key.Hosts != c.ProxyPool
 	}
-	next := &cachedClaims{snapshot: p, reports: make(map[*v1alpha1.ProxyReport][]string, len(p.Reports))}
-	for namespace, r := range p.Reports {
-		var in []string
-		known := false
-		if old != nil {
-			in, known = old.reports[r]
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	pool, ok := k.allocations.PoolOf(c.Key)
+	if e, held := k.allocations.Get(c.Key.Name()); held {
+		if e.ProxyPool == c.ProxyPool {
+			return false
 		}
-		if !known {
-			for _, claim := range claimsIn(p, namespace, r) {
-				if pool, ok := poolOf(claim.Key); ok {
-					in = append(in, pool)
-				}
-			}
-			slices.Sort(in)
-			in = slices.Compact(in)
-		}
-		next.reports[r] = in
-		next.pools = append(next.pools, in...)
+		pool, ok = e.Pool, true
 	}
-	slices.Sort(next.pools)
-	next.pools = slices.Compact(next.pools)
-	c[p.Name] = next
-	return next.pools
-}
-
-// prune removes the cache entries of proxies that no longer block address allocation.
-func (c claimCache) prune(t *ack.Blockers) {
-	maps.DeleteFunc(c, func(name string, _ *cachedClaims) bool {
-		is := func(p *ack.Proxy) bool { return p.Name == name }
-		return !slices.ContainsFunc(t.Frozen, is) && !slices.ContainsFunc(t.Unverified, is)
-	})
+	return ok && !slices.Contains(k.poolsFor(c.ProxyPool), pool)
 }

@@ -1,9 +1,7 @@
 package allocator
 
 import (
-	"fmt"
 	"net/netip"
-	"slices"
 	"testing"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -78,89 +76,12 @@ func TestRestoringPoolWaitsForFirstProxyReport(t *testing.T) {
 	}
 }
 
-// newFrozenAllocator simulates a restored hub in which a proxy still serves the given number of
-// addresses that have no Address object, each for a different namespace.
-func newFrozenAllocator(t *testing.T, claims int) (*Allocator, *ack.Blockers) {
-	k := newAllocator(t, newStore(1, 0), ignore, "192.0.2.0/32")
-	setRanges(t, k, map[string]string{"public": "192.0.2.0/32", "claimed": "198.51.0.0/16"})
-	p := &ack.Proxy{Name: "p", Pool: "edge", Live: true, HubChanged: v1alpha1.ReasonHubRestored, Reports: map[string]*v1alpha1.ProxyReport{}}
-	for i := range claims {
-		p.Reports[fmt.Sprint("ns", i)] = claimsOf(fmt.Sprintf("198.51.%d.%d", i/256, i%256))
-	}
-	outOfSync := &ack.Blockers{Frozen: []*ack.Proxy{p}}
-	k.OutOfSync, k.PoolsOf = func() *ack.Blockers { return outOfSync }, func(string) []string { return nil }
-	return k, outOfSync
-}
-
 func claimsOf(addresses ...string) *v1alpha1.ProxyReport {
 	r := &v1alpha1.ProxyReport{}
 	for _, a := range addresses {
 		r.AddressClaims = append(r.AddressClaims, v1alpha1.AddressClaim{Address: a, LoadBalancer: "web", Ports: []string{"TCP/80"}})
 	}
 	return r
-}
-
-func setRanges(t *testing.T, k *Allocator, pools map[string]string) {
-	t.Helper()
-	var out []ipam.Pool
-	for name, cidr := range pools {
-		r, err := ipam.ParseRange(cidr)
-		if err != nil {
-			t.Fatal(err)
-		}
-		out = append(out, ipam.Pool{Name: name, Ranges: []ipam.Range{r}, SharingPolicy: ipam.SharingNamespace, MaxPerTenant: ipam.Unlimited})
-	}
-	k.SetPools(out)
-}
-
-func TestFrozenCostIsIndependentOfClaims(t *testing.T) {
-	cost := func(claims int) float64 {
-		k, _ := newFrozenAllocator(t, claims)
-		return testing.AllocsPerRun(10, func() {
-			if _, frozen := k.Frozen("claimed"); !frozen {
-				t.Fatal("the pool is not frozen")
-			}
-		})
-	}
-	if few, many := cost(1), cost(2000); many > few {
-		t.Errorf("got %v heap allocations with 2000 claims, want at most the %v with one claim", many, few)
-	}
-}
-
-func TestClaimCacheInvalidation(t *testing.T) {
-	k, outOfSync := newFrozenAllocator(t, 2)
-	is := func(want ...string) {
-		t.Helper()
-		var got []string
-		for _, pool := range []string{"claimed", "other", "public"} {
-			if _, frozen := k.Frozen(pool); frozen {
-				got = append(got, pool)
-			}
-		}
-		if !slices.Equal(got, want) {
-			t.Errorf("frozen: %v, want %v", got, want)
-		}
-	}
-	is("claimed")
-	next := *outOfSync.Frozen[0]
-	next.Reports = map[string]*v1alpha1.ProxyReport{"ns0": next.Reports["ns0"], "ns1": claimsOf("192.0.2.0")}
-	outOfSync.Frozen[0] = &next
-	is("claimed", "public")
-	setRanges(t, k, map[string]string{"public": "192.0.2.0/32", "other": "198.51.0.0/16"})
-	is("other", "public")
-	last := next
-	last.Reports = map[string]*v1alpha1.ProxyReport{"ns1": next.Reports["ns1"]}
-	outOfSync.Frozen[0] = &last
-	is("public")
-	outOfSync.Frozen, outOfSync.Unverified = nil, []*ack.Proxy{&next}
-	is("other", "public")
-	if outOfSync.Unverified = nil; len(k.claimCache) != 1 {
-		t.Errorf("got %d cached proxies, want 1", len(k.claimCache))
-	}
-	is()
-	if len(k.claimCache) != 0 {
-		t.Errorf("got %d cached proxies, want 0", len(k.claimCache))
-	}
 }
 
 // A proxy normally reports the addresses that it serves in a ProxyReport in their own namespace. If

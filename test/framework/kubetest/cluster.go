@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
 	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/rest"
@@ -54,6 +55,17 @@ func (c *Cluster) Install(t testing.TB, installers ...Installer) {
 	for _, install := range installers {
 		Must(t, install(t.Context(), c.RESTConfig()))
 	}
+}
+
+// GrantKubeconfigAccess lets the manager and the agent read kubeconfig Secrets in all namespaces.
+func (c *Cluster) GrantKubeconfigAccess(t testing.TB) {
+	t.Helper()
+	const role = "fairlead-kubeconfig-reader"
+	c.Ensure(t, &rbacv1.ClusterRoleBinding{
+		ObjectMeta: metav1.ObjectMeta{Name: role},
+		RoleRef:    rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: role},
+		Subjects:   []rbacv1.Subject{{APIGroup: rbacv1.GroupName, Kind: rbacv1.GroupKind, Name: "system:serviceaccounts:" + v1alpha1.SystemNamespace}},
+	})
 }
 
 // InstallClusterAPIKinds installs the CRDs of core Cluster API kinds and waits until they are served.

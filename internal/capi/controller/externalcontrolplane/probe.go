@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"syscall"
 	"time"
@@ -100,12 +101,28 @@ func clientFor(cfg *rest.Config) (*url.URL, *http.Client, *http.Transport, error
 		TLSClientConfig: trust, Proxy: http.ProxyFromEnvironment, MaxResponseHeaderBytes: 64 << 10, DisableCompression: true,
 		TLSHandshakeTimeout: probeTimeout, IdleConnTimeout: idleTimeout,
 	}
+	// An HTTP proxy is the administrator's choice, so cfg.Dial restricts only direct connections.
+	if proxy, err := connections.Proxy(&http.Request{URL: server}); err != nil || proxy == nil {
+		connections.DialContext = cfg.Dial
+	}
 	wrapped, err := rest.HTTPWrappersForConfig(cfg, connections)
 	if err != nil {
 		return nil, nil, nil, err
 	}
 	client := &http.Client{Transport: wrapped, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	return server, client, connections, nil
+}
+
+var errLocalAddress = errors.New("loopback or link-local address")
+
+// refuseLocal is a dialer's Control function that keeps a kubeconfig's author from probing this
+// host or a cloud metadata service. It sees resolved addresses, so a DNS name cannot bypass it.
+func refuseLocal(_, address string, _ syscall.RawConn) error {
+	to, err := netip.ParseAddrPort(address)
+	if a := to.Addr().Unmap().WithZone(""); err != nil || a.IsLoopback() || a.IsLinkLocalUnicast() || a.IsUnspecified() {
+		return errLocalAddress
+	}
+	return nil
 }
 
 // get requests the URL and decodes the JSON response into out. It returns nil on success, or else a
@@ -161,6 +178,8 @@ func describeError(err error) string {
 		op        *net.OpError
 	)
 	switch {
+	case errors.Is(err, errLocalAddress):
+		return "is a loopback or link-local address: correct cluster.server in the kubeconfig, or start Fairlead with --allow-local-control-planes"
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Sprintf("did not respond within %s", probeTimeout)
 	case errors.Is(err, syscall.ECONNREFUSED):

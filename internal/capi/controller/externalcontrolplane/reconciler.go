@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	controlplanev1 "fairlead.dev/fairlead/api/controlplane/v1beta1"
@@ -32,6 +33,8 @@ type Options struct {
 	Mapper meta.RESTMapper
 	// Component identifies this process in RBAC error messages. It defaults to the manager.
 	Component contract.Component
+	// AllowLocal allows probes of loopback and link-local addresses.
+	AllowLocal bool
 }
 
 // Reconciler writes probe results to the status of ExternalControlPlanes.
@@ -155,7 +158,7 @@ func (r *Reconciler) probe(ctx context.Context, namespace, cluster string) *Prob
 	case apierrors.IsNotFound(err):
 		out = failure(controlplanev1.ReasonKubeconfigMissing, "Secret %s not found in this namespace: create it with the kubeconfig in data.%s.", s.Name, kubeconfigKey)
 	case apierrors.IsForbidden(err):
-		out = failure(controlplanev1.ReasonKubeconfigForbidden, "Secret %s cannot be read because %s lacks permission: apply the RBAC manifests in %s.", s.Name, r.Component.Name, r.Component.RBACDir)
+		out = failure(controlplanev1.ReasonKubeconfigForbidden, "Secret %s cannot be read because %s lacks permission: apply %s, and bind the ClusterRole fairlead-kubeconfig-reader to its ServiceAccount in this namespace.", s.Name, r.Component.Name, r.Component.RBACDir)
 	default:
 		r.Logger.Warn("failed to read the kubeconfig Secret of an external control plane", "secret", namespace+"/"+s.Name, "err", err)
 		return nil
@@ -171,6 +174,9 @@ func (r *Reconciler) probeWithSecret(ctx context.Context, s *corev1.Secret, clus
 	cfg, err := parseKubeconfig(s.Data[kubeconfigKey])
 	if err != nil {
 		return failure(controlplanev1.ReasonKubeconfigInvalid, "Secret %s, key %s: %s.", s.Name, kubeconfigKey, err)
+	}
+	if !r.AllowLocal {
+		cfg.Dial = (&net.Dialer{Control: refuseLocal}).DialContext
 	}
 	out := probeAPIServer(ctx, cfg)
 	if out.Reason == controlplanev1.ReasonKubeconfigInvalid {

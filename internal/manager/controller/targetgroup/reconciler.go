@@ -173,10 +173,14 @@ func (r *Reconciler) proxies(ctx context.Context, g *v1alpha1.TargetGroup) ([]*a
 			return nil, err
 		}
 	}
+	inUse, err := kube.ProxyPoolsInUse(ctx, r.Client)
+	if err != nil {
+		return nil, err
+	}
 	return slices.DeleteFunc(r.Tracker.All(), func(p *ack.Proxy) bool {
 		_, included := pools[p.Pool]
 		serves := hasDrainingTarget(g) && mayServeStaleConfig(p, g)
-		return !included && !serves && !reportsDraining(p, g)
+		return !included && (!inUse(p.Pool) || !serves && !reportsDraining(p, g))
 	}), nil
 }
 

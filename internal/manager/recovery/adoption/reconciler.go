@@ -76,6 +76,10 @@ func (r *Reconciler) Reconcile(ctx context.Context, _ reconcile.Request) (reconc
 			pendingPools[p.Pool] = struct{}{}
 		}
 		for _, c := range allocator.Claims(p) {
+			if r.Allocator.IsForeign(c) {
+				r.warnUnadoptable(ctx, []ipam.Claim{c}, "no LoadBalancerClass uses the address's AddressPool with proxy pool "+p.Pool+"; recreate the class, or fence the proxy")
+				continue
+			}
 			claims[c.Key] = append(claims[c.Key], c)
 		}
 	}

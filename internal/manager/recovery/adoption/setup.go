@@ -11,12 +11,13 @@ import (
 
 // SetupWithManager adds the controller and its watches to m.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
-	// Any change to an Address or AddressPool can affect which Addresses must be recreated after a
+	// Any change to these kinds can affect which Addresses must be recreated after a
 	// hub restore.
 	enqueue := func(context.Context, client.Object) []reconcile.Request { r.Enqueue(); return nil }
 	return m.AddController("adoption", r, 1,
 		m.Kind(&v1alpha1.Address{}, enqueue, setup.ContentChanged),
 		m.Kind(&v1alpha1.AddressPool{}, enqueue, setup.ContentChanged),
+		m.Kind(&v1alpha1.LoadBalancerClass{}, enqueue, setup.ContentChanged),
 		m.Barrier(r.Queue, func(context.Context) error { r.Enqueue(); return nil }),
 	)
 }

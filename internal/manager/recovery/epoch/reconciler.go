@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -110,7 +111,11 @@ func (r *Reconciler) currentEpoch(ctx context.Context) ([]v1alpha1.Tenant, []*ac
 	for i := range list.Items {
 		hubEpochs = append(hubEpochs, list.Items[i].Status.HubEpoch)
 	}
-	proxies := r.Tracker.All()
+	inUse, err := kube.ProxyPoolsInUse(ctx, r.Client)
+	if err != nil {
+		return nil, nil, 0, err
+	}
+	proxies := slices.DeleteFunc(r.Tracker.All(), func(p *ack.Proxy) bool { return !inUse(p.Pool) })
 	r.waits.observeProxies(proxies)
 	return list.Items, proxies, ack.CurrentEpoch(hubEpochs, proxies), nil
 }

@@ -31,6 +31,10 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 			return out
 		}),
 		m.Kind(&coordinationv1.Lease{}, m.TenantsOf(client.Object.GetNamespace), setup.Named(v1alpha1.AgentLease)),
+		m.Kind(&v1alpha1.LoadBalancerClass{}, func(ctx context.Context, _ client.Object) []reconcile.Request {
+			r.proxiesChanged(ctx)
+			return nil
+		}, setup.ContentChanged),
 		m.Barrier(r.Queue, func(ctx context.Context) error {
 			for _, name := range r.OutdatedTenants(ctx) {
 				r.Queue.Add("", name)

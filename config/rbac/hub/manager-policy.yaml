@@ -1,0 +1,175 @@
+# RBAC cannot restrict a permission to labeled objects or to single fields, so these policies do.
+#
+# The manager can write only the built-in objects that belong to a Tenant or a LoadBalancer.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: fairlead-manager-objects
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [""]
+      apiVersions: ["*"]
+      operations: [CREATE, UPDATE, DELETE]
+      resources: [namespaces, serviceaccounts, resourcequotas, services]
+    - apiGroups: [discovery.k8s.io]
+      apiVersions: ["*"]
+      operations: [CREATE, UPDATE, DELETE]
+      resources: [endpointslices]
+    - apiGroups: [rbac.authorization.k8s.io]
+      apiVersions: ["*"]
+      operations: [CREATE, UPDATE, DELETE]
+      resources: [rolebindings, clusterroles, clusterrolebindings]
+  matchConditions:
+  - name: by-the-manager
+    expression: >-
+      request.userInfo.username == 'system:serviceaccount:fairlead-system:fairlead-manager'
+  variables:
+  - name: resource
+    expression: >-
+      request.resource.resource
+  - name: target
+    expression: >-
+      request.operation == 'CREATE' ? object : oldObject
+  - name: labels
+    expression: >-
+      has(variables.target.metadata.labels) ? variables.target.metadata.labels : dyn({})
+  validations:
+  - expression: >-
+      variables.resource != 'namespaces' || ('fairlead.dev/tenant' in variables.labels &&
+      has(variables.target.metadata.annotations) && 'fairlead.dev/created-by' in variables.target.metadata.annotations)
+    message: >-
+      the manager can write only namespaces that it created for a Tenant
+    reason: Forbidden
+  - expression: >-
+      !(variables.resource in ['serviceaccounts', 'resourcequotas', 'rolebindings']) ||
+      (has(namespaceObject.metadata.labels) && 'fairlead.dev/tenant' in namespaceObject.metadata.labels &&
+      variables.target.metadata.name == (variables.resource == 'resourcequotas' ? 'fairlead' : 'fairlead-agent'))
+    message: >-
+      the manager can write only its own ServiceAccount, RoleBinding and ResourceQuota in a Tenant's namespace
+    reason: Forbidden
+  - expression: >-
+      !(variables.resource in ['clusterroles', 'clusterrolebindings']) ||
+      ('fairlead.dev/tenant' in variables.labels && variables.target.metadata.name.startsWith('fairlead-tenant-'))
+    message: >-
+      the manager can write only the ClusterRoles and ClusterRoleBindings of Tenants
+    reason: Forbidden
+  - expression: >-
+      !(variables.resource in ['rolebindings', 'clusterrolebindings']) || request.operation == 'DELETE' ||
+      (object.roleRef.kind == 'ClusterRole' && object.roleRef.name == object.metadata.name &&
+      object.subjects.all(s, s.kind == 'ServiceAccount' && s.name == 'fairlead-agent' &&
+      (variables.resource == 'clusterrolebindings' || s.namespace == object.metadata.namespace)))
+    message: >-
+      the manager can bind only an agent's roles to its ServiceAccount
+    reason: Forbidden
+  - expression: >-
+      variables.resource != 'clusterroles' || request.operation == 'DELETE' ||
+      object.rules.all(r, r.verbs.all(v, v in ['get', 'list', 'watch']) &&
+      r.resources.all(x, x in ['tenants', 'loadbalancerclasses', 'namespaces']))
+    message: >-
+      the manager can grant only read access to Tenants, LoadBalancerClasses and namespaces
+    reason: Forbidden
+  - expression: >-
+      !(variables.resource in ['services', 'endpointslices']) || 'fairlead.dev/loadbalancer-name' in variables.labels ||
+      (has(variables.target.metadata.ownerReferences) && variables.target.metadata.ownerReferences.exists(o, o.kind == 'LoadBalancer'))
+    message: >-
+      the manager can write only the Services and EndpointSlices of LoadBalancers
+    reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: fairlead-manager-objects
+spec:
+  policyName: fairlead-manager-objects
+  validationActions: [Deny]
+---
+# The manager can change only its own fields of Nodes and Cluster API objects.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: fairlead-manager-fields
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [""]
+      apiVersions: ["*"]
+      operations: [UPDATE]
+      resources: [nodes]
+    - apiGroups: [cluster.x-k8s.io]
+      apiVersions: ["*"]
+      operations: [UPDATE]
+      resources: [clusters, machines]
+    - apiGroups: [infrastructure.cluster.x-k8s.io]
+      apiVersions: ["*"]
+      operations: [UPDATE]
+      resources: [awsclusters, azureclusters, hetznerclusters, metal3clusters, openstackclusters, proxmoxclusters]
+  matchConditions:
+  - name: by-the-manager
+    expression: >-
+      request.userInfo.username == 'system:serviceaccount:fairlead-system:fairlead-manager'
+  variables:
+  - name: isTarget
+    expression: >-
+      request.resource.resource in ['nodes', 'machines']
+  - name: spec
+    expression: >-
+      has(object.spec) ? object.spec : dyn({})
+  - name: oldSpec
+    expression: >-
+      has(oldObject.spec) ? oldObject.spec : dyn({})
+  - name: labels
+    expression: >-
+      has(object.metadata.labels) ? object.metadata.labels : dyn({})
+  - name: oldLabels
+    expression: >-
+      has(oldObject.metadata.labels) ? oldObject.metadata.labels : dyn({})
+  - name: annotations
+    expression: >-
+      has(object.metadata.annotations) ? object.metadata.annotations : dyn({})
+  - name: oldAnnotations
+    expression: >-
+      has(oldObject.metadata.annotations) ? oldObject.metadata.annotations : dyn({})
+  - name: changedAnnotations
+    expression: >-
+      variables.annotations.filter(k, !(k in variables.oldAnnotations) || variables.oldAnnotations[k] != variables.annotations[k]) +
+      variables.oldAnnotations.filter(k, !(k in variables.annotations))
+  validations:
+  - expression: >-
+      variables.isTarget ? variables.spec == variables.oldSpec :
+      variables.spec.all(k, k == 'controlPlaneEndpoint' || (k in variables.oldSpec && variables.oldSpec[k] == variables.spec[k])) &&
+      variables.oldSpec.all(k, k == 'controlPlaneEndpoint' || k in variables.spec)
+    message: >-
+      the manager cannot change the spec, except for spec.controlPlaneEndpoint
+    reason: Forbidden
+  - expression: >-
+      variables.labels.all(k, k == 'loadbalancer.cluster.x-k8s.io/name' || (k in variables.oldLabels && variables.oldLabels[k] == variables.labels[k])) &&
+      variables.oldLabels.all(k, k == 'loadbalancer.cluster.x-k8s.io/name' || k in variables.labels)
+    message: >-
+      the manager can change only the label loadbalancer.cluster.x-k8s.io/name
+    reason: Forbidden
+  - expression: >-
+      variables.changedAnnotations.all(k, variables.isTarget && (
+      k in ['loadbalancer.cluster.x-k8s.io/name', 'loadbalancer.cluster.x-k8s.io/status'] ||
+      k.startsWith('desired-state.fairlead.dev/') || k.startsWith('observed-state.fairlead.dev/') ||
+      k.startsWith('pre-drain.delete.hook.machine.cluster.x-k8s.io/lb-') ||
+      k.startsWith('pre-terminate.delete.hook.machine.cluster.x-k8s.io/lb-')))
+    message: >-
+      the manager can change only its own annotations on Nodes and Machines
+    reason: Forbidden
+  - expression: >-
+      (has(object.metadata.finalizers) ? has(oldObject.metadata.finalizers) && object.metadata.finalizers == oldObject.metadata.finalizers : !has(oldObject.metadata.finalizers)) &&
+      (has(object.metadata.ownerReferences) ? has(oldObject.metadata.ownerReferences) && object.metadata.ownerReferences == oldObject.metadata.ownerReferences : !has(oldObject.metadata.ownerReferences))
+    message: >-
+      the manager cannot change finalizers or owner references
+    reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: fairlead-manager-fields
+spec:
+  policyName: fairlead-manager-fields
+  validationActions: [Deny]
