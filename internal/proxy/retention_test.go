@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"encoding/json"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -173,5 +174,24 @@ func TestNewTenantReplacesRetainedOne(t *testing.T) {
 		w.list(l, a, proxytest.Class(), tg)
 		advance(time.Second)
 		w.expectTargets("10.0.0.1")
+	})
+}
+
+func TestRejectedTenantHasNoEffect(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		tg := proxytest.TargetGroup("shop", v1alpha1.Target{Name: "n1", UID: "n1", Addresses: []string{"172.16.0.1"}})
+		tenant := proxytest.Tenant("shop", 0, 0)
+		if err := json.Unmarshal([]byte(`{"namespaceState": "Unclaimed"}`), &tenant.Status); err != nil {
+			t.Fatal(err)
+		}
+		w := newFixture(t, "")
+		defer w.stop()
+		w.list(l, a, proxytest.Class(), tg, tenant)
+		advance(time.Second)
+		w.expectTargets("172.16.0.1")
+		w.delete(tenant)
+		advance(time.Second)
+		w.expectTargets("172.16.0.1")
 	})
 }

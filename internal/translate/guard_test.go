@@ -1,0 +1,148 @@
+package translate
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/proxytest"
+	"sigs.k8s.io/yaml"
+)
+
+// guardFixture builds the configuration of a proxy on the host 10.0.0.9.
+type guardFixture struct {
+	*Builder
+	t *testing.T
+}
+
+func newGuardFixture(t *testing.T) guardFixture {
+	f := guardFixture{New(Options{ProxyPool: "edge", Addresses: []netip.Addr{netip.MustParseAddr("10.0.0.9")}}), t}
+	f.Set(proxytest.Class())
+	return f
+}
+
+func withYAML[T any](t *testing.T, o *T, fields string) *T {
+	t.Helper()
+	if err := yaml.Unmarshal([]byte(fields), o); err != nil {
+		t.Fatal(err)
+	}
+	return o
+}
+
+func (f guardFixture) serve(namespace, address, spec string) {
+	l, a := proxytest.LoadBalancer(namespace, "web", address)
+	f.Set(withYAML(f.t, l, "spec: {"+spec+"}"))
+	f.Set(a)
+}
+
+func (f guardFixture) setTargets(namespace, status string, addresses ...string) {
+	g := withYAML(f.t, proxytest.TargetGroup(namespace), "status: {"+status+"}")
+	for i, a := range addresses {
+		g.Spec.Targets = append(g.Spec.Targets, v1alpha1.Target{Name: fmt.Sprint("n", i), UID: fmt.Sprint(i), Addresses: []string{a}})
+	}
+	f.Set(g)
+}
+
+// expect checks the targets of a namespace, and the reasons that the proxy reports to the hub.
+func (f guardFixture) expect(namespace, reasons string, want ...string) {
+	f.t.Helper()
+	s := f.Config().Tenants[lb.TenantID(namespace)]
+	var got, reported []string
+	for _, g := range s.Groups {
+		for _, m := range g.Targets {
+			got = append(got, m.Address.String())
+		}
+	}
+	for _, p := range s.Rejected {
+		reported = append(reported, p.Reason)
+	}
+	if !slices.Equal(got, want) || strings.Join(reported, ",") != reasons {
+		f.t.Errorf("%s: got targets %q and reasons %q, want %q and %q", namespace, got, reported, want, reasons)
+	}
+}
+
+func TestNamespaceWithoutTenantIsRestricted(t *testing.T) {
+	f := newGuardFixture(t)
+	f.SetNames(map[string][]netip.Addr{"metadata.example": {netip.MustParseAddr("169.254.169.254")}})
+	f.serve("dev", "192.0.2.1", "")
+	f.setTargets("dev", "", "10.1.0.1", "10.2.0.1", "127.0.0.1", "168.63.129.16", "metadata.example")
+	f.expect("dev", clusterv1.ReasonTargetNotAllowed, "10.1.0.1", "10.2.0.1")
+	f.Set(withYAML(t, proxytest.Class(), `spec: {proxy: {targetRanges: [{namespaces: [dev], cidrs: [10.1.0.0/16, 127.0.0.1/32]}, {namespaces: [ops], cidrs: [10.2.0.0/16]}]}}`))
+	f.expect("dev", clusterv1.ReasonTargetNotAllowed, "10.1.0.1", "127.0.0.1")
+}
+
+func TestLoadBalancerAddressIsNotATarget(t *testing.T) {
+	f := newGuardFixture(t)
+	f.Set(proxytest.Tenant("shop", 0, 0))
+	f.serve("shop", "10.80.0.1", "")
+	f.setTargets("shop", "", "10.80.0.1", "10.80.0.2")
+	f.expect("shop", clusterv1.ReasonTargetNotAllowed, "10.80.0.2")
+	_, other := proxytest.LoadBalancer("bank", "web", "10.80.0.2")
+	other.Spec.ProxyPool = "inner"
+	f.Set(other)
+	f.expect("shop", clusterv1.ReasonTargetNotAllowed)
+	f.Delete(other)
+	f.expect("shop", clusterv1.ReasonTargetNotAllowed, "10.80.0.2")
+}
+
+func TestProxyHostIsATargetOnlyAsANode(t *testing.T) {
+	for spec, allowed := range map[string]bool{
+		"ports: [{port: 80, targetPort: 30080}], healthCheck: {type: HTTP, port: 10256}": true,
+		"ports: [{port: 80, targetPort: 30080}], healthCheck: {type: TCP, port: 22}":     false,
+		"ports: [{port: 80, targetPort: 6443}], role: ControlPlane":                      true,
+		"ports: [{port: 80, targetPort: 22}], role: ControlPlane":                        false,
+		"ports: [{port: 80, targetPort: 6443}]":                                          false,
+		"ports: [{port: 80, targetPort: 31000}]":                                         false,
+	} {
+		t.Run(spec, func(t *testing.T) {
+			f := newGuardFixture(t)
+			f.serve("shop", "192.0.2.1", spec)
+			f.setTargets("shop", "", "10.0.0.1", "10.0.0.9")
+			f.Config()
+			_, hostPort := proxytest.OnHosts("bank", "web", 31000)
+			f.Set(hostPort)
+			if allowed {
+				f.expect("shop", "", "10.0.0.1", "10.0.0.9")
+			} else {
+				f.expect("shop", clusterv1.ReasonTargetNotAllowed, "10.0.0.1")
+			}
+		})
+	}
+}
+
+func TestTargetAddressStaysWithFirstTenant(t *testing.T) {
+	f := newGuardFixture(t)
+	setTenant := func(name string, share bool) {
+		f.Set(withYAML(t, proxytest.Tenant(name, 0, 0), fmt.Sprintf("spec: {shareTargets: %t}", share)))
+	}
+	setTenant("us", false)
+	setTenant("eu", true)
+	f.serve("us", "192.0.2.1", "")
+	f.serve("eu", "192.0.2.2", "")
+	f.setTargets("us", "firstSeen: {10.0.0.1: 1}", "10.0.0.1")
+	for _, status := range []string{"", "firstSeen: {10.0.0.1: 2}"} {
+		f.setTargets("eu", status, "10.0.0.1", "10.0.0.2")
+		f.expect("us", "", "10.0.0.1")
+		f.expect("eu", "TargetInUse", "10.0.0.2")
+	}
+	setTenant("us", true)
+	f.expect("eu", "", "10.0.0.1", "10.0.0.2")
+	setTenant("us", false)
+	f.expect("eu", "TargetInUse", "10.0.0.2")
+	f.setTargets("us", "")
+	f.expect("eu", "", "10.0.0.1", "10.0.0.2")
+}
+
+func TestTargetsOfMissingTenantAreNotServed(t *testing.T) {
+	f := newGuardFixture(t)
+	f.serve("shop", "192.0.2.1", "")
+	f.setTargets("shop", "tenant: shop", "10.0.0.1", "172.16.0.1")
+	f.expect("shop", "")
+	f.Set(proxytest.Tenant("shop", 0, 0))
+	f.expect("shop", "", "10.0.0.1")
+}
