@@ -12,6 +12,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/translate"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -138,7 +139,7 @@ func (r *reconciler) watch(mgr manager.Manager, requeue chan event.GenericEvent)
 		For(r.Kind, builder.WithPredicates(specOrMetadataChanged)).
 		Watches(&clusterv1.LoadBalancer{}, handler.EnqueueRequestsFromMapFunc(r.mapLoadBalancer), builder.WithPredicates(specOrMetadataChanged)).
 		Watches(&v1alpha1.TargetGroup{}, handler.EnqueueRequestsFromMapFunc(r.mapTargetGroup), builder.WithPredicates(predicate.Or(specOrMetadataChanged, quotaChanged))).
-		Watches(&v1alpha1.Tenant{}, handler.EnqueueRequestsFromMapFunc(r.mapTenant), builder.WithPredicates(predicate.GenerationChangedPredicate{})).
+		Watches(&v1alpha1.Tenant{}, handler.EnqueueRequestsFromMapFunc(r.mapTenant), builder.WithPredicates(tenantChanged)).
 		WatchesRawSource(source.Channel(requeue, &handler.EnqueueRequestForObject{})).
 		WithOptions(controller.Options{
 			MaxConcurrentReconciles: r.Concurrent,
@@ -255,3 +256,7 @@ func ownedBy(o client.Object, loadBalancer string) bool {
 	gv, err := schema.ParseGroupVersion(c.APIVersion)
 	return err == nil && gv.Group == clusterv1.GroupVersion.Group
 }
+
+var tenantChanged = predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
+	return e.ObjectOld.GetGeneration() != e.ObjectNew.GetGeneration() || policy.TenantEffectChanged(e.ObjectOld, e.ObjectNew)
+}}

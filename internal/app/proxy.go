@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
 	"fairlead.dev/fairlead/internal/health"
+	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy"
@@ -32,6 +34,8 @@ type ProxyOptions struct {
 	Kubeconfig, Context string
 	Name, Pool, Zone    string
 	Addresses           []string
+	AllowTargets        []string
+	HostTargetPorts     []string
 	Dataplane           string
 	BindAs              []string
 	ConnectAttempts     int
@@ -51,6 +55,10 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 		return err
 	}
 	hostAddrs := parseHostAddresses(o.Addresses, log)
+	build := translate.Options{ProxyPool: o.Pool, Addresses: hostAddrs, Zone: o.Zone}
+	if err := o.parseTargetFlags(&build); err != nil {
+		return err
+	}
 	raiseFileLimit(log)
 	scheme, err := kubeclient.Scheme()
 	if err != nil {
@@ -84,14 +92,15 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 		defer cancel()
 		go checker.RunHeartbeats(ctx)
 	}
+	build.Check = dp.Check
 	var p *proxy.Proxy
 	stop := func() {}
 	defer func() { stop() }()
 	p = proxy.New(proxy.Options{
 		Name: o.Name, Pool: o.Pool, Zone: o.Zone, Addresses: hostAddrs, Version: version.String(),
-		Hub: hub, Source: hub,
+		Hub: hub, Source: hub, LocalAddresses: hostaddr.Local,
 		NewBuilder: func() proxy.Builder {
-			return translate.New(translate.Options{ProxyPool: o.Pool, Addresses: hostAddrs, Zone: o.Zone, Check: dp.Check})
+			return translate.New(build)
 		},
 		Dataplane: dp,
 		Checker:   checker,
@@ -124,6 +133,30 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 		Logger: log, Metrics: proxy.NewMetrics(registry),
 	})
 	return p.Run(ctx)
+}
+
+func (o *ProxyOptions) parseTargetFlags(into *translate.Options) error {
+	for _, s := range o.AllowTargets {
+		p, err := netip.ParsePrefix(s)
+		if err != nil {
+			return fmt.Errorf("--allow-targets: %w", err)
+		}
+		into.AllowTargets = append(into.AllowTargets, p)
+	}
+	if o.HostTargetPorts != nil {
+		into.HostTargetPorts = []ipam.PortRange{} // An empty flag allows no ports.
+	}
+	for _, s := range o.HostTargetPorts {
+		if !strings.Contains(s, "-") {
+			s += "-" + s
+		}
+		r, err := ipam.ParsePortRange(s)
+		if err != nil {
+			return fmt.Errorf("--host-target-ports: %w", err)
+		}
+		into.HostTargetPorts = append(into.HostTargetPorts, r)
+	}
+	return nil
 }
 
 // dnsCacheFile returns the path of the DNS cache, which lets the proxy start during a DNS outage.

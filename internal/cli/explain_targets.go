@@ -177,7 +177,7 @@ func snapshotOf(o *Objects, l *clusterv1.LoadBalancer) *lb.Snapshot {
 			objects.TargetGroups = append(objects.TargetGroups, g)
 		}
 	}
-	config := translate.Build(objects, translate.Options{ProxyPool: class.Spec.Proxy.Pool, Addresses: o.hostAddresses(class.Spec.Proxy.Pool)})
+	config := translate.Build(objects, translate.Options{ProxyPool: class.Spec.Proxy.Pool, AllowTargets: translate.AllTargets(), Addresses: o.hostAddresses(class.Spec.Proxy.Pool)})
 	return config.Tenants[lb.TenantID(l.Namespace)]
 }
 

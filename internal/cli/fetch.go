@@ -153,6 +153,11 @@ func (h *Hub) readNamespaced(ctx context.Context, o *Objects, opts ...client.Lis
 		return errors.New("no permission to list LoadBalancers; use a hub administrator's kubeconfig, or use a tenant's hub kubeconfig and set --hub-namespace")
 	}
 	o.TargetGroups, err = list(ctx, h, o, "targetgroups", &v1alpha1.TargetGroupList{}, func(l *v1alpha1.TargetGroupList) []v1alpha1.TargetGroup { return l.Items }, opts...)
+	if o.isForbidden("tenants") {
+		for _, g := range o.TargetGroups {
+			g.Status.Tenant = "" // Do not mistake an unreadable Tenant for a deleted one.
+		}
+	}
 	return err
 }
 

@@ -160,17 +160,21 @@ func (v *Overview) addTenants(o *Objects) {
 	for _, t := range o.Tenants {
 		n := t.NamespaceName()
 		object := "Tenant " + t.Name
+		if !t.InEffect() {
+			n = "" // The objects in the namespace are not this Tenant's.
+		}
 		v.Tenants = append(v.Tenants, TenantLine{
-			Name: t.Name, Namespace: n,
+			Name: t.Name, Namespace: t.NamespaceName(),
 			Ready:         statusOf(t.Status.Conditions, v1alpha1.ConditionReady),
 			Agent:         statusOf(t.Status.Conditions, v1alpha1.ConditionAgentConnected),
 			LoadBalancers: lbs[n], Addresses: addresses[n], Targets: fmt.Sprintf("%d/%d", active[n], targets[n]),
 		})
-		if t.Spec.Suspend {
+		if t.Spec.Suspend && t.InEffect() {
 			v.add(Problem{State: Warning, Object: object, Reason: clusterv1.ReasonSuspended, Message: "the Tenant is suspended, so its load balancers are not served"})
 			continue
 		}
 		v.addCondition(object, currentCondition(t.Status.Conditions, v1alpha1.ConditionReady, t.Generation), metav1.ConditionTrue, Broken)
+		v.addCondition(object, currentCondition(t.Status.Conditions, clusterv1.ConditionDegraded, t.Generation), metav1.ConditionFalse, Warning)
 		v.addCondition(object, currentCondition(t.Status.Conditions, v1alpha1.ConditionAgentConnected, t.Generation), metav1.ConditionTrue, Warning)
 	}
 	slices.SortFunc(v.Tenants, func(a, b TenantLine) int { return cmp.Compare(a.Name, b.Name) })

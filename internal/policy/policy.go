@@ -17,9 +17,16 @@ func CompareAge[T metav1.Object](a, b T) int {
 }
 
 // TenantOf returns the Tenant that owns a hub namespace, or nil if there is none. If several
-// Tenants claim the namespace, the oldest owns it.
+// Tenants claim the namespace, the oldest one that is in effect owns it.
 func TenantOf(namespace string, tenants iter.Seq[*v1alpha1.Tenant]) *v1alpha1.Tenant {
-	return oldest(tenants, func(t *v1alpha1.Tenant) bool { return t.NamespaceName() == namespace })
+	return oldest(tenants, func(t *v1alpha1.Tenant) bool { return t.NamespaceName() == namespace && t.InEffect() })
+}
+
+// TenantEffectChanged reports whether an update puts a Tenant into or out of effect.
+func TenantEffectChanged(before, after metav1.Object) bool {
+	a, _ := before.(*v1alpha1.Tenant)
+	b, _ := after.(*v1alpha1.Tenant)
+	return a != nil && b != nil && a.InEffect() != b.InEffect()
 }
 
 // DefaultClass returns the class name for a LoadBalancer without spec.className: the Tenant's

@@ -110,9 +110,11 @@ func (p *Proxy) newLoop(r *report.Reporter, g *checkpoint.Checkpoint, role role)
 	o := p.o
 	l := &loop{source: sourceNone, o: o, log: o.Logger, inbox: p.inbox, self: p.self, reporter: r, ready: &p.ready, builder: o.NewBuilder(), index: report.NewIndex(o.Pool, o.Addresses), changes: map[changeKey]watch.Change{}, restartState: newRestartState()}
 	l.role = role
+	l.builder.SetLocalAddresses(o.local)
 	var saved watch.Objects
 	if g != nil {
 		saved, l.checkpointBuilder = g.Objects, o.NewBuilder()
+		l.checkpointBuilder.SetLocalAddresses(o.local)
 		for c := range saved.All {
 			l.checkpointBuilder.Set(c.Object)
 			l.recordChange(c)
@@ -140,7 +142,7 @@ func (l *loop) buildConfig(b Builder) *lb.Config {
 	return b.Config()
 }
 
-func (l *loop) onDNSChange() {
+func (l *loop) onAddressesChanged() {
 	l.built, l.healthDirty = nil, true
 	if l.source != sourceHub && l.checkpointConfig != nil {
 		l.checkpointConfig = l.buildConfig(l.checkpointBuilder)
@@ -181,7 +183,7 @@ func (l *loop) run(ctx context.Context) error {
 		case <-l.o.Dataplane.Changed():
 			l.observeDirty = true
 		case <-names:
-			l.onDNSChange()
+			l.onAddressesChanged()
 		case <-fenceRead:
 			l.fenceUnknown, fenceRead = false, nil
 		case <-wake.At(l.due()):

@@ -39,6 +39,8 @@ type Builder interface {
 	// SetNames sets the resolved addresses of the targets' DNS names. A name that is not in the map
 	// is treated as unresolved.
 	SetNames(map[string][]netip.Addr)
+	// SetLocalAddresses sets the addresses that the host delivers to itself.
+	SetLocalAddresses(lb.LocalAddresses)
 }
 
 // Resolver resolves the DNS names of targets in the background. *resolve.Resolver implements it.
@@ -79,6 +81,8 @@ type Options struct {
 	Zone string
 	// Addresses are the addresses at which clients reach this host.
 	Addresses []netip.Addr
+	// LocalAddresses returns all addresses that the host delivers to itself. It may be nil.
+	LocalAddresses func() (lb.LocalAddresses, error)
 	// Version is the build version that is shown in the Proxy status.
 	Version string
 
@@ -115,6 +119,8 @@ type Options struct {
 	Metrics *Metrics
 
 	env Environment
+	// local is the result of LocalAddresses at startup.
+	local lb.LocalAddresses
 }
 
 // Environment holds a proxy's sources of nondeterminism, other than the clock.

@@ -151,8 +151,10 @@ func (s *hostFixture) startUnsynced(change func(*Options)) *process {
 	dp := builtin.New(builtin.Options{BindAs: []builtin.Translation{{From: netip.MustParsePrefix("192.0.2.0/24"), To: netip.MustParsePrefix("127.84.0.0/24")}}})
 	o := Options{
 		Name: "edge-1", Pool: "edge", Version: "test", Hub: s.hub, Source: fakeSource{},
-		NewBuilder: func() Builder { return translate.New(translate.Options{ProxyPool: "edge", Check: dp.Check}) },
-		Dataplane:  dp, Checker: &fakeChecker{changed: make(chan struct{}, 1)}, StateDir: s.dir, ShutdownTimeout: time.Second,
+		NewBuilder: func() Builder {
+			return translate.New(translate.Options{ProxyPool: "edge", AllowTargets: translate.AllTargets(), Check: dp.Check})
+		},
+		Dataplane: dp, Checker: &fakeChecker{changed: make(chan struct{}, 1)}, StateDir: s.dir, ShutdownTimeout: time.Second,
 		Logger: slog.New(slog.NewTextHandler(testLogWriter{s.t}, nil)), Metrics: NewMetrics(prometheus.NewRegistry()),
 	}
 	if change != nil {

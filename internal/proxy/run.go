@@ -45,6 +45,12 @@ func (w *writers) stop() {
 func (p *Proxy) Run(ctx context.Context) error {
 	log := p.o.Logger
 	log.Info("starting proxy", "proxy", p.o.Name, "pool", p.o.Pool, "instanceID", p.instanceID, "dataplane", p.o.Dataplane.Name())
+	if p.o.LocalAddresses != nil {
+		var err error
+		if p.o.local, err = p.o.LocalAddresses(); err != nil {
+			return err
+		}
+	}
 	old, lock, err := p.process.Start(ctx)
 	if err != nil {
 		return err
@@ -67,6 +73,9 @@ func (p *Proxy) Run(ctx context.Context) error {
 	go p.verifier.Run(running)
 	if p.o.Probe != nil {
 		go l.diagnose(running)
+	}
+	if p.o.LocalAddresses != nil {
+		go l.watchLocalAddresses(running)
 	}
 	loopDone := make(chan error, 1)
 	go func() {

@@ -21,6 +21,7 @@ type Builder struct {
 	tenants     map[string]*v1alpha1.Tenant
 	namespaces  map[string]*namespace
 	allocations *allocationIndex
+	guard       targetGuard
 	// dirty holds the namespaces that the next call to Config must rebuild.
 	dirty  map[string]*namespace
 	config *lb.Config
@@ -38,6 +39,7 @@ func New(opts Options) *Builder {
 	return &Builder{
 		opts: opts, classes: map[string]*v1alpha1.LoadBalancerClass{}, tenants: map[string]*v1alpha1.Tenant{},
 		namespaces: map[string]*namespace{}, allocations: newAllocationIndex(opts.ProxyPool, opts.Addresses), dirty: map[string]*namespace{},
+		guard:  targetGuard{addresses: map[string]netip.Addr{}, allocated: map[netip.Addr]int{}, users: map[netip.Addr][]*namespace{}, stale: map[string]*namespace{}},
 		config: &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{}}, dirtyPermissions: map[string]bool{},
 	}
 }
@@ -69,6 +71,7 @@ func (b *Builder) update(o metav1.Object, deleted bool) {
 		if o == nil {
 			return
 		}
+		b.guard.setAddress(o.Name, nilIf(deleted, o), b.opts.Addresses)
 		for h := range b.allocations.set(o.Name, nilIf(deleted, o)) {
 			if n := b.namespaces[h.namespace]; n != nil && n.loadBalancers[h.name] != nil {
 				n.dirty[h.name] = true
@@ -142,7 +145,7 @@ func (b *Builder) setTenant(name string, t *v1alpha1.Tenant) {
 			continue
 		}
 		now := policy.TenantOf(n.name, maps.Values(b.tenants))
-		if now == nil && n.tenant == nil || now != nil && n.tenant != nil && reflect.DeepEqual(now.Spec, n.tenant.Spec) {
+		if now == nil && n.tenant == nil || now != nil && n.tenant != nil && policy.CompareAge(now, n.tenant) == 0 && reflect.DeepEqual(now.Spec, n.tenant.Spec) {
 			n.tenant = now
 			continue
 		}
@@ -173,25 +176,29 @@ func (b *Builder) Config() *lb.Config {
 	tenants := b.config.Tenants
 	var edits []edit
 	changed := false
-	for name, n := range b.dirty {
-		before := n.snapshot
+	for _, n := range b.dirty {
 		b.syncNamespace(n)
-		if n.snapshot != before {
+		b.guard.updateClaims(n)
+	}
+	for name, n := range b.guard.stale {
+		before := n.served
+		if n.served = b.permitted(n); n.served != before {
 			if !changed {
 				tenants, changed = maps.Clone(tenants), true
 			}
-			if n.snapshot == nil {
+			if n.served == nil {
 				delete(tenants, lb.TenantID(name))
 			} else {
-				tenants[lb.TenantID(name)] = n.snapshot
+				tenants[lb.TenantID(name)] = n.served
 			}
-			edits = appendEdits(edits, before, n.snapshot)
+			edits = appendEdits(edits, before, n.served)
 		}
 		if n.empty() {
 			delete(b.namespaces, name)
 		}
 	}
 	clear(b.dirty)
+	clear(b.guard.stale)
 	if permissions, differ := b.syncPermissions(); changed || differ {
 		b.config = &lb.Config{Tenants: tenants, Listeners: applyEdits(b.config.Listeners, edits), Permissions: permissions}
 	}

@@ -96,7 +96,6 @@ func TestProxyHostIsATargetOnlyAsANode(t *testing.T) {
 		"ports: [{port: 80, targetPort: 30080}], healthCheck: {type: TCP, port: 22}":     false,
 		"ports: [{port: 80, targetPort: 6443}], role: ControlPlane":                      true,
 		"ports: [{port: 80, targetPort: 22}], role: ControlPlane":                        false,
-		"ports: [{port: 80, targetPort: 6443}]":                                          false,
 		"ports: [{port: 80, targetPort: 31000}]":                                         false,
 	} {
 		t.Run(spec, func(t *testing.T) {
@@ -145,4 +144,14 @@ func TestTargetsOfMissingTenantAreNotServed(t *testing.T) {
 	f.expect("shop", "")
 	f.Set(proxytest.Tenant("shop", 0, 0))
 	f.expect("shop", "", "10.0.0.1")
+}
+
+func TestLocalRouteProtectsHostUnlessAllowed(t *testing.T) {
+	f := newGuardFixture(t)
+	f.opts.AllowTargets = parsePrefixes([]string{"10.80.0.2/32"})
+	f.serve("shop", "192.0.2.1", "")
+	f.setTargets("shop", "", "10.80.0.1", "10.80.0.2")
+	f.expect("shop", "", "10.80.0.1", "10.80.0.2")
+	f.SetLocalAddresses(lb.LocalAddresses{Ranges: parsePrefixes([]string{"10.80.0.0/24"})})
+	f.expect("shop", clusterv1.ReasonTargetNotAllowed, "10.80.0.2")
 }

@@ -34,10 +34,13 @@ type namespace struct {
 	dirty           map[string]bool
 	dirtySelections map[string]*targetSelection
 
-	// base is the desired configuration. snapshot is the one to serve: it leaves out the changes that
-	// the data plane does not support. Each is nil if empty.
+	// base is the desired configuration. snapshot leaves out the changes that the data plane does not
+	// support, and served also leaves out the forbidden targets. Each is nil if empty.
 	base     *lb.Snapshot
 	snapshot *lb.Snapshot
+	served   *lb.Snapshot
+	// claims holds the target addresses in snapshot.
+	claims map[netip.Addr]targetClaim
 	// retained holds the previous target selector of each LoadBalancer whose update the data plane
 	// rejected. The previously selected targets still receive traffic.
 	retained map[string]*targetSelection
@@ -150,7 +153,8 @@ func (n *namespace) putTargetGroup(name string, next *targetGroup) bool {
 		for k, v := range next.object.Labels {
 			n.groupsByLabel[k+"="+v][name] = next
 		}
-		return n.problemsChanged || !slices.Equal(old.unresolved, next.unresolved) || !slices.Equal(old.names, next.names)
+		return n.problemsChanged || !maps.Equal(old.object.Status.FirstSeen, next.object.Status.FirstSeen) ||
+			!slices.Equal(old.unresolved, next.unresolved) || !slices.Equal(old.names, next.names)
 	}
 	if old != nil {
 		delete(n.targetGroups, name)

@@ -5,6 +5,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/lb"
 )
 
@@ -26,6 +27,12 @@ type Options struct {
 	ProxyPool string
 	// Addresses are the proxy host's own IPs. They are used for AddressPools that set proxyHosts.
 	Addresses []netip.Addr
+	// AllowTargets lifts the protection of load balancer addresses, the proxy's host, and loopback,
+	// link-local and cloud metadata addresses. It does not extend the ranges of a Tenant or class.
+	AllowTargets []netip.Prefix
+	// HostTargetPorts are the ports on which the proxy's host can be a target. If it is nil,
+	// defaultHostTargetPorts applies.
+	HostTargetPorts []ipam.PortRange
 	// Zone is the proxy's topology zone. If it is empty, no zone is preferred.
 	Zone string
 	// Check returns the LoadBalancers and ports that the data plane does not support. It may be nil.
@@ -61,3 +68,6 @@ func (b *Builder) setAll(o Objects) *lb.Config {
 	}
 	return b.Config()
 }
+
+// AllTargets returns a value of Options.AllowTargets for callers that do not know a proxy's flags.
+func AllTargets() []netip.Prefix { return parsePrefixes([]string{"0.0.0.0/0", "::/0"}) }

@@ -26,13 +26,16 @@ func allowlistFor(tenant *v1alpha1.Tenant) allowlist {
 	if tenant == nil {
 		return allowlist{unrestricted: true}
 	}
-	r := allowlist{maxDrain: maxDrainTimeout(tenant)}
-	for _, s := range tenant.Spec.TargetCIDRs {
+	return allowlist{prefixes: parsePrefixes(tenant.Spec.TargetCIDRs), maxDrain: maxDrainTimeout(tenant)}
+}
+
+func parsePrefixes(cidrs []string) (out []netip.Prefix) {
+	for _, s := range cidrs {
 		if p, err := netip.ParsePrefix(s); err == nil {
-			r.prefixes = append(r.prefixes, p.Masked())
+			out = append(out, p.Masked())
 		}
 	}
-	return r
+	return out
 }
 
 // ValidateTenant returns the problems in a Tenant's spec.
@@ -163,6 +166,11 @@ func parseTargetGroup(g *v1alpha1.TargetGroup, r allowlist, quota Admission, nam
 	f := &validator{object: lb.ObjectRef{Kind: lb.KindTargetGroup, Namespace: g.Namespace, Name: g.Name}}
 	f.validateHealthCheck("spec.healthCheck", g.Spec.HealthCheck)
 	out := &targetGroup{object: g, check: validOrNil(g.Spec.HealthCheck)}
+	if r.unrestricted && g.Status.Tenant != "" {
+		f.degrade("spec.targets", clusterv1.ReasonTargetNotAllowed, "all targets are ignored because Tenant %q no longer exists; recreate the Tenant, or delete this TargetGroup", g.Status.Tenant)
+		out.problems = f.sorted()
+		return out
+	}
 	seen := make(map[lb.TargetKey]bool, len(g.Spec.Targets))
 	for i := range g.Spec.Targets {
 		t := &g.Spec.Targets[i]

@@ -7,6 +7,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/provider/contract"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 func testQuota(p *fixture) {
@@ -15,6 +16,11 @@ func testQuota(p *fixture) {
 		TargetCIDRs: []string{"0.0.0.0/0", "::/0", "127.0.0.0/8"}, Quota: &v1alpha1.TenantQuota{Targets: &one},
 	}}
 	p.create(tenant)
+	unclaimed := client.MergeFrom(tenant.DeepCopy())
+	tenant.Status.NamespaceState = v1alpha1.NamespaceClaimed // The manager normally sets this.
+	if err := p.api.Status().Patch(p.t.Context(), tenant, unclaimed); err != nil {
+		p.t.Fatalf("updating the status of Tenant %s: %v", tenant.Name, err)
+	}
 	o, _, g := p.createReady("quota", p.Targets[0])
 	update(p, g, func(g *v1alpha1.TargetGroup) {
 		g.Spec.Targets = append(g.Spec.Targets, v1alpha1.Target{Name: "m1", UID: "uid-1", Addresses: []string{p.Targets[1]}})

@@ -138,7 +138,7 @@ func (h *hub) supervise(p *testkit.Process) (stop func()) {
 func (h *hub) proxyCommand(p dataPlane) testkit.Command {
 	h.t.Helper()
 	name := p.name + "-1"
-	return testkit.Command{Name: name, Path: h.program, Args: append([]string{"proxy", "--name=" + name, "--pool=" + p.name,
+	return testkit.Command{Name: name, Path: h.program, Args: append([]string{"proxy", "--allow-targets=127.0.0.0/8", "--name=" + name, "--pool=" + p.name,
 		"--dataplane=" + p.name, "--kubeconfig=" + h.ProxyKubeconfig(h.t, name), "--state-dir=" + filepath.Join(h.state, p.name)}, p.args...)}
 }
 
@@ -153,7 +153,7 @@ func root(t testing.TB) string {
 // createTenant creates a Tenant with the given target CIDR and waits until it is ready.
 func (h *hub) createTenant(name string, targets netip.Prefix, p dataPlane) {
 	h.t.Helper()
-	tn := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{targets.String()}, DefaultClass: p.name}}
+	tn := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.TenantSpec{ShareTargets: true, TargetCIDRs: []string{targets.String()}, DefaultClass: p.name}}
 	h.Ensure(h.t, tn)
 	if p.classSpec != nil {
 		h.Ensure(h.t, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: p.name}, Spec: p.classSpec(h, p.name)})

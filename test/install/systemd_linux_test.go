@@ -40,7 +40,7 @@ func testUnit(t *testing.T, hub *cluster) {
 	}
 	relay := fleet.NewRelay(toHub, hub.APIServerAddress())
 	t.Cleanup(relay.Close)
-	serveEcho(t, ns, target+":8080")
+	serveEcho(t, ns, target+":30080")
 
 	host := newPlainHost(t, name, ns)
 	program, err := os.ReadFile(fairlead)
@@ -69,7 +69,7 @@ func testUnit(t *testing.T, hub *cluster) {
 		hub.create(t, text)
 	}
 	old := host.start(t, u, "1.4")
-	hub.create(t, `{apiVersion: cluster.x-k8s.io/v1beta1, kind: LoadBalancer, metadata: {name: web, namespace: metal}, spec: {role: Workload, className: metal, selector: {matchLabels: {app: web}}, ports: [{name: http, port: 80, targetPort: 8080}]}}`)
+	hub.create(t, `{apiVersion: cluster.x-k8s.io/v1beta1, kind: LoadBalancer, metadata: {name: web, namespace: metal}, spec: {role: Workload, className: metal, selector: {matchLabels: {app: web}}, ports: [{name: http, port: 80, targetPort: 30080}]}}`)
 	hub.waitForProgrammed(t, "web")
 	if got, want := procStatus(t, old, "Uid"), fmt.Sprint(host.user); got != want {
 		t.Errorf("the proxy runs as user %s, want %s", got, want)
@@ -119,7 +119,7 @@ func testUnit(t *testing.T, hub *cluster) {
 
 	// This LoadBalancer needs the proxy to add an address to the host, but the unit lacks
 	// CAP_NET_ADMIN. The LoadBalancer's port status must say so.
-	hub.create(t, `{apiVersion: cluster.x-k8s.io/v1beta1, kind: LoadBalancer, metadata: {name: put, namespace: metal}, spec: {role: Workload, className: put, selector: {matchLabels: {app: web}}, ports: [{name: http, port: 443, targetPort: 8080}]}}`)
+	hub.create(t, `{apiVersion: cluster.x-k8s.io/v1beta1, kind: LoadBalancer, metadata: {name: put, namespace: metal}, spec: {role: Workload, className: put, selector: {matchLabels: {app: web}}, ports: [{name: http, port: 443, targetPort: 30080}]}}`)
 	hub.waitForLoadBalancer(t, "put", func(l *clusterv1.LoadBalancer) error {
 		if p := l.Status.Ports; len(p) != 1 || !strings.Contains(p[0].Message, "CAP_NET_ADMIN") {
 			return fmt.Errorf("the status does not mention CAP_NET_ADMIN: %+v", l.Status)

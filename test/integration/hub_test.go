@@ -234,7 +234,7 @@ func (h *hub) setup(ranges ...string) {
 
 func (h *hub) createTenant(change ...func(*v1alpha1.Tenant)) *v1alpha1.Tenant {
 	h.t.Helper()
-	tn := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{"10.0.0.0/8"}}}
+	tn := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: h.name}, Spec: v1alpha1.TenantSpec{ShareTargets: true, TargetCIDRs: []string{"10.0.0.0/8"}}}
 	for _, f := range change {
 		f(tn)
 	}

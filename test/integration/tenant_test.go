@@ -225,8 +225,21 @@ func testNamespaceConflict(h *hub) {
 	kubetest.Wait(h.t, h.API, tn, "taken", func(t *v1alpha1.Tenant) error {
 		return checkCondition(t.Status.Conditions, "Ready=False/NamespaceConflict")
 	})
+	if tn.InEffect() {
+		h.t.Error("the rejected Tenant is in effect")
+	}
 	h.update(n, func(o client.Object) { o.SetLabels(map[string]string{v1alpha1.LabelTenant: h.name}) })
 	kubetest.Wait(h.t, h.API, tn, "namespace adopted", func(t *v1alpha1.Tenant) error { return checkCondition(t.Status.Conditions, "Ready=True") })
+	binding := &rbacv1.RoleBinding{}
+	kubetest.Must(h.t, h.API.Get(h.t.Context(), client.ObjectKey{Namespace: h.name, Name: v1alpha1.AgentServiceAccount}, binding))
+	if owners := binding.OwnerReferences; !tn.InEffect() || len(owners) != 1 || owners[0].UID != tn.UID {
+		h.t.Errorf("got state %q and owners %v, want a Tenant that is in effect and owns its RoleBinding", tn.Status.NamespaceState, owners)
+	}
+	h.update(tn, func(client.Object) { tn.Spec.TargetCIDRs = []string{"172.29.0.0/16"} })
+	h.Create(h.t, h.newPool("172.29.7.4/30"))
+	kubetest.Wait(h.t, h.API, tn, "overlap reported", func(t *v1alpha1.Tenant) error {
+		return checkCondition(t.Status.Conditions, "Degraded=True/TargetCIDRsOverlapPool")
+	})
 	h.Delete(h.t, tn)
 	h.WaitDeleted(h.t, tn)
 	if err := h.API.Get(h.t.Context(), client.ObjectKeyFromObject(n), n); err != nil || n.DeletionTimestamp != nil {

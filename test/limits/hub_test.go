@@ -73,7 +73,7 @@ func (h *hub) createDefaults(tenants ...*v1alpha1.Tenant) {
 }
 
 func tenant(name string, quota *v1alpha1.TenantQuota) *v1alpha1.Tenant {
-	return &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.TenantSpec{TargetCIDRs: []string{"127.0.0.0/8"}, Quota: quota}}
+	return &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.TenantSpec{ShareTargets: true, TargetCIDRs: []string{"127.0.0.0/8"}, Quota: quota}}
 }
 
 // startSupervised starts a command and restarts it one second after each exit.
@@ -95,7 +95,7 @@ func (h *hub) managerKubeconfig() string {
 
 func (h *hub) proxyCommand(name, kubeconfig, state string, flags ...string) testkit.Command {
 	return testkit.Command{Name: name, Path: fairleadBinary, Args: append([]string{
-		"proxy", "--name=" + name, "--pool=edge", "--kubeconfig=" + kubeconfig, "--state-dir=" + state, "--metrics-address=",
+		"proxy", "--name=" + name, "--allow-targets=127.0.0.0/8", "--pool=edge", "--kubeconfig=" + kubeconfig, "--state-dir=" + state, "--metrics-address=",
 	}, flags...)}
 }
 

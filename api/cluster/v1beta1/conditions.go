@@ -123,8 +123,11 @@ const (
 	// ReasonConnectionLimitReached: a proxy refuses new connections because the tenant is at its
 	// connection limit; close connections, or ask the hub administrator to raise the limit.
 	ReasonConnectionLimitReached = "ConnectionLimitReached"
-	// ReasonTargetNotAllowed: a target is outside the Tenant's spec.targetCIDRs and gets no traffic;
-	// ask the hub administrator to add a CIDR that contains the target's address.
+	// ReasonTargetInUse: another tenant on the same proxies listed a target's address first; give each
+	// cluster its own Node and Pod ranges, or set spec.shareTargets on both Tenants.
+	ReasonTargetInUse = "TargetInUse"
+	// ReasonTargetNotAllowed: a target gets no traffic because its address is outside the allowed
+	// ranges or is protected; ask the hub administrator to change the setting in the message.
 	ReasonTargetNotAllowed = "TargetNotAllowed"
 	// ReasonNoProxies: the class's proxy pool has no running proxy; start one.
 	ReasonNoProxies = "NoProxies"

@@ -27,6 +27,9 @@ const (
 	// ReasonRangesOverlap: the pool overlaps an older pool, so it allocates no new addresses from the
 	// overlap; change the ranges of either pool.
 	ReasonRangesOverlap = "RangesOverlap"
+	// ReasonTargetCIDRsOverlapPool: the Tenant's spec.targetCIDRs include addresses of an
+	// AddressPool, which cannot be targets once they are allocated; narrow either range.
+	ReasonTargetCIDRsOverlapPool = "TargetCIDRsOverlapPool"
 	// ReasonInUse: deletion is blocked because the object is in use; see the message for the objects
 	// that use it.
 	ReasonInUse = "InUse"

@@ -48,6 +48,29 @@ type ClassProxy struct {
 	// proxy host. Defaults to Masquerade.
 	// +optional
 	SourceIP SourceIPMode `json:"sourceIP,omitempty"`
+	// targetRanges restricts the targets in namespaces that have no Tenant. If it is set, such a
+	// namespace can use only the ranges of the entries that match it.
+	// +optional
+	// +kubebuilder:validation:MaxItems=256
+	// +listType=atomic
+	TargetRanges []TargetRange `json:"targetRanges,omitempty"`
+}
+
+// TargetRange allows target addresses for namespaces that have no Tenant.
+type TargetRange struct {
+	// namespaces lists the namespaces that this entry matches. If it is empty, all match.
+	// +optional
+	// +kubebuilder:validation:MaxItems=256
+	// +kubebuilder:validation:items:MaxLength=63
+	// +listType=set
+	Namespaces []string `json:"namespaces,omitempty"`
+	// cidrs lists the allowed ranges. Loopback, link-local and cloud metadata addresses need their
+	// own entry.
+	// +kubebuilder:validation:MaxItems=64
+	// +kubebuilder:validation:items:MaxLength=49
+	// +kubebuilder:validation:XValidation:rule="self.all(r, isCIDR(r))",message="cidrs must be CIDRs, such as 10.1.0.0/16"
+	// +listType=atomic
+	CIDRs []string `json:"cidrs"`
 }
 
 // ClassService implements each LoadBalancer with a Service in the hub.

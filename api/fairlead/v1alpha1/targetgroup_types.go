@@ -103,6 +103,16 @@ type TargetStatus struct {
 // TargetGroupStatus reports the state of the targets across all LoadBalancers that select the
 // group.
 type TargetGroupStatus struct {
+	// tenant is the Tenant that last owned the group's namespace. If it is set and the namespace has
+	// no Tenant, the targets are rejected.
+	// +optional
+	// +kubebuilder:validation:MaxLength=63
+	Tenant string `json:"tenant,omitempty"`
+	// firstSeen maps the IP addresses of a Tenant's targets to the Unix time, in milliseconds, at
+	// which the manager first saw them. If two Tenants list an address, the earlier one keeps it.
+	// +optional
+	// +kubebuilder:validation:MaxProperties=200
+	FirstSeen map[string]int64 `json:"firstSeen,omitempty"`
 	// targets lists only the targets that are waiting, being added, unhealthy, draining or drained.
 	// +optional
 	// +kubebuilder:validation:MaxItems=100

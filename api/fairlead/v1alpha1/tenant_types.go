@@ -85,6 +85,10 @@ type TenantSpec struct {
 	// +kubebuilder:validation:XValidation:rule="self.all(r, isCIDR(r))",message="targetCIDRs must be CIDRs, such as 10.1.0.0/16"
 	// +listType=atomic
 	TargetCIDRs []string `json:"targetCIDRs,omitempty"`
+	// shareTargets lets the Tenant use the same target addresses as other Tenants that set this
+	// field. By default, a proxy pool serves an address only for the Tenant that listed it first.
+	// +optional
+	ShareTargets bool `json:"shareTargets,omitempty"`
 	// targetType is the default for Services without the fairlead.dev/target-type annotation. The
 	// value Pod requires Pod IPs that are routable from the proxies and within targetCIDRs. Defaults
 	// to NodePort.
@@ -140,8 +144,22 @@ type TenantUsage struct {
 	Targets int32 `json:"targets"`
 }
 
+// NamespaceState records whether the manager has given a Tenant its namespace.
+//
+// +kubebuilder:validation:Enum=Unclaimed;Claimed
+type NamespaceState string
+
+const (
+	NamespaceUnclaimed NamespaceState = "Unclaimed"
+	NamespaceClaimed   NamespaceState = "Claimed"
+)
+
 // TenantStatus is the observed state of a tenant cluster.
 type TenantStatus struct {
+	// namespaceState is Claimed once the manager has given the Tenant its namespace. While it is
+	// Unclaimed, the Tenant has no effect and its agent has no permissions.
+	// +optional
+	NamespaceState NamespaceState `json:"namespaceState,omitempty"`
 	// clusterUID is the UID of the cluster's kube-system namespace, recorded when the agent first
 	// connects.
 	// +optional
@@ -189,7 +207,8 @@ type Tenant struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
 
-	Spec   TenantSpec   `json:"spec,omitempty"`
+	Spec TenantSpec `json:"spec,omitempty"`
+	// +kubebuilder:default={namespaceState: "Unclaimed"}
 	Status TenantStatus `json:"status,omitempty"`
 }
 
@@ -209,6 +228,10 @@ func (t *Tenant) NamespaceName() string {
 	}
 	return t.Name
 }
+
+// InEffect reports whether the Tenant's spec applies to its namespace. The API server marks every
+// new Tenant as Unclaimed. If the state is erased later, the Tenant's restrictions apply.
+func (t *Tenant) InEffect() bool { return t.Status.NamespaceState != NamespaceUnclaimed }
 
 // BoundClusterUID returns the UID of the cluster that the Tenant is bound to, or "" if it is
 // unbound. AnnotationClusterUID takes precedence over status.clusterUID.

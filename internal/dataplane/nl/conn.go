@@ -65,6 +65,11 @@ func (c *Conn) prepare(family int) error {
 	return unix.SetsockoptInt(c.fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 16<<20)
 }
 
+// FilterDumps makes the kernel use the header of a dump request as a filter.
+func (c *Conn) FilterDumps() error {
+	return unix.SetsockoptInt(c.fd, unix.SOL_NETLINK, unix.NETLINK_GET_STRICT_CHK, 1)
+}
+
 // Close closes the socket.
 func (c *Conn) Close() error {
 	c.mu.Lock()

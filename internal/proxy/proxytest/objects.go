@@ -45,7 +45,7 @@ func TargetGroup(namespace string, targets ...v1alpha1.Target) *v1alpha1.TargetG
 func Tenant(name string, hub, agent int64) *v1alpha1.Tenant {
 	return &v1alpha1.Tenant{
 		ObjectMeta: metav1.ObjectMeta{Name: name, UID: "t", Generation: 1},
-		Spec:       v1alpha1.TenantSpec{TargetCIDRs: []string{"10.0.0.0/8"}},
+		Spec:       v1alpha1.TenantSpec{ShareTargets: true, TargetCIDRs: []string{"10.0.0.0/8"}},
 		Status:     v1alpha1.TenantStatus{HubEpoch: hub, AgentEpoch: agent},
 	}
 }

@@ -117,7 +117,7 @@ func (p *Store) shouldRetain(r watch.Resource, k watch.Key) bool {
 		}
 	case watch.RetainWhileTenantInUse: // Dropping the Tenant would lift its restrictions, such as targetCIDRs.
 		t := p.effective[r][k].(*v1alpha1.Tenant)
-		return p.allocatedIn[t.NamespaceName()] > 0 && !p.hasTenant(t.NamespaceName())
+		return t.InEffect() && p.allocatedIn[t.NamespaceName()] > 0 && !p.hasTenant(t.NamespaceName())
 	}
 	return false
 }
@@ -125,7 +125,7 @@ func (p *Store) shouldRetain(r watch.Resource, k watch.Key) bool {
 // hasTenant reports whether the hub has a Tenant for the namespace.
 func (p *Store) hasTenant(namespace string) bool {
 	for k, x := range p.effective[watch.Tenants] {
-		if !p.retained[watch.Tenants][k] && x.(*v1alpha1.Tenant).NamespaceName() == namespace {
+		if t := x.(*v1alpha1.Tenant); !p.retained[watch.Tenants][k] && t.InEffect() && t.NamespaceName() == namespace {
 			return true
 		}
 	}
@@ -145,7 +145,7 @@ func tenantsByNamespace(o *watch.Objects) map[string]*v1alpha1.Tenant {
 	out := make(map[string]*v1alpha1.Tenant, len(o[watch.Tenants]))
 	for _, x := range o[watch.Tenants] {
 		t := x.(*v1alpha1.Tenant)
-		if other := out[t.NamespaceName()]; other == nil || policy.CompareAge(t, other) < 0 {
+		if other := out[t.NamespaceName()]; t.InEffect() && (other == nil || policy.CompareAge(t, other) < 0) {
 			out[t.NamespaceName()] = t
 		}
 	}

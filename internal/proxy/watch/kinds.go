@@ -123,12 +123,14 @@ func trimLoadBalancer(o Object) {
 
 func trimTargetGroup(o Object) {
 	g := o.(*v1alpha1.TargetGroup)
-	g.Status = quotaStatus(g)
+	s := quotaStatus(g)
+	s.Tenant, s.FirstSeen = g.Status.Tenant, g.Status.FirstSeen
+	g.Status = s
 }
 
 func trimClass(o Object) { o.(*v1alpha1.LoadBalancerClass).Status = v1alpha1.LoadBalancerClassStatus{} }
 
 func trimTenant(o Object) {
 	t := o.(*v1alpha1.Tenant)
-	t.Status = v1alpha1.TenantStatus{HubEpoch: t.Status.HubEpoch, AgentEpoch: t.Status.AgentEpoch}
+	t.Status = v1alpha1.TenantStatus{NamespaceState: t.Status.NamespaceState, HubEpoch: t.Status.HubEpoch, AgentEpoch: t.Status.AgentEpoch}
 }

@@ -55,7 +55,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 					return m.LoadBalancers(ctx, t.NamespaceName(), Manages)
 				}
 				return nil
-			}, setup.CreatedOrDeleted),
+			}, setup.ContentChanged),
 		)
 	}
 	c, err := m.NewController(Name, m.Polling(m.Pausable(r, r.forget)), 4, sources...)

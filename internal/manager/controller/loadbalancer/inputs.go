@@ -33,6 +33,15 @@ func (r *Reconciler) inputs(ctx context.Context, l *clusterv1.LoadBalancer) (*ba
 		return nil, fmt.Errorf("reading namespace %s: %w", l.Namespace, err)
 	}
 	in.NamespaceLabels = namespace.Labels
+	if name := namespace.Labels[v1alpha1.LabelTenant]; in.Tenant == nil && name != "" {
+		t := &v1alpha1.Tenant{} // It is about to claim the namespace, for example after a restore.
+		if err := r.Client.Get(ctx, types.NamespacedName{Name: name}, t); client.IgnoreNotFound(err) != nil {
+			return nil, fmt.Errorf("reading Tenant %s: %w", name, err)
+		}
+		if t.NamespaceName() == l.Namespace {
+			in.Tenant = t
+		}
+	}
 	if translate.BackendOf(l, nil).Type != translate.BackendUnknown { // A LoadBalancer with spec.infrastructureRef needs no class.
 		return in, nil
 	}

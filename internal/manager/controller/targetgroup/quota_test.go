@@ -1,6 +1,7 @@
 package targetgroup
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -154,4 +155,18 @@ func TestStatusReportsTargetsOverQuota(t *testing.T) {
 	b.expectQuota("more", "n5", "")
 	b.setGroup("more")
 	b.expectQuota("nodes-0", "n1 n2 n3 n4", "")
+}
+
+func TestStatusKeepsFirstSeenTimes(t *testing.T) {
+	b := newFixture(t)
+	b.setQuota(2, "none")
+	b.Now = func() time.Time { return time.UnixMilli(1) }
+	b.setGroup("nodes", "n1", "n2")
+	b.Now = func() time.Time { return time.UnixMilli(2) }
+	b.setGroup("nodes", "n2", "n3", "n4")
+	g := &v1alpha1.TargetGroup{}
+	b.must(b.Get(b.Context(), client.ObjectKey{Namespace: "prod", Name: "nodes"}, g))
+	if want := map[string]int64{"10.0.0.2": 1, "10.0.0.3": 2}; g.Status.Tenant != "prod" || !maps.Equal(g.Status.FirstSeen, want) {
+		t.Errorf("got %+v, want Tenant prod and firstSeen %v", g.Status, want)
+	}
 }

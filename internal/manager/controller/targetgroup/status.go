@@ -3,6 +3,7 @@ package targetgroup
 import (
 	"cmp"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -83,6 +84,7 @@ func buildStatus(f statusInputs) v1alpha1.TargetGroupStatus {
 	s.WithinQuota, s.OverQuota = nil, int32(f.admission.CountOverQuota(f.group))
 	if f.tenant != nil {
 		s.WithinQuota = f.admission.AdmittedKeys(f.group)
+		s.Tenant, s.FirstSeen = f.tenant.Name, firstSeen(f)
 	}
 	s.TargetCount = int32(len(f.group.Spec.Targets))
 	s.TargetSummary = fmt.Sprintf("%d/%d", active, s.TargetCount)
@@ -101,6 +103,21 @@ func buildStatus(f statusInputs) v1alpha1.TargetGroupStatus {
 		set(v1alpha1.ConditionHealthy, metav1.ConditionTrue, clusterv1.ReasonAsExpected, "")
 	}
 	return s
+}
+
+// firstSeen returns the value of status.firstSeen. A Tenant cannot reserve addresses that it may not
+// use.
+func firstSeen(f statusInputs) map[string]int64 {
+	out, allowed := map[string]int64{}, translate.TargetFilter(f.tenant)
+	for i := range f.group.Spec.Targets {
+		v4, v6 := f.group.Spec.Targets[i].IPs()
+		for _, a := range []netip.Addr{v4, v6} {
+			if a.IsValid() && allowed(a) && !f.admission.Excludes(f.group, i) {
+				out[a.String()] = cmp.Or(f.group.Status.FirstSeen[a.String()], f.now.UnixMilli())
+			}
+		}
+	}
+	return out
 }
 
 // targetStatus returns the status of target i. State is empty if the target is active.

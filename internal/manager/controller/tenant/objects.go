@@ -21,6 +21,12 @@ func labelsOf(t *v1alpha1.Tenant) map[string]string {
 	return map[string]string{v1alpha1.LabelTenant: t.Name}
 }
 
+// ownedBy makes the garbage collector revoke the agent's permissions if the Tenant is removed by
+// force. The ServiceAccount has no owner, so its tokens work again if the Tenant is recreated.
+func ownedBy(t *v1alpha1.Tenant) []metav1.OwnerReference {
+	return []metav1.OwnerReference{{APIVersion: v1alpha1.GroupVersion.String(), Kind: "Tenant", Name: t.Name, UID: t.UID}}
+}
+
 func namespaceOf(t *v1alpha1.Tenant) *corev1.Namespace {
 	return &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{
 		Name: t.NamespaceName(), Labels: labelsOf(t), Annotations: map[string]string{annotationCreatedBy: "fairlead-manager"},
@@ -41,7 +47,7 @@ func subjects(t *v1alpha1.Tenant) []rbacv1.Subject {
 
 func roleBinding(t *v1alpha1.Tenant) *rbacv1.RoleBinding {
 	return &rbacv1.RoleBinding{
-		ObjectMeta: metav1.ObjectMeta{Namespace: t.NamespaceName(), Name: v1alpha1.AgentServiceAccount, Labels: labelsOf(t)},
+		ObjectMeta: metav1.ObjectMeta{Namespace: t.NamespaceName(), Name: v1alpha1.AgentServiceAccount, Labels: labelsOf(t), OwnerReferences: ownedBy(t)},
 		Subjects:   subjects(t),
 		RoleRef:    rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: AgentRole},
 	}
@@ -52,7 +58,7 @@ func roleBinding(t *v1alpha1.Tenant) *rbacv1.RoleBinding {
 func clusterRole(t *v1alpha1.Tenant) *rbacv1.ClusterRole {
 	read := []string{"get", "list", "watch"}
 	return &rbacv1.ClusterRole{
-		ObjectMeta: metav1.ObjectMeta{Name: clusterRoleName(t), Labels: labelsOf(t)},
+		ObjectMeta: metav1.ObjectMeta{Name: clusterRoleName(t), Labels: labelsOf(t), OwnerReferences: ownedBy(t)},
 		Rules: []rbacv1.PolicyRule{
 			{APIGroups: []string{v1alpha1.GroupVersion.Group}, Resources: []string{"tenants"}, ResourceNames: []string{t.Name}, Verbs: read},
 			{APIGroups: []string{v1alpha1.GroupVersion.Group}, Resources: []string{"loadbalancerclasses"}, Verbs: read},
@@ -63,7 +69,7 @@ func clusterRole(t *v1alpha1.Tenant) *rbacv1.ClusterRole {
 
 func clusterRoleBinding(t *v1alpha1.Tenant) *rbacv1.ClusterRoleBinding {
 	return &rbacv1.ClusterRoleBinding{
-		ObjectMeta: metav1.ObjectMeta{Name: clusterRoleName(t), Labels: labelsOf(t)},
+		ObjectMeta: metav1.ObjectMeta{Name: clusterRoleName(t), Labels: labelsOf(t), OwnerReferences: ownedBy(t)},
 		Subjects:   subjects(t),
 		RoleRef:    rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: clusterRoleName(t)},
 	}

@@ -12,6 +12,7 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/throttle"
 	"fairlead.dev/fairlead/internal/manager/allocator"
@@ -126,6 +127,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	case namespace.DeletionTimestamp != nil:
 		f.terminating = true
 	}
+	if err := r.recordClaim(ctx, t, namespace, f.owned); err != nil {
+		return reconcile.Result{}, err
+	}
 	if f.owned && !f.terminating {
 		if err := r.ensureRBAC(ctx, t); err != nil {
 			return reconcile.Result{}, err
@@ -138,7 +142,12 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err != nil {
 		return reconcile.Result{}, err
 	}
-	if err := r.collectUsage(ctx, t, &f); err != nil {
+	if t.InEffect() {
+		if err := r.collectUsage(ctx, t, &f); err != nil {
+			return reconcile.Result{}, err
+		}
+	}
+	if f.overlapping, err = r.overlappingPools(ctx, t); err != nil {
 		return reconcile.Result{}, err
 	}
 	next := t.DeepCopy()
@@ -157,6 +166,49 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		r.usageLimiter.RecordWrite(t.Name, r.Now())
 	}
 	return reconcile.Result{RequeueAfter: requeueAfter}, nil
+}
+
+// recordClaim writes status.namespaceState. It must succeed before the agent gets its permissions.
+// A Tenant whose namespace loses its label stays in effect until another Tenant has claimed the
+// namespace, because its agent can still write there.
+func (r *Reconciler) recordClaim(ctx context.Context, t *v1alpha1.Tenant, namespace *metav1.PartialObjectMetadata, owned bool) error {
+	old := t.DeepCopy()
+	if owned {
+		t.Status.NamespaceState = v1alpha1.NamespaceClaimed
+	} else if name := namespace.Labels[v1alpha1.LabelTenant]; name != "" {
+		owner := &v1alpha1.Tenant{}
+		if err := r.Client.Get(ctx, types.NamespacedName{Name: name}, owner); err != nil {
+			return client.IgnoreNotFound(err)
+		}
+		if owner.InEffect() && owner.NamespaceName() == namespace.Name {
+			t.Status.NamespaceState = v1alpha1.NamespaceUnclaimed
+		}
+	}
+	_, err := kube.PatchStatus(ctx, r.Client, old, t)
+	return err
+}
+
+// overlappingPools returns the sorted names of the AddressPools that overlap the Tenant's targetCIDRs.
+func (r *Reconciler) overlappingPools(ctx context.Context, t *v1alpha1.Tenant) ([]string, error) {
+	pools := &v1alpha1.AddressPoolList{}
+	if err := r.Client.List(ctx, pools, client.UnsafeDisableDeepCopy); err != nil {
+		return nil, fmt.Errorf("listing AddressPools: %w", err)
+	}
+	overlaps := func(s string) bool {
+		pool, err := ipam.ParseRange(s)
+		return err == nil && slices.ContainsFunc(t.Spec.TargetCIDRs, func(cidr string) bool {
+			targets, err := ipam.ParseRange(cidr)
+			return err == nil && (pool.Contains(targets.First) || targets.Contains(pool.First))
+		})
+	}
+	var out []string
+	for i := range pools.Items {
+		if p := &pools.Items[i]; slices.ContainsFunc(p.Spec.Ranges, overlaps) {
+			out = append(out, p.Name)
+		}
+	}
+	slices.Sort(out)
+	return out, nil
 }
 
 // namespace returns the Tenant's namespace, or nil if it does not exist.

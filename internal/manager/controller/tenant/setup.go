@@ -35,8 +35,20 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 		}
 		return nil
 	}
+	all := func(ctx context.Context, _ client.Object) (out []reconcile.Request) {
+		list := &v1alpha1.TenantList{}
+		if err := m.Client.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {
+			m.Logger.Error("failed to list Tenants", "err", err)
+		}
+		for i := range list.Items {
+			out = append(out, setup.Request("", list.Items[i].Name))
+		}
+		return out
+	}
 	return m.AddController(Name, r, 4,
 		m.Kind(&v1alpha1.Tenant{}, nil),
+		m.Kind(&v1alpha1.Tenant{}, m.TenantsOf(func(o client.Object) string { return o.(*v1alpha1.Tenant).NamespaceName() }), setup.ContentChanged),
+		m.Kind(&v1alpha1.AddressPool{}, all, setup.ContentChanged),
 		m.Kind(setup.Metadata(kube.NamespaceKind), m.TenantsOf(client.Object.GetName), setup.ContentChanged),
 		m.Kind(&coordinationv1.Lease{}, byNamespace, setup.Named(v1alpha1.AgentLease)),
 		m.Kind(&v1alpha1.TargetGroup{}, enqueueDelayed, setup.ContentChanged),

@@ -36,6 +36,8 @@ type statusInputs struct {
 	missing []string
 	// blocking lists the LoadBalancers that block the Tenant's deletion.
 	blocking []string
+	// overlapping lists the AddressPools that overlap spec.targetCIDRs.
+	overlapping []string
 }
 
 func (r *Reconciler) lease(ctx context.Context, t *v1alpha1.Tenant) (*coordinationv1.Lease, error) {
@@ -83,6 +85,9 @@ func buildStatus(f statusInputs) v1alpha1.TenantStatus {
 	switch over := targetQuotaMessage(f.tenant, f.usage); {
 	case over != "":
 		set(clusterv1.ConditionDegraded, metav1.ConditionTrue, clusterv1.ReasonQuotaExceeded, over)
+	case len(f.overlapping) > 0:
+		set(clusterv1.ConditionDegraded, metav1.ConditionTrue, v1alpha1.ReasonTargetCIDRsOverlapPool,
+			fmt.Sprintf("spec.targetCIDRs overlaps these AddressPools: %s. Their allocated addresses cannot be targets. Narrow spec.targetCIDRs to the cluster's Nodes and Pods.", diag.List(f.overlapping, 3)))
 	case meta.FindStatusCondition(s.Conditions, clusterv1.ConditionDegraded) != nil:
 		set(clusterv1.ConditionDegraded, metav1.ConditionFalse, clusterv1.ReasonAsExpected, "")
 	}

@@ -10,4 +10,6 @@ status:
   targetCount: 1
   withinQuota: ["u/10.1.0.4"]
   overQuota: 1
+  tenant: full
+  firstSeen: {"fd00::4": 1767323045000}
   conditions: [{type: Healthy, status: "True", reason: AsExpected, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}]

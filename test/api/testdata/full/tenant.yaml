@@ -14,7 +14,9 @@ spec:
   quota: {loadBalancers: 200, addresses: 20, ports: 500, targets: 2000, connections: 50000, healthChecksPerSecond: 500}
   maxDrainTimeout: 2h0m0s
   suspend: true
+  shareTargets: true
 status:
+  namespaceState: Claimed
   clusterUID: u
   agentVersion: v
   hubEpoch: 3

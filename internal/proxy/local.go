@@ -1,0 +1,31 @@
+package proxy
+
+import (
+	"context"
+	"time"
+
+	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/proxy/wake"
+)
+
+const localAddressInterval = 5 * time.Second
+
+// watchLocalAddresses rebuilds the configuration when the host's addresses change.
+func (l *loop) watchLocalAddresses(ctx context.Context) {
+	for last := l.o.local; ctx.Err() == nil; backoff.Sleep(ctx, localAddressInterval) {
+		switch local, err := l.o.LocalAddresses(); {
+		case err != nil:
+			l.log.Warn("failed to read the host's addresses", "err", err)
+		case !local.Equal(last):
+			last = local
+			l.do(ctx, func() {
+				l.builder.SetLocalAddresses(local)
+				if l.checkpointBuilder != nil {
+					l.checkpointBuilder.SetLocalAddresses(local)
+				}
+				l.onAddressesChanged()
+				wake.Signal(l.self.WakeLoop)
+			})
+		}
+	}
+}

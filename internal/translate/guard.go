@@ -1,0 +1,258 @@
+package translate
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"net/netip"
+	"slices"
+	"strings"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/ipam"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// targetGuard holds the inputs of the target rules that depend on the proxy's host or on other
+// namespaces. The manager cannot evaluate these rules, so the proxy reports their results.
+type targetGuard struct {
+	local lb.LocalAddresses
+	// addresses maps the Address objects of all proxy pools to their IPs. allocated counts them by IP.
+	addresses map[string]netip.Addr
+	allocated map[netip.Addr]int
+	// users lists the namespaces that want to send traffic to each address.
+	users map[netip.Addr][]*namespace
+	// stale holds the namespaces that the next call to Config must check again.
+	stale map[string]*namespace
+}
+
+// targetClaim is a namespace's use of a target address. It is zero if the namespace has no Tenant.
+// All fields come from hub objects, so all proxies choose the same owner, also after a restart.
+type targetClaim struct {
+	tenant                   string
+	firstSeen, tenantCreated int64
+	shared                   bool
+}
+
+// excludes reports whether c keeps o from using the address.
+func (c targetClaim) excludes(o targetClaim) bool {
+	return c.tenant != "" && o.tenant != "" && (!c.shared || !o.shared) &&
+		cmp.Or(cmp.Compare(c.firstSeen, o.firstSeen), cmp.Compare(c.tenantCreated, o.tenantCreated), strings.Compare(c.tenant, o.tenant)) < 0
+}
+
+func (g *targetGuard) touch(a netip.Addr) {
+	for _, n := range g.users[a] {
+		g.stale[n.name] = n
+	}
+}
+
+// SetLocalAddresses sets the addresses that the proxy's host delivers to itself.
+func (b *Builder) SetLocalAddresses(local lb.LocalAddresses) {
+	for a := range b.guard.users {
+		if old := b.guard.local; old.Contains(a) != local.Contains(a) || old.IPs[a] != local.IPs[a] {
+			b.guard.touch(a)
+		}
+	}
+	b.guard.local = local
+}
+
+// setAddress updates an Address, or removes it if o is nil.
+func (g *targetGuard) setAddress(name string, o *v1alpha1.Address, hostAddrs []netip.Addr) {
+	count := func(a netip.Addr, n int) {
+		if g.allocated[a] += n; g.allocated[a] == 0 {
+			delete(g.allocated, a)
+		}
+		for _, at := range listenAddresses(a, hostAddrs) {
+			g.touch(at)
+		}
+	}
+	if a, ok := g.addresses[name]; ok {
+		delete(g.addresses, name)
+		count(a, -1)
+	}
+	if o == nil {
+		return
+	}
+	if a, err := netip.ParseAddr(o.Spec.Address); err == nil {
+		g.addresses[name] = a.Unmap()
+		count(a.Unmap(), 1)
+	}
+}
+
+// updateClaims indexes the targets in n.snapshot and marks the namespaces that this affects.
+func (g *targetGuard) updateClaims(n *namespace) {
+	next := make(map[netip.Addr]targetClaim, len(n.claims))
+	for _, group := range cmp.Or(n.snapshot, &lb.Snapshot{}).Groups {
+		for _, m := range group.Targets {
+			var c targetClaim
+			if t := n.tenant; t != nil {
+				seen := n.targetGroups[m.TargetGroup].object.Status.FirstSeen[m.Address.String()]
+				c = targetClaim{t.Name, cmp.Or(seen, math.MaxInt64), t.CreationTimestamp.Unix(), t.Spec.ShareTargets}
+			}
+			if other, ok := next[m.Address]; !ok || c.firstSeen < other.firstSeen {
+				next[m.Address] = c
+			}
+		}
+	}
+	for a := range n.claims {
+		if _, ok := next[a]; ok {
+			continue
+		}
+		if g.users[a] = slices.DeleteFunc(g.users[a], func(o *namespace) bool { return o == n }); len(g.users[a]) == 0 {
+			delete(g.users, a)
+		}
+		g.touch(a)
+	}
+	for a, c := range next {
+		old, ok := n.claims[a]
+		if !ok {
+			g.users[a] = append(g.users[a], n)
+		}
+		if old != c {
+			g.touch(a)
+		}
+	}
+	n.claims, g.stale[n.name] = next, n
+}
+
+// classAllowlist returns the ranges that a class gives to a namespace without a Tenant.
+func classAllowlist(class *v1alpha1.LoadBalancerClass, namespace string) allowlist {
+	r := allowlist{unrestricted: len(class.Spec.Proxy.TargetRanges) == 0}
+	for _, x := range class.Spec.Proxy.TargetRanges {
+		if len(x.Namespaces) == 0 || slices.Contains(x.Namespaces, namespace) {
+			r.prefixes = append(r.prefixes, parsePrefixes(x.CIDRs)...)
+		}
+	}
+	return r
+}
+
+// isOwnAddress reports whether a identifies the proxy's host, even if it is also in an AddressPool.
+func (b *Builder) isOwnAddress(a netip.Addr) bool {
+	return b.guard.local.IPs[a] || slices.Contains(b.opts.Addresses, a)
+}
+
+// isHostPortAllowed reports whether a port of the proxy's host may receive traffic or health checks.
+func (b *Builder) isHostPortAllowed(protocol lb.Protocol, port uint16, addresses []netip.Addr) bool {
+	allowed := b.opts.HostTargetPorts
+	if allowed == nil {
+		allowed = defaultHostTargetPorts()
+	}
+	return slices.ContainsFunc(allowed, func(r ipam.PortRange) bool { return r.Contains(int32(port)) }) &&
+		!slices.ContainsFunc(addresses, func(a netip.Addr) bool { // Forwarding to a frontend could loop.
+			return len(b.allocations.claims[lb.Socket{Address: a, Protocol: protocol, Port: port}]) > 0
+		})
+}
+
+// defaultHostTargetPorts returns the ports of the API server, of kube-proxy's health endpoint, and
+// the node ports.
+func defaultHostTargetPorts() []ipam.PortRange {
+	return []ipam.PortRange{{First: 6443, Last: 6443}, {First: 10256, Last: 10256}, {First: 30000, Last: 32767}}
+}
+
+// checkedGroup holds the permitted targets of a Group.
+type checkedGroup struct {
+	group *lb.Group
+	// onHost lists the permitted addresses that belong to the proxy's host.
+	onHost []netip.Addr
+	// problem describes the first target that was removed. It omits the address, which may be the
+	// result of a private DNS lookup.
+	problem *diag.Problem
+}
+
+// checkGroup returns g itself, or a copy with the given ID that lacks the forbidden targets.
+func (b *Builder) checkGroup(n *namespace, g *lb.Group, id lb.GroupID, class *v1alpha1.LoadBalancerClass, allowHost bool) checkedGroup {
+	out, ranges := checkedGroup{group: g}, classAllowlist(class, n.name)
+	for i, m := range g.Targets {
+		a, reason, why := m.Address, clusterv1.ReasonTargetNotAllowed, ""
+		switch {
+		case n.tenant == nil && !ranges.allows(a):
+			why = "is outside the ranges allowed for this namespace; ask the hub administrator to add it to the class's spec.proxy.targetRanges"
+		case slices.ContainsFunc(b.guard.users[a], func(o *namespace) bool { return o != n && o.claims[a].excludes(n.claims[a]) }):
+			reason, why = clusterv1.ReasonTargetInUse, "is already used by another cluster; give each cluster its own Node and Pod ranges, or ask the hub administrator to allow sharing (spec.shareTargets)"
+		case slices.ContainsFunc(b.opts.AllowTargets, func(p netip.Prefix) bool { return p.Contains(a) }):
+		case b.guard.allocated[a] > 0 && !b.isOwnAddress(a):
+			why = "belongs to a load balancer; use another address, or ask the hub administrator to allow it (--allow-targets)"
+		case isSensitive(a):
+			if n.tenant == nil && ranges.unrestricted { // Otherwise, an allowed range names it explicitly.
+				why = "is a loopback, link-local or cloud metadata address; use another address, or ask the hub administrator to add it to the class's spec.proxy.targetRanges"
+			}
+		case !b.isOwnAddress(a) && !b.guard.local.Contains(a):
+		case allowHost:
+			out.onHost = append(out.onHost, a)
+		default:
+			why = "belongs to a load balancer host, which does not allow this target port or health check port; use a node port, or ask the hub administrator to allow the port (--host-target-ports)"
+		}
+		switch {
+		case why != "" && out.problem == nil:
+			out.problem = &diag.Problem{Reason: reason, Message: fmt.Sprintf("%q gets no traffic because its address %s", m.Name, why)}
+			out.group = &lb.Group{ID: id, Targets: slices.Clone(g.Targets[:i])}
+		case why == "" && out.problem != nil:
+			out.group.Targets = append(out.group.Targets, m)
+		}
+	}
+	return out
+}
+
+// permitted returns n.snapshot without the targets that this proxy must not connect to.
+func (b *Builder) permitted(n *namespace) *lb.Snapshot {
+	s, old := n.snapshot, cmp.Or(n.served, &lb.Snapshot{})
+	if s == nil {
+		return nil
+	}
+	type key struct {
+		group     lb.GroupID
+		class     string
+		allowHost bool
+	}
+	checked := map[key]checkedGroup{}
+	check := func(k key) checkedGroup {
+		c, ok := checked[k]
+		if !ok {
+			c = b.checkGroup(n, s.Groups[k.group], lb.GroupID(fmt.Sprintf("%s|%s|%t", k.group, k.class, k.allowHost)), b.classes[k.class], k.allowHost)
+			if previous := old.Groups[c.group.ID]; c.problem != nil && c.group.Equal(previous) {
+				c.group = previous
+			}
+			checked[k] = c
+		}
+		return c
+	}
+	var problems []lb.Problem
+	pools, groups := map[lb.PoolID]*lb.Pool{}, map[lb.GroupID]*lb.Group{}
+	for _, f := range s.Frontends {
+		p, class := s.Pools[f.Pool], n.loadBalancers[f.ID.LoadBalancer].object.Spec.ClassName
+		c := check(key{p.Group, class, true})
+		if len(c.onHost) > 0 && (!b.isHostPortAllowed(f.ID.Protocol, p.Port, c.onHost) || p.Check.Port != 0 && !b.isHostPortAllowed(lb.TCP, p.Check.Port, c.onHost)) {
+			c = check(key{p.Group, class, false})
+		}
+		if groups[c.group.ID] = c.group; c.problem == nil {
+			continue
+		}
+		narrowed := *p
+		narrowed.Group = c.group.ID
+		pools[p.ID] = &narrowed
+		if previous := old.Pools[p.ID]; previous != nil && previous.Equal(&narrowed) {
+			pools[p.ID] = previous
+		}
+		problem := lb.Problem{
+			Object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: n.name, Name: f.ID.LoadBalancer},
+			Field:  "spec.selector", Effect: lb.Degraded, Reason: c.problem.Reason, Message: c.problem.Message,
+		}
+		if len(c.group.Targets) == 0 {
+			problem.Effect, problem.Object.Port, problem.Object.Protocol = lb.Rejected, f.ID.Port, f.ID.Protocol
+		}
+		problems = append(problems, problem)
+	}
+	if len(problems) == 0 {
+		return s
+	}
+	next := *s
+	next.Pools, next.Groups = maps.Clone(s.Pools), groups
+	maps.Copy(next.Pools, pools)
+	problems = append(problems, s.Rejected...)
+	slices.SortFunc(problems, lb.Problem.Compare)
+	next.Rejected = slices.Compact(problems)
+	return reuseSnapshot(n.served, &next)
+}
