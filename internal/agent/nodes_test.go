@@ -22,7 +22,7 @@ func (w *testEnv) addNode(name, address string) *v1.Node {
 			w.Error(err)
 		}
 	})
-	w.patchNode(name, "status", fmt.Sprintf(`{"status":{"addresses":[{"type":"InternalIP","address":%q}]}}`, address))
+	w.patchNode(name, "status", fmt.Sprintf(`{"status":{"addresses":[{"type":"InternalIP","address":%q}],"conditions":[{"type":"Ready","status":"True"}]}}`, address))
 	return n
 }
 
@@ -104,11 +104,27 @@ func TestNodeHeartbeatsCauseNoWrites(t *testing.T) {
 	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving")
 	count := w.countWrites()
 	for i := range 20 {
-		w.patchNode("n1", "status", fmt.Sprintf(`{"status":{"conditions":[{"type":"MemoryPressure","status":"False","lastHeartbeatTime":"2026-01-01T00:00:%02dZ"}],"images":[{"names":["x:%d"]}]}}`, i, i))
+		w.patchNode("n1", "status", fmt.Sprintf(`{"status":{"conditions":[{"type":"Ready","status":"True"},{"type":"MemoryPressure","status":"False","lastHeartbeatTime":"2026-01-01T00:00:%02dZ"}],"images":[{"names":["x:%d"]}]}}`, i, i))
 	}
 	w.addNode("n2", "10.0.0.2")
 	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")
 	if got := count.writes(); len(got) != 1 {
 		t.Errorf("unexpected number of writes (%d):%s", len(got), formatWrites(got))
 	}
+}
+
+func TestNodeMustHaveBeenReady(t *testing.T) {
+	w := newTestEnv(t)
+	const notReady = `{"status":{"conditions":[{"type":"Ready","status":"False"}]}}`
+	w.addNode("n1", "10.0.0.1")
+	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving")
+	w.stop()
+	w.patchNode("n1", "status", notReady)
+	w.addNode("n2", "10.0.0.2")
+	w.patchNode("n2", "status", notReady)
+	w.addNode("n3", "10.0.0.3")
+	w.start()
+	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n3/10.0.0.3/Serving")
+	w.patchNode("n2", "status", `{"status":{"conditions":[{"type":"Ready","status":"True"}]}}`)
+	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving", "n3/10.0.0.3/Serving")
 }

@@ -194,3 +194,18 @@ func TestGroupIDRoundTrip(t *testing.T) {
 		}
 	}
 }
+
+func TestRejectedFrontendFollowsSourceRanges(t *testing.T) {
+	l, objects := shopObjects()
+	b := New(Options{ProxyPool: "edge", Check: rejectIdleTimeouts})
+	for _, o := range objects {
+		b.Set(o)
+	}
+	b.SetLastGood(b.Config())
+	bad := l.DeepCopy()
+	bad.Spec.IdleTimeout, bad.Spec.SourceRanges = duration(time.Minute), []string{"198.51.100.0/24"}
+	b.Set(bad)
+	if f := b.Config().Tenants["shop"].Frontends[0]; len(f.Sources) != 1 || f.IdleTimeout != 0 {
+		t.Errorf("got %+v, want the previous frontend with the new source range", f)
+	}
+}

@@ -41,6 +41,7 @@ func TestOnServer(t *testing.T) {
 		{"every bound", testEveryBound},
 		{"size limits", testSizeLimits},
 		{"costliest ports", testCostliestPorts},
+		{"generated Services", testGeneratedServices},
 		{"immutability", testImmutability},
 		{"defaults", testDefaults},
 		{"unknown fields", testUnknownFields},

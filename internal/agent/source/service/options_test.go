@@ -1,0 +1,61 @@
+package service_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/proxy/proxytest"
+	"fairlead.dev/fairlead/internal/translate"
+	v1 "k8s.io/api/core/v1"
+)
+
+func TestProxyProtocolPerPort(t *testing.T) {
+	for ports, want := range map[string][]string{
+		"":      {"https", "https check", "ssh", "ssh check"},
+		"https": {"https", "https check"},
+		"443":   {"https", "https check"},
+		"http3": nil,
+	} {
+		s := web(annotated("fairlead.dev/proxy-protocol", "V2"), annotated("fairlead.dev/proxy-protocol-ports", ports))
+		s.Spec.Ports = []v1.ServicePort{
+			{Name: "https", Port: 443, NodePort: 30001}, {Name: "http3", Port: 443, Protocol: v1.ProtocolUDP, NodePort: 30001}, {Name: "ssh", Port: 22, NodePort: 30002},
+		}
+		l, address := proxytest.LoadBalancer("shop", "web", "192.0.2.7")
+		address.Spec.Holders[0].Ports = []string{"TCP/22", "TCP/443", "UDP/443"}
+		class := proxytest.Class()
+		w := service.Build(s, class.Name, nil)
+		l.Spec = w.Spec
+		snapshot := translate.Build(translate.Objects{
+			LoadBalancers: []*clusterv1.LoadBalancer{l}, Classes: []*v1alpha1.LoadBalancerClass{class}, Addresses: []*v1alpha1.Address{address},
+		}, translate.Options{ProxyPool: class.Spec.Proxy.Pool}).Tenants["shop"]
+		var got []string
+		for _, f := range snapshot.Frontends {
+			if f.ProxyProtocol == 2 {
+				got = append(got, f.Name)
+			}
+			if snapshot.Pools[f.Pool].Check.ProxyProtocol == 2 {
+				got = append(got, fmt.Sprint(f.Name, " check"))
+			}
+		}
+		slices.Sort(got)
+		if len(snapshot.Frontends) != 3 || !slices.Equal(got, want) || (len(w.Problems) > 0) != (want == nil) {
+			t.Errorf("ports %q: %d frontends, problems %+v, header on %q, want %q", ports, len(snapshot.Frontends), w.Problems, got, want)
+		}
+	}
+}
+
+func TestIdleTimeoutAnnotation(t *testing.T) {
+	w := service.Build(web(annotated("fairlead.dev/idle-timeout", "10m")), "", nil)
+	if d := w.Spec.IdleTimeout; d == nil || d.Duration != 10*time.Minute {
+		t.Errorf("idle timeout = %v, want 10m", d)
+	}
+	w = service.Build(web(annotated("fairlead.dev/idle-timeout", "10")), "", nil)
+	if w.Spec.IdleTimeout != nil || len(w.Problems) != 1 || len(w.Spec.Ports) == 0 {
+		t.Errorf("got %+v, want a served Service with one problem", w)
+	}
+}

@@ -1,0 +1,59 @@
+package syncer
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"testing"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/client/fake"
+	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
+)
+
+func TestRejectedRestrictionFailsClosed(t *testing.T) {
+	scheme, err := kubeclient.Scheme()
+	if err != nil {
+		t.Fatal(err)
+	}
+	type spec = clusterv1.LoadBalancerSpec
+	const old = "10.0.0.0/16"
+	otherRange := func(s spec) bool { return s.SourceRanges[0] != old }
+	for name, c := range map[string]struct {
+		rejects         func(spec) bool
+		next, wantRange string
+		wantPorts       int
+	}{
+		"another field is rejected":    {func(s spec) bool { return len(s.Ports) > 1 }, "10.0.0.0/24", "10.0.0.0/24", 1},
+		"a narrower range is rejected": {otherRange, "10.0.0.0/24", old, 0},
+		"a wider range is rejected":    {otherRange, "10.0.0.0/8", old, 1},
+	} {
+		stored := LoadBalancer("web", nil, spec{Ports: []clusterv1.Port{{Port: 80}}, SourceRanges: []string{old}})
+		hub := fake.NewClientBuilder().WithScheme(scheme).WithInterceptorFuncs(interceptor.Funcs{
+			Apply: func(_ context.Context, _ client.WithWatch, o runtime.ApplyConfiguration, _ ...client.ApplyOption) error {
+				l := &clusterv1.LoadBalancer{}
+				data, err := json.Marshal(o)
+				if err := errors.Join(err, json.Unmarshal(data, l)); err != nil {
+					t.Fatal(err)
+				}
+				if c.rejects(l.Spec) {
+					return apierrors.NewForbidden(schema.GroupResource{}, l.Name, errors.New("denied by a policy"))
+				}
+				stored = l
+				return nil
+			},
+		}).Build()
+		w := NewWriter(&Env{Hub: hub, Namespace: "t", Log: slog.New(slog.DiscardHandler), Metrics: NewMetrics("t")})
+		desired := LoadBalancer("web", nil, spec{Ports: []clusterv1.Port{{Port: 80}, {Port: 81}}, SourceRanges: []string{c.next}})
+		_, err := w.Apply(t.Context(), Objects{Primary: &Change{Desired: desired, Current: stored}})
+		if !apierrors.IsForbidden(err) || len(stored.Spec.Ports) != c.wantPorts || stored.Spec.SourceRanges[0] != c.wantRange {
+			t.Errorf("%s: got error %v and spec %+v", name, err, stored.Spec)
+		}
+	}
+}
