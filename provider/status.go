@@ -292,6 +292,8 @@ func (s Supports) validate(w Desired, l *clusterv1.LoadBalancer) *diag.Problem {
 		return unsupported("spec.sessionAffinity")
 	case w.ProxyProtocol != "" && !s.ProxyProtocol:
 		return unsupported("spec.proxyProtocol")
+	case w.ProxyProtocol != "" && len(l.Spec.ProxyProtocolPorts) > 0:
+		return unsupported("spec.proxyProtocolPorts")
 	}
 	return nil
 }

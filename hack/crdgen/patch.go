@@ -23,6 +23,7 @@ const (
 	maxExact = 1<<53 - 1
 
 	maxSelector = 64
+	maxVersion  = 64 // length of a resource version
 	maxLabel    = 63
 	maxKey      = 317  // length of a label or annotation key, including its prefix
 	maxValue    = 4096 // length of an annotation value
@@ -86,6 +87,9 @@ func eachSchema(s *apiextensionsv1.JSONSchemaProps, f func(*apiextensionsv1.JSON
 // addLimits sets default limits on fields that have none from kubebuilder markers, so that the API
 // server rejects values that are very large or that Go cannot decode.
 func addLimits(s *apiextensionsv1.JSONSchemaProps) {
+	if versions, ok := s.Properties["appliedResourceVersions"]; ok {
+		versions.AdditionalProperties.Schema.MaxLength = ptr.To(int64(maxVersion))
+	}
 	switch {
 	case isLabelSelector(s):
 		limitLabelSelector(s)

@@ -81,6 +81,7 @@ type testEnv struct {
 	manager                 *fakeManager
 	agentHub, agentTenant   *rest.Config
 	filter                  service.Filter
+	nodeAddressType         v1.NodeAddressType
 	log                     *slog.Logger
 	healthAddress           string // takes effect when the agent next starts
 	stop                    func()
@@ -190,7 +191,7 @@ func (w *testEnv) start() {
 	go func() {
 		ended <- app.RunAgentWith(ctx, w.agentTenant, w.agentHub, app.AgentOptions{
 			HubNamespace: w.hubNamespace, Tenant: w.hubNamespace, Filter: w.filter, LeaderElection: app.DefaultLeaderElection(),
-			Logger: w.log, HealthAddress: w.healthAddress,
+			Logger: w.log, HealthAddress: w.healthAddress, NodeAddressType: w.nodeAddressType,
 		})
 	}()
 	w.stop = func() {

@@ -128,3 +128,14 @@ func TestNodeMustHaveBeenReady(t *testing.T) {
 	w.patchNode("n2", "status", `{"status":{"conditions":[{"type":"Ready","status":"True"}]}}`)
 	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving", "n3/10.0.0.3/Serving")
 }
+
+func TestNodeAddressType(t *testing.T) {
+	w := newTestEnv(t)
+	w.stop()
+	w.nodeAddressType = v1.NodeExternalIP
+	w.start()
+	w.addNode("n1", "10.0.0.1")
+	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving")
+	w.patchNode("n1", "status", `{"status":{"addresses":[{"type":"InternalIP","address":"10.0.0.1"},{"type":"ExternalIP","address":"192.0.2.1"}]}}`)
+	w.waitForGroup("nodes-0", "n1/192.0.2.1/Serving")
+}

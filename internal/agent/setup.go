@@ -14,6 +14,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/apiretry"
 	"github.com/go-logr/logr"
 	"github.com/prometheus/client_golang/prometheus"
+	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/rest"
 	"sigs.k8s.io/controller-runtime/pkg/cache"
@@ -42,6 +43,8 @@ type Options struct {
 	Filter   service.Filter
 	Scheme   *runtime.Scheme
 	Logger   *slog.Logger
+	// NodeAddressType is the preferred type of Node address. It defaults to InternalIP.
+	NodeAddressType v1.NodeAddressType
 	// SetupMachines adds the controllers for Cluster API Machines. Set it only in a management
 	// cluster that is not the hub. If it is nil, the agent syncs only Services and their targets.
 	SetupMachines machine.SetupFunc
@@ -105,7 +108,7 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 	env := &syncer.Env{
 		Tenant: mgr.GetClient(), TenantLive: mgr.GetAPIReader(), Hub: hub.GetClient(), HubLive: hub.GetAPIReader(),
 		Namespace: o.HubNamespace, ClusterUID: b.clusterUID, HubUID: b.hubUID,
-		Defaults: d, Emit: events.emit, Log: o.Logger, Metrics: m,
+		NodeAddressType: o.NodeAddressType, Defaults: d, Emit: events.emit, Log: o.Logger, Metrics: m,
 	}
 	env.Conflicts = syncer.NewConflictGuard(env)
 	env.Tenant = env.Conflicts

@@ -18,6 +18,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"github.com/go-logr/logr"
 	"github.com/prometheus/client_golang/prometheus"
+	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/uuid"
@@ -43,6 +44,8 @@ type AgentOptions struct {
 	// Tenant is the name of the Tenant object in the hub. It defaults to HubNamespace.
 	Tenant string
 	Filter service.Filter
+	// NodeAddressType is the preferred type of Node address. It defaults to InternalIP.
+	NodeAddressType v1.NodeAddressType
 	// Management is for a Cluster API management cluster that is not the hub. The agent then also
 	// copies LoadBalancers that target Machines to the hub.
 	Management bool
@@ -63,6 +66,9 @@ var errNoHubNamespace = errors.New("cannot determine this cluster's namespace in
 
 // RunAgent runs the agent until ctx is canceled.
 func RunAgent(ctx context.Context, o AgentOptions) error {
+	if t := o.NodeAddressType; t != "" && t != v1.NodeInternalIP && t != v1.NodeExternalIP {
+		return fmt.Errorf("invalid --node-address-type %q; use InternalIP or ExternalIP", t)
+	}
 	tenant, err := kubeclient.LoadConfig(o.Kubeconfig, o.Context, "agent")
 	if err != nil {
 		return err
@@ -110,7 +116,7 @@ func RunAgentWith(ctx context.Context, tenant, hub *rest.Config, o AgentOptions)
 	}
 	options := agent.Options{
 		Tenant: tenant, Hub: hub, HubNamespace: o.HubNamespace, TenantName: o.Tenant,
-		Instance: host + "_" + string(uuid.NewUUID()), Filter: o.Filter,
+		Instance: host + "_" + string(uuid.NewUUID()), Filter: o.Filter, NodeAddressType: o.NodeAddressType,
 		Scheme: scheme, Logger: o.Logger,
 	}
 	lock, err := leaderLock(tenant, v1alpha1.AgentLease)

@@ -122,7 +122,12 @@ func targetStage(o *Objects, namespace, name string, n *corev1.Node, g *v1alpha1
 	r := Stage{Name: "target", State: Broken}
 	if g == nil {
 		r.Reason, r.Message = clusterv1.ReasonNoTargets, fmt.Sprintf("no TargetGroup in namespace %s has a target named %s", namespace, name)
-		r.Fix = "Run kubectl get nodes in the tenant cluster. If the Node exists and has an address, check the agent's logs."
+		r.Fix = "Run kubectl get nodes in the tenant cluster. If the Node is Ready and has an address, check the agent's logs."
+		if n != nil {
+			if t, why := node.Target(n); why == "" && !*t.Ready {
+				r.Message, r.Fix = "the Node is NotReady, and gets traffic only after it has been Ready once", "Find the cause with: kubectl describe node "+name
+			}
+		}
 		return r
 	}
 	t := &g.Spec.Targets[i]
@@ -137,7 +142,7 @@ func targetStage(o *Objects, namespace, name string, n *corev1.Node, g *v1alpha1
 		case reason != "":
 		case desired.UID != t.UID:
 			r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, r.Message+": the Node was recreated; waiting for the agent to sync it"
-		case !slices.Equal(desired.Addresses, t.Addresses):
+		case !slices.Equal(desired.Addresses, t.Addresses) && !slices.Equal(node.Addresses(n, corev1.NodeExternalIP), t.Addresses):
 			r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, r.Message+": waiting for the agent to sync the Node's addresses"
 		case desired.State != t.State && !(desired.State == v1alpha1.TargetServing && t.State == ""):
 			r.State, r.Reason, r.Message = Waiting, clusterv1.ReasonPending, r.Message+": waiting for the agent to set the state to "+string(desired.State)

@@ -234,6 +234,12 @@ func evaluateTargets(o *Objects, l *clusterv1.LoadBalancer, s *lb.Snapshot) []ev
 	_, class := o.classOf(l)
 	proxies := proxyViews(o, class.Spec.Proxy.Pool)
 	checkNames := healthCheckNames(s)
+	notReady := map[string]bool{}
+	for _, g := range translate.SelectedGroups(l, o.TargetGroups) {
+		for _, t := range g.Spec.Targets {
+			notReady[t.UID] = isAgentNodeGroup(g) && t.Ready != nil && !*t.Ready
+		}
+	}
 	var out []evaluatedTarget
 	for _, m := range snapshotTargets(s) {
 		j := evaluatedTarget{id: targetID{l.Namespace, m.GroupUID, m.UID}, name: m.Name, address: m.Address.String(), state: OK, text: "active", since: inactiveSince(o, l.Namespace, &m)}
@@ -260,6 +266,9 @@ func evaluateTargets(o *Objects, l *clusterv1.LoadBalancer, s *lb.Snapshot) []ev
 					details = append(details, strings.TrimSpace(fmt.Sprintf("%s %s %s", v.Name, e.Check, e.Message)))
 				}
 			}
+		}
+		if notReady[m.UID] {
+			details = append(details, "the Node is NotReady")
 		}
 		if len(details) > 0 {
 			j.text += ": " + strings.Join(details, "; ")

@@ -13,7 +13,7 @@ import (
 // can use on it.
 const (
 	MaxHolders = 64
-	MaxPorts   = 100
+	MaxPorts   = 1000
 )
 
 // chooser holds the state of one Decide call. It chooses a LoadBalancer's addresses one IP family

@@ -226,6 +226,10 @@ func (s Socket) String() string {
 	return fmt.Sprintf("%s/%s", netip.AddrPortFrom(s.Address, s.Port), s.Protocol)
 }
 
+// DefaultUDPIdleTimeout applies to UDP flows whose Frontend sets no idle timeout. It is the minimum
+// that RFC 4787 requires of a NAT.
+const DefaultUDPIdleTimeout = 2 * time.Minute
+
 // Frontend is one port of one LoadBalancer on one address.
 type Frontend struct {
 	ID FrontendID

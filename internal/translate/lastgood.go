@@ -2,6 +2,7 @@ package translate
 
 import (
 	"maps"
+	"net/netip"
 	"slices"
 
 	"fairlead.dev/fairlead/internal/lb"
@@ -41,7 +42,7 @@ func (n *namespace) applyDataplaneCheck(opts Options) {
 				continue
 			}
 			at, _ := findFrontend(from, f.ID)
-			f = from.Frontends[at]
+			f = n.withSources(from.Frontends[at], f.Sources)
 		}
 		p := from.Pools[f.Pool]
 		c, family := n.selectionForPool(p)
@@ -55,6 +56,22 @@ func (n *namespace) applyDataplaneCheck(opts Options) {
 	}
 	n.snapshot = reuseSnapshot(n.snapshot, &next)
 	n.retain(keep)
+}
+
+// withSources returns f with the given source ranges. A restriction takes effect even if the rest
+// of the update is rejected.
+func (n *namespace) withSources(f *lb.Frontend, sources []netip.Prefix) *lb.Frontend {
+	if slices.Equal(f.Sources, sources) {
+		return f
+	}
+	next := *f
+	next.Sources = sources
+	if n.snapshot != nil {
+		if at, ok := findFrontend(n.snapshot, f.ID); ok && n.snapshot.Frontends[at].Equal(&next) {
+			return n.snapshot.Frontends[at]
+		}
+	}
+	return &next
 }
 
 // retain keeps the targets of the given selectors up to date even if no LoadBalancer uses them

@@ -118,7 +118,6 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 
 func (in *inputs) frontend(p clusterv1.Port, g allocatedSocket, pool lb.PoolID, sources []netip.Prefix) *lb.Frontend {
 	l := in.object
-	version, _ := proxyProtocol(l)
 	return &lb.Frontend{
 		ID: lb.FrontendID{
 			Tenant: lb.TenantID(l.Namespace), LoadBalancer: l.Name,
@@ -126,7 +125,7 @@ func (in *inputs) frontend(p clusterv1.Port, g allocatedSocket, pool lb.PoolID, 
 		},
 		Name: p.Name, Pool: pool, Class: in.class.Name, Sources: sources,
 		IdleTimeout:   firstDuration(0, l.Spec.IdleTimeout),
-		ProxyProtocol: version,
+		ProxyProtocol: portProxyProtocol(l, p),
 		AssignAddress: in.class.Spec.Proxy.AssignAddresses && !g.onHost,
 	}
 }
@@ -165,8 +164,8 @@ func (in *inputs) pool(p clusterv1.Port, f family) *lb.Pool {
 		out.Zone = in.zone
 	}
 	out.Check = effectiveCheck(protocol(p), out.Port, targetsAPIServers(l), validOrNil(l.Spec.HealthCheck), in.selected.check, validOrNil(defaultsOf(in.class).HealthCheck))
-	if version, _ := proxyProtocol(l); protocol(p) == lb.TCP && out.Check.Port == out.Port && out.Check.Kind != lb.CheckNone {
-		out.Check.ProxyProtocol = version
+	if out.Check.Kind != lb.CheckNone {
+		out.Check.ProxyProtocol = checkProxyProtocol(l, out.Check.Port)
 	}
 	return out
 }

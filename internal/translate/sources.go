@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/lb"
 )
 
 // sources holds the allowed client ranges per IP family. A nil slice allows all clients, and an
@@ -85,4 +86,24 @@ func proxyProtocol(l *clusterv1.LoadBalancer) (int, bool) {
 		return 2, true
 	}
 	return 0, false
+}
+
+// portProxyProtocol returns the PROXY protocol version of port p, or 0 for none.
+func portProxyProtocol(l *clusterv1.LoadBalancer, p clusterv1.Port) int {
+	if only := l.Spec.ProxyProtocolPorts; protocol(p) != lb.TCP || len(only) > 0 && !slices.Contains(only, p.Port) {
+		return 0
+	}
+	version, _ := proxyProtocol(l)
+	return version
+}
+
+// checkProxyProtocol returns the PROXY protocol version that targets expect on a TCP target port.
+// The health check of one port can probe the target port of another.
+func checkProxyProtocol(l *clusterv1.LoadBalancer, targetPort uint16) int {
+	for _, p := range Ports(l) {
+		if portNumber(cmp.Or(p.TargetPort, p.Port)) == targetPort && protocol(p) == lb.TCP {
+			return portProxyProtocol(l, p)
+		}
+	}
+	return 0
 }

@@ -162,7 +162,7 @@ func (f *validator) validatePorts(l *clusterv1.LoadBalancer) {
 		lb.Protocol
 		int32
 	}
-	seen := map[key]bool{}
+	seen, names := map[key]bool{}, map[string]bool{}
 	for i, p := range Ports(l) {
 		x, field := f.forPort(p), fmt.Sprintf("spec.ports[%d]", i)
 		k := key{protocol(p), p.Port}
@@ -181,8 +181,10 @@ func (f *validator) validatePorts(l *clusterv1.LoadBalancer) {
 			x.reject(field+".mode", clusterv1.ReasonNotSupported, "mode %s is not supported yet; use TCP", p.Mode)
 		case p.TLS != nil:
 			x.reject(field+".tls", clusterv1.ReasonNotSupported, "TLS termination is not supported yet; remove tls and terminate TLS at the targets")
+		case p.Name != "" && names[p.Name]: // A CEL rule for this would exceed the cost budget.
+			x.reject(field+".name", clusterv1.ReasonInvalid, "another port is also named %q; use unique names", p.Name)
 		}
-		seen[k] = true
+		seen[k], names[p.Name] = true, true
 		f.problems = append(f.problems, x.problems...)
 	}
 }

@@ -271,3 +271,11 @@ func TestMessagesAreTruncated(t *testing.T) {
 		}
 	}
 }
+
+func TestDuplicatePortNameRejectsSecondPort(t *testing.T) {
+	l := validLoadBalancer()
+	l.Spec.Ports = []clusterv1.Port{{Name: "a", Port: 80}, {Name: "a", Port: 81}}
+	if got := Validate(l, validClass(), nil); len(got) != 1 || got[0].Field != "spec.ports[1].name" {
+		t.Errorf("got %+v, want a problem with the second name", got)
+	}
+}

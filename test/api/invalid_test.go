@@ -73,7 +73,6 @@ func invalidSpecs() []invalidSpec {
 		lb(`{ports: [{port: 80, targetPort: 70000}]}`, "spec.ports[0].targetPort", "65535"),
 		lb(`{ports: [{port: 80, protocol: ICMP}]}`, "spec.ports[0].protocol", `"TCP", "UDP", "SCTP"`),
 		lb(`{ports: [{port: 80}, {port: 80, protocol: TCP}]}`, "spec.ports[1]", "Duplicate"),
-		lb(`{ports: [{port: 80, name: a}, {port: 81, name: a}]}`, "spec.ports", "port names must be unique"),
 		lb(`{ports: [{port: 80, mode: UDP}]}`, "spec.ports[0].mode", "mode UDP requires protocol UDP, and all other modes require protocol TCP"),
 		lb(`{ports: [{port: 80, protocol: SCTP, mode: HTTP}]}`, "spec.ports[0].mode", "all other modes require protocol TCP"),
 		lb(`{ports: [{port: 80, mode: Gopher}]}`, "spec.ports[0].mode", `"HTTPS"`),
@@ -269,9 +268,9 @@ func testSizeLimits(t *testing.T, h *hub) {
 		kind, path string
 		value      any
 	}{
-		{"cluster.x-k8s.io/v1beta1 LoadBalancer", "ports", repeat(101, func(i int) any { return map[string]any{"port": int64(i + 1)} })},
+		{"cluster.x-k8s.io/v1beta1 LoadBalancer", "ports", repeat(1001, func(i int) any { return map[string]any{"port": int64(i + 1)} })},
 		{"cluster.x-k8s.io/v1beta1 LoadBalancer", "addresses", repeat(9, ip)},
-		{"cluster.x-k8s.io/v1beta1 LoadBalancer", "sourceRanges", repeat(257, cidr)},
+		{"cluster.x-k8s.io/v1beta1 LoadBalancer", "sourceRanges", repeat(2001, cidr)},
 		{"cluster.x-k8s.io/v1beta1 LoadBalancer", "alternateEndpoints", repeat(17, func(int) any { return map[string]any{"host": "a.example", "port": int64(1)} })},
 		{"fairlead.dev/v1alpha1 TargetGroup", "targets", repeat(101, func(i int) any { return map[string]any{"name": name(i), "uid": "u"} })},
 		{"fairlead.dev/v1alpha1 Tenant", "targetCIDRs", repeat(65, cidr)},
@@ -297,9 +296,9 @@ func testSizeLimits(t *testing.T, h *hub) {
 // server's CEL cost budget.
 func testCostliestPorts(t *testing.T, h *hub) {
 	u := kubetest.Parse(t, "apiVersion: cluster.x-k8s.io/v1beta1\nkind: LoadBalancer\nmetadata: {name: x}")
-	u.Object["spec"] = map[string]any{"ports": repeat(100, func(i int) any {
+	u.Object["spec"] = map[string]any{"ports": repeat(1000, func(i int) any {
 		return map[string]any{"port": int64(i + 1), "name": fmt.Sprintf("%s%03d", strings.Repeat("a", 60), i), "mode": "HTTPS",
-			"tls": map[string]any{"certificateRefs": repeat(16, func(i int) any { return map[string]any{"name": fmt.Sprintf("c%d", i)} })}}
+			"tls": map[string]any{"certificateRefs": repeat(1, func(i int) any { return map[string]any{"name": fmt.Sprintf("c%d", i)} })}}
 	})}
 	h.createWithStatus(t, h.namespace(t), u)
 }

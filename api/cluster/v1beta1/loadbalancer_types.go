@@ -4,6 +4,12 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
+// The maximum lengths of a LoadBalancer's spec.ports and spec.sourceRanges.
+const (
+	MaxPorts        = 1000
+	MaxSourceRanges = 2000
+)
+
 // Role is the purpose of a LoadBalancer. Only a ControlPlane LoadBalancer provides the API server
 // endpoint of a Cluster.
 //
@@ -326,8 +332,7 @@ type LoadBalancerSpec struct {
 	// ports lists the ports to serve. For the ControlPlane role, it defaults to one TCP port that
 	// forwards endpoint.port (or 6443) to 6443.
 	// +optional
-	// +kubebuilder:validation:MaxItems=100
-	// +kubebuilder:validation:XValidation:rule="self.all(p, !has(p.name) || p.name == '' || self.exists_one(q, has(q.name) && q.name == p.name))",message="port names must be unique"
+	// +kubebuilder:validation:MaxItems=1000
 	// +listType=map
 	// +listMapKey=port
 	// +listMapKey=protocol
@@ -373,7 +378,7 @@ type LoadBalancerSpec struct {
 	IPFamilies []IPFamily `json:"ipFamilies,omitempty"`
 	// sourceRanges restricts clients to these CIDRs. If it is empty, all clients are allowed.
 	// +optional
-	// +kubebuilder:validation:MaxItems=256
+	// +kubebuilder:validation:MaxItems=2000
 	// +kubebuilder:validation:items:MaxLength=49
 	// +kubebuilder:validation:XValidation:rule="self.all(r, isCIDR(r))",message="sourceRanges must be CIDRs, such as 192.0.2.0/24"
 	// +listType=atomic
@@ -392,11 +397,18 @@ type LoadBalancerSpec struct {
 	// zones are ignored.
 	// +optional
 	TrafficDistribution TrafficDistribution `json:"trafficDistribution,omitempty"`
-	// proxyProtocol is the version of the PROXY protocol header to send to targets. By default, none
-	// is sent.
+	// proxyProtocol is the version of the PROXY protocol header to send to the targets of TCP ports.
+	// By default, none is sent.
 	// +optional
 	// +kubebuilder:validation:Enum="";V1;V2
 	ProxyProtocol string `json:"proxyProtocol,omitempty"`
+	// proxyProtocolPorts limits proxyProtocol to the TCP ports with these numbers. Defaults to all.
+	// +optional
+	// +kubebuilder:validation:MaxItems=1000
+	// +kubebuilder:validation:items:Minimum=1
+	// +kubebuilder:validation:items:Maximum=65535
+	// +listType=atomic
+	ProxyProtocolPorts []int32 `json:"proxyProtocolPorts,omitempty"`
 	// drainTimeout is how long connections to a removed target stay open. 0s means no limit. Defaults
 	// to the class's drainTimeout.
 	// +optional
@@ -405,7 +417,7 @@ type LoadBalancerSpec struct {
 	// +kubebuilder:validation:MaxLength=32
 	DrainTimeout *metav1.Duration `json:"drainTimeout,omitempty"`
 	// idleTimeout is how long a connection without traffic stays open. The default, 0s, means no
-	// limit, except that UDP flows then use the data plane's timeout.
+	// limit, except that UDP flows then expire after 2m.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('720h')",message="idleTimeout must be a duration between 0s and 720h, such as 1h"
 	// +kubebuilder:validation:Type=string
@@ -488,7 +500,7 @@ type LoadBalancerStatus struct {
 	Addresses []LoadBalancerAddress `json:"addresses,omitempty"`
 	// ports reports the state of each port.
 	// +optional
-	// +kubebuilder:validation:MaxItems=100
+	// +kubebuilder:validation:MaxItems=1000
 	// +listType=map
 	// +listMapKey=port
 	// +listMapKey=protocol

@@ -201,7 +201,7 @@ type Holder struct {
 	Name string `json:"name"`
 	// ports lists the ports that the LoadBalancer uses, such as TCP/80.
 	// +optional
-	// +kubebuilder:validation:MaxItems=100
+	// +kubebuilder:validation:MaxItems=1000
 	// +kubebuilder:validation:items:Pattern=`^(TCP|UDP|SCTP)/[0-9]{1,5}$`
 	// +kubebuilder:validation:items:MaxLength=10
 	// +listType=atomic

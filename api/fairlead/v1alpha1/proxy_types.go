@@ -270,7 +270,7 @@ type AddressClaim struct {
 	LoadBalancer string `json:"loadBalancer"`
 	// ports lists the served ports, such as TCP/80.
 	// +optional
-	// +kubebuilder:validation:MaxItems=100
+	// +kubebuilder:validation:MaxItems=1000
 	// +kubebuilder:validation:items:Pattern=`^(TCP|UDP|SCTP)/[0-9]{1,5}$`
 	// +kubebuilder:validation:items:MaxLength=10
 	// +listType=atomic

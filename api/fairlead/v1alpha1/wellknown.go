@@ -71,6 +71,11 @@ const (
 	AnnotationAddressPool = "fairlead.dev/address-pool"
 	// AnnotationProxyProtocol on a tenant's Service is the PROXY protocol version for its targets, V1 or V2.
 	AnnotationProxyProtocol = "fairlead.dev/proxy-protocol"
+	// AnnotationProxyProtocolPorts on a tenant's Service limits the PROXY protocol to a
+	// comma-separated list of TCP port names or numbers.
+	AnnotationProxyProtocolPorts = "fairlead.dev/proxy-protocol-ports"
+	// AnnotationIdleTimeout on a tenant's Service sets how long idle connections and UDP flows last.
+	AnnotationIdleTimeout = "fairlead.dev/idle-timeout"
 	// AnnotationTargetType on a tenant's Service overrides the Tenant's target type: Pod or NodePort.
 	AnnotationTargetType = "fairlead.dev/target-type"
 	// AnnotationDrainTimeout on a tenant's Service sets how long connections to a removed target stay

@@ -68,6 +68,8 @@ type Env struct {
 	Defaults           Defaults
 	// Conflicts is the client behind Tenant, or nil if competing writers are not detected.
 	Conflicts *ConflictGuard
+	// NodeAddressType is the preferred type of Node address. It defaults to InternalIP.
+	NodeAddressType v1.NodeAddressType
 	// Emit records an event in the tenant cluster without blocking.
 	Emit    func(Event)
 	Log     *slog.Logger

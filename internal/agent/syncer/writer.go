@@ -135,6 +135,9 @@ func (w *Writer) Apply(ctx context.Context, set Objects) (Result, error) {
 		_, inSync, primaryErr := apply(*primary)
 		res.InSync, err = inSync, cmp.Or(primaryErr, err)
 	}
+	if set.Primary != nil && (isRejection(err) || primary == nil) {
+		w.restrict(ctx, *set.Primary)
+	}
 	if err == nil && res.RequeueAfter == 0 {
 		err = w.delete(ctx, set.Obsolete...)
 	}

@@ -13,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/translate"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -90,7 +91,11 @@ func (s *Backend) ensure(ctx context.Context, w Desired) (backend.ResourceState,
 		}
 		return stateOf(have), s.prune(ctx, have, nil)
 	}
+	before := have
 	have, blocked, err := s.ensureService(ctx, ref, w, have)
+	if err == nil && blocked != nil && before != nil && isOwnedBy(before, ref.Name) && policy.NarrowsSources(before.Spec.LoadBalancerSourceRanges, w.LoadBalancer.Spec.SourceRanges) {
+		err = s.prune(ctx, before, nil) // The Service still admits clients that are now excluded.
+	}
 	if err != nil || blocked != nil {
 		return s.blockedState(ctx, ref, have, blocked, err)
 	}

@@ -41,7 +41,8 @@ func NewDesired(l, hubCopy *clusterv1.LoadBalancer) Desired {
 			Ports:      translate.Ports(&clusterv1.LoadBalancer{Spec: *s}), HealthCheck: healthCheck(s), FailOpen: s.FailOpen,
 			Addresses: requestedAddresses(l, hubCopy), AddressPools: s.AddressPools, IPFamilyPolicy: s.IPFamilyPolicy, IPFamilies: s.IPFamilies,
 			SourceRanges: s.SourceRanges, SessionAffinity: s.SessionAffinity, SessionAffinityTimeout: s.SessionAffinityTimeout,
-			TrafficDistribution: s.TrafficDistribution, ProxyProtocol: s.ProxyProtocol, DrainTimeout: s.DrainTimeout, IdleTimeout: s.IdleTimeout,
+			TrafficDistribution: s.TrafficDistribution, ProxyProtocol: s.ProxyProtocol, ProxyProtocolPorts: s.ProxyProtocolPorts,
+			DrainTimeout: s.DrainTimeout, IdleTimeout: s.IdleTimeout,
 		},
 	}
 }

@@ -254,5 +254,5 @@ func (f *flow) idleTimeout() time.Duration {
 	if t := f.front.config.Load().IdleTimeout; t > 0 {
 		return t
 	}
-	return DefaultFlowIdleTimeout
+	return lb.DefaultUDPIdleTimeout
 }

@@ -11,8 +11,6 @@ import (
 )
 
 const (
-	// DefaultFlowIdleTimeout is the idle timeout of UDP flows whose frontend sets none.
-	DefaultFlowIdleTimeout = time.Minute
 	// DefaultMaxFlows is the default limit on UDP flows. Each flow uses a file descriptor.
 	DefaultMaxFlows = 1 << 16
 	// datagramSize is large enough for any UDP datagram.

@@ -33,6 +33,7 @@ func factories() []dataplanetest.Factory {
 			},
 			Addresses: dataplanetest.Routed,
 			Limits: map[string]string{
+				"IdleTimeout":  "an idle connection expires silently, and the client is reset when it next sends",
 				"ConnectRetry": "the kernel does not retry connections; a failed target is excluded once its health check fails",
 			},
 		},

@@ -79,6 +79,14 @@ func streamScenarios() []scenario {
 				}
 				w.expectAlive("the busy connection", busy)
 			},
+			fallback: func(w *testEnv, p *proxy) {
+				s := idleTimeoutService()
+				s.front.IdleTimeout = 2 * time.Second
+				p.apply(s)
+				idle := w.dial(vip(1, 80))
+				time.Sleep(s.front.IdleTimeout + time.Second) // Polling would keep the connection active.
+				w.waitClosed("the idle connection is reset", idle)
+			},
 		},
 		{
 			name: "ProxyProtocol1", description: "PROXY protocol version 1, including health checks", targets: 1,

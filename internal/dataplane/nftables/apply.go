@@ -122,11 +122,12 @@ func (d *Dataplane) reload() error {
 		s.have, s.listed = g.slots, g.listed && r.current
 		d.dirty.slotTables[s] = struct{}{}
 	}
+	d.sources = newSourceLists(r)
 	for at, have := range r.sockets {
 		s := d.socket(at)
 		s.have = &route{
-			mark: have.mark, inFrontends: have.inFrontends, inRestrictedFrontends: have.inRestrictedFrontends, port: have.port, hasPort: have.hasPort, restricted: have.restricted,
-			sources: have.sources, comment: have.comment, id: idOf(have.comment, at), drainTimeout: d.o.OrphanTimeout,
+			mark: have.mark, inFrontends: have.inFrontends, inRestrictedFrontends: have.inRestrictedFrontends, port: have.port, hasPort: have.hasPort, idle: have.idle,
+			sources: d.sources.byKey[have.sources], comment: have.comment, id: idOf(have.comment, at), drainTimeout: d.o.OrphanTimeout,
 		}
 		if g := d.byMark[have.mark]; g != nil {
 			s.have.tag = g.tag
@@ -357,13 +358,19 @@ func (d *Dataplane) revertTenants(tenants map[lb.TenantID]bool, message string) 
 // equal reports whether both routes produce the same nftables set elements.
 func (r *route) equal(have *route) bool {
 	return have != nil && r.inFrontends == have.inFrontends && r.inRestrictedFrontends == have.inRestrictedFrontends && r.mark == have.mark && r.hasPort == have.hasPort && r.port == have.port &&
-		r.restricted == have.restricted && r.comment == have.comment && slices.Equal(r.sources, have.sources)
+		r.idle == have.idle && r.comment == have.comment && r.sources == have.sources
 }
 
 // revertSocket discards the pending change to load balancer port s, which keeps forwarding as
 // before.
+//
+// If the change has new source ranges, the port is closed instead.
 func (d *Dataplane) revertSocket(s *socket) {
-	s.want = s.have
+	if s.have != nil && s.want.sources != nil && s.want.sources != s.have.sources {
+		s.want = nil
+	} else {
+		s.want = s.have
+	}
 	d.updateSocketRefs(s)
 }
 
@@ -377,6 +384,7 @@ func (d *Dataplane) buildChange() *change {
 	for s := range d.dirty.sockets {
 		s.appendDiff(c, d.layout)
 	}
+	d.sources.appendDiff(c, d.dirty.sockets)
 	hostAddresses := sync.OnceValues(d.listHostAddresses)
 	for a := range d.dirty.vips {
 		a.appendDiff(c, d.layout.familyOf(a.addr).vips)
@@ -401,6 +409,7 @@ func (d *Dataplane) buildChange() *change {
 // replaced.
 func (d *Dataplane) markCommitted() replacedState {
 	replaced := replacedState{routes: map[*socket]*route{}}
+	d.sources.markCommitted(d.dirty.sockets)
 	for s := range d.dirty.slotTables {
 		if len(s.have) > 0 {
 			replaced.slots = append(replaced.slots, replacedSlots{s, s.have})

@@ -86,14 +86,17 @@ func (l *layout) vipChain(w *ruleWriter, f *family) chain {
 	others := w.protocols()
 	others.Invert = true
 	c := chain{name: f.vip, rules: [][]expr.Any{{l4proto(1), others, &expr.Verdict{Kind: expr.VerdictReturn}}}}
-	for _, p := range ipProtocols {
-		c.rules = append(c.rules, join(isProtocol(p), f.match(), f.loadFrontendKey(), []expr.Any{
-			lookup(f.restricted),
-			network(1, f.daddr, f.addrLen), transport(f.registers.proto, 2, 2), network(f.registers.port, f.saddr, f.addrLen),
-			&expr.Lookup{SourceRegister: 1, SetName: f.sources[p].name, Invert: true}, goTo(chainDenied),
-		}))
-	}
 	c.rules = append(c.rules,
+		// nft cannot express a lookup whose key is the result of another, so the ID of the source list
+		// passes through the conntrack mark. The next rule overwrites it.
+		join(f.match(), f.loadFrontendKey(), []expr.Any{
+			&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: f.restricted.name},
+			&expr.Ct{Key: expr.CtKeyMARK, Register: 1, SourceRegister: true},
+			&expr.Ct{Key: expr.CtKeyMARK, Register: 1},
+			&expr.Byteorder{SourceRegister: 1, DestRegister: 1, Op: expr.ByteorderHton, Len: 4, Size: 4},
+			network(9, f.saddr, f.addrLen),
+			&expr.Lookup{SourceRegister: 1, SetName: f.sources.name, Invert: true}, goTo(chainDenied),
+		}),
 		f.markBy(f.restrictedFrontends),
 		// No load balancer uses this port. If Fairlead added the address to the host, reject the
 		// connection so that it cannot reach host services such as SSH.
@@ -111,8 +114,8 @@ func isInitialSYN() []expr.Any {
 	return tcpFlags(flagFin|flagSyn|flagRst|flagAck, flagSyn, expr.CmpOpEq)
 }
 
-// selectTargetChain chooses the target for a connection. After the check of the tenant's limit,
-// the first rule is a fast path for new TCP connections.
+// selectTargetChain checks the tenant's limit, sets the connection's idle timeout and chooses its
+// target, with a fast path for new TCP connections.
 //
 // A connection that fails over from another proxy can continue if the source IP is preserved,
 // because it hashes to the same target. A masqueraded connection would change its source address,
@@ -123,6 +126,7 @@ func (l *layout) selectTargetChain(w *ruleWriter, f *family) chain {
 		limit = [][]expr.Any{{&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, lookup(l.limited), goTo(chainOverLimit)}}
 	}
 	return chain{name: f.selectChain, rules: append(limit, [][]expr.Any{
+		join(f.match(), f.loadFrontendKey(), []expr.Any{&expr.Lookup{SourceRegister: 1, DestRegister: unix.NFT_REG_VERDICT, IsDestRegSet: true, SetName: f.idleTimeouts.name}}),
 		join(markBits(markHashClientIP, 0, expr.CmpOpEq), f.selectTarget(isInitialSYN(), true)),
 		join(markBits(markPreserveSource, 0, expr.CmpOpEq), isMidStream(), []expr.Any{goTo(chainUnknownConnection)}),
 		join(markBits(markHashClientIP, 0, expr.CmpOpEq), f.selectTarget(w.isSupportedProtocol(), true)),

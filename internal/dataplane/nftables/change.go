@@ -18,6 +18,7 @@ type owner struct {
 type element struct {
 	key, last, value []byte
 	comment          string
+	jump             string // the chain that an element of a verdict map jumps to
 	owner            owner
 }
 
@@ -30,10 +31,12 @@ type change struct {
 	deleteTable         bool
 	deletes, adds       [][]element
 	numDeletes, numAdds int
+	// timeouts holds the idle timeouts whose chains the added elements need.
+	timeouts map[idleTimeout]bool
 }
 
 func newChange(l *layout) *change {
-	return &change{layout: l, deletes: make([][]element, len(l.sets)+1), adds: make([][]element, len(l.sets)+1)}
+	return &change{layout: l, timeouts: map[idleTimeout]bool{}, deletes: make([][]element, len(l.sets)+1), adds: make([][]element, len(l.sets)+1)}
 }
 
 func (c *change) empty() bool { return !c.createTable && c.numDeletes+c.numAdds == 0 }
@@ -55,6 +58,12 @@ func (c *change) add(s *set, o owner, key, value []byte, comment string) {
 
 func (c *change) addRange(s *set, o owner, first, last []byte) {
 	c.adds[s.id] = append(c.adds[s.id], element{key: first, last: last, owner: o})
+	c.numAdds++
+}
+
+func (c *change) addIdleTimeout(s *set, o owner, key []byte, t idleTimeout) {
+	c.adds[s.id] = append(c.adds[s.id], element{key: key, jump: t.chain(), owner: o})
+	c.timeouts[t] = true
 	c.numAdds++
 }
 
@@ -95,6 +104,9 @@ func (c *change) commit(conn *nl.Conn) error {
 			b.Add(unix.NFT_MSG_DELTABLE, 0, unix.NFPROTO_INET, tableAttrs(c.layout.table))
 		}
 		c.layout.addTo(b, c.layout.version)
+	}
+	for t := range c.timeouts {
+		t.addTo(b, c.layout.table)
 	}
 	var positions []elementPosition
 	for _, s := range c.layout.sets {
@@ -154,6 +166,14 @@ func (e *element) encode(a *nl.Attrs) {
 	}
 	if e.value != nil {
 		appendData(a, unix.NFTA_SET_ELEM_DATA, e.value)
+	}
+	if e.jump != "" {
+		data := a.Begin(unix.NFTA_SET_ELEM_DATA)
+		jump := a.Begin(unix.NFTA_DATA_VERDICT)
+		a.U32(unix.NFTA_VERDICT_CODE, unix.NFT_JUMP&0xffffffff)
+		a.String(unix.NFTA_VERDICT_CHAIN, e.jump)
+		a.End(jump)
+		a.End(data)
 	}
 	if e.comment != "" {
 		a.Bytes(nftaElemUserdata, encodeComment(e.comment))

@@ -15,8 +15,8 @@ const (
 )
 
 // Check reports unsupported settings. It rejects frontends that use the PROXY protocol, and reports
-// that idle timeouts are ignored.
-func (*Dataplane) Check(s *lb.Snapshot) []lb.Problem {
+// the idle timeouts that it ignores.
+func (d *Dataplane) Check(s *lb.Snapshot) []lb.Problem {
 	var out []lb.Problem
 	for _, f := range s.Frontends {
 		if f.ProxyProtocol != 0 {
@@ -24,9 +24,9 @@ func (*Dataplane) Check(s *lb.Snapshot) []lb.Problem {
 				"the nftables data plane does not support the PROXY protocol; disable it, or use a load balancer class with another data plane"))
 			continue
 		}
-		if f.IdleTimeout != 0 {
+		if f.IdleTimeout != 0 && d.idleTimeoutOf(f).seconds == 0 {
 			p := problem(f.ID, "spec.idleTimeout", reasonNotSupported,
-				"the nftables data plane ignores the idle timeout and uses the host's conntrack timeouts (sysctl net.netfilter.nf_conntrack_*_timeout*); remove the setting, or use a load balancer class with another data plane")
+				fmt.Sprintf("the proxy host cannot set an idle timeout for %s ports, so its default applies; remove the setting, or ask the hub administrator for another load balancer class", f.ID.Protocol))
 			p.Effect = lb.Degraded
 			out = append(out, p)
 		}

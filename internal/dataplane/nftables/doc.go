@@ -28,7 +28,7 @@
 // The rules are ordered to keep the common case short: a failed lookup costs twice as much as a
 // successful one, while a bit test is almost free. Frontends with source ranges are therefore
 // stored in a separate map, restricted_frontends4, which is only consulted after a miss in
-// frontends4.
+// frontends4. Frontends with the same ranges share one list in sources4.
 //
 // A frontend without targets rejects clients with a TCP reset, or ICMP port unreachable for UDP and
 // SCTP. So do the unallocated ports of a load balancer address, unless the address is the host's

@@ -172,7 +172,7 @@ func TestRejectionLimitAffectsOneTenant(t *testing.T) {
 	}
 	w.apply(p(1, "198.18.0.1:80"))
 	listed := w.run(w.host, "nft", "list", "table", "inet", "fairlead")
-	listed = strings.Replace(listed, "set restricted4 {\n", "set restricted4 {\n\t\tsize 2\n", 1)
+	listed = strings.Replace(listed, "map restricted4 {\n", "map restricted4 {\n\t\tsize 2\n", 1)
 	w.load("delete table inet fairlead\n" + listed)
 	w.restart()
 	o := w.apply(p(70, "198.18.0.1:81"))

@@ -6,7 +6,6 @@ import (
 	"hash/fnv"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
@@ -40,11 +39,10 @@ type family struct {
 	// restrictedFrontends replaces the frontends map for load balancer ports that accept only certain
 	// client IP ranges. The rules consult it after checking the client's address.
 	restrictedFrontends *set
-	restricted          *set
-	// sources holds one set of allowed source ranges per IP protocol number. A single set with the
-	// protocol in its key would be simpler, but nft 1.0.6 cannot load a saved ruleset with such a set
-	// on Linux 7.3.
-	sources                     map[byte]*set
+	// restricted maps each such port to the ID of its sourceList, and sources holds the ranges by ID.
+	restricted, sources *set
+	// idleTimeouts maps a port to the chain that sets its conntrack timeout.
+	idleTimeouts                *set
 	registers                   registers
 	vip, selectChain, translate string // chain names
 }
@@ -89,7 +87,7 @@ type set struct {
 	timeout time.Duration
 }
 
-func (s *set) isMap() bool { return s.dataLen > 0 }
+func (s *set) isMap() bool { return s.dataType != 0 }
 
 // layout describes the static part of the table: its sets, chains and rules, without set elements.
 type layout struct {
@@ -150,15 +148,9 @@ func (l *layout) newFamily(f family) *family {
 	f.assigned = l.add(&set{name: "assigned" + f.suffix, keyType: f.addrType, keyLen: uint32(f.addrLen), userdata: userdataNet})
 	f.targetAddrs = l.add(&set{name: "targets" + f.suffix, keyType: f.addrType, keyLen: uint32(f.addrLen), userdata: userdataNet})
 	f.restrictedFrontends = l.add(&set{name: "restricted_frontends" + f.suffix, keyType: frontend, keyLen: length, dataType: typeMark, dataLen: 4, counter: true, userdata: userdataHostData})
-	f.restricted = l.add(&set{name: "restricted" + f.suffix, keyType: frontend, keyLen: length})
-	f.sources = map[byte]*set{}
-	for _, p := range ipProtocols {
-		f.sources[p] = l.add(&set{
-			name:    "sources" + f.suffix + "_" + strings.ToLower(string(protocolOf(p))),
-			keyType: concat(f.addrType, typeService, f.addrType), keyLen: 2*uint32(f.addrLen) + 4,
-			interval: []uint32{uint32(f.addrLen), 2, uint32(f.addrLen)},
-		})
-	}
+	f.restricted = l.add(&set{name: "restricted" + f.suffix, keyType: frontend, keyLen: length, dataType: typeMark, dataLen: 4, userdata: userdataHostData})
+	f.sources = l.add(&set{name: "sources" + f.suffix, keyType: concat(typeMark, f.addrType), keyLen: 4 + uint32(f.addrLen), interval: []uint32{4, uint32(f.addrLen)}})
+	f.idleTimeouts = l.add(&set{name: "idle_timeouts" + f.suffix, keyType: frontend, keyLen: length, dataType: unix.NFT_DATA_VERDICT})
 	return &f
 }
 
@@ -231,18 +223,6 @@ func targetPortKey(p uint16) []byte {
 }
 
 func portValue(p uint16) []byte { return binary.BigEndian.AppendUint16(nil, p) }
-
-// sourceRange returns the first and last key of the nftables set interval that allows clients in
-// prefix p to connect to s.
-func sourceRange(s lb.Socket, p netip.Prefix) (first, last []byte) {
-	first = slices.Concat(s.Address.AsSlice(), portValue(s.Port), []byte{0, 0}, p.Addr().AsSlice())
-	last = slices.Clone(first)
-	at := len(last) - len(p.Addr().AsSlice())
-	for i := p.Bits(); i < p.Addr().BitLen(); i++ {
-		last[at+i/8] |= 0x80 >> (i % 8)
-	}
-	return first, last
-}
 
 func u32le(v uint32) []byte { return binary.NativeEndian.AppendUint32(nil, v) }
 

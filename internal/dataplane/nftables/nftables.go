@@ -34,6 +34,8 @@ type Dataplane struct {
 	// counts and evictions are the limiter's netlink connections, and usage is its last result.
 	counts, evictions *nl.Conn
 	usage             atomic.Pointer[map[lb.TenantID]dataplane.Usage]
+	// hasTimeouts is true if the kernel supports conntrack timeouts per connection.
+	hasTimeouts bool
 
 	changed      chan struct{}
 	scanRequests chan struct{}
@@ -71,6 +73,7 @@ type Dataplane struct {
 	// draining.
 	serving map[tenantTarget]int
 	marks   *markAllocator
+	sources *sourceLists
 	dirty   dirty
 	// rejected maps each frontend that could not be configured to the cause.
 	rejected map[lb.FrontendID]lb.Problem
@@ -137,6 +140,7 @@ func New(o Options) (*Dataplane, error) {
 		d.release()
 		return nil, err
 	}
+	d.hasTimeouts = supportsTimeouts(d.tables)
 	d.metrics = newMetrics(d, o.Registerer)
 	return d, nil
 }

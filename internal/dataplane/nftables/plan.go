@@ -413,13 +413,13 @@ func (d *Dataplane) route(s *socket) *route {
 	delete(d.rejected, f.f.ID)
 	r := &route{
 		id: f.f.ID, class: f.f.Class, mark: f.pool.slotTable.mark, tag: f.pool.slotTable.tag, port: p.Port, hasPort: true,
-		comment: frontendComment(f.f.ID), drainTimeout: p.DrainTimeout, assign: f.f.AssignAddress,
+		comment: frontendComment(f.f.ID), drainTimeout: p.DrainTimeout, assign: f.f.AssignAddress, idle: d.idleTimeoutOf(f.f),
 	}
 	if len(f.f.Sources) == 0 {
 		r.inFrontends = true
 	} else {
-		r.inRestrictedFrontends, r.restricted = true, true
-		r.sources = sourcesOf(s.key, f.f.Sources)
+		r.inRestrictedFrontends = true
+		r.sources = d.sources.ensure(d.layout.familyOf(s.key.Address), f.f.Sources)
 	}
 	return r
 }

@@ -23,20 +23,20 @@ type kernelState struct {
 	slotTables                  map[mark]*kernelSlotTable
 	vips, assigned, targetAddrs map[netip.Addr]bool
 	targetPorts                 map[uint16]bool
+	// sources holds the first and last address of each range of each source list.
+	sources map[sourceListKey][]string
 }
 
 type kernelSocket struct {
 	mark                               mark
 	port                               uint16
 	inFrontends, inRestrictedFrontends bool
-	hasPort, restricted                bool
-	sources                            []sourceKeys
+	hasPort                            bool
+	sources                            sourceListKey
+	idle                               idleTimeout
 	comment                            string
 	accepts                            uint64
 }
-
-// sourceKeys holds the nftables set keys for the first and last address of an allowed source range.
-type sourceKeys struct{ first, last string }
 
 type kernelSlotTable struct {
 	comment string
@@ -80,6 +80,7 @@ func (l *layout) read(c *nl.Conn) (*kernelState, error) {
 
 func (l *layout) readOnce(c *nl.Conn) (*kernelState, error) {
 	r := &kernelState{sockets: map[lb.Socket]*kernelSocket{}, slotTables: map[mark]*kernelSlotTable{}, vips: map[netip.Addr]bool{}, assigned: map[netip.Addr]bool{}, targetAddrs: map[netip.Addr]bool{}, targetPorts: map[uint16]bool{}}
+	r.sources = map[sourceListKey][]string{}
 	var foreign bool
 	err := c.Dump(nl.Tables<<8|unix.NFT_MSG_GETTABLE, nl.Header(unix.NFPROTO_INET, 0), nil, nl.HeaderLen, func(_ []byte, a nl.Attrs) error {
 		var name, note string
@@ -176,10 +177,16 @@ func decode(e []byte) (out dumpedElement) {
 	return out
 }
 
+// decodeValue returns a value, or the chain name of a verdict.
 func decodeValue(v []byte) []byte {
 	for t, b := range nl.Attrs(v).All() {
 		if t == unix.NFTA_DATA_VALUE {
 			return b
+		}
+		for t, name := range nl.Attrs(b).All() {
+			if t == unix.NFTA_VERDICT_CHAIN {
+				return name
+			}
 		}
 	}
 	return nil
@@ -240,20 +247,18 @@ func (r *kernelState) familyRecorder(f *family, set *set) func(dumpedElement) {
 			}
 		}
 	}
-	for p, sources := range f.sources {
-		if set != sources {
-			continue
-		}
-		return func(e dumpedElement) {
-			if len(e.key) != int(set.keyLen) {
-				return
-			}
-			a, _ := netip.AddrFromSlice(e.key[:f.addrLen])
-			s := r.socket(lb.Socket{Address: a, Protocol: protocolOf(p), Port: binary.BigEndian.Uint16(e.key[f.addrLen:])})
-			s.sources = append(s.sources, sourceKeys{string(e.key), cmp.Or(string(e.last), string(e.key))})
-		}
-	}
 	switch set {
+	case f.sources:
+		return func(e dumpedElement) {
+			if len(e.key) == int(set.keyLen) {
+				k := sourceListKey{f, binary.BigEndian.Uint32(e.key)}
+				r.sources[k] = append(r.sources[k], string(e.key[4:])+cmp.Or(string(e.last), string(e.key))[4:])
+			}
+		}
+	case f.idleTimeouts:
+		return func(e dumpedElement) {
+			withSocket(e, func(s *kernelSocket) { s.idle = parseIdleChain(decodeString(e.value)) })
+		}
 	case f.frontends, f.restrictedFrontends:
 		return func(e dumpedElement) {
 			withSocket(e, func(s *kernelSocket) {
@@ -270,7 +275,9 @@ func (r *kernelState) familyRecorder(f *family, set *set) func(dumpedElement) {
 			})
 		}
 	case f.restricted:
-		return func(e dumpedElement) { withSocket(e, func(s *kernelSocket) { s.restricted = true }) }
+		return func(e dumpedElement) {
+			withSocket(e, func(s *kernelSocket) { s.sources = sourceListKey{f, uint32(markOf(e.value))} })
+		}
 	case f.slots:
 		return func(e dumpedElement) {
 			a, ok := netip.AddrFromSlice(e.value)

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -139,7 +140,7 @@ func (d *Dataplane) matches(r *kernelState) bool {
 		len(r.assigned) == countAll(d.vips, func(a *address) bool { return a.haveAssigned && r.assigned[a.addr] }, func(a *address) bool { return a.haveAssigned }) &&
 		len(r.targetAddrs) == countAll(d.targetAddrs, func(a *address) bool { return a.have && r.targetAddrs[a.addr] }, func(a *address) bool { return a.have }) &&
 		len(r.targetPorts) == countAll(d.targetPorts, func(t *targetPort) bool { return t.have && r.targetPorts[t.port] }, func(t *targetPort) bool { return t.have })
-	if !same {
+	if !same || !maps.EqualFunc(d.sources.byKey, newSourceLists(r).byKey, func(a, b *sourceList) bool { return a.bounds == b.bounds }) {
 		return false
 	}
 	sockets, slotTables := 0, 0
@@ -182,16 +183,8 @@ func countAll[K comparable, V any](all map[K]V, found, expected func(V) bool) (n
 // matches reports whether s, the nftables set and map elements of one load balancer port,
 // implements route r.
 func (r *route) matches(s *kernelSocket) bool {
-	if s == nil || s.mark != r.mark || s.port != r.port || s.inFrontends != r.inFrontends || s.inRestrictedFrontends != r.inRestrictedFrontends || s.hasPort != r.hasPort ||
-		s.restricted != r.restricted || s.comment != r.comment || len(s.sources) != len(r.sources) {
-		return false
-	}
-	for _, k := range s.sources {
-		if !slices.Contains(r.sources, k) {
-			return false
-		}
-	}
-	return true
+	return s != nil && s.mark == r.mark && s.port == r.port && s.inFrontends == r.inFrontends && s.inRestrictedFrontends == r.inRestrictedFrontends && s.hasPort == r.hasPort &&
+		s.comment == r.comment && s.sources == r.sources.key() && s.idle == r.idle
 }
 
 // checkGeneration reads the kernel's counter of nftables ruleset changes, and recreates the table

@@ -62,12 +62,7 @@ func (l *layout) addTo(b *nl.Batch, version string) {
 	a.Bytes(nftaTableUserdata, encodeComment(commentPrefix+version))
 	b.Add(unix.NFT_MSG_NEWTABLE, unix.NLM_F_CREATE, unix.NFPROTO_INET, a)
 	for _, name := range []string{counterNoTarget, counterDenied, counterUnknownConnection} {
-		var a nl.Attrs
-		a.String(unix.NFTA_OBJ_TABLE, l.table)
-		a.String(unix.NFTA_OBJ_NAME, name)
-		a.U32(unix.NFTA_OBJ_TYPE, objectCounter)
-		a.End(a.Begin(unix.NFTA_OBJ_DATA))
-		b.Add(unix.NFT_MSG_NEWOBJ, unix.NLM_F_CREATE, unix.NFPROTO_INET, a)
+		addObject(b, l.table, name, objectCounter, nil)
 	}
 	for _, s := range l.sets {
 		l.addSet(b, s)
@@ -83,6 +78,15 @@ func (l *layout) addTo(b *nl.Batch, version string) {
 			w.addRule(c.name, r)
 		}
 	}
+}
+
+func addObject(b *nl.Batch, table, name string, kind uint32, data nl.Attrs) {
+	var a nl.Attrs
+	a.String(unix.NFTA_OBJ_TABLE, table)
+	a.String(unix.NFTA_OBJ_NAME, name)
+	a.U32(unix.NFTA_OBJ_TYPE, kind)
+	a.Bytes(unix.NFTA_OBJ_DATA|unix.NLA_F_NESTED, data)
+	b.Add(unix.NFT_MSG_NEWOBJ, unix.NLM_F_CREATE, unix.NFPROTO_INET, a)
 }
 
 func (l *layout) addSet(b *nl.Batch, s *set) {

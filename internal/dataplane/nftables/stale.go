@@ -19,7 +19,7 @@ func (d *Dataplane) flushChangedRoutes(replaced replacedState) {
 		if old == nil {
 			continue
 		}
-		newSources := s.have != nil && s.have.restricted && (!old.restricted || !slices.Equal(old.sources, s.have.sources))
+		newSources := s.have != nil && s.have.sources != nil && s.have.sources != old.sources
 		if newSources || udp && !old.equal(s.have) {
 			d.drains.flushes[flush{tag: old.tag}] = 0
 		}

@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"fmt"
 	"net/netip"
-	"slices"
 	"strings"
 	"time"
 
@@ -135,8 +134,9 @@ type route struct {
 	// inRestrictedFrontends if it is in the map for ports with source ranges. Exactly one is true
 	// unless another program modified the table.
 	inFrontends, inRestrictedFrontends bool
-	hasPort, restricted                bool
-	sources                            []sourceKeys
+	hasPort                            bool
+	sources                            *sourceList // nil if all clients are allowed
+	idle                               idleTimeout
 	comment                            string
 	drainTimeout                       time.Duration
 	assign                             bool
@@ -188,33 +188,6 @@ func frontendComment(id lb.FrontendID) string {
 func idOf(comment string, s lb.Socket) lb.FrontendID {
 	tenant, name, _ := strings.Cut(comment, "/")
 	return lb.FrontendID{Tenant: lb.TenantID(tenant), LoadBalancer: name, Address: s.Address, Protocol: s.Protocol, Port: s.Port}
-}
-
-// sourcesOf converts the allowed client prefixes of s to nftables set intervals. It skips a prefix
-// if its IP family differs from that of s, or if another prefix contains it.
-func sourcesOf(s lb.Socket, prefixes []netip.Prefix) []sourceKeys {
-	matching := make([]netip.Prefix, 0, len(prefixes))
-	for _, p := range prefixes {
-		if p.IsValid() && p.Addr().Is4() == s.Address.Is4() {
-			matching = append(matching, p.Masked())
-		}
-	}
-	slices.SortFunc(matching, func(a, b netip.Prefix) int {
-		if c := a.Addr().Compare(b.Addr()); c != 0 {
-			return c
-		}
-		return a.Bits() - b.Bits()
-	})
-	var out []sourceKeys
-	var last netip.Prefix
-	for _, p := range matching {
-		if last.IsValid() && last.Contains(p.Addr()) {
-			continue
-		}
-		first, end := sourceRange(s, p)
-		out, last = append(out, sourceKeys{string(first), string(end)}), p
-	}
-	return out
 }
 
 func (s *slotTable) slotsOf(h lb.Health) []netip.Addr {
@@ -291,31 +264,20 @@ func (s *socket) appendDiff(c *change, l *layout) {
 			c.add(f.ports, o, key, portValue(want.port), "")
 		}
 	}
-	if have.restricted != want.restricted {
-		if have.restricted {
+	if have.sources != want.sources {
+		if have.sources != nil {
 			c.delete(f.restricted, o, key)
-		} else {
-			c.add(f.restricted, o, key, nil, "")
+		}
+		if want.sources != nil {
+			c.add(f.restricted, o, key, u32le(want.sources.id), "")
 		}
 	}
-	if slices.Equal(have.sources, want.sources) {
-		return
-	}
-	sources := f.sources[protocolNumber(s.key.Protocol)]
-	keep := map[sourceKeys]bool{}
-	for _, k := range want.sources {
-		keep[k] = true
-	}
-	for _, k := range have.sources {
-		if keep[k] {
-			delete(keep, k)
-		} else {
-			c.deleteRange(sources, o, []byte(k.first), []byte(k.last))
+	if have.idle != want.idle {
+		if have.idle.seconds > 0 {
+			c.delete(f.idleTimeouts, o, key)
 		}
-	}
-	for _, k := range want.sources {
-		if keep[k] {
-			c.addRange(sources, o, []byte(k.first), []byte(k.last))
+		if want.idle.seconds > 0 {
+			c.addIdleTimeout(f.idleTimeouts, o, key, want.idle)
 		}
 	}
 }

@@ -147,6 +147,7 @@ func (c *content) finish() {
 		return cmp.Or(cmp.Compare(priority(a.State), priority(b.State)), cmp.Compare(a.TargetGroup, b.TargetGroup), cmp.Compare(a.Target, b.Target), cmp.Compare(a.Address, b.Address), cmp.Compare(a.Check, b.Check), cmp.Compare(a.TargetUID, b.TargetUID), cmp.Compare(a.GroupUID, b.GroupUID))
 	})
 	c.truncateAddresses()
+	c.mergeRejected()
 	if len(c.Rejected) > MaxEntries {
 		c.Rejected, c.Truncated = c.Rejected[:MaxEntries], true
 	}
@@ -156,6 +157,26 @@ func (c *content) finish() {
 	if len(c.Targets) > MaxEntries {
 		c.Targets, c.Truncated = c.Targets[:MaxEntries], true
 	}
+}
+
+// mergeRejected shortens an overlong list by reporting each LoadBalancer with very many rejected
+// ports as rejected entirely. Truncating the report would block the whole namespace.
+func (c *content) mergeRejected() {
+	if len(c.Rejected) <= MaxEntries {
+		return
+	}
+	counts := map[string]int{}
+	for _, p := range c.Rejected {
+		counts[p.LoadBalancer]++
+	}
+	for i := range c.Rejected {
+		if p := &c.Rejected[i]; counts[p.LoadBalancer] > MaxEntries/10 {
+			p.Port, p.Protocol = 0, ""
+		}
+	}
+	c.Rejected = slices.CompactFunc(c.Rejected, func(a, b v1alpha1.FrontendProblem) bool {
+		return a.LoadBalancer == b.LoadBalancer && a.Port == 0 && b.Port == 0
+	})
 }
 
 func compareFrontends(a, b v1alpha1.FrontendProblem) int {

@@ -154,3 +154,14 @@ func TestTruncationKeepsGoneEntries(t *testing.T) {
 		t.Errorf("truncated = %v, targets = %d, first = %+v; want a full list that starts with Gone", c.Truncated, len(c.Targets), c.Targets[0])
 	}
 }
+
+func TestManyRejectedPortsDoNotTruncateReport(t *testing.T) {
+	c := &content{Rejected: []v1alpha1.FrontendProblem{{LoadBalancer: "web", Port: 80}}}
+	for port := range int32(1000) {
+		c.Rejected = append(c.Rejected, v1alpha1.FrontendProblem{LoadBalancer: "sip", Port: port + 1})
+	}
+	c.finish()
+	if want := []v1alpha1.FrontendProblem{{LoadBalancer: "sip"}, {LoadBalancer: "web", Port: 80}}; c.Truncated || !slices.Equal(c.Rejected, want) {
+		t.Errorf("truncated = %v, rejected = %+v; want %+v", c.Truncated, c.Rejected, want)
+	}
+}

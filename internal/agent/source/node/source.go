@@ -130,7 +130,6 @@ func (r *nodes) apply(ctx context.Context, list *v1alpha1.TargetGroupList) (sync
 	if err := r.Tenant.List(ctx, all); err != nil {
 		return syncer.Result{}, fmt.Errorf("listing Nodes: %w", err)
 	}
-	targets, lasts := r.targets(all)
 	groups := map[int]*v1alpha1.TargetGroup{}
 	have := map[int][]v1alpha1.Target{}
 	for i := range list.Items {
@@ -142,11 +141,12 @@ func (r *nodes) apply(ctx context.Context, list *v1alpha1.TargetGroupList) (sync
 	}
 	// Include writes that have not reached the cache yet.
 	var requeueAfter time.Duration
-	for index := range indices(have, len(targets)) {
+	for index := range indices(have, len(all.Items)) {
 		if last, wait := syncer.Pending(r.writer, GroupName(index), groups[index]); last != nil {
 			have[index], requeueAfter = last.Spec.Targets, wait
 		}
 	}
+	targets, lasts := r.targets(all, have)
 	retained, annotations, until := r.retainTargets(have, groups[0], all)
 	set := syncer.Objects{RequeueAfter: syncer.Soonest(syncer.Soonest(requeueAfter, lasts), until)}
 	targets = append(targets, retained...)
@@ -191,16 +191,27 @@ func indices(have map[int][]v1alpha1.Target, targets int) map[int]struct{} {
 // targets converts Nodes to targets. A Node with the cluster autoscaler's scale-down taint is
 // drained for at most MaxScaleDownDrain; requeueAfter is the time until the next such drain ends.
 // The caller must hold r.mu.
-func (r *nodes) targets(all *v1.NodeList) (targets []v1alpha1.Target, requeueAfter time.Duration) {
+func (r *nodes) targets(all *v1.NodeList, have map[int][]v1alpha1.Target) (targets []v1alpha1.Target, requeueAfter time.Duration) {
 	now := time.Now()
+	// The TargetGroups record which Nodes have been Ready, so this survives a restart.
+	wasReady := map[string]bool{}
+	for _, group := range have {
+		for _, t := range group {
+			wasReady[t.UID] = true
+		}
+	}
 	scalingDown := map[string]ScaleDownTaint{}
 	for i := range all.Items {
 		n := &all.Items[i]
 		t, why := Target(n)
+		if why == "" && !ready(n) && !wasReady[t.UID] {
+			why = "the Node has not been Ready yet"
+		}
 		if why != "" {
 			r.Log.Debug("excluding Node from load balancing", "node", n.Name, "reason", why)
 			continue
 		}
+		t.Addresses = Addresses(n, r.NodeAddressType)
 		if d := ScaleDownTaintOf(n, r.scalingDown[t.UID], now); d != (ScaleDownTaint{}) {
 			scalingDown[t.UID] = d
 		}
@@ -242,7 +253,7 @@ func (r *nodes) retainTargets(have map[int][]v1alpha1.Target, first *v1alpha1.Ta
 func sameTarget(a, b *v1.Node) bool {
 	x, whyX := Target(a)
 	y, whyY := Target(b)
-	return whyX == whyY && equality.Semantic.DeepEqual(x, y) && SameScaleDownTaint(a, b)
+	return whyX == whyY && equality.Semantic.DeepEqual(x, y) && SameScaleDownTaint(a, b) && slices.Equal(a.Status.Addresses, b.Status.Addresses)
 }
 
 func isGroup(g *v1alpha1.TargetGroup) bool {

@@ -20,7 +20,7 @@ func Target(n *v1.Node) (t v1alpha1.Target, why string) {
 	case lifecycle.Excluded(n.Labels):
 		return t, "the Node has the label " + v1.LabelNodeExcludeBalancers
 	}
-	addresses := addresses(n)
+	addresses := Addresses(n, v1.NodeInternalIP)
 	if len(addresses) == 0 {
 		return t, "the Node has no IP address yet"
 	}
@@ -48,11 +48,11 @@ func ready(n *v1.Node) bool {
 	})
 }
 
-// addresses returns the Node's first address of each IP family, preferring internal addresses.
-func addresses(n *v1.Node) []string {
+// Addresses returns the Node's first address of each IP family, preferring the given type.
+func Addresses(n *v1.Node, preferred v1.NodeAddressType) []string {
 	var out []string
 	var has4, has6 bool
-	for _, kind := range []v1.NodeAddressType{v1.NodeInternalIP, v1.NodeExternalIP} {
+	for _, kind := range []v1.NodeAddressType{preferred, v1.NodeInternalIP, v1.NodeExternalIP} {
 		for _, x := range n.Status.Addresses {
 			a, err := netip.ParseAddr(x.Address)
 			if x.Type != kind || err != nil {

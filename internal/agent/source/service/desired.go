@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -47,8 +48,8 @@ type Desired struct {
 	Pods []v1alpha1.Target
 }
 
-// maxDrain is the longest drainTimeout that the hub accepts.
-const maxDrain = 720 * time.Hour
+// maxTimeout is the longest drain or idle timeout that the hub accepts.
+const maxTimeout = 720 * time.Hour
 
 // Build returns the desired LoadBalancer for a Service with node port targets. existing is the
 // current LoadBalancer, or nil.
@@ -97,9 +98,12 @@ func newDesired(s *v1.Service, class, targets string) *Desired {
 
 func (w *Desired) setOptions(s *v1.Service) {
 	w.setAffinity(s)
-	w.setDrainTimeout(s)
+	w.Spec.DrainTimeout = w.timeout(s, v1alpha1.AnnotationDrainTimeout)
+	w.Spec.IdleTimeout = w.timeout(s, v1alpha1.AnnotationIdleTimeout)
 	w.setSourceRanges(s)
 	w.setProxyProtocol(s)
+	w.enforceLimits()
+	w.setProxyProtocolPorts(s)
 }
 
 // setIPFamilies copies the Service's IP families to the LoadBalancer, because the Service's node
@@ -183,18 +187,19 @@ func (w *Desired) setAffinity(s *v1.Service) {
 	}
 }
 
-func (w *Desired) setDrainTimeout(s *v1.Service) {
-	text := strings.TrimSpace(s.Annotations[v1alpha1.AnnotationDrainTimeout])
+// timeout parses a duration annotation. It returns nil if the annotation is unset or invalid.
+func (w *Desired) timeout(s *v1.Service, annotation string) *metav1.Duration {
+	text := strings.TrimSpace(s.Annotations[annotation])
 	if text == "" {
-		return
+		return nil
 	}
 	d, err := time.ParseDuration(text)
-	if err != nil || d < 0 || d > maxDrain {
-		w.Problems = append(w.Problems, Problem{Field: "metadata.annotations[" + v1alpha1.AnnotationDrainTimeout + "]", Reason: clusterv1.ReasonInvalid,
-			Message: fmt.Sprintf("%q is not a duration between 0s and 720h, so the default drain timeout is used; use a value such as 5m", text)})
-		return
+	if err != nil || d < 0 || d > maxTimeout {
+		w.Problems = append(w.Problems, Problem{Field: "metadata.annotations[" + annotation + "]", Reason: clusterv1.ReasonInvalid,
+			Message: fmt.Sprintf("%q is not a duration between 0s and 720h, so the default timeout is used; use a value such as 5m", text)})
+		return nil
 	}
-	w.Spec.DrainTimeout = &metav1.Duration{Duration: d}
+	return &metav1.Duration{Duration: d}
 }
 
 func (w *Desired) setSourceRanges(s *v1.Service) {
@@ -217,6 +222,28 @@ func (w *Desired) setProxyProtocol(s *v1.Service) {
 		w.Spec.ProxyProtocol = strings.ToUpper(text)
 	default:
 		w.reject("metadata.annotations["+v1alpha1.AnnotationProxyProtocol+"]", fmt.Sprintf("%q is not a PROXY protocol version; use V1 or V2, or remove the annotation", text))
+	}
+}
+
+// setProxyProtocolPorts limits the PROXY protocol to the ports that the Service lists, if any.
+func (w *Desired) setProxyProtocolPorts(s *v1.Service) {
+	listed := splitList(s.Annotations[v1alpha1.AnnotationProxyProtocolPorts])
+	if len(listed) == 0 || len(w.Spec.Ports) == 0 {
+		return
+	}
+	matched := map[string]bool{}
+	for _, p := range w.Spec.Ports {
+		if number := strconv.Itoa(int(p.Port)); p.Protocol == clusterv1.ProtocolTCP && (slices.Contains(listed, p.Name) || slices.Contains(listed, number)) {
+			w.Spec.ProxyProtocolPorts = append(w.Spec.ProxyProtocolPorts, p.Port)
+			matched[p.Name], matched[number] = true, true
+		}
+	}
+	if w.Spec.ProxyProtocol = cmp.Or(w.Spec.ProxyProtocol, "V2"); len(matched) == 0 {
+		w.Spec.ProxyProtocol = ""
+	}
+	if i := slices.IndexFunc(listed, func(port string) bool { return !matched[port] }); i >= 0 {
+		w.Problems = append(w.Problems, Problem{Field: "metadata.annotations[" + v1alpha1.AnnotationProxyProtocolPorts + "]", Reason: clusterv1.ReasonInvalid,
+			Message: fmt.Sprintf("%q is not a TCP port of the Service and was ignored; use a name or number from spec.ports", listed[i])})
 	}
 }
 

@@ -31,7 +31,7 @@ var serviceFields = map[string]string{
 	"spec.sessionAffinityTimeout": "spec.sessionAffinityConfig",
 	"spec.sourceRanges":           "spec.loadBalancerSourceRanges",
 	"metadata.namespace":          "",
-	"spec.idleTimeout":            "",
+	"spec.idleTimeout":            "annotation " + v1alpha1.AnnotationIdleTimeout,
 	"spec.proxy":                  "",
 	"spec.selector":               "",
 	"spec.targets":                "",

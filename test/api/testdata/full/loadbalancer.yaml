@@ -27,6 +27,7 @@ spec:
   sessionAffinityTimeout: 3h0m0s
   trafficDistribution: PreferSameZone
   proxyProtocol: V2
+  proxyProtocolPorts: [443]
   drainTimeout: 5m0s
   idleTimeout: 1h0m0s
 status:

@@ -1,0 +1,93 @@
+package nftables
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"fairlead.dev/fairlead/internal/dataplane/nl"
+	"fairlead.dev/fairlead/internal/lb"
+	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+)
+
+// Constants of ct timeout objects.
+const (
+	objectTimeout = 7
+
+	nftaTimeoutFamily, nftaTimeoutProtocol, nftaTimeoutData = 1, 2, 3
+
+	timeoutUDPUnreplied, timeoutUDPReplied, timeoutTCPEstablished = 1, 2, 3
+)
+
+// idleTimeout is a conntrack timeout. The zero value leaves the host's timeouts in effect.
+//
+// Each value has a ct timeout object and a chain that applies it, because nft 1.0.6 cannot load a
+// saved map of such objects. They are never deleted, since that would affect open connections.
+type idleTimeout struct {
+	protocol byte
+	seconds  uint32
+}
+
+const idleChainFormat = "idle_%d_%ds"
+
+func (t idleTimeout) chain() string { return fmt.Sprintf(idleChainFormat, t.protocol, t.seconds) }
+
+// parseIdleChain is the inverse of chain. For other names it returns a value that no port uses.
+func parseIdleChain(name string) (t idleTimeout) {
+	if _, err := fmt.Sscanf(name, idleChainFormat, &t.protocol, &t.seconds); err != nil {
+		return idleTimeout{seconds: 1}
+	}
+	return t
+}
+
+// idleTimeoutOf rounds up to two significant digits, which bounds the number of chains.
+func (d *Dataplane) idleTimeoutOf(f *lb.Frontend) idleTimeout {
+	timeout := f.IdleTimeout
+	if f.ID.Protocol == lb.UDP {
+		timeout = cmp.Or(timeout, lb.DefaultUDPIdleTimeout)
+	}
+	if timeout <= 0 || !d.hasTimeouts || f.ID.Protocol == lb.SCTP {
+		return idleTimeout{}
+	}
+	unit := time.Second
+	for timeout > 100*unit {
+		unit *= 10
+	}
+	return idleTimeout{protocolNumber(f.ID.Protocol), uint32((timeout + unit - 1).Truncate(unit) / time.Second)}
+}
+
+// addTo creates the object and the chain. Both may already exist.
+func (t idleTimeout) addTo(b *nl.Batch, table string) {
+	var data nl.Attrs
+	data.Bytes(nftaTimeoutFamily, []byte{0, unix.NFPROTO_INET})
+	data.U8(nftaTimeoutProtocol, t.protocol)
+	policy := data.Begin(nftaTimeoutData)
+	if t.protocol == unix.IPPROTO_TCP {
+		data.U32(timeoutTCPEstablished, t.seconds)
+	} else {
+		data.U32(timeoutUDPUnreplied, t.seconds)
+		data.U32(timeoutUDPReplied, t.seconds)
+	}
+	data.End(policy)
+	addObject(b, table, t.chain(), objectTimeout, data)
+
+	w := &ruleWriter{b: b, table: table}
+	w.addChain(chain{name: t.chain()})
+	var flush nl.Attrs
+	flush.String(unix.NFTA_RULE_TABLE, table)
+	flush.String(unix.NFTA_RULE_CHAIN, t.chain())
+	b.Add(unix.NFT_MSG_DELRULE, 0, unix.NFPROTO_INET, flush)
+	w.addRule(t.chain(), []expr.Any{&expr.Objref{Type: objectTimeout, Name: t.chain()}})
+}
+
+// supportsTimeouts reports whether the kernel has ct timeout objects. It sends an empty one, which
+// such a kernel rejects as invalid rather than unknown, so nothing is ever committed.
+func supportsTimeouts(c *nl.Conn) bool {
+	const name = "fairlead_feature_test"
+	b := &nl.Batch{}
+	b.Add(unix.NFT_MSG_NEWTABLE, unix.NLM_F_CREATE, unix.NFPROTO_INET, tableAttrs(name))
+	addObject(b, name, name, objectTimeout, nil)
+	return errors.Is(c.Commit(b), unix.EINVAL)
+}
