@@ -44,7 +44,7 @@ func TestRejectionNamesFieldAndFix(t *testing.T) {
 		"no class": {spec: func(s *spec) { s.ClassName = "" }, class: none,
 			want: "spec.className: no load balancer class is set and there is no default; specify a class, or ask the hub administrator to set a default."},
 		"no such class": {class: none,
-			want: `spec.className: load balancer class "edge" not found; ask the hub administrator to create it, or recreate the load balancer with another class.`},
+			want: `spec.className: load balancer class "edge" not found; ask the hub administrator to create it, or use another class.`},
 		"a provider kind": {spec: func(s *spec) {
 			s.ClassName, s.InfrastructureRef = "", &clusterv1.ObjectReference{APIGroup: "x", Kind: "X", Name: "x"}
 		}, class: none,

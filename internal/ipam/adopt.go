@@ -167,7 +167,9 @@ func (l *Allocations) remainingHolders(e Entry, claims []Claim) []Holder {
 	return out
 }
 
-func equalHolders(a, b Holder) bool { return a.Ref == b.Ref && slices.Equal(a.Ports, b.Ports) }
+func equalHolders(a, b Holder) bool {
+	return a.Ref == b.Ref && slices.Equal(a.Ports, b.Ports) && a.Settings.equal(b.Settings)
+}
 
 // conflictingProxies returns the proxies that disagree about how an address is used, or that
 // together report more than MaxPorts ports for one LoadBalancer.

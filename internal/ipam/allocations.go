@@ -19,6 +19,7 @@ type Allocations struct {
 	byPort        map[Key]string
 	portEntries   map[netip.Addr]int // number of individually allocated ports on each address
 	byHolder      map[Ref]map[string]struct{}
+	byKey         map[sharingGroup]map[string]struct{}
 	usage         map[string]*Usage
 	pools         map[string]*poolState
 	frozen        map[string]diag.Problem
@@ -84,7 +85,7 @@ type portCounts struct{ all, releasing, moved int }
 func New() *Allocations {
 	return &Allocations{
 		entries: map[string]Entry{}, byAddress: map[netip.Addr]string{}, byPort: map[Key]string{}, portEntries: map[netip.Addr]int{}, byHolder: map[Ref]map[string]struct{}{},
-		usage: map[string]*Usage{}, pools: map[string]*poolState{},
+		byKey: map[sharingGroup]map[string]struct{}{}, usage: map[string]*Usage{}, pools: map[string]*poolState{},
 	}
 }
 
@@ -158,7 +159,7 @@ func (l *Allocations) Set(e Entry) {
 			l.byAddress[e.Address] = e.Name
 		}
 		if p, i, a := l.poolAt(e.Address); !was && p != nil && i >= 0 {
-			a.markUsed()
+			a.markUsed(e.Address)
 		}
 	}
 	l.entries[e.Name] = e
@@ -194,6 +195,20 @@ func (l *Allocations) isHeld(a netip.Addr) bool {
 	return whole || l.portEntries[a] > 0
 }
 
+// updateIndex adds name to index[key] if sign is 1, and removes it if sign is -1.
+func updateIndex[K comparable](index map[K]map[string]struct{}, key K, name string, sign int) {
+	switch names := index[key]; {
+	case sign > 0 && names == nil:
+		index[key] = map[string]struct{}{name: {}}
+	case sign > 0:
+		names[name] = struct{}{}
+	default:
+		if delete(names, name); len(names) == 0 {
+			delete(index, key)
+		}
+	}
+}
+
 // count adds e to the pool and namespace counters if sign is 1, and removes it if sign is -1.
 func (l *Allocations) count(e Entry, sign int) {
 	if p := l.pools[e.Pool]; p != nil {
@@ -202,16 +217,9 @@ func (l *Allocations) count(e Entry, sign int) {
 	seen := map[string]bool{}
 	for _, h := range e.Holders {
 		wasServed, hadPorts := l.holderUsage(h.Ref)
-		names := l.byHolder[h.Ref]
-		switch {
-		case sign > 0 && names == nil:
-			l.byHolder[h.Ref] = map[string]struct{}{e.Name: {}}
-		case sign > 0:
-			names[e.Name] = struct{}{}
-		default:
-			if delete(names, e.Name); len(names) == 0 {
-				delete(l.byHolder, h.Ref)
-			}
+		updateIndex(l.byHolder, h.Ref, e.Name, sign)
+		if key := h.Settings.SharingKey; key != "" {
+			updateIndex(l.byKey, sharingGroup{h.Namespace, key}, e.Name, sign)
 		}
 		u := l.usage[h.Namespace]
 		if u == nil {
@@ -321,7 +329,7 @@ func (p *poolState) tally(e Entry, sign int64) {
 			delete(p.portNumbers, n)
 		}
 	}
-	if f := (familyPort{FamilyOf(e.Address), e.Port}); e.ByPort() && !e.IsHostPort() && p.contains(e) {
+	if f := (familyPort{FamilyOf(e.Address), e.Port}); e.ByPort() && !e.IsHostPort() && p.contains(e) && !p.v4.skips(e.Address) {
 		if p.addressesPerPort[f] += int(sign); p.addressesPerPort[f] == 0 {
 			delete(p.addressesPerPort, f)
 		}

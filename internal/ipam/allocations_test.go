@@ -304,7 +304,7 @@ func TestReleasedSharedPortWaitsForProxies(t *testing.T) {
 			// Another tenant has just released port 443, so the entry no longer lists it.
 			l.Set(Entry{
 				Name: "192.0.2.0", Address: requested, Pool: "public", ProxyPool: "edge", Phase: before, Created: time.Unix(1, 0),
-				Holders: []Holder{{Ref{"a", "x"}, []Port{{"TCP", 80}}}},
+				Holders: []Holder{{Ref: Ref{"a", "x"}, Ports: []Port{{"TCP", 80}}}},
 			})
 			n := newRequest("a", "x", 80, 443)
 			for _, yes := range []bool{false, true} {

@@ -65,7 +65,7 @@ func familyFix(f Family) string {
 // tryShare returns the steps that add the LoadBalancer to the already allocated address e, or a
 // problem if the address cannot be shared.
 func (c *chooser) tryShare(pool *poolState, e Entry) ([]Step, *diag.Problem) {
-	foreign := slices.ContainsFunc(e.Holders, func(h Holder) bool { return h.Namespace != c.Namespace })
+	foreign := c.isForeign(e)
 	holder := "another tenant"
 	if !foreign {
 		holder = "another of your load balancers"
@@ -83,6 +83,9 @@ func (c *chooser) tryShare(pool *poolState, e Entry) ([]Step, *diag.Problem) {
 		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is in use by a load balancer whose class uses different proxies. Request another address, or use that load balancer's class.", e.Address)
 	case pool.SharingPolicy == SharingNone || pool.SharingPolicy != SharingAny && foreign:
 		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is held by %s, and address pool %s does not allow sharing it. Request another address, or remove the request.", e.Address, holder, pool.Name)
+	}
+	if p := c.checkConsent(pool, e); p != nil {
+		return nil, p
 	}
 	if p := c.checkPorts(e, c.Ports, 0); p != nil {
 		return nil, p

@@ -1,6 +1,7 @@
 package ipam
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -63,15 +64,14 @@ func (c *chooser) chooseFamily(f Family) ([]Step, *diag.Problem) {
 		}
 		return c.keepOrReplace(c.withoutReplaced(allocated))
 	}
-	if s, p := c.tryRequested(); len(s) > 0 || p != nil {
-		return s, p
+	s, rejection := c.tryRequested()
+	if len(s) > 0 {
+		return s, nil
 	}
-	for _, e := range c.allReleasing {
-		if s := c.tryReclaim(e); len(s) > 0 {
-			return s, nil
-		}
+	if s, p := c.tryPublished(); len(s) > 0 || p != nil || rejection != nil {
+		return s, cmp.Or(p, rejection)
 	}
-	return c.allocateNew()
+	return c.allocateAny()
 }
 
 // requested returns the requested addresses in the IP family that is being allocated.
@@ -80,10 +80,10 @@ func (c *chooser) requested() []netip.Addr {
 }
 
 // keepOrReplace chooses the address for an IP family in which the LoadBalancer already has one. It
-// keeps that address unless a different one is requested and available.
+// keeps that address unless a different address or pool is requested and available.
 func (c *chooser) keepOrReplace(allocated []Entry) ([]Step, *diag.Problem) {
 	requested := c.requested()
-	kept := allocated[0]
+	kept := allocated[max(0, slices.IndexFunc(allocated, func(e Entry) bool { return !c.isMisplaced(e) }))]
 	for _, e := range allocated {
 		if c.satisfies(requested, e) {
 			kept = e
@@ -97,15 +97,27 @@ func (c *chooser) keepOrReplace(allocated []Entry) ([]Step, *diag.Problem) {
 		s, problem := c.keep(kept)
 		return []Step{s}, problem
 	}
-	if len(requested) == 0 || c.satisfies(requested, kept) {
+	var s []Step
+	var rejection *diag.Problem
+	switch {
+	case len(requested) > 0 && (c.isMisplaced(kept) || !c.satisfies(requested, kept)):
+		s, rejection = c.tryRequested()
+	case len(requested) > 0:
 		return keep()
+	case c.isMisplaced(kept):
+		s, rejection = c.allocateAny()
+	default:
+		s, problem := keep()
+		return s, cmp.Or(problem, c.checkShared(kept))
 	}
-	s, rejection := c.tryRequested()
 	if len(s) > 0 {
 		return s, nil
 	}
 	s, problem := keep()
-	if problem == nil {
+	switch {
+	case c.isMisplaced(kept) && kept.ProxyPool != c.ProxyPool:
+		problem = diag.Problemf(clusterv1.ReasonNotServed, "The new class uses other proxies and needs a new address. %s To serve %s again, restore the previous class.", rejection.Message, c.describeAddress(kept))
+	case problem == nil:
 		problem = diag.Problemf(rejection.Reason, "%s Meanwhile, the load balancer keeps %s.", rejection.Message, c.describeAddress(kept))
 	}
 	return s, problem
@@ -225,6 +237,11 @@ func (c *chooser) tryRequested() ([]Step, *diag.Problem) {
 }
 
 func (c *chooser) tryAddress(want netip.Addr) ([]Step, *diag.Problem) {
+	return c.tryAllocate(want, slices.Contains(c.Published, want))
+}
+
+// tryAllocate allocates want. If implicit is true, the pool does not need to be requestable.
+func (c *chooser) tryAllocate(want netip.Addr, implicit bool) ([]Step, *diag.Problem) {
 	for _, e := range c.allReleasing {
 		if e.Address == want {
 			if s := c.tryReclaim(e); len(s) > 0 {
@@ -242,8 +259,11 @@ func (c *chooser) tryAddress(want netip.Addr) ([]Step, *diag.Problem) {
 	if p := c.checkPool(pool); p != nil {
 		return nil, p
 	}
-	if c.Owner.Tenant != "" && !pool.Requestable && !pool.Restoring {
+	if c.Owner.Tenant != "" && !implicit && !pool.Requestable && !pool.Restoring {
 		return nil, diag.Problemf(clusterv1.ReasonAddressNotRequestable, "Address pool %s does not allow requesting a specific address. Remove the request for %s, or ask the hub administrator to set the pool's requestable field to true.", pool.Name, want)
+	}
+	if c.Excluded.Has(want) && !c.isHeld(want) {
+		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is reserved for another Service, which shows it in its status. Request another address.", want)
 	}
 	if pool.ByPort {
 		return c.portsAt(pool, want)
@@ -313,7 +333,7 @@ func (c *chooser) allocateNew() ([]Step, *diag.Problem) {
 		}
 		if p == nil {
 			for _, a := range pool.allocators(c.family) {
-				if free, ok := a.lowestFree(c.isHeld); ok {
+				if free, ok := c.firstFree(a); ok {
 					return c.create(pool, free), nil
 				}
 			}
@@ -335,7 +355,7 @@ func (c *chooser) allocateNew() ([]Step, *diag.Problem) {
 func (c *chooser) create(pool *poolState, a netip.Addr) []Step {
 	c.addUsage(pool.Name, usageDelta{1, 1})
 	return []Step{{Create, Entry{
-		Name: AddressName(a), Address: a, Pool: pool.Name, ProxyPool: c.ProxyPool, Phase: Allocated, Holders: []Holder{{c.Ref, c.Ports}},
+		Name: AddressName(a), Address: a, Pool: pool.Name, ProxyPool: c.ProxyPool, Phase: Allocated, Holders: []Holder{{Ref: c.Ref, Ports: c.Ports}},
 	}}}
 }
 

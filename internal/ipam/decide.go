@@ -52,7 +52,7 @@ func (d *Decision) IsUnchanged() bool {
 // Decide chooses the addresses for a request. It does not modify the allocations; the caller passes
 // each step of the Decision to Set.
 //
-// A LoadBalancer keeps its address unless it requests another address or IP family that is
+// A LoadBalancer keeps its address unless it requests another address, pool or IP family that is
 // available. If both families are required, it gets both or neither, so that two LoadBalancers
 // cannot deadlock by holding one each.
 //
@@ -77,7 +77,7 @@ func (l *Allocations) Decide(n Request, applied func(Entry) bool) Decision {
 	if len(families) == 0 {
 		families = []Family{AnyFamily}
 	}
-	if p := checkRequestedFamilies(n.Addresses, families); p != nil && len(allocated) == 0 {
+	if p := checkRequestedFamilies(n.Addresses, families); p != nil && len(allocated)+len(n.Published) == 0 {
 		return Decision{Reason: p.Reason, Message: p.Message}
 	} else if p != nil {
 		c.problem = p
@@ -108,7 +108,7 @@ func (l *Allocations) Decide(n Request, applied func(Entry) bool) Decision {
 		c.recordProblem(missing)
 	}
 	d.Surplus = c.releasable(without(allocated, d.Steps))
-	return c.withProblem(d)
+	return c.finish(d)
 }
 
 // partitionFamilies splits families into those to keep and those to give up. A PreferDualStack
@@ -156,10 +156,11 @@ func (c *chooser) keepExisting(d Decision, missing *diag.Problem) Decision {
 	}
 	c.problem = diag.Problemf(missing.Reason, "%s Meanwhile, the load balancer keeps %s.", missing.Message, joinOrNone(names))
 	d.MissingFamily = true
-	return c.withProblem(d)
+	return c.finish(d)
 }
 
-func (c *chooser) withProblem(d Decision) Decision {
+func (c *chooser) finish(d Decision) Decision {
+	c.storeSettings(d.Steps)
 	if c.problem != nil {
 		d.Reason, d.Message = c.problem.Reason, c.problem.Message
 	}

@@ -53,7 +53,7 @@ func TestFrozenPoolKeepsSurplus(t *testing.T) {
 	l := New()
 	l.SetPools([]Pool{pool(t, "public", 1, "192.0.2.0/29")})
 	for i, a := range []string{"192.0.2.1", "192.0.2.2"} {
-		l.Set(Entry{Name: a, Address: netip.MustParseAddr(a), Pool: "public", ProxyPool: "edge", Phase: Allocated, Created: pool(t, "", i+1).Created, Holders: []Holder{{Ref{"a", "x"}, []Port{{"TCP", 80}}}}})
+		l.Set(Entry{Name: a, Address: netip.MustParseAddr(a), Pool: "public", ProxyPool: "edge", Phase: Allocated, Created: pool(t, "", i+1).Created, Holders: []Holder{{Ref: Ref{"a", "x"}, Ports: []Port{{"TCP", 80}}}}})
 	}
 	l.SetFrozen(map[string]diag.Problem{"public": {Reason: "HubChanged", Message: "why"}})
 	if d := l.Decide(newRequest("a", "x", 80), nil); len(d.Surplus) != 0 {

@@ -83,6 +83,7 @@ func (l *Allocations) SetPools(pools []Pool) {
 			}
 		}
 		s.v4, s.v6 = newRangeAllocator(v4, cuts), newRangeAllocator(v6, cuts)
+		s.v4.setSubnets(p.Subnets)
 		l.pools[p.Name] = s
 	}
 	for _, e := range l.entries {
@@ -97,7 +98,7 @@ func (l *Allocations) SetPools(pools []Pool) {
 		}
 		counted[e.Address] = struct{}{}
 		if p, i, a := l.poolAt(e.Address); p != nil && i >= 0 {
-			a.markUsed()
+			a.markUsed(e.Address)
 		}
 	}
 }

@@ -139,12 +139,8 @@ func (c *chooser) firstAvailable(pool *poolState) (netip.Addr, bool) {
 		if a.size == 0 || slices.ContainsFunc(c.Ports, func(p Port) bool { return c.portExhausted(pool, a, p) }) {
 			continue
 		}
-		for _, r := range a.ranges {
-			for at := r.First; at.IsValid() && r.Contains(at); at = at.Next() {
-				if c.allAvailable(pool, at) {
-					return at, true
-				}
-			}
+		if at, ok := a.find(func(at netip.Addr) bool { return !c.Excluded.Has(at) && c.allAvailable(pool, at) }); ok {
+			return at, true
 		}
 	}
 	return netip.Addr{}, false
@@ -157,12 +153,12 @@ func (c *chooser) portExhausted(pool *poolState, a *rangeAllocator, p Port) bool
 	others := pool.addressesPerPort[familyPort{f, p}]
 	for _, own := range [][]Entry{c.allAllocated, c.allReleasing} {
 		for _, e := range own {
-			if e.Pool == pool.Name && e.Port == p && f.Has(e.Address) {
+			if e.Pool == pool.Name && e.Port == p && f.Has(e.Address) && !a.skips(e.Address) {
 				others--
 			}
 		}
 	}
-	return int64(others) >= a.size
+	return int64(others) >= a.size-a.skipped
 }
 
 // allAvailable reports whether all requested ports are available on an address, ignoring quotas.
@@ -244,7 +240,7 @@ func (c *chooser) portStep(pool *poolState, at netip.Addr, p Port) (Step, *diag.
 	e, held := c.entries[c.byPort[w]]
 	switch ok := c.available(pool, at, p); {
 	case ok && !held:
-		return Step{Create, Entry{Name: w.Name(), Address: at, Port: p, Pool: pool.Name, ProxyPool: c.ProxyPool, Phase: Allocated, Holders: []Holder{{c.Ref, []Port{p}}}}}, nil
+		return Step{Create, Entry{Name: w.Name(), Address: at, Port: p, Pool: pool.Name, ProxyPool: c.ProxyPool, Phase: Allocated, Holders: []Holder{{Ref: c.Ref, Ports: []Port{p}}}}}, nil
 	case ok && e.Phase == Allocated:
 		return Step{Keep, e}, nil
 	case ok:
@@ -386,7 +382,7 @@ func (p *poolState) freePorts() int64 {
 		}
 		return p.HostPorts.size() - int64(len(used))
 	}
-	size := p.v4.size
+	size := p.v4.size - p.v4.skipped
 	if n := p.v6.size; size > math.MaxInt64-n {
 		size = math.MaxInt64
 	} else {
@@ -397,7 +393,7 @@ func (p *poolState) freePorts() int64 {
 	}
 	free := size * math.MaxUint16
 	for n := range p.portNumbers {
-		if p.allocator(n.address).index(n.address) >= 0 {
+		if p.allocator(n.address).index(n.address) >= 0 && !p.v4.skips(n.address) {
 			free--
 		}
 	}

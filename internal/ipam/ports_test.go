@@ -404,11 +404,11 @@ func TestFrozenPoolKeepsPorts(t *testing.T) {
 	if d := allocateAll(l, newRequest("b", "y", 90)); !d.IsPending() || d.Reason != clusterv1.ReasonHubChanged {
 		t.Fatalf("unexpected decision: %+v", d)
 	}
-	if got := l.Adopt(Key{Address: netip.MustParseAddr("192.0.2.3"), Port: Port{"TCP", 80}}, []Claim{{Proxy: "p", ProxyPool: "edge", Key: Key{Address: netip.MustParseAddr("192.0.2.3"), Port: Port{"TCP", 80}}, Holder: Holder{Ref{"b", "z"}, []Port{{"TCP", 80}}}}}, Peers{}); got.Action != Create || got.Entry.Name != "192.0.2.3.tcp.80" || !slices.Equal(got.Entry.Holders[0].Ports, []Port{{"TCP", 80}}) {
+	if got := l.Adopt(Key{Address: netip.MustParseAddr("192.0.2.3"), Port: Port{"TCP", 80}}, []Claim{{Proxy: "p", ProxyPool: "edge", Key: Key{Address: netip.MustParseAddr("192.0.2.3"), Port: Port{"TCP", 80}}, Holder: Holder{Ref: Ref{"b", "z"}, Ports: []Port{{"TCP", 80}}}}}, Peers{}); got.Action != Create || got.Entry.Name != "192.0.2.3.tcp.80" || !slices.Equal(got.Entry.Holders[0].Ports, []Port{{"TCP", 80}}) {
 		t.Fatalf("%+v", got)
 	}
 	// A proxy reports serving a whole address, but the hub allocates it by port. That is a conflict.
-	if got := l.Adopt(Key{Address: netip.MustParseAddr("192.0.2.0")}, []Claim{{Proxy: "p", ProxyPool: "edge", Key: Key{Address: netip.MustParseAddr("192.0.2.0")}, Holder: Holder{Ref{"b", "z"}, []Port{{"TCP", 99}}}}}, Peers{}); got.Action != Keep || len(got.Conflicting) != 1 {
+	if got := l.Adopt(Key{Address: netip.MustParseAddr("192.0.2.0")}, []Claim{{Proxy: "p", ProxyPool: "edge", Key: Key{Address: netip.MustParseAddr("192.0.2.0")}, Holder: Holder{Ref: Ref{"b", "z"}, Ports: []Port{{"TCP", 99}}}}}, Peers{}); got.Action != Keep || len(got.Conflicting) != 1 {
 		t.Fatalf("%+v", got)
 	}
 }

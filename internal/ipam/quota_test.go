@@ -167,7 +167,7 @@ func TestPortConflictIsCheapInLargePool(t *testing.T) {
 	r := mustRange(t, "10.0.0.0/20")
 	for a, i := r.First, 0; r.Contains(a); a, i = a.Next(), i+1 {
 		w := Key{Address: a, Port: Port{"TCP", 443}}
-		l.Set(Entry{Name: w.Name(), Address: a, Port: w.Port, Pool: "public", ProxyPool: "edge", Phase: Allocated, Holders: []Holder{{Ref{"other", fmt.Sprint(i)}, []Port{w.Port}}}})
+		l.Set(Entry{Name: w.Name(), Address: a, Port: w.Port, Pool: "public", ProxyPool: "edge", Phase: Allocated, Holders: []Holder{{Ref: Ref{"other", fmt.Sprint(i)}, Ports: []Port{w.Port}}}})
 	}
 	n := newRequest("a", "late", 443)
 	var d Decision
@@ -181,7 +181,7 @@ func TestPortConflictIsCheapInLargePool(t *testing.T) {
 	// scan must not allocate an error message for each address that it rejects.
 	last := netip.MustParseAddr("10.0.15.255")
 	l.Delete(Key{Address: last, Port: Port{"TCP", 443}}.Name())
-	e := Entry{Address: last, Port: Port{"TCP", 80}, Pool: "public", ProxyPool: "edge", Phase: Allocated, Holders: []Holder{{Ref{"other", "x"}, []Port{{"TCP", 80}}}}}
+	e := Entry{Address: last, Port: Port{"TCP", 80}, Pool: "public", ProxyPool: "edge", Phase: Allocated, Holders: []Holder{{Ref: Ref{"other", "x"}, Ports: []Port{{"TCP", 80}}}}}
 	w := e.Key()
 	e.Name = w.Name()
 	l.Set(e)
@@ -194,7 +194,7 @@ func TestPortConflictIsCheapInLargePool(t *testing.T) {
 	}
 	// A LoadBalancer can reclaim its own port while the port is still being released.
 	n.Ports = []Port{{"TCP", 443}}
-	l.Set(Entry{Name: "10.0.0.7.tcp.443", Address: netip.MustParseAddr("10.0.0.7"), Port: n.Ports[0], Pool: "public", ProxyPool: "edge", Phase: Releasing, Holders: []Holder{{n.Ref, n.Ports}}})
+	l.Set(Entry{Name: "10.0.0.7.tcp.443", Address: netip.MustParseAddr("10.0.0.7"), Port: n.Ports[0], Pool: "public", ProxyPool: "edge", Phase: Releasing, Holders: []Holder{{Ref: n.Ref, Ports: n.Ports}}})
 	if d := l.Decide(n, nil); names(d) != "10.0.0.7.tcp.443" {
 		t.Fatalf("unexpected decision: %+v", d)
 	}

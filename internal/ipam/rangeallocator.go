@@ -2,6 +2,7 @@ package ipam
 
 import (
 	"container/heap"
+	"encoding/binary"
 	"math"
 	"net/netip"
 	"slices"
@@ -14,7 +15,9 @@ type rangeAllocator struct {
 	ranges   []Range      // the pool's ranges in spec order, without parts that overlap each other or an older pool
 	overlaps []ownedRange // overlapping ranges that belong to older pools
 	size     int64
-	held     int64 // number of addresses in ranges that are in use
+	held     int64   // number of addresses in ranges that are in use, except skipped ones
+	subnets  []Range // see Pool.Subnets
+	skipped  int64   // number of addresses for which skips is true
 
 	rangeIndex int        // index of the range that is being scanned
 	next       netip.Addr // address at which the scan resumes
@@ -56,7 +59,37 @@ func (a *rangeAllocator) index(addr netip.Addr) int {
 	return slices.IndexFunc(a.ranges, func(r Range) bool { return r.Contains(addr) })
 }
 
-func (a *rangeAllocator) free() int64 { return a.size - a.held }
+func (a *rangeAllocator) free() int64 { return a.size - a.skipped - a.held }
+
+func (a *rangeAllocator) setSubnets(subnets []Range) {
+	a.subnets = subnets
+	for _, r := range a.ranges {
+		_, inside := r.subtract(subnets)
+		for _, part := range inside {
+			first, end := int64(binary.BigEndian.Uint32(part.First.AsSlice())), int64(binary.BigEndian.Uint32(part.Last.AsSlice()))+1
+			a.skipped += (end+255)/256 - (first+255)/256 // .0
+			a.skipped += end/256 - first/256             // .255
+		}
+	}
+}
+
+// skips reports whether addr is allocated only on request.
+func (a *rangeAllocator) skips(addr netip.Addr) bool {
+	last := addr.As16()[15]
+	return (last == 0 || last == 255) && slices.ContainsFunc(a.subnets, func(r Range) bool { return r.Contains(addr) })
+}
+
+// find scans the ranges for the first address that is usable and not skipped.
+func (a *rangeAllocator) find(usable func(netip.Addr) bool) (netip.Addr, bool) {
+	for _, r := range a.ranges {
+		for at := r.First; at.IsValid() && r.Contains(at); at = at.Next() {
+			if !a.skips(at) && usable(at) {
+				return at, true
+			}
+		}
+	}
+	return netip.Addr{}, false
+}
 
 // lowestFree returns the lowest address that is not in use according to held. The boolean result is
 // false if all addresses are in use.
@@ -69,7 +102,7 @@ func (a *rangeAllocator) lowestFree(held func(netip.Addr) bool) (netip.Addr, boo
 	}
 	for a.rangeIndex < len(a.ranges) {
 		for r := a.ranges[a.rangeIndex]; a.next.IsValid() && r.Contains(a.next); a.next = a.next.Next() {
-			if !held(a.next) {
+			if !held(a.next) && !a.skips(a.next) {
 				return a.next, true
 			}
 		}
@@ -80,10 +113,17 @@ func (a *rangeAllocator) lowestFree(held func(netip.Addr) bool) (netip.Addr, boo
 	return netip.Addr{}, false
 }
 
-func (a *rangeAllocator) markUsed() { a.held++ }
+func (a *rangeAllocator) markUsed(addr netip.Addr) {
+	if !a.skips(addr) {
+		a.held++
+	}
+}
 
 // markFree records that addr, which is in range i, is free again.
 func (a *rangeAllocator) markFree(i int, addr netip.Addr) {
+	if a.skips(addr) {
+		return
+	}
 	a.held--
 	if p := (position{i, addr}); p.less(position{a.rangeIndex, a.next}) {
 		heap.Push(&a.freed, p)

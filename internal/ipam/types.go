@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/util/sets"
 )
 
 // Ref identifies a LoadBalancer.
@@ -82,6 +83,8 @@ type Pool struct {
 	// pool.
 	Created time.Time
 	Ranges  []Range
+	// Subnets lists the IPv4 ranges in which addresses that end in .0 or .255 are allocated only on request.
+	Subnets []Range
 	// ByPort is true if the pool allocates individual ports, so that LoadBalancers share its
 	// addresses.
 	ByPort bool
@@ -134,7 +137,8 @@ const (
 type Holder struct {
 	Ref
 	// Ports is sorted in ascending order.
-	Ports []Port
+	Ports    []Port
+	Settings Settings
 }
 
 // Entry is the in-memory form of an Address object. Copies share their slices, which must not be
@@ -182,8 +186,9 @@ func (e *Entry) Holder(r Ref) (Holder, bool) {
 
 // With returns a copy of e in which r holds exactly the given ports.
 func (e Entry) With(r Ref, ports []Port) Entry {
+	old, _ := e.Holder(r)
 	e = e.Without(r)
-	e.Holders = append(e.Holders, Holder{r, SortPorts(ports)})
+	e.Holders = append(e.Holders, Holder{r, SortPorts(ports), old.Settings})
 	slices.SortFunc(e.Holders, func(a, b Holder) int { return compareRefs(a.Ref, b.Ref) })
 	return e
 }
@@ -240,6 +245,8 @@ type Request struct {
 	Ports   []Port
 	// Pools lists the address pool names in order of preference.
 	Pools []string
+	// PoolsRequested is true if a Service's owner chose Pools. An address from another pool is then replaced.
+	PoolsRequested bool
 	// Families lists the families that each need an address, primary first. If it is empty, one
 	// address of either family is allocated.
 	Families []Family
@@ -249,6 +256,12 @@ type Request struct {
 	// Addresses lists specifically requested addresses. The first available one of each family is
 	// used. A family without a requested address gets any free one.
 	Addresses []netip.Addr
+	// Published lists the addresses that clients already use. No other address of the same family is
+	// allocated unless it is requested.
+	Published []netip.Addr
+	// Excluded holds free addresses that must not be allocated.
+	Excluded sets.Set[netip.Addr]
+	Settings Settings
 	// ProxyPool is the proxy pool that will serve the addresses.
 	ProxyPool string
 }

@@ -71,6 +71,9 @@ func (f *validator) validateForService(l *clusterv1.LoadBalancer, of *v1alpha1.L
 	if kind, _ := ResolvedKind(l, of, tenant); s.DrainTimeout != nil && s.DrainTimeout.Duration != 0 && kind == "" {
 		f.degrade("spec.drainTimeout", clusterv1.ReasonNotSupported, "this load balancer class ignores the drain timeout and leaves connections open; remove the timeout")
 	}
+	if s.SharingKey != "" {
+		f.degrade("spec.sharingKey", clusterv1.ReasonNotSupported, "this class cannot share addresses; remove the sharing key, or use another class")
+	}
 	if len(s.AddressPools) > 0 {
 		f.degrade("spec.addressPools", clusterv1.ReasonNotSupported, "this load balancer class does not use address pools; remove the address pool setting")
 	}

@@ -64,7 +64,7 @@ func (f *validator) validateClassRef(l *clusterv1.LoadBalancer, class *v1alpha1.
 		f.reject("spec.className", clusterv1.ReasonClassNotAllowed, "load balancer class %q is not allowed for this tenant; use one of %q, or ask the hub administrator to allow it", name, tenant.Spec.Classes)
 		return
 	case class == nil:
-		f.reject("spec.className", clusterv1.ReasonClassNotFound, "load balancer class %q not found; ask the hub administrator to create it, or recreate the load balancer with another class", name)
+		f.reject("spec.className", clusterv1.ReasonClassNotFound, "load balancer class %q not found; ask the hub administrator to create it, or use another class", name)
 		return
 	}
 	for _, p := range ValidateClass(class) {

@@ -19,7 +19,7 @@ import (
 // serves it. After the LoadBalancer is deleted, its address is freed only when no proxy serves it.
 func testAllocation(h *hub) {
 	h.startManager(app.LeaderElection{})
-	h.setup("192.0.2.0/30")
+	h.setup("192.0.2.0-192.0.2.3")
 	one, two := h.startFakeProxy("1"), h.startFakeProxy("2")
 	one.catchUp()
 	two.catchUp()

@@ -41,7 +41,7 @@ func TestManagementCluster(t *testing.T) {
 	remote.name = "mgmt"
 	remote.startManager(app.LeaderElection{})
 	here := newManagementCluster(t)
-	remote.Create(remote.t, remote.newPool("192.0.2.0/29"), remote.newClass())
+	remote.Create(remote.t, remote.newPool("192.0.2.0-192.0.2.7"), remote.newClass())
 	remote.createTenant()
 	here.Create(here.t, kubetest.Namespace(here.name))
 	c := here.newCluster("prod", nil)

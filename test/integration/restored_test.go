@@ -21,7 +21,7 @@ func TestRestoredHub(t *testing.T) {
 	h.name = "restored"
 	defer h.dumpOnFailure()
 	h.startManager(app.LeaderElection{Enabled: true, LeaseDuration: 60 * time.Second, RenewDeadline: 50 * time.Second, RetryPeriod: 200 * time.Millisecond})
-	h.setup("192.0.2.0/29")
+	h.setup("192.0.2.0-192.0.2.7")
 	p := h.startFakeProxy("1")
 	p.stopRenewing() // the test renews the Lease explicitly
 	p.catchUp()

@@ -46,7 +46,7 @@ func TestTargetLifecycle(t *testing.T) {
 	shared.name = "rollout"
 	// Scenarios that restart the manager run first, so that the others can share one manager.
 	restart := shared.restarter(shared.startManager(app.LeaderElection{}))
-	testRollout(shared.newMachineFixture("192.0.2.0/30"), restart)
+	testRollout(shared.newMachineFixture("192.0.2.0-192.0.2.3"), restart)
 	t.Run("service-backend", func(t *testing.T) {
 		testMachinesWithServiceBackend(&hub{Cluster: shared.Cluster, t: t, name: "service-backend"}, restart)
 	})

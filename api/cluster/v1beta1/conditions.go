@@ -87,6 +87,12 @@ const (
 	// ReasonAddressNotRequestable: the address pool does not allow requests for specific addresses;
 	// remove the requested address.
 	ReasonAddressNotRequestable = "AddressNotRequestable"
+	// ReasonAddressLost: the address that the Service showed is allocated to another load balancer;
+	// update DNS records and clients once the Service has a new address.
+	ReasonAddressLost = "AddressLost"
+	// ReasonAddressNotShared: load balancers with the same sharing key have different addresses; use
+	// different ports and the same pool, then request the address or recreate one of them.
+	ReasonAddressNotShared = "AddressNotShared"
 	// ReasonPortInUse: another LoadBalancer or a process on the proxy host uses the same address,
 	// protocol and port; use another port or address.
 	ReasonPortInUse = "PortInUse"

@@ -291,7 +291,7 @@ const (
 // LoadBalancerSpec defines the ports, targets and implementation of a LoadBalancer.
 //
 // +kubebuilder:validation:XValidation:rule="!(has(self.className) && self.className.size() > 0 && has(self.infrastructureRef))",message="className and infrastructureRef are mutually exclusive"
-// +kubebuilder:validation:XValidation:rule="!has(oldSelf.className) || oldSelf.className.size() == 0 || (has(self.className) && self.className == oldSelf.className)",message="className is immutable once set: delete the LoadBalancer and create it with the other class"
+// +kubebuilder:validation:XValidation:rule="!has(oldSelf.className) || oldSelf.className.size() == 0 || (has(self.className) && self.className == oldSelf.className) || (!has(oldSelf.targetKind) && has(oldSelf.selector) && dyn(oldSelf.selector) != null && has(oldSelf.selector.matchLabels) && ('fairlead.dev/targets' in oldSelf.selector.matchLabels || 'fairlead.dev/pods' in oldSelf.selector.matchLabels))",message="className is immutable once set: delete the LoadBalancer and create it with the other class"
 type LoadBalancerSpec struct {
 	// role is the purpose of the LoadBalancer. Defaults to ControlPlane if a Cluster refers to it as
 	// its control plane load balancer, and to Workload otherwise.
@@ -304,7 +304,7 @@ type LoadBalancerSpec struct {
 	// +kubebuilder:validation:XValidation:rule="self.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')",message="clusterName must be the name of a Cluster in the same namespace"
 	ClusterName string `json:"clusterName,omitempty"`
 	// className is the name of a LoadBalancerClass. If it is unset, the manager fills in the default
-	// class. It is immutable once set.
+	// class. It is immutable once set, unless the LoadBalancer selects the targets of a tenant's Service.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	ClassName string `json:"className,omitempty"`
@@ -361,6 +361,31 @@ type LoadBalancerSpec struct {
 	// +kubebuilder:validation:XValidation:rule="self.all(a, isIP(a))",message="addresses must be IP addresses, such as 192.0.2.7"
 	// +listType=atomic
 	Addresses []string `json:"addresses,omitempty"`
+	// publishedAddresses lists the IP addresses that the Service showed before it had this
+	// LoadBalancer. They are allocated if they are available, even if the pool is not requestable.
+	// +optional
+	// +kubebuilder:validation:MaxItems=8
+	// +kubebuilder:validation:items:MaxLength=45
+	// +listType=atomic
+	PublishedAddresses []string `json:"publishedAddresses,omitempty"`
+	// excludedAddresses lists IP addresses that must not be allocated. The agent sets it while other
+	// Services wait for their published addresses.
+	// +optional
+	// +kubebuilder:validation:MaxItems=4096
+	// +kubebuilder:validation:items:MaxLength=45
+	// +listType=atomic
+	ExcludedAddresses []string `json:"excludedAddresses,omitempty"`
+	// sharingKey gives a new LoadBalancer the address of another with the same key, if their ports differ.
+	// +optional
+	// +kubebuilder:validation:MaxLength=253
+	SharingKey string `json:"sharingKey,omitempty"`
+	// sharingNamespaces lists the other namespaces of the tenant cluster whose Services can share the
+	// address. "*" allows all.
+	// +optional
+	// +kubebuilder:validation:MaxItems=64
+	// +kubebuilder:validation:items:MaxLength=63
+	// +listType=atomic
+	SharingNamespaces []string `json:"sharingNamespaces,omitempty"`
 	// addressPools lists the AddressPools to allocate from. Defaults to the class's pools.
 	// +optional
 	// +kubebuilder:validation:MaxItems=8

@@ -70,8 +70,8 @@ type AllowedConsumers struct {
 // +kubebuilder:validation:XValidation:rule="!has(self.sharingPolicy) || self.sharingPolicy == 'Any' || !has(self.proxyHosts) && (!has(self.granularity) || self.granularity == 'Address')",message="with Port granularity or proxyHosts, sharingPolicy must be Any or unset"
 // +kubebuilder:validation:XValidation:rule="has(self.proxyHosts) || (has(self.granularity) ? self.granularity : 'Address') == (has(oldSelf.granularity) ? oldSelf.granularity : 'Address')",message="granularity is immutable: create another pool"
 type AddressPoolSpec struct {
-	// ranges lists CIDRs or ranges such as 192.0.2.10-192.0.2.20. A CIDR includes its network and
-	// broadcast addresses.
+	// ranges lists CIDRs or ranges such as 192.0.2.10-192.0.2.20. In a CIDR other than a /32,
+	// addresses that end in .0 or .255 are allocated only on request.
 	// +optional
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=64
@@ -110,8 +110,8 @@ type AddressPoolSpec struct {
 	// reused (Release) while an unreachable proxy may still serve it. Defaults to Retain.
 	// +optional
 	UnreachableProxyPolicy UnreachableProxyPolicy `json:"unreachableProxyPolicy,omitempty"`
-	// restoring stops the manager from picking free addresses. Set it while you rebuild the hub, when
-	// addresses that look free may still be in use.
+	// restoring stops the manager from picking free addresses. Set it while you rebuild the hub or
+	// migrate from another load balancer, when addresses that look free may still be in use.
 	// +optional
 	Restoring bool `json:"restoring,omitempty"`
 }
@@ -206,6 +206,24 @@ type Holder struct {
 	// +kubebuilder:validation:items:MaxLength=10
 	// +listType=atomic
 	Ports []string `json:"ports,omitempty"`
+	// serviceNamespace is the namespace of the LoadBalancer's Service in the tenant cluster.
+	// +optional
+	// +kubebuilder:validation:MaxLength=63
+	ServiceNamespace string `json:"serviceNamespace,omitempty"`
+	// className is the class for which the Service holds the address.
+	// +optional
+	// +kubebuilder:validation:MaxLength=253
+	ClassName string `json:"className,omitempty"`
+	// sharingKey is a copy of the LoadBalancer's spec.sharingKey.
+	// +optional
+	// +kubebuilder:validation:MaxLength=253
+	SharingKey string `json:"sharingKey,omitempty"`
+	// sharingNamespaces is a copy of the LoadBalancer's spec.sharingNamespaces.
+	// +optional
+	// +kubebuilder:validation:MaxItems=64
+	// +kubebuilder:validation:items:MaxLength=63
+	// +listType=atomic
+	SharingNamespaces []string `json:"sharingNamespaces,omitempty"`
 }
 
 // AddressSpec describes an address allocation.

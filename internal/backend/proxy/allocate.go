@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -13,6 +14,8 @@ import (
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/allocator"
 	"fairlead.dev/fairlead/internal/translate"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/apimachinery/pkg/util/validation"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -81,6 +84,12 @@ func (b *Backend) allocationRequest(req *backend.Request) ipam.Request {
 		Ports:     allocator.PortsOf(translate.Ports(l)),
 		Pools:     l.Spec.AddressPools,
 		Addresses: parseAddresses(l.Spec.Addresses),
+		Published: parseAddresses(l.Spec.PublishedAddresses),
+		Excluded:  sets.New(parseAddresses(l.Spec.ExcludedAddresses)...),
+		Settings:  ipam.Settings{SharingKey: l.Spec.SharingKey, SharingNamespaces: l.Spec.SharingNamespaces},
+	}
+	if origin := strings.Split(l.Annotations[v1alpha1.AnnotationOrigin], "/"); len(origin) == 3 && origin[0] == "Service" && len(origin[1]) <= validation.DNS1123LabelMaxLength {
+		n.Settings.ServiceNamespace, n.Settings.Class, n.PoolsRequested = origin[1], l.Spec.ClassName, len(n.Pools) > 0
 	}
 	n.Families, n.RequireAllFamilies = families(l)
 	if req.Class != nil {
@@ -135,11 +144,11 @@ func quotaLimit(n *int32) int {
 	return int(*n)
 }
 
-// parseAddresses parses requested addresses. It skips invalid ones, which the CRD schema rejects.
+// parseAddresses parses requested addresses. It skips invalid ones.
 func parseAddresses(requested []string) []netip.Addr {
 	var out []netip.Addr
 	for _, s := range requested {
-		if a, err := netip.ParseAddr(s); err == nil {
+		if a, err := netip.ParseAddr(s); err == nil && a.Zone() == "" {
 			out = append(out, a.Unmap())
 		}
 	}

@@ -40,6 +40,7 @@ func NewDesired(l, hubCopy *clusterv1.LoadBalancer) Desired {
 			Selector:   &metav1.LabelSelector{MatchLabels: map[string]string{v1alpha1.LabelTargets: Name(key)}},
 			Ports:      translate.Ports(&clusterv1.LoadBalancer{Spec: *s}), HealthCheck: healthCheck(s), FailOpen: s.FailOpen,
 			Addresses: requestedAddresses(l, hubCopy), AddressPools: s.AddressPools, IPFamilyPolicy: s.IPFamilyPolicy, IPFamilies: s.IPFamilies,
+			SharingKey: s.SharingKey, SharingNamespaces: s.SharingNamespaces,
 			SourceRanges: s.SourceRanges, SessionAffinity: s.SessionAffinity, SessionAffinityTimeout: s.SessionAffinityTimeout,
 			TrafficDistribution: s.TrafficDistribution, ProxyProtocol: s.ProxyProtocol, ProxyProtocolPorts: s.ProxyProtocolPorts,
 			DrainTimeout: s.DrainTimeout, IdleTimeout: s.IdleTimeout,

@@ -142,6 +142,10 @@ func (k *Allocator) put(e ipam.Entry) {
 	k.allocations.Set(e)
 	// Updating an entry may free a port that a queued request needs.
 	k.dirty = k.dirty || had
+	// A queued request must learn that its published address now leads elsewhere.
+	for _, w := range k.waiters {
+		k.dirty = k.dirty || slices.Contains(w.Published, e.Address)
+	}
 }
 
 // drop removes an Address from memory and discards its pending writes.

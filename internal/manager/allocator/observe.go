@@ -114,6 +114,7 @@ func toEntry(a *v1alpha1.Address) (ipam.Entry, error) {
 	}
 	for _, h := range a.Spec.Holders {
 		holder := ipam.Holder{Ref: ipam.Ref{Namespace: h.Namespace, Name: h.Name}}
+		holder.Settings = ipam.Settings{ServiceNamespace: h.ServiceNamespace, Class: h.ClassName, SharingKey: h.SharingKey, SharingNamespaces: h.SharingNamespaces}
 		for _, s := range h.Ports {
 			p, err := ipam.ParsePort(s)
 			if err != nil {
@@ -135,7 +136,10 @@ func toEntry(a *v1alpha1.Address) (ipam.Entry, error) {
 func toSpec(e ipam.Entry, since *metav1.Time) v1alpha1.AddressSpec {
 	s := v1alpha1.AddressSpec{Address: e.Address.String(), Pool: e.Pool, ProxyPool: e.ProxyPool, Phase: v1alpha1.AddressPhase(e.Phase)}
 	for _, h := range e.Holders {
-		holder := v1alpha1.Holder{Namespace: h.Namespace, Name: h.Name}
+		holder := v1alpha1.Holder{
+			Namespace: h.Namespace, Name: h.Name, ServiceNamespace: h.Settings.ServiceNamespace, ClassName: h.Settings.Class,
+			SharingKey: h.Settings.SharingKey, SharingNamespaces: slices.Clone(h.Settings.SharingNamespaces),
+		}
 		for _, p := range h.Ports {
 			holder.Ports = append(holder.Ports, p.String())
 		}

@@ -2,6 +2,7 @@ package addresspool
 
 import (
 	"fmt"
+	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ipam"
@@ -42,6 +43,9 @@ func Convert(p *v1alpha1.AddressPool) ipam.Pool {
 			continue
 		}
 		out.Ranges = append(out.Ranges, r)
+		if strings.Contains(s, "/") && r.First.Is4() && r.First != r.Last {
+			out.Subnets = append(out.Subnets, r)
+		}
 	}
 	if u := p.Spec.AllowedConsumers; u != nil {
 		var err error

@@ -19,6 +19,10 @@ spec:
   machineHooks: {type: PreDrain, maxWait: 10m0s, onMaxWait: Release}
   addressTypes: [InternalIP]
   addresses: [192.0.2.9]
+  publishedAddresses: [192.0.2.7]
+  excludedAddresses: [192.0.2.8]
+  sharingKey: dns
+  sharingNamespaces: [shop]
   addressPools: [public]
   ipFamilyPolicy: PreferDualStack
   ipFamilies: [IPv4, IPv6]

@@ -1,0 +1,147 @@
+package ipam
+
+import (
+	"net/netip"
+	"slices"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
+)
+
+// Settings are the parts of a request that are stored with its allocation, because later decisions
+// depend on them.
+type Settings struct {
+	// ServiceNamespace and Class are set only for the LoadBalancer of a tenant's Service.
+	ServiceNamespace, Class string
+	SharingKey              string
+	SharingNamespaces       []string
+}
+
+func (s Settings) equal(o Settings) bool {
+	return s.ServiceNamespace == o.ServiceNamespace && s.Class == o.Class && s.SharingKey == o.SharingKey && slices.Equal(s.SharingNamespaces, o.SharingNamespaces)
+}
+
+// admits reports whether s consents to sharing an address with o.
+func (s Settings) admits(o Settings) bool {
+	return s.ServiceNamespace == o.ServiceNamespace || slices.Contains(s.SharingNamespaces, o.ServiceNamespace) || slices.Contains(s.SharingNamespaces, "*")
+}
+
+// sharingGroup is a sharing key within a hub namespace.
+type sharingGroup struct{ namespace, key string }
+
+// storeSettings updates the steps to record the request's settings. An address that has yet to be
+// replaced keeps its old class, so that the replacement is retried.
+func (c *chooser) storeSettings(steps []Step) {
+	for i := range steps {
+		s, want := &steps[i], c.Settings
+		at := slices.IndexFunc(s.Entry.Holders, func(h Holder) bool { return h.Ref == c.Ref })
+		have := s.Entry.Holders[at].Settings
+		if c.isMisplaced(s.Entry) {
+			want.Class = have.Class
+		}
+		if have.equal(want) || c.checkFrozen(s.Entry.Pool) != nil {
+			continue
+		}
+		s.Entry.Holders = slices.Clone(s.Entry.Holders)
+		s.Entry.Holders[at].Settings = want
+		if s.Action == Keep {
+			s.Action = Update
+		}
+	}
+}
+
+// isMisplaced reports whether a Service's owner has selected a class or pools that cannot provide
+// e. An administrator's edit of the class never makes an address misplaced.
+func (c *chooser) isMisplaced(e Entry) bool {
+	h, _ := e.Holder(c.Ref)
+	classChanged := h.Settings.Class != "" && h.Settings.Class != c.Settings.Class
+	return (classChanged || c.PoolsRequested) && !slices.Contains(c.Pools, e.Pool) || classChanged && e.ProxyPool != c.ProxyPool
+}
+
+// tryPublished allocates the address that clients already use. It returns nil, nil if there is none
+// in the current IP family.
+func (c *chooser) tryPublished() (steps []Step, problem *diag.Problem) {
+	for _, a := range c.Published {
+		if !c.family.Has(a) {
+			continue
+		}
+		if steps, problem = c.tryAddress(a); problem == nil {
+			break
+		}
+		e, held := c.At(a)
+		_, mine := e.Holder(c.Ref)
+		switch {
+		case c.checkFrozen(e.Pool) != nil:
+			problem = c.checkFrozen(e.Pool) // The Address may come from an outdated backup.
+		case mine && e.Phase == Releasing:
+		case isInUseReason(problem.Reason), held && (c.isForeign(e) || c.checkPorts(e, c.Ports, 0) != nil) && problem.Reason != clusterv1.ReasonPending:
+			problem = diag.Problemf(clusterv1.ReasonAddressLost, "The address %s cannot be kept because it is allocated to another load balancer. %s", a, problem.Message)
+		case problem.Reason == clusterv1.ReasonAddressNotInPool:
+			problem = diag.Problemf(problem.Reason, "The current address %s is not in any address pool available to this load balancer (%s). To keep it, select its pool or ask the hub administrator to add it to one. To give it up, request another address or recreate the load balancer.", a, joinOrNone(c.Pools))
+		}
+	}
+	return steps, problem
+}
+
+// isForeign reports whether another hub namespace uses e.
+func (c *chooser) isForeign(e Entry) bool {
+	return slices.ContainsFunc(e.Holders, func(h Holder) bool { return h.Namespace != c.Namespace })
+}
+
+// checkConsent returns a problem unless the Service's namespace already uses e or all holders admit it.
+func (c *chooser) checkConsent(pool *poolState, e Entry) *diag.Problem {
+	if pool.SharingPolicy == SharingAny ||
+		slices.ContainsFunc(e.Holders, func(h Holder) bool { return h.Settings.ServiceNamespace == c.Settings.ServiceNamespace }) ||
+		!slices.ContainsFunc(e.Holders, func(h Holder) bool { return !h.Settings.admits(c.Settings) }) {
+		return nil
+	}
+	return diag.Problemf(clusterv1.ReasonAddressInUse, "The address %s is in use in another namespace. Request another address, or ask the owners of the Services that use it to add this namespace to their annotation %s.", e.Address, v1alpha1.AnnotationSharingNamespaces)
+}
+
+// withSameKey returns the allocations of other LoadBalancers with the request's sharing key, oldest
+// first. Across namespaces, consent must be mutual, so that a guessed key attracts no Service.
+func (c *chooser) withSameKey() (out []Entry) {
+	for name := range c.byKey[sharingGroup{c.Namespace, c.Settings.SharingKey}] {
+		e := c.entries[name]
+		if e.Phase == Allocated && c.family.Has(e.Address) && !e.IsHostPort() && slices.ContainsFunc(e.Holders, func(h Holder) bool {
+			return h.Ref != c.Ref && h.Namespace == c.Namespace && h.Settings.SharingKey == c.Settings.SharingKey && h.Settings.admits(c.Settings) && c.Settings.admits(h.Settings)
+		}) {
+			out = append(out, e)
+		}
+	}
+	slices.SortFunc(out, compareAges)
+	return out
+}
+
+// checkShared returns a problem if the sharing key has no effect on the LoadBalancer's address e.
+func (c *chooser) checkShared(e Entry) *diag.Problem {
+	others := c.withSameKey()
+	if len(others) == 0 || slices.Contains(c.Published, e.Address) || slices.ContainsFunc(others, func(o Entry) bool { return o.Address == e.Address }) {
+		return nil
+	}
+	return diag.Problemf(clusterv1.ReasonAddressNotShared, "This load balancer has the address %s, but another with the sharing key %q has %s. To share that address, use different ports and the same pool, which must allow sharing. Then request the address or recreate the load balancer.", e.Address, c.Settings.SharingKey, others[0].Address)
+}
+
+// allocateAny chooses an address for a LoadBalancer that requests no specific one.
+func (c *chooser) allocateAny() ([]Step, *diag.Problem) {
+	for _, e := range c.withSameKey() {
+		if s, p := c.tryAllocate(e.Address, true); p == nil || p.Reason == clusterv1.ReasonPending {
+			return s, p
+		}
+	}
+	for _, e := range c.allReleasing {
+		if s := c.tryReclaim(e); len(s) > 0 {
+			return s, nil
+		}
+	}
+	return c.allocateNew()
+}
+
+// firstFree returns the lowest free address that the request does not exclude.
+func (c *chooser) firstFree(a *rangeAllocator) (netip.Addr, bool) {
+	if at, ok := a.lowestFree(c.isHeld); !ok || !c.Excluded.Has(at) {
+		return at, ok
+	}
+	return a.find(func(at netip.Addr) bool { return !c.isHeld(at) && !c.Excluded.Has(at) })
+}
