@@ -6,6 +6,9 @@ kind: Service
 metadata:
   name: api-internal
   namespace: kube-system
+  annotations:
+    # Lets shared-address.yaml use other ports of this address.
+    fairlead.dev/sharing-namespaces: default
 spec:
   type: LoadBalancer
   loadBalancerIP: 192.0.2.100

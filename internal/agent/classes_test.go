@@ -20,6 +20,12 @@ func (w *testEnv) expectClass(name, want string) {
 	}
 }
 
+// createServiceClass creates a class without proxies. Switching to it recreates a LoadBalancer.
+func (w *testEnv) createServiceClass(name string) {
+	w.Helper()
+	w.createInHub(&v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v1alpha1.LoadBalancerClassSpec{Service: &v1alpha1.ClassService{Type: "LoadBalancer"}}})
+}
+
 func TestAgentSetsDefaultClass(t *testing.T) {
 	w := newTestEnv(t)
 	w.create("before")

@@ -6,8 +6,11 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/types"
 	toolscache "k8s.io/client-go/tools/cache"
 	"sigs.k8s.io/controller-runtime/pkg/cache"
@@ -119,6 +122,23 @@ func (d *defaults) Class() string {
 		return ""
 	}
 	return policy.DefaultClass(t, policy.Items(list.Items))
+}
+
+// CheckClass implements syncer.Defaults.
+func (d *defaults) CheckClass(name string) *diag.Problem {
+	ctx, t, class := context.Background(), &v1alpha1.Tenant{}, &v1alpha1.LoadBalancerClass{}
+	if !d.synced.Load() || d.hub.Get(ctx, types.NamespacedName{Name: d.tenant}, t) != nil {
+		return diag.Problemf(clusterv1.ReasonPending, "the load balancer classes have not been read yet")
+	}
+	if d.hub.Get(ctx, types.NamespacedName{Name: name}, class) != nil {
+		class = nil
+	}
+	for _, p := range translate.Validate(&clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{ClassName: name}}, class, t) {
+		if p.Field == "spec.className" {
+			return &diag.Problem{Reason: p.Reason, Message: p.Message}
+		}
+	}
+	return nil
 }
 
 // Proxied reports whether Fairlead proxies implement a class. known is false if the class is not in

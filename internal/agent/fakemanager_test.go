@@ -3,6 +3,7 @@ package agent_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -136,8 +137,8 @@ func (m *fakeManager) desiredStatus(l *clusterv1.LoadBalancer) clusterv1.LoadBal
 	if !ok {
 		m.next++
 		address = fmt.Sprintf("198.51.%d.%d", 100+m.next/250, 1+m.next%250)
-		if len(l.Spec.Addresses) > 0 {
-			address = l.Spec.Addresses[0]
+		if asked := slices.Concat(l.Spec.Addresses, l.Spec.PublishedAddresses); len(asked) > 0 {
+			address = asked[0]
 		}
 		m.allocated[l.UID] = address
 	}

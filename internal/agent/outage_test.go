@@ -157,8 +157,8 @@ func TestRecreatedLoadBalancerKeepsAddress(t *testing.T) {
 		}
 		return nil
 	})
-	if len(next.Spec.Addresses) != 1 || next.Spec.Addresses[0] != before {
-		t.Errorf("got requested addresses %q, want %s", next.Spec.Addresses, before)
+	if len(next.Spec.PublishedAddresses) != 1 || next.Spec.PublishedAddresses[0] != before {
+		t.Errorf("got requested addresses %q, want %s", next.Spec.PublishedAddresses, before)
 	}
 	if s := w.waitForPublished("web"); s.Status.LoadBalancer.Ingress[0].IP != before {
 		t.Errorf("address changed from %s to %+v", before, s.Status.LoadBalancer)

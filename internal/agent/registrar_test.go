@@ -112,8 +112,8 @@ func TestResyncAfterHubRestore(t *testing.T) {
 		}
 		return nil
 	})
-	if len(l.Spec.Addresses) != 1 || l.Spec.Addresses[0] != address {
-		t.Errorf("got requested addresses %q, want %s", l.Spec.Addresses, address)
+	if len(l.Spec.PublishedAddresses) != 1 || l.Spec.PublishedAddresses[0] != address {
+		t.Errorf("got requested addresses %q, want %s", l.Spec.PublishedAddresses, address)
 	}
 	w.waitForLoadBalancer("before", "has port 81", hasPort81)
 	w.waitForGroup("nodes-0", "n1/10.0.0.1/Serving", "n2/10.0.0.2/Serving")

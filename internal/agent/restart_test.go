@@ -132,6 +132,7 @@ var events = map[string]event{
 func TestRestartBetweenAnyTwoWrites(t *testing.T) {
 	const limit = 6 // the agent is interrupted after 0 to limit-1 writes; one extra Service is never interrupted
 	w := newTestEnv(t)
+	w.createServiceClass("gold")
 	c := &writeBudget{objects: map[string][]string{}, n: map[string]int{}, blocked: map[string]bool{}}
 	w.stop()
 	w.agentHub, w.agentTenant = c.wrap(w.agentHub), c.wrap(w.agentTenant)

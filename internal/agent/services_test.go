@@ -123,8 +123,9 @@ func TestFlappingServiceConverges(t *testing.T) {
 	w.waitForReleased("web")
 }
 
-func TestClassChangeRecreatesLoadBalancer(t *testing.T) {
+func TestBackendChangeRecreatesLoadBalancer(t *testing.T) {
 	w := newTestEnv(t)
+	w.createServiceClass("gold")
 	w.create("web", annotate(v1alpha1.AnnotationClass, "edge"))
 	old := w.waitForPublished("web").Status.LoadBalancer.Ingress[0].IP
 	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/class":"gold"}}}`)

@@ -25,6 +25,7 @@ func changes() []change {
 	return []change{
 		{"class filled in", "cluster.x-k8s.io/v1beta1 LoadBalancer", `{}`, `{className: a}`, ""},
 		{"class changed", "cluster.x-k8s.io/v1beta1 LoadBalancer", `{className: a}`, `{className: b}`, "className is immutable once set: delete the LoadBalancer and create it with the other class"},
+		{"class of a Service changed", "cluster.x-k8s.io/v1beta1 LoadBalancer", `{className: a, selector: {matchLabels: {fairlead.dev/targets: nodes}}}`, `{className: b}`, ""},
 		{"class emptied", "cluster.x-k8s.io/v1beta1 LoadBalancer", `{className: a}`, `{className: ""}`, "className is immutable once set"},
 		{"class removed", "cluster.x-k8s.io/v1beta1 LoadBalancer", `{className: a}`, `{}`, "className is immutable once set"},
 		{"spec removed", "cluster.x-k8s.io/v1beta1 LoadBalancer", `{className: a}`, `null`, "spec: Required"},

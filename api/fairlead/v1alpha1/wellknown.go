@@ -69,6 +69,11 @@ const (
 	// AnnotationAddressPool on a tenant's Service is a comma-separated list of the AddressPools to
 	// allocate from.
 	AnnotationAddressPool = "fairlead.dev/address-pool"
+	// AnnotationSharingKey on a tenant's Service gives it the address of other Services with the same value.
+	AnnotationSharingKey = "fairlead.dev/sharing-key"
+	// AnnotationSharingNamespaces on a tenant's Service is a comma-separated list of the other
+	// namespaces whose Services can share its address, or "*".
+	AnnotationSharingNamespaces = "fairlead.dev/sharing-namespaces"
 	// AnnotationProxyProtocol on a tenant's Service is the PROXY protocol version for its targets, V1 or V2.
 	AnnotationProxyProtocol = "fairlead.dev/proxy-protocol"
 	// AnnotationProxyProtocolPorts on a tenant's Service limits the PROXY protocol to a

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/diag"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -86,6 +87,8 @@ type Defaults interface {
 	Class() string
 	InternalClass() string
 	Masquerades(class string) bool
+	// CheckClass returns why the Tenant cannot use a class, or nil.
+	CheckClass(name string) *diag.Problem
 	Proxied(class string) (yes, known bool)
 	TargetType() v1alpha1.TargetType
 	// SettingsChanged returns a channel that receives an event when another method's result may

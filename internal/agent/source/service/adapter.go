@@ -38,6 +38,9 @@ type adapter struct {
 	propagation *propagation
 	// addressRemoved holds the Services whose status.loadBalancer the agent saw being cleared.
 	addressRemoved sync.Map
+	// withdrawn holds the last ingress of each Service that is waiting for a replacement address.
+	withdrawn sync.Map
+	adoptions adoptions
 }
 
 // NewSource returns the source for the Services that match filter.
@@ -126,7 +129,7 @@ func (r *adapter) Decide(s *v1.Service, l *clusterv1.LoadBalancer) syncer.Action
 		if _, replace := r.internalClass(l); replace && CreatedFrom(l, s) {
 			return syncer.Release
 		}
-	case action == Release, ClassChanged(class, l) && CreatedFrom(l, s):
+	case action == Release, r.classChange(class, l).recreate && CreatedFrom(l, s):
 		return syncer.Release
 	}
 	return syncer.Sync
@@ -150,8 +153,6 @@ func (r *adapter) Desired(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 	return set, func(ctx context.Context, res syncer.Result) (time.Duration, error) {
 		p := res.Problem
 		switch {
-		case AddressRequestDropped(want, l) && (p == nil || p.Reason != syncer.ReasonHubUnreachable):
-			return 0, nil // Do not report the LoadBalancer's status: it describes an address that the Service no longer requests.
 		case p != nil:
 			if res.DependencyFailed {
 				// The TargetGroup could not be written. Report that error instead of the missing targets.
@@ -164,7 +165,11 @@ func (r *adapter) Desired(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 		case res.RequeueAfter == 0:
 			r.finishPropagation(s, Evaluate(s, want.Problems, l))
 		}
-		return r.report(ctx, s, l, want.Problems)
+		wait, err := r.report(ctx, s, l, want.Problems)
+		if want.Recheck {
+			wait = syncer.Soonest(wait, recheckInterval)
+		}
+		return wait, err
 	}, err
 }
 
@@ -201,6 +206,7 @@ func (r *adapter) clearStatus(ctx context.Context, s *v1.Service) error {
 	if !remains || r.clearsStatusLast(s) {
 		return nil
 	}
+	r.warnIfRenumbered(s, PublishedIngress(s, r.filter.PublishMode(s)), nil)
 	return r.removeStatus(ctx, s, finalizer)
 }
 
@@ -219,6 +225,7 @@ func (r *adapter) RemoveFinalizer(ctx context.Context, s *v1.Service) error {
 
 func (r *adapter) Forget(key syncer.Key) {
 	r.patches.Forget(key)
+	r.withdrawn.Delete(key)
 	r.waiting.Stop(key)
 	r.pending.Stop(key)
 	r.podless.Stop(key)
@@ -267,7 +274,9 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 		want.Problems = append(want.Problems, want.sourceNATWarnings(s)...)
 	}
 	want.warnIgnored(s)
-	return want, nil
+	want.setClass(asked, r.classChange(asked, l), l)
+	err := r.excludeUnadopted(ctx, s, l, &want)
+	return want, err
 }
 
 // finishPropagation records how long a Service change took to reach the proxies. Failed changes are
@@ -321,6 +330,7 @@ func (r *adapter) report(ctx context.Context, s *v1.Service, l *clusterv1.LoadBa
 	if err := r.patchStatus(ctx, s, publishPatch(s, at, ingress, condition)); err != nil {
 		return requeueAfter, err
 	}
+	r.warnIfRenumbered(s, shown, ingress)
 	if len(ingress) > 0 {
 		if waited, ok := r.waiting.Stop(key); ok {
 			r.Metrics.Publish.Observe(waited.Seconds())

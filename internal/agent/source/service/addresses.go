@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
 )
 
 // foreignAddressAnnotations are the annotations that request addresses from MetalLB, kube-vip and
@@ -20,10 +22,44 @@ var foreignAddressAnnotations = []string{
 	"lbipam.cilium.io/ips", "io.cilium/lb-ipam-ips",
 }
 
-// setAddresses sets the addresses that the Service requests. If it requests none but already has an
-// address, a new LoadBalancer asks for that one, because clients may still use it. If the hub
-// cannot allocate that address, any address is accepted.
+// These annotations select pools and shared addresses, in order of precedence.
+var (
+	poolAnnotations              = []string{v1alpha1.AnnotationAddressPool, "metallb.io/address-pool", "metallb.universe.tf/address-pool"}
+	sharingKeyAnnotations        = []string{v1alpha1.AnnotationSharingKey, "metallb.io/allow-shared-ip", "metallb.universe.tf/allow-shared-ip", "lbipam.cilium.io/sharing-key", "io.cilium/lb-ipam-sharing-key"}
+	sharingNamespacesAnnotations = []string{v1alpha1.AnnotationSharingNamespaces, "lbipam.cilium.io/sharing-cross-namespace", "io.cilium/lb-ipam-sharing-cross-namespace"}
+)
+
+// firstAnnotation returns the value and path of the first of keys that s sets. If another load
+// balancer also serves s, only Fairlead's key applies.
+func (w *Desired) firstAnnotation(s *v1.Service, keys []string) (value, field string) {
+	for _, key := range keys {
+		if value = strings.TrimSpace(s.Annotations[key]); value != "" || w.Fronts {
+			return value, "metadata.annotations[" + key + "]"
+		}
+	}
+	return "", ""
+}
+
+func (w *Desired) setPoolsAndSharing(s *v1.Service) {
+	pools, _ := w.firstAnnotation(s, poolAnnotations)
+	w.Spec.AddressPools = splitList(pools)
+	if key, field := w.firstAnnotation(s, sharingKeyAnnotations); len(key) > 253 {
+		w.Problems = append(w.Problems, Problem{Field: field, Reason: clusterv1.ReasonInvalid, Message: "the sharing key is too long and was ignored; use at most 253 characters"})
+	} else {
+		w.Spec.SharingKey = key
+	}
+	text, field := w.firstAnnotation(s, sharingNamespacesAnnotations)
+	if names := splitList(text); len(names) > 64 || slices.ContainsFunc(names, func(n string) bool { return n != "*" && len(validation.IsDNS1123Label(n)) > 0 }) {
+		w.Problems = append(w.Problems, Problem{Field: field, Reason: clusterv1.ReasonInvalid, Message: `the value is invalid and was ignored; list up to 64 namespaces, separated by commas, or use "*"`})
+	} else {
+		w.Spec.SharingNamespaces = names
+	}
+}
+
+// setAddresses sets the addresses that the Service requests, and those that it showed before it had
+// a LoadBalancer.
 func (w *Desired) setAddresses(s *v1.Service, at PublishMode, existing *clusterv1.LoadBalancer) {
+	w.setPoolsAndSharing(s)
 	named, field := requestedAddresses(s, at, changesAddress(s, at, existing))
 	for _, text := range named {
 		a, err := netip.ParseAddr(text)
@@ -34,18 +70,20 @@ func (w *Desired) setAddresses(s *v1.Service, at PublishMode, existing *clusterv
 		}
 		w.Spec.Addresses = append(w.Spec.Addresses, a.Unmap().String())
 	}
-	if len(named) > 0 {
-		return
+	for _, a := range publishedIPs(s, at) {
+		if len(w.Spec.PublishedAddresses) < maxPublished && (existing == nil || slices.Contains(existing.Spec.PublishedAddresses, a)) {
+			w.Spec.PublishedAddresses = append(w.Spec.PublishedAddresses, a)
+		}
 	}
+}
+
+func publishedIPs(s *v1.Service, at PublishMode) (out []string) {
 	for _, i := range PublishedIngress(s, at) {
-		a, err := netip.ParseAddr(i.IP)
-		if err != nil || !w.hasFamily(a) {
-			continue
-		}
-		if existing == nil || slices.Contains(existing.Spec.Addresses, a.String()) && !AddressRequestRejected(existing) {
-			w.Spec.Addresses = append(w.Spec.Addresses, a.String())
+		if a, err := netip.ParseAddr(i.IP); err == nil && a.Zone() == "" {
+			out = append(out, a.Unmap().String())
 		}
 	}
+	return out
 }
 
 // requestedAddresses returns the addresses that s requests and the field that they come from.
@@ -87,18 +125,17 @@ func changesAddress(s *v1.Service, at PublishMode, existing *clusterv1.LoadBalan
 	}
 }
 
-func (w *Desired) hasFamily(a netip.Addr) bool {
-	family := clusterv1.IPv6
-	if a.Unmap().Is4() {
-		family = clusterv1.IPv4
+// lostAddress reports whether ip, which the Service of l shows, leads or may soon lead to another
+// Service. l may be nil.
+func lostAddress(l *clusterv1.LoadBalancer, ip string) bool {
+	if l == nil || slices.ContainsFunc(l.Status.Addresses, func(a clusterv1.LoadBalancerAddress) bool { return a.Value == ip }) {
+		return false
 	}
-	return len(w.Spec.IPFamilies) == 0 || slices.Contains(w.Spec.IPFamilies, family)
-}
-
-// AddressRequestDropped reports whether the existing LoadBalancer requests an address that the hub
-// rejected, and the desired spec no longer requests any.
-func AddressRequestDropped(want Desired, existing *clusterv1.LoadBalancer) bool {
-	return existing != nil && len(want.Spec.Addresses) == 0 && len(existing.Spec.Addresses) > 0 && AddressRequestRejected(existing)
+	if c := currentCondition(l, clusterv1.ConditionProgrammed); c != nil && !isTransient(c.Reason) && len(l.Status.Addresses) > 0 {
+		return true // The LoadBalancer moved, but its new address is not served.
+	}
+	c := currentCondition(l, clusterv1.ConditionAddressAllocated)
+	return c != nil && c.Reason == clusterv1.ReasonAddressLost
 }
 
 // AddressRequestRejected reports whether the hub cannot allocate at least one address that l

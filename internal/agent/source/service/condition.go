@@ -38,6 +38,9 @@ const (
 	// ReasonSourceNAT: the class hides client IPs, which the Service's session affinity or traffic
 	// policy relies on; use a class with sourceIP: Preserve, or the annotation that the message names.
 	ReasonSourceNAT = "SourceNAT"
+	// ReasonAddressChanged: the Service no longer has an address that it had before; update DNS
+	// records and clients.
+	ReasonAddressChanged = "AddressChanged"
 	// ReasonNoBackend: the Service has no address in status.loadBalancer for Fairlead to forward to;
 	// check the cluster's load balancer controller.
 	ReasonNoBackend = "NoBackend"

@@ -46,6 +46,8 @@ type Desired struct {
 	Fronts bool
 	// Pods are the targets if Spec selects Pods; see BuildForPods.
 	Pods []v1alpha1.Target
+	// Recheck is true if the result depends on objects whose changes do not trigger a sync.
+	Recheck bool
 }
 
 // maxTimeout is the longest drain or idle timeout that the hub accepts.
@@ -84,9 +86,8 @@ func newDesired(s *v1.Service, class, targets string) *Desired {
 			v1alpha1.AnnotationOriginUID: string(s.UID),
 		},
 		Spec: clusterv1.LoadBalancerSpec{
-			ClassName:    class,
-			Selector:     &metav1.LabelSelector{MatchLabels: map[string]string{v1alpha1.LabelTargets: targets}},
-			AddressPools: splitList(s.Annotations[v1alpha1.AnnotationAddressPool]),
+			ClassName: class,
+			Selector:  &metav1.LabelSelector{MatchLabels: map[string]string{v1alpha1.LabelTargets: targets}},
 		},
 	}
 	if class != "" {
@@ -251,12 +252,6 @@ func (w *Desired) setProxyProtocolPorts(s *v1.Service) {
 func (w *Desired) reject(field, message string) {
 	w.Spec.Ports = nil
 	w.Problems = append(w.Problems, Problem{Field: field, Reason: clusterv1.ReasonInvalid, Message: message, Fatal: true})
-}
-
-// ClassChanged reports whether the Service now names a different class than when its LoadBalancer l
-// was created. A LoadBalancer's class is immutable, so l must then be deleted and recreated.
-func ClassChanged(class string, l *clusterv1.LoadBalancer) bool {
-	return l != nil && l.Annotations[v1alpha1.AnnotationClass] != class
 }
 
 // LoadBalancer returns the desired hub object. If the Service names no class, an existing

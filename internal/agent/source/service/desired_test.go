@@ -125,7 +125,7 @@ func TestBuild(t *testing.T) {
 				t.Errorf("problems %q, want %q", problems, c.problems)
 			}
 			existing := hubLoadBalancer(func(l *clusterv1.LoadBalancer) { l.Spec, l.Annotations = got.Spec, got.Annotations })
-			if next := service.Build(c.s, c.class, existing); !syncer.Matches(existing, next.LoadBalancer("", existing, "")) || service.ClassChanged(c.class, existing) {
+			if next := service.Build(c.s, c.class, existing); !syncer.Matches(existing, next.LoadBalancer("", existing, "")) {
 				t.Errorf("second Build differs from the first: %+v", next)
 			}
 		})
@@ -134,11 +134,8 @@ func TestBuild(t *testing.T) {
 
 func TestBuildRequestsPublishedAddress(t *testing.T) {
 	s := web(func(s *v1.Service) { s.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "192.0.2.7"}} })
-	wants := func(l *clusterv1.LoadBalancer) []string { return service.Build(s, "", l).Spec.Addresses }
-	requesting := func(l *clusterv1.LoadBalancer) { l.Spec.Addresses = []string{"192.0.2.7"} }
-	refusing := func(l *clusterv1.LoadBalancer) {
-		l.Status.Conditions = []metav1.Condition{{Type: clusterv1.ConditionAddressAllocated, Status: metav1.ConditionFalse, Reason: clusterv1.ReasonAddressInUse, ObservedGeneration: 1}}
-	}
+	wants := func(l *clusterv1.LoadBalancer) []string { return service.Build(s, "", l).Spec.PublishedAddresses }
+	requesting := func(l *clusterv1.LoadBalancer) { l.Spec.PublishedAddresses = []string{"192.0.2.7"} }
 	if got := wants(nil); !slices.Equal(got, []string{"192.0.2.7"}) {
 		t.Errorf("LoadBalancer missing: got %q, want the published address", got)
 	}
@@ -147,15 +144,6 @@ func TestBuildRequestsPublishedAddress(t *testing.T) {
 	}
 	if got := wants(hubLoadBalancer(requesting)); !slices.Equal(got, []string{"192.0.2.7"}) {
 		t.Errorf("request pending: got %q, want the published address", got)
-	}
-	refused := hubLoadBalancer(requesting, refusing)
-	if got := wants(refused); got != nil || !service.AddressRequestDropped(service.Build(s, "", refused), refused) {
-		t.Errorf("request rejected: got %q, want it dropped", got)
-	}
-	named := hubLoadBalancer(requesting, refusing)
-	s.Spec.LoadBalancerIP = "192.0.2.7"
-	if got := wants(named); !slices.Equal(got, []string{"192.0.2.7"}) || service.AddressRequestDropped(service.Build(s, "", named), named) {
-		t.Errorf("explicit request rejected: got %q, want it kept", got)
 	}
 }
 
@@ -179,8 +167,8 @@ func TestForeignAnnotationsKeepCurrentAddress(t *testing.T) {
 		{"migrated Service", web(metallb, shows), nil, []string{"192.0.2.10", "2001:db8::10"}},
 		{"claimed before the LoadBalancer exists", web(metallb, finalizer), nil, []string{"192.0.2.10", "2001:db8::10"}},
 		{"served at another address", web(metallb, shows, finalizer), has(), nil},
-		{"served at another address, which the hub lost", web(metallb, shows, finalizer), nil, []string{"192.0.2.55"}},
-		{"served at another requested address", web(metallb, shows, finalizer), has("192.0.2.55"), []string{"192.0.2.55"}},
+		{"served at another address, which the hub lost", web(metallb, shows, finalizer), nil, nil},
+		{"served at another requested address", web(metallb, shows, finalizer), has("192.0.2.55"), nil},
 		{"already requested", web(metallb, finalizer), has("192.0.2.10", "2001:db8::10"), []string{"192.0.2.10", "2001:db8::10"}},
 		{"one of two already requested", web(metallb, finalizer), has("192.0.2.10"), []string{"192.0.2.10"}},
 		{"loadBalancerIP changes the address", web(metallb, shows, finalizer, func(s *v1.Service) { s.Spec.LoadBalancerIP = "192.0.2.9" }), has(), []string{"192.0.2.9"}},
@@ -192,38 +180,10 @@ func TestForeignAnnotationsKeepCurrentAddress(t *testing.T) {
 	}
 }
 
-func TestAddressRequestsMatchIPFamilies(t *testing.T) {
-	s := web(func(s *v1.Service) {
-		s.Spec.IPFamilies = []v1.IPFamily{v1.IPv6Protocol}
-		s.Status.LoadBalancer.Ingress = []v1.LoadBalancerIngress{{IP: "192.0.2.7"}, {IP: "2001:db8::7"}}
-	})
-	if got := service.Build(s, "", nil).Spec.Addresses; !slices.Equal(got, []string{"2001:db8::7"}) {
-		t.Errorf("%q", got)
-	}
-	s.Spec.IPFamilies = append(s.Spec.IPFamilies, v1.IPv4Protocol)
-	short := hubLoadBalancer(func(l *clusterv1.LoadBalancer) {
-		l.Spec.Addresses = []string{"192.0.2.7", "2001:db8::7"}
-		l.Status.Conditions = []metav1.Condition{
-			{Type: clusterv1.ConditionAddressAllocated, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonAddressAllocated, ObservedGeneration: 1},
-			{Type: clusterv1.ConditionDegraded, Status: metav1.ConditionTrue, Reason: clusterv1.ReasonAddressInUse, ObservedGeneration: 1},
-		}
-	})
-	if got := service.Build(s, "", short).Spec.Addresses; got != nil {
-		t.Errorf("one address rejected: got %q, want no request", got)
-	}
-}
-
-func TestClassChangeNeedsANewLoadBalancer(t *testing.T) {
-	was := service.Build(web(), "edge", nil)
-	l := hubLoadBalancer(func(l *clusterv1.LoadBalancer) { l.Spec, l.Annotations = was.Spec, was.Annotations })
-	for class, want := range map[string]bool{"edge": false, "gold": true, "": true} {
-		if got := service.ClassChanged(class, l); got != want {
-			t.Errorf("from edge to %q: %t", class, got)
-		}
-	}
+func TestDefaultedClassIsKept(t *testing.T) {
 	defaulted := hubLoadBalancer(func(l *clusterv1.LoadBalancer) { l.Spec = plain(); l.Spec.ClassName = "edge" })
 	w := service.Build(web(), "", defaulted)
-	if service.ClassChanged("", defaulted) || !syncer.Matches(defaulted, w.LoadBalancer("", defaulted, "other")) {
+	if !syncer.Matches(defaulted, w.LoadBalancer("", defaulted, "other")) {
 		t.Error("the class set by the manager was not preserved")
 	}
 }
@@ -251,7 +211,7 @@ func TestBuildForNodePortService(t *testing.T) {
 			s.HealthCheck, s.FailOpen = &clusterv1.HealthCheck{Type: clusterv1.HealthCheckTCP, Port: 31081}, &closed
 		}), nil},
 		{"invalid annotation", web(exposed("yes")), plain(func(s *clusterv1.LoadBalancerSpec) { s.Ports = nil }), []string{"metadata.annotations[fairlead.dev/expose-nodeport]"}},
-		{"requests the published address again", web(exposed("true"), annotated(v1alpha1.AnnotationPublishedAddresses, "192.0.2.7")), plain(func(s *clusterv1.LoadBalancerSpec) { s.Addresses = []string{"192.0.2.7"} }), nil},
+		{"requests the published address again", web(exposed("true"), annotated(v1alpha1.AnnotationPublishedAddresses, "192.0.2.7")), plain(func(s *clusterv1.LoadBalancerSpec) { s.PublishedAddresses = []string{"192.0.2.7"} }), nil},
 	} {
 		w := service.Build(c.s, "", nil)
 		var problems []string

@@ -40,7 +40,7 @@ func FormatAddresses(ingress []v1.LoadBalancerIngress) string {
 }
 
 // Ingress returns the addresses to publish on s. Addresses are published once the LoadBalancer's
-// current generation is Programmed, and stay until new addresses replace them. Published addresses
+// current generation is Programmed, and stay until they are replaced or lost. Published addresses
 // keep their order because clients may use the first. New ones follow in the order of
 // spec.ipFamilies. If the publish mode is InStatus, each entry also lists the ports and their
 // errors.
@@ -61,7 +61,7 @@ func Ingress(s *v1.Service, at PublishMode, problems []Problem, l *clusterv1.Loa
 		}
 	}
 	if len(out) == 0 {
-		out = slices.Clone(shown)
+		out = slices.DeleteFunc(slices.Clone(shown), func(i v1.LoadBalancerIngress) bool { return lostAddress(l, cmp.Or(i.IP, i.Hostname)) })
 	}
 	if at == InAnnotation {
 		return out

@@ -29,6 +29,7 @@ var serviceFields = map[string]string{
 	"spec.healthCheck":            "spec.externalTrafficPolicy",
 	"spec.proxyProtocol":          "annotation " + v1alpha1.AnnotationProxyProtocol,
 	"spec.sessionAffinityTimeout": "spec.sessionAffinityConfig",
+	"spec.sharingKey":             "annotation " + v1alpha1.AnnotationSharingKey,
 	"spec.sourceRanges":           "spec.loadBalancerSourceRanges",
 	"metadata.namespace":          "",
 	"spec.idleTimeout":            "annotation " + v1alpha1.AnnotationIdleTimeout,

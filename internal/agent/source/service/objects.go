@@ -171,7 +171,7 @@ func (r *adapter) loadBalancer(key syncer.Key, want Desired, l *clusterv1.LoadBa
 	}
 	return &syncer.Change{
 		Desired: desired, Current: l,
-		Serial:      ClassChanged(want.Spec.ClassName, last),
+		Serial:      last != nil && last.Annotations[v1alpha1.AnnotationClass] != want.Annotations[v1alpha1.AnnotationClass],
 		BeforeWrite: func() { r.burst.RecordUrgent(key) },
 		AfterWrite:  func() { r.propagation.markWritten(key) },
 	}

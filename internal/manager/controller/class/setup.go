@@ -29,7 +29,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 			}
 			return out
 		}, setup.CreatedOrDeleted),
-		m.Kind(&clusterv1.LoadBalancer{}, r.classInDeletion, setup.CreatedOrDeleted),
+		m.Kind(&clusterv1.LoadBalancer{}, r.classInDeletion, setup.ContentChanged),
 	)
 }
 

@@ -1,0 +1,97 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+)
+
+const (
+	// maxPublished and maxExcluded are the limits of spec.publishedAddresses and spec.excludedAddresses.
+	maxPublished, maxExcluded = 8, 4096
+	// recheckInterval is the time between syncs while Desired.Recheck is true.
+	recheckInterval = 5 * time.Second
+)
+
+// adoptions tracks the Services that may show an address that the hub has not allocated to them
+// yet. Outside a migration, there are none.
+type adoptions struct {
+	mu   sync.Mutex
+	keys sets.Set[syncer.Key] // nil until the Services have been listed
+}
+
+// excludeUnadopted keeps a Service without an address from getting one that another Service shows,
+// regardless of the order in which the hub processes them.
+func (r *adapter) excludeUnadopted(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, want *Desired) error {
+	if l != nil && len(l.Status.Addresses) > 0 {
+		return nil
+	}
+	a := &r.adoptions
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.keys == nil {
+		all, err := syncer.List[*v1.Service](ctx, r.Tenant, &v1.ServiceList{})
+		if err != nil {
+			return err
+		}
+		a.keys = sets.KeySet(all)
+	}
+	if len(want.Spec.PublishedAddresses) > 0 {
+		a.keys.Insert(Key(s))
+		return nil
+	}
+	excluded := sets.New[string]()
+	for key := range a.keys {
+		addresses, err := r.unadopted(ctx, key)
+		if err != nil {
+			return err
+		}
+		if excluded.Insert(addresses...); len(addresses) == 0 {
+			a.keys.Delete(key)
+		}
+	}
+	excluded.Delete(publishedIPs(s, r.filter.PublishMode(s))...)
+	if n := len(excluded); n > 0 {
+		want.Spec.ExcludedAddresses, want.Recheck = sets.List(excluded)[:min(n, maxExcluded)], true
+	}
+	return nil
+}
+
+// unadopted returns the addresses that a managed Service shows while its LoadBalancer has none.
+func (r *adapter) unadopted(ctx context.Context, key syncer.Key) ([]string, error) {
+	s, err := syncer.Get[*v1.Service](ctx, r.Tenant, key)
+	if err != nil || s == nil || Decide(r.filter, s, nil) != Serve {
+		return nil, err
+	}
+	l, err := syncer.Get[*clusterv1.LoadBalancer](ctx, r.Hub, r.HubKey(Name(key)))
+	if err != nil || l != nil && len(l.Status.Addresses) > 0 {
+		return nil, err
+	}
+	return publishedIPs(s, r.filter.PublishMode(s)), nil
+}
+
+// warnIfRenumbered emits a warning if one of a Service's previous addresses is gone. If the
+// Service has no address now, the warning waits for the next one.
+func (r *adapter) warnIfRenumbered(s *v1.Service, before, after []v1.LoadBalancerIngress) {
+	if withdrawn, ok := r.withdrawn.LoadAndDelete(Key(s)); ok && len(before) == 0 {
+		before = withdrawn.([]v1.LoadBalancerIngress)
+	}
+	switch {
+	case len(before) == 0:
+	case len(after) == 0:
+		r.withdrawn.Store(Key(s), before)
+	case slices.ContainsFunc(before, func(i v1.LoadBalancerIngress) bool { return ingressRank(s, after, i) >= len(after) }):
+		r.Emit(syncer.Event{
+			About:   v1.ObjectReference{APIVersion: "v1", Kind: "Service", Namespace: s.Namespace, Name: s.Name, UID: s.UID},
+			Warning: true, Reason: ReasonAddressChanged,
+			Note: fmt.Sprintf("The Service's address changed from %s to %s; update DNS records and clients", FormatAddresses(before), FormatAddresses(after)),
+		})
+	}
+}
