@@ -126,17 +126,25 @@ func (d *defaults) Class() string {
 
 // CheckClass implements syncer.Defaults.
 func (d *defaults) CheckClass(name string) *diag.Problem {
-	ctx, t, class := context.Background(), &v1alpha1.Tenant{}, &v1alpha1.LoadBalancerClass{}
-	if !d.synced.Load() || d.hub.Get(ctx, types.NamespacedName{Name: d.tenant}, t) != nil {
+	t, class := &v1alpha1.Tenant{}, &v1alpha1.LoadBalancerClass{}
+	if !d.lookup(d.tenant, t) {
 		return diag.Problemf(clusterv1.ReasonPending, "the load balancer classes have not been read yet")
 	}
-	if d.hub.Get(ctx, types.NamespacedName{Name: name}, class) != nil {
+	if !d.lookup(name, class) {
 		class = nil
 	}
 	for _, p := range translate.Validate(&clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{ClassName: name}}, class, t) {
 		if p.Field == "spec.className" {
 			return &diag.Problem{Reason: p.Reason, Message: p.Message}
 		}
+	}
+	return nil
+}
+
+// AddressPools returns the pools of a class, or nil if the class is not in the cache.
+func (d *defaults) AddressPools(class string) []string {
+	if c := (&v1alpha1.LoadBalancerClass{}); d.lookup(class, c) {
+		return c.Spec.AddressPools
 	}
 	return nil
 }

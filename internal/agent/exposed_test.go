@@ -65,6 +65,7 @@ func TestExposeNodePortService(t *testing.T) {
 		return nil
 	})
 	// Changing the class recreates the LoadBalancer.
+	w.createServiceClass("gold")
 	w.patch("web", `{"metadata":{"annotations":{"fairlead.dev/expose-nodeport":"fairlead.dev/gold"}}}`)
 	w.waitForLoadBalancer("web", "has class gold", func(l *clusterv1.LoadBalancer) error {
 		if l.Spec.ClassName != "gold" {

@@ -276,7 +276,7 @@ func (c *chooser) available(pool *poolState, at netip.Addr, p Port) bool {
 	}
 	e := c.entries[name]
 	_, mine := e.Holder(c.Ref)
-	return mine && (e.Phase == Allocated || e.Phase == Releasing && e.ProxyPool == c.ProxyPool && e.Pool == pool.Name)
+	return mine && e.ProxyPool == c.ProxyPool && (e.Phase == Allocated || e.Phase == Releasing && e.Pool == pool.Name)
 }
 
 // describeHolder describes the owner of allocation e for a message. It does not reveal the names of

@@ -89,6 +89,7 @@ type Defaults interface {
 	Masquerades(class string) bool
 	// CheckClass returns why the Tenant cannot use a class, or nil.
 	CheckClass(name string) *diag.Problem
+	AddressPools(class string) []string
 	Proxied(class string) (yes, known bool)
 	TargetType() v1alpha1.TargetType
 	// SettingsChanged returns a channel that receives an event when another method's result may

@@ -166,7 +166,7 @@ func (r *adapter) Desired(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 			r.finishPropagation(s, Evaluate(s, want.Problems, l))
 		}
 		wait, err := r.report(ctx, s, l, want.Problems)
-		if want.Recheck {
+		if len(want.Spec.ExcludedAddresses) > 0 {
 			wait = syncer.Soonest(wait, recheckInterval)
 		}
 		return wait, err
@@ -268,13 +268,14 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 			return want, errors.New("waiting to read the Tenant's internal class from the hub")
 		}
 		r.makeInternal(&want, annotation, l)
+	} else {
+		want.setClass(asked, r.classChange(asked, l), l)
 	}
 	// After a restart, an existing warning stays until the class is known, so that it is not repeated.
 	if l != nil && (!r.Defaults.Synced() && shownCondition(s).Reason == ReasonSourceNAT || r.Defaults.Masquerades(l.Spec.ClassName)) {
 		want.Problems = append(want.Problems, want.sourceNATWarnings(s)...)
 	}
 	want.warnIgnored(s)
-	want.setClass(asked, r.classChange(asked, l), l)
 	err := r.excludeUnadopted(ctx, s, l, &want)
 	return want, err
 }

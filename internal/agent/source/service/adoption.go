@@ -16,7 +16,7 @@ import (
 const (
 	// maxPublished and maxExcluded are the limits of spec.publishedAddresses and spec.excludedAddresses.
 	maxPublished, maxExcluded = 8, 4096
-	// recheckInterval is the time between syncs while Desired.Recheck is true.
+	// recheckInterval is how often a nonempty spec.excludedAddresses is recomputed.
 	recheckInterval = 5 * time.Second
 )
 
@@ -59,7 +59,7 @@ func (r *adapter) excludeUnadopted(ctx context.Context, s *v1.Service, l *cluste
 	}
 	excluded.Delete(publishedIPs(s, r.filter.PublishMode(s))...)
 	if n := len(excluded); n > 0 {
-		want.Spec.ExcludedAddresses, want.Recheck = sets.List(excluded)[:min(n, maxExcluded)], true
+		want.Spec.ExcludedAddresses = sets.List(excluded)[:min(n, maxExcluded)]
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ func (w *Desired) setClass(asked string, c classChange, l *clusterv1.LoadBalance
 	w.Spec.ClassName = c.name
 	switch previous := deref(l).Annotations[v1alpha1.AnnotationClass]; {
 	case c.blocked != nil:
-		w.Annotations[v1alpha1.AnnotationClass], w.Recheck = previous, true
+		w.Annotations[v1alpha1.AnnotationClass] = previous
 		w.Problems = append(w.Problems, Problem{Field: "metadata.annotations[" + v1alpha1.AnnotationClass + "]", Reason: c.blocked.Reason,
 			Message: fmt.Sprintf("%s. Meanwhile, the Service keeps its address and class %q", c.blocked.Message, l.Spec.ClassName)})
 	case previous != asked:

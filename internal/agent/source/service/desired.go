@@ -46,8 +46,6 @@ type Desired struct {
 	Fronts bool
 	// Pods are the targets if Spec selects Pods; see BuildForPods.
 	Pods []v1alpha1.Target
-	// Recheck is true if the result depends on objects whose changes do not trigger a sync.
-	Recheck bool
 }
 
 // maxTimeout is the longest drain or idle timeout that the hub accepts.

@@ -78,7 +78,7 @@ func TestBuildFronting(t *testing.T) {
 		{"ignores the other load balancer's address", web(fronted("true"), withIngress(v1.LoadBalancerIngress{IP: "10.9.0.1"}), annotated("metallb.io/loadBalancerIPs", "10.9.0.1"), func(s *v1.Service) { s.Spec.LoadBalancerIP = "10.9.0.1" }),
 			fronting(), nil},
 		{"requested address", web(fronted("true"), annotated(v1alpha1.AnnotationAddresses, "192.0.2.7")), fronting(func(s *clusterv1.LoadBalancerSpec) { s.Addresses = []string{"192.0.2.7"} }), nil},
-		{"requests the published address again", web(fronted("true"), annotated(v1alpha1.AnnotationPublishedAddresses, "192.0.2.8")), fronting(func(s *clusterv1.LoadBalancerSpec) { s.Addresses = []string{"192.0.2.8"} }), nil},
+		{"requests the published address again", web(fronted("true"), annotated(v1alpha1.AnnotationPublishedAddresses, "192.0.2.8")), fronting(func(s *clusterv1.LoadBalancerSpec) { s.PublishedAddresses = []string{"192.0.2.8"} }), nil},
 		{"applies source ranges", web(fronted("true"), func(s *v1.Service) { s.Spec.LoadBalancerSourceRanges = []string{"10.0.0.0/8"} }),
 			fronting(func(s *clusterv1.LoadBalancerSpec) { s.SourceRanges = []string{"10.0.0.0/8"} }), nil},
 		{"invalid annotation", web(fronted("yes")), fronting(func(s *clusterv1.LoadBalancerSpec) { s.Ports = nil }), []string{"metadata.annotations[fairlead.dev/expose-loadbalancer]"}},

@@ -55,7 +55,10 @@ func (r *adapter) internalClass(l *clusterv1.LoadBalancer) (class string, replac
 		return l.Spec.ClassName, false
 	}
 	class = r.Defaults.InternalClass()
-	return class, class != "" && l != nil && (l.Spec.ClassName != class || len(l.Spec.AddressPools) > 0)
+	// After an edit of the class or pools, l may still have an address from an earlier pool.
+	pools := r.Defaults.AddressPools(class)
+	elsewhere := len(pools) > 0 && slices.ContainsFunc(deref(l).Status.Addresses, func(a clusterv1.LoadBalancerAddress) bool { return !slices.Contains(pools, a.Pool) })
+	return class, class != "" && l != nil && (l.Spec.ClassName != class || len(l.Spec.AddressPools) > 0 || elsewhere)
 }
 
 // makeInternal restricts want to the internal class, which the Service requests with annotation.

@@ -2,6 +2,7 @@ package service
 
 import (
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -15,9 +16,8 @@ const maxListedAnnotations = 5
 
 // knownAnnotations are the Service annotations that Fairlead reads or writes, and those in which
 // other load balancers only record their state.
-var knownAnnotations = slices.Concat(foreignAddressAnnotations, []string{
+var knownAnnotations = slices.Concat(foreignAddressAnnotations, poolAnnotations, sharingKeyAnnotations, sharingNamespacesAnnotations, []string{
 	v1alpha1.AnnotationAddresses,
-	v1alpha1.AnnotationAddressPool,
 	v1alpha1.AnnotationClass,
 	v1alpha1.AnnotationDrainTimeout,
 	v1alpha1.AnnotationExposeLoadBalancer,
@@ -69,6 +69,14 @@ func (w *Desired) warnIgnored(s *v1.Service) {
 	}
 	if len(foreign) > 0 {
 		w.addWarning("", ReasonSettingIgnored, "Annotations of other load balancers are ignored; remove them, or use Fairlead's equivalents: "+diag.List(foreign, maxListedAnnotations))
+	}
+	all, field := requestedAddresses(s, InStatus, func(string) bool { return false })
+	have := slices.Concat(w.Spec.Addresses, publishedIPs(s, InStatus))
+	if slices.ContainsFunc(all, func(text string) bool {
+		a, err := netip.ParseAddr(text)
+		return err == nil && a.Zone() == "" && !a.IsUnspecified() && !slices.Contains(have, a.Unmap().String())
+	}) {
+		w.addWarning(field, ReasonSettingIgnored, "this annotation applies only to new Services; to change the address, use the annotation "+v1alpha1.AnnotationAddresses)
 	}
 	if len(s.Spec.ExternalIPs) > 0 {
 		w.addWarning("spec.externalIPs", ReasonSettingIgnored, "the load balancer ignores this field; to request an address, use the annotation "+v1alpha1.AnnotationAddresses)
