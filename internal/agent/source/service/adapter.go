@@ -268,7 +268,7 @@ func (r *adapter) desiredState(ctx context.Context, s *v1.Service, l *clusterv1.
 			return want, errors.New("waiting to read the Tenant's internal class from the hub")
 		}
 		r.makeInternal(&want, annotation, l)
-	} else {
+	} else if want.Spec.ClassName == asked { // Otherwise, the name was rejected as too long.
 		want.setClass(asked, r.classChange(asked, l), l)
 	}
 	// After a restart, an existing warning stays until the class is known, so that it is not repeated.
