@@ -72,9 +72,9 @@ func (d *defaults) lookup(name string, obj client.Object) bool {
 	return d.Synced() && d.hub.Get(context.Background(), types.NamespacedName{Name: name}, obj) == nil
 }
 
-// InternalClass returns the Tenant's internal class, or "" if it is unset or does not exist.
+// InternalClass returns the Tenant's internal class, or "" if it is unset or unusable.
 func (d *defaults) InternalClass() string {
-	if t := (&v1alpha1.Tenant{}); d.lookup(d.tenant, t) && d.lookup(t.Spec.InternalClass, &v1alpha1.LoadBalancerClass{}) {
+	if t := (&v1alpha1.Tenant{}); d.lookup(d.tenant, t) && t.Spec.InternalClass != "" && d.CheckClass(t.Spec.InternalClass) == nil {
 		return t.Spec.InternalClass
 	}
 	return ""

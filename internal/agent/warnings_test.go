@@ -38,8 +38,8 @@ func TestIgnoredRequestsAreReported(t *testing.T) {
 	w.create("web", annotate("example.com/team", "shop"), annotate("metallb.io/ip-allocated-from-pool", "old"))
 	w.waitForReason("web", clusterv1.ReasonProgrammed)
 	w.patch("web", `{"spec":{"externalIPs":["192.0.2.9"]},"metadata":{"annotations":{
-		"fairlead.dev/address-pools":"scarce","service.beta.kubernetes.io/aws-load-balancer-proxy-protocol":"*"}}}`)
-	w.expectNote("web", "SettingIgnored", "fairlead.dev/address-pools", "aws-load-balancer-proxy-protocol", "spec.externalIPs")
+		"metallb.io/loadBalancerIPs":"192.0.2.8","fairlead.dev/address-pools":"scarce","service.beta.kubernetes.io/aws-load-balancer-proxy-protocol":"*"}}}`)
+	w.expectNote("web", "SettingIgnored", "fairlead.dev/address-pools", "aws-load-balancer-proxy-protocol", "spec.externalIPs", "metallb.io/loadBalancerIPs")
 }
 
 func TestSourceNATIsReported(t *testing.T) {

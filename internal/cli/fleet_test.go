@@ -320,7 +320,7 @@ func testCheckPermissions(t *testing.T, s *testEnv) {
 // second tenant's Service, which starts without Pods.
 func testTrafficFailures(t *testing.T, s *testEnv) {
 	explain := s.hubArgs("explain", "service", privateService, "--tenant", s.other.Name(), "--tenant-kubeconfig", s.other.Kubeconfig())
-	expect := func(status metav1.ConditionStatus, reason, fix string) {
+	expect := func(status metav1.ConditionStatus, reason, hubReason, fix string) {
 		t.Helper()
 		poll.Eventually(t, waitTimeout, "reason "+reason, func(ctx context.Context) error {
 			got := &corev1.Service{}
@@ -333,8 +333,8 @@ func testTrafficFailures(t *testing.T, s *testEnv) {
 			return nil
 		})
 		if status == metav1.ConditionFalse {
-			s.eventually(t, s.hubArgs("status"), 1, reason, fix)
-			s.eventually(t, explain, 1, reason, "→ "+fix)
+			s.eventually(t, s.hubArgs("status"), 1, hubReason, fix)
+			s.eventually(t, explain, 1, reason, hubReason, "→ "+fix)
 		}
 	}
 	exclude := func(value string) {
@@ -344,14 +344,14 @@ func testTrafficFailures(t *testing.T, s *testEnv) {
 			kubetest.Must(t, s.other.API.Patch(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: n.Name}}, patch))
 		}
 	}
-	expect(metav1.ConditionFalse, "TargetsUnreachable", "Check that the Service has ready Pods")
+	expect(metav1.ConditionFalse, "NoReadyPods", "TargetsUnreachable", "Check that the Service has ready Pods")
 	exclude(`""`)
-	expect(metav1.ConditionFalse, "NoTargets", "Remove the label "+corev1.LabelNodeExcludeBalancers)
+	expect(metav1.ConditionFalse, "NoTargets", "NoTargets", "Remove the label "+corev1.LabelNodeExcludeBalancers)
 	exclude("null")
 	web, err := s.Network.Example("web.yaml")
 	if err == nil {
 		err = s.other.Apply(t.Context(), web...)
 	}
 	kubetest.Must(t, err)
-	expect(metav1.ConditionTrue, "Programmed", "")
+	expect(metav1.ConditionTrue, "Programmed", "", "")
 }

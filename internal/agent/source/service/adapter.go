@@ -331,7 +331,9 @@ func (r *adapter) report(ctx context.Context, s *v1.Service, l *clusterv1.LoadBa
 	if err := r.patchStatus(ctx, s, publishPatch(s, at, ingress, condition)); err != nil {
 		return requeueAfter, err
 	}
-	r.warnIfRenumbered(s, shown, ingress)
+	if v.Reason != syncer.ReasonFieldConflict || v.Status == metav1.ConditionTrue { // A contested status would repeat the warning.
+		r.warnIfRenumbered(s, shown, ingress)
+	}
 	if len(ingress) > 0 {
 		if waited, ok := r.waiting.Stop(key); ok {
 			r.Metrics.Publish.Observe(waited.Seconds())

@@ -71,7 +71,7 @@ func (r *adapter) makeInternal(want *Desired, annotation string, l *clusterv1.Lo
 			want.Spec.ClassName = l.Spec.ClassName
 		}
 		want.Problems = slices.Insert(want.Problems, 0, Problem{Reason: ReasonNoInternalClass, Fatal: true,
-			Message: "The Service is not served because the annotation " + annotation + " requests an internal load balancer, and this cluster has no internal class; ask the hub administrator to configure one, or remove the annotation to use an address that may be public"})
+			Message: "The Service is not served because the annotation " + annotation + " requests an internal load balancer, and this cluster has no usable internal class; ask the hub administrator to configure one, or remove the annotation to use an address that may be public"})
 		return
 	}
 	if named := want.Spec.ClassName; named != "" && named != class || len(want.Spec.AddressPools) > 0 {

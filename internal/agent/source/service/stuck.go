@@ -14,7 +14,6 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // StuckDelay is how long an operation may be pending before it counts as stuck. It exceeds the time
@@ -48,16 +47,17 @@ func (r *adapter) checkProgress(s *v1.Service, l *clusterv1.LoadBalancer, v Outc
 // checkPods replaces v if a Service with node port targets has had no ready Pod for
 // syncer.ReportDelay. Proxies cannot tell this from a network fault, and do not notice it for UDP.
 func (r *adapter) checkPods(ctx context.Context, s *v1.Service, l *clusterv1.LoadBalancer, v Outcome) (Outcome, time.Duration, error) {
-	list := &discoveryv1.EndpointSliceList{}
+	var from []discoveryv1.EndpointSlice
 	configured := v.Status == metav1.ConditionTrue || v.Reason == clusterv1.ReasonNoHealthyTargets || v.Reason == clusterv1.ReasonTargetsUnreachable
 	if configured && PodSet(&l.Spec) == "" {
-		if err := r.Tenant.List(ctx, list, client.MatchingFields{OwnerIndex: Key(s).String()}); err != nil {
-			return v, 0, fmt.Errorf("listing EndpointSlices of Service %s: %w", Key(s), err)
+		var err error
+		if from, err = r.endpointSlices(ctx, s); err != nil {
+			return v, 0, err
 		}
 	}
 	// Kubernetes creates an empty EndpointSlice for a Service without Pods. If there is none at all,
 	// the Pods are unknown.
-	if len(list.Items) == 0 || slices.ContainsFunc(list.Items, hasServingEndpoint) {
+	if len(from) == 0 || slices.ContainsFunc(from, hasServingEndpoint) {
 		r.podless.Stop(Key(s))
 		return v, 0, nil
 	}

@@ -78,6 +78,19 @@ func (w *Desired) warnIgnored(s *v1.Service) {
 	}) {
 		w.addWarning(field, ReasonSettingIgnored, "this annotation applies only to new Services; to change the address, use the annotation "+v1alpha1.AnnotationAddresses)
 	}
+	inUse := slices.Concat(w.Spec.Addresses, publishedIPs(s, InStatus), publishedIPs(s, InAnnotation))
+	checkRequest := func(field, value string) {
+		if slices.ContainsFunc(splitList(value), func(text string) bool {
+			a, err := netip.ParseAddr(text)
+			return err == nil && !a.IsUnspecified() && !slices.Contains(inUse, a.Unmap().String())
+		}) {
+			w.addWarning(field, ReasonSettingIgnored, "ignored because the Service has or requests another address; to change the address, use the annotation "+v1alpha1.AnnotationAddresses)
+		}
+	}
+	checkRequest("spec.loadBalancerIP", s.Spec.LoadBalancerIP)
+	for _, key := range foreignAddressAnnotations {
+		checkRequest("metadata.annotations["+key+"]", s.Annotations[key])
+	}
 	if len(s.Spec.ExternalIPs) > 0 {
 		w.addWarning("spec.externalIPs", ReasonSettingIgnored, "the load balancer ignores this field; to request an address, use the annotation "+v1alpha1.AnnotationAddresses)
 	}
@@ -100,7 +113,7 @@ func (w *Desired) sourceNATWarnings(s *v1.Service) (warnings []Problem) {
 		warnings = append(warnings, Problem{Field: "spec.sessionAffinity", Reason: ReasonSourceNAT,
 			Message: "Nodes see the load balancer's IP instead of the client's, so a few Pods get all clients and a client can change Pods; set the annotation " + v1alpha1.AnnotationTargetType + " to Pod, or " + otherClass})
 	}
-	if s.Spec.ExternalTrafficPolicy == v1.ServiceExternalTrafficPolicyLocal && s.Annotations[v1alpha1.AnnotationProxyProtocol] == "" {
+	if s.Spec.ExternalTrafficPolicy == v1.ServiceExternalTrafficPolicyLocal && w.Spec.ProxyProtocol == "" {
 		warnings = append(warnings, Problem{Field: "spec.externalTrafficPolicy", Reason: ReasonSourceNAT,
 			Message: "even with Local, Pods see the load balancer's IP instead of the client's; enable the PROXY protocol in the Pods and set the annotation " + v1alpha1.AnnotationProxyProtocol + ", or " + otherClass})
 	}
