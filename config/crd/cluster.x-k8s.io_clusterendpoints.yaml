@@ -90,6 +90,8 @@ spec:
                 - message: 'cluster is immutable: delete the ClusterEndpoint, and
                     create one for the other Cluster'
                   rule: self == oldSelf
+                - message: cluster must be the name of a Cluster in the same namespace
+                  rule: self.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')
               host:
                 description: host is a DNS name or an IP address.
                 maxLength: 253
@@ -121,6 +123,9 @@ spec:
                     maxLength: 63
                     minLength: 1
                     type: string
+                    x-kubernetes-validations:
+                    - message: name must be the name of a Service in the same namespace
+                      rule: self.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')
                   port:
                     anyOf:
                     - type: integer

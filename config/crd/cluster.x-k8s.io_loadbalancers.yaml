@@ -138,7 +138,7 @@ spec:
               className:
                 description: |-
                   className is the name of a LoadBalancerClass. If it is unset, the manager fills in the default
-                  class. It is immutable once set.
+                  class. It is immutable once set, unless the LoadBalancer selects the targets of a tenant's Service.
                 maxLength: 253
                 type: string
               clusterName:
@@ -147,6 +147,9 @@ spec:
                   selector's cluster.x-k8s.io/cluster-name label.
                 maxLength: 63
                 type: string
+                x-kubernetes-validations:
+                - message: clusterName must be the name of a Cluster in the same namespace
+                  rule: self.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')
               drainTimeout:
                 description: |-
                   drainTimeout is how long connections to a removed target stay open. 0s means no limit. Defaults
@@ -186,6 +189,16 @@ spec:
                     IP address
                   rule: '!has(self.host) || dyn(self.host) == null || self.host.size()
                     == 0 || isIP(self.host) || !format.dns1123Subdomain().validate(self.host.lowerAscii()).hasValue()'
+              excludedAddresses:
+                description: |-
+                  excludedAddresses lists IP addresses that must not be allocated. The agent sets it while other
+                  Services wait for their published addresses.
+                items:
+                  maxLength: 45
+                  type: string
+                maxItems: 4096
+                type: array
+                x-kubernetes-list-type: atomic
               failOpen:
                 description: failOpen sends traffic to all targets when all of them
                   are unhealthy. Defaults to true.
@@ -278,7 +291,7 @@ spec:
               idleTimeout:
                 description: |-
                   idleTimeout is how long a connection without traffic stays open. The default, 0s, means no
-                  limit, except that UDP flows then use the data plane's timeout.
+                  limit, except that UDP flows then expire after 2m.
                 maxLength: 32
                 type: string
                 x-kubernetes-validations:
@@ -446,25 +459,42 @@ spec:
                     message: tls requires mode HTTPS or TLS
                     rule: '!has(self.tls) || (has(self.mode) && self.mode in [''HTTPS'',
                       ''TLS''])'
-                maxItems: 100
+                maxItems: 1000
                 type: array
                 x-kubernetes-list-map-keys:
                 - port
                 - protocol
                 x-kubernetes-list-type: map
-                x-kubernetes-validations:
-                - message: port names must be unique
-                  rule: self.all(p, !has(p.name) || p.name == '' || self.exists_one(q,
-                    has(q.name) && q.name == p.name))
               proxyProtocol:
                 description: |-
-                  proxyProtocol is the version of the PROXY protocol header to send to targets. By default, none
-                  is sent.
+                  proxyProtocol is the version of the PROXY protocol header to send to the targets of TCP ports.
+                  By default, none is sent.
                 enum:
                 - ""
                 - V1
                 - V2
                 type: string
+              proxyProtocolPorts:
+                description: proxyProtocolPorts limits proxyProtocol to the TCP ports
+                  with these numbers. Defaults to all.
+                items:
+                  format: int32
+                  maximum: 65535
+                  minimum: 1
+                  type: integer
+                maxItems: 1000
+                type: array
+                x-kubernetes-list-type: atomic
+              publishedAddresses:
+                description: |-
+                  publishedAddresses lists the IP addresses that the Service showed before it had this
+                  LoadBalancer. They are allocated if they are available, even if the pool is not requestable.
+                items:
+                  maxLength: 45
+                  type: string
+                maxItems: 8
+                type: array
+                x-kubernetes-list-type: atomic
               role:
                 description: |-
                   role is the purpose of the LoadBalancer. Defaults to ControlPlane if a Cluster refers to it as
@@ -558,13 +588,28 @@ spec:
                 - message: sessionAffinityTimeout must be a duration between 1s and
                     24h, such as 3h
                   rule: duration(self) >= duration('1s') && duration(self) <= duration('24h')
+              sharingKey:
+                description: sharingKey gives a new LoadBalancer the address of another
+                  with the same key, if their ports differ.
+                maxLength: 253
+                type: string
+              sharingNamespaces:
+                description: |-
+                  sharingNamespaces lists the other namespaces of the tenant cluster whose Services can share the
+                  address. "*" allows all.
+                items:
+                  maxLength: 63
+                  type: string
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: atomic
               sourceRanges:
                 description: sourceRanges restricts clients to these CIDRs. If it
                   is empty, all clients are allowed.
                 items:
                   maxLength: 49
                   type: string
-                maxItems: 256
+                maxItems: 2000
                 type: array
                 x-kubernetes-list-type: atomic
                 x-kubernetes-validations:
@@ -601,7 +646,10 @@ spec:
             - message: 'className is immutable once set: delete the LoadBalancer and
                 create it with the other class'
               rule: '!has(oldSelf.className) || oldSelf.className.size() == 0 || (has(self.className)
-                && self.className == oldSelf.className)'
+                && self.className == oldSelf.className) || (!has(oldSelf.targetKind)
+                && has(oldSelf.selector) && dyn(oldSelf.selector) != null && has(oldSelf.selector.matchLabels)
+                && (''fairlead.dev/targets'' in oldSelf.selector.matchLabels || ''fairlead.dev/pods''
+                in oldSelf.selector.matchLabels))'
           status:
             description: LoadBalancerStatus is the observed state of a LoadBalancer.
             properties:
@@ -747,7 +795,7 @@ spec:
                   - port
                   - protocol
                   type: object
-                maxItems: 100
+                maxItems: 1000
                 type: array
                 x-kubernetes-list-map-keys:
                 - port
@@ -937,7 +985,7 @@ spec:
               className:
                 description: |-
                   className is the name of a LoadBalancerClass. If it is unset, the manager fills in the default
-                  class. It is immutable once set.
+                  class. It is immutable once set, unless the LoadBalancer selects the targets of a tenant's Service.
                 maxLength: 253
                 type: string
               clusterName:
@@ -946,6 +994,9 @@ spec:
                   selector's cluster.x-k8s.io/cluster-name label.
                 maxLength: 63
                 type: string
+                x-kubernetes-validations:
+                - message: clusterName must be the name of a Cluster in the same namespace
+                  rule: self.matches('^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$')
               drainTimeout:
                 description: |-
                   drainTimeout is how long connections to a removed target stay open. 0s means no limit. Defaults
@@ -985,6 +1036,16 @@ spec:
                     IP address
                   rule: '!has(self.host) || dyn(self.host) == null || self.host.size()
                     == 0 || isIP(self.host) || !format.dns1123Subdomain().validate(self.host.lowerAscii()).hasValue()'
+              excludedAddresses:
+                description: |-
+                  excludedAddresses lists IP addresses that must not be allocated. The agent sets it while other
+                  Services wait for their published addresses.
+                items:
+                  maxLength: 45
+                  type: string
+                maxItems: 4096
+                type: array
+                x-kubernetes-list-type: atomic
               failOpen:
                 description: failOpen sends traffic to all targets when all of them
                   are unhealthy. Defaults to true.
@@ -1077,7 +1138,7 @@ spec:
               idleTimeout:
                 description: |-
                   idleTimeout is how long a connection without traffic stays open. The default, 0s, means no
-                  limit, except that UDP flows then use the data plane's timeout.
+                  limit, except that UDP flows then expire after 2m.
                 maxLength: 32
                 type: string
                 x-kubernetes-validations:
@@ -1245,25 +1306,42 @@ spec:
                     message: tls requires mode HTTPS or TLS
                     rule: '!has(self.tls) || (has(self.mode) && self.mode in [''HTTPS'',
                       ''TLS''])'
-                maxItems: 100
+                maxItems: 1000
                 type: array
                 x-kubernetes-list-map-keys:
                 - port
                 - protocol
                 x-kubernetes-list-type: map
-                x-kubernetes-validations:
-                - message: port names must be unique
-                  rule: self.all(p, !has(p.name) || p.name == '' || self.exists_one(q,
-                    has(q.name) && q.name == p.name))
               proxyProtocol:
                 description: |-
-                  proxyProtocol is the version of the PROXY protocol header to send to targets. By default, none
-                  is sent.
+                  proxyProtocol is the version of the PROXY protocol header to send to the targets of TCP ports.
+                  By default, none is sent.
                 enum:
                 - ""
                 - V1
                 - V2
                 type: string
+              proxyProtocolPorts:
+                description: proxyProtocolPorts limits proxyProtocol to the TCP ports
+                  with these numbers. Defaults to all.
+                items:
+                  format: int32
+                  maximum: 65535
+                  minimum: 1
+                  type: integer
+                maxItems: 1000
+                type: array
+                x-kubernetes-list-type: atomic
+              publishedAddresses:
+                description: |-
+                  publishedAddresses lists the IP addresses that the Service showed before it had this
+                  LoadBalancer. They are allocated if they are available, even if the pool is not requestable.
+                items:
+                  maxLength: 45
+                  type: string
+                maxItems: 8
+                type: array
+                x-kubernetes-list-type: atomic
               role:
                 description: |-
                   role is the purpose of the LoadBalancer. Defaults to ControlPlane if a Cluster refers to it as
@@ -1357,13 +1435,28 @@ spec:
                 - message: sessionAffinityTimeout must be a duration between 1s and
                     24h, such as 3h
                   rule: duration(self) >= duration('1s') && duration(self) <= duration('24h')
+              sharingKey:
+                description: sharingKey gives a new LoadBalancer the address of another
+                  with the same key, if their ports differ.
+                maxLength: 253
+                type: string
+              sharingNamespaces:
+                description: |-
+                  sharingNamespaces lists the other namespaces of the tenant cluster whose Services can share the
+                  address. "*" allows all.
+                items:
+                  maxLength: 63
+                  type: string
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: atomic
               sourceRanges:
                 description: sourceRanges restricts clients to these CIDRs. If it
                   is empty, all clients are allowed.
                 items:
                   maxLength: 49
                   type: string
-                maxItems: 256
+                maxItems: 2000
                 type: array
                 x-kubernetes-list-type: atomic
                 x-kubernetes-validations:
@@ -1400,7 +1493,10 @@ spec:
             - message: 'className is immutable once set: delete the LoadBalancer and
                 create it with the other class'
               rule: '!has(oldSelf.className) || oldSelf.className.size() == 0 || (has(self.className)
-                && self.className == oldSelf.className)'
+                && self.className == oldSelf.className) || (!has(oldSelf.targetKind)
+                && has(oldSelf.selector) && dyn(oldSelf.selector) != null && has(oldSelf.selector.matchLabels)
+                && (''fairlead.dev/targets'' in oldSelf.selector.matchLabels || ''fairlead.dev/pods''
+                in oldSelf.selector.matchLabels))'
           status:
             description: LoadBalancerStatus is the observed state of a LoadBalancer.
             properties:
@@ -1546,7 +1642,7 @@ spec:
                   - port
                   - protocol
                   type: object
-                maxItems: 100
+                maxItems: 1000
                 type: array
                 x-kubernetes-list-map-keys:
                 - port

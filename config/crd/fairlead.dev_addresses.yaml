@@ -86,6 +86,11 @@ spec:
                   description: Holder is a LoadBalancer that an address is allocated
                     to.
                   properties:
+                    className:
+                      description: className is the class for which the Service holds
+                        the address.
+                      maxLength: 253
+                      type: string
                     name:
                       description: name is the name of the LoadBalancer.
                       maxLength: 63
@@ -103,7 +108,25 @@ spec:
                         maxLength: 10
                         pattern: ^(TCP|UDP|SCTP)/[0-9]{1,5}$
                         type: string
-                      maxItems: 100
+                      maxItems: 1000
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    serviceNamespace:
+                      description: serviceNamespace is the namespace of the LoadBalancer's
+                        Service in the tenant cluster.
+                      maxLength: 63
+                      type: string
+                    sharingKey:
+                      description: sharingKey is a copy of the LoadBalancer's spec.sharingKey.
+                      maxLength: 253
+                      type: string
+                    sharingNamespaces:
+                      description: sharingNamespaces is a copy of the LoadBalancer's
+                        spec.sharingNamespaces.
+                      items:
+                        maxLength: 63
+                        type: string
+                      maxItems: 64
                       type: array
                       x-kubernetes-list-type: atomic
                   required:

@@ -272,8 +272,8 @@ spec:
                   rule: duration(self) >= duration('0s') && duration(self) <= duration('720h')
               ranges:
                 description: |-
-                  ranges lists CIDRs or ranges such as 192.0.2.10-192.0.2.20. A CIDR includes its network and
-                  broadcast addresses.
+                  ranges lists CIDRs or ranges such as 192.0.2.10-192.0.2.20. In a CIDR other than a /32,
+                  addresses that end in .0 or .255 are allocated only on request.
                 items:
                   maxLength: 91
                   type: string
@@ -292,8 +292,8 @@ spec:
                 type: boolean
               restoring:
                 description: |-
-                  restoring stops the manager from picking free addresses. Set it while you rebuild the hub, when
-                  addresses that look free may still be in use.
+                  restoring stops the manager from picking free addresses. Set it while you rebuild the hub or
+                  migrate from another load balancer, when addresses that look free may still be in use.
                 type: boolean
               sharingPolicy:
                 description: |-

@@ -263,6 +263,42 @@ spec:
                     - Preserve
                     - Masquerade
                     type: string
+                  targetRanges:
+                    description: |-
+                      targetRanges restricts the targets in namespaces that have no Tenant. If it is set, such a
+                      namespace can use only the ranges of the entries that match it.
+                    items:
+                      description: TargetRange allows target addresses for namespaces
+                        that have no Tenant.
+                      properties:
+                        cidrs:
+                          description: |-
+                            cidrs lists the allowed ranges. Loopback, link-local and cloud metadata addresses need their
+                            own entry.
+                          items:
+                            maxLength: 49
+                            type: string
+                          maxItems: 64
+                          type: array
+                          x-kubernetes-list-type: atomic
+                          x-kubernetes-validations:
+                          - message: cidrs must be CIDRs, such as 10.1.0.0/16
+                            rule: self.all(r, isCIDR(r))
+                        namespaces:
+                          description: namespaces lists the namespaces that this entry
+                            matches. If it is empty, all match.
+                          items:
+                            maxLength: 63
+                            type: string
+                          maxItems: 256
+                          type: array
+                          x-kubernetes-list-type: set
+                      required:
+                      - cidrs
+                      type: object
+                    maxItems: 256
+                    type: array
+                    x-kubernetes-list-type: atomic
                 required:
                 - pool
                 type: object

@@ -134,7 +134,7 @@ spec:
             properties:
               appliedResourceVersions:
                 additionalProperties:
-                  maxLength: 4096
+                  maxLength: 64
                   type: string
                 description: |-
                   appliedResourceVersions maps each resource that the proxy watches to a resource version.

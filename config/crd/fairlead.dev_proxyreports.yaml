@@ -60,7 +60,7 @@ spec:
                     maxLength: 10
                     pattern: ^(TCP|UDP|SCTP)/[0-9]{1,5}$
                     type: string
-                  maxItems: 100
+                  maxItems: 1000
                   type: array
                   x-kubernetes-list-type: atomic
               required:
@@ -214,7 +214,7 @@ spec:
                     maxLength: 10
                     pattern: ^(TCP|UDP|SCTP)/[0-9]{1,5}$
                     type: string
-                  maxItems: 100
+                  maxItems: 1000
                   type: array
                   x-kubernetes-list-type: atomic
               required:

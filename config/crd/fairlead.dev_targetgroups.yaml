@@ -284,6 +284,18 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              firstSeen:
+                additionalProperties:
+                  format: int64
+                  maxLength: 4096
+                  maximum: 9007199254740991
+                  minimum: 0
+                  type: integer
+                description: |-
+                  firstSeen maps the IP addresses of a Tenant's targets to the Unix time, in milliseconds, at
+                  which the manager first saw them. If two Tenants list an address, the earlier one keeps it.
+                maxProperties: 200
+                type: object
               overQuota:
                 description: overQuota is the number of targets excluded because they
                   exceed the Tenant's quota.
@@ -352,6 +364,12 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              tenant:
+                description: |-
+                  tenant is the Tenant that last owned the group's namespace. If it is set and the namespace has
+                  no Tenant, the targets are rejected.
+                maxLength: 63
+                type: string
               withinQuota:
                 description: |-
                   withinQuota lists the targets that fit within the Tenant's quota.targets, each in the form

@@ -108,6 +108,23 @@ spec:
                 maxItems: 256
                 type: array
                 x-kubernetes-list-type: set
+              internalClass:
+                description: |-
+                  internalClass applies to Services that request an internal load balancer with
+                  fairlead.dev/internal or a cloud's annotation. Without it, such Services are not served.
+                  Changing it does not affect Services that already use an internal class.
+                maxLength: 253
+                type: string
+              maxDrainTimeout:
+                description: |-
+                  maxDrainTimeout limits every drain timeout of the Tenant on proxies. 0s means no limit.
+                  Defaults to 1h.
+                maxLength: 32
+                type: string
+                x-kubernetes-validations:
+                - message: maxDrainTimeout must be a duration between 0s and 720h,
+                    such as 1h
+                  rule: duration(self) >= duration('0s') && duration(self) <= duration('720h')
               namespace:
                 description: namespace is the Tenant's namespace in the hub. Defaults
                   to the Tenant's name. It is immutable.
@@ -119,13 +136,29 @@ spec:
                   rule: '!format.dns1123Label().validate(self).hasValue()'
               quota:
                 description: TenantQuota limits a Tenant's resources. An unset field
-                  means no limit.
+                  means no limit, unless it has a default.
                 properties:
                   addresses:
                     description: addresses is the maximum number of addresses.
                     format: int32
                     maximum: 2147483647
                     minimum: 0
+                    type: integer
+                  connections:
+                    description: |-
+                      connections is the maximum number of open connections and UDP flows on each proxy. Whether or
+                      not it is set, a Tenant can use at most 80% of the capacity that others leave free on a proxy.
+                    format: int32
+                    maximum: 2147483647
+                    minimum: 1
+                    type: integer
+                  healthChecksPerSecond:
+                    description: |-
+                      healthChecksPerSecond is the maximum rate of periodic health checks that each proxy sends to
+                      the Tenant's targets. Above it, checks run less often. Defaults to 1000.
+                    format: int32
+                    maximum: 2147483647
+                    minimum: 1
                     type: integer
                   loadBalancers:
                     description: loadBalancers is the maximum number of LoadBalancers.
@@ -146,9 +179,15 @@ spec:
                     minimum: 0
                     type: integer
                 type: object
+              shareTargets:
+                description: |-
+                  shareTargets lets the Tenant use the same target addresses as other Tenants that set this
+                  field. By default, a proxy pool serves an address only for the Tenant that listed it first.
+                type: boolean
               suspend:
-                description: suspend stops serving the Tenant's traffic but keeps
-                  its objects and addresses.
+                description: |-
+                  suspend stops serving the Tenant's traffic but keeps its objects and addresses. Proxies close
+                  its open connections.
                 type: boolean
               targetCIDRs:
                 description: |-
@@ -174,6 +213,8 @@ spec:
                 type: string
             type: object
           status:
+            default:
+              namespaceState: Unclaimed
             description: TenantStatus is the observed state of a tenant cluster.
             properties:
               agentEpoch:
@@ -267,6 +308,14 @@ spec:
                 maximum: 9007199254740991
                 minimum: 0
                 type: integer
+              namespaceState:
+                description: |-
+                  namespaceState is Claimed once the manager has given the Tenant its namespace. While it is
+                  Unclaimed, the Tenant has no effect and its agent has no permissions.
+                enum:
+                - Unclaimed
+                - Claimed
+                type: string
               usage:
                 description: TenantUsage counts the resources that a Tenant uses.
                 properties:

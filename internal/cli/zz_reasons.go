@@ -5,16 +5,22 @@ package cli
 // reasonText returns the meaning of a reason and how to fix it.
 func reasonText(reason string) string {
 	switch reason {
+	case "AddressChanged":
+		return "The Service no longer has an address that it had before; update DNS records and clients."
 	case "AddressClaimConflict":
 		return "After a hub restore or replacement, proxies serve the same address for different LoadBalancers; take the outdated proxy out of service by setting spec.fenced on its Proxy."
 	case "AddressInUse":
 		return "The requested address is already allocated; request another address, or remove the request."
+	case "AddressLost":
+		return "The address that the Service showed is allocated to another load balancer; update DNS records and clients once the Service has a new address."
 	case "AddressNotInPool":
 		return "The requested address is outside the address pools that the LoadBalancer can use; request another address, or remove the request."
 	case "AddressNotLocal":
 		return "The address is not assigned to the proxy host; add it to a network interface, or map it to a local address with the proxy's --bind-as flag. If the address pool uses spec.proxyHosts, pass the host's IP to the proxy with --address."
 	case "AddressNotRequestable":
 		return "The address pool does not allow requests for specific addresses; remove the requested address."
+	case "AddressNotShared":
+		return "Load balancers with the same sharing key have different addresses; use different ports and the same pool, then request the address or recreate one of them."
 	case "AgentConnected":
 		return "The agent is renewing its Lease."
 	case "AgentLeaseExpired":
@@ -31,6 +37,8 @@ func reasonText(reason string) string {
 		return "The class does not exist; use another class, or ask the hub administrator to create it."
 	case "ClusterUIDMismatch":
 		return "An agent in another cluster uses this Tenant's credentials; create a separate Tenant for that cluster."
+	case "ConnectionLimitReached":
+		return "A proxy refuses new connections because the tenant is at its connection limit; close connections, or ask the hub administrator to raise the limit."
 	case "Decommissioned":
 		return "The proxy is decommissioned; start it again or delete this Proxy."
 	case "Decommissioning":
@@ -49,10 +57,14 @@ func reasonText(reason string) string {
 		return "None of the usable address pools has addresses in the requested IP family; stop requesting that family, or ask the hub administrator to add an address range or a proxy host in that family."
 	case "Fenced":
 		return "The proxy serves no traffic because spec.fenced is set; remove the field to return the proxy to service."
+	case "FieldConflict":
+		return "Another controller keeps reverting the agent's changes to the object; stop or reconfigure that controller. The message lists the object's other field managers."
 	case "Forbidden":
 		return "The manager, or a management cluster's agent, lacks an RBAC permission; apply the manifest that the message names."
 	case "ForwardingBlocked":
 		return "The firewall of a proxy host drops forwarded connections; allow these connections in the firewall's forward chain."
+	case "HealthChecksSlowed":
+		return "The tenant needs more health checks per second than its quota allows, so they run less often; raise the Tenant's spec.quota.healthChecksPerSecond, or use fewer checks."
 	case "HolderMissing":
 		return "An Address is allocated to a missing LoadBalancer and is retained for a day; recreate the LoadBalancer, or set the Address's fairlead.dev/retain-until annotation to an earlier time."
 	case "HubChanged":
@@ -85,12 +97,16 @@ func reasonText(reason string) string {
 		return "No class is specified and there is no default class; specify one, or mark one as the default."
 	case "NoHealthyTargets":
 		return "Every target fails a proxy's health check; check the targets, and firewalls between them and the proxy."
+	case "NoInternalClass":
+		return "The Service requests an internal load balancer, but the tenant has no internal class; ask the hub administrator to set the Tenant's spec.internalClass to an existing class."
 	case "NoNodePort":
 		return "A Service port has no nodePort; set one, or enable spec.allocateLoadBalancerNodePorts."
 	case "NoPorts":
 		return "The LoadBalancer has no ports; add one."
 	case "NoProxies":
 		return "The class's proxy pool has no running proxy; start one."
+	case "NoReadyPods":
+		return "The Service has no ready Pods; check its selector and the readiness of its Pods."
 	case "NoReturnPath":
 		return "A proxy preserves client addresses and receives no replies from the targets; route the targets' replies through the proxy, or set the class's sourceIP to Masquerade."
 	case "NoTargets":
@@ -149,14 +165,22 @@ func reasonText(reason string) string {
 		return "Services disappeared, but the agent did not see them being deleted; recreate the ones you need. The load balancers of Services that are still missing after 24 hours are deleted."
 	case "Serving":
 		return "The proxy is serving traffic; no action is needed."
+	case "SettingIgnored":
+		return "An annotation or field of the Service has no effect; correct or remove it."
+	case "SourceNAT":
+		return "The class hides client IPs, which the Service's session affinity or traffic policy relies on; use a class with sourceIP: Preserve, or the annotation that the message names."
 	case "Starting":
 		return "The proxy has not applied the hub's configuration yet; wait."
 	case "Suspended":
 		return "The Tenant is suspended; ask the hub administrator to resume it."
 	case "TCPHealthCheckFallback":
 		return "No Node has a kube-proxy health endpoint, so proxies probe each TCP node port instead; no action is needed unless kube-proxy should be running."
+	case "TargetCIDRsOverlapPool":
+		return "The Tenant's spec.targetCIDRs include addresses of an AddressPool, which cannot be targets once they are allocated; narrow either range."
+	case "TargetInUse":
+		return "Another tenant on the same proxies listed a target's address first; give each cluster its own Node and Pod ranges, or set spec.shareTargets on both Tenants."
 	case "TargetNotAllowed":
-		return "A target is outside the Tenant's spec.targetCIDRs and gets no traffic; ask the hub administrator to add a CIDR that contains the target's address."
+		return "A target gets no traffic because its address is outside the allowed ranges or is protected; ask the hub administrator to change the setting in the message."
 	case "TargetPortMismatch":
 		return "The Service's Pods do not all expose the same target ports; use the same port numbers in every Pod, or use NodePort targets."
 	case "TargetsUnhealthy":

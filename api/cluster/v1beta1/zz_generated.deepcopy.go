@@ -305,6 +305,21 @@ func (in *LoadBalancerSpec) DeepCopyInto(out *LoadBalancerSpec) {
 		*out = make([]string, len(*in))
 		copy(*out, *in)
 	}
+	if in.PublishedAddresses != nil {
+		in, out := &in.PublishedAddresses, &out.PublishedAddresses
+		*out = make([]string, len(*in))
+		copy(*out, *in)
+	}
+	if in.ExcludedAddresses != nil {
+		in, out := &in.ExcludedAddresses, &out.ExcludedAddresses
+		*out = make([]string, len(*in))
+		copy(*out, *in)
+	}
+	if in.SharingNamespaces != nil {
+		in, out := &in.SharingNamespaces, &out.SharingNamespaces
+		*out = make([]string, len(*in))
+		copy(*out, *in)
+	}
 	if in.AddressPools != nil {
 		in, out := &in.AddressPools, &out.AddressPools
 		*out = make([]string, len(*in))
@@ -324,6 +339,11 @@ func (in *LoadBalancerSpec) DeepCopyInto(out *LoadBalancerSpec) {
 		in, out := &in.SessionAffinityTimeout, &out.SessionAffinityTimeout
 		*out = new(v1.Duration)
 		**out = **in
+	}
+	if in.ProxyProtocolPorts != nil {
+		in, out := &in.ProxyProtocolPorts, &out.ProxyProtocolPorts
+		*out = make([]int32, len(*in))
+		copy(*out, *in)
 	}
 	if in.DrainTimeout != nil {
 		in, out := &in.DrainTimeout, &out.DrainTimeout
