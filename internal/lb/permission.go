@@ -47,5 +47,6 @@ func (p *Permission) Equal(o *Permission) bool { return reflect.DeepEqual(p, o) 
 
 // AllowsClient reports whether the frontend's source ranges allow a client.
 func (f *Frontend) AllowsClient(a netip.Addr) bool {
-	return len(f.Sources) == 0 || slices.ContainsFunc(f.Sources, func(p netip.Prefix) bool { return p.Contains(a) })
+	i, found := slices.BinarySearchFunc(f.Sources, a, func(p netip.Prefix, a netip.Addr) int { return p.Addr().Compare(a) })
+	return len(f.Sources) == 0 || found || i > 0 && f.Sources[i-1].Contains(a)
 }

@@ -195,6 +195,20 @@ func TestGroupIDRoundTrip(t *testing.T) {
 	}
 }
 
+func TestBlockedFamilyIsRestrictedInsteadOfDrained(t *testing.T) {
+	l, objects := shopObjects()
+	b := New(Options{ProxyPool: "edge"})
+	for _, o := range objects {
+		b.Set(o)
+	}
+	blocked := l.DeepCopy()
+	blocked.Spec.SourceRanges = []string{"2001:db8::/32"}
+	b.Set(blocked)
+	if f := b.Config().Tenants["shop"].Frontends; len(f) == 0 || len(f[0].Sources) != 1 || !f[0].Sources[0].Addr().IsMulticast() {
+		t.Errorf("got %+v, want a frontend that allows no client", f)
+	}
+}
+
 func TestRejectedFrontendFollowsSourceRanges(t *testing.T) {
 	l, objects := shopObjects()
 	b := New(Options{ProxyPool: "edge", Check: rejectIdleTimeouts})

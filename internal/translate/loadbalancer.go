@@ -96,13 +96,11 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 			case !g.won:
 				x.reject(fmt.Sprintf("spec.ports[%d]", i), clusterv1.ReasonPortInUse, "%s is in use by another load balancer; use a different port or address", g.socket)
 				continue
-			case sources.blocksAll(family):
-				continue // The source ranges allow no client of this IP family.
 			}
 			if pools[family] == nil {
 				pools[family] = in.pool(p, family)
 			}
-			out.frontends = append(out.frontends, in.frontend(p, g, pools[family].ID, sources[family]))
+			out.frontends = append(out.frontends, in.frontend(p, g, pools[family].ID, sources.forAddress(g.socket.Address)))
 		}
 		for family, pool := range pools {
 			if pool != nil {

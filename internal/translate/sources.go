@@ -16,6 +16,19 @@ type sources byFamily[[]netip.Prefix]
 
 func (s sources) blocksAll(f family) bool { return s[f] != nil && len(s[f]) == 0 }
 
+// forAddress returns the Sources of a frontend on address a. If all clients are blocked, it returns
+// a multicast address, which no client can have. Omitting the frontend instead would let its
+// connections drain.
+func (s sources) forAddress(a netip.Addr) []netip.Prefix {
+	switch f := familyOf(a); {
+	case !s.blocksAll(f):
+		return s[f]
+	case a.Is4():
+		return []netip.Prefix{netip.MustParsePrefix("224.0.0.0/32")}
+	}
+	return []netip.Prefix{netip.MustParsePrefix("ff00::/128")}
+}
+
 // parseSources parses a LoadBalancer's spec.sourceRanges. An empty list allows all clients. If the
 // list covers only one IP family, all clients of the other family are blocked.
 func parseSources(ranges []string) (sources, error) {

@@ -30,6 +30,9 @@ type idleTimeout struct {
 	seconds  uint32
 }
 
+// maxIdleTimeout stays below 2^31 ticks at 1000 Hz. An entry with a longer timeout expires at once.
+const maxIdleTimeout = 24 * 24 * time.Hour
+
 const idleChainFormat = "idle_%d_%ds"
 
 func (t idleTimeout) chain() string { return fmt.Sprintf(idleChainFormat, t.protocol, t.seconds) }
@@ -44,7 +47,7 @@ func parseIdleChain(name string) (t idleTimeout) {
 
 // idleTimeoutOf rounds up to two significant digits, which bounds the number of chains.
 func (d *Dataplane) idleTimeoutOf(f *lb.Frontend) idleTimeout {
-	timeout := f.IdleTimeout
+	timeout := min(f.IdleTimeout, maxIdleTimeout)
 	if f.ID.Protocol == lb.UDP {
 		timeout = cmp.Or(timeout, lb.DefaultUDPIdleTimeout)
 	}

@@ -166,6 +166,7 @@ func (m *metrics) collectFrontends(out chan<- prometheus.Metric, served map[lb.S
 func (m *metrics) collectRejected(out chan<- prometheus.Metric) {
 	var a nl.Attrs
 	a.String(unix.NFTA_OBJ_TABLE, m.d.layout.table)
+	a.U32(unix.NFTA_OBJ_TYPE, objectCounter)
 	err := m.d.reads.Dump(nl.Tables<<8|unix.NFT_MSG_GETOBJ, nl.Header(unix.NFPROTO_INET, 0), a, nl.HeaderLen, func(_ []byte, a nl.Attrs) error {
 		var name string
 		var n uint64

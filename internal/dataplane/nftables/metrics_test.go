@@ -19,6 +19,7 @@ func TestMetricsAreReadFromTheKernel(t *testing.T) {
 	w.options.Registerer = r
 	w.start()
 	w.serve(8080, 11)
+	w.apply(dualStack(lb.UDP, defaultPool, 11)) // This leaves a timeout object, which is not a counter.
 	w.apply(dualStack(lb.TCP, defaultPool, 11))
 	w.distribution("", vip, 3)
 	w.distribution("", vip6, 2)

@@ -276,7 +276,8 @@ func (s *scan) visit(f *flow) {
 	}
 	at := f.socket()
 	c, l := s.drainingRouteOf(at, sp, f), s.drainingTargetOf(at, sp, f)
-	if c != nil && s.isStalled(f, c.since) || l != nil && s.isStalled(f, l.since) {
+	// A draining target's address still gets new connections if another target has taken it over.
+	if c != nil && s.isStalled(f, c.since) || l != nil && s.isStalled(f, l.since) && !slices.Contains(sp.have, f.target.Addr()) {
 		s.toDelete = append(s.toDelete, f.clone()) // Otherwise the handshake could complete after the drain.
 		return
 	}
