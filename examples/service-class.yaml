@@ -1,5 +1,6 @@
 # A class that uses Services in the hub instead of Fairlead's proxies. Apply to the hub.
 # A tenant's Service selects it with loadBalancerClass: fairlead.dev/hub.
+# Requires config/rbac/service-backend.
 apiVersion: fairlead.dev/v1alpha1
 kind: LoadBalancerClass
 metadata:

@@ -20,7 +20,7 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-//go:embed hub/*.yaml cluster-api/*.yaml management/*.yaml nodes/*.yaml tenant/*.yaml
+//go:embed hub/*.yaml cluster-api/*.yaml management/*.yaml nodes/*.yaml service-backend/*.yaml tenant/*.yaml
 var files embed.FS
 
 // FieldManager is the name under which manifests are applied.
@@ -90,6 +90,11 @@ func InstallClusterAPI(ctx context.Context, cfg *rest.Config) error {
 
 // InstallNodes applies the objects from [Nodes].
 func InstallNodes(ctx context.Context, cfg *rest.Config) error { return install(ctx, cfg, "nodes") }
+
+// InstallServiceBackend grants the manager the permissions for classes with spec.service.
+func InstallServiceBackend(ctx context.Context, cfg *rest.Config) error {
+	return install(ctx, cfg, "service-backend")
+}
 
 // InstallManagement applies the objects from [Management].
 func InstallManagement(ctx context.Context, cfg *rest.Config) error {

@@ -3,6 +3,8 @@
 # Link the Cluster to the LoadBalancer:
 #
 #   kubectl annotate cluster my-cluster loadbalancer.cluster.x-k8s.io/name=my-cluster-api
+#
+# Requires config/rbac/service-backend.
 apiVersion: fairlead.dev/v1alpha1
 kind: LoadBalancerClass
 metadata:

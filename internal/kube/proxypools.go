@@ -11,14 +11,15 @@ import (
 
 // ProxyPoolsInUse returns a function that reports whether a LoadBalancerClass uses a proxy pool. A
 // hub without classes may be a replacement that is not configured yet, so there every pool counts.
-func ProxyPoolsInUse(ctx context.Context, c client.Reader) (func(pool string) bool, error) {
+// If tenant is not nil, only the classes that it may use count.
+func ProxyPoolsInUse(ctx context.Context, c client.Reader, tenant *v1alpha1.Tenant) (func(pool string) bool, error) {
 	list := &v1alpha1.LoadBalancerClassList{}
 	if err := c.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {
 		return nil, fmt.Errorf("listing LoadBalancerClasses: %w", err)
 	}
 	return func(pool string) bool {
 		return len(list.Items) == 0 || slices.ContainsFunc(list.Items, func(class v1alpha1.LoadBalancerClass) bool {
-			return class.Spec.Proxy != nil && class.Spec.Proxy.Pool == pool
+			return class.Spec.Proxy != nil && class.Spec.Proxy.Pool == pool && tenant.AllowsClass(class.Name)
 		})
 	}, nil
 }

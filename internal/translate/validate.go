@@ -2,7 +2,6 @@ package translate
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -59,7 +58,7 @@ func (f *validator) validateClassRef(l *clusterv1.LoadBalancer, class *v1alpha1.
 	case name == "":
 		f.reject("spec.className", clusterv1.ReasonNoClass, "no load balancer class is set and there is no default; specify a class, or ask the hub administrator to set a default")
 		return
-	case tenant != nil && len(tenant.Spec.Classes) > 0 && !slices.Contains(tenant.Spec.Classes, name):
+	case !tenant.AllowsClass(name):
 		// Check this first so that the tenant cannot learn which other classes exist.
 		f.reject("spec.className", clusterv1.ReasonClassNotAllowed, "load balancer class %q is not allowed for this tenant; use one of %q, or ask the hub administrator to allow it", name, tenant.Spec.Classes)
 		return

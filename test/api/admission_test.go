@@ -91,6 +91,13 @@ func testDeletionProtection(t *testing.T, h *hub) {
 	for _, name := range []string{"targetgroups.fairlead.dev", "addresses.fairlead.dev", "loadbalancers.cluster.x-k8s.io"} {
 		protected = append(protected, kubetest.Parse(t, `{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: `+name+`}}`))
 	}
+	// The policy must outlast `kubectl delete -k config/default`.
+	for _, kind := range []string{"ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"} {
+		o := kubetest.Parse(t, `{apiVersion: admissionregistration.k8s.io/v1, kind: `+kind+`, metadata: {name: fairlead-deletion}}`)
+		key := client.ObjectKeyFromObject(o)
+		kubetest.Must(t, h.API.Delete(t.Context(), o))
+		kubetest.Must(t, h.API.Get(t.Context(), key, o))
+	}
 	admin := dryRun{t, h.API}
 	for _, o := range protected {
 		admin.delete(o, "fairlead.dev/allow-deletion=true")
@@ -122,6 +129,8 @@ func testManagerConfinement(t *testing.T, h *hub) {
 
 	manager.delete(foreign, "namespaces that it created")
 	manager.delete(tenant, "namespaces that it created")
+	manager.delete(service, "cannot delete resource")
+	h.Install(t, rbac.InstallServiceBackend)
 	manager.delete(service, "of LoadBalancers")
 	manager.delete(rbacObject("ClusterRoleBinding", "name: cluster-admin", "subjects: []"), "of Tenants")
 	manager.create(rbacObject("RoleBinding", "namespace: foreign, name: fairlead-agent", bind("fairlead-agent", agent)), "Tenant's namespace")
@@ -137,6 +146,10 @@ func testManagerConfinement(t *testing.T, h *hub) {
 	manager.patch(node, `{"metadata":{"annotations":{"desired-state.fairlead.dev/web":"Serving"}}}`, "")
 	manager.patch(cluster, `{"spec":{"paused":false}}`, "change the spec")
 	manager.patch(cluster, `{"spec":{"controlPlaneEndpoint":{"host":"a.example","port":6443}}}`, "")
+	const exempt = `{"metadata":{"labels":{"fairlead.dev/manager-field-policy":"disabled"}}}`
+	manager.patch(foreign, exempt, "cannot patch resource")
+	kubetest.Must(t, h.API.Patch(t.Context(), foreign, client.RawPatch(types.MergePatchType, []byte(exempt))))
+	manager.patch(cluster, `{"spec":{"paused":false}}`, "")
 
 	if err := manager.c.Get(t.Context(), client.ObjectKey{Namespace: metav1.NamespaceSystem, Name: "any"}, &corev1.Secret{}); !apierrors.IsForbidden(err) {
 		t.Errorf("reading a Secret: got %v, want Forbidden", err)

@@ -114,7 +114,7 @@ func (h *hub) forTest(t testing.TB) *hub {
 // startFairlead installs the CRDs and RBAC, and starts the manager under its ServiceAccount.
 func (h *hub) startFairlead(metrics string) {
 	h.t.Helper()
-	h.Install(h.t, crd.Install, rbac.InstallHub, rbac.InstallClusterAPI)
+	h.Install(h.t, crd.Install, rbac.InstallHub, rbac.InstallServiceBackend, rbac.InstallClusterAPI)
 	h.GrantKubeconfigAccess(h.t)
 	h.manager = kubetest.StartProcess(h.t, testkit.Command{Name: "manager", Path: h.program, Args: []string{"manager", "--allow-local-control-planes",
 		"--kubeconfig=" + h.KubeconfigFor(h.t, v1alpha1.SystemNamespace, "fairlead-manager"), "--metrics-address=" + metrics}})

@@ -72,7 +72,7 @@ func (c *cluster) metrics() string {
 func startFairlead(t testing.TB, hub, tenant *cluster) {
 	t.Helper()
 	program := kubetest.Build(t, "cmd/fairlead")
-	hub.Install(t, crd.Install, rbac.InstallHub)
+	hub.Install(t, crd.Install, rbac.InstallHub, rbac.InstallServiceBackend)
 	tenant.Install(t, rbac.InstallTenant)
 	kubetest.StartProcess(t, testkit.Command{Name: "manager", Path: program, Args: []string{"manager",
 		"--kubeconfig=" + hub.KubeconfigFor(hub.t, v1alpha1.SystemNamespace, "fairlead-manager"), "--metrics-address=" + hub.metrics()}})

@@ -164,7 +164,7 @@ func (h *hub) checkRBAC(component, clusterRole string) {
 
 func newHub(t *testing.T) *hub {
 	t.Helper()
-	return &hub{Cluster: kubetest.StartHub(t, testkit.Options{Name: "hub", Audit: true}), t: t}
+	return &hub{Cluster: kubetest.StartHub(t, testkit.Options{Name: "hub", Audit: true, APIServerFlags: []string{"--enable-admission-plugins=OwnerReferencesPermissionEnforcement"}}), t: t}
 }
 
 // startManager runs a manager with its ServiceAccount until the test ends or stop is called.

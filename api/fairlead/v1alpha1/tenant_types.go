@@ -1,6 +1,8 @@
 package v1alpha1
 
 import (
+	"slices"
+
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -227,6 +229,11 @@ func (t *Tenant) NamespaceName() string {
 		return t.Spec.Namespace
 	}
 	return t.Name
+}
+
+// AllowsClass reports whether spec.classes allows the named class. A nil Tenant allows all classes.
+func (t *Tenant) AllowsClass(name string) bool {
+	return t == nil || len(t.Spec.Classes) == 0 || slices.Contains(t.Spec.Classes, name)
 }
 
 // InEffect reports whether the Tenant's spec applies to its namespace. The API server marks every

@@ -1,8 +1,11 @@
 # Refuses deletions that would stop traffic. It prevents mistakes, and is not a security boundary.
+# The finalizers keep the policy in effect after `kubectl delete -k config/default`, so that a second
+# run cannot delete the CRDs. docs/guides/uninstall.md shows how to remove them.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: fairlead-deletion
+  finalizers: [fairlead.dev/deletion-protection]
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -55,6 +58,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: fairlead-deletion
+  finalizers: [fairlead.dev/deletion-protection]
 spec:
   policyName: fairlead-deletion
   validationActions: [Deny]

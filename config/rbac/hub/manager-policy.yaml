@@ -142,13 +142,15 @@ spec:
       variables.spec.all(k, k == 'controlPlaneEndpoint' || (k in variables.oldSpec && variables.oldSpec[k] == variables.spec[k])) &&
       variables.oldSpec.all(k, k == 'controlPlaneEndpoint' || k in variables.spec)
     message: >-
-      the manager cannot change the spec, except for spec.controlPlaneEndpoint
+      the manager cannot change the spec, except for spec.controlPlaneEndpoint;
+      if a mutating webhook made the change, see docs/reference/rbac.md
     reason: Forbidden
   - expression: >-
       variables.labels.all(k, k == 'loadbalancer.cluster.x-k8s.io/name' || (k in variables.oldLabels && variables.oldLabels[k] == variables.labels[k])) &&
       variables.oldLabels.all(k, k == 'loadbalancer.cluster.x-k8s.io/name' || k in variables.labels)
     message: >-
-      the manager can change only the label loadbalancer.cluster.x-k8s.io/name
+      the manager can change only the label loadbalancer.cluster.x-k8s.io/name;
+      if a mutating webhook made the change, see docs/reference/rbac.md
     reason: Forbidden
   - expression: >-
       variables.changedAnnotations.all(k, variables.isTarget && (
@@ -157,13 +159,15 @@ spec:
       k.startsWith('pre-drain.delete.hook.machine.cluster.x-k8s.io/lb-') ||
       k.startsWith('pre-terminate.delete.hook.machine.cluster.x-k8s.io/lb-')))
     message: >-
-      the manager can change only its own annotations on Nodes and Machines
+      the manager can change only its own annotations on Nodes and Machines;
+      if a mutating webhook made the change, see docs/reference/rbac.md
     reason: Forbidden
   - expression: >-
       (has(object.metadata.finalizers) ? has(oldObject.metadata.finalizers) && object.metadata.finalizers == oldObject.metadata.finalizers : !has(oldObject.metadata.finalizers)) &&
       (has(object.metadata.ownerReferences) ? has(oldObject.metadata.ownerReferences) && object.metadata.ownerReferences == oldObject.metadata.ownerReferences : !has(oldObject.metadata.ownerReferences))
     message: >-
-      the manager cannot change finalizers or owner references
+      the manager cannot change finalizers or owner references;
+      if a mutating webhook made the change, see docs/reference/rbac.md
     reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
@@ -172,4 +176,10 @@ metadata:
   name: fairlead-manager-fields
 spec:
   policyName: fairlead-manager-fields
+  # A policy cannot tell the changes of a mutating webhook from the manager's, so a namespace can opt
+  # out. The manager cannot label existing namespaces.
+  matchResources:
+    namespaceSelector:
+      matchExpressions:
+      - {key: fairlead.dev/manager-field-policy, operator: NotIn, values: [disabled]}
   validationActions: [Deny]

@@ -11,13 +11,13 @@ rules:
 - apiGroups: [cluster.x-k8s.io]
   resources: [loadbalancers/status]
   verbs: [patch]
-# Manage Services and EndpointSlices for classes with spec.service.
+# Watch the objects of classes with spec.service. ../service-backend grants write access.
 - apiGroups: [""]
   resources: [services]
-  verbs: [get, list, watch, create, update, delete]
+  verbs: [get, list, watch]
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices]
-  verbs: [get, list, watch, create, update, delete]
+  verbs: [get, list, watch]
 # Record address allocations.
 - apiGroups: [fairlead.dev]
   resources: [addresses]

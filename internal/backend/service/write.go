@@ -17,6 +17,9 @@ import (
 // LoadBalancer's status. It returns other errors so that they are retried.
 func classifyError(err error, action string, o client.Object) (*blocker, error) {
 	if apierrors.IsInvalid(err) || apierrors.IsForbidden(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
+		if apierrors.IsForbidden(err) {
+			err = fmt.Errorf("%w; if a permission is missing, ask the hub administrator to apply config/rbac/service-backend", err)
+		}
 		return &blocker{reason: clusterv1.ReasonServiceRejected, requeueAfter: retryInterval, message: fmt.Sprintf("%s %s/%s: the hub's API server rejected the request: %v", action, o.GetNamespace(), o.GetName(), err)}, nil
 	}
 	return nil, fmt.Errorf("%s %s/%s: %w", action, o.GetNamespace(), o.GetName(), err)

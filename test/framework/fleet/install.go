@@ -32,6 +32,9 @@ func (f *Fleet) installHub(ctx context.Context) error {
 	if err := crd.Install(ctx, f.Hub.RESTConfig()); err != nil {
 		return err
 	}
+	if err := rbac.InstallServiceBackend(ctx, f.Hub.RESTConfig()); err != nil {
+		return err
+	}
 	return rbac.InstallHub(ctx, f.Hub.RESTConfig())
 }
 

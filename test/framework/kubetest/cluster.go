@@ -46,7 +46,7 @@ func StartCluster(t testing.TB, o testkit.Options, installers ...Installer) *Clu
 // StartHub is like StartCluster, but first installs Fairlead's CRDs and the hub's RBAC objects.
 func StartHub(t testing.TB, o testkit.Options, installers ...Installer) *Cluster {
 	t.Helper()
-	return StartCluster(t, o, append([]Installer{crd.Install, rbac.InstallHub}, installers...)...)
+	return StartCluster(t, o, append([]Installer{crd.Install, rbac.InstallHub, rbac.InstallServiceBackend}, installers...)...)
 }
 
 // Install runs the installers in order.

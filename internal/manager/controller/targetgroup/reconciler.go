@@ -82,7 +82,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if err != nil {
 		return reconcile.Result{}, err
 	}
-	proxies, err := r.proxies(ctx, g)
+	proxies, err := r.proxies(ctx, g, tenant)
 	if err != nil {
 		return reconcile.Result{}, err
 	}
@@ -129,7 +129,11 @@ func (r *Reconciler) admit(ctx context.Context, key types.NamespacedName) (*v1al
 
 // Proxies returns the proxies that may have connections to the group's targets, sorted by name.
 func (r *Reconciler) Proxies(ctx context.Context, g *v1alpha1.TargetGroup) ([]*ack.Proxy, error) {
-	return r.proxies(ctx, g)
+	tenant, err := kube.TenantOf(ctx, r.Client, g.Namespace)
+	if err != nil {
+		return nil, err
+	}
+	return r.proxies(ctx, g, tenant)
 }
 
 // proxies returns the proxies that may have connections to the targets of g:
@@ -140,7 +144,9 @@ func (r *Reconciler) Proxies(ctx context.Context, g *v1alpha1.TargetGroup) ([]*a
 // includes:
 //   - proxies that serve any address allocated to g's namespace
 //   - proxies that may still use a configuration from before the hub was restored from a backup
-func (r *Reconciler) proxies(ctx context.Context, g *v1alpha1.TargetGroup) ([]*ack.Proxy, error) {
+//
+// A proxy's own reports add it only if tenant, which can be nil, may use its pool.
+func (r *Reconciler) proxies(ctx context.Context, g *v1alpha1.TargetGroup, tenant *v1alpha1.Tenant) ([]*ack.Proxy, error) {
 	list := &clusterv1.LoadBalancerList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(g.Namespace), client.UnsafeDisableDeepCopy); err != nil {
 		return nil, fmt.Errorf("listing the LoadBalancers of namespace %s: %w", g.Namespace, err)
@@ -173,7 +179,7 @@ func (r *Reconciler) proxies(ctx context.Context, g *v1alpha1.TargetGroup) ([]*a
 			return nil, err
 		}
 	}
-	inUse, err := kube.ProxyPoolsInUse(ctx, r.Client)
+	inUse, err := kube.ProxyPoolsInUse(ctx, r.Client, tenant)
 	if err != nil {
 		return nil, err
 	}

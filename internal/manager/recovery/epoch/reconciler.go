@@ -111,7 +111,7 @@ func (r *Reconciler) currentEpoch(ctx context.Context) ([]v1alpha1.Tenant, []*ac
 	for i := range list.Items {
 		hubEpochs = append(hubEpochs, list.Items[i].Status.HubEpoch)
 	}
-	inUse, err := kube.ProxyPoolsInUse(ctx, r.Client)
+	inUse, err := kube.ProxyPoolsInUse(ctx, r.Client, nil)
 	if err != nil {
 		return nil, nil, 0, err
 	}
