@@ -42,7 +42,7 @@ stop the old process and then start the new one.`,
 	f.StringVar(&o.Zone, "zone", "", "topology zone of this host")
 	f.StringSliceVar(&o.Addresses, "address", nil, "IP addresses at which clients reach this host; used by AddressPools with spec.proxyHosts")
 	f.StringSliceVar(&o.AllowTargets, "allow-targets", nil, "CIDRs in which load balancer, loopback, link-local and cloud metadata addresses, and all ports of this host, can be targets; the ranges of Tenants and classes still apply")
-	f.StringSliceVar(&o.HostTargetPorts, "host-target-ports", nil, "ports and port ranges on which this host can be a target (default: 6443,10256,30000-32767)")
+	f.StringSliceVar(&o.HostTargetPorts, "host-target-ports", nil, "ports and port ranges on which this host can be a target (default: 10256,30000-32767, and 6443 in namespaces without a Tenant)")
 	f.StringVar(&o.Dataplane, "dataplane", "builtin", "data plane that forwards traffic: "+strings.Join(app.Dataplanes(), ", "))
 	f.StringSliceVar(&o.BindAs, "bind-as", nil, "FROM=TO pairs of CIDRs for hosts behind NAT: serve each address in FROM on the matching address in TO (only with --dataplane=builtin)")
 	f.IntVar(&o.ConnectAttempts, "connect-attempts", 0, "maximum number of targets to try per connection; 0 means 3 (only with --dataplane=builtin)")

@@ -253,7 +253,7 @@ func evaluateTargets(o *Objects, l *clusterv1.LoadBalancer, s *lb.Snapshot) []ev
 				continue
 			}
 			for _, e := range report.Targets {
-				if e.GroupUID != m.GroupUID || e.TargetUID != m.UID || e.Address != m.Address.String() {
+				if e.GroupUID != m.GroupUID || e.TargetUID != m.UID || e.Address != m.Address.String() && e.Check != lb.PolicyCheck {
 					continue
 				}
 				switch {
@@ -261,6 +261,9 @@ func evaluateTargets(o *Objects, l *clusterv1.LoadBalancer, s *lb.Snapshot) []ev
 					details = append(details, fmt.Sprintf("%s has %s", v.Name, count(int(e.OpenConnections), "open connection")))
 				case m.Draining && e.State == v1alpha1.ReportedGone:
 					details = append(details, v.Name+" has finished draining")
+				case e.Check == lb.PolicyCheck:
+					j.state, j.text = Broken, "not allowed"
+					details = append(details, v.Name+": "+e.Message)
 				case !m.Draining && e.State == v1alpha1.ReportedUnhealthy && slices.Contains(checkNames, e.Check):
 					j.state, j.text = Broken, "unhealthy"
 					details = append(details, strings.TrimSpace(fmt.Sprintf("%s %s %s", v.Name, e.Check, e.Message)))
@@ -295,7 +298,7 @@ func evaluateDNSTarget(proxies []*ack.Proxy, namespace string, a lb.UnresolvedTa
 			continue
 		}
 		for _, e := range report.Targets {
-			if e.GroupUID == a.GroupUID && e.TargetUID == a.UID && e.State == v1alpha1.ReportedUnhealthy && (e.Address == a.Name || slices.Contains(checks, e.Check)) {
+			if e.GroupUID == a.GroupUID && e.TargetUID == a.UID && e.State == v1alpha1.ReportedUnhealthy && (e.Address == a.Name || e.Check == lb.PolicyCheck || slices.Contains(checks, e.Check)) {
 				details = append(details, strings.TrimSpace(fmt.Sprintf("proxy %s, health check %s, address %s: %s", v.Name, e.Check, e.Address, e.Message)))
 			}
 		}

@@ -497,3 +497,12 @@ func checkAllocations(t *rapid.T, l *Allocations, allocated map[Ref]netip.Addr, 
 		}
 	}
 }
+
+func TestUnusablePoolYieldsItsRanges(t *testing.T) {
+	l, old := New(), pool(t, "old", 1, "192.0.2.2-192.0.2.3")
+	old.Unusable = "invalid selector"
+	l.SetPools([]Pool{old, pool(t, "young", 2, "192.0.2.2-192.0.2.3")})
+	if c := l.CountsOf("young"); c.Free != 2 || len(c.Overlaps) != 0 {
+		t.Errorf("got %+v, want 2 free addresses and no overlap", c)
+	}
+}

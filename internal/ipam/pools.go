@@ -45,10 +45,15 @@ func (p *poolState) sizeOf(f Family) (size int64) {
 	return size
 }
 
-// SetPools replaces the pools. An address that is in several pools belongs to the oldest.
+// SetPools replaces the pools. An address that is in several pools belongs to the oldest usable one.
 func (l *Allocations) SetPools(pools []Pool) {
 	pools = slices.Clone(pools)
-	slices.SortFunc(pools, func(a, b Pool) int { return cmp.Or(a.Created.Compare(b.Created), cmp.Compare(a.Name, b.Name)) })
+	slices.SortFunc(pools, func(a, b Pool) int {
+		if (a.Unusable == "") != (b.Unusable == "") {
+			return cmp.Compare(a.Unusable, b.Unusable)
+		}
+		return cmp.Or(a.Created.Compare(b.Created), cmp.Compare(a.Name, b.Name))
+	})
 	l.pools = make(map[string]*poolState, len(pools))
 	var taken []ownedRange
 	for _, p := range pools {

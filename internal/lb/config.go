@@ -344,7 +344,21 @@ type Snapshot struct {
 	// The proxy reports these targets to the hub. The list omits draining targets and is sorted by
 	// TargetGroup, then UID.
 	Unresolved []UnresolvedTarget
+	// Forbidden lists the selected targets that this proxy refuses on every frontend. It can contain
+	// duplicates.
+	Forbidden []ForbiddenTarget
 }
+
+// ForbiddenTarget is a target that a proxy must not connect to.
+type ForbiddenTarget struct {
+	Target
+	Reason string
+	// Message omits the address, which may be the result of a private DNS lookup.
+	Message string
+}
+
+// PolicyCheck takes the place of a health check's name in the report of a ForbiddenTarget.
+const PolicyCheck = "Policy"
 
 // Config is the complete configuration of a proxy. If two LoadBalancers request the same address
 // and port, the proxy serves the LoadBalancer that holds the allocation. The other one is listed in

@@ -195,3 +195,20 @@ func TestRejectedTenantHasNoEffect(t *testing.T) {
 		w.expectTargets("172.16.0.1")
 	})
 }
+
+func TestRecreatedTenantKeepsServing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
+		tg := proxytest.TargetGroup("shop", v1alpha1.Target{Name: "n1", UID: "n1", Addresses: []string{"10.0.0.1"}})
+		tg.Status.Tenant = "shop"
+		w := newFixture(t, "")
+		defer w.stop()
+		w.list(l, a, proxytest.Class(), tg, proxytest.Tenant("shop", 0, 0))
+		advance(time.Second)
+		recreated := proxytest.Tenant("shop", 0, 0)
+		recreated.UID, recreated.Status.NamespaceState = "recreated", v1alpha1.NamespaceUnclaimed
+		w.set(recreated)
+		advance(time.Second)
+		w.expectTargets("10.0.0.1")
+	})
+}

@@ -192,6 +192,9 @@ func (b *Builder) Config() *lb.Config {
 				tenants[lb.TenantID(name)] = n.served
 			}
 			edits = appendEdits(edits, before, n.served)
+			if !maps.Equal(forbiddenAddresses(before), forbiddenAddresses(n.served)) {
+				b.dirtyPermissions[name] = true
+			}
 		}
 		if n.empty() {
 			delete(b.namespaces, name)

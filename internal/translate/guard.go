@@ -11,7 +11,6 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/ipam"
 	"fairlead.dev/fairlead/internal/lb"
 )
@@ -46,6 +45,15 @@ func (c targetClaim) excludes(o targetClaim) bool {
 func (g *targetGuard) touch(a netip.Addr) {
 	for _, n := range g.users[a] {
 		g.stale[n.name] = n
+	}
+}
+
+// touchExcluded marks the namespaces whose right to use a changes when a claim on it changes.
+func (g *targetGuard) touchExcluded(a netip.Addr, old, next targetClaim) {
+	for _, n := range g.users[a] {
+		if c := n.claims[a]; old.excludes(c) != next.excludes(c) {
+			g.stale[n.name] = n
+		}
 	}
 }
 
@@ -97,14 +105,14 @@ func (g *targetGuard) updateClaims(n *namespace) {
 			}
 		}
 	}
-	for a := range n.claims {
+	for a, old := range n.claims {
 		if _, ok := next[a]; ok {
 			continue
 		}
 		if g.users[a] = slices.DeleteFunc(g.users[a], func(o *namespace) bool { return o == n }); len(g.users[a]) == 0 {
 			delete(g.users, a)
 		}
-		g.touch(a)
+		g.touchExcluded(a, old, targetClaim{})
 	}
 	for a, c := range next {
 		old, ok := n.claims[a]
@@ -112,7 +120,7 @@ func (g *targetGuard) updateClaims(n *namespace) {
 			g.users[a] = append(g.users[a], n)
 		}
 		if old != c {
-			g.touch(a)
+			g.touchExcluded(a, old, c)
 		}
 	}
 	n.claims, g.stale[n.name] = next, n
@@ -135,10 +143,10 @@ func (b *Builder) isOwnAddress(a netip.Addr) bool {
 }
 
 // isHostPortAllowed reports whether a port of the proxy's host may receive traffic or health checks.
-func (b *Builder) isHostPortAllowed(protocol lb.Protocol, port uint16, addresses []netip.Addr) bool {
+func (b *Builder) isHostPortAllowed(n *namespace, protocol lb.Protocol, port uint16, addresses []netip.Addr) bool {
 	allowed := b.opts.HostTargetPorts
 	if allowed == nil {
-		allowed = defaultHostTargetPorts()
+		allowed = defaultHostTargetPorts(n.tenant)
 	}
 	return slices.ContainsFunc(allowed, func(r ipam.PortRange) bool { return r.Contains(int32(port)) }) &&
 		!slices.ContainsFunc(addresses, func(a netip.Addr) bool { // Forwarding to a frontend could loop.
@@ -146,10 +154,14 @@ func (b *Builder) isHostPortAllowed(protocol lb.Protocol, port uint16, addresses
 		})
 }
 
-// defaultHostTargetPorts returns the ports of the API server, of kube-proxy's health endpoint, and
-// the node ports.
-func defaultHostTargetPorts() []ipam.PortRange {
-	return []ipam.PortRange{{First: 6443, Last: 6443}, {First: 10256, Last: 10256}, {First: 30000, Last: 32767}}
+// defaultHostTargetPorts returns the port of kube-proxy's health endpoint and the node ports. A
+// namespace without a Tenant can also use the API server's port.
+func defaultHostTargetPorts(tenant *v1alpha1.Tenant) []ipam.PortRange {
+	ports := []ipam.PortRange{{First: 10256, Last: 10256}, {First: 30000, Last: 32767}}
+	if tenant == nil {
+		ports = append(ports, ipam.PortRange{First: 6443, Last: 6443})
+	}
+	return ports
 }
 
 // checkedGroup holds the permitted targets of a Group.
@@ -157,9 +169,8 @@ type checkedGroup struct {
 	group *lb.Group
 	// onHost lists the permitted addresses that belong to the proxy's host.
 	onHost []netip.Addr
-	// problem describes the first target that was removed. It omits the address, which may be the
-	// result of a private DNS lookup.
-	problem *diag.Problem
+	// removed lists the other targets.
+	removed []lb.ForbiddenTarget
 }
 
 // checkGroup returns g itself, or a copy with the given ID that lacks the forbidden targets.
@@ -183,14 +194,16 @@ func (b *Builder) checkGroup(n *namespace, g *lb.Group, id lb.GroupID, class *v1
 		case allowHost:
 			out.onHost = append(out.onHost, a)
 		default:
-			why = "belongs to a load balancer host, which does not allow this target port or health check port; use a node port, or ask the hub administrator to allow the port (--host-target-ports)"
+			why = "belongs to a load balancer host, which does not allow this target port or health check port; ask the hub administrator to add the port to the proxy's --host-target-ports, or use a port that is listed there and that no load balancer listens on"
 		}
 		switch {
-		case why != "" && out.problem == nil:
-			out.problem = &diag.Problem{Reason: reason, Message: fmt.Sprintf("%q gets no traffic because its address %s", m.Name, why)}
+		case why != "" && out.removed == nil:
 			out.group = &lb.Group{ID: id, Targets: slices.Clone(g.Targets[:i])}
-		case why == "" && out.problem != nil:
+		case why == "" && out.removed != nil:
 			out.group.Targets = append(out.group.Targets, m)
+		}
+		if why != "" {
+			out.removed = append(out.removed, lb.ForbiddenTarget{Target: m, Reason: reason, Message: fmt.Sprintf("%q gets no traffic because its address %s", m.Name, why)})
 		}
 	}
 	return out
@@ -207,15 +220,16 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 		class     string
 		allowHost bool
 	}
+	var removed []lb.ForbiddenTarget
 	checked := map[key]checkedGroup{}
 	check := func(k key) checkedGroup {
 		c, ok := checked[k]
 		if !ok {
 			c = b.checkGroup(n, s.Groups[k.group], lb.GroupID(fmt.Sprintf("%s|%s|%t", k.group, k.class, k.allowHost)), b.classes[k.class], k.allowHost)
-			if previous := old.Groups[c.group.ID]; c.problem != nil && c.group.Equal(previous) {
+			if previous := old.Groups[c.group.ID]; c.removed != nil && c.group.Equal(previous) {
 				c.group = previous
 			}
-			checked[k] = c
+			checked[k], removed = c, append(removed, c.removed...)
 		}
 		return c
 	}
@@ -224,10 +238,10 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 	for _, f := range s.Frontends {
 		p, class := s.Pools[f.Pool], n.loadBalancers[f.ID.LoadBalancer].object.Spec.ClassName
 		c := check(key{p.Group, class, true})
-		if len(c.onHost) > 0 && (!b.isHostPortAllowed(f.ID.Protocol, p.Port, c.onHost) || p.Check.Port != 0 && !b.isHostPortAllowed(lb.TCP, p.Check.Port, c.onHost)) {
+		if len(c.onHost) > 0 && (!b.isHostPortAllowed(n, f.ID.Protocol, p.Port, c.onHost) || p.Check.Port != 0 && !b.isHostPortAllowed(n, lb.TCP, p.Check.Port, c.onHost)) {
 			c = check(key{p.Group, class, false})
 		}
-		if groups[c.group.ID] = c.group; c.problem == nil {
+		if groups[c.group.ID] = c.group; c.removed == nil {
 			continue
 		}
 		narrowed := *p
@@ -238,7 +252,7 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 		}
 		problem := lb.Problem{
 			Object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: n.name, Name: f.ID.LoadBalancer},
-			Field:  "spec.selector", Effect: lb.Degraded, Reason: c.problem.Reason, Message: c.problem.Message,
+			Field:  "spec.selector", Effect: lb.Degraded, Reason: c.removed[0].Reason, Message: c.removed[0].Message,
 		}
 		if len(c.group.Targets) == 0 {
 			problem.Effect, problem.Object.Port, problem.Object.Protocol = lb.Rejected, f.ID.Port, f.ID.Protocol
@@ -253,6 +267,17 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 	maps.Copy(next.Pools, pools)
 	problems = append(problems, s.Rejected...)
 	slices.SortFunc(problems, lb.Problem.Compare)
-	next.Rejected = slices.Compact(problems)
+	next.Rejected, next.Forbidden = slices.Compact(problems), unserved(removed, groups)
 	return reuseSnapshot(n.served, &next)
+}
+
+// unserved returns the removed targets whose address is in none of the groups.
+func unserved(removed []lb.ForbiddenTarget, groups map[lb.GroupID]*lb.Group) []lb.ForbiddenTarget {
+	served := map[netip.Addr]bool{}
+	for _, g := range groups {
+		for _, m := range g.Targets {
+			served[m.Address] = true
+		}
+	}
+	return slices.DeleteFunc(removed, func(m lb.ForbiddenTarget) bool { return served[m.Address] })
 }

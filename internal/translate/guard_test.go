@@ -155,3 +155,25 @@ func TestLocalRouteProtectsHostUnlessAllowed(t *testing.T) {
 	f.SetLocalAddresses(lb.LocalAddresses{Ranges: parsePrefixes([]string{"10.80.0.0/24"})})
 	f.expect("shop", clusterv1.ReasonTargetNotAllowed, "10.80.0.2")
 }
+
+func TestTenantCannotReachHostAPIServer(t *testing.T) {
+	f := newGuardFixture(t)
+	f.Set(proxytest.Tenant("shop", 0, 0))
+	f.serve("shop", "192.0.2.1", "ports: [{port: 80, targetPort: 6443}], role: ControlPlane")
+	f.setTargets("shop", "", "10.0.0.1", "10.0.0.9")
+	f.expect("shop", clusterv1.ReasonTargetNotAllowed, "10.0.0.1")
+}
+
+func TestForbiddenTargetDoesNotDrain(t *testing.T) {
+	f := newGuardFixture(t)
+	f.serve("dev", "192.0.2.1", "")
+	f.setTargets("dev", "", "10.1.0.1", "10.2.0.1")
+	for _, allowed := range []string{"10.1.0.1", "10.2.0.1"} {
+		f.Set(withYAML(t, proxytest.Class(), "spec: {proxy: {targetRanges: [{cidrs: ["+allowed+"/32]}]}}"))
+		for _, a := range []string{"10.1.0.1", "10.2.0.1"} {
+			if got := f.Config().Permissions["dev"].AllowsTarget(netip.MustParseAddr(a)); got != (a == allowed) {
+				t.Errorf("with only %s allowed: AllowsTarget(%s) = %t", allowed, a, got)
+			}
+		}
+	}
+}

@@ -157,7 +157,8 @@ func reuseSnapshot(old, next *lb.Snapshot) *lb.Snapshot {
 		return nil
 	}
 	if old != nil && old.Limits == next.Limits && slices.Equal(old.Frontends, next.Frontends) && maps.Equal(old.Pools, next.Pools) && maps.Equal(old.Groups, next.Groups) &&
-		slices.Equal(old.Problems, next.Problems) && slices.Equal(old.Rejected, next.Rejected) && slices.Equal(old.Unresolved, next.Unresolved) {
+		slices.Equal(old.Problems, next.Problems) && slices.Equal(old.Rejected, next.Rejected) && slices.Equal(old.Unresolved, next.Unresolved) &&
+		slices.Equal(old.Forbidden, next.Forbidden) {
 		return old
 	}
 	return next

@@ -42,17 +42,39 @@ func (f *validator) validateDrainLimit(l *clusterv1.LoadBalancer, class *v1alpha
 }
 
 // allowedTargets adapts an allowlist to lb.AddressSet.
-type allowedTargets struct{ list allowlist }
+type allowedTargets struct {
+	list      allowlist
+	forbidden map[netip.Addr]bool
+}
 
-func (t allowedTargets) Contains(a netip.Addr) bool { return t.list.allows(a) }
+func (t allowedTargets) Contains(a netip.Addr) bool { return t.list.allows(a) && !t.forbidden[a] }
 
-// permissionOf returns the Permission of a namespace, or nil if it has no Tenant.
-func (b *Builder) permissionOf(namespace string) *lb.Permission {
-	t := policy.TenantOf(namespace, maps.Values(b.tenants))
-	if t == nil {
+// forbiddenAddresses returns the addresses in s.Forbidden, or nil if there are none. s may be nil.
+func forbiddenAddresses(s *lb.Snapshot) map[netip.Addr]bool {
+	if s == nil || len(s.Forbidden) == 0 {
 		return nil
 	}
-	return &lb.Permission{Suspended: t.Spec.Suspend, Deleting: t.DeletionTimestamp != nil, Classes: t.Spec.Classes, Targets: allowedTargets{allowlistFor(t)}}
+	out := map[netip.Addr]bool{}
+	for _, m := range s.Forbidden {
+		out[m.Address] = true
+	}
+	return out
+}
+
+// permissionOf returns the Permission of a namespace, or nil if it is unrestricted.
+func (b *Builder) permissionOf(namespace string) *lb.Permission {
+	t := policy.TenantOf(namespace, maps.Values(b.tenants))
+	targets := allowedTargets{list: allowlistFor(t)}
+	if n := b.namespaces[namespace]; n != nil {
+		targets.forbidden = forbiddenAddresses(n.served)
+	}
+	switch {
+	case t == nil && targets.forbidden == nil:
+		return nil
+	case t == nil:
+		return &lb.Permission{Targets: targets}
+	}
+	return &lb.Permission{Suspended: t.Spec.Suspend, Deleting: t.DeletionTimestamp != nil, Classes: t.Spec.Classes, Targets: targets}
 }
 
 // syncPermissions returns the current Permissions and whether they differ from those in b.config.

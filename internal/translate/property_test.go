@@ -22,12 +22,14 @@ type flatConfig struct {
 	Problems   map[string][]lb.Problem
 	Rejected   map[string][]lb.Problem
 	Unresolved map[string][]lb.UnresolvedTarget
+	Forbidden  map[string][]lb.ForbiddenTarget
 }
 
 func flatten(p *lb.Config) flatConfig {
 	s := flatConfig{
 		Listeners: append([]lb.Listener{}, p.Listeners...), Frontends: map[string][]lb.Frontend{}, Pools: map[string]lb.Pool{},
 		Groups: map[string]lb.Group{}, Problems: map[string][]lb.Problem{}, Rejected: map[string][]lb.Problem{}, Unresolved: map[string][]lb.UnresolvedTarget{},
+		Forbidden: map[string][]lb.ForbiddenTarget{},
 	}
 	for id, x := range p.Tenants {
 		n := string(id)
@@ -44,6 +46,7 @@ func flatten(p *lb.Config) flatConfig {
 		s.Problems[n] = append([]lb.Problem{}, x.Problems...)
 		s.Rejected[n] = append([]lb.Problem{}, x.Rejected...)
 		s.Unresolved[n] = append([]lb.UnresolvedTarget{}, x.Unresolved...)
+		s.Forbidden[n] = append([]lb.ForbiddenTarget{}, x.Forbidden...)
 	}
 	return s
 }

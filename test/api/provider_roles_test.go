@@ -38,7 +38,7 @@ func testProviderRoles(t *testing.T, h *hub) {
 	for name, binding := range map[string]client.Object{
 		"hub administrator":  &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: "test-provider-operators"}, RoleRef: role(providerRole)},
 		"namespace operator": &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: mine, Name: "operators"}, RoleRef: role(providerRole)},
-		"tenant":             &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: mine, Name: "tenant"}, RoleRef: role("fairlead-tenant-admin")},
+		"tenant":             &rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: mine, Name: "tenant"}, RoleRef: role("fairlead-namespace-admin")},
 		"Fairlead operator":  &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: "test-plain-operators"}, RoleRef: role("fairlead-operator")},
 		"user without roles": nil,
 	} {

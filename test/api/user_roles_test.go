@@ -33,7 +33,7 @@ func testUserRoles(t *testing.T, h *hub) {
 	}
 	for _, o := range []client.Object{
 		&rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: "test-operators"}, RoleRef: role("fairlead-operator"), Subjects: group("operators")},
-		&rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: mine, Name: "people"}, RoleRef: role("fairlead-tenant-admin"), Subjects: group("people")},
+		&rbacv1.RoleBinding{ObjectMeta: metav1.ObjectMeta{Namespace: mine, Name: "people"}, RoleRef: role("fairlead-namespace-admin"), Subjects: group("people")},
 		&v1alpha1.Address{ObjectMeta: metav1.ObjectMeta{Name: "192.0.2.77"}, Spec: v1alpha1.AddressSpec{Address: "192.0.2.77", Pool: "p", Phase: v1alpha1.AddressAllocated}},
 		proxyOf("px-people"), reportOf(mine, "px-people"), reportOf(theirs, "px-people"),
 		&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: mine, Name: v1alpha1.AgentLease}},

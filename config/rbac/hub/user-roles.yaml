@@ -62,7 +62,7 @@ aggregationRule:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
-  name: fairlead-tenant-admin
+  name: fairlead-namespace-admin
 rules:
 - apiGroups: [cluster.x-k8s.io]
   resources: [loadbalancers]

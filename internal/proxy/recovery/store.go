@@ -83,7 +83,7 @@ func (p *Store) applyChanges(changes []watch.Change) []watch.Change {
 		for _, c := range changes {
 			switch {
 			case c.Resource != r:
-			case c.Object != nil:
+			case c.Object != nil && !losesEffect(p.effective[r][c.Key], c.Object):
 				apply(c)
 			case p.effective[r][c.Key] != nil:
 				p.retained[r][c.Key] = true // The loop below decides whether to keep the deleted object.
@@ -99,6 +99,13 @@ func (p *Store) applyChanges(changes []watch.Change) []watch.Change {
 		apply(watch.Change{Resource: watch.TargetGroups, Key: k})
 	}
 	return out
+}
+
+// losesEffect reports whether next replaces a Tenant that is in effect with one that is not. This
+// counts as a deletion, so that traffic continues until the manager accepts a recreated Tenant.
+func losesEffect(old, next watch.Object) bool {
+	t, ok := old.(*v1alpha1.Tenant)
+	return ok && t.InEffect() && policy.TenantEffectChanged(old, next)
 }
 
 // shouldRetain reports whether to keep using an object that has disappeared from the hub. This is

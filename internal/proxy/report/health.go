@@ -129,6 +129,14 @@ func (x *contentBuilder) evaluateTenant(t *lb.Snapshot, checks *namespaceChecks,
 		}
 	}
 	out = append(out, x.unresolved(t)...)
+	for _, m := range t.Forbidden {
+		if !m.Draining {
+			out = append(out, v1alpha1.ReportedTarget{
+				TargetGroup: m.TargetGroup, GroupUID: m.GroupUID, Target: m.Name, TargetUID: m.UID,
+				Check: lb.PolicyCheck, State: v1alpha1.ReportedUnhealthy, Message: truncate(m.Message, 1024),
+			})
+		}
+	}
 	slices.SortFunc(out, func(a, b v1alpha1.ReportedTarget) int {
 		return cmp.Or(cmp.Compare(a.TargetUID, b.TargetUID), cmp.Compare(a.Address, b.Address), cmp.Compare(a.Check, b.Check), cmp.Compare(a.GroupUID, b.GroupUID))
 	})

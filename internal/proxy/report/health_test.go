@@ -165,3 +165,11 @@ func TestManyRejectedPortsDoNotTruncateReport(t *testing.T) {
 		t.Errorf("truncated = %v, rejected = %+v; want %+v", c.Truncated, c.Rejected, want)
 	}
 }
+
+func TestForbiddenTargetIsReportedWithoutItsAddress(t *testing.T) {
+	s := &lb.Snapshot{Forbidden: []lb.ForbiddenTarget{{Target: lb.Target{UID: "u", Address: targetAddr(1)}, Message: "in use"}}}
+	want := []v1alpha1.ReportedTarget{{TargetUID: "u", Check: lb.PolicyCheck, State: v1alpha1.ReportedUnhealthy, Message: "in use"}}
+	if got := newContentBuilder(nil, nil).evaluateTenant(s, nil, nil, time.Now(), nil).entries; !slices.Equal(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
