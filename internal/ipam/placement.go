@@ -99,6 +99,23 @@ func (c *chooser) checkConsent(pool *poolState, e Entry) *diag.Problem {
 	return diag.Problemf(clusterv1.ReasonAddressInUse, "The address %s is in use in another namespace. Request another address, or ask the owners of the Services that use it to add this namespace to their annotation %s.", e.Address, v1alpha1.AnnotationSharingNamespaces)
 }
 
+// Denied returns the requested addresses that another namespace of the same cluster uses without
+// consenting to share them, or did when n.Denied was computed. Otherwise, a waiting request would
+// take over the address of a Service that is being recreated.
+func (l *Allocations) Denied(n Request) (out []netip.Addr) {
+	c := chooser{Allocations: l, Request: n}
+	for _, a := range n.Addresses {
+		denied := slices.Contains(n.Denied, a)
+		if e, held := l.At(a); held && e.Phase == Allocated && !c.isForeign(e) && l.pools[e.Pool] != nil {
+			denied = c.checkConsent(l.pools[e.Pool], e) != nil
+		}
+		if denied {
+			out = append(out, a)
+		}
+	}
+	return out
+}
+
 // withSameKey returns the allocations of other LoadBalancers with the request's sharing key, oldest
 // first. Across namespaces, consent must be mutual, so that a guessed key attracts no Service.
 func (c *chooser) withSameKey() (out []Entry) {

@@ -261,6 +261,9 @@ type Request struct {
 	Published []netip.Addr
 	// Excluded holds free addresses that must not be allocated.
 	Excluded sets.Set[netip.Addr]
+	// Denied is the result of [Allocations.Denied]. These addresses can be shared with consent, but not
+	// taken over.
+	Denied   []netip.Addr
 	Settings Settings
 	// ProxyPool is the proxy pool that will serve the addresses.
 	ProxyPool string

@@ -3,6 +3,7 @@
 package differential_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/netip"
 	"os"
@@ -87,7 +88,7 @@ func startFairlead(t testing.TB, hub, tenant *cluster) {
 
 // startMetalLB starts the MetalLB controller. It gets its own network namespace because it listens
 // on all interfaces.
-func startMetalLB(t testing.TB, n *network, hub *cluster) {
+func startMetalLB(t testing.TB, n *network, c *cluster, pool string, ranges []netip.Prefix) *testkit.Process {
 	t.Helper()
 	const namespace, pod = "metallb-system", "controller"
 	root, err := testkit.ModuleRoot()
@@ -99,19 +100,22 @@ func startMetalLB(t testing.TB, n *network, hub *cluster) {
 	for _, file := range crds {
 		text, err := os.ReadFile(file)
 		kubetest.Must(t, err)
-		hub.createYAML(string(text))
+		c.createYAML(string(text))
 	}
-	hub.Ensure(hub.t, kubetest.Namespace(namespace))
+	c.Ensure(c.t, kubetest.Namespace(namespace))
 	// The controller needs its own Pod object in order to write its status.
-	hub.Ensure(hub.t, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: pod}, Spec: corev1.PodSpec{
+	c.Ensure(c.t, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: pod}, Spec: corev1.PodSpec{
 		NodeName: "hub-1", Containers: []corev1.Container{{Name: "controller", Image: "any"}},
 	}})
 	host := n.Namespace("metallb")
 	n.mustSucceed()
-	n.exposeAPIServer(host, hub.ControlPlane)
-	kubetest.StartProcess(t, testkit.Command{Name: "metallb", Path: filepath.Join(root, "bin", "metallb", "controller"), Host: host,
+	n.exposeAPIServer(host, c.ControlPlane)
+	p := kubetest.StartProcess(t, testkit.Command{Name: "metallb", Path: filepath.Join(root, "bin", "metallb", "controller"), Host: host,
 		Env: []string{"METALLB_POD_NAME=" + pod}, Args: []string{
-			"--kubeconfig=" + hub.Kubeconfig(), "--namespace=" + namespace, "--webhook-mode=disabled", "--disable-cert-rotation", "--port=7472", "--health-probe-port=7473",
+			"--kubeconfig=" + c.Kubeconfig(), "--namespace=" + namespace, "--webhook-mode=disabled", "--disable-cert-rotation", "--port=7472", "--health-probe-port=7473",
 		}})
-	hub.createYAML(`{apiVersion: metallb.io/v1beta1, kind: IPAddressPool, metadata: {name: public, namespace: ` + namespace + `}, spec: {addresses: ["` + metalLBCIDRs[0].String() + `", "` + metalLBCIDRs[1].String() + `"]}}`)
+	addresses, err := json.Marshal(ranges)
+	kubetest.Must(t, err)
+	c.createYAML(`{apiVersion: metallb.io/v1beta1, kind: IPAddressPool, metadata: {name: ` + pool + `, namespace: ` + namespace + `}, spec: {addresses: ` + string(addresses) + `}}`)
+	return p
 }

@@ -75,7 +75,7 @@ func TestClassServiceBetweenRealKubeProxies(t *testing.T) {
 		response := testkit.Response{Cluster: "tenant", Namespace: "default", Pod: fmt.Sprintf("web-%d", i+1), Node: name}
 		servePod(t, m.pods, response, []netip.Addr{podAddress(i+1, 0), podAddress(i+1, 1)}, []int{httpPort}, nil)
 	}
-	startMetalLB(t, n, s.hub)
+	startMetalLB(t, n, s.hub, "public", metalLBCIDRs)
 	startFairlead(t, s.hub, s.tenant)
 	s.createService("public", "hub", metalLBCIDRs, outside)
 	s.createService("inside", "inside", []netip.Prefix{clusterIPs[1], clusterIPs[0]}, inside, gateway)

@@ -140,7 +140,7 @@ func (g *ConflictGuard) patch(ctx context.Context, obj client.Object, subresourc
 	switch {
 	case obj.GetUID() != h.uid:
 		h = patchHistory{}
-	case sum != h.last:
+	case sum != h.last, before != nil && before.GetResourceVersion() == obj.GetResourceVersion(): // Nothing was reverted.
 		h.repeats = 0
 	case obj.GetResourceVersion() != h.version: // A patch that a stale cache caused changes nothing.
 		h.repeats++

@@ -1,6 +1,7 @@
 package syncer
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
+	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 )
 
 func TestConflictGuardBacksOff(t *testing.T) {
@@ -42,4 +44,20 @@ func TestConflictGuardBacksOff(t *testing.T) {
 			t.Errorf("got %q after the conflict ended", message)
 		}
 	})
+}
+
+func TestConflictGuardIgnoresUnrelatedWrites(t *testing.T) {
+	n := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "busy"}}
+	api := fake.NewClientBuilder().WithObjects(n).WithInterceptorFuncs(interceptor.Funcs{
+		// A real API server keeps the resource version if a patch changes nothing.
+		Patch: func(ctx context.Context, c client.WithWatch, o client.Object, _ client.Patch, _ ...client.PatchOption) error {
+			return c.Get(ctx, client.ObjectKeyFromObject(o), o)
+		},
+	}).Build()
+	g := NewConflictGuard(&Env{Tenant: api, TenantLive: api, Log: slog.New(slog.DiscardHandler), Emit: func(e Event) { t.Errorf("got event %q", e.Note) }})
+	for range 3 * maxRepeats {
+		if err := errors.Join(g.Patch(t.Context(), n, client.RawPatch(types.MergePatchType, []byte(`{}`))), api.Update(t.Context(), n)); err != nil {
+			t.Fatal(err)
+		}
+	}
 }

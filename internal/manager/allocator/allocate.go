@@ -109,7 +109,13 @@ func (k *Allocator) Allocate(ctx context.Context, n ipam.Request) (Result, error
 // more ports on that address only after all proxies have applied the latest version of the Address
 // object.
 func (k *Allocator) decide(n ipam.Request) ipam.Decision {
-	return k.allocations.Decide(n, func(e ipam.Entry) bool {
+	n.Denied = k.denied[n.Ref]
+	if n.Denied = k.allocations.Denied(n); len(n.Denied) > 0 {
+		k.denied[n.Ref] = n.Denied
+	} else {
+		delete(k.denied, n.Ref)
+	}
+	d := k.allocations.Decide(n, func(e ipam.Entry) bool {
 		_, pending := k.unwritten[e.Name] // Proxies cannot have applied a change that exists only in memory.
 		if r := k.objects[e.Name]; r != nil && !pending && k.Applied(e.ProxyPool, r.version) {
 			return true
@@ -117,6 +123,12 @@ func (k *Allocator) decide(n ipam.Request) ipam.Decision {
 		k.awaitingProxies = true
 		return false
 	})
+	if d.IsPending() {
+		for _, a := range n.Published {
+			k.published[a] = true
+		}
+	}
+	return d
 }
 
 // Release releases all addresses of a LoadBalancer. If it returns nil, the release is persisted.
@@ -124,6 +136,7 @@ func (k *Allocator) Release(ctx context.Context, ref ipam.Ref) error {
 	k.mu.Lock()
 	delete(k.waiters, ref)
 	delete(k.partial, ref)
+	delete(k.denied, ref)
 	names := k.unwrittenFor(ref)
 	for _, e := range k.allocations.HeldBy(ref) {
 		if !slices.Contains(names, e.Name) {

@@ -63,9 +63,11 @@ type Allocator struct {
 	adopted         map[string][]ipam.Claim // what proxies report serving, used to recreate lost Addresses
 	conflicts       map[string]ClaimConflict
 	waiters         map[ipam.Ref]waiter
-	partial         map[ipam.Ref]waiter // requests that have an address but are not fully satisfied
-	dirty           bool                // whether the queued requests need to be retried
-	awaitingProxies bool                // whether a queued request is waiting for proxies
+	partial         map[ipam.Ref]waiter       // requests that have an address but are not fully satisfied
+	denied          map[ipam.Ref][]netip.Addr // see ipam.Allocations.Denied
+	published       map[netip.Addr]bool       // the published addresses of waiters
+	dirty           bool                      // whether the queued requests need to be retried
+	awaitingProxies bool                      // whether a queued request is waiting for proxies
 	toEnqueue       []ipam.Ref
 	changedPools    map[string]struct{} // pools to pass to UsageChanged
 	changedNS       map[string]struct{}
@@ -111,7 +113,7 @@ func New(o Options) *Allocator {
 	return &Allocator{
 		Options: o, allocations: ipam.New(), objects: map[string]*record{}, transient: map[string]*record{}, tombstones: map[types.UID]struct{}{}, unwritten: map[string]refSet{},
 		waiters: map[ipam.Ref]waiter{}, partial: map[ipam.Ref]waiter{}, changedPools: map[string]struct{}{}, changedNS: map[string]struct{}{},
-		adopted: map[string][]ipam.Claim{}, conflicts: map[string]ClaimConflict{},
+		adopted: map[string][]ipam.Claim{}, conflicts: map[string]ClaimConflict{}, denied: map[ipam.Ref][]netip.Addr{}, published: map[netip.Addr]bool{},
 	}
 }
 
@@ -143,9 +145,7 @@ func (k *Allocator) put(e ipam.Entry) {
 	// Updating an entry may free a port that a queued request needs.
 	k.dirty = k.dirty || had
 	// A queued request must learn that its published address now leads elsewhere.
-	for _, w := range k.waiters {
-		k.dirty = k.dirty || slices.Contains(w.Published, e.Address)
-	}
+	k.dirty = k.dirty || k.published[e.Address]
 }
 
 // drop removes an Address from memory and discards its pending writes.
@@ -169,6 +169,9 @@ func (k *Allocator) markChanged(e ipam.Entry) {
 // retryWaiters reserves addresses for queued requests, oldest first, and marks the LoadBalancers
 // whose outcome changed for reconciliation. The caller must hold k.mu.
 func (k *Allocator) retryWaiters() {
+	if k.dirty {
+		clear(k.published) // decide adds those that still wait.
+	}
 	if !k.dirty || len(k.waiters)+len(k.partial) == 0 {
 		k.dirty = false
 		return
@@ -267,6 +270,7 @@ func (k *Allocator) RemoveWaiter(r ipam.Ref) {
 	defer k.mu.Unlock()
 	delete(k.waiters, r)
 	delete(k.partial, r)
+	delete(k.denied, r)
 }
 
 // Waiting returns the LoadBalancers that are waiting for an address. If namespace is not empty, it

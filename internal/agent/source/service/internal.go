@@ -49,12 +49,15 @@ func (f Filter) internalAnnotation(s *v1.Service) (first string) {
 
 // internalClass returns the class of an internal Service, or "" if there is none. replace is true
 // if the Service's LoadBalancer l may have a public address and must be recreated in that class. An
-// internal LoadBalancer keeps its class, and thus its address, when the Tenant changes.
+// internal LoadBalancer that has an address keeps its class when the Tenant changes.
 func (r *adapter) internalClass(l *clusterv1.LoadBalancer) (class string, replace bool) {
-	if l != nil && l.Annotations[v1alpha1.AnnotationInternal] != "" {
-		return l.Spec.ClassName, false
-	}
 	class = r.Defaults.InternalClass()
+	if l != nil && l.Annotations[v1alpha1.AnnotationInternal] != "" {
+		if class == "" || len(l.Status.Addresses) > 0 {
+			class = l.Spec.ClassName
+		}
+		return class, false
+	}
 	// After an edit of the class or pools, l may still have an address from an earlier pool.
 	pools := r.Defaults.AddressPools(class)
 	elsewhere := len(pools) > 0 && slices.ContainsFunc(deref(l).Status.Addresses, func(a clusterv1.LoadBalancerAddress) bool { return !slices.Contains(pools, a.Pool) })

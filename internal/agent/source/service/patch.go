@@ -58,8 +58,6 @@ func publishPatch(s *v1.Service, at PublishMode, ingress []v1.LoadBalancerIngres
 		meta["annotations"] = map[string]any{v1alpha1.AnnotationPublishedAddresses: FormatAddresses(ingress)}
 	case annotated:
 		meta["annotations"] = map[string]any{v1alpha1.AnnotationPublishedAddresses: nil}
-	case annotated:
-		meta["annotations"] = map[string]any{v1alpha1.AnnotationPublishedAddresses: nil}
 	}
 	if condition != nil {
 		status["conditions"] = []any{condition}

@@ -70,14 +70,6 @@ func (w *Desired) warnIgnored(s *v1.Service) {
 	if len(foreign) > 0 {
 		w.addWarning("", ReasonSettingIgnored, "Annotations of other load balancers are ignored; remove them, or use Fairlead's equivalents: "+diag.List(foreign, maxListedAnnotations))
 	}
-	all, field := requestedAddresses(s, InStatus, func(string) bool { return false })
-	have := slices.Concat(w.Spec.Addresses, publishedIPs(s, InStatus))
-	if slices.ContainsFunc(all, func(text string) bool {
-		a, err := netip.ParseAddr(text)
-		return err == nil && a.Zone() == "" && !a.IsUnspecified() && !slices.Contains(have, a.Unmap().String())
-	}) {
-		w.addWarning(field, ReasonSettingIgnored, "this annotation applies only to new Services; to change the address, use the annotation "+v1alpha1.AnnotationAddresses)
-	}
 	inUse := slices.Concat(w.Spec.Addresses, publishedIPs(s, InStatus), publishedIPs(s, InAnnotation))
 	checkRequest := func(field, value string) {
 		if slices.ContainsFunc(splitList(value), func(text string) bool {
