@@ -265,7 +265,7 @@ func (c *chooser) tryAllocate(want netip.Addr, implicit bool) ([]Step, *diag.Pro
 	if c.Excluded.Has(want) && !c.isHeld(want) {
 		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The requested address %s is reserved for another Service, which shows it in its status. Request another address.", want)
 	}
-	if e, _ := c.At(want); e.Phase != Allocated && slices.Contains(c.Denied, want) {
+	if e, _ := c.At(want); e.Phase != Allocated && slices.Contains(c.Request.Denied, want) {
 		return nil, diag.Problemf(clusterv1.ReasonAddressInUse, "The address %s was in use in another namespace when it was requested, so it is not handed over automatically. Recreate the load balancer to request it again.", want)
 	}
 	if pool.ByPort {
