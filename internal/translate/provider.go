@@ -83,4 +83,7 @@ func (f *validator) validateForProvider(l *clusterv1.LoadBalancer, _ *v1alpha1.L
 	if len(l.Spec.AddressPools)+len(l.Spec.Addresses) > 0 {
 		f.degrade("spec.addresses", clusterv1.ReasonNotSupported, "the provider assigns the addresses; remove addresses and addressPools, and use spec.endpoint to request a specific address")
 	}
+	if d := l.Spec.IdleTimeout; d != nil && d.Duration != 0 {
+		f.degrade("spec.idleTimeout", clusterv1.ReasonNotSupported, "providers ignore the idle timeout; remove it")
+	}
 }

@@ -145,6 +145,16 @@ func (s *model) step(t *rapid.T) string {
 // verify checks new connections to every port, and checks that open connections still work.
 func (s *model) verify(w *testEnv, now *lb.Config) error {
 	for _, p := range s.ports {
+		if p.protocol == lb.TCP && !p.off && !p.allowsClients() {
+			// The data plane resets these connections, which the SourcesNarrowed scenario checks.
+			s.open = slices.DeleteFunc(s.open, func(c *conn) bool {
+				if c.RemoteAddr().String() != p.addr.String() {
+					return false
+				}
+				c.abort()
+				return true
+			})
+		}
 		eligible := p.eligibleTargets(now)
 		if err := s.verifyPort(w, p, eligible); err != nil {
 			return fmt.Errorf("%s of tenant %s with eligible targets %v: %w", p.id().Socket(), p.id().Tenant, eligible, err)
@@ -158,11 +168,14 @@ func (s *model) verify(w *testEnv, now *lb.Config) error {
 	return nil
 }
 
+func (p *modelPort) allowsClients() bool {
+	from := client(0).Addr()
+	return len(p.front.Sources) == 0 || slices.ContainsFunc(p.front.Sources, func(s netip.Prefix) bool { return s.Contains(from) })
+}
+
 // eligibleTargets returns the targets that may receive a new connection to the port.
 func (p *modelPort) eligibleTargets(now *lb.Config) (eligible []string) {
-	from := client(0).Addr()
-	allowed := len(p.front.Sources) == 0 || slices.ContainsFunc(p.front.Sources, func(s netip.Prefix) bool { return s.Contains(from) })
-	if p.off || !allowed {
+	if p.off || !p.allowsClients() {
 		return nil
 	}
 	snap := now.Tenants[p.id().Tenant]

@@ -248,7 +248,7 @@ func TestDriftCheckRepairsModifiedTable(t *testing.T) {
 	before := w.run(w.host, "nft", "list", "table", "inet", "fairlead")
 	for _, command := range []string{
 		"delete element inet fairlead slots4 { 0x1b300001 . 7 }",
-		"delete element inet fairlead sources6_tcp { 2001:db8::1 . 80 . fd01::/64 }",
+		"delete element inet fairlead sources6 { 0x00000001 . fd01::/64 }",
 		"add element inet fairlead frontends4 { 198.18.0.1 . tcp . 80 : 0x1b300001 }",
 		"delete element inet fairlead restricted_frontends6 { 2001:db8::1 . tcp . 80 }",
 		"add element inet fairlead target_ports { tcp . 99 }",
