@@ -68,7 +68,9 @@ func TestHeartbeatsRemoveOnlySilentHosts(t *testing.T) {
 }
 
 func TestHandshakeIsPendingOnlyWithoutResponse(t *testing.T) {
-	ln, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}) // It never accepts.
+	var config net.ListenConfig
+	config.SetMultipathTCP(false)                                // Multipath sockets do not support filters.
+	ln, err := config.Listen(t.Context(), "tcp4", "127.0.0.1:0") // It never accepts.
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +85,7 @@ func TestHandshakeIsPendingOnlyWithoutResponse(t *testing.T) {
 		return nil
 	})
 
-	f, err := ln.File()
+	f, err := ln.(*net.TCPListener).File()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/translate"
+	"github.com/prometheus/client_golang/prometheus"
 )
 
 // These tests check that a proxy that is out of service (spec.fenced) does not resume serving its
@@ -108,6 +109,7 @@ func TestFencedProxyDoesNotFreeze(t *testing.T) {
 	f := newTestObjects()
 	in := watch.NewInbox(func(watch.Resource, string) {})
 	o := Options{Pool: "edge", NewBuilder: func() Builder { return translate.New(translate.Options{ProxyPool: "edge"}) }, Logger: slog.New(slog.DiscardHandler)}
+	o.Metrics = NewMetrics(prometheus.NewRegistry())
 	l := (&Proxy{o: o, inbox: in, self: watch.NewSelf(in)}).newLoop(nil, nil, coldStarted)
 	in.RecordWrite(0, "one", "", 5)
 	list := func(version, hub string, objects ...watch.Object) {

@@ -191,10 +191,12 @@ func testCreationBurst(h *hub) {
 	}
 	h.t.Logf("the manager wrote %v", sum)
 	// A LoadBalancer normally needs one status write. On a busy machine it needs two, because the
-	// manager first reports Pending. Writes rejected with a conflict are not counted.
+	// manager first reports Pending, and it can update that message every 10 s. Writes rejected with a
+	// conflict are not counted.
+	limit := 2 + int(time.Since(began)/(10*time.Second))
 	for what, writes := range perObject {
 		taken := slices.DeleteFunc(slices.Clone(writes), func(status int) bool { return status == http.StatusConflict })
-		if strings.HasPrefix(what, "loadbalancers") && len(taken) > 2 {
+		if strings.HasPrefix(what, "loadbalancers") && len(taken) > limit {
 			h.t.Errorf("writes of %s: %v", what, writes)
 		}
 	}

@@ -101,7 +101,7 @@ func (w *Desired) setOptions(s *v1.Service) {
 	w.Spec.IdleTimeout = w.timeout(s, v1alpha1.AnnotationIdleTimeout)
 	w.setSourceRanges(s)
 	w.setProxyProtocol(s)
-	w.enforceLimits()
+	w.enforceLimits(s)
 	w.setProxyProtocolPorts(s)
 }
 

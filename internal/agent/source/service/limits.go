@@ -14,7 +14,7 @@ const maxRequests = 8
 
 // enforceLimits makes the spec fit the hub's schema, and reports what does not fit. The hub would
 // otherwise reject the whole update and keep serving the previous spec.
-func (w *Desired) enforceLimits() {
+func (w *Desired) enforceLimits(service *v1.Service) {
 	s := &w.Spec
 	tooLong := func(name string) bool { return len(name) > validation.DNS1123SubdomainMaxLength }
 	if n := len(s.SourceRanges); n > clusterv1.MaxSourceRanges {
@@ -31,7 +31,8 @@ func (w *Desired) enforceLimits() {
 	}
 	if len(s.Addresses) > maxRequests {
 		s.Addresses = s.Addresses[:maxRequests]
-		w.Problems = append(w.Problems, Problem{Field: "metadata.annotations", Reason: clusterv1.ReasonInvalid,
+		_, field := requestedAddresses(service, InStatus, func(string) bool { return false })
+		w.Problems = append(w.Problems, Problem{Field: field, Reason: clusterv1.ReasonInvalid,
 			Message: fmt.Sprintf("only the first %d requested addresses are considered; request one per IP family", maxRequests)})
 	}
 	if len(s.Ports) > clusterv1.MaxPorts {

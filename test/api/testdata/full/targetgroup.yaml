@@ -11,5 +11,5 @@ status:
   withinQuota: ["u/10.1.0.4"]
   overQuota: 1
   tenant: full
-  firstSeen: {"fd00::4": 1767323045000}
+  firstSeen: {"fd00::4": 1000}
   conditions: [{type: Healthy, status: "True", reason: AsExpected, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}]
