@@ -24,9 +24,9 @@ type Credentials struct {
 	// Ref refers to the object that holds the credentials. If it is nil, the provider uses its
 	// default credentials.
 	Ref *contract.CredentialReference
-	// Namespace is the namespace of the referenced object, if its kind is namespaced. An
-	// InfraCluster can name any namespace, so for kinds other than Secret the provider must check
-	// that the object allows its use from the load balancer's namespace.
+	// Namespace is the namespace of the referenced object, if its kind is namespaced. Users can name
+	// any namespace, in an InfraCluster or in contract.CredentialsAnnotation. For kinds other than
+	// Secret, the provider must check that the object allows its use from the load balancer's namespace.
 	Namespace string
 	// Secret holds the data if Ref refers to a Secret. The provider must read other kinds itself.
 	Secret Secret
@@ -112,8 +112,6 @@ func (r *reconciler) inheritedCredentials(ctx context.Context, o Object, cluster
 		switch {
 		case err != nil:
 			return missing("Annotation %s is invalid: %v. Remove it and set spec.credentialRef.", contract.CredentialsAnnotation, err)
-		case last.Ref != nil && last.Namespace != o.GetNamespace(): // Anyone who can edit o can write the annotation.
-			return missing("Annotation %s refers to credentials in namespace %s, but only an InfraCluster can refer to another namespace. Set spec.credentialRef.", contract.CredentialsAnnotation, last.Namespace)
 		case last.Ref != nil || cluster == nil || o.GetDeletionTimestamp() != nil:
 			return last, "the annotation " + contract.CredentialsAnnotation, nil, nil
 		}

@@ -146,7 +146,8 @@ func TestCredentials(t *testing.T) {
 		"Cluster deleted":                   {annotations: last, want: "/Secret/ns/key", secret: true},
 		"deletion without saved reference":  {infra: "AWSCluster", deleted: true},
 		"malformed annotation":              {infra: "AWSCluster", annotations: map[string]string{contract.CredentialsAnnotation: "mine"}, wantMessage: contract.CredentialsAnnotation},
-		"annotation with another namespace": {annotations: map[string]string{contract.CredentialsAnnotation: `{"apiGroup":"g","kind":"Account","name":"a","namespace":"x"}`}, wantMessage: "namespace x"},
+		"annotation with another namespace": {annotations: map[string]string{contract.CredentialsAnnotation: `{"apiGroup":"g","kind":"Account","name":"a","namespace":"x"}`}, deleted: true, want: "g/Account/x/a"},
+		"annotation with a foreign Secret":  {annotations: map[string]string{contract.CredentialsAnnotation: `{"kind":"Secret","name":"key","namespace":"x"}`}, wantMessage: "namespace x"},
 		"empty annotation":                  {annotations: map[string]string{contract.CredentialsAnnotation: "{}"}, wantMessage: contract.CredentialsAnnotation},
 		"InfraCluster overrides annotation": {infra: "FooCluster", annotations: map[string]string{contract.CredentialsAnnotation: "mine"}, spec: named("credentialRef", named("name", "key")), want: "/Secret/ns/key", secret: true},
 	} {

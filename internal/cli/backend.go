@@ -59,7 +59,7 @@ func readinessStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 	r.Message = fmt.Sprintf("%d of %d targets are ready according to their cluster (this LoadBalancerClass runs no health checks)", good, all)
 	switch {
 	case all == 0:
-		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoTargets, "the selector matches no TargetGroup with targets"
+		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoTargets, translate.NoTargets(l)
 	case good < all:
 		r.State = Warning
 	}

@@ -54,9 +54,10 @@ func targetsStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 		return p.Object.Kind == lb.KindTargetGroup && unrelated[p.Object.Name]
 	})
 	if len(snapshotTargets(s))+len(s.Unresolved) == 0 {
-		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoTargets, "the selector matches no TargetGroup with targets"
+		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoTargets, translate.NoTargets(l)
 		for _, p := range problems {
-			if p.Object.Kind == lb.KindTargetGroup || p.Reason == clusterv1.ReasonNoTargets {
+			if p.Object.Kind == lb.KindTargetGroup {
+				r.Message = "every target was rejected, so connections are refused"
 				r.Reason = p.Reason
 				r.Evidence = append(r.Evidence, Evidence{State: Broken, Text: problemText(p)})
 			}
@@ -71,6 +72,13 @@ func targetsStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 		}
 	}
 	r.State, r.Message = OK, fmt.Sprintf("%d of %d targets receive connections; health check: %s", usable, len(evaluated), strings.Join(healthCheckNames(s), ", "))
+	if usable > 0 && translate.ForService(l) && l.Spec.HealthCheck != nil {
+		for i := range evaluated {
+			if m := &evaluated[i]; m.onlyUnhealthy {
+				m.state, m.text = Skipped, "gets no connections, which is normal with externalTrafficPolicy: Local if it has no ready Pod of this Service"
+			}
+		}
+	}
 	switch {
 	case usable == 0 && anyDraining(evaluated):
 		r.State, r.Reason = Broken, v1alpha1.ReasonTargetsUnhealthy
@@ -81,13 +89,7 @@ func targetsStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 	case usable == 0:
 		r.State, r.Reason = Broken, v1alpha1.ReasonTargetsUnhealthy
 		r.Message = "all targets fail their health check"
-	case translate.ForService(l) && l.Spec.HealthCheck != nil && !anyDraining(evaluated):
-		for i := range evaluated {
-			if m := &evaluated[i]; m.state == Broken {
-				m.state, m.text = Skipped, "gets no connections, which is normal with externalTrafficPolicy: Local if it has no ready Pod of this Service"
-			}
-		}
-	case usable < len(evaluated):
+	case slices.ContainsFunc(evaluated, func(m evaluatedTarget) bool { return m.state != OK && m.state != Skipped }):
 		r.State = Warning
 		if slices.ContainsFunc(evaluated, func(m evaluatedTarget) bool { return m.state == Broken }) {
 			r.Reason = v1alpha1.ReasonTargetsUnhealthy
@@ -124,7 +126,7 @@ func groupStatusStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 	r.Evidence = append(r.Evidence, tcpFallbackEvidence(o, l)...)
 	switch {
 	case all == 0:
-		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoTargets, "the selector matches no TargetGroup with targets"
+		r.State, r.Reason, r.Message = Broken, clusterv1.ReasonNoTargets, translate.NoTargets(l)
 	case active == 0 && unknown == 0:
 		r.State, r.Reason = Broken, v1alpha1.ReasonTargetsUnhealthy
 	case active == 0:
@@ -222,6 +224,8 @@ type evaluatedTarget struct {
 	text     string
 	since    *metav1.Time
 	draining bool
+	// onlyUnhealthy is true if a failed health check is the target's only known problem.
+	onlyUnhealthy bool
 }
 
 func anyDraining(ms []evaluatedTarget) bool {
@@ -270,6 +274,7 @@ func evaluateTargets(o *Objects, l *clusterv1.LoadBalancer, s *lb.Snapshot) []ev
 				}
 			}
 		}
+		j.onlyUnhealthy = j.text == stateUnhealthy && !notReady[m.UID]
 		if notReady[m.UID] {
 			details = append(details, "the Node is NotReady")
 		}

@@ -103,7 +103,7 @@ func testDrainNode(t *testing.T, s *testEnv) {
 	if out, code := s.run(t, s.tenantArgs("drain", "node", node, "--timeout", "5s")...); code != 1 || !marked() || !strings.Contains(out, "… Not drained yet") {
 		t.Fatalf("%d\n%s", code, out)
 	}
-	s.eventually(t, s.tenantArgs("explain", "node", node), 1, "… edge-1 has ", " open connection", "edge-2 has finished draining", "--undo", "waiting at step \"drain\"")
+	s.eventually(t, s.tenantArgs("explain", "node", node), 1, "… edge-1 has ", " open connection", "edge-2 has finished draining", "--undo", "Not receiving new connections; see the \"drain\" line")
 	c := exec.CommandContext(t.Context(), s.plugin, s.tenantArgs("drain", "node", node)...)
 	c.Stderr = os.Stderr
 	pipe, err := c.StdoutPipe()

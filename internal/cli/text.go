@@ -80,9 +80,9 @@ func (e *Explanation) WriteText(w io.Writer) error {
 	case first.Name == connectStage:
 		p.line("The load balancer is configured, but not reachable from this host.")
 	case first.State == Waiting:
-		p.line("%s: waiting at step %q.", words.waiting, first.Name)
+		p.line("%s; see the %q line above.", words.waiting, first.Name)
 	default:
-		p.line("%s: step %q failed.", words.broken, first.Name)
+		p.line("%s; see the %q line above.", words.broken, first.Name)
 	}
 	return p.err
 }

@@ -55,7 +55,7 @@ func checkRestoring(pool *poolState) *diag.Problem {
 	if !pool.Restoring {
 		return nil
 	}
-	return diag.Problemf(clusterv1.ReasonPending, "Address pool %s is not allocating new addresses while Fairlead is being restored from a backup. Wait for the restore to finish. If the load balancer had an address before, you can request it explicitly.", pool.Name)
+	return diag.Problemf(clusterv1.ReasonPending, "Address pool %s is not allocating new addresses during a migration or restore. Ask the hub administrator to clear the pool's spec.restoring when that is complete. If the load balancer had an address before, you can request it explicitly.", pool.Name)
 }
 
 func familyFix(f Family) string {

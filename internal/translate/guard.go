@@ -209,6 +209,17 @@ func (b *Builder) checkGroup(n *namespace, g *lb.Group, id lb.GroupID, class *v1
 	return out
 }
 
+// withAllTargets returns p as it was before permitted removed forbidden targets from its group.
+func withAllTargets(p *lb.Pool) *lb.Pool {
+	group, _, narrowed := strings.Cut(string(p.Group), "|")
+	if !narrowed {
+		return p
+	}
+	all := *p
+	all.Group = lb.GroupID(group)
+	return &all
+}
+
 // permitted returns n.snapshot without the targets that this proxy must not connect to.
 func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 	s, old := n.snapshot, cmp.Or(n.served, &lb.Snapshot{})

@@ -76,6 +76,19 @@ func TestNamespaceWithoutTenantIsRestricted(t *testing.T) {
 	f.expect("dev", clusterv1.ReasonTargetNotAllowed, "10.1.0.1", "127.0.0.1")
 }
 
+func TestRejectedUpdateKeepsFrontendWithForbiddenTarget(t *testing.T) {
+	f := guardFixture{New(Options{ProxyPool: "edge", Check: rejectIdleTimeouts}), t}
+	f.Set(proxytest.Class())
+	f.serve("dev", "192.0.2.1", "")
+	f.setTargets("dev", "", "10.1.0.1", "127.0.0.1")
+	f.SetLastGood(f.Config())
+	f.serve("dev", "192.0.2.1", "idleTimeout: 1m")
+	s := f.Config().Tenants["dev"]
+	if len(s.Frontends) != 1 || len(s.Groups[s.Pools[s.Frontends[0].Pool].Group].Targets) != 1 {
+		t.Errorf("got %+v, want the previous frontend with only the allowed target", s)
+	}
+}
+
 func TestLoadBalancerAddressIsNotATarget(t *testing.T) {
 	f := newGuardFixture(t)
 	f.Set(proxytest.Tenant("shop", 0, 0))

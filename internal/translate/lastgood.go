@@ -44,7 +44,7 @@ func (n *namespace) applyDataplaneCheck(opts Options) {
 			at, _ := findFrontend(from, f.ID)
 			f = n.withSources(from.Frontends[at], f.Sources)
 		}
-		p := from.Pools[f.Pool]
+		p := withAllTargets(from.Pools[f.Pool])
 		c, family := n.selectionForPool(p)
 		if c == nil {
 			continue

@@ -110,7 +110,7 @@ func requestedAddresses(s *v1.Service, at PublishMode, moves func(address string
 func changesAddress(s *v1.Service, at PublishMode, existing *clusterv1.LoadBalancer) func(address string) bool {
 	var served []string
 	switch {
-	case existing != nil:
+	case existing != nil && len(existing.Status.Addresses)+len(PublishedIngress(s, at)) > 0:
 		served = existing.Spec.Addresses
 	case IsClaimed(s, at) && len(PublishedIngress(s, at)) > 0:
 		for _, i := range PublishedIngress(s, at) {

@@ -218,10 +218,18 @@ func (w *Desired) setProxyProtocol(s *v1.Service) {
 	switch text := strings.TrimSpace(s.Annotations[v1alpha1.AnnotationProxyProtocol]); strings.ToUpper(text) {
 	case "":
 	case "V1", "V2":
+		if len(w.Spec.Ports) > 0 && !w.hasTCPPort() {
+			w.addWarning("", ReasonSettingIgnored, "The annotation "+v1alpha1.AnnotationProxyProtocol+" is ignored because the Service has no TCP port; remove the annotation")
+			return
+		}
 		w.Spec.ProxyProtocol = strings.ToUpper(text)
 	default:
 		w.reject("metadata.annotations["+v1alpha1.AnnotationProxyProtocol+"]", fmt.Sprintf("%q is not a PROXY protocol version; use V1 or V2, or remove the annotation", text))
 	}
+}
+
+func (w *Desired) hasTCPPort() bool {
+	return slices.ContainsFunc(w.Spec.Ports, func(p clusterv1.Port) bool { return p.Protocol == clusterv1.ProtocolTCP })
 }
 
 // setProxyProtocolPorts limits the PROXY protocol to the ports that the Service lists, if any.

@@ -170,7 +170,8 @@ func TestForeignAnnotationsKeepCurrentAddress(t *testing.T) {
 		{"served at another address, which the hub lost", web(metallb, shows, finalizer), nil, nil},
 		{"served at another requested address", web(metallb, shows, finalizer), has("192.0.2.55"), nil},
 		{"already requested", web(metallb, finalizer), has("192.0.2.10", "2001:db8::10"), []string{"192.0.2.10", "2001:db8::10"}},
-		{"one of two already requested", web(metallb, finalizer), has("192.0.2.10"), []string{"192.0.2.10"}},
+		{"corrected while pending", web(metallb, finalizer), has("192.0.2.100"), []string{"192.0.2.10", "2001:db8::10"}},
+		{"one of two already requested", web(metallb, shows, finalizer), has("192.0.2.10"), []string{"192.0.2.10"}},
 		{"loadBalancerIP changes the address", web(metallb, shows, finalizer, func(s *v1.Service) { s.Spec.LoadBalancerIP = "192.0.2.9" }), has(), []string{"192.0.2.9"}},
 		{"Fairlead annotation changes the address", web(metallb, shows, finalizer, annotated(v1alpha1.AnnotationAddresses, "192.0.2.8")), has(), []string{"192.0.2.8"}},
 	} {

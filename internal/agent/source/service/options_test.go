@@ -49,6 +49,14 @@ func TestProxyProtocolPerPort(t *testing.T) {
 	}
 }
 
+func TestProxyProtocolWithoutTCPPortIsReported(t *testing.T) {
+	s := web(annotated("fairlead.dev/proxy-protocol", "V2"))
+	s.Spec.Ports[0].Protocol = v1.ProtocolUDP
+	if w := service.Build(s, "", nil); len(w.Spec.Ports) != 1 || len(w.Problems) != 1 || w.Problems[0].Reason != service.ReasonSettingIgnored {
+		t.Errorf("got %+v, want a served Service with a warning", w)
+	}
+}
+
 func TestIdleTimeoutAnnotation(t *testing.T) {
 	w := service.Build(web(annotated("fairlead.dev/idle-timeout", "10m")), "", nil)
 	if d := w.Spec.IdleTimeout; d == nil || d.Duration != 10*time.Minute {

@@ -106,8 +106,11 @@ func (w *Desired) sourceNATWarnings(s *v1.Service) (warnings []Problem) {
 			Message: "Nodes see the load balancer's IP instead of the client's, so a few Pods get all clients and a client can change Pods; set the annotation " + v1alpha1.AnnotationTargetType + " to Pod, or " + otherClass})
 	}
 	if s.Spec.ExternalTrafficPolicy == v1.ServiceExternalTrafficPolicyLocal && w.Spec.ProxyProtocol == "" {
-		warnings = append(warnings, Problem{Field: "spec.externalTrafficPolicy", Reason: ReasonSourceNAT,
-			Message: "even with Local, Pods see the load balancer's IP instead of the client's; enable the PROXY protocol in the Pods and set the annotation " + v1alpha1.AnnotationProxyProtocol + ", or " + otherClass})
+		message := "even with Local, Pods see the load balancer's IP instead of the client's; " + otherClass
+		if w.hasTCPPort() {
+			message += ". If the class uses the builtin data plane, you can instead enable the PROXY protocol in the Pods and set the annotation " + v1alpha1.AnnotationProxyProtocol
+		}
+		warnings = append(warnings, Problem{Field: "spec.externalTrafficPolicy", Reason: ReasonSourceNAT, Message: message})
 	}
 	return warnings
 }

@@ -51,7 +51,7 @@ func degraded(p *v1alpha1.AddressPool, t problems) metav1.Condition {
 		c.Message = fmt.Sprintf("Addresses cannot be released because proxies are unreachable: %s. Restart each proxy or, if it no longer serves traffic, set spec.fenced on its Proxy or delete the Proxy.", strings.Join(t.blocked, ", "))
 	case p.Spec.Restoring:
 		c.Reason = v1alpha1.ReasonRestoring
-		c.Message = "The hub is being restored, so the pool allocates only explicitly requested addresses and releases none. Set spec.restoring to false once all proxies and agents have reconnected."
+		c.Message = "During a migration or hub restore, the pool allocates only explicitly requested addresses and releases none. Set spec.restoring to false once all proxies and agents have reconnected."
 	case len(t.orphaned) > 0:
 		c.Reason, c.Message = v1alpha1.ReasonHolderMissing, orphanedMessage(t.orphaned)
 	default:
