@@ -53,8 +53,10 @@ func TestMain(m *testing.M) {
 func run(m *testing.M) (code int, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Minute)
 	defer cancel()
+	// The tests' Nodes send no heartbeats, so the node lifecycle controller must not mark them NotReady.
+	flags := []string{"--node-monitor-grace-period=24h"}
 	for name, p := range map[string]*plane{"hub": &sharedClusters.hub, "tenant": &sharedClusters.tenant} {
-		if p.ControlPlane, err = testkit.Start(ctx, testkit.Options{Name: name, Audit: true}); err != nil {
+		if p.ControlPlane, err = testkit.Start(ctx, testkit.Options{Name: name, Audit: true, ControllerFlags: flags}); err != nil {
 			return 0, err
 		}
 		defer func() { err = errors.Join(err, p.Stop(context.Background())) }()
