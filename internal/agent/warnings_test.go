@@ -114,5 +114,12 @@ func TestCompetingWriterIsReported(t *testing.T) {
 			return nil
 		})
 		w.expectNote(name, "FieldConflict", string(rival))
+		s, err := w.get(t.Context(), name)
+		w.must(err)
+		for _, e := range w.events(t.Context(), s) {
+			if e.Reason == "AddressChanged" {
+				t.Errorf("unexpected event %q", e.Note)
+			}
+		}
 	}
 }

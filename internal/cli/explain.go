@@ -187,7 +187,7 @@ func noLoadBalancerStage(o *Objects, namespace string, key types.NamespacedName)
 	}
 	if s != nil {
 		if c := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed); c != nil {
-			r.Reason = c.Reason
+			r.Reason, r.Fix = c.Reason, cmp.Or(Fix(c.Reason), r.Fix)
 			r.Evidence = append(r.Evidence, Evidence{State: Broken, Text: "Service condition: " + c.Message, Since: &c.LastTransitionTime})
 		}
 	}

@@ -25,6 +25,8 @@ func reasonText(reason string) string {
 		return "The agent is renewing its Lease."
 	case "AgentLeaseExpired":
 		return "The agent has stopped renewing its Lease; check the agent's logs. Existing load balancers keep working."
+	case "AllClientsBlocked":
+		return "No source range is in the load balancer's IP family, so all clients are blocked; add a range in that family."
 	case "ApplyFailed":
 		return "The data plane cannot apply the new configuration and keeps the previous one; check the message and the proxy's logs."
 	case "BackendMissing":

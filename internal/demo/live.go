@@ -157,7 +157,9 @@ func (v *view) refresh(ctx context.Context) ([]string, error) {
 				rows = append(rows, row+problem)
 				continue
 			}
-			if a, err := netip.ParseAddr(address); err == nil {
+			if port.Protocol == clusterv1.ProtocolUDP || port.Protocol == clusterv1.ProtocolSCTP {
+				rows = append(rows, row+"ready, but idle: the demo sends only TCP traffic")
+			} else if a, err := netip.ParseAddr(address); err == nil {
 				key.address = a
 				seen[key] = true
 				rows = append(rows, row+v.traffic(key, counts[key.String()]))

@@ -76,7 +76,7 @@ func (c *chooser) tryPublished() (steps []Step, problem *diag.Problem) {
 			problem = c.checkFrozen(e.Pool) // The Address may come from an outdated backup.
 		case mine && e.Phase == Releasing:
 		case isInUseReason(problem.Reason), held && (c.isForeign(e) || c.checkPorts(e, c.Ports, 0) != nil) && problem.Reason != clusterv1.ReasonPending:
-			problem = diag.Problemf(clusterv1.ReasonAddressLost, "The address %s cannot be kept because it is allocated to another load balancer. %s", a, problem.Message)
+			problem = diag.Problemf(clusterv1.ReasonAddressLost, "The address %s cannot be kept because it is allocated to another load balancer. Update DNS records and clients when this one has a new address.", a)
 		case problem.Reason == clusterv1.ReasonAddressNotInPool:
 			problem = diag.Problemf(problem.Reason, "The current address %s is not in any address pool available to this load balancer (%s). To keep it, select its pool or ask the hub administrator to add it to one. To give it up, request another address or recreate the load balancer.", a, joinOrNone(c.Pools))
 		}

@@ -203,7 +203,7 @@ func (b *Builder) checkGroup(n *namespace, g *lb.Group, id lb.GroupID, class *v1
 			out.group.Targets = append(out.group.Targets, m)
 		}
 		if why != "" {
-			out.removed = append(out.removed, lb.ForbiddenTarget{Target: m, Reason: reason, Message: fmt.Sprintf("%q gets no traffic because its address %s", m.Name, why)})
+			out.removed = append(out.removed, lb.ForbiddenTarget{Target: m, Reason: reason, Message: fmt.Sprintf("target %q gets no traffic because its address %s", m.Name, why)})
 		}
 	}
 	return out

@@ -209,6 +209,15 @@ func TestBlockedFamilyIsRestrictedInsteadOfDrained(t *testing.T) {
 	}
 }
 
+func TestBlockingTheOnlyFamilyIsATrafficFailure(t *testing.T) {
+	l, _ := shopObjects()
+	l.Spec.SourceRanges, l.Spec.IPFamilies = []string{"::/0"}, []clusterv1.IPFamily{clusterv1.IPv4}
+	f := &validator{}
+	if f.validateSourceRanges(l); len(f.problems) != 1 || !clusterv1.IsTrafficFailure(f.problems[0].Reason) {
+		t.Errorf("got %+v, want a traffic failure", f.problems)
+	}
+}
+
 func TestRejectedFrontendFollowsSourceRanges(t *testing.T) {
 	l, objects := shopObjects()
 	b := New(Options{ProxyPool: "edge", Check: rejectIdleTimeouts})

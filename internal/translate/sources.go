@@ -81,7 +81,11 @@ func (f *validator) validateSourceRanges(l *clusterv1.LoadBalancer) {
 		return
 	}
 	for family := range families {
-		if s.blocksAll(family) && slices.Contains(l.Spec.IPFamilies, family.name()) {
+		switch {
+		case !s.blocksAll(family) || !slices.Contains(l.Spec.IPFamilies, family.name()):
+		case len(l.Spec.IPFamilies) == 1:
+			f.degrade("spec.sourceRanges", clusterv1.ReasonAllClientsBlocked, "there is no %s source range, so all clients are blocked; add one", family.name())
+		default:
 			f.degrade("spec.sourceRanges", clusterv1.ReasonInvalid, "there is no %[1]s source range, so all %[1]s clients are blocked; add one, or remove %[1]s from ipFamilies", family.name())
 		}
 	}

@@ -109,6 +109,9 @@ const (
 	// ReasonNotServed: no port is served, or a required IP family has no served port; see
 	// status.ports or the message for the cause and fix.
 	ReasonNotServed = "NotServed"
+	// ReasonAllClientsBlocked: no source range is in the load balancer's IP family, so all clients are
+	// blocked; add a range in that family.
+	ReasonAllClientsBlocked = "AllClientsBlocked"
 	// ReasonNoTargets: there is no target, so connections are refused; add a Node or a ready Pod, or label a TargetGroup to match the selector.
 	ReasonNoTargets = "NoTargets"
 	// ReasonNoHealthyTargets: every target fails a proxy's health check; check the targets, and firewalls between them and the proxy.
@@ -227,7 +230,7 @@ const (
 // although the LoadBalancer is programmed.
 func IsTrafficFailure(reason string) bool {
 	switch reason {
-	case ReasonNoTargets, ReasonNoHealthyTargets, ReasonTargetsUnreachable, ReasonForwardingBlocked, ReasonNoReturnPath, ReasonConnectionLimitReached:
+	case ReasonNoTargets, ReasonNoHealthyTargets, ReasonTargetsUnreachable, ReasonForwardingBlocked, ReasonNoReturnPath, ReasonConnectionLimitReached, ReasonAllClientsBlocked:
 		return true
 	}
 	return false

@@ -171,7 +171,7 @@ func conflictMessage(t patchTarget, fields []metav1.ManagedFieldsEntry) string {
 	}
 	hint := "the API server's audit log names it"
 	if len(managers) > 0 {
-		hint = "other field managers: " + strings.Join(managers, ", ")
+		hint = "other field managers: " + strings.Join(managers, ", ") + "; one that only removes fields appears only in the audit log"
 	}
 	if t.subresource != "" {
 		return fmt.Sprintf("Another controller keeps overwriting the status of this %s (%s); stop that controller, or make it ignore the %[1]s", t.kind.Kind, hint)

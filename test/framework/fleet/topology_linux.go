@@ -27,12 +27,14 @@ type topology struct {
 	network        *netns.Network
 	nodes          *netns.Namespace
 	edges, clients []*netns.Namespace
+	// dials limits concurrent connection attempts, because each one occupies an OS thread.
+	dials chan struct{}
 }
 
 // newNamespacedNetwork creates the network namespaces and assigns the node addresses of all
 // tenants.
 func newNamespacedNetwork(tenants int) (*Network, error) {
-	w := &topology{network: netns.New()}
+	w := &topology{network: netns.New(), dials: make(chan struct{}, 2000)}
 	result := &Network{topology: w}
 	w.nodes = w.network.Namespace("nodes")
 	for t := range tenants {
@@ -81,6 +83,12 @@ func (w *topology) proxyHost(number int) testkit.Host { return w.edges[number-1]
 // dialProxy returns a function that dials from the network namespace of a proxy's clients.
 func (w *topology) dialProxy(number int) traffic.Dial {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		select {
+		case w.dials <- struct{}{}:
+			defer func() { <-w.dials }()
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
 		return w.clients[number-1].Dial(ctx, net.Dialer{}, network, address)
 	}
 }

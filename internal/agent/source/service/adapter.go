@@ -331,7 +331,8 @@ func (r *adapter) report(ctx context.Context, s *v1.Service, l *clusterv1.LoadBa
 	if err := r.patchStatus(ctx, s, publishPatch(s, at, ingress, condition)); err != nil {
 		return requeueAfter, err
 	}
-	if v.Reason != syncer.ReasonFieldConflict || v.Status == metav1.ConditionTrue { // A contested status would repeat the warning.
+	// Restoring an address that another controller overwrote is not an address change.
+	if restored := !conditionChanged && v.OK() || v.Reason == syncer.ReasonFieldConflict && v.Status == metav1.ConditionFalse; !restored {
 		r.warnIfRenumbered(s, shown, ingress)
 	}
 	if len(ingress) > 0 {

@@ -104,6 +104,9 @@ func Evaluate(s *v1.Service, problems []Problem, l *clusterv1.LoadBalancer) Outc
 	if l == nil || l.DeletionTimestamp != nil {
 		return Outcome{}
 	}
+	if c := currentCondition(l, clusterv1.ConditionAccepted); c != nil && c.Reason == clusterv1.ReasonNoPorts {
+		return Outcome{} // The agent closed the ports because of a problem that has since been fixed.
+	}
 	for _, kind := range []string{clusterv1.ConditionAccepted, clusterv1.ConditionAddressAllocated} {
 		if c := currentCondition(l, kind); c != nil && c.Status != yes && !isTransient(c.Reason) {
 			return newOutcome(no, c.Reason, serviceMessage(c))

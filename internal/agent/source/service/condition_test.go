@@ -53,6 +53,7 @@ func TestEvaluate(t *testing.T) {
 		{"no LoadBalancer", web(), nil, nil, service.Outcome{}},
 		{"no status", web(), nil, hubLoadBalancer(), service.Outcome{}},
 		{"served", web(), nil, hubLoadBalancer(programmed, at("192.0.2.7")), service.Outcome{Status: yes, Reason: "Programmed", Message: "Served at 192.0.2.7"}},
+		{"ports not reopened yet", web(), nil, hubLoadBalancer(withCondition(clusterv1.ConditionAccepted, no, clusterv1.ReasonNoPorts, "add one")), service.Outcome{}},
 		{"stale status", web(), nil, hubLoadBalancer(programmed, at("192.0.2.7"), stale), service.Outcome{}},
 		{"terminating", web(), nil, hubLoadBalancer(programmed, func(l *clusterv1.LoadBalancer) { l.DeletionTimestamp = &metav1.Time{} }), service.Outcome{}},
 		{"waiting for proxies", web(), nil, hubLoadBalancer(withCondition(clusterv1.ConditionProgrammed, no, clusterv1.ReasonWaitingForProxies, "edge-1")), service.Outcome{}},

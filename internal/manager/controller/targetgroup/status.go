@@ -12,6 +12,7 @@ import (
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/kube/conditions"
+	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/translate"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -50,11 +51,14 @@ func buildStatus(f statusInputs) v1alpha1.TargetGroupStatus {
 		old[m.UID] = m
 	}
 	s.Targets = nil
-	var failing []string
+	var failing, forbidden []string
 	for i := range f.group.Spec.Targets {
 		m := targetStatus(f, i)
 		if m.State == "" {
 			continue
+		}
+		if m.State == unhealthy {
+			m.Message = cmp.Or(whyForbidden(f, &f.group.Spec.Targets[i]), m.Message)
 		}
 		since := f.now
 		if was, ok := old[m.UID]; ok && was.State == m.State && was.Since != nil {
@@ -62,7 +66,11 @@ func buildStatus(f statusInputs) v1alpha1.TargetGroupStatus {
 		}
 		m.Since = &since
 		s.Targets = append(s.Targets, m)
-		if m.State == unhealthy {
+		switch {
+		case m.State != unhealthy:
+		case whyForbidden(f, &f.group.Spec.Targets[i]) != "":
+			forbidden = append(forbidden, m.Name)
+		default:
 			failing = append(failing, m.Name)
 		}
 	}
@@ -97,6 +105,9 @@ func buildStatus(f statusInputs) v1alpha1.TargetGroupStatus {
 			message += " on at least one Service's node port"
 		}
 		set(v1alpha1.ConditionHealthy, metav1.ConditionFalse, v1alpha1.ReasonTargetsUnhealthy, diag.Message(message+": "+strings.Join(failing, ", ")+"."))
+	case len(forbidden) > 0:
+		slices.Sort(forbidden)
+		set(v1alpha1.ConditionHealthy, metav1.ConditionFalse, clusterv1.ReasonTargetNotAllowed, diag.Message("Proxies do not allow these targets: "+strings.Join(forbidden, ", ")+". See status.targets for the cause."))
 	case fallbackReason != "":
 		set(v1alpha1.ConditionHealthy, metav1.ConditionTrue, v1alpha1.ReasonTCPHealthCheckFallback, diag.Message("Falling back to TCP health checks: "+fallbackReason+"."))
 	default:
@@ -190,6 +201,18 @@ func targetStatus(f statusInputs, i int) v1alpha1.TargetStatus {
 		m.State, m.Message = adding, diag.Message("Waiting for the first health check: "+strings.Join(reported[v1alpha1.ReportedUnchecked], "; ")+".")
 	}
 	return m
+}
+
+// whyForbidden returns the reason that a live proxy gives for not allowing target t, or "".
+func whyForbidden(f statusInputs, t *v1alpha1.Target) string {
+	for _, p := range f.proxies {
+		for _, e := range entries(p, f.group, t) {
+			if p.Live && !p.OutOfService && e.Check == lb.PolicyCheck {
+				return diag.Message(fmt.Sprintf("On proxy %s, %s.", p.Name, e.Message))
+			}
+		}
+	}
+	return ""
 }
 
 func entries(p *ack.Proxy, g *v1alpha1.TargetGroup, t *v1alpha1.Target) []v1alpha1.ReportedTarget {

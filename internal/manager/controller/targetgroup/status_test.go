@@ -7,6 +7,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/lb"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
@@ -62,5 +63,16 @@ func TestTCPFallbackIsReported(t *testing.T) {
 		if healthy.Reason != c.reason || !strings.Contains(healthy.Message, c.says) || c.says == "" && healthy.Message != "" {
 			t.Errorf("%s: %+v", c.name, healthy)
 		}
+	}
+}
+
+func TestForbiddenTargetIsNotAFailedHealthCheck(t *testing.T) {
+	g := &v1alpha1.TargetGroup{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "nodes-0", UID: "g"}}
+	g.Spec.Targets = []v1alpha1.Target{{Name: "n1", UID: "u1", Addresses: []string{"10.0.0.1"}}}
+	r := &v1alpha1.ProxyReport{Targets: []v1alpha1.ReportedTarget{{GroupUID: "g", TargetUID: "u1", Check: lb.PolicyCheck, State: v1alpha1.ReportedUnhealthy, Message: "it is in use"}}}
+	s := buildStatus(statusInputs{group: g, proxies: []*ack.Proxy{{Name: "edge-1", Live: true, Reports: map[string]*v1alpha1.ProxyReport{"prod": r}}}, now: metav1.Now()})
+	healthy := meta.FindStatusCondition(s.Conditions, v1alpha1.ConditionHealthy)
+	if healthy.Reason != clusterv1.ReasonTargetNotAllowed || len(s.Targets) != 1 || s.Targets[0].Message != "On proxy edge-1, it is in use." {
+		t.Errorf("got status %+v", s)
 	}
 }
