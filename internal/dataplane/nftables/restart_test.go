@@ -4,6 +4,7 @@ package nftables_test
 
 import (
 	"net/netip"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -245,7 +246,11 @@ func TestDriftCheckRepairsModifiedTable(t *testing.T) {
 	if got := monitor(); got != "" {
 		t.Errorf("drift check modified an intact table: %s", got)
 	}
-	before := w.run(w.host, "nft", "list", "table", "inet", "fairlead")
+	// A repair replaces a damaged list of source ranges with one that has a new ID.
+	list := func() string {
+		return regexp.MustCompile(`0x0000000[1-9]`).ReplaceAllString(w.run(w.host, "nft", "list", "table", "inet", "fairlead"), "ID")
+	}
+	before := list()
 	for _, command := range []string{
 		"delete element inet fairlead slots4 { 0x1b300001 . 7 }",
 		"delete element inet fairlead sources6 { 0x00000001 . fd01::/64 }",
@@ -259,10 +264,11 @@ func TestDriftCheckRepairsModifiedTable(t *testing.T) {
 		if err := w.dp.Compare(); err != nil {
 			t.Fatal(err)
 		}
-		if after := w.run(w.host, "nft", "list", "table", "inet", "fairlead"); unordered(after) != unordered(before) {
+		if after := list(); unordered(after) != unordered(before) {
 			t.Errorf("table was not repaired after %s:\n%s", command, slotLists.ReplaceAllString(after, "$1"))
 		}
 	}
+	w.mustDial("", vip6)
 }
 
 // During a restart, the old and the new process apply the same changes to the same table.
