@@ -69,14 +69,19 @@ func (p *scope) prepare(ctx context.Context, l *clusterv1.LoadBalancer, cluster 
 	}); err != nil {
 		return Desired{}, nil, err
 	}
-	w.Ref, err = p.ref(w.Credentials)
+	w.Ref, err = p.ref(w.Credentials, cluster)
+	w.Desired = new(w)
 	return w, nil, err
 }
 
-func (p *scope) ref(c Credentials) (Ref, error) {
+func (p *scope) ref(c Credentials, cluster *unstructured.Unstructured) (Ref, error) {
 	o, err := copyOf(p.object)
 	spec, _ := p.object.Contract()
-	return Ref{ID: spec.ID, Owner: string(p.object.GetUID()), Object: o, Credentials: c}, err
+	ref := Ref{ID: spec.ID, Owner: string(p.object.GetUID()), Object: o, Credentials: c}
+	if infra, found := capicontract.ReferenceOf(cluster, "infrastructureRef"); found {
+		ref.InfraCluster = &clusterv1.ObjectReference{APIGroup: infra.Kind.Group, Kind: infra.Kind.Kind, Name: infra.Name}
+	}
+	return ref, err
 }
 
 // checkID returns a Problem if spec.id no longer names the external load balancer that this object

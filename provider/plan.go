@@ -209,10 +209,14 @@ func stateOf(h TargetHealth) string {
 	return contract.StateAdding
 }
 
-// targetsDiffer reports whether the registered addresses or their drain states differ from want.
+// targetsDiffer reports whether the registered addresses or their drain states differ from want,
+// or a target is only partially registered.
 func targetsDiffer(want []Target, registered []TargetState) bool {
 	draining := map[string]bool{}
 	for _, m := range registered {
+		if m.Partial {
+			return true
+		}
 		draining[m.Address] = m.Health == TargetDraining
 	}
 	return len(want) != len(draining) || slices.ContainsFunc(want, func(m Target) bool {

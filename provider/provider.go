@@ -54,6 +54,12 @@ type Ref struct {
 	Object Object `json:"-"`
 	// Credentials holds the credentials for the call. The zero value selects the provider's defaults.
 	Credentials Credentials `json:"-"`
+	// InfraCluster is the spec.infrastructureRef of the object's Cluster, or nil if there is none. The
+	// referenced object is in the namespace of Object, and may not exist.
+	InfraCluster *clusterv1.ObjectReference `json:"-"`
+	// Desired lets Describe compute State.Drift without storing the argument of the last Ensure. It is
+	// nil in calls to Delete, and may be nil in calls from outside the controller.
+	Desired *Desired `json:"-"`
 }
 
 // Desired is the desired state of a load balancer. Fields for optional features are set only if the
@@ -111,6 +117,9 @@ type TargetState struct {
 	Health  TargetHealth `json:"health"`
 	// Connections is the number of open connections, or nil if the provider cannot count them.
 	Connections *int64 `json:"connections,omitempty"`
+	// Partial is true if the target is registered for only some of the ports. The controller then
+	// calls SetTargets again.
+	Partial bool `json:"partial,omitempty"`
 }
 
 // TargetHealth indicates whether a target receives new connections.

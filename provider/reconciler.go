@@ -178,7 +178,12 @@ func (p *scope) requeueAfter(u requeueMode, changed bool) time.Duration {
 		return backoff.Exponential(p.Poll, p.Resync, (p.rec.idlePolls-1)/4)
 	}
 	p.rec.failures, p.rec.idlePolls = 0, 0
-	return p.Resync
+	if p.problem != nil {
+		return p.Resync
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return max(p.Resync, time.Duration(len(p.records))*p.ResyncPerObject)
 }
 
 // run performs the reconcile. It returns Kubernetes API errors. Errors from the provider are
@@ -353,7 +358,7 @@ func (p *scope) delete(ctx context.Context, cluster *unstructured.Unstructured) 
 		p.problem = missing
 		return requeuePoll, nil
 	}
-	ref, err := p.ref(credentials)
+	ref, err := p.ref(credentials, cluster)
 	if err != nil {
 		return requeueNever, err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -78,6 +79,13 @@ func (p *fixture) newObjects(name string, e *clusterv1.Endpoint) (provider.Objec
 			DrainTimeout:      &metav1.Duration{Duration: 2 * time.Second}, // Ends drains for providers that cannot count open connections.
 		},
 	}
+}
+
+func (p *fixture) secret(name string) *corev1.Secret {
+	data := map[string][]byte{}
+	maps.Copy(data, p.Secret)
+	data["token"] = []byte("hidden")
+	return &corev1.Secret{ObjectMeta: objectMeta(p.namespace, name), Data: data}
 }
 
 // group returns a TargetGroup that the named LoadBalancer selects.

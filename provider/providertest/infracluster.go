@@ -9,7 +9,6 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/provider"
 	"fairlead.dev/fairlead/provider/contract"
-	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -87,7 +86,7 @@ func testInheritedCredentials(p *fixture) {
 	if n := p.faults.count(string(o.GetUID()), "Describe"); n != 0 {
 		p.t.Errorf("got %d Describe calls before the credentials existed, want 0", n)
 	}
-	p.create(&corev1.Secret{ObjectMeta: objectMeta(p.namespace, "key"), Data: map[string][]byte{"token": []byte("hidden")}})
+	p.create(p.secret("key"))
 	p.waitForTarget(o, "m1", contract.StateActive)
 	var used provider.Credentials
 	p.faults.withOwner(string(o.GetUID()), func(w *ownerState) { used = w.firstEnsure.Credentials })

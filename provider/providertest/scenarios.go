@@ -10,7 +10,6 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/provider"
 	"fairlead.dev/fairlead/provider/contract"
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
@@ -261,7 +260,7 @@ func testCredentialRef(p *fixture) {
 	specOf(o).CredentialRef = &contract.CredentialReference{Kind: "Secret", Name: "key"}
 	p.create(l, o)
 	p.waitFor(o, "Ready=False/CredentialsNotFound")
-	p.create(&corev1.Secret{ObjectMeta: objectMeta(p.namespace, "key"), Data: map[string][]byte{"token": []byte("hidden")}})
+	p.create(p.secret("key"))
 	p.waitFor(o, "Ready=True")
 	p.faults.withOwner(string(o.GetUID()), func(w *ownerState) {
 		c := w.firstEnsure.Credentials

@@ -53,6 +53,9 @@ type Suite struct {
 	// runs.
 	Targets    []string
 	TargetPort int32
+	// Secret holds valid credentials, if the provider reads them from a Secret. The suite adds the
+	// key "token" to the Secrets that it creates.
+	Secret map[string][]byte
 	// Timeout limits each wait in a scenario. It defaults to 1 minute.
 	Timeout time.Duration
 	// Only restricts the suite to the named scenarios. By default it runs all of them, followed by a
