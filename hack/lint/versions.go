@@ -20,6 +20,7 @@ var sharedDependencies = map[string][]string{
 	"hack/metallb/go.mod":    baseDependencies,
 	"hack/capi/go.mod":       baseDependencies,
 	"hack/clusterctl/go.mod": baseDependencies,
+	"providers/aws/go.mod":   nil,
 	"test/capi/go.mod":       append([]string{"k8s.io", "sigs.k8s.io/controller-runtime"}, baseDependencies...),
 }
 

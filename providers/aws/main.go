@@ -1,0 +1,72 @@
+// Command fairlead-aws runs the controllers for AWSNetworkLoadBalancers and
+// AWSELBClassicLoadBalancers. It reads its own AWS credentials and default Region from the standard
+// environment variables and files of the AWS SDK.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log/slog"
+	"os"
+
+	"fairlead.dev/fairlead/provider"
+	"fairlead.dev/fairlead/providers/aws/api"
+	"fairlead.dev/fairlead/providers/aws/elb"
+	awsconfig "github.com/aws/aws-sdk-go-v2/config"
+	"github.com/go-logr/logr"
+	"k8s.io/apimachinery/pkg/runtime"
+	ctrl "sigs.k8s.io/controller-runtime"
+	"sigs.k8s.io/controller-runtime/pkg/healthz"
+)
+
+func main() {
+	if err := run(ctrl.SetupSignalHandler()); err != nil {
+		fmt.Fprintln(os.Stderr, "fairlead-aws:", err)
+		os.Exit(1)
+	}
+}
+
+func run(ctx context.Context) error {
+	var c elb.Config
+	o := ctrl.Options{Scheme: runtime.NewScheme(), LeaderElectionID: "fairlead-aws", LeaderElectionReleaseOnCancel: true}
+	flag.BoolVar(&o.LeaderElection, "leader-elect", true, "use leader election")
+	flag.StringVar(&o.LeaderElectionNamespace, "leader-election-namespace", "", "`namespace` of the leader election Lease; defaults to the namespace of the Pod")
+	flag.StringVar(&o.Metrics.BindAddress, "metrics-address", "0", "`address` to serve metrics on, or 0 to disable metrics")
+	flag.StringVar(&o.HealthProbeBindAddress, "health-address", "0", "`address` to serve /healthz on, or 0 to disable it")
+	flag.StringVar(&c.IdentityNamespace, "identity-namespace", "capa-system", "`namespace` of the Secrets that AWSClusterStaticIdentities refer to")
+	flag.DurationVar(&c.Settle, "settle", elb.DefaultSettle, "minimum time between deregistering a target and reporting it as removed")
+	flag.Parse() // controller-runtime registers --kubeconfig.
+	if flag.NArg() > 0 {
+		return fmt.Errorf("unexpected argument %q; see --help", flag.Arg(0))
+	}
+	if c.Settle < 0 {
+		return errors.New("--settle must not be negative")
+	}
+	ctrl.SetLogger(logr.FromSlogHandler(slog.NewJSONHandler(os.Stderr, nil)))
+	cfg, err := ctrl.GetConfig()
+	if err != nil {
+		return fmt.Errorf("--kubeconfig: %w", err)
+	}
+	if c.AWS, err = awsconfig.LoadDefaultConfig(ctx); err != nil {
+		return fmt.Errorf("loading the AWS configuration: %w", err)
+	}
+	if err := errors.Join(provider.AddToScheme(o.Scheme), api.AddToScheme(o.Scheme)); err != nil {
+		return err
+	}
+	mgr, err := ctrl.NewManager(cfg, o)
+	if err != nil {
+		return fmt.Errorf("creating the controller manager: %w", err)
+	}
+	c.Reader, c.Mapper = mgr.GetAPIReader(), mgr.GetRESTMapper()
+	p := elb.New(c)
+	if err := errors.Join(
+		provider.Setup(ctx, mgr, p.Options(&api.AWSNetworkLoadBalancer{})),
+		provider.Setup(ctx, mgr, p.Options(&api.AWSELBClassicLoadBalancer{})),
+		mgr.AddHealthzCheck("ping", healthz.Ping),
+	); err != nil {
+		return err
+	}
+	return mgr.Start(ctx)
+}
