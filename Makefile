@@ -1,6 +1,6 @@
 # Start with "make demo" or "make test". "make help" lists the other targets.
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-e2e test-long bench-capi check generate bench bench-dataplane build kube metallb capi clusterctl components
+.PHONY: help demo test test-e2e test-long bench-capi check generate bench bench-dataplane build kube metallb moto capi clusterctl components
 # All builds and tests use the same flags so that they share the build cache.
 export CGO_ENABLED := 0
 # BIG speeds up large builds by trading memory for less garbage collection.
@@ -28,7 +28,7 @@ bench-capi: build kube capi ## Measure failed requests during control plane chan
 	go -C test/capi test -tags long -count=1 -parallel 2 -timeout 90m -v -run TestScenarios -bench . -benchtime 1x . -all -every 20ms
 
 check: plugins ## Run linters, and verify that go.mod and generated files are up to date
-	@for m in . api test/capi; do go -C $$m mod tidy -diff || exit; done
+	@for m in . api providers/aws test/capi; do go -C $$m mod tidy -diff || exit; done
 	go run ./hack/lint
 	go run ./hack/crdgen -check
 	@hack/lint.sh
@@ -78,6 +78,9 @@ kube: ## Build bin/kube, a Kubernetes control plane with simulated nodes for the
 
 metallb: ## Build MetalLB's controller for tests
 	@hack/metallb/build.sh bin/metallb
+
+moto: ## Install moto, an AWS emulator, for tests
+	@hack/moto.sh bin/moto_server
 
 capi: ## Build Cluster API's controllers for tests; the first build takes about 13 CPU minutes
 	@hack/capi/build.sh bin/capi

@@ -11,6 +11,7 @@ unit() {
   # GOGC trades memory for CPU time in the linker and the API servers.
   GOGC=300 gotest . -p 4 -parallel 4 ./test/integration ./internal/{agent,cli,proxy} ./...
   gotest hack/kube ./...
+  gotest providers/aws ./...
 }
 
 # Parts run one after the other, each with the machine to itself. The columns are the name, the
@@ -32,6 +33,7 @@ long() {
   part demo "build kube nft" test/e2e
   part install "build kube metallb nft conntrack" test/{install,differential}
   part providers "build kube" test/providers
+  part aws "kube moto" providers/aws/test
   part schema kube test/api
   part simulation "" test/simulation
   # Not in CI: Go's race detector crashes in the synctest bubbles of resolve once in 500 runs.

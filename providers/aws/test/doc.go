@@ -1,0 +1,2 @@
+// Package test tests the AWS provider against moto, an AWS emulator. Run "make moto" to install it.
+package test
