@@ -22,6 +22,7 @@ e2e() {
   part demo "build kube nft" test/e2e
   part outage "build kube nft" test/survival
   part capi "build kube capi nft" test/capi
+  part aws "build kube moto" providers/aws/test
   race internal/{lb,health,dataplane/builtin} test/framework/traffic
 }
 
