@@ -56,7 +56,7 @@ build: ## Build bin/fairlead
 	@mkdir -p bin
 	$(BIG) go build -ldflags=-s -o bin/fairlead ./cmd/fairlead
 
-.PHONY: image cluster-images clusters
+.PHONY: image aws-image cluster-images clusters
 IMAGE ?= fairlead:latest
 ARCH ?= $(shell go env GOHOSTARCH)
 image: ## Build the container image bin/fairlead.tar; accepts IMAGE=<name>, ARCH=<arch> and PUSH=true
@@ -65,6 +65,16 @@ image: ## Build the container image bin/fairlead.tar; accepts IMAGE=<name>, ARCH
 	chmod 755 bin/rootfs/fairlead
 	tar -C bin/rootfs -cf - fairlead | bin/image -o bin/fairlead.tar -tag $(IMAGE) -arch $(ARCH) \
 		-entrypoint /fairlead -user 65532:65532 -push=$(or $(PUSH),false)
+
+AWS_IMAGE ?= fairlead-aws:latest
+aws-image: ## Build the AWS provider's image bin/fairlead-aws.tar; accepts AWS_IMAGE=<name>, ARCH, PUSH and CA_BUNDLE=<file>
+	GOOS=linux GOARCH=$(ARCH) $(BIG) go build -C providers/aws -ldflags=-s -o ../../bin/aws-rootfs/fairlead-aws .
+	go build -C hack/image -o ../../bin/image .
+	mkdir -p bin/aws-rootfs/etc/ssl/certs
+	cp $(or $(CA_BUNDLE),/etc/ssl/certs/ca-certificates.crt) bin/aws-rootfs/etc/ssl/certs/ca-certificates.crt
+	chmod -R u=rwX,go=rX bin/aws-rootfs
+	tar -C bin/aws-rootfs -cf - fairlead-aws etc | bin/image -o bin/fairlead-aws.tar -tag $(AWS_IMAGE) -arch $(ARCH) \
+		-entrypoint /fairlead-aws -user 65532:65532 -push=$(or $(PUSH),false)
 
 cluster-images: build image
 	@test/cluster/build.sh
