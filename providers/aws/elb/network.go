@@ -258,6 +258,8 @@ func (s *networkService) listenerChanges() ([]change, error) {
 		matches := g != nil && l.Protocol == types.ProtocolEnumTcp && aws.ToInt32(g.Port) == p.TargetPort &&
 			(g.TargetType == s.targetType() || foreign && s.spec.TargetType == "" && g.TargetType == types.TargetTypeEnumInstance)
 		switch {
+		case matches && foreign && r.adopted && g.tags[objectTag] != r.objectName():
+			return nil, provider.Terminal("target group %s is not assigned to this object; to allow adoption, tag it with %s=%s", aws.ToString(g.TargetGroupName), objectTag, r.objectName())
 		case matches && (r.adopted || !foreign):
 			out = append(out, s.groupChanges(g, p)...)
 		case foreign && r.adopted:

@@ -88,6 +88,9 @@ type service interface {
 	create(context.Context, network) error
 	// changes returns the steps that lead to the desired state, in order.
 	changes(network) ([]change, error)
+	// listenerChanges returns the steps that concern listeners. It fails if an adopted load balancer
+	// has a listener on a desired port that the provider cannot use.
+	listenerChanges() ([]change, error)
 	// pools reads the registered targets.
 	pools(context.Context) ([]pool, error)
 	delete(context.Context) error
@@ -258,7 +261,7 @@ func (r *request) describe(ctx context.Context) (provider.State, error) {
 		s.Drift = []string{err.Error()}
 	}
 	for _, c := range changes {
-		s.Drift = append(s.Drift, fmt.Sprintf("AWS has not applied the desired configuration to %s.", c.subject))
+		s.Drift = append(s.Drift, fmt.Sprintf("The configuration of %s in AWS differs from the spec; the provider is updating it.", c.subject))
 	}
 	return s, nil
 }

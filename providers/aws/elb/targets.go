@@ -25,8 +25,14 @@ type registration struct {
 	deregister func(context.Context) error
 }
 
-// readTargets returns the pools, and the addresses of their instances by ID.
+// readTargets returns the pools, and the addresses of their instances by ID. It fails if adoption is
+// rejected, so that existing targets are neither removed nor reported as gone.
 func (r *request) readTargets(ctx context.Context) ([]pool, map[string]string, error) {
+	if r.adopted && r.Desired != nil {
+		if _, err := r.service.listenerChanges(); err != nil {
+			return nil, nil, err
+		}
+	}
 	pools, err := r.service.pools(ctx)
 	if err != nil {
 		return nil, nil, err

@@ -182,7 +182,9 @@ func testNetworkAdoption(t *testing.T, f *fixture) {
 		groups = append(groups, g)
 	}
 	testAdoption(t, f, id, func() {
-		f.admin(elbV2, "AddTags", "ResourceArns.member.1=%s&ResourceArns.member.2=%s&%s", id, groups[0], assign)
+		f.admin(elbV2, "AddTags", "ResourceArns.member.1=%s&%s", id, assign)
+		wantTerminal(t, f.sync(), "target group existing-443 is not assigned")
+		f.admin(elbV2, "AddTags", "ResourceArns.member.1=%s&%s", groups[0], assign)
 	})
 	if got := values(f.admin(elbV2, "DescribeListeners", "LoadBalancerArn=%s", id), "Port"); len(got) != 3 {
 		t.Errorf("got listeners on ports %v, want 443, 22 and 8132", got)
@@ -214,6 +216,7 @@ func testAdoption(t *testing.T, f *fixture, id string, tag func()) {
 	kubetest.Must(t, f.sync(instanceAddresses[0]))
 	f.Ports[0].TargetPort++
 	wantTerminal(t, f.sync(), "listener on port 443")
+	wantTerminal(t, f.p.SetTargets(t.Context(), f.Ref, nil), "listener on port 443")
 	// Anyone who can edit the object can claim that it created the load balancer.
 	f.Object.SetAnnotations(map[string]string{contract.CreatedIDAnnotation: id})
 	f.Ports[0].TargetPort--
