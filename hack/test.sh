@@ -22,7 +22,6 @@ e2e() {
   part demo "build kube nft" test/e2e
   part outage "build kube nft" test/survival
   part capi "build kube capi nft" test/capi
-  part aws "build kube moto" providers/aws/test
   race internal/{lb,health,dataplane/builtin} test/framework/traffic
 }
 
@@ -34,7 +33,7 @@ long() {
   part demo "build kube nft" test/e2e
   part install "build kube metallb nft conntrack" test/{install,differential}
   part providers "build kube" test/providers
-  part aws "kube moto" providers/aws/test
+  part aws "build kube moto" providers/aws/test
   part schema kube test/api
   part simulation "" test/simulation
   # Not in CI: Go's race detector crashes in the synctest bubbles of resolve once in 500 runs.
