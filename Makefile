@@ -1,6 +1,6 @@
 # Start with "make demo" or "make test". "make help" lists the other targets.
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-e2e test-long bench-capi check generate bench bench-dataplane build kube metallb moto capi clusterctl components
+.PHONY: help demo test test-e2e test-long bench-capi check generate bench bench-dataplane bench-failover build kube metallb moto capi clusterctl components
 # All builds and tests use the same flags so that they share the build cache.
 export CGO_ENABLED := 0
 # BIG speeds up large builds by trading memory for less garbage collection.
@@ -51,6 +51,10 @@ bench: build kube ## Benchmark one tenant, then 50 tenants with 10,000 LoadBalan
 bench-dataplane: ## Compare the data planes with plain nftables and HAProxy (needs root); takes 17 minutes, or 2 with ARGS=-quick
 	@hack/deps.sh nft haproxy
 	go run ./test/bench-dataplane $(ARGS)
+
+bench-failover: build kube ## Measure failover beside keepalived, and the cost of the relay (needs root); takes 20 minutes
+	@hack/deps.sh nft ip bird keepalived
+	go run ./test/bench-failover $(ARGS); one=$$?; go run ./test/bench-dataplane -only relay && exit $$one
 
 build: ## Build bin/fairlead
 	@mkdir -p bin

@@ -1,5 +1,5 @@
 # Address pools, classes and two tenants. Apply to the hub.
-# Replace 192.0.2.x with addresses that your network routes to the proxies, and targetCIDRs with
+# Replace 192.0.2.x with unused addresses in the proxy hosts' subnet, and targetCIDRs with
 # the Node networks of your clusters.
 apiVersion: fairlead.dev/v1alpha1
 kind: AddressPool
@@ -26,8 +26,8 @@ metadata:
     fairlead.dev/is-default-class: "true"
 spec:
   proxy:
-    # Selects the proxies that run with --pool=edge. Add assignAddresses: true if the proxies
-    # should also configure each address on their hosts.
+    # Selects the proxies that run with --pool=edge. They announce each address by ARP. Add
+    # announce: None if your network routes the addresses to them.
     pool: edge
   addressPools: [public]
 ---

@@ -1,4 +1,4 @@
-# Serves Services on the proxy hosts' own addresses, so no extra routes are needed.
+# Serves Services on the proxy hosts' own addresses, so no extra addresses are needed.
 # Apply to the hub, and start each proxy with --address. A Service must set
 # loadBalancerClass: fairlead.dev/proxy-hosts and use ports in the range below.
 apiVersion: fairlead.dev/v1alpha1
@@ -18,7 +18,7 @@ spec:
     pool: edge
   addressPools: [proxy-hosts]
 ---
-# An alternative that allocates the ports of one routed address. To use it, list it in a class's
+# An alternative that allocates the ports of one shared address. To use it, list it in a class's
 # addressPools.
 apiVersion: fairlead.dev/v1alpha1
 kind: AddressPool

@@ -19,6 +19,7 @@ unit() {
 e2e() {
   part cluster cluster-images test/cluster
   part dataplane "nft conntrack ethtool" internal/dataplane/{dataplanetest,nftables,builtin,hostaddr,nl} test/framework/netns
+  part announce "build kube nft ip bird" test/announce
   part demo "build kube nft" test/e2e
   part outage "build kube nft" test/survival
   part capi "build kube capi nft" test/capi
@@ -27,6 +28,7 @@ e2e() {
 
 long() {
   part faults "build kube nft" test/survival
+  part announce "build kube nft ip bird" test/announce
   part limits "build kube" test/limits
   part upgrade "build kube nft" test/upgrade
   part capi "build kube capi clusterctl nft" test/capi

@@ -44,6 +44,7 @@ stop the old process and then start the new one.`,
 	f.StringSliceVar(&o.AllowTargets, "allow-targets", nil, "CIDRs in which load balancer, loopback, link-local and cloud metadata addresses, and all ports of this host, can be targets; the ranges of Tenants and classes still apply")
 	f.StringSliceVar(&o.HostTargetPorts, "host-target-ports", nil, "ports and port ranges on which this host can be a target (default: 10256,30000-32767, and 6443 in namespaces without a Tenant)")
 	f.StringVar(&o.Dataplane, "dataplane", "builtin", "data plane that forwards traffic: "+strings.Join(app.Dataplanes(), ", "))
+	f.BoolVar(&o.Announce, "announce", true, "announce addresses by ARP, NDP or BGP, as their class specifies; turn it off if the network routes all addresses to this host")
 	f.StringSliceVar(&o.BindAs, "bind-as", nil, "FROM=TO pairs of CIDRs for hosts behind NAT: serve each address in FROM on the matching address in TO (only with --dataplane=builtin)")
 	f.IntVar(&o.ConnectAttempts, "connect-attempts", 0, "maximum number of targets to try per connection; 0 means 3 (only with --dataplane=builtin)")
 	f.StringVar(&o.StateDir, "state-dir", "", "directory in which the proxy saves its configuration; required to restart without dropping connections, and to start while the hub is unreachable")

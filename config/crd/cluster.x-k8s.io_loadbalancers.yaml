@@ -40,6 +40,10 @@ spec:
     - jsonPath: .status.conditions[?(@.type=="Ready")].reason
       name: Reason
       type: string
+    - jsonPath: .status.announcedBy
+      name: Announced-By
+      priority: 1
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -697,6 +701,12 @@ spec:
                 maxItems: 8
                 type: array
                 x-kubernetes-list-type: atomic
+              announcedBy:
+                description: |-
+                  announcedBy names the proxy that answers ARP or NDP requests for each address, separated by
+                  commas. It follows a failover with a delay.
+                maxLength: 512
+                type: string
               conditions:
                 description: conditions describe the current state of the object.
                 items:
@@ -886,6 +896,10 @@ spec:
       type: string
     - jsonPath: .status.conditions[?(@.type=="Ready")].reason
       name: Reason
+      type: string
+    - jsonPath: .status.announcedBy
+      name: Announced-By
+      priority: 1
       type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
@@ -1544,6 +1558,12 @@ spec:
                 maxItems: 8
                 type: array
                 x-kubernetes-list-type: atomic
+              announcedBy:
+                description: |-
+                  announcedBy names the proxy that answers ARP or NDP requests for each address, separated by
+                  commas. It follows a failover with a delay.
+                maxLength: 512
+                type: string
               conditions:
                 description: conditions describe the current state of the object.
                 items:

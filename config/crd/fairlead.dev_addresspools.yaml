@@ -273,7 +273,8 @@ spec:
               ranges:
                 description: |-
                   ranges lists CIDRs or ranges such as 192.0.2.10-192.0.2.20. In a CIDR other than a /32,
-                  addresses that end in .0 or .255 are allocated only on request.
+                  addresses that end in .0 or .255 are allocated only on request, as is the first address of an
+                  IPv6 subnet.
                 items:
                   maxLength: 91
                   type: string

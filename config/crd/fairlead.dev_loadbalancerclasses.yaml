@@ -233,20 +233,22 @@ spec:
               proxy:
                 description: ClassProxy implements LoadBalancers with Fairlead proxies.
                 properties:
+                  announce:
+                    description: |-
+                      announce selects how clients find the proxies: through ARP and NDP (Layer2), through routes
+                      that the proxies advertise (BGP), or through routes that you configure (None). The proxy hosts'
+                      own addresses are never announced. Defaults to Layer2.
+                    enum:
+                    - Layer2
+                    - BGP
+                    - None
+                    type: string
                   assignAddresses:
                     description: |-
-                      assignAddresses makes a proxy add each load balancer IP address to a network interface of its
-                      host while it serves that address. Defaults to false, which leaves the host's IP addresses
-                      unchanged.
+                      assignAddresses makes a proxy add each load balancer IP address to its host's loopback
+                      interface while it serves that address. By default, a proxy adds only the addresses that it
+                      needs in order to announce them.
                     type: boolean
-                  placement:
-                    description: |-
-                      placement selects whether all proxies in the pool serve an address (ActiveActive) or only one
-                      (ActiveStandby). Defaults to ActiveActive.
-                    enum:
-                    - ActiveActive
-                    - ActiveStandby
-                    type: string
                   pool:
                     description: |-
                       pool is the name of the proxy pool that serves this class. A Proxy joins a pool through its

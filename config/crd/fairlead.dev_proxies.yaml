@@ -31,6 +31,15 @@ spec:
     - jsonPath: .status.frontends
       name: Frontends
       type: integer
+    - jsonPath: .status.announcement.addresses
+      name: Announced
+      type: integer
+    - jsonPath: .status.announcement.bgpSummary
+      name: BGP
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Announcing")].reason
+      name: Announcement
+      type: string
     - jsonPath: .status.version
       name: Version
       priority: 1
@@ -73,6 +82,11 @@ spec:
                 maxItems: 16
                 type: array
                 x-kubernetes-list-type: atomic
+              draining:
+                description: |-
+                  draining moves the proxy's addresses to the other proxies of its pool, for host maintenance.
+                  Open connections continue.
+                type: boolean
               fenced:
                 description: |-
                   fenced declares that the proxy is down or must stop serving. It is set by an operator, or by
@@ -132,6 +146,100 @@ spec:
             description: ProxyStatus reports a proxy's state and the changes that
               it has applied.
             properties:
+              announcement:
+                description: ProxyAnnouncement reports how a proxy attracts traffic.
+                properties:
+                  addresses:
+                    description: addresses is the number of addresses that this proxy
+                      announces.
+                    format: int32
+                    maximum: 2147483647
+                    minimum: 0
+                    type: integer
+                  bgpSessions:
+                    description: bgpSessions lists the proxy's BGP sessions.
+                    items:
+                      description: BGPSession is the state of a proxy's session with
+                        one router.
+                      properties:
+                        established:
+                          description: established is true if the session is up.
+                          type: boolean
+                        peer:
+                          description: peer is the router's IP address.
+                          maxLength: 45
+                          type: string
+                      required:
+                      - established
+                      - peer
+                      type: object
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  bgpSummary:
+                    description: bgpSummary is the number of established and configured
+                      BGP sessions, such as 1/2.
+                    maxLength: 16
+                    type: string
+                  openConnections:
+                    description: |-
+                      openConnections is the number of connections that still need this host. It is set only while
+                      spec.draining is true.
+                    format: int64
+                    maximum: 9007199254740991
+                    minimum: 0
+                    type: integer
+                  publicKey:
+                    description: |-
+                      publicKey is the X25519 key from which other proxies derive the keys that authenticate
+                      heartbeats.
+                    format: byte
+                    maxLength: 44
+                    type: string
+                  subnets:
+                    description: subnets lists the subnets that the proxy uses.
+                    items:
+                      description: AnnouncementSubnet is a subnet on which a proxy
+                        announces addresses and exchanges heartbeats.
+                      properties:
+                        address:
+                          description: address is the host's address and prefix length,
+                            such as 192.0.2.11/24.
+                          maxLength: 49
+                          type: string
+                        announcers:
+                          description: announcers lists the proxies that share the
+                            subnet's addresses, as this proxy sees them.
+                          items:
+                            maxLength: 63
+                            type: string
+                          maxItems: 128
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        fallback:
+                          description: fallback is true if addresses outside all subnets
+                            are also announced here.
+                          type: boolean
+                        interface:
+                          description: interface is the name of the network interface.
+                          maxLength: 15
+                          type: string
+                        mac:
+                          description: mac is the hardware address of the interface.
+                          maxLength: 17
+                          type: string
+                      required:
+                      - address
+                      - interface
+                      - mac
+                      type: object
+                    maxItems: 256
+                    type: array
+                    x-kubernetes-list-type: atomic
+                required:
+                - addresses
+                - publicKey
+                type: object
               appliedResourceVersions:
                 additionalProperties:
                   maxLength: 64
@@ -292,6 +400,8 @@ spec:
             || !has(self.status.instanceID) || has(self.status.phase) && self.status.phase
             == ''Decommissioned'' || has(self.status.conditions) && self.status.conditions.exists(c,
             c.type == ''Ready'' && c.reason == ''Fenced'')'
+    selectableFields:
+    - jsonPath: .spec.pool
     served: true
     storage: true
     subresources:

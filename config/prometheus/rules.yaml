@@ -88,6 +88,12 @@ groups:
     annotations:
       summary: Proxy {{ $labels.instance }} cannot write its checkpoint
       description: The proxy cannot acknowledge changes, which blocks address releases. Free disk space, or fix the permissions of its state directory.
+  - alert: FairleadProxyAnnouncementProblem
+    expr: fairlead_proxy_announcement_problem == 1
+    for: 5m
+    annotations:
+      summary: Proxy {{ $labels.instance }} cannot announce addresses or fail over
+      description: Run kubectl fairlead explain proxy NAME for the cause and the fix.
   - alert: FairleadConntrackTableAlmostFull
     expr: fairlead_nftables_conntrack_entries / fairlead_nftables_conntrack_entries_max > 0.8
     for: 10m

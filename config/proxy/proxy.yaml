@@ -85,8 +85,8 @@ spec:
           runAsUser: 0
           allowPrivilegeEscalation: false
           readOnlyRootFilesystem: true
-          # NET_ADMIN manages rules and addresses, NET_RAW resets connections, and SYS_ADMIN enters the
-          # network namespace.
+          # NET_ADMIN manages rules and addresses, NET_RAW announces addresses and resets connections,
+          # and SYS_ADMIN enters the network namespace.
           capabilities: {drop: [ALL], add: [NET_ADMIN, NET_RAW, SYS_ADMIN]}
           seccompProfile: {type: RuntimeDefault}
         volumeMounts:

@@ -72,6 +72,13 @@ func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 			v.Addresses = append(v.Addresses, a.Unmap())
 		}
 	}
+	if a := p.Status.Announcement; a != nil {
+		for _, s := range a.Subnets {
+			if prefix, err := netip.ParsePrefix(s.Address); err == nil {
+				v.Subnets = append(v.Subnets, Subnet{prefix.Masked(), s.Fallback, s.Announcers})
+			}
+		}
+	}
 	if c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionHubChanged); c != nil && c.Status == metav1.ConditionTrue {
 		v.HubChanged = c.Reason
 	}

@@ -13,6 +13,8 @@ type Proxy struct {
 	Name, Pool string
 	// Addresses are the IP addresses of the proxy's host.
 	Addresses []netip.Addr
+	// Subnets lists where the proxy announces addresses.
+	Subnets []Subnet
 	// InstanceID identifies the process that wrote the status.
 	InstanceID string
 	// Live is true if a Lease renewal was observed within LeaseTimeout.

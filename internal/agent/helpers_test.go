@@ -152,13 +152,7 @@ func (w *testEnv) waitForReleased(name string) {
 // note.
 func (w *testEnv) waitForReason(name, reason string) string {
 	w.Helper()
-	s := w.waitForService(name, "has reason "+reason, func(s *v1.Service) error {
-		c := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed)
-		if c == nil || c.Reason != reason {
-			return errors.New("unexpected condition")
-		}
-		return nil
-	})
+	s := w.waitForCondition(name, reason)
 	note := ""
 	w.eventually("an event "+reason, func(ctx context.Context) error {
 		for _, e := range w.events(ctx, s) {
@@ -170,6 +164,19 @@ func (w *testEnv) waitForReason(name, reason string) string {
 		return errors.New("none")
 	})
 	return note
+}
+
+// waitForCondition waits for the reason of the Programmed condition, but not for its event. An agent
+// that stops or loses its Lease drops the events in its queue.
+func (w *testEnv) waitForCondition(name, reason string) *v1.Service {
+	w.Helper()
+	return w.waitForService(name, "has reason "+reason, func(s *v1.Service) error {
+		c := meta.FindStatusCondition(s.Status.Conditions, service.ConditionProgrammed)
+		if c == nil || c.Reason != reason {
+			return errors.New("unexpected condition")
+		}
+		return nil
+	})
 }
 
 func (w *testEnv) events(ctx context.Context, s *v1.Service) []eventsv1.Event {

@@ -79,7 +79,7 @@ func TestSyncAfterTenantOutage(t *testing.T) {
 	})
 	w.must(w.tenant.StartAPIServer(t.Context()))
 	w.waitForPublished("web")
-	w.waitForReason("web", clusterv1.ReasonProgrammed)
+	w.waitForCondition("web", clusterv1.ReasonProgrammed)
 }
 
 func TestRestartSyncsOnlyChanges(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 
+	"fairlead.dev/fairlead/internal/announce/relay"
 	"fairlead.dev/fairlead/internal/dataplane"
 )
 
@@ -22,6 +23,9 @@ func CleanupDataplane(name string, log *slog.Logger) error {
 		return err
 	}
 	defer dp.Close(context.Background())
+	if err := relay.Prune(); err != nil {
+		log.Warn("failed to remove the relay rules", "err", err)
+	}
 	p, ok := dp.(purger)
 	if !ok {
 		log.Info("nothing to clean up; this data plane keeps no state on the host", "dataplane", name)

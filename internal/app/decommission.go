@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"time"
 
+	"fairlead.dev/fairlead/internal/announce/relay"
+	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/proxy"
@@ -14,6 +16,8 @@ import (
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/klog/v2"
 )
+
+const ringUpdateDelay = 500 * time.Millisecond
 
 // DecommissionOptions configures `fairlead proxy decommission`.
 type DecommissionOptions struct {
@@ -60,6 +64,11 @@ func DecommissionProxy(ctx context.Context, o DecommissionOptions) error {
 	})
 	if err != nil {
 		return fmt.Errorf("proxy %s: %w", o.Name, err)
+	}
+	// The other proxies relay through this host until they see that it is decommissioned.
+	backoff.Sleep(ctx, ringUpdateDelay)
+	if err := relay.Prune(); err != nil {
+		o.Logger.Warn("failed to remove the relay rules", "err", err)
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"fairlead.dev/fairlead/internal/announce"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
 	"fairlead.dev/fairlead/internal/health"
@@ -18,6 +19,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy"
+	"fairlead.dev/fairlead/internal/proxy/announcer"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/resolve"
 	"fairlead.dev/fairlead/internal/translate"
@@ -39,6 +41,7 @@ type ProxyOptions struct {
 	Dataplane           string
 	BindAs              []string
 	ConnectAttempts     int
+	Announce            bool
 	StateDir            string
 	// Metrics configures the metrics endpoint. The hub's API server checks scrapers' tokens.
 	Metrics         MetricsOptions
@@ -87,12 +90,19 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 	if err != nil {
 		return err
 	}
-	if _, inKernel := dp.(dataplane.PathMonitor); inKernel { // The kernel does not report failed connections.
+	_, inKernel := dp.(dataplane.PathMonitor)
+	if inKernel { // The kernel does not report failed connections.
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		go checker.RunHeartbeats(ctx)
 	}
-	build.Check = dp.Check
+	build.Check, build.Announce, build.BindsSockets = dp.Check, o.Announce, !inKernel
+	var announcements proxy.Announcer
+	if o.Announce {
+		announcements = announcer.New(announcer.Options{
+			Name: o.Name, Pool: o.Pool, Zone: o.Zone, StateDir: o.StateDir, Hub: hub, Dataplane: dp, Logger: log, Metrics: announce.NewMetrics(registry),
+		})
+	}
 	var p *proxy.Proxy
 	stop := func() {}
 	defer func() { stop() }()
@@ -106,6 +116,7 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 		Checker:   checker,
 		Probe:     health.CheckOnce,
 		Names:     names,
+		Announcer: announcements,
 		Explain: func(probe lb.Probe) string {
 			d, ok := checker.Detail(probe)
 			switch {
@@ -175,6 +186,9 @@ func (o *ProxyOptions) validate() error {
 	}
 	if o.Pool == "" {
 		return errors.New("--pool: must be set")
+	}
+	if o.Announce && len(o.BindAs) > 0 {
+		return errors.New("--bind-as: a host behind NAT cannot announce addresses; add --announce=false")
 	}
 	return o.Metrics.validate()
 }

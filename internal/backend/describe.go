@@ -34,11 +34,12 @@ func rejectionOfAllPorts(problems []lb.Problem, ports []clusterv1.Port) (lb.Prob
 	return last, len(ports) > 0
 }
 
-// These limits keep the selector and the target list in the status within the CRD's maximum
+// These limits keep the fields of the status within the CRD's maximum
 // lengths.
 const (
-	maxSelector = 4000
-	maxTargets  = 1000
+	maxSelector    = 4000
+	maxTargets     = 1000
+	maxAnnouncedBy = 500
 )
 
 // Describe returns the new status of a LoadBalancer. It keeps the fields that other controllers own.
@@ -53,7 +54,7 @@ func Describe(req *Request, b Status) clusterv1.LoadBalancerStatus {
 			s.Targets = append(s.Targets, clusterv1.TargetStatus{Name: req.Groups[i].Name})
 		}
 	}
-	s.Ports = b.Ports
+	s.Ports, s.AnnouncedBy = b.Ports, diag.Truncate(b.AnnouncedBy, maxAnnouncedBy)
 
 	set := func(kind string, status metav1.ConditionStatus, reason, message string) {
 		conditions.Set(&s.Conditions, req.LoadBalancer.Generation, kind, status, reason, diag.Sentence(message))

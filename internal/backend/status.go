@@ -18,6 +18,8 @@ import (
 type Status struct {
 	Addresses             []clusterv1.LoadBalancerAddress
 	Allocated, Programmed Outcome
+	// AnnouncedBy is the value of status.announcedBy.
+	AnnouncedBy string
 	// Ports holds the status of each port of the LoadBalancer. Build it with Request.PortStatuses.
 	Ports []clusterv1.PortStatus
 	// AddressProblem and Degraded both set the Degraded condition, which shows only one cause.

@@ -34,6 +34,7 @@ func ExplainProxy(o *Objects, name string) Explanation {
 		e.Stages = append(e.Stages, skippedStages("applied", "ports", "targets")...)
 	} else {
 		e.Stages = append(e.Stages, appliedStage(o, p, v), portsStage(v), proxyTargetsStage(o, v))
+		e.Stages = append(e.Stages, announcementStages(p)...)
 	}
 	e.Stages = append(e.Stages, releasesStage(o, v))
 	e.conclude()

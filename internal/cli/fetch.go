@@ -98,12 +98,8 @@ func newOf[L client.ObjectList](l L) L { return l.DeepCopyObject().(L) }
 // readCommon reads the objects that every command needs. It reads ProxyReports after Proxies, so
 // that each report is at least as recent as the Proxy status that refers to it.
 func (h *Hub) readCommon(ctx context.Context, o *Objects, reports ...client.ListOption) error {
-	var err error
-	if o.Proxies, err = list(ctx, h, o, "proxies", &v1alpha1.ProxyList{}, func(l *v1alpha1.ProxyList) []v1alpha1.Proxy { return l.Items }); err != nil {
-		return err
-	}
-	if o.Leases, err = list(ctx, h, o, "leases", &coordinationv1.LeaseList{}, func(l *coordinationv1.LeaseList) []coordinationv1.Lease { return l.Items },
-		client.InNamespace(v1alpha1.SystemNamespace)); err != nil {
+	err := h.readProxies(ctx, o)
+	if err != nil {
 		return err
 	}
 	if o.Reports, err = list(ctx, h, o, "proxyreports", &v1alpha1.ProxyReportList{}, func(l *v1alpha1.ProxyReportList) []v1alpha1.ProxyReport { return l.Items }, reports...); err != nil {
@@ -120,6 +116,26 @@ func (h *Hub) readCommon(ctx context.Context, o *Objects, reports ...client.List
 	}
 	o.Tenants, err = list(ctx, h, o, "tenants", &v1alpha1.TenantList{}, func(l *v1alpha1.TenantList) []v1alpha1.Tenant { return l.Items })
 	return err
+}
+
+func (h *Hub) readProxies(ctx context.Context, o *Objects) error {
+	var err error
+	if o.Proxies, err = list(ctx, h, o, "proxies", &v1alpha1.ProxyList{}, func(l *v1alpha1.ProxyList) []v1alpha1.Proxy { return l.Items }); err != nil {
+		return err
+	}
+	if o.Leases, err = list(ctx, h, o, "leases", &coordinationv1.LeaseList{}, func(l *coordinationv1.LeaseList) []coordinationv1.Lease { return l.Items },
+		client.InNamespace(v1alpha1.SystemNamespace)); err != nil {
+		return err
+	}
+	return nil
+}
+
+// ReadProxies reads the Proxies and their Leases.
+func (h *Hub) ReadProxies(ctx context.Context) (*Objects, error) {
+	o := &Objects{}
+	err := h.readProxies(ctx, o)
+	o.Now = h.clock.now()
+	return o, err
 }
 
 // ReadAll reads the Fairlead objects in all namespaces.

@@ -56,6 +56,9 @@ func (v *Overview) addProxies(o *Objects) {
 		if state == Broken || state == Waiting {
 			v.add(Problem{State: state, Object: "Proxy " + x.Name, Message: text, Since: since})
 		}
+		if c := currentCondition(p.Status.Conditions, v1alpha1.ConditionAnnouncing, 0); state == OK && c != nil && c.Status != metav1.ConditionTrue {
+			v.add(Problem{State: announcementSeverity(c), Object: "Proxy " + x.Name, Reason: c.Reason, Message: c.Message, Since: &c.LastTransitionTime})
+		}
 		v.Proxies = append(v.Proxies, ProxyLine{
 			Name: x.Name, Pool: x.Pool, State: state, Text: text, Dataplane: p.Status.Dataplane, Frontends: p.Status.Frontends,
 			AppliedResourceVersion: p.Status.AppliedResourceVersions[ack.LoadBalancers],

@@ -142,6 +142,9 @@ func programmedStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 	case r.State == OK:
 		r.Message = onProxies(serving)
 	}
+	if !r.State.isFailing() && l.Status.AnnouncedBy != "" {
+		r.Message += "; announced by " + l.Status.AnnouncedBy
+	}
 	return r
 }
 

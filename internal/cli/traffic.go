@@ -127,7 +127,7 @@ func (c *Connection) try(ctx context.Context) error {
 
 func connectFix(l *clusterv1.LoadBalancer, address string, err error) string {
 	host, _, _ := net.SplitHostPort(address)
-	fix := fmt.Sprintf("Check that the network routes %[1]s to a proxy host, for example with `ip route add %[1]s via PROXY_IP` on the client or its router.", host)
+	fix := fmt.Sprintf("Check firewalls, and that this host has a route to the subnet of %[1]s. If the class does not announce addresses, add a route such as `ip route add %[1]s via PROXY_IP`.", host)
 	if errors.Is(err, errClosedEarly) || errors.Is(err, syscall.ECONNREFUSED) {
 		fix = "Check that the Service has ready Pods that listen on its targetPort. " + fix
 	}

@@ -27,8 +27,12 @@ func reasonText(reason string) string {
 		return "The agent has stopped renewing its Lease; check the agent's logs. Existing load balancers keep working."
 	case "AllClientsBlocked":
 		return "No source range is in the load balancer's IP family, so all clients are blocked; add a range in that family."
+	case "AnnouncementFailed":
+		return "The proxy cannot set up announcement on its host; see the message, and check that the proxy has CAP_NET_ADMIN and CAP_NET_RAW."
 	case "ApplyFailed":
 		return "The data plane cannot apply the new configuration and keeps the previous one; check the message and the proxy's logs."
+	case "BGPSessionDown":
+		return "A BGP session is not established; compare the password and AS numbers in the ProxyPool with the router's configuration."
 	case "BackendMissing":
 		return "The address in the Service's status.loadBalancer disappeared; check the cluster's load balancer controller. Fairlead forwards to the last known address for 24 hours."
 	case "CheckpointWriteFailed":
@@ -47,6 +51,8 @@ func reasonText(reason string) string {
 		return "The proxy is being decommissioned and accepts no new connections; wait for the open ones to close."
 	case "Deleting":
 		return "The LoadBalancer is being deleted and is no longer served; recreate it if that was a mistake."
+	case "DuplicateAddress":
+		return "Another host on the network answers for the address; remove the address from that host, or from the AddressPool."
 	case "DuplicateName":
 		return "Two processes use the same proxy name; give each a unique --name."
 	case "EndpointAddressNotAssigned":
@@ -67,6 +73,8 @@ func reasonText(reason string) string {
 		return "The firewall of a proxy host drops forwarded connections; allow these connections in the firewall's forward chain."
 	case "HealthChecksSlowed":
 		return "The tenant needs more health checks per second than its quota allows, so they run less often; raise the Tenant's spec.quota.healthChecksPerSecond, or use fewer checks."
+	case "HeartbeatsMissing":
+		return "Another proxy's host is up but its heartbeats do not arrive; start that proxy, or allow the heartbeat UDP port between the hosts."
 	case "HolderMissing":
 		return "An Address is allocated to a missing LoadBalancer and is retained for a day; recreate the LoadBalancer, or set the Address's fairlead.dev/retain-until annotation to an earlier time."
 	case "HubChanged":
@@ -99,6 +107,8 @@ func reasonText(reason string) string {
 		return "No class is specified and there is no default class; specify one, or mark one as the default."
 	case "NoHealthyTargets":
 		return "Every target fails a proxy's health check; check the targets, and firewalls between them and the proxy."
+	case "NoInterface":
+		return "No network interface of the proxy's host can announce an address; use addresses from the host's subnet, set the ProxyPool's spec.interfaces, or change the class's spec.proxy.announce."
 	case "NoInternalClass":
 		return "The Service requests an internal load balancer, but the tenant has no internal class; ask the hub administrator to set the Tenant's spec.internalClass to an existing class."
 	case "NoNodePort":
@@ -115,6 +125,8 @@ func reasonText(reason string) string {
 		return "There is no target, so connections are refused; add a Node or a ready Pod, or label a TargetGroup to match the selector."
 	case "NodesMissing":
 		return "Most Nodes disappeared, but the agent did not see them being deleted; check whether the cluster was restored from a backup. The missing Nodes remain targets for 24 hours."
+	case "NotAnnounced":
+		return "No proxy announces the address, so clients cannot reach it; see the Announcing condition of the Proxies."
 	case "NotInstalled":
 		return "The Machine, Cluster or ClusterEndpoint API is missing or not readable; install Cluster API, and apply config/rbac/cluster-api (for Machines) or config/crd (for endpoints)."
 	case "NotServed":
@@ -149,6 +161,8 @@ func reasonText(reason string) string {
 		return "The API server rejected the provider object generated from the class's template; fix the template."
 	case "ProviderObjectNotFound":
 		return "The object in spec.infrastructureRef does not exist in the LoadBalancer's namespace; create it, or fix the reference."
+	case "ProxyDraining":
+		return "The proxy hands its addresses to other proxies because spec.draining is set; run kubectl fairlead drain proxy --undo after the maintenance."
 	case "QuotaExceeded":
 		return "The tenant has reached its quota; reduce usage, or ask the hub administrator to raise the quota."
 	case "RangesOverlap":

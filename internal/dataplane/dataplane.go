@@ -80,6 +80,13 @@ type Observation struct {
 	Closing map[lb.FrontendID]int64
 }
 
+// ConnectionCounter is implemented by data planes whose hosts can be drained.
+type ConnectionCounter interface {
+	// CountConnections returns the number of open connections that end if this host stops. It may be
+	// slow, and is safe for concurrent use.
+	CountConnections() (int64, error)
+}
+
 // PathMonitor is implemented by data planes that forward packets in the kernel. A firewall or a
 // wrong route can drop forwarded packets while health checks still pass, so these data planes watch
 // the client traffic itself.

@@ -89,6 +89,7 @@ func (l *Allocations) SetPools(pools []Pool) {
 		}
 		s.v4, s.v6 = newRangeAllocator(v4, cuts), newRangeAllocator(v6, cuts)
 		s.v4.setSubnets(p.Subnets)
+		s.v6.setSubnets(p.Subnets)
 		l.pools[p.Name] = s
 	}
 	for _, e := range l.entries {

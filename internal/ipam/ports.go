@@ -41,6 +41,19 @@ func (l *Allocations) HostPortHolders(proxyPool string) []Ref {
 	return slices.Collect(maps.Keys(seen))
 }
 
+// HoldersIn returns the LoadBalancers that have an address that a proxy pool serves. The result can
+// contain duplicates.
+func (l *Allocations) HoldersIn(proxyPool string) (out []Ref) {
+	for _, e := range l.entries {
+		if e.ProxyPool == proxyPool {
+			for _, h := range e.Holders {
+				out = append(out, h.Ref)
+			}
+		}
+	}
+	return out
+}
+
 // hostsHaveFamily reports whether a host of the proxy pool has an address in the family. It returns
 // true if no host is known yet.
 func (l *Allocations) hostsHaveFamily(proxyPool string, f Family) bool {

@@ -66,6 +66,12 @@ func (a *rangeAllocator) setSubnets(subnets []Range) {
 	for _, r := range a.ranges {
 		_, inside := r.subtract(subnets)
 		for _, part := range inside {
+			if part.First.Is6() {
+				if a.skips(part.First) {
+					a.skipped++
+				}
+				continue
+			}
 			first, end := int64(binary.BigEndian.Uint32(part.First.AsSlice())), int64(binary.BigEndian.Uint32(part.Last.AsSlice()))+1
 			a.skipped += (end+255)/256 - (first+255)/256 // .0
 			a.skipped += end/256 - first/256             // .255
@@ -75,6 +81,9 @@ func (a *rangeAllocator) setSubnets(subnets []Range) {
 
 // skips reports whether addr is allocated only on request.
 func (a *rangeAllocator) skips(addr netip.Addr) bool {
+	if b := addr.As16(); addr.Is6() {
+		return [8]byte(b[8:]) == [8]byte{} && slices.ContainsFunc(a.subnets, func(r Range) bool { return r.First == addr })
+	}
 	last := addr.As16()[15]
 	return (last == 0 || last == 255) && slices.ContainsFunc(a.subnets, func(r Range) bool { return r.Contains(addr) })
 }

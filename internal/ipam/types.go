@@ -83,7 +83,9 @@ type Pool struct {
 	// pool.
 	Created time.Time
 	Ranges  []Range
-	// Subnets lists the IPv4 ranges in which addresses that end in .0 or .255 are allocated only on request.
+	// Subnets lists the ranges that were given as CIDRs. Some of their addresses are allocated only on
+	// request: IPv4 addresses that end in .0 or .255, and the subnet-router anycast address of an
+	// IPv6 /64 (RFC 4291, section 2.6.1).
 	Subnets []Range
 	// ByPort is true if the pool allocates individual ports, so that LoadBalancers share its
 	// addresses.

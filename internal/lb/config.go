@@ -251,6 +251,8 @@ type Frontend struct {
 	// AssignAddress makes the data plane add the address to this host while a frontend uses it. The
 	// data plane removes only addresses that it added.
 	AssignAddress bool
+	// Announce is how the proxy attracts traffic for the address. Data planes ignore it.
+	Announce AnnounceMode
 }
 
 // Listener is a socket on this host and the frontends that use it. There is currently exactly one

@@ -16,7 +16,6 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/health"
 	"fairlead.dev/fairlead/internal/lb"
-	"fairlead.dev/fairlead/internal/proxy/report"
 )
 
 const (
@@ -101,12 +100,8 @@ func (l *loop) diagnose(ctx context.Context) {
 		failures := d.run(config, time.Now())
 		failures = addSlowedChecks(failures, config, l.o.Checker.Slowed())
 		l.do(ctx, func() {
-			if !maps.Equal(failures, l.state.Failures) {
-				next := *l.state
-				next.Failures = failures
-				l.state = &next
-				l.submit(report.Update{State: l.state})
-			}
+			l.diagnosed = failures
+			l.reportFailures(false)
 		})
 	}
 }

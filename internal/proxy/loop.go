@@ -61,8 +61,11 @@ type loop struct {
 	probes  probeTracker
 	// checkpointConfig is the configuration restored from the checkpoint file, and checkpointBuilder
 	// builds it. Each is nil if there is no checkpoint, or once the loop no longer needs the field.
-	checkpointBuilder Builder
-	checkpointConfig  *lb.Config
+	checkpointBuilder  Builder
+	checkpointConfig   *lb.Config
+	checkpointVersions watch.Versions
+	// diagnosed holds the last result of the diagnoser.
+	diagnosed map[lb.ObjectRef]lb.Problem
 	// dnsNames holds the DNS names of targets that are being resolved.
 	dnsNames map[lb.TenantID][]string
 
@@ -113,7 +116,7 @@ func (p *Proxy) newLoop(r *report.Reporter, g *checkpoint.Checkpoint, role role)
 	l.builder.SetLocalAddresses(o.local)
 	var saved watch.Objects
 	if g != nil {
-		saved, l.checkpointBuilder = g.Objects, o.NewBuilder()
+		saved, l.checkpointVersions, l.checkpointBuilder = g.Objects, g.Versions, o.NewBuilder()
 		l.checkpointBuilder.SetLocalAddresses(o.local)
 		for c := range saved.All {
 			l.checkpointBuilder.Set(c.Object)
@@ -166,7 +169,10 @@ func (l *loop) run(ctx context.Context) error {
 	if err := l.start(ctx); err != nil {
 		return err
 	}
-	var names, fenceRead <-chan struct{}
+	var names, announced, fenceRead <-chan struct{}
+	if l.o.Announcer != nil {
+		announced = l.o.Announcer.Changed()
+	}
 	if l.o.Names != nil {
 		names = l.o.Names.Changed()
 	}
@@ -187,6 +193,9 @@ func (l *loop) run(ctx context.Context) error {
 		case <-fenceRead:
 			l.fenceUnknown, fenceRead = false, nil
 		case <-wake.At(l.due()):
+		case <-announced:
+			l.reportFailures(true)
+			continue
 		case f := <-l.calls:
 			f()
 			continue
@@ -231,6 +240,7 @@ func (l *loop) reconcile(ctx context.Context) {
 	}
 
 	forced := wake.Due(l.retryAt)
+	var frontends []lb.FrontendChange
 	if base != l.base || l.healthDirty || forced || l.failures > 0 {
 		if base != l.base {
 			l.presumeHealth(base)
@@ -251,7 +261,7 @@ func (l *loop) reconcile(ctx context.Context) {
 		p.Urgent = p.Urgent || isStructural(&changes) || l.servedObjectChanged(&next) || !slices.Equal(state.Rejected, l.state.Rejected)
 		p.Removal = p.Removal || removesOrModifies(&changes)
 		p.Health = p.Health || len(changes.Health) > 0
-		l.base, l.applied = base, &next
+		l.base, l.applied, frontends = base, &next, changes.Frontends
 		if all, distinct, changed := l.probes.update(&next); changed {
 			if l.role != replaced {
 				l.o.Checker.SetRateLimits(checkRateLimits(&next))
@@ -270,6 +280,7 @@ func (l *loop) reconcile(ctx context.Context) {
 	state.Config = l.applied
 	l.index.Describe(state)
 	l.state, l.healthDirty, l.observeDirty = state, false, false
+	l.announce(frontends)
 	if l.source == sourceHub {
 		l.since = time.Time{}
 		l.hintHealth()
@@ -406,6 +417,7 @@ func (l *loop) apply(ctx context.Context, next *lb.Config, changes lb.Changes, s
 			failed := *l.state
 			failed.ApplyError = err
 			l.state = &failed
+			l.announce(nil)
 			l.submit(report.Update{State: l.state, Lazy: true})
 		}
 		return false

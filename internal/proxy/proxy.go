@@ -71,8 +71,8 @@ type Checker interface {
 	Changed() <-chan struct{}
 }
 
-// Options configures a Proxy. Zone, Addresses, Probe, Names, StateDir, Explain and the callbacks
-// are optional.
+// Options configures a Proxy. Zone, Addresses, Probe, Names, Announcer, StateDir, Explain and the
+// callbacks are optional.
 type Options struct {
 	// Name of the Proxy object, unique among all proxies of the hub.
 	Name string
@@ -97,6 +97,8 @@ type Options struct {
 	Probe func(lb.Probe) error
 	// Names resolves DNS names. If it is nil, targets without an IP address receive no traffic.
 	Names Resolver
+	// Announcer is nil if the network routes the addresses to this host.
+	Announcer Announcer
 	// Explain returns a readable reason for a probe's failure, or "" if it is unknown.
 	Explain func(lb.Probe) string
 
@@ -188,7 +190,7 @@ func (p *Proxy) load(role role, unhealthy []lb.Probe) *loop {
 	}
 	r := report.New(report.Options{
 		Name: o.Name, Pool: o.Pool, Zone: o.Zone, Version: o.Version, Dataplane: o.Dataplane.Name(), Addresses: o.Addresses,
-		Hub: o.Hub, Explain: o.Explain, Names: o.Names, Logger: o.Logger, Metrics: o.Metrics.reporter, Jitter: o.env.Jitter, Go: o.env.Go,
+		Hub: o.Hub, Explain: o.Explain, Names: o.Names, Announcer: o.Announcer, Logger: o.Logger, Metrics: o.Metrics.reporter, Jitter: o.env.Jitter, Go: o.env.Go,
 	}, p.instanceID, p.inbox, p.self, writer)
 	l := p.newLoop(r, saved, role)
 	if role == coldStarted {

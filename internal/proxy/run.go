@@ -125,6 +125,7 @@ func (p *Proxy) runActive(ctx context.Context, l *loop, lock *os.File, loopDone 
 	}
 	w := &writers{r: l.reporter}
 	w.start(ctx)
+	stopAnnouncer := p.startAnnouncer()
 	var next *hotrestart.Listener
 	switch p.o.Dataplane.(type) {
 	case dataplane.HotRestarter, purger: // Other data planes have nothing to hand over or clean up.
@@ -140,6 +141,7 @@ func (p *Proxy) runActive(ctx context.Context, l *loop, lock *os.File, loopDone 
 		}
 		select {
 		case err := <-loopDone:
+			stopAnnouncer(ExitStopped)
 			w.stop()
 			unlock()
 			p.shutdownListener = next
@@ -156,6 +158,7 @@ func (p *Proxy) runActive(ctx context.Context, l *loop, lock *os.File, loopDone 
 			if request.Step == hotrestart.StepDecommission {
 				p.decommissioning = &decommissionRequest{conn: c, message: request, unlock: unlock}
 				p.decommission(ctx, p.decommissioning, l, w, next)
+				stopAnnouncer(ExitDecommissioned)
 				return nil
 			}
 			dp := p.o.Dataplane.(dataplane.HotRestarter)
@@ -177,6 +180,7 @@ func (p *Proxy) runActive(ctx context.Context, l *loop, lock *os.File, loopDone 
 			next.Close()
 			l.markReplaced()
 			release()
+			stopAnnouncer(ExitReplaced)
 			if p.o.OnReplaced != nil {
 				p.o.OnReplaced()
 			}

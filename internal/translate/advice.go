@@ -70,6 +70,10 @@ func TrafficFix(l *clusterv1.LoadBalancer, reason string) string {
 	case reason == clusterv1.ReasonForwardingBlocked:
 		return "The hub administrator must allow forwarded connections in the proxy host's firewall, for example with `iptables -I FORWARD -m connmark --mark 0x1b000000/0xff000000 -j ACCEPT`, " +
 			"or with `ct mark and 0xff000000 == 0x1b000000 accept` in the nftables forward chain."
+	case reason == clusterv1.ReasonNotAnnounced:
+		return "The hub administrator finds the fix with `kubectl fairlead explain proxy`."
+	case reason == clusterv1.ReasonDuplicateAddress:
+		return "Stop the previous load balancer if it still announces the address, or ask the hub administrator to remove the address from the other host or from the pool."
 	case reason == clusterv1.ReasonConnectionLimitReached:
 		return "Close idle connections, or ask the hub administrator to raise the connection quota or add proxy capacity."
 	case reason == clusterv1.ReasonNoReturnPath:

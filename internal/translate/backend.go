@@ -109,8 +109,6 @@ func (f *validator) validateProxyClass(class *v1alpha1.LoadBalancerClass) {
 	switch p := class.Spec.Proxy; {
 	case p == nil:
 		f.reject("spec", clusterv1.ReasonNotSupported, "the class has no backend; set spec.proxy, spec.service, spec.infrastructureTemplate or spec.hooksOnly")
-	case p.Placement != "" && p.Placement != v1alpha1.PlacementActiveActive:
-		f.reject("spec.proxy.placement", clusterv1.ReasonNotSupported, "placement %s is not supported yet; use ActiveActive", p.Placement)
 	case p.SourceIP != "" && p.SourceIP != v1alpha1.SourceIPPreserve && p.SourceIP != v1alpha1.SourceIPMasquerade:
 		f.degrade("spec.proxy.sourceIP", clusterv1.ReasonInvalid, "unknown value %q, so client IPs are masqueraded; use Preserve or Masquerade", p.SourceIP)
 	}

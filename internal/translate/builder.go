@@ -246,7 +246,7 @@ func (b *Builder) syncLoadBalancer(n *namespace, name string, d *delta) {
 		class := b.classes[l.object.Spec.ClassName]
 		if belongsToPool(l.object, class, b.opts.ProxyPool) {
 			problems := Validate(l.object, class, n.tenant)
-			in := inputs{object: l.object, class: class, zone: b.opts.Zone, maxDrain: maxDrainTimeout(n.tenant)}
+			in := inputs{object: l.object, class: class, proxy: &b.opts, maxDrain: maxDrainTimeout(n.tenant)}
 			if _, rejected := Rejection(problems); !rejected {
 				if s, err := Selector(l.object); err == nil {
 					chosen = n.selectionFor(s)

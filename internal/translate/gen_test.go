@@ -159,7 +159,7 @@ func drawClass(t *rapid.T) *v1alpha1.LoadBalancerClass {
 	case 0:
 		c.Spec.Service = &v1alpha1.ClassService{Type: "LoadBalancer"}
 	case 1:
-		c.Spec.Proxy = &v1alpha1.ClassProxy{Pool: "edge", Placement: v1alpha1.PlacementActiveStandby}
+		c.Spec.Proxy = &v1alpha1.ClassProxy{Pool: "edge", Announce: v1alpha1.AnnounceBGP}
 	case 2:
 		c.Spec.Proxy = &v1alpha1.ClassProxy{Pool: "other"}
 	default:

@@ -19,8 +19,7 @@ type inputs struct {
 	object  *clusterv1.LoadBalancer
 	class   *v1alpha1.LoadBalancerClass
 	sockets []allocatedSocket
-	// zone is the proxy's topology zone.
-	zone string
+	proxy   *Options
 	// maxDrain is the Tenant's limit on drain timeouts, or 0 for none.
 	maxDrain time.Duration
 	// selected describes the selected TargetGroups. It is nil if the LoadBalancer is rejected.
@@ -71,7 +70,7 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 	}
 	out.problems = append(slices.Clip(problems), f.problems...)
 
-	if l.Spec.TrafficDistribution == clusterv1.PreferSameZone && in.zone == "" {
+	if l.Spec.TrafficDistribution == clusterv1.PreferSameZone && in.proxy.Zone == "" {
 		own := &validator{object: f.object}
 		own.degrade("spec.trafficDistribution", clusterv1.ReasonNotSupported, "a proxy has no zone configured, so it sends traffic to all zones; ask the hub administrator to start the proxy with --zone")
 		out.rejected = own.problems
@@ -116,6 +115,13 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 
 func (in *inputs) frontend(p clusterv1.Port, g allocatedSocket, pool lb.PoolID, sources []netip.Prefix) *lb.Frontend {
 	l := in.object
+	var announce lb.AnnounceMode
+	if in.proxy.Announce && !g.onHost {
+		announce = AnnounceMode(in.class)
+	}
+	// Neighbors confirm an IPv6 address with unicast solicitations, which the host delivers only if
+	// it has the address.
+	needsAddress := announce != "" && in.proxy.BindsSockets || announce == lb.AnnounceLayer2 && g.socket.Address.Is6()
 	return &lb.Frontend{
 		ID: lb.FrontendID{
 			Tenant: lb.TenantID(l.Namespace), LoadBalancer: l.Name,
@@ -124,8 +130,20 @@ func (in *inputs) frontend(p clusterv1.Port, g allocatedSocket, pool lb.PoolID, 
 		Name: p.Name, Pool: pool, Class: in.class.Name, Sources: sources,
 		IdleTimeout:   firstDuration(0, l.Spec.IdleTimeout),
 		ProxyProtocol: portProxyProtocol(l, p),
-		AssignAddress: in.class.Spec.Proxy.AssignAddresses && !g.onHost,
+		AssignAddress: in.class.Spec.Proxy.AssignAddresses && !g.onHost || needsAddress,
+		Announce:      announce,
 	}
+}
+
+// AnnounceMode returns how proxies announce the addresses of a class, which may be nil.
+func AnnounceMode(class *v1alpha1.LoadBalancerClass) lb.AnnounceMode {
+	switch {
+	case class == nil || class.Spec.Proxy == nil || class.Spec.Proxy.Announce == v1alpha1.AnnounceNone:
+		return ""
+	case class.Spec.Proxy.Announce == v1alpha1.AnnounceBGP:
+		return lb.AnnounceBGP
+	}
+	return lb.AnnounceLayer2
 }
 
 // DrainTimeout returns how long connections to a draining target may stay open. Zero means no
@@ -159,7 +177,7 @@ func (in *inputs) pool(p clusterv1.Port, f family) *lb.Pool {
 		out.Hash = lb.HashClientIP
 	}
 	if l.Spec.TrafficDistribution == clusterv1.PreferSameZone {
-		out.Zone = in.zone
+		out.Zone = in.proxy.Zone
 	}
 	out.Check = effectiveCheck(protocol(p), out.Port, targetsAPIServers(l), validOrNil(l.Spec.HealthCheck), in.selected.check, validOrNil(defaultsOf(in.class).HealthCheck))
 	if out.Check.Kind != lb.CheckNone {

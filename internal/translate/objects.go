@@ -35,6 +35,9 @@ type Options struct {
 	HostTargetPorts []ipam.PortRange
 	// Zone is the proxy's topology zone. If it is empty, no zone is preferred.
 	Zone string
+	// Announce is true if the proxy announces addresses. BindsSockets is true if its data plane can
+	// serve only addresses that are assigned to the host.
+	Announce, BindsSockets bool
 	// Check returns the LoadBalancers and ports that the data plane does not support. It may be nil.
 	Check func(*lb.Snapshot) []lb.Problem
 	// LastGood is the last applied configuration. If Check rejects a frontend, the frontend keeps its

@@ -26,7 +26,7 @@ func validLoadBalancer() *clusterv1.LoadBalancer {
 func validClass() *v1alpha1.LoadBalancerClass {
 	return &v1alpha1.LoadBalancerClass{
 		ObjectMeta: metav1.ObjectMeta{Name: "edge"},
-		Spec:       v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: "edge", Placement: v1alpha1.PlacementActiveActive}},
+		Spec:       v1alpha1.LoadBalancerClassSpec{Proxy: &v1alpha1.ClassProxy{Pool: "edge"}},
 	}
 }
 
@@ -99,10 +99,9 @@ func TestValidate(t *testing.T) {
 			no := false
 			s.FailOpen, s.HealthCheck = &no, &clusterv1.HealthCheck{Type: "HTTP", Port: 32000}
 		}, reason: clusterv1.ReasonNotSupported, field: "spec.healthCheck", rejects: all},
-		"Service, idle":           {class: withServiceBackend, lb: func(s *spec) { s.IdleTimeout = duration(time.Hour) }, reason: clusterv1.ReasonNotSupported, field: "spec.idleTimeout", rejects: none},
-		"Service, drain":          {class: withServiceBackend, lb: func(s *spec) { s.DrainTimeout = duration(time.Hour) }, reason: clusterv1.ReasonNotSupported, field: "spec.drainTimeout", rejects: none},
-		"Service, pools":          {class: withServiceBackend, lb: func(s *spec) { s.AddressPools = []string{"public"} }, reason: clusterv1.ReasonNotSupported, field: "spec.addressPools", rejects: none},
-		"placement ActiveStandby": {class: func(c *lbc) *lbc { c.Spec.Proxy.Placement = "ActiveStandby"; return c }, reason: clusterv1.ReasonNotSupported, field: "spec.className", rejects: all},
+		"Service, idle":  {class: withServiceBackend, lb: func(s *spec) { s.IdleTimeout = duration(time.Hour) }, reason: clusterv1.ReasonNotSupported, field: "spec.idleTimeout", rejects: none},
+		"Service, drain": {class: withServiceBackend, lb: func(s *spec) { s.DrainTimeout = duration(time.Hour) }, reason: clusterv1.ReasonNotSupported, field: "spec.drainTimeout", rejects: none},
+		"Service, pools": {class: withServiceBackend, lb: func(s *spec) { s.AddressPools = []string{"public"} }, reason: clusterv1.ReasonNotSupported, field: "spec.addressPools", rejects: none},
 		"infrastructureRef": {lb: func(s *spec) {
 			s.ClassName, s.Ports = "", nil
 			s.InfrastructureRef = &clusterv1.ObjectReference{APIGroup: "infrastructure.cluster.x-k8s.io", Kind: "X", Name: "x"}

@@ -127,7 +127,7 @@ func invalidSpecs() []invalidSpec {
 		class(`{}`, "spec", "set exactly one of proxy, service, infrastructureTemplate and hooksOnly"),
 		class(`{proxy: {pool: edge}, service: {type: ClusterIP}}`, "spec", "set exactly one of"),
 		class(`{proxy: {}}`, "spec.proxy.pool", "Required"),
-		class(`{proxy: {pool: edge, placement: Some}}`, "spec.proxy.placement", `"ActiveActive", "ActiveStandby"`),
+		class(`{proxy: {pool: edge, announce: ARP}}`, "spec.proxy.announce", `"Layer2", "BGP", "None"`),
 		class(`{service: {type: NodePort}}`, "spec.service.type", `"LoadBalancer", "ClusterIP"`),
 		class(`{infrastructureTemplate: {kind: K}}`, "spec.infrastructureTemplate.name", "Required"),
 		class(`{hooksOnly: {}}`, "spec.hooksOnly.infrastructureRef", "Required"),

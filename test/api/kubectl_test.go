@@ -56,8 +56,8 @@ func testTables(t *testing.T, h *hub) {
 			NAME READY AGENT LOADBALANCERS ADDRESSES
 			full True  -     1             1`,
 		"fairlead.dev/v1alpha1/proxies": `
-			NAME   POOL PHASE   DATAPLANE FRONTENDS
-			edge-1 edge Serving builtin   312`,
+			NAME   POOL PHASE   DATAPLANE FRONTENDS ANNOUNCED BGP ANNOUNCEMENT
+			edge-1 edge Serving builtin   312       7         1/1 -`,
 		"fairlead.dev/v1alpha1/namespaces/%s/proxyreports": `
 			NAME   REJECTED          TARGETS
 			edge-1 PortNotPermitted Draining`,
@@ -130,7 +130,7 @@ func testShortNames(t *testing.T, h *hub) {
 	}
 	want := map[string]string{
 		"loadbalancers": "lb", "targetgroups": "tg", "loadbalancerclasses": "lbc", "addresspools": "pool",
-		"addresses": "addr", "proxies": "px", "proxyreports": "pxr", "tenants": "", "clusterendpoints": "cep",
+		"addresses": "addr", "proxies": "px", "proxyreports": "pxr", "proxypools": "", "tenants": "", "clusterendpoints": "cep",
 		"externalcontrolplanes": "xcp", "unmanagedclusters": "umc", "unmanagedclustertemplates": "umct",
 	}
 	for _, version := range []string{

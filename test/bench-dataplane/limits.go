@@ -33,28 +33,14 @@ func (b *bench) measureLimits(ctx context.Context) error {
 }
 
 func (t *traffic) compareLimits(ctx context.Context, name string) error {
-	with, without, m := name+withQuota, name+withoutLimits, workloads[0]
+	with, without := name+withQuota, name+withoutLimits
 	var before, after usage
 	if err := t.planes[with].call(ctx, "usage", false, &before); err != nil {
 		return err
 	}
-	order, results, failed := []string{with, without}, rounds{}, 0
-	for range limitRounds {
-		samples := map[string][]loadResult{}
-		for range limitSamples {
-			for _, variant := range order {
-				r, err := t.runLoad(ctx, variant, m, limitSample)
-				if err != nil {
-					return err
-				}
-				samples[variant], failed = append(samples[variant], r), failed+r.Failed
-			}
-			slices.Reverse(order)
-		}
-		for variant, s := range samples {
-			results[variant] = append(results[variant], summarize(m, s))
-		}
-		slices.Reverse(order)
+	x, failed, err := t.compare(ctx, with, without, workloads[0], limitRounds)
+	if err != nil {
+		return err
 	}
 	if err := t.planes[with].call(ctx, "usage", false, &after); err != nil {
 		return err
@@ -66,9 +52,32 @@ func (t *traffic) compareLimits(ctx context.Context, name string) error {
 		t.note("limits: CPU time that nftables spends counting", "%", 100*share, "of all CPUs; deducted from the ratio")
 		left -= share
 	}
-	x := intervalOf(ratios(results.values(with), results.values(without)))
 	t.atLeast("limits: new connections through "+name+", with relative to without", "", left*x.Median, 0.97,
 		fmt.Sprintf("median of %d interleaved rounds, %.1f%% confidence interval %.3f to %.3f", limitRounds, 100*x.Confidence, left*x.Low, left*x.High))
 	t.atMost("limits: failed requests through "+name, "", float64(failed), 0, "")
 	return nil
+}
+
+// compare measures two variants in n interleaved rounds. It returns the ratio of a to b, and the
+// number of failed requests.
+func (t *traffic) compare(ctx context.Context, a, b string, m workload, n int) (x interval, failed int, err error) {
+	order, results := []string{a, b}, rounds{}
+	for range n {
+		samples := map[string][]loadResult{}
+		for range limitSamples {
+			for _, variant := range order {
+				r, err := t.runLoad(ctx, variant, m, limitSample)
+				if err != nil {
+					return x, 0, err
+				}
+				samples[variant], failed = append(samples[variant], r), failed+r.Failed
+			}
+			slices.Reverse(order)
+		}
+		for variant, s := range samples {
+			results[variant] = append(results[variant], summarize(m, s))
+		}
+		slices.Reverse(order)
+	}
+	return intervalOf(ratios(results.values(a), results.values(b))), failed, nil
 }

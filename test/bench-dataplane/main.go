@@ -123,6 +123,7 @@ func run(ctx context.Context, o options) (err error) {
 		{"changes", fmt.Sprintf("measuring each configuration change %d times", o.repeats), b.measureChanges},
 		{"open", fmt.Sprintf("measuring a drain with %d open connections", o.hold), b.measureOpen},
 		{"limits", "measuring the cost of the connection limits", b.measureLimits},
+		{"relay", "measuring the cost of the relay rules", b.measureRelay},
 	} {
 		if !slices.Contains(only, part.name) {
 			continue

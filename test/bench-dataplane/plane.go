@@ -34,7 +34,7 @@ const (
 func newDataplane(name string) (dataplane.Dataplane, error) {
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	metrics := prometheus.NewRegistry()
-	name, disable := strings.CutSuffix(strings.TrimSuffix(name, withQuota), withoutLimits)
+	name, disable := strings.CutSuffix(strings.TrimSuffix(strings.TrimSuffix(name, withRelay), withQuota), withoutLimits)
 	switch name {
 	case nftablesPlane:
 		return nftables.New(nftables.Options{Logger: log, Registerer: metrics, DisableLimits: disable})

@@ -168,6 +168,9 @@ func (t *traffic) startVariant(ctx context.Context, net *network, lb *balancer, 
 	if err == nil && strings.HasPrefix(lb.Name(), nftablesPlane) {
 		err = lb.setSysctls(conntrackSysctls)
 	}
+	if err == nil && strings.HasSuffix(lb.Name(), withRelay) {
+		err = lb.installRelay(t.frontends)
+	}
 	if err != nil {
 		p.stop()
 		return nil, err

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	addressRange = "10.78.0.0/24"
+	addressRange = "10.77.0.200-10.77.0.250"
 	excludeLabel = "node.kubernetes.io/exclude-from-external-load-balancers"
 	timeout      = 3 * time.Minute
 )
@@ -70,7 +70,7 @@ func install(p cluster.Provider) (c [2]*cluster.Cluster, err error) {
 	}
 	node := c[0].Nodes[0]
 	args := []string{"env", "KUBECONFIG=" + c[0].Kubeconfig + ":" + c[1].Kubeconfig, "RANGE=" + addressRange,
-		"NODE=" + node.Name(), "NODE_IP=" + node.IP().String(), "ECHO_IMAGE=" + cluster.EchoImage,
+		"NODE=" + node.Name(), "ECHO_IMAGE=" + cluster.EchoImage,
 		fmt.Sprintf("TARGET_CIDRS=%s,%s,%s", netip.PrefixFrom(node.IP(), 24).Masked(), c[0].PodCIDR, c[1].PodCIDR),
 		"bash", "test/cluster/testdata/install.sh"}
 	_, err = cluster.Run(ctx, client, "", append(args, node.Command(ctx).Args...)...)

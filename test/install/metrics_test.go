@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"fairlead.dev/fairlead/internal/announce"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/builtin"
 	"fairlead.dev/fairlead/internal/dataplane/nftables"
@@ -109,6 +110,7 @@ func registeredMetrics(t *testing.T) map[string]metric {
 	log, all := slog.New(slog.DiscardHandler), map[string]metric{}
 	loadbalancer.NewMetrics(registrar{"manager", all})
 	proxy.NewMetrics(registrar{"proxy", all})
+	announce.NewMetrics(registrar{"proxy", all})
 	registrar{"proxy", all}.MustRegister(dataplane.NewUsageCollector(nil))
 	checker := health.New(health.Options{Logger: log, Registerer: registrar{"proxy", all}})
 	checker.Close()

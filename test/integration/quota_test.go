@@ -65,11 +65,4 @@ func testPoolOverlap(h *hub) {
 	class.Spec.AddressPools = []string{h.name, "nonesuch"}
 	h.Create(h.t, class)
 	kubetest.Wait(h.t, h.API, class, "Accepted", func(c *v1alpha1.LoadBalancerClass) error { return checkCondition(c.Status.Conditions, "Accepted=True") })
-	one := h.newClass()
-	one.Name += "-one"
-	one.Spec.Proxy.Placement = v1alpha1.PlacementActiveStandby
-	h.Create(h.t, one)
-	kubetest.Wait(h.t, h.API, one, "refused", func(c *v1alpha1.LoadBalancerClass) error {
-		return checkCondition(c.Status.Conditions, "Accepted=False/NotSupported")
-	})
 }

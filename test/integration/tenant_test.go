@@ -235,7 +235,7 @@ func testNamespaceConflict(h *hub) {
 	if owners := binding.OwnerReferences; !tn.InEffect() || len(owners) != 1 || owners[0].UID != tn.UID {
 		h.t.Errorf("got state %q and owners %v, want a Tenant that is in effect and owns its RoleBinding", tn.Status.NamespaceState, owners)
 	}
-	h.update(tn, func(client.Object) { tn.Spec.TargetCIDRs = []string{"172.29.0.0/16"} })
+	h.update(tn, func(client.Object) { tn.Spec.TargetCIDRs = []string{"172.29.7.4/31"} })
 	h.Create(h.t, h.newPool("172.29.7.4/30"))
 	kubetest.Wait(h.t, h.API, tn, "overlap reported", func(t *v1alpha1.Tenant) error {
 		return checkCondition(t.Status.Conditions, "Degraded=True/TargetCIDRsOverlapPool")

@@ -129,6 +129,12 @@ const (
 	// targets; route the targets' replies through the proxy, or set the class's sourceIP to
 	// Masquerade.
 	ReasonNoReturnPath = "NoReturnPath"
+	// ReasonNotAnnounced: no proxy announces the address, so clients cannot reach it; see the
+	// Announcing condition of the Proxies.
+	ReasonNotAnnounced = "NotAnnounced"
+	// ReasonDuplicateAddress: another host on the network answers for the address; remove the address
+	// from that host, or from the AddressPool.
+	ReasonDuplicateAddress = "DuplicateAddress"
 	// ReasonConnectionLimitReached: a proxy refuses new connections because the tenant is at its
 	// connection limit; close connections, or ask the hub administrator to raise the limit.
 	ReasonConnectionLimitReached = "ConnectionLimitReached"
@@ -230,7 +236,8 @@ const (
 // although the LoadBalancer is programmed.
 func IsTrafficFailure(reason string) bool {
 	switch reason {
-	case ReasonNoTargets, ReasonNoHealthyTargets, ReasonTargetsUnreachable, ReasonForwardingBlocked, ReasonNoReturnPath, ReasonConnectionLimitReached, ReasonAllClientsBlocked:
+	case ReasonNoTargets, ReasonNoHealthyTargets, ReasonTargetsUnreachable, ReasonForwardingBlocked, ReasonNoReturnPath, ReasonConnectionLimitReached, ReasonAllClientsBlocked,
+		ReasonNotAnnounced, ReasonDuplicateAddress:
 		return true
 	}
 	return false

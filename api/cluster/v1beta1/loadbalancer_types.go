@@ -523,6 +523,11 @@ type LoadBalancerStatus struct {
 	// +kubebuilder:validation:MaxItems=8
 	// +listType=atomic
 	Addresses []LoadBalancerAddress `json:"addresses,omitempty"`
+	// announcedBy names the proxy that answers ARP or NDP requests for each address, separated by
+	// commas. It follows a failover with a delay.
+	// +optional
+	// +kubebuilder:validation:MaxLength=512
+	AnnouncedBy string `json:"announcedBy,omitempty"`
 	// ports reports the state of each port.
 	// +optional
 	// +kubebuilder:validation:MaxItems=1000
@@ -576,6 +581,7 @@ type LoadBalancerStatus struct {
 // +kubebuilder:printcolumn:name="Class",type=string,JSONPath=`.spec.className`
 // +kubebuilder:printcolumn:name="Targets",type=string,JSONPath=`.status.targetSummary`
 // +kubebuilder:printcolumn:name="Reason",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].reason`
+// +kubebuilder:printcolumn:name="Announced-By",type=string,JSONPath=`.status.announcedBy`,priority=1
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 // +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 63",message="metadata.name must be at most 63 characters because it is used as a label value"
 type LoadBalancer struct {

@@ -71,7 +71,8 @@ type AllowedConsumers struct {
 // +kubebuilder:validation:XValidation:rule="has(self.proxyHosts) || (has(self.granularity) ? self.granularity : 'Address') == (has(oldSelf.granularity) ? oldSelf.granularity : 'Address')",message="granularity is immutable: create another pool"
 type AddressPoolSpec struct {
 	// ranges lists CIDRs or ranges such as 192.0.2.10-192.0.2.20. In a CIDR other than a /32,
-	// addresses that end in .0 or .255 are allocated only on request.
+	// addresses that end in .0 or .255 are allocated only on request, as is the first address of an
+	// IPv6 subnet.
 	// +optional
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=64

@@ -16,6 +16,9 @@ const (
 	// ConditionHubChanged is true while a proxy keeps its last configuration because the hub may have
 	// been restored or replaced. The objects in such a hub may be outdated.
 	ConditionHubChanged = "HubChanged"
+	// ConditionAnnouncing is true if nothing prevents a proxy from announcing addresses and from
+	// failing over.
+	ConditionAnnouncing = "Announcing"
 )
 
 // Reasons in addition to those in api/cluster/v1beta1. These comments are shown to users by
@@ -66,4 +69,20 @@ const (
 	// day; recreate the LoadBalancer, or set the Address's fairlead.dev/retain-until annotation to an
 	// earlier time.
 	ReasonHolderMissing = "HolderMissing"
+	// ReasonProxyDraining: the proxy hands its addresses to other proxies because spec.draining is
+	// set; run kubectl fairlead drain proxy --undo after the maintenance.
+	ReasonProxyDraining = "ProxyDraining"
+	// ReasonNoInterface: no network interface of the proxy's host can announce an address; use
+	// addresses from the host's subnet, set the ProxyPool's spec.interfaces, or change the class's
+	// spec.proxy.announce.
+	ReasonNoInterface = "NoInterface"
+	// ReasonHeartbeatsMissing: another proxy's host is up but its heartbeats do not arrive; start that
+	// proxy, or allow the heartbeat UDP port between the hosts.
+	ReasonHeartbeatsMissing = "HeartbeatsMissing"
+	// ReasonBGPSessionDown: a BGP session is not established; compare the password and AS numbers in
+	// the ProxyPool with the router's configuration.
+	ReasonBGPSessionDown = "BGPSessionDown"
+	// ReasonAnnouncementFailed: the proxy cannot set up announcement on its host; see the message, and
+	// check that the proxy has CAP_NET_ADMIN and CAP_NET_RAW.
+	ReasonAnnouncementFailed = "AnnouncementFailed"
 )

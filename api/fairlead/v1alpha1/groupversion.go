@@ -18,6 +18,7 @@ func AddToScheme(s *runtime.Scheme) error {
 		&Address{}, &AddressList{},
 		&Tenant{}, &TenantList{},
 		&Proxy{}, &ProxyList{},
+		&ProxyPool{}, &ProxyPoolList{},
 		&ProxyReport{}, &ProxyReportList{},
 	)
 	metav1.AddToGroupVersion(s, GroupVersion)

@@ -5,14 +5,18 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Placement selects which proxies in a pool serve an address.
+// AnnounceMode selects how proxies attract the traffic for an address.
 //
-// +kubebuilder:validation:Enum=ActiveActive;ActiveStandby
-type Placement string
+// +kubebuilder:validation:Enum=Layer2;BGP;None
+type AnnounceMode string
 
 const (
-	PlacementActiveActive  Placement = "ActiveActive"
-	PlacementActiveStandby Placement = "ActiveStandby"
+	// AnnounceLayer2 makes one proxy answer ARP and NDP requests for each address.
+	AnnounceLayer2 AnnounceMode = "Layer2"
+	// AnnounceBGP makes every proxy advertise each address to the routers of its ProxyPool.
+	AnnounceBGP AnnounceMode = "BGP"
+	// AnnounceNone leaves it to the administrator to route the addresses to the proxies.
+	AnnounceNone AnnounceMode = "None"
 )
 
 // SourceIPMode selects the source address that targets see.
@@ -34,13 +38,14 @@ type ClassProxy struct {
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=63
 	Pool string `json:"pool"`
-	// placement selects whether all proxies in the pool serve an address (ActiveActive) or only one
-	// (ActiveStandby). Defaults to ActiveActive.
+	// announce selects how clients find the proxies: through ARP and NDP (Layer2), through routes
+	// that the proxies advertise (BGP), or through routes that you configure (None). The proxy hosts'
+	// own addresses are never announced. Defaults to Layer2.
 	// +optional
-	Placement Placement `json:"placement,omitempty"`
-	// assignAddresses makes a proxy add each load balancer IP address to a network interface of its
-	// host while it serves that address. Defaults to false, which leaves the host's IP addresses
-	// unchanged.
+	Announce AnnounceMode `json:"announce,omitempty"`
+	// assignAddresses makes a proxy add each load balancer IP address to its host's loopback
+	// interface while it serves that address. By default, a proxy adds only the addresses that it
+	// needs in order to announce them.
 	// +optional
 	AssignAddresses bool `json:"assignAddresses,omitempty"`
 	// sourceIP selects whether targets see the client's address (Preserve) or the proxy's

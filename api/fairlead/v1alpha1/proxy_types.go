@@ -37,6 +37,10 @@ type ProxySpec struct {
 	// the proxy as down by setting spec.fenced.
 	// +optional
 	MachineRef *MachineReference `json:"machineRef,omitempty"`
+	// draining moves the proxy's addresses to the other proxies of its pool, for host maintenance.
+	// Open connections continue.
+	// +optional
+	Draining bool `json:"draining,omitempty"`
 	// fenced declares that the proxy is down or must stop serving. It is set by an operator, or by
 	// the manager when the proxy's Machine no longer exists.
 	// +optional
@@ -124,6 +128,8 @@ type ProxyStatus struct {
 	// frontends is the number of frontends (address, protocol and port) that the proxy serves.
 	// +optional
 	Frontends int32 `json:"frontends"`
+	// +optional
+	Announcement *ProxyAnnouncement `json:"announcement,omitempty"`
 	// conditions describe the current state of the object.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
@@ -139,10 +145,14 @@ type ProxyStatus struct {
 // +kubebuilder:subresource:status
 // +kubebuilder:storageversion
 // +kubebuilder:resource:path=proxies,scope=Cluster,shortName=px,categories=fairlead
+// +kubebuilder:selectablefield:JSONPath=`.spec.pool`
 // +kubebuilder:printcolumn:name="Pool",type=string,JSONPath=`.spec.pool`
 // +kubebuilder:printcolumn:name="Phase",type=string,JSONPath=`.status.phase`
 // +kubebuilder:printcolumn:name="Dataplane",type=string,JSONPath=`.status.dataplane`
 // +kubebuilder:printcolumn:name="Frontends",type=integer,JSONPath=`.status.frontends`
+// +kubebuilder:printcolumn:name="Announced",type=integer,JSONPath=`.status.announcement.addresses`
+// +kubebuilder:printcolumn:name="BGP",type=string,JSONPath=`.status.announcement.bgpSummary`
+// +kubebuilder:printcolumn:name="Announcement",type=string,JSONPath=`.status.conditions[?(@.type=="Announcing")].reason`
 // +kubebuilder:printcolumn:name="Version",type=string,JSONPath=`.status.version`,priority=1
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 // +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 63",message="metadata.name must be at most 63 characters"

@@ -9,7 +9,7 @@ rules:
   resources: [loadbalancers]
   verbs: [get, list, watch]
 - apiGroups: [fairlead.dev]
-  resources: [targetgroups, addresses, loadbalancerclasses, tenants]
+  resources: [targetgroups, addresses, loadbalancerclasses, tenants, proxypools]
   verbs: [get, list, watch]
 # Register the Proxy and update its status.
 - apiGroups: [fairlead.dev]
@@ -36,6 +36,11 @@ rules:
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   verbs: [get, create, update, patch]
+# Read the BGP passwords.
+- apiGroups: [""]
+  resources: [secrets]
+  verbs: [get]
+  resourceNames: [fairlead-bgp]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -59,7 +59,8 @@ type Options struct {
 // Backend implements LoadBalancers with proxies.
 type Backend struct {
 	Options
-	hosts hosts
+	hosts         hosts
+	announcements announcements
 	// pending tracks LoadBalancers that are not Programmed yet. joining tracks Programmed
 	// LoadBalancers that use the proxy hosts' own addresses and cannot publish a new host's address
 	// until its proxy serves them.
@@ -75,7 +76,7 @@ var (
 
 // New returns a Backend that is subscribed to proxy changes.
 func New(o Options) *Backend {
-	b := &Backend{Options: o, pending: newPending(), joining: newPending()}
+	b := &Backend{Options: o, pending: newPending(), joining: newPending(), announcements: announcements{byPool: map[string][]ack.Subnet{}}}
 	b.deferrer = throttle.NewDeferrer(func(ref ipam.Ref) string { return ref.Namespace }, b.enqueue)
 	o.Tracker.Subscribe(b.proxiesChanged)
 	return b
@@ -88,6 +89,7 @@ func (b *Backend) proxiesChanged(c proxytracker.Change) {
 		b.syncHosts()
 	}
 	for pool := range c.Pools {
+		b.syncAnnouncers(pool)
 		for _, waits := range []*pending{b.pending, b.joining} {
 			for _, ref := range waits.changed(pool, b.Tracker.Pool(pool)) {
 				b.enqueue(ref)
@@ -138,7 +140,7 @@ func (b *Backend) Ensure(ctx context.Context, req *backend.Request) (backend.Sta
 		}
 	}
 	s := f.status()
-	s.RequeueAfter = requeue
+	s.RequeueAfter, s.AnnouncedBy = requeue, b.announcedBy(&f)
 	// Never postpone the status write if allocation failed, because the user may need to act.
 	s.Postpone = func() bool { return len(f.allocation.Entries) > 0 && b.deferrer.ShouldDefer(ref) }
 	s.Written = func() {

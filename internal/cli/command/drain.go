@@ -27,12 +27,12 @@ Exit codes:
 func newDrainCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "drain",
-		Short: "Drain connections from a Node or target",
+		Short: "Drain connections from a Node, target or proxy",
 		Long:  "Stop sending new connections to a Node or target, and wait for open connections to close.\n" + drainLong,
 		Args:  cobra.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	c.AddCommand(newDrainNodeCommand(), newDrainTargetCommand())
+	c.AddCommand(newDrainNodeCommand(), newDrainProxyCommand(), newDrainTargetCommand())
 	return withUsageExitCode(c)
 }
 

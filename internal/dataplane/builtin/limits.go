@@ -119,6 +119,14 @@ func (d *Dataplane) Usage() map[lb.TenantID]dataplane.Usage {
 	return out
 }
 
+// CountConnections implements dataplane.ConnectionCounter. It includes UDP flows until they expire.
+func (d *Dataplane) CountConnections() (n int64, err error) {
+	for _, u := range d.Usage() {
+		n += int64(u.Open)
+	}
+	return n, nil
+}
+
 // openWithinLimit opens a listener and charges it to a tenant until it is closed.
 func (d *Dataplane) openWithinLimit(l *listener, id lb.TenantID) error {
 	if !d.limiter.acquire(id, listenerCost()) {

@@ -56,7 +56,7 @@ func problem(id lb.FrontendID, field, reason, message string) lb.Problem {
 	return lb.Problem{
 		Object: lb.ObjectRef{
 			Kind: lb.KindLoadBalancer, Namespace: string(id.Tenant), Name: id.LoadBalancer,
-			Port: id.Port, Protocol: id.Protocol,
+			Port: id.Port, Protocol: id.Protocol, Address: id.Address,
 		},
 		Field: field, Reason: reason, Message: message,
 	}

@@ -56,6 +56,17 @@ func (d *Dataplane) Usage() map[lb.TenantID]dataplane.Usage {
 	return nil
 }
 
+// CountConnections implements dataplane.ConnectionCounter. It omits UDP flows, which continue on
+// another proxy.
+func (d *Dataplane) CountConnections() (n int64, err error) {
+	err = dumpFlows(d.counts, markBase, markMask, func(f *flow) {
+		if f.protocol != unix.IPPROTO_UDP && !f.isClosed() {
+			n++
+		}
+	})
+	return n, err
+}
+
 func (d *Dataplane) enforceLimits() {
 	if d.o.DisableLimits {
 		return

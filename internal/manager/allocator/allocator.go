@@ -243,6 +243,13 @@ func (k *Allocator) HostPortHolders(proxyPool string) []ipam.Ref {
 	return k.allocations.HostPortHolders(proxyPool)
 }
 
+// HoldersIn returns the LoadBalancers that have an address that a proxy pool serves.
+func (k *Allocator) HoldersIn(proxyPool string) []ipam.Ref {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.allocations.HoldersIn(proxyPool)
+}
+
 // ProxiesChanged retries the queued requests if any of them is waiting for proxies. Call it when a
 // proxy's status changes.
 func (k *Allocator) ProxiesChanged() {

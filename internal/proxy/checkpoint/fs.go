@@ -51,8 +51,8 @@ func (OS) SyncDir(dir string) error {
 	return d.Sync()
 }
 
-// replaceFile atomically replaces the contents of a file.
-func replaceFile(disk FS, path string, data []byte, durable Durability) error {
+// ReplaceFile atomically replaces the contents of a file.
+func ReplaceFile(disk FS, path string, data []byte, durable Durability) error {
 	out, err := disk.OpenFile(path+".new", os.O_CREATE|os.O_WRONLY|os.O_TRUNC)
 	if err != nil {
 		return err

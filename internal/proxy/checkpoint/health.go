@@ -31,7 +31,7 @@ func (f *Writer) SaveHealth(h lb.Health) error {
 	path := HealthPath(filepath.Dir(f.path), f.header.Proxy)
 	b, err := json.Marshal(probes)
 	if err == nil {
-		err = replaceFile(f.disk, path, b, Buffered)
+		err = ReplaceFile(f.disk, path, b, Buffered)
 	}
 	if errors.Is(err, fs.ErrNotExist) && len(probes) == 0 {
 		return nil // The state directory does not exist yet, and there is nothing to save.

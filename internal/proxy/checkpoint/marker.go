@@ -96,7 +96,7 @@ func padded(text []byte) []byte {
 }
 
 func (f *Writer) createMarker() error {
-	return replaceFile(f.disk, MarkerPath(filepath.Dir(f.path), f.header.Proxy), padded(nil), Synced)
+	return ReplaceFile(f.disk, MarkerPath(filepath.Dir(f.path), f.header.Proxy), padded(nil), Synced)
 }
 
 func (f *Writer) removeMarker() error {

@@ -47,9 +47,11 @@ type Options struct {
 	// Explain returns why a probe fails. It may be nil.
 	Explain func(lb.Probe) string
 	// Names provides DNS lookup errors. It is nil if the proxy does not resolve DNS names.
-	Names   NameErrors
-	Logger  *slog.Logger
-	Metrics *Metrics
+	Names NameErrors
+	// Announcer adds the state of address announcement to a status. It may be nil.
+	Announcer interface{ Describe(*v1alpha1.ProxyStatus) }
+	Logger    *slog.Logger
+	Metrics   *Metrics
 	// Jitter randomizes delays, like backoff.Jitter.
 	Jitter func(d time.Duration, low, high float64) time.Duration
 	// Go starts the write of one ProxyReport, normally in a new goroutine.

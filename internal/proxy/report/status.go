@@ -126,6 +126,7 @@ func (r *Reporter) register(ctx context.Context) error {
 	r.status.seq = max(r.status.seq, px.Status.Sequence) + 1
 	px.Status = v1alpha1.ProxyStatus{
 		InstanceID: r.instanceID, Sequence: r.status.seq, HubUID: uid, Version: truncate(r.o.Version, 63), Dataplane: r.o.Dataplane, Phase: v1alpha1.ProxyStarting,
+		Announcement: r.lastAnnouncement(px),
 	}
 	px.Status.Epoch, px.Status.ResyncedEpoch = r.epoch(), r.inbox.Identity().ResyncedEpoch
 	setReady(&px.Status, metav1.ConditionFalse, ReasonStarting, "the proxy is loading its configuration from the hub")
@@ -145,6 +146,15 @@ func (r *Reporter) register(ctx context.Context) error {
 	r.self.SetRegistered(r.generation, px)
 	r.log.Info("registered with the hub", "proxy", r.o.Name, "hub", uid, "sequence", px.Status.Sequence)
 	return nil
+}
+
+// lastAnnouncement returns what px says about announcement. It stays in the status during a restart,
+// because the other proxies would otherwise forget this one.
+func (r *Reporter) lastAnnouncement(px *v1alpha1.Proxy) *v1alpha1.ProxyAnnouncement {
+	if r.o.Announcer == nil {
+		return nil
+	}
+	return px.Status.Announcement
 }
 
 func (o *Options) matchesSpec(px *v1alpha1.Proxy) bool {
@@ -314,7 +324,11 @@ func (r *Reporter) desiredStatus() v1alpha1.ProxyStatus {
 		ReportResourceVersion:   r.reports.version,
 		UnconfirmedNamespaces:   r.reports.unconfirmedNamespaces(r.frozenNamespaces()),
 		Frontends:               int32(r.state.frontends()),
+		Announcement:            r.lastAnnouncement(r.status.object),
 		Conditions:              slices.Clone(r.status.object.Status.Conditions),
+	}
+	if r.o.Announcer != nil {
+		r.o.Announcer.Describe(&st)
 	}
 	if r.state.Generation != r.generation {
 		st.AppliedResourceVersions = nil // The versions are from before the hub was restored or replaced.

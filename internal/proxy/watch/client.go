@@ -29,6 +29,7 @@ type Client struct {
 	fairlead           rest.Interface
 	groups             map[schema.GroupVersion]rest.Interface
 	watchErrors        func(resource string, err error)
+	mirrors            []*Mirror
 }
 
 // NewClient returns a Client for the named proxy. scheme must include the Kubernetes and Fairlead

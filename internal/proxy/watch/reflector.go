@@ -50,6 +50,9 @@ func (c *Client) Watch(ctx context.Context, in *Inbox, self *Self) {
 	named := "metadata.name=" + c.name
 	each(v1alpha1.GroupVersion, "proxies", named, &v1alpha1.Proxy{}, &v1alpha1.ProxyList{}, self.ProxyStore, func() { in.Opened(SelfProxy) }, func() { in.Lost(SelfProxy) })
 	each(v1alpha1.GroupVersion, "proxyreports", named, &v1alpha1.ProxyReport{}, &v1alpha1.ProxyReportList{}, func(generation int) cache.ReflectorStore { return reportStore{self, generation} }, func() {}, func() {})
+	for _, m := range c.mirrors {
+		each(v1alpha1.GroupVersion, m.resource, m.fields, m.object, m.list, m.newStore, func() {}, func() {})
+	}
 	all.Wait()
 }
 

@@ -46,7 +46,6 @@ hub -n fairlead-proxies create serviceaccount "$NODE"
 hub_kubeconfig fairlead-proxies "$NODE" | "$@" install -Dm600 /dev/stdin /etc/fairlead/hub.kubeconfig
 hub label node "$NODE" fairlead.dev/pool=edge
 deploy hub config/proxy
-ip route add "$RANGE" via "$NODE_IP"
 
 for c in hub tenant; do
   hub apply -f - <<END

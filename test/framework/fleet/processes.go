@@ -128,6 +128,7 @@ func (f *Fleet) startProxy(ctx context.Context, number int, bindAddress func(net
 		flags = append(flags, "--address="+hostAddress.String())
 	}
 	p, err := f.start(name, proxyHost+number, c, append([]string{"proxy",
+		"--announce=false", // The test network routes the addresses.
 		"--name=" + name,
 		"--pool=" + ProxyPool,
 		"--dataplane=" + cmp.Or(f.options.Dataplane, builtin),

@@ -43,7 +43,7 @@ func Convert(p *v1alpha1.AddressPool) ipam.Pool {
 			continue
 		}
 		out.Ranges = append(out.Ranges, r)
-		if strings.Contains(s, "/") && r.First.Is4() && r.First != r.Last {
+		if strings.Contains(s, "/") && r.First != r.Last {
 			out.Subnets = append(out.Subnets, r)
 		}
 	}

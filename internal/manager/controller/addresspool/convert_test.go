@@ -10,7 +10,7 @@ import (
 )
 
 func TestCIDRsSkipZeroAnd255(t *testing.T) {
-	for text, want := range map[string]int64{"10.0.0.0/23": 508, "10.0.0.252/30": 3, "10.0.0.8/30": 4, "10.0.0.0/32": 1, "10.0.0.255-10.0.1.0": 2, "fd00::/126": 4} {
+	for text, want := range map[string]int64{"10.0.0.0/23": 508, "fd00::100/126": 4, "10.0.0.252/30": 3, "10.0.0.8/30": 4, "10.0.0.0/32": 1, "10.0.0.255-10.0.1.0": 2, "fd00::/126": 3} {
 		for _, unit := range []v1alpha1.Granularity{v1alpha1.GranularityAddress, v1alpha1.GranularityPort} {
 			l := ipam.New()
 			l.SetPools([]ipam.Pool{Convert(&v1alpha1.AddressPool{ObjectMeta: metav1.ObjectMeta{Name: "p"}, Spec: v1alpha1.AddressPoolSpec{Ranges: []string{text}, Granularity: unit}})})

@@ -188,7 +188,8 @@ func (r *Reconciler) recordClaim(ctx context.Context, t *v1alpha1.Tenant, namesp
 	return err
 }
 
-// overlappingPools returns the sorted names of the AddressPools that overlap the Tenant's targetCIDRs.
+// overlappingPools returns the sorted names of the AddressPools that overlap the start of one
+// of the Tenant's targetCIDRs. A pool further inside the Nodes' subnet is normal in layer 2 mode.
 func (r *Reconciler) overlappingPools(ctx context.Context, t *v1alpha1.Tenant) ([]string, error) {
 	pools := &v1alpha1.AddressPoolList{}
 	if err := r.Client.List(ctx, pools, client.UnsafeDisableDeepCopy); err != nil {
@@ -198,7 +199,7 @@ func (r *Reconciler) overlappingPools(ctx context.Context, t *v1alpha1.Tenant) (
 		pool, err := ipam.ParseRange(s)
 		return err == nil && slices.ContainsFunc(t.Spec.TargetCIDRs, func(cidr string) bool {
 			targets, err := ipam.ParseRange(cidr)
-			return err == nil && (pool.Contains(targets.First) || targets.Contains(pool.First))
+			return err == nil && pool.Contains(targets.First)
 		})
 	}
 	var out []string

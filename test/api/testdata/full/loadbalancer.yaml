@@ -35,6 +35,7 @@ spec:
   drainTimeout: 5m0s
   idleTimeout: 1h0m0s
 status:
+  announcedBy: edge-1
   addresses: [{type: IP, value: 192.0.2.9, family: IPv4, pool: public}]
   ports: [{port: 443, protocol: TCP, error: NotSupported, message: because}]
   targetKind: Machine.cluster.x-k8s.io

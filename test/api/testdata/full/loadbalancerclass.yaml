@@ -2,7 +2,7 @@ apiVersion: fairlead.dev/v1alpha1
 kind: LoadBalancerClass
 metadata: {name: full-proxy}
 spec:
-  proxy: {pool: edge, placement: ActiveActive, assignAddresses: true, sourceIP: Preserve, targetRanges: [{namespaces: [team], cidrs: [10.1.0.0/16]}]}
+  proxy: {pool: edge, announce: BGP, assignAddresses: true, sourceIP: Preserve, targetRanges: [{namespaces: [team], cidrs: [10.1.0.0/16]}]}
   addressPools: [public]
   defaults:
     drainTimeout: 5m0s

@@ -6,6 +6,7 @@ spec:
   zone: eu-1a
   addresses: [192.0.2.20]
   machineRef: {namespace: default, name: m}
+  draining: true
   fenced: {by: admin, reason: host failure}
 status:
   instanceID: b
@@ -20,4 +21,11 @@ status:
   reportResourceVersion: "88130"
   unconfirmedNamespaces: [prod-eu]
   frontends: 312
+  announcement:
+    addresses: 7
+    publicKey: AAAA
+    subnets: [{address: 192.0.2.20/24, interface: eth0, mac: "02:00:00:00:00:01", fallback: true, announcers: [edge-1]}]
+    bgpSessions: [{peer: 192.0.2.1, established: true}]
+    bgpSummary: 1/1
+    openConnections: 3
   conditions: [{type: Ready, status: "True", reason: Ready, message: m, lastTransitionTime: "2026-01-02T03:04:05Z", observedGeneration: 1}]

@@ -1,0 +1,214 @@
+package v1alpha1
+
+import (
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// BGPSecret is the name of the Secret in the system namespace that every proxy may read.
+const BGPSecret = "fairlead-bgp"
+
+// Heartbeat configures the UDP packets with which the proxies on a subnet monitor each other.
+type Heartbeat struct {
+	// interval is the time between heartbeats. A host that is silent for three intervals loses its
+	// addresses. Defaults to 100ms.
+	// +optional
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('10ms') && duration(self) <= duration('2s')",message="interval must be a duration between 10ms and 2s"
+	// +kubebuilder:validation:Type=string
+	// +kubebuilder:validation:MaxLength=32
+	Interval *metav1.Duration `json:"interval,omitempty"`
+	// port is the UDP port of the heartbeats. Defaults to 7980.
+	// +optional
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=65535
+	Port int32 `json:"port,omitempty"`
+}
+
+// SecretKeyReference selects a key of a Secret in the fairlead-system namespace.
+type SecretKeyReference struct {
+	// name is the name of the Secret. Proxies may read only fairlead-bgp unless you grant more.
+	// +kubebuilder:validation:MinLength=1
+	// +kubebuilder:validation:MaxLength=253
+	Name string `json:"name"`
+	// key is the key in the Secret's data.
+	// +kubebuilder:validation:MinLength=1
+	// +kubebuilder:validation:MaxLength=253
+	Key string `json:"key"`
+}
+
+// BFD configures single-hop Bidirectional Forwarding Detection (RFC 5881). A session fails after
+// three missed packets.
+type BFD struct {
+	// interval is the time between BFD packets. Defaults to 300ms.
+	// +optional
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('10ms') && duration(self) <= duration('10s')",message="interval must be a duration between 10ms and 10s"
+	// +kubebuilder:validation:Type=string
+	// +kubebuilder:validation:MaxLength=32
+	Interval *metav1.Duration `json:"interval,omitempty"`
+}
+
+// BGPPeer is a router to which proxies advertise addresses.
+//
+// +kubebuilder:validation:XValidation:rule="!has(self.bfd) || !has(self.restartTime)",message="set only one of bfd and restartTime: BFD removes the routes that graceful restart would keep"
+// +kubebuilder:validation:XValidation:rule="!has(self.bfd) || !has(self.multihop) || !self.multihop",message="bfd cannot be used with multihop"
+type BGPPeer struct {
+	// address is the router's IP address.
+	// +kubebuilder:validation:MaxLength=45
+	// +kubebuilder:validation:XValidation:rule="isIP(self) && ip(self).isGlobalUnicast()",message="address must be a unicast IP address that is not loopback or link-local"
+	Address string `json:"address"`
+	// asn is the router's autonomous system number.
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=4294967294
+	ASN int64 `json:"asn"`
+	// zone restricts the peer to the proxies in a topology zone. By default, all proxies connect.
+	// +optional
+	// +kubebuilder:validation:MaxLength=63
+	Zone string `json:"zone,omitempty"`
+	// passwordSecretRef selects the TCP MD5 password (RFC 2385), which can have up to 80 bytes.
+	// +optional
+	PasswordSecretRef *SecretKeyReference `json:"passwordSecretRef,omitempty"`
+	// multihop allows an external peer that is not on a subnet of the proxy's host.
+	// +optional
+	Multihop bool `json:"multihop,omitempty"`
+	// holdTime is how long the router waits for a silent proxy. Defaults to 9s.
+	// +optional
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('3s') && duration(self) <= duration('1h')",message="holdTime must be a duration between 3s and 1h"
+	// +kubebuilder:validation:Type=string
+	// +kubebuilder:validation:MaxLength=32
+	HoldTime *metav1.Duration `json:"holdTime,omitempty"`
+	// restartTime is how long the router keeps the routes of a restarting proxy (graceful restart,
+	// RFC 4724). 0s turns graceful restart off. Defaults to 30s, unless bfd is set.
+	// +optional
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('1h')",message="restartTime must be a duration between 0s and 1h"
+	// +kubebuilder:validation:Type=string
+	// +kubebuilder:validation:MaxLength=32
+	RestartTime *metav1.Duration `json:"restartTime,omitempty"`
+	// +optional
+	BFD *BFD `json:"bfd,omitempty"`
+}
+
+// BGP configures how proxies advertise the addresses of classes with spec.proxy.announce: BGP.
+type BGP struct {
+	// localASN is the autonomous system number of the proxies.
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=4294967294
+	LocalASN int64 `json:"localASN"`
+	// peers lists the routers.
+	// +kubebuilder:validation:MinItems=1
+	// +kubebuilder:validation:MaxItems=64
+	// +listType=map
+	// +listMapKey=address
+	Peers []BGPPeer `json:"peers"`
+	// communities are attached to every route, in the form 65000:100 (RFC 1997).
+	// +optional
+	// +kubebuilder:validation:MaxItems=32
+	// +kubebuilder:validation:items:MaxLength=11
+	// +kubebuilder:validation:XValidation:rule="self.all(c, c.matches('^[0-9]{1,5}:[0-9]{1,5}$') && int(c.split(':')[0]) <= 65535 && int(c.split(':')[1]) <= 65535)",message="each community must be two numbers up to 65535, such as 65000:100"
+	// +listType=set
+	Communities []string `json:"communities,omitempty"`
+}
+
+// ProxyPoolSpec configures how the proxies of a pool announce addresses.
+type ProxyPoolSpec struct {
+	// interfaces lists the network interfaces to use for ARP and NDP. An address that is in none of
+	// their subnets is announced on the first one that has an address of the same IP family. By
+	// default, a proxy uses the interface whose subnet contains the address.
+	// +optional
+	// +kubebuilder:validation:MaxItems=32
+	// +kubebuilder:validation:items:MinLength=1
+	// +kubebuilder:validation:items:MaxLength=15
+	// +listType=set
+	Interfaces []string `json:"interfaces,omitempty"`
+	// +optional
+	Heartbeat *Heartbeat `json:"heartbeat,omitempty"`
+	// relay keeps TCP connections open when an address moves between running hosts: a proxy passes
+	// packets of unknown connections to the other proxies on its subnet. Defaults to true.
+	// +optional
+	Relay *bool `json:"relay,omitempty"`
+	// +optional
+	BGP *BGP `json:"bgp,omitempty"`
+}
+
+// ProxyPool holds the network settings of the proxies whose spec.pool is its name. It is optional:
+// without it, the proxies use the defaults. Each Proxy reports the result in its status.
+//
+// +kubebuilder:object:root=true
+// +kubebuilder:storageversion
+// +kubebuilder:resource:path=proxypools,scope=Cluster,categories=fairlead
+// +kubebuilder:printcolumn:name="Interfaces",type=string,JSONPath=`.spec.interfaces`
+// +kubebuilder:printcolumn:name="ASN",type=integer,JSONPath=`.spec.bgp.localASN`
+// +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
+type ProxyPool struct {
+	metav1.TypeMeta   `json:",inline"`
+	metav1.ObjectMeta `json:"metadata,omitempty"`
+
+	// +required
+	Spec ProxyPoolSpec `json:"spec"`
+}
+
+// ProxyPoolList is a list of ProxyPools.
+//
+// +kubebuilder:object:root=true
+type ProxyPoolList struct {
+	metav1.TypeMeta `json:",inline"`
+	metav1.ListMeta `json:"metadata,omitempty"`
+	Items           []ProxyPool `json:"items"`
+}
+
+// AnnouncementSubnet is a subnet on which a proxy announces addresses and exchanges heartbeats.
+type AnnouncementSubnet struct {
+	// address is the host's address and prefix length, such as 192.0.2.11/24.
+	// +kubebuilder:validation:MaxLength=49
+	Address string `json:"address"`
+	// interface is the name of the network interface.
+	// +kubebuilder:validation:MaxLength=15
+	Interface string `json:"interface"`
+	// mac is the hardware address of the interface.
+	// +kubebuilder:validation:MaxLength=17
+	MAC string `json:"mac"`
+	// fallback is true if addresses outside all subnets are also announced here.
+	// +optional
+	Fallback bool `json:"fallback,omitempty"`
+	// announcers lists the proxies that share the subnet's addresses, as this proxy sees them.
+	// +optional
+	// +kubebuilder:validation:MaxItems=128
+	// +kubebuilder:validation:items:MaxLength=63
+	// +listType=atomic
+	Announcers []string `json:"announcers,omitempty"`
+}
+
+// BGPSession is the state of a proxy's session with one router.
+type BGPSession struct {
+	// peer is the router's IP address.
+	// +kubebuilder:validation:MaxLength=45
+	Peer string `json:"peer"`
+	// established is true if the session is up.
+	Established bool `json:"established"`
+}
+
+// ProxyAnnouncement reports how a proxy attracts traffic.
+type ProxyAnnouncement struct {
+	// addresses is the number of addresses that this proxy announces.
+	Addresses int32 `json:"addresses"`
+	// publicKey is the X25519 key from which other proxies derive the keys that authenticate
+	// heartbeats.
+	// +kubebuilder:validation:MaxLength=44
+	PublicKey []byte `json:"publicKey"`
+	// subnets lists the subnets that the proxy uses.
+	// +optional
+	// +kubebuilder:validation:MaxItems=256
+	// +listType=atomic
+	Subnets []AnnouncementSubnet `json:"subnets,omitempty"`
+	// bgpSessions lists the proxy's BGP sessions.
+	// +optional
+	// +kubebuilder:validation:MaxItems=64
+	// +listType=atomic
+	BGPSessions []BGPSession `json:"bgpSessions,omitempty"`
+	// bgpSummary is the number of established and configured BGP sessions, such as 1/2.
+	// +optional
+	// +kubebuilder:validation:MaxLength=16
+	BGPSummary string `json:"bgpSummary,omitempty"`
+	// openConnections is the number of connections that still need this host. It is set only while
+	// spec.draining is true.
+	// +optional
+	OpenConnections *int64 `json:"openConnections,omitempty"`
+}

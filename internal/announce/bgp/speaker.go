@@ -1,0 +1,232 @@
+// Package bgp advertises addresses to routers as host routes, with an embedded GoBGP server. It
+// only opens connections, and it accepts no routes.
+package bgp
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/osrg/gobgp/v4/api"
+	"github.com/osrg/gobgp/v4/pkg/apiutil"
+	"github.com/osrg/gobgp/v4/pkg/packet/bgp"
+	"github.com/osrg/gobgp/v4/pkg/server"
+)
+
+// Global holds the settings that apply to all sessions. Changing them requires a new Speaker.
+type Global struct {
+	ASN      uint32
+	RouterID netip.Addr
+	// NextHop4 and NextHop6 are the next hops of the routes. An unspecified address stands for the
+	// local address of each session.
+	NextHop4, NextHop6 netip.Addr
+}
+
+// Peer is a router.
+type Peer struct {
+	Address  netip.Addr
+	ASN      uint32
+	Password string
+	Multihop bool
+	HoldTime time.Duration
+	// RestartTime enables graceful restart and BFDInterval enables BFD, unless they are zero.
+	RestartTime, BFDInterval time.Duration
+	// BothFamilies makes the session also carry the routes of the other IP family.
+	BothFamilies bool
+}
+
+// Session is the state of the session with a Peer.
+type Session struct {
+	Established bool
+	// Since is when Established last changed, or when the Peer was added.
+	Since time.Time
+	// LastError is the BGP notification that ended the last attempt, if any.
+	LastError string
+}
+
+// Speaker is a BGP speaker. It is not safe for concurrent use.
+type Speaker struct {
+	global      Global
+	server      *server.BgpServer
+	stopWatch   func()
+	peers       []Peer
+	communities []uint32
+	routes      map[netip.Addr]bool
+
+	mu       sync.Mutex
+	sessions map[netip.Addr]Session
+}
+
+// Start returns a Speaker without peers or routes.
+func Start(g Global, log *slog.Logger) (*Speaker, error) {
+	ctx, cancel := context.WithCancel(context.Background())
+	s := &Speaker{
+		global: g, stopWatch: cancel, routes: map[netip.Addr]bool{}, sessions: map[netip.Addr]Session{},
+		server: server.NewBgpServer(server.LoggerOption(log, new(slog.LevelVar))),
+	}
+	go s.server.Serve()
+	localOnly := &api.Policy{Name: "local", Statements: []*api.Statement{{
+		Name:       "local",
+		Conditions: &api.Conditions{RouteType: api.Conditions_ROUTE_TYPE_LOCAL},
+		Actions:    &api.Actions{RouteAction: api.RouteAction_ROUTE_ACTION_ACCEPT},
+	}}}
+	err := s.server.StartBgp(ctx, &api.StartBgpRequest{Global: &api.Global{Asn: g.ASN, RouterId: g.RouterID.String(), ListenPort: -1}})
+	if err == nil {
+		err = errors.Join(
+			s.server.AddPolicy(ctx, &api.AddPolicyRequest{Policy: localOnly}),
+			s.server.AddPolicyAssignment(ctx, &api.AddPolicyAssignmentRequest{Assignment: &api.PolicyAssignment{
+				Direction: api.PolicyDirection_POLICY_DIRECTION_IMPORT, Policies: []*api.Policy{localOnly}, DefaultAction: api.RouteAction_ROUTE_ACTION_REJECT,
+			}}),
+			s.server.WatchEvent(ctx, server.WatchEventMessageCallbacks{OnPeerUpdate: s.peerChanged}, server.WatchPeer()))
+	}
+	if err != nil {
+		s.Stop(false)
+		return nil, fmt.Errorf("starting the BGP speaker: %w", err)
+	}
+	return s, nil
+}
+
+// Global returns the settings that were passed to Start.
+func (s *Speaker) Global() Global { return s.global }
+
+func (s *Speaker) peerChanged(e *apiutil.WatchEventMessage_PeerEvent, _ time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	state := e.Peer.State
+	session, ok := s.sessions[state.NeighborAddress]
+	if !ok {
+		return
+	}
+	if up := state.SessionState == bgp.BGP_FSM_ESTABLISHED; up != session.Established {
+		session = Session{Established: up, Since: time.Now()}
+	}
+	switch state.DisconnectReason {
+	case api.PeerState_DISCONNECT_REASON_NOTIFICATION_SENT, api.PeerState_DISCONNECT_REASON_NOTIFICATION_RECEIVED, api.PeerState_DISCONNECT_REASON_BAD_PEER_AS:
+		session.LastError = state.DisconnectMessage
+	}
+	s.sessions[state.NeighborAddress] = session
+}
+
+// Session returns the state of the session with a router. Since is zero if it is not a peer.
+func (s *Speaker) Session(router netip.Addr) Session {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.sessions[router]
+}
+
+// SetPeers opens and closes sessions. It resets the sessions whose settings changed. Announce the
+// addresses first: after a graceful restart, a router drops the routes that a new session lacks.
+func (s *Speaker) SetPeers(peers []Peer) (err error) {
+	ctx, restarting := context.Background(), s.peers == nil
+	s.peers = slices.DeleteFunc(s.peers, func(p Peer) bool {
+		if slices.Contains(peers, p) {
+			return false
+		}
+		err = errors.Join(err, s.server.DeletePeer(ctx, &api.DeletePeerRequest{Address: p.Address.String()}))
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.sessions, p.Address)
+		return true
+	})
+	for _, p := range peers {
+		if slices.Contains(s.peers, p) {
+			continue
+		}
+		s.mu.Lock()
+		s.sessions[p.Address] = Session{Since: time.Now()}
+		s.mu.Unlock()
+		if failed := s.server.AddPeer(ctx, &api.AddPeerRequest{Peer: p.toAPI(restarting)}); failed != nil {
+			err = errors.Join(err, fmt.Errorf("adding BGP peer %s: %w", p.Address, failed))
+			continue
+		}
+		s.peers = append(s.peers, p)
+	}
+	return err
+}
+
+func (p Peer) toAPI(restarting bool) *api.Peer {
+	graceful, hold, bfd := p.RestartTime > 0, uint64(p.HoldTime/time.Second), uint32(p.BFDInterval.Microseconds())
+	out := &api.Peer{
+		Conf:         &api.PeerConf{NeighborAddress: p.Address.String(), PeerAsn: p.ASN, AuthPassword: p.Password},
+		Timers:       &api.Timers{Config: &api.TimersConfig{ConnectRetry: 2, HoldTime: hold, KeepaliveInterval: hold / 3, IdleHoldTimeAfterReset: 1}},
+		EbgpMultihop: &api.EbgpMultihop{Enabled: p.Multihop},
+		// DeferralTime keeps an unreachable router from delaying the routes for the others.
+		GracefulRestart: &api.GracefulRestart{Enabled: graceful, RestartTime: uint32(p.RestartTime / time.Second), LocalRestarting: graceful && restarting, DeferralTime: 1},
+		Bfd:             &api.BfdPeerConfig{Enabled: bfd > 0, Port: server.BfdServerPort, DesiredMinimumTxInterval: bfd, RequiredMinimumReceive: bfd, DetectionMultiplier: 3},
+	}
+	for _, afi := range []api.Family_Afi{api.Family_AFI_IP, api.Family_AFI_IP6} {
+		if p.BothFamilies || p.Address.Is4() == (afi == api.Family_AFI_IP) {
+			out.AfiSafis = append(out.AfiSafis, &api.AfiSafi{
+				Config:            &api.AfiSafiConfig{Enabled: true, Family: &api.Family{Afi: afi, Safi: api.Family_SAFI_UNICAST}},
+				MpGracefulRestart: &api.MpGracefulRestart{Config: &api.MpGracefulRestartConfig{Enabled: graceful}},
+			})
+		}
+	}
+	return out
+}
+
+// SetCommunities changes the communities of all routes.
+func (s *Speaker) SetCommunities(communities []uint32) (err error) {
+	if !slices.Equal(communities, s.communities) {
+		s.communities = communities
+		for a := range s.routes {
+			err = errors.Join(err, s.Announce(a))
+		}
+	}
+	return err
+}
+
+// Announce advertises a route to an address.
+func (s *Speaker) Announce(a netip.Addr) error {
+	paths, err := s.route(a)
+	if err == nil {
+		s.routes[a] = true
+		_, err = s.server.AddPath(apiutil.AddPathRequest{Paths: paths})
+	}
+	return err
+}
+
+// Withdraw withdraws the route to an address.
+func (s *Speaker) Withdraw(a netip.Addr) error {
+	delete(s.routes, a)
+	paths, err := s.route(a)
+	if err != nil {
+		return err
+	}
+	return s.server.DeletePath(apiutil.DeletePathRequest{Paths: paths})
+}
+
+func (s *Speaker) route(a netip.Addr) ([]*apiutil.Path, error) {
+	family, nextHop := bgp.RF_IPv4_UC, s.global.NextHop4
+	if a.Is6() {
+		family, nextHop = bgp.RF_IPv6_UC, s.global.NextHop6
+	}
+	prefix, err := bgp.NewIPAddrPrefix(netip.PrefixFrom(a, a.BitLen()))
+	if err != nil {
+		return nil, err
+	}
+	reach, err := bgp.NewPathAttributeMpReachNLRI(family, []bgp.PathNLRI{{NLRI: prefix}}, nextHop)
+	if err != nil {
+		return nil, err
+	}
+	attrs := []bgp.PathAttributeInterface{bgp.NewPathAttributeOrigin(bgp.BGP_ORIGIN_ATTR_TYPE_IGP), reach}
+	if len(s.communities) > 0 {
+		attrs = append(attrs, bgp.NewPathAttributeCommunities(s.communities))
+	}
+	return []*apiutil.Path{{Family: family, Nlri: prefix, Attrs: attrs}}, nil
+}
+
+// Stop closes the sessions. If keepRoutes is true, routers with graceful restart keep the routes.
+func (s *Speaker) Stop(keepRoutes bool) {
+	s.stopWatch()
+	if keepRoutes {
+		s.server.StopBgp(context.Background(), &api.StopBgpRequest{AllowGracefulRestart: true})
+	} else {
+		s.server.Stop()
+	}
+}

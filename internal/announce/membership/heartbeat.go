@@ -1,0 +1,105 @@
+package membership
+
+import (
+	"crypto/ecdh"
+	"crypto/hkdf"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"net/netip"
+)
+
+// Reasons for which Group.Receive drops a packet.
+var (
+	ErrMalformed = errors.New("malformed")
+	// ErrUnknownSender means that the packet is not from a peer of this Group.
+	ErrUnknownSender = errors.New("unknown_sender")
+	ErrBadSignature  = errors.New("bad_signature")
+	ErrReplayed      = errors.New("replayed")
+	// ErrUnconfirmed means that the packet may be a replay, because it does not acknowledge a recent
+	// heartbeat. The first packet after either side starts is always unconfirmed.
+	ErrUnconfirmed = errors.New("unconfirmed")
+)
+
+const (
+	formatVersion = 1
+	// maxFailed is the number of failed addresses that fit in a heartbeat.
+	maxFailed = 32
+	// MaxPacketSize is the size limit of a heartbeat in bytes.
+	MaxPacketSize = 1024
+)
+
+// A heartbeat packet is a header, the 16-byte addresses that the sender cannot serve, and an
+// HMAC-SHA256 of both. Integers are big-endian.
+type heartbeat struct {
+	header
+	failed []netip.Addr
+}
+
+type header struct {
+	Format uint8
+	KeyID  [8]byte
+	// Session is random and changes when the sender starts. Seq increases with every packet. Ack and
+	// AckSeq repeat the recipient's Session and Seq, to prove that the packet is recent.
+	Session, Seq, Ack, AckSeq uint64
+	Status                    Status
+	ForwardsInKernel          bool
+	// Fenced is true if the hub has taken the recipient out of service.
+	Fenced bool
+	// Ring and View are digests of the sender's relay ring and announcers. Ring is 0 if the sender
+	// does not relay.
+	Ring, View uint64
+	Digest     uint64
+	Version    Version
+}
+
+// key authenticates the heartbeats of one sender to one recipient on one subnet.
+type key struct {
+	id     [8]byte
+	secret []byte
+}
+
+// deriveKey expands the X25519 secret that two proxies share into the key for one direction.
+func deriveKey(shared []byte, from, to *ecdh.PublicKey, subnet netip.Prefix) (key, error) {
+	b, err := hkdf.Key(sha256.New, shared, nil, "fairlead heartbeat "+string(from.Bytes())+string(to.Bytes())+subnet.String(), 8+sha256.Size)
+	if err != nil {
+		return key{}, err
+	}
+	return key{[8]byte(b), b[8:]}, nil
+}
+
+func (k key) sum(body []byte) []byte {
+	mac := hmac.New(sha256.New, k.secret)
+	mac.Write(body)
+	return mac.Sum(nil)
+}
+
+func (k key) seal(h heartbeat) []byte {
+	h.Format, h.KeyID = formatVersion, k.id
+	b, _ := binary.Append(nil, binary.BigEndian, h.header) // Fixed-size values always encode.
+	for _, a := range h.failed {
+		raw := a.As16()
+		b = append(b, raw[:]...)
+	}
+	return append(b, k.sum(b)...)
+}
+
+func (k key) verify(packet []byte) bool {
+	n := len(packet) - sha256.Size
+	return hmac.Equal(packet[n:], k.sum(packet[:n]))
+}
+
+// parse decodes a packet without authenticating it.
+func parse(packet []byte) (h heartbeat, err error) {
+	body := packet[:max(len(packet)-sha256.Size, 0)]
+	n, err := binary.Decode(body, binary.BigEndian, &h.header)
+	rest := body[n:]
+	if err != nil || h.Format != formatVersion || h.Status > Stopped || len(rest)%16 != 0 || len(rest) > 16*maxFailed {
+		return heartbeat{}, ErrMalformed
+	}
+	for ; len(rest) > 0; rest = rest[16:] {
+		h.failed = append(h.failed, netip.AddrFrom16([16]byte(rest)).Unmap())
+	}
+	return h, nil
+}

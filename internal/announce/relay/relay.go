@@ -1,0 +1,274 @@
+// Package relay keeps TCP connections open when an address moves between running hosts.
+//
+// The proxies on a subnet form a ring. A host passes a TCP segment that its conntrack table does not
+// know to the next host. The host that has the connection processes the segment and answers the
+// client directly. The TTL counts the hops, so a segment that nobody knows returns to the first
+// host, whose data plane handles it. Each subnet has one nftables table:
+//
+//	chain prerouting {
+//	    type filter hook prerouting priority -150
+//	    ct state != { new, invalid } accept
+//	    tcp flags & syn == 0 ip daddr @addresses goto pass
+//	    meta l4proto icmp ct state invalid ip daddr @addresses goto pass
+//	}
+//	chain pass {
+//	    ether saddr != PEER_1 ether saddr != PEER_2 ip ttl set 255
+//	    ip ttl > 255 - RING_SIZE counter dup to PEER_1 device INTERFACE drop
+//	}
+//
+// The table stays in the kernel when the process exits, so a restart does not break the ring.
+package relay
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/binaryutil"
+	"github.com/google/nftables/expr"
+	"github.com/mdlayher/netlink"
+	"golang.org/x/sys/unix"
+)
+
+const (
+	tablePrefix = "fairlead_relay_"
+	// priority is after conntrack and before DNAT.
+	priority = -150
+	// elementsPerMessage keeps a list of set elements within the size limit of a netlink attribute.
+	elementsPerMessage = 1000
+)
+
+// Hop is another host in the ring.
+type Hop struct {
+	Address netip.Addr
+	MAC     string
+}
+
+// Ring manages the table of one subnet. It is not safe for concurrent use. Its methods require
+// CAP_NET_ADMIN.
+type Ring struct {
+	ifindex   int
+	table     *nftables.Table
+	set       *nftables.Set
+	addresses map[netip.Addr]bool
+	// hops and installed describe the rules in the kernel. pending holds the addresses that were added
+	// (true) or removed since the last Sync.
+	hops      []Hop
+	installed bool
+	pending   map[netip.Addr]bool
+	conn      *nftables.Conn
+}
+
+// New returns the Ring of a subnet on an interface. It changes nothing until Sync is called.
+func New(subnet netip.Prefix, ifindex int) *Ring {
+	table := &nftables.Table{Name: tableName(subnet), Family: nftables.TableFamilyIPv4}
+	set := &nftables.Set{Table: table, Name: "addresses", KeyType: nftables.TypeIPAddr}
+	if subnet.Addr().Is6() {
+		table.Family, set.KeyType = nftables.TableFamilyIPv6, nftables.TypeIP6Addr
+	}
+	return &Ring{ifindex: ifindex, table: table, set: set, addresses: map[netip.Addr]bool{}, pending: map[netip.Addr]bool{}}
+}
+
+func tableName(subnet netip.Prefix) string {
+	return tablePrefix + strings.NewReplacer(":", ".", "/", "_").Replace(subnet.String())
+}
+
+// Set starts or stops relaying for an address at the next Sync.
+func (r *Ring) Set(a netip.Addr, relayed bool) {
+	if r.addresses[a] == relayed {
+		return
+	}
+	if delete(r.addresses, a); relayed {
+		r.addresses[a] = true
+	}
+	if _, undone := r.pending[a]; undone {
+		delete(r.pending, a)
+	} else {
+		r.pending[a] = relayed
+	}
+}
+
+// Sync updates the kernel in one transaction. hops lists the other hosts, starting with the next
+// one.
+func (r *Ring) Sync(hops []Hop) (err error) {
+	if r.installed && slices.Equal(hops, r.hops) && len(r.pending) == 0 {
+		return nil
+	}
+	if r.conn == nil {
+		// Closing a netfilter socket waits for an RCU grace period, so keep this one open.
+		if r.conn, err = nftables.New(nftables.AsLasting(), nftables.WithSockOptions(growBuffer)); err != nil {
+			return fmt.Errorf("opening a netlink socket (requires CAP_NET_ADMIN): %w", err)
+		}
+	}
+	changes := r.pending
+	if !r.installed {
+		changes, err = r.addresses, r.replaceTable()
+	}
+	var added, removed []nftables.SetElement
+	for a, relayed := range changes {
+		if e := (nftables.SetElement{Key: a.AsSlice()}); relayed {
+			added = append(added, e)
+		} else {
+			removed = append(removed, e)
+		}
+	}
+	for part := range slices.Chunk(added, elementsPerMessage) {
+		err = errors.Join(err, r.conn.SetAddElements(r.set, part))
+	}
+	for part := range slices.Chunk(removed, elementsPerMessage) {
+		err = errors.Join(err, r.conn.SetDeleteElements(r.set, part))
+	}
+	if !r.installed || !slices.Equal(hops, r.hops) {
+		err = errors.Join(err, r.replaceHops(hops))
+	}
+	clear(r.pending)
+	if err = errors.Join(err, r.conn.Flush()); err != nil {
+		r.Close()
+		return fmt.Errorf("installing nftables table %s: %w", r.table.Name, err)
+	}
+	r.hops, r.installed = hops, true
+	return nil
+}
+
+func growBuffer(c *netlink.Conn) error {
+	raw, err := c.SyscallConn()
+	if err != nil {
+		return err
+	}
+	return errors.Join(raw.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, 32<<20) }), err)
+}
+
+// Verify makes the next Sync restore the table if another program has deleted or flushed it.
+func (r *Ring) Verify() {
+	if !r.installed {
+		return
+	}
+	if rules, err := r.conn.GetRules(r.table, &nftables.Chain{Name: "prerouting"}); err != nil || len(rules) == 0 {
+		r.Close()
+	}
+}
+
+// Close releases the socket and leaves the table in the kernel. A later Sync replaces the table.
+func (r *Ring) Close() {
+	if r.conn != nil {
+		r.conn.CloseLasting()
+	}
+	r.conn, r.installed = nil, false
+}
+
+// offsets holds the positions of fields in an IP header, and the number of its ICMP protocol.
+type offsets struct {
+	ttl, destination, addressLen uint32
+	icmp                         byte
+}
+
+func (r *Ring) offsets() offsets {
+	if r.table.Family == nftables.TableFamilyIPv6 {
+		return offsets{7, 24, 16, unix.IPPROTO_ICMPV6}
+	}
+	return offsets{8, 16, 4, unix.IPPROTO_ICMP}
+}
+
+func (r *Ring) replaceTable() error {
+	c, o := r.conn, r.offsets()
+	c.DelTable(c.AddTable(r.table))
+	c.AddTable(r.table)
+	c.AddChain(&nftables.Chain{Table: r.table, Name: "pass"})
+	hook := c.AddChain(&nftables.Chain{
+		Table: r.table, Name: "prerouting", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookPrerouting, Priority: nftables.ChainPriorityRef(priority),
+	})
+	if err := c.AddSet(r.set, nil); err != nil {
+		return err
+	}
+	const flagsOffset, syn = 13, 0x02
+	pass := []expr.Any{
+		load(expr.PayloadBaseNetworkHeader, o.destination, o.addressLen),
+		&expr.Lookup{SourceRegister: 1, SetName: r.set.Name, SetID: r.set.ID},
+		&expr.Verdict{Kind: expr.VerdictGoto, Chain: "pass"},
+	}
+	noSYN := []expr.Any{load(expr.PayloadBaseTransportHeader, flagsOffset, 1), mask([]byte{syn}), compare(expr.CmpOpEq, 0)}
+	for _, rule := range [][]expr.Any{
+		append(state(expr.CtStateBitNEW|expr.CtStateBitINVALID, expr.CmpOpEq), &expr.Verdict{Kind: expr.VerdictAccept}),
+		slices.Concat(protocol(unix.IPPROTO_TCP), noSYN, pass),
+		// Path MTU discovery needs the ICMP errors of relayed connections.
+		slices.Concat(protocol(o.icmp), state(expr.CtStateBitINVALID, expr.CmpOpNeq), pass),
+	} {
+		c.AddRule(&nftables.Rule{Table: r.table, Chain: hook, Exprs: rule})
+	}
+	return nil
+}
+
+func (r *Ring) replaceHops(hops []Hop) error {
+	chain, o := &nftables.Chain{Table: r.table, Name: "pass"}, r.offsets()
+	r.conn.FlushChain(chain)
+	if len(hops) == 0 {
+		return nil
+	}
+	var start []expr.Any
+	for _, h := range hops {
+		mac, err := net.ParseMAC(h.MAC)
+		if err != nil {
+			return err
+		}
+		start = append(start, load(expr.PayloadBaseLLHeader, 6, 6), compare(expr.CmpOpNeq, mac...))
+	}
+	// The kernel updates the IPv4 checksum in 16-bit words, so write the TTL together with the
+	// protocol.
+	write := &expr.Payload{OperationType: expr.PayloadWrite, SourceRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: o.ttl, Len: 1}
+	if r.table.Family == nftables.TableFamilyIPv4 {
+		write.Len, write.CsumType, write.CsumOffset = 2, expr.CsumTypeInet, 10
+	}
+	start = append(start, load(expr.PayloadBaseNetworkHeader, o.ttl, write.Len),
+		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: write.Len, Mask: []byte{0, 0xff}[:write.Len], Xor: []byte{0xff, 0}[:write.Len]}, write)
+	r.conn.AddRule(&nftables.Rule{Table: r.table, Chain: chain, Exprs: start})
+	r.conn.AddRule(&nftables.Rule{Table: r.table, Chain: chain, Exprs: []expr.Any{
+		load(expr.PayloadBaseNetworkHeader, o.ttl, 1), compare(expr.CmpOpGt, byte(max(254-len(hops), 1))), &expr.Counter{},
+		&expr.Immediate{Register: 1, Data: hops[0].Address.AsSlice()},
+		&expr.Immediate{Register: 2, Data: binaryutil.NativeEndian.PutUint32(uint32(r.ifindex))},
+		&expr.Dup{RegAddr: 1, RegDev: 2, IsRegDevSet: true}, // dup decrements the TTL.
+		&expr.Verdict{Kind: expr.VerdictDrop},
+	}})
+	return nil
+}
+
+func load(base expr.PayloadBase, offset, n uint32) expr.Any {
+	return &expr.Payload{DestRegister: 1, Base: base, Offset: offset, Len: n}
+}
+
+func mask(bits []byte) expr.Any {
+	return &expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: uint32(len(bits)), Mask: bits, Xor: make([]byte, len(bits))}
+}
+
+func compare(op expr.CmpOp, data ...byte) expr.Any { return &expr.Cmp{Op: op, Register: 1, Data: data} }
+
+func protocol(number byte) []expr.Any {
+	return []expr.Any{&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1}, compare(expr.CmpOpEq, number)}
+}
+
+// state compares the given bits of the conntrack state with zero.
+func state(bits uint32, op expr.CmpOp) []expr.Any {
+	return []expr.Any{&expr.Ct{Key: expr.CtKeySTATE, Register: 1}, mask(binaryutil.NativeEndian.PutUint32(bits)), compare(op, 0, 0, 0, 0)}
+}
+
+// Prune deletes the tables of all subnets except the given ones. It does nothing without
+// CAP_NET_ADMIN.
+func Prune(keep ...netip.Prefix) error {
+	var c nftables.Conn
+	tables, err := c.ListTables()
+	if errors.Is(err, unix.EPERM) {
+		return nil
+	}
+	for _, t := range tables {
+		if strings.HasPrefix(t.Name, tablePrefix) && !slices.ContainsFunc(keep, func(p netip.Prefix) bool { return tableName(p) == t.Name }) {
+			c.DelTable(t)
+		}
+	}
+	if err = errors.Join(err, c.Flush()); err != nil {
+		return fmt.Errorf("deleting relay tables: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,54 @@
+package proxy
+
+import (
+	"slices"
+	"strings"
+	"sync"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/translate"
+)
+
+// announcements caches the subnets of each proxy pool.
+type announcements struct {
+	mu     sync.Mutex
+	byPool map[string][]ack.Subnet
+}
+
+// syncAnnouncers enqueues the LoadBalancers of a pool if its announcing proxies changed.
+func (b *Backend) syncAnnouncers(pool string) {
+	proxies := b.Tracker.Pool(pool)
+	subnets := ack.Subnets(proxies)
+	b.announcements.mu.Lock()
+	defer b.announcements.mu.Unlock()
+	// A restart of the only proxy moves nothing, so it should not rewrite every status twice.
+	restarting := len(subnets) == 0 && slices.ContainsFunc(proxies, func(p *ack.Proxy) bool { return p.Live && !p.OutOfService && len(p.Subnets) > 0 })
+	if restarting || slices.EqualFunc(subnets, b.announcements.byPool[pool], ack.Subnet.Equal) {
+		return
+	}
+	b.announcements.byPool[pool] = subnets
+	for _, ref := range b.Allocator.HoldersIn(pool) {
+		b.enqueue(ref)
+	}
+}
+
+// announcedBy returns the value of status.announcedBy.
+func (b *Backend) announcedBy(f *evaluation) string {
+	if translate.AnnounceMode(f.Class) != lb.AnnounceLayer2 || slices.ContainsFunc(f.programmed.Degraded, func(p ack.Problem) bool {
+		return p.Reason == clusterv1.ReasonNotAnnounced || p.Reason == clusterv1.ReasonDuplicateAddress
+	}) {
+		return ""
+	}
+	b.announcements.mu.Lock()
+	defer b.announcements.mu.Unlock()
+	var names []string
+	for _, e := range f.allocation.Entries {
+		name := lb.Owner(e.Address, ack.Announcers(b.announcements.byPool[f.pool], e.Address))
+		if name != "" && !e.IsHostPort() && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return strings.Join(names, ",")
+}

@@ -1,0 +1,88 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/cli"
+	"github.com/spf13/cobra"
+)
+
+func newDrainProxyCommand() *cobra.Command {
+	o := drainFlags{}
+	c := &cobra.Command{
+		Use:   "proxy NAME",
+		Short: "Move a proxy's addresses to other proxies, for host maintenance",
+		Long: `Move the addresses that a proxy announces to the other proxies of its pool, by setting
+spec.draining. Open TCP connections continue through this host. The command waits until they have
+closed. If it is interrupted or times out, the drain continues.
+
+The exit code is 0 on success, 1 if the drain was rejected or timed out, and 2 for other errors.`,
+		Example: `  # Drain edge-1, and return it to service after the maintenance
+  fairlead drain proxy edge-1
+  fairlead drain proxy edge-1 --undo`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			d, err := o.drainProxy(cmd, args[0])
+			if err != nil {
+				return ExitError{2, err}
+			}
+			return exitStatus(d.State != cli.DrainRejected && (d.State != cli.DrainDraining || !o.wait), o.print(cmd, d, d.WriteText))
+		},
+	}
+	o.hubFlags.add(c, "json", "yaml")
+	o.addDrain(c)
+	c.Flags().Lookup("force").Usage = "drain even if no other proxy can take over"
+	c.Flags().Lookup("wait").Usage = "wait until the proxy has no open connections"
+	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string { return o.names(cmd, cli.NamesOfProxies) })
+	return withUsageExitCode(c)
+}
+
+func (o *drainFlags) drainProxy(cmd *cobra.Command, name string) (*cli.ProxyDrain, error) {
+	if o.undo && (o.dryRun || o.force) {
+		return nil, errors.New("--undo cannot be used with --dry-run or --force")
+	}
+	hub, err := o.hub()
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
+	defer cancel()
+	if o.undo {
+		return &cli.ProxyDrain{Proxy: name, State: cli.DrainUndone}, hub.DrainProxy(ctx, name, false)
+	}
+	plan := func() (*cli.ProxyDrain, error) {
+		objects, err := hub.ReadProxies(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return cli.PlanProxyDrain(objects, name, o.force)
+	}
+	d, err := plan()
+	switch {
+	case err != nil || d.State == cli.DrainRejected:
+		return d, err
+	case o.dryRun:
+		d.State, d.Message = cli.DrainPlanned, ""
+		return d, nil
+	}
+	if err := hub.DrainProxy(ctx, name, true); err != nil {
+		return nil, err
+	}
+	for start, shown := time.Now(), ""; o.wait && d.State == cli.DrainDraining && ctx.Err() == nil; {
+		if o.output == "" && d.Message != shown {
+			shown = d.Message
+			fmt.Fprintf(cmd.OutOrStdout(), "%5s  … %s\n", time.Since(start).Round(time.Second), shown)
+		}
+		backoff.Sleep(ctx, drainPollInterval)
+		if next, err := plan(); err == nil {
+			d = next
+		} else if ctx.Err() == nil {
+			d.Message = err.Error()
+		}
+	}
+	return d, nil
+}

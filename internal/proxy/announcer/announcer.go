@@ -1,0 +1,352 @@
+// Package announcer connects package announce to the hub and to the proxy's main loop. It saves the
+// proxy's key, peers and pool settings, so that failover also works after a start without the hub.
+package announcer
+
+import (
+	"bytes"
+	"context"
+	"crypto/ecdh"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/announce"
+	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy"
+	"fairlead.dev/fairlead/internal/proxy/checkpoint"
+	"fairlead.dev/fairlead/internal/proxy/report"
+	"fairlead.dev/fairlead/internal/proxy/wake"
+	"fairlead.dev/fairlead/internal/proxy/watch"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+const (
+	pollInterval = time.Second
+	// passwordInterval is the time between reads of the BGP passwords. While a session is down, it is
+	// passwordRetry.
+	passwordInterval, passwordRetry = time.Minute, 5 * time.Second
+	// maxPassword is the length limit of a TCP MD5 key in Linux.
+	maxPassword = 80
+	// settingsTimeout is how long the first read of the pool's settings may take before that is reported.
+	settingsTimeout = 10 * time.Second
+)
+
+// Options configures an Announcer.
+type Options struct {
+	Name, Pool, Zone string
+	// StateDir may be empty. The proxy then has a new key after every start.
+	StateDir  string
+	Hub       *watch.Client
+	Dataplane dataplane.Dataplane
+	Logger    *slog.Logger
+	Metrics   *announce.Metrics
+}
+
+// saved is the content of the state file.
+type saved struct {
+	Pool   string
+	Key    []byte
+	Config *announce.Config
+}
+
+// Announcer implements proxy.Announcer.
+type Announcer struct {
+	o           Options
+	coordinator *announce.Coordinator
+	proxies     *watch.Mirror
+	pools       *watch.Mirror
+	hubChanged  chan struct{}
+	changed     chan struct{}
+	// open is the number of open connections once the proxy has drained, and nil otherwise.
+	open atomic.Pointer[int64]
+	// failure describes why the coordinator is not running, or is nil.
+	failure atomic.Pointer[string]
+}
+
+// New returns an Announcer. Call it before the hub client starts watching.
+func New(o Options) *Announcer {
+	_, inKernel := o.Dataplane.(dataplane.PathMonitor)
+	a := &Announcer{
+		o: o, hubChanged: make(chan struct{}, 1), changed: make(chan struct{}, 1),
+		coordinator: announce.New(announce.Options{Name: o.Name, ForwardsInKernel: inKernel, Logger: o.Logger, Metrics: o.Metrics}),
+	}
+	a.proxies = o.Hub.Mirror("proxies", "spec.pool="+o.Pool, &v1alpha1.Proxy{}, &v1alpha1.ProxyList{}, a.hubChanged)
+	a.pools = o.Hub.Mirror("proxypools", "metadata.name="+o.Pool, &v1alpha1.ProxyPool{}, &v1alpha1.ProxyPoolList{}, a.hubChanged)
+	return a
+}
+
+func (a *Announcer) stateFile() string { return filepath.Join(a.o.StateDir, a.o.Name+".announce") }
+
+// Start implements proxy.Announcer.
+func (a *Announcer) Start(hubTrusted func() bool) (stop func(proxy.Exit)) {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	state, key := a.load()
+	if state.Config != nil {
+		a.coordinator.Configure(state.Config)
+	}
+	var wg sync.WaitGroup
+	wg.Go(func() { a.follow(ctx, state, hubTrusted) })
+	wg.Go(func() { a.watchStatus(ctx) })
+	wg.Go(func() {
+		if err := a.coordinator.Run(ctx, key); err != nil {
+			a.fail(err.Error())
+		}
+	})
+	return func(exit proxy.Exit) {
+		cancel(map[proxy.Exit]error{proxy.ExitReplaced: announce.ExitReplaced, proxy.ExitDecommissioned: announce.ExitDecommissioned}[exit])
+		wg.Wait()
+	}
+}
+
+func (a *Announcer) fail(message string) {
+	if a.failure.Swap(&message) == nil {
+		a.o.Logger.Error("cannot announce addresses", "err", message)
+		wake.Signal(a.changed)
+	}
+}
+
+// load reads the state file. If there is none, it creates a key.
+func (a *Announcer) load() (s saved, key *ecdh.PrivateKey) {
+	err := fs.ErrNotExist
+	if a.o.StateDir != "" {
+		var b []byte
+		if b, err = os.ReadFile(a.stateFile()); err == nil {
+			err = json.Unmarshal(b, &s)
+		}
+	}
+	if err == nil && s.Pool == a.o.Pool {
+		if key, err = ecdh.X25519().NewPrivateKey(s.Key); err == nil {
+			return s, key
+		}
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		a.o.Logger.Warn("ignoring the unreadable file with the heartbeat key and the pool's settings", "err", err)
+	}
+	key, _ = ecdh.X25519().GenerateKey(rand.Reader) // The system's random source never fails.
+	return saved{Pool: a.o.Pool, Key: key.Bytes()}, key
+}
+
+// follow passes the hub's settings to the coordinator and saves them. It ignores a hub that may have
+// been restored or replaced, because missing objects would stop BGP and failover.
+func (a *Announcer) follow(ctx context.Context, s saved, hubTrusted func() bool) {
+	var passwordsRead time.Time
+	var passwordsFor *v1alpha1.BGP
+	unsaved := false
+	for started := time.Now(); ctx.Err() == nil; {
+		if next := a.fromHub(); next != nil && hubTrusted() {
+			if s.Config != nil {
+				next.Passwords = s.Config.Passwords
+			}
+			pause := passwordInterval
+			if status := a.coordinator.Status(); status != nil && status.Problem.Reason == v1alpha1.ReasonBGPSessionDown {
+				pause = passwordRetry
+			}
+			if time.Since(passwordsRead) > pause || !reflect.DeepEqual(passwordsFor, next.Pool.BGP) {
+				next.Passwords, passwordsRead, passwordsFor = a.readPasswords(ctx, next), time.Now(), next.Pool.BGP
+			}
+			if !reflect.DeepEqual(next, s.Config) {
+				s.Config, unsaved = next, a.o.StateDir != ""
+				a.coordinator.Configure(next)
+			}
+		}
+		if s.Config == nil && time.Since(started) > settingsTimeout {
+			a.fail("the proxy cannot list ProxyPools and Proxies; install the current CRDs and RBAC roles in the hub")
+		}
+		if unsaved {
+			b, err := json.Marshal(s)
+			if err == nil {
+				err = checkpoint.ReplaceFile(checkpoint.OS{}, a.stateFile(), b, checkpoint.Synced)
+			}
+			if unsaved = err != nil; unsaved {
+				a.o.Logger.Debug("failed to save the pool's settings", "err", err) // The checkpoint fails too, and is reported.
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-a.hubChanged:
+		case <-time.After(pollInterval):
+		}
+	}
+}
+
+// fromHub returns the configuration without passwords, or nil if it has not been read yet.
+func (a *Announcer) fromHub() *announce.Config {
+	proxies, listedProxies := a.proxies.List()
+	pools, listedPools := a.pools.List()
+	if !listedProxies || !listedPools {
+		return nil
+	}
+	c := &announce.Config{}
+	for _, o := range pools {
+		if c.Pool = *o.(*v1alpha1.ProxyPool).Spec.DeepCopy(); c.Pool.BGP != nil {
+			c.Pool.BGP.Peers = slices.DeleteFunc(c.Pool.BGP.Peers, func(p v1alpha1.BGPPeer) bool { return p.Zone != "" && p.Zone != a.o.Zone })
+		}
+	}
+	for _, o := range proxies {
+		p := o.(*v1alpha1.Proxy)
+		if p.Name == a.o.Name {
+			c.Draining = p.Spec.Draining
+			continue
+		}
+		if p.Status.Phase == v1alpha1.ProxyDecommissioned {
+			continue
+		}
+		peer := announce.Peer{Name: p.Name, Fenced: p.Spec.Fenced != nil}
+		if status := p.Status.Announcement; status != nil {
+			peer.PublicKey = status.PublicKey
+			peer.Advertises = !p.Spec.Draining && slices.ContainsFunc(status.BGPSessions, func(s v1alpha1.BGPSession) bool { return s.Established })
+			for _, s := range status.Subnets {
+				s.Announcers = nil // It changes with every failover, and the heartbeats have it sooner.
+				peer.Subnets = append(peer.Subnets, s)
+			}
+		}
+		c.Peers = append(c.Peers, peer)
+	}
+	slices.SortFunc(c.Peers, func(a, b announce.Peer) int { return strings.Compare(a.Name, b.Name) })
+	return c
+}
+
+// readPasswords returns the passwords of the BGP peers. A peer keeps its previous password if the
+// Secret cannot be read.
+func (a *Announcer) readPasswords(ctx context.Context, c *announce.Config) map[string][]byte {
+	if c.Pool.BGP == nil {
+		return nil
+	}
+	out, secrets := map[string][]byte{}, map[string]map[string][]byte{}
+	for _, p := range c.Pool.BGP.Peers {
+		ref := p.PasswordSecretRef
+		if ref == nil {
+			continue
+		}
+		if _, read := secrets[ref.Name]; !read {
+			var err error
+			if secrets[ref.Name], err = a.o.Hub.SecretData(ctx, ref.Name); err != nil {
+				a.o.Logger.Debug("failed to read a BGP password", "secret", ref.Name, "err", err)
+			}
+		}
+		if password := bytes.TrimRight(secrets[ref.Name][ref.Key], "\r\n"); len(password) > 0 && len(password) <= maxPassword {
+			out[p.Address] = password
+		} else if previous, ok := c.Passwords[p.Address]; ok {
+			out[p.Address] = previous
+		}
+	}
+	return out
+}
+
+// watchStatus forwards the coordinator's changes, and counts the connections of a drained proxy.
+func (a *Announcer) watchStatus(ctx context.Context) {
+	tick := time.NewTicker(pollInterval)
+	defer tick.Stop()
+	for drainedTicks := 0; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-a.coordinator.Changed():
+			if !a.coordinator.Status().Drained {
+				drainedTicks = 0
+				a.open.Store(nil)
+			}
+			wake.Signal(a.changed)
+		case <-tick.C:
+			counter, ok := a.o.Dataplane.(dataplane.ConnectionCounter)
+			if s := a.coordinator.Status(); s == nil || !s.Drained || !ok {
+				continue
+			}
+			if drainedTicks++; drainedTicks < 2 { // Give the neighbors time to learn the new owners.
+				continue
+			}
+			n, err := counter.CountConnections()
+			if err != nil {
+				a.o.Logger.Warn("failed to count open connections", "err", err)
+			} else if old := a.open.Swap(&n); old == nil || *old != n {
+				wake.Signal(a.changed)
+			}
+		}
+	}
+}
+
+// Changed implements proxy.Announcer.
+func (a *Announcer) Changed() <-chan struct{} { return a.changed }
+
+// Apply implements proxy.Announcer.
+func (a *Announcer) Apply(changes []lb.FrontendChange, s *report.State, versions watch.Versions) {
+	d := announce.Dataplane{Stopped: s.Fence != nil, Failing: s.ApplyError != nil || reachesNoTarget(s.Config), Rejected: s.Rejected, Closing: s.Observation.Closing}
+	d.Version.Epoch = uint64(s.Epoch)
+	for _, text := range versions {
+		v, _ := strconv.ParseUint(text, 10, 64) // A missing version counts as 0.
+		d.Version.ResourceVersion = max(d.Version.ResourceVersion, v)
+	}
+	a.coordinator.Apply(changes, d)
+}
+
+// reachesNoTarget reports whether there are targets and all of them fail their health checks. That
+// suggests a fault of this host's network.
+func reachesNoTarget(c *lb.Config) (none bool) {
+	for _, t := range c.Tenants {
+		for _, p := range t.Pools {
+			if g := t.Groups[p.Group]; g != nil && p.Check.Kind != lb.CheckNone {
+				for _, target := range g.Targets {
+					if none = c.Health.Status(p.Check, target.Address) == lb.Unhealthy; !none {
+						return false
+					}
+				}
+			}
+		}
+	}
+	return none
+}
+
+// Failures implements proxy.Announcer.
+func (a *Announcer) Failures(c *lb.Config) map[lb.ObjectRef]lb.Problem {
+	out, s := map[lb.ObjectRef]lb.Problem{}, a.coordinator.Status()
+	if s == nil || len(s.Unreachable) == 0 {
+		return out
+	}
+	for id, t := range c.Tenants {
+		for _, f := range t.Frontends {
+			if p, ok := s.Unreachable[announce.Route{Address: f.ID.Address, Mode: f.Announce}]; ok {
+				object := lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(id), Name: f.ID.LoadBalancer}
+				out[object] = lb.Problem{Object: object, Effect: lb.Degraded, Reason: p.Reason, Message: "proxy " + a.o.Name + " " + p.Message}
+			}
+		}
+	}
+	return out
+}
+
+// Describe implements proxy.Announcer.
+func (a *Announcer) Describe(status *v1alpha1.ProxyStatus) {
+	c := metav1.Condition{Type: v1alpha1.ConditionAnnouncing, Status: metav1.ConditionFalse}
+	s, failure := a.coordinator.Status(), a.failure.Load()
+	switch {
+	case s == nil && failure == nil:
+		return
+	case s == nil:
+		c.Reason, c.Message = v1alpha1.ReasonAnnouncementFailed, *failure
+	case s.Problem.Reason != "":
+		c.Reason, c.Message = s.Problem.Reason, diag.Truncate(s.Problem.Message, 1024)
+	case s.Drained:
+		c.Reason, c.Message = v1alpha1.ReasonProxyDraining, "the proxy announces no addresses because spec.draining is set"
+	default:
+		c.Status, c.Reason = metav1.ConditionTrue, clusterv1.ReasonAsExpected
+	}
+	if meta.SetStatusCondition(&status.Conditions, c); s != nil {
+		status.Announcement = s.ProxyAnnouncement.DeepCopy()
+		status.Announcement.OpenConnections = a.open.Load()
+	}
+}

@@ -1,0 +1,80 @@
+package watch
+
+import (
+	"context"
+	"sync"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/proxy/wake"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/tools/cache"
+)
+
+// Mirror holds the objects of a Fairlead resource that is not part of the data plane's
+// configuration, and that the proxy therefore does not acknowledge.
+type Mirror struct {
+	resource, fields string
+	object, list     runtime.Object
+	changed          chan struct{}
+
+	mu    sync.Mutex
+	store *mirrorStore
+}
+
+// Mirror makes Watch keep a copy of the objects that match a field selector, and signal changed
+// after each event. It must be called before Watch.
+func (c *Client) Mirror(resource, fields string, object, list runtime.Object, changed chan struct{}) *Mirror {
+	m := &Mirror{resource: resource, fields: fields, object: object, list: list, changed: changed}
+	c.mirrors = append(c.mirrors, m)
+	return m
+}
+
+// List returns the objects, which must not be modified. listed is false until they have been listed
+// from the current hub.
+func (m *Mirror) List() (objects []any, listed bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.store == nil || !m.store.listed {
+		return nil, false
+	}
+	return m.store.List(), true
+}
+
+func (m *Mirror) newStore(int) cache.ReflectorStore {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.store = &mirrorStore{Store: cache.NewStore(cache.MetaNamespaceKeyFunc), mirror: m}
+	return m.store
+}
+
+type mirrorStore struct {
+	cache.Store
+	mirror *Mirror
+	listed bool
+}
+
+func (s *mirrorStore) notify(err error) error {
+	wake.Signal(s.mirror.changed)
+	return err
+}
+
+func (s *mirrorStore) Add(o any) error    { return s.notify(s.Store.Add(o)) }
+func (s *mirrorStore) Update(o any) error { return s.notify(s.Store.Update(o)) }
+func (s *mirrorStore) Delete(o any) error { return s.notify(s.Store.Delete(o)) }
+
+func (s *mirrorStore) Replace(objects []any, version string) error {
+	s.mirror.mu.Lock()
+	defer s.mirror.mu.Unlock()
+	s.listed = true
+	return s.notify(s.Store.Replace(objects, version))
+}
+
+// SecretData returns the data of a Secret in the system namespace.
+func (c *Client) SecretData(ctx context.Context, name string) (map[string][]byte, error) {
+	s, err := do[corev1.Secret](ctx, c.core.Get().Resource("secrets").Namespace(v1alpha1.SystemNamespace).Name(name))
+	if err != nil {
+		return nil, err
+	}
+	return s.Data, nil
+}

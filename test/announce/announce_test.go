@@ -1,0 +1,222 @@
+//go:build e2e
+
+package announce_test
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/test/framework/lan"
+	"fairlead.dev/fairlead/test/framework/traffic"
+)
+
+func TestLayer2(t *testing.T) {
+	e := start(t, "nftables")
+	routes := e.expose(e.Router, "web", "className: layer2, "+lan.DualStack)
+
+	for _, r := range routes {
+		e.step("drain of "+r.Name, func(e env) {
+			owner := e.owner(r, nil)
+			e.keepsConnections(routes, func() {
+				e.must(e.Drain(e.ctx, owner, true))
+				e.owner(r, isNot(owner))
+				awaitPings()
+				e.keepsConnections(routes, func() {
+					e.must(e.Drain(e.ctx, owner, false))
+					e.owner(r, is(owner))
+				})
+			})
+		})
+		e.step("healed partition of "+r.Name, func(e env) {
+			owner := e.owner(r, nil)
+			e.shell(e.Switch, "ip link set "+owner.Port+" nomaster") // The carrier stays up.
+			e.owner(r, isNot(owner))
+			e.must(lan.WaitForResponses(e.ctx, routes))
+			e.keepsConnections(routes, func() {
+				// Until the proxies hear each other, both sides answer. See "Remaining risks" in
+				// docs/concepts/announcement.md.
+				awaitPings()
+				e.shell(e.Switch, "ip link set "+owner.Port+" master lan0")
+				e.waitForMetric(owner, `fairlead_proxy_announcers{subnet="10.1.0.0/20"} 3`)
+				e.waitForMetric(owner, `fairlead_proxy_announcers{subnet="fd01::/64"} 3`)
+				e.owner(r, is(owner))
+			})
+		})
+	}
+	r := routes[0]
+	owner := e.owner(r, nil)
+
+	e.step("status and metrics", func(e env) {
+		e.waitForOutput("announced by "+owner.Name(), "explain", "loadbalancer", "web", "-n", "default")
+		e.shell(owner.Host, `bash -c 'echo garbage >/dev/udp/127.0.0.1/7980'`)
+		e.waitForMetric(owner, `fairlead_proxy_heartbeats_dropped_total{reason="malformed"} 1`)
+		e.waitForMetric(owner, fmt.Sprintf(`fairlead_proxy_announced{address=%q,mode="Layer2"} 1`, r.Name))
+	})
+	e.step("restart and failover without the hub", func(e env) {
+		for _, p := range e.Proxies {
+			p.Hub.PauseTraffic()
+			defer p.Hub.ResumeTraffic()
+		}
+		e.keepsConnections(routes, func() {
+			e.must(owner.Kill())
+			e.must(owner.Start())
+			e.owner(r, is(owner))
+		})
+		e.Switch.Down(owner.Port)
+		e.must(lan.WaitForResponses(e.ctx, routes))
+		e.keepsConnections(routes, func() {
+			e.Switch.Up(owner.Port)
+			e.owner(r, is(owner))
+		})
+	})
+	e.step("proxy with an outdated configuration", func(e env) {
+		owner.Hub.PauseTraffic()
+		defer owner.Hub.ResumeTraffic()
+		e.expose(e.Router, "second", "className: layer2")
+		e.owner(r, isNot(owner))
+	})
+	e.step("control without the relay", func(e env) {
+		e.must(e.Apply(e.ctx, `{kind: ProxyPool, metadata: {name: edge}, spec: {relay: false}}`))
+		e.owner(r, is(owner))
+		e.must(lan.Wait(e.ctx, "the relay tables are gone", func() error {
+			_, err := lan.Shell(owner.Host, "! nft list tables | grep relay")
+			return err
+		}))
+		if len(e.lost([]traffic.Route{r}, func() {
+			e.must(e.Drain(e.ctx, owner, true))
+			e.owner(r, isNot(owner))
+		})) == 0 {
+			e.t.Error("no connection was lost")
+		}
+	})
+	e.step("release", func(e env) {
+		e.must(e.API.Delete(e.ctx, named("web")))
+		e.must(lan.Wait(e.ctx, "the address is released", func() error {
+			list := &v1alpha1.AddressList{}
+			if err := e.API.List(e.ctx, list); err != nil || len(list.Items) != 1 {
+				return fmt.Errorf("%d addresses: %v", len(list.Items), err)
+			}
+			return nil
+		}))
+		if all, err := e.Answering(r.Address.Addr()); err != nil || len(all) > 0 {
+			e.t.Errorf("%d proxies answer for a released address: %v", len(all), err)
+		}
+	})
+}
+
+func (e env) waitForMetric(p *lan.Proxy, line string) {
+	e.t.Helper()
+	e.must(lan.Wait(e.ctx, "the metrics contain "+line, func() error {
+		c, err := p.Host.Dial(e.ctx, net.Dialer{}, "tcp", "127.0.0.1:9443")
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		fmt.Fprint(c, http.MethodGet+" /metrics HTTP/1.0\r\n\r\n")
+		if text, _ := io.ReadAll(c); !strings.Contains(string(text), line) {
+			return fmt.Errorf("not among %d bytes", len(text))
+		}
+		return nil
+	}))
+}
+
+// TestLayer2Problems uses the builtin data plane, so that it also covers addresses on lo.
+func TestLayer2Problems(t *testing.T) {
+	e := start(t, "builtin")
+	routes := e.expose(e.Router, "web", "className: layer2, "+lan.DualStack)
+	owner := e.owner(routes[0], nil)
+
+	e.step("hot restart and drain", func(e env) {
+		e.keepsConnections(routes, func() {
+			c := owner.Command()
+			_, err := e.Run(owner.Host, "replacement", c.Path, c.Args...)
+			e.must(err)
+			time.Sleep(time.Second)
+			e.must(e.Drain(e.ctx, owner, true))
+			e.owner(routes[0], isNot(owner))
+		})
+		e.must(e.Drain(e.ctx, owner, false))
+	})
+	e.step("foreign host", func(e env) {
+		e.Remote.Link("lan0", e.Switch, "foreign")
+		e.Switch.AddToBridge("lan0", "foreign")
+		e.Remote.Address("lan0", "10.1.2.2/20")
+		e.must(e.Apply(e.ctx, lan.LoadBalancer("taken", "className: layer2, addresses: [10.1.2.2]")))
+		e.waitForReason(e.Proxies[0], clusterv1.ReasonDuplicateAddress, "10.1.2.2")
+		e.waitForDegraded("taken", clusterv1.ReasonDuplicateAddress)
+		taken, err := e.Routes(e.ctx, e.Router, "taken")
+		e.must(err)
+		if all, err := e.Answering(taken[0].Address.Addr()); err != nil || len(all) > 0 {
+			e.t.Errorf("%d proxies answer for another host's address: %v", len(all), err)
+		}
+		e.Remote.Down("lan0")
+		e.must(lan.WaitForResponses(e.ctx, taken))
+		e.waitForDegraded("taken", clusterv1.ReasonAsExpected)
+	})
+	e.step("pool on no local subnet", func(e env) {
+		e.must(e.Apply(e.ctx, `{kind: LoadBalancerClass, metadata: {name: far}, spec: {proxy: {pool: edge}, addressPools: [bgp]}}`))
+		e.must(e.Apply(e.ctx, lan.LoadBalancer("far", "className: far")))
+		e.waitForDegraded("far", clusterv1.ReasonNotAnnounced)
+		e.waitForOutput("spec.interfaces", "explain", "proxy", "edge-1")
+		e.must(e.Apply(e.ctx, `{kind: ProxyPool, metadata: {name: edge}, spec: {interfaces: [lan0]}}`))
+		e.shell(e.Router, "ip route add 10.9.0.0/24 dev lan0")
+		e.expose(e.Router, "far", "className: far")
+		e.waitForDegraded("far", clusterv1.ReasonAsExpected)
+	})
+	e.step("blocked heartbeats", func(e env) {
+		e.shell(owner.Host, `nft 'table inet block { chain in { type filter hook input priority 0; udp dport 7980 drop; }; }'`)
+		e.waitForReason(owner, v1alpha1.ReasonHeartbeatsMissing, "allow UDP port 7980")
+		e.shell(owner.Host, "nft delete table inet block")
+		e.waitForReason(owner, clusterv1.ReasonAsExpected, "")
+		e.owner(routes[0], is(owner))
+	})
+}
+
+func TestBGP(t *testing.T) {
+	e := start(t, "nftables")
+	e.must(e.StartBIRD(e.ctx, "wrong", false))
+	e.must(e.Apply(e.ctx, lan.LoadBalancer("web", "className: bgp, "+lan.DualStack)))
+	p := e.Proxies[0]
+	e.waitForReason(p, v1alpha1.ReasonBGPSessionDown, "wrong password")
+	e.waitForDegraded("web", clusterv1.ReasonNotAnnounced)
+
+	e.must(e.SetBGPPassword(e.ctx, lan.BGPPassword))
+	e.must(e.WaitForPaths(e.ctx, 6))
+	routes := e.expose(e.Remote, "web", "className: bgp, "+lan.DualStack)
+	e.waitForDegraded("web", clusterv1.ReasonAsExpected)
+	e.waitForOutput("10.1.0.1: established", "explain", "proxy", p.Name())
+	e.waitForMetric(p, `fairlead_proxy_bgp_session_established{peer="10.1.0.1"} 1`)
+	if out, err := e.BIRD("show route all"); err != nil || strings.Count(out, "(65000,100)") != 6 {
+		t.Errorf("want the community on 6 routes: %v\n%s", err, out)
+	}
+
+	e.step("withdrawal", func(e env) {
+		e.keepsConnections(routes, func() {
+			e.must(e.Drain(e.ctx, p, true))
+			e.must(e.WaitForPaths(e.ctx, 4))
+			awaitPings()
+			e.must(e.Drain(e.ctx, p, false))
+			e.must(e.WaitForPaths(e.ctx, 6))
+		})
+	})
+	e.step("graceful restart", func(e env) {
+		monitor, err := e.Run(e.Router, "monitor", "/bin/ip", "monitor", "route")
+		e.must(err)
+		e.keepsConnections(routes, func() {
+			e.must(p.Restart(e.ctx))
+			e.waitForMetric(p, `fairlead_proxy_bgp_session_established{peer="10.1.0.1"} 1`)
+		})
+		if changes := monitor.LogTail(); strings.Contains(changes, routes[0].Name) || strings.Contains(changes, routes[1].Name) {
+			e.t.Errorf("the routes changed:\n%s", changes)
+		}
+	})
+	e.must(e.API.Delete(e.ctx, named("web")))
+	e.must(e.WaitForPaths(e.ctx, 0))
+}

@@ -1,0 +1,13 @@
+apiVersion: fairlead.dev/v1alpha1
+kind: ProxyPool
+metadata: {name: edge}
+spec:
+  interfaces: [eth0]
+  heartbeat: {interval: 200ms, port: 7981}
+  relay: false
+  bgp:
+    localASN: 4200000000
+    communities: ["65000:100"]
+    peers:
+    - {address: 192.0.2.1, asn: 65000, zone: eu-1a, passwordSecretRef: {name: fairlead-bgp, key: password}, multihop: true, holdTime: 30s, restartTime: 1m0s}
+    - {address: "2001:db8::1", asn: 65000, bfd: {interval: 100ms}}

@@ -1,0 +1,43 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+
+	"fairlead.dev/fairlead/internal/announce/relay"
+)
+
+const (
+	// withRelay is the suffix of the variant whose host has the rules of a relay ring.
+	withRelay   = "+relay"
+	relayRounds = 15
+)
+
+// installRelay adds the host to a ring. No packet reaches the other member, because the host knows
+// all connections.
+func (b *balancer) installRelay(addresses int) error {
+	ring := relay.New(netip.PrefixFrom(b.client, 24).Masked(), 1)
+	defer ring.Close()
+	for a := b.service; addresses > 0; a, addresses = a.Next(), addresses-1 {
+		ring.Set(a, true)
+	}
+	return b.Do(func() error { return ring.Sync([]relay.Hop{{Address: b.client.Next(), MAC: "02:00:00:00:00:01"}}) })
+}
+
+// measureRelay compares forwarding through nftables with and without the relay rules.
+func (b *bench) measureRelay(ctx context.Context) error {
+	return b.withTraffic(ctx, []string{nftablesPlane + withRelay, nftablesPlane}, func(t *traffic) error {
+		for _, m := range workloads {
+			x, failed, err := t.compare(ctx, nftablesPlane+withRelay, nftablesPlane, m, relayRounds)
+			if err != nil {
+				return err
+			}
+			// A goal inside the confidence interval is met.
+			t.atLeast("relay: "+m.name+", with relative to without, upper bound", "", x.High, 0.97,
+				fmt.Sprintf("median of %d interleaved rounds %.3f, %.1f%% confidence interval %.3f to %.3f", relayRounds, x.Median, 100*x.Confidence, x.Low, x.High))
+			t.atMost("relay: failed requests, "+m.name, "", float64(failed), 0, "")
+		}
+		return nil
+	})
+}

@@ -1,0 +1,316 @@
+// Command bench-failover measures how long a failover interrupts new connections, beside keepalived,
+// and how many open connections planned events lose. It needs root. Run it with
+// `make bench-failover`.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"syscall"
+	"text/tabwriter"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/test/framework/lan"
+	"fairlead.dev/fairlead/test/framework/testkit"
+	"fairlead.dev/fairlead/test/framework/traffic"
+	"golang.org/x/sync/errgroup"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+const (
+	held      = 500
+	addresses = 1000
+)
+
+type row struct {
+	Event  string `json:"event"`
+	Result string `json:"result"`
+	Goal   string `json:"goal,omitempty"`
+	Missed bool   `json:"missed,omitempty"`
+}
+
+type bench struct {
+	*lan.Lab
+	ctx      context.Context
+	rounds   int
+	saturate time.Duration
+	rows     []row
+}
+
+// failure carries an error from must to run.
+type failure struct{ error }
+
+func must(err error) {
+	if err != nil {
+		panic(failure{err})
+	}
+}
+
+func value[T any](v T, err error) T {
+	must(err)
+	return v
+}
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	b := &bench{ctx: ctx}
+	flag.IntVar(&b.rounds, "rounds", 5, "number of failovers per row")
+	flag.DurationVar(&b.saturate, "saturate", 10*time.Minute, "duration of the part cpu")
+	parts := flag.String("parts", "gaps,planned,bgp,cpu", "comma-separated parts to run")
+	output := flag.String("o", "table", "output format: table or json")
+	flag.Parse()
+	if err := errors.Join(b.run(strings.Split(*parts, ",")), b.print(*output)); err != nil {
+		fmt.Fprintln(os.Stderr, "bench-failover:", err)
+		os.Exit(1)
+	}
+}
+
+func (b *bench) run(parts []string) (err error) {
+	defer func() {
+		switch p := recover().(type) {
+		case nil:
+		case failure:
+			err = p.error
+		default:
+			panic(p)
+		}
+	}()
+	for _, name := range parts {
+		part := map[string]func(){"gaps": b.gaps, "planned": b.planned, "bgp": b.bgp, "cpu": b.cpu}[name]
+		if part == nil {
+			return fmt.Errorf("unknown part %q", name)
+		}
+		func() {
+			dir := value(os.MkdirTemp("", "bench-failover"))
+			defer os.RemoveAll(dir)
+			b.Lab = value(lan.Start(b.ctx, dir, "nftables"))
+			defer b.Close()
+			part()
+		}()
+	}
+	return nil
+}
+
+func (b *bench) add(r row) {
+	fmt.Fprintf(os.Stderr, "%s: %s\n", r.Event, r.Result)
+	b.rows = append(b.rows, r)
+}
+
+func (b *bench) print(format string) (err error) {
+	if format == "json" {
+		err = json.NewEncoder(os.Stdout).Encode(b.rows)
+	} else {
+		w := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
+		fmt.Fprintln(w, "\tEVENT\tRESULT\tGOAL")
+		for _, r := range b.rows {
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", map[bool]string{true: "MISSED"}[r.Missed], r.Event, r.Result, r.Goal)
+		}
+		err = w.Flush()
+	}
+	if slices.ContainsFunc(b.rows, func(r row) bool { return r.Missed }) {
+		return errors.New("a goal was missed")
+	}
+	return err
+}
+
+// measure opens 100 connections per second on each route during event, and holds others open.
+func (b *bench) measure(routes []traffic.Route, held int, event func()) []traffic.Report {
+	g := traffic.NewGenerator()
+	defer g.Stop()
+	for _, r := range routes {
+		g.Add(b.ctx, traffic.Service{Name: r.Name, Routes: []traffic.Route{r}, Rate: 100, Held: held / len(routes)})
+	}
+	return value(g.Measure(b.ctx, func(context.Context) error {
+		event()
+		return nil
+	}))
+}
+
+// unplug disconnects a host. It returns the longest time without a response on each route.
+func (b *bench) unplug(p *lan.Proxy, routes []traffic.Route) (gaps []time.Duration) {
+	defer b.Switch.Up(p.Port)
+	for _, r := range b.measure(routes, 0, func() {
+		time.Sleep(rand.N(time.Second)) // Vary the position within the heartbeat interval.
+		b.Switch.Down(p.Port)
+	}) {
+		gaps = append(gaps, r.LongestGap)
+	}
+	return gaps
+}
+
+// addGaps adds a row and returns the median. A factor of 0 means that there is no goal.
+func (b *bench) addGaps(event string, gaps []time.Duration, factor float64, baseline time.Duration) time.Duration {
+	slices.Sort(gaps)
+	median := gaps[len(gaps)/2]
+	r := row{Event: event, Result: fmt.Sprintf("gap %.2f s (%.2f to %.2f in %d rounds)", median.Seconds(), gaps[0].Seconds(), gaps[len(gaps)-1].Seconds(), len(gaps))}
+	if factor > 0 {
+		ratio := float64(median) / float64(baseline)
+		r.Goal, r.Missed = fmt.Sprintf("%.2f times %.2f s; at most %g", ratio, baseline.Seconds(), factor), ratio > factor
+	}
+	b.add(r)
+	return median
+}
+
+// ownedBy exposes LoadBalancers, numbered from first, until n have addresses that belong to p.
+func (b *bench) ownedBy(p *lan.Proxy, first, n int) (routes []traffic.Route) {
+	for i := first; len(routes) < n; i++ {
+		r := value(b.Expose(b.ctx, b.Router, fmt.Sprint("web-", i), "className: layer2"))[0]
+		if lb.Owner(r.Address.Addr(), []string{"edge-1", "edge-2", "edge-3"}) == p.Name() {
+			routes = append(routes, r)
+		}
+	}
+	return routes
+}
+
+func (b *bench) waitForOwner(r traffic.Route, p *lan.Proxy) {
+	value(b.Owner(b.ctx, r.Address.Addr(), func(o *lan.Proxy) bool { return o == p }))
+}
+
+// keepalived starts VRRP for a new address on the first two hosts. The first is the master.
+func (b *bench) keepalived(id int, advert string) traffic.Route {
+	name := fmt.Sprint("vrrp-", id)
+	must(b.Apply(b.ctx, lan.LoadBalancer(name, "className: manual")))
+	r := value(b.Routes(b.ctx, b.Router, name))[0]
+	for i, p := range b.Proxies[:2] {
+		base := filepath.Join(b.Dir, name+p.Name())
+		must(os.WriteFile(base+".conf", fmt.Appendf(nil,
+			"global_defs {\nvrrp_version 3\n}\nvrrp_instance v {\ninterface lan0\nvirtual_router_id %d\npriority %d\nadvert_int %s\nvirtual_ipaddress {\n%s\n}\n}\n",
+			id, 150-50*i, advert, r.Name), 0o600))
+		value(b.Run(p.Host, name+p.Name(), "/usr/sbin/keepalived", "-nlP", "-f", base+".conf", "-p", base+".pid", "-r", base+".vrrp.pid"))
+	}
+	return r
+}
+
+// gaps unplugs a host that has Fairlead's and keepalived's addresses, so each round measures all.
+func (b *bench) gaps() {
+	p := b.Proxies[0]
+	routes := append(b.ownedBy(p, 0, 1), b.keepalived(1, "1"), b.keepalived(2, "0.1"))
+	var own, standard, fast, hubDown, many []time.Duration
+	for range b.rounds {
+		for _, r := range routes {
+			b.waitForOwner(r, p)
+		}
+		gaps := b.unplug(p, routes)
+		own, standard, fast = append(own, gaps[0]), append(standard, gaps[1]), append(fast, gaps[2])
+	}
+	baseline := b.addGaps("link lost, keepalived at 1 s (default)", standard, 0, 0)
+	b.addGaps("link lost, keepalived at 100 ms", fast, 0, 0)
+	one := b.addGaps("link lost, Fairlead", own, 0.2, baseline)
+
+	must(b.Hub.StopAPIServer(b.ctx))
+	for range b.rounds {
+		b.waitForOwner(routes[0], p)
+		hubDown = append(hubDown, b.unplug(p, routes[:1])[0])
+	}
+	b.addGaps("link lost, hub down", hubDown, 2, one)
+	must(b.Hub.StartAPIServer(b.ctx))
+
+	var g errgroup.Group
+	g.SetLimit(8)
+	for i := range addresses {
+		g.Go(func() error { return b.Apply(b.ctx, lan.LoadBalancer(fmt.Sprint("web-", i), "className: layer2")) })
+	}
+	must(g.Wait())
+	must(lan.WaitForResponses(b.ctx, value(b.Routes(b.ctx, b.Router, fmt.Sprint("web-", addresses-1)))))
+	routes = b.ownedBy(p, addresses/2, 4)
+	for range b.rounds {
+		b.waitForOwner(routes[0], p)
+		many = append(many, slices.Max(b.unplug(p, routes)))
+	}
+	b.addGaps(fmt.Sprintf("link lost, %d addresses (worst of %d)", addresses, len(routes)), many, 2, one)
+}
+
+// addLosses runs event and adds a row. A control must lose connections.
+func (b *bench) addLosses(name string, control bool, routes []traffic.Route, event func()) {
+	var lost, failed, sent int
+	for _, r := range b.measure(routes, held, event) {
+		lost, failed, sent = lost+len(r.Lost), failed+r.Failed, sent+r.Sent
+	}
+	b.add(row{
+		Event: name, Result: fmt.Sprintf("%d of %d open connections lost; %d of %d new ones failed", lost, held, failed, sent),
+		Goal: map[bool]string{false: "0 lost", true: "some lost"}[control], Missed: lost > 0 != control,
+	})
+}
+
+func (b *bench) drainAndReturn(p *lan.Proxy) func() {
+	return func() {
+		must(b.Drain(b.ctx, p, true))
+		time.Sleep(3 * time.Second)
+		must(b.Drain(b.ctx, p, false))
+	}
+}
+
+func restart(p *testkit.Process, pause time.Duration) func() {
+	return func() {
+		must(p.Kill())
+		time.Sleep(pause)
+		must(p.Start())
+		time.Sleep(2 * time.Second)
+	}
+}
+
+func (b *bench) disableRelay() {
+	pool := &v1alpha1.ProxyPool{}
+	pool.Name = "edge"
+	must(b.API.Patch(b.ctx, pool, client.RawPatch(types.MergePatchType, []byte(`{"spec":{"relay":false}}`))))
+	time.Sleep(2 * time.Second)
+}
+
+func (b *bench) planned() {
+	p := b.Proxies[0]
+	routes := b.ownedBy(p, 0, 1)
+	b.addLosses("drain and return", false, routes, b.drainAndReturn(p))
+	b.addLosses("process killed, back after 1 s", false, routes, restart(p.Process, time.Second))
+	b.addLosses("process killed, back after 5 s", false, routes, restart(p.Process, 5*time.Second))
+	b.Switch.Down(p.Port)
+	must(lan.WaitForResponses(b.ctx, routes))
+	b.addLosses("host returns", false, routes, func() {
+		b.Switch.Up(p.Port)
+		b.waitForOwner(routes[0], p)
+	})
+	must(b.Apply(b.ctx, `{kind: ProxyPool, metadata: {name: edge}, spec: {}}`))
+	b.disableRelay()
+	b.addLosses("control: drain without the relay", true, routes, b.drainAndReturn(p))
+}
+
+func (b *bench) bgp() {
+	p := b.Proxies[0]
+	must(b.StartBIRD(b.ctx, lan.BGPPassword, false))
+	routes := value(b.Expose(b.ctx, b.Remote, "web", "className: bgp, "+lan.DualStack))
+	must(b.WaitForPaths(b.ctx, 6))
+	b.addLosses("BGP withdrawal and return", false, routes, b.drainAndReturn(p))
+	b.addLosses("BGP graceful restart", false, routes, restart(p.Process, time.Second))
+	b.disableRelay()
+	b.addLosses("control: BGP withdrawal without the relay", true, routes, b.drainAndReturn(p))
+}
+
+func (b *bench) cpu() {
+	routes := value(b.Expose(b.ctx, b.Router, "web", "className: layer2, "+lan.DualStack))
+	moves := func() (n int) {
+		for _, p := range b.Proxies {
+			n += strings.Count(string(value(os.ReadFile(p.Command().Log))), "announcing proxies changed")
+		}
+		return n
+	}
+	before := moves()
+	for i := range 4 * runtime.NumCPU() {
+		value(b.Run(nil, fmt.Sprint("load-", i), "/bin/sh", "-c", "while :; do :; done"))
+	}
+	b.addLosses(fmt.Sprintf("all cores saturated for %s", b.saturate), false, routes, func() { backoff.Sleep(b.ctx, b.saturate) })
+	b.add(row{Event: "false failovers during saturation", Result: fmt.Sprint(moves() - before)})
+}

@@ -1,0 +1,34 @@
+# Runs the proxy pool "failover" on the nodes of the context "tenant".
+set -euo pipefail
+eval "$(sed -n '/^deploy()/,/^```/{/^```/!p}' docs/getting-started.md)" # hub_kubeconfig
+
+objects() {
+  cat <<END
+apiVersion: fairlead.dev/v1alpha1
+kind: AddressPool
+metadata: {name: failover}
+spec: {ranges: [10.77.0.100-10.77.0.109]}
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: LoadBalancerClass
+metadata: {name: failover}
+spec: {proxy: {pool: failover}, addressPools: [failover]}
+END
+}
+
+case $1 in
+kubeconfig)
+  kubectl --context hub -n fairlead-proxies create serviceaccount "$2" >/dev/null
+  hub_kubeconfig fairlead-proxies "$2"
+  ;;
+install)
+  objects | kubectl --context hub apply -f -
+  kubectl --context tenant label node --all fairlead.dev/pool=edge
+  kubectl kustomize config/proxy | sed s/--pool=edge/--pool=failover/ | kubectl --context tenant apply -f -
+  kubectl --context tenant -n fairlead-hosts rollout status daemonset/fairlead-proxy --timeout=2m
+  ;;
+uninstall)
+  objects | kubectl --context hub delete --timeout=1m -f -
+  kubectl --context tenant -n fairlead-hosts delete daemonset/fairlead-proxy --cascade=foreground --timeout=1m
+  ;;
+esac

@@ -1,0 +1,364 @@
+// Package lan runs a hub and three proxies on a switched network of namespaces, for tests and
+// benchmarks of address announcement. It needs root.
+//
+//	Remote ── wan0 ── Router ── lan0 ── edge-1, edge-2, edge-3 ── back0 ── target
+//	10.3.0.10        10.1.0.1           10.1.0.11 to 10.1.0.13             10.2.0.50
+//
+// Router is also the client on the proxies' subnet, 10.1.0.0/20. The IPv6 addresses have the form
+// fd01::11. The proxies reach the hub through their loopback interfaces.
+package lan
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/config/crd"
+	"fairlead.dev/fairlead/config/rbac"
+	"fairlead.dev/fairlead/internal/announce/layer2"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
+	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/netns"
+	"fairlead.dev/fairlead/test/framework/testkit"
+	"fairlead.dev/fairlead/test/framework/traffic"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/util/wait"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/yaml"
+)
+
+// objects defines the classes layer2, bgp and manual, and the target.
+const objects = `
+{kind: AddressPool, metadata: {name: layer2}, spec: {allowedConsumers: {namespaceSelector: {}}, ranges: [10.1.1.1-10.1.14.254, "fd01::1:1-fd01::1:ffff"], requestable: true}}
+{kind: AddressPool, metadata: {name: bgp}, spec: {allowedConsumers: {namespaceSelector: {}}, ranges: [10.9.0.0/24, "fd09::/64"]}}
+{kind: AddressPool, metadata: {name: manual}, spec: {allowedConsumers: {namespaceSelector: {}}, ranges: [10.1.15.1-10.1.15.9]}}
+{kind: LoadBalancerClass, metadata: {name: layer2}, spec: {proxy: {pool: edge}, addressPools: [layer2]}}
+{kind: LoadBalancerClass, metadata: {name: bgp}, spec: {proxy: {pool: edge, announce: BGP}, addressPools: [bgp]}}
+{kind: LoadBalancerClass, metadata: {name: manual}, spec: {proxy: {pool: edge, announce: None}, addressPools: [manual]}}
+{kind: TargetGroup, metadata: {name: web, namespace: default, labels: {app: web}}, spec: {targets: [{name: web, uid: web, addresses: [10.2.0.50, "fd02::50"]}]}}`
+
+// Lab is a running network.
+type Lab struct {
+	Hub *testkit.ControlPlane
+	API client.Client
+	// Dir holds the logs and state directories. Binary is the path of fairlead.
+	Dir, Binary            string
+	Switch, Router, Remote *netns.Namespace
+	Proxies                []*Proxy
+
+	network *netns.Network
+	stops   []func()
+}
+
+// Proxy is a proxy process and its host.
+type Proxy struct {
+	*testkit.Process
+	Host *netns.Namespace
+	// Port is the name of the host's port on the Switch. Hub is its connection to the hub.
+	Port string
+	Hub  *fleet.Relay
+	mac  string
+}
+
+// Start starts a Lab whose proxies use the named data plane.
+func Start(ctx context.Context, dir, dataplane string) (_ *Lab, err error) {
+	l := &Lab{Dir: dir, network: netns.New()}
+	defer func() {
+		if err != nil {
+			l.Close()
+		}
+	}()
+	if l.Binary, err = testkit.Build(ctx, "cmd/fairlead"); err != nil {
+		return nil, err
+	}
+	server, err := testkit.Build(ctx, "test/cluster/testpod")
+	if err != nil {
+		return nil, err
+	}
+	l.Switch, l.Router, l.Remote = l.network.Namespace("switch"), l.network.Namespace("router"), l.network.Namespace("remote")
+	for _, segment := range []string{"lan0", "back0", "wan0"} {
+		l.Switch.Bridge(segment)
+	}
+	target := l.network.Namespace("target")
+	l.plug(target, "back0", 50)
+	l.plug(l.Router, "lan0", 1)
+	l.plug(l.Router, "wan0", 1)
+	l.plug(l.Remote, "wan0", 10)
+	forward(l.Router)
+	l.Remote.Route("0.0.0.0/0", "10.3.0.1")
+	l.Remote.Route("::/0", "fd03::1")
+	if _, err := l.Run(target, "target", "/usr/bin/env", "HOSTNAME=target", server, "serve"); err != nil {
+		return nil, err
+	}
+	if err := l.startHub(ctx); err != nil {
+		return nil, err
+	}
+	for i := 1; i <= 3; i++ {
+		if err := l.startProxy(ctx, i, dataplane); err != nil {
+			return nil, err
+		}
+	}
+	for _, p := range l.Proxies {
+		err = errors.Join(err, l.WaitForProxy(ctx, p, func(px *v1alpha1.Proxy) bool { return px.Status.Announcement != nil }))
+	}
+	return l, err
+}
+
+func (l *Lab) plug(host *netns.Namespace, segment string, n int) (port string) {
+	port = host.Name() + "-" + segment
+	l.Switch.Link(port, host, segment)
+	l.Switch.AddToBridge(segment, port)
+	subnet := map[string]int{"lan0": 1, "back0": 2, "wan0": 3}[segment]
+	host.Address(segment, fmt.Sprintf("10.%d.0.%d/20", subnet, n), fmt.Sprintf("fd0%d::%d/64", subnet, n))
+	return port
+}
+
+func forward(host *netns.Namespace) {
+	host.Sysctl("ipv4/ip_forward", "1")
+	host.Sysctl("ipv6/conf/all/forwarding", "1")
+}
+
+func (l *Lab) startHub(ctx context.Context) (err error) {
+	if l.Hub, err = testkit.Start(ctx, testkit.Options{Name: "hub", Dir: filepath.Join(l.Dir, "hub")}); err != nil {
+		return err
+	}
+	l.stops = append(l.stops, func() { l.Hub.Stop(context.Background()) })
+	scheme, err := kubeclient.Scheme()
+	if err != nil {
+		return err
+	}
+	if l.API, err = client.New(l.Hub.RESTConfig(), client.Options{Scheme: scheme}); err != nil {
+		return err
+	}
+	if err := errors.Join(crd.Install(ctx, l.Hub.RESTConfig()), rbac.InstallHub(ctx, l.Hub.RESTConfig())); err != nil {
+		return err
+	}
+	kubeconfig, err := l.Hub.ServiceAccountKubeconfig(ctx, v1alpha1.SystemNamespace, "fairlead-manager")
+	if err != nil {
+		return err
+	}
+	if _, err := l.Run(nil, "manager", l.Binary, "manager", "--kubeconfig="+kubeconfig, "--metrics-address="); err != nil {
+		return err
+	}
+	return l.Apply(ctx, objects)
+}
+
+func (l *Lab) startProxy(ctx context.Context, i int, dataplane string) error {
+	name := fmt.Sprint("edge-", i)
+	p := &Proxy{Host: l.network.Namespace(name)}
+	p.Port = l.plug(p.Host, "lan0", 10+i)
+	l.plug(p.Host, "back0", 10+i)
+	forward(p.Host)
+	p.Host.Sysctl("ipv4/conf/all/rp_filter", "1")
+	p.Host.Route("0.0.0.0/0", "10.1.0.1")
+	p.Host.Route("::/0", "fd01::1")
+	ifi, err := interfaceIn(p.Host)
+	if err != nil {
+		return err
+	}
+	listener, err := p.Host.Listen("tcp", l.Hub.APIServerAddress().String())
+	if err != nil {
+		return err
+	}
+	p.Hub, p.mac = fleet.NewRelay(listener, l.Hub.APIServerAddress()), ifi.HardwareAddr.String()
+	l.stops = append(l.stops, p.Hub.Close)
+	kubeconfig, err := l.Hub.UserKubeconfig(v1alpha1.ProxyUserPrefix+name, v1alpha1.ProxyGroup)
+	if err != nil {
+		return err
+	}
+	p.Process, err = l.Run(p.Host, name, l.Binary, "proxy", "--name="+name, "--pool=edge", "--dataplane="+dataplane,
+		"--kubeconfig="+kubeconfig, "--state-dir="+filepath.Join(l.Dir, name), "--metrics-address=127.0.0.1:9443")
+	l.Proxies = append(l.Proxies, p)
+	return err
+}
+
+func interfaceIn(host *netns.Namespace) (ifi *net.Interface, err error) {
+	err = host.Do(func() (err error) {
+		ifi, err = net.InterfaceByName("lan0")
+		return err
+	})
+	return ifi, err
+}
+
+// Run starts a program on a host, or outside the network if host is nil. Close kills it.
+func (l *Lab) Run(host *netns.Namespace, name, path string, args ...string) (*testkit.Process, error) {
+	c := testkit.Command{Name: name, Path: path, Args: args, Log: filepath.Join(l.Dir, name+".log")}
+	if host != nil {
+		c.Host = host
+	}
+	p, err := testkit.StartProcess(c)
+	if err == nil {
+		l.stops = append(l.stops, func() { p.Kill() })
+	}
+	return p, err
+}
+
+// Shell runs a script on a host and returns its output.
+func Shell(host *netns.Namespace, script string) (string, error) {
+	cmd := exec.Command("nsenter", "--net="+host.Path(), "sh", "-ec", script)
+	cmd.Env = append(os.Environ(), "PATH="+os.Getenv("PATH")+":/usr/sbin:/sbin")
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		err = fmt.Errorf("%s: %s: %w: %s", host.Name(), script, err, out)
+	}
+	return string(out), err
+}
+
+// Close stops all processes and removes the network.
+func (l *Lab) Close() {
+	for _, stop := range slices.Backward(l.stops) {
+		stop()
+	}
+	l.network.Close()
+}
+
+// Apply applies one YAML object per line. apiVersion defaults to Fairlead's.
+func (l *Lab) Apply(ctx context.Context, lines string) error {
+	for line := range strings.Lines(strings.TrimSpace(lines)) {
+		o := &unstructured.Unstructured{Object: map[string]any{"apiVersion": v1alpha1.GroupVersion.String()}}
+		if err := yaml.Unmarshal([]byte(line), &o.Object); err != nil {
+			return err
+		}
+		if err := l.API.Apply(ctx, client.ApplyConfigurationFromUnstructured(o), client.FieldOwner("test"), client.ForceOwnership); err != nil {
+			return fmt.Errorf("applying %s: %w", line, err)
+		}
+	}
+	return nil
+}
+
+// LoadBalancer returns the manifest of a LoadBalancer for the target. fields are added to its spec.
+func LoadBalancer(name, fields string) string {
+	return fmt.Sprintf(`{apiVersion: cluster.x-k8s.io/v1beta1, kind: LoadBalancer, metadata: {name: %s, namespace: default}, `+
+		`spec: {selector: {matchLabels: {app: web}}, ports: [{name: http, port: 80, targetPort: 8080}], %s}}`, name, fields)
+}
+
+// DualStack are the fields of a LoadBalancer with an address in each IP family.
+const DualStack = "ipFamilies: [IPv4, IPv6], ipFamilyPolicy: RequireDualStack"
+
+// Expose creates a LoadBalancer, and returns a route from a client to each of its addresses once
+// they answer.
+func (l *Lab) Expose(ctx context.Context, from *netns.Namespace, name, fields string) ([]traffic.Route, error) {
+	if err := l.Apply(ctx, LoadBalancer(name, fields)); err != nil {
+		return nil, err
+	}
+	routes, err := l.Routes(ctx, from, name)
+	if err != nil {
+		return nil, err
+	}
+	return routes, WaitForResponses(ctx, routes)
+}
+
+// Routes waits for the addresses of a LoadBalancer and returns a route from a client to each.
+func (l *Lab) Routes(ctx context.Context, from *netns.Namespace, name string) (routes []traffic.Route, err error) {
+	lb := &clusterv1.LoadBalancer{}
+	err = Wait(ctx, "LoadBalancer "+name+" has addresses", func() error {
+		if err := l.API.Get(ctx, client.ObjectKey{Namespace: "default", Name: name}, lb); err != nil || len(lb.Status.Addresses) == 0 {
+			return fmt.Errorf("%v %+v", err, lb.Status.Conditions)
+		}
+		return nil
+	})
+	for _, a := range lb.Status.Addresses {
+		routes = append(routes, traffic.Route{
+			Name: a.Value, Address: netip.AddrPortFrom(netip.MustParseAddr(a.Value), 80),
+			Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+				return from.Dial(ctx, net.Dialer{}, network, address)
+			},
+		})
+	}
+	return routes, err
+}
+
+// WaitForResponses waits until ten requests in a row succeed on each route.
+func WaitForResponses(ctx context.Context, routes []traffic.Route) error {
+	return Wait(ctx, "the addresses answer", func() error {
+		for _, r := range slices.Repeat(routes, 10) {
+			if _, err := r.Request(ctx, "/"); err != nil {
+				return fmt.Errorf("%s: %w", r.Name, err)
+			}
+		}
+		return nil
+	})
+}
+
+// Wait calls check until it returns nil, for up to a minute.
+func Wait(ctx context.Context, what string, check func() error) (last error) {
+	if wait.PollUntilContextTimeout(ctx, 100*time.Millisecond, time.Minute, true, func(context.Context) (bool, error) {
+		last = check()
+		return last == nil, nil
+	}) != nil {
+		return fmt.Errorf("waiting until %s: %w", what, errors.Join(last, ctx.Err()))
+	}
+	return nil
+}
+
+// WaitForProxy waits until the Proxy object satisfies ok.
+func (l *Lab) WaitForProxy(ctx context.Context, p *Proxy, ok func(*v1alpha1.Proxy) bool) error {
+	return Wait(ctx, "Proxy "+p.Name()+" has the expected status", func() error {
+		px := &v1alpha1.Proxy{}
+		if err := l.API.Get(ctx, client.ObjectKey{Name: p.Name()}, px); err != nil || !ok(px) {
+			return fmt.Errorf("%v %+v %+v", err, px.Status.Announcement, px.Status.Conditions)
+		}
+		return nil
+	})
+}
+
+// Drain sets or clears spec.draining of a Proxy.
+func (l *Lab) Drain(ctx context.Context, p *Proxy, draining bool) error {
+	return l.Apply(ctx, fmt.Sprintf(`{kind: Proxy, metadata: {name: %s}, spec: {draining: %t}}`, p.Name(), draining))
+}
+
+// Answering returns the proxies whose hosts answer an ARP or NDP request within 300 ms.
+func (l *Lab) Answering(a netip.Addr) (out []*Proxy, err error) {
+	var macs sync.Map
+	var r *layer2.Responder
+	local := netip.MustParseAddr(map[bool]string{true: "10.1.0.1", false: "fd01::1"}[a.Is4()])
+	if err := l.Router.Do(func() error {
+		ifi, err := net.InterfaceByName("lan0")
+		if err == nil {
+			r, err = layer2.Listen(ifi, local, slog.Default(), func(sender netip.Addr, mac net.HardwareAddr) {
+				if sender == a {
+					macs.Store(mac.String(), true)
+				}
+			})
+		}
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	r.Probe(a)
+	time.Sleep(300 * time.Millisecond)
+	for _, p := range l.Proxies {
+		if _, ok := macs.Load(p.mac); ok {
+			out = append(out, p)
+		}
+	}
+	return out, nil
+}
+
+// Owner waits until exactly one proxy answers for an address and ok accepts it. ok may be nil.
+func (l *Lab) Owner(ctx context.Context, a netip.Addr, ok func(*Proxy) bool) (owner *Proxy, err error) {
+	err = Wait(ctx, "the expected proxy answers for "+a.String(), func() error {
+		all, err := l.Answering(a)
+		if err != nil || len(all) != 1 {
+			return fmt.Errorf("%d proxies answer: %v", len(all), err)
+		}
+		if owner = all[0]; ok != nil && !ok(owner) {
+			return fmt.Errorf("%s answers", owner.Name())
+		}
+		return nil
+	})
+	return owner, err
+}
