@@ -58,13 +58,13 @@ bench-failover: build kube ## Measure failover beside keepalived, and the cost o
 
 build: ## Build bin/fairlead
 	@mkdir -p bin
-	$(BIG) go build -ldflags=-s -o bin/fairlead ./cmd/fairlead
+	$(BIG) go build -tags grpcnotrace -ldflags=-s -o bin/fairlead ./cmd/fairlead
 
 .PHONY: image aws-image cluster-images clusters
 IMAGE ?= fairlead:latest
 ARCH ?= $(shell go env GOHOSTARCH)
 image: ## Build the container image bin/fairlead.tar; accepts IMAGE=<name>, ARCH=<arch> and PUSH=true
-	GOOS=linux GOARCH=$(ARCH) $(BIG) go build -ldflags=-s -o bin/rootfs/fairlead ./cmd/fairlead
+	GOOS=linux GOARCH=$(ARCH) $(BIG) go build -tags grpcnotrace -ldflags=-s -o bin/rootfs/fairlead ./cmd/fairlead
 	go build -C hack/image -o ../../bin/image .
 	chmod 755 bin/rootfs/fairlead
 	tar -C bin/rootfs -cf - fairlead | bin/image -o bin/fairlead.tar -tag $(IMAGE) -arch $(ARCH) \

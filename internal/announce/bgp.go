@@ -25,7 +25,8 @@ const (
 type bgpState struct {
 	// speaker is nil if the pool has no BGP peers for this proxy.
 	speaker *bgp.Speaker
-	// interfaceName is the interface towards the first directly connected router, or "".
+	// interfaceName is the interface towards the first directly connected router. Without such a
+	// router, it is the first interface of the ProxyPool, or "".
 	interfaceName string
 	peers         []bgp.Peer
 	// connected is true once the speaker has been given the peers.
@@ -83,6 +84,9 @@ func (c *Coordinator) planBGP(spec *v1alpha1.BGP) bgp.Global {
 			peer.RestartTime = duration(p.RestartTime, defaultRestartTime)
 		}
 		b.peers = append(b.peers, peer)
+	}
+	if interfaces := c.config.Pool.Interfaces; len(interfaces) > 0 {
+		b.interfaceName = cmp.Or(b.interfaceName, interfaces[0])
 	}
 	id := binary.BigEndian.AppendUint32(nil, crc32.ChecksumIEEE([]byte(c.o.Name)))
 	g := bgp.Global{ASN: uint32(spec.LocalASN), RouterID: netip.AddrFrom4([4]byte(id)), NextHop4: netip.IPv4Unspecified(), NextHop6: netip.IPv6Unspecified()}

@@ -266,12 +266,20 @@ func (c *Coordinator) announcerFor(r *route) Announcer {
 		if s != nil && s.up && s.responder != nil && r.verified && s.group.Owner(r.Address) == c.o.Name {
 			return s.responder
 		}
-	case c.bgp.speaker == nil || c.config.Draining:
+	case c.bgp.speaker == nil || c.config.Draining && c.advertisedBeyond(s):
 	// With a link down, the routes may still be usable through a router on another link.
 	case s == nil || !s.up || s.responder == nil || slices.Contains(s.group.Candidates(r.Address), c.o.Name):
 		return c.bgp.speaker
 	}
 	return nil
+}
+
+// advertisedBeyond reports whether a proxy that is not monitored through subnet s advertises routes.
+// s may be nil.
+func (c *Coordinator) advertisedBeyond(s *subnet) bool {
+	return slices.ContainsFunc(c.config.Peers, func(p Peer) bool {
+		return p.Advertises && !p.Fenced && (s == nil || !s.up || !s.group.HasPeer(p.Name))
+	})
 }
 
 func (c *Coordinator) decide(r *route) {

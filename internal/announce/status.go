@@ -77,7 +77,7 @@ func (c *Coordinator) describeRoute(r *route, advertises map[bool]bool) (forServ
 		}
 		if c.bgp.speaker == nil || len(advertises) > 0 {
 			forProxy = Problem{v1alpha1.ReasonBGPSessionDown, fmt.Sprintf(
-				"no BGP session can carry %s; add a router of that IP family and of this proxy's zone to spec.bgp.peers of the ProxyPool", r.Address)}
+				"no BGP session can carry %s; enable its IP family on the router, or add a router for this proxy's zone to spec.bgp.peers of the ProxyPool", r.Address)}
 		}
 	case r.duplicate != "":
 		forService = Problem{clusterv1.ReasonDuplicateAddress, fmt.Sprintf("sees another host, with MAC address %s, answering for %s", r.duplicate, r.Address)}
@@ -89,7 +89,7 @@ func (c *Coordinator) describeRoute(r *route, advertises map[bool]bool) (forServ
 	default:
 		forService = unannounced("its host is not connected to that subnet")
 		forProxy = Problem{v1alpha1.ReasonNoInterface, fmt.Sprintf("%s is in no subnet of %s; use addresses from the host's subnet, "+
-			"name an interface that has an IP address in the ProxyPool's spec.interfaces, or set the class's spec.proxy.announce to BGP or None", r.Address, c.describeLinks())}
+			"name an interface that has a subnet of the same IP family in the ProxyPool's spec.interfaces, or set the class's spec.proxy.announce to BGP or None", r.Address, c.describeLinks())}
 	}
 	return forService, forProxy
 }
@@ -107,7 +107,7 @@ func (c *Coordinator) peerCovers(a netip.Addr) bool {
 	return slices.ContainsFunc(c.config.Peers, func(p Peer) bool {
 		return !p.Fenced && slices.ContainsFunc(p.Subnets, func(s v1alpha1.AnnouncementSubnet) bool {
 			prefix, _ := netip.ParsePrefix(s.Address)
-			return prefix.Contains(a) || s.Fallback && prefix.Addr().Is4() == a.Is4()
+			return len(s.Announcers) > 0 && (prefix.Contains(a) || s.Fallback && prefix.Addr().Is4() == a.Is4())
 		})
 	})
 }
@@ -161,8 +161,10 @@ func (c *Coordinator) describeSessions(s *Status) (problem Problem, advertises m
 		}
 		i := slices.IndexFunc(c.bgp.peers, func(p bgp.Peer) bool { return p.Address == address })
 		if i >= 0 && (session.Established || session.Since.IsZero() || time.Since(session.Since) < sessionGrace) {
-			if advertises[address.Is4()] = true; c.bgp.peers[i].BothFamilies {
-				advertises[address.Is6()] = true
+			for is4, accepted := range map[bool]bool{true: session.IPv4, false: session.IPv6} {
+				if (is4 == address.Is4() || c.bgp.peers[i].BothFamilies) && (accepted || !session.Established) {
+					advertises[is4] = true
+				}
 			}
 			continue
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"time"
 
 	"fairlead.dev/fairlead/internal/announce/relay"
@@ -12,6 +13,7 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/proxy"
+	"fairlead.dev/fairlead/internal/proxy/announcer"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/klog/v2"
@@ -70,5 +72,8 @@ func DecommissionProxy(ctx context.Context, o DecommissionOptions) error {
 	if err := relay.Prune(); err != nil {
 		o.Logger.Warn("failed to remove the relay rules", "err", err)
 	}
-	return nil
+	if o.StateDir == "" {
+		return nil
+	}
+	return os.RemoveAll(announcer.StateFile(o.StateDir, o.Name))
 }

@@ -57,7 +57,12 @@ func canTakeOver(o *Objects, p, other *v1alpha1.Proxy) bool {
 		return false
 	}
 	established := func(s v1alpha1.BGPSession) bool { return s.Established }
-	return slices.ContainsFunc(a.BGPSessions, established) || !slices.ContainsFunc(p.Status.Announcement.BGPSessions, established)
+	if slices.ContainsFunc(p.Status.Announcement.BGPSessions, established) {
+		return slices.ContainsFunc(a.BGPSessions, established)
+	}
+	return !slices.ContainsFunc(p.Status.Announcement.Subnets, func(s v1alpha1.AnnouncementSubnet) bool {
+		return len(s.Announcers) > 0 && !slices.Contains(s.Announcers, other.Name)
+	})
 }
 
 func countAddresses(n int32) string {

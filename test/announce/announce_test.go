@@ -3,6 +3,7 @@
 package announce_test
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -82,6 +83,20 @@ func TestLayer2(t *testing.T) {
 		e.expose(e.Router, "second", "className: layer2")
 		e.owner(r, isNot(owner))
 	})
+	e.step("release", func(e env) {
+		second, err := e.Routes(e.ctx, e.Router, "second")
+		e.must(errors.Join(err, e.API.Delete(e.ctx, named("second"))))
+		e.must(lan.Wait(e.ctx, "the address is released", func() error {
+			list := &v1alpha1.AddressList{}
+			if err := e.API.List(e.ctx, list); err != nil || len(list.Items) != len(routes) {
+				return fmt.Errorf("%d addresses: %v", len(list.Items), err)
+			}
+			return nil
+		}))
+		if all, err := e.Answering(second[0].Address.Addr()); err != nil || len(all) > 0 {
+			e.t.Errorf("%d proxies answer for a released address: %v", len(all), err)
+		}
+	})
 	e.step("control without the relay", func(e env) {
 		e.must(e.Apply(e.ctx, `{kind: ProxyPool, metadata: {name: edge}, spec: {relay: false}}`))
 		e.owner(r, is(owner))
@@ -94,19 +109,6 @@ func TestLayer2(t *testing.T) {
 			e.owner(r, isNot(owner))
 		})) == 0 {
 			e.t.Error("no connection was lost")
-		}
-	})
-	e.step("release", func(e env) {
-		e.must(e.API.Delete(e.ctx, named("web")))
-		e.must(lan.Wait(e.ctx, "the address is released", func() error {
-			list := &v1alpha1.AddressList{}
-			if err := e.API.List(e.ctx, list); err != nil || len(list.Items) != 1 {
-				return fmt.Errorf("%d addresses: %v", len(list.Items), err)
-			}
-			return nil
-		}))
-		if all, err := e.Answering(r.Address.Addr()); err != nil || len(all) > 0 {
-			e.t.Errorf("%d proxies answer for a released address: %v", len(all), err)
 		}
 	})
 }
@@ -206,7 +208,20 @@ func TestBGP(t *testing.T) {
 			e.must(e.WaitForPaths(e.ctx, 6))
 		})
 	})
+	e.step("the last proxy keeps its routes", func(e env) {
+		for _, p := range e.Proxies {
+			e.must(e.Drain(e.ctx, p, true))
+			defer func() { e.must(e.Drain(e.ctx, p, false)) }()
+		}
+		time.Sleep(time.Second)
+		e.must(e.WaitForPaths(e.ctx, 6))
+	})
 	e.step("graceful restart", func(e env) {
+		for _, p := range e.Proxies {
+			e.waitForMetric(p, `fairlead_proxy_announcers{subnet="10.1.0.0/20"} 3`)
+		}
+		awaitPings()
+		e.must(e.WaitForPaths(e.ctx, 6))
 		monitor, err := e.Run(e.Router, "monitor", "/bin/ip", "monitor", "route")
 		e.must(err)
 		e.keepsConnections(routes, func() {

@@ -31,6 +31,9 @@ func invalidSpecs() []invalidSpec {
 	class := func(spec string, wantErr ...string) invalidSpec {
 		return invalidSpec{"fairlead.dev/v1alpha1 LoadBalancerClass", spec, wantErr}
 	}
+	bgpPeer := func(fields string, wantErr ...string) invalidSpec {
+		return invalidSpec{"fairlead.dev/v1alpha1 ProxyPool", `{bgp: {localASN: 1, peers: [{asn: 2, ` + fields + `}]}}`, wantErr}
+	}
 	pool := func(spec string, wantErr ...string) invalidSpec {
 		return invalidSpec{"fairlead.dev/v1alpha1 AddressPool", spec, wantErr}
 	}
@@ -120,6 +123,9 @@ func invalidSpecs() []invalidSpec {
 		tg(`{targets: [{name: a, uid: u, state: Resting}]}`, "spec.targets[0].state", `"Serving", "Draining"`),
 		tg(`{targets: [{name: a, uid: u, drainTimeout: 1d}]}`, "spec.targets[0].drainTimeout", "drainTimeout must be a duration between 0s and 720h, such as 5m"),
 		tg(`{healthCheck: {type: TCP, interval: 1d}}`, "spec.healthCheck.interval", "interval must be a duration"),
+
+		bgpPeer(`address: router`, "spec.bgp.peers[0].address", "must be a unicast IP address"),
+		bgpPeer(`address: 192.0.2.1, bfd: {}, restartTime: 30s`, "spec.bgp.peers[0]", "set only one of bfd and restartTime"),
 
 		class(`{proxy: {pool: edge, sourceIP: Forge}}`, "spec.proxy.sourceIP", `"Preserve", "Masquerade"`),
 		class(`{proxy: {pool: edge, targetRanges: [{cidrs: [10.1.0.4]}]}}`, "spec.proxy.targetRanges[0].cidrs", "cidrs must be CIDRs"),

@@ -63,7 +63,7 @@ func TestInstall(t *testing.T) {
 	}
 	served := address(hub, 100)
 	hub.create(t, `{apiVersion: fairlead.dev/v1alpha1, kind: AddressPool, metadata: {name: public}, spec: {ranges: [`+served.String()+`/32]}}`)
-	hub.create(t, `{apiVersion: fairlead.dev/v1alpha1, kind: LoadBalancerClass, metadata: {name: edge}, spec: {proxy: {pool: edge}, addressPools: [public]}}`)
+	hub.create(t, `{apiVersion: fairlead.dev/v1alpha1, kind: LoadBalancerClass, metadata: {name: edge}, spec: {proxy: {pool: edge, announce: None}, addressPools: [public]}}`)
 	hub.create(t, `{apiVersion: fairlead.dev/v1alpha1, kind: Tenant, metadata: {name: `+tenantName+`}, spec: {defaultClass: edge, targetCIDRs: ["`+tenant.Subnet().String()+`"]}}`)
 	agentInHub := hub.KubeconfigFor(t, tenantName, "fairlead-agent")
 	agents := []*localContainer{

@@ -57,12 +57,15 @@ func testUnit(t *testing.T, hub *cluster) {
 	host.writeFile(t, "etc/fairlead/hub.kubeconfig", kubeconfig, 0o640, host.user)
 	host.writeFile(t, "etc/fairlead/proxy.env", []byte("POOL=metal\nADDRESS="+hostIP+"\n"), 0o644, 0)
 	u := readUnit(t, "fairlead-proxy@.service")
+	for _, key := range []string{"AmbientCapabilities", "CapabilityBoundingSet"} { // Nothing is announced here.
+		u[key] = strings.TrimSuffix(u[key], " CAP_NET_ADMIN CAP_NET_RAW")
+	}
 
 	for _, text := range []string{
 		`{apiVersion: fairlead.dev/v1alpha1, kind: AddressPool, metadata: {name: metal}, spec: {proxyHosts: {pool: metal, ports: 1-1023}, allowedConsumers: {namespaceSelector: {matchLabels: {its: metal}}}}}`,
 		`{apiVersion: fairlead.dev/v1alpha1, kind: LoadBalancerClass, metadata: {name: metal}, spec: {proxy: {pool: metal}, addressPools: [metal]}}`,
 		`{apiVersion: fairlead.dev/v1alpha1, kind: AddressPool, metadata: {name: put}, spec: {ranges: [` + assigned + `/32], allowedConsumers: {namespaceSelector: {matchLabels: {its: metal}}}}}`,
-		`{apiVersion: fairlead.dev/v1alpha1, kind: LoadBalancerClass, metadata: {name: put}, spec: {proxy: {pool: metal, assignAddresses: true}, addressPools: [put]}}`,
+		`{apiVersion: fairlead.dev/v1alpha1, kind: LoadBalancerClass, metadata: {name: put}, spec: {proxy: {pool: metal, announce: None, assignAddresses: true}, addressPools: [put]}}`,
 		`{apiVersion: v1, kind: Namespace, metadata: {name: metal, labels: {its: metal}}}`,
 		`{apiVersion: fairlead.dev/v1alpha1, kind: TargetGroup, metadata: {name: web, namespace: metal, labels: {app: web}}, spec: {targets: [{name: a, uid: a, addresses: [` + target + `]}]}}`,
 	} {

@@ -43,6 +43,8 @@ type Peer struct {
 // Session is the state of the session with a Peer.
 type Session struct {
 	Established bool
+	// IPv4 and IPv6 are the families that the router accepts in an established session.
+	IPv4, IPv6 bool
 	// Since is when Established last changed, or when the Peer was added.
 	Since time.Time
 	// LastError is the BGP notification that ended the last attempt, if any.
@@ -104,6 +106,12 @@ func (s *Speaker) peerChanged(e *apiutil.WatchEventMessage_PeerEvent, _ time.Tim
 	}
 	if up := state.SessionState == bgp.BGP_FSM_ESTABLISHED; up != session.Established {
 		session = Session{Established: up, Since: time.Now()}
+		for _, c := range state.RemoteCap {
+			if c, ok := c.(*bgp.CapMultiProtocol); ok {
+				session.IPv4, session.IPv6 = session.IPv4 || c.CapValue == bgp.RF_IPv4_UC, session.IPv6 || c.CapValue == bgp.RF_IPv6_UC
+			}
+		}
+		session.IPv4 = session.IPv4 || !session.IPv6 // IPv4 needs no capability.
 	}
 	switch state.DisconnectReason {
 	case api.PeerState_DISCONNECT_REASON_NOTIFICATION_SENT, api.PeerState_DISCONNECT_REASON_NOTIFICATION_RECEIVED, api.PeerState_DISCONNECT_REASON_BAD_PEER_AS:

@@ -148,6 +148,9 @@ type Group struct {
 	// lag counts the ticks for which this proxy has not reached the version lagsBehind.
 	lag        int
 	lagsBehind Version
+	// difference is the XOR of this proxy's digest and the peer's when the lag began. If it outlasts
+	// the lag, the proxies disagree for another reason, and it is recorded as harmless.
+	difference, harmless uint64
 	// fencedAt is the version of the peer that said that this proxy is fenced.
 	fencedAt   *Version
 	members    []member
@@ -312,7 +315,8 @@ func (g *Group) hasDiscoveredPeers() bool {
 	if g.incomplete && g.age <= g.ticks(joinWait) {
 		return false
 	}
-	return g.age > slowTicks || !slices.ContainsFunc(g.peers, func(p *peer) bool { return !p.heard() && !p.Fenced })
+	// A peer answers only after the hub has told it about this proxy.
+	return g.age > g.ticks(restartHold) || !slices.ContainsFunc(g.peers, func(p *peer) bool { return !p.heard() && !p.dead() && !p.Fenced })
 }
 
 func (g *Group) updateRing() {
@@ -340,18 +344,25 @@ func (g *Group) updateRing() {
 
 // fitness combines the local status with what the peers know.
 func (g *Group) fitness(local Local) Status {
-	i := slices.IndexFunc(g.peers, func(p *peer) bool {
-		return p.heard() && p.last.Status != Stopped && p.last.Digest != local.Digest && local.Version.before(p.last.Version)
-	})
-	switch {
+	differs := func(p *peer) uint64 { return p.last.Digest ^ local.Digest }
+	if g.lag > 0 && !local.Version.before(g.lagsBehind) {
+		if slices.ContainsFunc(g.peers, func(p *peer) bool { return p.heard() && differs(p) == g.difference }) {
+			g.harmless = g.difference
+		}
+		g.lag = 0
+	}
+	switch i := slices.IndexFunc(g.peers, func(p *peer) bool {
+		return p.heard() && p.last.Status != Stopped && differs(p) != 0 && differs(p) != g.harmless && local.Version.before(p.last.Version)
+	}); {
 	case i < 0:
 		g.lag = 0
-	case g.self.Status == Starting:
-		g.lag, g.lagsBehind = g.ticks(staleAfter)+1, g.peers[i].last.Version
-	case g.lag == 0 || !local.Version.before(g.lagsBehind):
-		g.lag, g.lagsBehind = 1, g.peers[i].last.Version
-	default:
+	case g.lag > 0:
 		g.lag++
+	default:
+		g.lag, g.lagsBehind, g.difference = 1, g.peers[i].last.Version, differs(g.peers[i])
+		if g.self.Status == Starting {
+			g.lag += g.ticks(staleAfter)
+		}
 	}
 	if g.fencedAt != nil && g.fencedAt.before(local.Version) {
 		g.fencedAt = nil
@@ -413,6 +424,11 @@ func (g *Group) Announcers() []string {
 		return nil
 	}
 	return g.announcers
+}
+
+// HasPeer reports whether the named proxy is on the subnet.
+func (g *Group) HasPeer(name string) bool {
+	return slices.ContainsFunc(g.peers, func(p *peer) bool { return p.Name == name })
 }
 
 // Status returns the status that this proxy sends to its peers.

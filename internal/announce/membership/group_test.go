@@ -188,8 +188,10 @@ func TestOutdatedProxyYields(t *testing.T) {
 			t.Fatal("a announces from an outdated checkpoint")
 		}
 	}
-	w[0].local = w[1].local
+	w[0].local.Version = w[1].local.Version // The proxies now differ for another reason.
 	w.tick(2)
+	w[1].local.Version.ResourceVersion++
+	w.tick(30)
 	expect(t, w[1], "ab", "ba")
 }
 

@@ -136,10 +136,13 @@ func (r *Ring) Sync(hops []Hop) (err error) {
 
 func growBuffer(c *netlink.Conn) error {
 	raw, err := c.SyscallConn()
-	if err != nil {
-		return err
+	if err == nil {
+		raw.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, 32<<20) })
 	}
-	return errors.Join(raw.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, 32<<20) }), err)
+	if err != nil {
+		c.Close() // Package nftables does not.
+	}
+	return err
 }
 
 // Verify makes the next Sync restore the table if another program has deleted or flushed it.

@@ -54,14 +54,14 @@ func (o *drainFlags) drainProxy(cmd *cobra.Command, name string) (*cli.ProxyDrai
 	if o.undo {
 		return &cli.ProxyDrain{Proxy: name, State: cli.DrainUndone}, hub.DrainProxy(ctx, name, false)
 	}
-	plan := func() (*cli.ProxyDrain, error) {
+	plan := func(force bool) (*cli.ProxyDrain, error) {
 		objects, err := hub.ReadProxies(ctx)
 		if err != nil {
 			return nil, err
 		}
-		return cli.PlanProxyDrain(objects, name, o.force)
+		return cli.PlanProxyDrain(objects, name, force)
 	}
-	d, err := plan()
+	d, err := plan(o.force)
 	switch {
 	case err != nil || d.State == cli.DrainRejected:
 		return d, err
@@ -78,7 +78,7 @@ func (o *drainFlags) drainProxy(cmd *cobra.Command, name string) (*cli.ProxyDrai
 			fmt.Fprintf(cmd.OutOrStdout(), "%5s  … %s\n", time.Since(start).Round(time.Second), shown)
 		}
 		backoff.Sleep(ctx, drainPollInterval)
-		if next, err := plan(); err == nil {
+		if next, err := plan(true); err == nil {
 			d = next
 		} else if ctx.Err() == nil {
 			d.Message = err.Error()

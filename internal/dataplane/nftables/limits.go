@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/hostaddr"
 	"fairlead.dev/fairlead/internal/dataplane/nl"
 	"fairlead.dev/fairlead/internal/lb"
 	"golang.org/x/sys/unix"
@@ -57,10 +58,17 @@ func (d *Dataplane) Usage() map[lb.TenantID]dataplane.Usage {
 }
 
 // CountConnections implements dataplane.ConnectionCounter. It omits UDP flows, which continue on
-// another proxy.
+// another proxy, and the host's own connections, which always use this proxy.
 func (d *Dataplane) CountConnections() (n int64, err error) {
+	var local lb.LocalAddresses
+	if err := d.ns.do(func() (err error) {
+		local, err = hostaddr.Local()
+		return err
+	}); err != nil {
+		return 0, err
+	}
 	err = dumpFlows(d.counts, markBase, markMask, func(f *flow) {
-		if f.protocol != unix.IPPROTO_UDP && !f.isClosed() {
+		if f.protocol != unix.IPPROTO_UDP && !f.isClosed() && !local.Contains(f.client.Addr()) {
 			n++
 		}
 	})

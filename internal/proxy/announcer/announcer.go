@@ -91,7 +91,8 @@ func New(o Options) *Announcer {
 	return a
 }
 
-func (a *Announcer) stateFile() string { return filepath.Join(a.o.StateDir, a.o.Name+".announce") }
+// StateFile returns the path of the file with a proxy's key, settings and BGP passwords.
+func StateFile(dir, name string) string { return filepath.Join(dir, name+".announce") }
 
 // Start implements proxy.Announcer.
 func (a *Announcer) Start(hubTrusted func() bool) (stop func(proxy.Exit)) {
@@ -126,7 +127,7 @@ func (a *Announcer) load() (s saved, key *ecdh.PrivateKey) {
 	err := fs.ErrNotExist
 	if a.o.StateDir != "" {
 		var b []byte
-		if b, err = os.ReadFile(a.stateFile()); err == nil {
+		if b, err = os.ReadFile(StateFile(a.o.StateDir, a.o.Name)); err == nil {
 			err = json.Unmarshal(b, &s)
 		}
 	}
@@ -171,7 +172,7 @@ func (a *Announcer) follow(ctx context.Context, s saved, hubTrusted func() bool)
 		if unsaved {
 			b, err := json.Marshal(s)
 			if err == nil {
-				err = checkpoint.ReplaceFile(checkpoint.OS{}, a.stateFile(), b, checkpoint.Synced)
+				err = checkpoint.ReplaceFile(checkpoint.OS{}, StateFile(a.o.StateDir, a.o.Name), b, checkpoint.Synced)
 			}
 			if unsaved = err != nil; unsaved {
 				a.o.Logger.Debug("failed to save the pool's settings", "err", err) // The checkpoint fails too, and is reported.
@@ -212,7 +213,9 @@ func (a *Announcer) fromHub() *announce.Config {
 			peer.PublicKey = status.PublicKey
 			peer.Advertises = !p.Spec.Draining && slices.ContainsFunc(status.BGPSessions, func(s v1alpha1.BGPSession) bool { return s.Established })
 			for _, s := range status.Subnets {
-				s.Announcers = nil // It changes with every failover, and the heartbeats have it sooner.
+				if len(s.Announcers) > 0 {
+					s.Announcers = []string{p.Name} // Only whether the peer is working matters, not its view.
+				}
 				peer.Subnets = append(peer.Subnets, s)
 			}
 		}

@@ -75,7 +75,7 @@ func Build(ctx context.Context, pkg string) (string, error) {
 		return "", fmt.Errorf("locking %s: %w", pkg, err)
 	}
 	path := filepath.Join(root, "bin", filepath.Base(pkg))
-	cmd := exec.CommandContext(ctx, "go", "build", "-ldflags=-s", "-o", path, "./"+pkg)
+	cmd := exec.CommandContext(ctx, "go", "build", "-tags=grpcnotrace", "-ldflags=-s", "-o", path, "./"+pkg)
 	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("building %s: %w\n%s", pkg, err, out)
