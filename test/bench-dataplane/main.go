@@ -102,8 +102,8 @@ func run(ctx context.Context, o options) (err error) {
 	}
 	only := strings.Split(o.only, ",")
 	for _, part := range only {
-		if !slices.Contains([]string{"flows", "traffic", "changes", "open", "limits"}, part) {
-			return fmt.Errorf("-only %q: must be one of flows, traffic, changes, open, limits", part)
+		if !slices.Contains([]string{"flows", "traffic", "changes", "open", "limits", "relay"}, part) {
+			return fmt.Errorf("-only %q: must be one of flows, traffic, changes, open, limits, relay", part)
 		}
 	}
 	if o.rounds < 1 || o.repeats < 1 || o.samples < 1 || o.sampleDuration <= 0 || o.period <= 0 || o.frontends < 1 || o.flows < 1 {
