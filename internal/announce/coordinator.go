@@ -87,7 +87,7 @@ type Coordinator struct {
 	pruned bool
 	// dirty is true if the status must be recomputed before the next maintenance.
 	dirty                           bool
-	maintained                      time.Time
+	maintained, rechecked           time.Time
 	scanErr, socketErr, announceErr error
 }
 
@@ -452,6 +452,7 @@ func (c *Coordinator) tick() time.Duration {
 		c.tickSubnet(s, local)
 	}
 	c.probe(maintain)
+	c.recheck()
 	for _, s := range c.subnets {
 		if s.up && s.responder != nil {
 			s.responder.Tick()

@@ -77,7 +77,7 @@ func (c *Coordinator) describeRoute(r *route, advertises map[bool]bool) (forServ
 		}
 		if c.bgp.speaker == nil || len(advertises) > 0 {
 			forProxy = Problem{v1alpha1.ReasonBGPSessionDown, fmt.Sprintf(
-				"no BGP session can carry %s; enable its IP family on the router, or add a router for this proxy's zone to spec.bgp.peers of the ProxyPool", r.Address)}
+				"no BGP session can carry %s; create a ProxyPool with the name of the proxy pool, list a router for this proxy's zone in its spec.bgp.peers, and enable the IP family on that router", r.Address)}
 		}
 	case r.duplicate != "":
 		forService = Problem{clusterv1.ReasonDuplicateAddress, fmt.Sprintf("sees another host, with MAC address %s, answering for %s", r.duplicate, r.Address)}
@@ -98,6 +98,9 @@ func (c *Coordinator) describeLinks() string {
 	var out []string
 	for _, l := range c.layer2Links[:min(len(c.layer2Links), 5)] {
 		out = append(out, fmt.Sprintf("%s on %s", l.address.Masked(), l.name))
+	}
+	if names := c.config.Pool.Interfaces; len(names) > 0 {
+		return fmt.Sprintf("the ProxyPool's interfaces %v (%s)", names, cmp.Or(strings.Join(out, ", "), "none exists or has an address"))
 	}
 	return fmt.Sprintf("this host (%s)", cmp.Or(strings.Join(out, ", "), "no usable interface"))
 }
@@ -175,7 +178,7 @@ func (c *Coordinator) describeSessions(s *Status) (problem Problem, advertises m
 }
 
 func sessionAdvice(spec v1alpha1.BGPPeer, session bgp.Session, hasPassword bool) string {
-	const reachable = "that the router lists this host as a neighbor, and that TCP port 179 is reachable"
+	const reachable = "that the AS numbers match, that the router lists this host as a neighbor, and that TCP port 179 is reachable"
 	switch ref := spec.PasswordSecretRef; {
 	case ref != nil && !hasPassword:
 		return fmt.Sprintf("the proxy cannot read a password of 1 to 80 bytes from key %s of Secret %s/%s; create it, and grant the proxies access unless it is named %s",
@@ -183,8 +186,8 @@ func sessionAdvice(spec v1alpha1.BGPPeer, session bgp.Session, hasPassword bool)
 	case session.LastError != "":
 		return fmt.Sprintf("%s; compare the AS numbers and IP families in the ProxyPool with the router's configuration", session.LastError)
 	case ref != nil:
-		return fmt.Sprintf("the router does not answer, which is also the effect of a wrong password; check that key %s of Secret %s/%s has the router's password, %s",
+		return fmt.Sprintf("the session does not open, which is also the effect of a wrong password; check that key %s of Secret %s/%s has the router's password, %s",
 			ref.Key, v1alpha1.SystemNamespace, ref.Name, reachable)
 	}
-	return "the router does not answer; if it expects a password, set passwordSecretRef in the ProxyPool; otherwise check " + reachable
+	return "the session does not open; if the router expects a password, set passwordSecretRef in the ProxyPool; otherwise check " + reachable
 }

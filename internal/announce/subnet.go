@@ -21,6 +21,9 @@ const (
 	probeCount = 2
 	// probesPerTick limits the broadcasts after a restart with many addresses.
 	probesPerTick = 1000
+	// In each recheckInterval, a proxy probes up to recheckCount of the addresses that it announces.
+	recheckInterval = 5 * time.Second
+	recheckCount    = 50
 )
 
 // subnet is a link on which this proxy announces addresses or relays packets.
@@ -218,6 +221,22 @@ func (c *Coordinator) probe(includeDuplicates bool) {
 			budget--
 		default:
 			budget = 0
+		}
+	}
+}
+
+// recheck looks for hosts that started answering for an address after this proxy did. Their replies
+// go only to the client, so the proxy has to ask.
+func (c *Coordinator) recheck() {
+	if time.Since(c.rechecked) < recheckInterval {
+		return
+	}
+	c.rechecked = time.Now()
+	budget := recheckCount
+	for _, r := range c.routes { // The order is random, so every address gets its turn.
+		if budget > 0 && r.Mode == lb.AnnounceLayer2 && r.announcer != nil && r.duplicate == "" {
+			r.subnet.responder.Probe(r.Address)
+			budget--
 		}
 	}
 }

@@ -233,10 +233,13 @@ func (r *Report) checkProxy(f *Facts, v *ack.Proxy) Check {
 		c.Fix = Fix(stage.Reason)
 	}
 	lease := f.lease(v1alpha1.SystemNamespace, v.Name)
+	announcing := currentCondition(p.Status.Conditions, v1alpha1.ConditionAnnouncing, 0)
 	switch hub := hubStage(f.Objects, p); {
 	case c.State != OK:
 	case hub.State != OK:
 		c.State, c.Message, c.Since, c.Fix = hub.State, hub.Message, hub.Since, "fairlead explain proxy "+v.Name
+	case announcing != nil && announcing.Status != metav1.ConditionTrue:
+		c.State, c.Message, c.Fix = announcementSeverity(announcing), announcing.Reason+": "+announcing.Message, "fairlead explain proxy "+v.Name
 	case len(p.Status.UnconfirmedNamespaces) > 0:
 		c.State, c.Message = Warning, fmt.Sprintf("problems on this proxy may go unreported, because it failed to write ProxyReports in these namespaces: %s", diag.List(p.Status.UnconfirmedNamespaces, maxListedNames))
 		c.Fix = "Check the proxy's logs. To restore the ClusterRole fairlead-proxy, run: kubectl apply -k config/rbac/hub"

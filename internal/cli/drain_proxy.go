@@ -37,9 +37,11 @@ func PlanProxyDrain(o *Objects, name string, force bool) (*ProxyDrain, error) {
 	d := &ProxyDrain{Proxy: name, State: DrainDraining, Addresses: a.Addresses, OpenConnections: a.OpenConnections}
 	switch {
 	case !force && !slices.ContainsFunc(o.Proxies, func(other *v1alpha1.Proxy) bool { return canTakeOver(o, p, other) }):
-		d.State, d.Message = DrainRejected, fmt.Sprintf("no other proxy in pool %s is ready to take over; start one, or use --force", p.Spec.Pool)
+		d.State, d.Message = DrainRejected, fmt.Sprintf("no other proxy in pool %s is ready to take over; check them with fairlead status, or use --force", p.Spec.Pool)
 	case !proxyView(o, p).Live:
 		d.Message = "the proxy is unreachable, so its progress is unknown"
+	case a.OpenConnections == nil && a.Addresses == 0:
+		d.Message = "counting the open connections"
 	case a.OpenConnections == nil:
 		d.Message = "handing over " + countAddresses(a.Addresses)
 	case *a.OpenConnections > 0:

@@ -161,6 +161,11 @@ func TestLayer2Problems(t *testing.T) {
 		e.Remote.Down("lan0")
 		e.must(lan.WaitForResponses(e.ctx, taken))
 		e.waitForDegraded("taken", clusterv1.ReasonAsExpected)
+
+		e.Remote.Up("lan0")
+		e.waitForDegraded("taken", clusterv1.ReasonDuplicateAddress)
+		e.Remote.Down("lan0")
+		e.waitForDegraded("taken", clusterv1.ReasonAsExpected)
 	})
 	e.step("pool on no local subnet", func(e env) {
 		e.must(e.Apply(e.ctx, `{kind: LoadBalancerClass, metadata: {name: far}, spec: {proxy: {pool: edge}, addressPools: [bgp]}}`))

@@ -243,6 +243,9 @@ func (b *bench) addLosses(name string, control bool, routes []traffic.Route, eve
 	var lost, failed, sent int
 	for _, r := range b.measure(routes, held, event) {
 		lost, failed, sent = lost+len(r.Lost), failed+r.Failed, sent+r.Sent
+		if !control && len(r.Lost)+r.Failed > 0 {
+			fmt.Fprintln(os.Stderr, r.String(), r.Lost)
+		}
 	}
 	b.add(row{
 		Event: name, Result: fmt.Sprintf("%d of %d open connections lost; %d of %d new ones failed", lost, held, failed, sent),
@@ -304,16 +307,22 @@ func (b *bench) bgp() {
 
 func (b *bench) cpu() {
 	routes := value(b.Expose(b.ctx, b.Router, "web", "className: layer2, "+lan.DualStack))
-	moves := func() (n int) {
+	moves := func() (lines []string) {
 		for _, p := range b.Proxies {
-			n += strings.Count(string(value(os.ReadFile(p.Command().Log))), "announcing proxies changed")
+			for line := range strings.Lines(string(value(os.ReadFile(p.Command().Log)))) {
+				if strings.Contains(line, "announcing proxies changed") {
+					lines = append(lines, p.Command().Name+": "+line)
+				}
+			}
 		}
-		return n
+		return lines
 	}
 	before := moves()
 	for i := range 4 * runtime.NumCPU() {
 		value(b.Run(nil, fmt.Sprint("load-", i), "/bin/sh", "-c", "while :; do :; done"))
 	}
 	b.addLosses(fmt.Sprintf("all cores saturated for %s", b.saturate), false, routes, func() { backoff.Sleep(b.ctx, b.saturate) })
-	b.add(row{Event: "false failovers during saturation", Result: fmt.Sprint(moves() - before)})
+	during := slices.DeleteFunc(moves(), func(line string) bool { return slices.Contains(before, line) })
+	fmt.Fprint(os.Stderr, strings.Join(during, ""))
+	b.add(row{Event: "changes of the announcing proxies during saturation", Result: fmt.Sprint(len(during))})
 }
