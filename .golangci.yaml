@@ -79,9 +79,13 @@ linters:
           files:
             - "${base-path}/internal/**"
             - "!${base-path}/internal/app/**"
+            - "!${base-path}/internal/dataplane/layer7/layer7test/**"
           deny:
             - pkg: fairlead.dev/fairlead/internal/dataplane/builtin
             - pkg: fairlead.dev/fairlead/internal/dataplane/nftables
+            - pkg: fairlead.dev/fairlead/internal/dataplane/layer7/builtin
+            - pkg: fairlead.dev/fairlead/internal/dataplane/layer7/envoy
+            - pkg: fairlead.dev/fairlead/internal/dataplane/layer7/nginx
         # Components communicate only through API objects.
         proxy:
           files:

@@ -1,6 +1,6 @@
 # Start with "make demo" or "make test". "make help" lists the other targets.
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-e2e test-long bench-capi check generate bench bench-dataplane bench-failover build kube metallb moto capi clusterctl components
+.PHONY: help demo test test-e2e test-long bench-capi check generate bench bench-dataplane bench-failover build kube metallb moto envoy capi clusterctl components
 # All builds and tests use the same flags so that they share the build cache.
 export CGO_ENABLED := 0
 # BIG speeds up large builds by trading memory for less garbage collection.
@@ -80,7 +80,7 @@ aws-image: ## Build the AWS provider's image bin/fairlead-aws.tar; accepts AWS_I
 	tar -C bin/aws-rootfs -cf - fairlead-aws etc | bin/image -o bin/fairlead-aws.tar -tag $(AWS_IMAGE) -arch $(ARCH) \
 		-entrypoint /fairlead-aws -user 65532:65532 -push=$(or $(PUSH),false)
 
-cluster-images: build image
+cluster-images: build image envoy
 	@test/cluster/build.sh
 
 CLUSTERS ?= hub=1 prod-eu=2
@@ -95,6 +95,9 @@ metallb: ## Build MetalLB's controller for tests
 
 moto: ## Install moto, an AWS emulator, for tests
 	@hack/moto.sh bin/moto_server
+
+envoy: ## Install Envoy for tests
+	@hack/envoy.sh bin/envoy
 
 capi: ## Build Cluster API's controllers for tests; the first build takes about 13 CPU minutes
 	@hack/capi/build.sh bin/capi

@@ -13,7 +13,7 @@ import (
 // StartLimitIntervalSec takes effect only in the [Unit] section.
 func TestUnitsHaveNoStartLimit(t *testing.T) {
 	units, err := filepath.Glob("systemd/*.service")
-	if err != nil || len(units) != 2 {
+	if err != nil || len(units) == 0 {
 		t.Fatalf("%q %v", units, err)
 	}
 	for _, unit := range units {
@@ -37,6 +37,10 @@ func TestUnitsAreValid(t *testing.T) {
 		if start == nil {
 			t.Fatalf("%s has no ExecStart", unit)
 		}
+		verify(t, unit, start[1], text)
+		if filepath.Base(start[1]) != "fairlead" {
+			continue
+		}
 		words := strings.Fields(start[2])
 		if words[0] != "proxy" {
 			t.Errorf("%s runs subcommand %q, want proxy", unit, words[0])
@@ -50,7 +54,6 @@ func TestUnitsAreValid(t *testing.T) {
 		if !slices.Contains(words, "--address=${ADDRESS}") {
 			t.Errorf("%s: ExecStart lacks --address, which proxyHosts pools require", unit)
 		}
-		verify(t, unit, start[1], text)
 	}
 }
 

@@ -19,6 +19,7 @@ unit() {
 e2e() {
   part cluster cluster-images test/cluster
   part dataplane "nft conntrack ethtool" internal/dataplane/{dataplanetest,nftables,builtin,hostaddr,nl} test/framework/netns
+  part http "envoy nginx" internal/dataplane/layer7/layer7test
   part announce "build kube nft ip bird" test/announce
   part demo "build kube nft" test/e2e
   part outage "build kube nft" test/survival

@@ -15,8 +15,9 @@ func newAgentCleanupCommand(log *app.LogOptions) *cobra.Command {
 	o, cleanup, management := app.AgentOptions{}, cli.CleanupOptions{Agent: true}, false
 	c := &cobra.Command{
 		Use:   "cleanup",
-		Short: "Remove the agent's finalizers and status from all Services",
+		Short: "Remove the agent's finalizers and status from all Services and Ingresses",
 		Long: `Remove the agent's finalizer, ownership marker, condition and addresses from all Services.
+Also remove its finalizer and addresses from Ingresses, and delete their companion Services.
 
 Use this command after the hub or this cluster's Tenant was permanently removed. Otherwise deleted
 Services wait forever for the hub to release their addresses. The command does not contact the hub

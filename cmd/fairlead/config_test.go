@@ -16,7 +16,7 @@ func TestManifestsUseValidFlags(t *testing.T) {
 	for file, container := range map[string]string{"manager/manager.yaml": "manager", "agent/agent.yaml": "agent", "proxy/proxy.yaml": "proxy"} {
 		commands[file] = containerArgs(t, file, container)
 	}
-	units, err := filepath.Glob("../../config/systemd/*.service")
+	units, err := filepath.Glob("../../config/systemd/fairlead-proxy*.service")
 	if err != nil || len(units) != 2 {
 		t.Fatalf("%q %v", units, err)
 	}

@@ -44,6 +44,7 @@ or delete the Proxy in the hub.`,
 	f.StringVar(&o.Context, "context", "", "name of the kubeconfig context to use")
 	f.StringVar(&o.Name, "name", host, "name of the proxy to decommission")
 	f.StringVar(&o.StateDir, "state-dir", "", "state directory of the proxy; omit only if the proxy is stopped and the directory does not exist")
+	f.StringVar(&o.RuntimeDir, "runtime-dir", app.DefaultRuntimeDir, "runtime directory of the proxy, from which its cached private keys are removed")
 	f.StringVar(&o.Dataplane, "dataplane", "", "data plane to clean up if the proxy is not running: "+strings.Join(app.Dataplanes(), ", ")+" (default: from the Proxy's status)")
 	f.DurationVar(&o.Timeout, "timeout", 5*time.Minute, "how long to drain open connections before closing them")
 	f.BoolVar(&o.Force, "force", false, "continue even if the hub is unreachable")

@@ -74,8 +74,8 @@ spec:
                 properties:
                   namespaceSelector:
                     description: |-
-                      namespaceSelector selects namespaces by label. It is the only way to allow a namespace that
-                      belongs to no Tenant.
+                      namespaceSelector selects namespaces by label. It is the only way to allow other namespaces
+                      that belong to no Tenant.
                     properties:
                       matchExpressions:
                         description: matchExpressions is a list of label selector
@@ -144,7 +144,7 @@ spec:
                   tenants:
                     description: |-
                       tenants selects Tenants by label. If neither tenants nor namespaceSelector is set, all Tenants
-                      are allowed.
+                      and the namespace fairlead-system are allowed.
                     properties:
                       matchExpressions:
                         description: matchExpressions is a list of label selector

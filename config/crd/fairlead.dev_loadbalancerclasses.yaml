@@ -230,6 +230,26 @@ spec:
                 - kind
                 - name
                 type: object
+              ingress:
+                description: ClassIngress configures how a class serves Ingresses.
+                properties:
+                  domain:
+                    description: |-
+                      domain is the hub's DNS domain. Each Ingress also answers at INGRESS.TENANT.DOMAIN, unless its
+                      Tenant has a domain of its own.
+                    maxLength: 125
+                    type: string
+                    x-kubernetes-validations:
+                    - message: domain must be a DNS name in lower case, such as lb.example.com
+                      rule: '!format.dns1123Subdomain().validate(self).hasValue()'
+                  sharedLoadBalancer:
+                    description: |-
+                      sharedLoadBalancer names a LoadBalancer of this class in the fairlead-system namespace that
+                      serves the Ingresses of all tenants. A tenant can then use only the hostnames that its Tenant
+                      delegates to it. By default, each tenant gets its own address and can use any hostname.
+                    maxLength: 63
+                    type: string
+                type: object
               proxy:
                 description: ClassProxy implements LoadBalancers with Fairlead proxies.
                 properties:

@@ -192,8 +192,7 @@ spec:
                   publicKey:
                     description: |-
                       publicKey is the X25519 key from which other proxies derive the keys that authenticate
-                      heartbeats.
-                    format: byte
+                      heartbeats, in base64.
                     maxLength: 44
                     type: string
                   subnets:

@@ -126,7 +126,8 @@ spec:
                 specified.
               properties:
                 loadBalancer:
-                  description: loadBalancer is the name of the LoadBalancer.
+                  description: loadBalancer is the name of the LoadBalancer. It is
+                    empty if the problem concerns a Route.
                   maxLength: 63
                   type: string
                 port:
@@ -162,8 +163,11 @@ spec:
                   - UDP
                   - SCTP
                   type: string
+                route:
+                  description: route is the name of the Route.
+                  maxLength: 63
+                  type: string
               required:
-              - loadBalancer
               - problem
               type: object
             maxItems: 500
@@ -234,7 +238,8 @@ spec:
                 specified.
               properties:
                 loadBalancer:
-                  description: loadBalancer is the name of the LoadBalancer.
+                  description: loadBalancer is the name of the LoadBalancer. It is
+                    empty if the problem concerns a Route.
                   maxLength: 63
                   type: string
                 port:
@@ -270,8 +275,11 @@ spec:
                   - UDP
                   - SCTP
                   type: string
+                route:
+                  description: route is the name of the Route.
+                  maxLength: 63
+                  type: string
               required:
-              - loadBalancer
               - problem
               type: object
             maxItems: 500

@@ -172,6 +172,13 @@ spec:
                     maximum: 2147483647
                     minimum: 0
                     type: integer
+                  routes:
+                    description: routes is the maximum number of Routes, and of RouteCertificates.
+                      Each Ingress needs one Route.
+                    format: int32
+                    maximum: 2147483647
+                    minimum: 0
+                    type: integer
                   targets:
                     description: targets is the maximum number of targets.
                     format: int32

@@ -86,14 +86,17 @@ spec:
           allowPrivilegeEscalation: false
           readOnlyRootFilesystem: true
           # NET_ADMIN manages rules and addresses, NET_RAW announces addresses and resets connections,
-          # and SYS_ADMIN enters the network namespace.
-          capabilities: {drop: [ALL], add: [NET_ADMIN, NET_RAW, SYS_ADMIN]}
+          # SYS_ADMIN enters the network namespace, and NET_BIND_SERVICE serves Ingresses.
+          capabilities: {drop: [ALL], add: [NET_ADMIN, NET_RAW, SYS_ADMIN, NET_BIND_SERVICE]}
           seccompProfile: {type: RuntimeDefault}
         volumeMounts:
         - {name: identity, mountPath: /etc/fairlead, readOnly: true}
         - {name: state, mountPath: /var/lib/fairlead}
+        - {name: runtime, mountPath: /run/fairlead}
       volumes:
       - name: identity
         hostPath: {path: /etc/fairlead, type: Directory}
       - name: state
         hostPath: {path: /var/lib/fairlead, type: DirectoryOrCreate}
+      - name: runtime
+        hostPath: {path: /run/fairlead, type: DirectoryOrCreate}

@@ -20,7 +20,7 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-//go:embed hub/*.yaml cluster-api/*.yaml management/*.yaml nodes/*.yaml service-backend/*.yaml tenant/*.yaml
+//go:embed hub/*.yaml cluster-api/*.yaml ingress/*.yaml management/*.yaml nodes/*.yaml service-backend/*.yaml tenant/*.yaml
 var files embed.FS
 
 // FieldManager is the name under which manifests are applied.
@@ -100,6 +100,9 @@ func InstallServiceBackend(ctx context.Context, cfg *rest.Config) error {
 func InstallManagement(ctx context.Context, cfg *rest.Config) error {
 	return install(ctx, cfg, "management")
 }
+
+// InstallIngress applies the IngressClass and the permissions for an agent that serves Ingresses.
+func InstallIngress(ctx context.Context, cfg *rest.Config) error { return install(ctx, cfg, "ingress") }
 
 // InstallTenant applies the objects from [Tenant].
 func InstallTenant(ctx context.Context, cfg *rest.Config) error { return install(ctx, cfg, "tenant") }

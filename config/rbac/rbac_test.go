@@ -42,7 +42,7 @@ func TestHubAndTenantManifestsAgree(t *testing.T) {
 	}
 }
 
-// Access to Secrets, the hub's Nodes and wildcard resources must be opt-in.
+// Access to Secrets other than named ones, the hub's Nodes and wildcard resources must be opt-in.
 func TestSensitivePermissionsAreOptIn(t *testing.T) {
 	collect := func(name string, read func() ([]*unstructured.Unstructured, error)) (all []string) {
 		objects, err := read()
@@ -58,6 +58,9 @@ func TestSensitivePermissionsAreOptIn(t *testing.T) {
 				resources, _, err := unstructured.NestedStringSlice(r.(map[string]any), "resources")
 				if err != nil {
 					t.Fatalf("%s: %s: %v", name, o.GetName(), err)
+				}
+				if names, _, _ := unstructured.NestedStringSlice(r.(map[string]any), "resourceNames"); slices.Equal(resources, []string{"secrets"}) && len(names) > 0 {
+					continue
 				}
 				all = append(all, resources...)
 			}

@@ -195,7 +195,7 @@ func (p *Proxy) staleReason(namespace string) string {
 // appendProblems appends the reported problems of the named LoadBalancer, skipping duplicates.
 func appendProblems(have []Problem, reported []v1alpha1.FrontendProblem, name string) []Problem {
 	for _, f := range reported {
-		if f.LoadBalancer != name {
+		if f.Subject() != name {
 			continue
 		}
 		next := Problem{string(f.Protocol), f.Port, f.Problem.Field, f.Problem.Reason, f.Problem.Message}

@@ -53,6 +53,7 @@ const (
 	Addresses     = "addresses"
 	Classes       = "loadbalancerclasses"
 	Tenants       = "tenants"
+	Routes        = "routes"
 )
 
 // Vector maps plural resource names to versions. A missing entry is 0.

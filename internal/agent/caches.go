@@ -16,6 +16,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	eventsv1 "k8s.io/api/events/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -36,6 +37,11 @@ func newRESTMapper(*rest.Config, *http.Client) (meta.RESTMapper, error) {
 		"leases":        coordinationv1.SchemeGroupVersion.WithKind("Lease"),
 		"events":        eventsv1.SchemeGroupVersion.WithKind("Event"),
 
+		"ingresses":         networkingv1.SchemeGroupVersion.WithKind("Ingress"),
+		"secrets":           v1.SchemeGroupVersion.WithKind("Secret"),
+		"routes":            v1alpha1.GroupVersion.WithKind("Route"),
+		"routecertificates": v1alpha1.GroupVersion.WithKind("RouteCertificate"),
+
 		"endpointslices":        discoveryv1.SchemeGroupVersion.WithKind("EndpointSlice"),
 		"clusterendpoints":      clusterv1.GroupVersion.WithKind("ClusterEndpoint"),
 		"externalcontrolplanes": controlplanev1.GroupVersion.WithKind("ExternalControlPlane"),
@@ -46,6 +52,7 @@ func newRESTMapper(*rest.Config, *http.Client) (meta.RESTMapper, error) {
 	for resource, kind := range map[string]schema.GroupVersionKind{
 		"nodes":               v1.SchemeGroupVersion.WithKind("Node"),
 		"namespaces":          v1.SchemeGroupVersion.WithKind("Namespace"),
+		"ingressclasses":      networkingv1.SchemeGroupVersion.WithKind("IngressClass"),
 		"tenants":             v1alpha1.GroupVersion.WithKind("Tenant"),
 		"loadbalancerclasses": v1alpha1.GroupVersion.WithKind("LoadBalancerClass"),
 	} {
@@ -80,8 +87,8 @@ func addMapping(m *meta.DefaultRESTMapper, kind schema.GroupVersionKind, resourc
 // cached objects.
 var disableDeepCopy = true
 
-func tenantCache() cache.Options {
-	return cache.Options{
+func tenantCache(ingress bool) cache.Options {
+	o := cache.Options{
 		DefaultTransform:             cache.TransformStripManagedFields(),
 		DefaultUnsafeDisableDeepCopy: &disableDeepCopy,
 		ByObject: map[client.Object]cache.ByObject{
@@ -95,6 +102,10 @@ func tenantCache() cache.Options {
 			&infrav1.UnmanagedCluster{}:            {UnsafeDisableDeepCopy: new(bool)},
 		},
 	}
+	if ingress {
+		o.ByObject[&v1.Secret{}] = cache.ByObject{Field: fields.OneTermEqualSelector("type", string(v1.SecretTypeTLS))}
+	}
+	return o
 }
 
 func hubCache(namespace string) cache.Options {

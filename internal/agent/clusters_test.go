@@ -84,6 +84,7 @@ type testEnv struct {
 	agentHub, agentTenant   *rest.Config
 	filter                  service.Filter
 	nodeAddressType         v1.NodeAddressType
+	ingress                 bool // takes effect when the agent next starts
 	log                     *slog.Logger
 	healthAddress           string // takes effect when the agent next starts
 	stop                    func()
@@ -193,7 +194,7 @@ func (w *testEnv) start() {
 	go func() {
 		ended <- app.RunAgentWith(ctx, w.agentTenant, w.agentHub, app.AgentOptions{
 			HubNamespace: w.hubNamespace, Tenant: w.hubNamespace, Filter: w.filter, LeaderElection: app.DefaultLeaderElection(),
-			Logger: w.log, HealthAddress: w.healthAddress, NodeAddressType: w.nodeAddressType,
+			Logger: w.log, HealthAddress: w.healthAddress, NodeAddressType: w.nodeAddressType, Ingress: w.ingress,
 		})
 	}()
 	w.stop = func() {

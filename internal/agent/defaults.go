@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
@@ -28,8 +29,10 @@ type defaults struct {
 	// changed is called when the Tenant is bound to another cluster or reports a hub restore.
 	changed func()
 	// lastTargetType holds the Tenant's v1alpha1.TargetType once it is known.
-	lastTargetType  atomic.Value
-	settingsChanged chan event.GenericEvent
+	lastTargetType atomic.Value
+
+	mu          sync.Mutex
+	subscribers []chan event.GenericEvent
 }
 
 // Start fills the cache until ctx ends.
@@ -58,9 +61,13 @@ func (d *defaults) observe(obj any) {
 }
 
 func (d *defaults) notify() {
-	select {
-	case d.settingsChanged <- event.GenericEvent{Object: &v1alpha1.Tenant{}}:
-	default:
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, c := range d.subscribers {
+		select {
+		case c <- event.GenericEvent{Object: &v1alpha1.Tenant{}}:
+		default:
+		}
 	}
 }
 
@@ -93,7 +100,29 @@ func (d *defaults) TargetType() v1alpha1.TargetType {
 }
 
 // SettingsChanged signals a change of the Tenant or a class.
-func (d *defaults) SettingsChanged() <-chan event.GenericEvent { return d.settingsChanged }
+func (d *defaults) SettingsChanged() <-chan event.GenericEvent {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	c := make(chan event.GenericEvent, 1)
+	d.subscribers = append(d.subscribers, c)
+	return c
+}
+
+// Tenant implements syncer.Defaults.
+func (d *defaults) Tenant() *v1alpha1.Tenant {
+	if t := (&v1alpha1.Tenant{}); d.lookup(d.tenant, t) {
+		return t
+	}
+	return nil
+}
+
+// LoadBalancerClass implements syncer.Defaults.
+func (d *defaults) LoadBalancerClass(name string) *v1alpha1.LoadBalancerClass {
+	if c := (&v1alpha1.LoadBalancerClass{}); d.lookup(name, c) {
+		return c
+	}
+	return nil
+}
 
 func (d *defaults) update(old, next any) {
 	if a, b := old.(client.Object), next.(client.Object); a.GetGeneration() != b.GetGeneration() || a.GetUID() != b.GetUID() {

@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/agent/source/machine"
 	"fairlead.dev/fairlead/internal/agent/source/node"
 	"fairlead.dev/fairlead/internal/agent/source/service"
@@ -21,7 +22,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/cluster"
 	"sigs.k8s.io/controller-runtime/pkg/controller"
-	"sigs.k8s.io/controller-runtime/pkg/event"
 	"sigs.k8s.io/controller-runtime/pkg/manager"
 	metricsserver "sigs.k8s.io/controller-runtime/pkg/metrics/server"
 )
@@ -48,6 +48,8 @@ type Options struct {
 	// SetupMachines adds the controllers for Cluster API Machines. Set it only in a management
 	// cluster that is not the hub. If it is nil, the agent syncs only Services and their targets.
 	SetupMachines machine.SetupFunc
+	// Ingress enables the source for Ingresses.
+	Ingress bool
 	// Metrics is the registry for the agent's metrics.
 	Metrics prometheus.Registerer
 }
@@ -55,7 +57,7 @@ type Options struct {
 // ManagerOptions returns m with the agent's cache, REST mapper, logger and timeouts.
 func ManagerOptions(o Options, m manager.Options) manager.Options {
 	timeout := shutdownTimeout
-	m.Scheme, m.MapperProvider, m.Cache = o.Scheme, newRESTMapper, tenantCache()
+	m.Scheme, m.MapperProvider, m.Cache = o.Scheme, newRESTMapper, tenantCache(o.Ingress)
 	if o.SetupMachines != nil {
 		m.MapperProvider = newManagementRESTMapper
 	}
@@ -103,7 +105,7 @@ func Setup(mgr manager.Manager, o Options, c *Registrar, b *Session) (waitForSyn
 		return nil, fmt.Errorf("creating Tenant and LoadBalancerClass cache: %w", err)
 	}
 	l.newest = newestObjects(hub.GetCache(), o.HubNamespace)
-	d := &defaults{hub: defaultsHub, tenant: o.TenantName, changed: l.renewNow, settingsChanged: make(chan event.GenericEvent, 1)}
+	d := &defaults{hub: defaultsHub, tenant: o.TenantName, changed: l.renewNow}
 	events := newRecorder(mgr.GetClient(), o.Instance, b.clusterUID, o.Logger, m)
 	env := &syncer.Env{
 		Tenant: mgr.GetClient(), TenantLive: mgr.GetAPIReader(), Hub: hub.GetClient(), HubLive: hub.GetAPIReader(),
@@ -141,7 +143,7 @@ type managerWithClient struct {
 func (m managerWithClient) GetClient() client.Client { return m.client }
 
 // newSources returns one source for each kind of object that the agent syncs. After a hub restore
-// they resync in this order: Nodes, LoadBalancers for Machines, then Services.
+// they resync in this order: Nodes, LoadBalancers for Machines, Services, then Ingresses.
 func newSources(mgr manager.Manager, o Options, env *syncer.Env) ([]syncer.Source, error) {
 	sources := []syncer.Source{node.NewSource(env)}
 	if o.SetupMachines != nil {
@@ -151,7 +153,11 @@ func newSources(mgr manager.Manager, o Options, env *syncer.Env) ([]syncer.Sourc
 		}
 		sources = append(sources, s)
 	}
-	return append(sources, service.NewSource(env, o.Filter)), nil
+	sources = append(sources, service.NewSource(env, o.Filter))
+	if o.Ingress {
+		sources = append(sources, ingress.NewSource(env))
+	}
+	return sources, nil
 }
 
 func addController(mgr manager.Manager, hub cluster.Cluster, spec syncer.Controller, log *slog.Logger) error {

@@ -2,6 +2,7 @@ package announce
 
 import (
 	"cmp"
+	"encoding/base64"
 	"fmt"
 	"net/netip"
 	"reflect"
@@ -22,7 +23,7 @@ const sessionGrace = 10 * time.Second
 func (c *Coordinator) publish() {
 	c.dirty = false
 	s := &Status{Unreachable: map[Route]Problem{}}
-	s.PublicKey = c.key.PublicKey().Bytes()
+	s.PublicKey = base64.StdEncoding.EncodeToString(c.key.PublicKey().Bytes())
 	sessionProblem, advertises := c.describeSessions(s)
 	var first Route
 	var routeProblem Problem

@@ -10,6 +10,7 @@ import (
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent"
+	"fairlead.dev/fairlead/internal/agent/source/ingress"
 	"fairlead.dev/fairlead/internal/agent/source/machine"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	capicontroller "fairlead.dev/fairlead/internal/capi/controller"
@@ -49,6 +50,8 @@ type AgentOptions struct {
 	// Management is for a Cluster API management cluster that is not the hub. The agent then also
 	// copies LoadBalancers that target Machines to the hub.
 	Management bool
+	// Ingress also serves Ingresses, which needs the permissions in config/rbac/ingress.
+	Ingress bool
 	// AllowLocalControlPlanes lets ExternalControlPlanes use loopback and link-local addresses.
 	AllowLocalControlPlanes bool
 	// PollInterval shortens the polling of the Cluster API controllers in tests. Zero keeps the defaults.
@@ -117,7 +120,7 @@ func RunAgentWith(ctx context.Context, tenant, hub *rest.Config, o AgentOptions)
 	options := agent.Options{
 		Tenant: tenant, Hub: hub, HubNamespace: o.HubNamespace, TenantName: o.Tenant,
 		Instance: host + "_" + string(uuid.NewUUID()), Filter: o.Filter, NodeAddressType: o.NodeAddressType,
-		Scheme: scheme, Logger: o.Logger,
+		Ingress: o.Ingress, Scheme: scheme, Logger: o.Logger,
 	}
 	lock, err := leaderLock(tenant, v1alpha1.AgentLease)
 	if err != nil {
@@ -173,8 +176,9 @@ func newAgent(o AgentOptions, options agent.Options, lock resourcelock.Interface
 	return newInstance(mgr, registry, waitForSync)
 }
 
-// CleanupAgent removes everything that the agent wrote to a cluster's Services. Use it after the
-// Tenant is permanently deleted. It reads only Kubeconfig, Context, Filter and Logger from o.
+// CleanupAgent removes everything that the agent wrote to a cluster's Services and Ingresses. Use
+// it after the Tenant is permanently deleted. It reads only Kubeconfig, Context, Filter and Logger
+// from o.
 func CleanupAgent(ctx context.Context, o AgentOptions) error {
 	cfg, err := kubeclient.LoadConfig(o.Kubeconfig, o.Context, "agent")
 	if err != nil {
@@ -190,8 +194,8 @@ func CleanupAgent(ctx context.Context, o AgentOptions) error {
 	}
 	cleaned, err := service.Cleanup(ctx, tenant, o.Filter, o.Logger)
 	o.Logger.Info("cleaned up Services", "services", cleaned)
-	if err != nil {
-		return fmt.Errorf("failed to clean up some Services; run the command again: %w", err)
+	if err := errors.Join(err, ingress.Cleanup(ctx, tenant, o.Logger)); err != nil {
+		return fmt.Errorf("failed to clean up some objects; run the command again: %w", err)
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"fairlead.dev/fairlead/internal/announce/relay"
 	"fairlead.dev/fairlead/internal/dataplane"
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
 )
 
 // purger is a data plane that can remove the state that it leaves on the host after the process
@@ -23,9 +24,7 @@ func CleanupDataplane(name string, log *slog.Logger) error {
 		return err
 	}
 	defer dp.Close(context.Background())
-	if err := relay.Prune(); err != nil {
-		log.Warn("failed to remove the relay rules", "err", err)
-	}
+	cleanupHost(log)
 	p, ok := dp.(purger)
 	if !ok {
 		log.Info("nothing to clean up; this data plane keeps no state on the host", "dataplane", name)
@@ -36,4 +35,14 @@ func CleanupDataplane(name string, log *slog.Logger) error {
 	}
 	log.Info("removed data plane state from this host", "dataplane", name)
 	return nil
+}
+
+// cleanupHost removes the state that a proxy leaves on the host with any layer 4 data plane.
+func cleanupHost(log *slog.Logger) {
+	if err := relay.Prune(); err != nil {
+		log.Warn("failed to remove the relay rules", "err", err)
+	}
+	if err := layer7.Purge(); err != nil {
+		log.Warn("failed to remove the addresses of HTTP listeners", "err", err)
+	}
 }

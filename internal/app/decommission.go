@@ -8,12 +8,12 @@ import (
 	"os"
 	"time"
 
-	"fairlead.dev/fairlead/internal/announce/relay"
 	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/proxy"
 	"fairlead.dev/fairlead/internal/proxy/announcer"
+	"fairlead.dev/fairlead/internal/proxy/certificates"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/klog/v2"
@@ -25,6 +25,7 @@ const ringUpdateDelay = 500 * time.Millisecond
 type DecommissionOptions struct {
 	Kubeconfig, Context string
 	Name, StateDir      string
+	RuntimeDir          string
 	// Dataplane names the data plane to clean up if the proxy is not running. It defaults to the one
 	// in the Proxy object.
 	Dataplane string
@@ -69,8 +70,11 @@ func DecommissionProxy(ctx context.Context, o DecommissionOptions) error {
 	}
 	// The other proxies relay through this host until they see that it is decommissioned.
 	backoff.Sleep(ctx, ringUpdateDelay)
-	if err := relay.Prune(); err != nil {
-		o.Logger.Warn("failed to remove the relay rules", "err", err)
+	cleanupHost(o.Logger)
+	if o.RuntimeDir != "" {
+		if err := os.RemoveAll(certificates.CacheFile(o.RuntimeDir, o.Name)); err != nil {
+			o.Logger.Warn("failed to remove the cached certificates", "err", err)
+		}
 	}
 	if o.StateDir == "" {
 		return nil

@@ -20,6 +20,7 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy"
 	"fairlead.dev/fairlead/internal/proxy/announcer"
+	"fairlead.dev/fairlead/internal/proxy/certificates"
 	"fairlead.dev/fairlead/internal/proxy/watch"
 	"fairlead.dev/fairlead/internal/resolve"
 	"fairlead.dev/fairlead/internal/translate"
@@ -39,6 +40,7 @@ type ProxyOptions struct {
 	AllowTargets        []string
 	HostTargetPorts     []string
 	Dataplane           string
+	HTTP                HTTPOptions
 	BindAs              []string
 	ConnectAttempts     int
 	Announce            bool
@@ -96,11 +98,18 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 		defer cancel()
 		go checker.RunHeartbeats(ctx)
 	}
+	routes, err := newHTTPDataplane(&o, registry)
+	if err != nil {
+		return err
+	}
+	keys := certificates.New(certificates.Options{
+		Name: o.Name, Dir: o.HTTP.RuntimeDir, Hub: hub, Set: routes.SetCertificates, Logger: log, Expiry: certificates.NewExpiryMetric(registry),
+	})
 	build.Check, build.Announce, build.BindsSockets = dp.Check, o.Announce, !inKernel
 	var announcements proxy.Announcer
 	if o.Announce {
 		announcements = announcer.New(announcer.Options{
-			Name: o.Name, Pool: o.Pool, Zone: o.Zone, StateDir: o.StateDir, Hub: hub, Dataplane: dp, Logger: log, Metrics: announce.NewMetrics(registry),
+			Name: o.Name, Pool: o.Pool, Zone: o.Zone, StateDir: o.StateDir, Hub: hub, Dataplane: dp, HTTP: routes, Logger: log, Metrics: announce.NewMetrics(registry),
 		})
 	}
 	var p *proxy.Proxy
@@ -113,6 +122,7 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 			return translate.New(build)
 		},
 		Dataplane: dp,
+		HTTP:      routes,
 		Checker:   checker,
 		Probe:     health.CheckOnce,
 		Names:     names,
@@ -143,6 +153,9 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 		},
 		Logger: log, Metrics: proxy.NewMetrics(registry),
 	})
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go keys.Run(ctx, p.HubTrusted)
 	return p.Run(ctx)
 }
 

@@ -54,14 +54,22 @@ func newDataplane(name string, o DataplaneOptions) (dataplane.Dataplane, error) 
 	return dp, nil
 }
 
-func newBuiltin(o DataplaneOptions) (dataplane.Dataplane, error) {
-	translations := make([]builtin.Translation, 0, len(o.BindAs))
-	for _, s := range o.BindAs {
+func parseBindAs(flags []string) ([]builtin.Translation, error) {
+	translations := make([]builtin.Translation, 0, len(flags))
+	for _, s := range flags {
 		t, err := builtin.ParseTranslation(s)
 		if err != nil {
 			return nil, fmt.Errorf("bind-as: %w", err)
 		}
 		translations = append(translations, t)
+	}
+	return translations, nil
+}
+
+func newBuiltin(o DataplaneOptions) (dataplane.Dataplane, error) {
+	translations, err := parseBindAs(o.BindAs)
+	if err != nil {
+		return nil, err
 	}
 	return builtin.New(builtin.Options{
 		Logger: o.Logger, Registerer: o.Registerer, BindAs: translations, ConnectAttempts: o.ConnectAttempts, Suspect: o.Suspect,

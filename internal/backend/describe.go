@@ -154,6 +154,7 @@ func degraded(req *Request, b Status) (reason, message string) {
 // trafficFailure returns why connections to a programmed LoadBalancer fail, or nil.
 func trafficFailure(req *Request, b Status) *diag.Problem {
 	switch forService := translate.ForService(req.LoadBalancer); {
+	case !translate.NeedsTargets(req.LoadBalancer):
 	case req.Resolved != "":
 		if targetSyncProblem(req.Resolved, &req.LoadBalancer.Status).Reason != "" {
 			return nil // The caller reports the target sync problem, which is more specific.

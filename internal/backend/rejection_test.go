@@ -65,8 +65,8 @@ func TestRejectionNamesFieldAndFix(t *testing.T) {
 			want: "spec.proxyProtocol: this load balancer class does not support the PROXY protocol; disable it, or use a class with a proxy backend."},
 		"source ranges with ClusterIP": {spec: func(s *spec) { s.SourceRanges = []string{"10.0.0.0/8"} }, class: services(func(s *v1alpha1.ClassService) { s.Type = "ClusterIP" }),
 			want: "spec.sourceRanges: this load balancer class uses a ClusterIP Service and cannot enforce source ranges; remove them, or use another class."},
-		"every port": {spec: func(s *spec) { s.Ports[0].Mode, s.Ports[1].TLS = clusterv1.ModeHTTP, &clusterv1.PortTLS{} },
-			want: "spec.ports[1].tls: TLS termination is not supported yet; remove tls and terminate TLS at the targets."},
+		"every port": {spec: func(s *spec) { s.Ports[0].TLS, s.Ports[1].TLS = &clusterv1.PortTLS{}, &clusterv1.PortTLS{} },
+			want: "spec.ports[1].tls: certificates of a port are not supported yet; remove tls, and use the certificates of Routes or the hub's default certificate."},
 	} {
 		l := &clusterv1.LoadBalancer{ObjectMeta: metav1.ObjectMeta{Namespace: "prod", Name: "web"}}
 		l.Spec = spec{ClassName: "edge", Ports: []clusterv1.Port{{Port: 80}, {Port: 443}}, Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"app": "web"}}}

@@ -43,8 +43,12 @@ func reasonText(reason string) string {
 		return "The class does not exist; use another class, or ask the hub administrator to create it."
 	case "ClusterUIDMismatch":
 		return "An agent in another cluster uses this Tenant's credentials; create a separate Tenant for that cluster."
+	case "CompanionFailed":
+		return "The agent cannot write the NodePort Service for a backend of the Ingress; free a node port, raise the quota, or use Pod targets."
 	case "ConnectionLimitReached":
 		return "A proxy refuses new connections because the tenant is at its connection limit; close connections, or ask the hub administrator to raise the limit."
+	case "DataplaneUnavailable":
+		return "The HTTP data plane, such as Envoy or nginx, is not running on a proxy host, or rejected its configuration; check its logs on that host."
 	case "Decommissioned":
 		return "The proxy is decommissioned; start it again or delete this Proxy."
 	case "Decommissioning":
@@ -77,6 +81,8 @@ func reasonText(reason string) string {
 		return "Another proxy's host is up but its heartbeats do not arrive; start that proxy, or allow the heartbeat UDP port between the hosts."
 	case "HolderMissing":
 		return "An Address is allocated to a missing LoadBalancer and is retained for a day; recreate the LoadBalancer, or set the Address's fairlead.dev/retain-until annotation to an earlier time."
+	case "HostnameNotAllowed":
+		return "A hostname on a shared load balancer is not delegated to the tenant; ask the hub administrator to add it to the Tenant's spec.hostnames."
 	case "HubChanged":
 		return "The hub was restored or replaced and may not know which addresses are in use, so allocation is paused until the proxies report them; wait, or check the proxies that the message names."
 	case "HubReplaced":
@@ -87,8 +93,16 @@ func reasonText(reason string) string {
 		return "The agent cannot reach the hub and keeps retrying; contact the hub administrator if this persists."
 	case "InUse":
 		return "Deletion is blocked because the object is in use; see the message for the objects that use it."
+	case "IngressRejected":
+		return "The Ingress restricts access in a way that Fairlead cannot enforce, so it answers with status 503; correct or remove the annotation that the message names."
+	case "IngressesMissing":
+		return "Ingresses disappeared, but the agent did not see them being deleted; recreate the ones you need. The others are served for 24 hours."
 	case "Invalid":
 		return "A field has an invalid value; fix the field that the message names."
+	case "InvalidBackend":
+		return "A backend Service or port of the Ingress is missing or cannot be used; create the Service or correct the Ingress."
+	case "InvalidCertificate":
+		return "A TLS Secret of the Ingress is missing or invalid; create or correct it."
 	case "LoadBalancersMissing":
 		return "LoadBalancers disappeared from a management cluster, but the agent did not see them being deleted; recreate the ones you need. The hub stops serving those that are still missing after 24 hours."
 	case "MachineClusterMismatch":
@@ -111,6 +125,8 @@ func reasonText(reason string) string {
 		return "No network interface of the proxy's host can announce an address; use addresses from the host's subnet, set the ProxyPool's spec.interfaces, or change the class's spec.proxy.announce."
 	case "NoInternalClass":
 		return "The Service requests an internal load balancer, but the tenant has no internal class; ask the hub administrator to set the Tenant's spec.internalClass to an existing class."
+	case "NoMainIngress":
+		return "No Ingress has the host and path of a canary Ingress; create one in the same namespace."
 	case "NoNodePort":
 		return "A Service port has no nodePort; set one, or enable spec.allocateLoadBalancerNodePorts."
 	case "NoPorts":

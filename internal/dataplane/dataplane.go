@@ -41,6 +41,20 @@ type Dataplane interface {
 	Close(ctx context.Context) error
 }
 
+// HTTP serves the frontends with mode HTTP or HTTPS, beside a Dataplane. Apply is called from one
+// goroutine. The other methods are safe for concurrent use.
+type HTTP interface {
+	// Apply returns once new requests are routed according to next. It returns the frontends and
+	// Routes that are not served. If retry is true, it applies next even if nothing changed.
+	Apply(ctx context.Context, next *lb.Config, changes lb.Changes, retry bool) []lb.Problem
+	// Stale is signaled when the configuration must be applied again, such as for a new certificate.
+	Stale() <-chan struct{}
+	// Changed, Observe and Close are as in Dataplane.
+	Changed() <-chan struct{}
+	Observe() Observation
+	Close(ctx context.Context) error
+}
+
 // Drift describes how the host differs from the configuration that the previous proxy process
 // saved.
 type Drift struct {
@@ -78,6 +92,28 @@ type Observation struct {
 	// Closing counts the open connections of removed frontends (load balancer ports). A removed
 	// frontend that is not listed has no connections left.
 	Closing map[lb.FrontendID]int64
+}
+
+// Add returns the sum of two Observations. It modifies neither.
+func (o Observation) Add(other Observation) Observation {
+	if len(other.Draining)+len(other.Closing) == 0 {
+		return o
+	}
+	sum := Observation{Draining: map[lb.TenantID]map[lb.TargetKey]int64{}, Closing: map[lb.FrontendID]int64{}}
+	for _, x := range []Observation{o, other} {
+		for id, n := range x.Closing {
+			sum.Closing[id] += n
+		}
+		for tenant, targets := range x.Draining {
+			if sum.Draining[tenant] == nil {
+				sum.Draining[tenant] = map[lb.TargetKey]int64{}
+			}
+			for key, n := range targets {
+				sum.Draining[tenant][key] += n
+			}
+		}
+	}
+	return sum
 }
 
 // ConnectionCounter is implemented by data planes whose hosts can be drained.

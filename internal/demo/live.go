@@ -34,7 +34,11 @@ func Run(ctx context.Context, o Options) error {
 				return err
 			}
 		}
-		printInstructions(out, f)
+		ingress, err := f.ServeIngress(ctx, f.Tenants[0])
+		if err != nil {
+			return err
+		}
+		printInstructions(out, f, ingress)
 		keys := &keyHandler{Fleet: f, out: out}
 		var listener sync.WaitGroup
 		defer listener.Wait()
@@ -51,7 +55,7 @@ func Run(ctx context.Context, o Options) error {
 	})
 }
 
-func printInstructions(out *screen, f *fleet.Fleet) {
+func printInstructions(out *screen, f *fleet.Fleet, ingress fleet.Ingress) {
 	out.printf("Kubeconfigs:\n  %-8s %s", "hub", f.Hub.Kubeconfig())
 	for _, tenant := range f.Tenants {
 		out.printf("  %-8s %s", tenant.Name(), tenant.Kubeconfig())
@@ -64,10 +68,13 @@ func printInstructions(out *screen, f *fleet.Fleet) {
 Try this in another terminal:
   export KUBECONFIG=%s
   kubectl scale deployment web --replicas=6
-  kubectl expose deployment web --name=shop --type=LoadBalancer --port=8080
-  kubectl describe service shop
+  kubectl expose deployment web --name=store --type=LoadBalancer --port=8080
+  kubectl describe service store
   %s http://ADDRESS:8080/
-`, f.Tenants[0].Kubeconfig(), curl)
+
+Request the Ingress "shop" over HTTPS:
+  %s %s
+`, f.Tenants[0].Kubeconfig(), curl, curl, strings.Join(ingress.CurlArgs(), " "))
 }
 
 // view sends requests to every load balancer and displays the results as a table.
@@ -151,6 +158,9 @@ func (v *view) refresh(ctx context.Context) ([]string, error) {
 			address = b.Status.Addresses[0].Value
 		}
 		for _, port := range b.Spec.Ports {
+			if port.Mode == clusterv1.ModeHTTP || port.Mode == clusterv1.ModeHTTPS {
+				continue
+			}
 			key := servicePort{tenant: b.Namespace, service: name, port: uint16(port.Port)}
 			row := fmt.Sprintf("%-24s %-12s %-8s ", key, address, targets[b.Namespace])
 			if problem := portProblem(&b, port.Port); problem != "" {

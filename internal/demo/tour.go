@@ -46,6 +46,7 @@ func Tour(ctx context.Context, o Options) error {
 			{"Drain a node", t.drainNode},
 			{"Serve TCP and UDP", t.serveTCPAndUDP},
 			{"Share an address", t.shareAddress},
+			{"Serve Ingresses", t.serveIngresses},
 			{"Exhaust a pool", t.exhaustPool},
 			{"Explain a problem", t.explainProblem},
 			{"Stop the hub", t.stopHub},
@@ -144,6 +145,19 @@ func (t *tour) shareAddress(ctx context.Context) (string, error) {
 	}
 	return fmt.Sprintf("%s sends port 8080 to %s and port 8081 to %s", address, t.eu.Name(), t.us.Name()),
 		errors.Join(t.verifyServiceAt(ctx, t.eu, "shared", address), t.verifyServiceAt(ctx, t.us, "shared", address))
+}
+
+func (t *tour) serveIngresses(ctx context.Context) (string, error) {
+	var names []string
+	var address netip.Addr
+	for _, tenant := range t.Tenants {
+		ingress, err := t.ServeIngress(ctx, tenant)
+		if err != nil {
+			return "", err
+		}
+		names, address = append(names, "https://"+ingress.Hostname), ingress.Address.Addr()
+	}
+	return fmt.Sprintf("%s share %s", strings.Join(names, " and "), address), nil
 }
 
 func (t *tour) exhaustPool(ctx context.Context) (string, error) {

@@ -61,6 +61,8 @@ var NoQuota = Quota{Unlimited, Unlimited, Unlimited}
 type Owner struct {
 	Namespace string
 	Labels    labels.Set
+	// System is true for the namespace that holds the hub's shared LoadBalancers.
+	System bool
 	// Tenant is empty if the namespace does not belong to a Tenant.
 	Tenant       string
 	TenantLabels labels.Set
@@ -95,7 +97,8 @@ type Pool struct {
 	Hosts string
 	// HostPorts is the range of ports to allocate from if Hosts is set.
 	HostPorts PortRange
-	// Tenants and Namespaces select who may allocate from the pool. If both are nil, all Tenants may.
+	// Tenants and Namespaces select who may allocate from the pool. If both are nil, all Tenants and
+	// the system namespace may.
 	Tenants, Namespaces labels.Selector
 	SharingPolicy       SharingPolicy
 	// MaxPerTenant limits how many addresses (or ports, if ByPort is set) one namespace may allocate
@@ -118,7 +121,7 @@ func (p *Pool) Allows(o Owner) bool {
 		return true
 	}
 	if o.Tenant == "" {
-		return false
+		return o.System && p.Tenants == nil && p.Namespaces == nil
 	}
 	if p.Tenants != nil {
 		return p.Tenants.Matches(o.TenantLabels)

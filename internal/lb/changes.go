@@ -15,11 +15,15 @@ type Changes struct {
 	Health      []HealthChange
 	Permissions []PermissionChange
 	Limits      []LimitsChange
+	// HTTPFrontends and Routes concern only the layer 7 data plane. Routes lists the tenants whose
+	// Routes changed.
+	HTTPFrontends []FrontendChange
+	Routes        []TenantID
 }
 
 // Empty reports whether there are no changes.
 func (c *Changes) Empty() bool {
-	return len(c.Listeners)+len(c.Frontends)+len(c.Pools)+len(c.Groups)+len(c.Health)+len(c.Permissions)+len(c.Limits) == 0
+	return len(c.Listeners)+len(c.Frontends)+len(c.Pools)+len(c.Groups)+len(c.Health)+len(c.Permissions)+len(c.Limits)+len(c.HTTPFrontends)+len(c.Routes) == 0
 }
 
 // String returns the number of changes of each kind, or "" if there are none.
@@ -31,6 +35,7 @@ func (c *Changes) String() string {
 	}{
 		{len(c.Listeners), "listeners"}, {len(c.Frontends), "frontends"}, {len(c.Pools), "pools"},
 		{len(c.Groups), "groups"}, {len(c.Health), "health statuses"}, {len(c.Permissions), "permissions"}, {len(c.Limits), "tenant limits"},
+		{len(c.HTTPFrontends), "HTTP frontends"}, {len(c.Routes), "route tables"},
 	} {
 		if part.n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", part.n, part.kind))

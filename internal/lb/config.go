@@ -235,6 +235,8 @@ type Frontend struct {
 	ID FrontendID
 	// Name is the display name of the port.
 	Name string
+	// Mode is set only in Snapshot.HTTPFrontends. Those frontends have no Pool.
+	Mode Mode
 	Pool PoolID
 	// Class is the name of the LoadBalancer's class.
 	Class string
@@ -333,8 +335,12 @@ type Snapshot struct {
 	Limits Limits
 	// Frontends is sorted by LoadBalancer, address, protocol and port.
 	Frontends []*Frontend
-	Pools     map[PoolID]*Pool
-	Groups    map[GroupID]*Group
+	// HTTPFrontends, in the same order, and Routes, sorted by name, are for the layer 7 data plane.
+	// Layer 4 data planes ignore them.
+	HTTPFrontends []*Frontend
+	Routes        []*Route
+	Pools         map[PoolID]*Pool
+	Groups        map[GroupID]*Group
 	// Problems lists validation errors in the API objects, sorted by object, field and reason. The
 	// proxy does not report them to the hub, because the manager finds the same errors itself.
 	Problems []Problem

@@ -34,6 +34,8 @@ func Diff(old, next *Config) Changes {
 		}
 	}
 	slices.SortStableFunc(c.Frontends, func(a, b FrontendChange) int { return a.ID.Compare(b.ID) })
+	slices.SortStableFunc(c.HTTPFrontends, func(a, b FrontendChange) int { return a.ID.Compare(b.ID) })
+	slices.Sort(c.Routes)
 	slices.SortFunc(c.Pools, func(a, b PoolChange) int {
 		return cmp.Or(strings.Compare(string(a.Tenant), string(b.Tenant)), strings.Compare(string(a.ID), string(b.ID)))
 	})
@@ -62,6 +64,10 @@ func (c *Changes) addSnapshot(id TenantID, old, next *Snapshot) {
 		c.Limits = append(c.Limits, LimitsChange{id, old.Limits, next.Limits})
 	}
 	c.Frontends = appendFrontends(c.Frontends, old.Frontends, next.Frontends)
+	c.HTTPFrontends = appendFrontends(c.HTTPFrontends, old.HTTPFrontends, next.HTTPFrontends)
+	if !sameSlice(old.Routes, next.Routes) && !slices.Equal(old.Routes, next.Routes) {
+		c.Routes = append(c.Routes, id)
+	}
 	diffMaps(old.Pools, next.Pools, func(pid PoolID, o, n *Pool) {
 		if !o.Equal(n) {
 			c.Pools = append(c.Pools, PoolChange{Tenant: id, ID: pid, Old: o, New: n})

@@ -16,7 +16,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/manager"
 )
 
-// Every pointer field of LoadBalancerClassSpec except Defaults must select a backend that the
+// Every pointer field of LoadBalancerClassSpec except Defaults and Ingress must select a backend that the
 // manager has registered.
 func TestEveryBackendFieldIsClassifiedAndRegistered(t *testing.T) {
 	mgr, err := manager.New(&rest.Config{Host: "127.0.0.1:1"}, manager.Options{}) // The manager is never started, so the address is not used.
@@ -29,7 +29,7 @@ func TestEveryBackendFieldIsClassifiedAndRegistered(t *testing.T) {
 	}
 	seen := map[translate.BackendType]bool{}
 	for _, field := range reflect.VisibleFields(reflect.TypeFor[v1alpha1.LoadBalancerClassSpec]()) {
-		if field.Type.Kind() != reflect.Pointer || field.Name == "Defaults" {
+		if field.Type.Kind() != reflect.Pointer || field.Name == "Defaults" || field.Name == "Ingress" {
 			continue
 		}
 		l, class := &clusterv1.LoadBalancer{}, &v1alpha1.LoadBalancerClass{ObjectMeta: metav1.ObjectMeta{Name: "class"}}

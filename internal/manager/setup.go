@@ -23,6 +23,7 @@ import (
 	"fairlead.dev/fairlead/internal/manager/controller/class"
 	"fairlead.dev/fairlead/internal/manager/controller/loadbalancer"
 	"fairlead.dev/fairlead/internal/manager/controller/proxyfencing"
+	"fairlead.dev/fairlead/internal/manager/controller/route"
 	"fairlead.dev/fairlead/internal/manager/controller/targetgroup"
 	"fairlead.dev/fairlead/internal/manager/controller/tenant"
 	"fairlead.dev/fairlead/internal/manager/leader"
@@ -37,7 +38,7 @@ import (
 
 // ControllerNames returns the names of all controllers.
 func ControllerNames() []string {
-	return append([]string{tenant.Name, class.Name, addresspool.Name, loadbalancer.Name, targetgroup.Name}, capicontroller.Names()...)
+	return append([]string{tenant.Name, class.Name, addresspool.Name, loadbalancer.Name, route.Name, targetgroup.Name}, capicontroller.Names()...)
 }
 
 // Intervals overrides production intervals, so that tests need not wait for them. A zero field
@@ -139,6 +140,7 @@ func (s *state) controllers(backends backend.Registry) map[string][]controller {
 		class.Name:       {&class.Reconciler{Client: m.Client}},
 		addresspool.Name: {s.pools},
 		targetgroup.Name: {s.groups},
+		route.Name:       {route.New(m.Client, s.tracker, s.versions)},
 		tenant.Name: {
 			s.tenants,
 			epoch.New(epoch.Options{Logger: s.logger("epoch"), Client: m.Client, Tracker: s.tracker, Events: setup.Recorder[*v1alpha1.Tenant](m, "Wait"), Now: time.Now}),

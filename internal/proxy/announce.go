@@ -41,7 +41,7 @@ func (p *Proxy) startAnnouncer() (stop func(Exit)) {
 	if p.o.Announcer == nil {
 		return func(Exit) {}
 	}
-	return p.o.Announcer.Start(func() bool { return p.inbox.Verified() && p.inbox.Frozen() == nil })
+	return p.o.Announcer.Start(p.HubTrusted)
 }
 
 func (l *loop) announce(changes []lb.FrontendChange) {

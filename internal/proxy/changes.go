@@ -8,15 +8,18 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/watch"
 )
 
-// servedObjectChanged reports whether a pending change affects a LoadBalancer in p. The manager
+// servedObjectChanged reports whether a pending change affects a Route or a LoadBalancer in p. The manager
 // waits for the proxy to report such a change as applied, even if it has no effect on traffic.
 func (l *loop) servedObjectChanged(p *lb.Config) bool {
 	for _, c := range l.changes {
+		if c.Resource == watch.Routes {
+			return true
+		}
 		if c.Resource != watch.LoadBalancers {
 			continue
 		}
 		t := p.Tenants[lb.TenantID(c.Key.Namespace)]
-		if t != nil && len(frontendsOf(t, c.Key.Name)) > 0 {
+		if t != nil && (len(frontendsOf(t, c.Key.Name)) > 0 || slices.ContainsFunc(t.HTTPFrontends, func(f *lb.Frontend) bool { return f.ID.LoadBalancer == c.Key.Name })) {
 			return true
 		}
 	}
@@ -35,12 +38,12 @@ func frontendsOf(t *lb.Snapshot, name string) []*lb.Frontend {
 
 // isStructural reports whether c contains anything other than health changes.
 func isStructural(c *lb.Changes) bool {
-	return len(c.Listeners)+len(c.Frontends)+len(c.Pools)+len(c.Groups)+len(c.Limits) > 0
+	return len(c.Listeners)+len(c.Frontends)+len(c.Pools)+len(c.Groups)+len(c.Limits)+len(c.HTTPFrontends)+len(c.Routes) > 0
 }
 
 // removesOrModifies reports whether c removes or modifies any existing part of the Config.
 func removesOrModifies(c *lb.Changes) bool {
-	return slices.ContainsFunc(c.Listeners, func(x lb.ListenerChange) bool { return x.Old != nil }) ||
+	return len(c.HTTPFrontends)+len(c.Routes) > 0 || slices.ContainsFunc(c.Listeners, func(x lb.ListenerChange) bool { return x.Old != nil }) ||
 		slices.ContainsFunc(c.Frontends, func(x lb.FrontendChange) bool { return x.Old != nil }) ||
 		slices.ContainsFunc(c.Pools, func(x lb.PoolChange) bool { return x.Old != nil }) ||
 		slices.ContainsFunc(c.Groups, func(x lb.GroupChange) bool {

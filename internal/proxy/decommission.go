@@ -80,7 +80,7 @@ func (p *Proxy) decommission(ctx context.Context, g *decommissionRequest, l *loo
 	for finished := false; !finished; {
 		open, started := int64(0), false
 		ran := l.do(waiting, func() {
-			open, started = countClosing(p.o.Dataplane.Observe()), l.state != nil && l.state.Decommissioning
+			open, started = countClosing(l.observe()), l.state != nil && l.state.Decommissioning
 		})
 		if finished = !ran || started && open == 0; finished {
 			break

@@ -5,11 +5,13 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/lb"
 	"fairlead.dev/fairlead/internal/proxy/checkpoint"
 	"fairlead.dev/fairlead/internal/proxy/recovery"
@@ -169,7 +171,10 @@ func (l *loop) run(ctx context.Context) error {
 	if err := l.start(ctx); err != nil {
 		return err
 	}
-	var names, announced, fenceRead <-chan struct{}
+	var names, announced, httpChanged, httpStale, fenceRead <-chan struct{}
+	if l.o.HTTP != nil {
+		httpChanged, httpStale = l.o.HTTP.Changed(), l.o.HTTP.Stale()
+	}
 	if l.o.Announcer != nil {
 		announced = l.o.Announcer.Changed()
 	}
@@ -188,6 +193,12 @@ func (l *loop) run(ctx context.Context) error {
 			l.healthDirty = true
 		case <-l.o.Dataplane.Changed():
 			l.observeDirty = true
+		case <-httpChanged:
+			l.observeDirty = true
+		case <-httpStale:
+			if l.applied != nil {
+				l.retryAt = time.Now()
+			}
 		case <-names:
 			l.onAddressesChanged()
 		case <-fenceRead:
@@ -261,7 +272,7 @@ func (l *loop) reconcile(ctx context.Context) {
 		p.Urgent = p.Urgent || isStructural(&changes) || l.servedObjectChanged(&next) || !slices.Equal(state.Rejected, l.state.Rejected)
 		p.Removal = p.Removal || removesOrModifies(&changes)
 		p.Health = p.Health || len(changes.Health) > 0
-		l.base, l.applied, frontends = base, &next, changes.Frontends
+		l.base, l.applied, frontends = base, &next, slices.Concat(changes.Frontends, changes.HTTPFrontends)
 		if all, distinct, changed := l.probes.update(&next); changed {
 			if l.role != replaced {
 				l.o.Checker.SetRateLimits(checkRateLimits(&next))
@@ -275,7 +286,7 @@ func (l *loop) reconcile(ctx context.Context) {
 		return
 	}
 	if l.observeDirty {
-		state.Observation = l.o.Dataplane.Observe()
+		state.Observation = l.observe()
 	}
 	state.Config = l.applied
 	l.index.Describe(state)
@@ -290,6 +301,13 @@ func (l *loop) reconcile(ctx context.Context) {
 		close(l.first)
 	}
 	l.submit(p)
+}
+
+func (l *loop) observe() dataplane.Observation {
+	if l.o.HTTP == nil {
+		return l.o.Dataplane.Observe()
+	}
+	return l.o.Dataplane.Observe().Add(l.o.HTTP.Observe())
 }
 
 // effectiveFence returns the spec.fenced value to enforce. Setting the field stops traffic
@@ -422,6 +440,9 @@ func (l *loop) apply(ctx context.Context, next *lb.Config, changes lb.Changes, s
 		}
 		return false
 	}
+	if l.o.HTTP != nil && l.role != replaced {
+		outcome.Rejected = slices.Concat(outcome.Rejected, l.o.HTTP.Apply(ctx, next, changes, wake.Due(l.retryAt)))
+	}
 	l.failures, l.failed = 0, nil
 	switch now := time.Now(); {
 	case len(outcome.Rejected) == 0:
@@ -437,7 +458,7 @@ func (l *loop) apply(ctx context.Context, next *lb.Config, changes lb.Changes, s
 	}
 	if l.state == nil || !slices.Equal(l.state.Rejected, outcome.Rejected) {
 		for _, p := range outcome.Rejected {
-			l.log.Warn("data plane rejected a port", "tenant", p.Object.Namespace, "loadbalancer", p.Object.Name, "port", p.Object.Port, "reason", p.Reason, "message", p.Message)
+			l.log.Warn("data plane rejected a port or route", "tenant", p.Object.Namespace, strings.ToLower(p.Object.Kind), p.Object.Name, "port", p.Object.Port, "reason", p.Reason, "message", p.Message)
 		}
 	}
 	state.Rejected = outcome.Rejected

@@ -24,7 +24,7 @@ func TestNoApplyBeforeInitialSync(t *testing.T) {
 		w := newFixture(t, "")
 		defer w.stop()
 		l, a := proxytest.LoadBalancer("shop", "web", "192.0.2.1")
-		for _, r := range []watch.Resource{watch.Addresses, watch.LoadBalancers, watch.Classes, watch.TargetGroups} {
+		for _, r := range []watch.Resource{watch.Addresses, watch.LoadBalancers, watch.Classes, watch.TargetGroups, watch.Routes} {
 			var objects []watch.Object
 			for _, o := range []watch.Object{l, a, proxytest.Class()} {
 				if watch.ResourceOf(o) == r {
@@ -43,7 +43,7 @@ func TestNoApplyBeforeInitialSync(t *testing.T) {
 		w.proxy.inbox.Replace(watch.Tenants, nil, w.next())
 		advance(time.Millisecond)
 		w.expectListeners("192.0.2.1:80/TCP")
-		if got := w.status(); got.Phase != v1alpha1.ProxyServing || got.Frontends != 1 || got.HubUID != "hub-uid" || got.AppliedResourceVersions[ack.Tenants] != "105" {
+		if got := w.status(); got.Phase != v1alpha1.ProxyServing || got.Frontends != 1 || got.HubUID != "hub-uid" || got.AppliedResourceVersions[ack.Tenants] != "106" {
 			t.Errorf("status %+v", got)
 		}
 	})

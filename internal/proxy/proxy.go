@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"net/netip"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -91,7 +92,9 @@ type Options struct {
 	// NewBuilder returns an empty Builder for Pool and Dataplane.
 	NewBuilder func() Builder
 	Dataplane  dataplane.Dataplane
-	Checker    Checker
+	// HTTP is the layer 7 data plane. If it is nil, HTTP frontends are ignored.
+	HTTP    dataplane.HTTP
+	Checker Checker
 	// Probe runs one health check immediately, to find out why connections to a target fail. If it is
 	// nil, such failures are not diagnosed.
 	Probe func(lb.Probe) error
@@ -156,6 +159,7 @@ type Proxy struct {
 	newProcess      *wire.Conn
 	decommissioning *decommissionRequest
 	skipDrain       atomic.Bool
+	httpClosed      sync.Once
 }
 
 // New returns a Proxy with a random instance ID.
@@ -208,6 +212,9 @@ func newInstanceID() string {
 
 // InstanceID returns the ID of this process, which differs on every start.
 func (p *Proxy) InstanceID() string { return p.instanceID }
+
+// HubTrusted reports false while the hub may have been restored or replaced.
+func (p *Proxy) HubTrusted() bool { return p.inbox.Verified() && p.inbox.Frozen() == nil }
 
 // Ready reports whether the data plane has applied its first configuration.
 func (p *Proxy) Ready() bool { return p.ready.Load() }

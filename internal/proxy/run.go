@@ -207,9 +207,20 @@ func (p *Proxy) drainAfterRestart(ctx context.Context, c *wire.Conn, dp dataplan
 	ctx, abort := context.WithCancel(ctx)
 	defer abort()
 	go p.waitForDecommission(ctx, c, abort)
+	httpClosed := make(chan error, 1)
+	go func() { httpClosed <- p.closeHTTP(ctx) }()
+	defer func() { <-httpClosed }()
 	if !hotrestart.ReportOpen(ctx, c, dp) {
 		p.o.Logger.Info("closing the old process's remaining connections after a hot restart, because the drain timed out or the process is stopping")
 	}
+}
+
+// closeHTTP closes the layer 7 data plane, unless that has already happened.
+func (p *Proxy) closeHTTP(ctx context.Context) (err error) {
+	if p.o.HTTP != nil {
+		p.httpClosed.Do(func() { err = p.o.HTTP.Close(ctx) })
+	}
+	return err
 }
 
 // close shuts down the data plane. If a new proxy process starts during the shutdown, close tells
@@ -224,7 +235,11 @@ func (p *Proxy) close(ctx context.Context) error {
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
 	closed := make(chan error, 1)
-	go func() { closed <- p.o.Dataplane.Close(closing) }()
+	go func() {
+		httpClosed := make(chan error, 1)
+		go func() { httpClosed <- p.closeHTTP(closing) }()
+		closed <- errors.Join(p.o.Dataplane.Close(closing), <-httpClosed)
+	}()
 	defer p.shutdownListener.Close()
 	for {
 		select {

@@ -1,6 +1,7 @@
 package translate
 
 import (
+	"cmp"
 	"maps"
 	"net/netip"
 	"reflect"
@@ -22,6 +23,8 @@ type Builder struct {
 	namespaces  map[string]*namespace
 	allocations *allocationIndex
 	guard       targetGuard
+	// delegations caches the hostname delegations of each class.
+	delegations map[string]policy.Delegations
 	// dirty holds the namespaces that the next call to Config must rebuild.
 	dirty  map[string]*namespace
 	config *lb.Config
@@ -40,12 +43,12 @@ func New(opts Options) *Builder {
 		opts: opts, classes: map[string]*v1alpha1.LoadBalancerClass{}, tenants: map[string]*v1alpha1.Tenant{},
 		namespaces: map[string]*namespace{}, allocations: newAllocationIndex(opts.ProxyPool, opts.Addresses), dirty: map[string]*namespace{},
 		guard:  targetGuard{addresses: map[string]netip.Addr{}, allocated: map[netip.Addr]int{}, users: map[netip.Addr][]*namespace{}, stale: map[string]*namespace{}},
-		config: &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{}}, dirtyPermissions: map[string]bool{},
+		config: &lb.Config{Tenants: map[lb.TenantID]*lb.Snapshot{}}, dirtyPermissions: map[string]bool{}, delegations: map[string]policy.Delegations{},
 	}
 }
 
-// Set adds or updates a *LoadBalancer, *TargetGroup, *LoadBalancerClass, *Address or *Tenant, and
-// ignores other types. The caller must not modify the object afterwards.
+// Set adds or updates a *LoadBalancer, *Route, *TargetGroup, *LoadBalancerClass, *Address or
+// *Tenant, and ignores other types. The caller must not modify the object afterwards.
 func (b *Builder) Set(o metav1.Object) { b.update(o, false) }
 
 // Delete removes the object with the same type, namespace and name as o.
@@ -58,6 +61,13 @@ func (b *Builder) update(o metav1.Object, deleted bool) {
 			return
 		}
 		if n := b.namespace(o.Namespace, deleted); n != nil && n.setLoadBalancer(o.Name, nilIf(deleted, o)) {
+			b.dirty[n.name] = n
+		}
+	case *v1alpha1.Route:
+		if o == nil {
+			return
+		}
+		if n := b.namespace(o.Namespace, deleted); n != nil && n.setRoute(o.Name, nilIf(deleted, o)) {
 			b.dirty[n.name] = n
 		}
 	case *v1alpha1.TargetGroup:
@@ -118,6 +128,7 @@ func (b *Builder) setClass(name string, c *v1alpha1.LoadBalancerClass) {
 	if old == nil && c == nil || old != nil && c != nil && reflect.DeepEqual(old.Spec, c.Spec) {
 		return
 	}
+	b.markRoutesDirty(func(_ *namespace, r *v1alpha1.Route) bool { return r.Spec.ClassName == name })
 	for _, n := range b.namespaces {
 		for lname, l := range n.loadBalancers {
 			if l.object != nil && l.object.Spec.ClassName == name {
@@ -134,6 +145,12 @@ func (b *Builder) setTenant(name string, t *v1alpha1.Tenant) {
 		delete(b.tenants, name)
 	} else {
 		b.tenants[name] = t
+	}
+	if old == nil || t == nil || old.UID != t.UID || old.InEffect() != t.InEffect() || !reflect.DeepEqual(old.Spec, t.Spec) {
+		changed := cmp.Or(t, old) // It can change the owner of a hostname on any shared LoadBalancer.
+		b.markRoutesDirty(func(n *namespace, r *v1alpha1.Route) bool {
+			return r.Spec.LoadBalancer == "" || changed != nil && n.name == changed.NamespaceName()
+		})
 	}
 	for _, x := range []*v1alpha1.Tenant{old, t} {
 		if x == nil {
@@ -224,7 +241,11 @@ func (b *Builder) syncNamespace(n *namespace) {
 	}
 	clear(n.dirtySelections)
 	for _, name := range slices.Sorted(maps.Keys(n.dirty)) {
-		b.syncLoadBalancer(n, name, &d)
+		if n.routes[name] != nil {
+			b.syncRoute(n, name, &d)
+		} else {
+			b.syncLoadBalancer(n, name, &d)
+		}
 	}
 	clear(n.dirty)
 	n.rebuild(d)
@@ -263,6 +284,11 @@ func (b *Builder) syncLoadBalancer(n *namespace, name string, d *delta) {
 	}
 	if frontends {
 		d.frontends = append(d.frontends, frontendDelta{name, next.frontends})
+	}
+	if slices.EqualFunc(next.httpFrontends, l.httpFrontends, (*lb.Frontend).Equal) {
+		next.httpFrontends = l.httpFrontends
+	} else {
+		d.httpFrontends = append(d.httpFrontends, frontendDelta{name, next.httpFrontends})
 	}
 	d.problems = d.problems || problems
 	d.move(n, l.selection, chosen, name, l.families, next.families)

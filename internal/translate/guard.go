@@ -246,14 +246,14 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 	}
 	var problems []lb.Problem
 	pools, groups := map[lb.PoolID]*lb.Pool{}, map[lb.GroupID]*lb.Group{}
-	for _, f := range s.Frontends {
-		p, class := s.Pools[f.Pool], n.loadBalancers[f.ID.LoadBalancer].object.Spec.ClassName
+	// narrow checks the pool of an object. whole, if set, is the port that is rejected if no target is left.
+	narrow := func(p *lb.Pool, class string, protocol lb.Protocol, object, whole lb.ObjectRef) {
 		c := check(key{p.Group, class, true})
-		if len(c.onHost) > 0 && (!b.isHostPortAllowed(n, f.ID.Protocol, p.Port, c.onHost) || p.Check.Port != 0 && !b.isHostPortAllowed(n, lb.TCP, p.Check.Port, c.onHost)) {
+		if len(c.onHost) > 0 && (!b.isHostPortAllowed(n, protocol, p.Port, c.onHost) || p.Check.Port != 0 && !b.isHostPortAllowed(n, lb.TCP, p.Check.Port, c.onHost)) {
 			c = check(key{p.Group, class, false})
 		}
 		if groups[c.group.ID] = c.group; c.removed == nil {
-			continue
+			return
 		}
 		narrowed := *p
 		narrowed.Group = c.group.ID
@@ -261,14 +261,22 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 		if previous := old.Pools[p.ID]; previous != nil && previous.Equal(&narrowed) {
 			pools[p.ID] = previous
 		}
-		problem := lb.Problem{
-			Object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: n.name, Name: f.ID.LoadBalancer},
-			Field:  "spec.selector", Effect: lb.Degraded, Reason: c.removed[0].Reason, Message: c.removed[0].Message,
-		}
-		if len(c.group.Targets) == 0 {
-			problem.Effect, problem.Object.Port, problem.Object.Protocol = lb.Rejected, f.ID.Port, f.ID.Protocol
+		problem := lb.Problem{Object: object, Field: "spec.selector", Effect: lb.Degraded, Reason: c.removed[0].Reason, Message: c.removed[0].Message}
+		if len(c.group.Targets) == 0 && whole.Name != "" {
+			problem.Effect, problem.Object = lb.Rejected, whole
 		}
 		problems = append(problems, problem)
+	}
+	for _, f := range s.Frontends {
+		object := lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: n.name, Name: f.ID.LoadBalancer}
+		port := object
+		port.Port, port.Protocol = f.ID.Port, f.ID.Protocol
+		narrow(s.Pools[f.Pool], n.loadBalancers[f.ID.LoadBalancer].object.Spec.ClassName, f.ID.Protocol, object, port)
+	}
+	for _, r := range s.Routes {
+		for _, id := range slices.Sorted(maps.Keys(r.Backends)) {
+			narrow(s.Pools[id], r.Class, lb.TCP, lb.ObjectRef{Kind: lb.KindRoute, Namespace: n.name, Name: r.Name}, lb.ObjectRef{})
+		}
 	}
 	if len(problems) == 0 {
 		return s

@@ -54,6 +54,12 @@ func (n *namespace) applyDataplaneCheck(opts Options) {
 		next.Pools[p.ID] = p
 		next.Groups[p.Group] = c.groups[family]
 	}
+	for _, r := range n.base.Routes {
+		for id := range r.Backends {
+			p := n.base.Pools[id]
+			next.Pools[id], next.Groups[p.Group] = p, n.base.Groups[p.Group]
+		}
+	}
 	n.snapshot = reuseSnapshot(n.snapshot, &next)
 	n.retain(keep)
 }
@@ -153,12 +159,12 @@ func (n *namespace) selectionForPool(p *lb.Pool) (*targetSelection, family) {
 // reuseSnapshot returns next, unless next is empty (it returns nil) or equal to old (it returns
 // old, so that the pointer stays the same).
 func reuseSnapshot(old, next *lb.Snapshot) *lb.Snapshot {
-	if len(next.Frontends)+len(next.Problems)+len(next.Rejected) == 0 {
+	if next.Empty() {
 		return nil
 	}
 	if old != nil && old.Limits == next.Limits && slices.Equal(old.Frontends, next.Frontends) && maps.Equal(old.Pools, next.Pools) && maps.Equal(old.Groups, next.Groups) &&
 		slices.Equal(old.Problems, next.Problems) && slices.Equal(old.Rejected, next.Rejected) && slices.Equal(old.Unresolved, next.Unresolved) &&
-		slices.Equal(old.Forbidden, next.Forbidden) {
+		slices.Equal(old.Forbidden, next.Forbidden) && slices.Equal(old.HTTPFrontends, next.HTTPFrontends) && slices.Equal(old.Routes, next.Routes) {
 		return old
 	}
 	return next

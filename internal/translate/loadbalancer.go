@@ -38,8 +38,8 @@ type selectionSummary struct {
 
 // outputs is the result of translating one LoadBalancer.
 type outputs struct {
-	// frontends is sorted by ID.
-	frontends []*lb.Frontend
+	// frontends and httpFrontends are sorted by ID.
+	frontends, httpFrontends []*lb.Frontend
 	// pools holds the targets and forwarding settings that the frontends refer to, without
 	// duplicates.
 	pools              []*lb.Pool
@@ -65,7 +65,7 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 		return out
 	}
 	f := &validator{object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: l.Namespace, Name: l.Name}}
-	if in.selected.empty {
+	if in.selected.empty && NeedsTargets(l) {
 		f.degrade("spec.selector", clusterv1.ReasonNoTargets, "no TargetGroup matches the selector, so connections are refused; label a TargetGroup, or correct the selector")
 	}
 	out.problems = append(slices.Clip(problems), f.problems...)
@@ -96,6 +96,10 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 				x.reject(fmt.Sprintf("spec.ports[%d]", i), clusterv1.ReasonPortInUse, "%s is in use by another load balancer; use a different port or address", g.socket)
 				continue
 			}
+			if httpMode(p) != "" {
+				out.httpFrontends = append(out.httpFrontends, in.frontend(p, g, "", sources.forAddress(g.socket.Address)))
+				continue
+			}
 			if pools[family] == nil {
 				pools[family] = in.pool(p, family)
 			}
@@ -109,7 +113,9 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 		}
 		out.rejected = append(out.rejected, x.problems...)
 	}
-	slices.SortFunc(out.frontends, func(a, b *lb.Frontend) int { return a.ID.Compare(b.ID) })
+	for _, frontends := range [][]*lb.Frontend{out.frontends, out.httpFrontends} {
+		slices.SortFunc(frontends, func(a, b *lb.Frontend) int { return a.ID.Compare(b.ID) })
+	}
 	return out
 }
 
@@ -121,13 +127,13 @@ func (in *inputs) frontend(p clusterv1.Port, g allocatedSocket, pool lb.PoolID, 
 	}
 	// Neighbors confirm an IPv6 address with unicast solicitations, which the host delivers only if
 	// it has the address.
-	needsAddress := announce != "" && in.proxy.BindsSockets || announce == lb.AnnounceLayer2 && g.socket.Address.Is6()
+	needsAddress := announce != "" && (in.proxy.BindsSockets || httpMode(p) != "") || announce == lb.AnnounceLayer2 && g.socket.Address.Is6()
 	return &lb.Frontend{
 		ID: lb.FrontendID{
 			Tenant: lb.TenantID(l.Namespace), LoadBalancer: l.Name,
 			Address: g.socket.Address, Protocol: g.socket.Protocol, Port: g.socket.Port,
 		},
-		Name: p.Name, Pool: pool, Class: in.class.Name, Sources: sources,
+		Name: p.Name, Mode: httpMode(p), Pool: pool, Class: in.class.Name, Sources: sources,
 		IdleTimeout:   firstDuration(0, l.Spec.IdleTimeout),
 		ProxyProtocol: portProxyProtocol(l, p),
 		AssignAddress: in.class.Spec.Proxy.AssignAddresses && !g.onHost || needsAddress,

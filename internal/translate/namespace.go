@@ -17,6 +17,8 @@ type namespace struct {
 	tenant        *v1alpha1.Tenant
 	loadBalancers map[string]*loadBalancer
 	targetGroups  map[string]*targetGroup
+	// routes is keyed by routeKey, as are its entries in dirty.
+	routes map[string]*route
 	// dnsGroups holds the TargetGroups that have targets with only a DNS name.
 	dnsGroups map[string]*targetGroup
 	// admission is the result of applying the Tenant's target quota. admissionStale is true if it
@@ -58,7 +60,7 @@ type loadBalancer struct {
 
 func newNamespace(name string) *namespace {
 	return &namespace{
-		name: name, loadBalancers: map[string]*loadBalancer{}, targetGroups: map[string]*targetGroup{},
+		name: name, routes: map[string]*route{}, loadBalancers: map[string]*loadBalancer{}, targetGroups: map[string]*targetGroup{},
 		groupsByLabel: map[string]map[string]*targetGroup{}, selections: map[string]*targetSelection{}, selectionsByLabel: map[string]map[string]*targetSelection{},
 		dnsGroups: map[string]*targetGroup{}, dirty: map[string]bool{}, dirtySelections: map[string]*targetSelection{},
 	}
@@ -66,7 +68,7 @@ func newNamespace(name string) *namespace {
 
 // empty reports whether the namespace has no state and can be dropped.
 func (n *namespace) empty() bool {
-	return len(n.loadBalancers)+len(n.targetGroups)+len(n.selections)+len(n.dirty)+len(n.dirtySelections) == 0 && n.base == nil && n.snapshot == nil
+	return len(n.loadBalancers)+len(n.routes)+len(n.targetGroups)+len(n.selections)+len(n.dirty)+len(n.dirtySelections) == 0 && n.base == nil && n.snapshot == nil
 }
 
 // setLoadBalancer updates a LoadBalancer, or removes it if l is nil. It reports whether the

@@ -13,6 +13,7 @@ import (
 // translation.
 type Objects struct {
 	LoadBalancers []*clusterv1.LoadBalancer
+	Routes        []*v1alpha1.Route
 	TargetGroups  []*v1alpha1.TargetGroup
 	Classes       []*v1alpha1.LoadBalancerClass
 	Addresses     []*v1alpha1.Address
@@ -67,6 +68,9 @@ func (b *Builder) setAll(o Objects) *lb.Config {
 		b.Set(x)
 	}
 	for _, x := range o.LoadBalancers {
+		b.Set(x)
+	}
+	for _, x := range o.Routes {
 		b.Set(x)
 	}
 	return b.Config()

@@ -10,9 +10,10 @@ import (
 
 // delta holds the changes to a namespace since its last Snapshot.
 type delta struct {
-	// frontends is sorted by LoadBalancer name.
-	frontends []frontendDelta
-	pools     []poolDelta
+	// frontends and httpFrontends are sorted by LoadBalancer name.
+	frontends, httpFrontends []frontendDelta
+	routes                   bool
+	pools                    []poolDelta
 	// groups holds the target selectors that now match different targets or are used by different
 	// LoadBalancers.
 	groups   []*targetSelection
@@ -63,6 +64,12 @@ func (n *namespace) rebuild(d delta) {
 	if len(d.frontends) > 0 {
 		next.Frontends = spliceFrontends(old.Frontends, d.frontends)
 	}
+	if len(d.httpFrontends) > 0 {
+		next.HTTPFrontends = spliceFrontends(old.HTTPFrontends, d.httpFrontends)
+	}
+	if d.routes {
+		next.Routes = n.routeModels()
+	}
 	if len(d.pools) > 0 {
 		next.Pools = maps.Clone(old.Pools)
 		if next.Pools == nil {
@@ -78,7 +85,7 @@ func (n *namespace) rebuild(d delta) {
 		}
 	}
 	next.Limits = limitsOf(n.tenant)
-	changed := len(d.frontends)+len(d.pools) > 0 || next.Limits != old.Limits
+	changed := len(d.frontends)+len(d.httpFrontends)+len(d.pools) > 0 || d.routes || next.Limits != old.Limits
 	if g := patchGroups(old.Groups, d.groups); g != nil {
 		next.Groups, changed = g, true
 	}
@@ -95,7 +102,7 @@ func (n *namespace) rebuild(d delta) {
 		}
 	}
 	switch {
-	case len(next.Frontends)+len(next.Problems)+len(next.Rejected) == 0:
+	case next.Empty():
 		n.base = nil
 	case changed:
 		n.base = &next

@@ -38,7 +38,7 @@ func Validate(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, tena
 	f.validateEndpoint(l, class, tenant)
 	f.validateTargetKind(l, class, tenant)
 	BackendOf(l, class).validate(f, l, class, tenant)
-	f.validatePorts(l)
+	f.validatePorts(l, class)
 	return f.sorted()
 }
 
@@ -156,7 +156,7 @@ func (f *validator) validateTargetKind(l *clusterv1.LoadBalancer, class *v1alpha
 }
 
 // validatePorts rejects each invalid port without affecting the LoadBalancer's other ports.
-func (f *validator) validatePorts(l *clusterv1.LoadBalancer) {
+func (f *validator) validatePorts(l *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass) {
 	type key struct {
 		lb.Protocol
 		int32
@@ -174,12 +174,14 @@ func (f *validator) validatePorts(l *clusterv1.LoadBalancer) {
 			x.reject(field, clusterv1.ReasonInvalid, "the port is listed twice; remove the duplicate")
 		case k.Protocol != lb.TCP && k.Protocol != lb.UDP && k.Protocol != lb.SCTP:
 			x.reject(field+".protocol", clusterv1.ReasonInvalid, "unknown protocol %q; use TCP, UDP or SCTP", k.Protocol)
-		case p.Mode == clusterv1.ModeTCP && k.Protocol != lb.TCP, p.Mode == clusterv1.ModeUDP && k.Protocol != lb.UDP:
+		case (p.Mode == clusterv1.ModeTCP || httpMode(p) != "") && k.Protocol != lb.TCP, p.Mode == clusterv1.ModeUDP && k.Protocol != lb.UDP:
 			x.reject(field+".mode", clusterv1.ReasonInvalid, "mode %s cannot be used with protocol %s; remove the mode", p.Mode, k.Protocol)
-		case p.Mode != "" && p.Mode != clusterv1.ModeTCP && p.Mode != clusterv1.ModeUDP:
-			x.reject(field+".mode", clusterv1.ReasonNotSupported, "mode %s is not supported yet; use TCP", p.Mode)
+		case httpMode(p) != "" && BackendOf(l, class).Delegated:
+			x.reject(field+".mode", clusterv1.ReasonNotSupported, "mode %s needs a class that uses Fairlead's proxies; use TCP", p.Mode)
+		case p.Mode != "" && p.Mode != clusterv1.ModeTCP && p.Mode != clusterv1.ModeUDP && httpMode(p) == "":
+			x.reject(field+".mode", clusterv1.ReasonNotSupported, "mode %s is not supported yet; use TCP, HTTP or HTTPS", p.Mode)
 		case p.TLS != nil:
-			x.reject(field+".tls", clusterv1.ReasonNotSupported, "TLS termination is not supported yet; remove tls and terminate TLS at the targets")
+			x.reject(field+".tls", clusterv1.ReasonNotSupported, "certificates of a port are not supported yet; remove tls, and use the certificates of Routes or the hub's default certificate")
 		case p.Name != "" && names[p.Name]: // A CEL rule for this would exceed the cost budget.
 			x.reject(field+".name", clusterv1.ReasonInvalid, "another port is also named %q; use unique names", p.Name)
 		}

@@ -148,7 +148,7 @@ func TestValidate(t *testing.T) {
 		"mixed protocols":            {lb: func(s *spec) { s.Ports[1].Port, s.Ports[1].Protocol = 80, "UDP" }},
 		"another protocol":           {lb: func(s *spec) { s.Ports[0].Protocol = "DCCP" }, reason: clusterv1.ReasonInvalid, field: "spec.ports[0].protocol", rejects: first},
 		"mode and protocol mismatch": {lb: func(s *spec) { s.Ports[0].Mode = "UDP" }, reason: clusterv1.ReasonInvalid, field: "spec.ports[0].mode", rejects: first},
-		"HTTP":                       {lb: func(s *spec) { s.Ports[0].Mode = "HTTP" }, reason: clusterv1.ReasonNotSupported, field: "spec.ports[0].mode", rejects: first},
+		"HTTP on a Service":          {class: withServiceBackend, lb: func(s *spec) { s.Ports[0].Mode = "HTTP" }, reason: clusterv1.ReasonNotSupported, field: "spec.ports[0].mode", rejects: first},
 		"TLS":                        {lb: func(s *spec) { s.Ports[0].TLS = &clusterv1.PortTLS{} }, reason: clusterv1.ReasonNotSupported, field: "spec.ports[0].tls", rejects: first},
 		"port out of range":          {lb: func(s *spec) { s.Ports[0].Port = 70000 }, reason: clusterv1.ReasonInvalid, field: "spec.ports[0].port", rejects: first},
 		"target port":                {lb: func(s *spec) { s.Ports[0].TargetPort = -1 }, reason: clusterv1.ReasonInvalid, field: "spec.ports[0].targetPort", rejects: first},

@@ -124,6 +124,13 @@ func invalidSpecs() []invalidSpec {
 		tg(`{targets: [{name: a, uid: u, drainTimeout: 1d}]}`, "spec.targets[0].drainTimeout", "drainTimeout must be a duration between 0s and 720h, such as 5m"),
 		tg(`{healthCheck: {type: TCP, interval: 1d}}`, "spec.healthCheck.interval", "interval must be a duration"),
 
+		bgpPeer(`address: 192.0.2.1, bfd: {}, multihop: true`, "spec.bgp.peers[0]", "bfd cannot be used with multihop"),
+		bgpPeer(`address: 192.0.2.1, holdTime: 1s`, "spec.bgp.peers[0].holdTime", "holdTime must be a duration"),
+		bgpPeer(`address: 192.0.2.1, restartTime: 2h`, "spec.bgp.peers[0].restartTime", "restartTime must be a duration"),
+		{"fairlead.dev/v1alpha1 ProxyPool", `{bgp: {localASN: 1, communities: [x], peers: [{asn: 2, address: 192.0.2.1}]}}`, []string{"spec.bgp.communities", "each community must be"}},
+		class(`{proxy: {pool: a}, addressPools: [a], ingress: {domain: Example.com}}`, "spec.ingress.domain", "domain must be a DNS name"),
+		{"fairlead.dev/v1alpha1 Route", `{className: a, virtualHosts: [{rules: [{idleTimeout: 1ms}]}]}`, []string{"idleTimeout must be a duration between 1s and 720h"}},
+		{"fairlead.dev/v1alpha1 Route", `{className: a, backends: [{name: a, selector: {a: b}, port: 1, connectTimeout: 1h}]}`, []string{"connectTimeout must be a duration"}},
 		bgpPeer(`address: router`, "spec.bgp.peers[0].address", "must be a unicast IP address"),
 		bgpPeer(`address: 192.0.2.1, bfd: {}, restartTime: 30s`, "spec.bgp.peers[0]", "set only one of bfd and restartTime"),
 

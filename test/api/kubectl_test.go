@@ -130,7 +130,7 @@ func testShortNames(t *testing.T, h *hub) {
 	}
 	want := map[string]string{
 		"loadbalancers": "lb", "targetgroups": "tg", "loadbalancerclasses": "lbc", "addresspools": "pool",
-		"addresses": "addr", "proxies": "px", "proxyreports": "pxr", "proxypools": "", "tenants": "", "clusterendpoints": "cep",
+		"addresses": "addr", "proxies": "px", "proxyreports": "pxr", "proxypools": "", "routes": "flroute", "routecertificates": "", "tenants": "", "clusterendpoints": "cep",
 		"externalcontrolplanes": "xcp", "unmanagedclusters": "umc", "unmanagedclustertemplates": "umct",
 	}
 	for _, version := range []string{
@@ -151,8 +151,9 @@ func testShortNames(t *testing.T, h *hub) {
 			if got := strings.Join(r.ShortNames, ","); got != short {
 				t.Errorf("%s %s has the short names %q, want %q", version, r.Name, got, short)
 			}
-			if !slices.Contains(r.Categories, "fairlead") {
-				t.Errorf("%s %s is not in the category fairlead", version, r.Name)
+			// "kubectl get fairlead" must not print private keys.
+			if slices.Contains(r.Categories, "fairlead") == (r.Name == "routecertificates") {
+				t.Errorf("%s %s has the categories %q", version, r.Name, r.Categories)
 			}
 		}
 	}

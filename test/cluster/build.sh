@@ -25,7 +25,7 @@ if ! type kubeadm kubelet kubectl kube-{apiserver,controller-manager,scheduler,p
 fi
 version=$(kubeadm version -o short | grep -oE '^v[0-9.]+')
 
-stamp=$({ type -P kubeadm; echo "$version"; cat test/cluster/{build.sh,testpod/*} hack/kube/go.mod; } | cksum)
+stamp=$({ type -P kubeadm; echo "$version"; cat test/cluster/{build.sh,testpod/*} hack/{kube/go.mod,envoy.sh}; } | cksum)
 [ "$(cat "$out/stamp" 2>/dev/null)" != "$stamp" ] || exit 0
 echo "building the images of Kubernetes $version"
 rm -rf "$out"
@@ -64,6 +64,9 @@ cp "/lib/$(uname -m)-linux-gnu/libm.so.6" "$root/lib" # for the "statistic" matc
 mkdir "$root/usr/local"
 ln -s /bin "$root/usr/local/bin"
 pack node kube-proxy "$version"
+
+add bin/envoy
+pack control-plane envoy 1
 
 go build -C hack/kube -ldflags=-s -o "$root/bin/etcd" go.etcd.io/etcd/server/v3
 pack control-plane etcd 3.7.0

@@ -14,10 +14,12 @@ import (
 	"fairlead.dev/fairlead/internal/announce"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/dataplane/builtin"
+	httpbuiltin "fairlead.dev/fairlead/internal/dataplane/layer7/builtin"
 	"fairlead.dev/fairlead/internal/dataplane/nftables"
 	"fairlead.dev/fairlead/internal/health"
 	"fairlead.dev/fairlead/internal/manager/controller/loadbalancer"
 	"fairlead.dev/fairlead/internal/proxy"
+	"fairlead.dev/fairlead/internal/proxy/certificates"
 	"fairlead.dev/fairlead/internal/resolve"
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
@@ -111,6 +113,10 @@ func registeredMetrics(t *testing.T) map[string]metric {
 	loadbalancer.NewMetrics(registrar{"manager", all})
 	proxy.NewMetrics(registrar{"proxy", all})
 	announce.NewMetrics(registrar{"proxy", all})
+	certificates.NewExpiryMetric(registrar{"proxy", all})
+	if _, err := httpbuiltin.New(httpbuiltin.Options{Registerer: registrar{"proxy, builtin or Envoy", all}}); err != nil {
+		t.Fatal(err)
+	}
 	registrar{"proxy", all}.MustRegister(dataplane.NewUsageCollector(nil))
 	checker := health.New(health.Options{Logger: log, Registerer: registrar{"proxy", all}})
 	checker.Close()

@@ -85,7 +85,7 @@ func (h proxyView) clone() proxyView {
 
 func newManager(w *World, name string) *manager {
 	m := &manager{proxyView: proxyView{map[string]bool{}, map[string]bool{}, map[string]bool{}, map[string]int64{}}, w: w, name: name, versions: kube.NewVersions(), lbQueue: newQueue(), addressQueue: newQueue(), tgQueue: newQueue(), adoptionQueue: newQueue(), epochQueue: newQueue(), leaseRefreshQueue: newQueue()}
-	m.link = newLink(w, m, loadBalancers, targetGroups, addresses, classes, tenants, proxies, reports, leases, namespaceKind)
+	m.link = newLink(w, m, loadBalancers, routes, targetGroups, addresses, classes, tenants, proxies, reports, leases, namespaceKind)
 	for k := range m.cache {
 		m.cache[k] = map[types.NamespacedName]client.Object{}
 	}

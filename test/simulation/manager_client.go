@@ -84,6 +84,8 @@ func (c *cacheClient) List(_ context.Context, list client.ObjectList, opts ...cl
 		each(loadBalancers, func(o client.Object) { l.Items = append(l.Items, *o.(*clusterv1.LoadBalancer)) })
 	case *v1alpha1.TargetGroupList:
 		each(targetGroups, func(o client.Object) { l.Items = append(l.Items, *o.(*v1alpha1.TargetGroup)) })
+	case *v1alpha1.RouteList:
+		each(routes, func(o client.Object) { l.Items = append(l.Items, *o.(*v1alpha1.Route)) })
 	case *v1alpha1.LoadBalancerClassList:
 		each(classes, func(o client.Object) { l.Items = append(l.Items, *o.(*v1alpha1.LoadBalancerClass)) })
 	case *v1alpha1.AddressList:

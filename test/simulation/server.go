@@ -28,6 +28,7 @@ const (
 	targetGroups
 	addresses
 	classes
+	routes
 	tenants
 	proxies
 	reports
@@ -39,7 +40,7 @@ const (
 )
 
 func (k kind) String() string {
-	return [...]string{"loadbalancers", "targetgroups", "addresses", "loadbalancerclasses", "tenants", "proxies", "proxyreports", "leases", "namespaces", "machines", "clusters"}[k]
+	return [...]string{"loadbalancers", "targetgroups", "addresses", "loadbalancerclasses", "routes", "tenants", "proxies", "proxyreports", "leases", "namespaces", "machines", "clusters"}[k]
 }
 
 func (k kind) resource() schema.GroupResource { return schema.GroupResource{Resource: k.String()} }
@@ -54,6 +55,8 @@ func kindOf(o client.Object) kind {
 		return addresses
 	case *v1alpha1.LoadBalancerClass:
 		return classes
+	case *v1alpha1.Route:
+		return routes
 	case *v1alpha1.Tenant:
 		return tenants
 	case *v1alpha1.Proxy:

@@ -104,6 +104,9 @@ const (
 	// interface, or map it to a local address with the proxy's --bind-as flag. If the address pool
 	// uses spec.proxyHosts, pass the host's IP to the proxy with --address.
 	ReasonAddressNotLocal = "AddressNotLocal"
+	// ReasonDataplaneUnavailable: the HTTP data plane, such as Envoy or nginx, is not running on a proxy
+	// host, or rejected its configuration; check its logs on that host.
+	ReasonDataplaneUnavailable = "DataplaneUnavailable"
 	// ReasonPartiallyServed: some ports are not served; see status.ports for the cause and fix.
 	ReasonPartiallyServed = "PartiallyServed"
 	// ReasonNotServed: no port is served, or a required IP family has no served port; see

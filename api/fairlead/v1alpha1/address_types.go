@@ -53,11 +53,11 @@ type UnreachableProxyPolicy string
 // AllowedConsumers selects the Tenants and namespaces that can use an address pool.
 type AllowedConsumers struct {
 	// tenants selects Tenants by label. If neither tenants nor namespaceSelector is set, all Tenants
-	// are allowed.
+	// and the namespace fairlead-system are allowed.
 	// +optional
 	Tenants *metav1.LabelSelector `json:"tenants,omitempty"`
-	// namespaceSelector selects namespaces by label. It is the only way to allow a namespace that
-	// belongs to no Tenant.
+	// namespaceSelector selects namespaces by label. It is the only way to allow other namespaces
+	// that belong to no Tenant.
 	// +optional
 	NamespaceSelector *metav1.LabelSelector `json:"namespaceSelector,omitempty"`
 }

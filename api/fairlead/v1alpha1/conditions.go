@@ -69,6 +69,9 @@ const (
 	// day; recreate the LoadBalancer, or set the Address's fairlead.dev/retain-until annotation to an
 	// earlier time.
 	ReasonHolderMissing = "HolderMissing"
+	// ReasonHostnameNotAllowed: a hostname on a shared load balancer is not delegated to the tenant;
+	// ask the hub administrator to add it to the Tenant's spec.hostnames.
+	ReasonHostnameNotAllowed = "HostnameNotAllowed"
 	// ReasonProxyDraining: the proxy hands its addresses to other proxies because spec.draining is
 	// set; run kubectl fairlead drain proxy --undo after the maintenance.
 	ReasonProxyDraining = "ProxyDraining"

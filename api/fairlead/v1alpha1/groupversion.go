@@ -19,6 +19,8 @@ func AddToScheme(s *runtime.Scheme) error {
 		&Tenant{}, &TenantList{},
 		&Proxy{}, &ProxyList{},
 		&ProxyPool{}, &ProxyPoolList{},
+		&Route{}, &RouteList{},
+		&RouteCertificate{}, &RouteCertificateList{},
 		&ProxyReport{}, &ProxyReportList{},
 	)
 	metav1.AddToGroupVersion(s, GroupVersion)

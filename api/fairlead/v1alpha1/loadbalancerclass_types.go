@@ -142,6 +142,8 @@ type LoadBalancerClassSpec struct {
 	// +listType=atomic
 	AddressPools []string `json:"addressPools,omitempty"`
 	// +optional
+	Ingress *ClassIngress `json:"ingress,omitempty"`
+	// +optional
 	Defaults *ClassDefaults `json:"defaults,omitempty"`
 }
 

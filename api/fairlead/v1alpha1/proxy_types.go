@@ -194,9 +194,14 @@ type Problem struct {
 // FrontendProblem identifies a LoadBalancer port that a proxy rejected or cannot serve as
 // specified.
 type FrontendProblem struct {
-	// loadBalancer is the name of the LoadBalancer.
+	// loadBalancer is the name of the LoadBalancer. It is empty if the problem concerns a Route.
+	// +optional
 	// +kubebuilder:validation:MaxLength=63
-	LoadBalancer string `json:"loadBalancer"`
+	LoadBalancer string `json:"loadBalancer,omitempty"`
+	// route is the name of the Route.
+	// +optional
+	// +kubebuilder:validation:MaxLength=63
+	Route string `json:"route,omitempty"`
 	// port is the affected port, or 0 for the whole LoadBalancer.
 	// +optional
 	Port int32 `json:"port,omitempty"`
@@ -204,6 +209,17 @@ type FrontendProblem struct {
 	Protocol clusterv1.Protocol `json:"protocol,omitempty"`
 	Problem  Problem            `json:"problem"`
 }
+
+// Subject returns the name of the LoadBalancer, or RouteSubject of the Route.
+func (p FrontendProblem) Subject() string {
+	if p.Route != "" {
+		return RouteSubject(p.Route)
+	}
+	return p.LoadBalancer
+}
+
+// RouteSubject returns a name for a Route that no LoadBalancer can have.
+func RouteSubject(name string) string { return "Route/" + name }
 
 // ReportedState is the state of a target or address in a ProxyReport. Healthy, serving targets are
 // not reported.

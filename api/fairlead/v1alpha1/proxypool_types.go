@@ -190,9 +190,9 @@ type ProxyAnnouncement struct {
 	// addresses is the number of addresses that this proxy announces.
 	Addresses int32 `json:"addresses"`
 	// publicKey is the X25519 key from which other proxies derive the keys that authenticate
-	// heartbeats.
+	// heartbeats, in base64.
 	// +kubebuilder:validation:MaxLength=44
-	PublicKey []byte `json:"publicKey"`
+	PublicKey string `json:"publicKey"`
 	// subnets lists the subnets that the proxy uses.
 	// +optional
 	// +kubebuilder:validation:MaxItems=256

@@ -37,6 +37,10 @@ type TenantQuota struct {
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	Targets *int32 `json:"targets,omitempty"`
+	// routes is the maximum number of Routes, and of RouteCertificates. Each Ingress needs one Route.
+	// +optional
+	// +kubebuilder:validation:Minimum=0
+	Routes *int32 `json:"routes,omitempty"`
 	// connections is the maximum number of open connections and UDP flows on each proxy. Whether or
 	// not it is set, a Tenant can use at most 80% of the capacity that others leave free on a proxy.
 	// +optional

@@ -9,7 +9,7 @@ rules:
   resources: [loadbalancers]
   verbs: [get, list, watch, create, update, patch, delete]
 - apiGroups: [fairlead.dev]
-  resources: [targetgroups]
+  resources: [targetgroups, routes, routecertificates]
   verbs: [get, list, watch, create, update, patch, delete]
 - apiGroups: [coordination.k8s.io]
   resources: [leases]

@@ -23,7 +23,7 @@ rules:
   resources: [addresses]
   verbs: [get, list, watch, create, update, delete]
 - apiGroups: [fairlead.dev]
-  resources: [targetgroups, proxyreports]
+  resources: [targetgroups, routes, proxyreports]
   verbs: [get, list, watch]
 # Mark proxies as down (spec.fenced), and ask them to renew their Leases.
 - apiGroups: [fairlead.dev]
@@ -38,7 +38,7 @@ rules:
   resources: [addresspools, loadbalancerclasses]
   verbs: [get, list, watch, patch]
 - apiGroups: [fairlead.dev]
-  resources: [addresspools/status, loadbalancerclasses/status, targetgroups/status, tenants/status]
+  resources: [addresspools/status, loadbalancerclasses/status, routes/status, targetgroups/status, tenants/status]
   verbs: [patch]
 # Manage each Tenant's finalizer, namespace, and agent ServiceAccount and RBAC.
 - apiGroups: [fairlead.dev]

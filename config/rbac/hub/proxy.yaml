@@ -9,7 +9,7 @@ rules:
   resources: [loadbalancers]
   verbs: [get, list, watch]
 - apiGroups: [fairlead.dev]
-  resources: [targetgroups, addresses, loadbalancerclasses, tenants, proxypools]
+  resources: [targetgroups, routes, routecertificates, addresses, loadbalancerclasses, tenants, proxypools]
   verbs: [get, list, watch]
 # Register the Proxy and update its status.
 - apiGroups: [fairlead.dev]
@@ -41,6 +41,11 @@ rules:
   resources: [secrets]
   verbs: [get]
   resourceNames: [fairlead-bgp]
+# Watch the default TLS certificate.
+- apiGroups: [""]
+  resources: [secrets]
+  verbs: [list, watch]
+  resourceNames: [fairlead-default-certificate]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

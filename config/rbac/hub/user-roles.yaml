@@ -8,7 +8,7 @@ metadata:
   name: fairlead-operator
 rules:
 - apiGroups: [fairlead.dev]
-  resources: [addresspools, loadbalancerclasses, proxypools, tenants, targetgroups]
+  resources: [addresspools, loadbalancerclasses, proxypools, routes, tenants, targetgroups]
   verbs: [get, list, watch, create, update, patch, delete]
 - apiGroups: [cluster.x-k8s.io]
   resources: [loadbalancers, clusterendpoints]
@@ -68,7 +68,7 @@ rules:
   resources: [loadbalancers]
   verbs: [get, list, watch, create, update, patch, delete]
 - apiGroups: [fairlead.dev]
-  resources: [targetgroups]
+  resources: [routes, targetgroups]
   verbs: [get, list, watch, create, update, patch, delete]
 - apiGroups: [fairlead.dev]
   resources: [proxyreports]

@@ -92,8 +92,11 @@ type Defaults interface {
 	AddressPools(class string) []string
 	Proxied(class string) (yes, known bool)
 	TargetType() v1alpha1.TargetType
-	// SettingsChanged returns a channel that receives an event when another method's result may
-	// have changed. Only one goroutine may receive from the channel.
+	// Tenant and LoadBalancerClass return cached objects, or nil. Callers must not modify them.
+	Tenant() *v1alpha1.Tenant
+	LoadBalancerClass(name string) *v1alpha1.LoadBalancerClass
+	// SettingsChanged returns a new channel that receives an event when another method's result may
+	// have changed.
 	SettingsChanged() <-chan event.GenericEvent
 }
 

@@ -115,11 +115,16 @@ func WatchKind[T Object](in Cluster, handle func(context.Context, WatchEvent[T])
 // WatchWritten is like WatchKind, for hub objects that w writes. It also tells w about deletions,
 // so that w can recreate a deleted object immediately.
 func WatchWritten[T Object](w *Writer, handle func(WatchEvent[T]) []Key) Watch {
-	return WatchKind(Hub, func(_ context.Context, e WatchEvent[T]) []Key {
+	return WatchWrittenContext(w, func(_ context.Context, e WatchEvent[T]) []Key { return handle(e) })
+}
+
+// WatchWrittenContext is like WatchWritten, for a handler that reads from a cache.
+func WatchWrittenContext[T Object](w *Writer, handle func(context.Context, WatchEvent[T]) []Key) Watch {
+	return WatchKind(Hub, func(ctx context.Context, e WatchEvent[T]) []Key {
 		if e.Gone() {
 			w.written.Forget(idOf(e.Object))
 		}
-		return handle(e)
+		return handle(ctx, e)
 	})
 }
 
@@ -132,14 +137,19 @@ func WatchSource(s source.Source) Watch {
 // starts an informer, which only the leader should do. Index therefore returns a Watch, because
 // Watches start only after leader election.
 func Index(in Cluster, kind client.Object, field string, owner OwnerFunc) Watch {
+	return IndexValues(in, kind, field, func(obj client.Object) []string {
+		if key, ok := owner(obj); ok {
+			return []string{key.String()}
+		}
+		return nil
+	})
+}
+
+// IndexValues is like Index, for any number of values per object.
+func IndexValues(in Cluster, kind client.Object, field string, values client.IndexerFunc) Watch {
 	return Watch{Cluster: in, Source: func(c cache.Cache) source.Source {
 		return source.Func(func(ctx context.Context, _ queue) error {
-			err := c.IndexField(ctx, kind, field, func(obj client.Object) []string {
-				if key, ok := owner(obj); ok {
-					return []string{key.String()}
-				}
-				return nil
-			})
+			err := c.IndexField(ctx, kind, field, values)
 			if ctx.Err() != nil {
 				return nil
 			}

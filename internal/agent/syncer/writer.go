@@ -47,6 +47,9 @@ type Objects struct {
 	// Primary is the main object, such as a LoadBalancer. If a dependency cannot be written, Fallback
 	// is written instead.
 	Primary, Fallback *Change
+	// Closed is written if the hub rejects Primary, so that the previous version does not stay open
+	// to clients that Primary excludes. A LoadBalancer does not need it; see restrict.
+	Closed *Change
 	// Obsolete objects are deleted after all other writes have reached the cache.
 	Obsolete []client.Object
 	// RequeueAfter is the delay before the next reconcile if no watch event arrives.
@@ -134,6 +137,10 @@ func (w *Writer) Apply(ctx context.Context, set Objects) (Result, error) {
 	if primary != nil {
 		_, inSync, primaryErr := apply(*primary)
 		res.InSync, err = inSync, cmp.Or(primaryErr, err)
+		if set.Closed != nil && isRejection(primaryErr) {
+			_, _, closeErr := apply(*set.Closed)
+			err = cmp.Or(closeErr, err)
+		}
 	}
 	if set.Primary != nil && (isRejection(err) || primary == nil) {
 		w.restrict(ctx, *set.Primary)

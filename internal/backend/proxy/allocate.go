@@ -80,7 +80,7 @@ func (b *Backend) allocationRequest(req *backend.Request) ipam.Request {
 	n := ipam.Request{
 		Ref:       ipam.Ref{Namespace: l.Namespace, Name: l.Name},
 		Created:   l.CreationTimestamp.Time,
-		Owner:     ipam.Owner{Namespace: l.Namespace, Labels: req.NamespaceLabels, Quota: ipam.NoQuota},
+		Owner:     ipam.Owner{Namespace: l.Namespace, System: l.Namespace == v1alpha1.SystemNamespace, Labels: req.NamespaceLabels, Quota: ipam.NoQuota},
 		Ports:     allocator.PortsOf(translate.Ports(l)),
 		Pools:     l.Spec.AddressPools,
 		Addresses: parseAddresses(l.Spec.Addresses),

@@ -18,7 +18,7 @@ func TestWatchedKindsAreTranslatedAndRequired(t *testing.T) {
 	required := b.requiredVersions(&evaluation{Request: request})
 	options := translate.Options{ProxyPool: address.Spec.ProxyPool}
 	for r := range watch.NumResources {
-		if _, ok := required[r.String()]; !ok {
+		if _, ok := required[r.String()]; !ok && r != watch.Routes { // The Route controller waits for Routes.
 			t.Errorf("Programmed does not wait for %s", r)
 		}
 		object := r.New()

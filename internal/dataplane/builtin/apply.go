@@ -266,7 +266,7 @@ func (d *Dataplane) applyListeners(changes []lb.ListenerChange) (opened int) {
 		var p lb.Problem
 		var err error
 		if f.config.Load().AssignAddress {
-			if err = d.hostAddresses.ensure(d.opts.bindAddress(f.id.Address)); err != nil {
+			if err = d.hostAddresses.ensure(BindAddress(d.opts.BindAs, f.id.Address)); err != nil {
 				p = d.opts.assignProblem(f.id, err)
 			}
 		}

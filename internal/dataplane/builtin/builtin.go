@@ -115,7 +115,7 @@ func (d *Dataplane) Recover(_ context.Context, checkpoint *lb.Config) (dataplane
 	for _, t := range checkpoint.Tenants {
 		for _, f := range t.Frontends {
 			if f.AssignAddress {
-				d.hostAddresses.markRecovered(d.opts.bindAddress(f.ID.Address))
+				d.hostAddresses.markRecovered(BindAddress(d.opts.BindAs, f.ID.Address))
 			}
 		}
 	}

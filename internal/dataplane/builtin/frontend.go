@@ -41,7 +41,7 @@ func (d *Dataplane) newFrontend(f *lb.Frontend, p *pool) *frontend {
 	}
 	n.config.Store(&frontendConfig{f, p})
 	p.frontends[n] = struct{}{}
-	n.releaseAddress = func() { d.hostAddresses.release(d.opts.bindAddress(n.id.Address)) }
+	n.releaseAddress = func() { d.hostAddresses.release(BindAddress(d.opts.BindAs, n.id.Address)) }
 	d.assign(n)
 	return n
 }

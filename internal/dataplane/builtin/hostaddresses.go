@@ -160,7 +160,7 @@ func (d *Dataplane) assign(f *frontend) {
 		return
 	}
 	f.assigned = want
-	if addr := d.opts.bindAddress(f.id.Address); want {
+	if addr := BindAddress(d.opts.BindAs, f.id.Address); want {
 		d.hostAddresses.acquire(addr)
 		if l := d.listeners[f.id.Socket()]; l != nil {
 			d.unbound[l] = lb.Problem{} // applyListeners adds the address.
@@ -172,7 +172,7 @@ func (d *Dataplane) assign(f *frontend) {
 
 // assignProblem converts a failure to add a frontend's address to the host into a Problem.
 func (o *Options) assignProblem(id lb.FrontendID, err error) lb.Problem {
-	addr := o.bindAddress(id.Address)
+	addr := BindAddress(o.BindAs, id.Address)
 	if hostaddr.IsPermission(err) {
 		return problem(id, "status.addresses", reasonAddressNotLocal,
 			fmt.Sprintf("the proxy is not permitted to add address %s to its host; grant it CAP_NET_ADMIN, or add the address manually", addr))

@@ -34,7 +34,7 @@ type flowState struct {
 }
 
 func (d *Dataplane) bindKeyFor(s lb.Socket) bindKey {
-	return bindKey{s.Protocol, netip.AddrPortFrom(d.opts.bindAddress(s.Address), s.Port)}
+	return bindKey{s.Protocol, netip.AddrPortFrom(BindAddress(d.opts.BindAs, s.Address), s.Port)}
 }
 
 // fdOf returns the file descriptor of c without duplicating it, or -1 if c is closed.

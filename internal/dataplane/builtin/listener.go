@@ -51,7 +51,7 @@ func (d *Dataplane) open(l *listener) error {
 	}
 	lc := net.ListenConfig{KeepAlive: -1, Control: setListenerOptions}
 	lc.SetMultipathTCP(false) // Multipath TCP connections cannot be spliced.
-	address := netip.AddrPortFrom(d.opts.bindAddress(l.socket.Address), l.socket.Port)
+	address := netip.AddrPortFrom(BindAddress(d.opts.BindAs, l.socket.Address), l.socket.Port)
 	ln, err := lc.Listen(context.Background(), "tcp", address.String())
 	if err != nil {
 		return err
@@ -99,7 +99,7 @@ func (d *Dataplane) openUDP(l *listener) error {
 		l.udp = d.newUDPSocket(l, conn)
 		return nil
 	}
-	address := netip.AddrPortFrom(d.opts.bindAddress(l.socket.Address), l.socket.Port)
+	address := netip.AddrPortFrom(BindAddress(d.opts.BindAs, l.socket.Address), l.socket.Port)
 	conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(address))
 	if err != nil {
 		return err
@@ -181,7 +181,7 @@ func (d *Dataplane) accept(l *listener, ln *acceptor) {
 }
 
 func (o *Options) bindProblem(id lb.FrontendID, err error) lb.Problem {
-	bind := o.bindAddress(id.Address)
+	bind := BindAddress(o.BindAs, id.Address)
 	addr := netip.AddrPortFrom(bind, id.Port).String()
 	if bind != id.Address {
 		addr = fmt.Sprintf("%s (the local address for %s)", addr, netip.AddrPortFrom(id.Address, id.Port))

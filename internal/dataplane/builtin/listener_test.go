@@ -48,7 +48,7 @@ func TestTranslationKeepsTheHostPart(t *testing.T) {
 			t.Fatal(err)
 		}
 		o := Options{BindAs: []Translation{tr}}
-		if got := o.bindAddress(netip.MustParseAddr(test.from)); got.String() != test.to {
+		if got := BindAddress(o.BindAs, netip.MustParseAddr(test.from)); got.String() != test.to {
 			t.Errorf("%s: bindAddress(%s) = %s, want %s", test.translation, test.from, got, test.to)
 		}
 	}

@@ -68,9 +68,9 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// bindAddress returns the local address to bind for a frontend address.
-func (o *Options) bindAddress(address netip.Addr) netip.Addr {
-	for _, t := range o.BindAs {
+// BindAddress returns the local address to bind for a frontend address.
+func BindAddress(translations []Translation, address netip.Addr) netip.Addr {
+	for _, t := range translations {
 		if to, ok := t.translate(address); ok {
 			return to
 		}

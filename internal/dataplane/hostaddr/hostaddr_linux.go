@@ -34,6 +34,9 @@ func OwnerOf(name string) Owner {
 	return Owner(max(h.Sum32(), 1)) // An Owner is stored as a route metric, and the kernel omits a metric of 0.
 }
 
+// HTTPOwner returns the Owner of the addresses that the layer 7 data plane adds.
+func HTTPOwner() Owner { return OwnerOf("layer7") }
+
 // List returns the addresses of all interfaces. The map value is true if o added the address.
 func (o Owner) List() (map[netip.Addr]bool, error) {
 	c, err := nl.Dial(unix.NETLINK_ROUTE)

@@ -41,6 +41,9 @@ type family struct {
 	restrictedFrontends *set
 	// restricted maps each such port to the ID of its sourceList, and sources holds the ranges by ID.
 	restricted, sources *set
+	// httpFrontends holds the ports of the layer 7 data plane, and httpAddresses the addresses that it
+	// adds to the host.
+	httpFrontends, httpAddresses *set
 	// idleTimeouts maps a port to the chain that sets its conntrack timeout.
 	idleTimeouts                *set
 	registers                   registers
@@ -151,6 +154,8 @@ func (l *layout) newFamily(f family) *family {
 	f.restricted = l.add(&set{name: "restricted" + f.suffix, keyType: frontend, keyLen: length, dataType: typeMark, dataLen: 4, userdata: userdataHostData})
 	f.sources = l.add(&set{name: "sources" + f.suffix, keyType: concat(typeMark, f.addrType), keyLen: 4 + uint32(f.addrLen), interval: []uint32{4, uint32(f.addrLen)}})
 	f.idleTimeouts = l.add(&set{name: "idle_timeouts" + f.suffix, keyType: frontend, keyLen: length, dataType: unix.NFT_DATA_VERDICT})
+	f.httpFrontends = l.add(&set{name: "http_frontends" + f.suffix, keyType: frontend, keyLen: length})
+	f.httpAddresses = l.add(&set{name: "http_addresses" + f.suffix, keyType: f.addrType, keyLen: uint32(f.addrLen), userdata: userdataNet})
 	return &f
 }
 

@@ -131,9 +131,9 @@ func (f *Tracker) replace(proxy, namespace string, next *v1alpha1.ProxyReport) {
 	if next == nil {
 		next = &v1alpha1.ProxyReport{}
 	}
-	about := func(r v1alpha1.FrontendProblem) string { return r.LoadBalancer }
+	about := v1alpha1.FrontendProblem.Subject
 	for _, name := range slices.Concat(differing(old.Rejected, next.Rejected, about), differing(old.Degraded, next.Degraded, about)) {
-		f.change.LoadBalancers[types.NamespacedName{Namespace: namespace, Name: name}] = struct{}{}
+		f.change.addSubject(namespace, name)
 	}
 	for _, name := range differing(old.Targets, next.Targets, func(m v1alpha1.ReportedTarget) string { return m.TargetGroup }) {
 		f.change.TargetGroups[types.NamespacedName{Namespace: namespace, Name: name}] = struct{}{}

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"reflect"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -15,19 +16,32 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Change lists the proxy pools in which a proxy changed, and the LoadBalancers and TargetGroups
-// whose ProxyReport entries changed.
+// Change lists the proxy pools in which a proxy changed, and the LoadBalancers, Routes and
+// TargetGroups whose ProxyReport entries changed.
 type Change struct {
 	Pools         map[string]struct{}
 	LoadBalancers map[types.NamespacedName]struct{}
 	TargetGroups  map[types.NamespacedName]struct{}
+	Routes        map[types.NamespacedName]struct{}
 }
 
 func newChange() Change {
-	return Change{map[string]struct{}{}, map[types.NamespacedName]struct{}{}, map[types.NamespacedName]struct{}{}}
+	return Change{map[string]struct{}{}, map[types.NamespacedName]struct{}{}, map[types.NamespacedName]struct{}{}, map[types.NamespacedName]struct{}{}}
 }
 
-func (c *Change) empty() bool { return len(c.Pools)+len(c.LoadBalancers)+len(c.TargetGroups) == 0 }
+func (c *Change) empty() bool {
+	return len(c.Pools)+len(c.LoadBalancers)+len(c.TargetGroups)+len(c.Routes) == 0
+}
+
+// addSubject adds a LoadBalancer or Route, given the result of FrontendProblem.Subject.
+func (c *Change) addSubject(namespace, subject string) {
+	to := c.LoadBalancers
+	name, isRoute := strings.CutPrefix(subject, v1alpha1.RouteSubject(""))
+	if isRoute {
+		to = c.Routes
+	}
+	to[types.NamespacedName{Namespace: namespace, Name: name}] = struct{}{}
+}
 
 // Options configures a Tracker.
 type Options struct {
@@ -197,7 +211,7 @@ func (f *Tracker) SetProxy(p *v1alpha1.Proxy) {
 func (f *Tracker) markReportedChanged(proxy string) {
 	for namespace, r := range f.reports[proxy] {
 		for _, x := range slices.Concat(r.Rejected, r.Degraded) {
-			f.change.LoadBalancers[types.NamespacedName{Namespace: namespace, Name: x.LoadBalancer}] = struct{}{}
+			f.change.addSubject(namespace, x.Subject())
 		}
 		for _, m := range r.Targets {
 			f.change.TargetGroups[types.NamespacedName{Namespace: namespace, Name: m.TargetGroup}] = struct{}{}

@@ -7,6 +7,7 @@ import (
 	"context"
 	"crypto/ecdh"
 	"crypto/rand"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"io/fs"
@@ -54,6 +55,7 @@ type Options struct {
 	StateDir  string
 	Hub       *watch.Client
 	Dataplane dataplane.Dataplane
+	HTTP      dataplane.ConnectionCounter
 	Logger    *slog.Logger
 	Metrics   *announce.Metrics
 }
@@ -210,7 +212,7 @@ func (a *Announcer) fromHub() *announce.Config {
 		}
 		peer := announce.Peer{Name: p.Name, Fenced: p.Spec.Fenced != nil}
 		if status := p.Status.Announcement; status != nil {
-			peer.PublicKey = status.PublicKey
+			peer.PublicKey, _ = base64.StdEncoding.DecodeString(status.PublicKey) // A peer with an invalid key is ignored.
 			peer.Advertises = !p.Spec.Draining && slices.ContainsFunc(status.BGPSessions, func(s v1alpha1.BGPSession) bool { return s.Established })
 			for _, s := range status.Subnets {
 				if len(s.Announcers) > 0 {
@@ -275,7 +277,8 @@ func (a *Announcer) watchStatus(ctx context.Context) {
 				continue
 			}
 			n, err := counter.CountConnections()
-			if err != nil {
+			requests, httpErr := a.o.HTTP.CountConnections()
+			if n, err = n+requests, errors.Join(err, httpErr); err != nil {
 				a.o.Logger.Warn("failed to count open connections", "err", err)
 			} else if old := a.open.Swap(&n); old == nil || *old != n {
 				wake.Signal(a.changed)
@@ -322,7 +325,7 @@ func (a *Announcer) Failures(c *lb.Config) map[lb.ObjectRef]lb.Problem {
 		return out
 	}
 	for id, t := range c.Tenants {
-		for _, f := range t.Frontends {
+		for _, f := range slices.Concat(t.Frontends, t.HTTPFrontends) {
 			if p, ok := s.Unreachable[announce.Route{Address: f.ID.Address, Mode: f.Announce}]; ok {
 				object := lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(id), Name: f.ID.LoadBalancer}
 				out[object] = lb.Problem{Object: object, Effect: lb.Degraded, Reason: p.Reason, Message: "proxy " + a.o.Name + " " + p.Message}

@@ -124,7 +124,7 @@ func (p *Store) resync(changes []watch.Change) (out []watch.Change) {
 // proxy's copy of that Tenant.
 func (p *Store) canResyncNamespace(namespace string, observed, effective *v1alpha1.Tenant) bool {
 	switch {
-	case p.allocatedIn[namespace] == 0 && p.extraCount[namespace] == 0: // The namespace has no addresses, so a resync cannot disrupt traffic.
+	case p.allocatedIn[namespace] == 0 && p.extraCount[namespace] == 0 && p.routesIn[namespace] == 0: // A resync cannot disrupt traffic.
 		return true
 	case observed != nil:
 		return observed.Status.AgentEpoch > p.epoch

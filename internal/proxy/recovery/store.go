@@ -18,8 +18,10 @@ type Store struct {
 	// retained marks the objects that are still in use but no longer exist in the hub.
 	retained [watch.NumResources]map[watch.Key]bool
 	// These maps count this proxy pool's allocated Addresses by LoadBalancer and by namespace.
-	allocated     map[watch.Key]int
-	allocatedIn   map[string]int
+	allocated   map[watch.Key]int
+	allocatedIn map[string]int
+	// routesIn counts the Routes by namespace.
+	routesIn      map[string]int
 	epoch         int64
 	resyncedEpoch int64
 	resyncState
@@ -28,7 +30,7 @@ type Store struct {
 // NewStore returns a Store with the objects from a checkpoint, which may be empty. The Store uses
 // them until the proxy has listed every kind from the hub.
 func NewStore(pool string, saved watch.Objects) *Store {
-	p := &Store{pool: pool, effective: watch.NewObjects(), allocated: map[watch.Key]int{}, allocatedIn: map[string]int{}}
+	p := &Store{pool: pool, effective: watch.NewObjects(), allocated: map[watch.Key]int{}, allocatedIn: map[string]int{}, routesIn: map[string]int{}}
 	for r := range p.retained {
 		p.retained[r] = map[watch.Key]bool{}
 	}
@@ -42,6 +44,14 @@ func (p *Store) setEffective(c watch.Change) {
 	if c.Resource == watch.Addresses {
 		p.count(p.effective[watch.Addresses][c.Key], -1)
 		p.count(c.Object, 1)
+	}
+	if c.Resource == watch.Routes {
+		if p.effective[watch.Routes][c.Key] != nil {
+			p.routesIn[c.Key.Namespace]--
+		}
+		if c.Object != nil {
+			p.routesIn[c.Key.Namespace]++
+		}
 	}
 	p.effective.Apply(c)
 }

@@ -167,20 +167,20 @@ func (c *content) mergeRejected() {
 	}
 	counts := map[string]int{}
 	for _, p := range c.Rejected {
-		counts[p.LoadBalancer]++
+		counts[p.Subject()]++
 	}
 	for i := range c.Rejected {
-		if p := &c.Rejected[i]; counts[p.LoadBalancer] > MaxEntries/10 {
+		if p := &c.Rejected[i]; counts[p.Subject()] > MaxEntries/10 {
 			p.Port, p.Protocol = 0, ""
 		}
 	}
 	c.Rejected = slices.CompactFunc(c.Rejected, func(a, b v1alpha1.FrontendProblem) bool {
-		return a.LoadBalancer == b.LoadBalancer && a.Port == 0 && b.Port == 0
+		return a.Subject() == b.Subject() && a.Port == 0 && b.Port == 0
 	})
 }
 
 func compareFrontends(a, b v1alpha1.FrontendProblem) int {
-	return cmp.Or(cmp.Compare(a.LoadBalancer, b.LoadBalancer), cmp.Compare(a.Port, b.Port), cmp.Compare(a.Protocol, b.Protocol), cmp.Compare(a.Problem.Reason, b.Problem.Reason), cmp.Compare(a.Problem.Message, b.Problem.Message))
+	return cmp.Or(cmp.Compare(a.LoadBalancer, b.LoadBalancer), cmp.Compare(a.Route, b.Route), cmp.Compare(a.Port, b.Port), cmp.Compare(a.Protocol, b.Protocol), cmp.Compare(a.Problem.Reason, b.Problem.Reason), cmp.Compare(a.Problem.Message, b.Problem.Message))
 }
 
 func priority(s v1alpha1.ReportedState) int {
@@ -197,7 +197,7 @@ func priority(s v1alpha1.ReportedState) int {
 
 func addProblems(s *State, in func(string) *content) {
 	add := func(p lb.Problem) {
-		if p.Object.Kind != lb.KindLoadBalancer {
+		if p.Object.Kind != lb.KindLoadBalancer && p.Object.Kind != lb.KindRoute {
 			return
 		}
 		c := in(p.Object.Namespace)
@@ -206,6 +206,9 @@ func addProblems(s *State, in func(string) *content) {
 			Port:         int32(p.Object.Port),
 			Protocol:     clusterv1.Protocol(p.Object.Protocol),
 			Problem:      v1alpha1.Problem{Field: truncate(p.Field, 253), Reason: truncate(p.Reason, 63), Message: truncate(p.Message, 1024)},
+		}
+		if p.Object.Kind == lb.KindRoute {
+			f.LoadBalancer, f.Route = "", p.Object.Name
 		}
 		if p.Effect == lb.Rejected {
 			c.Rejected = append(c.Rejected, f)

@@ -73,12 +73,19 @@ func releasingSince(a *v1alpha1.Address) time.Time {
 
 // forEachFrontend calls visit for each frontend in a range of the listeners, which are sorted by
 // socket. The range starts at the socket from and ends before the first socket for which match
-// returns false.
+// returns false. It also visits the matching HTTP frontends.
 func (s *State) forEachFrontend(from lb.Socket, match func(lb.Socket) bool, visit func(lb.FrontendID)) {
 	i, _ := slices.BinarySearchFunc(s.Config.Listeners, from, func(l lb.Listener, at lb.Socket) int { return l.Socket.Compare(at) })
 	for ; i < len(s.Config.Listeners) && match(s.Config.Listeners[i].Socket); i++ {
 		for _, f := range s.Config.Listeners[i].Frontends {
 			visit(f)
+		}
+	}
+	for _, t := range s.Config.Tenants {
+		for _, f := range t.HTTPFrontends {
+			if match(f.ID.Socket()) {
+				visit(f.ID)
+			}
 		}
 	}
 }

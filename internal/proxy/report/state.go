@@ -57,9 +57,14 @@ type State struct {
 func (s *State) frontends() int {
 	n := 0
 	for _, t := range s.Config.Tenants {
-		n += len(t.Frontends)
+		n += len(t.Frontends) + len(t.HTTPFrontends)
 	}
-	return max(n-len(s.Rejected), 0)
+	for _, p := range s.Rejected {
+		if p.Object.Kind != lb.KindRoute {
+			n--
+		}
+	}
+	return max(n, 0)
 }
 
 // Index tracks the objects that ProxyReports describe, such as draining TargetGroups and Addresses

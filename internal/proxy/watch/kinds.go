@@ -22,6 +22,7 @@ const (
 	LoadBalancers
 	TargetGroups
 	Classes
+	Routes
 	Tenants
 )
 
@@ -36,6 +37,7 @@ var kinds = [...]kind{
 	LoadBalancers: {ack.LoadBalancers, clusterv1.GroupVersion, &clusterv1.LoadBalancer{}, &clusterv1.LoadBalancerList{}, trimLoadBalancer, RetainWhileAllocated, ResyncByNamespace},
 	TargetGroups:  {ack.TargetGroups, v1alpha1.GroupVersion, &v1alpha1.TargetGroup{}, &v1alpha1.TargetGroupList{}, trimTargetGroup, RetainWithLoadBalancers, ResyncByNamespace},
 	Classes:       {ack.Classes, v1alpha1.GroupVersion, &v1alpha1.LoadBalancerClass{}, &v1alpha1.LoadBalancerClassList{}, trimClass, RetainWhileClassInUse, ResyncByClass},
+	Routes:        {ack.Routes, v1alpha1.GroupVersion, &v1alpha1.Route{}, &v1alpha1.RouteList{}, trimRoute, RetainNever, ResyncByNamespace},
 	Tenants:       {ack.Tenants, v1alpha1.GroupVersion, &v1alpha1.Tenant{}, &v1alpha1.TenantList{}, trimTenant, RetainWhileTenantInUse, ResyncByTenant},
 }
 
@@ -129,6 +131,8 @@ func trimTargetGroup(o Object) {
 }
 
 func trimClass(o Object) { o.(*v1alpha1.LoadBalancerClass).Status = v1alpha1.LoadBalancerClassStatus{} }
+
+func trimRoute(o Object) { o.(*v1alpha1.Route).Status = v1alpha1.RouteStatus{} }
 
 func trimTenant(o Object) {
 	t := o.(*v1alpha1.Tenant)

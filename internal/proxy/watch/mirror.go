@@ -8,12 +8,14 @@ import (
 	"fairlead.dev/fairlead/internal/proxy/wake"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/tools/cache"
 )
 
-// Mirror holds the objects of a Fairlead resource that is not part of the data plane's
+// Mirror holds the objects of a resource that is not part of the data plane's
 // configuration, and that the proxy therefore does not acknowledge.
 type Mirror struct {
+	groupVersion     schema.GroupVersion
 	resource, fields string
 	object, list     runtime.Object
 	changed          chan struct{}
@@ -22,11 +24,18 @@ type Mirror struct {
 	store *mirrorStore
 }
 
-// Mirror makes Watch keep a copy of the objects that match a field selector, and signal changed
+// Mirror makes Watch keep a copy of the Fairlead objects that match a field selector, and signal changed
 // after each event. It must be called before Watch.
 func (c *Client) Mirror(resource, fields string, object, list runtime.Object, changed chan struct{}) *Mirror {
-	m := &Mirror{resource: resource, fields: fields, object: object, list: list, changed: changed}
+	m := &Mirror{groupVersion: v1alpha1.GroupVersion, resource: resource, fields: fields, object: object, list: list, changed: changed}
 	c.mirrors = append(c.mirrors, m)
+	return m
+}
+
+// MirrorSecret is like Mirror, for one Secret in the system namespace.
+func (c *Client) MirrorSecret(name string, changed chan struct{}) *Mirror {
+	m := c.Mirror("secrets", "metadata.name="+name, &corev1.Secret{}, &corev1.SecretList{}, changed)
+	m.groupVersion = corev1.SchemeGroupVersion
 	return m
 }
 

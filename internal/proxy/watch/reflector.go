@@ -51,7 +51,7 @@ func (c *Client) Watch(ctx context.Context, in *Inbox, self *Self) {
 	each(v1alpha1.GroupVersion, "proxies", named, &v1alpha1.Proxy{}, &v1alpha1.ProxyList{}, self.ProxyStore, func() { in.Opened(SelfProxy) }, func() { in.Lost(SelfProxy) })
 	each(v1alpha1.GroupVersion, "proxyreports", named, &v1alpha1.ProxyReport{}, &v1alpha1.ProxyReportList{}, func(generation int) cache.ReflectorStore { return reportStore{self, generation} }, func() {}, func() {})
 	for _, m := range c.mirrors {
-		each(v1alpha1.GroupVersion, m.resource, m.fields, m.object, m.list, m.newStore, func() {}, func() {})
+		each(m.groupVersion, m.resource, m.fields, m.object, m.list, m.newStore, func() {}, func() {})
 	}
 	all.Wait()
 }
@@ -86,7 +86,8 @@ type listWatch struct {
 
 func (l *listWatch) request(o metav1.ListOptions) *rest.Request {
 	o.FieldSelector = l.fields
-	return l.client.Get().Resource(l.resource).VersionedParams(&o, l.parameters).MaxRetries(0)
+	// Secrets are the only resource that a proxy may not read in all namespaces.
+	return l.client.Get().NamespaceIfScoped(v1alpha1.SystemNamespace, l.resource == "secrets").Resource(l.resource).VersionedParams(&o, l.parameters).MaxRetries(0)
 }
 
 func (l *listWatch) ListWithContext(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {

@@ -53,7 +53,7 @@ func serveHTTP(held *sync.WaitGroup) error {
 			return
 		}
 		defer conn.Close()
-		fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\n\r\n%s", answer(r.RemoteAddr, r.URL.Path))
+		fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n%s", answer(r.RemoteAddr, r.URL.Path))
 		io.Copy(conn, buffered)
 	})
 	return http.ListenAndServe(":8080", mux)

@@ -20,7 +20,7 @@ import (
 func (f *Fleet) Dump(ctx context.Context) error {
 	errs := []error{dump(ctx, f.Hub, filepath.Join(f.Dir, "hub.yaml"),
 		&v1alpha1.ProxyList{}, &v1alpha1.ProxyReportList{}, &clusterv1.LoadBalancerList{}, &v1alpha1.AddressList{},
-		&v1alpha1.TargetGroupList{}, &v1alpha1.TenantList{}, &v1alpha1.AddressPoolList{}, &coordinationv1.LeaseList{})}
+		&v1alpha1.RouteList{}, &v1alpha1.TargetGroupList{}, &v1alpha1.TenantList{}, &v1alpha1.AddressPoolList{}, &coordinationv1.LeaseList{})}
 	for _, t := range f.Tenants {
 		errs = append(errs, dump(ctx, t.Cluster, filepath.Join(f.Dir, t.Name()+".yaml"),
 			&v1.NodeList{}, &v1.PodList{}, &v1.ServiceList{}, &v1.EventList{}))

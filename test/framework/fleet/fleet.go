@@ -49,6 +49,8 @@ type Options struct {
 	// HostAddresses lets each proxy serve load balancers on its host's own IP address (--address).
 	// See Proxy.HostRoute.
 	HostAddresses bool
+	// Ingress makes the agents serve Ingresses on one shared address. See Fleet.ServeIngress.
+	Ingress bool
 	// Tenants is the number of tenant clusters. The maximum is two.
 	Tenants int
 	// Fairness enables API Priority and Fairness on the hub.
@@ -274,7 +276,10 @@ func (f *Fleet) startTenant(ctx context.Context, name string, number int) (*Tena
 }
 
 func (f *Fleet) applyHub(ctx context.Context) error {
-	return f.ApplyExample(ctx, f.Hub, "hub.yaml")
+	if err := f.ApplyExample(ctx, f.Hub, "hub.yaml"); err != nil || !f.options.Ingress {
+		return err
+	}
+	return f.applySharedIngress(ctx)
 }
 
 // waitReady waits until the agents have published their nodes to the hub and the proxies are

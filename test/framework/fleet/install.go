@@ -21,11 +21,18 @@ func (f *Fleet) install(ctx context.Context) error {
 	errs := make([]error, len(f.Tenants))
 	var all sync.WaitGroup
 	for i, t := range f.Tenants {
-		all.Go(func() { errs[i] = rbac.InstallTenant(ctx, t.RESTConfig()) })
+		all.Go(func() { errs[i] = f.installTenant(ctx, t) })
 	}
 	err := f.installHub(ctx)
 	all.Wait()
 	return errors.Join(append(errs, err)...)
+}
+
+func (f *Fleet) installTenant(ctx context.Context, t *Tenant) error {
+	if err := rbac.InstallTenant(ctx, t.RESTConfig()); err != nil || !f.options.Ingress {
+		return err
+	}
+	return rbac.InstallIngress(ctx, t.RESTConfig())
 }
 
 func (f *Fleet) installHub(ctx context.Context) error {

@@ -91,10 +91,11 @@ func (f *Fleet) startAgent(ctx context.Context, t *Tenant, number int) error {
 		return err
 	}
 	t.agentKubeconfig = kubeconfig
-	t.Agent, err = f.start("agent-"+t.Name(), agentHost+number, testkit.Command{}, "agent",
-		"--tenant="+t.Name(),
-		"--hub-kubeconfig="+f.kubeconfig(agentIdentity(t)),
-		"--kubeconfig="+kubeconfig)
+	args := []string{"agent", "--tenant=" + t.Name(), "--hub-kubeconfig=" + f.kubeconfig(agentIdentity(t)), "--kubeconfig=" + kubeconfig}
+	if f.options.Ingress {
+		args = append(args, "--ingress")
+	}
+	t.Agent, err = f.start("agent-"+t.Name(), agentHost+number, testkit.Command{}, args...)
 	return err
 }
 
@@ -121,6 +122,9 @@ func (f *Fleet) startProxy(ctx context.Context, number int, bindAddress func(net
 	}
 	if os.Geteuid() == 0 {
 		c.DropCapabilities = []uintptr{unix.CAP_NET_BIND_SERVICE}
+	}
+	if f.options.Ingress {
+		flags = append(flags, "--runtime-dir="+filepath.Join(f.Dir, name+"-runtime"))
 	}
 	hostAddress := netip.Addr{}
 	if f.options.HostAddresses {

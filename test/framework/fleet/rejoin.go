@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
-	"fairlead.dev/fairlead/config/rbac"
 	"fairlead.dev/fairlead/test/framework/poll"
 	appsv1 "k8s.io/api/apps/v1"
 	v1 "k8s.io/api/core/v1"
@@ -67,7 +66,7 @@ func (f *Fleet) ReplaceTenant(ctx context.Context, t *Tenant, beforeRestore func
 // rejoinTenant connects a rebuilt tenant cluster to the hub. It installs the agent's RBAC objects,
 // records the new cluster's UID in the Tenant and starts the agent.
 func (f *Fleet) rejoinTenant(ctx context.Context, t *Tenant) error {
-	if err := rbac.InstallTenant(ctx, t.RESTConfig()); err != nil {
+	if err := f.installTenant(ctx, t); err != nil {
 		return err
 	}
 	fresh, err := t.ServiceAccountKubeconfig(ctx, v1alpha1.SystemNamespace, agentAccount)

@@ -55,7 +55,7 @@ func Hold(ctx context.Context, s Service) (*HeldConns, error) {
 func (h *HeldConns) open(ctx context.Context, s Service, route Route) (net.Conn, *bufio.Reader, Response, error) {
 	opening, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	conn, r, resp, err := open(opening, s.dial(route), route.Address, "/hold", "Connection: Upgrade\r\nUpgrade: echo\r\n")
+	conn, r, resp, err := open(opening, s.dial(route), route.Address, "/hold", "Connection: Upgrade\r\nUpgrade: websocket\r\n")
 	if err != nil {
 		return nil, nil, Response{}, err
 	}

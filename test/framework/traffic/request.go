@@ -3,6 +3,7 @@ package traffic
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -99,7 +100,11 @@ func open(ctx context.Context, dial Dial, to netip.AddrPort, path, header string
 		if err := conn.SetDeadline(deadline); err != nil {
 			return nil, err
 		}
-		if _, err := io.WriteString(conn, "GET "+path+" HTTP/1.1\r\nHost: "+to.String()+"\r\n"+header+"\r\n"); err != nil {
+		host := to.String()
+		if c, ok := conn.(*tls.Conn); ok {
+			host = c.ConnectionState().ServerName
+		}
+		if _, err := io.WriteString(conn, "GET "+path+" HTTP/1.1\r\nHost: "+host+"\r\n"+header+"\r\n"); err != nil {
 			return nil, err
 		}
 		if _, err := r.Peek(1); err != nil {

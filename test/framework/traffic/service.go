@@ -2,6 +2,8 @@ package traffic
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"net"
 	"net/netip"
 	"time"
@@ -54,6 +56,25 @@ func (w *Route) dial() Dial {
 // Request is like the package-level Request, but uses the route's address and dialer.
 func (w *Route) Request(ctx context.Context, path string) (Response, error) {
 	return request(ctx, w.dial(), w.Address, path)
+}
+
+// HTTPS returns a route that sends its requests to hostname over TLS, and trusts only the given PEM
+// certificates.
+func (w *Route) HTTPS(hostname string, trusted []byte) Route {
+	dial, config := w.dial(), &tls.Config{ServerName: hostname, RootCAs: x509.NewCertPool()}
+	config.RootCAs.AppendCertsFromPEM(trusted)
+	return Route{Name: w.Name, Address: w.Address, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+		raw, err := dial(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		conn := tls.Client(raw, config)
+		if err := conn.HandshakeContext(ctx); err != nil {
+			raw.Close()
+			return nil, err
+		}
+		return conn, nil
+	}}
 }
 
 // Identity identifies the Pod that served a request.

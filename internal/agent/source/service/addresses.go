@@ -42,14 +42,14 @@ func (w *Desired) firstAnnotation(s *v1.Service, keys []string) (value, field st
 
 func (w *Desired) setPoolsAndSharing(s *v1.Service) {
 	pools, _ := w.firstAnnotation(s, poolAnnotations)
-	w.Spec.AddressPools = splitList(pools)
+	w.Spec.AddressPools = SplitList(pools)
 	if key, field := w.firstAnnotation(s, sharingKeyAnnotations); len(key) > 253 {
 		w.Problems = append(w.Problems, Problem{Field: field, Reason: clusterv1.ReasonInvalid, Message: "the sharing key is too long and was ignored; use at most 253 characters"})
 	} else {
 		w.Spec.SharingKey = key
 	}
 	text, field := w.firstAnnotation(s, sharingNamespacesAnnotations)
-	if names := splitList(text); len(names) > 64 || slices.ContainsFunc(names, func(n string) bool { return n != "*" && len(validation.IsDNS1123Label(n)) > 0 }) {
+	if names := SplitList(text); len(names) > 64 || slices.ContainsFunc(names, func(n string) bool { return n != "*" && len(validation.IsDNS1123Label(n)) > 0 }) {
 		w.Problems = append(w.Problems, Problem{Field: field, Reason: clusterv1.ReasonInvalid, Message: `the value is invalid and was ignored; list up to 64 namespaces, separated by commas, or use "*"`})
 	} else {
 		w.Spec.SharingNamespaces = names
@@ -90,18 +90,18 @@ func publishedIPs(s *v1.Service, at PublishMode) (out []string) {
 // MetalLB, kube-vip and Cilium annotations are ignored if they would change the current address, or
 // if another load balancer also serves s.
 func requestedAddresses(s *v1.Service, at PublishMode, moves func(address string) bool) (addresses []string, field string) {
-	if addresses = splitList(s.Annotations[v1alpha1.AnnotationAddresses]); len(addresses) > 0 {
+	if addresses = SplitList(s.Annotations[v1alpha1.AnnotationAddresses]); len(addresses) > 0 {
 		return addresses, "metadata.annotations[" + v1alpha1.AnnotationAddresses + "]"
 	}
 	if at == InAnnotation && s.Spec.Type == v1.ServiceTypeLoadBalancer {
 		return nil, ""
 	}
 	for _, key := range foreignAddressAnnotations {
-		if addresses = slices.DeleteFunc(splitList(s.Annotations[key]), moves); len(addresses) > 0 {
+		if addresses = slices.DeleteFunc(SplitList(s.Annotations[key]), moves); len(addresses) > 0 {
 			return addresses, "metadata.annotations[" + key + "]"
 		}
 	}
-	return splitList(s.Spec.LoadBalancerIP), "spec.loadBalancerIP"
+	return SplitList(s.Spec.LoadBalancerIP), "spec.loadBalancerIP"
 }
 
 // changesAddress returns a function that reports whether a requested address differs from those

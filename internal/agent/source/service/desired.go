@@ -234,7 +234,7 @@ func (w *Desired) hasTCPPort() bool {
 
 // setProxyProtocolPorts limits the PROXY protocol to the ports that the Service lists, if any.
 func (w *Desired) setProxyProtocolPorts(s *v1.Service) {
-	listed := splitList(s.Annotations[v1alpha1.AnnotationProxyProtocolPorts])
+	listed := SplitList(s.Annotations[v1alpha1.AnnotationProxyProtocolPorts])
 	if len(listed) == 0 || len(w.Spec.Ports) == 0 {
 		return
 	}
@@ -267,8 +267,8 @@ func (w Desired) LoadBalancer(name string, existing *clusterv1.LoadBalancer, def
 	return syncer.LoadBalancer(name, w.Annotations, w.Spec)
 }
 
-// splitList splits a comma-separated list, trims spaces and drops empty items.
-func splitList(text string) []string {
+// SplitList splits a comma-separated list, trims spaces and drops empty items.
+func SplitList(text string) []string {
 	var out []string
 	for _, t := range strings.Split(text, ",") {
 		if t = strings.TrimSpace(t); t != "" {

@@ -19,7 +19,7 @@ func PublishedIngress(s *v1.Service, at PublishMode) []v1.LoadBalancerIngress {
 		return s.Status.LoadBalancer.Ingress
 	}
 	var out []v1.LoadBalancerIngress
-	for _, text := range splitList(s.Annotations[v1alpha1.AnnotationPublishedAddresses]) {
+	for _, text := range SplitList(s.Annotations[v1alpha1.AnnotationPublishedAddresses]) {
 		if _, err := netip.ParseAddr(text); err != nil {
 			out = append(out, v1.LoadBalancerIngress{Hostname: text})
 		} else {

@@ -35,11 +35,16 @@ var publicValues = map[string]string{
 }
 
 // internalAnnotation returns the annotation with which s requests an internal load balancer, or "".
-func (f Filter) internalAnnotation(s *v1.Service) (first string) {
+func (f Filter) internalAnnotation(s *v1.Service) string {
 	if f.Fronts(s) && s.Annotations[v1alpha1.AnnotationInternal] == "false" {
 		return "" // The cloud's annotation is meant only for the load balancer behind Fairlead.
 	}
-	for key, value := range s.Annotations {
+	return InternalAnnotation(s.Annotations)
+}
+
+// InternalAnnotation returns the key of an annotation that requests an internal load balancer, or "".
+func InternalAnnotation(annotations map[string]string) (first string) {
+	for key, value := range annotations {
 		if public, ok := publicValues[key]; ok && (first == "" || key < first) && !slices.Contains([]string{"", "false", public}, strings.ToLower(strings.TrimSpace(value))) {
 			first = key
 		}

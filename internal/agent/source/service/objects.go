@@ -113,13 +113,13 @@ func (r *adapter) objects(ctx context.Context, s *v1.Service, l *clusterv1.LoadB
 	}
 	var accepted bool
 	var podWait time.Duration
-	have := inPodSet(pods, podSet)
+	have := InPodSet(pods, podSet)
 	switch {
 	case want.Fronts:
 		set = r.backendGroup(s, l, backend, want)
 	case podSet != "":
 		accepted = podsAccepted(pods, want)
-		set.Dependencies, podWait = r.podGroups(key, want, have)
+		set.Dependencies, podWait = PodGroups(r.writer, OriginOf(key), podSet, want.Pods, have)
 	}
 	set.Primary = r.loadBalancer(key, *want, l)
 	if snapshot != nil {
@@ -213,9 +213,9 @@ func (r *adapter) backendGroup(s *v1.Service, l *clusterv1.LoadBalancer, g *v1al
 	return set
 }
 
-// inPodSet returns the TargetGroups named "<set>-0", "<set>-1" and so on, keyed by the numeric
+// InPodSet returns the TargetGroups named "<set>-0", "<set>-1" and so on, keyed by the numeric
 // suffix.
-func inPodSet(groups []v1alpha1.TargetGroup, set string) map[int]*v1alpha1.TargetGroup {
+func InPodSet(groups []v1alpha1.TargetGroup, set string) map[int]*v1alpha1.TargetGroup {
 	out := map[int]*v1alpha1.TargetGroup{}
 	for i := range groups {
 		g := &groups[i]
@@ -244,26 +244,25 @@ func podsAccepted(groups []v1alpha1.TargetGroup, want *Desired) bool {
 	return accepted
 }
 
-// podGroups returns the desired Pod TargetGroups, and how long to wait for the cache to show
+// PodGroups returns the desired Pod TargetGroups, and how long to wait for the cache to show
 // earlier writes. Pods never move between TargetGroups, so a change to one Pod updates only one
 // TargetGroup.
-func (r *adapter) podGroups(key syncer.Key, want *Desired, have map[int]*v1alpha1.TargetGroup) (changes []syncer.Change, wait time.Duration) {
-	set := PodSet(&want.Spec)
+func PodGroups(w *syncer.Writer, origin, set string, pods []v1alpha1.Target, have map[int]*v1alpha1.TargetGroup) (changes []syncer.Change, wait time.Duration) {
 	name := func(index int) string { return fmt.Sprintf("%s-%d", set, index) }
 	placed := map[int][]v1alpha1.Target{}
 	for index, g := range have {
 		placed[index] = g.Spec.Targets
 	}
-	specs := node.AssignGroups(placed, want.Pods, node.ByPort)
+	specs := node.AssignGroups(placed, pods, node.ByPort)
 	for _, index := range slices.Sorted(maps.Keys(specs)) {
-		g := syncer.TargetGroup(name(index), map[string]string{v1alpha1.LabelPods: set}, map[string]string{v1alpha1.AnnotationOrigin: OriginOf(key)}, specs[index])
+		g := syncer.TargetGroup(name(index), map[string]string{v1alpha1.LabelPods: set}, map[string]string{v1alpha1.AnnotationOrigin: origin}, specs[index])
 		changes = append(changes, syncer.Change{Desired: g, Current: have[index], Frequent: len(have) > 0})
 	}
 	for index, g := range have {
 		if _, needed := specs[index]; !needed {
 			changes = append(changes, syncer.Change{Current: g, Frequent: true})
 		}
-		_, pending := syncer.Pending(r.writer, g.Name, g)
+		_, pending := syncer.Pending(w, g.Name, g)
 		wait = max(wait, pending)
 	}
 	// The agent may have just created a TargetGroup that is not cached yet, so wait for that write
@@ -272,6 +271,6 @@ func (r *adapter) podGroups(key syncer.Key, want *Desired, have map[int]*v1alpha
 	for have[free] != nil {
 		free++
 	}
-	_, pending := syncer.Pending(r.writer, name(free), have[free])
+	_, pending := syncer.Pending(w, name(free), have[free])
 	return changes, max(wait, pending)
 }

@@ -72,7 +72,7 @@ func (w *Desired) warnIgnored(s *v1.Service) {
 	}
 	inUse := slices.Concat(w.Spec.Addresses, publishedIPs(s, InStatus), publishedIPs(s, InAnnotation))
 	checkRequest := func(field, value string) {
-		if slices.ContainsFunc(splitList(value), func(text string) bool {
+		if slices.ContainsFunc(SplitList(value), func(text string) bool {
 			a, err := netip.ParseAddr(text)
 			return err == nil && !a.IsUnspecified() && !slices.Contains(inUse, a.Unmap().String())
 		}) {

@@ -137,7 +137,7 @@ func (r *Reconciler) Proxies(ctx context.Context, g *v1alpha1.TargetGroup) ([]*a
 }
 
 // proxies returns the proxies that may have connections to the targets of g:
-//   - proxies that serve a LoadBalancer that selects g
+//   - proxies that serve a LoadBalancer or Route that selects g
 //   - proxies that report that they are draining a target of g
 //
 // Connections can outlive their LoadBalancer. So while a target is draining, the result also
@@ -159,6 +159,15 @@ func (r *Reconciler) proxies(ctx context.Context, g *v1alpha1.TargetGroup, tenan
 		}
 		if translate.Selects(l, g) {
 			classes[l.Spec.ClassName] = struct{}{}
+		}
+	}
+	routes := &v1alpha1.RouteList{}
+	if err := r.Client.List(ctx, routes, client.InNamespace(g.Namespace), client.UnsafeDisableDeepCopy); err != nil {
+		return nil, fmt.Errorf("listing the Routes of namespace %s: %w", g.Namespace, err)
+	}
+	for i := range routes.Items {
+		if _, known := classes[routes.Items[i].Spec.ClassName]; !known && translate.RouteSelects(&routes.Items[i], g) {
+			classes[routes.Items[i].Spec.ClassName] = struct{}{}
 		}
 	}
 	pools := map[string]struct{}{}

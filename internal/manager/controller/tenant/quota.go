@@ -20,6 +20,8 @@ const (
 
 	countLoadBalancers = "count/loadbalancers.cluster.x-k8s.io"
 	countTargetGroups  = "count/targetgroups.fairlead.dev"
+	countRoutes        = "count/routes.fairlead.dev"
+	countCertificates  = "count/routecertificates.fairlead.dev"
 	countLeases        = "count/leases.coordination.k8s.io"
 )
 
@@ -33,6 +35,9 @@ func resourceQuota(t *v1alpha1.Tenant) *corev1.ResourceQuota {
 	}
 	if q := t.Spec.Quota; q != nil && q.Targets != nil {
 		hard[countTargetGroups] = count(int64(*q.Targets) + quotaHeadroom)
+	}
+	if q := t.Spec.Quota; q != nil && q.Routes != nil {
+		hard[countRoutes], hard[countCertificates] = count(int64(*q.Routes)), count(int64(*q.Routes))
 	}
 	return &corev1.ResourceQuota{
 		ObjectMeta: metav1.ObjectMeta{Namespace: t.NamespaceName(), Name: quotaName, Labels: labelsOf(t)},

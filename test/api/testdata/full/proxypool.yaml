@@ -6,7 +6,7 @@ spec:
   heartbeat: {interval: 200ms, port: 7981}
   relay: false
   bgp:
-    localASN: 4200000000
+    localASN: 65001
     communities: ["65000:100"]
     peers:
     - {address: 192.0.2.1, asn: 65000, zone: eu-1a, passwordSecretRef: {name: fairlead-bgp, key: password}, multihop: true, holdTime: 30s, restartTime: 1m0s}

@@ -1,0 +1,322 @@
+package v1alpha1
+
+import (
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// DefaultCertificateSecret is the Secret of type kubernetes.io/tls in the system namespace that
+// proxies use for hostnames without a certificate of their own.
+const DefaultCertificateSecret = "fairlead-default-certificate"
+
+// ClassIngress configures how a class serves Ingresses.
+type ClassIngress struct {
+	// domain is the hub's DNS domain. Each Ingress also answers at INGRESS.TENANT.DOMAIN, unless its
+	// Tenant has a domain of its own.
+	// +optional
+	// +kubebuilder:validation:MaxLength=125
+	// +kubebuilder:validation:XValidation:rule="!format.dns1123Subdomain().validate(self).hasValue()",message="domain must be a DNS name in lower case, such as lb.example.com"
+	Domain string `json:"domain,omitempty"`
+	// sharedLoadBalancer names a LoadBalancer of this class in the fairlead-system namespace that
+	// serves the Ingresses of all tenants. A tenant can then use only the hostnames that its Tenant
+	// delegates to it. By default, each tenant gets its own address and can use any hostname.
+	// +optional
+	// +kubebuilder:validation:MaxLength=63
+	SharedLoadBalancer string `json:"sharedLoadBalancer,omitempty"`
+}
+
+// PathType selects how a request path is matched.
+//
+// +kubebuilder:validation:Enum=Exact;Prefix;RegularExpression
+type PathType string
+
+const (
+	PathExact PathType = "Exact"
+	// PathPrefix matches whole path elements: /cart matches /cart and /cart/1, but not /carts.
+	PathPrefix PathType = "Prefix"
+	// PathRegularExpression matches the whole path, without the query, with RE2 syntax.
+	PathRegularExpression PathType = "RegularExpression"
+)
+
+// PathMatch selects requests by their path.
+type PathMatch struct {
+	Type PathType `json:"type"`
+	// value is the path or the regular expression.
+	// +kubebuilder:validation:MinLength=1
+	// +kubebuilder:validation:MaxLength=1024
+	Value string `json:"value"`
+}
+
+// HeaderMatch selects requests by the value of a header.
+type HeaderMatch struct {
+	// name is the name of the header, in any case.
+	// +kubebuilder:validation:MinLength=1
+	// +kubebuilder:validation:MaxLength=256
+	Name string `json:"name"`
+	// value is the exact value, or an RE2 expression for the whole value.
+	// +kubebuilder:validation:MaxLength=1024
+	Value string `json:"value"`
+	// regularExpression is true if value is a regular expression.
+	// +optional
+	RegularExpression bool `json:"regularExpression,omitempty"`
+}
+
+// CORS makes the proxy answer cross-origin preflight requests and add the response headers.
+type CORS struct {
+	// allowOrigins lists origins such as https://example.com or https://*.example.com, or "*".
+	// +kubebuilder:validation:MaxItems=64
+	// +kubebuilder:validation:items:MaxLength=270
+	// +listType=atomic
+	AllowOrigins []string `json:"allowOrigins"`
+	// allowMethods is the value of Access-Control-Allow-Methods.
+	// +optional
+	// +kubebuilder:validation:MaxLength=1024
+	AllowMethods string `json:"allowMethods,omitempty"`
+	// allowHeaders is the value of Access-Control-Allow-Headers.
+	// +optional
+	// +kubebuilder:validation:MaxLength=4096
+	AllowHeaders string `json:"allowHeaders,omitempty"`
+	// exposeHeaders is the value of Access-Control-Expose-Headers.
+	// +optional
+	// +kubebuilder:validation:MaxLength=4096
+	ExposeHeaders string `json:"exposeHeaders,omitempty"`
+	// allowCredentials allows cookies and authorization headers.
+	// +optional
+	AllowCredentials bool `json:"allowCredentials,omitempty"`
+	// maxAgeSeconds is how long clients can cache a preflight response.
+	// +optional
+	// +kubebuilder:validation:Minimum=0
+	MaxAgeSeconds int32 `json:"maxAgeSeconds,omitempty"`
+}
+
+// RouteRule sends matching requests to a backend. Among the rules of all Routes for a hostname, an
+// exact path wins, then the longest path, the most headers, a percentage, and the oldest Route.
+type RouteRule struct {
+	// path selects requests by their path. A rule without it gets the requests that no other rule
+	// matches.
+	// +optional
+	Path *PathMatch `json:"path,omitempty"`
+	// headers must all match.
+	// +optional
+	// +kubebuilder:validation:MaxItems=16
+	// +listType=atomic
+	Headers []HeaderMatch `json:"headers,omitempty"`
+	// percent makes the rule match only this share of the requests, chosen at random.
+	// +optional
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=100
+	Percent int32 `json:"percent,omitempty"`
+	// backend is the name of an entry in spec.backends. Without it, requests get status 503.
+	// +optional
+	// +kubebuilder:validation:MaxLength=253
+	Backend string `json:"backend,omitempty"`
+	// redirectToHTTPS answers unencrypted requests with status 308, except ACME HTTP-01 challenges.
+	// +optional
+	RedirectToHTTPS bool `json:"redirectToHTTPS,omitempty"`
+	// rewritePath replaces the whole path. $1 to $9 stand for the groups of a regular expression.
+	// +optional
+	// +kubebuilder:validation:MaxLength=1024
+	RewritePath string `json:"rewritePath,omitempty"`
+	// idleTimeout ends a request after this time without data. Defaults to 1h.
+	// +optional
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1s') && duration(self) <= duration('720h')",message="idleTimeout must be a duration between 1s and 720h, such as 60s"
+	// +kubebuilder:validation:Type=string
+	// +kubebuilder:validation:MaxLength=32
+	IdleTimeout *metav1.Duration `json:"idleTimeout,omitempty"`
+	// maxBodyBytes rejects larger request bodies with status 413. By default, there is no limit.
+	// +optional
+	// +kubebuilder:validation:Minimum=0
+	MaxBodyBytes int64 `json:"maxBodyBytes,omitempty"`
+	// sourceRanges lists the CIDRs of the allowed clients. Others get status 403. By default, all are
+	// allowed.
+	// +optional
+	// +kubebuilder:validation:MaxItems=256
+	// +kubebuilder:validation:items:MaxLength=49
+	// +listType=atomic
+	SourceRanges []string `json:"sourceRanges,omitempty"`
+	// +optional
+	CORS *CORS `json:"cors,omitempty"`
+}
+
+// VirtualHost holds the rules for a set of hostnames.
+type VirtualHost struct {
+	// hostnames lists DNS names. "*." at the start stands for exactly one label. Without hostnames,
+	// the rules apply to the names that no other virtual host has, except on a shared LoadBalancer.
+	// +optional
+	// +kubebuilder:validation:MaxItems=16
+	// +kubebuilder:validation:items:MaxLength=253
+	// +listType=set
+	Hostnames []string `json:"hostnames,omitempty"`
+	// certificate is the name of a RouteCertificate in the same namespace. Without it, HTTPS uses the
+	// hub's default certificate.
+	// +optional
+	// +kubebuilder:validation:MaxLength=253
+	Certificate string `json:"certificate,omitempty"`
+	// passthrough names a backend that receives the TLS connections for the hostnames, undecrypted.
+	// The rules then apply only to unencrypted requests.
+	// +optional
+	// +kubebuilder:validation:MaxLength=253
+	Passthrough string `json:"passthrough,omitempty"`
+	// rules lists the routing rules.
+	// +optional
+	// +kubebuilder:validation:MaxItems=256
+	// +listType=atomic
+	Rules []RouteRule `json:"rules,omitempty"`
+}
+
+// BackendProtocol is the protocol between a proxy and a backend. With HTTPS and HTTP2TLS, the proxy
+// does not verify the backend's certificate.
+//
+// +kubebuilder:validation:Enum=HTTP;HTTPS;HTTP2;HTTP2TLS
+type BackendProtocol string
+
+const (
+	BackendHTTP     BackendProtocol = "HTTP"
+	BackendHTTPS    BackendProtocol = "HTTPS"
+	BackendHTTP2    BackendProtocol = "HTTP2"
+	BackendHTTP2TLS BackendProtocol = "HTTP2TLS"
+)
+
+// RouteBackend is a port on a set of targets.
+type RouteBackend struct {
+	// name identifies the backend within the Route.
+	// +kubebuilder:validation:MinLength=1
+	// +kubebuilder:validation:MaxLength=253
+	Name string `json:"name"`
+	// selector selects TargetGroups in the same namespace by label.
+	// +kubebuilder:validation:MinProperties=1
+	// +kubebuilder:validation:MaxProperties=8
+	Selector map[string]string `json:"selector"`
+	// port is the port on the targets.
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=65535
+	Port int32 `json:"port"`
+	// ipFamily selects the targets' addresses. Defaults to IPv4.
+	// +optional
+	IPFamily clusterv1.IPFamily `json:"ipFamily,omitempty"`
+	// protocol defaults to HTTP, which is HTTP/1.1. gRPC needs HTTP2 or HTTP2TLS.
+	// +optional
+	Protocol BackendProtocol `json:"protocol,omitempty"`
+	// nodePort is true if the targets forward to Pods. A connection is then tied to one Pod, so proxies
+	// reuse it for at most two seconds. Each proxy uses six of the targets.
+	// +optional
+	NodePort bool `json:"nodePort,omitempty"`
+	// connectTimeout limits the time to connect to a target. Defaults to 5s.
+	// +optional
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('10ms') && duration(self) <= duration('10m')",message="connectTimeout must be a duration between 10ms and 10m, such as 5s"
+	// +kubebuilder:validation:Type=string
+	// +kubebuilder:validation:MaxLength=32
+	ConnectTimeout *metav1.Duration `json:"connectTimeout,omitempty"`
+}
+
+// RouteSpec attaches HTTP routing rules to a LoadBalancer's ports with mode HTTP or HTTPS.
+type RouteSpec struct {
+	// className is the LoadBalancerClass of the LoadBalancer.
+	// +kubebuilder:validation:MinLength=1
+	// +kubebuilder:validation:MaxLength=253
+	ClassName string `json:"className"`
+	// loadBalancer names a LoadBalancer in the same namespace. Defaults to the class's
+	// spec.ingress.sharedLoadBalancer.
+	// +optional
+	// +kubebuilder:validation:MaxLength=63
+	LoadBalancer string `json:"loadBalancer,omitempty"`
+	// precedence breaks ties between Routes: the value that sorts first wins. Agents set it to the
+	// creation time and name of the Ingress.
+	// +optional
+	// +kubebuilder:validation:MaxLength=400
+	Precedence string `json:"precedence,omitempty"`
+	// virtualHosts lists the hostnames and their rules.
+	// +optional
+	// +kubebuilder:validation:MaxItems=256
+	// +listType=atomic
+	VirtualHosts []VirtualHost `json:"virtualHosts,omitempty"`
+	// backends lists the destinations of the rules.
+	// +optional
+	// +kubebuilder:validation:MaxItems=256
+	// +listType=map
+	// +listMapKey=name
+	Backends []RouteBackend `json:"backends,omitempty"`
+}
+
+// RouteStatus is the observed state of a Route.
+type RouteStatus struct {
+	// addresses lists the IP addresses of the LoadBalancer. They appear once the Route has been
+	// programmed, and stay during later changes.
+	// +optional
+	// +kubebuilder:validation:MaxItems=8
+	// +kubebuilder:validation:items:MaxLength=253
+	// +listType=atomic
+	Addresses []string `json:"addresses,omitempty"`
+	// conditions are Programmed, and Degraded if a part of the Route is not served.
+	// +optional
+	// +kubebuilder:validation:MaxItems=32
+	// +listType=map
+	// +listMapKey=type
+	Conditions []metav1.Condition `json:"conditions,omitempty"`
+}
+
+// Route routes HTTP requests by hostname and path. An agent creates one for each Ingress.
+//
+// +kubebuilder:object:root=true
+// +kubebuilder:subresource:status
+// +kubebuilder:storageversion
+// +kubebuilder:resource:path=routes,shortName=flroute,categories=fairlead
+// +kubebuilder:printcolumn:name="Hostnames",type=string,JSONPath=`.spec.virtualHosts[0].hostnames`
+// +kubebuilder:printcolumn:name="Address",type=string,JSONPath=`.status.addresses[0]`
+// +kubebuilder:printcolumn:name="Programmed",type=string,JSONPath=`.status.conditions[?(@.type=="Programmed")].status`
+// +kubebuilder:printcolumn:name="Reason",type=string,JSONPath=`.status.conditions[?(@.type=="Programmed")].reason`
+// +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
+// +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 63",message="metadata.name must be at most 63 characters"
+type Route struct {
+	metav1.TypeMeta   `json:",inline"`
+	metav1.ObjectMeta `json:"metadata,omitempty"`
+
+	// +required
+	Spec RouteSpec `json:"spec"`
+	// +optional
+	Status RouteStatus `json:"status,omitempty"`
+}
+
+// RouteList is a list of Routes.
+//
+// +kubebuilder:object:root=true
+type RouteList struct {
+	metav1.TypeMeta `json:",inline"`
+	metav1.ListMeta `json:"metadata,omitempty"`
+	Items           []Route `json:"items"`
+}
+
+// RouteCertificate holds a copy of a tenant's TLS Secret. It is a separate kind so that proxies need
+// no permission to list the hub's Secrets. Protect it like a Secret.
+//
+// +kubebuilder:object:root=true
+// +kubebuilder:storageversion
+// +kubebuilder:resource:path=routecertificates
+// +kubebuilder:printcolumn:name="Origin",type=string,JSONPath=`.metadata.annotations.fairlead\.dev/origin`
+// +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
+type RouteCertificate struct {
+	metav1.TypeMeta   `json:",inline"`
+	metav1.ObjectMeta `json:"metadata,omitempty"`
+
+	// +required
+	Spec RouteCertificateSpec `json:"spec"`
+}
+
+// RouteCertificateSpec is a certificate chain and its private key.
+type RouteCertificateSpec struct {
+	// certificate is the chain in PEM format, starting with the server's certificate.
+	// +kubebuilder:validation:MaxLength=49152
+	Certificate string `json:"certificate"`
+	// privateKey is the key in PEM format.
+	// +kubebuilder:validation:MaxLength=12288
+	PrivateKey string `json:"privateKey"`
+}
+
+// RouteCertificateList is a list of RouteCertificates.
+//
+// +kubebuilder:object:root=true
+type RouteCertificateList struct {
+	metav1.TypeMeta `json:",inline"`
+	metav1.ListMeta `json:"metadata,omitempty"`
+	Items           []RouteCertificate `json:"items"`
+}

@@ -1,0 +1,53 @@
+# Runs Envoy beside each proxy. It has its own Pod, so it keeps serving while the proxy's Pod is
+# replaced. Replacing Envoy closes its connections, so drain the proxy before you delete this Pod.
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: fairlead-envoy
+  namespace: fairlead-hosts
+  labels:
+    app.kubernetes.io/name: fairlead
+    app.kubernetes.io/component: envoy
+spec:
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: fairlead
+      app.kubernetes.io/component: envoy
+  updateStrategy:
+    type: OnDelete
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: fairlead
+        app.kubernetes.io/component: envoy
+    spec:
+      nodeSelector:
+        fairlead.dev/pool: edge
+      tolerations:
+      - {key: fairlead.dev/pool, operator: Exists}
+      - {key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule}
+      hostNetwork: true
+      priorityClassName: system-node-critical
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      containers:
+      - name: envoy
+        image: envoyproxy/envoy:distroless-v1.40.0
+        imagePullPolicy: IfNotPresent
+        command: [envoy, --config-path, /etc/envoy/envoy.json, --disable-hot-restart, --log-level, warn]
+        resources:
+          requests: {cpu: 100m, memory: 128Mi}
+        securityContext:
+          runAsUser: 0
+          allowPrivilegeEscalation: false
+          readOnlyRootFilesystem: true
+          capabilities: {drop: [ALL], add: [NET_BIND_SERVICE]}
+          seccompProfile: {type: RuntimeDefault}
+        volumeMounts:
+        - {name: config, mountPath: /etc/envoy, readOnly: true}
+        - {name: sockets, mountPath: /run/fairlead/envoy}
+      volumes:
+      - name: config
+        configMap: {name: fairlead-envoy}
+      - name: sockets
+        hostPath: {path: /run/fairlead/envoy, type: DirectoryOrCreate}

@@ -1,0 +1,39 @@
+# Additional permissions in a tenant cluster for `fairlead agent --ingress`.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: fairlead-agent-ingress
+rules:
+- apiGroups: [networking.k8s.io]
+  resources: [ingresses]
+  verbs: [get, list, watch, patch]
+- apiGroups: [networking.k8s.io]
+  resources: [ingresses/status]
+  verbs: [patch]
+- apiGroups: [networking.k8s.io]
+  resources: [ingressclasses]
+  verbs: [list, watch]
+# The agent watches only Secrets of type kubernetes.io/tls, but RBAC cannot select by type.
+- apiGroups: [""]
+  resources: [secrets]
+  verbs: [list, watch]
+# Manage companion Services for backends without a node port.
+- apiGroups: [""]
+  resources: [services]
+  verbs: [create, delete]
+- apiGroups: [discovery.k8s.io]
+  resources: [endpointslices]
+  verbs: [create, patch, delete]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: fairlead-agent-ingress
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: fairlead-agent-ingress
+subjects:
+- kind: ServiceAccount
+  name: fairlead-agent
+  namespace: fairlead-system

@@ -1,0 +1,61 @@
+# A web server behind an Ingress. Install the agent from config/agent-ingress, apply this file to a
+# tenant cluster, then run:
+#
+#   kubectl get ingress shop
+#   curl --resolve shop.example.com:80:ADDRESS http://shop.example.com/hostname
+#
+# For HTTPS, create the Secret. HTTP requests are then redirected.
+#
+#   kubectl create secret tls shop-tls --cert=tls.crt --key=tls.key
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: shop
+  namespace: default
+spec:
+  replicas: 2
+  selector:
+    matchLabels: {app: shop}
+  template:
+    metadata:
+      labels: {app: shop}
+    spec:
+      containers:
+      - name: echo
+        image: registry.k8s.io/e2e-test-images/agnhost:2.55
+        args: [netexec, --http-port=8080]
+        ports:
+        - containerPort: 8080
+        readinessProbe:
+          httpGet: {path: /, port: 8080}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: shop
+  namespace: default
+spec:
+  selector: {app: shop}
+  ports:
+  - {name: http, port: 80, targetPort: 8080}
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: shop
+  namespace: default
+spec:
+  ingressClassName: fairlead
+  tls:
+  - hosts: [shop.example.com]
+    secretName: shop-tls
+  rules:
+  - host: shop.example.com
+    http:
+      paths:
+      - path: /
+        pathType: Prefix
+        backend:
+          service:
+            name: shop
+            port: {name: http}

@@ -1,0 +1,98 @@
+package ingress
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/policy"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/utils/ptr"
+)
+
+// isServed reports whether ing has one of the agent's IngressClasses and is not being deleted.
+func isServed(ing *networkingv1.Ingress, classes []networkingv1.IngressClass) bool {
+	name := cmp.Or(ptr.Deref(ing.Spec.IngressClassName, ""), ing.Annotations[annotationLegacyClass])
+	return ing.DeletionTimestamp == nil && slices.ContainsFunc(classes, func(c networkingv1.IngressClass) bool {
+		return c.Spec.Controller == Controller && (c.Name == name || name == "" && c.Annotations[networkingv1.AnnotationIsDefaultIngressClass] == "true")
+	})
+}
+
+// placement says where an Ingress is served.
+type placement struct {
+	// class is the LoadBalancerClass, or "" if the Ingress cannot be served.
+	class string
+	// requested is the last selection of a class that took effect, or "" for the default.
+	requested string
+	// loadBalancer is "" if the class has a shared LoadBalancer.
+	loadBalancer string
+	domain       string
+	problems     problems
+}
+
+// requestedClass returns the class that annotations select, or "" for the default. If they request
+// an internal address, internal is the annotation's key, and "" means that there is no such class.
+func requestedClass(annotations map[string]string, tenant *v1alpha1.Tenant) (class, internal string) {
+	if key := service.InternalAnnotation(annotations); key != "" {
+		return tenant.Spec.InternalClass, key
+	}
+	if class = strings.TrimSpace(annotations[v1alpha1.AnnotationClass]); class != "" {
+		return class, ""
+	}
+	exposure := ptr.Deref(tenant.Spec.Exposure, v1alpha1.Exposure{})
+	switch strings.TrimSpace(annotations[annotationExpose]) {
+	case "":
+		return "", ""
+	case "extern":
+		return exposure.Extern, ""
+	}
+	// A misspelled value must not expose the Ingress.
+	return cmp.Or(exposure.Intern, tenant.Spec.InternalClass), annotationExpose
+}
+
+// place chooses the class for an Ingress with the given annotations. route may be nil. As with
+// Services, neither a new default nor a typo moves an Ingress that is already served.
+func place(annotations map[string]string, route *v1alpha1.Route, tenant *v1alpha1.Tenant, d syncer.Defaults) (p placement) {
+	current := ptr.Deref(route, v1alpha1.Route{})
+	previous := current.Annotations[v1alpha1.AnnotationClass]
+	requested, internal := requestedClass(annotations, tenant)
+	p.class, p.requested = cmp.Or(requested, d.Class()), requested
+	if route != nil && requested == "" && previous == "" && d.CheckClass(current.Spec.ClassName) == nil {
+		p.class = current.Spec.ClassName
+	}
+	switch problem := d.CheckClass(p.class); {
+	case internal != "" && (requested == "" || problem != nil && requested != current.Spec.ClassName):
+		p = placement{}
+		p.problems.add(service.ReasonNoInternalClass, "The Ingress is not served because the annotation %s requests an internal address, and this cluster has no usable internal class; ask the hub administrator to configure one, or remove the annotation to use an address that may be public", internal)
+		return p
+	case problem != nil && route == nil:
+		return placement{problems: problems{*problem}}
+	case problem != nil:
+		p.class, p.requested = current.Spec.ClassName, previous
+		p.problems.add(problem.Reason, "%s. Meanwhile, the Ingress keeps the class %q", problem.Message, p.class)
+	}
+	class := d.LoadBalancerClass(p.class)
+	switch {
+	case class == nil:
+		class, p.loadBalancer = &v1alpha1.LoadBalancerClass{}, current.Spec.LoadBalancer
+	case class.Spec.Ingress == nil || class.Spec.Ingress.SharedLoadBalancer == "":
+		p.loadBalancer = LoadBalancerName(p.class)
+	}
+	p.domain = policy.IngressDomain(tenant, class)
+	return p
+}
+
+// loadBalancerFor returns the LoadBalancer for the Ingresses of a class.
+func loadBalancerFor(class string, published []string) *clusterv1.LoadBalancer {
+	return syncer.LoadBalancer(LoadBalancerName(class), map[string]string{v1alpha1.AnnotationOrigin: loadBalancerOrigin + class}, clusterv1.LoadBalancerSpec{
+		ClassName: class, PublishedAddresses: published,
+		Ports: []clusterv1.Port{
+			{Name: "http", Protocol: clusterv1.ProtocolTCP, Port: 80, Mode: clusterv1.ModeHTTP},
+			{Name: "https", Protocol: clusterv1.ProtocolTCP, Port: 443, Mode: clusterv1.ModeHTTPS},
+		},
+	})
+}

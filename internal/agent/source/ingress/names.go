@@ -1,0 +1,133 @@
+package ingress
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/source/service"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/diag"
+	networkingv1 "k8s.io/api/networking/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+const (
+	// Controller is the spec.controller of the IngressClasses that the agent serves.
+	Controller = "fairlead.dev/ingress"
+	// Finalizer blocks the deletion of an Ingress until its Route is deleted.
+	Finalizer = "fairlead.dev/ingress"
+	// LabelBackend marks a companion Service and its EndpointSlices. The value is the name of the
+	// Service that it stands in for.
+	LabelBackend = "fairlead.dev/ingress-backend"
+
+	annotationExpose      = "kubelb.expose"
+	annotationLegacyClass = "kubernetes.io/ingress.class"
+
+	kindIngress, kindSecret, kindService = "Ingress", "Secret", "Service"
+	// loadBalancerOrigin precedes the class in the origin annotation of a LoadBalancer for Ingresses.
+	loadBalancerOrigin = "Ingresses/"
+)
+
+// Reasons of events on Ingresses, in addition to those of the hub and of package service.
+const (
+	// ReasonIngressRejected: the Ingress restricts access in a way that Fairlead cannot enforce, so it
+	// answers with status 503; correct or remove the annotation that the message names.
+	ReasonIngressRejected = "IngressRejected"
+	// ReasonInvalidBackend: a backend Service or port of the Ingress is missing or cannot be used;
+	// create the Service or correct the Ingress.
+	ReasonInvalidBackend = "InvalidBackend"
+	// ReasonCompanionFailed: the agent cannot write the NodePort Service for a backend of the Ingress;
+	// free a node port, raise the quota, or use Pod targets.
+	ReasonCompanionFailed = "CompanionFailed"
+	// ReasonInvalidCertificate: a TLS Secret of the Ingress is missing or invalid; create or correct it.
+	ReasonInvalidCertificate = "InvalidCertificate"
+	// ReasonNoMainIngress: no Ingress has the host and path of a canary Ingress; create one in the same
+	// namespace.
+	ReasonNoMainIngress = "NoMainIngress"
+	// ReasonIngressesMissing: Ingresses disappeared, but the agent did not see them being deleted;
+	// recreate the ones you need. The others are served for 24 hours.
+	ReasonIngressesMissing = "IngressesMissing"
+)
+
+// problems collects the warnings for one Ingress.
+type problems []diag.Problem
+
+func (p *problems) add(reason, format string, args ...any) {
+	if next := *diag.Problemf(reason, format, args...); !slices.Contains(*p, next) {
+		*p = append(*p, next)
+	}
+}
+
+// hashed returns prefix, shortened if necessary, with a hash of all arguments.
+func hashed(prefix string, identity ...any) string {
+	return service.Name(syncer.Key{Namespace: fmt.Sprintln(identity...), Name: prefix})
+}
+
+// RouteName returns the name of an Ingress's Route.
+func RouteName(ingress syncer.Key) string { return service.Name(ingress) }
+
+// CertificateName returns the name of a Secret's RouteCertificate.
+func CertificateName(secret syncer.Key) string { return service.Name(secret) }
+
+// LoadBalancerName returns the name of the LoadBalancer for a tenant's Ingresses of a class.
+func LoadBalancerName(class string) string {
+	name := "ingress-" + class
+	if len(name) > validation.DNS1123LabelMaxLength {
+		return hashed(name)
+	}
+	return name
+}
+
+func originOf(kind string, key syncer.Key) string { return kind + "/" + key.String() }
+
+// origin returns the tenant object of the given kind that a hub object was created for.
+func origin(kind string, o metav1.Object) (syncer.Key, bool) {
+	parts := strings.Split(o.GetAnnotations()[v1alpha1.AnnotationOrigin], "/")
+	if len(parts) != 3 || parts[0] != kind {
+		return syncer.Key{}, false
+	}
+	return syncer.Key{Namespace: parts[1], Name: parts[2]}, true
+}
+
+func ingressOf(o metav1.Object) (syncer.Key, bool) { return origin(kindIngress, o) }
+
+// precedence sorts Ingresses from oldest to newest.
+func precedence(ing *networkingv1.Ingress) string {
+	return ing.CreationTimestamp.UTC().Format("2006-01-02T15:04:05Z/") + ing.Namespace + "/" + ing.Name
+}
+
+func byAge(a, b *networkingv1.Ingress) int { return cmp.Compare(precedence(a), precedence(b)) }
+
+// generatedHostname returns the name of ing under domain, or "". namesakes are the served Ingresses
+// with the same name. A name with a hash is kept while route has it, because clients depend on it.
+func generatedHostname(ing *networkingv1.Ingress, domain string, namesakes []*networkingv1.Ingress, route *v1alpha1.Route) string {
+	plain := ing.Name + "." + domain
+	unique := strings.ReplaceAll(RouteName(client.ObjectKeyFromObject(ing)), ".", "-") + "." + domain
+	taken := slices.ContainsFunc(namesakes, func(other *networkingv1.Ingress) bool { return byAge(other, ing) < 0 })
+	valid := func(name string) bool {
+		return len(validation.IsDNS1123Subdomain(name)) == 0 &&
+			!slices.ContainsFunc(strings.Split(name, "."), func(label string) bool { return len(label) > validation.DNS1123LabelMaxLength })
+	}
+	switch {
+	case valid(plain) && !taken && !slices.Contains(hostnames(route), unique):
+		return plain
+	case valid(unique):
+		return unique
+	}
+	return ""
+}
+
+// hostnames returns the hostnames of route, which may be nil.
+func hostnames(route *v1alpha1.Route) (names []string) {
+	if route != nil {
+		for _, h := range route.Spec.VirtualHosts {
+			names = append(names, h.Hostnames...)
+		}
+	}
+	return names
+}

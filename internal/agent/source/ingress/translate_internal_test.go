@@ -1,0 +1,273 @@
+package ingress
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/diag"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
+)
+
+// newIngress builds an Ingress from lines such as "a.test Prefix /cart web", "default web",
+// "tls secret a.test" and "use-regex=true". The host "-" is empty.
+func newIngress(lines ...string) *networkingv1.Ingress {
+	ing := &networkingv1.Ingress{ObjectMeta: metav1.ObjectMeta{Namespace: "web", Name: "shop", Annotations: map[string]string{}}}
+	backend := func(name string) networkingv1.IngressBackend {
+		return networkingv1.IngressBackend{Service: &networkingv1.IngressServiceBackend{Name: name, Port: networkingv1.ServiceBackendPort{Number: 80}}}
+	}
+	for _, line := range lines {
+		f := strings.Fields(line)
+		switch key, value, _ := strings.Cut(line, "="); {
+		case strings.Contains(f[0], "="):
+			ing.Annotations[nginxPrefix+key] = value
+		case f[0] == "default":
+			ing.Spec.DefaultBackend = ptr.To(backend(f[1]))
+		case f[0] == "tls":
+			ing.Spec.TLS = append(ing.Spec.TLS, networkingv1.IngressTLS{SecretName: f[1], Hosts: f[2:]})
+		default:
+			rule := networkingv1.IngressRule{Host: strings.TrimPrefix(f[0], "-")}
+			rule.HTTP = &networkingv1.HTTPIngressRuleValue{Paths: []networkingv1.HTTPIngressPath{{PathType: ptr.To(networkingv1.PathType(f[1])), Path: f[2], Backend: backend(f[3])}}}
+			ing.Spec.Rules = append(ing.Spec.Rules, rule)
+		}
+	}
+	return ing
+}
+
+// describe returns one line for each rule.
+func describe(hosts []v1alpha1.VirtualHost) (lines []string) {
+	for _, h := range hosts {
+		for _, r := range h.Rules {
+			path := ptr.Deref(r.Path, v1alpha1.PathMatch{Type: "default"})
+			line := fmt.Sprint(cmp.Or(strings.Join(h.Hostnames, ","), "-"), " ", path.Type, " ", path.Value, " ", cmp.Or(r.Backend, "503"), " ", h.Certificate)
+			for _, m := range r.Headers {
+				line += " " + m.Name + "=" + m.Value
+			}
+			add := func(set bool, name string, value any) {
+				if set {
+					line += fmt.Sprint(" ", name, value)
+				}
+			}
+			add(r.Percent > 0, "percent=", r.Percent)
+			add(r.RedirectToHTTPS, "redirect", "")
+			add(r.RewritePath != "", "rewrite=", r.RewritePath)
+			add(r.SourceRanges != nil, "from=", r.SourceRanges)
+			add(h.Passthrough != "", "passthrough=", h.Passthrough)
+			lines = append(lines, strings.Join(strings.Fields(line), " "))
+		}
+	}
+	return lines
+}
+
+func reasons(all problems) string {
+	var out []string
+	for _, p := range all {
+		out = append(out, p.Reason)
+	}
+	return strings.Join(out, " ")
+}
+
+func TestTranslate(t *testing.T) {
+	type lines = []string
+	const root = "a.test Prefix / web"
+	closed := lines{"a.test Prefix / 503"}
+	for name, c := range map[string]struct {
+		main, canary, want lines
+		hostname, reasons  string
+		shared             bool
+	}{
+		"path types": {main: lines{"a.test Exact /a/ web", "a.test Prefix /b/ web", "*.b.test ImplementationSpecific /c web"},
+			want: lines{"a.test Exact /a/ web:80", "a.test Prefix /b web:80", "*.b.test Prefix /c web:80"}},
+		"generated name serves the first host": {main: lines{root, "b.test Prefix / other"}, hostname: "shop.lb",
+			want: lines{"a.test Prefix / web:80", "b.test Prefix / other:80", "shop.lb Prefix / web:80"}},
+		"generated name is listed": {main: lines{"shop.lb Prefix / web"}, hostname: "shop.lb", want: lines{"shop.lb Prefix / web:80"}},
+		"rules without a host": {main: lines{root, "- Prefix /x other"}, hostname: "shop.lb",
+			want: lines{"a.test Prefix / web:80", "shop.lb Prefix /x other:80", "- Prefix /x other:80"}},
+		"shared address":              {main: lines{"- Prefix / web"}, hostname: "shop.lb", shared: true, want: lines{"shop.lb Prefix / web:80"}},
+		"shared address without name": {main: lines{"- Prefix / web"}, shared: true, reasons: "NotSupported"},
+		"default backend": {main: lines{root, "default other"},
+			want: lines{"a.test Prefix / web:80", "a.test default other:80", "- default other:80"}},
+		"certificates": {main: lines{root, "b.test Prefix / web", "c.other Prefix / web", "tls wild *.test", "tls good a.test", "tls missing c.other"},
+			want: lines{"a.test Prefix / web:80 cert redirect", "b.test Prefix / web:80 wildcard redirect", "c.other Prefix / web:80"}},
+		"host only in spec.tls": {main: lines{"default web", "tls good a.test", "ssl-redirect=false"}, want: lines{"a.test default web:80 cert", "- default web:80"}},
+		"forced redirect":       {main: lines{root, "force-ssl-redirect=true"}, want: lines{"a.test Prefix / web:80 redirect"}},
+		"rewrite": {main: lines{"a.test Prefix /a(/|$)(.*) web", "a.test Prefix /b web", "rewrite-target=/$2"},
+			want: lines{"a.test RegularExpression (?i)(?:/a(/|$)(.*)).* web:80 rewrite=/$2", "a.test Prefix /b web:80 rewrite=/"}},
+		"rewrite to the same path": {main: lines{root, "rewrite-target=/"}, want: lines{"a.test Prefix / web:80"}},
+		"rewrite with a variable":  {main: lines{root, "rewrite-target=/$host"}, want: closed, reasons: "IngressRejected"},
+		"invalid expression": {main: lines{root, "a.test ImplementationSpecific /a)(b web", "use-regex=true"},
+			want: lines{"a.test Prefix / web:80"}, reasons: "Invalid"},
+		"source ranges": {main: lines{root, "whitelist-source-range=10.1.2.3/8, 192.0.2.1"}, want: lines{"a.test Prefix / web:80 from=[10.0.0.0/8 192.0.2.1/32]"}},
+		"passthrough": {main: lines{"a.test Prefix /x other", root, "ssl-passthrough=true"},
+			want: lines{"a.test Prefix /x other:80 passthrough=web:80", "a.test Prefix / web:80 passthrough=web:80"}},
+		"unknown annotation":      {main: lines{root, "affinity=cookie"}, want: lines{"a.test Prefix / web:80"}, reasons: "SettingIgnored"},
+		"authentication":          {main: lines{root, "auth-url=https://sso.test"}, want: closed, reasons: "IngressRejected"},
+		"snippet":                 {main: lines{root, "server-snippet=deny all;"}, want: closed, reasons: "IngressRejected"},
+		"denylist":                {main: lines{root, "denylist-source-range=10.0.0.0/8"}, want: closed, reasons: "IngressRejected"},
+		"invalid range":           {main: lines{root, "allowlist-source-range=10.0.0.0/8,office"}, want: closed, reasons: "IngressRejected"},
+		"ranges with passthrough": {main: lines{root, "allowlist-source-range=10.0.0.0/8", "ssl-passthrough=true"}, want: closed, reasons: "IngressRejected"},
+		"canary inherits restrictions": {main: lines{root, "a.test Prefix /x web", "allowlist-source-range=10.0.0.0/8"},
+			canary: lines{"a.test Prefix / new", "canary-by-header=x", "canary-weight=10"},
+			want:   lines{"a.test Prefix / new:80 x=always from=[10.0.0.0/8]", "a.test Prefix / web:80 x=never from=[10.0.0.0/8]", "a.test Prefix / new:80 percent=10 from=[10.0.0.0/8]"}},
+		"canary by pattern and cookie": {main: lines{root}, canary: lines{"a.test Prefix / new", "canary-by-header=x", "canary-by-header-pattern=^v2", "canary-by-cookie=c"},
+			want: lines{"a.test Prefix / new:80 x=.*(?:^v2).*", "a.test Prefix / new:80 cookie=(?:.*; *)?c=always(?:;.*)?"}},
+		"canary of a rejected Ingress": {main: lines{root, "auth-type=basic"}, canary: lines{"a.test Prefix / new", "canary-by-header=x", "canary-by-header-value=1"},
+			want: lines{"a.test Prefix / 503 x=1"}, reasons: "IngressRejected"},
+		"canary with its own ranges": {main: lines{root}, canary: lines{"a.test Prefix / new", "canary-weight=5", "allowlist-source-range=10.0.0.0/8"},
+			want: lines{"a.test Prefix / 503 percent=5"}, reasons: "IngressRejected"},
+		"canary with another path": {main: lines{root}, canary: lines{"a.test Prefix /admin new", "canary-weight=5"}, reasons: "NoMainIngress"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			in := input{main: newIngress(c.main...), hostname: c.hostname, shared: c.shared, certificates: map[string]string{"good": "cert", "wild": "wildcard"}}
+			if c.canary != nil {
+				in.canary = newIngress(c.canary...)
+			}
+			got := translate(in)
+			if rules := describe(got.hosts); !slices.Equal(rules, c.want) || reasons(got.problems) != c.reasons {
+				t.Errorf("got %q with problems %v, want %q with reasons %q", rules, got.problems, c.want, c.reasons)
+			}
+		})
+	}
+}
+
+func TestRegexIgnoresCaseAndIsAnchoredAtStart(t *testing.T) {
+	got := translate(input{main: newIngress("a.test ImplementationSpecific /v[12]|/old web", "use-regex=true")})
+	whole := regexp.MustCompile("^(?:" + got.hosts[0].Rules[0].Path.Value + ")$")
+	for path, want := range map[string]bool{"/v1": true, "/V2/items": true, "/older": true, "/x/v1": false} {
+		if whole.MatchString(path) != want {
+			t.Errorf("%s: match is %t, want %t", path, !want, want)
+		}
+	}
+}
+
+func TestParseAnnotations(t *testing.T) {
+	got := parseAnnotations(newIngress("proxy-body-size=8M", "proxy-connect-timeout=3", "proxy-read-timeout=120", "proxy-send-timeout=soon",
+		"backend-protocol=grpcs", "enable-cors=true", "cors-allow-methods=GET", "cors-allow-headers=X-A", "cors-max-age=60").Annotations)
+	want := v1alpha1.RouteRule{MaxBodyBytes: 8 << 20, IdleTimeout: seconds(120),
+		CORS: &v1alpha1.CORS{AllowOrigins: []string{"*"}, AllowMethods: "GET", AllowHeaders: "X-A", MaxAgeSeconds: 60}}
+	if !equality.Semantic.DeepEqual(got.rule, want) || got.protocol != v1alpha1.BackendHTTP2TLS || got.connectTimeout.Duration != 3*time.Second || reasons(got.problems) != "SettingIgnored" {
+		t.Errorf("got %+v with CORS %+v", got, got.rule.CORS)
+	}
+}
+
+func TestIsServed(t *testing.T) {
+	classes := []networkingv1.IngressClass{
+		{ObjectMeta: metav1.ObjectMeta{Name: "ours", Annotations: map[string]string{networkingv1.AnnotationIsDefaultIngressClass: "true"}}, Spec: networkingv1.IngressClassSpec{Controller: Controller}},
+		{ObjectMeta: metav1.ObjectMeta{Name: "theirs"}},
+	}
+	for _, c := range []struct {
+		field, annotation string
+		want              bool
+	}{{"", "", true}, {"ours", "", true}, {"", "ours", true}, {"theirs", "ours", false}, {"", "theirs", false}, {"missing", "", false}} {
+		ing := newIngress()
+		ing.Spec.IngressClassName, ing.Annotations[annotationLegacyClass] = &c.field, c.annotation
+		if isServed(ing, classes) != c.want {
+			t.Errorf("%+v: got %t", c, !c.want)
+		}
+	}
+}
+
+type fakeDefaults struct{ syncer.Defaults }
+
+func (fakeDefaults) Class() string { return "public" }
+
+func (fakeDefaults) LoadBalancerClass(string) *v1alpha1.LoadBalancerClass {
+	return &v1alpha1.LoadBalancerClass{}
+}
+
+func (fakeDefaults) CheckClass(name string) *diag.Problem {
+	if name == "missing" {
+		return &diag.Problem{Reason: clusterv1.ReasonClassNotFound}
+	}
+	return nil
+}
+
+func TestPlace(t *testing.T) {
+	const class, expose = v1alpha1.AnnotationClass, annotationExpose
+	both := v1alpha1.TenantSpec{InternalClass: "private", Exposure: &v1alpha1.Exposure{Extern: "edge", Intern: "office"}}
+	for name, c := range map[string]struct {
+		key, value             string
+		tenant                 v1alpha1.TenantSpec
+		current, want, reasons string
+	}{
+		"default":                 {want: "public"},
+		"changed default":         {current: "old", want: "old"},
+		"named":                   {key: class, value: "edge", current: "old", want: "edge"},
+		"typo":                    {key: class, value: "missing", current: "old", want: "old", reasons: "ClassNotFound"},
+		"typo in a new Ingress":   {key: class, value: "missing", reasons: "ClassNotFound"},
+		"extern":                  {key: expose, value: "extern", tenant: both, want: "edge"},
+		"extern without exposure": {key: expose, value: "extern", want: "public"},
+		"intern":                  {key: expose, value: "intern", tenant: both, want: "office"},
+		"misspelled intern":       {key: expose, value: "internal", tenant: v1alpha1.TenantSpec{InternalClass: "private"}, want: "private"},
+		"internal annotation":     {key: v1alpha1.AnnotationInternal, value: "true", tenant: both, want: "private"},
+		"no internal class":       {key: expose, value: "intern", current: "public", reasons: "NoInternalClass"},
+		"missing internal class":  {key: expose, value: "intern", tenant: v1alpha1.TenantSpec{InternalClass: "missing"}, current: "public", reasons: "NoInternalClass"},
+	} {
+		var route *v1alpha1.Route
+		if c.current != "" {
+			route = &v1alpha1.Route{Spec: v1alpha1.RouteSpec{ClassName: c.current}}
+		}
+		if got := place(map[string]string{c.key: c.value}, route, &v1alpha1.Tenant{Spec: c.tenant}, fakeDefaults{}); got.class != c.want || reasons(got.problems) != c.reasons {
+			t.Errorf("%s: got %+v, want class %q and reasons %q", name, got, c.want, c.reasons)
+		}
+	}
+}
+
+func TestGeneratedHostnameIsUniqueAndStable(t *testing.T) {
+	older, newer := newIngress(), newIngress()
+	newer.Namespace, newer.CreationTimestamp = "a", metav1.Unix(1, 0)
+	both := []*networkingv1.Ingress{older, newer}
+	plain, unique := generatedHostname(older, "lb", both, nil), generatedHostname(newer, "lb", both, nil)
+	if plain != "shop.lb" || !strings.HasPrefix(unique, "shop-") {
+		t.Errorf("got %q and %q", plain, unique)
+	}
+	route := &v1alpha1.Route{Spec: v1alpha1.RouteSpec{VirtualHosts: []v1alpha1.VirtualHost{{Hostnames: []string{unique}}}}}
+	if got := generatedHostname(newer, "lb", nil, route); got != unique {
+		t.Errorf("got %q after the older Ingress was deleted, want %q", got, unique)
+	}
+	if got := generatedHostname(older, "", nil, nil); got != "" {
+		t.Errorf("got %q without a domain", got)
+	}
+}
+
+func TestAdvanceEmitsOnlyChanges(t *testing.T) {
+	var last outcome
+	for i, step := range []struct{ programmed, degraded, own, want string }{
+		{programmed: "WaitingForProxies"},
+		{programmed: "Programmed", want: "Programmed"},
+		{programmed: "Pending"},
+		{programmed: "Programmed"},
+		{programmed: "HostnameNotAllowed", want: "HostnameNotAllowed"},
+		{programmed: "Pending"},
+		{programmed: "HostnameNotAllowed", own: "InvalidBackend", want: "InvalidBackend"},
+		{programmed: "Programmed", degraded: "NoTargets", want: "Programmed NoTargets"},
+		{programmed: "Programmed", want: "Programmed"},
+	} {
+		status := map[bool]metav1.ConditionStatus{true: metav1.ConditionTrue, false: metav1.ConditionFalse}
+		route := &v1alpha1.Route{Status: v1alpha1.RouteStatus{Addresses: []string{"192.0.2.1"}, Conditions: []metav1.Condition{
+			{Type: clusterv1.ConditionProgrammed, Status: status[step.programmed == "Programmed"], Reason: step.programmed},
+			{Type: clusterv1.ConditionDegraded, Status: status[step.degraded != ""], Reason: step.degraded},
+		}}}
+		var own, got problems
+		if step.own != "" {
+			own.add(step.own, "")
+		}
+		next, events := advance(last, own, route, false)
+		for _, e := range events {
+			got.add(e.Reason, "")
+		}
+		if last = next; reasons(got) != step.want {
+			t.Errorf("step %d: got events %q, want %q", i, reasons(got), step.want)
+		}
+	}
+}

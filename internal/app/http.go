@@ -1,0 +1,83 @@
+package app
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"fairlead.dev/fairlead/internal/dataplane/builtin"
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
+	httpbuiltin "fairlead.dev/fairlead/internal/dataplane/layer7/builtin"
+	"fairlead.dev/fairlead/internal/dataplane/layer7/envoy"
+	"fairlead.dev/fairlead/internal/dataplane/layer7/nginx"
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// DefaultRuntimeDir is the default of --runtime-dir. /run is a tmpfs on common distributions.
+const DefaultRuntimeDir = "/run/fairlead"
+
+// HTTPOptions configures a proxy's HTTP data plane.
+type HTTPOptions struct {
+	Dataplane  string
+	RuntimeDir string
+	AccessLog  bool
+}
+
+// serverOptions holds the options of all HTTP data planes. Each uses only some of them.
+type serverOptions struct {
+	HTTPOptions
+	log        *slog.Logger
+	registerer prometheus.Registerer
+}
+
+func (o serverOptions) accessLog() io.Writer {
+	if o.AccessLog {
+		return os.Stdout
+	}
+	return nil
+}
+
+// httpDataplanes maps each value of --http-dataplane to its constructor.
+func httpDataplanes() map[string]func(serverOptions) (layer7.Server, error) {
+	return map[string]func(serverOptions) (layer7.Server, error){
+		"builtin": func(o serverOptions) (layer7.Server, error) {
+			return httpbuiltin.New(httpbuiltin.Options{Logger: o.log, Registerer: o.registerer, AccessLog: o.accessLog()})
+		},
+		"envoy": func(o serverOptions) (layer7.Server, error) {
+			return envoy.New(envoy.Options{Logger: o.log, Registerer: o.registerer, SocketDir: filepath.Join(o.RuntimeDir, "envoy")})
+		},
+		"nginx": func(o serverOptions) (layer7.Server, error) {
+			return nginx.New(nginx.Options{Logger: o.log, Dir: filepath.Join(o.RuntimeDir, "nginx"), AccessLog: o.accessLog()})
+		},
+	}
+}
+
+// HTTPDataplanes returns the sorted names of all HTTP data planes.
+func HTTPDataplanes() []string { return slices.Sorted(maps.Keys(httpDataplanes())) }
+
+func newHTTPDataplane(o *ProxyOptions, r prometheus.Registerer) (*layer7.Dataplane, error) {
+	name := cmp.Or(o.HTTP.Dataplane, "builtin")
+	create, ok := httpDataplanes()[name]
+	if !ok {
+		return nil, fmt.Errorf("--http-dataplane %q: must be one of %s", name, strings.Join(HTTPDataplanes(), ", "))
+	}
+	translations, err := parseBindAs(o.BindAs)
+	if err != nil {
+		return nil, err
+	}
+	server, err := create(serverOptions{o.HTTP, o.Logger, r})
+	if err != nil {
+		return nil, fmt.Errorf("HTTP data plane %q: %w", name, err)
+	}
+	return layer7.New(layer7.Options{
+		Proxy: o.Name, ServerName: name, Server: server, Logger: o.Logger,
+		Bind: func(a netip.Addr) netip.Addr { return builtin.BindAddress(translations, a) },
+	}), nil
+}

@@ -1,0 +1,193 @@
+// Package builtin is the HTTP data plane that runs inside the proxy process. It needs no other
+// program and no privileges.
+package builtin
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"log"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
+	"fairlead.dev/fairlead/internal/dataplane/layer7/bind"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// Options configures a Server. All fields are optional.
+type Options struct {
+	Logger     *slog.Logger
+	Registerer prometheus.Registerer
+	// AccessLog receives one line of JSON per request.
+	AccessLog io.Writer
+}
+
+// Server implements layer7.Server with net/http.
+type Server struct {
+	log, accessLog *slog.Logger
+	// errorLog logs at debug level, because any client can cause the errors of net/http.
+	errorLog *log.Logger
+	requests *prometheus.CounterVec
+	buffers  bufferPool
+
+	listeners map[netip.AddrPort]*listener
+	backends  map[lb.BackendID]*backend
+
+	// running counts listeners and requests, including WebSockets, which http.Server does not track.
+	running sync.WaitGroup
+	// lifetime is canceled to abort all requests.
+	lifetime context.Context
+	abort    context.CancelFunc
+}
+
+type listener struct {
+	socket net.Listener
+	server *http.Server
+	table  atomic.Pointer[table]
+}
+
+// New returns a Server without listeners.
+func New(o Options) (*Server, error) {
+	s := &Server{
+		log:       cmp.Or(o.Logger, slog.New(slog.DiscardHandler)),
+		listeners: map[netip.AddrPort]*listener{},
+		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "fairlead_proxy_http_requests_total", Help: "HTTP requests for a tenant's backends, by class of status code.",
+		}, []string{"tenant", "code"}),
+	}
+	s.errorLog = slog.NewLogLogger(s.log.Handler(), slog.LevelDebug)
+	if o.AccessLog != nil {
+		s.accessLog = slog.New(slog.NewJSONHandler(o.AccessLog, nil))
+	}
+	if o.Registerer != nil {
+		if err := o.Registerer.Register(s.requests); err != nil {
+			return nil, err
+		}
+	}
+	s.lifetime, s.abort = context.WithCancel(context.Background())
+	return s, nil
+}
+
+// Features implements layer7.Server.
+func (*Server) Features() layer7.Features {
+	return layer7.FeatureSourceRanges | layer7.FeatureBodyLimit | layer7.FeatureHTTP2Backends | layer7.FeatureTLSBackends
+}
+
+// Changed implements layer7.Server.
+func (*Server) Changed() <-chan struct{} { return nil }
+
+// Apply implements layer7.Server.
+func (s *Server) Apply(ctx context.Context, c *layer7.Config) []lb.Problem {
+	previous := s.backends
+	s.backends = make(map[lb.BackendID]*backend, len(c.Backends))
+	tenants := map[lb.TenantID]bool{}
+	for id, b := range c.Backends {
+		s.backends[id], tenants[id.Tenant] = updateBackend(previous[id], b), true
+	}
+
+	wanted := map[netip.AddrPort]*layer7.Listener{}
+	for _, l := range c.Listeners {
+		wanted[l.Bind] = l
+	}
+	for addr, l := range s.listeners {
+		if w := wanted[addr]; w == nil || w.TLS != l.table.Load().TLS {
+			s.stop(l)
+			delete(s.listeners, addr)
+		}
+	}
+	var problems []lb.Problem
+	for _, l := range c.Listeners {
+		t := &table{Listener: l, backends: s.backends, certificates: c.Certificates}
+		if running := s.listeners[l.Bind]; running != nil {
+			running.table.Store(t)
+		} else if err := s.start(ctx, t); err != nil {
+			problems = append(problems, bind.Problem(l, err))
+		}
+	}
+
+	for id, b := range previous {
+		if s.backends[id] != b {
+			b.retire()
+		}
+		if !tenants[id.Tenant] {
+			s.requests.DeletePartialMatch(prometheus.Labels{"tenant": string(id.Tenant)})
+		}
+	}
+	return problems
+}
+
+func (s *Server) start(ctx context.Context, t *table) error {
+	socket, err := bind.Listen(ctx, t.Bind)
+	if err != nil {
+		return err
+	}
+	l := &listener{socket: socket}
+	l.table.Store(t)
+	l.server = &http.Server{
+		Handler:           http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.serve(l.table.Load(), w, r) }),
+		BaseContext:       func(net.Listener) context.Context { return s.lifetime },
+		ReadHeaderTimeout: 30 * time.Second,
+		IdleTimeout:       5 * time.Minute,
+		MaxHeaderBytes:    60 << 10,
+		ErrorLog:          s.errorLog,
+	}
+	if t.TLS {
+		socket = tls.NewListener(socket, &tls.Config{
+			NextProtos: []string{"h2", "http/1.1"},
+			// A resumed session would skip the selection of the host.
+			SessionTicketsDisabled: true,
+			GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+				t := l.table.Load()
+				if h := t.host(hello.ServerName); h != nil && t.certificates[h.Certificate] != nil {
+					return t.certificates[h.Certificate].Parsed, nil
+				}
+				return nil, errors.New("no certificate for this server name")
+			},
+		})
+	}
+	s.listeners[t.Bind] = l
+	s.running.Go(func() {
+		if err := l.server.Serve(socket); !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
+			s.log.Error("failed to accept HTTP connections", "address", t.Bind, "error", err)
+		}
+	})
+	return nil
+}
+
+// stop frees the port before it returns. Requests in progress continue in the background.
+func (s *Server) stop(l *listener) {
+	l.socket.Close()
+	l.server.SetKeepAlivesEnabled(false)
+	s.running.Go(func() {
+		_ = l.server.Shutdown(s.lifetime)
+		l.server.Close()
+	})
+}
+
+// Close implements layer7.Server.
+func (s *Server) Close(ctx context.Context) error {
+	defer s.abort()
+	defer context.AfterFunc(ctx, s.abort)()
+	s.Apply(ctx, &layer7.Config{})
+	done := make(chan struct{})
+	go func() {
+		s.running.Wait()
+		close(done)
+	}()
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

@@ -1,0 +1,199 @@
+package builtin
+
+import (
+	"cmp"
+	"errors"
+	"log/slog"
+	"net/http"
+	"net/http/httputil"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// table is the immutable configuration of one listener.
+type table struct {
+	*layer7.Listener
+	backends     map[lb.BackendID]*backend
+	certificates map[layer7.CertificateID]*layer7.Certificate
+}
+
+// host returns the host that serves a name, or nil.
+func (t *table) host(name string) *layer7.Host {
+	name = strings.ToLower(name)
+	wildcard := ""
+	if dot := strings.IndexByte(name, '.'); dot > 0 {
+		wildcard = "*" + name[dot:]
+	}
+	for _, candidate := range []string{name, wildcard, ""} {
+		if i, ok := slices.BinarySearchFunc(t.Hosts, candidate, func(h *layer7.Host, name string) int { return cmp.Compare(h.Name, name) }); ok {
+			return t.Hosts[i]
+		}
+	}
+	return nil
+}
+
+// match returns the rule for a request, if any, and the status that rejects the request, or 0.
+func (t *table) match(r *http.Request) (*lb.Rule, int) {
+	client, _ := netip.ParseAddrPort(r.RemoteAddr)
+	host := t.host(hostname(r))
+	switch {
+	case !allowed(t.Sources, client.Addr()):
+		return nil, http.StatusForbidden
+	case r.TLS != nil && host != t.host(r.TLS.ServerName):
+		return nil, http.StatusMisdirectedRequest
+	case host == nil:
+		return nil, http.StatusNotFound
+	}
+	for _, rule := range host.Rules {
+		switch {
+		case !matchesPath(rule, r.URL.Path):
+			continue
+		case !allowed(rule.Sources, client.Addr()):
+			return rule, http.StatusForbidden
+		case rule.RedirectToHTTPS:
+			return rule, http.StatusPermanentRedirect
+		case rule.MaxBodyBytes > 0 && r.ContentLength > rule.MaxBodyBytes:
+			return rule, http.StatusRequestEntityTooLarge
+		case t.backends[rule.Backend] == nil:
+			return rule, http.StatusServiceUnavailable
+		}
+		return rule, 0
+	}
+	return nil, http.StatusNotFound
+}
+
+func hostname(r *http.Request) string {
+	if colon := strings.LastIndexByte(r.Host, ':'); colon > strings.LastIndexByte(r.Host, ']') {
+		return r.Host[:colon]
+	}
+	return r.Host
+}
+
+func allowed(sources []netip.Prefix, client netip.Addr) bool {
+	return len(sources) == 0 || slices.ContainsFunc(sources, func(p netip.Prefix) bool { return p.Contains(client) })
+}
+
+// matchesPath compares decoded paths, so that a client cannot avoid a rule by encoding a letter.
+func matchesPath(rule *lb.Rule, path string) bool {
+	want, err := url.PathUnescape(rule.Path)
+	if err != nil {
+		want = rule.Path
+	}
+	rest, ok := strings.CutPrefix(path, want)
+	return ok && (rest == "" || rule.PathType == lb.PathPrefix && (want == "/" || rest[0] == '/'))
+}
+
+// normalize resolves dot segments and repeated slashes. An encoded slash is not a separator.
+func normalize(u *url.URL) {
+	if !strings.Contains(u.Path, "//") && !strings.Contains(u.Path, "/.") {
+		return
+	}
+	var kept []string
+	trailingSlash := false
+	for segment := range strings.SplitSeq(u.EscapedPath(), "/") {
+		trailingSlash = true
+		switch decoded, _ := url.PathUnescape(segment); decoded {
+		case "", ".":
+		case "..":
+			kept = kept[:max(len(kept)-1, 0)]
+		default:
+			kept, trailingSlash = append(kept, segment), false
+		}
+	}
+	if trailingSlash {
+		kept = append(kept, "")
+	}
+	u.RawPath = "/" + strings.Join(kept, "/")
+	u.Path, _ = url.PathUnescape(u.RawPath)
+}
+
+func (s *Server) serve(t *table, w http.ResponseWriter, r *http.Request) {
+	s.running.Add(1)
+	defer s.running.Done()
+	start := time.Now()
+	normalize(r.URL)
+	rule, status := t.match(r)
+	if s.accessLog != nil {
+		defer func() {
+			route := ""
+			if rule != nil {
+				route = string(rule.Tenant) + "/" + rule.Route
+			}
+			s.accessLog.Info("request", "client", r.RemoteAddr, "method", r.Method, "host", r.Host, "path", r.URL.EscapedPath(),
+				"status", status, "duration_ms", time.Since(start).Milliseconds(), "route", route)
+		}()
+	}
+	if status == http.StatusPermanentRedirect {
+		w.Header().Set("Location", "https://"+hostname(r)+r.URL.RequestURI())
+	}
+	if status != 0 {
+		http.Error(w, http.StatusText(status), status)
+		return
+	}
+	s.forward(t.backends[rule.Backend], rule, w, r, func(code int) {
+		status = code
+		s.requests.WithLabelValues(string(rule.Tenant), strconv.Itoa(code/100)+"xx").Inc()
+	})
+}
+
+// forward sends the request to the backend, and calls record with the status of the response.
+func (s *Server) forward(b *backend, rule *lb.Rule, w http.ResponseWriter, r *http.Request, record func(status int)) {
+	fail := func(status int) {
+		record(status)
+		http.Error(w, http.StatusText(status), status)
+	}
+	defer b.active.Add(-1)
+	if active := b.active.Add(1); len(b.Endpoints) == 0 || b.MaxRequests > 0 && active > int64(b.MaxRequests) {
+		fail(http.StatusServiceUnavailable)
+		return
+	}
+	if rule.MaxBodyBytes > 0 {
+		r.Body = http.MaxBytesReader(w, r.Body, rule.MaxBodyBytes)
+	}
+	// Without this entry, net/http guesses a type if the backend sends none.
+	w.Header()["Content-Type"] = nil
+	proxy := httputil.ReverseProxy{
+		Transport:  b,
+		BufferPool: &s.buffers,
+		ErrorLog:   s.errorLog,
+		Rewrite: func(p *httputil.ProxyRequest) {
+			p.SetXForwarded()
+			// ReverseProxy drops parameters that it cannot parse.
+			p.Out.URL.RawQuery = p.In.URL.RawQuery
+		},
+		ModifyResponse: func(response *http.Response) error {
+			record(response.StatusCode)
+			return nil
+		},
+		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, err error) {
+			s.log.LogAttrs(r.Context(), slog.LevelDebug, "failed to forward a request", slog.String("host", r.Host), slog.Any("error", err))
+			if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
+				fail(http.StatusRequestEntityTooLarge)
+			} else {
+				fail(http.StatusBadGateway)
+			}
+		},
+	}
+	proxy.ServeHTTP(w, r)
+}
+
+const bufferSize = 32 << 10
+
+type bufferPool struct{ pool sync.Pool }
+
+func (p *bufferPool) Get() []byte {
+	if b, ok := p.pool.Get().(*[bufferSize]byte); ok {
+		return b[:]
+	}
+	return make([]byte, bufferSize)
+}
+
+func (p *bufferPool) Put(b []byte) { p.pool.Put((*[bufferSize]byte)(b)) }

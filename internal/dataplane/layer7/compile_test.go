@@ -1,0 +1,163 @@
+package layer7
+
+import (
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/proxytest"
+	"fairlead.dev/fairlead/internal/translate"
+	"github.com/google/go-cmp/cmp"
+	"sigs.k8s.io/yaml"
+)
+
+// sharedHub returns a Builder with a shared HTTPS load balancer. The tenant "a" has the hostnames
+// under example.com, except b.example.com, which belongs to "b".
+func sharedHub() *translate.Builder {
+	class := proxytest.Class()
+	class.Spec.Ingress = &v1alpha1.ClassIngress{Domain: "lb.test", SharedLoadBalancer: "ingress"}
+	b := translate.New(translate.Options{ProxyPool: class.Spec.Proxy.Pool})
+	l, address := proxytest.LoadBalancer(v1alpha1.SystemNamespace, "ingress", "192.0.2.1")
+	l.Spec.Ports[0].Mode = clusterv1.ModeHTTPS
+	b.Set(class)
+	b.Set(l)
+	b.Set(address)
+	for name, hostname := range map[string]string{"a": "*.example.com", "b": "b.example.com"} {
+		tenant := proxytest.Tenant(name, 0, 0)
+		tenant.Spec.Hostnames = []string{hostname}
+		b.Set(tenant)
+	}
+	return b
+}
+
+// route returns a Route with the backend "web". key is NAMESPACE/NAME, and also the precedence.
+func route(t *testing.T, key, hosts string) *v1alpha1.Route {
+	r := &v1alpha1.Route{Spec: v1alpha1.RouteSpec{
+		ClassName: proxytest.Class().Name, Precedence: key,
+		Backends: []v1alpha1.RouteBackend{{Name: "web", Selector: map[string]string{"app": "web"}, Port: 30080}},
+	}}
+	r.Namespace, r.Name, _ = strings.Cut(key, "/")
+	if err := yaml.UnmarshalStrict([]byte(hosts), &r.Spec.VirtualHosts); err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+func newCompiler(f Features) *compiler {
+	return &compiler{features: f, bind: func(a netip.Addr) netip.Addr { return a }, last: &Config{}}
+}
+
+// describe returns "HOST [CERTIFICATE]: PATH>ROUTE ..." for each host. A rule that refuses requests
+// has the target 503.
+func describe(c *Config) (lines []string) {
+	for _, h := range c.Listeners[0].Hosts {
+		line := fmt.Sprintf("%s [%s]:", h.Name, h.Certificate.Name)
+		for _, r := range h.Rules {
+			target := string(r.Tenant) + "/" + r.Route
+			if r.Backend == (lb.BackendID{}) {
+				target = "503"
+			}
+			line += " " + r.Path + ">" + target
+		}
+		lines = append(lines, line)
+	}
+	return lines
+}
+
+func TestRoutesMergeIntoHosts(t *testing.T) {
+	const root = `{path: {type: Prefix, value: /}, backend: web}`
+	certificates := map[CertificateID]*Certificate{DefaultCertificate(): {}, {"a", "own"}: {}}
+	for _, test := range []struct {
+		name     string
+		lacks    Features
+		routes   map[string]string
+		want     []string
+		problems int
+	}{{
+		name: "exact paths win, then longer paths, then older Routes, and the default backend is last",
+		routes: map[string]string{
+			"a/1": `[{hostnames: [a.example.com], rules: [{backend: web}, ` + root + `]}]`,
+			"a/2": `[{hostnames: [a.example.com], rules: [` + root + `, {path: {type: Prefix, value: /cart/}, backend: web}, {path: {type: Exact, value: /c}, backend: web}]}]`,
+		},
+		want: []string{"a.example.com [default]: /c>a/2 /cart>a/2 />a/1 />a/2 />a/1"},
+	}, {
+		name: "an Ingress's regular expression counts with its original length",
+		routes: map[string]string{
+			"a/1": `[{hostnames: [a.example.com], rules: [{path: {type: RegularExpression, value: "(?i)(?:/(.*)).*"}, backend: web}, {path: {type: Prefix, value: /admin}, backend: web}]}]`,
+		},
+		want: []string{"a.example.com [default]: /admin>a/1 (?i)(?:/(.*)).*>a/1"},
+	}, {
+		name: "a tenant gets only its own hostnames and certificates",
+		routes: map[string]string{
+			"a/1": `[{hostnames: [b.example.com, x.b.lb.test]}, {rules: [` + root + `]}]`,
+			"b/1": `[{hostnames: [a.example.com, b.example.com, x.b.lb.test], certificate: own, rules: [` + root + `]}]`,
+		},
+		want: []string{"b.example.com [default]: />b/1", "x.b.lb.test [default]: />b/1"},
+	}, {
+		name: "a wildcard covers its own tenant's hosts, but not a hostname of another tenant",
+		routes: map[string]string{
+			"a/1": `[{hostnames: ["*.example.com"], certificate: own, rules: [` + root + `]}, {hostnames: [a.example.com]}]`,
+		},
+		want: []string{"*.example.com [own]: />a/1", "a.example.com [own]: />a/1", "b.example.com [default]:"},
+	}, {
+		name: "an invalid rule affects only itself",
+		routes: map[string]string{
+			"a/1": `[{hostnames: [a.example.com], rules: [{path: {type: RegularExpression, value: "/(?=x)"}, backend: web}, {path: {type: Exact, value: "/a\nb"}, backend: web}, ` + root + `]}]`,
+		},
+		want: []string{"a.example.com [default]: />a/1"},
+	}, {
+		name: "an invalid source range refuses the rule's requests",
+		routes: map[string]string{
+			"a/1": `[{hostnames: [a.example.com], rules: [{path: {type: Prefix, value: /admin}, sourceRanges: [office], backend: web}, ` + root + `]}]`,
+		},
+		want: []string{"a.example.com [default]: /admin>503 />a/1"},
+	}, {
+		name: "a restricted rule with an invalid path closes the host",
+		routes: map[string]string{
+			"a/1": `[{hostnames: [a.example.com], rules: [{path: {type: RegularExpression, value: "/admin("}, sourceRanges: [10.0.0.0/8], backend: web}]}]`,
+			"a/2": `[{hostnames: [a.example.com], rules: [{path: {type: Exact, value: /admin}, backend: web}]}]`,
+		},
+		want: []string{"a.example.com [default]: />503 /admin>a/2"},
+	}, {
+		name: "an unsupported restriction refuses its requests", lacks: FeatureSourceRanges, problems: 1,
+		routes: map[string]string{
+			"a/1": `[{hostnames: [a.example.com], rules: [{path: {type: Prefix, value: /admin}, sourceRanges: [10.0.0.0/8], backend: web}]}]`,
+			"a/2": `[{hostnames: [a.example.com], rules: [` + root + `]}]`,
+		},
+		want: []string{"a.example.com [default]: /admin>503 />a/2"},
+	}} {
+		t.Run(test.name, func(t *testing.T) {
+			b := sharedHub()
+			for key, hosts := range test.routes {
+				b.Set(route(t, key, hosts))
+			}
+			config, problems := newCompiler(AllFeatures&^test.lacks).compile(b.Config(), certificates, false, false)
+			if diff := cmp.Diff(test.want, describe(config)); diff != "" {
+				t.Errorf("hosts (-want +got):\n%s", diff)
+			}
+			if len(problems) != test.problems {
+				t.Errorf("got problems %v, want %d", problems, test.problems)
+			}
+		})
+	}
+}
+
+func TestChangeReplacesOnlyItsOwnHost(t *testing.T) {
+	b, c := sharedHub(), newCompiler(AllFeatures)
+	other := route(t, "b/1", `[{hostnames: [b.example.com], rules: [{backend: web}]}]`)
+	b.Set(route(t, "a/1", `[{hostnames: [a.example.com], rules: [{backend: web}]}]`))
+	before, _ := c.compile(b.Config(), nil, false, false)
+	b.Set(other)
+	after, _ := c.compile(b.Config(), nil, false, false)
+	if hosts := after.Listeners[0].Hosts; len(hosts) != 2 || hosts[0] != before.Listeners[0].Hosts[0] {
+		t.Errorf("got hosts %q, want two, with the first one reused", describe(after))
+	}
+	b.Delete(other)
+	if after, _ = c.compile(b.Config(), nil, false, false); len(after.Listeners[0].Hosts) != 1 || len(after.Backends) != 1 {
+		t.Errorf("got hosts %q and %d backends after the deletion, want one of each", describe(after), len(after.Backends))
+	}
+}

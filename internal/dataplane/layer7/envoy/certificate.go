@@ -1,0 +1,84 @@
+package envoy
+
+import (
+	"crypto/ecdsa"
+	"crypto/rsa"
+	"crypto/x509"
+	"encoding/asn1"
+
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
+
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
+)
+
+type certificate struct {
+	source *layer7.Certificate
+	secret *resource
+	// problem says why Envoy cannot use the certificate, or is empty.
+	problem string
+}
+
+func secretName(id layer7.CertificateID) string { return string(id.Tenant) + "/" + id.Name }
+
+func newCertificate(id layer7.CertificateID, c *layer7.Certificate) *certificate {
+	return &certificate{source: c, secret: newSecret(secretName(id), c.ChainPEM, c.KeyPEM), problem: checkCertificate(c)}
+}
+
+func newSecret(name string, chain, key []byte) *resource {
+	inline := func(b []byte) *corev3.DataSource {
+		return &corev3.DataSource{Specifier: &corev3.DataSource_InlineBytes{InlineBytes: b}}
+	}
+	return newResource(secretType, name, encode(&tlsv3.Secret{Name: name, Type: &tlsv3.Secret_TlsCertificate{
+		TlsCertificate: &tlsv3.TlsCertificate{CertificateChain: inline(chain), PrivateKey: inline(key)},
+	}}))
+}
+
+// invalidSecret overwrites a secret that Envoy has rejected. Envoy remembers such a secret, and would
+// accept it unchecked if it were sent again. The next listener that used it would then be rejected.
+func invalidSecret(name string) *resource {
+	return newSecret(name, []byte("invalid"), []byte("invalid"))
+}
+
+// checkCertificate applies the rules that Envoy is known to have, which gives a clearer message and
+// saves two listener updates.
+func checkCertificate(c *layer7.Certificate) string {
+	leaf := c.Parsed.Leaf
+	if leaf == nil {
+		var err error
+		if leaf, err = x509.ParseCertificate(c.Parsed.Certificate[0]); err != nil {
+			return err.Error()
+		}
+	}
+	switch key := leaf.PublicKey.(type) {
+	case *rsa.PublicKey:
+		if key.N.BitLen() < 2048 {
+			return "its RSA key has fewer than 2048 bits"
+		}
+	case *ecdsa.PublicKey:
+		if key.Params().BitSize < 256 {
+			return "its ECDSA key has fewer than 256 bits"
+		}
+	}
+	if leaf.Subject.CommonName == "" && len(leaf.DNSNames)+len(leaf.IPAddresses)+len(leaf.URIs)+len(leaf.EmailAddresses) == 0 {
+		return "it has neither a common name nor a subject alternative name"
+	}
+	tlsFeature := asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 1, 24}
+	for _, extension := range leaf.Extensions {
+		if extension.Id.Equal(tlsFeature) {
+			return "it requires OCSP stapling"
+		}
+	}
+	return ""
+}
+
+// unusableCertificates returns the problems of the certificates that the listener needs.
+func unusableCertificates(l *layer7.Listener, certificates map[layer7.CertificateID]*certificate) map[layer7.CertificateID]string {
+	problems := map[layer7.CertificateID]string{}
+	for _, h := range l.Hosts {
+		if c := certificates[h.Certificate]; l.TLS && c != nil && c.problem != "" {
+			problems[h.Certificate] = c.problem
+		}
+	}
+	return problems
+}

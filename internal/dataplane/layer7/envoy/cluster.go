@@ -1,0 +1,109 @@
+package envoy
+
+import (
+	"cmp"
+	"math"
+	"time"
+
+	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	endpointv3 "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
+	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
+	httpv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/upstreams/http/v3"
+	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/anypb"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// backendUse identifies a cluster. Passthrough has its own, which never adds a layer of TLS.
+type backendUse struct {
+	id          lb.BackendID
+	passthrough bool
+}
+
+func (u backendUse) clusterName() string {
+	kind := "http/"
+	if u.passthrough {
+		kind = "tcp/"
+	}
+	return kind + string(u.id.Tenant) + "/" + string(u.id.Pool)
+}
+
+type backend struct {
+	source             *layer7.Backend
+	cluster, endpoints *resource
+}
+
+func newBackend(use backendUse, b *layer7.Backend) *backend {
+	name := use.clusterName()
+	locality := &endpointv3.LocalityLbEndpoints{}
+	for _, e := range b.Endpoints {
+		locality.LbEndpoints = append(locality.LbEndpoints, &endpointv3.LbEndpoint{
+			HostIdentifier: &endpointv3.LbEndpoint_Endpoint{Endpoint: &endpointv3.Endpoint{Address: socketAddress(e)}},
+		})
+	}
+	assignment := &endpointv3.ClusterLoadAssignment{ClusterName: name, Endpoints: []*endpointv3.LocalityLbEndpoints{locality}}
+	return &backend{
+		source:    b,
+		cluster:   newResource(clusterType, name, encode(cluster(use, b))),
+		endpoints: newResource(endpointType, name, encode(assignment)),
+	}
+}
+
+func cluster(use backendUse, b *layer7.Backend) *clusterv3.Cluster {
+	limit := wrapperspb.UInt32(uint32(cmp.Or(b.MaxRequests, math.MaxInt32)))
+	thresholds := &clusterv3.CircuitBreakers_Thresholds{MaxRequests: limit, MaxPendingRequests: limit, MaxRetries: limit, MaxConnections: limit}
+	source := fromStream()
+	// If the proxy stops between a cluster and its endpoints, the default timeout unblocks Envoy.
+	source.InitialFetchTimeout = nil
+	c := &clusterv3.Cluster{
+		Name: use.clusterName(),
+		// The clusters of a tenant share their statistics.
+		AltStatName:          string(use.id.Tenant),
+		ClusterDiscoveryType: &clusterv3.Cluster_Type{Type: clusterv3.Cluster_EDS},
+		EdsClusterConfig:     &clusterv3.Cluster_EdsClusterConfig{EdsConfig: source},
+		ConnectTimeout:       durationpb.New(cmp.Or(b.ConnectTimeout, 5*time.Second)),
+		CommonLbConfig:       &clusterv3.Cluster_CommonLbConfig{HealthyPanicThreshold: &typev3.Percent{}},
+		CircuitBreakers:      &clusterv3.CircuitBreakers{Thresholds: []*clusterv3.CircuitBreakers_Thresholds{thresholds}},
+	}
+	if use.passthrough {
+		return c
+	}
+	// Idle connections of one worker must not make the requests of another wait.
+	thresholds.MaxConnections = wrapperspb.UInt32(math.MaxInt32)
+
+	protocol, alpn := &httpv3.HttpProtocolOptions_ExplicitHttpConfig{}, "http/1.1"
+	protocol.ProtocolConfig = &httpv3.HttpProtocolOptions_ExplicitHttpConfig_HttpProtocolOptions{HttpProtocolOptions: &corev3.Http1ProtocolOptions{}}
+	if b.HTTP2 {
+		protocol.ProtocolConfig, alpn = &httpv3.HttpProtocolOptions_ExplicitHttpConfig_Http2ProtocolOptions{Http2ProtocolOptions: http2Options()}, "h2"
+	}
+	options := &httpv3.HttpProtocolOptions{
+		CommonHttpProtocolOptions: &corev3.HttpProtocolOptions{IdleTimeout: durationpb.New(time.Minute)},
+		UpstreamProtocolOptions:   &httpv3.HttpProtocolOptions_ExplicitHttpConfig_{ExplicitHttpConfig: protocol},
+	}
+	if b.NodePort {
+		options.CommonHttpProtocolOptions.MaxConnectionDuration = durationpb.New(layer7.NodePortReuse)
+	}
+	c.TypedExtensionProtocolOptions = map[string]*anypb.Any{string(proto.MessageName(options)): pack(options)}
+	if b.TLS {
+		c.TransportSocket = tlsSocket(&tlsv3.UpstreamTlsContext{CommonTlsContext: &tlsv3.CommonTlsContext{
+			AlpnProtocols: []string{alpn},
+			TlsParams:     &tlsv3.TlsParameters{TlsMaximumProtocolVersion: tlsv3.TlsParameters_TLSv1_3},
+		}})
+	}
+	return c
+}
+
+// http2Options limits the memory that one connection can take.
+func http2Options() *corev3.Http2ProtocolOptions {
+	return &corev3.Http2ProtocolOptions{
+		MaxConcurrentStreams:        wrapperspb.UInt32(128),
+		InitialStreamWindowSize:     wrapperspb.UInt32(1 << 20),
+		InitialConnectionWindowSize: wrapperspb.UInt32(4 << 20),
+	}
+}

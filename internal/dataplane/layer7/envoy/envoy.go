@@ -1,0 +1,262 @@
+// Package envoy is the HTTP data plane that configures a separate Envoy process with delta xDS over a
+// unix socket. Envoy keeps serving while the proxy restarts.
+//
+// The package has its own xDS server, because Apply must decide what each response contains and wait
+// for its acknowledgment. The caches of go-control-plane hide both.
+package envoy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	discoveryv3 "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc"
+
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+const (
+	xdsSocket   = "xds.sock"
+	adminSocket = "admin.sock"
+
+	// reconnectTime is how long after the first Apply a running Envoy may need to connect.
+	reconnectTime = 3 * time.Second
+	// applyTimeout limits how long an unresponsive Envoy delays the proxy's other work.
+	applyTimeout = 10 * time.Second
+	// syncTimeout limits one update. After that the stream ends, and Envoy opens a new one.
+	syncTimeout = 2 * time.Minute
+)
+
+// Options configures a Server.
+type Options struct {
+	Logger     *slog.Logger
+	Registerer prometheus.Registerer
+	// SocketDir is shared with Envoy. Whoever can connect to its sockets can read all private keys.
+	SocketDir string
+}
+
+// Server implements layer7.Server. It requires Envoy 1.40 or later, started with Bootstrap.
+type Server struct {
+	log     *slog.Logger
+	grpc    *grpc.Server
+	admin   *admin
+	socket  string
+	changed chan struct{}
+	// progress is signaled when a session starts, ends or completes an update.
+	progress chan struct{}
+
+	mu sync.Mutex
+	// started is zero until the Server listens.
+	started time.Time
+	desired *update
+	// sessions has two entries during a hot restart of Envoy. Apply reports on the last one.
+	sessions []*session
+	applying bool
+}
+
+// update is one call of Apply. Applying the same Config again retries what failed.
+type update struct{ config *layer7.Config }
+
+// New returns a Server that listens for Envoy from the first Apply on. Until then, the socket may
+// belong to another proxy process, and Envoy keeps its configuration.
+func New(o Options) (*Server, error) {
+	if o.SocketDir == "" {
+		return nil, errors.New("the Envoy data plane needs a socket directory")
+	}
+	s := &Server{
+		log:      cmp.Or(o.Logger, slog.New(slog.DiscardHandler)),
+		admin:    newAdmin(filepath.Join(o.SocketDir, adminSocket)),
+		socket:   filepath.Join(o.SocketDir, xdsSocket),
+		changed:  make(chan struct{}, 1),
+		progress: make(chan struct{}, 1),
+	}
+	if o.Registerer != nil {
+		if err := o.Registerer.Register(s.admin); err != nil {
+			return nil, err
+		}
+	}
+	// A reconnecting Envoy lists all its resources of a type in one message.
+	s.grpc = grpc.NewServer(grpc.MaxRecvMsgSize(64<<20), grpc.WaitForHandlers(true))
+	discoveryv3.RegisterAggregatedDiscoveryServiceServer(s.grpc, service{server: s})
+	return s, nil
+}
+
+func (s *Server) start() error {
+	if !s.started.IsZero() {
+		return nil
+	}
+	socket, err := listen(s.socket)
+	if err != nil {
+		return err
+	}
+	s.started = time.Now()
+	go func() {
+		if err := s.grpc.Serve(socket); err != nil && !errors.Is(err, grpc.ErrServerStopped) {
+			s.log.Error("failed to accept connections from Envoy", "err", err)
+		}
+	}()
+	return nil
+}
+
+func listen(path string) (net.Listener, error) {
+	if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
+		return nil, err
+	}
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	socket, err := net.ListenUnix("unix", &net.UnixAddr{Name: path})
+	if err != nil {
+		return nil, err
+	}
+	// When this process stops, the path may already belong to its successor.
+	socket.SetUnlinkOnClose(false)
+	if err := os.Chmod(path, 0o660); err != nil {
+		socket.Close()
+		return nil, err
+	}
+	return socket, nil
+}
+
+// Features implements layer7.Server.
+func (*Server) Features() layer7.Features { return layer7.AllFeatures }
+
+// Changed implements layer7.Server.
+func (s *Server) Changed() <-chan struct{} { return s.changed }
+
+// Close implements layer7.Server. Envoy keeps serving.
+func (s *Server) Close(context.Context) error {
+	s.grpc.Stop()
+	return nil
+}
+
+// Apply implements layer7.Server. If ctx ends first, the update continues, and Changed is signaled
+// when it is complete.
+func (s *Server) Apply(ctx context.Context, c *layer7.Config) []lb.Problem {
+	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
+	defer cancel()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.start(); err != nil {
+		return unavailable(c, fmt.Sprintf("the proxy failed to listen for Envoy: %v; check --runtime-dir", err))
+	}
+	s.desired, s.applying = &update{c}, true
+	defer func() { s.applying = false }()
+	for _, session := range s.sessions {
+		signal(session.wake)
+	}
+	for {
+		var giveUp <-chan time.Time
+		if session := s.newest(); session == nil {
+			wait := reconnectTime - time.Since(s.started)
+			if wait <= 0 || len(c.Listeners) == 0 {
+				return unavailable(c, "Envoy is not connected to the proxy; check that it is running, and check its logs")
+			}
+			giveUp = time.After(wait)
+		} else if session.completed == s.desired {
+			return session.problems
+		}
+		if ctx.Err() != nil {
+			return unavailable(c, "Envoy has not confirmed its configuration yet; check its logs")
+		}
+		s.mu.Unlock()
+		select {
+		case <-s.progress:
+		case <-giveUp:
+		case <-ctx.Done():
+		}
+		s.mu.Lock()
+	}
+}
+
+func (s *Server) newest() *session {
+	if len(s.sessions) == 0 {
+		return nil
+	}
+	return s.sessions[len(s.sessions)-1]
+}
+
+func unavailable(c *layer7.Config, message string) []lb.Problem {
+	var problems []lb.Problem
+	for _, l := range c.Listeners {
+		problems = append(problems, l.Problem("DataplaneUnavailable", message))
+	}
+	return problems
+}
+
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// report calls change under the lock. If it returns true, the result of Apply may have changed.
+func (s *Server) report(change func() bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if change() && !s.applying {
+		signal(s.changed)
+	}
+	signal(s.progress)
+}
+
+type service struct {
+	discoveryv3.UnimplementedAggregatedDiscoveryServiceServer
+	server *Server
+}
+
+// DeltaAggregatedResources keeps one Envoy process at the desired configuration.
+func (v service) DeltaAggregatedResources(grpcStream discoveryv3.AggregatedDiscoveryService_DeltaAggregatedResourcesServer) error {
+	s := v.server
+	current := newSession(newStream(grpcStream), s.admin)
+	s.log.Info("Envoy connected")
+	s.report(func() bool {
+		s.sessions = append(s.sessions, current)
+		return false
+	})
+	err := s.follow(grpcStream.Context(), current)
+	s.log.Info("Envoy disconnected", "cause", err)
+	s.report(func() bool {
+		wasNewest := s.newest() == current
+		s.sessions = slices.DeleteFunc(s.sessions, func(other *session) bool { return other == current })
+		return wasNewest
+	})
+	return err
+}
+
+func (s *Server) follow(ctx context.Context, current *session) error {
+	for {
+		s.mu.Lock()
+		desired := s.desired
+		s.mu.Unlock()
+		if desired == current.completed {
+			if err := current.stream.serveUntil(ctx, current.wake); err != nil {
+				return err
+			}
+			continue
+		}
+		syncCtx, cancel := context.WithTimeout(ctx, syncTimeout)
+		problems, err := current.sync(syncCtx, desired.config)
+		cancel()
+		if err != nil {
+			return err
+		}
+		s.report(func() bool {
+			current.completed, current.problems = desired, problems
+			return s.newest() == current
+		})
+	}
+}

@@ -1,0 +1,211 @@
+package envoy
+
+import (
+	"net/http"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
+	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	bodylimitv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/body_size_limit/v3"
+	corsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/cors/v3"
+	filterchainv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/filter_chain/v3"
+	httprbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
+	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
+	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/anypb"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// routePart is a run of consecutive rules of a host that belong to the same Route.
+type routePart struct {
+	route lb.ObjectRef
+	// encoded is a VirtualHost message with only routes.
+	encoded []byte
+	// rejection is Envoy's error, or empty.
+	rejection string
+}
+
+func routeParts(h *layer7.Host) (parts []*routePart) {
+	for _, rule := range h.Rules {
+		ref := lb.ObjectRef{Kind: lb.KindRoute, Namespace: string(rule.Tenant), Name: rule.Route}
+		if len(parts) == 0 || parts[len(parts)-1].route != ref {
+			parts = append(parts, &routePart{route: ref})
+		}
+		part := parts[len(parts)-1]
+		part.encoded = append(part.encoded, encode(&routev3.VirtualHost{Routes: ruleRoutes(h, rule)})...)
+	}
+	return parts
+}
+
+// ruleRoutes translates a rule. Never put a tenant's string into a field that Envoy formats, such as a
+// header value: %ENVIRONMENT(NAME)% would reveal Envoy's environment.
+func ruleRoutes(h *layer7.Host, rule *lb.Rule) []*routev3.Route {
+	route := &routev3.Route{
+		Name:                 string(rule.Tenant) + "/" + rule.Route,
+		Match:                routeMatch(h, rule),
+		TypedPerFilterConfig: filterConfigs(rule),
+	}
+	switch {
+	case rule.RedirectToHTTPS:
+		return redirects(h, route)
+	case rule.Backend == lb.BackendID{}:
+		route.Action = &routev3.Route_DirectResponse{DirectResponse: &routev3.DirectResponseAction{Status: http.StatusServiceUnavailable}}
+	default:
+		action := &routev3.RouteAction{
+			ClusterSpecifier: &routev3.RouteAction_Cluster{Cluster: backendUse{id: rule.Backend}.clusterName()},
+			Timeout:          durationpb.New(0),
+			RegexRewrite:     rewrite(rule),
+		}
+		if rule.IdleTimeout > 0 {
+			action.IdleTimeout = durationpb.New(rule.IdleTimeout)
+		}
+		route.Action = &routev3.Route_Route{Route: action}
+	}
+	return []*routev3.Route{route}
+}
+
+func routeMatch(h *layer7.Host, rule *lb.Rule) *routev3.RouteMatch {
+	match := &routev3.RouteMatch{Headers: oneLabel(h)}
+	switch {
+	case rule.PathType == lb.PathExact:
+		match.PathSpecifier = &routev3.RouteMatch_Path{Path: rule.Path}
+	case rule.PathType == lb.PathRegex:
+		match.PathSpecifier = &routev3.RouteMatch_SafeRegex{SafeRegex: &matcherv3.RegexMatcher{Regex: rule.Path}}
+	case rule.Path == "/":
+		match.PathSpecifier = &routev3.RouteMatch_Prefix{Prefix: "/"}
+	default:
+		match.PathSpecifier = &routev3.RouteMatch_PathSeparatedPrefix{PathSeparatedPrefix: rule.Path}
+	}
+	for _, header := range rule.Headers {
+		value := exactMatcher(header.Value)
+		if header.Regex {
+			value = regexMatcher(header.Value)
+		}
+		match.Headers = append(match.Headers, headerMatcher(header.Name, value))
+	}
+	if rule.Percent > 0 {
+		match.RuntimeFraction = &corev3.RuntimeFractionalPercent{DefaultValue: &typev3.FractionalPercent{Numerator: uint32(rule.Percent)}}
+	}
+	return match
+}
+
+func exactMatcher(value string) *matcherv3.StringMatcher {
+	return &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_Exact{Exact: value}}
+}
+
+func regexMatcher(regex string) *matcherv3.StringMatcher {
+	return &matcherv3.StringMatcher{MatchPattern: &matcherv3.StringMatcher_SafeRegex{SafeRegex: &matcherv3.RegexMatcher{Regex: regex}}}
+}
+
+func headerMatcher(name string, value *matcherv3.StringMatcher) *routev3.HeaderMatcher {
+	return &routev3.HeaderMatcher{Name: name, HeaderMatchSpecifier: &routev3.HeaderMatcher_StringMatch{StringMatch: value}}
+}
+
+// redirects completes route with a redirect. Envoy can drop a port only by replacing the whole host, so
+// without an exact name it replaces the port with 443.
+func redirects(h *layer7.Host, route *routev3.Route) []*routev3.Route {
+	action := &routev3.RedirectAction{
+		SchemeRewriteSpecifier: &routev3.RedirectAction_HttpsRedirect{HttpsRedirect: true},
+		ResponseCode:           routev3.RedirectAction_PERMANENT_REDIRECT,
+	}
+	route.Action = &routev3.Route_Redirect{Redirect: action}
+	if h.Name != "" && !isWildcard(h) {
+		action.HostRedirect = h.Name
+		return []*routev3.Route{route}
+	}
+	withPort := proto.CloneOf(route)
+	withPort.Match.Headers = append(withPort.Match.Headers, headerMatcher(":authority", regexMatcher(`.*:\d+`)))
+	withPort.GetRedirect().PortRedirect = 443
+	return []*routev3.Route{withPort, route}
+}
+
+func rewrite(rule *lb.Rule) *matcherv3.RegexMatchAndSubstitute {
+	if rule.RewritePath == "" {
+		return nil
+	}
+	pattern := ".*"
+	replacements := []string{`\`, `\\`, " ", "%20", "#", "%23"}
+	if rule.PathType == lb.PathRegex {
+		pattern = rule.Path
+		groups := 0
+		if re, err := regexp.Compile(pattern); err == nil {
+			groups = re.NumSubexp()
+		}
+		for i := 1; i <= 9; i++ {
+			// RE2 abandons a substitution that refers to a missing group.
+			group := ""
+			if i <= groups {
+				group = `\` + strconv.Itoa(i)
+			}
+			replacements = append(replacements, "$"+strconv.Itoa(i), group)
+		}
+	}
+	return &matcherv3.RegexMatchAndSubstitute{
+		Pattern:      &matcherv3.RegexMatcher{Regex: "^(?:" + pattern + ")$"},
+		Substitution: strings.NewReplacer(replacements...).Replace(rule.RewritePath),
+	}
+}
+
+func filterConfigs(rule *lb.Rule) map[string]*anypb.Any {
+	configs := map[string]*anypb.Any{}
+	if len(rule.Sources) > 0 {
+		configs[ruleSourcesFilter] = sourcesConfig(rule.Sources)
+	}
+	if rule.CORS != nil {
+		configs[corsFilter] = pack(corsPolicy(rule.CORS))
+	}
+	if rule.MaxBodyBytes > 0 {
+		// Unlike the buffer filter, this one streams the body, so a large limit costs no memory.
+		limit := &bodylimitv3.BodySizeLimit{MaxRequestBytes: wrapperspb.UInt64(uint64(rule.MaxBodyBytes))}
+		configs[bodyLimitFilter] = pack(&filterchainv3.FilterChainConfigPerRoute{FilterChain: &filterchainv3.FilterChain{
+			Filters: []*corev3.TypedExtensionConfig{{Name: "limit", TypedConfig: pack(limit)}},
+		}})
+	}
+	return configs
+}
+
+func sourcesConfig(sources []netip.Prefix) *anypb.Any {
+	return pack(&httprbacv3.RBACPerRoute{Rbac: &httprbacv3.RBAC{Rules: allowOnly(sources)}})
+}
+
+func allowOnly(sources []netip.Prefix) *rbacv3.RBAC {
+	policy := &rbacv3.Policy{Permissions: []*rbacv3.Permission{{Rule: &rbacv3.Permission_Any{Any: true}}}}
+	for _, p := range sources {
+		policy.Principals = append(policy.Principals, &rbacv3.Principal{Identifier: &rbacv3.Principal_DirectRemoteIp{
+			DirectRemoteIp: &corev3.CidrRange{AddressPrefix: p.Addr().String(), PrefixLen: wrapperspb.UInt32(uint32(p.Bits()))},
+		}})
+	}
+	return &rbacv3.RBAC{Action: rbacv3.RBAC_ALLOW, Policies: map[string]*rbacv3.Policy{"sources": policy}}
+}
+
+func corsPolicy(c *lb.CORS) *corsv3.CorsPolicy {
+	policy := &corsv3.CorsPolicy{
+		AllowMethods: c.AllowMethods, AllowHeaders: c.AllowHeaders, ExposeHeaders: c.ExposeHeaders,
+		AllowCredentials: wrapperspb.Bool(c.AllowCredentials),
+	}
+	if c.MaxAge > 0 {
+		policy.MaxAge = strconv.Itoa(int(c.MaxAge.Seconds()))
+	}
+	if slices.Contains(c.AllowOrigins, "*") {
+		policy.AllowOriginStringMatch = []*matcherv3.StringMatcher{regexMatcher(".*")}
+		return policy
+	}
+	for _, origin := range c.AllowOrigins {
+		matcher := exactMatcher(origin)
+		if before, after, ok := strings.Cut(origin, "*"); ok {
+			matcher = regexMatcher(regexp.QuoteMeta(before) + `[A-Za-z0-9-]+` + regexp.QuoteMeta(after))
+		}
+		policy.AllowOriginStringMatch = append(policy.AllowOriginStringMatch, matcher)
+	}
+	return policy
+}

@@ -1,0 +1,217 @@
+package envoy
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"maps"
+	"slices"
+	"strconv"
+
+	discoveryv3 "github.com/envoyproxy/go-control-plane/envoy/service/discovery/v3"
+	"google.golang.org/protobuf/types/known/anypb"
+)
+
+const (
+	clusterType  = "type.googleapis.com/envoy.config.cluster.v3.Cluster"
+	endpointType = "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment"
+	secretType   = "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret"
+	routeType    = "type.googleapis.com/envoy.config.route.v3.RouteConfiguration"
+	listenerType = "type.googleapis.com/envoy.config.listener.v3.Listener"
+)
+
+type resource = discoveryv3.Resource
+
+// newResource derives the version from the content, so that a restarted proxy resends nothing.
+func newResource(typeURL, name string, encoded []byte) *resource {
+	sum := sha256.Sum256(encoded)
+	return &resource{Name: name, Version: hex.EncodeToString(sum[:12]), Resource: &anypb.Any{TypeUrl: typeURL, Value: encoded}}
+}
+
+// stream is the protocol state of one delta xDS stream. Only one goroutine may use it.
+type stream struct {
+	grpc     discoveryv3.AggregatedDiscoveryService_DeltaAggregatedResourcesServer
+	requests chan *discoveryv3.DeltaDiscoveryRequest
+
+	clusters, endpoints, secrets, routes, listeners *collection
+
+	nonce int
+	// unanswered holds the resources of each response that Envoy has yet to answer, by nonce.
+	unanswered map[string][]*resource
+}
+
+// collection is the state of one type of resource.
+type collection struct {
+	typeURL string
+	// wildcard is true if Envoy receives all resources instead of subscribing to names.
+	wildcard bool
+	// batch is true if tenants cannot make a resource invalid. Otherwise each one gets a response of its
+	// own, because Envoy rejects a response as a whole.
+	batch bool
+	// requested and answered are true after the first request and the first response.
+	requested, answered bool
+	subscribed          map[string]bool
+	offered             map[string]*resource
+	// held maps the resources that Envoy may have to their versions, or to "" if those are unknown.
+	held map[string]string
+	// rejected holds Envoy's error for each resource whose last update failed.
+	rejected map[string]string
+}
+
+func newStream(grpc discoveryv3.AggregatedDiscoveryService_DeltaAggregatedResourcesServer) *stream {
+	s := &stream{
+		grpc:       grpc,
+		requests:   make(chan *discoveryv3.DeltaDiscoveryRequest),
+		unanswered: map[string][]*resource{},
+		clusters:   &collection{typeURL: clusterType, wildcard: true, batch: true},
+		endpoints:  &collection{typeURL: endpointType, batch: true},
+		secrets:    &collection{typeURL: secretType},
+		routes:     &collection{typeURL: routeType},
+		listeners:  &collection{typeURL: listenerType, wildcard: true},
+	}
+	for _, c := range s.collections() {
+		c.subscribed, c.offered, c.held, c.rejected = map[string]bool{}, map[string]*resource{}, map[string]string{}, map[string]string{}
+	}
+	go func() {
+		defer close(s.requests)
+		for {
+			request, err := grpc.Recv()
+			if err != nil {
+				return
+			}
+			select {
+			case s.requests <- request:
+			case <-grpc.Context().Done():
+				return
+			}
+		}
+	}()
+	return s
+}
+
+func (s *stream) collections() []*collection {
+	return []*collection{s.clusters, s.endpoints, s.secrets, s.routes, s.listeners}
+}
+
+// serveUntil handles requests until wake is signaled.
+func (s *stream) serveUntil(ctx context.Context, wake <-chan struct{}) error {
+	for {
+		if woken, err := s.step(ctx, wake); woken || err != nil {
+			return err
+		}
+	}
+}
+
+// settle handles requests until Envoy has answered all responses and the conditions hold.
+func (s *stream) settle(ctx context.Context, conditions ...func() bool) error {
+	for len(s.unanswered) > 0 || slices.ContainsFunc(conditions, func(holds func() bool) bool { return !holds() }) {
+		if _, err := s.step(ctx, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *stream) step(ctx context.Context, wake <-chan struct{}) (woken bool, err error) {
+	select {
+	case request, ok := <-s.requests:
+		if !ok {
+			return false, context.Canceled
+		}
+		for _, c := range s.collections() {
+			if c.typeURL == request.TypeUrl {
+				s.handle(c, request)
+			}
+		}
+		return false, nil
+	case <-wake:
+		return true, nil
+	case <-ctx.Done():
+		return false, ctx.Err()
+	}
+}
+
+func (s *stream) handle(c *collection, request *discoveryv3.DeltaDiscoveryRequest) {
+	for _, r := range s.unanswered[request.ResponseNonce] {
+		if request.ErrorDetail == nil {
+			delete(c.rejected, r.Name)
+		} else {
+			c.rejected[r.Name], c.held[r.Name] = request.ErrorDetail.Message, ""
+		}
+	}
+	delete(s.unanswered, request.ResponseNonce)
+
+	for _, name := range request.ResourceNamesUnsubscribe {
+		delete(c.subscribed, name)
+		delete(c.held, name)
+	}
+	var wanted []*resource
+	for _, name := range request.ResourceNamesSubscribe {
+		c.subscribed[name] = true
+		delete(c.held, name)
+		if r := c.offered[name]; r != nil {
+			wanted = append(wanted, r)
+		}
+	}
+	maps.Copy(c.held, request.InitialResourceVersions)
+	c.requested = true
+	s.offer(c, wanted...)
+}
+
+// offer sends the resources that Envoy wants and does not have, and returns them. It keeps all
+// resources for later subscriptions.
+func (s *stream) offer(c *collection, resources ...*resource) (sent []*resource) {
+	for _, r := range resources {
+		c.offered[r.Name] = r
+		if (c.wildcard || c.subscribed[r.Name]) && c.held[r.Name] != r.Version {
+			c.held[r.Name] = r.Version
+			sent = append(sent, r)
+		}
+	}
+	size := 1
+	if c.batch {
+		size = max(len(sent), 1)
+	}
+	for chunk := range slices.Chunk(sent, size) {
+		s.send(c, chunk, nil)
+	}
+	return sent
+}
+
+// retain withdraws all resources except keep. Envoy itself unsubscribes from those that it requests by
+// name, once nothing refers to them.
+func (s *stream) retain(c *collection, keep []*resource) (removed []string) {
+	c.offered = make(map[string]*resource, len(keep))
+	for _, r := range keep {
+		c.offered[r.Name] = r
+	}
+	maps.DeleteFunc(c.rejected, func(name, _ string) bool { return c.offered[name] == nil })
+	if !c.wildcard {
+		return nil
+	}
+	for name := range c.held {
+		if c.offered[name] == nil {
+			delete(c.held, name)
+			removed = append(removed, name)
+		}
+	}
+	if len(removed) > 0 {
+		s.send(c, nil, removed)
+	}
+	return removed
+}
+
+// greet sends an empty response if there has been none. A starting Envoy waits for the first one.
+func (s *stream) greet(c *collection) {
+	if !c.answered {
+		s.send(c, nil, nil)
+	}
+}
+
+func (s *stream) send(c *collection, resources []*resource, removed []string) {
+	s.nonce++
+	nonce := strconv.Itoa(s.nonce)
+	s.unanswered[nonce], c.answered = resources, true
+	// An error also ends Recv, which step reports.
+	_ = s.grpc.Send(&discoveryv3.DeltaDiscoveryResponse{TypeUrl: c.typeURL, Nonce: nonce, Resources: resources, RemovedResources: removed})
+}

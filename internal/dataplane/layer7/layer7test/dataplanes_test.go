@@ -1,0 +1,223 @@
+//go:build e2e
+
+package layer7test
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
+	"fairlead.dev/fairlead/internal/dataplane/layer7/builtin"
+	"fairlead.dev/fairlead/internal/dataplane/layer7/envoy"
+	"fairlead.dev/fairlead/internal/dataplane/layer7/nginx"
+)
+
+var update = flag.Bool("update", false, "regenerate the feature table")
+
+const (
+	pagePath = "../../../../docs/reference/http-data-planes.md"
+	// secret is in the environment of the data planes, and must never reach a client or backend.
+	secretName, secret = "FAIRLEAD_TEST_SECRET", "swordfish"
+)
+
+// dataplane is a running Server. To test another one, add its constructor to TestHTTPDataplanes.
+type dataplane struct {
+	layer7.Server
+	name string
+	// metrics is nil if the Server exports none.
+	metrics *prometheus.Registry
+	// accessLog is the path of the access log.
+	accessLog string
+	// crash kills the external process, if there is one. recover does what a supervisor would do.
+	crash, recover func()
+	// restart replaces the Server while its process keeps running. It is nil if the Server owns that.
+	restart func()
+}
+
+func TestHTTPDataplanes(t *testing.T) {
+	t.Setenv(secretName, secret)
+	var addresses atomic.Uint32
+	dataplanes := []*dataplane{startBuiltin(t), startEnvoy(t), startNginx(t)}
+	for _, d := range dataplanes {
+		t.Run(d.name, func(t *testing.T) {
+			t.Parallel()
+			for _, s := range scenarios() {
+				if s.appliesTo(d) {
+					t.Run(s.name, func(t *testing.T) { s.run(newEnv(t, d, addresses.Add(1))) })
+				}
+			}
+		})
+	}
+	t.Run("page", func(t *testing.T) { checkPage(t, dataplanes) })
+}
+
+func logger(t *testing.T) *slog.Logger {
+	return slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
+}
+
+// newDataplane also returns a directory whose path is short enough for unix sockets.
+func newDataplane(t *testing.T, name string) (d *dataplane, dir string, accessLog *os.File) {
+	dir, err := os.MkdirTemp("", name)
+	check(t, err)
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	accessLog, err = os.OpenFile(filepath.Join(dir, "access.log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	check(t, err)
+	d = &dataplane{name: name, accessLog: accessLog.Name()}
+	t.Cleanup(func() {
+		defer accessLog.Close()
+		if d.Server != nil {
+			ctx, cancel := context.WithTimeout(context.Background(), timeout)
+			defer cancel()
+			check(t, d.Close(ctx))
+		}
+	})
+	return d, dir, accessLog
+}
+
+func startBuiltin(t *testing.T) *dataplane {
+	d, _, accessLog := newDataplane(t, "builtin")
+	d.metrics = prometheus.NewRegistry()
+	server, err := builtin.New(builtin.Options{Logger: logger(t), Registerer: d.metrics, AccessLog: accessLog})
+	check(t, err)
+	d.Server = server
+	return d
+}
+
+func startEnvoy(t *testing.T) *dataplane {
+	d, dir, accessLog := newDataplane(t, "envoy")
+	d.restart = func() {
+		if d.Server != nil {
+			check(t, d.Close(t.Context()))
+		}
+		d.metrics = prometheus.NewRegistry()
+		server, err := envoy.New(envoy.Options{Logger: logger(t), Registerer: d.metrics, SocketDir: dir})
+		check(t, err)
+		d.Server = server
+	}
+	d.restart()
+
+	binary, bootstrap := program(t, "make envoy", "../../../../bin/envoy", "envoy"), filepath.Join(dir, "envoy.json")
+	check(t, os.WriteFile(bootstrap, envoy.Bootstrap(dir), 0o600))
+	var command *exec.Cmd
+	d.recover = func() {
+		command = exec.Command(binary, "--config-path", bootstrap, "--disable-hot-restart", "--concurrency", "2",
+			"--log-level", "error", "--file-flush-interval-msec", "50")
+		command.Stdout, command.Stderr = accessLog, t.Output()
+		command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+		check(t, command.Start())
+	}
+	d.crash = func() {
+		_ = command.Process.Kill()
+		_ = command.Wait()
+	}
+	d.recover()
+	t.Cleanup(d.crash)
+	return d
+}
+
+func startNginx(t *testing.T) *dataplane {
+	d, dir, accessLog := newDataplane(t, "nginx")
+	binary := program(t, "hack/deps.sh nginx", "nginx", "/usr/sbin/nginx")
+	server, err := nginx.New(nginx.Options{Logger: logger(t), Dir: dir, Binary: binary, AccessLog: accessLog})
+	check(t, err)
+	d.Server, d.recover = server, func() {}
+	d.crash = func() {
+		paths, _ := filepath.Glob(filepath.Join(dir, "*", "nginx.pid"))
+		for _, path := range paths {
+			text, err := os.ReadFile(path)
+			check(t, err)
+			var pid int
+			_, err = fmt.Sscan(string(text), &pid)
+			check(t, err)
+			check(t, syscall.Kill(pid, syscall.SIGKILL))
+		}
+	}
+	return d
+}
+
+func program(t *testing.T, install string, candidates ...string) string {
+	for _, name := range candidates {
+		if path, err := exec.LookPath(name); err == nil {
+			return path
+		}
+	}
+	t.Fatalf("found none of %q; run: %s", candidates, install)
+	return ""
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// timeout is generous, because only a failing test reaches it.
+const timeout = time.Minute
+
+const pageHeader = `# HTTP data planes
+
+<!-- Generated by internal/dataplane/layer7/layer7test. DO NOT EDIT. -->
+
+An HTTP data plane serves the HTTP and HTTPS ports of a proxy. Each row below is a conformance test
+that runs against the real program.
+
+If a route needs a feature that the data plane lacks, the proxy rejects that route with the reason
+NotSupported. Other routes are unaffected.
+
+`
+
+const pageFooter = `
+## Differences
+
+| Topic | builtin | envoy | nginx |
+| --- | --- | --- | --- |
+| Process | part of the proxy | sidecar or systemd unit | child of the proxy |
+| Version | | 1.40 or later | 1.20 or later |
+| Effect of a change | in place | in place | reload, also for endpoints |
+| WebSockets after a change | stay open | stay open, unless their port or TLS host is removed or gets another Secret | close after 10 minutes |
+| Idle WebSockets | stay open | close after the timeout | close after the timeout |
+| Status if no endpoint accepts the connection | 502 | 503 | 502 |
+| ` + "`%2F`" + ` when matching a path | a slash | not a slash | a slash |
+| Weak keys, such as RSA with 1024 bits | accepted | rejected | depends on OpenSSL |
+`
+
+func checkPage(t *testing.T, dataplanes []*dataplane) {
+	var page strings.Builder
+	page.WriteString(pageHeader + "| Behavior |")
+	for _, d := range dataplanes {
+		fmt.Fprintf(&page, " %s |", d.name)
+	}
+	page.WriteString("\n" + strings.Repeat("| --- ", len(dataplanes)+1) + "|\n")
+	var tested layer7.Features
+	for _, s := range scenarios() {
+		tested |= s.features
+		fmt.Fprintf(&page, "| %s |", s.behavior)
+		for _, d := range dataplanes {
+			page.WriteString(map[bool]string{true: " yes |", false: " no |"}[s.appliesTo(d)])
+		}
+		page.WriteString("\n")
+	}
+	page.WriteString(pageFooter)
+	if tested != layer7.AllFeatures {
+		t.Errorf("no scenario tests the features %b", layer7.AllFeatures&^tested)
+	}
+	if *update {
+		check(t, os.WriteFile(pagePath, []byte(page.String()), 0o644))
+	}
+	if current, _ := os.ReadFile(pagePath); string(current) != page.String() {
+		t.Errorf("%s is out of date; regenerate it with: go test -tags e2e ./internal/dataplane/layer7/layer7test -update", pagePath)
+	}
+}

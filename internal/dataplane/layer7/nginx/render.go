@@ -1,0 +1,319 @@
+package nginx
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// maxPattern is below the size of the buffer in which nginx parses a directive.
+const maxPattern = 4000
+
+// Old workers serve their WebSockets until worker_shutdown_timeout. Without buffering, workers need no
+// access to the directory.
+const preamble = `daemon off;
+pid nginx.pid;
+error_log stderr crit;
+pcre_jit on;
+worker_processes %d;
+worker_rlimit_nofile %d;
+worker_shutdown_timeout 10m;
+events { worker_connections 16384; }
+http {
+log_format json escape=json '{"time":"$time_iso8601","client":"$remote_addr","method":"$request_method",'
+  '"host":"$http_host","path":"$uri","status":$status,"duration_s":$request_time,"endpoint":"$upstream_addr"}';
+server_tokens off;
+server_names_hash_bucket_size 512;
+server_names_hash_max_size 65536;
+map_hash_bucket_size 512;
+map_hash_max_size 65536;
+variables_hash_bucket_size 512;
+variables_hash_max_size 65536;
+client_body_temp_path temp;
+proxy_temp_path temp;
+fastcgi_temp_path temp;
+uwsgi_temp_path temp;
+scgi_temp_path temp;
+client_header_timeout 30s;
+client_max_body_size 0;
+large_client_header_buffers 4 16k;
+underscores_in_headers on;
+keepalive_timeout 5m;
+keepalive_requests 100000;
+ssl_protocols TLSv1.2 TLSv1.3;
+ssl_session_tickets off;
+limit_conn_zone $backend zone=backends:4m;
+map $http_upgrade $websocket { default ""; websocket websocket; }
+map $websocket $upgrade { default ""; websocket upgrade; }
+map "" $backend { default ""; }
+proxy_http_version 1.1;
+proxy_buffering off;
+proxy_request_buffering off;
+proxy_buffer_size 16k;
+proxy_busy_buffers_size 16k;
+proxy_redirect off;
+proxy_next_upstream error timeout;
+proxy_next_upstream_tries 3;
+proxy_ssl_protocols TLSv1.2 TLSv1.3;
+proxy_ignore_headers X-Accel-Redirect X-Accel-Buffering X-Accel-Limit-Rate X-Accel-Charset;
+proxy_pass_header Server;
+proxy_set_header Host $http_host;
+proxy_set_header Upgrade $websocket;
+proxy_set_header Connection $upgrade;
+proxy_set_header Forwarded "";
+proxy_set_header X-Forwarded-For $remote_addr;
+proxy_set_header X-Forwarded-Proto $scheme;
+proxy_set_header X-Forwarded-Host $http_host;
+`
+
+// nginx matches the normalized path but forwards the original. This forwards the normalized one if they
+// might lead to different places. It is conditional, because it also decodes %2F.
+const forwardNormalized = `if ($request_uri ~* "^[^?]*(//|(/|%2f)(\.|%2e))") { rewrite ^ $uri break; }`
+
+// renderer writes a configuration. Strings from tenants enter it only through quote or hash, or as
+// hostnames that have been checked.
+type renderer struct {
+	*file
+	config  *layer7.Config
+	omitted map[hostVersion]string
+	out     bytes.Buffer
+	// definitions holds the blocks that servers refer to, by name.
+	definitions map[string]string
+	reported    map[lb.ObjectRef]bool
+}
+
+// render returns the configuration for c. Omitted hosts keep their name, but serve nothing.
+func (s *Server) render(c *layer7.Config, omitted map[hostVersion]string) *file {
+	r := &renderer{
+		file:   &file{keys: map[string][]byte{}, addresses: map[netip.AddrPort]bool{}},
+		config: c, omitted: omitted, definitions: map[string]string{}, reported: map[lb.ObjectRef]bool{},
+	}
+	for _, l := range c.Listeners {
+		r.listener(l)
+	}
+	text := fmt.Appendf(nil, preamble, s.workers, s.openFiles)
+	if s.options.AccessLog != nil {
+		text = append(text, "access_log /dev/stdout json;\n"...)
+	} else {
+		text = append(text, "access_log off;\n"...)
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.definitions)) {
+		text = append(text, r.definitions[name]...)
+	}
+	text = append(text, r.out.Bytes()...)
+	r.version = hash(text)
+	// A worker closes its sockets in this order, so this one must be last.
+	r.text = fmt.Appendf(text, "server { listen unix:%s; access_log off; return 204; }\n}\n", s.path(r.socket()))
+	return r.file
+}
+
+func hash(b []byte) string { return fmt.Sprintf("%.10x", sha256.Sum256(b)) }
+
+func isAlphanumeric(c byte) bool {
+	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
+}
+
+// quote returns a regular expression for s that has no character with a meaning to nginx's parser.
+func quote(s string) string {
+	var b strings.Builder
+	for _, c := range []byte(s) {
+		if isAlphanumeric(c) || c == '/' || c == '-' || c == '_' {
+			b.WriteByte(c)
+		} else {
+			fmt.Fprintf(&b, `\x%02x`, c)
+		}
+	}
+	return b.String()
+}
+
+func isHostname(name string) bool {
+	name = strings.TrimPrefix(name, "*.")
+	return len(name) <= 253 && !slices.ContainsFunc(strings.Split(name, "."), func(label string) bool {
+		return label == "" || slices.ContainsFunc([]byte(label), func(c byte) bool { return !isAlphanumeric(c) && c != '-' })
+	})
+}
+
+// namePattern returns a key of a map or a server name. nginx's own wildcards match any number of labels.
+func namePattern(prefix, name string) string {
+	if suffix, ok := strings.CutPrefix(name, "*"); ok {
+		return `"~(?i)^` + prefix + `[^.]+` + quote(suffix) + `\z"`
+	}
+	return `"` + prefix + name + `"`
+}
+
+func (r *renderer) line(format string, args ...any) { fmt.Fprintf(&r.out, format+"\n", args...) }
+
+func (r *renderer) reject(rule *lb.Rule, h *layer7.Host, cause string) {
+	ref := lb.ObjectRef{Kind: lb.KindRoute, Namespace: string(rule.Tenant), Name: rule.Route}
+	if ref.Name != "" && !r.reported[ref] {
+		r.reported[ref] = true
+		r.problems = append(r.problems, lb.Problem{Object: ref, Reason: "Invalid", Message: fmt.Sprintf("host %q is not served: %s", h.Name, cause)})
+	}
+}
+
+func (r *renderer) listener(l *layer7.Listener) {
+	r.addresses[l.Bind] = true
+	var hosts []*layer7.Host
+	for _, h := range l.Hosts {
+		if h.Name == "" || isHostname(h.Name) {
+			hosts = append(hosts, h)
+			continue
+		}
+		for _, rule := range h.Rules {
+			r.reject(rule, h, "it is not a valid hostname")
+		}
+	}
+	if len(hosts) == 0 || hosts[0].Name != "" {
+		hosts = slices.Insert(hosts, 0, &layer7.Host{})
+	}
+	// This variable is the index of the host that the server name selects. The colon keeps hostnames
+	// apart from keywords such as "default".
+	selected := "sni_" + hash([]byte(l.Bind.String()))
+	if l.TLS {
+		r.line(`map ":$ssl_server_name" $%s {`+"\ndefault 0;", selected)
+		for i, h := range hosts[1:] {
+			r.line("%s %d;", namePattern(":", h.Name), i+1)
+		}
+		r.line("}")
+	}
+	for i, h := range hosts {
+		r.line("server {")
+		options := ""
+		if l.TLS {
+			options = " ssl http2"
+		}
+		if i == 0 {
+			// No valid hostname can conflict with this name.
+			r.line("listen %s%s default_server reuseport backlog=4096;\nserver_name _;", l.Bind, options)
+		} else {
+			r.line("listen %s%s;\nserver_name %s;", l.Bind, options, namePattern("", h.Name))
+		}
+		r.allowOnly(l.Sources)
+		certificate := r.config.Certificates[h.Certificate]
+		cause, omitted := r.omitted[hostVersion{h, certificate}]
+		if l.TLS {
+			r.line("if ($%s != %d) { return 421; }", selected, i)
+			if certificate == nil || omitted {
+				r.line("ssl_reject_handshake on;")
+			} else {
+				r.certificate(certificate)
+			}
+		}
+		if omitted {
+			for _, rule := range h.Rules {
+				r.reject(rule, h, cause)
+			}
+		} else {
+			r.rules(h)
+		}
+		r.line("location / { return 404; }\n}")
+	}
+}
+
+func (r *renderer) certificate(c *layer7.Certificate) {
+	content := slices.Concat(c.ChainPEM, []byte("\n"), c.KeyPEM)
+	name := hash(content) + ".pem"
+	r.keys[name] = content
+	r.line("ssl_certificate %s;\nssl_certificate_key %[1]s;", name)
+}
+
+// allowOnly does not use "allow" and "deny", because nginx evaluates those after redirects.
+func (r *renderer) allowOnly(sources []netip.Prefix) {
+	if len(sources) == 0 {
+		return
+	}
+	var ranges []byte
+	for _, p := range sources {
+		ranges = fmt.Appendf(ranges, "%s 1;\n", p.Masked())
+	}
+	name := "allowed_" + hash(ranges)
+	r.definitions[name] = fmt.Sprintf("geo $%s {\ndefault 0;\n%s}\n", name, ranges)
+	r.line("if ($%s = 0) { return 403; }", name)
+}
+
+// rules writes regular expressions, which are the only locations that nginx tries in order.
+func (r *renderer) rules(h *layer7.Host) {
+	invalid := map[string]bool{}
+	for _, rule := range h.Rules {
+		if len(pathPattern(rule)) > maxPattern {
+			invalid[rule.Route] = true
+			r.reject(rule, h, "a path is too long for nginx; shorten it")
+		}
+	}
+	r.line("%s", forwardNormalized)
+	for _, rule := range h.Rules {
+		if invalid[rule.Route] {
+			continue
+		}
+		r.line(`location ~ "%s" {`, pathPattern(rule))
+		r.allowOnly(rule.Sources)
+		switch b := r.config.Backends[rule.Backend]; {
+		case rule.RedirectToHTTPS:
+			r.line("return 308 https://$host$request_uri;")
+		case b == nil || len(b.Endpoints) == 0:
+			r.line("return 503;")
+		default:
+			r.forward(rule, b)
+		}
+		r.line("}")
+	}
+}
+
+func pathPattern(rule *lb.Rule) string {
+	// nginx matches the decoded path.
+	path, err := url.PathUnescape(rule.Path)
+	if err != nil {
+		path = rule.Path
+	}
+	switch {
+	case rule.PathType == lb.PathExact:
+		return "^" + quote(path) + `\z`
+	case path == "/":
+		return "^/"
+	}
+	return "^" + quote(path) + `(?:/|\z)`
+}
+
+func (r *renderer) forward(rule *lb.Rule, b *layer7.Backend) {
+	name := "backend_" + hash(fmt.Appendf(nil, "%q %q", rule.Backend.Tenant, rule.Backend.Pool))
+	if r.definitions[name] == "" {
+		r.definitions[name] = upstream(name, b)
+	}
+	if b.MaxRequests > 0 {
+		r.line("set $backend %s;\nlimit_conn backends %d;", name, min(b.MaxRequests, 65535))
+	}
+	if rule.MaxBodyBytes > 0 {
+		r.line("client_max_body_size %d;", rule.MaxBodyBytes)
+	}
+	idle := cmp.Or(rule.IdleTimeout, lb.DefaultRequestIdleTimeout).Milliseconds()
+	r.line("proxy_read_timeout %dms;\nproxy_send_timeout %[1]dms;\nclient_body_timeout %[1]dms;\nsend_timeout %[1]dms;", idle)
+	r.line("proxy_connect_timeout %dms;", cmp.Or(b.ConnectTimeout, 5*time.Second).Milliseconds())
+	scheme := "http"
+	if b.TLS {
+		scheme = "https"
+	}
+	r.line("proxy_pass %s://%s;", scheme, name)
+}
+
+func upstream(name string, b *layer7.Backend) string {
+	text := fmt.Appendf(nil, "upstream %s {\n", name)
+	for _, e := range b.Endpoints {
+		// The proxy's health checks decide which endpoints are listed.
+		text = fmt.Appendf(text, "server %s max_fails=0;\n", e)
+	}
+	if b.NodePort {
+		// nginx checks the age only after a request, and the connection can then be idle.
+		text = fmt.Appendf(text, "keepalive_time %dms;\nkeepalive_timeout %[1]dms;\n", (layer7.NodePortReuse / 2).Milliseconds())
+	}
+	return string(text) + "keepalive 64;\n}\n"
+}

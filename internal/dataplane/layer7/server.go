@@ -1,0 +1,139 @@
+package layer7
+
+import (
+	"context"
+	"crypto/tls"
+	"net/netip"
+	"time"
+
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// Server is an HTTP data plane, such as Envoy. It runs in the proxy's network namespace. Its methods
+// are called from one goroutine.
+//
+// A Server speaks HTTP/1.1, and HTTP/2 over TLS, and passes WebSockets through. It keeps the Host
+// header, replaces X-Forwarded-For, X-Forwarded-Proto and X-Forwarded-Host, and resolves "..", "."
+// and repeated slashes in the path before it matches rules.
+type Server interface {
+	// Features returns what the Server supports. A Config never needs anything else.
+	Features() Features
+
+	// Apply returns once new requests are routed according to c. Requests in progress continue, even
+	// on removed listeners and backends. c is immutable and shares the pointers of unchanged listeners,
+	// hosts, backends and certificates with the previous Config.
+	//
+	// Apply returns a problem for each listener (see Listener.Problem) or Route that is not served,
+	// including all listeners if an external process is not running. The caller retries later.
+	Apply(ctx context.Context, c *Config) []lb.Problem
+
+	// Changed is signaled when Apply would return other problems, for example because an external
+	// process has stopped. It may return nil.
+	Changed() <-chan struct{}
+
+	// Close stops serving and waits for requests in progress until ctx is done. A Server that does not
+	// own its process, such as Envoy's, leaves it serving.
+	Close(ctx context.Context) error
+}
+
+// Features is a set of optional capabilities of a Server.
+type Features uint
+
+const (
+	FeatureRegexPaths Features = 1 << iota
+	FeatureHeaderMatches
+	FeaturePercent
+	FeatureRewrite
+	FeatureBodyLimit
+	FeatureSourceRanges
+	FeatureCORS
+	FeatureIdleTimeout
+	FeatureHTTP2Backends
+	FeatureTLSBackends
+	FeaturePassthrough
+
+	AllFeatures Features = 1<<iota - 1
+)
+
+// Name describes a single feature to users.
+func (f Features) Name() string {
+	return map[Features]string{
+		FeatureRegexPaths: "regular expressions", FeatureHeaderMatches: "header matches", FeaturePercent: "percentages",
+		FeatureRewrite: "path rewrites", FeatureBodyLimit: "body size limits", FeatureSourceRanges: "source ranges", FeatureCORS: "CORS",
+		FeatureIdleTimeout: "request timeouts", FeatureHTTP2Backends: "HTTP/2 and gRPC backends", FeatureTLSBackends: "TLS backends",
+		FeaturePassthrough: "TLS passthrough",
+	}[f]
+}
+
+// Config is the complete configuration of a Server. Every backend and certificate that it refers to
+// is present.
+type Config struct {
+	// Listeners is sorted by frontend.
+	Listeners    []*Listener
+	Backends     map[lb.BackendID]*Backend
+	Certificates map[CertificateID]*Certificate
+}
+
+// Listener is a port with mode HTTP or HTTPS.
+type Listener struct {
+	ID lb.FrontendID
+	// Bind is the local address to listen on. The host has that address.
+	Bind netip.AddrPort
+	TLS  bool
+	// Sources lists the allowed clients. Connections of others are closed or get status 403. If it is
+	// empty, all are allowed.
+	Sources []netip.Prefix
+	// Hosts is sorted by name. A request uses the host with its exact name, else the wildcard for its
+	// first label, else the host named "". It gets status 404 if there is no such host or no rule of
+	// that host matches. The port and the case of the Host header are ignored.
+	//
+	// With TLS, the server name (SNI) selects a host in the same way. The handshake fails if there is
+	// none. A request for a different host than the connection's gets status 421.
+	Hosts []*Host
+}
+
+// Problem returns the problem that reports that the listener is not served.
+func (l *Listener) Problem(reason, message string) lb.Problem {
+	return lb.Problem{
+		Object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(l.ID.Tenant), Name: l.ID.LoadBalancer, Port: l.ID.Port, Protocol: lb.TCP, Address: l.ID.Address},
+		Reason: reason, Message: message,
+	}
+}
+
+// Host holds the merged rules of a hostname. All of them belong to Tenant.
+type Host struct {
+	// Name is as in lb.VirtualHost.
+	Name   string
+	Tenant lb.TenantID
+	// On a TLS listener, at most one of these is set. With neither, the handshake fails.
+	Certificate CertificateID
+	Passthrough lb.BackendID
+	// Rules are in order, and the first match wins. On a TLS listener, none has RedirectToHTTPS.
+	Rules []*lb.Rule
+}
+
+// CertificateID identifies a certificate, and stays the same when the certificate is renewed.
+type CertificateID struct {
+	Tenant lb.TenantID
+	Name   string
+}
+
+// Certificate is a valid pair of a chain and an RSA or ECDSA key. Never log it, and write it only to
+// the directory that is meant for keys.
+type Certificate struct {
+	ChainPEM, KeyPEM []byte
+	Parsed           *tls.Certificate
+}
+
+// NodePortReuse is how long a connection to a backend with NodePort may start new requests.
+const NodePortReuse = 2 * time.Second
+
+// Backend is a set of equivalent endpoints. If connecting to one fails, a Server tries up to two
+// others. Without endpoints, requests get status 503.
+type Backend struct {
+	lb.Backend
+	// Endpoints is sorted. Idle connections to a removed endpoint must close within a few seconds.
+	Endpoints []netip.AddrPort
+	// MaxRequests limits the concurrent requests. Further ones get status 503.
+	MaxRequests int
+}

@@ -1,0 +1,154 @@
+package lb
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"time"
+)
+
+// KindRoute is the kind of a Problem that affects a Route.
+const KindRoute = "Route"
+
+// Mode is the application protocol of a Frontend. The zero value forwards connections unchanged.
+type Mode string
+
+const (
+	ModeHTTP  Mode = "HTTP"
+	ModeHTTPS Mode = "HTTPS"
+)
+
+// PathType selects how a Rule matches the request path, which excludes the query.
+type PathType string
+
+const (
+	PathExact PathType = "Exact"
+	// PathPrefix matches whole path elements. The path has no trailing slash, unless it is "/".
+	PathPrefix PathType = "Prefix"
+	// PathRegex matches the whole path with an RE2 expression.
+	PathRegex PathType = "RegularExpression"
+)
+
+// HeaderMatch matches the whole value of a request header. Name is in lower case.
+type HeaderMatch struct {
+	Name, Value string
+	Regex       bool
+}
+
+// CORS configures cross-origin requests. An origin is "*", or has at most one "*", which stands for
+// one DNS label. The other strings are header values.
+type CORS struct {
+	AllowOrigins                              []string
+	AllowMethods, AllowHeaders, ExposeHeaders string
+	AllowCredentials                          bool
+	MaxAge                                    time.Duration
+}
+
+// BackendID identifies a Backend. It is comparable.
+type BackendID struct {
+	Tenant TenantID
+	Pool   PoolID
+}
+
+// DefaultRequestIdleTimeout applies to a Rule without an IdleTimeout.
+const DefaultRequestIdleTimeout = time.Hour
+
+// Rule selects HTTP requests and says what to do with them. Its strings come from tenants. They are
+// printable ASCII, but can contain any character that is special in a configuration language.
+type Rule struct {
+	// Tenant and Route identify the Route that the rule belongs to.
+	Tenant TenantID
+	Route  string
+
+	PathType PathType
+	Path     string
+	Headers  []HeaderMatch
+	// Percent, unless it is 0, makes the rule match only this share of the requests.
+	Percent int
+	// Fallback is true for a default backend. Such a rule has the prefix "/", and comes last.
+	Fallback bool
+	// First puts the rule before all others of its host.
+	First bool
+
+	// Sources lists the allowed clients, in both IP families. Others get status 403. If it is empty,
+	// all are allowed.
+	Sources []netip.Prefix
+	// RedirectToHTTPS answers with status 308 and the same URL with the scheme https and no port.
+	RedirectToHTTPS bool
+	// Backend is the zero value if requests get status 503.
+	Backend BackendID
+	// RewritePath, if set, replaces the whole path. With PathRegex, $1 to $9 stand for groups.
+	RewritePath string
+	// IdleTimeout ends a request or WebSocket after this time without data.
+	IdleTimeout time.Duration
+	// MaxBodyBytes, unless it is 0, rejects larger requests with status 413.
+	MaxBodyBytes int64
+	CORS         *CORS
+}
+
+// Backend describes how to send HTTP requests to a Pool.
+type Backend struct {
+	// HTTP2 selects HTTP/2 with prior knowledge. TLS encrypts, without verifying the certificate.
+	HTTP2, TLS bool
+	// NodePort is true if the targets forward each connection to a Pod of their choice.
+	NodePort       bool
+	ConnectTimeout time.Duration
+}
+
+// VirtualHost is one Route's part of the configuration of a hostname.
+type VirtualHost struct {
+	// Name is a hostname in lower case, a wildcard for one label such as *.example.com, or "" for all
+	// other hostnames.
+	Name string
+	// Certificate is the name of one of the tenant's certificates, or "".
+	Certificate string
+	// Passthrough, if set, receives the TLS connections.
+	Passthrough PoolID
+	Rules       []*Rule
+}
+
+// Route attaches virtual hosts to the HTTP frontends of a LoadBalancer.
+type Route struct {
+	Name string
+	// Precedence breaks ties between Routes. The lowest value wins.
+	Precedence string
+	// Parent is the tenant of the LoadBalancer. The Route applies only if the frontend has its Class.
+	Parent              TenantID
+	LoadBalancer, Class string
+	Hosts               []VirtualHost
+	// Reserved lists hostnames of other tenants that the Route's wildcards must not match.
+	Reserved []string
+	// Backends describes the Pools that the Route uses. They are in its tenant's Snapshot.
+	Backends map[PoolID]Backend
+}
+
+// Denied returns a rule that matches the same requests as r and refuses them.
+func (r *Rule) Denied() *Rule {
+	return &Rule{Tenant: r.Tenant, Route: r.Route, PathType: r.PathType, Path: r.Path, Headers: r.Headers, Percent: r.Percent, Fallback: r.Fallback, First: r.First}
+}
+
+// Unmatchable returns the replacement for a rule whose match cannot be evaluated. It is nil unless r
+// restricts access. In that case it refuses all requests for the host, because another rule might
+// otherwise serve the restricted ones.
+func (r *Rule) Unmatchable() *Rule {
+	if len(r.Sources) == 0 && r.Backend != (BackendID{}) || len(r.Headers) > 0 || r.Percent > 0 {
+		return nil
+	}
+	return &Rule{Tenant: r.Tenant, Route: r.Route, PathType: PathPrefix, Path: "/", First: true}
+}
+
+// Subset returns n of the targets, chosen by rendezvous hashing with the given key. Removing a
+// target changes only the subsets that contain it. Subset reorders its argument.
+func Subset(targets []Target, key string, n int) []Target {
+	if len(targets) <= n {
+		return targets
+	}
+	seed := hashString(fnvOffset, key)
+	slices.SortFunc(targets, func(a, b Target) int { return cmp.Compare(hashAddr(seed, a.Address), hashAddr(seed, b.Address)) })
+	return targets[:n]
+}
+
+// Empty reports whether the Snapshot has nothing to serve or report.
+func (s *Snapshot) Empty() bool {
+	return len(s.Frontends)+len(s.HTTPFrontends)+len(s.Routes)+len(s.Problems)+len(s.Rejected) == 0
+}

@@ -1,0 +1,286 @@
+// Package route reports whether the proxies serve each Route.
+package route
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/ack"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/kube"
+	"fairlead.dev/fairlead/internal/kube/conditions"
+	"fairlead.dev/fairlead/internal/kube/setup"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/translate"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+// Name identifies the controller in logs, metrics and the --controllers flag.
+const Name = "route"
+
+// waitingDelay is how long a Route waits for proxies before its status says so. Proxies normally
+// answer sooner, which saves a write.
+const waitingDelay = 2 * time.Second
+
+// Reconciler writes the status of Routes.
+type Reconciler struct {
+	client   client.Client
+	tracker  *proxytracker.Tracker
+	versions *kube.Versions
+	queue    kube.Queue
+
+	mu sync.Mutex
+	// waiting holds the time since which each Route has waited for proxies.
+	waiting map[types.NamespacedName]time.Time
+}
+
+// New returns a Reconciler that is subscribed to proxy changes.
+func New(c client.Client, tracker *proxytracker.Tracker, versions *kube.Versions) *Reconciler {
+	r := &Reconciler{client: c, tracker: tracker, versions: versions, waiting: map[types.NamespacedName]time.Time{}}
+	tracker.Subscribe(func(c proxytracker.Change) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		for key := range r.waiting {
+			r.queue.Add(key.Namespace, key.Name)
+		}
+		for key := range c.Routes {
+			r.queue.Add(key.Namespace, key.Name)
+		}
+	})
+	return r
+}
+
+// SetupWithManager adds the controller and its watches to m.
+func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
+	routes := func(ctx context.Context, namespace string, match func(*v1alpha1.Route) bool) (out []reconcile.Request) {
+		list := &v1alpha1.RouteList{}
+		if err := m.Client.List(ctx, list, client.InNamespace(namespace), client.UnsafeDisableDeepCopy); err != nil {
+			m.Logger.Error("failed to list Routes", "err", err)
+		}
+		for x := range policy.Items(list.Items) {
+			if match(x) {
+				out = append(out, setup.Request(x.Namespace, x.Name))
+			}
+		}
+		return out
+	}
+	all := func(ctx context.Context, _ client.Object) []reconcile.Request {
+		return routes(ctx, "", func(*v1alpha1.Route) bool { return true })
+	}
+	return m.AddController(Name, r, 4,
+		m.Kind(&v1alpha1.Route{}, nil, setup.ContentChanged),
+		m.Kind(&v1alpha1.LoadBalancerClass{}, all, setup.ContentChanged),
+		m.Kind(&v1alpha1.Tenant{}, all, setup.ContentChanged),
+		m.Kind(&v1alpha1.TargetGroup{}, func(ctx context.Context, o client.Object) []reconcile.Request {
+			return routes(ctx, o.GetNamespace(), func(x *v1alpha1.Route) bool { return translate.RouteSelects(x, o.(*v1alpha1.TargetGroup)) })
+		}),
+		m.Kind(&clusterv1.LoadBalancer{}, func(ctx context.Context, o client.Object) []reconcile.Request {
+			switch l := o.(*clusterv1.LoadBalancer); {
+			case !translate.HasHTTPPorts(l):
+				return nil
+			case l.Namespace == v1alpha1.SystemNamespace:
+				return all(ctx, l)
+			default:
+				return routes(ctx, l.Namespace, func(x *v1alpha1.Route) bool { return x.Spec.LoadBalancer == l.Name })
+			}
+		}),
+		m.Barrier(&r.queue, nil),
+	)
+}
+
+// inputs holds what the status of a Route depends on. Missing objects are nil.
+type inputs struct {
+	route    *v1alpha1.Route
+	class    *v1alpha1.LoadBalancerClass
+	parent   *clusterv1.LoadBalancer
+	groups   []v1alpha1.TargetGroup
+	problems []lb.Problem
+	proxies  ack.Programmed
+}
+
+// Reconcile writes one Route's status.
+func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
+	route := &v1alpha1.Route{}
+	if err := r.client.Get(ctx, req.NamespacedName, route); err != nil {
+		r.wait(req.NamespacedName, false)
+		return reconcile.Result{}, client.IgnoreNotFound(err)
+	}
+	// Register before reading the proxies, so that no change is missed.
+	waited := r.wait(req.NamespacedName, true)
+	in, err := r.read(ctx, route)
+	if err != nil {
+		return reconcile.Result{}, err
+	}
+	next := route.DeepCopy()
+	switch reason := in.describe(&next.Status); {
+	case reason != clusterv1.ReasonWaitingForProxies && reason != clusterv1.ReasonPending:
+		r.wait(req.NamespacedName, false)
+	case waited < waitingDelay:
+		return reconcile.Result{RequeueAfter: waitingDelay - waited}, nil
+	}
+	_, err = kube.PatchStatus(ctx, r.client, route, next)
+	return reconcile.Result{}, client.IgnoreNotFound(err)
+}
+
+// wait records whether a Route is waiting, and returns for how long it has been.
+func (r *Reconciler) wait(key types.NamespacedName, waiting bool) time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	since, ok := r.waiting[key]
+	if !ok {
+		since = time.Now()
+	}
+	if r.waiting[key] = since; !waiting {
+		delete(r.waiting, key)
+	}
+	return time.Since(since)
+}
+
+func get[T any, P interface {
+	*T
+	client.Object
+}](ctx context.Context, c client.Reader, key types.NamespacedName) (P, error) {
+	o := P(new(T))
+	if err := c.Get(ctx, key, o); err != nil {
+		return nil, client.IgnoreNotFound(err)
+	}
+	return o, nil
+}
+
+func (r *Reconciler) read(ctx context.Context, route *v1alpha1.Route) (in inputs, err error) {
+	in.route = route
+	tenants, groups := &v1alpha1.TenantList{}, &v1alpha1.TargetGroupList{}
+	if err := r.client.List(ctx, tenants, client.UnsafeDisableDeepCopy); err != nil {
+		return in, fmt.Errorf("listing Tenants: %w", err)
+	}
+	if err := r.client.List(ctx, groups, client.InNamespace(route.Namespace), client.UnsafeDisableDeepCopy); err != nil {
+		return in, fmt.Errorf("listing TargetGroups: %w", err)
+	}
+	if in.class, err = get[v1alpha1.LoadBalancerClass](ctx, r.client, types.NamespacedName{Name: route.Spec.ClassName}); err != nil {
+		return in, err
+	}
+	tenant := policy.TenantOf(route.Namespace, policy.Items(tenants.Items))
+	model, problems := translate.Route(route, in.class, tenant, sync.OnceValue(func() policy.Delegations { return policy.Delegate(policy.Items(tenants.Items), in.class) }))
+	if in.problems, in.groups = problems, groups.Items; model == nil {
+		return in, nil
+	}
+	need := ack.Vector{ack.Routes: r.versions.Of(route), ack.Classes: r.versions.Of(in.class)}
+	if tenant != nil {
+		need[ack.Tenants] = r.versions.Of(tenant)
+	}
+	for g := range policy.Items(groups.Items) {
+		if translate.RouteSelects(route, g) && !isProgrammed(route) {
+			need[ack.TargetGroups] = max(need[ack.TargetGroups], r.versions.Of(g))
+		}
+	}
+	in.proxies = ack.EvaluateProgrammed(route.Namespace, v1alpha1.RouteSubject(route.Name), need, r.tracker.Pool(in.class.Spec.Proxy.Pool))
+	in.parent, err = get[clusterv1.LoadBalancer](ctx, r.client, translate.ParentOf(route, in.class))
+	return in, err
+}
+
+func isProgrammed(r *v1alpha1.Route) bool {
+	c := meta.FindStatusCondition(r.Status.Conditions, clusterv1.ConditionProgrammed)
+	return c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration == r.Generation
+}
+
+// describe updates s. It returns the reason of the Programmed condition, or WaitingForProxies if
+// the proxies' answers are incomplete.
+func (in *inputs) describe(s *v1alpha1.RouteStatus) (reason string) {
+	set := func(kind string, ok bool, p diag.Problem) {
+		status := map[bool]metav1.ConditionStatus{true: metav1.ConditionTrue, false: metav1.ConditionFalse}[ok]
+		conditions.Set(&s.Conditions, in.route.Generation, kind, status, p.Reason, diag.Sentence(p.Message))
+	}
+	failure := in.failure()
+	waiting := failure != nil && failure.Reason == clusterv1.ReasonWaitingForProxies
+	if waiting && isProgrammed(in.route) {
+		return failure.Reason // A restarting proxy does not undo what it has applied.
+	}
+	var addresses []string
+	if in.parent != nil {
+		for _, a := range in.parent.Status.Addresses {
+			addresses = append(addresses, a.Value)
+		}
+	}
+	if failure == nil || len(s.Addresses) > 0 && !waiting {
+		s.Addresses = addresses
+	}
+	if failure != nil {
+		set(clusterv1.ConditionProgrammed, false, *failure)
+		meta.RemoveStatusCondition(&s.Conditions, clusterv1.ConditionDegraded)
+		return failure.Reason
+	}
+	set(clusterv1.ConditionProgrammed, true, diag.Problem{Reason: clusterv1.ReasonProgrammed})
+	if p := in.degradation(); p != nil {
+		set(clusterv1.ConditionDegraded, true, *p)
+	} else {
+		set(clusterv1.ConditionDegraded, false, diag.Problem{Reason: clusterv1.ReasonAsExpected})
+	}
+	return clusterv1.ReasonProgrammed
+}
+
+// failure returns why the Route is not served, or nil.
+func (in *inputs) failure() *diag.Problem {
+	if i := slices.IndexFunc(in.problems, func(p lb.Problem) bool { return p.Effect == lb.Rejected }); i >= 0 {
+		return &diag.Problem{Reason: in.problems[i].Reason, Message: in.problems[i].Message}
+	}
+	key := translate.ParentOf(in.route, in.class)
+	if l := in.parent; l == nil && key.Namespace == in.route.Namespace {
+		return diag.Problemf(clusterv1.ReasonPending, "load balancer %s does not exist yet", key.Name)
+	} else if l == nil || l.Spec.ClassName != in.class.Name || !translate.HasHTTPPorts(l) {
+		return diag.Problemf(clusterv1.ReasonNotServed, "load balancer %s does not exist, has no HTTP port, or does not have class %s; ask the hub administrator to correct it", key, in.class.Name)
+	}
+	switch ready := meta.FindStatusCondition(in.parent.Status.Conditions, clusterv1.ConditionReady); {
+	case ready == nil:
+		return diag.Problemf(clusterv1.ReasonPending, "the load balancer has no address yet")
+	case ready.Status != metav1.ConditionTrue:
+		return &diag.Problem{Reason: ready.Reason, Message: ready.Message}
+	case len(in.proxies.Problems) > 0:
+		return &diag.Problem{Reason: in.proxies.Problems[0].Reason, Message: in.proxies.Problems[0].Message}
+	case !in.proxies.Done():
+		return diag.Problemf(clusterv1.ReasonWaitingForProxies, "waiting for the proxies of pool %s", in.class.Spec.Proxy.Pool)
+	}
+	return nil
+}
+
+// degradation returns what does not work in a programmed Route, or nil.
+func (in *inputs) degradation() *diag.Problem {
+	var all []diag.Problem
+	if c := meta.FindStatusCondition(in.parent.Status.Conditions, clusterv1.ConditionDegraded); c != nil && c.Status == metav1.ConditionTrue {
+		all = append(all, diag.Problem{Reason: c.Reason, Message: c.Message})
+	}
+	for _, p := range in.problems {
+		all = append(all, diag.Problem{Reason: p.Reason, Message: p.Message})
+	}
+	for _, p := range in.proxies.Degraded {
+		all = append(all, diag.Problem{Reason: p.Reason, Message: p.Message})
+	}
+	for _, b := range in.route.Spec.Backends {
+		one := &v1alpha1.Route{Spec: v1alpha1.RouteSpec{Backends: []v1alpha1.RouteBackend{b}}}
+		if !slices.ContainsFunc(in.groups, func(g v1alpha1.TargetGroup) bool {
+			return translate.RouteSelects(one, &g) && g.HasServingTarget() && !meta.IsStatusConditionFalse(g.Status.Conditions, v1alpha1.ConditionAccepted)
+		}) {
+			all = append(all, *diag.Problemf(clusterv1.ReasonNoTargets, "requests to backend %s may fail because it has no usable Node or Pod; "+
+				"check that Pods are ready, that Nodes lack the label node.kubernetes.io/exclude-from-external-load-balancers, and that their addresses are in the Tenant's spec.targetCIDRs", b.Name))
+		}
+	}
+	if len(all) == 0 {
+		return nil
+	}
+	var messages []string
+	for _, p := range all[:min(len(all), 5)] {
+		messages = append(messages, diag.Sentence(p.Message))
+	}
+	return &diag.Problem{Reason: all[0].Reason, Message: strings.Join(slices.Compact(messages), " ")}
+}

@@ -1,0 +1,193 @@
+// Package certificates supplies a proxy's TLS certificates. They are kept apart from the checkpoint,
+// in a directory that should be on tmpfs, so that private keys never reach a disk.
+package certificates
+
+import (
+	"bytes"
+	"context"
+	"crypto/ecdsa"
+	"crypto/rsa"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/proxy/checkpoint"
+	"fairlead.dev/fairlead/internal/proxy/watch"
+	"github.com/prometheus/client_golang/prometheus"
+	corev1 "k8s.io/api/core/v1"
+)
+
+// pollInterval is the time between checks of whether the hub can be trusted again.
+const pollInterval = time.Second
+
+// Options configures a Source.
+type Options struct {
+	// Name is the name of the proxy. Dir is the directory of the cache, or "" for none.
+	Name, Dir string
+	Hub       *watch.Client
+	// Set receives all certificates after each change.
+	Set    func(map[layer7.CertificateID]*layer7.Certificate)
+	Logger *slog.Logger
+	Expiry *prometheus.GaugeVec
+}
+
+// NewExpiryMetric registers and returns the metric for Options.Expiry.
+func NewExpiryMetric(r prometheus.Registerer) *prometheus.GaugeVec {
+	g := prometheus.NewGaugeVec(prometheus.GaugeOpts{
+		Name: "fairlead_proxy_certificate_expiration_timestamp_seconds", Help: "When a TLS certificate expires, in seconds since the Unix epoch. The default certificate has no tenant.",
+	}, []string{"tenant", "name"})
+	r.MustRegister(g)
+	return g
+}
+
+// pair is a certificate as it is read from the hub and cached.
+type pair struct {
+	ID         layer7.CertificateID
+	Chain, Key []byte
+}
+
+// Source follows the hub's certificates.
+type Source struct {
+	o                 Options
+	tenants, defaults *watch.Mirror
+	changed           chan struct{}
+	current           map[layer7.CertificateID]*layer7.Certificate
+}
+
+// New returns a Source and passes the cached certificates to Options.Set. Call it before the hub
+// client starts watching.
+func New(o Options) *Source {
+	s := &Source{o: o, changed: make(chan struct{}, 1)}
+	s.tenants = o.Hub.Mirror("routecertificates", "", &v1alpha1.RouteCertificate{}, &v1alpha1.RouteCertificateList{}, s.changed)
+	s.defaults = o.Hub.MirrorSecret(v1alpha1.DefaultCertificateSecret, s.changed)
+	if o.Dir != "" {
+		var pairs []pair
+		b, err := os.ReadFile(CacheFile(o.Dir, o.Name))
+		if err == nil {
+			err = json.Unmarshal(b, &pairs)
+		}
+		if err == nil {
+			s.update(pairs, true)
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			o.Logger.Warn("ignoring the unreadable certificate cache", "file", CacheFile(o.Dir, o.Name)) // The error could quote a key.
+		}
+	}
+	return s
+}
+
+// CacheFile returns the path of a proxy's cache.
+func CacheFile(dir, name string) string { return filepath.Join(dir, name+".certificates") }
+
+// Run follows the hub until ctx is done. While hubTrusted reports false, it accepts only new and
+// renewed certificates, because a restored hub may lack some or have old ones.
+func (s *Source) Run(ctx context.Context, hubTrusted func() bool) {
+	for ctx.Err() == nil {
+		pairs, listed := s.list()
+		trusted := listed && hubTrusted()
+		if listed && s.update(pairs, trusted) {
+			s.save()
+		}
+		var retry <-chan time.Time
+		if !trusted {
+			retry = time.After(pollInterval)
+		}
+		select {
+		case <-ctx.Done():
+		case <-s.changed:
+		case <-retry:
+		}
+	}
+}
+
+func (s *Source) list() (pairs []pair, listed bool) {
+	tenants, listedTenants := s.tenants.List()
+	defaults, listedDefaults := s.defaults.List()
+	for _, o := range tenants {
+		c := o.(*v1alpha1.RouteCertificate)
+		pairs = append(pairs, pair{layer7.CertificateID{Tenant: lb.TenantID(c.Namespace), Name: c.Name}, []byte(c.Spec.Certificate), []byte(c.Spec.PrivateKey)})
+	}
+	for _, o := range defaults {
+		data := o.(*corev1.Secret).Data
+		pairs = append(pairs, pair{layer7.DefaultCertificate(), data[corev1.TLSCertKey], data[corev1.TLSPrivateKeyKey]})
+	}
+	return pairs, listedTenants && listedDefaults
+}
+
+// update makes pairs the current certificates, and reports whether they changed. An invalid pair
+// keeps its previous version.
+func (s *Source) update(pairs []pair, trusted bool) bool {
+	next := map[layer7.CertificateID]*layer7.Certificate{}
+	if !trusted {
+		maps.Copy(next, s.current)
+	}
+	for _, p := range pairs {
+		c := s.current[p.ID]
+		if c == nil || !bytes.Equal(c.ChainPEM, p.Chain) || !bytes.Equal(c.KeyPEM, p.Key) {
+			if parsed, err := Parse(p.Chain, p.Key); err != nil {
+				s.o.Logger.Warn("ignoring an invalid certificate", "tenant", p.ID.Tenant, "name", p.ID.Name, "err", err)
+			} else if trusted || c == nil || parsed.Leaf.NotBefore.After(c.Parsed.Leaf.NotBefore) {
+				c = &layer7.Certificate{ChainPEM: p.Chain, KeyPEM: p.Key, Parsed: parsed}
+				s.o.Expiry.WithLabelValues(string(p.ID.Tenant), p.ID.Name).Set(float64(parsed.Leaf.NotAfter.Unix()))
+			}
+		}
+		if c != nil {
+			next[p.ID] = c
+		}
+	}
+	if maps.Equal(next, s.current) {
+		return false
+	}
+	for id := range s.current {
+		if next[id] == nil {
+			s.o.Expiry.DeleteLabelValues(string(id.Tenant), id.Name)
+		}
+	}
+	s.current = next
+	s.o.Set(next)
+	return true
+}
+
+// Parse checks that a chain and key belong together, and that every data plane supports the key.
+func Parse(chain, key []byte) (*tls.Certificate, error) {
+	c, err := tls.X509KeyPair(chain, key)
+	if err != nil {
+		return nil, err
+	}
+	switch k := c.PrivateKey.(type) {
+	case *rsa.PrivateKey:
+		if k.N.BitLen() >= 2048 {
+			return &c, nil
+		}
+	case *ecdsa.PrivateKey:
+		if k.Params().BitSize >= 256 {
+			return &c, nil
+		}
+	}
+	return nil, errors.New("the key must be RSA with at least 2048 bits, or ECDSA with at least 256")
+}
+
+func (s *Source) save() {
+	if s.o.Dir == "" {
+		return
+	}
+	var pairs []pair
+	for id, c := range s.current {
+		pairs = append(pairs, pair{id, c.ChainPEM, c.KeyPEM})
+	}
+	b, err := json.Marshal(pairs)
+	if err = errors.Join(err, os.MkdirAll(s.o.Dir, 0o700)); err == nil {
+		err = checkpoint.ReplaceFile(checkpoint.OS{}, CacheFile(s.o.Dir, s.o.Name), b, checkpoint.Buffered)
+	}
+	if err != nil {
+		s.o.Logger.Warn("failed to cache certificates, so HTTPS will need the hub after a restart; check --runtime-dir", "err", err)
+	}
+}

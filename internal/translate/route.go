@@ -1,0 +1,354 @@
+package translate
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/netip"
+	"reflect"
+	"regexp/syntax"
+	"slices"
+	"strings"
+	"time"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/policy"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/validation"
+)
+
+const (
+	defaultConnectTimeout = 5 * time.Second
+	// maxRegexSize limits the instructions of a compiled regular expression, and so the time that a
+	// tenant's rule takes to match.
+	maxRegexSize  = 500
+	acmeChallenge = "/.well-known/acme-challenge/"
+)
+
+// httpMode returns the mode of a port, or "" for a layer 4 port.
+func httpMode(p clusterv1.Port) lb.Mode {
+	if p.Mode == clusterv1.ModeHTTP || p.Mode == clusterv1.ModeHTTPS {
+		return lb.Mode(p.Mode)
+	}
+	return ""
+}
+
+// HasHTTPPorts reports whether Routes can attach to l.
+func HasHTTPPorts(l *clusterv1.LoadBalancer) bool {
+	return slices.ContainsFunc(l.Spec.Ports, func(p clusterv1.Port) bool { return httpMode(p) != "" })
+}
+
+// NeedsTargets reports whether l forwards to the targets of its own selector. HTTP ports do not.
+func NeedsTargets(l *clusterv1.LoadBalancer) bool {
+	return len(l.Spec.Ports) == 0 || slices.ContainsFunc(l.Spec.Ports, func(p clusterv1.Port) bool { return httpMode(p) == "" })
+}
+
+// ParentOf returns the LoadBalancer that a Route attaches to. The name is empty if there is none.
+func ParentOf(r *v1alpha1.Route, class *v1alpha1.LoadBalancerClass) types.NamespacedName {
+	if r.Spec.LoadBalancer == "" && class != nil && class.Spec.Ingress != nil {
+		return types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: class.Spec.Ingress.SharedLoadBalancer}
+	}
+	return types.NamespacedName{Namespace: r.Namespace, Name: r.Spec.LoadBalancer}
+}
+
+// RouteSelects reports whether a backend of a Route selects a TargetGroup of its namespace.
+func RouteSelects(r *v1alpha1.Route, g *v1alpha1.TargetGroup) bool {
+	return slices.ContainsFunc(r.Spec.Backends, func(b v1alpha1.RouteBackend) bool {
+		return labels.SelectorFromSet(b.Selector).Matches(labels.Set(g.Labels))
+	})
+}
+
+// Route converts a Route. The result is nil if a problem rejects it. class and tenant are nil if
+// they do not exist. delegations is called only for a Route on a shared LoadBalancer. The manager
+// and the proxies all call Route, so they agree on the problems.
+func Route(r *v1alpha1.Route, class *v1alpha1.LoadBalancerClass, tenant *v1alpha1.Tenant, delegations func() policy.Delegations) (*lb.Route, []lb.Problem) {
+	f := &validator{object: lb.ObjectRef{Kind: lb.KindRoute, Namespace: r.Namespace, Name: r.Name}}
+	f.validateClassRef(&clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{ClassName: r.Spec.ClassName}}, class, tenant)
+	parent := ParentOf(r, class)
+	switch {
+	case len(f.problems) > 0:
+	case class.Spec.Proxy == nil:
+		f.reject("spec.className", clusterv1.ReasonNotSupported, "load balancer class %q does not use Fairlead's proxies, so it cannot route HTTP requests; use another class", class.Name)
+	case parent.Name == "":
+		f.reject("spec.loadBalancer", clusterv1.ReasonInvalid, "load balancer class %q has no shared load balancer; name a LoadBalancer", class.Name)
+	}
+	if len(f.problems) > 0 {
+		return nil, f.problems
+	}
+	out := &lb.Route{
+		Name: r.Name, Precedence: r.Spec.Precedence, Parent: lb.TenantID(parent.Namespace), LoadBalancer: parent.Name, Class: class.Name,
+		Backends: map[lb.PoolID]lb.Backend{},
+	}
+	for _, b := range r.Spec.Backends {
+		if _, err := labels.ValidatedSelectorFromSet(b.Selector); err != nil {
+			f.degrade("spec.backends", clusterv1.ReasonInvalid, "backend %q has an invalid selector: %v", b.Name, err)
+			continue
+		}
+		out.Backends[routePool(r, b.Name)] = lb.Backend{
+			HTTP2: b.Protocol == v1alpha1.BackendHTTP2 || b.Protocol == v1alpha1.BackendHTTP2TLS, TLS: b.Protocol == v1alpha1.BackendHTTPS || b.Protocol == v1alpha1.BackendHTTP2TLS,
+			NodePort: b.NodePort, ConnectTimeout: firstDuration(defaultConnectTimeout, b.ConnectTimeout),
+		}
+	}
+	shared := parent.Namespace != r.Namespace
+	for i, v := range r.Spec.VirtualHosts {
+		field := fmt.Sprintf("spec.virtualHosts[%d]", i)
+		host := lb.VirtualHost{Certificate: v.Certificate, Passthrough: f.backendRef(field+".passthrough", r, out, v.Passthrough)}
+		for j := range v.Rules {
+			if rule := f.rule(fmt.Sprintf("%s.rules[%d]", field, j), r, out, &v.Rules[j]); rule != nil {
+				host.Rules = append(host.Rules, rule)
+			}
+		}
+		if len(v.Hostnames) == 0 && !shared {
+			out.Hosts = append(out.Hosts, host)
+		}
+		for _, host.Name = range v.Hostnames {
+			switch {
+			case len(validation.IsDNS1123Subdomain(strings.TrimPrefix(host.Name, "*."))) > 0:
+				f.degrade(field, clusterv1.ReasonInvalid, "hostname %q is not served because it is not a DNS name in lower case; correct it", host.Name)
+			case shared && delegations().Owner(host.Name) != r.Namespace:
+				f.degrade(field, v1alpha1.ReasonHostnameNotAllowed, "hostname %s is not served because it is not delegated to this cluster; ask the hub administrator to add it to the Tenant's spec.hostnames", host.Name)
+			default:
+				out.Hosts = append(out.Hosts, host)
+				if shared && strings.HasPrefix(host.Name, "*.") {
+					out.Reserved = append(out.Reserved, delegations().Foreign(host.Name, r.Namespace)...)
+				}
+			}
+		}
+	}
+	if len(out.Hosts) == 0 {
+		f.degrade("spec.virtualHosts", clusterv1.ReasonInvalid, "no hostname is served; add a hostname")
+		f.problems[0].Effect = lb.Rejected
+		return nil, f.problems
+	}
+	return out, f.problems
+}
+
+func routePool(r *v1alpha1.Route, backend string) lb.PoolID {
+	return lb.PoolID(routeKey(r.Name) + "/" + backend)
+}
+
+// backendRef returns the pool of the named backend, or "".
+func (f *validator) backendRef(field string, r *v1alpha1.Route, out *lb.Route, name string) lb.PoolID {
+	if _, ok := out.Backends[routePool(r, name)]; ok {
+		return routePool(r, name)
+	}
+	if name != "" {
+		f.degrade(field, clusterv1.ReasonInvalid, "there is no backend %q, so requests fail; add it to spec.backends", name)
+	}
+	return ""
+}
+
+// rule converts a rule. An invalid rule is omitted or denies its requests. It never allows more than
+// the valid rule would.
+func (f *validator) rule(field string, r *v1alpha1.Route, route *lb.Route, in *v1alpha1.RouteRule) *lb.Rule {
+	out := &lb.Rule{
+		Tenant: lb.TenantID(r.Namespace), Route: r.Name, PathType: lb.PathPrefix, Path: "/", Fallback: in.Path == nil, Percent: int(in.Percent) % 100,
+		RedirectToHTTPS: in.RedirectToHTTPS, RewritePath: in.RewritePath, MaxBodyBytes: in.MaxBodyBytes, IdleTimeout: firstDuration(0, in.IdleTimeout),
+	}
+	if pool := f.backendRef(field+".backend", r, route, in.Backend); pool != "" {
+		out.Backend = lb.BackendID{Tenant: out.Tenant, Pool: pool}
+	}
+	for _, text := range in.SourceRanges {
+		p, err := netip.ParsePrefix(text)
+		if err != nil {
+			f.degrade(field+".sourceRanges", clusterv1.ReasonInvalid, "source range %q is not a CIDR, so all requests are refused; correct it", text)
+			out.Backend = lb.BackendID{}
+			continue
+		}
+		out.Sources = append(out.Sources, p.Masked())
+	}
+	if p := in.Path; p != nil {
+		out.PathType, out.Path = lb.PathType(p.Type), p.Value
+		if out.PathType == lb.PathPrefix {
+			out.Path = cmp.Or(strings.TrimRight(p.Value, "/"), "/")
+		}
+		out.RedirectToHTTPS = out.RedirectToHTTPS && !strings.HasPrefix(p.Value, acmeChallenge)
+	}
+	for _, h := range in.Headers {
+		out.Headers = append(out.Headers, lb.HeaderMatch{Name: strings.ToLower(h.Name), Value: h.Value, Regex: h.RegularExpression})
+	}
+	if err := checkMatch(out); err != nil {
+		f.degrade(field, clusterv1.ReasonInvalid, "the rule for path %q is not served: %v", out.Path, err)
+		return out.Unmatchable()
+	}
+	if c := in.CORS; c != nil {
+		out.CORS = &lb.CORS{
+			AllowOrigins: c.AllowOrigins, AllowMethods: c.AllowMethods, AllowHeaders: c.AllowHeaders, ExposeHeaders: c.ExposeHeaders,
+			AllowCredentials: c.AllowCredentials, MaxAge: time.Duration(c.MaxAgeSeconds) * time.Second,
+		}
+	}
+	if err := checkActions(out); err != nil {
+		f.degrade(field, clusterv1.ReasonInvalid, "requests for path %q are refused: %v", out.Path, err)
+		return out.Denied()
+	}
+	return out
+}
+
+func isPrintable(s string) bool {
+	return !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' })
+}
+
+func checkPath(path string) error {
+	if !strings.HasPrefix(path, "/") || !isPrintable(path) || strings.ContainsAny(path, " ?#") {
+		return fmt.Errorf("%q is not a path; start it with a slash, and percent-encode spaces and special characters", path)
+	}
+	return nil
+}
+
+func checkRegex(text string) error {
+	parsed, err := syntax.Parse(text, syntax.Perl)
+	if err != nil {
+		return fmt.Errorf("%w; use RE2 syntax, which has no lookarounds or backreferences", err)
+	}
+	if p, err := syntax.Compile(parsed.Simplify()); err != nil || len(p.Inst) > maxRegexSize || !isPrintable(text) {
+		return fmt.Errorf("regular expression %q is too large or not ASCII; simplify it", text)
+	}
+	return nil
+}
+
+func checkMatch(r *lb.Rule) error {
+	for _, h := range r.Headers {
+		if len(validation.IsHTTPHeaderName(h.Name)) > 0 || !isPrintable(h.Value) {
+			return fmt.Errorf("header %q has an invalid name or value; use letters, digits and hyphens in the name, and ASCII in the value", h.Name)
+		}
+		if err := checkRegex(h.Value); h.Regex && err != nil {
+			return err
+		}
+	}
+	if r.PathType == lb.PathRegex {
+		return checkRegex(r.Path)
+	}
+	return checkPath(r.Path)
+}
+
+func checkActions(r *lb.Rule) error {
+	if c := r.CORS; c != nil {
+		if !isPrintable(c.AllowMethods+c.AllowHeaders+c.ExposeHeaders) || slices.ContainsFunc(c.AllowOrigins, func(o string) bool { return !isPrintable(o) || strings.Count(o, "*") > 1 }) {
+			return fmt.Errorf("a CORS setting has a character that is not ASCII, or an origin has several wildcards; correct it")
+		}
+	}
+	if r.RewritePath != "" {
+		return checkPath(r.RewritePath)
+	}
+	return nil
+}
+
+// route is the cached translation of a Route.
+type route struct {
+	object *v1alpha1.Route
+	model  *lb.Route
+	pools  []*lb.Pool
+	// uses holds the selections of the backends, and the IP families in which they are used.
+	uses map[*targetSelection]byFamily[bool]
+}
+
+// routeKey distinguishes a Route from the LoadBalancers of its namespace.
+func routeKey(name string) string { return lb.KindRoute + "/" + name }
+
+// setRoute updates a Route, or removes it if r is nil. It reports whether the namespace's
+// configuration must be rebuilt.
+func (n *namespace) setRoute(name string, r *v1alpha1.Route) bool {
+	key := routeKey(name)
+	old := n.routes[key]
+	switch {
+	case old == nil && r == nil:
+		return false
+	case old == nil:
+		old = &route{}
+		n.routes[key] = old
+	case old.object != nil && r != nil && reflect.DeepEqual(old.object.Spec, r.Spec):
+		return false
+	}
+	old.object, n.dirty[key] = r, true
+	return true
+}
+
+// markRoutesDirty schedules the translation of the Routes that match.
+func (b *Builder) markRoutesDirty(match func(*namespace, *v1alpha1.Route) bool) {
+	clear(b.delegations)
+	for _, n := range b.namespaces {
+		for key, r := range n.routes {
+			if r.object != nil && match(n, r.object) {
+				n.dirty[key], b.dirty[n.name] = true, n
+			}
+		}
+	}
+}
+
+// syncRoute translates one Route and records the changes in d.
+func (b *Builder) syncRoute(n *namespace, key string, d *delta) {
+	r, next := n.routes[key], route{uses: map[*targetSelection]byFamily[bool]{}}
+	if next.object = r.object; r.object != nil {
+		if class := b.classes[r.object.Spec.ClassName]; class != nil && class.Spec.Proxy != nil && class.Spec.Proxy.Pool == b.opts.ProxyPool {
+			next.model, _ = Route(r.object, class, n.tenant, func() policy.Delegations {
+				if b.delegations[class.Name] == nil {
+					b.delegations[class.Name] = policy.Delegate(maps.Values(b.tenants), class)
+				}
+				return b.delegations[class.Name]
+			})
+			next.addPools(n, class)
+		}
+	}
+	if reflect.DeepEqual(next.model, r.model) {
+		next.model = r.model
+	} else {
+		d.routes = true
+	}
+	if slices.EqualFunc(next.pools, r.pools, (*lb.Pool).Equal) {
+		next.pools = r.pools
+	} else {
+		d.pools = append(d.pools, poolDelta{r.pools, next.pools})
+	}
+	for c, families := range next.uses {
+		if had, ok := r.uses[c]; ok {
+			d.move(n, c, c, key, had, families)
+		} else {
+			d.move(n, nil, c, key, had, families)
+		}
+	}
+	for c, had := range r.uses {
+		if _, ok := next.uses[c]; !ok {
+			d.move(n, c, nil, key, had, byFamily[bool]{})
+		}
+	}
+	if *r = next; r.object == nil {
+		delete(n.routes, key)
+	}
+}
+
+func (r *route) addPools(n *namespace, class *v1alpha1.LoadBalancerClass) {
+	if r.model == nil {
+		return
+	}
+	for _, backend := range r.object.Spec.Backends {
+		if _, valid := r.model.Backends[routePool(r.object, backend.Name)]; !valid {
+			continue
+		}
+		c, f, port := n.selectionFor(labels.SelectorFromSet(backend.Selector)), ipv4, portNumber(backend.Port)
+		if backend.IPFamily == clusterv1.IPv6 {
+			f = ipv6
+		}
+		families := r.uses[c]
+		families[f] = true
+		r.uses[c] = families
+		r.pools = append(r.pools, &lb.Pool{
+			ID: routePool(r.object, backend.Name), Group: groupID(f, c.key), Port: port, Hash: lb.HashFlow, FailOpen: true,
+			Check:        effectiveCheck(lb.TCP, port, false, nil, c.check, validOrNil(defaultsOf(class).HealthCheck)),
+			DrainTimeout: capDrain(firstDuration(defaultDrainTimeout, defaultsOf(class).DrainTimeout), maxDrainTimeout(n.tenant)),
+		})
+	}
+}
+
+// routeModels returns the Routes that the namespace serves, sorted by name.
+func (n *namespace) routeModels() (out []*lb.Route) {
+	for _, r := range n.routes {
+		if r.model != nil {
+			out = append(out, r.model)
+		}
+	}
+	slices.SortFunc(out, func(a, b *lb.Route) int { return strings.Compare(a.Name, b.Name) })
+	return out
+}

@@ -1,0 +1,97 @@
+package fleet
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/test/framework/poll"
+	v1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/client-go/util/cert"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// portOffset moves the HTTP ports of the example to 8080 and 8443, which need no privileges.
+const portOffset = 8000
+
+// Ingress describes how to reach an Ingress over HTTPS.
+type Ingress struct {
+	Hostname string
+	Address  netip.AddrPort
+	// CAFile is the path of the certificate to trust.
+	CAFile string
+}
+
+// CurlArgs returns the arguments with which curl requests the Ingress.
+func (i Ingress) CurlArgs() []string {
+	host := fmt.Sprintf("%s:%d", i.Hostname, i.Address.Port())
+	return []string{"--cacert", i.CAFile, "--resolve", host + ":" + i.Address.Addr().String(), "https://" + host + "/"}
+}
+
+func ingressHostname(tenant string) string { return "shop." + tenant + ".lb.example.com" }
+
+func (f *Fleet) caFile() string { return filepath.Join(f.Dir, "ingress-ca.crt") }
+
+// applySharedIngress creates the shared LoadBalancer and the hub's default certificate.
+func (f *Fleet) applySharedIngress(ctx context.Context) error {
+	objects, err := f.Network.Example("shared-ingress.yaml")
+	if err != nil {
+		return err
+	}
+	for _, o := range objects {
+		field, _, _ := unstructured.NestedFieldNoCopy(o.Object, "spec", "ports")
+		ports, _ := field.([]any)
+		for _, port := range ports {
+			port.(map[string]any)["port"] = port.(map[string]any)["port"].(float64) + portOffset
+		}
+	}
+	chain, key, err := cert.GenerateSelfSignedCertKey(ingressHostname(tenantNames[0]), nil, []string{ingressHostname(tenantNames[1])})
+	if err != nil {
+		return err
+	}
+	return errors.Join(os.WriteFile(f.caFile(), chain, 0o644), f.Hub.Apply(ctx, objects...), f.Hub.API.Create(ctx, &v1.Secret{
+		ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: v1alpha1.DefaultCertificateSecret},
+		Type:       v1.SecretTypeTLS, Data: map[string][]byte{v1.TLSCertKey: chain, v1.TLSPrivateKeyKey: key},
+	}))
+}
+
+// ServeIngress applies the example Ingress to a tenant, and waits until the tenant's Pods answer its
+// generated hostname through every proxy. It requires Options.Ingress.
+func (f *Fleet) ServeIngress(ctx context.Context, t *Tenant) (Ingress, error) {
+	out := Ingress{Hostname: ingressHostname(t.Name()), CAFile: f.caFile()}
+	trusted, err := os.ReadFile(out.CAFile)
+	if err = errors.Join(err, f.ApplyExample(ctx, t.Cluster, "ingress.yaml")); err != nil {
+		return out, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	err = poll.Until(ctx, 50*time.Millisecond, "Ingress shop in "+t.Name(), func(ctx context.Context) error {
+		ingress := &networkingv1.Ingress{}
+		if err := t.API.Get(ctx, client.ObjectKey{Namespace: v1.NamespaceDefault, Name: "shop"}, ingress); err != nil {
+			return err
+		}
+		if len(ingress.Status.LoadBalancer.Ingress) == 0 {
+			return errors.New("the Ingress has no address yet")
+		}
+		address, err := netip.ParseAddr(ingress.Status.LoadBalancer.Ingress[0].IP)
+		if err != nil {
+			return err
+		}
+		out.Address = netip.AddrPortFrom(address, 443+portOffset)
+		for _, route := range f.Routes(address, out.Address.Port()) {
+			if _, err := t.Request(ctx, route.HTTPS(out.Hostname, trusted), v1.ProtocolTCP, "shop"); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return out, err
+}
