@@ -11,7 +11,6 @@ import (
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	rbacv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
-	bodylimitv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/body_size_limit/v3"
 	corsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/cors/v3"
 	filterchainv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/filter_chain/v3"
 	httprbacv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/rbac/v3"
@@ -166,9 +165,13 @@ func filterConfigs(rule *lb.Rule) map[string]*anypb.Any {
 	}
 	if rule.MaxBodyBytes > 0 {
 		// Unlike the buffer filter, this one streams the body, so a large limit costs no memory.
-		limit := &bodylimitv3.BodySizeLimit{MaxRequestBytes: wrapperspb.UInt64(uint64(rule.MaxBodyBytes))}
+		// Its Go type needs a newer gRPC than Kubernetes uses. Field 1 is max_request_bytes.
+		limit := &anypb.Any{
+			TypeUrl: "type.googleapis.com/envoy.extensions.filters.http.body_size_limit.v3.BodySizeLimit",
+			Value:   appendField(nil, 1, encode(wrapperspb.UInt64(uint64(rule.MaxBodyBytes)))),
+		}
 		configs[bodyLimitFilter] = pack(&filterchainv3.FilterChainConfigPerRoute{FilterChain: &filterchainv3.FilterChain{
-			Filters: []*corev3.TypedExtensionConfig{{Name: "limit", TypedConfig: pack(limit)}},
+			Filters: []*corev3.TypedExtensionConfig{{Name: "limit", TypedConfig: limit}},
 		}})
 	}
 	return configs
