@@ -148,7 +148,7 @@ func testRejectedPort(h *hub) {
 		h.t.Errorf("port %+v", s)
 	}
 	shop := h.newLoadBalancer("shop")
-	shop.Spec.Ports = []clusterv1.Port{{Port: 443, Protocol: clusterv1.ProtocolTCP, Mode: clusterv1.ModeHTTP}}
+	shop.Spec.Ports = []clusterv1.Port{{Port: 443, Protocol: clusterv1.ProtocolTCP, Mode: clusterv1.ModeTLS}}
 	h.Create(h.t, shop)
 	h.waitFor(shop, "Accepted=False/NotSupported", "AddressAllocated=False/Pending", "Ready=False/NotSupported")
 }
