@@ -283,6 +283,7 @@ func (b *Builder) syncRoute(n *namespace, key string, d *delta) {
 	r, next := n.routes[key], route{uses: map[*targetSelection]byFamily[bool]{}}
 	if next.object = r.object; r.object != nil {
 		if class := b.classes[r.object.Spec.ClassName]; class != nil && class.Spec.Proxy != nil && class.Spec.Proxy.Pool == b.opts.ProxyPool {
+			// The manager reports the problems in the Route's status.
 			next.model, _ = Route(r.object, class, n.tenant, func() policy.Delegations {
 				if b.delegations[class.Name] == nil {
 					b.delegations[class.Name] = policy.Delegate(maps.Values(b.tenants), class)

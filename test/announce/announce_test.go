@@ -16,6 +16,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/test/framework/lan"
 	"fairlead.dev/fairlead/test/framework/traffic"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 func TestLayer2(t *testing.T) {
@@ -137,10 +138,11 @@ func TestLayer2Problems(t *testing.T) {
 
 	e.step("hot restart and drain", func(e env) {
 		e.keepsConnections(routes, func() {
-			c := owner.Command()
+			c, before := owner.Command(), &v1alpha1.Proxy{}
+			e.must(e.API.Get(e.ctx, client.ObjectKey{Name: owner.Name()}, before))
 			_, err := e.Run(owner.Host, "replacement", c.Path, c.Args...)
 			e.must(err)
-			time.Sleep(time.Second)
+			e.must(e.WaitForProxy(e.ctx, owner, func(p *v1alpha1.Proxy) bool { return p.Status.InstanceID != before.Status.InstanceID }))
 			e.must(e.Drain(e.ctx, owner, true))
 			e.owner(routes[0], isNot(owner))
 		})
@@ -218,7 +220,7 @@ func TestBGP(t *testing.T) {
 			e.must(e.Drain(e.ctx, p, true))
 			defer func() { e.must(e.Drain(e.ctx, p, false)) }()
 		}
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // Leave time for an unwanted withdrawal.
 		e.must(e.WaitForPaths(e.ctx, 6))
 	})
 	e.step("graceful restart", func(e env) {

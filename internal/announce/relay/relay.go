@@ -2,8 +2,8 @@
 //
 // The proxies on a subnet form a ring. A host passes a TCP segment that its conntrack table does not
 // know to the next host. The host that has the connection processes the segment and answers the
-// client directly. The TTL counts the hops, so a segment that nobody knows returns to the first
-// host, whose data plane handles it. Each subnet has one nftables table:
+// client directly. The TTL counts the hops, so a segment that matches no host's connection returns
+// to the first host, whose data plane handles it. Each subnet has one nftables table:
 //
 //	chain prerouting {
 //	    type filter hook prerouting priority -150

@@ -169,7 +169,7 @@ func (s *Server) stop(l *listener) {
 	l.socket.Close()
 	l.server.SetKeepAlivesEnabled(false)
 	s.running.Go(func() {
-		_ = l.server.Shutdown(s.lifetime)
+		_ = l.server.Shutdown(s.lifetime) // Close ends the requests that remain after an error.
 		l.server.Close()
 	})
 }

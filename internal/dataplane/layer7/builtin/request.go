@@ -112,7 +112,7 @@ func normalize(u *url.URL) {
 		kept = append(kept, "")
 	}
 	u.RawPath = "/" + strings.Join(kept, "/")
-	u.Path, _ = url.PathUnescape(u.RawPath)
+	u.Path, _ = url.PathUnescape(u.RawPath) // EscapedPath returns only valid escapes.
 }
 
 func (s *Server) serve(t *table, w http.ResponseWriter, r *http.Request) {

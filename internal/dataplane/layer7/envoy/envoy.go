@@ -43,7 +43,7 @@ const (
 type Options struct {
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
-	// SocketDir is shared with Envoy. Whoever can connect to its sockets can read all private keys.
+	// SocketDir is shared with Envoy. Access to its sockets grants access to all private keys.
 	SocketDir string
 }
 
