@@ -172,7 +172,8 @@ func (s *fakeProxy) apply(ctx context.Context) error {
 	var addresses v1alpha1.AddressList
 	var classes v1alpha1.LoadBalancerClassList
 	var tenants v1alpha1.TenantList
-	for _, l := range []client.ObjectList{&lbs, &groups, &addresses, &classes, &tenants} {
+	var routes v1alpha1.RouteList
+	for _, l := range []client.ObjectList{&lbs, &groups, &addresses, &classes, &tenants, &routes} {
 		if err := s.API.List(ctx, l); err != nil {
 			return err
 		}
@@ -235,7 +236,7 @@ func (s *fakeProxy) apply(ctx context.Context) error {
 		InstanceID: s.instanceID, Sequence: p.Status.Sequence, Phase: v1alpha1.ProxyServing, ReportResourceVersion: reports,
 		AppliedResourceVersions: v1alpha1.ResourceVersions{
 			ack.LoadBalancers: lbs.ResourceVersion, ack.TargetGroups: groups.ResourceVersion, ack.Addresses: addresses.ResourceVersion,
-			ack.Classes: classes.ResourceVersion, ack.Tenants: tenants.ResourceVersion,
+			ack.Classes: classes.ResourceVersion, ack.Tenants: tenants.ResourceVersion, ack.Routes: routes.ResourceVersion,
 		},
 	}
 	next.Epoch, next.ResyncedEpoch = s.epoch, s.epoch

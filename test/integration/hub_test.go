@@ -109,6 +109,7 @@ func TestScenarios(t *testing.T) {
 		"host-ports":         testHostPorts,
 		"dual-stack":         testDualStack,
 		"sharing":            testAddressSharing,
+		"route":              testRouteStatus,
 	}
 	for name, scenario := range scenarios {
 		t.Run(name, func(t *testing.T) {
