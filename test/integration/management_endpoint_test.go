@@ -25,7 +25,7 @@ func (m *managementFixture) testEndpointPublished() {
 	m.waitForEndpoint(m.newCluster("prod", nil), addressOf(m.lb)+":6443")
 	e := m.newEndpoint("prod", "prod", "", 0)
 	m.waitForSurfaced(e, "True/Surfaced")
-	if o := e.OwnerReferences; e.Spec.Host != addressOf(m.lb) || len(o) != 1 || o[0].UID != m.lb.UID || m.lb.Spec.Role != clusterv1.RoleControlPlane {
+	if o := e.OwnerReferences; e.Spec.Host != addressOf(m.lb) || len(o) != 2 || o[0].UID != m.lb.UID || o[1].Kind != "Cluster" || m.lb.Spec.Role != clusterv1.RoleControlPlane {
 		m.t.Errorf("unexpected ClusterEndpoint %+v for LoadBalancer spec %+v", e, m.lb.Spec)
 	}
 }

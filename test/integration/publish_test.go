@@ -43,7 +43,7 @@ func publishCases() []publishCase {
 	atGiven := &clusterv1.LoadBalancerSpec{Role: clusterv1.RoleControlPlane, Endpoint: &clusterv1.Endpoint{Host: "test.example.com", Port: 443}}
 	const (
 		external  = "Cluster test.example.com:443, ClusterEndpoint test.example.com:443 from Cluster of Cluster"
-		allocated = "Cluster allocated:6443, ClusterEndpoint allocated:6443 from LoadBalancer of LoadBalancer"
+		allocated = "Cluster allocated:6443, ClusterEndpoint allocated:6443 from LoadBalancer of LoadBalancer of Cluster"
 	)
 	return []publishCase{
 		{"Cluster: externally managed endpoint and control plane", "external-plane", externalEndpoint, "", nil, nil, external, 0},
@@ -68,7 +68,7 @@ func publishCases() []publishCase {
 		},
 		{
 			"LoadBalancer: externally managed endpoint", "lb-external", nil, "", nil, atGiven,
-			"Cluster test.example.com:443, ClusterEndpoint test.example.com:443 from LoadBalancer of LoadBalancer, ControlPlane test.example.com:443 Published", 1,
+			"Cluster test.example.com:443, ClusterEndpoint test.example.com:443 from LoadBalancer of LoadBalancer of Cluster, ControlPlane test.example.com:443 Published", 1,
 		},
 		{"LoadBalancer: provider managed endpoint", "lb-provider", nil, "", nil, &clusterv1.LoadBalancerSpec{Role: clusterv1.RoleControlPlane}, allocated + ", ControlPlane allocated:6443 Published", 1},
 	}
@@ -213,7 +213,7 @@ func (f *targetFixture) testEndpointConflicts() {
 			spec.Endpoint, spec.AlternateEndpoints = e, alternates
 		})
 	}
-	const prefix = "Cluster allocated:6443, ClusterEndpoint allocated:6443 from LoadBalancer of LoadBalancer, ControlPlane "
+	const prefix = "Cluster allocated:6443, ClusterEndpoint allocated:6443 from LoadBalancer of LoadBalancer of Cluster, ControlPlane "
 	other := &clusterv1.Endpoint{Host: "other.example.com", Port: 6443}
 	setEndpoints(other)
 	f.waitForDescription("managed", prefix+"other.example.com:6443 EndpointConflict")
@@ -277,7 +277,7 @@ func (f *targetFixture) testRestartAndDeletion(stop func(), writes map[string]in
 	managed := f.newClusterLoadBalancer("managed", "managed", clusterv1.LoadBalancerSpec{})
 	f.Delete(f.t, managed)
 	f.startManager(app.LeaderElection{})
-	f.waitForDescription("late", "Cluster allocated:6443, ClusterEndpoint allocated:6443 from LoadBalancer of LoadBalancer, ControlPlane allocated:6443 Published")
+	f.waitForDescription("late", "Cluster allocated:6443, ClusterEndpoint allocated:6443 from LoadBalancer of LoadBalancer of Cluster, ControlPlane allocated:6443 Published")
 	writes["late"] = 1
 
 	host := ""
@@ -333,6 +333,9 @@ func (f *targetFixture) testClassAnnotation(writes map[string]int) {
 	f.waitForEndpoint(c, host+":6443")
 	if e.Spec.Host != host || len(l.OwnerReferences) != 1 || l.OwnerReferences[0].UID != c.GetUID() {
 		f.t.Errorf("unexpected ClusterEndpoint %+v for LoadBalancer %+v", e, l)
+	}
+	if len(e.OwnerReferences) != 2 || e.OwnerReferences[1].UID != c.GetUID() {
+		f.t.Errorf("the Cluster is not among the owners %+v, so the ClusterEndpoint can be deleted with its LoadBalancer", e.OwnerReferences)
 	}
 	f.Delete(f.t, l)
 	if again := published(l.UID); again != host {

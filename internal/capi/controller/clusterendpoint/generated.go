@@ -3,7 +3,6 @@ package clusterendpoint
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/internal/capi/contract"
@@ -12,6 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -61,11 +62,36 @@ func (r *Reconciler) pruneStale(ctx context.Context, c *unstructured.Unstructure
 func (r *Reconciler) adopt(ctx context.Context, c *unstructured.Unstructured, owner metav1.OwnerReference, e *clusterv1.ClusterEndpoint) error {
 	old := e.DeepCopy()
 	e.Annotations[clusterv1.GeneratedForAnnotation] = string(c.GetUID())
-	e.OwnerReferences = []metav1.OwnerReference{owner}
+	e.OwnerReferences = ownersFor(owner, c)
 	if err := r.Client.Patch(ctx, e, client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager)); err != nil {
 		return fmt.Errorf("assigning Cluster %s to the generated ClusterEndpoint %s/%s: %w", c.GetName(), e.Namespace, e.Name, err)
 	}
 	return nil
+}
+
+// ownersFor returns the owner references of a generated ClusterEndpoint. One that belongs to a
+// LoadBalancer also belongs to Cluster c. Otherwise, the garbage collector could delete it with the
+// LoadBalancer, and a recreated LoadBalancer would not request the Cluster's address.
+func ownersFor(owner metav1.OwnerReference, c *unstructured.Unstructured) []metav1.OwnerReference {
+	if owner.Kind == "LoadBalancer" {
+		return []metav1.OwnerReference{owner, ownedBy(c)}
+	}
+	return []metav1.OwnerReference{owner}
+}
+
+// hasOwners reports whether e has the given owners, and no other LoadBalancer.
+func hasOwners(e *clusterv1.ClusterEndpoint, want []metav1.OwnerReference) bool {
+	missing := sets.New[types.UID]()
+	for _, o := range want {
+		missing.Insert(o.UID)
+	}
+	for _, o := range e.OwnerReferences {
+		if o.Kind == "LoadBalancer" && !missing.Has(o.UID) {
+			return false
+		}
+		missing.Delete(o.UID)
+	}
+	return missing.Len() == 0
 }
 
 func ownedBy(o *unstructured.Unstructured) metav1.OwnerReference {
@@ -100,9 +126,10 @@ func (r *Reconciler) syncGenerated(ctx context.Context, c *unstructured.Unstruct
 		found = true
 		old := e.DeepCopy()
 		e.Spec.Host, e.Spec.Port, e.Spec.ServiceRef = plan.Generated.Host, plan.Generated.Port, nil
-		owned := slices.ContainsFunc(e.OwnerReferences, func(o metav1.OwnerReference) bool { return o.UID == owner.UID })
-		if plan.Generated.Source == rules.FromLoadBalancer && plan.WaitReason == "" && !owned {
-			e.OwnerReferences = []metav1.OwnerReference{owner} // Switch owners, so that deleting the previous LoadBalancer does not garbage collect e.
+		if plan.Generated.Source == rules.FromLoadBalancer && plan.WaitReason == "" {
+			if want := ownersFor(owner, c); !hasOwners(e, want) {
+				e.OwnerReferences = want
+			}
 		}
 		if !equality.Semantic.DeepEqual(old, e) {
 			if err := r.Client.Patch(ctx, e, client.MergeFromWithOptions(old, client.MergeFromWithOptimisticLock{}), client.FieldOwner(kube.FieldManager)); err != nil {
@@ -132,7 +159,7 @@ func (r *Reconciler) newGenerated(ctx context.Context, c *unstructured.Unstructu
 			Namespace: c.GetNamespace(), Name: c.GetName(),
 			Labels:          map[string]string{clusterv1.ClusterNameLabel: c.GetName()},
 			Annotations:     map[string]string{clusterv1.GeneratedFromAnnotation: string(g.Source), clusterv1.GeneratedForAnnotation: string(c.GetUID())},
-			OwnerReferences: []metav1.OwnerReference{owner},
+			OwnerReferences: ownersFor(owner, c),
 		},
 		Spec: clusterv1.ClusterEndpointSpec{Cluster: c.GetName(), Host: g.Host, Port: g.Port, Type: clusterv1.ClusterEndpointAPIServer},
 	}
