@@ -98,6 +98,9 @@ linters:
           files:
             - "${base-path}/internal/manager/**"
             - "${base-path}/internal/backend/**"
+          list-mode: lax
+          allow:
+            - fairlead.dev/fairlead/internal/dataplane/layer7$ # Contour's hosts are merged like a proxy's.
           deny:
             - pkg: fairlead.dev/fairlead/internal/dataplane
             - pkg: fairlead.dev/fairlead/internal/proxy

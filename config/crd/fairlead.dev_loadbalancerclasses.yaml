@@ -59,7 +59,7 @@ spec:
             type: object
           spec:
             description: |-
-              LoadBalancerClassSpec selects an implementation. Exactly one of proxy, service,
+              LoadBalancerClassSpec selects an implementation. Exactly one of proxy, service, contour,
               infrastructureTemplate and hooksOnly must be set.
             properties:
               addressPools:
@@ -71,6 +71,26 @@ spec:
                 maxItems: 16
                 type: array
                 x-kubernetes-list-type: atomic
+              contour:
+                description: |-
+                  ClassContour serves Ingresses with a Contour installation in the hub. The manager writes an
+                  HTTPProxy for each hostname. All tenants share Contour's address, so each can use only the
+                  hostnames that its Tenant delegates to it. The class cannot serve Services.
+                properties:
+                  defaultCertificateSecret:
+                    description: |-
+                      defaultCertificateSecret is the TLS Secret, as NAMESPACE/NAME, for hostnames without a
+                      certificate of their own. A TLSCertificateDelegation must delegate it to the tenants' namespaces.
+                    maxLength: 317
+                    pattern: ^[a-z0-9-]+/[a-z0-9.-]+$
+                    type: string
+                  ingressClassName:
+                    description: |-
+                      ingressClassName selects the Contour installation. It must match Contour's
+                      --ingress-class-name, and can be omitted if that flag is not set.
+                    maxLength: 253
+                    type: string
+                type: object
               defaults:
                 description: |-
                   ClassDefaults holds default values for fields that a LoadBalancer omits. The defaults apply
@@ -358,9 +378,9 @@ spec:
                 type: object
             type: object
             x-kubernetes-validations:
-            - message: set exactly one of proxy, service, infrastructureTemplate and
-                hooksOnly
-              rule: '[has(self.proxy), has(self.service), has(self.infrastructureTemplate),
+            - message: set exactly one of proxy, service, contour, infrastructureTemplate
+                and hooksOnly
+              rule: '[has(self.proxy), has(self.service), has(self.contour), has(self.infrastructureTemplate),
                 has(self.hooksOnly)].filter(x, x).size() == 1'
             - message: 'hooksOnly cannot be removed: create another LoadBalancerClass
                 and recreate the LoadBalancers with it'

@@ -20,7 +20,7 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-//go:embed hub/*.yaml cluster-api/*.yaml ingress/*.yaml management/*.yaml nodes/*.yaml service-backend/*.yaml tenant/*.yaml
+//go:embed hub/*.yaml cluster-api/*.yaml contour/*.yaml ingress/*.yaml management/*.yaml nodes/*.yaml service-backend/*.yaml tenant/*.yaml
 var files embed.FS
 
 // FieldManager is the name under which manifests are applied.
@@ -95,6 +95,9 @@ func InstallNodes(ctx context.Context, cfg *rest.Config) error { return install(
 func InstallServiceBackend(ctx context.Context, cfg *rest.Config) error {
 	return install(ctx, cfg, "service-backend")
 }
+
+// InstallContour grants the manager the permissions for classes with spec.contour.
+func InstallContour(ctx context.Context, cfg *rest.Config) error { return install(ctx, cfg, "contour") }
 
 // InstallManagement applies the objects from [Management].
 func InstallManagement(ctx context.Context, cfg *rest.Config) error {

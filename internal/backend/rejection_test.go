@@ -52,7 +52,7 @@ func TestRejectionNamesFieldAndFix(t *testing.T) {
 		"a provider kind for a Tenant": {tenant: tenant(v1alpha1.TenantSpec{}), spec: func(s *spec) { s.ClassName, s.InfrastructureRef = "", &clusterv1.ObjectReference{Kind: "X", Name: "x"} }, class: none,
 			want: "spec.infrastructureRef: infrastructure providers are not supported for tenants yet; use a class with a proxy or Service backend."},
 		"class without a backend": {class: func(c *class) *class { c.Spec.Proxy = nil; return c },
-			want: `spec.className: load balancer class "edge" cannot be used: spec: the class has no backend; set spec.proxy, spec.service, spec.infrastructureTemplate or spec.hooksOnly.`},
+			want: `spec.className: load balancer class "edge" cannot be used: spec: the class has no backend; set spec.proxy, spec.service, spec.contour, spec.infrastructureTemplate or spec.hooksOnly.`},
 		"ClusterIP with loadBalancerClass": {class: services(func(s *v1alpha1.ClassService) { s.Type, s.LoadBalancerClass = "ClusterIP", "x/y" }),
 			want: `spec.className: load balancer class "edge" cannot be used: spec.service.loadBalancerClass: a ClusterIP Service cannot have a loadBalancerClass; remove it, or use type LoadBalancer.`},
 		"no port": {spec: func(s *spec) { s.Ports = nil },

@@ -53,6 +53,8 @@ func reasonText(reason string) string {
 		return "The proxy is decommissioned; start it again or delete this Proxy."
 	case "Decommissioning":
 		return "The proxy is being decommissioned and accepts no new connections; wait for the open ones to close."
+	case "Delegated":
+		return "Contour has accepted the Route's HTTPProxies; Fairlead cannot tell whether Envoy has applied them."
 	case "Deleting":
 		return "The LoadBalancer is being deleted and is no longer served; recreate it if that was a mistake."
 	case "DuplicateAddress":

@@ -17,6 +17,7 @@ const (
 	BackendUnknown  BackendType = ""
 	BackendProxy    BackendType = "proxy"
 	BackendService  BackendType = "service"
+	BackendContour  BackendType = "contour"
 	BackendProvider BackendType = "provider"
 	BackendExternal BackendType = "external"
 )
@@ -82,6 +83,8 @@ func BackendOfClass(class *v1alpha1.LoadBalancerClass) Backend {
 	case class == nil:
 	case class.Spec.Service != nil:
 		return serviceBackend()
+	case class.Spec.Contour != nil:
+		return contourBackend()
 	case class.Spec.InfrastructureTemplate != nil:
 		return providerBackend()
 	case class.Spec.HooksOnly != nil:
@@ -90,6 +93,24 @@ func BackendOfClass(class *v1alpha1.LoadBalancerClass) Backend {
 		return proxyBackend(BackendProxy)
 	}
 	return proxyBackend(BackendUnknown)
+}
+
+// contourBackend implements only Routes, so it rejects every LoadBalancer.
+func contourBackend() Backend {
+	return Backend{
+		Type: BackendContour, Delegated: true,
+		validateClass: func(f *validator, class *v1alpha1.LoadBalancerClass) {
+			if in := class.Spec.Ingress; len(class.Spec.AddressPools) > 0 || class.Spec.Defaults != nil || in != nil && in.SharedLoadBalancer != "" {
+				f.degrade("spec", clusterv1.ReasonNotSupported, "Contour has its own address and settings; remove addressPools, defaults and ingress.sharedLoadBalancer")
+			}
+		},
+		validate: func(f *validator, _ *clusterv1.LoadBalancer, class *v1alpha1.LoadBalancerClass, _ *v1alpha1.Tenant) {
+			f.reject("spec.className", clusterv1.ReasonNotSupported, "load balancer class %q uses Contour, which serves only Ingresses; use another class", class.Name)
+		},
+		Describe: func(*clusterv1.LoadBalancer, *v1alpha1.LoadBalancerClass) BackendDescription {
+			return BackendDescription{Class: "HTTPProxies for Contour in the hub cluster", Programmed: "Contour has accepted the HTTPProxies; traffic is not verified", Owner: "Contour"}
+		},
+	}
 }
 
 func proxyBackend(t BackendType) Backend {
@@ -108,7 +129,7 @@ func proxyBackend(t BackendType) Backend {
 func (f *validator) validateProxyClass(class *v1alpha1.LoadBalancerClass) {
 	switch p := class.Spec.Proxy; {
 	case p == nil:
-		f.reject("spec", clusterv1.ReasonNotSupported, "the class has no backend; set spec.proxy, spec.service, spec.infrastructureTemplate or spec.hooksOnly")
+		f.reject("spec", clusterv1.ReasonNotSupported, "the class has no backend; set spec.proxy, spec.service, spec.contour, spec.infrastructureTemplate or spec.hooksOnly")
 	case p.SourceIP != "" && p.SourceIP != v1alpha1.SourceIPPreserve && p.SourceIP != v1alpha1.SourceIPMasquerade:
 		f.degrade("spec.proxy.sourceIP", clusterv1.ReasonInvalid, "unknown value %q, so client IPs are masqueraded; use Preserve or Masquerade", p.SourceIP)
 	}

@@ -48,6 +48,9 @@ func NeedsTargets(l *clusterv1.LoadBalancer) bool {
 
 // ParentOf returns the LoadBalancer that a Route attaches to. The name is empty if there is none.
 func ParentOf(r *v1alpha1.Route, class *v1alpha1.LoadBalancerClass) types.NamespacedName {
+	if class != nil && class.Spec.Contour != nil {
+		return types.NamespacedName{Namespace: v1alpha1.SystemNamespace}
+	}
 	if r.Spec.LoadBalancer == "" && class != nil && class.Spec.Ingress != nil {
 		return types.NamespacedName{Namespace: v1alpha1.SystemNamespace, Name: class.Spec.Ingress.SharedLoadBalancer}
 	}
@@ -69,9 +72,9 @@ func Route(r *v1alpha1.Route, class *v1alpha1.LoadBalancerClass, tenant *v1alpha
 	f.validateClassRef(&clusterv1.LoadBalancer{Spec: clusterv1.LoadBalancerSpec{ClassName: r.Spec.ClassName}}, class, tenant)
 	parent := ParentOf(r, class)
 	switch {
-	case len(f.problems) > 0:
+	case len(f.problems) > 0, class.Spec.Contour != nil:
 	case class.Spec.Proxy == nil:
-		f.reject("spec.className", clusterv1.ReasonNotSupported, "load balancer class %q does not use Fairlead's proxies, so it cannot route HTTP requests; use another class", class.Name)
+		f.reject("spec.className", clusterv1.ReasonNotSupported, "load balancer class %q uses neither Fairlead's proxies nor Contour, so it cannot route HTTP requests; use another class", class.Name)
 	case parent.Name == "":
 		f.reject("spec.loadBalancer", clusterv1.ReasonInvalid, "load balancer class %q has no shared load balancer; name a LoadBalancer", class.Name)
 	}
@@ -87,12 +90,12 @@ func Route(r *v1alpha1.Route, class *v1alpha1.LoadBalancerClass, tenant *v1alpha
 			f.degrade("spec.backends", clusterv1.ReasonInvalid, "backend %q has an invalid selector: %v", b.Name, err)
 			continue
 		}
-		out.Backends[routePool(r, b.Name)] = lb.Backend{
+		out.Backends[RoutePool(r, b.Name)] = lb.Backend{
 			HTTP2: b.Protocol == v1alpha1.BackendHTTP2 || b.Protocol == v1alpha1.BackendHTTP2TLS, TLS: b.Protocol == v1alpha1.BackendHTTPS || b.Protocol == v1alpha1.BackendHTTP2TLS,
 			NodePort: b.NodePort, ConnectTimeout: firstDuration(defaultConnectTimeout, b.ConnectTimeout),
 		}
 	}
-	shared := parent.Namespace != r.Namespace
+	shared := parent.Namespace != r.Namespace || class.Spec.Contour != nil
 	for i, v := range r.Spec.VirtualHosts {
 		field := fmt.Sprintf("spec.virtualHosts[%d]", i)
 		host := lb.VirtualHost{Certificate: v.Certificate, Passthrough: f.backendRef(field+".passthrough", r, out, v.Passthrough)}
@@ -126,14 +129,15 @@ func Route(r *v1alpha1.Route, class *v1alpha1.LoadBalancerClass, tenant *v1alpha
 	return out, f.problems
 }
 
-func routePool(r *v1alpha1.Route, backend string) lb.PoolID {
+// RoutePool returns the ID of a backend in the result of Route.
+func RoutePool(r *v1alpha1.Route, backend string) lb.PoolID {
 	return lb.PoolID(routeKey(r.Name) + "/" + backend)
 }
 
 // backendRef returns the pool of the named backend, or "".
 func (f *validator) backendRef(field string, r *v1alpha1.Route, out *lb.Route, name string) lb.PoolID {
-	if _, ok := out.Backends[routePool(r, name)]; ok {
-		return routePool(r, name)
+	if _, ok := out.Backends[RoutePool(r, name)]; ok {
+		return RoutePool(r, name)
 	}
 	if name != "" {
 		f.degrade(field, clusterv1.ReasonInvalid, "there is no backend %q, so requests fail; add it to spec.backends", name)
@@ -325,7 +329,7 @@ func (r *route) addPools(n *namespace, class *v1alpha1.LoadBalancerClass) {
 		return
 	}
 	for _, backend := range r.object.Spec.Backends {
-		if _, valid := r.model.Backends[routePool(r.object, backend.Name)]; !valid {
+		if _, valid := r.model.Backends[RoutePool(r.object, backend.Name)]; !valid {
 			continue
 		}
 		c, f, port := n.selectionFor(labels.SelectorFromSet(backend.Selector)), ipv4, portNumber(backend.Port)
@@ -336,7 +340,7 @@ func (r *route) addPools(n *namespace, class *v1alpha1.LoadBalancerClass) {
 		families[f] = true
 		r.uses[c] = families
 		r.pools = append(r.pools, &lb.Pool{
-			ID: routePool(r.object, backend.Name), Group: groupID(f, c.key), Port: port, Hash: lb.HashFlow, FailOpen: true,
+			ID: RoutePool(r.object, backend.Name), Group: groupID(f, c.key), Port: port, Hash: lb.HashFlow, FailOpen: true,
 			Check:        effectiveCheck(lb.TCP, port, false, nil, c.check, validOrNil(defaultsOf(class).HealthCheck)),
 			DrainTimeout: capDrain(firstDuration(defaultDrainTimeout, defaultsOf(class).DrainTimeout), maxDrainTimeout(n.tenant)),
 		})

@@ -16,5 +16,7 @@
 //
 //	client or hub Pod ──▶ hub-1 (kube-proxy) ──▶ node-1, node-2 (kube-proxy) ──▶ Pods
 //
-// The tests require root, nft, bin/kube and bin/metallb.
+// TestContour serves Ingresses with Contour and Envoy in the hub.
+//
+// The tests require root, nft, bin/kube, bin/metallb, bin/contour and bin/envoy.
 package differential

@@ -70,7 +70,7 @@ func (c *cluster) metrics() string {
 
 // startFairlead starts a manager in the hub and an agent in the tenant cluster, each with its own
 // ServiceAccount.
-func startFairlead(t testing.TB, hub, tenant *cluster) {
+func startFairlead(t testing.TB, hub, tenant *cluster, agentFlags ...string) {
 	t.Helper()
 	program := kubetest.Build(t, "cmd/fairlead")
 	hub.Install(t, crd.Install, rbac.InstallHub, rbac.InstallServiceBackend)
@@ -81,9 +81,9 @@ func startFairlead(t testing.TB, hub, tenant *cluster) {
 		hub.createYAML(fmt.Sprintf(`{apiVersion: fairlead.dev/v1alpha1, kind: LoadBalancerClass, metadata: {name: %s}, spec: {service: {type: %s}}}`, name, kind))
 	}
 	hub.createYAML(`{apiVersion: fairlead.dev/v1alpha1, kind: Tenant, metadata: {name: ` + tenantName + `}, spec: {targetCIDRs: [10.20.0.0/24, "fd00:20::/64"]}}`)
-	kubetest.StartProcess(t, testkit.Command{Name: "agent", Path: program, Args: []string{"agent", "--tenant=" + tenantName,
+	kubetest.StartProcess(t, testkit.Command{Name: "agent", Path: program, Args: append([]string{"agent", "--tenant=" + tenantName,
 		"--hub-kubeconfig=" + hub.KubeconfigFor(hub.t, tenantName, v1alpha1.AgentServiceAccount),
-		"--kubeconfig=" + tenant.KubeconfigFor(tenant.t, v1alpha1.SystemNamespace, "fairlead-agent"), "--metrics-address=" + tenant.metrics()}})
+		"--kubeconfig=" + tenant.KubeconfigFor(tenant.t, v1alpha1.SystemNamespace, "fairlead-agent"), "--metrics-address=" + tenant.metrics()}, agentFlags...)})
 }
 
 // startMetalLB starts the MetalLB controller. It gets its own network namespace because it listens

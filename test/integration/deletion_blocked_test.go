@@ -30,6 +30,8 @@ func testDeletionBlocked(h *hub) {
 	p := h.startFakeProxy("1")
 	p.catchUp()
 	web, api := h.createLoadBalancer("web", 80), h.createLoadBalancer("api", 80)
+	shared := &v1alpha1.Route{ObjectMeta: metav1.ObjectMeta{Namespace: h.name, Name: "shop"}, Spec: v1alpha1.RouteSpec{ClassName: "shared"}}
+	h.Create(h.t, shared)
 	h.waitFor(web, "AddressAllocated=True")
 	h.waitFor(api, "AddressAllocated=True")
 	p.catchUp()
@@ -43,7 +45,7 @@ func testDeletionBlocked(h *hub) {
 	h.Delete(h.t, pool)
 	h.Delete(h.t, tn)
 	kubetest.Wait(h.t, h.API, class, "deletion blocked", func(c *v1alpha1.LoadBalancerClass) error {
-		return checkDeletionBlocked(c.Status.Conditions, "LoadBalancers still use this class: in-use/api, in-use/web.")
+		return checkDeletionBlocked(c.Status.Conditions, "this class is still in use: in-use/api, in-use/web.")
 	})
 	kubetest.Wait(h.t, h.API, pool, "deletion blocked", func(p *v1alpha1.AddressPool) error {
 		if err := checkCondition(p.Status.Conditions, "Ready=False/Deleting"); err != nil {
@@ -67,13 +69,17 @@ func testDeletionBlocked(h *hub) {
 	h.Delete(h.t, api)
 	h.WaitDeleted(h.t, api)
 	kubetest.Wait(h.t, h.API, class, "deletion blocked only by web", func(c *v1alpha1.LoadBalancerClass) error {
-		return checkDeletionBlocked(c.Status.Conditions, "LoadBalancers still use this class: in-use/web.")
+		return checkDeletionBlocked(c.Status.Conditions, "this class is still in use: in-use/web.")
 	})
 	h.Delete(h.t, web)
 	h.WaitDeleted(h.t, web)
 	h.WaitDeleted(h.t, class)
 	p.catchUp()
 	h.WaitDeleted(h.t, pool)
+	kubetest.Wait(h.t, h.API, tn, "deletion blocked by a Route", func(t *v1alpha1.Tenant) error {
+		return checkDeletionBlocked(t.Status.Conditions, "the Tenant still has Routes: shop.")
+	})
+	h.Delete(h.t, shared)
 	h.WaitDeleted(h.t, tn)
 }
 

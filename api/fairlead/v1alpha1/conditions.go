@@ -72,6 +72,9 @@ const (
 	// ReasonHostnameNotAllowed: a hostname on a shared load balancer is not delegated to the tenant;
 	// ask the hub administrator to add it to the Tenant's spec.hostnames.
 	ReasonHostnameNotAllowed = "HostnameNotAllowed"
+	// ReasonDelegated: Contour has accepted the Route's HTTPProxies; Fairlead cannot tell whether
+	// Envoy has applied them.
+	ReasonDelegated = "Delegated"
 	// ReasonProxyDraining: the proxy hands its addresses to other proxies because spec.draining is
 	// set; run kubectl fairlead drain proxy --undo after the maintenance.
 	ReasonProxyDraining = "ProxyDraining"

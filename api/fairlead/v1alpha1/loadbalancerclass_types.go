@@ -119,16 +119,18 @@ type ClassDefaults struct {
 	HealthCheck *clusterv1.HealthCheck `json:"healthCheck,omitempty"`
 }
 
-// LoadBalancerClassSpec selects an implementation. Exactly one of proxy, service,
+// LoadBalancerClassSpec selects an implementation. Exactly one of proxy, service, contour,
 // infrastructureTemplate and hooksOnly must be set.
 //
-// +kubebuilder:validation:XValidation:rule="[has(self.proxy), has(self.service), has(self.infrastructureTemplate), has(self.hooksOnly)].filter(x, x).size() == 1",message="set exactly one of proxy, service, infrastructureTemplate and hooksOnly"
+// +kubebuilder:validation:XValidation:rule="[has(self.proxy), has(self.service), has(self.contour), has(self.infrastructureTemplate), has(self.hooksOnly)].filter(x, x).size() == 1",message="set exactly one of proxy, service, contour, infrastructureTemplate and hooksOnly"
 // +kubebuilder:validation:XValidation:rule="!has(oldSelf.hooksOnly) || has(self.hooksOnly)",message="hooksOnly cannot be removed: create another LoadBalancerClass and recreate the LoadBalancers with it"
 type LoadBalancerClassSpec struct {
 	// +optional
 	Proxy *ClassProxy `json:"proxy,omitempty"`
 	// +optional
 	Service *ClassService `json:"service,omitempty"`
+	// +optional
+	Contour *ClassContour `json:"contour,omitempty"`
 	// infrastructureTemplate implements each LoadBalancer with a provider object created from this
 	// template in the fairlead-system namespace.
 	// +optional

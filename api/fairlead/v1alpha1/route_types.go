@@ -25,6 +25,28 @@ type ClassIngress struct {
 	SharedLoadBalancer string `json:"sharedLoadBalancer,omitempty"`
 }
 
+// ClassContour serves Ingresses with a Contour installation in the hub. The manager writes an
+// HTTPProxy for each hostname. All tenants share Contour's address, so each can use only the
+// hostnames that its Tenant delegates to it. The class cannot serve Services.
+type ClassContour struct {
+	// ingressClassName selects the Contour installation. It must match Contour's
+	// --ingress-class-name, and can be omitted if that flag is not set.
+	// +optional
+	// +kubebuilder:validation:MaxLength=253
+	IngressClassName string `json:"ingressClassName,omitempty"`
+	// defaultCertificateSecret is the TLS Secret, as NAMESPACE/NAME, for hostnames without a
+	// certificate of their own. A TLSCertificateDelegation must delegate it to the tenants' namespaces.
+	// +optional
+	// +kubebuilder:validation:MaxLength=317
+	// +kubebuilder:validation:Pattern=`^[a-z0-9-]+/[a-z0-9.-]+$`
+	DefaultCertificateSecret string `json:"defaultCertificateSecret,omitempty"`
+}
+
+// SharesIngressAddress reports whether all tenants' Ingresses of the class use the same address.
+func (c *LoadBalancerClass) SharesIngressAddress() bool {
+	return c.Spec.Contour != nil || c.Spec.Ingress != nil && c.Spec.Ingress.SharedLoadBalancer != ""
+}
+
 // PathType selects how a request path is matched.
 //
 // +kubebuilder:validation:Enum=Exact;Prefix;RegularExpression

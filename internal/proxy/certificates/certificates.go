@@ -5,9 +5,6 @@ package certificates
 import (
 	"bytes"
 	"context"
-	"crypto/ecdsa"
-	"crypto/rsa"
-	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"io/fs"
@@ -132,7 +129,7 @@ func (s *Source) update(pairs []pair, trusted bool) bool {
 	for _, p := range pairs {
 		c := s.current[p.ID]
 		if c == nil || !bytes.Equal(c.ChainPEM, p.Chain) || !bytes.Equal(c.KeyPEM, p.Key) {
-			if parsed, err := Parse(p.Chain, p.Key); err != nil {
+			if parsed, err := layer7.ParseCertificate(p.Chain, p.Key); err != nil {
 				s.o.Logger.Warn("ignoring an invalid certificate", "tenant", p.ID.Tenant, "name", p.ID.Name, "err", err)
 			} else if trusted || c == nil || parsed.Leaf.NotBefore.After(c.Parsed.Leaf.NotBefore) {
 				c = &layer7.Certificate{ChainPEM: p.Chain, KeyPEM: p.Key, Parsed: parsed}
@@ -154,25 +151,6 @@ func (s *Source) update(pairs []pair, trusted bool) bool {
 	s.current = next
 	s.o.Set(next)
 	return true
-}
-
-// Parse checks that a chain and key belong together, and that every data plane supports the key.
-func Parse(chain, key []byte) (*tls.Certificate, error) {
-	c, err := tls.X509KeyPair(chain, key)
-	if err != nil {
-		return nil, err
-	}
-	switch k := c.PrivateKey.(type) {
-	case *rsa.PrivateKey:
-		if k.N.BitLen() >= 2048 {
-			return &c, nil
-		}
-	case *ecdsa.PrivateKey:
-		if k.Params().BitSize >= 256 {
-			return &c, nil
-		}
-	}
-	return nil, errors.New("the key must be RSA with at least 2048 bits, or ECDSA with at least 256")
 }
 
 func (s *Source) save() {

@@ -9,6 +9,7 @@ import (
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/agent/source/service"
 	"fairlead.dev/fairlead/internal/agent/syncer"
+	"fairlead.dev/fairlead/internal/diag"
 	"fairlead.dev/fairlead/internal/policy"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/utils/ptr"
@@ -54,6 +55,15 @@ func requestedClass(annotations map[string]string, tenant *v1alpha1.Tenant) (cla
 	return cmp.Or(exposure.Intern, tenant.Spec.InternalClass), annotationExpose
 }
 
+// checkClass returns why Ingresses cannot use a class, or nil. Only they can use Contour.
+func checkClass(d syncer.Defaults, name string) *diag.Problem {
+	p := d.CheckClass(name)
+	if class := d.LoadBalancerClass(name); p != nil && p.Reason == clusterv1.ReasonNotSupported && class != nil && class.Spec.Contour != nil {
+		return nil
+	}
+	return p
+}
+
 // place chooses the class for an Ingress with the given annotations. route may be nil. As with
 // Services, neither a new default nor a typo moves an Ingress that is already served.
 func place(annotations map[string]string, route *v1alpha1.Route, tenant *v1alpha1.Tenant, d syncer.Defaults) (p placement) {
@@ -61,10 +71,10 @@ func place(annotations map[string]string, route *v1alpha1.Route, tenant *v1alpha
 	previous := current.Annotations[v1alpha1.AnnotationClass]
 	requested, internal := requestedClass(annotations, tenant)
 	p.class, p.requested = cmp.Or(requested, d.Class()), requested
-	if route != nil && requested == "" && previous == "" && d.CheckClass(current.Spec.ClassName) == nil {
+	if route != nil && requested == "" && previous == "" && checkClass(d, current.Spec.ClassName) == nil {
 		p.class = current.Spec.ClassName
 	}
-	switch problem := d.CheckClass(p.class); {
+	switch problem := checkClass(d, p.class); {
 	case internal != "" && (requested == "" || problem != nil && requested != current.Spec.ClassName):
 		p = placement{}
 		p.problems.add(service.ReasonNoInternalClass, "The Ingress is not served because the annotation %s requests an internal address, and this cluster has no usable internal class; ask the hub administrator to configure one, or remove the annotation to use an address that may be public", internal)
@@ -79,7 +89,7 @@ func place(annotations map[string]string, route *v1alpha1.Route, tenant *v1alpha
 	switch {
 	case class == nil:
 		class, p.loadBalancer = &v1alpha1.LoadBalancerClass{}, current.Spec.LoadBalancer
-	case class.Spec.Ingress == nil || class.Spec.Ingress.SharedLoadBalancer == "":
+	case !class.SharesIngressAddress():
 		p.loadBalancer = LoadBalancerName(p.class)
 	}
 	p.domain = policy.IngressDomain(tenant, class)
@@ -89,7 +99,7 @@ func place(annotations map[string]string, route *v1alpha1.Route, tenant *v1alpha
 // loadBalancerFor returns the LoadBalancer for the Ingresses of a class.
 func loadBalancerFor(class string, published []string) *clusterv1.LoadBalancer {
 	return syncer.LoadBalancer(LoadBalancerName(class), map[string]string{v1alpha1.AnnotationOrigin: loadBalancerOrigin + class}, clusterv1.LoadBalancerSpec{
-		ClassName: class, PublishedAddresses: published,
+		ClassName: class, PublishedAddresses: published, IPFamilyPolicy: clusterv1.PreferDualStack,
 		Ports: []clusterv1.Port{
 			{Name: "http", Protocol: clusterv1.ProtocolTCP, Port: 80, Mode: clusterv1.ModeHTTP},
 			{Name: "https", Protocol: clusterv1.ProtocolTCP, Port: 443, Mode: clusterv1.ModeHTTPS},

@@ -41,7 +41,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		if len(users) == 0 {
 			return reconcile.Result{}, kube.RemoveFinalizer(ctx, r.Client, class, v1alpha1.FinalizerInUse)
 		}
-		blockedMessage = fmt.Sprintf("Deletion is blocked because LoadBalancers still use this class: %s. Delete their Services or move them to another class. To delete the class now and stop their traffic, remove its finalizer %s.",
+		blockedMessage = fmt.Sprintf("Deletion is blocked because this class is still in use: %s. Delete their Services and Ingresses, or move them to another class. To delete the class now and stop their traffic, remove its finalizer %s.",
 			diag.List(users, 3), v1alpha1.FinalizerInUse)
 	}
 	if err := kube.AddFinalizer(ctx, r.Client, class, v1alpha1.FinalizerInUse); err != nil {
@@ -65,7 +65,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	return reconcile.Result{}, nil
 }
 
-// users returns the sorted names of the LoadBalancers that use a class.
+// users returns the sorted names of the LoadBalancers and Routes that use a class.
 func (r *Reconciler) users(ctx context.Context, class string) ([]string, error) {
 	list := &clusterv1.LoadBalancerList{}
 	if err := r.Client.List(ctx, list, client.UnsafeDisableDeepCopy); err != nil {
@@ -75,6 +75,15 @@ func (r *Reconciler) users(ctx context.Context, class string) ([]string, error) 
 	for i := range list.Items {
 		if l := &list.Items[i]; l.Spec.ClassName == class {
 			out = append(out, l.Namespace+"/"+l.Name)
+		}
+	}
+	routes := &v1alpha1.RouteList{}
+	if err := r.Client.List(ctx, routes, client.UnsafeDisableDeepCopy); err != nil {
+		return nil, fmt.Errorf("listing the Routes of class %s: %w", class, err)
+	}
+	for i := range routes.Items {
+		if x := &routes.Items[i]; x.Spec.ClassName == class {
+			out = append(out, "Route "+x.Namespace+"/"+x.Name)
 		}
 	}
 	slices.Sort(out)

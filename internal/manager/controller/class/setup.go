@@ -30,18 +30,22 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 			return out
 		}, setup.CreatedOrDeleted),
 		m.Kind(&clusterv1.LoadBalancer{}, r.classInDeletion, setup.ContentChanged),
+		m.Kind(&v1alpha1.Route{}, r.classInDeletion, setup.ContentChanged),
 	)
 }
 
-// classInDeletion maps a LoadBalancer to its class if the class is being deleted, because the
-// LoadBalancer may have been its last user.
+// classInDeletion maps a LoadBalancer or Route to its class if the class is being deleted, because
+// the object may have been its last user.
 func (r *Reconciler) classInDeletion(ctx context.Context, o client.Object) []reconcile.Request {
-	l, ok := o.(*clusterv1.LoadBalancer)
-	if !ok || l.Spec.ClassName == "" {
-		return nil
+	var key types.NamespacedName
+	switch o := o.(type) {
+	case *clusterv1.LoadBalancer:
+		key.Name = o.Spec.ClassName
+	case *v1alpha1.Route:
+		key.Name = o.Spec.ClassName
 	}
 	c := &v1alpha1.LoadBalancerClass{}
-	if err := r.Client.Get(ctx, types.NamespacedName{Name: l.Spec.ClassName}, c); err != nil || c.DeletionTimestamp == nil {
+	if err := r.Client.Get(ctx, key, c); err != nil || c.DeletionTimestamp == nil {
 		return nil
 	}
 	return []reconcile.Request{setup.Request("", c.Name)}

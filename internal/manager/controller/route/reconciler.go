@@ -1,4 +1,4 @@
-// Package route reports whether the proxies serve each Route.
+// Package route reports whether the proxies or Contour serve each Route.
 package route
 
 import (
@@ -17,6 +17,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube/conditions"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/manager/controller/contour"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
 	"fairlead.dev/fairlead/internal/policy"
 	"fairlead.dev/fairlead/internal/translate"
@@ -40,6 +41,7 @@ type Reconciler struct {
 	tracker  *proxytracker.Tracker
 	versions *kube.Versions
 	queue    kube.Queue
+	contour  contour.Reconciler
 
 	mu sync.Mutex
 	// waiting holds the time since which each Route has waited for proxies.
@@ -49,6 +51,7 @@ type Reconciler struct {
 // New returns a Reconciler that is subscribed to proxy changes.
 func New(c client.Client, tracker *proxytracker.Tracker, versions *kube.Versions) *Reconciler {
 	r := &Reconciler{client: c, tracker: tracker, versions: versions, waiting: map[types.NamespacedName]time.Time{}}
+	r.contour.Changed = r.queue.Add
 	tracker.Subscribe(func(c proxytracker.Change) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -64,6 +67,9 @@ func New(c client.Client, tracker *proxytracker.Tracker, versions *kube.Versions
 
 // SetupWithManager adds the controller and its watches to m.
 func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
+	if err := r.contour.SetupWithManager(m); err != nil {
+		return err
+	}
 	routes := func(ctx context.Context, namespace string, match func(*v1alpha1.Route) bool) (out []reconcile.Request) {
 		list := &v1alpha1.RouteList{}
 		if err := m.Client.List(ctx, list, client.InNamespace(namespace), client.UnsafeDisableDeepCopy); err != nil {
@@ -108,6 +114,8 @@ type inputs struct {
 	groups   []v1alpha1.TargetGroup
 	problems []lb.Problem
 	proxies  ack.Programmed
+	// contour replaces parent and proxies if the class uses Contour.
+	contour *contour.Result
 }
 
 // Reconcile writes one Route's status.
@@ -176,6 +184,10 @@ func (r *Reconciler) read(ctx context.Context, route *v1alpha1.Route) (in inputs
 	if in.problems, in.groups = problems, groups.Items; model == nil {
 		return in, nil
 	}
+	if in.class.Spec.Contour != nil {
+		in.contour = new(r.contour.Result(route))
+		return in, nil
+	}
 	need := ack.Vector{ack.Routes: r.versions.Of(route), ack.Classes: r.versions.Of(in.class)}
 	if tenant != nil {
 		need[ack.Tenants] = r.versions.Of(tenant)
@@ -208,7 +220,10 @@ func (in *inputs) describe(s *v1alpha1.RouteStatus) (reason string) {
 		return failure.Reason // A restarting proxy does not undo what it has applied.
 	}
 	var addresses []string
-	if in.parent != nil {
+	success := clusterv1.ReasonProgrammed
+	if in.contour != nil {
+		addresses, success = in.contour.Addresses, v1alpha1.ReasonDelegated
+	} else if in.parent != nil {
 		for _, a := range in.parent.Status.Addresses {
 			addresses = append(addresses, a.Value)
 		}
@@ -221,19 +236,22 @@ func (in *inputs) describe(s *v1alpha1.RouteStatus) (reason string) {
 		meta.RemoveStatusCondition(&s.Conditions, clusterv1.ConditionDegraded)
 		return failure.Reason
 	}
-	set(clusterv1.ConditionProgrammed, true, diag.Problem{Reason: clusterv1.ReasonProgrammed})
+	set(clusterv1.ConditionProgrammed, true, diag.Problem{Reason: success})
 	if p := in.degradation(); p != nil {
 		set(clusterv1.ConditionDegraded, true, *p)
 	} else {
 		set(clusterv1.ConditionDegraded, false, diag.Problem{Reason: clusterv1.ReasonAsExpected})
 	}
-	return clusterv1.ReasonProgrammed
+	return success
 }
 
 // failure returns why the Route is not served, or nil.
 func (in *inputs) failure() *diag.Problem {
 	if i := slices.IndexFunc(in.problems, func(p lb.Problem) bool { return p.Effect == lb.Rejected }); i >= 0 {
 		return &diag.Problem{Reason: in.problems[i].Reason, Message: in.problems[i].Message}
+	}
+	if in.contour != nil {
+		return in.contour.Failure
 	}
 	key := translate.ParentOf(in.route, in.class)
 	if l := in.parent; l == nil && key.Namespace == in.route.Namespace {
@@ -257,7 +275,9 @@ func (in *inputs) failure() *diag.Problem {
 // degradation returns what does not work in a programmed Route, or nil.
 func (in *inputs) degradation() *diag.Problem {
 	var all []diag.Problem
-	if c := meta.FindStatusCondition(in.parent.Status.Conditions, clusterv1.ConditionDegraded); c != nil && c.Status == metav1.ConditionTrue {
+	if in.contour != nil {
+		all = slices.Clone(in.contour.Degraded)
+	} else if c := meta.FindStatusCondition(in.parent.Status.Conditions, clusterv1.ConditionDegraded); c != nil && c.Status == metav1.ConditionTrue {
 		all = append(all, diag.Problem{Reason: c.Reason, Message: c.Message})
 	}
 	for _, p := range in.problems {

@@ -28,3 +28,9 @@ kind: LoadBalancerClass
 metadata: {name: full-hooks}
 spec:
   hooksOnly: {infrastructureRef: {apiGroup: infrastructure.cluster.x-k8s.io, kind: FooLoadBalancer, name: x}}
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: LoadBalancerClass
+metadata: {name: full-contour}
+spec:
+  contour: {ingressClassName: contour, defaultCertificateSecret: projectcontour/default}

@@ -1,0 +1,106 @@
+package contour
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
+	"fairlead.dev/fairlead/internal/lb"
+)
+
+// httpProxySpec returns the spec of the HTTPProxy for a host.
+func httpProxySpec(class *v1alpha1.ClassContour, h *layer7.Host, backends map[lb.PoolID]lb.Backend) fields {
+	host := fields{"fqdn": h.Name}
+	spec := fields{"virtualhost": host}
+	if class.IngressClassName != "" {
+		spec["ingressClassName"] = class.IngressClassName
+	}
+	switch {
+	case h.Passthrough.Pool != "":
+		host["tls"], spec["tcpproxy"] = fields{"passthrough": true}, fields{"services": services(h.Passthrough.Pool, lb.Backend{})}
+	case h.Certificate.Name != "":
+		host["tls"] = fields{"secretName": secretName(h.Certificate.Name)}
+	case class.DefaultCertificateSecret != "":
+		host["tls"] = fields{"secretName": class.DefaultCertificateSecret}
+	}
+	terminatesTLS := host["tls"] != nil && spec["tcpproxy"] == nil
+
+	// Contour tries exact paths first and then the longest prefix. That gives the same result as the
+	// order of h.Rules once the conditions that an earlier rule covers are left out.
+	var seen []condition
+	var routes []any
+	for _, rule := range h.Rules {
+		for _, c := range conditions(rule) {
+			if !slices.ContainsFunc(seen, c.coveredBy) {
+				route := action(rule, backends, terminatesTLS)
+				route["conditions"] = []any{fields{c.kind: c.path}}
+				seen, routes = append(seen, c), append(routes, route)
+			}
+		}
+	}
+	if len(routes) == 0 { // Contour rejects an HTTPProxy without routes.
+		routes = append(routes, fields{"directResponsePolicy": fields{"statusCode": int64(404)}, "permitInsecure": true})
+	}
+	spec["routes"] = routes
+	return spec
+}
+
+// condition is a path match of an HTTPProxy. kind is "exact" or "prefix".
+type condition struct{ kind, path string }
+
+func (c condition) coveredBy(other condition) bool {
+	return c == other || other.kind == "prefix" && strings.HasPrefix(c.path, other.path)
+}
+
+// conditions returns the alternatives that match a rule's path. Contour's prefixes match characters,
+// not path elements.
+func conditions(r *lb.Rule) []condition {
+	switch {
+	case strings.Contains(r.Path, "//"): // It matches no normalized path, but Contour would shorten it.
+		return nil
+	case r.PathType == lb.PathExact:
+		return []condition{{"exact", r.Path}}
+	case r.Path == "/":
+		return []condition{{"prefix", "/"}}
+	}
+	return []condition{{"exact", r.Path}, {"prefix", r.Path + "/"}}
+}
+
+// action returns an HTTPProxy route without conditions.
+func action(r *lb.Rule, backends map[lb.PoolID]lb.Backend, terminatesTLS bool) fields {
+	route := fields{"permitInsecure": !r.RedirectToHTTPS || !terminatesTLS}
+	switch {
+	case r.RedirectToHTTPS && !terminatesTLS: // Contour would otherwise serve the request unencrypted.
+		route["requestRedirectPolicy"] = fields{"scheme": "https", "statusCode": int64(301)}
+	case r.Backend.Pool == "":
+		route["directResponsePolicy"] = fields{"statusCode": int64(503)}
+	default:
+		route["services"], route["enableWebsockets"] = services(r.Backend.Pool, backends[r.Backend.Pool]), true
+		route["timeoutPolicy"] = fields{"response": "infinity", "idle": cmp.Or(r.IdleTimeout, lb.DefaultRequestIdleTimeout).String()}
+		route["retryPolicy"] = fields{"count": int64(2), "retryOn": []any{"connect-failure", "refused-stream"}}
+	}
+	var allowed []any
+	for _, p := range r.Sources {
+		// Remote is the peer's address unless Contour is configured to trust X-Forwarded-For.
+		allowed = append(allowed, fields{"source": "Remote", "cidr": p.String()})
+	}
+	if len(allowed) > 0 {
+		route["ipAllowPolicy"] = allowed
+	}
+	return route
+}
+
+func services(pool lb.PoolID, b lb.Backend) []any {
+	service := fields{"name": serviceName(pool), "port": servicePort}
+	switch {
+	case b.HTTP2 && b.TLS:
+		service["protocol"] = "h2"
+	case b.HTTP2:
+		service["protocol"] = "h2c"
+	case b.TLS:
+		service["protocol"] = "tls"
+	}
+	return []any{service}
+}

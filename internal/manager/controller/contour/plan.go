@@ -1,0 +1,240 @@
+package contour
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/dataplane/layer7"
+	"fairlead.dev/fairlead/internal/diag"
+	"fairlead.dev/fairlead/internal/lb"
+	"fairlead.dev/fairlead/internal/policy"
+	"fairlead.dev/fairlead/internal/translate"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+)
+
+const (
+	// servicePort is the port of every backend's Service. The EndpointSlice has the targets' port.
+	servicePort int64 = 80
+	// nodesPerBackend keeps a change of one node from rewriting the EndpointSlices of all backends.
+	nodesPerBackend = 6
+	// maxEndpoints is the API server's limit for one EndpointSlice.
+	maxEndpoints = 1000
+)
+
+var (
+	httpProxyKind = schema.GroupVersionKind{Group: "projectcontour.io", Version: "v1", Kind: "HTTPProxy"}
+	serviceKind   = schema.GroupVersionKind{Version: "v1", Kind: "Service"}
+	secretKind    = schema.GroupVersionKind{Version: "v1", Kind: "Secret"}
+	sliceKind     = discoveryv1.SchemeGroupVersion.WithKind("EndpointSlice")
+
+	dataplane = layer7.External{
+		Name:     "Contour",
+		Features: layer7.FeatureSourceRanges | layer7.FeatureIdleTimeout | layer7.FeatureHTTP2Backends | layer7.FeatureTLSBackends | layer7.FeaturePassthrough,
+	}
+)
+
+// fields is a JSON object. Its values have the types that the unstructured package uses.
+type fields = map[string]any
+
+// inputs holds what the objects of one namespace depend on. It must not be modified.
+type inputs struct {
+	namespace string
+	// tenant is nil if the namespace has no Tenant.
+	tenant  *v1alpha1.Tenant
+	tenants []v1alpha1.Tenant
+	classes map[string]*v1alpha1.LoadBalancerClass
+	// routes holds the Routes of Contour classes, sorted by name.
+	routes    []*v1alpha1.Route
+	groups    []v1alpha1.TargetGroup
+	admission translate.Admission
+	// certificates holds the names of the RouteCertificates that have a Secret.
+	certificates map[string]bool
+}
+
+// object is a desired object and the Routes that need it.
+type object struct {
+	*unstructured.Unstructured
+	routes []*v1alpha1.Route
+}
+
+// plan is the desired state of one namespace.
+type plan struct {
+	*inputs
+	// objects lists each backend before the HTTPProxies that use it.
+	objects []object
+	// results holds a result for each Route, by name.
+	results   map[string]*Result
+	endpoints map[string]translate.Endpoints
+}
+
+func newPlan(in *inputs) *plan {
+	p := &plan{inputs: in, results: map[string]*Result{}, endpoints: map[string]translate.Endpoints{}}
+	for i := range in.groups {
+		p.endpoints[in.groups[i].Name] = translate.EndpointsOf(&in.groups[i], in.tenant, in.admission)
+	}
+	for _, name := range slices.Sorted(maps.Keys(in.classes)) {
+		p.addClass(in.classes[name])
+	}
+	return p
+}
+
+func (p *plan) addClass(class *v1alpha1.LoadBalancerClass) {
+	delegations := sync.OnceValue(func() policy.Delegations { return policy.Delegate(policy.Items(p.tenants), class) })
+	var models []*lb.Route
+	owners, backends := map[string][]*v1alpha1.Route{}, map[lb.PoolID]lb.Backend{}
+	for _, route := range p.routes {
+		if route.Spec.ClassName != class.Name {
+			continue
+		}
+		p.results[route.Name] = &Result{route: route.UID, generation: route.Generation}
+		model, _ := translate.Route(route, class, p.tenant, delegations) // The route controller reports the problems.
+		if model == nil {
+			continue
+		}
+		model = p.restrict(model)
+		for _, b := range route.Spec.Backends {
+			if _, ok := model.Backends[translate.RoutePool(route, b.Name)]; ok {
+				p.addBackend(route, b)
+			}
+		}
+		for _, h := range model.Hosts {
+			if !slices.Contains(owners[h.Name], route) {
+				owners[h.Name] = append(owners[h.Name], route)
+			}
+		}
+		maps.Copy(backends, model.Backends)
+		models = append(models, model)
+	}
+	for _, h := range dataplane.Hosts(lb.TenantID(p.namespace), models, p.certificates) {
+		name := strings.Replace(h.Name, "*", "wildcard", 1)
+		name = strings.TrimRight(name[:min(len(name), 200)], ".-") + "-" + hash(class.Name+"/"+h.Name)
+		p.add(httpProxyKind, name, fields{"spec": httpProxySpec(class.Spec.Contour, h, backends)}, owners[h.Name]...)
+	}
+}
+
+// restrict removes what an HTTPProxy cannot express, and records the reason.
+func (p *plan) restrict(model *lb.Route) *lb.Route {
+	result := p.results[model.Name]
+	model.Hosts = slices.DeleteFunc(model.Hosts, func(h lb.VirtualHost) bool {
+		// Only a second HTTPProxy could exclude the name, and it would conflict with the other tenant's.
+		overlaps := strings.HasPrefix(h.Name, "*.") && slices.ContainsFunc(model.Reserved, func(name string) bool {
+			_, domain, _ := strings.Cut(name, ".")
+			return h.Name == "*."+domain
+		})
+		if overlaps {
+			result.Degraded = append(result.Degraded, *diag.Problemf(v1alpha1.ReasonHostnameNotAllowed, "hostname %s is not served because it covers a hostname of another cluster; list the hostnames individually", h.Name))
+		}
+		return overlaps
+	})
+	if model.Reserved = nil; len(model.Hosts) == 0 {
+		result.Failure = &result.Degraded[0]
+	}
+	for _, h := range model.Hosts {
+		if h.Certificate != "" && !p.certificates[h.Certificate] {
+			result.Degraded = append(result.Degraded, *diag.Problemf(clusterv1.ReasonInvalid, "the certificate for %s is not used because it is missing or invalid; use an RSA key with at least 2048 bits, or an ECDSA key with at least 256", h.Name))
+		}
+	}
+	model, problem := dataplane.Restrict(lb.TenantID(p.namespace), model)
+	if problem != nil {
+		result.Failure = &diag.Problem{Reason: problem.Reason, Message: problem.Message}
+	}
+	return model
+}
+
+// addBackend adds a headless Service and its EndpointSlice.
+func (p *plan) addBackend(route *v1alpha1.Route, b v1alpha1.RouteBackend) {
+	name, family := serviceName(translate.RoutePool(route, b.Name)), cmp.Or(b.IPFamily, clusterv1.IPv4)
+	service := p.add(serviceKind, name, fields{"spec": fields{"clusterIP": "None", "ports": []any{fields{"name": "http", "port": servicePort}}}}, route)
+	if t := p.tenant; t != nil && t.Spec.Quota != nil && t.Spec.Quota.Connections != nil {
+		limit := fmt.Sprint(*t.Spec.Quota.Connections)
+		service.SetAnnotations(map[string]string{"projectcontour.io/max-connections": limit, "projectcontour.io/max-requests": limit})
+	}
+	endpoints := []any{}
+	for _, a := range p.addresses(b, name) {
+		endpoints = append(endpoints, fields{"addresses": []any{a.String()}, "conditions": fields{"ready": true}})
+	}
+	// The address type is immutable, so it is part of the name.
+	slice := p.add(sliceKind, name+"-"+strings.ToLower(string(family)), fields{
+		"addressType": string(family), "endpoints": endpoints, "ports": []any{fields{"name": "http", "port": int64(b.Port)}},
+	}, route)
+	slice.SetLabels(labels.Merge(slice.GetLabels(), labels.Set{discoveryv1.LabelServiceName: name, discoveryv1.LabelManagedBy: "fairlead"}))
+}
+
+// addresses returns the sorted addresses of a backend. If no target is ready, it uses the others.
+func (p *plan) addresses(b v1alpha1.RouteBackend, key string) (out []netip.Addr) {
+	var ready, unready []lb.Target
+	selector := labels.SelectorFromSet(b.Selector)
+	for g := range policy.Items(p.groups) {
+		if !selector.Matches(labels.Set(g.Labels)) {
+			continue
+		}
+		targets := p.endpoints[g.Name].IPv4
+		if b.IPFamily == clusterv1.IPv6 {
+			targets = p.endpoints[g.Name].IPv6
+		}
+		for _, t := range targets {
+			switch {
+			case t.Draining || t.Weight == 0:
+			case t.Ready:
+				ready = append(ready, t)
+			default:
+				unready = append(unready, t)
+			}
+		}
+	}
+	if len(ready) == 0 {
+		ready = unready
+	}
+	limit := maxEndpoints
+	if b.NodePort {
+		limit = nodesPerBackend
+	}
+	for _, t := range lb.Subset(ready, key, limit) {
+		out = append(out, t.Address)
+	}
+	slices.SortFunc(out, netip.Addr.Compare)
+	return slices.Compact(out)
+}
+
+func (p *plan) add(kind schema.GroupVersionKind, name string, content fields, routes ...*v1alpha1.Route) *unstructured.Unstructured {
+	var owners []metav1.OwnerReference
+	for _, r := range routes {
+		owners = append(owners, ownerReference("Route", r))
+	}
+	o := newObject(kind, p.namespace, name, content, owners...)
+	p.objects = append(p.objects, object{o, routes})
+	return o
+}
+
+func newObject(kind schema.GroupVersionKind, namespace, name string, content fields, owners ...metav1.OwnerReference) *unstructured.Unstructured {
+	o := &unstructured.Unstructured{Object: content}
+	o.SetGroupVersionKind(kind)
+	o.SetNamespace(namespace)
+	o.SetName(name)
+	o.SetOwnerReferences(owners)
+	// The manager can see and write only the Services and EndpointSlices that have the second label.
+	o.SetLabels(map[string]string{label: "", v1alpha1.LabelLoadBalancerName: ""})
+	return o
+}
+
+func ownerReference(kind string, o metav1.Object) metav1.OwnerReference {
+	return metav1.OwnerReference{APIVersion: v1alpha1.GroupVersion.String(), Kind: kind, Name: o.GetName(), UID: o.GetUID()}
+}
+
+func hash(s string) string { return fmt.Sprintf("%.6x", sha256.Sum256([]byte(s))) }
+
+func serviceName(pool lb.PoolID) string { return "route-" + hash(string(pool)) }
+
+func secretName(certificate string) string { return "route-" + hash(certificate) }
