@@ -103,10 +103,10 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	owned := namespace != nil && namespace.Labels[v1alpha1.LabelTenant] == t.Name
 	f := statusInputs{tenant: t, owned: owned}
 	if t.DeletionTimestamp != nil {
-		if f.blocking, err = r.deletionBlockers(ctx, t, namespace, owned); err != nil {
+		if f.blocking, f.blockingRoutes, err = r.deletionBlockers(ctx, t, namespace, owned); err != nil {
 			return reconcile.Result{}, err
 		}
-		if len(f.blocking) == 0 {
+		if len(f.blocking)+len(f.blockingRoutes) == 0 {
 			return reconcile.Result{}, r.delete(ctx, t, namespace, owned)
 		}
 	}
@@ -303,24 +303,32 @@ func (r *Reconciler) collectUsage(ctx context.Context, t *v1alpha1.Tenant, f *st
 	return nil
 }
 
-// deletionBlockers returns the sorted names of the LoadBalancers that block the Tenant's deletion.
-// A suspended Tenant has none.
-func (r *Reconciler) deletionBlockers(ctx context.Context, t *v1alpha1.Tenant, namespace *metav1.PartialObjectMetadata, owned bool) ([]string, error) {
+// deletionBlockers returns the sorted names of the LoadBalancers, and of the Routes on shared
+// addresses, that block the Tenant's deletion. A suspended Tenant has none.
+func (r *Reconciler) deletionBlockers(ctx context.Context, t *v1alpha1.Tenant, namespace *metav1.PartialObjectMetadata, owned bool) (loadBalancers, routes []string, err error) {
 	if !owned || namespace.DeletionTimestamp != nil || t.Spec.Suspend {
-		return nil, nil
+		return nil, nil, nil
 	}
-	list := &clusterv1.LoadBalancerList{}
+	list, routeList := &clusterv1.LoadBalancerList{}, &v1alpha1.RouteList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(namespace.Name), client.UnsafeDisableDeepCopy); err != nil {
-		return nil, fmt.Errorf("listing the LoadBalancers of Tenant %s: %w", t.Name, err)
+		return nil, nil, fmt.Errorf("listing the LoadBalancers of Tenant %s: %w", t.Name, err)
 	}
-	var out []string
+	if err := r.Client.List(ctx, routeList, client.InNamespace(namespace.Name), client.UnsafeDisableDeepCopy); err != nil {
+		return nil, nil, fmt.Errorf("listing the Routes of Tenant %s: %w", t.Name, err)
+	}
 	for i := range list.Items {
 		if l := &list.Items[i]; l.DeletionTimestamp == nil {
-			out = append(out, l.Name)
+			loadBalancers = append(loadBalancers, l.Name)
 		}
 	}
-	slices.Sort(out)
-	return out, nil
+	for i := range routeList.Items {
+		if x := &routeList.Items[i]; x.DeletionTimestamp == nil && x.Spec.LoadBalancer == "" {
+			routes = append(routes, x.Name)
+		}
+	}
+	slices.Sort(loadBalancers)
+	slices.Sort(routes)
+	return loadBalancers, routes, nil
 }
 
 // delete removes the Tenant's resources and then its finalizer. It deletes the namespace only if

@@ -53,6 +53,7 @@ func (r *Reconciler) SetupWithManager(m *setup.Manager) error {
 		m.Kind(&coordinationv1.Lease{}, byNamespace, setup.Named(v1alpha1.AgentLease)),
 		m.Kind(&v1alpha1.TargetGroup{}, enqueueDelayed, setup.ContentChanged),
 		m.Kind(&clusterv1.LoadBalancer{}, enqueueDelayed, setup.CreatedOrDeleted),
+		m.Kind(&v1alpha1.Route{}, enqueueDelayed, setup.CreatedOrDeleted),
 		m.Kind(&corev1.ServiceAccount{}, byLabel, setup.CreatedOrDeleted),
 		m.Kind(&corev1.ResourceQuota{}, byLabel, quotaSpecChanged),
 		m.Kind(&rbacv1.RoleBinding{}, byLabel), // RBAC objects have no generation to filter on.
