@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -46,7 +47,8 @@ func (w *testEnv) waitForGone(p plane, objects ...client.Object) {
 	}
 }
 
-func TestIngressLifecycle(t *testing.T) {
+// newIngressEnv returns a testEnv whose agent serves Ingresses with the class "web".
+func newIngressEnv(t *testing.T) *testEnv {
 	w, ctx := newTestEnv(t), t.Context()
 	w.stop()
 	w.must(rbac.InstallIngress(ctx, w.tenant.RESTConfig()))
@@ -58,7 +60,80 @@ func TestIngressLifecycle(t *testing.T) {
 	w.updateTenant(func(t *v1alpha1.Tenant) { t.Spec.DefaultClass, t.Spec.Domain = "web", "lb.example.com" })
 	w.ingress = true
 	w.start()
+	return w
+}
 
+// createIngress creates an Ingress for shop.example.com/NAME, and returns it with its future Route.
+func (w *testEnv) createIngress(name, backend string) (*networkingv1.Ingress, *v1alpha1.Route) {
+	rule := networkingv1.IngressRule{Host: "shop.example.com"}
+	rule.HTTP = &networkingv1.HTTPIngressRuleValue{Paths: []networkingv1.HTTPIngressPath{{Path: "/" + name, PathType: ptr.To(networkingv1.PathTypePrefix),
+		Backend: networkingv1.IngressBackend{Service: &networkingv1.IngressServiceBackend{Name: backend, Port: networkingv1.ServiceBackendPort{Name: "http"}}}}}}
+	ing := &networkingv1.Ingress{ObjectMeta: metav1.ObjectMeta{Namespace: w.namespace, Name: name}, Spec: networkingv1.IngressSpec{IngressClassName: ptr.To("fairlead"),
+		Rules: []networkingv1.IngressRule{rule}, TLS: []networkingv1.IngressTLS{{Hosts: []string{rule.Host}, SecretName: "tls"}}}}
+	w.must(w.tenant.api.Create(w.Context(), ing))
+	return ing, &v1alpha1.Route{ObjectMeta: metav1.ObjectMeta{Namespace: w.hubNamespace, Name: ingress.RouteName(client.ObjectKeyFromObject(ing))}}
+}
+
+func (w *testEnv) waitForIngressEvent(name, reason, note string) {
+	w.Helper()
+	w.eventually("event "+reason+" on Ingress "+name, func(ctx context.Context) error {
+		list := &eventsv1.EventList{}
+		if err := w.tenant.api.List(ctx, list, client.InNamespace(w.namespace)); err != nil || slices.ContainsFunc(list.Items, func(e eventsv1.Event) bool {
+			return e.Regarding.Name == name && e.Reason == reason && strings.Contains(e.Note, note)
+		}) {
+			return err
+		}
+		return fmt.Errorf("got %+v", list.Items)
+	})
+}
+
+// exhaustNodePorts creates a Service with all free node ports of the default range.
+func (w *testEnv) exhaustNodePorts() {
+	free, all := 2768, &v1.ServiceList{}
+	w.must(w.tenant.api.List(w.Context(), all))
+	for _, s := range all.Items {
+		free -= len(slices.DeleteFunc(s.Spec.Ports, func(p v1.ServicePort) bool { return p.NodePort == 0 }))
+	}
+	w.create("greedy", func(s *v1.Service) {
+		s.Spec.Type, s.Spec.Ports = v1.ServiceTypeNodePort, nil
+		for i := range int32(free) {
+			s.Spec.Ports = append(s.Spec.Ports, v1.ServicePort{Name: fmt.Sprint("p", i), Port: i + 1})
+		}
+	})
+}
+
+func TestUnusableBackendAffectsOnlyItsIngress(t *testing.T) {
+	w := newIngressEnv(t)
+	clusterIP := func(s *v1.Service) { s.Spec.Type = v1.ServiceTypeClusterIP }
+	w.create("grpc", clusterIP, func(s *v1.Service) { s.Spec.Ports[0].AppProtocol = ptr.To("kubernetes.io/h2c") })
+	w.create("late", clusterIP)
+	w.create("external", func(s *v1.Service) { s.Spec.Type, s.Spec.ExternalName = v1.ServiceTypeExternalName, "example.com" })
+	first, route := w.createIngress("first", "grpc")
+	w.waitFor(w.hub, route, "a backend", func() bool { return len(route.Spec.Backends) == 1 })
+	port, created := route.Spec.Backends[0].Port, []client.Object{first}
+	w.exhaustNodePorts()
+
+	for _, c := range []struct{ backend, reason, note string }{
+		{"late", ingress.ReasonCompanionFailed, "range is full"},
+		{"external", ingress.ReasonInvalidBackend, "ExternalName Services are not supported"},
+	} {
+		ing, route := w.createIngress(c.backend, c.backend)
+		w.waitForIngressEvent(ing.Name, c.reason, c.note)
+		w.waitFor(w.hub, route, "a rule without a backend", func() bool { return route.Spec.VirtualHosts[0].Rules[0].Backend == "" })
+		created = append(created, ing)
+	}
+	second, secondRoute := w.createIngress("second", "grpc")
+	for _, r := range []*v1alpha1.Route{secondRoute, route} {
+		w.waitFor(w.hub, r, "HTTP/2 to the existing node port", func() bool {
+			return len(r.Spec.Backends) == 1 && r.Spec.Backends[0].Port == port && r.Spec.Backends[0].Protocol == v1alpha1.BackendHTTP2
+		})
+	}
+	w.must(w.tenant.api.DeleteAllOf(t.Context(), first.DeepCopy(), client.InNamespace(w.namespace)))
+	w.waitForGone(w.tenant, append(created, second)...)
+}
+
+func TestIngressLifecycle(t *testing.T) {
+	w, ctx := newIngressEnv(t), t.Context()
 	const address = "192.0.2.80"
 	local := func(name string) metav1.ObjectMeta { return metav1.ObjectMeta{Namespace: w.namespace, Name: name} }
 	inHub := func(name string) metav1.ObjectMeta { return metav1.ObjectMeta{Namespace: w.hubNamespace, Name: name} }
@@ -69,43 +144,26 @@ func TestIngressLifecycle(t *testing.T) {
 		t.Helper()
 		w.must(w.tenant.api.Patch(ctx, obj, client.RawPatch(types.MergePatchType, []byte(merge))))
 	}
-	create := func(name string) (*networkingv1.Ingress, *v1alpha1.Route) {
-		rule := networkingv1.IngressRule{Host: "shop.example.com"}
-		rule.HTTP = &networkingv1.HTTPIngressRuleValue{Paths: []networkingv1.HTTPIngressPath{{Path: "/" + name, PathType: ptr.To(networkingv1.PathTypePrefix),
-			Backend: networkingv1.IngressBackend{Service: &networkingv1.IngressServiceBackend{Name: "web", Port: networkingv1.ServiceBackendPort{Name: "http"}}}}}}
-		ing := &networkingv1.Ingress{ObjectMeta: local(name), Spec: networkingv1.IngressSpec{IngressClassName: ptr.To("fairlead"),
-			Rules: []networkingv1.IngressRule{rule}, TLS: []networkingv1.IngressTLS{{Hosts: []string{rule.Host}, SecretName: "tls"}}}}
-		w.must(w.tenant.api.Create(ctx, ing))
-		return ing, &v1alpha1.Route{ObjectMeta: inHub(ingress.RouteName(key(name)))}
-	}
 	program := func(r *v1alpha1.Route) {
 		old := r.DeepCopy()
 		r.Status = v1alpha1.RouteStatus{Addresses: []string{address}, Conditions: []metav1.Condition{{Type: clusterv1.ConditionProgrammed,
 			Status: metav1.ConditionTrue, Reason: clusterv1.ReasonProgrammed, ObservedGeneration: r.Generation, LastTransitionTime: metav1.Now()}}}
 		w.must(w.hub.api.Status().Patch(ctx, r, client.MergeFrom(old)))
 	}
-	waitForEvent := func(reason string) {
-		t.Helper()
-		w.eventually("event "+reason, func(ctx context.Context) error {
-			list := &eventsv1.EventList{}
-			if err := w.tenant.api.List(ctx, list, client.InNamespace(w.namespace)); err != nil || slices.ContainsFunc(list.Items, func(e eventsv1.Event) bool { return e.Reason == reason }) {
-				return err
-			}
-			return errors.New("none")
-		})
-	}
 
 	t.Log("The address is published although the Service and the Secret are missing.")
-	shop, route := create("shop")
+	shop, route := w.createIngress("shop", "web")
 	balancer := &clusterv1.LoadBalancer{ObjectMeta: inHub("ingress-web")}
 	w.waitFor(w.hub, route, "a Route", func() bool {
 		return slices.Equal(route.Spec.VirtualHosts[1].Hostnames, []string{"shop.lb.example.com"})
 	})
-	w.waitFor(w.hub, balancer, "a LoadBalancer", func() bool { return len(balancer.Spec.Ports) == 2 && route.Spec.LoadBalancer == balancer.Name })
+	w.waitFor(w.hub, balancer, "a LoadBalancer", func() bool {
+		return len(balancer.Spec.Ports) == 2 && balancer.Spec.IPFamilyPolicy == clusterv1.PreferDualStack && route.Spec.LoadBalancer == balancer.Name
+	})
 	program(route)
 	w.waitFor(w.tenant, shop, "the address", func() bool { return len(shop.Status.LoadBalancer.Ingress) == 1 })
 	for _, reason := range []string{ingress.ReasonInvalidBackend, ingress.ReasonInvalidCertificate, clusterv1.ReasonProgrammed} {
-		waitForEvent(reason)
+		w.waitForIngressEvent("shop", reason, "")
 	}
 
 	t.Log("Two Ingresses share the companion of a headless Service without a selector.")
@@ -114,7 +172,7 @@ func TestIngressLifecycle(t *testing.T) {
 	slice.Labels = map[string]string{discoveryv1.LabelServiceName: "web"}
 	w.must(w.tenant.api.Create(ctx, slice))
 	w.create("web", func(s *v1.Service) { s.Spec.Type, s.Spec.ClusterIP = v1.ServiceTypeClusterIP, v1.ClusterIPNone })
-	blog, blogRoute := create("blog")
+	blog, blogRoute := w.createIngress("blog", "web")
 	w.waitFor(w.hub, route, "a backend", func() bool { return len(route.Spec.Backends) == 1 })
 	w.waitFor(w.hub, blogRoute, "the same backend", func() bool {
 		return len(blogRoute.Spec.Backends) == 1 && blogRoute.Spec.Backends[0].Port == route.Spec.Backends[0].Port
@@ -188,7 +246,7 @@ func TestIngressLifecycle(t *testing.T) {
 	w.waitForGone(w.hub, route, pods, certificate, balancer)
 
 	t.Log("Cleanup unblocks a deletion without the agent.")
-	last, _ := create("last")
+	last, _ := w.createIngress("last", "web")
 	w.waitFor(w.tenant, last, "the finalizer", func() bool { return len(last.Finalizers) == 1 })
 	w.stop()
 	w.must(errors.Join(w.tenant.api.Delete(ctx, last), ingress.Cleanup(ctx, w.tenant.api, w.log)))
