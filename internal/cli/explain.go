@@ -210,6 +210,12 @@ func loadBalancerStages(o *Objects, l *clusterv1.LoadBalancer) []Stage {
 		return append(stages, skippedStages("programmed", "targets")...)
 	}
 	stages = append(append(stages, programmedStage(o, l)), machinesStages(l)...)
+	if translate.HasHTTPPorts(l) {
+		stages = append(stages, routesStage(o, l))
+	}
+	if !translate.NeedsTargets(l) {
+		return stages
+	}
 	return append(stages, withTrafficFailure(targetsStage(o, l), l)...)
 }
 

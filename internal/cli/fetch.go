@@ -14,6 +14,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
@@ -144,7 +145,7 @@ func (h *Hub) ReadAll(ctx context.Context) (*Objects, error) {
 	if err := h.readCommon(ctx, o); err != nil {
 		return nil, err
 	}
-	if err := h.readNamespaced(ctx, o); err != nil {
+	if err := h.readNamespaced(ctx, o, metav1.NamespaceAll); err != nil {
 		return nil, err
 	}
 	kube := &corev1.Namespace{}
@@ -158,17 +159,26 @@ func (h *Hub) ReadAll(ctx context.Context) (*Objects, error) {
 	return o, nil
 }
 
-// readNamespaced reads LoadBalancers and TargetGroups. It fails if listing LoadBalancers is
-// forbidden.
-func (h *Hub) readNamespaced(ctx context.Context, o *Objects, opts ...client.ListOption) error {
+// readNamespaced reads the LoadBalancers, Routes and TargetGroups of a namespace, or of all if it is
+// empty. It fails if listing LoadBalancers is forbidden.
+func (h *Hub) readNamespaced(ctx context.Context, o *Objects, namespace string) error {
 	var err error
-	if o.LoadBalancers, err = list(ctx, h, o, "loadbalancers", &clusterv1.LoadBalancerList{}, func(l *clusterv1.LoadBalancerList) []clusterv1.LoadBalancer { return l.Items }, opts...); err != nil {
+	in := client.InNamespace(namespace)
+	if o.LoadBalancers, err = list(ctx, h, o, "loadbalancers", &clusterv1.LoadBalancerList{}, func(l *clusterv1.LoadBalancerList) []clusterv1.LoadBalancer { return l.Items }, in); err != nil {
 		return err
 	}
 	if o.isForbidden("loadbalancers") {
 		return errors.New("no permission to list LoadBalancers; use a hub administrator's kubeconfig, or use a tenant's hub kubeconfig and set --hub-namespace")
 	}
-	o.TargetGroups, err = list(ctx, h, o, "targetgroups", &v1alpha1.TargetGroupList{}, func(l *v1alpha1.TargetGroupList) []v1alpha1.TargetGroup { return l.Items }, opts...)
+	routesIn := in
+	if namespace == v1alpha1.SystemNamespace {
+		routesIn = metav1.NamespaceAll // A shared LoadBalancer serves the Routes of all tenants.
+	}
+	// A hub that has not been upgraded yet lacks the CRD.
+	if o.Routes, err = list(ctx, h, o, "routes", &v1alpha1.RouteList{}, func(l *v1alpha1.RouteList) []v1alpha1.Route { return l.Items }, routesIn); err != nil && !meta.IsNoMatchError(err) {
+		return err
+	}
+	o.TargetGroups, err = list(ctx, h, o, "targetgroups", &v1alpha1.TargetGroupList{}, func(l *v1alpha1.TargetGroupList) []v1alpha1.TargetGroup { return l.Items }, in)
 	if o.isForbidden("tenants") {
 		for _, g := range o.TargetGroups {
 			g.Status.Tenant = "" // Do not mistake an unreadable Tenant for a deleted one.
@@ -193,7 +203,7 @@ func (h *Hub) ReadNamespace(ctx context.Context, namespace string) (*Objects, er
 			return nil, err
 		}
 	}
-	if err := h.readNamespaced(ctx, o, client.InNamespace(namespace)); err != nil {
+	if err := h.readNamespaced(ctx, o, namespace); err != nil {
 		return nil, err
 	}
 	lease := &coordinationv1.Lease{}

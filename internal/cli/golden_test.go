@@ -17,6 +17,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	eventsv1 "k8s.io/api/events/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
@@ -96,9 +97,9 @@ func documents(t *testing.T, text string) []*unstructured.Unstructured {
 	return out
 }
 
-// objects loads base.yaml and applies txtar sections to it as merge patches: first "change", then
-// the sections named in the arguments. Objects match by kind, namespace and name. "delete: true"
-// removes an object.
+// objects loads base.yaml and applies merge patches to it: the file named in the section "include",
+// the section "change", then the sections named in the arguments. Objects match by kind, namespace
+// and name. "delete: true" removes an object.
 func (s *scenario) objects(t *testing.T, later ...string) *Objects {
 	t.Helper()
 	base, err := os.ReadFile("testdata/base.yaml")
@@ -110,6 +111,13 @@ func (s *scenario) objects(t *testing.T, later ...string) *Objects {
 		return u.GetKind() + " " + u.GetNamespace() + "/" + u.GetName()
 	}
 	var changes []*unstructured.Unstructured
+	if name := strings.TrimSpace(s.sections["include"]); name != "" {
+		included, err := os.ReadFile(filepath.Join("testdata", name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		changes = documents(t, string(included))
+	}
 	for _, section := range append([]string{"change"}, later...) {
 		changes = append(changes, documents(t, s.sections[section])...)
 	}
@@ -137,6 +145,10 @@ func (s *scenario) objects(t *testing.T, later ...string) *Objects {
 			add(t, u, &o.LoadBalancers, &clusterv1.LoadBalancer{})
 		case "TargetGroup":
 			add(t, u, &o.TargetGroups, &v1alpha1.TargetGroup{})
+		case "Route":
+			add(t, u, &o.Routes, &v1alpha1.Route{})
+		case "Ingress":
+			add(t, u, &o.Ingresses, &networkingv1.Ingress{})
 		case "LoadBalancerClass":
 			add(t, u, &o.Classes, &v1alpha1.LoadBalancerClass{})
 		case "AddressPool":
@@ -204,8 +216,8 @@ func runScenarios(t *testing.T, dir string, run func(*testing.T, *scenario)) {
 	}
 }
 
-// The "args" section is "service NAMESPACE NAME", "loadbalancer NAMESPACE NAME", "node NAME",
-// "address ADDRESS" or "proxy NAME". Services and Nodes belong to the Tenant prod-eu.
+// The "args" section is the kind in lower case, the namespace if the kind has one, and the name.
+// Services, Ingresses and Nodes belong to the Tenant prod-eu.
 func TestExplain(t *testing.T) {
 	runScenarios(t, "explain", func(t *testing.T, s *scenario) {
 		o := s.objects(t)
@@ -217,6 +229,12 @@ func TestExplain(t *testing.T) {
 			e = ExplainService(o, "prod-eu", types.NamespacedName{Namespace: query[1], Name: last})
 		case "loadbalancer":
 			e = ExplainLoadBalancer(o, types.NamespacedName{Namespace: query[1], Name: last}, nil)
+		case "ingress":
+			e = ExplainIngress(o, "prod-eu", types.NamespacedName{Namespace: query[1], Name: last})
+		case "route":
+			e = ExplainRoute(o, types.NamespacedName{Namespace: query[1], Name: last})
+		case "hostname":
+			e = ExplainHostname(o, last)
 		case "node":
 			e = ExplainNode(o, "prod-eu", last)
 		case "address":

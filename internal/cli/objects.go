@@ -11,6 +11,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	eventsv1 "k8s.io/api/events/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -23,6 +24,7 @@ type Objects struct {
 	Now           time.Time
 	LoadBalancers []*clusterv1.LoadBalancer
 	TargetGroups  []*v1alpha1.TargetGroup
+	Routes        []*v1alpha1.Route
 	Classes       []*v1alpha1.LoadBalancerClass
 	Pools         []*v1alpha1.AddressPool
 	Addresses     []*v1alpha1.Address
@@ -32,15 +34,17 @@ type Objects struct {
 	Leases        []*coordinationv1.Lease
 	// Services is nil if the tenant cluster was not queried.
 	Services []*corev1.Service
+	// Ingresses holds the Ingress being explained. It is nil if the tenant cluster was not queried.
+	Ingresses []*networkingv1.Ingress
 	// Nodes is nil if the tenant cluster was not queried.
 	Nodes []*corev1.Node
 	// Machines holds the Machines or hub Nodes that ReadMachines loaded. pauseReasons maps the UID of
 	// a paused Machine to the reason.
 	Machines     []*unstructured.Unstructured
 	pauseReasons map[types.UID]string
-	// Events holds the events of the Service and LoadBalancer being explained.
+	// Events holds the events of the Service, Ingress and LoadBalancer being explained.
 	Events []*eventsv1.Event
-	// EventsForbidden lists the kinds (Service, LoadBalancer) whose events the user cannot list.
+	// EventsForbidden lists the kinds (Service, Ingress, LoadBalancer) whose events the user cannot list.
 	EventsForbidden []string
 	// HubUID is the UID of the hub's kube-system namespace, or empty if it was not read.
 	HubUID string

@@ -50,7 +50,7 @@ type Evidence struct {
 
 // Explanation is the output of the explain commands.
 type Explanation struct {
-	// Kind is Service, LoadBalancer, Node, Address or Proxy.
+	// Kind is Service, Ingress, Hostname, LoadBalancer, Route, Node, Address or Proxy.
 	Kind    string `json:"kind"`
 	Subject string `json:"subject"`
 	// Served is true if none of the Stages has the state Broken or Waiting.
@@ -59,7 +59,7 @@ type Explanation struct {
 	// Connections holds the results of the TCP connections that `fairlead explain service` opens to
 	// test the Service.
 	Connections []Connection `json:"connections,omitempty"`
-	// Events holds the latest events of the Service and LoadBalancer, oldest first.
+	// Events holds the latest events of the Service, Ingress and LoadBalancer, oldest first.
 	Events []EventLine `json:"events,omitempty"`
 	// EventsForbidden lists the objects whose events the user cannot read, as "Kind namespace/name".
 	EventsForbidden []string `json:"eventsForbidden,omitempty"`
@@ -81,7 +81,7 @@ type Connection struct {
 
 // EventLine summarizes a Kubernetes event.
 type EventLine struct {
-	// Kind and Name (namespace/name) identify the Service or LoadBalancer that the event is about.
+	// Kind and Name (namespace/name) identify the object that the event is about.
 	Kind string `json:"kind"`
 	Name string `json:"name"`
 	// State is ok or warning.
@@ -101,6 +101,8 @@ type Overview struct {
 	Problems []Problem    `json:"problems"`
 	Tenants  []TenantLine `json:"tenants"`
 	Totals   Totals       `json:"loadBalancers"`
+	// Routes counts a programmed Route as ready.
+	Routes Totals `json:"routes"`
 	// Lines lists the LoadBalancers for -o wide.
 	Lines   []LoadBalancerLine `json:"-"`
 	Pools   []PoolLine         `json:"pools"`
@@ -118,7 +120,7 @@ type Problem struct {
 	Since   *metav1.Time `json:"since,omitempty"`
 }
 
-// Totals counts LoadBalancers by state.
+// Totals counts LoadBalancers or Routes by state.
 type Totals struct {
 	Total    int `json:"total"`
 	Ready    int `json:"ready"`

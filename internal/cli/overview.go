@@ -24,6 +24,7 @@ func Summarize(o *Objects) Overview {
 	v.addPools(o)
 	v.addClasses(o)
 	v.addLoadBalancers(o)
+	v.addRoutes(o)
 	v.addTenants(o)
 	v.addTargetGroups(o)
 	v.addAddresses(o)
@@ -140,6 +141,26 @@ func (v *Overview) addLoadBalancers(o *Objects) {
 	slices.SortFunc(v.Lines, func(a, b LoadBalancerLine) int {
 		return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))
 	})
+}
+
+func (v *Overview) addRoutes(o *Objects) {
+	for _, r := range o.Routes {
+		v.Routes.Total++
+		c := routeCondition(r)
+		switch c.State {
+		case Waiting:
+			v.Routes.Waiting++
+		case Broken:
+			v.Routes.NotReady++
+		case Warning:
+			v.Routes.Degraded++
+			v.Routes.Ready++
+		default:
+			v.Routes.Ready++
+			continue
+		}
+		v.add(Problem{State: c.State, Object: describeRoute(r), Reason: c.Reason, Message: c.Message, Since: c.Since})
+	}
 }
 
 func (v *Overview) addTenants(o *Objects) {

@@ -41,6 +41,9 @@ func (v *Overview) WriteText(w io.Writer, now time.Time, width Width) error {
 	p.line("")
 	t := v.Totals
 	p.line("LoadBalancers: %d, %d ready (%d degraded), %d waiting, %d not ready, %d being deleted", t.Total, t.Ready, t.Degraded, t.Waiting, t.NotReady, t.Deleting)
+	if r := v.Routes; r.Total > 0 {
+		p.line("Routes: %d, %d ready (%d degraded), %d waiting, %d not ready", r.Total, r.Ready, r.Degraded, r.Waiting, r.NotReady)
+	}
 	var tenants, pools, proxies, lbs [][]string
 	for _, x := range v.Tenants {
 		tenants = append(tenants, []string{x.Name, x.Namespace, x.Ready, x.Agent, fmt.Sprint(x.LoadBalancers), fmt.Sprint(x.Addresses), x.Targets})

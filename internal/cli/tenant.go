@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
@@ -37,6 +38,18 @@ func (t *Tenant) ReadService(ctx context.Context, key types.NamespacedName, o *O
 	}
 	o.Services = append(o.Services, s)
 	return readEvents(ctx, t.client, kindService, key, o)
+}
+
+// ReadIngress adds an Ingress and its events to o. A missing Ingress is not an error.
+func (t *Tenant) ReadIngress(ctx context.Context, key types.NamespacedName, o *Objects) error {
+	ing := &networkingv1.Ingress{}
+	o.Ingresses = []*networkingv1.Ingress{}
+	found, err := t.read(ctx, key, ing, "Ingress "+key.String())
+	if !found {
+		return err
+	}
+	o.Ingresses = append(o.Ingresses, ing)
+	return readEvents(ctx, t.client, kindIngress, key, o)
 }
 
 // ReadNode adds a Node to o. A missing Node is not an error.

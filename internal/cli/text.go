@@ -30,6 +30,9 @@ func count(n int, noun string) string {
 const (
 	kindService      = "Service"
 	kindLoadBalancer = "LoadBalancer"
+	kindIngress      = "Ingress"
+	kindRoute        = "Route"
+	kindHostname     = "Hostname"
 	kindNode         = "Node"
 	kindAddress      = "Address"
 	kindProxy        = "Proxy"

@@ -17,14 +17,15 @@ const symbolLegend = `
 func newExplainCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "explain",
-		Short: "Diagnose a Service, LoadBalancer, Node, address or proxy",
+		Short: "Diagnose a Service, Ingress, hostname, LoadBalancer, Route, Node, address or proxy",
 		Long: `Check each stage that an object needs to serve traffic, and suggest a fix for the first stage that
 fails. The output includes only the objects that your kubeconfig has permission to read.
 ` + symbolLegend + exitCodes,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	c.AddCommand(newExplainServiceCommand(), newExplainLoadBalancerCommand(), newExplainNodeCommand(), newExplainAddressCommand(), newExplainProxyCommand())
+	c.AddCommand(newExplainServiceCommand(), newExplainLoadBalancerCommand(), newExplainNodeCommand(), newExplainAddressCommand(), newExplainProxyCommand(),
+		newExplainIngressCommand(), newExplainRouteCommand(), newExplainHostnameCommand())
 	return withUsageExitCode(c)
 }
 
@@ -159,11 +160,7 @@ serve it. ADDRESS is an IP address or the name of an Address object. With tenant
 			if err != nil {
 				return cli.Explanation{}, err
 			}
-			read := hub.ReadAll
-			if namespace != "" {
-				read = func(ctx context.Context) (*cli.Objects, error) { return hub.ReadNamespace(ctx, namespace) }
-			}
-			objects, err := read(ctx)
+			objects, err := readScope(ctx, hub, namespace)
 			if err != nil {
 				return cli.Explanation{}, err
 			}
@@ -201,6 +198,14 @@ ports, unhealthy targets, and address releases that the proxy has not confirmed.
 	o.add(c, "json", "yaml")
 	c.ValidArgsFunction = completeFirstArg(func(cmd *cobra.Command) []string { return o.candidates(cmd, cli.NamesOfProxies, "") })
 	return withUsageExitCode(c)
+}
+
+// readScope reads one namespace of the hub, or all of them if namespace is empty.
+func readScope(ctx context.Context, hub *cli.Hub, namespace string) (*cli.Objects, error) {
+	if namespace == "" {
+		return hub.ReadAll(ctx)
+	}
+	return hub.ReadNamespace(ctx, namespace)
 }
 
 // runExplain returns a cobra RunE function that explains the named object, prints the result and

@@ -68,7 +68,8 @@ func newStatusCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "status",
 		Short: "Show problems and a summary of the hub",
-		Long: `List the problems in the hub, then summarize its LoadBalancers, Tenants, AddressPools and proxies.
+		Long: `List the problems in the hub, then summarize its LoadBalancers, Routes, Tenants, AddressPools and
+proxies.
 
 A proxy is live if it renewed its Lease in the last 30 seconds. This assumes that the clocks of the
 proxy and the hub are synchronized.
