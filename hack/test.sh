@@ -17,7 +17,7 @@ unit() {
 # Parts run one after the other, each with the machine to itself. The columns are the name, the
 # prerequisites (make targets, or commands that hack/deps.sh installs) and the packages.
 e2e() {
-  part cluster cluster-images test/cluster
+  part cluster "cluster-images pebble dehydrated" test/cluster
   part dataplane "nft conntrack ethtool" internal/dataplane/{dataplanetest,nftables,builtin,hostaddr,nl} test/framework/netns
   part http "envoy nginx" internal/dataplane/layer7/layer7test
   part announce "build kube nft ip bird" test/announce
@@ -34,7 +34,7 @@ long() {
   part upgrade "build kube nft" test/upgrade
   part capi "build kube capi clusterctl nft" test/capi
   part demo "build kube nft" test/e2e
-  part install "build kube metallb nft conntrack" test/{install,differential}
+  part install "build kube metallb contour envoy nft conntrack" test/{install,differential}
   part providers "build kube" test/providers
   part aws "build kube moto" providers/aws/test
   part schema kube test/api

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"fairlead.dev/fairlead/test/cluster"
 	"fairlead.dev/fairlead/test/framework/traffic"
 	"k8s.io/client-go/util/cert"
 )
@@ -74,6 +75,22 @@ func TestIngress(t *testing.T) {
 	if err := hub.answers(hubRoute, hubPods); err != nil {
 		t.Error(err)
 	}
+
+	for args, want := range map[string]string{
+		"hostname hub.example.com": "is not delegated to this Tenant",
+		"ingress shop --tenant tenant --tenant-kubeconfig " + tenant.Kubeconfig: "Ingress is ready at",
+		"loadbalancer ingress -n fairlead-system":                               "3 Routes",
+	} {
+		out, err := hub.fairlead("explain " + args)
+		if t.Log(out); err != nil || !strings.Contains(out, want) {
+			t.Errorf("explain %s: got error %v, want output with %q", args, err, want)
+		}
+	}
+
+	t.Run("HTTP-01", func(t *testing.T) {
+		env{t: t}.on(client, fmt.Sprintf("KUBECONFIG=%s ECHO_IMAGE=%s test/cluster/testdata/acme.sh acme.tenant.example.com %s",
+			tenant.Kubeconfig, cluster.EchoImage, shared.Address.Addr()))
+	})
 
 	rotate, renewed := tenant.newCertificate()
 	route := shared.HTTPS("tenant.example.com", slices.Concat(trusted["tenant"], renewed))

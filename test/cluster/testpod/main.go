@@ -45,6 +45,9 @@ func answer(client, path string) []byte {
 func serveHTTP(held *sync.WaitGroup) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { w.Write(answer(r.RemoteAddr, r.URL.Path)) })
+	if key := os.Getenv("KEY_AUTHORIZATION"); key != "" {
+		mux.HandleFunc("/.well-known/acme-challenge/", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, key) })
+	}
 	mux.HandleFunc("/hold", func(w http.ResponseWriter, r *http.Request) {
 		held.Add(1)
 		defer held.Done()
