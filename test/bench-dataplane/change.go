@@ -8,6 +8,8 @@ import (
 	"slices"
 	"text/tabwriter"
 	"time"
+
+	"fairlead.dev/fairlead/test/framework/stats"
 )
 
 // Every kind of change is measured with every combination of frontend and target count.
@@ -276,7 +278,7 @@ func (c *changeCase) summary() string {
 	line := "time to take effect (median, maximum):"
 	for _, k := range changeKinds {
 		e := c.durations(effectOf, k)
-		line += fmt.Sprintf("  %s %s, %s", k, medianOf(e).Round(10*time.Microsecond), slices.Max(e).Round(10*time.Microsecond))
+		line += fmt.Sprintf("  %s %s, %s", k, stats.Median(e).Round(10*time.Microsecond), slices.Max(e).Round(10*time.Microsecond))
 	}
 	return line
 }
@@ -290,9 +292,9 @@ func (b *bench) changesTable(t *tabwriter.Writer) {
 	for _, k := range changeKinds {
 		for _, c := range b.changes {
 			e := c.durations(effectOf, k)
-			fmt.Fprintf(t, "%s: %s\t%d\t%d\t%s\t%s\t%s\t%s\t%s\t%s\t", c.Plane, k, c.Frontends, c.Targets, ms(medianOf(e)), ms(slices.Max(e)),
-				ms(medianOf(c.durations(applyOf, k))), ms(medianOf(c.durations(diffOf, k))), ms(medianOf(c.durations(cpuOf, k))),
-				ms(medianOf(c.durations(func(o changeSample) time.Duration { return o.DiffCPU }, k))))
+			fmt.Fprintf(t, "%s: %s\t%d\t%d\t%s\t%s\t%s\t%s\t%s\t%s\t", c.Plane, k, c.Frontends, c.Targets, ms(stats.Median(e)), ms(slices.Max(e)),
+				ms(stats.Median(c.durations(applyOf, k))), ms(stats.Median(c.durations(diffOf, k))), ms(stats.Median(c.durations(cpuOf, k))),
+				ms(stats.Median(c.durations(func(o changeSample) time.Duration { return o.DiffCPU }, k))))
 			if c.Plane == nftablesPlane {
 				fmt.Fprintf(t, "%d\t%d", c.Messages[k], c.Bytes[k])
 			}
@@ -341,12 +343,12 @@ func (b *bench) evaluateChanges() {
 		}
 		smallest, largest := frontendSizes[0], frontendSizes[len(frontendSizes)-1]
 		b.atMost(fmt.Sprintf("%s: time for a change to take effect with %d frontends", plane, largest), "ms", milliseconds(worst), 20,
-			fmt.Sprintf("maximum of %d samples; median %s", len(effects), medianOf(effects).Round(10*time.Microsecond)))
+			fmt.Sprintf("maximum of %d samples; median %s", len(effects), stats.Median(effects).Round(10*time.Microsecond)))
 		b.atMost(fmt.Sprintf("%s: CPU time of Apply with %d frontends, relative to %d frontends", plane, largest, smallest), "",
-			float64(medianOf(cpu[largest]))/float64(medianOf(cpu[smallest])), 2,
-			fmt.Sprintf("medians over all kinds of change: %s and %s", medianOf(cpu[largest]).Round(time.Microsecond), medianOf(cpu[smallest]).Round(time.Microsecond)))
-		b.note(fmt.Sprintf("%s: CPU time of Diff and Apply per change with %d frontends", plane, largest), "ms", milliseconds(medianOf(both[largest])),
-			fmt.Sprintf("%s with %d frontends", medianOf(both[smallest]).Round(time.Microsecond), smallest))
+			float64(stats.Median(cpu[largest]))/float64(stats.Median(cpu[smallest])), 2,
+			fmt.Sprintf("medians over all kinds of change: %s and %s", stats.Median(cpu[largest]).Round(time.Microsecond), stats.Median(cpu[smallest]).Round(time.Microsecond)))
+		b.note(fmt.Sprintf("%s: CPU time of Diff and Apply per change with %d frontends", plane, largest), "ms", milliseconds(stats.Median(both[largest])),
+			fmt.Sprintf("%s with %d frontends", stats.Median(both[smallest]).Round(time.Microsecond), smallest))
 		b.atMost(fmt.Sprintf("%s: initial load of %d frontends", plane, largest), "s", load.Seconds(), 3, "until Apply returns and the last frontend responds; maximum over all target counts")
 		b.atMost(plane+": connections that used the old configuration after a change took effect", "", float64(relapses), 0, first)
 	}

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"fairlead.dev/fairlead/test/framework/stats"
 	"golang.org/x/sys/unix"
 )
 
@@ -91,9 +92,9 @@ func (b *bench) measureFlows(ctx context.Context) error {
 		for i := range overhead {
 			overhead[i] = costs[nftablesPlane][i] - costs[handwritten][i]
 		}
-		x := intervalOf(overhead)
-		b.note(kind.name+": CPU time without a load balancer", "ns", intervalOf(costs[direct]).Median, "")
-		b.note(kind.name+": CPU time with handwritten rules", "ns", intervalOf(costs[handwritten]).Median, "")
+		x := stats.IntervalOf(overhead)
+		b.note(kind.name+": CPU time without a load balancer", "ns", stats.IntervalOf(costs[direct]).Median, "")
+		b.note(kind.name+": CPU time with handwritten rules", "ns", stats.IntervalOf(costs[handwritten]).Median, "")
 		b.note(kind.name+": extra CPU time of nftables over handwritten rules", "ns", x.Median,
 			fmt.Sprintf("median of %d paired batches of %d packets, confidence interval %.0f to %.0f", len(overhead), packetsPerBatch, x.Low, x.High))
 	}

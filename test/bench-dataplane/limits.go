@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"fairlead.dev/fairlead/test/framework/stats"
 )
 
 const (
@@ -60,7 +62,7 @@ func (t *traffic) compareLimits(ctx context.Context, name string) error {
 
 // compare measures two variants in n interleaved rounds. It returns the ratio of a to b, and the
 // number of failed requests.
-func (t *traffic) compare(ctx context.Context, a, b string, m workload, n int) (x interval, failed int, err error) {
+func (t *traffic) compare(ctx context.Context, a, b string, m workload, n int) (x stats.Interval, failed int, err error) {
 	order, results := []string{a, b}, rounds{}
 	for range n {
 		samples := map[string][]loadResult{}
@@ -79,5 +81,5 @@ func (t *traffic) compare(ctx context.Context, a, b string, m workload, n int) (
 		}
 		slices.Reverse(order)
 	}
-	return intervalOf(ratios(results.values(a), results.values(b))), failed, nil
+	return stats.IntervalOf(stats.Ratios(results.values(a), results.values(b))), failed, nil
 }

@@ -6,6 +6,8 @@ import (
 	"io"
 	"slices"
 	"text/tabwriter"
+
+	"fairlead.dev/fairlead/test/framework/stats"
 )
 
 // benchResult is a measured value and the threshold that it must meet.
@@ -109,14 +111,14 @@ func (b *bench) summaryTable(t *tabwriter.Writer) {
 		r := b.traffic[m.name]
 		for _, c := range variants {
 			v := r.values(c)
-			to := intervalOf(ratios(v, r.values(direct)))
+			to := stats.IntervalOf(stats.Ratios(v, r.values(direct)))
 			var p50, p99 []int64
 			failed := 0
 			for _, s := range r[c] {
 				p50, p99, failed = append(p50, s.P50), append(p99, s.P99), failed+s.Failed
 			}
-			fmt.Fprintf(t, "%s\t%s\t%.0f %s\t%.0f to %.0f\t%.3f [%.3f, %.3f]\t%d\t%d\t%d\n", m.name, c, intervalOf(v).Median, m.unit,
-				slices.Min(v), slices.Max(v), to.Median, to.Low, to.High, medianOf(p50), medianOf(p99), failed)
+			fmt.Fprintf(t, "%s\t%s\t%.0f %s\t%.0f to %.0f\t%.3f [%.3f, %.3f]\t%d\t%d\t%d\n", m.name, c, stats.IntervalOf(v).Median, m.unit,
+				slices.Min(v), slices.Max(v), to.Median, to.Low, to.High, stats.Median(p50), stats.Median(p99), failed)
 		}
 	}
 	fmt.Fprintln(t)
@@ -141,15 +143,15 @@ func (b *bench) evaluateTraffic() {
 			}
 		}
 		n := len(r[direct])
-		x := intervalOf(ratios(r.values(nftablesPlane), r.values(handwritten)))
+		x := stats.IntervalOf(stats.Ratios(r.values(nftablesPlane), r.values(handwritten)))
 		details := fmt.Sprintf("median of %d paired ratios, %.1f%% confidence interval %.3f to %.3f", n, 100*x.Confidence, x.Low, x.High)
 		b.atLeast(m.name+": nftables relative to handwritten rules", "", x.Median, 0.95, details)
 		b.atLeast(m.name+": nftables relative to handwritten rules, upper confidence limit", "", x.High, 0.98, "")
 		for _, c := range []string{nftablesPlane, handwritten} {
-			x := intervalOf(ratios(r.values(c), r.values(direct)))
+			x := stats.IntervalOf(stats.Ratios(r.values(c), r.values(direct)))
 			b.note(fmt.Sprintf("%s: %s relative to a direct connection", m.name, c), "", x.Median, fmt.Sprintf("confidence interval %.3f to %.3f", x.Low, x.High))
 		}
-		x = intervalOf(ratios(r.values(builtinPlane), r.values(haproxy)))
+		x = stats.IntervalOf(stats.Ratios(r.values(builtinPlane), r.values(haproxy)))
 		b.atLeast(m.name+": builtin relative to HAProxy in TCP mode", "", x.Median, toHAProxy[i], fmt.Sprintf("confidence interval %.3f to %.3f", x.Low, x.High))
 	}
 	b.atMost("failed requests under load", "", float64(failed), 0, requests)

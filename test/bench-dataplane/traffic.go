@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"fairlead.dev/fairlead/test/framework/stats"
 )
 
 // Names of the two baselines: direct connections without a load balancer, and HAProxy.
@@ -290,8 +292,8 @@ func summarize(m workload, samples []loadResult) roundResult {
 			s.Failure = r.Failure
 		}
 	}
-	s.Value = intervalOf(values).Median
-	s.P50, s.P99 = medianOf(p50).Microseconds(), medianOf(p99).Microseconds()
+	s.Value = stats.IntervalOf(values).Median
+	s.P50, s.P99 = stats.Median(p50).Microseconds(), stats.Median(p99).Microseconds()
 	return s
 }
 

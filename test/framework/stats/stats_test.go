@@ -1,4 +1,4 @@
-package main
+package stats
 
 import (
 	"math"
@@ -26,9 +26,9 @@ func TestMedianConfidenceInterval(t *testing.T) {
 			values[i] = float64(i + 1)
 		}
 		rand.New(rand.NewPCG(1, 2)).Shuffle(c.n, func(i, j int) { values[i], values[j] = values[j], values[i] })
-		x := intervalOf(values)
+		x := IntervalOf(values)
 		if x.Low != c.low || x.High != c.high || x.Median != float64(c.n+1)/2 || math.Abs(x.Confidence-c.covers) > 1e-4 {
-			t.Errorf("intervalOf(%d values) = %+v, want %v to %v with confidence %v", c.n, x, c.low, c.high, c.covers)
+			t.Errorf("IntervalOf(%d values) = %+v, want %v to %v with confidence %v", c.n, x, c.low, c.high, c.covers)
 		}
 	}
 }

@@ -1,4 +1,5 @@
-package main
+// Package stats summarizes the samples of benchmarks.
+package stats
 
 import (
 	"cmp"
@@ -6,25 +7,27 @@ import (
 	"slices"
 )
 
-// interval is a median and its 95% confidence interval. The interval is computed from order
+// Interval is a median and its 95% confidence interval. The interval is computed from order
 // statistics, so it is deterministic and assumes nothing about the distribution.
-type interval struct {
+type Interval struct {
 	Median, Low, High float64
 	// Confidence is the exact confidence level. It is at least 0.95 for six or more values.
 	Confidence float64
 }
 
-func medianOf[T cmp.Ordered](values []T) (m T) {
+// Median returns the lower median, or the zero value if there are no values.
+func Median[T cmp.Ordered](values []T) (m T) {
 	if len(values) == 0 {
 		return m
 	}
 	return slices.Sorted(slices.Values(values))[(len(values)-1)/2]
 }
 
-func intervalOf(values []float64) interval {
+// IntervalOf returns the median of values with its confidence interval.
+func IntervalOf(values []float64) Interval {
 	n := len(values)
 	if n == 0 {
-		return interval{}
+		return Interval{}
 	}
 	s := slices.Sorted(slices.Values(values))
 	median := (s[(n-1)/2] + s[n/2]) / 2
@@ -34,7 +37,7 @@ func intervalOf(values []float64) interval {
 	for {
 		tail := binomial(n, k+1)
 		if 2*(left+tail) > 0.05 {
-			return interval{median, s[k], s[n-1-k], max(0, 1-2*left)}
+			return Interval{median, s[k], s[n-1-k], max(0, 1-2*left)}
 		}
 		left += tail
 		k++
@@ -48,8 +51,8 @@ func binomial(n, k int) float64 {
 	return math.Exp(lgamma(n) - lgamma(k) - lgamma(n-k) - float64(n)*math.Ln2)
 }
 
-// ratios divides two slices element by element. The ratio is 0 where the divisor is not positive.
-func ratios(dividends, divisors []float64) []float64 {
+// Ratios divides two slices element by element. The ratio is 0 where the divisor is not positive.
+func Ratios(dividends, divisors []float64) []float64 {
 	out := make([]float64, len(dividends))
 	for i := range dividends {
 		if divisors[i] > 0 {
