@@ -8,6 +8,8 @@ import (
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	endpointv3 "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
+	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
+	previoushostsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/retry/host/previous_hosts/v3"
 	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
 	httpv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/upstreams/http/v3"
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
@@ -19,6 +21,9 @@ import (
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 	"fairlead.dev/fairlead/internal/lb"
 )
+
+// maxAttempts is the number of endpoints that a request tries to connect to.
+const maxAttempts = 3
 
 // backendUse identifies a cluster. Passthrough has its own, which never adds a layer of TLS.
 type backendUse struct {
@@ -85,6 +90,7 @@ func cluster(use backendUse, b *layer7.Backend) *clusterv3.Cluster {
 	options := &httpv3.HttpProtocolOptions{
 		CommonHttpProtocolOptions: &corev3.HttpProtocolOptions{IdleTimeout: durationpb.New(time.Minute)},
 		UpstreamProtocolOptions:   &httpv3.HttpProtocolOptions_ExplicitHttpConfig_{ExplicitHttpConfig: protocol},
+		RetryPolicy:               retryPolicy(),
 	}
 	if b.NodePort {
 		options.CommonHttpProtocolOptions.MaxConnectionDuration = durationpb.New(layer7.NodePortReuse)
@@ -97,6 +103,21 @@ func cluster(use backendUse, b *layer7.Backend) *clusterv3.Cluster {
 		}})
 	}
 	return c
+}
+
+// retryPolicy belongs to each cluster instead of each virtual host, because Envoy rebuilds all virtual
+// hosts of a table when one changes.
+func retryPolicy() *routev3.RetryPolicy {
+	return &routev3.RetryPolicy{
+		// In these cases the backend has not processed the request.
+		RetryOn:                       "connect-failure,refused-stream,reset-before-request",
+		NumRetries:                    wrapperspb.UInt32(maxAttempts - 1),
+		HostSelectionRetryMaxAttempts: 10,
+		RetryHostPredicate: []*routev3.RetryPolicy_RetryHostPredicate{{
+			Name:       "envoy.retry_host_predicates.previous_hosts",
+			ConfigType: &routev3.RetryPolicy_RetryHostPredicate_TypedConfig{TypedConfig: pack(&previoushostsv3.PreviousHostsPredicate{})},
+		}},
+	}
 }
 
 // http2Options limits the memory that one connection can take.

@@ -168,12 +168,16 @@ func chainMatcher(hosts, served []*layer7.Host) *xdsmatcherv3.Matcher {
 	exact := map[string]*xdsmatcherv3.Matcher_OnMatch{}
 	var wildcards []*xdsmatcherv3.Matcher_MatcherList_FieldMatcher
 	fallback := use(closeChain)
+	// A host without a chain needs an entry only to keep its clients from a wildcard or default host.
+	// Otherwise it is left out, so that adding it does not update the listener.
+	inexact := slices.ContainsFunc(served, func(h *layer7.Host) bool { return h.Name == "" || isWildcard(h) })
 	for _, h := range hosts {
 		chain := closeChain
 		if len(served) > 0 && served[0] == h {
 			chain, served = chainName(h), served[1:]
 		}
 		switch {
+		case chain == closeChain && !inexact:
 		case h.Name == "":
 			fallback = use(chain)
 		case isWildcard(h):

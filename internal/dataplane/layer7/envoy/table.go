@@ -9,19 +9,13 @@ import (
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
-	previoushostsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/retry/host/previous_hosts/v3"
 	"google.golang.org/protobuf/types/known/anypb"
-	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"fairlead.dev/fairlead/internal/dataplane/layer7"
 )
 
-const (
-	// maxAttempts is the number of endpoints that a request tries to connect to.
-	maxAttempts = 3
-	// virtualHostsField is the number of RouteConfiguration.virtual_hosts.
-	virtualHostsField = 2
-)
+// virtualHostsField is the number of RouteConfiguration.virtual_hosts.
+const virtualHostsField = 2
 
 func table(name string, header, virtualHosts []byte) *resource {
 	return newResource(routeType, name, append(append(encode(&routev3.RouteConfiguration{Name: name}), header...), virtualHosts...))
@@ -51,16 +45,7 @@ func tableHeader(sources []netip.Prefix) []byte {
 // virtualHost returns a RouteConfiguration message with one virtual host. Each element of routes is a
 // VirtualHost message.
 func virtualHost(domains []string, routes ...[]byte) []byte {
-	header := encode(&routev3.VirtualHost{Name: "host", Domains: domains, RetryPolicy: &routev3.RetryPolicy{
-		// In these cases the backend has not processed the request.
-		RetryOn:                       "connect-failure,refused-stream,reset-before-request",
-		NumRetries:                    wrapperspb.UInt32(maxAttempts - 1),
-		HostSelectionRetryMaxAttempts: 10,
-		RetryHostPredicate: []*routev3.RetryPolicy_RetryHostPredicate{{
-			Name:       "envoy.retry_host_predicates.previous_hosts",
-			ConfigType: &routev3.RetryPolicy_RetryHostPredicate_TypedConfig{TypedConfig: pack(&previoushostsv3.PreviousHostsPredicate{})},
-		}},
-	}})
+	header := encode(&routev3.VirtualHost{Name: "host", Domains: domains})
 	return appendField(nil, virtualHostsField, append([][]byte{header}, routes...)...)
 }
 
