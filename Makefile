@@ -1,6 +1,6 @@
 # Start with "make demo" or "make test". "make help" lists the other targets.
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-e2e test-long bench-capi check generate bench bench-dataplane bench-failover build kube metallb moto envoy capi clusterctl components
+.PHONY: help demo test test-e2e test-long bench-capi check generate bench bench-dataplane bench-failover bench-http build kube metallb contour moto envoy capi clusterctl components
 # All builds and tests use the same flags so that they share the build cache.
 export CGO_ENABLED := 0
 # BIG speeds up large builds by trading memory for less garbage collection.
@@ -56,6 +56,10 @@ bench-failover: build kube ## Measure failover beside keepalived, and the cost o
 	@hack/deps.sh nft ip bird keepalived
 	go run ./test/bench-failover $(ARGS); one=$$?; go run ./test/bench-dataplane -only relay && exit $$one
 
+bench-http: build kube envoy contour ## Measure Ingresses beside plain Envoy and Contour (needs root); takes 10 minutes, or 3 with ARGS=-quick
+	@hack/deps.sh ip nginx wrk
+	PATH="$$PATH:/usr/sbin:/sbin" go run ./test/bench-http $(ARGS)
+
 build: ## Build bin/fairlead
 	@mkdir -p bin
 	$(BIG) go build -tags grpcnotrace -ldflags=-s -o bin/fairlead ./cmd/fairlead
@@ -92,6 +96,9 @@ kube: ## Build bin/kube, a Kubernetes control plane with simulated nodes for the
 
 metallb: ## Build MetalLB's controller for tests
 	@hack/metallb/build.sh bin/metallb
+
+contour: ## Build Contour for tests
+	@hack/contour/build.sh bin/contour
 
 moto: ## Install moto, an AWS emulator, for tests
 	@hack/moto.sh bin/moto_server
