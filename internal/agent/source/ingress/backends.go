@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -20,6 +21,10 @@ import (
 	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
+
+// nodePortDelay is the age of a Service at which its node ports are assumed to be open. kube-proxy
+// syncs at most once a second by default, and creation timestamps are rounded down to a second.
+const nodePortDelay = 3 * time.Second
 
 var appProtocols = map[string]v1alpha1.BackendProtocol{
 	"kubernetes.io/h2c": v1alpha1.BackendHTTP2, "grpc": v1alpha1.BackendHTTP2,
@@ -70,12 +75,17 @@ func (b *builder) backend(ctx context.Context, name string, ref networkingv1.Ing
 	out.Selector, out.NodePort = node.Labels(), true
 	if port.NodePort != 0 && s.Spec.ExternalTrafficPolicy != v1.ServiceExternalTrafficPolicyLocal {
 		out.Port = port.NodePort
+		b.awaitNodePort(s, out.Port)
 		return out, nil
 	}
 	// A failure must not hold back the rest of the Route, which may restrict access.
 	want := companionFor(s, port)
 	b.companions.Insert(want.Name)
-	if out.Port, err = b.applyCompanion(ctx, want, b.ingress, endpoints); err != nil {
+	companion, err := b.applyCompanion(ctx, want, b.ingress, endpoints)
+	if out.Port = nodePort(companion); out.Port != 0 {
+		b.awaitNodePort(companion, out.Port)
+	}
+	if err != nil {
 		retry := syncer.ErrorRetry
 		if apierrors.IsInternalError(err) || apierrors.IsForbidden(err) { // no free node port, or a quota
 			retry = syncer.RejectedRetry
@@ -84,6 +94,19 @@ func (b *builder) backend(ctx context.Context, name string, ref networkingv1.Ing
 		b.problems.add(ReasonCompanionFailed, "Service %s needs the NodePort Service %s, which cannot be written (%v); if node ports are exhausted, free some, or set the annotation %s to Pod", name, want.Name, err, v1alpha1.AnnotationTargetType)
 	}
 	return out, nil
+}
+
+// awaitNodePort delays an update of a Route that has backends if it adds the node port of a new
+// Service. The agent may be unable to reach node ports, so it waits instead of probing.
+func (b *builder) awaitNodePort(s *v1.Service, port int32) {
+	if b.route == nil || len(b.route.Spec.Backends) == 0 ||
+		slices.ContainsFunc(b.route.Spec.Backends, func(old v1alpha1.RouteBackend) bool { return old.NodePort && old.Port == port }) {
+		return
+	}
+	// A longer wait means that the agent's clock is behind the API server's.
+	if wait := time.Until(s.CreationTimestamp.Add(nodePortDelay)); wait <= nodePortDelay {
+		b.nodePortWait = max(b.nodePortWait, wait)
+	}
 }
 
 func (b *builder) targetType(kind string, s *v1.Service, inherited v1alpha1.TargetType) v1alpha1.TargetType {

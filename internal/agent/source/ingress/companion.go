@@ -62,9 +62,9 @@ func nodePort(s *v1.Service) int32 {
 	return s.Spec.Ports[0].NodePort
 }
 
-// applyCompanion creates or updates a companion and returns its node port. After an error, that is
-// the port of the existing companion, or 0. endpoints belong to the original Service.
-func (r *adapter) applyCompanion(ctx context.Context, want *v1.Service, ing *networkingv1.Ingress, endpoints []discoveryv1.EndpointSlice) (int32, error) {
+// applyCompanion creates or updates a companion and returns it. After an error, it returns the
+// existing companion, or nil. endpoints belong to the original Service.
+func (r *adapter) applyCompanion(ctx context.Context, want *v1.Service, ing *networkingv1.Ingress, endpoints []discoveryv1.EndpointSlice) (*v1.Service, error) {
 	key := service.Key(want)
 	unrelated := func(s *v1.Service) bool { return s != nil && s.Labels[LabelBackend] != want.Labels[LabelBackend] }
 	s, err := syncer.Get[*v1.Service](ctx, r.Tenant, key)
@@ -93,11 +93,11 @@ func (r *adapter) applyCompanion(ctx context.Context, want *v1.Service, ing *net
 	}
 	switch {
 	case unrelated(s):
-		return 0, errors.New("an unrelated Service has that name")
+		return nil, errors.New("an unrelated Service has that name")
 	case err != nil:
-		return nodePort(s), err
+		return s, err
 	}
-	return nodePort(s), r.copySlices(ctx, s, endpoints)
+	return s, r.copySlices(ctx, s, endpoints)
 }
 
 // copySlices gives a companion without a selector the endpoints of the original Service.

@@ -40,6 +40,8 @@ type builder struct {
 	companions, podSets sets.Set[string]
 	// served and rejected are true if the Ingress gets a Route, and if that must have no backends.
 	served, rejected bool
+	// nodePortWait is the time until the node ports that the Route gains are open.
+	nodePortWait time.Duration
 }
 
 func (r *adapter) Desired(ctx context.Context, ing *networkingv1.Ingress, current *v1alpha1.Route, snapshot *syncer.Snapshot) (_ syncer.Objects, _ syncer.ReportFunc, err error) {
@@ -56,6 +58,11 @@ func (r *adapter) Desired(ctx context.Context, ing *networkingv1.Ingress, curren
 	if err != nil {
 		return b.set, nil, err
 	}
+	// An update that may restrict access never waits.
+	waiting := b.nodePortWait > 0 && b.set.Closed == nil && desired.Spec.ClassName == b.route.Spec.ClassName
+	if waiting {
+		desired.Spec, b.set.RequeueAfter = *b.route.Spec.DeepCopy(), syncer.Soonest(b.set.RequeueAfter, b.nodePortWait)
+	}
 	if b.served = desired != nil; b.served {
 		// Write the Route even if a dependency fails, because it may restrict access.
 		b.set.Primary = &syncer.Change{Desired: desired, Current: current}
@@ -64,7 +71,7 @@ func (r *adapter) Desired(ctx context.Context, ing *networkingv1.Ingress, curren
 		b.set.Primary = &syncer.Change{Current: b.route}
 	}
 	// Proxies may use the previous backends until they have applied the Route.
-	settled := !b.served && b.route == nil || b.served && syncer.Matches(b.route, desired) && isProgrammed(b.route)
+	settled := !b.served && b.route == nil || b.served && !waiting && syncer.Matches(b.route, desired) && isProgrammed(b.route)
 	for i, g := range b.groups {
 		if settled && !b.podSets.Has(g.Labels[v1alpha1.LabelPods]) {
 			b.set.Obsolete = append(b.set.Obsolete, &b.groups[i])
