@@ -51,6 +51,9 @@ type Options struct {
 	HostAddresses bool
 	// Ingress makes the agents serve Ingresses on one shared address. See Fleet.ServeIngress.
 	Ingress bool
+	// HTTPDataplanes, if set, replaces the two proxies with one for each entry. It does not support
+	// Namespaces. The caller runs Envoy; see Fleet.RuntimeDir.
+	HTTPDataplanes []string
 	// Tenants is the number of tenant clusters. The maximum is two.
 	Tenants int
 	// Fairness enables API Priority and Fairness on the hub.

@@ -100,20 +100,20 @@ func (w *Network) LargeRange() netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom4([4]byte{w.firstOctet(), byte(192 + w.number/2*2), byte(w.number % 2 * 128), 0}), 17)
 }
 
-// translate maps a load balancer address to the IP that the second proxy listens on. Both proxies
-// share the loopback interface, so only the first can listen on the original address.
-func (w *Network) translate(a netip.Addr) netip.Addr {
+// translate maps a load balancer address to the IP that the proxy with the given index listens on.
+// The proxies share the loopback interface, so only the first can listen on the original address.
+func translate(a netip.Addr, index int) netip.Addr {
 	b := a.As4()
-	b[1]++
+	b[1] += byte(index)
 	return netip.AddrFrom4(b)
 }
 
-// bindAs returns the flags that make the second proxy listen on other loopback addresses than the
+// bindAs returns the flags that make a further proxy listen on other loopback addresses than the
 // first.
-func (w *Network) bindAs() []string {
+func (w *Network) bindAs(index int) []string {
 	flags := []string{}
 	for _, p := range []netip.Prefix{w.PoolRange(), w.LargeRange()} {
-		flags = append(flags, fmt.Sprintf("--bind-as=%s=%s", p, netip.PrefixFrom(w.translate(p.Addr()), p.Bits())))
+		flags = append(flags, fmt.Sprintf("--bind-as=%s=%s", p, netip.PrefixFrom(translate(p.Addr(), index), p.Bits())))
 	}
 	return flags
 }

@@ -66,20 +66,26 @@ func (f *Fleet) startAgentsAndProxies(ctx context.Context) error {
 			return err
 		}
 	}
-	for number := range proxyCount {
-		if err := f.createProxyAccount(ctx, number+1); err != nil {
+	for i := range cmp.Or(len(f.options.HTTPDataplanes), proxyCount) {
+		if err := f.createProxyAccount(ctx, i+1); err != nil {
+			return err
+		}
+		bindAddress, flags := func(a netip.Addr) netip.Addr { return a }, []string(nil)
+		if i > 0 && f.Network.topology == nil {
+			bindAddress, flags = func(a netip.Addr) netip.Addr { return translate(a, i) }, f.Network.bindAs(i)
+		}
+		if len(f.options.HTTPDataplanes) > 0 {
+			flags = append(flags, "--http-dataplane="+f.options.HTTPDataplanes[i])
+		}
+		if err := f.startProxy(ctx, i+1, bindAddress, flags...); err != nil {
 			return err
 		}
 	}
-	same := func(a netip.Addr) netip.Addr { return a }
-	if err := f.startProxy(ctx, 1, same); err != nil {
-		return err
-	}
-	if f.Network.topology != nil {
-		return f.startProxy(ctx, 2, same)
-	}
-	return f.startProxy(ctx, 2, f.Network.translate, f.Network.bindAs()...)
+	return nil
 }
+
+// RuntimeDir returns the --runtime-dir of the named proxy. It requires Options.Ingress.
+func (f *Fleet) RuntimeDir(proxy string) string { return filepath.Join(f.Dir, proxy+"-runtime") }
 
 // startAgent waits for the manager to create the agent's ServiceAccount, and then starts the agent.
 func (f *Fleet) startAgent(ctx context.Context, t *Tenant, number int) error {
@@ -124,7 +130,7 @@ func (f *Fleet) startProxy(ctx context.Context, number int, bindAddress func(net
 		c.DropCapabilities = []uintptr{unix.CAP_NET_BIND_SERVICE}
 	}
 	if f.options.Ingress {
-		flags = append(flags, "--runtime-dir="+filepath.Join(f.Dir, name+"-runtime"))
+		flags = append(flags, "--runtime-dir="+f.RuntimeDir(name))
 	}
 	hostAddress := netip.Addr{}
 	if f.options.HostAddresses {

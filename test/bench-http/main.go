@@ -1,0 +1,144 @@
+// Command bench-http measures Ingresses: requests per second beside a handwritten Envoy
+// configuration, the time until a new Ingress answers beside Contour, failed requests during changes,
+// and memory. It needs root. Run it with `make bench-http`.
+//
+// The API servers, Fairlead, Envoy and Contour are real. Nodes and Pods are simulated, and all
+// traffic uses the loopback interface of a new network namespace.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+	"text/tabwriter"
+
+	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/testkit"
+)
+
+// isolatedEnv is set once the program runs in its own network namespace.
+const isolatedEnv = "FAIRLEAD_BENCH_ISOLATED"
+
+type row struct {
+	Name   string `json:"name"`
+	Result string `json:"result"`
+	Goal   string `json:"goal,omitempty"`
+	Missed bool   `json:"missed,omitempty"`
+}
+
+type bench struct {
+	ctx context.Context
+	// dir keeps the logs if it is set.
+	dir                             string
+	rounds, routes, hosts, requests int
+	rows                            []row
+
+	// These fields belong to the current part.
+	*fleet.Fleet
+	tenant    *fleet.Tenant
+	envoy     *testkit.Process
+	processes []*testkit.Process
+}
+
+// failure carries an error from must to run.
+type failure struct{ error }
+
+func must(err error) {
+	if err != nil {
+		panic(failure{err})
+	}
+}
+
+func value[T any](v T, err error) T {
+	must(err)
+	return v
+}
+
+func main() {
+	if os.Getenv(isolatedEnv) == "" {
+		os.Exit(isolate())
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	b := &bench{ctx: ctx, rounds: 15, routes: 3000, hosts: 5000, requests: 10_000}
+	parts := flag.String("parts", "throughput,changes,scale", "comma-separated parts to run")
+	quick := flag.Bool("quick", false, "use a tenth of the routes and requests, and fewer rounds; the results prove no goal")
+	output := flag.String("o", "table", "output format: table or json")
+	flag.StringVar(&b.dir, "dir", "", "new directory in which to keep the logs")
+	flag.Parse()
+	if *quick {
+		b.rounds, b.routes, b.hosts, b.requests = 6, b.routes/10, b.hosts/10, b.requests/10
+	}
+	if err := errors.Join(b.run(strings.Split(*parts, ",")), b.print(*output)); err != nil {
+		fmt.Fprintln(os.Stderr, "bench-http:", err)
+		os.Exit(1)
+	}
+}
+
+// isolate runs this program again in new network and mount namespaces, and returns its exit status.
+func isolate() int {
+	signal.Notify(make(chan os.Signal, 1), os.Interrupt) // The child gets Ctrl-C too, and cleans up.
+	c := exec.Command("/proc/self/exe", os.Args[1:]...)
+	c.Env, c.Stdout, c.Stderr = append(os.Environ(), isolatedEnv+"=1"), os.Stdout, os.Stderr
+	c.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGTERM}
+	if err := c.Run(); c.ProcessState == nil {
+		fmt.Fprintf(os.Stderr, "bench-http: failed to create a network namespace: %v; run as root\n", err)
+		return 1
+	}
+	return c.ProcessState.ExitCode()
+}
+
+func (b *bench) run(parts []string) (err error) {
+	defer func() {
+		switch p := recover().(type) {
+		case nil:
+		case failure:
+			err = p.error
+		default:
+			panic(p)
+		}
+	}()
+	b.output("ip", "link", "set", "lo", "up")
+	b.output("ip", "address", "add", contourNodes+"0/24", "dev", "lo")
+	for _, name := range parts {
+		part := map[string]func(){"throughput": b.throughput, "changes": b.changes, "scale": b.scale}[name]
+		if part == nil {
+			return fmt.Errorf("unknown part %q", name)
+		}
+		func() {
+			defer b.stop()
+			part()
+		}()
+	}
+	return nil
+}
+
+func (b *bench) add(r row) {
+	fmt.Fprintf(os.Stderr, "%s: %s\n", r.Name, r.Result)
+	b.rows = append(b.rows, r)
+}
+
+func (b *bench) print(format string) (err error) {
+	if format == "json" {
+		err = json.NewEncoder(os.Stdout).Encode(b.rows)
+	} else {
+		w := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
+		fmt.Fprintln(w, "\tMEASUREMENT\tRESULT\tGOAL")
+		for _, r := range b.rows {
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", map[bool]string{true: "MISSED"}[r.Missed], r.Name, r.Result, r.Goal)
+		}
+		err = w.Flush()
+	}
+	if slices.ContainsFunc(b.rows, func(r row) bool { return r.Missed }) {
+		return errors.New("a goal was missed")
+	}
+	return err
+}

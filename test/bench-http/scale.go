@@ -1,0 +1,166 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/test/framework/stats"
+	"fairlead.dev/fairlead/test/framework/testkit"
+	"golang.org/x/sync/errgroup"
+	v1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+const (
+	// services is the number of backends that the routes share. The default range of node ports is too
+	// small for one each.
+	services = 100
+	// contourNodes is the prefix of Contour's endpoints. EndpointSlices cannot hold loopback addresses.
+	contourNodes = "10.0.0."
+	contourURL   = "http://127.0.0.1:9080/"
+)
+
+func (b *bench) scale() {
+	b.start("scale")
+	// The hosts are HTTP only. With a default certificate, each would get a TLS filter chain too.
+	must(b.Hub.API.Delete(b.ctx, &v1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: v1alpha1.DefaultCertificateSecret}}))
+	b.startBackend(services)
+	url := fmt.Sprintf("http://%s:%d/", b.address(), httpPort)
+	b.addIngresses(0, b.routes)
+	contour := b.startContour()
+
+	var own, theirs []float64
+	measure := func(create func(int) error, url string, i int) float64 {
+		b.settle()
+		start := time.Now()
+		must(create(i))
+		b.await(url, hostname(routeName(i)))
+		return float64(time.Since(start)) / float64(time.Millisecond)
+	}
+	for i := b.routes; i < b.routes+b.rounds; i++ {
+		own, theirs = append(own, measure(b.addIngress, url, i)), append(theirs, measure(b.addHTTPProxy, contourURL, i))
+	}
+	describe := func(x stats.Interval) string { return fmt.Sprintf("%.0f ms (%.0f to %.0f)", x.Median, x.Low, x.High) }
+	x := stats.IntervalOf(stats.Ratios(own, theirs))
+	b.add(row{Name: fmt.Sprintf("new HTTPProxy answers, %d routes: Contour", b.routes), Result: describe(stats.IntervalOf(theirs))})
+	b.add(row{
+		Name:   fmt.Sprintf("new Ingress answers, %d routes: Fairlead", b.routes),
+		Result: fmt.Sprintf("%s; ratio %.2f (%.2f to %.2f)", describe(stats.IntervalOf(own)), x.Median, x.Low, x.High),
+		Goal:   "interval reaches down to 1", Missed: x.Low > 1,
+	})
+	for _, p := range contour {
+		must(p.Kill())
+	}
+
+	b.addIngresses(b.routes+b.rounds, b.hosts)
+	for i := range b.hosts {
+		b.await(url, hostname(routeName(i))) // Envoy completes a cluster on its first request.
+	}
+	b.addMemory("Envoy", b.envoy, 350, "MiB", 1<<20)
+	b.addMemory("fairlead proxy", b.Proxies[0].Process, 300, "MB", 1e6)
+}
+
+// settle waits until the previous change is complete: the processes that handle routes have used at
+// most 30 ms of CPU time in 600 ms, which is longer than Contour delays an update.
+func (b *bench) settle() {
+	last := 0
+	b.every(600*time.Millisecond, "idle processes", func(context.Context) error {
+		before := last
+		last = 0
+		for _, p := range append([]*testkit.Process{b.Manager.Process, b.tenant.Agent.Process, b.Proxies[0].Process}, b.processes...) {
+			stat := strings.Fields(string(value(os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.PID())))))
+			last += value(strconv.Atoi(stat[13])) + value(strconv.Atoi(stat[14])) // user and system time
+		}
+		if last-before > 3 {
+			return fmt.Errorf("they used %d clock ticks", last-before)
+		}
+		return nil
+	})
+}
+
+func (b *bench) addMemory(name string, p *testkit.Process, goal float64, unit string, bytes float64) {
+	status := value(os.ReadFile(fmt.Sprintf("/proc/%d/status", p.PID())))
+	field := func(name string) float64 {
+		return value(strconv.ParseFloat(string(regexp.MustCompile(name + `:\s+(\d+) kB`).FindSubmatch(status)[1]), 64)) * 1024 / bytes
+	}
+	b.add(row{
+		Name: fmt.Sprintf("resident memory, %d hosts: %s", b.hosts, name), Result: fmt.Sprintf("%.0f %s (peak %.0f)", field("VmRSS"), unit, field("VmHWM")),
+		Goal: fmt.Sprintf("at most %g %s", goal, unit), Missed: field("VmRSS") > goal,
+	})
+}
+
+func routeName(i int) string { return fmt.Sprint("web-", i) }
+
+func (b *bench) addIngress(i int) error {
+	return b.applyIngress(routeName(i), fmt.Sprint("static-", i%services), "")
+}
+
+func (b *bench) addHTTPProxy(i int) error {
+	return b.apply(b.Hub, `{apiVersion: projectcontour.io/v1, kind: HTTPProxy, metadata: {name: %s},
+  spec: {virtualhost: {fqdn: %s}, routes: [{services: [{name: static-%d, port: 80}]}]}}`, routeName(i), hostname(routeName(i)), i%services)
+}
+
+func createAll(from, to int, create func(int) error) {
+	var g errgroup.Group
+	g.SetLimit(8)
+	for i := from; i < to; i++ {
+		g.Go(func() error { return create(i) })
+	}
+	must(g.Wait())
+}
+
+// addIngresses returns when all Ingresses have an address.
+func (b *bench) addIngresses(from, to int) {
+	start := time.Now()
+	createAll(from, to, b.addIngress)
+	for i := from; i < to; i++ {
+		b.until("the address of "+routeName(i), func(ctx context.Context) error {
+			ing := &networkingv1.Ingress{}
+			if err := b.tenant.API.Get(ctx, client.ObjectKey{Namespace: v1.NamespaceDefault, Name: routeName(i)}, ing); err != nil || len(ing.Status.LoadBalancer.Ingress) == 0 {
+				return fmt.Errorf("got status %v and error %v", ing.Status, err)
+			}
+			return nil
+		})
+	}
+	fmt.Fprintf(os.Stderr, "added %d Ingresses in %.0f s\n", to-from, time.Since(start).Seconds())
+}
+
+// startContour gives Contour the same routes in the hub. It returns Contour and its Envoy when all
+// HTTPProxies are valid.
+func (b *bench) startContour() []*testkit.Process {
+	must(testkit.Create(b.ctx, b.Hub.RESTConfig(), os.DirFS(binary("contour/crd"))))
+	for i := range services {
+		must(b.apply(b.Hub, `{apiVersion: v1, kind: Service, metadata: {name: static-%d}, spec: {clusterIP: None, ports: [{name: http, port: 80}]}}`, i))
+		must(b.apply(b.Hub, `{apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, metadata: {name: static-%d, labels: {kubernetes.io/service-name: static-%[1]d}},
+  addressType: IPv4, ports: [{name: http, port: %d}], endpoints: [{addresses: [%s1]}, {addresses: [%[3]s2]}, {addresses: [%[3]s3]}]}`, i, firstNodePort+i, contourNodes))
+	}
+	createAll(0, b.routes, b.addHTTPProxy)
+	contour, bootstrap := binary("contour/contour"), b.Dir+"/contour-envoy.json"
+	b.output(contour, "bootstrap", bootstrap, "--admin-address="+b.Dir+"/contour-admin")
+	processes := []*testkit.Process{
+		b.background("contour", contour, "serve", "--insecure", "--kubeconfig="+b.Hub.Kubeconfig(), "--disable-leader-election", "--xds-address=127.0.0.1", "--xds-port=8001",
+			"--envoy-service-http-address=127.0.0.1", "--envoy-service-http-port=9080", "--kubernetes-client-qps=1000", "--kubernetes-client-burst=1000"),
+		b.startEnvoy("contour-envoy", bootstrap, "--service-node", "bench", "--service-cluster", "bench"),
+	}
+	for i := range b.routes {
+		b.until("the status of HTTPProxy "+routeName(i), func(ctx context.Context) error {
+			u := &unstructured.Unstructured{Object: map[string]any{"apiVersion": "projectcontour.io/v1", "kind": "HTTPProxy"}}
+			err := b.Hub.API.Get(ctx, client.ObjectKey{Namespace: v1.NamespaceDefault, Name: routeName(i)}, u)
+			if status, _, _ := unstructured.NestedString(u.Object, "status", "currentStatus"); status != "valid" {
+				return fmt.Errorf("got status %q and error %v", status, err)
+			}
+			return nil
+		})
+	}
+	b.await(contourURL, hostname(routeName(0)))
+	return processes
+}
