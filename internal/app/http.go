@@ -51,7 +51,7 @@ func httpDataplanes() map[string]func(serverOptions) (layer7.Server, error) {
 			return httpbuiltin.New(httpbuiltin.Options{Logger: o.log, Registerer: o.registerer, AccessLog: o.accessLog()})
 		},
 		"envoy": func(o serverOptions) (layer7.Server, error) {
-			return envoy.New(envoy.Options{Logger: o.log, Registerer: o.registerer, SocketDir: filepath.Join(o.RuntimeDir, "envoy")})
+			return envoy.New(envoy.Options{Logger: o.log, Registerer: o.registerer, SocketDir: filepath.Join(o.RuntimeDir, "envoy"), AccessLog: o.AccessLog})
 		},
 		"nginx": func(o serverOptions) (layer7.Server, error) {
 			return nginx.New(nginx.Options{Logger: o.log, Dir: filepath.Join(o.RuntimeDir, "nginx"), AccessLog: o.accessLog()})

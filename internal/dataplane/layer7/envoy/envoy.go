@@ -45,15 +45,18 @@ type Options struct {
 	Registerer prometheus.Registerer
 	// SocketDir is shared with Envoy. Access to its sockets grants access to all private keys.
 	SocketDir string
+	// AccessLog makes Envoy write a line of JSON per request to its standard output.
+	AccessLog bool
 }
 
 // Server implements layer7.Server. It requires Envoy 1.40 or later, started with Bootstrap.
 type Server struct {
-	log     *slog.Logger
-	grpc    *grpc.Server
-	admin   *admin
-	socket  string
-	changed chan struct{}
+	log       *slog.Logger
+	grpc      *grpc.Server
+	admin     *admin
+	socket    string
+	accessLog bool
+	changed   chan struct{}
 	// progress is signaled when a session starts, ends or completes an update.
 	progress chan struct{}
 
@@ -76,11 +79,12 @@ func New(o Options) (*Server, error) {
 		return nil, errors.New("the Envoy data plane needs a socket directory")
 	}
 	s := &Server{
-		log:      cmp.Or(o.Logger, slog.New(slog.DiscardHandler)),
-		admin:    newAdmin(filepath.Join(o.SocketDir, adminSocket)),
-		socket:   filepath.Join(o.SocketDir, xdsSocket),
-		changed:  make(chan struct{}, 1),
-		progress: make(chan struct{}, 1),
+		log:       cmp.Or(o.Logger, slog.New(slog.DiscardHandler)),
+		admin:     newAdmin(filepath.Join(o.SocketDir, adminSocket)),
+		socket:    filepath.Join(o.SocketDir, xdsSocket),
+		accessLog: o.AccessLog,
+		changed:   make(chan struct{}, 1),
+		progress:  make(chan struct{}, 1),
 	}
 	if o.Registerer != nil {
 		if err := o.Registerer.Register(s.admin); err != nil {
@@ -221,7 +225,7 @@ type service struct {
 // DeltaAggregatedResources keeps one Envoy process at the desired configuration.
 func (v service) DeltaAggregatedResources(grpcStream discoveryv3.AggregatedDiscoveryService_DeltaAggregatedResourcesServer) error {
 	s := v.server
-	current := newSession(newStream(grpcStream), s.admin)
+	current := newSession(newStream(grpcStream), s.admin, s.accessLog)
 	s.log.Info("Envoy connected")
 	s.report(func() bool {
 		s.sessions = append(s.sessions, current)

@@ -47,9 +47,10 @@ const closeChain = "close"
 // listener holds the resources of a Listener. Without TLS, it has one route table. With TLS, each host
 // has a filter chain and a table.
 type listener struct {
-	source   *layer7.Listener
-	unusable map[layer7.CertificateID]string
-	hosts    map[*layer7.Host]*host
+	source    *layer7.Listener
+	unusable  map[layer7.CertificateID]string
+	hosts     map[*layer7.Host]*host
+	accessLog bool
 
 	// assemble sets these.
 	resource *resource
@@ -71,8 +72,8 @@ func listenerName(l *layer7.Listener) string { return l.Bind.String() }
 
 // newListener takes the unchanged hosts from old, which may be nil. The caller must validate the
 // returned parts, and then call assemble.
-func newListener(source *layer7.Listener, unusable map[layer7.CertificateID]string, old *listener) (l *listener, added []*routePart) {
-	l = &listener{source: source, unusable: unusable, hosts: make(map[*layer7.Host]*host, len(source.Hosts))}
+func newListener(source *layer7.Listener, unusable map[layer7.CertificateID]string, accessLog bool, old *listener) (l *listener, added []*routePart) {
+	l = &listener{source: source, unusable: unusable, accessLog: accessLog, hosts: make(map[*layer7.Host]*host, len(source.Hosts))}
 	var reusable map[*layer7.Host]*host
 	if old != nil && old.source.TLS == source.TLS && slices.Equal(old.source.Sources, source.Sources) {
 		reusable = old.hosts
@@ -108,7 +109,7 @@ func (l *listener) assemble() {
 		message.FilterChains = []*listenerv3.FilterChain{{Name: closeChain}}
 		message.FilterChainMatcher = chainMatcher(l.source.Hosts, served)
 	} else {
-		message.FilterChains = []*listenerv3.FilterChain{{Filters: []*listenerv3.Filter{connectionManager(name)}}}
+		message.FilterChains = []*listenerv3.FilterChain{{Filters: []*listenerv3.Filter{l.connectionManager(name)}}}
 		l.tables = []*resource{table(name, tableHeader(l.source.Sources), l.plainVirtualHosts())}
 	}
 	l.resource = newResource(listenerType, name, append(encode(message), chains...))
@@ -144,7 +145,7 @@ func (l *listener) chain(h *layer7.Host) []byte {
 	case h.Passthrough != lb.BackendID{}:
 		chain.Filters = passthroughFilters(h.Passthrough, l.source.Sources)
 	case h.Certificate != layer7.CertificateID{}:
-		chain.Filters = []*listenerv3.Filter{connectionManager(l.tableName(h))}
+		chain.Filters = []*listenerv3.Filter{l.connectionManager(l.tableName(h))}
 		chain.TransportSocketConnectTimeout = durationpb.New(30 * time.Second)
 		chain.TransportSocket = tlsSocket(&tlsv3.DownstreamTlsContext{CommonTlsContext: &tlsv3.CommonTlsContext{
 			AlpnProtocols:                  []string{"h2", "http/1.1"},
@@ -235,7 +236,7 @@ func httpFilter(name string, config proto.Message) *hcmv3.HttpFilter {
 	return &hcmv3.HttpFilter{Name: name, ConfigType: &hcmv3.HttpFilter_TypedConfig{TypedConfig: pack(config)}}
 }
 
-func connectionManager(table string) *listenerv3.Filter {
+func (l *listener) connectionManager(table string) *listenerv3.Filter {
 	optional := func(name string, config proto.Message) *hcmv3.HttpFilter {
 		f := httpFilter(name, config)
 		f.Disabled = true
@@ -243,6 +244,10 @@ func connectionManager(table string) *listenerv3.Filter {
 	}
 	listenerSources, ruleSources := optional(listenerSourcesFilter, &httprbacv3.RBAC{}), optional(ruleSourcesFilter, &httprbacv3.RBAC{})
 	router := httpFilter("router", &routerv3.Router{SuppressEnvoyHeaders: true})
+	var logs []*accesslogv3.AccessLog
+	if l.accessLog {
+		logs = append(logs, accessLog())
+	}
 	return networkFilter("http", &hcmv3.HttpConnectionManager{
 		StatPrefix:     "http",
 		RouteSpecifier: &hcmv3.HttpConnectionManager_Rds{Rds: &hcmv3.Rds{RouteConfigName: table, ConfigSource: fromStream()}},
@@ -263,7 +268,7 @@ func connectionManager(table string) *listenerv3.Filter {
 		CommonHttpProtocolOptions:  &corev3.HttpProtocolOptions{IdleTimeout: durationpb.New(5 * time.Minute)},
 		HttpProtocolOptions:        &corev3.Http1ProtocolOptions{AcceptHttp_10: true},
 		Http2ProtocolOptions:       http2Options(),
-		AccessLog:                  []*accesslogv3.AccessLog{accessLog()},
+		AccessLog:                  logs,
 	})
 }
 

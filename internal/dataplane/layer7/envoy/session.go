@@ -14,9 +14,10 @@ import (
 
 // session configures one Envoy process for as long as it is connected.
 type session struct {
-	stream *stream
-	admin  *admin
-	wake   chan struct{}
+	stream    *stream
+	admin     *admin
+	wake      chan struct{}
+	accessLog bool
 
 	// These hold the resources of the last update, by the pointer that they were built from.
 	backends     map[backendUse]*backend
@@ -28,8 +29,8 @@ type session struct {
 	problems  []lb.Problem
 }
 
-func newSession(stream *stream, admin *admin) *session {
-	return &session{stream: stream, admin: admin, wake: make(chan struct{}, 1)}
+func newSession(stream *stream, admin *admin, accessLog bool) *session {
+	return &session{stream: stream, admin: admin, accessLog: accessLog, wake: make(chan struct{}, 1)}
 }
 
 // sync updates Envoy in an order in which no resource ever refers to a missing one.
@@ -144,7 +145,7 @@ func (s *session) buildListeners(ctx context.Context, c *layer7.Config) error {
 		l, unusable := s.listeners[name], unusableCertificates(source, s.certificates)
 		if l == nil || l.source != source || !maps.Equal(l.unusable, unusable) {
 			var added []*routePart
-			l, added = newListener(source, unusable, l)
+			l, added = newListener(source, unusable, s.accessLog, l)
 			stale, parts = append(stale, l), append(parts, added...)
 		}
 		listeners[name] = l

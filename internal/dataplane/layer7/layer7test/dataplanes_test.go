@@ -102,7 +102,7 @@ func startEnvoy(t *testing.T) *dataplane {
 			check(t, d.Close(t.Context()))
 		}
 		d.metrics = prometheus.NewRegistry()
-		server, err := envoy.New(envoy.Options{Logger: logger(t), Registerer: d.metrics, SocketDir: dir})
+		server, err := envoy.New(envoy.Options{Logger: logger(t), Registerer: d.metrics, SocketDir: dir, AccessLog: true})
 		check(t, err)
 		d.Server = server
 	}
