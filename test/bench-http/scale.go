@@ -6,7 +6,6 @@ import (
 	"os"
 	"regexp"
 	"strconv"
-	"strings"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -49,14 +48,9 @@ func (b *bench) scale() {
 	for i := b.routes; i < b.routes+b.rounds; i++ {
 		own, theirs = append(own, measure(b.addIngress, url, i)), append(theirs, measure(b.addHTTPProxy, contourURL, i))
 	}
-	describe := func(x stats.Interval) string { return fmt.Sprintf("%.0f ms (%.0f to %.0f)", x.Median, x.Low, x.High) }
-	x := stats.IntervalOf(stats.Ratios(own, theirs))
-	b.add(row{Name: fmt.Sprintf("new HTTPProxy answers, %d routes: Contour", b.routes), Result: describe(stats.IntervalOf(theirs))})
-	b.add(row{
-		Name:   fmt.Sprintf("new Ingress answers, %d routes: Fairlead", b.routes),
-		Result: fmt.Sprintf("%s; ratio %.2f (%.2f to %.2f)", describe(stats.IntervalOf(own)), x.Median, x.Low, x.High),
-		Goal:   "interval reaches down to 1", Missed: x.Low > 1,
-	})
+	result, ratio := compare(own, theirs, "ms")
+	b.add(row{Name: fmt.Sprintf("new HTTPProxy answers, %d routes: Contour", b.routes), Result: fmt.Sprintf("%.0f ms", stats.IntervalOf(theirs).Median)})
+	b.add(row{Name: fmt.Sprintf("new Ingress answers, %d routes: Fairlead", b.routes), Result: result, Goal: "ratio at most 1", Missed: ratio.Low > 1})
 	for _, p := range contour {
 		must(p.Kill())
 	}
@@ -72,16 +66,15 @@ func (b *bench) scale() {
 // settle waits until the previous change is complete: the processes that handle routes have used at
 // most 30 ms of CPU time in 600 ms, which is longer than Contour delays an update.
 func (b *bench) settle() {
-	last := 0
+	var last time.Duration
 	b.every(600*time.Millisecond, "idle processes", func(context.Context) error {
 		before := last
 		last = 0
 		for _, p := range append([]*testkit.Process{b.Manager.Process, b.tenant.Agent.Process, b.Proxies[0].Process}, b.processes...) {
-			stat := strings.Fields(string(value(os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.PID())))))
-			last += value(strconv.Atoi(stat[13])) + value(strconv.Atoi(stat[14])) // user and system time
+			last += cpuTime(p)
 		}
-		if last-before > 3 {
-			return fmt.Errorf("they used %d clock ticks", last-before)
+		if last-before > 30*time.Millisecond {
+			return fmt.Errorf("they used %s", last-before)
 		}
 		return nil
 	})

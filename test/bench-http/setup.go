@@ -19,6 +19,7 @@ import (
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/poll"
 	"fairlead.dev/fairlead/test/framework/testkit"
+	"golang.org/x/sys/unix"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/yaml"
 )
@@ -53,6 +54,12 @@ func (b *bench) stop() {
 	b.Fleet, b.processes = nil, nil
 }
 
+func cpuTime(p *testkit.Process) time.Duration {
+	var t unix.Timespec
+	must(unix.ClockGettime(int32(^p.PID()<<3|2), &t)) // the clock ID of clock_getcpuclockid(3)
+	return time.Duration(t.Nano())
+}
+
 func binary(name string) string { return filepath.Join(value(testkit.ModuleRoot()), "bin", name) }
 
 // write creates a file and returns its path.
@@ -76,7 +83,7 @@ func (b *bench) background(name, path string, args ...string) *testkit.Process {
 	return p
 }
 
-// startEnvoy discards the access log, so that the disk does not affect the results.
+// startEnvoy discards any access log, so that the disk does not affect the results.
 func (b *bench) startEnvoy(name, config string, args ...string) *testkit.Process {
 	return b.background(name, "/bin/sh", append([]string{"-c", `exec "$0" "$@" >/dev/null`,
 		binary("envoy"), "--config-path", config, "--disable-hot-restart", "--concurrency", "2", "--log-level", "warn"}, args...)...)

@@ -1,12 +1,15 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
 	"fairlead.dev/fairlead/test/framework/stats"
+	"fairlead.dev/fairlead/test/framework/testkit"
 )
 
 // handwritten is a static Envoy configuration with one host. Its parameters are the port, the access
@@ -34,16 +37,29 @@ const handwritten = `static_resources:
 // defaultAccessLog writes Envoy's default format.
 const defaultAccessLog = `{name: stdout, typed_config: {"@type": type.googleapis.com/envoy.extensions.access_loggers.stream.v3.StdoutAccessLog}}`
 
-var wrkRate = regexp.MustCompile(`Requests/sec:\s+(\S+)`)
+var wrkResult = regexp.MustCompile(`(?s)(\d+) requests in.*Requests/sec:\s+(\S+)`)
 
-// rate returns the requests per second of 32 keep-alive connections during one second.
-func (b *bench) rate(url, host string) float64 {
-	out := b.output("wrk", "-t1", "-c32", "-d1s", "-H", "Host: "+host, url)
-	match := wrkRate.FindStringSubmatch(out)
+type variant struct {
+	name, url string
+	// envoy is nil for the other data planes.
+	envoy *testkit.Process
+	// rates holds requests per second. costs holds Envoy's CPU time per request in microseconds, which
+	// other load on the machine affects less.
+	rates, costs []float64
+}
+
+// sample sends requests on 32 keep-alive connections for one second.
+func (b *bench) sample(v *variant, host string) {
+	before := cpuTime(cmp.Or(v.envoy, b.envoy))
+	out := b.output("wrk", "-t1", "-c32", "-d1s", "-H", "Host: "+host, v.url)
+	match := wrkResult.FindStringSubmatch(out)
 	if match == nil || strings.Contains(out, "Non-2xx") || strings.Contains(out, "Socket errors") {
-		must(fmt.Errorf("requests to %s failed: %s", url, out))
+		must(fmt.Errorf("requests to %s failed: %s", v.url, out))
 	}
-	return value(strconv.ParseFloat(match[1], 64))
+	v.rates = append(v.rates, value(strconv.ParseFloat(match[2], 64)))
+	if v.envoy != nil {
+		v.costs = append(v.costs, float64((cpuTime(v.envoy)-before).Microseconds())/value(strconv.ParseFloat(match[1], 64)))
+	}
 }
 
 func (b *bench) throughput() {
@@ -54,48 +70,50 @@ func (b *bench) throughput() {
 	for _, n := range b.tenant.Nodes() {
 		endpoints += fmt.Sprintf("{endpoint: {address: {socket_address: {address: %s, port_value: %d}}}},", n.Address, firstNodePort)
 	}
-	byHand := func(port int, accessLog string) string {
-		name := fmt.Sprint("envoy-", port)
-		b.startEnvoy(name, b.write(name+".yaml", fmt.Sprintf(handwritten, port, accessLog, host, endpoints)))
-		return fmt.Sprintf("http://127.0.0.1:%d/", port)
+	byHand := func(name string, port int, accessLog string) *variant {
+		file := fmt.Sprint("envoy-", port)
+		p := b.startEnvoy(file, b.write(file+".yaml", fmt.Sprintf(handwritten, port, accessLog, host, endpoints)))
+		return &variant{name: name, url: fmt.Sprintf("http://127.0.0.1:%d/", port), envoy: p}
 	}
 	proxy := func(i int) string { return fmt.Sprintf("http://%s:%d/", b.Proxies[i].BindAddress(address), httpPort) }
-	variants := []struct {
-		name, url string
-		goal      float64
-		rates     []float64
-	}{
-		{name: "Envoy by hand", url: byHand(9001, "")},
-		{name: "Envoy by hand, with its default access log", url: byHand(9002, defaultAccessLog)},
-		{name: "Fairlead with Envoy", url: proxy(0), goal: 0.95},
-		{name: "Fairlead with Envoy, shared TLS listener", url: fmt.Sprintf("https://%s:%d/", host, httpsPort)},
+	baseline, own := byHand("Envoy by hand", 9001, ""), &variant{name: "Fairlead with Envoy", url: proxy(0), envoy: b.envoy}
+	variants := []*variant{
+		byHand("Envoy by hand, with its default access log", 9002, defaultAccessLog), baseline, own,
+		{name: "Fairlead with Envoy, shared TLS listener", url: fmt.Sprintf("https://%s:%d/", host, httpsPort), envoy: b.envoy},
 		{name: "Fairlead with builtin", url: proxy(1)},
 		{name: "Fairlead with nginx", url: proxy(2)},
 	}
 	b.resolve(host, address.String())
 	for _, v := range variants {
 		b.await(v.url, host)
-		b.rate(v.url, host)
+		b.sample(&variant{url: v.url}, host) // Warm up.
 	}
-	for round := range b.rounds {
-		for i := range variants {
-			if round%2 == 1 { // Alternating the order cancels a drift in the machine's speed.
-				i = len(variants) - 1 - i
-			}
-			variants[i].rates = append(variants[i].rates, b.rate(variants[i].url, host))
+	for range b.rounds {
+		for _, v := range variants {
+			b.sample(v, host)
 		}
+		slices.Reverse(variants) // This cancels a drift in the machine's speed.
 	}
-	for i, v := range variants {
-		r := row{Name: "requests per second: " + v.name, Result: fmt.Sprintf("%.0f", stats.IntervalOf(v.rates).Median)}
-		x := stats.IntervalOf(stats.Ratios(v.rates, variants[0].rates))
-		if i > 0 {
-			r.Result += fmt.Sprintf("; ratio %.2f (%.2f to %.2f)", x.Median, x.Low, x.High)
-		}
-		if v.goal > 0 {
-			r.Goal, r.Missed = fmt.Sprintf("interval reaches %g", v.goal), x.High < v.goal
+	slices.SortFunc(variants, func(a, b *variant) int { return cmp.Compare(a.name, b.name) })
+	for _, v := range variants {
+		result, ratio := compare(v.rates, baseline.rates, "requests/s")
+		r := row{Name: "throughput: " + v.name, Result: result}
+		if v == own {
+			r.Goal, r.Missed = "ratio at least 0.95", ratio.High < 0.95
 		}
 		b.add(r)
+		if v.envoy != nil {
+			result, _ = compare(v.costs, baseline.costs, "µs per request")
+			b.add(row{Name: "CPU time: " + v.name, Result: result})
+		}
 	}
+}
+
+// compare describes the median of values, and of their ratios to a baseline from the same rounds. A
+// goal inside the confidence interval of the ratio is met.
+func compare(values, baseline []float64, unit string) (string, stats.Interval) {
+	x := stats.IntervalOf(stats.Ratios(values, baseline))
+	return fmt.Sprintf("%.0f %s; ratio %.2f (%.2f to %.2f)", stats.IntervalOf(values).Median, unit, x.Median, x.Low, x.High), x
 }
 
 // resolve adds host to /etc/hosts in this program's mount namespace. wrk takes the TLS server name
