@@ -71,11 +71,11 @@ func dumpFlows(c *nl.Conn, m, mask mark, each func(*flow)) error {
 	return dumpFiltered(c, unix.AF_UNSPEC, a, each)
 }
 
-// dumpUDPFlows is like dumpFlows, but selects the UDP entries of one IP family. Linux before 5.8
-// ignores the protocol filter.
-func dumpUDPFlows(c *nl.Conn, family byte, each func(*flow)) error {
+// dumpProtocolFlows is like dumpFlows, but selects the entries of one IP family and protocol. Linux
+// before 5.8 ignores the protocol filter.
+func dumpProtocolFlows(c *nl.Conn, family, number byte, each func(*flow)) error {
 	var protocol, original, flags, a nl.Attrs
-	protocol.U8(ctaProtoNum, unix.IPPROTO_UDP)
+	protocol.U8(ctaProtoNum, number)
 	original.Bytes(ctaTupleProto|unix.NLA_F_NESTED, protocol)
 	flags.Bytes(ctaFilterOrigFlags, u32le(ctaFilterProtoNum))
 	a.Bytes(ctaTupleOrig|unix.NLA_F_NESTED, original)

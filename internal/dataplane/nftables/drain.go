@@ -89,7 +89,7 @@ type flush struct {
 	// must be deleted. mark, if not zero, restricts that to entries with this mark.
 	address netip.Addr
 	mark    mark
-	// opened, if set, is a newly served UDP port whose untranslated entries must be deleted.
+	// opened, if set, is a newly served port whose untranslated entries must be deleted.
 	opened lb.Socket
 }
 

@@ -13,7 +13,8 @@ import (
 func (d *Dataplane) flushChangedRoutes(replaced replacedState) {
 	for _, s := range replaced.sockets {
 		old, udp := replaced.routes[s], s.key.Protocol == lb.UDP
-		if udp && s.have != nil && (old == nil || d.drains.fullScan) {
+		// A host can have many TCP entries, so search them only once, after the proxy starts.
+		if s.have != nil && (udp && old == nil || d.drains.fullScan) {
 			d.drains.flushes[flush{opened: s.key}] = 0
 		}
 		if old == nil {
@@ -26,18 +27,20 @@ func (d *Dataplane) flushChangedRoutes(replaced replacedState) {
 	}
 }
 
-// queueUntranslated queues the deletion of UDP flows that started before their port was served.
-// Such a flow bypasses the NAT rules for as long as its client keeps sending.
+// queueUntranslated queues the deletion of UDP flows and TCP handshakes that started before their
+// port was served. They bypass the NAT rules for as long as the client keeps sending.
 func (s *scan) queueUntranslated() (err error) {
-	families := map[byte]bool{}
+	type filter struct{ family, protocol byte }
+	filters := map[filter]bool{}
 	for f := range s.flushes {
-		if a := f.opened.Address; a.IsValid() {
-			families[s.d.layout.familyOf(a).nfproto] = true
+		if protocol, ok := map[lb.Protocol]byte{lb.UDP: unix.IPPROTO_UDP, lb.TCP: unix.IPPROTO_TCP}[f.opened.Protocol]; ok && f.opened.Address.IsValid() {
+			filters[filter{s.d.layout.familyOf(f.opened.Address).nfproto, protocol}] = true
 		}
 	}
-	for family := range families {
-		err = errors.Join(err, dumpUDPFlows(s.d.flows, family, func(f *flow) {
-			if f.protocol == unix.IPPROTO_UDP && !f.mark.isFairlead() && s.flushes[flush{opened: f.socket()}] {
+	for by := range filters {
+		err = errors.Join(err, dumpProtocolFlows(s.d.flows, by.family, by.protocol, func(f *flow) {
+			unanswered := f.protocol == unix.IPPROTO_UDP || f.state <= tcpSynSent
+			if f.protocol == by.protocol && unanswered && !f.mark.isFairlead() && s.flushes[flush{opened: f.socket()}] {
 				s.toDelete = append(s.toDelete, f.clone())
 			}
 		}))

@@ -3,6 +3,7 @@
 package nftables_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -67,6 +68,27 @@ func TestRetransmittedSYNAvoidsUnhealthyTarget(t *testing.T) {
 		return len(w.run(w.host, "conntrack", "-L", "-p", "tcp", "--dport", "80")) > 100
 	})
 	w.apply(p(lb.HealthStatuses{dead.Address: lb.Unhealthy}, dead, newTarget(12, false)))
+	if err := <-done; err != nil {
+		t.Error(err)
+	}
+}
+
+// A SYN that arrives before the proxy has started gets a conntrack entry without NAT. That entry
+// would block the client's source port for two minutes.
+func TestSYNFromBeforeStartIsTranslated(t *testing.T) {
+	w := newTestEnv(t)
+	w.serve(8080, 12)
+	w.run(w.host, "nft", "table ip other { chain nat { type nat hook prerouting priority 0; tcp dport 1 redirect; }; }")
+	w.host.Route("0.0.0.0/0", "10.2.0.200") // No host has this address.
+	done := make(chan error, 1)
+	go func() {
+		_, err := w.dial(w.client, "", vip)
+		done <- err
+	}()
+	w.eventually("the SYN has a conntrack entry", func() bool {
+		return strings.Contains(w.run(w.host, "conntrack", "-L", "-p", "tcp", "--dport", "80"), "SYN_SENT")
+	})
+	w.apply(newConfigBuilder().group("acme", "nodes", newTarget(12, false)).pool("acme", "web", "nodes", 8080).frontend("acme", "web", lb.TCP, vip, "web").build())
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
