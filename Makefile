@@ -35,7 +35,10 @@ check: plugins ## Run linters, and verify that go.mod and generated files are up
 	$(BIG) go -C hack/kube vet ./...
 	go -C hack/image vet .
 
-.PHONY: plugins
+.PHONY: plugin plugins helm
+plugin: ## Build bin/kubectl-fairlead
+	$(BIG) go build -ldflags=-s -o bin/ ./cmd/kubectl-fairlead
+
 PLATFORMS ?= linux/amd64 darwin/arm64 windows/amd64
 plugins: ## Build kubectl-fairlead in bin/<os>/<arch> for PLATFORMS
 	for p in $(PLATFORMS); do GOOS=$${p%/*} GOARCH=$${p#*/} $(BIG) go build -ldflags=-s -o bin/$$p/ ./cmd/kubectl-fairlead || exit; done
@@ -84,7 +87,7 @@ aws-image: ## Build the AWS provider's image bin/fairlead-aws.tar; accepts AWS_I
 	tar -C bin/aws-rootfs -cf - fairlead-aws etc | bin/image -o bin/fairlead-aws.tar -tag $(AWS_IMAGE) -arch $(ARCH) \
 		-entrypoint /fairlead-aws -user 65532:65532 -push=$(or $(PUSH),false)
 
-cluster-images: build image envoy
+cluster-images: build plugin image envoy helm
 	@test/cluster/build.sh
 
 CLUSTERS ?= hub=1 prod-eu=2
@@ -102,6 +105,9 @@ contour: ## Build Contour for tests
 
 moto: ## Install moto, an AWS emulator, for tests
 	@hack/moto.sh bin/moto_server
+
+helm: ## Install Helm for tests and releases
+	@hack/helm.sh bin/helm
 
 envoy: ## Install Envoy for tests
 	@hack/envoy.sh bin/envoy

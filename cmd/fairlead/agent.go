@@ -44,7 +44,8 @@ Use --leader-elect to run multiple replicas. Existing load balancers keep workin
 	f := c.Flags()
 	f.StringVar(&o.Kubeconfig, "kubeconfig", "", "path to the tenant cluster's kubeconfig (default: $KUBECONFIG, ~/.kube/config or in-cluster config)")
 	f.StringVar(&o.Context, "context", "", "name of the kubeconfig context to use")
-	f.StringVar(&o.HubKubeconfig, "hub-kubeconfig", "", "path to the hub's kubeconfig")
+	f.StringVar(&o.HubKubeconfig, "hub-kubeconfig", "", "path to the hub's kubeconfig (default: this cluster is the hub)")
+	addTokenLifetimeFlag(c, &o.TokenLifetime, "in the Secret fairlead-system/fairlead-hub-token")
 	f.StringVar(&o.HubContext, "hub-context", "", "name of the context to use in --hub-kubeconfig")
 	f.StringVar(&o.HubNamespace, "hub-namespace", "", "this cluster's namespace in the hub (default: the namespace in --hub-kubeconfig, or the Tenant's name)")
 	f.StringVar(&o.Tenant, "tenant", "", "name of this cluster's Tenant in the hub (default: the hub namespace)")
@@ -59,9 +60,6 @@ Use --leader-elect to run multiple replicas. Existing load balancers keep workin
 	f.StringVar(&o.HealthAddress, "health-address", "", "listen address that serves only /healthz and /readyz (default: disabled)")
 	f.BoolVar(&o.LeaderElection.Enabled, "leader-elect", o.LeaderElection.Enabled, "enable leader election, using a Lease in the tenant cluster's fairlead-system namespace")
 	addLeaderElectionFlags(c, &o.LeaderElection)
-	if err := c.MarkFlagRequired("hub-kubeconfig"); err != nil {
-		panic(err)
-	}
 	c.AddCommand(newAgentCleanupCommand(log))
 	return c
 }

@@ -51,9 +51,11 @@ stop the old process and then start the new one.`,
 	f.StringSliceVar(&o.BindAs, "bind-as", nil, "FROM=TO pairs of CIDRs for hosts behind NAT: serve each address in FROM on the matching address in TO (only with --dataplane=builtin)")
 	f.IntVar(&o.ConnectAttempts, "connect-attempts", 0, "maximum number of targets to try per connection; 0 means 3 (only with --dataplane=builtin)")
 	f.StringVar(&o.StateDir, "state-dir", "", "directory in which the proxy saves its configuration; required to restart without dropping connections, and to start while the hub is unreachable")
+	addTokenLifetimeFlag(c, &o.TokenLifetime, "in --state-dir")
+	f.StringVar(&o.DaemonSet, "daemonset", "", "name of this Pod's DaemonSet in the hub's namespace fairlead-hosts; the proxy decommissions itself when its Node is deleted or no longer selected")
 	addMetricsFlags(c, &o.Metrics)
 	f.DurationVar(&o.HandoverTimeout, "handover-timeout", 0, "how long this process drains connections after a new proxy process takes over its sockets; 0 means no limit")
 	f.DurationVar(&o.ShutdownTimeout, "shutdown-timeout", 10*time.Second, "how long to drain connections after SIGTERM, unless a new proxy process has taken over")
-	c.AddCommand(newDecommissionCommand(log), newProxyCleanupCommand(log))
+	c.AddCommand(newDecommissionCommand(log), newProxyJoinCommand(), newProxyCleanupCommand(log))
 	return c
 }

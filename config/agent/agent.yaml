@@ -2,8 +2,8 @@
 # PodDisruptionBudget: an agent that starts while the hub is unreachable is not ready, so a budget would
 # block node drains.
 #
-# The kubeconfig key of the Secret fairlead-hub holds the hub kubeconfig. Its context must name this
-# tenant's namespace in the hub.
+# The kubeconfig key of the Secret fairlead-hub holds the base64-decoded output of
+# "kubectl fairlead token create tenant".
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -29,6 +29,8 @@ spec:
         app.kubernetes.io/component: agent
     spec:
       serviceAccountName: fairlead-agent
+      tolerations:
+      - {key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule}
       containers:
       - name: agent
         image: fairlead
@@ -37,6 +39,7 @@ spec:
         - agent
         - --leader-elect
         - --hub-kubeconfig=/etc/fairlead/hub/kubeconfig
+        - --token-lifetime=720h
         - --log-format=json
         - --metrics-address=:8443
         - --metrics-secure

@@ -24,6 +24,8 @@ spec:
         app.kubernetes.io/component: manager
     spec:
       serviceAccountName: fairlead-manager
+      tolerations:
+      - {key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule}
       containers:
       - name: manager
         image: fairlead

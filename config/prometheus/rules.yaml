@@ -56,6 +56,12 @@ groups:
     annotations:
       summary: "The agent{{ with $labels.tenant }} of tenant {{ . }}{{ end }} in namespace {{ $labels.namespace }} is disconnected from the hub"
       description: Existing load balancers keep working, but changes in this cluster do not reach the hub. Check the logs of the fairlead-agent Deployment and its connection to the hub.
+  - alert: FairleadHubTokenExpiring
+    expr: fairlead_hub_token_expiration_timestamp_seconds - time() < 7 * 24 * 3600
+    for: 30m
+    annotations:
+      summary: The hub token of {{ $labels.job }} {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
+      description: Check the component's logs for failed renewals. After the token expires, it must join the hub again.
   - alert: FairleadAgentWriteErrors
     expr: sum by (cluster, resource) (rate(fairlead_agent_writes_total{result="error"}[10m])) > 0.1
     for: 15m

@@ -1,7 +1,7 @@
-# Runs proxies on nodes of the hub or another cluster. Set the image and pool here or in an overlay.
+# Runs proxies on nodes of the hub. Set the image and pool here or in an overlay.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-resources: [proxy.yaml]
+resources: [proxy.yaml, rbac.yaml]
 images:
 - name: fairlead
   newName: fairlead

@@ -1,4 +1,4 @@
-# Proxies need host networking. ServiceAccounts in this namespace have no RBAC permissions.
+# Proxies need host networking. Anyone who can create Pods here can act as a proxy.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -8,9 +8,6 @@ metadata:
 ---
 # Runs a proxy on each node labeled fairlead.dev/pool=edge. With the nftables data plane, the kernel
 # keeps forwarding while a Pod is replaced. The builtin data plane would drop connections.
-#
-# Each node needs /etc/fairlead/hub.kubeconfig with credentials for the hub ServiceAccount
-# fairlead-proxies/NAME, where NAME is the Node's name.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -43,7 +40,9 @@ spec:
       # Resolve the DNS names of targets with the node's name servers.
       dnsPolicy: Default
       priorityClassName: system-node-critical
-      automountServiceAccountToken: false
+      serviceAccountName: fairlead-proxy
+      # A proxy that is removed from its node drains connections for up to 30 s.
+      terminationGracePeriodSeconds: 60
       enableServiceLinks: false
       containers:
       - name: proxy
@@ -56,7 +55,7 @@ spec:
         - --zone=$(ZONE)
         - --address=$(HOST_IP)
         - --dataplane=nftables
-        - --kubeconfig=/etc/fairlead/hub.kubeconfig
+        - --daemonset=fairlead-proxy
         - --state-dir=/var/lib/fairlead
         - --log-format=json
         - --metrics-address=$(HOST_IP):9443
@@ -90,12 +89,9 @@ spec:
           capabilities: {drop: [ALL], add: [NET_ADMIN, NET_RAW, SYS_ADMIN, NET_BIND_SERVICE]}
           seccompProfile: {type: RuntimeDefault}
         volumeMounts:
-        - {name: identity, mountPath: /etc/fairlead, readOnly: true}
         - {name: state, mountPath: /var/lib/fairlead}
         - {name: runtime, mountPath: /run/fairlead}
       volumes:
-      - name: identity
-        hostPath: {path: /etc/fairlead, type: Directory}
       - name: state
         hostPath: {path: /var/lib/fairlead, type: DirectoryOrCreate}
       - name: runtime

@@ -20,7 +20,7 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-//go:embed hub/*.yaml cluster-api/*.yaml contour/*.yaml ingress/*.yaml management/*.yaml nodes/*.yaml service-backend/*.yaml tenant/*.yaml
+//go:embed hub/*.yaml auto-join/*.yaml cluster-api/*.yaml contour/*.yaml ingress/*.yaml management/*.yaml nodes/*.yaml service-backend/*.yaml tenant/*.yaml
 var files embed.FS
 
 // FieldManager is the name under which manifests are applied.
@@ -47,6 +47,9 @@ func Management() ([]*unstructured.Unstructured, error) { return read("managemen
 
 // Tenant returns the RBAC manifests for a tenant cluster.
 func Tenant() ([]*unstructured.Unstructured, error) { return read("tenant") }
+
+// Ingress returns the objects that a tenant cluster with Ingresses needs in addition to [Tenant].
+func Ingress() ([]*unstructured.Unstructured, error) { return read("ingress") }
 
 func read(dir string) ([]*unstructured.Unstructured, error) {
 	entries, err := files.ReadDir(dir)
@@ -94,6 +97,11 @@ func InstallNodes(ctx context.Context, cfg *rest.Config) error { return install(
 // InstallServiceBackend grants the manager the permissions for classes with spec.service.
 func InstallServiceBackend(ctx context.Context, cfg *rest.Config) error {
 	return install(ctx, cfg, "service-backend")
+}
+
+// InstallAutoJoin grants the manager the permissions to add labeled Clusters as Tenants.
+func InstallAutoJoin(ctx context.Context, cfg *rest.Config) error {
+	return install(ctx, cfg, "auto-join")
 }
 
 // InstallContour grants the manager the permissions for classes with spec.contour.

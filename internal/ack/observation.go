@@ -63,7 +63,7 @@ func NewProxy(p *v1alpha1.Proxy, o Observation) *Proxy {
 		OutOfService:          p.Spec.Fenced != nil || p.Status.Phase == v1alpha1.ProxyDecommissioned,
 		Reported:              p.Status.InstanceID != "" && p.Status.Phase == v1alpha1.ProxyServing,
 		UnconfirmedNamespaces: p.Status.UnconfirmedNamespaces,
-		Epoch:                 p.Status.Epoch, ResyncedEpoch: p.Status.ResyncedEpoch, OnMachine: p.Spec.MachineRef != nil,
+		Epoch:                 p.Status.Epoch, ResyncedEpoch: p.Status.ResyncedEpoch, HasHostObject: p.Spec.MachineRef != nil || p.Annotations[v1alpha1.AnnotationNode] != "",
 		Applied: ParseVector(p.Status.AppliedResourceVersions),
 		Reports: map[string]*v1alpha1.ProxyReport{},
 	}

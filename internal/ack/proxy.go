@@ -25,8 +25,8 @@ type Proxy struct {
 	// OutOfService is true if the proxy is known to serve no traffic: it has spec.fenced set or is
 	// decommissioned.
 	OutOfService bool
-	// OnMachine is true if the Proxy has spec.machineRef.
-	OnMachine bool
+	// HasHostObject is true if the Proxy refers to the Machine or Node of its host.
+	HasHostObject bool
 	// Reported is true if the currently running proxy process has applied its first full
 	// configuration.
 	Reported bool

@@ -39,6 +39,8 @@ type AgentOptions struct {
 	// Kubeconfig and Context select the tenant cluster. HubKubeconfig and HubContext select the hub.
 	Kubeconfig, Context       string
 	HubKubeconfig, HubContext string
+	// TokenLifetime is the lifetime of renewed tokens for the hub. Zero disables renewal.
+	TokenLifetime time.Duration
 	// HubNamespace is the tenant's namespace in the hub. It defaults to the namespace of the hub
 	// kubeconfig's context, and then to Tenant.
 	HubNamespace string
@@ -76,8 +78,10 @@ func RunAgent(ctx context.Context, o AgentOptions) error {
 	if err != nil {
 		return err
 	}
-	hub, namespace, err := kubeclient.LoadConfigAndNamespace(o.HubKubeconfig, o.HubContext, "agent")
-	if err != nil {
+	hub, namespace := tenant, ""
+	if o.HubKubeconfig+o.HubContext == "" {
+		o.TokenLifetime = 0 // The cluster is its own hub, and the kubelet renews the Pod's token.
+	} else if hub, namespace, err = kubeclient.LoadConfigAndNamespace(o.HubKubeconfig, o.HubContext, "agent"); err != nil {
 		return err
 	}
 	if o.HubNamespace, o.Tenant, err = hubNames(o.HubNamespace, o.Tenant, namespace); err != nil {
@@ -117,6 +121,12 @@ func RunAgentWith(ctx context.Context, tenant, hub *rest.Config, o AgentOptions)
 	if err != nil {
 		return fmt.Errorf("getting the hostname: %w", err)
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	registry := prometheus.NewRegistry()
+	if hub, err = o.renewToken(ctx, tenant, hub, registry); err != nil {
+		return err
+	}
 	options := agent.Options{
 		Tenant: tenant, Hub: hub, HubNamespace: o.HubNamespace, TenantName: o.Tenant,
 		Instance: host + "_" + string(uuid.NewUUID()), Filter: o.Filter, NodeAddressType: o.NodeAddressType,
@@ -130,7 +140,7 @@ func RunAgentWith(ctx context.Context, tenant, hub *rest.Config, o AgentOptions)
 	if err != nil {
 		return fmt.Errorf("running the agent: %w", err)
 	}
-	all := supervisor{Logger: o.Logger, Metrics: o.Metrics, API: tenant, HealthAddress: o.HealthAddress, WaitReason: registrar.WaitReason, New: func(ctx context.Context) (*instance, error) {
+	all := supervisor{Logger: o.Logger, Metrics: o.Metrics, Process: registry, API: tenant, HealthAddress: o.HealthAddress, WaitReason: registrar.WaitReason, New: func(ctx context.Context) (*instance, error) {
 		session, err := registrar.Register(ctx)
 		if err != nil {
 			return nil, err

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/credential"
 	"fairlead.dev/fairlead/internal/dataplane"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/internal/proxy"
@@ -50,6 +51,9 @@ func DecommissionProxy(ctx context.Context, o DecommissionOptions) error {
 	cfg, err := kubeclient.LoadConfig(o.Kubeconfig, o.Context, "proxy")
 	if err != nil {
 		return err
+	}
+	if o.StateDir != "" { // The kubeconfig's own token may have expired.
+		_, cfg = credential.New(ctx, cfg, proxyCredential(o.Kubeconfig, o.Context, o.StateDir, o.Name, o.Logger))
 	}
 	hub, err := watch.NewClient(cfg, scheme, o.Name, func(string, error) {})
 	if err != nil {

@@ -100,6 +100,8 @@ type supervisor struct {
 	Metrics       MetricsOptions
 	API           *rest.Config
 	HealthAddress string
+	// Process, if not nil, holds the metrics that do not belong to an instance.
+	Process prometheus.Gatherer
 	// New creates the next instance. It is never called while an instance is running.
 	New func(context.Context) (*instance, error)
 	// WaitReason, if not nil, explains what a running call to New is waiting for, or returns "".
@@ -162,10 +164,14 @@ func (s *supervisor) health() http.Handler {
 func (s *supervisor) serve() (stop func(), err error) {
 	health := s.health()
 	stopAll, err := serveMetrics(s.Metrics, s.API, health, prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
-		if l := s.current.Load(); l != nil {
-			return l.metrics.Gather()
+		var all prometheus.Gatherers
+		if s.Process != nil {
+			all = append(all, s.Process)
 		}
-		return nil, nil
+		if l := s.current.Load(); l != nil {
+			all = append(all, l.metrics)
+		}
+		return all.Gather()
 	}), s.Logger)
 	if err != nil || s.HealthAddress == s.Metrics.Address {
 		return stopAll, err

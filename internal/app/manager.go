@@ -53,6 +53,8 @@ type ManagerOptions struct {
 	Logger      *slog.Logger
 	// AllowLocalControlPlanes lets ExternalControlPlanes use loopback and link-local addresses.
 	AllowLocalControlPlanes bool
+	// AutoJoinServer is the hub's URL for the agents of labeled Clusters, or "" to ignore the label.
+	AutoJoinServer string
 }
 
 // RunManager runs the manager until ctx is canceled.
@@ -124,7 +126,7 @@ func newManager(ctx context.Context, cfg *rest.Config, o ManagerOptions, leading
 		return nil, fmt.Errorf("creating the hub client: %w", err)
 	}
 	registry := prometheus.NewRegistry()
-	if err := hubmanager.Setup(ctx, mgr, hubmanager.Options{Logger: o.Logger, Controllers: o.Controllers, Watcher: watcher, Metrics: registry, WriteFence: fence, Intervals: o.Intervals, AllowLocalControlPlanes: o.AllowLocalControlPlanes}); err != nil {
+	if err := hubmanager.Setup(ctx, mgr, hubmanager.Options{Logger: o.Logger, Controllers: o.Controllers, Watcher: watcher, Metrics: registry, WriteFence: fence, Intervals: o.Intervals, AllowLocalControlPlanes: o.AllowLocalControlPlanes, AutoJoinServer: o.AutoJoinServer}); err != nil {
 		return nil, err
 	}
 	o.Logger.Info("starting manager", "controllers", o.Controllers, "leaderElection", o.LeaderElection.Enabled)

@@ -45,6 +45,10 @@ type ProxyOptions struct {
 	ConnectAttempts     int
 	Announce            bool
 	StateDir            string
+	// TokenLifetime is the lifetime of renewed tokens for the hub. Zero disables renewal.
+	TokenLifetime time.Duration
+	// DaemonSet names the DaemonSet in the hub that runs this proxy, if there is one.
+	DaemonSet string
 	// Metrics configures the metrics endpoint. The hub's API server checks scrapers' tokens.
 	Metrics         MetricsOptions
 	ShutdownTimeout time.Duration
@@ -54,6 +58,15 @@ type ProxyOptions struct {
 
 // RunProxy runs a proxy until ctx is canceled.
 func RunProxy(ctx context.Context, o ProxyOptions) error {
+	if o.DaemonSet != "" {
+		return runProxyPod(ctx, o)
+	}
+	return runProxy(ctx, o)
+}
+
+func runProxy(ctx context.Context, o ProxyOptions) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	log := o.Logger
 	klog.SetSlogLogger(log)
 	if err := o.validate(); err != nil {
@@ -73,6 +86,10 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 	if err != nil {
 		return err
 	}
+	registry := prometheus.NewRegistry()
+	if cfg, err = o.renewToken(ctx, cfg, registry); err != nil {
+		return err
+	}
 	hub, err := watch.NewClient(cfg, scheme, o.Name, func(resource string, err error) {
 		log.Info("hub watch failed; retrying", "resource", resource, "err", err)
 	})
@@ -80,7 +97,6 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 		return err
 	}
 
-	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	checker := health.New(health.Options{Logger: log, Registerer: registry})
 	defer checker.Close()
@@ -94,8 +110,6 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 	}
 	_, inKernel := dp.(dataplane.PathMonitor)
 	if inKernel { // The kernel does not report failed connections.
-		ctx, cancel := context.WithCancel(ctx)
-		defer cancel()
 		go checker.RunHeartbeats(ctx)
 	}
 	routes, err := newHTTPDataplane(&o, registry)
@@ -153,8 +167,6 @@ func RunProxy(ctx context.Context, o ProxyOptions) error {
 		},
 		Logger: log, Metrics: proxy.NewMetrics(registry),
 	})
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	go keys.Run(ctx, p.HubTrusted)
 	return p.Run(ctx)
 }

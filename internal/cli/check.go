@@ -23,6 +23,7 @@ const (
 	areaManager  = "manager"
 	areaProxies  = "proxies"
 	areaAgents   = "agents"
+	areaTokens   = "tokens"
 	areaNodes    = "nodes"
 	areaTenant   = "tenant"
 
@@ -46,6 +47,7 @@ func Diagnose(f *Facts) Report {
 	r.checkManager(f)
 	r.checkProxies(f)
 	r.checkAgents(f)
+	r.checkTokens(f)
 	r.checkNodes(f)
 	if f.Cluster != nil {
 		r.checkTenantCluster(f)
@@ -271,7 +273,7 @@ func (r *Report) checkAgents(f *Facts) {
 		case x != nil && x.Status != metav1.ConditionTrue:
 			c.State, c.Message, c.Since, c.Fix = Broken, x.Reason+": "+x.Message, &x.LastTransitionTime, Fix(x.Reason)
 		case f.AgentLeases != nil && !seen:
-			c.State, c.Message, c.Fix = Broken, "the agent has never connected to the hub", "Start fairlead agent --hub-kubeconfig with a token of ServiceAccount "+t.NamespaceName()+"/"+v1alpha1.AgentServiceAccount+", and check its logs for connection errors."
+			c.State, c.Message, c.Fix = Broken, "the agent has never connected to the hub", "Install the agent with fairlead join "+t.Name+", or check its logs for connection errors."
 		case seen && f.Now.Sub(renewal.RenewTime) > agentLeaseTimeout:
 			c.State, c.Message = Broken, fmt.Sprintf("the agent last renewed its Lease %s ago", formatDuration(f.Now.Sub(renewal.RenewTime)))
 			c.Since, c.Fix = &metav1.Time{Time: renewal.RenewTime}, "Check the agent's logs and its connection to the hub. Existing load balancers keep working."
@@ -282,6 +284,38 @@ func (r *Report) checkAgents(f *Facts) {
 			c.Message += fmt.Sprintf(" (Lease renewed %s ago)", formatDuration(max(f.Now.Sub(renewal.RenewTime), 0)))
 		}
 		r.add(c)
+	}
+}
+
+// minTokenValidity is the longest hub outage that agents and proxies must survive.
+const minTokenValidity = 7 * 24 * time.Hour
+
+// checkTokens reports each token that expires soon, and the earliest expiry of the others.
+func (r *Report) checkTokens(f *Facts) {
+	var valid []time.Duration
+	check := func(object, expires, rejoin string) {
+		at, err := time.Parse(time.RFC3339, expires)
+		switch left := at.Sub(f.Now); {
+		case err != nil:
+		case left <= 0:
+			r.add(Check{Area: areaTokens, Object: object, State: Broken, Message: "the token expired " + formatDuration(-left) + " ago", Fix: rejoin})
+		case left < minTokenValidity:
+			r.add(Check{Area: areaTokens, Object: object, State: Warning, Message: "the token expires in " + formatDuration(left),
+				Fix: "Check the component's logs for failed renewals, and whether the hub's API server limits the lifetime of tokens."})
+		default:
+			valid = append(valid, left)
+		}
+	}
+	for _, t := range f.Tenants {
+		check("Tenant "+t.Name, f.AgentLeases[t.NamespaceName()].TokenExpires, "fairlead join "+t.Name+" --tenant-context CONTEXT")
+	}
+	for _, p := range f.Proxies {
+		if p.Spec.Fenced == nil && p.Status.Phase != v1alpha1.ProxyDecommissioned {
+			check("Proxy "+p.Name, p.Annotations[v1alpha1.AnnotationTokenExpires], "fairlead token create proxy "+p.Name+" | ssh root@"+p.Name+" fairlead proxy join")
+		}
+	}
+	if len(valid) > 0 {
+		r.add(Check{Area: areaTokens, Object: count(len(valid), "token"), State: OK, Message: "renewed automatically, and valid for at least " + formatDuration(slices.Min(valid))})
 	}
 }
 

@@ -116,7 +116,8 @@ func (h *Hub) agentLeases(ctx context.Context) (map[string]AgentLease, error) {
 	out := map[string]AgentLease{}
 	for _, l := range leases {
 		if l.Spec.RenewTime != nil {
-			out[l.Namespace] = AgentLease{RenewTime: l.Spec.RenewTime.Time, Version: l.Annotations[v1alpha1.AnnotationVersion], RejectedCluster: l.Annotations[v1alpha1.AnnotationRejectedCluster]}
+			out[l.Namespace] = AgentLease{RenewTime: l.Spec.RenewTime.Time, Version: l.Annotations[v1alpha1.AnnotationVersion], RejectedCluster: l.Annotations[v1alpha1.AnnotationRejectedCluster],
+				TokenExpires: l.Annotations[v1alpha1.AnnotationTokenExpires]}
 		}
 	}
 	return out, nil

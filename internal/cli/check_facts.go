@@ -59,6 +59,8 @@ type AgentLease struct {
 	RenewTime       time.Time
 	Version         string
 	RejectedCluster string
+	// TokenExpires is in RFC 3339 format, or empty if the agent does not renew a token.
+	TokenExpires string
 }
 
 // Installed records whether one of Fairlead's CRDs or RBAC objects is installed in a cluster.

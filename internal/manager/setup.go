@@ -20,6 +20,7 @@ import (
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/kube/setup"
 	"fairlead.dev/fairlead/internal/manager/controller/addresspool"
+	"fairlead.dev/fairlead/internal/manager/controller/autojoin"
 	"fairlead.dev/fairlead/internal/manager/controller/class"
 	"fairlead.dev/fairlead/internal/manager/controller/loadbalancer"
 	"fairlead.dev/fairlead/internal/manager/controller/proxyfencing"
@@ -65,6 +66,8 @@ type Options struct {
 	Metrics    prometheus.Registerer
 	// AllowLocalControlPlanes lets ExternalControlPlanes use loopback and link-local addresses.
 	AllowLocalControlPlanes bool
+	// AutoJoinServer is the hub's URL for the agents of labeled Clusters, or "" to ignore the label.
+	AutoJoinServer string
 }
 
 // Setup adds the controllers to a manager.
@@ -108,6 +111,9 @@ func Setup(ctx context.Context, mgr manager.Manager, o Options) error {
 				return fmt.Errorf("setting up controller %s: %w", name, err)
 			}
 		}
+	}
+	if err := autojoin.Setup(m, autojoin.Options{Server: o.AutoJoinServer, AllowLocal: o.AllowLocalControlPlanes}); err != nil {
+		return err
 	}
 	return capicontroller.Setup(m, capicontroller.Options{Controllers: o.Controllers, Metrics: o.Metrics, Versions: s.versions, ProxyTracker: s.tracker, Backends: backends, AllowLocalControlPlanes: o.AllowLocalControlPlanes})
 }

@@ -79,6 +79,19 @@ func testProxyFields(t *testing.T, h *hub) {
 	})
 }
 
+func testProxyPodIdentity(t *testing.T, h *hub) {
+	h.Install(t, rbac.InstallHub)
+	onNode := func(nodes ...string) dryRun {
+		cfg := h.RESTConfig()
+		cfg.Impersonate.UserName = "system:serviceaccount:fairlead-hosts:fairlead-proxy"
+		cfg.Impersonate.Extra = map[string][]string{"authentication.kubernetes.io/node-name": nodes}
+		return dryRun{t, kubetest.Client(t, cfg)}
+	}
+	onNode("node-1").create(proxyOf("node-1"), "")
+	onNode("node-1").create(proxyOf("node-2"), "may not write node-2")
+	onNode().create(proxyOf("node-1"), "Pods must use their own token")
+}
+
 func testDeletionProtection(t *testing.T, h *hub) {
 	h.Install(t, rbac.InstallHub)
 	namespace := kubetest.Namespace("protected")

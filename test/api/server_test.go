@@ -54,6 +54,7 @@ func TestOnServer(t *testing.T) {
 		{"provider roles", testProviderRoles},
 		{"proxy identities", testProxyIdentities},
 		{"proxy fields", testProxyFields},
+		{"proxy Pod identity", testProxyPodIdentity},
 		{"deletion protection", testDeletionProtection},
 		{"manager confinement", testManagerConfinement},
 	} {

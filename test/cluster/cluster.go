@@ -1,5 +1,5 @@
 // Package cluster tests Fairlead on real Kubernetes clusters, with kubeadm, kubelet, containerd and
-// kube-proxy. Fairlead runs as Pods, from the image of `make image` and the manifests in config/.
+// kube-proxy. Fairlead runs as Pods, from the image of `make image` and the charts.
 //
 // Tests create clusters through the Provider interface. Its implementation, Namespaces, runs each
 // node in Linux namespaces and needs no container engine.

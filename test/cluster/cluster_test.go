@@ -22,7 +22,7 @@ func TestSingleNode(t *testing.T) {
 		hub.expose("local", "externalTrafficPolicy: Local"),
 		hub.expose("pods", "allocateLoadBalancerNodePorts: false"),
 	}
-	if _, err := hub.fairlead("check --tenant hub --tenant-kubeconfig " + hub.Kubeconfig); err != nil {
+	if _, err := hub.fairlead("check --tenant local --tenant-kubeconfig " + hub.Kubeconfig); err != nil {
 		t.Error(err)
 	}
 	for _, mode := range []string{"nftables", "iptables"} {

@@ -18,8 +18,8 @@ func TestLayer2Failover(t *testing.T) {
 	hub, tenant := setup(t)
 	script := fmt.Sprintf("export KUBECONFIG=%s:%s; bash test/cluster/testdata/failover.sh", hub.Kubeconfig, tenant.Kubeconfig)
 	for _, node := range tenant.Nodes {
-		kubeconfig := hub.on(client, script+" kubeconfig "+node.Name())
-		if _, err := cluster.Run(t.Context(), node, kubeconfig, "install", "-Dm600", "/dev/stdin", "/etc/fairlead/hub.kubeconfig"); err != nil {
+		token := hub.on(client, "fairlead token create proxy "+node.Name()+" --kubeconfig "+hub.Kubeconfig)
+		if _, err := cluster.Run(t.Context(), node, token, "fairlead", "proxy", "join"); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -28,8 +28,9 @@ const (
 // proxy host. The second is a tenant with two nodes. Tests run one at a time and undo their
 // changes.
 var (
-	client    cluster.Host
-	installed func() ([2]*cluster.Cluster, error)
+	client cluster.Host
+	// created returns the empty clusters, and installed returns them with Fairlead.
+	created, installed func() ([2]*cluster.Cluster, error)
 )
 
 func TestMain(m *testing.M) {
@@ -52,12 +53,13 @@ func run(m *testing.M) error {
 		return err
 	}
 	client = p.Client()
-	installed = sync.OnceValues(func() ([2]*cluster.Cluster, error) { return install(p) })
+	created = sync.OnceValues(func() ([2]*cluster.Cluster, error) { return create(p) })
+	installed = sync.OnceValues(install)
 	m.Run()
 	return p.Close()
 }
 
-func install(p cluster.Provider) (c [2]*cluster.Cluster, err error) {
+func create(p cluster.Provider) (c [2]*cluster.Cluster, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
 	var wg sync.WaitGroup
@@ -65,19 +67,22 @@ func install(p cluster.Provider) (c [2]*cluster.Cluster, err error) {
 	wg.Go(func() { c[0], errs[0] = p.Create(ctx, "hub", 1) })
 	wg.Go(func() { c[1], errs[1] = p.Create(ctx, "tenant", 2) })
 	wg.Wait()
-	if err := errors.Join(errs[:]...); err != nil {
+	return c, errors.Join(errs[:]...)
+}
+
+func install() ([2]*cluster.Cluster, error) {
+	c, err := created()
+	if err != nil {
 		return c, err
 	}
-	node := c[0].Nodes[0]
-	args := []string{"env", "KUBECONFIG=" + c[0].Kubeconfig + ":" + c[1].Kubeconfig, "RANGE=" + addressRange,
-		"NODE=" + node.Name(), "ECHO_IMAGE=" + cluster.EchoImage,
-		fmt.Sprintf("TARGET_CIDRS=%s,%s,%s", netip.PrefixFrom(node.IP(), 24).Masked(), c[0].PodCIDR, c[1].PodCIDR),
-		"bash", "test/cluster/testdata/install.sh"}
-	_, err = cluster.Run(ctx, client, "", append(args, node.Command(ctx).Args...)...)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
+	defer cancel()
+	_, err = cluster.Run(ctx, client, "", "env", "KUBECONFIG="+c[0].Kubeconfig+":"+c[1].Kubeconfig, "RANGE="+addressRange, "ECHO_IMAGE="+cluster.EchoImage,
+		fmt.Sprintf("TARGET_CIDRS=%s,%s", netip.PrefixFrom(client.IP(), 24).Masked(), c[1].PodCIDR), "bash", "test/cluster/testdata/install.sh")
 	return c, err
 }
 
-// env is a test's view of one tenant cluster. The Tenant has the cluster's name.
+// env is a test's view of one tenant cluster.
 type env struct {
 	*cluster.Cluster
 	t   *testing.T
@@ -86,15 +91,20 @@ type env struct {
 
 func setup(t *testing.T) (hub, tenant env) {
 	t.Helper()
-	c, err := installed()
+	return setupWith(t, installed)
+}
+
+func setupWith(t *testing.T, clusters func() ([2]*cluster.Cluster, error)) (hub, tenant env) {
+	t.Helper()
+	c, err := clusters()
 	if err != nil {
-		t.Fatalf("installing Fairlead: %v", err)
+		t.Fatalf("preparing the clusters: %v", err)
 	}
 	hub, tenant = env{c[0], t, c[0]}, env{c[1], t, c[0]}
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Log(hub.kubectl("get pods,services,loadbalancers,proxies -A -o wide"))
-			t.Log(hub.kubectl("-n fairlead-hosts logs daemonset/fairlead-proxy --tail=40"))
+			t.Log(hub.kubectl("get pods,services,loadbalancers,proxies -A -o wide || true"))
+			t.Log(hub.kubectl("-n fairlead-hosts logs daemonset/fairlead-proxy --tail=40 || true"))
 		}
 	})
 	return hub, tenant
@@ -126,7 +136,11 @@ func (e env) fairlead(args string) (string, error) {
 }
 
 func (e env) explain(service string) (string, error) {
-	return e.fairlead("explain service " + service + " --tenant " + e.Name + " --tenant-kubeconfig " + e.Kubeconfig)
+	tenant := e.Name
+	if e.Cluster == e.hub {
+		tenant = "local"
+	}
+	return e.fairlead("explain service " + service + " --tenant " + tenant + " --tenant-kubeconfig " + e.Kubeconfig)
 }
 
 func (e env) restart(namespace, workload string) {

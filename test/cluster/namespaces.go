@@ -90,7 +90,12 @@ func (p *Namespaces) Create(ctx context.Context, name string, size int) (*Cluste
 		if h == nodes[0] {
 			images += " cluster/control-plane/*"
 		}
-		script := `cd "$0/bin"; for f in ` + images + `; do ctr -n k8s.io images import $f; done`
+		script := `cd "$0/bin"; for f in ` + images + `; do ctr -n k8s.io images import $f; done
+			# Stand in for the images that the guides and charts name.
+			alias_of() { ctr -n k8s.io images ls -q | grep -m1 "$1" | xargs -rI{} ctr -n k8s.io images tag {} "docker.io/$2"; }
+			alias_of fairlead:latest library/fairlead:next
+			alias_of echo:1 "$(sed -n 's/.*image: //p' ../examples/hello.yaml)"
+			alias_of envoy:1 "$(sed -n 's/.*image: //p' ../config/proxy-envoy/envoy.yaml)"`
 		if _, err := Run(ctx, h, "", "sh", "-ec", script, p.root); err != nil {
 			return nil, err
 		}

@@ -28,7 +28,7 @@ const (
 // TestInstall installs a hub, a tenant cluster and a proxy from config/ and exposes a Service.
 func TestInstall(t *testing.T) {
 	hub, tenant := start(t, "hub"), start(t, "tenant")
-	forHub, forTenant, forHosts := render(t, "default"), render(t, "agent"), render(t, "proxy")
+	forHub, forTenant, forHosts := render(t, "default"), render(t, "agent"), render(t, "proxy-remote")
 	hub.apply(t, forHub)
 	hub.apply(t, forHosts)
 	tenant.apply(t, forTenant)
@@ -73,7 +73,7 @@ func TestInstall(t *testing.T) {
 	// Use the builtin data plane on loopback, because nftables would need a network namespace.
 	proxy := runContainer(t, proxyName, proxyPod, address(hub, 203), nil,
 		"$(NODE_NAME)", proxyName, "$(HOST_IP)", address(hub, 203).String(), "$(ZONE)", "", "--dataplane=nftables", "--dataplane=builtin",
-		"/etc/fairlead/hub.kubeconfig", hub.account(t, "fairlead-proxies", proxyName), "/var/lib/fairlead", t.TempDir())
+		"/etc/fairlead/hub.kubeconfig", hub.account(t, "fairlead-proxies", proxyName), "/var/lib/fairlead", t.TempDir(), "=720h", "=0")
 	all := append(append([]*localContainer{proxy}, managers...), agents...)
 	for _, p := range all {
 		p.probe(t)

@@ -9,6 +9,8 @@ const (
 	// ProxyNamespace is the hub namespace that holds one ServiceAccount per proxy, named after the
 	// proxy.
 	ProxyNamespace = "fairlead-proxies"
+	// ProxyPodNamespace is the namespace of the proxies that run as Pods.
+	ProxyPodNamespace = "fairlead-hosts"
 	// ProxyGroup is the group of proxies that authenticate without a ServiceAccount. Their user name
 	// is ProxyUserPrefix followed by the proxy name.
 	ProxyGroup      = "fairlead:proxies"
@@ -32,6 +34,10 @@ const (
 	LabelGeneratedFrom = "fairlead.dev/generated-from"
 	// LabelCluster names the Cluster whose Machines are in a TargetGroup.
 	LabelCluster = "fairlead.dev/cluster"
+	// LabelJoin, if "true" on a Cluster API Cluster, makes the manager add the cluster as a Tenant.
+	LabelJoin = "fairlead.dev/join"
+	// LabelJoinIngress, if "true" on such a Cluster, makes its agent serve Ingresses.
+	LabelJoinIngress = "fairlead.dev/join-ingress"
 	// LabelTenant names the Tenant that the manager created an object for.
 	LabelTenant = "fairlead.dev/tenant"
 )
@@ -113,6 +119,11 @@ const (
 	// AnnotationLoadBalancer on a tenant's Service names its LoadBalancer in the hub. The agent adds
 	// and removes it together with the finalizer.
 	AnnotationLoadBalancer = "fairlead.dev/loadbalancer"
+	// AnnotationNode on a Proxy names the hub's Node on which the proxy runs as a Pod.
+	AnnotationNode = "fairlead.dev/node"
+	// AnnotationTokenExpires on a Proxy or an agent's Lease is the time, in RFC 3339 format, at which
+	// the component's token for the hub expires.
+	AnnotationTokenExpires = "fairlead.dev/token-expires"
 	// AnnotationVersion on a Lease is the Fairlead version of the agent or manager that holds the
 	// Lease.
 	AnnotationVersion = "fairlead.dev/version"

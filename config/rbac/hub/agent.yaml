@@ -18,3 +18,8 @@ rules:
   resources: [leases]
   verbs: [get, update, patch]
   resourceNames: [fairlead-agent]
+# Renew its own token.
+- apiGroups: [""]
+  resources: [serviceaccounts/token]
+  verbs: [create]
+  resourceNames: [fairlead-agent]

@@ -54,6 +54,10 @@ spec:
       serviceAccount:
         namespace: fairlead-system
         name: fairlead-manager
+    - kind: ServiceAccount
+      serviceAccount:
+        namespace: fairlead-hosts
+        name: fairlead-proxy
     - kind: Group
       group:
         name: system:serviceaccounts:fairlead-proxies

@@ -1,9 +1,10 @@
 # Restricts each proxy to writing objects with its name, so that it cannot acknowledge changes or
 # releases for another proxy. A proxy also cannot remove spec.fenced, which takes it out of service.
 #
-# The proxy name is that of its ServiceAccount in fairlead-proxies. With client certificates or OIDC,
-# the user is fairlead:proxy:NAME in the group fairlead:proxies. The fairlead-proxy role is bound to the
-# same groups that this policy matches.
+# The proxy name is that of its ServiceAccount in fairlead-proxies. Pods in the hub share one
+# ServiceAccount, and their tokens name their Node. With client certificates or OIDC, the user is
+# fairlead:proxy:NAME in the group fairlead:proxies. The fairlead-proxy role is bound to the same
+# subjects that this policy matches.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -23,12 +24,15 @@ spec:
   matchConditions:
   - name: by-a-proxy
     expression: >-
-      request.userInfo.groups.exists(g, g in ['system:serviceaccounts:fairlead-proxies', 'fairlead:proxies'])
+      request.userInfo.groups.exists(g, g in ['system:serviceaccounts:fairlead-proxies', 'fairlead:proxies']) ||
+      request.userInfo.username == 'system:serviceaccount:fairlead-hosts:fairlead-proxy'
   variables:
   - name: user
     expression: request.userInfo.username
   - name: self
     expression: >-
+      variables.user == 'system:serviceaccount:fairlead-hosts:fairlead-proxy' ?
+      request.userInfo.?extra[?'authentication.kubernetes.io/node-name'][?0].orValue('') :
       variables.user.startsWith('system:serviceaccount:fairlead-proxies:') ? variables.user.replace('system:serviceaccount:fairlead-proxies:', '', 1) :
       variables.user.startsWith('fairlead:proxy:') ? variables.user.replace('fairlead:proxy:', '', 1) : ''
   - name: name
@@ -37,7 +41,7 @@ spec:
   validations:
   - expression: variables.self != '' && variables.name == variables.self
     messageExpression: >-
-      variables.self == '' ? variables.user + ' is not a valid proxy user name: users in group fairlead:proxies must be named fairlead:proxy:NAME' :
+      variables.self == '' ? variables.user + ' is not a valid proxy user name: users in group fairlead:proxies must be named fairlead:proxy:NAME, and Pods must use their own token' :
       variables.user + ' is the identity of proxy ' + variables.self + ' and may not write ' + variables.name + ': start the proxy with --name=' + variables.self + ', or give it separate credentials'
     reason: Forbidden
   - expression: variables.self != 'fairlead-manager'
@@ -75,7 +79,8 @@ spec:
   matchConditions:
   - name: by-a-proxy
     expression: >-
-      request.userInfo.groups.exists(g, g in ['system:serviceaccounts:fairlead-proxies', 'fairlead:proxies'])
+      request.userInfo.groups.exists(g, g in ['system:serviceaccounts:fairlead-proxies', 'fairlead:proxies']) ||
+      request.userInfo.username == 'system:serviceaccount:fairlead-hosts:fairlead-proxy'
   variables:
   - name: allowed
     expression: >-

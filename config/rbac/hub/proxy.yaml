@@ -62,6 +62,9 @@ subjects:
 - kind: Group
   apiGroup: rbac.authorization.k8s.io
   name: fairlead:proxies
+- kind: ServiceAccount
+  name: fairlead-proxy
+  namespace: fairlead-hosts
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -79,3 +82,6 @@ subjects:
 - kind: Group
   apiGroup: rbac.authorization.k8s.io
   name: fairlead:proxies
+- kind: ServiceAccount
+  name: fairlead-proxy
+  namespace: fairlead-hosts

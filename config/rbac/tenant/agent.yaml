@@ -54,6 +54,11 @@ rules:
   resources: [leases]
   verbs: [get, update]
   resourceNames: [fairlead-agent]
+# Save the renewed token for the hub.
+- apiGroups: [""]
+  resources: [secrets]
+  verbs: [get, create, patch]
+  resourceNames: [fairlead-hub-token]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

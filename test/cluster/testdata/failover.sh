@@ -1,6 +1,5 @@
 # Runs the proxy pool "failover" on the nodes of the context "tenant".
 set -euo pipefail
-eval "$(sed -n '/^deploy()/,/^```/{/^```/!p}' docs/getting-started.md)" # hub_kubeconfig
 
 objects() {
   cat <<END
@@ -17,14 +16,10 @@ END
 }
 
 case $1 in
-kubeconfig)
-  kubectl --context hub -n fairlead-proxies create serviceaccount "$2" >/dev/null
-  hub_kubeconfig fairlead-proxies "$2"
-  ;;
 install)
   objects | kubectl --context hub apply -f -
   kubectl --context tenant label node --all fairlead.dev/pool=edge
-  kubectl kustomize config/proxy | sed s/--pool=edge/--pool=failover/ | kubectl --context tenant apply -f -
+  kubectl kustomize config/proxy-remote | sed s/--pool=edge/--pool=failover/ | kubectl --context tenant apply -f -
   kubectl --context tenant -n fairlead-hosts rollout status daemonset/fairlead-proxy --timeout=2m
   ;;
 uninstall)

@@ -2,11 +2,11 @@
 set -euo pipefail
 hub() { kubectl --context hub "$@"; }
 
-kubectl kustomize config/proxy-envoy | sed 's|envoyproxy/envoy:.*|test.invalid/envoy:1|' | hub apply --server-side -f -
+helm --kube-context hub upgrade fairlead charts/fairlead --reuse-values --set ingress.enabled=true
+helm --kube-context tenant -n fairlead-system upgrade fairlead-agent charts/fairlead-agent --reuse-values --set ingress.enabled=true
 hub apply -f examples/shared-ingress.yaml
 for c in hub tenant; do
-  kubectl --context $c apply --server-side -k config/agent-ingress
-  hub patch tenant $c --type merge -p '{"spec":{"hostnames":["'$c'.example.com","acme.'$c'.example.com"]}}'
+  hub patch tenant ${c/hub/local} --type merge -p '{"spec":{"hostnames":["'$c'.example.com","acme.'$c'.example.com"]}}'
   kubectl --context $c expose deployment web --name shop --port 80 --target-port http
 done
 hub -n fairlead-hosts rollout status daemonset/fairlead-proxy --timeout=2m

@@ -3,6 +3,7 @@ package externalcontrolplane
 import (
 	"errors"
 	"fmt"
+	"net"
 	"net/url"
 
 	"k8s.io/client-go/rest"
@@ -42,6 +43,16 @@ func parseKubeconfig(kubeconfig []byte) (*rest.Config, error) {
 		return nil, errors.New("the cluster or user entry is incomplete: check that the kubeconfig works with kubectl")
 	}
 	return cfg, nil
+}
+
+// UntrustedConfig returns the client configuration in a Cluster's kubeconfig Secret. It refuses
+// files, plugins and proxies, and unless allowLocal is true, loopback and link-local addresses.
+func UntrustedConfig(kubeconfig []byte, allowLocal bool) (*rest.Config, error) {
+	cfg, err := parseKubeconfig(kubeconfig)
+	if err == nil && !allowLocal {
+		cfg.Dial = (&net.Dialer{Control: refuseLocal}).DialContext
+	}
+	return cfg, err
 }
 
 // checkSelfContained rejects kubeconfig entries that use files, plugins or proxies, or that disable

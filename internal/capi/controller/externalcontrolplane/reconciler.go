@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net"
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	controlplanev1 "fairlead.dev/fairlead/api/controlplane/v1beta1"
@@ -171,12 +170,9 @@ func (r *Reconciler) probeWithSecret(ctx context.Context, s *corev1.Secret, clus
 	if label := s.Labels[clusterv1.ClusterNameLabel]; label != cluster {
 		return failure(controlplanev1.ReasonKubeconfigInvalid, "Secret %s must have the label %s=%s for Cluster API to find it, but the value is %q.", s.Name, clusterv1.ClusterNameLabel, cluster, label)
 	}
-	cfg, err := parseKubeconfig(s.Data[kubeconfigKey])
+	cfg, err := UntrustedConfig(s.Data[kubeconfigKey], r.AllowLocal)
 	if err != nil {
 		return failure(controlplanev1.ReasonKubeconfigInvalid, "Secret %s, key %s: %s.", s.Name, kubeconfigKey, err)
-	}
-	if !r.AllowLocal {
-		cfg.Dial = (&net.Dialer{Control: refuseLocal}).DialContext
 	}
 	out := probeAPIServer(ctx, cfg)
 	if out.Reason == controlplanev1.ReasonKubeconfigInvalid {

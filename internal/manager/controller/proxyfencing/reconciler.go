@@ -11,6 +11,8 @@ import (
 	"fairlead.dev/fairlead/internal/ack"
 	"fairlead.dev/fairlead/internal/kube"
 	"fairlead.dev/fairlead/internal/manager/proxytracker"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -64,7 +66,7 @@ func New(o Options) *Reconciler {
 	o.Tracker.Subscribe(func(c proxytracker.Change) {
 		for pool := range c.Pools {
 			for _, p := range r.Tracker.Pool(pool) {
-				if p.OnMachine && !p.Live && !p.OutOfService {
+				if p.HasHostObject && !p.Live && !p.OutOfService {
 					r.Queue.Add("", p.Name)
 				}
 			}
@@ -73,30 +75,31 @@ func New(o Options) *Reconciler {
 	return r
 }
 
-// Reconcile marks an unreachable Proxy as out of service (spec.fenced) if its Machine was deleted.
-// Drains and address releases then no longer wait for that proxy.
+// Reconcile marks an unreachable Proxy as out of service (spec.fenced) if its Machine or Node was
+// deleted. Drains and address releases then no longer wait for that proxy.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	p := &v1alpha1.Proxy{}
 	if err := r.Client.Get(ctx, req.NamespacedName, p); err != nil {
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
-	if p.Spec.MachineRef == nil || r.Tracker.LastSeen(p.Name).IsZero() || !mayFence(p.Name, r.Tracker.Pool(p.Spec.Pool)) {
+	node := p.Annotations[v1alpha1.AnnotationNode]
+	if p.Spec.MachineRef == nil && node == "" || r.Tracker.LastSeen(p.Name).IsZero() || !mayFence(p.Name, r.Tracker.Pool(p.Spec.Pool)) {
 		return reconcile.Result{}, nil // The tracker enqueues the Proxy again when the state of its pool changes.
 	}
 	requeue := reconcile.Result{RequeueAfter: pollInterval}
 	if restoring, err := r.isRestoring(ctx, p.Spec.Pool); err != nil || restoring {
 		return requeue, err
 	}
-	gone, err := r.isMachineDeleted(ctx, types.NamespacedName{Namespace: p.Spec.MachineRef.Namespace, Name: p.Spec.MachineRef.Name})
+	host, gone, err := r.isHostDeleted(ctx, p.Spec.MachineRef, node)
 	if err != nil || !gone {
 		return requeue, err
 	}
-	reason := fmt.Sprintf("The proxy is unreachable and its Machine %s/%s no longer exists.", p.Spec.MachineRef.Namespace, p.Spec.MachineRef.Name)
+	reason := fmt.Sprintf("The proxy is unreachable and its %s no longer exists.", host)
 	wrote, err := kube.Fence(ctx, r.Client, p, v1alpha1.Fence{By: FencedBy, Reason: reason})
 	if err != nil || !wrote {
 		return reconcile.Result{}, err
 	}
-	r.Logger.Warn("marked an unreachable Proxy as out of service (spec.fenced) because its Machine no longer exists", "proxy", p.Name, "machine", p.Spec.MachineRef.Name)
+	r.Logger.Warn("marked an unreachable Proxy as out of service (spec.fenced) because its host no longer exists", "proxy", p.Name, "host", host)
 	if r.Events != nil {
 		r.Events.Event(p, "Warning", kube.EventFenced, reason)
 	}
@@ -148,6 +151,17 @@ func (r *Reconciler) isRestoring(ctx context.Context, proxyPool string) (bool, e
 		}
 	}
 	return slices.ContainsFunc(pools.Items, func(p v1alpha1.AddressPool) bool { return p.Spec.Restoring && (!known || serves[p.Name]) }), nil
+}
+
+// isHostDeleted describes a proxy's Machine, or else its Node, and reports whether that is gone.
+func (r *Reconciler) isHostDeleted(ctx context.Context, machine *v1alpha1.MachineReference, node string) (host string, gone bool, err error) {
+	if machine != nil {
+		key := types.NamespacedName{Namespace: machine.Namespace, Name: machine.Name}
+		gone, err = r.isMachineDeleted(ctx, key)
+		return "Machine " + key.String(), gone, err
+	}
+	err = r.Reader.Get(ctx, types.NamespacedName{Name: node}, &corev1.Node{})
+	return "Node " + node, apierrors.IsNotFound(err), client.IgnoreNotFound(err)
 }
 
 // isMachineDeleted reports whether the API server confirms that a Machine does not exist. It

@@ -1,0 +1,19 @@
+{{ include "fairlead.files" (dict "root" . "glob" "config/rbac/tenant/*.yaml" "skip" list) }}
+{{- if .Values.ingress.enabled }}
+{{ include "fairlead.files" (dict "root" . "glob" "config/rbac/ingress/*.yaml" "skip" list) }}
+{{- end }}
+{{- $annotations := dict }}
+{{- with .Values.joinToken | trim }}
+{{- $kubeconfig := b64dec . | fromYaml }}
+{{- if not $kubeconfig.clusters }}{{ fail "joinToken is malformed; copy the whole output of kubectl fairlead token create tenant" }}{{ end }}
+{{- /* The agent reloads its token, but must restart for another address, CA or tenant. */}}
+{{- $_ := set $annotations "fairlead.dev/hub-checksum" (omit $kubeconfig "users" | toJson | sha256sum) }}
+---
+apiVersion: v1
+kind: Secret
+metadata: {name: fairlead-hub, namespace: fairlead-system}
+data: {kubeconfig: {{ quote . }}}
+{{- end }}
+{{- $args := ternary (list "--ingress") list .Values.ingress.enabled }}
+{{ include "fairlead.workload" (dict "root" . "file" "config/agent/agent.yaml" "values" .Values.agent "args" $args "annotations" $annotations) }}
+{{ include "fairlead.hook" (dict "root" . "name" "uninstall-agent" "event" "pre-delete" "account" "fairlead-agent" "values" .Values.agent) }}

@@ -1,0 +1,21 @@
+# The Fairlead image, such as registry.example/fairlead:1.0. Required.
+image: ""
+# Pull secrets, such as [{name: registry}]. They must exist in fairlead-system.
+imagePullSecrets: []
+
+# The output of "kubectl fairlead token create tenant". The agent exchanges it for its own
+# credentials, so it can stay here after it expires. If it is empty, create the Secret
+# fairlead-system/fairlead-hub yourself, with the base64-decoded token in the key kubeconfig.
+joinToken: ""
+
+ingress:
+  # Also serve Ingresses. This lets the agent read the cluster's Secrets.
+  enabled: false
+
+agent:
+  replicas: 2
+  # Empty resources keep the defaults, and tolerations add to them.
+  resources: {}
+  nodeSelector: {}
+  tolerations: []
+  extraArgs: []

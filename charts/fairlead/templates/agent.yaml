@@ -1,0 +1,38 @@
+{{- if .Values.agent.enabled -}}
+{{- /* The hub's manifests have the skipped objects too. */ -}}
+{{ include "fairlead.files" (dict "root" . "glob" "config/rbac/tenant/*.yaml" "skip" (list "Namespace" "ClusterRole/fairlead-metrics-review" "ClusterRole/fairlead-metrics-reader")) }}
+{{- $args := list "--tenant=local" "--hub-namespace=fairlead-local" }}
+{{- if .Values.ingress.enabled }}
+{{- $args = append $args "--ingress" }}
+{{ include "fairlead.files" (dict "root" . "glob" "config/rbac/ingress/*.yaml" "skip" list) }}
+{{- end }}
+{{ include "fairlead.workload" (dict "root" . "file" "config/agent/agent.yaml" "values" .Values.agent "args" $args "without" "--hub-kubeconfig=/etc/fairlead/hub/kubeconfig") }}
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: Tenant
+metadata: {name: local}
+spec:
+  namespace: fairlead-local
+  targetType: {{ .Values.agent.targetType }}
+  targetCIDRs: {{ toJson .Values.agent.targetCIDRs }}
+---
+# The agent uses its Pod's own token. The manager deletes this namespace with the Tenant.
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: fairlead-local
+  labels: {fairlead.dev/tenant: local}
+  annotations: {fairlead.dev/created-by: helm, helm.sh/resource-policy: keep}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: fairlead-local-agent, namespace: fairlead-local}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: fairlead-agent}
+subjects: [{kind: ServiceAccount, name: fairlead-agent, namespace: fairlead-system}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: fairlead-local-agent}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: fairlead-tenant-local}
+subjects: [{kind: ServiceAccount, name: fairlead-agent, namespace: fairlead-system}]
+{{- end }}

@@ -1,0 +1,43 @@
+{{- $permissions := .Values.permissions -}}
+{{- $args := list -}}
+{{- with .Values.autoJoin.server -}}
+{{- $permissions = concat $permissions (list "cluster-api" "auto-join") | uniq -}}
+{{- $args = list (print "--auto-join-server=" .) -}}
+{{- end -}}
+{{- $skip := list -}}
+{{- if not (.Capabilities.APIVersions.Has "flowcontrol.apiserver.k8s.io/v1") }}{{ $skip = list "FlowSchema" "PriorityLevelConfiguration" }}{{ end -}}
+{{- range prepend $permissions "hub" -}}
+{{ include "fairlead.files" (dict "root" $ "glob" (printf "config/rbac/%s/*.yaml" .) "skip" $skip) }}
+{{- end }}
+{{- if gt (int .Values.manager.replicas) 1 }}
+{{ include "fairlead.files" (dict "root" . "glob" "config/manager/*.yaml" "skip" (list "Deployment")) }}
+{{- end }}
+{{ include "fairlead.workload" (dict "root" . "file" "config/manager/manager.yaml" "values" .Values.manager "args" $args) }}
+{{- range .Values.autoJoin.namespaces }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: fairlead-auto-join, namespace: {{ quote . }}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: fairlead-kubeconfig-reader}
+subjects: [{kind: ServiceAccount, name: fairlead-manager, namespace: fairlead-system}]
+{{- end }}
+{{- range .Values.addresses }}
+{{- $ip := `((25[0-5]|2[0-4]\d|1?\d?\d)(\.(25[0-5]|2[0-4]\d|1?\d?\d)){3}|[[:xdigit:]]*:[[:xdigit:]:]+)` }}
+{{- if not (regexMatch (printf `^%s(/\d{1,3}|-%s)?$` $ip $ip) .) }}
+{{- fail (printf "invalid address range %q; use a CIDR such as 192.0.2.0/28, or a range such as 192.0.2.10-192.0.2.20" .) }}
+{{- end }}
+{{- end }}
+{{- with .Values.addresses }}
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: AddressPool
+metadata: {name: public}
+spec: {ranges: {{ toJson . }}, requestable: true}
+---
+apiVersion: fairlead.dev/v1alpha1
+kind: LoadBalancerClass
+metadata:
+  name: edge
+  annotations: {fairlead.dev/is-default-class: "true"}
+spec: {proxy: {pool: edge}, addressPools: [public]}
+{{- end }}

@@ -1,0 +1,16 @@
+{{- if .Values.proxy.enabled -}}
+{{ include "fairlead.files" (dict "root" . "glob" "config/proxy/*.yaml" "skip" (list "DaemonSet")) }}
+{{- $args := ternary (list "--http-dataplane=envoy") list .Values.ingress.enabled }}
+{{ include "fairlead.workload" (dict "root" . "file" "config/proxy/proxy.yaml" "values" .Values.proxy "args" $args) }}
+{{- if .Values.ingress.enabled }}
+{{- $file := "config/proxy-envoy/envoy.yaml" }}
+{{- $image := .Values.ingress.envoyImage | default (first (.Files.Get $file | fromYaml).spec.template.spec.containers).image }}
+{{ include "fairlead.workload" (dict "root" . "file" $file "values" (pick .Values.proxy "nodeSelector" "tolerations") "image" $image) }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: fairlead-envoy, namespace: fairlead-hosts}
+data:
+  envoy.json: {{ .Files.Get "config/proxy-envoy/envoy.json" | quote }}
+{{- end }}
+{{- end }}

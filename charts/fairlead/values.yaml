@@ -1,0 +1,55 @@
+# The Fairlead image, such as registry.example/fairlead:1.0. Required.
+image: ""
+# Pull secrets, such as [{name: registry}]. They must exist in fairlead-system and fairlead-hosts.
+imagePullSecrets: []
+
+# Unused addresses in the proxy nodes' subnet, as CIDRs or FIRST-LAST ranges. They form the
+# AddressPool "public" of the default class "edge". Without them, create your own pools and classes.
+addresses: []
+
+ingress:
+  # Serve the Ingresses of this cluster, and run Envoy beside each proxy.
+  enabled: false
+  # Defaults to the image in config/proxy-envoy/envoy.yaml.
+  envoyImage: ""
+
+manager:
+  replicas: 2
+  # For each component, empty resources keep the defaults, and tolerations add to them.
+  resources: {}
+  nodeSelector: {}
+  tolerations: []
+  extraArgs: []
+
+proxy:
+  # Disable this if all proxies run on other hosts.
+  enabled: true
+  # By default, every node runs a proxy. In a large cluster, select a few nodes.
+  nodeSelector: {}
+  resources: {}
+  tolerations: []
+  extraArgs: []
+
+agent:
+  # Serve the Services of this cluster, as the Tenant "local".
+  enabled: true
+  # Pod, or NodePort. Node port targets exclude the nodes that have the label
+  # node.kubernetes.io/exclude-from-external-load-balancers.
+  targetType: Pod
+  # The networks in which this cluster's Services can have targets.
+  targetCIDRs: [0.0.0.0/0, "::/0"]
+  replicas: 2
+  resources: {}
+  nodeSelector: {}
+  tolerations: []
+  extraArgs: []
+
+# Optional permissions of the manager: cluster-api, contour, nodes and service-backend.
+permissions: []
+
+autoJoin:
+  # The URL at which workload clusters reach this cluster's API server. If it is set, Cluster API
+  # Clusters with the label fairlead.dev/join=true become tenants.
+  server: ""
+  # The namespaces whose Clusters can join. The manager can read all Secrets in them.
+  namespaces: []

@@ -1,0 +1,36 @@
+# The proxies' tokens are bound to their Pods and name their Nodes. ../rbac/hub grants the permissions
+# that all proxies need.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: fairlead-proxy
+  namespace: fairlead-hosts
+---
+# Proxies and managers check whether a proxy has been removed from its Node.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: fairlead-proxy-nodes
+rules:
+- apiGroups: [""]
+  resources: [nodes]
+  verbs: [get]
+- apiGroups: [apps]
+  resources: [daemonsets]
+  verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: fairlead-proxy-nodes
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: fairlead-proxy-nodes
+subjects:
+- kind: ServiceAccount
+  name: fairlead-proxy
+  namespace: fairlead-hosts
+- kind: ServiceAccount
+  name: fairlead-manager
+  namespace: fairlead-system

@@ -1,0 +1,180 @@
+package command
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"fairlead.dev/fairlead/internal/credential"
+	"fairlead.dev/fairlead/internal/install"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
+	"github.com/spf13/cobra"
+)
+
+// installFlags holds the flags of the commands that add and remove tenants and proxies.
+type installFlags struct {
+	tenantFlags
+	server string
+}
+
+func (o *installFlags) add(c *cobra.Command) {
+	o.hubFlags.add(c, "json", "yaml")
+	timeout := c.Flags().Lookup("timeout")
+	o.timeout, timeout.DefValue, timeout.Usage = 5*time.Minute, "5m0s", "how long to wait"
+}
+
+func (o *installFlags) addServer(c *cobra.Command) {
+	c.Flags().StringVar(&o.server, "server", "", "URL at which the agent or proxy reaches the hub (default: the one in the hub's kubeconfig)")
+}
+
+func addTenantOptions(c *cobra.Command, o *install.TenantOptions, defaultCIDRs string) {
+	c.Flags().StringSliceVar(&o.TargetCIDRs, "target-cidr", nil, "networks in which the tenant can have targets"+defaultCIDRs)
+	c.Flags().StringVar((*string)(&o.TargetType), "target-type", "", "where proxies send traffic, NodePort or Pod (default: NodePort)")
+}
+
+func connect(ctx context.Context, kubeconfig, name string) (*install.Cluster, error) {
+	cfg, err := kubeclient.LoadConfig(kubeconfig, name, "cli")
+	if err != nil {
+		return nil, err
+	}
+	return install.Connect(ctx, cfg)
+}
+
+// run returns a RunE function that connects to the hub and the tenant cluster, if there is one.
+// do returns a result for --output, and a sentence for people.
+func (o *installFlags) run(do func(ctx context.Context, hub *install.Hub, cluster *install.Cluster, name string) (any, string, error)) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		if _, err := o.hub(); err != nil { // This validates the flags.
+			return err
+		}
+		ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
+		defer cancel()
+		hub := &install.Hub{Server: o.server, Progress: func(s string) { fmt.Fprintln(cmd.ErrOrStderr(), s) }}
+		var cluster *install.Cluster
+		var err error
+		if hub.Cluster, err = connect(ctx, o.kubeconfig, o.context); err == nil && o.tenantKubeconfig+o.tenantContext != "" {
+			cluster, err = connect(ctx, o.tenantKubeconfig, o.tenantContext)
+		}
+		if err != nil {
+			return err
+		}
+		result, text, err := do(ctx, hub, cluster, args[0])
+		if err != nil {
+			return err
+		}
+		return o.print(cmd, result, func(w io.Writer) error {
+			_, err := fmt.Fprintln(w, text)
+			return err
+		})
+	}
+}
+
+func newJoinCommand() *cobra.Command {
+	o, join := &installFlags{}, install.JoinOptions{}
+	c := &cobra.Command{
+		Use:   "join NAME",
+		Short: "Add a tenant cluster to the hub, or upgrade its agent",
+		Long: `Create the Tenant NAME in the hub, install the agent in the tenant cluster, and wait until it
+connects. The agent renews its own credentials. Run the command again to upgrade the agent to the
+hub's version, or after a failure. It needs administrator access to both clusters; otherwise, use
+"fairlead token create tenant".`,
+		Example: "  fairlead join prod-eu --context hub --tenant-context prod-eu",
+		Args:    cobra.ExactArgs(1),
+		RunE: o.run(func(ctx context.Context, hub *install.Hub, cluster *install.Cluster, name string) (any, string, error) {
+			if join.Name = name; cluster == nil {
+				return nil, "", errors.New("select the tenant cluster with --tenant-context or --tenant-kubeconfig")
+			}
+			joined, err := hub.Join(ctx, cluster, join)
+			if err == nil {
+				err = hub.WaitForAgent(ctx, cluster, name)
+			}
+			return joined, fmt.Sprintf("✓ Tenant %s has joined. Its Services of type LoadBalancer now get addresses.", name), err
+		}),
+	}
+	o.add(c)
+	o.addCluster(c)
+	o.addServer(c)
+	addTenantOptions(c, &join.TenantOptions, " (default: the /24 and /64 subnets of its nodes)")
+	c.Flags().StringVar(&join.Image, "image", "", "the agent's image (default: the image of the hub's manager)")
+	c.Flags().BoolVar(&join.Ingress, "ingress", false, "also serve Ingresses, which lets the agent read the cluster's Secrets")
+	return c
+}
+
+func newLeaveCommand() *cobra.Command {
+	o, force := &installFlags{}, false
+	c := &cobra.Command{
+		Use:   "leave NAME",
+		Short: "Remove a tenant cluster from the hub",
+		Long: `Delete the Tenant NAME, which revokes its credentials. With --tenant-context or --tenant-kubeconfig,
+also remove the agent that "fairlead join" installed. If the tenant has load balancers, the command
+lists them and changes nothing.`,
+		Example: "  fairlead leave prod-eu --context hub --tenant-context prod-eu",
+		Args:    cobra.ExactArgs(1),
+		RunE: o.run(func(ctx context.Context, hub *install.Hub, cluster *install.Cluster, name string) (any, string, error) {
+			return map[string]string{"tenant": name}, fmt.Sprintf("✓ Tenant %s has left.", name), hub.Leave(ctx, name, cluster, force)
+		}),
+	}
+	o.add(c)
+	o.addCluster(c)
+	c.Flags().BoolVar(&force, "force", false, "also delete the tenant's load balancers; for a cluster that no longer exists")
+	c.MarkFlagsMutuallyExclusive("force", "tenant-context")
+	c.MarkFlagsMutuallyExclusive("force", "tenant-kubeconfig")
+	return c
+}
+
+func newTokenCommand() *cobra.Command {
+	create := &cobra.Command{Use: "create", Short: "Print a short-lived join token for an agent or a proxy"}
+	revoke := &cobra.Command{Use: "revoke", Short: "Invalidate all tokens of an agent or a proxy"}
+	tenant := install.TenantOptions{}
+	forTenant := newTokenCreateCommand("tenant", "Create the Tenant NAME if necessary, and print a token for the agent chart's value joinToken",
+		func(ctx context.Context, hub *install.Hub, name string, ttl time.Duration) (*install.JoinToken, error) {
+			tenant.Name = name
+			return hub.TenantToken(ctx, tenant, ttl)
+		})
+	addTenantOptions(forTenant, &tenant, "; required for a new Tenant")
+	create.AddCommand(forTenant, newTokenCreateCommand("proxy", `Print a token for "fairlead proxy join" on the host NAME`,
+		func(ctx context.Context, hub *install.Hub, name string, ttl time.Duration) (*install.JoinToken, error) {
+			return hub.ProxyToken(ctx, name, ttl)
+		}))
+	revoke.AddCommand(newTokenRevokeCommand("tenant", (*install.Hub).RevokeTenant), newTokenRevokeCommand("proxy", (*install.Hub).RevokeProxy))
+	c := &cobra.Command{Use: "token", Short: "Create and revoke the credentials of agents and proxies"}
+	c.AddCommand(create, revoke)
+	return c
+}
+
+func newTokenCreateCommand(kind, short string, issue func(context.Context, *install.Hub, string, time.Duration) (*install.JoinToken, error)) *cobra.Command {
+	o, ttl := &installFlags{}, time.Duration(0)
+	c := &cobra.Command{
+		Use: kind + " NAME", Short: short, Args: cobra.ExactArgs(1),
+		RunE: o.run(func(ctx context.Context, hub *install.Hub, _ *install.Cluster, name string) (any, string, error) {
+			if ttl < credential.MinLifetime {
+				return nil, "", fmt.Errorf("--ttl %s: must be at least %s", ttl, credential.MinLifetime)
+			}
+			token, err := issue(ctx, hub, name, ttl)
+			if err != nil {
+				return nil, "", err
+			}
+			hub.Progress("Use the token before " + token.Expires.UTC().Format(time.RFC3339))
+			return token, base64.StdEncoding.EncodeToString(token.Kubeconfig), nil
+		}),
+	}
+	o.add(c)
+	o.addServer(c)
+	c.Flags().DurationVar(&ttl, "ttl", install.JoinTokenTTL, "how long the token can be used to join")
+	return c
+}
+
+func newTokenRevokeCommand(kind string, revoke func(*install.Hub, context.Context, string) error) *cobra.Command {
+	o := &installFlags{}
+	c := &cobra.Command{
+		Use: kind + " NAME", Short: "Invalidate all tokens of a " + kind + "; its load balancers keep working, but do not change until it joins again", Args: cobra.ExactArgs(1),
+		RunE: o.run(func(ctx context.Context, hub *install.Hub, _ *install.Cluster, name string) (any, string, error) {
+			return map[string]string{kind: name}, fmt.Sprintf("✓ Revoked all tokens of %s %s.", kind, name), revoke(hub, ctx, name)
+		}),
+	}
+	o.add(c)
+	return c
+}

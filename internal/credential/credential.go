@@ -1,0 +1,226 @@
+// Package credential keeps the ServiceAccount token of an agent or proxy valid.
+//
+// The token in the component's kubeconfig can be short-lived. The component exchanges it for a
+// long-lived token of the same ServiceAccount, saves that, and renews it early, so that most of its
+// lifetime is left when a hub outage begins. Deleting the ServiceAccount revokes all of its tokens.
+package credential
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"fairlead.dev/fairlead/internal/backoff"
+	"github.com/prometheus/client_golang/prometheus"
+	authenticationv1 "k8s.io/api/authentication/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
+	"k8s.io/client-go/rest"
+)
+
+const (
+	// MinLifetime is the shortest lifetime that the API server accepts for a token.
+	MinLifetime = 10 * time.Minute
+	// renewalsPerLifetime makes a token due for renewal after this fraction of its lifetime.
+	renewalsPerLifetime = 10
+	// pollInterval is the time between reads of the kubeconfig, and between failed renewals.
+	pollInterval = 10 * time.Second
+	// publishInterval repeats Options.Publish, in case the hub was restored from a backup.
+	publishInterval = time.Hour
+)
+
+// Token is a ServiceAccount token and its unverified claims.
+type Token struct {
+	Text            string
+	Namespace, Name string
+	Issued, Expires time.Time
+}
+
+// Parse returns the zero Token unless text is a ServiceAccount token that expires.
+func Parse(text string) Token {
+	var claims struct {
+		Subject string `json:"sub"`
+		Issued  int64  `json:"iat"`
+		Expires int64  `json:"exp"`
+	}
+	parts := strings.Split(text, ".")
+	if len(parts) != 3 {
+		return Token{}
+	}
+	payload, err := base64.RawURLEncoding.DecodeString(parts[1])
+	if err != nil || json.Unmarshal(payload, &claims) != nil || claims.Expires == 0 {
+		return Token{}
+	}
+	account, ok := strings.CutPrefix(claims.Subject, "system:serviceaccount:")
+	if !ok {
+		return Token{}
+	}
+	namespace, name, _ := strings.Cut(account, ":")
+	return Token{Text: text, Namespace: namespace, Name: name, Issued: time.Unix(claims.Issued, 0), Expires: time.Unix(claims.Expires, 0)}
+}
+
+// Request returns a new token for a ServiceAccount. The API server can shorten the lifetime.
+func Request(ctx context.Context, hub *rest.Config, namespace, name string, lifetime time.Duration) (Token, error) {
+	core, err := corev1client.NewForConfig(hub)
+	if err != nil {
+		return Token{}, err
+	}
+	request := &authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{ExpirationSeconds: new(int64(lifetime.Seconds()))}}
+	response, err := core.ServiceAccounts(namespace).CreateToken(ctx, name, request, metav1.CreateOptions{})
+	if err != nil {
+		return Token{}, fmt.Errorf("requesting a token for ServiceAccount %s/%s: %w", namespace, name, err)
+	}
+	return Parse(response.Status.Token), nil
+}
+
+// Store keeps the renewed token across restarts.
+type Store interface {
+	// Load returns "" if no token was saved.
+	Load(context.Context) (string, error)
+	Save(ctx context.Context, token string) error
+}
+
+// Options configures a Renewer.
+type Options struct {
+	// Load reads the hub's kubeconfig. It is called periodically, to pick up a replaced token.
+	Load  func() (*rest.Config, error)
+	Store Store
+	// Lifetime is the lifetime of renewed tokens.
+	Lifetime time.Duration
+	// Publish records the token's expiry in the hub, for "fairlead check".
+	Publish func(ctx context.Context, hub *rest.Config, expires time.Time) error
+	Logger  *slog.Logger
+}
+
+// Renewer supplies and renews a token. It is a prometheus.Collector for the token's expiry.
+type Renewer struct {
+	prometheus.GaugeFunc
+	o       Options
+	config  *rest.Config
+	current atomic.Pointer[Token]
+
+	// The remaining fields belong to Run.
+	saved       Token
+	published   time.Time
+	publishedAt time.Time
+}
+
+// New returns a Renewer and a copy of hub that always uses the Renewer's token. If hub has another
+// kind of credential, such as a client certificate, New returns nil and hub.
+func New(ctx context.Context, hub *rest.Config, o Options) (*Renewer, *rest.Config) {
+	token := Parse(hub.BearerToken)
+	if token.Text == "" || hub.BearerTokenFile != "" {
+		return nil, hub
+	}
+	r := &Renewer{o: o, config: rest.CopyConfig(hub)}
+	r.current.Store(&token)
+	r.config.BearerToken = ""
+	r.config.Wrap(func(next http.RoundTripper) http.RoundTripper { return &transport{next, r} })
+	r.GaugeFunc = prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "fairlead_hub_token_expiration_timestamp_seconds", Help: "Unix time at which this process's token for the hub expires. Absent for other kinds of credentials.",
+	}, func() float64 { return float64(r.current.Load().Expires.Unix()) })
+	if err := r.reload(ctx, time.Now()); err != nil {
+		o.Logger.Warn("failed to read the saved hub token; retrying", "err", err)
+	}
+	return r, r.config
+}
+
+// Run renews the token until ctx is done.
+func (r *Renewer) Run(ctx context.Context) {
+	for {
+		step, cancel := context.WithTimeout(ctx, pollInterval)
+		err := r.step(step, time.Now())
+		if cancel(); err != nil && ctx.Err() == nil {
+			r.o.Logger.Error("failed to renew the hub token", "expires", r.current.Load().Expires, "err", err)
+		}
+		if !backoff.Sleep(ctx, pollInterval) {
+			return
+		}
+	}
+}
+
+// reload switches to the best of the kubeconfig's token, the saved one and the current one.
+func (r *Renewer) reload(ctx context.Context, now time.Time) error {
+	best := *r.current.Load()
+	cfg, err := r.o.Load()
+	if err == nil {
+		if given := Parse(cfg.BearerToken); given.Text != "" && (!sameAccount(given, best) || better(given, best, now)) {
+			best = given
+		}
+	}
+	// Read the store only when necessary. Another replica may have renewed the token.
+	if best != r.saved || due(best, now) {
+		text, loadErr := r.o.Store.Load(ctx)
+		if err = errors.Join(err, loadErr); loadErr == nil {
+			r.saved = Parse(text)
+		}
+		if sameAccount(r.saved, best) && !better(best, r.saved, now) {
+			best = r.saved
+		}
+	}
+	r.current.Store(&best)
+	return err
+}
+
+func sameAccount(a, b Token) bool { return a.Namespace == b.Namespace && a.Name == b.Name }
+
+// better reports whether a should replace b. The newer token wins, because b may have been revoked.
+func better(a, b Token, now time.Time) bool {
+	if valid := now.Before(a.Expires); valid != now.Before(b.Expires) {
+		return valid
+	}
+	return a.Issued.After(b.Issued)
+}
+
+func due(t Token, now time.Time) bool {
+	return now.Sub(t.Issued) >= t.Expires.Sub(t.Issued)/renewalsPerLifetime
+}
+
+func (r *Renewer) step(ctx context.Context, now time.Time) error {
+	reloadErr := r.reload(ctx, now)
+	token := *r.current.Load()
+	if token != r.saved || due(token, now) {
+		next, err := Request(ctx, r.config, token.Namespace, token.Name, r.o.Lifetime)
+		if err != nil {
+			return Explain(err, token, r.config.Host)
+		}
+		token = next
+		r.current.Store(&next)
+		if err := r.o.Store.Save(ctx, token.Text); err != nil {
+			return fmt.Errorf("saving the new token, which will be lost in a restart: %w", err)
+		}
+		r.saved = token
+		r.o.Logger.Info("renewed the hub token", "expires", token.Expires)
+	}
+	if !token.Expires.Equal(r.published) || now.Sub(r.publishedAt) > publishInterval {
+		switch err := r.o.Publish(ctx, r.config, token.Expires); {
+		case err == nil:
+			r.published, r.publishedAt = token.Expires, now
+		case !apierrors.IsNotFound(err): // The component has not registered yet.
+			return Explain(err, token, r.config.Host)
+		}
+	}
+	return reloadErr
+}
+
+type transport struct {
+	next    http.RoundTripper
+	renewer *Renewer
+}
+
+func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
+	r.Header.Set("Authorization", "Bearer "+t.renewer.current.Load().Text)
+	return t.next.RoundTrip(r)
+}
+
+// WrappedRoundTripper gives client-go access to the underlying transport.
+func (t *transport) WrappedRoundTripper() http.RoundTripper { return t.next }

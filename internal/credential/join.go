@@ -1,0 +1,83 @@
+package credential
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"strings"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
+	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/clientcmd"
+	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
+)
+
+// Kubeconfig returns a self-contained kubeconfig for token, with the CA of hub. If server is empty,
+// it also uses the address of hub. A join token is such a kubeconfig in base64.
+func Kubeconfig(hub *rest.Config, server string, token Token) ([]byte, error) {
+	cluster := &clientcmdapi.Cluster{Server: server, CertificateAuthorityData: hub.CAData}
+	if server == "" {
+		cluster.Server, cluster.TLSServerName = hub.Host, hub.ServerName
+	}
+	if u, err := url.Parse(cluster.Server); err != nil || u.Scheme != "https" || u.Host == "" {
+		return nil, fmt.Errorf("invalid hub address %q; use the form https://HOST:PORT", cluster.Server)
+	}
+	if hub.Insecure {
+		return nil, errors.New("the hub's kubeconfig has insecure-skip-tls-verify; use one with the hub's CA certificate")
+	}
+	if len(hub.CAData) == 0 && hub.CAFile != "" {
+		var err error
+		if cluster.CertificateAuthorityData, err = os.ReadFile(hub.CAFile); err != nil {
+			return nil, fmt.Errorf("reading the hub's CA certificate: %w", err)
+		}
+	}
+	return clientcmd.Write(clientcmdapi.Config{
+		Clusters: map[string]*clientcmdapi.Cluster{"hub": cluster}, AuthInfos: map[string]*clientcmdapi.AuthInfo{"hub": {Token: token.Text}},
+		Contexts: map[string]*clientcmdapi.Context{"hub": {Cluster: "hub", AuthInfo: "hub", Namespace: token.Namespace}}, CurrentContext: "hub",
+	})
+}
+
+// Redeem checks that the hub accepts a join token, and returns its kubeconfig and token.
+func Redeem(ctx context.Context, joinToken string) ([]byte, Token, error) {
+	malformed := errors.New("the join token is malformed; copy the whole output of kubectl fairlead token create")
+	kubeconfig, err := base64.StdEncoding.DecodeString(strings.TrimSpace(joinToken))
+	if err != nil {
+		return nil, Token{}, malformed
+	}
+	hub, err := clientcmd.RESTConfigFromKubeConfig(kubeconfig)
+	if err != nil || hub.ExecProvider != nil || Parse(hub.BearerToken).Text == "" {
+		return nil, Token{}, malformed
+	}
+	core, err := corev1client.NewForConfig(hub)
+	if err != nil {
+		return nil, Token{}, malformed
+	}
+	token := Parse(hub.BearerToken)
+	_, err = core.Namespaces().Get(ctx, metav1.NamespaceSystem, metav1.GetOptions{})
+	return kubeconfig, token, Explain(err, token, hub.Host)
+}
+
+// Explain adds the likely cause and fix to the error of a request to the hub. err may be nil.
+func Explain(err error, token Token, server string) error {
+	const rejoin = "join again with kubectl fairlead join, or with a new token from kubectl fairlead token create"
+	var certificate *tls.CertificateVerificationError
+	var network *url.Error
+	switch {
+	case apierrors.IsUnauthorized(err) && !token.Expires.IsZero() && time.Now().After(token.Expires):
+		return fmt.Errorf("the hub token expired at %s; %s", token.Expires.UTC().Format(time.RFC3339), rejoin)
+	case apierrors.IsUnauthorized(err):
+		return fmt.Errorf("the hub rejected the token, which has expired, was revoked or belongs to another hub; %s", rejoin)
+	case errors.As(err, &certificate):
+		return fmt.Errorf("the certificate of the hub at %s is not trusted (%w); check the hub's address and CA, and %s", server, certificate.Err, rejoin)
+	case errors.As(err, &network):
+		return fmt.Errorf("the hub at %s is unreachable (%w); check the network, or join again with another --server", server, network.Err)
+	}
+	return err
+}

@@ -1,0 +1,70 @@
+package credential
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	corev1apply "k8s.io/client-go/applyconfigurations/core/v1"
+	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
+)
+
+// SecretName is the Secret in a tenant cluster's system namespace that holds the agent's renewed
+// token. It is separate from the kubeconfig's Secret, which Helm or a GitOps tool may own.
+const SecretName = "fairlead-hub-token"
+
+// Secret stores an agent's token.
+type Secret struct{ Client corev1client.SecretsGetter }
+
+// Load implements Store.
+func (s Secret) Load(ctx context.Context) (string, error) {
+	secret, err := s.Client.Secrets(v1alpha1.SystemNamespace).Get(ctx, SecretName, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) {
+		return "", nil
+	} else if err != nil {
+		return "", err
+	}
+	return string(secret.Data["token"]), nil
+}
+
+// Save implements Store.
+func (s Secret) Save(ctx context.Context, token string) error {
+	secret := corev1apply.Secret(SecretName, v1alpha1.SystemNamespace).WithData(map[string][]byte{"token": []byte(token)})
+	_, err := s.Client.Secrets(v1alpha1.SystemNamespace).Apply(ctx, secret, metav1.ApplyOptions{FieldManager: "fairlead-agent", Force: true})
+	return err
+}
+
+// File is the path of a file that stores a proxy's token.
+type File string
+
+// Load implements Store.
+func (f File) Load(context.Context) (string, error) {
+	text, err := os.ReadFile(string(f))
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+	return string(text), err
+}
+
+// Save implements Store. It replaces the file atomically, and only the owner can read the result.
+func (f File) Save(_ context.Context, text string) error {
+	dir := filepath.Dir(string(f))
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	temporary, err := os.CreateTemp(dir, ".token")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(temporary.Name())
+	_, err = temporary.WriteString(text)
+	if err := errors.Join(err, temporary.Sync(), temporary.Close()); err != nil {
+		return err
+	}
+	return os.Rename(temporary.Name(), string(f))
+}

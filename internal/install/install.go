@@ -1,0 +1,77 @@
+// Package install adds tenant clusters and proxy hosts to a hub, and removes them and the hub.
+// Every operation can be repeated after a failure.
+package install
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"fairlead.dev/fairlead/internal/backoff"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/rest"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+const (
+	fieldManager = "fairlead-join"
+	pollInterval = 500 * time.Millisecond
+)
+
+// Cluster is a connection to a hub or a tenant cluster.
+type Cluster struct {
+	client.Client
+	Config *rest.Config
+	// UID is the UID of the kube-system namespace, which identifies the cluster.
+	UID string
+}
+
+// Connect returns a Cluster, or an error if the cluster is unreachable.
+func Connect(ctx context.Context, cfg *rest.Config) (*Cluster, error) {
+	scheme, err := kubeclient.Scheme()
+	if err != nil {
+		return nil, err
+	}
+	c, system := &Cluster{Config: rest.CopyConfig(cfg)}, &corev1.Namespace{}
+	c.Config.Timeout = 30 * time.Second
+	if c.Client, err = client.New(c.Config, client.Options{Scheme: scheme, FieldOwner: fieldManager}); err == nil {
+		err = c.Get(ctx, client.ObjectKey{Name: metav1.NamespaceSystem}, system)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("connecting to %s: %w", cfg.Host, err)
+	}
+	c.UID = string(system.UID)
+	return c, nil
+}
+
+// Hub performs the operations of a hub administrator.
+type Hub struct {
+	*Cluster
+	// Server is the URL at which agents and proxies reach the hub. It defaults to the one in Config.
+	Server string
+	// Progress receives a sentence for each step, and whenever the reason for waiting changes.
+	Progress func(string)
+}
+
+func (h *Hub) progress(format string, args ...any) { h.Progress(fmt.Sprintf(format, args...)) }
+
+// wait calls check until it returns nil. Its error says what is missing.
+func (h *Hub) wait(ctx context.Context, what string, check func() error) error {
+	last := errors.New("no answer")
+	for {
+		err := check()
+		if err == nil {
+			return nil
+		}
+		if ctx.Err() == nil && err.Error() != last.Error() {
+			last = err
+			h.progress("Waiting for %s: %v", what, err)
+		}
+		if !backoff.Sleep(ctx, pollInterval) {
+			return fmt.Errorf("timed out waiting for %s: %w", what, last)
+		}
+	}
+}

@@ -1,0 +1,259 @@
+package install
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/config/agent"
+	"fairlead.dev/fairlead/config/rbac"
+	"fairlead.dev/fairlead/internal/credential"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
+	corev1apply "k8s.io/client-go/applyconfigurations/core/v1"
+	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+const (
+	agentName = "fairlead-agent"
+	// kubeconfigSecret holds the agent's join token.
+	kubeconfigSecret = "fairlead-hub"
+	// JoinTokenTTL is the default lifetime of a join token.
+	JoinTokenTTL = time.Hour
+)
+
+// JoinOptions configures Join.
+type JoinOptions struct {
+	TenantOptions
+	// Image defaults to the image of the hub's manager.
+	Image string
+	// Ingress makes the agent serve Ingresses. An agent that already does so continues.
+	Ingress bool
+}
+
+// Joined describes a joined cluster.
+type Joined struct {
+	Tenant      string   `json:"tenant"`
+	TargetCIDRs []string `json:"targetCIDRs"`
+	Image       string   `json:"image"`
+}
+
+// Join creates a Tenant for a cluster, and installs or upgrades its agent. It does not wait for the
+// agent. A new Tenant without target CIDRs gets the subnets of the cluster's nodes.
+func (h *Hub) Join(ctx context.Context, cluster *Cluster, o JoinOptions) (*Joined, error) {
+	if err := errors.Join(o.validate(), h.checkServer()); err != nil {
+		return nil, err
+	}
+	existing, err := h.tenant(ctx, o.Name)
+	if err != nil {
+		return nil, err
+	}
+	installed, err := cluster.agent(ctx)
+	if err := cmp.Or(err, h.checkBinding(ctx, o.Name, cluster)); err != nil {
+		return nil, err
+	}
+	if o.Image == "" {
+		manager := &appsv1.Deployment{}
+		if err := h.Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: "fairlead-manager"}, manager); err != nil {
+			return nil, fmt.Errorf("reading the manager's image: %w; set --image", err)
+		}
+		o.Image = manager.Spec.Template.Spec.Containers[0].Image
+	}
+	if len(o.TargetCIDRs) == 0 && existing == nil {
+		nodes := &corev1.NodeList{}
+		if err := cluster.List(ctx, nodes); err != nil {
+			return nil, fmt.Errorf("listing the cluster's Nodes: %w", err)
+		}
+		if o.TargetCIDRs, err = proposeCIDRs(nodes.Items, o.TargetType); err != nil {
+			return nil, err
+		}
+	}
+	t, err := h.ensureTenant(ctx, o.TenantOptions)
+	if err != nil {
+		return nil, err
+	}
+	token, err := h.issue(ctx, t.NamespaceName(), v1alpha1.AgentServiceAccount, JoinTokenTTL)
+	if err != nil {
+		return nil, err
+	}
+	o.Ingress = o.Ingress || installed != nil && slices.Contains(installed.Spec.Template.Spec.Containers[0].Args, "--ingress")
+	if err := h.installAgent(ctx, cluster, o, token); err != nil {
+		return nil, fmt.Errorf("installing the agent: %w", err)
+	}
+	h.progress("Installed the agent with the image %s", o.Image)
+	return &Joined{Tenant: t.Name, TargetCIDRs: t.Spec.TargetCIDRs, Image: o.Image}, nil
+}
+
+// checkBinding fails if the name belongs to another cluster, or the cluster has another name.
+func (h *Hub) checkBinding(ctx context.Context, name string, cluster *Cluster) error {
+	tenants := &v1alpha1.TenantList{}
+	if err := h.List(ctx, tenants); err != nil {
+		return fmt.Errorf("listing Tenants: %w", err)
+	}
+	for _, t := range tenants.Items {
+		switch uid := t.BoundClusterUID(); {
+		case t.Name == name && uid != "" && uid != cluster.UID:
+			return fmt.Errorf("the name %s is in use by another cluster; check --tenant-context, or choose another name", name)
+		case t.Name != name && uid == cluster.UID:
+			return fmt.Errorf("the cluster at %s has already joined as %s; check --tenant-context, or use that name", cluster.Config.Host, t.Name)
+		}
+	}
+	return nil
+}
+
+// agent returns the agent's Deployment, or nil. It fails if Helm manages the agent.
+func (c *Cluster) agent(ctx context.Context) (*appsv1.Deployment, error) {
+	d := &appsv1.Deployment{}
+	if err := c.Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: agentName}, d); err != nil {
+		return nil, client.IgnoreNotFound(err)
+	}
+	if release := d.Annotations["meta.helm.sh/release-name"]; release != "" {
+		return nil, fmt.Errorf("the agent in the cluster at %s belongs to the Helm release %s; check --tenant-context, or use helm to upgrade or remove it", c.Config.Host, release)
+	}
+	return d, nil
+}
+
+// proposeCIDRs returns the /24 and /64 subnets of the nodes. For Pod targets, it adds the /16 and
+// /56 networks around the nodes' Pod CIDRs. The margins leave room for more nodes.
+func proposeCIDRs(nodes []corev1.Node, targets v1alpha1.TargetType) ([]string, error) {
+	var out []string
+	add := func(a netip.Addr, bits4, bits6 int) {
+		if a.Is4() {
+			bits6 = bits4
+		}
+		out = append(out, netip.PrefixFrom(a, bits6).Masked().String())
+	}
+	for _, n := range nodes {
+		for _, kind := range []corev1.NodeAddressType{corev1.NodeInternalIP, corev1.NodeExternalIP} {
+			before := len(out)
+			for _, address := range n.Status.Addresses {
+				if a, err := netip.ParseAddr(address.Address); err == nil && address.Type == kind {
+					add(a, 24, 64)
+				}
+			}
+			if len(out) > before {
+				break
+			}
+		}
+		if targets != v1alpha1.TargetTypePod {
+			continue
+		}
+		if len(n.Spec.PodCIDRs) == 0 {
+			return nil, fmt.Errorf("the Node %s has no spec.podCIDRs; set --target-cidr to the cluster's Pod network", n.Name)
+		}
+		for _, text := range n.Spec.PodCIDRs {
+			if p, err := netip.ParsePrefix(text); err == nil {
+				add(p.Addr(), min(16, p.Bits()), min(56, p.Bits()))
+			}
+		}
+	}
+	if len(out) == 0 {
+		return nil, errors.New("the cluster has no Node with an IP address; wait for one, or set --target-cidr")
+	}
+	slices.Sort(out)
+	return slices.Compact(out), nil
+}
+
+func (h *Hub) installAgent(ctx context.Context, cluster *Cluster, o JoinOptions, token *JoinToken) error {
+	d, err := agent.Deployment()
+	if err != nil {
+		return err
+	}
+	container := &d.Spec.Template.Spec.Containers[0]
+	container.Image, container.Args = o.Image, append(container.Args, "--tenant="+o.Name)
+	if err := rbac.InstallTenant(ctx, cluster.Config); err != nil {
+		return err
+	}
+	if o.Ingress {
+		container.Args = append(container.Args, "--ingress")
+		if err := rbac.InstallIngress(ctx, cluster.Config); err != nil {
+			return err
+		}
+	}
+	// The agent reloads its token, but must restart for another address or CA.
+	hub, err := credential.Kubeconfig(h.Config, h.Server, credential.Token{})
+	if err != nil {
+		return err
+	}
+	d.Spec.Template.Annotations = map[string]string{"fairlead.dev/hub-checksum": fmt.Sprintf("%.8x", sha256.Sum256(hub))}
+	content, err := runtime.DefaultUnstructuredConverter.ToUnstructured(d)
+	if err != nil {
+		return err
+	}
+	secret := corev1apply.Secret(kubeconfigSecret, v1alpha1.SystemNamespace).WithData(map[string][]byte{"kubeconfig": token.Kubeconfig})
+	if err := cluster.Apply(ctx, secret, client.ForceOwnership); err != nil {
+		return err
+	}
+	return cluster.Apply(ctx, client.ApplyConfigurationFromUnstructured(&unstructured.Unstructured{Object: content}), client.ForceOwnership)
+}
+
+// WaitForAgent waits until a cluster's agent is rolled out and connected to the hub.
+func (h *Hub) WaitForAgent(ctx context.Context, cluster *Cluster, tenant string) error {
+	if err := h.wait(ctx, "the agent", func() error {
+		d, err := cluster.agent(ctx)
+		switch {
+		case err != nil || d == nil:
+			return cmp.Or(err, errors.New("its Deployment was deleted"))
+		case d.Status.ObservedGeneration >= d.Generation && d.Status.UpdatedReplicas == d.Status.Replicas && d.Status.AvailableReplicas >= *d.Spec.Replicas:
+			return nil
+		}
+		return errors.New(cluster.describePods(ctx, d))
+	}); err != nil {
+		return err
+	}
+	return h.waitForCondition(ctx, &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: tenant}}, v1alpha1.ConditionAgentConnected, "the agent to connect")
+}
+
+// describePods returns the most specific reason why a Deployment is not ready.
+func (c *Cluster) describePods(ctx context.Context, d *appsv1.Deployment) string {
+	pods := &corev1.PodList{}
+	if err := c.List(ctx, pods, client.InNamespace(d.Namespace), client.MatchingLabels(d.Spec.Selector.MatchLabels)); err != nil {
+		return err.Error()
+	}
+	for _, p := range pods.Items {
+		for _, condition := range p.Status.Conditions {
+			if condition.Reason == corev1.PodReasonUnschedulable {
+				return "its Pod cannot be scheduled: " + condition.Message
+			}
+		}
+		for _, s := range p.Status.ContainerStatuses {
+			if w := s.State.Waiting; w != nil && w.Message != "" {
+				return w.Reason + ": " + w.Message
+			}
+			if s.State.Running != nil && !s.Ready && p.DeletionTimestamp == nil {
+				if problem := c.lastError(ctx, &p); problem != "" {
+					return problem
+				}
+			}
+		}
+	}
+	return "its Pods are starting"
+}
+
+// lastError returns the last error in a Pod's log, or "".
+func (c *Cluster) lastError(ctx context.Context, p *corev1.Pod) (problem string) {
+	core, err := corev1client.NewForConfig(c.Config)
+	if err != nil {
+		return ""
+	}
+	log, _ := core.Pods(p.Namespace).GetLogs(p.Name, &corev1.PodLogOptions{SinceSeconds: new(int64(30))}).DoRaw(ctx)
+	for line := range strings.Lines(string(log)) {
+		var entry struct{ Level, Err string }
+		if json.Unmarshal([]byte(line), &entry) == nil && entry.Level == "ERROR" {
+			problem = entry.Err
+		}
+	}
+	return problem
+}

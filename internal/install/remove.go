@@ -1,0 +1,239 @@
+package install
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/config/rbac"
+	"fairlead.dev/fairlead/internal/credential"
+	admissionv1 "k8s.io/api/admissionregistration/v1"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// maxListed limits the load balancers that an InUseError prints.
+const maxListed = 50
+
+// InUseError lists the load balancers that prevent a removal.
+type InUseError []string
+
+func (e InUseError) Error() string {
+	names := slices.Sorted(slices.Values(e))
+	if len(names) > maxListed {
+		names = append(names[:maxListed], fmt.Sprintf("and %d more", len(e)-maxListed))
+	}
+	// Helm prints a hook's output as one quoted line.
+	return "nothing was removed, because load balancers are in use; first delete " + strings.Join(names, ", ")
+}
+
+func (e InUseError) orNil() error {
+	if len(e) == 0 {
+		return nil
+	}
+	return e
+}
+
+// each lists objects and calls do for each one, until it fails.
+func (c *Cluster) each(ctx context.Context, list client.ObjectList, namespace string, do func(client.Object) error) error {
+	if err := c.List(ctx, list, client.InNamespace(namespace)); err != nil {
+		return err
+	}
+	return meta.EachListItem(list, func(o runtime.Object) error { return do(o.(client.Object)) })
+}
+
+// checkUnused returns an InUseError if a hub namespace has load balancers. "" means all namespaces.
+// It first waits for those that are being deleted.
+func (h *Hub) checkUnused(ctx context.Context, namespace string) error {
+	tenants := map[string]string{}
+	if err := h.each(ctx, &v1alpha1.TenantList{}, "", func(o client.Object) error {
+		tenants[o.(*v1alpha1.Tenant).NamespaceName()] = o.GetName()
+		return nil
+	}); err != nil {
+		return err
+	}
+	var used InUseError
+	err := h.wait(ctx, "deleted load balancers", func() error {
+		var deleting []string
+		used = nil
+		for kind, list := range map[string]client.ObjectList{"LoadBalancer": &clusterv1.LoadBalancerList{}, "Route": &v1alpha1.RouteList{}} {
+			if err := h.each(ctx, list, namespace, func(o client.Object) error {
+				name := fmt.Sprintf("%s %s/%s", kind, o.GetNamespace(), o.GetName())
+				origin, object, _ := strings.Cut(o.GetAnnotations()[v1alpha1.AnnotationOrigin], "/")
+				if origin == "Service" || origin == "Ingress" {
+					name = fmt.Sprintf("%s %s in tenant %s", origin, object, cmp.Or(tenants[o.GetNamespace()], o.GetNamespace()))
+				}
+				// The agent deletes the LoadBalancer of Ingresses after the last Ingress.
+				if o.GetDeletionTimestamp() != nil || origin == "Ingresses" {
+					deleting = append(deleting, name)
+				} else {
+					used = append(used, name)
+				}
+				return nil
+			}); err != nil {
+				return err
+			}
+		}
+		if len(used) == 0 && len(deleting) > 0 {
+			return fmt.Errorf("%s still exists", slices.Min(deleting))
+		}
+		return nil
+	})
+	return cmp.Or(err, used.orNil())
+}
+
+// CheckAgentUnused returns an InUseError if the agent serves Services or Ingresses of the cluster.
+func (c *Cluster) CheckAgentUnused(ctx context.Context) error {
+	var used InUseError
+	for kind, list := range map[string]client.ObjectList{"Service": &corev1.ServiceList{}, "Ingress": &networkingv1.IngressList{}} {
+		if err := c.each(ctx, list, "", func(o client.Object) error {
+			if o.GetAnnotations()[v1alpha1.AnnotationLoadBalancer] != "" || slices.ContainsFunc(o.GetFinalizers(), func(f string) bool { return strings.HasPrefix(f, "fairlead.dev/") }) {
+				used = append(used, fmt.Sprintf("%s %s/%s", kind, o.GetNamespace(), o.GetName()))
+			}
+			return nil
+		}); err != nil && !(kind == "Ingress" && apierrors.IsForbidden(err)) { // The permissions for Ingresses are optional.
+			return err
+		}
+	}
+	return used.orNil()
+}
+
+// remove deletes an object and waits until it is gone.
+func (h *Hub) remove(ctx context.Context, in *Cluster, o client.Object, options ...client.DeleteOption) error {
+	kind, err := in.GroupVersionKindFor(o)
+	if err != nil {
+		return err
+	}
+	what := kind.Kind + " " + o.GetName()
+	if err := in.Delete(ctx, o, options...); apierrors.IsNotFound(err) {
+		return nil
+	} else if err != nil {
+		return fmt.Errorf("deleting %s: %w", what, err)
+	}
+	return h.wait(ctx, what+" to be deleted", func() error {
+		current := &unstructured.Unstructured{}
+		current.SetGroupVersionKind(kind)
+		if err := in.Get(ctx, client.ObjectKeyFromObject(o), current); err != nil {
+			return client.IgnoreNotFound(err)
+		}
+		conditions, _, _ := unstructured.NestedSlice(current.Object, "status", "conditions")
+		for _, c := range conditions {
+			if c, _ := c.(map[string]any); c["type"] == v1alpha1.ConditionDeletionBlocked {
+				return fmt.Errorf("%v", c["message"])
+			}
+		}
+		return errors.New("it is terminating")
+	})
+}
+
+// Abandon deletes a Tenant together with its load balancers. It does not wait.
+func (h *Hub) Abandon(ctx context.Context, t *v1alpha1.Tenant) error {
+	// The load balancers of a suspended Tenant do not block its deletion.
+	if err := h.Patch(ctx, t, client.RawPatch(types.MergePatchType, []byte(`{"spec":{"suspend":true}}`))); err != nil {
+		return client.IgnoreNotFound(err)
+	}
+	return client.IgnoreNotFound(h.Delete(ctx, t))
+}
+
+// Leave deletes a Tenant, and the agent that Join installed. cluster is nil to leave the agent
+// alone. Unless force is true, it returns an InUseError if the Tenant has load balancers.
+func (h *Hub) Leave(ctx context.Context, name string, cluster *Cluster, force bool) error {
+	t, err := h.tenant(ctx, name)
+	if err != nil {
+		return err
+	}
+	if cluster != nil {
+		_, err := cluster.agent(ctx)
+		if err := cmp.Or(err, h.checkBinding(ctx, name, cluster), cluster.CheckAgentUnused(ctx)); err != nil {
+			return err
+		}
+	}
+	switch {
+	case t == nil:
+		h.progress("There is no Tenant %s", name)
+	case force:
+		err = h.Abandon(ctx, t)
+	default:
+		err = h.checkUnused(ctx, t.NamespaceName())
+	}
+	if err == nil && t != nil {
+		err = h.remove(ctx, h.Cluster, t)
+	}
+	if err != nil || cluster == nil {
+		return err
+	}
+	return h.removeAgent(ctx, cluster)
+}
+
+func (h *Hub) removeAgent(ctx context.Context, cluster *Cluster) error {
+	named := func(name string) metav1.ObjectMeta {
+		return metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: name}
+	}
+	if err := h.remove(ctx, cluster, &appsv1.Deployment{ObjectMeta: named(agentName)}, client.PropagationPolicy(metav1.DeletePropagationForeground)); err != nil {
+		return err
+	}
+	tenant, tenantErr := rbac.Tenant()
+	ingress, ingressErr := rbac.Ingress()
+	hub, hubErr := rbac.Hub()
+	if err := errors.Join(tenantErr, ingressErr, hubErr); err != nil {
+		return err
+	}
+	objects := []client.Object{&corev1.Secret{ObjectMeta: named(kubeconfigSecret)}, &corev1.Secret{ObjectMeta: named(credential.SecretName)}}
+	isHub := !apierrors.IsNotFound(cluster.Get(ctx, client.ObjectKey{Namespace: v1alpha1.SystemNamespace, Name: "fairlead-manager"}, &corev1.ServiceAccount{}))
+	for _, o := range slices.Backward(slices.Concat(tenant, ingress)) {
+		if !isHub || !slices.ContainsFunc(hub, func(x *unstructured.Unstructured) bool {
+			return x.GetKind() == o.GetKind() && x.GetName() == o.GetName()
+		}) {
+			objects = append(objects, o)
+		}
+	}
+	for _, o := range objects {
+		if err := h.remove(ctx, cluster, o); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// PrepareUninstall removes everything in the hub that needs running managers and proxies to be
+// deleted. It returns an InUseError, and changes nothing, if there are load balancers.
+func (h *Hub) PrepareUninstall(ctx context.Context) error {
+	if err := h.checkUnused(ctx, ""); err != nil {
+		return err
+	}
+	for _, list := range []client.ObjectList{&v1alpha1.TenantList{}, &v1alpha1.LoadBalancerClassList{}, &v1alpha1.AddressPoolList{}} {
+		if err := h.each(ctx, list, "", func(o client.Object) error { return h.remove(ctx, h.Cluster, o) }); err != nil {
+			return err
+		}
+	}
+	// A proxy cleans up its node when its DaemonSet is deleted. It needs its permissions until then.
+	proxies := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.ProxyPodNamespace, Name: "fairlead-proxy"}}
+	if err := h.remove(ctx, h.Cluster, proxies, client.PropagationPolicy(metav1.DeletePropagationForeground)); err != nil {
+		return err
+	}
+	if err := h.each(ctx, &v1alpha1.ProxyList{}, "", func(o client.Object) error {
+		if o.(*v1alpha1.Proxy).Status.Phase != v1alpha1.ProxyDecommissioned {
+			h.progress("Proxy %s was not decommissioned; stop it and run fairlead proxy cleanup on its host", o.GetName())
+		}
+		return h.remove(ctx, h.Cluster, o)
+	}); err != nil {
+		return err
+	}
+	name, noFinalizers := metav1.ObjectMeta{Name: "fairlead-deletion"}, client.RawPatch(types.MergePatchType, []byte(`{"metadata":{"finalizers":null}}`))
+	return errors.Join(
+		client.IgnoreNotFound(h.Patch(ctx, &admissionv1.ValidatingAdmissionPolicy{ObjectMeta: name}, noFinalizers)),
+		client.IgnoreNotFound(h.Patch(ctx, &admissionv1.ValidatingAdmissionPolicyBinding{ObjectMeta: name}, noFinalizers)))
+}

@@ -1,0 +1,208 @@
+package install
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/credential"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+	corev1apply "k8s.io/client-go/applyconfigurations/core/v1"
+	metav1apply "k8s.io/client-go/applyconfigurations/meta/v1"
+	rbacv1apply "k8s.io/client-go/applyconfigurations/rbac/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// JoinToken lets an agent or a proxy connect to the hub for the first time.
+type JoinToken struct {
+	// Kubeconfig is encoded in base64 to form the text of the token.
+	Kubeconfig []byte    `json:"token"`
+	Expires    time.Time `json:"expires"`
+}
+
+// TenantOptions describes a Tenant. Empty fields keep the values of an existing Tenant.
+type TenantOptions struct {
+	Name        string
+	TargetCIDRs []string
+	TargetType  v1alpha1.TargetType
+	// Annotations are set only on a new Tenant.
+	Annotations map[string]string
+}
+
+func (o *TenantOptions) validate() error {
+	if problems := validation.IsDNS1123Label(o.Name); len(problems) > 0 {
+		return fmt.Errorf("invalid tenant name %q; use at most 63 lower-case letters, digits and hyphens", o.Name)
+	}
+	for _, text := range o.TargetCIDRs {
+		if p, err := netip.ParsePrefix(text); err != nil || p != p.Masked() {
+			return fmt.Errorf("invalid target CIDR %q; use a network address and a prefix length, such as 10.0.0.0/24", text)
+		}
+	}
+	if !slices.Contains([]v1alpha1.TargetType{"", v1alpha1.TargetTypeNodePort, v1alpha1.TargetTypePod}, o.TargetType) {
+		return fmt.Errorf("invalid target type %q; use NodePort or Pod", o.TargetType)
+	}
+	return nil
+}
+
+// tenant returns the named Tenant, or nil if it does not exist.
+func (h *Hub) tenant(ctx context.Context, name string) (*v1alpha1.Tenant, error) {
+	t := &v1alpha1.Tenant{}
+	switch err := h.Get(ctx, client.ObjectKey{Name: name}, t); {
+	case meta.IsNoMatchError(err):
+		return nil, fmt.Errorf("the cluster at %s is not a Fairlead hub; select the hub with --context", h.Config.Host)
+	case err != nil:
+		return nil, client.IgnoreNotFound(err)
+	}
+	return t, nil
+}
+
+// ensureTenant creates or updates a Tenant, and waits until its agent has permissions.
+func (h *Hub) ensureTenant(ctx context.Context, o TenantOptions) (*v1alpha1.Tenant, error) {
+	t, err := h.tenant(ctx, o.Name)
+	switch {
+	case err != nil:
+	case t == nil && len(o.TargetCIDRs) == 0:
+		err = fmt.Errorf("there is no Tenant %s; to create it, set --target-cidr to the subnets of its nodes", o.Name)
+	case t == nil:
+		namespace := &corev1.Namespace{}
+		if h.Get(ctx, client.ObjectKey{Name: o.Name}, namespace) == nil && namespace.Labels[v1alpha1.LabelTenant] != o.Name {
+			return nil, fmt.Errorf("the name %s is in use by a namespace in the hub; choose another name", o.Name)
+		}
+		t = &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: o.Name, Annotations: o.Annotations}, Spec: v1alpha1.TenantSpec{TargetCIDRs: o.TargetCIDRs, TargetType: o.TargetType}}
+		if err = h.Create(ctx, t); err == nil {
+			h.progress("Created Tenant %s with the target CIDRs %s", o.Name, strings.Join(o.TargetCIDRs, ", "))
+		}
+	case t.DeletionTimestamp != nil:
+		err = fmt.Errorf("the Tenant %s is being deleted; wait until it is gone, or choose another name", o.Name)
+	case len(o.TargetCIDRs) > 0 || o.TargetType != "":
+		old := t.DeepCopy()
+		if len(o.TargetCIDRs) > 0 {
+			t.Spec.TargetCIDRs = o.TargetCIDRs
+		}
+		if o.TargetType != "" {
+			t.Spec.TargetType = o.TargetType
+		}
+		err = h.Patch(ctx, t, client.MergeFrom(old))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return t, h.waitForCondition(ctx, t, v1alpha1.ConditionReady, "the manager to set up the Tenant")
+}
+
+func (h *Hub) waitForCondition(ctx context.Context, t *v1alpha1.Tenant, kind, what string) error {
+	return h.wait(ctx, what, func() error {
+		if err := h.Get(ctx, client.ObjectKeyFromObject(t), t); err != nil {
+			return err
+		}
+		switch c := meta.FindStatusCondition(t.Status.Conditions, kind); {
+		case c == nil:
+			return errors.New("the Tenant has no status yet")
+		case c.Status != metav1.ConditionTrue:
+			return errors.New(c.Message)
+		}
+		return nil
+	})
+}
+
+// checkServer catches an address that works only on the administrator's machine.
+func (h *Hub) checkServer() error {
+	if u, err := url.Parse(h.Config.Host); err == nil && h.Server == "" {
+		if a, _ := netip.ParseAddr(u.Hostname()); a.IsLoopback() || u.Hostname() == "localhost" {
+			return fmt.Errorf("other hosts cannot reach the hub at %s; set --server to an address that they can reach", h.Config.Host)
+		}
+	}
+	_, err := credential.Kubeconfig(h.Config, h.Server, credential.Token{})
+	return err
+}
+
+func (h *Hub) issue(ctx context.Context, namespace, account string, ttl time.Duration) (*JoinToken, error) {
+	// The manager recreates a revoked ServiceAccount.
+	if err := h.wait(ctx, "the ServiceAccount", func() error {
+		return h.Get(ctx, client.ObjectKey{Namespace: namespace, Name: account}, &corev1.ServiceAccount{})
+	}); err != nil {
+		return nil, err
+	}
+	token, err := credential.Request(ctx, h.Config, namespace, account, ttl)
+	if err != nil {
+		return nil, err
+	}
+	kubeconfig, err := credential.Kubeconfig(h.Config, h.Server, token)
+	return &JoinToken{Kubeconfig: kubeconfig, Expires: token.Expires}, err
+}
+
+// TenantToken creates or updates a Tenant, and returns a join token for its agent.
+func (h *Hub) TenantToken(ctx context.Context, o TenantOptions, ttl time.Duration) (*JoinToken, error) {
+	if err := errors.Join(o.validate(), h.checkServer()); err != nil {
+		return nil, err
+	}
+	t, err := h.ensureTenant(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	if t.NamespaceName() != t.Name {
+		h.progress("The Tenant's namespace has another name, so run the agent with --tenant=%s", t.Name)
+	}
+	return h.issue(ctx, t.NamespaceName(), v1alpha1.AgentServiceAccount, ttl)
+}
+
+// ProxyToken creates the identity of a proxy, and returns a join token for it.
+func (h *Hub) ProxyToken(ctx context.Context, name string, ttl time.Duration) (*JoinToken, error) {
+	if len(validation.IsDNS1123Subdomain(name)) > 0 || len(name) > 63 || name == v1alpha1.ManagerLease {
+		return nil, fmt.Errorf("invalid proxy name %q; use the host's name, in lower case and with at most 63 characters", name)
+	}
+	if err := h.checkServer(); err != nil {
+		return nil, err
+	}
+	proxy := &v1alpha1.Proxy{}
+	if err := h.Get(ctx, client.ObjectKey{Name: name}, proxy); client.IgnoreNotFound(err) != nil {
+		return nil, fmt.Errorf("reading Proxy %s: %w", name, err)
+	} else if proxy.Annotations[v1alpha1.AnnotationNode] != "" {
+		return nil, fmt.Errorf("the name %s is in use by the proxy on a node of the hub; choose another name, or delete that Proxy if it is gone", name)
+	}
+	account := corev1apply.ServiceAccount(name, v1alpha1.ProxyNamespace)
+	if err := h.Apply(ctx, account); err != nil {
+		return nil, fmt.Errorf("creating the proxy's ServiceAccount: %w", err)
+	}
+	// A Role for each proxy lets it renew only its own token.
+	owner := metav1apply.OwnerReference().WithAPIVersion("v1").WithKind("ServiceAccount").WithName(name).WithUID(*account.UID)
+	role := rbacv1apply.Role(name, v1alpha1.ProxyNamespace).WithOwnerReferences(owner).
+		WithRules(rbacv1apply.PolicyRule().WithAPIGroups("").WithResources("serviceaccounts/token").WithResourceNames(name).WithVerbs("create"))
+	binding := rbacv1apply.RoleBinding(name, v1alpha1.ProxyNamespace).WithOwnerReferences(owner).
+		WithRoleRef(rbacv1apply.RoleRef().WithAPIGroup("rbac.authorization.k8s.io").WithKind("Role").WithName(name)).
+		WithSubjects(rbacv1apply.Subject().WithKind("ServiceAccount").WithNamespace(v1alpha1.ProxyNamespace).WithName(name))
+	if err := errors.Join(h.Apply(ctx, role, client.ForceOwnership), h.Apply(ctx, binding, client.ForceOwnership)); err != nil {
+		return nil, fmt.Errorf("allowing the proxy to renew its token: %w", err)
+	}
+	return h.issue(ctx, v1alpha1.ProxyNamespace, name, ttl)
+}
+
+// RevokeTenant invalidates all tokens of a Tenant's agent. The manager recreates the ServiceAccount.
+func (h *Hub) RevokeTenant(ctx context.Context, name string) error {
+	t, err := h.tenant(ctx, name)
+	if err != nil {
+		return err
+	} else if t == nil {
+		return fmt.Errorf("there is no Tenant %s; list them with kubectl get tenants", name)
+	}
+	return client.IgnoreNotFound(h.Delete(ctx, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: t.NamespaceName(), Name: v1alpha1.AgentServiceAccount}}))
+}
+
+// RevokeProxy invalidates all tokens of a proxy that joined with a token.
+func (h *Hub) RevokeProxy(ctx context.Context, name string) error {
+	err := h.Delete(ctx, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.ProxyNamespace, Name: name}})
+	if apierrors.IsNotFound(err) {
+		return fmt.Errorf("proxy %s has no tokens to revoke; list those that have with kubectl -n %s get serviceaccounts", name, v1alpha1.ProxyNamespace)
+	}
+	return err
+}

@@ -1,0 +1,151 @@
+//go:build e2e
+
+package cluster_test
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"fairlead.dev/fairlead/test/framework/traffic"
+)
+
+// guide runs the commands of a documentation page on the client host.
+type guide struct {
+	env
+	text, variables string
+}
+
+// run runs the shell blocks below a heading, and returns their output.
+func (g guide) run(heading string) string {
+	g.t.Helper()
+	_, section, _ := strings.Cut(g.text, "\n## "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	script := ""
+	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, -1) {
+		script += block[1]
+	}
+	if script == "" {
+		g.t.Fatalf("the guide has no commands under %q", heading)
+	}
+	out := g.on(client, g.variables+"exec 2>&1\n"+script)
+	g.t.Logf("%s:\n%s", heading, out)
+	for _, block := range regexp.MustCompile("(?s)```text\n(.*?)\n```").FindAllStringSubmatch(section, -1) {
+		if err := contains("the output", out, block[1]); err != nil {
+			g.t.Error(err)
+		}
+	}
+	return out
+}
+
+// fails runs a script that must fail with each of the given texts in its output.
+func (g guide) fails(script string, texts ...string) string {
+	g.t.Helper()
+	out, err := shell(client, g.variables+"exec 2>&1\n"+script)
+	if err == nil {
+		g.t.Fatalf("%s succeeded:\n%s", script, out)
+	}
+	for _, text := range texts {
+		if err := contains("the output of "+script, out, text); err != nil {
+			g.t.Error(err)
+		}
+	}
+	return out
+}
+
+// checkHostIsClean returns an error if a node has Fairlead's rules, addresses or checkpoint.
+func (e env) checkHostIsClean() error {
+	const script = `nft list tables; ip -brief address; ip rule; ls /var/lib/fairlead | sed 's/^/file /'`
+	left := regexp.MustCompile(`(?m)^.*(fairlead|10\.77\.0\.2\d\d/|file .*checkpoint).*$`).FindAllString(e.on(e.Nodes[0], script), -1)
+	if len(left) > 0 {
+		return fmt.Errorf("the node still has %q", left)
+	}
+	return nil
+}
+
+// TestQuickStart runs docs/getting-started.md. It needs empty clusters, so it must be the first test.
+func TestQuickStart(t *testing.T) {
+	hub, tenant := setupWith(t, created)
+	text, err := os.ReadFile("docs/getting-started.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	// These variables replace the section "Build". The images are preloaded.
+	kubeconfig := filepath.Join(t.TempDir(), "kubeconfig")
+	g := guide{env: hub, text: string(text), variables: fmt.Sprintf("export KUBECONFIG=%s IMAGE=fairlead:latest ADDRESSES=%s\n", kubeconfig, addressRange)}
+	hub.on(client, fmt.Sprintf("KUBECONFIG=%s:%s kubectl config view --flatten >%[3]s; kubectl --kubeconfig %[3]s config rename-context tenant prod-eu", hub.Kubeconfig, tenant.Kubeconfig, kubeconfig))
+
+	g.fails("helm install fairlead charts/fairlead --set image=$IMAGE --set 'addresses={10.77.0.200-250}'", `invalid address range "10.77.0.200-250"`)
+	g.run("Install")
+	if err := contains("the response", g.run("Expose a Service"), `"hello-`); err != nil {
+		t.Error(err)
+	}
+	// A join with a wrong address says so, and can be interrupted and repeated.
+	hub.on(client, g.variables+`exec 3< <(exec kubectl-fairlead join prod-eu --tenant-context prod-eu --server https://10.77.0.11:1 --timeout 2m 2>&1)
+		grep -m1 'the hub at https://10.77.0.11:1 is unreachable' <&3; kill $!`)
+	out := g.run("Join a second cluster")
+	if err := errors.Join(contains("the response", out, `"hello-`), contains("the check", out, "renewed automatically")); err != nil {
+		t.Error(err)
+	}
+
+	crd := "crd addresspools.fairlead.dev"
+	hub.kubectl(`patch %s --type json -p '[{"op": "remove", "path": "/spec/versions/0/additionalPrinterColumns"}]'`, crd)
+	g.variables += "IMAGE=fairlead:next\n"
+	ip := tenant.kubectl("get service hello -o jsonpath='{.status.loadBalancer.ingress[0].ip}'")
+	route := traffic.Route{Name: "upgrade", Address: netip.AddrPortFrom(netip.MustParseAddr(ip), 80), Dial: client.Dial}
+	report := tenant.measure(route, 8, 1000, func() { g.run("Upgrade") })
+	if problem := report.CheckFailures(); problem != "" {
+		t.Error(problem)
+	}
+	if err := errors.Join(contains("the CRD", hub.kubectl("get %s -o yaml", crd), "additionalPrinterColumns"),
+		contains("the proxy", hub.kubectl("-n fairlead-hosts get pods -o yaml"), "fairlead:next"),
+		contains("the agent", tenant.kubectl("-n fairlead-system get pods -o yaml"), "fairlead:next")); err != nil {
+		t.Error(err)
+	}
+
+	g.fails("kubectl fairlead leave prod-eu --tenant-context prod-eu", "Service default/hello")
+	out = g.fails("helm uninstall fairlead", "Service default/hello in tenant prod-eu", "Service default/hello in tenant local")
+	t.Log(out)
+	hub.on(client, g.variables+regexp.MustCompile(`helm rollback [-\w ]+`).FindString(out))
+	_, err = route.Request(t.Context(), "/")
+	if err := errors.Join(contains("the release", hub.on(client, g.variables+"helm status fairlead"), "STATUS: deployed"), err); err != nil {
+		t.Error(err)
+	}
+
+	if hub.checkHostIsClean() == nil {
+		t.Error("the proxy's rules are not detected")
+	}
+	g.run("Uninstall")
+	if err := hub.checkHostIsClean(); err != nil {
+		t.Error(err)
+	}
+	for _, e := range []env{hub, tenant} {
+		kinds := "namespaces,crds,clusterroles,clusterrolebindings,validatingadmissionpolicies,validatingadmissionpolicybindings,flowschemas,ingressclasses"
+		if left := regexp.MustCompile(`.*(fairlead|prod-eu|x-k8s).*`).FindAllString(e.kubectl("get %s -o name", kinds), -1); len(left) > 0 {
+			t.Errorf("cluster %s still has %q", e.Name, left)
+		}
+	}
+}
+
+// TestProxyRemoval takes the proxy off its node, and puts it back.
+func TestProxyRemoval(t *testing.T) {
+	hub, tenant := setup(t)
+	route := tenant.expose("removal", "")
+	hub.kubectl("label node --all fairlead.dev/pool-")
+	hub.kubectl("-n fairlead-hosts wait pod -l app.kubernetes.io/component=proxy --for=delete --timeout=1m")
+	if err := errors.Join(hub.checkHostIsClean(), contains("the Proxy", hub.kubectl("get proxies"), "Decommissioned")); err != nil {
+		t.Error(err)
+	}
+	hub.kubectl("label node --all fairlead.dev/pool=edge")
+	tenant.waitForResponses(route)
+
+	// The agent chart cannot be removed while it serves a Service.
+	g := guide{env: tenant, variables: "export KUBECONFIG=" + tenant.Kubeconfig + "\n"}
+	out := g.fails("helm uninstall -n fairlead-system fairlead-agent", "Service default/removal")
+	tenant.on(client, g.variables+regexp.MustCompile(`helm rollback [-\w ]+`).FindString(out))
+}

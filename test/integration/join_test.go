@@ -1,0 +1,95 @@
+package integration_test
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/config/rbac"
+	"fairlead.dev/fairlead/internal/app"
+	"fairlead.dev/fairlead/internal/credential"
+	"fairlead.dev/fairlead/internal/install"
+	"fairlead.dev/fairlead/internal/manager"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"fairlead.dev/fairlead/test/framework/poll"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/tools/clientcmd"
+)
+
+// TestJoin uses one API server as the hub and as the cluster that joins it.
+func TestJoin(t *testing.T) {
+	t.Parallel()
+	h := newHub(t)
+	h.name = "fleet"
+	h.InstallClusterAPIKinds(t, "clusters", "machines")
+	h.Install(t, rbac.InstallClusterAPI, rbac.InstallAutoJoin)
+	h.GrantKubeconfigAccess(t)
+	cfg, server := h.ConfigFor(t, v1alpha1.SystemNamespace, "fairlead-manager"), h.RESTConfig().Host
+	kubetest.Run(t, "manager", func(ctx context.Context) error {
+		return app.RunManagerWith(ctx, cfg, app.ManagerOptions{
+			Logger: slog.New(slog.DiscardHandler), AutoJoinServer: server, AllowLocalControlPlanes: true, Intervals: manager.Intervals{Poll: 200 * time.Millisecond},
+		})
+	})
+	admin, err := os.ReadFile(h.Kubeconfig())
+	kubetest.Must(t, err)
+	h.Ensure(t, kubetest.Namespace("fleet"), &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "fleet", Name: "prod-kubeconfig"}, Data: map[string][]byte{"value": admin}},
+		kubetest.Parse(t, `{apiVersion: v1, kind: Node, metadata: {name: a}, status: {addresses: [{type: InternalIP, address: 10.1.2.3}, {type: ExternalIP, address: 192.0.2.1}]}}`),
+		kubetest.Parse(t, `{apiVersion: apps/v1, kind: Deployment, metadata: {name: fairlead-manager, namespace: fairlead-system},
+			spec: {replicas: 0, selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}}, spec: {containers: [{name: manager, image: "fairlead:7"}]}}}}`))
+
+	cluster := h.newCluster("prod", nil)
+	cluster.SetLabels(map[string]string{v1alpha1.LabelJoin: "true"})
+	cluster.SetFinalizers([]string{"cluster.cluster.x-k8s.io"})
+	h.Create(t, cluster)
+	agent := &appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: "fairlead-agent"}}
+	kubetest.Wait(t, h.API, agent, "the labeled Cluster to get an agent", func(*appsv1.Deployment) error { return nil })
+	tenant, secret := &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "fleet-prod"}}, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: v1alpha1.SystemNamespace, Name: "fairlead-hub"}}
+	h.Get(t, tenant)
+	h.Get(t, secret)
+	if cidrs, image := strings.Join(tenant.Spec.TargetCIDRs, ","), agent.Spec.Template.Spec.Containers[0].Image; cidrs != "10.1.2.0/24" || image != "fairlead:7" {
+		t.Errorf("got target CIDRs %s and image %s", cidrs, image)
+	}
+
+	joined, err := clientcmd.RESTConfigFromKubeConfig(secret.Data["kubeconfig"])
+	kubetest.Must(t, err)
+	renew := func(ctx context.Context, namespace string) error {
+		_, err := credential.Request(ctx, joined, namespace, v1alpha1.AgentServiceAccount, time.Hour)
+		return err
+	}
+	poll.Eventually(t, kubetest.Timeout, "the agent to renew its token", func(ctx context.Context) error { return renew(ctx, "fleet-prod") })
+	if renew(t.Context(), v1alpha1.SystemNamespace) == nil {
+		t.Error("the agent can request tokens for another ServiceAccount")
+	}
+
+	self, err := install.Connect(t.Context(), h.RESTConfig())
+	kubetest.Must(t, err)
+	hub := &install.Hub{Cluster: self, Server: server, Progress: func(string) {}}
+	h.Create(t, &v1alpha1.Tenant{ObjectMeta: metav1.ObjectMeta{Name: "taken", Annotations: map[string]string{v1alpha1.AnnotationClusterUID: "another"}}})
+	for want, o := range map[string]install.TenantOptions{
+		"in use by another cluster": {Name: "taken"},
+		"in use by a namespace":     {Name: "fleet"},
+		"invalid tenant name":       {Name: "Prod"},
+		"invalid target CIDR":       {Name: "new", TargetCIDRs: []string{"10.0.0.1"}},
+	} {
+		if _, err := hub.Join(t.Context(), self, install.JoinOptions{TenantOptions: o}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got error %v, want %q", err, want)
+		}
+	}
+
+	kubetest.Must(t, hub.RevokeTenant(t.Context(), tenant.Name))
+	poll.Eventually(t, kubetest.Timeout, "the token to be revoked", func(ctx context.Context) error {
+		if renew(ctx, "fleet-prod") == nil {
+			return errors.New("it still works")
+		}
+		return nil
+	})
+	h.Delete(t, cluster)
+	h.WaitDeleted(t, tenant)
+}
