@@ -5,7 +5,7 @@ set -euo pipefail
 declare -A package=(
   [nft]=nftables [conntrack]=conntrack [haproxy]=haproxy [nginx]=nginx-light [wrk]=wrk [ip]=iproute2 [gcc]='gcc libc6-dev'
   [bird]=bird2 [keepalived]=keepalived [ethtool]=ethtool [iptables]=iptables [containerd]=containerd [runc]=runc [/usr/lib/cni/bridge]=containernetworking-plugins
-  [pebble]=pebble [dehydrated]=dehydrated
+  [pebble]=pebble [dehydrated]=dehydrated [chromium]=chromium
 )
 
 missing=()

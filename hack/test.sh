@@ -22,6 +22,7 @@ e2e() {
   part http "envoy nginx" internal/dataplane/layer7/layer7test
   part announce "build kube nft ip bird" test/announce
   part demo "build kube nft" test/e2e
+  part dashboard "build kube chromium" test/dashboard
   part outage "build kube nft" test/survival
   part capi "build kube capi nft" test/capi
   race internal/{lb,health,dataplane/builtin} test/framework/traffic

@@ -41,17 +41,9 @@ func readinessStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 		all += len(g.Spec.Targets)
 		for i := range g.Spec.Targets {
 			t := &g.Spec.Targets[i]
-			if isEligible(o, g, i) && isReady(t) {
+			if text := readinessProblem(o, g, i); text == "" {
 				good++
-				continue
-			}
-			if len(r.Evidence) < maxEvidence {
-				text := "receives no new connections"
-				if g.IsDraining(i) {
-					text = "draining"
-				} else if !isReady(t) {
-					text = "not ready"
-				}
+			} else if len(r.Evidence) < maxEvidence {
 				r.Evidence = append(r.Evidence, Evidence{State: Warning, Text: strings.TrimSpace(t.Name + " " + t.PrimaryAddress() + " " + text)})
 			}
 		}
@@ -64,6 +56,19 @@ func readinessStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 		r.State = Warning
 	}
 	return r
+}
+
+// readinessProblem returns why a Service in the hub does not use target i of g, or "" if it does.
+func readinessProblem(o *Objects, g *v1alpha1.TargetGroup, i int) string {
+	switch ready := isReady(&g.Spec.Targets[i]); {
+	case ready && isEligible(o, g, i):
+		return ""
+	case g.IsDraining(i):
+		return "draining"
+	case !ready:
+		return "not ready"
+	}
+	return "receives no new connections"
 }
 
 // isReady reports whether t is ready. Unknown readiness counts as ready.

@@ -4,6 +4,7 @@
 //
 //	Objects ─▶ Explain* ──▶ Explanation
 //	Objects ─▶ Summarize ─▶ Overview
+//	Objects ─▶ Trace* ────▶ Path
 //	Objects ─▶ PlanDrain ─▶ Drain
 //	Facts ───▶ Diagnose ──▶ Report
 //
@@ -11,5 +12,5 @@
 // same conclusions. Lease expiry is the exception: a command cannot watch a Lease for 30 seconds,
 // so it compares the renewal time with the hub's clock.
 //
-// Only drain and cleanup modify objects.
+// Only drain, cleanup and the connectivity check modify objects.
 package cli

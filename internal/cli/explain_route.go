@@ -114,6 +114,13 @@ func hostsNamed(r *v1alpha1.Route, name string) (out []v1alpha1.VirtualHost) {
 	return out
 }
 
+func hostnamesOf(r *v1alpha1.Route) (names []string) {
+	for _, h := range r.Spec.VirtualHosts {
+		names = append(names, h.Hostnames...)
+	}
+	return names
+}
+
 func namedRouteStages(o *Objects, key types.NamespacedName, fixIfMissing string) []Stage {
 	stages := []Stage{tenantStage(o, key.Namespace)}
 	for _, r := range o.Routes {
@@ -281,11 +288,7 @@ func routesStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 		if o.parentOf(r) != (types.NamespacedName{Namespace: l.Namespace, Name: l.Name}) {
 			continue
 		}
-		var names []string
-		for _, h := range r.Spec.VirtualHosts {
-			names = append(names, h.Hostnames...)
-		}
-		c, text := routeCondition(r), cmp.Or(diag.List(names, maxListedNames), "any host")
+		c, text := routeCondition(r), cmp.Or(diag.List(hostnamesOf(r), maxListedNames), "any host")
 		if c.State != OK {
 			text = c.Reason + ": " + c.Message
 		}

@@ -72,13 +72,7 @@ func targetsStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 		}
 	}
 	r.State, r.Message = OK, fmt.Sprintf("%d of %d targets receive connections; health check: %s", usable, len(evaluated), strings.Join(healthCheckNames(s), ", "))
-	if usable > 0 && translate.ForService(l) && l.Spec.HealthCheck != nil {
-		for i := range evaluated {
-			if m := &evaluated[i]; m.onlyUnhealthy {
-				m.state, m.text = Skipped, "gets no connections, which is normal with externalTrafficPolicy: Local if it has no ready Pod of this Service"
-			}
-		}
-	}
+	excuseNodesWithoutPods(l, evaluated)
 	switch {
 	case usable == 0 && anyDraining(evaluated):
 		r.State, r.Reason = Broken, v1alpha1.ReasonTargetsUnhealthy
@@ -102,6 +96,19 @@ func targetsStage(o *Objects, l *clusterv1.LoadBalancer) Stage {
 		}
 	}
 	return r
+}
+
+// excuseNodesWithoutPods marks the Nodes that fail a Service's own health check as Skipped, provided
+// that another target works.
+func excuseNodesWithoutPods(l *clusterv1.LoadBalancer, targets []evaluatedTarget) {
+	if !translate.ForService(l) || l.Spec.HealthCheck == nil || !slices.ContainsFunc(targets, func(m evaluatedTarget) bool { return m.state == OK }) {
+		return
+	}
+	for i := range targets {
+		if m := &targets[i]; m.onlyUnhealthy {
+			m.state, m.text = Skipped, "gets no connections, which is normal with externalTrafficPolicy: Local if it has no ready Pod of this Service"
+		}
+	}
 }
 
 // groupStatusStage reports target health from TargetGroup status. It is the fallback for users with
@@ -226,6 +233,8 @@ type evaluatedTarget struct {
 	draining bool
 	// onlyUnhealthy is true if a failed health check is the target's only known problem.
 	onlyUnhealthy bool
+	// failsOn names the proxies that report the target as unhealthy or not allowed.
+	failsOn []string
 }
 
 func anyDraining(ms []evaluatedTarget) bool {
@@ -266,10 +275,10 @@ func evaluateTargets(o *Objects, l *clusterv1.LoadBalancer, s *lb.Snapshot) []ev
 				case m.Draining && e.State == v1alpha1.ReportedGone:
 					details = append(details, v.Name+" has finished draining")
 				case e.Check == lb.PolicyCheck:
-					j.state, j.text = Broken, "not allowed"
+					j.state, j.text, j.failsOn = Broken, "not allowed", append(j.failsOn, v.Name)
 					details = append(details, v.Name+": "+e.Message)
 				case !m.Draining && e.State == v1alpha1.ReportedUnhealthy && slices.Contains(checkNames, e.Check):
-					j.state, j.text = Broken, "unhealthy"
+					j.state, j.text, j.failsOn = Broken, "unhealthy", append(j.failsOn, v.Name)
 					details = append(details, strings.TrimSpace(fmt.Sprintf("%s %s %s", v.Name, e.Check, e.Message)))
 				}
 			}

@@ -42,6 +42,9 @@ func NewHub(cfg *rest.Config, scheme *runtime.Scheme) (*Hub, error) {
 	return h, nil
 }
 
+// Server returns the URL of the hub's API server.
+func (h *Hub) Server() string { return h.config.Host }
+
 // clock estimates the hub's time from HTTP Date headers, so that a wrong local clock does not
 // distort Lease ages.
 type clock struct{ ahead atomic.Int64 }

@@ -104,9 +104,11 @@ type Overview struct {
 	// Routes counts a programmed Route as ready.
 	Routes Totals `json:"routes"`
 	// Lines lists the LoadBalancers for -o wide.
-	Lines   []LoadBalancerLine `json:"-"`
-	Pools   []PoolLine         `json:"pools"`
-	Proxies []ProxyLine        `json:"proxies"`
+	Lines []LoadBalancerLine `json:"-"`
+	// RouteLines lists the Routes for the dashboard.
+	RouteLines []RouteLine `json:"-"`
+	Pools      []PoolLine  `json:"pools"`
+	Proxies    []ProxyLine `json:"proxies"`
 	// Forbidden lists the resources that the user cannot list.
 	Forbidden []string `json:"forbidden,omitempty"`
 }
@@ -148,6 +150,12 @@ type LoadBalancerLine struct {
 	Address, Class, Reason  string
 }
 
+// RouteLine summarizes a Route.
+type RouteLine struct {
+	LoadBalancerLine
+	Hostnames []string
+}
+
 // PoolLine summarizes an AddressPool.
 type PoolLine struct {
 	Name      string `json:"name"`
@@ -178,7 +186,8 @@ type Report struct {
 
 // Check is one result in a Report.
 type Check struct {
-	// Area is hub, crds, roles, versions, manager, proxies, agents, nodes, tenant or management.
+	// Area is hub, crds, roles, versions, manager, proxies, agents, nodes, tenant, management or
+	// connectivity.
 	Area string `json:"area"`
 	// Object names the checked object, such as "Proxy edge-1".
 	Object  string `json:"object"`

@@ -147,6 +147,14 @@ func (v *Overview) addRoutes(o *Objects) {
 	for _, r := range o.Routes {
 		v.Routes.Total++
 		c := routeCondition(r)
+		line := LoadBalancerLine{Namespace: r.Namespace, Name: r.Name, Origin: r.Annotations[v1alpha1.AnnotationOrigin], Class: r.Spec.ClassName, State: c.State}
+		if len(r.Status.Addresses) > 0 {
+			line.Address = r.Status.Addresses[0]
+		}
+		if c.State != OK {
+			line.Reason = c.Reason
+		}
+		v.RouteLines = append(v.RouteLines, RouteLine{line, hostnamesOf(r)})
 		switch c.State {
 		case Waiting:
 			v.Routes.Waiting++

@@ -14,6 +14,9 @@ func rank(s State) int {
 	return map[State]int{Broken: 0, Waiting: 1, Warning: 2, OK: 3, Skipped: 4}[s]
 }
 
+// Compare orders states with the most severe first.
+func (s State) Compare(other State) int { return rank(s) - rank(other) }
+
 func worse(a, b State) State {
 	if rank(b) < rank(a) {
 		return b

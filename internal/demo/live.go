@@ -11,6 +11,9 @@ import (
 
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/internal/cli"
+	"fairlead.dev/fairlead/internal/cli/dashboard"
+	"fairlead.dev/fairlead/internal/kube/kubeclient"
 	"fairlead.dev/fairlead/test/framework/fleet"
 	"fairlead.dev/fairlead/test/framework/traffic"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -42,6 +45,9 @@ func Run(ctx context.Context, o Options) error {
 		keys := &keyHandler{Fleet: f, out: out}
 		var listener sync.WaitGroup
 		defer listener.Wait()
+		if err := startDashboard(ctx, out, f, &listener); err != nil {
+			return fmt.Errorf("starting the dashboard: %w", err)
+		}
 		if o.Keys != nil {
 			out.printf("%s", keyHelp)
 			listener.Go(func() { keys.listen(ctx, o.Keys) })
@@ -53,6 +59,31 @@ func Run(ctx context.Context, o Options) error {
 		out.printf("Cleaning up ...")
 		return nil
 	})
+}
+
+// startDashboard serves the dashboard on a free port until ctx is canceled.
+func startDashboard(ctx context.Context, out *screen, f *fleet.Fleet, running *sync.WaitGroup) error {
+	scheme, err := kubeclient.Scheme()
+	if err != nil {
+		return err
+	}
+	config := f.Hub.RESTConfig()
+	config.QPS = -1 // The dashboard limits its own reads.
+	hub, err := cli.NewHub(config, scheme)
+	if err != nil {
+		return err
+	}
+	l, err := dashboard.Listen("127.0.0.1:0")
+	if err != nil {
+		return err
+	}
+	out.printf("Open the dashboard in a browser:\n  http://%s/\n", l.Addr())
+	running.Go(func() {
+		if err := dashboard.Serve(ctx, l, hub, 10*time.Second); err != nil {
+			out.printf("The dashboard stopped: %v", err)
+		}
+	})
+	return nil
 }
 
 func printInstructions(out *screen, f *fleet.Fleet, ingress fleet.Ingress) {

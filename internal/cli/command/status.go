@@ -21,13 +21,17 @@ type hubFlags struct {
 	outputs []string
 }
 
-func (h *hubFlags) add(c *cobra.Command, outputs ...string) {
-	h.outputs = outputs
+func (h *hubFlags) addConnection(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&h.kubeconfig, "kubeconfig", "", "path to the hub's kubeconfig (default: $KUBECONFIG or ~/.kube/config)")
 	f.StringVar(&h.context, "context", "", "name of the kubeconfig context to use")
-	f.StringVarP(&h.output, "output", "o", "", "output format: "+strings.Join(outputs, " or ")+" (default: text)")
 	f.DurationVar(&h.timeout, "timeout", 30*time.Second, "how long to wait for the API server")
+}
+
+func (h *hubFlags) add(c *cobra.Command, outputs ...string) {
+	h.outputs = outputs
+	h.addConnection(c)
+	c.Flags().StringVarP(&h.output, "output", "o", "", "output format: "+strings.Join(outputs, " or ")+" (default: text)")
 	if err := c.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(outputs, cobra.ShellCompDirectiveNoFileComp)); err != nil {
 		panic(err)
 	}

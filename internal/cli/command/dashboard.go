@@ -1,0 +1,44 @@
+package command
+
+import (
+	"fmt"
+
+	"fairlead.dev/fairlead/internal/cli/dashboard"
+	"github.com/spf13/cobra"
+)
+
+func newDashboardCommand() *cobra.Command {
+	o, address := hubFlags{}, ""
+	c := &cobra.Command{
+		Use:   "dashboard",
+		Short: "Serve a read-only web page that shows the hub",
+		Long: `Serve a web page with the hub's problems, Tenants, AddressPools and proxies, and the path of each
+load balancer from its address to its targets. The page refreshes itself.
+
+The dashboard reads the hub with your kubeconfig, and only while a browser tab shows it. It has no
+login, so it listens only on a loopback address. Other users of this machine can open it.`,
+		Example: `  # Serve the dashboard at http://127.0.0.1:8780/
+  fairlead dashboard --context hub
+
+  # Use any free port
+  fairlead dashboard --listen 127.0.0.1:0`,
+		Args:              cobra.NoArgs,
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			l, err := dashboard.Listen(address)
+			if err != nil {
+				return fmt.Errorf("--listen %s: %w", address, err)
+			}
+			defer l.Close()
+			hub, err := o.hub()
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(cmd.OutOrStdout(), "Serving the dashboard at http://%s/\nPress Ctrl-C to stop.\n", l.Addr())
+			return dashboard.Serve(cmd.Context(), l, hub, o.timeout)
+		},
+	}
+	o.addConnection(c)
+	c.Flags().StringVar(&address, "listen", "127.0.0.1:8780", "loopback address and port to serve on")
+	return c
+}

@@ -1,0 +1,196 @@
+package dashboard
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"fairlead.dev/fairlead/internal/cli"
+	"k8s.io/apimachinery/pkg/util/duration"
+)
+
+// snapshot is the immutable result of one read of the hub.
+type snapshot struct {
+	cli.Overview
+	Objects *cli.Objects
+	ReadAt  time.Time
+	// rows holds the LoadBalancers and Routes, keyed by the path of their list.
+	rows   map[string][]*row
+	byLink map[string]*row
+}
+
+// row is a LoadBalancer or a Route.
+type row struct {
+	cli.RouteLine
+	Link string
+	// Title is the Service or Ingress that the tenant knows, or else the name in the hub.
+	Title    string
+	keywords string
+}
+
+// listPaths maps the kinds that have a page to the first segment of its path.
+var listPaths = map[string]string{"LoadBalancer": "loadbalancers", "Route": "routes", "Proxy": "proxies"}
+
+func newSnapshot(o *cli.Objects) *snapshot {
+	s := &snapshot{Overview: cli.Summarize(o), Objects: o, ReadAt: time.Now(), rows: map[string][]*row{}, byLink: map[string]*row{}}
+	add := func(list string, l cli.RouteLine) {
+		r := &row{RouteLine: l, Link: "/" + list + "/" + l.Namespace + "/" + l.Name, Title: cmp.Or(strings.Replace(l.Origin, "/", " ", 1), l.Name)}
+		r.keywords = strings.ToLower(strings.Join(append([]string{l.Namespace, l.Name, r.Title, l.Address, l.Class, l.Reason, string(l.State)}, l.Hostnames...), " "))
+		s.rows[list], s.byLink[r.Link] = append(s.rows[list], r), r
+	}
+	for _, l := range s.Lines {
+		add("loadbalancers", cli.RouteLine{LoadBalancerLine: l})
+	}
+	for _, l := range s.RouteLines {
+		add("routes", l)
+	}
+	for _, rows := range s.rows {
+		slices.SortFunc(rows, func(a, b *row) int {
+			return cmp.Or(a.State.Compare(b.State), cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Title, b.Title), cmp.Compare(a.Name, b.Name))
+		})
+	}
+	return s
+}
+
+// search returns the rows that match every word of query. The word "namespace:NAME" matches exactly.
+func (s *snapshot) search(list, query string) []*row {
+	words := strings.Fields(strings.ToLower(query))
+	return slices.DeleteFunc(slices.Clone(s.rows[list]), func(r *row) bool {
+		return slices.ContainsFunc(words, func(word string) bool {
+			if namespace, ok := strings.CutPrefix(word, "namespace:"); ok {
+				return r.Namespace != namespace
+			}
+			return !strings.Contains(r.keywords, word)
+		})
+	})
+}
+
+// Describe replaces a generated name with the Service or Ingress that it stands for.
+func (s *snapshot) Describe(object string) string {
+	if r := s.byLink[link(object)]; r != nil && r.Origin != "" {
+		return r.Title + " in " + r.Namespace
+	}
+	return object
+}
+
+// LiveProxies counts the proxies that serve the current configuration.
+func (s *snapshot) LiveProxies() int {
+	return len(slices.DeleteFunc(slices.Clone(s.Proxies), func(p cli.ProxyLine) bool { return p.State != cli.OK }))
+}
+
+// link returns the path of the page for "Kind name" or "Kind namespace/name", or "" if it has none.
+func link(object string) string {
+	if words := strings.Fields(object); len(words) > 1 && listPaths[words[0]] != "" {
+		return "/" + listPaths[words[0]] + "/" + words[1]
+	}
+	return ""
+}
+
+// page is one page of a list. Previous and Next are links, or empty at the ends.
+type page[T any] struct {
+	Items              []T
+	First, Last, Total int
+	Previous, Next     string
+}
+
+// paginate returns the page that the query parameter param selects, or the nearest one.
+func paginate[T any](items []T, query url.Values, param string, size int) page[T] {
+	pages := max(1, (len(items)+size-1)/size)
+	n, _ := strconv.Atoi(query.Get(param))
+	n = min(max(n, 1), pages)
+	to := func(n int) string {
+		if n < 1 || n > pages {
+			return ""
+		}
+		q := maps.Clone(query)
+		q.Set(param, strconv.Itoa(n))
+		return "?" + q.Encode()
+	}
+	start, end := (n-1)*size, min(n*size, len(items))
+	return page[T]{items[start:end], start + 1, end, len(items), to(n - 1), to(n + 1)}
+}
+
+const (
+	// hopPitch is the height of a hop in pixels, including its margins. style.css must match.
+	hopPitch = 76
+	// maxHops limits the boxes in one column of a drawing.
+	maxHops = 10
+)
+
+// drawing is a cli.Path laid out as three vertically centered columns.
+type drawing struct {
+	cli.Path
+	Height  int
+	In, Out []edge
+}
+
+// edge is a line between two columns. Curve is SVG path data for a box that is 100 units wide.
+type edge struct {
+	Curve string
+	State cli.State
+}
+
+func draw(p *cli.Path) *drawing {
+	noTargets := "No targets"
+	if len(p.Addresses) == 0 {
+		noTargets = "Not checked"
+	}
+	d := &drawing{Path: cli.Path{Addresses: column(p.Addresses, "No address"), Proxies: column(p.Proxies, "No proxies"), Targets: column(p.Targets, noTargets)}}
+	d.Height = hopPitch * max(len(d.Addresses), len(d.Proxies), len(d.Targets))
+	y := func(i int, hops []cli.Hop) int { return (d.Height + (2*i+1-len(hops))*hopPitch) / 2 }
+	connect := func(left, right []cli.Hop) (edges []edge) {
+		for i, from := range left {
+			for j, to := range right {
+				edges = append(edges, edge{fmt.Sprintf("M0 %[1]d C50 %[1]d 50 %[2]d 100 %[2]d", y(i, left), y(j, right)), edgeState(&from, &to)})
+			}
+		}
+		return edges
+	}
+	d.In, d.Out = connect(d.Addresses, d.Proxies), connect(d.Proxies, d.Targets)
+	return d
+}
+
+func edgeState(from, to *cli.Hop) cli.State {
+	switch {
+	case from.State != cli.OK && from.State != cli.Warning:
+		return cli.Skipped
+	case to.State == cli.Broken && len(to.FailsOn) > 0 && !slices.Contains(to.FailsOn, from.Name):
+		return cli.OK
+	}
+	return to.State
+}
+
+// column returns 1 to maxHops hops. The last one stands for those that do not fit.
+func column(hops []cli.Hop, ifEmpty string) []cli.Hop {
+	if len(hops) == 0 {
+		return []cli.Hop{{Name: ifEmpty, State: cli.Skipped}}
+	}
+	if len(hops) <= maxHops {
+		return hops
+	}
+	rest := hops[maxHops-1:]
+	healthy := len(slices.DeleteFunc(slices.Clone(rest), func(h cli.Hop) bool { return h.State != cli.OK }))
+	return append(hops[:maxHops-1:maxHops-1], cli.Hop{Name: fmt.Sprintf("%d more", len(rest)), State: rest[0].State, Message: fmt.Sprintf("%d of them healthy", healthy)})
+}
+
+func age(d time.Duration) string { return duration.HumanDuration(max(d, 0)) }
+
+// clip shortens tenant-supplied text, so that one object cannot inflate a page.
+func clip(s string) string {
+	const limit = 500
+	if len(s) <= limit {
+		return s
+	}
+	return strings.ToValidUTF8(s[:limit], "") + "…"
+}
+
+// percentUsed returns the share of a pool's addresses that are allocated or being released.
+func percentUsed(p cli.PoolLine) float64 {
+	used := float64(p.Allocated + p.Releasing)
+	return 100 * used / max(used+float64(p.Free), 1)
+}

@@ -1,0 +1,115 @@
+//go:build e2e
+
+package dashboard
+
+import (
+	"bufio"
+	"context"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
+	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
+	"fairlead.dev/fairlead/test/framework/fleet"
+	"fairlead.dev/fairlead/test/framework/kubetest"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+const hostile = `</title>"><img src=x onerror="window.hacked=1"><script>window.hacked=1</script>`
+
+func TestDashboard(t *testing.T) {
+	ctx := t.Context()
+	f := kubetest.StartFleet(t, fleet.Options{Binary: kubetest.Build(t, "cmd/fairlead"), Tenants: 1, Ingress: true})
+	tenant := f.Tenants[0]
+	kubetest.Must(t, f.ApplyExample(ctx, tenant.Cluster, "web.yaml"))
+	kubetest.Must(t, f.ApplyExample(ctx, tenant.Cluster, "ingress.yaml"))
+	kubetest.Must(t, tenant.API.Create(ctx, fleet.WebService("billing", "no-such-class")))
+	url, stop := startDashboard(t, f)
+	b := startBrowser(t)
+	address, err := f.WaitForService(ctx, tenant, "web")
+	kubetest.Must(t, err)
+
+	t.Log("The overview starts with the problems, which link to their explanation.")
+	b.open(url)
+	b.await(`/Service default\/billing in prod-eu\s+ClassNotFound/.test(text("main > :first-child"))`)
+	b.await(`text("#tenants").includes("prod-eu") && text("#pools").includes("public") && count("#proxies .ok") == 2`)
+	b.screenshot("overview")
+	b.run(`[...document.querySelectorAll("#problems a")].find((a) => a.text.includes("billing")).click()`)
+	b.await(`text(".fix") && text("#path").includes("No address")`)
+	b.screenshot("problem")
+
+	t.Log("A Route has a path.")
+	b.open(url + "routes?q=shop.prod-eu")
+	b.await(`count("#list td a") == 1`)
+	b.run(`document.querySelector("#list td a").click()`)
+	b.await(`text("h1") == "Ingress default/shop" && count("path.ok, path.warning") == 8`)
+	b.screenshot("route")
+
+	t.Log("Typing filters the list, and a refresh keeps the input.")
+	b.open(url + "loadbalancers")
+	b.await(`count("#list td a") >= 3 && document.readyState == "complete"`)
+	b.screenshot("list")
+	b.run(`document.querySelector("input").focus()`)
+	b.do("Input.insertText", params{"text": "default/web"})
+	b.await(`count("#list td a") == 1 && document.activeElement.value == "default/web"`)
+
+	t.Log("The path follows the health of a node, without reloading or scrolling.")
+	b.run(`document.querySelector("#list td a").click()`)
+	b.await(`count(".hop.ok") == 6 && count("path.ok") == 8 && text(".hop b") == "` + address.Status.LoadBalancer.Ingress[0].IP + `"`)
+	b.resize(450)
+	b.run(`window.loaded = true; scrollTo(0, 100)`)
+	kubetest.Must(t, tenant.KillNode(ctx, "node-2"))
+	b.await(`text(".hop.broken").includes("node-2") && count("path.broken") == 2 && count("path.ok") == 6`)
+	b.await(`window.loaded && scrollY == 100`)
+	b.run(`scrollTo(0, 0)`)
+	b.screenshot("path") // The source of docs/images/dashboard.png.
+	b.resize(760)
+
+	t.Log("Tenant-supplied markup is shown as text, even without the Content-Security-Policy.")
+	web, err := f.LoadBalancerFor(ctx, tenant, "web")
+	kubetest.Must(t, err)
+	l := &clusterv1.LoadBalancer{Spec: web.Spec}
+	l.Namespace, l.Name, l.Annotations = "default", "hostile", map[string]string{v1alpha1.AnnotationOrigin: "Service/" + hostile}
+	l.Spec.ClassName = "no-such-class"
+	kubetest.Must(t, f.Hub.API.Create(ctx, l))
+	b.do("Page.setBypassCSP", params{"enabled": true})
+	for _, path := range []string{"", "loadbalancers", "loadbalancers/" + client.ObjectKeyFromObject(l).String()} {
+		b.open(url + path)
+		b.await(`location.pathname == "/` + path + `" && text("main").includes(` + strconv.Quote(hostile) + `) && document.readyState == "complete"`)
+		b.await(`!window.hacked && count("main img, main script") == 0`)
+	}
+	b.do("Page.setBypassCSP", params{"enabled": false})
+
+	t.Log("A foreign name that resolves to loopback is refused.")
+	b.open(strings.Replace(url, "127.0.0.1", "attacker.test", 1))
+	b.await(`text("body").includes("the Host header must be") && count("main") == 0`)
+
+	t.Log("An outage shows a banner above the last good data.")
+	b.open(url)
+	b.await(`text("#tenants") && !text("#stale") && !text("#offline")`)
+	kubetest.Must(t, f.Hub.StopAPIServer(ctx))
+	b.await(`text("#stale").includes("Cannot read the hub") && text("#tenants").includes("prod-eu")`)
+	b.screenshot("outage")
+	kubetest.Must(t, stop())
+	b.await(`text("#offline") && text("#tenants").includes("prod-eu")`)
+}
+
+// startDashboard runs the command and returns the URL that it prints. stop interrupts it.
+func startDashboard(t *testing.T, f *fleet.Fleet) (url string, stop func() error) {
+	c := f.Command(context.WithoutCancel(t.Context()), "dashboard", "--listen=127.0.0.1:0")
+	c.Stderr = t.Output()
+	out, err := c.StdoutPipe()
+	kubetest.Must(t, err)
+	kubetest.Must(t, c.Start())
+	stop = func() error {
+		c.Process.Signal(os.Interrupt)
+		return c.Wait()
+	}
+	t.Cleanup(func() { stop() })
+	line, err := bufio.NewReader(out).ReadString('\n')
+	kubetest.Must(t, err)
+	return regexp.MustCompile(`http://\S+`).FindString(line), stop
+}

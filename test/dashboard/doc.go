@@ -1,0 +1,3 @@
+// Package dashboard tests the dashboard command in headless Chromium, against a running fleet. To
+// keep screenshots, set FAIRLEAD_SCREENSHOTS to a directory.
+package dashboard
