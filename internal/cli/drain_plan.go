@@ -41,6 +41,11 @@ func PlanDrain(o *Objects, t Targets) (Drain, error) {
 			}
 		}
 	}
+	for _, r := range o.Routes {
+		if slices.ContainsFunc(refs, func(p targetRef) bool { return routeUses(r, p.group) }) {
+			d.LoadBalancers = append(d.LoadBalancers, routeDrainLine(o, r, draining))
+		}
+	}
 	slices.SortFunc(d.LoadBalancers, func(a, b DrainLine) int {
 		return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name))
 	})
@@ -78,6 +83,32 @@ func drainLine(o *Objects, l *clusterv1.LoadBalancer, draining map[targetID]bool
 		for _, p := range s.Pools {
 			line.DrainTimeout = p.DrainTimeout.String()
 			break // All ports of a LoadBalancer have the same drain timeout.
+		}
+	}
+	return line
+}
+
+func routeUses(r *v1alpha1.Route, g *v1alpha1.TargetGroup) bool {
+	return r.Namespace == g.Namespace && translate.RouteSelects(r, g)
+}
+
+// routeDrainLine counts the targets of the backend of r that the drain affects most.
+func routeDrainLine(o *Objects, r *v1alpha1.Route, draining map[targetID]bool) DrainLine {
+	line := DrainLine{Namespace: r.Namespace, Name: r.Name, Route: describeRoute(r)}
+	for _, b := range r.Spec.Backends {
+		only, before, after := &v1alpha1.Route{ObjectMeta: r.ObjectMeta, Spec: v1alpha1.RouteSpec{Backends: []v1alpha1.RouteBackend{b}}}, 0, 0
+		for _, g := range o.TargetGroups {
+			for i := range g.Spec.Targets {
+				if m := targetStatus(g, i); !routeUses(only, g) || !isEligible(o, g, i) || m != nil && m.State == stateUnhealthy && !mayBeHealthy(g, m) {
+					continue
+				}
+				if before++; !draining[idOf(g, i)] {
+					after++
+				}
+			}
+		}
+		if before > 0 && 100*(before-after)/before >= line.ShiftedPercent {
+			line.Before, line.After, line.ShiftedPercent = before, after, 100*(before-after)/before
 		}
 	}
 	return line
@@ -160,7 +191,7 @@ func (d *Drain) RejectIfUnsafe() bool {
 	var withoutTargets, unknown []string
 	unknownReason := ""
 	for _, l := range d.LoadBalancers {
-		name := "LoadBalancer " + l.Namespace + "/" + l.Name
+		name := cmp.Or(l.Route, "LoadBalancer "+l.Namespace+"/"+l.Name)
 		if l.Origin != "" {
 			name = "Service " + l.Origin
 		}

@@ -14,7 +14,7 @@ func (d *Drain) WriteText(w io.Writer) error {
 		targets = append(targets, []string{t.Name, t.Address, t.State, fmt.Sprint(t.OpenConnections)})
 	}
 	for _, l := range d.LoadBalancers {
-		lbs = append(lbs, []string{l.Namespace, l.Name, l.Origin, fmt.Sprint(l.Before), fmt.Sprint(l.After), fmt.Sprintf("%d%%", l.ShiftedPercent), formatDrainTimeout(l.DrainTimeout)})
+		lbs = append(lbs, []string{l.Namespace, l.Name, l.Origin + l.Route, fmt.Sprint(l.Before), fmt.Sprint(l.After), fmt.Sprintf("%d%%", l.ShiftedPercent), formatDrainTimeout(l.DrainTimeout)})
 	}
 	p.table("TARGET ADDRESS STATE CONNECTIONS", targets)
 	p.table("NAMESPACE LOADBALANCER SERVICE TARGETS AFTER SHIFTED DRAIN-TIMEOUT", lbs)

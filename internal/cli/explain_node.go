@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -192,19 +193,25 @@ func drainStage(o *Objects, n *corev1.Node, g *v1alpha1.TargetGroup, i int) Stag
 	return r
 }
 
-// usedByStage lists the LoadBalancers that select g.
+// usedByStage lists the LoadBalancers and Routes that select g.
 func usedByStage(o *Objects, g *v1alpha1.TargetGroup) Stage {
 	r := Stage{Name: "used by", State: OK}
-	users := selectingLoadBalancers(o, g)
-	if len(users) == 0 {
-		r.Message = "no LoadBalancer selects this target"
-		return r
-	}
-	var names []string
-	for _, l := range users {
+	var names, routes, parts []string
+	for _, l := range selectingLoadBalancers(o, g) {
 		names = append(names, displayName(l))
 	}
-	r.Message = fmt.Sprintf("%s: %s", count(len(users), "LoadBalancer"), diag.List(names, maxListedNames))
+	for _, route := range o.Routes {
+		if routeUses(route, g) {
+			routes = append(routes, describeRoute(route))
+		}
+	}
+	if len(names) > 0 {
+		parts = append(parts, count(len(names), "LoadBalancer")+": "+diag.List(names, maxListedNames))
+	}
+	if len(routes) > 0 {
+		parts = append(parts, count(len(routes), "Route")+": "+diag.List(routes, maxListedNames))
+	}
+	r.Message = cmp.Or(strings.Join(parts, "; "), "no LoadBalancer selects this target")
 	return r
 }
 

@@ -292,6 +292,8 @@ type DrainLine struct {
 	Name      string `json:"name"`
 	// Origin is the namespace/name of the LoadBalancer's Service, if it has one.
 	Origin string `json:"origin,omitempty"`
+	// Route is set if Name is a Route, and describes it.
+	Route string `json:"route,omitempty"`
 	// Before and After count the targets that receive new connections before and after the drain.
 	Before int `json:"before"`
 	After  int `json:"after"`
