@@ -28,7 +28,7 @@ func TestJoin(t *testing.T) {
 	t.Parallel()
 	h := newHub(t)
 	h.name = "fleet"
-	h.InstallClusterAPIKinds(t, "clusters", "machines")
+	h.InstallClusterAPIKinds(t, "Cluster")
 	h.Install(t, rbac.InstallClusterAPI, rbac.InstallAutoJoin)
 	h.GrantKubeconfigAccess(t)
 	cfg, server := h.ConfigFor(t, v1alpha1.SystemNamespace, "fairlead-manager"), h.RESTConfig().Host

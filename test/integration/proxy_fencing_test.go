@@ -2,6 +2,7 @@ package integration_test
 
 import (
 	"fmt"
+	"os"
 	"strings"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
@@ -80,4 +81,22 @@ func testProxyFencing(h *hub) {
 	})
 	touch(there)
 	kubetest.Wait(h.t, h.API, &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: there.name}}, "fenced", fenced)
+
+	// A proxy Pod is fenced when its Node does not exist.
+	manifests, err := os.ReadFile("../../config/proxy/rbac.yaml")
+	kubetest.Must(h.t, err)
+	for _, text := range strings.Split(string(manifests), "\n---\n")[1:] {
+		h.Ensure(h.t, kubetest.Parse(h.t, text))
+	}
+	pod := h.startFakeProxy("pod")
+	pod.catchUp()
+	px = &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: pod.name}}
+	h.update(px, func(o client.Object) { o.SetAnnotations(map[string]string{v1alpha1.AnnotationNode: pod.name}) })
+	pod.stopRenewing()
+	kubetest.Wait(h.t, h.API, px, "fenced", func(p *v1alpha1.Proxy) error {
+		if p.Spec.Fenced == nil || !strings.Contains(p.Spec.Fenced.Reason, "Node "+pod.name) {
+			return fmt.Errorf("fenced: %+v", p.Spec.Fenced)
+		}
+		return nil
+	})
 }

@@ -104,7 +104,7 @@ func (b *builder) awaitNodePort(s *v1.Service, port int32) {
 		return
 	}
 	// A longer wait means that the agent's clock is behind the API server's.
-	if wait := time.Until(s.CreationTimestamp.Add(nodePortDelay)); wait <= nodePortDelay {
+	if wait := time.Until(s.CreationTimestamp.Add(nodePortDelay)); wait <= nodePortDelay { //wallclock: skew only shortens the wait
 		b.nodePortWait = max(b.nodePortWait, wait)
 	}
 }
