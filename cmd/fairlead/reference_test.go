@@ -64,7 +64,9 @@ func writeCommand(w *strings.Builder, c *cobra.Command, owners map[string]string
 			owner, strings.ReplaceAll(owner, " ", "-"), strings.Join(shared[owner], ", "))
 	}
 	for _, sub := range c.Commands() {
-		writeCommand(w, sub, owners)
+		if !sub.Hidden {
+			writeCommand(w, sub, owners)
+		}
 	}
 }
 

@@ -27,7 +27,8 @@ const (
 	areaNodes    = "nodes"
 	areaTenant   = "tenant"
 
-	areaManagement = "management"
+	areaManagement   = "management"
+	areaConnectivity = "connectivity"
 )
 
 // oldestTestedMinor is the oldest minor version of Kubernetes that Fairlead is tested with.

@@ -54,6 +54,7 @@ func TestCommandsEndToEnd(t *testing.T) {
 		run  func(*testing.T, *testEnv)
 	}{
 		{"check passes", testCheckHealthy},
+		{"check --connectivity", testCheckConnectivity},
 		{"explain reports healthy objects", testExplainHealthy},
 		{"tenants cannot see each other", testTenantIsolation},
 		{"shell completion", testCompletion},

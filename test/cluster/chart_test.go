@@ -89,8 +89,12 @@ func TestQuickStart(t *testing.T) {
 	hub.on(client, g.variables+`exec 3< <(exec kubectl-fairlead join prod-eu --tenant-context prod-eu --server https://10.77.0.11:1 --timeout 2m 2>&1)
 		grep -m1 'the hub at https://10.77.0.11:1 is unreachable' <&3; kill $!`)
 	out := g.run("Join a second cluster")
-	if err := errors.Join(contains("the response", out, `"hello-`), contains("the check", out, "renewed automatically")); err != nil {
+	if err := errors.Join(contains("the response", out, `"hello-`), contains("the check", out, "renewed automatically"),
+		contains("the check", out, "the Pod answered a request from this machine")); err != nil {
 		t.Error(err)
+	}
+	if namespaces := tenant.kubectl("get namespaces -o name"); strings.Contains(namespaces, "fairlead-check-") {
+		t.Errorf("the check left its namespace behind:\n%s", namespaces)
 	}
 
 	crd := "crd addresspools.fairlead.dev"

@@ -3,14 +3,25 @@ package command
 import (
 	"context"
 	"errors"
+	"fmt"
+	"time"
 
 	"fairlead.dev/fairlead/internal/cli"
 	"fairlead.dev/fairlead/internal/version"
 	"github.com/spf13/cobra"
 )
 
+// connectivityTimeout is the default --timeout with --connectivity, which may have to pull an image.
+const connectivityTimeout = 3 * time.Minute
+
+type checkFlags struct {
+	tenantFlags
+	management, connectivity bool
+	workload                 cli.ConnectivityOptions
+}
+
 func newCheckCommand() *cobra.Command {
-	o, management := tenantFlags{}, false
+	o := checkFlags{}
 	c := &cobra.Command{
 		Use:   "check",
 		Short: "Verify installation, connectivity and RBAC permissions",
@@ -22,7 +33,12 @@ func newCheckCommand() *cobra.Command {
 With --tenant and --tenant-kubeconfig, also check that tenant's cluster. Add --management if it is a
 Cluster API management cluster.
 
-The command is read-only. Checks that you lack permission to run are reported as skipped.
+With --connectivity, also run a Pod in a temporary namespace of the tenant cluster (default: the
+hub), expose it with a Service of type LoadBalancer, and request it from this machine on port 8080.
+The Pod uses the agent's image and a copy of its pull secrets. The namespace is deleted afterward,
+even after a failure or Ctrl-C. This needs no --tenant, and raises the default --timeout to 3m.
+
+Otherwise, the command is read-only. Checks that you lack permission to run are reported as skipped.
 
 Exit codes:
   0  the checks passed, possibly with warnings
@@ -33,6 +49,9 @@ Exit codes:
 
   # Also check a tenant cluster
   fairlead check --tenant prod-eu --tenant-kubeconfig prod-eu.kubeconfig
+
+  # Send a request through a new load balancer
+  fairlead check --connectivity --tenant-context prod-eu
 
   # List the failed checks
   fairlead check -o json | jq '.checks[] | select(.state == "broken")'`,
@@ -45,7 +64,10 @@ Exit codes:
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
 			defer cancel()
-			r, err := o.check(ctx, hub, management)
+			r, err := o.check(ctx, hub)
+			if err == nil && o.connectivity {
+				err = o.checkConnectivity(cmd, &r)
+			}
 			if err != nil {
 				return ExitError{2, err}
 			}
@@ -53,16 +75,42 @@ Exit codes:
 		},
 	}
 	o.add(c, "name of the Tenant to check; requires --tenant-kubeconfig")
-	c.Flags().BoolVar(&management, "management", false, "also check the prerequisites of an agent that runs with --management")
+	c.Flags().BoolVar(&o.management, "management", false, "also check the prerequisites of an agent that runs with --management")
+	c.Flags().BoolVar(&o.connectivity, "connectivity", false, "also send a request through a temporary load balancer")
+	c.Flags().StringVar(&o.workload.Class, "class", "", "LoadBalancerClass for --connectivity, as NAME or PREFIX/NAME (default: the tenant's default class)")
+	c.Flags().StringVar(&o.workload.Image, "image", "", "Fairlead image for --connectivity (default: the agent's image)")
 	return withUsageExitCode(c)
 }
 
-func (o *tenantFlags) check(ctx context.Context, hub *cli.Hub, management bool) (cli.Report, error) {
+func (o *checkFlags) checkConnectivity(cmd *cobra.Command, r *cli.Report) error {
+	target := o.tenantFlags
+	if o.tenantKubeconfig+o.tenantContext == "" {
+		target.tenantKubeconfig, target.tenantContext = o.kubeconfig, o.context
+	}
+	cluster, err := target.connectCluster()
+	if err != nil {
+		return err
+	}
+	o.workload.Timeout = connectivityTimeout
+	if cmd.Flags().Changed("timeout") {
+		o.workload.Timeout = o.timeout
+	}
+	o.workload.Progress = func(s string) { fmt.Fprintln(cmd.ErrOrStderr(), s) }
+	return cluster.CheckConnectivity(cmd.Context(), o.workload, r)
+}
+
+func (o *checkFlags) check(ctx context.Context, hub *cli.Hub) (cli.Report, error) {
 	cluster, err := o.cluster()
 	if err != nil {
 		return cli.Report{}, err
 	}
-	if management && cluster == nil {
+	if !o.connectivity && o.workload.Class+o.workload.Image != "" {
+		return cli.Report{}, errors.New("--class and --image require --connectivity")
+	}
+	if o.connectivity && o.tenant == "" {
+		cluster = nil // The other checks of a tenant cluster need the name of its Tenant.
+	}
+	if o.management && cluster == nil {
 		return cli.Report{}, errors.New("--management requires --tenant and --tenant-kubeconfig")
 	}
 	if (cluster == nil) != (o.tenant == "") {
@@ -76,7 +124,7 @@ func (o *tenantFlags) check(ctx context.Context, hub *cli.Hub, management bool) 
 		if facts.Cluster, err = cluster.Check(ctx, o.tenant); err != nil {
 			return cli.Report{}, err
 		}
-		if management {
+		if o.management {
 			if facts.Cluster.Management, err = cluster.CheckManagement(ctx, hub); err != nil {
 				return cli.Report{}, err
 			}

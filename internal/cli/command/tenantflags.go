@@ -54,6 +54,11 @@ func (o *tenantFlags) cluster() (*cli.Tenant, error) {
 	if o.tenantKubeconfig == "" && o.tenantContext == "" {
 		return nil, nil
 	}
+	return o.connectCluster()
+}
+
+// connectCluster is like cluster, but defaults to the current kubeconfig context.
+func (o *tenantFlags) connectCluster() (*cli.Tenant, error) {
 	cfg, err := kubeclient.LoadConfig(o.tenantKubeconfig, o.tenantContext, "cli")
 	if err != nil {
 		return nil, err
