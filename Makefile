@@ -122,3 +122,8 @@ clusterctl: ## Build clusterctl for tests
 VERSION ?= v0.1.0
 components: ## Write the manifests for "clusterctl init --addon fairlead" to bin/clusterctl/repository; accepts VERSION
 	go run ./hack/components -version=$(VERSION)
+
+.PHONY: release
+release: IMAGE = fairlead:$(VERSION)
+release: components helm ## Write binaries, images, charts and checksums to bin/release; accepts VERSION and IMAGE
+	$(BIG) hack/release.sh $(VERSION) $(IMAGE)

@@ -3,9 +3,15 @@ package version
 
 import "runtime/debug"
 
-// String returns the module version if it is known, otherwise "devel-" and the commit, or just
-// "devel".
+// release is set by the linker in "make release".
+var release string
+
+// String returns the release or module version if it is known, otherwise "devel-" and the commit,
+// or just "devel".
 func String() string {
+	if release != "" {
+		return release
+	}
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return "devel"

@@ -1,0 +1,22 @@
+# Builds the binaries for "make release", which sets VERSION. The flags match the Makefile's, so
+# that the builds share a cache.
+version: 2
+project_name: fairlead
+dist: bin/goreleaser
+env: [CGO_ENABLED=0]
+snapshot:
+  version_template: "{{ .Env.VERSION }}"
+builds:
+- id: fairlead
+  main: ./cmd/fairlead
+  binary: "out/fairlead-{{ .Version }}-{{ .Os }}-{{ .Arch }}"
+  no_unique_dist_dir: true
+  flags: [-tags=grpcnotrace]
+  ldflags: &ldflags ["-s -X fairlead.dev/fairlead/internal/version.release={{ .Version }}"]
+  targets: [linux_amd64, linux_arm64]
+- id: kubectl-fairlead
+  main: ./cmd/kubectl-fairlead
+  binary: "out/kubectl-fairlead-{{ .Version }}-{{ .Os }}-{{ .Arch }}"
+  no_unique_dist_dir: true
+  ldflags: *ldflags
+  targets: [linux_amd64, linux_arm64, darwin_arm64, windows_amd64]

@@ -1,0 +1,47 @@
+#!/usr/bin/env bash
+# Usage: hack/release.sh VERSION IMAGE
+# Writes the files of a release to bin/release, and publishes nothing. "make release" runs it.
+set -euo pipefail
+
+export VERSION=$1
+image=$2 out=bin/release work=bin/goreleaser
+
+if ! goreleaser=$(type -P goreleaser); then
+  version=2.11
+  prefix=${XDG_CACHE_HOME:-$HOME/.cache}/fairlead/goreleaser-$version
+  goreleaser=$prefix/bin/goreleaser
+  if [[ ! -x $goreleaser ]]; then
+    if ! type micromamba &>/dev/null; then
+      echo "GoReleaser not found: put GoReleaser $version or later on PATH, or install micromamba" >&2
+      exit 1
+    fi
+    echo "installing GoReleaser $version in $prefix"
+    rm -rf "$prefix"
+    micromamba create -y -q -p "$prefix" -c conda-forge "goreleaser=$version"
+  fi
+fi
+
+"$goreleaser" build --snapshot --clean --parallelism 1 --timeout 2h
+rm -rf $out
+mv $work/out $out
+cp "bin/clusterctl/repository/addon-fairlead/$VERSION"/* $out
+
+go build -C hack/image -o ../../bin/image .
+for arch in amd64 arm64; do
+  install -m 755 "$out/fairlead-$VERSION-linux-$arch" $work/fairlead
+  tar -C $work -cf - fairlead |
+    bin/image -o "$out/fairlead-image-$VERSION-$arch.tar" -tag "$image" -arch $arch -entrypoint /fairlead -user 65532:65532
+done
+
+# "helm package" cannot set values, so it gets an edited copy of each chart.
+for chart in fairlead fairlead-agent; do
+  copy=$work/charts/$chart
+  mkdir -p $work/charts
+  cp -RL charts/$chart $copy
+  sed -i -e "s|^image: \"\"|image: \"$image\"|" -e '1s/ Required\.$//' $copy/values.yaml
+  bin/helm package $copy --version "${VERSION#v}" --app-version "$VERSION" --destination $out
+done
+
+(cd $out && sha256sum -- * >../goreleaser/checksums.txt)
+mv $work/checksums.txt $out
+echo "wrote $out"
