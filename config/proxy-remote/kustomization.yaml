@@ -14,3 +14,4 @@ patches:
     - {op: add, path: /spec/template/spec/automountServiceAccountToken, value: false}
 - patch: '{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole, metadata: {name: fairlead-proxy-nodes}, $patch: delete}'
 - patch: '{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRoleBinding, metadata: {name: fairlead-proxy-nodes}, $patch: delete}'
+- patch: '{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRoleBinding, metadata: {name: fairlead-proxy-metrics-review}, $patch: delete}'

@@ -34,3 +34,17 @@ subjects:
 - kind: ServiceAccount
   name: fairlead-manager
   namespace: fairlead-system
+---
+# This binding is not in ../rbac/hub because clusterctl would change the subject's namespace.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: fairlead-proxy-metrics-review
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: fairlead-metrics-review
+subjects:
+- kind: ServiceAccount
+  name: fairlead-proxy
+  namespace: fairlead-hosts

@@ -29,9 +29,6 @@ subjects:
 - kind: Group
   apiGroup: rbac.authorization.k8s.io
   name: fairlead:proxies
-- kind: ServiceAccount
-  name: fairlead-proxy
-  namespace: fairlead-hosts
 ---
 # Allows reading metrics. Bind this role to the Prometheus ServiceAccount.
 apiVersion: rbac.authorization.k8s.io/v1
