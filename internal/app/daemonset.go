@@ -2,13 +2,14 @@ package app
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/backoff"
 	"fairlead.dev/fairlead/internal/kube/kubeclient"
+	"fairlead.dev/fairlead/internal/proxy/checkpoint"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -24,6 +25,8 @@ const (
 	nodePollInterval = 15 * time.Second
 	// removalDrainTimeout must fit in the DaemonSet's terminationGracePeriodSeconds.
 	removalDrainTimeout = 30 * time.Second
+	// annotationRemoved on a Proxy means that the proxy set spec.draining itself. Its next Pod clears both.
+	annotationRemoved = "fairlead.dev/removed-from-node"
 )
 
 // proxyPod is a proxy that a DaemonSet runs on a node of the hub.
@@ -48,6 +51,12 @@ func runProxyPod(ctx context.Context, o ProxyOptions) error {
 	if p.hub, err = client.New(cfg, client.Options{Scheme: scheme}); err != nil {
 		return err
 	}
+	// The kubelet can restart a decommissioned proxy before it learns that its Node was deleted.
+	if _, err := checkpoint.Read(checkpoint.OS{}, o.StateDir, o.Name); err != nil {
+		if _, err := p.node(ctx); apierrors.IsNotFound(err) || apierrors.IsUnauthorized(err) {
+			return fmt.Errorf("not starting, because this Pod or its Node was deleted: %w", err)
+		}
+	}
 	background := context.WithoutCancel(ctx)
 	running, stop := context.WithCancel(background)
 	defer stop()
@@ -66,29 +75,51 @@ func runProxyPod(ctx context.Context, o ProxyOptions) error {
 	err = DecommissionProxy(background, DecommissionOptions{
 		Kubeconfig: o.Kubeconfig, Context: o.Context, Name: o.Name, StateDir: o.StateDir, RuntimeDir: o.HTTP.RuntimeDir, Dataplane: o.Dataplane, Force: true, Logger: o.Logger,
 	})
-	err = errors.Join(err, p.setDraining(background, false)) // The node may run a proxy again.
-	<-ctx.Done()                                             // The kubelet would restart the container.
+	<-ctx.Done() // The kubelet would restart the container.
 	return err
+}
+
+func (p *proxyPod) node(ctx context.Context) (*metav1.PartialObjectMetadata, error) {
+	node := &metav1.PartialObjectMetadata{}
+	node.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("Node"))
+	return node, p.hub.Get(ctx, client.ObjectKey{Name: p.Name}, node)
+}
+
+// register records the Node on the Proxy, and ends the drain of an earlier removal.
+func (p *proxyPod) register(ctx context.Context) error {
+	proxy := &v1alpha1.Proxy{}
+	if err := p.hub.Get(ctx, client.ObjectKey{Name: p.Name}, proxy); err != nil {
+		return err
+	}
+	old := proxy.DeepCopy()
+	metav1.SetMetaDataAnnotation(&proxy.ObjectMeta, v1alpha1.AnnotationNode, p.Name)
+	if metav1.HasAnnotation(proxy.ObjectMeta, annotationRemoved) {
+		delete(proxy.Annotations, annotationRemoved)
+		proxy.Spec.Draining = false
+	}
+	return p.hub.Patch(ctx, proxy, client.MergeFrom(old))
 }
 
 // waitForRemoval returns true when the Node is deleted. Otherwise, it waits until ctx is done and
 // reports whether the DaemonSet has stopped selecting the Node. In doubt, it returns false.
 func (p *proxyPod) waitForRemoval(ctx context.Context) bool {
-	node, background := &metav1.PartialObjectMetadata{}, context.WithoutCancel(ctx)
-	node.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("Node"))
-	for annotated, stopping := false, false; !stopping; {
+	var node *metav1.PartialObjectMetadata
+	var err error
+	background := context.WithoutCancel(ctx)
+	for registered, stopping := false, false; !stopping; {
 		interval := nodePollInterval
-		if !annotated {
+		if !registered {
 			interval = time.Second
 		}
-		if stopping = !backoff.Sleep(ctx, interval); !annotated && !stopping {
-			annotated = p.patch(ctx, fmt.Sprintf(`{"metadata":{"annotations":{%q:%q}}}`, v1alpha1.AnnotationNode, p.Name)) == nil
+		if stopping = !backoff.Sleep(ctx, interval); !registered && !stopping {
+			registered = p.register(ctx) == nil
 		}
-		if err := p.hub.Get(background, client.ObjectKey{Name: p.Name}, node); apierrors.IsNotFound(err) {
+		if node, err = p.node(background); apierrors.IsNotFound(err) {
 			return true
-		} else if err != nil && stopping {
-			return false
 		}
+	}
+	if err != nil {
+		return false
 	}
 	set := &appsv1.DaemonSet{}
 	if err := p.hub.Get(background, client.ObjectKey{Namespace: v1alpha1.ProxyPodNamespace, Name: p.DaemonSet}, set); err != nil {
@@ -99,22 +130,21 @@ func (p *proxyPod) waitForRemoval(ctx context.Context) bool {
 
 // drain hands the addresses to other proxies, and waits for the open connections to close.
 func (p *proxyPod) drain(ctx context.Context) {
-	p.Logger.Info("this node no longer runs a proxy; draining and decommissioning it", "timeout", removalDrainTimeout)
+	p.Logger.Info("this node no longer runs a proxy; draining and decommissioning it", "timeout", removalDrainTimeout.String())
 	ctx, cancel := context.WithTimeout(ctx, removalDrainTimeout)
 	defer cancel()
-	for err := p.setDraining(ctx, true); err == nil && backoff.Sleep(ctx, 250*time.Millisecond); {
-		proxy := &v1alpha1.Proxy{}
+	proxy := &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: p.Name}}
+	patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:""}},"spec":{"draining":true}}`, annotationRemoved)
+	for err := p.hub.Patch(ctx, proxy, client.RawPatch(types.MergePatchType, patch)); err == nil && backoff.Sleep(ctx, 250*time.Millisecond); {
 		err = p.hub.Get(ctx, client.ObjectKey{Name: p.Name}, proxy)
-		if a := proxy.Status.Announcement; a == nil || a.OpenConnections != nil && *a.OpenConnections == 0 {
+		if a := proxy.Status.Announcement; a == nil || a.OpenConnections != nil && *a.OpenConnections == 0 || isLastAnnouncer(a, p.Name) {
 			return
 		}
 	}
 }
 
-func (p *proxyPod) setDraining(ctx context.Context, draining bool) error {
-	return client.IgnoreNotFound(p.patch(ctx, fmt.Sprintf(`{"spec":{"draining":%t}}`, draining)))
-}
-
-func (p *proxyPod) patch(ctx context.Context, patch string) error {
-	return p.hub.Patch(ctx, &v1alpha1.Proxy{ObjectMeta: metav1.ObjectMeta{Name: p.Name}}, client.RawPatch(types.MergePatchType, []byte(patch)))
+// isLastAnnouncer reports whether a draining proxy keeps its addresses because no other can take them.
+func isLastAnnouncer(a *v1alpha1.ProxyAnnouncement, name string) bool {
+	return len(a.BGPSessions) == 0 && len(a.Subnets) > 0 &&
+		!slices.ContainsFunc(a.Subnets, func(s v1alpha1.AnnouncementSubnet) bool { return !slices.Equal(s.Announcers, []string{name}) })
 }

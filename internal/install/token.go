@@ -1,6 +1,7 @@
 package install
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,6 +55,11 @@ func (o *TenantOptions) validate() error {
 	return nil
 }
 
+func (o *TenantOptions) changes(t *v1alpha1.Tenant) bool {
+	return len(o.TargetCIDRs) > 0 && !slices.Equal(o.TargetCIDRs, t.Spec.TargetCIDRs) ||
+		o.TargetType != "" && o.TargetType != cmp.Or(t.Spec.TargetType, v1alpha1.TargetTypeNodePort)
+}
+
 // tenant returns the named Tenant, or nil if it does not exist.
 func (h *Hub) tenant(ctx context.Context, name string) (*v1alpha1.Tenant, error) {
 	t := &v1alpha1.Tenant{}
@@ -92,7 +98,9 @@ func (h *Hub) ensureTenant(ctx context.Context, o TenantOptions) (*v1alpha1.Tena
 		if o.TargetType != "" {
 			t.Spec.TargetType = o.TargetType
 		}
-		err = h.Patch(ctx, t, client.MergeFrom(old))
+		if err = h.Patch(ctx, t, client.MergeFrom(old)); err == nil && o.changes(old) {
+			h.progress("Updated Tenant %s, whose target CIDRs were %s", o.Name, strings.Join(old.Spec.TargetCIDRs, ", "))
+		}
 	}
 	if err != nil {
 		return nil, err
@@ -146,7 +154,16 @@ func (h *Hub) TenantToken(ctx context.Context, o TenantOptions, ttl time.Duratio
 	if err := errors.Join(o.validate(), h.checkServer()); err != nil {
 		return nil, err
 	}
-	t, err := h.ensureTenant(ctx, o)
+	t, err := h.tenant(ctx, o.Name)
+	if t != nil && t.BoundClusterUID() != "" {
+		if o.changes(t) {
+			return nil, fmt.Errorf("the name %s is in use by a cluster with other target settings; choose another name, or omit --target-cidr and --target-type to get a token for that cluster", o.Name)
+		}
+		h.progress("Tenant %s has already joined, so the token works only in the same cluster", o.Name)
+	}
+	if err == nil {
+		t, err = h.ensureTenant(ctx, o)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -43,7 +43,8 @@ func TestEveryBackendFieldIsClassifiedAndRegistered(t *testing.T) {
 		if d := b.Describe(l, class); d.Class == "" || d.Programmed == "" || b.Delegated && d.Owner == "" {
 			t.Errorf("backend %q has an incomplete description: %+v", b.Type, d)
 		}
-		if registry.For(&backend.Request{LoadBalancer: l, Class: class}).Type() != b.Type {
+		// Contour implements only Routes. The default backend reports that it rejects LoadBalancers.
+		if b.Type != translate.BackendContour && registry.For(&backend.Request{LoadBalancer: l, Class: class}).Type() != b.Type {
 			t.Errorf("backend %q is not registered", b.Type)
 		}
 	}

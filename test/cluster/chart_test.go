@@ -80,7 +80,9 @@ func TestQuickStart(t *testing.T) {
 	g := guide{env: hub, text: string(text), variables: fmt.Sprintf("export KUBECONFIG=%s IMAGE=fairlead:latest ADDRESSES=%s\n", kubeconfig, addressRange)}
 	hub.on(client, fmt.Sprintf("KUBECONFIG=%s:%s kubectl config view --flatten >%[3]s; kubectl --kubeconfig %[3]s config rename-context tenant prod-eu", hub.Kubeconfig, tenant.Kubeconfig, kubeconfig))
 
-	g.fails("helm install fairlead charts/fairlead --set image=$IMAGE --set 'addresses={10.77.0.200-250}'", `invalid address range "10.77.0.200-250"`)
+	for _, invalid := range []string{"10.77.0.200-250", "10.77.0.100-10.77.0.99"} {
+		g.fails("helm install fairlead charts/fairlead --set image=$IMAGE --set 'addresses={"+invalid+"}'", `invalid address range "`+invalid)
+	}
 	g.run("Install")
 	if err := contains("the response", g.run("Expose a Service"), `"hello-`); err != nil {
 		t.Error(err)
@@ -147,6 +149,9 @@ func TestProxyRemoval(t *testing.T) {
 	}
 	hub.kubectl("label node --all fairlead.dev/pool=edge")
 	tenant.waitForResponses(route)
+	hub.eventually("the proxy is no longer drained", func() error {
+		return contains("spec.draining", "["+hub.kubectl("get proxies -o jsonpath='{.items[?(@.spec.draining==true)].metadata.name}'")+"]", "[]")
+	})
 
 	// The agent chart cannot be removed while it serves a Service.
 	g := guide{env: tenant, variables: "export KUBECONFIG=" + tenant.Kubeconfig + "\n"}

@@ -83,6 +83,10 @@ func TestJoin(t *testing.T) {
 		}
 	}
 
+	if _, err := hub.TenantToken(t.Context(), install.TenantOptions{Name: "taken", TargetCIDRs: []string{"10.9.0.0/24"}}, time.Hour); err == nil {
+		t.Error("creating a token changed the target CIDRs of a joined cluster")
+	}
+
 	kubetest.Must(t, hub.RevokeTenant(t.Context(), tenant.Name))
 	poll.Eventually(t, kubetest.Timeout, "the token to be revoked", func(ctx context.Context) error {
 		if renew(ctx, "fleet-prod") == nil {

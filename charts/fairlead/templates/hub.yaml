@@ -23,8 +23,11 @@ subjects: [{kind: ServiceAccount, name: fairlead-manager, namespace: fairlead-sy
 {{- end }}
 {{- range .Values.addresses }}
 {{- $ip := `((25[0-5]|2[0-4]\d|1?\d?\d)(\.(25[0-5]|2[0-4]\d|1?\d?\d)){3}|[[:xdigit:]]*:[[:xdigit:]:]+)` }}
-{{- if not (regexMatch (printf `^%s(/\d{1,3}|-%s)?$` $ip $ip) .) }}
-{{- fail (printf "invalid address range %q; use a CIDR such as 192.0.2.0/28, or a range such as 192.0.2.10-192.0.2.20" .) }}
+{{- /* The manager reports the remaining mistakes, such as a reversed IPv6 range, on the AddressPool. */}}
+{{- $ends := splitList "-" (regexReplaceAll `\b0*(\d{3})\b` (regexReplaceAll `\d+` . "00${0}") "${1}") }}
+{{- $reversed := and (contains "." .) (gt (first $ends) (last $ends)) }}
+{{- if or $reversed (not (regexMatch (printf `^%s(/\d{1,3}|-%s)?$` $ip $ip) .)) }}
+{{- fail (printf "invalid address range %q; use a CIDR such as 192.0.2.0/28, or an ascending range such as 192.0.2.10-192.0.2.20" .) }}
 {{- end }}
 {{- end }}
 {{- with .Values.addresses }}
