@@ -36,7 +36,8 @@ agent:
   # Pod, or NodePort. Node port targets exclude the nodes that have the label
   # node.kubernetes.io/exclude-from-external-load-balancers.
   targetType: Pod
-  # The networks in which this cluster's Services can have targets.
+  # The networks in which this cluster's Services can have targets. If you do not trust the cluster's
+  # users, list only its node and Pod networks.
   targetCIDRs: [0.0.0.0/0, "::/0"]
   replicas: 2
   resources: {}

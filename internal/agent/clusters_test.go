@@ -41,6 +41,9 @@ type clusters struct{ hub, tenant plane }
 
 var sharedClusters clusters // set once by TestMain, before any test
 
+// nodePorts is the size of the node port range. It is small so that a test can exhaust it quickly.
+const nodePorts = 300
+
 func TestMain(m *testing.M) {
 	code, err := run(m)
 	if err != nil {
@@ -56,7 +59,8 @@ func run(m *testing.M) (code int, err error) {
 	// The tests' Nodes send no heartbeats, so the node lifecycle controller must not mark them NotReady.
 	flags := []string{"--node-monitor-grace-period=24h"}
 	for name, p := range map[string]*plane{"hub": &sharedClusters.hub, "tenant": &sharedClusters.tenant} {
-		if p.ControlPlane, err = testkit.Start(ctx, testkit.Options{Name: name, Audit: true, ControllerFlags: flags}); err != nil {
+		if p.ControlPlane, err = testkit.Start(ctx, testkit.Options{Name: name, Audit: true, ControllerFlags: flags,
+			APIServerFlags: []string{fmt.Sprintf("--service-node-port-range=30000-%d", 30000+nodePorts-1)}}); err != nil {
 			return 0, err
 		}
 		defer func() { err = errors.Join(err, p.Stop(context.Background())) }()

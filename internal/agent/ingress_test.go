@@ -87,9 +87,9 @@ func (w *testEnv) waitForIngressEvent(name, reason, note string) {
 	})
 }
 
-// exhaustNodePorts creates a Service with all free node ports of the default range.
+// exhaustNodePorts creates a Service with all free node ports.
 func (w *testEnv) exhaustNodePorts() {
-	free, all := 2768, &v1.ServiceList{}
+	free, all := nodePorts, &v1.ServiceList{}
 	w.must(w.tenant.api.List(w.Context(), all))
 	for _, s := range all.Items {
 		free -= len(slices.DeleteFunc(s.Spec.Ports, func(p v1.ServicePort) bool { return p.NodePort == 0 }))

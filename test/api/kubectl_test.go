@@ -41,6 +41,7 @@ func testTables(t *testing.T, h *hub) {
 			full 0/1     True    AsExpected`,
 		"fairlead.dev/v1alpha1/loadbalancerclasses": `
 			NAME                 PROXIES POOLS      ACCEPTED REASON
+			full-contour         -       -          -        -
 			full-hooks           -       -          -        -
 			full-infrastructure  -       -          -        -
 			full-proxy           edge    ["public"] True     Accepted
