@@ -12,6 +12,7 @@ ingress:
   enabled: false
   # Defaults to the image in config/proxy-envoy/envoy.yaml.
   envoyImage: ""
+  envoyResources: {}
 
 manager:
   replicas: 2

@@ -35,8 +35,9 @@ spec:
         image: envoyproxy/envoy:distroless-v1.40.0
         imagePullPolicy: IfNotPresent
         command: [envoy, --config-path, /etc/envoy/envoy.json, --disable-hot-restart, --log-level, warn]
+        # On a busy node, Envoy gets CPU time in proportion to this request. Raise it for heavy TLS traffic.
         resources:
-          requests: {cpu: 100m, memory: 128Mi}
+          requests: {cpu: 250m, memory: 128Mi}
         securityContext:
           runAsUser: 0
           allowPrivilegeEscalation: false

@@ -3,25 +3,37 @@
 package cluster_test
 
 import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"fairlead.dev/fairlead/test/cluster"
+	"fairlead.dev/fairlead/test/framework/kubetest"
 	"fairlead.dev/fairlead/test/framework/traffic"
-	"k8s.io/client-go/util/cert"
+	"k8s.io/client-go/util/keyutil"
 )
 
 // newCertificate generates a certificate. apply writes it to the Secret shop-tls.
 func (e env) newCertificate() (apply func(), chain []byte) {
 	e.t.Helper()
-	chain, key, err := cert.GenerateSelfSignedCertKey(e.Name+".example.com", nil, []string{"shop." + e.Name + ".lb.example.com"})
-	if err != nil {
-		e.t.Fatal(err)
-	}
+	// RSA handshakes would need more CPU than Envoy gets while other Pods start.
+	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	kubetest.Must(e.t, err)
+	template := &x509.Certificate{DNSNames: []string{e.Name + ".example.com"}, NotAfter: time.Now().Add(time.Hour)}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
+	kubetest.Must(e.t, err)
+	key, err := keyutil.MarshalPrivateKeyToPEM(private)
+	kubetest.Must(e.t, err)
+	chain = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 	return func() {
 		e.kubectl("create secret tls shop-tls --cert <(echo '%s') --key <(echo '%s') --dry-run=client -o yaml | kubectl apply -f -", chain, key)
 	}, chain

@@ -5,7 +5,7 @@
 {{- if .Values.ingress.enabled }}
 {{- $file := "config/proxy-envoy/envoy.yaml" }}
 {{- $image := .Values.ingress.envoyImage | default (first (.Files.Get $file | fromYaml).spec.template.spec.containers).image }}
-{{ include "fairlead.workload" (dict "root" . "file" $file "values" (pick .Values.proxy "nodeSelector" "tolerations") "image" $image) }}
+{{ include "fairlead.workload" (dict "root" . "file" $file "values" (set (pick .Values.proxy "nodeSelector" "tolerations") "resources" .Values.ingress.envoyResources) "image" $image) }}
 ---
 apiVersion: v1
 kind: ConfigMap
