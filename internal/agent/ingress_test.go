@@ -87,19 +87,20 @@ func (w *testEnv) waitForIngressEvent(name, reason, note string) {
 	})
 }
 
-// exhaustNodePorts creates a Service with all free node ports.
+// exhaustNodePorts creates Services until no node port is free. The number of free ports cannot be
+// computed from the existing Services, because the API server can leak ports in failed updates.
 func (w *testEnv) exhaustNodePorts() {
-	free, all := nodePorts, &v1.ServiceList{}
-	w.must(w.tenant.api.List(w.Context(), all))
-	for _, s := range all.Items {
-		free -= len(slices.DeleteFunc(s.Spec.Ports, func(p v1.ServicePort) bool { return p.NodePort == 0 }))
-	}
-	w.create("greedy", func(s *v1.Service) {
-		s.Spec.Type, s.Spec.Ports = v1.ServiceTypeNodePort, nil
-		for i := range int32(free) {
+	for size := int32(64); size > 0; {
+		s := &v1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: w.namespace, GenerateName: "greedy-"}, Spec: v1.ServiceSpec{Type: v1.ServiceTypeNodePort}}
+		for i := range size {
 			s.Spec.Ports = append(s.Spec.Ports, v1.ServicePort{Name: fmt.Sprint("p", i), Port: i + 1})
 		}
-	})
+		if err := w.tenant.api.Create(w.Context(), s); err != nil && strings.Contains(err.Error(), "range is full") {
+			size /= 2
+		} else {
+			w.must(err)
+		}
+	}
 }
 
 func TestUnusableBackendAffectsOnlyItsIngress(t *testing.T) {
