@@ -2,7 +2,7 @@
 set -euo pipefail
 hub() { kubectl --context hub "$@"; }
 
-helm --kube-context hub upgrade fairlead charts/fairlead --reuse-values --set ingress.enabled=true
+helm --kube-context hub upgrade fairlead charts/fairlead --reuse-values --set ingress.enabled=true --set ingress.envoyResources.requests.cpu=500m
 helm --kube-context tenant -n fairlead-system upgrade fairlead-agent charts/fairlead-agent --reuse-values --set ingress.enabled=true
 hub apply -f examples/shared-ingress.yaml
 for c in hub tenant; do
