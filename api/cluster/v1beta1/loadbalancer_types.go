@@ -119,6 +119,31 @@ type Port struct {
 	// tls configures certificates for the HTTPS and TLS modes.
 	// +optional
 	TLS *PortTLS `json:"tls,omitempty"`
+	// backends divides the port's connections among several sets of targets. It replaces
+	// spec.selector and targetPort for this port.
+	// +optional
+	// +kubebuilder:validation:MaxItems=16
+	// +listType=atomic
+	Backends []PortBackend `json:"backends,omitempty"`
+}
+
+// PortBackend receives a share of a port's connections.
+type PortBackend struct {
+	// selector selects TargetGroups in the same namespace by label. Without it, this share of the
+	// connections is refused.
+	// +optional
+	// +kubebuilder:validation:MaxProperties=8
+	Selector map[string]string `json:"selector,omitempty"`
+	// port is the port on the targets. Defaults to the port that clients connect to.
+	// +optional
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=65535
+	Port int32 `json:"port,omitempty"`
+	// weight is the share, relative to the sum of all weights. It does not depend on the number of
+	// targets.
+	// +kubebuilder:validation:Minimum=0
+	// +kubebuilder:validation:Maximum=1000000
+	Weight int32 `json:"weight"`
 }
 
 // PortTLS configures TLS termination for a port.
