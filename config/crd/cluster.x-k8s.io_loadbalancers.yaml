@@ -387,6 +387,52 @@ spec:
                 items:
                   description: Port is one port of a LoadBalancer.
                   properties:
+                    backends:
+                      description: |-
+                        backends divides the port's connections among several sets of targets. It replaces
+                        spec.selector and targetPort for this port.
+                      items:
+                        description: PortBackend receives a share of a port's connections.
+                        properties:
+                          port:
+                            description: port is the port on the targets. Defaults
+                              to the port that clients connect to.
+                            format: int32
+                            maximum: 65535
+                            minimum: 1
+                            type: integer
+                          priority:
+                            description: |-
+                              priority enables failover. A backend with a priority gets connections only while it has a
+                              healthy target and no backend with a lower number does. failOpen does not apply to it. Set it
+                              on all backends of a port or on none.
+                            format: int32
+                            maximum: 100
+                            minimum: 1
+                            type: integer
+                          selector:
+                            additionalProperties:
+                              maxLength: 4096
+                              type: string
+                            description: |-
+                              selector selects TargetGroups in the same namespace by label. Without it, this share of the
+                              connections is refused.
+                            maxProperties: 8
+                            type: object
+                          weight:
+                            description: |-
+                              weight is the share, relative to the sum of all weights. It does not depend on the number of
+                              targets.
+                            format: int32
+                            maximum: 1000000
+                            minimum: 0
+                            type: integer
+                        required:
+                        - weight
+                        type: object
+                      maxItems: 16
+                      type: array
+                      x-kubernetes-list-type: atomic
                     mode:
                       description: |-
                         mode is the protocol level at which the port is proxied. Defaults to TCP or UDP, matching
@@ -1250,6 +1296,52 @@ spec:
                 items:
                   description: Port is one port of a LoadBalancer.
                   properties:
+                    backends:
+                      description: |-
+                        backends divides the port's connections among several sets of targets. It replaces
+                        spec.selector and targetPort for this port.
+                      items:
+                        description: PortBackend receives a share of a port's connections.
+                        properties:
+                          port:
+                            description: port is the port on the targets. Defaults
+                              to the port that clients connect to.
+                            format: int32
+                            maximum: 65535
+                            minimum: 1
+                            type: integer
+                          priority:
+                            description: |-
+                              priority enables failover. A backend with a priority gets connections only while it has a
+                              healthy target and no backend with a lower number does. failOpen does not apply to it. Set it
+                              on all backends of a port or on none.
+                            format: int32
+                            maximum: 100
+                            minimum: 1
+                            type: integer
+                          selector:
+                            additionalProperties:
+                              maxLength: 4096
+                              type: string
+                            description: |-
+                              selector selects TargetGroups in the same namespace by label. Without it, this share of the
+                              connections is refused.
+                            maxProperties: 8
+                            type: object
+                          weight:
+                            description: |-
+                              weight is the share, relative to the sum of all weights. It does not depend on the number of
+                              targets.
+                            format: int32
+                            maximum: 1000000
+                            minimum: 0
+                            type: integer
+                        required:
+                        - weight
+                        type: object
+                      maxItems: 16
+                      type: array
+                      x-kubernetes-list-type: atomic
                     mode:
                       description: |-
                         mode is the protocol level at which the port is proxied. Defaults to TCP or UDP, matching

@@ -144,6 +144,13 @@ type PortBackend struct {
 	// +kubebuilder:validation:Minimum=0
 	// +kubebuilder:validation:Maximum=1000000
 	Weight int32 `json:"weight"`
+	// priority enables failover. A backend with a priority gets connections only while it has a
+	// healthy target and no backend with a lower number does. failOpen does not apply to it. Set it
+	// on all backends of a port or on none.
+	// +optional
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=100
+	Priority int32 `json:"priority,omitempty"`
 }
 
 // PortTLS configures TLS termination for a port.
