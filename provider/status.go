@@ -279,6 +279,8 @@ func (s Supports) validate(w Desired, l *clusterv1.LoadBalancer) *diag.Problem {
 			return unsupported(field+".protocol", string(p.Protocol))
 		case p.Mode != "" && p.Mode != clusterv1.ModeTCP && p.Mode != clusterv1.ModeUDP:
 			return unsupported(field+".mode", "mode "+string(p.Mode))
+		case len(p.Backends) > 0:
+			return unsupported(field+".backends", "weighted backends")
 		case p.TLS != nil:
 			return unsupported(field+".tls", "TLS termination")
 		}

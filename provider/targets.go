@@ -15,6 +15,7 @@ import (
 	"fairlead.dev/fairlead/internal/translate"
 	"fairlead.dev/fairlead/provider/contract"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -30,7 +31,8 @@ type selection struct {
 
 // selectTargets returns the targets of l. Targets that exceed the Tenant's quota come last.
 func (p *scope) selectTargets(ctx context.Context, l *clusterv1.LoadBalancer) (selection, error) {
-	if _, err := translate.Selector(l); err != nil {
+	selector, err := translate.Selector(l)
+	if err != nil {
 		return selection{}, nil // The manager reports the invalid selector on the LoadBalancer.
 	}
 	all := &v1alpha1.TargetGroupList{}
@@ -46,7 +48,10 @@ func (p *scope) selectTargets(ctx context.Context, l *clusterv1.LoadBalancer) (s
 	admission := translate.Admit(groups, p.tenant)
 	slices.SortFunc(groups, func(a, b *v1alpha1.TargetGroup) int { return cmp.Compare(a.Name, b.Name) })
 	var overQuota []desiredTarget
-	for _, g := range translate.SelectedGroups(l, groups) {
+	for _, g := range groups {
+		if !selector.Matches(labels.Set(g.Labels)) {
+			continue
+		}
 		out.groups = append(out.groups, contract.ObservedTargetGroup{Name: g.Name, UID: string(g.UID), Generation: g.Generation})
 		_, disabled := g.Annotations[clusterv1.DisabledAnnotation]
 		for j := range g.Spec.Targets {

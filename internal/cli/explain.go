@@ -218,7 +218,7 @@ func loadBalancerStages(o *Objects, l *clusterv1.LoadBalancer) []Stage {
 	if translate.HasHTTPPorts(l) {
 		stages = append(stages, routesStage(o, l))
 	}
-	if !translate.NeedsTargets(l) {
+	if !translate.HasTargets(l) {
 		return stages
 	}
 	return append(stages, withTrafficFailure(targetsStage(o, l), l)...)

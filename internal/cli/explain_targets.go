@@ -194,9 +194,9 @@ func snapshotTargets(s *lb.Snapshot) []lb.Target {
 	var out []lb.Target
 	seen := map[lb.GroupID]bool{}
 	for _, f := range s.Frontends {
-		if p := s.Pools[f.Pool]; p != nil && !seen[p.Group] {
-			seen[p.Group] = true
-			if g := s.Groups[p.Group]; g != nil {
+		for _, p := range s.PoolsOf(f) {
+			if g := s.Groups[p.Group]; g != nil && !seen[p.Group] {
+				seen[p.Group] = true
 				out = append(out, g.Targets...)
 			}
 		}
@@ -207,8 +207,10 @@ func snapshotTargets(s *lb.Snapshot) []lb.Target {
 func healthCheckNames(s *lb.Snapshot) []string {
 	var out []string
 	for _, f := range s.Frontends {
-		if p := s.Pools[f.Pool]; p != nil && !slices.Contains(out, p.Check.String()) {
-			out = append(out, p.Check.String())
+		for _, p := range s.PoolsOf(f) {
+			if !slices.Contains(out, p.Check.String()) {
+				out = append(out, p.Check.String())
+			}
 		}
 	}
 	return out

@@ -50,7 +50,7 @@ func TraceLoadBalancer(o *Objects, key types.NamespacedName) *Path {
 		}
 		p.Addresses = append(p.Addresses, hop)
 	}
-	if translate.NeedsTargets(l) {
+	if translate.HasTargets(l) {
 		p.Targets = targetHops(o, l)
 	}
 	for _, r := range o.Routes {

@@ -238,6 +238,10 @@ type Frontend struct {
 	// Mode is set only in Snapshot.HTTPFrontends. Those frontends have no Pool.
 	Mode Mode
 	Pool PoolID
+	// Split, if set, replaces Pool. Each Share names a Pool of the frontend's tenant, and all those
+	// Pools have the same Hash, PreserveSourceIP and DrainTimeout. A Pool without targets refuses its
+	// Share.
+	Split []Share
 	// Class is the name of the LoadBalancer's class.
 	Class string
 	// Sources lists the allowed client ranges. If it is empty, all clients are allowed. The prefixes

@@ -7,7 +7,7 @@ func (f *Frontend) Equal(o *Frontend) bool {
 	if f == o || f == nil || o == nil {
 		return f == o
 	}
-	return f.ID == o.ID && f.Name == o.Name && f.Mode == o.Mode && f.Pool == o.Pool && f.Class == o.Class &&
+	return f.ID == o.ID && f.Name == o.Name && f.Mode == o.Mode && f.Pool == o.Pool && slices.Equal(f.Split, o.Split) && f.Class == o.Class &&
 		f.AffinityTimeout == o.AffinityTimeout && f.IdleTimeout == o.IdleTimeout &&
 		f.ProxyProtocol == o.ProxyProtocol && f.AssignAddress == o.AssignAddress && f.Announce == o.Announce && slices.Equal(f.Sources, o.Sources)
 }

@@ -63,10 +63,13 @@ type HeaderChanges struct {
 // Empty reports whether c changes nothing.
 func (c HeaderChanges) Empty() bool { return len(c.Remove)+len(c.Set)+len(c.Add) == 0 }
 
-// Share is a part of a Rule's requests. Weight is positive.
+// Share is a part of a Rule's requests or a Frontend's connections. In a Rule, Weight is positive.
 type Share struct {
 	Backend BackendID
 	Weight  int
+	// Priority, unless it is 0, restricts the Share to times when it has an eligible target and no
+	// Share with a lower Priority does. See FailOver.
+	Priority int
 }
 
 // Redirect answers with the request's URL after the Rule's rewrites.

@@ -118,18 +118,16 @@ func (d *diagnoser) run(config *lb.Config, now time.Time) map[lb.ObjectRef]lb.Pr
 	out := map[lb.ObjectRef]lb.Problem{}
 	for id, t := range config.Tenants {
 		for _, f := range slices.Backward(t.Frontends) {
-			ref := dataplane.PoolRef{Tenant: id, Pool: f.Pool}
 			var reason, message string
-			switch p := d.pools[ref]; {
-			case d.faults[ref] == dataplane.ForwardDropped:
-				reason, message = clusterv1.ReasonForwardingBlocked, "cannot forward connections: the forward chain of its host's firewall drops them"
-			case p != nil && p.reason != "" && p.last.Sub(p.first) >= failureGrace:
-				reason, message = p.reason, p.message
-			case d.faults[ref] == dataplane.NoReplies:
-				reason, message = clusterv1.ReasonNoReturnPath, "forwards connections to the targets but receives no replies"
-			case !d.limited[id].IsZero():
-				reason, message = clusterv1.ReasonConnectionLimitReached, "refuses new connections because this cluster's load balancers have reached their shared connection limit"
-			default:
+			for _, s := range f.Shares() { // A port with weighted backends fails only if all of them do.
+				if s.Weight == 0 {
+					continue
+				}
+				if reason, message = d.failure(dataplane.PoolRef{Tenant: id, Pool: s.Backend.Pool}); reason == "" {
+					break
+				}
+			}
+			if reason == "" {
 				continue
 			}
 			object := lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(id), Name: f.ID.LoadBalancer}
@@ -137,6 +135,21 @@ func (d *diagnoser) run(config *lb.Config, now time.Time) map[lb.ObjectRef]lb.Pr
 		}
 	}
 	return out
+}
+
+// failure returns why a pool cannot carry traffic, or empty strings.
+func (d *diagnoser) failure(ref dataplane.PoolRef) (reason, message string) {
+	switch p := d.pools[ref]; {
+	case d.faults[ref] == dataplane.ForwardDropped:
+		return clusterv1.ReasonForwardingBlocked, "cannot forward connections: the forward chain of its host's firewall drops them"
+	case p != nil && p.reason != "" && p.last.Sub(p.first) >= failureGrace:
+		return p.reason, p.message
+	case d.faults[ref] == dataplane.NoReplies:
+		return clusterv1.ReasonNoReturnPath, "forwards connections to the targets but receives no replies"
+	case !d.limited[ref.Tenant].IsZero():
+		return clusterv1.ReasonConnectionLimitReached, "refuses new connections because this cluster's load balancers have reached their shared connection limit"
+	}
+	return "", ""
 }
 
 // addSlowedChecks adds a problem for each LoadBalancer that uses a slowed health check and has no
@@ -149,7 +162,7 @@ func addSlowedChecks(problems map[lb.ObjectRef]lb.Problem, config *lb.Config, sl
 			continue
 		}
 		for _, f := range t.Frontends {
-			if pool := t.Pools[f.Pool]; pool != nil && checks[pool.Check] {
+			if slices.ContainsFunc(t.PoolsOf(f), func(p *lb.Pool) bool { return checks[p.Check] }) {
 				object := lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(id), Name: f.ID.LoadBalancer}
 				out[object] = lb.Problem{Object: object, Field: "spec.selector", Effect: lb.Degraded, Reason: clusterv1.ReasonHealthChecksSlowed,
 					Message: "failures take longer to detect because your load balancers together exceed their quota of health checks per second; ask the hub administrator to raise it"}
@@ -178,18 +191,19 @@ func (d *diagnoser) track(config *lb.Config) {
 	d.config = config
 	for id, t := range config.Tenants {
 		for _, f := range t.Frontends {
-			pool := t.Pools[f.Pool]
-			if pool == nil || t.Groups[pool.Group] == nil {
-				continue
-			}
-			ref := dataplane.PoolRef{Tenant: id, Pool: f.Pool}
-			p := d.pools[ref]
-			if p == nil {
-				p = &poolDiagnosis{due: d.round}
-				d.pools[ref] = p
-			}
-			if p.seen != d.round || f.ID.Protocol == lb.TCP {
-				p.pool, p.group, p.frontend, p.seen = pool, t.Groups[pool.Group], f, d.round
+			for _, pool := range t.PoolsOf(f) {
+				if t.Groups[pool.Group] == nil {
+					continue
+				}
+				ref := dataplane.PoolRef{Tenant: id, Pool: pool.ID}
+				p := d.pools[ref]
+				if p == nil {
+					p = &poolDiagnosis{due: d.round}
+					d.pools[ref] = p
+				}
+				if p.seen != d.round || f.ID.Protocol == lb.TCP {
+					p.pool, p.group, p.frontend, p.seen = pool, t.Groups[pool.Group], f, d.round
+				}
 			}
 		}
 	}

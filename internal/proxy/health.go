@@ -164,9 +164,12 @@ func (l *loop) hintHealth() {
 			continue
 		}
 		names, done := sets.New(strings.Split(list, ",")...), map[groupCheck]bool{}
+		var pools []*lb.Pool
 		for _, f := range frontendsOf(t, c.Key.Name) {
-			pool := t.Pools[f.Pool]
-			if pool == nil || t.Groups[pool.Group] == nil || done[groupCheck{pool.Group, pool.Check}] {
+			pools = append(pools, t.PoolsOf(f)...)
+		}
+		for _, pool := range pools {
+			if t.Groups[pool.Group] == nil || done[groupCheck{pool.Group, pool.Check}] {
 				continue
 			}
 			done[groupCheck{pool.Group, pool.Check}] = true

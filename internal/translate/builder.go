@@ -262,16 +262,14 @@ func (b *Builder) syncLoadBalancer(n *namespace, name string, d *delta) {
 		return
 	}
 	var next outputs
-	var chosen *targetSelection
 	if l.object != nil {
 		class := b.classes[l.object.Spec.ClassName]
 		if belongsToPool(l.object, class, b.opts.ProxyPool) {
 			problems := Validate(l.object, class, n.tenant)
-			in := inputs{object: l.object, class: class, proxy: &b.opts, maxDrain: maxDrainTimeout(n.tenant)}
+			in := inputs{object: l.object, class: class, proxy: &b.opts, maxDrain: maxDrainTimeout(n.tenant), selectionFor: n.selectionFor}
 			if _, rejected := Rejection(problems); !rejected {
 				if s, err := Selector(l.object); err == nil {
-					chosen = n.selectionFor(s)
-					in.selected = chosen.summary()
+					in.selected = n.selectionFor(s)
 				}
 				in.sockets = b.allocations.socketsOf(holder{n.name, name})
 			}
@@ -291,8 +289,8 @@ func (b *Builder) syncLoadBalancer(n *namespace, name string, d *delta) {
 		d.httpFrontends = append(d.httpFrontends, frontendDelta{name, next.httpFrontends})
 	}
 	d.problems = d.problems || problems
-	d.move(n, l.selection, chosen, name, l.families, next.families)
-	l.selection, l.outputs = chosen, next
+	d.moveAll(n, name, l.uses, next.uses)
+	l.outputs = next
 	if l.object == nil {
 		delete(n.loadBalancers, name)
 	}

@@ -271,7 +271,12 @@ func (b *Builder) permitted(n *namespace) *lb.Snapshot {
 		object := lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: n.name, Name: f.ID.LoadBalancer}
 		port := object
 		port.Port, port.Protocol = f.ID.Port, f.ID.Protocol
-		narrow(s.Pools[f.Pool], n.loadBalancers[f.ID.LoadBalancer].object.Spec.ClassName, f.ID.Protocol, object, port)
+		if len(f.Split) > 0 { // One backend does not affect the others.
+			port = lb.ObjectRef{}
+		}
+		for _, p := range s.PoolsOf(f) {
+			narrow(p, n.loadBalancers[f.ID.LoadBalancer].object.Spec.ClassName, f.ID.Protocol, object, port)
+		}
 	}
 	for _, r := range s.Routes {
 		for _, id := range slices.Sorted(maps.Keys(r.Backends)) {

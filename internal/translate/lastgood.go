@@ -44,15 +44,16 @@ func (n *namespace) applyDataplaneCheck(opts Options) {
 			at, _ := findFrontend(from, f.ID)
 			f = n.withSources(from.Frontends[at], f.Sources)
 		}
-		p := withAllTargets(from.Pools[f.Pool])
-		c, family := n.selectionForPool(p)
-		if c == nil {
-			continue
+		served := false
+		for _, p := range from.PoolsOf(f) {
+			p = withAllTargets(p)
+			if c, family := n.selectionForPool(p); c != nil {
+				served, keep[c.key], next.Pools[p.ID], next.Groups[p.Group] = true, c, p, c.groups[family]
+			}
 		}
-		keep[c.key] = c
-		next.Frontends = append(next.Frontends, f)
-		next.Pools[p.ID] = p
-		next.Groups[p.Group] = c.groups[family]
+		if served {
+			next.Frontends = append(next.Frontends, f)
+		}
 	}
 	for _, r := range n.base.Routes {
 		for id := range r.Backends {
@@ -129,7 +130,7 @@ func lastGood(p *lb.Config, id lb.FrontendID) *lb.Snapshot {
 		return nil
 	}
 	at, ok := findFrontend(s, id)
-	if !ok || s.Pools[s.Frontends[at].Pool] == nil {
+	if !ok || len(s.PoolsOf(s.Frontends[at])) == 0 {
 		return nil
 	}
 	return s

@@ -1,6 +1,7 @@
 package translate
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	clusterv1 "fairlead.dev/fairlead/api/cluster/v1beta1"
 	"fairlead.dev/fairlead/api/fairlead/v1alpha1"
 	"fairlead.dev/fairlead/internal/lb"
+	"k8s.io/apimachinery/pkg/labels"
 )
 
 // defaultDrainTimeout applies if neither the LoadBalancer nor its class sets a drain timeout.
@@ -22,18 +24,9 @@ type inputs struct {
 	proxy   *Options
 	// maxDrain is the Tenant's limit on drain timeouts, or 0 for none.
 	maxDrain time.Duration
-	// selected describes the selected TargetGroups. It is nil if the LoadBalancer is rejected.
-	selected *selectionSummary
-}
-
-// selectionSummary describes the TargetGroups that a LoadBalancer selects.
-type selectionSummary struct {
-	// key is the canonical form of the selector.
-	key string
-	// check is the health check set on the selected TargetGroups. If several set one, the first group
-	// by name wins.
-	check *clusterv1.HealthCheck
-	empty bool
+	// selected holds the targets of spec.selector. It is nil if the LoadBalancer is rejected.
+	selected     *targetSelection
+	selectionFor func(labels.Selector) *targetSelection
 }
 
 // outputs is the result of translating one LoadBalancer.
@@ -43,7 +36,7 @@ type outputs struct {
 	// pools holds the targets and forwarding settings that the frontends refer to, without
 	// duplicates.
 	pools              []*lb.Pool
-	families           byFamily[bool]
+	uses               usedSelections
 	problems, rejected []lb.Problem
 }
 
@@ -64,6 +57,7 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 	if _, rejected := Rejection(problems); rejected || in.selected == nil {
 		return out
 	}
+	out.uses = usedSelections{in.selected: {}}
 	f := &validator{object: lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: l.Namespace, Name: l.Name}}
 	if in.selected.empty && NeedsTargets(l) {
 		f.degrade("spec.selector", clusterv1.ReasonNoTargets, "no TargetGroup matches the selector, so connections are refused; label a TargetGroup, or correct the selector")
@@ -82,12 +76,10 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 			continue
 		}
 		x := f.forPort(p)
-		var pools byFamily[*lb.Pool]
 		for _, g := range in.sockets {
 			if g.socket.Protocol != protocol(p) || g.socket.Port != portNumber(p.Port) {
 				continue
 			}
-			family := familyOf(g.socket.Address)
 			switch {
 			case g.socket.Address.IsUnspecified():
 				x.reject(fmt.Sprintf("spec.ports[%d]", i), clusterv1.ReasonAddressNotLocal, "a proxy has no host address configured; ask the hub administrator to start the proxy with --address")
@@ -96,20 +88,13 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 				x.reject(fmt.Sprintf("spec.ports[%d]", i), clusterv1.ReasonPortInUse, "%s is in use by another load balancer; use a different port or address", g.socket)
 				continue
 			}
+			frontend := in.frontend(p, g, sources.forAddress(g.socket.Address))
 			if httpMode(p) != "" {
-				out.httpFrontends = append(out.httpFrontends, in.frontend(p, g, "", sources.forAddress(g.socket.Address)))
+				out.httpFrontends = append(out.httpFrontends, frontend)
 				continue
 			}
-			if pools[family] == nil {
-				pools[family] = in.pool(p, family)
-			}
-			out.frontends = append(out.frontends, in.frontend(p, g, pools[family].ID, sources.forAddress(g.socket.Address)))
-		}
-		for family, pool := range pools {
-			if pool != nil {
-				out.pools = append(out.pools, pool)
-				out.families[family] = true
-			}
+			out.addPools(&in, p, frontend)
+			out.frontends = append(out.frontends, frontend)
 		}
 		out.rejected = append(out.rejected, x.problems...)
 	}
@@ -119,7 +104,30 @@ func translateLoadBalancer(in inputs, problems []lb.Problem) outputs {
 	return out
 }
 
-func (in *inputs) frontend(p clusterv1.Port, g allocatedSocket, pool lb.PoolID, sources []netip.Prefix) *lb.Frontend {
+// addPools sets the Pool or Split of the frontend of port p, and adds the pools to o.
+func (o *outputs) addPools(in *inputs, p clusterv1.Port, frontend *lb.Frontend) {
+	f := familyOf(frontend.ID.Address)
+	add := func(c *targetSelection, pool *lb.Pool) lb.PoolID {
+		if !slices.ContainsFunc(o.pools, func(x *lb.Pool) bool { return x.ID == pool.ID }) {
+			o.pools = append(o.pools, pool)
+			o.uses.add(c, f)
+		}
+		return pool.ID
+	}
+	if len(p.Backends) == 0 {
+		frontend.Pool = add(in.selected, in.pool(p, f, in.selected, p.TargetPort))
+	}
+	for _, b := range p.Backends {
+		c := in.selectionFor(backendSelector(b))
+		pool := in.pool(p, f, c, b.Port)
+		// The ID does not depend on the backend's position, so that reordering keeps its connections.
+		pool.ID += lb.PoolID(fmt.Sprintf("/%s/%d", c.key, pool.Port))
+		pool.FailOpen = pool.FailOpen && b.Priority == 0
+		frontend.Split = append(frontend.Split, lb.Share{Backend: lb.BackendID{Tenant: frontend.ID.Tenant, Pool: add(c, pool)}, Weight: int(b.Weight), Priority: int(b.Priority)})
+	}
+}
+
+func (in *inputs) frontend(p clusterv1.Port, g allocatedSocket, sources []netip.Prefix) *lb.Frontend {
 	l := in.object
 	var announce lb.AnnounceMode
 	if in.proxy.Announce && !g.onHost {
@@ -133,7 +141,7 @@ func (in *inputs) frontend(p clusterv1.Port, g allocatedSocket, pool lb.PoolID, 
 			Tenant: lb.TenantID(l.Namespace), LoadBalancer: l.Name,
 			Address: g.socket.Address, Protocol: g.socket.Protocol, Port: g.socket.Port,
 		},
-		Name: p.Name, Mode: httpMode(p), Pool: pool, Class: in.class.Name, Sources: sources,
+		Name: p.Name, Mode: httpMode(p), Class: in.class.Name, Sources: sources,
 		IdleTimeout:   firstDuration(0, l.Spec.IdleTimeout),
 		ProxyProtocol: portProxyProtocol(l, p),
 		AssignAddress: in.class.Spec.Proxy.AssignAddresses && !g.onHost || needsAddress,
@@ -167,17 +175,14 @@ func defaultsOf(class *v1alpha1.LoadBalancerClass) v1alpha1.ClassDefaults {
 }
 
 // pool returns the targets and forwarding settings for a port and an IP family.
-func (in *inputs) pool(p clusterv1.Port, f family) *lb.Pool {
+func (in *inputs) pool(p clusterv1.Port, f family, c *targetSelection, targetPort int32) *lb.Pool {
 	l := in.object
 	out := &lb.Pool{
 		ID:    lb.PoolID(fmt.Sprintf("%s/%s/%d/%s", l.Name, protocol(p), p.Port, f.name())),
-		Group: groupID(f, in.selected.key), Port: portNumber(p.Port), Hash: lb.HashFlow,
+		Group: groupID(f, c.key), Port: portNumber(cmp.Or(targetPort, p.Port)), Hash: lb.HashFlow,
 		FailOpen:         l.Spec.FailOpen == nil || *l.Spec.FailOpen,
 		PreserveSourceIP: in.class.Spec.Proxy.SourceIP == v1alpha1.SourceIPPreserve,
 		DrainTimeout:     capDrain(DrainTimeout(l, in.class), in.maxDrain),
-	}
-	if p.TargetPort != 0 {
-		out.Port = portNumber(p.TargetPort)
 	}
 	if l.Spec.SessionAffinity == clusterv1.SessionAffinityClientIP {
 		out.Hash = lb.HashClientIP
@@ -185,7 +190,7 @@ func (in *inputs) pool(p clusterv1.Port, f family) *lb.Pool {
 	if l.Spec.TrafficDistribution == clusterv1.PreferSameZone {
 		out.Zone = in.proxy.Zone
 	}
-	out.Check = effectiveCheck(protocol(p), out.Port, targetsAPIServers(l), validOrNil(l.Spec.HealthCheck), in.selected.check, validOrNil(defaultsOf(in.class).HealthCheck))
+	out.Check = effectiveCheck(protocol(p), out.Port, targetsAPIServers(l), validOrNil(l.Spec.HealthCheck), c.check, validOrNil(defaultsOf(in.class).HealthCheck))
 	if out.Check.Kind != lb.CheckNone {
 		out.Check.ProxyProtocol = checkProxyProtocol(l, out.Check.Port)
 	}

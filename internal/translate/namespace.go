@@ -53,8 +53,7 @@ type namespace struct {
 }
 
 type loadBalancer struct {
-	object    *clusterv1.LoadBalancer
-	selection *targetSelection
+	object *clusterv1.LoadBalancer
 	outputs
 }
 

@@ -42,9 +42,10 @@ func HasHTTPPorts(l *clusterv1.LoadBalancer) bool {
 	return slices.ContainsFunc(l.Spec.Ports, func(p clusterv1.Port) bool { return httpMode(p) != "" })
 }
 
-// NeedsTargets reports whether l forwards to the targets of its own selector. HTTP ports do not.
+// NeedsTargets reports whether l forwards to the targets of its own selector. HTTP ports and ports
+// with backends do not.
 func NeedsTargets(l *clusterv1.LoadBalancer) bool {
-	return len(l.Spec.Ports) == 0 || slices.ContainsFunc(l.Spec.Ports, func(p clusterv1.Port) bool { return httpMode(p) == "" })
+	return len(l.Spec.Ports) == 0 || slices.ContainsFunc(l.Spec.Ports, func(p clusterv1.Port) bool { return httpMode(p) == "" && len(p.Backends) == 0 })
 }
 
 // ParentOf returns the LoadBalancer that a Route attaches to. The name is empty if there is none.
@@ -315,8 +316,7 @@ type route struct {
 	object *v1alpha1.Route
 	model  *lb.Route
 	pools  []*lb.Pool
-	// uses holds the selections of the backends, and the IP families in which they are used.
-	uses map[*targetSelection]byFamily[bool]
+	uses   usedSelections
 }
 
 // routeKey distinguishes a Route from the LoadBalancers of its namespace.
@@ -354,7 +354,7 @@ func (b *Builder) markRoutesDirty(match func(*namespace, *v1alpha1.Route) bool) 
 
 // syncRoute translates one Route and records the changes in d.
 func (b *Builder) syncRoute(n *namespace, key string, d *delta) {
-	r, next := n.routes[key], route{uses: map[*targetSelection]byFamily[bool]{}}
+	r, next := n.routes[key], route{uses: usedSelections{}}
 	if next.object = r.object; r.object != nil {
 		if class := b.classes[r.object.Spec.ClassName]; class != nil && class.Spec.Proxy != nil && class.Spec.Proxy.Pool == b.opts.ProxyPool {
 			// The manager reports the problems in the Route's status.
@@ -377,18 +377,7 @@ func (b *Builder) syncRoute(n *namespace, key string, d *delta) {
 	} else {
 		d.pools = append(d.pools, poolDelta{r.pools, next.pools})
 	}
-	for c, families := range next.uses {
-		if had, ok := r.uses[c]; ok {
-			d.move(n, c, c, key, had, families)
-		} else {
-			d.move(n, nil, c, key, had, families)
-		}
-	}
-	for c, had := range r.uses {
-		if _, ok := next.uses[c]; !ok {
-			d.move(n, c, nil, key, had, byFamily[bool]{})
-		}
-	}
+	d.moveAll(n, key, r.uses, next.uses)
 	if *r = next; r.object == nil {
 		delete(n.routes, key)
 	}
@@ -406,9 +395,7 @@ func (r *route) addPools(n *namespace, class *v1alpha1.LoadBalancerClass) {
 		if backend.IPFamily == clusterv1.IPv6 {
 			f = ipv6
 		}
-		families := r.uses[c]
-		families[f] = true
-		r.uses[c] = families
+		r.uses.add(c, f)
 		r.pools = append(r.pools, &lb.Pool{
 			ID: RoutePool(r.object, backend.Name), Group: groupID(f, c.key), Port: port, Hash: lb.HashFlow, FailOpen: true,
 			Check:        effectiveCheck(lb.TCP, port, false, nil, c.check, validOrNil(defaultsOf(class).HealthCheck)),

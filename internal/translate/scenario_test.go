@@ -1,6 +1,7 @@
 package translate
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"maps"
@@ -184,7 +185,7 @@ func formatConfig(p *lb.Config, c lb.Changes) string {
 		s := p.Tenants[id]
 		fmt.Fprintf(&b, "tenant %s\n", id)
 		for _, f := range s.Frontends {
-			fmt.Fprintf(&b, "  frontend %s of %s to %s%s\n", f.ID.Socket(), f.ID.LoadBalancer, f.Pool, formatFrontend(f))
+			fmt.Fprintf(&b, "  frontend %s of %s to %s%s\n", f.ID.Socket(), f.ID.LoadBalancer, cmp.Or(f.Pool, "backends"), formatFrontend(f))
 		}
 		for _, id := range slices.Sorted(maps.Keys(s.Pools)) {
 			p := s.Pools[id]
@@ -246,6 +247,9 @@ func formatNonZero(text string, d time.Duration) string {
 
 func formatFrontend(f *lb.Frontend) string {
 	out := formatNonZero(", idle timeout ", f.IdleTimeout)
+	for _, s := range f.Split {
+		out += fmt.Sprintf("\n    %s with weight %d, priority %d", s.Backend.Pool, s.Weight, s.Priority)
+	}
 	if len(f.Sources) > 0 {
 		out += fmt.Sprintf(", for %v", f.Sources)
 	}

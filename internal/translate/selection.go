@@ -31,8 +31,14 @@ type targetSelection struct {
 	empty  bool
 }
 
-func (c *targetSelection) summary() *selectionSummary {
-	return &selectionSummary{key: c.key, check: c.check, empty: c.empty}
+// usedSelections holds the selections of a LoadBalancer or Route, and the IP families in which it
+// sends traffic to each.
+type usedSelections map[*targetSelection]byFamily[bool]
+
+func (u usedSelections) add(c *targetSelection, f family) {
+	families := u[c]
+	families[f] = true
+	u[c] = families
 }
 
 // resolve recomputes the targets from the groups that match the selector. groupChanged is true if

@@ -97,21 +97,54 @@ func Selector(l *clusterv1.LoadBalancer) (labels.Selector, error) {
 	return sel, nil
 }
 
-// Selects reports whether a LoadBalancer selects a TargetGroup. An invalid selector selects nothing.
-func Selects(l *clusterv1.LoadBalancer, group metav1.Object) bool {
-	if group.GetNamespace() != l.Namespace {
-		return false
+// backendSelector returns the selector of a port's backend, which matches nothing if it is empty or
+// invalid.
+func backendSelector(b clusterv1.PortBackend) labels.Selector {
+	s, err := labels.ValidatedSelectorFromSet(b.Selector)
+	if err != nil || len(b.Selector) == 0 {
+		return labels.Nothing()
 	}
-	s, err := Selector(l)
-	return err == nil && s.Matches(labels.Set(group.GetLabels()))
+	return s
+}
+
+// BackendSelectors returns the selectors of the backends of l's ports, without those that match
+// nothing.
+func BackendSelectors(l *clusterv1.LoadBalancer) (out []labels.Selector) {
+	for i := range l.Spec.Ports {
+		for _, b := range l.Spec.Ports[i].Backends {
+			if s := backendSelector(b); selectionKey(s) != nothingKey {
+				out = append(out, s)
+			}
+		}
+	}
+	return out
+}
+
+// HasTargets reports whether a layer 4 port of l has a selector, either its own or a backend's.
+func HasTargets(l *clusterv1.LoadBalancer) bool {
+	return NeedsTargets(l) || len(BackendSelectors(l)) > 0
+}
+
+// Selects reports whether a LoadBalancer or one of its backends selects a TargetGroup. An invalid
+// selector selects nothing.
+func Selects(l *clusterv1.LoadBalancer, group metav1.Object) bool {
+	return group.GetNamespace() == l.Namespace && matcher(l)(group.GetLabels())
 }
 
 // SelectedGroups returns the groups for which Selects is true, in their original order.
 func SelectedGroups(l *clusterv1.LoadBalancer, groups []*v1alpha1.TargetGroup) []*v1alpha1.TargetGroup {
-	s, err := Selector(l)
-	return slices.DeleteFunc(slices.Clone(groups), func(g *v1alpha1.TargetGroup) bool {
-		return err != nil || g.Namespace != l.Namespace || !s.Matches(labels.Set(g.Labels))
-	})
+	matches := matcher(l)
+	return slices.DeleteFunc(slices.Clone(groups), func(g *v1alpha1.TargetGroup) bool { return g.Namespace != l.Namespace || !matches(g.Labels) })
+}
+
+func matcher(l *clusterv1.LoadBalancer) func(labels.Set) bool {
+	all := BackendSelectors(l)
+	if s, err := Selector(l); err == nil {
+		all = append(all, s)
+	}
+	return func(set labels.Set) bool {
+		return slices.ContainsFunc(all, func(s labels.Selector) bool { return s.Matches(set) })
+	}
 }
 
 // nothingKey is the key of the selector that matches nothing. Other selectors use their canonical

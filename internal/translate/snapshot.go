@@ -27,6 +27,22 @@ type frontendDelta struct {
 
 type poolDelta struct{ old, next []*lb.Pool }
 
+// moveAll updates the reference counts of cached targets when the named LoadBalancer or Route changes.
+func (d *delta) moveAll(n *namespace, name string, old, next usedSelections) {
+	for c, families := range next {
+		if had, ok := old[c]; ok {
+			d.move(n, c, c, name, had, families)
+		} else {
+			d.move(n, nil, c, name, had, families)
+		}
+	}
+	for c, had := range old {
+		if _, ok := next[c]; !ok {
+			d.move(n, c, nil, name, had, byFamily[bool]{})
+		}
+	}
+}
+
 // move updates the reference counts of cached targets when a LoadBalancer changes its selector or
 // IP families.
 func (d *delta) move(n *namespace, from, to *targetSelection, name string, had, has byFamily[bool]) {

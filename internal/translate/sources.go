@@ -118,7 +118,8 @@ func portProxyProtocol(l *clusterv1.LoadBalancer, p clusterv1.Port) int {
 // The health check of one port can probe the target port of another.
 func checkProxyProtocol(l *clusterv1.LoadBalancer, targetPort uint16) int {
 	for _, p := range Ports(l) {
-		if portNumber(cmp.Or(p.TargetPort, p.Port)) == targetPort && protocol(p) == lb.TCP {
+		is := func(port int32) bool { return portNumber(cmp.Or(port, p.Port)) == targetPort }
+		if protocol(p) == lb.TCP && (len(p.Backends) == 0 && is(p.TargetPort) || slices.ContainsFunc(p.Backends, func(b clusterv1.PortBackend) bool { return is(b.Port) })) {
 			return portProxyProtocol(l, p)
 		}
 	}

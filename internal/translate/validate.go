@@ -9,6 +9,7 @@ import (
 	"fairlead.dev/fairlead/internal/capi/lifecycle"
 	"fairlead.dev/fairlead/internal/lb"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 )
 
 // Ports returns the ports of l. A control plane LoadBalancer defaults to the API server port.
@@ -178,10 +179,19 @@ func (f *validator) validatePorts(l *clusterv1.LoadBalancer, class *v1alpha1.Loa
 			x.reject(field+".mode", clusterv1.ReasonNotSupported, "mode %s needs a class that uses Fairlead's proxies; use TCP", p.Mode)
 		case p.Mode != "" && p.Mode != clusterv1.ModeTCP && p.Mode != clusterv1.ModeUDP && httpMode(p) == "":
 			x.reject(field+".mode", clusterv1.ReasonNotSupported, "mode %s is not supported yet; use TCP, HTTP or HTTPS", p.Mode)
+		case len(p.Backends) > 0 && BackendOf(l, class).Delegated:
+			x.reject(field+".backends", clusterv1.ReasonNotSupported, "weighted backends need a class that uses Fairlead's proxies; use another class")
+		case len(p.Backends) > 0 && httpMode(p) != "":
+			x.reject(field+".backends", clusterv1.ReasonInvalid, "a port with mode %s gets its backends from Routes; remove the backends or the mode", p.Mode)
 		case p.TLS != nil:
 			x.reject(field+".tls", clusterv1.ReasonNotSupported, "certificates of a port are not supported yet; remove tls, and use the certificates of Routes or the hub's default certificate")
 		case p.Name != "" && names[p.Name]: // A CEL rule for this would exceed the cost budget.
 			x.reject(field+".name", clusterv1.ReasonInvalid, "another port is also named %q; use unique names", p.Name)
+		}
+		for j, b := range p.Backends {
+			if _, err := labels.ValidatedSelectorFromSet(b.Selector); err != nil {
+				x.degrade(fmt.Sprintf("%s.backends[%d].selector", field, j), clusterv1.ReasonInvalid, "invalid selector (%v), so the backend's connections are refused; correct it", err)
+			}
 		}
 		seen[k], names[p.Name] = true, true
 		f.problems = append(f.problems, x.problems...)

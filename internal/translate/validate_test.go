@@ -1,6 +1,7 @@
 package translate
 
 import (
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -219,7 +220,7 @@ func TestValidate(t *testing.T) {
 			_, whole := Rejection(problems)
 			switch tt.rejects {
 			case all:
-				if !whole || len(rejected) < len(slices.Compact(Ports(l))) {
+				if !whole || len(rejected) < len(slices.CompactFunc(Ports(l), func(a, b clusterv1.Port) bool { return reflect.DeepEqual(a, b) })) {
 					t.Errorf("got %+v, want all ports rejected", p)
 				}
 			case first:

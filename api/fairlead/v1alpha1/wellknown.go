@@ -93,6 +93,10 @@ const (
 	// AnnotationDrainTimeout on a tenant's Service sets how long connections to a removed target stay
 	// open.
 	AnnotationDrainTimeout = "fairlead.dev/drain-timeout"
+	// AnnotationMultiCluster on a tenant's Service, Ingress or HTTPRoute is a comma-separated list of
+	// the MultiClusterServices that may use it as a member. The agent copies it to the LoadBalancer or
+	// Route.
+	AnnotationMultiCluster = "fairlead.dev/multi-cluster"
 	// AnnotationExposeNodePort requests a LoadBalancer for a NodePort Service. The value is "true" or
 	// a load balancer class. The class goes here because NodePort Services cannot set
 	// spec.loadBalancerClass.

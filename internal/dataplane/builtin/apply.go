@@ -118,12 +118,12 @@ func (d *Dataplane) setPool(c lb.PoolChange) {
 			return
 		}
 	}
-	p := d.newPool(key, c.New)
+	d.newPool(key, c.New)
 	if old == nil {
 		return
 	}
 	for f := range old.frontends {
-		d.replace(f, f.config.Load().Frontend, p)
+		d.setFrontend(f.config.Load().Frontend)
 	}
 	d.dropTable(old.config.Load().table)
 }
@@ -166,51 +166,53 @@ func (d *Dataplane) pruneGroups() {
 	}
 }
 
+// setFrontend creates or updates the frontends of a port. Open connections are unaffected if the
+// port still forwards to their target group and port. Otherwise their frontend drains.
 func (d *Dataplane) setFrontend(next *lb.Frontend) {
-	old, key := d.frontends[next.ID], poolKey{next.ID.Tenant, next.Pool}
-	p := d.pools[key]
-	if p == nil { // The frontend refers to a missing pool. Use an empty one, which rejects all clients.
-		p = d.newPool(key, &lb.Pool{ID: next.Pool})
-	}
-	switch {
-	case old == nil:
-		d.frontends[next.ID] = d.newFrontend(next, p)
+	old, s := d.frontends[next.ID], &split{Frontend: next}
+	if old == nil {
+		old = &split{}
 		d.tracker.markServed(next.ID)
-	case old.config.Load().pool == p:
-		old.config.Store(&frontendConfig{next, p})
-		d.assign(old)
-	default:
-		d.replace(old, next, p)
 	}
-}
-
-// replace moves a frontend to target pool p. If p has the same target group and port as the old
-// pool, open connections are unaffected. Otherwise a new frontend takes over the listener, and the
-// old frontend drains.
-func (d *Dataplane) replace(old *frontend, next *lb.Frontend, p *pool) {
-	previous, current := old.config.Load().pool, p.config.Load()
-	if c := previous.config.Load(); c.Group == current.Group && c.Port == current.Port {
-		delete(previous.frontends, old)
-		p.frontends[old] = struct{}{}
-		old.config.Store(&frontendConfig{next, p})
-		d.assign(old)
-		return
+	for _, share := range next.Shares() {
+		key := poolKey{next.ID.Tenant, share.Backend.Pool}
+		p := d.pools[key]
+		if p == nil { // The frontend refers to a missing pool. Use an empty one, which rejects all clients.
+			p = d.newPool(key, &lb.Pool{ID: key.id})
+		}
+		f := findFrontend(s.distinct, p)
+		if f == nil {
+			if f = findFrontend(old.distinct, p); f == nil {
+				f = d.newFrontend(next, p)
+			} else {
+				delete(f.config.Swap(&frontendConfig{next, p}).pool.frontends, f)
+				p.frontends[f] = struct{}{}
+				d.assign(f)
+			}
+			s.distinct = append(s.distinct, f)
+		}
+		s.byShare = append(s.byShare, f)
 	}
-	f := d.newFrontend(next, p)
-	d.frontends[next.ID] = f
+	d.frontends[next.ID] = s
 	if l := d.listeners[next.ID.Socket()]; l != nil {
-		l.front.CompareAndSwap(old, f)
+		l.front.CompareAndSwap(old, s)
 	}
-	d.retire(old)
+	for _, f := range old.distinct {
+		if !slices.Contains(s.distinct, f) {
+			d.retire(f)
+		}
+	}
 }
 
-func (d *Dataplane) dropFrontend(f *frontend) {
-	delete(d.frontends, f.id)
-	d.tracker.unmarkServed(f.id)
-	if l := d.listeners[f.id.Socket()]; l != nil {
-		l.front.CompareAndSwap(f, nil)
+func (d *Dataplane) dropFrontend(s *split) {
+	delete(d.frontends, s.ID)
+	d.tracker.unmarkServed(s.ID)
+	if l := d.listeners[s.ID.Socket()]; l != nil {
+		l.front.CompareAndSwap(s, nil)
 	}
-	d.retire(f)
+	for _, f := range s.distinct {
+		d.retire(f)
+	}
 }
 
 func (d *Dataplane) retire(f *frontend) {
@@ -265,14 +267,14 @@ func (d *Dataplane) applyListeners(changes []lb.ListenerChange) (opened int) {
 		}
 		var p lb.Problem
 		var err error
-		if f.config.Load().AssignAddress {
-			if err = d.hostAddresses.ensure(BindAddress(d.opts.BindAs, f.id.Address)); err != nil {
-				p = d.opts.assignProblem(f.id, err)
+		if f.AssignAddress {
+			if err = d.hostAddresses.ensure(BindAddress(d.opts.BindAs, f.ID.Address)); err != nil {
+				p = d.opts.assignProblem(f.ID, err)
 			}
 		}
 		if err == nil && l.ln == nil && l.udp == nil {
-			if err = d.openWithinLimit(l, f.id.Tenant); err != nil {
-				p = d.opts.bindProblem(f.id, err)
+			if err = d.openWithinLimit(l, f.ID.Tenant); err != nil {
+				p = d.opts.bindProblem(f.ID, err)
 			}
 		}
 		if err == nil {
@@ -281,7 +283,7 @@ func (d *Dataplane) applyListeners(changes []lb.ListenerChange) (opened int) {
 			continue
 		}
 		if d.unbound[l] != p {
-			d.log.Info("failed to open listener for frontend", "tenant", f.id.Tenant, "loadbalancer", f.id.LoadBalancer, "socket", l.socket.String(), "reason", p.Reason, "err", err)
+			d.log.Info("failed to open listener for frontend", "tenant", f.ID.Tenant, "loadbalancer", f.ID.LoadBalancer, "socket", l.socket.String(), "reason", p.Reason, "err", err)
 		}
 		d.unbound[l] = p
 	}

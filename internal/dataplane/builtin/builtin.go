@@ -58,7 +58,7 @@ type Dataplane struct {
 	tables        map[lb.TableKey]*table
 	byCheck       map[lb.Check]map[*table]struct{}
 	pools         map[poolKey]*pool
-	frontends     map[lb.FrontendID]*frontend
+	frontends     map[lb.FrontendID]*split
 	listeners     map[lb.Socket]*listener
 	// drainingUDP holds sockets that are no longer configured but still have UDP flows.
 	drainingUDP map[lb.Socket]*udpSocket
@@ -92,7 +92,7 @@ func New(o Options) *Dataplane {
 		tables:          map[lb.TableKey]*table{},
 		byCheck:         map[lb.Check]map[*table]struct{}{},
 		pools:           map[poolKey]*pool{},
-		frontends:       map[lb.FrontendID]*frontend{},
+		frontends:       map[lb.FrontendID]*split{},
 		listeners:       map[lb.Socket]*listener{},
 		unbound:         map[*listener]lb.Problem{},
 	}
@@ -150,9 +150,11 @@ func (d *Dataplane) Close(ctx context.Context) error {
 		unix.Close(fd)
 	}
 	clear(d.inherited)
-	for _, f := range d.frontends {
+	for _, s := range d.frontends {
+		open = append(open, s.distinct...)
+	}
+	for _, f := range open {
 		f.retire(0)
-		open = append(open, f)
 	}
 	d.mu.Unlock()
 

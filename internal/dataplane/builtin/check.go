@@ -21,7 +21,7 @@ const (
 func (*Dataplane) Check(s *lb.Snapshot) []lb.Problem {
 	var out []lb.Problem
 	for _, f := range s.Frontends {
-		p := s.Pools[f.Pool]
+		p := s.Pools[f.Shares()[0].Backend.Pool]
 		if field, message := unsupportedField(f, p); field != "" {
 			out = append(out, problem(f.ID, field, reasonNotSupported, message))
 			continue

@@ -34,13 +34,9 @@ func (d *Dataplane) serve(l *listener, fd int, from netip.AddrPort) {
 	}
 	c := &conn{client: client, from: unmapClient(from)}
 	c.frontendLink.session, c.targetLink.session = c, c
-	for c.front = l.front.Load(); c.front == nil || !c.front.admit(&c.frontendLink); {
-		next := l.front.Load()
-		if next == c.front { // The frontend was removed after the connection was accepted.
-			client.reset()
-			return
-		}
-		c.front = next
+	if c.front = d.admit(l, c.from, &c.frontendLink); c.front == nil {
+		client.reset()
+		return
 	}
 	defer c.front.remove(&c.frontendLink)
 	config := c.front.config.Load()

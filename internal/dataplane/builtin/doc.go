@@ -1,7 +1,7 @@
 // Package builtin implements a userspace data plane. It proxies TCP and UDP over IPv4 and IPv6 and
 // needs no privileges.
 //
-//	client ─▶ listener ─▶ frontend ─▶ pool ─▶ table ─▶ target
+//	client ─▶ listener ─▶ split ─▶ frontend ─▶ pool ─▶ table ─▶ target
 //
 // Connections read their configuration through atomic pointers, so Apply never blocks them. Apply
 // publishes new objects before it retires old ones. A connection that picks a draining target from
@@ -11,6 +11,8 @@
 // replaced. A frontend tracks the connections that it accepted. It is retired when its LoadBalancer
 // is deleted or its pool changes group or port, and its connections are then reset after the pool's
 // DrainTimeout.
+//
+// A port with weighted backends has one frontend for each, so that they drain independently.
 //
 // Pools with the same lb.TableKey share a lookup table, which is built on first use. A target
 // tracks its connections across all pools of its group. Tracking starts before the dial, so a drain

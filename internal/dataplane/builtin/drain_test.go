@@ -125,7 +125,7 @@ func TestConnectionIsCountedWhileDialing(t *testing.T) {
 	p.Dataplane.mu.Lock()
 	m := p.groups[groupKey{"tenant", "web"}].targets[key]
 	p.Dataplane.mu.Unlock()
-	c := &conn{front: p.frontends[p.config.Listeners[0].Frontends[0]]}
+	c := &conn{front: p.frontends[p.config.Listeners[0].Frontends[0]].byShare[0]}
 	c.targetLink.session = c
 	if !m.admit(&c.targetLink) {
 		t.Fatal("active target did not admit the connection")

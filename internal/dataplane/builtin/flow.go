@@ -33,7 +33,7 @@ type flow struct {
 	// config, pool and state are the settings that isFlowValid last checked this flow against, so
 	// that it can skip the check until one of them changes. Only the listener's receive goroutine
 	// accesses them.
-	config *frontendConfig
+	config *lb.Frontend
 	pool   *poolConfig
 	state  *tableState
 }
@@ -117,22 +117,22 @@ func zoneOf(a netip.Addr) uint32 {
 }
 
 // isFlowValid reports whether f can keep using its target. front is the listener's current
-// frontend, or nil if the frontend was removed.
-func (d *Dataplane) isFlowValid(f *flow, front *frontend) bool {
+// configuration, or nil if the port was removed.
+func (d *Dataplane) isFlowValid(f *flow, front *split) bool {
 	switch {
 	case f.closed.Load():
 		return false
 	case front == nil:
 		return true // Existing flows continue while the data plane shuts down.
-	case front.id != f.front.id:
+	case front.ID != f.front.id:
 		return false // The socket now belongs to another LoadBalancer.
 	}
 	// Changes to the allowed source ranges also apply to existing flows.
-	if config := front.config.Load(); config != f.config {
-		if !config.AllowsClient(f.client.Addr()) {
+	if front.Frontend != f.config {
+		if !front.AllowsClient(f.client.Addr()) {
 			return false
 		}
-		f.config = config
+		f.config = front.Frontend
 	}
 	pool := f.front.config.Load().pool.config.Load()
 	state := pool.table.state.Load()

@@ -8,7 +8,7 @@ import (
 	"fairlead.dev/fairlead/internal/lb"
 )
 
-// frontend is the runtime state of one load balancer port. It tracks the port's open connections.
+// frontend tracks the open connections from one load balancer port to one pool.
 type frontend struct {
 	id      lb.FrontendID
 	config  atomic.Pointer[frontendConfig]
@@ -45,6 +45,8 @@ func (d *Dataplane) newFrontend(f *lb.Frontend, p *pool) *frontend {
 	d.assign(n)
 	return n
 }
+
+func (f *frontend) poolConfig() *poolConfig { return f.config.Load().pool.config.Load() }
 
 // admit registers a new connection or UDP flow. It returns false if the frontend was removed or
 // replaced.

@@ -31,6 +31,8 @@ type flowState struct {
 	Target   lb.TargetKey   `json:"target"`
 	// Idle is the time since the last datagram in either direction.
 	Idle time.Duration `json:"idle"`
+	// Pool identifies the flow's backend if the frontend has weighted backends.
+	Pool lb.PoolID `json:"pool,omitempty"`
 }
 
 func (d *Dataplane) bindKeyFor(s lb.Socket) bindKey {
@@ -95,7 +97,7 @@ func (d *Dataplane) Suspend() []dataplane.SocketFile {
 		l.udp.pause()
 		for _, f := range l.udp.all() {
 			if fd := fdOf(f.raw); fd >= 0 && !f.closed.Load() {
-				out = append(out, socketFile(flowState{f.client, f.front.id, f.target.shared.key, time.Duration(now - f.lastActive.Load())}, fd))
+				out = append(out, socketFile(flowState{f.client, f.front.id, f.target.shared.key, time.Duration(now - f.lastActive.Load()), f.front.poolConfig().ID}, fd))
 			}
 		}
 	}
@@ -175,11 +177,13 @@ func (d *Dataplane) counts() (map[targetKey]int64, map[lb.FrontendID]int64) {
 			frontends[f.id] += n
 		}
 	}
-	for _, f := range d.frontends {
-		count(f)
+	for _, s := range d.frontends {
+		for _, f := range s.distinct {
+			count(f)
+		}
 	}
 	for _, f := range d.tracker.retired() {
-		if d.frontends[f.id] != f {
+		if s := d.frontends[f.id]; s == nil || !slices.Contains(s.distinct, f) {
 			count(f)
 		}
 	}
@@ -243,17 +247,21 @@ func (d *Dataplane) Adopt(files []dataplane.SocketFile) {
 // ownership of fd. If the flow's frontend or target no longer exists, it returns false and the
 // caller still owns fd.
 func (d *Dataplane) adopt(h flowState, fd int) bool {
-	front := d.frontends[h.Frontend]
+	s := d.frontends[h.Frontend]
 	l := d.listeners[h.Frontend.Socket()]
-	if front == nil || l == nil || l.udp == nil || l.front.Load() != front {
+	if s == nil || l == nil || l.udp == nil || l.front.Load() != s {
 		return false
 	}
-	config := front.config.Load()
-	m := d.groups[groupKey{h.Frontend.Tenant, config.pool.config.Load().Group}].targets[h.Target]
+	at := slices.IndexFunc(s.distinct, func(f *frontend) bool { return len(s.Split) == 0 || f.poolConfig().ID == h.Pool })
+	if at < 0 {
+		return false
+	}
+	front := s.distinct[at]
+	m := d.groups[groupKey{h.Frontend.Tenant, front.poolConfig().Group}].targets[h.Target]
 	if m == nil {
 		return false
 	}
-	f := &flow{client: h.Client, socket: l.udp, front: front, target: m, config: config}
+	f := &flow{client: h.Client, socket: l.udp, front: front, target: m, config: s.Frontend}
 	f.frontendLink.session, f.targetLink.session = f, f
 	f.upstream = os.NewFile(uintptr(fd), "flow")
 	raw, err := f.upstream.SyscallConn()

@@ -149,7 +149,7 @@ func (d *Dataplane) openWithinLimit(l *listener, id lb.TenantID) error {
 // It runs in the accept loop, so that refused connections cannot pile up.
 func (d *Dataplane) serveWithinLimit(l *listener, fd int, from unix.Sockaddr) {
 	f := l.front.Load()
-	if f == nil || !d.limiter.acquire(f.id.Tenant, connCost()) {
+	if f == nil || !d.limiter.acquire(f.ID.Tenant, connCost()) {
 		unix.SetsockoptLinger(fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})
 		unix.Close(fd)
 		return
@@ -157,6 +157,6 @@ func (d *Dataplane) serveWithinLimit(l *listener, fd int, from unix.Sockaddr) {
 	d.running.Add(1)
 	go func() {
 		d.serve(l, fd, addrPortOf(from))
-		d.limiter.release(f.id.Tenant, connCost())
+		d.limiter.release(f.ID.Tenant, connCost())
 	}()
 }

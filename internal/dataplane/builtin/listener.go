@@ -28,7 +28,7 @@ const (
 // listener is a listening socket. It stays open while its address and port are configured.
 type listener struct {
 	socket lb.Socket
-	front  atomic.Pointer[frontend]
+	front  atomic.Pointer[split]
 	closed chan struct{}
 	// Either ln (TCP) or udp is set once the socket is open. Both are guarded by Dataplane.mu.
 	ln  *acceptor

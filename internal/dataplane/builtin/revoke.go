@@ -16,7 +16,9 @@ func (d *Dataplane) abortForbidden(next *lb.Config, changes *lb.Changes) {
 	for _, c := range changes.Frontends {
 		tenants[c.ID.Tenant] = true
 		if c.Old != nil && c.New != nil && !slices.Equal(c.Old.Sources, c.New.Sources) {
-			d.frontends[c.ID].abortExcluded(c.New)
+			for _, f := range d.frontends[c.ID].distinct {
+				f.abortExcluded(c.New)
+			}
 		}
 	}
 	if len(tenants) == 0 {
@@ -28,7 +30,7 @@ func (d *Dataplane) abortForbidden(next *lb.Config, changes *lb.Changes) {
 		case !next.Permissions[f.id.Tenant].AllowsFrontend(f.config.Load().Class, current == nil):
 			f.abortAll()
 		case current != nil:
-			f.abortExcluded(current.config.Load().Frontend)
+			f.abortExcluded(current.Frontend)
 		}
 	}
 	for _, m := range d.tracker.drainingTargets() {

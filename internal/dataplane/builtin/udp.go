@@ -216,7 +216,7 @@ func (d *Dataplane) forward(u *udpSocket, client netip.AddrPort, b []byte, out *
 			f = nil
 		}
 		if f == nil {
-			if f = d.newFlow(u, client, front); f == nil {
+			if f = d.newFlow(u, client); f == nil {
 				return
 			}
 		}
@@ -233,25 +233,19 @@ func (d *Dataplane) forward(u *udpSocket, client netip.AddrPort, b []byte, out *
 		f = nil
 	}
 	if front != nil {
-		d.metrics.drop(front.id.Tenant, sendFailed)
+		d.metrics.drop(front.ID.Tenant, sendFailed)
 	}
 }
 
 // newFlow creates and starts a flow for client. It returns nil if the datagram must be dropped.
-func (d *Dataplane) newFlow(u *udpSocket, client netip.AddrPort, front *frontend) *flow {
-	if front == nil {
-		return nil
-	}
+func (d *Dataplane) newFlow(u *udpSocket, client netip.AddrPort) *flow {
 	f := &flow{client: client, socket: u}
 	f.frontendLink.session, f.targetLink.session = f, f
-	for f.front = front; !f.front.admit(&f.frontendLink); {
-		next := u.listener().front.Load()
-		if next == f.front || next == nil {
-			return nil
-		}
-		f.front = next
+	if f.front = d.admit(u.listener(), client, &f.frontendLink); f.front == nil {
+		return nil
 	}
-	f.config = f.front.config.Load()
+	config := f.front.config.Load()
+	f.config = config.Frontend
 	reason := ""
 	switch {
 	case !f.config.AllowsClient(client.Addr()):
@@ -259,7 +253,7 @@ func (d *Dataplane) newFlow(u *udpSocket, client netip.AddrPort, front *frontend
 	case !d.ensureFlowCapacity(u, f.front.id.Tenant), !d.limiter.acquire(f.front.id.Tenant, flowCost()):
 		reason = flowLimit
 	default:
-		if f.target = d.connect(f, client, f.config.pool); f.target == nil {
+		if f.target = d.connect(f, client, config.pool); f.target == nil {
 			d.limiter.release(f.front.id.Tenant, flowCost())
 		}
 	}

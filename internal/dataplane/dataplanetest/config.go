@@ -27,6 +27,16 @@ type service struct {
 	// pool and front hold settings that override the defaults.
 	pool  lb.Pool
 	front lb.Frontend
+	// backends, if set, replace port, targets and group.
+	backends []backend
+}
+
+// backend is a weighted backend of a service. Backends with the same group must have the same targets.
+type backend struct {
+	group            lb.GroupID
+	port             uint16
+	weight, priority int
+	targets          []lb.Target
 }
 
 // web returns a basic TCP service over IPv4 without health checks.
@@ -107,10 +117,21 @@ func buildConfig(services ...service) *lb.Config {
 			snap = &lb.Snapshot{Pools: map[lb.PoolID]*lb.Pool{}, Groups: map[lb.GroupID]*lb.Group{}}
 			p.Tenants[s.tenant] = snap
 		}
-		targets := slices.SortedFunc(slices.Values(s.targets), func(a, b lb.Target) int { return a.Key().Compare(b.Key()) })
+		add := func(pool lb.Pool, targets []lb.Target) {
+			snap.Pools[pool.ID] = &pool
+			snap.Groups[pool.Group] = &lb.Group{ID: pool.Group, Targets: slices.SortedFunc(slices.Values(targets), func(a, b lb.Target) int { return a.Key().Compare(b.Key()) })}
+		}
 		snap.Frontends = append(snap.Frontends, &s.front)
-		snap.Pools[s.pool.ID] = &s.pool
-		snap.Groups[s.group] = &lb.Group{ID: s.group, Targets: targets}
+		if len(s.backends) == 0 {
+			add(s.pool, s.targets)
+		}
+		for _, b := range s.backends {
+			pool := s.pool
+			pool.ID, pool.Group, pool.Port = lb.PoolID(fmt.Sprintf("%s/%s/%d", pool.ID, b.group, b.port)), b.group, b.port
+			add(pool, b.targets)
+			s.front.Pool = ""
+			s.front.Split = append(s.front.Split, lb.Share{Backend: lb.BackendID{Tenant: s.tenant, Pool: pool.ID}, Weight: b.weight, Priority: b.priority})
+		}
 	}
 	rebuildListeners(p)
 	return p

@@ -26,6 +26,8 @@ const (
 	echoPort = 7000
 	// otherPort behaves like echoPort.
 	otherPort = 7001
+	// canaryPort behaves like echoPort, but appends "-canary" to the target's name.
+	canaryPort = 7003
 	// proxyProtocolPort behaves like echoPort over TCP, but requires a PROXY header and reports the
 	// client address from it.
 	proxyProtocolPort = 7002
@@ -103,11 +105,11 @@ func (m *targetHost) setGateway(h *host) {
 
 func (m *targetHost) run() {
 	m.w.Helper()
-	m.serve(echoPort, m.greet)
-	m.serve(otherPort, m.greet)
+	for port, name := range map[int]string{echoPort: m.name, otherPort: m.name, canaryPort: m.name + "-canary"} {
+		m.serve(port, func(c net.Conn) { m.greet(c, name) })
+		m.serveUDP(port, name)
+	}
 	m.serve(proxyProtocolPort, m.greetProxyProtocol)
-	m.serveUDP(echoPort)
-	m.serveUDP(otherPort)
 	mux := http.NewServeMux()
 	mux.HandleFunc("/", m.answer)
 	mux.HandleFunc("/hold", m.hold)
@@ -201,9 +203,9 @@ func (m *targetHost) serve(port int, handle func(net.Conn)) {
 	})
 }
 
-func (m *targetHost) greet(c net.Conn) {
+func (m *targetHost) greet(c net.Conn, name string) {
 	m.wait()
-	fmt.Fprintf(c, "hello %s %s\n", m.name, c.RemoteAddr())
+	fmt.Fprintf(c, "hello %s %s\n", name, c.RemoteAddr())
 	m.echo(c, bufio.NewReader(c))
 }
 
@@ -256,7 +258,7 @@ func (m *targetHost) echo(c net.Conn, in *bufio.Reader) {
 // reordered data.
 func randomStream() io.Reader { return rand.NewChaCha8([32]byte{}) }
 
-func (m *targetHost) serveUDP(port int) {
+func (m *targetHost) serveUDP(port int, name string) {
 	m.w.Helper()
 	for _, address := range []string{targetAddress(m.n), "[" + targetAddress6(m.n) + "]"} {
 		c, err := m.ns.ListenPacket("udp", fmt.Sprintf("%s:%d", address, port))
@@ -275,7 +277,7 @@ func (m *targetHost) serveUDP(port int) {
 					continue
 				}
 				m.wait()
-				_, _ = c.WriteTo(fmt.Appendf(nil, "hello %s %s %s", m.name, from, buf[:n]), from)
+				_, _ = c.WriteTo(fmt.Appendf(nil, "hello %s %s %s", name, from, buf[:n]), from)
 			}
 		})
 	}

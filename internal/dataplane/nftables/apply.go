@@ -128,11 +128,9 @@ func (d *Dataplane) reload() error {
 		s := d.socket(at)
 		s.have = &route{
 			mark: have.mark, inFrontends: have.inFrontends, inRestrictedFrontends: have.inRestrictedFrontends, port: have.port, hasPort: have.hasPort, idle: have.idle,
-			sources: d.sources.byKey[have.sources], comment: have.comment, id: idOf(have.comment, at), drainTimeout: d.o.OrphanTimeout,
+			sources: d.sources.byKey[have.sources], comment: have.comment, id: idOf(have.comment, at), drainTimeout: d.o.OrphanTimeout, buckets: have.buckets,
 		}
-		if g := d.byMark[have.mark]; g != nil {
-			s.have.tag = g.tag
-		}
+		d.recoverBackends(s.have)
 		d.dirty.sockets[s] = struct{}{}
 	}
 	for _, t := range d.targetPorts {
@@ -209,8 +207,12 @@ func (d *Dataplane) Apply(ctx context.Context, next *lb.Config, changes lb.Chang
 // transaction.
 func (d *Dataplane) retryRejected() {
 	for id := range d.rejected {
-		if f := d.frontends[id]; f != nil && f.pool != nil && f.pool.slotTable != nil {
-			d.dirty.slots[f.pool.slotTable] = struct{}{}
+		if f := d.frontends[id]; f != nil {
+			for _, p := range f.pools {
+				if p.slotTable != nil {
+					d.dirty.slots[p.slotTable] = struct{}{}
+				}
+			}
 		}
 		d.planSocket(id.Socket())
 	}
@@ -365,7 +367,7 @@ func (d *Dataplane) revertTenants(tenants map[lb.TenantID]bool, message string) 
 // equal reports whether both routes produce the same nftables set elements.
 func (r *route) equal(have *route) bool {
 	return have != nil && r.inFrontends == have.inFrontends && r.inRestrictedFrontends == have.inRestrictedFrontends && r.mark == have.mark && r.hasPort == have.hasPort && r.port == have.port &&
-		r.idle == have.idle && r.comment == have.comment && r.sources == have.sources
+		r.idle == have.idle && r.comment == have.comment && r.sources == have.sources && slices.Equal(r.buckets, have.buckets)
 }
 
 // revertSocket discards the pending change to load balancer port s, which keeps forwarding as

@@ -53,6 +53,7 @@ func (l *layout) regularChains(w *ruleWriter) []chain {
 			// workaround, this rule sets the destination port from the map of load balancer ports, which
 			// stops the rule if the packet's port is not in the map.
 			join(isTCP(), f.match(), f.loadFrontendKey(), f.setDestinationPort(), verdict(expr.VerdictDrop)),
+			join(isTCP(), f.match(), f.loadFrontendKey(), f.lookUpBucket(f.splitPorts, false), []expr.Any{writeDestinationPort()}, verdict(expr.VerdictDrop)),
 			f.sourceIn(f.targetAddrs, &expr.Verdict{Kind: expr.VerdictDrop}))
 	}
 	out = append(out, invalid)
@@ -123,11 +124,11 @@ func isInitialSYN() []expr.Any {
 // because it hashes to the same target. A masqueraded connection would change its source address,
 // so it is reset.
 func (l *layout) selectTargetChain(w *ruleWriter, f *family) chain {
-	var limit [][]expr.Any
+	rules := f.splitRules()
 	if !l.disableLimits {
-		limit = [][]expr.Any{{&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, lookup(l.limited), goTo(chainOverLimit)}}
+		rules = append(rules, []expr.Any{&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, lookup(l.limited), goTo(chainOverLimit)})
 	}
-	return chain{name: f.selectChain, rules: append(limit, [][]expr.Any{
+	return chain{name: f.selectChain, rules: append(rules, [][]expr.Any{
 		join(f.match(), f.loadFrontendKey(), []expr.Any{&expr.Lookup{SourceRegister: 1, DestRegister: unix.NFT_REG_VERDICT, IsDestRegSet: true, SetName: f.idleTimeouts.name}}),
 		join(markBits(markHashClientIP, 0, expr.CmpOpEq), f.selectTarget(isInitialSYN(), true)),
 		join(markBits(markPreserveSource, 0, expr.CmpOpEq), isMidStream(), []expr.Any{goTo(chainUnknownConnection)}),

@@ -2,6 +2,7 @@ package nftables
 
 import (
 	"fmt"
+	"slices"
 
 	"fairlead.dev/fairlead/internal/lb"
 )
@@ -36,17 +37,17 @@ func (d *Dataplane) Check(s *lb.Snapshot) []lb.Problem {
 
 // validateFrontend returns the reason why f cannot be written to the nftables table, or "" if f is
 // valid. Unsupported settings are handled earlier, by Check.
-func validateFrontend(f *lb.Frontend, p *lb.Pool) string {
-	switch id := f.ID; {
+func validateFrontend(f *frontend) string {
+	switch id := f.f.ID; {
 	case !id.Address.IsValid() || id.Address.Is4In6() || id.Address.Zone() != "":
 		return fmt.Sprintf("%s is not a valid IP address, is IPv4-mapped, or has an IPv6 zone", id.Address)
 	case protocolNumber(id.Protocol) == 0:
 		return fmt.Sprintf("protocol %q is not TCP, UDP or SCTP", id.Protocol)
 	case id.Port == 0:
 		return "port 0 is invalid"
-	case p == nil:
+	case len(f.pools) < max(len(f.f.Split), 1):
 		return "the port refers to a list of targets that does not exist"
-	case p.Port == 0:
+	case slices.ContainsFunc(f.pools, func(p *pool) bool { return p.p.Port == 0 }):
 		return "target port 0 is invalid"
 	}
 	return ""

@@ -30,6 +30,12 @@
 // stored in a separate map, restricted_frontends4, which is only consulted after a miss in
 // frontends4. Frontends with the same ranges share one list in sources4.
 //
+// A frontend with weighted backends has a mark without a slot table ID, and no element in ports4.
+// A second hash of the client selects one of its 256 buckets, which stands for a backend:
+//
+//	split_marks4  address . protocol . port . client hash ─▶ mark
+//	split_ports4  address . protocol . port . client hash ─▶ target port
+//
 // A frontend without targets rejects clients with a TCP reset, or ICMP port unreachable for UDP and
 // SCTP. So do the unallocated ports of a load balancer address, unless the address is the host's
 // own. Packets from outside a frontend's source ranges are dropped.

@@ -205,15 +205,14 @@ func (d *Dataplane) updateTargetDrain(now time.Time, tenant lb.TenantID, t tag, 
 // startRouteDrain starts draining the connections of load balancer port s if the port was removed
 // or now forwards to another target group or target port.
 func (d *Dataplane) startRouteDrain(now time.Time, s *socket, old *route) {
-	if s.have != nil && s.have.tag == old.tag && s.have.port == old.port {
-		return
+	for _, b := range old.backends {
+		k := drainingRouteKey{s.key, b.tag, b.port}
+		if _, stays := s.have.backend(b.tag, b.port); stays || d.drains.drainingRoutes[k] != nil {
+			continue
+		}
+		d.drains.drainingRoutes[k] = &drainingRoute{drainingRouteKey: k, id: old.id, class: old.class, since: now, drainTimeout: old.drainTimeout, assign: old.assign}
+		d.refVIP(s.key.Address, 1, boolToInt(old.assign))
 	}
-	k := drainingRouteKey{s.key, old.tag, old.port}
-	if d.drains.drainingRoutes[k] != nil {
-		return
-	}
-	d.drains.drainingRoutes[k] = &drainingRoute{drainingRouteKey: k, id: old.id, class: old.class, since: now, drainTimeout: old.drainTimeout, assign: old.assign}
-	d.refVIP(s.key.Address, 1, boolToInt(old.assign))
 }
 
 // cancelRouteDrain cancels any drain of the connections from load balancer port s to its current
@@ -222,10 +221,12 @@ func (d *Dataplane) cancelRouteDrain(s *socket) {
 	if s.have == nil {
 		return
 	}
-	k := drainingRouteKey{s.key, s.have.tag, s.have.port}
-	if c := d.drains.drainingRoutes[k]; c != nil {
-		delete(d.drains.drainingRoutes, k)
-		d.refVIP(s.key.Address, -1, -boolToInt(c.assign))
+	for _, b := range s.have.backends {
+		k := drainingRouteKey{s.key, b.tag, b.port}
+		if c := d.drains.drainingRoutes[k]; c != nil {
+			delete(d.drains.drainingRoutes, k)
+			d.refVIP(s.key.Address, -1, -boolToInt(c.assign))
+		}
 	}
 }
 

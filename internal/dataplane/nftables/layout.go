@@ -29,10 +29,12 @@ type family struct {
 	addrLen          int
 	saddr            uint32 // offset of the source address in the network header
 	daddr            uint32
-	userdata         []byte // type information that `nft list` needs to print the slots map
+	typeofAddress    []byte
 	frontends, ports *set
 	slots            *set
 	vips             *set
+	// splitMarks and splitPorts hold the buckets of the frontends with weighted backends.
+	splitMarks, splitPorts *set
 	// assigned holds the load balancer addresses that Fairlead itself added to the host.
 	assigned    *set
 	targetAddrs *set
@@ -115,12 +117,12 @@ func newLayout(table string) *layout {
 	l := &layout{table: table}
 	l.v4 = l.newFamily(family{
 		suffix: "4", nfproto: unix.NFPROTO_IPV4, addrType: typeIPv4, addrLen: 4, saddr: 12, daddr: 16,
-		userdata: userdataSlots4, vip: "vip4", selectChain: "select_target4", translate: "translate4",
+		typeofAddress: typeofPayload(0x0c, 0x0c), vip: "vip4", selectChain: "select_target4", translate: "translate4",
 		registers: registers{proto: 9, port: 10, hashSource: 14, hashPort: 15},
 	})
 	l.v6 = l.newFamily(family{
 		suffix: "6", nfproto: unix.NFPROTO_IPV6, addrType: typeIPv6, addrLen: 16, saddr: 8, daddr: 24,
-		userdata: userdataSlots6, vip: "vip6", selectChain: "select_target6", translate: "translate6",
+		typeofAddress: typeofPayload(0x0d, 0x09), vip: "vip6", selectChain: "select_target6", translate: "translate6",
 		registers: registers{proto: 2, port: 13, hashSource: 14, hashPort: 18},
 	})
 	l.targetPorts = l.add(&set{name: "target_ports", keyType: concat(typeProto, typeService), keyLen: 8})
@@ -146,7 +148,7 @@ func (l *layout) newFamily(f family) *family {
 	length := uint32(f.addrLen) + 8
 	f.frontends = l.add(&set{name: "frontends" + f.suffix, keyType: frontend, keyLen: length, dataType: typeMark, dataLen: 4, counter: true, userdata: userdataHostData})
 	f.ports = l.add(&set{name: "ports" + f.suffix, keyType: frontend, keyLen: length, dataType: typeService, dataLen: 2, userdata: userdataNetData})
-	f.slots = l.add(&set{name: "slots" + f.suffix, keyType: concat(typeMark, typeInteger), keyLen: 8, dataType: f.addrType, dataLen: uint32(f.addrLen), userdata: f.userdata})
+	f.slots = l.add(&set{name: "slots" + f.suffix, keyType: concat(typeMark, typeInteger), keyLen: 8, dataType: f.addrType, dataLen: uint32(f.addrLen), userdata: userdataTypeof(userdataNetData, f.typeofAddress, typeofMark, typeofHash)})
 	f.vips = l.add(&set{name: "vips" + f.suffix, keyType: f.addrType, keyLen: uint32(f.addrLen), userdata: userdataNet})
 	f.assigned = l.add(&set{name: "assigned" + f.suffix, keyType: f.addrType, keyLen: uint32(f.addrLen), userdata: userdataNet})
 	f.targetAddrs = l.add(&set{name: "targets" + f.suffix, keyType: f.addrType, keyLen: uint32(f.addrLen), userdata: userdataNet})
@@ -156,6 +158,9 @@ func (l *layout) newFamily(f family) *family {
 	f.idleTimeouts = l.add(&set{name: "idle_timeouts" + f.suffix, keyType: frontend, keyLen: length, dataType: unix.NFT_DATA_VERDICT})
 	f.httpFrontends = l.add(&set{name: "http_frontends" + f.suffix, keyType: frontend, keyLen: length})
 	f.httpAddresses = l.add(&set{name: "http_addresses" + f.suffix, keyType: f.addrType, keyLen: uint32(f.addrLen), userdata: userdataNet})
+	bucket, key := concat(frontend, typeInteger), [][]byte{f.typeofAddress, typeofProtocol, typeofPort, typeofHash}
+	f.splitMarks = l.add(&set{name: "split_marks" + f.suffix, keyType: bucket, keyLen: length + 4, dataType: typeMark, dataLen: 4, userdata: userdataTypeof(userdataHostData, typeofMark, key...)})
+	f.splitPorts = l.add(&set{name: "split_ports" + f.suffix, keyType: bucket, keyLen: length + 4, dataType: typeService, dataLen: 2, userdata: userdataTypeof(userdataNetData, typeofPort, key...)})
 	return &f
 }
 
@@ -238,28 +243,37 @@ var (
 	userdataHost     = append([]byte{0, 4}, u32le(1)...)
 	userdataHostData = append([]byte{0, 4, 0, 0, 0, 0, 1, 4}, u32le(1)...)
 	userdataNetData  = append([]byte{0, 4, 0, 0, 0, 0, 1, 4}, u32le(2)...)
-	// These values hold the type information that `nft list` needs to print the target maps: "typeof
-	// ct mark . numgen random mod 256 : ip daddr" and its IPv6 form. The rules use jhash, but nft
-	// 1.0.6 cannot parse jhash in a type, so numgen stands in for it.
-	userdataSlots4 = userdataSlots(0x0c, 0x0c)
-	userdataSlots6 = userdataSlots(0x0d, 0x09)
+	// These values are parts of a `typeof` declaration: "ct mark", "meta l4proto", "th dport" and
+	// "numgen random mod 256". The rules use jhash, but nft 1.0.6 cannot parse jhash in a type, so
+	// numgen stands in for it.
+	typeofMark     = typeofExpr(0x0c, unix.NFT_CT_MARK, 1<<32-1)
+	typeofProtocol = typeofExpr(0x09, unix.NFT_META_L4PROTO)
+	typeofPort     = typeofPayload(0x0b, 0x02)
+	typeofHash     = typeofExpr(0x17, unix.NFT_NG_RANDOM, slots, 0)
 )
 
-func userdataSlots(header, field uint32) []byte {
-	item := func(kind byte, parts ...[]byte) []byte {
-		var v []byte
-		for _, p := range parts {
-			v = append(v, p...)
-		}
-		return append([]byte{kind, byte(len(v))}, v...)
+func userdataItem(kind int, value []byte) []byte {
+	return append([]byte{byte(kind), byte(len(value))}, value...)
+}
+
+// typeofExpr encodes an expression by nft's number for its kind and its attributes.
+func typeofExpr(kind uint32, attributes ...uint32) []byte {
+	var nested []byte
+	for i, a := range attributes {
+		nested = append(nested, userdataItem(i, u32le(a))...)
 	}
-	const concatenation, ctKey, numgen, payload, ctMark, random = 0x0d, 0x0c, 0x17, 0x07, 3, 1
-	key := item(3,
-		item(0, u32le(concatenation)),
-		item(1,
-			item(0, item(0, u32le(ctKey)), item(1, item(0, u32le(ctMark)), item(1, u32le(1<<32-1)))),
-			item(1, item(0, u32le(numgen)), item(1, item(0, u32le(random)), item(1, u32le(slots)), item(2, u32le(0))))))
-	data := item(4, item(0, u32le(payload)), item(1, item(0, u32le(header)), item(1, u32le(field))))
-	out := append(slices.Clone(userdataNetData), key...)
-	return append(append(out, data...), item(6, u32le(0))...)
+	return append(userdataItem(0, u32le(kind)), userdataItem(1, nested)...)
+}
+
+func typeofPayload(header, field uint32) []byte { return typeofExpr(0x07, header, field) }
+
+// userdataTypeof returns the user data of a map whose key is a concatenation.
+func userdataTypeof(byteOrders, value []byte, key ...[]byte) []byte {
+	const concatenation = 0x0d
+	var fields []byte
+	for i, k := range key {
+		fields = append(fields, userdataItem(i, k)...)
+	}
+	return slices.Concat(byteOrders, userdataItem(3, append(userdataItem(0, u32le(concatenation)), userdataItem(1, fields)...)),
+		userdataItem(4, value), userdataItem(6, u32le(0)))
 }

@@ -330,7 +330,17 @@ func (d *Dataplane) ensureSlotTable(key slotTableKey) *slotTable {
 
 func (d *Dataplane) planSlots(s *slotTable) {
 	d.dirty.slotTables[s] = struct{}{}
-	s.want = s.slotsOf(d.health)
+	wasEmpty := len(s.want) == 0
+	if s.want = s.slotsOf(d.health); wasEmpty == (len(s.want) == 0) {
+		return
+	}
+	for p := range s.pools {
+		for id, f := range p.frontends {
+			if len(f.f.Split) > 0 { // The port may have to fail over.
+				d.planSocket(id.Socket())
+			}
+		}
+	}
 }
 
 func (d *Dataplane) planFrontend(f *lb.Frontend) {
@@ -339,12 +349,14 @@ func (d *Dataplane) planFrontend(f *lb.Frontend) {
 		o = &frontend{}
 		d.frontends[f.ID] = o
 	}
-	if o.pool != nil {
-		delete(o.pool.frontends, f.ID)
+	for _, p := range o.pools {
+		delete(p.frontends, f.ID)
 	}
-	o.f, o.pool = f, d.pools[poolKey{f.ID.Tenant, f.Pool}]
-	if o.pool != nil {
-		o.pool.frontends[f.ID] = o
+	o.f, o.pools = f, nil
+	for _, share := range f.Shares() {
+		if p := d.pools[poolKey{f.ID.Tenant, share.Backend.Pool}]; p != nil {
+			o.pools, p.frontends[f.ID] = append(o.pools, p), o
+		}
 	}
 	d.planSocket(f.ID.Socket())
 }
@@ -356,8 +368,8 @@ func (d *Dataplane) dropFrontend(id lb.FrontendID) {
 	}
 	delete(d.frontends, id)
 	delete(d.rejected, id)
-	if o.pool != nil {
-		delete(o.pool.frontends, id)
+	for _, p := range o.pools {
+		delete(p.frontends, id)
 	}
 	d.planSocket(id.Socket())
 }
@@ -394,11 +406,7 @@ func (d *Dataplane) route(s *socket) *route {
 	if f == nil {
 		return nil
 	}
-	var p *lb.Pool
-	if f.pool != nil {
-		p = f.pool.p
-	}
-	if cause := validateFrontend(f.f, p); cause != "" {
+	if cause := validateFrontend(f); cause != "" {
 		d.reject(f.f.ID, reasonInvalid, cause+"; correct the load balancer's configuration")
 		return nil
 	}
@@ -406,14 +414,21 @@ func (d *Dataplane) route(s *socket) *route {
 		d.reject(f.f.ID, reasonPending, fmt.Sprintf("IP forwarding is disabled on the proxy host; the load balancer administrator must set sysctl %s=1", name))
 		return nil
 	}
-	if f.pool.slotTable == nil {
+	if slices.ContainsFunc(f.pools, func(p *pool) bool { return p.slotTable == nil }) {
 		d.reject(f.f.ID, reasonPending, "the proxy cannot serve more load balancers because it has run out of conntrack marks; remove unused load balancers")
 		return nil
 	}
 	delete(d.rejected, f.f.ID)
+	p := f.pools[0].p
 	r := &route{
-		id: f.f.ID, class: f.f.Class, mark: f.pool.slotTable.mark, tag: f.pool.slotTable.tag, port: p.Port, hasPort: true,
+		id: f.f.ID, class: f.f.Class, mark: f.pools[0].slotTable.mark, port: p.Port, hasPort: true,
 		comment: frontendComment(f.f.ID), drainTimeout: p.DrainTimeout, assign: f.f.AssignAddress, idle: d.idleTimeoutOf(f.f),
+	}
+	for _, o := range f.pools {
+		r.backends = append(r.backends, backend{bucket{o.slotTable.mark, o.p.Port}, o.slotTable.tag})
+	}
+	if len(f.f.Split) > 0 {
+		r.split(f)
 	}
 	if len(f.f.Sources) == 0 {
 		r.inFrontends = true

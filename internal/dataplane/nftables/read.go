@@ -37,6 +37,15 @@ type kernelSocket struct {
 	idle                               idleTimeout
 	comment                            string
 	accepts                            uint64
+	buckets                            []bucket
+}
+
+// bucket returns the bucket for the hash at the end of an element's key.
+func (s *kernelSocket) bucket(key []byte) *bucket {
+	if s.buckets == nil {
+		s.buckets = make([]bucket, slots)
+	}
+	return &s.buckets[binary.NativeEndian.Uint32(key[len(key)-4:])%slots]
 }
 
 type kernelSlotTable struct {
@@ -275,6 +284,16 @@ func (r *kernelState) familyRecorder(f *family, set *set) func(dumpedElement) {
 			withSocket(e, func(s *kernelSocket) {
 				if len(e.value) >= 2 {
 					s.port, s.hasPort = binary.BigEndian.Uint16(e.value), true
+				}
+			})
+		}
+	case f.splitMarks, f.splitPorts:
+		return func(e dumpedElement) {
+			withSocket(dumpedElement{key: e.key[:max(len(e.key)-4, 0)]}, func(s *kernelSocket) {
+				if b := s.bucket(e.key); set == f.splitMarks {
+					b.mark = markOf(e.value)
+				} else if len(e.value) >= 2 {
+					b.port = binary.BigEndian.Uint16(e.value)
 				}
 			})
 		}

@@ -322,8 +322,10 @@ func (s *scan) drainingRouteOf(at lb.Socket, sp *slotTable, f *flow) *drainingRo
 	if c != nil || !s.fullScan {
 		return c
 	}
-	if socket := s.d.sockets[at]; socket != nil && socket.have != nil && socket.have.tag == sp.tag && socket.have.port == f.target.Port() {
-		return nil
+	if socket := s.d.sockets[at]; socket != nil {
+		if _, ok := socket.have.backend(sp.tag, f.target.Port()); ok {
+			return nil
+		}
 	}
 	// The connection uses a load balancer port that an earlier proxy process removed, so this process
 	// has no record of it. Track the connection so that its address is reported as in use.

@@ -21,8 +21,10 @@ func (d *Dataplane) flushChangedRoutes(replaced replacedState) {
 			continue
 		}
 		newSources := s.have != nil && s.have.sources != nil && s.have.sources != old.sources
-		if newSources || udp && !old.equal(s.have) {
-			d.drains.flushes[flush{tag: old.tag}] = 0
+		if newSources || udp && (!old.equal(s.have) || !slices.Equal(old.backends, s.have.backends)) {
+			for _, b := range old.backends {
+				d.drains.flushes[flush{tag: b.tag}] = 0
+			}
 		}
 	}
 }
@@ -52,10 +54,14 @@ func (s *scan) queueUntranslated() (err error) {
 // configuration. A flow may stay on a draining target.
 func (d *Dataplane) isMisrouted(f *flow, sp *slotTable) bool {
 	s := d.sockets[f.socket()]
-	if s == nil || s.have == nil || s.have.tag != sp.tag || s.have.port != f.target.Port() || (s.have.mark^f.mark)&markPreserveSource != 0 {
+	if s == nil {
 		return true
 	}
-	current, a := d.byMark[s.have.mark], f.target.Addr()
+	b, ok := s.have.backend(sp.tag, f.target.Port())
+	if !ok || (b.mark^f.mark)&markPreserveSource != 0 {
+		return true
+	}
+	current, a := d.byMark[b.mark], f.target.Addr()
 	if current == nil || current.group == nil { // The kernel rejected an update of this port.
 		return false
 	}

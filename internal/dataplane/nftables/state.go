@@ -119,8 +119,9 @@ type pool struct {
 }
 
 type frontend struct {
-	f    *lb.Frontend
-	pool *pool
+	f *lb.Frontend
+	// pools holds the pool of each of f.Shares. It omits missing pools.
+	pools []*pool
 }
 
 // route describes how connections to a socket are forwarded.
@@ -128,8 +129,11 @@ type route struct {
 	id    lb.FrontendID
 	class string
 	mark  mark
-	tag   tag
 	port  uint16
+	// buckets is nil unless the frontend has weighted backends.
+	buckets []bucket
+	// backends includes those that get no new connections.
+	backends []backend
 	// inFrontends is true if the route is in the nftables map for ports that allow all clients, and
 	// inRestrictedFrontends if it is in the map for ports with source ranges. Exactly one is true
 	// unless another program modified the table.
@@ -228,11 +232,11 @@ func (s *slotTable) appendDiff(c *change, l *layout) {
 	}
 }
 
-func slotAt(s []netip.Addr, i int) netip.Addr {
+func slotAt[T any](s []T, i int) (zero T) {
 	if i < len(s) {
 		return s[i]
 	}
-	return netip.Addr{}
+	return zero
 }
 
 func (s *socket) appendDiff(c *change, l *layout) {
@@ -264,6 +268,7 @@ func (s *socket) appendDiff(c *change, l *layout) {
 			c.add(f.ports, o, key, portValue(want.port), "")
 		}
 	}
+	s.appendBucketDiff(c, f, want.buckets, have.buckets)
 	if have.sources != want.sources {
 		if have.sources != nil {
 			c.delete(f.restricted, o, key)

@@ -30,6 +30,12 @@ func (f *family) translateChain() chain {
 	for _, p := range ipProtocols {
 		c.rules = append(c.rules, join(isProtocol(p), key, f.setDestinationPort(), []expr.Any{goTo("dnat" + f.suffix)}))
 	}
+	for _, hash := range []mark{0, markHashClientIP} {
+		for _, p := range ipProtocols {
+			c.rules = append(c.rules, join(markBits(markHashClientIP, hash, expr.CmpOpEq), isProtocol(p), f.match(), key,
+				f.lookUpBucket(f.splitPorts, hash == 0), []expr.Any{writeDestinationPort(), goTo("dnat" + f.suffix)}))
+		}
+	}
 	c.rules = append(c.rules, verdict(expr.VerdictDrop)) // No rule matched, so the port was removed while the packet was being processed.
 	return c
 }
@@ -93,9 +99,11 @@ func (f *family) setDestinationAddress() expr.Any {
 func (f *family) setDestinationPort() []expr.Any {
 	return []expr.Any{
 		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: f.ports.name},
-		writePayload(unix.NFT_PAYLOAD_TRANSPORT_HEADER, 2, 2),
+		writeDestinationPort(),
 	}
 }
+
+func writeDestinationPort() expr.Any { return writePayload(unix.NFT_PAYLOAD_TRANSPORT_HEADER, 2, 2) }
 
 // writePayload writes register 1 to a header and updates the TCP or UDP checksum. A UDP checksum of
 // zero stays zero. The NAT that follows recomputes the SCTP checksum.
@@ -140,10 +148,12 @@ func (s *scan) delegatedTarget(f *flow, sp *slotTable) netip.AddrPort {
 		}
 	}
 	port := s.local.ports[drainingRouteKey{f.socket(), sp.tag, 0}]
-	if socket := d.sockets[f.socket()]; socket != nil && socket.have != nil && socket.have.tag == sp.tag {
-		// Just after a change of the node port, assume that a UDP flow uses the old one, so that it moves.
-		if port == 0 || f.protocol != unix.IPPROTO_UDP {
-			port = socket.have.port
+	if socket := d.sockets[f.socket()]; socket != nil && socket.have != nil {
+		for _, b := range socket.have.backends {
+			// Just after a change of the node port, assume that a UDP flow uses the old one, so that it moves.
+			if b.tag == sp.tag && (port == 0 || f.protocol != unix.IPPROTO_UDP) {
+				port = b.port
+			}
 		}
 	}
 	for _, a := range s.local.addresses {

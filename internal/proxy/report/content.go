@@ -250,7 +250,7 @@ func addPartlyUsedNames(t *lb.Snapshot, add func(lb.Problem)) {
 			in[id] = slices.ContainsFunc(g.Targets, func(m lb.Target) bool { return m.GroupUID == a.GroupUID && m.UID == a.UID })
 		}
 		for _, f := range t.Frontends { // sorted by LoadBalancer
-			if pool := t.Pools[f.Pool]; pool != nil && in[pool.Group] && f.ID.LoadBalancer != p.Object.Name {
+			if slices.ContainsFunc(t.PoolsOf(f), func(pool *lb.Pool) bool { return in[pool.Group] }) && f.ID.LoadBalancer != p.Object.Name {
 				p.Object = lb.ObjectRef{Kind: lb.KindLoadBalancer, Namespace: string(f.ID.Tenant), Name: f.ID.LoadBalancer}
 				add(p)
 			}

@@ -18,6 +18,7 @@ import (
 	"fairlead.dev/fairlead/internal/translate"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -86,7 +87,7 @@ func (r *Reconciler) resolveTargets(ctx context.Context, in *backend.Request) er
 			in.TargetKind += "." + k.APIGroup
 		}
 	}
-	groups, err := r.selected(ctx, l)
+	groups, err := r.selected(ctx, l, selector)
 	if err != nil {
 		return err
 	}
@@ -108,8 +109,18 @@ func (r *Reconciler) resolveTargets(ctx context.Context, in *backend.Request) er
 			}
 		}
 	}
+	in.Empty = !slices.ContainsFunc(groups, func(g v1alpha1.TargetGroup) bool { return g.HasServingTarget() })
+	if !translate.BackendOf(l, in.Class).Delegated {
+		for _, s := range translate.BackendSelectors(l) {
+			more, err := r.selected(ctx, l, s)
+			if err != nil {
+				return err
+			}
+			groups = append(groups, more...)
+		}
+	}
 	slices.SortFunc(groups, func(a, b v1alpha1.TargetGroup) int { return cmp.Compare(a.Name, b.Name) })
-	in.Groups, in.Empty = groups, !slices.ContainsFunc(groups, func(g v1alpha1.TargetGroup) bool { return g.HasServingTarget() })
+	in.Groups = slices.CompactFunc(groups, func(a, b v1alpha1.TargetGroup) bool { return a.Name == b.Name })
 	return nil
 }
 
@@ -153,10 +164,9 @@ func allTargetsRejected(groups []v1alpha1.TargetGroup, tenant *v1alpha1.Tenant, 
 	return first, nil
 }
 
-// selected returns the TargetGroups that a LoadBalancer selects; they are shared with the cache.
-func (r *Reconciler) selected(ctx context.Context, l *clusterv1.LoadBalancer) ([]v1alpha1.TargetGroup, error) {
-	selector, err := translate.Selector(l)
-	if err != nil || selector.String() == "" {
+// selected returns the TargetGroups that match a selector of l; they are shared with the cache.
+func (r *Reconciler) selected(ctx context.Context, l *clusterv1.LoadBalancer, selector labels.Selector) ([]v1alpha1.TargetGroup, error) {
+	if selector.String() == "" {
 		return nil, nil
 	}
 	list := &v1alpha1.TargetGroupList{}

@@ -14,7 +14,7 @@ spec:
     matchExpressions: [{key: c, operator: In, values: [d]}]
   ports:
   - {name: https, protocol: TCP, port: 443, targetPort: 6443, mode: HTTPS, tls: {certificateRefs: [{name: cert}]}}
-  - {name: dns, protocol: UDP, port: 443, mode: UDP}
+  - {name: dns, protocol: UDP, port: 443, mode: UDP, backends: [{selector: {a: b}, port: 53, weight: 1, priority: 1}]}
   healthCheck: {type: HTTPS, port: 6443, path: /readyz, interval: 2s, timeout: 1s, healthyThreshold: 2, unhealthyThreshold: 2, additionalStatusCodes: [401, 403]}
   failOpen: true
   machineHooks: {type: PreDrain, maxWait: 10m0s, onMaxWait: Release}

@@ -1,0 +1,107 @@
+package nftables
+
+import (
+	"slices"
+
+	"fairlead.dev/fairlead/internal/lb"
+	"github.com/google/nftables/expr"
+)
+
+// splitSeed differs from hashSeed, so that the choice of a target is independent of the choice of
+// its backend.
+const splitSeed = 0x5b117
+
+// bucket is the slot table and target port for one hash value of a frontend with weighted backends.
+// A bucket that refuses its clients has port 0 and a mark without a slot table ID.
+type bucket struct {
+	mark mark
+	port uint16
+}
+
+// backend is a target group and target port that a route forwards to.
+type backend struct {
+	bucket
+	tag tag
+}
+
+// backend returns the backend of r with the given group and target port. r may be nil.
+func (r *route) backend(t tag, port uint16) (backend, bool) {
+	if r != nil {
+		for _, b := range r.backends {
+			if b.tag == t && b.port == port {
+				return b, true
+			}
+		}
+	}
+	return backend{}, false
+}
+
+// split divides the clients of r among its backends, which are in the order of f.f.Split.
+func (r *route) split(f *frontend) {
+	shares := lb.FailOver(f.f.Split, func(i int) bool { return len(f.pools[i].slotTable.want) > 0 })
+	r.mark, r.port, r.hasPort = markBase|f.pools[0].slotTable.key.bits(), 0, false
+	r.buckets = slices.Repeat([]bucket{{mark: r.mark}}, slots)
+	for i := range r.buckets {
+		if at := lb.PickShare(shares, uint32(i), slots); at >= 0 {
+			r.buckets[i] = r.backends[at].bucket
+		}
+	}
+}
+
+// recoverBackends derives the backends of a route that was read from the kernel.
+func (d *Dataplane) recoverBackends(r *route) {
+	buckets := r.buckets
+	if buckets == nil {
+		buckets = []bucket{{r.mark, r.port}}
+	}
+	for _, b := range buckets {
+		found := backend{bucket: b}
+		if g := d.byMark[b.mark]; g != nil {
+			found.tag = g.tag
+		}
+		if b.port != 0 && !slices.Contains(r.backends, found) {
+			r.backends = append(r.backends, found)
+		}
+	}
+}
+
+func (s *socket) appendBucketDiff(c *change, f *family, want, have []bucket) {
+	o := owner{socket: s}
+	for i := range max(len(want), len(have)) {
+		want, have, key := slotAt(want, i), slotAt(have, i), append(frontendKey(s.key), u32le(uint32(i))...)
+		if want == have {
+			continue
+		}
+		if have != (bucket{}) {
+			c.delete(f.splitMarks, o, key)
+			c.delete(f.splitPorts, o, key)
+		}
+		if want != (bucket{}) {
+			c.add(f.splitMarks, o, key, markKey(want.mark), "")
+			c.add(f.splitPorts, o, key, portValue(want.port), "")
+		}
+	}
+}
+
+// lookUpBucket hashes the client and loads its bucket's value in map s into register 1. The
+// frontend's key must already be loaded.
+func (f *family) lookUpBucket(s *set, byFlow bool) []expr.Any {
+	const source = 16 // The first register after the longest key.
+	length := uint32(f.addrLen)
+	load := []expr.Any{network(source, f.saddr, f.addrLen)}
+	if byFlow {
+		load, length = append(load, transport(source+length/4, 0, 2)), length+4
+	}
+	return append(load,
+		&expr.Hash{SourceRegister: source, DestRegister: 10 + uint32(f.addrLen)/4, Length: length, Modulus: slots, Seed: splitSeed, Type: expr.HashTypeJenkins},
+		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: s.name})
+}
+
+// splitRules returns the rules that replace a mark without a slot table ID by that of a backend.
+func (f *family) splitRules() [][]expr.Any {
+	rule := func(hash mark) []expr.Any {
+		return join(markBits(markHashClientIP|(markIDs-1), hash, expr.CmpOpEq), f.match(), f.loadFrontendKey(), f.lookUpBucket(f.splitMarks, hash == 0),
+			[]expr.Any{&expr.Ct{Key: expr.CtKeyMARK, Register: 1, SourceRegister: true}})
+	}
+	return [][]expr.Any{rule(0), rule(markHashClientIP)}
+}
