@@ -20,8 +20,16 @@ test: build kube ## Run the unit and API server tests
 test-e2e: ## Run the end-to-end tests and the race detector (needs root); filter with RUN=<pattern> or PART=<name>
 	@RUN='$(value RUN)' hack/test.sh e2e
 
-test-long: ## Run the fault, limit, upgrade, Cluster API and simulation tests (needs root); filter with RUN or PART
+test-long: ## Run the fault, limit, upgrade, Cluster API, conformance and simulation tests (needs root); filter with RUN or PART
 	@RUN='$(value RUN)' hack/test.sh long
+
+.PHONY: conformance conformance-suite
+# The suite also writes a report if its setup fails, so only a successful run updates the documentation.
+conformance: ## Run the Gateway API conformance suite and write its report (needs root); RUN=<pattern> selects tests and writes no report
+	@FAIRLEAD_CONFORMANCE_RUN='$(value RUN)' \
+		FAIRLEAD_CONFORMANCE_FLAGS='$(if $(value RUN),,-version $(VERSION) -report-output bin/conformance/report.yaml) $(ARGS)' \
+		RUN= PART=conformance hack/test.sh long
+	$(if $(value RUN),,install -D -m 644 bin/conformance/report.yaml docs/conformance/report.yaml)
 
 .PHONY: bench-aws
 bench-aws: kube moto helm ## Measure the AWS calls and memory of 200 idle load balancers; takes 10 minutes
@@ -32,7 +40,7 @@ bench-capi: build kube capi ## Measure failed requests during control plane chan
 	go -C test/capi test -tags long -count=1 -parallel 2 -timeout 90m -v -run TestScenarios -bench . -benchtime 1x . -all -every 20ms
 
 check: plugins ## Run linters, and verify that go.mod and generated files are up to date
-	@for m in . api bootstrap providers/aws test/capi; do go -C $$m mod tidy -diff || exit; done
+	@for m in . api bootstrap hack/conformance providers/aws test/capi; do go -C $$m mod tidy -diff || exit; done
 	go run ./hack/lint
 	go run ./hack/crdgen -check
 	@hack/lint.sh
@@ -107,6 +115,9 @@ metallb: ## Build MetalLB's controller for tests
 
 contour: ## Build Contour for tests
 	@hack/contour/build.sh bin/contour
+
+conformance-suite: ## Build the Gateway API conformance suite and its backend images
+	@hack/conformance/build.sh bin/conformance
 
 moto: ## Install moto, an AWS emulator, for tests
 	@hack/moto.sh bin/moto_server

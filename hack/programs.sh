@@ -1,5 +1,5 @@
 # Sourced by the build.sh scripts that build third-party programs into OUT ($1). It changes to the
-# script's directory, and exits if OUT was built from the same dependencies and Go version.
+# script's directory, and exits if OUT was built from the same sources and Go version.
 # Otherwise the script builds its programs and calls finish.
 set -eu
 
@@ -7,7 +7,7 @@ out=$1
 case $out in /*) ;; *) out=$PWD/$out ;; esac
 cd "$(dirname "$0")"
 
-stamp=$({ go env GOVERSION GOOS GOARCH; cat go.mod go.sum build.sh ../programs.sh; } | cksum)
+stamp=$({ go env GOVERSION GOOS GOARCH; cat go.mod go.sum build.sh ../programs.sh $(find . -name '*.go' | sort); } | cksum)
 if [ "$(cat "$out/stamp" 2>/dev/null)" = "$stamp" ]; then # To force a rebuild, delete all of OUT.
 	exit 0
 fi

@@ -18,7 +18,7 @@ unit() {
 # Parts run one after the other, each with the machine to itself. The columns are the name, the
 # prerequisites (make targets, or commands that hack/deps.sh installs) and the packages.
 e2e() {
-  part cluster "cluster-images pebble dehydrated" test/cluster
+  part cluster "cluster-images conformance-suite pebble dehydrated" test/cluster
   part dataplane "nft conntrack ethtool" internal/dataplane/{dataplanetest,nftables,builtin,hostaddr,nl} test/framework/netns
   part http "envoy nginx" internal/dataplane/layer7/layer7test
   part announce "build kube nft ip bird" test/announce
@@ -41,6 +41,7 @@ long() {
   part demo "build kube nft" test/e2e
   part install "build kube metallb contour envoy nft conntrack" test/{install,differential}
   part bootstrap "cluster-images bootstrap named conntrack" test/bootstrap
+  part conformance "cluster-images conformance-suite" test/cluster
   part providers "build kube" test/providers
   part aws "build kube moto helm" providers/aws/test
   part schema kube test/api

@@ -15,14 +15,15 @@ import (
 // all) that must have the same version as in the main module, so that they are compiled only once.
 // MetalLB and Cluster API need older Kubernetes libraries, so they share only baseDependencies.
 var sharedDependencies = map[string][]string{
-	"api/go.mod":             nil,
-	"bootstrap/go.mod":       nil,
-	"hack/kube/go.mod":       nil,
-	"hack/metallb/go.mod":    baseDependencies,
-	"hack/capi/go.mod":       baseDependencies,
-	"hack/clusterctl/go.mod": baseDependencies,
-	"providers/aws/go.mod":   nil,
-	"test/capi/go.mod":       append([]string{"k8s.io", "sigs.k8s.io/controller-runtime"}, baseDependencies...),
+	"api/go.mod":              nil,
+	"bootstrap/go.mod":        nil,
+	"hack/conformance/go.mod": nil,
+	"hack/kube/go.mod":        nil,
+	"hack/metallb/go.mod":     baseDependencies,
+	"hack/capi/go.mod":        baseDependencies,
+	"hack/clusterctl/go.mod":  baseDependencies,
+	"providers/aws/go.mod":    nil,
+	"test/capi/go.mod":        append([]string{"k8s.io", "sigs.k8s.io/controller-runtime"}, baseDependencies...),
 }
 
 // baseDependencies are the shared modules that do not depend on Kubernetes.

@@ -92,6 +92,7 @@ func (p *Namespaces) Boot(ctx context.Context, name string, size, controlPlanes 
 			images += " cluster/control-plane/*"
 		}
 		script := `cd "$0/bin"; for f in ` + images + `; do ctr -n k8s.io images import $f; done
+			[ ! -e conformance/stamp ] || for f in conformance/images/*; do ctr -n k8s.io images import $f; done
 			# Stand in for the images that the guides and charts name.
 			alias_of() { ctr -n k8s.io images ls -q | grep -m1 "$1" | xargs -rI{} ctr -n k8s.io images tag {} "docker.io/$2"; }
 			alias_of fairlead:latest library/fairlead:next

@@ -1,5 +1,7 @@
 // Command shell starts empty clusters and opens a shell on the client host, for trying Fairlead by
 // hand. The arguments are NAME=NODES. Leaving the shell removes the clusters.
+//
+// While the clusters exist, `bin/hosts/NAME COMMAND...` runs a command on a node or on the client.
 package main
 
 import (
@@ -7,11 +9,15 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
 	"fairlead.dev/fairlead/test/cluster"
 )
+
+const hostsDir = "bin/hosts"
 
 func main() {
 	if err := run(context.Background()); err != nil {
@@ -29,7 +35,10 @@ func run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, p.Close()) }()
+	defer func() { err = errors.Join(err, p.Close(), os.RemoveAll(hostsDir)) }()
+	if err := errors.Join(os.RemoveAll(hostsDir), os.Mkdir(hostsDir, 0o755)); err != nil {
+		return err
+	}
 	var kubeconfigs []string
 	for _, arg := range os.Args[1:] {
 		name, count, _ := strings.Cut(arg, "=")
@@ -44,12 +53,29 @@ func run(ctx context.Context) (err error) {
 		}
 		kubeconfigs = append(kubeconfigs, c.Kubeconfig)
 		for _, h := range c.Nodes {
-			fmt.Printf("  %s has address %s. Enter it with: %s\n", h.Name(), h.IP(), h.Command(ctx))
+			if err := writeLauncher(ctx, h); err != nil {
+				return err
+			}
+			fmt.Printf("  %s has address %s. Enter it with: %s/%[1]s bash\n", h.Name(), h.IP(), hostsDir)
 		}
+	}
+	kubeconfig := "KUBECONFIG=" + strings.Join(kubeconfigs, ":")
+	if err := writeLauncher(ctx, p.Client(), kubeconfig); err != nil {
+		return err
 	}
 	fmt.Println("This shell runs on the client host. Exit it to remove the clusters.")
 	shell := p.Client().Command(ctx, "bash", "--norc")
-	shell.Env = append(shell.Env, "PS1=client# ", "TERM="+os.Getenv("TERM"), "KUBECONFIG="+strings.Join(kubeconfigs, ":"))
+	shell.Env = append(shell.Env, "PS1=client# ", "TERM="+os.Getenv("TERM"), kubeconfig)
 	shell.Stdin, shell.Stdout, shell.Stderr = os.Stdin, os.Stdout, os.Stderr
 	return shell.Run()
+}
+
+// writeLauncher writes a script that runs its arguments on h, with additional environment variables.
+func writeLauncher(ctx context.Context, h cluster.Host, env ...string) error {
+	cmd := h.Command(ctx)
+	script := "#!/bin/sh\nexec env -i"
+	for _, word := range slices.Concat(cmd.Env, env, cmd.Args) {
+		script += " '" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+	}
+	return os.WriteFile(filepath.Join(hostsDir, h.Name()), []byte(script+` "$@"`+"\n"), 0o755)
 }
