@@ -76,9 +76,10 @@
 //
 // The known safety gaps are listed in docs/known-limitations.md under "Rare combinations of faults".
 // The simulation avoids or tolerates them in World.portReleasedUnseen, World.resolveClaimConflict,
-// backup.undetectableBy, host.missingFromCheckpoint, manager.cannotDetectRestore, change.mixed,
-// change.exempt and plane.exempt. A host that is powered off during a hub replacement is not exempt,
-// so a rare seed can fail for that reason. An agent that stays disconnected is not simulated.
+// World.exemptInterruptedRecovery, backup.undetectableBy, host.missingFromCheckpoint,
+// host.servesDeletedGroup, manager.cannotDetectRestore, change.mixed, change.exempt and plane.exempt.
+// A host that is powered off during a hub replacement is not exempt, so a rare seed can fail for that
+// reason. An agent that stays disconnected is not simulated.
 //
 // # Injected bugs
 //

@@ -41,6 +41,8 @@ type Stress struct {
 	Stalls bool
 	// RejectedReports temporarily forbids ProxyReport writes in a namespace.
 	RejectedReports bool
+	// LostReports makes half of the ProxyReport writes time out without reaching the hub.
+	LostReports bool
 	// NamespaceDeletions deletes namespaces right after a hub restore.
 	NamespaceDeletions bool
 	// Restores restores the hub repeatedly.
@@ -80,6 +82,11 @@ func (w *World) stressReports() {
 		ns := namespaces[w.n(len(namespaces))]
 		w.server.rejectReports[ns] = !w.server.rejectReports[ns]
 	}
+}
+
+// losesReport randomly decides whether Stress.LostReports drops a ProxyReport write.
+func (w *World) losesReport() bool {
+	return w.Stress.LostReports && !w.faultsOff && w.n(2) == 0
 }
 
 // applyStress injects the Machine flapping, proxy restarts and hub restores that Stress enables.

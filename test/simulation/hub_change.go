@@ -31,6 +31,9 @@ type change struct {
 	// untracked holds the proxy hosts that were unreachable when the hub was restored or replaced, or
 	// that have no Proxy object afterwards. The manager cannot know which targets they use.
 	untracked map[*host]bool
+	// interrupted holds the proxy hosts that had not recovered from a hub replacement when the new hub
+	// was restored.
+	interrupted map[*host]bool
 }
 
 func (s *server) clone() *server {
@@ -134,6 +137,11 @@ func (w *World) switchHub(next *server) {
 		}
 	}
 	was := w.server.uid
+	replacedLast := w.incarnation > 0 && w.past[w.incarnation-1].uid != was
+	interrupted := map[*host]bool{}
+	for _, h := range w.hosts {
+		interrupted[h] = replacedLast && h.syncedHub != w.incarnation
+	}
 	w.resetMachineState(next)
 	w.past = append(w.past, w.server)
 	w.incarnation++
@@ -145,7 +153,7 @@ func (w *World) switchHub(next *server) {
 		w.unprotectTerminating(o, o)
 	}
 	setRestoring := w.n(2) == 0
-	w.change = &change{backupHolders: map[string][]v1alpha1.Holder{}, exempt: map[*host]bool{}, known: map[string]bool{}, mixed: map[string]bool{}, untracked: map[*host]bool{}}
+	w.change = &change{backupHolders: map[string][]v1alpha1.Holder{}, exempt: map[*host]bool{}, known: map[string]bool{}, mixed: map[string]bool{}, untracked: map[*host]bool{}, interrupted: interrupted}
 	for _, o := range next.list(addresses) {
 		w.change.backupHolders[o.GetName()] = o.(*v1alpha1.Address).Spec.Holders
 	}

@@ -154,6 +154,7 @@ func (w *World) checkServed() {
 			continue
 		}
 		w.checkProtected(h)
+		w.exemptInterruptedRecovery(h)
 		for _, l := range h.plane.config.Listeners {
 			for _, f := range l.Frontends {
 				if h.plane.rejects(f) {

@@ -36,6 +36,9 @@ func (w *World) checkDrained(before, g *v1alpha1.TargetGroup) {
 			if !h.on || h.fenced || h.duplicated || w.change != nil && (w.writer == nil || !w.proxyView.known[h.name]) {
 				continue
 			}
+			if h.servesDeletedGroup(g) {
+				continue
+			}
 			if n := w.openTo(h, g.Namespace, ownerOf(g), m.UID); n > 0 {
 				w.failf("target %s of %s/%s is drained, but %s has %d connections to it", m.UID, g.Namespace, g.Name, h.name, n)
 			}
@@ -44,6 +47,25 @@ func (w *World) checkDrained(before, g *v1alpha1.TargetGroup) {
 			}
 		}
 	}
+}
+
+// servesDeletedGroup reports whether h has restarted without reaching the hub, and serves an earlier
+// TargetGroup of the same name as g from its checkpoint. The manager may not wait for such a proxy.
+// See "A TargetGroup is deleted and recreated" in docs/known-limitations.md.
+func (h *host) servesDeletedGroup(g *v1alpha1.TargetGroup) bool {
+	if !h.up || h.proxy.Applied().FromHub {
+		return false
+	}
+	saved := h.disk.checkpoint()
+	if saved == nil {
+		return false
+	}
+	for change := range saved.Objects.All {
+		if old, ok := change.Object.(*v1alpha1.TargetGroup); ok && keyOf(old) == keyOf(g) {
+			return old.UID != g.UID
+		}
+	}
+	return false
 }
 
 func specHasTarget(g *v1alpha1.TargetGroup, uid string, state v1alpha1.TargetState) bool {

@@ -131,6 +131,20 @@ func (w *World) exemptNamespace(namespace string) {
 	}
 }
 
+// exemptInterruptedRecovery excludes connections from the invariant checks if their Address is
+// missing because the hub was restored while h was recovering from a replacement. See "A replaced
+// hub is itself restored" in docs/known-limitations.md.
+func (w *World) exemptInterruptedRecovery(h *host) {
+	if w.change == nil || !w.change.interrupted[h] || h.syncedHub == w.incarnation {
+		return
+	}
+	for c := range h.plane.conns {
+		if w.server.objects[addresses][types.NamespacedName{Name: ipam.AddressName(c.frontend.Address)}] == nil {
+			h.plane.exempt[c] = true
+		}
+	}
+}
+
 // mayConflict reports whether proxy host h is allowed to serve a port of Address a for the wrong
 // LoadBalancer, because h is still recovering from a hub restore. holder is the LoadBalancer that
 // the port is now allocated to, or nil.

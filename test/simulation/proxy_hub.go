@@ -180,6 +180,11 @@ func (c hubClient) writeReport(r *v1alpha1.ProxyReport, write func(client.Object
 	case FailuresNotReported:
 		r.Targets = slices.DeleteFunc(r.Targets, func(m v1alpha1.ReportedTarget) bool { return m.State == v1alpha1.ReportedUnhealthy })
 	}
+	if c.w.losesReport() {
+		write = func(client.Object) (client.Object, error) {
+			return nil, apierrors.NewTimeoutError("simulated loss of the request", 1)
+		}
+	}
 	out, err := write(r)
 	if apierrors.IsTimeout(err) && c.w.hasBug(ReportTimeoutIgnored) || apierrors.IsForbidden(err) && c.w.hasBug(ReportRejectionIgnored) {
 		return r, nil

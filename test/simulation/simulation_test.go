@@ -155,7 +155,7 @@ var injectedBugs = []struct {
 	{Options: simulation.Options{Bug: simulation.AckBeforeApply}},
 	{Options: simulation.Options{Bug: simulation.InstanceIDReused}},
 	{Options: simulation.Options{Bug: simulation.OpenConnectionsForgotten}},
-	{Options: simulation.Options{Bug: simulation.ReportTimeoutIgnored}},
+	{Options: simulation.Options{Bug: simulation.ReportTimeoutIgnored, Stress: simulation.Stress{LostReports: true}}},
 	{Options: simulation.Options{Bug: simulation.PortReusedEarly}},
 	{Options: simulation.Options{Bug: simulation.ErrorsForgotten, Stress: simulation.Stress{Failures: true}}},
 	{Options: simulation.Options{Bug: simulation.OldCaches, HubChanges: true, Stress: simulation.Stress{Restores: true}}},
